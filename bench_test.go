@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/proof/kit"
+	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
 // Run with

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/proof/kit"
+	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
 // passes are the calls that end several entries. Each ends all that are parked under

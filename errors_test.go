@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/proof/kit"
+	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestErrors_RefusedAndTimedOutAreToldApart(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/proof/kit"
+	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestFakeClock_AdvanceFromAnotherGoroutineDoesNotWait(t *testing.T) {

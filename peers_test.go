@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/proof/kit"
+	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
 var errOther = fmt.Errorf("another reason")

@@ -15,7 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/proof/kit"
+	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestStats_OneCounterPerEnd(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/proof/kit"
+	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestTally_CallbackSeesAtLeastTheQuorumAndEveryPayload(t *testing.T) {

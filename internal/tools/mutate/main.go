@@ -29,11 +29,11 @@ func passes() (all []pass) {
 	for _, dir := range packages[:len(packages)-1] {
 		all = append(all, pass{suite{dir, false}, false}, pass{suite{dir, false}, true})
 	}
-	dirs := []string{".", "internal/proof/rules", "internal/proof"}
+	dirs := []string{".", "test/rules", "test/oracle"}
 	for _, dir := range dirs {
 		all = append(all, pass{suite{dir, false}, false})
 	}
-	for _, dir := range []string{"internal/proof/rules", ".", "internal/proof"} { // the cheapest first
+	for _, dir := range []string{"test/rules", ".", "test/oracle"} { // the cheapest first
 		all = append(all, pass{suite{dir, true}, false})
 	}
 	for _, dir := range dirs {

@@ -1,0 +1,57 @@
+package oracle
+
+import (
+	"context"
+	"reflect"
+	"testing"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+// checkPlans tries plans of random bytes, and returns what they have met.
+func checkPlans(t *testing.T, target Target, n uint64) (met Met) {
+	t.Helper()
+	seed := seeded(t)
+	for round := range n {
+		if err := target.TryRound(seed, round, &met); err != nil {
+			report(t, err)
+		}
+	}
+	t.Logf("%d operations", met.Steps)
+	return met
+}
+
+// requireAll makes sure that the plans have met all that is counted, and each reason to refuse: a generator that loses
+// its teeth fails.
+func requireAll(t *testing.T, met Met, refusals ...error) {
+	t.Helper()
+	if trials(1000) < 1000 {
+		return // few plans may miss something by chance
+	}
+	for _, reason := range append(refusals, context.Canceled, waitlist.ErrNilCallback, waitlist.ErrInvalidOption,
+		waitlist.ErrClosed, waitlist.ErrSessionEnded, waitlist.ErrTimeout, waitlist.ErrFull) {
+		if met.Refusals[reason] == 0 {
+			t.Errorf("no plan has met a refusal with %v", reason)
+		}
+	}
+	for i, v := 0, reflect.ValueOf(met.Stats); i < v.NumField(); i++ {
+		if v.Field(i).CanUint() && v.Field(i).Uint() == 0 {
+			t.Errorf("no plan has met %s: %+v", v.Type().Field(i).Name, met)
+		}
+	}
+}
+
+func TestWaitingListDoesWhatTheOracleForesees(t *testing.T) {
+	t.Parallel()
+	met := checkPlans(t, Targets[0], trials(1000))
+	met.Truncated, met.AcksBeyond = 1, 1 // of the other list
+	requireAll(t, met, waitlist.ErrInvalidQuorum, waitlist.ErrUnreachable, waitlist.ErrDuplicateKey, waitlist.ErrUnknownKey)
+}
+
+func TestWatermarkListDoesWhatTheOracleForesees(t *testing.T) {
+	t.Parallel()
+	met := checkPlans(t, Targets[1], trials(1000))
+	// Of the other list, whose Waits also send.
+	met.Completed, met.Unreachable, met.AcksUnknown, met.Joined, met.SendFailed = 1, 1, 1, 1, 1
+	requireAll(t, met)
+}

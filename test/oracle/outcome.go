@@ -1,0 +1,190 @@
+package oracle
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit"
+)
+
+// view is a Tally that can be compared.
+type view struct {
+	acked, missing     []waitlist.PeerID
+	refused, responses []said
+	own                int // of the refused, by their own word: the first ones
+	decider            waitlist.PeerID
+	decided            bool
+	rule               string
+}
+
+func viewOf(t waitlist.Tally) view {
+	v := view{acked: slices.Collect(t.Acked()), missing: slices.Collect(t.Missing()), rule: t.Quorum().String()}
+	for peer, reason := range t.Refused() {
+		v.refused = append(v.refused, said{peer, reason})
+	}
+	for peer, response := range t.Responses() {
+		v.responses = append(v.responses, said{peer, response})
+	}
+	v.own = len(v.refused)
+	v.decider, v.decided = t.Decider()
+	return v
+}
+
+// noView is what a Tally shows that nobody has filled in.
+var noView = viewOf(waitlist.Tally{})
+
+// differs tells what is wrong with a tally. It allocates nothing if nothing is.
+func (want view) differs(t waitlist.Tally) error {
+	decider, decided := t.Decider()
+	if decider == want.decider && decided == want.decided && yields(t.Acked(), want.acked) && yields(t.Missing(), want.missing) &&
+		yieldsSaid(t.Responses(), want.responses) && want.refusedAs(t) && t.Quorum().String() == want.rule {
+		return nil
+	}
+	return fmt.Errorf("tally %+v, want %+v", viewOf(t), want)
+}
+
+// refusedAs compares refusals. Those that peers have sent come in order of arrival. Those of peers that are down may
+// stand anywhere among them.
+func (want view) refusedAs(t waitlist.Tally) bool {
+	own, down := want.refused[:want.own], slices.Clone(want.refused[want.own:])
+	for peer, reason := range t.Refused() {
+		s := said{peer, reason}
+		if len(own) > 0 && s == own[0] {
+			own = own[1:]
+			continue
+		}
+		i := slices.Index(down, s)
+		if i < 0 {
+			return false
+		}
+		down = slices.Delete(down, i, i+1)
+	}
+	return len(own)+len(down) == 0
+}
+
+func yields(seq iter.Seq[waitlist.PeerID], want []waitlist.PeerID) bool {
+	for p := range seq {
+		if len(want) == 0 || want[0] != p {
+			return false
+		}
+		want = want[1:]
+	}
+	return len(want) == 0
+}
+
+func yieldsSaid(seq iter.Seq2[waitlist.PeerID, any], want []said) bool {
+	for p, what := range seq {
+		if len(want) == 0 || want[0] != (said{p, what}) {
+			return false
+		}
+		want = want[1:]
+	}
+	return len(want) == 0
+}
+
+// ending is how the wait of a waiter has to end.
+type ending struct {
+	ways
+	since  time.Duration
+	waited time.Duration
+	view   view
+}
+
+var sentinels = []error{
+	waitlist.ErrNotParked, waitlist.ErrDuplicateKey, waitlist.ErrInvalidQuorum, waitlist.ErrFull, waitlist.ErrNilCallback,
+	waitlist.ErrInvalidOption, waitlist.ErrUnknownKey, waitlist.ErrClosed, waitlist.ErrTimeout, waitlist.ErrSessionEnded,
+	waitlist.ErrUnreachable, waitlist.ErrTruncated, waitlist.ErrNoReason, waitlist.ErrBelowWatermark, waitlist.ErrBehind,
+}
+
+// sentinelsIn returns those that an error matches, a bit for each. It does what errors.Is does, for all of them at once.
+func sentinelsIn(err error) (found uint) {
+	own, _ := err.(interface{ Is(error) bool })
+	for i, s := range sentinels {
+		if err == s || own != nil && own.Is(s) {
+			found |= 1 << i
+		}
+	}
+	switch x := err.(type) {
+	case interface{ Unwrap() error }:
+		found |= sentinelsIn(x.Unwrap())
+	case interface{ Unwrap() []error }:
+		for _, part := range x.Unwrap() {
+			found |= sentinelsIn(part)
+		}
+	}
+	return found
+}
+
+// matchesOnly tells whether err matches all of the wanted errors and no sentinel that none of them matches.
+func matchesOnly(err error, wanted ...error) error {
+	if (err == nil) != (len(wanted) == 0) {
+		return fmt.Errorf("error %v, want %v", err, wanted)
+	}
+	var allowed uint
+	for _, w := range wanted {
+		if !errors.Is(err, w) {
+			return fmt.Errorf("error %v does not match %v", err, w)
+		}
+		allowed |= sentinelsIn(w)
+	}
+	if sentinelsIn(err) != allowed {
+		return fmt.Errorf("error %v matches more than %v", err, wanted)
+	}
+	return nil
+}
+
+// compareOutcome compares an outcome with the one foreseen.
+func compareOutcome[K comparable](r *waiter[K], want *ending, out *waitlist.Outcome[K]) error {
+	switch {
+	case out.Key != r.key && r.key == r.key:
+		return fmt.Errorf("key %v, want %v", out.Key, r.key)
+	case out.End != want.end:
+		return fmt.Errorf("%+v: ended as %v, want %v", *out, out.End, want.end)
+	case out.Value != want.value:
+		return fmt.Errorf("%+v: value %v, want %v", *out, out.Value, want.value)
+	case !out.Since.Equal(kit.FakeStart.Add(want.since)):
+		return fmt.Errorf("%+v: since %v, want %v", *out, out.Since.Sub(kit.FakeStart), want.since)
+	case want.exact != nil && out.Err != want.exact:
+		return fmt.Errorf("%v: error %v, want exactly %v", out.End, out.Err, want.exact)
+	}
+	if err := want.view.differs(out.Tally); err != nil {
+		return fmt.Errorf("%v: %w", out.End, err)
+	}
+	if err := want.compareError(out.Err); err != nil {
+		return fmt.Errorf("%v: %w", out.End, err)
+	}
+	return nil
+}
+
+func (want *ending) compareError(err error) error {
+	if timeout, ok := err.(interface{ Timeout() bool }); want.end == waitlist.EndTimedOut && !(ok && timeout.Timeout()) {
+		return fmt.Errorf("%v is no timeout as package net has them", err)
+	}
+	if want.end == waitlist.EndUnreachable {
+		for _, s := range want.view.refused {
+			if reason := strings.TrimPrefix(fmt.Sprint(s.what), "waitlist: "); !strings.Contains(err.Error(), reason) {
+				return fmt.Errorf("%v does not quote %v", err, reason)
+			}
+		}
+	}
+	return matchesOnly(err, want.match...)
+}
+
+// compareEnded compares what OnEnd was told.
+func (want *ending) compareEnded(x waitlist.Ended) error {
+	switch {
+	case x.End != want.end:
+		return fmt.Errorf("OnEnd was told of %v, want %v", x.End, want.end)
+	case x.Waited != want.waited:
+		return fmt.Errorf("OnEnd was told of %v after %v, want %v", x.End, x.Waited, want.waited)
+	}
+	if err := want.view.differs(x.Tally); err != nil {
+		return fmt.Errorf("OnEnd: %v: %w", x.End, err)
+	}
+	return nil
+}

@@ -1,0 +1,20 @@
+package oracle
+
+import (
+	"testing"
+)
+
+// Four goroutines at a time are let loose on a new list.
+func TestListsUnderConcurrentOperations(t *testing.T) {
+	for _, race := range Races {
+		t.Run(race.Name, func(t *testing.T) {
+			t.Parallel()
+			seed := seeded(t)
+			for round := range trials(300) {
+				if err := race.Try(seed, round, 4); err != nil {
+					report(t, err)
+				}
+			}
+		})
+	}
+}

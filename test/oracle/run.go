@@ -1,0 +1,175 @@
+package oracle
+
+import (
+	"fmt"
+	"reflect"
+	"runtime"
+	"slices"
+	"time"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+// Met is what plans have met: how many operations, and how often each of what Stats counts.
+type Met struct {
+	Steps    int
+	Refusals map[error]int // Adds, Waits and Joins that were refused, by the reason
+	waitlist.Stats
+}
+
+// add adds what one list has met.
+func (m *Met) add(steps int, refusals map[error]int, st waitlist.Stats) {
+	m.Steps += steps
+	if m.Refusals == nil {
+		m.Refusals = map[error]int{}
+	}
+	for reason, n := range refusals {
+		m.Refusals[reason] += n
+	}
+	sum, part := reflect.ValueOf(&m.Stats).Elem(), reflect.ValueOf(st)
+	for i := range sum.NumField() {
+		if field := sum.Field(i); field.CanUint() {
+			field.SetUint(field.Uint() + part.Field(i).Uint())
+		}
+	}
+}
+
+// A Target is a kind of list that plans are tried on.
+type Target struct {
+	Name  string
+	from  []kind
+	check func(p plan, met *Met) error
+}
+
+// Targets are what plans are tried on, each against the oracle.
+var Targets = []Target{
+	{"WaitingList", waitingKinds, checkWaiting},
+	{"WatermarkList", watermarkKinds, checkWatermark},
+}
+
+// Try makes a plan of bytes, does it to a list and to the oracle, and adds to met what it met. If they differ, it
+// returns the first difference, with the shortest plan that it can find which shows one.
+func (t *Target) Try(data []byte, met *Met) error {
+	return t.tryPlan(decode(data, t.from), met)
+}
+
+func (t *Target) tryPlan(p plan, met *Met) error {
+	err := t.check(p, met)
+	if err == nil {
+		return nil
+	}
+	p = p.shrink(func(p plan) bool {
+		failed := t.check(p, met)
+		if failed != nil {
+			err = failed
+		}
+		return failed != nil
+	})
+	return fmt.Errorf("%s: %w\n\n%v", t.Name, err, p)
+}
+
+// TryRound tries the round-th plan of a seed.
+func (t *Target) TryRound(seed, round uint64, met *Met) error {
+	if err := t.Try(randomBytes(seed, round), met); err != nil {
+		return fmt.Errorf("seed %d, round %d: %w", seed, round, err)
+	}
+	return nil
+}
+
+// TryCalm tries the round-th long plan of a seed whose callbacks only return. Its operations cost a tenth.
+func (t *Target) TryCalm(seed, round uint64, met *Met) error {
+	d := &dice{data: calmBytes(seed, round), marks: slices.Contains(t.from, opAdvance), calm: true}
+	if err := t.tryPlan(d.plan(t.from), met); err != nil {
+		return fmt.Errorf("seed %d, calm round %d: %w", seed, round, err)
+	}
+	return nil
+}
+
+func checkWaiting(p plan, met *Met) error {
+	return guarded(func() error {
+		m := newWaitingModel(p)
+		err := m.run(p)
+		met.add(m.steps, m.refusals, m.books)
+		return err
+	})
+}
+
+// checkWatermark runs a plan on lists of signed and of unsigned indexes.
+func checkWatermark(p plan, met *Met) error {
+	return guarded(func() error {
+		signed := newWatermarkModel[int32](p, -2)
+		err := signed.run(p)
+		if met.add(signed.steps, signed.refusals, signed.books); err != nil {
+			return fmt.Errorf("int32: %w", err)
+		}
+		unsigned := newWatermarkModel[uint64](p, 3)
+		err = unsigned.run(p)
+		if met.add(unsigned.steps, unsigned.refusals, unsigned.books); err != nil {
+			return fmt.Errorf("uint64: %w", err)
+		}
+		return nil
+	})
+}
+
+// A Race lets plans loose on one list at once.
+type Race struct {
+	Name string
+	from []kind
+	run  func(plans []plan) error
+}
+
+// Races are what lists are tried on by several goroutines.
+var Races = []Race{
+	{"WaitingList", waitingKinds, func(plans []plan) error { return raceWaiting(plans, true) }},
+	{"WaitingList, counted", plainKinds, func(plans []plan) error { return raceWaiting(plans, false) }},
+	{"WatermarkList", watermarkKinds, raceWatermark},
+}
+
+// Try makes as many plans as there are goroutines, and lets them race. If something is wrong in the end, it returns
+// that, with the plans.
+func (r *Race) Try(seed, round uint64, goroutines int) error {
+	var plans []plan
+	for i := range uint64(goroutines) {
+		plans = append(plans, decode(randomBytes(seed, uint64(goroutines)*round+i), r.from))
+	}
+	err := guarded(func() error { return r.run(plans) })
+	if err == nil {
+		return nil
+	}
+	err = fmt.Errorf("%s: seed %d, round %d: %w", r.Name, seed, round, err)
+	for _, p := range plans {
+		err = fmt.Errorf("%w\n\n%v", err, p)
+	}
+	return err
+}
+
+func raceWaiting(plans []plan, uncounted bool) error {
+	r := newRacer[any](plans[0].setup)
+	r.uncounted, r.exactLen = uncounted, r.shards == 1
+	waitingList(&r.world)
+	return r.run(plans)
+}
+
+// raceWatermark always has an OnPanic: a goroutine of the list may call callbacks, and nobody could recover there.
+func raceWatermark(plans []plan) error {
+	s := plans[0].setup
+	if !s.has(hookOnPanic) {
+		s.hooks = append(s.hooks, op{kind: hookOnPanic, n: 1})
+	}
+	r := newWatermarkRacer(s)
+	watermarkList(&r.world, 3)
+	return r.run(plans)
+}
+
+// guarded runs a plan and complains if it hangs.
+func guarded(run func() error) error {
+	over := make(chan error, 1)
+	go func() { over <- run() }()
+	select {
+	case err := <-over:
+		return err
+	case <-time.After(30 * time.Second):
+		stacks := make([]byte, 1<<16)
+		return fmt.Errorf("hangs\n%s", stacks[:runtime.Stack(stacks, true)])
+	}
+}

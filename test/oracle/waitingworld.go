@@ -1,0 +1,131 @@
+package oracle
+
+import (
+	"context"
+	"math"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+// keys are what the operations on a WaitingList use: plain ones, and kinds of keys that are known for trouble.
+var keys, plainKeys = func() ([]any, int) {
+	var all []any
+	for i := range 70 {
+		all = append(all, i)
+	}
+	type pair struct {
+		a any
+		b string
+	}
+	return append(all, "a", "b", pair{1, "x"}, math.NaN(), 0.0, math.Copysign(0, -1), [0]int{}, nil, unhashable), len(all)
+}()
+
+var unhashable = any([]int{1})
+
+// hashes tells whether the key of an operation can be hashed.
+func hashes(key int) bool { return key != len(keys)-1 }
+
+// number is the place of a key in keys.
+var number = func() map[any]int {
+	m := map[any]int{}
+	for i, key := range keys[:plainKeys] {
+		m[key] = i
+	}
+	return m
+}()
+
+// matches is the predicate of an operation.
+func matches(o op, key any) bool { return number[key]%3 != o.n }
+
+// batch returns the numbers of the keys that an AckBatch names, with repeats. The op's rule is the stride. If it has a
+// session, the key that cannot be hashed is left out.
+func batch(o op) (numbers []int) {
+	for i := range o.n {
+		numbers = append(numbers, (o.key+i*(1+o.rule))%min(1+o.n, len(keys)-o.session))
+	}
+	return numbers
+}
+
+func keysOf(numbers []int) (all []any) {
+	for _, i := range numbers {
+		all = append(all, keys[i])
+	}
+	return all
+}
+
+// payload is what an AckWith or a Complete carries: sometimes nothing.
+func payload(o op) any {
+	if o.n == 0 {
+		return nil
+	}
+	return o.n
+}
+
+// waitingList makes the list of a world.
+func waitingList(w *world[any]) *waitlist.WaitingList[any] {
+	l := waitlist.New[any](w.options())
+	w.list = l
+	w.own = func(o op, r *waiter[any]) (res result[any]) {
+		key, peer, q := keys[o.key], peers[o.peer], rulings[o.rule].quorum
+		switch o.kind {
+		case opAdd:
+			res.err = l.Add(key, q, w.callback(r), w.addOptions(r)...)
+		case opWait:
+			return w.waiting(r, func(ctx context.Context, send func() error) (waitlist.Outcome[any], error) {
+				return l.Wait(ctx, key, q, send, w.addOptions(r)...)
+			})
+		case opJoin:
+			res.err = l.Join(key, w.callback(r), w.addOptions(r)...)
+		case opAck:
+			res.ack = l.Ack(key, peer)
+		case opAckWith:
+			res.ack = l.AckWith(key, peer, payload(o))
+		case opNack:
+			res.ack = l.Nack(key, peer, reasons[o.err])
+		case opAckBatch:
+			res.n = l.AckBatch(keysOf(batch(o)), peer)
+		case opPeerDown:
+			res.n = l.PeerDown(peer, reasons[o.err])
+		case opPeerUp:
+			l.PeerUp(peer)
+		default:
+			return performOnKey(w, l, o)
+		}
+		return res
+	}
+	return l
+}
+
+// performOnKey makes the calls that are for the owner of a request.
+func performOnKey(w *world[any], l *waitlist.WaitingList[any], o op) (res result[any]) {
+	key := keys[o.key]
+	switch o.kind {
+	case opSetRule:
+		res.ok, res.err = l.SetQuorum(key, rulings[o.rule].quorum)
+	case opHas:
+		res.ok = l.Has(key)
+	case opExtend:
+		res.ok = l.Extend(key, timeouts[o.time])
+	case opComplete:
+		res.ok = l.Complete(key, payload(o))
+	case opFail:
+		res.ok = l.Fail(key, reasons[o.err])
+	case opFailFunc:
+		asked := false
+		res.n = l.FailFunc(func(key any) bool {
+			if !asked {
+				asked = true
+				w.script(o)
+				w.unwind(nil, min(o.fate, exits), false)
+			}
+			w.witness.asked(o, key)
+			return matches(o, key)
+		}, reasons[o.err])
+	case opGet:
+		var p waitlist.Parked[any]
+		if p, res.ok = l.Get(key); res.ok {
+			res.parked = append(res.parked, p)
+		}
+	}
+	return res
+}

@@ -1,0 +1,36 @@
+package page
+
+import (
+	"flag"
+	"os"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+	"github.com/stretchr/testify/require"
+)
+
+var update = flag.Bool("update", false, "take docs/page.png anew")
+
+// picture is what the README shows.
+const picture = "../../docs/page.png"
+
+func TestPicture_IsOfThePageAsItIs(t *testing.T) {
+	b := open(t)
+	w := newWorld(t)
+	w.traffic(48_000)
+	w.serve() // anew: its rates do not know of that
+	b.size(1100, 1000)
+	b.do(chromedp.Navigate(w.url + "?refresh=5"))
+	<-w.loads
+	w.trouble()
+	if !*update {
+		require.FileExists(t, picture, "take it with -update")
+		return
+	}
+	w.traffic(4_000)
+	<-w.loads // the page has reloaded: now it has rates of the last five seconds
+	b.do(chromedp.WaitVisible(chromedp.CSS(`.oldest`)))
+	png, err := chromedp.Run(b.ctx, chromedp.FullScreenshot(100))
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(picture, png, 0o644))
+}

@@ -1,0 +1,416 @@
+package rules
+
+import (
+	"iter"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+	"unsafe"
+
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+func TestExtend_MovesTheDeadlineForwardAndBack(t *testing.T) {
+	for _, timeout := range []time.Duration{1, time.Second, 9 * time.Second, 10 * time.Second, time.Hour, 1000 * time.Hour} {
+		for _, options := range [][]AddOption{nil, {Note("it has an extra")}, {Timeout(time.Minute)}, {Timeout(Forever)}} {
+			var j journal
+			s := NewStage(Options{})
+			require.NoError(t, s.Add("k", OfThree, j.done("k"), options...))
+			s.Clock.Advance(3 * time.Second)
+			require.True(t, s.Extend("k", timeout))
+			p, _ := s.Get("k")
+			require.Equal(t, s.Clock.Now().Add(timeout), p.Deadline)
+			s.Clock.Advance(timeout - 1)
+			require.Empty(t, j.take())
+			s.Clock.Advance(1)
+			require.Equal(t, []string{"k: timed out"}, j.take())
+			require.False(t, s.Extend("k", timeout))
+			Audit(t, s.WaitingList)
+		}
+	}
+}
+
+func TestExtend_ForeverNowAndAgain(t *testing.T) {
+	s := NewStage(Options{})
+	require.False(t, s.Extend("k", time.Second), "nothing is parked")
+	require.Zero(t, s.Clock.Armed())
+	for _, past := range []time.Duration{0, -1, math.MinInt64} {
+		var j journal
+		require.NoError(t, s.Add("k", OfThree, j.done("k")))
+		require.NoError(t, s.Join("k", j.done("joined")))
+		require.True(t, s.Extend("k", Forever))
+		p, _ := s.Get("k")
+		require.True(t, p.Deadline.After(p.Since.AddDate(100, 0, 0)), "%v", p.Deadline)
+		s.Clock.Advance(200 * 24 * time.Hour)
+		require.Equal(t, 2, s.Len())
+		require.True(t, s.Extend("k", past))
+		require.Empty(t, j.take(), "it does not expire inside the call")
+		require.Equal(t, 2, s.Len())
+		s.Clock.Advance(0) // the timer was armed for now
+		require.Equal(t, []string{"k: timed out", "joined: timed out"}, j.take())
+	}
+	Audit(t, s.WaitingList)
+}
+
+// A lease is renewed at each heartbeat. Then they stop coming.
+func TestExtend_HeartbeatsReadTheClockOnceAndLeaveTheTimer(t *testing.T) {
+	clock := NewHandClock()
+	var outs Outcomes[int]
+	l := New[int](Options{Clock: clock, Timeout: 3 * time.Second})
+	require.NoError(t, l.Add(1, External(), outs.Note))
+	for range 100 {
+		clock.Advance(2 * time.Second)
+		readings, armings := clock.Readings.Load(), clock.Armings.Load()
+		require.True(t, l.Extend(1, 3*time.Second))
+		require.Equal(t, readings+1, clock.Readings.Load())
+		require.Equal(t, armings, clock.Armings.Load(), "it is armed for earlier")
+	}
+	require.Empty(t, outs.Take())
+	clock.Advance(3 * time.Second)
+	require.Equal(t, EndTimedOut, outs.One(t).End)
+	Audit(t, l)
+}
+
+func TestExtend_UnderManualSweepAndAfterPatience(t *testing.T) {
+	s := NewStage(Options{ManualSweep: true})
+	require.NoError(t, s.Add("k", OfThree, Ignore))
+	require.True(t, s.Extend("k", time.Second))
+	s.Clock.Advance(time.Second)
+	require.Zero(t, s.Clock.Armed())
+	require.Equal(t, 1, s.Sweep())
+	require.NoError(t, s.Close())
+	require.False(t, s.Extend("k", time.Second))
+}
+
+// Many entries of one shard are moved about, and each ends at its last deadline exactly.
+func TestExtend_EachEntryAtItsOwnTime(t *testing.T) {
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	random := rand.New(rand.NewPCG(seed, 0))
+	clock := NewFakeClock(FakeStart)
+	l := New[int](Options{Clock: clock, Shards: 1})
+	deadlines := map[int]time.Time{}
+	for key := range 300 {
+		deadlines[key] = clock.Now().Add(10 * time.Second)
+		var opts []AddOption
+		if key%3 == 0 {
+			opts = append(opts, Note(key))
+		}
+		require.NoError(t, l.Add(key, OfThree, func(out Outcome[int]) {
+			require.Equal(t, EndTimedOut, out.End)
+			require.Equal(t, deadlines[key], clock.Now())
+			delete(deadlines, key)
+		}, opts...))
+	}
+	for range 3000 {
+		key, timeout := random.IntN(300), time.Duration(1+random.IntN(20_000))*time.Millisecond
+		if _, parked := deadlines[key]; l.Extend(key, timeout) {
+			require.True(t, parked)
+			deadlines[key] = clock.Now().Add(timeout)
+		} else {
+			require.False(t, parked)
+		}
+		clock.Advance(time.Duration(random.IntN(10_000_000)))
+	}
+	Audit(t, l)
+	clock.Advance(time.Minute)
+	require.Empty(t, deadlines)
+	require.Zero(t, clock.Armed())
+	Audit(t, l)
+}
+
+func TestExtend_RacingTheSweep(t *testing.T) {
+	clock := NewFakeClock(FakeStart)
+	l := New[int](Options{Clock: clock, ManualSweep: true, Shards: 1})
+	var ended atomic.Int32
+	var extended bool
+	Collide(Rounds(20_000), func() {
+		ended.Store(0)
+		require.NoError(t, l.Add(1, OfThree, func(Outcome[int]) { ended.Add(1) }, Timeout(1)))
+		clock.Advance(1)
+	}, func() {
+		require.Equal(t, extended, l.Has(1))
+		require.Equal(t, extended, l.Complete(1, nil))
+		require.EqualValues(t, 1, ended.Load())
+	},
+		func() { l.Sweep() },
+		func() { extended = l.Extend(1, time.Hour) },
+	)
+	Audit(t, l)
+}
+
+func TestSetQuorum_TakesTheVerdictAtOnce(t *testing.T) {
+	for name, c := range map[string]struct {
+		rule Quorum
+		end  End
+	}{
+		"fewer are enough":       {Majority(1, 2), EndReached},
+		"its member has refused": {All(1, 3), EndUnreachable},
+		"its member is down":     {All(1, 4), EndUnreachable},
+		"one or the other":       {AllOf(All(1), AtLeastOf(1, All(4), All(2))), EndReached},
+		"answered":               {Answered(All(2, 3, 4)), EndReached},
+		"nobody who has":         {Majority(5, 6, 7), 0},
+		"external":               {External(), 0},
+		"another majority":       {Majority(1, 2, 3, 4, 5), 0},
+	} {
+		var j journal
+		var outs Outcomes[string]
+		s := NewStage(Options{})
+		require.NoError(t, s.Add("k", All(1, 2, 3, 9), func(out Outcome[string]) {
+			outs.Note(out)
+			j.done("k")(out)
+			require.False(t, s.Has("k")) // no lock is held
+		},
+			Remind(time.Hour, func(Tally) time.Duration { return 0 })))
+		require.NoError(t, s.Join("k", j.done("joined")))
+		s.PeerDown(4, ErrTest)
+		s.AckWith("k", 1, "one")
+		s.Ack("k", 2)
+		before, _ := s.Get("k")
+		if c.end != 0 {
+			require.True(t, s.Has("k"), name)
+		}
+		found, err := s.SetQuorum("k", AtLeast(3, 1, 2, 3, 9))
+		require.True(t, found)
+		require.NoError(t, err)
+		s.Nack("k", 3, ErrTest)
+		found, err = s.SetQuorum("k", c.rule)
+		require.True(t, found)
+		require.NoError(t, err, name)
+		require.Equal(t, []PeerID{1, 2}, slices.Collect(before.Tally.Acked()), "a tally does not change")
+		require.Equal(t, All(1, 2, 3, 9).String(), before.Tally.Quorum().String())
+		if c.end == 0 {
+			require.Empty(t, j.take(), name)
+			p, _ := s.Get("k")
+			require.Equal(t, c.rule.String(), p.Tally.Quorum().String())
+			require.Equal(t, AckNotMember, s.Ack("k", 9))
+			require.True(t, s.Fail("k", ErrTest))
+		} else {
+			require.Equal(t, []string{"k: " + c.end.String(), "joined: " + c.end.String()}, j.take(), name)
+			out := outs.One(t)
+			peer, decided := out.Tally.Decider()
+			require.False(t, decided, "no answer ended it")
+			require.Zero(t, peer)
+			require.Equal(t, c.end == EndUnreachable, out.Err != nil)
+		}
+		Audit(t, s.WaitingList)
+	}
+}
+
+func TestSetQuorum_AnInvalidRuleChangesNothing(t *testing.T) {
+	s := NewStage(Options{})
+	for _, bad := range []Quorum{{}, Majority(), AtLeast(4, 1, 2, 3), AllOf(OfThree, Answered(OfThree)), AllOf(OfThree, External())} {
+		found, err := s.SetQuorum("k", bad)
+		require.ErrorIs(t, err, ErrInvalidQuorum)
+		require.False(t, found)
+		require.NoError(t, s.Add("k", OfThree, Ignore))
+		s.Ack("k", 1)
+		found, err = s.SetQuorum("k", bad)
+		require.ErrorIs(t, err, ErrInvalidQuorum)
+		require.True(t, found)
+		require.Equal(t, AckDecided, s.Ack("k", 2))
+		found, err = s.SetQuorum("k", OfThree)
+		require.NoError(t, err)
+		require.False(t, found)
+	}
+	require.Zero(t, s.Stats().Refused, "nothing was to be parked")
+	Audit(t, s.WaitingList)
+}
+
+// What was said before outlasts each change of the rule: by the first member too, in an entry that had no room for it,
+// and if the new rule has more members than fit into a word.
+func TestSetQuorum_KeepsAnswersAcrossRulesOfAnySize(t *testing.T) {
+	l := New[int](Options{})
+	many := AtLeast(60, Span(1, 70)...)
+	for _, opts := range [][]AddOption{nil, {Note("it has an extra")}} {
+		for _, rule := range []Quorum{Majority(1, 2, 3, 4, 5), many} {
+			require.NoError(t, l.Add(1, OfThree, Ignore, opts...))
+			for range 2 {
+				found, err := l.SetQuorum(1, rule) // at first nobody has answered
+				require.NoError(t, err)
+				require.True(t, found)
+				l.Ack(1, 2)
+			}
+			require.NoError(t, l.Add(2, OfThree, Ignore, opts...))
+			l.Ack(2, 1)
+			_, err := l.SetQuorum(2, rule)
+			require.NoError(t, err)
+			require.Equal(t, AckDuplicate, l.Ack(2, 1))
+
+			require.NoError(t, l.Add(3, OfThree, Ignore, opts...))
+			l.AckWith(3, 1, "one")
+			_, err = l.SetQuorum(3, rule)
+			require.NoError(t, err)
+			p, _ := l.Get(3)
+			require.Equal(t, map[PeerID]any{1: "one"}, maps.Collect(p.Tally.Responses()))
+			require.Equal(t, 3, l.FailAll(nil))
+		}
+	}
+	Audit(t, l)
+	require.NoError(t, l.Close())
+}
+
+// Rules of few and many members replace each other. A model keeps the answers of those who stay.
+func TestSetQuorum_MembersThatStayKeepTheirAnswers(t *testing.T) {
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	random := rand.New(rand.NewPCG(seed, 0))
+	s := NewStage(Options{Timeout: Forever})
+	require.NoError(t, s.Add("k", Weighted(1, map[PeerID]uint64{999: 1}), Ignore))
+	answers, payloads := map[PeerID]error{}, map[PeerID]int{}
+	for step := range Rounds(20_000) {
+		switch peer, what := PeerID(random.IntN(150)), random.IntN(100); {
+		case what == 0: // only peer 999, who never answers, has a vote
+			members := map[PeerID]uint64{999: 1}
+			for range []int{2, 30, 63, 64, 65, 140}[random.IntN(6)] {
+				members[PeerID(random.IntN(150))] = 0
+			}
+			found, err := s.SetQuorum("k", Weighted(1, members))
+			require.NoError(t, err)
+			require.True(t, found)
+			keep := func(p PeerID) bool { _, stays := members[p]; return !stays }
+			maps.DeleteFunc(answers, func(p PeerID, _ error) bool { return keep(p) })
+			maps.DeleteFunc(payloads, func(p PeerID, _ int) bool { return keep(p) })
+		case what < 30:
+			if r := s.Ack("k", peer); r == AckCounted {
+				answers[peer] = nil
+			}
+		case what < 60:
+			if r := s.AckWith("k", peer, step); r == AckCounted {
+				answers[peer], payloads[peer] = nil, step
+			}
+		default:
+			if r := s.Nack("k", peer, ErrTest); r == AckCounted {
+				answers[peer] = ErrTest
+			}
+		}
+		p, _ := s.Get("k")
+		answered := map[PeerID]error{}
+		for peer := range p.Tally.Acked() {
+			answered[peer] = nil
+		}
+		maps.Insert(answered, p.Tally.Refused())
+		require.Equal(t, answers, answered)
+		carried := map[PeerID]int{}
+		for peer, v := range p.Tally.Responses() {
+			carried[peer] = v.(int)
+		}
+		require.Equal(t, payloads, carried)
+		require.Len(t, slices.Collect(p.Tally.Missing()), len(p.Tally.Quorum().Members())-len(answers))
+	}
+	Audit(t, s.WaitingList)
+}
+
+func TestSetQuorum_RacingTheAcksItNeeds(t *testing.T) {
+	l := New[int](Options{Shards: 1})
+	var ended atomic.Int32
+	Collide(Rounds(20_000), func() {
+		ended.Store(0)
+		require.NoError(t, l.Add(1, All(1, 2, 3), func(out Outcome[int]) {
+			require.Equal(t, EndReached, out.End)
+			ended.Add(1)
+		}))
+	}, func() {
+		require.EqualValues(t, 1, ended.Load())
+		require.Zero(t, l.Len())
+	},
+		func() { l.Ack(1, 1) },
+		func() { l.Ack(1, 2) },
+		func() { _, _ = l.SetQuorum(1, All(1, 2)) },
+	)
+	Audit(t, l)
+	require.NoError(t, l.Close())
+}
+
+func TestNote_IsShownWhileParked(t *testing.T) {
+	s := NewStage(Options{})
+	shown := func() (notes []any) {
+		p, _ := s.Get("k")
+		notes = append(notes, p.Note)
+		for p := range s.All() {
+			notes = append(notes, p.Note)
+		}
+		for _, p := range s.Oldest(1) {
+			notes = append(notes, p.Note)
+		}
+		return notes
+	}
+	for _, note := range []any{nil, "client 7", 42, []int{1}} { // also what cannot be compared
+		require.NoError(t, s.Add("k", OfThree, Ignore, Note(note)))
+		require.Equal(t, []any{note, note, note}, shown())
+		require.True(t, s.Complete("k", nil))
+		out, err := s.Wait(t.Context(), "k", OfThree, func() error {
+			require.Equal(t, []any{note, note, note}, shown())
+			s.Complete("k", 1)
+			return nil
+		}, Note(note))
+		require.NoError(t, err)
+		require.Equal(t, 1, out.Value)
+	}
+	require.NoError(t, s.Add("k", OfThree, Ignore))
+	require.Equal(t, []any{nil, nil, nil}, shown())
+	Audit(t, s.WaitingList)
+}
+
+// A snapshot of everything is grown once, and one of a few costs what it returns.
+func TestMemory_SnapshotsAreGrownOnce(t *testing.T) {
+	const n = 50_000
+	l, w := New[int](Options{Shards: 1}), NewWatermarkList[int](0, Options{})
+	for i := range n {
+		require.NoError(t, l.Add(i, OfThree, Ignore))
+		require.NoError(t, w.Add(1+i, Ignore))
+	}
+	allocated := func(f func()) uintptr {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		f()
+		runtime.ReadMemStats(&after)
+		return uintptr(after.TotalAlloc - before.TotalAlloc)
+	}
+	all := n * unsafe.Sizeof(Parked[int]{})
+	for name, snapshots := range map[string]iter.Seq[Parked[int]]{"waiting": l.All(), "watermark": w.All()} {
+		require.Less(t, allocated(func() {
+			for p := range snapshots {
+				_ = p
+			}
+		}), all+all/4, name)
+	}
+	require.Less(t, allocated(func() { require.Len(t, l.Oldest(100), 100) }), all/50)
+	require.Less(t, allocated(func() { require.Len(t, w.Oldest(100), 100) }), all/50)
+	require.NoError(t, l.Close())
+	require.NoError(t, w.Close())
+}
+
+// A list of one shard has a moment, and the capacity holds at each.
+func TestGauges_NeverAboveTheCapacity(t *testing.T) {
+	l := New[int](Options{Shards: 1, Capacity: 2})
+	churn := func(key int) func() {
+		return func() {
+			for range 20 {
+				_ = l.Add(key, Majority(1), Ignore, OnSettled(time.Hour, func(Tally) {}))
+				_ = l.Join(1-key, Ignore)
+				l.Ack(key, 1)
+			}
+		}
+	}
+	Collide(Rounds(2000), func() {}, func() {
+		l.FailAll(ErrTest)
+		requireGauges(t, l, 0, 0, 0)
+		Audit(t, l)
+	}, churn(0), churn(1), func() {
+		for range 100 {
+			st := l.Stats()
+			if n := l.Len(); n > 2 || st.Parked+st.Settling > 2 || n < 0 || st.Running < 0 {
+				t.Errorf("%d parked, %+v", n, st)
+			}
+		}
+	})
+	require.NoError(t, l.Close())
+}

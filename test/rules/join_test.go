@@ -1,0 +1,385 @@
+package rules
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+// waitResult is what a Wait on a goroutine of its own has returned.
+type waitResult struct {
+	out  Outcome[string]
+	err  error
+	over chan struct{}
+}
+
+// goWait waits on a goroutine of its own, and returns once the Wait is parked or over.
+func goWait(s *Stage, ctx context.Context, key string, q Quorum, send func() error, opts ...AddOption) *waitResult {
+	r := &waitResult{over: make(chan struct{})}
+	before := s.Stats()
+	go func() {
+		defer close(r.over)
+		r.out, r.err = s.Wait(ctx, key, q, send, opts...)
+	}()
+	for st := s.Stats(); st.Added == before.Added && st.Refused == before.Refused; st = s.Stats() {
+		runtime.Gosched()
+	}
+	return r
+}
+
+// Waits are woken first, wherever they stand, and then the callbacks are called in order of joining.
+func TestJoin_WaitsFirstThenCallbacksInOrderOfJoining(t *testing.T) {
+	for _, ending := range Endings {
+		for _, executor := range []func(func()){nil, func(run func()) { run() }} {
+			var j journal
+			var waits []*waitResult
+			s := NewStage(Options{Executor: executor})
+			done := func(name string) Callback[string] {
+				return func(out Outcome[string]) {
+					for _, w := range waits {
+						<-w.over
+					}
+					require.Equal(t, "k", out.Key)
+					j.done(name)(out)
+				}
+			}
+			s.Park(t, "k", done("add"))
+			in := InSession(s.Session)
+			require.NoError(t, s.Join("k", done("1"), in))
+			waits = append(waits, goWait(s, t.Context(), "k", OfThree, nil, OrJoin(), in))
+			require.NoError(t, s.Join("k", done("2"), in))
+			waits = append(waits, goWait(s, t.Context(), "k", External(), nil, OrJoin(), in))
+			require.NoError(t, s.Join("k", done("3"), in))
+			requireGauges(t, s.WaitingList, 6, 0, 0)
+			Audit(t, s.WaitingList)
+			over := make(chan struct{})
+			go func() { defer close(over); ending.Run(s, "k") }()
+			<-over
+			for _, w := range waits {
+				require.Equal(t, ending.End, w.out.End)
+				require.Equal(t, w.err, w.out.Err)
+			}
+			lines := j.take()
+			if ending.End == EndSession { // each leaves by itself, and no order is promised
+				slices.Sort(lines)
+				lines = append(lines[3:], lines[:3]...)
+			}
+			for i, name := range []string{"add", "1", "2", "3"} {
+				require.Equal(t, name+": "+ending.End.String(), lines[i], ending.Name)
+			}
+			st := s.Stats()
+			require.Equal(t, [3]uint64{6, 5, 6}, [3]uint64{st.Added, st.Joined, EndsOf(st, ending.End)}, ending.Name)
+			requireGauges(t, s.WaitingList, 0, 0, 0)
+			require.Zero(t, s.Session.Len())
+			Audit(t, s.WaitingList)
+		}
+	}
+}
+
+func TestJoin_OrderOutlastsThoseWhoLeave(t *testing.T) {
+	s := NewStage(Options{})
+	var called []int
+	order, sessions := rand.Perm(1000), make([]Session, 1000)
+	left := map[int]bool{}
+	require.NoError(t, s.Add("k", OfThree, Ignore))
+	for i := range sessions {
+		require.NoError(t, s.Join("k", func(Outcome[string]) { called = append(called, i) }, InSession(&sessions[i])))
+		if i%3 == 0 { // one of those that have joined so far
+			if who := order[i/3] % (i + 1); !left[who] {
+				left[who] = true
+				require.Equal(t, 1, sessions[who].End(nil))
+			}
+		}
+	}
+	Audit(t, s.WaitingList)
+	for _, who := range order[:900] {
+		require.Equal(t, left[who], sessions[who].End(nil) == 0)
+		left[who] = true
+	}
+	Audit(t, s.WaitingList)
+	require.Len(t, called, len(left))
+	called = nil
+	require.True(t, s.Complete("k", nil))
+	require.Len(t, called, 1000-len(left))
+	require.IsIncreasing(t, called)
+	require.EqualValues(t, len(left), s.Stats().SessionEnded)
+	Audit(t, s.WaitingList)
+}
+
+// A waiter leaves early, and the others stay; the entry ends with the last.
+func TestJoin_WhoLeavesEarlyEndsNothingForTheOthers(t *testing.T) {
+	for _, firstIsAWait := range []bool{false, true} {
+		for _, order := range [][]int{{0, 1, 2, 3}, {3, 2, 1, 0}, {1, 0, 3, 2}, {2, 3, 0, 1}} {
+			var j journal
+			s := NewStage(Options{Capacity: 4, Timeout: Forever})
+			sessions := make([]Session, 4)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			var waits [4]*waitResult
+			if firstIsAWait {
+				waits[0] = goWait(s, ctx, "k", OfThree, nil, Note("note"), InSession(&sessions[0]))
+			} else {
+				require.NoError(t, s.Add("k", OfThree, j.done("0"), Note("note"), InSession(&sessions[0])))
+			}
+			s.Clock.Advance(time.Second)
+			require.NoError(t, s.Join("k", j.done("1"), InSession(&sessions[1])))
+			waits[2] = goWait(s, ctx, "k", OfThree, nil, OrJoin(), InSession(&sessions[2]))
+			require.NoError(t, s.Join("k", j.done("3"), InSession(&sessions[3])))
+			require.ErrorIs(t, s.Join("k", j.done("4")), ErrFull)
+			s.AckWith("k", 1, "one")
+			for n, i := range order {
+				p, found := s.Get("k")
+				require.True(t, found)
+				require.Equal(t, "note", p.Note)
+				require.Equal(t, FakeStart, p.Since)
+				require.Equal(t, 4-n, s.Len())
+				require.Equal(t, 1, sessions[i].End(ErrTest))
+				if waits[i] != nil {
+					<-waits[i].over
+					require.ErrorIs(t, waits[i].err, ErrTest)
+					require.Equal(t, EndSession, waits[i].out.End)
+					require.Len(t, slices.Collect(waits[i].out.Tally.Acked()), 1)
+				} else {
+					require.Equal(t, []string{fmt.Sprintf("%d: session ended", i)}, j.take())
+				}
+				Audit(t, s.WaitingList)
+			}
+			require.False(t, s.Has("k"))
+			require.Equal(t, AckUnknown, s.Ack("k", 2))
+			require.EqualValues(t, 4, s.Stats().SessionEnded)
+			require.NoError(t, s.Close())
+			require.Empty(t, j.take())
+		}
+	}
+}
+
+// The ctx of the first Wait was the entry's only deadline. When it leaves others behind they get another.
+func TestJoin_FirstWaitLeavesADeadlineBehind(t *testing.T) {
+	for _, timeout := range []time.Duration{10 * time.Second, Forever} {
+		for _, extended := range []bool{false, true} {
+			for _, leave := range []string{"ctx", "session"} {
+				var j journal
+				s := NewStage(Options{Timeout: timeout})
+				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+				defer cancel()
+				first := goWait(s, ctx, "k", OfThree, nil, InSession(s.Session))
+				p, _ := s.Get("k")
+				require.Equal(t, FakeStart.Add(Forever), p.Deadline)
+				s.Clock.Advance(time.Hour)
+				require.NoError(t, s.Join("k", j.done("joined")))
+				want := s.Clock.Now().Add(timeout)
+				if extended {
+					require.True(t, s.Extend("k", time.Minute))
+					want = s.Clock.Now().Add(time.Minute)
+				} else if timeout != Forever {
+					s.Clock.Advance(time.Minute)
+					want = s.Clock.Now().Add(timeout)
+				}
+				if leave == "ctx" {
+					cancel()
+				} else {
+					s.Session.End(nil)
+				}
+				<-first.over
+				p, _ = s.Get("k")
+				if timeout == Forever && !extended {
+					require.Equal(t, FakeStart.Add(Forever), p.Deadline)
+					s.Clock.Advance(100 * time.Hour)
+					require.Empty(t, j.take())
+					s.Complete("k", nil)
+					continue
+				}
+				require.Equal(t, want, p.Deadline)
+				Audit(t, s.WaitingList)
+				s.Clock.Advance(want.Sub(s.Clock.Now()) - 1)
+				require.Empty(t, j.take())
+				s.Clock.Advance(1)
+				require.Equal(t, []string{"joined: timed out"}, j.take())
+			}
+		}
+	}
+}
+
+func TestJoin_FailingSendEndsItForAll(t *testing.T) {
+	for _, how := range []Fate{Returns, Panics, Exits} {
+		for _, firstHasLeft := range []bool{false, true} {
+			var j journal
+			var joined *waitResult
+			want := error(ErrTest)
+			if how != Returns {
+				want = ErrNoReason
+			}
+			s := NewStage(Options{})
+			ended, _ := OutcomeOf(func() {
+				out, err := s.Wait(t.Context(), "k", OfThree, func() error {
+					require.NoError(t, s.Join("k", func(out Outcome[string]) {
+						require.ErrorIs(t, out.Err, want)
+						j.done("joined")(out)
+					}))
+					joined = goWait(s, t.Context(), "k", OfThree, func() error { t.Error("sent twice"); return nil }, OrJoin())
+					if firstHasLeft {
+						require.Equal(t, 1, s.Session.End(nil))
+						require.Equal(t, 2, s.Len())
+					}
+					how.Leave()
+					return ErrTest
+				}, OrJoin(), InSession(s.Session), OnSettled(time.Hour, j.settled))
+				require.Equal(t, map[bool]End{false: EndSendFailed, true: EndSession}[firstHasLeft], out.End)
+				require.Equal(t, out.Err, err)
+			})
+			require.Equal(t, how, ended)
+			<-joined.over
+			require.Equal(t, EndSendFailed, joined.out.End)
+			require.ErrorIs(t, joined.err, want)
+			require.Equal(t, []string{"joined: send failed"}, j.take())
+			requireGauges(t, s.WaitingList, 0, 1, 0)
+			Audit(t, s.WaitingList)
+		}
+	}
+}
+
+func TestJoin_CountsWaitersAndShowsOneEntry(t *testing.T) {
+	s := NewStage(Options{})
+	since := map[string]time.Time{}
+	join := func(name string) {
+		done := func(out Outcome[string]) { since[name] = out.Since }
+		if s.Has("k") {
+			require.NoError(t, s.Join("k", done))
+		} else {
+			require.NoError(t, s.Add("k", OfThree, done, Note("note")))
+		}
+		s.Clock.Advance(time.Second)
+	}
+	for _, end := range []func() int{
+		func() int { return s.FailAll(ErrTest) },
+		func() int {
+			asked := 0
+			return s.FailFunc(func(string) bool { asked++; require.Equal(t, 1, asked); return true }, ErrTest)
+		},
+		func() int { s.Clock.Advance(7 * time.Second); return 3 },
+		func() int { s.PeerDown(1, nil); n := s.PeerDown(2, nil); s.PeerUp(1); s.PeerUp(2); return n },
+		func() int { s.Ack("k", 1); return s.AckBatch([]string{"k", "k"}, 2) },
+		func() int { require.True(t, s.Complete("k", nil)); return 3 },
+		func() int { require.ErrorContains(t, s.Shutdown(over()), "gave back 3 parked"); return 3 },
+	} {
+		start := s.Clock.Now()
+		join("add")
+		join("first")
+		join("second")
+		p, _ := s.Get("k")
+		require.Equal(t, start, p.Since)
+		require.Equal(t, start.Add(10*time.Second), p.Deadline)
+		require.Equal(t, []Parked[string]{p}, slices.Collect(s.All()))
+		require.Equal(t, []Parked[string]{p}, s.Oldest(9))
+		requireGauges(t, s.WaitingList, 3, 0, 0)
+		require.Equal(t, 3, end())
+		require.Equal(t, map[string]time.Time{"add": start, "first": start.Add(time.Second), "second": start.Add(2 * time.Second)}, since)
+		clear(since)
+		Audit(t, s.WaitingList)
+	}
+	st := s.Stats()
+	require.Equal(t, [2]uint64{21, 14}, [2]uint64{st.Added, st.Joined})
+}
+
+func TestJoin_RefusalsInTheirOrder(t *testing.T) {
+	s := NewStage(Options{Capacity: 1})
+	ended := new(Session)
+	ended.End(ErrTest)
+	for name, option := range map[string]AddOption{"Timeout": Timeout(time.Second), "Note": Note(1), "OrJoin": OrJoin(),
+		"OnSettled": OnSettled(1, func(Tally) {}), "Remind": Remind(1, func(Tally) time.Duration { return 0 })} {
+		err := s.Join("k", Ignore, option, InSession(ended))
+		require.ErrorIs(t, err, ErrInvalidOption)
+		require.ErrorContains(t, err, name)
+		require.ErrorIs(t, s.Join("k", nil, option), ErrNilCallback)
+	}
+	check := func(want error, opts ...AddOption) {
+		t.Helper()
+		err := s.Join("k", func(Outcome[string]) { t.Error("called") }, opts...)
+		require.ErrorIs(t, err, want)
+		require.ErrorIs(t, err, ErrNotParked)
+		require.Zero(t, s.Session.Len())
+		Audit(t, s.WaitingList)
+	}
+	check(ErrSessionEnded, InSession(s.Session), InSession(ended))
+	check(ErrTest, InSession(ended))
+	check(ErrUnknownKey, InSession(s.Session))
+	require.NoError(t, s.Add("k", OfThree, Ignore, OnSettled(time.Hour, func(Tally) {})))
+	check(ErrSessionEnded, InSession(s.Session), InSession(ended))
+	check(ErrFull, InSession(s.Session))
+	s.Complete("k", nil)
+	check(ErrDuplicateKey, InSession(s.Session)) // it settles, and the list is full
+	require.NoError(t, s.Close())
+	check(ErrClosed, InSession(ended))
+	require.EqualValues(t, 10+7, s.Stats().Refused)
+	require.Zero(t, s.Stats().Joined)
+}
+
+// The client retries on a new connection, and then the old one ends.
+func TestRetries_TheNewConnectionGetsTheResult(t *testing.T) {
+	var j journal
+	s := NewStage(Options{})
+	before, after := new(Session), new(Session)
+	require.NoError(t, s.Add("request", OfThree, j.done("before"), InSession(before)))
+	require.ErrorIs(t, s.Add("request", OfThree, Ignore, InSession(after)), ErrDuplicateKey)
+	require.NoError(t, s.Join("request", j.done("after"), InSession(after)))
+	require.NoError(t, s.Join("request", j.done("again"), InSession(after)))
+	s.Ack("request", 1)
+	require.Equal(t, 1, before.End(ErrTest))
+	require.Equal(t, AckDecided, s.Ack("request", 2), "its answers were kept")
+	require.Equal(t, []string{"before: session ended", "after: reached", "again: reached"}, j.take())
+	require.NoError(t, s.Add("request", OfThree, j.done("1"), InSession(after)))
+	require.ErrorIs(t, s.Join("request", Ignore, InSession(after), InSession(before)), ErrSessionEnded)
+	require.NoError(t, s.Join("request", j.done("2"), InSession(after), InSession(after)))
+	require.Equal(t, 2, after.End(ErrTest), "one session may hold several waiters of an entry")
+	require.False(t, s.Has("request"))
+}
+
+// The last ack, two sessions and a ctx meet, and one more joins or begins anew.
+func TestJoin_EachWaiterOnceWhoeverEndsIt(t *testing.T) {
+	l := New[int](Options{Shards: 1, Capacity: 5})
+	var called [4]atomic.Int32
+	note := func(i int) Callback[int] { return func(Outcome[int]) { called[i].Add(1) } }
+	var a, b *Session
+	var late error
+	var wait Outcome[int]
+	var ctx context.Context
+	var cancel context.CancelFunc
+	Collide(Rounds(20_000), func() {
+		a, b = new(Session), new(Session)
+		ctx, cancel = context.WithCancel(context.Background())
+		for i := range called {
+			called[i].Store(0)
+		}
+		require.NoError(t, l.Add(1, All(1), note(0), InSession(a)))
+		require.NoError(t, l.Join(1, note(1), InSession(b)))
+		require.NoError(t, l.Join(1, note(2), InSession(b), InSession(a)))
+	}, func() {
+		l.FailAll(ErrTest)
+		for i := range 3 {
+			require.EqualValues(t, 1, called[i].Load(), "waiter %d", i)
+		}
+		require.Equal(t, late == nil, called[3].Load() == 1, "%v", late)
+		if wait.End == 0 { // it came too late, or it would have been parked
+			require.ErrorIs(t, wait.Err, context.Canceled)
+		}
+		require.Zero(t, a.Len()+b.Len())
+		requireGauges(t, l, 0, 0, 0)
+		Audit(t, l)
+	},
+		func() { a.End(nil); cancel() },
+		func() { b.End(nil) },
+		func() { l.Ack(1, 1) },
+		func() { late = l.Join(1, note(3)) },
+		func() { wait, _ = l.Wait(ctx, 1, All(1, 2), nil, OrJoin()) },
+	)
+	require.NoError(t, l.Close())
+}

@@ -1,0 +1,324 @@
+package rules
+
+import (
+	"runtime"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+	"weak"
+
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+// sends notes when a reminder is called, on a clock, and asks for pauses one after the other.
+type sends struct {
+	clock  *FakeClock
+	at     []time.Duration
+	pauses []time.Duration
+}
+
+func (s *sends) remind(Tally) (again time.Duration) {
+	s.at = append(s.at, s.clock.Now().Sub(FakeStart))
+	if len(s.pauses) == 0 {
+		return 0
+	}
+	again, s.pauses = s.pauses[0], s.pauses[1:]
+	return again
+}
+
+func TestRemind_AgainAfterThePauseItAsksFor(t *testing.T) {
+	s := NewStage(Options{})
+	backoff := sends{clock: s.Clock, pauses: []time.Duration{time.Second, 2 * time.Second, 4 * time.Second, 1, -1, time.Second}}
+	require.NoError(t, s.Add("k", OfThree, Ignore, Remind(time.Second, backoff.remind)))
+	next, _ := s.Clock.Next()
+	require.Equal(t, time.Second, next, "the timer is armed for the reminder")
+	s.Clock.Advance(time.Second - 1)
+	require.Empty(t, backoff.at)
+	s.Clock.Advance(10*time.Second - time.Second)
+	require.Equal(t, []time.Duration{1e9, 2e9, 4e9, 8e9, 8e9 + 1}, backoff.at)
+	require.EqualValues(t, 5, s.Stats().Reminded)
+	require.Equal(t, 1, s.Len(), "it is still parked")
+	s.Clock.Advance(1)
+	require.Zero(t, s.Len(), "its deadline was not moved")
+	require.Len(t, backoff.at, 5)
+	require.Len(t, backoff.pauses, 1)
+	Audit(t, s.WaitingList)
+}
+
+func TestRemind_CountsThePauseFromItsReturn(t *testing.T) {
+	s := NewStage(Options{ManualSweep: true})
+	called := 0
+	require.NoError(t, s.Add("k", OfThree, Ignore, Remind(time.Second, func(Tally) time.Duration {
+		called++
+		s.Clock.Advance(3 * time.Second) // it takes its time
+		return time.Second
+	}), Timeout(Forever)))
+	s.Clock.Advance(time.Second)
+	require.Zero(t, s.Sweep(), "a reminder is no expiry")
+	require.Zero(t, s.Sweep())
+	s.Clock.Advance(time.Second - 1)
+	require.Zero(t, s.Sweep())
+	require.Equal(t, 1, called)
+	s.Clock.Advance(1)
+	require.Zero(t, s.Sweep())
+	require.Equal(t, 2, called)
+	require.Zero(t, s.Clock.Armed(), "its owner sweeps")
+}
+
+func TestRemind_TellsTheTallySoFar(t *testing.T) {
+	var j journal
+	s := NewStage(Options{})
+	require.NoError(t, s.Add("k", All(1, 2, 3, 4), Ignore, Remind(time.Second, func(tally Tally) time.Duration {
+		j.settled(tally)
+		_, decided := tally.Decider()
+		require.False(t, decided)
+		return time.Second
+	})))
+	s.Ack("k", 1)
+	s.PeerDown(4, ErrTest)
+	require.Zero(t, s.Len(), "all of four")
+	require.NoError(t, s.Add("k", AtLeast(3, 1, 2, 3, 4), Ignore, Remind(time.Second, func(tally Tally) time.Duration {
+		j.settled(tally)
+		return time.Second
+	})))
+	s.Ack("k", 1)
+	s.Clock.Advance(time.Second)
+	s.PeerUp(4)
+	s.AckWith("k", 2, "two")
+	s.Clock.Advance(time.Second)
+	require.Equal(t, []string{"settled: acked [1] refused [4] missing [2 3]", "settled: acked [1 2] refused [] missing [3 4]"}, j.take())
+}
+
+func TestRemind_NotAgainAfterAPanicOrExit(t *testing.T) {
+	for _, how := range []Fate{Panics, Exits} {
+		s := NewStage(Options{OnPanic: func(key, value any, _ []byte) { require.Equal(t, [2]any{"k", "fate"}, [2]any{key, value}) }})
+		called := 0
+		require.NoError(t, s.Add("k", OfThree, Ignore, Timeout(time.Hour), Remind(time.Second, func(Tally) time.Duration {
+			called++
+			how.Leave()
+			return time.Second
+		})))
+		other := sends{clock: s.Clock, pauses: []time.Duration{time.Second}}
+		require.NoError(t, s.Add("other", OfThree, Ignore, Timeout(time.Hour), Remind(time.Second, other.remind)))
+		OutcomeOf(func() { s.Clock.Advance(time.Minute) })
+		s.Clock.Advance(0)
+		require.Equal(t, 1, called)
+		require.Len(t, other.at, 2, "others are reminded of all the same")
+		require.EqualValues(t, map[Fate]int{Panics: 1, Exits: 0}[how], s.Stats().CallbackPanics)
+		requireGauges(t, s.WaitingList, 2, 0, 0)
+		require.EqualValues(t, 3, s.Stats().Reminded)
+		Audit(t, s.WaitingList)
+	}
+}
+
+func TestRemind_ThatStillRunsKeepsNothingOfItsEntryAlive(t *testing.T) {
+	type payload = [1 << 20]byte
+	s := NewStage(Options{ManualSweep: true})
+	begun, release := make(chan struct{}), make(chan struct{})
+	defer close(release)
+	var held []weak.Pointer[payload]
+	hold := func() *payload {
+		p := new(payload)
+		held = append(held, weak.Make(p))
+		return p
+	}
+	done, settled := hold(), hold()
+	require.NoError(t, s.Add("k", OfThree, func(Outcome[string]) { done[0]++ }, Note(hold()),
+		OnSettled(time.Hour, func(Tally) { settled[0]++ }),
+		Remind(time.Second, func(Tally) time.Duration { close(begun); <-release; return 0 })))
+	s.Clock.Advance(time.Second)
+	go s.Sweep()
+	<-begun
+	for peer := range PeerID(3) {
+		s.AckWith("k", peer+1, hold())
+	}
+	runtime.GC()
+	for i, p := range held {
+		require.True(t, p.Value() == nil, "%d: the entry has ended and settled", i)
+	}
+}
+
+func TestRemind_NotAfterTheEnd(t *testing.T) {
+	for _, ending := range Endings {
+		s := NewStage(Options{})
+		late := sends{clock: s.Clock}
+		require.NoError(t, s.Add("k", OfThree, Ignore, Timeout(time.Hour), InSession(s.Session),
+			Remind(time.Hour, late.remind), OnSettled(2*time.Hour, func(Tally) {})))
+		ending.Run(s, "k") // the deadline and the reminder at once: it only ends
+		s.Clock.Advance(3 * time.Hour)
+		require.Empty(t, late.at, ending.Name)
+		require.Zero(t, s.Stats().Reminded)
+		Audit(t, s.WaitingList)
+	}
+}
+
+// The function ends its entry, and asks to be called again.
+func TestRemind_ThatEndsItsEntryIsNotCalledAgain(t *testing.T) {
+	for _, ending := range Endings {
+		if ending.End == EndTimedOut {
+			continue // an Advance inside another only moves the target
+		}
+		var j journal
+		s := NewStage(Options{})
+		require.NoError(t, s.Add("k", OfThree, func(out Outcome[string]) {
+			j.done("k")(out)
+			_ = s.Add("k", OfThree, Ignore, Timeout(Forever)) // the next use of the key has no reminder
+		}, Timeout(time.Hour), InSession(s.Session), Remind(time.Second, func(Tally) time.Duration {
+			j.note("begins")
+			ending.Run(s, "k")
+			j.note("ends")
+			return time.Second
+		})))
+		s.Clock.Advance(2 * time.Minute)
+		require.Equal(t, []string{"begins", "k: " + ending.End.String(), "ends"}, j.take(), ending.Name)
+		requireGauges(t, s.WaitingList, s.Len(), 0, 0)
+		Audit(t, s.WaitingList)
+	}
+}
+
+func TestRemind_OneAtATimeAndTheEndOvertakesIt(t *testing.T) {
+	var j journal
+	h := new(holder)
+	s := NewStage(Options{Executor: h.submit})
+	require.NoError(t, s.Add("k", OfThree, j.done("k"), Timeout(time.Hour), Remind(time.Second, func(Tally) time.Duration {
+		j.note("reminded")
+		return time.Second
+	})))
+	s.Clock.Advance(time.Minute)
+	require.Len(t, h.runs, 1, "the next comes after the first is back")
+	requireGauges(t, s.WaitingList, 1, 0, 1)
+	h.next()
+	requireGauges(t, s.WaitingList, 1, 0, 0)
+	s.Clock.Advance(time.Second)
+	require.Len(t, h.runs, 1)
+	s.Complete("k", nil)
+	requireGauges(t, s.WaitingList, 0, 0, 2)
+	require.Len(t, h.runs, 2, "a run for each call")
+	reminder := h.runs[0]
+	h.runs = h.runs[1:]
+	h.next()
+	armed, _ := s.Clock.Next()
+	reminder()
+	next, _ := s.Clock.Next()
+	require.Equal(t, armed, next, "nothing is to come")
+	require.Equal(t, []string{"reminded", "k: completed", "reminded"}, j.take())
+	s.Clock.Advance(time.Hour)
+	require.Empty(t, h.runs)
+	require.EqualValues(t, 2, s.Stats().Reminded)
+	Audit(t, s.WaitingList)
+}
+
+func TestRemind_MayOverlapAWaitsSend(t *testing.T) {
+	s := NewStage(Options{})
+	hedge := sends{clock: s.Clock, pauses: []time.Duration{time.Second}}
+	out, err := s.Wait(t.Context(), "k", OfThree, func() error {
+		s.Clock.Advance(5 * time.Second)
+		require.Len(t, hedge.at, 2)
+		s.Ack("k", 1)
+		s.Ack("k", 3)
+		return nil
+	}, Remind(time.Second, hedge.remind))
+	require.NoError(t, err)
+	require.Equal(t, EndReached, out.End)
+	s.Clock.Advance(time.Hour)
+	require.Len(t, hedge.at, 2)
+	Audit(t, s.WaitingList)
+}
+
+func TestRemind_ExtendDoesNotMoveIt(t *testing.T) {
+	s := NewStage(Options{})
+	r := sends{clock: s.Clock, pauses: []time.Duration{5 * time.Second}}
+	require.NoError(t, s.Add("k", OfThree, Ignore, Timeout(2*time.Second), Remind(3*time.Second, r.remind)))
+	require.True(t, s.Extend("k", time.Minute))
+	s.Clock.Advance(4 * time.Second)
+	require.True(t, s.Extend("k", 5*time.Second)) // before the next reminder, at 8
+	s.Clock.Advance(4 * time.Second)
+	require.Equal(t, []time.Duration{3e9, 8e9}, r.at)
+	s.Clock.Advance(time.Second)
+	require.Zero(t, s.Len())
+	Audit(t, s.WaitingList)
+}
+
+// The reminder belongs to the entry: it goes on when the waiter that asked for it has left.
+func TestRemind_GoesOnWhileOneWaiterIsLeft(t *testing.T) {
+	s := NewStage(Options{})
+	r := sends{clock: s.Clock, pauses: []time.Duration{1e9, 1e9, 1e9, 1e9, 1e9}}
+	require.NoError(t, s.Add("k", OfThree, Ignore, InSession(s.Session), Remind(time.Second, r.remind)))
+	require.NoError(t, s.Join("k", Ignore))
+	s.Clock.Advance(time.Second)
+	require.Equal(t, 1, s.Session.End(nil))
+	s.Clock.Advance(2 * time.Second)
+	require.Len(t, r.at, 3)
+	s.Complete("k", nil)
+	s.Clock.Advance(time.Minute)
+	require.Len(t, r.at, 3)
+}
+
+func TestRemind_DoneWaitsForIt(t *testing.T) {
+	s := NewStage(Options{})
+	require.NoError(t, s.Add("k", OfThree, Ignore, Remind(time.Second, func(Tally) time.Duration {
+		require.NoError(t, s.Close())
+		requireGauges(t, s.WaitingList, 0, 0, 1)
+		require.False(t, IsClosed(s.Done()))
+		return time.Second
+	})))
+	s.Clock.Advance(time.Minute)
+	require.True(t, IsClosed(s.Done()))
+	require.Zero(t, s.Clock.Armed())
+}
+
+// Two sweeps, the end and an early deadline race a reminder that asks for the shortest pause.
+func TestRemind_OneAtATimeWhoeverSweeps(t *testing.T) {
+	var done, running, reminded atomic.Int32
+	clock := NewFakeClock(FakeStart)
+	l := New[int](Options{Clock: clock, ManualSweep: true, Shards: 1})
+	Collide(Rounds(20_000), func() {
+		done.Store(0)
+		reminded.Store(0)
+		require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { done.Add(1) }, Remind(1, func(Tally) time.Duration {
+			if running.Add(1) > 1 {
+				t.Error("two at a time")
+			}
+			reminded.Add(1)
+			clock.Advance(1)
+			running.Add(-1)
+			return 1
+		})))
+		clock.Advance(1)
+	}, func() {
+		require.EqualValues(t, 1, done.Load())
+		require.LessOrEqual(t, reminded.Load(), int32(4))
+		requireGauges(t, l, 0, 0, 0)
+	},
+		func() { l.Sweep(); l.Sweep() },
+		func() { l.Sweep(); l.Sweep() },
+		func() { l.Ack(1, 1) },
+	)
+	Audit(t, l)
+}
+
+// The timer of an emptied list does not hold it for longer than a minute.
+func TestIdleList_IsCollectedWithinAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var lists []weak.Pointer[WaitingList[int]]
+		for range 2000 {
+			l := New[int](Options{Timeout: 24 * time.Hour, Shards: 1})
+			require.NoError(t, l.Add(1, OfThree, Ignore, Remind(12*time.Hour, func(Tally) time.Duration { return 0 }),
+				OnSettled(time.Hour, func(Tally) {})))
+			require.True(t, l.Complete(1, nil))
+			require.Equal(t, AckCounted, l.Ack(1, 1))
+			l.Ack(1, 2)
+			l.Ack(1, 3)
+			lists = append(lists, weak.Make(l))
+		}
+		time.Sleep(time.Minute + time.Second)
+		runtime.GC()
+		runtime.GC()
+		for i, l := range lists {
+			require.Nil(t, l.Value(), "list %d", i)
+		}
+	})
+}

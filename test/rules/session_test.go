@@ -1,0 +1,426 @@
+package rules
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+func TestSession_EndGivesBackItsPermits(t *testing.T) {
+	var outs Outcomes[int]
+	var s Session
+	l := New[int](Options{Capacity: 60})
+	defer l.Close()
+	for i := range 50 {
+		require.NoError(t, l.Add(i, OfThree, outs.Note, InSession(&s)))
+	}
+	for i := range 10 {
+		require.NoError(t, l.Add(100+i, OfThree, outs.Note))
+	}
+	require.Equal(t, 50, s.Len())
+	require.ErrorIs(t, l.Add(999, OfThree, Ignore), ErrFull)
+
+	require.Equal(t, 50, s.End(ErrTest))
+
+	require.Zero(t, s.Len())
+	require.Equal(t, 10, l.Len())
+	for _, out := range outs.Take() {
+		require.Less(t, out.Key, 50)
+		require.Equal(t, EndSession, out.End)
+		require.ErrorIs(t, out.Err, ErrSessionEnded)
+		require.ErrorIs(t, out.Err, ErrTest)
+		require.NotErrorIs(t, out.Err, ErrNotParked)
+	}
+	RequireRoom(t, l, 50)
+	require.EqualValues(t, 50, l.Stats().SessionEnded)
+}
+
+func TestSession_SecondEndKeepsTheFirstCause(t *testing.T) {
+	first, second := errors.New("first"), errors.New("second")
+	for _, cause := range []error{first, nil} {
+		want := cause
+		if cause == nil {
+			want = ErrNoReason
+		}
+		var s Session
+		l := New[int](Options{})
+		require.Zero(t, s.End(cause))
+		require.Zero(t, s.End(second))
+		err := l.Add(1, OfThree, func(Outcome[int]) { t.Error("called") }, InSession(&s))
+		require.ErrorIs(t, err, ErrNotParked)
+		require.ErrorIs(t, err, ErrSessionEnded)
+		require.ErrorIs(t, err, want)
+		require.NotErrorIs(t, err, second)
+		out, err := l.Wait(t.Context(), 1, OfThree, func() error { t.Error("sent"); return nil }, InSession(&s))
+		require.ErrorIs(t, err, ErrSessionEnded)
+		require.Zero(t, out.End)
+		require.Zero(t, s.Len())
+		require.NoError(t, l.Add(1, OfThree, Ignore, InSession(nil)), "the list is not harmed")
+		require.NoError(t, l.Close())
+	}
+}
+
+func TestSession_NilCauseIsNeverASuccess(t *testing.T) {
+	var outs Outcomes[int]
+	var s Session
+	l := New[int](Options{})
+	require.NoError(t, l.Add(1, OfThree, outs.Note, InSession(&s)))
+	require.Equal(t, 1, s.End(nil))
+	out := outs.One(t)
+	require.ErrorIs(t, out.Err, ErrSessionEnded)
+	require.ErrorIs(t, out.Err, ErrNoReason)
+}
+
+func TestSession_EntryThatEndedOtherwiseHasLeftIt(t *testing.T) {
+	for _, ending := range Endings {
+		if ending.End == EndSession {
+			continue
+		}
+		var outs Outcomes[string]
+		s := NewStage(Options{})
+		require.NoError(t, s.Add("neighbour", External(), Ignore, InSession(s.Session), Timeout(10*time.Hour)))
+		s.Park(t, "k", func(out Outcome[string]) {
+			require.NotContains(t, []int{2}, s.Session.Len(), "it leaves before its callback")
+			outs.Note(out)
+		})
+		require.Equal(t, 2, s.Session.Len())
+		ending.Run(s, "k")
+		require.Equal(t, ending.End, outs.One(t).End)
+		left := s.Len()
+		require.Equal(t, left, s.Session.Len(), ending.Name)
+		require.Equal(t, left, s.Session.End(nil), ending.Name)
+		require.Empty(t, outs.Take())
+		Audit(t, s.WaitingList)
+	}
+}
+
+func TestSession_LateEndOfTheOldConnectionSparesTheNew(t *testing.T) {
+	var outs Outcomes[int]
+	before, after := new(Session), new(Session)
+	l := New[int](Options{})
+	for i := range 20 {
+		require.NoError(t, l.Add(i, OfThree, outs.Note, InSession(before)))
+	}
+	for i := range 20 { // the connection is back before anybody noticed that it was gone
+		require.NoError(t, l.Add(100+i, OfThree, outs.Note, InSession(after)))
+	}
+	for i := range 10 { // and has some of its requests answered and made again
+		l.Complete(i, nil)
+		require.NoError(t, l.Add(i, OfThree, outs.Note, InSession(after)))
+	}
+	outs.Take()
+	require.Equal(t, 10, before.End(ErrTest))
+	for _, out := range outs.Take() {
+		require.GreaterOrEqual(t, out.Key, 10)
+		require.Less(t, out.Key, 20)
+	}
+	require.Equal(t, 30, after.Len())
+	require.Equal(t, 30, l.Len())
+	require.Equal(t, 30, after.End(ErrTest))
+	Audit(t, l)
+}
+
+func TestSession_HoldsEntriesOfSeveralLists(t *testing.T) {
+	var s Session
+	ints, names, marks := New[int](Options{}), New[string](Options{}), NewWatermarkList[int](0, Options{})
+	called := map[string]int{}
+	all := func(key any) { // whatever is called first: all is over by then
+		called[fmt.Sprint(key)]++
+		require.Zero(t, s.Len())
+		require.Zero(t, ints.Len()+names.Len()+marks.Len())
+		require.Equal(t, AckUnknown, ints.Ack(1, 1))
+		require.Equal(t, AckUnknown, names.Ack("a", 1))
+		require.Zero(t, marks.Advance(0))
+	}
+	for i := range 20 {
+		require.NoError(t, ints.Add(i, Majority(1), func(out Outcome[int]) { all(out.Key) }, InSession(&s)))
+		require.NoError(t, names.Add(string(rune('a'+i)), Majority(1), func(out Outcome[string]) { all(out.Key) }, InSession(&s)))
+		require.NoError(t, marks.Add(100+i, func(out Outcome[int]) { all(out.Key) }, InSession(&s)))
+	}
+	require.Equal(t, 60, s.Len())
+	require.Equal(t, 60, s.End(nil))
+	require.Len(t, called, 60)
+	for key, n := range called {
+		require.Equal(t, 1, n, key)
+	}
+	Audit(t, ints)
+	Audit(t, names)
+}
+
+func TestSession_OfManyListsEndsEachOnce(t *testing.T) {
+	var s Session
+	var called int
+	lists := make([]*WatermarkList[int], 500)
+	for i := range lists {
+		lists[i] = NewWatermarkList(0, Options{ManualSweep: true})
+	}
+	for i := range 5000 {
+		require.NoError(t, lists[i%len(lists)].Add(i+1, func(Outcome[int]) { called++ }, InSession(&s)))
+	}
+	require.Equal(t, 5000, s.End(nil))
+	require.Equal(t, 5000, called)
+	require.Zero(t, s.Len())
+}
+
+func TestSession_EndClaimsAllBeforeItCalls(t *testing.T) {
+	var s, next Session
+	l := New[int](Options{})
+	ended := map[int]int{}
+	for i := range 200 {
+		require.NoError(t, l.Add(i, Majority(1), func(out Outcome[int]) {
+			ended[out.Key]++
+			for j := range 200 {
+				require.Equal(t, AckUnknown, l.Ack(j, 1), "it is not claimed yet")
+			}
+			require.ErrorIs(t, l.Add(out.Key, Majority(1), Ignore, InSession(&s)), ErrSessionEnded)
+			require.NoError(t, l.Add(1000+out.Key, Majority(1), Ignore, InSession(&next)))
+			require.Zero(t, s.End(ErrTest))
+		}, InSession(&s)))
+	}
+	require.Equal(t, 200, s.End(nil))
+	require.Len(t, ended, 200)
+	require.Equal(t, 200, next.Len())
+	require.Equal(t, 200, next.End(nil))
+}
+
+func TestSession_EndWakesAWaitBeforeItCalls(t *testing.T) {
+	var s Session
+	l := New[int](Options{})
+	// The callback would wait for ever if the waiter were not woken before it.
+	woken := make(chan struct{})
+	for i := range 50 {
+		require.NoError(t, l.Add(i, OfThree, func(Outcome[int]) { <-woken }, InSession(&s)))
+	}
+	done := make(chan struct{})
+	out, err := l.Wait(t.Context(), 99, OfThree, func() error {
+		go func() { defer close(done); s.End(ErrTest) }()
+		return nil
+	}, InSession(&s))
+	close(woken)
+	<-done
+	require.Equal(t, EndSession, out.End)
+	require.ErrorIs(t, err, ErrSessionEnded)
+	require.ErrorIs(t, err, ErrTest)
+}
+
+// The callbacks of each list wait until the waiters of all lists are awake. They would wait for ever if End
+// went from list to list.
+func TestSession_EndWakesTheWaitsOfEveryListBeforeItCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s Session
+		var woken sync.WaitGroup
+		ints, names, marks := New[int](Options{}), New[string](Options{Executor: InOrder()}), NewWatermarkList(0, Options{})
+		check := func(end End, err error) {
+			assert.Equal(t, EndSession, end)
+			assert.ErrorIs(t, err, ErrTest)
+			woken.Done()
+		}
+		woken.Add(3)
+		go func() { out, err := ints.Wait(t.Context(), 0, OfThree, nil, InSession(&s)); check(out.End, err) }()
+		go func() { out, err := names.Wait(t.Context(), "", OfThree, nil, InSession(&s)); check(out.End, err) }()
+		go func() { out, err := marks.Wait(t.Context(), 1, InSession(&s)); check(out.End, err) }()
+		synctest.Wait()
+		for i := range 20 {
+			require.NoError(t, ints.Add(1+i, OfThree, func(Outcome[int]) { woken.Wait() }, InSession(&s)))
+			require.NoError(t, names.Add(string(rune('a'+i)), OfThree, func(Outcome[string]) { woken.Wait() }, InSession(&s)))
+			require.NoError(t, marks.Add(1+i, func(Outcome[int]) { woken.Wait() }, InSession(&s)))
+		}
+		require.Equal(t, 63, s.End(ErrTest))
+		require.NoError(t, errors.Join(ints.Close(), names.Close(), marks.Close()))
+		<-names.Done()
+	})
+}
+
+// Both lists are closing and wait for their only entry. Each has to learn that it is empty.
+func TestSession_EndLetsTwoClosingListsBeDone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s Session
+		lists := [2]*WaitingList[int]{New[int](Options{}), New[int](Options{})}
+		errs := make(chan error, len(lists))
+		for _, l := range lists {
+			require.NoError(t, l.Add(1, OfThree, Ignore, InSession(&s)))
+			go func() { errs <- l.Shutdown(context.Background()) }()
+		}
+		synctest.Wait()
+		require.Equal(t, 2, s.End(nil))
+		for _, l := range lists {
+			require.NoError(t, <-errs)
+			<-l.Done()
+		}
+	})
+}
+
+// Two scopes, such as a connection and a term of leadership, in the order of the options and in the other.
+func TestSession_EntryOfTwoEndsWithTheFirstAndLeavesTheOther(t *testing.T) {
+	for first := range 2 {
+		var sessions [2]Session
+		var outs Outcomes[int]
+		l := New[int](Options{})
+		in := []AddOption{InSession(&sessions[0]), InSession(nil), InSession(&sessions[1]), InSession(&sessions[0])}
+		require.NoError(t, l.Add(1, OfThree, func(out Outcome[int]) {
+			require.Zero(t, sessions[0].Len()+sessions[1].Len())
+			outs.Note(out)
+		}, in...))
+		require.Equal(t, 1, sessions[0].Len(), "the same one twice is once")
+		require.Equal(t, 1, sessions[1].Len())
+
+		require.Equal(t, 1, sessions[first].End(ErrTest))
+		out := outs.One(t)
+		require.Equal(t, EndSession, out.End)
+		require.ErrorIs(t, out.Err, ErrTest)
+		require.ErrorIs(t, l.Add(1, OfThree, outs.Note, in...), ErrTest)
+		require.Zero(t, sessions[1-first].Len(), "a refused one has left it again")
+		require.Zero(t, sessions[1-first].End(io.EOF))
+		want := []error{ErrTest, io.EOF}
+		if first == 1 {
+			slices.Reverse(want)
+		}
+		err := l.Add(1, OfThree, outs.Note, in...)
+		require.ErrorIs(t, err, want[0], "that of the first given that has ended")
+		require.NotErrorIs(t, err, want[1])
+		require.Empty(t, outs.Take())
+		Audit(t, l)
+		require.NoError(t, l.Close())
+	}
+}
+
+func TestSession_EndsOfTwoThatShareAnEntryCallOnce(t *testing.T) {
+	l := New[int](Options{ManualSweep: true})
+	var a, b *Session
+	var called atomic.Int32
+	var byA, byB, held int
+	Collide(Rounds(20_000), func() {
+		a, b = new(Session), new(Session)
+		called.Store(0)
+		require.NoError(t, l.Add(1, OfThree, func(Outcome[int]) { called.Add(1) }, InSession(a), InSession(b)))
+		require.NoError(t, l.Add(2, OfThree, func(Outcome[int]) { called.Add(1) }, InSession(b), InSession(a)))
+	}, func() {
+		require.EqualValues(t, 2, called.Load())
+		require.Equal(t, 2, byA+byB)
+		require.LessOrEqual(t, held, 4)
+		require.Zero(t, a.Len()+b.Len())
+		require.Zero(t, l.Len())
+		CheckInvariants(t, a)
+		CheckInvariants(t, b)
+	},
+		func() { byA = a.End(nil) },
+		func() { byB = b.End(nil) },
+		func() { held = a.Len() + b.Len() },
+	)
+	Audit(t, l)
+}
+
+func TestSession_AddRacingEndIsRefusedOrEnded(t *testing.T) {
+	l := New[int](Options{ManualSweep: true})
+	var s *Session
+	var errs [2]error
+	var called [2]atomic.Int32
+	var ended int
+	add := func(i int) func() {
+		return func() { errs[i] = l.Add(i, OfThree, func(Outcome[int]) { called[i].Add(1) }, InSession(s)) }
+	}
+	Collide(Rounds(50_000), func() {
+		s = new(Session)
+		called[0].Store(0)
+		called[1].Store(0)
+	}, func() {
+		parked := 0
+		for i, err := range errs {
+			if err == nil {
+				parked++
+				require.EqualValues(t, 1, called[i].Load())
+			} else {
+				require.ErrorIs(t, err, ErrSessionEnded)
+				require.Zero(t, called[i].Load())
+			}
+		}
+		require.Equal(t, parked, ended)
+		require.Zero(t, l.Len())
+		require.Zero(t, s.Len())
+	}, add(0), add(1), func() { ended = s.End(nil) })
+}
+
+func TestSession_EndRacingOtherEndsCallsOnce(t *testing.T) {
+	l := New[int](Options{ManualSweep: true})
+	var s *Session
+	var called atomic.Int32
+	var bySession int
+	var byAck AckResult
+	Collide(Rounds(50_000), func() {
+		s = new(Session)
+		called.Store(0)
+		for i := range 3 {
+			require.NoError(t, l.Add(i, Majority(1), func(Outcome[int]) { called.Add(1) }, InSession(s)))
+		}
+	}, func() {
+		require.EqualValues(t, 3, called.Load())
+		require.Equal(t, byAck == AckDecided, bySession == 2, "%d ended with the session, the ack was %v", bySession, byAck)
+		require.Zero(t, s.Len())
+		require.Zero(t, l.Len())
+	}, func() { bySession = s.End(nil) }, func() { byAck = l.Ack(1, 1) })
+	Audit(t, l)
+}
+
+// The last of many sessions ends while a request is on its way into them. Then it is in none of them, holds no place,
+// and nothing is called.
+func TestSession_ThatEndsWhileARequestEntersLeavesItNowhere(t *testing.T) {
+	type park func(l subject, done Callback[int], in []AddOption) error
+	add := func(l subject, done Callback[int], in []AddOption) error { return l.add(12, done, in...) }
+	join := func(l subject, done Callback[int], in []AddOption) error {
+		return l.(hashedSubject).Join(11, done, in...)
+	}
+	for name, c := range map[string]struct {
+		kind kind
+		park park
+	}{"Add": {kinds[0], add}, "Join": {kinds[0], join}, "Add to a WatermarkList": {kinds[1], add}} {
+		l := c.kind.make(Options{ManualSweep: true, Capacity: 2})
+		require.NoError(t, l.add(11, Ignore))
+		var sessions []Session
+		var in []AddOption
+		var err error
+		var called atomic.Int32
+		var over atomic.Bool
+		ended, refused := 0, 0
+		Collide(Rounds(10_000), func() {
+			sessions, in = make([]Session, 500), in[:0]
+			for i := range sessions {
+				in = append(in, InSession(&sessions[i]))
+			}
+			called.Store(0)
+			over.Store(false)
+		}, func() {
+			if err != nil {
+				refused++
+				require.ErrorIs(t, err, ErrSessionEnded, name)
+			}
+			require.Equal(t, err == nil, ended == 1, name)
+			require.EqualValues(t, ended, called.Load(), name)
+			require.Zero(t, sessions[0].Len(), name)
+			require.Equal(t, 1, l.Len(), name)
+			Audit(t, l)
+		}, func() {
+			err = c.park(l, func(Outcome[int]) { called.Add(1) }, in)
+			over.Store(true)
+		}, func() {
+			for sessions[0].Len() == 0 && !over.Load() { // until it has entered the first
+				runtime.Gosched()
+			}
+			ended = sessions[len(sessions)-1].End(ErrTest)
+		})
+		t.Logf("%s: %d were refused on their way", name, refused)
+		require.NoError(t, l.Close())
+	}
+}

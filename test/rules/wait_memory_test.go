@@ -1,0 +1,216 @@
+package rules
+
+import (
+	"context"
+	"maps"
+	"runtime"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+// What a Wait brings along is used again by others, inside and outside of bubbles. The runtime ends a process that
+// uses a bubble's channel outside it, and in a bubble time stands still for a goroutine that blocks on another's.
+func TestWait_MemoryCrossesTheBorderOfABubble(t *testing.T) {
+	blocks := func(t *testing.T, l *WaitingList[int]) {
+		out, err := l.Wait(t.Context(), 1, External(), func() error {
+			go func() {
+				for range 100 { // mostly the Wait has blocked by then
+					runtime.Gosched()
+				}
+				l.Complete(1, nil)
+			}()
+			return nil
+		})
+		require.NoError(t, err)
+		require.Equal(t, EndCompleted, out.End)
+	}
+	own := func(t *testing.T) {
+		l := New[int](Options{})
+		blocks(t, l)
+		require.NoError(t, l.Close())
+	}
+	shared := New[int](Options{Clock: NewFakeClock(time.Time{})})
+	for i := range 10 {
+		marks := NewWatermarkList[int](0, Options{})
+		made := New[int](Options{}) // outside, and used in one bubble
+		clocked := New[int](Options{Clock: struct{ Clock }{SystemClock()}})
+		for _, wait := range []func(*testing.T){
+			own,
+			func(t *testing.T) { blocks(t, shared) },
+			func(t *testing.T) { blocks(t, made) },
+			func(t *testing.T) { blocks(t, clocked) },
+			func(t *testing.T) {
+				l := New[int](Options{})
+				out, _ := l.Wait(t.Context(), 1, External(), nil, Timeout(time.Second))
+				require.Equal(t, EndTimedOut, out.End)
+				require.NoError(t, l.Close())
+			},
+			func(t *testing.T) {
+				go func() {
+					for range 100 {
+						runtime.Gosched()
+					}
+					marks.Advance(1)
+				}()
+				_, err := marks.Wait(t.Context(), 1)
+				require.NoError(t, err)
+			},
+		} {
+			if i%2 == 1 { // nothing is left: the bubble makes what is used outside
+				runtime.GC()
+				runtime.GC()
+			}
+			synctest.Test(t, wait)
+			own(t) // uses what the bubble has left, and leaves a channel for the next
+		}
+	}
+	require.NoError(t, shared.Close())
+}
+
+func TestClaim_WaitAllocatesNothing(t *testing.T) {
+	if UnderRace() {
+		t.Skip("the race detector allocates")
+	}
+	l, w := New[uint64](Options{}), NewWatermarkList[uint64](0, Options{})
+	sent := make(chan uint64)
+	go func() { // the peers
+		for key := range sent {
+			l.Ack(key, 1)
+			l.Ack(key, 2)
+			w.Advance(key)
+		}
+	}()
+	defer close(sent)
+	key := uint64(0)
+	send := func() error { sent <- key; return nil }
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	defer cancel()
+	for name, wait := range map[string]func() error{
+		"WaitingList": func() error {
+			key++
+			_, err := l.Wait(ctx, key, OfThree, send)
+			return err
+		},
+		"with a timeout": func() error {
+			key++
+			_, err := l.Wait(ctx, key, OfThree, send, Timeout(time.Minute))
+			return err
+		},
+		"WatermarkList": func() error {
+			key++
+			_ = send()
+			_, err := w.Wait(ctx, key, Timeout(time.Minute))
+			return err
+		},
+	} {
+		require.NoError(t, wait()) // what is used again is made once
+		var err error
+		assert.Zero(t, testing.AllocsPerRun(1000, func() {
+			if e := wait(); e != nil {
+				err = e
+			}
+		}), name)
+		require.NoError(t, err)
+	}
+	require.NoError(t, l.Close())
+	require.NoError(t, w.Close())
+}
+
+// An ack has claimed the Wait when its ctx ends. It must not return, and leave its memory to others, before it is woken.
+func TestWait_ThatIsClaimedStaysUntilItIsWoken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		clock, acking := NewHandClock(), false
+		clock.Bend = func(now time.Time) time.Time {
+			if acking { // OnEnd needs the time, between the claim and the waking
+				cancel()
+				synctest.Wait()
+			}
+			return now
+		}
+		l := New[int](Options{Clock: clock, OnEnd: func(Ended) {}})
+		var out Outcome[int]
+		go func() { out, _ = l.Wait(ctx, 1, Majority(1), nil) }()
+		synctest.Wait()
+		acking = true
+		require.Equal(t, AckDecided, l.Ack(1, 1))
+		synctest.Wait()
+		require.Equal(t, EndReached, out.End)
+	})
+}
+
+// A Wait uses the memory of one that is over. These must not meet in it.
+func TestWait_HasNothingToDoWithAnEarlierOne(t *testing.T) {
+	for range 10 { // memory is not always used again
+		l := New[int](Options{})
+		_, err := l.Wait(t.Context(), 1, Majority(1), func() error { l.AckWith(1, 1, "payload"); return nil })
+		require.NoError(t, err)
+		out, err := l.Wait(t.Context(), 2, Majority(1), func() error { l.Ack(2, 1); return nil })
+		require.NoError(t, err)
+		require.Empty(t, maps.Collect(out.Tally.Responses()))
+
+		// A reminder of the first returns while the second is parked, and asks for another.
+		s := NewStage(Options{})
+		running, release, over := make(chan struct{}), make(chan struct{}), make(chan struct{})
+		_, err = s.Wait(t.Context(), "first", Majority(1), func() error {
+			go func() { defer close(over); s.Clock.Advance(time.Second) }()
+			<-running
+			s.Ack("first", 1)
+			return nil
+		}, Remind(time.Second, func(Tally) time.Duration { close(running); <-release; return time.Second }))
+		require.NoError(t, err)
+		_, err = s.Wait(t.Context(), "second", Majority(1), func() error {
+			close(release)
+			<-over
+			s.Ack("second", 1)
+			return nil
+		})
+		require.NoError(t, err)
+	}
+}
+
+// End has taken the first Wait out of the session, and reads the clock. By then that Wait is over, and another parked.
+func TestWait_IsSparedByASessionThatHeldAnEarlierOne(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	defer cancel()
+	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+		for range 10 {
+			var ending atomic.Bool
+			var l *stand
+			parked := func() {
+				for l.Len() == 0 {
+					runtime.Gosched()
+				}
+			}
+			clock := NewHandClock()
+			clock.Bend = func(now time.Time) time.Time {
+				if ending.CompareAndSwap(true, false) {
+					l.reach(11)
+					parked()
+				}
+				return now
+			}
+			l = build(Options{Clock: clock})
+			ends := make(chan End, 2)
+			go func() {
+				out, _ := l.wait(ctx, 11, InSession(l.session))
+				ends <- out.End
+				out, _ = l.wait(ctx, 12)
+				ends <- out.End
+			}()
+			parked()
+			ending.Store(true)
+			require.Zero(t, l.session.End(ErrTest))
+			l.reach(12)
+			require.Equal(t, EndReached, <-ends)
+			require.Equal(t, EndReached, <-ends)
+		}
+	})
+}

@@ -1,0 +1,194 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"runtime"
+	"strings"
+	"sync"
+	"time"
+	"weak"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/test/oracle"
+)
+
+// soak is one run.
+type soak struct {
+	world
+	seed    uint64
+	start   time.Time
+	history history
+
+	mu   sync.Mutex
+	gone []departed // lists that are over, and may not have been collected yet; guarded by mu
+}
+
+// departed is a list that nobody refers to any more.
+type departed struct {
+	at    time.Time
+	name  string
+	freed func() bool
+}
+
+func newSoak(seed uint64) *soak {
+	f := newFaults()
+	s := &soak{seed: seed, start: time.Now(), world: world{faults: f, totals: &totals{}, claims: &claims{faults: f}}}
+	for i := range s.sessions {
+		s.sessions[i].Store(new(waitlist.Session))
+	}
+	return s
+}
+
+// run soaks until the time is over, somebody interrupts, or a promise is broken.
+func (s *soak) run(length time.Duration, interrupt <-chan os.Signal) error {
+	before := s.sample()
+	over := make(chan struct{})
+	var living sync.WaitGroup
+	for i := range uint64(2 * runtime.GOMAXPROCS(0)) {
+		living.Go(func() { s.generations(i, over) })
+	}
+	living.Go(func() { s.race(over) })
+	s.watch(length, interrupt)
+	close(over)
+	living.Wait()
+	if s.err != nil {
+		return s.err
+	}
+	return s.nothingLeft(before)
+}
+
+// watch looks at the process each second and prints a line each minute.
+func (s *soak) watch(length time.Duration, interrupt <-chan os.Signal) {
+	end := time.After(length)
+	second, minute := time.NewTicker(time.Second), time.NewTicker(time.Minute)
+	defer second.Stop()
+	defer minute.Stop()
+	for {
+		select {
+		case <-second.C:
+			s.history.add(s.sample())
+		case <-minute.C:
+			s.collected(time.Now().Add(-2 * time.Minute))
+			fmt.Println(s.line())
+		case <-end:
+			return
+		case <-interrupt:
+			return
+		case <-s.broken:
+			return
+		}
+	}
+}
+
+// generations lets one list live after the other.
+func (s *soak) generations(place uint64, over <-chan struct{}) {
+	for generation := uint64(0); ; generation++ {
+		select {
+		case <-over:
+			return
+		case <-s.broken:
+			return
+		default:
+		}
+		d := newDice(s.seed+place<<32+generation, 0)
+		until := time.Now().Add(time.Second << d.IntN(8) / 4)
+		if place%2 == 0 {
+			l := newWaiting(&s.world, d)
+			l.live(d, until, over)
+			leave(s, l.ledger.name, l.list)
+		} else {
+			l := newMarks(&s.world, d)
+			l.live(d, until, over)
+			leave(s, l.ledger.name, l.list)
+		}
+	}
+}
+
+// race runs the races of package proof, whose clocks, executors and hooks are the most hostile.
+func (s *soak) race(over <-chan struct{}) {
+	for round := uint64(0); ; round++ {
+		for i := range oracle.Races {
+			select {
+			case <-over:
+				return
+			case <-s.broken:
+				return
+			default:
+			}
+			if err := oracle.Races[i].Try(s.seed, round, 4); err != nil {
+				s.world.faults.found("race: %w", err)
+			}
+			s.races.Add(1)
+		}
+	}
+}
+
+// leave remembers a list without holding it.
+func leave[L any](s *soak, name string, list *L) {
+	reference := weak.Make(list)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.gone = append(s.gone, departed{time.Now(), name, func() bool { return reference.Value() == nil }})
+}
+
+// collected complains about lists that were over by then and are still held by somebody.
+func (s *soak) collected(by time.Time) {
+	runtime.GC()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	kept := s.gone[:0]
+	for _, l := range s.gone {
+		if l.freed() {
+			continue
+		}
+		if kept = append(kept, l); l.at.Before(by) {
+			s.world.faults.found("%s ended at %v and is still in memory", l.name, l.at)
+		}
+	}
+	clear(s.gone[len(kept):])
+	s.gone = kept
+}
+
+// nothingLeft compares what the process holds with what it held before.
+func (s *soak) nothingLeft(before sample) error {
+	for i := range s.sessions {
+		if n := s.sessions[i].Load().Len(); n != 0 {
+			return fmt.Errorf("all lists are over, and a session holds %d", n)
+		}
+	}
+	if open := s.open.Load(); open < 0 || open > s.lostWaits.Load() {
+		return fmt.Errorf("calls say that they have ended %d more than were told so", open)
+	}
+	var after sample
+	for range 100 { // goroutines that were told to end may not have
+		s.collected(time.Now().Add(-time.Minute))
+		if after = s.sample(); len(s.gone) == 0 && after.goroutines <= before.goroutines && after.heap < before.heap+4<<20 {
+			return s.err
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
+	stacks := make([]byte, 1<<16)
+	return fmt.Errorf("all lists are over; %d are still in memory, %d goroutines run (%d before), and the heap holds %d bytes (%d before)\n%s",
+		len(s.gone), after.goroutines, before.goroutines, after.heap, before.heap, stacks[:runtime.Stack(stacks, true)])
+}
+
+// line tells how things are.
+func (s *soak) line() string {
+	now := s.sample()
+	var ends strings.Builder
+	for i := waitlist.EndReached; i <= waitlist.EndClosed; i++ {
+		fmt.Fprintf(&ends, " %v %d", i, s.ends[i].Load())
+	}
+	return fmt.Sprintf("%8v  %d operations (%.0f a second), %d lists, %d races; heap %.1f MB, %d goroutines;%s",
+		now.at.Round(time.Second), now.operations, float64(now.operations)/now.at.Seconds(), s.lists.Load(), s.races.Load(),
+		float64(now.heap)/(1<<20), now.goroutines, ends.String())
+}
+
+func (s *soak) verdict() string {
+	var ended uint64
+	for i := range s.ends {
+		ended += s.ends[i].Load()
+	}
+	return fmt.Sprintf("%d requests ended once each, and nothing is left of %d lists\n%s", ended, s.lists.Load(), s.line())
+}
