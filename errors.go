@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/waitlist-go/waitlist/internal/safetext"
 )
 
 // The errors of this package. Match them with [errors.Is]; the errors that are returned may say more
@@ -77,7 +79,7 @@ var (
 const prefix = "waitlist: "
 
 // bare is the text of an error that becomes part of another one.
-func bare(err error) string { return strings.TrimPrefix(printed(err), prefix) }
+func bare(err error) string { return strings.TrimPrefix(safetext.Sprint(err), prefix) }
 
 type timeoutError struct{}
 
@@ -112,7 +114,7 @@ var (
 // causedError is a sentinel of this package, or the error of a context, together with its cause. It matches both.
 type causedError struct{ kind, cause error }
 
-func (e *causedError) Error() string   { return printed(e.kind) + ": " + bare(e.cause) }
+func (e *causedError) Error() string   { return safetext.Sprint(e.kind) + ": " + bare(e.cause) }
 func (e *causedError) Unwrap() []error { return []error{e.kind, e.cause} }
 
 func caused(kind, cause error) error { return &causedError{kind, orNoReason(cause)} }

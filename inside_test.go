@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/waitlist-go/waitlist/internal/safetext"
 	"github.com/waitlist-go/waitlist/internal/table"
 )
 
@@ -21,9 +22,9 @@ const (
 	Chunk         = chunk
 	DefaultShards = defaultShards
 	FewEntries    = fewEntries
-	MaxPrintCost  = maxPrintCost
+	MaxPrintCost  = safetext.MaxPrintCost
 	MaxShards     = maxShards
-	MaxText       = maxText
+	MaxText       = safetext.MaxText
 	MoverPatience = moverPatience
 	NumEnds       = numEnds
 	Unmade        = unmade
@@ -32,7 +33,7 @@ const (
 var (
 	Bare      = bare
 	EndOfTime = endOfTime
-	TextOf    = textOf
+	TextOf    = safetext.Of
 )
 
 // ShardOf returns a key's shard, to be compared with others.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/waitlist-go/waitlist/internal/safetext"
 	"github.com/waitlist-go/waitlist/internal/threshold"
 )
 
@@ -110,7 +111,7 @@ func (t Tally) String() string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "%v: acked %d", t.Quorum(), slices.Collect(t.Acked()))
 	for peer, reason := range t.Refused() {
-		fmt.Fprintf(&text, ", %d refused (%s)", peer, strings.ReplaceAll(printed(reason), "\n", "; "))
+		fmt.Fprintf(&text, ", %d refused (%s)", peer, strings.ReplaceAll(safetext.Sprint(reason), "\n", "; "))
 	}
 	return text.String()
 }

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/waitlist-go/waitlist/internal/safetext"
 )
 
 // The names of the enums, by value. A value without a name is shown by its number.
@@ -79,7 +81,7 @@ func (t Tally) LogValue() slog.Value { return slog.GroupValue(t.attrs()...) }
 // [Parked.MarshalJSON]. Times that a handler can format are times.
 func (p Parked[K]) LogValue() slog.Value {
 	attrs := []slog.Attr{
-		slog.String("key", textOf(p.Key)),
+		slog.String("key", safetext.Of(p.Key)),
 		slog.Any("since", timeValue(p.Since)),
 	}
 	if isNever(p.Since, p.Deadline) {
@@ -88,7 +90,7 @@ func (p Parked[K]) LogValue() slog.Value {
 		attrs = append(attrs, slog.Any("deadline", timeValue(p.Deadline)))
 	}
 	if p.Note != nil {
-		attrs = append(attrs, slog.String("note", textOf(p.Note)))
+		attrs = append(attrs, slog.String("note", safetext.Of(p.Note)))
 	}
 	return slog.GroupValue(append(attrs, p.Tally.attrs()...)...)
 }
@@ -99,11 +101,11 @@ func (p Parked[K]) LogValue() slog.Value {
 // data, and may be large or secret.
 func (o Outcome[K]) LogValue() slog.Value {
 	attrs := []slog.Attr{
-		slog.String("key", textOf(o.Key)),
+		slog.String("key", safetext.Of(o.Key)),
 		slog.String("end", o.End.String()),
 	}
 	if o.Err != nil {
-		attrs = append(attrs, slog.String("error", textOf(o.Err)))
+		attrs = append(attrs, slog.String("error", safetext.Of(o.Err)))
 	}
 	if o.End != 0 {
 		attrs = append(attrs, slog.Any("since", timeValue(o.Since)))
@@ -146,7 +148,7 @@ func (p Parked[K]) MarshalJSON() ([]byte, error) {
 		Note     *string `json:"note,omitempty"`
 		tallyText
 	}{
-		Key:       textOf(p.Key),
+		Key:       safetext.Of(p.Key),
 		Since:     p.Since.Format(time.RFC3339Nano),
 		Deadline:  p.Deadline.Format(time.RFC3339Nano),
 		tallyText: p.Tally.text(),
@@ -155,7 +157,7 @@ func (p Parked[K]) MarshalJSON() ([]byte, error) {
 		out.Deadline = neverText
 	}
 	if p.Note != nil {
-		note := textOf(p.Note)
+		note := safetext.Of(p.Note)
 		out.Note = &note
 	}
 	return json.Marshal(out)
@@ -173,7 +175,7 @@ type tallyText struct {
 func (t Tally) text() tallyText {
 	text := tallyText{Acked: peerTexts(t.Acked()), Missing: peerTexts(t.Missing()), Refused: refusals{}}
 	for peer, reason := range t.Refused() {
-		text.Refused = append(text.Refused, refusalText{peerText(peer), textOf(reason)})
+		text.Refused = append(text.Refused, refusalText{peerText(peer), safetext.Of(reason)})
 	}
 	if q := t.Quorum(); q.Err() == nil {
 		text.Quorum = q.String()

@@ -1,4 +1,5 @@
-package waitlist
+// Package safetext prints the keys, notes and errors of users, whatever they hold.
+package safetext
 
 import (
 	"fmt"
@@ -7,15 +8,15 @@ import (
 	"unicode/utf8"
 )
 
-// What textOf shows at most.
+// What Of shows at most.
 const (
-	maxText      = 1024    // bytes of text, without what escaping adds
-	maxPrintCost = 1 << 14 // elements, fields and bytes of strings that fmt would visit
+	MaxText      = 1024    // bytes of text, without what escaping adds
+	MaxPrintCost = 1 << 14 // elements, fields and bytes of strings that fmt would visit
 )
 
-// textOf returns a key, a note or an error as [fmt.Sprint] prints it: valid UTF-8, and
+// Of returns a key, a note or an error as [fmt.Sprint] prints it: valid UTF-8, and
 // not too long. It never panics.
-func textOf(v any) string {
+func Of(v any) string {
 	value := reflect.ValueOf(v)
 	if inner, ok := v.(reflect.Value); ok {
 		value = inner // fmt prints what it holds
@@ -26,12 +27,12 @@ func textOf(v any) string {
 	case !new(printCost).fits(value, true):
 		return cleanText(fmt.Sprintf("%T(…)", v))
 	}
-	return cleanText(printed(v))
+	return cleanText(Sprint(v))
 }
 
-// printed is [fmt.Sprint] for a value whose methods may panic, as those of a nil pointer do. fmt recovers that, but
+// Sprint is [fmt.Sprint] for a value whose methods may panic, as those of a nil pointer do. fmt recovers that, but
 // not a second panic, which comes while it prints the value of the first.
-func printed(v any) (text string) {
+func Sprint(v any) (text string) {
 	defer func() {
 		if recover() != nil {
 			text = fmt.Sprintf("%T(PANIC)", v)
@@ -43,9 +44,9 @@ func printed(v any) (text string) {
 // cleanText cuts what is too long and escapes what is not UTF-8.
 func cleanText(s string) string {
 	more := ""
-	if len(s) > maxText {
-		end := maxText
-		for end > maxText-utf8.UTFMax && !utf8.RuneStart(s[end]) {
+	if len(s) > MaxText {
+		end := MaxText
+		for end > MaxText-utf8.UTFMax && !utf8.RuneStart(s[end]) {
 			end--
 		}
 		s, more = s[:end], "…"
@@ -73,7 +74,7 @@ type printCost struct{ visited int }
 // fmt does: into a pointer only at the top.
 func (c *printCost) fits(v reflect.Value, top bool) bool {
 	c.visited++
-	if c.visited > maxPrintCost {
+	if c.visited > MaxPrintCost {
 		return false
 	}
 	if v.IsValid() && v.CanInterface() && printsItself(v.Type()) {
@@ -82,7 +83,7 @@ func (c *printCost) fits(v reflect.Value, top bool) bool {
 	switch v.Kind() {
 	case reflect.String:
 		c.visited += v.Len()
-		return c.visited <= maxPrintCost
+		return c.visited <= MaxPrintCost
 	case reflect.Interface:
 		return v.IsNil() || c.fits(v.Elem(), false)
 	case reflect.Pointer:
