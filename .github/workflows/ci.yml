@@ -12,7 +12,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # the public surface is compared with the last tag
+          fetch-depth: 0 # the API is compared with the commit in .ci/released
       - uses: actions/setup-go@v5
         with:
           go-version: stable

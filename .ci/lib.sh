@@ -1,0 +1,46 @@
+# shellcheck shell=bash
+# Sourced by every script here. Changes to the repository's root and provides the directory $tmp.
+set -euo pipefail
+shopt -s inherit_errexit
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+export GOTOOLCHAIN=local GOWORK=off
+
+tmp=$(mktemp -d)
+trap 'rm -rf "$tmp"' EXIT
+
+step() { printf '\n-- %s\n' "$*"; }
+
+die() {
+	printf 'FAIL: %s\n' "$*" >&2
+	exit 1
+}
+
+# find_files NAME lists the files called NAME, outside hidden directories and testdata.
+find_files() { find . \( -name '.?*' -o -name testdata \) -prune -o -name "$1" -print | sort; }
+
+# find_modules lists the directory of every module, the root first.
+find_modules() { find_files go.mod | xargs -n 1 dirname | sort; }
+
+# find_published lists the modules that users install: the root and those in contrib.
+find_published() { find_modules | grep -E '^\.($|/contrib/)'; }
+
+# public_packages lists the directories of the packages that users import.
+public_packages() {
+	local module
+	for module in $(find_published); do
+		go -C "$module" list -find -f '{{if and .GoFiles (ne .Name "main")}}{{.Dir}}{{end}}' ./...
+	done | xargs -d '\n' realpath --relative-to=. | grep -vE '(^|/)internal(/|$)|^test(/|$)'
+}
+
+# tool NAME builds a tool at the version in internal/tools/go.mod and prints its path.
+tool() {
+	local package
+	package=$(go -C internal/tools list tool | grep "/$1\$")
+	go -C internal/tools build -o "$tmp/bin/" "$package"
+	echo "$tmp/bin/$1"
+}
+
+require_history() {
+	[ -e .git ] || die "$PWD is not a git clone; the API and install checks need the history"
+	[ "$(git rev-parse --is-shallow-repository)" = false ] || die "the clone is shallow; run git fetch --unshallow"
+}
