@@ -23,6 +23,7 @@ type hintRecord struct {
 	For  []string `json:"for"`
 	Key  string   `json:"key"`
 	Cell *Cell    `json:"cell,omitempty"`
+	Seq  uint64   `json:"seq,omitempty"` // only in version 1; not needed to replay it
 }
 
 func openHints(path string) (h *hints, err error) {

@@ -12,30 +12,40 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
 // A journal is an append-only file of records, each an R as JSON. Replicas keep their
 // cells in one, the coordinator its hints. Its owner's lock guards it.
 //
 // A record is the length of its payload, the checksum of that length, the checksum
-// of the payload, four bytes each, and the payload, which as JSON has no zero byte. The length has a checksum of its own: a flipped bit in it would otherwise
-// look like a record that a crash cut short.
+// of the payload, four bytes each, and the payload, which as JSON has no zero byte. The
+// length has a checksum of its own: a flipped bit in it would otherwise look like a
+// record that a crash cut short.
+//
+// That is version 2. Version 1 lacks the checksum of the length. A file keeps its version
+// until it is compacted, so opening an old one needs no free disk space.
 type journal[R any] struct {
 	path    string
 	lock    *os.File // keeps a second process from using path
 	file    *os.File
+	v1      bool  // the file is of version 1
 	size    int64 // Invariant: all below is whole records
 	records int   // since the last rewrite: what rewriting could save
 	broken  error // set once the file can no longer be trusted
 }
 
-const journalHeader = 12
+const (
+	journalHeader   = 12
+	journalHeaderV1 = 8
+)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // openJournal opens or creates the file and hands every record to replay. A last
 // record that a crash cut short is dropped: nobody was told that it is there. Any
-// other damage is an error that says where it is, and the file is left as it is.
+// other damage, and a record with fields that R lacks, is an error that says where it
+// is, and the file is left as it is.
 func openJournal[R any](path string, replay func(R)) (*journal[R], error) {
 	lock, err := lockFile(path + ".lock")
 	if err != nil {
@@ -56,14 +66,21 @@ func (j *journal[R]) load(replay func(R)) error {
 	if err != nil {
 		return err
 	}
+	// A file does not state its version: the checksums of its first record decide.
+	_, _, errV1 := cutRecordV1(data)
+	_, _, errV2 := cutRecord(data)
+	cut := cutRecord
+	if errV1 == nil && errV2 != nil {
+		cut, j.v1 = cutRecordV1, true
+	}
 	for rest := data; ; {
-		payload, n, err := cutRecord(rest)
+		payload, n, err := cut(rest)
 		if err == nil && n == 0 {
 			break
 		}
 		var r R
 		if err == nil {
-			err = json.Unmarshal(payload, &r)
+			r, err = decodeRecord[R](payload)
 		}
 		if err != nil {
 			return fmt.Errorf("at byte %d: %w", j.size, err)
@@ -116,6 +133,41 @@ func cutRecord(data []byte) (payload []byte, n int, err error) {
 	return nil, 0, errors.New("damaged record")
 }
 
+// cutRecordV1 is cutRecord for version 1. The length is unprotected there, so a record
+// counts as torn only if its payload looks torn too: the JSON breaks off, or a whole
+// sector of it is zeros.
+func cutRecordV1(data []byte) (payload []byte, n int, err error) {
+	const sector = 512
+	if len(bytes.TrimRight(data, "\x00")) <= journalHeaderV1 {
+		return nil, 0, nil
+	}
+	length, rest := int(binary.LittleEndian.Uint32(data)), data[journalHeaderV1:]
+	if 0 < length && length <= len(rest) && crc32.Checksum(rest[:length], castagnoli) == binary.LittleEndian.Uint32(data[4:]) {
+		return rest[:length], journalHeaderV1 + length, nil
+	}
+	written := bytes.TrimRight(rest, "\x00")
+	err = json.NewDecoder(bytes.NewReader(written)).Decode(new(json.RawMessage))
+	breaksOff := len(written) < length && errors.Is(err, io.ErrUnexpectedEOF)
+	hasHole := len(rest) == length && bytes.Contains(rest, make([]byte, sector))
+	if breaksOff || hasHole {
+		return nil, 0, nil
+	}
+	return nil, 0, errors.New("damaged record")
+}
+
+// decodeRecord rejects what it does not understand in full, since compaction would drop it.
+func decodeRecord[R any](payload []byte) (r R, err error) {
+	dec := json.NewDecoder(bytes.NewReader(payload))
+	dec.DisallowUnknownFields()
+	if err := dec.Decode(&r); err != nil {
+		return r, fmt.Errorf("unknown record: %w", err)
+	}
+	if dec.InputOffset() < int64(len(payload)) {
+		return r, errors.New("unknown record: data follows the JSON value")
+	}
+	return r, nil
+}
+
 func appendRecord(buf []byte, record any) ([]byte, error) {
 	payload, err := json.Marshal(record)
 	start := len(buf)
@@ -134,6 +186,9 @@ func (j *journal[R]) append(record R, sync bool) error {
 	buf, err := appendRecord(nil, record)
 	if err != nil {
 		return err
+	}
+	if j.v1 {
+		buf = slices.Delete(buf, 4, 8) // the checksum of the length
 	}
 	if _, err := j.file.WriteAt(buf, j.size); err != nil {
 		// Half a record in the middle would hide all later ones.
@@ -188,7 +243,7 @@ func (j *journal[R]) rewrite(records []R) error {
 		return errors.Join(err, file.Close(), os.Remove(j.path+".new")) // the old file needs the space
 	}
 	old := j.file
-	j.file, j.size = file, int64(len(buf))
+	j.file, j.size, j.v1 = file, int64(len(buf)), false
 	if err := syncDir(j.path); err != nil {
 		// A crash may bring back the old file, without what is appended from now on.
 		j.broken = fmt.Errorf("an earlier sync failed: %w", err)
