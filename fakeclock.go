@@ -9,80 +9,72 @@ import (
 	"time"
 )
 
-// FakeClock is a [Clock] for tests. It stands still until [FakeClock.Advance] moves
-// it, so a test of an hour of timeouts takes no time.
+// FakeClock is a [Clock] for tests. Its time changes only through [FakeClock.Advance], so
+// a test of an hour of timeouts takes no time.
 //
 //	clock := waitlist.NewFakeClock(time.Unix(0, 0))
 //	list := waitlist.New[string](waitlist.Options{Timeout: time.Minute, Clock: clock})
 //	// Add ...
-//	clock.Advance(time.Minute) // what was not answered has now timed out
+//	clock.Advance(time.Minute) // the requests that were still parked have timed out
 //
-// Entries expire in order of their deadlines, and in no particular order if they share
-// one. Deadlines are exact: in a callback that reports a timeout, Now returns the deadline
-// of the entry, and Advance returns after the callback has returned. None of this holds with
-// an [Options].Executor, if the owner sweeps, or if [Options].SweepInterval asks for a pause
-// between sweeps.
+// Entries expire in deadline order, with ties in no particular order. Deadlines are exact:
+// in a callback that reports a timeout, Now returns the entry's deadline, and Advance waits
+// for the callback to return. None of this holds with an [Options].Executor, with manual
+// sweeps, or if [Options].SweepInterval spaces the sweeps out.
 //
-// A context does not follow a FakeClock. A call of [WaitingList.Wait] or
-// [WaitingList.Shutdown] that waits for a deadline on this clock blocks until another
-// goroutine calls Advance. So do not make such a call in a function that Advance runs,
-// such as a callback of a list without an Executor. Advance waits for the function,
-// and an Advance on another goroutine only moves the target of the first. The call
-// then blocks for ever, unless its ctx ends or something else ends the entry. Make it
-// on a goroutine of its own.
+// Contexts do not follow a FakeClock. A [WaitingList.Wait] or [WaitingList.Shutdown] that
+// waits for a deadline on this clock blocks until another goroutine calls Advance. Do not
+// call them from a function that Advance runs, such as a callback of a list without an
+// Executor: the clock cannot move until that function returns. The call would block forever,
+// unless its ctx ends or something else ends the entry. Start a goroutine for it.
 //
-// All methods of a FakeClock and of its timers may be called from any goroutine, and
-// from the functions that the clock runs. The zero value is ready and stands at the
-// zero time. A FakeClock must not be copied.
+// A FakeClock and its timers are safe for concurrent use, including from timer functions.
+// The zero value is a clock set to the zero time. A FakeClock must not be copied.
 type FakeClock struct {
-	mu sync.Mutex // never held while a timer's function runs or somebody waits
+	mu sync.Mutex // never held while a timer's function runs or WaitArmed blocks
 
 	// Guarded by mu.
 	now     time.Time
 	target  time.Time // where now is heading; Invariant: equal to now unless moving
-	moving  bool      // an Advance is at work; it alone changes now
-	armings uint64    // how many there were; gives ties their order
+	moving  bool      // an Advance is in progress; it alone changes now
+	armings uint64    // counts armLocked calls, to break ties
 
-	// waiting holds the armed timers, the next one last. Guarded by mu.
+	// waiting holds the armed timers, the earliest last. Guarded by mu. A sorted slice will
+	// do instead of a heap, because a list has at most one timer.
 	//
-	// Arming and stopping cost a binary search and a move of the pointers behind the
-	// place; firing costs neither. A heap would save the move, but a list has one
-	// timer at most, so there are few.
-	//
-	// Invariant: strictly descending by fakeTimer.compare, none due before now.
+	// Invariant: strictly sorted by fakeTimer.compare, none due before now.
 	waiting []*fakeTimer
 
-	// armedWaits holds the calls of WaitArmed that block: how many timers each asks
-	// for, by the channel that tells it. Guarded by mu.
+	// armedWaits maps the channel of each blocked WaitArmed to the number of timers that it
+	// waits for. Guarded by mu.
 	//
-	// Invariant: each asks for more timers than are waiting, and its channel is open.
+	// Invariant: each number exceeds len(waiting), and each channel is open.
 	armedWaits map[chan struct{}]int
 }
 
-// endOfTime is the last second that time.Time can hold. The clock can be moved there,
-// but a timer that is due then, or would be due later, does not fire. Otherwise a timer
-// that is armed again whenever it fires would keep Advance busy for ever.
+// endOfTime is the last second that time.Time can represent. The clock can reach it, but
+// timers due then or later never fire. Otherwise a timer that rearms itself would keep
+// Advance running forever.
 var endOfTime = time.Unix(math.MaxInt64-secondsToEpoch, 0)
 
-const secondsToEpoch = 62_135_596_800 // from the zero time to that of Unix
+const secondsToEpoch = 62_135_596_800 // from the zero time to the Unix epoch
 
-// NewFakeClock returns a clock that stands at start.
+// NewFakeClock returns a clock set to start.
 func NewFakeClock(start time.Time) *FakeClock {
 	return &FakeClock{now: start, target: start}
 }
 
-// Now returns the time that the clock has been moved to. In a function that the clock
-// runs it is the time for which that function was due. It stays the same until the
-// function returns.
+// Now returns the clock's current time. While a timer function runs, that is the time at
+// which the timer was due.
 func (c *FakeClock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.now
 }
 
-// AfterFunc arranges for f to be called by the [FakeClock.Advance] that brings the clock
-// d further. With d <= 0 it is due at once: the Advance at work calls it, or else the
-// next one, even Advance(0). AfterFunc itself never calls f.
+// AfterFunc arranges for [FakeClock.Advance] to call f once the clock has moved by d. If
+// d <= 0, the Advance in progress calls f, or else the next one, even Advance(0). AfterFunc
+// itself never calls f.
 func (c *FakeClock) AfterFunc(d time.Duration, f func()) Timer {
 	t := &fakeTimer{clock: c, f: f}
 	c.mu.Lock()
@@ -91,23 +83,22 @@ func (c *FakeClock) AfterFunc(d time.Duration, f func()) Timer {
 	return t
 }
 
-// Advance moves the clock by d. On the way it calls the function of each timer that
-// falls due, also of those that are armed meanwhile. It calls them one after the other
-// on the caller's goroutine, in order of due time, and of arming if that is equal. When
-// Advance returns, all of them have returned and the clock has arrived. It panics if d
-// is negative.
+// Advance moves the clock forward by d and fires every timer that falls due, including
+// those armed along the way. Timer functions run one at a time on the caller's goroutine,
+// ordered by due time and then by when they were armed. Advance returns when all of them
+// have returned and the clock has reached its target. It panics if d is negative.
 //
-// An Advance during another one adds d to what the first has to do, and returns at once.
-// It may come from a function that the clock runs, or from a second goroutine.
+// If another Advance is in progress, on this goroutine or another, Advance adds d to that
+// call's target and returns immediately.
 //
-// A function may call anything, but must not wait for a later time on this clock; see
-// [FakeClock]. If a function panics or calls [runtime.Goexit], as t.FailNow does, the
-// clock first runs all others that are due and arrives. Then the panic goes on with its
-// own value, or the goroutine exits. Of several panics the first goes on and the others
-// are dropped. After a panic and a Goexit, in either order, the panic goes on, and the
-// goroutine exits even if the panic is recovered.
+// A timer function may call anything, but must not wait for a later time on this clock; see
+// [FakeClock]. If it panics or calls [runtime.Goexit], as t.FailNow does, the clock first
+// fires the remaining timers and reaches its target. Then the panic propagates with its
+// original value, or the goroutine exits. Only the first of several panics propagates. After
+// both a panic and a Goexit, in either order, the panic propagates, and the goroutine exits
+// even if it is recovered.
 //
-// A clock that is moved past the end of time stays there.
+// The clock stops at the last second that [time.Time] can represent.
 func (c *FakeClock) Advance(d time.Duration) {
 	if d < 0 {
 		panic("waitlist: FakeClock.Advance: negative duration " + d.String())
@@ -126,11 +117,8 @@ func (c *FakeClock) Armed() int {
 	return len(c.waiting)
 }
 
-// Next returns how long it is, from Now, until the first waiting timer is due. It
-// returns 0 if one is due already, and false if none will ever be due. In a function
-// that the clock runs, Next counts from the time for which that function was due.
-//
-// Advance(d) with the d that Next returned runs that timer.
+// Next returns the time from Now until the earliest timer is due, so advancing by it fires
+// that timer. It returns 0 if a timer is already due, and false if none ever will be.
 func (c *FakeClock) Next() (time.Duration, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -144,20 +132,19 @@ func (c *FakeClock) Next() (time.Duration, bool) {
 	return first.due.Sub(c.now), true
 }
 
-// WaitArmed blocks until at least n timers are waiting, as [FakeClock.Armed] counts
-// them, and returns nil. If ctx ends first, it returns ctx's error. With n <= 0, and if
-// n timers are waiting already, it returns nil at once, even if ctx is over.
+// WaitArmed blocks until [FakeClock.Armed] is at least n, and returns nil. If ctx ends first,
+// it returns ctx's error. If enough timers are already armed, or n <= 0, it returns nil even
+// if ctx has ended.
 //
-// Use it in a test whose goroutines arm timers, before the test calls Advance. When
-// WaitArmed returns, some of the timers may have been stopped or have fired.
+// Call it before Advance when other goroutines arm timers. By the time it returns, some of
+// the timers may have been stopped or have fired.
 //
-// It counts timers and not requests. A list has one timer however much is parked, keeps
-// it for a while when it is empty, and has none for a Wait without [OrJoin] whose ctx has
-// a deadline. To see that n requests are parked, look at the list's Len, or use
-// testing/synctest.
+// It counts timers, not requests. A list has one timer for all its entries, keeps it for a
+// while after it empties, and has none for a Wait without [OrJoin] whose ctx has a deadline.
+// To wait until n requests are parked, check the list's Len or use testing/synctest.
 //
-// It blocks on a channel, so in a bubble of testing/synctest the goroutine counts as
-// durably blocked. The goroutines that arm the timers have to belong to that bubble.
+// In a synctest bubble, WaitArmed is durably blocking. The goroutines that arm the timers
+// must belong to the same bubble.
 func (c *FakeClock) WaitArmed(ctx context.Context, n int) error {
 	ready := c.whenArmed(n)
 	if ready == nil {
@@ -171,11 +158,11 @@ func (c *FakeClock) WaitArmed(ctx context.Context, n int) error {
 	if c.giveUp(ready) {
 		return ctx.Err()
 	}
-	return nil // n timers were waiting when ctx ended
+	return nil // n timers were armed when ctx ended
 }
 
-// whenArmed returns nil if n timers are waiting. Otherwise it returns a channel that is
-// closed as soon as they are, unless the caller calls giveUp before that.
+// whenArmed returns nil if n timers are armed. Otherwise it returns a channel that is
+// closed once they are, unless giveUp is called first.
 func (c *FakeClock) whenArmed(n int) chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -190,7 +177,7 @@ func (c *FakeClock) whenArmed(n int) chan struct{} {
 	return ready
 }
 
-// giveUp ends a call of WaitArmed. It reports false if ready has been closed already.
+// giveUp unregisters a WaitArmed. It returns false if ready is already closed.
 func (c *FakeClock) giveUp(ready chan struct{}) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -199,7 +186,7 @@ func (c *FakeClock) giveUp(ready chan struct{}) bool {
 	return blocks
 }
 
-// wakeArmedWaitsLocked wakes each WaitArmed that has as many timers as it asks for.
+// wakeArmedWaitsLocked wakes each WaitArmed for which enough timers are armed.
 func (c *FakeClock) wakeArmedWaitsLocked() {
 	for ready, n := range c.armedWaits {
 		if n <= len(c.waiting) {
@@ -209,8 +196,8 @@ func (c *FakeClock) wakeArmedWaitsLocked() {
 	}
 }
 
-// move adds d to the target. It reports whether the caller has to run the clock until
-// it gets there: not if another Advance is at work.
+// move adds d to the target. It reports whether the caller must run the clock, which it
+// must unless another Advance is in progress.
 func (c *FakeClock) move(d time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -222,13 +209,11 @@ func (c *FakeClock) move(d time.Duration) bool {
 	return true
 }
 
-// run calls what is due until the clock has arrived. If a call does not return, run goes
-// on in a deferred function: once for the first panic and once for each Goexit. Later
-// panics are recovered at once.
+// run fires timers until the clock reaches its target. After the first panic, and after
+// each Goexit, it continues in a deferred call. Later panics are discarded.
 //
-// The first panic is recovered only because a later Goexit would otherwise swallow it.
-// It is raised again before the deferred function returns, so a crash still shows the
-// frames in which it began.
+// The first panic is recovered only because a later Goexit would swallow it. It is raised
+// again before the deferred call returns, so a crash still shows the original stack.
 func (c *FakeClock) run(panicked bool) {
 	arrived := false
 	defer func() {
@@ -251,10 +236,9 @@ func (c *FakeClock) run(panicked bool) {
 	arrived = true
 }
 
-// takeNext moves the clock to the next timer that is due by the target, takes it off the
-// waiting ones and returns it. If there is none, takeNext moves the clock to the target,
-// ends the Advance and returns nil. Both happen in one step: what another goroutine arms
-// or adds to the target is seen here, or left to the next Advance.
+// takeNext moves the clock to the next timer due by the target, disarms it and returns it.
+// If there is none, it moves the clock to the target, ends the Advance and returns nil. This
+// is atomic, so a concurrent AfterFunc or Advance is either seen here or starts afresh.
 func (c *FakeClock) takeNext() *fakeTimer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -282,7 +266,7 @@ func (c *FakeClock) armLocked(t *fakeTimer, d time.Duration) {
 	c.wakeArmedWaitsLocked()
 }
 
-// disarmLocked takes t off the waiting timers, and reports whether it was there.
+// disarmLocked disarms t and reports whether it was armed.
 func (c *FakeClock) disarmLocked(t *fakeTimer) bool {
 	if !t.armed {
 		return false
@@ -317,7 +301,7 @@ func (t *fakeTimer) compare(other *fakeTimer) int {
 	return cmp.Or(other.due.Compare(t.due), cmp.Compare(other.order, t.order))
 }
 
-// fires reports whether the clock may ever call the armed timer: not at the end of time.
+// fires reports whether the armed timer can ever fire; see endOfTime.
 func (t *fakeTimer) fires() bool { return t.due.Before(endOfTime) }
 
 func (t *fakeTimer) callDroppingPanic() {
