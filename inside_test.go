@@ -13,7 +13,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"github.com/waitlist-go/waitlist/internal/safetext"
 	"github.com/waitlist-go/waitlist/internal/table"
 )
 
@@ -22,9 +21,7 @@ const (
 	Chunk         = chunk
 	DefaultShards = defaultShards
 	FewEntries    = fewEntries
-	MaxPrintCost  = safetext.MaxPrintCost
 	MaxShards     = maxShards
-	MaxText       = safetext.MaxText
 	MoverPatience = moverPatience
 	NumEnds       = numEnds
 	Unmade        = unmade
@@ -33,7 +30,6 @@ const (
 var (
 	Bare      = bare
 	EndOfTime = endOfTime
-	TextOf    = safetext.Of
 )
 
 // ShardOf returns a key's shard, to be compared with others.
@@ -74,9 +70,6 @@ func BeginPeerDown[K comparable](l *WaitingList[K], peer PeerID, reason error) {
 
 // SkipRegistrations makes a list believe that n more requests were added.
 func SkipRegistrations[I Integer](w *WatermarkList[I], n uint64) { w.ordered.added += n }
-
-// Enrolled returns how many names a roster knows.
-func Enrolled[P comparable](r *Roster[P]) int { return len(r.snapshot().names) }
 
 // Sound makes a rule ready for use.
 func Sound(q Quorum) error {
@@ -297,16 +290,6 @@ func TestFakeClock_LetsGoOfTimersThatAreOver(t *testing.T) {
 	for _, timer := range clock.waiting[:cap(clock.waiting)] {
 		assert.Nil(t, timer)
 	}
-}
-
-func TestRosterSnapshotsDoNotShareWhatChanges(t *testing.T) {
-	roster := NewRoster("a")
-	before := roster.snapshot()
-	for i := range 100 {
-		roster.ID(fmt.Sprint(i))
-	}
-	assert.Equal(t, map[string]PeerID{"a": 1}, before.ids)
-	assert.Equal(t, []string{"a"}, before.names)
 }
 
 // Keys that follow a pattern, as ids from a counter or of several nodes do, must not meet in a few shards, nor

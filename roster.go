@@ -1,54 +1,54 @@
 package waitlist
 
 import (
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 )
 
-// Roster gives peers whose names are of another type (addresses, UUIDs) the
-// [PeerID] values that quorums and answers are made of.
+// Roster assigns a [PeerID] to each peer whose name is of another type, such as an
+// address or a UUID.
 //
-// Ids start at 1 and have no gaps. Do not store or send them: another process, or
-// this one after a restart, may number the same peers differently. A name is never
-// forgotten. Use [Roster.ID] or [Roster.IDs] for the peers in your configuration,
-// which enrols them. Use [Roster.Lookup] for names that arrive from the network, so
-// that strangers cannot fill the roster.
+// Use [Roster.ID] or [Roster.IDs] to enroll the peers in your configuration. Use
+// [Roster.Lookup] for names that arrive from the network, so that unknown senders cannot
+// fill the roster. A name stays enrolled until [Roster.Forget].
 //
-// Names are compared with ==. A name that is not equal to itself (a NaN) is enrolled
-// again each time. A name whose dynamic type cannot be hashed panics, as it does as
-// the key of a map; then nothing is enrolled and nothing is locked.
+// Ids are assigned consecutively from 1 and never reused. Do not store or send them:
+// another process, or this one after a restart, may number the same peers differently.
 //
-// A Roster may be used by several goroutines. Finding a known name costs one look
-// into a map; it allocates nothing and takes no lock. A call that enrols copies the
-// whole roster, so enrol many names with one call. The zero value is an empty
-// roster. A Roster must not be copied.
+// A Roster is safe for concurrent use. Looking up a known name takes no lock and does not
+// allocate. The zero value is an empty roster. A Roster must not be copied.
+//
+// Names are compared with ==, like map keys. A name that is not equal to itself (a NaN) is
+// enrolled again each time and cannot be forgotten. A name whose dynamic type is not
+// hashable causes a panic, which leaves the roster unchanged and usable.
 type Roster[P comparable] struct {
-	enrolling sync.Mutex // held while current is replaced, by code that cannot panic
+	mu sync.Mutex // serializes writers
 
-	// current is replaced, never changed, so readers on many cores write no cache
-	// line. An RWMutex was refused because its readers write a shared count. A
-	// sync.Map was refused because it allocates in each look-up for most types of
-	// names.
-	current atomic.Pointer[enrolled[P]]
+	// last is the highest id assigned. Readers ignore higher ones, so storing it
+	// publishes all the names of one IDs call atomically.
+	last atomic.Uint64
+
+	// lazyMaps is allocated on first use. A sync.Map field would make Roster incomparable.
+	lazyMaps atomic.Pointer[rosterMaps]
 }
 
-// enrolled is what a roster knows at one moment.
-type enrolled[P comparable] struct {
-	ids   map[P]PeerID
-	names []P // Invariant: names[id-1] has id; shares its array with later ones, which only append
+// rosterMaps uses sync.Map because its readers, unlike those of an RWMutex, write no
+// shared memory, and because it shrinks as keys are deleted.
+type rosterMaps struct {
+	ids   sync.Map // name to PeerID
+	names sync.Map // PeerID to name
 }
 
-// NewRoster returns a roster in which names have the ids 1, 2, 3 and so on; a
-// repeated name keeps its first.
+// NewRoster returns a roster in which names have the ids 1, 2, 3 and so on. A repeated
+// name keeps its first id.
 func NewRoster[P comparable](names ...P) *Roster[P] {
 	r := new(Roster[P])
 	r.IDs(names...)
 	return r
 }
 
-// ID is the id of name, which is enrolled if it is new.
+// ID returns the id of name, enrolling it if it is new.
 func (r *Roster[P]) ID(name P) PeerID {
 	if id, known := r.Lookup(name); known {
 		return id
@@ -56,57 +56,73 @@ func (r *Roster[P]) ID(name P) PeerID {
 	return r.IDs(name)[0]
 }
 
-// IDs are the ids of names, in their order and one for each, so that a repeated
-// name gives a repeated id. Those that are new are enrolled, in the same order
-// and all at once.
+// IDs returns one id for each of names, in order. New names are enrolled atomically, in
+// the same order. A repeated name gives a repeated id, unless it is forgotten concurrently.
 func (r *Roster[P]) IDs(names ...P) []PeerID {
-	ids, old := make([]PeerID, len(names)), r.snapshot()
-	for i, name := range names { // hashes every name before anything changes
-		ids[i] = old.ids[name] // 0 if it is new
+	ids := make([]PeerID, len(names))
+	for i, name := range names { // an unhashable name panics here, before anything changes
+		ids[i], _ = r.Lookup(name)
 	}
 	if slices.Contains(ids, 0) {
-		r.enrol(names, ids)
+		r.enroll(names, ids)
 	}
 	return ids
 }
 
-// enrol fills in the ids of names that have been hashed before.
-func (r *Roster[P]) enrol(names []P, ids []PeerID) {
-	r.enrolling.Lock()
-	defer r.enrolling.Unlock()
-	old := r.snapshot()
-	next := enrolled[P]{ids: make(map[P]PeerID, len(old.ids)+len(names)), names: old.names}
-	maps.Copy(next.ids, old.ids)
+// enroll fills in the ids of names, assigning new ones where needed.
+func (r *Roster[P]) enroll(names []P, ids []PeerID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	m, last := r.maps(), PeerID(r.last.Load())
 	for i, name := range names {
-		id, known := next.ids[name]
+		id, known := m.ids.LoadOrStore(name, last+1)
 		if !known {
-			next.names = append(next.names, name)
-			id = PeerID(len(next.names))
-			next.ids[name] = id
+			m.names.Store(id, name)
+			last++
 		}
-		ids[i] = id
+		ids[i] = id.(PeerID)
 	}
-	r.current.Store(&next)
+	r.last.Store(uint64(last))
 }
 
-// Lookup is the id of name, if it has one. It never enrols: it is for names off
-// the wire.
+// Lookup returns the id of name, if it is enrolled. It never enrolls a name.
 func (r *Roster[P]) Lookup(name P) (PeerID, bool) {
-	id, known := r.snapshot().ids[name]
-	return id, known
+	id, known := r.maps().ids.Load(name)
+	if !known || !r.published(id.(PeerID)) {
+		return 0, false
+	}
+	return id.(PeerID), true
 }
 
-// Name is the name that was given id, if one was.
+// Name returns the enrolled name that has id, if there is one.
 func (r *Roster[P]) Name(id PeerID) (name P, known bool) {
-	if names := r.snapshot().names; id > 0 && id <= PeerID(len(names)) {
-		name, known = names[id-1], true
+	if !r.published(id) {
+		return name, false
 	}
+	value, known := r.maps().names.Load(id)
+	name, _ = value.(P) // nil is a valid name if P is an interface
 	return name, known
 }
 
-func (r *Roster[P]) snapshot() enrolled[P] {
-	if known := r.current.Load(); known != nil {
-		return *known
+// Forget removes name, so that [Roster.Lookup] and [Roster.Name] no longer find it. If it
+// is enrolled again, it gets a new id. Forget does nothing if name is not enrolled.
+//
+// Lists and quorums keep the old id. To retire a peer, call [WaitingList.PeerDown] and
+// [WaitingList.PeerUp] first.
+func (r *Roster[P]) Forget(name P) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	m := r.maps()
+	if id, known := m.ids.LoadAndDelete(name); known {
+		m.names.Delete(id)
 	}
-	return enrolled[P]{}
+}
+
+func (r *Roster[P]) published(id PeerID) bool { return uint64(id) <= r.last.Load() }
+
+func (r *Roster[P]) maps() *rosterMaps {
+	if r.lazyMaps.Load() == nil {
+		r.lazyMaps.CompareAndSwap(nil, new(rosterMaps))
+	}
+	return r.lazyMaps.Load()
 }

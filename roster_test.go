@@ -1,7 +1,11 @@
 package waitlist_test
 
 import (
+	"fmt"
 	"math"
+	"net/netip"
+	"runtime"
+	"strconv"
 	"sync"
 	"testing"
 
@@ -20,7 +24,7 @@ func TestRosterNumbersNamesFromOneWithoutGaps(t *testing.T) {
 	assert.Empty(t, roster.IDs())
 }
 
-func TestRosterLookupNeverEnrols(t *testing.T) {
+func TestRosterLookupNeverEnrolls(t *testing.T) {
 	roster := NewRoster("a")
 	id, known := roster.Lookup("stranger")
 	assert.False(t, known)
@@ -55,7 +59,7 @@ func TestRosterZeroValueIsEmpty(t *testing.T) {
 	assert.Equal(t, PeerID(1), roster.ID(7))
 }
 
-func TestRosterEnrolsANameUnequalToItselfEachTime(t *testing.T) {
+func TestRosterEnrollsANameUnequalToItselfEachTime(t *testing.T) {
 	roster := NewRoster(math.NaN(), 1)
 	assert.Equal(t, []PeerID{3, 4, 2}, roster.IDs(math.NaN(), math.NaN(), 1))
 	assert.Equal(t, PeerID(5), roster.ID(math.NaN()))
@@ -69,11 +73,11 @@ func TestRosterEnrolsANameUnequalToItselfEachTime(t *testing.T) {
 func TestRosterChangesAndLocksNothingWhenANameCannotBeHashed(t *testing.T) {
 	bad := any([]int{1})
 	assert.Panics(t, func() { NewRoster[any]("a", bad) })
-	for _, roster := range []*Roster[any]{new(Roster[any]), NewRoster[any]("a")} {
-		size := Enrolled(roster)
+	for size, roster := range []*Roster[any]{new(Roster[any]), NewRoster[any]("a")} {
 		assert.Panics(t, func() { roster.ID(bad) })
 		assert.Panics(t, func() { roster.IDs("new", bad) })
 		assert.Panics(t, func() { roster.Lookup(bad) })
+		assert.Panics(t, func() { roster.Forget(bad) })
 		_, known := roster.Lookup("new")
 		assert.False(t, known)
 		assert.Equal(t, PeerID(size+1), roster.ID("other"), "unlocked, and without a gap")
@@ -105,7 +109,7 @@ func TestRosterGivesOneIDPerNameUnderConcurrency(t *testing.T) {
 		})
 	}
 	users.Wait()
-	require.Equal(t, names, Enrolled(&roster), "no gaps, and no name twice")
+	require.Equal(t, PeerID(names+1), roster.ID(-1), "no gaps, and no name twice")
 	for user := range got {
 		for name := range names {
 			if got[user][name] != 0 { // some orders leave names out
@@ -116,10 +120,157 @@ func TestRosterGivesOneIDPerNameUnderConcurrency(t *testing.T) {
 }
 
 func TestRosterFindsKnownNamesWithoutAllocating(t *testing.T) {
-	roster := NewRoster("a", "b")
-	assert.Zero(t, testing.AllocsPerRun(100, func() {
-		roster.ID("b")
-		roster.Lookup("stranger")
-		roster.Name(1)
-	}))
+	assert.Zero(t, rosterLookupAllocs(strconv.Itoa))
+	assert.Zero(t, rosterLookupAllocs(func(i int) int { return i }))
+	assert.Zero(t, rosterLookupAllocs(func(i int) any { return i }))
+	assert.Zero(t, rosterLookupAllocs(func(i int) [16]byte { return [16]byte{byte(i), byte(i >> 8)} }))
+	assert.Zero(t, rosterLookupAllocs(func(i int) netip.AddrPort { return netip.AddrPortFrom(netip.IPv6Loopback(), uint16(i)) }))
+}
+
+func rosterLookupAllocs[P comparable](name func(int) P) float64 {
+	var roster Roster[P]
+	for i := range 300 { // Go boxes integers below 256 without allocating
+		roster.ID(name(i))
+	}
+	known, unknown := name(299), name(300)
+	return testing.AllocsPerRun(100, func() {
+		roster.Name(roster.ID(known))
+		roster.Lookup(unknown)
+	})
+}
+
+func TestRosterAcceptsNilAsAName(t *testing.T) {
+	name, known := NewRoster[any](nil).Name(1)
+	assert.True(t, known)
+	assert.Nil(t, name)
+}
+
+func TestRosterForgetNeverReusesAnID(t *testing.T) {
+	var roster Roster[string]
+	roster.Forget("a")
+	require.Equal(t, []PeerID{1, 2}, roster.IDs("a", "b"))
+	roster.Forget("b")
+	roster.Forget("b")
+	id, known := roster.Lookup("b")
+	assert.False(t, known)
+	assert.Zero(t, id)
+	assert.Equal(t, []PeerID{1, 3, 4}, roster.IDs("a", "c", "b"))
+	name, known := roster.Name(2)
+	assert.False(t, known)
+	assert.Empty(t, name)
+}
+
+func TestRosterConcurrentForgetLeavesNoStaleID(t *testing.T) {
+	var roster Roster[int]
+	var users sync.WaitGroup
+	for range 4 {
+		users.Go(func() {
+			for i := range 1000 {
+				if name, known := roster.Name(roster.ID(i % 3)); known {
+					assert.Equal(t, i%3, name)
+				}
+				roster.Forget(i % 3)
+			}
+		})
+	}
+	users.Wait()
+	for id := range roster.ID(-1) {
+		_, known := roster.Name(id)
+		require.False(t, known, id)
+	}
+}
+
+func TestRosterNeverShowsHalfOfAnEnrollment(t *testing.T) {
+	names := make([]int, 20_000)
+	for i := range names {
+		names[i] = i
+	}
+	var roster Roster[int]
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	writer.Go(func() { roster.IDs(names...) })
+	for known := false; !known; runtime.Gosched() {
+		_, known = roster.Lookup(0)
+	}
+	_, known := roster.Lookup(len(names) - 1)
+	assert.True(t, known)
+}
+
+// churnRoster enrolls n names from first on, then forgets them, with a lookup after each step.
+func churnRoster(roster *Roster[int], first, n int) {
+	for i := range n {
+		roster.ID(first + i)
+		roster.Lookup(first + i/2)
+	}
+	for i := range n {
+		roster.Forget(first + i)
+		roster.Lookup(first + i + 1)
+	}
+}
+
+func TestRosterIsNotCopiedForEachName(t *testing.T) {
+	allocated := func(n int) uint64 {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		churnRoster(new(Roster[int]), 0, n)
+		runtime.ReadMemStats(&after)
+		return after.TotalAlloc - before.TotalAlloc
+	}
+	assert.Less(t, allocated(10_000), 15*allocated(1000))
+}
+
+func TestRosterDoesNotGrowUnderChurn(t *testing.T) {
+	const names = 50_000
+	heap := func() int64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.GC() // empties the pools of earlier tests
+		runtime.ReadMemStats(&stats)
+		return int64(stats.HeapAlloc)
+	}
+	roster, before := NewRoster(-1), heap()
+	for first := 0; first < names; first += 10_000 {
+		churnRoster(roster, first, 10_000)
+	}
+	assert.Less(t, heap()-before, int64(2*names), "even one word per forgotten name is more")
+	assert.Equal(t, PeerID(1), roster.ID(-1))
+}
+
+func BenchmarkRosterChurn(b *testing.B) {
+	for _, n := range []int{1000, 10_000} {
+		b.Run(fmt.Sprint("names=", n), func(b *testing.B) {
+			for b.Loop() {
+				churnRoster(new(Roster[int]), 0, n)
+			}
+		})
+	}
+}
+
+// Run with -cpu 1,2,4 to see how lookups scale.
+func BenchmarkRosterLookup(b *testing.B) {
+	var (
+		names  [64]string
+		roster Roster[string]
+		mu     sync.RWMutex
+		ids    = map[string]PeerID{}
+	)
+	for i := range names {
+		names[i] = fmt.Sprintf("ingester-%d:9095", i)
+		ids[names[i]] = roster.ID(names[i])
+	}
+	run := func(name string, lookup func(string) PeerID) {
+		b.Run(name, func(b *testing.B) {
+			b.RunParallel(func(pb *testing.PB) {
+				for i := 0; pb.Next(); i++ {
+					lookup(names[i%len(names)])
+				}
+			})
+		})
+	}
+	run("Roster", roster.ID)
+	run("RWMutex", func(name string) PeerID {
+		mu.RLock()
+		defer mu.RUnlock()
+		return ids[name]
+	})
 }

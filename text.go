@@ -1,10 +1,13 @@
 package waitlist
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"iter"
 	"log/slog"
+	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -50,35 +53,86 @@ func enumName(kind string, names []string, v uint8) string {
 	return kind + "(" + strconv.Itoa(int(v)) + ")"
 }
 
-// String returns the end in words, such as "timed out". It returns "never parked" for 0
-// and, for a value that is no end, the number, such as "End(77)".
+type enum interface {
+	~uint8
+	fmt.Stringer
+}
+
+// parseEnum sets *v to the value whose name or number is text.
+func parseEnum[E enum](v *E, text string) error {
+	if n, err := strconv.ParseUint(text, 10, 8); err == nil {
+		*v = E(n)
+		return nil
+	}
+	for n := range math.MaxUint8 + 1 {
+		if E(n).String() == text {
+			*v = E(n)
+			return nil
+		}
+	}
+	return fmt.Errorf("waitlist: cannot parse %.64q as %T", text, *v)
+}
+
+// parseEnumJSON exists because encoding/json rejects numbers for a type that has only UnmarshalText.
+func parseEnumJSON[E enum](v *E, data []byte) error {
+	text := string(data)
+	if text == "null" {
+		return nil
+	}
+	if strings.HasPrefix(text, `"`) {
+		if err := json.Unmarshal(data, &text); err != nil {
+			return err
+		}
+	}
+	return parseEnum(v, text)
+}
+
+// String returns the name of e, such as "timed out". It returns "never parked" for 0,
+// and the form "End(77)" for an undefined value.
 func (e End) String() string { return enumName("End", endNames[:], uint8(e)) }
 
 // MarshalText returns the text of [End.String], for JSON and logs. It never fails.
 func (e End) MarshalText() ([]byte, error) { return []byte(e.String()), nil }
 
-// String returns the result in words, such as "not a member". For a value that is no
-// result it returns the number, such as "AckResult(77)".
+// UnmarshalText accepts the text of [End.String], or a decimal number.
+func (e *End) UnmarshalText(text []byte) error { return parseEnum(e, string(text)) }
+
+// UnmarshalJSON accepts a number, or a string as [End.UnmarshalText] does.
+func (e *End) UnmarshalJSON(data []byte) error { return parseEnumJSON(e, data) }
+
+// String returns the name of r, such as "not a member", or the form "AckResult(77)" for
+// an undefined value.
 func (r AckResult) String() string { return enumName("AckResult", ackResultNames[:], uint8(r)) }
 
 // MarshalText returns the text of [AckResult.String], for JSON and logs. It never fails.
 func (r AckResult) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
 
-// String returns the verdict in lower case. For a value that is no verdict it returns the
-// number, such as "Verdict(77)".
+// UnmarshalText accepts the text of [AckResult.String], or a decimal number.
+func (r *AckResult) UnmarshalText(text []byte) error { return parseEnum(r, string(text)) }
+
+// UnmarshalJSON accepts a number, or a string as [AckResult.UnmarshalText] does.
+func (r *AckResult) UnmarshalJSON(data []byte) error { return parseEnumJSON(r, data) }
+
+// String returns the name of v in lower case, or the form "Verdict(77)" for an undefined value.
 func (v Verdict) String() string { return enumName("Verdict", verdictNames[:], uint8(v)) }
 
 // MarshalText returns the text of [Verdict.String], for JSON and logs. It never fails.
 func (v Verdict) MarshalText() ([]byte, error) { return []byte(v.String()), nil }
 
-// LogValue returns the tally as a group for [log/slog]: quorum, acked, missing, refused
-// and decider. The last two are left out if nobody refused or if no answer ended the
-// entry. Peers are strings, as in [Parked.MarshalJSON]. Payloads are left out. The group
-// of a tally without a rule is empty, and handlers leave it out.
+// UnmarshalText accepts the text of [Verdict.String], or a decimal number.
+func (v *Verdict) UnmarshalText(text []byte) error { return parseEnum(v, string(text)) }
+
+// UnmarshalJSON accepts a number, or a string as [Verdict.UnmarshalText] does.
+func (v *Verdict) UnmarshalJSON(data []byte) error { return parseEnumJSON(v, data) }
+
+// LogValue returns the tally as a [log/slog] group: quorum, acked, missing, refused (if a
+// peer nacked) and decider (if a response ended the entry). Peers are strings, as in
+// [Parked.MarshalJSON]. Payloads are omitted. A tally without a quorum is an empty group,
+// which handlers omit.
 func (t Tally) LogValue() slog.Value { return slog.GroupValue(t.attrs()...) }
 
-// LogValue returns the entry as a group for [log/slog], with the names and the texts of
-// [Parked.MarshalJSON]. Times that a handler can format are times.
+// LogValue returns the entry as a [log/slog] group, with the keys and values of
+// [Parked.MarshalJSON]. Formatting times is left to the handler where possible.
 func (p Parked[K]) LogValue() slog.Value {
 	attrs := []slog.Attr{
 		slog.String("key", safetext.Of(p.Key)),
@@ -95,10 +149,9 @@ func (p Parked[K]) LogValue() slog.Value {
 	return slog.GroupValue(append(attrs, p.Tally.attrs()...)...)
 }
 
-// LogValue returns the outcome as a group for [log/slog]: key, end and error (if there is
-// one) as text, since, and what [Tally.LogValue] returns. The outcome of a request that was
-// never parked has neither since nor a tally. Value is left out: it is the application's
-// data, and may be large or secret.
+// LogValue returns the outcome as a [log/slog] group: key, end and error (if any) as text,
+// since, and the attributes of [Tally.LogValue]. A request that was never parked has neither
+// since nor a tally. Value is omitted because it may be large or secret.
 func (o Outcome[K]) LogValue() slog.Value {
 	attrs := []slog.Attr{
 		slog.String("key", safetext.Of(o.Key)),
@@ -127,19 +180,17 @@ func (o Outcome[K]) LogValue() slog.Value {
 //	  "quorum": "2 of {1 2 3}"
 //	}
 //
-// The key, the note and the reasons are text as [fmt.Sprint] prints them, whatever their
-// type. Text of more than 1,024 bytes is cut and ends with an ellipsis. A value that is
-// too large, or holds itself, is shown by its type alone. Text that is not UTF-8 is
-// escaped as in Go source. If a String or Error method panics, the text says so. Printing
-// reads what the key and the note point to. So do not change that while the entry is
-// parked, unless a String method guards it.
+// The key, the note and the reasons are formatted as by [fmt.Sprint]. Text beyond 1,024
+// bytes is truncated with an ellipsis, and invalid UTF-8 is escaped as in Go source. A huge
+// or cyclic value is shown by its type alone. If a String or Error method panics, the text
+// says so. Formatting reads what the key and the note point to, so do not modify that while
+// the entry is parked, unless a String method synchronizes the access.
 //
-// Times are in the format of [time.RFC3339Nano]. The deadline is "never" if it lies a
-// century or more after since. The note is left out if it is nil. The lists are never
-// null. The quorum is left out if the list has no rule.
+// Times use [time.RFC3339Nano]. The deadline is "never" if it is a century or more after
+// since. The arrays are never null. The note and the quorum are omitted if there is none.
 //
-// Peers are strings, because a [PeerID] may be any 64-bit number. JavaScript and other
-// readers of JSON round numbers above 2^53, and would show another peer.
+// Peers are strings because a [PeerID] has 64 bits, and JavaScript and other JSON readers
+// round numbers above 2^53.
 func (p Parked[K]) MarshalJSON() ([]byte, error) {
 	out := struct {
 		Key      string  `json:"key"`
@@ -163,6 +214,76 @@ func (p Parked[K]) MarshalJSON() ([]byte, error) {
 	return json.Marshal(out)
 }
 
+// MarshalJSON encodes the outcome as an object keyed by its field names. Key, Value and
+// Since are encoded as by [json.Marshal], and can fail likewise. Unlike [Outcome.LogValue],
+// it includes Value.
+//
+// Err is null, or the error's text within the limits of [Parked.MarshalJSON]. An error that
+// has JSON content of its own, such as exported fields, is encoded as that instead, and its
+// text follows as "ErrText". Only an outcome without an error can be unmarshaled.
+//
+// A struct that embeds an Outcome inherits this method, which omits the struct's other
+// fields. Use a named field instead.
+func (o Outcome[K]) MarshalJSON() ([]byte, error) {
+	out := struct {
+		Key     K
+		End     End
+		Err     any
+		ErrText string `json:",omitempty"`
+		Value   any
+		Since   time.Time
+		Tally   Tally
+	}{Key: o.Key, End: o.End, Value: o.Value, Since: o.Since, Tally: o.Tally}
+	if o.Err != nil {
+		if own, err := encodeJSON(o.Err); err == nil && string(own) != "{}" {
+			out.Err, out.ErrText = json.RawMessage(own), safetext.Of(o.Err)
+		} else {
+			out.Err = safetext.Of(o.Err)
+		}
+	}
+	return encodeJSON(&out)
+}
+
+// MarshalJSON encodes the tally as an object with the keys acked, missing, refused and quorum
+// of [Parked.MarshalJSON], and decider if there is one. Payloads are omitted. A tally without
+// a quorum is {}. It never fails.
+//
+// The encoding is for display: unmarshaling it into a Tally has no effect.
+func (t Tally) MarshalJSON() ([]byte, error) {
+	out := struct {
+		tallyText
+		Decider string `json:"decider,omitempty"`
+	}{tallyText: t.text()}
+	if out.Quorum == "" {
+		return []byte("{}"), nil
+	}
+	if decider, decided := t.Decider(); decided {
+		out.Decider = peerText(decider)
+	}
+	return encodeJSON(out)
+}
+
+// MarshalJSON encodes [Quorum.String] and [Quorum.Members] as an object. It never fails.
+//
+//	{"quorum": "2 of {1 2 3}", "members": ["1", "2", "3"]}
+//
+// The encoding is for display: unmarshaling it into a Quorum has no effect.
+func (q Quorum) MarshalJSON() ([]byte, error) {
+	return encodeJSON(struct {
+		Quorum  string   `json:"quorum"`
+		Members []string `json:"members"`
+	}{q.String(), peerTexts(slices.Values(q.Members()))})
+}
+
+// encodeJSON is json.Marshal, but leaves HTML escaping to the encoder that called MarshalJSON.
+func encodeJSON(v any) ([]byte, error) {
+	var buf bytes.Buffer
+	encoder := json.NewEncoder(&buf)
+	encoder.SetEscapeHTML(false)
+	err := encoder.Encode(v)
+	return bytes.TrimSpace(buf.Bytes()), err
+}
+
 // tallyText is a tally as JSON and logs show it.
 type tallyText struct {
 	Acked   []string `json:"acked"`
@@ -171,7 +292,7 @@ type tallyText struct {
 	Quorum  string   `json:"quorum,omitempty"`
 }
 
-// text returns the tally in words. None of the lists is nil.
+// text formats the tally. None of the slices is nil.
 func (t Tally) text() tallyText {
 	text := tallyText{Acked: peerTexts(t.Acked()), Missing: peerTexts(t.Missing()), Refused: refusals{}}
 	for peer, reason := range t.Refused() {
@@ -183,7 +304,7 @@ func (t Tally) text() tallyText {
 	return text
 }
 
-// attrs returns the tally for logs: nothing if there is no rule.
+// attrs returns the tally's log attributes, none if it has no quorum.
 func (t Tally) attrs() (attrs []slog.Attr) {
 	text := t.text()
 	if text.Quorum != "" {
@@ -198,7 +319,7 @@ func (t Tally) attrs() (attrs []slog.Attr) {
 	return attrs
 }
 
-// refusals are the peers that refused, with their reasons.
+// refusals lists the peers that nacked, with their reasons.
 type refusals []refusalText
 
 type refusalText struct {
@@ -206,7 +327,7 @@ type refusalText struct {
 	Reason string `json:"reason"`
 }
 
-// String is what a text log shows: "2: disk full, 3: no route".
+// String formats r for slog's text handler: "2: disk full, 3: no route".
 func (r refusals) String() string {
 	var text strings.Builder
 	for i, refusal := range r {
@@ -228,18 +349,18 @@ func peerTexts(peers iter.Seq[PeerID]) []string {
 	return texts
 }
 
-// neverText stands for a deadline that does not come.
+// neverText is shown as the deadline of an entry that does not expire.
 const neverText = "never"
 
-// isNever reports whether a deadline is too far away to be meant. That of an entry that
-// never expires lies centuries ahead: a duration cannot say more than 292 years.
+// isNever reports whether deadline means "no deadline". An entry that does not expire has
+// one centuries ahead, near the 292-year limit of a Duration.
 func isNever(since, deadline time.Time) bool {
 	const century = 100 * 365 * 24 * time.Hour
 	return deadline.IsZero() || deadline.Sub(since) >= century
 }
 
-// timeValue returns t as a time, or as text if its year has not four digits: handlers
-// cannot format such a time.
+// timeValue returns t as a time, or as text if its year is outside the range that
+// handlers can format.
 func timeValue(t time.Time) slog.Value {
 	if y := t.Year(); y < 0 || y > 9999 {
 		return slog.StringValue(t.Format(time.RFC3339Nano))

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"math"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/safetext"
 )
 
 func TestEnums_EveryValueHasItsName(t *testing.T) {
@@ -274,4 +276,140 @@ func TestLogValue_OfATally(t *testing.T) {
 	inJSON, inText := logged(t, Tally{})
 	assert.Equal(t, "{}", inJSON, "there is nothing to tell")
 	assert.Empty(t, inText)
+}
+
+type panicsInError struct{}
+
+func (panicsInError) Error() string { panic("in Error") }
+
+// Package safetext tests many more values. These show that keys and notes go through it.
+func TestText_HostileKeysAndNotesAreAlwaysValid(t *testing.T) {
+	cycle := map[string]any{}
+	cycle["self"] = cycle
+	for _, value := range []any{&cycle, panicsInError{}, math.NaN(), make(chan int), "a\xff\x00\n", strings.Repeat("x", 1<<20)} {
+		p := parkedOn[any](t, "key", value)
+		p.Key = value
+		_, got := parkedText(t, p)
+		require.Equal(t, safetext.Of(value), got.Key)
+		require.Equal(t, safetext.Of(value), *got.Note)
+		logged(t, p)
+		logged(t, Outcome[any]{Key: value, End: EndFailed, Err: panicsInError{}, Tally: p.Tally})
+	}
+}
+
+func TestText_ReasonsThatPanicAreText(t *testing.T) {
+	l := New[string](Options{})
+	var out Outcome[string]
+	require.NoError(t, l.Add("a", OfThree, func(o Outcome[string]) { out = o }))
+	l.Nack("a", 1, panicsInError{})
+	p, _ := l.Get("a")
+	_, got := parkedText(t, p)
+	require.Equal(t, "%!v(PANIC=Error method: in Error)", got.Refused[0].Reason)
+	l.Nack("a", 2, panicsInError{})
+	inJSON, _ := logged(t, out)
+	require.Contains(t, inJSON, `"end":"unreachable"`)
+	require.Contains(t, inJSON, "PANIC=Error method")
+	require.NoError(t, l.Close())
+}
+
+func marshaled[T any](t *testing.T, v T) string {
+	t.Helper()
+	data, err := json.Marshal(v)
+	require.NoError(t, err)
+	return string(data)
+}
+
+func unmarshaled[T any](t *testing.T, data string) (v T) {
+	t.Helper()
+	require.NoError(t, json.Unmarshal([]byte(data), &v), data)
+	return v
+}
+
+func TestJSON_ErrorTallyAndQuorumAreNotEmptyObjects(t *testing.T) {
+	var out Outcome[int]
+	l := New[int](Options{Clock: NewFakeClock(FakeStart)})
+	require.NoError(t, l.Add(7, All(1, 2, 3), func(o Outcome[int]) { out = o }))
+	l.AckWith(7, 1, "payload")
+	l.Nack(7, 3, errors.New("disk full"))
+	require.NoError(t, l.Close())
+
+	tally := `{"acked":["1"],"missing":["2"],"refused":[{"peer":"3","reason":"disk full"}],"quorum":"3 of {1 2 3}","decider":"3"}`
+	outcome := `{"Key":7,"End":"unreachable","Err":"waitlist: quorum is unreachable; peer 3: disk full",` +
+		`"Value":null,"Since":"2024-02-29T23:59:59Z","Tally":` + tally + `}`
+	assert.Equal(t, outcome, marshaled(t, out))
+	for _, test := range []struct {
+		value any
+		want  string
+	}{
+		{[]Outcome[int]{out}, "[" + outcome + "]"},
+		{Ended{End: out.End, Waited: 5, Tally: out.Tally}, `{"End":"unreachable","Waited":5,"Tally":` + tally + `}`},
+		{out.Tally, tally},
+		{[]Tally{{}}, `[{}]`},
+		{out.Tally.Quorum(), `{"quorum":"3 of {1 2 3}","members":["1","2","3"]}`},
+		{External(), `{"quorum":"external","members":[]}`},
+		{All(), `{"quorum":"invalid: no peers","members":[]}`},
+	} {
+		assert.Equal(t, test.want, marshaled(t, test.value))
+		inJSON, _ := logged(t, test.value)
+		assert.JSONEq(t, `{"v":`+test.want+`}`, inJSON)
+	}
+}
+
+type unencodableError struct{ Retry func() }
+
+func (unencodableError) Error() string { return "try again" }
+
+func TestJSON_AnErrorLosesNeitherItsFieldsNorItsText(t *testing.T) {
+	for want, err := range map[string]error{
+		`null`:                                nil,
+		`"try again"`:                         unencodableError{},
+		`"a\\xff"`:                            errors.New("a\xff"),
+		`"%!v(PANIC=Error method: in Error)"`: panicsInError{},
+		`{"Op":"open","Path":"wal","Err":{}},"ErrText":"open wal: test reason"`: &fs.PathError{Op: "open", Path: "wal", Err: ErrTest},
+	} {
+		assert.Contains(t, marshaled(t, Outcome[int]{Err: err}), `"Err":`+want+`,"Value"`)
+	}
+}
+
+func TestJSON_KeyAndValueKeepTheirEncoding(t *testing.T) {
+	type key struct{ Term, Index int }
+	out := Outcome[key]{Key: key{1, 2}, End: EndCompleted, Value: []any{"<a>", 1.5}, Since: FakeStart}
+	assert.Equal(t, out, unmarshaled[Outcome[key]](t, marshaled(t, out)))
+	assert.Contains(t, marshaled(t, out), `\u003ca\u003e`)
+	inJSON, _ := logged(t, []Outcome[key]{out})
+	assert.Contains(t, inJSON, "<a>", "the caller's encoder decides about HTML escaping")
+
+	out.Value = func() {}
+	_, err := json.Marshal(out)
+	assert.ErrorAs(t, err, new(*json.UnsupportedTypeError))
+}
+
+func TestJSON_ARecordWithATallyOrQuorumDecodes(t *testing.T) {
+	type record struct {
+		Ended
+		Quorum Quorum
+		Node   string
+	}
+	data := marshaled(t, record{Ended{End: EndTimedOut, Tally: parkedOn(t, 1, nil).Tally}, OfThree, "a"})
+	assert.Equal(t, record{Ended: Ended{End: EndTimedOut}, Node: "a"}, unmarshaled[record](t, data))
+}
+
+func TestEnums_Unmarshal(t *testing.T) {
+	t.Run("End", testEnumUnmarshal[End])
+	t.Run("AckResult", testEnumUnmarshal[AckResult])
+	t.Run("Verdict", testEnumUnmarshal[Verdict])
+}
+
+func testEnumUnmarshal[E ~uint8](t *testing.T) {
+	for n := range 256 {
+		want := map[E][]E{E(n): {E(n)}}
+		require.Equal(t, want, unmarshaled[map[E][]E](t, marshaled(t, want)))
+		require.Equal(t, want, unmarshaled[map[E][]E](t, fmt.Sprintf(`{"%d":[%d]}`, n, n)))
+	}
+	value := E(2)
+	require.NoError(t, json.Unmarshal([]byte("null"), &value))
+	for _, bad := range []string{`""`, `"maybe"`, `"Other(77)"`, `"End(77"`, `"End(256)"`, `256`, `-1`, `1.5`, `true`, `{}`} {
+		assert.ErrorContains(t, json.Unmarshal([]byte(bad), &value), strings.Trim(bad, `"`))
+	}
+	assert.Equal(t, E(2), value, "neither null nor an error changes it")
 }

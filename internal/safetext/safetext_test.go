@@ -1,6 +1,7 @@
-package waitlist_test
+package safetext
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"reflect"
@@ -10,9 +11,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
-	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
 type panicsInString struct{ value any }
@@ -90,7 +88,7 @@ func hostile() map[string]struct {
 	return map[string]test{
 		"nil":           {nil, "<nil>"},
 		"String panics": {panicsInString{"boom"}, "%!v(PANIC=String method: boom)"},
-		"String panics with an error that panics": {panicsInString{panicsInError{}}, "waitlist_test.panicsInString(PANIC)"},
+		"String panics with an error that panics": {panicsInString{panicsInError{}}, "safetext.panicsInString(PANIC)"},
 		"String panics, deep inside":              {[]any{panicsInString{panicsInString{1}}}, "[]interface {}(PANIC)"},
 		"Error panics":                            {panicsInError{}, "%!v(PANIC=Error method: in Error)"},
 		"Format panics":                           {panicsInFormat{}, "%!v(PANIC=Format method: in Format)"},
@@ -100,7 +98,7 @@ func hostile() map[string]struct {
 		"function":                                {func() {}, "0x…"},
 		"loop with String":                        {loopOf, "loop"},
 		"loop with String, exported":              {struct{ L loopWithString }{loopOf}, "{loop}"},
-		"loop with String, hidden":                {struct{ l loopWithString }{loopOf}, "struct { l waitlist_test.loopWithString }(…)"},
+		"loop with String, hidden":                {struct{ l loopWithString }{loopOf}, "struct { l safetext.loopWithString }(…)"},
 		"many long texts":                         {slices.Repeat([]string{strings.Repeat("x", 1024)}, 20), "[]string(…)"},
 		"huge text in a struct":                   {struct{ S string }{strings.Repeat("x", 1<<20)}, "struct { S string }(…)"},
 		"NaN":                                     {math.NaN(), "NaN"},
@@ -139,14 +137,14 @@ func hostile() map[string]struct {
 		"reflect.Value of a text":                 {reflect.ValueOf("x"), "x"},
 		"struct with a nil error":                 {struct{ E error }{}, "{<nil>}"},
 		"pointer with a String":                   {&pointerStringer{"named"}, "named"},
-		"error":                                   {ErrTest, "test reason"},
+		"error":                                   {errors.New("test reason"), "test reason"},
 		"number":                                  {-7, "-7"},
 	}
 }
 
-func TestTextOf_HostileValues(t *testing.T) {
+func TestOf_HostileValues(t *testing.T) {
 	for name, test := range hostile() {
-		got := TextOf(test.value)
+		got := Of(test.value)
 		assert.True(t, utf8.ValidString(got), name)
 		if address, found := strings.CutSuffix(test.want, "0x…"); found {
 			assert.True(t, strings.HasPrefix(got, address+"0x"), "%s: %s", name, got)
@@ -154,41 +152,4 @@ func TestTextOf_HostileValues(t *testing.T) {
 		}
 		assert.Equal(t, test.want, got, name)
 	}
-}
-
-// Whatever the key, the note and the reasons are, JSON and logs of it are valid.
-func TestText_HostileKeysNotesAndReasonsAreAlwaysValid(t *testing.T) {
-	for name, test := range hostile() {
-		t.Run(name, func(t *testing.T) {
-			value := test.value
-			p := parkedOn[any](t, "key", value)
-			if value == nil || reflect.TypeOf(value).Comparable() {
-				p.Key = value
-			}
-			_, got := parkedText(t, p)
-			if value == nil {
-				require.Nil(t, got.Note)
-			} else {
-				require.Equal(t, TextOf(value), *got.Note)
-			}
-			logged(t, p)
-			out := Outcome[any]{Key: p.Key, End: EndFailed, Err: panicsInError{}, Tally: p.Tally}
-			logged(t, out)
-		})
-	}
-}
-
-func TestText_ReasonsThatPanicAreText(t *testing.T) {
-	l := New[string](Options{})
-	var out Outcome[string]
-	require.NoError(t, l.Add("a", OfThree, func(o Outcome[string]) { out = o }))
-	l.Nack("a", 1, panicsInError{})
-	p, _ := l.Get("a")
-	_, got := parkedText(t, p)
-	require.Equal(t, "%!v(PANIC=Error method: in Error)", got.Refused[0].Reason)
-	l.Nack("a", 2, panicsInError{})
-	inJSON, _ := logged(t, out)
-	require.Contains(t, inJSON, `"end":"unreachable"`)
-	require.Contains(t, inJSON, "PANIC=Error method")
-	require.NoError(t, l.Close())
 }
