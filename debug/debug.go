@@ -26,7 +26,7 @@
 //	refresh=5                reload every 5 seconds: 1 to 3600; 0: never
 //
 // A value that makes no sense is answered with status 400 and a sentence, a list that
-// does not exist with 404. Filters look at the n oldest requests and no further.
+// does not exist with 404, a query over 8 KiB with 414. Filters look at the n oldest requests and no further.
 //
 // Without format, an Accept header that names text/html, application/json or text/plain
 // decides, by its q values. If it names none of them, curl, Wget and HTTPie get plain

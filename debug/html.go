@@ -18,7 +18,10 @@ import (
 )
 
 //go:embed page.css
-var style string
+var styleFile string
+
+// style has the line endings that a browser hashes for contentPolicy, whatever the checkout has.
+var style = strings.ReplaceAll(styleFile, "\r\n", "\n")
 
 //go:embed page.html
 var markup string

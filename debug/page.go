@@ -28,6 +28,10 @@ func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "this page can only be read: GET or HEAD", http.StatusMethodNotAllowed)
 		return
 	}
+	if len(r.URL.RawQuery) > maxQuery {
+		http.Error(w, fmt.Sprintf("the query is longer than %d bytes", maxQuery), http.StatusRequestURITooLong)
+		return
+	}
 	q, err := parseQuery(r)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)

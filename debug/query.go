@@ -2,14 +2,16 @@ package debug
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
 )
 
-// Limits of the query's numbers; the package comment names them.
+// Limits of the query; the package comment states them.
 const (
+	maxQuery      = 8 << 10 // bytes, as sent
 	defaultOldest = 50
 	maxOldest     = 1000
 	maxRefresh    = 3600
@@ -33,7 +35,7 @@ type query struct {
 	List    string
 	Refresh int
 
-	asked url.Values // as it came, for links that change one thing
+	asked url.Values // the known parameters in canonical form, for links
 }
 
 // parseQuery reads the query of a request. Its errors are for the reader.
@@ -47,13 +49,21 @@ func parseQuery(r *http.Request) (query, error) {
 		Peer:   values.Get("peer"),
 		Text:   strings.TrimSpace(values.Get("text")),
 		List:   values.Get("list"),
-		asked:  values,
 	}
 	if q.N, err = number(values, "n", defaultOldest, 1, maxOldest); err != nil {
 		return query{}, err
 	}
 	if q.Refresh, err = number(values, "refresh", 0, 0, maxRefresh); err != nil {
 		return query{}, err
+	}
+	q.asked = url.Values{}
+	for name, value := range map[string]string{
+		"format": string(q.Format), "peer": q.Peer, "text": q.Text, "list": q.List,
+		"n": strconv.Itoa(q.N), "refresh": strconv.Itoa(q.Refresh),
+	} {
+		if values.Get(name) != "" {
+			q.asked.Set(name, value)
+		}
 	}
 	switch q.Format {
 	case "":
@@ -86,27 +96,18 @@ func (q query) filtered() bool { return q.Peer != "" || q.Text != "" }
 func (q query) Narrow() bool { return q.filtered() || q.List != "" }
 
 // Everything returns a link to this page without filters.
-func (q query) Everything() string {
-	all := url.Values{}
-	for k, v := range q.asked {
-		if k != "peer" && k != "text" && k != "list" {
-			all[k] = v
-		}
-	}
-	return "?" + all.Encode()
-}
+func (q query) Everything() string { return q.With("peer", "", "text", "", "list", "") }
 
-// With returns a link to this page with one parameter changed; an empty value takes it
-// out.
-func (q query) With(name, value string) string {
+// With returns a link to this page with some parameters changed, given as pairs of name and
+// value. An empty value removes the parameter.
+func (q query) With(pairs ...string) string {
 	changed := url.Values{}
-	for k, v := range q.asked {
-		if k != name {
-			changed[k] = v
+	maps.Copy(changed, q.asked)
+	for i := 0; i < len(pairs); i += 2 {
+		changed.Del(pairs[i])
+		if pairs[i+1] != "" {
+			changed.Set(pairs[i], pairs[i+1])
 		}
-	}
-	if value != "" {
-		changed.Set(name, value)
 	}
 	return "?" + changed.Encode()
 }

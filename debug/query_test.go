@@ -3,6 +3,8 @@ package debug
 import (
 	"net/http"
 	"net/url"
+	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -164,4 +166,31 @@ func TestQuery_TheFormatFollowsAcceptAndThenTheClient(t *testing.T) {
 	require.Equal(t, "text/html; charset=utf-8", w.Header().Get("Content-Type"), "format= wins")
 	w = ask(t, h, http.MethodGet, "", http.Header{"User-Agent": {"curl/8.5.0"}, "Accept": {"*/*"}})
 	require.Equal(t, "text/plain; charset=utf-8", w.Header().Get("Content-Type"))
+}
+
+func TestQuery_TooLongIsRejectedBeforeAnyListIsRead(t *testing.T) {
+	f := &fake[int]{}
+	h := Handler(List("writes", f))
+	w := get(t, h, "?n=1000&x="+strings.Repeat("a", 400_000))
+	require.Equal(t, http.StatusRequestURITooLong, w.Code)
+	require.Equal(t, "the query is longer than 8192 bytes\n", w.Body.String())
+	require.Empty(t, f.asked)
+	require.Equal(t, http.StatusOK, get(t, h, "?"+strings.Repeat("a", maxQuery)).Code)
+}
+
+func TestQuery_LinksDoNotMultiplyIt(t *testing.T) {
+	list, clock := newWrites(t, waitlist.External())
+	for i := range 20 {
+		require.NoError(t, list.Add("k"+strconv.Itoa(i), waitlist.All(1, 2), func(waitlist.Outcome[string]) {}))
+	}
+	h := Handler(List("writes", list), Clock(clock))
+	size := get(t, h, "?n=20&text=k").Body.Len()
+	for _, padded := range []string{
+		"?n=20&text=k&x=" + strings.Repeat("a", 8000),
+		"?n=20&text=k&text=" + strings.Repeat("a", 8000),
+		"?n=20&text=k" + strings.Repeat("+", 8000),
+		"?text=k&n=" + strings.Repeat("0", 8000) + "20",
+	} {
+		require.InDelta(t, size, get(t, h, padded).Body.Len(), 20, padded[:20]) // the timestamp's length varies
+	}
 }
