@@ -44,3 +44,18 @@ require_history() {
 	[ -e .git ] || die "$PWD is not a git clone; the API and install checks need the history"
 	[ "$(git rev-parse --is-shallow-repository)" = false ] || die "the clone is shallow; run git fetch --unshallow"
 }
+
+apt_install() {
+	local sudo=
+	[ "$(id -u)" = 0 ] || sudo=sudo
+	$sudo apt-get update -qq
+	$sudo env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@"
+}
+
+# pseudo_version COMMIT prints a module version for COMMIT that is valid with or without tags.
+pseudo_version() {
+	local hash time
+	hash=$(git rev-parse "$1")
+	time=$(TZ=UTC git log -1 --no-show-signature --date=format-local:%Y%m%d%H%M%S --format=%cd "$1")
+	echo "v0.0.0-$time-${hash:0:12}"
+}

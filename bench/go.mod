@@ -13,10 +13,10 @@ require (
 	go.etcd.io/etcd/pkg/v3 v3.6.14
 )
 
-require github.com/waitlist-go/waitlist v0.1.0
+require github.com/waitlist-go/waitlist v0.0.0-20261225015159-be81506704e5
 
 require (
-	github.com/waitlist-go/waitlist/contrib/etcdwait v0.0.0
+	github.com/waitlist-go/waitlist/contrib/etcdwait v0.0.0-20261225015159-be81506704e5
 	go.yaml.in/yaml/v3 v3.0.5 // indirect
 	golang.org/x/sync v0.20.0 // indirect
 )

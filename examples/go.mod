@@ -14,9 +14,9 @@ require (
 	github.com/stretchr/testify v1.12.1
 	github.com/twmb/franz-go v1.22.3
 	github.com/twmb/franz-go/pkg/kmsg v1.15.1
-	github.com/waitlist-go/waitlist v0.1.0
-	github.com/waitlist-go/waitlist/contrib/waitlistotel v0.0.0-00010101000000-000000000000
-	github.com/waitlist-go/waitlist/contrib/waitlistprom v0.0.0-00010101000000-000000000000
+	github.com/waitlist-go/waitlist v0.0.0-20261225015159-be81506704e5
+	github.com/waitlist-go/waitlist/contrib/waitlistotel v0.0.0-20261225015159-be81506704e5
+	github.com/waitlist-go/waitlist/contrib/waitlistprom v0.0.0-20261225015159-be81506704e5
 	go.etcd.io/raft/v3 v3.7.0
 	go.opentelemetry.io/otel/exporters/prometheus v0.69.0
 	go.opentelemetry.io/otel/sdk/metric v1.47.0
