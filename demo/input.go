@@ -73,7 +73,8 @@ func (h held) run(ctx context.Context, writes chan<- op) error {
 	}
 }
 
-// lines are writes in the form key=value, one a line. Empty lines are skipped.
+// lines are writes in the form key=value, one a line. Lines end in LF, CRLF or CR.
+// Empty lines and a UTF-8 byte order mark are skipped.
 type lines struct {
 	name string
 	r    io.ReadCloser
@@ -85,16 +86,20 @@ func (l lines) String() string { return "the lines of " + l.name }
 func (l lines) run(ctx context.Context, writes chan<- op) error {
 	defer l.r.Close()
 	scan := bufio.NewScanner(l.r)
-	scan.Buffer(nil, maxOp+len("=\r\n")+1) // the scanner wants one more than it returns
+	scan.Buffer(nil, maxOp+len(byteOrderMark+"=\r\n"))
+	scan.Split(splitLines())
 	n := 1
 	for ; scan.Scan(); n++ {
-		if len(bytes.TrimSpace(scan.Bytes())) == 0 {
+		line := strings.TrimPrefix(scan.Text(), byteOrderMark) // on any line: files may be concatenated
+		if strings.TrimSpace(line) == "" {
 			continue
 		}
-		key, value, ok := strings.Cut(scan.Text(), "=")
+		key, value, ok := strings.Cut(line, "=")
 		switch {
+		case n == 1 && (strings.HasPrefix(line, "\xff\xfe") || strings.HasPrefix(line, "\xfe\xff")):
+			return fmt.Errorf("%s is UTF-16; convert it to UTF-8", l.name)
 		case !ok:
-			return fmt.Errorf("%s, line %d: no \"=\" in %.40q", l.name, n, scan.Text())
+			return fmt.Errorf("%s, line %d: no \"=\" in %.40q", l.name, n, line)
 		case key == "":
 			return fmt.Errorf("%s, line %d: no key before the \"=\"", l.name, n)
 		case sendable(op{key: key, value: value}) != nil:
@@ -112,6 +117,28 @@ func (l lines) run(ctx context.Context, writes chan<- op) error {
 		return fmt.Errorf("%s, line %d: %w", l.name, n, err)
 	}
 	return nil
+}
+
+const byteOrderMark = "\uFEFF"
+
+// splitLines is like bufio.ScanLines, but a lone CR also ends a line. It returns the line
+// without waiting for the next byte, which a pipe may not have yet.
+func splitLines() bufio.SplitFunc {
+	afterCR := false
+	return func(data []byte, atEOF bool) (advance int, line []byte, err error) {
+		rest := data
+		if afterCR {
+			rest = bytes.TrimPrefix(data, []byte("\n"))
+		}
+		if end := bytes.IndexAny(rest, "\r\n"); end >= 0 {
+			afterCR = rest[end] == '\r'
+			return len(data) - len(rest) + end + 1, rest[:end], nil
+		}
+		if atEOF && len(rest) > 0 {
+			return len(data), rest, nil
+		}
+		return 0, nil, nil
+	}
 }
 
 func (l lines) tooLong(line int) error {

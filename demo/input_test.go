@@ -1,0 +1,52 @@
+package main
+
+import (
+	"io"
+	"strings"
+	"testing"
+	"testing/iotest"
+
+	"github.com/stretchr/testify/require"
+)
+
+func readLines(t *testing.T, r io.Reader) (got []op, err error) {
+	writes := make(chan op, 10)
+	err = lines{"input", io.NopCloser(r)}.run(t.Context(), writes)
+	close(writes)
+	for o := range writes {
+		got = append(got, o)
+	}
+	return got, err
+}
+
+func TestLineEndingsAndByteOrderMarkDoNotChangeTheWrites(t *testing.T) {
+	want := []op{{key: "a", value: "1"}, {key: "b", value: "2"}, {key: "c", value: "3"}}
+	for _, text := range []string{
+		"a=1\rb=2\rc=3\r",
+		"a=1\r\nb=2\r\nc=3\r\n",
+		"a=1\r\r\nb=2\n\rc=3",
+		"\uFEFFa=1\nb=2\nc=3\n",
+		"\uFEFF\r\na=1\r\n\uFEFFb=2\r\nc=3",
+	} {
+		for _, r := range []io.Reader{strings.NewReader(text), iotest.OneByteReader(strings.NewReader(text))} {
+			got, err := readLines(t, r)
+			require.NoError(t, err, "%q", text)
+			require.Equal(t, want, got, "%q", text)
+		}
+	}
+}
+
+func TestLineNumbersCountEachEndingOnce(t *testing.T) {
+	for _, end := range []string{"\n", "\r\n", "\r"} {
+		_, err := readLines(t, iotest.OneByteReader(strings.NewReader("a=1"+end+end+"bad"+end)))
+		require.ErrorContains(t, err, "line 3:", "%q", end)
+	}
+}
+
+func TestUTF16InputIsRejected(t *testing.T) {
+	for _, text := range []string{"\xff\xfea\x00=\x001\x00", "\xfe\xff\x00a\x00=\x001"} {
+		got, err := readLines(t, strings.NewReader(text))
+		require.ErrorContains(t, err, "input is UTF-16")
+		require.Empty(t, got)
+	}
+}
