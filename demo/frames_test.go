@@ -2,7 +2,7 @@ package main
 
 import (
 	"encoding/binary"
-	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -40,6 +40,7 @@ func writesOf(n int, o op) []byte {
 func TestFrames_WhatAClientMaySendNeverStopsReplication(t *testing.T) {
 	ofSize := func(n int) op { return op{key: strings.Repeat("k", n-1), value: "v"} }
 	const stored, refused = waitlist.EndReached, waitlist.End(0)
+	capacity := sized(10_000, 500)
 	for _, try := range []struct {
 		name    string
 		frame   []byte
@@ -55,16 +56,16 @@ func TestFrames_WhatAClientMaySendNeverStopsReplication(t *testing.T) {
 		{"the largest frame", largest(t, maxFrame), 1, refused},
 		{"many of the largest writes", writesOf(15, ofSize(maxOp)), 15, stored},
 		{"more writes than a writer batches", writesOf(maxBatch+1, op{key: "k"}), maxBatch + 1, stored},
-		{"more writes than a list has room for", writesOf(20_000, op{}), 20_000, 0},
+		{"more writes than a list has room for", writesOf(2*capacity, op{}), 2 * capacity, 0},
 	} {
 		t.Run(try.name, func(t *testing.T) {
 			bothLists(t, func(t *testing.T, cfg config) {
-				cfg.capacity = 10_000
+				cfg.capacity = capacity
 				c, lead, _ := started(t, cfg)
 				client := dialRaw(t, c.node(1))
-				for i := range 200 {
-					got := talk(t, client, writesOf(1, op{key: fmt.Sprint(i)}), 1)
-					require.Equal(t, stored, got[0].end)
+				before := sized(200, 128) // from 128 on, the leader's ids take two bytes
+				for _, a := range talk(t, client, writesOf(before, op{key: "before"}), before) {
+					require.Equal(t, stored, a.end)
 				}
 				for _, a := range talk(t, client, try.frame, try.answers) {
 					if try.answers < 1000 {
@@ -75,7 +76,7 @@ func TestFrames_WhatAClientMaySendNeverStopsReplication(t *testing.T) {
 				for deadline := time.Now().Add(20 * time.Second); after() != stored; {
 					require.True(t, time.Now().Before(deadline), "there is room again when all has settled")
 				}
-				for range 200 {
+				for range sized(200, 5) {
 					require.Equal(t, stored, after(), "replication has stopped")
 				}
 				require.Eventually(t, func() bool {
@@ -104,18 +105,16 @@ func TestFrames_OneThatIsTooLongEndsItsOwnConnectionOnly(t *testing.T) {
 // However a leader batches what it accepts, its peers accept the frame, with the
 // longest ids there are.
 func TestFrames_NoBatchOfALeaderIsTooLong(t *testing.T) {
+	var frame []byte
 	for size := range 2*maxBatchBytes/maxOp + 2 {
 		for _, off := range []int{-1, 0, 1} {
 			each := max(0, min(maxOp, size*maxOp/4+off))
-			ops := make([]op, maxBatch)
-			for i := range ops {
-				ops[i] = op{id: 1<<64 - 1, key: strings.Repeat("k", each)}
-			}
+			ops := slices.Repeat([]op{{id: 1<<64 - 1, key: strings.Repeat("k", each)}}, maxBatch)
 			for rest := ops; len(rest) > 0; {
 				n := fit(rest, maxBatch)
 				require.Positive(t, n)
 				for _, k := range []kind{kindStore, kindAppend} {
-					frame := appendOps(nil, k, rest[:n])
+					frame = appendOps(frame[:0], k, rest[:n])
 					require.LessOrEqual(t, len(frame)-4, maxFrame)
 				}
 				rest = rest[n:]
@@ -125,7 +124,7 @@ func TestFrames_NoBatchOfALeaderIsTooLong(t *testing.T) {
 }
 
 func TestInput_TheLongestLineIsTheLongestWrite(t *testing.T) {
-	for _, end := range []string{"", "\n", "\r\n"} {
+	for _, end := range []string{"", "\n", "\r\n", "\r"} {
 		for size, complaint := range map[int]string{maxOp - 1: "", maxOp: "", maxOp + 1: "line 1: longer than", 2 * maxOp: "line 1: longer than"} {
 			writes := make(chan op, 1)
 			in := lines{"test", readCloser{strings.NewReader("key=" + strings.Repeat("x", size-3) + end)}}

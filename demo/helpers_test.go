@@ -6,7 +6,17 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
+
+// sized returns small under the race detector and with -short, and otherwise full.
+func sized(full, small int) int {
+	if kit.UnderRace() || testing.Short() {
+		return small
+	}
+	return full
+}
 
 // started starts a cluster whose nodes have found each other. It stops with the
 // test.

@@ -117,32 +117,34 @@ func TestHints_NoneForWhoOnlyCameLate(t *testing.T) {
 }
 
 func TestHints_OneForEachWriteThatADeadPeerMissesAndItGetsThemWhenItReturns(t *testing.T) {
-	cfg := config{window: 256, timeout: time.Minute, patience: time.Second}
+	writes := sized(10_000, 500)
+	cfg := config{window: sized(256, 8), timeout: time.Minute, patience: time.Second}
 	cfg.faults.delay = 2 * time.Millisecond // the leader notices sooner than the peer returns
-	cfg.events = []event{{peer: 3, after: 500}, {peer: 3, after: 8500, returns: true}}
-	res := mustRun(t, t.Context(), cfg, generated(10_000), ignore)
-	assert.Equal(t, 10_000, res.ends[waitlist.EndReached])
+	cfg.events = []event{{peer: 3, after: writes / 20}, {peer: 3, after: writes * 17 / 20, returns: true}}
+	res := mustRun(t, t.Context(), cfg, generated(writes), ignore)
+	assert.Equal(t, writes, res.ends[waitlist.EndReached])
 	assert.Zero(t, res.hints[2])
 	got := res.hints[3]
 	assert.Positive(t, got.written, "what was written while it was down")
 	assert.Equal(t, got.written, got.replayed)
-	assert.Equal(t, 3*10_000, res.ledger.acks+got.written, "every write was acked or hinted, and nothing was both")
+	assert.Equal(t, 3*writes, res.ledger.acks+got.written, "every write was acked or hinted, and nothing was both")
 	assert.Equal(t, 3, res.agreed)
-	assert.Equal(t, 10_000, res.nodes[2].store.len())
+	assert.Equal(t, writes, res.nodes[2].store.len())
 }
 
 // What gets lost on the way ends in a hint, and hints get lost as well.
 func TestHints_BringAllStoresTogetherAfterALossyRun(t *testing.T) {
+	writes := sized(2000, 300)
 	cfg := config{window: 256, timeout: 100 * time.Millisecond, patience: time.Second}
 	cfg.faults = faults{drop: 0.3, duplicate: 0.1, delay: time.Millisecond}
-	res := mustRun(t, t.Context(), cfg, generated(2000), ignore)
+	res := mustRun(t, t.Context(), cfg, generated(writes), ignore)
 	for id, got := range res.hints {
 		assert.Positive(t, got.written, "peer %d", id)
 		assert.Equal(t, got.written, got.replayed, "peer %d", id)
 	}
 	known := res.ledger.acks + res.hints[2].written + res.hints[3].written
-	assert.LessOrEqual(t, known, 3*2000, "nothing was both acked and hinted")
-	assert.GreaterOrEqual(t, known, 2*2000, "only the leader may be late and get no hint")
+	assert.LessOrEqual(t, known, 3*writes, "nothing was both acked and hinted")
+	assert.GreaterOrEqual(t, known, 2*writes, "only the leader may be late and get no hint")
 	assert.Equal(t, 3, res.agreed)
 }
 

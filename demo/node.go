@@ -49,6 +49,8 @@ type node struct {
 	ln     net.Listener
 	links  []*link
 
+	ackBytes int // limits the acks queued for one leader
+
 	ctx    context.Context // ends when the node stops
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup
@@ -63,7 +65,7 @@ func newNode(id waitlist.PeerID, token uint64, f faults, s *store) (*node, error
 	if err != nil {
 		return nil, err
 	}
-	n := &node{id: id, token: token, faults: f, store: s, ln: ln, conns: make(map[net.Conn]struct{})}
+	n := &node{id: id, token: token, faults: f, ackBytes: boxBytes, store: s, ln: ln, conns: make(map[net.Conn]struct{})}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	return n, nil
 }
@@ -185,7 +187,7 @@ func frameVerdicts(buf []byte, items []verdict, most int) ([]byte, int) {
 
 // follow stores what a leader sends, and tells it so.
 func (n *node) follow(c net.Conn, in *frameReader) error {
-	out := newOutbox(boxBytes, func(buf []byte, items []verdict) ([]byte, int) {
+	out := newOutbox(n.ackBytes, func(buf []byte, items []verdict) ([]byte, int) {
 		return frameVerdicts(buf, items, n.faults.batch())
 	})
 	return converse(c, in, out, n.faults, func(k kind, body []byte) error {

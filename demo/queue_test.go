@@ -56,8 +56,9 @@ func TestPump_DelaysNoMoreThanItMayHold(t *testing.T) {
 		near, far := net.Pipe()
 		defer far.Close()
 		box := smallBox(64 << 20)
+		large := op{key: strings.Repeat("k", maxOp)}
 		for range 1000 {
-			require.Empty(t, box.put(op{key: strings.Repeat("k", maxOp)}))
+			require.Empty(t, box.put(large))
 		}
 		stop, gone := make(chan struct{}), make(chan struct{})
 		go func() {
@@ -86,7 +87,9 @@ func heapInUse() uint64 {
 // A peer that is gone acks nothing. What the leader keeps for it must not be all
 // that the others have long acked, and what it does not keep must be counted.
 func TestDeadPeer_WhatWaitsForItIsBoundedInBytes(t *testing.T) {
-	const writes, size, limit = 1000, maxOp, 8 << 20 // 62 MiB
+	const size = maxOp
+	writes := sized(1000, 130) // 62 or 8 MiB
+	limit, buffers := sized(8<<20, 1<<20), sized(boxBytes, 4<<20)
 	c, lead, _ := started(t, config{timeout: time.Minute})
 	p := lead.(*coordinator).peers[3]
 	p.hints.mu.Lock()
@@ -109,7 +112,7 @@ func TestDeadPeer_WhatWaitsForItIsBoundedInBytes(t *testing.T) {
 			n.store.mu.Unlock()
 		}
 	}
-	assert.Less(t, int64(heapInUse()-before), int64(limit+boxBytes))
+	assert.Less(t, int64(heapInUse()-before), int64(limit+buffers))
 	assert.Zero(t, drain(lead, time.Second))
 	assert.Empty(t, p.box.items, "it is down, so nothing is queued for it")
 	assert.LessOrEqual(t, p.hints.bytes, limit)
@@ -158,17 +161,18 @@ func TestFollower_EndsTheConnectionOfALeaderThatDoesNotRead(t *testing.T) {
 	n, err := newNode(3, 0, faults{}, newStore(0))
 	require.NoError(t, err)
 	defer n.stop()
+	n.ackBytes /= sized(1, 100)
 	near, far := net.Pipe()
 	ended := make(chan error, 1)
 	go func() { ended <- n.follow(patient{near}, newFrameReader(near)) }()
-	acks := 100_000
+	acks := sized(100_000, 1000)
 	frame := appendOps(nil, kindStore, make([]op, acks))
 	for sent := 0; ; sent += acks {
 		if _, err := far.Write(frame); err != nil {
-			assert.Greater(t, (sent+acks)*verdict{}.weight(), boxBytes, "not before it is full")
+			assert.Greater(t, (sent+acks)*verdict{}.weight(), n.ackBytes, "not before it is full")
 			break
 		}
-		require.Less(t, sent*verdict{}.weight(), 2*boxBytes)
+		require.Less(t, sent*verdict{}.weight(), 2*n.ackBytes)
 	}
 	assert.ErrorIs(t, <-ended, errQueueFull)
 }

@@ -54,30 +54,32 @@ func mustRun(t *testing.T, ctx context.Context, cfg config, src source, w watche
 }
 
 func TestEveryWriteCommits(t *testing.T) {
+	writes := sized(3000, 600)
 	bothLists(t, func(t *testing.T, cfg config) {
-		res := mustRun(t, t.Context(), cfg, generated(3000), ignore)
-		assert.Equal(t, 3000, res.ends[waitlist.EndReached])
+		res := mustRun(t, t.Context(), cfg, generated(writes), ignore)
+		assert.Equal(t, writes, res.ends[waitlist.EndReached])
 		decided := 0
 		for _, n := range res.ledger.decided {
 			decided += n
 		}
-		assert.Equal(t, 3000, decided, "every commit has one peer that decided it")
-		assert.Equal(t, 3000, res.ledger.waits.n)
-		assert.Equal(t, 3000, res.nodes[0].store.len())
+		assert.Equal(t, writes, decided, "every commit has one peer that decided it")
+		assert.Equal(t, writes, res.ledger.waits.n)
+		assert.Equal(t, writes, res.nodes[0].store.len())
 	})
 }
 
 func TestLossDuplicatesAndDisorderBreakNoPromise(t *testing.T) {
+	writes := sized(2000, 500)
 	bothLists(t, func(t *testing.T, cfg config) {
 		cfg.faults = faults{drop: 0.2, duplicate: 0.2, delay: 3 * time.Millisecond}
 		if !cfg.log {
 			cfg.timeout = 200 * time.Millisecond // what is lost stays lost
 		}
-		res := mustRun(t, t.Context(), cfg, generated(2000), ignore)
+		res := mustRun(t, t.Context(), cfg, generated(writes), ignore)
 		if cfg.log {
-			assert.Equal(t, 2000, res.ends[waitlist.EndReached], "gaps are repaired")
+			assert.Equal(t, writes, res.ends[waitlist.EndReached], "gaps are repaired")
 		} else {
-			assert.Equal(t, 2000, res.ends[waitlist.EndReached]+res.ends[waitlist.EndTimedOut])
+			assert.Equal(t, writes, res.ends[waitlist.EndReached]+res.ends[waitlist.EndTimedOut])
 			assert.Positive(t, res.ends[waitlist.EndTimedOut])
 			assert.Positive(t, res.ledger.acks-res.ledger.early, "acks that came late and counted")
 			assert.Positive(t, res.stats.AcksUnknown, "acks of writes that had settled")
@@ -93,7 +95,7 @@ func TestALostMajorityIsRefusedAtOnceAndNotAfterItsTimeout(t *testing.T) {
 			cfg.timeout = 300 * time.Millisecond // what has an index waits for its peers to return
 		}
 		cfg.events = []event{{peer: 2, after: 300}, {peer: 3, after: 600}}
-		res := mustRun(t, t.Context(), cfg, generated(20_000), ignore)
+		res := mustRun(t, t.Context(), cfg, generated(sized(20_000, 4000)), ignore)
 		assert.Positive(t, res.ends[waitlist.EndReached])
 		assert.Less(t, res.nodes[1].store.len(), 1500, "the dead hold what they had")
 		assert.Equal(t, cfg.events, res.happened)
@@ -108,6 +110,7 @@ func TestALostMajorityIsRefusedAtOnceAndNotAfterItsTimeout(t *testing.T) {
 }
 
 func TestALostMajority_WhatIsParkedEnds(t *testing.T) {
+	writes := sized(10_000, 1000)
 	bothLists(t, func(t *testing.T, cfg config) {
 		cfg.faults.drop = 1 // nothing can commit
 		cfg.faults.healed = new(atomic.Bool)
@@ -119,7 +122,7 @@ func TestALostMajority_WhatIsParkedEnds(t *testing.T) {
 		cl, err := dial(t.Context(), c.node(leaderID).addr(), c.token, cfg.window, func(int) {})
 		require.NoError(t, err)
 		res := &result{ledger: led, log: cfg.log}
-		err = write(t.Context(), cfg, lead, cl, generated(10_000), watcher(func(progress) {
+		err = write(t.Context(), cfg, lead, cl, generated(writes), watcher(func(progress) {
 			if lead.stats().Added >= uint64(cfg.window) {
 				c.kill(2)
 				c.kill(3)
@@ -129,7 +132,7 @@ func TestALostMajority_WhatIsParkedEnds(t *testing.T) {
 		judge(cfg, c, cl, res)
 		assert.Empty(t, res.faults)
 		assert.GreaterOrEqual(t, res.ends[end], cfg.window)
-		assert.Equal(t, 10_000, res.ends[end]+res.refused[tooFewPeers])
+		assert.Equal(t, writes, res.ends[end]+res.refused[tooFewPeers])
 	})
 }
 

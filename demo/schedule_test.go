@@ -34,12 +34,14 @@ func TestEvents_APeerDiesAndReturnsByTurns(t *testing.T) {
 // counts again.
 func TestReturn_ThePeerCatchesUpAndAllStoresAgree(t *testing.T) {
 	bothLists(t, func(t *testing.T, cfg config) {
+		step := sized(500, 20)
+		cfg.window = sized(256, 2)              // fewer writes must not mean fewer round trips
 		cfg.faults.delay = 2 * time.Millisecond // peer 3 is back in time, before peer 2 dies
-		cfg.events = []event{{peer: 3, after: 500}, {peer: 3, after: 1500, returns: true}, {peer: 2, after: 12_000}}
-		res := mustRun(t, t.Context(), cfg, generated(14_000), ignore)
-		assert.Equal(t, 14_000, res.ends[waitlist.EndReached], "peer 3 makes the majority once it is back")
+		cfg.events = []event{{peer: 3, after: step}, {peer: 3, after: 3 * step, returns: true}, {peer: 2, after: 24 * step}}
+		res := mustRun(t, t.Context(), cfg, generated(28*step), ignore)
+		assert.Equal(t, 28*step, res.ends[waitlist.EndReached], "peer 3 makes the majority once it is back")
 		assert.Equal(t, cfg.events, res.happened)
 		assert.Equal(t, 2, res.agreed)
-		assert.Equal(t, 14_000, res.nodes[2].store.len())
+		assert.Equal(t, 28*step, res.nodes[2].store.len())
 	})
 }

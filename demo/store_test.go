@@ -92,14 +92,14 @@ func TestStore_ComparesWhatBothStillHave(t *testing.T) {
 // longer than it remembers, and the client's books must balance all the same.
 func TestHold_EverybodyForgetsAndStillAgrees(t *testing.T) {
 	bothLists(t, func(t *testing.T, cfg config) {
-		cfg.keep = 1000
-		cfg.events = []event{{peer: 3, after: 500}, {peer: 3, after: 8000, returns: true}}
-		res := mustRun(t, t.Context(), cfg, generated(12_000), ignore)
-		assert.Equal(t, 12_000, res.ends[waitlist.EndReached])
+		cfg.keep, cfg.window = sized(1000, 100), sized(256, 25)
+		cfg.events = []event{{peer: 3, after: cfg.keep / 2}, {peer: 3, after: 8 * cfg.keep, returns: true}}
+		res := mustRun(t, t.Context(), cfg, generated(12*cfg.keep), ignore)
+		assert.Equal(t, 12*cfg.keep, res.ends[waitlist.EndReached])
 		for _, n := range res.nodes {
-			assert.LessOrEqual(t, n.store.len(), 1000)
+			assert.LessOrEqual(t, n.store.len(), cfg.keep)
 		}
 		assert.Equal(t, 3, res.agreed)
-		assert.Equal(t, 1000, res.nodes[2].store.len())
+		assert.Equal(t, cfg.keep, res.nodes[2].store.len())
 	})
 }
