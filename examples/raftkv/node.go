@@ -113,6 +113,9 @@ func (n *node) open() (err error) {
 	if err != nil {
 		return err
 	}
+	if err := checkCommands(n.storage); err != nil {
+		return errors.Join(fmt.Errorf("%s: %w", n.wal.f.Name(), err), n.wal.close())
+	}
 	n.raft, err = raft.NewRawNode(&raft.Config{
 		ID:                        n.id,
 		ElectionTick:              electionTicks,

@@ -7,8 +7,12 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"maps"
+	"math"
 	"sync"
+
+	"go.etcd.io/raft/v3"
 )
 
 // requestID names a request. It is drawn at random, for the log still has the commands of
@@ -49,6 +53,28 @@ func decodeCommand(b []byte) (command, error) {
 	}
 	b = b[n:]
 	return command{id: id, key: string(b[:size]), value: b[size:]}, nil
+}
+
+// checkCommands returns an error if the log has an entry that cannot be applied, so that a
+// node finds out before it appends to that log or replicates it.
+func checkCommands(log raft.Storage) error {
+	last, err := log.LastIndex()
+	if err != nil || last < firstIndex {
+		return err
+	}
+	entries, err := log.Entries(firstIndex, last+1, math.MaxUint64)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if len(e.GetData()) == 0 { // a leader's first entry
+			continue
+		}
+		if _, err := decodeCommand(e.GetData()); err != nil {
+			return fmt.Errorf("entry %d: %w", e.GetIndex(), err)
+		}
+	}
+	return nil
 }
 
 // store is the state machine: what the applied part of the log amounts to. It is kept

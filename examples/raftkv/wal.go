@@ -96,12 +96,11 @@ func (w *wal) load(replay func(*raftpb.HardState, []*raftpb.Entry) error) error 
 		if !ok {
 			break
 		}
-		m := new(raftpb.Message)
-		if err := proto.Unmarshal(payload, m); err != nil {
+		hard, entries, err := decodeBatch(payload)
+		if err != nil {
 			return fmt.Errorf("frame at byte %d: %w", w.written, err)
 		}
-		hard := &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
-		if err := replay(hard, m.GetEntries()); err != nil {
+		if err := replay(hard, entries); err != nil {
 			return fmt.Errorf("frame at byte %d: %w", w.written, err)
 		}
 		w.last = sum
@@ -156,12 +155,35 @@ func cutFrame(last uint32, b []byte) (payload []byte, sum uint32, ok bool, err e
 
 func zeros(b []byte) bool { return len(bytes.TrimLeft(b, "\x00")) == 0 }
 
-// write appends a batch, which is stored when sync has returned nil.
-func (w *wal) write(hard *raftpb.HardState, entries []*raftpb.Entry) error {
-	m := &raftpb.Message{
+func batchMessage(hard *raftpb.HardState, entries []*raftpb.Entry) *raftpb.Message {
+	return &raftpb.Message{
 		Type: raftpb.MsgStorageAppend.Enum(),
 		Term: hard.Term, Vote: hard.Vote, Commit: hard.Commit, Entries: entries,
 	}
+}
+
+// decodeBatch parses a frame's payload. It rejects anything that this program does not
+// write, such as a snapshot: a node that skipped it would start from the wrong state.
+func decodeBatch(payload []byte) (*raftpb.HardState, []*raftpb.Entry, error) {
+	m := new(raftpb.Message)
+	if err := proto.Unmarshal(payload, m); err != nil {
+		return nil, nil, err
+	}
+	hard := &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
+	if !proto.Equal(m, batchMessage(hard, m.Entries)) {
+		return nil, nil, errors.New("record of an unknown type, or with unknown fields")
+	}
+	for _, e := range m.Entries {
+		if e.GetType() != raftpb.EntryNormal || len(e.ProtoReflect().GetUnknown()) > 0 {
+			return nil, nil, fmt.Errorf("entry %d is of an unknown type, or has unknown fields", e.GetIndex())
+		}
+	}
+	return hard, m.Entries, nil
+}
+
+// write appends a batch, which is stored when sync has returned nil.
+func (w *wal) write(hard *raftpb.HardState, entries []*raftpb.Entry) error {
+	m := batchMessage(hard, entries)
 	b, err := proto.MarshalOptions{}.MarshalAppend(append(w.buf[:0], make([]byte, frameHeader)...), m)
 	if err != nil {
 		return err
@@ -239,7 +261,7 @@ func loadLog(dir string, voters []uint64) (*wal, *raft.MemoryStorage, *raftpb.Ha
 		return nil, nil, nil, err
 	}
 	if last, err := storage.LastIndex(); err != nil || hard.GetCommit() > last {
-		return nil, nil, nil, errors.Join(err, w.close(), fmt.Errorf("the log ends at %d, before its commit index %d", last, hard.GetCommit()))
+		return nil, nil, nil, errors.Join(err, w.close(), fmt.Errorf("%s: the log ends at %d, before its commit index %d", w.f.Name(), last, hard.GetCommit()))
 	}
 	return w, storage, hard, storage.SetHardState(hard)
 }

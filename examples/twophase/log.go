@@ -125,14 +125,19 @@ func (l *decisionLog) replay(old string) error {
 			if _, err := fmt.Sscanf(body, "twophase %s %d", &l.id, &l.epoch); err != nil {
 				return fmt.Errorf("line 1: %w", err)
 			}
+			if body != l.header() {
+				return fmt.Errorf("line 1: unknown format %.60q", body)
+			}
 			continue
 		}
 		for word := range strings.FieldsSeq(body) {
-			switch id := word[1:]; word[0] {
-			case '+':
+			switch kind, id := word[0], word[1:]; {
+			case kind == '+' && id != "":
 				l.commits[id] = struct{}{}
-			case '-':
+			case kind == '-' && id != "":
 				delete(l.commits, id)
+			default: // it may be a decision, and rewrite would drop it
+				return fmt.Errorf("line %d: unknown record %.60q", i+1, word)
 			}
 		}
 	}
@@ -141,6 +146,9 @@ func (l *decisionLog) replay(old string) error {
 	}
 	return nil
 }
+
+// header is the body of the first line.
+func (l *decisionLog) header() string { return fmt.Sprintf("twophase %s %d", l.id, l.epoch) }
 
 // spareSize is enough for the commits of maxInFlight transactions.
 const spareSize = 8 << 10
@@ -152,7 +160,7 @@ func (l *decisionLog) rewrite(path string) (err error) {
 	if l.file, err = os.OpenFile(spare, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return err
 	}
-	head := seal(fmt.Sprintf("twophase %s %d", l.id, l.epoch))
+	head := seal(l.header())
 	if len(l.commits) > 0 {
 		head += seal("+" + strings.Join(slices.Sorted(maps.Keys(l.commits)), " +"))
 	}

@@ -1,0 +1,62 @@
+//go:build unix
+
+package main
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/waitlist-go/waitlist/examples/internal/fixture"
+)
+
+// The logs are those of "raftkv -serve -dir" after three PUTs, two of them to one key.
+func TestReleasedLogsOpen(t *testing.T) {
+	fixture.Each(t, func(t *testing.T, dir string) {
+		c, err := startCluster(dir, patience, 0)
+		require.NoError(t, err)
+		defer func() { require.NoError(t, c.close(t.Context())) }()
+		require.NoError(t, c.settle(t.Context()))
+		for _, id := range testVoters {
+			values := c.node(id).store.snapshot()
+			require.Equal(t, "new", string(values["a"]))
+			require.Equal(t, "two\r\nlines", string(values["b"]))
+		}
+	})
+}
+
+func TestUnknownRecordIsRejected(t *testing.T) {
+	field := protowire.AppendVarint(protowire.AppendTag(nil, 99, protowire.VarintType), 1)
+	for name, change := range map[string]func(*raftpb.Message){
+		"message type":  func(m *raftpb.Message) { m.Type = raftpb.MsgSnap.Enum() },
+		"snapshot":      func(m *raftpb.Message) { m.Snapshot = &raftpb.Snapshot{Data: []byte("state")} },
+		"message field": func(m *raftpb.Message) { m.ProtoReflect().SetUnknown(field) },
+		"entry type":    func(m *raftpb.Message) { m.Entries[0].Type = raftpb.EntryConfChange.Enum() },
+		"entry field":   func(m *raftpb.Message) { m.Entries[0].ProtoReflect().SetUnknown(field) },
+		"command":       func(m *raftpb.Message) { m.Entries[0].Data = []byte("DEL a") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := batchMessage(hardState(2, 1, 1), []*raftpb.Entry{entry(2, firstIndex, "")})
+			change(m)
+			payload, err := proto.Marshal(m)
+			require.NoError(t, err)
+			frame := binary.LittleEndian.AppendUint32(nil, uint32(len(payload)))
+			head := crc32.Checksum(frame, castagnoli)
+			frame = binary.LittleEndian.AppendUint32(frame, head)
+			frame = binary.LittleEndian.AppendUint32(frame, crc32.Update(head, castagnoli, payload))
+
+			dir := fixture.Copy(t, "v2")
+			fixture.Rejected(t, filepath.Join(dir, "node1", "raft.wal"), append(frame, payload...), func() error {
+				_, err := startCluster(dir, patience, 0)
+				require.NotErrorIs(t, err, errDamaged)
+				return err
+			})
+		})
+	}
+}
