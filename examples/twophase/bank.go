@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"math"
 	"slices"
 	"time"
 
@@ -170,6 +171,9 @@ func work(ctx context.Context, conn *pgx.Conn, t transfer, changes []change) err
 		return nameTaken(ctx, conn, t)
 	}
 	for _, c := range changes {
+		if c.account < math.MinInt32 || c.account > math.MaxInt32 { // the driver cannot even send it
+			return &refusal{reasonNoAccount, fmt.Errorf("account %d is out of range", c.account)}
+		}
 		if _, err := run(ctx, conn, "insert into entries values ($1, $2, $3)", t.Request, c.account, c.delta); err != nil {
 			return err
 		}
@@ -270,22 +274,26 @@ type refusal struct {
 func (r *refusal) Error() string { return fmt.Sprintf("%s: %v", r.reason, r.err) }
 func (r *refusal) Unwrap() error { return r.err }
 
-// refused says why a server voted no.
+// refused says why a server voted no. Only an error about the transfer's own data is final.
+// Any other is retryable: it does not tell whether an earlier attempt has committed.
 func refused(err error) *refusal {
 	if no, ok := err.(*refusal); ok {
 		return no
 	}
-	switch code := sqlState(err); {
+	code := sqlState(err)
+	switch class := code[:min(2, len(code))]; {
+	case class == "40", class == "53", code == "55P03": // deadlock; out of connections, memory or disk; lock timeout
+		return &refusal{reasonBusy, err}
+	case errors.As(err, new(*pgconn.ConnectError)): // the server has not seen the transfer
+		return &refusal{reasonUnreachable, err}
 	case code == "23514": // check_violation
 		return &refusal{reasonFunds, err}
 	case code == "23503": // foreign_key_violation
 		return &refusal{reasonNoAccount, err}
-	case code == "55P03", code == "40P01", code == "53400", code == "53200": // locks; no room to prepare
-		return &refusal{reasonBusy, err}
-	case code == "", code[:2] == "57": // no answer, or the server shuts down or starts
-		return &refusal{reasonUnreachable, err}
-	default:
+	case class == "22", class == "23", class == "54": // invalid value; another constraint; value too large
 		return &refusal{reasonOther, err}
+	default:
+		return &refusal{reasonUnreachable, err}
 	}
 }
 

@@ -3,8 +3,8 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -45,6 +45,16 @@ func openOffice(ctx context.Context, c *cluster, schema string, accounts int, ba
 
 func (o *office) total() int64 { return int64(len(o.banks)) * int64(o.accounts) * o.balance }
 
+// ping returns an error that names the first server that accepts no connection.
+func (o *office) ping(ctx context.Context) error {
+	for _, b := range o.banks {
+		if err := visit(ctx, b, func(*pgx.Conn) error { return nil }); err != nil {
+			return fmt.Errorf("a PostgreSQL server is down: %w", err)
+		}
+	}
+	return nil
+}
+
 // serve lets clients ask for n transfers in all, each until it has a final answer. Some
 // are for more money than there is.
 func (o *office) serve(ctx context.Context, who teller, n, clients int) error {
@@ -61,7 +71,7 @@ func (o *office) serve(ctx context.Context, who teller, n, clients int) error {
 		})
 	}
 	running.Wait()
-	return errors.Join(errs...)
+	return cmp.Or(errs...) // clients fail for the same reason
 }
 
 // tooMuch begins the names of requests that cannot be met.
@@ -84,8 +94,14 @@ func (o *office) draw(rng *rand.Rand) transfer {
 	return t
 }
 
-// ask is one client with one request.
+// retryLimit is how long a client retries one request. A restart of the coordinator or of a
+// server takes far less.
+const retryLimit = 15 * time.Second
+
+// ask is one client with one request. After an error the outcome is unknown.
 func (o *office) ask(ctx context.Context, who teller, t transfer) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, retryLimit, fmt.Errorf("gave up after %v", retryLimit))
+	defer cancel()
 	for {
 		r := who.transfer(ctx, t)
 		// After an unknown end, as after an abort for a passing reason, the client

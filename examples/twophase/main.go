@@ -56,7 +56,7 @@ const openingBalance = 1000 // of each account
 
 // show has clients ask for transfers, a third with nothing in the way, a third while the
 // coordinator is killed and a third while a server is. Then it counts the money.
-func show(ctx context.Context, transfers int) error {
+func show(ctx context.Context, transfers int) (err error) {
 	cluster, err := startCluster(ctx, "north", "south")
 	if err != nil {
 		return err
@@ -66,6 +66,11 @@ func show(ctx context.Context, transfers int) error {
 	if err != nil {
 		return err
 	}
+	defer func() {
+		if err != nil && ctx.Err() == nil {
+			err = errors.Join(o.ping(ctx), err) // the likely cause first
+		}
+	}()
 	k := &keeper{job: job{Folder: filepath.Join(cluster.scratch.Path, "coordinator"), Banks: o.banks}}
 	defer k.kill() // what is left of it if something below has failed
 	k.died = func(at crashAt, _ error) {
@@ -75,9 +80,11 @@ func show(ctx context.Context, transfers int) error {
 	third := func(what string) error {
 		began := time.Now()
 		fmt.Println(what)
-		err := o.serve(ctx, k, (transfers+2)/3, 16)
+		if err := o.serve(ctx, k, (transfers+2)/3, 16); err != nil {
+			return err
+		}
 		fmt.Printf("  done in %v\n", time.Since(began).Round(time.Millisecond))
-		return err
+		return nil
 	}
 
 	if err := third("Transfers with nothing in the way:"); err != nil {
