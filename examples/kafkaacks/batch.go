@@ -21,6 +21,9 @@ const (
 	batchPrefix  = 12 // what the length does not count
 	maxBatchSize = 1 << 20
 
+	magic   = 2  // the version of the format
+	magicAt = 16 // the same in every version
+
 	attrTransactional = 1 << 4
 	attrControl       = 1 << 5
 )
@@ -62,7 +65,7 @@ func parseBatch(b []byte) (batchInfo, error) {
 		epoch:    int16(binary.BigEndian.Uint16(b[51:])),
 		sequence: int32(binary.BigEndian.Uint32(b[53:])),
 	}
-	if i.size < batchHead || i.size > len(b) || b[16] != 2 {
+	if i.size < batchHead || i.size > len(b) || b[magicAt] != magic {
 		return i, kerr.CorruptMessage
 	}
 	if crc32.Checksum(b[21:i.size], castagnoli) != binary.BigEndian.Uint32(b[17:]) {

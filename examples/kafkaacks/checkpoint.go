@@ -16,7 +16,8 @@ import (
 // the form that Kafka has for it: the version, the number of lines, and "topic partition offset".
 
 const (
-	checkpointFile = "replication-offset-checkpoint"
+	checkpointFile    = "replication-offset-checkpoint"
+	checkpointVersion = 0
 	// What is committed later than the last checkpoint is committed again when the
 	// followers are heard. Kafka writes one every five seconds.
 	checkpointEvery = 100 * time.Millisecond
@@ -24,7 +25,7 @@ const (
 
 func writeCheckpoint(folder string, marks map[partitionName]int64) error {
 	var b bytes.Buffer
-	fmt.Fprintln(&b, 0)
+	fmt.Fprintln(&b, checkpointVersion)
 	fmt.Fprintln(&b, len(marks))
 	for name, mark := range marks {
 		fmt.Fprintln(&b, name.topic, name.index, mark)
@@ -37,26 +38,47 @@ func writeCheckpoint(folder string, marks map[partitionName]int64) error {
 }
 
 func readCheckpoint(folder string) (map[partitionName]int64, error) {
-	marks := make(map[partitionName]int64)
-	text, err := os.ReadFile(filepath.Join(folder, checkpointFile))
+	path := filepath.Join(folder, checkpointFile)
+	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return marks, nil
+		return map[partitionName]int64{}, nil
+	} else if err != nil {
+		return nil, err
 	}
-	r := bytes.NewReader(text)
-	var version, lines int
-	if err == nil {
-		_, err = fmt.Fscan(r, &version, &lines)
+	marks, err := parseCheckpoint(bytes.NewReader(bytes.TrimSpace(text)))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	for range lines {
+	return marks, nil
+}
+
+// parseCheckpoint rejects what it does not understand in full, since the next checkpoint
+// would overwrite it.
+func parseCheckpoint(r *bytes.Reader) (map[partitionName]int64, error) {
+	var version, count int
+	if _, err := fmt.Fscanln(r, &version); err != nil {
+		return nil, err
+	}
+	if version != checkpointVersion {
+		return nil, fmt.Errorf("unknown version %d, want %d", version, checkpointVersion)
+	}
+	if _, err := fmt.Fscanln(r, &count); err != nil {
+		return nil, err
+	}
+	marks := make(map[partitionName]int64)
+	for line := 3; r.Len() > 0; line++ {
 		var name partitionName
 		var mark int64
-		if _, err = fmt.Fscan(r, &name.topic, &name.index, &mark); err != nil {
-			break
+		if _, err := fmt.Fscanln(r, &name.topic, &name.index, &mark); err != nil {
+			return nil, fmt.Errorf("line %d: %w", line, err)
+		}
+		if name.index < 0 || mark < 0 {
+			return nil, fmt.Errorf("line %d: negative partition or offset", line)
 		}
 		marks[name] = mark
 	}
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", checkpointFile, err)
+	if len(marks) != count {
+		return nil, fmt.Errorf("%d partitions, but line 2 says %d", len(marks), count)
 	}
 	return marks, nil
 }

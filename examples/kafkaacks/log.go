@@ -2,11 +2,16 @@ package main
 
 import (
 	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"sort"
 	"sync"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 )
 
 // recordLog is one replica of one partition: a file of batches, one after the other,
@@ -27,7 +32,8 @@ type placed struct {
 }
 
 // openLog opens or makes a log. What a crash has left half written at its end is cut
-// off. seen is called with every batch.
+// off. A batch that this broker cannot have written is an error, and the file is left
+// unchanged. seen is called with every batch.
 func openLog(path string, seen func(batchInfo)) (*recordLog, error) {
 	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
@@ -36,7 +42,7 @@ func openLog(path string, seen func(batchInfo)) (*recordLog, error) {
 	l := &recordLog{file: file}
 	if err := l.recover(seen); err != nil {
 		file.Close()
-		return nil, err
+		return nil, fmt.Errorf("%s: at byte %d: %w", path, l.size, err)
 	}
 	return l, nil
 }
@@ -52,13 +58,37 @@ func (l *recordLog) recover(seen func(batchInfo)) error {
 			return err
 		}
 		i, err := parseBatch(b)
-		if err != nil || i.base != l.endLocked() {
+		switch {
+		case errors.Is(err, kerr.CorruptMessage):
+			if err := checkFormat(b, l.endLocked()); err != nil {
+				return err
+			}
 			return l.file.Truncate(l.size)
+		case err != nil || i.attrs&(attrTransactional|attrControl) != 0:
+			return errors.New("unsupported batch: compacted, transactional or control")
+		case i.base != l.endLocked():
+			return fmt.Errorf("batch at offset %d, want %d", i.base, l.endLocked())
 		}
 		l.noteLocked(i)
 		seen(i)
 		r.Discard(i.size)
 	}
+}
+
+// checkFormat returns an error if b, which does not parse as the batch at offset next, is in
+// an unknown format rather than left by an incomplete write.
+func checkFormat(b []byte, next int64) error {
+	switch {
+	case len(bytes.TrimRight(b, "\x00")) <= magicAt: // torn before the magic
+		return nil
+	case next > 0 && int64(binary.BigEndian.Uint64(b)) != next: // no header: the rest of a failed write
+		return nil
+	case b[magicAt] != magic:
+		return fmt.Errorf("unknown batch format: magic %d, want %d", b[magicAt], magic)
+	case batchSize(b) > maxBatchSize:
+		return fmt.Errorf("batch of %d bytes, the limit is %d", batchSize(b), maxBatchSize)
+	}
+	return nil
 }
 
 func (l *recordLog) close() error { return l.file.Close() }

@@ -61,12 +61,14 @@ func (b *broker) serveMetadata(req *kmsg.MetadataRequest) kmsg.Response {
 			names = append(names, *t.Topic)
 		}
 	}
+	// The field exists since version 4. Older requests always allow it.
+	autoCreate := req.Version < 4 || req.AllowAutoTopicCreation
 	for _, name := range names {
 		out := kmsg.NewMetadataResponseTopic()
 		out.Topic = new(name)
 		all := b.cluster.metadata(name)
 		err := error(kerr.UnknownTopicOrPartition)
-		if all == nil && req.AllowAutoTopicCreation {
+		if all == nil && autoCreate {
 			err = b.cluster.create(name, usualMinInSync, [][]int32{{1, 2, 3}})
 			all = b.cluster.metadata(name)
 		}
