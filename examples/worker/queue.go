@@ -2,11 +2,15 @@ package main
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
+	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -18,6 +22,23 @@ import (
 type job struct {
 	ID    string
 	Takes time.Duration
+}
+
+const (
+	maxPlainKey  = 3584 // a key has to fit in a protocol line of 4,096 bytes, with its bucket's name
+	hashedPrefix = "=sha256/"
+)
+
+// plainKey matches the keys that a JetStream bucket accepts.
+var plainKey = regexp.MustCompile(`^[-/=\w]+(\.[-/=\w]+)*$`)
+
+// key identifies the job in the effects bucket and in message headers, neither of which
+// can hold arbitrary text. It is the ID where possible, and otherwise a hash of it.
+func (j job) key() string {
+	if len(j.ID) <= maxPlainKey && plainKey.MatchString(j.ID) && !strings.HasPrefix(j.ID, hashedPrefix) {
+		return j.ID
+	}
+	return fmt.Sprintf("%s%x", hashedPrefix, sha256.Sum256([]byte(j.ID)))
 }
 
 // An effect is what a job has left behind.
@@ -117,11 +138,16 @@ func openQueue(ctx context.Context, js jetstream.JetStream, name string) (*queue
 // send puts jobs into the queue. A job that is sent twice is there once.
 func (q *queue) send(ctx context.Context, jobs ...job) error {
 	for _, j := range jobs {
+		if j.ID == "" || !utf8.ValidString(j.ID) { // JSON would replace the invalid bytes
+			return fmt.Errorf("job id %q is empty or not UTF-8; no job was sent", j.ID)
+		}
+	}
+	for _, j := range jobs {
 		data, err := json.Marshal(j)
 		if err != nil {
 			return err
 		}
-		if _, err := q.js.Publish(ctx, q.subject(), data, jetstream.WithMsgID(j.ID)); err != nil {
+		if _, err := q.js.Publish(ctx, q.subject(), data, jetstream.WithMsgID(j.key())); err != nil {
 			return err
 		}
 	}
@@ -139,7 +165,7 @@ func (q *queue) apply(ctx context.Context, j job, e effect) (first bool, err err
 	if err != nil {
 		return false, err
 	}
-	_, err = q.effects.Create(ctx, j.ID, data)
+	_, err = q.effects.Create(ctx, j.key(), data)
 	if errors.Is(err, jetstream.ErrKeyExists) {
 		return false, nil
 	}
@@ -170,7 +196,7 @@ func (q *queue) audit(ctx context.Context, jobs []job) error {
 		return err
 	}
 	for _, j := range jobs {
-		if _, found := slices.BinarySearch(keys, j.ID); !found {
+		if _, found := slices.BinarySearch(keys, j.key()); !found {
 			return fmt.Errorf("job %s is lost: it left the queue without effect", j.ID)
 		}
 	}

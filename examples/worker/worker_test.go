@@ -186,6 +186,35 @@ func TestWhatIsNoJobHoldsUpNobody(t *testing.T) {
 	require.Len(t, w.journal.all("", "trouble"), 1, notes(w.journal.all("", "")))
 }
 
+func TestJobIsDoneOnceWhateverItsID(t *testing.T) {
+	w := newWorld(t, 30*time.Second)
+	var jobs []job
+	for _, id := range []string{
+		"order:17", "order_17", job{ID: "order:17"}.key(), "a", "a ", " a", "a\r\nb", ".a", "a.", "a..b", "*", ">", "größe",
+		strings.Repeat("x", maxPlainKey), strings.Repeat("x", 5000),
+	} {
+		jobs = append(jobs, job{ID: id})
+	}
+	require.NoError(t, w.queue.send(w.ctx, slices.Concat(jobs, jobs)...))
+	stop := w.inProcess("anna", time.Second)
+	w.finished()
+	stop()
+	w.inspect(jobs)
+	require.Len(t, w.journal.all("", "claimed"), len(jobs))
+	_, err := w.queue.effects.Get(w.ctx, "order_17")
+	require.NoError(t, err, "an id that is a valid key is stored as it is")
+}
+
+func TestJobWithoutAUsableIDIsRejected(t *testing.T) {
+	w := newWorld(t, 30*time.Second)
+	for _, id := range []string{"", "a\xff"} {
+		require.ErrorContains(t, w.queue.send(w.ctx, job{ID: "good"}, job{ID: id}), "job id")
+	}
+	left, err := w.queue.left(w.ctx)
+	require.NoError(t, err)
+	require.Zero(t, left)
+}
+
 func TestTheLeaseIsOneWorkersAtATime(t *testing.T) {
 	w := newWorld(t, 10*time.Second)
 	var holders, terms atomic.Int64
