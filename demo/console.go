@@ -103,9 +103,9 @@ func (c *console) line(p progress) string {
 		others += ", " + thousands(n) + " unreachable"
 	}
 	if n := p.ends[0]; n > 0 {
-		others += ", " + thousands(n) + " refused"
+		others += ", " + thousands(n) + " rejected"
 	}
-	return fmt.Sprintf("%5.1fs  %s%s answered: %s committed, %s timed out%s; %s on the way", time.Since(c.began).Seconds(),
+	return fmt.Sprintf("%5.1fs  %s%s answered: %s committed, %s timed out%s; %s in flight", time.Since(c.began).Seconds(),
 		thousands(p.answered), of, thousands(p.ends[waitlist.EndReached]),
 		thousands(p.ends[waitlist.EndTimedOut]), others, thousands(p.sent-p.answered))
 }

@@ -54,18 +54,18 @@ func parse(args []string, stdin io.Reader, stderr io.Writer) (config, source, er
 
 // define names the flags and where their values go.
 func define(fs *flag.FlagSet, cfg *config, from *input) {
-	fs.StringVar(&from.file, "in", "", "write the lines key=value of `FILE`; - is standard input")
+	fs.StringVar(&from.file, "in", "", "read key=value lines (ending in LF, CRLF or CR) from `FILE`; - is standard input")
 	fs.IntVar(&from.writes, "writes", from.writes, "write `N` generated pairs")
-	fs.Func("http", "serve a page of what is parked at this `ADDR`, a port of 127.0.0.1 or HOST:PORT, while it runs", func(s string) (err error) {
+	fs.Func("http", "serve the debug page at `ADDR`: a port on 127.0.0.1, or HOST:PORT", func(s string) (err error) {
 		cfg.http, err = pageAddr(s)
 		return err
 	})
-	fs.BoolVar(&from.hold, "hold", false, "when all is written, go on with a few writes until interrupted")
-	fs.Float64Var(&cfg.faults.drop, "drop", 0, "lose this `SHARE` (0 to 1) of the frames between nodes")
-	fs.Float64Var(&cfg.faults.duplicate, "duplicate", 0, "send this `SHARE` (0 to 1) of the frames between nodes twice")
-	fs.Var((*span)(&cfg.faults.delay), "delay", "hold each frame between nodes for up to this `TIME`, so that they overtake")
-	fs.Var((*span)(&cfg.timeout), "timeout", "answer a write after this `TIME` at the latest")
-	fs.BoolVar(&cfg.log, "log", false, "number the writes by log index, and ack and complete them cumulatively")
+	fs.BoolVar(&from.hold, "hold", false, "after the input, keep generating writes until interrupted")
+	fs.Float64Var(&cfg.faults.drop, "drop", 0, "drop this `FRACTION` (0 to 1) of the frames between nodes")
+	fs.Float64Var(&cfg.faults.duplicate, "duplicate", 0, "send this `FRACTION` (0 to 1) of the frames between nodes twice")
+	fs.Var((*span)(&cfg.faults.delay), "delay", "delay each frame between nodes by up to this `DURATION`, which reorders them")
+	fs.Var((*span)(&cfg.timeout), "timeout", "time out a write after this `DURATION`")
+	fs.BoolVar(&cfg.log, "log", false, "replicate a log with cumulative acks, using a WatermarkList")
 	at := func(name, usage string, returns bool) {
 		fs.Func(name, usage, func(s string) error {
 			e, err := parseEvent(s, returns)
@@ -73,22 +73,22 @@ func define(fs *flag.FlagSet, cfg *config, from *input) {
 			return err
 		})
 	}
-	at("kill", "let a peer die, given as `PEER@WRITES`: 3@5000 is peer 3 after 5,000 writes (repeatable)", false)
-	at("return", "let a dead peer return with its store, given as `PEER@WRITES` (repeatable)", true)
+	at("kill", "kill a peer at `PEER@WRITES`: 3@5000 is peer 3 after 5,000 writes (repeatable)", false)
+	at("return", "restart a killed peer with its data at `PEER@WRITES` (repeatable)", true)
 }
 
 func help(fs *flag.FlagSet, w io.Writer) {
-	fmt.Fprintf(w, "A replicated store of three nodes, to see package waitlist at work.\n\nUsage: demo [flags]\n\n")
+	fmt.Fprintf(w, "Runs a three-node replicated store built on package waitlist.\n\nUsage: demo [flags]\n\n")
 	fs.SetOutput(w)
 	fs.PrintDefaults()
 	fmt.Fprintf(w, `
-A time is a number with a unit, as in 5ms or 2s. A value longer than %d bytes is
-refused by every store, a key and a value of more than %d bytes by the leader.
+A duration needs a unit, as in 5ms or 2s. A write fails if its value exceeds
+%d bytes. An input line whose key and value exceed %d bytes is an error.
 
-The exit status is 0 only if every write was answered exactly once, every
-committed write is on a majority of the nodes, the whole input was read, and
-every -kill and -return came to pass, or could not because of an interrupt. It is 2
-for a wrong flag.
+The exit status is 0 if every write got exactly one reply, every committed write
+is on a majority, and the live nodes agree. The whole input must also be read and
+every -kill and -return take place, unless the run is interrupted. Writes that
+time out or are rejected do not change it. It is 2 for a usage error, otherwise 1.
 `, maxValue, maxOp)
 }
 

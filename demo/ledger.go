@@ -17,15 +17,17 @@ type ledger struct {
 	waits    histogram               // of the committed writes
 	overtime time.Duration           // the longest wait of those that timed out
 	decided  map[waitlist.PeerID]int // whose answer ended it
-	missing  map[waitlist.PeerID]int // who had not answered when it ended
+	missing  map[waitlist.PeerID]int // who had not responded when it failed
+	unneeded map[waitlist.PeerID]int // who had not responded when it committed
 	refused  map[waitlist.PeerID]int // who had answered no, or was down
 }
 
 func newLedger() *ledger {
 	return &ledger{
-		decided: make(map[waitlist.PeerID]int),
-		missing: make(map[waitlist.PeerID]int),
-		refused: make(map[waitlist.PeerID]int),
+		decided:  make(map[waitlist.PeerID]int),
+		missing:  make(map[waitlist.PeerID]int),
+		unneeded: make(map[waitlist.PeerID]int),
+		refused:  make(map[waitlist.PeerID]int),
 	}
 }
 
@@ -45,7 +47,11 @@ func (l *ledger) ended(end waitlist.End, since time.Time, tally waitlist.Tally) 
 		l.decided[id]++
 	}
 	for id := range tally.Missing() {
-		l.missing[id]++
+		if end == waitlist.EndReached {
+			l.unneeded[id]++
+		} else {
+			l.missing[id]++
+		}
 	}
 	for id := range tally.Refused() {
 		l.refused[id]++

@@ -46,11 +46,11 @@ func command(ctx context.Context, args []string, stdin io.Reader, stdout, stderr
 		return 2
 	}
 
-	how := "each under its own id, in a WaitingList"
+	how := "in a WaitingList, by request id"
 	if cfg.log {
-		how = "numbered by log index, in a WatermarkList"
+		how = "in a WatermarkList, by log index"
 	}
-	fmt.Fprintf(stdout, "three nodes on 127.0.0.1, a majority decides within %v; writes wait %s\n", cfg.timeout, how)
+	fmt.Fprintf(stdout, "three nodes on 127.0.0.1, majority quorum, timeout %v; writes wait %s\n", cfg.timeout, how)
 	fmt.Fprintf(stdout, "input: %v\n", src)
 	con := newConsole(stdout, src.total())
 	res, err := run(ctx, cfg, src, con)

@@ -112,6 +112,17 @@ func TestABadLineEndsTheInputButNotTheWritesBeforeIt(t *testing.T) {
 	}
 }
 
+func TestReportTellsASlowPeerFromAFailedWrite(t *testing.T) {
+	report := func(args string) string {
+		var out strings.Builder
+		require.Zero(t, command(t.Context(), strings.Fields("-writes 50 "+args), nil, &out, &out), "%s", &out)
+		require.Regexp(t, `peer +decided +not needed +no response .*stored\n`, out.String())
+		return out.String()
+	}
+	assert.Regexp(t, `\n  3 +\d+ +\d+ +0 +0 +0 +0 +50\n`, report("-timeout 1m"))
+	assert.Regexp(t, `\n  3 +0 +0 +50 `, report("-drop 1 -timeout 10ms"))
+}
+
 // success is how the last line of a good run begins.
 const success = "every write was answered exactly once"
 
@@ -167,8 +178,8 @@ func interrupted(t *testing.T, args, line string, sig os.Signal) string {
 
 func TestInterruptDrains(t *testing.T) {
 	// No frame arrives and the timeout is far: only the interrupt ends this.
-	seen := interrupted(t, "-drop 1 -timeout 1h", "1,024 on the way", os.Interrupt)
-	assert.Regexp(t, `drained: [\d,]+ writes? given back`, seen) // what had not reached the leader was refused
+	seen := interrupted(t, "-drop 1 -timeout 1h", "1,024 in flight", os.Interrupt)
+	assert.Regexp(t, `drained: [\d,]+ writes? aborted by shutdown`, seen) // what had not reached the leader was refused
 	assert.Contains(t, seen, success)
 }
 
@@ -179,7 +190,7 @@ func TestHold_EndsCleanlyWhenItIsTold(t *testing.T) {
 				t.Parallel()
 				seen := interrupted(t, "-hold -writes 100 -kill 3@200 -return 3@300"+mode, "peer 3 returned", sig)
 				assert.Contains(t, seen, "100 generated writes, then 2,000 writes a second until interrupted")
-				assert.Contains(t, seen, "interrupted: no more is accepted")
+				assert.Contains(t, seen, "interrupted: rejecting new writes")
 				assert.Contains(t, seen, success)
 			})
 		}
@@ -205,11 +216,11 @@ func TestPage_ShowsWhatIsParkedWhileTheDemoRuns(t *testing.T) {
 			lines := bufio.NewScanner(r)
 			for lines.Scan() {
 				seen.WriteString(lines.Text() + "\n")
-				if _, url, ok := strings.Cut(lines.Text(), "what is parked: "); ok {
+				if _, url, ok := strings.Cut(lines.Text(), "debug page: "); ok {
 					page = url
 					require.Regexp(t, `^http://127\.0\.0\.1:[0-9]+/debug/waitlist$`, page)
 				}
-				if page != "" && body == "" && strings.Contains(lines.Text(), "1,024 on the way") {
+				if page != "" && body == "" && strings.Contains(lines.Text(), "1,024 in flight") {
 					_, body = get(t, page)
 					cancel()
 				}

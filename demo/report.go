@@ -58,18 +58,18 @@ func (r *result) printEnds(w io.Writer) {
 	row(w, "committed", r.ends[waitlist.EndReached], "")
 	row(w, "timed out", r.ends[waitlist.EndTimedOut], unknown)
 	row(w, "unreachable", r.ends[waitlist.EndUnreachable], unknown)
-	row(w, "given back", r.ends[waitlist.EndClosed], unknown)
-	row(w, "refused", r.ends[0], "never parked, so certainly not stored")
+	row(w, "aborted", r.ends[waitlist.EndClosed], "by shutdown; "+unknown)
+	row(w, "rejected", r.ends[0], "never parked, so certainly not stored")
 	for why := refusal(1); why < endOfRefusals; why++ {
 		if n := r.refused[why]; n > 0 {
 			row(w, "  "+why.String(), n, "")
 		}
 	}
 	waits := &r.ledger.waits
-	fmt.Fprintf(w, "\n  %-18s p50 %s   p99 %s   max %s\n", "until committed", short(waits.percentile(0.50)),
+	fmt.Fprintf(w, "\n  %-18s p50 %s   p99 %s   max %s\n", "commit latency", short(waits.percentile(0.50)),
 		short(waits.percentile(0.99)), short(waits.max))
 	if r.ledger.overtime > 0 {
-		fmt.Fprintf(w, "  %-18s max %s\n", "until timed out", short(r.ledger.overtime))
+		fmt.Fprintf(w, "  %-18s max %s\n", "timed out after", short(r.ledger.overtime))
 	}
 }
 
@@ -77,44 +77,54 @@ func (r *result) printEnds(w io.Writer) {
 func (r *result) printAcks(w io.Writer) {
 	fmt.Fprintln(w)
 	if !r.log {
-		row(w, "late acks", r.ledger.acks-r.ledger.early, "counted: the write had ended, but not settled")
-		row(w, "unknown acks", int(r.stats.AcksUnknown), "ignored: the write had settled")
+		row(w, "late acks", r.ledger.acks-r.ledger.early, "arrived after the reply to the client; still recorded")
+		row(w, "unknown acks", int(r.stats.AcksUnknown), "ignored: the write was no longer tracked")
 	}
-	row(w, "duplicate acks", int(r.stats.AcksDuplicate), "ignored: the peer had answered")
+	row(w, "duplicate acks", int(r.stats.AcksDuplicate), "ignored: the peer had already responded")
 }
 
 // printPeers tells what each peer did.
 func (r *result) printPeers(w io.Writer) {
-	columns := []string{"decided", "missing"}
+	columns := []string{"decided", "not needed", "no response"}
 	if !r.log {
-		columns = append(columns, "refused", "hinted", "replayed")
+		columns = append(columns, "nacked", "hinted", "replayed")
 	}
-	fmt.Fprintf(w, "\n  %-12s", "peer")
-	for _, name := range append(columns, "holds") {
-		fmt.Fprintf(w, "%10s", name)
+	columns = append(columns, "stored")
+	fmt.Fprintf(w, "\n  %-10s", "peer")
+	for _, name := range columns {
+		fmt.Fprintf(w, "  %7s", name)
 	}
 	fmt.Fprintln(w)
 	for _, n := range r.nodes {
 		name := fmt.Sprint(n.id)
 		if n.id == leaderID {
-			name += ", leads"
+			name += " (leader)"
 		}
-		cells := []int{r.ledger.decided[n.id], r.ledger.missing[n.id]}
+		cells := []int{r.ledger.decided[n.id], r.ledger.unneeded[n.id], r.ledger.missing[n.id]}
 		if !r.log {
 			cells = append(cells, r.ledger.refused[n.id], r.hints[n.id].written, r.hints[n.id].replayed)
 		}
-		fmt.Fprintf(w, "  %-12s", name)
-		for _, cell := range append(cells, n.store.len()) {
-			fmt.Fprintf(w, "%10s", thousands(cell))
+		fmt.Fprintf(w, "  %-10s", name)
+		for i, cell := range append(cells, n.store.len()) {
+			fmt.Fprintf(w, "  %*s", max(7, len(columns[i])), thousands(cell))
 		}
 		fmt.Fprintln(w, r.history(n.id))
 	}
-	fmt.Fprint(w, "  When a write ended: decided: by this peer's answer; missing: it had not answered")
-	if !r.log {
-		fmt.Fprint(w, ";\n  refused: it was down, or had no room.\n"+
-			"  When a write settled: hinted: it had not acked; replayed: it got the write later")
+	fmt.Fprintln(w)
+	for _, name := range columns {
+		fmt.Fprintf(w, "  %-13s%s\n", name, legend[name])
 	}
-	fmt.Fprint(w, ".\n")
+}
+
+// legend explains the columns of printPeers. Each counts writes.
+var legend = map[string]string{
+	"decided":     "this peer determined the write's outcome",
+	"not needed":  "the other two committed the write before this peer responded",
+	"no response": "the write failed before this peer responded",
+	"nacked":      "this peer was down, its queue was full, or it rejected the value",
+	"hinted":      "this peer did not ack in time, so the leader kept a hint for it",
+	"replayed":    "this peer acked the hint",
+	"stored":      "in this peer's store at the end of the run",
 }
 
 // printVerdict tells whether the run kept what the demo promises.

@@ -59,7 +59,7 @@ func run(ctx context.Context, cfg config, src source, scr screen) (*result, erro
 			return nil, err
 		}
 		defer stop()
-		scr.say("what is parked: %s", url)
+		scr.say("debug page: %s", url)
 	}
 	fate := &schedule{cluster: c, scr: scr, due: cfg.events}
 	fate.reach(0)
@@ -141,9 +141,9 @@ func watch(ctx context.Context, cfg config, lead leader, cl *client, writes <-ch
 // interrupt drains the leader of a run that was told to end.
 func interrupt(cfg config, lead leader, scr screen, res *result) {
 	res.interrupted = true
-	scr.say("interrupted: no more is accepted, and what is parked has %v to end", cfg.patience)
+	scr.say("interrupted: rejecting new writes; those in flight have %v to finish", cfg.patience)
 	res.givenBack = drain(lead, cfg.patience)
-	scr.say("drained: %s given back", counted(res.givenBack, "write"))
+	scr.say("drained: %s aborted by shutdown", counted(res.givenBack, "write"))
 }
 
 // drain ends the list in an orderly way: whoever still waits is answered now,

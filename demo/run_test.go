@@ -141,7 +141,7 @@ func TestAMinorityMayDieUnnoticed(t *testing.T) {
 		cfg.events = []event{{peer: 3}}
 		res := mustRun(t, t.Context(), cfg, generated(1000), ignore)
 		assert.Equal(t, 1000, res.ends[waitlist.EndReached])
-		assert.Equal(t, 1000, res.ledger.missing[3]+res.ledger.refused[3])
+		assert.Equal(t, 1000, res.ledger.unneeded[3]+res.ledger.refused[3])
 		assert.Zero(t, res.nodes[2].store.len())
 	})
 }
