@@ -1,0 +1,164 @@
+// Package timer is a list's clock, and the one timer that triggers its sweeps. It is a timer rather than a loop, so an
+// idle list holds no goroutine.
+package timer
+
+import (
+	"cmp"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	disabled = math.MinInt64 // Timer.armed after Stop
+
+	systemInterval = time.Millisecond // default time between sweeps on the system clock
+	longestWait    = time.Minute      // on the system clock: an armed timer keeps an abandoned list alive
+	armRounds      = 8                // attempts to arm while a Source moves
+
+	// After idleFirings early firings in a row the timer backs off: 1 ns, doubling up to 1<<maxBackoff ns.
+	idleFirings = 16
+	maxBackoff  = 30
+)
+
+// Timer calls a function no later than the earliest deadline given to Arm. That function must call BeginSweep, find the
+// earliest remaining deadline, and call Arm with it.
+//
+// No deadline is lost between a sweep and a concurrent Add. The sweep resets armed and then reads the deadlines; the Add
+// publishes its deadline and then reads armed. So either the sweep sees the deadline, or the Add arms the timer. This
+// holds however often a Source fires and whatever its alarms report. test/spec/arming.pml models it.
+type Timer struct {
+	clock
+	interval time.Duration
+	fire     func()
+
+	// Written under mu. An Arm whose deadline is not the earliest only loads the first two.
+	armed  atomic.Int64 // when the timer fires next; Never; or disabled
+	floor  atomic.Int64 // the earliest time for the next sweep
+	firing atomic.Bool  // Stop came too late for a call of fire that has not reached BeginSweep
+
+	mu     sync.Mutex // held while the Source is called
+	alarm  Alarm      // nil until first armed
+	missed int64      // the earliest deadline for which the Source panicked instead of arming, or Never
+	swept  int64      // the time of the latest firing
+	idle   int        // early firings at that same time that found nothing
+}
+
+// Init prepares a timer. A nil source is the system clock. interval is the least time between two firings; 0 selects
+// the default.
+func (t *Timer) Init(source Source, interval time.Duration, fire func()) {
+	t.source, t.fire, t.missed = source, fire, Never
+	t.armed.Store(Never)
+	if source == nil {
+		t.epoch, t.interval = time.Now(), min(cmp.Or(interval, systemInterval), longestWait)
+	} else {
+		t.epoch, t.interval = source.Now(), interval
+	}
+}
+
+// Arm makes the timer fire no later than the deadline, or one interval after the last sweep if that is later. If the
+// Source panics, the next call arms the timer for this deadline as well.
+func (t *Timer) Arm(deadline int64) {
+	if max(deadline, t.floor.Load()) < t.armed.Load() {
+		t.armEarlier(deadline)
+	}
+}
+
+func (t *Timer) armEarlier(deadline int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	deadline = min(deadline, t.missed)
+	at := max(deadline, t.floor.Load())
+	if at >= t.armed.Load() {
+		return
+	}
+	t.armed.Store(at)
+	t.missed = deadline
+	defer func() {
+		if t.missed != Never {
+			t.armed.Store(Never)
+		}
+	}()
+	t.setLocked(at)
+	t.missed = Never
+}
+
+func (t *Timer) setLocked(at int64) {
+	now := t.Now()
+	for range armRounds {
+		wait := time.Duration(at - now)
+		if t.source == nil && wait > longestWait {
+			wait = longestWait
+			t.armed.Store(now + int64(wait))
+		}
+		switch {
+		case t.alarm != nil:
+			t.alarm.Reset(wait)
+		case t.source != nil:
+			t.alarm = t.source.AfterFunc(wait, t.fire)
+		default:
+			t.alarm = time.AfterFunc(wait, t.fire)
+		}
+		if t.source == nil || wait <= 0 {
+			return
+		}
+		// A fake clock may have advanced between the reading and the arming, which makes the alarm late.
+		// A running clock always has, and its alarm is late by no more than one round.
+		last := now
+		if now = t.Now(); now == last {
+			return
+		}
+	}
+}
+
+// BeginSweep records a sweep. fired says whether the timer triggered it, and the result whether it did so early.
+func (t *Timer) BeginSweep(now int64, fired bool) (early bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if fired {
+		t.firing.Store(false)
+	}
+	armed := t.armed.Load()
+	if armed == disabled {
+		return false
+	}
+	if fired {
+		t.armed.Store(Never)
+	}
+	t.floor.Store(max(t.floor.Load(), Add(now, t.interval)))
+	return fired && now < armed
+}
+
+// Backoff returns the earliest time for which a sweep that the timer triggered should arm it again, normally now. While
+// a Source is set back, time stands still and the timer would fire early in a loop. now and behind come from Read; idle
+// says that the firing was early and found nothing.
+func (t *Timer) Backoff(now, behind int64, idle bool) (until int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !idle || now != t.swept {
+		t.swept, t.idle = now, 0
+		return now
+	}
+	if t.idle = min(t.idle+1, idleFirings+maxBackoff); t.idle < idleFirings {
+		return now
+	}
+	pause := time.Duration(1) << (t.idle - idleFirings)
+	if behind > 0 { // start over when the Source should have caught up
+		pause, t.idle = time.Duration(min(behind, 1<<maxBackoff)), idleFirings-1
+	}
+	return Add(now, pause)
+}
+
+// Stop disables the timer for good.
+func (t *Timer) Stop() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	armed := t.armed.Swap(disabled) != Never
+	if t.alarm != nil && !t.alarm.Stop() {
+		t.firing.Store(armed)
+	}
+}
+
+// Firing reports whether the timer will fire once more despite Stop.
+func (t *Timer) Firing() bool { return t.firing.Load() }
