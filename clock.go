@@ -1,6 +1,10 @@
 package waitlist
 
-import "time"
+import (
+	"time"
+
+	"github.com/waitlist-go/waitlist/internal/timer"
+)
 
 // Clock tells a list the time and wakes it when a deadline comes. A list uses the
 // system clock unless [Options] names another one. [FakeClock] is a Clock for tests.
@@ -65,3 +69,15 @@ type systemClock struct{}
 func (systemClock) Now() time.Time { return time.Now() }
 
 func (systemClock) AfterFunc(d time.Duration, f func()) Timer { return time.AfterFunc(d, f) }
+
+// sourceOf adapts a Clock for package timer, where nil is the system clock.
+func sourceOf(c Clock) timer.Source {
+	if _, system := c.(systemClock); system || c == nil {
+		return nil
+	}
+	return clockSource{c}
+}
+
+type clockSource struct{ Clock }
+
+func (c clockSource) AfterFunc(d time.Duration, f func()) timer.Alarm { return c.Clock.AfterFunc(d, f) }

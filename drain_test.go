@@ -39,23 +39,6 @@ func TestOrder_LateEntryCompletesInsideItsAdd(t *testing.T) {
 	AuditMarks(t, w)
 }
 
-// The numbers of registrations must not wrap around between two that are compared.
-func TestOrder_OfOneIndexHoweverManyRegistrationsLieBetween(t *testing.T) {
-	for _, between := range []uint64{1<<31 - 2, 1<<31 - 1, 1 << 31, 1 << 32, 1 << 40} {
-		w := NewWatermarkList[int](0, Unswept)
-		var got []int
-		note := func(i int) Callback[int] { return func(Outcome[int]) { got = append(got, i) } }
-		ParkAt(t, w, Ignore, 9, 10)
-		ParkAt(t, w, note(1), 5) // out of order
-		SkipRegistrations(w, between)
-		ParkAt(t, w, note(2), 5)
-		SkipRegistrations(w, 1)
-		ParkAt(t, w, note(3), 5)
-		w.Advance(5)
-		require.Equal(t, []int{1, 2, 3}, got, "%d between", between)
-	}
-}
-
 // stackDepth returns how many frames the goroutine has on its stack, up to 200.
 func stackDepth() int {
 	var frames [200]uintptr

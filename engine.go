@@ -1,227 +1,311 @@
 package waitlist
 
 import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"reflect"
 	"sync"
 	"sync/atomic"
-	"time"
+
+	"github.com/waitlist-go/waitlist/internal/fifo"
+	"github.com/waitlist-go/waitlist/internal/peermap"
+	"github.com/waitlist-go/waitlist/internal/store"
+	"github.com/waitlist-go/waitlist/internal/timer"
 )
 
-// engine is what the two lists share: everything but how an entry is found and what decides it.
-type engine[K comparable] struct {
-	// Written once, before the list is handed out.
-	shards   []*shard[K]
-	timeout  time.Duration
-	capacity int64
-	hooks    *hooks     // nil: none
-	clock    Clock      // nil: the system clock
-	epoch    time.Time  // on another clock, also written at its first reading: see now
-	blocks   *sync.Pool // *block[K]
-
-	latest  atomic.Int64 // latest reading of a clock that is not the system's
-	places  atomic.Int64 // places taken; kept only under a capacity
-	refused atomic.Uint64
-	panics  atomic.Uint64
-	down    atomic.Pointer[downList] // peers that are down; nil if none is
-
-	sweeper
-	closing
-}
-
-// hooks are the options that most lists do not set. They lie apart, so that a list without them is small.
-type hooks struct {
-	name     string
-	executor func(run func())
-	onPanic  func(key, value any, stack []byte)
-	onEnd    func(Ended)
-}
-
-// init prepares an engine. The shards are the caller's.
-func (l *engine[K]) init(opts *Options, shards []*shard[K]) {
-	l.shards, l.blocks = shards, pool[block[K]]()
-	if l.timeout = opts.Timeout; l.timeout == 0 {
-		l.timeout = defaultTimeout
-	}
-	l.capacity = int64(opts.Capacity)
-	if opts.Name != "" || opts.Executor != nil || opts.OnPanic != nil || opts.OnEnd != nil {
-		l.hooks = &hooks{opts.Name, opts.Executor, opts.OnPanic, opts.OnEnd}
-	}
-	l.clock = opts.Clock
-	if _, system := l.clock.(systemClock); system {
-		l.clock = nil
-	}
-	if l.clock == nil {
-		l.epoch = time.Now()
-	} else {
-		l.epoch = l.clock.Now()
-		l.latest.Store(unread)
-	}
-	l.sweeper.init(opts.SweepInterval, l.clock == nil, opts.ManualSweep)
-	l.isolated = l.clock != nil || l.epoch == l.epoch.Round(0)
-	l.closing.init(len(shards))
-	for _, s := range shards {
-		s.engine = l
-	}
-}
-
-// onEnd returns Options.OnEnd, or nil.
-func (l *engine[K]) onEnd() func(Ended) {
-	if l.hooks == nil {
-		return nil
-	}
-	return l.hooks.onEnd
-}
-
-// onPanic returns Options.OnPanic, or nil.
-func (l *engine[K]) onPanic() func(key, value any, stack []byte) {
-	if l.hooks == nil {
-		return nil
-	}
-	return l.hooks.onPanic
-}
-
-// executor returns Options.Executor, or nil.
-func (l *engine[K]) executor() func(run func()) {
-	if l.hooks == nil {
-		return nil
-	}
-	return l.hooks.executor
-}
-
-func (l *engine[K]) name() string {
-	if l.hooks == nil {
-		return ""
-	}
-	return l.hooks.name
-}
-
-// unmade is what every method of a list that its constructor did not make panics with.
-const unmade = "waitlist: this list was not made by New or NewWatermarkList"
-
-// mustBeMade panics if the list was not made by its constructor.
-func (l *engine[K]) mustBeMade() {
-	if l.shards == nil {
-		panic(unmade)
-	}
-}
-
-// unread is the latest reading of a clock that nobody has needed yet.
-const unread = -1
-
-// now reads the clock, in nanoseconds since the epoch. It never goes back: the system's monotonic
-// clock does not, and of another clock the latest reading counts.
+// engine is what both lists share: everything but how an entry is found and what decides it.
 //
-// The epoch is when the list was made. On a clock that is not the system's, the first call of now
-// moves it to its own reading. A test may make a list at the zero time and then set its clock to
-// today: an int64 cannot hold that many nanoseconds. The first call takes timerMu, so whoever calls
-// now under timerMu must have called it before without.
-func (l *engine[K]) now() int64 {
-	now, _ := l.read()
-	return now
+// Every operation that can end a request has the same shape:
+//
+//	b := batch{engine}
+//	lock a shard
+//	find the entry, and change it       countLocked, for a response
+//	if that decides it: endLocked(&b)   removes it, and queues its callbacks in b
+//	unlock the shard
+//	b.finish()                          wakes Waits and runs callbacks
+//
+// The shard's lock decides who ends a request, so it ends exactly once. User code runs only after the unlock.
+//
+// Lock order: the timer or closing.mu, then a shard, then a session. Only rejectNew locks two shards, and nothing locks
+// two sessions.
+type engine[K comparable] struct {
+	// Immutable.
+	opts   Options // Timeout has its default applied
+	shards []*shard[K]
+	pools  *pools[K]
+
+	// down is read under a shard's lock. So a verdict either sees a change, or is over by the time PeerDown or PeerUp
+	// has locked that shard.
+	down atomic.Pointer[peermap.Down]
+
+	timer   timer.Timer
+	closing closing
+
+	inUse    atomic.Int64 // capacity in use; counted only if there is a limit
+	rejected atomic.Uint64
+	panics   atomic.Uint64
 }
 
-// read is now, and returns also how far the clock lies behind its latest reading: more than 0 if it has gone back, or
-// if somebody else has read it since.
-func (l *engine[K]) read() (now, behind int64) {
-	if l.clock == nil {
-		return int64(time.Since(l.epoch)), 0
+// shard is a part of a list with a lock of its own.
+type shard[K comparable] struct {
+	mu       sync.Mutex
+	returned atomic.Uint64 // calls that have returned; counted without mu
+
+	// Guarded by mu.
+	entries store.Store[K, entry[K]]
+	counters
+	totals peermap.Totals // with Options.TrackPeers
+
+	// Written under mu and read without it.
+	closed  atomic.Bool  // new requests are rejected
+	soonest atomic.Int64 // no entry is due before this; only a sweep raises it
+
+	// Immutable.
+	engine *engine[K]
+	// sharedTally returns the tally of an entry of a WatermarkList, whose quorum belongs to the list. Called under mu.
+	sharedTally func(K) Tally
+}
+
+func (l *engine[K]) init(opts Options, shards int) {
+	opts.Timeout = cmp.Or(opts.Timeout, defaultTimeout)
+	l.opts, l.pools, l.shards = opts, poolsFor[K](), make([]*shard[K], shards)
+	for i := range l.shards {
+		l.shards[i] = &shard[K]{engine: l}
 	}
-	reading := l.clock.Now()
-	if l.latest.Load() == unread {
-		l.timerMu.Lock()
-		if l.latest.Load() == unread {
-			if reading.After(l.epoch) {
-				l.epoch = reading
-			}
-			l.latest.Store(0)
-		}
-		l.timerMu.Unlock()
-	}
-	now = min(int64(reading.Sub(l.epoch)), never-1)
-	for {
-		latest := l.latest.Load()
-		if now <= latest {
-			return latest, latest - now
-		}
-		if l.latest.CompareAndSwap(latest, now) {
-			return now, 0
-		}
+	l.closing.undrained.Store(int32(shards))
+	l.timer.Init(sourceOf(opts.Clock), opts.SweepInterval, l.fire)
+	if opts.ManualSweep {
+		l.timer.Stop()
 	}
 }
 
-// at turns a reading of now into a time on the list's clock.
-func (l *engine[K]) at(now int64) time.Time { return l.epoch.Add(time.Duration(now)) }
+const uninitialized = "waitlist: this list was not made by New or NewWatermarkList"
 
-// deadline returns when a timeout that begins now is over, or never if that overflows. A negative
-// timeout counts as 0.
-func deadline(now int64, timeout time.Duration) int64 {
-	if at := now + max(0, int64(timeout)); at >= now {
-		return at
+// checked returns l, and panics if the list is a zero value.
+func (l *engine[K]) checked() *engine[K] {
+	if l.shards == nil {
+		panic(uninitialized)
 	}
-	return never
+	return l
 }
 
-// reserve takes a place under the capacity, and reports false if there is none. It does not add
-// first and subtract again when over the limit: until then others would be refused free places.
+// unlock unlocks a shard from which entries may have been removed. Entries move only here, so a store.Ref is valid for
+// as long as the lock is held.
+func (s *shard[K]) unlock() {
+	if s.entries.Sparse() {
+		s.entries.Compact((*entry[K]).moved)
+	}
+	s.mu.Unlock()
+}
+
+// eachShard calls visit with each shard locked in turn.
+func (l *engine[K]) eachShard(visit func(*shard[K])) {
+	for _, s := range l.shards {
+		s.mu.Lock()
+		visit(s)
+		s.unlock()
+	}
+}
+
+// reserve takes one unit of capacity. It never overshoots, since that would reject others while there is room.
 func (l *engine[K]) reserve() bool {
-	for {
-		n := l.places.Load()
-		if n >= l.capacity {
+	for l.opts.Capacity > 0 {
+		n := l.inUse.Load()
+		if n >= int64(l.opts.Capacity) {
 			return false
 		}
-		if l.places.CompareAndSwap(n, n+1) {
-			return true
+		if l.inUse.CompareAndSwap(n, n+1) {
+			break
 		}
 	}
+	return true
 }
 
-// unreserve gives places back.
 func (l *engine[K]) unreserve(n int) {
-	if l.capacity > 0 {
-		l.places.Add(-int64(n))
+	if l.opts.Capacity > 0 && n > 0 {
+		l.inUse.Add(-int64(n))
 	}
 }
 
-// refuse counts a call that parked nothing.
-func (l *engine[K]) refuse(err error) error {
-	l.refused.Add(1)
+// reject counts a call that parked nothing.
+func (l *engine[K]) reject(err error) error {
+	l.rejected.Add(1)
 	return err
 }
 
-// endAll ends everything that is parked. With EndClosed, entries that are settling settle at once.
-func (l *engine[K]) endAll(end End, err error) int {
+// pools recycle per-request state. All lists of one key type share them, since a broker may have thousands of lists.
+type pools[K comparable] struct {
+	calls       fifo.Pool[call[K]]
+	backlogs    fifo.Pool[queuedCall[K]]
+	extras      pool[extra[K]]
+	settlements pool[settlement]
+	waiters     pool[waiter[K]]
+	waits       pool[wait[K]]
+}
+
+var poolsByKeyType sync.Map
+
+func poolsFor[K comparable]() *pools[K] {
+	p, ok := poolsByKeyType.Load(reflect.TypeFor[K]())
+	if !ok {
+		p, _ = poolsByKeyType.LoadOrStore(reflect.TypeFor[K](), new(pools[K]))
+	}
+	return p.(*pools[K])
+}
+
+// pool is a typed sync.Pool. Clear a value before putting it back.
+type pool[T any] struct{ values sync.Pool }
+
+func (p *pool[T]) get() *T {
+	if v, ok := p.values.Get().(*T); ok {
+		return v
+	}
+	return new(T)
+}
+
+func (p *pool[T]) put(v *T) { p.values.Put(v) }
+
+// closing tracks a shutdown. First all shards reject new requests. The list is drained when all of them are empty, and
+// done when also every call has returned and nobody holds it. test/spec/closing.pml models it.
+type closing struct {
+	undrained atomic.Int32 // shards that are open or not empty
+	holds     atomic.Int64 // see hold; negative once the list is done
+
+	mu            sync.Mutex
+	idleShards    int // this many shards were found idle after the list was drained, so they still are
+	drained, done latch
+}
+
+// latch is a one-time event whose channel is made on demand.
+type latch struct {
+	set bool
+	ch  chan struct{}
+}
+
+func (e *latch) setLocked() {
+	if e.set = true; e.ch != nil {
+		close(e.ch)
+	}
+}
+
+func (c *closing) channel(e *latch) <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e.ch == nil {
+		if e.ch = make(chan struct{}); e.set {
+			close(e.ch)
+		}
+	}
+	return e.ch
+}
+
+func (l *engine[K]) done() <-chan struct{} { return l.closing.channel(&l.closing.done) }
+
+func (l *engine[K]) shutdown(ctx context.Context) error {
+	l.rejectNew()
+	select {
+	case <-l.closing.channel(&l.closing.drained):
+		return nil
+	case <-ctx.Done():
+	}
+	if n := l.endAll(EndClosed, ErrClosed); n > 0 {
+		return fmt.Errorf("waitlist: shutdown gave back %d parked: %w", n, contextError(ctx))
+	}
+	return nil
+}
+
+func (l *engine[K]) close() error {
+	l.rejectNew()
+	l.endAll(EndClosed, ErrClosed)
+	return nil
+}
+
+// rejectNew closes all shards and drops retained outcomes. It locks all shards at once, so that no request is admitted
+// after another was rejected.
+func (l *engine[K]) rejectNew() {
 	b := batch[K]{engine: l}
 	for _, s := range l.shards {
 		s.mu.Lock()
-		b.endShardLocked(s, end, err)
-		s.mu.Unlock()
 	}
+	for _, s := range l.shards {
+		if !s.closed.Swap(true) && s.entries.Len() == 0 {
+			b.drained++
+		}
+		for ref, e := range s.entries.All() {
+			if s.retained == 0 {
+				break
+			}
+			if e.state() == retained {
+				s.removeLocked(&b, ref, e)
+			}
+		}
+		s.unlock()
+	}
+	b.finish()
+}
+
+// endAll ends every parked entry. With EndClosed, settling entries settle too.
+func (l *engine[K]) endAll(end End, err error) int {
+	b := batch[K]{engine: l, err: err}
+	l.eachShard(func(s *shard[K]) {
+		for ref, e := range s.entries.All() {
+			if v := s.verdictLocked(end); e.parked() {
+				s.endLocked(&b, ref, v)
+			} else if end == EndClosed {
+				s.settleLocked(&b, ref, v.down)
+			}
+		}
+	})
 	return b.finish()
 }
 
-// endShardLocked ends everything that is parked in a shard. Many entries are claimed together and
-// not one by one.
-func (b *batch[K]) endShardLocked(s *shard[K], end End, err error) {
-	if s.extras == 0 && s.live > chunk { // with fewer, keep the shard's memory for the next entries
-		b.claimWholeLocked(s, end, err)
+// shardsDrained counts n shards that have become closed and empty. No lock may be held.
+func (l *engine[K]) shardsDrained(n int32) {
+	c := &l.closing
+	if c.undrained.Add(-n) > 0 {
 		return
 	}
-	for slot, e := range s.inUseLocked() {
-		switch {
-		case e.parkedLocked():
-			b.endLocked(s, slot, &ending{end: end, err: err})
-		case end == EndClosed:
-			b.settleLocked(s, slot, s.engine.down.Load())
-		}
+	defer func() { // the clock may panic
+		c.mu.Lock()
+		c.drained.setLocked()
+		c.mu.Unlock()
+		l.checkDone()
+	}()
+	l.timer.Stop()
+}
+
+// hold keeps Done open until release is called. It reports false, and needs no release, if the list is done.
+func (l *engine[K]) hold() bool { return l.closing.holds.Add(1) > 0 }
+
+func (l *engine[K]) release() {
+	l.closing.holds.Add(-1)
+	l.checkDone()
+}
+
+// checkDone closes Done if nothing is left. It is called after each step that may have been the last.
+func (l *engine[K]) checkDone() {
+	c := &l.closing
+	if c.undrained.Load() > 0 {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.drained.set || l.timer.Firing() {
+		return
+	}
+	for c.idleShards < len(l.shards) && l.shards[c.idleShards].idle() {
+		c.idleShards++
+	}
+	if c.idleShards == len(l.shards) && c.holds.CompareAndSwap(0, math.MinInt64) {
+		c.done.setLocked()
 	}
 }
 
-// len returns how many requests are parked.
-func (l *engine[K]) len() int {
-	n := 0
-	for _, s := range l.shards {
-		s.mu.Lock()
-		n += s.parkedLocked()
-		s.mu.Unlock()
-	}
-	return n
+// idle reports whether every call that was claimed in the shard has returned.
+func (s *shard[K]) idle() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.calls == s.returned.Load()
 }

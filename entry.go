@@ -1,223 +1,365 @@
 package waitlist
 
 import (
+	"sync/atomic"
 	"time"
 
-	"github.com/waitlist-go/waitlist/internal/slots"
+	"github.com/waitlist-go/waitlist/internal/peermap"
+	"github.com/waitlist-go/waitlist/internal/seam"
+	"github.com/waitlist-go/waitlist/internal/store"
 	"github.com/waitlist-go/waitlist/internal/threshold"
+	"github.com/waitlist-go/waitlist/internal/timer"
 )
 
-// Callback is told, exactly once, how its request ended. By then the entry is out of the list, and
-// the list holds no lock. So it may call anything, Add with the same key and Close included. (The key stays
-// taken while others who have joined still wait, and, with [OnSettled], until the entry has settled.)
+// entry is what a shard stores under a key. Any number of requests (Adds, Waits and Joins) wait for it. The entry and
+// all that it points to are guarded by the shard's lock. test/spec/claim.pml models its life:
 //
-// It runs on the goroutine that ended the entry: the connection's reader that called Ack, the
-// sweeper's timer, whoever closes. What a watermark completes may run on another: see [WatermarkList].
-// [Options].Executor puts it elsewhere.
+//	parkLocked ─▶ waiting ◀─▶ abandoned
+//	                 │ endLocked  │
+//	                 ▼            ▼
+//	                 settling (with OnSettled)
+//	                 │ settleLocked
+//	                 ▼
+//	                 retained (with Retain, after a success) ─▶ removeLocked
 //
-// If it panics or exits its goroutine, the other callbacks of the same call still run first, while
-// the stack unwinds. Each exit takes about 2 KB of stack until the call is over, so hundreds of thousands in
-// one call overflow it. Each level takes some, too, when a callback ends the next entry inside its own call.
-type Callback[K comparable] func(Outcome[K])
-
-// Outcome is how a parked request ended. It is a plain value that shares nothing with the list
-// and may be kept.
-type Outcome[K comparable] struct {
-	Key   K
-	End   End       // how it ended; 0: it was never parked
-	Err   error     // nil if and only if End is EndReached or EndCompleted
-	Value any       // what Complete was given
-	Since time.Time // when it was added, on the list's clock
-	Tally Tally     // who answered what
-}
-
-// End says how a request ended. There is one counter in [Stats] for each.
-type End uint8
-
-// The ways in which a request ends. Zero is none of them.
-const (
-	EndReached     End = 1 + iota // the quorum, or the watermark, was reached
-	EndCompleted                  // Complete
-	EndTimedOut                   // the deadline came first
-	EndUnreachable                // the quorum can no longer be reached
-	EndFailed                     // Fail, FailFunc, FailAll
-	EndTruncated                  // Truncate
-	EndSession                    // its session ended
-	EndCanceled                   // its Wait's context ended
-	EndSendFailed                 // its Wait's send failed, panicked or exited
-	EndClosed                     // given back by Shutdown or Close
-	numEnds
-)
-
-// AckResult says what became of one peer's answer.
-type AckResult uint8
-
-// What [WaitingList.Ack], [WaitingList.AckWith], [WaitingList.Nack] and [WatermarkList.Ack] return.
-const (
-	AckCounted   AckResult = 1 + iota // counted, and did not end the entry; it may have settled it
-	AckDecided                        // this answer ended the entry, either way, or moved the watermark
-	AckDuplicate                      // the peer had already answered; its first answer stays (but an ack after a refusal counts)
-	AckNotMember                      // the peer is not in the quorum; nothing was counted
-	AckUnknown                        // nothing is parked under the key: it has ended, or never was
-	AckBeyond                         // the log ends before this index; nothing was counted
-)
-
-// Parked is a snapshot of one parked entry.
-type Parked[K comparable] struct {
-	Key      K
-	Since    time.Time // when it was added
-	Deadline time.Time // when it expires; centuries away without a timeout, as for a Wait that only its ctx bounds
-	Note     any       // what the option Note gave it
-	Tally    Tally     // who has answered so far
-}
-
-// A request is one Add, Wait or Join. An entry is what is parked in one slot: a request, and those that have
-// joined it. A waiter is the record of one request in an extra; an entry without an extra needs none.
-
-// entry is parked, or settling. It belongs to its shard and is guarded by
-// the shard's mutex. Entries are stored by value in the shard's slots, and move when others leave and
-// when gaps are closed. So a slot is valid only while the shard is locked, and until removeLocked or
-// packLocked is called. What lasts is a pointer to an entry's extra, or its id.
-//
-// The fields that an ack reads come first, so that they share a cache line if the key is small.
+// An entry uses one unit of capacity, and one more for each request beyond the first.
 type entry[K comparable] struct {
-	key   K
-	rule  *threshold.Rule // nil on a WatermarkList, where the rule is the list's
-	acked [1]uint64       // members that have acked, by bit; unused for rules of more than 64
-	extra *extra[K]       // nil for most entries
-	done  Callback[K]     // what to call; nil if there is an extra, which then has it
-	since int64           // when it was added, in nanoseconds on the list's clock
-	due   int64           // when a sweep has to look at it, on the same clock: see extra.planLocked
-	id    uint64          // unique among the entries of its shard; of a WaitingList see idLocked
+	rule    *threshold.Rule // nil on a WatermarkList
+	acked   [1]uint64       // see sets
+	since   int64           // when it was parked
+	done    Callback[K]     // the first request, unless that needs a waiter
+	waiters *waiter[K]      // a ring of the other requests, in order of arrival
+	extra   *extra[K]       // nil until needed
 }
 
-// extra holds what most entries do not need: answers with a payload or a reason, rules of more than
-// 64 members, sessions, a Wait, further waiters, reminders, and settling. It is guarded by the
-// shard's mutex, unless a field says otherwise.
+type state uint8
+
+const (
+	waiting   state = iota // parked, with at least one request
+	abandoned              // parked with Retain; every request has left
+	settling               // ended, and still counting responses
+	retained               // ended and settled; the outcome is kept for retries
+)
+
+// extra is the part of an entry that only options and responses with content need. It is recycled.
 type extra[K comparable] struct {
-	slot     uint32    // the entry's slot, or gone
-	settling bool      // the entry has ended, and still collects answers
-	byCtx    bool      // its only deadline is that of the ctx of the Wait that parked it
-	deadline int64     // when it expires, or settles if it is settling
-	first    waiter[K] // parked the entry; its of is nil once it has left
-	answers  *answers
-	more     *moreExtra[K]
+	ref      store.Ref // of the entry
+	state    state
+	deadline int64 // when the current state ends
+	responses
+	note  any
+	owner seam.Owner // judges the responses in place of the list
+
+	remind    func(Tally) time.Duration // nil once the entry has ended
+	remindAt  int64
+	reminding bool // a call of remind points here, so this extra must not be recycled
+
+	settlement *settlement // nil once the entry has settled
+
+	retain   time.Duration // 0 unless the outcome is, or may yet be, retained
+	retainTo int64
+
+	// Set when the entry ends.
+	final Tally
+	value any
 }
 
-// moreExtra holds what few of those entries need. Without it an extra fills two cache lines on a 64-bit machine, and many
-// sessions have one for each of their requests.
-type moreExtra[K comparable] struct {
-	joined  []*waiter[K] // in order of joining; nil in place of those that have left
-	present int32        // how many of joined are not nil
-	note    any
-	settle  *settlement[K]
-	remind  *reminder[K]
+// settlement is a pending OnSettled callback. It outlives its entry, because it also waits for the entry's callbacks.
+type settlement struct {
+	f        func(Tally)
+	deadline int64
+	pending  atomic.Int32 // calls that have not returned, plus 1 until the entry settles. Whoever reaches 0 calls f
+	tally    Tally        // set when the entry settles
 }
 
-// settle returns what OnSettled asked for, or nil.
-func (x *extra[K]) settle() *settlement[K] {
-	if x.more == nil {
-		return nil
-	}
-	return x.more.settle
+// request is an Add, Wait or Join on its way into a shard. It lives on the caller's stack.
+type request[K comparable] struct {
+	addOptions
+	key      K
+	hash     uint32
+	rule     *threshold.Rule
+	done     Callback[K] // nil for a Wait
+	waiter   *waiter[K]  // nil for an Add without a session
+	now      int64
+	deadline int64
+
+	// Set if the request creates an entry.
+	created bool
+	id      store.ID
+	due     int64 // for which the caller arms the timer
 }
 
-// remind returns what Remind asked for, or nil.
-func (x *extra[K]) remind() *reminder[K] {
-	if x.more == nil {
-		return nil
-	}
-	return x.more.remind
-}
-
-// gone is the slot of an entry that is no longer in its shard.
-const gone = ^uint32(0)
-
-// waiter is one request that waits for an entry. If the entry has no extra there is no waiter: the callback
-// is in the entry itself.
-type waiter[K comparable] struct {
-	// Written before it is published.
-	shard *shard[K]
-	since int64
-	done  Callback[K] // nil: it is a Wait
-	wake  *wakeup[K]  // how a Wait is woken; nil for others
-	in    membership  // its first session; empty if it is in none
-	byCtx bool        // extra.byCtx as it was when the Wait parked the entry; read without the lock
-	place int32       // its index in moreExtra.joined; guarded by the shard's mutex
-
-	of *extra[K] // the entry it waits for, nil once it was claimed; guarded by the shard's mutex
-}
-
-// newExtra returns the extra of an entry that is about to be parked, or nil if it needs none. A Wait
-// passes its own as x, to be filled in.
-func newExtra[K comparable](a *asked, rule *threshold.Rule, done Callback[K], x *extra[K]) *extra[K] {
-	words := 0
-	if rule != nil {
-		words = rule.Words()
-	}
-	if x == nil {
-		if words <= 1 && a.given&^timeoutOption == 0 {
-			return nil
-		}
-		x = new(extra[K])
-	}
-	x.slot = gone
-	x.first.done = done
-	x.first.joinSessions(a)
-	if words > 1 {
-		x.answers = &answers{wide: make([]uint64, 2*words)}
-	}
-	if a.note != nil || a.settled != nil || a.remind != nil {
-		x.more = newMoreExtra[K](a)
-	}
-	return x
-}
-
-func newMoreExtra[K comparable](a *asked) *moreExtra[K] {
-	more := &moreExtra[K]{note: a.note}
-	if a.settled != nil {
-		more.settle = &settlement[K]{within: a.within, f: a.settled}
-		more.settle.outstanding.Store(1)
-	}
-	if a.remind != nil {
-		more.remind = &reminder[K]{after: a.after, f: a.remind}
-	}
-	return more
-}
-
-// extraLocked returns the extra of the entry in a slot, and makes one if it has none.
-func (s *shard[K]) extraLocked(slot uint32) *extra[K] {
-	e := s.entry(slot)
+func (e *entry[K]) state() state {
 	if e.extra == nil {
-		x := &extra[K]{slot: slot, deadline: e.due}
-		x.first = waiter[K]{shard: s, since: e.since, done: e.done, of: x}
-		e.extra, e.done = x, nil
-		s.extras++
+		return waiting
 	}
-	return e.extra
+	return e.extra.state
 }
 
-// waitersLocked returns how many wait for an entry.
-func (x *extra[K]) waitersLocked() int {
-	n := 0
-	if x.first.of != nil {
-		n++
+// parked reports whether there is an entry that has not ended.
+func (e *entry[K]) parked() bool { return e != nil && e.state() < settling }
+
+// hasOutcome reports whether there is an entry that has ended and serves retries.
+func (e *entry[K]) hasOutcome() bool { return e != nil && e.state() >= settling && e.extra.retain > 0 }
+
+// moved updates the references to an entry.
+func (e *entry[K]) moved(ref store.Ref) {
+	if e.extra != nil {
+		e.extra.ref = ref
 	}
-	if x.more != nil {
-		n += int(x.more.present)
+	for w := e.waiters; w != nil && w.ref != ref; w = w.next {
+		w.ref = ref
 	}
-	return n
 }
 
-// planLocked returns when the entry is due: at its deadline, or earlier for a reminder.
-func (x *extra[K]) planLocked() int64 {
-	if remind := x.remind(); remind != nil && !x.settling {
-		return min(x.deadline, remind.at)
+// due returns when a sweep has to look at the entry.
+func (x *extra[K]) due() int64 {
+	if x.remind != nil && !x.reminding {
+		return min(x.deadline, x.remindAt)
 	}
 	return x.deadline
 }
 
-// chunk is how many slots are allocated and freed together. Eight keep an idle list small. With keys
-// of eight bytes on a 64-bit machine they take 512 bytes, and each entry is a cache line. A larger
-// allocation that holds pointers begins with a header, which would move the entries off the lines.
-const chunk = slots.Chunk
+// extraLocked returns the extra of an entry, adding one if necessary.
+func (s *shard[K]) extraLocked(ref store.Ref, e *entry[K]) *extra[K] {
+	if e.extra == nil {
+		e.extra = s.engine.pools.extras.get()
+		e.extra.ref, e.extra.deadline = ref, s.entries.Due(ref)
+	}
+	return e.extra
+}
+
+// setStateLocked changes the state of an entry and keeps the gauges in step.
+func (s *shard[K]) setStateLocked(x *extra[K], to state) {
+	s.countState(x.state, -1)
+	s.countState(to, +1)
+	x.state = to
+}
+
+// prepare does what a request needs before the shard is locked.
+func (l *engine[K]) prepare(r *request[K]) {
+	r.now = l.timer.Now()
+	r.deadline = timer.Add(r.now, r.timeout)
+	if r.waiter == nil && r.has(sessionOption|joinOption) {
+		r.waiter = l.pools.waiters.get()
+	}
+	if w := r.waiter; w != nil {
+		w.done, w.since = r.done, r.now
+		w.sessions.init(r.session, r.moreSessions)
+	}
+}
+
+// admitLocked rejects a request to a closed list, or in a session that has ended.
+func (s *shard[K]) admitLocked(r *request[K]) error {
+	if s.closed.Load() {
+		return rejectedClosed
+	}
+	if r.session != nil {
+		return r.waiter.sessions.rejection()
+	}
+	return nil
+}
+
+// enrollLocked takes the last steps that can reject a request, and counts it as parked.
+func (s *shard[K]) enrollLocked(r *request[K], needsCapacity bool) error {
+	if needsCapacity && !s.engine.reserve() {
+		return rejectedFull
+	}
+	if w := r.waiter; w != nil {
+		if w.shard = s; r.session != nil && !w.sessions.enter(w) {
+			w.leaveSessions()
+			if needsCapacity {
+				s.engine.unreserve(1)
+			}
+			return w.sessions.rejection()
+		}
+	}
+	s.parked++
+	return nil
+}
+
+// parkLocked creates the entry of a request.
+func (s *shard[K]) parkLocked(r *request[K]) error {
+	if err := s.enrollLocked(r, true); err != nil {
+		return err
+	}
+	ref, e := s.entries.Insert(r.key, r.hash, r.deadline)
+	r.created, r.due = true, r.deadline
+	e.rule, e.since = r.rule, r.now
+	if r.waiter == nil {
+		e.done = r.done
+	} else {
+		r.id = s.entries.ID(ref)
+		e.link(r.waiter, ref)
+	}
+	if r.rule != nil && r.rule.Words() > 1 {
+		s.extraLocked(ref, e).wide = make([]uint64, 2*r.rule.Words())
+	}
+	if r.has(entryOptions) {
+		s.applyOptionsLocked(s.extraLocked(ref, e), r)
+	}
+	s.expectLocked(r.due)
+	return nil
+}
+
+func (s *shard[K]) applyOptionsLocked(x *extra[K], r *request[K]) {
+	x.note, x.retain = r.note, r.retain
+	if r.settled != nil {
+		st := s.engine.pools.settlements.get()
+		st.f, st.deadline = r.settled, timer.Add(r.now, r.settleWithin)
+		st.pending.Store(1)
+		x.settlement = st
+	}
+	if r.remind != nil {
+		x.remind, x.remindAt = r.remind, timer.Add(r.now, r.remindAfter)
+		r.due = s.setDeadlineLocked(x.ref, x.deadline)
+	}
+}
+
+// joinLocked adds a request to a parked entry.
+func (s *shard[K]) joinLocked(r *request[K], ref store.Ref, e *entry[K]) error {
+	if err := s.enrollLocked(r, e.state() == waiting); err != nil {
+		return err
+	}
+	if e.state() == abandoned {
+		s.setStateLocked(e.extra, waiting)
+	}
+	e.link(r.waiter, ref)
+	s.joined++
+	return nil
+}
+
+// completeAndUnlock ends a request whose outcome is known on arrival: a retry, or an index that has been reached.
+func (s *shard[K]) completeAndUnlock(r *request[K], end End, value any, tally Tally) {
+	b := batch[K]{engine: s.engine, value: value}
+	s.parked++
+	s.claimLocked(&b, &result[K]{key: r.key, since: r.now, end: end, tally: tally}, r.done, r.waiter)
+	s.mu.Unlock()
+	b.finish()
+}
+
+// verdict is the decision to end an entry, or to settle one that has ended.
+type verdict struct {
+	end     End
+	settle  bool
+	decider decider
+	down    *peermap.Down // as of the decision, so that the tally agrees with it
+}
+
+// verdictLocked returns a verdict that no response has caused.
+func (s *shard[K]) verdictLocked(end End) verdict {
+	return verdict{end: end, down: s.engine.down.Load()}
+}
+
+// endLocked ends a parked entry and claims all of its requests. Every entry ends here.
+func (s *shard[K]) endLocked(b *batch[K], ref store.Ref, v verdict) {
+	key, e := s.entries.At(ref)
+	x := e.extra
+	res := result[K]{key: key, since: e.since, end: v.end}
+	s.tallyLocked(&res.tally, key, e, v)
+	if x != nil {
+		res.settlement = x.settlement
+	}
+	before := b.claimed
+	if e.done != nil {
+		s.claimLocked(b, &res, e.done, nil)
+	}
+	for w := e.waiters; w != nil; w = e.waiters {
+		e.unlink(w)
+		res.since = w.since
+		s.claimLocked(b, &res, w.done, w)
+	}
+	s.engine.unreserve(b.claimed - before - 1)
+	if x != nil && (x.settlement != nil || x.retain > 0) {
+		x.final = res.tally
+		s.lingerLocked(b, ref, e, v)
+	} else {
+		s.removeLocked(b, ref, e)
+	}
+}
+
+// claimLocked counts the end of one request, and leaves it to b to deliver the result. w may be nil.
+func (s *shard[K]) claimLocked(b *batch[K], res *result[K], done Callback[K], w *waiter[K]) {
+	s.parked--
+	s.ended[res.end-1]++
+	b.claimed++
+	if done != nil || s.engine.opts.OnEnd != nil {
+		if res.settlement != nil {
+			res.settlement.pending.Add(1)
+		}
+		s.calls++
+		b.needsTime = b.needsTime || s.engine.needsTime()
+		c := b.push()
+		c.result, c.shard, c.done = *res, s, done
+	}
+	switch {
+	case w == nil:
+	case w.wait != nil:
+		s.engine.fillOutcome(&w.wait.outcome, res, b.err, b.value)
+		b.pushWait(w.wait)
+	case !w.pinned:
+		*w = waiter[K]{}
+		s.engine.pools.waiters.put(w)
+	}
+}
+
+// lingerLocked keeps an entry after its end, for OnSettled or Retain.
+func (s *shard[K]) lingerLocked(b *batch[K], ref store.Ref, e *entry[K], v verdict) {
+	x := e.extra
+	e.done, x.note, x.remind = nil, nil, nil
+	s.setStateLocked(x, settling)
+	if x.owner != nil {
+		s.engine.unreserve(1)
+	}
+	if x.retain > 0 && (v.end == EndReached || v.end == EndCompleted) {
+		x.value, x.retainTo = b.value, timer.Never // until b has read the clock
+		b.needsTime, b.retained = true, &retention[K]{s, s.entries.ID(ref), b.retained}
+	} else {
+		x.retain = 0
+	}
+	if x.settlement == nil || v.end == EndClosed || x.owner == nil && e.allResponded(v.down) {
+		s.settleLocked(b, ref, v.down)
+	} else {
+		b.armBy(s.setDeadlineLocked(ref, x.settlement.deadline))
+	}
+}
+
+// settleLocked stops counting the responses to a settling entry.
+func (s *shard[K]) settleLocked(b *batch[K], ref store.Ref, down *peermap.Down) {
+	key, e := s.entries.At(ref)
+	x := e.extra
+	if st := x.settlement; st != nil {
+		x.settlement = nil
+		s.tallyLocked(&st.tally, key, e, verdict{end: x.final.end, decider: x.final.decider, down: down})
+		s.calls++
+		if st.pending.Add(-1) == 0 {
+			c := b.push()
+			c.kind, c.key, c.shard, c.settlement = settledCall, key, s, st
+		}
+	}
+	if x.retain == 0 || s.closed.Load() {
+		s.removeLocked(b, ref, e)
+		return
+	}
+	s.setStateLocked(x, retained)
+	b.armBy(s.setDeadlineLocked(ref, x.retainTo))
+}
+
+// removeLocked frees the key and the memory of an entry that has ended.
+func (s *shard[K]) removeLocked(b *batch[K], ref store.Ref, e *entry[K]) {
+	x := e.extra
+	if x == nil || x.owner == nil {
+		s.engine.unreserve(1)
+	}
+	if x != nil {
+		s.countState(x.state, -1)
+		recycle := !x.reminding
+		if *x = (extra[K]{}); recycle {
+			s.engine.pools.extras.put(x)
+		}
+	}
+	s.entries.Remove(ref)
+	if s.closed.Load() && s.entries.Len() == 0 {
+		b.drained++
+	}
+}

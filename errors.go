@@ -6,57 +6,59 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/waitlist-go/waitlist/internal/guard"
 	"github.com/waitlist-go/waitlist/internal/safetext"
+	"github.com/waitlist-go/waitlist/internal/threshold"
 )
 
 // The errors of this package. Match them with [errors.Is]; the errors that are returned may say more
 // than the sentinel alone.
 //
 // Every error of Add and Join, and of a Wait whose outcome has no End, matches [ErrNotParked] and its
-// reason. How a request ended is Outcome.End. Do not search for it in Outcome.Err, which may carry the
-// errors of others, another list's ErrNotParked included.
+// reason. To learn how a request ended, switch on Outcome.End: Outcome.Err may wrap unrelated errors,
+// including another list's ErrNotParked.
 var (
 	// ErrNotParked is matched by every error that says that nothing was parked and that no callback
 	// will be called.
 	ErrNotParked = errors.New(prefix + "not parked")
 
-	// ErrDuplicateKey refuses an Add whose key is parked already, or settling. What is there is
-	// untouched. It also refuses a Join, and a Wait with [OrJoin], while the key is settling. The
+	// ErrDuplicateKey rejects an Add whose key is parked, settling or retained. That entry is
+	// unaffected. It also rejects a Join, and a Wait with [OrJoin], while the key is settling. The
 	// request under the key was sent by somebody else: this error does not say what became of it.
 	ErrDuplicateKey = errors.New(prefix + "key is already parked or settling")
 
-	// ErrInvalidQuorum refuses a rule that makes no sense or can never be met.
+	// ErrInvalidQuorum rejects a quorum that is malformed or can never be met.
 	ErrInvalidQuorum = errors.New(prefix + "invalid quorum")
 
-	// ErrInvalidOption refuses an option that the call cannot have, or whose function is nil, or whose
-	// time is not positive. (A [Timeout] that is not is [ErrTimeout].) The error names the option.
+	// ErrInvalidOption rejects an option that the call does not take, or whose callback is nil, or whose
+	// duration is not positive (for [Timeout], that is [ErrTimeout]). The error names the option.
 	ErrInvalidOption = errors.New(prefix + "invalid option")
 
-	// ErrFull refuses an Add beyond [Options].Capacity. Requests that are settling hold their places.
+	// ErrFull rejects an Add beyond [Options].Capacity. Settling and retained entries use capacity too.
 	ErrFull = errors.New(prefix + "capacity is used up")
 
-	// ErrNilCallback refuses an Add without a callback.
+	// ErrNilCallback rejects an Add without a callback.
 	ErrNilCallback = errors.New(prefix + "nil callback")
 
-	// ErrUnknownKey refuses a Join when nothing is parked under its key. What was there may have ended
+	// ErrUnknownKey rejects a Join when nothing is parked under its key. What was there may have ended
 	// a moment ago, in any way.
 	ErrUnknownKey = errors.New(prefix + "nothing is parked under the key")
 
-	// ErrClosed refuses an Add to a list that shuts down, and ends the requests that Shutdown or Close
-	// gives back.
+	// ErrClosed rejects an Add to a list that shuts down, and ends the requests that Shutdown or Close
+	// aborts.
 	ErrClosed = errors.New(prefix + "list is closed")
 
-	// ErrTimeout refuses an Add that has no time left, and ends the requests whose deadline has come.
-	// It has a method Timeout() bool that returns true, as the timeouts of package net do. It is no net.Error.
+	// ErrTimeout rejects an Add that has no time left, and ends the requests whose deadline has come.
+	// It has a method Timeout() bool that returns true, as the timeouts of package net do. It is not a net.Error.
 	ErrTimeout error = timeoutError{}
 
-	// ErrSessionEnded refuses an Add into an ended [Session] and ends the requests that a Session still
+	// ErrSessionEnded rejects an Add into an ended [Session] and ends the requests that a Session still
 	// held. Such errors match the cause given to [Session.End] too.
 	ErrSessionEnded = errors.New(prefix + "session ended")
 
-	// ErrUnreachable ends an entry whose quorum can no longer be reached. It also refuses an Add if too
+	// ErrUnreachable ends an entry whose quorum can no longer be reached. It also rejects an Add if too
 	// many peers are down for its quorum. Its text quotes the peers' reasons, but it matches none of
-	// them, since a peer's timeout is not yours. [Tally.Refused] has them.
+	// them, since a peer's timeout is not yours. See [Tally.Cause] and [Tally.Refused].
 	ErrUnreachable = errors.New(prefix + "quorum is unreachable")
 
 	// ErrTruncated ends the requests of a [WatermarkList] that Truncate cuts off. Such errors match the
@@ -67,10 +69,15 @@ var (
 	// request that succeeded.
 	ErrNoReason = errors.New(prefix + "no reason given")
 
-	// ErrBelowWatermark refuses a Truncate at or below the watermark.
+	// ErrBelowWatermark rejects a Truncate at or below the watermark.
 	ErrBelowWatermark = errors.New(prefix + "watermark has already reached the index")
 
-	// ErrBehind refuses a [WatermarkList.SetQuorum] if a new member lies below the watermark, or beyond
+	// ErrReached is the same error as [ErrBelowWatermark].
+	//
+	// Deprecated: Use ErrBelowWatermark.
+	ErrReached = ErrBelowWatermark
+
+	// ErrBehind rejects a [WatermarkList.SetQuorum] if a new member lies below the watermark, or beyond
 	// the end of the log. The error names the peer.
 	ErrBehind = errors.New(prefix + "a joining peer does not hold what is committed")
 )
@@ -94,21 +101,21 @@ func orNoReason(err error) error {
 	return err
 }
 
-// refusal is the error of an Add that parked nothing.
-type refusal struct{ reason error }
+// rejection is the error of an Add that parked nothing.
+type rejection struct{ reason error }
 
-func (r *refusal) Error() string        { return ErrNotParked.Error() + ": " + bare(r.reason) }
-func (r *refusal) Unwrap() error        { return r.reason }
-func (r *refusal) Is(target error) bool { return target == ErrNotParked }
+func (r *rejection) Error() string        { return ErrNotParked.Error() + ": " + bare(r.reason) }
+func (r *rejection) Unwrap() error        { return r.reason }
+func (r *rejection) Is(target error) bool { return target == ErrNotParked }
 
-// The refusals without details are made once, so that refusing allocates nothing.
+// Rejections without details are shared, so that rejecting allocates nothing.
 var (
-	refusedDuplicate = &refusal{ErrDuplicateKey}
-	refusedFull      = &refusal{ErrFull}
-	refusedNil       = &refusal{ErrNilCallback}
-	refusedClosed    = &refusal{ErrClosed}
-	refusedTimeout   = &refusal{ErrTimeout}
-	refusedUnknown   = &refusal{ErrUnknownKey}
+	rejectedDuplicate = &rejection{ErrDuplicateKey}
+	rejectedFull      = &rejection{ErrFull}
+	rejectedNil       = &rejection{ErrNilCallback}
+	rejectedClosed    = &rejection{ErrClosed}
+	rejectedTimeout   = &rejection{ErrTimeout}
+	rejectedUnknown   = &rejection{ErrUnknownKey}
 )
 
 // causedError is a sentinel of this package, or the error of a context, together with its cause. It matches both.
@@ -134,23 +141,21 @@ type behindError struct {
 func (e behindError) Error() string { return fmt.Sprintf("%v: peer %d %s", ErrBehind, e.peer, e.why) }
 func (e behindError) Unwrap() error { return ErrBehind }
 
-// unreachableError is the error of an entry that ended as EndUnreachable. It holds the refusals and not the
-// tally, so that an error that somebody keeps does not keep payloads.
-type unreachableError struct{ refusals []answer }
+// unreachableError is the error of EndUnreachable. It does not hold the tally, so keeping it keeps no payloads.
+type unreachableError struct {
+	members  []uint64
+	failures []threshold.Failure
+}
 
-func unreachable(t Tally) error {
-	e := &unreachableError{}
-	for peer, reason := range t.Refused() {
-		e.refusals = append(e.refusals, answer{peer: peer, reason: reason})
-	}
-	return e
+func unreachable(rule *threshold.Rule, failures []threshold.Failure) error {
+	return &unreachableError{rule.Members, append([]threshold.Failure(nil), failures...)}
 }
 
 func (e *unreachableError) Error() string {
 	var text strings.Builder
 	text.WriteString(ErrUnreachable.Error())
-	for _, r := range e.refusals {
-		fmt.Fprintf(&text, "; peer %d: %s", r.peer, bare(r.reason))
+	for _, f := range e.failures {
+		fmt.Fprintf(&text, "; peer %d: %s", e.members[f.Member], bare(f.Reason))
 	}
 	return text.String()
 }
@@ -166,9 +171,8 @@ func contextError(ctx context.Context) error {
 	return &causedError{err, cause}
 }
 
-// matches is errors.Is for errors of any make. That panics if they hold what cannot be compared, such as a
-// slice; then they do not match.
+// matches is errors.Is, but reports false where that panics on an error that cannot be compared.
 func matches(err, target error) (is bool) {
-	defer func() { _ = recover() }()
-	return errors.Is(err, target)
+	guard.Each(guard.Ignore, func() { is = errors.Is(err, target) })
+	return is
 }

@@ -7,98 +7,88 @@ import (
 	"time"
 )
 
-// Forever is a timeout that never comes.
+// Forever is a timeout that never expires.
 const Forever time.Duration = math.MaxInt64
 
 // Options configure a list. The zero value is ready to use.
 type Options struct {
-	// Name stands in panics, on the page of package debug, and in metrics.
+	// Name identifies the list in panics, in metrics and on the page of package debug.
 	Name string
 
-	// Timeout is how long an entry may stay parked unless its Add says otherwise.
-	// Zero means 10 seconds. [Forever] means that entries do not expire. A Wait without
-	// [OrJoin] whose ctx has a deadline is ended by that instead.
+	// Timeout is how long an entry may stay parked, unless its Add or the ctx of its Wait
+	// says otherwise. Zero means 10 seconds. With [Forever], entries do not expire.
 	Timeout time.Duration
 
-	// SweepInterval is the least time between two sweeps by the timer. It bounds the
-	// number of wake-ups; an entry may expire that much late. Zero means 1 ms on the
-	// system clock and no limit on another [Clock]. On the system clock more than a
-	// minute has the effect of a minute.
+	// SweepInterval is the least time between two sweeps by the timer, so an entry may
+	// expire that much late. Zero means 1 ms on the system clock, and no limit on another
+	// [Clock]. On the system clock it is capped at a minute.
 	SweepInterval time.Duration
 
-	// ManualSweep leaves sweeping to the owner. No timer is armed; what is due expires,
-	// settles and is reminded of only in calls of Sweep.
+	// ManualSweep disables the timer. Timeouts, reminders, settling and retention then
+	// take effect only when you call Sweep.
 	ManualSweep bool
 
-	// Shards is how many parts with a lock each a [WaitingList] has, rounded up to a
-	// power of two, and 65,536 at most. Zero means 128, which lets many cores work at
-	// once. One is right for a small list of which there are many, such as one per
-	// connection. A [WatermarkList] has one lock and ignores it.
+	// TrackPeers counts requests and responses for each peer, so that [WaitingList.Peers],
+	// the debug page and the metrics can show a silent peer while the quorum is still met.
+	// A [WatermarkList] ignores it.
+	TrackPeers bool
+
+	// Shards is the number of independently locked parts of a [WaitingList], rounded up to
+	// a power of two and capped at 65,536. Zero means 128. Use 1 if you have many small
+	// lists, such as one per connection. A [WatermarkList] ignores it.
 	Shards int
 
-	// Capacity is how many requests may be parked at once; more are refused with
-	// [ErrFull]. Zero means no limit. A request that is settling (see [OnSettled])
-	// still holds its place, so ErrFull is possible while Len is 0. A limit costs a
-	// counter that all cores share.
+	// Capacity provides backpressure: it bounds the sum of Parked, Settling and Retained in
+	// [Stats], and further requests are rejected with [ErrFull], even while Len is 0. Zero
+	// means no limit. A limit costs a counter that all cores share.
 	Capacity int
 
-	// Clock tells the time and arms the sweeper's timer. Nil means the system clock.
+	// Clock tells the time and runs the sweeper's timer. Nil means the system clock.
 	Clock Clock
 
-	// Executor runs callbacks elsewhere. Nil means that a callback runs inside the call
-	// that ended its entry: in the Ack of a connection's reader, on the sweeper's timer,
-	// or in Close. There a callback that blocks or syncs a file delays every later
-	// answer of that reader. It deadlocks if it takes a lock that the caller of Ack,
-	// Advance, Fail or Close holds. That is also true of a read lock, if a writer waits
-	// for it. Set an Executor if callbacks do such things. What a watermark completes may
-	// also run inside another call that moves it, or on a goroutine of the list.
+	// Executor runs callbacks on another goroutine. Without one, a callback runs inside the
+	// call that ended its entry, such as Ack, or on the sweeper's timer. If it blocks there,
+	// it delays all later responses on that connection. If it takes a lock that the caller
+	// holds, even a read lock, it can deadlock. Set an Executor, such as [InOrder], for
+	// callbacks like these. It costs a reading of the clock and two allocations for each.
 	//
-	// The executor gets one run for each call of a callback, of OnSettled and of Remind,
-	// with no lock held. A Wait needs none. It must call each run exactly once, on any
-	// goroutine; a second call does nothing. It must accept work until the list's Done
-	// is closed. It must not block on what the callers of this list have to release, so
-	// use an unbounded queue. With a bounded one, a callback that ends another entry can
-	// block on the queue it is serving.
+	// The executor is called with no lock held, once for each request's callback and each
+	// OnSettled or Remind callback; a Wait needs none. It must call run once, on any
+	// goroutine; a second call does nothing. It must accept work until Done is closed, and
+	// its queue must be unbounded: a callback that ends another entry submits more work.
+	// Only a FIFO queue on one goroutine keeps the order of a WatermarkList.
 	//
-	// [InOrder] makes a suitable executor. A first-in first-out queue on one goroutine
-	// keeps the order of a WatermarkList; a goroutine for each run keeps none.
-	//
-	// If the executor panics or exits before it has called run, the callback runs right
-	// there, and the panic counts as the callback's. A later panic of the executor goes
-	// to OnPanic, or on to its caller.
+	// If the executor panics or exits before calling run, the callback runs in place and
+	// the panic counts as its own. A later panic goes to OnPanic, or propagates.
 	Executor func(run func())
 
-	// OnPanic is told of each panic in a callback, with the entry's key, and the panic
-	// ends there. Without it a callback's panic goes on after the other callbacks of the
-	// same call have run, on the goroutine that ran it. If that is the sweeper's timer, or
-	// the goroutine that a WatermarkList has while there is a backlog, the process ends.
-	// So set OnPanic in a server that is to survive panics.
+	// OnPanic recovers panics in callbacks, and is called with the entry's key. Without it,
+	// a panic propagates once the other callbacks of the same operation have run. On the
+	// sweeper's timer, or the backlog goroutine of a WatermarkList, that ends the process.
 	OnPanic func(key, value any, stack []byte)
 
-	// OnEnd is told of each end that Stats counts, right before the callback, where the
-	// callback is called and with no lock held. For a Wait it is called after all waiters
-	// have been woken, by whoever ended the entry and never by the Executor. (What a
-	// watermark completes goes through the queue of the list.) If it panics or exits, the
-	// callback is called all the same. It costs a reading of the clock for each call that
-	// ends something, and one or two allocations for each end.
+	// OnEnd is the hook for metrics. It is called for each end that Stats counts, right
+	// before the callback, on the same goroutine and with no lock held. If it panics or
+	// exits, the callback still runs. For a Wait it is called after the Wait is woken, and
+	// never on the Executor. It costs a reading of the clock for each operation that ends
+	// requests.
 	OnEnd func(Ended)
 }
 
-// Ended is what [Options].OnEnd is told.
+// Ended is the argument of [Options].OnEnd.
 type Ended struct {
 	End    End
-	Waited time.Duration // from Add until the entry was claimed, on the list's clock; never negative
+	Waited time.Duration // from Add to the decision, on the list's clock; never negative
 	Tally  Tally
 }
 
 const (
-	defaultTimeout       = 10 * time.Second
-	defaultSweepInterval = time.Millisecond
-	defaultShards        = 128
-	maxShards            = 1 << 16
+	defaultTimeout = 10 * time.Second
+	defaultShards  = 128
+	maxShards      = 1 << 16
 )
 
-// check panics on options that make no sense. Those are a programmer's mistake, not data.
+// check panics on invalid options, which are programming errors.
 func (o *Options) check() {
 	switch {
 	case o.Timeout < 0:
@@ -120,13 +110,11 @@ func (o *Options) complaint(format string, args ...any) string {
 	return list + ": " + fmt.Sprintf(format, args...)
 }
 
-// AddOption changes one Add, Wait or Join. It is a plain value: passing one allocates
-// nothing. Of options of one kind the last counts; those of [InSession] add up. The zero
-// value changes nothing.
+// AddOption configures one Add, Wait or Join. It is a plain value, so passing one allocates nothing. The last option of a
+// kind counts, except that those of [InSession] add up. The zero value does nothing.
 //
-// A call is refused with [ErrInvalidOption] if it cannot have the option, if the option's
-// function is nil, or if the time given to [OnSettled] or [Remind] is not positive, even if a
-// later option of that kind would count instead.
+// A call is rejected with [ErrInvalidOption] if it does not take the option, if a callback is nil, or if the duration of
+// [OnSettled], [Remind] or [Retain] is not positive, even if a later option would override it.
 type AddOption struct {
 	kind    optionKind
 	span    time.Duration
@@ -136,7 +124,7 @@ type AddOption struct {
 	remind  func(Tally) time.Duration
 }
 
-// optionKind is what an AddOption sets, one bit each.
+// optionKind is a set of options.
 type optionKind uint8
 
 const (
@@ -145,152 +133,161 @@ const (
 	noteOption
 	settledOption
 	remindOption
+	retainOption
 	joinOption
-)
 
-// The options that each call may have.
-const (
+	entryOptions = noteOption | settledOption | remindOption | retainOption // stored in an extra
+
+	// The options that each call takes.
 	forJoin      = sessionOption
 	forWatermark = timeoutOption | sessionOption | noteOption | remindOption
-	forAdd       = forWatermark | settledOption
+	forAdd       = forWatermark | settledOption | retainOption
 	forWait      = forAdd | joinOption
 )
 
 var optionNames = map[optionKind]string{
 	timeoutOption: "Timeout", sessionOption: "InSession", noteOption: "Note",
-	settledOption: "OnSettled", remindOption: "Remind", joinOption: "OrJoin",
+	settledOption: "OnSettled", remindOption: "Remind", retainOption: "Retain", joinOption: "OrJoin",
 }
 
-// Timeout gives an entry its own timeout. A call with d <= 0 is refused with [ErrTimeout].
-// [Forever] means that the entry does not expire.
+// Timeout gives an entry its own timeout; with [Forever] it does not expire. If d is not positive, the call is rejected
+// with [ErrTimeout].
 func Timeout(d time.Duration) AddOption { return AddOption{kind: timeoutOption, span: d} }
 
-// InSession puts the request into s: when s ends, the request ends. It may be given several
-// times, and the request ends with the first session that ends. Nil means no session. Each is
-// compared with those before it, so give a request a few sessions, not thousands.
+// InSession makes the request end when s ends. Nil means no session. If it is given several times, the first session to
+// end ends the request. The cost is quadratic in their number, so use a few, not thousands.
 func InSession(s *Session) AddOption { return AddOption{kind: sessionOption, session: s} }
 
-// Note is carried by the entry and shown in [Parked]: who asks, for what. Whoever looks at the
-// list prints it, on any goroutine, so it must not change while the entry is parked. It costs two
-// allocations, and one in a Wait.
+// Note attaches a description, such as the client and the operation, which [Parked] and the debug page show. It may be
+// printed on any goroutine, so it must not change while the entry is parked.
 func Note(v any) AddOption { return AddOption{kind: noteOption, note: v} }
 
-// OnSettled calls f with the final tally, after the entry has ended and nobody else will answer
-// any more. Use it to write a hint for each member in [Tally.Missing] and in [Tally.Refused], which
-// has those that are down, or to repair a replica that answered with something old.
+// OnSettled calls f with the final tally, once the entry has ended and its stragglers have responded. Use it to write
+// hints for [Tally.Missing] and [Tally.Refused], or for read repair. Check [Tally.End] first: after a failed send every
+// member is missing, but there is nothing to hint.
 //
-// The entry settles as soon as it has ended and one of these is true: every member has answered
-// or is down, within has passed since the Add, or the list is closed. Until then it is settling.
-// It is no longer parked, but answers still count in its tally, its key stays taken, and it holds
-// its place under [Options].Capacity. Acks read no clock, so an entry whose time is over settles
-// at the next sweep.
+// An entry that has ended is settling until every member has responded or is down, a sweep finds that within has passed
+// since the Add, or the list is closed. Meanwhile it is not parked, but it counts responses, uses capacity and keeps its
+// key: Add, Join and [OrJoin] get [ErrDuplicateKey] (but see [Retain]). If you never sent to a member, nack on its behalf
+// when the request has ended.
 //
-// One silent member keeps the key taken until within has passed. Meanwhile Add, Join and [OrJoin] are
-// refused with [ErrDuplicateKey]. If others may ask for the same thing, put a number into the key, or
-// keep the result yourself. A member that you have never asked will not answer: call
-// [WaitingList.Nack] in its name when the request has ended.
+// [External] has no members, so such an entry settles, and frees its key, as soon as it ends. To reserve a key until a
+// late response arrives, name the peer: All(server).
 //
-// f is not told how the entry ended. After a send that failed all members are missing, although there
-// is nothing to hint at. Have the callback note Outcome.End where f can read it. A Wait has no callback, and f
-// may run before it returns: use Add if f has to know.
-//
-// f is called exactly once for each Add and Wait that parked, with no lock held, and through
-// [Options].Executor if there is one. It is never called before the callback is over, whether that
-// returns, panics or exits.
-//
-// Not for a [WatermarkList], and not for Join.
+// f is called exactly once for each entry, with no lock held, on the [Options].Executor if there is one. It runs after the
+// entry's callbacks have finished, but possibly before a Wait has returned. Join and [WatermarkList] do not take this option.
 func OnSettled(within time.Duration, f func(Tally)) AddOption {
 	return AddOption{kind: settledOption, span: within, settled: f}
 }
 
-// Remind calls f once the entry has been parked for that long, with the tally so far and no
-// lock held. Use it to ask one more replica, to send again with growing pauses, or to log what
-// is slow. f returns how long to wait before the next call, counted from its return. If it
-// returns 0 or less, or panics, it is not called again.
+// Remind calls f with the tally so far once the entry has been parked for that long. Use it to hedge, to resend with
+// backoff, or to log slow requests. f returns the time from its return to the next call. If it returns 0 or less, or
+// panics, it is not called again.
 //
-// The entry was parked when the reminder was decided. It may end meanwhile, so f and the
-// callback may overlap; f may also overlap a Wait's send. At most one reminder of an entry runs
-// at a time. A sweep that finds deadline and reminder both due only ends the entry.
-// [WaitingList.Extend] does not move reminders. An entry has one reminder: if Remind is given twice
-// the last counts, so let one f do both. Not for Join.
+// f must not block: start RPCs on another goroutine. It runs on the sweeper, or the [Options].Executor, where it delays
+// the reminders and timeouts of other entries.
+//
+// f runs with no lock held, so it may overlap the entry's callback or a Wait's send, but never itself. If the deadline is
+// due too, the entry just ends. [WaitingList.Extend] does not move reminders. An entry has one reminder, the last given.
+// Join does not take this option.
 func Remind(after time.Duration, f func(Tally) (again time.Duration)) AddOption {
 	return AddOption{kind: remindOption, span: after, remind: f}
 }
 
-// OrJoin makes a [WaitingList.Wait] join what is parked under its key instead of being refused
-// with [ErrDuplicateKey]. If it joins, send is not called, and quorum, [Timeout], [Note],
-// [OnSettled] and [Remind] are ignored. So a request is sent once, however many ask. Put what must
-// not be shared, such as the consistency level, into the key. With OrJoin a ctx bounds only its
-// own waiter, the first one included. The entry has the option Timeout or [Options].Timeout. A send
-// that fails ends the request for all, so it should not depend on the ctx of the one who came first.
+// Retain lets a retry find its first attempt. One Wait with [OrJoin] and Retain is an idempotent receiver: the request is
+// sent once, and every retry gets its result. Key by request id, never by the data being read, or readers get stale values.
 //
-// An entry that is settling (see [OnSettled]) cannot be joined: the Wait is refused with ErrDuplicateKey.
-// Add cannot have this option, since its caller has to know whether to send. Call [WaitingList.Add] and
-// [WaitingList.Join] in a loop instead, as the example of Join does.
+// The entry stays parked after its last request has left, until its [Timeout] or [Options].Timeout. A ctx or a session ends
+// only its own request, so end a term with [WaitingList.FailAll]. A failed send still ends the entry. Every method treats
+// an entry without requests as parked, but Len, the end counters, [Options].OnEnd and returned counts leave it out.
+//
+// After [EndReached] or [EndCompleted], the outcome is retained until the entry has settled and a sweep finds that d has
+// passed since the end. [WaitingList.Join] and OrJoin get it at once, with their own Since, even if the list is full or
+// peers are down. Each such retry counts as a request, and does not extend d. Meanwhile Has is true and Add gets
+// [ErrDuplicateKey], but other methods do not see the entry. It uses capacity, and Shutdown drops it.
+//
+// A failure is not retained: a later retry is sent again, so peers must still tolerate duplicates. Join and
+// [WatermarkList] do not take this option.
+func Retain(d time.Duration) AddOption { return AddOption{kind: retainOption, span: d} }
+
+// OrJoin makes a [WaitingList.Wait] join the entry under its key, as singleflight does, instead of failing with
+// [ErrDuplicateKey]. A Wait that joins does not call send, and ignores its quorum, [Timeout], [Note], [OnSettled], [Remind]
+// and [Retain]. Put what callers must not share, such as the consistency level, in the key.
+//
+// A joined read can be stale: one that starts after a write may join a read that was sent before that write. Do not join
+// reads that must be linearizable or must see the caller's own writes.
+//
+// Each ctx bounds only its own Wait, including the first; the entry has Timeout or [Options].Timeout. A failed send ends
+// the entry for everyone, so send should not depend on the first caller's ctx.
+//
+// A settling entry cannot be joined, unless its outcome is retained. Add does not take this option, because its caller
+// must know whether to send: see [WaitingList.Join].
 func OrJoin() AddOption { return AddOption{kind: joinOption} }
 
-// asked is what the options of one call ask for.
-type asked struct {
-	given   optionKind
-	timeout time.Duration
-	session *Session   // the first one
-	others  []*Session // further ones
-	note    any
-	within  time.Duration
-	settled func(Tally)
-	after   time.Duration
-	remind  func(Tally) time.Duration
+// addOptions are the options of one call.
+type addOptions struct {
+	given        optionKind
+	timeout      time.Duration
+	session      *Session
+	moreSessions []*Session
+	note         any
+	settled      func(Tally)
+	settleWithin time.Duration
+	remind       func(Tally) time.Duration
+	remindAfter  time.Duration
+	retain       time.Duration
 }
 
-// read reads the options of a call that may have those that are allowed.
-func (a *asked) read(opts []AddOption, allowed optionKind) error {
+func (a *addOptions) parse(opts []AddOption, allowed optionKind, defaultTimeout time.Duration) error {
+	a.timeout = defaultTimeout
 	for i := range opts {
 		o := &opts[i]
-		if bad := o.mistake(allowed); bad != "" {
-			return &refusal{optionError{optionNames[o.kind], bad}}
+		if problem := o.problem(allowed); problem != "" {
+			return &rejection{optionError{optionNames[o.kind], problem}}
 		}
-		if o.kind == sessionOption && o.session == nil {
-			continue // as if it had not been given
-		}
-		a.given |= o.kind
 		switch o.kind {
 		case timeoutOption:
 			a.timeout = o.span
 		case sessionOption:
-			a.join(o.session)
+			if o.session == nil {
+				continue
+			}
+			a.addSession(o.session)
 		case noteOption:
 			a.note = o.note
 		case settledOption:
-			a.within, a.settled = o.span, o.settled
+			a.settleWithin, a.settled = o.span, o.settled
 		case remindOption:
-			a.after, a.remind = o.span, o.remind
+			a.remindAfter, a.remind = o.span, o.remind
+		case retainOption:
+			a.retain = o.span
 		}
+		a.given |= o.kind
 	}
 	return nil
 }
 
-// mistake says why a call cannot have the option; "" if it can.
-func (o *AddOption) mistake(allowed optionKind) string {
+// problem returns why the option is invalid, or "".
+func (o *AddOption) problem(allowed optionKind) string {
 	switch {
 	case o.kind&^allowed != 0:
 		return "this call cannot have it"
 	case o.kind == settledOption && o.settled == nil, o.kind == remindOption && o.remind == nil:
 		return "the function is nil"
-	case (o.kind == settledOption || o.kind == remindOption) && o.span <= 0:
+	case o.kind&(settledOption|remindOption|retainOption) != 0 && o.span <= 0:
 		return "the span of time is not positive"
 	}
 	return ""
 }
 
-// join adds a session, unless it is there already.
-func (a *asked) join(s *Session) {
+func (a *addOptions) addSession(s *Session) {
 	switch {
 	case a.session == nil:
 		a.session = s
-	case a.session != s && !slices.Contains(a.others, s):
-		a.others = append(a.others, s)
+	case a.session != s && !slices.Contains(a.moreSessions, s):
+		a.moreSessions = append(a.moreSessions, s)
 	}
 }
 
-// has tells whether one of the options was given.
-func (a *asked) has(kind optionKind) bool { return a.given&kind != 0 }
+// has reports whether any of these options was given.
+func (a *addOptions) has(kinds optionKind) bool { return a.given&kinds != 0 }

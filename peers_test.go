@@ -346,13 +346,13 @@ func TestPeerDown_AllocatesNothingForAnEntryItDoesNotEnd(t *testing.T) {
 			require.NoError(t, l.Add(key, quorum, Ignore))
 			l.Ack(key, 1)
 		}
-		extras := ShardsWithExtras(l)
+		extras := EntriesWithExtras(l)
 		allocations := testing.AllocsPerRun(3, func() {
 			require.Zero(t, l.PeerDown(3, ErrTest))
 			l.PeerUp(3)
 		})
 		require.Less(t, allocations, 50.0, name)
-		require.Equal(t, extras, ShardsWithExtras(l), "%s: something stays with the entries", name)
+		require.Equal(t, extras, EntriesWithExtras(l), "%s: something stays with the entries", name)
 		require.NoError(t, l.Close())
 	}
 }

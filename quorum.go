@@ -51,6 +51,9 @@ func All(peers ...PeerID) Quorum { return AtLeast(len(peers), peers...) }
 // AtLeast is met by any n of the peers. It is invalid if one of them is repeated, or if n is below 1 or
 // more than there are peers.
 func AtLeast(n int, peers ...PeerID) Quorum {
+	if rule := threshold.SmallCount(n, peers); rule != nil {
+		return Quorum{rule: rule}
+	}
 	members := make([]uint64, len(peers)) // the caller may reuse its slice
 	for i, p := range peers {
 		members[i] = uint64(p)
@@ -112,7 +115,7 @@ func (q Quorum) Err() error {
 // Members returns the peers that the rule names, sorted and without repeats, members without a vote
 // included. The slice is the caller's. An external or invalid rule has none.
 func (q Quorum) Members() []PeerID {
-	r, err := q.sound()
+	r, err := q.compiled()
 	if err != nil || r.External {
 		return nil
 	}
@@ -131,7 +134,7 @@ func (q Quorum) Members() []PeerID {
 // Cost: a search for each answer, then one walk of the tree (one popcount for a counted rule) for each
 // list.
 func (q Quorum) Verdict(acked, refused []PeerID) Verdict {
-	r, err := q.sound()
+	r, err := q.compiled()
 	if err != nil {
 		return Unreachable
 	}
@@ -171,7 +174,7 @@ func enter(r *threshold.Rule, set []uint64, peers []PeerID) {
 // panics if the rule has members. Cost: one scan of the members for each distinct index above the result and at it;
 // beyond 64 members, a sort.
 func (q Quorum) CommittedIndex(match func(PeerID) uint64) uint64 {
-	r, err := q.sound()
+	r, err := q.compiled()
 	if err != nil {
 		return 0
 	}
@@ -208,8 +211,8 @@ func built(t *threshold.Tree) Quorum {
 	return Quorum{rule: threshold.Build(t)}
 }
 
-// sound returns the rule ready for use, or the error that Err returns.
-func (q Quorum) sound() (*threshold.Rule, error) {
+// compiled returns the rule ready for use, or the error that Err returns.
+func (q Quorum) compiled() (*threshold.Rule, error) {
 	if q.rule != nil {
 		return q.rule, nil
 	}

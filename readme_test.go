@@ -210,7 +210,7 @@ func TestDocs_TellWhatEachErrorSays(t *testing.T) {
 	source, err := os.ReadFile("errors.go")
 	require.NoError(t, err)
 	names := regexp.MustCompile(`(?m)^\t(Err\w+)\b.* = `).FindAllStringSubmatch(string(source), -1)
-	require.Len(t, names, 15)
+	require.Len(t, names, 16)
 	for _, name := range names {
 		assert.Contains(t, section, "`"+name[1]+"`")
 	}

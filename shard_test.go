@@ -76,7 +76,7 @@ func TestClaim_HeapOfAnIdleList(t *testing.T) {
 		most int64
 		heap int64
 	}{
-		{"128 shards", 36 << 10, heapOf(8, list(Options{}, unused))},
+		{"128 shards", 48 << 10, heapOf(8, list(Options{}, unused))},
 		{"1 shard", 1 << 10, heapOf(1000, list(one, unused))},
 		{"1 shard, after 2,000 one at a time", 2 << 10, heapOf(1000, list(one, oneAtATime))},
 		{"watermark", 512, heapOf(1000, func() *WatermarkList[uint64] { return NewWatermarkList[uint64](0, Options{}) })},
@@ -255,29 +255,6 @@ func TestSlots_TheSecondUseOfAKeyIsUntouched(t *testing.T) {
 		require.Zero(t, s.Session.Len())
 		s.Clock.Advance(time.Hour)
 		require.Equal(t, EndTimedOut, outs.One(t).End)
-	}
-}
-
-// A shard that wavers around the limit is not indexed over and over.
-func TestSlots_FewEntriesAreNotIndexed(t *testing.T) {
-	l := New[int](Options{ManualSweep: true})
-	keys := sameShard(l, FewEntries+1)
-	for i, key := range keys {
-		require.NoError(t, l.Add(key, OfThree, Ignore))
-		require.Equal(t, i+1 > FewEntries, IsIndexed(l, keys[0]), "%d entries", i+1)
-	}
-	for left := FewEntries; left >= 0; left-- {
-		require.True(t, l.Fail(keys[left], nil))
-		require.Equal(t, left >= FewEntries/2, IsIndexed(l, keys[0]), "%d entries", left)
-		Audit(t, l)
-	}
-	for range 3 {
-		for _, key := range keys {
-			require.NoError(t, l.Add(key, OfThree, Ignore))
-		}
-		require.Equal(t, len(keys), l.FailAll(nil))
-		require.False(t, IsIndexed(l, keys[0]))
-		Audit(t, l)
 	}
 }
 

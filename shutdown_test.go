@@ -239,7 +239,7 @@ func TestClose_RefusesEverybodyAfterTheFirst(t *testing.T) {
 // The list is closing, and the last callback wants to wait until it is closed.
 func TestShutdown_InTheLastCallbackOfAClosingListReturns(t *testing.T) {
 	for _, ending := range Endings {
-		for _, n := range []int{1, 3 * Chunk} {
+		for _, n := range []int{1, 3 * 8} {
 			synctest.Test(t, func(t *testing.T) {
 				s := NewStage(Options{Shards: 1})
 				called := 0

@@ -61,6 +61,7 @@ func TestStats_CountsWhatWasNotTaken(t *testing.T) {
 	require.Equal(t, Stats{
 		Parked: 1, Added: 2, Reached: 1, Refused: 2,
 		AcksDuplicate: 2, AcksNotMember: 1, AcksUnknown: 3, CallbackPanics: 1,
+		DuplicateAcks: 2, ForeignAcks: 1, LateAcks: 3,
 	}, l.Stats())
 	require.False(t, l.Complete(9, nil))
 	require.False(t, l.Fail(9, nil))
@@ -121,9 +122,10 @@ func TestStats_HasTheseFields(t *testing.T) {
 	for _, f := range fields {
 		names = append(names, f.Name)
 	}
-	require.Equal(t, "Parked Running Settling Added Joined "+
+	require.Equal(t, "Parked Running Settling Retained Added Joined "+
 		"Reached Completed TimedOut Unreachable Failed Truncated SessionEnded Canceled SendFailed Closed "+
-		"Refused AcksDuplicate AcksNotMember AcksUnknown AcksBeyond Reminded CallbackPanics", strings.Join(names, " "))
+		"Refused AcksDuplicate AcksNotMember AcksUnknown AcksBeyond Reminded CallbackPanics "+
+		"DuplicateAcks ForeignAcks LateAcks", strings.Join(names, " "))
 }
 
 func TestGet_IsASnapshot(t *testing.T) {

@@ -1,234 +1,500 @@
 package waitlist
 
 import (
+	"cmp"
 	"context"
+	"iter"
 	"math/bits"
-	"sync"
+	"slices"
 	"time"
 
-	"github.com/waitlist-go/waitlist/internal/threshold"
+	"github.com/waitlist-go/waitlist/internal/guard"
+	"github.com/waitlist-go/waitlist/internal/seam"
+	"github.com/waitlist-go/waitlist/internal/store"
+	"github.com/waitlist-go/waitlist/internal/timer"
 )
 
-// WaitingList parks requests by key until peers, an application, a deadline or an owner ends them.
-// Each entry has a rule of its own that says which peers are enough; each request's callback is
-// called exactly once. See the package comment for the life of an entry.
+// WaitingList parks requests by key until a quorum of peers has responded, the deadline passes, or the application ends
+// them. Each entry has its own [Quorum], and each request ends exactly once.
 //
-// All methods may be called by any number of goroutines at once, and by callbacks. Make one with
-// [New]; it must not be copied.
+// All methods are safe for concurrent use, and callbacks may call them. Create a list with [New], and do not copy it.
 type WaitingList[K comparable] struct {
-	engine engine[K]
 	hash   func(K) uint64
-	mask   uint64 // the upper half of a key's hash, masked, chooses its shard
-	hashed []*hashed[K]
-	waits  *sync.Pool // *waiting[K]
+	engine engine[K]
+	names  seam.Names // of the peers, if the list belongs to a fanout group
 }
 
-// New makes an empty list. It panics if an option is negative, naming it. A list needs no Close if its
-// entries have ended, and an empty list holds no goroutine. Its timer may still be armed for the
-// deadline of the last entry, on the system clock for a minute at most. It then fires, finds nothing,
-// and is not armed again.
+// New returns an empty list. It panics if an option is negative.
+//
+// An empty list holds no goroutine and needs no Close. Its timer may fire once more, on the system clock within a minute.
 func New[K comparable](opts Options) *WaitingList[K] {
 	opts.check()
-	n := opts.Shards
-	if n == 0 {
-		n = defaultShards
-	}
-	n = 1 << bits.Len(uint(min(n, maxShards)-1))
-	l := &WaitingList[K]{hash: hasher[K](), mask: uint64(n - 1), hashed: make([]*hashed[K], n), waits: pool[waiting[K]]()}
-	shards := make([]*shard[K], n)
-	for i := range l.hashed {
-		h := new(hashed[K])
-		h.index, h.indexAbove = h, fewEntries
-		l.hashed[i], shards[i] = h, &h.shard
-	}
-	l.engine.init(&opts, shards)
+	l := &WaitingList[K]{hash: store.Hasher[K]()}
+	l.engine.init(opts, 1<<bits.Len(uint(min(cmp.Or(opts.Shards, defaultShards), maxShards)-1)))
 	return l
 }
 
-// locate returns the shard of a key and the hash under which its table has it. It panics for a key
-// whose dynamic type cannot be hashed, as a map would.
-func (l *WaitingList[K]) locate(key K) (*hashed[K], uint32) {
-	h := l.hash(key)
-	return l.hashed[h>>32&l.mask], uint32(h)
+// locate returns the shard of a key and its hash there. Like a map, it panics if the key cannot be hashed.
+func (l *WaitingList[K]) locate(key K) (*shard[K], uint32) {
+	l.engine.checked()
+	return l.split(l.hash(key))
 }
 
-// Add parks a request under key until the quorum's members have acked, or something else ends it,
-// and then calls done exactly once. An error means that nothing was parked and that done will not be
-// called. So add before you send: if Add fails, this call has sent nothing. An earlier attempt may have:
-// after [ErrDuplicateKey], and for a retry, the result is unknown.
-//
-// Every error matches [ErrNotParked] and a reason. If several apply it is the first of these:
-// [ErrNilCallback], [ErrInvalidQuorum], [ErrInvalidOption], [ErrClosed], [ErrSessionEnded] (and the
-// session's cause), [ErrTimeout] (no time left), [ErrUnreachable] (too many peers are down),
-// [ErrDuplicateKey], [ErrFull].
-//
-// The list cannot tell a retry from the first attempt. Put the attempt number into the key, or
-// [WaitingList.Join] what is under way. Do not reuse a key while answers to its earlier use may be
-// on their way.
-//
-// Cost: one reading of the clock, one hash, one lock. Nothing is allocated, except as memory grows,
-// for options other than [Timeout], and for a rule of more than 64 members.
-func (l *WaitingList[K]) Add(key K, quorum Quorum, done Callback[K], opts ...AddOption) error {
-	l.engine.mustBeMade()
-	if done == nil {
-		return l.engine.refuse(refusedNil)
-	}
-	rule, err := quorum.sound()
-	if err != nil {
-		return l.engine.refuse(&refusal{err})
-	}
-	timeout := l.engine.timeout
-	var x *extra[K]
-	if len(opts) > 0 || rule.Words() > 1 {
-		var a asked
-		if err := a.read(opts, forAdd); err != nil {
-			return l.engine.refuse(err)
-		}
-		if a.has(timeoutOption) {
-			timeout = a.timeout
-		}
-		x = newExtra(&a, rule, done, nil)
-	}
-	s, hash := l.locate(key)
-	now := l.engine.now()
-	due := deadline(now, timeout)
-	if x != nil {
-		done, due = nil, x.plan(now, due)
-	}
+func (l *WaitingList[K]) split(hash uint64) (*shard[K], uint32) {
+	return l.engine.shards[hash>>32&uint64(len(l.engine.shards)-1)], uint32(hash)
+}
+
+// lock locks the shard of a key, and returns its entry or nil.
+func (l *WaitingList[K]) lock(key K) (*shard[K], store.Ref, *entry[K]) {
+	l.engine.checked()
+	s, hash := l.split(l.hash(key))
 	s.mu.Lock()
-	err = s.addLocked(x, hash, key, rule, timeout)
+	ref, e := s.entries.Find(key, hash)
+	return s, ref, e
+}
+
+// Add parks a request under key until the quorum has acked or something else ends it, and then calls done exactly once.
+// Add before you send, so that no response can arrive first.
+//
+// An error means that nothing was parked and done will not be called. It matches [ErrNotParked] and the first of these
+// that applies: [ErrNilCallback], [ErrInvalidQuorum], [ErrInvalidOption], [ErrClosed], [ErrSessionEnded] (and the
+// session's cause), [ErrTimeout] (no time left), [ErrUnreachable] (too many peers are down), [ErrDuplicateKey], [ErrFull].
+// An earlier attempt at the same request may still have been sent.
+//
+// Do not reuse a key while responses to its earlier use may be in flight: they would count for the new entry. For
+// retries, put the attempt number in the key, or see [WaitingList.Join] and [Retain].
+func (l *WaitingList[K]) Add(key K, quorum Quorum, done Callback[K], opts ...AddOption) error {
+	if l.engine.checked(); done == nil {
+		return l.engine.reject(rejectedNil)
+	}
+	var r request[K]
+	r.key, r.done = key, done
+	err := l.parse(&r, quorum, opts, forAdd)
 	if err == nil {
-		slot, e := s.takeSlotLocked()
-		e.key, e.rule, e.extra, e.done, e.since, e.due, e.id = key, rule, x, done, now, due, s.idLocked(hash)
-		s.parkLocked(slot, e)
+		l.engine.prepare(&r)
+		err = l.enter(&r)
 	}
-	s.mu.Unlock()
 	if err != nil {
-		return l.engine.refuse(err)
+		return l.engine.reject(err)
 	}
-	l.engine.arm(due)
+	l.engine.timer.Arm(r.due)
 	return nil
 }
 
-// Wait parks a request, calls send, and blocks until the request has ended or ctx has. It returns
-// the outcome and its Err.
+// Wait parks a request, calls send, and blocks until the request or ctx ends. It returns the outcome and its Err.
 //
-// Nothing is parked if ctx is over, or for a reason of [WaitingList.Add]. Then the outcome's End is 0,
-// the error matches [ErrNotParked], and send is not called.
+// If ctx has ended, or for any reason that [WaitingList.Add] lists, nothing is parked and send is not called. The
+// outcome's End is then 0 and the error matches [ErrNotParked].
 //
-// Otherwise send runs on this goroutine, with no lock held, while the request is parked; it may ack and
-// nack. A nil send sends nothing. If send fails, panics or exits, the entry ends as [EndSendFailed], with
-// an error that matches send's. If ctx ends, the request ends as [EndCanceled], with an error that
-// matches ctx's error and cause. If something else has ended the request first, that outcome is
-// returned. Waits are woken before any callback is called, so no callback of the caller that ends them can
-// delay one.
+// send runs on this goroutine with no lock held, and may ack and nack; it may be nil. If it fails, panics or exits, the
+// entry ends as [EndSendFailed] with an error that matches send's. Wait does not watch ctx while send runs, so a send
+// that can block must watch it itself. If ctx ends, the request ends as [EndCanceled] with an error that matches ctx's
+// error and cause. If something else ended the request first, Wait returns that outcome.
 //
-// While send runs nobody looks at ctx. So a send that may hang has to heed ctx itself, or the request stays parked.
-// If others have joined, a Wait whose send fails calls their callbacks before it returns. A Wait that leaves nobody
-// behind when its ctx ends may have to call the function of [OnSettled], also that of an entry which it has joined.
-// [Options].Executor takes such calls elsewhere.
+// A deadline of ctx replaces [Options].Timeout, even if it is later. A Wait that is still parked one Options.Timeout
+// after that deadline, as with a detached ctx that never ends, ends as [EndTimedOut]. With [Timeout], [OrJoin] or [Retain],
+// both ctx and the timeout apply.
 //
-// A ctx with a deadline takes the place of [Options].Timeout, also if it is later. With the option [Timeout] or
-// [OrJoin] both bound the Wait. With OrJoin it joins what is parked under the key. Cost: as Add. On the system clock
-// only joining allocates, and what allocates in Add.
+// Waits are woken before any callback runs. Without an [Options].Executor, a Wait whose send fails runs the callbacks of
+// joined requests, and the last waiter to be canceled may run the [OnSettled] callback.
 func (l *WaitingList[K]) Wait(ctx context.Context, key K, quorum Quorum, send func() error, opts ...AddOption) (out Outcome[K], err error) {
-	l.engine.mustBeMade()
-	w := newWaiting[K](l.waits)
-	joined, due, err := l.beginWait(ctx, w, key, quorum, opts)
-	switch {
-	case err != nil:
-		err = l.engine.refuse(err)
-		out.Key, out.Err = key, err
-	case joined:
-		l.engine.await(ctx, w, never, nil)
-		out = w.wakeup.out
-	default:
-		l.engine.await(ctx, w, due, send)
-		out = w.wakeup.out
+	l.engine.checked()
+	var r request[K]
+	r.key = key
+	if ctx.Err() != nil {
+		err = &rejection{contextError(ctx)}
+	} else if err = l.parse(&r, quorum, opts, forWait); err == nil {
+		l.engine.prepareWait(ctx, &r)
+		if err = l.enter(&r); err == nil {
+			l.engine.await(ctx, &r, send)
+		}
 	}
-	w.reuse(l.waits)
+	l.engine.finishWait(&out, &r, err)
 	return out, out.Err
 }
 
-// beginWait parks a Wait, or makes it join what is parked. The error says why it does neither. due is when a sweep has to
-// look at the new entry.
-func (l *WaitingList[K]) beginWait(ctx context.Context, w *waiting[K], key K, quorum Quorum, opts []AddOption) (joined bool, due int64, err error) {
-	if ctx.Err() != nil {
-		return false, 0, &refusal{contextError(ctx)}
+// Join adds a request to the entry under key, so that a retry gets the result of the attempt in flight. If the key has
+// a retained outcome (see [Retain]), done is called with that, or given to the [Options].Executor, before Join returns.
+//
+// The request shares the entry's quorum, tally and deadline, and has its own callback and sessions; [InSession] is the
+// only option. It counts in Len, Stats and Capacity. done is called exactly once: when the entry ends, after the
+// callbacks of earlier requests, or when one of its sessions ends. A request that leaves early does not affect the
+// others. The entry ends when its last request leaves, unless it has Retain. If the entry's deadline was that of a
+// Wait's ctx, those who stay get [Options].Timeout from when that Wait leaves.
+//
+// An error matches [ErrNotParked] and the first of these that applies: [ErrNilCallback], [ErrInvalidOption], [ErrClosed],
+// [ErrSessionEnded], [ErrUnknownKey], [ErrDuplicateKey] (the entry is settling), [ErrFull]. If Add returned
+// ErrDuplicateKey and Join returns ErrUnknownKey, the entry ended in between: call Add again.
+func (l *WaitingList[K]) Join(key K, done Callback[K], opts ...AddOption) error {
+	if l.engine.checked(); done == nil {
+		return l.engine.reject(rejectedNil)
 	}
-	rule, err := quorum.sound()
+	r := request[K]{key: key, done: done}
+	err := r.parse(opts, forJoin, Forever)
+	if err == nil {
+		r.given |= joinOption
+		l.engine.prepare(&r)
+		err = l.enter(&r)
+	}
 	if err != nil {
-		return false, 0, &refusal{err}
-	}
-	var a asked
-	if err := a.read(opts, forWait); err != nil {
-		return false, 0, err
-	}
-	x := newExtra(&a, rule, nil, &w.extra)
-	w.inSession = a.session != nil
-	timeout := l.engine.waitTimeout(ctx, &a, x)
-	s, hash := l.locate(key)
-	now := l.engine.now()
-	w.wakeup.isolated = l.engine.isolated || now < 0
-	due = x.plan(now, deadline(now, timeout))
-	s.mu.Lock()
-	if a.has(joinOption) {
-		joined, err = s.joinInsteadLocked(x, hash, key, timeout)
-	}
-	if !joined && err == nil {
-		if err = s.addLocked(x, hash, key, rule, timeout); err == nil {
-			slot, e := s.takeSlotLocked()
-			e.key, e.rule, e.extra, e.since, e.due, e.id = key, rule, x, now, due, s.idLocked(hash)
-			s.parkLocked(slot, e)
-		}
-	}
-	s.mu.Unlock()
-	return joined, due, err
-}
-
-// addLocked checks whether a request can be parked. If so, it takes a place under the capacity and
-// enters the sessions. The caller then fills in a slot.
-func (s *hashed[K]) addLocked(x *extra[K], hash uint32, key K, rule *threshold.Rule, timeout time.Duration) error {
-	if s.closed.Load() || x != nil {
-		if err := s.admitLocked(x); err != nil {
-			return err
-		}
-	}
-	if timeout <= 0 {
-		return refusedTimeout
-	}
-	if down := s.engine.down.Load(); down != nil && down.decides(rule) {
-		return &refusal{unreachable(Tally{rule: rule, down: down})}
-	}
-	if s.live > 0 { // saves a call, since most shards are empty
-		if _, e := s.lookup(hash, key); e != nil {
-			return refusedDuplicate
-		}
-	}
-	if err := s.reserveLocked(); err != nil {
-		return err
-	}
-	if x != nil {
-		if cause := x.enterLocked(&s.shard); cause != nil {
-			s.engine.unreserve(1)
-			return &refusal{cause}
-		}
+		return l.engine.reject(err)
 	}
 	return nil
 }
 
-// joinInsteadLocked makes a Wait join what is parked under its key, if anything is.
-func (s *hashed[K]) joinInsteadLocked(x *extra[K], hash uint32, key K, timeout time.Duration) (joined bool, err error) {
-	if err := s.admitLocked(x); err != nil {
-		return false, err
+func (l *WaitingList[K]) parse(r *request[K], quorum Quorum, opts []AddOption, allowed optionKind) (err error) {
+	if r.rule, err = quorum.compiled(); err != nil {
+		return &rejection{err}
 	}
-	if timeout <= 0 {
-		return false, refusedTimeout
-	}
-	slot, e := s.lookupParked(hash, key)
-	if e == nil {
-		return false, nil
-	}
-	err = s.addWaiterLocked(&x.first, slot)
-	return err == nil, err
+	return r.parse(opts, allowed, l.engine.opts.Timeout)
 }
+
+// enter parks a request, joins it to an entry, gives it a retained outcome, or rejects it.
+func (l *WaitingList[K]) enter(r *request[K]) error {
+	s, hash := l.split(l.hash(r.key))
+	r.hash = hash
+	s.mu.Lock()
+	ref, e := s.entries.Find(r.key, hash)
+	err := s.admitLocked(r)
+	switch joins := r.has(joinOption); {
+	case err != nil:
+	case r.timeout <= 0:
+		err = rejectedTimeout
+	case joins && e.parked():
+		err = s.joinLocked(r, ref, e)
+	case joins && e.hasOutcome():
+		s.joined++
+		s.completeAndUnlock(r, e.extra.final.end, e.extra.value, e.extra.final)
+		return nil
+	case r.rule == nil && e == nil:
+		err = rejectedUnknown
+	case r.rule == nil:
+		err = rejectedDuplicate
+	default:
+		if down := l.engine.down.Load(); down != nil {
+			if err = rejectIfDown(r.rule, down); err != nil {
+				break
+			}
+		}
+		if e != nil {
+			err = rejectedDuplicate
+		} else if err = s.parkLocked(r); err == nil && l.engine.opts.TrackPeers {
+			s.totals.Request(r.rule.Members...)
+		}
+	}
+	s.mu.Unlock()
+	return err
+}
+
+// Ack counts peer's acknowledgement for the entry under key. If that meets the quorum, the entry ends as [EndReached],
+// and its callback runs before Ack returns unless there is an [Options].Executor. An ack that arrives after the deadline
+// but before the sweep still counts.
+//
+// An unknown key, or a peer outside the quorum, is counted in [Stats] and changes nothing. [AckUnknown] guarantees that
+// the ack is not, and never will be, in any tally.
+func (l *WaitingList[K]) Ack(key K, peer PeerID) AckResult {
+	return l.respond(key, peer, response{})
+}
+
+// AckWith is [WaitingList.Ack] with a payload, which [Tally.Responses] yields. A nil payload is none. It stays in memory
+// as long as the entry or any Tally of it.
+func (l *WaitingList[K]) AckWith(key K, peer PeerID, payload any) AckResult {
+	return l.respond(key, peer, response{value: payload})
+}
+
+// Nack counts peer's failure for the entry under key. Once the remaining peers cannot meet the quorum, the entry ends as
+// [EndUnreachable], so do not nack what you will retry. A later ack from the peer replaces the nack. A nil reason becomes
+// [ErrNoReason]. Nack is [WaitingList.NackAs] with class 0.
+func (l *WaitingList[K]) Nack(key K, peer PeerID, reason error) AckResult {
+	return l.NackAs(key, peer, reason, 0)
+}
+
+// NackAs is [WaitingList.Nack] with an error class, so that [Tally.Cause] does not depend on the order of responses. Under
+// a majority of three, two conflicts and an outage always give the conflict.
+//
+// The entry ends as [EndUnreachable] when the nacks of one class alone defeat the quorum, or when every member has
+// responded or is down without meeting it. So after nacks of mixed classes the entry waits for the other members, until
+// its deadline if one is silent, and even an ack can end it as unreachable. A peer's first nack keeps its class.
+//
+// A [Fatal] nack ends a parked entry at once as [EndFailed] with reason. Like any nack, it is ignored if the peer is not
+// a member or has responded. Under [Answered], every other class simply counts as a response.
+func (l *WaitingList[K]) NackAs(key K, peer PeerID, reason error, class Class) AckResult {
+	return l.respond(key, peer, response{value: orNoReason(reason), nack: true, class: class})
+}
+
+func (l *WaitingList[K]) respond(key K, peer PeerID, r response) AckResult {
+	s, ref, e := l.lock(key)
+	result, v := s.countLocked(ref, e, peer, r)
+	s.trackLocked(peer, result)
+	if v.end != 0 || v.settle {
+		s.applyAndUnlock(ref, v, nil, nil)
+	} else {
+		s.mu.Unlock()
+	}
+	return result
+}
+
+// AckBatch is [WaitingList.Ack] for many keys, such as one frame of a replication stream. It returns how many requests it
+// ended, and runs their callbacks after it has counted all acks. Up to 128 keys allocate nothing.
+//
+// A repeated key is a duplicate, even if its first occurrence ended the entry; an unknown key is unknown each time. If a
+// key cannot be hashed, AckBatch panics before it counts any. keys must not change during the call, and is not kept.
+func (l *WaitingList[K]) AckBatch(keys []K, peer PeerID) (ended int) {
+	b := batch[K]{engine: l.engine.checked()}
+	var (
+		space [128]uint64
+		heads [64]int32
+	)
+	hashes, chains := space[:0], heads[:]
+	if len(keys) > len(space) {
+		hashes, chains = make([]uint64, 0, len(keys)), make([]int32, len(keys)/2)
+	}
+	for _, key := range keys {
+		hashes = append(hashes, l.hash(key))
+	}
+
+	// A repeated key must not ack a new entry that has replaced the first meanwhile. So keys that have counted go into
+	// a chained hash table: chains has the first key of each bucket, and hashes, once used, the next. Both hold an index
+	// plus 1.
+	for i, key := range keys {
+		s, hash := l.split(hashes[i])
+		chain := &chains[hash%uint32(len(chains))]
+		repeated := false
+		for j := *chain; j != 0 && !repeated; j = int32(hashes[j-1]) {
+			repeated = keys[j-1] == key
+		}
+		s.mu.Lock()
+		if repeated {
+			s.duplicates++
+		} else {
+			ref, e := s.entries.Find(key, hash)
+			result, v := s.countLocked(ref, e, peer, response{})
+			s.trackLocked(peer, result)
+			s.applyLocked(&b, ref, v)
+			if result != AckUnknown && result != AckNotMember {
+				hashes[i], *chain = uint64(*chain), int32(i+1)
+			}
+		}
+		s.unlock()
+	}
+	return b.finish()
+}
+
+// Complete ends the entry under key as [EndCompleted], whatever its quorum, with value in the outcome. It reports whether
+// an entry was parked.
+func (l *WaitingList[K]) Complete(key K, value any) bool { return l.end(key, EndCompleted, nil, value) }
+
+// Fail ends the entry under key as [EndFailed] with err; nil becomes [ErrNoReason]. It reports whether an entry was parked.
+func (l *WaitingList[K]) Fail(key K, err error) bool {
+	return l.end(key, EndFailed, orNoReason(err), nil)
+}
+
+func (l *WaitingList[K]) end(key K, end End, err error, value any) bool {
+	s, ref, e := l.lock(key)
+	if !e.parked() {
+		s.mu.Unlock()
+		return false
+	}
+	s.applyAndUnlock(ref, s.verdictLocked(end), err, value)
+	return true
+}
+
+// FailAll ends every parked request as [EndFailed] with err, and returns how many. A nil err becomes [ErrNoReason].
+// Requests that the callbacks add are not affected.
+func (l *WaitingList[K]) FailAll(err error) (ended int) {
+	return l.engine.checked().endAll(EndFailed, orNoReason(err))
+}
+
+// FailFunc ends every entry whose key matches as [EndFailed] with err, and returns the number of requests ended. A nil
+// err becomes [ErrNoReason].
+//
+// It copies all keys, calls match once for each with no lock held, and then ends the matching entries that are still
+// parked. An entry added meanwhile under the same key is not affected. If match panics, nothing is ended.
+func (l *WaitingList[K]) FailFunc(match func(K) bool, err error) (ended int) {
+	type candidate struct {
+		key K
+		id  store.ID
+	}
+	var byShard [][]candidate
+	l.engine.checked().eachShard(func(s *shard[K]) {
+		candidates := make([]candidate, 0, s.entries.Len())
+		for ref := range s.entries.All() {
+			if key, e := s.entries.At(ref); e.parked() {
+				candidates = append(candidates, candidate{key, s.entries.ID(ref)})
+			}
+		}
+		byShard = append(byShard, candidates)
+	})
+	for i := range byShard {
+		byShard[i] = slices.DeleteFunc(byShard[i], func(c candidate) bool { return !match(c.key) })
+	}
+	b := batch[K]{engine: &l.engine, err: orNoReason(err)}
+	for i, s := range l.engine.shards {
+		for _, c := range byShard[i] {
+			s.endByID(&b, c.id, EndFailed)
+		}
+	}
+	return b.finish()
+}
+
+// Extend moves the deadline of the entry under key to timeout from now, forward or back, for all its requests. Use it for
+// heartbeats and lease renewals. With 0 or less the entry expires at the next sweep; with [Forever], never. Reminders do
+// not move. Extend reports whether an entry was parked.
+func (l *WaitingList[K]) Extend(key K, timeout time.Duration) bool {
+	deadline := timer.Add(l.engine.checked().timer.Now(), timeout)
+	s, ref, e := l.lock(key)
+	if !e.parked() {
+		s.mu.Unlock()
+		return false
+	}
+	if e.waiters != nil {
+		e.waiters.extended = true
+	}
+	due := s.setDeadlineLocked(ref, deadline)
+	s.mu.Unlock()
+	l.engine.timer.Arm(due)
+	return true
+}
+
+// SetQuorum replaces the quorum of the entry under key. Members that stay keep their responses; the others' are dropped.
+// If the new quorum is met or unreachable, the entry ends at once. An invalid quorum changes nothing, and the error
+// matches [ErrInvalidQuorum]. Either way, found reports whether an entry was parked.
+func (l *WaitingList[K]) SetQuorum(key K, q Quorum) (found bool, err error) {
+	rule, err := q.compiled()
+	s, ref, e := l.lock(key)
+	if found = e.parked(); !found || err != nil {
+		s.mu.Unlock()
+		return found, err
+	}
+	s.setRuleLocked(ref, e, rule)
+	s.applyAndUnlock(ref, s.judgeLocked(ref, e, 0, setback), nil, nil)
+	return true, nil
+}
+
+// PeerDown marks peer as down until [WaitingList.PeerUp]. Meanwhile it counts as having nacked, with reason and in class 0,
+// in every entry to which it has not responded. Entries that this makes unreachable, or meets under [Answered], end now;
+// PeerDown returns the number of requests ended. Add fails fast with [ErrUnreachable] when the peers that are down
+// already decide its quorum. A concurrent Add is either rejected or ended.
+//
+// Do not call PeerDown if you will resend after reconnecting. Acks and nacks from a peer that is down still count, and
+// stay after PeerUp. The last reason stands; nil becomes [ErrNoReason]. Each list has to be told separately, and scans all
+// its entries.
+func (l *WaitingList[K]) PeerDown(peer PeerID, reason error) (ended int) {
+	reason = orNoReason(reason)
+	l.setDown(peer, reason)
+	b := batch[K]{engine: &l.engine}
+	var owners []seam.Owner
+	l.engine.eachShard(func(s *shard[K]) {
+		if s.entries.Len() == 0 || l.engine.down.Load().Reason(uint64(peer)) == nil { // a concurrent PeerUp
+			return
+		}
+		for ref, e := range s.entries.All() {
+			switch member := e.rule.Index(uint64(peer)); {
+			case member < 0 || e.responded(member) || e.state() == retained:
+			case e.extra != nil && e.extra.owner != nil:
+				owners = append(owners, e.extra.owner)
+			default:
+				s.applyLocked(&b, ref, s.judgeLocked(ref, e, decider(member+1), setback))
+			}
+		}
+	})
+	guard.Finish(func() {
+		for len(owners) > 0 {
+			owner := owners[0]
+			if owners = owners[1:]; owner.PeerDown(uint64(peer), reason) {
+				ended++
+			}
+		}
+		ended += b.finish()
+	}, nil)
+	return ended
+}
+
+// PeerUp undoes [WaitingList.PeerDown] for entries that are still parked or settling. Once it has returned, no entry ends
+// because that peer was down. It also removes the peer and its totals from [WaitingList.Peers]. It does nothing for a peer
+// that is not down.
+//
+// To retire a peer for good, call PeerDown, PeerUp, and then [Roster.Forget].
+func (l *WaitingList[K]) PeerUp(peer PeerID) {
+	wasDown := l.setDown(peer, nil)
+	l.engine.eachShard(func(s *shard[K]) { // locking waits for verdicts that saw the peer down
+		if wasDown {
+			s.totals.Remove(uint64(peer))
+		}
+	})
+}
+
+// setDown marks a peer as down, or as up if reason is nil. test/spec/peerdown.pml models how verdicts see the change.
+func (l *WaitingList[K]) setDown(peer PeerID, reason error) (wasDown bool) {
+	for down := &l.engine.checked().down; ; {
+		if old := down.Load(); down.CompareAndSwap(old, old.With(uint64(peer), reason)) {
+			return old.Reason(uint64(peer)) != nil
+		}
+	}
+}
+
+// Peers returns the peers that are down and, with [Options].TrackPeers, those that any entry has named, sorted by id.
+//
+// The list assumes that every member of a quorum is sent the request. If you skip one, nack on its behalf once the entry
+// has ended, or it will look silent.
+func (l *WaitingList[K]) Peers() []PeerStatus { return l.engine.checked().peers() }
+
+// Has reports whether key has a parked entry or a retained outcome (see [Retain]).
+func (l *WaitingList[K]) Has(key K) bool {
+	s, _, e := l.lock(key)
+	defer s.mu.Unlock()
+	return e.parked() || e.hasOutcome()
+}
+
+// Get returns a snapshot of the entry under key, if it is parked.
+func (l *WaitingList[K]) Get(key K) (Parked[K], bool) {
+	s, ref, e := l.lock(key)
+	defer s.mu.Unlock()
+	if !e.parked() {
+		return Parked[K]{}, false
+	}
+	return s.snapshotLocked(ref), true
+}
+
+// All yields a snapshot of each parked entry, in no particular order. It copies one shard at a time and holds no lock
+// while the loop body runs, so the body may call any method. An entry may have ended by the time it is yielded.
+func (l *WaitingList[K]) All() iter.Seq[Parked[K]] { return l.engine.checked().all }
+
+// Oldest returns snapshots of up to n entries that have waited longest, oldest first. It scans all entries.
+func (l *WaitingList[K]) Oldest(n int) []Parked[K] { return l.engine.checked().oldest(n) }
+
+// Len returns the number of parked requests. It counts one shard at a time, so under concurrent use the sum may exceed
+// the capacity.
+func (l *WaitingList[K]) Len() int { return l.engine.checked().len() }
+
+// Stats returns the list's counters. It locks one shard at a time.
+func (l *WaitingList[K]) Stats() Stats { return l.engine.checked().stats() }
+
+// Name returns [Options].Name.
+func (l *WaitingList[K]) Name() string { return l.engine.checked().opts.Name }
+
+// Sweep ends every request whose deadline has passed as [EndTimedOut], and returns how many. It also handles what is due
+// for [OnSettled], [Remind] and [Retain]. The list's timer does this by itself, unless [Options].ManualSweep is set.
+//
+// A sweep decides by one reading of the clock, and runs callbacks after it has claimed everything that is due.
+func (l *WaitingList[K]) Sweep() (expired int) { return l.engine.checked().sweepNow() }
+
+// Shutdown rejects new requests with [ErrClosed], drops retained outcomes, and waits until nothing is parked or settling.
+// Once one request has been rejected, all are.
+//
+// If ctx ends first, Shutdown aborts the remaining requests as [EndClosed] with ErrClosed, so that their callbacks can
+// release leases right away, and settling entries settle. If it aborted any, the error says how many and matches ctx's
+// error; otherwise it is nil. Stop consuming the queue that feeds the list first, or it will redeliver what you release.
+// Shut several lists down in parallel, or the second accepts requests while the first drains.
+//
+// Shutdown does not wait for callbacks on other goroutines: wait for [WaitingList.Done] before the process exits. It may be
+// called repeatedly, and from a callback; if that callback's entry has [OnSettled], it waits until the entry has settled.
+func (l *WaitingList[K]) Shutdown(ctx context.Context) error { return l.engine.checked().shutdown(ctx) }
+
+// Close is [WaitingList.Shutdown] without waiting: it aborts all parked requests at once. It always returns nil.
+func (l *WaitingList[K]) Close() error { return l.engine.checked().close() }
+
+// Done returns a channel that is closed when the list has shut down and every callback, sweep and timer has finished.
+// After that only a Wait's send and the match of [WaitingList.FailFunc] may still run. Waiting for Done inside a callback
+// deadlocks.
+func (l *WaitingList[K]) Done() <-chan struct{} { return l.engine.checked().done() }

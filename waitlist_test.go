@@ -124,7 +124,7 @@ func TestAddOptions_TheLastOfAKindCountsAndSessionsAddUp(t *testing.T) {
 func TestAddOptions_TheZeroOneSetsNothing(t *testing.T) {
 	l := New[int](Options{})
 	require.NoError(t, l.Add(0, Majority(1), Ignore, AddOption{}, Timeout(time.Second)))
-	require.Zero(t, ShardsWithExtras(l), "neither takes memory")
+	require.Zero(t, EntriesWithExtras(l), "neither takes memory")
 	var s Session
 	opts := make([]AddOption, 2)
 	opts[0] = InSession(&s)
@@ -339,10 +339,10 @@ func TestClaim_RequestAllocatesNothing(t *testing.T) {
 			_ = l.Add(1<<40, OfThree, Ignore)
 		},
 		"among a hundred in one shard": func() {
-			for i, key := range keys[:Chunk] {
+			for i, key := range keys[:8] {
 				_ = crowded.Add(key, OfThree, Ignore, Timeout(time.Hour-time.Duration(i)*time.Second))
 			}
-			for _, key := range keys[:Chunk] {
+			for _, key := range keys[:8] {
 				crowded.Fail(key, nil)
 			}
 		},

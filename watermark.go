@@ -2,394 +2,307 @@ package waitlist
 
 import (
 	"context"
-	"sync"
-	"time"
+	"iter"
+
+	"github.com/waitlist-go/waitlist/internal/store"
 )
 
-// Integer is what a log index or an offset may be.
+// Integer is the constraint for log indexes and offsets.
 type Integer interface {
 	~int | ~int32 | ~int64 | ~uint | ~uint32 | ~uint64
 }
 
-// WatermarkList parks requests by log index, any number per index, until the high watermark reaches
-// them. [WatermarkList.Advance] moves the mark to an index. [WatermarkList.Ack] moves it to the commit
-// index of a quorum. Use it for Raft's commit and apply, Kafka's acks=all, and reads on a follower.
+// WatermarkList parks requests by log index, any number per index, until the high watermark reaches them.
+// [WatermarkList.Advance] moves the watermark directly, and [WatermarkList.Ack] moves it to the commit index of a quorum.
+// Use it for Raft's commit and apply, Kafka's acks=all, and follower reads.
 //
-// Requests complete in order of index, and those of one index in order of registration. That holds also
-// if several goroutines or callbacks move the mark: one goroutine at a time calls one callback after the other,
-// with no lock held. What others complete meanwhile waits in a queue.
+// Requests complete in order of index, and then of registration, even if several goroutines or callbacks move the
+// watermark. One goroutine at a time runs the callbacks, with no lock held; other callers queue their completions and
+// return. After its own completions and 256 queued ones, that goroutine leaves the backlog to a temporary goroutine of
+// the list. A callback that blocks delays all later ones, so set [Options].Executor for those. Other ends, such as
+// timeouts, are not ordered with completions.
 //
-// A call that moves the mark drains the queue, unless somebody does already: then it returns at once. It
-// calls what it has completed itself and up to 256 more. What is left is passed to a goroutine of the
-// list, which exists only while there is a backlog. A callback that blocks holds up those after it; set
-// [Options].Executor if callbacks do that. Requests that end otherwise, by a deadline for example, have
-// no order relative to completions.
-//
-// A list has one lock, which a call holds while it claims what it ends.
-//
-// All methods may be called by any number of goroutines at once, and by callbacks. Make one with
-// [NewWatermarkList]; it must not be copied.
+// All methods are safe for concurrent use, and callbacks may call them. A list has one lock. Create a list with
+// [NewWatermarkList], and do not copy it.
 type WatermarkList[I Integer] struct {
-	ordered ordered[I] // first: see shard
-	engine  engine[I]
-	shards  [1]*shard[I] // what engine.shards lists
+	engine engine[I]
+
+	// Guarded by the lock of the only shard.
+	progress    progress[I]
+	completions completions[I]
 }
 
-// NewWatermarkList makes an empty list whose watermark is start: all indexes up to start are reached
-// already. It panics if an option is negative, naming it. A new list is small, and holds no goroutine and
-// no timer.
+// NewWatermarkList returns an empty list whose watermark is start, so all indexes up to start count as reached. It panics
+// if an option is negative. A new list takes under 1 KiB and holds no goroutine or timer.
 func NewWatermarkList[I Integer](start I, opts Options) *WatermarkList[I] {
 	opts.check()
-	w := &WatermarkList[I]{}
-	s := &w.ordered
-	s.index, s.start, s.indexAbove = s, start, fewOrdered
-	w.shards[0] = &s.shard
-	w.engine.init(&opts, w.shards[:])
+	w := &WatermarkList[I]{progress: progress[I]{start: start}}
+	w.engine.init(opts, 1)
 	return w
 }
 
-// Add parks a request until the watermark reaches index, or something else ends it, and then calls done
-// exactly once. If the watermark is there already the request completes at once: done is called, or handed to the
-// [Options].Executor, before Add returns, and has no order relative to other callbacks.
-//
-// An error means that nothing was parked and that done will not be called. If the entry is not in the log yet,
-// leave it out and refuse the client. If it is, it may still be committed: tell the client that the result is
-// unknown, and ack the entry as usual.
-//
-// Every error matches [ErrNotParked] and a reason. If several apply it is the first of these:
-// [ErrNilCallback], [ErrInvalidOption], [ErrClosed], [ErrSessionEnded] (and the session's cause),
-// [ErrTimeout] (no time left; not if the index is reached), [ErrFull].
-//
-// A leader takes the index, calls Add and then appends to its log, all under one lock of its own. It gives up
-// leadership under the same lock, and then calls [WatermarkList.Truncate] or [WatermarkList.FailAll].
-// Otherwise a proposal may park after those calls, and another leader's entry would complete it. Holding
-// that lock is safe: for an index above the mark, done is never called inside Add.
-//
-// Cost: one reading of the clock and one lock; O(1) for an index no lower than those parked, O(log n) for
-// one out of order. Nothing is allocated, except as memory grows and for options other than [Timeout].
-func (w *WatermarkList[I]) Add(index I, done Callback[I], opts ...AddOption) error {
-	w.engine.mustBeMade()
-	if done == nil {
-		return w.engine.refuse(refusedNil)
-	}
-	timeout := w.engine.timeout
-	var x *extra[I]
-	if len(opts) > 0 {
-		var a asked
-		if err := a.read(opts, forWatermark); err != nil {
-			return w.engine.refuse(err)
-		}
-		if a.has(timeoutOption) {
-			timeout = a.timeout
-		}
-		x = newExtra(&a, nil, done, nil)
-	}
-	now := w.engine.now()
-	due := deadline(now, timeout)
-	held := done
-	if x != nil {
-		held, due = nil, x.plan(now, due)
-	}
-	s := &w.ordered
+func (w *WatermarkList[I]) lock() *shard[I] {
+	s := w.engine.checked().shards[0]
 	s.mu.Lock()
-	reached, err := s.addLocked(x, index, timeout)
-	switch {
-	case err != nil:
-	case reached:
-		tally := s.voters.tallyAt(index)
-		s.mu.Unlock()
-		w.completeAtOnce(index, now, tally, done)
-		return nil
-	default:
-		slot, e := s.takeSlotLocked()
-		e.key, e.extra, e.done, e.since, e.due, e.id = index, x, held, now, due, s.added
-		s.parkLocked(slot, e)
+	return s
+}
+
+// Add parks a request until the watermark reaches index or something else ends it, and then calls done exactly once. If
+// the index has been reached, done is called, or given to the [Options].Executor, before Add returns, in no order with
+// other callbacks. Add is O(1) for an index no lower than those parked, and O(log n) otherwise.
+//
+// An error means that nothing was parked and done will not be called. It matches [ErrNotParked] and the first of these
+// that applies: [ErrNilCallback], [ErrInvalidOption], [ErrClosed], [ErrSessionEnded] (and the session's cause),
+// [ErrTimeout] (no time left, and the index is not reached), [ErrFull]. If the log entry has not been appended, reject the
+// client's request. If it has, it may still commit: report an unknown result, and ack the entry as usual.
+//
+// A leader should assign the index, call Add and append to its log under one lock of its own. It should step down under
+// the same lock, and then call [WatermarkList.Truncate] or [WatermarkList.FailAll]. Otherwise a proposal could park after
+// that and be completed by another leader's entry. Holding the lock is safe: Add never calls done for an index above the
+// watermark.
+func (w *WatermarkList[I]) Add(index I, done Callback[I], opts ...AddOption) error {
+	l := w.engine.checked()
+	if done == nil {
+		return l.reject(rejectedNil)
 	}
-	s.mu.Unlock()
+	var r request[I]
+	r.key, r.done = index, done
+	err := r.parse(opts, forWatermark, l.opts.Timeout)
+	if err == nil {
+		l.prepare(&r)
+		err = w.enter(&r)
+	}
 	if err != nil {
-		return w.engine.refuse(err)
+		return l.reject(err)
 	}
-	w.engine.arm(due)
+	if r.created {
+		l.timer.Arm(r.due)
+	}
 	return nil
 }
 
-// completeAtOnce calls the callback of a request whose index was reached when it came.
-func (w *WatermarkList[I]) completeAtOnce(index I, now int64, tally Tally, done Callback[I]) {
-	c := claim[I]{
-		out:   Outcome[I]{Key: index, End: EndReached, Since: w.engine.at(now), Tally: tally},
-		done:  done,
-		shard: &w.ordered.shard,
-	}
-	w.engine.finish(&c)
-}
-
-// addLocked checks whether a request can be parked. If so, it takes a place under the capacity and enters
-// the sessions. If the watermark has reached the index already, it only counts the request.
-func (s *ordered[I]) addLocked(x *extra[I], index I, timeout time.Duration) (reached bool, err error) {
-	if err := s.admitLocked(x); err != nil {
-		return false, err
-	}
-	if s.distance(index) <= s.mark {
-		s.added++
-		return true, nil
-	}
-	if timeout <= 0 {
-		return false, refusedTimeout
-	}
-	if err := s.reserveLocked(); err != nil {
-		return false, err
-	}
-	if x != nil {
-		if cause := x.enterLocked(&s.shard); cause != nil {
-			s.engine.unreserve(1)
-			return false, &refusal{cause}
+// Wait blocks until the watermark reaches index, something else ends the request, or ctx ends. It returns the outcome and
+// its Err. Waits are woken before any callback runs.
+//
+// If ctx has ended, or for any reason that [WatermarkList.Add] lists, nothing is parked. The outcome's End is then 0 and
+// the error matches [ErrNotParked]. Cancellation and the deadline of ctx work as in [WaitingList.Wait].
+//
+// To wait for your own proposal, pass [InSession] with a Session for your term, and end that when you lose leadership,
+// before the next Advance. Otherwise a late Wait could be completed by another leader's entry.
+func (w *WatermarkList[I]) Wait(ctx context.Context, index I, opts ...AddOption) (out Outcome[I], err error) {
+	l := w.engine.checked()
+	var r request[I]
+	r.key = index
+	if ctx.Err() != nil {
+		err = &rejection{contextError(ctx)}
+	} else if err = r.parse(opts, forWatermark, l.opts.Timeout); err == nil {
+		l.prepareWait(ctx, &r)
+		if err = w.enter(&r); r.created {
+			l.await(ctx, &r, nil)
 		}
 	}
-	if s.flow == nil {
-		s.flow = new(flow[I])
-	}
-	return false, nil
-}
-
-// Wait blocks until the watermark has reached index, the request has ended otherwise, or ctx has ended. It
-// returns the outcome and its Err.
-//
-// Nothing is parked if ctx is over, or for a reason of [WatermarkList.Add]. Then the outcome's End is 0 and
-// the error matches [ErrNotParked]. If ctx ends, the request ends as [EndCanceled], with an error that
-// matches ctx's error and cause. Waits are woken before any callback is called, so no callback can delay one.
-//
-// Who waits for an entry that he has proposed himself passes [InSession] with a Session of his term, and ends it
-// when he loses leadership, before the next Advance. Otherwise a Wait that comes only then is completed by another
-// leader's entry.
-//
-// A ctx with a deadline takes the place of [Options].Timeout, also if it is later. With the option [Timeout] both
-// bound the Wait. Cost: as Add. On the system clock nothing is allocated, except for the options for
-// which Add allocates.
-func (w *WatermarkList[I]) Wait(ctx context.Context, index I, opts ...AddOption) (out Outcome[I], err error) {
-	w.engine.mustBeMade()
-	wait := newWaiting[I](w.waits())
-	reached, due, err := w.beginWait(ctx, wait, index, opts)
-	switch {
-	case err != nil:
-		err = w.engine.refuse(err)
-		out.Key, out.Err = index, err
-	case reached:
-		out = wait.wakeup.out
-		w.engine.waitedForNothing(out, &w.ordered.shard)
-	default:
-		w.engine.await(ctx, wait, due, nil)
-		out = wait.wakeup.out
-	}
-	wait.reuse(w.waits())
+	l.finishWait(&out, &r, err)
 	return out, out.Err
 }
 
-// waits returns the pool of memory for Waits.
-func (w *WatermarkList[I]) waits() *sync.Pool { return pool[waiting[I]]() }
-
-// beginWait parks a Wait, unless its index is reached already: then it has its outcome. The error says why it does
-// neither. due is when a sweep has to look at the new entry.
-func (w *WatermarkList[I]) beginWait(ctx context.Context, wait *waiting[I], index I, opts []AddOption) (reached bool, due int64, err error) {
-	if ctx.Err() != nil {
-		return false, 0, &refusal{contextError(ctx)}
+// enter parks a request, completes it at once, or rejects it.
+func (w *WatermarkList[I]) enter(r *request[I]) error {
+	s, p := w.lock(), &w.progress
+	if s.sharedTally == nil { // on first use, since a broker's lists are mostly idle
+		s.sharedTally = p.tally
+		s.entries.OrderBy(p.distance)
 	}
-	var a asked
-	if err := a.read(opts, forWatermark); err != nil {
-		return false, 0, err
-	}
-	x := newExtra(&a, nil, nil, &wait.extra)
-	wait.inSession = a.session != nil
-	timeout := w.engine.waitTimeout(ctx, &a, x)
-	now := w.engine.now()
-	wait.wakeup.isolated = w.engine.isolated || now < 0
-	due = x.plan(now, deadline(now, timeout))
-	s := &w.ordered
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	reached, err = s.addLocked(x, index, timeout)
+	err := s.admitLocked(r)
 	switch {
 	case err != nil:
-	case reached:
-		wait.wakeup.out = Outcome[I]{Key: index, End: EndReached, Since: w.engine.at(now), Tally: s.voters.tallyAt(index)}
+	case r.key <= p.watermark():
+		tally := p.tally(r.key)
+		tally.conclude(verdict{end: EndReached})
+		s.completeAndUnlock(r, EndReached, nil, tally)
+		return nil
+	case r.timeout <= 0:
+		err = rejectedTimeout
 	default:
-		slot, e := s.takeSlotLocked()
-		e.key, e.extra, e.since, e.due, e.id = index, x, now, due, s.added
-		s.parkLocked(slot, e)
+		err = s.parkLocked(r)
 	}
-	return reached, due, err
+	s.mu.Unlock()
+	return err
 }
 
-// waitedForNothing counts a Wait whose index was reached when it came, and tells OnEnd.
-func (l *engine[K]) waitedForNothing(out Outcome[K], s *shard[K]) {
-	c := claim[K]{out: out, shard: s, what: callEnd}
-	var first firstPanic
-	if l.onEnd() == nil {
-		l.afterCall(&c, &first)
-		return
-	}
-	l.finishTelling(&c, &first)
-}
-
-// Advance raises the watermark to an index, completes as [EndReached] what it has reached, and returns
-// how many requests this call completed. A lower index than the watermark is a no-op. Callbacks run in
-// order before Advance returns, unless there is an [Options].Executor, or another goroutine or a caller further up
-// this stack is already running them. Cost: what it completes, whatever is parked.
+// Advance raises the watermark to an index, completes what it reaches as [EndReached], and returns the number of requests
+// completed. A lower index does nothing. The callbacks run in order before Advance returns, unless there is an
+// [Options].Executor, or another goroutine or an outer call on this one is already running completions.
 //
-// When leadership is lost, call [WatermarkList.FailAll] or [WatermarkList.Truncate] before the next Advance.
-// Otherwise your requests are completed by another leader's entries.
+// After losing leadership, call [WatermarkList.FailAll] or [WatermarkList.Truncate] before the next Advance. Otherwise
+// another leader's entries complete your requests.
 func (w *WatermarkList[I]) Advance(to I) (completed int) {
-	w.engine.mustBeMade()
-	m := mover[I]{batch: batch[I]{engine: &w.engine}}
-	s := &w.ordered
-	s.mu.Lock()
-	s.raiseLocked(s.distance(to), &m, 0)
-	return s.finishMove(&m)
+	s, p := w.lock(), &w.progress
+	p.mark = max(p.mark, p.distance(to))
+	return w.completions.completeAndUnlock(s, p.mark, 0)
 }
 
-// Ack says that peer holds everything up to index. If that raises the commit index of the quorum, the
-// watermark follows and what it reaches completes, as in [WatermarkList.Advance].
-//
-// The result is the first of these that applies:
+// Ack records that peer holds everything up to index. If that raises the commit index of the quorum, the watermark
+// follows, as in [WatermarkList.Advance]. The result is the first of these that applies:
 //
 //   - [AckNotMember]: peer is not in the quorum, or there is no quorum.
-//   - [AckBeyond]: the log ends before index, see [WatermarkList.Appended].
+//   - [AckBeyond]: the log ends before index; see [WatermarkList.Appended].
 //   - [AckDuplicate]: peer was known to hold the index.
-//   - [AckDecided]: this ack moved the mark, even if nothing was parked.
-//   - [AckCounted]: all others, also a first ack below the mark.
+//   - [AckDecided]: this ack moved the watermark, even if nothing was parked.
+//   - [AckCounted]: any other ack, including a first one below the watermark.
 //
-// A lower index than before changes nothing. So a peer that has lost data must leave the quorum and join
-// again. After [WatermarkList.BeginTerm], drop messages of older terms before you call Ack. Cost: one lock,
-// one evaluation of the quorum, and what it completes.
+// A peer's index never falls, so a peer that has lost data must leave the quorum and rejoin. After
+// [WatermarkList.BeginTerm], drop messages of older terms before you call Ack.
 func (w *WatermarkList[I]) Ack(index I, peer PeerID) AckResult {
-	w.engine.mustBeMade()
-	m := mover[I]{batch: batch[I]{engine: &w.engine}}
-	s := &w.ordered
-	s.mu.Lock()
-	result := s.ackLocked(index, peer, &m)
-	s.finishMove(&m)
+	s := w.lock()
+	result, by := w.progress.ack(index, peer)
+	switch result {
+	case AckDecided:
+		w.completions.completeAndUnlock(s, w.progress.mark, by)
+		return result
+	case AckNotMember:
+		s.notMembers++
+	case AckBeyond:
+		s.beyond++
+	case AckDuplicate:
+		s.duplicates++
+	}
+	s.mu.Unlock()
 	return result
 }
 
-// SetQuorum makes q the rule under which acks move the watermark. It takes effect at once: an in-sync set
-// that shrinks completes the requests that the lost member held up. SetQuorum returns how many requests it
-// completed. Members that stay keep what they have acked. Peers that leave are forgotten.
+// SetQuorum sets the quorum under which acks move the watermark, and returns the number of requests completed. It takes
+// effect at once: shrinking an in-sync set completes the requests that the removed member held up. Members that stay keep
+// their acks, and peers that leave are forgotten.
 //
-// match tells up to which index new members hold everything; other peers in it are ignored. If such an index
-// lies below the watermark or beyond the end of the log, nothing changes. The error then matches [ErrBehind]
-// and names the peer. So an in-sync set never grows by a replica that lacks what is committed. Nothing is
-// known or checked of a new member that match does not name. That is right for Raft, but not for an in-sync
-// set.
+// match gives the index up to which new members hold everything; other peers in it are ignored. If such an index is below
+// the watermark or beyond the end of the log, nothing changes, and the error matches [ErrBehind] and names the peer. A new
+// member that is not in match is not checked, which is right for Raft but not for an in-sync set.
 //
-// Before the first SetQuorum, and under [External], only [WatermarkList.Advance] moves the mark. An invalid
-// rule leaves the old one in force; the error matches [ErrInvalidQuorum].
+// Before the first SetQuorum, and under [External], only [WatermarkList.Advance] moves the watermark. An invalid quorum
+// changes nothing, and the error matches [ErrInvalidQuorum].
 func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed int, err error) {
-	w.engine.mustBeMade()
-	rule, err := q.sound()
-	if err != nil {
-		return 0, err
+	rule, err := q.compiled()
+	s := w.lock()
+	if err == nil {
+		err = w.progress.setRule(rule, match)
 	}
-	m := mover[I]{batch: batch[I]{engine: &w.engine}}
-	s := &w.ordered
-	s.mu.Lock()
-	if err := s.joinerError(rule, match); err != nil {
+	if err != nil {
 		s.mu.Unlock()
 		return 0, err
 	}
-	s.setRuleLocked(rule, match)
-	s.commitLocked(s.voters.marks.Committed(), &m, 0)
-	return s.finishMove(&m), nil
+	return w.completions.completeAndUnlock(s, w.progress.mark, 0), nil
 }
 
-// Appended tells where the log ends. From then on an ack beyond the end is [AckBeyond] and counts for
-// nothing, so that a faulty peer cannot move the mark too far. Call it before you send what you have
-// appended.
+// Appended records where the log ends, so that a faulty peer cannot move the watermark too far: an ack beyond the end is
+// [AckBeyond] and is ignored. Call it before you send what you have appended. Advance and Add are not limited.
 //
-// Acks above the end are forgotten, as by [WatermarkList.Truncate]. Truncate also moves the
-// end. The end never lies below the watermark. [WatermarkList.BeginTerm] lifts the limit until the next call
-// of Appended. Advance and Add are not limited. Cost: one lock, and the members if acks are forgotten.
+// Earlier acks beyond the end are cut back to it. The end is never below the watermark. [WatermarkList.Truncate] lowers it,
+// and [WatermarkList.BeginTerm] lifts the limit until the next Appended.
 func (w *WatermarkList[I]) Appended(last I) {
-	w.engine.mustBeMade()
-	s := &w.ordered
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	last = max(last, s.watermark())
-	if s.log == nil {
-		s.log = &logEnd[I]{last}
-		s.forgetBeyondLocked(last)
-		return
+	defer w.lock().mu.Unlock()
+	p := &w.progress
+	if last = max(last, p.watermark()); !p.bounded || last < p.last {
+		p.cut(last)
 	}
-	lowered := last < s.log.last
-	if s.log.last = last; lowered {
-		s.forgetBeyondLocked(last)
-	}
+	p.last, p.bounded = last, true
 }
 
-// BeginTerm begins the term of a new leader, whose first own entry has the index first. It forgets all that
-// peers have acked. From now on acks move the watermark only to first or beyond, because a leader counts acks
-// only for entries of its own term (Raft, section 5.4.2). Advance is not restricted. The limit of
-// [WatermarkList.Appended] is lifted. The last call counts, also with a lower first.
+// BeginTerm starts the term of a new leader whose first own entry has the index first. It forgets all acks. From now on
+// acks move the watermark only to first or beyond, because a leader counts replicas only for entries of its own term (Raft,
+// section 5.4.2). Advance is not restricted. The limit of [WatermarkList.Appended] is lifted. The last call counts, even
+// with a lower first.
 //
-// The list cannot tell terms apart: drop messages of older terms before you call Ack. Compare the term and call
-// Ack under the lock under which you call BeginTerm. Otherwise an ack that has passed the comparison may count in
-// the next term. Callbacks would run under that lock too, so set an [Options].Executor. When leadership is lost,
-// call [WatermarkList.FailAll] or [WatermarkList.Truncate] before the next Advance.
+// The list cannot tell terms apart. Check a message's term and call Ack under the same lock under which you call
+// BeginTerm, or an old ack may count in the new term. Callbacks would run under that lock too, so set an
+// [Options].Executor.
 func (w *WatermarkList[I]) BeginTerm(first I) {
-	w.engine.mustBeMade()
-	s := &w.ordered
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.first, s.log = s.distance(first), nil
-	if v := s.voters; v != nil {
-		clear(v.match)
-		clear(v.known)
-		v.countLocked(s)
-	}
+	defer w.lock().mu.Unlock()
+	w.progress.beginTerm(first)
 }
 
-// Truncate ends every request at from and above as [EndTruncated], and returns how many. Call it when another
-// leader's entries replace that part of the log. It also forgets the acks for that part. The error in the
-// outcomes matches [ErrTruncated] and the cause; a nil cause becomes [ErrNoReason]. The tallies are as they
-// were before the cut.
+// Truncate ends every request at from and above as [EndTruncated], forgets the acks for those indexes, and returns the
+// number of requests ended. Call it when another leader's entries replace that part of the log. The outcomes have the
+// tallies from before the cut, and an error that matches [ErrTruncated] and cause; a nil cause becomes [ErrNoReason].
 //
-// from is the first index that was replaced. A deposed leader whose successor has sent nothing yet gives up
-// what is above its own watermark, or calls [WatermarkList.FailAll]. If it commits by acks, it first calls
-// [WatermarkList.SetQuorum] with [External], so that no late ack moves the mark.
+// If from is not above the watermark, Truncate changes nothing and returns [ErrBelowWatermark].
 //
-// What the watermark has reached cannot be cut. If from is not above it, Truncate changes nothing and
-// returns [ErrBelowWatermark]. It first claims all requests and then calls their callbacks. Cost: what it
-// ends, the members, and at times a few thousand steps to close the gaps that earlier requests have left.
+// A deposed leader that has not heard from its successor truncates everything above its watermark, with the same care as
+// for [WatermarkList.FailAll].
 func (w *WatermarkList[I]) Truncate(from I, cause error) (ended int, err error) {
-	w.engine.mustBeMade()
-	b := batch[I]{engine: &w.engine}
-	s := &w.ordered
-	s.mu.Lock()
-	if from <= s.watermark() {
+	s, p := w.lock(), &w.progress
+	if from <= p.watermark() {
 		s.mu.Unlock()
 		return 0, ErrBelowWatermark
 	}
-	s.truncateLocked(from, caused(ErrTruncated, cause), &b)
-	s.mu.Unlock()
+	b := batch[I]{engine: &w.engine, err: caused(ErrTruncated, cause)}
+	if s.entries.Len() > 0 {
+		s.entries.From(p.distance(from), func(ref store.Ref) { s.endLocked(&b, ref, verdict{end: EndTruncated}) })
+	}
+	p.cut(from - 1)
+	s.unlock()
 	return b.finish(), nil
 }
 
-// Watermark returns the highest index that has been reached. It takes the list's lock.
-func (w *WatermarkList[I]) Watermark() I {
-	w.engine.mustBeMade()
-	s := &w.ordered
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.watermark()
+// FailAll ends every parked request as [EndFailed] with err, and returns how many. A nil err becomes [ErrNoReason].
+// Requests that the callbacks add are not affected.
+//
+// Call it after losing leadership, before the next Advance. If the list commits by acks, first call
+// [WatermarkList.SetQuorum] with [External], so that no late ack moves the watermark.
+func (w *WatermarkList[I]) FailAll(err error) (ended int) {
+	return w.engine.checked().endAll(EndFailed, orNoReason(err))
 }
 
-// Match returns the index up to which peer is known to hold everything, if it is a member and has acked in
-// this term, or has joined in it with an index given to [WatermarkList.SetQuorum]. It takes the list's lock.
+// Watermark returns the highest index that has been reached.
+func (w *WatermarkList[I]) Watermark() I {
+	defer w.lock().mu.Unlock()
+	return w.progress.watermark()
+}
+
+// Match returns the index up to which peer is known to hold everything. It is known for a member that has acked in this
+// term, or joined in it with an index given to [WatermarkList.SetQuorum].
 func (w *WatermarkList[I]) Match(peer PeerID) (I, bool) {
-	w.engine.mustBeMade()
-	s := &w.ordered
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if i := s.voters.member(peer); i >= 0 && s.voters.known[i] {
-		return s.voters.match[i], true
+	defer w.lock().mu.Unlock()
+	if i := w.progress.member(peer); i >= 0 {
+		return w.progress.match[i].index, w.progress.match[i].known
 	}
 	return 0, false
 }
+
+// Quorum returns the quorum in force, or the zero Quorum before the first [WatermarkList.SetQuorum]. With
+// [WatermarkList.Match] it tells how far each member lags.
+func (w *WatermarkList[I]) Quorum() Quorum {
+	defer w.lock().mu.Unlock()
+	return Quorum{rule: w.progress.rule}
+}
+
+// All yields a snapshot of each parked entry, in no particular order. It copies them all under the list's lock, and holds
+// no lock while the loop body runs, so the body may call any method. An entry may have ended by the time it is yielded.
+func (w *WatermarkList[I]) All() iter.Seq[Parked[I]] { return w.engine.checked().all }
+
+// Oldest returns snapshots of up to n entries that have waited longest, oldest first. It scans all entries.
+func (w *WatermarkList[I]) Oldest(n int) []Parked[I] { return w.engine.checked().oldest(n) }
+
+// Len returns the number of parked requests.
+func (w *WatermarkList[I]) Len() int { return w.engine.checked().len() }
+
+// Stats returns the list's counters.
+func (w *WatermarkList[I]) Stats() Stats { return w.engine.checked().stats() }
+
+// Name returns [Options].Name.
+func (w *WatermarkList[I]) Name() string { return w.engine.checked().opts.Name }
+
+// Sweep ends every request whose deadline has passed, as [WaitingList.Sweep] does, and returns how many.
+func (w *WatermarkList[I]) Sweep() (expired int) { return w.engine.checked().sweepNow() }
+
+// Shutdown rejects new requests and waits for the parked ones, as [WaitingList.Shutdown] does. If the log already has the
+// entry of a rejected Add, it may still commit: tell the client that the result is unknown, not that the request failed.
+func (w *WatermarkList[I]) Shutdown(ctx context.Context) error {
+	return w.engine.checked().shutdown(ctx)
+}
+
+// Close is [WatermarkList.Shutdown] without waiting: it aborts all parked requests at once. It always returns nil.
+func (w *WatermarkList[I]) Close() error { return w.engine.checked().close() }
+
+// Done returns a channel that is closed when the list has shut down and every callback, sweep and timer has finished.
+// Waiting for it inside a callback deadlocks.
+func (w *WatermarkList[I]) Done() <-chan struct{} { return w.engine.checked().done() }

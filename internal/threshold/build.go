@@ -91,3 +91,25 @@ func peersOf(trees []*Tree) []uint64 {
 	slices.Sort(all)
 	return slices.Clone(slices.Compact(all))
 }
+
+// SmallCount is Build(Count(need, peers)) in one allocation, for the replica sets that a hash ring builds for each
+// request. It returns nil if there are too many peers for that, or the rule is invalid.
+func SmallCount[P ~uint64](need int, peers []P) *Rule {
+	const most = 7
+	if len(peers) > most || need < 1 || need > len(peers) {
+		return nil
+	}
+	r := new(struct {
+		Rule
+		members [most]uint64
+	})
+	r.Members, r.Need = r.members[:len(peers)], need
+	for i, peer := range peers {
+		r.Members[i] = uint64(peer)
+	}
+	slices.Sort(r.Members)
+	if len(slices.Compact(r.Members)) < len(peers) {
+		return nil
+	}
+	return &r.Rule
+}

@@ -28,7 +28,7 @@ type Rule struct {
 	Answered bool // those who refused count as those who acked
 	External bool // there are no members, and answers decide nothing
 
-	tree *Tree // what the rule was built from
+	tree *Tree // what the rule was built from; nil for SmallCount
 
 	// The nodes of the tree, each after its parts, the root last. While Met walks them, a node that is met
 	// sets a bit as a member does: the nodes' bits follow the members' bits in this order. There are no
@@ -61,8 +61,13 @@ type weigh struct {
 	votes uint64
 }
 
-// Tree returns what the rule was built from.
-func (r *Rule) Tree() *Tree { return r.tree }
+// Tree returns the tree that describes the rule.
+func (r *Rule) Tree() *Tree {
+	if r.tree == nil {
+		return &Tree{need: uint64(r.Need), peers: r.Members}
+	}
+	return r.tree
+}
 
 // Index returns the peer's place among the members, or -1.
 func (r *Rule) Index(peer uint64) int {
@@ -78,17 +83,6 @@ func (r *Rule) Index(peer uint64) int {
 		}
 	}
 	return -1
-}
-
-// Bit returns the peer's bit in the only word of a set, or 0 if the peer is not a member. The rule has at
-// most 64 members.
-func (r *Rule) Bit(peer uint64) uint64 {
-	for i, m := range r.Members {
-		if m == peer {
-			return 1 << i
-		}
-	}
-	return 0
 }
 
 // Words returns how many words a set of members takes.

@@ -185,10 +185,6 @@ func TestIndex_AndBitFindEachMemberAndNobodyElse(t *testing.T) {
 		for i, p := range r.Members {
 			require.Equal(t, i, r.Index(p))
 			require.Equal(t, -1, r.Index(p+1<<40))
-			if n <= 64 {
-				require.Equal(t, uint64(1)<<i, r.Bit(p))
-				require.Zero(t, r.Bit(p+1<<40))
-			}
 		}
 	}
 }
@@ -245,7 +241,6 @@ func TestUse_AllocatesNothingUpTo64Members(t *testing.T) {
 			r.Lost(set)
 			r.Committed(held)
 			r.Index(7)
-			r.Bit(7)
 		}))
 	}
 }

@@ -1,5 +1,7 @@
 package threshold
 
+import "math/bits"
+
 // A set of members is words of bits.
 
 // Has reports whether the i-th member is in the set. A nil set is empty.
@@ -15,4 +17,12 @@ func Drop(set []uint64, i int) {
 	if set != nil {
 		set[i/wordBits] &^= 1 << (i % wordBits)
 	}
+}
+
+// Size returns the number of members in the set.
+func Size(set []uint64) (n int) {
+	for _, word := range set {
+		n += bits.OnesCount64(word)
+	}
+	return n
 }

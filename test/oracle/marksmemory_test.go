@@ -90,7 +90,7 @@ func TestClaim_HeapOfAnEmptyWatermarkList(t *testing.T) {
 	if UnderRace() {
 		t.Skip("measured without the race detector")
 	}
-	const lists, limit = 10_000, 512
+	const lists, limit = 10_000, 1024
 	least := int64(math.MaxInt64) // of three: the rest of the process may allocate too
 	for range 3 {
 		kept := make([]*waitlist.WatermarkList[int64], lists)

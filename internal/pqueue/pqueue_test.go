@@ -1,4 +1,4 @@
-package agenda
+package pqueue
 
 import (
 	"fmt"
@@ -6,24 +6,19 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"github.com/waitlist-go/waitlist/internal/slots"
 )
 
-// model is an agenda together with a plain slice, by slot, that must say the same. It uses the
-// agenda as a shard does.
+// model is a queue together with a plain slice, by slot, that must say the same. It uses the
+// queue as a shard does.
 type model struct {
-	Agenda
-	slots     []position
-	next      uint64 // rank of the next slot
-	unranked  bool   // equals have no order, as deadlines
-	unindexed int    // slots up to which the agenda is empty
-	indexed   bool
-	looks     int // calls of Position
+	Queue
+	slots    []position
+	next     uint64 // rank of the next slot
+	unranked bool   // equals have no order, as deadlines
+	looks    int    // calls of Position
 }
 
 func (m *model) Position(slot uint32) (at, rank uint64) {
@@ -38,31 +33,21 @@ func (m *model) Position(slot uint32) (at, rank uint64) {
 func (m *model) add(at uint64) {
 	m.next++
 	m.slots = append(m.slots, position{at, m.next})
-	switch n := len(m.slots); {
-	case m.indexed:
-		m.Insert(m, uint32(n-1), at)
-	case n > m.unindexed:
-		m.indexed = true
-		m.InsertAll(m, uint32(n))
-	}
+	m.Insert(m, uint32(len(m.slots)-1), at)
 }
 
 // end takes a slot out. The last takes its place.
 func (m *model) end(slot int) {
 	last := len(m.slots) - 1
-	switch {
-	case m.indexed && last < m.unindexed/2:
-		m.indexed = false
-		m.Reset()
-	case m.indexed:
-		m.Remove(m, uint32(slot))
-		if slot != last {
-			m.Rename(uint32(last), uint32(slot))
-		}
+	m.Remove(m, uint32(slot))
+	if slot != last {
+		m.Rename(uint32(last), uint32(slot))
 	}
 	m.slots[slot] = m.slots[last]
 	m.slots = m.slots[:last]
-	m.Trim(uint32(last))
+	if 2*last < len(m.links) {
+		m.Trim(uint32(last))
+	}
 }
 
 func (m *model) earliest() (slot int) {
@@ -74,14 +59,8 @@ func (m *model) earliest() (slot int) {
 	return slot
 }
 
-// check compares what the agenda says with a full scan.
+// check compares what the queue says with a full scan.
 func (m *model) check(from uint64) error {
-	if !m.indexed {
-		if cap(m.heap()) > 16 || m.links.Len() > 2*slots.Chunk {
-			return fmt.Errorf("empty, but keeps %d links and %d of the heap", m.links.Len(), cap(m.heap()))
-		}
-		return m.Check(m, 0)
-	}
 	n := len(m.slots)
 	if err := m.Check(m, uint32(n)); err != nil {
 		return err
@@ -104,14 +83,11 @@ func (m *model) check(from uint64) error {
 	if !slices.Equal(got, want) {
 		return fmt.Errorf("from %d: slots %v, want %v", from, got, want)
 	}
-	if from > 0 && m.AllBy(m, from-1) != (len(want) == 0) {
-		return fmt.Errorf("all by %d, but slots %v are not", from-1, want)
-	}
 	return nil
 }
 
 // play does what bytes say: mostly insertions at rising positions, equal ones, outliers far ahead
-// and stragglers among them, and removals of the first, the last and any.
+// and unordered among them, and removals of the first, the last and any.
 func play(data []byte) error {
 	roll := func(sides int) int {
 		if len(data) == 0 {
@@ -122,9 +98,8 @@ func play(data []byte) error {
 		return b % sides
 	}
 	m := &model{
-		next:      []uint64{0, math.MaxUint32 - 3, math.MaxInt32 - 3, math.MaxInt64 - 3}[roll(4)],
-		unindexed: slots.Chunk * roll(2),
-		unranked:  roll(2) == 0,
+		next:     []uint64{0, math.MaxUint32 - 3, math.MaxInt32 - 3, math.MaxInt64 - 3}[roll(4)],
+		unranked: roll(2) == 0,
 	}
 	now := uint64(1000)
 	for len(data) > 0 {
@@ -156,7 +131,7 @@ func play(data []byte) error {
 // drain takes out the first until nothing is left.
 func (m *model) drain() error {
 	last := position{}
-	for m.indexed && len(m.slots) > 0 {
+	for len(m.slots) > 0 {
 		slot, at, _ := m.First(m)
 		here := m.slots[slot]
 		if at != here.at || here.at < last.at || !m.unranked && here.before(last) {
@@ -179,8 +154,8 @@ func randomBytes(rng *rand.Rand) []byte {
 	return data
 }
 
-func TestAgenda_KeepsTheOrderOfASortedSlice(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
+func TestQueue_KeepsTheOrderOfASortedSlice(t *testing.T) {
+	seed := uint64(1)
 	t.Log("seed", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 300 {
@@ -189,7 +164,7 @@ func TestAgenda_KeepsTheOrderOfASortedSlice(t *testing.T) {
 	}
 }
 
-func FuzzAgenda(f *testing.F) {
+func FuzzQueue(f *testing.F) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	for range 5 {
 		f.Add(randomBytes(rng))
@@ -204,11 +179,11 @@ func TestEqualPositions_ComeInOrderOfRankInListAndHeap(t *testing.T) {
 		m := &model{next: next}
 		for range 10 {
 			m.add(7)  // in the list
-			m.add(90) // stragglers follow
+			m.add(90) // slots out of order follow
 			m.add(91)
 			m.add(7)
 		}
-		require.NotEmpty(t, m.heap())
+		require.NotEmpty(t, m.heap)
 		require.NotZero(t, m.head)
 		require.NoError(t, m.check(8))
 		require.NoError(t, m.drain())
@@ -219,44 +194,41 @@ func TestEqualPositions_ComeInOrderOfRankInListAndHeap(t *testing.T) {
 // between, more than 32 bits can count.
 func TestEqualPositions_ComeInOrderHoweverManyRanksLieBetween(t *testing.T) {
 	for _, age := range []uint64{1<<31 - 10, 1 << 31, 1<<31 + 10, 1<<32 - 10, 1 << 32, 1 << 40} {
-		for _, unindexed := range []int{0, slots.Chunk} {
-			m := &model{unindexed: unindexed}
-			m.add(1)
-			m.add(1000)
-			m.add(1001)
-			m.add(500) // a straggler
-			m.next += age
-			for range 3 {
-				m.add(500)
-				m.next += 4
-			}
-			m.end(0) // now the slots are in another order
-			for range slots.Chunk {
-				m.add(2000)
-			}
-			require.True(t, m.indexed)
-			var ranks []uint64
-			for len(m.slots) > 6 {
-				slot, at, _ := m.First(m)
-				if at == 500 {
-					ranks = append(ranks, m.slots[slot].rank)
-				}
-				require.EqualValues(t, m.earliest(), slot, "age %d", age)
-				m.end(int(slot))
-				require.NoError(t, m.check(0))
-			}
-			require.Equal(t, []uint64{4, age + 5, age + 10, age + 15}, ranks)
+		m := new(model)
+		m.add(1)
+		m.add(1000)
+		m.add(1001)
+		m.add(500) // a straggler
+		m.next += age
+		for range 3 {
+			m.add(500)
+			m.next += 4
 		}
+		m.end(0) // now the slots are in another order
+		for range 8 {
+			m.add(2000)
+		}
+		var ranks []uint64
+		for len(m.slots) > 6 {
+			slot, at, _ := m.First(m)
+			if at == 500 {
+				ranks = append(ranks, m.slots[slot].rank)
+			}
+			require.EqualValues(t, m.earliest(), slot, "age %d", age)
+			m.end(int(slot))
+			require.NoError(t, m.check(0))
+		}
+		require.Equal(t, []uint64{4, age + 5, age + 10, age + 15}, ranks)
 	}
 }
 
 // One long timeout among short ones must not push every short one into the heap.
 func TestOutlier_IsTheOneThatGoesIntoTheHeap(t *testing.T) {
-	m := &model{unindexed: slots.Chunk}
+	m := new(model)
 	for i := range uint64(500) {
 		m.looks = 0
 		m.add(10 + i)
-		if i > slots.Chunk && i%100 != 51 {
+		if i > 8 && i%100 != 51 {
 			require.Zero(t, m.looks, "position %d is in order", i)
 		}
 		if i%100 == 50 {
@@ -264,7 +236,7 @@ func TestOutlier_IsTheOneThatGoesIntoTheHeap(t *testing.T) {
 		}
 		require.NoError(t, m.check(0))
 	}
-	assert.Len(t, m.heap(), 5)
+	assert.Len(t, m.heap, 5)
 	assert.NoError(t, m.check(500))
 }
 
@@ -272,7 +244,7 @@ func TestOutlier_IsTheOneThatGoesIntoTheHeap(t *testing.T) {
 func TestStragglers_AreFollowedFromBelow(t *testing.T) {
 	const n = 200
 	for leaver := range n {
-		m := &model{indexed: true}
+		m := new(model)
 		for i := range uint64(n) {
 			at := uint64(0)
 			for pair := i / 2; pair > 0; pair = (pair - 1) / 4 {
@@ -285,9 +257,7 @@ func TestStragglers_AreFollowedFromBelow(t *testing.T) {
 				at = 1000 - at
 			}
 			m.slots = append(m.slots, position{at, i})
-			heap := append(m.heap(), uint32(i))
-			m.stragglers = &heap
-			m.reach(uint32(i))
+			m.heap, m.links = append(m.heap, uint32(i)), append(m.links, link{})
 			m.set(uint32(i), uint32(i))
 		}
 		require.NoError(t, m.Check(m, n))
@@ -298,29 +268,21 @@ func TestStragglers_AreFollowedFromBelow(t *testing.T) {
 
 func TestMemory_IsGivenBackAfterAPeak(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 9))
-	for _, unindexed := range []int{0, slots.Chunk} {
-		for _, reset := range []bool{false, true} {
-			m := &model{unindexed: unindexed}
-			for range 5000 {
-				m.add(rng.Uint64N(1000))
-			}
-			require.Greater(t, cap(m.heap()), 1000)
-			if reset {
-				m.slots, m.indexed = nil, false
-				m.Reset()
-			}
-			for len(m.slots) > 0 {
-				m.end(rng.IntN(len(m.slots)))
-			}
-			require.NoError(t, m.check(0))
-			assert.Less(t, cap(m.heap()), 64)
-			assert.LessOrEqual(t, m.links.Len(), uint32(2*slots.Chunk))
-		}
+	m := new(model)
+	for range 5000 {
+		m.add(rng.Uint64N(1000))
 	}
+	require.Greater(t, cap(m.heap), 1000)
+	for len(m.slots) > 0 {
+		m.end(rng.IntN(len(m.slots)))
+	}
+	require.NoError(t, m.check(0))
+	assert.Less(t, cap(m.heap), 64)
+	assert.Zero(t, cap(m.links))
 }
 
-// stragglers returns a model of n slots of which all but one are in the heap.
-func stragglers(n int) *model {
+// unordered returns a model of n slots of which all but one are in the heap.
+func unordered(n int) *model {
 	rng := rand.New(rand.NewPCG(2, 3))
 	m := new(model)
 	m.add(uint64(n))
@@ -334,25 +296,21 @@ func stragglers(n int) *model {
 
 func TestFrom_CostsWhatItReturnsAmongStragglers(t *testing.T) {
 	const n = 100_000
-	m := stragglers(n)
+	m := unordered(n)
 	m.add(10 * n) // far ahead of all, and gone again
 	m.end(n + 2)
-	require.Greater(t, len(m.heap()), n-10)
+	require.Greater(t, len(m.heap), n-10)
 	for _, count := range []int{0, 1, 10, 1000} {
 		m.looks = 0
 		got := m.From(m, uint64(n+2-count))
 		require.Len(t, got, count)
 		require.LessOrEqual(t, m.looks, 8*count+8, "positions looked at to find %d of %d", count, n)
 	}
-	m.looks = 0
-	require.False(t, m.AllBy(m, n))
-	require.True(t, m.AllBy(m, n+1))
-	require.LessOrEqual(t, m.looks, 4)
 }
 
 func TestCost_OfStragglersIsLogarithmicAndOfOthersConstant(t *testing.T) {
 	const n = 100_000
-	m := stragglers(n) // about 17 halvings, or 8 levels
+	m := unordered(n) // about 17 halvings, or 8 levels
 	most := func(limit int, f func()) {
 		t.Helper()
 		m.looks = 0

@@ -1,4 +1,4 @@
-package agenda
+package pqueue
 
 // The slots that came out of order are in an interval heap (van Leeuwen and Wood, 1993), in which
 // each pair has four children. Pair k is at the indexes 2k and 2k+1. It holds the least and the
@@ -20,45 +20,35 @@ func (p position) before(q position) bool {
 	return p.at < q.at || p.at == q.at && p.rank < q.rank
 }
 
-func (a *Agenda) heap() []uint32 {
-	if a.stragglers == nil {
-		return nil
-	}
-	return *a.stragglers
-}
-
 // push adds a slot to the heap.
-func (a *Agenda) push(src Source, slot uint32) {
-	if a.stragglers == nil {
-		a.stragglers = new([]uint32)
-	}
-	*a.stragglers = append(*a.stragglers, slot)
-	a.fill(src, uint32(len(*a.stragglers)-1), slot)
+func (a *Queue) push(src Source, slot uint32) {
+	a.heap = append(a.heap, slot)
+	a.fill(src, uint32(len(a.heap)-1), slot)
 }
 
 // pull takes the slot at a place out of the heap.
-func (a *Agenda) pull(src Source, i uint32) {
-	heap := *a.stragglers
+func (a *Queue) pull(src Source, i uint32) {
+	heap := a.heap
 	last := uint32(len(heap) - 1)
 	moved := heap[last]
-	*a.stragglers = shrunk(heap[:last])
+	a.heap = shrunk(heap[:last])
 	if i != last {
 		a.fill(src, a.dig(src, i), moved)
 	}
 }
 
 // set puts a slot into a place of the heap.
-func (a *Agenda) set(i, slot uint32) {
-	a.heap()[i] = slot
+func (a *Queue) set(i, slot uint32) {
+	a.heap[i] = slot
 	*a.link(slot) = link{prev: i, next: heaped}
 }
 
 // fill puts a slot into a free place without children, and restores the order above it.
-func (a *Agenda) fill(src Source, i, slot uint32) {
+func (a *Queue) fill(src Source, i, slot uint32) {
 	p := positionOf(src, slot)
-	if other := i ^ 1; other < uint32(len(a.heap())) {
-		if q := positionOf(src, a.heap()[other]); i < other && q.before(p) || i > other && p.before(q) {
-			a.set(i, a.heap()[other])
+	if other := i ^ 1; other < uint32(len(a.heap)) {
+		if q := positionOf(src, a.heap[other]); i < other && q.before(p) || i > other && p.before(q) {
+			a.set(i, a.heap[other])
 			i = other
 		}
 		if i%2 == 0 {
@@ -75,26 +65,26 @@ func (a *Agenda) fill(src Source, i, slot uint32) {
 }
 
 // upLeast moves a free place up, past every pair whose least comes after p.
-func (a *Agenda) upLeast(src Source, i uint32, p position) uint32 {
+func (a *Queue) upLeast(src Source, i uint32, p position) uint32 {
 	for i > 1 {
 		parent := (i/2 - 1) / 4 * 2
-		if !p.before(positionOf(src, a.heap()[parent])) {
+		if !p.before(positionOf(src, a.heap[parent])) {
 			break
 		}
-		a.set(i, a.heap()[parent])
+		a.set(i, a.heap[parent])
 		i = parent
 	}
 	return i
 }
 
 // upGreatest moves a free place up, past every pair whose greatest is before p.
-func (a *Agenda) upGreatest(src Source, i uint32, p position) uint32 {
+func (a *Queue) upGreatest(src Source, i uint32, p position) uint32 {
 	for i > 1 {
 		parent := (i/2-1)/4*2 + 1
-		if !positionOf(src, a.heap()[parent]).before(p) {
+		if !positionOf(src, a.heap[parent]).before(p) {
 			break
 		}
-		a.set(i, a.heap()[parent])
+		a.set(i, a.heap[parent])
 		i = parent
 	}
 	return i
@@ -103,8 +93,8 @@ func (a *Agenda) upGreatest(src Source, i uint32, p position) uint32 {
 // dig moves a free place down until it has no children. In its stead the least of the children moves
 // up, or the greatest if the place is that of a greatest. The slot that will fill the place is not
 // compared: it comes from the end of the heap, so it mostly belongs far down.
-func (a *Agenda) dig(src Source, i uint32) uint32 {
-	n, side := uint32(len(a.heap())), i%2
+func (a *Queue) dig(src Source, i uint32) uint32 {
+	n, side := uint32(len(a.heap)), i%2
 	for first := 8*(i/2) + 2; first < n; first = 8*(i/2) + 2 {
 		i = a.child(src, i, first, side)
 	}
@@ -113,32 +103,32 @@ func (a *Agenda) dig(src Source, i uint32) uint32 {
 
 // child moves the least of the children (side 0) or the greatest (side 1) into a free place. It
 // returns where that slot was. first is the place of the first child.
-func (a *Agenda) child(src Source, i, first, side uint32) uint32 {
-	n := uint32(len(a.heap()))
+func (a *Queue) child(src Source, i, first, side uint32) uint32 {
+	n := uint32(len(a.heap))
 	best := min(first+side, n-1)
-	p := positionOf(src, a.heap()[best])
+	p := positionOf(src, a.heap[best])
 	for c := first + 2; c < min(first+8, n); c += 2 {
 		c := min(c+side, n-1)
-		if q := positionOf(src, a.heap()[c]); side == 0 && q.before(p) || side == 1 && p.before(q) {
+		if q := positionOf(src, a.heap[c]); side == 0 && q.before(p) || side == 1 && p.before(q) {
 			best, p = c, q
 		}
 	}
-	a.set(i, a.heap()[best])
+	a.set(i, a.heap[best])
 	return best
 }
 
 // appendFrom appends the slots at or beyond a position that lie in the pair at a place or below
 // it.
-func (a *Agenda) appendFrom(src Source, slots []uint32, i uint32, at uint64) []uint32 {
-	n := uint32(len(a.heap()))
+func (a *Queue) appendFrom(src Source, slots []uint32, i uint32, at uint64) []uint32 {
+	n := uint32(len(a.heap))
 	greatest := min(i+1, n-1)
-	if here, _ := src.Position(a.heap()[greatest]); here < at {
+	if here, _ := src.Position(a.heap[greatest]); here < at {
 		return slots
 	}
-	slots = append(slots, a.heap()[greatest])
+	slots = append(slots, a.heap[greatest])
 	if i != greatest {
-		if here, _ := src.Position(a.heap()[i]); here >= at {
-			slots = append(slots, a.heap()[i])
+		if here, _ := src.Position(a.heap[i]); here >= at {
+			slots = append(slots, a.heap[i])
 		}
 	}
 	first := 8*(i/2) + 2

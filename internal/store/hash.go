@@ -1,4 +1,4 @@
-package waitlist
+package store
 
 import (
 	"hash/maphash"
@@ -7,13 +7,13 @@ import (
 	"unsafe"
 )
 
-// hasher returns the hash function of one list. It has random seeds, so that a client who chooses keys
+// Hasher returns a hash function for keys. It has random seeds, so that a client who chooses keys
 // cannot make them collide.
 //
 // Integers are hashed here, as wyhash does it: multiplied twice, each time with the two halves of the
 // product folded into one. [maphash.Comparable] takes several calls, and each Add and Ack has to wait for
 // the hash before it can lock a shard.
-func hasher[K comparable]() func(K) uint64 {
+func Hasher[K comparable]() func(K) uint64 {
 	seed := maphash.MakeSeed()
 	x, y := maphash.Comparable(seed, 0), maphash.Comparable(seed, 1)
 	switch key := reflect.TypeFor[K](); key.Kind() {

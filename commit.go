@@ -1,0 +1,238 @@
+package waitlist
+
+import (
+	"github.com/waitlist-go/waitlist/internal/fifo"
+	"github.com/waitlist-go/waitlist/internal/guard"
+	"github.com/waitlist-go/waitlist/internal/threshold"
+)
+
+// progress computes the watermark of a WatermarkList from its members' acks.
+//
+// Indexes of any integer type become unsigned distances from start. An index at or below start has distance 0.
+type progress[I Integer] struct {
+	start   I
+	mark    uint64 // the watermark as a distance; it never falls
+	first   uint64 // acks commit only from this distance on
+	last    I      // the end of the log, if bounded
+	bounded bool   // Appended has been called in this term
+
+	rule  *threshold.Rule  // nil before SetQuorum
+	match []matchIndex[I]  // by member
+	marks *threshold.Marks // match as distances, and their commit index
+}
+
+type matchIndex[I Integer] struct {
+	index I
+	known bool
+}
+
+func (p *progress[I]) distance(index I) uint64 {
+	if index <= p.start {
+		return 0
+	}
+	return uint64(index) - uint64(p.start)
+}
+
+func (p *progress[I]) watermark() I { return p.start + I(p.mark) }
+
+func (p *progress[I]) beyondLog(index I) bool { return p.bounded && index > max(p.last, p.watermark()) }
+
+// member returns the index of a peer among the members, or -1.
+func (p *progress[I]) member(peer PeerID) int {
+	if p.rule == nil {
+		return -1
+	}
+	return p.rule.Index(uint64(peer))
+}
+
+// tally returns the members that are known to hold an index.
+func (p *progress[I]) tally(index I) Tally {
+	var word [1]uint64
+	var wide *details
+	set := word[:]
+	if len(p.match) > 64 {
+		wide = &details{acked: make([]uint64, p.rule.Words())}
+		set = wide.acked
+	}
+	for i, m := range p.match {
+		if m.known && m.index >= index {
+			threshold.Put(set, i)
+		}
+	}
+	return Tally{rule: p.rule, acked: word[0], details: wide}
+}
+
+func (p *progress[I]) ack(index I, peer PeerID) (AckResult, decider) {
+	i := p.member(peer)
+	switch {
+	case i < 0:
+		return AckNotMember, 0
+	case p.beyondLog(index):
+		return AckBeyond, 0
+	case p.match[i].known && index <= p.match[i].index:
+		return AckDuplicate, 0
+	}
+	p.match[i] = matchIndex[I]{index, true}
+	if p.commit(p.marks.Raise(i, p.distance(index))) {
+		return AckDecided, decider(i + 1)
+	}
+	return AckCounted, 0
+}
+
+// commit raises the watermark to a commit index of this term, and reports whether it moved.
+func (p *progress[I]) commit(to uint64) bool {
+	if to < p.first || to <= p.mark {
+		return false
+	}
+	p.mark = to
+	return true
+}
+
+func (p *progress[I]) setRule(rule *threshold.Rule, joining map[PeerID]I) error {
+	match := make([]matchIndex[I], len(rule.Members))
+	for i, member := range rule.Members {
+		peer := PeerID(member)
+		index, named := joining[peer]
+		switch was := p.member(peer); {
+		case was >= 0:
+			match[i] = p.match[was]
+		case !named:
+		case index < p.watermark():
+			return behindError{peer, "lies below the watermark"}
+		case p.beyondLog(index):
+			return behindError{peer, "claims more than the log holds"}
+		default:
+			match[i] = matchIndex[I]{index, true}
+		}
+	}
+	p.rule, p.match = rule, match
+	p.recount()
+	p.commit(p.marks.Committed())
+	return nil
+}
+
+func (p *progress[I]) beginTerm(first I) {
+	p.first, p.bounded = p.distance(first), false
+	clear(p.match)
+	p.recount()
+}
+
+// cut forgets the log, and the acks, beyond an index.
+func (p *progress[I]) cut(last I) {
+	p.last = min(p.last, last)
+	for i, m := range p.match {
+		if m.known {
+			p.match[i].index = min(m.index, last)
+		}
+	}
+	p.recount()
+}
+
+// recount rebuilds marks from match.
+func (p *progress[I]) recount() {
+	if p.rule == nil {
+		return
+	}
+	held := make([]uint64, len(p.match))
+	for i, m := range p.match {
+		if m.known {
+			held[i] = p.distance(m.index)
+		}
+	}
+	p.marks = threshold.NewMarks(p.rule, held)
+}
+
+// completions keeps the callbacks of what the watermark reaches in order. One goroutine at a time is the drainer; the
+// others append to its backlog. It is guarded by the shard's lock, and test/spec/drain.pml models it.
+type completions[I Integer] struct {
+	draining bool // true if backlog is not empty
+	backlog  fifo.Queue[queuedCall[I]]
+}
+
+// queuedCall is a call that has left its batch, with the time of that batch once it is known.
+type queuedCall[K comparable] struct {
+	call  call[K]
+	now   int64
+	timed bool
+}
+
+// drainLimit is how many calls a drainer takes from the backlog before it starts a goroutine for the rest.
+const drainLimit = 256
+
+// completeAndUnlock ends the entries up to mark, and returns how many.
+func (c *completions[I]) completeAndUnlock(s *shard[I], mark uint64, by decider) int {
+	var b batch[I]
+	b.engine = s.engine
+	for s.entries.Len() > 0 {
+		ref, ok := s.entries.First(mark)
+		if !ok {
+			break
+		}
+		s.endLocked(&b, ref, verdict{end: EndReached, decider: by})
+	}
+	switch {
+	case b.stage == noCall:
+		s.unlock()
+		b.finish()
+	case c.draining:
+		c.enqueueAndUnlock(s, &b)
+	default:
+		c.draining = true
+		s.unlock()
+		c.drain(s, &b)
+	}
+	return b.claimed
+}
+
+// enqueueAndUnlock leaves the calls of a batch to the drainer, and wakes its Waits.
+func (c *completions[I]) enqueueAndUnlock(s *shard[I], b *batch[I]) {
+	for ; b.next(); b.stage = noCall {
+		c.backlog.Push(&s.engine.pools.backlogs).call = b.call
+	}
+	s.unlock()
+	if b.finish(); !s.engine.needsTime() {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for q := range c.backlog.Backward {
+		if q.timed {
+			break
+		}
+		q.now, q.timed = b.now, true
+	}
+}
+
+// drain delivers a batch and then the backlog. The caller is the drainer.
+func (c *completions[I]) drain(s *shard[I], b *batch[I]) {
+	taken, more := 0, true
+	guard.Finish(func() {
+		for ; more; taken++ {
+			b.run()
+			more = c.take(s, b, taken < drainLimit)
+		}
+	}, func(value any) bool { return b.caught(value) })
+}
+
+// take moves the next call of the backlog into b. If it reports false, the caller is no longer the drainer.
+func (c *completions[I]) take(s *shard[I], b *batch[I], willing bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c.backlog.Empty() {
+		c.draining = false
+		return false
+	}
+	if !willing {
+		s.engine.hold() // succeeds, because calls are outstanding
+		go func() {
+			defer s.engine.release()
+			c.drain(s, &batch[I]{engine: s.engine})
+		}()
+		return false
+	}
+	var q queuedCall[I]
+	c.backlog.Pop(&s.engine.pools.backlogs, &q)
+	b.call, b.stage, b.now = q.call, toSubmit, q.now
+	b.needsTime = !q.timed && s.engine.needsTime() // it was queued only just now
+	return true
+}

@@ -1,0 +1,355 @@
+package waitlist
+
+import (
+	"runtime/debug"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/waitlist-go/waitlist/internal/fifo"
+	"github.com/waitlist-go/waitlist/internal/guard"
+)
+
+// result is how one request ended. With the error and the value of its batch it makes an Outcome.
+type result[K comparable] struct {
+	key        K
+	since      int64
+	tally      Tally
+	settlement *settlement // waits for this request's call
+	end        End
+	kind       callKind
+}
+
+// call is user code that was claimed under a shard's lock, and must run exactly once without it.
+type call[K comparable] struct {
+	result[K]
+	shard *shard[K]   // counts the call until it has returned
+	done  Callback[K] // nil for a Wait, and for a settledCall
+}
+
+type callKind uint8
+
+const (
+	endCall     callKind = iota // Options.OnEnd, and then the callback
+	settledCall                 // the OnSettled callback
+	remindCall                  // the Remind callback
+)
+
+// stage is what comes next for the current call of a batch.
+type stage uint8
+
+const (
+	noCall stage = iota
+	toSubmit
+	toObserve
+	toInvoke
+	toCount
+)
+
+// batch collects what one operation claims under locks, and delivers it afterwards. Everything is claimed before the
+// first callback runs, so a callback cannot change what the operation ends.
+//
+// Delivery runs under [guard.Finish]. Each step is marked as taken before it enters user code, so that after a panic or
+// an exit run resumes with the next one.
+type batch[K comparable] struct {
+	engine *engine[K]
+	err    error // Outcome.Err, unless responses failed the entry
+	value  any   // Outcome.Value
+
+	claimed   int           // requests ended
+	now       int64         // when they were claimed, if anything needs to know
+	needsTime bool          // now is still to be read
+	stage     stage         // of call
+	drained   int32         // closed shards that have become empty
+	due       int64         // for which to arm the timer; 0: nothing
+	retained  *retention[K] // outcomes whose retention starts now
+	waits     *wait[K]      // the last in a ring of Waits to wake
+
+	call  call[K] // the current one; the usual batch has no other
+	calls fifo.Queue[call[K]]
+
+	handoff   *handoff[K]  // set while Options.Executor is being called
+	reports   *panicReport // a stack of panics for Options.OnPanic
+	reporting bool         // OnPanic is being called
+}
+
+// panicReport is a recovered panic. It holds Done open until it has been reported.
+type panicReport struct {
+	value     any
+	stack     []byte
+	afterCall bool // the executor has panicked, and its call runs first
+	next      *panicReport
+}
+
+// push returns a zero call to fill in.
+func (b *batch[K]) push() *call[K] {
+	if b.stage == noCall {
+		b.stage = toSubmit
+		return &b.call
+	}
+	return b.calls.Push(&b.engine.pools.calls)
+}
+
+// next makes sure that there is a current call, and reports false if none is left.
+func (b *batch[K]) next() bool {
+	if b.stage == noCall && !b.calls.Empty() {
+		b.calls.Pop(&b.engine.pools.calls, &b.call)
+		b.stage = toSubmit
+	}
+	return b.stage != noCall
+}
+
+func (b *batch[K]) pushWait(w *wait[K]) {
+	if w.nextToWake = w; b.waits != nil {
+		w.nextToWake, b.waits.nextToWake = b.waits.nextToWake, w
+	}
+	b.waits = w
+}
+
+func (b *batch[K]) armBy(due int64) {
+	if b.due == 0 || due < b.due {
+		b.due = due
+	}
+}
+
+// finish delivers the batch and returns how many requests it ended. No lock may be held.
+func (b *batch[K]) finish() int {
+	guard.Finish(func() { b.run() }, func(value any) bool { return b.caught(value) })
+	return b.claimed
+}
+
+// needsTime reports whether the list reports when its requests were claimed.
+func (l *engine[K]) needsTime() bool { return l.opts.OnEnd != nil || l.opts.Executor != nil }
+
+// wake takes the steps that no callback may delay. The only user code in them is the clock.
+func (b *batch[K]) wake() {
+	l := b.engine
+	if b.needsTime {
+		b.needsTime = false
+		l.timer.ReadInto(&b.now)
+	}
+	for ; b.retained != nil; b.retained = b.retained.next {
+		b.armBy(b.retained.start(b.now))
+	}
+	if n := b.drained; n > 0 {
+		b.drained = 0
+		l.shardsDrained(n)
+	}
+	if due := b.due; due != 0 {
+		b.due = 0
+		l.timer.Arm(due)
+	}
+	for last := b.waits; last != nil; last = b.waits {
+		first := last.nextToWake
+		if last.nextToWake = first.nextToWake; first == last {
+			b.waits = nil
+		}
+		first.wake()
+	}
+}
+
+// run wakes the Waits and makes the calls.
+func (b *batch[K]) run() {
+	b.wake()
+	opts, c := &b.engine.opts, &b.call
+	for {
+		for b.reports != nil && (!b.reports.afterCall || b.stage == noCall) {
+			b.reportPanic()
+		}
+		if !b.next() {
+			return
+		}
+		switch b.stage {
+		case toSubmit:
+			if opts.Executor != nil && (c.done != nil || c.kind == settledCall) {
+				b.submit()
+				continue
+			}
+			fallthrough
+		case toObserve:
+			if b.stage = toInvoke; opts.OnEnd != nil && c.kind == endCall {
+				opts.OnEnd(Ended{End: c.end, Waited: time.Duration(max(0, b.now-c.since)), Tally: c.tally})
+			}
+			fallthrough
+		case toInvoke:
+			b.stage = toCount
+			b.invoke()
+		}
+		b.countReturned()
+	}
+}
+
+func (b *batch[K]) invoke() {
+	switch c := &b.call; {
+	case c.kind == settledCall:
+		st := c.settlement
+		f, tally := st.f, st.tally
+		c.settlement, *st = nil, settlement{}
+		b.engine.pools.settlements.put(st)
+		f(tally)
+	case c.done != nil:
+		var out Outcome[K]
+		b.engine.fillOutcome(&out, &c.result, b.err, b.value)
+		c.done(out)
+	}
+}
+
+func (l *engine[K]) fillOutcome(out *Outcome[K], res *result[K], err error, value any) {
+	if d := res.tally.details; d != nil && d.err != nil {
+		err = d.err
+	}
+	out.Key, out.End, out.Err, out.Value, out.Tally = res.key, res.end, err, value, res.tally
+	out.Since = l.timer.Time(res.since)
+}
+
+// countReturned completes the current call. If an OnSettled callback was waiting only for that, it comes next.
+func (b *batch[K]) countReturned() {
+	c, s := &b.call, b.call.shard
+	b.stage = noCall
+	if c.settlement != nil && c.settlement.pending.Add(-1) == 0 {
+		b.stage, c.kind, c.done = toSubmit, settledCall, nil
+	}
+	s.returned.Add(1)
+	if s.closed.Load() && s.idle() {
+		s.engine.checkDone()
+	}
+}
+
+// caught decides what becomes of a panic in run, or of an exit if value is nil. See [guard.Finish].
+func (b *batch[K]) caught(value any) (handled bool) {
+	l, h := b.engine, b.handoff
+	b.handoff = nil
+	switch {
+	case b.reporting: // from OnPanic itself
+		b.reporting = false
+		return false
+	case h == nil && b.stage < toInvoke: // from the clock
+		return false
+	case h != nil && !h.take(b) && h.propagated.Load(): // from a callback inside the executor, and counted there
+		return false
+	case value == nil:
+		return false
+	}
+	l.panics.Add(1)
+	if l.opts.OnPanic == nil || !l.hold() {
+		return false
+	}
+	b.reports = &panicReport{value, debug.Stack(), h != nil, b.reports}
+	return true
+}
+
+func (b *batch[K]) reportPanic() {
+	defer b.engine.release()
+	r := b.reports
+	b.reports, b.reporting = r.next, true
+	b.engine.opts.OnPanic(b.call.key, r.value, r.stack)
+	b.reporting = false
+}
+
+// handoff is a call that was given to the executor. It runs exactly once, even if the executor panics or calls run twice.
+type handoff[K comparable] struct {
+	call       call[K]
+	err        error
+	value      any
+	now        int64
+	taken      atomic.Bool
+	propagated atomic.Bool // a panic has left run
+}
+
+// submit gives the current call to the executor.
+func (b *batch[K]) submit() {
+	h := &handoff[K]{call: b.call, err: b.err, value: b.value, now: b.now}
+	b.engine.stamp(&h.call.tally, b.now)
+	b.call = call[K]{} // or an executor that blocks would keep the callback alive
+	b.call.key, b.stage, b.handoff = h.call.key, noCall, h
+	b.engine.opts.Executor(h.run)
+	b.handoff = nil
+}
+
+// stamp records the time of a decision for tracing, if an executor may delay the callback.
+func (l *engine[K]) stamp(t *Tally, now int64) {
+	if l.opts.Executor != nil && t.decider != 0 && t.decidedAt == 0 {
+		t.decidedAt = l.timer.Time(now).UnixNano()
+	}
+}
+
+// take makes the call the current one of b, unless it has been taken.
+func (h *handoff[K]) take(b *batch[K]) bool {
+	if h.taken.Swap(true) {
+		return false
+	}
+	b.engine, b.call, b.stage, b.err, b.value, b.now = h.call.shard.engine, h.call, toObserve, h.err, h.value, h.now
+	h.call, h.err, h.value = call[K]{}, nil, nil // the executor may keep run
+	return true
+}
+
+func (h *handoff[K]) run() {
+	var b batch[K]
+	if !h.take(&b) {
+		return
+	}
+	guard.Finish(b.run, func(value any) bool {
+		handled := b.caught(value)
+		if !handled && value != nil {
+			h.propagated.Store(true)
+		}
+		return handled
+	})
+}
+
+// InOrder returns an executor for [Options].Executor that runs callbacks one at a time, first in first out, on a
+// goroutine that exists only while there is work. Use it if callbacks block or take locks, and their order matters.
+// Each call returns a new queue; lists that share an executor share its order.
+//
+// The queue is unbounded and frees its memory as it drains. Submitting never blocks and never calls run itself, so a run
+// may submit more. Each run happens before the next. A slow callback delays all later ones, so it must not wait for one.
+//
+// A run that calls [runtime.Goexit] ends only itself. A run that panics ends the process, and nothing queued behind it
+// runs; [Options].OnPanic recovers a list's callbacks before that. A nil run panics in the caller.
+func InOrder() func(run func()) {
+	return new(inOrder).submit
+}
+
+type inOrder struct {
+	mu      sync.Mutex
+	queue   fifo.Queue[func()]
+	serving bool // a goroutine is in serve; true if queue is not empty
+}
+
+var runPool fifo.Pool[func()]
+
+func (o *inOrder) submit(run func()) {
+	if run == nil {
+		panic(prefix + "InOrder: nil run")
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if *o.queue.Push(&runPool) = run; !o.serving {
+		o.serving = true
+		go o.serve()
+	}
+}
+
+func (o *inOrder) next() (run func()) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.serving = !o.queue.Empty(); o.serving {
+		o.queue.Pop(&runPool, &run)
+	}
+	return run
+}
+
+// serve runs the queue until it is empty. After an exit another goroutine continues. After a panic none does: a later
+// run must not take effect if an earlier one did not.
+func (o *inOrder) serve() {
+	guard.Each(func(value any) bool {
+		if value == nil {
+			go o.serve()
+		}
+		return false
+	}, func() {
+		for run := o.next(); run != nil; run = o.next() {
+			run()
+		}
+	})
+}

@@ -1,0 +1,153 @@
+// Package pqueue keeps slots in order of a 64-bit position, such as a log index. It is plain
+// data: it takes no lock and knows no clock.
+package pqueue
+
+import (
+	"slices"
+)
+
+// Source tells the positions of the slots of a [Queue]. The position of a slot must not change
+// while the slot is in the queue.
+type Source interface {
+	// Position returns the position of a slot, and its rank among the slots that share it.
+	// Slots that are inserted later must have a higher rank, or the order of equals is
+	// undefined.
+	Position(slot uint32) (at, rank uint64)
+}
+
+// Queue is a priority queue of slots, ordered by position and then by rank. The zero value is empty.
+//
+// Log indexes nearly always arrive in order. Those slots form a linked list, where every operation is O(1).
+// A slot that arrives out of order goes into a heap, at O(log n).
+type Queue struct {
+	head, tail uint32   // first and last of the list, as slot+1; 0: empty
+	bound      uint64   // no slot of the list lies beyond it; saves most calls of Position
+	heap       []uint32 // see heap.go
+	links      []link   // by slot; undefined for slots that are not in the queue
+}
+
+// link holds the neighbours of a slot in the list, as slot+1. For a slot in the heap, next is
+// heaped, and prev is its index in the heap.
+type link struct{ prev, next uint32 }
+
+const heaped = ^uint32(0)
+
+func (a *Queue) link(slot uint32) *link { return &a.links[slot] }
+
+func before(src Source, x, y uint32) bool { return positionOf(src, x).before(positionOf(src, y)) }
+
+// Insert adds a slot, whose position is at.
+func (a *Queue) Insert(src Source, slot uint32, at uint64) {
+	for int(slot) >= len(a.links) {
+		a.links = append(a.links, link{})
+	}
+	if a.tail != 0 && a.bound > at && a.heapInstead(src, slot, at) {
+		return
+	}
+	a.bound = at
+	*a.link(slot) = link{prev: a.tail}
+	if a.tail == 0 {
+		a.head = slot + 1
+	} else {
+		a.link(a.tail - 1).next = slot + 1
+	}
+	a.tail = slot + 1
+}
+
+// heapInstead puts a slot into the heap if it does not belong at the end of the list, and reports
+// whether it did. If only the last slot of the list lies beyond it, that one goes into the heap
+// instead. Otherwise, after one distant index, all nearer ones would go into the heap.
+func (a *Queue) heapInstead(src Source, slot uint32, at uint64) bool {
+	last := a.tail - 1
+	if lastAt, _ := src.Position(last); lastAt <= at {
+		return false
+	}
+	if second := a.link(last).prev; second != 0 {
+		if secondAt, _ := src.Position(second - 1); secondAt > at {
+			a.push(src, slot)
+			return true
+		}
+	}
+	a.unlink(last)
+	a.push(src, last)
+	return false
+}
+
+// Remove takes a slot out of the queue, which must hold it.
+func (a *Queue) Remove(src Source, slot uint32) {
+	n := a.link(slot)
+	if n.next != heaped {
+		a.unlink(slot)
+		return
+	}
+	a.pull(src, n.prev)
+}
+
+func (a *Queue) unlink(slot uint32) {
+	n := a.link(slot)
+	if n.prev == 0 {
+		a.head = n.next
+	} else {
+		a.link(n.prev - 1).next = n.next
+	}
+	if n.next == 0 {
+		a.tail = n.prev
+	} else {
+		a.link(n.next - 1).prev = n.prev
+	}
+}
+
+// Rename gives a slot of the queue another number: the entry has moved from one slot to another.
+func (a *Queue) Rename(from, to uint32) {
+	n := a.link(to)
+	*n = *a.link(from)
+	if n.next == heaped {
+		a.heap[n.prev] = to
+		return
+	}
+	if n.prev == 0 {
+		a.head = to + 1
+	} else {
+		a.link(n.prev - 1).next = to + 1
+	}
+	if n.next == 0 {
+		a.tail = to + 1
+	} else {
+		a.link(n.next - 1).prev = to + 1
+	}
+}
+
+// First returns the slot that comes first and its position.
+func (a *Queue) First(src Source) (slot uint32, at uint64, ok bool) {
+	heap := a.heap
+	switch {
+	case a.head == 0 && len(heap) == 0:
+		return 0, 0, false
+	case a.head == 0:
+		slot = heap[0]
+	case len(heap) == 0 || before(src, a.head-1, heap[0]):
+		slot = a.head - 1
+	default:
+		slot = heap[0]
+	}
+	at, _ = src.Position(slot)
+	return slot, at, true
+}
+
+// From returns the slots at or beyond a position, in no particular order. It costs what it
+// returns.
+func (a *Queue) From(src Source, at uint64) (slots []uint32) {
+	for next := a.tail; next != 0; next = a.link(next - 1).prev {
+		if here, _ := src.Position(next - 1); here < at {
+			break
+		}
+		slots = append(slots, next-1)
+	}
+	if len(a.heap) > 0 {
+		slots = a.appendFrom(src, slots, 0, at)
+	}
+	return slots
+}
+
+// Trim frees the memory of the slots from n on, none of which is in the queue.
+func (a *Queue) Trim(n uint32) { a.links = slices.Clone(a.links[:min(int(n), len(a.links))]) }

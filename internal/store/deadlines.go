@@ -1,0 +1,81 @@
+package store
+
+import "math"
+
+// Most requests end long before their deadline, so deadlines are not kept sorted. Store.bounds is a binary tree in an
+// array, with its root at 1 and a leaf for each chunk.
+//
+// Invariant: no value is due before the leaf of its chunk, and each inner node is the least of its two children.
+//
+// An insertion usually only reads its leaf, and a removal does nothing, which may leave the leaf too early. Sweep
+// corrects such a leaf when it becomes the earliest, so at most once for each removal.
+
+// Never is the time of a value that is never due.
+const Never = math.MaxInt64
+
+// Due returns when a value is due.
+func (s *Store[K, V]) Due(r Ref) int64 { return s.slot(r).due }
+
+// SetDue changes when a value is due.
+func (s *Store[K, V]) SetDue(r Ref, due int64) {
+	s.slot(r).due = due
+	s.lowerBounds(r, due)
+}
+
+func (s *Store[K, V]) lowerBounds(r Ref, due int64) {
+	for i := uint(len(s.bounds))/2 + uint(r/chunkSize); i > 0 && due < s.bounds[i]; i /= 2 {
+		s.bounds[i] = due
+	}
+}
+
+// Sweep calls expire for each value that is due by now, until expire has removed it or set a later time. It stops after
+// looking at about limit values. If it reports done, nothing is due any more and next is exactly the earliest time.
+func (s *Store[K, V]) Sweep(now int64, limit int, expire func(Ref)) (next int64, done bool) {
+	for leaves := len(s.bounds) / 2; limit > 0; limit -= chunkSize {
+		if s.len == 0 || s.bounds[1] == Never {
+			return Never, true
+		}
+		leaf := 1
+		for leaf < leaves {
+			if leaf *= 2; s.bounds[leaf+1] < s.bounds[leaf] {
+				leaf++
+			}
+		}
+		next = s.sweepChunk(leaf-leaves, now, expire)
+		s.bounds[leaf] = next
+		for i := leaf / 2; i > 0; i /= 2 {
+			s.bounds[i] = min(s.bounds[2*i], s.bounds[2*i+1])
+		}
+		if s.bounds[1] == next {
+			return next, true
+		}
+	}
+	return 0, false
+}
+
+func (s *Store[K, V]) sweepChunk(chunk int, now int64, expire func(Ref)) (next int64) {
+	next = Never
+	for i := range chunkSize {
+		at := &s.chunks[chunk][i]
+		for at.due != vacant && at.due <= now {
+			expire(Ref(chunk*chunkSize + i))
+		}
+		if at.due != vacant {
+			next = min(next, at.due)
+		}
+	}
+	return next
+}
+
+// resizeBounds rebuilds the tree with a leaf for each chunk. Leaves without a chunk are Never.
+func (s *Store[K, V]) resizeBounds() {
+	old, leaves := s.bounds[len(s.bounds)/2:], powerOfTwo(len(s.chunks))
+	s.bounds = make([]int64, 2*leaves)
+	kept := copy(s.bounds[leaves:][:len(s.chunks)], old)
+	for i := leaves + kept; i < 2*leaves; i++ {
+		s.bounds[i] = Never
+	}
+	for i := leaves - 1; i > 0; i-- {
+		s.bounds[i] = min(s.bounds[2*i], s.bounds[2*i+1])
+	}
+}

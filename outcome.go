@@ -1,0 +1,222 @@
+package waitlist
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/waitlist-go/waitlist/internal/peermap"
+	"github.com/waitlist-go/waitlist/internal/safetext"
+	"github.com/waitlist-go/waitlist/internal/threshold"
+)
+
+// Callback is called exactly once with the outcome of its request. By then the entry has been removed and no lock is
+// held, so it may call any method, including Close, and Add with the same key. (The key stays in use while joined
+// requests wait, and for as long as [OnSettled] or [Retain] keeps it.)
+//
+// It runs on the goroutine that ended the entry, such as the caller of Ack or the sweeper's timer, unless there is an
+// [Options].Executor. A [WatermarkList] may run it on another goroutine, to keep completions in order.
+//
+// If it panics or exits its goroutine, the other callbacks of the same operation still run, while the stack unwinds.
+// Each exit uses about 2 KB of stack until the operation returns, so hundreds of thousands in one overflow it. So does a
+// very long chain of callbacks that each end the next entry.
+type Callback[K comparable] func(Outcome[K])
+
+// Outcome is how a request ended. It is a plain value and may be kept.
+type Outcome[K comparable] struct {
+	Key   K
+	End   End       // 0 if the request was never parked
+	Err   error     // nil if and only if End is EndReached or EndCompleted
+	Value any       // the value given to Complete
+	Since time.Time // when the request was added, on the list's clock
+	Tally Tally     // the peers' responses
+}
+
+// End says how a request ended. [Stats] has a counter for each.
+type End uint8
+
+// The ways in which a request ends. Zero is none of them.
+const (
+	EndReached     End = 1 + iota // the quorum, or the watermark, was reached
+	EndCompleted                  // Complete
+	EndTimedOut                   // the deadline came first
+	EndUnreachable                // the quorum can no longer be reached
+	EndFailed                     // Fail, FailFunc, FailAll, or a Fatal nack
+	EndTruncated                  // Truncate
+	EndSession                    // its session ended
+	EndCanceled                   // its Wait's context ended
+	EndSendFailed                 // its Wait's send failed, panicked or exited
+	EndClosed                     // aborted by Shutdown or Close
+	numEnds
+)
+
+// Tally is an immutable snapshot of the responses to an entry. It may be kept, and used by any number of goroutines.
+type Tally struct {
+	rule      *threshold.Rule
+	acked     uint64   // a set of up to 64 members; larger ones are in details
+	details   *details // may be nil
+	down      *peermap.Down
+	decidedAt int64  // Unix nanoseconds, or 0: see engine.stamp
+	logged    uint32 // how much of details.log is part of this snapshot
+	decider   decider
+	end       End
+}
+
+// decider is the index, plus 1, of the member whose response ended an entry. 0 is nobody.
+type decider uint32
+
+// conclude records a verdict. A tally without a quorum stays the zero Tally, which programs compare with.
+func (t *Tally) conclude(v verdict) {
+	if t.rule != nil {
+		t.end, t.decider = v.end, v.decider
+	}
+}
+
+// Acked yields the members that have acknowledged, in ascending order. On a [WatermarkList] they are the members known
+// to hold everything up to the key.
+func (t Tally) Acked() iter.Seq[PeerID] {
+	return func(yield func(PeerID) bool) {
+		for i, peer := range t.members() {
+			if t.hasAcked(i) && !yield(PeerID(peer)) {
+				return
+			}
+		}
+	}
+}
+
+// Missing yields the members that have not responded and are not down, in ascending order. In a successful outcome they
+// may only be slower than the quorum; in the tally of [OnSettled] they never responded.
+func (t Tally) Missing() iter.Seq[PeerID] {
+	return func(yield func(PeerID) bool) {
+		var space [1]uint64
+		accounted := t.accounted(space[:])
+		for i, peer := range t.members() {
+			if !threshold.Has(accounted, i) && t.down.Reason(peer) == nil && !yield(PeerID(peer)) {
+				return
+			}
+		}
+	}
+}
+
+// Refused yields the members that have nacked and not acked since, with their reasons, in order of arrival. Members that
+// were down and had not responded come last, in ascending order (see [WaitingList.PeerDown]).
+func (t Tally) Refused() iter.Seq2[PeerID, error] {
+	return func(yield func(PeerID, error) bool) {
+		var space [8]threshold.Failure
+		for _, f := range t.appendFailures(space[:0]) {
+			if !yield(PeerID(t.rule.Members[f.Member]), f.Reason) {
+				return
+			}
+		}
+	}
+}
+
+// Responses yields the payloads given to [WaitingList.AckWith], in order of arrival.
+func (t Tally) Responses() iter.Seq2[PeerID, any] {
+	return func(yield func(PeerID, any) bool) {
+		for _, r := range t.log() {
+			if !r.nack && !yield(PeerID(t.rule.Members[r.member]), r.value) {
+				return
+			}
+		}
+	}
+}
+
+// Decider returns the peer whose response ended the entry, if one did. If [WaitingList.PeerDown] ended it, that is the
+// peer that went down.
+func (t Tally) Decider() (PeerID, bool) {
+	if t.decider == 0 {
+		return 0, false
+	}
+	return PeerID(t.rule.Members[t.decider-1]), true
+}
+
+// Cause returns the error to pass on to the client when peers have failed the entry: the reason behind
+// [EndUnreachable], or that of a [Fatal] nack, exactly as the peer gave it. Otherwise it returns nil.
+//
+// It is the reason of the [Tally.Decider]. If an ack or [WaitingList.SetQuorum] ended the entry, it is the last reason in
+// [Tally.Refused] whose [Class] alone defeats the quorum, or else the last of all. Late responses do not change it.
+func (t Tally) Cause() error {
+	if t.details == nil {
+		return nil
+	}
+	return t.details.cause
+}
+
+// End returns how the entry ended, which an [OnSettled] callback needs to know. It is 0 while the entry is parked, even
+// for a request that has left it early, and in a tally without a quorum.
+func (t Tally) End() End { return t.end }
+
+// Quorum returns the quorum under which the responses were counted. It is the zero Quorum on a [WatermarkList] without
+// one, and for a request that was never parked.
+func (t Tally) Quorum() Quorum { return Quorum{rule: t.rule} }
+
+// String returns the quorum, the acks and the nacks on one line, for logs.
+func (t Tally) String() string {
+	var text strings.Builder
+	fmt.Fprintf(&text, "%v: acked %d", t.Quorum(), slices.Collect(t.Acked()))
+	for peer, reason := range t.Refused() {
+		fmt.Fprintf(&text, ", %d refused (%s)", peer, strings.ReplaceAll(safetext.Sprint(reason), "\n", "; "))
+	}
+	return text.String()
+}
+
+func (t Tally) members() []uint64 {
+	if t.rule == nil {
+		return nil
+	}
+	return t.rule.Members
+}
+
+func (t Tally) log() []response {
+	if t.details == nil {
+		return nil
+	}
+	return t.details.log[:t.logged]
+}
+
+func (t Tally) hasAcked(member int) bool {
+	if t.details != nil && t.details.acked != nil {
+		return threshold.Has(t.details.acked, member)
+	}
+	return t.acked>>member&1 != 0
+}
+
+// accounted returns the members that have responded or were never called. It uses set, of one word, if they fit.
+func (t Tally) accounted(set []uint64) []uint64 {
+	if set[0] = t.acked; len(t.members()) > 64 {
+		set = make([]uint64, t.rule.Words())
+	}
+	if t.details == nil {
+		return set
+	}
+	copy(set, t.details.acked)
+	for i, word := range t.details.uncalled {
+		set[i] |= word
+	}
+	for _, r := range t.log() {
+		threshold.Put(set, int(r.member))
+	}
+	return set
+}
+
+// appendFailures appends what Refused yields.
+func (t Tally) appendFailures(failures []threshold.Failure) []threshold.Failure {
+	for _, r := range t.log() {
+		if !t.hasAcked(int(r.member)) {
+			failures = append(failures, threshold.Failure{Member: int(r.member), Class: int8(r.class), Reason: r.value.(error)})
+		}
+	}
+	if t.down != nil {
+		var space [1]uint64
+		accounted := t.accounted(space[:])
+		t.down.Among(t.members(), func(member int, reason error) {
+			if !threshold.Has(accounted, member) {
+				failures = append(failures, threshold.Failure{Member: member, Reason: reason})
+			}
+		})
+	}
+	return failures
+}

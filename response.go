@@ -1,0 +1,315 @@
+package waitlist
+
+import (
+	"slices"
+
+	"github.com/waitlist-go/waitlist/internal/peermap"
+	"github.com/waitlist-go/waitlist/internal/store"
+	"github.com/waitlist-go/waitlist/internal/threshold"
+)
+
+// AckResult says what became of one peer's response.
+type AckResult uint8
+
+// The results of [WaitingList.Ack], [WaitingList.AckWith], [WaitingList.Nack] and [WatermarkList.Ack].
+const (
+	AckCounted   AckResult = 1 + iota // counted, and did not end the entry; it may have settled it
+	AckDecided                        // ended the entry, either way, or moved the watermark
+	AckDuplicate                      // the peer's first response stands (but an ack after a nack counts)
+	AckNotMember                      // the peer is not in the quorum; nothing was counted
+	AckUnknown                        // nothing is parked under the key: it has ended, or never existed
+	AckBeyond                         // the log ends before this index; nothing was counted
+)
+
+// Class is a family of errors, for [WaitingList.NackAs]. Classes from 0 up are yours to define, such as 0 for outages
+// (5xx) and 1 for conflicts (4xx). Use 0 for outages, because a peer that is down counts in class 0.
+type Class int8
+
+const (
+	// Inconclusive is the class of an error that never ends an entry before every member has responded.
+	// Classes below Fatal behave the same.
+	Inconclusive Class = -1
+
+	// Fatal is the class of an error that ends the entry at once, as EndFailed.
+	Fatal Class = -2
+)
+
+// response is an ack or a nack.
+type response struct {
+	value  any // the payload of an ack, or the error of a nack
+	member int32
+	nack   bool
+	class  Class
+}
+
+// responses is the part of an entry's tally that does not fit in entry.acked.
+type responses struct {
+	nacked     [1]uint64 // see sets
+	wide       []uint64  // see sets
+	details    *details  // shared with tallies
+	logged     uint32    // how much of details.log is in use
+	classified bool      // some nack has a class other than 0
+}
+
+// details is shared between an entry and its tallies, so a snapshot copies nothing. Its fields never change: to change
+// one, the entry makes a copy. The entry does fill in more elements of log, but a tally reads only its own prefix.
+type details struct {
+	log      []response // nacks, and acks with a payload, in order of arrival
+	acked    []uint64   // in a tally of more than 64 members
+	uncalled []uint64   // members that the entry's owner has not called
+	cause    error      // Tally.Cause
+	err      error      // Outcome.Err, if responses failed the entry
+}
+
+func (d *details) clone() *details {
+	c := new(details)
+	if d != nil {
+		*c = *d
+	}
+	return c
+}
+
+func (rs *responses) append(r response, members int) {
+	switch {
+	case rs.details == nil && members <= 3: // the usual replication factor takes one allocation
+		first := new(struct {
+			details
+			space [3]response
+		})
+		first.log, rs.details = first.space[:], &first.details
+	case rs.details == nil || int(rs.logged) == len(rs.details.log):
+		d := rs.details.clone()
+		log := make([]response, max(2*len(d.log), min(members, 8)))
+		copy(log, d.log)
+		d.log, rs.details = log, d
+	}
+	rs.details.log[rs.logged] = r
+	rs.logged++
+}
+
+// fail records why responses have failed the entry.
+func (rs *responses) fail(cause, err error) {
+	rs.details = rs.details.clone()
+	rs.details.cause, rs.details.err = cause, err
+}
+
+// sets returns the members that have acked, and those that have nacked and not acked since. nacked is nil if the entry
+// has no extra.
+func (e *entry[K]) sets() (acked, nacked []uint64) {
+	switch x := e.extra; {
+	case x == nil:
+		return e.acked[:], nil
+	case x.wide == nil:
+		return e.acked[:], x.nacked[:]
+	default:
+		return x.wide[:len(x.wide)/2], x.wide[len(x.wide)/2:]
+	}
+}
+
+func (e *entry[K]) responded(member int) bool {
+	acked, nacked := e.sets()
+	return threshold.Has(acked, member) || threshold.Has(nacked, member)
+}
+
+// allResponded reports whether every member has responded or is down.
+func (e *entry[K]) allResponded(down *peermap.Down) bool {
+	acked, nacked := e.sets()
+	n := threshold.Size(acked) + threshold.Size(nacked)
+	down.Among(e.rule.Members, func(member int, _ error) {
+		if !e.responded(member) {
+			n++
+		}
+	})
+	return n == len(e.rule.Members)
+}
+
+// snapshot fills in a zero Tally.
+func (e *entry[K]) snapshot(t *Tally, down *peermap.Down) {
+	t.rule, t.acked, t.down = e.rule, e.acked[0], down
+	if x := e.extra; x != nil {
+		if t.details, t.logged = x.details, x.logged; x.wide != nil {
+			t.details = x.details.clone()
+			t.details.acked = slices.Clone(x.wide[:len(x.wide)/2])
+		}
+	}
+}
+
+// tallyLocked fills in a zero Tally for an entry of either list.
+func (s *shard[K]) tallyLocked(t *Tally, key K, e *entry[K], v verdict) {
+	if e.rule != nil {
+		e.snapshot(t, v.down)
+	} else {
+		*t = s.sharedTally(key)
+	}
+	t.conclude(v)
+}
+
+// countLocked counts a response to an entry, which may be nil. Every response to a WaitingList is counted here.
+// The caller passes the verdict to applyLocked.
+func (s *shard[K]) countLocked(ref store.Ref, e *entry[K], peer PeerID, r response) (AckResult, verdict) {
+	if e == nil || e.state() == retained {
+		s.unknown++
+		return AckUnknown, verdict{}
+	}
+	member := e.rule.Index(uint64(peer))
+	if member < 0 {
+		s.notMembers++
+		return AckNotMember, verdict{}
+	}
+	acked, nacked := e.sets()
+	if threshold.Has(acked, member) || r.nack && threshold.Has(nacked, member) {
+		s.duplicates++
+		return AckDuplicate, verdict{}
+	}
+	if r.value != nil {
+		x := s.extraLocked(ref, e)
+		r.member = int32(member)
+		x.append(r, len(e.rule.Members))
+		x.classified = x.classified || r.class != 0
+		acked, nacked = e.sets()
+	}
+	if r.nack {
+		threshold.Put(nacked, member)
+	} else {
+		threshold.Drop(nacked, member)
+		threshold.Put(acked, member)
+	}
+	v := s.judgeLocked(ref, e, decider(member+1), r)
+	if v.end != 0 {
+		return AckDecided, v
+	}
+	return AckCounted, v
+}
+
+// trackLocked adds a response to the totals of its peer.
+func (s *shard[K]) trackLocked(peer PeerID, result AckResult) {
+	if s.engine.opts.TrackPeers && result != AckDuplicate && result != AckNotMember {
+		s.totals.Response(uint64(peer))
+	}
+}
+
+// setback stands in for the response when a change other than a nack may have made a quorum unreachable.
+var setback = response{nack: true}
+
+// judgeLocked returns what follows for a parked or settling entry from its latest response.
+func (s *shard[K]) judgeLocked(ref store.Ref, e *entry[K], by decider, latest response) verdict {
+	v, x := verdict{decider: by, down: s.engine.down.Load()}, e.extra
+	switch {
+	case x != nil && x.owner != nil:
+	case x != nil && x.state == settling:
+		v.settle = e.allResponded(v.down)
+	case latest.class == Fatal:
+		x.fail(latest.value.(error), latest.value.(error))
+		v.end = EndFailed
+	case e.rule.Met(e.sets()):
+		v.end = EndReached
+	// An ack fails an entry only as the last response after nacks of mixed classes. If peers that are down have made
+	// the quorum unreachable, a concurrent PeerDown is about to end the entry.
+	case latest.nack || e.rule.Answered || x != nil && x.classified && e.allResponded(v.down):
+		v.end = s.judgeFailuresLocked(ref, e, v)
+	}
+	return v
+}
+
+// judgeFailuresLocked returns how nacks and peers that are down end an entry, or 0.
+func (s *shard[K]) judgeFailuresLocked(ref store.Ref, e *entry[K], v verdict) End {
+	acked, nacked := e.sets()
+	end := endByFailures(e.rule, acked, nacked, v.down)
+	if end != EndUnreachable {
+		return end
+	}
+	var t Tally
+	e.snapshot(&t, v.down)
+	var space [8]threshold.Failure
+	failures := t.appendFailures(space[:0])
+	cause, defeated := e.rule.Defeat(failures)
+	if !defeated && !e.allResponded(v.down) {
+		return 0
+	}
+	for _, f := range failures {
+		if decider(f.Member+1) == v.decider {
+			cause = f.Reason
+		}
+	}
+	s.extraLocked(ref, e).fail(cause, unreachable(e.rule, failures))
+	return EndUnreachable
+}
+
+// endByFailures returns how an entry would end if all failures were of one class, or 0. Either set may be nil.
+func endByFailures(rule *threshold.Rule, acked, nacked []uint64, down *peermap.Down) End {
+	if rule.External {
+		return 0
+	}
+	var space [16]uint64 // allocates above 1,024 members
+	failed := slices.Grow(space[:0], rule.Words())[:rule.Words()]
+	copy(failed, nacked)
+	down.Among(rule.Members, func(member int, _ error) {
+		if !threshold.Has(acked, member) {
+			threshold.Put(failed, member)
+		}
+	})
+	switch {
+	case rule.Answered && rule.Met(failed, acked): // either set counts
+		return EndReached
+	case rule.Lost(failed):
+		return EndUnreachable
+	}
+	return 0
+}
+
+// rejectIfDown fails fast when the peers that are down decide a quorum before anyone has responded.
+func rejectIfDown(rule *threshold.Rule, down *peermap.Down) error {
+	if endByFailures(rule, nil, nil, down) == 0 {
+		return nil
+	}
+	return &rejection{unreachable(rule, Tally{rule: rule, down: down}.appendFailures(nil))}
+}
+
+// applyLocked ends or settles an entry if the verdict says so.
+func (s *shard[K]) applyLocked(b *batch[K], ref store.Ref, v verdict) {
+	if v.end != 0 {
+		s.endLocked(b, ref, v)
+	} else if v.settle {
+		s.settleLocked(b, ref, v.down)
+	}
+}
+
+// applyAndUnlock is applyLocked with a batch of its own. It is a separate function so that a response that decides
+// nothing needs little stack: Ack is often the first call of a new goroutine.
+func (s *shard[K]) applyAndUnlock(ref store.Ref, v verdict, err error, value any) {
+	var b batch[K]
+	b.engine, b.err, b.value = s.engine, err, value
+	s.applyLocked(&b, ref, v)
+	s.unlock()
+	b.finish()
+}
+
+// setRuleLocked replaces the quorum of an entry, and keeps the responses of the members that stay.
+func (s *shard[K]) setRuleLocked(ref store.Ref, e *entry[K], rule *threshold.Rule) {
+	var old Tally
+	e.snapshot(&old, nil)
+	e.rule, e.acked[0] = rule, 0
+	if e.extra != nil {
+		e.extra.responses = responses{classified: e.extra.classified}
+	}
+	if rule.Words() > 1 {
+		s.extraLocked(ref, e).wide = make([]uint64, 2*rule.Words())
+	}
+	acked, nacked := e.sets()
+	for member, peer := range rule.Members {
+		if was := old.rule.Index(peer); was >= 0 && old.hasAcked(was) {
+			threshold.Put(acked, member)
+		} else if was < 0 && s.engine.opts.TrackPeers {
+			s.totals.Request(peer)
+		}
+	}
+	for _, r := range old.log() {
+		if member := rule.Index(old.rule.Members[r.member]); member >= 0 {
+			r.member = int32(member)
+			e.extra.append(r, len(rule.Members))
+			if !threshold.Has(acked, member) {
+				threshold.Put(nacked, member)
+			}
+		}
+	}
+}

@@ -1,0 +1,113 @@
+package waitlist
+
+import (
+	"slices"
+	"time"
+
+	"github.com/waitlist-go/waitlist/internal/seam"
+	"github.com/waitlist-go/waitlist/internal/threshold"
+)
+
+func init() {
+	seam.Own = func(list any, names seam.Names) seam.Engine {
+		l := list.(*WaitingList[uint64])
+		l.names = names
+		return ownedList{l}
+	}
+	seam.PeerNames = func(list any) seam.Names {
+		if l, ok := list.(*WaitingList[uint64]); ok {
+			return l.names
+		}
+		return nil
+	}
+	seam.Rule = func(quorum any) (*threshold.Rule, error) { return quorum.(Quorum).compiled() }
+	seam.Waited = func(outcome any) (time.Duration, bool) {
+		return outcome.(interface{ waited() (time.Duration, bool) }).waited()
+	}
+}
+
+func (o Outcome[K]) waited() (time.Duration, bool) {
+	return time.Duration(max(0, o.Tally.decidedAt-o.Since.UnixNano())), o.Tally.decidedAt != 0
+}
+
+// ownedList implements [seam.Engine].
+type ownedList struct{ list *WaitingList[uint64] }
+
+func (o ownedList) Park(key uint64, rule *threshold.Rule, uncalled []uint64, owner seam.Owner) (time.Time, error) {
+	l := &o.list.engine
+	r := request[uint64]{key: key, rule: rule, done: func(out Outcome[uint64]) { owner.Ended(uint8(out.End), out.Err) }}
+	r.given, r.settled = settledOption, func(Tally) { owner.Settled() }
+	r.timeout, r.settleWithin = l.opts.Timeout, l.opts.Timeout
+	l.prepare(&r)
+	s, hash := o.list.locate(key)
+	r.hash = hash
+	s.mu.Lock()
+	err := s.admitLocked(&r)
+	if err == nil {
+		err = s.parkLocked(&r)
+	}
+	if err != nil {
+		s.mu.Unlock()
+		return time.Time{}, l.reject(err)
+	}
+	_, e := s.entries.Find(key, hash)
+	if e.extra.owner = owner; uncalled != nil {
+		e.extra.details = &details{uncalled: uncalled}
+	}
+	for member, peer := range rule.Members {
+		if l.opts.TrackPeers && !threshold.Has(uncalled, member) {
+			s.totals.Request(peer)
+		}
+	}
+	s.mu.Unlock()
+	l.timer.Arm(r.due)
+	return l.timer.Time(r.now), nil
+}
+
+func (o ownedList) Called(key, peer uint64) {
+	s, _, e := o.list.lock(key)
+	defer s.mu.Unlock()
+	if s.engine.opts.TrackPeers {
+		s.totals.Request(peer)
+	}
+	if e != nil {
+		d := e.extra.details.clone()
+		d.uncalled = slices.Clone(d.uncalled)
+		threshold.Drop(d.uncalled, e.rule.Index(peer))
+		e.extra.details = d
+	}
+}
+
+func (o ownedList) Record(key, peer uint64, reason error, answered bool) {
+	s, ref, e := o.list.lock(key)
+	defer s.mu.Unlock()
+	if result, _ := s.countLocked(ref, e, PeerID(peer), response{value: reason, nack: reason != nil}); answered {
+		s.trackLocked(PeerID(peer), result)
+	}
+}
+
+func (o ownedList) End(key uint64, end uint8, err error, by int, cause error) bool {
+	s, ref, e := o.list.lock(key)
+	if !e.parked() {
+		s.mu.Unlock()
+		return false
+	}
+	if cause != nil {
+		e.extra.fail(cause, err)
+	}
+	v := s.verdictLocked(End(end))
+	v.decider = decider(by + 1)
+	s.applyAndUnlock(ref, v, err, nil)
+	return true
+}
+
+func (o ownedList) Settle(key uint64) {
+	s, ref, e := o.list.lock(key)
+	s.applyAndUnlock(ref, verdict{settle: e != nil && e.state() == settling}, nil, nil)
+}
+
+func (o ownedList) Down(peer uint64) error    { return o.list.engine.down.Load().Reason(peer) }
+func (o ownedList) Hold() bool                { return o.list.engine.hold() }
+func (o ownedList) Release()                  { o.list.engine.release() }
+func (o ownedList) Reject(reason error) error { return o.list.engine.reject(&rejection{reason}) }
+func (o ownedList) CountPanic()               { o.list.engine.panics.Add(1) }

@@ -1,0 +1,269 @@
+package waitlist
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/waitlist-go/waitlist/internal/guard"
+	"github.com/waitlist-go/waitlist/internal/store"
+	"github.com/waitlist-go/waitlist/internal/timer"
+)
+
+// waiter is a request that has joined an entry, or can leave it early: a Wait, or a request in a session. It is recycled.
+type waiter[K comparable] struct {
+	// Immutable once the request is parked.
+	shard    *shard[K]
+	since    int64
+	done     Callback[K] // nil for a Wait
+	wait     *wait[K]    // nil for a callback
+	sessions membership
+	ctxBound bool // its ctx bounds the entry, whose own deadline is only a backstop
+
+	// Guarded by the shard's lock.
+	extended   bool       // Extend has replaced the backstop
+	pinned     bool       // a running Session.End points here, so this waiter must not be recycled
+	ref        store.Ref  // of the entry
+	prev, next *waiter[K] // nil unless the request is parked
+}
+
+func (e *entry[K]) link(w *waiter[K], ref store.Ref) {
+	w.ref = ref
+	if first := e.waiters; first == nil {
+		e.waiters, w.prev, w.next = w, w, w
+	} else {
+		w.prev, w.next = first.prev, first
+		w.prev.next, first.prev = w, w
+	}
+}
+
+// unlink takes a waiter out of its entry and its sessions.
+func (e *entry[K]) unlink(w *waiter[K]) {
+	switch w {
+	case w.next:
+		e.waiters = nil
+	case e.waiters:
+		e.waiters = w.next
+	}
+	w.prev.next, w.next.prev = w.next, w.prev
+	w.prev, w.next = nil, nil
+	if w.sessions.session != nil {
+		w.leaveSessions()
+	}
+}
+
+func (w *waiter[K]) leaveSessions() { w.pinned = !w.sessions.leave() }
+
+// boundsEntry reports whether the ctx of w, which may be nil, is the deadline of its entry.
+func (w *waiter[K]) boundsEntry() bool { return w != nil && w.ctxBound && !w.extended }
+
+// leave ends one request with the error of b, unless it has ended already.
+func (w *waiter[K]) leave(b *batch[K], end End) {
+	s := w.shard
+	var now int64
+	if w.ctxBound { // requests that stay need a new deadline
+		defer func() { s.leave(b, w, end, now) }() // the clock may exit the goroutine
+		guard.Each(guard.Ignore, func() { s.engine.timer.ReadInto(&now) })
+		return
+	}
+	s.leave(b, w, end, now)
+}
+
+func (s *shard[K]) leave(b *batch[K], w *waiter[K], end End, now int64) {
+	s.mu.Lock()
+	defer s.unlock()
+	if w.next == nil {
+		return
+	}
+	key, e := s.entries.At(w.ref)
+	switch {
+	case e.done != nil || w.next != w: // other requests stay
+		s.engine.unreserve(1)
+	case e.extra != nil && e.extra.retain > 0:
+		s.setStateLocked(e.extra, abandoned)
+	default:
+		s.endLocked(b, w.ref, s.verdictLocked(end))
+		return
+	}
+	if w.boundsEntry() {
+		b.armBy(s.setDeadlineLocked(w.ref, timer.Add(now, s.engine.opts.Timeout)))
+	}
+	res := result[K]{key: key, since: w.since, end: end}
+	s.tallyLocked(&res.tally, key, e, s.verdictLocked(0))
+	if e.extra != nil {
+		res.settlement = e.extra.settlement
+	}
+	e.unlink(w)
+	s.claimLocked(b, &res, w.done, w)
+}
+
+// wait is a request whose caller blocks. Whoever claims it writes outcome under the shard's lock, and calls wake after
+// unlocking. The caller recycles it only after that. test/spec/wait.pml models the handshake.
+type wait[K comparable] struct {
+	waiter[K]
+	outcome    Outcome[K]
+	nextToWake *wait[K] // in the claimer's batch
+	state      atomic.Uint32
+	signal     chan struct{} // made when first needed, with room for the one signal
+
+	// The runtime ends a process that uses a channel of a testing/synctest bubble outside that bubble. So a Wait that
+	// may be in one does not share its channel through the pool.
+	private bool
+}
+
+// The states of a wait.
+const (
+	sending = iota
+	blocked // needs a signal
+	woken
+)
+
+func (w *wait[K]) wake() {
+	if w.state.Swap(woken) == blocked {
+		w.signal <- struct{}{}
+	}
+}
+
+// block waits until w is woken or done is closed. In the second case it returns false, and the signal is still to come.
+func (w *wait[K]) block(done <-chan struct{}) bool {
+	if w.state.Load() == woken {
+		return true
+	}
+	if w.signal == nil || w.private {
+		w.signal = make(chan struct{}, 1)
+	}
+	if !w.state.CompareAndSwap(sending, blocked) {
+		return true
+	}
+	if done == nil { // cheaper than a select
+		<-w.signal
+		return true
+	}
+	select {
+	case <-w.signal:
+		return true
+	case <-done:
+		return false
+	}
+}
+
+// prepareWait is prepare for a Wait.
+func (l *engine[K]) prepareWait(ctx context.Context, r *request[K]) {
+	w := l.pools.waits.get()
+	w.wait, r.waiter = w, &w.waiter
+	l.prepare(r)
+	w.private = l.timer.MayBeSynthetic(r.now)
+	if r.has(timeoutOption | joinOption | retainOption) {
+		return
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		left := deadline.Sub(l.timer.Time(r.now))
+		if left <= 0 { // the deadline has passed, or the list's clock runs ahead of the system's
+			left = time.Until(deadline)
+		}
+		w.ctxBound, r.deadline = true, l.backstop(r.now, left)
+	}
+}
+
+// backstop returns when to end a Wait whose ctx has that much time left. A ctx can report a deadline and never end.
+func (l *engine[K]) backstop(now int64, left time.Duration) int64 {
+	return timer.Add(timer.Add(now, left), l.opts.Timeout+min(left, 0))
+}
+
+// await sends, and blocks until the request has ended or ctx has. If the clock, send or ctx panics or exits, the request
+// ends while the stack unwinds.
+func (l *engine[K]) await(ctx context.Context, r *request[K], send func() error) {
+	w := r.waiter.wait
+	end, err := EndSendFailed, error(nil) // how to abort the request; end is 0 if that is not necessary
+	started := false
+	guard.Finish(func() {
+		if !started {
+			started = true
+			if r.created {
+				if l.timer.Arm(r.due); send != nil {
+					err = send()
+				}
+			}
+			if err == nil {
+				end = EndCanceled
+				if w.block(w.watch(ctx)) {
+					return
+				}
+				err = contextError(ctx)
+			}
+		}
+		if how := end; how != 0 {
+			end = 0
+			l.abort(r, how, orNoReason(err))
+			if how == EndCanceled && err != nil {
+				<-w.signal
+			} else if err != nil {
+				w.block(nil)
+			}
+		}
+	}, nil)
+}
+
+// watch returns ctx.Done. A ctx without one certainly needs the backstop, so that is then also counted from the system's
+// time, in case the list's clock runs behind.
+func (w *wait[K]) watch(ctx context.Context) <-chan struct{} {
+	done := ctx.Done()
+	if done == nil && w.ctxBound {
+		s, due := w.shard, int64(timer.Never)
+		deadline, _ := ctx.Deadline()
+		left := time.Until(deadline)
+		backstop := s.engine.backstop(s.engine.timer.Now(), left)
+		s.mu.Lock()
+		if left > 0 && w.next != nil && w.boundsEntry() {
+			due = s.setDeadlineLocked(w.ref, min(backstop, s.deadlineLocked(w.ref)))
+		}
+		s.mu.Unlock()
+		s.engine.timer.Arm(due)
+	}
+	return done
+}
+
+// abort ends a Wait, unless something else has. A failed send ends the entry for all its requests, even if this one has
+// left, since no response will come.
+func (l *engine[K]) abort(r *request[K], end End, err error) {
+	s := r.waiter.shard
+	if s == nil { // completed on arrival
+		return
+	}
+	b := batch[K]{engine: l, err: err}
+	defer b.finish()
+	if end == EndSendFailed && r.rule != nil {
+		s.endByID(&b, r.id, end)
+	} else {
+		r.waiter.leave(&b, end)
+	}
+}
+
+// endByID ends an entry of a WaitingList, if it is still parked.
+func (s *shard[K]) endByID(b *batch[K], id store.ID, end End) {
+	s.mu.Lock()
+	defer s.unlock()
+	if ref, e := s.entries.FindID(id); e.parked() {
+		s.endLocked(b, ref, s.verdictLocked(end))
+	}
+}
+
+// finishWait stores the outcome of a Wait that was woken, or rejected with err, and recycles its memory.
+func (l *engine[K]) finishWait(out *Outcome[K], r *request[K], err error) {
+	if err != nil {
+		out.Key, out.Err = r.key, l.reject(err)
+	} else {
+		*out = r.waiter.wait.outcome
+	}
+	if r.waiter == nil || r.waiter.pinned {
+		return
+	}
+	w := r.waiter.wait
+	signal := w.signal
+	if w.private {
+		signal = nil
+	}
+	*w = wait[K]{}
+	w.signal = signal
+	l.pools.waits.put(w)
+}
