@@ -1,0 +1,93 @@
+package health
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+// Risk says how close a log is to losing its quorum.
+type Risk int8
+
+// The risks, from best to worst.
+const (
+	Safe    Risk = iota // it survives any one failure, or has no quorum to lose
+	AtRisk              // one more failure can stop commits
+	Stalled             // the members that keep up are not a quorum
+)
+
+func (r Risk) String() string { return [...]string{"safe", "at risk", "stalled"}[r] }
+
+// Risk counts lagging members as failed. It evaluates the quorum once for each other member.
+func (r *Report) Risk() Risk {
+	if !r.Log || len(r.Peers) == 0 {
+		return Safe
+	}
+	healthy := make([]waitlist.PeerID, 0, len(r.Peers))
+	for _, p := range r.Peers {
+		if p.State == OK {
+			healthy = append(healthy, p.Peer)
+		}
+	}
+	if r.quorum.Verdict(healthy, nil) != waitlist.Reached {
+		return Stalled
+	}
+	for i := range healthy {
+		healthy[0], healthy[i] = healthy[i], healthy[0] // leave out each in turn
+		if r.quorum.Verdict(healthy[1:], nil) != waitlist.Reached {
+			return AtRisk
+		}
+	}
+	return Safe
+}
+
+// Severity is what lists are ranked by.
+type Severity struct {
+	Oldest    time.Duration // age of the oldest parked request
+	Failures  float64       // see Report
+	Unhealthy int           // peers that are not OK
+
+	behind uint64 // of the unhealthy peer that is furthest behind
+}
+
+// Severity combines the report with the age of the list's oldest request.
+func (r *Report) Severity(oldest time.Duration) Severity {
+	s := Severity{Oldest: oldest, Failures: r.Failures}
+	for _, p := range r.Peers {
+		if p.State != OK {
+			s.Unhealthy++
+			s.behind = max(s.behind, p.Behind)
+		}
+	}
+	return s
+}
+
+// level puts what clients feel above what a quorum still hides: one dead broker lags in
+// thousands of lists, and must not bury the one that is stuck.
+func (s Severity) level() int {
+	felt := s.Oldest >= Grace || s.Failures >= 0.5
+	switch {
+	case felt && s.Unhealthy > 0:
+		return 3
+	case felt:
+		return 2
+	case s.Unhealthy > 0 || s.Failures >= 0.01:
+		return 1
+	}
+	return 0
+}
+
+// Healthy reports whether nothing about the list deserves a look.
+func (s Severity) Healthy() bool { return s.level() == 0 }
+
+// WorstFirst is a comparison function for sorting.
+func WorstFirst(a, b Severity) int {
+	return cmp.Or(
+		cmp.Compare(b.level(), a.level()),
+		cmp.Compare(b.Oldest/Grace, a.Oldest/Grace),
+		cmp.Compare(b.Failures, a.Failures),
+		cmp.Compare(b.behind, a.behind),
+		cmp.Compare(b.Oldest, a.Oldest),
+	)
+}
