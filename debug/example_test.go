@@ -13,7 +13,7 @@ import (
 
 // One line makes the page. Serve it where only operators reach it.
 func ExampleHandler() {
-	writes := waitlist.New[string](waitlist.Options{Name: "writes"})
+	writes := waitlist.New[string](waitlist.Options{Name: "writes", TrackPeers: true})
 	raft := waitlist.NewWatermarkList[uint64](0, waitlist.Options{Name: "raft log"})
 	roster := waitlist.NewRoster("fra-1", "ams-1", "lon-1")
 
@@ -68,4 +68,37 @@ func ExampleHandler_curl() {
 	//   order/2   2.0 s  ####......  3.0 s left  ams-1, lon-1  -                  fra-1  PUT
 	//
 	//   Added 3  AcksUnknown 1
+}
+
+// A broker adds a list for each partition that it leads.
+func ExampleRegistry() {
+	partition := waitlist.NewWatermarkList[int64](0, waitlist.Options{Name: "orders-17"})
+	operators := http.NewServeMux()
+
+	var lists debug.Registry
+	operators.Handle("/debug/waitlist", &lists)
+
+	remove := lists.Add(debug.List("", partition))
+	defer remove() // when the partition moves away
+
+	_, _ = partition.SetQuorum(waitlist.Majority(1, 2, 3), nil)
+	partition.Ack(50_200, 1)
+	partition.Ack(50_200, 2)
+	partition.Ack(502, 3)
+
+	w := httptest.NewRecorder()
+	operators.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/debug/waitlist?format=text", nil))
+	fmt.Print(w.Body)
+	// Output:
+	// Peer 3 is lagging in orders-17: 49,698 behind, at index 502
+	// orders-17: One more failure would stop commits.
+	//
+	// orders-17: 0 parked, 0 running, 0 settling, watermark 50200
+	// Nothing is parked.
+	// One more failure would stop commits.
+	//
+	//   PEER  STATE
+	//   3     lagging  49,698 behind, at index 502
+	//   1     ok       0 behind, at index 50200
+	//   2     ok       0 behind, at index 50200
 }

@@ -93,18 +93,12 @@ func TestHandler_AKeyWhoseStringPanicsIsShownAsText(t *testing.T) {
 	}
 }
 
-func TestText_NeverPanicsAndHasALimit(t *testing.T) {
-	require.Equal(t, "fra", text("fra"))
-	require.Equal(t, "42", text(42))
-	require.Contains(t, text(panics{"boom"}), "boom")
-	require.Equal(t, "debug.panics", text(panics{panics{"nested"}}))
-	require.Equal(t, strings.Repeat("x", maxText), text(strings.Repeat("x", maxText)))
-	for _, v := range []string{strings.Repeat("x", 5000), strings.Repeat("ü", 5000), strings.Repeat("\x80", 5000)} {
-		s := text(v)
-		require.True(t, strings.HasSuffix(s, "…"))
-		require.InDelta(t, maxText, len(s), 10)
-	}
-	require.True(t, utf8.ValidString(text("x"+strings.Repeat("ü", 5000))))
+func TestNames_ACyclicNameIsShownByItsType(t *testing.T) {
+	loop := map[string]any{}
+	loop["self"] = loop
+	list, _ := newWrites(t, waitlist.All(1), "k")
+	h := Handler(List("writes", list), Names(func(waitlist.PeerID) (any, bool) { return &loop, true }))
+	require.Equal(t, "*map[string]interface {}(…)", getJSON(t, h, "").Lists[0].Peers[0].Name)
 }
 
 func TestHandler_AKeyLooksAsItDoesInLogs(t *testing.T) {

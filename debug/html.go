@@ -81,12 +81,20 @@ func numbers(offered []int, current int, label func(int) string) (all []choice) 
 	return all
 }
 
-// Parked is how many requests are parked in all lists of the page.
-func (v *view) Parked() (n int) {
-	for _, l := range v.Lists {
-		n += l.Stats.Parked
+// Empty explains a page without lists.
+func (v *view) Empty() string {
+	if v.Query.filtered() {
+		return "No list matches the filter."
 	}
-	return n
+	return "The page has no lists."
+}
+
+// Rows is how many peers a table of the list shows.
+func (l listView) Rows() int {
+	if l.Brief {
+		return briefRows
+	}
+	return 24
 }
 
 // Clock is when the page was made, for people.
@@ -95,8 +103,7 @@ func (v *view) Clock() string {
 	return strings.TrimSuffix(at, "Z") + " UTC"
 }
 
-// Settles says in words how many requests are settling, "" if none is. A peer that holds up only those is named
-// nowhere on the page.
+// Settles says in words how many requests are settling, "" if none is.
 func (l listView) Settles() string {
 	switch n := l.Stats.Settling; n {
 	case 0:
@@ -236,7 +243,7 @@ func (e endView) Kind() string {
 	switch e.kind {
 	case waitlist.EndReached, waitlist.EndCompleted:
 		return "good"
-	case waitlist.EndTimedOut, waitlist.EndUnreachable, waitlist.EndFailed, waitlist.EndSendFailed:
+	case 0, waitlist.EndTimedOut, waitlist.EndUnreachable, waitlist.EndFailed, waitlist.EndSendFailed:
 		return "bad"
 	}
 	return "other"
@@ -283,7 +290,7 @@ func (e entryView) Urgency() string {
 	return "early"
 }
 
-func plural(n int, thing string) string {
+func plural[N int | uint64](n N, thing string) string {
 	if n == 1 {
 		return "1 " + thing
 	}

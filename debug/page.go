@@ -9,11 +9,18 @@ import (
 	"strconv"
 )
 
-// page is the handler. It is written once, before it is handed out; only the loads of
-// its sources change.
+// page serves a fixed set of lists. Once it has started, only their history changes.
 type page struct {
-	sources  []*source
-	settings []Setting // for all sources
+	sources     []*source
+	settings    []Setting // for all sources
+	alwaysPaged bool
+}
+
+// start takes the readings that the first load compares with.
+func (p *page) start() {
+	for _, s := range p.sources {
+		s.loads.take(s.read(p.settings).current)
+	}
 }
 
 // ServeHTTP writes the page. Nothing is sent before all of it has been made, so an error

@@ -11,8 +11,12 @@ import (
 // writeText writes a view for a terminal. What users of the lists made is written by
 // visible: a key cannot move the cursor.
 func writeText(w io.Writer, v *view) {
+	v.summary.writeText(w)
 	if len(v.Lists) == 0 {
-		fmt.Fprintln(w, "The page has no lists.")
+		fmt.Fprintln(w, v.Empty())
+	}
+	if v.Pages > 1 {
+		fmt.Fprintf(w, "%s, worst first: page=%d of %d\n\n", plural(v.Total, "list"), v.Page, v.Pages)
 	}
 	for i, l := range v.Lists {
 		if i > 0 {
@@ -22,9 +26,33 @@ func writeText(w io.Writer, v *view) {
 	}
 }
 
+func (s summary) writeText(w io.Writer) {
+	const most = 10
+	for _, u := range first(s.Unhealthy, most) {
+		fmt.Fprintf(w, "%s is %s in %s%s: %s\n", u.called(), u.State, visible(u.List), u.Elsewhere(), visible(u.Detail))
+	}
+	if more := s.TotalUnhealthy - most; more > 0 {
+		fmt.Fprintf(w, "and %s\n", plural(more, "more peer"))
+	}
+	for _, r := range first(s.AtRisk, briefRows) {
+		fmt.Fprintf(w, "%s: %s\n", visible(r.List), r.Risk.Sentence())
+	}
+	if more := s.TotalAtRisk - briefRows; more > 0 {
+		fmt.Fprintf(w, "and %s at risk\n", plural(more, "more list"))
+	}
+	if caveat := s.Caveat(); caveat != "" {
+		fmt.Fprintf(w, "%s\n\n", caveat)
+	} else if s.TotalUnhealthy > 0 {
+		fmt.Fprintln(w)
+	}
+}
+
 func (l listView) writeText(w io.Writer) {
 	fmt.Fprintf(w, "%s: %s parked, %s running, %s settling", visible(l.Name),
 		grouped(l.Stats.Parked), grouped(l.Stats.Running), grouped(l.Stats.Settling))
+	if l.Stats.Retained > 0 {
+		fmt.Fprintf(w, ", %s retained", grouped(l.Stats.Retained))
+	}
 	if l.Watermark != "" {
 		fmt.Fprintf(w, ", watermark %s", visible(l.Watermark))
 	}
@@ -35,6 +63,10 @@ func (l listView) writeText(w io.Writer) {
 	if settles := l.Settles(); settles != "" {
 		fmt.Fprintln(w, settles)
 	}
+	if l.Risk != "" {
+		fmt.Fprintln(w, l.Risk.Sentence())
+	}
+	l.healthTable().write(w)
 	l.peersTable().write(w)
 	l.endsTable().write(w)
 	l.oldestTable().write(w)
@@ -47,15 +79,23 @@ func (l listView) writeText(w io.Writer) {
 	fmt.Fprintln(w)
 }
 
+func (l listView) healthTable() *table {
+	t := &table{head: []string{"peer", "state", ""}}
+	for _, p := range l.Health {
+		t.rows = append(t.rows, []string{p.Label(), p.State, visible(p.Detail)})
+	}
+	return t
+}
+
 func (l listView) peersTable() *table {
 	t := &table{head: []string{"peer", "", "<missing", "<refused"}}
 	if l.Watermark != "" {
-		t.head = append(t.head, "<holds up to")
+		t.head = append(t.head, "<match")
 	}
 	for _, p := range l.Peers {
 		row := []string{p.Label(), bar(p.MissingShare(), 20), grouped(p.Missing), grouped(p.Refused)}
 		if l.Watermark != "" {
-			row = append(row, orDash(p.Match))
+			row = append(row, orDash(visible(p.Match)))
 		}
 		t.rows = append(t.rows, row)
 	}
@@ -67,7 +107,7 @@ func (l listView) endsTable() *table {
 	if over := l.Window(); over != "" {
 		t.head = append(t.head, "<last "+over, "<per second")
 	}
-	for _, e := range l.Ends {
+	for _, e := range l.Results() {
 		row := []string{e.End, grouped(e.Total), percent(e.Share)}
 		if l.Over > 0 {
 			row = append(row, percent(e.RecentShare), rate(e.Rate))

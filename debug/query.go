@@ -15,6 +15,7 @@ const (
 	defaultOldest = 50
 	maxOldest     = 1000
 	maxRefresh    = 3600
+	maxPage       = 1_000_000
 )
 
 // format is how a page is written.
@@ -34,8 +35,9 @@ type query struct {
 	Text    string
 	List    string
 	Refresh int
+	Page    int // 0: not given
 
-	asked url.Values // the known parameters in canonical form, for links
+	asked url.Values // the known parameters in canonical form, for links; without page, which a new filter resets
 }
 
 // parseQuery reads the query of a request. Its errors are for the reader.
@@ -54,6 +56,9 @@ func parseQuery(r *http.Request) (query, error) {
 		return query{}, err
 	}
 	if q.Refresh, err = number(values, "refresh", 0, 0, maxRefresh); err != nil {
+		return query{}, err
+	}
+	if q.Page, err = number(values, "page", 0, 1, maxPage); err != nil {
 		return query{}, err
 	}
 	q.asked = url.Values{}
@@ -97,6 +102,17 @@ func (q query) Narrow() bool { return q.filtered() || q.List != "" }
 
 // Everything returns a link to this page without filters.
 func (q query) Everything() string { return q.With("peer", "", "text", "", "list", "") }
+
+// As returns a link to this very page in another format.
+func (q query) As(f string) string {
+	if q.Page == 0 {
+		return q.With("format", f)
+	}
+	return q.With("format", f, "page", strconv.Itoa(q.Page))
+}
+
+// Only returns a link to one list, unfiltered.
+func (q query) Only(list string) string { return q.With("list", list, "peer", "", "text", "") }
 
 // With returns a link to this page with some parameters changed, given as pairs of name and
 // value. An empty value removes the parameter.

@@ -30,13 +30,12 @@ type loads struct {
 	earlier []load
 }
 
-// take reads the counters and returns them with the earlier load to compare them with.
-// The zero load says that there is none yet. The counters are read under the lock, so
-// that no later load has lower ones.
-func (l *loads) take(stats func() waitlist.Stats) (now, before load) {
+// take records the counters and returns them with the earlier load to compare them with.
+// The zero load says that there is none yet.
+func (l *loads) take(stats waitlist.Stats) (now, before load) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now = load{time.Now(), stats()}
+	now = load{time.Now(), stats}
 	for _, e := range l.earlier {
 		age := now.at.Sub(e.at)
 		if age >= spacing && (before.at.IsZero() || (age-window).Abs() <= (now.at.Sub(before.at)-window).Abs()) {

@@ -53,11 +53,11 @@ func TestRates_KeepADozenLoadsHoweverOftenSomebodyLooks(t *testing.T) {
 		var l loads
 		for range 1000 {
 			time.Sleep(10 * time.Millisecond)
-			l.take(func() waitlist.Stats { return waitlist.Stats{} })
+			l.take(waitlist.Stats{})
 			require.LessOrEqual(t, len(l.earlier), int(window/spacing)+1)
 		}
 		time.Sleep(time.Hour)
-		_, before := l.take(func() waitlist.Stats { return waitlist.Stats{} })
+		_, before := l.take(waitlist.Stats{})
 		require.InDelta(t, time.Hour, time.Since(before.at), float64(time.Second))
 		require.LessOrEqual(t, len(l.earlier), 2)
 	})
@@ -74,5 +74,20 @@ func TestRates_ACounterThatFallsGivesNoRate(t *testing.T) {
 		ends := getJSON(t, h, "").Lists[0].Ends
 		require.Zero(t, ends[0].Rate)
 		require.InDelta(t, 1, ends[1].RecentShare, 0)
+	})
+}
+
+func TestShares_RejectedCallsCountAgainstSuccess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var stats waitlist.Stats
+		h := Handler(List("fake", &fake[int]{stats: func() waitlist.Stats { return stats }}))
+		time.Sleep(2 * time.Second)
+		stats.Refused = 90
+		require.Contains(t, get(t, h, "").Body.String(), `<tr class="bad" data-end="rejected">`)
+		stats.Reached = 10
+		l := getJSON(t, h, "").Lists[0]
+		require.Equal(t, []endView{{End: "reached", Rate: 5, RecentShare: 0.1, Total: 10, Share: 0.1}}, l.Ends)
+		require.Equal(t, &endView{End: "rejected", Rate: 45, RecentShare: 0.9, Total: 90, Share: 0.9}, l.Rejected)
+		require.Regexp(t, `rejected +90 +90.0 %`, get(t, h, "?format=text").Body.String())
 	})
 }

@@ -1,90 +1,80 @@
 package debug
 
 import (
-	"encoding/json"
-	"fmt"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/health"
+	"github.com/waitlist-go/waitlist/internal/safetext"
 )
 
-// source is one list of the page, whatever the type of its keys.
+// source is one list of one page, with the type of its keys erased.
 type source struct {
-	// Written once, before the handler is handed out.
 	name      string
-	settings  []Setting // its own
-	peerName  func(waitlist.PeerID) string
-	now       func() time.Time
+	defaults  settings
+	overrides []Setting
 	stats     func() waitlist.Stats
-	oldest    func(n int) []parked
-	done      func() <-chan struct{}       // nil if it has none
-	watermark func() string                // nil if it has none
-	match     func(waitlist.PeerID) string // "": not known; nil if it has none
+	oldest    func(n int) []waitlist.Parked[any]
+	done      func() <-chan struct{}
+	watermark func() string                // "": it has none
+	match     func(waitlist.PeerID) string // "": unknown
 
-	loads loads
+	// History, each with its own lock.
+	loads   loads
+	monitor *health.Monitor
 }
 
-// parked is a [waitlist.Parked] whatever the type of its key.
-type parked struct {
-	since, deadline time.Time
-	tally           waitlist.Tally
-	marshalJSON     func() ([]byte, error)
+type settings struct {
+	peerName func(waitlist.PeerID) (string, bool) // may be nil
+	now      func() time.Time
 }
 
-// parkedText is what [waitlist.Parked.MarshalJSON] says in words.
-type parkedText struct {
-	Key      string `json:"key"`
-	Deadline string `json:"deadline"`
-	Note     string `json:"note"`
-	Quorum   string `json:"quorum"`
-	Refused  []struct {
-		Reason string `json:"reason"`
-	} `json:"refused"` // in the order of the tally's
+type listOption[K comparable] struct {
+	name     string
+	list     Source[K]
+	settings []Setting
 }
 
-// never is the text of a deadline that does not come.
-const never = "never"
-
-// text returns the texts of a request. They are the root's, so that the page, the JSON
-// and the logs of one request agree.
-func (p parked) text() (t parkedText) {
-	data, err := p.marshalJSON()
-	if err == nil {
-		err = json.Unmarshal(data, &t)
+// apply adds a new source, so pages that share the option do not share history.
+func (o *listOption[K]) apply(p *page) {
+	s := &source{
+		name: o.name, overrides: o.settings, stats: o.list.Stats, oldest: o.oldest,
+		defaults:  settings{health.GroupNames(o.list), time.Now},
+		done:      func() <-chan struct{} { return nil },
+		watermark: func() string { return "" },
+		match:     func(waitlist.PeerID) string { return "" },
+		monitor:   health.NewMonitor[K](o.list),
 	}
-	if err != nil { // it never fails
-		t.Key = fmt.Sprintf("(cannot be shown: %v)", err)
+	if l, ok := o.list.(interface{ Done() <-chan struct{} }); ok {
+		s.done = l.Done
 	}
-	return t
-}
-
-// apply adds a copy: the same Option may be given to several handlers, which have settings and loads of their own.
-func (s *source) apply(p *page) {
-	p.sources = append(p.sources, &source{
-		name: s.name, settings: s.settings, stats: s.stats, oldest: s.oldest, done: s.done, watermark: s.watermark, match: s.match,
-	})
-}
-
-// init applies the page's settings, then the list's own, and takes the first counters.
-func (s *source) init(shared []Setting) {
-	all := settings{
-		name: func(waitlist.PeerID) string { return "" },
-		now:  time.Now,
+	if l, ok := o.list.(interface{ Watermark() K }); ok {
+		s.watermark = func() string { return safetext.Of(l.Watermark()) }
 	}
-	for _, setting := range append(shared[:len(shared):len(shared)], s.settings...) {
-		if setting.set != nil {
-			setting.set(&all)
+	if l, ok := o.list.(interface {
+		Match(waitlist.PeerID) (K, bool)
+	}); ok {
+		s.match = func(peer waitlist.PeerID) string {
+			if index, known := l.Match(peer); known {
+				return safetext.Of(index)
+			}
+			return ""
 		}
 	}
-	s.peerName, s.now = all.name, all.now
-	s.loads.take(s.stats)
+	p.sources = append(p.sources, s)
 }
 
-// closed reports whether the list is closed and will call nobody any more.
-func (s *source) closed() bool {
-	if s.done == nil {
-		return false
+func (o *listOption[K]) oldest(n int) []waitlist.Parked[any] {
+	oldest := o.list.Oldest(n)
+	all := make([]waitlist.Parked[any], len(oldest))
+	for i, p := range oldest {
+		all[i] = waitlist.Parked[any]{Key: p.Key, Note: p.Note, Since: p.Since, Deadline: p.Deadline, Tally: p.Tally}
 	}
+	return all
+}
+
+// closed reports whether the list is closed and its last callback has returned.
+func (s *source) closed() bool {
 	select {
 	case <-s.done():
 		return true
@@ -93,14 +83,37 @@ func (s *source) closed() bool {
 	}
 }
 
-// peer returns a peer with its name.
-func (s *source) peer(id waitlist.PeerID) (p peer) {
-	p.ID = id
-	defer func() { // a caller's function: it must not take the page down
-		if recover() != nil {
-			p.Name = ""
+// reading is a source as one load of the page sees it. It is cheap enough to take of every list.
+type reading struct {
+	*source
+	settings
+	current  waitlist.Stats
+	report   *health.Report
+	severity health.Severity // set by rank
+	position int             // before rank
+}
+
+// read takes a reading under the page's settings.
+func (s *source) read(shared []Setting) *reading {
+	r := &reading{source: s, settings: s.defaults}
+	for _, layer := range [][]Setting{shared, s.overrides} {
+		for _, setting := range layer {
+			if setting.set != nil {
+				setting.set(&r.settings)
+			}
 		}
-	}()
-	p.Name = s.peerName(id)
+	}
+	r.current = s.stats()
+	r.report = s.monitor.Check(r.now(), r.current)
+	return r
+}
+
+// peer returns a peer with its name. If the name function panics, it has none.
+func (s settings) peer(id waitlist.PeerID) (p peer) {
+	p.ID = id
+	if s.peerName != nil {
+		defer func() { _ = recover() }()
+		p.Name, _ = s.peerName(id)
+	}
 	return p
 }

@@ -2,23 +2,29 @@ package debug
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
+	"strconv"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/health"
+	"github.com/waitlist-go/waitlist/internal/safetext"
 )
 
 // view is one page, ready to be written. Its JSON is what format=json gives.
 type view struct {
-	Time  string     `json:"time"`
+	Time string `json:"time"`
+	summary
+	Page  int        `json:"page"`
+	Pages int        `json:"pages"`
+	Total int        `json:"total_lists"`
 	N     int        `json:"n"` // how many of the oldest were looked at in each list, at most
 	Lists []listView `json:"lists"`
 
 	Query   query    `json:"-"`
 	Choices []string `json:"-"` // peers to filter by
+	Parked  int      `json:"-"` // in the lists of all pages
 }
 
 // listView is what a page shows of one list.
@@ -26,26 +32,30 @@ type listView struct {
 	Name      string         `json:"name"`
 	Closed    bool           `json:"closed"`
 	Watermark string         `json:"watermark,omitempty"`
+	Risk      risk           `json:"risk,omitempty"`
+	Health    []healthView   `json:"health"`
 	Stats     waitlist.Stats `json:"stats"`
 	Over      float64        `json:"rates_over_seconds"` // 0: there are no rates yet
 	Ends      []endView      `json:"ends"`
+	Rejected  *endView       `json:"rejected,omitempty"`
 	LookedAt  int            `json:"looked_at"` // how many of the oldest the filter saw
 	Peers     []peerView     `json:"peers"`     // of the requests in Oldest
 	Oldest    []entryView    `json:"oldest"`
 
 	Query query `json:"-"`
 	ID    int   `json:"-"`
+	Brief bool  `json:"-"` // one of several pages' worth of lists
 }
 
-// endView is how many requests ended in one way.
+// endView is how many requests ended in one way, or were rejected.
 type endView struct {
 	End         string  `json:"end"`
 	Rate        float64 `json:"per_second"`
-	RecentShare float64 `json:"recent_share"` // of what ended since the load that the rate compares with
+	RecentShare float64 `json:"recent_share"` // of the calls since the load that the rate compares with
 	Total       uint64  `json:"total"`
-	Share       float64 `json:"share"` // of all that ended
+	Share       float64 `json:"share"` // of all calls that ended or were rejected
 
-	kind waitlist.End
+	kind waitlist.End // 0: rejected
 }
 
 // peerView is how often one peer is missing among the requests shown.
@@ -88,14 +98,34 @@ type entryView struct {
 
 // view takes what the page shows.
 func (p *page) view(q query) *view {
-	v := &view{Time: stamp(time.Now()), N: q.N, Lists: []listView{}, Query: q}
-	choices := map[string]bool{}
+	v := &view{Time: stamp(time.Now()), N: q.N, Page: 1, Pages: 1, Lists: []listView{}, Query: q}
+	var lists []*reading
 	for _, s := range p.sources {
 		if q.List == "" || q.List == s.name {
-			l := s.view(q, choices)
-			l.ID = len(v.Lists)
-			v.Lists = append(v.Lists, l)
+			r := s.read(p.settings)
+			lists = append(lists, r)
+			v.Parked += r.current.Parked
 		}
+	}
+	paged := p.paged(q, len(lists))
+	if paged {
+		rank(lists)
+	}
+	v.summary, v.Total = summarize(lists), len(lists)
+	if paged {
+		lists = v.selectPage(lists)
+	}
+	choices := map[string]bool{}
+	for i, r := range lists {
+		l := listView{ID: i, Query: q, Brief: v.Pages > 1 && q.List == ""}
+		if paged {
+			l.Query = q.within(r)
+		}
+		l.fill(r, choices)
+		v.Lists = append(v.Lists, l)
+	}
+	for _, u := range v.Unhealthy {
+		choices[u.Label()] = true
 	}
 	if q.Peer != "" {
 		choices[q.Peer] = true
@@ -106,97 +136,73 @@ func (p *page) view(q query) *view {
 	return v
 }
 
-// view takes what the page shows of one list, and adds all its peers to choices.
-func (s *source) view(q query, choices map[string]bool) listView {
-	now, before := s.loads.take(s.stats)
-	l := listView{
-		Name: s.name, Closed: s.closed(), Stats: now.stats,
-		Ends: ends(now, before), Oldest: []entryView{}, Query: q,
-	}
-	if !before.at.IsZero() {
-		l.Over = now.at.Sub(before.at).Seconds()
-	}
-	if s.watermark != nil {
-		l.Watermark = s.watermark()
-	}
-	oldest := s.oldest(q.N)
-	clock := s.now() // after Oldest: none of the ages is negative
-	l.LookedAt = len(oldest)
+// fill completes the view of one list, and adds the members of its requests to choices.
+func (l *listView) fill(r *reading, choices map[string]bool) {
+	l.Name, l.Closed, l.Stats = r.name, r.closed(), r.current
+	l.Watermark, l.Risk, l.Health = r.watermark(), r.risk(), r.health()
+	l.countEnds(r.loads.take(r.current))
+
 	names := map[waitlist.PeerID]peer{}
+	oldest := r.oldest(l.Query.N)
+	now := r.now() // after Oldest, so that no age is negative
+	l.Oldest = []entryView{}
 	for _, e := range oldest {
-		entry := s.entry(e, clock, names)
-		if entry.matches(q) {
-			l.Oldest = append(l.Oldest, entry)
+		if l.Brief && len(l.Oldest) == briefRows {
+			break
+		}
+		l.LookedAt++
+		for _, id := range e.Tally.Quorum().Members() {
+			if _, known := names[id]; !known {
+				names[id] = r.peer(id)
+				choices[names[id].Label()] = true
+			}
+		}
+		if r.entryMatches(e, l.Query) {
+			l.Oldest = append(l.Oldest, newEntryView(e, now, names))
 		}
 	}
-	for _, p := range names {
-		choices[p.Label()] = true
-	}
-	l.Peers = s.countPeers(l.Oldest)
-	return l
+	l.Peers = r.countPeers(l.Oldest)
 }
 
-// entry makes the view of one request. Each peer is asked for its name once; names
-// keeps them.
-func (s *source) entry(e parked, now time.Time, names map[waitlist.PeerID]peer) entryView {
-	named := func(id waitlist.PeerID) peer {
-		p, known := names[id]
-		if !known {
-			p = s.peer(id)
-			names[id] = p
-		}
-		return p
-	}
-	text := e.text()
+// never is the deadline of a request that does not expire.
+const never = "never"
+
+// newEntryView takes its texts from the request's log value, so that page and logs agree.
+func newEntryView(e waitlist.Parked[any], now time.Time, names map[waitlist.PeerID]peer) entryView {
 	v := entryView{
-		Key: text.Key, Note: text.Note, Since: stamp(e.since), Deadline: never, Quorum: text.Quorum,
+		Since: stamp(e.Since), Deadline: never,
 		Missing: []peer{}, Refused: []refusal{}, Acked: []peer{},
-		age: max(now.Sub(e.since), 0),
+		age: max(now.Sub(e.Since), 0),
 	}
 	v.Age = v.age.Seconds()
-	if text.Deadline != never {
-		v.timeout, v.Deadline = max(e.deadline.Sub(e.since), 1), stamp(e.deadline)
-	}
-	for id := range e.tally.Missing() {
-		v.Missing = append(v.Missing, named(id))
-	}
-	for id := range e.tally.Refused() {
-		r := refusal{peer: named(id)}
-		if i := len(v.Refused); i < len(text.Refused) {
-			r.Reason = text.Refused[i].Reason
+	for _, attr := range e.LogValue().Group() {
+		switch attr.Key {
+		case "key":
+			v.Key = attr.Value.String()
+		case "note":
+			v.Note = attr.Value.String()
+		case "quorum":
+			v.Quorum = attr.Value.String()
+		case "deadline":
+			if attr.Value.String() != never {
+				v.timeout, v.Deadline = max(e.Deadline.Sub(e.Since), 1), stamp(e.Deadline)
+			}
 		}
-		v.Refused = append(v.Refused, r)
 	}
-	for id := range e.tally.Acked() {
-		v.Acked = append(v.Acked, named(id))
+	for id := range e.Tally.Missing() {
+		v.Missing = append(v.Missing, names[id])
+	}
+	for id, reason := range e.Tally.Refused() {
+		v.Refused = append(v.Refused, refusal{names[id], safetext.Of(reason)})
+	}
+	for id := range e.Tally.Acked() {
+		v.Acked = append(v.Acked, names[id])
 	}
 	return v
 }
 
-// matches reports whether a request passes the filters.
-func (e *entryView) matches(q query) bool {
-	if q.Peer != "" && !e.awaits(q.Peer) {
-		return false
-	}
-	if q.Text == "" {
-		return true
-	}
-	wanted := strings.ToLower(q.Text)
-	has := func(s string) bool {
-		return strings.Contains(strings.ToLower(s), wanted) || strings.Contains(strings.ToLower(visible(s)), wanted)
-	}
-	return has(e.Key) || has(e.Note) ||
-		slices.ContainsFunc(e.Refused, func(r refusal) bool { return has(r.Reason) })
-}
-
-// awaits reports whether a peer, given by its name or id, has not acked.
-func (e *entryView) awaits(wanted string) bool {
-	return slices.ContainsFunc(e.Missing, func(p peer) bool { return p.is(wanted) }) ||
-		slices.ContainsFunc(e.Refused, func(r refusal) bool { return r.is(wanted) })
-}
-
 func (p peer) is(wanted string) bool {
-	return p.Label() == wanted || p.Name == wanted || fmt.Sprint(uint64(p.ID)) == wanted
+	return p.Label() == wanted || p.Name == wanted || strconv.FormatUint(uint64(p.ID), 10) == wanted
 }
 
 // Label is what a peer is called on the page.
@@ -204,7 +210,7 @@ func (p peer) Label() string {
 	if p.Name != "" {
 		return visible(p.Name)
 	}
-	return fmt.Sprint(uint64(p.ID))
+	return strconv.FormatUint(uint64(p.ID), 10)
 }
 
 // countPeers counts how often each peer is missing, the worst first.
@@ -213,10 +219,7 @@ func (s *source) countPeers(entries []entryView) []peerView {
 	count := func(p peer) *peerView {
 		c := counts[p.ID]
 		if c == nil {
-			c = &peerView{peer: p, shown: len(entries)}
-			if s.match != nil {
-				c.Match = s.match(p.ID)
-			}
+			c = &peerView{peer: p, Match: s.match(p.ID), shown: len(entries)}
 			counts[p.ID] = c
 		}
 		c.Asked++
@@ -243,28 +246,41 @@ func (s *source) countPeers(entries []entryView) []peerView {
 	return all
 }
 
-// ends compares the counters of two loads. An end that has never occurred is left out.
-func ends(now, before load) []endView {
+// countEnds compares the counters of two loads. What has never occurred is left out.
+func (l *listView) countEnds(now, before load) {
+	if !before.at.IsZero() {
+		l.Over = now.at.Sub(before.at).Seconds()
+	}
+	growth := func(n, earlier uint64) uint64 { return n - min(n, earlier) }
 	earlier := maps.Collect(before.stats.Ends())
-	var recent, total uint64
+	recent := growth(now.stats.Refused, before.stats.Refused)
 	for end, n := range now.stats.Ends() {
-		total += n
-		recent += n - min(n, earlier[end])
+		recent += growth(n, earlier[end])
 	}
-	seconds := now.at.Sub(before.at).Seconds()
-	all := []endView{}
+	row := func(name string, kind waitlist.End, n, earlier uint64) *endView {
+		v := &endView{End: name, Total: n, Share: share(n, health.Calls(now.stats)), kind: kind}
+		if l.Over > 0 {
+			v.Rate, v.RecentShare = float64(growth(n, earlier))/l.Over, share(growth(n, earlier), recent)
+		}
+		return v
+	}
+	l.Ends = []endView{}
 	for end, n := range now.stats.Ends() {
-		if n == 0 {
-			continue
+		if n > 0 {
+			l.Ends = append(l.Ends, *row(end.String(), end, n, earlier[end]))
 		}
-		v := endView{End: end.String(), Total: n, Share: share(n, total), kind: end}
-		if !before.at.IsZero() {
-			since := n - min(n, earlier[end])
-			v.Rate, v.RecentShare = float64(since)/seconds, share(since, recent)
-		}
-		all = append(all, v)
 	}
-	return all
+	if now.stats.Refused > 0 {
+		l.Rejected = row("rejected", 0, now.stats.Refused, before.stats.Refused)
+	}
+}
+
+// Results are the ends, followed by the rejections.
+func (l listView) Results() []endView {
+	if l.Rejected == nil {
+		return l.Ends
+	}
+	return append(slices.Clip(l.Ends), *l.Rejected)
 }
 
 // stamp writes a time for machines. Unlike time.Time's own, it never fails.

@@ -3,4 +3,5 @@
 //
 //	go test ./...          the tests
 //	go test ./... -update  also takes docs/page.png, which the README shows
+//	go test . -shots DIR   also saves screenshots of the scenes
 package page

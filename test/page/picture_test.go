@@ -27,10 +27,14 @@ func TestPicture_IsOfThePageAsItIs(t *testing.T) {
 		require.FileExists(t, picture, "take it with -update")
 		return
 	}
-	w.traffic(4_000)
+	for range 4000 {
+		w.write("recent")
+		w.ack("recent", replicas[:4]...)
+	}
 	<-w.loads // the page has reloaded: now it has rates of the last five seconds
 	b.do(chromedp.WaitVisible(chromedp.CSS(`.oldest`)))
-	png, err := chromedp.Run(b.ctx, chromedp.FullScreenshot(100))
+	b.size(1100, eval[int64](b, `document.querySelector("#list-1").offsetTop - 1`)) // down to the first list
+	png, err := chromedp.Run(b.ctx, chromedp.CaptureScreenshot())
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(picture, png, 0o644))
 }

@@ -32,7 +32,7 @@ func newWorld(t *testing.T) *world {
 	clock := waitlist.NewFakeClock(time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC))
 	w := &world{
 		t: t, clock: clock, roster: waitlist.NewRoster(replicas...),
-		writes: waitlist.New[string](waitlist.Options{Name: "writes", Timeout: 5 * time.Second, Clock: clock}),
+		writes: waitlist.New[string](waitlist.Options{Name: "writes", Timeout: 5 * time.Second, Clock: clock, TrackPeers: true}),
 		raft:   waitlist.NewWatermarkList[uint64](120_000, waitlist.Options{Name: "raft log", Clock: clock}),
 	}
 	t.Cleanup(func() {
@@ -55,9 +55,11 @@ func (w *world) serve() {
 
 // serve serves a page of its own.
 func serve(t *testing.T, options ...debug.Option) (url string, loads chan string) {
-	t.Helper()
+	return serveHandler(t, debug.Handler(options...))
+}
+
+func serveHandler(t *testing.T, page http.Handler) (url string, loads chan string) {
 	loads = make(chan string, 100)
-	page := debug.Handler(options...)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		loads <- r.URL.RequestURI()
 		page.ServeHTTP(w, r)
@@ -94,10 +96,12 @@ func (w *world) traffic(n int) {
 		case i%97 == 5:
 			w.nack(key, "ams-1", "disk full")
 			w.nack(key, "lon-1", "connection refused")
+			w.ack(key, "fra-1", "fra-2", "ams-2")
 		case i%610 == 3:
 			w.writes.Fail(key, errors.New("client gave up"))
+			w.ack(key, replicas...)
 		default:
-			w.ack(key, replicas[:4]...)
+			w.ack(key, replicas...)
 		}
 	}
 }

@@ -1,0 +1,73 @@
+// Package debug serves a status page for the waiting lists of a process: which peers are
+// down, silent or lagging, which requests are stuck, and how requests end.
+//
+//	http.Handle("/debug/waitlist", debug.Handler(debug.List("writes", writes)))
+//
+// Use a [Registry] for lists that are added and removed at run time.
+//
+// The page shows keys, notes, peer names and nack reasons, and has no authentication.
+// Protect it as you would net/http/pprof. It uses no JavaScript and no external resources.
+//
+// # Unhealthy peers
+//
+// The page opens with the peers that need attention, even if nothing is parked:
+//
+//	down     reported with PeerDown
+//	silent   gets requests and does not respond; needs Options.TrackPeers
+//	lagging  a member of a watermark list's quorum that does not keep up with the log
+//
+// A peer that merely responds last is healthy. For a watermark list the page also says
+// when one more failure would stop commits.
+//
+// The handler has no goroutine: it compares each load with an earlier one, and the first
+// load with the time at which the list was added. After a long pause, load the page again
+// a second later. Rates compare with the load nearest to ten seconds ago.
+//
+// # Query parameters
+//
+//	format=html, json, text  default: see below
+//	n=50                     how many of each list's oldest requests to examine: 1 to 1000
+//	peer=NAME                only requests that this peer has not acked; a name or an id
+//	text=TEXT                only requests whose key, note or reason contains TEXT, ignoring case
+//	list=NAME                only this list
+//	page=1                   which page of 20 lists, worst first
+//	refresh=5                reload every 5 seconds: 1 to 3600; 0: never
+//
+// Filters apply to the n oldest requests only. An invalid value gets status 400, an unknown
+// list 404, a method other than GET or HEAD 405, and a query longer than 8 KiB 414.
+//
+// Without format, the Accept header chooses among text/html, application/json and
+// text/plain. If it names none of them, curl, Wget and HTTPie get text and other clients HTML.
+//
+// # Paging
+//
+// Paged output ranks the lists worst first: those with slow or failing requests, then those
+// with unhealthy peers. Filters drop a list unless it has a matching request, or matches
+// itself: text by its name, peer by being unhealthy in it. If there are several pages, each
+// list shows three requests; select it with list=NAME for more. A page number past the end
+// gives the last page.
+//
+// # JSON
+//
+//	unhealthy_peers  peer, name, state, detail, the list where it is worst off, and a count of lists
+//	at_risk          list and risk ("at risk" or "stalled"), for logs with a lagging member
+//	page, pages      which page this is, of how many
+//	total_lists      lists on all pages
+//	lists            name, closed, watermark, risk, stats (a waitlist.Stats), ends, rejected,
+//	                 health (every peer), peers (counts over the oldest requests), oldest
+//
+// The first two cover all pages and hold the worst 100 at most. Shares are of all calls,
+// including rejected ones. Times are in RFC 3339 and durations in seconds. Requests look as
+// [waitlist.Parked.MarshalJSON] writes them, plus their age and peer names. An unknown match
+// has no lag field. The text format may change.
+//
+// # Cost
+//
+// A load reads Stats and the peers of every list, and calls Oldest(n) on each list that it
+// shows or filters. Paged output also calls Oldest(1) on each list with parked requests.
+// Oldest scans everything that is parked. The page never changes a list, and keeps about a
+// dozen copies of its Stats.
+//
+// Keys and notes are printed while their requests are in flight, so anything they point to
+// must not change while the entry is parked.
+package debug

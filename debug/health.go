@@ -1,0 +1,173 @@
+package debug
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/waitlist-go/waitlist/internal/health"
+	"github.com/waitlist-go/waitlist/internal/safetext"
+)
+
+const (
+	maxSummary = 100         // unhealthy peers, and logs at risk
+	staleAfter = time.Minute // a baseline this old says little about the present
+)
+
+// summary is what the page opens with. It covers the lists of all pages, whatever the filters.
+type summary struct {
+	Unhealthy []unhealthyView `json:"unhealthy_peers"`
+	AtRisk    []riskView      `json:"at_risk"`
+
+	TotalUnhealthy int `json:"total_unhealthy_peers"`
+	TotalAtRisk    int `json:"total_at_risk"`
+
+	interval time.Duration // age of the oldest baseline
+}
+
+// healthView is the health of one peer in one list.
+type healthView struct {
+	peer
+	State      string  `json:"state"`
+	Detail     string  `json:"detail"`
+	Reason     string  `json:"reason,omitempty"` // why it is down
+	Requests   uint64  `json:"requests,omitempty"`
+	Answers    uint64  `json:"answers,omitempty"`
+	Unanswered uint64  `json:"unanswered,omitempty"` // recent requests only
+	Match      string  `json:"match,omitempty"`
+	Lag        *uint64 `json:"lag,omitempty"`
+}
+
+// unhealthyView is a peer in the list where it is worst off.
+type unhealthyView struct {
+	healthView
+	List  string `json:"list"`
+	Lists int    `json:"lists"` // in how many it is unhealthy
+}
+
+// riskView is a log that a lagging member has left without redundancy.
+type riskView struct {
+	List string `json:"list"`
+	Risk risk   `json:"risk"`
+}
+
+// risk is the text of a health.Risk, and empty for Safe.
+type risk string
+
+func (r *reading) risk() risk {
+	if level := r.report.Risk(); level != health.Safe && !r.closed() {
+		return risk(level.String())
+	}
+	return ""
+}
+
+func (r risk) stalled() bool { return string(r) == health.Stalled.String() }
+
+// Sentence explains a risk that is not empty.
+func (r risk) Sentence() string {
+	if r.stalled() {
+		return "Commits are held up: the peers that keep up are not a quorum."
+	}
+	return "One more failure would stop commits."
+}
+
+func summarize(lists []*reading) summary {
+	type finding struct {
+		worst health.Peer
+		in    *reading
+		lists int
+	}
+	var findings []*finding
+	var atRisk []riskView
+	byLabel := map[string]*finding{} // not by id: lists may have different rosters
+	s := summary{Unhealthy: []unhealthyView{}, AtRisk: []riskView{}}
+	for _, r := range lists {
+		if len(r.report.Peers) > 0 {
+			s.interval = max(s.interval, r.report.Interval)
+		}
+		if r.report.Severity(0).Unhealthy == 0 || r.closed() {
+			continue
+		}
+		for _, p := range r.report.Peers {
+			if p.State == health.OK {
+				continue
+			}
+			label := r.peer(p.Peer).Label()
+			f := byLabel[label]
+			if f == nil {
+				f = new(finding)
+				byLabel[label], findings = f, append(findings, f)
+			}
+			f.lists++
+			if worstPeerFirst(p, f.worst) < 0 {
+				f.worst, f.in = p, r
+			}
+		}
+		if level := r.risk(); level.stalled() {
+			s.AtRisk = append(s.AtRisk, riskView{r.name, level})
+		} else if level != "" {
+			atRisk = append(atRisk, riskView{r.name, level})
+		}
+	}
+	s.TotalUnhealthy, s.TotalAtRisk = len(findings), len(s.AtRisk)+len(atRisk)
+	s.AtRisk = first(append(s.AtRisk, atRisk...), maxSummary)
+	slices.SortStableFunc(findings, func(a, b *finding) int { return worstPeerFirst(a.worst, b.worst) })
+	for _, f := range first(findings, maxSummary) {
+		s.Unhealthy = append(s.Unhealthy, unhealthyView{f.in.healthOf(f.worst), f.in.name, f.lists})
+	}
+	return s
+}
+
+// Caveat warns if peers were judged over so long a time that a recent failure may not show.
+func (s summary) Caveat() string {
+	if s.interval < staleAfter {
+		return ""
+	}
+	return fmt.Sprintf("Peers are judged over the last %s. Reload for their current state.", duration(s.interval))
+}
+
+// Elsewhere says in how many other lists the peer is unhealthy, if any.
+func (u unhealthyView) Elsewhere() string {
+	if u.Lists == 1 {
+		return ""
+	}
+	return " and " + plural(u.Lists-1, "other list")
+}
+
+func worstPeerFirst(a, b health.Peer) int {
+	return cmp.Or(cmp.Compare(b.State, a.State), cmp.Compare(b.Behind, a.Behind))
+}
+
+// health returns all peers of a list, worst first.
+func (r *reading) health() []healthView {
+	all := []healthView{}
+	for _, p := range slices.SortedStableFunc(slices.Values(r.report.Peers), worstPeerFirst) {
+		all = append(all, r.healthOf(p))
+	}
+	return all
+}
+
+func (r *reading) healthOf(p health.Peer) healthView {
+	v := healthView{peer: r.peer(p.Peer), State: p.State.String(), Requests: p.Requests, Answers: p.Answers}
+	switch {
+	case p.MatchKnown:
+		v.Match, v.Lag = r.match(p.Peer), &p.Behind
+		v.Detail = fmt.Sprintf("%s behind, at index %s", grouped(p.Behind), cmp.Or(v.Match, "unknown"))
+	case r.report.Log:
+		v.Detail = "match unknown: no ack in this term"
+	case p.State == health.Down:
+		v.Reason, v.Unanswered = safetext.Of(p.Down), p.Behind
+		v.Detail = v.Reason
+		if p.Behind > 0 {
+			v.Detail += "; no response to " + plural(p.Behind, "request")
+		}
+	case p.State == health.Silent:
+		v.Unanswered, v.Detail = p.Behind, "no response to "+plural(p.Behind, "request")
+	default:
+		v.Detail = plural(p.Answers, "response") + " to " + plural(p.Requests, "request")
+	}
+	return v
+}
+
+func first[T any](all []T, n int) []T { return all[:min(len(all), n)] }
