@@ -9,8 +9,7 @@ import (
 )
 
 // WaitTime is etcd's interface of the same name: goroutines wait until a logical deadline,
-// such as an applied index, is reached. All methods may be called by any number of
-// goroutines.
+// such as an applied index, is reached. It is safe for concurrent use.
 type WaitTime interface {
 	// Wait returns a channel that is closed once Trigger is called with this deadline or a
 	// later one. It is closed already if that has happened.
@@ -20,7 +19,7 @@ type WaitTime interface {
 }
 
 // TimeList is a [WaitTime] on a [waitlist.WatermarkList]. All waits for one deadline share
-// one entry and one channel, so that waits that nobody reads any more cost nothing. Make one
+// one entry and one channel, so abandoned waits cost nothing extra. Make one
 // with [NewTimeList] or [NewTimeListWith].
 type TimeList struct {
 	// mu is held during all of Wait and Trigger. So a Wait that has returned is seen by every
@@ -42,7 +41,7 @@ var _ WaitTime = (*TimeList)(nil)
 func NewTimeList() *TimeList { return NewTimeListWith(waitlist.Options{}) }
 
 // NewTimeListWith makes a [TimeList] with a name and with hooks. It ignores Timeout,
-// ManualSweep, Capacity and Executor of opts: waits never expire and are never refused, and
+// ManualSweep, Capacity and Executor of opts: waits never expire and are never rejected, and
 // Trigger has closed the channels when it returns. A hook must not call Wait or Trigger of
 // this list, whose lock is held.
 func NewTimeListWith(opts waitlist.Options) *TimeList {
@@ -82,7 +81,7 @@ func (l *TimeList) Wait(deadline uint64) <-chan struct{} {
 }
 
 // Trigger implements [WaitTime]. A deadline lower than an earlier one changes nothing. It
-// costs what it releases.
+// visits only the deadlines that it releases.
 func (l *TimeList) Trigger(deadline uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -111,10 +110,10 @@ func (l *TimeList) release(out waitlist.Outcome[uint64]) {
 // Name returns the name from the options.
 func (l *TimeList) Name() string { return l.list.Name() }
 
-// Len returns for how many deadlines there are waits.
+// Len returns the number of deadlines being waited for.
 func (l *TimeList) Len() int { return l.list.Len() }
 
-// Stats returns the list's books. A deadline with any number of waits counts once.
+// Stats returns the list's counters. A deadline with any number of waits counts once.
 func (l *TimeList) Stats() waitlist.Stats { return l.list.Stats() }
 
 // Oldest returns the n deadlines that have been waited for longest, oldest first.

@@ -9,15 +9,15 @@ import (
 )
 
 // Wait is etcd's interface of the same name: goroutines wait for an id until it is triggered.
-// All methods may be called by any number of goroutines.
+// It is safe for concurrent use.
 type Wait interface {
 	// Register returns the channel on which the value of Trigger for the same id arrives.
 	// The channel is closed after the value. Register panics if the id is registered.
 	Register(id uint64) <-chan any
-	// Trigger sends x to who has registered the id, and never blocks. It does nothing if the
+	// Trigger sends x on the id's channel and never blocks. It does nothing if the
 	// id is not registered.
 	Trigger(id uint64, x any)
-	// IsRegistered tells whether the id is registered and not yet triggered.
+	// IsRegistered reports whether the id is registered and not yet triggered.
 	IsRegistered(id uint64) bool
 }
 
@@ -31,9 +31,9 @@ var _ Wait = (*List)(nil)
 // New makes a Wait, as etcd's New does.
 func New() Wait { return NewWith(waitlist.Options{}) }
 
-// NewWith makes a [List] with a name, with hooks and with a number of shards. It ignores
+// NewWith makes a [List] with a name, hooks or a shard count. It ignores
 // Timeout, ManualSweep, Capacity and Executor of opts: registered ids never expire and are
-// never refused, and Trigger has sent its value when it returns. Without an OnEnd and a
+// never rejected, and Trigger has sent its value when it returns. Without an OnEnd and a
 // Clock the system's time is read at most every 10 ms, so ages are exact to 10 ms.
 func NewWith(opts waitlist.Options) *List {
 	return &List{waitlist.New[uint64](own(opts))}
@@ -49,7 +49,7 @@ func own(opts waitlist.Options) waitlist.Options {
 	return opts
 }
 
-// external is the rule of every entry: no peer decides it, Trigger does.
+// external is the quorum of every entry: no peer decides it, Trigger does.
 var external = waitlist.External()
 
 // Register implements [Wait].
@@ -69,7 +69,7 @@ func (l *List) Register(id uint64) <-chan any {
 	return ch
 }
 
-// Trigger implements [Wait]. The books count a nil x as Failed: that is how a server gives up.
+// Trigger implements [Wait]. A nil x, with which a server abandons a wait, counts as Failed.
 func (l *List) Trigger(id uint64, x any) {
 	if x == nil {
 		l.list.Fail(id, nil)
@@ -87,8 +87,8 @@ func (l *List) Name() string { return l.list.Name() }
 // Len returns how many ids are registered.
 func (l *List) Len() int { return l.list.Len() }
 
-// Stats returns the list's books: what is registered is Parked, what was triggered is
-// Completed, or Failed if the value was nil, and what was registered already is Refused.
+// Stats returns the list's counters. Registered ids are Parked, triggered ones are Completed
+// (Failed if the value was nil), and duplicate registrations are Refused.
 func (l *List) Stats() waitlist.Stats { return l.list.Stats() }
 
 // Oldest returns the n ids that have been registered longest, oldest first.
