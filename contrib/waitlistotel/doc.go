@@ -1,60 +1,73 @@
-// Package waitlistotel shows waiting lists to OpenTelemetry. Metrics tell what is parked, how
-// requests end, and which peer holds them up. Events tell the same on the span of a request.
+// Package waitlistotel exports waiting lists to OpenTelemetry: metrics on requests and
+// peer health, and events on the span of each request.
 //
 //	metrics, err := waitlistotel.New(waitlistotel.Options{})
-//	writes := waitlist.New[string](metrics.Instrument(waitlist.Options{Name: "writes"}))
+//	writes := waitlist.New[string](metrics.Instrument(waitlist.Options{Name: "writes", TrackPeers: true}))
 //	waitlistotel.Watch(metrics, writes)
 //
 //	err = writes.Add(key, quorum, waitlistotel.Traced(ctx, done))
 //
-// [Metrics] serves any number of lists, of both kinds and with any type of key.
-// [Metrics.Instrument] adds the hook that feeds the histogram and the counters per peer;
-// [Watch] adds the list whose [waitlist.Stats] are read at each collection. [Traced] and
-// [Record] need no Metrics.
+// One [Metrics] serves any number of lists. [Metrics.Instrument] installs the hook that
+// records each request as it ends, and [Watch] reads a list at each collection. [Traced] and
+// [Record] work without Metrics.
 //
 // # Metrics
 //
-// Every metric has the attribute list, which is [waitlist.Options].Name. Lists of one name
-// are added up.
+// Every metric has the attribute list, which is [waitlist.Options].Name. Lists of the same name
+// are summed; ages and peer gauges take the maximum. The third column has the other attributes.
 //
-//	waitlist.parked            up-down counter  parked now
-//	waitlist.running           up-down counter  callbacks that have not returned
-//	waitlist.settling          up-down counter  ended, and late answers are still collected
-//	waitlist.oldest.age        gauge, s         age of the oldest parked request; 0 if there is none
-//	waitlist.added             counter          parked so far
-//	waitlist.joined            counter          those of them that joined a parked request
-//	waitlist.ended             counter          ended, by end
-//	waitlist.refused           counter          calls that parked nothing
-//	waitlist.ignored_acks      counter          answers that changed nothing, by result
-//	waitlist.reminders         counter          reminders that were called
-//	waitlist.callback.panics   counter          panics of callbacks
-//	waitlist.wait.duration     histogram, s     from Add to the end, by end
-//	waitlist.peer.decided      counter          answers that ended a request, by peer and end
-//	waitlist.peer.missing      counter          no answer when a request failed, by peer and end
-//	waitlist.peer.refused      counter          refusals found when a request ended, by peer
+//	waitlist.parked                      up-down                  requests parked now
+//	waitlist.running                     up-down                  callbacks that have not returned
+//	waitlist.settling                    up-down                  ended, still collecting late responses
+//	waitlist.retained                    up-down                  entries and outcomes kept for retries
+//	waitlist.oldest.age                  gauge, s                 age of the oldest parked request, or 0
+//	waitlist.added                       counter                  requests parked
+//	waitlist.joined                      counter                  those that joined another
+//	waitlist.ended                       counter       end        requests ended
+//	waitlist.refused                     counter                  calls rejected
+//	waitlist.ignored_acks                counter       result     responses that changed nothing
+//	waitlist.reminders                   counter                  Remind callbacks called
+//	waitlist.callback.panics             counter                  panics of callbacks
+//	waitlist.wait.duration               histogram, s  end        time from Add to the end
+//	waitlist.peer.decided                counter       peer, end  responses that ended a request
+//	waitlist.peer.missing                counter       peer, end  requests that failed without its response
+//	waitlist.peer.refused                counter       peer       requests that it nacked or was down for
+//	waitlist.peer.requests               counter       peer       requests that named it (TrackPeers)
+//	waitlist.peer.responses              counter       peer       its acks and nacks (TrackPeers)
+//	waitlist.peer.down                   gauge         peer       1 between PeerDown and PeerUp
+//	waitlist.peer.lag                    gauge         peer       indexes behind; absent if unknown
+//	waitlist.peer.lagging                gauge         peer       1 if more than a collection interval behind
+//	waitlist.quorum.at_risk              up-down                  logs with a lagging member and none to spare
+//	waitlist.worst_list.oldest.age       gauge, s                 ten worst lists: age of the oldest request
+//	waitlist.worst_list.unhealthy_peers  gauge                    ten worst lists: peers down, silent or lagging
+//	waitlist.worst_list.failure          gauge                    ten worst lists: share of calls that fail
 //
-// A Prometheus exporter translates them into the names and labels of package
-// waitlistprom, so that its dashboard and its alert rules serve here too. For exponential
-// histograms set a view of the SDK.
+// A Prometheus exporter translates these to the names of package waitlistprom, so its
+// dashboard and alert rules apply. For an exponential histogram, configure an SDK view.
 //
-// # Bounds
+// # Cardinality
 //
-// The attribute end has one value for each [waitlist.End], the attribute result one for each
-// kind of answer that changes nothing. The attributes peer and list are bounded by
-// [Options].MaxPeers and MaxLists. The first values are kept; all later ones share the value
-// "other". The SDK has a limit of its own, of 2,000 combinations of attributes for each
-// instrument: see WithCardinalityLimit there.
+// [Options].MaxLists and MaxPeers bound the attributes list and peer; further values share
+// "other". The worst_list metrics name up to ten unhealthy lists, even those in "other".
+//
+// A forgotten list frees its name, except in wait.duration, peer.decided, peer.missing and
+// peer.refused. OpenTelemetry cannot delete the series of a synchronous instrument, so those
+// four keep the first MaxLists names.
+//
+// The SDK also limits each instrument to 2,000 attribute sets; see its WithCardinalityLimit.
 //
 // # Spans
 //
-// [Traced] and [Record] add up to three events to the span of a request:
+// [Traced] and [Record] add these events when the request ends:
 //
-//	waitlist.parked    waitlist.key                            at the time of Add
-//	waitlist.decided   waitlist.peer                           if an answer ended the request
+//	waitlist.parked    waitlist.key                            stamped with the time of Add
+//	waitlist.decided   waitlist.peer                           if a response ended the request
 //	waitlist.ended     waitlist.end, .acked, .refused,         peers by name
 //	                   .missing, .error
-//	waitlist.refused   waitlist.error                          instead: nothing was parked
+//	waitlist.refused   waitlist.error                          alone, if a Wait was rejected
 //
-// They are added when the request ends, the first with its own earlier time. They do not end
-// the span and set no status: both are the caller's.
+// If a response ended the request, decided and ended carry its time, however late an Executor
+// runs the callback. Other ends carry the time at which they are recorded.
+// Keys and errors are printed as in the list's logs. Ending the span and setting its status
+// are left to the caller.
 package waitlistotel

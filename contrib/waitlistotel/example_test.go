@@ -23,7 +23,7 @@ func Example() {
 	if err != nil {
 		panic(err)
 	}
-	writes := waitlist.New[string](metrics.Instrument(waitlist.Options{Name: "writes", Timeout: time.Second}))
+	writes := waitlist.New[string](metrics.Instrument(waitlist.Options{Name: "writes", Timeout: time.Second, TrackPeers: true}))
 	waitlistotel.Watch(metrics, writes)
 
 	_ = writes.Add("a", waitlist.Majority(1, 2, 3), func(waitlist.Outcome[string]) {})
@@ -34,7 +34,11 @@ func Example() {
 	_ = reader.Collect(context.Background(), &all)
 	for _, m := range all.ScopeMetrics[0].Metrics {
 		if sum, ok := m.Data.(metricdata.Sum[int64]); ok && m.Name == "waitlist.peer.decided" {
-			fmt.Println(m.Name, sum.DataPoints[0].Attributes.Encoded(attribute.DefaultEncoder()), sum.DataPoints[0].Value)
+			for _, p := range sum.DataPoints {
+				if p.Value > 0 {
+					fmt.Println(m.Name, p.Attributes.Encoded(attribute.DefaultEncoder()), p.Value)
+				}
+			}
 		}
 	}
 	// Output: waitlist.peer.decided end=reached,list=writes,peer=3 1

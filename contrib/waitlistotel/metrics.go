@@ -1,7 +1,6 @@
 package waitlistotel
 
 import (
-	"context"
 	"fmt"
 
 	"go.opentelemetry.io/otel"
@@ -25,104 +24,77 @@ type Options struct {
 	// MaxLists is how many values the attribute list may have besides "other". Zero means 100.
 	MaxLists int
 
-	// PeerName gives the attribute value of a peer. It may be called by any goroutine that
-	// ends requests, and more than once for a peer. Several peers may have one name, such as
-	// their zone. Nil means the decimal id. See also [RosterNames].
+	// PeerName returns the attribute value for a peer; see [RosterNames]. It must be safe for
+	// concurrent use. Peers may share a name, such as their zone. If it panics, the decimal
+	// id is used. Nil means a fanout group's own names for its list, and decimal ids otherwise.
 	PeerName func(waitlist.PeerID) string
 
-	// Buckets are the upper bounds of the histogram's buckets, in seconds, where no view of
-	// the SDK says otherwise. Nil means 15 buckets from 0.5 ms to 30 s.
+	// Buckets are the histogram's upper bounds in seconds, strictly increasing. An SDK view
+	// overrides them. Nil means 15 buckets from 0.5 ms to 30 s.
 	Buckets []float64
 }
 
-const (
-	defaultPeers = 100
-	defaultLists = 100
-)
-
-var defaultBuckets = []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30}
-
-// Metrics are the instruments of the lists that it watches. Make one with [New], and pass
-// the options of each list through [Metrics.Instrument]. All methods may be called by any
-// number of goroutines.
+// Metrics holds the instruments for any number of lists. Create it with [New], and use
+// [Metrics.Instrument] and [Watch] for each list. It is safe for concurrent use.
 type Metrics struct {
-	books        *watch.Books
-	ends         *ends
+	lists        *watch.Collector
 	registration metric.Registration
 }
 
-// New makes the instruments. It returns an error if the meter provider refuses one. It
-// panics if a bound is negative, naming the field.
+// New creates the instruments. It returns an error if the meter provider rejects one, or
+// Buckets is not strictly increasing. It panics if a limit is negative, naming the field.
 func New(opts Options) (*Metrics, error) {
-	peers := bound("MaxPeers", opts.MaxPeers, defaultPeers)
-	lists := bound("MaxLists", opts.MaxLists, defaultLists)
-	if opts.Buckets == nil {
-		opts.Buckets = defaultBuckets
+	maxPeers := watch.Limit("waitlistotel: Options.MaxPeers", opts.MaxPeers)
+	maxLists := watch.Limit("waitlistotel: Options.MaxLists", opts.MaxLists)
+	buckets, err := watch.Buckets(opts.Buckets)
+	if err != nil {
+		return nil, fmt.Errorf("waitlistotel: %w", err)
 	}
 	if opts.MeterProvider == nil {
 		opts.MeterProvider = otel.GetMeterProvider()
 	}
 	meter := opts.MeterProvider.Meter(scope)
-
-	m := &Metrics{books: watch.NewBooks(lists)}
-	var err error
-	if m.ends, err = newEnds(meter, watch.NewPeers(peers, opts.PeerName), opts.Buckets); err != nil {
-		return nil, err
-	}
-	s, err := newStats(meter)
+	ends, err := newEnds(meter, buckets, maxLists)
 	if err != nil {
 		return nil, err
 	}
-	m.registration, err = meter.RegisterCallback(func(_ context.Context, o metric.Observer) error {
-		for _, sum := range m.books.Sums() {
-			s.observe(o, sum)
-		}
-		return nil
-	}, s.all...)
+	lists := watch.NewCollector(watch.Config{MaxLists: maxLists, MaxPeers: maxPeers, PeerName: opts.PeerName, NewSink: ends.newSink})
+	registration, err := observe(meter, lists)
 	if err != nil {
 		return nil, err
 	}
-	return m, nil
+	return &Metrics{lists, registration}, nil
 }
 
-func bound(field string, n, otherwise int) int {
-	switch {
-	case n < 0:
-		panic(fmt.Sprintf("waitlistotel: Options.%s is negative: %d", field, n))
-	case n == 0:
-		return otherwise
-	}
-	return n
-}
-
-// Close ends the reading of statistics. The hooks of [Metrics.Instrument] go on.
+// Close stops reading the watched lists. The hooks of [Metrics.Instrument] keep recording.
 func (m *Metrics) Close() error { return m.registration.Unregister() }
 
-// Instrument returns opts with an OnEnd that feeds the histogram and the counters per peer,
-// under the list's Name. An OnEnd that opts had is called after it. Make the list with
-// what it returns, and pass the list to [Watch]. The options may serve for several lists.
+// Instrument returns opts with an OnEnd that feeds the histogram and the per-peer counters
+// under opts.Name, and then calls the OnEnd that opts had. Create one or more lists with the
+// result and pass each to [Watch]. Set opts.TrackPeers to detect silent peers.
 func (m *Metrics) Instrument(opts waitlist.Options) waitlist.Options {
-	return m.books.Instrument(opts, m.ends.newHook)
+	return m.lists.Instrument(opts)
 }
 
-// List is what [Watch] reads. [*waitlist.WaitingList] and [*waitlist.WatermarkList] have it.
+// List is what [Watch] reads. [*waitlist.WaitingList] and [*waitlist.WatermarkList] implement
+// it. For peer health, a wrapper must also forward Peers, or Quorum, Watermark and Match.
 type List[K comparable] interface {
 	Name() string
 	Stats() waitlist.Stats
 	Oldest(n int) []waitlist.Parked[K]
 }
 
-// Watch reads the statistics of a list at each collection, under the list's name, until forget
-// is called. Watching a list twice is watching it once, and the first forget ends it. Do not watch a
-// list again after that: what it had counted would be added twice.
+// Watch reads a list's statistics and peers at each collection until forget is called. Ages are
+// measured by the Clock that [Metrics.Instrument] saw under the list's name, if any.
 //
-// Call forget once the list is closed, if it ends before the process does: m keeps it alive
-// until then. What the list has counted stays in the counters, which never fall.
+// Call forget after closing the list: m keeps it alive until then. Its counts stay in the
+// counters, which never fall. Forgetting the last list of a name frees the name: its series
+// end when a new name needs their place under [Options].MaxLists.
 //
-// The age of the oldest request is told by the Clock that [Metrics.Instrument] saw with
-// this name, else by the system's clock.
+// Watching a list twice counts it once, and the first forget ends both. Do not watch it again
+// after that, or its counts are added twice.
 func Watch[K comparable](m *Metrics, list List[K]) (forget func()) {
-	return watch.Watch(m.books, watch.List[K](list))
+	return watch.Watch(m.lists, watch.List[K](list))
 }
 
 // RosterNames returns a function that looks the names of peers up in a roster, for

@@ -3,6 +3,7 @@ package waitlistotel_test
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -31,6 +32,10 @@ func TestBounds_PeersAndListsBeyondTheBoundAreOther(t *testing.T) {
 		require.Contains(t, c.values(name, "peer"), "other", name)
 	}
 	for _, name := range c.names() {
+		if strings.HasPrefix(name, "waitlist.worst_list.") {
+			require.Len(t, c.values(name, "list"), 10, name)
+			continue
+		}
 		require.Subset(t, []string{"list0", "list1", "other"}, c.values(name, "list"), name)
 	}
 	require.EqualValues(t, 298, c["waitlist.added list=other"])
@@ -94,4 +99,24 @@ func TestNew_UsesTheGlobalProviderIfNoneIsGiven(t *testing.T) {
 	m, err := waitlistotel.New(waitlistotel.Options{})
 	require.NoError(t, err)
 	require.NoError(t, m.Close())
+}
+
+func TestNew_RejectsBucketsThatDoNotIncrease(t *testing.T) {
+	_, err := waitlistotel.New(waitlistotel.Options{Buckets: []float64{.1, 1, 1, 10}})
+	require.EqualError(t, err, "waitlistotel: Options.Buckets is not strictly increasing: 1 at index 2")
+}
+
+func TestForget_FreesTheNameAndSeriesStayBounded(t *testing.T) {
+	m, reader := meter(t, waitlistotel.Options{MaxLists: 2})
+	var c collected
+	for i := range 10 {
+		list := waitlist.New[int](m.Instrument(waitlist.Options{Name: fmt.Sprint(i)}))
+		forget := waitlistotel.Watch(m, list)
+		require.NoError(t, list.Add(1, waitlist.All(1), drop))
+		list.Ack(1, 1)
+		c = collect(t, reader)
+		forget()
+	}
+	require.Equal(t, []string{"8", "9"}, c.values("waitlist.added", "list"))
+	require.Equal(t, []string{"0", "1", "other"}, c.values("waitlist.wait.duration", "list"))
 }

@@ -2,9 +2,7 @@ package waitlistotel
 
 import (
 	"context"
-	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
@@ -12,9 +10,11 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/internal/watch"
+	"github.com/waitlist-go/waitlist/internal/safetext"
+	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
-// SpanOption changes what [Traced] and [Record] tell.
+// SpanOption changes what [Traced] and [Record] report.
 type SpanOption func(*span)
 
 // WithPeerName makes events name peers by f instead of by their decimal ids. Use it with
@@ -23,11 +23,10 @@ func WithPeerName(f func(waitlist.PeerID) string) SpanOption {
 	return func(s *span) { s.peerName = f }
 }
 
-// Traced returns a callback that adds events to the span of ctx, which tell how the request
-// went, and then calls done. Pass it to Add in place of done. The span must not end before
-// the request does: an ended span takes no events.
+// Traced wraps done in a callback that first records the request's events on the span of ctx.
+// Pass it to Add in place of done. Keep the span open until then: an ended span drops events.
 //
-// A ctx without a span that records gets done itself back, and nil gets nil.
+// It returns done itself if done is nil or the span is not recording.
 func Traced[K comparable](ctx context.Context, done waitlist.Callback[K], opts ...SpanOption) waitlist.Callback[K] {
 	if done == nil || !trace.SpanFromContext(ctx).IsRecording() {
 		return done
@@ -38,8 +37,8 @@ func Traced[K comparable](ctx context.Context, done waitlist.Callback[K], opts .
 	}
 }
 
-// Record adds events to the span of ctx, which tell how a request went. Call it with what a
-// Wait has returned; [Traced] does for a callback.
+// Record adds a request's events to the span of ctx. Call it with the outcome of a Wait; for
+// a callback, use [Traced].
 func Record[K comparable](ctx context.Context, out waitlist.Outcome[K], opts ...SpanOption) {
 	s := span{Span: trace.SpanFromContext(ctx)}
 	if !s.IsRecording() {
@@ -52,14 +51,17 @@ func Record[K comparable](ctx context.Context, out waitlist.Outcome[K], opts ...
 		s.event("waitlist.refused", time.Now(), s.failure(out.Err)...)
 		return
 	}
-	now := time.Now()
-	// Since may come from readings of the monotonic clock: now and the time passed are right
-	// also if the wall clock was set meanwhile.
-	s.event("waitlist.parked", now.Add(-now.Sub(out.Since)), attribute.String("waitlist.key", text(out.Key)))
-	if peer, ok := out.Tally.Decider(); ok {
-		s.event("waitlist.decided", now, attribute.String("waitlist.peer", s.name(peer)))
+	// Subtracting the monotonic age keeps parked right even if the wall clock was set meanwhile.
+	ended := time.Now()
+	parked := ended.Add(-ended.Sub(out.Since))
+	if waited, ok := seam.Waited(out); ok {
+		ended = parked.Add(waited) // an executor may run this much later
 	}
-	s.event("waitlist.ended", now, s.ended(out.End, out.Tally, out.Err)...)
+	s.event("waitlist.parked", parked, attribute.String("waitlist.key", safetext.Of(out.Key)))
+	if peer, ok := out.Tally.Decider(); ok {
+		s.event("waitlist.decided", ended, attribute.String("waitlist.peer", s.name(peer)))
+	}
+	s.event("waitlist.ended", ended, s.ended(out.End, out.Tally, out.Err)...)
 }
 
 // span is the span of one request.
@@ -100,29 +102,12 @@ func (s *span) failure(err error) []attribute.KeyValue {
 	if err == nil {
 		return nil
 	}
-	return []attribute.KeyValue{attribute.String("waitlist.error", text(err))}
+	return []attribute.KeyValue{attribute.String("waitlist.error", safetext.Of(err))}
 }
 
 func (s *span) name(peer waitlist.PeerID) string {
 	if s.peerName == nil {
 		return strconv.FormatUint(uint64(peer), 10)
 	}
-	return text(s.peerName(peer))
-}
-
-// maxText is the most bytes that text returns.
-const maxText = 1024
-
-// text returns a value as text that every exporter takes. It never panics.
-func text(v any) (s string) {
-	defer func() { // fmt catches a panic, but not that of what the panic's value prints
-		if recover() != nil {
-			s = fmt.Sprintf("%T", v)
-		}
-	}()
-	s = fmt.Sprint(v)
-	if len(s) > maxText {
-		s = strings.ToValidUTF8(s[:maxText-len("…")], "") + "…"
-	}
-	return strings.ToValidUTF8(s, "\uFFFD")
+	return safetext.Of(s.peerName(peer))
 }

@@ -175,8 +175,8 @@ func TestTraced_HostileKeysAndNamesAreText(t *testing.T) {
 			}
 		}
 	}
-	require.Equal(t, "k\uFFFD", events[0].attributes["waitlist.key"])
-	require.Equal(t, "p\uFFFD", events[1].attributes["waitlist.peer"])
+	require.Equal(t, `k\xff`, events[0].attributes["waitlist.key"])
+	require.Equal(t, `p\xff`, events[1].attributes["waitlist.peer"])
 }
 
 func TestTraced_CallsBackAlsoIfANameCannotBeTold(t *testing.T) {
@@ -202,7 +202,7 @@ func TestTraced_AKeyThatPanicsTwiceIsText(t *testing.T) {
 		require.NoError(t, list.Add(panics{panics{"x"}}, waitlist.All(1), waitlistotel.Traced(ctx, drop[any])))
 		list.FailAll(nil)
 	})
-	require.Equal(t, "waitlistotel_test.panics", events[0].attributes["waitlist.key"])
+	require.Equal(t, "waitlistotel_test.panics(PANIC)", events[0].attributes["waitlist.key"])
 }
 
 func TestTraced_ALongKeyIsCut(t *testing.T) {
@@ -213,8 +213,7 @@ func TestTraced_ALongKeyIsCut(t *testing.T) {
 		list.Ack(key, 1)
 	})
 	key := events[0].attributes["waitlist.key"].(string)
-	require.LessOrEqual(t, len(key), 1024)
-	require.Equal(t, strings.Repeat("é", 510)+"…", key)
+	require.Equal(t, strings.Repeat("é", 512)+"…", key)
 }
 
 func TestTraced_ASpanThatHasEndedTakesNoHarm(t *testing.T) {
@@ -226,4 +225,32 @@ func TestTraced_ASpanThatHasEndedTakesNoHarm(t *testing.T) {
 	span.End()
 	list.Ack(1, 1)
 	require.True(t, called)
+}
+
+func TestRecord_CyclicAndBinaryKeysLookAsTheyDoInLogs(t *testing.T) {
+	loop := map[string]any{}
+	loop["self"] = loop
+	for key, want := range map[any]string{&loop: "*map[string]interface {}(…)", "\xfe": `\xfe`, "\xff": `\xff`} {
+		events := traced(t, func(ctx context.Context) {
+			waitlistotel.Record(ctx, waitlist.Outcome[any]{Key: key, End: waitlist.EndReached, Since: time.Now()})
+		})
+		require.Equal(t, want, events[0].attributes["waitlist.key"])
+	}
+}
+
+func TestTraced_ASlowExecutorDoesNotMoveTheDecision(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		list := waitlist.New[int](waitlist.Options{Executor: func(f func()) { time.AfterFunc(500*time.Millisecond, f) }})
+		events := traced(t, func(ctx context.Context) {
+			require.NoError(t, list.Add(1, waitlist.All(1), waitlistotel.Traced(ctx, drop[int])))
+			time.Sleep(20 * time.Millisecond)
+			list.Ack(1, 1)
+			time.Sleep(time.Second)
+		})
+		require.Len(t, events, 3)
+		for _, e := range events[1:] {
+			require.Equal(t, 20*time.Millisecond, e.at.Sub(events[0].at), e.name)
+		}
+		require.NoError(t, list.Close())
+	})
 }

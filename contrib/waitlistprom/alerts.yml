@@ -1,12 +1,88 @@
-# Alert rules for waiting lists. Thresholds are a start: set them to what your clients bear.
+# Alert rules for waiting lists. Adjust the thresholds to your service.
 # Checked and tested with promtool; see alerts_test.yml.
 groups:
   - name: waitlist
     rules:
+      # Lists whose requests wait long and time out by design are exempt from the alerts on
+      # timeouts, ended sessions, age, and missing or silent peers. Put "longpoll" in the name
+      # of such a list, or add its name to this pattern.
+      - record: list:waitlist_parked:exempt
+        expr: max by (job, instance, list) (waitlist_parked{list=~"(?i).*long.?poll.*"})
+
+      - alert: WaitlistPeerDown
+        expr: |
+          max by (job, instance, list, peer) (waitlist_peer_down) == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: Peer {{ $labels.peer }} of {{ $labels.list }} is down.
+          description: The debug page shows the reason. If the peer has left for good, call PeerUp to retire it.
+
+      - alert: WaitlistPeerSilent
+        expr: |
+          sum by (job, instance, list, peer) (increase(waitlist_peer_requests_total[5m])) > 0
+            and sum by (job, instance, list, peer) (increase(waitlist_peer_responses_total[5m])) == 0
+            unless on (job, instance, list, peer) waitlist_peer_down == 1
+            unless on (job, instance, list) list:waitlist_parked:exempt
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: Peer {{ $labels.peer }} of {{ $labels.list }} does not respond.
+          description: It gets requests and sends neither acks nor nacks. The quorum may still hide this from clients.
+
+      - alert: WaitlistPeerNacks
+        expr: |
+          sum by (job, instance, list, peer) (rate(waitlist_peer_refused_total[5m]))
+            > 0.5 * (sum by (job, instance, list, peer) (rate(waitlist_peer_requests_total[5m])) > 0)
+            unless on (job, instance, list, peer) waitlist_peer_down == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Peer {{ $labels.peer }} nacks most requests in {{ $labels.list }}.
+          description: It fails fast, as with a refused connection or a full disk. The quorum may still hide this from clients.
+
+      - alert: WaitlistPeerLagging
+        expr: |
+          max by (job, instance, list, peer) (waitlist_peer_lagging) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Peer {{ $labels.peer }} lags in {{ $labels.list }}.
+          description: It stays more than one scrape interval behind the log. waitlist_peer_lag shows how far.
+
+      - alert: WaitlistQuorumAtRisk
+        expr: |
+          sum by (job, instance, list) (waitlist_quorum_at_risk) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: One more failure would stop commits in {{ $labels.list }}.
+          description: A member lags and no other can be spared. Do not restart another until it has caught up.
+
+      - alert: WaitlistRequestsFail
+        expr: |
+          sum by (job, instance, list) (
+            rate(waitlist_ended_total{end=~"failed|send_failed|truncated|closed"}[5m])
+              or (rate(waitlist_ended_total{end="session_ended"}[5m])
+                unless on (job, instance, list) list:waitlist_parked:exempt)
+          ) > 0.05 * sum by (job, instance, list) (rate(waitlist_ended_total[5m]))
+        for: 10m # outlasts the burst of one leader change
+        labels:
+          severity: warning
+        annotations:
+          summary: More than 5% of the requests in {{ $labels.list }} fail on this node.
+          description: Sends fail, sessions end, or the application aborts requests. See waitlist_ended_total by end.
+
       - alert: WaitlistRequestsTimeOut
         expr: |
           sum by (job, instance, list) (rate(waitlist_ended_total{end=~"timed_out|canceled"}[5m]))
             > 0.01 * sum by (job, instance, list) (rate(waitlist_ended_total[5m]))
+            unless on (job, instance, list) list:waitlist_parked:exempt
         for: 5m
         labels:
           severity: warning
@@ -25,6 +101,7 @@ groups:
             and on (job, instance, list)
           sum by (job, instance, list) (rate(waitlist_ended_total{end=~"timed_out|canceled"}[5m]))
             > 0.01 * sum by (job, instance, list) (rate(waitlist_ended_total[5m]))
+            unless on (job, instance, list) list:waitlist_parked:exempt
         for: 5m
         labels:
           severity: warning
@@ -63,7 +140,9 @@ groups:
             errors of Add tell which.
 
       - alert: WaitlistOldestTooOld
-        expr: max by (job, instance, list) (waitlist_oldest_age_seconds) > 600
+        expr: |
+          max by (job, instance, list) (waitlist_oldest_age_seconds) > 600
+            unless on (job, instance, list) list:waitlist_parked:exempt
         labels:
           severity: critical
         annotations:
@@ -75,11 +154,12 @@ groups:
 
       - alert: WaitlistCallbacksBlock
         expr: |
-          min_over_time(waitlist_running[10m]) > 100
+          waitlist_running > 100
             or
-          (min_over_time(waitlist_running[10m]) > 0
+          (waitlist_running > 0
             and on (job, instance, list)
-          sum by (job, instance, list) (increase(waitlist_ended_total[10m])) == 0)
+          sum by (job, instance, list) (increase(waitlist_ended_total[5m])) == 0)
+        for: 10m
         labels:
           severity: critical
         annotations:

@@ -21,8 +21,19 @@ tests:
       - {series: 'waitlist_ignored_acks_total{job="node", instance="a", list="writes", result="unknown"}', values: '0+6000x40'}
       - {series: 'waitlist_ignored_acks_total{job="node", instance="a", list="writes", result="not_member"}', values: '0x40'}
       - {series: 'waitlist_ignored_acks_total{job="node", instance="a", list="writes", result="beyond"}', values: '0x40'}
+      - {series: 'waitlist_peer_requests_total{job="node", instance="a", list="writes", peer="n3"}', values: '100+6000x40'}
+      - {series: 'waitlist_peer_responses_total{job="node", instance="a", list="writes", peer="n3"}', values: '0+6000x40'}
+      - {series: 'waitlist_peer_down{job="node", instance="a", list="writes", peer="n3"}', values: '0x29 1 0x9'}
+      - {series: 'waitlist_peer_lagging{job="node", instance="a", list="writes", peer="n3"}', values: '0x28 1 1 0x9'}
+      - {series: 'waitlist_quorum_at_risk{job="node", instance="a", list="writes"}', values: '0x28 1 1 0x9'}
+      - {series: 'waitlist_ended_total{job="node", instance="a", list="writes", end="failed"}', values: '0x26 5000x13'}
     alert_rule_test:
       - {eval_time: 30m, alertname: WaitlistRequestsTimeOut, exp_alerts: []}
+      - {eval_time: 30m, alertname: WaitlistPeerDown, exp_alerts: []}
+      - {eval_time: 30m, alertname: WaitlistPeerSilent, exp_alerts: []}
+      - {eval_time: 30m, alertname: WaitlistPeerLagging, exp_alerts: []}
+      - {eval_time: 30m, alertname: WaitlistQuorumAtRisk, exp_alerts: []}
+      - {eval_time: 30m, alertname: WaitlistRequestsFail, exp_alerts: []}
       - {eval_time: 30m, alertname: WaitlistPeerMissing, exp_alerts: []}
       - {eval_time: 30m, alertname: WaitlistUnreachable, exp_alerts: []}
       - {eval_time: 30m, alertname: WaitlistOldestTooOld, exp_alerts: []}
@@ -210,3 +221,73 @@ tests:
               summary: Peers outside the quorum acknowledge requests in log.
               description: >-
                 Learners do so by design. Else the nodes do not agree on who is a member.
+
+  - name: unhealthy peers and failing sends
+    interval: 1m
+    input_series:
+      - {series: 'waitlist_peer_down{job="node", instance="a", list="writes", peer="n1"}', values: '1x40'}
+      - {series: 'waitlist_peer_requests_total{job="node", instance="a", list="writes", peer="n1"}', values: '0+60x40'}
+      - {series: 'waitlist_peer_responses_total{job="node", instance="a", list="writes", peer="n1"}', values: '0x40'}
+      - {series: 'waitlist_peer_requests_total{job="node", instance="a", list="writes", peer="n2"}', values: '0+60x40'}
+      - {series: 'waitlist_peer_responses_total{job="node", instance="a", list="writes", peer="n2"}', values: '0x40'}
+      - {series: 'waitlist_peer_lagging{job="node", instance="a", list="writes", peer="n3"}', values: '1x40'}
+      - {series: 'waitlist_quorum_at_risk{job="node", instance="a", list="writes"}', values: '1x40'}
+      - {series: 'waitlist_ended_total{job="node", instance="a", list="writes", end="send_failed"}', values: '0+60x40'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: WaitlistPeerDown
+        exp_alerts:
+          - exp_labels: {severity: warning, job: node, instance: a, list: writes, peer: n1}
+            exp_annotations:
+              summary: Peer n1 of writes is down.
+              description: The debug page shows the reason. If the peer has left for good, call PeerUp to retire it.
+      - eval_time: 15m
+        alertname: WaitlistPeerSilent
+        exp_alerts:
+          - exp_labels: {severity: warning, job: node, instance: a, list: writes, peer: n2}
+            exp_annotations:
+              summary: Peer n2 of writes does not respond.
+              description: It gets requests and sends neither acks nor nacks. The quorum may still hide this from clients.
+      - eval_time: 15m
+        alertname: WaitlistPeerLagging
+        exp_alerts:
+          - exp_labels: {severity: warning, job: node, instance: a, list: writes, peer: n3}
+            exp_annotations:
+              summary: Peer n3 lags in writes.
+              description: It stays more than one scrape interval behind the log. waitlist_peer_lag shows how far.
+      - eval_time: 15m
+        alertname: WaitlistQuorumAtRisk
+        exp_alerts:
+          - exp_labels: {severity: warning, job: node, instance: a, list: writes}
+            exp_annotations:
+              summary: One more failure would stop commits in writes.
+              description: A member lags and no other can be spared. Do not restart another until it has caught up.
+      - eval_time: 15m
+        alertname: WaitlistRequestsFail
+        exp_alerts:
+          - exp_labels: {severity: warning, job: node, instance: a, list: writes}
+            exp_annotations:
+              summary: More than 5% of the requests in writes fail on this node.
+              description: Sends fail, sessions end, or the application aborts requests. See waitlist_ended_total by end.
+
+  - name: a new instance that is busy in its first scrape
+    interval: 1m
+    input_series:
+      - {series: 'waitlist_running{job="node", instance="a", list="writes"}', values: '150 0x20'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: WaitlistCallbacksBlock, exp_alerts: []}
+
+  - name: a peer that nacks a few requests, then all
+    interval: 1m
+    input_series:
+      - {series: 'waitlist_peer_requests_total{job="node", instance="a", list="writes", peer="n3"}', values: '0+600x40'}
+      - {series: 'waitlist_peer_refused_total{job="node", instance="a", list="writes", peer="n3"}', values: '0+60x19 1200+600x20'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: WaitlistPeerNacks, exp_alerts: []}
+      - eval_time: 30m
+        alertname: WaitlistPeerNacks
+        exp_alerts:
+          - exp_labels: {severity: warning, job: node, instance: a, list: writes, peer: n3}
+            exp_annotations:
+              summary: Peer n3 nacks most requests in writes.
+              description: It fails fast, as with a refused connection or a full disk. The quorum may still hide this from clients.

@@ -2,6 +2,7 @@ package waitlistprom_test
 
 import (
 	"fmt"
+	"math"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -68,4 +69,50 @@ func TestNew_NegativeBoundPanicsNamingTheField(t *testing.T) {
 	require.PanicsWithValue(t, "waitlistprom: Options.MaxLists is negative: -2", func() {
 		waitlistprom.New(waitlistprom.Options{MaxLists: -2})
 	})
+}
+
+func TestNew_RejectsBucketsThatWouldPanicAtTheFirstEnd(t *testing.T) {
+	for want, buckets := range map[string][]float64{
+		"1 at index 2": {.1, 1, 1, 10}, "1 at index 1": {math.Inf(1), 1}, "NaN at index 0": {math.NaN()},
+	} {
+		require.PanicsWithValue(t, "waitlistprom: Options.Buckets is not strictly increasing: "+want, func() {
+			waitlistprom.New(waitlistprom.Options{Buckets: buckets})
+		})
+	}
+	buckets := []float64{1, 2, math.Inf(1)}
+	list := watched[int](waitlistprom.New(waitlistprom.Options{Buckets: buckets}), waitlist.Options{})
+	clear(buckets)
+	require.NoError(t, list.Add(1, waitlist.All(1), drop))
+	require.NotPanics(t, func() { list.Ack(1, 1) }, "New copies the slice")
+}
+
+func TestForget_FreesTheNameInEveryMetric(t *testing.T) {
+	m := waitlistprom.New(waitlistprom.Options{MaxLists: 2})
+	var s scrape
+	for i := range 10 {
+		list := waitlist.New[int](m.Instrument(waitlist.Options{Name: fmt.Sprint(i), TrackPeers: true}))
+		forget := waitlistprom.Watch(m, list)
+		require.NoError(t, list.Add(1, waitlist.All(1), drop))
+		list.Ack(1, 1)
+		s = scrapeText(t, registry(t, m))
+		forget()
+	}
+	require.Contains(t, s.names(), "waitlist_wait_duration_seconds")
+	for _, name := range s.names() {
+		require.Equal(t, []string{"8", "9"}, s.values(name, "list"), name)
+	}
+}
+
+func TestPeers_SeriesStartAtZeroWhileThePeerIsHealthy(t *testing.T) {
+	m := waitlistprom.New(waitlistprom.Options{})
+	list := watched[int](m, waitlist.Options{})
+	require.NoError(t, list.Add(1, waitlist.Majority(1, 2, 3), drop))
+	list.Ack(1, 1)
+	list.Ack(1, 2)
+	s := scrapeText(t, registry(t, m))
+	for _, peer := range []string{"1", "2", "3"} {
+		require.Equal(t, 0.0, s.value("waitlist_peer_refused_total", "peer", peer))
+		require.Equal(t, 0.0, s.value("waitlist_peer_missing_total", "peer", peer, "end", "timed_out"))
+		require.Equal(t, 0.0, s.value("waitlist_peer_decided_total", "peer", peer, "end", "unreachable"))
+	}
 }

@@ -1,57 +1,59 @@
-// Package waitlistprom shows waiting lists to Prometheus: what is parked and for how
-// long, how requests end, and which peer holds them up.
+// Package waitlistprom exports waiting lists to Prometheus: what is parked, how requests
+// end, and which peers are down, silent or lagging.
 //
 //	metrics := waitlistprom.New(waitlistprom.Options{})
 //	prometheus.MustRegister(metrics)
 //
-//	writes := waitlist.New[string](metrics.Instrument(waitlist.Options{Name: "writes"}))
+//	writes := waitlist.New[string](metrics.Instrument(waitlist.Options{Name: "writes", TrackPeers: true}))
 //	waitlistprom.Watch(metrics, writes)
 //
-// [Metrics] is one [prometheus.Collector] for any number of lists, of both kinds and with
-// any type of key. [Metrics.Instrument] adds the hook that feeds the histogram and the
-// counters per peer; [Watch] adds the list whose [waitlist.Stats] are read at each scrape.
+// One [Metrics] serves any number of lists. [Metrics.Instrument] installs the hook that
+// records each request as it ends, and [Watch] reads a list at each scrape. The module
+// includes a Grafana dashboard (dashboard.json) and alert rules (alerts.yml).
 //
 // # Metrics
 //
-// Every metric has the label list, which is [waitlist.Options].Name. Lists of one name are
-// added up.
+// Every metric has the label list, which is [waitlist.Options].Name. Lists of the same name
+// are summed; ages and peer gauges take the maximum. The third column has the other labels.
 //
-//	waitlist_parked                   gauge      parked now
-//	waitlist_running                  gauge      callbacks that have not returned
-//	waitlist_settling                 gauge      ended, and late answers are still collected
-//	waitlist_oldest_age_seconds       gauge      age of the oldest parked request; 0 if there is none
-//	waitlist_added_total              counter    parked so far
-//	waitlist_joined_total             counter    those of them that joined a parked request
-//	waitlist_ended_total              counter    ended, by end
-//	waitlist_refused_total            counter    calls that parked nothing
-//	waitlist_ignored_acks_total       counter    answers that changed nothing, by result
-//	waitlist_reminders_total          counter    reminders that were called
-//	waitlist_callback_panics_total    counter    panics of callbacks
-//	waitlist_wait_duration_seconds    histogram  from Add to the end, by end
-//	waitlist_peer_decided_total       counter    answers that ended a request, by peer and end
-//	waitlist_peer_missing_total       counter    no answer when a request failed, by peer and end
-//	waitlist_peer_refused_total       counter    refusals found when a request ended, by peer
+//	waitlist_parked                         gauge                 requests parked now
+//	waitlist_running                        gauge                 callbacks that have not returned
+//	waitlist_settling                       gauge                 ended, still collecting late responses
+//	waitlist_retained                       gauge                 entries and outcomes kept for retries
+//	waitlist_oldest_age_seconds             gauge                 age of the oldest parked request, or 0
+//	waitlist_added_total                    counter               requests parked
+//	waitlist_joined_total                   counter               those that joined another
+//	waitlist_ended_total                    counter    end        requests ended
+//	waitlist_refused_total                  counter               calls rejected
+//	waitlist_ignored_acks_total             counter    result     responses that changed nothing
+//	waitlist_reminders_total                counter               Remind callbacks called
+//	waitlist_callback_panics_total          counter               panics of callbacks
+//	waitlist_wait_duration_seconds          histogram  end        time from Add to the end
+//	waitlist_peer_decided_total             counter    peer, end  responses that ended a request
+//	waitlist_peer_missing_total             counter    peer, end  requests that failed without its response
+//	waitlist_peer_refused_total             counter    peer       requests that it nacked or was down for
+//	waitlist_peer_requests_total            counter    peer       requests that named it (TrackPeers)
+//	waitlist_peer_responses_total           counter    peer       its acks and nacks (TrackPeers)
+//	waitlist_peer_down                      gauge      peer       1 between PeerDown and PeerUp
+//	waitlist_peer_lag                       gauge      peer       indexes behind; absent if unknown
+//	waitlist_peer_lagging                   gauge      peer       1 if more than a scrape interval behind
+//	waitlist_quorum_at_risk                 gauge                 logs with a lagging member and none to spare
+//	waitlist_worst_list_oldest_age_seconds  gauge                 ten worst lists: age of the oldest request
+//	waitlist_worst_list_unhealthy_peers     gauge                 ten worst lists: peers down, silent or lagging
+//	waitlist_worst_list_failure_ratio       gauge                 ten worst lists: share of calls that fail
 //
-// The histogram has classic buckets and is a native histogram as well. A server that takes
-// native histograms gets those, and the classic buckets only if it is configured so; any
-// other gets the classic buckets.
+// The histogram is both classic and native. A server that scrapes native histograms drops
+// the classic buckets unless it is configured to keep them.
 //
-// # Bounds
+// # Cardinality
 //
-// The label end has one value for each [waitlist.End], the label result one for each kind of
-// answer that changes nothing. The labels peer and list are bounded by
-// [Options].MaxPeers and MaxLists. The first values have series of their own; all later
-// ones share the value "other". So there are never more than
-// (MaxLists+1) * (MaxPeers+1) series for each end.
+// [Options].MaxLists and MaxPeers bound the labels list and peer; further values share
+// "other". A forgotten list frees its name. The worst_list metrics name up to ten unhealthy
+// lists, even those that are otherwise counted in "other".
 //
 // # Cost
 //
-// A scrape costs one Stats for each list. If something is parked it also costs one Oldest(1),
-// which looks at everything parked. An end costs one observation and a few counters: one for
-// the peer that decided, and one for each that refused. If the request did not succeed, there
-// is also one for each peer that did not answer.
-//
-// # Operation
-//
-// The folder has a Grafana dashboard (dashboard.json) and alert rules (alerts.yml).
+// A scrape reads each list's Stats and peers, and scans its parked requests for the oldest.
+// An end costs one observation, a map lookup for each member, and an increment for each peer
+// that decided it, nacked it, or was missing when it failed.
 package waitlistprom

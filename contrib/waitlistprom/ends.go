@@ -1,90 +1,51 @@
 package waitlistprom
 
 import (
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/internal/watch"
 )
 
-// ends are the metrics that the hooks feed, one request at a time.
-type ends struct {
-	peers   *watch.Peers
-	waited  *prometheus.HistogramVec
-	decided *prometheus.CounterVec
-	missing *prometheus.CounterVec
-	refused *prometheus.CounterVec
+// sink holds the series that OnEnd feeds for one value of the label list. It has vectors of
+// its own, so its series disappear with it.
+type sink struct {
+	list     string
+	waited   *prometheus.HistogramVec
+	counters map[*watch.Metric]*prometheus.CounterVec
 }
 
-func newEnds(peers *watch.Peers, buckets []float64) *ends {
-	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: "waitlist_" + name, Help: help}, labels)
+func newSink(list string, buckets []float64) *sink {
+	s := &sink{list: list, counters: map[*watch.Metric]*prometheus.CounterVec{}}
+	s.waited = prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		Name:    watch.Waited.PrometheusName(),
+		Help:    watch.Waited.Help,
+		Buckets: buckets,
+		// A native bucket is 10% wide, so 160 of them cover six decades. Beyond that the
+		// histogram is reset, at most once an hour, or else its buckets widen.
+		NativeHistogramBucketFactor:     1.1,
+		NativeHistogramMaxBucketNumber:  160,
+		NativeHistogramMinResetDuration: time.Hour,
+	}, watch.Waited.Labels)
+	for _, m := range watch.PeerCounters {
+		s.counters[m] = prometheus.NewCounterVec(prometheus.CounterOpts{Name: m.PrometheusName(), Help: m.Help}, m.Labels)
 	}
-	return &ends{
-		peers: peers,
-		waited: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name:    "waitlist_wait_duration_seconds",
-			Help:    "How long requests were parked, by end.",
-			Buckets: buckets,
-			// A native bucket is 10 % wide, so 160 of them cover six decades. If that is not
-			// enough, the histogram is reset, but at most once an hour. Otherwise its
-			// buckets become wider.
-			NativeHistogramBucketFactor:     1.1,
-			NativeHistogramMaxBucketNumber:  160,
-			NativeHistogramMinResetDuration: time.Hour,
-		}, []string{"list", "end"}),
-		decided: counter("peer_decided_total", "Answers that ended a request, by peer and end.", "list", "peer", "end"),
-		missing: counter("peer_missing_total", "Requests that ended without success while this peer had not answered, by peer and end.", "list", "peer", "end"),
-		refused: counter("peer_refused_total", "Requests that ended after this peer had refused them, by peer.", "list", "peer"),
-	}
+	return s
 }
 
-func (m *ends) each(f func(prometheus.Collector)) {
-	for _, c := range []prometheus.Collector{m.waited, m.decided, m.missing, m.refused} {
-		f(c)
-	}
+func (s *sink) Histogram(end string) func(float64) {
+	return s.waited.WithLabelValues(s.list, end).Observe
 }
 
-// end is what the hook of one list has ready for one [waitlist.End].
-type end struct {
-	label  string
-	waited func() prometheus.Observer // made at the first use: few ends ever occur
+func (s *sink) Counter(m *watch.Metric, labels ...string) func() {
+	return s.counters[m].WithLabelValues(append([]string{s.list}, labels...)...).Inc
 }
 
-// newHook makes the OnEnd of the lists of one name.
-func (m *ends) newHook(list string) func(waitlist.Ended) {
-	known := []end{{}} // no entry ends as 0
-	for e := range (waitlist.Stats{}).Ends() {
-		label := watch.EndLabel(e)
-		known = append(known, end{label, sync.OnceValue(func() prometheus.Observer {
-			return m.waited.WithLabelValues(list, label)
-		})})
+func (s *sink) collectors() []prometheus.Collector {
+	all := []prometheus.Collector{s.waited}
+	for _, c := range s.counters {
+		all = append(all, c)
 	}
-	decided := watch.NewPerPeer(m.peers, func(peer string, end waitlist.End) prometheus.Counter {
-		return m.decided.WithLabelValues(list, peer, known[end].label)
-	})
-	missing := watch.NewPerPeer(m.peers, func(peer string, end waitlist.End) prometheus.Counter {
-		return m.missing.WithLabelValues(list, peer, known[end].label)
-	})
-	refused := watch.NewPerPeer(m.peers, func(peer string, _ waitlist.End) prometheus.Counter {
-		return m.refused.WithLabelValues(list, peer)
-	})
-	return func(e waitlist.Ended) {
-		known[e.End].waited().Observe(e.Waited.Seconds())
-		if peer, ok := e.Tally.Decider(); ok {
-			decided.Get(peer, e.End).Inc()
-		}
-		for peer := range e.Tally.Refused() {
-			refused.Get(peer, 0).Inc()
-		}
-		if e.End == waitlist.EndReached || e.End == waitlist.EndCompleted {
-			return // who has not answered was not needed
-		}
-		for peer := range e.Tally.Missing() {
-			missing.Get(peer, e.End).Inc()
-		}
-	}
+	return all
 }

@@ -16,7 +16,7 @@ func Example() {
 	metrics := waitlistprom.New(waitlistprom.Options{})
 	registry.MustRegister(metrics)
 
-	writes := waitlist.New[string](metrics.Instrument(waitlist.Options{Name: "writes", Timeout: time.Second}))
+	writes := waitlist.New[string](metrics.Instrument(waitlist.Options{Name: "writes", Timeout: time.Second, TrackPeers: true}))
 	waitlistprom.Watch(metrics, writes)
 
 	handler := promhttp.HandlerFor(registry, promhttp.HandlerOpts{}) // for /metrics
@@ -66,7 +66,7 @@ func ExampleWatch() {
 	// list=connections: 3
 }
 
-// show prints the series of one metric.
+// show prints the series of one counter that are not 0.
 func show(from any, name string) {
 	gatherer, ok := from.(prometheus.Gatherer)
 	if !ok {
@@ -80,6 +80,9 @@ func show(from any, name string) {
 			continue
 		}
 		for _, m := range family.GetMetric() {
+			if m.GetCounter().GetValue() == 0 {
+				continue
+			}
 			for i, l := range m.GetLabel() {
 				if i > 0 {
 					fmt.Print(" ")

@@ -1,8 +1,6 @@
 package waitlistprom
 
 import (
-	"fmt"
-
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waitlist-go/waitlist"
@@ -17,82 +15,65 @@ type Options struct {
 	// MaxLists is how many values the label list may have besides "other". Zero means 100.
 	MaxLists int
 
-	// PeerName gives the label value of a peer. It may be called by any goroutine that
-	// ends requests, and more than once for a peer. Several peers may have one name, such as
-	// their zone. Nil means the decimal id. See also [RosterNames].
+	// PeerName returns the label value for a peer; see [RosterNames]. It must be safe for
+	// concurrent use. Peers may share a name, such as their zone. If it panics, the decimal
+	// id is used. Nil means a fanout group's own names for its list, and decimal ids otherwise.
 	PeerName func(waitlist.PeerID) string
 
-	// Buckets are the upper bounds of the histogram's classic buckets, in seconds. Nil
-	// means 15 buckets from 0.5 ms to 30 s. An empty slice leaves the native histogram alone.
+	// Buckets are the upper bounds of the classic histogram in seconds, strictly increasing.
+	// Nil means 15 buckets from 0.5 ms to 30 s. An empty slice means a native histogram only.
 	Buckets []float64
 }
 
-const (
-	defaultPeers = 100
-	defaultLists = 100
-)
-
-var defaultBuckets = []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30}
-
-// Metrics is a [prometheus.Collector] over the lists that it watches. Make one with [New],
-// register it, and pass the options of each list through [Metrics.Instrument]. All methods
-// may be called by any number of goroutines.
+// Metrics is a [prometheus.Collector] for any number of lists. Create it with [New], register
+// it, and use [Metrics.Instrument] and [Watch] for each list. It is safe for concurrent use.
 type Metrics struct {
-	books *watch.Books
-	ends  *ends
+	lists *watch.Collector
 }
 
 var _ prometheus.Collector = (*Metrics)(nil)
 
-// New makes metrics of no list. It panics if a bound is negative, naming the field.
+// New returns a collector without lists. It panics, naming the field, if a limit is negative
+// or Buckets is not strictly increasing.
 func New(opts Options) *Metrics {
-	peers := bound("MaxPeers", opts.MaxPeers, defaultPeers)
-	lists := bound("MaxLists", opts.MaxLists, defaultLists)
-	buckets := opts.Buckets
-	if buckets == nil {
-		buckets = defaultBuckets
+	buckets, err := watch.Buckets(opts.Buckets)
+	if err != nil {
+		panic("waitlistprom: " + err.Error())
 	}
-	return &Metrics{
-		books: watch.NewBooks(lists),
-		ends:  newEnds(watch.NewPeers(peers, opts.PeerName), buckets),
-	}
+	return &Metrics{watch.NewCollector(watch.Config{
+		MaxPeers: watch.Limit("waitlistprom: Options.MaxPeers", opts.MaxPeers),
+		MaxLists: watch.Limit("waitlistprom: Options.MaxLists", opts.MaxLists),
+		PeerName: opts.PeerName,
+		NewSink:  func(list string) watch.Sink { return newSink(list, buckets) },
+	})}
 }
 
-func bound(field string, n, otherwise int) int {
-	switch {
-	case n < 0:
-		panic(fmt.Sprintf("waitlistprom: Options.%s is negative: %d", field, n))
-	case n == 0:
-		return otherwise
-	}
-	return n
-}
-
-// Instrument returns opts with an OnEnd that feeds the histogram and the counters per peer,
-// under the list's Name. An OnEnd that opts had is called after it. Make the list with
-// what it returns, and pass the list to [Watch]. The options may serve for several lists.
+// Instrument returns opts with an OnEnd that feeds the histogram and the per-peer counters
+// under opts.Name, and then calls the OnEnd that opts had. Create one or more lists with the
+// result and pass each to [Watch]. Set opts.TrackPeers to detect silent peers.
 func (m *Metrics) Instrument(opts waitlist.Options) waitlist.Options {
-	return m.books.Instrument(opts, m.ends.newHook)
+	return m.lists.Instrument(opts)
 }
 
-// List is what [Watch] reads. [*waitlist.WaitingList] and [*waitlist.WatermarkList] have it.
+// List is what [Watch] reads. [*waitlist.WaitingList] and [*waitlist.WatermarkList] implement
+// it. For peer health, a wrapper must also forward Peers, or Quorum, Watermark and Match.
 type List[K comparable] interface {
 	Name() string
 	Stats() waitlist.Stats
 	Oldest(n int) []waitlist.Parked[K]
 }
 
-// Watch reads the statistics of a list at each scrape, under the list's name, until forget
-// is called. Watching a list twice is watching it once, and the first forget ends it. Do not watch a
-// list again after that: what it had counted would be added twice.
+// Watch reads a list's statistics and peers at each scrape until forget is called. Ages are
+// measured by the Clock that [Metrics.Instrument] saw under the list's name, if any.
 //
-// Call forget once the list is closed, if it ends before the process does: m keeps it alive
-// until then. What the list has counted stays in the counters, which never fall.
+// Call forget after closing the list: m keeps it alive until then. Its counts stay in the
+// counters, which never fall. Forgetting the last list of a name frees the name: its series
+// end when a new name needs their place under [Options].MaxLists.
 //
-// The age of the oldest request is told by the Clock that [Metrics.Instrument] saw with
-// this name, else by the system's clock.
+// Watching a list twice counts it once, and the first forget ends both. Do not watch it again
+// after that, or its counts are added twice.
 func Watch[K comparable](m *Metrics, list List[K]) (forget func()) {
-	return watch.Watch(m.books, watch.List[K](list))
+	return watch.Watch(m.lists, watch.List[K](list))
 }
 
 // RosterNames returns an [Options].PeerName that looks peers up in a roster. A peer that is
@@ -101,19 +82,37 @@ func RosterNames[P comparable](roster *waitlist.Roster[P]) func(waitlist.PeerID)
 	return watch.RosterNames(roster)
 }
 
+var descriptions = func() map[*watch.Metric]*prometheus.Desc {
+	all := map[*watch.Metric]*prometheus.Desc{}
+	for _, m := range watch.Scraped {
+		all[m] = prometheus.NewDesc(m.PrometheusName(), m.Help, m.Labels, nil)
+	}
+	return all
+}()
+
 // Describe implements [prometheus.Collector].
 func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range descriptions {
 		ch <- d
 	}
-	m.ends.each(func(c prometheus.Collector) { c.Describe(ch) })
+	for _, c := range newSink("", nil).collectors() {
+		c.Describe(ch)
+	}
 }
 
-// Collect implements [prometheus.Collector]. It reads the statistics of every watched list,
-// each as it is at one moment.
+// Collect implements [prometheus.Collector]. It reads every watched list.
 func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
-	for _, sum := range m.books.Sums() {
-		collect(ch, sum)
+	samples, sinks := m.lists.Scrape()
+	for series, value := range samples {
+		kind := prometheus.GaugeValue
+		if series.Metric.Kind == watch.Counter {
+			kind = prometheus.CounterValue
+		}
+		ch <- prometheus.MustNewConstMetric(descriptions[series.Metric], kind, value, series.Values()...)
 	}
-	m.ends.each(func(c prometheus.Collector) { c.Collect(ch) })
+	for _, s := range sinks {
+		for _, c := range s.(*sink).collectors() {
+			c.Collect(ch)
+		}
+	}
 }

@@ -33,7 +33,7 @@ func readDashboard(t *testing.T) (d dashboard) {
 
 // expressions returns every PromQL expression of the dashboard, its variables filled in.
 func (d dashboard) expressions() (exprs []string) {
-	variables := strings.NewReplacer("$__rate_interval", "5m", "$list", ".*")
+	variables := strings.NewReplacer("$__rate_interval", "5m", "$job", ".*", "$instance", ".*", "$list", ".*")
 	for _, p := range d.Panels {
 		for _, target := range p.Targets {
 			exprs = append(exprs, variables.Replace(target.Expr))
@@ -81,7 +81,7 @@ func TestDashboard_QuantilesServeClassicAndNativeHistograms(t *testing.T) {
 
 func TestDashboard_EveryLabelExists(t *testing.T) {
 	s := scrapeText(t, registry(t, busy(t)))
-	known := map[string]bool{"le": true}
+	known := map[string]bool{"le": true, "job": true, "instance": true}
 	for _, family := range s {
 		for _, m := range family.GetMetric() {
 			for _, l := range m.GetLabel() {
@@ -97,7 +97,7 @@ func TestDashboard_EveryLabelExists(t *testing.T) {
 		for _, matcher := range regexp.MustCompile(`(\w+)(=~|!~|=|!=)"`).FindAllStringSubmatch(expr, -1) {
 			used = append(used, matcher[1])
 		}
-		require.NotEmpty(t, used, expr)
+		require.Subset(t, used, []string{"job", "instance", "list"}, expr)
 		for _, label := range used {
 			require.True(t, known[label], "%s in %s", label, expr)
 		}
@@ -158,7 +158,7 @@ func promtool(t *testing.T, args ...string) string {
 }
 
 func TestAlerts_PromtoolAcceptsTheRules(t *testing.T) {
-	require.Contains(t, promtool(t, "check", "rules", "alerts.yml"), "10 rules found")
+	require.Contains(t, promtool(t, "check", "rules", "alerts.yml"), "17 rules found")
 }
 
 func TestAlerts_FireWhenTheyShould(t *testing.T) {

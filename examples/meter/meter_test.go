@@ -124,7 +124,10 @@ func TestMetrics_BothKindsNameTheStuckPeer(t *testing.T) {
 		require.Eventually(t, func() bool { return missed.MatchString(get(t, base+path)) },
 			3*writeTimeout, 50*time.Millisecond, path)
 		require.Regexp(t, `(?m)^waitlist_parked\{.*list="writes".*\} [1-9]`, get(t, base+path))
-		require.NotRegexp(t, `waitlist_peer_missing_total\{.*list="writes".*peer="east`, get(t, base+path))
+		require.NotRegexp(t, `waitlist_peer_missing_total\{.*list="writes".*peer="east.*\} [1-9]`, get(t, base+path))
+		lagging := regexp.MustCompile(`(?m)^waitlist_peer_lagging\{.*list="log".*peer="west-1".*\} 1`)
+		require.Eventually(t, func() bool { return lagging.MatchString(get(t, base+path)) }, 10*time.Second, 50*time.Millisecond, path)
+		require.Regexp(t, `(?m)^waitlist_peer_requests_total\{.*peer="west-1".*\} [1-9]`, get(t, base+path))
 	}
 }
 

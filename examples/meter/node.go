@@ -47,7 +47,7 @@ const writeTimeout = 3 * time.Second
 func (n *node) open(m *meters) {
 	ids := n.roster.IDs(east1, east2, west1)
 	n.all = waitlist.All(ids...)
-	n.writes = waitlist.New[string](m.instrument(waitlist.Options{Name: "writes", Timeout: writeTimeout}))
+	n.writes = waitlist.New[string](m.instrument(waitlist.Options{Name: "writes", Timeout: writeTimeout, TrackPeers: true}))
 	n.log = waitlist.NewWatermarkList[uint64](0, m.instrument(waitlist.Options{Name: "log", Timeout: writeTimeout}))
 	for _, name := range []string{east1, east2, west1} {
 		n.peers = append(n.peers, newPeer(n, name))

@@ -1,10 +1,12 @@
 package watch
 
 import (
+	"strconv"
 	"strings"
 	"sync"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/safetext"
 )
 
 // Other is the label value of everything beyond a bound.
@@ -22,10 +24,9 @@ type Names struct {
 // NewNames makes an empty set.
 func NewNames(max int) *Names { return &Names{max: max, known: map[string]struct{}{}} }
 
-// Bound returns the label value for a name. Bytes that are not UTF-8 are replaced, since
-// metrics systems refuse them.
+// Bound returns the label value for a name.
 func (n *Names) Bound(name string) string {
-	name = strings.ToValidUTF8(name, "\uFFFD")
+	name = validLabel(name)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if _, ok := n.known[name]; !ok {
@@ -39,3 +40,38 @@ func (n *Names) Bound(name string) string {
 
 // EndLabel returns the label value of an end, such as "timed_out".
 func EndLabel(end waitlist.End) string { return strings.ReplaceAll(end.String(), " ", "_") }
+
+// validLabel replaces bytes that are not UTF-8, which metrics systems reject.
+func validLabel(name string) string { return strings.ToValidUTF8(name, "\uFFFD") }
+
+// namer names peers.
+type namer func(waitlist.PeerID) string
+
+// of falls back to the decimal id if n is nil or panics: a scrape must not end the process.
+func (n namer) of(id waitlist.PeerID) (name string) {
+	name = decimal(id)
+	if n != nil {
+		defer func() { _ = recover() }()
+		name = n(id)
+	}
+	return name
+}
+
+// RosterNames names peers as a roster does, and others by their decimal id.
+func RosterNames[P comparable](roster *waitlist.Roster[P]) func(waitlist.PeerID) string {
+	return orDecimal(roster.Name)
+}
+
+func orDecimal[P any](lookup func(waitlist.PeerID) (P, bool)) namer {
+	if lookup == nil {
+		return nil
+	}
+	return func(id waitlist.PeerID) string {
+		if name, ok := lookup(id); ok {
+			return safetext.Of(name)
+		}
+		return decimal(id)
+	}
+}
+
+func decimal(id waitlist.PeerID) string { return strconv.FormatUint(uint64(id), 10) }

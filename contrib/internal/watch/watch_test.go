@@ -1,12 +1,12 @@
 package watch
 
 import (
+	"errors"
 	"fmt"
-	"reflect"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -16,127 +16,140 @@ import (
 
 func drop[K comparable](waitlist.Outcome[K]) {}
 
-func TestSums_EveryFieldOfStatsIsAddedUp(t *testing.T) {
-	var x, y, want waitlist.Stats
-	set := func(stats *waitlist.Stats, i, n int) {
-		switch f := reflect.ValueOf(stats).Elem().Field(i); {
-		case f.CanInt():
-			f.SetInt(int64(n))
-		default:
-			f.SetUint(uint64(n))
-		}
-	}
-	for i := range reflect.TypeFor[waitlist.Stats]().NumField() {
-		set(&x, i, 1+i)
-		set(&y, i, 100*(1+i))
-		set(&want, i, 101*(1+i))
-	}
-	require.Equal(t, want, add(x, y))
+type discard struct{}
+
+func (discard) Histogram(string) func(float64)    { return func(float64) {} }
+func (discard) Counter(*Metric, ...string) func() { return func() {} }
+
+func newCollector(maxLists int, peerName namer) *Collector {
+	return NewCollector(Config{MaxLists: maxLists, MaxPeers: 5, PeerName: peerName, NewSink: func(string) Sink { return discard{} }})
 }
 
-func TestSums_ListsOfOneNameAreOne(t *testing.T) {
-	b := NewBooks(10)
+type values = map[string]float64
+
+// scrape returns the series of one metric by "list" or "list/label".
+func scrape(c *Collector, m *Metric) values {
+	found := values{}
+	samples, _ := c.Scrape()
+	for series, value := range samples {
+		if series.Metric == m {
+			found[strings.Join(series.Values(), "/")] = value
+		}
+	}
+	return found
+}
+
+func TestScrape_SumsListsOfOneNameAndForgetLeavesCounters(t *testing.T) {
+	c := newCollector(10, nil)
 	writes := waitlist.New[string](waitlist.Options{Name: "log"})
 	commits := waitlist.NewWatermarkList[int32](0, waitlist.Options{Name: "log"})
-	reads := waitlist.New[[2]int](waitlist.Options{Name: "reads"})
-	Watch(b, writes)
-	Watch(b, writes) // twice is once
-	Watch(b, commits)
-	Watch(b, reads)
-
-	require.NoError(t, writes.Add("a", waitlist.Majority(1, 2, 3), drop))
+	Watch(c, writes)
+	forget := Watch(c, writes) // twice is once
+	Watch(c, commits)
+	c.Instrument(waitlist.Options{Name: "never watched"})
+	require.NoError(t, writes.Add("a", waitlist.All(1), drop))
 	require.NoError(t, commits.Add(7, drop))
-	commits.Advance(7)
-	require.NoError(t, reads.Add([2]int{1, 2}, waitlist.All(1), drop))
+	require.Equal(t, values{"log": 2}, scrape(c, parked))
 
-	sums := b.Sums()
-	require.Len(t, sums, 2)
-	require.Equal(t, "log", sums[0].Name)
-	require.Equal(t, waitlist.Stats{Parked: 1, Added: 2, Reached: 1}, sums[0].Stats)
-	require.Equal(t, "reads", sums[1].Name)
-	require.Equal(t, 1, sums[1].Stats.Parked)
-}
-
-func TestForget_NoCounterFallsAndNoGaugeStays(t *testing.T) {
-	b := NewBooks(10)
-	list := waitlist.New[int](waitlist.Options{Name: "conn"})
-	forget := Watch(b, list)
-	for key := range 3 {
-		require.NoError(t, list.Add(key, waitlist.All(1), drop))
-	}
-	list.Ack(0, 1)
+	require.NoError(t, writes.Add("b", waitlist.All(1), drop))
 	forget()
-	forget() // twice is once
-	require.Equal(t, waitlist.Stats{Added: 3, Reached: 1}, b.Sums()[0].Stats)
-
-	next := waitlist.New[int](waitlist.Options{Name: "conn"})
-	Watch(b, next)
-	require.NoError(t, next.Add(0, waitlist.All(1), drop))
-	require.Equal(t, waitlist.Stats{Parked: 1, Added: 4, Reached: 1}, b.Sums()[0].Stats)
+	forget()
+	require.Equal(t, values{"log": 1}, scrape(c, parked))
+	require.Equal(t, values{"log": 3}, scrape(c, added))
 }
 
-func TestForget_RacingSumsNeverSeesACounterFall(t *testing.T) {
-	b := NewBooks(10)
-	stop := make(chan struct{})
+// useOnce watches a list for the life of one request.
+func useOnce(c *Collector, name string) {
+	list := waitlist.New[int](c.Instrument(waitlist.Options{Name: name}))
+	defer Watch(c, list)()
+	_ = list.Add(0, waitlist.All(1), drop)
+	list.Ack(0, 1)
+}
+
+func TestForget_OtherInheritsOnlyWhatWasNeverScraped(t *testing.T) {
+	c := newCollector(1, nil)
+	useOnce(c, "a")
+	require.Equal(t, values{"a": 1}, scrape(c, added))
+	useOnce(c, "a")
+	useOnce(c, "b")
+	require.Equal(t, values{"b": 1, Other: 1}, scrape(c, added))
+}
+
+func TestForget_RacingScrapesNeverSeeACounterFall(t *testing.T) {
+	c := newCollector(2, nil)
+	Watch(c, waitlist.New[int](waitlist.Options{Name: "conn"}))
 	var wg sync.WaitGroup
-	wg.Go(func() {
-		defer close(stop)
-		for range 200 {
-			list := waitlist.New[int](waitlist.Options{Name: "conn"})
-			forget := Watch(b, list)
-			_ = list.Add(0, waitlist.All(1), drop)
-			list.Ack(0, 1)
-			forget()
-		}
-	})
-	last := uint64(0)
-	for done := false; !done; {
-		select {
-		case <-stop:
-			done = true
-		default:
-		}
-		for _, sum := range b.Sums() {
-			require.GreaterOrEqual(t, sum.Stats.Added, last)
-			last = sum.Stats.Added
-		}
+	for range 4 {
+		wg.Go(func() {
+			last := 0.0
+			for i := range 100 {
+				useOnce(c, "conn")
+				useOnce(c, strconv.Itoa(i))
+				now := scrape(c, added)["conn"]
+				if now <= last {
+					t.Errorf("added went from %v to %v", last, now)
+				}
+				last = now
+			}
+		})
 	}
 	wg.Wait()
-	require.EqualValues(t, 200, last)
+	require.EqualValues(t, 400, scrape(c, added)["conn"])
+	require.LessOrEqual(t, len(scrape(c, added)), 3)
 }
 
-func TestInstrument_CallsTheNextHookWhateverTheFirstDoes(t *testing.T) {
-	called := 0
-	opts := waitlist.Options{OnEnd: func(waitlist.Ended) { called++ }}
-	opts = NewBooks(1).Instrument(opts, func(string) func(waitlist.Ended) {
-		return func(waitlist.Ended) { panic("no such peer") }
-	})
-	require.PanicsWithValue(t, "no such peer", func() { opts.OnEnd(waitlist.Ended{}) })
-	require.Equal(t, 1, called)
+func TestPeers_CountersSurvivePeerUpAndAPanickingName(t *testing.T) {
+	c := newCollector(1, func(waitlist.PeerID) string { panic("no such peer") })
+	list := waitlist.New[int](c.Instrument(waitlist.Options{Name: "w", TrackPeers: true}))
+	Watch(c, list)
+	write := func(n int) {
+		for key := range n {
+			require.NoError(t, list.Add(key, waitlist.AtLeast(1, 1, 2), drop))
+			list.Ack(key, 1)
+		}
+	}
+	write(5)
+	list.PeerDown(2, errors.New("reset"))
+	require.Equal(t, values{"w/1": 0, "w/2": 1}, scrape(c, peerDown))
+	list.PeerUp(2)
+	write(2)
+	require.Equal(t, values{"w/1": 0, "w/2": 0}, scrape(c, peerDown))
+	require.Equal(t, values{"w/1": 7, "w/2": 7}, scrape(c, peerRequests))
+	require.Equal(t, values{"w/1": 7, "w/2": 0}, scrape(c, peerResponses))
 }
 
-func TestOldest_AgeIsToldByTheListsClock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := NewBooks(10)
-		clock := waitlist.NewFakeClock(time.Unix(1000, 0))
-		system := waitlist.New[int](waitlist.Options{Name: "system", Timeout: time.Hour})
-		fake := waitlist.New[int](b.Instrument(waitlist.Options{Name: "fake", Timeout: time.Hour, Clock: clock},
-			func(string) func(waitlist.Ended) { return func(waitlist.Ended) {} }))
-		Watch(b, system)
-		Watch(b, fake)
-		require.Zero(t, b.Sums()[1].Oldest)
+func TestPeers_LagIsAbsentWhileTheMatchIsUnknown(t *testing.T) {
+	c, clock := newCollector(1, nil), waitlist.NewFakeClock(time.Unix(1000, 0))
+	log := waitlist.NewWatermarkList(0, c.Instrument(waitlist.Options{Name: "log", Clock: clock}))
+	Watch(c, log)
+	_, err := log.SetQuorum(waitlist.Majority(1, 2, 3), map[waitlist.PeerID]int{1: 50_200, 2: 50_200})
+	require.NoError(t, err)
+	require.Equal(t, values{"log/1": 0, "log/2": 0}, scrape(c, peerLag))
+	require.Equal(t, values{"log": 0}, scrape(c, atRisk), "not confirmed yet")
+	clock.Advance(15 * time.Second)
+	require.Equal(t, values{"log/1": 0, "log/2": 0, "log/3": 1}, scrape(c, peerLagging))
+	require.Equal(t, values{"log": 1}, scrape(c, atRisk))
+	log.Ack(502, 3)
+	require.EqualValues(t, 49_698, scrape(c, peerLag)["log/3"])
+}
 
-		require.NoError(t, system.Add(1, waitlist.All(1), drop))
-		require.NoError(t, fake.Add(1, waitlist.All(1), drop))
-		time.Sleep(3 * time.Second) // the bubble's clock
-		clock.Advance(5 * time.Second)
-		require.NoError(t, system.Add(2, waitlist.All(1), drop))
-
-		sums := b.Sums()
-		require.Equal(t, 5*time.Second, sums[0].Oldest)
-		require.Equal(t, 3*time.Second, sums[1].Oldest)
-		require.NoError(t, system.Close())
-	})
+func TestWorst_NamesStuckListsBeyondMaxLists(t *testing.T) {
+	c, clock := newCollector(1, nil), waitlist.NewFakeClock(time.Unix(1000, 0))
+	var lists []*waitlist.WatermarkList[int]
+	for i := range 200 {
+		lists = append(lists, waitlist.NewWatermarkList(0, c.Instrument(waitlist.Options{Name: fmt.Sprint("p", i), Clock: clock})))
+		Watch(c, lists[i])
+	}
+	require.NoError(t, lists[177].Add(1, drop))
+	clock.Advance(5 * time.Second)
+	for _, list := range lists {
+		require.NoError(t, list.Add(2, drop))
+	}
+	require.Equal(t, values{"p177": 5}, scrape(c, worstAge))
+	clock.Advance(2 * time.Second)
+	require.Len(t, scrape(c, worstAge), worstLists)
+	require.EqualValues(t, 7, scrape(c, worstAge)["p177"])
+	require.Equal(t, values{"p0": 2, Other: 7}, scrape(c, oldest))
 }
 
 func TestNames_BeyondTheBoundAreOther(t *testing.T) {
@@ -172,49 +185,18 @@ func TestNames_BoundHoldsUnderConcurrency(t *testing.T) {
 	require.True(t, seen[Other])
 }
 
-func TestPerPeer_AHundredThousandPeersLeaveABoundedSet(t *testing.T) {
-	labels := map[string]int{}
-	c := NewPerPeer(NewPeers(5, nil), func(label string, _ waitlist.End) string {
-		labels[label]++
-		return label
-	})
-	for id := range waitlist.PeerID(100_000) {
-		for range 2 {
-			require.Contains(t, []string{strconv.Itoa(int(id)), Other}, c.Get(id, waitlist.EndReached))
-		}
+func TestRecorder_ManyPeersMayShareANameAndTheCacheIsBounded(t *testing.T) {
+	zone := func(id waitlist.PeerID) string { return fmt.Sprint("zone-", id%3) }
+	r := newRecorder(discard{}, NewNames(3), zone)
+	for id := range waitlist.PeerID(2 * maxCached) {
+		require.Equal(t, zone(id), r.peer(id).label)
 	}
-	require.Equal(t, map[string]int{"0": 1, "1": 1, "2": 1, "3": 1, "4": 1, Other: 2*100_000 - 5 - maxKept}, labels)
-	require.Len(t, *c.known.Load(), maxKept)
+	require.Len(t, r.cache.Load().byID, maxCached)
 }
 
-func TestPerPeer_ManyPeersMayShareAName(t *testing.T) {
-	c := NewPerPeer(NewPeers(3, func(id waitlist.PeerID) string { return fmt.Sprintf("zone-%d", id%3) }),
-		func(label string, end waitlist.End) string { return label + " " + end.String() })
-	for id := range waitlist.PeerID(3 * maxKept) {
-		require.Equal(t, fmt.Sprintf("zone-%d reached", id%3), c.Get(id, waitlist.EndReached))
-		require.Equal(t, fmt.Sprintf("zone-%d timed out", id%3), c.Get(id, waitlist.EndTimedOut))
-	}
-}
-
-func TestPerPeer_BoundHoldsUnderConcurrency(t *testing.T) {
-	c := NewPerPeer(NewPeers(5, nil), func(label string, _ waitlist.End) string { return label })
-	var wg sync.WaitGroup
-	for range 4 {
-		wg.Go(func() {
-			for id := range waitlist.PeerID(2 * maxKept) {
-				c.Get(id, waitlist.EndReached)
-			}
-		})
-	}
-	wg.Wait()
-	require.Len(t, *c.known.Load(), maxKept)
-}
-
-func TestPeers_RosterNames(t *testing.T) {
-	roster := waitlist.NewRoster("ann", "bob")
-	p := NewPeers(10, RosterNames(roster))
-	require.Equal(t, "bob", p.Label(roster.ID("bob")))
-	require.Equal(t, "99", p.Label(99))
+func TestRosterNames_FallBackToTheID(t *testing.T) {
+	name := RosterNames(waitlist.NewRoster("ann", "bob"))
+	require.Equal(t, []string{"bob", "99"}, []string{name(2), name(99)})
 }
 
 func TestEndLabel_NamesAreThoseOfTheAlertRules(t *testing.T) {

@@ -26,7 +26,7 @@ func Busy(t testing.TB, instrument func(waitlist.Options) waitlist.Options) (*wa
 func busyWrites(t testing.TB, clock *waitlist.FakeClock, instrument func(waitlist.Options) waitlist.Options) *waitlist.WaitingList[string] {
 	ann, bob, eve := Roster.ID("ann"), Roster.ID("bob"), Roster.ID("eve")
 	quorum := waitlist.Majority(ann, bob, eve)
-	writes := waitlist.New[string](instrument(waitlist.Options{Name: "writes", Clock: clock, Timeout: time.Second, Capacity: 4}))
+	writes := waitlist.New[string](instrument(waitlist.Options{Name: "writes", Clock: clock, Timeout: time.Second, Capacity: 4, TrackPeers: true}))
 	add := func(key string, opts ...waitlist.AddOption) {
 		require.NoError(t, writes.Add(key, quorum, drop, opts...))
 	}
@@ -67,6 +67,7 @@ func busyCommits(t testing.TB, clock *waitlist.FakeClock, instrument func(waitli
 	_, err := commits.SetQuorum(waitlist.All(ann), nil)
 	require.NoError(t, err)
 	commits.Appended(2)
+	commits.Ack(1, ann)
 	commits.Ack(9, ann) // beyond
 	clock.Advance(time.Second / 2)
 	return commits

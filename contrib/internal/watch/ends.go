@@ -1,0 +1,124 @@
+package watch
+
+import (
+	"maps"
+	"sync"
+	"sync/atomic"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+// Sink creates, in a metrics system, the series that OnEnd feeds for one value of the label list.
+type Sink interface {
+	// Histogram returns the series of [Waited] for an end.
+	Histogram(end string) (observe func(seconds float64))
+	// Counter creates a series of one of [PeerCounters] at 0. labels follow the list's.
+	Counter(m *Metric, labels ...string) (inc func())
+}
+
+// maxCached bounds the cache of peers by id: any number of ids may share a few labels.
+const maxCached = 1024
+
+// recorder feeds a sink. For peers that it has cached it neither locks nor allocates.
+type recorder struct {
+	sink       Sink
+	peerLabels *Names
+	waited     byEnd[func(float64)]
+	byLabel    sync.Map // to func() *peerSeries
+	cache      atomic.Pointer[peerCache]
+}
+
+// peerCache is copied on write.
+type peerCache struct {
+	names namer
+	byID  map[waitlist.PeerID]*peerSeries
+}
+
+type peerSeries struct {
+	label            string
+	nacked           func()
+	decided, missing byEnd[func()]
+}
+
+// byEnd creates a series for each End at its first use: most ends never occur.
+type byEnd[S any] []func() S
+
+func newByEnd[S any](create func(end string) S) byEnd[S] {
+	all := byEnd[S]{nil} // no request ends as 0
+	for end := range (waitlist.Stats{}).Ends() {
+		all = append(all, sync.OnceValue(func() S { return create(EndLabel(end)) }))
+	}
+	return all
+}
+
+func (b byEnd[S]) get(end waitlist.End) S { return b[end]() }
+
+func newRecorder(sink Sink, peerLabels *Names, names namer) *recorder {
+	r := &recorder{sink: sink, peerLabels: peerLabels, waited: newByEnd(sink.Histogram)}
+	r.setNames(names)
+	return r
+}
+
+func (r *recorder) setNames(names namer) {
+	r.cache.Store(&peerCache{names, map[waitlist.PeerID]*peerSeries{}})
+}
+
+func (r *recorder) record(e waitlist.Ended) {
+	r.waited.get(e.End)(e.Waited.Seconds())
+	if id, ok := e.Tally.Decider(); ok {
+		r.peer(id).decided.get(e.End)()
+	}
+	for id := range e.Tally.Refused() {
+		r.peer(id).nacked()
+	}
+	failed := e.End != waitlist.EndReached && e.End != waitlist.EndCompleted
+	for id := range e.Tally.Missing() {
+		if p := r.peer(id); failed {
+			p.missing.get(e.End)()
+		}
+	}
+	for id := range e.Tally.Acked() {
+		r.peer(id) // starts its series while it is healthy
+	}
+}
+
+func (r *recorder) peer(id waitlist.PeerID) *peerSeries {
+	cache := r.cache.Load()
+	if p := cache.byID[id]; p != nil {
+		return p
+	}
+	p := r.series(cache.names.of(id))
+	if len(cache.byID) < maxCached {
+		next := &peerCache{cache.names, maps.Clone(cache.byID)}
+		next.byID[id] = p
+		r.cache.CompareAndSwap(cache, next) // the loser caches it next time
+	}
+	return p
+}
+
+// series returns the counters for a peer's name, and starts them if it is new.
+func (r *recorder) series(name string) *peerSeries {
+	label := r.peerLabels.Bound(name)
+	get, ok := r.byLabel.Load(label)
+	if !ok {
+		get, _ = r.byLabel.LoadOrStore(label, sync.OnceValue(func() *peerSeries { return r.start(label) }))
+	}
+	return get.(func() *peerSeries)()
+}
+
+// start creates at 0 the counters that a failing peer drives up, because rate() does not
+// see the jump with which a series appears.
+func (r *recorder) start(label string) *peerSeries {
+	p := &peerSeries{
+		label:   label,
+		nacked:  r.sink.Counter(nacked, label),
+		decided: newByEnd(func(end string) func() { return r.sink.Counter(decided, label, end) }),
+		missing: newByEnd(func(end string) func() { return r.sink.Counter(missing, label, end) }),
+	}
+	p.decided.get(waitlist.EndReached)
+	p.decided.get(waitlist.EndUnreachable)
+	p.missing.get(waitlist.EndTimedOut)
+	p.missing.get(waitlist.EndCanceled)
+	p.missing.get(waitlist.EndUnreachable)
+	return p
+}

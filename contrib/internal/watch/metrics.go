@@ -1,0 +1,81 @@
+package watch
+
+import "strings"
+
+// Kind is how a metric behaves.
+type Kind int8
+
+// Prometheus does not distinguish UpDown from Gauge.
+const (
+	Counter Kind = iota
+	UpDown       // a gauge that makes sense as a sum
+	Gauge
+	Histogram
+)
+
+// Metric describes one metric. Name and Unit are OpenTelemetry's.
+type Metric struct {
+	Kind             Kind
+	Name, Unit, Help string
+	Labels           []string // the first is "list"
+}
+
+// PrometheusName translates the name as OpenTelemetry's Prometheus exporter does.
+func (m *Metric) PrometheusName() string {
+	name := strings.ReplaceAll(m.Name, ".", "_")
+	switch {
+	case m.Kind == Counter:
+		return name + "_total"
+	case m.Unit == "s":
+		return name + "_seconds"
+	case m.Unit == "1":
+		return name + "_ratio"
+	}
+	return name
+}
+
+func metric(kind Kind, name, unit, help string, labels ...string) *Metric {
+	return &Metric{kind, "waitlist." + name, unit, help, append([]string{"list"}, labels...)}
+}
+
+// Scraped are the metrics that [Collector.Scrape] reports.
+var Scraped = []*Metric{
+	parked, running, settling, retained, oldest, added, joined, ended, rejected, ignored, reminders, panics,
+	peerRequests, peerResponses, peerDown, peerLag, peerLagging, atRisk, worstAge, worstPeers, worstFailures,
+}
+
+var (
+	parked    = metric(UpDown, "parked", "{request}", "Requests that are parked now.")
+	running   = metric(UpDown, "running", "{request}", "Callbacks that have not returned, including those queued on an executor.")
+	settling  = metric(UpDown, "settling", "{request}", "Requests that have ended and still collect late responses.")
+	retained  = metric(UpDown, "retained", "{entry}", "Entries and outcomes kept for retries.")
+	oldest    = metric(Gauge, "oldest.age", "s", "Age of the oldest parked request; 0 if there is none.")
+	added     = metric(Counter, "added", "{request}", "Requests that were parked.")
+	joined    = metric(Counter, "joined", "{request}", "Requests that joined one that was parked.")
+	ended     = metric(Counter, "ended", "{request}", "Requests that have ended, by end.", "end")
+	rejected  = metric(Counter, "refused", "{request}", "Calls that were rejected and parked nothing.")
+	ignored   = metric(Counter, "ignored_acks", "{ack}", "Responses that changed nothing, by result.", "result")
+	reminders = metric(Counter, "reminders", "{reminder}", "Calls of Remind callbacks.")
+	panics    = metric(Counter, "callback.panics", "{panic}", "Panics of callbacks, recovered or not.")
+
+	peerRequests  = metric(Counter, "peer.requests", "{request}", "Requests that named the peer; needs TrackPeers.", "peer")
+	peerResponses = metric(Counter, "peer.responses", "{response}", "Acks and nacks of the peer, including late ones; needs TrackPeers.", "peer")
+	peerDown      = metric(Gauge, "peer.down", "{peer}", "1 between PeerDown and PeerUp, else 0.", "peer")
+	peerLag       = metric(Gauge, "peer.lag", "{index}", "Distance from the peer's match to the head of the log; absent if the match is unknown.", "peer")
+	peerLagging   = metric(Gauge, "peer.lagging", "{peer}", "1 if the peer still lacks what the log held at the previous scrape, else 0.", "peer")
+	atRisk        = metric(UpDown, "quorum.at_risk", "{list}", "Logs that have a lagging member and would not survive one more failure.")
+
+	worstAge      = metric(Gauge, "worst_list.oldest.age", "s", "Age of the oldest parked request, for the ten worst lists.")
+	worstPeers    = metric(Gauge, "worst_list.unhealthy_peers", "{peer}", "Peers that are down, silent or lagging, for the ten worst lists.")
+	worstFailures = metric(Gauge, "worst_list.failure", "1", "Share of recent calls that failed or were rejected, for the ten worst lists.")
+)
+
+// The metrics that go to a [Sink] as requests end.
+var (
+	Waited       = metric(Histogram, "wait.duration", "s", "How long requests were parked, by end.", "end")
+	PeerCounters = []*Metric{decided, missing, nacked}
+
+	decided = metric(Counter, "peer.decided", "{request}", "Responses that ended a request, by peer and end.", "peer", "end")
+	missing = metric(Counter, "peer.missing", "{request}", "Requests that failed without a response from the peer, by peer and end.", "peer", "end")
+	nacked  = metric(Counter, "peer.refused", "{request}", "Requests that ended after the peer had nacked them, or while it was down.", "peer")
+)

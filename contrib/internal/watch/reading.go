@@ -1,0 +1,91 @@
+package watch
+
+import (
+	"reflect"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/health"
+)
+
+// reading is one list at one scrape. It is immutable.
+type reading struct {
+	stats    waitlist.Stats
+	peers    []health.Peer // sorted by id
+	labels   []string      // of peers
+	severity health.Severity
+	log      bool
+	atRisk   bool
+}
+
+// refresh reads a list without the lock and adds the change to its group. If another
+// reading was stored meanwhile, either may be the newer; refresh then discards its own, so
+// that no counter falls, and returns false.
+func (c *Collector) refresh(w *watched) bool {
+	c.mu.Lock()
+	last, clock := w.last, w.group.clock
+	c.mu.Unlock()
+	if last == nil {
+		return false
+	}
+	next := w.read(clock)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if w.last != last {
+		return false
+	}
+	w.last = next
+	addChange(&w.group.stats, last.stats, next.stats)
+	if !next.log {
+		w.group.addPeersLocked(last.peers, next)
+	}
+	return true
+}
+
+func (w *watched) read(clock waitlist.Clock) *reading {
+	stats, now := w.stats(), clock.Now()
+	report := w.monitor.Check(now, stats)
+	r := &reading{stats: stats, peers: report.Peers, labels: make([]string, len(report.Peers)), severity: report.Severity(0), log: report.Log}
+	if health.MayHaveEntries(stats) {
+		r.severity.Oldest = w.age(now)
+	}
+	confirmed := false
+	for i, p := range r.peers {
+		r.labels[i] = w.group.series(w.peerName.of(p.Peer)).label
+		confirmed = confirmed || p.Confirmed
+	}
+	r.atRisk = confirmed && report.Risk() != health.Safe
+	return r
+}
+
+// addPeersLocked adds how much each peer's totals have grown. Totals that fell were reset.
+func (g *group) addPeersLocked(before []health.Peer, r *reading) {
+	for i, p := range r.peers {
+		for ; len(before) > 0 && before[0].Peer <= p.Peer; before = before[1:] {
+			if was := before[0]; was.Peer == p.Peer && was.Requests <= p.Requests && was.Answers <= p.Answers {
+				p.Requests -= was.Requests
+				p.Answers -= was.Answers
+			}
+		}
+		sum := g.peers[r.labels[i]]
+		g.peers[r.labels[i]] = peerTotals{sum.requests + p.Requests, sum.responses + p.Answers}
+	}
+}
+
+// addChange adds to - from to sum, field by field.
+func addChange(sum *waitlist.Stats, from, to waitlist.Stats) {
+	s, f, t := reflect.ValueOf(sum).Elem(), reflect.ValueOf(from), reflect.ValueOf(to)
+	for i := range s.NumField() {
+		if field := s.Field(i); field.CanInt() {
+			field.SetInt(field.Int() + t.Field(i).Int() - f.Field(i).Int())
+		} else {
+			field.SetUint(field.Uint() + t.Field(i).Uint() - f.Field(i).Uint())
+		}
+	}
+}
+
+// counters returns stats without its gauges.
+func counters(stats waitlist.Stats) waitlist.Stats {
+	stats.Parked, stats.Running, stats.Settling, stats.Retained = 0, 0, 0, 0
+	return stats
+}

@@ -1,0 +1,125 @@
+package watch
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/health"
+)
+
+// worstLists is how many lists are reported under their own names, whatever MaxLists is.
+const worstLists = 10
+
+// Series identifies one time series of a scraped metric.
+type Series struct {
+	Metric *Metric
+	List   string
+	Label  string // value of the metric's second label, if it has one
+}
+
+// Values returns the values of the metric's labels.
+func (s Series) Values() []string { return []string{s.List, s.Label}[:len(s.Metric.Labels)] }
+
+// Samples are the values of one scrape.
+type Samples map[Series]float64
+
+// Scrape reads every list. It also returns the sink of each group.
+func (c *Collector) Scrape() (Samples, []Sink) {
+	c.mu.Lock()
+	lists := slices.Collect(maps.Values(c.lists))
+	c.mu.Unlock()
+	for _, w := range lists {
+		c.refresh(w)
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	samples := Samples{}
+	var sinks []Sink
+	for _, g := range c.groups {
+		sinks = append(sinks, g.sink)
+		samples.addGroup(g)
+		g.reported = g.stats
+	}
+	var troubled []*watched
+	for _, w := range c.lists {
+		samples.addGauges(w.group.label, w.last)
+		if !w.last.severity.Healthy() {
+			troubled = append(troubled, w)
+		}
+	}
+	samples.addWorst(troubled)
+	return samples, sinks
+}
+
+func (s Samples) addGroup(g *group) {
+	st := g.stats
+	if g.lists == 0 && g.idleSince == 0 && st == (waitlist.Stats{}) {
+		return // instrumented but not watched: zeros would be a lie
+	}
+	for m, n := range map[*Metric]int{parked: st.Parked, running: st.Running, settling: st.Settling, retained: st.Retained, oldest: 0} {
+		s[Series{m, g.label, ""}] = float64(n)
+	}
+	count := func(m *Metric, label string, n uint64) { s[Series{m, g.label, label}] = float64(n) }
+	count(added, "", st.Added)
+	count(joined, "", st.Joined)
+	count(rejected, "", st.Refused)
+	count(reminders, "", st.Reminded)
+	count(panics, "", st.CallbackPanics)
+	count(ignored, "duplicate", st.AcksDuplicate)
+	count(ignored, "not_member", st.AcksNotMember)
+	count(ignored, "unknown", st.AcksUnknown)
+	count(ignored, "beyond", st.AcksBeyond)
+	for end, n := range st.Ends() {
+		count(ended, EndLabel(end), n)
+	}
+	for peer, totals := range g.peers {
+		count(peerRequests, peer, totals.requests)
+		count(peerResponses, peer, totals.responses)
+		count(peerDown, peer, 0)
+	}
+}
+
+// addGauges merges one list into the gauges of its group.
+func (s Samples) addGauges(list string, r *reading) {
+	s.raise(Series{oldest, list, ""}, r.severity.Oldest.Seconds())
+	if r.log {
+		s[Series{atRisk, list, ""}] += oneIf(r.atRisk)
+	}
+	for i, p := range r.peers {
+		if r.log {
+			s.raise(Series{peerLagging, list, r.labels[i]}, oneIf(p.Confirmed))
+		} else {
+			s.raise(Series{peerDown, list, r.labels[i]}, oneIf(p.State == health.Down))
+		}
+		if p.MatchKnown {
+			s.raise(Series{peerLag, list, r.labels[i]}, float64(p.Behind))
+		}
+	}
+}
+
+func (s Samples) addWorst(lists []*watched) {
+	slices.SortFunc(lists, func(a, b *watched) int {
+		return cmp.Or(health.WorstFirst(a.last.severity, b.last.severity), cmp.Compare(a.name, b.name))
+	})
+	names := map[string]bool{}
+	for _, w := range lists {
+		if names[w.name] = true; len(names) > worstLists {
+			return
+		}
+		s.raise(Series{worstAge, w.name, ""}, w.last.severity.Oldest.Seconds())
+		s.raise(Series{worstPeers, w.name, ""}, float64(w.last.severity.Unhealthy))
+		s.raise(Series{worstFailures, w.name, ""}, w.last.severity.Failures)
+	}
+}
+
+func (s Samples) raise(series Series, value float64) { s[series] = max(s[series], value) }
+
+func oneIf(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
+}

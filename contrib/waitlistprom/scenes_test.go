@@ -1,0 +1,143 @@
+package waitlistprom_test
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/common/expfmt"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/contrib/waitlistprom"
+)
+
+// node has a list of each kind, under a majority of three.
+type node struct {
+	t      *testing.T
+	writes *waitlist.WaitingList[int]
+	log    *waitlist.WatermarkList[int]
+	index  int
+}
+
+func (n *node) write(responders ...waitlist.PeerID) {
+	require.NoError(n.t, n.writes.Add(n.index, waitlist.Majority(1, 2, 3), drop))
+	for _, peer := range responders {
+		n.writes.Ack(n.index, peer)
+	}
+}
+
+func (n *node) commit() {
+	n.log.Ack(n.index, 1)
+	n.log.Ack(n.index, 2)
+}
+
+// healthy has peer 3 always one request behind.
+func (n *node) healthy() {
+	n.writes.Ack(n.index-1, 3)
+	n.log.Ack(n.index-1, 3)
+	n.write(1, 2)
+	n.commit()
+}
+
+type object = map[string]any
+
+// play calls step ten times a minute for 20 minutes, and returns the scrapes as promtool's input.
+func play(t *testing.T, name string, step func(*node)) (input []object) {
+	m, clock := waitlistprom.New(waitlistprom.Options{}), waitlist.NewFakeClock(time.Unix(0, 0))
+	n := &node{
+		t:      t,
+		writes: watched[int](m, waitlist.Options{Name: name, Clock: clock, TrackPeers: true, Shards: 1}),
+		log:    waitlist.NewWatermarkList(0, m.Instrument(waitlist.Options{Name: "log", Clock: clock})),
+	}
+	waitlistprom.Watch(m, n.log)
+	_, err := n.log.SetQuorum(waitlist.Majority(1, 2, 3), nil)
+	require.NoError(t, err)
+	r, values := registry(t, m), map[string][]string{}
+	for minute := range 21 {
+		for range 10 {
+			n.index++
+			step(n)
+			clock.Advance(6 * time.Second)
+		}
+		families, err := r.Gather()
+		require.NoError(t, err)
+		samples, err := expfmt.ExtractSamples(&expfmt.DecodeOptions{}, families...)
+		require.NoError(t, err)
+		for _, s := range samples {
+			series := s.Metric.String()
+			if values[series] == nil {
+				values[series] = slices.Repeat([]string{"_"}, 21)
+			}
+			values[series][minute] = s.Value.String()
+		}
+	}
+	for series, v := range values {
+		input = append(input, object{"series": series, "values": strings.Join(v, " ")})
+	}
+	return input
+}
+
+// expect has promtool check what a query returns after 20 minutes under the alert rules.
+func expect(t *testing.T, input []object, query string, samples []object) {
+	rules, err := filepath.Abs("alerts.yml")
+	require.NoError(t, err)
+	test, err := json.Marshal(object{"rule_files": []string{rules}, "tests": []object{{
+		"interval": "1m", "input_series": input,
+		"promql_expr_test": []object{{"expr": query, "eval_time": "20m", "exp_samples": samples}},
+	}}})
+	require.NoError(t, err)
+	file := filepath.Join(t.TempDir(), "test.yml")
+	require.NoError(t, os.WriteFile(file, test, 0o600))
+	promtool(t, "test", "rules", file)
+}
+
+func TestAlerts_OnTheScrapesOfRealLists(t *testing.T) {
+	for _, scene := range []struct {
+		list  string
+		step  func(*node)
+		fired string // every alert that ever fires, with its peer
+	}{
+		{"healthy", (*node).healthy, ""},
+		{"idle", func(*node) {}, ""},
+		{"silent", func(n *node) { n.write(1, 2) }, "PeerSilent:3"},
+		{"down", func(n *node) { n.writes.PeerDown(3, errors.New("reset")); n.write(1, 2) }, "PeerDown:3"},
+		{"nacking", func(n *node) { n.write(1); n.writes.Nack(n.index, 3, nil); n.writes.Ack(n.index, 2) }, "PeerNacks:3"},
+		{"lagging", func(n *node) { n.commit(); n.log.Ack(n.index/2, 3) }, "PeerLagging:3 QuorumAtRisk"},
+		{"match unknown", (*node).commit, "PeerLagging:3 QuorumAtRisk"},
+		{"failing", func(n *node) { _ = n.writes.Add(0, waitlist.External(), drop); n.writes.FailAll(nil) }, "RequestsFail"},
+		{"fetch", func(n *node) { n.write(1) }, "RequestsTimeOut PeerMissing:2 PeerMissing:3 PeerSilent:2 PeerSilent:3"},
+		{"fetch-longpoll", func(n *node) { n.write(1) }, ""},
+	} {
+		t.Run(scene.list, func(t *testing.T) {
+			var want []object
+			for alert := range strings.FieldsSeq(scene.fired) {
+				name, peer, ok := strings.Cut(alert, ":")
+				if ok {
+					peer = fmt.Sprintf(", peer=%q", peer)
+				}
+				want = append(want, object{"labels": fmt.Sprintf(`{alertname="Waitlist%s"%s}`, name, peer), "value": 1})
+			}
+			expect(t, play(t, scene.list, scene.step), `max by (alertname, peer) (max_over_time(ALERTS{alertstate="firing"}[1h]))`, want)
+		})
+	}
+}
+
+func TestDashboard_RejectedCallsCountAgainstSuccess(t *testing.T) {
+	input := play(t, "writes", func(n *node) {
+		n.write(1, 2, 3)
+		for range 9 {
+			require.Error(t, n.writes.Add(0, waitlist.Majority(), drop))
+		}
+	})
+	d := readDashboard(t)
+	d.Panels = d.Panels[3:4]
+	require.Equal(t, "Success", d.Panels[0].Title)
+	expect(t, input, "round(100 * "+d.expressions()[0]+")", []object{{"labels": "{}", "value": 10}})
+}
