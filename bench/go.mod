@@ -20,5 +20,3 @@ require (
 	go.yaml.in/yaml/v3 v3.0.5 // indirect
 	golang.org/x/sync v0.20.0 // indirect
 )
-
-replace github.com/waitlist-go/waitlist/contrib/etcdwait => ../contrib/etcdwait
