@@ -182,7 +182,7 @@ func TestHandler_ServesManyAtOnceUnderTraffic(t *testing.T) {
 	for _, f := range []string{"html", "json", "text"} {
 		readers.Go(func() {
 			for range 20 {
-				if w := get(t, h, "?format="+f); w.Code != http.StatusOK {
+				if w := get(t, h, "?n=5&format="+f); w.Code != http.StatusOK {
 					t.Errorf("status %d: %s", w.Code, w.Body)
 				}
 			}

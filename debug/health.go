@@ -39,11 +39,11 @@ type healthView struct {
 	Lag        *uint64 `json:"lag,omitempty"`
 }
 
-// unhealthyView is a peer in the list where it is worst off.
+// unhealthyView is a peer in one state, in the list where it is furthest behind.
 type unhealthyView struct {
 	healthView
 	List  string `json:"list"`
-	Lists int    `json:"lists"` // in how many it is unhealthy
+	Lists int    `json:"lists"` // in how many it has that state
 }
 
 // riskView is a log that a lagging member has left without redundancy.
@@ -73,6 +73,10 @@ func (r risk) Sentence() string {
 }
 
 func summarize(lists []*reading) summary {
+	type key struct {
+		label string // not the id: lists may have different rosters
+		state health.State
+	}
 	type finding struct {
 		worst health.Peer
 		in    *reading
@@ -80,7 +84,7 @@ func summarize(lists []*reading) summary {
 	}
 	var findings []*finding
 	var atRisk []riskView
-	byLabel := map[string]*finding{} // not by id: lists may have different rosters
+	byKey := map[key]*finding{}
 	s := summary{Unhealthy: []unhealthyView{}, AtRisk: []riskView{}}
 	for _, r := range lists {
 		if len(r.report.Peers) > 0 {
@@ -93,11 +97,11 @@ func summarize(lists []*reading) summary {
 			if p.State == health.OK {
 				continue
 			}
-			label := r.peer(p.Peer).Label()
-			f := byLabel[label]
+			k := key{r.peer(p.Peer).Label(), p.State}
+			f := byKey[k]
 			if f == nil {
 				f = new(finding)
-				byLabel[label], findings = f, append(findings, f)
+				byKey[k], findings = f, append(findings, f)
 			}
 			f.lists++
 			if worstPeerFirst(p, f.worst) < 0 {
@@ -127,7 +131,7 @@ func (s summary) Caveat() string {
 	return fmt.Sprintf("Peers are judged over the last %s. Reload for their current state.", duration(s.interval))
 }
 
-// Elsewhere says in how many other lists the peer is unhealthy, if any.
+// Elsewhere says in how many other lists the peer has that state, if any.
 func (u unhealthyView) Elsewhere() string {
 	if u.Lists == 1 {
 		return ""
