@@ -51,7 +51,8 @@ func (p *progress[I]) tally(index I) Tally {
 	var wide *details
 	set := word[:]
 	if len(p.match) > 64 {
-		wide = &details{acked: make([]uint64, p.rule.Words())}
+		wide = wide.clone()
+		wide.acked = make([]uint64, p.rule.Words())
 		set = wide.acked
 	}
 	for i, m := range p.match {

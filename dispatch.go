@@ -150,13 +150,15 @@ func (b *batch[K]) wake() {
 
 // run wakes the Waits and makes the calls.
 func (b *batch[K]) run() {
-	b.wake()
+	if b.needsTime || b.waits != nil || b.due != 0 || b.drained > 0 || b.retained != nil {
+		b.wake()
+	}
 	opts, c := &b.engine.opts, &b.call
 	for {
 		for b.reports != nil && (!b.reports.afterCall || b.stage == noCall) {
 			b.reportPanic()
 		}
-		if !b.next() {
+		if b.stage == noCall && (b.calls.Empty() || !b.next()) {
 			return
 		}
 		switch b.stage {
@@ -188,17 +190,13 @@ func (b *batch[K]) invoke() {
 		b.engine.pools.settlements.put(st)
 		f(tally)
 	case c.done != nil:
-		var out Outcome[K]
-		b.engine.fillOutcome(&out, &c.result, b.err, b.value)
-		c.done(out)
+		since := b.engine.timer.Time(c.since)
+		c.done(Outcome[K]{c.key, c.end, c.tally.errOr(b.err), b.value, since, c.tally})
 	}
 }
 
 func (l *engine[K]) fillOutcome(out *Outcome[K], res *result[K], err error, value any) {
-	if d := res.tally.details; d != nil && d.err != nil {
-		err = d.err
-	}
-	out.Key, out.End, out.Err, out.Value, out.Tally = res.key, res.end, err, value, res.tally
+	out.Key, out.End, out.Err, out.Value, out.Tally = res.key, res.end, res.tally.errOr(err), value, res.tally
 	out.Since = l.timer.Time(res.since)
 }
 

@@ -21,7 +21,7 @@ import (
 //
 //	b := batch{engine}
 //	lock a shard
-//	find the entry, and change it       countLocked, for a response
+//	find the entry, and change it       respond, for an ack or a nack
 //	if that decides it: endLocked(&b)   removes it, and queues its callbacks in b
 //	unlock the shard
 //	b.finish()                          wakes Waits and runs callbacks
@@ -50,22 +50,20 @@ type engine[K comparable] struct {
 
 // shard is a part of a list with a lock of its own.
 type shard[K comparable] struct {
+	engine *engine[K]
+
 	mu       sync.Mutex
 	returned atomic.Uint64 // calls that have returned; counted without mu
-
-	// Guarded by mu.
-	entries store.Store[K, entry[K]]
-	counters
-	totals peermap.Totals // with Options.TrackPeers
 
 	// Written under mu and read without it.
 	closed  atomic.Bool  // new requests are rejected
 	soonest atomic.Int64 // no entry is due before this; only a sweep raises it
 
-	// Immutable.
-	engine *engine[K]
-	// sharedTally returns the tally of an entry of a WatermarkList, whose quorum belongs to the list. Called under mu.
-	sharedTally func(K) Tally
+	// Guarded by mu.
+	entries store.Store[K, entry[K]]
+	counters
+	totals      peermap.Totals // with Options.TrackPeers
+	sharedTally func(K) Tally  // on a WatermarkList, where the quorum belongs to the list
 }
 
 func (l *engine[K]) init(opts Options, shards int) {

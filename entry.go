@@ -137,7 +137,12 @@ func (s *shard[K]) setStateLocked(x *extra[K], to state) {
 }
 
 // prepare does what a request needs before the shard is locked.
-func (l *engine[K]) prepare(r *request[K]) {
+func (l *engine[K]) prepare(r *request[K], opts []AddOption, allowed optionKind) error {
+	if r.timeout = l.opts.Timeout; len(opts) > 0 {
+		if err := r.parse(opts, allowed); err != nil {
+			return err
+		}
+	}
 	r.now = l.timer.Now()
 	r.deadline = timer.Add(r.now, r.timeout)
 	if r.waiter == nil && r.has(sessionOption|joinOption) {
@@ -147,6 +152,7 @@ func (l *engine[K]) prepare(r *request[K]) {
 		w.done, w.since = r.done, r.now
 		w.sessions.init(r.session, r.moreSessions)
 	}
+	return nil
 }
 
 // admitLocked rejects a request to a closed list, or in a session that has ended.
@@ -160,7 +166,7 @@ func (s *shard[K]) admitLocked(r *request[K]) error {
 	return nil
 }
 
-// enrollLocked takes the last steps that can reject a request, and counts it as parked.
+// enrollLocked takes the last steps that can reject a request: it reserves capacity and enters the sessions.
 func (s *shard[K]) enrollLocked(r *request[K], needsCapacity bool) error {
 	if needsCapacity && !s.engine.reserve() {
 		return rejectedFull
@@ -174,15 +180,17 @@ func (s *shard[K]) enrollLocked(r *request[K], needsCapacity bool) error {
 			return w.sessions.rejection()
 		}
 	}
-	s.parked++
 	return nil
 }
 
 // parkLocked creates the entry of a request.
 func (s *shard[K]) parkLocked(r *request[K]) error {
-	if err := s.enrollLocked(r, true); err != nil {
-		return err
+	if r.waiter != nil || s.engine.opts.Capacity > 0 {
+		if err := s.enrollLocked(r, true); err != nil {
+			return err
+		}
 	}
+	s.parked++
 	ref, e := s.entries.Insert(r.key, r.hash, r.deadline)
 	r.created, r.due = true, r.deadline
 	e.rule, e.since = r.rule, r.now
@@ -225,6 +233,7 @@ func (s *shard[K]) joinLocked(r *request[K], ref store.Ref, e *entry[K]) error {
 		s.setStateLocked(e.extra, waiting)
 	}
 	e.link(r.waiter, ref)
+	s.parked++
 	s.joined++
 	return nil
 }
@@ -256,7 +265,7 @@ func (s *shard[K]) endLocked(b *batch[K], ref store.Ref, v verdict) {
 	key, e := s.entries.At(ref)
 	x := e.extra
 	res := result[K]{key: key, since: e.since, end: v.end}
-	s.tallyLocked(&res.tally, key, e, v)
+	s.tallyLocked(&res.tally, ref, e, v)
 	if x != nil {
 		res.settlement = x.settlement
 	}
@@ -330,7 +339,7 @@ func (s *shard[K]) settleLocked(b *batch[K], ref store.Ref, down *peermap.Down) 
 	x := e.extra
 	if st := x.settlement; st != nil {
 		x.settlement = nil
-		s.tallyLocked(&st.tally, key, e, verdict{end: x.final.end, decider: x.final.decider, down: down})
+		s.tallyLocked(&st.tally, ref, e, verdict{end: x.final.end, decider: x.final.decider, down: down})
 		s.calls++
 		if st.pending.Add(-1) == 0 {
 			c := b.push()

@@ -116,7 +116,7 @@ func (s *shard[K]) remindLocked(b *batch[K], ref store.Ref) {
 	s.reminded++
 	c := b.push()
 	c.kind, c.key, c.shard = remindCall, key, s
-	s.tallyLocked(&c.tally, key, e, s.verdictLocked(0))
+	s.tallyLocked(&c.tally, ref, e, s.verdictLocked(0))
 	c.done = func(out Outcome[K]) {
 		if again := f(out.Tally); again > 0 {
 			s.remindAgain(x, again)

@@ -238,8 +238,7 @@ type addOptions struct {
 	retain       time.Duration
 }
 
-func (a *addOptions) parse(opts []AddOption, allowed optionKind, defaultTimeout time.Duration) error {
-	a.timeout = defaultTimeout
+func (a *addOptions) parse(opts []AddOption, allowed optionKind) error {
 	for i := range opts {
 		o := &opts[i]
 		if problem := o.problem(allowed); problem != "" {

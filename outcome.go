@@ -220,3 +220,11 @@ func (t Tally) appendFailures(failures []threshold.Failure) []threshold.Failure 
 	}
 	return failures
 }
+
+// errOr returns the error with which responses have failed the entry, or else err.
+func (t *Tally) errOr(err error) error {
+	if t.details != nil && t.details.err != nil {
+		return t.details.err
+	}
+	return err
+}

@@ -1,6 +1,7 @@
 package waitlist
 
 import (
+	"math/bits"
 	"slices"
 
 	"github.com/waitlist-go/waitlist/internal/peermap"
@@ -40,7 +41,11 @@ type response struct {
 	member int32
 	nack   bool
 	class  Class
+
+	untracked bool // not the peer's own response, so it does not count in its totals
 }
+
+var plainAck response
 
 // responses is the part of an entry's tally that does not fit in entry.acked.
 type responses struct {
@@ -54,37 +59,48 @@ type responses struct {
 // details is shared between an entry and its tallies, so a snapshot copies nothing. Its fields never change: to change
 // one, the entry makes a copy. The entry does fill in more elements of log, but a tally reads only its own prefix.
 type details struct {
-	log      []response // nacks, and acks with a payload, in order of arrival
-	acked    []uint64   // in a tally of more than 64 members
-	uncalled []uint64   // members that the entry's owner has not called
-	cause    error      // Tally.Cause
-	err      error      // Outcome.Err, if responses failed the entry
+	log          []response // nacks, and acks with a payload, in order of arrival
+	*rareDetails            // never nil; apart, so that the log of a typical request is small
 }
 
+type rareDetails struct {
+	acked    []uint64 // in a tally of more than 64 members
+	uncalled []uint64 // members that the entry's owner has not called
+	cause    error    // Tally.Cause
+	err      error    // Outcome.Err, if responses failed the entry
+}
+
+var noRareDetails rareDetails
+
+// clone returns a copy that the caller may change. d may be nil.
 func (d *details) clone() *details {
-	c := new(details)
-	if d != nil {
-		*c = *d
+	c := new(struct {
+		details
+		rare rareDetails
+	})
+	if c.rareDetails = &c.rare; d != nil {
+		c.log, c.rare = d.log, *d.rareDetails
 	}
-	return c
+	return &c.details
 }
 
-func (rs *responses) append(r response, members int) {
+// append returns the next element of the log.
+func (rs *responses) append(members int) *response {
 	switch {
 	case rs.details == nil && members <= 3: // the usual replication factor takes one allocation
 		first := new(struct {
 			details
 			space [3]response
 		})
-		first.log, rs.details = first.space[:], &first.details
+		first.log, first.rareDetails, rs.details = first.space[:], &noRareDetails, &first.details
 	case rs.details == nil || int(rs.logged) == len(rs.details.log):
 		d := rs.details.clone()
 		log := make([]response, max(2*len(d.log), min(members, 8)))
 		copy(log, d.log)
 		d.log, rs.details = log, d
 	}
-	rs.details.log[rs.logged] = r
 	rs.logged++
+	return &rs.details.log[rs.logged-1]
 }
 
 // fail records why responses have failed the entry.
@@ -123,9 +139,15 @@ func (e *entry[K]) allResponded(down *peermap.Down) bool {
 	return n == len(e.rule.Members)
 }
 
-// snapshot fills in a zero Tally.
-func (e *entry[K]) snapshot(t *Tally, down *peermap.Down) {
-	t.rule, t.acked, t.down = e.rule, e.acked[0], down
+// tallyLocked fills in a zero Tally with a snapshot of an entry's responses.
+func (s *shard[K]) tallyLocked(t *Tally, ref store.Ref, e *entry[K], v verdict) {
+	if e.rule == nil {
+		key, _ := s.entries.At(ref)
+		*t = s.sharedTally(key)
+		t.conclude(v)
+		return
+	}
+	t.rule, t.acked, t.down, t.end, t.decider = e.rule, e.acked[0], v.down, v.end, v.decider
 	if x := e.extra; x != nil {
 		if t.details, t.logged = x.details, x.logged; x.wide != nil {
 			t.details = x.details.clone()
@@ -134,65 +156,86 @@ func (e *entry[K]) snapshot(t *Tally, down *peermap.Down) {
 	}
 }
 
-// tallyLocked fills in a zero Tally for an entry of either list.
-func (s *shard[K]) tallyLocked(t *Tally, key K, e *entry[K], v verdict) {
-	if e.rule != nil {
-		e.snapshot(t, v.down)
-	} else {
-		*t = s.sharedTally(key)
-	}
-	t.conclude(v)
-}
-
-// countLocked counts a response to an entry, which may be nil. Every response to a WaitingList is counted here.
-// The caller passes the verdict to applyLocked.
-func (s *shard[K]) countLocked(ref store.Ref, e *entry[K], peer PeerID, r response) (AckResult, verdict) {
+// respond counts a response to the entry under key. Every response to a WaitingList is counted here. If it ends or
+// settles the entry, the calls go to b; with a nil b they are made before respond returns.
+func (l *WaitingList[K]) respond(b *batch[K], key K, peer PeerID, r *response) (result AckResult) {
+	l.engine.checked()
+	s, hash := l.split(l.hash(key))
+	s.mu.Lock()
+	ref, e := s.entries.Find(key, hash)
 	if e == nil || e.state() == retained {
 		s.unknown++
-		return AckUnknown, verdict{}
+		if l.engine.opts.TrackPeers && !r.untracked {
+			s.totals.Response(uint64(peer))
+		}
+		s.mu.Unlock()
+		return AckUnknown
 	}
 	member := e.rule.Index(uint64(peer))
 	if member < 0 {
 		s.notMembers++
-		return AckNotMember, verdict{}
+		s.mu.Unlock()
+		return AckNotMember
 	}
-	acked, nacked := e.sets()
-	if threshold.Has(acked, member) || r.nack && threshold.Has(nacked, member) {
+	acked, bit := &e.acked[0], uint64(1)<<(uint(member)%64)
+	if len(e.rule.Members) > 64 {
+		acked = &e.extra.wide[member/64]
+	}
+	if *acked&bit != 0 || r.nack && e.responded(member) {
 		s.duplicates++
-		return AckDuplicate, verdict{}
+		s.mu.Unlock()
+		return AckDuplicate
 	}
-	if r.value != nil {
-		x := s.extraLocked(ref, e)
-		r.member = int32(member)
-		x.append(r, len(e.rule.Members))
-		x.classified = x.classified || r.class != 0
-		acked, nacked = e.sets()
+	if !r.nack {
+		*acked |= bit
 	}
-	if r.nack {
-		threshold.Put(nacked, member)
-	} else {
-		threshold.Drop(nacked, member)
-		threshold.Put(acked, member)
+	if l.engine.opts.TrackPeers && !r.untracked {
+		s.totals.Response(uint64(peer))
 	}
-	v := s.judgeLocked(ref, e, decider(member+1), r)
-	if v.end != 0 {
-		return AckDecided, v
+
+	v := verdict{decider: decider(member + 1), down: l.engine.down.Load()}
+	if r.value != nil || e.extra != nil || e.rule.Need == 0 {
+		s.logLocked(ref, e, member, r)
+		v = s.judgeLocked(ref, e, v.decider, r)
+	} else if bits.OnesCount64(e.acked[0]) >= e.rule.Need { // what judgeLocked would find for a plain count of acks
+		v.end = EndReached
 	}
-	return AckCounted, v
+	switch {
+	case v.end == 0 && !v.settle:
+		s.mu.Unlock()
+		return AckCounted
+	case b == nil:
+		s.applyAndUnlock(ref, v, nil, nil)
+	default:
+		s.applyLocked(b, ref, v)
+		s.unlock()
+	}
+	if v.settle {
+		return AckCounted
+	}
+	return AckDecided
 }
 
-// trackLocked adds a response to the totals of its peer.
-func (s *shard[K]) trackLocked(peer PeerID, result AckResult) {
-	if s.engine.opts.TrackPeers && result != AckDuplicate && result != AckNotMember {
-		s.totals.Response(uint64(peer))
+// logLocked keeps the payload or the reason of a response, and updates the set of nacks.
+func (s *shard[K]) logLocked(ref store.Ref, e *entry[K], member int, r *response) {
+	if r.value != nil {
+		x := s.extraLocked(ref, e)
+		logged := x.append(len(e.rule.Members))
+		logged.value, logged.member, logged.nack, logged.class = r.value, int32(member), r.nack, r.class
+		x.classified = x.classified || r.class != 0
+	}
+	if acked, nacked := e.sets(); threshold.Has(acked, member) {
+		threshold.Drop(nacked, member)
+	} else {
+		threshold.Put(nacked, member)
 	}
 }
 
 // setback stands in for the response when a change other than a nack may have made a quorum unreachable.
-var setback = response{nack: true}
+var setback = &response{nack: true}
 
 // judgeLocked returns what follows for a parked or settling entry from its latest response.
-func (s *shard[K]) judgeLocked(ref store.Ref, e *entry[K], by decider, latest response) verdict {
+func (s *shard[K]) judgeLocked(ref store.Ref, e *entry[K], by decider, latest *response) verdict {
 	v, x := verdict{decider: by, down: s.engine.down.Load()}, e.extra
 	switch {
 	case x != nil && x.owner != nil:
@@ -219,7 +262,7 @@ func (s *shard[K]) judgeFailuresLocked(ref store.Ref, e *entry[K], v verdict) En
 		return end
 	}
 	var t Tally
-	e.snapshot(&t, v.down)
+	s.tallyLocked(&t, ref, e, v)
 	var space [8]threshold.Failure
 	failures := t.appendFailures(space[:0])
 	cause, defeated := e.rule.Defeat(failures)
@@ -287,15 +330,15 @@ func (s *shard[K]) applyAndUnlock(ref store.Ref, v verdict, err error, value any
 // setRuleLocked replaces the quorum of an entry, and keeps the responses of the members that stay.
 func (s *shard[K]) setRuleLocked(ref store.Ref, e *entry[K], rule *threshold.Rule) {
 	var old Tally
-	e.snapshot(&old, nil)
+	s.tallyLocked(&old, ref, e, verdict{})
 	e.rule, e.acked[0] = rule, 0
 	if e.extra != nil {
-		e.extra.responses = responses{classified: e.extra.classified}
+		e.extra.responses = responses{}
 	}
 	if rule.Words() > 1 {
 		s.extraLocked(ref, e).wide = make([]uint64, 2*rule.Words())
 	}
-	acked, nacked := e.sets()
+	acked, _ := e.sets()
 	for member, peer := range rule.Members {
 		if was := old.rule.Index(peer); was >= 0 && old.hasAcked(was) {
 			threshold.Put(acked, member)
@@ -305,11 +348,7 @@ func (s *shard[K]) setRuleLocked(ref store.Ref, e *entry[K], rule *threshold.Rul
 	}
 	for _, r := range old.log() {
 		if member := rule.Index(old.rule.Members[r.member]); member >= 0 {
-			r.member = int32(member)
-			e.extra.append(r, len(rule.Members))
-			if !threshold.Has(acked, member) {
-				threshold.Put(nacked, member)
-			}
+			s.logLocked(ref, e, member, &r)
 		}
 	}
 }

@@ -37,8 +37,8 @@ func (o ownedList) Park(key uint64, rule *threshold.Rule, uncalled []uint64, own
 	l := &o.list.engine
 	r := request[uint64]{key: key, rule: rule, done: func(out Outcome[uint64]) { owner.Ended(uint8(out.End), out.Err) }}
 	r.given, r.settled = settledOption, func(Tally) { owner.Settled() }
-	r.timeout, r.settleWithin = l.opts.Timeout, l.opts.Timeout
-	l.prepare(&r)
+	r.settleWithin = l.opts.Timeout
+	_ = l.prepare(&r, nil, 0) // only options can be invalid
 	s, hash := o.list.locate(key)
 	r.hash = hash
 	s.mu.Lock()
@@ -52,7 +52,8 @@ func (o ownedList) Park(key uint64, rule *threshold.Rule, uncalled []uint64, own
 	}
 	_, e := s.entries.Find(key, hash)
 	if e.extra.owner = owner; uncalled != nil {
-		e.extra.details = &details{uncalled: uncalled}
+		e.extra.details = e.extra.details.clone()
+		e.extra.details.uncalled = uncalled
 	}
 	for member, peer := range rule.Members {
 		if l.opts.TrackPeers && !threshold.Has(uncalled, member) {
@@ -79,11 +80,7 @@ func (o ownedList) Called(key, peer uint64) {
 }
 
 func (o ownedList) Record(key, peer uint64, reason error, answered bool) {
-	s, ref, e := o.list.lock(key)
-	defer s.mu.Unlock()
-	if result, _ := s.countLocked(ref, e, PeerID(peer), response{value: reason, nack: reason != nil}); answered {
-		s.trackLocked(PeerID(peer), result)
-	}
+	o.list.respond(nil, key, PeerID(peer), &response{value: reason, nack: reason != nil, untracked: !answered})
 }
 
 func (o ownedList) End(key uint64, end uint8, err error, by int, cause error) bool {

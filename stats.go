@@ -165,7 +165,7 @@ func (s *shard[K]) snapshotLocked(ref store.Ref) Parked[K] {
 	if e.extra != nil {
 		p.Note = e.extra.note
 	}
-	s.tallyLocked(&p.Tally, key, e, s.verdictLocked(0))
+	s.tallyLocked(&p.Tally, ref, e, s.verdictLocked(0))
 	return p
 }
 
@@ -176,7 +176,9 @@ func (l *engine[K]) all(yield func(Parked[K]) bool) {
 		s.mu.Lock()
 		n := s.entries.Len()
 		s.mu.Unlock()
-		snapshots = slices.Grow(snapshots[:0], n+n/16) // not under the lock: it may be large
+		if snapshots = snapshots[:0]; cap(snapshots) < n {
+			snapshots = make([]Parked[K], 0, n+n/16) // not under the lock: it may be large
+		}
 		s.mu.Lock()
 		for ref, e := range s.entries.All() {
 			if e.parked() {

@@ -89,7 +89,7 @@ func (s *shard[K]) leave(b *batch[K], w *waiter[K], end End, now int64) {
 		b.armBy(s.setDeadlineLocked(w.ref, timer.Add(now, s.engine.opts.Timeout)))
 	}
 	res := result[K]{key: key, since: w.since, end: end}
-	s.tallyLocked(&res.tally, key, e, s.verdictLocked(0))
+	s.tallyLocked(&res.tally, w.ref, e, s.verdictLocked(0))
 	if e.extra != nil {
 		res.settlement = e.extra.settlement
 	}
@@ -148,13 +148,15 @@ func (w *wait[K]) block(done <-chan struct{}) bool {
 }
 
 // prepareWait is prepare for a Wait.
-func (l *engine[K]) prepareWait(ctx context.Context, r *request[K]) {
+func (l *engine[K]) prepareWait(ctx context.Context, r *request[K], opts []AddOption, allowed optionKind) error {
 	w := l.pools.waits.get()
 	w.wait, r.waiter = w, &w.waiter
-	l.prepare(r)
+	if err := l.prepare(r, opts, allowed); err != nil {
+		return err
+	}
 	w.private = l.timer.MayBeSynthetic(r.now)
 	if r.has(timeoutOption | joinOption | retainOption) {
-		return
+		return nil
 	}
 	if deadline, ok := ctx.Deadline(); ok {
 		left := deadline.Sub(l.timer.Time(r.now))
@@ -163,6 +165,7 @@ func (l *engine[K]) prepareWait(ctx context.Context, r *request[K]) {
 		}
 		w.ctxBound, r.deadline = true, l.backstop(r.now, left)
 	}
+	return nil
 }
 
 // backstop returns when to end a Wait whose ctx has that much time left. A ctx can report a deadline and never end.

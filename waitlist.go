@@ -46,8 +46,7 @@ func (l *WaitingList[K]) split(hash uint64) (*shard[K], uint32) {
 
 // lock locks the shard of a key, and returns its entry or nil.
 func (l *WaitingList[K]) lock(key K) (*shard[K], store.Ref, *entry[K]) {
-	l.engine.checked()
-	s, hash := l.split(l.hash(key))
+	s, hash := l.locate(key)
 	s.mu.Lock()
 	ref, e := s.entries.Find(key, hash)
 	return s, ref, e
@@ -69,9 +68,10 @@ func (l *WaitingList[K]) Add(key K, quorum Quorum, done Callback[K], opts ...Add
 	}
 	var r request[K]
 	r.key, r.done = key, done
-	err := l.parse(&r, quorum, opts, forAdd)
-	if err == nil {
-		l.engine.prepare(&r)
+	var err error
+	if r.rule, err = quorum.compiled(); err != nil {
+		err = &rejection{err}
+	} else if err = l.engine.prepare(&r, opts, forAdd); err == nil {
 		err = l.enter(&r)
 	}
 	if err != nil {
@@ -92,8 +92,8 @@ func (l *WaitingList[K]) Add(key K, quorum Quorum, done Callback[K], opts ...Add
 // error and cause. If something else ended the request first, Wait returns that outcome.
 //
 // A deadline of ctx replaces [Options].Timeout, even if it is later. A Wait that is still parked one Options.Timeout
-// after that deadline, as with a detached ctx that never ends, ends as [EndTimedOut]. With [Timeout], [OrJoin] or [Retain],
-// both ctx and the timeout apply.
+// after that deadline, as with a detached ctx that never ends, ends as [EndTimedOut]; this relies on the list's clock
+// telling the same time as ctx. With [Timeout], [OrJoin] or [Retain], both ctx and the timeout apply.
 //
 // Waits are woken before any callback runs. Without an [Options].Executor, a Wait whose send fails runs the callbacks of
 // joined requests, and the last waiter to be canceled may run the [OnSettled] callback.
@@ -103,8 +103,9 @@ func (l *WaitingList[K]) Wait(ctx context.Context, key K, quorum Quorum, send fu
 	r.key = key
 	if ctx.Err() != nil {
 		err = &rejection{contextError(ctx)}
-	} else if err = l.parse(&r, quorum, opts, forWait); err == nil {
-		l.engine.prepareWait(ctx, &r)
+	} else if r.rule, err = quorum.compiled(); err != nil {
+		err = &rejection{err}
+	} else if err = l.engine.prepareWait(ctx, &r, opts, forWait); err == nil {
 		if err = l.enter(&r); err == nil {
 			l.engine.await(ctx, &r, send)
 		}
@@ -130,23 +131,15 @@ func (l *WaitingList[K]) Join(key K, done Callback[K], opts ...AddOption) error 
 		return l.engine.reject(rejectedNil)
 	}
 	r := request[K]{key: key, done: done}
-	err := r.parse(opts, forJoin, Forever)
+	r.given = joinOption
+	err := l.engine.prepare(&r, opts, forJoin)
 	if err == nil {
-		r.given |= joinOption
-		l.engine.prepare(&r)
 		err = l.enter(&r)
 	}
 	if err != nil {
 		return l.engine.reject(err)
 	}
 	return nil
-}
-
-func (l *WaitingList[K]) parse(r *request[K], quorum Quorum, opts []AddOption, allowed optionKind) (err error) {
-	if r.rule, err = quorum.compiled(); err != nil {
-		return &rejection{err}
-	}
-	return r.parse(opts, allowed, l.engine.opts.Timeout)
 }
 
 // enter parks a request, joins it to an entry, gives it a retained outcome, or rejects it.
@@ -193,13 +186,13 @@ func (l *WaitingList[K]) enter(r *request[K]) error {
 // An unknown key, or a peer outside the quorum, is counted in [Stats] and changes nothing. [AckUnknown] guarantees that
 // the ack is not, and never will be, in any tally.
 func (l *WaitingList[K]) Ack(key K, peer PeerID) AckResult {
-	return l.respond(key, peer, response{})
+	return l.respond(nil, key, peer, &plainAck)
 }
 
 // AckWith is [WaitingList.Ack] with a payload, which [Tally.Responses] yields. A nil payload is none. It stays in memory
 // as long as the entry or any Tally of it.
 func (l *WaitingList[K]) AckWith(key K, peer PeerID, payload any) AckResult {
-	return l.respond(key, peer, response{value: payload})
+	return l.respond(nil, key, peer, &response{value: payload})
 }
 
 // Nack counts peer's failure for the entry under key. Once the remaining peers cannot meet the quorum, the entry ends as
@@ -219,19 +212,7 @@ func (l *WaitingList[K]) Nack(key K, peer PeerID, reason error) AckResult {
 // A [Fatal] nack ends a parked entry at once as [EndFailed] with reason. Like any nack, it is ignored if the peer is not
 // a member or has responded. Under [Answered], every other class simply counts as a response.
 func (l *WaitingList[K]) NackAs(key K, peer PeerID, reason error, class Class) AckResult {
-	return l.respond(key, peer, response{value: orNoReason(reason), nack: true, class: class})
-}
-
-func (l *WaitingList[K]) respond(key K, peer PeerID, r response) AckResult {
-	s, ref, e := l.lock(key)
-	result, v := s.countLocked(ref, e, peer, r)
-	s.trackLocked(peer, result)
-	if v.end != 0 || v.settle {
-		s.applyAndUnlock(ref, v, nil, nil)
-	} else {
-		s.mu.Unlock()
-	}
-	return result
+	return l.respond(nil, key, peer, &response{value: orNoReason(reason), nack: true, class: class})
 }
 
 // AckBatch is [WaitingList.Ack] for many keys, such as one frame of a replication stream. It returns how many requests it
@@ -263,19 +244,13 @@ func (l *WaitingList[K]) AckBatch(keys []K, peer PeerID) (ended int) {
 		for j := *chain; j != 0 && !repeated; j = int32(hashes[j-1]) {
 			repeated = keys[j-1] == key
 		}
-		s.mu.Lock()
 		if repeated {
+			s.mu.Lock()
 			s.duplicates++
-		} else {
-			ref, e := s.entries.Find(key, hash)
-			result, v := s.countLocked(ref, e, peer, response{})
-			s.trackLocked(peer, result)
-			s.applyLocked(&b, ref, v)
-			if result != AckUnknown && result != AckNotMember {
-				hashes[i], *chain = uint64(*chain), int32(i+1)
-			}
+			s.mu.Unlock()
+		} else if result := l.respond(&b, key, peer, &plainAck); result != AckUnknown && result != AckNotMember {
+			hashes[i], *chain = uint64(*chain), int32(i+1)
 		}
-		s.unlock()
 	}
 	return b.finish()
 }

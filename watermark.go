@@ -67,9 +67,8 @@ func (w *WatermarkList[I]) Add(index I, done Callback[I], opts ...AddOption) err
 	}
 	var r request[I]
 	r.key, r.done = index, done
-	err := r.parse(opts, forWatermark, l.opts.Timeout)
+	err := l.prepare(&r, opts, forWatermark)
 	if err == nil {
-		l.prepare(&r)
 		err = w.enter(&r)
 	}
 	if err != nil {
@@ -95,8 +94,7 @@ func (w *WatermarkList[I]) Wait(ctx context.Context, index I, opts ...AddOption)
 	r.key = index
 	if ctx.Err() != nil {
 		err = &rejection{contextError(ctx)}
-	} else if err = r.parse(opts, forWatermark, l.opts.Timeout); err == nil {
-		l.prepareWait(ctx, &r)
+	} else if err = l.prepareWait(ctx, &r, opts, forWatermark); err == nil {
 		if err = w.enter(&r); r.created {
 			l.await(ctx, &r, nil)
 		}

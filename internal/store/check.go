@@ -8,7 +8,7 @@ import (
 // Check returns the first invariant that does not hold. It is for tests.
 func (s *Store[K, V]) Check() error {
 	var free []uint32
-	for r := s.free; len(free) < int(s.capacity()-s.len); r = Ref(s.slot(r).id) {
+	for r := s.free; len(free) < int(s.capacity-s.len); r = Ref(s.slot(r).id) {
 		if at := s.slot(r); at.due != vacant || !reflect.ValueOf(slot[K, V]{key: at.key, value: at.value}).IsZero() {
 			return fmt.Errorf("free slot %d holds %+v", r, *at)
 		}
@@ -17,7 +17,7 @@ func (s *Store[K, V]) Check() error {
 	values, leaves := 0, len(s.bounds)/2
 	for r, v := range s.All() {
 		values++
-		if bound := s.bounds[leaves+int(r/chunkSize)]; s.Due(r) < bound {
+		if bound := s.bounds[leaves+int(r/groupSize)]; s.Due(r) < bound {
 			return fmt.Errorf("slot %d is due at %d, before its bound %d", r, s.Due(r), bound)
 		}
 		if _, found := s.FindID(s.ID(r)); s.order == nil && found != v {
@@ -33,7 +33,7 @@ func (s *Store[K, V]) Check() error {
 		}
 	}
 	if s.order != nil {
-		return s.order.queue.Check(s.order, s.capacity(), free...)
+		return s.order.queue.Check(s.order, s.capacity, free...)
 	}
 	for _, c := range s.table {
 		if c != 0 {

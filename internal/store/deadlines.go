@@ -3,9 +3,9 @@ package store
 import "math"
 
 // Most requests end long before their deadline, so deadlines are not kept sorted. Store.bounds is a binary tree in an
-// array, with its root at 1 and a leaf for each chunk.
+// array, with its root at 1 and a leaf for each group of slots.
 //
-// Invariant: no value is due before the leaf of its chunk, and each inner node is the least of its two children.
+// Invariant: no value is due before the leaf of its group, and each inner node is the least of its two children.
 //
 // An insertion usually only reads its leaf, and a removal does nothing, which may leave the leaf too early. Sweep
 // corrects such a leaf when it becomes the earliest, so at most once for each removal.
@@ -23,7 +23,7 @@ func (s *Store[K, V]) SetDue(r Ref, due int64) {
 }
 
 func (s *Store[K, V]) lowerBounds(r Ref, due int64) {
-	for i := uint(len(s.bounds))/2 + uint(r/chunkSize); i > 0 && due < s.bounds[i]; i /= 2 {
+	for i := uint(len(s.bounds))/2 + uint(r/groupSize); i > 0 && due < s.bounds[i]; i /= 2 {
 		s.bounds[i] = due
 	}
 }
@@ -31,7 +31,7 @@ func (s *Store[K, V]) lowerBounds(r Ref, due int64) {
 // Sweep calls expire for each value that is due by now, until expire has removed it or set a later time. It stops after
 // looking at about limit values. If it reports done, nothing is due any more and next is exactly the earliest time.
 func (s *Store[K, V]) Sweep(now int64, limit int, expire func(Ref)) (next int64, done bool) {
-	for leaves := len(s.bounds) / 2; limit > 0; limit -= chunkSize {
+	for leaves := len(s.bounds) / 2; limit > 0; limit -= groupSize {
 		if s.len == 0 || s.bounds[1] == Never {
 			return Never, true
 		}
@@ -41,7 +41,7 @@ func (s *Store[K, V]) Sweep(now int64, limit int, expire func(Ref)) (next int64,
 				leaf++
 			}
 		}
-		next = s.sweepChunk(leaf-leaves, now, expire)
+		next = s.sweepGroup(leaf-leaves, now, expire)
 		s.bounds[leaf] = next
 		for i := leaf / 2; i > 0; i /= 2 {
 			s.bounds[i] = min(s.bounds[2*i], s.bounds[2*i+1])
@@ -53,12 +53,12 @@ func (s *Store[K, V]) Sweep(now int64, limit int, expire func(Ref)) (next int64,
 	return 0, false
 }
 
-func (s *Store[K, V]) sweepChunk(chunk int, now int64, expire func(Ref)) (next int64) {
+func (s *Store[K, V]) sweepGroup(group int, now int64, expire func(Ref)) (next int64) {
 	next = Never
-	for i := range chunkSize {
-		at := &s.chunks[chunk][i]
+	for i := range groupSize {
+		at := s.slot(Ref(group*groupSize + i))
 		for at.due != vacant && at.due <= now {
-			expire(Ref(chunk*chunkSize + i))
+			expire(Ref(group*groupSize + i))
 		}
 		if at.due != vacant {
 			next = min(next, at.due)
@@ -67,11 +67,11 @@ func (s *Store[K, V]) sweepChunk(chunk int, now int64, expire func(Ref)) (next i
 	return next
 }
 
-// resizeBounds rebuilds the tree with a leaf for each chunk. Leaves without a chunk are Never.
+// resizeBounds rebuilds the tree with a leaf for each group. Leaves without a group are Never.
 func (s *Store[K, V]) resizeBounds() {
-	old, leaves := s.bounds[len(s.bounds)/2:], powerOfTwo(len(s.chunks))
+	old, leaves := s.bounds[len(s.bounds)/2:], powerOfTwo(int(s.capacity/groupSize))
 	s.bounds = make([]int64, 2*leaves)
-	kept := copy(s.bounds[leaves:][:len(s.chunks)], old)
+	kept := copy(s.bounds[leaves:][:int(s.capacity/groupSize)], old)
 	for i := leaves + kept; i < 2*leaves; i++ {
 		s.bounds[i] = Never
 	}

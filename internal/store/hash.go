@@ -19,16 +19,15 @@ func Hasher[K comparable]() func(K) uint64 {
 	switch key := reflect.TypeFor[K](); key.Kind() {
 	case reflect.Int, reflect.Int32, reflect.Int64, reflect.Uint, reflect.Uint32, reflect.Uint64, reflect.Uintptr:
 		if key.Size() == 4 {
-			return func(key K) uint64 { return hashInteger(uint64(*(*uint32)(unsafe.Pointer(&key))), x, y) }
+			return func(key K) uint64 { return fold(fold(uint64(*(*uint32)(unsafe.Pointer(&key)))^x, y), y) }
 		}
-		return func(key K) uint64 { return hashInteger(*(*uint64)(unsafe.Pointer(&key)), x, y) }
+		return func(key K) uint64 { return fold(fold(*(*uint64)(unsafe.Pointer(&key))^x, y), y) }
 	}
 	return func(key K) uint64 { return maphash.Comparable(seed, key) }
 }
 
-func hashInteger(key, x, y uint64) uint64 { return fold(fold(key^x, y), y) }
-
-func fold(x, y uint64) uint64 {
-	high, low := bits.Mul64(x, y)
-	return high ^ low
+// fold is generic so that it is inlined in the packages that instantiate Hasher.
+func fold[T uint64](x, y T) T {
+	high, low := bits.Mul64(uint64(x), uint64(y))
+	return T(high ^ low)
 }

@@ -1,14 +1,13 @@
 // Package store holds the entries of one shard: their memory, their lookup by key or in key order, and their
 // deadlines. It takes no lock and reads no clock.
 //
-// Values lie in small arrays, and all indexes are free of pointers. So a million values are cheap for the garbage
+// Values lie in pages, and all indexes are free of pointers. So a million values are cheap for the garbage
 // collector, and inserting one allocates only when the store grows.
 package store
 
 import (
 	"iter"
 	"math"
-	"slices"
 )
 
 // Ref refers to a value until it is removed, or moved by [Store.Compact].
@@ -20,13 +19,14 @@ type ID uint64
 // Store holds values, each with a key and a time at which it is due. The zero value is an empty hashed store, which
 // supports [Store.Find]. [Store.OrderBy] makes it an ordered store.
 type Store[K comparable, V any] struct {
-	len      uint32
-	free     Ref    // head of the free list; valid while len < capacity
-	inserted uint64 // source of IDs
-	chunks   []*[chunkSize]slot[K, V]
-	table    []uint64     // see table.go; nil in an ordered store
-	bounds   []int64      // see deadlines.go
-	order    *order[K, V] // see order.go; nil in a hashed store
+	len, capacity uint32
+	free          Ref            // head of the free list; valid while len < capacity
+	table         []uint64       // see table.go; nil in an ordered store
+	first         []slot[K, V]   // the first page, which starts short to keep a list of many shards small
+	bounds        []int64        // see deadlines.go
+	inserted      uint64         // source of IDs
+	order         *order[K, V]   // see order.go; nil in a hashed store
+	pages         [][]slot[K, V] // the other pages
 }
 
 type slot[K comparable, V any] struct {
@@ -37,31 +37,35 @@ type slot[K comparable, V any] struct {
 }
 
 const (
-	chunkSize  = 8             // slots allocated together; few, to keep an idle list of many shards small
-	spareSlots = 2 * chunkSize // free slots that are never worth compacting
-	vacant     = math.MinInt64
+	pageSize  = 64 // slots allocated together, so that growing never copies many values
+	groupSize = 8  // slots that share a deadline bound; the capacity is a multiple of it
+
+	vacant = math.MinInt64
 )
 
-func (s *Store[K, V]) slot(r Ref) *slot[K, V] { return &s.chunks[r/chunkSize][r%chunkSize] }
-
-func (s *Store[K, V]) capacity() uint32 { return uint32(len(s.chunks)) * chunkSize }
+func (s *Store[K, V]) slot(r Ref) *slot[K, V] {
+	if uint(r) < uint(len(s.first)) {
+		return &s.first[r]
+	}
+	return &s.pages[r/pageSize-1][r%pageSize]
+}
 
 // Len returns the number of values.
 func (s *Store[K, V]) Len() int { return int(s.len) }
 
-// At returns a value and its key. The pointer is valid as long as r is.
+// At returns a value and its key. The pointer is valid until the next Insert or Compact.
 func (s *Store[K, V]) At(r Ref) (K, *V) {
 	at := s.slot(r)
 	return at.key, &at.value
 }
 
-// Value returns a value. The pointer is valid as long as r is.
+// Value returns a value. The pointer is valid until the next Insert or Compact.
 func (s *Store[K, V]) Value(r Ref) *V { return &s.slot(r).value }
 
 // Insert adds a zero value for the caller to fill in. An ordered store ignores hash.
 func (s *Store[K, V]) Insert(key K, hash uint32, due int64) (Ref, *V) {
-	if s.len == s.capacity() {
-		s.grow()
+	if s.len == s.capacity {
+		s.resize()
 	}
 	r := s.free
 	at := s.slot(r)
@@ -96,7 +100,7 @@ func (s *Store[K, V]) Remove(r Ref) {
 // All yields every value. The loop may remove values.
 func (s *Store[K, V]) All() iter.Seq2[Ref, *V] {
 	return func(yield func(Ref, *V) bool) {
-		for r := range Ref(s.capacity()) {
+		for r := range Ref(s.capacity) {
 			if at := s.slot(r); at.due != vacant && !yield(r, &at.value) {
 				return
 			}
@@ -104,38 +108,44 @@ func (s *Store[K, V]) All() iter.Seq2[Ref, *V] {
 	}
 }
 
-func (s *Store[K, V]) grow() {
-	s.chunks = append(s.chunks, new([chunkSize]slot[K, V]))
-	if len(s.chunks) > len(s.bounds)/2 {
-		s.resizeIndexes()
+// resize gives the store the least capacity that has a free slot. The slots in use must be the first ones.
+func (s *Store[K, V]) resize() {
+	if n := min(max(powerOfTwo(s.Len()+1), groupSize), pageSize); n != len(s.first) {
+		first := make([]slot[K, V], n)
+		copy(first, s.first)
+		s.first = first
 	}
-	s.resetFreeList()
-}
-
-// resetFreeList frees the slots from len on. All others are in use.
-func (s *Store[K, V]) resetFreeList() {
-	s.free = Ref(s.len)
-	for r := s.free; r < Ref(s.capacity()); r++ {
+	if n := s.Len() / pageSize; n > len(s.pages) {
+		s.pages = append(s.pages, make([]slot[K, V], pageSize))
+	} else if n < len(s.pages) {
+		s.pages = append([][]slot[K, V](nil), s.pages[:n]...)
+	}
+	old := s.capacity
+	s.free, s.capacity = Ref(s.len), uint32(len(s.first)+pageSize*len(s.pages))
+	for r := s.free; r < Ref(s.capacity); r++ {
 		*s.slot(r) = slot[K, V]{due: vacant, id: ID(r + 1)}
 	}
-}
-
-// resizeIndexes sizes the indexes for the number of chunks, rounded up to a power of two.
-func (s *Store[K, V]) resizeIndexes() {
-	s.resizeBounds()
+	if s.capacity < old || int(s.capacity/groupSize) > len(s.bounds)/2 {
+		s.resizeBounds()
+	}
 	if s.order == nil {
 		s.resizeTable()
+	} else if s.capacity < old {
+		s.order.queue.Trim(s.capacity)
 	}
 }
 
-// Sparse reports whether it is time for [Store.Compact]: more than half of the memory is unused.
-func (s *Store[K, V]) Sparse() bool { return 2*s.len+spareSlots < s.capacity() }
+// Sparse reports whether it is time for [Store.Compact]: more than half of the memory is unused, beyond some slack so
+// that a fluctuating size does not allocate again and again.
+func (s *Store[K, V]) Sparse() bool {
+	return s.capacity > 2*groupSize && (s.len == 0 || 2*s.len+pageSize/2 < s.capacity)
+}
 
 // Compact frees unused memory. It calls moved with each value whose Ref changes. Its cost is linear, and so O(1) for
 // each removal if it is called only when the store is sparse.
 func (s *Store[K, V]) Compact(moved func(*V, Ref)) {
 	to := Ref(0)
-	for from := Ref(s.len); from < Ref(s.capacity()); from++ {
+	for from := Ref(s.len); from < Ref(s.capacity); from++ {
 		at := s.slot(from)
 		if at.due == vacant {
 			continue
@@ -153,10 +163,5 @@ func (s *Store[K, V]) Compact(moved func(*V, Ref)) {
 		}
 		moved(s.Value(to), to)
 	}
-	s.chunks = slices.Clone(s.chunks[:min(len(s.chunks), int(s.len/chunkSize)+1)])
-	s.resizeIndexes()
-	s.resetFreeList()
-	if s.order != nil {
-		s.order.queue.Trim(s.capacity())
-	}
+	s.resize()
 }

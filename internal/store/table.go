@@ -12,15 +12,17 @@ func (s *Store[K, V]) Find(key K, hash uint32) (Ref, *V) {
 	if s.len == 0 {
 		return 0, nil
 	}
-	mask := uint32(len(s.table) - 1)
-	for i := hash & mask; s.table[i] != 0; i = (i + 1) & mask {
-		if c := s.table[i]; uint32(c>>32) == hash {
+	for i := hash; ; i++ {
+		c := s.table[int(i)&(len(s.table)-1)]
+		if c == 0 {
+			return 0, nil
+		}
+		if uint32(c>>32) == hash {
 			if at := s.slot(Ref(c) - 1); at.key == key {
 				return Ref(c) - 1, &at.value
 			}
 		}
 	}
-	return 0, nil
 }
 
 // ID returns the ID of a value.
@@ -72,7 +74,7 @@ func (s *Store[K, V]) unindex(c uint64) {
 }
 
 func (s *Store[K, V]) resizeTable() {
-	old, n := s.table, 2*powerOfTwo(int(s.capacity()))
+	old, n := s.table, 2*powerOfTwo(int(s.capacity))
 	if n == len(old) {
 		return
 	}

@@ -12,8 +12,7 @@ import (
 )
 
 const (
-	wordBits   = 64 // members whose bits fit one word
-	fewMembers = 32 // members up to which a scan is faster than a search
+	wordBits = 64 // members whose bits fit one word
 )
 
 // Rule says which members are enough. It never changes once it is built.
@@ -30,9 +29,15 @@ type Rule struct {
 
 	tree *Tree // what the rule was built from; nil for SmallCount
 
+	*program // apart, so that a plain count is small
+}
+
+// noProgram is the program of a rule that Need or External decides.
+var noProgram = new(program)
+
+type program struct {
 	// The nodes of the tree, each after its parts, the root last. While Met walks them, a node that is met
-	// sets a bit as a member does: the nodes' bits follow the members' bits in this order. There are no
-	// nodes if Need or External decides.
+	// sets a bit as a member does: the nodes' bits follow the members' bits in this order.
 	nodes  []node
 	counts []count // of each node, one after the other
 	weighs []weigh // of each node, one after the other
@@ -69,17 +74,16 @@ func (r *Rule) Tree() *Tree {
 	return r.tree
 }
 
-// Index returns the peer's place among the members, or -1.
+// Index returns the peer's index among the members, or -1. It is small enough to be inlined.
 func (r *Rule) Index(peer uint64) int {
-	if len(r.Members) > fewMembers {
-		if i, ok := slices.BinarySearch(r.Members, peer); ok {
+	for low, high := 0, len(r.Members); low < high; {
+		i := (low + high) >> 1
+		if m := r.Members[i]; m == peer {
 			return i
-		}
-		return -1
-	}
-	for i, m := range r.Members {
-		if m == peer {
-			return i
+		} else if m < peer {
+			low = i + 1
+		} else {
+			high = i
 		}
 	}
 	return -1
@@ -88,7 +92,7 @@ func (r *Rule) Index(peer uint64) int {
 // Words returns how many words a set of members takes.
 func (r *Rule) Words() int { return words(len(r.Members)) }
 
-func words(bits int) int { return (bits + wordBits - 1) / wordBits }
+func words(bits int) int { return int(uint(bits+wordBits-1) / wordBits) }
 
 // Met reports whether the members that have acked are enough. Under Answered, those that have refused count
 // as well. The sets have Words words, and no bits but the members'. refused may be nil.
