@@ -5,18 +5,11 @@ go 1.25.0
 replace github.com/waitlist-go/waitlist => ../
 
 require (
-	github.com/jellydator/ttlcache/v3 v3.4.1
-	github.com/maypok86/otter/v2 v2.4.0
 	github.com/puzpuzpuz/xsync/v4 v4.5.0
 	github.com/stretchr/testify v1.12.1
-	github.com/tidwall/btree v1.8.2
 	go.etcd.io/etcd/pkg/v3 v3.6.14
 )
 
 require github.com/waitlist-go/waitlist v0.0.0-20261225015159-be81506704e5
 
-require (
-	github.com/waitlist-go/waitlist/contrib/etcdwait v0.0.0-20261225015159-be81506704e5
-	go.yaml.in/yaml/v3 v3.0.5 // indirect
-	golang.org/x/sync v0.20.0 // indirect
-)
+require go.yaml.in/yaml/v3 v3.0.5 // indirect
