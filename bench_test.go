@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
@@ -17,8 +19,7 @@ import (
 //	go test -run '^$' -bench . -count 5 .
 //
 // Names are key=value, for benchstat. A request is an Add, two deciding acks of three
-// and a late third. Compare only what ran in one process, alternating: bench/ does that
-// with what people use instead.
+// and a late third. bench/run interleaves repetitions, and compares with baselines.
 
 var (
 	ignore      = func(waitlist.Outcome[uint64]) {}
@@ -26,7 +27,7 @@ var (
 )
 
 // parkedList returns a list with n entries under keys that requests do not use.
-func parkedList(b *testing.B, n int, opts waitlist.Options) *waitlist.WaitingList[uint64] {
+func parkedList(b testing.TB, n int, opts waitlist.Options) *waitlist.WaitingList[uint64] {
 	opts.Timeout = time.Hour
 	l := waitlist.New[uint64](opts)
 	for i := range n {
@@ -36,6 +37,213 @@ func parkedList(b *testing.B, n int, opts waitlist.Options) *waitlist.WaitingLis
 	}
 	b.Cleanup(func() { l.Close() })
 	return l
+}
+
+// A workload is one kind of request. BenchmarkFeatures times it, and TestAllocs_PerRequest
+// holds it to maxAllocs.
+type workload struct {
+	name      string
+	maxAllocs float64
+	// start returns a function that makes one request. A wrong outcome fails the test.
+	start func(testing.TB) (request func())
+}
+
+var workloads = []workload{
+	{"bare", 0, addRequests(0)},
+	{"OnEnd", 0, addRequests(useOnEnd)},
+	{"session", 0, addRequests(useSession)},
+	{"Note", 0, addRequests(useNote)},
+	{"Remind", 0, addRequests(useRemind)},
+	{"OnSettled", 0, addRequests(useOnSettled)},
+	{"responses", 1, addRequests(useResponses)},
+	{"nack", 1, addRequests(useNack)},
+	{"Executor", 2, addRequests(useExecutor)},
+	{"own-quorum", 1, addRequests(useOwnQuorum)},
+	{"production", 2, addRequests(useProduction)},
+	{"production+TrackPeers", 2, addRequests(useProduction | useTrackPeers)},
+	{"Wait", 0, waitRequests(0)},
+	{"Wait+response+session+OnEnd", 1, waitRequests(useResponses | useSession | useOnEnd)},
+	// Each of the three go statements allocates its closure.
+	{"bare+goroutines", 3, addRequests(useGoroutines)},
+	{"production+goroutines", 3 + 2, addRequests(useProduction | useGoroutines)},
+}
+
+const requestsInFlight = 1000
+
+// warmUp starts the workload and runs it until tables and free lists have their steady size.
+func (w workload) warmUp(tb testing.TB) (request func()) {
+	request = w.start(tb)
+	for range 20 * requestsInFlight {
+		request()
+	}
+	return request
+}
+
+type featureSet uint
+
+const (
+	useOnEnd featureSet = 1 << iota
+	useSession
+	useNote
+	useRemind
+	useOnSettled
+	useResponses
+	useNack // the first peer nacks
+	useExecutor
+	useOwnQuorum // three of 100 peers, as on a hash ring
+	useTrackPeers
+	useGoroutines // each response arrives on a new goroutine, whose stack may have to grow
+
+	useProduction = useOnEnd | useSession | useRemind | useOnSettled | useResponses | useOwnQuorum
+)
+
+func (f featureSet) has(feature featureSet) bool { return f&feature != 0 }
+
+func (f featureSet) newList(tb testing.TB) *waitlist.WaitingList[uint64] {
+	opts := waitlist.Options{TrackPeers: f.has(useTrackPeers)}
+	if f.has(useOnEnd) {
+		opts.OnEnd = func(waitlist.Ended) {}
+	}
+	if f.has(useExecutor) {
+		opts.Executor = func(run func()) { run() }
+	}
+	return parkedList(tb, 0, opts)
+}
+
+func (f featureSet) addOptions() (opts []waitlist.AddOption) {
+	if f.has(useSession) {
+		opts = append(opts, waitlist.InSession(new(waitlist.Session)))
+	}
+	if f.has(useNote) {
+		opts = append(opts, waitlist.Note(new(int)))
+	}
+	if f.has(useOnSettled) {
+		opts = append(opts, waitlist.OnSettled(time.Hour, func(waitlist.Tally) {}))
+	}
+	if f.has(useRemind) {
+		opts = append(opts, waitlist.Remind(time.Minute, func(waitlist.Tally) time.Duration { return 0 }))
+	}
+	return opts
+}
+
+// peer returns member i of key's quorum.
+func (f featureSet) peer(key, i uint64) waitlist.PeerID {
+	if f.has(useOwnQuorum) {
+		return waitlist.PeerID((key*7+i*13)%100 + 1)
+	}
+	return waitlist.PeerID(i + 1)
+}
+
+var benchPayload, errBenchNack = new(int), errors.New("disk full")
+
+func (f featureSet) respond(l *waitlist.WaitingList[uint64], key, i uint64) {
+	switch peer := f.peer(key, i); {
+	case f.has(useNack) && i == 0:
+		l.Nack(key, peer, errBenchNack)
+	case f.has(useResponses):
+		l.AckWith(key, peer, benchPayload)
+	default:
+		l.Ack(key, peer)
+	}
+}
+
+// addRequests keeps requestsInFlight parked: each step adds one, and three peers respond to the oldest.
+func addRequests(f featureSet) func(testing.TB) func() {
+	return func(tb testing.TB) func() {
+		l, opts, responded := f.newList(tb), f.addOptions(), make(chan struct{})
+		var added, reached uint64
+		done := func(out waitlist.Outcome[uint64]) {
+			if out.End == waitlist.EndReached {
+				reached++
+			}
+		}
+		add := func() {
+			q := OfThree
+			if f.has(useOwnQuorum) {
+				q = waitlist.Majority(f.peer(added, 0), f.peer(added, 1), f.peer(added, 2))
+			}
+			if err := l.Add(added, q, done, opts...); err != nil {
+				tb.Fatal(err)
+			}
+			added++
+		}
+		for range requestsInFlight {
+			add()
+		}
+		tb.Cleanup(func() { assert.Equal(tb, added-requestsInFlight, reached) })
+		return func() {
+			oldest := added - requestsInFlight
+			add()
+			for i := range uint64(3) {
+				if f.has(useGoroutines) {
+					go func() { f.respond(l, oldest, i); responded <- struct{}{} }()
+					<-responded
+				} else {
+					f.respond(l, oldest, i)
+				}
+			}
+		}
+	}
+}
+
+// waitRequests waits for one peer, which responds before send returns.
+func waitRequests(f featureSet) func(testing.TB) func() {
+	return func(tb testing.TB) func() {
+		l, opts, q, ctx := f.newList(tb), f.addOptions(), waitlist.All(1), tb.Context()
+		var key uint64
+		send := func() error { f.respond(l, key, 0); return nil }
+		return func() {
+			key++
+			if _, err := l.Wait(ctx, key, q, send, opts...); err != nil {
+				tb.Fatal(err)
+			}
+		}
+	}
+}
+
+// BenchmarkFeatures shows what each feature adds to the bare request.
+func BenchmarkFeatures(b *testing.B) {
+	for _, w := range workloads {
+		b.Run("request="+w.name, func(b *testing.B) {
+			request := w.warmUp(b)
+			b.ReportAllocs()
+			for b.Loop() {
+				request()
+			}
+		})
+	}
+}
+
+// BenchmarkGoroutines is the part of the "+goroutines" workloads that is not the list's.
+func BenchmarkGoroutines(b *testing.B) {
+	responded := make(chan struct{})
+	b.ReportAllocs()
+	for b.Loop() {
+		for range 3 {
+			go func() { responded <- struct{}{} }()
+			<-responded
+		}
+	}
+}
+
+func markPeersDown(peers int) {
+	l := waitlist.New[uint64](waitlist.Options{})
+	defer l.Close()
+	for peer := range waitlist.PeerID(peers) {
+		l.PeerDown(peer, nil)
+	}
+}
+
+// BenchmarkPeerDown marks distinct peers down on a new list. The time should be linear in their number.
+func BenchmarkPeerDown(b *testing.B) {
+	for _, peers := range []int{1000, 10_000} {
+		b.Run(fmt.Sprintf("peers=%d", peers), func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				markPeersDown(peers)
+			}
+		})
+	}
 }
 
 func BenchmarkRequest(b *testing.B) {
