@@ -12,4 +12,7 @@ require (
 
 require github.com/waitlist-go/waitlist v0.0.0-20261225015159-be81506704e5
 
-require go.yaml.in/yaml/v3 v3.0.5 // indirect
+require (
+	github.com/tidwall/btree v1.8.2
+	go.yaml.in/yaml/v3 v3.0.5 // indirect
+)

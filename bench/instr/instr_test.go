@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"flag"
 	"fmt"
+	goversion "go/version"
+	"maps"
 	"math"
 	"os"
 	"os/exec"
@@ -44,12 +46,13 @@ func TestEveryWorkCompletes(t *testing.T) {
 func TestInstructionsAreAsRecorded(t *testing.T) {
 	valgrind, err := exec.LookPath("valgrind")
 	if err != nil {
+		require.Empty(t, os.Getenv("CI"), "CI needs valgrind")
 		t.Skip("valgrind is not installed: instructions are not counted")
 	}
 	if testing.Short() {
 		t.Skip("short: instructions are not counted")
 	}
-	version, recorded := goVersion(), readRecord(t)
+	version, recorded := goversion.Lang(runtime.Version()), readRecord(t)
 	_, known := recorded[key(version, names()[0])]
 	if !known && !*record {
 		t.Skipf("nothing is recorded for %s on %s: instructions are not compared", version, runtime.GOARCH)
@@ -113,6 +116,7 @@ func instructions(t *testing.T, valgrind, program, work string, n int) int64 {
 		}
 	}
 	if bytes.Contains(out, unknown) {
+		require.Empty(t, os.Getenv("CI"), "%s", out)
 		t.Skip("valgrind does not know an instruction of the runtime: instructions are not counted")
 	}
 	require.NoError(t, err, "%s", out)
@@ -121,15 +125,6 @@ func instructions(t *testing.T, valgrind, program, work string, n int) int64 {
 	count, err := strconv.ParseInt(string(found[1]), 10, 64)
 	require.NoError(t, err)
 	return count
-}
-
-// goVersion leaves out the patch level, which does not change the code that is generated.
-func goVersion() string {
-	parts := strings.SplitN(runtime.Version(), ".", 3)
-	if len(parts) < 2 {
-		return parts[0]
-	}
-	return parts[0] + "." + parts[1]
 }
 
 func key(version, work string) string { return version + " " + runtime.GOARCH + " " + work }
@@ -160,12 +155,7 @@ func writeRecord(t *testing.T, recorded map[string]float64) {
 	t.Helper()
 	var text bytes.Buffer
 	text.WriteString(recordHead)
-	keys := make([]string, 0, len(recorded))
-	for k := range recorded {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	for _, k := range keys {
+	for _, k := range slices.Sorted(maps.Keys(recorded)) {
 		fmt.Fprintf(&text, "%s %.0f\n", k, recorded[k])
 	}
 	require.NoError(t, os.MkdirAll(filepath.Dir(recordPath), 0o755))

@@ -1,12 +1,14 @@
-// Command instr does a fixed amount of work on package waitlist and nothing else, so that a tool that counts
-// instructions can tell what one request costs without a clock: the difference of two runs, divided by the
-// difference of their requests. The test beside it does that.
+// Command instr runs a fixed number of requests, so that valgrind can count the instructions of
+// one. Its test compares the counts with those on record. After an intended change, run
+//
+//	go -C bench test ./instr -record
 package main
 
 import (
 	"context"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -23,11 +25,12 @@ var epoch = time.Unix(1_700_000_000, 0)
 
 // works are the things of which one can be counted.
 var works = map[string]func(n int) (completed int){
-	"request":   request,
-	"wait":      wait,
-	"blocked":   blocked,
-	"expiry":    expiry,
-	"watermark": watermark,
+	"request":    request,
+	"production": production,
+	"wait":       wait,
+	"blocked":    blocked,
+	"expiry":     expiry,
+	"watermark":  watermark,
 }
 
 func main() {
@@ -47,13 +50,7 @@ func main() {
 	}
 }
 
-func names() (all []string) {
-	for name := range works {
-		all = append(all, name)
-	}
-	slices.Sort(all)
-	return all
-}
+func names() []string { return slices.Sorted(maps.Keys(works)) }
 
 // request is Add, two acks that decide, and a late one.
 func request(n int) (completed int) {
@@ -67,6 +64,25 @@ func request(n int) (completed int) {
 		list.Ack(key, 1)
 		list.Ack(key, 2)
 		list.Ack(key, 3)
+	}
+	return completed
+}
+
+// production is a request with OnEnd, a session, responses, Remind, OnSettled and its own quorum.
+func production(n int) (completed int) {
+	list := waitlist.New[uint64](waitlist.Options{OnEnd: func(waitlist.Ended) {}})
+	opts := []waitlist.AddOption{
+		waitlist.InSession(new(waitlist.Session)),
+		waitlist.Remind(timeout, func(waitlist.Tally) time.Duration { return 0 }),
+		waitlist.OnSettled(timeout, func(waitlist.Tally) { completed++ }),
+	}
+	for key := range uint64(n) {
+		if err := list.Add(key, waitlist.Majority(1, 2, 3), func(waitlist.Outcome[uint64]) {}, opts...); err != nil {
+			panic(err)
+		}
+		for peer := range waitlist.PeerID(3) {
+			list.AckWith(key, peer+1, "value")
+		}
 	}
 	return completed
 }
