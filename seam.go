@@ -1,7 +1,7 @@
 package waitlist
 
 import (
-	"slices"
+	"errors"
 	"time"
 
 	"github.com/waitlist-go/waitlist/internal/seam"
@@ -20,7 +20,12 @@ func init() {
 		}
 		return nil
 	}
-	seam.Rule = func(quorum any) (*threshold.Rule, error) { return quorum.(Quorum).compiled() }
+	seam.Rule = func(quorum any) (*threshold.Rule, error) {
+		if q := quorum.(*Quorum); q.rule != nil || q.plan != nil {
+			return q.compiled()
+		}
+		return nil, nil
+	}
 	seam.Waited = func(outcome any) (time.Duration, bool) {
 		return outcome.(interface{ waited() (time.Duration, bool) }).waited()
 	}
@@ -48,7 +53,7 @@ func (o ownedList) Park(key uint64, rule *threshold.Rule, uncalled []uint64, own
 	}
 	if err != nil {
 		s.mu.Unlock()
-		return time.Time{}, l.reject(err)
+		return time.Time{}, errors.Unwrap(err)
 	}
 	_, e := s.entries.Find(key, hash)
 	if e.extra.owner = owner; uncalled != nil {
@@ -65,36 +70,48 @@ func (o ownedList) Park(key uint64, rule *threshold.Rule, uncalled []uint64, own
 	return l.timer.Time(r.now), nil
 }
 
-func (o ownedList) Called(key, peer uint64) {
+func (o ownedList) Await(key, peer uint64, awaited bool) {
 	s, _, e := o.list.lock(key)
 	defer s.mu.Unlock()
-	if s.engine.opts.TrackPeers {
+	if awaited && s.engine.opts.TrackPeers {
 		s.totals.Request(peer)
 	}
-	if e != nil {
-		d := e.extra.details.clone()
-		d.uncalled = slices.Clone(d.uncalled)
-		threshold.Drop(d.uncalled, e.rule.Index(peer))
-		e.extra.details = d
+	if !e.parked() || e.rule.Index(peer) < 0 {
+		return
 	}
+	d, uncalled := e.extra.details.clone(), make([]uint64, e.rule.Words())
+	copy(uncalled, d.uncalled)
+	if awaited {
+		threshold.Drop(uncalled, e.rule.Index(peer))
+	} else {
+		threshold.Put(uncalled, e.rule.Index(peer))
+	}
+	d.uncalled, e.extra.details = uncalled, d
 }
 
-func (o ownedList) Record(key, peer uint64, reason error, answered bool) {
-	o.list.respond(nil, key, PeerID(peer), &response{value: reason, nack: reason != nil, untracked: !answered})
+func (o ownedList) Record(key, peer uint64, reason error) {
+	o.list.respond(nil, key, PeerID(peer), &response{value: reason, nack: reason != nil, untracked: true})
 }
 
-func (o ownedList) End(key uint64, end uint8, err error, by int, cause error) bool {
+func (o ownedList) Responded(key, peer uint64) {
+	s, _ := o.list.locate(key)
+	s.mu.Lock()
+	s.totals.Response(peer)
+	s.mu.Unlock()
+}
+
+func (o ownedList) End(key uint64, end uint8, by uint64, cause error) bool {
 	s, ref, e := o.list.lock(key)
 	if !e.parked() {
 		s.mu.Unlock()
 		return false
 	}
 	if cause != nil {
-		e.extra.fail(cause, err)
+		e.extra.fail(cause, nil)
 	}
 	v := s.verdictLocked(End(end))
-	v.decider = decider(by + 1)
-	s.applyAndUnlock(ref, v, err, nil)
+	v.decider = decider(e.rule.Index(by) + 1)
+	s.applyAndUnlock(ref, v, nil, nil)
 	return true
 }
 
@@ -103,8 +120,10 @@ func (o ownedList) Settle(key uint64) {
 	s.applyAndUnlock(ref, verdict{settle: e != nil && e.state() == settling}, nil, nil)
 }
 
-func (o ownedList) Down(peer uint64) error    { return o.list.engine.down.Load().Reason(peer) }
-func (o ownedList) Hold() bool                { return o.list.engine.hold() }
-func (o ownedList) Release()                  { o.list.engine.release() }
-func (o ownedList) Reject(reason error) error { return o.list.engine.reject(&rejection{reason}) }
-func (o ownedList) CountPanic()               { o.list.engine.panics.Add(1) }
+func (o ownedList) Down(peer uint64) error { return o.list.engine.down.Load().Reason(peer) }
+func (o ownedList) Hold() bool             { return o.list.engine.hold() }
+func (o ownedList) Release()               { o.list.engine.release() }
+func (o ownedList) Closed() bool           { return o.list.engine.shards[0].closed.Load() }
+func (o ownedList) Timeout() time.Duration { return o.list.engine.opts.Timeout }
+func (o ownedList) CountRejection()        { o.list.engine.rejected.Add(1) }
+func (o ownedList) CountPanic()            { o.list.engine.panics.Add(1) }

@@ -15,7 +15,7 @@ var (
 	// PeerNames returns the names given to Own, or nil for any other list.
 	PeerNames func(list any) Names
 
-	// Rule returns the compiled form of a waitlist.Quorum, or its error.
+	// Rule returns the compiled form of a *waitlist.Quorum, or its error. The zero Quorum has neither.
 	Rule func(quorum any) (*threshold.Rule, error)
 
 	// Waited returns the time from the Since of a waitlist.Outcome to the response that decided it. It is known only
@@ -32,33 +32,41 @@ type Names = func(id uint64) (name any, ok bool)
 type Owner interface {
 	// PeerDown is called when a member without a response goes down. It reports whether that ended the entry.
 	PeerDown(peer uint64, reason error) (ended bool)
-	// Ended is called once, whoever ended the entry.
+	// Ended is called once, whoever ended the entry. After Engine.End, err is nil.
 	Ended(end uint8, err error)
 	// Settled is called once, after Ended.
 	Settled()
 }
 
-// Engine is a list as the owners of its entries see it.
+// Engine is a list as the owners of its entries see it. Only End and Settle call an owner or a hook, so the owner may
+// hold its lock during the others.
 type Engine interface {
-	// Park adds an owned entry, without regard to peers that are down, and returns its Since. It keeps uncalled, a set
-	// of members or nil. The owner's methods may be called before Park returns.
+	// Park adds an owned entry, without regard to peers that are down, and returns its Since, or ErrClosed or ErrFull.
+	// It keeps uncalled, the set of members that are not awaited, which may be nil. Other goroutines may call the
+	// owner before Park returns.
 	Park(key uint64, rule *threshold.Rule, uncalled []uint64, owner Owner) (time.Time, error)
-	// Called takes a peer out of the uncalled members.
-	Called(key, peer uint64)
-	// Record records an ack, or a nack if there is a reason. answered says whether it counts in the peer's totals.
-	Record(key, peer uint64, reason error, answered bool)
-	// End ends an entry, and reports false if it had ended. decider is the index of a member, or -1.
-	End(key uint64, end uint8, err error, decider int, cause error) bool
+	// Await sets whether a member is missing until it responds. Awaiting it counts a request in its totals.
+	Await(key, peer uint64, awaited bool)
+	// Record adds an ack to the tally of a parked entry, or a nack if there is a reason.
+	Record(key, peer uint64, reason error)
+	// Responded counts a response in the totals of a peer, even if the entry is gone.
+	Responded(key, peer uint64)
+	// End ends an entry, and reports false if it had ended. decider, unless it is no member, and cause are for the tally.
+	End(key uint64, end uint8, decider uint64, cause error) bool
 	// Settle removes an entry that has ended.
 	Settle(key uint64)
 
+	// Timeout returns Options.Timeout, or its default.
+	Timeout() time.Duration
 	// Down returns why a peer is down, or nil.
 	Down(peer uint64) error
+	// Closed reports whether the list rejects new entries.
+	Closed() bool
 	// Hold keeps Done open until Release. It reports false, and needs no Release, if the list is done.
 	Hold() bool
 	Release()
-	// Reject counts a call that parked nothing. The result matches ErrNotParked and reason.
-	Reject(reason error) error
+	// CountRejection counts a call that parked nothing.
+	CountRejection()
 	// CountPanic counts a panic of user code.
 	CountPanic()
 }

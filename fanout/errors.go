@@ -1,0 +1,126 @@
+package fanout
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/safetext"
+)
+
+var (
+	// ErrDisagree is the cause of a lost quorum if enough peers succeeded, but too few with equal values.
+	ErrDisagree = errors.New("fanout: replies disagree")
+
+	// ErrBusy is the failure of a peer that was skipped because of [Config].MaxStragglers.
+	ErrBusy = errors.New("fanout: peer has too many stragglers")
+)
+
+// Error is the type of every error of [Call] and [Batch]. Its text names the peers that failed or did not respond.
+//
+//	End             Cause                        also matches
+//	0               why nothing was sent         ErrNotParked; ctx.Err() or ErrUnreachable if that is why
+//	EndUnreachable  a failure, or ErrDisagree    ErrUnreachable
+//	EndFailed       a Fatal error, or FailAll's
+//	EndCanceled     context.Cause(ctx)           ctx.Err()
+//	EndTimedOut     ErrTimeout                   context.DeadlineExceeded
+//	EndClosed       ErrClosed
+//
+// A peer's error may itself match any of these, so switch on End to learn how the call ended.
+type Error struct {
+	End   waitlist.End // as the list counts it; 0 if nothing was sent
+	Cause error        // what Unwrap returns, so that a gRPC status passes through
+	Item  int          // the item of a Batch that lost its quorum or was rejected; otherwise -1
+
+	kind  error // a sentinel that the error matches besides Cause, or nil
+	peers []peerError
+}
+
+// peerError is a peer that has failed or, if err is nil, has not responded.
+type peerError struct {
+	name any
+	err  error
+}
+
+// Error describes the cause, and what became of the peers that did not succeed.
+func (e *Error) Error() string {
+	var text strings.Builder
+	text.WriteString("fanout: ")
+	if e.End == 0 {
+		text.WriteString("nothing sent: ")
+	}
+	if e.Item >= 0 {
+		fmt.Fprintf(&text, "item %d: ", e.Item)
+	}
+	if e.kind == waitlist.ErrUnreachable {
+		text.WriteString(bare(e.kind) + ": ")
+	}
+	text.WriteString(bare(e.Cause))
+	var silent []string
+	for _, p := range e.peers {
+		if p.err == nil {
+			silent = append(silent, safetext.Of(p.name))
+		} else {
+			fmt.Fprintf(&text, "; %s: %s", safetext.Of(p.name), safetext.Of(p.err))
+		}
+	}
+	if silent != nil {
+		text.WriteString("; no response from " + strings.Join(silent, ", "))
+	}
+	return text.String()
+}
+
+// Unwrap returns Cause.
+func (e *Error) Unwrap() error { return e.Cause }
+
+// Is reports whether target is one of the errors that e matches besides its Cause.
+func (e *Error) Is(target error) bool {
+	return e.kind != nil && target == e.kind ||
+		e.End == 0 && target == waitlist.ErrNotParked ||
+		e.End == waitlist.EndTimedOut && target == context.DeadlineExceeded
+}
+
+// bare returns the text of an error without this library's prefix.
+func bare(err error) string {
+	return strings.TrimPrefix(strings.TrimPrefix(safetext.Sprint(err), "waitlist: "), "fanout: ")
+}
+
+func newError(end waitlist.End, cause error) *Error { return &Error{End: end, Cause: cause, Item: -1} }
+
+func unreachable(cause error) *Error {
+	return &Error{End: waitlist.EndUnreachable, Cause: cause, Item: -1, kind: waitlist.ErrUnreachable}
+}
+
+// canceled returns nil unless ctx has ended.
+func canceled(ctx context.Context) *Error {
+	err := ctx.Err()
+	if err == nil {
+		return nil
+	}
+	return &Error{End: waitlist.EndCanceled, Cause: context.Cause(ctx), Item: -1, kind: err}
+}
+
+func invalidOption(why string) *Error {
+	return newError(0, fmt.Errorf("%w: %s", waitlist.ErrInvalidOption, why))
+}
+
+func invalidQuorum(format string, args ...any) *Error {
+	return newError(0, fmt.Errorf("%w: %s", waitlist.ErrInvalidQuorum, fmt.Sprintf(format, args...)))
+}
+
+func repeatedPeer(name any) *Error { return invalidQuorum("peer %s is repeated", safetext.Of(name)) }
+
+func (e *Error) at(item int) *Error {
+	e.Item = item
+	return e
+}
+
+// orNil converts e without making a non-nil error of a nil pointer.
+func (e *Error) orNil() error {
+	if e == nil {
+		return nil
+	}
+	return e
+}

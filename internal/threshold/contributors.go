@@ -1,0 +1,40 @@
+package threshold
+
+import "slices"
+
+// KeepContributors removes from set the members whose votes do not reach the root of the rule: those without a vote, and
+// those that are only in parts which set does not meet, such as an incomplete zone. The root itself need not be met.
+func (r *Rule) KeepContributors(set []uint64) {
+	if len(r.nodes) > 0 {
+		r.keepContributors(set)
+	}
+}
+
+func (r *Rule) keepContributors(set []uint64) {
+	var space [2 * fewWords]uint64
+	n := words(len(r.Members) + len(r.nodes))
+	both := slices.Grow(space[:0], 2*n)[:2*n]
+	met, reached := both[:n], both[n:]
+	r.walk(met, set, nil, 0)
+	Put(reached, len(r.Members)+len(r.nodes)-1)
+	for i, parent := range slices.Backward(r.nodes) { // parents before their parts
+		if !Has(reached, len(r.Members)+i) {
+			continue
+		}
+		var previous node
+		if i > 0 {
+			previous = r.nodes[i-1]
+		}
+		for _, of := range r.counts[previous.counts:parent.counts] {
+			reached[of.word] |= met[of.word] & of.bits
+		}
+		for _, of := range r.weighs[previous.weighs:parent.weighs] {
+			if Has(met, of.at) {
+				Put(reached, of.at)
+			}
+		}
+	}
+	for i := range set {
+		set[i] &= reached[i]
+	}
+}
