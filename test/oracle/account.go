@@ -66,10 +66,10 @@ func (w *racer[K]) watch(stop chan struct{}) {
 		st := w.list.Stats()
 		over := sumOfEnds(st)
 		switch {
-		case st.Added != uint64(st.Parked)+over || over < sumOfEnds(last) || st.Running < 0 || st.Settling < 0:
+		case st.Added != uint64(st.Parked)+over || over < sumOfEnds(last) || st.Running < 0 || st.Settling < 0 || st.Retained < 0:
 			w.failf("books do not balance: %+v after %+v", st, last)
-		case w.exactLen && w.capacity > 0 && st.Parked+st.Settling > w.capacity:
-			w.failf("%d parked and %d settling, with a capacity of %d", st.Parked, st.Settling, w.capacity)
+		case w.exactLen && w.capacity > 0 && st.Parked+st.Settling+st.Retained > w.capacity:
+			w.failf("over the capacity of %d: %+v", w.capacity, st)
 		}
 		last = st
 		spoil(w.list)
@@ -79,7 +79,7 @@ func (w *racer[K]) watch(stop chan struct{}) {
 // account compares the books with what the callers know.
 func (w *racer[K]) account() error {
 	st := w.list.Stats()
-	if st.Parked != 0 || st.Running != 0 || st.Settling != 0 || w.list.Len() != 0 {
+	if st.Parked != 0 || st.Running != 0 || st.Settling != 0 || st.Retained != 0 || w.list.Len() != 0 {
 		return fmt.Errorf("after the end: %+v", st)
 	}
 	for i := range w.sessions {
@@ -87,7 +87,8 @@ func (w *racer[K]) account() error {
 			return fmt.Errorf("after the end: session %d holds %d", i, n)
 		}
 	}
-	joins := slices.ContainsFunc(w.all, func(r *waiter[K]) bool { return r.kind == opJoin || r.chosen.orJoin })
+	// With these, an entry need not have exactly one waiter.
+	joins := slices.ContainsFunc(w.all, func(r *waiter[K]) bool { return r.kind == opJoin || r.chosen.orJoin || r.chosen.retain != nil })
 	for _, r := range w.all {
 		if err := r.audit(); err != nil {
 			return err

@@ -1,6 +1,7 @@
 package oracle
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/waitlist-go/waitlist"
@@ -13,6 +14,7 @@ type answers struct {
 	acked     []waitlist.PeerID
 	refused   []said // with their reasons, in order of arrival; without those that have acked since
 	responses []said
+	classes   map[waitlist.PeerID]waitlist.Class // of each peer's latest counted nack
 }
 
 type said struct {
@@ -32,16 +34,14 @@ func (o *oracle[K]) refuses(e *entry[K], p waitlist.PeerID) bool {
 	return !e.hasAcked(p) && (e.hasRefused(p) || o.down[p] != nil)
 }
 
-// verdict is what the answers so far and the peers that are down make of an entry.
+// verdict is what the answers so far and the peers that are down make of an entry, if classes are ignored.
 func (o *oracle[K]) verdict(e *entry[K]) waitlist.Verdict {
 	return e.rule.verdict(e.hasAcked, func(p waitlist.PeerID) bool { return o.refuses(e, p) })
 }
 
 func (o *oracle[K]) viewOfOwn(e *entry[K]) view {
-	v := view{rule: e.rule.text, refused: slices.Clone(e.refused), own: len(e.refused), responses: slices.Clone(e.responses)}
-	if e.by != nil {
-		v.decider, v.decided = *e.by, true
-	}
+	v := view{rule: e.rule.text, refused: slices.Clone(e.refused), responses: slices.Clone(e.responses)}
+	v.conclude(e.how)
 	for _, p := range e.rule.peers {
 		switch {
 		case e.hasAcked(p):
@@ -69,7 +69,7 @@ func findIn[K comparable](entries []*entry[K], key K) *entry[K] {
 }
 
 // answer enters an ack (reason is nil), or a nack, to what is parked or settling under a key.
-func (o *oracle[K]) answer(key K, peer waitlist.PeerID, payload any, reason error) waitlist.AckResult {
+func (o *oracle[K]) answer(key K, peer waitlist.PeerID, payload any, reason error, class waitlist.Class) waitlist.AckResult {
 	e := o.find(key)
 	if e == nil {
 		e = o.settlingAt(key)
@@ -77,6 +77,7 @@ func (o *oracle[K]) answer(key K, peer waitlist.PeerID, payload any, reason erro
 	switch {
 	case e == nil:
 		o.books.AcksUnknown++
+		o.countResponse(key, peer)
 		return waitlist.AckUnknown
 	case !e.rule.has(peer):
 		o.books.AcksNotMember++
@@ -85,7 +86,12 @@ func (o *oracle[K]) answer(key K, peer waitlist.PeerID, payload any, reason erro
 		o.books.AcksDuplicate++
 		return waitlist.AckDuplicate
 	}
+	o.countResponse(key, peer)
 	if reason != nil {
+		if e.classes == nil {
+			e.classes = map[waitlist.PeerID]waitlist.Class{}
+		}
+		e.classes[peer] = class
 		e.refused = append(e.refused, said{peer, reason})
 	} else {
 		e.acked = append(e.acked, peer)
@@ -97,10 +103,55 @@ func (o *oracle[K]) answer(key K, peer waitlist.PeerID, payload any, reason erro
 	switch {
 	case e.over:
 		o.settleIfAnswered(e)
-	case o.judge(e, &peer) > 0:
+		return waitlist.AckCounted
+	case class == waitlist.Fatal:
+		o.seen[seenFatal]++
+		how := failed(reason)
+		how.by, how.cause = &peer, reason
+		o.end(e, how)
+	default:
+		o.judge(e, &peer)
+	}
+	if e.over {
 		return waitlist.AckDecided
 	}
 	return waitlist.AckCounted
+}
+
+// classOf returns the class of a peer that has nacked or is down.
+func (a *answers) classOf(p waitlist.PeerID) waitlist.Class {
+	if a.hasRefused(p) {
+		return a.classes[p]
+	}
+	return 0
+}
+
+// defeats reports whether the failures of one class alone make the quorum unreachable.
+func (o *oracle[K]) defeats(e *entry[K], class waitlist.Class) bool {
+	return class >= 0 && !e.rule.tree.met(func(p waitlist.PeerID) bool { return !o.refuses(e, p) || e.classOf(p) != class })
+}
+
+// cause returns the reason for which an entry with too many failures ends now, or nil if it waits for more responses.
+func (o *oracle[K]) cause(e *entry[K], by *waitlist.PeerID) error {
+	var deciding, defeating, last error
+	v := o.view(e)
+	for _, s := range v.refused {
+		last = s.what.(error)
+		if o.defeats(e, e.classOf(s.peer)) {
+			defeating = last
+		}
+		if by != nil && s.peer == *by {
+			deciding = last
+		}
+	}
+	if defeating == nil && len(v.missing) > 0 {
+		o.seen[seenMixed]++
+		return nil
+	}
+	if by != nil && deciding == nil {
+		o.seen[seenAckFail]++
+	}
+	return cmp.Or(deciding, defeating, last)
 }
 
 // judge ends an entry if its rule is decided, and returns how many waited.
@@ -109,7 +160,9 @@ func (o *oracle[K]) judge(e *entry[K], by *waitlist.PeerID) int {
 	case waitlist.Reached:
 		return o.end(e, ways{end: waitlist.EndReached, by: by})
 	case waitlist.Unreachable:
-		return o.end(e, ways{end: waitlist.EndUnreachable, match: []error{waitlist.ErrUnreachable}, by: by})
+		if cause := o.cause(e, by); cause != nil {
+			return o.end(e, ways{end: waitlist.EndUnreachable, match: []error{waitlist.ErrUnreachable}, by: by, cause: cause})
+		}
 	}
 	return 0
 }
@@ -122,7 +175,7 @@ func (o *oracle[K]) answerMany(keys []K, peer waitlist.PeerID) (ended int) {
 			continue
 		}
 		waiting, settling := o.waiters(), len(o.settling)
-		result := o.answer(key, peer, nil, nil)
+		result := o.answer(key, peer, nil, nil, 0)
 		if result == waitlist.AckDecided {
 			ended += waiting - o.waiters()
 		}
@@ -146,6 +199,11 @@ func (o *oracle[K]) peerDown(peer waitlist.PeerID, reason error) (ended int) {
 
 // setRule gives an entry another rule.
 func (o *oracle[K]) setRule(e *entry[K], rule *ruling) {
+	for _, p := range rule.peers {
+		if !e.rule.has(p) {
+			o.countRequest(e.key, p)
+		}
+	}
 	e.rule = rule
 	stranger := func(s said) bool { return !rule.has(s.peer) }
 	e.acked = slices.DeleteFunc(e.acked, func(p waitlist.PeerID) bool { return !rule.has(p) })

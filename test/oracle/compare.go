@@ -33,7 +33,7 @@ func (m *model[K]) expect(o op, r *waiter[K], f *frame[K]) (want numbers, compar
 	case opTick:
 		return want, m.ticked
 	case opShutdown:
-		m.closed = true
+		m.rejectNew()
 		return want, func(got result[K]) error { return compareShutdown(got.err, f.gaveBack) }
 	case opClose:
 		m.giveBack()

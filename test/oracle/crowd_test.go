@@ -137,7 +137,7 @@ func (c *crowd) look() {
 
 func newCrowd(t *testing.T) *crowd {
 	return &crowd{
-		t: t, rng: rand.New(rand.NewPCG(seeded(t), 0)), clock: waitlist.NewFakeClock(FakeStart),
+		t: t, rng: rand.New(rand.NewPCG(Seed(t), 0)), clock: waitlist.NewFakeClock(FakeStart),
 		deadline: map[int]time.Time{},
 	}
 }

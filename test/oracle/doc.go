@@ -15,5 +15,5 @@
 //	go test ./test/oracle
 //	go test -tags waitlistproof ./test/oracle
 //
-// A test of random plans logs its seed. WAITLIST_SEED repeats it.
+// The tests use a fixed seed. Set WAITLIST_SEED to try other plans.
 package oracle

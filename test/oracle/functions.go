@@ -106,5 +106,5 @@ func (c askedContext) Deadline() (time.Time, bool) {
 	if !c.bounded {
 		return time.Time{}, false
 	}
-	return time.Now().Add(time.Hour), true
+	return centuries.AddDate(1000, 0, 0), true
 }

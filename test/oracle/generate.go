@@ -51,8 +51,8 @@ func calmBytes(seed, round uint64) []byte {
 // What operations are drawn from: more of a kind makes it more frequent.
 var (
 	waitingKinds = kinds(map[kind]int{
-		opAdd: 54, opWait: 14, opJoin: 20, opAck: 60, opAckWith: 16, opNack: 20, opAckBatch: 8, opPeerDown: 5,
-		opPeerUp: 5, opSetRule: 6, opHas: 2, opExtend: 8, opComplete: 6, opFail: 6, opFailFunc: 5, opFailAll: 2,
+		opAdd: 54, opWait: 14, opJoin: 20, opAck: 60, opAckWith: 16, opNack: 44, opAckBatch: 8, opPeerDown: 5,
+		opPeerUp: 5, opSetRule: 6, opHas: 4, opExtend: 8, opComplete: 6, opFail: 6, opFailFunc: 5, opFailAll: 2,
 		opGet: 3, opAll: 3, opOldest: 2, opSweep: 6, opTick: 20, opJump: 4, opEnd: 8, opRenew: 5, opRun: 8,
 		opShutdown: 1, opClose: 1,
 	})
@@ -81,11 +81,12 @@ func decode(data []byte, from []kind) plan {
 func (d *dice) plan(from []kind) plan {
 	data := d.data
 	p := plan{setup: setup{
-		clock:    []int{sweptByTimer, sweptByTimer, sweptByOwner, sweptAtIntervals}[d.roll(4)],
-		capacity: []int{0, 0, 0, 0, 1, 3, 20}[d.roll(7)],
-		shards:   []int{1, 1, 0, 3}[d.roll(4)],
-		executor: max(0, d.roll(executorKinds+2)-2),
-		timeout:  []time.Duration{0, 0, time.Second, math.MaxInt64}[d.roll(4)],
+		clock:      []int{sweptByTimer, sweptByTimer, sweptByOwner, sweptAtIntervals}[d.roll(4)],
+		capacity:   []int{0, 0, 0, 0, 1, 3, 20}[d.roll(7)],
+		shards:     []int{1, 1, 0, 3}[d.roll(4)],
+		executor:   max(0, d.roll(executorKinds+2)-2),
+		timeout:    []time.Duration{0, 0, time.Second, math.MaxInt64}[d.roll(4)],
+		trackPeers: d.roll(3) == 0,
 	}}
 	if d.calm {
 		p.executor = noExecutor
@@ -194,7 +195,9 @@ func (d *dice) details(o *op) {
 	case opAckBatch:
 		o.n = []int{0, 1, 4, 9, 20, 130, 200}[d.roll(7)]
 		o.rule, o.session = d.roll(3), d.roll(2) // the stride; 1: hashable keys only
-	case opNack, opPeerDown, opFail, opFailAll, opTruncate:
+	case opNack:
+		o.n, o.err = d.roll(len(classes)), d.roll(len(reasons))
+	case opPeerDown, opFail, opFailAll, opTruncate:
 		o.err = d.roll(len(reasons))
 	case opAckWith, opComplete, opOldest:
 		o.n = d.roll(4)
@@ -217,7 +220,7 @@ func (d *dice) details(o *op) {
 
 // option makes an option, seldom one that the call cannot have.
 func (d *dice) option(of kind, from []kind, total, depth int) op {
-	choice := []kind{withTimeout, withSession, withNote, withSettled, withSettled, withRemind, withOrJoin}
+	choice := []kind{withTimeout, withSession, withNote, withSettled, withSettled, withRemind, withOrJoin, withRetain, withRetain}
 	o := op{kind: choice[d.roll(len(choice))], n: d.roll(len(agains)), session: d.roll(4)}
 	if of == opAdd && o.kind == withOrJoin && d.roll(8) > 0 || of == opJoin && d.roll(8) > 0 {
 		o.kind = withSession
@@ -225,7 +228,10 @@ func (d *dice) option(of kind, from []kind, total, depth int) op {
 	if of == opWait && d.roll(4) == 0 {
 		o.kind = withOrJoin
 	}
-	if d.marks && (o.kind == withOrJoin || o.kind == withSettled) && d.roll(8) > 0 {
+	if !d.marks && !slices.Contains(from, opJoin) && o.kind == withRetain {
+		o.kind = withNote // see plainKinds
+	}
+	if d.marks && (o.kind == withOrJoin || o.kind == withSettled || o.kind == withRetain) && d.roll(8) > 0 {
 		o.kind = withRemind
 	}
 	o.time = d.roll([]int{saneTimeouts, saneTimeouts, saneTimeouts, len(timeouts)}[d.roll(4)])

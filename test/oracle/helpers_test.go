@@ -1,27 +1,11 @@
 package oracle
 
 import (
-	"math/rand/v2"
 	"os"
-	"strconv"
 	"testing"
 
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
-
-// seeded returns the seed of this run, which WAITLIST_SEED repeats, and logs it.
-func seeded(t *testing.T) uint64 {
-	t.Helper()
-	seed := rand.Uint64()
-	if given := os.Getenv("WAITLIST_SEED"); given != "" {
-		var err error
-		if seed, err = strconv.ParseUint(given, 10, 64); err != nil {
-			t.Fatalf("WAITLIST_SEED: %v", err)
-		}
-	}
-	t.Logf("repeat with WAITLIST_SEED=%d", seed)
-	return seed
-}
 
 // report fails a test, and writes what made it fail where that survives it.
 func report(t *testing.T, err error) {

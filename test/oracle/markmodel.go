@@ -49,9 +49,7 @@ func (m *watermarkModel[I]) viewOfAll(e *entry[I]) view {
 		return view{rule: waitlist.Quorum{}.String()}
 	}
 	v := view{rule: m.rule.text}
-	if e.by != nil {
-		v.decider, v.decided = *e.by, true
-	}
+	v.conclude(e.how)
 	for _, p := range m.rule.peers {
 		if match, ok := m.match[p]; ok && match >= e.key {
 			v.acked = append(v.acked, p)
@@ -157,8 +155,8 @@ func (m *watermarkModel[I]) foreseeAdd(r *waiter[I], at I) (want numbers, compar
 	case at <= m.mark:
 		m.books.Added++
 		r.since = m.now()
-		r.of = &entry[I]{key: at, over: true, first: r}
-		m.finish(r, ways{end: waitlist.EndReached})
+		r.of = &entry[I]{key: at, over: true, first: r, how: ways{end: waitlist.EndReached}}
+		m.finish(r, r.of.how)
 	case m.timeoutOf(r) <= 0:
 		return m.refused(r, waitlist.ErrTimeout)
 	case m.full():
@@ -185,6 +183,9 @@ func (m *watermarkModel[I]) called(r *waiter[I], out waitlist.Outcome[I]) {
 func (m *watermarkModel[I]) compareMarks() error {
 	if mark := m.marks.Watermark(); mark != m.mark {
 		return fmt.Errorf("the watermark is %v, want %v", mark, m.mark)
+	}
+	if q := m.marks.Quorum(); m.rule == nil && q.String() != noView.rule || m.rule != nil && q.String() != m.rule.text {
+		return fmt.Errorf("the quorum is %v, want %+v", q, m.rule)
 	}
 	for _, p := range peers {
 		want, ok := m.match[p]

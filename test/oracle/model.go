@@ -225,7 +225,7 @@ func (m *model[K]) check() {
 // look compares books, sessions and the rest of what a list shows.
 func (m *model[K]) look() {
 	stats := m.stats()
-	over := m.closed && stats.Parked == 0 && stats.Settling == 0 && stats.Running == 0
+	over := m.closed && stats.Parked == 0 && stats.Settling == 0 && stats.Retained == 0 && stats.Running == 0
 	stats.DuplicateAcks, stats.ForeignAcks, stats.LateAcks = stats.AcksDuplicate, stats.AcksNotMember, stats.AcksUnknown
 	got := m.list.Stats()
 	if got != stats {

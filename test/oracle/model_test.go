@@ -3,15 +3,17 @@ package oracle
 import (
 	"context"
 	"reflect"
+	"slices"
 	"testing"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 // checkPlans tries plans of random bytes, and returns what they have met.
 func checkPlans(t *testing.T, target Target, n uint64) (met Met) {
 	t.Helper()
-	seed := seeded(t)
+	seed := kit.Seed(t)
 	for round := range n {
 		if err := target.TryRound(seed, round, &met); err != nil {
 			report(t, err)
@@ -34,6 +36,7 @@ func requireAll(t *testing.T, met Met, refusals ...error) {
 			t.Errorf("no plan has met a refusal with %v", reason)
 		}
 	}
+	met.DuplicateAcks, met.ForeignAcks, met.LateAcks = 1, 1, 1 // aliases of other counters
 	for i, v := 0, reflect.ValueOf(met.Stats); i < v.NumField(); i++ {
 		if v.Field(i).CanUint() && v.Field(i).Uint() == 0 {
 			t.Errorf("no plan has met %s: %+v", v.Type().Field(i).Name, met)
@@ -46,6 +49,9 @@ func TestWaitingListDoesWhatTheOracleForesees(t *testing.T) {
 	met := checkPlans(t, Targets[0], trials(1000))
 	met.Truncated, met.AcksBeyond = 1, 1 // of the other list
 	requireAll(t, met, waitlist.ErrInvalidQuorum, waitlist.ErrUnreachable, waitlist.ErrDuplicateKey, waitlist.ErrUnknownKey)
+	if trials(1000) == 1000 && slices.Contains(met.seen[:], 0) {
+		t.Errorf("no plan has met one of the events: %v", met.seen)
+	}
 }
 
 func TestWatermarkListDoesWhatTheOracleForesees(t *testing.T) {

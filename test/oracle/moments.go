@@ -20,6 +20,7 @@ func (o *oracle[K]) sweep(now time.Duration, inclusive bool) (n int) {
 			o.settle(e)
 		}
 	}
+	o.expireRetained(inclusive)
 	for _, e := range o.parked {
 		if e.reminder.ripe(now, inclusive) && !e.reminding {
 			e.reminding = true
@@ -49,6 +50,9 @@ func (o *oracle[K]) catchUp() {
 		for _, e := range o.settling {
 			look(e.settles)
 		}
+		for _, e := range o.retained {
+			look(e.expires)
+		}
 		if next == never {
 			return
 		}
@@ -71,6 +75,7 @@ func (o *oracle[K]) settle(e *entry[K]) {
 	o.settling = slices.DeleteFunc(o.settling, func(s *entry[K]) bool { return s == e })
 	o.settled[e] = o.view(e)
 	o.running++
+	o.retain(e)
 }
 
 // remindedBack enters that a reminder has returned.

@@ -33,6 +33,8 @@ func (w *world[K]) newWaiter(o op) *waiter[K] {
 			c.remind = option
 		case withOrJoin:
 			c.orJoin = true
+		case withRetain:
+			c.retain = option
 		}
 	}
 	return r
@@ -60,6 +62,8 @@ func (w *world[K]) addOptions(r *waiter[K]) (all []waitlist.AddOption) {
 			all = append(all, waitlist.Remind(timeouts[o.time], w.remindFunc(r, o)))
 		case withOrJoin:
 			all = append(all, waitlist.OrJoin())
+		case withRetain:
+			all = append(all, waitlist.Retain(timeouts[o.time]))
 		}
 	}
 	return all

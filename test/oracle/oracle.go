@@ -12,15 +12,17 @@ import (
 // calls no functions itself. For each call of the real list it claims what that call has to claim. Each function
 // that the real list then calls must be one that the oracle has claimed, once, with the same outcome.
 type oracle[K comparable] struct {
-	capacity int
-	timeout  time.Duration // of an entry that asks for none
-	clock    func() time.Duration
-	sweepsAt *time.Duration         // the time of a sweep that the oracle makes up for
-	view     func(e *entry[K]) view // who has answered
-	onEnd    bool                   // the list tells each end
+	capacity    int
+	timeout     time.Duration // of an entry that asks for none
+	clock       func() time.Duration
+	sweepsAt    *time.Duration         // the time of a sweep that the oracle makes up for
+	view        func(e *entry[K]) view // who has answered
+	onEnd       bool                   // the list tells each end
+	tracksPeers bool
 
 	parked   []*entry[K]            // in order of registration
 	settling []*entry[K]            // ended, but answers still count
+	retained []*entry[K]            // succeeded and settled, with Retain
 	ended    map[*waiter[K]]*ending // claimed, and the callback has not begun, or the Wait not returned
 	untold   []*ending              // of Waits: OnEnd has not been told
 	settled  map[*entry[K]]view     // claimed a second time, and the function has not begun
@@ -31,6 +33,8 @@ type oracle[K comparable] struct {
 	shut     bool                   // and has given back what it held
 	causes   map[*waitlist.Session]error
 	down     map[waitlist.PeerID]error
+	totals   map[waitlist.PeerID]*peerTotals[K]
+	seen     [numEvents]int
 }
 
 func newOracle[K comparable](s setup, now func() time.Duration, viewed func(e *entry[K]) view) oracle[K] {
@@ -38,6 +42,7 @@ func newOracle[K comparable](s setup, now func() time.Duration, viewed func(e *e
 		capacity: s.capacity, timeout: s.timeout, clock: now, view: viewed, onEnd: s.has(hookOnEnd),
 		ended: map[*waiter[K]]*ending{}, settled: map[*entry[K]]view{}, remind: map[*entry[K]]view{},
 		causes: map[*waitlist.Session]error{}, down: map[waitlist.PeerID]error{},
+		tracksPeers: s.trackPeers, totals: map[waitlist.PeerID]*peerTotals[K]{},
 	}
 	if o.timeout == 0 {
 		o.timeout = 10 * time.Second
@@ -58,12 +63,14 @@ type entry[K comparable] struct {
 	byCtx    bool // its first Wait's ctx alone bounds it
 	reminder due
 	settles  due
+	expires  due // its retained outcome
 
 	reminding  bool // a reminder is due or runs
 	over       bool
-	by         *waitlist.PeerID // whose answer ended it
-	unreturned int              // callbacks that are not back
-	line       []*waiter[K]     // callbacks in the order in which they have to be called
+	how        ways         // it ended
+	outcome    *view        // the tally that retries get; nil unless retained
+	unreturned int          // callbacks that are not back
+	line       []*waiter[K] // callbacks in the order in which they have to be called
 }
 
 // foreseen is what the oracle knows of a waiter.
@@ -134,7 +141,10 @@ func (o *oracle[K]) waiters() (n int) {
 	return n
 }
 
-func (o *oracle[K]) full() bool { return o.capacity > 0 && o.waiters()+len(o.settling) >= o.capacity }
+func (o *oracle[K]) full() bool {
+	st := o.stats()
+	return o.capacity > 0 && st.Parked+st.Settling+st.Retained >= o.capacity
+}
 
 // timeoutOf is what a waiter asks for.
 func (o *oracle[K]) timeoutOf(r *waiter[K]) time.Duration {
@@ -148,7 +158,7 @@ func (o *oracle[K]) timeoutOf(r *waiter[K]) time.Duration {
 func (o *oracle[K]) park(r *waiter[K], rule *ruling) *entry[K] {
 	e := &entry[K]{key: r.key, rule: rule, first: r, since: o.now()}
 	e.deadline, e.reminder, e.settles = o.dueIn(o.timeoutOf(r)), due{at: never}, due{at: never}
-	if r.kind == opWait && r.err > 0 && r.chosen.timeout == nil && !r.chosen.orJoin {
+	if r.kind == opWait && r.err > 0 && r.chosen.timeout == nil && !r.chosen.orJoin && r.chosen.retain == nil {
 		e.byCtx, e.deadline = true, due{at: never}
 	}
 	if r.chosen.remind != nil {
@@ -177,6 +187,7 @@ type ways struct {
 	match []error          // what its Err must match
 	exact error            // what its Err must be, if not nil
 	by    *waitlist.PeerID // whose answer ended it
+	cause error            // Tally.Cause
 }
 
 func failed(err error) ways {
@@ -192,7 +203,7 @@ var (
 func (o *oracle[K]) end(e *entry[K], how ways) (n int) {
 	o.parked = slices.DeleteFunc(o.parked, func(p *entry[K]) bool { return p == e })
 	n = len(e.waiters)
-	e.over, e.by = true, how.by
+	e.over, e.how = true, how
 	for _, r := range e.waiters {
 		o.finish(r, how)
 		if r.kind != opWait {
@@ -200,18 +211,24 @@ func (o *oracle[K]) end(e *entry[K], how ways) (n int) {
 		}
 	}
 	e.waiters = nil
+	if retain := e.first.chosen.retain; retain != nil && (how.end == waitlist.EndReached || how.end == waitlist.EndCompleted) {
+		final := o.view(e)
+		e.outcome, e.expires = &final, o.dueIn(timeouts[retain.time])
+	}
 	if e.first.chosen.settled != nil {
 		e.settles = o.dueAfter(e.since, timeouts[e.first.chosen.settled.time])
 		o.settling = append(o.settling, e)
 		o.settleIfAnswered(e)
+	} else {
+		o.retain(e)
 	}
 	return n
 }
 
-// leave ends the wait of one waiter, and the entry if it was the last.
+// leave ends the wait of one waiter. Without Retain, the last one ends the entry.
 func (o *oracle[K]) leave(r *waiter[K], how ways) {
 	e := r.of
-	if len(e.waiters) == 1 {
+	if len(e.waiters) == 1 && e.first.chosen.retain == nil {
 		o.end(e, how)
 		return
 	}
@@ -251,7 +268,8 @@ func anyOf[K comparable](*entry[K]) bool { return true }
 
 // giveBack ends everything, also what settles.
 func (o *oracle[K]) giveBack() (n int) {
-	o.closed, o.shut = true, true
+	o.rejectNew()
+	o.shut = true
 	n = o.endAll(givenBack, anyOf)
 	for _, e := range slices.Clone(o.settling) {
 		o.settleIfAnswered(e)
@@ -266,7 +284,8 @@ func (o *oracle[K]) endSession(s *waitlist.Session, cause error) (n int) {
 	o.causes[s] = orNone(cause)
 	how := ways{end: waitlist.EndSession, match: []error{waitlist.ErrSessionEnded, o.causes[s]}}
 	for _, e := range slices.Clone(o.parked) {
-		for _, r := range slices.Clone(e.waiters) {
+		// The order is the list's choice. It shows only in Tally.End, which the last to leave sees.
+		for _, r := range slices.Backward(slices.Clone(e.waiters)) {
 			if slices.Contains(r.chosen.sessions, s) {
 				o.leave(r, how)
 				n++
@@ -291,6 +310,7 @@ func (o *oracle[K]) held(s *waitlist.Session) (n int) {
 func (o *oracle[K]) stats() waitlist.Stats {
 	st := o.books
 	st.Parked, st.Running, st.Settling = o.waiters(), o.running, len(o.settling)
+	st.Retained = o.abandoned() + len(o.retained)
 	return st
 }
 
@@ -304,6 +324,8 @@ func invalidOption[K comparable](r *waiter[K], marks bool) bool {
 			return true
 		case o.kind == withOrJoin:
 			return marks || r.kind != opWait
+		case o.kind == withRetain:
+			return marks || timeouts[o.time] <= 0
 		case o.kind == withSettled && marks:
 			return true
 		case o.kind == withSettled || o.kind == withRemind:

@@ -16,10 +16,19 @@ import (
 type view struct {
 	acked, missing     []waitlist.PeerID
 	refused, responses []said
-	own                int // of the refused, by their own word: the first ones
 	decider            waitlist.PeerID
 	decided            bool
 	rule               string
+	end                waitlist.End
+	cause              error
+}
+
+// conclude adds how the entry has ended, if it has.
+func (v *view) conclude(how ways) {
+	v.end, v.cause = how.end, how.cause
+	if how.by != nil {
+		v.decider, v.decided = *how.by, true
+	}
 }
 
 func viewOf(t waitlist.Tally) view {
@@ -30,7 +39,7 @@ func viewOf(t waitlist.Tally) view {
 	for peer, response := range t.Responses() {
 		v.responses = append(v.responses, said{peer, response})
 	}
-	v.own = len(v.refused)
+	v.end, v.cause = t.End(), t.Cause()
 	v.decider, v.decided = t.Decider()
 	return v
 }
@@ -42,29 +51,11 @@ var noView = viewOf(waitlist.Tally{})
 func (want view) differs(t waitlist.Tally) error {
 	decider, decided := t.Decider()
 	if decider == want.decider && decided == want.decided && yields(t.Acked(), want.acked) && yields(t.Missing(), want.missing) &&
-		yieldsSaid(t.Responses(), want.responses) && want.refusedAs(t) && t.Quorum().String() == want.rule {
+		yieldsSaid(t.Responses(), want.responses) && yieldsSaid(t.Refused(), want.refused) && t.Quorum().String() == want.rule &&
+		t.End() == want.end && t.Cause() == want.cause {
 		return nil
 	}
 	return fmt.Errorf("tally %+v, want %+v", viewOf(t), want)
-}
-
-// refusedAs compares refusals. Those that peers have sent come in order of arrival. Those of peers that are down may
-// stand anywhere among them.
-func (want view) refusedAs(t waitlist.Tally) bool {
-	own, down := want.refused[:want.own], slices.Clone(want.refused[want.own:])
-	for peer, reason := range t.Refused() {
-		s := said{peer, reason}
-		if len(own) > 0 && s == own[0] {
-			own = own[1:]
-			continue
-		}
-		i := slices.Index(down, s)
-		if i < 0 {
-			return false
-		}
-		down = slices.Delete(down, i, i+1)
-	}
-	return len(own)+len(down) == 0
 }
 
 func yields(seq iter.Seq[waitlist.PeerID], want []waitlist.PeerID) bool {
@@ -77,7 +68,7 @@ func yields(seq iter.Seq[waitlist.PeerID], want []waitlist.PeerID) bool {
 	return len(want) == 0
 }
 
-func yieldsSaid(seq iter.Seq2[waitlist.PeerID, any], want []said) bool {
+func yieldsSaid[T any](seq iter.Seq2[waitlist.PeerID, T], want []said) bool {
 	for p, what := range seq {
 		if len(want) == 0 || want[0] != (said{p, what}) {
 			return false

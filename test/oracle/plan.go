@@ -58,6 +58,7 @@ const (
 	withSettled
 	withRemind
 	withOrJoin
+	withRetain
 	hookOnEnd
 	hookOnPanic
 	hookExecutor
@@ -67,7 +68,7 @@ var kindNames = [...]string{
 	"Add", "Wait", "Join", "Ack", "AckWith", "Nack", "AckBatch", "PeerDown", "PeerUp", "SetQuorum(key)", "Has",
 	"Extend", "Complete", "Fail", "FailFunc", "FailAll", "Get", "All", "Oldest", "Sweep", "tick", "jump", "End", "renew",
 	"run", "Shutdown", "Close", "Advance", "SetQuorum", "Appended", "BeginTerm", "Truncate",
-	"+Timeout", "+InSession", "+Note", "+OnSettled", "+Remind", "+OrJoin", "OnEnd", "OnPanic", "Executor",
+	"+Timeout", "+InSession", "+Note", "+OnSettled", "+Remind", "+OrJoin", "+Retain", "OnEnd", "OnPanic", "Executor",
 }
 
 // parks tells whether a call of this kind makes somebody wait.
@@ -128,14 +129,18 @@ var reasons = []error{
 	nil, errors.New("reason"), fmt.Errorf("other's: %w", waitlist.ErrTimeout), fmt.Errorf("other's: %w", waitlist.ErrClosed),
 }
 
+// classes are what a nack carries. The first stands for Nack, the others for NackAs.
+var classes = []waitlist.Class{0, 0, 1, 1, math.MaxInt8, waitlist.Inconclusive, waitlist.Fatal, math.MinInt8}
+
 // setup is how the list of a run is made.
 type setup struct {
-	clock    int // 0: the timer sweeps; 1: the owner; 2: the timer, with an interval
-	capacity int
-	shards   int // of a WaitingList
-	executor int
-	timeout  time.Duration
-	hooks    []op // OnEnd, OnPanic and what the executor does
+	clock      int // 0: the timer sweeps; 1: the owner; 2: the timer, with an interval
+	capacity   int
+	shards     int // of a WaitingList
+	executor   int
+	timeout    time.Duration
+	trackPeers bool
+	hooks      []op // OnEnd, OnPanic and what the executor does
 }
 
 const (
@@ -186,9 +191,9 @@ func (o op) hostile() bool {
 
 func (p plan) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "clock=%s capacity=%d shards=%d executor=%s timeout=%v\n",
+	fmt.Fprintf(&b, "clock=%s capacity=%d shards=%d executor=%s timeout=%v trackPeers=%v\n",
 		[]string{"timer", "manual", "interval"}[p.clock], p.capacity, p.shards,
-		[]string{"none", "inline", "queued", "unwinding"}[p.executor], p.timeout)
+		[]string{"none", "inline", "queued", "unwinding"}[p.executor], p.timeout, p.trackPeers)
 	write(&b, p.hooks, "  ")
 	write(&b, p.ops, "")
 	return b.String()
@@ -211,7 +216,9 @@ func write(b *strings.Builder, ops []op, indent string) {
 		switch o.kind {
 		case opTick, opJump:
 			fmt.Fprintf(b, " %v", steps[o.time])
-		case opExtend, withTimeout, withSettled:
+		case opNack:
+			fmt.Fprintf(b, " class=%d", classes[o.n])
+		case opExtend, withTimeout, withSettled, withRetain:
 			fmt.Fprintf(b, " %v", timeouts[o.time])
 		case withRemind:
 			fmt.Fprintf(b, " %v again=%v", timeouts[o.time], agains[o.n])

@@ -2,6 +2,8 @@ package oracle
 
 import (
 	"testing"
+
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 // Four goroutines at a time are let loose on a new list.
@@ -9,7 +11,7 @@ func TestListsUnderConcurrentOperations(t *testing.T) {
 	for _, race := range Races {
 		t.Run(race.Name, func(t *testing.T) {
 			t.Parallel()
-			seed := seeded(t)
+			seed := kit.Seed(t)
 			for round := range trials(300) {
 				if err := race.Try(seed, round, 4); err != nil {
 					report(t, err)

@@ -125,6 +125,9 @@ func (got *result[K]) ended(o op) (end waitlist.End, n int) {
 		end, got.ok = waitlist.EndReached, got.ack == waitlist.AckDecided
 	case opNack:
 		end, got.ok = waitlist.EndUnreachable, got.ack == waitlist.AckDecided
+		if classes[o.n] == waitlist.Fatal {
+			end = waitlist.EndFailed
+		}
 	}
 	if got.ok {
 		n = 1

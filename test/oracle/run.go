@@ -15,7 +15,19 @@ type Met struct {
 	Steps    int
 	Refusals map[error]int // Adds, Waits and Joins that were refused, by the reason
 	waitlist.Stats
+	seen [numEvents]int
 }
+
+// Events that plans must cause, and that Stats does not count.
+const (
+	seenRetry   = iota // of a retained outcome
+	seenExpiry         // of a retained outcome
+	seenRejoin         // of an entry without a waiter
+	seenFatal          // a Fatal nack ends an entry
+	seenMixed          // nacks of mixed classes leave an entry parked
+	seenAckFail        // an ack ends an entry as unreachable
+	numEvents
+)
 
 // add adds what one list has met.
 func (m *Met) add(steps int, refusals map[error]int, st waitlist.Stats) {
@@ -90,6 +102,9 @@ func checkWaiting(p plan, met *Met) error {
 		m := newWaitingModel(p)
 		err := m.run(p)
 		met.add(m.steps, m.refusals, m.books)
+		for event, n := range m.seen {
+			met.seen[event] += n
+		}
 		return err
 	})
 }

@@ -24,10 +24,18 @@ func newWaitingModel(p plan) *waitingModel {
 	m := &waitingModel{predicates: map[*frame[any]]*predicate{}}
 	m.setup = p.setup
 	m.witness, m.refusals = m, map[error]int{}
-	waitingList(&m.world)
+	list := waitingList(&m.world)
 	m.oracle = newOracle(p.setup, m.world.clockTime, m.viewOfOwn)
 	m.foresee = m.foreseeOwn
+	m.skips = m.expiresUnseen
+	m.compareMore = func() error { return m.comparePeers(list.Peers()) }
 	return m
+}
+
+// expiresUnseen reports whether an operation has Retain on a list with a SweepInterval. The model learns of such a list's
+// sweeps from callbacks, and what Retain keeps expires without one.
+func (m *waitingModel) expiresUnseen(o op) bool {
+	return m.setup.clock == sweptAtIntervals && slices.ContainsFunc(o.with, func(o op) bool { return o.kind == withRetain })
 }
 
 func (m *waitingModel) foreseeOwn(o op, r *waiter[any]) (want numbers, compare comparison[any]) {
@@ -58,20 +66,22 @@ func (m *waitingModel) foreseeOwn(o op, r *waiter[any]) (want numbers, compare c
 // foreseeAnswer foresees what peers say, and what the owner of a request does with it.
 func (m *waitingModel) foreseeAnswer(o op, key any) (want numbers) {
 	peer, e := peers[o.peer], m.find(key)
-	want.ok = e != nil && (o.kind == opHas || o.kind == opExtend || o.kind == opComplete || o.kind == opFail)
+	want.ok = e != nil && (o.kind == opExtend || o.kind == opComplete || o.kind == opFail)
 	switch o.kind {
 	case opAck:
-		want.ack = m.answer(key, peer, nil, nil)
+		want.ack = m.answer(key, peer, nil, nil, 0)
 	case opAckWith:
-		want.ack = m.answer(key, peer, payload(o), nil)
+		want.ack = m.answer(key, peer, payload(o), nil, 0)
 	case opNack:
-		want.ack = m.answer(key, peer, nil, orNone(reasons[o.err]))
+		want.ack = m.answer(key, peer, nil, orNone(reasons[o.err]), classes[o.n])
 	case opAckBatch:
 		want.n = m.answerMany(keysOf(batch(o)), peer)
 	case opPeerDown:
 		want.n = m.peerDown(peer, reasons[o.err])
 	case opPeerUp:
-		delete(m.down, peer)
+		m.peerUp(peer)
+	case opHas:
+		want.ok = e != nil || m.outcomeAt(key) != nil
 	}
 	if e == nil {
 		return want
@@ -140,9 +150,16 @@ func (m *waitingModel) foreseeWaiter(r *waiter[any], f *frame[any]) (want number
 	}
 	if e := m.find(r.key); e != nil {
 		m.books.Joined++
+		if len(e.waiters) == 0 {
+			m.seen[seenRejoin]++
+		}
 		m.join(e, r)
+	} else if e := m.outcomeAt(r.key); e != nil {
+		m.retry(e, r)
 	} else {
-		m.park(r, rulings[r.rule])
+		for _, p := range m.park(r, rulings[r.rule]).rule.peers {
+			m.countRequest(r.key, p)
+		}
 	}
 	return m.accepted(r)
 }
@@ -166,11 +183,11 @@ func (m *waitingModel) refuses(r *waiter[any]) (refusal []error, early bool) {
 		return nil, false
 	case m.timeoutOf(r) <= 0:
 		return []error{waitlist.ErrTimeout}, false
-	case r.chosen.orJoin && hashes(r.op.key) && m.find(r.key) != nil:
+	case r.chosen.orJoin && hashes(r.op.key) && (m.find(r.key) != nil || m.outcomeAt(r.key) != nil):
 		return m.refusesJoin(r), false
 	case m.verdict(&entry[any]{rule: rulings[r.rule]}) != waitlist.Undecided:
 		return []error{waitlist.ErrUnreachable}, false
-	case hashes(r.op.key) && (m.find(r.key) != nil || m.settlingAt(r.key) != nil):
+	case hashes(r.op.key) && (m.find(r.key) != nil || m.settlingAt(r.key) != nil || m.outcomeAt(r.key) != nil):
 		return []error{waitlist.ErrDuplicateKey}, false
 	case m.full():
 		return []error{waitlist.ErrFull}, false
@@ -180,11 +197,12 @@ func (m *waitingModel) refuses(r *waiter[any]) (refusal []error, early bool) {
 
 func (m *waitingModel) refusesJoin(r *waiter[any]) []error {
 	switch {
+	case m.outcomeAt(r.key) != nil:
 	case m.settlingAt(r.key) != nil:
 		return []error{waitlist.ErrDuplicateKey}
 	case m.find(r.key) == nil:
 		return []error{waitlist.ErrUnknownKey}
-	case m.full():
+	case m.full() && len(m.find(r.key).waiters) > 0:
 		return []error{waitlist.ErrFull}
 	}
 	return nil

@@ -81,7 +81,11 @@ func waitingList(w *world[any]) *waitlist.WaitingList[any] {
 		case opAckWith:
 			res.ack = l.AckWith(key, peer, payload(o))
 		case opNack:
-			res.ack = l.Nack(key, peer, reasons[o.err])
+			if o.n == 0 {
+				res.ack = l.Nack(key, peer, reasons[o.err])
+			} else {
+				res.ack = l.NackAs(key, peer, reasons[o.err], classes[o.n])
+			}
 		case opAckBatch:
 			res.n = l.AckBatch(keysOf(batch(o)), peer)
 		case opPeerDown:

@@ -79,6 +79,7 @@ type chosen struct {
 	sessions []*waitlist.Session // the same without nil and repeats
 	settled  *op
 	remind   *op
+	retain   *op
 	orJoin   bool
 }
 
@@ -135,7 +136,7 @@ func (w *world[K]) options() waitlist.Options {
 	}
 	o := waitlist.Options{
 		Name: "proof", Timeout: w.timeout, Capacity: w.capacity, Shards: w.shards, Clock: w.clock,
-		ManualSweep: w.setup.clock == sweptByOwner,
+		ManualSweep: w.setup.clock == sweptByOwner, TrackPeers: w.trackPeers,
 	}
 	if w.setup.clock == sweptAtIntervals {
 		o.SweepInterval = interval
