@@ -234,7 +234,7 @@ func TestAckBatch_OfAnySize(t *testing.T) {
 			require.NoError(t, l.Add(i, Majority(1), func(out Outcome[int]) { called[out.Key]++ }))
 			keys = append(keys, i, i, n+i) // each repeated, and an unknown one
 		}
-		rand.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
+		rand.New(rand.NewPCG(Seed(t), 0)).Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
 		given := slices.Clone(keys)
 		require.Equal(t, n, l.AckBatch(keys, 1))
 		require.Equal(t, given, keys, "the slice is the caller's")

@@ -91,9 +91,7 @@ func TestExtend_UnderManualSweepAndAfterPatience(t *testing.T) {
 
 // Many entries of one shard are moved about, and each ends at its last deadline exactly.
 func TestExtend_EachEntryAtItsOwnTime(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	random := rand.New(rand.NewPCG(seed, 0))
+	random := rand.New(rand.NewPCG(Seed(t), 0))
 	clock := NewFakeClock(FakeStart)
 	l := New[int](Options{Clock: clock, Shards: 1})
 	deadlines := map[int]time.Time{}
@@ -259,9 +257,7 @@ func TestSetQuorum_KeepsAnswersAcrossRulesOfAnySize(t *testing.T) {
 
 // Rules of few and many members replace each other. A model keeps the answers of those who stay.
 func TestSetQuorum_MembersThatStayKeepTheirAnswers(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	random := rand.New(rand.NewPCG(seed, 0))
+	random := rand.New(rand.NewPCG(Seed(t), 0))
 	s := NewStage(Options{Timeout: Forever})
 	require.NoError(t, s.Add("k", Weighted(1, map[PeerID]uint64{999: 1}), Ignore))
 	answers, payloads := map[PeerID]error{}, map[PeerID]int{}

@@ -88,7 +88,7 @@ func TestJoin_WaitsFirstThenCallbacksInOrderOfJoining(t *testing.T) {
 func TestJoin_OrderOutlastsThoseWhoLeave(t *testing.T) {
 	s := NewStage(Options{})
 	var called []int
-	order, sessions := rand.Perm(1000), make([]Session, 1000)
+	order, sessions := rand.New(rand.NewPCG(Seed(t), 0)).Perm(1000), make([]Session, 1000)
 	left := map[int]bool{}
 	require.NoError(t, s.Add("k", OfThree, Ignore))
 	for i := range sessions {

@@ -1,0 +1,93 @@
+package rules
+
+import (
+	"strconv"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+// totals are Requests and Answers by peer.
+type totals map[PeerID][2]uint64
+
+func totalsOf(s *Stage) totals {
+	all := totals{}
+	for _, p := range s.Peers() {
+		all[p.Peer] = [2]uint64{p.Requests, p.Answers}
+	}
+	return all
+}
+
+func TestPeers_WithoutTrackingListsThoseThatAreDown(t *testing.T) {
+	s := NewStage(Options{})
+	succeed(t, s, "k")
+	require.Empty(t, s.Peers())
+	s.PeerDown(9, ErrTest)
+	s.PeerDown(1, nil)
+	clear(s.Peers()) // a copy
+	require.Equal(t, []PeerStatus{{Peer: 1, Down: ErrNoReason}, {Peer: 9, Down: ErrTest}}, s.Peers())
+}
+
+func TestPeers_RequestsCountEntries(t *testing.T) {
+	s := NewStage(Options{TrackPeers: true, Capacity: 2})
+	s.Park(t, "k", Ignore)
+	require.ErrorIs(t, s.Add("k", OfOthers, Ignore), ErrDuplicateKey)
+	require.NoError(t, s.Join("k", Ignore))
+	require.ErrorIs(t, s.Add("other", OfOthers, Ignore), ErrFull)
+	for _, q := range []Quorum{Majority(2, 3, 4), OfThree} {
+		_, err := s.SetQuorum("k", q)
+		require.NoError(t, err)
+	}
+	require.Equal(t, totals{1: {2, 0}, 2: {1, 0}, 3: {1, 0}, 4: {1, 0}}, totalsOf(s))
+}
+
+func TestPeers_AnswersLeaveOutDuplicatesAndNonMembers(t *testing.T) {
+	s := NewStage(Options{TrackPeers: true, Shards: 1})
+	s.Park(t, "k", Ignore)
+	require.NoError(t, s.Add("other", All(4), Ignore))
+	s.AckBatch([]string{"k", "k"}, 1)
+	s.Nack("k", 2, nil)
+	require.Equal(t, AckDuplicate, s.Nack("k", 2, nil))
+	require.Equal(t, AckNotMember, s.Ack("k", 4))
+	require.Equal(t, AckUnknown, s.Ack("unknown", 9))
+	require.Equal(t, totals{1: {1, 1}, 2: {1, 1}, 3: {1, 0}, 4: {1, 0}}, totalsOf(s))
+}
+
+func TestPeers_ThePeerThatIsAlwaysLastDoesNotLookSilent(t *testing.T) {
+	s := NewStage(Options{TrackPeers: true})
+	for i := range 100 {
+		key := strconv.Itoa(i)
+		require.NoError(t, s.Add(key, AtLeast(1, 1, 2, 3, 4), Ignore))
+		s.Ack(key, 1)
+		require.Equal(t, AckUnknown, s.Ack(key, 2))
+		require.Equal(t, AckUnknown, s.Nack(key, 3, nil))
+	}
+	require.Equal(t, totals{1: {100, 100}, 2: {100, 100}, 3: {100, 100}, 4: {100, 0}}, totalsOf(s))
+}
+
+func TestPeers_PeerUpRemovesOnlyAPeerThatIsDown(t *testing.T) {
+	s := NewStage(Options{TrackPeers: true})
+	s.Park(t, "k", Ignore)
+	s.PeerDown(1, ErrTest)
+	require.Equal(t, PeerStatus{Peer: 1, Down: ErrTest, Requests: 1}, s.Peers()[0])
+	s.PeerUp(1)
+	s.PeerUp(2)
+	require.Equal(t, AckCounted, s.Ack("k", 1))
+	require.Equal(t, totals{2: {1, 0}, 3: {1, 0}}, totalsOf(s), "a response adds no peer")
+}
+
+func TestWatermarkList_QuorumIsTheOneInForce(t *testing.T) {
+	w := NewWatermarkList(10, Options{TrackPeers: true})
+	require.Zero(t, w.Quorum())
+	SetRule(t, w, OfThree)
+	_, err := w.SetQuorum(Majority(), nil)
+	require.ErrorIs(t, err, ErrInvalidQuorum)
+	_, err = w.SetQuorum(OfOthers, map[PeerID]int{7: 0})
+	require.ErrorIs(t, err, ErrBehind)
+	w.BeginTerm(11)
+	require.Equal(t, OfThree.String(), w.Quorum().String())
+	SetRule(t, w, OfOthers)
+	require.Equal(t, OfOthers.String(), w.Quorum().String())
+}
