@@ -115,12 +115,39 @@ func (r *request) ended(end waitlist.End, err error, value any, tally waitlist.T
 	if success := end == waitlist.EndReached || end == waitlist.EndCompleted; (err == nil) != success {
 		r.found("ended as %v with error %w", end, err)
 	}
+	r.checkTally(end, err, tally)
 	r.told[end].Add(1)
 	r.totals.ends[end].Add(1)
 	if c := claimOf(end, err, value, tally); c != nil {
 		c.hear(end)
 	} else if end == waitlist.EndCompleted || end == waitlist.EndFailed || end == waitlist.EndTruncated || end == waitlist.EndSession {
 		r.found("ended as %v, and nobody has done it", end)
+	}
+}
+
+// checkTally compares a tally's End and Cause with the outcome.
+func (r *request) checkTally(end waitlist.End, err error, tally waitlist.Tally) {
+	leftEarly := tally.End() == 0 && (end == waitlist.EndCanceled || end == waitlist.EndSession)
+	if tally.End() != end && !leftEarly && tally != (waitlist.Tally{}) {
+		r.found("ended as %v, but the tally says %v", end, tally.End())
+	}
+	cause := tally.Cause()
+	valid := cause == nil
+	switch decider, decided := tally.Decider(); {
+	case end == waitlist.EndFailed && decided:
+		valid = cause == err
+	case end == waitlist.EndUnreachable:
+		valid = false
+		for peer, reason := range tally.Refused() {
+			if decided && peer == decider {
+				valid = cause == reason
+				break
+			}
+			valid = valid || cause == reason
+		}
+	}
+	if !valid {
+		r.found("ended as %v with cause %v: %v", end, cause, tally)
 	}
 }
 

@@ -76,11 +76,8 @@ func TestClaim_FindsAnotherEndThanItsOwn(t *testing.T) {
 	require.ErrorContains(t, c.err, "ends as completed has ended a request as failed")
 }
 
-func TestHistory_StaysSmall(t *testing.T) {
-	var h history
-	for i := range uint64(100_000) {
-		h.add(sample{operations: i})
-	}
-	require.Less(t, len(h.samples), mostSamples)
-	require.Greater(t, h.samples[len(h.samples)-1].operations, uint64(99_000))
+func TestLedger_FindsAnUnreachableRequestWithoutACause(t *testing.T) {
+	l, r, _ := parkedOne()
+	r.ended(waitlist.EndUnreachable, waitlist.ErrUnreachable, nil, waitlist.Tally{})
+	require.ErrorContains(t, l.err, "cause")
 }

@@ -49,6 +49,7 @@ type totals struct {
 	operations atomic.Uint64
 	lists      atomic.Uint64
 	races      atomic.Uint64
+	retries    atomic.Uint64 // compared with their first attempt
 	lostWaits  atomic.Int64
 	ends       [waitlist.EndClosed + 1]atomic.Uint64
 }
@@ -92,7 +93,7 @@ func (l *life[K]) live(d dice, until time.Time, over <-chan struct{}) {
 	if err := l.compare(st, l.onEnd); err != nil {
 		l.ledger.found("after the end: %w", err)
 	}
-	if settled := l.settled.Load(); st.Parked+st.Running+st.Settling != 0 || settled+l.lost.Load() < l.toSettle.Load() || settled > l.toSettle.Load() {
+	if settled := l.settled.Load(); st.Parked+st.Running+st.Settling+st.Retained != 0 || settled+l.lost.Load() < l.toSettle.Load() || settled > l.toSettle.Load() {
 		l.ledger.found("after the end: %+v; %d have settled of %d", st, settled, l.toSettle.Load())
 	}
 	if caught := l.caught.Load(); caught != st.CallbackPanics {
@@ -197,7 +198,10 @@ func (l *life[K]) options(d dice, r *request, settles bool) (all []waitlist.AddO
 		r.settles = true
 		then := l.then(d)
 		within := time.Duration(1 + d.IntN(int(10*time.Millisecond)))
-		all = append(all, waitlist.OnSettled(within, func(waitlist.Tally) {
+		all = append(all, waitlist.OnSettled(within, func(t waitlist.Tally) {
+			if t.End() == 0 {
+				r.found("settled without an End")
+			}
 			r.settle()
 			then()
 		}))

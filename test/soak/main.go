@@ -1,15 +1,15 @@
 // Command soak uses lists for hours in every way there is, and keeps a ledger of what they promise.
 //
-//	go run ./test/soak -for 1h -svg soak.svg
+//	go run ./test/soak -for 1h
 //
 // It makes lists of both kinds in many configurations, lets several goroutines call all of their methods at random,
 // closes them, and makes others. Callbacks panic, exit, sleep and call the lists again. Beside them it runs the races
-// of package proof. Each minute it prints a line, and in the end a verdict: its exit code is 1 if a promise was broken.
+// of package oracle. Each minute it prints a line, and in the end a verdict: its exit code is 1 if a promise was broken.
 // An interrupt ends it early.
 //
 //	go run ./test/soak -model 1000000000 -state model.json
 //
-// It makes so many operations on fresh lists and on the oracle of package proof, and compares after each. The state file
+// It makes so many operations on fresh lists and on the oracle of package oracle, and compares after each. The state file
 // lets a run go on that was interrupted.
 package main
 
@@ -25,7 +25,6 @@ import (
 
 func main() {
 	length := flag.Duration("for", time.Minute, "how long")
-	picture := flag.String("svg", "", "write a picture of heap, goroutines and rate to this file")
 	seed := flag.Uint64("seed", rand.Uint64(), "what random calls are drawn from")
 	operations := flag.Uint64("model", 0, "instead, make so many operations on lists and on the oracle")
 	state := flag.String("state", "", "with -model: keep the position in this file, and go on from there")
@@ -42,13 +41,7 @@ func main() {
 		return
 	}
 	s := newSoak(*seed)
-	err := s.run(*length, interrupt)
-	if *picture != "" {
-		if err := os.WriteFile(*picture, s.history.draw(), 0o644); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-		}
-	}
-	if err != nil {
+	if err := s.run(*length, interrupt); err != nil {
 		fmt.Printf("BROKEN, with seed %d: %v\n", *seed, err)
 		os.Exit(1)
 	}

@@ -33,7 +33,7 @@ func (l *life[K]) balances() bool {
 	if err != nil {
 		l.ledger.found("at a quiet moment: %w", err)
 	}
-	if l.Capacity == 0 || before.Parked+before.Settling >= l.Capacity {
+	if l.Capacity == 0 || before.Parked+before.Settling+before.Retained >= l.Capacity {
 		return true
 	}
 	if err := l.probe(&request{ledger: &l.ledger}); errors.Is(err, waitlist.ErrFull) && l.list.Stats().Added == before.Added {

@@ -22,6 +22,7 @@ func drawSetup(d dice) setup {
 		Options: waitlist.Options{
 			Timeout:     []time.Duration{20 * time.Millisecond, 200 * time.Millisecond, waitlist.Forever}[d.IntN(3)],
 			ManualSweep: d.IntN(5) == 0,
+			TrackPeers:  d.IntN(2) == 0,
 			Shards:      []int{0, 0, 1, 4}[d.IntN(4)],
 			Capacity:    []int{0, 0, 0, 10, 1000}[d.IntN(5)],
 		},

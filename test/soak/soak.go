@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"runtime/metrics"
 	"strings"
 	"sync"
 	"time"
@@ -16,9 +17,8 @@ import (
 // soak is one run.
 type soak struct {
 	world
-	seed    uint64
-	start   time.Time
-	history history
+	seed  uint64
+	start time.Time
 
 	mu   sync.Mutex
 	gone []departed // lists that are over, and may not have been collected yet; guarded by mu
@@ -58,16 +58,13 @@ func (s *soak) run(length time.Duration, interrupt <-chan os.Signal) error {
 	return s.nothingLeft(before)
 }
 
-// watch looks at the process each second and prints a line each minute.
+// watch prints a line each minute.
 func (s *soak) watch(length time.Duration, interrupt <-chan os.Signal) {
 	end := time.After(length)
-	second, minute := time.NewTicker(time.Second), time.NewTicker(time.Minute)
-	defer second.Stop()
+	minute := time.NewTicker(time.Minute)
 	defer minute.Stop()
 	for {
 		select {
-		case <-second.C:
-			s.history.add(s.sample())
 		case <-minute.C:
 			s.collected(time.Now().Add(-2 * time.Minute))
 			fmt.Println(s.line())
@@ -96,6 +93,7 @@ func (s *soak) generations(place uint64, over <-chan struct{}) {
 		if place%2 == 0 {
 			l := newWaiting(&s.world, d)
 			l.live(d, until, over)
+			l.comparePeers()
 			leave(s, l.ledger.name, l.list)
 		} else {
 			l := newMarks(&s.world, d)
@@ -105,7 +103,7 @@ func (s *soak) generations(place uint64, over <-chan struct{}) {
 	}
 }
 
-// race runs the races of package proof, whose clocks, executors and hooks are the most hostile.
+// race runs the races of package oracle, whose clocks, executors and hooks are the most hostile.
 func (s *soak) race(over <-chan struct{}) {
 	for round := uint64(0); ; round++ {
 		for i := range oracle.Races {
@@ -150,6 +148,20 @@ func (s *soak) collected(by time.Time) {
 	s.gone = kept
 }
 
+// sample is what the process holds at one moment.
+type sample struct {
+	at         time.Duration
+	heap       uint64
+	goroutines int
+	operations uint64 // so far
+}
+
+func (s *soak) sample() sample {
+	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
+	metrics.Read(heap)
+	return sample{time.Since(s.start), heap[0].Value.Uint64(), runtime.NumGoroutine(), s.operations.Load()}
+}
+
 // nothingLeft compares what the process holds with what it held before.
 func (s *soak) nothingLeft(before sample) error {
 	for i := range s.sessions {
@@ -180,8 +192,8 @@ func (s *soak) line() string {
 	for i := waitlist.EndReached; i <= waitlist.EndClosed; i++ {
 		fmt.Fprintf(&ends, " %v %d", i, s.ends[i].Load())
 	}
-	return fmt.Sprintf("%8v  %d operations (%.0f a second), %d lists, %d races; heap %.1f MB, %d goroutines;%s",
-		now.at.Round(time.Second), now.operations, float64(now.operations)/now.at.Seconds(), s.lists.Load(), s.races.Load(),
+	return fmt.Sprintf("%8v  %d operations (%.0f a second), %d lists, %d races, %d retries; heap %.1f MB, %d goroutines;%s",
+		now.at.Round(time.Second), now.operations, float64(now.operations)/now.at.Seconds(), s.lists.Load(), s.races.Load(), s.retries.Load(),
 		float64(now.heap)/(1<<20), now.goroutines, ends.String())
 }
 

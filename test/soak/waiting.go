@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
@@ -16,6 +17,9 @@ type waiting struct {
 	list  *waitlist.WaitingList[uint64]
 	keys  uint64
 	peers sync.Mutex // held while a peer goes down or up: of two reasons at once nobody could say which counts
+
+	requests  atomic.Uint64 // to trackedPeer
+	responses atomic.Int64
 }
 
 var (
@@ -44,10 +48,18 @@ func (l *waiting) act(d dice) {
 		l.join(d, key)
 	case n < 36:
 		l.wait(d, key)
+	case n < 39:
+		l.retry(d)
 	case n < 50:
 		l.list.Ack(key, peer)
 	case n < 70:
 		l.decides(waitlist.EndReached, func(c *claim) bool { return l.list.AckWith(key, peer, c) == waitlist.AckDecided })
+	case n < 74:
+		class, end := waitlist.Class(d.IntN(5)-2), waitlist.EndReached
+		if class == waitlist.Fatal {
+			end = waitlist.EndFailed
+		}
+		l.decides(end, func(c *claim) bool { return l.list.NackAs(key, peer, c, class) == waitlist.AckDecided })
 	case n < 78:
 		l.decides(waitlist.EndReached, func(c *claim) bool { return l.list.Nack(key, peer, c) == waitlist.AckDecided })
 	case n < 80:
@@ -68,7 +80,9 @@ func (l *waiting) rarely(d dice, key uint64, peer waitlist.PeerID) {
 	case 1:
 		_, _ = l.list.SetQuorum(key, rules[d.IntN(len(rules))])
 	case 2:
-		l.list.Has(key)
+		if l.list.Has(key) {
+			l.list.Peers()
+		}
 	case 3:
 		l.list.Get(key)
 	case 4:
