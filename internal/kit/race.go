@@ -19,10 +19,13 @@ var UnderRace = sync.OnceValue(func() bool {
 	return info != nil && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 })
 
-// Rounds returns how often to try a race that deserves n tries: fewer under the race detector and with -short.
+// Quick reports whether tests run at reduced length: under the race detector, and with -short.
+func Quick() bool { return UnderRace() || testing.Short() }
+
+// Rounds returns how often to try a race that deserves n tries. A [Quick] run makes 0.5% of them, or up to 5% to reach 100.
 func Rounds(n int) int {
-	if UnderRace() || testing.Short() {
-		return n / 20
+	if Quick() {
+		return max(n/200, min(n/20, 100))
 	}
 	return n
 }

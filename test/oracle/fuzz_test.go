@@ -5,7 +5,7 @@ import (
 )
 
 func fuzz(f *testing.F, target Target) {
-	for round := range uint64(30) {
+	for round := range trials(30) {
 		f.Add(randomBytes(1, round))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -20,8 +20,8 @@ func report(t *testing.T, err error) {
 
 // trials is how many plans a test tries that deserves n.
 func trials(n int) uint64 {
-	if UnderRace() || testing.Short() {
-		return uint64(n / 5)
+	if Quick() {
+		return uint64(max(n/20, 12))
 	}
 	return uint64(n)
 }

@@ -163,7 +163,7 @@ func TestMovers_OfTwoListsThatMoveEachOther(t *testing.T) {
 
 func TestAdvance_CountsWhatThisCallHasClaimed(t *testing.T) {
 	w := waitlist.NewWatermarkList[int](0, Unswept)
-	const each = 20_000
+	each := max(2000, Rounds(20_000))
 	var called, counted atomic.Int64
 	var add, move sync.WaitGroup
 	for g := range 2 {

@@ -148,7 +148,9 @@ func TestManyMembersFollowTheSameDefinition(t *testing.T) {
 		members := q.Members()
 		require.Equal(t, d.members(), members)
 		for round := range 60 {
-			checkManyMembers(t, d, q, rng, round)
+			if !Quick() || round%11 == 0 {
+				checkManyMembers(t, d, q, rng, round)
+			}
 		}
 		assert.Zero(t, q.CommittedIndex(func(waitlist.PeerID) uint64 { return 0 }))
 		assert.Equal(t, uint64(math.MaxUint64), q.CommittedIndex(func(waitlist.PeerID) uint64 { return math.MaxUint64 }))
