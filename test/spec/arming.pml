@@ -1,8 +1,10 @@
 /*
  * arming.pml: the sweeper's timer.
  *
- * Abstracts engine.arm, armEarlier, setTimerLocked, beginSweep, sweep, sweepShard and fire
- * (expiry.go), shard.expectLocked, and whoever calls arm. Two Adds park, in one shard or in two, with
+ * Models Timer.Arm, armEarlier, setLocked, BeginSweep and Backoff (internal/timer), and engine.fire,
+ * sweepNow, sweep, shard.sweep, expectLocked and setDeadlineLocked (expiry.go).
+ *
+ * Two Adds park, in one shard or in two, with
  * deadlines in any order; Extend moves the deadline of one, forward or back; Ack ends it;
  * somebody calls Sweep by hand; the timer fires on goroutines of its own, of which two may be at
  * work. Once it may fire early, and once without having been armed. The clock moves, also between a
@@ -24,11 +26,11 @@
  *            rests does not wait for that.
  *   STUCK    Nobody waits for ever.
  *
- * Faults that must be found, each with the property that it breaks
+ * Faults
  *   FAULT_1 ARMED    an Add arms before it parks
  *   FAULT_2 ARMED    a sweep by the timer resets armed after it has looked at the shards
  *   FAULT_3 FLOOR    the timer rests by a later floor
- *   FAULT_4 ARMED    armEarlier does not look at armed again under timerMu
+ *   FAULT_4 ARMED    armEarlier does not look at armed again under mu
  *   FAULT_5 EXPIRED  a panic of the clock leaves armed as if the timer had been armed
  *   FAULT_6 ARMED    the clock is not read again after the arming
  *   FAULT_7 ARMED    Extend does not arm
@@ -36,7 +38,7 @@
  *   FAULT_9 ARMED    the clock is read again after the arming, but only once
  *   FAULT_10 ARMED   the arming after a panic of the clock is for its own deadline alone
  *   FAULT_11 EARLY   a sweep by the timer takes what it was armed for as the time
- *   FAULT_12 STUCK   a panic of the clock leaves timerMu locked
+ *   FAULT_12 STUCK   a panic of the clock leaves mu locked
  *   FAULT_13 ARMED   an Add arms before it lowers soonest
  *   FAULT_14 ARMED   a sweep raises soonest after it has unlocked the shard
  *   FAULT_15 ARMED   the end of an entry raises soonest, whatever else is in the shard
@@ -55,10 +57,10 @@ property ARMED, EXPIRED, EARLY, FLOOR;
 #define max(a, b) ((a) > (b) -> (a) : (b))
 #define min(a, b) ((a) < (b) -> (a) : (b))
 
-/* Atomics: written under timerMu, read without it. */
+/* Atomics: written under mu, read without it. */
 byte armed = never, floor = 0;
 
-bool timerMu; /* guards: */
+bool mu; /* guards: */
 byte missed = never; /* the deadline for which the clock panicked */
 byte swept;          /* the reading of the latest sweep of the timer */
 bit idle;            /* it was not the first by that reading, came too early, and found nothing */
@@ -99,8 +101,8 @@ inline back() {
 	}
 }
 
-/* engine.arm: two loads, and mostly no more. */
-inline arm(d) {
+/* Timer.Arm: two loads, and mostly no more. */
+inline Arm(d) {
 	at = floor;
 	if
 	:: max(d, at) < armed -> armEarlier(d)
@@ -108,7 +110,7 @@ inline arm(d) {
 	fi
 }
 
-#ifdef FAULT_9
+#if fault(9)
 #define armer byte at, read, d, readings
 #define secondReading readings > 0
 #define readAgain read = now; readings++
@@ -121,49 +123,49 @@ inline arm(d) {
 
 inline armEarlier(d) {
 	atomic {
-#ifdef FAULT_10
-		!timerMu -> at = max(d, floor);
+#if fault(10)
+		!mu -> at = max(d, floor);
 #else
-		!timerMu -> at = min(missed, d);
-		at = max(at, floor);
+		!mu -> d = min(missed, d);
+		at = max(d, floor);
 #endif
 		if
-#ifndef FAULT_4
+#if !fault(4)
 		:: at >= armed -> at = none
 		:: else ->
 #else
 		:: true ->
 #endif
-			timerMu = true; armed = at
+			mu = true; armed = at
 		fi
 	}
 	if
 	:: at == none
 	:: else ->
-		read = now;
+		read = now; /* setLocked */
 		do
 		:: atomic { /* AfterFunc or Reset */
 				if
-				:: faulty -> faulty = false; mayBeLate = true; missed = at;
+				:: faulty -> faulty = false; mayBeLate = true; missed = d;
 					if
 					:: true
 					:: waits = true; due = now + (at > read -> at - read : 0)
 					:: waits = false
 					fi;
-#ifndef FAULT_5
+#if !fault(5)
 					armed = never; /* so that the next call arms */
 #endif
-#ifndef FAULT_12
-					unlock(timerMu);
+#if !fault(12)
+					unlock(mu);
 #endif
 					break
 				:: true ->
 					waits = true; due = now + (at > read -> at - read : 0);
-#ifdef FAULT_6
-					missed = never; mayBeLate = false; unlock(timerMu); break
+#if fault(6)
+					missed = never; mayBeLate = false; unlock(mu); break
 #else
 					if
-					:: at <= read -> missed = never; mayBeLate = false; unlock(timerMu); break
+					:: at <= read -> missed = never; mayBeLate = false; unlock(mu); break
 					:: else
 					fi
 #endif
@@ -171,13 +173,13 @@ inline armEarlier(d) {
 			}
 			atomic { /* a FakeClock may have been moved between the reading and the arming */
 				if
-				:: read == now || secondReading -> missed = never; mayBeLate = false; unlock(timerMu); break
+				:: read == now || secondReading -> missed = never; mayBeLate = false; unlock(mu); break
 				:: else -> readAgain
 				fi
 			}
 		od
 	fi;
-#ifdef FAULT_9
+#if fault(9)
 	readings = 0;
 #endif
 	atomic { at = 0; read = 0; d = 0 }
@@ -191,94 +193,93 @@ inline expire(i) {
 	parked[i] = none; found = true
 }
 
-inline sweepShard() {
+inline shardSweep() {
 	do
 	:: atomic { isDue(2 * n) -> expire(2 * n) }
 	:: atomic { !isDue(2 * n) && isDue(2 * n + 1) -> expire(2 * n + 1) }
 	:: atomic { !isDue(2 * n) && !isDue(2 * n + 1) ->
 			first = min(dueAt(2 * n), dueAt(2 * n + 1));
 			d = min(d, first);
-#ifndef FAULT_14
+#if !fault(14)
 			soonest[n] = first; first = 0; n++;
 			break
 #endif
 		}
-#ifdef FAULT_14
+#if fault(14)
 		soonest[n] = first; first = 0; n++;
 		break
 #endif
 	od
 }
 
-/* engine.rest: twice as long each time in the code, two steps here. */
-inline rest() {
+/* Timer.Backoff: twice as long each time in the code, two steps here. */
+inline Backoff() {
 	atomic {
-		!timerMu -> idle = soon && !found && read == swept;
+		!mu -> idle = soon && !found && read == swept;
 		swept = read;
 		if
 		:: idle -> rests = read + 2; d = max(d, rests)
 		:: else
 		fi;
-#ifdef FAULT_3
+#if fault(3)
 		floor = max(floor, rests);
 #endif
 		assert(FLOOR || floor <= now + PAUSE)
 	}
 }
 
-/* engine.sweep; fired tells whether the timer called it. */
+/* engine.fire if fired, else engine.sweepNow. */
 inline sweep(fired) {
-#ifdef FAULT_11
+#if fault(11)
 	read = (fired && armed != never -> armed : now);
 #else
 	read = now;
 #endif
-	atomic {
-		lock(timerMu);
+	atomic { /* BeginSweep */
+		lock(mu);
 		at = read + PAUSE;
 		soon = fired && read < armed;
-#ifndef FAULT_2
+#if !fault(2)
 		if
 		:: fired -> armed = never
 		:: else
 		fi
 #endif
 	}
-	atomic { floor = max(floor, at); at = 0; unlock(timerMu) }
+	atomic { floor = max(floor, at); at = 0; unlock(mu) }
 	d = never;
 	do
-#ifdef FAULT_16
+#if fault(16)
 	:: atomic { n < 2 && soonest[n] > read -> n++ }
-	:: n < 2 && soonest[n] <= read -> sweepShard()
+	:: n < 2 && soonest[n] <= read -> shardSweep()
 #else
 	:: atomic { n < 2 && soonest[n] >= d -> n++ }
-	:: n < 2 && soonest[n] < d -> sweepShard()
+	:: n < 2 && soonest[n] < d -> shardSweep()
 #endif
 	:: n == 2 -> n = 0; break
 	od;
 	if
-	:: fired -> rest()
+	:: fired -> Backoff()
 	:: else
 	fi;
 	read = 0; found = false; soon = false;
-#ifdef FAULT_2
+#if fault(2)
 	atomic {
-		lock(timerMu);
+		lock(mu);
 		if
 		:: fired -> armed = never
 		:: else
 		fi;
-		unlock(timerMu)
+		unlock(mu)
 	}
 #endif
-#ifndef FAULT_8
-	arm(d);
+#if !fault(8)
+	Arm(d);
 #endif
 	d = 0
 }
 
-/* shard.expectLocked */
-inline expect(i, due) { soonest[i / 2] = min(soonest[i / 2], due) }
+inline expectLocked(i, due) { soonest[i / 2] = min(soonest[i / 2], due) }
 
 inline chooseTimeout() {
 	if
@@ -290,22 +291,22 @@ inline chooseTimeout() {
 /* WaitingList.Add */
 proctype Add(byte i) {
 	armer;
-#if defined(FAULT_1) || defined(FAULT_13)
+#if fault(1) || fault(13)
 	byte parks;
 #endif
 	atomic { busy++; chooseTimeout() }
-#ifdef FAULT_1
+#if fault(1)
 	parks = d;
-	arm(d);
-	atomic { parked[i] = parks; expect(i, parks) }
-#elif defined(FAULT_13)
+	Arm(d);
+	atomic { parked[i] = parks; expectLocked(i, parks) }
+#elif fault(13)
 	parks = d;
 	parked[i] = d;
-	arm(d);
-	expect(i, parks);
+	Arm(d);
+	expectLocked(i, parks);
 #else
-	atomic { parked[i] = d; expect(i, d) }
-	arm(d);
+	atomic { parked[i] = d; expectLocked(i, d) }
+	Arm(d);
 #endif
 	back()
 }
@@ -316,12 +317,12 @@ proctype Extend(byte i) {
 	atomic { busy++; chooseTimeout() }
 	if
 	:: atomic { parked[i] != none -> parked[i] = d;
-#ifndef FAULT_17
-			expect(i, d)
+#if !fault(17)
+			expectLocked(i, d)
 #endif
 		}
-#ifndef FAULT_7
-		arm(d)
+#if !fault(7)
+		Arm(d)
 #endif
 	:: else
 	fi;
@@ -332,7 +333,7 @@ proctype Extend(byte i) {
 proctype Ack() {
 	if
 	:: atomic { parked[0] != none -> parked[0] = none;
-#ifdef FAULT_15
+#if fault(15)
 			soonest[0] = never
 #endif
 		}
@@ -340,7 +341,7 @@ proctype Ack() {
 	fi
 }
 
-/* engine.Sweep */
+/* engine.sweepNow */
 proctype Sweep() {
 	sweeper;
 	busy++;
@@ -389,8 +390,8 @@ init {
 		:: run Add(0); run Add(2); run Sweep(); run Tick(1)
 		fi
 	}
-	atomic { _nr_pr == 2 + two && busy == 0 -> busy++; faulty = false; d = now + 1; parked[3] = d; expect(3, d) }
-	arm(d);
+	atomic { _nr_pr == 2 + two && busy == 0 -> busy++; faulty = false; d = now + 1; parked[3] = d; expectLocked(3, d) }
+	Arm(d);
 	back();
 	atomic { busy == 0 -> early = false; stray = false; now = last }
 	atomic {

@@ -1,394 +1,226 @@
 /*
- * claim.pml: one key of a WaitingList and everybody who may end what is parked under it.
+ * claim.pml: the life of an entry.
  *
- * Abstracts batch.endInto, claimWaiter and leaveLocked (batch.go), leaveEarlyLocked (join.go),
- * settleLocked and settlement.release (settle.go), engine.giveUp (wait.go), waiter.endSession
- * (session.go), and their callers. Entry E1 is parked by an Add (waiter W0, in a session). Two peers
- * may answer it, the sweeper may find it due, its session ends, a Wait joins it (W1) and its ctx
- * may end, the list is closed, and an Add parks E2 under the same key, in the same slot, once E1 has
- * gone (W2). E1 may have OnSettled; its rule needs one or both peers.
- * Several threads at once: seven.
+ * Models entry.go, countLocked and judgeLocked (response.go), shard.leave and endByID (waiter.go), expireLocked and
+ * retention.start (expiry.go), and batch.finish (dispatch.go).
+ *
+ * There is one key, a majority of three, and three requests. Each request parks, joins or gets a retained outcome.
+ * Any entry may have Retain, and the first may have OnSettled. Three goroutines perform any operations in any order:
+ * one step under the shard's lock, and then the steps of the batch. Peers are interchangeable, so responses are counts.
  *
  * Properties
- *   ONCE     A waiter that was accepted is called exactly once, one that was refused never.
- *   REMOVED  A waiter's callback begins when the waiter, and at the entry's end the entry, is
- *            out of the list.
- *   TALLY    The tally that a callback sees holds the answer that decided.
- *   STALE    A reference to an entry that has ended never ends a later one in its slot.
- *   OTHERS   A waiter that leaves early ends nothing for the others.
- *   SECOND   OnSettled's f is called exactly once if the entry had it and was parked.
- *   LAST     f is not called before the last done has returned.
- *   FINAL    f's tally holds exactly the answers that were counted.
- *   EMPTY    After Close nothing is parked or settling.
- *   STUCK    Nobody waits for ever. (The checker's "invalid end state".)
+ *   ONCE      Each admitted request is delivered exactly once.
+ *   STALE     A reference to an entry that is gone changes nothing.
+ *   LEAVE     A request that leaves ends no other, and no entry with Retain.
+ *   CLASSES   Nacks end an entry exactly when one is Fatal, one class defeats the quorum, or all have responded.
+ *   FINAL     An entry ends once.
+ *   SETTLED   OnSettled runs exactly once, after the entry has settled and its callbacks have returned.
+ *   RETRY     Only a success is retained.
+ *   EXPIRES   A retained outcome gets a deadline, whether retention.start or settleLocked comes first.
+ *   CAPACITY  Capacity in use is Parked + Settling + Retained.
+ *   CLOSED    A closing list retains nothing, and Close leaves nothing.
  *
- * Faults that must be found, each with the property that it breaks
- *   FAULT_1 STALE    the end of a session does not ask whether its waiter was claimed, and goes by the slot
- *   FAULT_2 ONCE     a ctx that ends does not ask whether its waiter was claimed
- *   FAULT_3 ONCE     an answer decides under the lock and claims under a second lock, unasked
- *   FAULT_4 FINAL    the claim that settles counts down before it has stored the tally
- *   FAULT_5 LAST     a waiter counts down before its done has returned
- *   FAULT_6 LAST     the counter does not begin at one for the claim that settles
- *   FAULT_7 STUCK    a Join is let in while the entry settles
- *   FAULT_8 EMPTY    closing gives back what is parked and leaves what settles
- *   FAULT_9 OTHERS   the end of a session ends the whole entry
- *   FAULT_10 EMPTY   an Add does not ask, under the lock, whether the shard is closed
- *   FAULT_11 TALLY   the claimer copies the tally before it enters the answer
- *   FAULT_12 SECOND  the last waiter that leaves early does not end the entry as others do
- *   FAULT_13 REMOVED a sweep calls what it ends, and then takes it out
+ * Faults
+ *   FAULT_1 ONCE       leave does not check that the waiter is still linked
+ *   FAULT_2 STALE      a failed send ends by key instead of by id
+ *   FAULT_3 STALE      retention.start does not check that the entry exists
+ *   FAULT_4 LEAVE      the last waiter ends an entry with Retain
+ *   FAULT_5 LEAVE      any waiter that leaves ends the entry
+ *   FAULT_6 CLASSES    nacks of different classes add up
+ *   FAULT_7 CLASSES    an ack never ends an entry as unreachable
+ *   FAULT_8 FINAL      a Fatal nack ends a settling entry
+ *   FAULT_9 SETTLED    settleLocked does not wait for callbacks
+ *   FAULT_10 SETTLED   countReturned does not run OnSettled
+ *   FAULT_11 RETRY     lingerLocked retains a failure
+ *   FAULT_12 EXPIRES   retention.start does not set the deadline of a retained outcome
+ *   FAULT_13 EXPIRES   settleLocked ignores retainTo
+ *   FAULT_14 CAPACITY  joining an abandoned entry takes capacity
+ *   FAULT_15 CLOSED    settleLocked retains in a closed shard
+ *   FAULT_16 CLOSED    rejectNew keeps retained outcomes
  */
 #include "spec.h"
 
-property ONCE, REMOVED, TALLY, STALE, OTHERS, SECOND, LAST, FINAL, EMPTY;
+property ONCE, STALE, LEAVE, CLASSES, FINAL, SETTLED, RETRY, EXPIRES, CAPACITY, CLOSED;
 
-#define E1 0
-#define E2 1
-#define W0 1 /* waiters and peers are bits */
-#define W1 2
-#define W2 4
-#define BOTH 3
+mtype = { none, waiting, abandoned, settling, retained, success, failure, left, aborted, ack, outage, conflict, fatal };
 
-mtype = { free, parked, settling }
-mtype = { none, answered, swept, left, closing }
+/* Guarded by the shard's lock. Sets of requests are bits; an entry's id is the request that created it. */
+mtype state = none;
+byte id, waiters, inUse;
+byte acks, outages, conflicts, fatals;
+bool retain, retainTo, deadline; /* whether each is set */
+bool settlement, succeeded, closed;
 
-/* The shard, guarded by its mutex. Each critical section is one atomic step. */
-mtype place = parked; /* what is under the key */
-byte entry = E1;      /* which entry that is */
-byte waiting[2];      /* its waiters: those whose of is not nil */
-byte acked[2];        /* its tally */
-bool closed;
+byte pending; /* settlement.pending; atomic */
 
-/* The settlement of E1. */
-byte owed;  /* outstanding, atomic: waiters whose done is not back, and one until it has settled */
-byte final; /* the tally for f; written by the claim that settles */
+/* For the properties. */
+byte admitted, delivered, running, busy, settledCalls;
+bool wantsSettled;
 
-bool woken; /* W1's channel has its outcome */
+#define size(set) ((set & 1) + (set >> 1 & 1) + (set >> 2 & 1))
+#define parked (state == waiting || state == abandoned)
+#define allResponded (acks + outages + conflicts + fatals == 3)
+#define hopeless (fatals > 0 || outages > 1 || conflicts > 1 || allResponded && acks < 2)
 
-/* Chosen once. */
-bool second; /* E1 has OnSettled */
-byte need;   /* peers that E1's rule and E2's need */
-
-/* For the properties only. */
-byte accepted, first, returned; /* waiters: let in, those of E1, called and back */
-byte calls[5];           /* by waiter */
-byte counted;            /* answers of E1 that counted */
-byte settled;            /* calls of f */
-
-#define enough(acks) ((acks) == BOTH || need == 1 && (acks) != 0)
-
-/* Takes the entry out of the shard, or leaves it there to settle. The lock is held. */
-inline claim(cause) {
-	e = entry;
-	mine = waiting[e];
-	waiting[e] = 0;
-	end = cause;
-	if
-	:: second && e == E1 && acked[e] != BOTH -> place = settling
-	:: else -> place = free; settles = second && e == E1
-	fi;
-#ifndef FAULT_11
-	tally = acked[e]
-#endif
-#ifdef FAULT_13
-	;
-	if
-	:: cause == swept -> place = parked
-	:: else
-	fi
-#endif
+inline claimLocked(set) {
+	calls = set;
+	counted = settlement;
+	when(counted, pending = pending + size(calls); running = running | calls);
+	waiters = waiters & ~calls
 }
 
-/* Ends the settling of E1. The lock is held. */
-inline settle() {
-	place = free;
-	settles = true;
-	tally = acked[E1]
+inline removeLocked() {
+	inUse--; state = none; id = 0; acks = 0; outages = 0; conflicts = 0; fatals = 0;
+	retain = false; retainTo = false; deadline = false; succeeded = false
 }
 
-/* Takes one waiter out, and ends the entry if it was the last. The lock is held. */
-inline leave(w) {
-	e = entry;
-	waiting[e] = waiting[e] & ~w;
-	mine = w;
-	end = left;
+inline settleLocked() {
+	when(settlement, settlement = false; pending--; settledCall = pending == 0 || fault(9));
 	if
-	:: waiting[e] == 0 ->
-#ifdef FAULT_12
-		place = free
-#else
-		claim(left); mine = w
-#endif
-	:: else
+	:: !retain || closed && !fault(15) ->
+		removeLocked()
+	:: else ->
+		state = retained; deadline = retainTo && !fault(13)
 	fi
 }
 
-/* settlement.release: who finds that nothing is outstanding calls f. */
-inline countDown() {
-	atomic {
-		owed--;
-		zero = owed == 0
-	}
-	if
-	:: zero ->
-		atomic {
-			settled++;
-			assert(SECOND || settled == 1);
-			assert(LAST || (first & ~returned) == 0);
-			assert(FINAL || final == counted);
-			assert(SECOND || place != settling);
-			zero = false
-		}
-	:: else
-	fi
+/* With lingerLocked. Without OnSettled and Retain this comes to removeLocked. */
+inline endLocked() {
+	assert(FINAL || parked);
+	assert(LEAVE || verdict != left || size(waiters) == 1 && !retain);
+	when(waiters, inUse = inUse - size(waiters) + 1);
+	claimLocked(waiters);
+	state = settling;
+	succeeded = verdict == success;
+	retain = retain && (succeeded || fault(11));
+	when(retain, retention = id);
+	settle = !settlement || verdict == aborted || allResponded
 }
 
-/* One waiter's done, which returns later if somebody could tell. */
-inline call(w) {
+inline judgeLocked(latest) {
 	if
-	:: mine & w ->
-		atomic {
-			calls[w]++;
-			assert(ONCE || calls[w] == 1);
-			assert(REMOVED || (waiting[e] & w) == 0);
-			assert(REMOVED || end == left || !(place == parked && entry == e));
-			assert(TALLY || end != answered || enough(tally));
-			assert(OTHERS || end != left || mine == w);
-			if
-			:: second && e == E1
-			:: else -> woken = woken || w == W1
-			fi
-		}
+	:: state == settling && !(fault(8) && latest == fatal) ->
+		settle = allResponded
+	:: else ->
 		if
-		:: second && e == E1 ->
-#ifdef FAULT_5
-			countDown();
-			returned = returned | w
-#else
-			atomic { returned = returned | w; woken = woken || w == W1 }
-			countDown()
-#endif
+		:: latest == fatal ->
+			verdict = failure
+		:: acks > 1 ->
+			verdict = success
+		:: (latest != ack || conflicts > 0 && allResponded && !fault(7)) && outages + conflicts > 1 ->
+			when(outages > 1 || conflicts > 1 || allResponded || fault(6), verdict = failure)
 		:: else
+		fi;
+		assert(CLASSES || (verdict == failure) == hopeless)
+	fi
+}
+
+inline countLocked() {
+	if
+	:: acks++; r = ack
+	:: conflicts > 0 -> conflicts--; acks++; r = ack
+	:: outages++; r = outage
+	:: conflicts++; r = conflict
+	:: fatals++; r = fatal
+	fi;
+	judgeLocked(r)
+}
+
+/* WaitingList.enter */
+inline enter() {
+	r = admitted + 1;
+	admitted = admitted | r;
+	if
+	:: state == none -> /* parkLocked */
+		state = waiting; id = r; waiters = r; inUse++;
+		if :: retain = true :: skip fi;
+		if :: r == 1 -> settlement = true; pending = 1; wantsSettled = true :: skip fi
+	:: parked -> /* joinLocked */
+		when(state == waiting || fault(14), inUse++);
+		state = waiting; waiters = waiters | r
+	:: else -> /* completeAndUnlock */
+		assert(RETRY || succeeded);
+		calls = r
+	fi
+}
+
+/* shard.leave, for a ctx or a session. */
+inline leave() {
+	if :: r = 1 :: r = 2 :: r = 4 fi;
+	if
+	:: r & (fault(1) -> admitted : waiters) ->
+		if
+		:: waiters != r && !fault(5) ->
+			inUse--; claimLocked(r)
+		:: waiters == r && retain && !fault(4) ->
+			state = abandoned; claimLocked(r)
+		:: else ->
+			verdict = left
 		fi
 	:: else
 	fi
 }
 
-/* What a claimer does once it has unlocked the shard. */
-inline finish() {
+inline retentionStart() {
 	if
-	:: settles ->
-#ifdef FAULT_4
-		countDown();
-		final = tally
-#else
-		final = tally;
-		countDown()
-#endif
+	:: id == retention || fault(3) ->
+		assert(STALE || succeeded);
+		retainTo = true;
+		when(state == retained && !fault(12), deadline = true)
 	:: else
 	fi;
-	call(W1); /* Waits first */
-	call(W0);
-	call(W2);
-	atomic { mine = 0; settles = false; end = none; tally = 0; e = E1 }
+	retention = 0
 }
 
-/* What a goroutine carries from its claim to its calls. */
-#define claimer byte e, mine, tally; mtype end = none; bool settles, zero
-
-/* WaitingList.Ack, AckWith and Nack */
-proctype Ack(byte peer) {
-	claimer;
-	atomic {
-		if
-		:: true -> skip /* it never answers */
-		:: place == free -> skip /* AckUnknown */
-		:: place != free ->
-			assert((acked[entry] & peer) == 0);
-#ifdef FAULT_11
-			tally = acked[entry];
-#endif
-			acked[entry] = acked[entry] | peer;
-			if
-			:: entry == E1 -> counted = counted | peer
-			:: else
-			fi;
-			if
-			:: place == settling && acked[E1] == BOTH -> settle()
-			:: place == parked && enough(acked[entry]) ->
-#ifdef FAULT_3
-				end = answered
-#else
-				claim(answered)
-#endif
-			:: else
-			fi
-		fi
-	}
-#ifdef FAULT_3
-	if
-	:: end == answered -> atomic { claim(answered); mine = (e == E1 -> W0 : W2) }
-	:: else
-	fi;
-#endif
-	finish()
-}
-
-/* engine.sweep, twice: one may find the entry due, one what still settles. */
-proctype Sweep() {
-	claimer;
-	byte n;
+active [3] proctype Goroutine() {
+	byte calls, retention, r; /* the batch */
+	bool counted, settledCall, settle;
+	mtype verdict;
+end:
 	do
-	:: n < 2 ->
-		atomic {
-			n++;
+	:: atomic {
 			if
-			:: place == parked -> claim(swept)
-			:: place == settling -> settle()
-			:: true -> skip /* nothing is due yet */
-			fi
-		}
-		finish()
-	:: else -> break
-	od
-}
-
-/* waiter.endSession: Session.End has taken W0 out of its session. */
-proctype End() {
-	claimer;
-	atomic {
-		if
-#ifdef FAULT_1
-		:: place != parked
-		:: place == parked -> assert(STALE || entry == E1);
-			if
-			:: waiting[E1] & W0 -> leave(W0)
-			:: else
-			fi
-#elif defined(FAULT_9)
-		:: (waiting[E1] & W0) == 0
-		:: else -> claim(left)
-#else
-		:: (waiting[E1] & W0) == 0
-		:: else -> assert(STALE || entry == E1 && place == parked); leave(W0)
-#endif
-		fi
-	}
-	finish()
-}
-
-/* WaitingList.Wait with OrJoin, where E1 or E2 is parked; it may give up at any time. */
-proctype Wait() {
-	claimer;
-	bool patient; /* its ctx never ends */
-	atomic {
-		if
-		:: closed -> skip /* ErrClosed */
-#ifdef FAULT_7
-		:: !closed && place != free ->
-#else
-		:: !closed && place == parked ->
-#endif
-			e = entry;
-			if
-			:: patient = true
-			:: patient = false
+			:: !closed && admitted < 7 && (state != settling || retain) -> enter()
+			:: parked || state == settling -> countLocked()
+			:: state == waiting -> leave()
+			:: parked -> verdict = success /* Complete */
+			:: parked -> verdict = failure /* Fail, expireLocked */
+			:: parked && (id == 1 || fault(2)) -> /* endByID, for the first request's send */
+				assert(STALE || id == 1); verdict = failure
+			:: state == settling -> settle = true /* expireLocked, endAll */
+			:: state == retained && deadline -> removeLocked() /* expireLocked */
+			:: !closed -> /* rejectNew */
+				closed = true;
+				when(state == retained && !fault(16), removeLocked())
+			:: closed && parked -> verdict = aborted /* endAll */
 			fi;
-			waiting[e] = waiting[e] | W1;
-			accepted = accepted | W1;
-			if
-			:: e == E1 -> first = first | W1; owed++
-			:: else
-			fi
-		:: else /* ErrUnknownKey, ErrDuplicateKey */
-		fi
-	}
-	if
-	:: accepted & W1 ->
-		if
-		:: woken
-		:: !patient -> /* ctx ends */
-			atomic {
-				if
-#ifdef FAULT_2
-				:: true -> mine = W1; end = left; waiting[e] = waiting[e] & ~W1
-#else
-				:: waiting[e] & W1 ->
-					assert(STALE || entry == e);
-					leave(W1)
-				:: else
-#endif
-				fi
+			when(verdict, endLocked());
+			when(settle, settleLocked());
+			assert(CAPACITY || inUse == size(waiters) + (state != none && state != waiting));
+			assert(CLOSED || !(closed && state == retained) && (verdict != aborted || state == none));
+			verdict = 0; settle = false; r = 0; busy++
+		}
+		do /* batch.finish */
+		:: atomic { retention -> retentionStart() }
+		:: atomic { !retention && calls -> /* invoke, countReturned */
+				r = calls & ~(calls - 1);
+				assert(ONCE || !(delivered & r));
+				delivered = delivered | r; running = running & ~r; calls = calls & ~r; r = 0;
+				when(counted, pending--; settledCall = pending == 0 && !fault(10))
 			}
-			finish();
-			woken
-		fi
-	:: else
-	fi
-}
-
-/* engine.close */
-proctype Close() {
-	claimer;
-	closed = true;
-	atomic {
-		if
-		:: place == parked -> claim(closing)
-		:: else
-		fi;
-#ifndef FAULT_8
-		if
-		:: place == settling -> settle()
-		:: else
-		fi
-#endif
-	}
-	finish()
-}
-
-/* WaitingList.Add of E2 */
-proctype Add() {
-	atomic {
-		if
-#ifndef FAULT_10
-		:: closed -> skip /* ErrClosed */
-		:: !closed && place == free ->
-#else
-		:: place == free ->
-#endif
-			place = parked;
-			entry = E2;
-			waiting[E2] = W2;
-			accepted = accepted | W2
-		:: else /* ErrDuplicateKey */
-		fi
-	}
-}
-
-init {
-	atomic {
-		if
-		:: second = true
-		:: second = false
-		fi;
-		if
-		:: need = 1
-		:: second -> need = 2
-		fi;
-		waiting[E1] = W0;
-		accepted = W0;
-		first = W0;
-#ifdef FAULT_6
-		owed = 1;
-#else
-		owed = 2;
-#endif
-		run Ack(1); run Ack(2); run Sweep(); run End(); run Wait(); run Close(); run Add()
-	}
-	_nr_pr == 1;
-	assert(EMPTY || place == free);
-	assert(ONCE || calls[W0] == 1);
-	assert(ONCE || calls[W1] == (accepted & W1 -> 1 : 0));
-	assert(ONCE || calls[W2] == (accepted & W2 -> 1 : 0));
-	assert(SECOND || settled == (second -> 1 : 0));
-	assert(FINAL || !second || final == counted)
+		:: atomic { !retention && !calls ->
+				if
+				:: settledCall ->
+					settledCalls++;
+					assert(SETTLED || settledCalls == 1 && !running && !settlement)
+				:: else
+				fi;
+				settledCall = false; counted = false; busy--;
+				assert(ONCE || busy || admitted == (delivered ^ waiters));
+				assert(SETTLED || busy || settlement || settledCalls == wantsSettled);
+				assert(EXPIRES || busy || state != retained || deadline);
+				break
+			}
+		od
+	od
 }

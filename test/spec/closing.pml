@@ -1,476 +1,193 @@
 /*
- * closing.pml: how a list comes to its end.
+ * closing.pml: Shutdown, Close and Done.
  *
- * Abstracts engine.takeNoMore, shardDrained, checkDone and close (shutdown.go), back (call.go),
- * disarmLocked, fire, beginSweep, startWork, endWork (expiry.go), drainer.passOn (drain.go) and settlement.release. The
- * list has two shards. An Add parks in each, arms the timer and is answered. The first entry has
- * OnSettled, and its callback may call Close; the second one's callback is left to a goroutine of the list.
- * The timer may fire and find either due or not yet; a late answer may settle the first; one
- * caller calls Shutdown, another Close. Several threads at once: up to six.
+ * Models rejectNew, endAll, shardsDrained, hold, release and checkDone (engine.go), batch.wake, caught and countReturned
+ * (dispatch.go), engine.fire (expiry.go), and Timer.Stop. Two shards get one request each. Close races with the Adds and
+ * with one of: an Ack, an Ack whose executor panics, the timer, or a Shutdown.
  *
  * Properties
- *   ONCE     Done and the channel that Shutdown waits for are closed at most once.
- *   OVER     When Done is closed the list is closed and holds nothing, the timer is stopped, no sweep
- *            and no goroutine of the list runs, every callback is back; nothing is called after. No call
- *            of the timer is on its way, unless the timer was armed again after that had begun.
- *   ALWAYS   Once all are back, Done is closed.
- *   REFUSED  When a caller has been refused with ErrClosed, every later Add is refused.
- *   CALLED   Each callback, and f, is called exactly once.
- *   STUCK    Nobody waits for ever: Shutdown returns, and Close in a callback.
+ *   ONCE     Each latch is set once.
+ *   DONE     When Done closes, nothing is parked, every call has returned, and the timer is stopped.
+ *   QUIET    No callback, OnPanic or clock is called after that.
+ *   REJECT   No request is admitted after another was rejected.
+ *   STUCK    Shutdown returns and Done closes.
  *
- * Faults that must be found, each with the property that it breaks
- *   FAULT_1 REFUSED  closing takes one shard's lock after the other instead of all
- *   FAULT_2 ALWAYS   a callback that is back does not look whether all is over
- *   FAULT_3 OVER     Done does not wait for a call of the timer that has begun
- *   FAULT_4 ONCE     checkDone does not ask whether it has been done
- *   FAULT_5 ALWAYS   Done waits for a call of the timer that was stopped
- *   FAULT_6 OVER     an Add arms a timer that has been stopped for good
- *   FAULT_7 OVER     Done does not wait for sweeps and goroutines of the list
- *   FAULT_8 OVER     a shard counts as drained while an entry settles in it
- *   FAULT_9 ALWAYS   a sweep that is over does not look whether all is over
- *   FAULT_10 ONCE    closing counts an empty shard as drained that was closed before
- *   FAULT_11 OVER    the goroutine of the list is not waited for
- *   FAULT_12 STUCK   Close waits until every callback is back
- *   FAULT_13 OVER    f does not count as running from the claim that settles
- *   FAULT_14 CALLED  an answer decides under the lock and claims under a second lock, unasked
- *   FAULT_15 OVER    a call of the timer that comes after Done sweeps all the same
+ * Faults
+ *   FAULT_1 REJECT  rejectNew locks one shard at a time
+ *   FAULT_2 ONCE    rejectNew counts a shard that was closed already
+ *   FAULT_3 DONE    checkDone does not wait for the drained latch
+ *   FAULT_4 DONE    checkDone does not wait for idle shards
+ *   FAULT_5 QUIET   checkDone loads and then stores holds, without a compare-and-swap
+ *   FAULT_6 QUIET   fire continues although hold has failed
+ *   FAULT_7 QUIET   a panic report takes no hold
+ *   FAULT_8 STUCK   release does not call checkDone
+ *   FAULT_9 STUCK   countReturned does not call checkDone
+ *   FAULT_10 STUCK  shardsDrained does not call checkDone
+ *   FAULT_11 STUCK  BeginSweep does not clear firing
+ *   FAULT_12 QUIET  an Add that Close has overtaken arms the stopped timer
  */
 #include "spec.h"
 
-property ONCE, OVER, ALWAYS, REFUSED, CALLED;
+property ONCE, DONE, QUIET, REJECT;
 
-/* The shards. A critical section of one is one atomic step, except that closing holds all. */
-bool held[2];    /* by closing */
-bool closed[2];
-bool parked[2];
-bool settling;   /* the first entry, in the first shard */
-byte running[2]; /* claimed here and not back: added - live - returned */
+/* By shard. running is calls minus returned. */
+bool locked[2], closed[2], parked[2];
+byte running[2];
 
-byte owed = 2; /* atomic, of the first entry: its waiter, its settling */
+short undrained = 2, holds; /* atomic */
+bool mu, drained, done;
+byte idleShards;
 
-short undrained = 2; /* atomic */
+/* The timer, and its alarm: whether it waits, and how many calls of fire it has started that have not begun to run. */
+bool armed, disabled, firing, waits;
+byte started;
 
-bool timerMu; /* guards: */
-bool bare;      /* closing.empty: nothing is parked, settles or can be added */
-bool finished;  /* Done is closed, or will be when made */
-bool forbidden; /* no timer may be armed: armed is the least number */
-bool armed; /* the timer is, and no sweep of its has begun since */
-bool begun; /* closing came too late to stop a call of the timer */
-byte busy;
-byte drained, done; /* how often the channels were closed */
+bool rejected; /* for the properties */
 
-bool closes; /* the first entry's callback calls Close */
-bool timer;  /* a timer is used: not Options.ManualSweep */
-bool waits;  /* the timer has a call that waits */
-bool inside, insideBack; /* the first entry's callback is in its call of Close; it is back */
-bool work, workBack; /* the second entry's callback is with the goroutine; that has exited */
-
-/* For the properties only. */
-byte calls[3]; /* by callback; the last is f */
-bool accepted[2];
-bool refused;
-bool firing, over;
-byte atWork; /* sweeps and goroutines of the list */
-bool coming; /* a call of the timer has begun, and has not yet looked whether all is over */
-bool again;  /* the timer was armed when it had begun a call */
-
-#define holds(i) (parked[i] || (i) == 0 && settling)
+#define batch byte emptied, calls, s
+#define userCode assert(QUIET || !done)
 
 inline checkDone() {
 	if
 	:: undrained > 0
 	:: else ->
-		lock(timerMu);
+		lock(mu);
 		if
-#ifndef FAULT_4
-		:: finished
-#endif
-		:: !bare
-#ifndef FAULT_3
-		:: begun
-#endif
-#ifndef FAULT_7
-		:: busy > 0
-#endif
-		:: else ->
+		:: (drained || fault(3)) && !firing ->
 			do
-			:: i < 2 -> atomic { !held[i] -> if :: running[i] > 0 -> break :: else -> i++ fi }
-			:: else -> break
+			:: atomic { idleShards < 2 && !locked[idleShards] ->
+					if :: running[idleShards] == 0 || fault(4) -> idleShards++ :: else -> break fi
+				}
+			:: idleShards == 2 -> break
 			od;
-			atomic {
-				if
-				:: i == 2 ->
-					finished = true;
-					done++;
-					assert(ONCE || done == 1);
-					assert(OVER || closed[0] && closed[1] && !holds(0) && !holds(1));
-					assert(OVER || running[0] == 0 && running[1] == 0);
-					assert(OVER || !waits && atWork == 0 && (!coming || again))
-				:: else
-				fi
-			}
-		fi;
-		atomic { i = 0; unlock(timerMu) }
-	fi
-}
-
-inline shardDrained() {
-	atomic { undrained--; go = undrained <= 0 }
-	if
-	:: go ->
-		atomic {
-			lock(timerMu);
-			bare = true;
-			forbidden = true;
-#ifdef FAULT_5
-			begun = armed;
-#else
-			begun = armed && !waits;
-#endif
-			armed = false;
-			waits = false;
-			drained++;
-			assert(ONCE || drained == 1);
-			go = false;
-			unlock(timerMu)
-		}
-		checkDone()
-	:: else
-	fi
-}
-
-/* engine.arm */
-inline arm() {
-	atomic {
-		lock(timerMu);
-		if
-		:: armed || !timer
-		:: armed && !waits -> again = true; waits = true /* for an earlier deadline */
-#ifndef FAULT_6
-		:: forbidden
-#endif
-		:: else -> armed = true; waits = true; assert(OVER || !done)
-		fi;
-		unlock(timerMu)
-	}
-}
-
-/* Claims what is parked in a shard. It is locked. */
-inline claim(s) {
-	if
-	:: parked[s] -> parked[s] = false; running[s]++; mine[s] = true;
-		if
-		:: s == 0 -> settling = true
-		:: else
-		fi
-	:: else
-	fi
-}
-
-inline settle() {
-	settling = false;
-#ifndef FAULT_13
-	running[0]++;
-#endif
-	settles = true
-}
-
-#define lastOne(s, had) (had && closed[s] && !holds(s))
-
-/* A callback, or f, is back. */
-inline back(s) {
-	running[s]--;
-#ifndef FAULT_2
-	if
-	:: closed[s] -> /* the shard's lock for a look, then */
-		atomic { !held[s] -> go = running[s] == 0 }
-		if
-		:: go -> go = false; checkDone()
-		:: else
-		fi
-	:: else
-	fi
-#endif
-}
-
-inline called(n) {
-	atomic {
-		calls[n]++;
-		assert(CALLED || calls[n] == 1);
-		assert(OVER || !done)
-	}
-}
-
-inline countDown() {
-	atomic { owed--; go = owed == 0 }
-	if
-	:: go ->
-		go = false;
-		called(2);
-#ifndef FAULT_13
-		back(0)
-#endif
-	:: else
-	fi
-}
-
-/* What a claimer does with no lock held. */
-inline finish() {
-	do
-	:: lasts > 0 -> lasts--; shardDrained()
-	:: else -> break
-	od;
-	if
-	:: settles -> settles = false; countDown()
-	:: else
-	fi;
-	if
-	:: mine[0] ->
-		mine[0] = false;
-		called(0);
-		if
-		:: closes -> inside = true; insideBack /* the callback calls Close, which must return */
-		:: else
-		fi;
-		back(0);
-		countDown()
-	:: else
-	fi;
-	if
-	:: mine[1] ->
-		mine[1] = false;
-		atomic {
-			lock(timerMu);
-#ifndef FAULT_11
-			busy++;
-#endif
-			atWork++;
-			unlock(timerMu);
-			work = true
-		}
-	:: else
-	fi
-}
-
-/* engine.takeNoMore: n is how many shards it has drained. */
-inline takeNoMore() {
-#ifdef FAULT_1
-	i = 0;
-	do
-	:: i < 2 ->
-		atomic { lasts = lasts + (!holds(i) && !closed[i] -> 1 : 0); closed[i] = true; i++ }
-	:: else -> i = 0; break
-	od;
-#else
-	atomic { lock(held[0]) }
-	atomic {
-		lock(held[1]);
-#ifdef FAULT_10
-		lasts = (holds(0) -> 0 : 1) + (holds(1) -> 0 : 1);
-#else
-		lasts = (holds(0) || closed[0] -> 0 : 1) + (holds(1) || closed[1] -> 0 : 1);
-#endif
-		closed[0] = true
-	}
-	closed[1] = true;
-	unlock(held[0]);
-	unlock(held[1]);
-#endif
-	do
-	:: lasts > 0 -> lasts--; shardDrained()
-	:: else -> break
-	od
-}
-
-/* engine.Close */
-inline close() {
-	takeNoMore();
-	j = 0;
-	do
-	:: j < 2 ->
-		atomic {
-			!held[j] ->
-			lasts = lasts + (holds(j) -> 1 : 0);
-			claim(j);
 			if
-			:: j == 0 && settling -> settle()
+#if fault(5)
+			:: idleShards == 2 && holds == 0 -> holds = -100;
+#else
+			:: atomic { idleShards == 2 && holds == 0 -> holds = -100 }
+#endif
+				atomic {
+					assert(ONCE || !done);
+					assert(DONE || !parked[0] && !parked[1] && running[0] + running[1] == 0 && disabled && !waits);
+					done = true
+				}
 			:: else
-			fi;
-			j++
-		}
-	:: else -> j = 0; break
-	od;
-	finish()
-#ifdef FAULT_12
-	;
-	running[0] == 0 && running[1] == 0
-#endif
+			fi
+		:: else
+		fi;
+		unlock(mu)
+	fi
 }
 
-#define claimer byte i, j, lasts; bool go, settles, mine[2]
+inline release() { holds--; omit(8, checkDone()) }
 
-proctype User(byte s) {
-	claimer;
-	bool late;
-	late = refused;
-	atomic {
-		!held[s] ->
-		if
-		:: closed[s] -> refused = true
-		:: else -> assert(REFUSED || !late); parked[s] = true; accepted[s] = true
-		fi
-	}
+inline shardsDrained() {
+	atomic { undrained = undrained - emptied; emptied = undrained <= 0 }
 	if
-	:: accepted[s] ->
-		arm();
-#ifdef FAULT_14
-		late = parked[s];
-#endif
-		atomic {
-			!held[s] ->
-#ifdef FAULT_14
-			parked[s] = late;
-#endif
-			claim(s);
-#ifdef FAULT_8
-			lasts = (mine[s] && closed[s] -> 1 : 0)
-#else
-			lasts = (lastOne(s, mine[s]) -> 1 : 0)
-#endif
-		}
-		finish()
+	:: emptied ->
+		atomic { disabled = true; firing = armed && !waits; waits = false; emptied = 0 } /* Timer.Stop */
+		atomic { !mu -> assert(ONCE || !drained); drained = true }
+		omit(10, checkDone())
 	:: else
 	fi
 }
 
-/* The last member answers the first entry. */
-proctype LateAck() {
-	claimer;
+inline endLocked(i) {
 	atomic {
-		!held[0] ->
-		if
-		:: settling ->
-			settle();
-#ifndef FAULT_8
-			lasts = (closed[0] -> 1 : 0)
-#endif
-		:: else
-		fi
+		!locked[i];
+		when(parked[i], parked[i] = false; running[i]++; calls = calls | 1 << i; emptied = emptied + closed[i])
 	}
-	finish()
 }
 
-/* engine.fire and sweep */
-proctype Fire() {
-	claimer;
-	bool later, patient;
+/* batch.finish. If the executor panics, its call runs before the report. */
+inline finish(panics) {
+	when(emptied, shardsDrained());
 	do
-	:: atomic { waits -> waits = false; firing = true; coming = true; assert(OVER || !done) }
-		atomic {
-			lock(timerMu);
-			coming = false;
-			unlock(timerMu);
-			if
-#ifndef FAULT_15
-			:: finished -> firing = false; goto next
-#endif
-			:: else -> busy++; atWork++; assert(OVER || !done)
-			fi
-		}
-		atomic { lock(timerMu); begun = false; armed = false; unlock(timerMu) }
-		atomic {
-			!held[1] ->
-			if
-			:: parked[1] -> claim(1); lasts = (closed[1] -> 1 : 0)
-			:: !parked[1]
-			:: parked[1] && !patient -> patient = true; later = true /* not due */
-			fi
-		}
-		atomic {
-			!held[0] ->
-			if
-			:: settling ->
-				settle();
-#ifndef FAULT_8
-				lasts = lasts + (closed[0] -> 1 : 0)
-#endif
-			:: !settling && !parked[0]
-			:: holds(0) && !patient -> patient = true; later = true /* not due */
-			:: parked[0] && !settling ->
-				claim(0);
-				later = true /* it is time for its settling later */
-			fi
-		}
+	:: calls ->
+		atomic { s = !(calls & 1); calls = calls & ~(1 << s); when(panics && !fault(7), holds++) }
+		atomic { userCode; running[s]-- }
 		if
-		:: later -> later = false; arm()
+		:: closed[s] && !fault(9) ->
+			!locked[s]; /* idle, which is true: the shard has one request */
+			checkDone()
 		:: else
 		fi;
-		finish();
-		atomic { lock(timerMu); busy--; atWork--; unlock(timerMu) }
-#ifndef FAULT_9
-		checkDone();
-#endif
-		firing = false;
-next:		skip
-	:: over -> break
+		if
+		:: panics ->
+			userCode;
+			omit(7, release())
+		:: else
+		fi
+	:: else -> s = 0; break
 	od
 }
 
-/* The goroutine of the list that drains a queue. */
-proctype Worker() {
-	claimer;
-	if
-	:: work ->
-		called(1);
-		back(1);
-		atomic {
-			lock(timerMu);
-#ifndef FAULT_11
-			busy--;
+inline rejectNew() {
+#if !fault(1)
+	lock(locked[0]); lock(locked[1]);
 #endif
-			atWork--;
-			unlock(timerMu)
-		}
-		checkDone();
-		workBack = true
-	:: over
-	fi
+	for (s : 0 .. 1) {
+		atomic { emptied = emptied + ((!closed[s] || fault(2)) && !parked[s]); closed[s] = true; unlock(locked[s]) }
+	}
+	when(emptied, shardsDrained())
 }
 
-/* The call of Close by the first entry's callback, whoever runs that. */
-proctype Inside() {
-	claimer;
+/* Timer.Arm. If the timer is armed, the deadline may or may not be earlier. */
+inline Arm() {
+	atomic {
+		if
+		:: !disabled || fault(12) -> userCode; armed = true; waits = true
+		:: disabled || armed
+		fi
+	}
+}
+
+proctype Add(byte i) {
 	if
-	:: inside -> close(); insideBack = true
-	:: over
+	:: atomic { !locked[i] && closed[i] -> rejected = true }
+	:: atomic { !locked[i] && !closed[i] -> assert(REJECT || !rejected); parked[i] = true }
+		Arm()
 	fi
 }
 
-proctype Close() {
-	claimer;
-	close()
+proctype Ack(bool executorPanics) { batch; endLocked(0); finish(executorPanics) }
+
+proctype Close() { batch; rejectNew(); endLocked(0); endLocked(1); finish(false) }
+
+proctype Shutdown() { batch; rejectNew(); drained }
+
+proctype Alarm() {
+end:
+	do
+	:: atomic { waits -> waits = false; started++ }
+	od
 }
 
-proctype Shutdown() {
-	claimer;
-	takeNoMore();
-	drained > 0
+proctype Fire() {
+	batch;
+end:
+	do
+	:: atomic { started -> started--; holds++; s = holds > 0 || fault(6) }
+		if
+		:: s ->
+			atomic { userCode; firing = firing && fault(11); armed = false } /* Read, BeginSweep */
+			endLocked(1);
+			finish(false);
+			release()
+		:: else
+		fi
+	od
 }
 
 init {
 	atomic {
-		run Fire(); run Worker(); run Inside();
-		if /* one scene of these */
-		:: timer = true; run User(0); run User(1); run Close()
-		:: closes = true; timer = true; run User(0); run User(1)
-		:: closes = true; timer = true; run User(0); run LateAck(); run Close()
-		:: timer = true; run User(0); run LateAck(); run Shutdown(); run Close()
-		:: timer = true; run User(0); run User(1); run Shutdown()
-		:: run User(0); run User(1); run LateAck(); run Close(); run Shutdown()
+		run Add(0); run Add(1); run Close();
+		if
+		:: run Ack(false)
+		:: run Ack(true)
+		:: run Alarm(); run Fire()
+		:: run Shutdown()
 		fi
 	}
-	_nr_pr <= 4 && !waits && !firing && work == workBack && inside == insideBack;
-	over = true;
-	assert(ALWAYS || done == 1 && drained == 1);
-	assert(CALLED || calls[0] == accepted[0] && calls[1] == accepted[1] && calls[2] == accepted[0])
+	done
 }

@@ -1,12 +1,12 @@
 /*
  * peerdown.pml: PeerDown and PeerUp against Add, Ack and Nack.
  *
- * Abstracts WaitingList.PeerDown, PeerUp and setDown (peers.go), Add, answer, and
- * batch.judgeLocked (verdict.go). The list has two shards and peers 1 and 2,
+ * Models WaitingList.PeerDown, PeerUp, setDown, enter and respond (waitlist.go), and rejectIfDown and
+ * judgeLocked (response.go). The list has two shards and peers 1 and 2,
  * and the rule is one of both: it is unreachable when both refuse. Peer 1 goes down, up and down
  * again; peer 2 goes down; an Add parks in each shard; peer 2 nacks the first entry, peer 1
  * nacks the second, peer 2 acks it. The set of peers that are down is one immutable value,
- * read atomically and replaced under a mutex. Several threads at once: seven.
+ * read atomically and replaced by compare-and-swap. Several threads at once: seven.
  *
  * Properties
  *   ONCE     An entry that was accepted ends at most once, one that was refused never.
@@ -17,13 +17,12 @@
  *   TALLY    The tally of an entry that became unreachable shows why.
  *   STATE    While nobody is in PeerDown or PeerUp, who is down is as the last calls said.
  *   OWN      The nack of a peer outlasts its PeerUp.
- *   STUCK    Nobody waits for ever.
  *
- * Faults that must be found, each with the property that it breaks
+ * Faults
  *   FAULT_1 SLIP     PeerDown passes over the shards before it publishes the set
  *   FAULT_2 SLIP     an Add reads the set before it locks the shard
  *   FAULT_3 NAME     PeerUp returns without the barrier
- *   FAULT_4 STATE    the set is read before the mutex under which it is replaced is locked
+ *   FAULT_4 STATE    setDown stores the set without a compare-and-swap
  *   FAULT_5 SLIP     a Nack decides without looking at the set
  *   FAULT_6 NAME     PeerDown's pass uses the set that it has published, not the one of now
  *   FAULT_7 NAME     a Nack reads the set before it locks the shard
@@ -31,7 +30,6 @@
  *   FAULT_9 OWN      PeerUp takes back the peer's own nack
  *   FAULT_10 ONCE    the pass does not ask whether the entry is still parked
  *   FAULT_11 TALLY   the tally reads the set again, after the verdict
- *   FAULT_12 STUCK   PeerDown keeps the set's mutex for its pass, and an Add takes it to read the set
  */
 #include "spec.h"
 
@@ -40,7 +38,6 @@ property ONCE, SLIP, NAME, TALLY, STATE, OWN;
 #define BOTH 3 /* peers are bits */
 
 byte down;  /* the set; atomic */
-bool mutex; /* under which it is replaced */
 
 /* The shards, with one entry each. */
 bool shard[2]; /* their mutexes */
@@ -67,14 +64,14 @@ inline check() {
 }
 
 /* Ends an entry, or refuses it, if those who are down and the nacks decide. The shard is locked. */
-inline decide(i, set) {
+inline judgeLocked(i, set) {
 	if
 	:: (nacked[i] | set) == BOTH ->
 		parked[i] = false;
 		ends[i]++;
 		assert(NAME || (nacked[i] | begun) == BOTH);
 		assert(ONCE || accepted[i] && ends[i] == 1);
-#ifdef FAULT_11
+#if fault(11)
 		assert(TALLY || (nacked[i] | down) == BOTH)
 #else
 		assert(TALLY || (nacked[i] | set) == BOTH)
@@ -89,14 +86,11 @@ inline release(i) { unlock(shard[i]); check() }
 /* WaitingList.Add */
 proctype Add(byte i) {
 	byte set;
-#ifdef FAULT_2
+#if fault(2)
 	set = down;
 	lock(shard[i]);
 #else
 	lock(shard[i]);
-#ifdef FAULT_12
-	atomic { !mutex }
-#endif
 	set = down;
 #endif
 	atomic {
@@ -122,10 +116,10 @@ proctype Ack(byte i) {
 /* WaitingList.Nack */
 proctype Nack(byte i, peer) {
 	byte set;
-#ifdef FAULT_7
+#if fault(7)
 	set = down;
 	lock(shard[i]);
-#elif defined(FAULT_5)
+#elif fault(5)
 	lock(shard[i]);
 #else
 	lock(shard[i]);
@@ -136,7 +130,7 @@ proctype Nack(byte i, peer) {
 		:: parked[i] ->
 			nacked[i] = nacked[i] | peer;
 			nacks = nacks | (1 << i);
-			decide(i, set)
+			judgeLocked(i, set)
 		:: else
 		fi;
 		release(i)
@@ -144,31 +138,20 @@ proctype Nack(byte i, peer) {
 }
 
 /* Replaces the set by one with some peers more and some less. */
-inline replace(with, without) {
-#ifdef FAULT_4
-	was = down;
-	lock(mutex);
-#else
-	lock(mutex);
-	was = down;
-#endif
-	atomic {
-		said = (said | with) & ~without;
-#ifdef FAULT_8
-		now = (without != 0 -> 0 : was | with);
-#else
-		now = (was | with) & ~without;
-#endif
-		down = now;
-#ifdef FAULT_12
-		if
-		:: with
-		:: else -> unlock(mutex)
-		fi
-#else
-		unlock(mutex)
-#endif
-	}
+inline setDown(with, without) {
+	do
+	:: was = down;
+		atomic {
+			if
+			:: down == was || fault(4) ->
+				said = (said | with) & ~without;
+				now = (fault(8) && without -> 0 : (was | with) & ~without);
+				down = now; was = 0;
+				break
+			:: else
+			fi
+		}
+	od
 }
 
 inline pass(peer) {
@@ -176,20 +159,20 @@ inline pass(peer) {
 	do
 	:: n < 2 ->
 		lock(shard[n]);
-#if !defined(FAULT_6) && !defined(FAULT_1)
+#if !fault(6) && !fault(1)
 		now = down;
 #endif
 		if
 		:: now & peer ->
-#if !defined(FAULT_6) && !defined(FAULT_1)
+#if !fault(6) && !fault(1)
 			now = down; /* judgeLocked */
 #endif
 			atomic {
 				if
-#ifdef FAULT_10
-				:: accepted[n] -> decide(n, now)
+#if fault(10)
+				:: accepted[n] -> judgeLocked(n, now)
 #else
-				:: parked[n] -> decide(n, now)
+				:: parked[n] && !(nacked[n] & peer) -> judgeLocked(n, now)
 #endif
 				:: else
 				fi;
@@ -204,29 +187,26 @@ inline pass(peer) {
 
 inline PeerDown(peer) {
 	atomic { busy++; begun = begun | peer }
-#ifdef FAULT_1
+#if fault(1)
 	now = down | peer;
 	pass(peer);
-	replace(peer, 0);
+	setDown(peer, 0);
 #else
-	replace(peer, 0);
+	setDown(peer, 0);
 	pass(peer);
-#endif
-#ifdef FAULT_12
-	unlock(mutex);
 #endif
 	atomic { busy--; n = 0; was = 0; now = 0; check() }
 }
 
 inline PeerUp(peer) {
 	busy++;
-	replace(0, peer);
+	setDown(0, peer);
 	n = 0;
-#ifndef FAULT_3
+#if !fault(3)
 	do
 	:: n < 2 -> atomic {
 			!shard[n];
-#ifdef FAULT_9
+#if fault(9)
 			nacked[n] = nacked[n] & ~peer;
 #endif
 			n++

@@ -20,7 +20,7 @@ build() { # spec fault property compiler
 		sed -i -E "/assert\($3 \|\|/! s/assert\([A-Z]+ \|\| /assert(true || /" "$1.pml"
 	fi
 	# -o3 keeps every line apart, so that lines that are never reached can be told.
-	spin -a -o3 ${2:+"-D$2"} "$1.pml" >spin.out 2>&1 || { head -3 spin.out; return 1; }
+	spin -a -o3 ${2:+"-D${2/_/=}"} "$1.pml" >spin.out 2>&1 || { head -3 spin.out; return 1; }
 	$4 -w -DSAFETY -DCOLLAPSE -DMEMLIM=2000 -o pan pan.c
 }
 
@@ -32,6 +32,7 @@ unreached() {
 		FNR == NR && $1 == "state" { at[process, $2] = place($0); next }
 		FNR == NR { next }
 		/^unreached in/ { process = $NF; next }
+		/"-end-"/ { next } # a process may loop forever
 		/, state [0-9]+, / {
 			match($0, /state [0-9]+/)
 			missed[process, substr($0, RSTART + 6, RLENGTH - 6)] = 1
@@ -84,7 +85,7 @@ if [ "${1:-}" = -t ]; then
 	cd "$dir"
 	build "$2" "${3:-}" "$(faults "$2" | sed -n "s/^${3:-none} //p")" "gcc -O1"
 	./pan -m100000 >pan.out 2>&1 || true
-	spin -t -p -g ${3:+"-D$3"} "$2.pml"
+	spin -t -p -g ${3:+"-D${3/_/=}"} "$2.pml"
 	exit
 fi
 

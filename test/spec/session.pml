@@ -1,274 +1,130 @@
 /*
- * session.pml: requests that are each in several sessions.
+ * session.pml: sessions, and the recycling of waiters.
  *
- * Abstracts Session.End, take, enterSessions, leaveSessions and waiter.endSession (session.go), and
- * what Add, batch.claimWaiter and shard.removeLocked do about them. A is added into sessions 0 and 1,
- * B into 1 and 0, and C into none; C stays. Both sessions end, one of them twice; A and B may be
- * answered. A session refers to the request itself, which knows whether it was claimed, and its
- * entry's slot; the last entry moves into a slot that becomes free.
- * Lock order: shard, then one session. Several threads at once: eight.
+ * Models Session.End and take, membership.enter and leave (session.go), enrollLocked and claimLocked (entry.go), and
+ * shard.leave and leaveSessions (waiter.go). One request is in sessions 0 and 1. A second is in session 1 only, and
+ * reuses the first one's waiter if that has been recycled. One session ends, or both; either request may be acked.
  *
  * Properties
- *   ONCE     A request that was accepted is called exactly once, one that was refused never.
- *   ORPHAN   Once all are back only C is parked: nothing lives on in a session that has ended.
- *   LEFT     When a request is called, or its Add has been refused, it is in no session.
- *   STALE    A session ends only what was added into it.
- *   HELD     Session.Len is the number of its requests.
- *   STUCK    Nobody waits for ever.
+ *   ONCE     An admitted request ends at most once, and a rejected one never.
+ *   OUTLIVE  No request stays parked in a session that has ended.
+ *   OWN      A session ends only its own requests.
+ *   PINNED   No waiter is recycled while a Session.End points to it.
+ *   LEN      A session holds, and counts, exactly its parked requests.
+ *   STUCK    No deadlock.
  *
- * Faults that must be found, each with the property that it breaks
- *   FAULT_1 STUCK    an Add holds its first session while it locks the second
- *   FAULT_2 ORPHAN   an Add asks whether the session has ended, and enters it under a second lock, unasked
- *   FAULT_3 STALE    End does not ask whether the request was claimed, and goes by its slot
- *   FAULT_4 LEFT     an Add that the second session refuses does not leave the first
- *   FAULT_5 LEFT     a claim takes the request out of one session only
- *   FAULT_6 ORPHAN   End takes what it holds before it marks the session as ended
- *   FAULT_7 STUCK    End holds the session while it locks the shard
- *   FAULT_8 STALE    an entry that moves to another slot is not told
- *   FAULT_9 HELD     a claim takes the request out of a session that End has already taken it out of
- *   FAULT_10 STALE   End asks whether the request was claimed before it locks the shard
- *   FAULT_11 ONCE    an Ack finds its entry, and claims it under a second lock, unasked
+ * Faults
+ *   FAULT_1 OUTLIVE  enter does not check ended again under the session's lock
+ *   FAULT_2 OUTLIVE  End sets ended last
+ *   FAULT_3 OWN      claimLocked recycles a pinned waiter
+ *   FAULT_4 PINNED   only the last session can pin a waiter
+ *   FAULT_5 ONCE     shard.leave does not check that the waiter is still linked
+ *   FAULT_6 LEN      a rejected request stays in the sessions that it has entered
+ *   FAULT_7 LEN      membership.leave unlinks what take has unlinked
+ *   FAULT_8 STUCK    End holds the session's lock while it locks the shard
  */
 #include "spec.h"
 
-property ONCE, ORPHAN, LEFT, STALE, HELD;
+property ONCE, OUTLIVE, OWN, PINNED, LEN;
 
-#define A 0
-#define B 1
-#define C 2
-#define none 3 /* as an entry */
-#define gone 3 /* as a slot */
+bool shard;
 
-bool shard; /* the shard's mutex; it guards: */
-byte slot[3] = none; /* the entry there */
-byte live;           /* slots in use, the first ones */
-byte at[2] = gone;   /* extra.slot */
-bool waits[2];       /* waiter.of is not nil: parked, and not claimed */
+/* By waiter. It is in the sessions from first up to 1. */
+byte first[2];
+bool linked[2], pinned[2], pooled[2];
 
-bool session[2]; /* the mutexes of the sessions; each guards: */
-bool ended[2];
-byte held[2]; /* Session.Len */
-bool in[4];   /* by session and request: the membership has a member */
-#define membership(s, e) ((s) * 2 + (e))
-#define inNone(e) (!in[membership(0, e)] && !in[membership(1, e)])
+/* By session. Its critical sections are single steps, so only fault 8 holds mu between steps. */
+bool mu[2], ended[2];
+byte members[2], length[2];
 
-/* For the properties only. */
-byte calls[2];
-bool accepted[2];
+byte held[2]; /* for the properties: how many Ends point to a waiter */
 
-/* A critical section of one session: one step, unless somebody holds it longer. */
-#define locked(s) !session[s]
+#define member(s, w) (members[s] >> w & 1)
+#define parkedIn(s, w) (linked[w] && first[w] <= s)
 
-/* membership.enter */
-inline enter(e, s) {
-#ifdef FAULT_2
-	atomic { locked(s) -> refused = ended[s] }
-	if
-	:: refused
-	:: else -> atomic { locked(s) -> in[membership(s, e)] = true; held[s]++ }
-	fi
-#else
-	atomic {
-		locked(s) ->
-		if
-		:: ended[s] -> refused = true
-		:: else -> in[membership(s, e)] = true; held[s]++
-		fi;
-#ifdef FAULT_1
-		session[s] = true
-#endif
-	}
-#endif
-}
+inline unlinkLocked(s) { members[s] = members[s] & ~(1 << w); length[s]-- }
 
-/* leaveSessions, for one: unless End has taken the request out. */
-inline leave(e, s) {
-	atomic {
-		locked(s) ->
-		if
-#ifndef FAULT_9
-		:: !in[membership(s, e)]
-		:: else ->
-#else
-		:: true ->
-#endif
-			in[membership(s, e)] = false; held[s]--
-		fi
-	}
-}
-
-/* Claims the request of the entry in a slot, which leaves it. The shard is locked. */
-inline claim(e, i) {
-	leave(e, 0);
-#ifndef FAULT_5
-	leave(e, 1);
-#endif
-	atomic {
-		waits[e] = false;
-#ifndef FAULT_3
-		at[e] = gone;
-#endif
-		live--;
-		if
-		:: i != live -> /* the last one moves */
-			slot[i] = slot[live];
-#ifndef FAULT_8
-			if
-			:: slot[i] != C -> at[slot[i]] = i
-			:: else
-			fi
-#endif
-		:: else
-		fi;
-		slot[live] = none
-	}
-}
-
-inline call(e) {
-	atomic {
-		calls[e]++;
-		assert(ONCE || accepted[e] && calls[e] == 1);
-		assert(LEFT || inNone(e))
-	}
-}
-
-/* WaitingList.Add with InSession: enters two sessions one by one. */
-proctype Add(byte e, first, second) {
-	bool refused;
-	lock(shard);
-	enter(e, first);
-	if
-	:: refused
-	:: else ->
-		enter(e, second);
-#ifdef FAULT_1
-		session[second] = false;
-#endif
-		if
-#ifndef FAULT_4
-		:: refused -> leave(e, first)
-#endif
-		:: else
-		fi
-	fi;
-#ifdef FAULT_1
-	session[first] = false;
-#endif
-	atomic {
-		if
-		:: refused -> assert(LEFT || inNone(e))
-		:: else ->
-			slot[live] = e;
-			at[e] = live;
-			waits[e] = true;
-			live++;
-			accepted[e] = true
-		fi;
-		unlock(shard)
-	}
-}
-
-/* WaitingList.Add without a session, and without an extra */
-proctype AddC() {
-	atomic { !shard -> slot[live] = C; live++ }
-}
-
-/* WaitingList.Ack finds the entry by its key. */
-proctype Ack(byte e) {
-	byte i;
-	bool found;
-	lock(shard);
-	atomic {
-		do
-		:: i < live && slot[i] != e -> i++
-		:: else -> break
-		od
-	}
-	found = i < live;
-#ifdef FAULT_11
-	unlock(shard);
-	lock(shard);
-#endif
-	if
-	:: found -> claim(e, i); unlock(shard); call(e)
-	:: else -> unlock(shard)
-	fi
-}
-
-/* Session.End */
-proctype End(byte s) {
-	byte e, i, found, ends; /* ends: what it has claimed, as bits */
-	bool over, claimed;
-#ifndef FAULT_6
-	atomic { locked(s) -> over = ended[s]; ended[s] = true }
-#endif
-	do
-	:: over -> break
-	:: else ->
-		atomic { /* take */
-			locked(s) ->
-			if
-			:: in[membership(s, A)] -> e = A
-			:: in[membership(s, B)] -> e = B
-			:: else -> break
-			fi;
-			in[membership(s, e)] = false;
-			held[s]--;
-#ifdef FAULT_7
-			session[s] = true
-#endif
-		}
-		/* endSession */
-#ifdef FAULT_10
-		atomic { claimed = !waits[e]; i = at[e] }
-#endif
-		lock(shard);
-#ifdef FAULT_7
-		session[s] = false;
-#endif
+inline leaveSessions() {
+	for (i : first[w] .. 1) {
 		atomic {
-#ifndef FAULT_10
-			claimed = !waits[e];
-			i = at[e];
-#endif
-#ifdef FAULT_3
-			claimed = i == gone || slot[i] == none;
-#endif
-			if
-			:: claimed
-			:: else ->
-				found = slot[i];
-				assert(STALE || found == e);
-				ends = ends | (1 << e)
-			fi
+			!mu[i];
+			pinned[w] = pinned[w] && !fault(4) || !member(i, w);
+			when(member(i, w) || fault(7), unlinkLocked(i))
 		}
-		if
-		:: claimed
-		:: else -> claim(e, i)
-		fi;
-		atomic { claimed = false; e = 0; i = 0; found = 0; unlock(shard) }
-	od;
-#ifdef FAULT_6
-	atomic { locked(s) -> ended[s] = true }
-#endif
+	}
+}
+
+/* entry.unlink, then claimLocked. A Wait recycles its waiter later, in finishWait, on the same condition. */
+inline claimLocked() {
+	assert(ONCE || linked[w]);
+	linked[w] = false;
+	leaveSessions();
 	if
-	:: ends & 1 -> call(A)
-	:: else
-	fi;
-	if
-	:: ends & 2 -> call(B)
+	:: !pinned[w] || fault(3) ->
+		atomic { assert(PINNED || held[w] == 0); pinned[w] = false; pooled[w] = true }
 	:: else
 	fi
+}
+
+proctype Add(byte from) {
+	byte w, i;
+	atomic { w = (from == 0 || pooled[0] -> 0 : 1); first[w] = from } /* prepare */
+	lock(shard);
+	if
+	:: ended[from] || ended[1] /* admitLocked */
+	:: else ->
+		i = from;
+		do /* enrollLocked */
+		:: atomic { i < 2 && !mu[i] && (!ended[i] || fault(1)) -> members[i] = members[i] | 1 << w; length[i]++; i++ }
+		:: i < 2 && !mu[i] && ended[i] && !fault(1) ->
+			omit(6, leaveSessions());
+			break
+		:: i == 2 ->
+			linked[w] = true;
+			break
+		od
+	fi;
+	unlock(shard)
+}
+
+proctype Ack(byte w) {
+	byte i;
+	lock(shard);
+	when(linked[w], claimLocked());
+	unlock(shard)
+}
+
+proctype End(byte me) {
+	byte w, i;
+	ended[me] = !fault(2);
+	do
+	:: atomic { members[me] -> /* take */
+			if :: member(me, 0) -> w = 0 :: member(me, 1) -> w = 1 fi;
+			unlinkLocked(me); held[w]++; mu[me] = fault(8)
+		}
+		atomic { lock(shard); mu[me] = false } /* endSession */
+		if
+		:: linked[w] || fault(5) ->
+			assert(OWN || first[w] <= me);
+			claimLocked()
+		:: else
+		fi;
+		atomic { held[w]--; unlock(shard) }
+	:: !members[me] -> break
+	od;
+	plant(2, ended[me] = true)
 }
 
 init {
+	byte s;
 	atomic {
-		run Add(A, 0, 1); run Add(B, 1, 0); run AddC(); run Ack(A); run Ack(B);
-		run End(0); run End(0); run End(1)
+		run Add(0); run Add(1); run Ack(0); run Ack(1);
+		if :: run End(0) :: run End(1) :: run End(0); run End(1) fi
 	}
 	_nr_pr == 1;
-	assert(ORPHAN || live == 1 && slot[0] == C);
-	assert(HELD || held[0] == 0 && held[1] == 0);
-	assert(LEFT || inNone(A) && inNone(B));
-	assert(ONCE || calls[A] == accepted[A] && calls[B] == accepted[B])
+	for (s : 0 .. 1) {
+		assert(OUTLIVE || !ended[s] || !parkedIn(s, 0) && !parkedIn(s, 1));
+		assert(LEN || member(s, 0) == parkedIn(s, 0) && member(s, 1) == parkedIn(s, 1));
+		assert(LEN || length[s] == member(s, 0) + member(s, 1))
+	}
 }

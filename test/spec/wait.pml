@@ -1,164 +1,93 @@
 /*
- * wait.pml: how a Wait learns of its end, and when its memory is used again.
+ * wait.pml: how a Wait learns its outcome, and when its memory is reused.
  *
- * Abstracts wakeup.wake, wakeup.wait, engine.await, giveUp and waiting.reuse (wait.go), and what
- * ackSpecial (answer.go) and batch.wakeAll (batch.go) do with a Wait that they have claimed. One Wait
- * after the other uses the same memory, and its channel. Two threads may end each: an Ack, a sweep.
- * Its send may fail, and its ctx may end once it has blocked. Several threads at once: three.
+ * Models wait.wake and block, engine.await, abort and finishWait (waiter.go), claimLocked and batch.wake. Three Waits
+ * in a row use the same memory and channel. Two other goroutines may end each. Its send may fail, and its ctx may end.
  *
  * Properties
- *   WOKEN    A Wait returns when its own outcome is there.
- *   CLEAN    When the memory is used again nobody else touches it, and the channel is empty.
- *   STUCK    Nobody waits for ever.
+ *   WOKEN    A Wait returns its own outcome.
+ *   CLEAN    When the memory is recycled, nobody else points to it and the channel is empty.
+ *   STUCK    No Wait blocks after it has been claimed and woken.
  *
- * Faults that must be found, each with the property that it breaks
- *   FAULT_1 WOKEN    the outcome is written after the Wait was woken
- *   FAULT_2 CLEAN    a Wait that has not blocked gets a signal, too
- *   FAULT_3 STUCK    a Wait blocks without asking again whether it has ended
- *   FAULT_4 CLEAN    a Wait whose ctx has ended leaves the signal of who was first in the channel
- *   FAULT_5 WOKEN    a Wait whose ctx has ended does not wait for who was first
- *   FAULT_6 CLEAN    a Wait returns as soon as it was claimed
+ * Faults
+ *   FAULT_1 WOKEN  the outcome is written after wake
+ *   FAULT_2 CLEAN  wake signals a Wait that has not blocked
+ *   FAULT_3 STUCK  block stores the state without a compare-and-swap
+ *   FAULT_4 CLEAN  a canceled Wait does not receive the signal
+ *   FAULT_5 CLEAN  a Wait whose send has failed does not wait for whoever claimed it first
  */
 #include "spec.h"
 
 property WOKEN, CLEAN;
 
-#define rounds 3
+mtype = { sending, blocked, woken };
 
-/* wakeup.state */
-#define sends 0
-#define blocked 1
-#define ended 2
+byte parked; /* guarded by the shard's lock: which Wait is parked, or 0 */
 
-byte parked; /* guarded by the shard: which Wait is parked, and not claimed; 0: none */
+mtype state; /* atomic */
+byte outcome, signals;
 
-/* The memory of the Wait. */
-byte state;   /* atomic */
-byte outcome; /* of which Wait */
-byte signals; /* in the channel */
+byte claimers; /* for the properties: who may still touch the memory */
 
-byte touching; /* for the properties only: who has claimed the Wait and is not done with its memory */
-
-/* wakeup.wake, by who has claimed Wait w */
-inline tell(w) {
-#ifndef FAULT_1
-	outcome = w;
-#endif
-	atomic {
-		was = state;
-		state = ended;
-#ifndef FAULT_2
-		if
-		:: was != blocked -> touching--
-		:: else
-		fi
-#else
-		was = blocked
-#endif
-	}
-#ifdef FAULT_1
-	outcome = w;
-#endif
+inline claimAndWake() {
+	atomic { mine = parked; parked = 0; when(mine, claimers++; omit(1, outcome = mine)) } /* claimLocked */
 	if
-	:: was == blocked -> atomic { signals++; touching-- }
+	:: mine -> /* wake */
+		atomic { signal = state == blocked || fault(2); state = woken; when(!signal, claimers--) }
+		when(signal, atomic { signals++; claimers-- });
+		plant(1, outcome = mine)
 	:: else
 	fi
 }
 
-/* Claims Wait w, or any, if it is parked. */
-inline claim(condition) {
-	atomic {
-		if
-		:: parked != 0 && (condition) -> mine = parked; parked = 0; touching++
-		:: else -> mine = 0
-		fi
-	}
-}
+inline receive() { atomic { signals > 0 -> signals-- } }
 
-/* wakeup.wait, when the Wait has not blocked yet */
-inline block() {
+inline block(cancelable) {
 	if
-	:: state == ended
+	:: state == woken
 	:: else ->
-#ifndef FAULT_3
-		atomic {
+		if
+		:: atomic { state == sending || fault(3) -> state = blocked }
 			if
-			:: state == sends -> state = blocked; blocks = true
-			:: else
+			:: receive()
+			:: cancelable -> canceled = true
 			fi
-		}
-#else
-		state = blocked; blocks = true
-#endif
+		:: else
+		fi
 	fi
 }
 
-proctype Wait() {
-	byte w, mine, was;
-	bool blocks, over;
-	for (w : 1 .. rounds) {
-		atomic {
-			assert(CLEAN || touching == 0 && signals == 0);
-			state = sends; outcome = 0; blocks = false; over = false;
-			parked = w
+active proctype Wait() {
+	byte w, mine;
+	bool signal, canceled;
+	for (w : 1 .. 3) {
+		atomic { state = sending; outcome = 0; canceled = false; parked = w }
+		if /* await */
+		:: skip ->
+			block(true);
+			if
+			:: canceled ->
+				claimAndWake(); /* abort */
+				omit(4, receive())
+			:: else
+			fi
+		:: skip -> /* send has failed */
+			claimAndWake();
+			omit(5, block(false))
+		fi;
+		atomic { /* finishWait */
+			assert(WOKEN || outcome == w);
+			assert(CLEAN || claimers == 0 && signals == 0)
 		}
-		if
-		:: true -> /* it has sent */
-			block();
-			if
-			:: !blocks -> over = true
-			:: blocks && signals > 0 -> signals--; over = true
-			:: blocks /* its ctx has ended */
-			fi
-		:: true /* send has failed */
-		fi;
-#ifdef FAULT_6
-		if
-		:: !blocks && parked != w -> over = true
-		:: else
-		fi;
-#endif
-		if
-		:: over
-		:: else -> /* engine.giveUp, and then until somebody has told */
-			claim(parked == w);
-			if
-			:: mine != 0 -> tell(w)
-			:: else
-			fi;
-#ifndef FAULT_5
-			if
-			:: !blocks -> block()
-			:: else
-			fi;
-			if
-#ifndef FAULT_4
-			:: blocks -> signals > 0; signals--
-#else
-			:: blocks -> state == ended
-#endif
-			:: else
-			fi
-#endif
-		fi;
-		assert(WOKEN || outcome == w)
 	}
 }
 
-/* An Ack that decides, or a sweep. */
-proctype Ender() {
-	byte mine, was;
+/* A deciding Ack, or a sweep. */
+active [2] proctype Claimer() {
+	byte mine;
+	bool signal;
+end:
 	do
-	:: parked != 0 ->
-		claim(true);
-		if
-		:: mine != 0 -> tell(mine)
-		:: else
-		fi
-	:: break
+	:: parked -> claimAndWake()
 	od
-}
-
-init {
-	atomic { run Wait(); run Ender(); run Ender() }
 }
