@@ -226,7 +226,6 @@ func (m *model[K]) check() {
 func (m *model[K]) look() {
 	stats := m.stats()
 	over := m.closed && stats.Parked == 0 && stats.Settling == 0 && stats.Retained == 0 && stats.Running == 0
-	stats.DuplicateAcks, stats.ForeignAcks, stats.LateAcks = stats.AcksDuplicate, stats.AcksNotMember, stats.AcksUnknown
 	got := m.list.Stats()
 	if got != stats {
 		m.failf("Stats:\n%+v, want\n%+v", got, stats)

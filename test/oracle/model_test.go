@@ -36,7 +36,6 @@ func requireAll(t *testing.T, met Met, refusals ...error) {
 			t.Errorf("no plan has met a refusal with %v", reason)
 		}
 	}
-	met.DuplicateAcks, met.ForeignAcks, met.LateAcks = 1, 1, 1 // aliases of other counters
 	for i, v := 0, reflect.ValueOf(met.Stats); i < v.NumField(); i++ {
 		if v.Field(i).CanUint() && v.Field(i).Uint() == 0 {
 			t.Errorf("no plan has met %s: %+v", v.Type().Field(i).Name, met)
@@ -59,5 +58,7 @@ func TestWatermarkListDoesWhatTheOracleForesees(t *testing.T) {
 	met := checkPlans(t, Targets[1], trials(1000))
 	// Of the other list, whose Waits also send.
 	met.Completed, met.Unreachable, met.AcksUnknown, met.Joined, met.SendFailed = 1, 1, 1, 1, 1
+	//lint:ignore SA1019 an alias of AcksUnknown
+	met.LateAcks = 1
 	requireAll(t, met)
 }

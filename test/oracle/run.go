@@ -101,7 +101,7 @@ func checkWaiting(p plan, met *Met) error {
 	return guarded(func() error {
 		m := newWaitingModel(p)
 		err := m.run(p)
-		met.add(m.steps, m.refusals, m.books)
+		met.add(m.steps, m.refusals, m.stats())
 		for event, n := range m.seen {
 			met.seen[event] += n
 		}
@@ -114,12 +114,12 @@ func checkWatermark(p plan, met *Met) error {
 	return guarded(func() error {
 		signed := newWatermarkModel[int32](p, -2)
 		err := signed.run(p)
-		if met.add(signed.steps, signed.refusals, signed.books); err != nil {
+		if met.add(signed.steps, signed.refusals, signed.stats()); err != nil {
 			return fmt.Errorf("int32: %w", err)
 		}
 		unsigned := newWatermarkModel[uint64](p, 3)
 		err = unsigned.run(p)
-		if met.add(unsigned.steps, unsigned.refusals, unsigned.books); err != nil {
+		if met.add(unsigned.steps, unsigned.refusals, unsigned.stats()); err != nil {
 			return fmt.Errorf("uint64: %w", err)
 		}
 		return nil
