@@ -89,6 +89,12 @@ type peer[P comparable, T any] struct {
 	ctx rpcContext
 }
 
+// straggles reports whether the peer of a flight that has ended has a straggler. An RPC whose result was counted is none,
+// even if its goroutine is still running: that would make a healthy peer busy for the caller's next call.
+func (p *peer[P, T]) straggles() bool {
+	return p.rpc == running && (p.status == pending || p.status == unavailable)
+}
+
 type rpcState uint8
 
 const (
@@ -337,7 +343,7 @@ func (f *flight[P, T]) conclude(end waitlist.End, err error) (idle bool) {
 		f.err.peers = f.peerErrorsLocked()
 	}
 	for i := range f.peers {
-		if p := &f.peers[i]; p.rpc == running {
+		if p := &f.peers[i]; p.straggles() {
 			f.group.stragglers.add(p.id, +1)
 		}
 	}

@@ -71,14 +71,15 @@ func (f *flight[P, T]) finish(i int, a *attempt) {
 		}
 	}
 	f.mu.Lock()
-	p.rpc = returned
-	f.running--
-	straggler, last := f.phase.Load() == ended, f.running == 0
-	if straggler {
+	over := f.phase.Load() == ended
+	if over && p.straggles() {
 		f.group.stragglers.add(p.id, -1)
 	}
+	p.rpc = returned
+	f.running--
+	last := over && f.running == 0
 	f.mu.Unlock()
-	if straggler && last {
+	if last {
 		f.removeEntry()
 		f.settle()
 	}

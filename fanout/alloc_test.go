@@ -1,0 +1,51 @@
+//go:build !race
+
+package fanout_test
+
+import (
+	"context"
+	"runtime"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/fanout"
+)
+
+func TestAllocations(t *testing.T) {
+	ctx, g := t.Context(), fanout.New[int](fanout.Config{Options: waitlist.Options{Shards: 1}})
+	peers := make([]int, 100)
+	for i := range peers {
+		peers[i] = i
+	}
+	ids := g.Roster().IDs(peers...)
+	zones := waitlist.AtLeastOf(2, waitlist.All(ids[:10]...), waitlist.All(ids[10:20]...), waitlist.All(ids[20:30]...))
+
+	measure := func(op func() error) int {
+		return int(testing.AllocsPerRun(100, func() {
+			if err := op(); err != nil {
+				t.Fatal(err)
+			}
+			for g.List().Stats().Settling > 0 {
+				runtime.Gosched()
+			}
+		}))
+	}
+	call := func(n int, opts fanout.Options[int, int]) int {
+		return measure(func() error {
+			_, err := fanout.Call(ctx, g, peers[:n], func(context.Context, int) (int, error) { return 1, nil }, opts)
+			return err
+		})
+	}
+	batch := func(n int) int {
+		return measure(func() error {
+			return fanout.Batch(ctx, g, n, func(i int) ([]int, int, error) { return peers[i%98:][:3], 0, nil },
+				func(context.Context, int, []int) error { return nil }, fanout.BatchOptions[int]{})
+		})
+	}
+	assert.LessOrEqual(t, call(3, fanout.Options[int, int]{}), 10)
+	assert.LessOrEqual(t, call(30, fanout.Options[int, int]{Quorum: zones, CancelUnused: true}), 40)
+	assert.LessOrEqual(t, batch(1_000), 150)
+	assert.LessOrEqual(t, batch(10_000), 150)
+}

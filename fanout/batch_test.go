@@ -1,0 +1,91 @@
+package fanout_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/fanout"
+)
+
+func TestBatch(t *testing.T) {
+	scenario(t, "each item has its own quorum", func(t *testing.T, c *cluster) {
+		p := c.batchIn(t.Context(), 2, func(i int) ([]string, int, error) { return split("abcd")[i:][:3], 3 * i, nil })
+		p.ok("bc").fail("a", errOutage).wantWaiting("abcd").ok("d").wantSuccess("")
+	})
+	scenario(t, "Settled has the items of every peer, in order of first mention", func(t *testing.T, c *cluster) {
+		c.down("d")
+		p := c.batch("cab", "dbc", "ebc").fail("a", errOutage).ok("bc").wantSuccess("").ok("e")
+		assert.Equal(t, []fanout.Reply[string, []int]{
+			{"c", []int{0, 1, 2}, nil, true}, {"a", []int{0}, errOutage, false}, {"b", []int{0, 1, 2}, nil, true},
+			{"d", []int{1}, errDown, false}, {"e", []int{2}, nil, false},
+		}, p.all)
+	})
+	scenario(t, "replicas runs in order before any RPC, and may reuse its slice", func(t *testing.T, c *cluster) {
+		var asked []int
+		buffer := make([]string, 1)
+		require.NoError(t, fanout.Batch(t.Context(), c.Group, 4, func(i int) ([]string, int, error) {
+			asked, buffer[0] = append(asked, i), split("abab")[i]
+			return buffer, 0, nil
+		}, func(_ context.Context, peer string, items []int) error {
+			assert.Equal(t, []int{0, 1, 2, 3}, asked)
+			assert.Equal(t, map[string][]int{"a": {0, 2}, "b": {1, 3}}[peer], items[:cap(items)])
+			return nil
+		}, fanout.BatchOptions[string]{}))
+	})
+	scenario(t, "the first lost item ends it", func(t *testing.T, c *cluster) {
+		p := c.batch("abc", "cde").fail("de", errOutage)
+		assert.Equal(t, 1, p.wantLost(errOutage).Item)
+		assert.ErrorContains(t, p.err, "item 1")
+		assert.Equal(t, "abc", p.live())
+	})
+	scenario(t, "ctx is checked while placing", func(t *testing.T, c *cluster) {
+		for _, n := range []int{10, 100_000} {
+			ctx, cancel := context.WithCancel(t.Context())
+			asked := 0
+			c.batchIn(ctx, n, func(int) ([]string, int, error) {
+				asked++
+				cancel()
+				return split("a"), 0, nil
+			}).wantError(0, context.Canceled)
+			assert.LessOrEqual(t, asked, 1000)
+		}
+	})
+	scenario(t, "an empty batch succeeds", func(t *testing.T, c *cluster) {
+		c.batch().wantSuccess("")
+		assert.Zero(t, c.List().Stats())
+	})
+}
+
+func TestBatch_BadInput(t *testing.T) {
+	scenario(t, "an error of replicas", func(t *testing.T, c *cluster) {
+		err := c.batchIn(t.Context(), 3, func(i int) ([]string, int, error) {
+			return split("a"), 0, []error{nil, errOutage}[i]
+		}).wantError(0, errOutage)
+		assert.Same(t, errOutage, err.Cause)
+		assert.Equal(t, 1, err.Item)
+	})
+	scenario(t, "quorums", func(t *testing.T, c *cluster) {
+		for text, p := range map[string]*probe[[]int]{
+			"item 1: invalid quorum: no peers":           c.batch("abc", ""),
+			"item 1: invalid quorum: peer b is repeated": c.batch("abc", "bcb"),
+			"item 2: invalid quorum: need 2":             c.batchIn(t.Context(), 3, func(i int) ([]string, int, error) { return split("a"), i, nil }),
+		} {
+			assert.ErrorContains(t, p.wantError(0, waitlist.ErrInvalidQuorum), text)
+		}
+	})
+	scenario(t, "options", func(t *testing.T, c *cluster) {
+		replicas := func(int) ([]string, int, error) { return split("a"), 0, nil }
+		for text, err := range map[string]error{
+			"replicas is nil": c.batchIn(t.Context(), 1, nil).err,
+			"n is negative":   c.batchIn(t.Context(), -1, replicas).err,
+			"rpc is nil":      fanout.Batch(t.Context(), c.Group, 1, replicas, nil, fanout.BatchOptions[string]{}),
+		} {
+			assert.ErrorIs(t, err, waitlist.ErrInvalidOption)
+			assert.ErrorContains(t, err, text)
+		}
+	})
+}

@@ -1,0 +1,113 @@
+package fanout_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/fanout"
+)
+
+func TestDeadline(t *testing.T) {
+	lateSweeps := fanout.Config{Options: waitlist.Options{ManualSweep: true}}
+	scenario(t, "ctx ends the call", func(t *testing.T, c *cluster) {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		p := c.callIn(ctx, "abc", options{})
+		cancel(errConflict)
+		p.fail("ab", errOutage).wantError(waitlist.EndCanceled, errConflict, context.Canceled)
+		assert.EqualValues(t, 1, c.List().Stats().Canceled)
+		c.callIn(ctx, "abc", options{}).wantError(0, errConflict, context.Canceled)
+	})
+	scenario(t, "Timeout comes before a later deadline", func(t *testing.T, c *cluster) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		p := c.callIn(ctx, "abc", options{}).ok("b")
+		c.advance(timeout - 1)
+		p.wantWaiting("abc")
+		c.advance(1)
+		err := p.wantError(waitlist.EndTimedOut, waitlist.ErrTimeout, context.DeadlineExceeded)
+		assert.EqualError(t, err, "fanout: timed out; no response from a, c")
+	})
+	scenarioWith(t, "errors between the Timeout and the sweep lose no quorum", lateSweeps, func(t *testing.T, c *cluster) {
+		p := c.call("abc", options{})
+		c.advance(timeout)
+		p.fail("abc", errOutage).wantError(waitlist.EndTimedOut, waitlist.ErrTimeout)
+	})
+	scenario(t, "errors at the deadline of ctx lose no quorum", func(t *testing.T, c *cluster) {
+		for range 20 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			_, err := fanout.Call(ctx, c.Group, split("abc"), func(ctx context.Context, _ string) (int, error) {
+				<-ctx.Done()
+				assert.Equal(t, context.DeadlineExceeded, ctx.Err())
+				return 0, errOutage
+			}, options{CancelUnused: true})
+			cancel()
+			require.ErrorIs(t, err, context.DeadlineExceeded)
+			require.Equal(t, waitlist.EndCanceled, err.(*fanout.Error).End)
+		}
+	})
+}
+
+func TestRPCContext(t *testing.T) {
+	scenario(t, "has the values of ctx but not its end", func(t *testing.T, c *cluster) {
+		type key struct{}
+		ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), key{}, "tenant"), time.Second)
+		p := c.callIn(ctx, "abc", options{}).ok("ab")
+		cancel()
+		assert.Equal(t, "c", p.live())
+		assert.NoError(t, context.Cause(p.contexts["c"]))
+		assert.Equal(t, "tenant", p.contexts["c"].Value(key{}))
+		assert.Equal(t, "tenant", p.contexts["a"].Value(key{}))
+		deadline, ok := p.contexts["c"].Deadline()
+		if assert.Equal(t, c.clock == nil, ok) && ok {
+			assert.Equal(t, timeout, time.Until(deadline))
+		}
+	})
+	scenario(t, "ends at the Timeout of the call, even for a hedged straggler", func(t *testing.T, c *cluster) {
+		p := c.call("abc", options{Hedge: hedge})
+		c.advance(hedge)
+		derived, cancel := context.WithCancel(p.ok("ab").contexts["c"])
+		defer cancel()
+		c.advance(timeout - hedge - 1)
+		assert.Equal(t, "c", p.live())
+		c.advance(1)
+		assert.Equal(t, context.DeadlineExceeded, context.Cause(derived))
+		assert.Equal(t, c.clock == nil, derived.Err() == context.DeadlineExceeded)
+	})
+	scenarioWith(t, "has no deadline with Forever", fanout.Config{Options: waitlist.Options{Timeout: waitlist.Forever}}, func(t *testing.T, c *cluster) {
+		p := c.call("a", options{})
+		_, ok := p.contexts["a"].Deadline()
+		assert.False(t, ok)
+		p.fail("a", errOutage).wantLost(errOutage)
+	})
+	scenario(t, "ends when rpc returns", func(t *testing.T, c *cluster) {
+		p := c.call("abc", options{})
+		done := p.contexts["a"].Done()
+		assert.Equal(t, "bc", p.ok("a").live())
+		assert.True(t, closed(done))
+	})
+}
+
+func TestCancelUnused(t *testing.T) {
+	scenario(t, "takes an earlier deadline", func(t *testing.T, c *cluster) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		deadline, _ := c.callIn(ctx, "a", options{CancelUnused: true}).contexts["a"].Deadline()
+		assert.Equal(t, time.Second, time.Until(deadline))
+	})
+	scenario(t, "at the end of the call", func(t *testing.T, c *cluster) {
+		assert.Empty(t, c.call("abc", options{CancelUnused: true}).ok("ab").live())
+	})
+	scenario(t, "when the zone fails, and the error is not counted", func(t *testing.T, c *cluster) {
+		p := c.call("abcdef", options{Quorum: c.zones(), CancelUnused: true, Classify: classify}).fail("a", errOutage)
+		assert.Equal(t, "cdef", p.live())
+		p.fail("b", errFatal)
+		assert.Equal(t, "cdef", c.names(c.tally().Missing()))
+		p.fail("c", errOutage).wantLost(errOutage)
+		assert.Equal(t, "ac", peersOf(p.replies))
+	})
+}

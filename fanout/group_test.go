@@ -1,0 +1,242 @@
+package fanout_test
+
+import (
+	"context"
+	"maps"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/fanout"
+	"github.com/waitlist-go/waitlist/internal/seam"
+)
+
+func closed(ch <-chan struct{}) bool {
+	synctest.Wait()
+	select {
+	case <-ch:
+		return true
+	default:
+		return false
+	}
+}
+
+func (c *cluster) tally() waitlist.Tally { return c.List().Oldest(1)[0].Tally }
+
+// silent returns the peers with more requests than responses.
+func (c *cluster) silent() string {
+	var ids []waitlist.PeerID
+	for _, status := range c.List().Peers() {
+		if status.Requests > status.Answers {
+			ids = append(ids, status.Peer)
+		}
+	}
+	return c.names(slices.Values(ids))
+}
+
+func TestNew(t *testing.T) {
+	assert.PanicsWithValue(t, "fanout: Config.MaxStragglers is negative: -1", func() { fanout.New[int](fanout.Config{MaxStragglers: -1}) })
+	scenarioWith(t, "Executor is not used", fanout.Config{Options: waitlist.Options{Executor: func(func()) {}}}, func(t *testing.T, c *cluster) {
+		c.call("a", options{}).ok("a").wantSuccess("a")
+	})
+}
+
+func TestGroup_IdleHoldsNoGoroutine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // fails if a goroutine stays behind
+		_, err := fanout.Call(context.Background(), fanout.New[string](fanout.Config{}), split("abc"), succeed, options{Hedge: hedge})
+		assert.NoError(t, err)
+	})
+}
+
+func TestGroup_SlowPeer(t *testing.T) {
+	scenarioWith(t, "stragglers use no capacity", fanout.Config{Options: waitlist.Options{Capacity: 1}}, func(t *testing.T, c *cluster) {
+		for range 3 {
+			p := c.call("abc", options{})
+			c.call("abc", options{}).wantError(0, waitlist.ErrFull)
+			p.ok("ab").wantSuccess("ab")
+		}
+		assert.EqualValues(t, 3, c.List().Stats().Refused)
+	})
+	scenarioWith(t, "busy until a straggler returns", fanout.Config{MaxStragglers: 2}, func(t *testing.T, c *cluster) {
+		first, second, third := c.call("abc", options{}), c.call("abc", options{}), c.batch("abc").wantWaiting("abc")
+		first.ok("abc")
+		second.ok("ab")
+		third.ok("ab")
+		c.advance(2 * timeout)
+		assert.Equal(t, fanout.ErrBusy, c.call("abc", options{}).wantWaiting("ab").ok("ab").all[2].Err)
+		c.call("c", options{}).wantError(0, fanout.ErrBusy, waitlist.ErrUnreachable)
+		second.ok("c")
+		c.call("abc", options{}).wantWaiting("abc")
+	})
+	scenarioWith(t, "a peer that has responded is not busy", fanout.Config{MaxStragglers: 1}, func(t *testing.T, c *cluster) {
+		for range 500 {
+			_, err := fanout.Call(t.Context(), c.Group, split("abc"), succeed, options{Need: 3})
+			require.NoError(t, err)
+		}
+	})
+}
+
+func TestGroup_Shutdown(t *testing.T) {
+	shutdown := func(ctx context.Context, c *cluster) <-chan struct{} {
+		returned := make(chan struct{})
+		go func() {
+			defer close(returned)
+			_ = c.List().Shutdown(ctx)
+		}()
+		synctest.Wait()
+		return returned
+	}
+	scenario(t, "waits for calls and stragglers", func(t *testing.T, c *cluster) {
+		p := c.call("abc", options{})
+		returned := shutdown(t.Context(), c)
+		c.call("abc", options{}).wantError(0, waitlist.ErrClosed)
+		assert.Equal(t, "c", p.ok("ab").wantSuccess("ab").live())
+		c.down("c")
+		assert.False(t, closed(returned))
+		p.ok("c")
+		assert.True(t, closed(returned))
+	})
+	scenario(t, "waits until the Timeout, and Done until rpc returns", func(t *testing.T, c *cluster) {
+		p := c.call("abc", options{}).ok("ab")
+		returned := shutdown(t.Context(), c)
+		c.advance(timeout)
+		assert.True(t, closed(returned))
+		assert.False(t, closed(c.List().Done()))
+		p.ok("c")
+		assert.True(t, closed(c.List().Done()))
+		c.batch("abc").wantError(0, waitlist.ErrClosed)
+	})
+	scenario(t, "the end of its ctx aborts everything", func(t *testing.T, c *cluster) {
+		waiting, straggling := c.batch("abc"), c.call("abc", options{}).ok("ab")
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		<-shutdown(ctx, c)
+		waiting.wantError(waitlist.EndClosed, waitlist.ErrClosed)
+		assert.Empty(t, waiting.live()+straggling.live())
+	})
+	scenario(t, "Close aborts everything", func(t *testing.T, c *cluster) {
+		waiting, straggling := c.call("abc", options{}), c.batch("abc").ok("ab")
+		c.List().Close()
+		assert.False(t, closed(c.List().Done()))
+		waiting.wantError(waitlist.EndClosed, waitlist.ErrClosed)
+		assert.Empty(t, waiting.live()+straggling.live())
+	})
+	scenario(t, "FailAll lets writes go on", func(t *testing.T, c *cluster) {
+		p := c.call("abc", options{})
+		assert.Equal(t, 1, c.List().FailAll(errConflict))
+		p.ok("ab").wantError(waitlist.EndFailed, errConflict)
+		assert.Equal(t, "c", p.live())
+	})
+}
+
+func TestGroup_Monitoring(t *testing.T) {
+	var last waitlist.Ended
+	observed := fanout.Config{Options: waitlist.Options{OnEnd: func(e waitlist.Ended) { last = e }}}
+	scenarioWith(t, "OnEnd sees the decider and the cause", observed, func(t *testing.T, c *cluster) {
+		c.call("abc", options{}).ok("c").fail("ab", errOutage)
+		decider, _ := last.Tally.Decider()
+		assert.Equal(t, c.Roster().ID("b"), decider)
+		assert.Same(t, errOutage, last.Tally.Cause())
+		assert.Equal(t, "c", c.names(last.Tally.Acked()))
+		assert.Equal(t, waitlist.Stats{Added: 1, Unreachable: 1}, c.List().Stats())
+	})
+	scenario(t, "a spare peer is not missing, refused or silent", func(t *testing.T, c *cluster) {
+		p := c.call("abcd", options{Need: 2, Hedge: hedge})
+		before := c.tally()
+		p.fail("a", errOutage)
+		assert.Equal(t, "ab", c.names(before.Missing()))
+		assert.Equal(t, "bc", c.names(c.tally().Missing()))
+		assert.Equal(t, "a", c.names(maps.Keys(maps.Collect(c.tally().Refused()))))
+		assert.Equal(t, "bc", c.silent())
+	})
+	scenario(t, "a peer that is last or canceled is not silent", func(t *testing.T, c *cluster) {
+		c.call("abc", options{}).ok("abc")
+		c.call("abc", options{CancelUnused: true}).ok("ab").fail("c", context.Canceled)
+		assert.Empty(t, c.silent())
+	})
+	scenario(t, "a peer that times out is silent", func(t *testing.T, c *cluster) {
+		p := c.call("abc", options{Need: 1}).ok("a").fail("b", context.DeadlineExceeded)
+		c.advance(timeout)
+		p.fail("c", errOutage)
+		assert.Equal(t, "bc", c.silent())
+	})
+	scenario(t, "the members of a batch are its peers", func(t *testing.T, c *cluster) {
+		c.batch("abc", "cde").ok("c")
+		assert.Equal(t, "abcde", c.names(slices.Values(c.tally().Quorum().Members())))
+		assert.Equal(t, "abde", c.names(c.tally().Missing()))
+	})
+	scenario(t, "peers are enrolled, named and retired", func(t *testing.T, c *cluster) {
+		c.call("a", options{}).ok("a")
+		id, _ := c.Roster().Lookup("a")
+		name, _ := seam.PeerNames(c.List())(uint64(id))
+		assert.Equal(t, "a", name)
+		c.down("a")
+		c.List().PeerUp(id)
+		c.Roster().Forget("a")
+		assert.Empty(t, c.List().Peers())
+		c.call("a", options{}).ok("a").wantSuccess("a")
+	})
+}
+
+// Everything that can end a call races with everything else. Each call must end once, as the list counts it.
+func TestGroup_Races(t *testing.T) {
+	scenarioWith(t, "calls, PeerDown, FailAll, timeouts and Close", fanout.Config{MaxStragglers: 4}, func(t *testing.T, c *cluster) {
+		var (
+			wg      sync.WaitGroup
+			settled atomic.Uint64
+			ends    [waitlist.EndClosed + 1]atomic.Uint64
+		)
+		const workers, calls = 6, 150
+		for worker := range workers {
+			wg.Go(func() {
+				for i := range calls {
+					ctx, cancel := context.WithCancel(t.Context())
+					_, err := fanout.Call(ctx, c.Group, split("abcde"), func(ctx context.Context, peer string) (int, error) {
+						switch id := c.Roster().ID(peer); (i + 7*int(id)) % 23 {
+						case 0:
+							cancel()
+						case 1:
+							c.List().PeerDown(id, errDown)
+							c.List().PeerUp(id)
+						case 2:
+							c.List().FailAll(errConflict)
+						case 3, 10:
+							return 0, errOutage
+						case 4:
+							if c.clock != nil {
+								c.clock.Advance(timeout)
+							}
+						}
+						return 1, ctx.Err()
+					}, options{
+						Hedge: time.Duration(worker%2) * hedge, CancelUnused: worker%3 == 0, Equal: equal,
+						Settled: func([]reply, error) { settled.Add(1) },
+					})
+					cancel()
+					end := waitlist.EndReached
+					if err != nil {
+						end = err.(*fanout.Error).End
+					}
+					ends[end].Add(1)
+					runtime.Gosched()
+				}
+				c.List().Close()
+			})
+		}
+		wg.Wait()
+		<-c.List().Done()
+		assert.EqualValues(t, workers*calls, settled.Load())
+		assert.Equal(t, ends[0].Load(), c.List().Stats().Refused)
+		for end, n := range c.List().Stats().Ends() {
+			assert.Equal(t, ends[end].Load(), n, end)
+		}
+	})
+}

@@ -1,0 +1,67 @@
+package fanout_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+func TestHedge(t *testing.T) {
+	scenario(t, "one more replica each time", func(t *testing.T, c *cluster) {
+		p := c.call("abcde", options{Need: 2, Hedge: hedge})
+		c.advance(hedge - 1)
+		p.wantWaiting("ab")
+		c.advance(1)
+		p.wantWaiting("abc")
+		c.advance(2 * hedge)
+		p.wantWaiting("abcde")
+	})
+	scenario(t, "nobody after the end", func(t *testing.T, c *cluster) {
+		p := c.call("abc", options{Hedge: hedge}).ok("ab")
+		c.advance(timeout)
+		assert.Equal(t, "ab", p.called())
+		assert.Equal(t, "ab", peersOf(p.all))
+	})
+	scenario(t, "nobody at the timeout", func(t *testing.T, c *cluster) {
+		p := c.call("abc", options{Hedge: timeout})
+		c.advance(timeout)
+		assert.Equal(t, "ab", p.called())
+	})
+	scenario(t, "Forever waits for a failure", func(t *testing.T, c *cluster) {
+		p := c.call("abcd", options{Need: 2, Hedge: waitlist.Forever})
+		c.advance(timeout - 1)
+		p.wantWaiting("ab").fail("a", errOutage).wantWaiting("abc")
+	})
+	scenario(t, "a failure is replaced even if the others are enough", func(t *testing.T, c *cluster) {
+		p := c.call("abcd", options{Need: 1, Hedge: hedge})
+		c.advance(hedge)
+		p.fail("a", errOutage).wantWaiting("abc")
+	})
+	scenario(t, "a whole zone", func(t *testing.T, c *cluster) {
+		p := c.call("abcdef", options{Quorum: c.zones(), Hedge: hedge}).wantWaiting("abcd")
+		c.advance(hedge)
+		p.wantWaiting("abcdef")
+	})
+	scenario(t, "a failed zone is replaced once", func(t *testing.T, c *cluster) {
+		q := waitlist.AtLeastOf(1, waitlist.All(c.ids("ab")...), waitlist.All(c.ids("cd")...), waitlist.All(c.ids("ef")...))
+		c.call("abcdef", options{Quorum: q, Hedge: hedge}).fail("ab", errOutage).wantWaiting("abcd")
+	})
+	scenario(t, "the rest of a failed zone is passed over until the quorum is lost", func(t *testing.T, c *cluster) {
+		c.down("a")
+		p := c.call("abcdef", options{Quorum: c.zones(), Hedge: hedge, Classify: classify})
+		c.advance(5 * hedge)
+		p.wantWaiting("cdef").fail("c", errConflict).wantWaiting("bcdef").fail("b", errConflict).wantLost(errConflict)
+	})
+	scenario(t, "a disagreement calls more at once", func(t *testing.T, c *cluster) {
+		c.call("abcd", options{Need: 2, Hedge: hedge, Equal: equal}).ok("a").reply("b", 2, nil).wantWaiting("abc")
+	})
+	scenario(t, "a spare that goes down is neither replaced nor called", func(t *testing.T, c *cluster) {
+		p := c.call("abcd", options{Need: 1, Hedge: hedge})
+		c.down("b")
+		p.wantWaiting("a")
+		c.down("a")
+		p.wantWaiting("ac")
+	})
+}

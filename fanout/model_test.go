@@ -1,0 +1,291 @@
+package fanout_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/fanout"
+)
+
+// The model works out from scratch, after each event, what a call should have done. It shares no code with the library.
+
+// shape is a quorum: a peer, or need of its parts. A part that is listed twice has two votes.
+type shape struct {
+	peer  string
+	need  int
+	parts []shape
+}
+
+func (s shape) met(peers string) bool {
+	if s.parts == nil {
+		return strings.Contains(peers, s.peer)
+	}
+	votes := 0
+	for _, part := range s.parts {
+		if part.met(peers) {
+			votes++
+		}
+	}
+	return votes >= s.need
+}
+
+// contributors returns those of peers that are in parts which peers meet.
+func (s shape) contributors(peers string) string {
+	found := []string{s.peer}
+	for _, part := range s.parts {
+		if part.met(peers) {
+			found = append(found, part.contributors(peers))
+		}
+	}
+	return strings.Join(found, "")
+}
+
+func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
+
+func shuffled(r *rand.Rand, peers string) string {
+	letters := []byte(peers)
+	r.Shuffle(len(letters), func(i, j int) { letters[i], letters[j] = letters[j], letters[i] })
+	return string(letters)
+}
+
+func where(peers string, keep func(peer string) bool) string {
+	return strings.Join(slices.DeleteFunc(split(peers), func(peer string) bool { return !keep(peer) }), "")
+}
+
+func without(peers, others string) string {
+	return where(peers, func(peer string) bool { return !strings.Contains(others, peer) })
+}
+
+func sorted(peers string) string { return strings.Join(slices.Sorted(slices.Values(split(peers))), "") }
+
+func randomFailure(r *rand.Rand) error {
+	return &failure{pick(r, 0, 0, 0, 0, 0, 1, 1, 1, 1, 2, waitlist.Inconclusive, waitlist.Fatal, -3)}
+}
+
+// randomShape returns counts, weights, and nested zones that may overlap.
+func randomShape(r *rand.Rand, c *cluster, depth int) (s shape, q waitlist.Quorum) {
+	if depth > 0 {
+		var parts []waitlist.Quorum
+		for range 2 + r.IntN(2) {
+			part, q := randomShape(r, c, r.IntN(depth))
+			s.parts, parts = append(s.parts, part), append(parts, q)
+		}
+		s.need = 1 + r.IntN(len(parts))
+		return s, waitlist.AtLeastOf(s.need, parts...)
+	}
+	votes := map[waitlist.PeerID]uint64{}
+	for i, peer := range split(shuffled(r, "abcdefghi")[:2+r.IntN(3)]) {
+		n := max(1-i, pick(r, 1, 1, 1, 1, 1, 0, 2))
+		votes[c.Roster().ID(peer)] = uint64(n)
+		s.parts = append(s.parts, slices.Repeat([]shape{{peer: peer}}, n)...)
+	}
+	s.need = 1 + r.IntN(len(s.parts))
+	return s, waitlist.Weighted(uint64(s.need), votes)
+}
+
+type model struct {
+	shape
+	peers    string
+	opts     options
+	answered bool
+
+	log                       []reply // the responses that count
+	called, canceled, excused string
+}
+
+func (m *model) logged(keep func(reply) bool) string {
+	return peersOf(slices.DeleteFunc(slices.Clone(m.log), func(r reply) bool { return !keep(r) }))
+}
+
+func (m *model) unheard() string { return without(m.peers, peersOf(m.log)+m.excused) }
+
+func (m *model) viable() string {
+	return m.contributors(without(m.peers, m.logged(func(r reply) bool { return r.Err != nil && !m.answered })))
+}
+
+// quorums returns the peers that would be part of a quorum if those hoped for succeeded, with whichever value.
+func (m *model) quorums(hoped string) string {
+	var found []string
+	for value := range 3 {
+		votes := hoped + m.logged(func(r reply) bool { return m.answered || r.Err == nil && (m.opts.Equal == nil || r.Value == value) })
+		if m.met(votes) {
+			found = append(found, m.contributors(votes))
+		}
+	}
+	return strings.Join(found, "")
+}
+
+func (m *model) verdict() (end waitlist.End, cause error) {
+	for _, r := range m.log {
+		if r.Err != nil {
+			cause = r.Err
+		}
+	}
+	sameClass := m.logged(func(r reply) bool { return r.Err != nil && classify(r.Err) == classify(cause) })
+	switch {
+	case classify(cause) == waitlist.Fatal:
+		return waitlist.EndFailed, cause
+	case m.quorums("") != "":
+		return waitlist.EndReached, nil
+	case !m.answered && classify(cause) >= 0 && !m.met(without(m.peers, sameClass)):
+		return waitlist.EndUnreachable, cause
+	case m.unheard() != "":
+		return 0, nil
+	case m.met(m.logged(func(r reply) bool { return r.Err == nil })):
+		return waitlist.EndUnreachable, fanout.ErrDisagree
+	}
+	return waitlist.EndUnreachable, cause
+}
+
+// callMore calls the fewest next peers with which there can be a quorum; with another, one that includes some of them.
+func (m *model) callMore(another bool) {
+	next := without(m.unheard(), m.called)
+	if awaited := without(m.unheard(), next); m.opts.Hedge > 0 && m.quorums(m.unheard()) != "" {
+		next = without(next, without(m.contributors(m.peers), m.viable()))
+		for n := range len(next) {
+			if q := m.quorums(awaited + next[:n]); q != "" && (!another || strings.ContainsAny(q, next[:n])) {
+				next = next[:n]
+				break
+			}
+		}
+	}
+	m.called += next
+}
+
+// cancel cancels the RPCs of those peers that are no longer viable.
+func (m *model) cancel(wereViable string) {
+	if m.opts.CancelUnused {
+		m.canceled += without(without(wereViable, m.viable()), without(m.peers, m.called))
+	}
+}
+
+func (m *model) respond(r reply) (end waitlist.End, cause error) {
+	if !strings.Contains(m.unheard(), r.Peer) {
+		return 0, nil
+	}
+	viable := m.viable()
+	if r.Err != nil && r.Err != errDown && strings.Contains(m.canceled, r.Peer) {
+		m.excused += r.Peer
+	} else {
+		m.log = append(m.log, r)
+	}
+	if m.opts.CancelUnused {
+		m.canceled += r.Peer
+	}
+	if end, cause = m.verdict(); end == 0 {
+		m.cancel(viable)
+		m.callMore(strings.Contains(m.called, r.Peer) && strings.Contains(without(viable, m.viable()), r.Peer))
+	}
+	return end, cause
+}
+
+func eachSeed(t *testing.T, seeds uint64, test func(*testing.T, *cluster, *rand.Rand)) {
+	for seed := range seeds {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { test(t, newCluster(t, fanout.Config{}), rand.New(rand.NewPCG(seed, 0))) })
+		})
+	}
+}
+
+func TestCall_AgreesWithModel(t *testing.T) {
+	eachSeed(t, 800, func(t *testing.T, c *cluster, r *rand.Rand) {
+		m := model{opts: options{Classify: classify, Hedge: pick(r, 0, hedge, hedge), CancelUnused: pick(r, false, true)}}
+		m.shape, m.opts.Quorum = randomShape(r, c, r.IntN(3))
+		m.peers = shuffled(r, c.names(slices.Values(m.opts.Quorum.Members())))
+		if m.answered = r.IntN(8) == 0; m.answered {
+			m.opts.Quorum = waitlist.Answered(m.opts.Quorum)
+		} else {
+			m.opts.Equal = pick(r, nil, equal)
+		}
+		for _, peer := range split(where(m.peers, func(string) bool { return r.IntN(12) == 0 })) {
+			c.down(peer)
+			m.log = append(m.log, reply{Peer: peer, Err: errDown})
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		p := c.callIn(ctx, m.peers, m.opts)
+		end, cause := m.verdict()
+		if end != 0 {
+			p.wantError(0, errDown, waitlist.ErrUnreachable)
+			return
+		}
+		m.callMore(false)
+		m.cancel(m.contributors(m.peers))
+
+		for returned := []reply{}; end == 0; {
+			running := without(m.called, peersOf(returned))
+			require.Equal(t, sorted(without(running, m.canceled)), p.wantWaiting(sorted(m.called)).live())
+			switch event := r.IntN(40); {
+			case event == 0:
+				cancel()
+				synctest.Wait()
+				end, cause = waitlist.EndCanceled, context.Canceled
+			case event < 4:
+				peer := pick(r, split(m.peers)...)
+				c.down(peer)
+				end, cause = m.respond(reply{Peer: peer, Err: errDown})
+			case event < 9:
+				c.advance(hedge)
+				m.callMore(true)
+			default:
+				next := reply{Peer: pick(r, split(running)...), Value: pick(r, 0, 0, 0, 1, 2), Err: pick(r, nil, nil, randomFailure(r))}
+				p.reply(next.Peer, next.Value, next.Err)
+				returned = append(returned, next)
+				end, cause = m.respond(next)
+			}
+		}
+
+		require.Equal(t, sorted(m.called), p.called())
+		if end == waitlist.EndReached {
+			p.wantSuccess(m.logged(func(r reply) bool { return strings.Contains(m.quorums(""), r.Peer) }))
+		} else {
+			p.wantError(end, cause)
+			require.Equal(t, m.log, p.replies)
+		}
+	})
+}
+
+func TestBatch_AgreesWithModel(t *testing.T) {
+	eachSeed(t, 300, func(t *testing.T, c *cluster, r *rand.Rand) {
+		items := make([]model, 1+r.IntN(4))
+		for i := range items {
+			m := &items[i]
+			m.peers = shuffled(r, "abcdefg")[:2+r.IntN(4)]
+			m.need = 1 + r.IntN(len(m.peers))
+			for _, peer := range split(m.peers) {
+				m.parts = append(m.parts, shape{peer: peer})
+			}
+		}
+		p := c.batchIn(t.Context(), len(items), func(i int) ([]string, int, error) { return split(items[i].peers), items[i].need, nil })
+		for _, peer := range split(shuffled(r, p.called())) {
+			require.False(t, p.returned.Load())
+			err, reached := pick(r, nil, nil, randomFailure(r)), 0
+			p.reply(peer, 0, err)
+			for i := range items {
+				items[i].respond(reply{Peer: peer, Err: err})
+				switch end, cause := items[i].verdict(); end {
+				case waitlist.EndReached:
+					reached++
+				case waitlist.EndFailed:
+					p.wantError(end, cause)
+					return
+				case waitlist.EndUnreachable:
+					require.Equal(t, i, p.wantLost(cause).Item)
+					return
+				}
+			}
+			if reached == len(items) {
+				break
+			}
+		}
+		p.wantSuccess("")
+	})
+}

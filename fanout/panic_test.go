@@ -1,0 +1,88 @@
+package fanout_test
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"runtime"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/fanout"
+)
+
+func explode() { panic("boom") }
+
+// sabotage makes a call that needs both of its peers, and in which the named function calls abort.
+func sabotage(g *fanout.Group[string], site string, abort func()) error {
+	at := func(here string) {
+		if here == site {
+			abort()
+		}
+	}
+	_, err := fanout.Call(context.Background(), g, split("ab"), func(_ context.Context, peer string) (int, error) {
+		if peer == "a" {
+			if at("rpc"); site == "Classify" {
+				return 0, errOutage
+			}
+		}
+		return 1, nil
+	}, options{
+		Classify: func(error) waitlist.Class { at("Classify"); return waitlist.Fatal },
+		Equal:    func(int, int) bool { at("Equal"); return true },
+		Settled:  func([]reply, error) { at("Settled") },
+	})
+	drain(g)
+	return err
+}
+
+var sites = []string{"rpc", "Classify", "Equal", "Settled"}
+
+func TestPanic_GoesToOnPanicAndFailsThePeer(t *testing.T) {
+	for _, site := range sites {
+		var values []any
+		g := fanout.New[string](fanout.Config{Options: waitlist.Options{OnPanic: func(_, value any, stack []byte) {
+			values = append(values, value)
+			assert.Contains(t, string(stack), "explode", site)
+		}}})
+		if err := sabotage(g, site, explode); site == "Settled" {
+			assert.NoError(t, err)
+		} else {
+			assert.ErrorContains(t, err, "unreachable: panic: boom", site)
+		}
+		assert.Equal(t, []any{"boom"}, values, site)
+		assert.EqualValues(t, 1, g.List().Stats().CallbackPanics, site)
+	}
+}
+
+func TestPanic_WithoutOnPanicEndsTheProcess(t *testing.T) {
+	const variable = "FANOUT_PANIC_SITE"
+	if site := os.Getenv(variable); site != "" {
+		_ = sabotage(fanout.New[string](fanout.Config{}), site, explode)
+		return
+	}
+	for _, site := range sites {
+		cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
+		cmd.Env = append(os.Environ(), variable+"="+site)
+		output, err := cmd.CombinedOutput()
+		assert.Error(t, err, site)
+		assert.Regexp(t, "(?s)panic: boom.*explode", string(output), site)
+	}
+}
+
+func TestGoexit(t *testing.T) {
+	for _, site := range sites {
+		err := sabotage(fanout.New[string](fanout.Config{}), site, runtime.Goexit)
+		assert.Equal(t, site != "Settled", errors.Is(err, waitlist.ErrUnreachable), "%s: %v", site, err)
+	}
+	scenario(t, "is of class 0, and Settled still has the items", func(t *testing.T, c *cluster) {
+		p := c.batch("abc").do("a", func() (int, error) { runtime.Goexit(); return 0, nil })
+		assert.Equal(t, "bc", p.live())
+		p.fail("b", errOutage).wantLost(errOutage)
+		assert.ErrorContains(t, p.ok("c").all[0].Err, "Goexit")
+		assert.Equal(t, []int{0}, p.all[0].Value)
+	})
+}
