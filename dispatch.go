@@ -65,8 +65,9 @@ type batch[K comparable] struct {
 	retained  *retention[K] // outcomes whose retention starts now
 	waits     *wait[K]      // the last in a ring of Waits to wake
 
-	call  call[K] // the current one; the usual batch has no other
-	calls fifo.Queue[call[K]]
+	call     call[K] // the current one; the usual batch has no other
+	calls    fifo.Queue[call[K]]
+	detached *detached[K]
 
 	handoff   *handoff[K]  // set while Options.Executor is being called
 	reports   *panicReport // a stack of panics for Options.OnPanic
@@ -95,6 +96,13 @@ func (b *batch[K]) next() bool {
 	if b.stage == noCall && !b.calls.Empty() {
 		b.calls.Pop(&b.engine.pools.calls, &b.call)
 		b.stage = toSubmit
+	}
+	for b.stage == noCall && b.detached != nil {
+		if b.detached.pop(&b.call) {
+			b.stage = toSubmit
+		} else {
+			b.detached = b.detached.next
+		}
 	}
 	return b.stage != noCall
 }
@@ -158,7 +166,7 @@ func (b *batch[K]) run() {
 		for b.reports != nil && (!b.reports.afterCall || b.stage == noCall) {
 			b.reportPanic()
 		}
-		if b.stage == noCall && (b.calls.Empty() || !b.next()) {
+		if b.stage == noCall && (b.calls.Empty() && b.detached == nil || !b.next()) {
 			return
 		}
 		switch b.stage {
@@ -174,25 +182,25 @@ func (b *batch[K]) run() {
 			}
 			fallthrough
 		case toInvoke:
-			b.stage = toCount
-			b.invoke()
+			if b.stage = toCount; c.done != nil {
+				var out Outcome[K]
+				out.Key, out.End, out.Err, out.Value, out.Tally = c.key, c.end, c.tally.errOr(b.err), b.value, c.tally
+				out.Since = b.engine.timer.Time(c.since)
+				c.done(out)
+			} else if c.kind == settledCall {
+				b.invokeSettled()
+			}
 		}
 		b.countReturned()
 	}
 }
 
-func (b *batch[K]) invoke() {
-	switch c := &b.call; {
-	case c.kind == settledCall:
-		st := c.settlement
-		f, tally := st.f, st.tally
-		c.settlement, *st = nil, settlement{}
-		b.engine.pools.settlements.put(st)
-		f(tally)
-	case c.done != nil:
-		since := b.engine.timer.Time(c.since)
-		c.done(Outcome[K]{c.key, c.end, c.tally.errOr(b.err), b.value, since, c.tally})
-	}
+func (b *batch[K]) invokeSettled() {
+	st := b.call.settlement
+	f, tally := st.f, st.tally
+	b.call.settlement, *st = nil, settlement{}
+	b.engine.pools.settlements.put(st)
+	f(tally)
 }
 
 func (l *engine[K]) fillOutcome(out *Outcome[K], res *result[K], err error, value any) {

@@ -260,7 +260,8 @@ func (s *shard[K]) verdictLocked(end End) verdict {
 	return verdict{end: end, down: s.engine.down.Load()}
 }
 
-// endLocked ends a parked entry and claims all of its requests. Every entry ends here.
+// endLocked ends a parked entry and claims all of its requests. Every entry ends here, except in a mass expiry:
+// see detachLocked.
 func (s *shard[K]) endLocked(b *batch[K], ref store.Ref, v verdict) {
 	key, e := s.entries.At(ref)
 	x := e.extra
@@ -289,15 +290,12 @@ func (s *shard[K]) endLocked(b *batch[K], ref store.Ref, v verdict) {
 
 // claimLocked counts the end of one request, and leaves it to b to deliver the result. w may be nil.
 func (s *shard[K]) claimLocked(b *batch[K], res *result[K], done Callback[K], w *waiter[K]) {
-	s.parked--
-	s.ended[res.end-1]++
-	b.claimed++
+	s.countEndsLocked(b, res.end, 1)
 	if done != nil || s.engine.opts.OnEnd != nil {
 		if res.settlement != nil {
 			res.settlement.pending.Add(1)
 		}
-		s.calls++
-		b.needsTime = b.needsTime || s.engine.needsTime()
+		s.countCallsLocked(b, 1)
 		c := b.push()
 		c.result, c.shard, c.done = *res, s, done
 	}
@@ -310,6 +308,17 @@ func (s *shard[K]) claimLocked(b *batch[K], res *result[K], done Callback[K], w 
 		*w = waiter[K]{}
 		s.engine.pools.waiters.put(w)
 	}
+}
+
+func (s *shard[K]) countEndsLocked(b *batch[K], end End, n int) {
+	s.parked -= n
+	s.ended[end-1] += uint64(n)
+	b.claimed += n
+}
+
+func (s *shard[K]) countCallsLocked(b *batch[K], n int) {
+	s.calls += uint64(n)
+	b.needsTime = b.needsTime || s.engine.needsTime()
 }
 
 // lingerLocked keeps an entry after its end, for OnSettled or Retain.

@@ -80,16 +80,57 @@ func (l *engine[K]) sweep(b *batch[K], now int64) (next int64) {
 }
 
 func (s *shard[K]) sweep(b *batch[K], now int64) int64 {
-	for {
-		s.mu.Lock()
+	s.mu.Lock()
+	for first := true; ; first = false {
 		next, done := s.entries.Sweep(now, sweepQuantum, func(ref store.Ref) { s.expireLocked(b, ref, now) })
 		if done {
 			s.soonest.Store(next)
 			s.unlock()
 			return next
 		}
+		if first {
+			s.detachLocked(b, now)
+		}
 		s.mu.Unlock() // without compacting what is about to expire
+		s.mu.Lock()
 	}
+}
+
+// detached holds entries that have expired in bulk. Their calls are built one by one as they are made.
+// Queuing them all first would double the list's memory in the middle of an outage.
+type detached[K comparable] struct {
+	shard   *shard[K]
+	entries store.Detached[K, entry[K]]
+	verdict verdict
+	next    *detached[K]
+}
+
+// detachLocked is endLocked for a mass expiry. It takes the entries that nothing else refers to, if they are a large part
+// of the shard.
+func (s *shard[K]) detachLocked(b *batch[K], now int64) {
+	entries := s.entries.Detach(now, func(e *entry[K]) bool { return e.extra == nil && e.waiters == nil }, (*entry[K]).moved)
+	if entries.Len == 0 {
+		return
+	}
+	b.detached = &detached[K]{s, entries, s.verdictLocked(EndTimedOut), b.detached}
+	s.countEndsLocked(b, EndTimedOut, entries.Len)
+	s.countCallsLocked(b, entries.Len)
+	s.engine.unreserve(entries.Len)
+	if s.closed.Load() && s.entries.Len() == 0 {
+		b.drained++
+	}
+}
+
+// pop builds the next call, and reports false if none is left.
+func (d *detached[K]) pop(c *call[K]) bool {
+	key, e := d.entries.Next()
+	if e == nil {
+		return false
+	}
+	*c = call[K]{shard: d.shard}
+	c.key, c.since, c.end, c.done, e.done = key, e.since, d.verdict.end, e.done, nil
+	e.snapshot(&c.tally, d.verdict)
+	return true
 }
 
 // expireLocked takes the next step for an entry that is due.

@@ -139,6 +139,11 @@ func (e *entry[K]) allResponded(down *peermap.Down) bool {
 	return n == len(e.rule.Members)
 }
 
+// snapshot fills in the part of a tally that needs no extra.
+func (e *entry[K]) snapshot(t *Tally, v verdict) {
+	t.rule, t.acked, t.down, t.end, t.decider = e.rule, e.acked[0], v.down, v.end, v.decider
+}
+
 // tallyLocked fills in a zero Tally with a snapshot of an entry's responses.
 func (s *shard[K]) tallyLocked(t *Tally, ref store.Ref, e *entry[K], v verdict) {
 	if e.rule == nil {
@@ -147,7 +152,7 @@ func (s *shard[K]) tallyLocked(t *Tally, ref store.Ref, e *entry[K], v verdict) 
 		t.conclude(v)
 		return
 	}
-	t.rule, t.acked, t.down, t.end, t.decider = e.rule, e.acked[0], v.down, v.end, v.decider
+	e.snapshot(t, v)
 	if x := e.extra; x != nil {
 		if t.details, t.logged = x.details, x.logged; x.wide != nil {
 			t.details = x.details.clone()

@@ -21,6 +21,7 @@ type ID uint64
 type Store[K comparable, V any] struct {
 	len, capacity uint32
 	free          Ref            // head of the free list; valid while len < capacity
+	lowWater      uint32         // see Sparse
 	table         []uint64       // see table.go; nil in an ordered store
 	first         []slot[K, V]   // the first page, which starts short to keep a list of many shards small
 	bounds        []int64        // see deadlines.go
@@ -122,24 +123,24 @@ func (s *Store[K, V]) resize() {
 	}
 	old := s.capacity
 	s.free, s.capacity = Ref(s.len), uint32(len(s.first)+pageSize*len(s.pages))
+	if s.lowWater = 0; s.capacity > 2*groupSize { // well below half, or a fluctuating size would keep allocating
+		s.lowWater = max(1, (s.capacity-pageSize/2)/2)
+	}
 	for r := s.free; r < Ref(s.capacity); r++ {
 		*s.slot(r) = slot[K, V]{due: vacant, id: ID(r + 1)}
 	}
 	if s.capacity < old || int(s.capacity/groupSize) > len(s.bounds)/2 {
 		s.resizeBounds()
 	}
-	if s.order == nil {
-		s.resizeTable()
+	if s.order == nil && (s.capacity < old || 2*int(s.capacity) > len(s.table)) {
+		s.resizeTable(s.capacity)
 	} else if s.capacity < old {
 		s.order.queue.Trim(s.capacity)
 	}
 }
 
-// Sparse reports whether it is time for [Store.Compact]: more than half of the memory is unused, beyond some slack so
-// that a fluctuating size does not allocate again and again.
-func (s *Store[K, V]) Sparse() bool {
-	return s.capacity > 2*groupSize && (s.len == 0 || 2*s.len+pageSize/2 < s.capacity)
-}
+// Sparse reports whether it is time for [Store.Compact].
+func (s *Store[K, V]) Sparse() bool { return s.len < s.lowWater }
 
 // Compact frees unused memory. It calls moved with each value whose Ref changes. Its cost is linear, and so O(1) for
 // each removal if it is called only when the store is sparse.

@@ -73,8 +73,8 @@ func (s *Store[K, V]) unindex(c uint64) {
 	table[hole] = 0
 }
 
-func (s *Store[K, V]) resizeTable() {
-	old, n := s.table, 2*powerOfTwo(int(s.capacity))
+func (s *Store[K, V]) resizeTable(slots uint32) {
+	old, n := s.table, 2*powerOfTwo(int(slots))
 	if n == len(old) {
 		return
 	}
