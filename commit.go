@@ -46,7 +46,10 @@ func (p *progress[I]) member(peer PeerID) int {
 }
 
 // tally returns the members that are known to hold an index.
-func (p *progress[I]) tally(index I) Tally {
+func (p *progress[I]) tally(index I, end End, by decider) Tally {
+	if p.rule == nil {
+		return Tally{} // which programs compare with
+	}
 	var word [1]uint64
 	var wide *details
 	set := word[:]
@@ -60,7 +63,7 @@ func (p *progress[I]) tally(index I) Tally {
 			threshold.Put(set, i)
 		}
 	}
-	return Tally{rule: p.rule, acked: word[0], details: wide}
+	return Tally{rule: p.rule, acked: word[0], details: wide, end: end, decider: by}
 }
 
 func (p *progress[I]) ack(index I, peer PeerID) (AckResult, decider) {

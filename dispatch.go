@@ -121,9 +121,13 @@ func (b *batch[K]) armBy(due int64) {
 }
 
 // finish delivers the batch and returns how many requests it ended. No lock may be held.
-func (b *batch[K]) finish() int {
-	guard.Finish(func() { b.run() }, func(value any) bool { return b.caught(value) })
-	return b.claimed
+func (b *batch[K]) finish() (ended int) {
+	ended = b.claimed
+	var frame guard.Frame
+	defer frame.Catch(func() { b.run() }, func(value any) bool { return b.caught(value) })
+	b.run()
+	frame.Returned = true
+	return ended
 }
 
 // needsTime reports whether the list reports when its requests were claimed.
@@ -136,8 +140,10 @@ func (b *batch[K]) wake() {
 		b.needsTime = false
 		l.timer.ReadInto(&b.now)
 	}
-	for ; b.retained != nil; b.retained = b.retained.next {
-		b.armBy(b.retained.start(b.now))
+	for b.retained != nil {
+		r := b.retained
+		b.retained, r.next = r.next, nil
+		b.armBy(r.start(b.now))
 	}
 	if n := b.drained; n > 0 {
 		b.drained = 0
@@ -178,7 +184,7 @@ func (b *batch[K]) run() {
 			fallthrough
 		case toObserve:
 			if b.stage = toInvoke; opts.OnEnd != nil && c.kind == endCall {
-				opts.OnEnd(Ended{End: c.end, Waited: time.Duration(max(0, b.now-c.since)), Tally: c.tally})
+				b.observe()
 			}
 			fallthrough
 		case toInvoke:
@@ -193,6 +199,14 @@ func (b *batch[K]) run() {
 		}
 		b.countReturned()
 	}
+}
+
+// observe calls OnEnd. Inlined, it would bloat the frame of run.
+//
+//go:noinline
+func (b *batch[K]) observe() {
+	c := &b.call
+	b.engine.opts.OnEnd(Ended{End: c.end, Waited: time.Duration(max(0, b.now-c.since)), Tally: c.tally})
 }
 
 func (b *batch[K]) invokeSettled() {

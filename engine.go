@@ -62,8 +62,8 @@ type shard[K comparable] struct {
 	// Guarded by mu.
 	entries store.Store[K, entry[K]]
 	counters
-	totals      peermap.Totals // with Options.TrackPeers
-	sharedTally func(K) Tally  // on a WatermarkList, where the quorum belongs to the list
+	totals      peermap.Totals              // with Options.TrackPeers
+	sharedTally func(K, End, decider) Tally // on a WatermarkList, where the quorum belongs to the list
 }
 
 func (l *engine[K]) init(opts Options, shards int) {

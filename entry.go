@@ -45,6 +45,8 @@ const (
 type extra[K comparable] struct {
 	ref      store.Ref // of the entry
 	state    state
+	end      End // 0 while the entry is parked
+	decider  decider
 	deadline int64 // when the current state ends
 	responses
 	note  any
@@ -56,12 +58,8 @@ type extra[K comparable] struct {
 
 	settlement *settlement // nil once the entry has settled
 
-	retain   time.Duration // 0 unless the outcome is, or may yet be, retained
-	retainTo int64
-
-	// Set when the entry ends.
-	final Tally
-	value any
+	retain    time.Duration // the option
+	retention *retention[K] // set when an entry with Retain succeeds
 }
 
 // settlement is a pending OnSettled callback. It outlives its entry, because it also waits for the entry's callbacks.
@@ -100,7 +98,7 @@ func (e *entry[K]) state() state {
 func (e *entry[K]) parked() bool { return e != nil && e.state() < settling }
 
 // hasOutcome reports whether there is an entry that has ended and serves retries.
-func (e *entry[K]) hasOutcome() bool { return e != nil && e.state() >= settling && e.extra.retain > 0 }
+func (e *entry[K]) hasOutcome() bool { return e != nil && e.extra != nil && e.extra.retention != nil }
 
 // moved updates the references to an entry.
 func (e *entry[K]) moved(ref store.Ref) {
@@ -239,10 +237,10 @@ func (s *shard[K]) joinLocked(r *request[K], ref store.Ref, e *entry[K]) error {
 }
 
 // completeAndUnlock ends a request whose outcome is known on arrival: a retry, or an index that has been reached.
-func (s *shard[K]) completeAndUnlock(r *request[K], end End, value any, tally Tally) {
+func (s *shard[K]) completeAndUnlock(r *request[K], end End, value any, tally *Tally) {
 	b := batch[K]{engine: s.engine, value: value}
 	s.parked++
-	s.claimLocked(&b, &result[K]{key: r.key, since: r.now, end: end, tally: tally}, r.done, r.waiter)
+	s.claimLocked(&b, &result[K]{key: r.key, since: r.now, end: end, tally: *tally}, r.done, r.waiter)
 	s.mu.Unlock()
 	b.finish()
 }
@@ -281,7 +279,6 @@ func (s *shard[K]) endLocked(b *batch[K], ref store.Ref, v verdict) {
 	}
 	s.engine.unreserve(b.claimed - before - 1)
 	if x != nil && (x.settlement != nil || x.retain > 0) {
-		x.final = res.tally
 		s.lingerLocked(b, ref, e, v)
 	} else {
 		s.removeLocked(b, ref, e)
@@ -325,15 +322,15 @@ func (s *shard[K]) countCallsLocked(b *batch[K], n int) {
 func (s *shard[K]) lingerLocked(b *batch[K], ref store.Ref, e *entry[K], v verdict) {
 	x := e.extra
 	e.done, x.note, x.remind = nil, nil, nil
+	x.end, x.decider = v.end, v.decider
 	s.setStateLocked(x, settling)
 	if x.owner != nil {
 		s.engine.unreserve(1)
 	}
 	if x.retain > 0 && (v.end == EndReached || v.end == EndCompleted) {
-		x.value, x.retainTo = b.value, timer.Never // until b has read the clock
-		b.needsTime, b.retained = true, &retention[K]{s, s.entries.ID(ref), b.retained}
-	} else {
-		x.retain = 0
+		x.retention = &retention[K]{value: b.value, until: timer.Never, shard: s, id: s.entries.ID(ref), next: b.retained}
+		s.tallyLocked(&x.retention.tally, ref, e, v)
+		b.needsTime, b.retained = true, x.retention
 	}
 	if x.settlement == nil || v.end == EndClosed || x.owner == nil && e.allResponded(v.down) {
 		s.settleLocked(b, ref, v.down)
@@ -348,19 +345,19 @@ func (s *shard[K]) settleLocked(b *batch[K], ref store.Ref, down *peermap.Down) 
 	x := e.extra
 	if st := x.settlement; st != nil {
 		x.settlement = nil
-		s.tallyLocked(&st.tally, ref, e, verdict{end: x.final.end, decider: x.final.decider, down: down})
+		s.tallyLocked(&st.tally, ref, e, verdict{end: x.end, decider: x.decider, down: down})
 		s.calls++
 		if st.pending.Add(-1) == 0 {
 			c := b.push()
 			c.kind, c.key, c.shard, c.settlement = settledCall, key, s, st
 		}
 	}
-	if x.retain == 0 || s.closed.Load() {
+	if x.retention == nil || s.closed.Load() {
 		s.removeLocked(b, ref, e)
 		return
 	}
 	s.setStateLocked(x, retained)
-	b.armBy(s.setDeadlineLocked(ref, x.retainTo))
+	b.armBy(s.setDeadlineLocked(ref, x.retention.until))
 }
 
 // removeLocked frees the key and the memory of an entry that has ended.

@@ -179,23 +179,28 @@ func (s *shard[K]) remindAgain(x *extra[K], after time.Duration) {
 	})
 }
 
-// retention is an outcome whose time to live is not set yet, since the clock cannot be read under the shard's lock.
+// retention is an outcome that is kept for retries.
 type retention[K comparable] struct {
+	value any
+	tally Tally
+	until int64
+
+	// The clock cannot be read under the shard's lock, so the batch that ended the entry sets until afterwards.
 	shard *shard[K]
 	id    store.ID
-	next  *retention[K]
+	next  *retention[K] // in that batch
 }
 
-// start sets the time to live, and returns the time for which to arm the timer.
+// start sets until, and returns the time for which to arm the timer.
 func (r *retention[K]) start(now int64) (due int64) {
 	s := r.shard
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if ref, e := s.entries.FindID(r.id); e != nil {
 		x := e.extra
-		s.engine.stamp(&x.final, now)
-		if x.retainTo = timer.Add(now, x.retain); x.state == retained {
-			return s.setDeadlineLocked(ref, x.retainTo)
+		s.engine.stamp(&r.tally, now)
+		if r.until = timer.Add(now, x.retain); x.state == retained {
+			return s.setDeadlineLocked(ref, r.until)
 		}
 	}
 	return timer.Never

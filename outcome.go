@@ -67,13 +67,6 @@ type Tally struct {
 // decider is the index, plus 1, of the member whose response ended an entry. 0 is nobody.
 type decider uint32
 
-// conclude records a verdict. A tally without a quorum stays the zero Tally, which programs compare with.
-func (t *Tally) conclude(v verdict) {
-	if t.rule != nil {
-		t.end, t.decider = v.end, v.decider
-	}
-}
-
 // Acked yields the members that have acknowledged, in ascending order. On a [WatermarkList] they are the members known
 // to hold everything up to the key.
 func (t Tally) Acked() iter.Seq[PeerID] {
@@ -174,7 +167,7 @@ func (t Tally) log() []response {
 	if t.details == nil {
 		return nil
 	}
-	return t.details.log[:t.logged]
+	return t.details.log()[:t.logged]
 }
 
 func (t Tally) hasAcked(member int) bool {

@@ -56,51 +56,58 @@ type responses struct {
 	classified bool      // some nack has a class other than 0
 }
 
-// details is shared between an entry and its tallies, so a snapshot copies nothing. Its fields never change: to change
-// one, the entry makes a copy. The entry does fill in more elements of log, but a tally reads only its own prefix.
+// details is shared between an entry and its tallies, so a snapshot copies nothing. The entry appends to the log, of which
+// a tally reads only its own prefix. To change anything else, the entry makes a copy.
 type details struct {
-	log          []response // nacks, and acks with a payload, in order of arrival
-	*rareDetails            // never nil; apart, so that the log of a typical request is small
+	shortLog     [3]response // enough for the usual replication factor
+	*rareDetails             // never nil
+}
+
+// log has room for the nacks, and the acks with a payload, in order of arrival.
+func (d *details) log() []response {
+	if d.longLog != nil {
+		return d.longLog
+	}
+	return d.shortLog[:]
 }
 
 type rareDetails struct {
-	acked    []uint64 // in a tally of more than 64 members
-	uncalled []uint64 // members that the entry's owner has not called
-	cause    error    // Tally.Cause
-	err      error    // Outcome.Err, if responses failed the entry
+	longLog  []response // replaces shortLog
+	acked    []uint64   // in a tally of more than 64 members
+	uncalled []uint64   // members that the entry's owner has not called
+	cause    error      // Tally.Cause
+	err      error      // Outcome.Err, if responses failed the entry
 }
 
 var noRareDetails rareDetails
 
-// clone returns a copy that the caller may change. d may be nil.
+// clone returns a copy that the caller may change. d may be nil. Inlined, it would bloat the frames of every ack.
+//
+//go:noinline
 func (d *details) clone() *details {
 	c := new(struct {
 		details
 		rare rareDetails
 	})
 	if c.rareDetails = &c.rare; d != nil {
-		c.log, c.rare = d.log, *d.rareDetails
+		c.shortLog, c.rare = d.shortLog, *d.rareDetails
 	}
 	return &c.details
 }
 
 // append returns the next element of the log.
-func (rs *responses) append(members int) *response {
-	switch {
-	case rs.details == nil && members <= 3: // the usual replication factor takes one allocation
-		first := new(struct {
-			details
-			space [3]response
-		})
-		first.log, first.rareDetails, rs.details = first.space[:], &noRareDetails, &first.details
-	case rs.details == nil || int(rs.logged) == len(rs.details.log):
-		d := rs.details.clone()
-		log := make([]response, max(2*len(d.log), min(members, 8)))
-		copy(log, d.log)
-		d.log, rs.details = log, d
+func (rs *responses) append() *response {
+	if rs.details == nil {
+		rs.details = &details{rareDetails: &noRareDetails}
+	}
+	log := rs.details.log()
+	if int(rs.logged) == len(log) {
+		log = slices.Concat(log, log) // twice the room
+		rs.details = rs.details.clone()
+		rs.details.longLog = log
 	}
 	rs.logged++
-	return &rs.details.log[rs.logged-1]
+	return &log[rs.logged-1]
 }
 
 // fail records why responses have failed the entry.
@@ -109,8 +116,8 @@ func (rs *responses) fail(cause, err error) {
 	rs.details.cause, rs.details.err = cause, err
 }
 
-// sets returns the members that have acked, and those that have nacked and not acked since. nacked is nil if the entry
-// has no extra.
+// sets returns the members that have acked, and those that have nacked. For a member in both, the ack counts. nacked is
+// nil if the entry has no extra.
 func (e *entry[K]) sets() (acked, nacked []uint64) {
 	switch x := e.extra; {
 	case x == nil:
@@ -130,12 +137,20 @@ func (e *entry[K]) responded(member int) bool {
 // allResponded reports whether every member has responded or is down.
 func (e *entry[K]) allResponded(down *peermap.Down) bool {
 	acked, nacked := e.sets()
-	n := threshold.Size(acked) + threshold.Size(nacked)
-	down.Among(e.rule.Members, func(member int, _ error) {
-		if !e.responded(member) {
-			n++
+	n := 0
+	for i, word := range acked {
+		if nacked != nil {
+			word |= nacked[i]
 		}
-	})
+		n += bits.OnesCount64(word)
+	}
+	if down != nil {
+		down.Among(e.rule.Members, func(member int, _ error) {
+			if !e.responded(member) {
+				n++
+			}
+		})
+	}
 	return n == len(e.rule.Members)
 }
 
@@ -148,17 +163,22 @@ func (e *entry[K]) snapshot(t *Tally, v verdict) {
 func (s *shard[K]) tallyLocked(t *Tally, ref store.Ref, e *entry[K], v verdict) {
 	if e.rule == nil {
 		key, _ := s.entries.At(ref)
-		*t = s.sharedTally(key)
-		t.conclude(v)
+		*t = s.sharedTally(key, v.end, v.decider)
 		return
 	}
 	e.snapshot(t, v)
 	if x := e.extra; x != nil {
 		if t.details, t.logged = x.details, x.logged; x.wide != nil {
-			t.details = x.details.clone()
-			t.details.acked = slices.Clone(x.wide[:len(x.wide)/2])
+			t.details = x.wideDetails()
 		}
 	}
+}
+
+// wideDetails returns the details for a tally of more than 64 members.
+func (rs *responses) wideDetails() *details {
+	d := rs.details.clone()
+	d.acked = slices.Clone(rs.wide[:len(rs.wide)/2])
+	return d
 }
 
 // respond counts a response to the entry under key. Every response to a WaitingList is counted here. If it ends or
@@ -194,15 +214,17 @@ func (l *WaitingList[K]) respond(b *batch[K], key K, peer PeerID, r *response) (
 	if !r.nack {
 		*acked |= bit
 	}
+	if r.value != nil {
+		s.logLocked(ref, e, member, r)
+	}
 	if l.engine.opts.TrackPeers && !r.untracked {
 		s.totals.Response(uint64(peer))
 	}
 
 	v := verdict{decider: decider(member + 1), down: l.engine.down.Load()}
-	if r.value != nil || e.extra != nil || e.rule.Need == 0 {
-		s.logLocked(ref, e, member, r)
+	if x := e.extra; r.nack || e.rule.Need == 0 || x != nil && (x.state == settling || x.classified || x.owner != nil) {
 		v = s.judgeLocked(ref, e, v.decider, r)
-	} else if bits.OnesCount64(e.acked[0]) >= e.rule.Need { // what judgeLocked would find for a plain count of acks
+	} else if bits.OnesCount64(e.acked[0]) >= e.rule.Need { // all that judgeLocked would check for the usual ack
 		v.end = EndReached
 	}
 	switch {
@@ -221,18 +243,18 @@ func (l *WaitingList[K]) respond(b *batch[K], key K, peer PeerID, r *response) (
 	return AckDecided
 }
 
-// logLocked keeps the payload or the reason of a response, and updates the set of nacks.
+// logLocked keeps a nack, or the payload of an ack.
 func (s *shard[K]) logLocked(ref store.Ref, e *entry[K], member int, r *response) {
-	if r.value != nil {
-		x := s.extraLocked(ref, e)
-		logged := x.append(len(e.rule.Members))
-		logged.value, logged.member, logged.nack, logged.class = r.value, int32(member), r.nack, r.class
-		x.classified = x.classified || r.class != 0
+	x := e.extra
+	if x == nil {
+		x = s.extraLocked(ref, e)
 	}
-	if acked, nacked := e.sets(); threshold.Has(acked, member) {
-		threshold.Drop(nacked, member)
-	} else {
+	logged := x.append()
+	logged.value, logged.member, logged.nack, logged.class = r.value, int32(member), r.nack, r.class
+	if r.nack {
+		_, nacked := e.sets()
 		threshold.Put(nacked, member)
+		x.classified = x.classified || r.class != 0
 	}
 }
 
@@ -283,14 +305,16 @@ func (s *shard[K]) judgeFailuresLocked(ref store.Ref, e *entry[K], v verdict) En
 	return EndUnreachable
 }
 
-// endByFailures returns how an entry would end if all failures were of one class, or 0. Either set may be nil.
+// endByFailures returns how an entry would end if all failures were of one class, or 0. Both sets may be nil.
 func endByFailures(rule *threshold.Rule, acked, nacked []uint64, down *peermap.Down) End {
 	if rule.External {
 		return 0
 	}
 	var space [16]uint64 // allocates above 1,024 members
 	failed := slices.Grow(space[:0], rule.Words())[:rule.Words()]
-	copy(failed, nacked)
+	for i := range nacked {
+		failed[i] = nacked[i] &^ acked[i]
+	}
 	down.Among(rule.Members, func(member int, _ error) {
 		if !threshold.Has(acked, member) {
 			threshold.Put(failed, member)

@@ -176,35 +176,29 @@ func (l *engine[K]) backstop(now int64, left time.Duration) int64 {
 // await sends, and blocks until the request has ended or ctx has. If the clock, send or ctx panics or exits, the request
 // ends while the stack unwinds.
 func (l *engine[K]) await(ctx context.Context, r *request[K], send func() error) {
-	w := r.waiter.wait
-	end, err := EndSendFailed, error(nil) // how to abort the request; end is 0 if that is not necessary
-	started := false
-	guard.Finish(func() {
-		if !started {
-			started = true
-			if r.created {
-				if l.timer.Arm(r.due); send != nil {
-					err = send()
-				}
-			}
-			if err == nil {
-				end = EndCanceled
-				if w.block(w.watch(ctx)) {
-					return
-				}
-				err = contextError(ctx)
-			}
-		}
+	w, end := r.waiter.wait, EndSendFailed
+	var frame guard.Frame
+	defer frame.Catch(func() {
 		if how := end; how != 0 {
 			end = 0
-			l.abort(r, how, orNoReason(err))
-			if how == EndCanceled && err != nil {
-				<-w.signal
-			} else if err != nil {
-				w.block(nil)
-			}
+			l.abort(r, how, ErrNoReason)
 		}
 	}, nil)
+
+	var err error
+	if r.created {
+		if l.timer.Arm(r.due); send != nil {
+			err = send()
+		}
+	}
+	if err != nil {
+		l.abort(r, end, err)
+		w.block(nil)
+	} else if end = EndCanceled; !w.block(w.watch(ctx)) {
+		l.abort(r, end, contextError(ctx))
+		<-w.signal
+	}
+	frame.Returned = true
 }
 
 // watch returns ctx.Done. A ctx without one certainly needs the backstop, so that is then also counted from the system's
@@ -234,7 +228,7 @@ func (l *engine[K]) abort(r *request[K], end End, err error) {
 		return
 	}
 	b := batch[K]{engine: l, err: err}
-	defer b.finish()
+	defer b.finish() // the clock may exit the goroutine
 	if end == EndSendFailed && r.rule != nil {
 		s.endByID(&b, r.id, end)
 	} else {

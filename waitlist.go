@@ -157,7 +157,7 @@ func (l *WaitingList[K]) enter(r *request[K]) error {
 		err = s.joinLocked(r, ref, e)
 	case joins && e.hasOutcome():
 		s.joined++
-		s.completeAndUnlock(r, e.extra.final.end, e.extra.value, e.extra.final)
+		s.completeAndUnlock(r, e.extra.end, e.extra.retention.value, &e.extra.retention.tally)
 		return nil
 	case r.rule == nil && e == nil:
 		err = rejectedUnknown

@@ -114,9 +114,8 @@ func (w *WatermarkList[I]) enter(r *request[I]) error {
 	switch {
 	case err != nil:
 	case r.key <= p.watermark():
-		tally := p.tally(r.key)
-		tally.conclude(verdict{end: EndReached})
-		s.completeAndUnlock(r, EndReached, nil, tally)
+		tally := p.tally(r.key, EndReached, 0)
+		s.completeAndUnlock(r, EndReached, nil, &tally)
 		return nil
 	case r.timeout <= 0:
 		err = rejectedTimeout

@@ -24,19 +24,43 @@ func finish(work func(), caught func(any) bool, propagating bool) {
 	}
 }
 
-func attempt(work func(), caught func(any) bool, propagating bool) (returned bool) {
-	defer func() {
-		if returned {
-			return
-		}
-		value := recover()
-		if handled := caught != nil && caught(value); !handled && value != nil && !propagating {
-			defer panic(value) // deferred, so that an exit in the rest of the work does not drop it
-			finish(work, caught, true)
-		}
-	}()
+func attempt(work func(), caught func(any) bool, propagating bool) bool {
+	f := Frame{looping: true, propagating: propagating}
+	defer f.Catch(work, caught)
 	work()
+	f.Returned = true
 	return true
+}
+
+// Frame is Finish for a hot path: the caller runs the work itself, which saves calls and stack.
+//
+//	var f guard.Frame
+//	defer f.Catch(rest, caught)
+//	work()
+//	f.Returned = true
+type Frame struct {
+	Returned bool
+
+	looping     bool // the caller tries again after a handled panic
+	propagating bool // an unhandled panic is unwinding the stack
+}
+
+// Catch must be deferred directly. Unless the work has returned, it deals with the panic or the exit and runs rest, both
+// as [Finish] does.
+func (f *Frame) Catch(rest func(), caught func(value any) (handled bool)) {
+	if !f.Returned {
+		f.interrupted(recover(), rest, caught)
+	}
+}
+
+func (f *Frame) interrupted(value any, rest func(), caught func(any) bool) {
+	switch handled := caught != nil && caught(value); {
+	case !handled && value != nil && !f.propagating:
+		defer panic(value) // deferred, so that an exit in the rest does not drop it
+		finish(rest, caught, true)
+	case !f.looping:
+		finish(rest, caught, false)
+	}
 }
 
 // Each calls every step once, in order, even if some panic or exit. caught is as in [Finish].

@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"strconv"
 	"unicode/utf8"
+
+	"github.com/waitlist-go/waitlist/internal/guard"
 )
 
 // What Of shows at most.
@@ -33,12 +35,11 @@ func Of(v any) string {
 // Sprint is [fmt.Sprint] for a value whose methods may panic, as those of a nil pointer do. fmt recovers that, but
 // not a second panic, which comes while it prints the value of the first.
 func Sprint(v any) (text string) {
-	defer func() {
-		if recover() != nil {
-			text = fmt.Sprintf("%T(PANIC)", v)
-		}
-	}()
-	return fmt.Sprint(v)
+	guard.Each(func(any) bool {
+		text = fmt.Sprintf("%T(PANIC)", v)
+		return true
+	}, func() { text = fmt.Sprint(v) })
+	return text
 }
 
 // cleanText cuts what is too long and escapes what is not UTF-8.
