@@ -12,11 +12,11 @@ import (
 	"github.com/waitlist-go/waitlist/internal/timer"
 )
 
-// Clock tells a list the time and wakes it when a deadline comes. A list uses the
+// Clock gives a list the time and runs its timer. A list uses the
 // system clock unless [Options] names another one. [FakeClock] is a Clock for tests.
 //
 // A list calls its clock from any goroutine, and while it holds a lock of its own. A
-// Clock therefore has to keep these rules:
+// Clock therefore must follow these rules:
 //
 //   - All methods of a Clock and of its Timers are safe for concurrent use and do
 //     not block.
@@ -25,14 +25,14 @@ import (
 //   - The Clock holds no lock that those methods need while f runs, because f calls
 //     them.
 //
-// If Now goes back, the list takes the clock to stand still until Now has caught up. So after
+// If Now goes back, the list treats time as stopped until Now has caught up. So after
 // one reading that was far ahead, what was due by that reading expires, and nothing else does
-// until then. If Now moves in steps, an entry may expire one step late. A list tells times
-// apart for 292 years from its first reading; what is added later does not expire.
+// until then. If Now moves in steps, an entry may expire one step late. Entries added more than
+// 292 years after a list's first reading do not expire.
 //
 // A list on the system clock works in a bubble of testing/synctest, if the list is
 // made inside the bubble and used only there. The bubble has its own time, and a
-// timer belongs to the bubble in which it was made. A list that crosses the border of
+// timer belongs to the bubble in which it was made. A list that is used both inside and outside
 // a bubble may never expire an entry, or the runtime panics. The same holds for any
 // other Clock that is built on package time. A list on a [FakeClock] needs no bubble.
 type Clock interface {
@@ -66,7 +66,7 @@ type Timer interface {
 // that SystemClock returns are equal.
 //
 // If the system's time is set while a list exists, the times that the list reports, such as
-// [Parked].Since, do not follow. [time.Since] is right for them all the same.
+// [Parked].Since, do not follow. [time.Since] is still correct for them.
 func SystemClock() Clock { return systemClock{} }
 
 // systemClock is package time. The zero value is the only one.

@@ -1,97 +1,83 @@
-// Package waitlist parks the requests of a cluster node until its peers have spoken.
+// Package waitlist parks the requests of a cluster node until its peers have responded.
 //
-// A node accepts a request in a microsecond. It can answer only after a majority has stored the write, the
-// log has committed, or every participant has voted. A list holds the request meanwhile, with a rule that
-// says which peers are enough, a deadline, and a callback. The callback is called exactly once, whatever
-// happens. No goroutine is blocked per request, and none is held while nothing is parked.
+// A node accepts a request at once, but can reply only after a majority has stored the write, the log has committed, or
+// every participant has voted. A list holds the request meanwhile, with a quorum, a deadline and a callback. The callback
+// is called exactly once. No goroutine is blocked per request, and an idle list holds none.
 //
-// A [WaitingList] is keyed by anything comparable, such as a correlation id; each entry has a [Quorum] of
-// its own. A [WatermarkList] is keyed by log index; the high watermark completes everything up to it, in
-// order.
+// A [WaitingList] is keyed by anything comparable, such as a request id, and each entry has its own [Quorum]. A
+// [WatermarkList] is keyed by log index, and its high watermark completes requests in order. For quorum calls over unary
+// gRPC or HTTP, start with [github.com/waitlist-go/waitlist/fanout], which also does the fan-out.
 //
 // # Lifecycle
 //
-// A request is parked by Add, Wait or Join, claimed by whoever ends it, and called:
+// A request is one Add, Wait or Join. An entry is what is parked under a key; several requests may wait for it.
 //
-//	Add ──error──▶ nothing was parked, no callback
+//	Add ──error──▶ rejected: nothing was parked, no callback
 //	 │
 //	 ▼            Ack, Nack, AckBatch, PeerDown   EndReached, EndUnreachable
 //	parked ─────▶ Complete, Advance               EndCompleted, EndReached
 //	 │            the deadline                    EndTimedOut
-//	 │            Fail, FailFunc, FailAll         EndFailed
+//	 │            the Fail methods, a Fatal nack  EndFailed
 //	 │            Truncate                        EndTruncated
 //	 │            Session.End                     EndSession
 //	 │            Wait's context                  EndCanceled
 //	 │            Wait's send                     EndSendFailed
 //	 ▼            Shutdown, Close                 EndClosed
-//	claimed: out of the list, its capacity free, its callback called once with no lock held
-//	 │
-//	 ▼            only with OnSettled: the key stays taken, late answers still count
-//	settling ───▶ every member has answered, its time is over, or the list is closed
+//	ended: removed from the list, then the callback runs with no lock held
 //	 │
 //	 ▼
-//	settled: the key is free, OnSettled's function is called once with the final tally
+//	settling (only with OnSettled): the key stays in use, and late responses still count
+//	 │
+//	 ▼
+//	retained (only with Retain, after a success): retries get the same outcome
 //
-// The claim decides. Of all who come to end a request one gets it; the others come too late and change nothing. So a
-// callback may add the same key again, unless others who have joined still wait. But an answer to the old entry that
-// is still on its way then counts for the new one: put the attempt number into the key.
+// The first event to claim a request ends it, and later ones change nothing. A late response to an ended entry would
+// count for a new entry with the same key, so do not reuse keys.
 //
-// While it is parked, a request can be reminded of ([Remind]), joined by others ([WaitingList.Join],
-// [OrJoin]), given more time ([WaitingList.Extend]) or another rule ([WaitingList.SetQuorum]).
+// A parked entry can have reminders ([Remind]), be joined ([WaitingList.Join], [OrJoin]), and get a new deadline
+// ([WaitingList.Extend]) or quorum ([WaitingList.SetQuorum]).
 //
-// Add before you send. An error of Add then means that this call has sent nothing: a first attempt was
-// certainly not sent. Once parked, a request that ends other than by [EndReached] or [EndCompleted] is
-// unknown: peers may have stored it. Outcome.End tells how it ended, not a search in Outcome.Err.
+// # Errors and retries
 //
-//	the error matches             it came from     what it says           who may retry
-//	ErrNotParked                  Add, Join, Wait  it has sent nothing    anyone, once the reason is gone
-//	the same, and the request     Add, Join, Wait  unknown: an earlier    who can tell duplicates apart
-//	was tried before, or it is                     call may have sent it  (idempotent, or a request id
-//	ErrDuplicateKey, ErrUnknownKey                                        that the state machine knows)
-//	ErrNotParked                  WatermarkList    the log may have it    the same
-//	ErrTimeout, ErrUnreachable,   an Outcome       unknown                the same
-//	ErrClosed, ErrSessionEnded,
-//	ErrTruncated, Fail's error,
-//	the context's or send's
+// Add before you send. An error that matches [ErrNotParked] then means that this call sent nothing, so a first attempt is
+// safe to retry. In every other case the result is unknown, and a retry must be idempotent:
+//
+//   - The request ended other than as [EndReached] or [EndCompleted]. Peers may have stored it.
+//   - It was itself a retry, or got [ErrDuplicateKey] or [ErrUnknownKey]. An earlier call may have sent it.
+//   - A WatermarkList rejected it, but its entry is already in the log.
+//
+// Switch on Outcome.End: Outcome.Err may wrap unrelated errors. [Tally.Cause] is the peer's error behind a lost quorum.
 //
 // # Concurrency
 //
-// All methods may be called by any number of goroutines, and by callbacks. A callback runs inside the call
-// that ended the request: in the Ack of a connection's reader, on the sweeper's timer, or in Close. No lock
-// of this package is held then. See [Options].Executor if callbacks block or take locks.
+// All methods are safe for concurrent use, and callbacks may call them. A callback runs inside the call that ended its
+// request: in Ack, in Close, or on the sweeper's timer. Set [Options].Executor if callbacks block or take locks.
 //
-// What happened before an Ack, Complete or Advance that counted happens before the callback. A call that
-// ends several requests claims all of them before it calls the first, so its callbacks cannot change whom
-// it ends. If a callback panics or exits its goroutine, the others of the same call still run first. Then
-// the panic or the exit goes on. [Options].OnPanic stops panics.
+// Whatever happened before an Ack, Complete or Advance that counted happens before the callback. An operation that ends
+// several requests claims all of them before it runs the first callback. If a callback panics or exits its goroutine, the
+// others still run, and then the panic or exit propagates. [Options].OnPanic recovers panics.
 //
 // # Costs
 //
-//	Add                     one clock reading, one hash, one lock; no allocation. If its
-//	                        deadline comes first, also a lock and two readings for the timer
-//	Ack, Complete, Fail     one hash, one lock; no allocation, no clock (OnEnd and Executor
-//	                        allocate for each end)
-//	AckBatch                the same for each key; no allocation up to 128 keys
-//	Wait                    as Add; on another clock than the system's, one allocation
-//	AckWith, Nack, Join,    the same, and a few allocations
-//	options but Timeout
-//	Advance, SetQuorum,     one lock, the members, and what it completes; Advance
-//	Ack of a watermark      and Ack allocate nothing under rules of up to 64 members
-//	a parked entry          about 80 bytes, 64 of which the garbage collector scans;
-//	                        after a peak up to three times as much
-//	a sweep                 at most each shard's lock, and what is due
-//	PeerDown, FailFunc,     everything parked
+//	Add, Wait, Join       one reading of the clock, one hash, one lock. The earliest
+//	                      deadline also arms the timer
+//	Ack, Nack, Complete   one hash, one lock. Ending an entry reads the clock only
+//	                      with OnEnd, Executor or Retain
+//	allocations           none for a request with a session, Note, Remind, OnSettled
+//	                      and OnEnd. One each for up to 3 payloads or nacks, building
+//	                      a quorum of up to 5 peers, a further session, and Retain
+//	Advance, Truncate     one lock, and the requests that end
+//	a sweep               amortized, what is due
+//	Session.End           the requests in the session
+//	PeerDown, FailFunc,   everything parked
 //	FailAll, All, Oldest
-//	Session.End             what the session holds
-//	an idle list            no goroutine; 35 KiB with 128 shards when new, and up to
-//	                        200 KiB after use; with one shard 1 and 2 KiB
-//	an idle WatermarkList   512 bytes when new, a few KiB after use
-//
-// An entry does not pay for what it does not use: sessions, reminders, settling, joiners, notes.
+//	a parked entry        about 100 bytes without options; memory is freed after a peak
+//	an idle WaitingList   about 50 KiB when new and up to 256 KiB after use; with one
+//	                      shard, 1 KiB and a few KiB
+//	an idle WatermarkList under 1 KiB when new, a few KiB after use
 //
 // # When not to use it
 //
-// It is not a durable queue: what is parked dies with the process, and nothing is redelivered or replayed.
-// It does not send, retry or elect. If a goroutine per request is cheap enough for you and one answer is
-// all there is to wait for, a channel does.
+// A list is not a durable queue: parked requests die with the process. It does not send, retry or elect. If you wait for a
+// single response and can afford a goroutine per request, a channel is enough.
 package waitlist

@@ -330,3 +330,8 @@ func TestErrUnreachable_KeepsNoPayloads(t *testing.T) {
 	require.NotErrorIs(t, kept, reason)
 	require.Equal(t, "waitlist: quorum is unreachable; peer 2: disk full", kept.Error())
 }
+
+func TestErrReached_StillMatchesATruncateBelowTheWatermark(t *testing.T) {
+	_, err := NewWatermarkList(5, Options{}).Truncate(5, nil)
+	require.Same(t, ErrReached, err)
+}

@@ -13,9 +13,9 @@ import (
 const (
 	DefaultShards = defaultShards
 	MaxShards     = maxShards
-	MoverPatience = drainLimit
+	DrainLimit    = drainLimit
 	NumEnds       = numEnds
-	Unmade        = uninitialized
+	Uninitialized = uninitialized
 )
 
 var (
@@ -44,8 +44,8 @@ func EntriesWithExtras[K comparable](l *WaitingList[K]) (n int) {
 	return n
 }
 
-// PlacesTaken returns how many places under the capacity are taken.
-func PlacesTaken[K comparable](l *WaitingList[K]) int64 { return l.engine.inUse.Load() }
+// CapacityInUse returns how much of the capacity is in use.
+func CapacityInUse[K comparable](l *WaitingList[K]) int64 { return l.engine.inUse.Load() }
 
 // AnyPeerDown tells whether a list remembers a peer that is down.
 func AnyPeerDown[K comparable](l *WaitingList[K]) bool { return l.engine.down.Load() != nil }
@@ -115,28 +115,6 @@ func TestDone_NotBeforeTheTimerIsStopped(t *testing.T) {
 	l.engine.closing.undrained.Store(1)
 	l.engine.shardsDrained(1)
 	<-l.Done()
-}
-
-// The timer has fired, and an Add has parked, when the list is closed. Neither arms the timer again.
-func TestDone_NobodyWhomCloseOvertakesArmsTheTimer(t *testing.T) {
-	clock := NewFakeClock(time.Unix(0, 0))
-	l := New[int](Options{Clock: clock})
-	require.NoError(t, l.Add(1, All(1), func(Outcome[int]) {}))
-	require.NoError(t, l.Close())
-	l.engine.timer.BeginSweep(l.engine.timer.Now(), true)
-	l.engine.timer.Arm(l.engine.timer.Now() + 1)
-	require.Zero(t, clock.Armed())
-}
-
-// Two Adds have found no timer armed. The one with the later deadline comes second, and does not put the timer off.
-func TestSweeper_TheLaterOfTwoDeadlinesArmsNothing(t *testing.T) {
-	clock := NewFakeClock(time.Unix(0, 0))
-	l := New[int](Options{Clock: clock})
-	now := l.engine.timer.Now()
-	l.engine.timer.Arm(now + 1)
-	l.engine.timer.Arm(now + 2)
-	next, _ := clock.Next()
-	require.EqualValues(t, 1, next)
 }
 
 func TestFakeClock_LetsGoOfTimersThatAreOver(t *testing.T) {

@@ -12,20 +12,20 @@ import (
 // [Roster] gives ids to peers that have names of another type.
 type PeerID uint64
 
-// Quorum is a rule that says which peers are enough. Build one with [Majority], [All], [AtLeast] or
-// [Weighted], and join rules with [AllOf] or [AtLeastOf]. [Answered] counts refusals as well as acks.
-// [External] is the rule that no peer decides.
+// Quorum says which peers are enough. Build one with [Majority], [All], [AtLeast] or
+// [Weighted], and join quorums with [AllOf] or [AtLeastOf]. [Answered] counts nacks as well as acks.
+// [External] is the quorum that no peer decides.
 //
-// A rule is a threshold tree: each leaf is a peer, and each node needs some number (or some weight) of
+// A quorum is a threshold tree: each leaf is a peer, and each node needs some number (or some weight) of
 // its children. That covers counted and weighted voting (Gifford 1979), joint consensus (Raft,
-// Ongaro 2014) and hierarchical quorums (Kumar 1991) with one evaluator. More answers never undo a
-// rule that is met.
+// Ongaro 2014) and hierarchical quorums (Kumar 1991) with one evaluator. More responses never undo a
+// quorum that is met.
 //
-// A mistake in a rule does not panic. The rule is invalid, [Quorum.Err] tells the reason, and lists
-// refuse it. The zero value is invalid.
+// A mistake in a quorum does not panic. The quorum is invalid, [Quorum.Err] returns the reason, and lists
+// reject it. The zero value is invalid.
 //
 // A Quorum never changes and keeps nothing of its caller's slices and maps. Any number of goroutines and
-// lists may share it. Building one sorts and allocates; a rule with parts does so when it is first used.
+// lists may share it. Building one allocates, once for a count of up to five peers; a quorum with parts does so when it is first used.
 // Later, using one of up to 64 members allocates nothing. Quorums cannot be compared with ==.
 type Quorum struct {
 	_    [0]func()       // two equal rules may be built apart, so == does not compile
@@ -33,13 +33,13 @@ type Quorum struct {
 	plan *plan           // nil if there is a rule; both are nil in the zero value
 }
 
-// Verdict is what the answers so far mean for a rule.
+// Verdict is what the responses so far mean for a quorum.
 type Verdict uint8
 
 const (
-	Undecided   Verdict = 1 + iota // more answers may still decide either way
+	Undecided   Verdict = 1 + iota // more responses may still decide either way
 	Reached                        // those that acked are enough
-	Unreachable                    // not enough, even if all that have not refused ack
+	Unreachable                    // not enough, even if all that have not nacked ack
 )
 
 // Majority is met by more than half of the peers. It is invalid if there are none, or one is repeated.
@@ -62,8 +62,8 @@ func AtLeast(n int, peers ...PeerID) Quorum {
 }
 
 // Weighted is met by peers that have at least need votes together (Gifford's weighted voting). A peer
-// with no votes decides nothing, but its answers are in the tally. Use that for remote replicas under a
-// local quorum. The rule is invalid if need is 0, or if all votes together are less than need or overflow
+// with no votes decides nothing, but its responses are in the tally. Use that for remote replicas under a
+// local quorum. The quorum is invalid if need is 0, or if all votes together are less than need or overflow
 // a uint64.
 func Weighted(need uint64, votes map[PeerID]uint64) Quorum {
 	members, weights := make([]uint64, len(votes)), make([]uint64, len(votes))
@@ -74,13 +74,13 @@ func Weighted(need uint64, votes map[PeerID]uint64) Quorum {
 }
 
 // AllOf is met when every part is. The old and the new membership as parts give Raft's joint consensus.
-// One majority for each data centre gives Cassandra's EACH_QUORUM. A peer may be in several parts, and its
-// answer counts in each. The rule is invalid if there are no parts, or if a part is invalid, [External] or
+// One majority for each data center gives Cassandra's EACH_QUORUM. A peer may be in several parts, and its
+// response counts in each. The quorum is invalid if there are no parts, or if a part is invalid, [External] or
 // [Answered].
 func AllOf(parts ...Quorum) Quorum { return AtLeastOf(len(parts), parts...) }
 
 // AtLeastOf is met when any n of the parts are. Use it for hierarchical quorums (Kumar), or for some of
-// several fault domains. A peer may be in several parts, and its answer counts in each. The rule is invalid
+// several fault domains. A peer may be in several parts, and its response counts in each. The quorum is invalid
 // if n is below 1 or more than there are parts. It is also invalid if a part is invalid, [External] or
 // [Answered], even if the others would be enough.
 func AtLeastOf(n int, parts ...Quorum) Quorum {
@@ -91,20 +91,20 @@ func AtLeastOf(n int, parts ...Quorum) Quorum {
 	return planned(threshold.Join(n, trees))
 }
 
-// Answered is met when the peers that have answered, either way, meet q: scatter and gather. It is never
+// Answered is met when the peers that have responded, either way, meet q: scatter and gather. It is never
 // [Unreachable], and its commit index is q's. It is invalid if q is invalid, external or answered itself,
-// and it cannot be part of another rule.
+// and it cannot be part of another quorum.
 func Answered(q Quorum) Quorum { return planned(threshold.Answered(q.tree())) }
 
-// External is the rule of a request that no peer decides: [WaitingList.Complete], [WaitingList.Fail]
-// and their kin do, or [WatermarkList.Advance]. It has no members, its verdict is always [Undecided],
-// and its commit index is 0. It cannot be part of another rule.
+// External is the quorum of a request that no peer decides: [WaitingList.Complete], [WaitingList.Fail]
+// and similar methods do, or [WatermarkList.Advance]. It has no members, its verdict is always [Undecided],
+// and its commit index is 0. It cannot be part of another quorum.
 func External() Quorum { return external }
 
 var external = built(threshold.External())
 
-// Err returns nil if the rule is sound. Otherwise the error matches [ErrInvalidQuorum] and says what is
-// wrong, and in which part. Rules that could never be met are not sound.
+// Err returns nil if the quorum is valid. Otherwise the error matches [ErrInvalidQuorum] and says what is
+// wrong, and in which part. Quorums that could never be met are not valid.
 func (q Quorum) Err() error {
 	if f := q.tree().Fault(); f != nil {
 		return faultError{f}
@@ -112,8 +112,8 @@ func (q Quorum) Err() error {
 	return nil
 }
 
-// Members returns the peers that the rule names, sorted and without repeats, members without a vote
-// included. The slice is the caller's. An external or invalid rule has none.
+// Members returns the peers that the quorum names, sorted and without repeats, members without a vote
+// included. The slice is the caller's. An external or invalid quorum has none.
 func (q Quorum) Members() []PeerID {
 	r, err := q.compiled()
 	if err != nil || r.External {
@@ -126,12 +126,12 @@ func (q Quorum) Members() []PeerID {
 	return members
 }
 
-// Verdict tells what the answers mean. It is [Reached] if the peers that acked are enough, and [Unreachable] if not
-// even all peers that have not refused would be enough. Else it is [Undecided]. Under [Answered] a refusal counts
+// Verdict tells what the responses mean. It is [Reached] if the peers that acked are enough, and [Unreachable] if not
+// even all peers that have not nacked would be enough. Else it is [Undecided]. Under [Answered] a nack counts
 // like an ack. A peer in both lists has acked. Repeats and peers that are not members change nothing. An invalid
-// rule is Unreachable, an external one Undecided.
+// quorum is Unreachable, an external one Undecided.
 //
-// Cost: a search for each answer, then one walk of the tree (one popcount for a counted rule) for each
+// Cost: a search for each response, then one walk of the tree (one popcount for a counted quorum) for each
 // list.
 func (q Quorum) Verdict(acked, refused []PeerID) Verdict {
 	r, err := q.compiled()
@@ -166,12 +166,12 @@ func enter(r *threshold.Rule, set []uint64, peers []PeerID) {
 	}
 }
 
-// CommittedIndex returns the largest index that is held by enough members for the rule. match returns the
+// CommittedIndex returns the largest index that is held by enough members for the quorum. match returns the
 // index up to which a member holds everything, or 0 for nothing. For a majority the result is the median, as
-// in Raft. It is 0 if the rule is invalid or external.
+// in Raft. It is 0 if the quorum is invalid or external.
 //
 // It calls match once for each member, in ascending order of id, and keeps it no longer than the call; a nil match
-// panics if the rule has members. Cost: one scan of the members for each distinct index above the result and at it;
+// panics if the quorum has members. Cost: one scan of the members for each distinct index above the result and at it;
 // beyond 64 members, a sort.
 func (q Quorum) CommittedIndex(match func(PeerID) uint64) uint64 {
 	r, err := q.compiled()
@@ -197,9 +197,9 @@ func (q Quorum) String() string { return q.tree().String() }
 // plan is a rule that is built when it is first used. A rule that is only a part of others is never built
 // itself, so deep nesting costs no more than the members.
 type plan struct {
-	tree *threshold.Tree // sound or not
+	tree *threshold.Tree // valid or not
 	once sync.Once
-	rule *threshold.Rule // written by once, which a sound tree passes
+	rule *threshold.Rule // written by once, which a valid tree passes
 }
 
 func planned(t *threshold.Tree) Quorum { return Quorum{plan: &plan{tree: t}} }

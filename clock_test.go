@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,6 +18,316 @@ import (
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
+
+// clockLog notes which timer fired and when.
+type clockLog struct {
+	clock *FakeClock
+	lines []string
+}
+
+func (l *clockLog) note(name string) func() {
+	return func() {
+		l.lines = append(l.lines, fmt.Sprint(name, "@", l.clock.Now().Sub(FakeStart)))
+	}
+}
+
+func newClockLog() (*FakeClock, *clockLog) {
+	clock := NewFakeClock(FakeStart)
+	return clock, &clockLog{clock: clock}
+}
+
+func TestFakeClock_FiresAtDueTimesAndInOrderOfArming(t *testing.T) {
+	clock, log := newClockLog()
+	first := clock.AfterFunc(2*time.Second, log.note("was first"))
+	clock.AfterFunc(3*time.Second, log.note("late"))
+	clock.AfterFunc(2*time.Second, log.note("second"))
+	clock.AfterFunc(time.Second, log.note("early"))
+	clock.AfterFunc(4*time.Second, log.note("not due"))
+	assert.True(t, first.Reset(2*time.Second)) // and goes to the end of its queue
+	require.NoError(t, CheckClock(clock))
+
+	clock.Advance(time.Second - 1)
+	assert.Empty(t, log.lines)
+	clock.Advance(3 * time.Second)
+	assert.Equal(t, []string{"early@1s", "second@2s", "was first@2s", "late@3s"}, log.lines)
+	assert.Equal(t, FakeStart.Add(4*time.Second-1), clock.Now())
+	assert.Equal(t, 1, clock.Armed())
+	require.NoError(t, CheckClock(clock))
+}
+
+func TestFakeClock_FiresAtTheDueTimeAndNotAfterIt(t *testing.T) {
+	clock, log := newClockLog()
+	clock.AfterFunc(time.Second, log.note("timer"))
+	clock.Advance(time.Second - 1)
+	assert.Empty(t, log.lines)
+	clock.Advance(1)
+	assert.Equal(t, []string{"timer@1s"}, log.lines)
+	clock.Advance(time.Hour)
+	assert.Len(t, log.lines, 1, "a timer fires once")
+}
+
+func TestFakeClock_RunsWhatIsArmedMeanwhile(t *testing.T) {
+	clock, log := newClockLog()
+	var again Timer
+	left := 3
+	again = clock.AfterFunc(time.Second, func() {
+		log.note("again")()
+		clock.AfterFunc(0, log.note("at once"))
+		clock.AfterFunc(-time.Hour, log.note("also at once"))
+		clock.AfterFunc(500*time.Millisecond, log.note("between"))
+		if left--; left > 0 {
+			assert.False(t, again.Reset(time.Second), "it fired, so it does not wait")
+		}
+	})
+	clock.Advance(3 * time.Second)
+	assert.Equal(t, []string{
+		"again@1s", "at once@1s", "also at once@1s", "between@1.5s",
+		"again@2s", "at once@2s", "also at once@2s", "between@2.5s",
+		"again@3s", "at once@3s", "also at once@3s",
+	}, log.lines)
+	assert.Equal(t, 1, clock.Armed(), "the last one between is beyond the target")
+}
+
+func TestFakeClock_DoesNotCallBeforeAfterFuncOrResetReturns(t *testing.T) {
+	clock, log := newClockLog()
+	timer := clock.AfterFunc(0, log.note("zero"))
+	clock.AfterFunc(-time.Second, log.note("negative"))
+	timer.Reset(-time.Second)
+	assert.Empty(t, log.lines)
+	assert.Equal(t, 2, clock.Armed())
+
+	clock.Advance(0)
+	assert.Equal(t, []string{"negative@0s", "zero@0s"}, log.lines)
+	clock.Advance(0)
+	assert.Len(t, log.lines, 2)
+
+	clock.AfterFunc(time.Second, func() {
+		inside := clock.AfterFunc(0, log.note("inside"))
+		before := len(log.lines)
+		inside.Reset(0)
+		clock.Advance(0)
+		assert.Len(t, log.lines, before)
+	})
+	clock.Advance(time.Second)
+	assert.Equal(t, "inside@1s", log.lines[len(log.lines)-1])
+}
+
+func TestFakeClock_HoldsNoLockWhileATimerRuns(t *testing.T) {
+	clock, log := newClockLog()
+	other := clock.AfterFunc(time.Hour, log.note("never"))
+	clock.AfterFunc(time.Second, func() {
+		assert.Equal(t, FakeStart.Add(time.Second), clock.Now())
+		assert.Equal(t, 1, clock.Armed())
+		assert.True(t, other.Reset(time.Minute))
+		assert.True(t, other.Stop())
+		clock.AfterFunc(time.Second, log.note("new"))
+		require.NoError(t, CheckClock(clock))
+	})
+	clock.Advance(2 * time.Second)
+	assert.Equal(t, []string{"new@2s"}, log.lines)
+}
+
+func TestFakeClock_AdvanceFromATimerOnlyMovesTheTarget(t *testing.T) {
+	clock, log := newClockLog()
+	clock.AfterFunc(time.Second, func() {
+		clock.Advance(10 * time.Second)
+		assert.Empty(t, log.lines, "the outer Advance runs what is due")
+		assert.Equal(t, FakeStart.Add(time.Second), clock.Now(), "now is the due time")
+	})
+	clock.AfterFunc(11*time.Second, log.note("due by the moved target"))
+	clock.AfterFunc(13*time.Second, log.note("not due"))
+	clock.Advance(2 * time.Second)
+	assert.Equal(t, []string{"due by the moved target@11s"}, log.lines)
+	assert.Equal(t, FakeStart.Add(12*time.Second), clock.Now(), "both are added")
+}
+
+func TestFakeClock_RefusesToGoBack(t *testing.T) {
+	clock, log := newClockLog()
+	clock.AfterFunc(time.Second, log.note("timer"))
+	assert.PanicsWithValue(t, "waitlist: FakeClock.Advance: negative duration -1ns", func() { clock.Advance(-1) })
+	assert.Equal(t, FakeStart, clock.Now())
+	clock.Advance(time.Second)
+	assert.Len(t, log.lines, 1)
+
+	clock.AfterFunc(time.Second, func() { clock.Advance(-time.Second) })
+	clock.AfterFunc(2*time.Second, log.note("later"))
+	assert.Panics(t, func() { clock.Advance(2 * time.Second) }, "the timer's panic goes on")
+	assert.Equal(t, []string{"timer@1s", "later@3s"}, log.lines)
+}
+
+// advanceFate is how a call of Advance ended.
+type advanceFate struct {
+	value  any // of its panic
+	exited bool
+}
+
+// advanceOutcome advances on a goroutine of its own.
+func advanceOutcome(clock *FakeClock, d time.Duration) (fate advanceFate) {
+	done := make(chan bool)
+	go func() {
+		defer close(done)
+		fate.exited = true
+		func() {
+			defer func() { fate.value = recover() }()
+			clock.Advance(d)
+		}()
+		fate.exited = false // not reached by a goroutine that exits
+	}()
+	<-done
+	return fate
+}
+
+func TestFakeClock_RunsTheRestAfterAPanicOrExit(t *testing.T) {
+	const (
+		panics = 'p' // with the number of the timer
+		exits  = 'x'
+	)
+	for _, test := range []struct {
+		timers string
+		want   advanceFate
+	}{
+		{"ccc", advanceFate{}},
+		{"pcc", advanceFate{value: 0}},
+		{"cpc", advanceFate{value: 1}},
+		{"ccp", advanceFate{value: 2}},
+		{"cpcpp", advanceFate{value: 1}},
+		{"xcc", advanceFate{exited: true}},
+		{"ccx", advanceFate{exited: true}},
+		{"xxcxx", advanceFate{exited: true}},
+		{"cpcxc", advanceFate{value: 1, exited: true}},
+		{"cxcpc", advanceFate{value: 3, exited: true}},
+		{"xpxpxpc", advanceFate{value: 1, exited: true}},
+		{"ppxxpp", advanceFate{value: 0, exited: true}},
+	} {
+		t.Run("timers="+test.timers, func(t *testing.T) {
+			clock, log := newClockLog()
+			var want []string
+			for i, kind := range test.timers {
+				due := time.Duration(i) * time.Second
+				name := fmt.Sprint(i)
+				want = append(want, fmt.Sprint(name, "@", due))
+				clock.AfterFunc(due, func() {
+					log.note(name)()
+					switch kind {
+					case panics:
+						panic(i)
+					case exits:
+						runtime.Goexit()
+					}
+				})
+			}
+			assert.Equal(t, test.want, advanceOutcome(clock, time.Minute))
+			assert.Equal(t, want, log.lines)
+			assert.Equal(t, FakeStart.Add(time.Minute), clock.Now(), "it arrives before the panic goes on")
+			require.NoError(t, CheckClock(clock))
+
+			clock.AfterFunc(time.Second, log.note("next"))
+			assert.Equal(t, advanceFate{}, advanceOutcome(clock, time.Second), "the clock still works")
+			assert.Equal(t, "next@1m1s", log.lines[len(log.lines)-1])
+		})
+	}
+}
+
+func TestFakeClock_RunsWhatAPanickingTimerArmed(t *testing.T) {
+	clock, log := newClockLog()
+	clock.AfterFunc(time.Second, func() {
+		clock.AfterFunc(0, log.note("armed"))
+		clock.Advance(time.Second)
+		panic("later")
+	})
+	assert.PanicsWithValue(t, "later", func() { clock.Advance(time.Second) })
+	assert.Equal(t, []string{"armed@1s"}, log.lines)
+	assert.Equal(t, FakeStart.Add(2*time.Second), clock.Now())
+}
+
+func TestFakeClock_StackDoesNotGrowWithPanics(t *testing.T) {
+	clock := NewFakeClock(FakeStart)
+	var depths []int
+	frames := make([]uintptr, 4096)
+	for range 1000 {
+		clock.AfterFunc(time.Second, func() {
+			depths = append(depths, runtime.Callers(0, frames))
+			panic("again")
+		})
+	}
+	assert.Panics(t, func() { clock.Advance(time.Second) })
+	require.Len(t, depths, 1000)
+	assert.Equal(t, depths[1], depths[999])
+}
+
+func TestFakeClock_StackGrowsByOneLevelPerExit(t *testing.T) {
+	clock := NewFakeClock(FakeStart)
+	var depths []int
+	frames := make([]uintptr, 4096)
+	for i := range 300 {
+		clock.AfterFunc(time.Second, func() {
+			depths = append(depths, runtime.Callers(0, frames))
+			if i%3 == 0 {
+				runtime.Goexit()
+			}
+		})
+	}
+	assert.Equal(t, advanceFate{exited: true}, advanceOutcome(clock, time.Second))
+	require.Len(t, depths, 300)
+	perExit := depths[3+1] - depths[1]
+	assert.Equal(t, depths[1]+99*perExit, depths[3*99+1])
+	assert.Less(t, perExit, 10)
+}
+
+func TestFakeClock_SaturatesAtTheEndOfTime(t *testing.T) {
+	for _, start := range []time.Time{FakeStart, {}, EndOfTime.Add(-time.Hour), time.Now()} {
+		clock := NewFakeClock(start)
+		var fired []time.Duration
+		clock.AfterFunc(math.MaxInt64, func() { fired = append(fired, clock.Now().Sub(start)) })
+		last := start
+		for range 3 {
+			clock.Advance(math.MaxInt64)
+			assert.False(t, clock.Now().Before(last), "from %v: went back to %v", last, clock.Now())
+			last = clock.Now()
+			require.NoError(t, CheckClock(clock))
+		}
+		if start.Before(EndOfTime.Add(-math.MaxInt64)) {
+			assert.Equal(t, []time.Duration{math.MaxInt64}, fired)
+		} else {
+			assert.Empty(t, fired, "due after the end of time")
+			assert.True(t, clock.Now().Equal(EndOfTime))
+		}
+	}
+}
+
+func TestFakeClock_DoesNotSpinAtTheEndOfTime(t *testing.T) {
+	clock := NewFakeClock(EndOfTime.Add(-3 * time.Second))
+	fired := 0
+	var again Timer
+	again = clock.AfterFunc(time.Second, func() { fired++; again.Reset(time.Second) })
+	clock.Advance(time.Hour)
+	clock.Advance(time.Hour)
+	assert.Equal(t, 2, fired)
+	assert.Equal(t, 1, clock.Armed())
+	assert.True(t, again.Stop())
+}
+
+func TestFakeClock_ZeroValueStandsAtTheZeroTime(t *testing.T) {
+	var clock FakeClock
+	fired := false
+	clock.AfterFunc(time.Second, func() { fired = true })
+	clock.Advance(time.Second)
+	assert.True(t, fired)
+	assert.Equal(t, time.Time{}.Add(time.Second), clock.Now())
+}
+
+func TestFakeClock_StaysFastWithManyTimers(t *testing.T) {
+	clock := NewFakeClock(FakeStart)
+	random := rand.New(rand.NewPCG(1, 2))
+	var fired []time.Time
+	for range 10_000 {
+		clock.AfterFunc(time.Duration(random.Int64N(1e9)), func() { fired = append(fired, clock.Now()) })
+	}
+	require.NoError(t, CheckClock(clock))
+	clock.Advance(time.Second)
+	assert.Len(t, fired, 10_000)
+	assert.True(t, slices.IsSortedFunc(fired, time.Time.Compare))
+}
 
 func TestFakeClock_AdvanceFromAnotherGoroutineDoesNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

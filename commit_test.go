@@ -115,7 +115,7 @@ func TestCaptiveMover_CallsItsOwnAndOneBatchMore(t *testing.T) {
 			const last = 5000
 			var link Callback[int]
 			link = func(out Outcome[int]) {
-				if calls == own+MoverPatience {
+				if calls == own+DrainLimit {
 					<-gate // on the mover's goroutine this would be for ever
 				}
 				calls++
@@ -133,7 +133,7 @@ func TestCaptiveMover_CallsItsOwnAndOneBatchMore(t *testing.T) {
 			}()
 			synctest.Wait()
 			require.True(t, back, "held by completions that are not its own")
-			require.Equal(t, own+MoverPatience, calls)
+			require.Equal(t, own+DrainLimit, calls)
 			require.Equal(t, own, w.Stats().Running, "the goroutine of the list has begun the next")
 
 			require.NoError(t, w.Close())
@@ -141,7 +141,7 @@ func TestCaptiveMover_CallsItsOwnAndOneBatchMore(t *testing.T) {
 			require.False(t, IsClosed(w.Done()), "the goroutine of the list is at work")
 			close(gate)
 			<-w.Done()
-			require.Equal(t, own+MoverPatience+own, calls, "what came after Close was refused")
+			require.Equal(t, own+DrainLimit+own, calls, "what came after Close was refused")
 			AuditMarks(t, w)
 		})
 	}
@@ -151,7 +151,7 @@ func TestCaptiveMover_CallsItsOwnAndOneBatchMore(t *testing.T) {
 func TestCaptiveMover_MovesAgainBeforeOthersTakeWhatItHasPassedOn(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	w := NewWatermarkList[int](0, Unswept)
-	const many = 3 * MoverPatience
+	const many = 3 * DrainLimit
 	var outs Outcomes[int]
 	ParkAt(t, w, func(out Outcome[int]) { outs.Note(out); w.Advance(many) }, 1)
 	for index := range many {
@@ -187,8 +187,8 @@ func TestCaptiveMover_ThreeReadersWithSlowCallbacksAreHeldForOneBatch(t *testing
 		}
 		readers.Wait()
 		held := slices.Max(longest[:])
-		require.LessOrEqual(t, held, (MoverPatience+3)*slow)
-		require.Greater(t, held, MoverPatience*slow/2, "one of them has drained")
+		require.LessOrEqual(t, held, (DrainLimit+3)*slow)
+		require.Greater(t, held, DrainLimit*slow/2, "one of them has drained")
 		require.Less(t, called.Load(), next.Load(), "there is a backlog")
 		require.NoError(t, w.Close())
 		<-w.Done()
@@ -201,7 +201,7 @@ func TestCaptiveMover_ThreeReadersWithSlowCallbacksAreHeldForOneBatch(t *testing
 // A callback exits the goroutine of the list while a mover claims many Waits. The mover then finds a long backlog of others,
 // and nobody who is calling it: whoever comes next is on its way.
 func TestCaptiveMover_IsNotHeldForABacklogWhenACallbackExits(t *testing.T) {
-	const many, chain = 2000, MoverPatience + 10
+	const many, chain = 2000, DrainLimit + 10
 	for range 5 {
 		w := NewWatermarkList[int](0, Unswept)
 		var moving atomic.Bool
@@ -242,7 +242,7 @@ func TestCaptiveMover_IsNotHeldForABacklogWhenACallbackExits(t *testing.T) {
 		<-back
 		waits.Wait()
 		AwaitCalls(w)
-		require.LessOrEqual(t, held, MoverPatience)
+		require.LessOrEqual(t, held, DrainLimit)
 		AuditMarks(t, w)
 	}
 }
@@ -450,4 +450,37 @@ func TestPanic_ManyInARowWithOnPanicDoNotGrowTheStack(t *testing.T) {
 	AwaitCalls(w)
 	assert.Equal(t, 2000, told)
 	assert.LessOrEqual(t, len(depths), 2, "frames of the mover and of the goroutine: %v", depths)
+}
+
+func TestOrder_TwoGoroutinesThatAdvanceByOneNeverOvertake(t *testing.T) {
+	const n = 20_000
+	for range Rounds(60) {
+		w := NewWatermarkList(0, Unswept)
+		var next, last, misplaced atomic.Int64
+		done := func(out Outcome[int]) {
+			if last.Swap(int64(out.Key)) != int64(out.Key-1) {
+				misplaced.Add(1)
+			}
+			if out.Key%500 == 0 {
+				runtime.Gosched() // so that they also interleave on one core
+			}
+		}
+		for index := range n {
+			if err := w.Add(index+1, done); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var movers sync.WaitGroup
+		for range 2 {
+			movers.Go(func() {
+				for to := next.Add(1); to <= n; to = next.Add(1) {
+					w.Advance(int(to))
+				}
+			})
+		}
+		movers.Wait()
+		AwaitCalls(w)
+		require.Zero(t, misplaced.Load())
+		require.EqualValues(t, n, last.Load())
+	}
 }

@@ -1,0 +1,67 @@
+package peermap
+
+import (
+	"errors"
+	"maps"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestDown_AgreesWithAMapAndKeepsSnapshots(t *testing.T) {
+	rng, members := rand.New(rand.NewPCG(1, 1)), []uint64{0, 3, 4, 9, 20, 29, 77}
+	var d *Down
+	model := map[uint64]error{}
+	for range 1000 {
+		snapshot, want := d, maps.Clone(model)
+		peer := rng.Uint64N(30)
+		if delete(model, peer); rng.IntN(2) == 0 {
+			model[peer] = errors.New("down")
+		}
+		d = d.With(peer, model[peer])
+		require.True(t, model[peer] == d.Reason(peer))
+
+		got := map[uint64]error{}
+		snapshot.Each(func(peer uint64, reason error) { got[peer] = reason })
+		require.True(t, maps.Equal(want, got))
+
+		var among, wantAmong []int
+		d.Among(members, func(i int, _ error) { among = append(among, i) })
+		for i, peer := range members {
+			if model[peer] != nil {
+				wantAmong = append(wantAmong, i)
+			}
+		}
+		require.Equal(t, wantAmong, among)
+	}
+}
+
+func TestTotals_AgreeWithAMap(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 1))
+	peers := make([]uint64, 70) // the first is 0
+	for i := range peers[1:] {
+		peers[i+1] = rng.Uint64()
+	}
+	var totals Totals
+	model := map[uint64][2]uint64{}
+	for range 3000 {
+		peer := peers[rng.IntN(len(peers))]
+		switch c, known := model[peer]; rng.IntN(4) {
+		case 0:
+			totals.Remove(peer)
+			delete(model, peer)
+		case 1:
+			if totals.Response(peer); known {
+				model[peer] = [2]uint64{c[0], c[1] + 1}
+			}
+		default:
+			totals.Request(peer)
+			model[peer] = [2]uint64{c[0] + 1, c[1]}
+		}
+		got := map[uint64][2]uint64{}
+		totals.Each(func(peer, requests, responses uint64) { got[peer] = [2]uint64{requests, responses} })
+		require.True(t, maps.Equal(model, got))
+		require.Equal(t, len(model), totals.used)
+	}
+}
