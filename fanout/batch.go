@@ -85,8 +85,6 @@ func (b *batch[P]) invoke(ctx context.Context, i int) ([]int, error) {
 	return p.value, b.rpc(ctx, p.name, p.value)
 }
 
-func (b *batch[P]) accept(i int) { b.count(i, succeeded, nil, 0) }
-
 func (b *batch[P]) judgeLocked(i int) (done bool, err *Error) {
 	ok := b.peers[i].status == succeeded
 	for _, index := range b.itemsOf(i) {

@@ -79,23 +79,13 @@ func Call[P comparable, T any](ctx context.Context, g *Group[P], peers []P,
 // call is the policy of a Call.
 type call[P comparable, T any] struct {
 	flight[P, T]
-	rpc       func(context.Context, P) (T, error)
-	quorum    waitlist.Quorum
-	hedge     time.Duration
-	agreement *agreement[T] // nil without Equal
+	rpc    func(context.Context, P) (T, error)
+	quorum waitlist.Quorum
+	hedge  time.Duration
 
 	// Guarded by mu.
 	ballot     ballot
 	hedgeTimer waitlist.Timer
-}
-
-// agreement sorts values into factions of equal ones. Successes take turns from comparing to being counted, so Equal
-// never reads a value that a successful call has returned. Failures and deadlines do not wait for a turn.
-type agreement[T any] struct {
-	equal   func(a, b T) bool
-	turn    chan struct{}
-	values  []T // one of each faction
-	faction int // of the value whose turn it is
 }
 
 func (c *call[P, T]) send(peers []P, need int) *Error {
@@ -179,22 +169,6 @@ func (c *call[P, T]) findMembers(rule *threshold.Rule) *Error {
 
 func (c *call[P, T]) invoke(ctx context.Context, i int) (T, error) {
 	return c.rpc(ctx, c.peers[i].name)
-}
-
-func (c *call[P, T]) accept(i int) {
-	if a := c.agreement; a != nil {
-		a.turn <- struct{}{}
-		defer func() { <-a.turn }()
-		if !c.undecided() {
-			return
-		}
-		value := c.peers[i].value
-		a.faction = slices.IndexFunc(a.values, func(other T) bool { return a.equal(other, value) })
-		if a.faction < 0 {
-			a.faction, a.values = len(a.values), append(a.values, value)
-		}
-	}
-	c.count(i, succeeded, nil, 0)
 }
 
 func (c *call[P, T]) judgeLocked(i int) (done bool, err *Error) {

@@ -50,8 +50,20 @@ func (c *rpcContext) Deadline() (time.Time, bool) {
 	return c.scope.deadline, !c.scope.deadline.IsZero()
 }
 func (c *rpcContext) Done() <-chan struct{} { return c.get().Done() }
-func (c *rpcContext) Err() error            { return c.get().Err() }
 func (c *rpcContext) Value(key any) any     { return c.get().Value(key) }
+
+func (c *rpcContext) Err() error {
+	c.mu.Lock()
+	built, canceled := c.inner != nil, c.cause != nil
+	c.mu.Unlock()
+	switch {
+	case !built && canceled:
+		return context.Canceled
+	case !built && !c.scope.expired():
+		return nil
+	}
+	return c.get().Err()
+}
 
 // String keeps fmt from reading the fields without the lock.
 func (c *rpcContext) String() string { return "fanout.rpcContext" }

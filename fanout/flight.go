@@ -1,22 +1,20 @@
 package fanout
 
 import (
-	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/threshold"
 )
 
 // flight is the life of one Call or Batch, and the owner of its entry in the list. It goes through these steps:
 //
-//	start    the caller parks the entry and starts the RPCs
-//	decide   a response or ctx gives the verdict; later responses do not count
+//	start    the caller parks the entry and starts the RPCs (start.go)
+//	decide   a response (rpc.go) or ctx gives the verdict; later responses do not count
 //	commit   the caller, once woken, asks the list to end the entry that way
-//	Ended    the list has ended the entry; the caller returns, and running RPCs become stragglers
+//	Ended    the list has ended the entry; the caller returns, and running RPCs become stragglers (end.go)
 //	settle   the last RPC has returned too; the entry is removed, and Settled runs
 //
 // The list has the last word: if a timeout, FailAll or Close comes before commit, that is the result. The caller commits
@@ -30,6 +28,7 @@ type flight[P comparable, T any] struct {
 	classify     func(error) waitlist.Class
 	settled      func([]Reply[P, T], error)
 	cancelUnused bool
+	agreement    *agreement[T] // nil without Equal
 	key          uint64
 	timeoutAt    time.Time // on the group's clock
 	scope        scope
@@ -55,8 +54,6 @@ const (
 type policy[T any] interface {
 	// invoke makes the RPC to a peer.
 	invoke(ctx context.Context, peer int) (T, error)
-	// accept passes the success of a peer to flight.count, after any user code that has to see it first.
-	accept(peer int)
 	// judgeLocked takes in the new status of a peer, and reports whether that decides the call, and how.
 	judgeLocked(peer int) (done bool, err *Error)
 	// startedLocked is called when the entry has been parked.
@@ -89,12 +86,6 @@ type peer[P comparable, T any] struct {
 	ctx rpcContext
 }
 
-// straggles reports whether the peer of a flight that has ended has a straggler. An RPC whose result was counted is none,
-// even if its goroutine is still running: that would make a healthy peer busy for the caller's next call.
-func (p *peer[P, T]) straggles() bool {
-	return p.rpc == running && (p.status == pending || p.status == unavailable)
-}
-
 type rpcState uint8
 
 const (
@@ -113,88 +104,6 @@ const (
 	unavailable        // down or busy
 	excused            // its RPC failed after being canceled as unused
 )
-
-// skipUnavailable fails the peers that are down or busy. It returns an error if they alone decide the call. The flight is
-// not shared yet, so it needs no lock.
-func (f *flight[P, T]) skipUnavailable() (rejection *Error) {
-	for i := range f.peers {
-		reason := f.group.skipReason(f.peers[i].id)
-		if reason == nil {
-			continue
-		}
-		f.setStatusLocked(i, unavailable, reason)
-		if rejection != nil {
-			continue
-		}
-		if done, err := f.policy.judgeLocked(i); done {
-			rejection = cmp.Or(err, unreachable(reason)) // under Answered, failures meet the quorum
-		}
-	}
-	if rejection != nil {
-		rejection.peers = f.peerErrorsLocked()
-	}
-	return rejection
-}
-
-// admit returns an error if ctx has ended or the group is closed.
-func (f *flight[P, T]) admit() *Error {
-	if err := canceled(f.scope.caller); err != nil {
-		return err
-	}
-	if f.group.engine.Closed() {
-		return newError(0, waitlist.ErrClosed)
-	}
-	return nil
-}
-
-// start parks the entry and calls the peers that are neither skipped nor spare. spare has the latter as members of rule.
-func (f *flight[P, T]) start(rule *threshold.Rule, spare set) *Error {
-	if f.cancelUnused {
-		if deadline, ok := f.scope.caller.Deadline(); ok {
-			f.scope.deadline = deadline
-		}
-	}
-	if err := f.park(rule, spare); err != nil {
-		return newError(0, err)
-	}
-	for i := range f.peers {
-		p := &f.peers[i]
-		if reason := f.group.engine.Down(p.id); reason != nil { // PeerDown may have scanned the list too early
-			f.count(i, unavailable, reason, 0)
-		}
-		if p.first {
-			go f.run(i)
-		}
-	}
-	return nil
-}
-
-func (f *flight[P, T]) park(rule *threshold.Rule, spare set) error {
-	g := f.group
-	f.key, f.wake = g.lastKey.Add(1), make(chan struct{}, 1)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	since, err := g.engine.Park(f.key, rule, spare, f)
-	if err != nil {
-		return err
-	}
-	f.timeoutAt = since.Add(g.timeout)
-	if g.realTime && g.timeout != waitlist.Forever && (f.scope.deadline.IsZero() || f.timeoutAt.Before(f.scope.deadline)) {
-		f.scope.deadline = f.timeoutAt
-	}
-	f.policy.startedLocked()
-	for i := range f.peers {
-		p := &f.peers[i]
-		p.ctx.scope = &f.scope
-		if p.status == unavailable {
-			g.engine.Record(f.key, p.id, p.failure)
-		} else if !p.spare {
-			p.first, p.rpc = true, running
-			f.running++
-		}
-	}
-	return nil
-}
 
 // wait blocks the caller until the flight has ended.
 func (f *flight[P, T]) wait() error {
@@ -247,12 +156,10 @@ func (f *flight[P, T]) checkDeadlines() (over bool) {
 func (f *flight[P, T]) timedOut() bool  { return !f.group.clock.Now().Before(f.timeoutAt) }
 func (f *flight[P, T]) undecided() bool { return f.phase.Load() == undecided }
 
-// count sets the status of a pending peer, and reports whether that decided the call.
-func (f *flight[P, T]) count(i int, s status, failure error, class waitlist.Class) (done bool) {
-	f.mu.Lock()
+// countLocked sets the status of a pending peer. If that decides the call it reports true, and the caller has to be woken.
+func (f *flight[P, T]) countLocked(i int, s status, failure error, class waitlist.Class) (done bool) {
 	p := &f.peers[i]
 	if !f.undecided() || p.status != pending {
-		f.mu.Unlock()
 		return false
 	}
 	p.class = class
@@ -271,11 +178,14 @@ func (f *flight[P, T]) count(i int, s status, failure error, class waitlist.Clas
 		f.decider = p.id
 		f.phase.Store(decided)
 	}
-	f.mu.Unlock()
-	if done {
-		f.wakeCaller()
-	}
 	return done
+}
+
+// countDown fails a peer that has gone down, and reports whether that decided the call.
+func (f *flight[P, T]) countDown(i int, reason error) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.countLocked(i, unavailable, reason, 0)
 }
 
 func (f *flight[P, T]) setStatusLocked(i int, s status, failure error) {
@@ -306,117 +216,10 @@ func (f *flight[P, T]) commit() {
 // PeerDown implements seam.Owner.
 func (f *flight[P, T]) PeerDown(id uint64, reason error) bool {
 	for i := range f.peers {
-		if f.peers[i].id == id && f.count(i, unavailable, reason, 0) {
+		if f.peers[i].id == id && f.countDown(i, reason) {
 			f.commit()
 			return true
 		}
 	}
 	return false
-}
-
-// Ended implements seam.Owner.
-func (f *flight[P, T]) Ended(end uint8, err error) {
-	f.group.engine.Hold() // until settle; the list cannot be done while it calls an owner
-	defer f.wakeCaller()
-	if idle := f.conclude(waitlist.End(end), err); idle {
-		f.removeEntry()
-		if f.settled != nil {
-			go f.settle() // it may block
-		} else {
-			f.settle()
-		}
-	}
-}
-
-// conclude fixes the result, and reports whether all RPCs have returned.
-func (f *flight[P, T]) conclude(end waitlist.End, err error) (idle bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	defer f.phase.Store(ended)
-	if end == waitlist.EndCompleted { // by Complete, which has no replies to offer
-		err = waitlist.ErrNoReason
-	}
-	if err != nil {
-		f.err = newError(end, err)
-	}
-	if f.err != nil {
-		f.err.peers = f.peerErrorsLocked()
-	}
-	for i := range f.peers {
-		if p := &f.peers[i]; p.straggles() {
-			f.group.stragglers.add(p.id, +1)
-		}
-	}
-	switch {
-	case end == waitlist.EndTimedOut:
-		f.cancelAllLocked(context.DeadlineExceeded)
-	case end == waitlist.EndClosed:
-		f.cancelAllLocked(waitlist.ErrClosed)
-	case f.cancelUnused:
-		f.cancelAllLocked(context.Canceled)
-	}
-	f.policy.endedLocked()
-	return f.running == 0
-}
-
-// Settled implements seam.Owner. If there are stragglers, their Timeout has come or the list was closed.
-func (f *flight[P, T]) Settled() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	switch {
-	case f.running == 0:
-	case f.timedOut():
-		f.cancelAllLocked(context.DeadlineExceeded)
-	default:
-		f.cancelAllLocked(waitlist.ErrClosed)
-	}
-}
-
-// cancelAllLocked cancels the running RPCs. If their deadline has passed it leaves that to the timer, so that their
-// contexts report DeadlineExceeded rather than Canceled.
-func (f *flight[P, T]) cancelAllLocked(cause error) {
-	if f.running == 0 || f.scope.expired() {
-		return
-	}
-	for i := range f.peers {
-		if p := &f.peers[i]; p.rpc == running {
-			p.ctx.cancel(cause)
-		}
-	}
-}
-
-// removeEntry comes before Settled, so that Settled may call Shutdown.
-func (f *flight[P, T]) removeEntry() {
-	f.scope.close()
-	f.group.engine.Settle(f.key)
-}
-
-func (f *flight[P, T]) settle() {
-	if f.settled == nil {
-		f.group.engine.Release()
-		return
-	}
-	var a abort
-	defer func() {
-		if !a.crashing { // or main, waiting for Done, might exit before the panic is printed
-			f.group.engine.Release()
-		}
-	}()
-	f.group.protect(f.key, &a, func() { f.settled(f.allReplies(), f.err.orNil()) })
-}
-
-// settleUnsent completes a call that has sent nothing, and returns its error. err is nil for an empty batch.
-func (f *flight[P, T]) settleUnsent(err *Error) error {
-	g := f.group
-	if err != nil {
-		err.End = 0
-		g.engine.CountRejection()
-	}
-	if f.settled != nil {
-		if g.engine.Hold() {
-			defer g.engine.Release()
-		}
-		g.protect(f.key, new(abort), func() { f.settled(nil, err.orNil()) })
-	}
-	return err.orNil()
 }

@@ -10,7 +10,10 @@ import (
 // attempt is the state of an RPC's goroutine that must survive a panic or an exit.
 type attempt struct {
 	abort
-	returned bool // the rpc function has
+	returned bool   // rpc did not panic or exit
+	hasTurn  bool   // in the flight's agreement
+	status   status // what to count; pending if the response came too late
+	class    waitlist.Class
 }
 
 // run is the goroutine of one RPC. Keep the frames on the path of a success small: growing a new goroutine's stack
@@ -22,12 +25,12 @@ func (f *flight[P, T]) run(i int) {
 		p := &f.peers[i]
 		p.value, p.err = f.policy.invoke(&p.ctx, i)
 		a.returned = true
-		f.respond(i)
+		f.assess(i, &a)
 	})
 }
 
-// respond counts what an RPC has returned.
-func (f *flight[P, T]) respond(i int) {
+// assess works out what the result of an RPC counts as. It runs user code.
+func (f *flight[P, T]) assess(i int, a *attempt) {
 	p := &f.peers[i]
 	cause := p.ctx.cancel(context.Canceled)
 	if f.group.trackPeers && !f.isTimeout(p.err) {
@@ -36,16 +39,21 @@ func (f *flight[P, T]) respond(i int) {
 	switch {
 	case !f.undecided():
 	case p.err == nil && f.scope.caller.Err() == nil:
-		f.policy.accept(i)
+		if f.agreement != nil {
+			f.agreement.takeTurn()
+			if a.hasTurn = true; f.undecided() {
+				f.agreement.place(p.value)
+			}
+		}
+		a.status = succeeded
 	case f.checkDeadlines():
 	case cause != nil:
-		f.count(i, excused, nil, 0)
+		a.status = excused
 	default:
-		var class waitlist.Class
 		if f.classify != nil {
-			class = f.classify(p.err)
+			a.class = f.classify(p.err)
 		}
-		f.count(i, failed, p.err, class)
+		a.status = failed
 	}
 }
 
@@ -55,31 +63,41 @@ func (f *flight[P, T]) isTimeout(err error) bool {
 	return err != nil && (f.scope.expired() || f.timedOut() || errors.Is(err, context.DeadlineExceeded))
 }
 
-// finish is the last step of an RPC's goroutine.
+// finish counts the result of an RPC, and settles the flight after its last straggler.
 func (f *flight[P, T]) finish(i int, a *attempt) {
 	if a.crashing {
 		return // the caller must not go on as if the panic had been handled
 	}
 	p := &f.peers[i]
+	failure := p.err
 	if a.err != nil {
-		if !a.returned {
+		if failure = a.err; !a.returned {
 			p.err = a.err
 			p.ctx.cancel(context.Canceled)
 		}
 		if f.undecided() && !f.checkDeadlines() {
-			f.count(i, failed, a.err, 0)
+			a.status = failed
 		}
 	}
+
+	// One critical section, or the RPC that decides a call could be taken for its straggler.
 	f.mu.Lock()
-	over := f.phase.Load() == ended
-	if over && p.straggles() {
-		f.group.stragglers.add(p.id, -1)
-	}
 	p.rpc = returned
 	f.running--
-	last := over && f.running == 0
+	done := a.status != pending && f.countLocked(i, a.status, failure, a.class)
+	straggler, last := f.phase.Load() == ended, f.running == 0
+	if straggler {
+		f.group.stragglers.add(p.id, -1)
+	}
 	f.mu.Unlock()
-	if last {
+
+	if a.hasTurn {
+		f.agreement.endTurn()
+	}
+	if done {
+		f.wakeCaller()
+	}
+	if straggler && last {
 		f.removeEntry()
 		f.settle()
 	}

@@ -1,0 +1,114 @@
+package fanout
+
+import (
+	"context"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+// Ended implements seam.Owner.
+func (f *flight[P, T]) Ended(end uint8, err error) {
+	f.group.engine.Hold() // until settle; the list cannot be done while it calls an owner
+	defer f.wakeCaller()
+	if idle := f.conclude(waitlist.End(end), err); idle {
+		f.removeEntry()
+		if f.settled != nil {
+			go f.settle() // it may block
+		} else {
+			f.settle()
+		}
+	}
+}
+
+// conclude fixes the result, and reports whether all RPCs have returned.
+func (f *flight[P, T]) conclude(end waitlist.End, err error) (idle bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	defer f.phase.Store(ended)
+	if end == waitlist.EndCompleted { // by Complete, which has no replies to offer
+		err = waitlist.ErrNoReason
+	}
+	if err != nil {
+		f.err = newError(end, err)
+	}
+	if f.err != nil {
+		f.err.peers = f.peerErrorsLocked()
+	}
+	for i := range f.peers {
+		if p := &f.peers[i]; p.rpc == running {
+			f.group.stragglers.add(p.id, +1)
+		}
+	}
+	switch {
+	case end == waitlist.EndTimedOut:
+		f.cancelAllLocked(context.DeadlineExceeded)
+	case end == waitlist.EndClosed:
+		f.cancelAllLocked(waitlist.ErrClosed)
+	case f.cancelUnused:
+		f.cancelAllLocked(context.Canceled)
+	}
+	f.policy.endedLocked()
+	return f.running == 0
+}
+
+// Settled implements seam.Owner. If there are stragglers, their Timeout has come or the list was closed.
+func (f *flight[P, T]) Settled() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	switch {
+	case f.running == 0:
+	case f.timedOut():
+		f.cancelAllLocked(context.DeadlineExceeded)
+	default:
+		f.cancelAllLocked(waitlist.ErrClosed)
+	}
+}
+
+// cancelAllLocked cancels the running RPCs. If their deadline has passed it leaves that to the timer, so that their
+// contexts report DeadlineExceeded rather than Canceled.
+func (f *flight[P, T]) cancelAllLocked(cause error) {
+	if f.running == 0 || f.scope.expired() {
+		return
+	}
+	for i := range f.peers {
+		if p := &f.peers[i]; p.rpc == running {
+			p.ctx.cancel(cause)
+		}
+	}
+}
+
+// removeEntry comes before Settled, so that Settled may call Shutdown.
+func (f *flight[P, T]) removeEntry() {
+	f.scope.close()
+	f.group.engine.Settle(f.key)
+}
+
+func (f *flight[P, T]) settle() {
+	if f.settled == nil {
+		f.group.engine.Release()
+		return
+	}
+	var a abort
+	defer func() {
+		if !a.crashing { // or main, waiting for Done, might exit before the panic is printed
+			f.group.engine.Release()
+		}
+	}()
+	f.group.protect(f.key, &a, func() { f.settled(f.allReplies(), f.err.orNil()) })
+}
+
+// settleUnsent completes a call that has sent nothing, and returns its error. err is nil for an empty batch.
+func (f *flight[P, T]) settleUnsent(err *Error) error {
+	g := f.group
+	if err != nil {
+		err.End = 0
+		g.engine.CountRejection()
+	}
+	if f.settled != nil {
+		if g.engine.Hold() {
+			defer g.engine.Release()
+		}
+		g.protect(f.key, new(abort), func() { f.settled(nil, err.orNil()) })
+	}
+	return err.orNil()
+}
