@@ -86,3 +86,8 @@ func TestGoexit(t *testing.T) {
 		assert.Equal(t, []int{0}, p.all[0].Value)
 	})
 }
+
+func TestGoexit_InOnPanicStillFailsThePeer(t *testing.T) {
+	g := fanout.New[string](fanout.Config{Options: waitlist.Options{OnPanic: func(_, _ any, _ []byte) { runtime.Goexit() }}})
+	assert.ErrorContains(t, sabotage(g, "Equal", explode), "panic: boom")
+}
