@@ -1,0 +1,37 @@
+package waitlistprom_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/contrib/waitlistprom"
+	"github.com/waitlist-go/waitlist/fanout"
+)
+
+func TestFanout_PeersHaveTheirGroupsNamesByDefault(t *testing.T) {
+	call := func(m *waitlistprom.Metrics, group, peer string) scrape {
+		g := fanout.New[string](fanout.Config{Options: m.Instrument(waitlist.Options{Name: group, TrackPeers: true})})
+		waitlistprom.Watch(m, g.List())
+		rpc := func(context.Context, string) (int, error) { return 0, nil }
+		_, err := fanout.Call(t.Context(), g, []string{peer}, rpc, fanout.Options[string, int]{})
+		require.NoError(t, err)
+		require.NoError(t, g.List().Shutdown(t.Context()))
+		<-g.List().Done()
+		return scrapeText(t, registry(t, m))
+	}
+	m := waitlistprom.New(waitlistprom.Options{})
+	for group, peer := range map[string]string{"reads": "fra", "writes": "ams"} { // each has id 1
+		s := call(m, group, peer)
+		require.Equal(t, 1.0, s.value("waitlist_peer_responses_total", "list", group, "peer", peer))
+		require.Equal(t, 1.0, s.value("waitlist_peer_decided_total", "list", group, "peer", peer, "end", "reached"))
+	}
+	s := call(m, "reads", "lon")
+	require.Equal(t, 1.0, s.value("waitlist_peer_responses_total", "peer", "lon"))
+	require.Equal(t, 1.0, s.value("waitlist_peer_decided_total", "peer", "1", "end", "reached"), "an id rather than another group's name")
+
+	m = waitlistprom.New(waitlistprom.Options{PeerName: func(waitlist.PeerID) string { return "zone-a" }})
+	require.Equal(t, []string{"zone-a"}, call(m, "reads", "fra").values("waitlist_peer_decided_total", "peer"))
+}
