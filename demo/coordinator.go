@@ -55,7 +55,7 @@ func newCoordinator(n *node, members []waitlist.PeerID, cfg config, led *ledger)
 		quorum:  waitlist.Majority(members...),
 		// No Executor: callbacks run where the entry ends, which is fine as
 		// long as none of them blocks. These only put into queues.
-		list:   waitlist.New[uint64](waitlist.Options{Name: "writes", Timeout: cfg.timeout, Capacity: cmp.Or(cfg.capacity, parkLimit)}),
+		list:   waitlist.New[uint64](waitlist.Options{Name: "writes", Timeout: cfg.timeout, Capacity: cmp.Or(cfg.capacity, parkLimit), TrackPeers: true}),
 		peers:  make(map[waitlist.PeerID]*peer),
 		ledger: led,
 	}
