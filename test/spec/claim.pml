@@ -1,7 +1,7 @@
 /*
  * claim.pml: the life of an entry.
  *
- * Models entry.go, countLocked and judgeLocked (response.go), shard.leave and endByID (waiter.go), expireLocked and
+ * Models entry.go, respond and judgeLocked (response.go), shard.leave and endByID (waiter.go), expireLocked and
  * retention.start (expiry.go), and batch.finish (dispatch.go).
  *
  * There is one key, a majority of three, and three requests. Each request parks, joins or gets a retained outcome.
@@ -33,7 +33,7 @@
  *   FAULT_10 SETTLED   countReturned does not run OnSettled
  *   FAULT_11 RETRY     lingerLocked retains a failure
  *   FAULT_12 EXPIRES   retention.start does not set the deadline of a retained outcome
- *   FAULT_13 EXPIRES   settleLocked ignores retainTo
+ *   FAULT_13 EXPIRES   settleLocked ignores retention.until
  *   FAULT_14 CAPACITY  joining an abandoned entry takes capacity
  *   FAULT_15 CLOSED    settleLocked retains in a closed shard
  *   FAULT_16 CLOSED    rejectNew keeps retained outcomes
@@ -48,7 +48,7 @@ mtype = { none, waiting, abandoned, settling, retained, success, failure, left, 
 mtype state = none;
 byte id, waiters, inUse;
 byte acks, outages, conflicts, fatals;
-bool retain, retainTo, deadline; /* whether each is set */
+bool retain, untilSet, deadline; /* whether each is set */
 bool settlement, succeeded, closed;
 
 byte pending; /* settlement.pending; atomic */
@@ -71,7 +71,7 @@ inline claimLocked(set) {
 
 inline removeLocked() {
 	inUse--; state = none; id = 0; acks = 0; outages = 0; conflicts = 0; fatals = 0;
-	retain = false; retainTo = false; deadline = false; succeeded = false
+	retain = false; untilSet = false; deadline = false; succeeded = false
 }
 
 inline settleLocked() {
@@ -80,7 +80,7 @@ inline settleLocked() {
 	:: !retain || closed && !fault(15) ->
 		removeLocked()
 	:: else ->
-		state = retained; deadline = retainTo && !fault(13)
+		state = retained; deadline = untilSet && !fault(13)
 	fi
 }
 
@@ -115,7 +115,7 @@ inline judgeLocked(latest) {
 	fi
 }
 
-inline countLocked() {
+inline respond() {
 	if
 	:: acks++; r = ack
 	:: conflicts > 0 -> conflicts--; acks++; r = ack
@@ -165,7 +165,7 @@ inline retentionStart() {
 	if
 	:: id == retention || fault(3) ->
 		assert(STALE || succeeded);
-		retainTo = true;
+		untilSet = true;
 		when(state == retained && !fault(12), deadline = true)
 	:: else
 	fi;
@@ -181,7 +181,7 @@ end:
 	:: atomic {
 			if
 			:: !closed && admitted < 7 && (state != settling || retain) -> enter()
-			:: parked || state == settling -> countLocked()
+			:: parked || state == settling -> respond()
 			:: state == waiting -> leave()
 			:: parked -> verdict = success /* Complete */
 			:: parked -> verdict = failure /* Fail, expireLocked */
@@ -202,7 +202,7 @@ end:
 		}
 		do /* batch.finish */
 		:: atomic { retention -> retentionStart() }
-		:: atomic { !retention && calls -> /* invoke, countReturned */
+		:: atomic { !retention && calls -> /* the callback, countReturned */
 				r = calls & ~(calls - 1);
 				assert(ONCE || !(delivered & r));
 				delivered = delivered | r; running = running & ~r; calls = calls & ~r; r = 0;
