@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"net/http"
 	"slices"
 	"sync"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/fanout"
 )
 
 // A Node is where one replica is.
@@ -28,8 +28,7 @@ type Config struct {
 	Local        string        // the datacentre that LOCAL_QUORUM means
 	Nodes        []Node        // all replicas; each holds every key
 	HintFile     string        // for this coordinator alone
-	Timeout      time.Duration // how long a client waits for a decision
-	Settle       time.Duration // how long a replica may take before it is owed a hint or let off a repair
+	Timeout      time.Duration // bounds a request and its RPCs
 	Hedge        time.Duration // how long a read waits for those it has asked before it asks another
 	ProbeTimeout time.Duration // how long a living replica may take to say so
 	Clock        waitlist.Clock
@@ -39,38 +38,41 @@ type Config struct {
 // them have. What a request goes through is in request.go.
 type coordinator struct {
 	cfg     Config
-	remotes []*remote         // by the order of their ids
-	nearest []waitlist.PeerID // all replicas, those of the local datacentre first
+	remotes []*remote           // by the order of their ids
+	order   map[Level][]*remote // all replicas, in the order in which a read calls them
 	rules   map[Level]waitlist.Quorum
 	client  *http.Client
 	hints   *hints
 
-	requests *waitlist.WaitingList[uint64]
-	lastID   atomic.Uint64 // ids are never used again, so that no late answer meets another request
-	lastTime atomic.Int64
+	group     *fanout.Group[*remote]
+	requests  *waitlist.WaitingList[uint64] // the group's list
+	unsettled atomic.Int64                  // requests whose Settled callback has not returned
+	lastTime  atomic.Int64
 
 	ctx    context.Context // ends when shutdown has run out of patience
 	cancel context.CancelFunc
-	work   sync.WaitGroup // calls to replicas, and probing
+	work   sync.WaitGroup // probing
 	gate   sync.RWMutex   // held for reading by each request of a client
 }
 
 func newCoordinator(cfg Config) (*coordinator, error) {
 	c := &coordinator{cfg: cfg, client: newClient()}
-	peers := waitlist.NewRoster[string]() // gives out ids from 1 on
+	c.group = fanout.New[*remote](fanout.Config{Options: waitlist.Options{Name: "requests", Timeout: cfg.Timeout, Clock: cfg.Clock}})
+	c.requests = c.group.List()
+	named := make(map[string]bool)
 	members := make(map[string][]waitlist.PeerID)
+	var far []waitlist.PeerID
 	for _, n := range cfg.Nodes {
-		if _, known := peers.Lookup(n.Name); known || n.Name == "" {
+		if named[n.Name] || n.Name == "" {
 			return nil, fmt.Errorf("replica name %q is empty or used twice", n.Name)
 		}
-		r := &remote{Node: n, id: peers.ID(n.Name), client: c.client, suspected: make(chan struct{}, 1)}
+		named[n.Name] = true
+		r := &remote{Node: n, client: c.client, suspected: make(chan struct{}, 1)}
+		r.id = c.group.Roster().ID(r) // ids start at 1
 		c.remotes = append(c.remotes, r)
 		members[n.Datacentre] = append(members[n.Datacentre], r.id)
-	}
-	c.nearest = slices.Clone(members[cfg.Local])
-	for _, r := range c.remotes {
-		if r.Datacentre != cfg.Local {
-			c.nearest = append(c.nearest, r.id)
+		if n.Datacentre != cfg.Local {
+			far = append(far, r.id)
 		}
 	}
 	var err error
@@ -80,14 +82,12 @@ func newCoordinator(cfg Config) (*coordinator, error) {
 	if c.hints, err = openHints(cfg.HintFile); err != nil {
 		return nil, err
 	}
-	c.requests = waitlist.New[uint64](waitlist.Options{
-		Name:    "requests",
-		Timeout: cfg.Timeout,
-		Clock:   cfg.Clock,
-		// What happens after a request has settled syncs files and calls replicas.
-		// It must not hold up the reader of an answer, nor the sweeper.
-		Executor: func(run func()) { go run() },
-	})
+	c.order = make(map[Level][]*remote)
+	for level, quorum := range c.rules {
+		for _, id := range neededFirst(quorum, slices.Concat(members[cfg.Local], far)) {
+			c.order[level] = append(c.order[level], c.remote(id))
+		}
+	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c, nil
 }
@@ -98,7 +98,7 @@ func newCoordinator(cfg Config) (*coordinator, error) {
 func (c *coordinator) shutdown(ctx context.Context) error {
 	err := c.requests.Shutdown(ctx)
 	c.cancel()
-	<-c.requests.Done() // from here on no reminder asks another replica
+	<-c.requests.Done() // every RPC and Settled callback has returned
 	c.gate.Lock()       // clients whose requests have ended have their hints and answers
 	defer c.gate.Unlock()
 	c.work.Wait()
@@ -118,11 +118,3 @@ func (c *coordinator) timestamp() int64 {
 }
 
 func (c *coordinator) remote(peer waitlist.PeerID) *remote { return c.remotes[peer-1] }
-
-func (c *coordinator) names(peers iter.Seq[waitlist.PeerID]) []string {
-	names := []string{} // an empty list in JSON, not null
-	for peer := range peers {
-		names = append(names, c.remote(peer).Name)
-	}
-	return names
-}

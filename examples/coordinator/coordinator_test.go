@@ -86,7 +86,7 @@ func TestEveryLevelAgainstHungReplicas(t *testing.T) {
 	for _, hung := range [][]int{{5}, {1, 2}, {2, 5}, {3, 4, 5}, {0, 2, 4}} {
 		t.Run(fmt.Sprint(hung), func(t *testing.T) {
 			clock := waitlist.NewFakeClock(time.Now())
-			w := newWorld(t, 3, 3, func(cfg *Config) { cfg.Clock, cfg.Settle, cfg.Hedge = clock, 2*never, time.Second })
+			w := newWorld(t, 3, 3, func(cfg *Config) { cfg.Clock, cfg.Hedge = clock, time.Second })
 			require.Equal(t, http.StatusOK, w.put("old", "ALL", "value").status)
 			w.settled()
 			for _, i := range hung {
@@ -99,6 +99,9 @@ func TestEveryLevelAgainstHungReplicas(t *testing.T) {
 						key = fmt.Sprint("new", level)
 					}
 					done := w.later(t.Context(), method, key, "level="+string(level), "x")
+					w.eventually("the healthy replicas hold the key before the clock moves", func() bool {
+						return !slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.hangs.Load() && n.replica.get(key).Time == 0 })
+					})
 					if definition(level, "east", w.cfg.Nodes, hung) {
 						var a answer
 						w.eventually("enough are asked", func() bool {
@@ -146,7 +149,7 @@ func TestARefusalFailsTheLevelAtOnceAndLeavesAHint(t *testing.T) {
 	require.Equal(t, http.StatusServiceUnavailable, a.status)
 	assert.Equal(t, "unknown", a.Stored)
 	assert.Contains(t, a.Refused["east-1"], "no space left")
-	assert.False(t, w.c.remotes[0].down.Load(), "who says no is not dead")
+	assert.False(t, w.down(w.c.remotes[0]), "who says no is not dead")
 	require.Equal(t, http.StatusOK, w.put("k", "QUORUM", "w").status)
 	w.settled()
 	require.Equal(t, 1, len(w.c.hints.pending("east-1")), "of one key, the newest version")

@@ -4,6 +4,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -75,18 +76,39 @@ type report struct {
 }
 
 func (c *coordinator) report(v outcome) report {
-	r := report{
-		Acked:   c.names(v.Tally.Acked()),
-		Missing: c.names(v.Tally.Missing()),
-		Refused: make(map[string]string),
+	r := report{Acked: []string{}, Missing: []string{}, Refused: map[string]string{}} // empty in JSON, not null
+	if v.err != nil {
+		r.Error = c.errorText(v)
 	}
-	if v.Err != nil {
-		r.Error = v.Err.Error()
+	if v.End == 0 {
+		return r
 	}
-	for peer, reason := range v.Tally.Refused() {
-		r.Refused[c.remote(peer).Name] = reason.Error()
+	r.Refused = v.refused()
+	for _, replica := range c.remotes {
+		if err, heard := v.heard[replica]; !heard {
+			r.Missing = append(r.Missing, replica.Name)
+		} else if err == nil {
+			r.Acked = append(r.Acked, replica.Name)
+		}
 	}
 	return r
+}
+
+// errorText words a failure for the report. Clients may match these texts, so they do not follow fanout's.
+func (c *coordinator) errorText(v outcome) string {
+	err := v.err.Cause
+	if errors.Is(v.err, waitlist.ErrUnreachable) {
+		err = waitlist.ErrUnreachable
+		for _, r := range c.remotes {
+			if reason := v.heard[r]; reason != nil {
+				err = fmt.Errorf("%w; peer %d: %v", err, r.id, reason)
+			}
+		}
+	}
+	if v.End == 0 {
+		return waitlist.ErrNotParked.Error() + ": " + strings.TrimPrefix(err.Error(), "waitlist: ")
+	}
+	return err.Error()
 }
 
 func (c *coordinator) serveWrite(w http.ResponseWriter, req *http.Request, level Level, key string, cell Cell) {
@@ -165,8 +187,11 @@ type replicaStatus struct {
 
 func (c *coordinator) status() status {
 	s := status{Requests: c.requests.Stats()}
+	// Stats leaves out the Settled callbacks of a group, which write the hints.
+	s.Requests.Running = max(s.Requests.Running, int(c.unsettled.Load())-s.Requests.Parked-s.Requests.Settling)
+	down := c.down()
 	for _, r := range c.remotes {
-		s.Replicas = append(s.Replicas, replicaStatus{r.Name, r.down.Load(), len(c.hints.pending(r.Name)), r.calls.Load()})
+		s.Replicas = append(s.Replicas, replicaStatus{r.Name, down[r] != nil, len(c.hints.pending(r.Name)), r.calls.Load()})
 	}
 	return s
 }

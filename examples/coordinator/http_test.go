@@ -3,13 +3,17 @@
 package main
 
 import (
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
 )
 
 func TestAStrangerAtTheAddressIsNotCounted(t *testing.T) {
@@ -18,6 +22,24 @@ func TestAStrangerAtTheAddressIsNotCounted(t *testing.T) {
 	assert.Equal(t, http.StatusServiceUnavailable, a.status)
 	assert.Contains(t, a.Refused["west-2"], "this is west-1, not west-2")
 	assert.Equal(t, http.StatusOK, w.put("k", "QUORUM", "v").status)
+}
+
+func TestReportsKeepTheirFormat(t *testing.T) {
+	clock := waitlist.NewFakeClock(time.Now())
+	w := newWorld(t, 3, 0, func(cfg *Config) { cfg.Clock = clock })
+	w.c.requests.PeerDown(w.c.remotes[2].id, errors.New("gone"))
+	assert.JSONEq(t, `{"stored":"yes","acked":["east-1","east-2"],"missing":[],
+		"refused":{"east-3":"replica is known to be down"}}`, string(w.put("k", "QUORUM", "v").body))
+	assert.JSONEq(t, `{"error":"waitlist: not parked: quorum is unreachable; peer 3: gone",
+		"stored":"no","acked":[],"missing":[],"refused":{}}`, string(w.put("k", "ALL", "v").body))
+
+	w.nodes[0].hangs.Store(true)
+	w.nodes[1].hangs.Store(true)
+	done := w.later(t.Context(), http.MethodPut, "k", "level=ONE", "v")
+	w.eventually("it has been called", func() bool { return w.nodes[0].hung.Load() == 1 })
+	clock.Advance(never)
+	assert.JSONEq(t, `{"error":"waitlist: timed out","stored":"unknown","acked":[],"missing":["east-1","east-2"],
+		"refused":{"east-3":"replica is known to be down"}}`, string(w.receive(done).body))
 }
 
 func TestMalformedRequests(t *testing.T) {

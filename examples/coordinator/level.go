@@ -62,7 +62,7 @@ func rules(local string, members map[string][]waitlist.PeerID) (map[Level]waitli
 }
 
 // localMajority gives no vote to remote replicas. They are members all the same, so that
-// the tally has their answers too and tells who needs a hint or a repair.
+// they get writes and hints too.
 func localMajority(everyone, local []waitlist.PeerID) waitlist.Quorum {
 	votes := make(map[waitlist.PeerID]uint64)
 	for _, peer := range everyone {
@@ -72,4 +72,17 @@ func localMajority(everyone, local []waitlist.PeerID) waitlist.Quorum {
 		votes[peer] = 1
 	}
 	return waitlist.Weighted(uint64(len(local)/2+1), votes)
+}
+
+// neededFirst moves the nearest replicas that make a quorum to the front. A hedged call
+// starts with a prefix, which at EACH_QUORUM would otherwise hold every local replica.
+func neededFirst(quorum waitlist.Quorum, nearest []waitlist.PeerID) []waitlist.PeerID {
+	needed := nearest
+	var spare []waitlist.PeerID
+	for i, peer := range slices.Backward(nearest) {
+		if rest := slices.Concat(needed[:i], needed[i+1:]); quorum.Verdict(rest, nil) == waitlist.Reached {
+			needed, spare = rest, slices.Insert(spare, 0, peer)
+		}
+	}
+	return slices.Concat(needed, spare)
 }

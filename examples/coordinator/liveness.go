@@ -32,28 +32,35 @@ func (c *coordinator) watch(every time.Duration) {
 // probe asks a replica whether it is there. If not, the list ends at once what cannot be
 // decided without it, and refuses what comes later. If so, the replica gets its hints.
 // One goroutine for each replica may call it.
-//
-// A request that sees r.down refuses in the replica's name and does not ask it. So r.down
-// is set last and taken back first: a request may ask a replica in vain, but never waits
-// for one that it has not asked.
 func (c *coordinator) probe(ctx context.Context, r *remote) {
 	probing, cancel := context.WithTimeout(ctx, c.cfg.ProbeTimeout)
 	_, err := r.get(probing, "") // any answer will do
 	cancel()
+	wasDown := c.down()[r] != nil
 	switch {
 	case ctx.Err() != nil: // the coordinator is closing; the replica may be fine
 		return
-	case err != nil && !r.down.Load():
+	case err != nil && !wasDown:
 		ended := c.requests.PeerDown(r.id, err)
-		r.down.Store(true)
 		slog.Warn("replica is down", "name", r.Name, "reason", err, "ended", ended)
-	case err == nil && r.down.Swap(false):
+	case err == nil && wasDown:
 		c.requests.PeerUp(r.id)
 		slog.Info("replica is back", "name", r.Name)
 	}
 	if err == nil {
 		c.deliverHints(ctx, r)
 	}
+}
+
+// down returns the replicas that are marked down, with the reasons.
+func (c *coordinator) down() map[*remote]error {
+	down := make(map[*remote]error)
+	for _, p := range c.requests.Peers() {
+		if p.Down != nil {
+			down[c.remote(p.Peer)] = p.Down
+		}
+	}
+	return down
 }
 
 // deliverHints writes to r what it has missed. It may be interrupted anywhere: a

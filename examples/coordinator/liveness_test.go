@@ -42,10 +42,10 @@ func TestLiveness_NewsOfAnEarlierDeathEndsNothing(t *testing.T) {
 	r := w.c.remotes[2]
 	w.nodes[2].kill()
 	w.probe()
-	require.True(t, r.down.Load())
+	require.True(t, w.down(r))
 	w.nodes[2].start()
 	w.probe()
-	require.False(t, r.down.Load())
+	require.False(t, w.down(r))
 
 	w.nodes[2].hangs.Store(true)
 	done := w.later(t.Context(), http.MethodPut, "k", "level=ALL", "v")
@@ -57,7 +57,7 @@ func TestLiveness_NewsOfAnEarlierDeathEndsNothing(t *testing.T) {
 		w.eventually("it has been probed", func() bool { return len(r.suspected) == 0 })
 	}
 	w.parked(1)
-	assert.False(t, r.down.Load())
+	assert.False(t, w.down(r))
 	w.nodes[2].kill()
 	w.receive(done)
 }
@@ -110,10 +110,10 @@ func TestClientsNoticeNothingOfOneReplicaAtATime(t *testing.T) {
 		n := w.nodes[round%len(w.nodes)]
 		r := w.c.remotes[round%len(w.nodes)]
 		n.kill()
-		w.eventually("its death is noticed", r.down.Load)
+		w.eventually("its death is noticed", func() bool { return w.down(r) })
 		w.eventually("it has missed something", func() bool { return len(w.c.hints.pending(n.name)) > 0 })
 		n.start()
-		w.eventually("its return is noticed", func() bool { return !r.down.Load() })
+		w.eventually("its return is noticed", func() bool { return !w.down(r) })
 		// A request that is so slow that it meets three deaths may fail, so those
 		// under way come to their end first.
 		for i := range rounds {

@@ -113,7 +113,6 @@ func replicaCommand(flags *flag.FlagSet, serve func(http.Handler) error) func() 
 func serveCommand(flags *flag.FlagSet, serve func(http.Handler) error) func() error {
 	cfg := Config{
 		Timeout:      2 * time.Second,
-		Settle:       5 * time.Second,
 		Hedge:        50 * time.Millisecond,
 		ProbeTimeout: time.Second,
 		Clock:        waitlist.SystemClock(),
@@ -139,7 +138,7 @@ func serveCommand(flags *flag.FlagSet, serve func(http.Handler) error) func() er
 		}
 		c.watch(100 * time.Millisecond)
 		err = serve(c.handler())
-		patience, cancel := context.WithTimeout(context.Background(), cfg.Settle)
+		patience, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
 		return errors.Join(err, c.shutdown(patience))
 	}

@@ -6,7 +6,6 @@ import (
 	"context"
 	"log/slog"
 	"slices"
-	"sync"
 
 	"github.com/waitlist-go/waitlist"
 )
@@ -20,58 +19,52 @@ import (
 // death in this moment fails a read that the others can serve. Replicas whose answer
 // comes later are repaired when the read has settled.
 func (c *coordinator) read(ctx context.Context, level Level, key string) (Cell, outcome) {
-	rule := c.rules[level]
-	out := c.ask(ctx, question{
-		rule:    rule,
-		hedged:  true,
-		call:    func(ctx context.Context, r *remote) (Cell, error) { return r.get(ctx, key) },
-		settled: func(t waitlist.Tally) { c.repairStale(t, key) },
-	})
+	get := func(ctx context.Context, r *remote) (Cell, error) { return r.get(ctx, key) }
+	// No CancelUnused: a late response may hold the newest version.
+	out := c.ask(ctx, level, get, options{Hedge: c.cfg.Hedge, Settled: func(all []reply, _ error) { c.repairStale(all, key) }})
 	if out.End != waitlist.EndReached {
 		return Cell{}, out
 	}
-	newest, current, stale := compare(out.Tally)
+	newest, current, stale := compare(out.replies)
 	if len(stale) > 0 {
-		out = c.ask(ctx, question{rule: rule, call: func(ctx context.Context, r *remote) (Cell, error) {
-			if slices.Contains(current, r.id) {
+		out = c.ask(ctx, level, func(ctx context.Context, r *remote) (Cell, error) {
+			if slices.Contains(current, r) {
 				return newest, nil
 			}
 			return newest, r.put(ctx, key, newest)
-		}})
+		}, options{})
 	}
 	return newest, out
 }
 
 // repairStale brings the replicas up to date that have answered with an old version. A
 // replica that has been repaired meanwhile keeps what it has.
-func (c *coordinator) repairStale(t waitlist.Tally, key string) {
-	ctx, cancel := context.WithTimeout(c.ctx, c.cfg.Timeout)
-	defer cancel()
-	newest, _, stale := compare(t)
-	var work sync.WaitGroup
-	for _, peer := range stale {
-		work.Go(func() {
-			if err := c.remote(peer).put(ctx, key, newest); err != nil {
-				slog.Warn("repair failed", "reason", err) // the next read tries again
-			}
-		})
+func (c *coordinator) repairStale(replies []reply, key string) {
+	newest, _, stale := compare(replies)
+	for _, r := range stale {
+		ctx, cancel := context.WithTimeout(c.ctx, c.cfg.Timeout)
+		if err := r.put(ctx, key, newest); err != nil {
+			slog.Warn("repair failed", "reason", err) // the next read tries again
+		}
+		cancel()
 	}
-	work.Wait()
 }
 
 // compare finds the newest version among the answers to a read, who holds it, and who
 // holds an older one.
-func compare(t waitlist.Tally) (newest Cell, current, stale []waitlist.PeerID) {
-	for _, a := range t.Responses() {
-		if cell := a.(Cell); cell.newer(newest) {
-			newest = cell
+func compare(replies []reply) (newest Cell, current, stale []*remote) {
+	for _, r := range replies {
+		if r.Err == nil && r.Value.newer(newest) {
+			newest = r.Value
 		}
 	}
-	for peer, a := range t.Responses() {
-		if newest.newer(a.(Cell)) {
-			stale = append(stale, peer)
-		} else {
-			current = append(current, peer)
+	for _, r := range replies {
+		switch {
+		case r.Err != nil:
+		case newest.newer(r.Value):
+			stale = append(stale, r.Peer)
+		default:
+			current = append(current, r.Peer)
 		}
 	}
 	return newest, current, stale

@@ -24,9 +24,10 @@ type remote struct {
 	client *http.Client
 	calls  atomic.Int64 // that are under way, for requests
 
-	down      atomic.Bool   // what the last probe has shown; written by probe
 	suspected chan struct{} // wakes who watches it; has room for one
 }
+
+func (r *remote) String() string { return r.Name }
 
 // suspect has the replica probed at once.
 func (r *remote) suspect() {

@@ -63,7 +63,6 @@ func newWorld(t *testing.T, east, west int, change ...func(*Config)) *world {
 		Local:        "east",
 		HintFile:     filepath.Join(w.dir, "hints"),
 		Timeout:      never,
-		Settle:       never,
 		Hedge:        never,
 		ProbeTimeout: never,
 		Clock:        waitlist.SystemClock(),
@@ -106,7 +105,7 @@ func (w *world) stopCoordinator() {
 		require.ErrorIs(w.t, err, context.Canceled)
 	}
 	w.front.Close()
-	s := w.c.requests.Stats()
+	s := w.c.status().Requests
 	require.Zero(w.t, s.Parked+s.Running+s.Settling)
 	require.Equal(w.t, s.Added, s.Reached+s.TimedOut+s.Unreachable+s.Canceled+s.Closed, "each request ends once")
 	w.c = nil
@@ -130,10 +129,12 @@ func (w *world) probe() {
 // settled waits until every request has heard from every replica that can answer.
 func (w *world) settled() {
 	w.eventually("settled", func() bool {
-		s := w.c.requests.Stats()
+		s := w.c.status().Requests
 		return s.Parked+s.Settling+s.Running == 0
 	})
 }
+
+func (w *world) down(r *remote) bool { return w.c.down()[r] != nil }
 
 // parked waits until n requests are parked.
 func (w *world) parked(n int) {

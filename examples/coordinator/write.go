@@ -5,38 +5,32 @@ package main
 import (
 	"context"
 	"log/slog"
-
-	"github.com/waitlist-go/waitlist"
+	"maps"
+	"slices"
 )
 
 // write stores one version of a key. It asks all replicas, whatever the level.
 //
 // A replica that refused or is down gets its hint before the client gets its answer: it
 // has certainly missed the write. One that has not answered yet may still store it,
-// and gets a hint only if it stays silent until the request settles. A write that
+// and gets a hint only if it stays silent until the timeout. A write that
 // failed is hinted too, since it may have been stored somewhere: in time all replicas
 // hold the same.
 func (c *coordinator) write(ctx context.Context, level Level, key string, cell Cell) outcome {
-	out := c.ask(ctx, question{
-		rule: c.rules[level],
-		call: func(ctx context.Context, r *remote) (Cell, error) {
-			return cell, r.put(ctx, key, cell)
-		},
-		settled: func(t waitlist.Tally) {
-			c.hint(append(c.names(t.Missing()), c.refused(t)...), key, cell)
-		},
-	})
+	put := func(ctx context.Context, r *remote) (Cell, error) { return cell, r.put(ctx, key, cell) }
+	out := c.ask(ctx, level, put, options{Settled: func(all []reply, _ error) {
+		var missed []string
+		for _, r := range all {
+			if r.Err != nil {
+				missed = append(missed, r.Peer.Name)
+			}
+		}
+		c.hint(missed, key, cell)
+	}})
 	if out.End != 0 {
-		c.hint(c.refused(out.Tally), key, cell)
+		c.hint(slices.Sorted(maps.Keys(out.refused())), key, cell)
 	}
 	return out
-}
-
-func (c *coordinator) refused(t waitlist.Tally) (names []string) {
-	for peer := range t.Refused() {
-		names = append(names, c.remote(peer).Name)
-	}
-	return names
 }
 
 // hint keeps a write for replicas that have missed it; who has this hint already gets no
