@@ -1,0 +1,44 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	pb "github.com/waitlist-go/waitlist/examples/grpcstore/storepb"
+)
+
+// A peer is the coordinator's client for one node, and the writes that the node has missed.
+type peer struct {
+	pb.ReplicaClient
+	name  string
+	hints chan *pb.Entry
+}
+
+func (p *peer) String() string { return p.name }
+
+// hint queues e for replay. If the queue is full, the key is left to read repair.
+func (p *peer) hint(e *pb.Entry) {
+	select {
+	case p.hints <- e:
+	default:
+		slog.Warn("hint dropped", "node", p.name, "key", e.Key)
+	}
+}
+
+// replay delivers hints until ctx ends. It retries a batch until the node has stored it.
+func (p *peer) replay(ctx context.Context) {
+	var batch []*pb.Entry
+	for tick := time.Tick(50 * time.Millisecond); ctx.Err() == nil; <-tick {
+		for len(batch) < 100 && len(p.hints) > 0 {
+			batch = append(batch, <-p.hints)
+		}
+		if len(batch) > 0 {
+			ctx, cancel := context.WithTimeout(ctx, time.Second)
+			if _, err := p.Write(ctx, &pb.Batch{Entries: batch}); err == nil {
+				batch = nil
+			}
+			cancel()
+		}
+	}
+}
