@@ -4,395 +4,232 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
-)
-
-// What the recipes below stand on: a way to send and to answer that shows.
-var (
-	replicate = func(id uint64) {}
-	send      = func(peer waitlist.PeerID, what string) { fmt.Println("send", what, "to peer", peer) }
-	answer    = func(who any, what string) { fmt.Printf("%v: %s\n", who, what) }
+	"github.com/waitlist-go/waitlist/fanout"
 )
 
 func Example() {
 	writes := waitlist.New[uint64](waitlist.Options{Timeout: 2 * time.Second})
-	quorum := waitlist.Majority(1, 2, 3) // build once, share
-
-	err := writes.Add(42, quorum, func(out waitlist.Outcome[uint64]) {
-		fmt.Println(out.Key, out.End, out.Err) // called exactly once, whatever happens
+	err := writes.Add(42, waitlist.Majority(1, 2, 3), func(out waitlist.Outcome[uint64]) {
+		fmt.Println(out.Key, out.End, out.Err) // runs exactly once: reply to the client
 	})
 	if err != nil {
-		return // nothing was parked and nothing sent: refuse the client
+		log.Fatal(err) // rejected: the callback will not run
 	}
-	replicate(42) // send only now, so that no answer comes too early
-
-	// The connections' readers hand in what the peers say:
-	writes.Ack(42, 1) // this node's own disk: nobody acks that for you
+	// Now send request 42, and report each peer's response:
+	writes.Ack(42, 1) // the local replica acks like any other
 	writes.Ack(42, 3) // a majority: the callback runs here
-	writes.Ack(42, 2) // late: AckUnknown, changes nothing
+	writes.Ack(42, 2) // late: ignored
 	// Output: 42 reached <nil>
 }
 
-func ExampleWaitingList_majorityWrite() {
+// If each peer responds by returning from an RPC, package fanout drives the list for you.
+func Example_fanout() {
+	reads := fanout.New[string](fanout.Config{})
+	get := func(ctx context.Context, peer string) (int, error) { return 7, nil } // your RPC
+	replies, err := fanout.Call(context.Background(), reads, []string{"a", "b", "c"}, get,
+		fanout.Options[string, int]{Hedge: 10 * time.Millisecond, CancelUnused: true})
+	fmt.Println(len(replies), err)
+	// Output: 2 <nil>
+}
+
+func ExampleWaitingList_Wait() {
+	calls := waitlist.New[uint64](waitlist.Options{})
+	out, err := calls.Wait(context.Background(), 43, waitlist.AtLeast(1, 8, 9), func() error {
+		go calls.Ack(43, 9) // send here; the connection's reader acks
+		return nil
+	})
+	fmt.Println(out.End, err)
+	// Output: reached <nil>
+}
+
+func ExampleWatermarkList() {
+	applied := waitlist.NewWatermarkList(uint64(100), waitlist.Options{})
+	go applied.Advance(105) // the apply loop
+	out, err := applied.Wait(context.Background(), 103)
+	fmt.Println(out.End, err)
+	// Output: reached <nil>
+}
+
+// Acks are cumulative. The watermark is the highest index that a quorum holds.
+func ExampleWatermarkList_Ack() {
+	commits := waitlist.NewWatermarkList(uint64(100), waitlist.Options{})
+	if _, err := commits.SetQuorum(waitlist.Majority(1, 2, 3), nil); err != nil {
+		log.Fatal(err)
+	}
+	commits.Ack(107, 1)
+	commits.Ack(104, 3)
+	fmt.Println(commits.Watermark())
+	// Output: 104
+}
+
+// The client gets the conflict, in whatever order the peers respond.
+func ExampleWaitingList_NackAs() {
+	const outage, conflict waitlist.Class = 0, 1
 	writes := waitlist.New[uint64](waitlist.Options{})
-	quorum := waitlist.Majority(1, 2, 3)
-
-	put := func(id uint64, client string) {
-		err := writes.Add(id, quorum, func(out waitlist.Outcome[uint64]) {
-			switch {
-			case out.Err == nil:
-				answer(client, "stored")
-			default: // out.End says how it ended; peers may have stored it
-				answer(client, "unknown: "+out.Err.Error())
-			}
-		}, waitlist.Timeout(500*time.Millisecond))
-		if err != nil { // matches ErrNotParked: this call has sent nothing
-			answer(client, "refused: "+err.Error())
-		}
-	}
-
-	put(1, "ann")
-	put(1, "bob") // the same correlation id: the first is untouched
-	writes.Ack(1, 1)
-	writes.Ack(1, 2)
-	// Output:
-	// bob: refused: waitlist: not parked: key is already parked or settling
-	// ann: stored
-}
-
-func ExampleWaitingList_twoPhaseCommit() {
-	votes := waitlist.New[string](waitlist.Options{Timeout: 3 * time.Second})
-	participants := []waitlist.PeerID{1, 2}
-
-	prepare := func(txn string) {
-		err := votes.Add(txn, waitlist.All(participants...), func(out waitlist.Outcome[string]) {
-			decision := "abort" // one no, or silence until the deadline
-			if out.Err == nil {
-				decision = "commit"
-			}
-			// Write the decision to disk before anybody hears of it. That blocks, so
-			// a real coordinator sets Options.Executor.
-			for _, p := range participants {
-				send(p, decision+" "+out.Key)
-			}
-		})
-		if err != nil {
-			return
-		}
-		for _, p := range participants {
-			send(p, "prepare "+txn)
-		}
-	}
-
-	prepare("t1")
-	votes.Ack("t1", 1)
-	votes.Nack("t1", 2, errors.New("insufficient funds")) // All is out of reach: ends now
-	// A yes that comes now is AckUnknown: tell that participant to abort.
-	// Output:
-	// send prepare t1 to peer 1
-	// send prepare t1 to peer 2
-	// send abort t1 to peer 1
-	// send abort t1 to peer 2
-}
-
-func ExampleAllOf_jointConsensus() {
-	log := waitlist.New[uint64](waitlist.Options{})
-	joint := waitlist.AllOf(
-		waitlist.Majority(1, 2, 3), // the old members
-		waitlist.Majority(3, 4, 5), // the new ones
-	)
-	_ = log.Add(7, joint, func(out waitlist.Outcome[uint64]) {
-		fmt.Println(out.End, slices.Collect(out.Tally.Acked()))
+	err := writes.Add(42, waitlist.Majority(1, 2, 3), func(out waitlist.Outcome[uint64]) {
+		fmt.Printf("%v: %v\n", out.End, out.Tally.Cause())
 	})
-	log.Ack(7, 1)
-	log.Ack(7, 2) // a majority of the old ones is not enough
-	log.Ack(7, 4)
-	log.Ack(7, 3) // 3 counts on both sides
-	// Output: reached [1 2 3 4]
+	if err != nil {
+		log.Fatal(err)
+	}
+	writes.NackAs(42, 1, errors.New("version conflict"), conflict)
+	writes.NackAs(42, 2, errors.New("disk full"), outage)
+	writes.NackAs(42, 3, errors.New("version conflict"), conflict)
+	// Output: unreachable: version conflict
 }
 
-func ExampleAtLeastOf_perDatacentre() {
-	east := waitlist.Majority(1, 2, 3)
-	west := waitlist.Majority(4, 5, 6)
+func ExampleWaitingList_PeerDown() {
+	peers := waitlist.NewRoster("eu-1", "eu-2", "us-1")
+	quorum := waitlist.Majority(peers.IDs("eu-1", "eu-2", "us-1")...)
+	writes := waitlist.New[uint64](waitlist.Options{})
 
-	localQuorum := east                                       // LOCAL_QUORUM
-	eachQuorum := waitlist.AllOf(east, west)                  // EACH_QUORUM
-	anyQuorum := waitlist.AtLeastOf(1, east, west)            // one region may be down
-	two := waitlist.AtLeast(2, 1, 2, 3, 4, 5, 6)              // any two of six: TWO
-	heavy := waitlist.Weighted(3, map[waitlist.PeerID]uint64{ // votes instead of heads
-		1: 2, 4: 1, 5: 1,
-	})
-	acked := []waitlist.PeerID{1, 2}
-	for _, q := range []waitlist.Quorum{localQuorum, eachQuorum, anyQuorum, two, heavy} {
-		fmt.Println(q, q.Verdict(acked, nil))
+	writes.PeerDown(peers.ID("eu-2"), errors.New("connection reset"))
+	writes.PeerDown(peers.ID("us-1"), errors.New("no route"))
+	fmt.Println(writes.Add(42, quorum, func(waitlist.Outcome[uint64]) {}))
+	// Output: waitlist: not parked: quorum is unreachable; peer 2: connection reset; peer 3: no route
+}
+
+// A client gives up, a majority acks, and the retry gets the success without a second send.
+func ExampleRetain() {
+	writes := waitlist.New[string](waitlist.Options{})
+	ctx, giveUp := context.WithCancel(context.Background())
+	defer giveUp()
+	put := func(ctx context.Context, id string) {
+		out, err := writes.Wait(ctx, id, waitlist.Majority(1, 2, 3), func() error {
+			fmt.Println("send", id)
+			giveUp()
+			return nil
+		}, waitlist.OrJoin(), waitlist.Retain(time.Minute))
+		fmt.Println(out.End, err == nil)
+	}
+	put(ctx, "request-7")
+	writes.Ack("request-7", 1)
+	writes.Ack("request-7", 2)
+	put(context.Background(), "request-7")
+	// Output:
+	// send request-7
+	// canceled false
+	// reached true
+}
+
+// The client gets its reply at the quorum. Five seconds later, peer 3 is known to have missed the write.
+func ExampleOnSettled() {
+	clock := waitlist.NewFakeClock(time.Unix(0, 0))
+	writes := waitlist.New[uint64](waitlist.Options{Clock: clock})
+	err := writes.Add(42, waitlist.Majority(1, 2, 3), func(out waitlist.Outcome[uint64]) {
+		fmt.Println(out.End, out.Err)
+	}, waitlist.OnSettled(5*time.Second, func(t waitlist.Tally) {
+		fmt.Println(t.End(), "without", slices.Collect(t.Missing()))
+	}))
+	if err != nil {
+		log.Fatal(err)
+	}
+	writes.Ack(42, 1)
+	writes.Ack(42, 2)
+	clock.Advance(5 * time.Second)
+	// Output:
+	// reached <nil>
+	// reached without [3]
+}
+
+func ExampleRemind() {
+	clock := waitlist.NewFakeClock(time.Unix(0, 0))
+	votes := waitlist.New[uint64](waitlist.Options{Clock: clock, Timeout: 5 * time.Second})
+	err := votes.Add(42, waitlist.All(1, 2), func(out waitlist.Outcome[uint64]) {
+		fmt.Println(out.End)
+	}, waitlist.Remind(time.Second, func(t waitlist.Tally) (again time.Duration) {
+		fmt.Println("waiting for", slices.Collect(t.Missing())) // resend on another goroutine
+		return 3 * time.Second
+	}))
+	if err != nil {
+		log.Fatal(err)
+	}
+	votes.Ack(42, 1)
+	clock.Advance(time.Minute)
+	// Output:
+	// waiting for [2]
+	// waiting for [2]
+	// timed out
+}
+
+// A request ends with its client's connection or the leader's term, whichever ends first.
+func ExampleSession() {
+	var conn, term waitlist.Session
+	proposals := waitlist.New[uint64](waitlist.Options{})
+	err := proposals.Add(42, waitlist.External(), func(out waitlist.Outcome[uint64]) {
+		fmt.Println(out.Err)
+	}, waitlist.InSession(&conn), waitlist.InSession(&term))
+	if err != nil {
+		log.Fatal(err)
+	}
+	term.End(errors.New("stepped down"))
+	// Output: waitlist: session ended: stepped down
+}
+
+func ExampleQuorum() {
+	east, west := waitlist.Majority(1, 2, 3), waitlist.Majority(4, 5, 6)
+	for _, q := range []waitlist.Quorum{
+		east,                              // LOCAL_QUORUM
+		waitlist.AllOf(east, west),        // EACH_QUORUM
+		waitlist.AtLeastOf(1, east, west), // either region
+		waitlist.AllOf(east, waitlist.Majority(2, 3, 7)), // joint consensus: 7 replaces 1
+		waitlist.Weighted(3, map[waitlist.PeerID]uint64{1: 2, 2: 1, 4: 1}),
+	} {
+		fmt.Println(q, q.Verdict([]waitlist.PeerID{1, 2}, nil))
 	}
 	// Output:
 	// 2 of {1 2 3} reached
 	// all of (2 of {1 2 3}, 2 of {4 5 6}) undecided
 	// 1 of (2 of {1 2 3}, 2 of {4 5 6}) reached
-	// 2 of {1 2 3 4 5 6} reached
-	// 3 of {1:2 4:1 5:1} undecided
+	// all of (2 of {1 2 3}, 2 of {2 3 7}) undecided
+	// 3 of {1:2 2:1 4:1} reached
 }
 
-func ExampleWaitingList_Complete() {
-	proposals := waitlist.New[uint64](waitlist.Options{})
-
-	// Propose: no peer decides; the apply loop does.
-	err := proposals.Add(9, waitlist.External(), func(out waitlist.Outcome[uint64]) {
-		if out.Err != nil {
-			answer("client", out.Err.Error())
-			return
-		}
-		answer("client", fmt.Sprint(out.Value))
-	})
-	if err != nil {
-		answer("client", "not proposed: "+err.Error())
-		return
-	}
-
-	// Apply: every replica applies every command; only where it was proposed does
-	// somebody wait for it.
-	proposed := proposals.Complete(9, "balance 70")
-	elsewhere := proposals.Complete(10, "balance 30")
-	fmt.Println(proposed, elsewhere)
-	// Output:
-	// client: balance 70
-	// true false
-}
-
+// Lookup is for names that arrive from the network: it never enrolls one.
 func ExampleRoster() {
-	peers := waitlist.NewRoster("eu-1", "eu-2", "us-1") // ids are local to this process
-	quorum := waitlist.Majority(peers.IDs("eu-1", "eu-2", "us-1")...)
-
-	writes := waitlist.New[string](waitlist.Options{})
-	_ = writes.Add("w1", quorum, func(out waitlist.Outcome[string]) {
-		decider, _ := out.Tally.Decider()
-		name, _ := peers.Name(decider)
-		fmt.Println("decided by", name)
-	})
-	for _, from := range []string{"us-1", "mallory", "eu-2"} { // names off the wire
-		if id, known := peers.Lookup(from); known {
-			writes.Ack("w1", id)
-		}
-	}
-	// Output: decided by eu-2
-}
-
-func ExampleSession() {
-	// Blocking reads, as of a queue or of a key that does not exist yet: they end when the
-	// value is there, or with their client's connection.
-	var (
-		store  sync.Map // what the callers wait for
-		waits  = waitlist.New[string](waitlist.Options{Timeout: time.Minute})
-		client waitlist.Session // one for each connection
-	)
-	get := func(key, waiter string) {
-		reply := func(out waitlist.Outcome[string]) {
-			if v, ok := store.Load(key); ok { // woken or not: what counts is what is there
-				answer(waiter, v.(string))
-			} else {
-				answer(waiter, out.End.String())
-			}
-		}
-		// Park, then look: a value that is stored in between wakes who is parked.
-		if _, err := addOrJoin(waits, key, waitlist.External(), reply, &client); err != nil {
-			answer(waiter, err.Error()) // there will be no callback
-			return
-		}
-		if _, ok := store.Load(key); ok {
-			waits.Complete(key, nil)
-		}
-	}
-
-	get("a", "reader 1")
-	get("a", "reader 2")
-	get("b", "reader 3")
-	store.Store("a", "apple")
-	waits.Complete("a", nil)
-
-	// The connection is lost: everything that waits on its behalf ends now.
-	fmt.Println(client.End(errors.New("connection reset")), "left")
+	peers := waitlist.NewRoster("eu-1", "eu-2", "us-1")
+	fmt.Println(peers.Lookup("us-1"))
+	fmt.Println(peers.Lookup("stranger"))
 	// Output:
-	// reader 1: apple
-	// reader 2: apple
-	// reader 3: session ended
-	// 1 left
+	// 3 true
+	// 0 false
 }
 
 func ExampleInOrder() {
-	// Callbacks that block, sync files or take locks run elsewhere, one after the other,
-	// on a goroutine that exists only while there is something to run.
-	writes := waitlist.New[string](waitlist.Options{Executor: waitlist.InOrder()})
-	_ = writes.Add("a", waitlist.AtLeast(1, 1, 2), func(out waitlist.Outcome[string]) {
-		fmt.Println("sync the file for", out.Key)
+	writes := waitlist.New[uint64](waitlist.Options{Executor: waitlist.InOrder()})
+	err := writes.Add(42, waitlist.All(1), func(out waitlist.Outcome[uint64]) {
+		fmt.Println(out.End, out.Err) // may sync a file or take a lock
 	})
-	writes.Ack("a", 2) // returns at once
-
-	_ = writes.Close()
-	<-writes.Done() // everything has run
-	// Output: sync the file for a
-}
-
-func ExampleWaitingList_Shutdown() {
-	jobs := waitlist.New[string](waitlist.Options{Timeout: 5 * time.Minute})
-	for _, job := range []string{"j1", "j2"} {
-		_ = jobs.Add(job, waitlist.External(), func(out waitlist.Outcome[string]) {
-			if out.End == waitlist.EndClosed {
-				fmt.Println("release", out.Key) // now, and not when its lease expires
-			}
-		})
+	if err != nil {
+		log.Fatal(err)
 	}
-	jobs.Complete("j1", nil)
+	writes.Ack(42, 1) // does not wait for the callback
 
-	ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
-	defer cancel()
-	err := jobs.Shutdown(ctx) // refuses new work, waits, then gives back the rest
-	fmt.Println(err)
-	<-jobs.Done() // every callback is back
-	// Output:
-	// release j2
-	// waitlist: shutdown gave back 1 parked: context deadline exceeded
-}
-
-func ExampleWaitingList_Wait() {
-	type call struct{ id, attempt uint64 } // a retry is another key
-
-	calls := waitlist.New[call](waitlist.Options{})
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-
-	first := call{id: 5, attempt: 1}
-	out, err := calls.Wait(ctx, first, waitlist.AtLeast(1, 8, 9), func() error {
-		go calls.AckWith(first, 9, "pong") // send the request; the reader acks
-		return nil
-	})
-	if out.End == 0 {
-		fmt.Println("certainly not sent:", err)
-		return
-	}
-	for peer, response := range out.Tally.Responses() {
-		fmt.Println(out.End, peer, response)
-	}
-	// Output: reached 9 pong
+	writes.Close()
+	<-writes.Done()
+	// Output: reached <nil>
 }
 
 func ExampleFakeClock() {
-	clock := waitlist.NewFakeClock(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC))
+	clock := waitlist.NewFakeClock(time.Unix(0, 0))
 	writes := waitlist.New[uint64](waitlist.Options{Timeout: time.Hour, Clock: clock})
-	_ = writes.Add(1, waitlist.All(1, 2), func(out waitlist.Outcome[uint64]) {
+	err := writes.Add(42, waitlist.All(1, 2), func(out waitlist.Outcome[uint64]) {
 		fmt.Println(out.End, "waiting for", slices.Collect(out.Tally.Missing()))
 	})
-	writes.Ack(1, 2)
+	if err != nil {
+		log.Fatal(err)
+	}
+	writes.Ack(42, 2)
 
 	clock.Advance(time.Hour - 1)
 	fmt.Println(writes.Len(), "parked")
 	clock.Advance(1) // the callback runs before Advance returns
-	fmt.Println(clock.Armed(), "timers")
 	// Output:
 	// 1 parked
 	// timed out waiting for [1]
-	// 0 timers
-}
-
-func ExampleWatermarkList_raft() {
-	applied := waitlist.NewWatermarkList(uint64(100), waitlist.Options{}) // applied so far
-
-	// Propose: take the index, park and append under one lock, so that nothing is
-	// parked once leadership is given up under it.
-	var (
-		log     sync.Mutex
-		leading = true
-		last    = uint64(100)
-	)
-	propose := func(client string) {
-		log.Lock()
-		defer log.Unlock()
-		if !leading {
-			answer(client, "not the leader")
-			return
-		}
-		err := applied.Add(last+1, func(out waitlist.Outcome[uint64]) {
-			if out.Err != nil {
-				answer(client, "unknown: "+out.Err.Error()) // it may still be committed
-				return
-			}
-			answer(client, fmt.Sprint("applied at ", out.Key))
-		})
-		if err != nil {
-			answer(client, "refused: "+err.Error()) // the index is free for the next one
-			return
-		}
-		last++ // append the command here
-	}
-	propose("ann")
-	propose("bob")
-
-	// Apply: in one step up to where the state machine is.
-	applied.Advance(101)
-
-	// Leadership is lost: end all that is parked before anything else is applied, or
-	// another leader's command at 102 is reported as bob's.
-	log.Lock()
-	leading = false
-	log.Unlock()
-	applied.FailAll(errors.New("leadership lost"))
-	applied.Advance(102)
-	propose("eve")
-	// Output:
-	// ann: applied at 101
-	// bob: unknown: leadership lost
-	// eve: not the leader
-}
-
-func ExampleWatermarkList_Ack() {
-	// A leader that commits by counting. Its peers' acks are cumulative.
-	commit := waitlist.NewWatermarkList(uint64(100), waitlist.Options{})
-	_, _ = commit.SetQuorum(waitlist.Majority(1, 2, 3), nil)
-	commit.BeginTerm(101) // what earlier terms left is committed only along with 101
-
-	_ = commit.Add(102, func(out waitlist.Outcome[uint64]) {
-		fmt.Println(out.Key, out.End, slices.Collect(out.Tally.Acked()))
-	})
-	commit.Ack(102, 1) // the leader's own log
-	commit.Ack(100, 2)
-	fmt.Println("committed", commit.Watermark())
-	if commit.Ack(103, 3) == waitlist.AckDecided { // the mark has moved: apply up to it
-		fmt.Println("committed", commit.Watermark())
-	}
-
-	// Leadership is lost. Without members no late ack moves the mark, so nothing commits while
-	// the rest is given up.
-	_ = commit.Add(103, func(out waitlist.Outcome[uint64]) { fmt.Println(out.Key, out.End) })
-	_, _ = commit.SetQuorum(waitlist.External(), nil)
-	commit.Ack(103, 1)
-	fmt.Println(commit.FailAll(errors.New("leadership lost")), "given up")
-	// Output:
-	// committed 100
-	// 102 reached [1 3]
-	// committed 102
-	// 103 failed
-	// 1 given up
-}
-
-func ExampleWatermarkList_Wait() {
-	// Read your writes on a follower: the client brings the index of its last write.
-	applied := waitlist.NewWatermarkList(uint64(17), waitlist.Options{})
-	read := func(lastWrite uint64) string {
-		ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
-		defer cancel()
-		if _, err := applied.Wait(ctx, lastWrite); err != nil {
-			return "behind, ask another"
-		}
-		return "up to date"
-	}
-	fmt.Println(read(12))  // reached long ago: does not wait
-	go applied.Advance(18) // the apply loop
-	fmt.Println(read(18))
-	// Output:
-	// up to date
-	// up to date
 }

@@ -1,0 +1,129 @@
+package docs
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// goBlock captures the names in the comment before a block, if any, and the code.
+var goBlock = regexp.MustCompile("(?s)(?:<!-- ([\\w ]+) -->\n)?```go\n(.*?)```")
+
+// declarations returns source code by name: the body of an Example, or a declaration with its comment and methods.
+func declarations(t *testing.T, files ...string) map[string]string {
+	code := map[string]string{}
+	for _, filename := range files {
+		source := read(t, filename)
+		file, err := parser.ParseFile(token.NewFileSet(), filename, source, parser.ParseComments)
+		require.NoError(t, err)
+		between := func(from, to token.Pos) string { return source[from-file.FileStart : to-file.FileStart] }
+		add := func(name string, comment *ast.CommentGroup, d ast.Decl) {
+			from := d.Pos()
+			if comment != nil {
+				from = comment.Pos()
+			}
+			code[name] = strings.TrimPrefix(code[name]+"\n"+between(from, d.End())+"\n", "\n")
+		}
+		for _, d := range file.Decls {
+			switch d := d.(type) {
+			case *ast.FuncDecl:
+				switch {
+				case d.Recv != nil:
+					receiver := d.Recv.List[0].Type
+					add(strings.TrimPrefix(between(receiver.Pos(), receiver.End()), "*"), d.Doc, d)
+				case strings.HasPrefix(d.Name.Name, "Example"):
+					code[d.Name.Name] = strings.ReplaceAll(between(d.Body.Lbrace+1, d.Body.Rbrace), "\n\t", "\n")[1:]
+				default:
+					add(d.Name.Name, d.Doc, d)
+				}
+			case *ast.GenDecl:
+				switch spec := d.Specs[0].(type) {
+				case *ast.TypeSpec:
+					add(spec.Name.Name, d.Doc, d)
+				case *ast.ValueSpec:
+					add(spec.Names[0].Name, d.Doc, d)
+				}
+			}
+		}
+	}
+	return code
+}
+
+func TestDocs_NamedBlocksAreTheTestedCode(t *testing.T) {
+	code := declarations(t, glob(t, "example_test.go", "fanout/example_test.go", "test/recipes/*.go")...)
+	for _, page := range glob(t, "README.md", "docs/*.md") {
+		checkOrUpdate(t, page, goBlock.ReplaceAllStringFunc(read(t, page), func(block string) string {
+			names := goBlock.FindStringSubmatch(block)[1]
+			if names == "" {
+				return block
+			}
+			var parts []string
+			for name := range strings.FieldsSeq(names) {
+				require.NotEmpty(t, code[name], "%s shows %s, which does not exist", page, name)
+				parts = append(parts, code[name])
+			}
+			return "<!-- " + names + " -->\n```go\n" + strings.Join(parts, "\n") + "```"
+		}))
+	}
+}
+
+func TestDocs_OtherBlocksAreExcerptsOfExamples(t *testing.T) {
+	if inModuleZip(repo) {
+		t.Skip("some examples are in nested modules")
+	}
+	words := func(code string) string { return strings.Join(strings.Fields(code), " ") }
+	var examples strings.Builder
+	for _, name := range glob(t, "example_test.go", "*/example_test.go", "contrib/*/example_test.go") {
+		examples.WriteString(words(read(t, name)))
+	}
+	for _, page := range glob(t, "README.md", "docs/*.md", "contrib/*/README.md") {
+		for _, block := range goBlock.FindAllStringSubmatch(read(t, page), -1) {
+			if block[1] == "" && !strings.Contains(examples.String(), words(block[2])) {
+				t.Errorf("%s shows code that is in no example:\n%s", page, block[2])
+			}
+		}
+	}
+}
+
+// A pasted recipe must not depend on a helper that the reader cannot see.
+func TestDocs_RecipesAreShownInFull(t *testing.T) {
+	page := read(t, "docs/recipes.md")
+	for _, file := range glob(t, "test/recipes/*.go") {
+		if strings.HasSuffix(file, "_test.go") {
+			continue
+		}
+		for name, code := range declarations(t, file) {
+			assert.True(t, strings.Contains(page, code), "docs/recipes.md does not show %s", name)
+		}
+	}
+}
+
+func TestDocs_ShowTheFiguresThatWereMeasured(t *testing.T) {
+	if inModuleZip(repo) {
+		t.Skip("bench is a nested module")
+	}
+	measured := regexp.MustCompile("(?s)\n## In short\n\n(.*?)\n\n## ").FindStringSubmatch(read(t, "bench/RESULTS.md"))
+	require.NotNil(t, measured)
+	readme, shown := read(t, "README.md"), regexp.MustCompile("(?s)<!-- In short -->\n.*?<!-- end -->")
+	require.Regexp(t, shown, readme)
+	checkOrUpdate(t, "README.md", shown.ReplaceAllLiteralString(readme, "<!-- In short -->\n"+measured[1]+"\n<!-- end -->"))
+}
+
+func TestDocs_ExplainEveryErrorAndEnd(t *testing.T) {
+	_, comments := documentation(t)
+	page, errorOrEnd := read(t, "docs/errors.md"), regexp.MustCompile(`\b(Err|End)[A-Z]\w+`)
+	var names []string
+	for declared := range comments {
+		names = append(names, errorOrEnd.FindAllString(declared, -1)...)
+	}
+	require.Subset(t, names, []string{"ErrTimeout", "EndTimedOut"})
+	for _, name := range names {
+		assert.True(t, strings.Contains(page, "`"+name+"`"), "docs/errors.md does not explain %s", name)
+	}
+}

@@ -1,0 +1,90 @@
+package docs
+
+import (
+	"io/fs"
+	"net/url"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+var (
+	fencedCode  = regexp.MustCompile("(?s)```.*?```")
+	inlineCode  = regexp.MustCompile("`[^`]*`")
+	link        = regexp.MustCompile(`(?m)(?:\]\(|^\[[^\]^]+\]: +)([^)\s]+)`)
+	heading     = regexp.MustCompile(`(?m)^#+ (.*)`)
+	punctuation = regexp.MustCompile(`[^\pL\pN _-]`)
+)
+
+// brokenLinks returns the relative links in Markdown files that lead to no file or heading.
+func brokenLinks(t *testing.T, fsys fs.FS) (broken []string) {
+	pages := map[string]string{}
+	require.NoError(t, fs.WalkDir(fsys, ".", func(name string, _ fs.DirEntry, err error) error {
+		if err != nil || path.Ext(name) != ".md" {
+			return err
+		}
+		text, err := fs.ReadFile(fsys, name)
+		pages[name] = fencedCode.ReplaceAllString(string(text), "")
+		return err
+	}))
+	for name, text := range pages {
+		for _, match := range link.FindAllStringSubmatch(inlineCode.ReplaceAllString(text, ""), -1) {
+			to, err := url.Parse(match[1])
+			require.NoError(t, err, name)
+			target := name
+			if to.Path != "" {
+				target = path.Join(path.Dir(name), to.Path)
+			}
+			if !to.IsAbs() && !resolves(fsys, pages, target, to.Fragment) {
+				broken = append(broken, name+": "+match[1])
+			}
+		}
+	}
+	return broken
+}
+
+func resolves(fsys fs.FS, pages map[string]string, target, anchor string) bool {
+	info, err := fs.Stat(fsys, target)
+	if err != nil { // a module zip lacks the directories of nested modules
+		_, dirErr := fs.Stat(fsys, path.Dir(target))
+		return inModuleZip(fsys) && (dirErr != nil || path.Ext(target) == "")
+	}
+	if info.IsDir() {
+		target = path.Join(target, "README.md")
+	}
+	if anchor == "" || path.Ext(target) != ".md" {
+		return true
+	}
+	return slices.ContainsFunc(heading.FindAllStringSubmatch(pages[target], -1), func(h []string) bool {
+		return anchor == strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-")
+	})
+}
+
+func TestDocs_RelativeLinksResolve(t *testing.T) {
+	assert.Empty(t, brokenLinks(t, repo))
+}
+
+func TestBrokenLinks_WithCRLFAndWithoutNestedModules(t *testing.T) {
+	files := fstest.MapFS{
+		"README.md": {Data: []byte("[a](docs/a.md#one-two) [b](docs/a.md#three) ![c](docs/c.png) [d](bench/d.md) `f[T](x)`\r\n")},
+		"docs/a.md": {Data: []byte("# One, `Two`\r\n[up](../README.md) [here](#one-two)\r\n```sh\r\n# three\r\n```\r\n")},
+	}
+	want := []string{"README.md: docs/a.md#three", "README.md: docs/c.png"}
+	assert.Equal(t, want, brokenLinks(t, files))
+
+	files["examples/go.mod"] = &fstest.MapFile{}
+	assert.Equal(t, append(want, "README.md: bench/d.md"), brokenLinks(t, files))
+}
+
+func TestDocs_READMEListsEveryPage(t *testing.T) {
+	readme := read(t, "README.md")
+	for _, page := range glob(t, "docs/*.md") {
+		assert.True(t, strings.Contains(readme, "]("+page+")"), "README.md does not link to %s", page)
+	}
+}

@@ -1,0 +1,121 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+// writeOnce takes an id that the client repeats in each retry, and that no other request has.
+func writeOnce(ctx context.Context, n *node, id uint64, r row) error {
+	_, err := n.list.Wait(ctx, id, n.quorum, func() error {
+		n.send(message{id, "put", r}, n.quorum.Members()...)
+		return nil
+	}, waitlist.OrJoin(), waitlist.Retain(time.Minute))
+	return err
+}
+
+// addOrJoin reports whether the caller is the first, and so has to send. After an error, done is not called.
+func addOrJoin[K comparable](l *waitlist.WaitingList[K], id K, quorum waitlist.Quorum,
+	done waitlist.Callback[K], conn *waitlist.Session) (first bool, err error) {
+	for { // the entry may end between Add and Join
+		if !l.Has(id) { // keeps expected duplicates out of the rejection metrics
+			err = l.Add(id, quorum, done, waitlist.InSession(conn), waitlist.Retain(time.Minute))
+			if !errors.Is(err, waitlist.ErrDuplicateKey) {
+				return err == nil, err
+			}
+		}
+		err = l.Join(id, done, waitlist.InSession(conn))
+		if !errors.Is(err, waitlist.ErrUnknownKey) {
+			return false, err
+		}
+	}
+}
+
+// sharedRead may return a row that was read before it was called. fetch must have its own timeout.
+func sharedRead(ctx context.Context, readers *waitlist.WaitingList[string], key string,
+	fetch func(ctx context.Context, key string) (row, error)) (row, error) {
+	out, err := readers.Wait(ctx, key, waitlist.External(), func() error {
+		// The fetch joins too, so that the entry stays even if every caller leaves.
+		if err := readers.Join(key, func(waitlist.Outcome[string]) {}); err != nil {
+			return err
+		}
+		go func() {
+			if r, err := fetch(context.WithoutCancel(ctx), key); err != nil {
+				readers.Fail(key, err)
+			} else {
+				readers.Complete(key, r)
+			}
+		}()
+		return nil
+	}, waitlist.OrJoin(), waitlist.Timeout(waitlist.Forever))
+	if err != nil {
+		return row{}, err
+	}
+	return out.Value.(row), nil
+}
+
+const server waitlist.PeerID = 1
+
+type conn struct {
+	calls *waitlist.WaitingList[uint16]
+	free  chan uint16                           // buffered, and filled with every stream id
+	write func(id uint16, request string) error // must have a deadline
+}
+
+func (c *conn) call(ctx context.Context, request string) (response string, err error) {
+	var id uint16
+	select {
+	case id = <-c.free:
+	case <-ctx.Done():
+		return "", context.Cause(ctx)
+	}
+	out, err := c.calls.Wait(ctx, id, waitlist.All(server), func() error {
+		err := c.write(id, request)
+		if err != nil {
+			c.broken(err)
+		}
+		return err
+	}, waitlist.OnSettled(waitlist.Forever, func(waitlist.Tally) { c.free <- id }))
+	if out.End == 0 {
+		c.free <- id // rejected, so OnSettled will not run
+	}
+	if err != nil {
+		return "", err
+	}
+	for _, payload := range out.Tally.Responses() {
+		response = payload.(string)
+	}
+	return response, nil
+}
+
+// received is called by the reader for each response.
+func (c *conn) received(id uint16, response string) { c.calls.AckWith(id, server, response) }
+
+// broken fails the calls in flight and rejects later ones. Reconnect with a new conn.
+func (c *conn) broken(err error) { c.calls.PeerDown(server, err) }
+
+func publish(polls *waitlist.WaitingList[string], store *sync.Map, r row) {
+	store.Store(r.key, r)
+	polls.Complete(r.key, nil)
+}
+
+func poll(ctx context.Context, polls *waitlist.WaitingList[string], store *sync.Map, key string) (row, error) {
+	for {
+		if r, ok := store.Load(key); ok {
+			return r.(row), nil
+		}
+		_, err := polls.Wait(ctx, key, waitlist.External(), func() error {
+			if _, ok := store.Load(key); ok { // published just before the entry was parked
+				polls.Complete(key, nil)
+			}
+			return nil
+		}, waitlist.OrJoin(), waitlist.Timeout(waitlist.Forever))
+		if err != nil {
+			return row{}, err
+		}
+	}
+}

@@ -1,0 +1,148 @@
+package recipes
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+type row struct {
+	key, value string
+	version    uint64 // a replica keeps the highest; 0 if it has no such key
+}
+
+type message struct {
+	id  uint64 // echoed in the response; 0 if none is wanted
+	op  string
+	row row
+}
+
+type node struct {
+	list     *waitlist.WaitingList[uint64]
+	quorum   waitlist.Quorum
+	lastID   atomic.Uint64                  // start at a random value, so that a restart reuses no id
+	transmit func(waitlist.PeerID, message) // may block until its write deadline
+	tasks    sync.WaitGroup                 // on shutdown, wait for list.Done and then for these
+}
+
+// send never blocks, so callbacks may call it.
+func (n *node) send(m message, peers ...waitlist.PeerID) {
+	for _, peer := range peers {
+		n.tasks.Go(func() { n.transmit(peer, m) })
+	}
+}
+
+// write calls reply exactly once. reply must not block.
+func write(n *node, r row, reply func(error)) {
+	id := n.lastID.Add(1)
+	err := n.list.Add(id, n.quorum, func(out waitlist.Outcome[uint64]) {
+		reply(cmp.Or(out.Tally.Cause(), out.Err)) // the peers' own error, if they failed the write
+	})
+	if err != nil {
+		reply(err) // rejected, so the callback will not run
+		return
+	}
+	n.send(message{id, "put", r}, n.quorum.Members()...)
+}
+
+var errConflict = errors.New("version conflict")
+
+// receive is called by a connection's reader for each response.
+func receive(n *node, from waitlist.PeerID, m message, err error) {
+	const outage, conflict waitlist.Class = 0, 1
+	switch {
+	case err == nil:
+		n.list.AckWith(m.id, from, m.row)
+	case errors.Is(err, errConflict):
+		n.list.NackAs(m.id, from, err, conflict)
+	default:
+		n.list.NackAs(m.id, from, err, outage)
+	}
+}
+
+func request(ctx context.Context, n *node, op string, r row, opts ...waitlist.AddOption) (waitlist.Outcome[uint64], error) {
+	id := n.lastID.Add(1)
+	return n.list.Wait(ctx, id, n.quorum, func() error {
+		n.send(message{id, op, r}, n.quorum.Members()...)
+		return nil
+	}, opts...)
+}
+
+func writeWithHints(ctx context.Context, n *node, r row, storeHint func(waitlist.PeerID, row)) error {
+	_, err := request(ctx, n, "put", r, waitlist.OnSettled(15*time.Second, func(t waitlist.Tally) {
+		if t.End() != waitlist.EndReached {
+			return // the client got an error
+		}
+		n.tasks.Go(func() { // keep disk I/O off the sweeper
+			for peer := range t.Missing() {
+				storeHint(peer, r)
+			}
+			for peer := range t.Refused() {
+				storeHint(peer, r)
+			}
+		})
+	}))
+	return err
+}
+
+func readWithRepair(ctx context.Context, n *node, key string) (row, error) {
+	newest := func(t waitlist.Tally) (best row) {
+		for _, response := range t.Responses() {
+			if r := response.(row); r.version > best.version {
+				best = r
+			}
+		}
+		return best
+	}
+	out, err := request(ctx, n, "get", row{key: key}, waitlist.OnSettled(15*time.Second, func(t waitlist.Tally) {
+		best := newest(t)
+		for peer, response := range t.Responses() {
+			if response.(row).version < best.version {
+				n.send(message{op: "put", row: best}, peer)
+			}
+		}
+	}))
+	if err != nil {
+		return row{}, err // without a quorum, even the newest response may be stale
+	}
+	return newest(out.Tally), nil
+}
+
+func writeWithResend(ctx context.Context, n *node, r row) error {
+	m, backoff := message{n.lastID.Add(1), "put", r}, 50*time.Millisecond
+	_, err := n.list.Wait(ctx, m.id, n.quorum, func() error {
+		n.send(m, n.quorum.Members()...)
+		return nil
+	}, waitlist.Remind(backoff, func(t waitlist.Tally) (again time.Duration) {
+		for peer := range t.Missing() {
+			n.send(m, peer)
+		}
+		backoff = min(2*backoff, time.Second) // an entry's reminders never overlap
+		return backoff
+	}))
+	return err
+}
+
+func commit(ctx context.Context, n *node, r row, logCommit func(txn uint64) error) error {
+	txn, participants := n.lastID.Add(1), n.quorum.Members()
+	out, err := n.list.Wait(ctx, txn, waitlist.All(participants...), func() error {
+		n.send(message{txn, "prepare", r}, participants...)
+		return nil
+	})
+	if err != nil {
+		if out.End != 0 { // prepare was sent
+			n.send(message{id: txn, op: "abort"}, participants...)
+		}
+		return err
+	}
+	if err := logCommit(txn); err != nil {
+		return err // the record may be on disk, so only recovery can decide
+	}
+	n.send(message{id: txn, op: "commit"}, participants...)
+	return nil
+}

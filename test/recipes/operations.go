@@ -1,0 +1,50 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+// grant leases a job to a worker. requeue runs if the lease expires or the list shuts down.
+func grant(n *node, ttl time.Duration, requeue func()) (lease uint64, err error) {
+	lease = n.lastID.Add(1)
+	return lease, n.list.Add(lease, waitlist.External(), func(out waitlist.Outcome[uint64]) {
+		if out.Err != nil {
+			n.tasks.Go(requeue)
+		}
+	}, waitlist.Timeout(ttl))
+}
+
+func loggedWrite(ctx context.Context, n *node, r row, log *slog.Logger) error {
+	out, err := request(ctx, n, "put", r, waitlist.Remind(100*time.Millisecond, func(t waitlist.Tally) time.Duration {
+		n.tasks.Go(func() { log.Info("write is slow", "key", r.key, "tally", t) }) // a log handler can block
+		return time.Second
+	}))
+	if err != nil {
+		log.Warn("write failed", "key", r.key, "outcome", out)
+	}
+	return err
+}
+
+type list interface {
+	Shutdown(context.Context) error
+	Done() <-chan struct{}
+}
+
+func shutdown(ctx context.Context, lists ...list) error {
+	errs := make([]error, len(lists))
+	var wg sync.WaitGroup
+	for i, l := range lists {
+		wg.Go(func() { // in parallel, or the second list accepts requests while the first drains
+			errs[i] = l.Shutdown(ctx)
+			<-l.Done() // every callback has returned
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
