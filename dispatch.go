@@ -61,7 +61,7 @@ type batch[K comparable] struct {
 	needsTime bool          // now is still to be read
 	stage     stage         // of call
 	drained   int32         // closed shards that have become empty
-	due       int64         // for which to arm the timer; 0: nothing
+	due       int64         // for which to arm the timer; 0: nothing, since it follows a positive duration
 	retained  *retention[K] // outcomes whose retention starts now
 	waits     *wait[K]      // the last in a ring of Waits to wake
 
@@ -82,7 +82,7 @@ type panicReport struct {
 	next      *panicReport
 }
 
-// push returns a zero call to fill in.
+// push returns a zero call to fill in. It must not be called once delivery has begun.
 func (b *batch[K]) push() *call[K] {
 	if b.stage == noCall {
 		b.stage = toSubmit
@@ -239,13 +239,14 @@ func (b *batch[K]) countReturned() {
 func (b *batch[K]) caught(value any) (handled bool) {
 	l, h := b.engine, b.handoff
 	b.handoff = nil
+	runByExecutor := h != nil && !h.take(b) // if not, the call is back in b and runs here
 	switch {
 	case b.reporting: // from OnPanic itself
 		b.reporting = false
 		return false
 	case h == nil && b.stage < toInvoke: // from the clock
 		return false
-	case h != nil && !h.take(b) && h.propagated.Load(): // from a callback inside the executor, and counted there
+	case runByExecutor && h.propagated.Load(): // from a callback inside the executor, and counted there
 		return false
 	case value == nil:
 		return false

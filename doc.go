@@ -65,7 +65,9 @@
 //	                      with OnEnd, Executor or Retain
 //	allocations           none for a request with a session, Note, Remind, OnSettled
 //	                      and OnEnd. One each for up to 3 payloads or nacks, building
-//	                      a quorum of up to 5 peers, a further session, and Retain
+//	                      a quorum of up to 5 peers, a further session, Retain, and
+//	                      a Wait on a custom clock. Two per call on an Executor. More
+//	                      above 64 members, and while the list grows or shrinks
 //	Advance, Truncate     one lock, and the requests that end
 //	a sweep               amortized, what is due
 //	Session.End           the requests in the session

@@ -89,8 +89,8 @@ func (l *engine[K]) checked() *engine[K] {
 	return l
 }
 
-// unlock unlocks a shard from which entries may have been removed. Entries move only here, so a store.Ref is valid for
-// as long as the lock is held.
+// unlock unlocks a shard from which entries may have been removed. Entries move only here and in detachLocked, so a
+// store.Ref is valid for as long as the lock is held.
 func (s *shard[K]) unlock() {
 	if s.entries.Sparse() {
 		s.entries.Compact((*entry[K]).moved)

@@ -48,6 +48,7 @@ type extra[K comparable] struct {
 	end      End // 0 while the entry is parked
 	decider  decider
 	deadline int64 // when the current state ends
+	backstop int64 // no waiter's backstop is earlier
 	responses
 	note  any
 	owner seam.Owner // judges the responses in place of the list
@@ -81,10 +82,10 @@ type request[K comparable] struct {
 	now      int64
 	deadline int64
 
-	// Set if the request creates an entry.
-	created bool
-	id      store.ID
-	due     int64 // for which the caller arms the timer
+	// Set by the shard.
+	created bool     // it has a new entry
+	id      store.ID // of that entry
+	due     int64    // for which the caller arms the timer
 }
 
 func (e *entry[K]) state() state {
@@ -105,7 +106,7 @@ func (e *entry[K]) moved(ref store.Ref) {
 	if e.extra != nil {
 		e.extra.ref = ref
 	}
-	for w := e.waiters; w != nil && w.ref != ref; w = w.next {
+	for w := range e.eachWaiter {
 		w.ref = ref
 	}
 }
@@ -113,16 +114,23 @@ func (e *entry[K]) moved(ref store.Ref) {
 // due returns when a sweep has to look at the entry.
 func (x *extra[K]) due() int64 {
 	if x.remind != nil && !x.reminding {
-		return min(x.deadline, x.remindAt)
+		return min(x.deadline, x.backstop, x.remindAt)
 	}
-	return x.deadline
+	return min(x.deadline, x.backstop)
 }
 
 // extraLocked returns the extra of an entry, adding one if necessary.
 func (s *shard[K]) extraLocked(ref store.Ref, e *entry[K]) *extra[K] {
 	if e.extra == nil {
-		e.extra = s.engine.pools.extras.get()
-		e.extra.ref, e.extra.deadline = ref, s.entries.Due(ref)
+		x := s.engine.pools.extras.get()
+		x.ref, x.deadline, x.backstop = ref, s.deadlineLocked(ref, e), timer.Never
+		if e.waiters.boundsEntry() {
+			x.backstop = s.entries.Due(ref)
+		}
+		for w := range e.eachWaiter {
+			x.backstop = min(x.backstop, w.backstop)
+		}
+		e.extra = x
 	}
 	return e.extra
 }
@@ -147,7 +155,7 @@ func (l *engine[K]) prepare(r *request[K], opts []AddOption, allowed optionKind)
 		r.waiter = l.pools.waiters.get()
 	}
 	if w := r.waiter; w != nil {
-		w.done, w.since = r.done, r.now
+		w.done, w.since, w.backstop, r.due = r.done, r.now, timer.Never, timer.Never
 		w.sessions.init(r.session, r.moreSessions)
 	}
 	return nil
@@ -197,6 +205,7 @@ func (s *shard[K]) parkLocked(r *request[K]) error {
 	} else {
 		r.id = s.entries.ID(ref)
 		e.link(r.waiter, ref)
+		r.due = min(r.due, s.expectBackstopLocked(r.waiter))
 	}
 	if r.rule != nil && r.rule.Words() > 1 {
 		s.extraLocked(ref, e).wide = make([]uint64, 2*r.rule.Words())
@@ -231,6 +240,7 @@ func (s *shard[K]) joinLocked(r *request[K], ref store.Ref, e *entry[K]) error {
 		s.setStateLocked(e.extra, waiting)
 	}
 	e.link(r.waiter, ref)
+	r.due = s.expectBackstopLocked(r.waiter)
 	s.parked++
 	s.joined++
 	return nil
@@ -321,7 +331,7 @@ func (s *shard[K]) countCallsLocked(b *batch[K], n int) {
 // lingerLocked keeps an entry after its end, for OnSettled or Retain.
 func (s *shard[K]) lingerLocked(b *batch[K], ref store.Ref, e *entry[K], v verdict) {
 	x := e.extra
-	e.done, x.note, x.remind = nil, nil, nil
+	e.done, x.note, x.remind, x.backstop = nil, nil, nil, timer.Never
 	x.end, x.decider = v.end, v.decider
 	s.setStateLocked(x, settling)
 	if x.owner != nil {
@@ -360,7 +370,7 @@ func (s *shard[K]) settleLocked(b *batch[K], ref store.Ref, down *peermap.Down) 
 	b.armBy(s.setDeadlineLocked(ref, x.retention.until))
 }
 
-// removeLocked frees the key and the memory of an entry that has ended.
+// removeLocked frees the key and the memory of an entry that has ended. Keep detachLocked in step with it.
 func (s *shard[K]) removeLocked(b *batch[K], ref store.Ref, e *entry[K]) {
 	x := e.extra
 	if x == nil || x.owner == nil {

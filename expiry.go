@@ -18,19 +18,41 @@ func (s *shard[K]) expectLocked(due int64) {
 	}
 }
 
-// deadlineLocked returns when the current state of an entry ends.
-func (s *shard[K]) deadlineLocked(ref store.Ref) int64 {
-	if x := s.entries.Value(ref).extra; x != nil {
-		return x.deadline
+// deadlineLocked returns when the current state of an entry ends. An entry without an extra stores only one time: its
+// deadline or, if a ctx stands in for that, the earliest backstop.
+func (s *shard[K]) deadlineLocked(ref store.Ref, e *entry[K]) int64 {
+	switch {
+	case e.extra != nil:
+		return e.extra.deadline
+	case e.waiters.boundsEntry():
+		return timer.Never
 	}
 	return s.entries.Due(ref)
 }
 
+// expectBackstopLocked makes the entry of w due no later than its backstop. It returns the time for which to arm the timer.
+func (s *shard[K]) expectBackstopLocked(w *waiter[K]) (due int64) {
+	if w.backstop == timer.Never {
+		return timer.Never
+	}
+	e, earlier := s.entries.Value(w.ref), w.backstop < s.entries.Due(w.ref)
+	if e.extra != nil || earlier && !e.waiters.boundsEntry() {
+		x := s.extraLocked(w.ref, e)
+		x.backstop = min(x.backstop, w.backstop)
+	}
+	if earlier {
+		s.entries.SetDue(w.ref, w.backstop)
+		s.expectLocked(w.backstop)
+	}
+	return w.backstop
+}
+
 // setDeadlineLocked sets when the current state of an entry ends. It returns the time for which to arm the timer, which
-// is earlier if a reminder comes first.
+// is earlier if a reminder or a backstop comes first.
 func (s *shard[K]) setDeadlineLocked(ref store.Ref, deadline int64) (due int64) {
 	due = deadline
-	if x := s.entries.Value(ref).extra; x != nil {
+	if e := s.entries.Value(ref); e.extra != nil || e.waiters != nil {
+		x := s.extraLocked(ref, e)
 		x.deadline = deadline
 		due = x.due()
 	}
@@ -140,10 +162,30 @@ func (s *shard[K]) expireLocked(b *batch[K], ref store.Ref, now int64) {
 		s.removeLocked(b, ref, e)
 	case e.state() == settling:
 		s.settleLocked(b, ref, s.engine.down.Load())
-	case e.extra != nil && e.extra.deadline > now:
-		s.remindLocked(b, ref)
-	default:
+	case s.deadlineLocked(ref, e) <= now:
 		s.endLocked(b, ref, s.verdictLocked(EndTimedOut))
+	case e.extra == nil || e.extra.backstop <= now:
+		s.expireWaitersLocked(b, ref, e, now)
+	default:
+		s.remindLocked(b, ref)
+	}
+}
+
+// expireWaitersLocked ends the Waits whose backstop has come.
+func (s *shard[K]) expireWaitersLocked(b *batch[K], ref store.Ref, e *entry[K], now int64) {
+	x := s.extraLocked(ref, e)
+	x.backstop = timer.Never
+	var overdue []*waiter[K]
+	for w := range e.eachWaiter {
+		if w.backstop <= now {
+			overdue = append(overdue, w)
+		} else {
+			x.backstop = min(x.backstop, w.backstop)
+		}
+	}
+	s.setDeadlineLocked(ref, x.deadline)
+	for _, w := range overdue {
+		s.leaveLocked(b, w, EndTimedOut, now)
 	}
 }
 

@@ -74,7 +74,10 @@ func (s *shard[K]) checkEntryLocked(ref store.Ref, e *entry[K]) (requests int, p
 	if e.done != nil {
 		requests++
 	}
-	for w, more := e.waiters, e.waiters != nil; more; w, more = w.next, w.next != e.waiters {
+	for w := range e.eachWaiter {
+		if w.backstop < s.entries.Due(ref) {
+			return 0, "is due after a backstop"
+		}
 		if requests++; w.ref != ref || w.shard != s || w.next.prev != w {
 			return 0, "has a badly linked waiter"
 		}

@@ -261,7 +261,8 @@ func (s *shard[K]) logLocked(ref store.Ref, e *entry[K], member int, r *response
 // setback stands in for the response when a change other than a nack may have made a quorum unreachable.
 var setback = &response{nack: true}
 
-// judgeLocked returns what follows for a parked or settling entry from its latest response.
+// judgeLocked returns what follows for a parked or settling entry from its latest response. respond skips it for the
+// usual ack, so a new rule for acks must be reflected there.
 func (s *shard[K]) judgeLocked(ref store.Ref, e *entry[K], by decider, latest *response) verdict {
 	v, x := verdict{decider: by, down: s.engine.down.Load()}, e.extra
 	switch {

@@ -157,7 +157,7 @@ type Parked[K comparable] struct {
 func (s *shard[K]) snapshotLocked(ref store.Ref) Parked[K] {
 	key, e := s.entries.At(ref)
 	p := Parked[K]{Key: key, Since: s.engine.timer.Time(e.since)}
-	if deadline := s.deadlineLocked(ref); deadline == timer.Never || e.waiters.boundsEntry() {
+	if deadline := s.deadlineLocked(ref, e); deadline == timer.Never {
 		p.Deadline = p.Since.Add(Forever)
 	} else {
 		p.Deadline = s.engine.timer.Time(deadline)

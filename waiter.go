@@ -18,10 +18,11 @@ type waiter[K comparable] struct {
 	done     Callback[K] // nil for a Wait
 	wait     *wait[K]    // nil for a callback
 	sessions membership
-	ctxBound bool // its ctx bounds the entry, whose own deadline is only a backstop
+	ctxBound bool // its ctx stands in for the entry's deadline
 
 	// Guarded by the shard's lock.
-	extended   bool       // Extend has replaced the backstop
+	extended   bool       // Extend has given the entry a deadline all the same
+	backstop   int64      // when a Wait times out because its ctx should have ended; else Never
 	pinned     bool       // a running Session.End points here, so this waiter must not be recycled
 	ref        store.Ref  // of the entry
 	prev, next *waiter[K] // nil unless the request is parked
@@ -72,9 +73,13 @@ func (w *waiter[K]) leave(b *batch[K], end End) {
 func (s *shard[K]) leave(b *batch[K], w *waiter[K], end End, now int64) {
 	s.mu.Lock()
 	defer s.unlock()
-	if w.next == nil {
-		return
+	if w.next != nil {
+		s.leaveLocked(b, w, end, now)
 	}
+}
+
+// leaveLocked ends one parked request, and its entry if nothing else keeps that.
+func (s *shard[K]) leaveLocked(b *batch[K], w *waiter[K], end End, now int64) {
 	key, e := s.entries.At(w.ref)
 	switch {
 	case e.done != nil || w.next != w: // other requests stay
@@ -155,15 +160,15 @@ func (l *engine[K]) prepareWait(ctx context.Context, r *request[K], opts []AddOp
 		return err
 	}
 	w.private = l.timer.MayBeSynthetic(r.now)
-	if r.has(timeoutOption | joinOption | retainOption) {
-		return nil
-	}
 	if deadline, ok := ctx.Deadline(); ok {
 		left := deadline.Sub(l.timer.Time(r.now))
 		if left <= 0 { // the deadline has passed, or the list's clock runs ahead of the system's
 			left = time.Until(deadline)
 		}
-		w.ctxBound, r.deadline = true, l.backstop(r.now, left)
+		w.backstop = l.backstop(r.now, left)
+		if w.ctxBound = !r.has(timeoutOption | joinOption | retainOption); w.ctxBound {
+			r.deadline = timer.Never
+		}
 	}
 	return nil
 }
@@ -186,10 +191,8 @@ func (l *engine[K]) await(ctx context.Context, r *request[K], send func() error)
 	}, nil)
 
 	var err error
-	if r.created {
-		if l.timer.Arm(r.due); send != nil {
-			err = send()
-		}
+	if l.timer.Arm(r.due); r.created && send != nil {
+		err = send()
 	}
 	if err != nil {
 		l.abort(r, end, err)
@@ -201,23 +204,30 @@ func (l *engine[K]) await(ctx context.Context, r *request[K], send func() error)
 	frame.Returned = true
 }
 
-// watch returns ctx.Done. A ctx without one certainly needs the backstop, so that is then also counted from the system's
+// watch returns ctx.Done. A ctx without one certainly needs its backstop, so that is then also counted from the system's
 // time, in case the list's clock runs behind.
 func (w *wait[K]) watch(ctx context.Context) <-chan struct{} {
 	done := ctx.Done()
-	if done == nil && w.ctxBound {
-		s, due := w.shard, int64(timer.Never)
+	if s := w.shard; done == nil && w.backstop != timer.Never && s != nil {
 		deadline, _ := ctx.Deadline()
-		left := time.Until(deadline)
+		left, due := time.Until(deadline), int64(timer.Never)
 		backstop := s.engine.backstop(s.engine.timer.Now(), left)
 		s.mu.Lock()
-		if left > 0 && w.next != nil && w.boundsEntry() {
-			due = s.setDeadlineLocked(w.ref, min(backstop, s.deadlineLocked(w.ref)))
+		if left > 0 && w.next != nil {
+			w.backstop = min(w.backstop, backstop)
+			due = s.expectBackstopLocked(&w.waiter)
 		}
 		s.mu.Unlock()
 		s.engine.timer.Arm(due)
 	}
 	return done
+}
+
+// eachWaiter yields the waiters of an entry. The loop must not unlink any.
+func (e *entry[K]) eachWaiter(yield func(*waiter[K]) bool) {
+	for w := e.waiters; w != nil && yield(w) && w.next != e.waiters; {
+		w = w.next
+	}
 }
 
 // abort ends a Wait, unless something else has. A failed send ends the entry for all its requests, even if this one has

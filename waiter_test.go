@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
@@ -35,4 +36,46 @@ func TestWaiters_FollowTheirEntryWhenTheShardIsCompacted(t *testing.T) {
 		require.Equal(t, 1, l.FailAll(nil))
 		Audit(t, l)
 	})
+}
+
+// detachedContext reports a deadline and never ends.
+type detachedContext struct {
+	context.Context
+	deadline time.Time
+}
+
+func (c detachedContext) Deadline() (time.Time, bool) { return c.deadline, true }
+
+func TestWait_WithADetachedContextEndsHoweverLongItsEntryLasts(t *testing.T) {
+	for name, c := range map[string]struct {
+		opts                 []AddOption
+		joins, extend, stays bool
+	}{
+		"alone":             {},
+		"a long Timeout":    {opts: []AddOption{Timeout(Forever)}},
+		"a later reminder":  {opts: []AddOption{Remind(time.Hour, func(Tally) time.Duration { return 0 })}},
+		"extended":          {extend: true},
+		"Timeout, extended": {opts: []AddOption{Timeout(time.Second)}, extend: true},
+		"joined":            {opts: []AddOption{OrJoin()}, joins: true, stays: true},
+		"Retain":            {opts: []AddOption{Retain(time.Hour), Timeout(time.Hour)}, stays: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			for _, parent := range []context.Context{context.Background(), t.Context()} {
+				l, start := New[int](Options{Timeout: 2 * time.Second}), time.Now()
+				if c.joins {
+					require.NoError(t, l.Add(1, OfThree, Ignore, Timeout(time.Hour)))
+				}
+				out, err := l.Wait(detachedContext{parent, start.Add(time.Second)}, 1, OfThree, func() error {
+					require.True(t, !c.extend || l.Extend(1, time.Hour))
+					return nil
+				}, c.opts...)
+				require.ErrorIs(t, err, ErrTimeout, name)
+				require.Equal(t, EndTimedOut, out.End, name)
+				require.Equal(t, 3*time.Second, time.Since(start), name)
+				require.Equal(t, c.stays, l.Has(1), name)
+				Audit(t, l)
+				require.NoError(t, l.Close())
+			}
+		})
+	}
 }

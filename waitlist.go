@@ -91,9 +91,9 @@ func (l *WaitingList[K]) Add(key K, quorum Quorum, done Callback[K], opts ...Add
 // that can block must watch it itself. If ctx ends, the request ends as [EndCanceled] with an error that matches ctx's
 // error and cause. If something else ended the request first, Wait returns that outcome.
 //
-// A deadline of ctx replaces [Options].Timeout, even if it is later. A Wait that is still parked one Options.Timeout
-// after that deadline, as with a detached ctx that never ends, ends as [EndTimedOut]; this relies on the list's clock
-// telling the same time as ctx. With [Timeout], [OrJoin] or [Retain], both ctx and the timeout apply.
+// A deadline of ctx replaces [Options].Timeout, even if it is later. With [Timeout], [OrJoin] or [Retain], both ctx and the
+// timeout apply. In any case, a Wait that is still parked one Options.Timeout after the deadline of ctx, as with a detached
+// ctx that never ends, ends as [EndTimedOut]. This relies on the list's clock telling the same time as ctx.
 //
 // Waits are woken before any callback runs. Without an [Options].Executor, a Wait whose send fails runs the callbacks of
 // joined requests, and the last waiter to be canceled may run the [OnSettled] callback.
@@ -322,10 +322,10 @@ func (l *WaitingList[K]) Extend(key K, timeout time.Duration) bool {
 		s.mu.Unlock()
 		return false
 	}
+	due := s.setDeadlineLocked(ref, deadline)
 	if e.waiters != nil {
 		e.waiters.extended = true
 	}
-	due := s.setDeadlineLocked(ref, deadline)
 	s.mu.Unlock()
 	l.engine.timer.Arm(due)
 	return true

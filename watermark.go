@@ -20,7 +20,7 @@ type Integer interface {
 // watermark. One goroutine at a time runs the callbacks, with no lock held; other callers queue their completions and
 // return. After its own completions and 256 queued ones, that goroutine leaves the backlog to a temporary goroutine of
 // the list. A callback that blocks delays all later ones, so set [Options].Executor for those. Other ends, such as
-// timeouts, are not ordered with completions.
+// timeouts, have no order, with completions or among themselves.
 //
 // All methods are safe for concurrent use, and callbacks may call them. A list has one lock. Create a list with
 // [NewWatermarkList], and do not copy it.

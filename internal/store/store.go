@@ -10,7 +10,7 @@ import (
 	"math"
 )
 
-// Ref refers to a value until it is removed, or moved by [Store.Compact].
+// Ref refers to a value until it is removed, or moved by [Store.Compact] or [Store.Detach].
 type Ref uint32
 
 // ID tells a value of a hashed store from later values with the same key. It outlasts [Store.Compact].
@@ -54,13 +54,13 @@ func (s *Store[K, V]) slot(r Ref) *slot[K, V] {
 // Len returns the number of values.
 func (s *Store[K, V]) Len() int { return int(s.len) }
 
-// At returns a value and its key. The pointer is valid until the next Insert or Compact.
+// At returns a value and its key. The pointer is valid until the next Insert, Compact or Detach.
 func (s *Store[K, V]) At(r Ref) (K, *V) {
 	at := s.slot(r)
 	return at.key, &at.value
 }
 
-// Value returns a value. The pointer is valid until the next Insert or Compact.
+// Value returns a value. The pointer is valid until the next Insert, Compact or Detach.
 func (s *Store[K, V]) Value(r Ref) *V { return &s.slot(r).value }
 
 // Insert adds a zero value for the caller to fill in. An ordered store ignores hash.
