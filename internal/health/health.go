@@ -27,7 +27,7 @@ const Grace = time.Second
 const (
 	minUnanswered = 20
 	minLag        = 1000
-	lagHorizon    = 10 * time.Second
+	horizon       = 10 * time.Second
 )
 
 // State is the health of a peer. Higher is worse.
@@ -55,7 +55,7 @@ type Peer struct {
 	Behind uint64
 
 	match uint64
-	owes  bool // it has had requests since its last response
+	owes  bool // a response is due from it
 }
 
 // Report is the result of one check. It is immutable.
@@ -137,13 +137,23 @@ func (r *Report) judgeSilence(p *Peer, base *Report, parked uint64) {
 		p.State, p.Confirmed = Down, true
 	case answers == 0 && (was.State == Silent || was.owes && r.Interval >= Grace):
 		p.State, p.Confirmed = Silent, r.Interval >= Grace
-	case missed >= minUnanswered && missed >= answers:
+	case missed >= minUnanswered && float64(missed) >= r.inFlight(requests), missed >= minLag && parked == 0:
 		p.State = Silent
 	}
 	if answers == 0 {
 		p.Behind += was.Behind
 		p.owes = was.owes || requests > 0
+	} else {
+		// It may have died during the interval. If the load has stopped too, no later request
+		// will show that. A peer that was silent before has recovered instead.
+		p.owes = p.Behind >= minUnanswered && was.State != Silent
 	}
+}
+
+// inFlight returns how many of the n requests or indexes since the baseline a healthy peer
+// may still owe: half of them, but no more than horizon's worth.
+func (r *Report) inFlight(n uint64) float64 {
+	return float64(n) * horizon.Seconds() / max(r.Interval, 2*horizon).Seconds()
 }
 
 func (r *Report) judgeLag(p *Peer, base *Report) {
@@ -157,10 +167,8 @@ func (r *Report) judgeLag(p *Peer, base *Report) {
 	case r.anyMatch && !was.MatchKnown: // otherwise a term has just begun
 		overdue, lost = member && base.anyMatch, appended
 	}
-	// Half of what was appended may be in flight, but no more than lagHorizon's worth.
-	inFlight := float64(appended) * lagHorizon.Seconds() / max(r.Interval, 2*lagHorizon).Seconds()
 	p.Confirmed = overdue && r.Interval >= Grace
-	if p.Confirmed || overdue && was.State == Lagging || lost >= minLag && float64(lost) >= inFlight {
+	if p.Confirmed || overdue && was.State == Lagging || lost >= minLag && float64(lost) >= r.inFlight(appended) {
 		p.State = Lagging
 	}
 }
