@@ -38,9 +38,9 @@
 //	waitlist.peer.lag                    gauge         peer       indexes behind; absent if unknown
 //	waitlist.peer.lagging                gauge         peer       1 if more than a collection interval behind
 //	waitlist.quorum.at_risk              up-down                  logs with a lagging member and none to spare
-//	waitlist.worst_list.oldest.age       gauge, s                 ten worst lists: age of the oldest request
-//	waitlist.worst_list.unhealthy_peers  gauge                    ten worst lists: peers down, silent or lagging
-//	waitlist.worst_list.failure          gauge                    ten worst lists: share of calls that fail
+//	waitlist.worst_list.oldest.age       gauge, s      name       ten worst lists: age of the oldest request
+//	waitlist.worst_list.unhealthy_peers  gauge         name       ten worst lists: peers down, silent or lagging
+//	waitlist.worst_list.failure          gauge         name       ten worst lists: share of calls that fail
 //
 // A Prometheus exporter translates these to the names of package waitlistprom, so its
 // dashboard and alert rules apply. For an exponential histogram, configure an SDK view.
@@ -50,9 +50,9 @@
 // [Options].MaxLists and MaxPeers bound the attributes list and peer; further values share
 // "other". The worst_list metrics name up to ten unhealthy lists, even those in "other".
 //
-// A forgotten list frees its name, except in wait.duration, peer.decided, peer.missing and
-// peer.refused. OpenTelemetry cannot delete the series of a synchronous instrument, so those
-// four keep the first MaxLists names.
+// A forgotten list frees its name in the gauges, where the next new name takes its place.
+// Counters and the histogram keep the first MaxLists names, so that no sum falls and no rate
+// jumps. So does waitlist.running, which alerts compare with them.
 //
 // The SDK also limits each instrument to 2,000 attribute sets; see its WithCardinalityLimit.
 //

@@ -13,13 +13,10 @@ import (
 type ends struct {
 	waited   metric.Float64Histogram
 	counters map[*watch.Metric]metric.Int64Counter
-
-	// The API cannot delete a series of a synchronous instrument, so these never free a name.
-	lists *watch.Names
 }
 
-func newEnds(meter metric.Meter, buckets []float64, maxLists int) (e *ends, err error) {
-	e = &ends{counters: map[*watch.Metric]metric.Int64Counter{}, lists: watch.NewNames(maxLists)}
+func newEnds(meter metric.Meter, buckets []float64) (e *ends, err error) {
+	e = &ends{counters: map[*watch.Metric]metric.Int64Counter{}}
 	for _, m := range watch.PeerCounters {
 		if e.counters[m], err = meter.Int64Counter(m.Name, metric.WithUnit(m.Unit), metric.WithDescription(m.Help)); err != nil {
 			return nil, err
@@ -31,7 +28,7 @@ func newEnds(meter metric.Meter, buckets []float64, maxLists int) (e *ends, err 
 	return e, err
 }
 
-func (e *ends) newSink(list string) watch.Sink { return sink{e, e.lists.Bound(list)} }
+func (e *ends) newSink(list string) watch.Sink { return sink{e, list} }
 
 // sink builds the options of each series in advance, because that sorts and allocates.
 type sink struct {

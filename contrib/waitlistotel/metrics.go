@@ -21,7 +21,8 @@ type Options struct {
 	// MaxPeers is how many values the attribute peer may have besides "other". Zero means 100.
 	MaxPeers int
 
-	// MaxLists is how many values the attribute list may have besides "other". Zero means 100.
+	// MaxLists is how many values the attribute list may have in a metric, besides "other".
+	// Zero means 100.
 	MaxLists int
 
 	// PeerName returns the attribute value for a peer; see [RosterNames]. It must be safe for
@@ -54,7 +55,7 @@ func New(opts Options) (*Metrics, error) {
 		opts.MeterProvider = otel.GetMeterProvider()
 	}
 	meter := opts.MeterProvider.Meter(scope)
-	ends, err := newEnds(meter, buckets, maxLists)
+	ends, err := newEnds(meter, buckets)
 	if err != nil {
 		return nil, err
 	}
@@ -88,8 +89,8 @@ type List[K comparable] interface {
 // measured by the Clock that [Metrics.Instrument] saw under the list's name, if any.
 //
 // Call forget after closing the list: m keeps it alive until then. Its counts stay in the
-// counters, which never fall. Forgetting the last list of a name frees the name: its series
-// end when a new name needs their place under [Options].MaxLists.
+// counters, which never fall. Forgetting the last list of a name frees its place under
+// [Options].MaxLists in the gauges; see the package comment.
 //
 // Watching a list twice counts it once, and the first forget ends both. Do not watch it again
 // after that, or its counts are added twice.

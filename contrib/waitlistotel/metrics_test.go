@@ -147,7 +147,7 @@ func TestPrometheusExporter_TranslatesIntoTheNamesOfWaitlistprom(t *testing.T) {
 		wanted = append(wanted, w[1])
 	}
 	require.ElementsMatch(t, wanted, names)
-	require.Equal(t, map[string]bool{"list": true, "end": true, "result": true, "peer": true}, labels)
+	require.Equal(t, map[string]bool{"list": true, "name": true, "end": true, "result": true, "peer": true}, labels)
 }
 
 func TestNames_DocumentationListsExactlyWhatIsExported(t *testing.T) {
@@ -201,12 +201,13 @@ func TestCollect_RacingEndsAndNewLists(t *testing.T) {
 	for g := range 4 {
 		wg.Go(func() {
 			list := waitlist.New[int](m.Instrument(waitlist.Options{Name: fmt.Sprint(g)}))
-			t.Cleanup(waitlistotel.Watch(m, list))
+			forget := waitlistotel.Watch(m, list)
 			for key := range 300 {
 				peer := waitlist.PeerID(key % 5)
 				_ = list.Add(key, waitlist.All(peer), drop)
 				list.Nack(key, peer, nil)
 			}
+			forget()
 		})
 	}
 	for range 20 {

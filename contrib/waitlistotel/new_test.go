@@ -33,8 +33,7 @@ func TestBounds_PeersAndListsBeyondTheBoundAreOther(t *testing.T) {
 	}
 	for _, name := range c.names() {
 		if strings.HasPrefix(name, "waitlist.worst_list.") {
-			require.Len(t, c.values(name, "list"), 10, name)
-			continue
+			require.Len(t, c.values(name, "name"), 10, name)
 		}
 		require.Subset(t, []string{"list0", "list1", "other"}, c.values(name, "list"), name)
 	}
@@ -117,6 +116,7 @@ func TestForget_FreesTheNameAndSeriesStayBounded(t *testing.T) {
 		c = collect(t, reader)
 		forget()
 	}
-	require.Equal(t, []string{"8", "9"}, c.values("waitlist.added", "list"))
+	require.Equal(t, []string{"8", "9"}, c.values("waitlist.parked", "list"))
+	require.Equal(t, []string{"0", "1", "other"}, c.values("waitlist.added", "list"))
 	require.Equal(t, []string{"0", "1", "other"}, c.values("waitlist.wait.duration", "list"))
 }

@@ -86,7 +86,7 @@ func TestNew_RejectsBucketsThatWouldPanicAtTheFirstEnd(t *testing.T) {
 	require.NotPanics(t, func() { list.Ack(1, 1) }, "New copies the slice")
 }
 
-func TestForget_FreesTheNameInEveryMetric(t *testing.T) {
+func TestForget_FreesTheNameInGaugesAndKeepsCounters(t *testing.T) {
 	m := waitlistprom.New(waitlistprom.Options{MaxLists: 2})
 	var s scrape
 	for i := range 10 {
@@ -97,8 +97,11 @@ func TestForget_FreesTheNameInEveryMetric(t *testing.T) {
 		s = scrapeText(t, registry(t, m))
 		forget()
 	}
-	require.Contains(t, s.names(), "waitlist_wait_duration_seconds")
-	for _, name := range s.names() {
+	for _, name := range []string{"waitlist_added_total", "waitlist_wait_duration_seconds"} {
+		require.Equal(t, []string{"0", "1", "other"}, s.values(name, "list"), name)
+		require.Equal(t, 8.0, s.value(name, "list", "other"), name)
+	}
+	for _, name := range []string{"waitlist_parked", "waitlist_oldest_age_seconds"} {
 		require.Equal(t, []string{"8", "9"}, s.values(name, "list"), name)
 	}
 }

@@ -38,9 +38,9 @@
 //	waitlist_peer_lag                       gauge      peer       indexes behind; absent if unknown
 //	waitlist_peer_lagging                   gauge      peer       1 if more than a scrape interval behind
 //	waitlist_quorum_at_risk                 gauge                 logs with a lagging member and none to spare
-//	waitlist_worst_list_oldest_age_seconds  gauge                 ten worst lists: age of the oldest request
-//	waitlist_worst_list_unhealthy_peers     gauge                 ten worst lists: peers down, silent or lagging
-//	waitlist_worst_list_failure_ratio       gauge                 ten worst lists: share of calls that fail
+//	waitlist_worst_list_oldest_age_seconds  gauge      name       ten worst lists: age of the oldest request
+//	waitlist_worst_list_unhealthy_peers     gauge      name       ten worst lists: peers down, silent or lagging
+//	waitlist_worst_list_failure_ratio       gauge      name       ten worst lists: share of calls that fail
 //
 // The histogram is both classic and native. A server that scrapes native histograms drops
 // the classic buckets unless it is configured to keep them.
@@ -48,8 +48,12 @@
 // # Cardinality
 //
 // [Options].MaxLists and MaxPeers bound the labels list and peer; further values share
-// "other". A forgotten list frees its name. The worst_list metrics name up to ten unhealthy
-// lists, even those that are otherwise counted in "other".
+// "other". The worst_list metrics name up to ten unhealthy lists, even those that are
+// otherwise counted in "other".
+//
+// A forgotten list frees its name in the gauges, where the next new name takes its place.
+// Counters and the histogram keep the first MaxLists names, so that no sum falls and no rate
+// jumps. So does waitlist_running, which alerts compare with them.
 //
 // # Cost
 //

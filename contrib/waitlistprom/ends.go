@@ -8,8 +8,7 @@ import (
 	"github.com/waitlist-go/waitlist/contrib/internal/watch"
 )
 
-// sink holds the series that OnEnd feeds for one value of the label list. It has vectors of
-// its own, so its series disappear with it.
+// sink holds the series that OnEnd feeds for one value of the label list.
 type sink struct {
 	list     string
 	waited   *prometheus.HistogramVec

@@ -195,12 +195,13 @@ func TestScrape_RacingEndsAndNewLists(t *testing.T) {
 	for g := range 4 {
 		wg.Go(func() {
 			list := waitlist.New[int](m.Instrument(waitlist.Options{Name: fmt.Sprint(g)}))
-			t.Cleanup(waitlistprom.Watch(m, list))
+			forget := waitlistprom.Watch(m, list)
 			for key := range 500 {
 				peer := waitlist.PeerID(key % 5)
 				_ = list.Add(key, waitlist.All(peer), drop)
 				list.Nack(key, peer, nil)
 			}
+			forget()
 		})
 	}
 	for range 20 {

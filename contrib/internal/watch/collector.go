@@ -25,34 +25,31 @@ type Config struct {
 	NewSink            func(list string) Sink       // called with the collector's lock held
 }
 
-// Collector holds the watched lists, in one group for each value of the label list.
-//
-// Up to MaxLists names have a group, and the rest share [Other]. A group whose last list
-// was forgotten is idle: it keeps its series until a new name needs its place.
+// Collector holds the watched lists. The first MaxLists names have a group of counters
+// each, for good, and the rest share [Other]. Gauges are labeled by [leases].
 type Collector struct {
 	config     Config
 	peerLabels *Names
-	recorders  sync.Map // label to *recorder: the keys of groups, for OnEnd to read without mu
+	listLabels *Names
 
-	mu      sync.Mutex // never held while a list, a clock or PeerName is called
-	lists   map[any]*watched
-	groups  map[string]*group
-	forgets uint64
+	mu     sync.Mutex // never held while a list, a clock or PeerName is called
+	lists  map[any]*watched
+	groups map[string]*group
+	leases leases
 }
 
-// group is the lists that share a label.
+// group is the lists that share their counters.
 type group struct {
 	*recorder
 	label string
 
 	// Guarded by the collector's lock.
-	clock     waitlist.Clock
-	lists     int
-	idleSince uint64 // the collector's forgets when it became idle; 0: not idle
+	clock   waitlist.Clock
+	lists   int
+	watched bool // it has had a list
 
-	stats    waitlist.Stats        // sum of the latest reading of every list that it ever had
-	reported waitlist.Stats        // stats at the last scrape
-	peers    map[string]peerTotals // by label; unlike a list's totals, they survive PeerUp
+	stats waitlist.Stats        // sum of the latest reading of every list that it ever had
+	peers map[string]peerTotals // by label; unlike a list's totals, they survive PeerUp
 }
 
 type peerTotals struct{ requests, responses uint64 }
@@ -61,6 +58,7 @@ type peerTotals struct{ requests, responses uint64 }
 type watched struct {
 	name     string // its own, even if its group is Other
 	group    *group
+	lease    *lease
 	peerName namer
 	stats    func() waitlist.Stats
 	age      func(now time.Time) time.Duration // of the oldest request
@@ -71,7 +69,11 @@ type watched struct {
 
 // NewCollector returns a collector without lists.
 func NewCollector(config Config) *Collector {
-	return &Collector{config: config, peerLabels: NewNames(config.MaxPeers), lists: map[any]*watched{}, groups: map[string]*group{}}
+	return &Collector{
+		config: config, peerLabels: NewNames(config.MaxPeers), listLabels: NewNames(config.MaxLists),
+		lists: map[any]*watched{}, groups: map[string]*group{},
+		leases: leases{max: config.MaxLists, byLabel: map[string]*lease{}},
+	}
 }
 
 // Instrument returns opts with an OnEnd that records each end and then calls the OnEnd that
@@ -80,27 +82,18 @@ func (c *Collector) Instrument(opts waitlist.Options) waitlist.Options {
 	name, next := validLabel(opts.Name), opts.OnEnd
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if g := c.admitLocked(name); opts.Clock != nil {
+	c.leases.reserve(name) // so that gauges and counters admit names in the same order
+	g := c.groupLocked(name)
+	if opts.Clock != nil {
 		g.clock = opts.Clock
 	}
 	opts.OnEnd = func(e waitlist.Ended) {
 		if next != nil {
 			defer next(e)
 		}
-		c.recorder(name).record(e) // looked up each time: options may outlive their group
+		g.record(e)
 	}
 	return opts
-}
-
-func (c *Collector) recorder(name string) *recorder {
-	for _, label := range [...]string{name, Other} {
-		if r, ok := c.recorders.Load(label); ok {
-			return r.(*recorder)
-		}
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.groupLocked(Other).recorder
 }
 
 // Watch adds a list until forget is called. Watching it twice counts it once.
@@ -121,7 +114,8 @@ func Watch[K comparable](c *Collector, list List[K]) (forget func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.lists[list] == nil {
-		c.lists[list], w.group = w, c.admitLocked(w.name)
+		c.lists[list], w.group, w.lease = w, c.groupLocked(w.name), c.leases.acquire(w.name)
+		w.group.watched = true
 		w.group.lists++
 		if w.group.lists == 1 {
 			w.group.setNames(w.peerName)
@@ -148,27 +142,12 @@ func (c *Collector) forget(list any) {
 	g := w.group
 	addChange(&g.stats, w.last.stats, counters(w.last.stats))
 	w.last = nil
-	c.forgets++
-	if g.lists--; g.lists == 0 {
-		g.idleSince = c.forgets
-	}
+	g.lists--
+	c.leases.release(w.lease)
 }
 
-// admitLocked returns the group for a new list.
-func (c *Collector) admitLocked(name string) *group {
-	named := len(c.groups)
-	if c.groups[Other] != nil {
-		named--
-	}
-	if c.groups[name] == nil && named >= c.config.MaxLists && !c.evictLocked() {
-		name = Other
-	}
-	g := c.groupLocked(name)
-	g.idleSince = 0
-	return g
-}
-
-func (c *Collector) groupLocked(label string) *group {
+func (c *Collector) groupLocked(name string) *group {
+	label := c.listLabels.Bound(name)
 	g := c.groups[label]
 	if g == nil {
 		label = strings.Clone(label) // the caller's may be part of something larger
@@ -177,27 +156,6 @@ func (c *Collector) groupLocked(label string) *group {
 			clock: waitlist.SystemClock(), peers: map[string]peerTotals{},
 		}
 		c.groups[label] = g
-		c.recorders.Store(label, g.recorder)
 	}
 	return g
-}
-
-// evictLocked removes the group that has been idle longest, if any. Other inherits only
-// what no scrape has reported: a lifetime of failures at once would set off alerts.
-func (c *Collector) evictLocked() bool {
-	var victim *group
-	for _, g := range c.groups {
-		if g.label != Other && g.idleSince > 0 && (victim == nil || g.idleSince < victim.idleSince) {
-			victim = g
-		}
-	}
-	if victim == nil {
-		return false
-	}
-	delete(c.groups, victim.label)
-	c.recorders.Delete(victim.label)
-	if reported := counters(victim.reported); reported != victim.stats {
-		addChange(&c.groupLocked(Other).stats, reported, victim.stats)
-	}
-	return true
 }

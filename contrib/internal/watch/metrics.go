@@ -65,9 +65,9 @@ var (
 	peerLagging   = metric(Gauge, "peer.lagging", "{peer}", "1 if the peer still lacks what the log held at the previous scrape, else 0.", "peer")
 	atRisk        = metric(UpDown, "quorum.at_risk", "{list}", "Logs that have a lagging member and would not survive one more failure.")
 
-	worstAge      = metric(Gauge, "worst_list.oldest.age", "s", "Age of the oldest parked request, for the ten worst lists.")
-	worstPeers    = metric(Gauge, "worst_list.unhealthy_peers", "{peer}", "Peers that are down, silent or lagging, for the ten worst lists.")
-	worstFailures = metric(Gauge, "worst_list.failure", "1", "Share of recent calls that failed or were rejected, for the ten worst lists.")
+	worstAge      = metric(Gauge, "worst_list.oldest.age", "s", "Age of the oldest parked request, for the ten worst lists.", "name")
+	worstPeers    = metric(Gauge, "worst_list.unhealthy_peers", "{peer}", "Peers that are down, silent or lagging, for the ten worst lists.", "name")
+	worstFailures = metric(Gauge, "worst_list.failure", "1", "Share of recent calls that failed or were rejected, for the ten worst lists.", "name")
 )
 
 // The metrics that go to a [Sink] as requests end.

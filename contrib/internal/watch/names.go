@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/guard"
 	"github.com/waitlist-go/waitlist/internal/safetext"
 )
 
@@ -51,8 +52,7 @@ type namer func(waitlist.PeerID) string
 func (n namer) of(id waitlist.PeerID) (name string) {
 	name = decimal(id)
 	if n != nil {
-		defer func() { _ = recover() }()
-		name = n(id)
+		guard.Each(guard.Ignore, func() { name = n(id) })
 	}
 	return name
 }

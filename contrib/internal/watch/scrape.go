@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/health"
 )
 
@@ -41,11 +40,20 @@ func (c *Collector) Scrape() (Samples, []Sink) {
 	for _, g := range c.groups {
 		sinks = append(sinks, g.sink)
 		samples.addGroup(g)
-		g.reported = g.stats
+		if c.leases.byLabel[g.label] != nil {
+			for peer := range g.peers {
+				samples.raise(Series{peerDown, g.label, peer}, 0) // PeerUp removes a peer from its list
+			}
+		}
+	}
+	for _, l := range c.leases.byLabel {
+		if l.watched {
+			samples.addGauges(l.label, &reading{}) // zeros, even if its lists are forgotten
+		}
 	}
 	var troubled []*watched
 	for _, w := range c.lists {
-		samples.addGauges(w.group.label, w.last)
+		samples.addGauges(w.lease.label, w.last)
 		if !w.last.severity.Healthy() {
 			troubled = append(troubled, w)
 		}
@@ -56,12 +64,10 @@ func (c *Collector) Scrape() (Samples, []Sink) {
 
 func (s Samples) addGroup(g *group) {
 	st := g.stats
-	if g.lists == 0 && g.idleSince == 0 && st == (waitlist.Stats{}) {
+	if !g.watched {
 		return // instrumented but not watched: zeros would be a lie
 	}
-	for m, n := range map[*Metric]int{parked: st.Parked, running: st.Running, settling: st.Settling, retained: st.Retained, oldest: 0} {
-		s[Series{m, g.label, ""}] = float64(n)
-	}
+	s[Series{running, g.label, ""}] = float64(st.Running) // a gauge, but alerts join it with ended
 	count := func(m *Metric, label string, n uint64) { s[Series{m, g.label, label}] = float64(n) }
 	count(added, "", st.Added)
 	count(joined, "", st.Joined)
@@ -78,12 +84,14 @@ func (s Samples) addGroup(g *group) {
 	for peer, totals := range g.peers {
 		count(peerRequests, peer, totals.requests)
 		count(peerResponses, peer, totals.responses)
-		count(peerDown, peer, 0)
 	}
 }
 
-// addGauges merges one list into the gauges of its group.
+// addGauges merges one list into the gauges of its label.
 func (s Samples) addGauges(list string, r *reading) {
+	s[Series{parked, list, ""}] += float64(r.stats.Parked)
+	s[Series{settling, list, ""}] += float64(r.stats.Settling)
+	s[Series{retained, list, ""}] += float64(r.stats.Retained)
 	s.raise(Series{oldest, list, ""}, r.severity.Oldest.Seconds())
 	if r.log {
 		s[Series{atRisk, list, ""}] += oneIf(r.atRisk)
@@ -109,9 +117,9 @@ func (s Samples) addWorst(lists []*watched) {
 		if names[w.name] = true; len(names) > worstLists {
 			return
 		}
-		s.raise(Series{worstAge, w.name, ""}, w.last.severity.Oldest.Seconds())
-		s.raise(Series{worstPeers, w.name, ""}, float64(w.last.severity.Unhealthy))
-		s.raise(Series{worstFailures, w.name, ""}, w.last.severity.Failures)
+		s.raise(Series{worstAge, w.lease.label, w.name}, w.last.severity.Oldest.Seconds())
+		s.raise(Series{worstPeers, w.lease.label, w.name}, float64(w.last.severity.Unhealthy))
+		s.raise(Series{worstFailures, w.lease.label, w.name}, w.last.severity.Failures)
 	}
 }
 

@@ -66,13 +66,14 @@ func useOnce(c *Collector, name string) {
 	list.Ack(0, 1)
 }
 
-func TestForget_OtherInheritsOnlyWhatWasNeverScraped(t *testing.T) {
+func TestForget_CountersStayWhenTheNameIsReused(t *testing.T) {
 	c := newCollector(1, nil)
 	useOnce(c, "a")
 	require.Equal(t, values{"a": 1}, scrape(c, added))
 	useOnce(c, "a")
 	useOnce(c, "b")
-	require.Equal(t, values{"b": 1, Other: 1}, scrape(c, added))
+	require.Equal(t, values{"a": 2, Other: 1}, scrape(c, added))
+	require.Equal(t, values{"b": 0}, scrape(c, parked))
 }
 
 func TestForget_RacingScrapesNeverSeeACounterFall(t *testing.T) {
@@ -145,10 +146,10 @@ func TestWorst_NamesStuckListsBeyondMaxLists(t *testing.T) {
 	for _, list := range lists {
 		require.NoError(t, list.Add(2, drop))
 	}
-	require.Equal(t, values{"p177": 5}, scrape(c, worstAge))
+	require.Equal(t, values{"other/p177": 5}, scrape(c, worstAge))
 	clock.Advance(2 * time.Second)
 	require.Len(t, scrape(c, worstAge), worstLists)
-	require.EqualValues(t, 7, scrape(c, worstAge)["p177"])
+	require.EqualValues(t, 7, scrape(c, worstAge)["other/p177"])
 	require.Equal(t, values{"p0": 2, Other: 7}, scrape(c, oldest))
 }
 
