@@ -83,7 +83,7 @@ func summarize(lists []*reading) summary {
 		lists int
 	}
 	var findings []*finding
-	var atRisk []riskView
+	var stalled, atRisk []*reading
 	byKey := map[key]*finding{}
 	s := summary{Unhealthy: []unhealthyView{}, AtRisk: []riskView{}}
 	for _, r := range lists {
@@ -104,18 +104,20 @@ func summarize(lists []*reading) summary {
 				byKey[k], findings = f, append(findings, f)
 			}
 			f.lists++
-			if worstPeerFirst(p, f.worst) < 0 {
+			if f.in == nil || cmp.Or(worstPeerFirst(p, f.worst), worstFirst(r, f.in)) < 0 {
 				f.worst, f.in = p, r
 			}
 		}
 		if level := r.risk(); level.stalled() {
-			s.AtRisk = append(s.AtRisk, riskView{r.name, level})
+			stalled = append(stalled, r)
 		} else if level != "" {
-			atRisk = append(atRisk, riskView{r.name, level})
+			atRisk = append(atRisk, r)
 		}
 	}
-	s.TotalUnhealthy, s.TotalAtRisk = len(findings), len(s.AtRisk)+len(atRisk)
-	s.AtRisk = first(append(s.AtRisk, atRisk...), maxSummary)
+	s.TotalUnhealthy, s.TotalAtRisk = len(findings), len(stalled)+len(atRisk)
+	for _, r := range first(append(worst(stalled, maxSummary), worst(atRisk, maxSummary)...), maxSummary) {
+		s.AtRisk = append(s.AtRisk, riskView{r.name, r.risk()})
+	}
 	slices.SortStableFunc(findings, func(a, b *finding) int { return worstPeerFirst(a.worst, b.worst) })
 	for _, f := range first(findings, maxSummary) {
 		s.Unhealthy = append(s.Unhealthy, unhealthyView{f.in.healthOf(f.worst), f.in.name, f.lists})

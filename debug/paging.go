@@ -23,29 +23,30 @@ func (p *page) paged(q query, lists int) bool {
 	return p.alwaysPaged || q.Page > 0 || lists > pageSize && q.Format != formatJSON
 }
 
-// rank sorts lists worst first. Equals keep their order.
-func rank(lists []*reading) {
-	for i, r := range lists {
-		var age time.Duration
-		if health.MayHaveEntries(r.current) {
-			for _, e := range r.oldest(1) {
-				age = max(r.now().Sub(e.Since), 1) // even the youngest request ranks above none
-			}
+// worstFirst orders lists. Equals keep their order.
+func worstFirst(a, b *reading) int {
+	return cmp.Or(health.WorstFirst(a.severity, b.severity), a.position-b.position)
+}
+
+// worst returns the n worst lists in order, without sorting all the others.
+func worst(lists []*reading, n int) []*reading {
+	var top []*reading
+	for _, r := range lists {
+		if len(top) < n || worstFirst(r, top[n-1]) < 0 {
+			i, _ := slices.BinarySearchFunc(top, r, worstFirst)
+			top = first(slices.Insert(top, i, r), n)
 		}
-		r.severity, r.position = r.report.Severity(age), i
 	}
-	slices.SortFunc(lists, func(a, b *reading) int {
-		return cmp.Or(health.WorstFirst(a.severity, b.severity), a.position-b.position)
-	})
+	return top
 }
 
 // selectPage applies the filters and returns the lists of the requested page.
 func (v *view) selectPage(lists []*reading) []*reading {
-	lists = slices.DeleteFunc(lists, func(r *reading) bool { return !r.matches(v.Query) })
+	lists = slices.DeleteFunc(lists, func(r *reading) bool { return !r.matches })
 	v.Total = len(lists)
 	v.Pages = max((v.Total+pageSize-1)/pageSize, 1)
 	v.Page = min(max(v.Query.Page, 1), v.Pages)
-	return lists[(v.Page-1)*pageSize : min(v.Page*pageSize, v.Total)]
+	return worst(lists, v.Page*pageSize)[(v.Page-1)*pageSize:]
 }
 
 // Turn returns a link to the page that many pages on, or "" if there is none.
@@ -65,15 +66,25 @@ func (q query) within(r *reading) query {
 	return q
 }
 
-// matches reports whether a list passes the filters.
-func (r *reading) matches(q query) bool {
+// examine sets severity and matches, with at most one call of Oldest.
+func (r *reading) examine(q query) {
 	q = q.within(r)
 	unhealthy := func(p health.Peer) bool { return p.State != health.OK && r.peer(p.Peer).is(q.Peer) }
-	if q.Text == "" && (q.Peer == "" || slices.ContainsFunc(r.report.Peers, unhealthy)) {
-		return true
+	r.matches = q.Text == "" && (q.Peer == "" || slices.ContainsFunc(r.report.Peers, unhealthy))
+	if r.matches {
+		q.N = 1 // only the age is needed
 	}
-	return health.MayHaveEntries(r.current) &&
-		slices.ContainsFunc(r.oldest(q.N), func(e waitlist.Parked[any]) bool { return r.entryMatches(e, q) })
+	var age time.Duration
+	if health.MayHaveEntries(r.current) {
+		count, entry := r.oldest(q.N)
+		if count > 0 {
+			age = max(r.now().Sub(entry(0).Since), 1) // even the youngest request ranks above none
+		}
+		for i := 0; i < count && !r.matches; i++ {
+			r.matches = r.entryMatches(entry(i), q)
+		}
+	}
+	r.severity = r.report.Severity(age)
 }
 
 // entryMatches reports whether a request passes the filters.
@@ -102,7 +113,20 @@ func mentions(e waitlist.Parked[any], text string) bool {
 			return true
 		}
 	}
-	return contains(safetext.Of(e.Key), text) || e.Note != nil && contains(safetext.Of(e.Note), text)
+	return contains(keyText(e.Key), text) || e.Note != nil && contains(safetext.Of(e.Note), text)
+}
+
+// keyText is safetext.Of, without the cost of fmt for the usual log indexes.
+func keyText(key any) string {
+	switch key := key.(type) {
+	case int:
+		return strconv.Itoa(key)
+	case int64:
+		return strconv.FormatInt(key, 10)
+	case uint64:
+		return strconv.FormatUint(key, 10)
+	}
+	return safetext.Of(key)
 }
 
 // contains searches s, both as it is and as the page shows it, ignoring case.

@@ -113,6 +113,7 @@ func TestPaging_FiltersDropLists(t *testing.T) {
 	r := register(broker(t, 8, 4, 0)...)
 	for query, want := range map[string][]string{
 		"text=needle":          {"orders-4"},
+		"text=9001":            {"orders-4"},
 		"text=ORDERS-7":        {"orders-7"},
 		"peer=3":               {"orders-4", "orders-0", "orders-3", "orders-6"},
 		"peer=2":               {"orders-4"},

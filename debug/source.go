@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/guard"
 	"github.com/waitlist-go/waitlist/internal/health"
 	"github.com/waitlist-go/waitlist/internal/safetext"
 )
@@ -14,7 +15,7 @@ type source struct {
 	defaults  settings
 	overrides []Setting
 	stats     func() waitlist.Stats
-	oldest    func(n int) []waitlist.Parked[any]
+	oldest    func(n int) (count int, entry func(i int) waitlist.Parked[any])
 	done      func() <-chan struct{}
 	watermark func() string                // "": it has none
 	match     func(waitlist.PeerID) string // "": unknown
@@ -64,13 +65,13 @@ func (o *listOption[K]) apply(p *page) {
 	p.sources = append(p.sources, s)
 }
 
-func (o *listOption[K]) oldest(n int) []waitlist.Parked[any] {
+// oldest converts requests one at a time, to spare a search of all lists a copy of each.
+func (o *listOption[K]) oldest(n int) (int, func(int) waitlist.Parked[any]) {
 	oldest := o.list.Oldest(n)
-	all := make([]waitlist.Parked[any], len(oldest))
-	for i, p := range oldest {
-		all[i] = waitlist.Parked[any]{Key: p.Key, Note: p.Note, Since: p.Since, Deadline: p.Deadline, Tally: p.Tally}
+	return len(oldest), func(i int) waitlist.Parked[any] {
+		p := &oldest[i]
+		return waitlist.Parked[any]{Key: p.Key, Note: p.Note, Since: p.Since, Deadline: p.Deadline, Tally: p.Tally}
 	}
-	return all
 }
 
 // closed reports whether the list is closed and its last callback has returned.
@@ -87,10 +88,13 @@ func (s *source) closed() bool {
 type reading struct {
 	*source
 	settings
-	current  waitlist.Stats
-	report   *health.Report
-	severity health.Severity // set by rank
-	position int             // before rank
+	current waitlist.Stats
+	report  *health.Report
+
+	// For paged output.
+	severity health.Severity
+	matches  bool // it passes the filters
+	position int  // in the order added
 }
 
 // read takes a reading under the page's settings.
@@ -112,8 +116,7 @@ func (s *source) read(shared []Setting) *reading {
 func (s settings) peer(id waitlist.PeerID) (p peer) {
 	p.ID = id
 	if s.peerName != nil {
-		defer func() { _ = recover() }()
-		p.Name, _ = s.peerName(id)
+		guard.Each(guard.Ignore, func() { p.Name, _ = s.peerName(id) })
 	}
 	return p
 }

@@ -99,17 +99,19 @@ type entryView struct {
 // view takes what the page shows.
 func (p *page) view(q query) *view {
 	v := &view{Time: stamp(time.Now()), N: q.N, Page: 1, Pages: 1, Lists: []listView{}, Query: q}
-	var lists []*reading
-	for _, s := range p.sources {
-		if q.List == "" || q.List == s.name {
-			r := s.read(p.settings)
-			lists = append(lists, r)
-			v.Parked += r.current.Parked
-		}
+	sources := p.sources
+	if q.List != "" {
+		sources = slices.DeleteFunc(slices.Clone(sources), func(s *source) bool { return s.name != q.List })
 	}
-	paged := p.paged(q, len(lists))
-	if paged {
-		rank(lists)
+	paged := p.paged(q, len(sources))
+	lists := make([]*reading, len(sources))
+	for i, s := range sources {
+		r := s.read(p.settings)
+		if paged {
+			r.examine(q) // now, while the list is in the CPU's cache
+		}
+		lists[i], r.position = r, i
+		v.Parked += r.current.Parked
 	}
 	v.summary, v.Total = summarize(lists), len(lists)
 	if paged {
@@ -143,10 +145,11 @@ func (l *listView) fill(r *reading, choices map[string]bool) {
 	l.countEnds(r.loads.take(r.current))
 
 	names := map[waitlist.PeerID]peer{}
-	oldest := r.oldest(l.Query.N)
+	count, entry := r.oldest(l.Query.N)
 	now := r.now() // after Oldest, so that no age is negative
 	l.Oldest = []entryView{}
-	for _, e := range oldest {
+	for i := range count {
+		e := entry(i)
 		if l.Brief && len(l.Oldest) == briefRows {
 			break
 		}
