@@ -32,6 +32,7 @@ groups:
           summary: Peer {{ $labels.peer }} of {{ $labels.list }} does not respond.
           description: It gets requests and sends neither acks nor nacks. The quorum may still hide this from clients.
 
+      # Nacks that arrive after the request has ended are not counted.
       - alert: WaitlistPeerNacks
         expr: |
           sum by (job, instance, list, peer) (rate(waitlist_peer_refused_total[5m]))
@@ -87,11 +88,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: More than 1 % of the requests in {{ $labels.list }} time out or are given up.
+          summary: More than 1% of the requests in {{ $labels.list }} time out or are canceled.
           description: >-
-            Peers do not answer in time. A Wait whose context has a deadline ends as canceled then.
-            WaitlistPeerMissing names a peer that is to blame; if none fires, look at the network,
-            or at the load of all peers.
+            Peers do not respond in time. A Wait whose context expires counts as canceled.
+            WaitlistPeerMissing names the peer; if it does not fire, check the network and the load on
+            all peers.
 
       - alert: WaitlistPeerMissing
         expr: |
@@ -106,24 +107,23 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Peer {{ $labels.peer }} is missing from most time-outs in {{ $labels.list }}.
+          summary: Peer {{ $labels.peer }} is missing from most timeouts in {{ $labels.list }}.
           description: >-
-            More than half of the requests that timed out had no answer from this peer. See
-            whether it runs, can be reached, and writes to its disk.
+            More than half of the requests that timed out had no response from this peer. Check its
+            process, network and disk.
 
       - alert: WaitlistUnreachable
         expr: |
           sum by (job, instance, list) (rate(waitlist_ended_total{end="unreachable"}[5m]))
             > 0.01 * sum by (job, instance, list) (rate(waitlist_ended_total[5m]))
             and sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m])) > 10
-        for: 1m # if PeerDown is called they all end at once, and later ones are refused: see the next rule
+        for: 1m # if PeerDown is called they all end at once, and later ones are rejected: see the next rule
         labels:
           severity: critical
         annotations:
-          summary: More than 1 % of the requests in {{ $labels.list }} lose their quorum.
+          summary: More than 1% of the requests in {{ $labels.list }} lose their quorum.
           description: >-
-            So many peers refuse or are down that no quorum is left. waitlist_peer_refused_total
-            tells which.
+            Too many peers nack or are down to reach quorum. waitlist_peer_refused_total shows which.
 
       - alert: WaitlistRefusesMostRequests
         expr: |
@@ -134,10 +134,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: Most requests for {{ $labels.list }} are refused.
+          summary: Most requests for {{ $labels.list }} are rejected.
           description: >-
-            So many peers are down that no quorum is left, or the list is full or closed. The
-            errors of Add tell which.
+            Too many peers are down to reach quorum, or the list is full or closed. The error from Add
+            says which.
 
       - alert: WaitlistOldestTooOld
         expr: |
@@ -148,9 +148,9 @@ groups:
         annotations:
           summary: A request in {{ $labels.list }} has waited for {{ $value | humanizeDuration }}.
           description: >-
-            Nobody answers it and no time-out ends it. The debug page shows its key and who is
-            missing. If requests of this list wait for long by design, leave the list out.
-            Else see whether the owner of a ManualSweep still sweeps.
+            No response or timeout has ended it. The debug page shows its key and the missing peers.
+            If long waits are expected, exempt the list. With ManualSweep, check that the list is
+            still swept.
 
       - alert: WaitlistCallbacksBlock
         expr: |
@@ -178,10 +178,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: More than 1 % of the requests for {{ $labels.list }} are refused.
+          summary: More than 1% of the requests for {{ $labels.list }} are rejected.
           description: >-
-            The list is full or closed, keys repeat, or peers are down. The errors of Add
-            tell which.
+            The list is full or closed, keys are duplicated, or peers are down. The error from Add
+            says which.
 
       - alert: WaitlistCallbackPanics
         expr: sum by (job, instance, list) (increase(waitlist_callback_panics_total[10m])) > 0
@@ -189,7 +189,7 @@ groups:
           severity: critical
         annotations:
           summary: A callback of {{ $labels.list }} panicked.
-          description: The program has a bug. Options.OnPanic is given the value and the stack.
+          description: The program has a bug. Options.OnPanic is called with the value and the stack.
 
       - alert: WaitlistAcksBeyondTheLog
         expr: sum by (job, instance, list) (increase(waitlist_ignored_acks_total{result="beyond"}[10m])) > 0
@@ -198,8 +198,8 @@ groups:
         annotations:
           summary: A peer of {{ $labels.list }} acknowledges what was never appended.
           description: >-
-            An ack beyond the end of the log was ignored. The peer has another log, or
-            speaks for another term.
+            An ack beyond the end of the log was ignored. The peer's log has diverged, or the ack is
+            from another term.
 
       - alert: WaitlistAcksOfStrangers
         expr: sum by (job, instance, list) (rate(waitlist_ignored_acks_total{result="not_member"}[5m])) > 0
@@ -209,4 +209,4 @@ groups:
         annotations:
           summary: Peers outside the quorum acknowledge requests in {{ $labels.list }}.
           description: >-
-            Learners do so by design. Else the nodes do not agree on who is a member.
+            This is normal for learners. Otherwise the nodes disagree about membership.

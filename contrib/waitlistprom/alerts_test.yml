@@ -65,11 +65,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: node, instance: a, list: writes}
             exp_annotations: &timeouts
-              summary: More than 1 % of the requests in writes time out or are given up.
+              summary: More than 1% of the requests in writes time out or are canceled.
               description: >-
-                Peers do not answer in time. A Wait whose context has a deadline ends as canceled then.
-                WaitlistPeerMissing names a peer that is to blame; if none fires, look at the network,
-                or at the load of all peers.
+                Peers do not respond in time. A Wait whose context expires counts as canceled.
+                WaitlistPeerMissing names the peer; if it does not fire, check the network and the load on
+                all peers.
           - exp_labels: {severity: warning, job: node, instance: b, list: writes}
             exp_annotations: *timeouts
       - eval_time: 20m
@@ -77,10 +77,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: node, instance: a, list: writes, peer: n3}
             exp_annotations:
-              summary: Peer n3 is missing from most time-outs in writes.
+              summary: Peer n3 is missing from most timeouts in writes.
               description: >-
-                More than half of the requests that timed out had no answer from this peer. See
-                whether it runs, can be reached, and writes to its disk.
+                More than half of the requests that timed out had no response from this peer. Check its
+                process, network and disk.
 
   - name: no quorum
     interval: 1m
@@ -93,12 +93,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: node, instance: a, list: writes}
             exp_annotations:
-              summary: More than 1 % of the requests in writes lose their quorum.
+              summary: More than 1% of the requests in writes lose their quorum.
               description: >-
-                So many peers refuse or are down that no quorum is left. waitlist_peer_refused_total
-                tells which.
+                Too many peers nack or are down to reach quorum. waitlist_peer_refused_total shows which.
 
-  # PeerDown ends what is parked at minute 10. After that each Add is refused.
+  # PeerDown ends what is parked at minute 10. After that each Add is rejected.
   - name: no quorum, and the peers are known to be down
     interval: 1m
     input_series:
@@ -112,19 +111,18 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: node, instance: a, list: writes}
             exp_annotations:
-              summary: More than 1 % of the requests in writes lose their quorum.
+              summary: More than 1% of the requests in writes lose their quorum.
               description: >-
-                So many peers refuse or are down that no quorum is left. waitlist_peer_refused_total
-                tells which.
+                Too many peers nack or are down to reach quorum. waitlist_peer_refused_total shows which.
       - eval_time: 30m
         alertname: WaitlistRefusesMostRequests
         exp_alerts:
           - exp_labels: {severity: critical, job: node, instance: a, list: writes}
             exp_annotations:
-              summary: Most requests for writes are refused.
+              summary: Most requests for writes are rejected.
               description: >-
-                So many peers are down that no quorum is left, or the list is full or closed. The
-                errors of Add tell which.
+                Too many peers are down to reach quorum, or the list is full or closed. The error from Add
+                says which.
 
   - name: a request that nothing ends
     interval: 1m
@@ -139,9 +137,9 @@ tests:
             exp_annotations:
               summary: A request in writes has waited for 11m 0s.
               description: >-
-                Nobody answers it and no time-out ends it. The debug page shows its key and who is
-                missing. If requests of this list wait for long by design, leave the list out.
-                Else see whether the owner of a ManualSweep still sweeps.
+                No response or timeout has ended it. The debug page shows its key and the missing peers.
+                If long waits are expected, exempt the list. With ManualSweep, check that the list is
+                still swept.
 
   - name: callbacks that block
     interval: 1m
@@ -149,7 +147,7 @@ tests:
       # One callback holds everything.
       - {series: 'waitlist_running{job="node", instance="a", list="writes"}', values: '1x40'}
       - {series: 'waitlist_ended_total{job="node", instance="a", list="writes", end="reached"}', values: '7x40'}
-      # Callbacks pile up while requests go on.
+      # Callbacks pile up while requests continue.
       - {series: 'waitlist_running{job="node", instance="b", list="writes"}', values: '0+50x40'}
       - {series: 'waitlist_ended_total{job="node", instance="b", list="writes", end="reached"}', values: '0+600x40'}
       # Busy, but they return.
@@ -173,7 +171,7 @@ tests:
     input_series:
       - {series: 'waitlist_added_total{job="node", instance="a", list="writes"}', values: '0+600x40'}
       - {series: 'waitlist_refused_total{job="node", instance="a", list="writes"}', values: '0+60x40'}
-      # One that refuses everything, as a closed one does.
+      # One that rejects everything, as a closed one does.
       - {series: 'waitlist_added_total{job="node", instance="b", list="writes"}', values: '0x40'}
       - {series: 'waitlist_refused_total{job="node", instance="b", list="writes"}', values: '0+60x40'}
     alert_rule_test:
@@ -182,14 +180,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: node, instance: a, list: writes}
             exp_annotations: &refused
-              summary: More than 1 % of the requests for writes are refused.
+              summary: More than 1% of the requests for writes are rejected.
               description: >-
-                The list is full or closed, keys repeat, or peers are down. The errors of Add
-                tell which.
+                The list is full or closed, keys are duplicated, or peers are down. The error from Add
+                says which.
           - exp_labels: {severity: warning, job: node, instance: b, list: writes}
             exp_annotations: *refused
 
-  - name: mistakes of the program and of peers
+  - name: bugs in the program and in peers
     interval: 1m
     input_series:
       - {series: 'waitlist_callback_panics_total{job="node", instance="a", list="writes"}', values: '0x5 1x40'}
@@ -202,7 +200,7 @@ tests:
           - exp_labels: {severity: critical, job: node, instance: a, list: writes}
             exp_annotations:
               summary: A callback of writes panicked.
-              description: The program has a bug. Options.OnPanic is given the value and the stack.
+              description: The program has a bug. Options.OnPanic is called with the value and the stack.
       - eval_time: 10m
         alertname: WaitlistAcksBeyondTheLog
         exp_alerts:
@@ -210,8 +208,8 @@ tests:
             exp_annotations:
               summary: A peer of log acknowledges what was never appended.
               description: >-
-                An ack beyond the end of the log was ignored. The peer has another log, or
-                speaks for another term.
+                An ack beyond the end of the log was ignored. The peer's log has diverged, or the ack is
+                from another term.
       - {eval_time: 10m, alertname: WaitlistAcksOfStrangers, exp_alerts: []}
       - eval_time: 30m
         alertname: WaitlistAcksOfStrangers
@@ -220,7 +218,7 @@ tests:
             exp_annotations:
               summary: Peers outside the quorum acknowledge requests in log.
               description: >-
-                Learners do so by design. Else the nodes do not agree on who is a member.
+                This is normal for learners. Otherwise the nodes disagree about membership.
 
   - name: unhealthy peers and failing sends
     interval: 1m
