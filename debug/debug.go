@@ -35,8 +35,8 @@ func (s Setting) apply(p *page) { p.settings = append(p.settings, s) }
 //
 //	debug.Names(roster.Name)
 //
-// name must be safe for concurrent use. Peers without a name are shown by id. The list of a
-// fanout group uses the group's names by default.
+// name must be safe for concurrent use. Peers without a name are shown by id. A fanout group
+// assigns its own ids, so its list keeps the group's names unless Names is passed to its [List].
 func Names[P any](name func(waitlist.PeerID) (P, bool)) Setting {
 	return Setting{func(s *settings) {
 		s.peerName = func(id waitlist.PeerID) (string, bool) {

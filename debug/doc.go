@@ -56,8 +56,14 @@
 //	lists            name, closed, watermark, risk, stats (a waitlist.Stats), ends, rejected,
 //	                 health (every peer), peers (counts over the oldest requests), oldest
 //
-// The first two cover all pages and hold the worst 100 at most. Shares are of all calls,
-// including rejected ones. Times are in RFC 3339 and durations in seconds. Requests look as
+// The first two cover all pages and hold the worst 100 at most; total_unhealthy_peers and
+// total_at_risk are their full counts. In a list, looked_at is how many of the oldest requests
+// were examined, before filtering, and rates_over_seconds is the interval that per_second and
+// recent_share cover, or 0 if there are no rates yet. Shares include rejected calls.
+//
+// The fields peer, key, watermark and match are strings even if they hold a number, because
+// many parsers round integers above 2^53. Counts, lag, rates, shares and durations are numbers.
+// Times are in RFC 3339 and durations in seconds. Requests appear as
 // [waitlist.Parked.MarshalJSON] writes them, plus their age and peer names. An unknown match
 // has no lag field. The text format may change.
 //

@@ -47,9 +47,20 @@ func TestFanout_NamesAHungPeerAndNoHealthyOne(t *testing.T) {
 					return
 				}
 				require.Contains(t, get(t, h, "?format=text").Body.String(), "lon is silent in reads: no response to 50 requests")
-				h = Handler(List("reads", g.List()), Names(waitlist.NewRoster("a", "b", "c").Name))
-				require.Equal(t, "c", getJSON(t, h, "").Unhealthy[0].Name, "explicit names win")
 			})
 		})
 	}
+}
+
+func TestFanout_PageWideNamesDoNotBlameAHealthyPeer(t *testing.T) {
+	g := fanout.New[string](fanout.Config{})
+	g.List().PeerDown(g.Roster().ID("lon"), nil)
+	names := Names(waitlist.NewRoster("fra", "lon").Name)
+	var r Registry
+	r.Add(List("reads", g.List()))
+	r.Add(names)
+
+	require.Equal(t, "lon", getJSON(t, &r, "").Unhealthy[0].Name)
+	require.Equal(t, "lon", getJSON(t, Handler(List("reads", g.List()), names), "").Unhealthy[0].Name)
+	require.Equal(t, "fra", getJSON(t, Handler(List("reads", g.List(), names)), "").Unhealthy[0].Name, "the list's setting wins")
 }

@@ -12,8 +12,7 @@ import (
 // source is one list of one page, with the type of its keys erased.
 type source struct {
 	name      string
-	defaults  settings
-	overrides []Setting
+	overrides []Setting // of the page's settings; the last wins
 	stats     func() waitlist.Stats
 	oldest    func(n int) (count int, entry func(i int) waitlist.Parked[any])
 	done      func() <-chan struct{}
@@ -39,13 +38,16 @@ type listOption[K comparable] struct {
 // apply adds a new source, so pages that share the option do not share history.
 func (o *listOption[K]) apply(p *page) {
 	s := &source{
-		name: o.name, overrides: o.settings, stats: o.list.Stats, oldest: o.oldest,
-		defaults:  settings{health.GroupNames(o.list), time.Now},
+		name: o.name, stats: o.list.Stats, oldest: o.oldest,
 		done:      func() <-chan struct{} { return nil },
 		watermark: func() string { return "" },
 		match:     func(waitlist.PeerID) string { return "" },
 		monitor:   health.NewMonitor[K](o.list),
 	}
+	if names := health.GroupNames(o.list); names != nil {
+		s.overrides = []Setting{Names(names)} // a group's ids are not those of the page's roster
+	}
+	s.overrides = append(s.overrides, o.settings...)
 	if l, ok := o.list.(interface{ Done() <-chan struct{} }); ok {
 		s.done = l.Done
 	}
@@ -99,7 +101,7 @@ type reading struct {
 
 // read takes a reading under the page's settings.
 func (s *source) read(shared []Setting) *reading {
-	r := &reading{source: s, settings: s.defaults}
+	r := &reading{source: s, settings: settings{now: time.Now}}
 	for _, layer := range [][]Setting{shared, s.overrides} {
 		for _, setting := range layer {
 			if setting.set != nil {

@@ -27,7 +27,8 @@ type Options struct {
 
 	// PeerName returns the attribute value for a peer; see [RosterNames]. It must be safe for
 	// concurrent use. Peers may share a name, such as their zone. If it panics, the decimal
-	// id is used. Nil means a fanout group's own names for its list, and decimal ids otherwise.
+	// id is used. Nil means decimal ids. It does not apply to a fanout group's list once that
+	// is passed to [Watch]: a group has its own ids and names.
 	PeerName func(waitlist.PeerID) string
 
 	// Buckets are the histogram's upper bounds in seconds, strictly increasing. An SDK view

@@ -50,6 +50,7 @@
 // [Options].MaxLists and MaxPeers bound the labels list and peer; further values share
 // "other". The worst_list metrics name up to ten unhealthy lists, even those that are
 // otherwise counted in "other".
+// Their label name is the list's own Options.Name.
 //
 // A forgotten list frees its name in the gauges, where the next new name takes its place.
 // Counters and the histogram keep the first MaxLists names, so that no sum falls and no rate

@@ -11,7 +11,7 @@ import (
 	"github.com/waitlist-go/waitlist/fanout"
 )
 
-func TestFanout_PeersHaveTheirGroupsNamesByDefault(t *testing.T) {
+func TestFanout_PeerNameDoesNotOverrideAGroupsNames(t *testing.T) {
 	call := func(m *waitlistprom.Metrics, group, peer string) scrape {
 		g := fanout.New[string](fanout.Config{Options: m.Instrument(waitlist.Options{Name: group, TrackPeers: true})})
 		waitlistprom.Watch(m, g.List())
@@ -22,16 +22,20 @@ func TestFanout_PeersHaveTheirGroupsNamesByDefault(t *testing.T) {
 		<-g.List().Done()
 		return scrapeText(t, registry(t, m))
 	}
-	m := waitlistprom.New(waitlistprom.Options{})
-	for group, peer := range map[string]string{"reads": "fra", "writes": "ams"} { // each has id 1
-		s := call(m, group, peer)
-		require.Equal(t, 1.0, s.value("waitlist_peer_responses_total", "list", group, "peer", peer))
-		require.Equal(t, 1.0, s.value("waitlist_peer_decided_total", "list", group, "peer", peer, "end", "reached"))
-	}
-	s := call(m, "reads", "lon")
-	require.Equal(t, 1.0, s.value("waitlist_peer_responses_total", "peer", "lon"))
-	require.Equal(t, 1.0, s.value("waitlist_peer_decided_total", "peer", "1", "end", "reached"), "an id rather than another group's name")
+	for _, peerName := range []func(waitlist.PeerID) string{nil, waitlistprom.RosterNames(waitlist.NewRoster("healthy"))} {
+		m := waitlistprom.New(waitlistprom.Options{PeerName: peerName})
+		for group, peer := range map[string]string{"reads": "fra", "writes": "ams"} { // each has id 1
+			s := call(m, group, peer)
+			require.Equal(t, 1.0, s.value("waitlist_peer_responses_total", "list", group, "peer", peer))
+			require.Equal(t, 1.0, s.value("waitlist_peer_decided_total", "list", group, "peer", peer, "end", "reached"))
+		}
+		s := call(m, "reads", "lon")
+		require.Equal(t, 1.0, s.value("waitlist_peer_responses_total", "peer", "lon"))
+		require.Equal(t, 1.0, s.value("waitlist_peer_decided_total", "peer", "1", "end", "reached"), "an id rather than another group's name")
 
-	m = waitlistprom.New(waitlistprom.Options{PeerName: func(waitlist.PeerID) string { return "zone-a" }})
-	require.Equal(t, []string{"zone-a"}, call(m, "reads", "fra").values("waitlist_peer_decided_total", "peer"))
+		waitlistprom.Watch(m, waitlist.New[int](waitlist.Options{Name: "mixed"}))
+		s = call(m, "mixed", "lon")
+		require.Equal(t, 1.0, s.value("waitlist_peer_decided_total", "list", "mixed", "peer", "1", "end", "reached"))
+		require.NotContains(t, s.values("waitlist_peer_decided_total", "peer"), "healthy")
+	}
 }

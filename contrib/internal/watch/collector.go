@@ -21,7 +21,7 @@ type List[K comparable] interface {
 // Config configures a [Collector].
 type Config struct {
 	MaxLists, MaxPeers int
-	PeerName           func(waitlist.PeerID) string // may be nil
+	PeerName           func(waitlist.PeerID) string // may be nil; not used for fanout groups
 	NewSink            func(list string) Sink       // called with the collector's lock held
 }
 
@@ -46,6 +46,7 @@ type group struct {
 	// Guarded by the collector's lock.
 	clock   waitlist.Clock
 	lists   int
+	fanouts int  // how many of the lists belong to fanout groups
 	watched bool // it has had a list
 
 	stats waitlist.Stats        // sum of the latest reading of every list that it ever had
@@ -59,6 +60,7 @@ type watched struct {
 	name     string // its own, even if its group is Other
 	group    *group
 	lease    *lease
+	fanout   bool // its peer ids and names are those of its fanout group
 	peerName namer
 	stats    func() waitlist.Stats
 	age      func(now time.Time) time.Duration // of the oldest request
@@ -108,8 +110,8 @@ func Watch[K comparable](c *Collector, list List[K]) (forget func()) {
 			return 0
 		},
 	}
-	if w.peerName == nil {
-		w.peerName = orDecimal(health.GroupNames(list))
+	if names := health.GroupNames(list); names != nil {
+		w.fanout, w.peerName = true, orDecimal(names)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -117,9 +119,12 @@ func Watch[K comparable](c *Collector, list List[K]) (forget func()) {
 		c.lists[list], w.group, w.lease = w, c.groupLocked(w.name), c.leases.acquire(w.name)
 		w.group.watched = true
 		w.group.lists++
-		if w.group.lists == 1 {
+		if w.fanout {
+			w.group.fanouts++
+		}
+		if w.group.lists == 1 || w.group.fanouts == 0 {
 			w.group.setNames(w.peerName)
-		} else if c.config.PeerName == nil {
+		} else {
 			w.group.setNames(nil) // OnEnd cannot tell whose roster an id is from
 		}
 	}
@@ -143,6 +148,9 @@ func (c *Collector) forget(list any) {
 	addChange(&g.stats, w.last.stats, counters(w.last.stats))
 	w.last = nil
 	g.lists--
+	if w.fanout {
+		g.fanouts--
+	}
 	c.leases.release(w.lease)
 }
 
