@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -11,11 +12,11 @@ import (
 
 // writeOnce takes an id that the client repeats in each retry, and that no other request has.
 func writeOnce(ctx context.Context, n *node, id uint64, r row) error {
-	_, err := n.list.Wait(ctx, id, n.quorum, func() error {
-		n.send(message{id, "put", r}, n.quorum.Members()...)
+	out, err := n.once.Wait(ctx, id, n.quorum, func() error {
+		n.send(message{id, "put once", r}, n.quorum.Members()...)
 		return nil
 	}, waitlist.OrJoin(), waitlist.Retain(time.Minute))
-	return err
+	return cmp.Or(out.Tally.Cause(), err)
 }
 
 // addOrJoin reports whether the caller is the first, and so has to send. After an error, done is not called.

@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"sync"
@@ -20,12 +21,12 @@ func writeByAddOrJoin(ctx context.Context, n *node, id uint64, r row) error {
 	var conn waitlist.Session
 	defer context.AfterFunc(ctx, func() { conn.End(ctx.Err()) })()
 	reply := make(chan error, 1)
-	first, err := addOrJoin(n.list, id, n.quorum, func(out waitlist.Outcome[uint64]) { reply <- out.Err }, &conn)
+	first, err := addOrJoin(n.once, id, n.quorum, func(out waitlist.Outcome[uint64]) { reply <- cmp.Or(out.Tally.Cause(), out.Err) }, &conn)
 	if err != nil {
 		return err
 	}
 	if first {
-		n.send(message{id, "put", r}, n.quorum.Members()...)
+		n.send(message{id, "put once", r}, n.quorum.Members()...)
 	}
 	return <-reply
 }
@@ -69,17 +70,32 @@ func TestReceiver_RetryAfterAFailureIsSentAgain(t *testing.T) {
 	eachReceiver(t, func(c *cluster, attempt func() *caller) {
 		first := attempt()
 		c.sent().nack(errOutage)
-		first.fails(waitlist.ErrUnreachable)
+		first.fails(errOutage)
 		retry := attempt()
 		c.sent().ack(row{})
 		retry.succeeds()
 	})
 }
 
+func TestReceiver_ClientIDDoesNotCollideWithTheNodesOwn(t *testing.T) {
+	eachReceiver(t, func(c *cluster, attempt func() *caller) {
+		c.node.lastID.Store(6) // the next id is also the client's
+		other, toOther := quorumRecipes["write"].start(c, "other"), c.sent()
+		client, sent := attempt(), c.sent()
+		require.Len(c, sent, 3)
+		require.Equal(c, toOther[0].id, sent[0].id)
+		toOther.ack(row{})
+		other.succeeds()
+		client.waits()
+		sent.ack(row{})
+		client.succeeds()
+	})
+}
+
 func TestReceiver_RacingAttemptsSendOnce(t *testing.T) {
 	for name, handle := range receivers {
 		var sent atomic.Uint64
-		n := &node{list: waitlist.New[uint64](waitlist.Options{ManualSweep: true}), quorum: waitlist.All(1)}
+		n := &node{once: waitlist.New[uint64](waitlist.Options{ManualSweep: true}), quorum: waitlist.All(1)}
 		n.transmit = func(to waitlist.PeerID, m message) {
 			sent.Add(1)
 			receive(n, to, m, nil)

@@ -47,9 +47,9 @@ func simulate(t *testing.T, test func(*cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		opts := waitlist.Options{Timeout: timeout}
 		c := &cluster{T: t, group: fanout.New[string](fanout.Config{Options: opts}), readers: waitlist.New[string](opts)}
-		c.node = &node{list: waitlist.New[uint64](opts), quorum: waitlist.Majority(c.group.Roster().IDs(replicas...)...)}
+		c.node = &node{list: waitlist.New[uint64](opts), once: waitlist.New[uint64](opts), quorum: waitlist.Majority(c.group.Roster().IDs(replicas...)...)}
 		c.node.transmit = func(to waitlist.PeerID, m message) {
-			c.deliver(packet{m, to, func(r row, err error) { receive(c.node, to, message{id: m.id, row: r}, err) }})
+			c.deliver(packet{m, to, func(r row, err error) { receive(c.node, to, message{m.id, m.op, r}, err) }})
 		}
 		defer c.close()
 		test(c)
@@ -57,7 +57,7 @@ func simulate(t *testing.T, test func(*cluster)) {
 }
 
 func (c *cluster) close() {
-	require.NoError(c, errors.Join(c.node.list.Close(), c.group.List().Close(), c.readers.Close()))
+	require.NoError(c, errors.Join(c.node.list.Close(), c.node.once.Close(), c.group.List().Close(), c.readers.Close()))
 	synctest.Wait()
 	c.node.tasks.Wait()
 }

@@ -41,6 +41,7 @@ func (l *leader) elected(term, last uint64, voters waitlist.Quorum) error {
 }
 
 // propose calls reply exactly once, unless it returns an error. enqueue hands the entry to the log writer.
+// It runs under mu, which keeps entries in order, so it must not block or call the leader's methods.
 func (l *leader) propose(enqueue func(term, index uint64), reply func(error)) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -18,16 +18,17 @@ type row struct {
 
 type message struct {
 	id  uint64 // echoed in the response; 0 if none is wanted
-	op  string
+	op  string // echoed too
 	row row
 }
 
 type node struct {
-	list     *waitlist.WaitingList[uint64]
+	list     *waitlist.WaitingList[uint64] // keyed by lastID
+	once     *waitlist.WaitingList[uint64] // keyed by the clients' request ids; only for writeOnce
 	quorum   waitlist.Quorum
 	lastID   atomic.Uint64                  // start at a random value, so that a restart reuses no id
 	transmit func(waitlist.PeerID, message) // may block until its write deadline
-	tasks    sync.WaitGroup                 // on shutdown, wait for list.Done and then for these
+	tasks    sync.WaitGroup                 // on shutdown, wait for each list's Done and then for these
 }
 
 // send never blocks, so callbacks may call it.
@@ -55,22 +56,27 @@ var errConflict = errors.New("version conflict")
 // receive is called by a connection's reader for each response.
 func receive(n *node, from waitlist.PeerID, m message, err error) {
 	const outage, conflict waitlist.Class = 0, 1
+	list := n.list
+	if m.op == "put once" {
+		list = n.once
+	}
 	switch {
 	case err == nil:
-		n.list.AckWith(m.id, from, m.row)
+		list.AckWith(m.id, from, m.row)
 	case errors.Is(err, errConflict):
-		n.list.NackAs(m.id, from, err, conflict)
+		list.NackAs(m.id, from, err, conflict)
 	default:
-		n.list.NackAs(m.id, from, err, outage)
+		list.NackAs(m.id, from, err, outage)
 	}
 }
 
 func request(ctx context.Context, n *node, op string, r row, opts ...waitlist.AddOption) (waitlist.Outcome[uint64], error) {
 	id := n.lastID.Add(1)
-	return n.list.Wait(ctx, id, n.quorum, func() error {
+	out, err := n.list.Wait(ctx, id, n.quorum, func() error {
 		n.send(message{id, op, r}, n.quorum.Members()...)
 		return nil
 	}, opts...)
+	return out, cmp.Or(out.Tally.Cause(), err)
 }
 
 func writeWithHints(ctx context.Context, n *node, r row, storeHint func(waitlist.PeerID, row)) error {
@@ -82,8 +88,10 @@ func writeWithHints(ctx context.Context, n *node, r row, storeHint func(waitlist
 			for peer := range t.Missing() {
 				storeHint(peer, r)
 			}
-			for peer := range t.Refused() {
-				storeHint(peer, r)
+			for peer, reason := range t.Refused() {
+				if !errors.Is(reason, errConflict) { // a replay would conflict again
+					storeHint(peer, r)
+				}
 			}
 		})
 	}))
@@ -115,7 +123,7 @@ func readWithRepair(ctx context.Context, n *node, key string) (row, error) {
 
 func writeWithResend(ctx context.Context, n *node, r row) error {
 	m, backoff := message{n.lastID.Add(1), "put", r}, 50*time.Millisecond
-	_, err := n.list.Wait(ctx, m.id, n.quorum, func() error {
+	out, err := n.list.Wait(ctx, m.id, n.quorum, func() error {
 		n.send(m, n.quorum.Members()...)
 		return nil
 	}, waitlist.Remind(backoff, func(t waitlist.Tally) (again time.Duration) {
@@ -125,7 +133,7 @@ func writeWithResend(ctx context.Context, n *node, r row) error {
 		backoff = min(2*backoff, time.Second) // an entry's reminders never overlap
 		return backoff
 	}))
-	return err
+	return cmp.Or(out.Tally.Cause(), err)
 }
 
 func commit(ctx context.Context, n *node, r row, logCommit func(txn uint64) error) error {
@@ -138,7 +146,7 @@ func commit(ctx context.Context, n *node, r row, logCommit func(txn uint64) erro
 		if out.End != 0 { // prepare was sent
 			n.send(message{id: txn, op: "abort"}, participants...)
 		}
-		return err
+		return cmp.Or(out.Tally.Cause(), err)
 	}
 	if err := logCommit(txn); err != nil {
 		return err // the record may be on disk, so only recovery can decide

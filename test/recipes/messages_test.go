@@ -13,26 +13,29 @@ import (
 )
 
 func TestWrite_OutageDoesNotHideAConflictInAnyOrder(t *testing.T) {
-	simulate(t, func(c *cluster) {
-		errs := map[waitlist.PeerID]error{1: errConflict, 2: errConflict, 3: errOutage}
-		for _, order := range [][]waitlist.PeerID{{1, 2, 3}, {1, 3, 2}, {2, 1, 3}, {2, 3, 1}, {3, 1, 2}, {3, 2, 1}} {
-			call, sent := quorumRecipes["write"].start(c, "k"), c.sent()
-			for _, peer := range order {
-				sent.to(peer).nack(errs[peer])
+	for _, name := range []string{"write", "writeWithHints", "writeWithResend", "writeOnce", "loggedWrite"} {
+		simulate(t, func(c *cluster) {
+			errs := map[waitlist.PeerID]error{1: errConflict, 2: errConflict, 3: errOutage}
+			for _, order := range [][]waitlist.PeerID{{1, 2, 3}, {1, 3, 2}, {2, 1, 3}, {2, 3, 1}, {3, 1, 2}, {3, 2, 1}} {
+				call, sent := quorumRecipes[name].start(c, "k"), c.sent()
+				for _, peer := range order {
+					sent.to(peer).nack(errs[peer])
+				}
+				call.fails(errConflict)
 			}
-			call.fails(errConflict)
-		}
-	})
+		})
+	}
 }
 
 func TestHints_OnlyForPeersThatMissedASuccessfulWrite(t *testing.T) {
 	for name, tc := range map[string]struct {
-		acks, nacks []waitlist.PeerID
-		hints       int
+		acks, nacks, conflicts []waitlist.PeerID
+		hints                  int
 	}{
 		"straggler":    {acks: []waitlist.PeerID{1, 2, 3}},
 		"silent":       {acks: []waitlist.PeerID{1, 2}, hints: 1},
 		"nack":         {acks: []waitlist.PeerID{1, 2}, nacks: []waitlist.PeerID{3}, hints: 1},
+		"conflict":     {acks: []waitlist.PeerID{1, 2}, conflicts: []waitlist.PeerID{3}},
 		"failed write": {acks: []waitlist.PeerID{1}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -43,6 +46,7 @@ func TestHints_OnlyForPeersThatMissedASuccessfulWrite(t *testing.T) {
 				sent := c.sent()
 				sent.to(tc.acks...).ack(row{})
 				sent.to(tc.nacks...).nack(errOutage)
+				sent.to(tc.conflicts...).nack(errConflict)
 				time.Sleep(time.Minute)
 				hints := c.sent()
 				require.Len(c, hints.to(3), tc.hints)

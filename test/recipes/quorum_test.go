@@ -14,11 +14,10 @@ import (
 type quorumRecipe struct {
 	read  func(ctx context.Context, c *cluster, key string) (row, error)
 	write func(ctx context.Context, n *node, r row) error
-	lost  error // the error for a lost quorum, if that is not ErrUnreachable
 }
 
 var quorumRecipes = map[string]quorumRecipe{
-	"write": {lost: errOutage, write: func(_ context.Context, n *node, r row) error {
+	"write": {write: func(_ context.Context, n *node, r row) error {
 		reply := make(chan error, 1)
 		write(n, r, func(err error) { reply <- err })
 		return <-reply
@@ -89,10 +88,7 @@ func TestLostQuorumIsAnErrorNotAStaleValue(t *testing.T) {
 		call, sent := r.start(c, "k"), c.sent()
 		sent.to(1).ack(oldRow)
 		sent.to(2, 3).nack(errOutage)
-		if r.lost == nil {
-			r.lost = waitlist.ErrUnreachable
-		}
-		call.fails(r.lost)
+		call.fails(errOutage)
 	})
 }
 
