@@ -49,6 +49,7 @@ func TestUnknownBatchIsRejected(t *testing.T) {
 		"magic 0":      func(b []byte) { b[magicAt] = 0 },
 		"magic 1":      func(b []byte) { b[magicAt] = 1 },
 		"magic 3":      func(b []byte) { b[magicAt] = 3 },
+		"magic 3, gap": func(b []byte) { b[magicAt] = 3; place(b, 100) },
 		"control":      func(b []byte) { b[22] |= attrControl },
 		"compacted":    func(b []byte) { b[26] += 5 },
 		"other offset": func(b []byte) { place(b, 100) },
@@ -65,6 +66,10 @@ func TestUnknownBatchIsRejected(t *testing.T) {
 		})
 	}
 	fixture.Rejected(t, path, []byte("the log of some other program\n"), open)
+
+	large := newBatch(strings.Repeat("x", maxBatchSize))
+	place(large, 100)
+	fixture.Rejected(t, path, slices.Concat(whole, large), open)
 }
 
 func TestRemainsOfAFailedWriteAreNoUnknownFormat(t *testing.T) {

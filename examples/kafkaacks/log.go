@@ -48,6 +48,10 @@ func openLog(path string, seen func(batchInfo)) (*recordLog, error) {
 }
 
 func (l *recordLog) recover(seen func(batchInfo)) error {
+	stat, err := l.file.Stat()
+	if err != nil {
+		return err
+	}
 	r := bufio.NewReaderSize(l.file, maxBatchSize)
 	for {
 		b, err := r.Peek(batchHead)
@@ -60,7 +64,7 @@ func (l *recordLog) recover(seen func(batchInfo)) error {
 		i, err := parseBatch(b)
 		switch {
 		case errors.Is(err, kerr.CorruptMessage):
-			if err := checkFormat(b, l.endLocked()); err != nil {
+			if err := checkFormat(b, l.endLocked(), stat.Size()-l.size); err != nil {
 				return err
 			}
 			return l.file.Truncate(l.size)
@@ -76,12 +80,14 @@ func (l *recordLog) recover(seen func(batchInfo)) error {
 }
 
 // checkFormat returns an error if b, which does not parse as the batch at offset next, is in
-// an unknown format rather than left by an incomplete write.
-func checkFormat(b []byte, next int64) error {
-	switch {
-	case len(bytes.TrimRight(b, "\x00")) <= magicAt: // torn before the magic
+// an unknown format rather than left by an incomplete write. remaining is the size of the file from b on.
+func checkFormat(b []byte, next, remaining int64) error {
+	if len(bytes.TrimRight(b, "\x00")) <= magicAt { // torn before the magic
 		return nil
-	case next > 0 && int64(binary.BigEndian.Uint64(b)) != next: // no header: the rest of a failed write
+	}
+	fits := batchSize(b) > magicAt && int64(batchSize(b)) <= remaining
+	switch {
+	case next > 0 && int64(binary.BigEndian.Uint64(b)) != next && !fits: // no header: the rest of a failed write
 		return nil
 	case b[magicAt] != magic:
 		return fmt.Errorf("unknown batch format: magic %d, want %d", b[magicAt], magic)
