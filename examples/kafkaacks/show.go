@@ -148,7 +148,7 @@ func (s *show) books() {
 	s.cluster.close()
 	ends, parked := s.cluster.metrics.books()
 	s.say("all brokers are stopped. What was parked in their lists, followers' fetches included:")
-	s.table("reached\ttimed out\tsession ended\tgiven back\tstill there", fmt.Sprintf("%d\t%d\t%d\t%d\t%d",
+	s.table("reached\ttimed out\tsession ended\taborted by shutdown\tstill there", fmt.Sprintf("%d\t%d\t%d\t%d\t%d",
 		ends[waitlist.EndReached], ends[waitlist.EndTimedOut], ends[waitlist.EndSession], ends[waitlist.EndClosed], parked))
 }
 

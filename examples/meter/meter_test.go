@@ -159,7 +159,7 @@ func TestSignals_EndItCleanly(t *testing.T) {
 		require.Eventually(t, func() bool { return strings.Contains(out.String(), "is stuck") }, 10*time.Second, 5*time.Millisecond)
 		require.NoError(t, cmd.Process.Signal(s))
 		require.NoError(t, cmd.Wait(), "%v: %s", s, &out)
-		require.Contains(t, out.String(), "given back at the end")
+		require.Contains(t, out.String(), "aborted by shutdown")
 	}
 }
 

@@ -114,6 +114,6 @@ func (n *node) say(format string, args ...any) { fmt.Fprintf(n.out, format+"\n",
 
 func (n *node) summary() string {
 	s := n.writes.Stats()
-	return fmt.Sprintf("%d writes: %d reached, %d timed out, %d refused before they were sent, %d given back at the end",
+	return fmt.Sprintf("%d writes: %d reached, %d timed out, %d rejected before they were sent, %d aborted by shutdown",
 		s.Added, s.Reached, s.TimedOut, s.Refused, s.Closed)
 }

@@ -145,7 +145,7 @@ func (s *show) table(planned, killed handover) {
 	row("claim timeout, lease", s.planned, s.killed)
 	row("messages in hand at the signal", planned.held, killed.held)
 	row("finished within the budget", planned.finished, killed.finished)
-	row("given back", planned.returned, killed.returned)
+	row("aborted by shutdown", planned.returned, killed.returned)
 	row("gone, after the signal", short(planned.stopped), short(killed.stopped))
 	row("replacement has the lease", short(planned.lease), short(killed.lease))
 	row("and all that was not finished", short(planned.all), short(killed.all))

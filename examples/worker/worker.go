@@ -124,7 +124,7 @@ func (w *worker) shift(ctx context.Context, l *lease) {
 		w.trouble(err)
 	}
 	l.release()
-	w.say(event{What: "stopped", Note: fmt.Sprintf("%d claimed, %d done, %d given back",
+	w.say(event{What: "stopped", Note: fmt.Sprintf("%d claimed, %d done, %d aborted by shutdown",
 		stats.Added, stats.Completed, stats.Added-stats.Completed)})
 }
 
