@@ -484,3 +484,37 @@ func TestOrder_TwoGoroutinesThatAdvanceByOneNeverOvertake(t *testing.T) {
 		require.EqualValues(t, n, last.Load())
 	}
 }
+
+func TestBacklog_KeepsTheTimeOfItsDecisionAndUsesTheExecutor(t *testing.T) {
+	clock, runs := NewFakeClock(FakeStart), 0
+	var waited []time.Duration
+	w := NewWatermarkList(0, Options{
+		Clock:    clock,
+		Executor: func(run func()) { runs++; run() },
+		OnEnd:    func(e Ended) { waited = append(waited, e.Waited) },
+	})
+	ParkAt(t, w, func(Outcome[int]) {
+		for index := 2; index <= 4; index++ {
+			clock.Advance(time.Second)
+			w.Advance(index)
+		}
+	}, 1)
+	ParkAt(t, w, Ignore, 2, 3)
+	w.Advance(1)
+	require.Equal(t, []time.Duration{0, time.Second, 2 * time.Second}, waited)
+	require.Equal(t, 3, runs)
+}
+
+func TestTally_OfAnIndexThatWasReachedOnArrival(t *testing.T) {
+	for _, members := range []int{64, 65} {
+		w := NewWatermarkList(0, Unswept)
+		SetRule(t, w, AtLeast(1, Span(1, members)...))
+		w.Ack(1, PeerID(members))
+		out, err := w.Wait(t.Context(), 1)
+		require.NoError(t, err)
+		require.Equal(t, []PeerID{PeerID(members)}, slices.Collect(out.Tally.Acked()))
+		require.Equal(t, EndReached, out.Tally.End())
+		_, decided := out.Tally.Decider()
+		require.False(t, decided)
+	}
+}

@@ -438,3 +438,36 @@ func TestExecutor_GetsWhatIsReachedWhenItComesButNoWait(t *testing.T) {
 	require.Equal(t, 10, outs.One(t).Key)
 	AuditMarks(t, w)
 }
+
+func TestOnPanic_IsNotCalledForTheClockOrForItself(t *testing.T) {
+	clock := NewHandClock()
+	var reported []any
+	l := New[int](Options{Clock: clock, OnEnd: func(Ended) {}, OnPanic: func(_, value any, _ []byte) {
+		reported = append(reported, value)
+		panic("OnPanic")
+	}})
+	require.NoError(t, l.Add(1, All(1), PanicsWithKey))
+	require.NoError(t, l.Add(2, All(1), PanicsWithKey))
+	require.NoError(t, l.Add(3, All(1), Ignore))
+	require.PanicsWithValue(t, "OnPanic", func() { l.AckBatch([]int{1, 2}, 1) })
+	clock.Bend = func(time.Time) time.Time { panic("clock") }
+	require.PanicsWithValue(t, "clock", func() { l.Ack(3, 1) })
+	require.Equal(t, []any{"key 1", "key 2"}, reported)
+}
+
+func TestExecutor_KeepsItsRunWhenOnEndOfALaterWaitPanics(t *testing.T) {
+	var runs []func()
+	var outs Outcomes[int]
+	l := New[int](Options{
+		Executor: func(run func()) { runs = append(runs, run) },
+		OnEnd:    func(Ended) { panic("OnEnd") },
+		OnPanic:  func(any, any, []byte) {},
+	})
+	require.NoError(t, l.Add(1, All(1), outs.Note))
+	_, err := l.Wait(t.Context(), 2, All(1), func() error { l.AckBatch([]int{1, 2}, 1); return nil })
+	require.NoError(t, err)
+	require.Empty(t, outs.Keys())
+	runs[0]()
+	require.Equal(t, []int{1}, outs.Keys())
+	require.Zero(t, l.Stats().Running)
+}

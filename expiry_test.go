@@ -2,6 +2,8 @@ package waitlist_test
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -16,7 +18,7 @@ import (
 // A mass expiry moves the entries that stay to new memory. They keep their responses, sessions, reminders and deadlines.
 func TestMassExpiry_EndsEachOnceAndSparesTheRest(t *testing.T) {
 	const n = 4000
-	clock, observed, reminded := NewFakeClock(FakeStart), 0, 0
+	clock, observed, reminded, settled := NewFakeClock(FakeStart), 0, 0, 0
 	l := New[int](Options{Clock: clock, Shards: 1, Capacity: n, Timeout: time.Hour, OnEnd: func(e Ended) {
 		require.Equal(t, clock.Now().Sub(FakeStart), e.Waited)
 		observed++
@@ -33,7 +35,9 @@ func TestMassExpiry_EndsEachOnceAndSparesTheRest(t *testing.T) {
 		case 2:
 			opts = []AddOption{Remind(time.Minute, func(Tally) time.Duration { reminded++; return 0 })}
 		case 3:
-			opts = append(opts, Note(key), InSession(&session))
+			opts = append(opts, InSession(&session))
+		case 4:
+			opts = append(opts, OnSettled(time.Second, func(Tally) { settled++ }))
 		}
 		require.NoError(t, l.Add(key, OfThree, outs.Note, opts...))
 		l.Ack(key, 1)
@@ -49,6 +53,7 @@ func TestMassExpiry_EndsEachOnceAndSparesTheRest(t *testing.T) {
 	require.Equal(t, each, session.End(nil))
 	clock.Advance(time.Hour)
 	require.Equal(t, each, reminded)
+	require.Equal(t, each, settled)
 	require.Equal(t, n, observed)
 	require.Len(t, slices.Compact(slices.Sorted(slices.Values(outs.Keys()))), n)
 	for _, out := range outs.Take() {
@@ -78,4 +83,51 @@ func TestMassExpiry_DrainsAListThatShutsDownDespitePanics(t *testing.T) {
 		require.Equal(t, n, called)
 		require.True(t, IsClosed(l.Done()))
 	})
+}
+
+func TestMassExpiry_UsesTheExecutorAndDoesNotDrainAShardWithSurvivors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock, runs := NewFakeClock(FakeStart), 0
+		l := New[int](Options{Clock: clock, Shards: 1, Executor: func(run func()) { runs++; run() }})
+		for key := range 1001 {
+			require.NoError(t, l.Add(key, OfThree, Ignore))
+		}
+		l.Extend(1000, Forever)
+		go func() { assert.NoError(t, l.Shutdown(context.Background())) }()
+		synctest.Wait()
+		clock.Advance(time.Hour)
+		require.Equal(t, 1000, runs)
+		require.False(t, IsClosed(l.Done()))
+		require.True(t, l.Complete(1000, nil))
+	})
+}
+
+func TestRemind_ThatOutlivesItsEntryDoesNotRescheduleAnother(t *testing.T) {
+	s, reminded := NewStage(Options{}), 0
+	require.NoError(t, s.Add("old", OfThree, Ignore, Remind(time.Second, func(tally Tally) time.Duration {
+		require.Zero(t, tally.End())
+		s.Complete("old", nil)
+		for key := range 100 { // one of them would get the old entry's memory
+			require.NoError(t, s.Add(fmt.Sprint(key), OfThree, Ignore, Remind(5*time.Second, func(Tally) time.Duration { reminded++; return 0 })))
+		}
+		return time.Second
+	})))
+	s.Clock.Advance(5 * time.Second)
+	require.Zero(t, reminded)
+	p, _ := s.Get("0")
+	require.Equal(t, FakeStart.Add(11*time.Second), p.Deadline)
+	s.Clock.Advance(time.Second)
+	require.Equal(t, 100, reminded)
+}
+
+func TestRetain_CountsFromTheEndInABatchWithOthers(t *testing.T) {
+	s := NewStage(Options{})
+	require.NoError(t, s.Add("kept", All(1), Ignore, Retain(1)))
+	require.NoError(t, s.Add("plain", All(1), Ignore))
+	s.Clock.Advance(time.Second)
+	require.Equal(t, 2, s.AckBatch([]string{"kept", "plain"}, 1))
+	s.Sweep()
+	require.True(t, s.Has("kept"))
+	s.Clock.Advance(1)
+	require.False(t, s.Has("kept"))
 }

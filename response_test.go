@@ -419,3 +419,11 @@ func TestPeerDown_BlamesNobodyElse(t *testing.T) {
 		}
 	}
 }
+
+func TestPeerUp_RemovesTheOnlyPeer(t *testing.T) {
+	l := New[int](Options{TrackPeers: true})
+	require.NoError(t, l.Add(1, All(1), Ignore))
+	l.PeerDown(1, nil)
+	l.PeerUp(1)
+	require.Empty(t, l.Peers())
+}

@@ -338,3 +338,15 @@ func TestStats_EndsAreEveryEndWithItsCounter(t *testing.T) {
 		break
 	}
 }
+
+func TestOldest_WhenYoungerEntriesHaveReusedEarlierMemory(t *testing.T) {
+	clock := NewFakeClock(FakeStart)
+	l := New[int](Options{Clock: clock, Shards: 1})
+	for key := range 30 {
+		clock.Advance(1)
+		l.Fail(key-20, nil)
+		require.NoError(t, l.Add(key, OfThree, Ignore))
+	}
+	oldest := l.Oldest(2)
+	require.Equal(t, []int{10, 11}, []int{oldest[0].Key, oldest[1].Key})
+}

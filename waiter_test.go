@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
@@ -78,4 +79,32 @@ func TestWait_WithADetachedContextEndsHoweverLongItsEntryLasts(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestWait_WithAnInvalidQuorumIsNotParked(t *testing.T) {
+	_, err := New[int](Options{}).Wait(t.Context(), 1, Majority(), nil)
+	require.ErrorIs(t, err, ErrNotParked)
+	require.ErrorIs(t, err, ErrInvalidQuorum)
+}
+
+// An ack has claimed the Wait when its send fails. It must not recycle its memory before the ack has woken it.
+func TestWait_WhoseSendFailsAfterTheClaimStaysUntilItIsWoken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock, claimed, returned := NewHandClock(), make(chan struct{}), make(chan struct{})
+		l := New[int](Options{Clock: clock, OnEnd: func(Ended) {}})
+		go func() {
+			defer close(returned)
+			_, err := l.Wait(t.Context(), 1, All(1), func() error { <-claimed; return ErrTest })
+			assert.NoError(t, err)
+		}()
+		synctest.Wait()
+		clock.Bend = func(now time.Time) time.Time { // between the claim and the waking
+			close(claimed)
+			synctest.Wait()
+			assert.False(t, IsClosed(returned))
+			return now
+		}
+		l.Ack(1, 1)
+		<-returned
+	})
 }

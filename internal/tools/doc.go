@@ -1,2 +1,2 @@
-// Package tools has nothing in it. Its module names the versions of the programs that CI runs, and holds mutate.
+// Package tools is empty. Its module pins the versions of the programs that CI runs.
 package tools
