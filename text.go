@@ -275,6 +275,16 @@ func (q Quorum) MarshalJSON() ([]byte, error) {
 	}{q.String(), peerTexts(slices.Values(q.Members()))})
 }
 
+// MarshalJSON encodes the status as an object keyed by its field names. Peer is a string, as in
+// [Parked.MarshalJSON], and Down is null or the error's text. It never fails.
+func (p PeerStatus) MarshalJSON() ([]byte, error) {
+	return encodeJSON(struct {
+		Peer              string
+		Down              *string
+		Requests, Answers uint64
+	}{peerText(p.Peer), safetext.OfError(p.Down), p.Requests, p.Answers})
+}
+
 // encodeJSON is json.Marshal, but leaves HTML escaping to the encoder that called MarshalJSON.
 func encodeJSON(v any) ([]byte, error) {
 	var buf bytes.Buffer

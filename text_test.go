@@ -413,3 +413,10 @@ func testEnumUnmarshal[E ~uint8](t *testing.T) {
 	}
 	assert.Equal(t, E(2), value, "neither null nor an error changes it")
 }
+
+func TestPeerStatus_JSONShowsWhyAPeerIsDown(t *testing.T) {
+	got, err := json.Marshal([]PeerStatus{{Peer: 1, Down: ErrTest, Requests: 3, Answers: 2}, {Peer: 2}})
+	require.NoError(t, err)
+	require.JSONEq(t, `[{"Peer":"1","Down":"test reason","Requests":3,"Answers":2},
+		{"Peer":"2","Down":null,"Requests":0,"Answers":0}]`, string(got))
+}

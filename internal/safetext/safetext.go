@@ -32,6 +32,15 @@ func Of(v any) string {
 	return cleanText(Sprint(v))
 }
 
+// OfError returns the text of an error for JSON, where nil is null.
+func OfError(err error) *string {
+	if err == nil {
+		return nil
+	}
+	text := Of(err)
+	return &text
+}
+
 // Sprint is [fmt.Sprint] for a value whose methods may panic, as those of a nil pointer do. fmt recovers that, but
 // not a second panic, which comes while it prints the value of the first.
 func Sprint(v any) (text string) {
