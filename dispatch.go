@@ -164,7 +164,7 @@ func (b *batch[K]) wake() {
 
 // run wakes the Waits and makes the calls.
 func (b *batch[K]) run() {
-	if b.needsTime || b.waits != nil || b.due != 0 || b.drained > 0 {
+	if b.needsTime || b.waits != nil || b.due != 0 || b.drained > 0 || b.retained != nil {
 		b.wake()
 	}
 	opts, c := &b.engine.opts, &b.call

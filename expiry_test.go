@@ -131,3 +131,14 @@ func TestRetain_CountsFromTheEndInABatchWithOthers(t *testing.T) {
 	s.Clock.Advance(1)
 	require.False(t, s.Has("kept"))
 }
+
+func TestRetain_ExpiresEvenIfTheClockPanickedAtTheEnd(t *testing.T) {
+	clock := NewHandClock()
+	l := New[int](Options{Clock: clock})
+	require.NoError(t, l.Add(1, All(1), Ignore, Retain(time.Second)))
+	clock.Bend = func(time.Time) time.Time { clock.Bend = nil; panic("clock") }
+	require.Panics(t, func() { l.Ack(1, 1) })
+	require.True(t, l.Has(1))
+	clock.Advance(time.Second)
+	require.False(t, l.Has(1))
+}
