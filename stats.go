@@ -236,6 +236,7 @@ func (s *shard[K]) appendOldest(found []Parked[K], n int, limit int64) []Parked[
 		}
 	}
 	trim()
+	found = slices.Grow(found, len(refs))
 	for _, ref := range refs {
 		found = append(found, s.snapshotLocked(ref))
 	}

@@ -202,8 +202,8 @@ func (l *WaitingList[K]) Nack(key K, peer PeerID, reason error) AckResult {
 	return l.NackAs(key, peer, reason, 0)
 }
 
-// NackAs is [WaitingList.Nack] with an error class, so that [Tally.Cause] does not depend on the order of responses. Under
-// a majority of three, two conflicts and an outage always give the conflict.
+// NackAs is [WaitingList.Nack] with an error class, so that [Tally.Cause] is of the class that defeats the quorum. Under a
+// majority of three, two conflicts and an outage give the conflict in any order. If no class does, it is the last nack.
 //
 // The entry ends as [EndUnreachable] when the nacks of one class alone defeat the quorum, or when every member has
 // responded or is down without meeting it. So after nacks of mixed classes the entry waits for the other members, until

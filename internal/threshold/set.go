@@ -1,7 +1,5 @@
 package threshold
 
-import "math/bits"
-
 // A set of members is words of bits.
 
 // Has reports whether the i-th member is in the set. A nil set is empty.
@@ -17,12 +15,4 @@ func Drop(set []uint64, i int) {
 	if set != nil {
 		set[uint(i)/wordBits] &^= 1 << (uint(i) % wordBits)
 	}
-}
-
-// Size returns the number of members in the set.
-func Size(set []uint64) (n int) {
-	for _, word := range set {
-		n += bits.OnesCount64(word)
-	}
-	return n
 }
