@@ -120,9 +120,24 @@ func (o ownedList) Settle(key uint64) {
 	s.applyAndUnlock(ref, verdict{settle: e != nil && e.state() == settling}, nil, nil)
 }
 
+func (o ownedList) Hold(key uint64) bool {
+	if !o.list.engine.hold() { // counting a call is not enough: a shutdown may have found the shard idle already
+		return false
+	}
+	s, _ := o.list.locate(key)
+	s.mu.Lock()
+	s.calls++
+	s.mu.Unlock()
+	return true
+}
+
+func (o ownedList) Release(key uint64) {
+	s, _ := o.list.locate(key)
+	s.returned.Add(1)
+	o.list.engine.release()
+}
+
 func (o ownedList) Down(peer uint64) error { return o.list.engine.down.Load().Reason(peer) }
-func (o ownedList) Hold() bool             { return o.list.engine.hold() }
-func (o ownedList) Release()               { o.list.engine.release() }
 func (o ownedList) Closed() bool           { return o.list.engine.shards[0].closed.Load() }
 func (o ownedList) Timeout() time.Duration { return o.list.engine.opts.Timeout }
 func (o ownedList) CountRejection()        { o.list.engine.rejected.Add(1) }

@@ -8,14 +8,11 @@ import (
 
 // Ended implements seam.Owner.
 func (f *flight[P, T]) Ended(end uint8, err error) {
-	f.group.engine.Hold() // until settle; the list cannot be done while it calls an owner
 	defer f.wakeCaller()
 	if idle := f.conclude(waitlist.End(end), err); idle {
 		f.removeEntry()
 		if f.settled != nil {
 			go f.settle() // it may block
-		} else {
-			f.settle()
 		}
 	}
 }
@@ -48,18 +45,35 @@ func (f *flight[P, T]) conclude(end waitlist.End, err error) (idle bool) {
 		f.cancelAllLocked(context.Canceled)
 	}
 	f.policy.endedLocked()
+	return f.readyToSettleLocked()
+}
+
+// readyToSettleLocked reports whether all RPCs of an ended flight have returned. If so, Settled is now pending.
+func (f *flight[P, T]) readyToSettleLocked() bool {
+	if f.running == 0 && f.settled != nil {
+		f.holdLocked()
+	}
 	return f.running == 0
+}
+
+// holdLocked accounts, until settle, for user code that outlives the entry: it shows in Stats.Running and delays Done.
+func (f *flight[P, T]) holdLocked() {
+	if !f.held {
+		f.held = f.group.engine.Hold(f.key)
+	}
 }
 
 // Settled implements seam.Owner. If there are stragglers, their Timeout has come or the list was closed.
 func (f *flight[P, T]) Settled() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	switch {
-	case f.running == 0:
-	case f.timedOut():
+	if f.running == 0 {
+		return
+	}
+	f.holdLocked()
+	if f.timedOut() {
 		f.cancelAllLocked(context.DeadlineExceeded)
-	default:
+	} else {
 		f.cancelAllLocked(waitlist.ErrClosed)
 	}
 }
@@ -84,17 +98,15 @@ func (f *flight[P, T]) removeEntry() {
 }
 
 func (f *flight[P, T]) settle() {
-	if f.settled == nil {
-		f.group.engine.Release()
-		return
-	}
 	var a abort
 	defer func() {
-		if !a.crashing { // or main, waiting for Done, might exit before the panic is printed
-			f.group.engine.Release()
+		if f.held && !a.crashing { // in a crash, main might see Done and exit before the panic is printed
+			f.group.engine.Release(f.key)
 		}
 	}()
-	f.group.protect(f.key, &a, func() { f.settled(f.allReplies(), f.err.orNil()) })
+	if f.settled != nil {
+		f.group.protect(f.key, &a, func() { f.settled(f.allReplies(), f.err.orNil()) })
+	}
 }
 
 // settleUnsent completes a call that has sent nothing, and returns its error. err is nil for an empty batch.
@@ -105,8 +117,8 @@ func (f *flight[P, T]) settleUnsent(err *Error) error {
 		g.engine.CountRejection()
 	}
 	if f.settled != nil {
-		if g.engine.Hold() {
-			defer g.engine.Release()
+		if g.engine.Hold(f.key) {
+			defer g.engine.Release(f.key)
 		}
 		g.protect(f.key, new(abort), func() { f.settled(nil, err.orNil()) })
 	}

@@ -39,6 +39,7 @@ type flight[P comparable, T any] struct {
 	phase   atomic.Int32 // written under mu
 	running int32        // RPCs that have not returned
 	counted int32        // responses
+	held    bool         // see holdLocked
 	decider uint64       // the peer whose response gave the verdict, or 0
 	err     *Error       // the verdict, and then the result; nil is success
 }

@@ -66,6 +66,9 @@ func New[P comparable](cfg Config) *Group[P] {
 // List returns the list that has an entry for each call. Use it for the debug page, metrics, PeerDown, FailAll and
 // Shutdown. Its keys belong to the group: do not add entries, respond to them, or change them.
 //
+// In Stats, an ended call is Settling while it has stragglers, up to its Timeout. It is then Running until the last rpc
+// and Settled have returned.
+//
 // Shutdown rejects new calls, and waits for calls and their stragglers, each until its Timeout. Close, or the end of
 // Shutdown's context, ends the calls as [waitlist.EndClosed] and cancels all RPCs. Done is closed once every rpc and
 // Settled function has returned.

@@ -248,3 +248,36 @@ func TestGroup_CompleteIsNoQuorum(t *testing.T) {
 		p.ok("ab").wantError(waitlist.EndCompleted, waitlist.ErrNoReason)
 	})
 }
+
+func TestGroup_BlockedUserCodeIsVisible(t *testing.T) {
+	want := func(c *cluster, settling, running int) {
+		c.t.Helper()
+		synctest.Wait()
+		stats := c.List().Stats()
+		assert.Equal(c.t, []int{settling, running}, []int{stats.Settling, stats.Running})
+	}
+	for name, need := range map[string]int{"after a straggler": 1, "without stragglers": 2, "of a rejected call": 3} {
+		scenario(t, "Settled "+name, func(t *testing.T, c *cluster) {
+			p, unblock := newProbe[int](t), make(chan struct{})
+			go fanout.Call(t.Context(), c.Group, split("ab"), p.rpc, options{Need: need, Settled: func([]reply, error) { <-unblock }})
+			synctest.Wait()
+			p.ok(p.called())
+			want(c, 0, 1)
+			c.List().Close()
+			assert.False(t, closed(c.List().Done()))
+			close(unblock)
+			want(c, 0, 0)
+		})
+	}
+	scenario(t, "an RPC that ignores its Timeout", func(t *testing.T, c *cluster) {
+		p := newProbe[int](t)
+		go fanout.Call(t.Context(), c.Group, split("abc"), p.rpc, options{})
+		synctest.Wait()
+		p.ok("ab")
+		want(c, 1, 0)
+		c.advance(timeout)
+		want(c, 0, 1)
+		p.ok("c")
+		want(c, 0, 0)
+	})
+}

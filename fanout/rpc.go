@@ -85,9 +85,10 @@ func (f *flight[P, T]) finish(i int, a *attempt) {
 	p.rpc = returned
 	f.running--
 	done := a.status != pending && f.countLocked(i, a.status, failure, a.class)
-	straggler, last := f.phase.Load() == ended, f.running == 0
-	if straggler {
+	lastStraggler := false
+	if f.phase.Load() == ended {
 		f.group.stragglers.add(p.id, -1)
+		lastStraggler = f.readyToSettleLocked()
 	}
 	f.mu.Unlock()
 
@@ -97,7 +98,7 @@ func (f *flight[P, T]) finish(i int, a *attempt) {
 	if done {
 		f.wakeCaller()
 	}
-	if straggler && last {
+	if lastStraggler {
 		f.removeEntry()
 		f.settle()
 	}

@@ -44,10 +44,9 @@ type coordinator struct {
 	client  *http.Client
 	hints   *hints
 
-	group     *fanout.Group[*remote]
-	requests  *waitlist.WaitingList[uint64] // the group's list
-	unsettled atomic.Int64                  // requests whose Settled callback has not returned
-	lastTime  atomic.Int64
+	group    *fanout.Group[*remote]
+	requests *waitlist.WaitingList[uint64] // the group's list
+	lastTime atomic.Int64
 
 	ctx    context.Context // ends when shutdown has run out of patience
 	cancel context.CancelFunc

@@ -187,8 +187,6 @@ type replicaStatus struct {
 
 func (c *coordinator) status() status {
 	s := status{Requests: c.requests.Stats()}
-	// Stats leaves out the Settled callbacks of a group, which write the hints.
-	s.Requests.Running = max(s.Requests.Running, int(c.unsettled.Load())-s.Requests.Parked-s.Requests.Settling)
 	down := c.down()
 	for _, r := range c.remotes {
 		s.Replicas = append(s.Replicas, replicaStatus{r.Name, down[r] != nil, len(c.hints.pending(r.Name)), r.calls.Load()})

@@ -62,14 +62,6 @@ func (c *coordinator) ask(ctx context.Context, level Level, rpc func(context.Con
 		}
 		return cell, err
 	}
-	settled := opts.Settled
-	c.unsettled.Add(1)
-	opts.Settled = func(all []reply, err error) {
-		defer c.unsettled.Add(-1)
-		if settled != nil {
-			settled(all, err)
-		}
-	}
 	opts.Quorum = c.rules[level]
 	replies, err := fanout.Call(ctx, c.group, c.order[level], record, opts)
 

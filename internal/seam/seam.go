@@ -62,9 +62,10 @@ type Engine interface {
 	Down(peer uint64) error
 	// Closed reports whether the list rejects new entries.
 	Closed() bool
-	// Hold keeps Done open until Release. It reports false, and needs no Release, if the list is done.
-	Hold() bool
-	Release()
+	// Hold counts in Stats.Running, and keeps Done open, until Release. The key need not have an entry. It reports
+	// false, and needs no Release, if the list is done.
+	Hold(key uint64) bool
+	Release(key uint64)
 	// CountRejection counts a call that parked nothing.
 	CountRejection()
 	// CountPanic counts a panic of user code.
