@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"sync"
 	"time"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	pb "github.com/waitlist-go/waitlist/examples/grpcstore/storepb"
-	"github.com/waitlist-go/waitlist/fanout"
 )
 
 var errInvalid = errors.New("an entry needs a key, and must not exceed 16 KiB")
@@ -40,14 +40,16 @@ func (v *versions) stamp(entries []*pb.Entry) {
 
 // toStatus picks the gRPC code for an error of fanout. Left alone, a rejected call would be Unknown.
 func toStatus(err error) error {
-	switch e, ok := errors.AsType[*fanout.Error](err); {
-	case !ok:
-		return err
-	case e.End == waitlist.EndTimedOut, e.End == waitlist.EndCanceled:
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled): // a node's status matches neither
 		return status.FromContextError(err).Err()
 	case errors.Is(err, errInvalid):
 		return status.Error(codes.InvalidArgument, err.Error())
-	default: // no quorum, over capacity or shutting down: the client may retry
+	case errors.Is(err, waitlist.ErrFull):
+		return status.Error(codes.ResourceExhausted, err.Error())
+	default: // no quorum, or shutting down: the client may retry
 		return status.Error(codes.Unavailable, err.Error())
 	}
 }

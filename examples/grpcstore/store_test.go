@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	pb "github.com/waitlist-go/waitlist/examples/grpcstore/storepb"
+	"github.com/waitlist-go/waitlist/fanout"
 )
 
 func TestOneNodeHungAndAnotherStopped(t *testing.T) {
@@ -32,6 +34,8 @@ func TestOneNodeHungAndAnotherStopped(t *testing.T) {
 		return <-done
 	}
 	require.Equal(t, codes.InvalidArgument, code(c.client.BatchPut(ctx, &pb.Batch{Entries: []*pb.Entry{entry("x"), {}}})))
+	require.Equal(t, codes.ResourceExhausted, status.Code(toStatus(&fanout.Error{Cause: waitlist.ErrFull})))
+	require.Equal(t, codes.Canceled, status.Code(toStatus(&fanout.Error{Cause: context.Canceled})))
 	require.Equal(t, codes.NotFound, get(0))
 
 	must(stopped.Write(ctx, &pb.Batch{Entries: []*pb.Entry{{Key: "k", Value: []byte("repaired"), Version: 1}}}))
