@@ -16,6 +16,21 @@ func drain(g *fanout.Group[string]) {
 	<-g.List().Done()
 }
 
+// A read returns the replies of a majority.
+func Example() {
+	ctx := context.Background()
+	reads := fanout.New[string](fanout.Config{Options: waitlist.Options{Timeout: 2 * time.Second}})
+
+	get := func(ctx context.Context, addr string) (string, error) {
+		return "row", nil // your gRPC or HTTP call to addr
+	}
+	replies, err := fanout.Call(ctx, reads, []string{"a:9095", "b:9095", "c:9095"}, get,
+		fanout.Options[string, string]{Hedge: 10 * time.Millisecond, CancelUnused: true})
+
+	fmt.Println(len(replies), "replies, error:", err)
+	// Output: 2 replies, error: <nil>
+}
+
 // A write returns at a majority. Settled stores a hint for each replica that missed it.
 func ExampleCall_writeWithHints() {
 	writes := fanout.New[string](fanout.Config{})

@@ -39,6 +39,11 @@ func TestHedge(t *testing.T) {
 		c.advance(hedge)
 		p.fail("a", errOutage).wantWaiting("abc")
 	})
+	scenario(t, "order matters under a joint quorum", func(t *testing.T, c *cluster) {
+		q := waitlist.AtLeastOf(2, waitlist.Majority(c.ids("abc")...), waitlist.Majority(c.ids("def")...))
+		c.call("abcdef", options{Quorum: q, Hedge: hedge}).wantWaiting("abcde")
+		c.call("adbecf", options{Quorum: q, Hedge: hedge}).wantWaiting("abde")
+	})
 	scenario(t, "a whole zone", func(t *testing.T, c *cluster) {
 		p := c.call("abcdef", options{Quorum: c.zones(), Hedge: hedge}).wantWaiting("abcd")
 		c.advance(hedge)
