@@ -32,9 +32,11 @@ func TestAllocations(t *testing.T) {
 			}
 		}))
 	}
+	use := func(context.Context) {}
+	rpc := func(ctx context.Context, _ int) (int, error) { use(ctx); return 1, nil }
 	call := func(n int, opts fanout.Options[int, int]) int {
 		return measure(func() error {
-			_, err := fanout.Call(ctx, g, peers[:n], func(context.Context, int) (int, error) { return 1, nil }, opts)
+			_, err := fanout.Call(ctx, g, peers[:n], rpc, opts)
 			return err
 		})
 	}
@@ -48,4 +50,9 @@ func TestAllocations(t *testing.T) {
 	assert.LessOrEqual(t, call(30, fanout.Options[int, int]{Quorum: zones, CancelUnused: true}), 40)
 	assert.LessOrEqual(t, batch(1_000), 150)
 	assert.LessOrEqual(t, batch(10_000), 150)
+
+	use = func(ctx context.Context) { ctx.Value(g) }
+	assert.LessOrEqual(t, call(3, fanout.Options[int, int]{}), 10)
+	use = func(ctx context.Context) { ctx.Done() }
+	assert.LessOrEqual(t, call(3, fanout.Options[int, int]{}), 26)
 }

@@ -11,19 +11,22 @@ type scope struct {
 	caller   context.Context
 	deadline time.Time // on the system clock; zero if there is none
 
-	once   sync.Once
-	shared context.Context
-	stop   context.CancelFunc
+	mu    sync.Mutex
+	timer context.Context
+	stop  context.CancelFunc
 }
 
-func (s *scope) context() context.Context {
-	s.once.Do(func() {
-		s.shared = context.WithoutCancel(s.caller)
-		if !s.deadline.IsZero() {
-			s.shared, s.stop = context.WithDeadline(s.shared, s.deadline)
-		}
-	})
-	return s.shared
+// parent returns a context without values that ends at the deadline.
+func (s *scope) parent() context.Context {
+	if s.deadline.IsZero() {
+		return context.Background()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.timer == nil {
+		s.timer, s.stop = context.WithDeadline(context.Background(), s.deadline)
+	}
+	return s.timer
 }
 
 func (s *scope) expired() bool { return !s.deadline.IsZero() && time.Until(s.deadline) <= 0 }
@@ -35,63 +38,77 @@ func (s *scope) close() {
 	}
 }
 
-// rpcContext is the context of one RPC. It delegates to a standard context, so that context.Cause works and derived
-// contexts need no goroutine. That one is built on first use, by the RPC's goroutine rather than the caller's.
+// rpcContext is the context of one RPC. Its cancellation is that of a standard context, so that context.Cause works and
+// derived contexts need no goroutine, even behind a WithValue. That context is built when Done is first called.
 type rpcContext struct {
 	scope *scope
 
 	mu          sync.Mutex
-	cause       error // of the first cancel
-	inner       context.Context
+	canceled    bool
+	inner       context.Context // has none of the caller's values
 	cancelInner context.CancelCauseFunc
+}
+
+// alreadyCanceled is shared by the RPCs that are canceled without a special cause before they call Done.
+var alreadyCanceled = canceledWith(context.Canceled)
+
+func canceledWith(cause error) context.Context {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	cancel(cause)
+	return ctx
 }
 
 func (c *rpcContext) Deadline() (time.Time, bool) {
 	return c.scope.deadline, !c.scope.deadline.IsZero()
 }
-func (c *rpcContext) Done() <-chan struct{} { return c.get().Done() }
-func (c *rpcContext) Value(key any) any     { return c.get().Value(key) }
+
+func (c *rpcContext) Done() <-chan struct{} { return c.build().Done() }
 
 func (c *rpcContext) Err() error {
 	c.mu.Lock()
-	built, canceled := c.inner != nil, c.cause != nil
+	untouched := c.inner == nil
 	c.mu.Unlock()
-	switch {
-	case !built && canceled:
-		return context.Canceled
-	case !built && !c.scope.expired():
+	if untouched && !c.scope.expired() {
 		return nil
 	}
-	return c.get().Err()
+	return c.build().Err()
+}
+
+// Value returns the caller's values, except for the private key by which package context finds a cancelable context.
+// That is the only key for which alreadyCanceled has a value.
+func (c *rpcContext) Value(key any) any {
+	if alreadyCanceled.Value(key) != nil {
+		return c.build().Value(key)
+	}
+	return c.scope.caller.Value(key)
 }
 
 // String keeps fmt from reading the fields without the lock.
 func (c *rpcContext) String() string { return "fanout.rpcContext" }
 
-func (c *rpcContext) get() context.Context {
+func (c *rpcContext) build() context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	switch {
-	case c.inner != nil:
-	case c.cause == nil:
-		c.inner, c.cancelInner = context.WithCancelCause(c.scope.context())
-	default: // the scope may be closed
-		c.inner, c.cancelInner = context.WithCancelCause(context.WithoutCancel(c.scope.caller))
-		c.cancelInner(c.cause)
+	if c.inner == nil {
+		c.inner, c.cancelInner = context.WithCancelCause(c.scope.parent())
 	}
 	return c.inner
 }
 
-// cancel ends the context. It returns the cause of an earlier cancel, or nil.
-func (c *rpcContext) cancel(cause error) (earlier error) {
+// cancel ends the context, and reports whether it had been canceled before.
+func (c *rpcContext) cancel(cause error) (already bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.cause != nil {
-		return c.cause
-	}
-	c.cause = cause
-	if c.inner != nil {
+	switch {
+	case c.canceled:
+		return true
+	case c.inner != nil:
 		c.cancelInner(cause)
+	case cause == context.Canceled:
+		c.inner = alreadyCanceled
+	default:
+		c.inner = canceledWith(cause)
 	}
-	return nil
+	c.canceled = true
+	return false
 }

@@ -84,6 +84,20 @@ func TestRPCContext(t *testing.T) {
 		assert.False(t, ok)
 		p.fail("a", errOutage).wantLost(errOutage)
 	})
+	scenario(t, "has its own cause, with or without a call of Done", func(t *testing.T, c *cluster) {
+		type key struct{}
+		ctx, cancel := context.WithCancelCause(t.Context())
+		p := c.callIn(ctx, "abc", options{Need: 1}).ok("a")
+		cancel(errConflict)
+		derived, stop := context.WithCancel(context.WithValue(p.contexts["b"], key{}, 1))
+		defer stop()
+		require.NoError(t, derived.Err())
+		c.List().Close()
+		assert.Equal(t, waitlist.ErrClosed, context.Cause(derived), "at once, not through a goroutine")
+		assert.Equal(t, waitlist.ErrClosed, context.Cause(p.contexts["c"]))
+		assert.Equal(t, context.Canceled, context.Cause(p.contexts["a"]))
+		assert.True(t, closed(p.contexts["a"].Done()) && closed(p.contexts["c"].Done()))
+	})
 	scenario(t, "ends when rpc returns", func(t *testing.T, c *cluster) {
 		p := c.call("abc", options{})
 		done := p.contexts["a"].Done()

@@ -8,7 +8,7 @@ import (
 
 // Ended implements seam.Owner.
 func (f *flight[P, T]) Ended(end uint8, err error) {
-	defer f.wakeCaller()
+	defer close(f.wake)
 	if idle := f.conclude(waitlist.End(end), err); idle {
 		f.removeEntry()
 		if f.settled != nil {

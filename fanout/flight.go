@@ -13,12 +13,11 @@ import (
 //
 //	start    the caller parks the entry and starts the RPCs (start.go)
 //	decide   a response (rpc.go) or ctx gives the verdict; later responses do not count
-//	commit   the caller, once woken, asks the list to end the entry that way
+//	commit   the same goroutine unlocks, and asks the list to end the entry that way
 //	Ended    the list has ended the entry; the caller returns, and running RPCs become stragglers (end.go)
 //	settle   the last RPC has returned too; the entry is removed, and Settled runs
 //
-// The list has the last word: if a timeout, FailAll or Close comes before commit, that is the result. The caller commits
-// because its stack is already large, and that of an RPC's new goroutine would have to grow.
+// The list has the last word: a timeout, FailAll or Close that runs between decide and commit is the result.
 //
 // Lock order: mu, then a lock of the list, of an rpcContext or of the stragglers.
 type flight[P comparable, T any] struct {
@@ -32,7 +31,7 @@ type flight[P comparable, T any] struct {
 	key          uint64
 	timeoutAt    time.Time // on the group's clock
 	scope        scope
-	wake         chan struct{} // tells the caller that the phase has changed
+	wake         chan struct{} // closed once the flight has ended
 	peers        []peer[P, T]
 
 	mu      sync.Mutex
@@ -108,30 +107,18 @@ const (
 
 // wait blocks the caller until the flight has ended.
 func (f *flight[P, T]) wait() error {
-	if done := f.scope.caller.Done(); done == nil {
-		<-f.wake
-	} else {
+	if done := f.scope.caller.Done(); done != nil {
 		select {
 		case <-f.wake:
 		case <-done:
 			f.checkDeadlines()
 		}
 	}
-	f.commit()
-	for f.phase.Load() != ended {
-		<-f.wake
-	}
+	<-f.wake
 	return f.err.orNil()
 }
 
-func (f *flight[P, T]) wakeCaller() {
-	select {
-	case f.wake <- struct{}{}:
-	default:
-	}
-}
-
-// checkDeadlines reports whether ctx or the Timeout is over, and decides the call by whichever was first. It reads the
+// checkDeadlines reports whether ctx or the Timeout is over, and ends the call by whichever was first. It reads the
 // clocks, because an RPC may notice a deadline before the timer of ctx or of the list has fired.
 func (f *flight[P, T]) checkDeadlines() (over bool) {
 	deadline, ok := f.scope.caller.Deadline()
@@ -150,14 +137,14 @@ func (f *flight[P, T]) checkDeadlines() (over bool) {
 		f.phase.Store(decided)
 	}
 	f.mu.Unlock()
-	f.wakeCaller()
+	f.commit()
 	return true
 }
 
 func (f *flight[P, T]) timedOut() bool  { return !f.group.clock.Now().Before(f.timeoutAt) }
 func (f *flight[P, T]) undecided() bool { return f.phase.Load() == undecided }
 
-// countLocked sets the status of a pending peer. If that decides the call it reports true, and the caller has to be woken.
+// countLocked sets the status of a pending peer. If that decides the call it reports true, and commit has to follow.
 func (f *flight[P, T]) countLocked(i int, s status, failure error, class waitlist.Class) (done bool) {
 	p := &f.peers[i]
 	if !f.undecided() || p.status != pending {

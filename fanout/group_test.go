@@ -281,3 +281,40 @@ func TestGroup_BlockedUserCodeIsVisible(t *testing.T) {
 		want(c, 0, 0)
 	})
 }
+
+// stalled is a context that holds up the caller, as a busy scheduler would, until resume is closed.
+type stalled struct {
+	context.Context
+	resume chan struct{}
+}
+
+func (s stalled) Done() <-chan struct{} {
+	<-s.resume
+	return s.Context.Done()
+}
+
+func TestGroup_SlowCallerKeepsItsVerdict(t *testing.T) {
+	for name, overtake := range map[string]func(*cluster){
+		"Close":   func(c *cluster) { c.List().Close() },
+		"FailAll": func(c *cluster) { assert.Zero(c.t, c.List().FailAll(errConflict)) },
+		"Timeout": func(c *cluster) { c.advance(timeout) },
+		"Shutdown": func(c *cluster) {
+			ctx, cancel := context.WithCancel(c.t.Context())
+			cancel()
+			assert.NoError(c.t, c.List().Shutdown(ctx))
+		},
+	} {
+		scenario(t, name, func(t *testing.T, c *cluster) {
+			ctx := stalled{t.Context(), make(chan struct{})}
+			met := c.callIn(ctx, "abc", options{}).ok("ab")
+			lost := c.callIn(ctx, "abc", options{}).fail("ab", errOutage)
+			fatal := c.callIn(ctx, "abc", options{Classify: classify}).fail("a", errFatal)
+			overtake(c)
+			close(ctx.resume)
+			synctest.Wait()
+			met.wantSuccess("ab")
+			lost.wantLost(errOutage)
+			fatal.wantError(waitlist.EndFailed, errFatal)
+		})
+	}
+}

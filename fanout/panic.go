@@ -22,35 +22,39 @@ func (e *panicError) Error() string { return "fanout: panic: " + safetext.Of(e.v
 type abort struct {
 	err      error // errGoexit or a *panicError
 	crashing bool  // a panic is propagating
+	reported bool  // OnPanic has been called
 }
 
 // protect runs user code, and passes a panic to OnPanic. Since it does not return after a Goexit, it reports through a,
 // for the caller to read in a deferred call.
 func (g *Group[P]) protect(key uint64, a *abort, user func()) {
-	var started bool
-	var unreported *panicError
-	guard.Finish(func() {
-		if !started {
-			started = true
-			user()
-		} else if p := unreported; p != nil {
-			unreported = nil
-			g.onPanic(key, p.value, p.stack)
-		}
-	}, func(value any) (handled bool) {
-		switch {
-		case a.err != nil: // from OnPanic itself
-			a.crashing = value != nil
-		case value == nil:
-			a.err = errGoexit
-		case g.onPanic == nil:
-			g.engine.CountPanic()
-			a.crashing = true
-		default:
-			g.engine.CountPanic()
-			unreported = &panicError{value, debug.Stack()}
-			a.err = unreported
-		}
-		return !a.crashing
-	})
+	var frame guard.Frame
+	defer frame.Catch(func() { g.report(key, a) }, func(value any) bool { return g.caught(a, value) })
+	user()
+	frame.Returned = true
+}
+
+// caught records a panic, or an exit if value is nil.
+func (g *Group[P]) caught(a *abort, value any) (handled bool) {
+	switch {
+	case a.err != nil: // from OnPanic itself
+		a.crashing = value != nil
+	case value == nil:
+		a.err = errGoexit
+	case g.onPanic == nil:
+		g.engine.CountPanic()
+		a.crashing = true
+	default:
+		g.engine.CountPanic()
+		a.err = &panicError{value, debug.Stack()}
+	}
+	return !a.crashing
+}
+
+// report passes a recovered panic to OnPanic, once.
+func (g *Group[P]) report(key uint64, a *abort) {
+	if p, ok := a.err.(*panicError); ok && !a.reported {
+		a.reported = true
+		g.onPanic(key, p.value, p.stack)
+	}
 }

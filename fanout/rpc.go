@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/guard"
 )
 
 // attempt is the state of an RPC's goroutine that must survive a panic or an exit.
@@ -21,18 +22,19 @@ type attempt struct {
 func (f *flight[P, T]) run(i int) {
 	var a attempt
 	defer f.finish(i, &a)
-	f.group.protect(f.key, &a.abort, func() {
-		p := &f.peers[i]
-		p.value, p.err = f.policy.invoke(&p.ctx, i)
-		a.returned = true
-		f.assess(i, &a)
-	})
+	var frame guard.Frame // Group.protect, without its two frames
+	defer frame.Catch(func() { f.group.report(f.key, &a.abort) }, func(value any) bool { return f.group.caught(&a.abort, value) })
+	p := &f.peers[i]
+	p.value, p.err = f.policy.invoke(&p.ctx, i)
+	a.returned = true
+	f.assess(i, &a)
+	frame.Returned = true
 }
 
 // assess works out what the result of an RPC counts as. It runs user code.
 func (f *flight[P, T]) assess(i int, a *attempt) {
 	p := &f.peers[i]
-	cause := p.ctx.cancel(context.Canceled)
+	wasCanceled := p.ctx.cancel(context.Canceled)
 	if f.group.trackPeers && !f.isTimeout(p.err) {
 		f.group.engine.Responded(f.key, p.id)
 	}
@@ -47,7 +49,7 @@ func (f *flight[P, T]) assess(i int, a *attempt) {
 		}
 		a.status = succeeded
 	case f.checkDeadlines():
-	case cause != nil:
+	case wasCanceled:
 		a.status = excused
 	default:
 		if f.classify != nil {
@@ -96,7 +98,7 @@ func (f *flight[P, T]) finish(i int, a *attempt) {
 		f.agreement.endTurn()
 	}
 	if done {
-		f.wakeCaller()
+		f.commit()
 	}
 	if lastStraggler {
 		f.removeEntry()

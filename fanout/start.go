@@ -51,13 +51,14 @@ func (f *flight[P, T]) start(rule *threshold.Rule, spare set) *Error {
 		return newError(0, err)
 	}
 	for i := range f.peers {
-		p := &f.peers[i]
-		// A concurrent PeerDown may have scanned the list before the entry was parked.
-		if reason := f.group.engine.Down(p.id); reason != nil && f.countDown(i, reason) {
-			f.wakeCaller()
-		}
-		if p.first {
+		if f.peers[i].first {
 			go f.run(i)
+		}
+	}
+	// A concurrent PeerDown may have scanned the list before the entry was parked.
+	for i := range f.peers {
+		if reason := f.group.engine.Down(f.peers[i].id); reason != nil && f.countDown(i, reason) {
+			f.commit()
 		}
 	}
 	return nil
@@ -65,7 +66,7 @@ func (f *flight[P, T]) start(rule *threshold.Rule, spare set) *Error {
 
 func (f *flight[P, T]) park(rule *threshold.Rule, spare set) error {
 	g := f.group
-	f.key, f.wake = g.lastKey.Add(1), make(chan struct{}, 1)
+	f.key, f.wake = g.lastKey.Add(1), make(chan struct{})
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	since, err := g.engine.Park(f.key, rule, spare, f)

@@ -18,7 +18,7 @@ import (
 type rpc = func(context.Context, string) (int, error)
 
 // eachRPC runs a benchmark with an RPC that does nothing, and with one that watches its context, as a transport does.
-// fanout builds a context on first use, so the former alone would flatter it.
+// fanout sets up cancellation at the first Done, so the former alone would flatter it.
 func eachRPC(b *testing.B, bench func(*testing.B, rpc)) {
 	b.Run("null", func(b *testing.B) {
 		bench(b, func(context.Context, string) (int, error) { return 1, nil })
