@@ -17,7 +17,7 @@ func drain(g *fanout.Group[string]) {
 }
 
 // A read returns the replies of a majority.
-func Example() {
+func ExampleCall() {
 	ctx := context.Background()
 	reads := fanout.New[string](fanout.Config{Options: waitlist.Options{Timeout: 2 * time.Second}})
 
