@@ -12,19 +12,19 @@ import (
 
 // result is how one request ended. With the error and the value of its batch it makes an Outcome.
 type result[K comparable] struct {
-	key        K
-	since      int64
-	tally      Tally
-	settlement *settlement // waits for this request's call
-	end        End
-	kind       callKind
+	key   K
+	since int64
+	tally Tally
+	end   End
 }
 
 // call is user code that was claimed under a shard's lock, and must run exactly once without it.
 type call[K comparable] struct {
 	result[K]
-	shard *shard[K]   // counts the call until it has returned
-	done  Callback[K] // nil for a Wait, and for a settledCall
+	shard      *shard[K]   // counts the call until it has returned
+	done       Callback[K] // nil for a Wait, and for a settledCall
+	settlement *settlement // waits for this call, or is what a settledCall calls
+	kind       callKind
 }
 
 type callKind uint8
@@ -107,11 +107,20 @@ func (b *batch[K]) next() bool {
 	return b.stage != noCall
 }
 
-func (b *batch[K]) pushWait(w *wait[K]) {
-	if w.nextToWake = w; b.waits != nil {
-		w.nextToWake, b.waits.nextToWake = b.waits.nextToWake, w
+// dismiss disposes of a waiter whose request has ended: a Wait is queued for waking, and any other is recycled.
+func (b *batch[K]) dismiss(w *waiter[K], res *result[K]) {
+	if wait := w.wait; wait != nil {
+		if wait.err, wait.value = b.err, b.value; res != &wait.result {
+			wait.result = *res
+		}
+		if wait.nextToWake = wait; b.waits != nil {
+			wait.nextToWake, b.waits.nextToWake = b.waits.nextToWake, wait
+		}
+		b.waits = wait
+	} else if !w.pinned {
+		*w = waiter[K]{}
+		b.engine.pools.waiters.put(w)
 	}
-	b.waits = w
 }
 
 func (b *batch[K]) armBy(due int64) {
@@ -215,11 +224,6 @@ func (b *batch[K]) invokeSettled() {
 	b.call.settlement, *st = nil, settlement{}
 	b.engine.pools.settlements.put(st)
 	f(tally)
-}
-
-func (l *engine[K]) fillOutcome(out *Outcome[K], res *result[K], err error, value any) {
-	out.Key, out.End, out.Err, out.Value, out.Tally = res.key, res.end, res.tally.errOr(err), value, res.tally
-	out.Since = l.timer.Time(res.since)
 }
 
 // countReturned completes the current call. If an OnSettled callback was waiting only for that, it comes next.

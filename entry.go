@@ -250,7 +250,11 @@ func (s *shard[K]) joinLocked(r *request[K], ref store.Ref, e *entry[K]) error {
 func (s *shard[K]) completeAndUnlock(r *request[K], end End, value any, tally *Tally) {
 	b := batch[K]{engine: s.engine, value: value}
 	s.parked++
-	s.claimLocked(&b, &result[K]{key: r.key, since: r.now, end: end, tally: *tally}, r.done, r.waiter)
+	res := s.claimLocked(&b, end, r.done, r.waiter, nil)
+	res.key, res.since, res.tally = r.key, r.now, *tally
+	if r.waiter != nil {
+		b.dismiss(r.waiter, res)
+	}
 	s.mu.Unlock()
 	b.finish()
 }
@@ -272,20 +276,14 @@ func (s *shard[K]) verdictLocked(end End) verdict {
 // see detachLocked.
 func (s *shard[K]) endLocked(b *batch[K], ref store.Ref, v verdict) {
 	key, e := s.entries.At(ref)
-	x := e.extra
-	res := result[K]{key: key, since: e.since, end: v.end}
-	s.tallyLocked(&res.tally, ref, e, v)
-	if x != nil {
-		res.settlement = x.settlement
-	}
-	before := b.claimed
+	x, before := e.extra, b.claimed
 	if e.done != nil {
-		s.claimLocked(b, &res, e.done, nil)
+		res := s.claimLocked(b, v.end, e.done, nil, x)
+		res.key, res.since = key, e.since
+		s.tallyLocked(&res.tally, ref, e, v)
 	}
-	for w := e.waiters; w != nil; w = e.waiters {
-		e.unlink(w)
-		res.since = w.since
-		s.claimLocked(b, &res, w.done, w)
+	for e.waiters != nil {
+		s.endWaiterLocked(b, e.waiters, v.end, v)
 	}
 	s.engine.unreserve(b.claimed - before - 1)
 	if x != nil && (x.settlement != nil || x.retain > 0) {
@@ -295,26 +293,32 @@ func (s *shard[K]) endLocked(b *batch[K], ref store.Ref, v verdict) {
 	}
 }
 
-// claimLocked counts the end of one request, and leaves it to b to deliver the result. w may be nil.
-func (s *shard[K]) claimLocked(b *batch[K], res *result[K], done Callback[K], w *waiter[K]) {
-	s.countEndsLocked(b, res.end, 1)
-	if done != nil || s.engine.opts.OnEnd != nil {
-		if res.settlement != nil {
-			res.settlement.pending.Add(1)
-		}
-		s.countCallsLocked(b, 1)
-		c := b.push()
-		c.result, c.shard, c.done = *res, s, done
+// endWaiterLocked ends the request of one waiter. v is about its entry, which may stay parked.
+func (s *shard[K]) endWaiterLocked(b *batch[K], w *waiter[K], end End, v verdict) {
+	key, e := s.entries.At(w.ref)
+	res := s.claimLocked(b, end, w.done, w, e.extra)
+	res.key, res.since = key, w.since
+	s.tallyLocked(&res.tally, w.ref, e, v)
+	e.unlink(w)
+	b.dismiss(w, res)
+}
+
+// claimLocked counts the end of one request and adds its call to b. It returns the result for the caller to fill in, in
+// place. w and x may be nil.
+func (s *shard[K]) claimLocked(b *batch[K], end End, done Callback[K], w *waiter[K], x *extra[K]) *result[K] {
+	s.countEndsLocked(b, end, 1)
+	if done == nil && s.engine.opts.OnEnd == nil { // a Wait, with nothing to call
+		w.wait.result.end = end
+		return &w.wait.result
 	}
-	switch {
-	case w == nil:
-	case w.wait != nil:
-		s.engine.fillOutcome(&w.wait.outcome, res, b.err, b.value)
-		b.pushWait(w.wait)
-	case !w.pinned:
-		*w = waiter[K]{}
-		s.engine.pools.waiters.put(w)
+	s.countCallsLocked(b, 1)
+	c := b.push()
+	c.shard, c.done, c.end = s, done, end
+	if x != nil && x.settlement != nil {
+		c.settlement = x.settlement
+		c.settlement.pending.Add(1)
 	}
+	return &c.result
 }
 
 func (s *shard[K]) countEndsLocked(b *batch[K], end End, n int) {

@@ -352,7 +352,11 @@ func (s *shard[K]) applyLocked(b *batch[K], ref store.Ref, v verdict) {
 func (s *shard[K]) applyAndUnlock(ref store.Ref, v verdict, err error, value any) {
 	var b batch[K]
 	b.engine, b.err, b.value = s.engine, err, value
-	s.applyLocked(&b, ref, v)
+	if v.end != 0 {
+		s.endLocked(&b, ref, v)
+	} else if v.settle {
+		s.settleLocked(&b, ref, v.down)
+	}
 	s.unlock()
 	b.finish()
 }

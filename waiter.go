@@ -80,7 +80,7 @@ func (s *shard[K]) leave(b *batch[K], w *waiter[K], end End, now int64) {
 
 // leaveLocked ends one parked request, and its entry if nothing else keeps that.
 func (s *shard[K]) leaveLocked(b *batch[K], w *waiter[K], end End, now int64) {
-	key, e := s.entries.At(w.ref)
+	e := s.entries.Value(w.ref)
 	switch {
 	case e.done != nil || w.next != w: // other requests stay
 		s.engine.unreserve(1)
@@ -93,20 +93,16 @@ func (s *shard[K]) leaveLocked(b *batch[K], w *waiter[K], end End, now int64) {
 	if w.boundsEntry() {
 		b.armBy(s.setDeadlineLocked(w.ref, timer.Add(now, s.engine.opts.Timeout)))
 	}
-	res := result[K]{key: key, since: w.since, end: end}
-	s.tallyLocked(&res.tally, w.ref, e, s.verdictLocked(0))
-	if e.extra != nil {
-		res.settlement = e.extra.settlement
-	}
-	e.unlink(w)
-	s.claimLocked(b, &res, w.done, w)
+	s.endWaiterLocked(b, w, end, s.verdictLocked(0))
 }
 
-// wait is a request whose caller blocks. Whoever claims it writes outcome under the shard's lock, and calls wake after
+// wait is a request whose caller blocks. Whoever claims it writes result under the shard's lock, and calls wake after
 // unlocking. The caller recycles it only after that. test/spec/wait.pml models the handshake.
 type wait[K comparable] struct {
 	waiter[K]
-	outcome    Outcome[K]
+	result     result[K]
+	err        error // of the claimer's batch, like value
+	value      any
 	nextToWake *wait[K] // in the claimer's batch
 	state      atomic.Uint32
 	signal     chan struct{} // made when first needed, with room for the one signal
@@ -260,7 +256,9 @@ func (l *engine[K]) finishWait(out *Outcome[K], r *request[K], err error) {
 	if err != nil {
 		out.Key, out.Err = r.key, l.reject(err)
 	} else {
-		*out = r.waiter.wait.outcome
+		w := r.waiter.wait
+		out.Key, out.End, out.Err, out.Value, out.Tally = w.result.key, w.result.end, w.result.tally.errOr(w.err), w.value, w.result.tally
+		out.Since = l.timer.Time(w.since)
 	}
 	if r.waiter == nil || r.waiter.pinned {
 		return
