@@ -230,7 +230,7 @@ func (b *batch[K]) invokeSettled() {
 func (b *batch[K]) countReturned() {
 	c, s := &b.call, b.call.shard
 	b.stage = noCall
-	if c.settlement != nil && c.settlement.pending.Add(-1) == 0 {
+	if c.settlement != nil && c.settlement.release() {
 		b.stage, c.kind, c.done = toSubmit, settledCall, nil
 	}
 	s.returned.Add(1)

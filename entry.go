@@ -57,7 +57,9 @@ type extra[K comparable] struct {
 	remindAt  int64
 	reminding bool // a call of remind points here, so this extra must not be recycled
 
-	settlement *settlement // nil once the entry has settled
+	settled    func(Tally) // nil once the entry has settled
+	settleBy   int64
+	settlement *settlement // see settlementLocked
 
 	retain    time.Duration // the option
 	retention *retention[K] // set when an entry with Retain succeeds
@@ -65,11 +67,13 @@ type extra[K comparable] struct {
 
 // settlement is a pending OnSettled callback. It outlives its entry, because it also waits for the entry's callbacks.
 type settlement struct {
-	f        func(Tally)
-	deadline int64
-	pending  atomic.Int32 // calls that have not returned, plus 1 until the entry settles. Whoever reaches 0 calls f
-	tally    Tally        // set when the entry settles
+	f       func(Tally)
+	pending atomic.Int32 // calls that have not returned; settling subtracts 1 more
+	tally   Tally        // set when the entry settles, like f
 }
+
+// release counts the return of a call, or the settling of the entry. It reports whether that was the last, and f is due.
+func (st *settlement) release() bool { return st.pending.Add(-1) < 0 }
 
 // request is an Add, Wait or Join on its way into a shard. It lives on the caller's stack.
 type request[K comparable] struct {
@@ -133,6 +137,14 @@ func (s *shard[K]) extraLocked(ref store.Ref, e *entry[K]) *extra[K] {
 		e.extra = x
 	}
 	return e.extra
+}
+
+// settlementLocked returns the settlement of an entry with OnSettled, which has none until a request ends.
+func (s *shard[K]) settlementLocked(x *extra[K]) *settlement {
+	if x.settlement == nil {
+		x.settlement = s.engine.pools.settlements.get()
+	}
+	return x.settlement
 }
 
 // setStateLocked changes the state of an entry and keeps the gauges in step.
@@ -220,10 +232,7 @@ func (s *shard[K]) parkLocked(r *request[K]) error {
 func (s *shard[K]) applyOptionsLocked(x *extra[K], r *request[K]) {
 	x.note, x.retain = r.note, r.retain
 	if r.settled != nil {
-		st := s.engine.pools.settlements.get()
-		st.f, st.deadline = r.settled, timer.Add(r.now, r.settleWithin)
-		st.pending.Store(1)
-		x.settlement = st
+		x.settled, x.settleBy = r.settled, timer.Add(r.now, r.settleWithin)
 	}
 	if r.remind != nil {
 		x.remind, x.remindAt = r.remind, timer.Add(r.now, r.remindAfter)
@@ -286,7 +295,7 @@ func (s *shard[K]) endLocked(b *batch[K], ref store.Ref, v verdict) {
 		s.endWaiterLocked(b, e.waiters, v.end, v)
 	}
 	s.engine.unreserve(b.claimed - before - 1)
-	if x != nil && (x.settlement != nil || x.retain > 0) {
+	if x != nil && (x.settled != nil || x.retain > 0) {
 		s.lingerLocked(b, ref, e, v)
 	} else {
 		s.removeLocked(b, ref, e)
@@ -314,8 +323,8 @@ func (s *shard[K]) claimLocked(b *batch[K], end End, done Callback[K], w *waiter
 	s.countCallsLocked(b, 1)
 	c := b.push()
 	c.shard, c.done, c.end = s, done, end
-	if x != nil && x.settlement != nil {
-		c.settlement = x.settlement
+	if x != nil && x.settled != nil {
+		c.settlement = s.settlementLocked(x)
 		c.settlement.pending.Add(1)
 	}
 	return &c.result
@@ -346,10 +355,10 @@ func (s *shard[K]) lingerLocked(b *batch[K], ref store.Ref, e *entry[K], v verdi
 		s.tallyLocked(&x.retention.tally, ref, e, v)
 		b.needsTime, b.retained = true, x.retention
 	}
-	if x.settlement == nil || v.end == EndClosed || x.owner == nil && e.allResponded(v.down) {
+	if x.settled == nil || v.end == EndClosed || x.owner == nil && e.allResponded(v.down) {
 		s.settleLocked(b, ref, v.down)
 	} else {
-		b.armBy(s.setDeadlineLocked(ref, x.settlement.deadline))
+		b.armBy(s.setDeadlineLocked(ref, x.settleBy))
 	}
 }
 
@@ -357,11 +366,12 @@ func (s *shard[K]) lingerLocked(b *batch[K], ref store.Ref, e *entry[K], v verdi
 func (s *shard[K]) settleLocked(b *batch[K], ref store.Ref, down *peermap.Down) {
 	key, e := s.entries.At(ref)
 	x := e.extra
-	if st := x.settlement; st != nil {
-		x.settlement = nil
+	if x.settled != nil {
+		st := s.settlementLocked(x)
+		st.f, x.settled, x.settlement = x.settled, nil, nil
 		s.tallyLocked(&st.tally, ref, e, verdict{end: x.end, decider: x.decider, down: down})
 		s.calls++
-		if st.pending.Add(-1) == 0 {
+		if st.release() {
 			c := b.push()
 			c.kind, c.key, c.shard, c.settlement = settledCall, key, s, st
 		}

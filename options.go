@@ -117,6 +117,7 @@ func (o *Options) complaint(format string, args ...any) string {
 // [OnSettled], [Remind] or [Retain] is not positive, even if a later option would override it.
 type AddOption struct {
 	kind    optionKind
+	invalid bool
 	span    time.Duration
 	session *Session
 	note    any
@@ -177,7 +178,7 @@ func Note(v any) AddOption { return AddOption{kind: noteOption, note: v} }
 // f is called exactly once for each entry, with no lock held, on the [Options].Executor if there is one. It runs after the
 // entry's callbacks have finished, but possibly before a Wait has returned. Join and [WatermarkList] do not take this option.
 func OnSettled(within time.Duration, f func(Tally)) AddOption {
-	return AddOption{kind: settledOption, span: within, settled: f}
+	return AddOption{kind: settledOption, span: within, settled: f, invalid: within <= 0 || f == nil}
 }
 
 // Remind calls f with the tally so far once the entry has been parked for that long. Use it to hedge, to resend with
@@ -191,7 +192,7 @@ func OnSettled(within time.Duration, f func(Tally)) AddOption {
 // due too, the entry just ends. [WaitingList.Extend] does not move reminders. An entry has one reminder, the last given.
 // Join does not take this option.
 func Remind(after time.Duration, f func(Tally) (again time.Duration)) AddOption {
-	return AddOption{kind: remindOption, span: after, remind: f}
+	return AddOption{kind: remindOption, span: after, remind: f, invalid: after <= 0 || f == nil}
 }
 
 // Retain lets a retry find its first attempt. One Wait with [OrJoin] and Retain is an idempotent receiver: the request is
@@ -208,7 +209,9 @@ func Remind(after time.Duration, f func(Tally) (again time.Duration)) AddOption 
 //
 // A failure is not retained: a later retry is sent again, so peers must still tolerate duplicates. Join and
 // [WatermarkList] do not take this option.
-func Retain(d time.Duration) AddOption { return AddOption{kind: retainOption, span: d} }
+func Retain(d time.Duration) AddOption {
+	return AddOption{kind: retainOption, span: d, invalid: d <= 0}
+}
 
 // OrJoin makes a [WaitingList.Wait] join the entry under its key, as singleflight does, instead of failing with
 // [ErrDuplicateKey]. A Wait that joins does not call send, and ignores its quorum, [Timeout], [Note], [OnSettled], [Remind]
@@ -241,8 +244,8 @@ type addOptions struct {
 func (a *addOptions) parse(opts []AddOption, allowed optionKind) error {
 	for i := range opts {
 		o := &opts[i]
-		if problem := o.problem(allowed); problem != "" {
-			return &rejection{optionError{optionNames[o.kind], problem}}
+		if o.invalid || o.kind&^allowed != 0 {
+			return &rejection{optionError{optionNames[o.kind], o.problem(allowed)}}
 		}
 		switch o.kind {
 		case timeoutOption:
@@ -266,17 +269,15 @@ func (a *addOptions) parse(opts []AddOption, allowed optionKind) error {
 	return nil
 }
 
-// problem returns why the option is invalid, or "".
+// problem returns why the option is rejected.
 func (o *AddOption) problem(allowed optionKind) string {
 	switch {
 	case o.kind&^allowed != 0:
 		return "this call cannot have it"
 	case o.kind == settledOption && o.settled == nil, o.kind == remindOption && o.remind == nil:
 		return "the function is nil"
-	case o.kind&(settledOption|remindOption|retainOption) != 0 && o.span <= 0:
-		return "the span of time is not positive"
 	}
-	return ""
+	return "the span of time is not positive"
 }
 
 func (a *addOptions) addSession(s *Session) {

@@ -308,7 +308,7 @@ func (s *shard[K]) judgeFailuresLocked(ref store.Ref, e *entry[K], v verdict) En
 
 // endByFailures returns how an entry would end if all failures were of one class, or 0. Both sets may be nil.
 func endByFailures(rule *threshold.Rule, acked, nacked []uint64, down *peermap.Down) End {
-	if rule.External {
+	if rule.External || down == nil && !rule.Answered && !rule.Lost(nacked) {
 		return 0
 	}
 	var space [16]uint64 // allocates above 1,024 members

@@ -7,9 +7,9 @@ import "slices"
 func Build(t *Tree) *Rule {
 	switch {
 	case t.external:
-		return &Rule{External: true, tree: t, program: noProgram}
+		return &Rule{program: &program{External: true, tree: t}}
 	case t.parts == nil && t.votes == nil && len(t.peers) <= wordBits && !t.answered:
-		return &Rule{Members: t.peers, Need: int(t.need), tree: t, program: noProgram}
+		return &Rule{Members: t.peers, Need: int(t.need), program: &program{tree: t}}
 	}
 	return compile(t)
 }
@@ -17,7 +17,7 @@ func Build(t *Tree) *Rule {
 // compile returns the rule with all of its nodes, even if a plain count of the members would be enough.
 func compile(t *Tree) *Rule {
 	trees, place := t.postorder()
-	r := &Rule{Members: peersOf(trees), Answered: t.answered, tree: t, program: &program{nodes: make([]node, 0, len(trees))}}
+	r := &Rule{Members: peersOf(trees), program: &program{Answered: t.answered, tree: t, nodes: make([]node, 0, len(trees))}}
 	var at []int // places of the children's bits
 	for _, t := range trees {
 		at = at[:0]
@@ -95,23 +95,33 @@ func peersOf(trees []*Tree) []uint64 {
 // SmallCount is Build(Count(need, peers)) in one allocation, for the replica sets that a hash ring builds for each
 // request. It returns nil if there are too many peers for that, or the rule is invalid.
 func SmallCount[P ~uint64](need int, peers []P) *Rule {
-	const most = 5
+	const usual, most = 3, 5
 	if len(peers) > most || need < 1 || need > len(peers) {
 		return nil
 	}
-	r := new(struct {
-		Rule
-		members [most]uint64
-	})
-	r.Members, r.Need, r.program = r.members[:len(peers)], need, noProgram
+	var r *Rule
+	if len(peers) <= usual {
+		block := new(ruleWith[[usual]uint64])
+		r, block.Members = &block.Rule, block.members[:len(peers)]
+	} else {
+		block := new(ruleWith[[most]uint64])
+		r, block.Members = &block.Rule, block.members[:len(peers)]
+	}
+	r.Need, r.program = need, noProgram
 	for i, peer := range peers { // an insertion sort
-		for ; i > 0 && r.members[i-1] >= uint64(peer); i-- {
-			if r.members[i-1] == uint64(peer) {
+		for ; i > 0 && r.Members[i-1] >= uint64(peer); i-- {
+			if r.Members[i-1] == uint64(peer) {
 				return nil
 			}
-			r.members[i] = r.members[i-1]
+			r.Members[i] = r.Members[i-1]
 		}
-		r.members[i] = uint64(peer)
+		r.Members[i] = uint64(peer)
 	}
-	return &r.Rule
+	return r
+}
+
+// ruleWith is a rule and the array behind its members.
+type ruleWith[A any] struct {
+	Rule
+	members A
 }

@@ -24,18 +24,18 @@ type Rule struct {
 	// popcount decides. Other rules have 0 here.
 	Need int
 
+	*program // apart, so that a plain count is small
+}
+
+// noProgram is the program of every SmallCount.
+var noProgram = new(program)
+
+type program struct {
 	Answered bool // those who refused count as those who acked
 	External bool // there are no members, and answers decide nothing
 
 	tree *Tree // what the rule was built from; nil for SmallCount
 
-	*program // apart, so that a plain count is small
-}
-
-// noProgram is the program of a rule that Need or External decides.
-var noProgram = new(program)
-
-type program struct {
 	// The nodes of the tree, each after its parts, the root last. While Met walks them, a node that is met
 	// sets a bit as a member does: the nodes' bits follow the members' bits in this order.
 	nodes  []node

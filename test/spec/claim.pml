@@ -51,7 +51,7 @@ byte acks, outages, conflicts, fatals;
 bool retain, untilSet, deadline; /* whether each is set */
 bool settlement, succeeded, closed;
 
-byte pending; /* settlement.pending; atomic */
+short pending; /* settlement.pending; atomic */
 
 /* For the properties. */
 byte admitted, delivered, running, busy, settledCalls;
@@ -75,7 +75,7 @@ inline removeLocked() {
 }
 
 inline settleLocked() {
-	when(settlement, settlement = false; pending--; settledCall = pending == 0 || fault(9));
+	when(settlement, settlement = false; pending--; settledCall = pending < 0 || fault(9));
 	if
 	:: !retain || closed && !fault(15) ->
 		removeLocked()
@@ -134,7 +134,7 @@ inline enter() {
 	:: state == none -> /* parkLocked */
 		state = waiting; id = r; waiters = r; inUse++;
 		if :: retain = true :: skip fi;
-		if :: r == 1 -> settlement = true; pending = 1; wantsSettled = true :: skip fi
+		if :: r == 1 -> settlement = true; pending = 0; wantsSettled = true :: skip fi
 	:: parked -> /* joinLocked */
 		when(state == waiting || fault(14), inUse++);
 		state = waiting; waiters = waiters | r
@@ -206,7 +206,7 @@ end:
 				r = calls & ~(calls - 1);
 				assert(ONCE || !(delivered & r));
 				delivered = delivered | r; running = running & ~r; calls = calls & ~r; r = 0;
-				when(counted, pending--; settledCall = pending == 0 && !fault(10))
+				when(counted, pending--; settledCall = pending < 0 && !fault(10))
 			}
 		:: atomic { !retention && !calls ->
 				if
