@@ -132,6 +132,10 @@ func (b *batch[K]) armBy(due int64) {
 // finish delivers the batch and returns how many requests it ended. No lock may be held.
 func (b *batch[K]) finish() (ended int) {
 	ended = b.claimed
+	if b.stage == noCall && b.detached == nil && !b.usesClock() { // no user code, as for most Waits
+		b.wakeWaits()
+		return ended
+	}
 	var frame guard.Frame
 	defer frame.Catch(func() { b.run() }, func(value any) bool { return b.caught(value) })
 	b.run()
@@ -141,6 +145,11 @@ func (b *batch[K]) finish() (ended int) {
 
 // needsTime reports whether the list reports when its requests were claimed.
 func (l *engine[K]) needsTime() bool { return l.opts.OnEnd != nil || l.opts.Executor != nil }
+
+// usesClock reports whether wake has more to do than wakeWaits.
+func (b *batch[K]) usesClock() bool {
+	return b.needsTime || b.retained != nil || b.drained > 0 || b.due != 0
+}
 
 // wake takes the steps that no callback may delay. The only user code in them is the clock.
 func (b *batch[K]) wake() {
@@ -162,6 +171,10 @@ func (b *batch[K]) wake() {
 		b.due = 0
 		l.timer.Arm(due)
 	}
+	b.wakeWaits()
+}
+
+func (b *batch[K]) wakeWaits() {
 	for last := b.waits; last != nil; last = b.waits {
 		first := last.nextToWake
 		if last.nextToWake = first.nextToWake; first == last {
@@ -173,7 +186,7 @@ func (b *batch[K]) wake() {
 
 // run wakes the Waits and makes the calls.
 func (b *batch[K]) run() {
-	if b.needsTime || b.waits != nil || b.due != 0 || b.drained > 0 || b.retained != nil {
+	if b.waits != nil || b.usesClock() {
 		b.wake()
 	}
 	opts, c := &b.engine.opts, &b.call

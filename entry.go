@@ -217,7 +217,9 @@ func (s *shard[K]) parkLocked(r *request[K]) error {
 	} else {
 		r.id = s.entries.ID(ref)
 		e.link(r.waiter, ref)
-		r.due = min(r.due, s.expectBackstopLocked(r.waiter))
+		if r.waiter.backstop < r.due {
+			r.due = s.expectBackstopLocked(r.waiter)
+		}
 	}
 	if r.rule != nil && r.rule.Words() > 1 {
 		s.extraLocked(ref, e).wide = make([]uint64, 2*r.rule.Words())
