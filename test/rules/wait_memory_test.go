@@ -197,7 +197,7 @@ func TestWait_IsSparedByASessionThatHeldAnEarlierOne(t *testing.T) {
 				}
 				return now
 			}
-			l = build(Options{Clock: clock})
+			l = build(Options{Clock: clock, ManualSweep: true}) // or the Wait too reads the clock, to arm its backstop
 			ends := make(chan End, 2)
 			go func() {
 				out, _ := l.wait(ctx, 11, InSession(l.session))
