@@ -6,7 +6,7 @@ require (
 	github.com/chromedp/cdproto v0.160.1
 	github.com/chromedp/chromedp v0.23.1
 	github.com/stretchr/testify v1.12.1
-	github.com/waitlist-go/waitlist v0.0.0-20261225015159-be81506704e5
+	github.com/waitlist-go/waitlist v0.0.0-20261225034125-414fe9c35b7f
 )
 
 require (

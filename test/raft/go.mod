@@ -3,7 +3,7 @@ module github.com/waitlist-go/waitlist/test/raft
 go 1.25.0
 
 require (
-	github.com/waitlist-go/waitlist v0.0.0-20261225015159-be81506704e5
+	github.com/waitlist-go/waitlist v0.0.0-20261225034125-414fe9c35b7f
 	go.etcd.io/raft/v3 v3.6.0
 )
 
