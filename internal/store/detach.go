@@ -24,16 +24,33 @@ func (s *Store[K, V]) Detach(now int64, eligible func(*V) bool, moved func(*V, R
 	old := *s
 	*s = Store[K, V]{inserted: old.inserted}
 	s.resizeTable(old.len / samples * uint32(samples-hits))
-	for from := range Ref(old.capacity) {
-		if at := old.slot(from); at.due != vacant && !leaves(at) {
-			to, v := s.Insert(at.key, uint32(at.id>>32), at.due)
-			*v, s.slot(to).id = at.value, at.id
-			*at = slot[K, V]{due: vacant}
-			moved(v, to)
+	var detached [][]slot[K, V]
+	var spare []slot[K, V] // an old page that has been emptied, and serves as the next new one
+	for _, page := range append([][]slot[K, V]{old.first}, old.pages...) {
+		emptied := true
+		for i := range page {
+			at := &page[i]
+			if leaves(at) {
+				emptied = false
+			} else if at.due != vacant {
+				if s.len == s.capacity && s.len >= pageSize && spare != nil {
+					s.pages, spare = append(s.pages, spare), nil
+					s.resize()
+				}
+				to, v := s.Insert(at.key, uint32(at.id>>32), at.due)
+				*v, s.slot(to).id = at.value, at.id
+				*at = slot[K, V]{due: vacant}
+				moved(v, to)
+			}
+		}
+		if emptied {
+			spare = page
+		} else {
+			detached = append(detached, page)
 		}
 	}
 	s.resizeTable(s.capacity)
-	return Detached[K, V]{old.Len() - s.Len(), old.first, old.pages}
+	return Detached[K, V]{Len: old.Len() - s.Len(), pages: detached}
 }
 
 // Next returns each value once, and then nil.

@@ -121,5 +121,9 @@ func TestDetach_OnlyIfItRemovesMany(t *testing.T) {
 		}
 		require.Equal(t, want, s.Detach(due, func(*int) bool { return true }, func(*int, Ref) {}).Len)
 		require.NoError(t, s.Check())
+		for key := range int64(1000) {
+			_, v := s.Find(key, uint32(key))
+			require.Equal(t, key >= int64(want), v != nil, key)
+		}
 	}
 }
