@@ -37,7 +37,7 @@ type Options[P comparable, T any] struct {
 	CancelUnused bool
 
 	// Classify sorts the errors of rpc into classes, such as 0 for outages and 1 for conflicts, so that the call's error
-	// does not depend on their order. Nil puts all in class 0. It may run concurrently.
+	// is of the class that defeats the quorum, if one does. Nil puts all in class 0. It may run concurrently.
 	Classify func(error) waitlist.Class
 
 	// Settled is called exactly once, with the call's error, after the last RPC has returned. It is the place to write
