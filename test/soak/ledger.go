@@ -127,7 +127,8 @@ func (r *request) ended(end waitlist.End, err error, value any, tally waitlist.T
 
 // checkTally compares a tally's End and Cause with the outcome.
 func (r *request) checkTally(end waitlist.End, err error, tally waitlist.Tally) {
-	leftEarly := tally.End() == 0 && (end == waitlist.EndCanceled || end == waitlist.EndSession)
+	outlivedCtx := r.isWait && end == waitlist.EndTimedOut // the list's clock may jump past the deadline of ctx
+	leftEarly := tally.End() == 0 && (end == waitlist.EndCanceled || end == waitlist.EndSession || outlivedCtx)
 	if tally.End() != end && !leftEarly && tally != (waitlist.Tally{}) {
 		r.found("ended as %v, but the tally says %v", end, tally.End())
 	}
