@@ -202,7 +202,7 @@ func TestCaptiveMover_ThreeReadersWithSlowCallbacksAreHeldForOneBatch(t *testing
 // and nobody who is calling it: whoever comes next is on its way.
 func TestCaptiveMover_IsNotHeldForABacklogWhenACallbackExits(t *testing.T) {
 	const many, chain = 2000, DrainLimit + 10
-	for range 5 {
+	for range max(1, Rounds(5)) {
 		w := NewWatermarkList[int](0, Unswept)
 		var moving atomic.Bool
 		var waits sync.WaitGroup

@@ -37,7 +37,7 @@ func TestPanic_HarmsNoOtherCallback(t *testing.T) {
 	dice := rand.New(rand.NewPCG(seed, 1))
 	for name, run := range passes {
 		for how, executor := range executors {
-			for try := range 40 {
+			for try := range max(4, Rounds(40)) {
 				fates := make([]Fate, 12)
 				for i := range fates {
 					fates[i] = Fate(dice.IntN(3))

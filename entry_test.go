@@ -99,6 +99,9 @@ func TestClaim_HeapOfAnIdleList(t *testing.T) {
 }
 
 func TestClaim_HeapPerParkedEntry(t *testing.T) {
+	if UnderRace() {
+		t.Skip("measured without the race detector")
+	}
 	const n = 200_000
 	for name, timeout := range map[string]func(i int) time.Duration{
 		"equal timeouts":   func(int) time.Duration { return time.Hour },
@@ -161,6 +164,9 @@ func TestGrowth_MemoryFollowsWhatIsParked(t *testing.T) {
 }
 
 func TestGrowth_MemoryIsGivenBackAsTheListDrains(t *testing.T) {
+	if UnderRace() {
+		t.Skip("measured without the race detector")
+	}
 	const n = 30_000
 	for name, survives := range map[string]func(i int) bool{
 		"none":                 func(int) bool { return false },

@@ -3,6 +3,8 @@ package threshold
 import (
 	"math"
 	"math/rand/v2"
+	"runtime/debug"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -20,7 +22,7 @@ func TestMet_AndLostAreNeverOneAnswerOff(t *testing.T) {
 		met := d.truth(r.Members)
 		all := len(met) - 1
 		for acked := range met {
-			for refused := range met {
+			for refused := acked % stride; refused < len(met); refused += stride {
 				yes, no := []uint64{uint64(acked)}, []uint64{uint64(refused)}
 				if got := answered.Met(yes, no); got != met[acked|refused] {
 					require.Failf(t, "answered", "%v, acks %b, refusals %b: %v", answered.tree, acked, refused, got)
@@ -130,7 +132,7 @@ func TestRule_OfManyMembersFollowsTheSameDefinition(t *testing.T) {
 	for _, d := range wideRules() {
 		r := d.rule()
 		answered := Build(Answered(d.tree()))
-		for round := range 60 {
+		for round := 0; round < 60; round += stride {
 			yes, no, either := make([]uint64, r.Words()), make([]uint64, r.Words()), make([]uint64, r.Words())
 			held := make([]uint64, len(r.Members))
 			for i := range r.Members {
@@ -258,3 +260,11 @@ func TestSet_NilIsEmpty(t *testing.T) {
 	Drop(set, 64)
 	assert.Equal(t, []uint64{8, 0}, set)
 }
+
+// stride is the step of the longest loops. The race detector slows them tenfold and has nothing to find in plain data.
+var stride = func() int {
+	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		return 11
+	}
+	return 1
+}()
