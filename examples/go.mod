@@ -15,9 +15,9 @@ require (
 	github.com/stretchr/testify v1.12.1
 	github.com/twmb/franz-go v1.22.3
 	github.com/twmb/franz-go/pkg/kmsg v1.15.1
-	github.com/waitlist-go/waitlist v0.0.0-20261225034125-414fe9c35b7f
-	github.com/waitlist-go/waitlist/contrib/waitlistotel v0.0.0-20261225034125-414fe9c35b7f
-	github.com/waitlist-go/waitlist/contrib/waitlistprom v0.0.0-20261225034125-414fe9c35b7f
+	github.com/waitlist-go/waitlist v0.0.0-20261225041154-1a18afbb6443
+	github.com/waitlist-go/waitlist/contrib/waitlistotel v0.0.0-20261225041154-1a18afbb6443
+	github.com/waitlist-go/waitlist/contrib/waitlistprom v0.0.0-20261225041154-1a18afbb6443
 	go.etcd.io/raft/v3 v3.7.0
 	go.opentelemetry.io/otel/exporters/prometheus v0.69.0
 	go.opentelemetry.io/otel/sdk/metric v1.47.0
