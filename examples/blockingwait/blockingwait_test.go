@@ -16,61 +16,62 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/examples/blockingwait/internal/redisclient"
+	"github.com/waitlist-go/waitlist/examples/internal/retry"
 )
 
-func TestNobodySleepsOverAValueThatIsThereAfterAFailover(t *testing.T) {
-	w := newWorld(t, numConnections, never)
-	c := w.seat(numCallers, never, spread)
+func TestNoValueIsMissedAfterAFailover(t *testing.T) {
+	w := newTestEnv(t, numConnections, never)
+	c := w.startCallers(numCallers, never, spread)
 
-	// The wake-ups of these values never come. So after the failover the values are
-	// there, and all that can tell the callers is the loss of their connections.
+	// With notifications off, only the loss of their connections can wake the callers.
 	w.notify(false)
 	w.put(keys(numKeys)...)
-	require.Equal(t, numCallers, w.room.waits.Len(), "nobody has been woken")
+	require.Equal(t, numCallers, w.client.waits.Len(), "nobody has been woken")
 	w.failOver()
 
 	c.finish() // long before never
-	for i, a := range c.answers {
+	for i, a := range c.results {
 		require.Equal(t, valueOf(key(i%numKeys)), a.value)
 	}
 	require.Equal(t, map[waitlist.End]int{waitlist.EndSession: numCallers}, c.endsOf())
-	require.Zero(t, w.room.overslept.Load())
-	w.nothingIsLeft()
+	require.Zero(t, w.client.missed.Load())
+	w.requireIdle()
 }
 
 func TestValuesWrittenAcrossAFailoverReachAllWhoWait(t *testing.T) {
-	w := newWorld(t, numConnections, never)
-	c := w.seat(numCallers, never, spread)
+	w := newTestEnv(t, numConnections, never)
+	c := w.startCallers(numCallers, never, spread)
 
 	killed := make(chan struct{})
 	var writes sync.WaitGroup
 	for i := range numKeys {
 		writes.Go(func() {
 			// Some before the kill, some into the gap, some after.
-			pause(w.ctx, time.Duration(i)*10*time.Millisecond)
+			retry.Sleep(w.ctx, time.Duration(i)*10*time.Millisecond)
 			if i >= numKeys*3/4 {
 				<-killed
 			}
-			_, err := w.writer.put(w.ctx, key(i), valueOf(key(i)))
+			_, err := w.writer.Put(w.ctx, key(i), valueOf(key(i)))
 			assert.NoError(t, err)
 		})
 	}
-	pause(w.ctx, 150*time.Millisecond)
-	w.pair.primary.kill()
+	retry.Sleep(w.ctx, 150*time.Millisecond)
+	w.pair.Primary.Kill()
 	close(killed)
-	pause(w.ctx, 150*time.Millisecond)
-	assert.NoError(t, w.pair.promote(w.ctx))
+	retry.Sleep(w.ctx, 150*time.Millisecond)
+	assert.NoError(t, w.pair.Promote(w.ctx))
 	writes.Wait()
 
 	// A write that the replica has not confirmed may be gone, if none of its callers
 	// was quicker than the kill. Its writer learns of it and writes it again.
-	f, err := w.writer.reckon(w.ctx, &w.ledger)
+	f, err := w.writer.Audit(w.ctx, &w.ledger)
 	require.NoError(t, err)
-	require.Len(t, w.writer.all(), numKeys)
-	require.Equal(t, numKeys, len(f.handled)+len(f.kept)+len(f.lost))
-	for _, lost := range f.lost {
-		require.False(t, lost.confirmed)
-		_, err := w.writer.put(w.ctx, lost.key, lost.value)
+	require.Len(t, w.writer.All(), numKeys)
+	require.Equal(t, numKeys, len(f.Handled)+len(f.Kept)+len(f.Lost))
+	for _, lost := range f.Lost {
+		require.False(t, lost.Confirmed)
+		_, err := w.writer.Put(w.ctx, lost.Key, lost.Value)
 		require.NoError(t, err)
 	}
 
@@ -78,18 +79,18 @@ func TestValuesWrittenAcrossAFailoverReachAllWhoWait(t *testing.T) {
 	ends := c.endsOf()
 	require.Zero(t, ends[waitlist.EndTimedOut])
 	require.Positive(t, ends[waitlist.EndSession], "somebody waited during the failover")
-	require.Zero(t, w.room.overslept.Load())
-	_, effects := w.ledger.sums()
+	require.Zero(t, w.client.missed.Load())
+	_, effects := w.ledger.Totals()
 	require.Equal(t, numKeys, effects)
-	w.nothingIsLeft()
+	w.requireIdle()
 }
 
 func TestAWriteIsHandledOrReportedLostByWhetherItWaitedForTheReplica(t *testing.T) {
-	w := newWorld(t, 2, never)
-	asks := func(k string, patience time.Duration) (string, error) {
-		a, err := w.room.connections[0].get(w.ctx, k, patience)
+	w := newTestEnv(t, 2, never)
+	asks := func(k string, timeout time.Duration) (string, error) {
+		a, err := w.client.slots[0].get(w.ctx, k, timeout)
 		if err == nil {
-			w.ledger.handle(a.value)
+			w.ledger.Handle(a.value)
 		}
 		return a.value, err
 	}
@@ -102,8 +103,8 @@ func TestAWriteIsHandledOrReportedLostByWhetherItWaitedForTheReplica(t *testing.
 	}
 	_, err := asks("safe 1", never)
 	require.NoError(t, err)
-	require.NoError(t, w.pair.cutReplication(w.ctx))
-	w.writer.confirmLimit = time.Millisecond
+	require.NoError(t, w.pair.CutReplication(w.ctx))
+	w.writer.WaitTimeout = time.Millisecond
 	for _, k := range risky {
 		w.putUnconfirmed(k)
 	}
@@ -117,128 +118,128 @@ func TestAWriteIsHandledOrReportedLostByWhetherItWaitedForTheReplica(t *testing.
 		require.NoError(t, err)
 		require.Equal(t, valueOf(k), value)
 	}
-	require.Equal(t, 2, w.ledger.times(valueOf("safe 1")))
+	require.Equal(t, 2, w.ledger.Times(valueOf("safe 1")))
 	// What was not is gone, and is waited for as if it had never been written.
 	for _, k := range risky {
 		_, err := asks(k, short)
-		require.ErrorIs(t, err, errEmpty)
+		require.ErrorIs(t, err, errNoValue)
 	}
-	f, err := w.writer.reckon(w.ctx, &w.ledger)
+	f, err := w.writer.Audit(w.ctx, &w.ledger)
 	require.NoError(t, err)
-	require.Equal(t, []string{"safe 1", "safe 2", "safe 3", "risky 1"}, keysOf(f.handled))
-	require.Equal(t, []string{"risky 2", "risky 3"}, keysOf(f.lost))
-	require.Empty(t, f.kept)
+	require.Equal(t, []string{"safe 1", "safe 2", "safe 3", "risky 1"}, keysOf(f.Handled))
+	require.Equal(t, []string{"risky 2", "risky 3"}, keysOf(f.Lost))
+	require.Empty(t, f.Kept)
 
-	// Who is not sure writes everything again, lost or not.
-	for _, this := range w.writer.all() {
-		_, err := w.writer.put(w.ctx, this.key, this.value)
+	// Repeating every write, lost or not, is harmless.
+	for _, wr := range w.writer.All() {
+		_, err := w.writer.Put(w.ctx, wr.Key, wr.Value)
 		require.NoError(t, err)
-		value, err := asks(this.key, never)
+		value, err := asks(wr.Key, never)
 		require.NoError(t, err)
-		require.Equal(t, this.value, value)
+		require.Equal(t, wr.Value, value)
 	}
-	times, effects := w.ledger.sums()
+	times, effects := w.ledger.Totals()
 	require.Equal(t, len(safe)+len(risky), effects)
 	require.Equal(t, 11, times, "five before, and six again")
-	w.nothingIsLeft()
+	w.requireIdle()
 }
 
 func TestAWriteThatIsLostAlthoughConfirmedIsAnError(t *testing.T) {
-	w := newWorld(t, 1, never)
+	w := newTestEnv(t, 1, never)
 	w.put("a")
-	require.NoError(t, w.pair.primary.admin.Del(w.ctx, prefix+"a").Err())
-	_, err := w.writer.reckon(w.ctx, &w.ledger)
+	require.NoError(t, w.pair.Primary.Admin.Del(w.ctx, redisclient.Prefix+"a").Err())
+	_, err := w.writer.Audit(w.ctx, &w.ledger)
 	require.ErrorContains(t, err, "confirmed")
 }
 
 func TestHandlingTwiceHasOneEffect(t *testing.T) {
-	var l ledger
-	require.True(t, l.handle("a"))
-	require.False(t, l.handle("a"))
-	require.True(t, l.handle("b"))
-	times, effects := l.sums()
+	var l redisclient.Ledger
+	require.True(t, l.Handle("a"))
+	require.False(t, l.Handle("a"))
+	require.True(t, l.Handle("b"))
+	times, effects := l.Totals()
 	require.Equal(t, 3, times)
 	require.Equal(t, 2, effects)
 }
 
-func keysOf(writes []write) (keys []string) {
+func keysOf(writes []redisclient.Write) (keys []string) {
 	for _, w := range writes {
-		keys = append(keys, w.key)
+		keys = append(keys, w.Key)
 	}
 	return keys
 }
 
 func TestNobodyIsWokenByAnothersRegistration(t *testing.T) {
-	w := newWorld(t, numConnections, never)
-	first := w.seat(1, never, func(int) (int, string) { return 0, "k" })
-	same := w.seat(20, never, func(int) (int, string) { return 0, "k" })
-	others := w.seat(20, never, func(i int) (int, string) { return i % numConnections, "k" })
-	unrelated := w.seat(20, never, func(i int) (int, string) { return i % numConnections, "other" })
-	s := w.room.waits.Stats()
+	w := newTestEnv(t, numConnections, never)
+	first := w.startCallers(1, never, func(int) (int, string) { return 0, "k" })
+	same := w.startCallers(20, never, func(int) (int, string) { return 0, "k" })
+	others := w.startCallers(20, never, func(i int) (int, string) { return i % numConnections, "k" })
+	unrelated := w.startCallers(20, never, func(i int) (int, string) { return i % numConnections, "other" })
+	s := w.client.waits.Stats()
 	require.Equal(t, [2]uint64{61, 0}, [2]uint64{uint64(s.Added), uint64(s.Completed)}, "all are parked, for the first time")
 
 	w.put("k")
-	for _, c := range []*crowd{first, same, others} {
+	for _, c := range []*callers{first, same, others} {
 		c.finish()
-		for _, a := range c.answers {
+		for _, a := range c.results {
 			require.Equal(t, []waitlist.End{waitlist.EndCompleted}, a.ends, "it waited once")
 		}
 	}
-	require.Equal(t, 20, w.room.waits.Len(), "those who wait for something else sleep on")
+	require.Equal(t, 20, w.client.waits.Len(), "those who wait for something else sleep on")
 	w.put("other")
 	unrelated.finish()
-	w.nothingIsLeft()
+	w.requireIdle()
 }
 
 // All who wait for one key on one connection share one entry, which is checked once.
-func TestPark_ManyAtOneSpotAreOneEntry(t *testing.T) {
-	w := newWorld(t, 1, never)
-	c := w.seat(20, never, func(int) (int, string) { return 0, "k" })
-	require.EqualValues(t, 19, w.room.waits.Stats().Joined)
-	parked, ok := w.room.waits.Get(spot{w.theLine(0), "k"})
+func TestPark_CallersForOneKeyShareOneEntry(t *testing.T) {
+	w := newTestEnv(t, 1, never)
+	c := w.startCallers(20, never, func(int) (int, string) { return 0, "k" })
+	require.EqualValues(t, 19, w.client.waits.Stats().Joined)
+	parked, ok := w.client.waits.Get(waitKey{w.conn(0), "k"})
 	require.True(t, ok)
 	require.Equal(t, waitlist.External().String(), parked.Tally.Quorum().String())
 	w.put("k")
 	c.finish()
 	require.Equal(t, map[waitlist.End]int{waitlist.EndCompleted: 20}, c.endsOf())
-	w.nothingIsLeft()
+	w.requireIdle()
 }
 
-func TestPark_WhoLeavesEndsNothingForTheOthers(t *testing.T) {
-	w := newWorld(t, 1, never)
+func TestPark_CanceledCallerDoesNotEndTheEntry(t *testing.T) {
+	w := newTestEnv(t, 1, never)
 	at := func(int) (int, string) { return 0, "k" }
 	ctx, hangUp := context.WithCancel(w.ctx)
-	left := make(chan error, 1)
-	go func() { // the first at this spot
-		_, err := w.room.connections[0].get(ctx, "k", never)
-		left <- err
+	running := make(chan error, 1)
+	go func() { // the first waiter
+		_, err := w.client.slots[0].get(ctx, "k", never)
+		running <- err
 	}()
 	w.parked(1)
-	patient := w.seat(10, never, at)
-	_, err := w.room.connections[0].get(w.ctx, "k", 50*time.Millisecond) // one who joins, with less patience
-	require.ErrorIs(t, err, errEmpty)
+	patient := w.startCallers(10, never, at)
+	_, err := w.client.slots[0].get(w.ctx, "k", 50*time.Millisecond) // joins with a shorter timeout
+	require.ErrorIs(t, err, errNoValue)
 	hangUp()
-	require.ErrorIs(t, <-left, context.Canceled)
+	require.ErrorIs(t, <-running, context.Canceled)
 	w.parked(10)
 	w.put("k")
 	patient.finish()
 	require.Equal(t, map[waitlist.End]int{waitlist.EndCompleted: 10}, patient.endsOf())
-	w.nothingIsLeft()
+	w.requireIdle()
 }
 
 func TestNobodyIsWokenByThoseWhoParkAgainAfterAFailover(t *testing.T) {
-	w := newWorld(t, numConnections, never)
-	c := w.seat(numCallers, never, spread)
-	lines := make([]*line, numConnections)
-	for i := range lines {
-		lines[i] = w.theLine(i)
+	w := newTestEnv(t, numConnections, never)
+	c := w.startCallers(numCallers, never, spread)
+	conns := make([]*conn, numConnections)
+	for i := range conns {
+		conns[i] = w.conn(i)
 	}
 	w.failOver()
-	for _, l := range lines {
+	for _, l := range conns {
 		w.gone(l) // or parked would count those who do not know yet
 	}
 	w.parked(numCallers)
-	s := w.room.waits.Stats()
+	s := w.client.waits.Stats()
 	require.EqualValues(t, numCallers, s.SessionEnded, "each was told once")
 	require.EqualValues(t, 2*numCallers, s.Added, "and parked once more")
 	require.Zero(t, s.Completed+s.TimedOut+s.Canceled)
@@ -248,144 +249,142 @@ func TestNobodyIsWokenByThoseWhoParkAgainAfterAFailover(t *testing.T) {
 	require.Equal(t, map[waitlist.End]int{
 		waitlist.EndSession: numCallers, waitlist.EndCompleted: numCallers,
 	}, c.endsOf())
-	w.nothingIsLeft()
+	w.requireIdle()
 }
 
 func TestALostConnectionEndsOnlyWhatWaitedOnIt(t *testing.T) {
-	w := newWorld(t, 4, never)
-	c := w.seat(40, never, func(i int) (int, string) { return i % 4, key(i) })
-	old := w.theLine(2)
+	w := newTestEnv(t, 4, never)
+	c := w.startCallers(40, never, func(i int) (int, string) { return i % 4, key(i) })
+	old := w.conn(2)
 	w.cut(old)
-	w.eventually(func() bool { return w.room.waits.Stats().Added == 50 }, "ten park again")
+	w.eventually(func() bool { return w.client.waits.Stats().Added == 50 }, "ten park again")
 	w.parked(40)
-	require.NotSame(t, old, w.theLine(2))
-	require.EqualValues(t, 10, w.room.waits.Stats().SessionEnded)
+	require.NotSame(t, old, w.conn(2))
+	require.EqualValues(t, 10, w.client.waits.Stats().SessionEnded)
 
 	w.put(keys(40)...)
 	c.finish()
-	for i, a := range c.answers {
+	for i, a := range c.results {
 		want := []waitlist.End{waitlist.EndCompleted}
 		if i%4 == 2 {
 			want = []waitlist.End{waitlist.EndSession, waitlist.EndCompleted}
 		}
 		require.Equal(t, want, a.ends, "caller %d", i)
 	}
-	w.nothingIsLeft()
+	w.requireIdle()
 }
 
-func TestAnEndedLineNeverConnectsAgain(t *testing.T) {
-	w := newWorld(t, 1, never)
-	l := w.theLine(0)
+func TestALostConnectionNeverConnectsAgain(t *testing.T) {
+	w := newTestEnv(t, 1, never)
+	l := w.conn(0)
 	w.cut(l)
-	require.ErrorIs(t, l.wakes.Ping(w.ctx), redis.ErrClosed)
-	listeners, err := w.pair.primary.admin.Do(w.ctx, "CLIENT", "LIST", "TYPE", "pubsub").Text()
+	require.ErrorIs(t, l.PubSub.Ping(w.ctx), redis.ErrClosed)
+	listeners, err := w.pair.Primary.Admin.Do(w.ctx, "CLIENT", "LIST", "TYPE", "pubsub").Text()
 	require.NoError(t, err)
 	require.Empty(t, listeners, "nobody has subscribed again behind its back")
-	out := l.park(w.ctx, "k", never)
+	out := w.client.park(w.ctx, l, "k", never)
 	require.Zero(t, out.End)
 	require.ErrorIs(t, out.Err, waitlist.ErrSessionEnded)
-	w.nothingIsLeft()
+	w.requireIdle()
 }
 
 // A server that hangs does not even end its connections.
 func TestCallersLeaveASilentPrimary(t *testing.T) {
-	w := newWorld(t, 2, never)
-	w.room.heartbeat = 100 * time.Millisecond
-	c := w.seat(20, never, func(i int) (int, string) { return i % 2, key(i % 5) })
-	info, err := w.pair.primary.admin.InfoMap(w.ctx, "server").Result()
+	w := newTestEnv(t, 2, never)
+	w.client.heartbeat = 100 * time.Millisecond
+	c := w.startCallers(20, never, func(i int) (int, string) { return i % 2, key(i % 5) })
+	info, err := w.pair.Primary.Admin.InfoMap(w.ctx, "server").Result()
 	require.NoError(t, err)
 	pid, err := strconv.Atoi(info["Server"]["process_id"])
 	require.NoError(t, err)
 	require.NoError(t, syscall.Kill(pid, syscall.SIGSTOP))
-	require.NoError(t, w.pair.promote(w.ctx))
-	w.writer.confirmLimit = time.Millisecond
+	require.NoError(t, w.pair.Promote(w.ctx))
+	w.writer.WaitTimeout = time.Millisecond
 	w.putUnconfirmed(keys(5)...)
 	c.finish()
-	for _, a := range c.answers {
+	for _, a := range c.results {
 		require.Equal(t, waitlist.EndSession, a.ends[0])
 	}
-	w.nothingIsLeft()
+	w.requireIdle()
 }
 
 func TestAValueWrittenBeforeTheParkingIsFoundByTheCheckAfterIt(t *testing.T) {
-	w := newWorld(t, 1, never)
-	l := w.theLine(0)
+	w := newTestEnv(t, 1, never)
+	l := w.conn(0)
 	w.notify(false)
 	w.put("k") // as if between a caller's check and its parking
-	out := l.park(w.ctx, "k", never)
+	out := w.client.park(w.ctx, l, "k", never)
 	require.Equal(t, waitlist.EndCompleted, out.End)
 	require.Equal(t, valueOf("k"), out.Value)
-	w.nothingIsLeft()
+	w.requireIdle()
 }
 
-func TestAWakeUpThatIsLostUnnoticedCostsOneWaitAndNotThePatience(t *testing.T) {
-	w := newWorld(t, 1, 300*time.Millisecond)
+func TestALostNotificationCostsOnlyOneWait(t *testing.T) {
+	w := newTestEnv(t, 1, 300*time.Millisecond)
 	w.notify(false)
-	c := w.seat(1, never, func(int) (int, string) { return 0, "k" })
+	c := w.startCallers(1, never, func(int) (int, string) { return 0, "k" })
 	w.put("k")
 	c.finish()
-	ends := c.answers[0].ends
+	ends := c.results[0].ends
 	require.Equal(t, waitlist.EndTimedOut, ends[len(ends)-1])
-	require.EqualValues(t, 1, w.room.overslept.Load())
-	w.nothingIsLeft()
+	require.EqualValues(t, 1, w.client.missed.Load())
+	w.requireIdle()
 }
 
-func TestAnEmptyHandedCallerIsToldWhetherItWasChecked(t *testing.T) {
-	w := newWorld(t, 2, never)
-	_, err := w.room.connections[0].get(w.ctx, "k", 100*time.Millisecond)
-	require.ErrorIs(t, err, errEmpty)
+func TestAnOutageIsNotReportedAsNoValue(t *testing.T) {
+	w := newTestEnv(t, 2, never)
+	_, err := w.client.slots[0].get(w.ctx, "k", 100*time.Millisecond)
+	require.ErrorIs(t, err, errNoValue)
 
-	w.pair.primary.kill()
-	w.pair.replica.kill()
+	w.pair.Primary.Kill()
+	w.pair.Replica.Kill()
 	var asking sync.WaitGroup
-	for _, c := range w.room.connections { // one that had a line and one that had none
+	for _, c := range w.client.slots { // one was connected, the other never
 		asking.Go(func() {
 			_, err := c.get(w.ctx, "k", 100*time.Millisecond)
-			assert.ErrorIs(t, err, errUnchecked)
-			assert.NotErrorIs(t, err, errEmpty)
+			assert.ErrorIs(t, err, errUnavailable)
+			assert.NotErrorIs(t, err, errNoValue)
 		})
 	}
 	asking.Wait()
-	w.nothingIsLeft()
+	w.requireIdle()
 }
 
 func TestACallerThatIsGoneLeavesNothingParked(t *testing.T) {
-	w := newWorld(t, 1, never)
+	w := newTestEnv(t, 1, never)
 	ctx, cancel := context.WithCancelCause(w.ctx)
 	hungUp := errors.New("hung up")
 	result := make(chan error, 1)
 	go func() {
-		_, err := w.room.connections[0].get(ctx, "k", never)
+		_, err := w.client.slots[0].get(ctx, "k", never)
 		result <- err
 	}()
 	w.parked(1)
 	cancel(hungUp)
 	require.ErrorIs(t, <-result, hungUp)
-	w.nothingIsLeft()
+	w.requireIdle()
 }
 
 func TestClosingTellsAllWhoWait(t *testing.T) {
-	w := newWorld(t, numConnections, never)
-	c := w.seat(numCallers, never, spread)
+	w := newTestEnv(t, numConnections, never)
+	c := w.startCallers(numCallers, never, spread)
 	// One looks for a primary in vain, on a connection that has had none.
-	lost := newRoom(&guide{}, 1, time.Second, never)
+	lost := newClient(&redisclient.Discovery{}, 1, time.Second, never)
 	searching := make(chan error, 1)
 	go func() {
-		_, err := lost.connections[0].get(w.ctx, "k", never)
+		_, err := lost.slots[0].get(w.ctx, "k", never)
 		searching <- err
 	}()
-	pause(w.ctx, 50*time.Millisecond)
+	retry.Sleep(w.ctx, 50*time.Millisecond)
 	lost.close()
 	require.ErrorIs(t, <-searching, errClosed)
 
-	w.room.close()
-	c.left.Wait()
+	w.client.close()
+	c.running.Wait()
 	for _, err := range c.errs {
 		require.ErrorIs(t, err, waitlist.ErrClosed)
 	}
-	_, err := w.room.connections[0].get(w.ctx, "k", never)
+	_, err := w.client.slots[0].get(w.ctx, "k", never)
 	require.ErrorIs(t, err, errClosed)
-	w.nothingIsLeft()
+	w.requireIdle()
 }
-
-// Whatever ends the program, neither its folders nor its servers stay.

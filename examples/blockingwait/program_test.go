@@ -17,35 +17,38 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/examples/blockingwait/internal/redisserver"
+	"github.com/waitlist-go/waitlist/examples/internal/cli"
 )
 
 func TestAKilledServerLeavesNothing(t *testing.T) {
-	w := newWorld(t, 1, never)
-	for _, s := range []*server{w.pair.primary, w.pair.replica} {
-		s.kill()
-		s.kill()
-		require.NoDirExists(t, s.folder)
-		_, err := net.Dial("tcp", s.addr)
+	w := newTestEnv(t, 1, never)
+	for _, s := range []*redisserver.Server{w.pair.Primary, w.pair.Replica} {
+		s.Kill()
+		s.Kill()
+		require.NoDirExists(t, s.Dir)
+		_, err := net.Dial("tcp", s.Addr)
 		require.Error(t, err)
 	}
 }
 
-func TestTheShow_LeavesNothingHoweverItEnds(t *testing.T) {
-	newWorld(t, 1, never) // skips where there is no Redis
+func TestScenario_LeavesNothingHoweverItEnds(t *testing.T) {
+	newTestEnv(t, 1, never) // skips where there is no Redis
 	for name, kill := range map[string]syscall.Signal{"kill": syscall.SIGKILL, "terminate": syscall.SIGTERM, "hangup": syscall.SIGHUP} {
 		t.Run(name, func(t *testing.T) {
 			if kill == syscall.SIGHUP && signal.Ignored(syscall.SIGHUP) {
 				t.Skip("whoever started the test ignores hangups, and so does what it starts")
 			}
-			folder := t.TempDir()
+			dir := t.TempDir()
 			cmd := exec.Command(os.Args[0])
-			cmd.Env = append(os.Environ(), "TMPDIR="+folder, showVariable+"=1")
+			cmd.Env = append(os.Environ(), "TMPDIR="+dir, mainVariable+"=1")
 			out, err := cmd.StdoutPipe()
 			require.NoError(t, err)
 			require.NoError(t, cmd.Start())
 			_, err = bufio.NewReader(out).ReadString('\n') // both servers are running
 			require.NoError(t, err)
-			files, err := os.ReadDir(folder)
+			files, err := os.ReadDir(dir)
 			require.NoError(t, err)
 			require.Len(t, files, 2)
 			require.NoError(t, cmd.Process.Signal(kill))
@@ -55,7 +58,7 @@ func TestTheShow_LeavesNothingHoweverItEnds(t *testing.T) {
 				require.Equal(t, 1, end.ExitCode())
 			}
 			require.Eventually(t, func() bool {
-				files, err := os.ReadDir(folder)
+				files, err := os.ReadDir(dir)
 				return err == nil && len(files) == 0
 			}, soon, time.Millisecond)
 		})
@@ -63,7 +66,7 @@ func TestTheShow_LeavesNothingHoweverItEnds(t *testing.T) {
 }
 
 func TestWithoutATemporaryFolderTheErrorSaysWhatToSet(t *testing.T) {
-	newWorld(t, 1, never)
+	newTestEnv(t, 1, never)
 	t.Setenv("TMPDIR", t.TempDir()+"/none")
 	require.ErrorContains(t, run(t.Context(), nil, io.Discard, io.Discard), "TMPDIR")
 }
@@ -74,17 +77,17 @@ func TestWithoutRedisTheErrorSaysWhatToInstall(t *testing.T) {
 	require.ErrorContains(t, err, "apt-get install redis-server")
 }
 
-func TestTheShow_DoesNotWriteForEverWhenNoServerIsLeft(t *testing.T) {
-	w := newWorld(t, 1, never)
-	w.pair.stop()
-	s := &show{keys: 5, patience: 100 * time.Millisecond, writer: w.writer}
+func TestScenario_DoesNotWriteForeverWhenNoServerIsLeft(t *testing.T) {
+	w := newTestEnv(t, 1, never)
+	w.pair.Stop()
+	s := &scenario{keys: 5, timeout: 100 * time.Millisecond, writer: w.writer}
 	_, err := s.write(w.ctx, "nobody", 0, 5)
 	require.Error(t, err)
 	require.NoError(t, w.ctx.Err(), "it would have gone on")
 }
 
-func TestTheShowRuns(t *testing.T) {
-	newWorld(t, 1, never) // skips where there is no Redis
+func TestScenarioRuns(t *testing.T) {
+	newTestEnv(t, 1, never) // skips where there is no Redis
 	var out bytes.Buffer
 	err := run(t.Context(), []string{"-callers", "40", "-connections", "4", "-keys", "10"}, &out, io.Discard)
 	require.NoError(t, err, out.String())
@@ -100,6 +103,6 @@ func TestTheHelpExplains(t *testing.T) {
 	require.ErrorIs(t, run(t.Context(), []string{"-h"}, io.Discard, &out), flag.ErrHelp)
 	require.True(t, strings.Contains(out.String(), "-callers") && strings.Contains(out.String(), "kill -9"))
 	for _, args := range [][]string{{"-callers", "3"}, {"more"}, {"-bogus"}} {
-		require.ErrorIs(t, run(t.Context(), args, io.Discard, io.Discard), errUsage, "%q", args)
+		require.ErrorIs(t, run(t.Context(), args, io.Discard, io.Discard), cli.ErrUsage, "%q", args)
 	}
 }

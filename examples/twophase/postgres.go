@@ -141,7 +141,7 @@ func (c *cluster) startJanitor() error {
 	c.janitor.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: c.owner}
 	c.janitor.Dir = c.scratch.Path
 	c.alive, c.janitor.Stdin = pipe, end
-	c.janitor.ExtraFiles = []*os.File{c.scratch.Leash} // the folder stays until it has ended
+	c.janitor.ExtraFiles = []*os.File{c.scratch.KeepAlive} // the folder stays until it has ended
 	if err = c.janitor.Start(); errors.Is(err, os.ErrPermission) {
 		// Root may have a TMPDIR of its own.
 		return fmt.Errorf("PostgreSQL does not run as root, and user %d, whom it runs as here, cannot enter %s: "+

@@ -1,6 +1,6 @@
 //go:build unix
 
-// Package scratch makes temporary folders that are gone however their process ends.
+// Package scratch creates temporary directories that are removed even if the process is killed.
 package scratch
 
 import (
@@ -14,19 +14,17 @@ import (
 	"syscall"
 )
 
-// Dir is a temporary folder.
+// Dir is a temporary directory.
 type Dir struct {
 	Path string
-	// Leash is a pipe. The folder goes when everybody who holds this end has closed it or is
-	// dead. A process that has to clean up in the folder first can be given it.
-	Leash *os.File
-	guard *exec.Cmd
+	// KeepAlive is the write end of a pipe. The directory is removed once every process has closed it, so a child that
+	// inherits it can clean up first.
+	KeepAlive *os.File
+	guard     *exec.Cmd
 }
 
-// guardScript makes the folder, so that there is no moment in which nobody would remove it, and
-// removes it when the leash ends. The kernel ends that whatever its holders die of: an
-// interrupt, a test's timeout, kill -9. Processes that they have started stop then too, and may
-// write one last file.
+// guardScript creates the directory itself, so that it is never unowned, and removes it at the end of its input. It
+// tries twice, since exiting children may write one last file.
 const guardScript = `
 	trap '' INT TERM HUP QUIT PIPE
 	folder=$(mktemp -d "$1" 2>&1)
@@ -36,18 +34,18 @@ const guardScript = `
 	read -r nothing
 	cd / && rm -rf "$folder" && sleep 0.1 && rm -rf "$folder"`
 
-// New makes a folder whose name begins with a prefix.
+// New creates a directory whose name starts with prefix.
 func New(prefix string) (*Dir, error) {
 	place, err := filepath.Abs(os.TempDir())
 	if err != nil {
 		return nil, err
 	}
-	end, leash, err := os.Pipe()
+	end, keepAlive, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
 	defer end.Close()
-	d := &Dir{Leash: leash, guard: exec.Command("/bin/sh", "-c", guardScript, "guard", filepath.Join(place, prefix+"-XXXXXXXX"))}
+	d := &Dir{KeepAlive: keepAlive, guard: exec.Command("/bin/sh", "-c", guardScript, "guard", filepath.Join(place, prefix+"-XXXXXXXX"))}
 	d.guard.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	d.guard.Stdin = end
 	out, err := d.guard.StdoutPipe()
@@ -55,7 +53,7 @@ func New(prefix string) (*Dir, error) {
 		err = d.guard.Start()
 	}
 	if err != nil {
-		return nil, errors.Join(err, leash.Close())
+		return nil, errors.Join(err, keepAlive.Close())
 	}
 	said, err := bufio.NewReader(out).ReadString('\n')
 	d.Path = strings.TrimSuffix(said, "\n")
@@ -64,10 +62,10 @@ func New(prefix string) (*Dir, error) {
 	}
 	if err != nil {
 		_ = d.Remove() // fails too
-		return nil, fmt.Errorf("no temporary folder can be made; TMPDIR tells where to try: %s", d.Path)
+		return nil, fmt.Errorf("cannot create a temporary directory; check TMPDIR: %s", d.Path)
 	}
 	return d, nil
 }
 
-// Remove removes the folder now, and returns when it is gone.
-func (d *Dir) Remove() error { return errors.Join(d.Leash.Close(), d.guard.Wait()) }
+// Remove removes the directory and waits until it is gone.
+func (d *Dir) Remove() error { return errors.Join(d.KeepAlive.Close(), d.guard.Wait()) }

@@ -49,12 +49,12 @@ func TestNew_TheFolderGoesWhenItsProcessIsKilledAtAnyMoment(t *testing.T) {
 	require.Eventually(t, func() bool { return files(t, folder) == 0 }, 10*time.Second, time.Millisecond)
 }
 
-func TestLeash_KeepsTheFolderForWhoStillHoldsIt(t *testing.T) {
+func TestKeepAlive_KeepsTheFolderForWhoStillHoldsIt(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	d, err := New("held")
 	require.NoError(t, err)
 	other := exec.Command("/bin/sh", "-c", `read -r nothing; [ -d "$1" ]`, "other", d.Path)
-	other.ExtraFiles = []*os.File{d.Leash}
+	other.ExtraFiles = []*os.File{d.KeepAlive}
 	in, err := other.StdinPipe()
 	require.NoError(t, err)
 	require.NoError(t, other.Start())
