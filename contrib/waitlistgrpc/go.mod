@@ -1,0 +1,20 @@
+module github.com/waitlist-go/waitlist/contrib/waitlistgrpc
+
+go 1.26.0
+
+require (
+	github.com/stretchr/testify v1.12.1
+	github.com/waitlist-go/waitlist v0.0.0-20261225041154-1a18afbb6443
+	google.golang.org/grpc v1.86.0
+	google.golang.org/protobuf v1.36.12
+)
+
+require (
+	go.yaml.in/yaml/v3 v3.0.5 // indirect
+	golang.org/x/net v0.60.0 // indirect
+	golang.org/x/sys v0.48.0 // indirect
+	golang.org/x/text v0.42.0 // indirect
+	google.golang.org/genproto/googleapis/rpc v0.0.0-20260921155816-b14227669459 // indirect
+)
+
+replace github.com/waitlist-go/waitlist => ../..

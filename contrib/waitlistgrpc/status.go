@@ -1,0 +1,121 @@
+package waitlistgrpc
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/fanout"
+)
+
+// Status converts an error of a list or of package fanout, wrapped or not, to the status error that a handler should
+// return. It returns nil for nil.
+//
+// A peer's status that blames the request (see [Classify]) is passed on with its message and details. Every other result
+// has a fixed text that names no peer, so log err if you need it:
+//
+//	Canceled            the caller's context was canceled
+//	DeadlineExceeded    the caller's deadline passed; ErrTimeout
+//	ResourceExhausted   ErrFull
+//	Aborted             ErrDisagree, ErrDuplicateKey, ErrUnknownKey
+//	FailedPrecondition  ErrBehind, ErrBelowWatermark
+//	Internal            ErrInvalidQuorum, ErrInvalidOption, ErrNilCallback
+//	Unavailable         everything else, including a peer's Canceled or DeadlineExceeded
+//
+// A list's [waitlist.ErrUnreachable] does not wrap the peers' errors. To pass one on, use
+//
+//	Status(cmp.Or(outcome.Tally.Cause(), outcome.Err))
+//
+// A list returns the errors of Nack, Fail and send as they were given, so Status takes an error of package context among
+// them for the caller's own. Those of a gRPC client are statuses, and are not mistaken.
+func Status(err error) error {
+	if err == nil {
+		return nil
+	}
+	return cmp.Or(outermost(err), unavailable).Err()
+}
+
+var (
+	canceled         = status.New(codes.Canceled, "request canceled")
+	deadlineExceeded = status.New(codes.DeadlineExceeded, "deadline exceeded")
+	unavailable      = status.New(codes.Unavailable, "service unavailable")
+	unreachable      = status.New(codes.Unavailable, "quorum is unreachable")
+	closed           = status.New(codes.Unavailable, "shutting down")
+	disagree         = status.New(codes.Aborted, "replicas disagree")
+)
+
+// outermost returns the status of the first error in err's tree that has one, or nil. errors.Is would not do: the outer
+// error says what happened, and may wrap any cause, as when a session ends with context.Canceled.
+func outermost(err error) *status.Status {
+	if s := ofSentinel(err); s != nil {
+		return s
+	}
+	switch err := err.(type) {
+	case *fanout.Error:
+		return ofCall(err)
+	case statusError:
+		return cmp.Or(requestFault(err), unavailable)
+	case interface{ Unwrap() error }:
+		return outermost(err.Unwrap())
+	case interface{ Unwrap() []error }:
+		for _, inner := range err.Unwrap() {
+			if s := outermost(inner); s != nil {
+				return s
+			}
+		}
+	}
+	return nil
+}
+
+func ofSentinel(err error) *status.Status {
+	switch err {
+	case context.Canceled:
+		return canceled
+	case context.DeadlineExceeded, waitlist.ErrTimeout:
+		return deadlineExceeded
+	case waitlist.ErrUnreachable:
+		return unreachable
+	case waitlist.ErrClosed:
+		return closed
+	case waitlist.ErrSessionEnded, waitlist.ErrTruncated:
+		return unavailable
+	case fanout.ErrDisagree:
+		return disagree
+	case waitlist.ErrFull:
+		return status.New(codes.ResourceExhausted, "too many requests in flight")
+	case waitlist.ErrDuplicateKey, waitlist.ErrUnknownKey:
+		return status.New(codes.Aborted, "conflict with another attempt of this request")
+	case waitlist.ErrBehind:
+		return status.New(codes.FailedPrecondition, "a new member has not caught up")
+	case waitlist.ErrBelowWatermark:
+		return status.New(codes.FailedPrecondition, "index is already committed")
+	case waitlist.ErrInvalidQuorum, waitlist.ErrInvalidOption, waitlist.ErrNilCallback:
+		return status.New(codes.Internal, "invalid quorum or option")
+	}
+	return nil
+}
+
+// ofCall relies on Error.Is, which unlike errors.Is ignores the cause.
+func ofCall(err *fanout.Error) *status.Status {
+	switch {
+	case err.Is(context.Canceled):
+		return canceled
+	case err.Is(context.DeadlineExceeded):
+		return deadlineExceeded
+	case err.End == waitlist.EndUnreachable && errors.Is(err.Cause, fanout.ErrDisagree):
+		return disagree
+	case err.End == waitlist.EndUnreachable:
+		return cmp.Or(requestFault(err.Cause), unreachable)
+	case err.Is(waitlist.ErrUnreachable): // skipped peers never saw the request, so they cannot blame it
+		return unreachable
+	}
+	s := outermost(err.Cause)
+	if err.End == waitlist.EndFailed && (s == canceled || s == deadlineExceeded) {
+		return unavailable // the context was not the caller's
+	}
+	return cmp.Or(s, unavailable)
+}

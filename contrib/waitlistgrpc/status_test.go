@@ -1,0 +1,187 @@
+package waitlistgrpc_test
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
+	"github.com/waitlist-go/waitlist/fanout"
+)
+
+var (
+	errNotFound = status.Error(codes.NotFound, "no such key")
+	errPlain    = errors.New("lost 127.0.0.1")
+)
+
+func assertCode(t *testing.T, want codes.Code, err error) {
+	t.Helper()
+	assert.Equal(t, want.String(), received(t, err).Code().String(), "%v", err)
+	assert.Equal(t, want.String(), received(t, fmt.Errorf("at 127.0.0.1: %w", err)).Code().String(), "wrapped: %v", err)
+}
+
+func TestStatus_SuccessStaysNil(t *testing.T) {
+	peers := serve(t, returns("v"), returns("v"), fails(errNotFound))
+	assert.NoError(t, waitlistgrpc.Status(call(t.Context(), newGroup(t, fanout.Config{}), peers, options{})))
+}
+
+func TestStatus_BadRequestIsNotAnOutage(t *testing.T) {
+	for _, code := range []codes.Code{codes.InvalidArgument, codes.NotFound, codes.AlreadyExists, codes.PermissionDenied,
+		codes.ResourceExhausted, codes.FailedPrecondition, codes.Aborted, codes.OutOfRange} {
+		want, err := status.New(code, "bad key").WithDetails(wrapperspb.String("detail"))
+		require.NoError(t, err)
+		assert.EqualValues(t, 1, waitlistgrpc.Classify(want.Err()), code)
+		peers := serve(t, fails(want.Err()), fails(errPlain), fails(want.Err()))
+		got := received(t, call(t.Context(), newGroup(t, fanout.Config{}), peers, options{}))
+		assert.True(t, proto.Equal(want.Proto(), got.Proto()), "want %v, got %v", want.Proto(), got.Proto())
+	}
+}
+
+func TestStatus_PeerTroubleIsNotTheClients(t *testing.T) {
+	for _, code := range []codes.Code{codes.Canceled, codes.Unknown, codes.DeadlineExceeded, codes.Unimplemented,
+		codes.Internal, codes.Unavailable, codes.DataLoss, codes.Unauthenticated, 99} {
+		err := status.Error(code, "at 127.0.0.1")
+		assert.Zero(t, waitlistgrpc.Classify(err), code)
+		assertCode(t, codes.Unavailable, err)
+		assertCode(t, codes.Unavailable, call(t.Context(), newGroup(t, fanout.Config{}), serve(t, fails(err)), options{}))
+	}
+}
+
+func TestStatus_ClosedPeerConnectionIsNotCanceled(t *testing.T) {
+	peers := serve(t, returns("v"))
+	require.NoError(t, peers[0].conn.Close())
+	err := call(t.Context(), newGroup(t, fanout.Config{}), peers, options{})
+	require.Equal(t, codes.Canceled, status.Code(err))
+	assertCode(t, codes.Unavailable, err)
+}
+
+func TestStatus_StoppedPeerLeaksNoAddress(t *testing.T) {
+	peers := serve(t, returns("v"))
+	peers[0].server.Stop()
+	err := call(t.Context(), newGroup(t, fanout.Config{}), peers, options{})
+	require.ErrorContains(t, err, "127.0.0.1")
+	assertCode(t, codes.Unavailable, err)
+}
+
+func TestStatus_DisagreementAndBugsAreNotOutages(t *testing.T) {
+	g, peers := newGroup(t, fanout.Config{}), serve(t, returns("a"), returns("b"), returns("c"))
+	assertCode(t, codes.Aborted, call(t.Context(), g, peers, options{Equal: func(a, b string) bool { return a == b }}))
+	assertCode(t, codes.Internal, call(t.Context(), g, peers, options{Need: 4}))
+	assertCode(t, codes.Internal, call(t.Context(), g, append(peers, peers[0]), options{}))
+}
+
+func TestStatus_ContextErrorOfAnRPCIsNotTheCallers(t *testing.T) {
+	for _, class := range []waitlist.Class{0, waitlist.Fatal} {
+		for cause, want := range map[error]codes.Code{
+			context.Canceled: codes.Unavailable, context.DeadlineExceeded: codes.Unavailable,
+			waitlist.ErrTimeout: codes.Unavailable, errPlain: codes.Unavailable, errNotFound: codes.NotFound,
+		} {
+			_, err := fanout.Call(t.Context(), newGroup(t, fanout.Config{}), serve(t, hangs),
+				func(context.Context, *node) (string, error) { return "", cause },
+				options{Classify: func(error) waitlist.Class { return class }})
+			assertCode(t, want, err)
+		}
+	}
+}
+
+func TestStatus_EarlyEndOutranksItsCause(t *testing.T) {
+	var (
+		g      *fanout.Group[*node]
+		ctx    context.Context
+		cancel context.CancelCauseFunc
+		clock  = waitlist.NewFakeClock(time.Unix(0, 0))
+	)
+	for _, c := range []struct {
+		want codes.Code
+		end  func()
+	}{
+		{codes.Canceled, func() { cancel(errNotFound) }},
+		{codes.Canceled, func() { cancel(context.DeadlineExceeded) }},
+		{codes.DeadlineExceeded, func() { clock.Advance(time.Hour) }},
+		{codes.Unavailable, func() { g.List().Close() }},
+		{codes.Unavailable, func() { g.List().FailAll(context.Canceled) }},
+	} {
+		g = newGroup(t, fanout.Config{Options: waitlist.Options{Clock: clock}})
+		ctx, cancel = context.WithCancelCause(t.Context())
+		arrived, result := make(chan struct{}), make(chan error)
+		peers := serve(t, func(ctx context.Context) (string, error) {
+			close(arrived)
+			return hangs(ctx)
+		})
+		go func() { result <- call(ctx, g, peers, options{}) }()
+		<-arrived
+		c.end()
+		assertCode(t, c.want, <-result)
+		cancel(nil)
+	}
+}
+
+func TestStatus_RejectionOutranksItsCause(t *testing.T) {
+	g, peers := newGroup(t, fanout.Config{}), serve(t, hangs)
+	expired, cancel := context.WithDeadlineCause(t.Context(), time.Unix(0, 0), context.Canceled)
+	defer cancel()
+	assertCode(t, codes.DeadlineExceeded, call(expired, g, peers, options{}))
+
+	g.List().PeerDown(g.Roster().ID(peers[0]), errNotFound) // as from a health check of an unknown service
+	assertCode(t, codes.Unavailable, call(t.Context(), g, peers, options{}))
+}
+
+func TestStatus_ListOutcomeOutranksItsCause(t *testing.T) {
+	list := waitlist.New[int](waitlist.Options{})
+	defer list.Close()
+	end := func(end func(), opts ...waitlist.AddOption) error {
+		var o waitlist.Outcome[int]
+		require.NoError(t, list.Add(1, waitlist.Majority(1), func(got waitlist.Outcome[int]) { o = got }, opts...))
+		end()
+		return cmp.Or(o.Tally.Cause(), o.Err)
+	}
+	assertCode(t, codes.NotFound, end(func() { list.NackAs(1, 1, errNotFound, waitlistgrpc.Classify(errNotFound)) }))
+	assertCode(t, codes.Unavailable, end(func() { list.Fail(1, errPlain) }))
+	for _, cause := range []error{context.Canceled, errNotFound, waitlist.ErrFull} {
+		session := new(waitlist.Session)
+		assertCode(t, codes.Unavailable, end(func() { session.End(cause) }, waitlist.InSession(session)))
+	}
+}
+
+func TestStatus_ListRejectionsKeepTheirMeaning(t *testing.T) {
+	list := waitlist.New[int](waitlist.Options{Capacity: 2})
+	quorum, ignore := waitlist.Majority(1), func(waitlist.Outcome[int]) {}
+	require.NoError(t, list.Add(1, quorum, ignore))
+	assertCode(t, codes.Aborted, list.Add(1, quorum, ignore))
+	assertCode(t, codes.Aborted, list.Join(2, ignore))
+	assertCode(t, codes.Internal, list.Add(2, quorum, nil))
+	assertCode(t, codes.Internal, list.Add(2, waitlist.Majority(), ignore))
+	assertCode(t, codes.DeadlineExceeded, list.Add(2, quorum, ignore, waitlist.Timeout(-1)))
+	list.PeerDown(2, errPlain)
+	assertCode(t, codes.Unavailable, list.Add(2, waitlist.Majority(2), ignore))
+	require.NoError(t, list.Add(2, quorum, ignore))
+	assertCode(t, codes.ResourceExhausted, list.Add(3, quorum, ignore))
+	list.Close()
+	assertCode(t, codes.Unavailable, list.Add(3, quorum, ignore))
+	assertCode(t, codes.FailedPrecondition, waitlist.ErrBehind)
+	assertCode(t, codes.FailedPrecondition, waitlist.ErrBelowWatermark)
+}
+
+// oddError cannot be compared, and claims a status that it does not have.
+type oddError []string
+
+func (oddError) Error() string              { return "odd" }
+func (oddError) GRPCStatus() *status.Status { return nil }
+
+func TestStatus_UnknownErrorNeverBecomesSuccess(t *testing.T) {
+	for _, err := range []error{errPlain, oddError{}, errors.Join(errPlain, errPlain), &fanout.Error{}} {
+		assert.Zero(t, waitlistgrpc.Classify(err))
+		assertCode(t, codes.Unavailable, err)
+	}
+}
