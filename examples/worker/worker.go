@@ -2,224 +2,116 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/examples/worker/internal/queue"
 )
 
 const (
-	pullWait = 200 * time.Millisecond // how long one request for messages is good; see pull
-	patience = 10 * time.Minute       // the longest that a job may take
-	errand   = 5 * time.Second        // the longest that a word with the server may take
+	jobTimeout     = 10 * time.Minute
+	requestTimeout = 5 * time.Second // for one request to the server
 )
 
-// An event is what a worker says of itself.
-type event struct {
-	What     string // waiting, lease, claimed, done, returned, stopping, stopped, lost, trouble
-	Job      string `json:",omitempty"`
-	Seq      uint64 `json:",omitempty"`
-	Delivery uint64 `json:",omitempty"`
-	Note     string `json:",omitempty"`
-}
-
+// A worker processes jobs while it holds the queue's lease.
 type worker struct {
-	name   string
-	budget time.Duration // to finish what is begun, when asked to stop
-	slots  int           // messages in hand at a time
-	say    func(event)   // called by several goroutines
-	queue  *queue
+	name  string
+	grace time.Duration     // how long jobs may run after a stop request
+	slots int               // limit on jobs in flight
+	emit  func(queue.Event) // called concurrently
+	queue *queue.Queue
 }
 
-func (w *worker) connectAndRun(ctx context.Context, url, name string) error {
-	conn, js, err := connect(url, w.name)
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	opening, cancel := context.WithTimeout(ctx, errand)
-	defer cancel()
-	if w.queue, err = openQueue(opening, js, name); err != nil {
-		return err
-	}
-	w.run(ctx)
-	return nil
-}
+// A deliveryKey includes the delivery count, so that a late result cannot complete a redelivery.
+type deliveryKey struct{ seq, delivery uint64 }
 
-// run works whenever it holds the lease, until ctx ends.
-func (w *worker) run(ctx context.Context) {
-	for {
-		w.say(event{What: "waiting"})
-		l, err := acquire(ctx, w.queue.leases, w.name, w.queue.timeout, w.trouble)
-		if err != nil {
-			w.say(event{What: "stopped", Note: "without the lease"})
-			return
-		}
-		w.say(event{What: "lease", Note: fmt.Sprint("since revision ", l.term)})
-		w.shift(ctx, l)
-		if ctx.Err() != nil {
-			return
-		}
-	}
-}
-
-func (w *worker) trouble(err error) { w.say(event{What: "trouble", Note: err.Error()}) }
-
-// A claim is the key under which a message is parked: its place in the stream and which
-// delivery of it this is. The delivery belongs to the key. A message that was given back
-// can come again while the work for its earlier delivery still goes on somewhere, and
-// what that has to say must not end the wait of the new one.
-type claim struct{ seq, delivery uint64 }
-
-// A shift is one time of holding the lease. Its list parks every message that the
-// worker has claimed and has not yet answered for, while others do the work.
-type shift struct {
+// A term is the state of a worker while it holds one lease.
+type term struct {
 	*worker
-	lease  *lease
-	parked *waitlist.WaitingList[claim]
-	freed  chan struct{} // has room for one; somebody has left the list
+	lease *lease
+	jobs  *waitlist.WaitingList[deliveryKey] // messages that are not yet acked or nacked
+	freed chan struct{}                      // signals that an entry has ended
 }
 
-// shift works until ctx ends or the lease does, and then gives back everything: what is
-// not done within the budget, and last the lease itself.
-func (w *worker) shift(ctx context.Context, l *lease) {
-	s := &shift{
-		worker: w, lease: l,
-		parked: waitlist.New[claim](waitlist.Options{Name: "claims", Timeout: patience, Capacity: w.slots}),
-		freed:  make(chan struct{}, 1),
-	}
-	claiming, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	defer context.AfterFunc(l.held, func() { stop(errLeaseLost) })()
-	pulling := make(chan struct{})
-	go func() {
-		defer close(pulling)
-		s.pull(claiming)
-	}()
-
-	<-claiming.Done()
-	lost := errors.Is(context.Cause(claiming), errLeaseLost)
-	if lost {
-		w.say(event{What: "lost"})
-	} else {
-		w.say(event{What: "stopping", Note: fmt.Sprint(s.parked.Len(), " in hand")})
-	}
-	// Without the lease there is nothing to be finished: held is over, and so is this.
-	// If it gets lost meanwhile, the same happens then.
-	budget, cancel := context.WithTimeout(l.held, w.budget)
-	defer cancel()
-	// Nothing may be given back while we still ask for messages: we would be given it.
-	<-pulling
-	_ = s.parked.Shutdown(budget) // what it would say is in the numbers below
-	<-s.parked.Done()             // every callback is back: all is acked or given back
-
-	stats := s.parked.Stats()
-	sent, cancelSent := context.WithTimeout(context.Background(), errand)
-	defer cancelSent()
-	if err := w.queue.conn.FlushWithContext(sent); err != nil { // negative acks are not answered
-		w.trouble(err)
-	}
-	l.release()
-	w.say(event{What: "stopped", Note: fmt.Sprintf("%d claimed, %d done, %d aborted by shutdown",
-		stats.Added, stats.Completed, stats.Added-stats.Completed)})
-}
-
-// pull claims as many messages as there is room for, again and again, until ctx ends.
-//
-// Ending a request for messages early would lose those that are on their way: the
-// server believes that we have them, and gives them to nobody else until the claim
-// timeout. So each request is short and is always heard to its end, and what comes
-// after we were asked to stop goes back.
-func (s *shift) pull(ctx context.Context) {
-	var late []jetstream.Msg
+// run acquires the lease and processes jobs, repeatedly, until ctx ends.
+func (w *worker) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		room := s.slots - s.parked.Len() // only this goroutine makes it less
-		if room <= 0 {
-			select {
-			case <-s.freed:
-			case <-ctx.Done():
-			}
-			continue
-		}
-		batch, err := s.queue.claims.Fetch(room, jetstream.FetchMaxWait(pullWait))
-		if err == nil {
-			for msg := range batch.Messages() {
-				if ctx.Err() != nil {
-					late = append(late, msg)
-				} else {
-					s.park(msg)
-				}
-			}
-			err = batch.Error()
-		}
+		w.emit(queue.Event{What: "waiting"})
+		l, err := acquire(ctx, w.queue.Leases, w.name, w.queue.Timeout, w.warn)
 		if err != nil {
-			s.trouble(err)
-			pause(ctx, pullWait)
+			w.emit(queue.Event{What: "stopped", Note: "without the lease"})
+			return
 		}
-	}
-	for _, msg := range late {
-		s.answer("late", msg.Nak())
+		w.emit(queue.Event{What: "lease", Note: fmt.Sprint("since revision ", l.Term)})
+		jobs := waitlist.New[deliveryKey](waitlist.Options{Name: "claims", Timeout: jobTimeout, Capacity: w.slots})
+		(&term{w, l, jobs, make(chan struct{}, 1)}).serve(ctx)
 	}
 }
 
-// park holds the message in the list and has the work done, in this order.
-func (s *shift) park(msg jetstream.Msg) {
-	meta, err := msg.Metadata()
-	if err != nil {
-		s.trouble(err) // not a message of a stream: there is nobody to answer
-		return
-	}
-	var j job
-	if err := json.Unmarshal(msg.Data(), &j); err != nil || j.ID == "" {
-		s.trouble(fmt.Errorf("message %d is no job and never will be", meta.Sequence.Stream))
-		s.answer("term", msg.Term())
-		return
-	}
-	key := claim{meta.Sequence.Stream, meta.NumDelivered}
-	err = s.parked.Add(key, waitlist.External(), func(out waitlist.Outcome[claim]) {
-		s.settle(j, msg, out)
-	}, waitlist.Note(j.ID), waitlist.Remind(s.queue.timeout/3, s.beat(msg)))
-	if err != nil {
-		s.trouble(err)
-		s.answer("nak", msg.Nak())
-		return
-	}
-	s.say(event{What: "claimed", Job: j.ID, Seq: key.seq, Delivery: key.delivery})
-	work(j, func(result string) {
-		// False if the message has been given back meanwhile: this was in vain.
-		_ = s.parked.Complete(key, result)
-	})
-}
-
-// work stands for what a job really asks for, of whoever does it: an encoder, a payment
-// service, a print shop. It answers later, on a goroutine of its own.
-func work(j job, answer func(result string)) {
-	time.AfterFunc(j.Takes, func() { answer("took " + j.Takes.String()) })
-}
-
-// settle answers for one delivery of one message. It is called once for each, on the
-// goroutine that ended the entry: the work's own, which may wait for the server, or
-// that of Shutdown or of the list's timer, where nothing is done but to send a word.
-func (s *shift) settle(j job, msg jetstream.Msg, out waitlist.Outcome[claim]) {
+// serve processes jobs until ctx ends or the lease is lost. Then it hands over the unfinished jobs and the lease.
+func (t *term) serve(ctx context.Context) {
+	pulling, stopPulling := context.WithCancel(ctx)
+	var puller sync.WaitGroup
+	free := func() int { return t.slots - t.jobs.Len() }
+	puller.Go(func() { t.queue.Pull(pulling, free, t.freed, t.park, t.warn) })
 	select {
-	case s.freed <- struct{}{}:
-	default: // the puller has not looked since the last time
+	case <-t.lease.held.Done():
+		t.emit(queue.Event{What: "lost"})
+	case <-ctx.Done():
+		t.emit(queue.Event{What: "stopping", Note: fmt.Sprint(t.jobs.Len(), " in hand")})
 	}
-	e := event{What: "returned", Job: j.ID, Seq: out.Key.seq, Delivery: out.Key.delivery, Note: out.End.String()}
+	grace, cancel := context.WithTimeout(t.lease.held, t.grace) // losing the lease cuts it short
+	defer cancel()
+	stopPulling()
+	puller.Wait()              // an open pull request would receive the messages that we nack
+	_ = t.jobs.Shutdown(grace) // aborted jobs are reported below
+	<-t.jobs.Done()            // every callback has returned
+
+	if err := t.queue.Conn.FlushTimeout(requestTimeout); err != nil { // nacks are not confirmed
+		t.warn(err)
+	}
+	t.lease.release()
+	s := t.jobs.Stats()
+	t.emit(queue.Event{What: "stopped", Note: fmt.Sprintf("%d claimed, %d done, %d aborted by shutdown",
+		s.Added, s.Completed, s.Added-s.Completed)})
+}
+
+// park adds a message to the list, and then starts its job.
+func (t *term) park(j queue.Job, msg jetstream.Msg, meta *jetstream.MsgMetadata) {
+	key, interval := deliveryKey{meta.Sequence.Stream, meta.NumDelivered}, t.queue.Timeout/3
+	inProgress := func(waitlist.Tally) time.Duration {
+		go func() { t.check("in progress", msg.InProgress()) }() // a reminder must not block
+		return interval
+	}
+	err := t.jobs.Add(key, waitlist.External(), func(out waitlist.Outcome[deliveryKey]) { t.reply(j, msg, out) },
+		waitlist.Note(j.ID), waitlist.Remind(interval, inProgress))
+	if err != nil {
+		t.warn(errors.Join(err, msg.Nak()))
+		return
+	}
+	t.emit(queue.Event{What: "claimed", Job: j.ID, Seq: key.seq, Delivery: key.delivery})
+	// The timer stands in for asynchronous work. Complete does nothing if the entry has already ended.
+	time.AfterFunc(j.Takes, func() { t.jobs.Complete(key, "took "+j.Takes.String()) })
+}
+
+// reply acks or nacks a delivery, exactly once. It runs on the goroutine that ended the entry, so it waits for the
+// server only after Complete.
+func (t *term) reply(j queue.Job, msg jetstream.Msg, out waitlist.Outcome[deliveryKey]) {
+	notify(t.freed)
+	e := queue.Event{What: "returned", Job: j.ID, Seq: out.Key.seq, Delivery: out.Key.delivery, Note: out.End.String()}
 	switch out.End {
 	case waitlist.EndCompleted:
-		// Only here does a job have its effect: not in work, whose result may come too late.
-		ctx, cancel := context.WithTimeout(context.Background(), errand)
+		ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 		defer cancel()
-		result, _ := out.Value.(string)
-		first, err := s.queue.apply(ctx, j, effect{s.name, s.lease.term, out.Key.delivery, result})
+		result := queue.Effect{By: t.name, Lease: t.lease.Term, Delivery: out.Key.delivery, Result: out.Value.(string)}
+		first, err := t.queue.Apply(ctx, j, result)
 		if err != nil {
-			s.trouble(err)
-			s.answer("nak", msg.NakWithDelay(time.Second))
+			t.warn(errors.Join(err, msg.NakWithDelay(time.Second)))
 			e.Note = "done, but not applied"
 			break
 		}
@@ -227,37 +119,28 @@ func (s *shift) settle(j job, msg jetstream.Msg, out waitlist.Outcome[claim]) {
 		if !first {
 			e.Note = "had been applied"
 		}
-		s.answer("ack", msg.DoubleAck(ctx)) // if it fails the job comes again, to be found done
+		t.check("ack", msg.DoubleAck(ctx))
 	case waitlist.EndTimedOut:
-		s.answer("nak", msg.NakWithDelay(s.queue.timeout)) // not at once, or it does nothing else
-	default: // EndClosed: the shift is over
-		s.answer("nak", msg.Nak())
+		t.check("nak", msg.NakWithDelay(t.queue.Timeout)) // lets other jobs go first
+	default: // EndClosed
+		t.check("nak", msg.Nak())
 	}
-	s.say(e)
+	t.emit(e)
 }
 
-// answer looks at how an answer to the server went. Without it the claim expires.
-func (s *shift) answer(what string, err error) {
-	if err != nil {
-		s.trouble(fmt.Errorf("%s: %w", what, err))
-	}
-}
-
-// beat tells the server that a message is still worked on, three times in each claim
-// timeout, so that the claim does not expire under us. It ends with the entry.
-func (s *shift) beat(msg jetstream.Msg) func(waitlist.Tally) time.Duration {
-	return func(waitlist.Tally) time.Duration {
-		if err := msg.InProgress(); err != nil && !errors.Is(err, jetstream.ErrMsgAlreadyAckd) {
-			s.answer("in progress", err)
-		}
-		return s.queue.timeout / 3
+// check reports an ack that could not be sent. The server then redelivers after AckWait.
+func (w *worker) check(kind string, err error) {
+	if err != nil && !errors.Is(err, jetstream.ErrMsgAlreadyAckd) {
+		w.warn(fmt.Errorf("%s: %w", kind, err))
 	}
 }
 
-// pause waits for d, or for ctx if that ends first.
-func pause(ctx context.Context, d time.Duration) {
+func (w *worker) warn(err error) { w.emit(queue.Event{What: "trouble", Note: err.Error()}) }
+
+// notify signals c, unless a signal is already pending.
+func notify(c chan<- struct{}) {
 	select {
-	case <-ctx.Done():
-	case <-time.After(d):
+	case c <- struct{}{}:
+	default:
 	}
 }

@@ -17,44 +17,50 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/examples/internal/child"
+	"github.com/waitlist-go/waitlist/examples/internal/cli"
+	"github.com/waitlist-go/waitlist/examples/worker/internal/harness"
+	"github.com/waitlist-go/waitlist/examples/worker/internal/queue"
 )
 
 func TestPlannedHandoverDoesNotWaitForTheTimeout(t *testing.T) {
-	const timeout, budget = 30 * time.Second, 1700 * time.Millisecond
-	w := newWorld(t, timeout)
-	anna := w.start("anna", budget)
+	const timeout, grace = 30 * time.Second, 1700 * time.Millisecond
+	w := newTestEnv(t, timeout)
+	anna := w.start("anna", grace)
 	w.await("anna", "lease", 1)
-	ben := w.start("ben", budget)
+	ben := w.start("ben", grace)
 	w.await("ben", "waiting", 1)
 	// Of the eight that anna takes, four can be finished within the budget.
 	jobs := w.send(slices.Concat(repeat(4, 700*time.Millisecond), repeat(4, 3500*time.Millisecond), repeat(30, 5*time.Millisecond))...)
 	w.await("anna", "claimed", 8)
 
 	signalled := time.Now()
-	require.NoError(t, anna.stop())
-	h := handoverOf(w.journal, "anna", "ben", signalled, time.Now())
-	require.Equal(t, 8, h.held)
-	require.Equal(t, 4, h.finished, "what the budget allows is finished")
-	require.Equal(t, 4, h.returned, "the rest is given back")
-	require.Len(t, w.journal.all("anna", "claimed"), 8, "who stops does not claim")
-	require.Less(t, h.stopped, timeout/3)
+	require.NoError(t, anna.Stop())
+	h := harness.MeasureHandover(w.events, "anna", "ben", signalled, time.Now())
+	require.Equal(t, 8, h.Held)
+	require.Equal(t, 4, h.Finished, "what the budget allows is finished")
+	require.Equal(t, 4, h.Returned, "the rest is given back")
+	require.Len(t, w.events.All("anna", "claimed"), 8, "who stops does not claim")
+	require.Less(t, h.Stopped, timeout/3)
 
 	w.finished()
-	require.NoError(t, ben.stop())
-	h = handoverOf(w.journal, "anna", "ben", signalled, time.Now())
-	require.Positive(t, h.all)
-	require.Less(t, h.waited, time.Second, "work that was given back waited for a claim to expire")
-	require.Less(t, h.all, timeout/3)
-	w.inspect(jobs)
-	for _, r := range w.journal.all("ben", "claimed") {
+	require.NoError(t, ben.Stop())
+	h = harness.MeasureHandover(w.events, "anna", "ben", signalled, time.Now())
+	require.Positive(t, h.All)
+	require.Less(t, h.Waited, time.Second, "work that was given back waited for a claim to expire")
+	require.Less(t, h.All, timeout/3)
+	w.verify(jobs)
+	for _, r := range w.events.All("ben", "claimed") {
 		require.LessOrEqual(t, r.Delivery, uint64(2), "a message went to and fro")
 	}
 }
 
 func TestAKilledWorkerLosesNothing(t *testing.T) {
 	const timeout = 2 * time.Second
-	w := newWorld(t, timeout)
+	w := newTestEnv(t, timeout)
 	anna := w.start("anna", time.Second)
 	w.await("anna", "lease", 1)
 	ben := w.start("ben", time.Second)
@@ -63,20 +69,20 @@ func TestAKilledWorkerLosesNothing(t *testing.T) {
 	w.await("anna", "claimed", 8)
 
 	signalled := time.Now()
-	require.NoError(t, anna.kill())
+	require.NoError(t, anna.Kill())
 	gone := time.Now()
 	w.finished()
-	require.NoError(t, ben.stop())
-	h := handoverOf(w.journal, "anna", "ben", signalled, gone)
-	require.Equal(t, 8, h.held)
-	require.Zero(t, h.finished+h.returned)
-	require.Greater(t, h.waited, timeout/2, "a claim was broken before its time")
-	require.Less(t, h.waited, timeout+10*time.Second)
-	w.inspect(jobs)
+	require.NoError(t, ben.Stop())
+	h := harness.MeasureHandover(w.events, "anna", "ben", signalled, gone)
+	require.Equal(t, 8, h.Held)
+	require.Zero(t, h.Finished+h.Returned)
+	require.Greater(t, h.Waited, timeout/2, "a claim was broken before its time")
+	require.Less(t, h.Waited, timeout+10*time.Second)
+	w.verify(jobs)
 }
 
-func TestAPausedWorkerActsInVain(t *testing.T) {
-	w := newWorld(t, 2*time.Second)
+func TestAPausedWorkerAppliesNothingTwice(t *testing.T) {
+	w := newTestEnv(t, 2*time.Second)
 	anna := w.start("anna", time.Second)
 	w.await("anna", "lease", 1)
 	ben := w.start("ben", time.Second)
@@ -84,51 +90,50 @@ func TestAPausedWorkerActsInVain(t *testing.T) {
 	jobs := w.send(slices.Concat(repeat(8, 200*time.Millisecond), repeat(30, 5*time.Millisecond))...)
 	w.await("anna", "claimed", 8)
 
-	// It sleeps over its lease and its claims, wakes up with its work done, and believes
-	// for a moment that it still has both.
-	require.NoError(t, anna.signal(syscall.SIGSTOP))
+	// Its lease and deliveries expire during the pause. It resumes with finished jobs, before it notices.
+	require.NoError(t, anna.Signal(syscall.SIGSTOP))
 	w.finished()
-	require.Len(t, w.journal.all("ben", "lease"), 1)
-	require.NoError(t, anna.signal(syscall.SIGCONT))
+	require.Len(t, w.events.All("ben", "lease"), 1)
+	require.NoError(t, anna.Signal(syscall.SIGCONT))
 	w.await("anna", "waiting", 2)
-	require.Len(t, w.journal.all("anna", "lost"), 1)
-	require.NoError(t, anna.stop())
-	require.NoError(t, ben.stop())
-	w.inspect(jobs)
+	require.Len(t, w.events.All("anna", "lost"), 1)
+	require.NoError(t, anna.Stop())
+	require.NoError(t, ben.Stop())
+	w.verify(jobs)
 }
 
 func TestEachEffectOnceThroughManyHandovers(t *testing.T) {
-	w := newWorld(t, time.Second)
-	var jobs []job
+	w := newTestEnv(t, time.Second)
+	var jobs []queue.Job
 	names := []string{"a", "b", "c", "d", "e"}
 	current := w.start(names[0], 10*time.Millisecond)
 	w.await(names[0], "lease", 1)
 	for i, name := range names[1:] {
 		next := w.start(name, 10*time.Millisecond)
 		w.await(name, "waiting", 1)
-		done := len(w.journal.all(names[i], "done"))
+		done := len(w.events.All(names[i], "done"))
 		jobs = append(jobs, w.send(repeat(100, 50*time.Millisecond)...)...)
 		w.await(names[i], "done", done+20) // in the middle of it
 		if i%2 == 0 {
-			require.NoError(t, current.kill())
+			require.NoError(t, current.Kill())
 		} else {
-			require.NoError(t, current.stop())
+			require.NoError(t, current.Stop())
 		}
 		current = next
 		w.await(name, "lease", 1)
 	}
 	w.finished()
-	require.NoError(t, current.stop())
-	w.inspect(jobs)
+	require.NoError(t, current.Stop())
+	w.verify(jobs)
 }
 
 // inProcess runs a worker here, and returns a function that stops it.
-func (w *world) inProcess(name string, budget time.Duration) (stop func()) {
+func (w *testEnv) inProcess(name string, grace time.Duration) (stop func()) {
 	conn, closeConn := w.connect()
 	ctx, cancel := context.WithCancel(w.ctx)
 	one := &worker{
-		name: name, budget: budget, slots: 4, queue: w.open(conn, 0),
-		say: func(e event) { w.journal.add(record{e, name, time.Now()}) },
+		name: name, grace: grace, slots: 4, queue: w.open(conn, 0),
+		emit: func(e queue.Event) { w.events.Add(harness.Record{Event: e, Worker: name, At: time.Now()}) },
 	}
 	done := make(chan struct{})
 	go func() { defer close(done); one.run(ctx) }()
@@ -138,19 +143,19 @@ func (w *world) inProcess(name string, budget time.Duration) (stop func()) {
 }
 
 func TestAnEffectIsNotAppliedAgain(t *testing.T) {
-	w := newWorld(t, 30*time.Second)
+	w := newTestEnv(t, 30*time.Second)
 	jobs := w.send(repeat(6, 10*time.Millisecond)...)
 	// Two have had their effect from a worker that died before it could say so.
 	for _, j := range jobs[:2] {
-		first, err := w.queue.apply(w.ctx, j, effect{By: "zoe"})
+		first, err := w.queue.Apply(w.ctx, j, queue.Effect{By: "zoe"})
 		require.NoError(t, err)
 		require.True(t, first)
 	}
 	stop := w.inProcess("anna", time.Second)
 	w.finished()
 	stop()
-	w.inspect(jobs)
-	for _, r := range w.journal.all("anna", "done") {
+	w.verify(jobs)
+	for _, r := range w.events.All("anna", "done") {
 		want := "applied"
 		if r.Job == jobs[0].ID || r.Job == jobs[1].ID {
 			want = "had been applied"
@@ -158,72 +163,72 @@ func TestAnEffectIsNotAppliedAgain(t *testing.T) {
 		require.Equal(t, want, r.Note, r.Job)
 	}
 	for _, j := range jobs[:2] {
-		entry, err := w.queue.effects.Get(w.ctx, j.ID)
+		entry, err := w.queue.Effects.Get(w.ctx, j.ID)
 		require.NoError(t, err)
 		require.Contains(t, string(entry.Value()), "zoe", "the first stays")
 	}
 }
 
 func TestALongJobKeepsItsClaim(t *testing.T) {
-	w := newWorld(t, 2*time.Second)
+	w := newTestEnv(t, 2*time.Second)
 	jobs := w.send(5 * time.Second)
 	stop := w.inProcess("anna", time.Second)
 	w.finished()
 	stop()
-	w.inspect(jobs)
-	require.Len(t, w.journal.all("", "claimed"), 1, "delivered again under the worker's hands")
+	w.verify(jobs)
+	require.Len(t, w.events.All("", "claimed"), 1, "delivered again under the worker's hands")
 }
 
-func TestWhatIsNoJobHoldsUpNobody(t *testing.T) {
-	w := newWorld(t, 30*time.Second)
-	_, err := w.queue.js.Publish(w.ctx, w.queue.subject(), []byte("{"))
+func TestAnInvalidMessageDoesNotBlockTheQueue(t *testing.T) {
+	w := newTestEnv(t, 30*time.Second)
+	_, err := w.queue.JS.Publish(w.ctx, w.queue.Subject(), []byte("{"))
 	require.NoError(t, err)
 	jobs := w.send(repeat(3, time.Millisecond)...)
 	stop := w.inProcess("anna", time.Second)
 	w.finished()
 	stop()
-	require.NoError(t, w.queue.audit(w.ctx, jobs))
-	require.Len(t, w.journal.all("", "trouble"), 1, notes(w.journal.all("", "")))
+	require.NoError(t, w.queue.Audit(w.ctx, jobs))
+	require.Len(t, w.events.All("", "trouble"), 1, notes(w.events.All("", "")))
 }
 
 func TestJobIsDoneOnceWhateverItsID(t *testing.T) {
-	w := newWorld(t, 30*time.Second)
-	var jobs []job
+	w := newTestEnv(t, 30*time.Second)
+	var jobs []queue.Job
 	for _, id := range []string{
-		"order:17", "order_17", job{ID: "order:17"}.key(), "a", "a ", " a", "a\r\nb", ".a", "a.", "a..b", "*", ">", "größe",
-		strings.Repeat("x", maxPlainKey), strings.Repeat("x", 5000),
+		"order:17", "order_17", queue.Job{ID: "order:17"}.Key(), "a", "a ", " a", "a\r\nb", ".a", "a.", "a..b", "*", ">", "größe",
+		strings.Repeat("x", queue.MaxPlainKey), strings.Repeat("x", 5000),
 	} {
-		jobs = append(jobs, job{ID: id})
+		jobs = append(jobs, queue.Job{ID: id})
 	}
-	require.NoError(t, w.queue.send(w.ctx, slices.Concat(jobs, jobs)...))
+	require.NoError(t, w.queue.Publish(w.ctx, slices.Concat(jobs, jobs)...))
 	stop := w.inProcess("anna", time.Second)
 	w.finished()
 	stop()
-	w.inspect(jobs)
-	require.Len(t, w.journal.all("", "claimed"), len(jobs))
-	_, err := w.queue.effects.Get(w.ctx, "order_17")
+	w.verify(jobs)
+	require.Len(t, w.events.All("", "claimed"), len(jobs))
+	_, err := w.queue.Effects.Get(w.ctx, "order_17")
 	require.NoError(t, err, "an id that is a valid key is stored as it is")
 }
 
 func TestJobWithoutAUsableIDIsRejected(t *testing.T) {
-	w := newWorld(t, 30*time.Second)
+	w := newTestEnv(t, 30*time.Second)
 	for _, id := range []string{"", "a\xff"} {
-		require.ErrorContains(t, w.queue.send(w.ctx, job{ID: "good"}, job{ID: id}), "job id")
+		require.ErrorContains(t, w.queue.Publish(w.ctx, queue.Job{ID: "good"}, queue.Job{ID: id}), "job id")
 	}
-	left, err := w.queue.left(w.ctx)
+	left, err := w.queue.Pending(w.ctx)
 	require.NoError(t, err)
 	require.Zero(t, left)
 }
 
 func TestTheLeaseIsOneWorkersAtATime(t *testing.T) {
-	w := newWorld(t, 10*time.Second)
+	w := newTestEnv(t, 10*time.Second)
 	var holders, terms atomic.Int64
 	var last atomic.Uint64
 	var wg sync.WaitGroup
 	for range 6 {
 		wg.Go(func() {
 			for range 5 {
-				l, err := acquire(w.ctx, w.queue.leases, "w", w.queue.timeout, func(err error) { t.Error(err) })
+				l, err := acquire(w.ctx, w.queue.Leases, "w", w.queue.Timeout, func(err error) { t.Error(err) })
 				if err != nil {
 					t.Error(err)
 					return
@@ -231,8 +236,8 @@ func TestTheLeaseIsOneWorkersAtATime(t *testing.T) {
 				if n := holders.Add(1); n != 1 {
 					t.Errorf("%d hold the lease", n)
 				}
-				if before := last.Swap(l.term); before >= l.term {
-					t.Errorf("term %d after %d", l.term, before)
+				if before := last.Swap(l.Term); before >= l.Term {
+					t.Errorf("term %d after %d", l.Term, before)
 				}
 				terms.Add(1)
 				holders.Add(-1)
@@ -244,11 +249,11 @@ func TestTheLeaseIsOneWorkersAtATime(t *testing.T) {
 	require.EqualValues(t, 30, terms.Load())
 }
 
-func TestALeaseThatIsAnothersIsLost(t *testing.T) {
-	w := newWorld(t, time.Second)
-	l, err := acquire(w.ctx, w.queue.leases, "anna", w.queue.timeout, func(err error) { t.Error(err) })
+func TestAnOverwrittenLeaseIsLost(t *testing.T) {
+	w := newTestEnv(t, time.Second)
+	l, err := acquire(w.ctx, w.queue.Leases, "anna", w.queue.Timeout, func(err error) { t.Error(err) })
 	require.NoError(t, err)
-	_, err = w.queue.leases.Put(w.ctx, leaseKey, []byte("mallory"))
+	_, err = w.queue.Leases.Put(w.ctx, queue.LeaseKey, []byte("mallory"))
 	require.NoError(t, err)
 	select {
 	case <-l.held.Done():
@@ -257,18 +262,18 @@ func TestALeaseThatIsAnothersIsLost(t *testing.T) {
 	}
 	require.ErrorIs(t, context.Cause(l.held), errLeaseLost)
 	l.release()
-	entry, err := w.queue.leases.Get(w.ctx, leaseKey)
+	entry, err := w.queue.Leases.Get(w.ctx, queue.LeaseKey)
 	if err == nil { // it expires soon
 		require.Equal(t, "mallory", string(entry.Value()), "released what was another's")
 	}
 }
 
 func TestARenewalWithoutAnAnswerLosesNoLease(t *testing.T) {
-	w := newWorld(t, 2*time.Second)
-	l, err := acquire(w.ctx, w.queue.leases, "anna", w.queue.timeout, func(err error) { t.Error(err) })
+	w := newTestEnv(t, 2*time.Second)
+	l, err := acquire(w.ctx, w.queue.Leases, "anna", w.queue.Timeout, func(err error) { t.Error(err) })
 	require.NoError(t, err)
 	// As if a write of its own had been stored, and the answer lost.
-	_, err = w.queue.leases.Put(w.ctx, leaseKey, []byte(l.id))
+	_, err = w.queue.Leases.Put(w.ctx, queue.LeaseKey, []byte(l.ID))
 	require.NoError(t, err)
 	select {
 	case <-l.held.Done():
@@ -276,7 +281,7 @@ func TestARenewalWithoutAnAnswerLosesNoLease(t *testing.T) {
 	case <-time.After(3 * time.Second):
 	}
 	l.release()
-	_, err = w.queue.leases.Get(w.ctx, leaseKey)
+	_, err = w.queue.Leases.Get(w.ctx, queue.LeaseKey)
 	require.Error(t, err, "not released")
 }
 
@@ -286,32 +291,32 @@ func TestTheCommandLineIsChecked(t *testing.T) {
 		{"work"}, {"work", "-url", "x", "-queue", "q", "-name", "n", "-slots", "0"},
 	} {
 		var stderr bytes.Buffer
-		require.ErrorIs(t, run(t.Context(), args, strings.NewReader(""), &stderr, &stderr), errUsage, args)
+		require.ErrorIs(t, run(t.Context(), args, &stderr, &stderr), cli.ErrUsage, args)
 	}
 	var help bytes.Buffer
-	err := run(t.Context(), []string{"-h"}, strings.NewReader(""), &help, &help)
+	err := run(t.Context(), []string{"-h"}, &help, &help)
 	require.True(t, errors.Is(err, flag.ErrHelp))
 	require.Contains(t, help.String(), "-claim-killed")
 }
 
 func TestChild_EndsWithItsParentWithinASecond(t *testing.T) {
-	w := newWorld(t, 30*time.Second)
+	w := newTestEnv(t, 30*time.Second)
 	anna := w.start("anna", time.Minute) // it would like to finish
 	w.await("anna", "lease", 1)
 	ben := w.start("ben", time.Minute)
 	w.await("ben", "waiting", 1)
 	w.send(repeat(8, time.Minute)...)
 	w.await("anna", "claimed", 8)
-	for _, p := range []*process{anna, ben} {
+	for _, p := range []*child.Process{anna, ben} {
 		began := time.Now()
-		require.NoError(t, p.alive.Close()) // as the kernel does when the parent has died
-		require.Error(t, p.wait(), "it has not handed over, and its exit code says so")
+		require.NoError(t, p.Stdin.Close()) // as the kernel does when the parent has died
+		require.Error(t, p.Wait(), "it has not handed over, and its exit code says so")
 		require.Less(t, time.Since(began), time.Second)
 	}
 }
 
-// A show that is killed leaves neither its folder nor its workers.
-func TestShow_LeavesNothingHoweverItEnds(t *testing.T) {
+// A killed scenario leaves neither files nor workers behind.
+func TestScenario_LeavesNothingHoweverItEnds(t *testing.T) {
 	t.Parallel()
 	for _, s := range []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM, syscall.SIGINT} {
 		folder := t.TempDir()
@@ -340,4 +345,29 @@ func TestShow_LeavesNothingHoweverItEnds(t *testing.T) {
 			return err == nil && len(left) == 0
 		}, 5*time.Second, 10*time.Millisecond, s)
 	}
+}
+
+// hungBucket grants a lease, and then does not return from a renewal until resume is closed.
+type hungBucket struct {
+	jetstream.KeyValue
+	resume chan struct{}
+}
+
+func (b hungBucket) Update(context.Context, string, []byte, uint64) (uint64, error) {
+	<-b.resume
+	return 0, context.DeadlineExceeded
+}
+
+func TestAHungRenewalDoesNotHideTheLossOfTheLease(t *testing.T) {
+	w := newTestEnv(t, time.Second)
+	bucket := hungBucket{w.queue.Leases, make(chan struct{})}
+	l, err := acquire(w.ctx, bucket, "anna", w.queue.Timeout, func(err error) { t.Error(err) })
+	require.NoError(t, err)
+	defer l.release()
+	defer close(bucket.resume)
+	select {
+	case <-l.held.Done():
+	case <-w.ctx.Done():
+	}
+	require.ErrorIs(t, context.Cause(l.held), errLeaseLost)
 }
