@@ -10,268 +10,177 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/examples/twophase/internal/bank"
+	"github.com/waitlist-go/waitlist/examples/twophase/internal/failpoint"
+	"github.com/waitlist-go/waitlist/examples/twophase/internal/txlog"
 )
-
-// Limits of one coordinator.
-const (
-	voteTimeout = 2 * time.Second // how long a transaction may be without all its votes
-	maxInFlight = 128             // from begin until every server knows the decision
-	voters      = 8               // connections to each server that do work and prepare it
-	settlers    = 4               // connections to each server that carry decisions
-)
-
-// verdict is how a transfer ended, as far as its client is concerned.
-type verdict string
 
 const (
-	committed verdict = "committed"
-	aborted   verdict = "aborted"
-	unknown   verdict = "unknown" // ask again, under the same request
+	voteTimeout          = 2 * time.Second
+	maxInFlight          = 128 // bounds the locks that pile up while a server is down
+	minResend, maxResend = 50 * time.Millisecond, 500 * time.Millisecond
 )
 
-type result struct {
-	Verdict verdict
-	Reason  reason
-	Detail  string
-}
-
-// coordinator moves money between banks by two-phase commit.
+// A coordinator moves money between banks by two-phase commit with presumed abort.
 //
-// A transaction is parked twice under its id. In undecided it waits for the votes of its
-// servers. The callback there is the one place where a transaction is decided, and that it
-// is called exactly once, be it by the last yes, the first no, the deadline or the
-// shutdown, is what makes the decision single. In inFlight it stays until every server
-// needs no further word; its reminders send the decision again to who has not
-// acknowledged it.
+// A transaction is parked in two lists. In undecided it waits for votes; the callback runs exactly once, so there
+// is one decision. In inFlight it waits until every participant has finished, and a reminder resends the decision.
+// Callbacks only enqueue work, so neither list needs an Executor.
 type coordinator struct {
-	log       *decisionLog
-	undecided *waitlist.WaitingList[string]
-	inFlight  *waitlist.WaitingList[string]
-	desks     []*desk // by bank, which is the index and the peer's id
-	probe     probe
-	seq       atomic.Uint64
+	undecided    *waitlist.WaitingList[string]
+	inFlight     *waitlist.WaitingList[string]
+	participants []*participant // indexed by PeerID
+	log          *txlog.Log
+	probe        failpoint.Probe
+	seq          atomic.Uint64
 
-	ctx     context.Context // over when the coordinator stops waiting for servers
+	ctx     context.Context // ends the workers
 	cancel  context.CancelFunc
 	workers sync.WaitGroup
 }
 
-// transaction is one attempt at a transfer.
-type transaction struct {
-	transfer
-	id      string
-	changes map[waitlist.PeerID][]change // of all banks that take part
-	done    func(result)
-	commit  atomic.Bool   // the decision, once it is on disk
-	told    atomic.Uint64 // the bits of the banks that the decision was sent to
-}
-
-// open starts a coordinator over the log in a folder. It looks after what an
-// earlier one left at the servers before it returns; a server that cannot be
-// reached takes part as soon as it can.
-func open(ctx context.Context, folder string, banks []bank, p probe) (*coordinator, error) {
-	log, err := openLog(folder, p)
-	if err != nil {
-		return nil, err
-	}
-	c := &coordinator{
-		log: log,
-		// No Executor: the callbacks run inside the Ack of a voter or a settler, or on
-		// a sweeper's timer, and only put things into queues. The disk is for the log.
+func newCoordinator(log *txlog.Log, p failpoint.Probe) *coordinator {
+	return &coordinator{
+		log: log, probe: p,
 		undecided: waitlist.New[string](waitlist.Options{Name: "undecided", Timeout: voteTimeout}),
-		// Among these may be some that a dead server has still to commit. The locks
-		// that they hold elsewhere should not become ever more: hence the capacity.
-		inFlight: waitlist.New[string](waitlist.Options{Name: "in flight", Timeout: waitlist.Forever, Capacity: maxInFlight}),
-		probe:    p,
+		inFlight:  waitlist.New[string](waitlist.Options{Name: "in flight", Timeout: waitlist.Forever, Capacity: maxInFlight}),
 	}
-	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	for i, b := range banks {
-		c.desks = append(c.desks, newDesk(c, waitlist.PeerID(i), b))
-	}
-	earlier := log.unsettled()
-	if c.recover(ctx, c.lineName()) == nil {
-		for _, id := range earlier { // no server can have them prepared any more
-			log.end(id)
-		}
-	}
-	for _, d := range c.desks {
-		d.start()
-	}
-	return c, nil
 }
 
-// begin starts a transfer and returns. done is called exactly once, on some goroutine
-// of the coordinator, and must not block.
-func (c *coordinator) begin(t transfer, done func(result)) {
-	if err := c.check(t); err != nil {
-		done(result{aborted, reasonBad, err.Error()})
+// A transaction is one attempt at a transfer.
+type transaction struct {
+	bank.Transfer
+	id      string // never reused, or it could collect the votes of an earlier attempt
+	changes map[waitlist.PeerID][]bank.Change
+	done    func(bank.Result)
+	commit  atomic.Bool   // set once the commit record is durable
+	sent    atomic.Uint64 // bit set of the participants that were sent the decision
+}
+
+// begin starts a transfer. done is called exactly once and must not block.
+func (c *coordinator) begin(t bank.Transfer, done func(bank.Result)) {
+	if err := t.Validate(len(c.participants)); err != nil {
+		done(bank.Abort(bank.ReasonBad, err))
 		return
 	}
-	tx := &transaction{
-		transfer: t,
-		// The epoch and the number make every attempt's id new: an id that is
-		// used again could collect votes that were meant for its earlier use.
-		id:      fmt.Sprintf("%s%d-%d", c.prefix(), c.log.epoch, c.seq.Add(1)),
-		changes: t.changes(len(c.desks)),
-		done:    done,
-	}
-	everybody := waitlist.All(slices.Collect(maps.Keys(tx.changes))...)
-	err := c.inFlight.Add(tx.id, everybody, func(out waitlist.Outcome[string]) { c.settled(tx, out) },
-		waitlist.Remind(resendAfter, c.resend(tx)))
-	if err == nil {
-		// Park, then send: a vote may be back before the loop below has ended.
-		err = c.undecided.Add(tx.id, everybody, func(out waitlist.Outcome[string]) { c.decide(tx, out) })
-		if err != nil {
-			c.inFlight.Complete(tx.id, nil)
+	id := fmt.Sprintf("%s%d-%d", c.prefix(), c.log.Epoch, c.seq.Add(1))
+	tx := &transaction{Transfer: t, id: id, changes: t.Changes(len(c.participants)), done: done}
+	all := waitlist.All(slices.Collect(maps.Keys(tx.changes))...)
+	err := c.inFlight.Add(id, all, func(out waitlist.Outcome[string]) {
+		if out.End == waitlist.EndReached && tx.commit.Load() {
+			c.probe.At(failpoint.AllSent)
+			c.log.End(id)
 		}
+	}, waitlist.Remind(minResend, c.resend(tx)))
+	if err == nil {
+		err = c.undecided.Add(id, all, func(out waitlist.Outcome[string]) { c.decide(tx, out) })
+	}
+	if err != nil { // nothing was sent
+		c.inFlight.Complete(id, nil)
+		done(bank.Abort(reasonOf(err, waitlist.Tally{}), err))
+		return
+	}
+	c.probe.At(failpoint.Parked)
+	for peer := range tx.changes {
+		c.participants[peer].votes <- tx // buffered for maxInFlight
+	}
+}
+
+// vote is phase one: it asks a participant to prepare, and records its vote.
+func (c *coordinator) vote(p *participant, lazy *bank.LazyConn, tx *transaction) {
+	if !c.undecided.Has(tx.id) { // already aborted
+		c.inFlight.Ack(tx.id, p.peer)
+		return
+	}
+	conn, err := lazy.Get(c.ctx)
+	if err != nil {
+		// Abort everything that needs this server, until resolve calls PeerUp.
+		c.undecided.PeerDown(p.peer, bank.Classify(err))
+	} else if err = bank.Prepare(c.ctx, conn, tx.id, tx.Transfer, tx.changes[p.peer]); err != nil {
+		c.undecided.Nack(tx.id, p.peer, bank.Classify(err))
 	}
 	if err != nil {
-		// There will be no decision. No server has heard of the transaction.
-		done(result{aborted, reasonOf(err, waitlist.Tally{}), err.Error()})
+		c.inFlight.Ack(tx.id, p.peer) // it needs no decision
 		return
 	}
-	c.probe.at(stepParked)
-	for peer := range tx.changes {
-		c.desks[peer].votes <- tx // has room for all that are in flight
+	c.probe.At(failpoint.Prepared)
+	switch c.undecided.Ack(tx.id, p.peer) {
+	case waitlist.AckCounted:
+		c.probe.At(failpoint.FirstVote)
+	case waitlist.AckUnknown: // aborted meanwhile, without this vote in the tally
+		p.send(tx)
 	}
 }
 
-func (c *coordinator) check(t transfer) error {
-	for _, a := range []account{t.From, t.To} {
-		if a.Bank < 0 || a.Bank >= len(c.desks) {
-			return fmt.Errorf("there is no bank %d", a.Bank)
-		}
-	}
-	switch {
-	case t.Request == "":
-		return errors.New("the request has no name")
-	case t.From == t.To:
-		return errors.New("both accounts are the same")
-	case t.Amount <= 0:
-		return errors.New("the amount is not positive")
-	}
-	return nil
-}
-
-// decide is the callback: the votes are in, or will not be waited for.
+// decide commits if all participants voted yes, and aborts after a no vote, a timeout or a shutdown.
 func (c *coordinator) decide(tx *transaction, out waitlist.Outcome[string]) {
-	why := out.Err
-	if out.End == waitlist.EndReached {
-		c.probe.at(stepAllVoted)
-		if why = c.log.commit(tx.id, func(err error) { c.decided(tx, out, err) }); why == nil {
-			return
-		}
-	} else if out.End == waitlist.EndUnreachable {
-		c.probe.at(stepVotedNo)
+	err := out.Err
+	switch out.End {
+	case waitlist.EndReached:
+		c.probe.At(failpoint.AllVoted)
+		err = c.log.Commit(tx.id, func(err error) { c.logged(tx, out.Tally, err) })
+	case waitlist.EndUnreachable:
+		c.probe.At(failpoint.VotedNo)
 	}
-	c.abort(tx, out, why)
+	if err != nil {
+		c.abort(tx, out.Tally, err)
+	}
 }
 
-// decided is called when the decision to commit is on disk, or is not.
-func (c *coordinator) decided(tx *transaction, out waitlist.Outcome[string], err error) {
+// logged is called with the result of writing the commit record.
+func (c *coordinator) logged(tx *transaction, votes waitlist.Tally, err error) {
 	switch {
-	case errors.Is(err, errNotWritten):
-		c.abort(tx, out, err)
+	case errors.Is(err, txlog.ErrNotWritten):
+		c.abort(tx, votes, err)
 	case err != nil:
-		// Only the disk knows whether it has the decision. The transaction stays in
-		// flight, so that nobody settles it, until a coordinator that can read the
-		// log takes over.
-		tx.done(result{unknown, reasonOther, err.Error()})
+		// In doubt. It stays in flight, out of the resolver's reach, until the next coordinator reads the log.
+		tx.done(bank.Result{Verdict: bank.Unknown, Reason: bank.ReasonOther, Detail: err.Error()})
 	default:
-		c.probe.at(stepDecided)
+		c.probe.At(failpoint.Decided)
 		tx.commit.Store(true)
-		tx.done(result{Verdict: committed})
-		for peer := range out.Tally.Acked() {
-			if tx.told.Load() != 0 {
-				c.probe.at(stepHalfSent)
+		tx.done(bank.Result{Verdict: bank.Committed})
+		for peer := range votes.Acked() {
+			if tx.sent.Load() != 0 {
+				c.probe.At(failpoint.HalfSent)
 			}
-			c.desks[peer].tell(tx)
+			c.participants[peer].send(tx)
 		}
 	}
 }
 
-// abort needs no disk: a transaction that the log does not know is aborted.
-//
-// Only servers that have voted yes are told. One that voted no has nothing, and one
-// that has not voted will find the transaction gone when it wants to vote.
-func (c *coordinator) abort(tx *transaction, out waitlist.Outcome[string], why error) {
-	tx.done(result{aborted, reasonOf(why, out.Tally), why.Error()})
-	for peer := range out.Tally.Acked() {
-		c.desks[peer].tell(tx)
+// abort rolls back the participants that voted yes. Under presumed abort it needs no log record.
+func (c *coordinator) abort(tx *transaction, votes waitlist.Tally, cause error) {
+	tx.done(bank.Abort(reasonOf(cause, votes), cause))
+	for peer := range votes.Acked() {
+		c.participants[peer].send(tx)
 	}
 }
 
-// resendAfter is when a decision is sent again for the first time. The pauses grow.
-const resendAfter, resendAtMost = 50 * time.Millisecond, 500 * time.Millisecond
+// deliver is phase two: one attempt to commit or roll back at a participant.
+func (c *coordinator) deliver(p *participant, lazy *bank.LazyConn, tx *transaction) {
+	commit := tx.commit.Load()
+	if conn, err := lazy.Get(c.ctx); err != nil || bank.Finish(c.ctx, conn, tx.id, commit) != nil {
+		return // the reminder resends
+	}
+	if !commit {
+		c.probe.At(failpoint.RolledBack)
+	}
+	c.inFlight.Ack(tx.id, p.peer)
+}
 
-// resend is the reminder of a transaction in flight.
+// resend returns a reminder that repeats the decision, with backoff, to participants that have not acked it.
 func (c *coordinator) resend(tx *transaction) func(waitlist.Tally) time.Duration {
-	pause := resendAfter
+	backoff := minResend
 	return func(t waitlist.Tally) time.Duration {
 		for peer := range t.Missing() {
-			if tx.told.Load()&(1<<peer) != 0 {
-				c.desks[peer].tell(tx)
+			if tx.sent.Load()&(1<<peer) != 0 {
+				c.participants[peer].send(tx)
 			}
 		}
-		pause = min(2*pause, resendAtMost)
-		return pause
-	}
-}
-
-// settled is called when no server needs further word about a transaction.
-func (c *coordinator) settled(tx *transaction, out waitlist.Outcome[string]) {
-	if out.End == waitlist.EndReached && tx.commit.Load() {
-		c.probe.at(stepAllSent)
-		c.log.end(tx.id)
-	}
-}
-
-// prefix begins the ids of all transactions under this log.
-func (c *coordinator) prefix() string { return fmt.Sprintf("twophase-%s-", c.log.id) }
-
-// close stops the coordinator. Until ctx ends it lets transactions come to their
-// decision and servers learn it. If that is not enough it returns an error: what was
-// undecided has been aborted, and what a server could not be told is settled when a
-// coordinator opens the log again.
-func (c *coordinator) close(ctx context.Context) (waitlist.Stats, error) {
-	_ = c.undecided.Shutdown(ctx) // its error says that some were given back, and so does Stats
-	<-c.undecided.Done()          // the last decision has been taken
-	err := c.inFlight.Shutdown(ctx)
-	c.cancel()
-	c.workers.Wait()
-	<-c.inFlight.Done()
-	if c.log.stop() == nil {
-		// All decisions have been taken, and the log has those to commit. The caller's
-		// patience may be at its end, but this is worth a moment.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
-		defer cancel()
-		_ = c.recover(ctx, "") // what it cannot do is for the next coordinator
-	}
-	c.log.release()
-	return c.undecided.Stats(), err
-}
-
-// reasonOf says in a word why a transaction ended without a commit.
-func reasonOf(err error, t waitlist.Tally) reason {
-	for _, vote := range t.Refused() {
-		if no, ok := vote.(*refusal); ok {
-			return no.reason
-		}
-	}
-	switch {
-	case errors.Is(err, waitlist.ErrUnreachable): // known to be down before it was asked
-		return reasonUnreachable
-	case errors.Is(err, waitlist.ErrTimeout), errors.Is(err, waitlist.ErrFull):
-		return reasonBusy
-	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		return reasonDisk
-	case errors.Is(err, waitlist.ErrClosed), errors.Is(err, errNotWritten):
-		return reasonStopping
-	default:
-		return reasonOther
+		backoff = min(2*backoff, maxResend)
+		return backoff
 	}
 }

@@ -12,18 +12,21 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/examples/twophase/internal/bank"
+	"github.com/waitlist-go/waitlist/examples/twophase/internal/harness"
 )
 
 func TestRetryAtMaxConnectionsIsNotFinal(t *testing.T) {
 	ctx := testContext(t)
-	o := newOffice(t, 1, 100)
-	folder := newFolder(t)
-	c, err := open(ctx, folder, o.banks, nil)
+	w := newWorkload(t, 1, 100)
+	dir := newDir(t)
+	c, err := open(ctx, dir, w.Banks, nil)
 	require.NoError(t, err)
-	paid := transfer{"paid", account{0, 0}, account{1, 0}, 1}
-	require.Equal(t, committed, local{c}.transfer(ctx, paid).Verdict)
+	paid := bank.Transfer{Request: "paid", From: bank.Account{Bank: 0, Number: 0}, To: bank.Account{Bank: 1, Number: 0}, Amount: 1}
+	require.Equal(t, bank.Committed, local{c}.Transfer(ctx, paid).Verdict)
 	stopped(t, c)
-	c, err = open(ctx, folder, o.banks, nil) // its voters have no connections yet
+	c, err = open(ctx, dir, w.Banks, nil) // its voters have no connections yet
 	require.NoError(t, err)
 
 	var held []*pgx.Conn
@@ -33,70 +36,103 @@ func TestRetryAtMaxConnectionsIsNotFinal(t *testing.T) {
 		}
 	}
 	defer release()
-	for _, b := range o.banks {
-		conn, err := dial(ctx, b, "filler")
-		for ; err == nil; conn, err = dial(ctx, b, "filler") {
+	for _, b := range w.Banks {
+		conn, err := bank.Dial(ctx, b, "filler")
+		for ; err == nil; conn, err = bank.Dial(ctx, b, "filler") {
 			held = append(held, conn)
 		}
-		require.Equal(t, "53300", sqlState(err), "too_many_connections")
+		require.Equal(t, "53300", bank.SqlState(err), "too_many_connections")
 	}
-	r := local{c}.transfer(ctx, paid)
-	require.True(t, r.Reason.again(), "%+v", r)
+	r := local{c}.Transfer(ctx, paid)
+	require.True(t, r.Reason.Retryable(), "%+v", r)
 
 	release()
-	require.NoError(t, o.ask(ctx, local{c}, paid))
-	require.Equal(t, reasonDone, o.told["paid"].Reason)
+	require.NoError(t, w.Submit(ctx, local{c}, paid))
+	require.Equal(t, bank.ReasonDone, w.Results["paid"].Reason)
 	stopped(t, c)
-	require.NoError(t, o.audit(ctx))
+	require.NoError(t, w.Audit(ctx))
 }
 
 func TestErrorAboutTheServerIsRetryable(t *testing.T) {
 	for _, code := range []string{"08006", "25006", "25P03", "28000", "40001", "42501", "53100", "55000", "57P01", "58030", "XX000"} {
-		require.True(t, refused(&pgconn.PgError{Code: code}).reason.again(), code)
+		require.True(t, bank.Classify(&pgconn.PgError{Code: code}).Reason.Retryable(), code)
 	}
 }
 
 func TestValueOutOfRangeIsFinal(t *testing.T) {
 	ctx := testContext(t)
-	o := newOffice(t, 1, 100)
-	c, err := open(ctx, newFolder(t), o.banks, nil)
+	w := newWorkload(t, 1, 100)
+	c, err := open(ctx, newDir(t), w.Banks, nil)
 	require.NoError(t, err)
 	defer stopped(t, c)
-	final := func(tr transfer) reason {
-		require.NoError(t, o.ask(ctx, local{c}, tr))
-		return o.told[tr.Request].Reason
+	final := func(tr bank.Transfer) bank.Reason {
+		require.NoError(t, w.Submit(ctx, local{c}, tr))
+		return w.Results[tr.Request].Reason
 	}
 	for _, number := range []int64{1 << 31, -1<<31 - 1, math.MaxInt64, -1} {
-		missing := account{1, int(number)}
-		require.Equal(t, reasonNoAccount, final(transfer{"to", account{0, 0}, missing, 1}), number)
-		require.Equal(t, reasonNoAccount, final(transfer{"from", missing, account{0, 0}, 1}), number)
+		missing := bank.Account{Bank: 1, Number: int(number)}
+		require.Equal(t, bank.ReasonNoAccount, final(bank.Transfer{Request: "to", From: bank.Account{Bank: 0, Number: 0}, To: missing, Amount: 1}), number)
+		require.Equal(t, bank.ReasonNoAccount, final(bank.Transfer{Request: "from", From: missing, To: bank.Account{Bank: 0, Number: 0}, Amount: 1}), number)
 	}
-	require.Equal(t, reasonOther, final(transfer{"nul\x00", account{0, 0}, account{1, 0}, 1}))
+	require.Equal(t, bank.ReasonOther, final(bank.Transfer{Request: "nul\x00", From: bank.Account{Bank: 0, Number: 0}, To: bank.Account{Bank: 1, Number: 0}, Amount: 1}))
 }
 
 // outage is a coordinator whose server stays down.
 type outage struct{}
 
-func (outage) transfer(context.Context, transfer) result {
-	return result{Verdict: aborted, Reason: reasonUnreachable}
+func (outage) Transfer(context.Context, bank.Transfer) bank.Result {
+	return bank.Result{Verdict: bank.Aborted, Reason: bank.ReasonUnreachable}
 }
 
 func TestClientsGiveUpOnADeadServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := &office{banks: make([]bank, 2), accounts: 1}
+		w := &harness.Workload{Banks: make([]bank.Database, 2), Accounts: 1}
 		began := time.Now()
-		require.ErrorContains(t, o.serve(t.Context(), outage{}, 100, 4), string(reasonUnreachable))
-		require.Equal(t, retryLimit, time.Since(began))
+		require.ErrorContains(t, w.Run(t.Context(), outage{}, 100, 4), string(bank.ReasonUnreachable))
+		require.Equal(t, harness.RetryLimit, time.Since(began))
 	})
 }
 
 func TestDeadServerIsNamed(t *testing.T) {
 	ctx := testContext(t)
-	o := newOffice(t, 1, 100)
-	victim := theServers(t).servers[1]
-	require.NoError(t, victim.kill())
-	err := o.ping(ctx)
-	require.NoError(t, victim.start(ctx))
+	w := newWorkload(t, 1, 100)
+	victim := testCluster(t).Servers[1]
+	require.NoError(t, victim.Kill())
+	err := w.Ping(ctx)
+	require.NoError(t, victim.Start(ctx))
 	require.ErrorContains(t, err, "server is down: south")
-	require.NoError(t, o.ping(ctx))
+	require.NoError(t, w.Ping(ctx))
+}
+
+func TestName_OfAnotherPayloadIsRefusedAndNeverDone(t *testing.T) {
+	ctx := testContext(t)
+	w := newWorkload(t, 3, 100)
+	c, err := open(ctx, newDir(t), w.Banks, nil)
+	require.NoError(t, err)
+	defer c.close(ctx)
+	accounts := []bank.Account{{Bank: 0, Number: 0}, {Bank: 0, Number: 1}, {Bank: 1, Number: 0}, {Bank: 1, Number: 1}}
+	for i, name := range []string{"a", "b", "c", "d"} { // each bank is the home of some
+		first := bank.Transfer{Request: name, From: accounts[i], To: accounts[(i+1)%4], Amount: 7}
+		require.NoError(t, w.Submit(ctx, local{c}, first))
+		require.Equal(t, bank.Committed, w.Results[name].Verdict)
+		another := func(other bank.Transfer) {
+			t.Helper()
+			require.Equal(t, bank.ReasonOtherPayload, local{c}.Transfer(ctx, other).Reason, "%+v after %+v", other, first)
+		}
+		for _, from := range accounts {
+			for _, to := range accounts {
+				if from != to && (from != first.From || to != first.To) {
+					another(bank.Transfer{Request: name, From: from, To: to, Amount: 7})
+				}
+			}
+		}
+		another(bank.Transfer{Request: name, From: first.From, To: first.To, Amount: 8})
+		another(bank.Transfer{Request: name, From: bank.Account{Bank: 0, Number: 2}, To: bank.Account{Bank: 1, Number: 2}, Amount: 7})
+		require.Equal(t, bank.ReasonDone, local{c}.Transfer(ctx, first).Reason)
+	}
+	// The name of a transfer that was not made is free.
+	require.Equal(t, bank.ReasonFunds, local{c}.Transfer(ctx, bank.Transfer{Request: "e", From: accounts[0], To: accounts[2], Amount: 1000}).Reason)
+	require.NoError(t, w.Submit(ctx, local{c}, bank.Transfer{Request: "e", From: accounts[0], To: accounts[2], Amount: 1}))
+	nothingIsParked(t, stopped(t, c))
+	require.NoError(t, w.Audit(ctx))
 }

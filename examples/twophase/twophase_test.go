@@ -19,14 +19,18 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/examples/twophase/internal/bank"
+	"github.com/waitlist-go/waitlist/examples/twophase/internal/failpoint"
+	"github.com/waitlist-go/waitlist/examples/twophase/internal/harness"
+	"github.com/waitlist-go/waitlist/examples/twophase/internal/postgres"
 )
 
 // The tests run this very program as the coordinator that they kill.
 func TestMain(m *testing.M) {
-	if isCoordinator() {
+	if harness.IsCoordinator() {
 		os.Exit(runCoordinator(os.Stdin, os.Stdout))
 	}
-	if os.Getenv(roleVariable) == "show" {
+	if os.Getenv(harness.RoleVariable) == "show" {
 		os.Args = os.Args[:1]
 		main()
 		return
@@ -37,7 +41,7 @@ func TestMain(m *testing.M) {
 	}
 	code := m.Run()
 	if c, err := servers(); err == nil {
-		c.stop()
+		c.Stop()
 	}
 	os.Exit(code)
 }
@@ -45,15 +49,15 @@ func TestMain(m *testing.M) {
 // servers are shared by the tests, each of which has schemas of its own. They run with
 // fsync off: here processes are killed, not machines, and what a killed process
 // has written is safe in the operating system's cache.
-var servers = sync.OnceValues(func() (*cluster, error) {
+var servers = sync.OnceValues(func() (*postgres.Cluster, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	return startCluster(ctx, "north", "south")
+	return postgres.StartCluster(ctx, "north", "south")
 })
 
-func theServers(t *testing.T) *cluster {
+func testCluster(t *testing.T) *postgres.Cluster {
 	c, err := servers()
-	if errors.Is(err, errNoPostgres) {
+	if errors.Is(err, postgres.ErrNoPostgres) {
 		if ci, _ := strconv.ParseBool(os.Getenv("CI")); !ci {
 			t.Skip(err)
 		}
@@ -73,45 +77,45 @@ var names atomic.Int64
 // freshName does for a schema and a file, also when the tests run more than once.
 func freshName() string { return fmt.Sprint("test_", names.Add(1)) }
 
-func newOffice(t *testing.T, accounts int, balance int64) *office {
+func newWorkload(t *testing.T, accounts int, balance int64) *harness.Workload {
 	ctx := testContext(t)
-	o, err := openOffice(ctx, theServers(t), freshName(), accounts, balance)
+	w, err := harness.OpenWorkload(ctx, testCluster(t), freshName(), accounts, balance)
 	require.NoError(t, err)
 	// What a failed test has left prepared is not to be found by this one.
-	left, err := o.leftPrepared(ctx)
+	left, err := w.LeftPrepared(ctx)
 	require.NoError(t, err)
 	for i, ids := range left {
 		for _, id := range ids {
-			require.NoError(t, visit(ctx, o.banks[i], func(conn *pgx.Conn) error { return settle(ctx, conn, id, false) }))
+			require.NoError(t, bank.WithConn(ctx, w.Banks[i], func(conn *pgx.Conn) error { return bank.Finish(ctx, conn, id, false) }))
 		}
 	}
-	return o
+	return w
 }
 
-// newFolder is a folder for a log. Unlike t.TempDir it goes also when the test is killed.
-func newFolder(t *testing.T) string {
-	folder := filepath.Join(theServers(t).scratch.Path, freshName())
-	require.NoError(t, os.Mkdir(folder, 0o700))
-	return folder
+// newDir is a folder for a log. Unlike t.TempDir it goes also when the test is killed.
+func newDir(t *testing.T) string {
+	dir := filepath.Join(testCluster(t).Scratch.Path, freshName())
+	require.NoError(t, os.Mkdir(dir, 0o700))
+	return dir
 }
 
-func newKeeper(t *testing.T, o *office, crashes ...crashAt) *keeper {
-	k := &keeper{job: job{Folder: newFolder(t), Banks: o.banks}, crashes: crashes}
-	t.Cleanup(k.kill)
-	return k
+func newSupervisor(t *testing.T, w *harness.Workload, crashes ...failpoint.CrashAt) *harness.Supervisor {
+	sup := &harness.Supervisor{Config: harness.Config{Dir: newDir(t), Banks: w.Banks}, Crashes: crashes}
+	t.Cleanup(sup.Kill)
+	return sup
 }
 
 // local is a coordinator in the test's own process, where the test sees inside.
 type local struct{ *coordinator }
 
-func (l local) transfer(ctx context.Context, t transfer) result {
-	answer := make(chan result, 1) // has room for the only answer
-	l.begin(t, func(r result) { answer <- r })
+func (l local) Transfer(ctx context.Context, t bank.Transfer) bank.Result {
+	answer := make(chan bank.Result, 1) // has room for the only answer
+	l.begin(t, func(r bank.Result) { answer <- r })
 	select {
 	case r := <-answer:
 		return r
 	case <-ctx.Done():
-		return result{unknown, reasonOther, ctx.Err().Error()}
+		return bank.Result{Verdict: bank.Unknown, Reason: bank.ReasonOther, Detail: ctx.Err().Error()}
 	}
 }
 
@@ -141,65 +145,69 @@ const (
 
 // Half of the 2,000 transfers go through coordinators that are killed, half through one
 // whose servers are.
-var transfersPerCrash = testTransfers/2/len(steps) + 1
+var transfersPerCrash = testTransfers/2/len(failpoint.Steps) + 1
 
 // crashAfter is how often a step is taken before the crash, so that it comes in the
 // middle of the traffic.
 const crashAfter = 5
 
 func TestNoCrashOfTheCoordinatorLosesOrMakesMoney(t *testing.T) {
-	for _, s := range steps {
+	for _, s := range failpoint.Steps {
 		t.Run(string(s), func(t *testing.T) {
 			ctx := testContext(t)
-			o := newOffice(t, testAccounts, openingBalance)
-			crashes := []crashAt{{s, crashAfter}}
-			if s == stepRecovering {
+			w := newWorkload(t, testAccounts, harness.OpeningBalance)
+			crashes := []failpoint.CrashAt{{Step: s, After: crashAfter}}
+			if s == failpoint.Recovering {
 				// There has to be something to recover. Then the recovery is cut
 				// short, and another completes it.
-				crashes = []crashAt{{stepDecided, crashAfter}, {stepRecovering, 1}}
+				crashes = []failpoint.CrashAt{{Step: failpoint.Decided, After: crashAfter}, {Step: failpoint.Recovering, After: 1}}
 			}
-			k := newKeeper(t, o, crashes...)
+			sup := newSupervisor(t, w, crashes...)
 			deaths := 0
-			k.died = func(crashAt, error) { deaths++ }
-			require.NoError(t, o.serve(ctx, k, transfersPerCrash, testClients))
-			stats, err := k.stop()
+			sup.OnExit = func(failpoint.CrashAt, error) { deaths++ }
+			require.NoError(t, w.Run(ctx, sup, transfersPerCrash, testClients))
+			stats, err := sup.Stop()
 			require.NoError(t, err)
 			nothingIsParked(t, stats)
 			require.Equal(t, len(crashes), deaths, "times that a coordinator has died")
-			require.NoError(t, o.audit(ctx))
+			require.NoError(t, w.Audit(ctx))
 		})
 	}
 }
 
 func TestNoCrashOfAServerLosesOrMakesMoney(t *testing.T) {
-	for i, s := range steps {
+	for i, s := range failpoint.Steps {
 		t.Run(string(s), func(t *testing.T) {
 			ctx := testContext(t)
-			crash := crashAt{s, crashAfter}
-			o := newOffice(t, testAccounts, openingBalance)
-			folder := newFolder(t)
-			first := transfer{"first", account{0, 0}, account{1, 0}, 1}
-			if s == stepRecovering {
+			crash := failpoint.CrashAt{Step: s, After: crashAfter}
+			w := newWorkload(t, testAccounts, harness.OpeningBalance)
+			dir := newDir(t)
+			first := bank.Transfer{Request: "first", From: bank.Account{Bank: 0, Number: 0}, To: bank.Account{Bank: 1, Number: 0}, Amount: 1}
+			if s == failpoint.Recovering {
 				// A coordinator dies first, so that there is something to recover.
 				crash.After = 1
-				k := &keeper{job: job{Folder: folder, Banks: o.banks}, crashes: []crashAt{{stepDecided, 1}}}
-				require.Equal(t, unknown, k.transfer(ctx, first).Verdict)
-				k.kill()
+				sup := &harness.Supervisor{Config: harness.Config{Dir: dir, Banks: w.Banks}, Crashes: []failpoint.CrashAt{{Step: failpoint.Decided, After: 1}}}
+				require.Equal(t, bank.Unknown, sup.Transfer(ctx, first).Verdict)
+				sup.Kill()
 			}
 
-			victim := theServers(t).servers[i%2]
+			victim := testCluster(t).Servers[i%2]
 			killed, restarted := make(chan struct{}), make(chan error, 1)
+			noticed, notice := context.WithCancel(ctx)
+			defer notice()
 			kill := func() {
 				close(killed)
-				err := victim.kill()
+				err := victim.Kill()
 				go func() {
-					time.Sleep(100 * time.Millisecond) // for some to find it dead
-					restarted <- errors.Join(err, victim.start(ctx))
+					<-noticed.Done()
+					restarted <- errors.Join(err, victim.Start(ctx))
 				}()
 			}
-			c, err := open(ctx, folder, o.banks, crash.probe(kill))
+			c, err := open(ctx, dir, w.Banks, crash.Probe(kill))
 			require.NoError(t, err)
-			serveErr := errors.Join(o.ask(ctx, local{c}, first), o.serve(ctx, local{c}, transfersPerCrash, testClients))
+			svc := outageWatcher{local{c}, notice}
+			serveErr := errors.Join(w.Submit(ctx, svc, first), w.Run(ctx, svc, transfersPerCrash, testClients))
+			notice() // in case no client needed the dead server
 			stats := stopped(t, c)
 			select {
 			case <-killed:
@@ -209,125 +217,180 @@ func TestNoCrashOfAServerLosesOrMakesMoney(t *testing.T) {
 				t.Fatal("the traffic did not get to the step")
 			}
 			nothingIsParked(t, stats)
-			require.NoError(t, o.audit(ctx))
+			require.NoError(t, w.Audit(ctx))
 		})
 	}
 }
 
 func TestANoVoteAbortsAtOnce(t *testing.T) {
 	ctx := testContext(t)
-	o := newOffice(t, 2, 100)
+	w := newWorkload(t, 2, 100)
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent()) // a coordinator takes its goroutines with it
-	c, err := open(ctx, newFolder(t), o.banks, nil)
+	c, err := open(ctx, newDir(t), w.Banks, nil)
 	require.NoError(t, err)
 	defer c.close(ctx)
 
 	// Somebody else holds the receiving account, so that the receiving server cannot
 	// vote before its lock timeout.
-	require.NoError(t, visit(ctx, o.banks[1], func(holder *pgx.Conn) error {
-		_, err := run(ctx, holder, "begin; update accounts set balance = balance where number = 0")
+	require.NoError(t, bank.WithConn(ctx, w.Banks[1], func(holder *pgx.Conn) error {
+		_, err := bank.Execute(ctx, holder, "begin; update accounts set balance = balance where number = 0")
 		require.NoError(t, err)
 
 		// Once is enough: had the abort to wait for that vote, it never would be so
 		// quick, while on a busy machine much else can make it slow.
 		quick := false
 		for i := range 20 {
-			overdraft := transfer{fmt.Sprint(tooMuch, i), account{0, 0}, account{1, 0}, 101}
+			overdraft := bank.Transfer{Request: fmt.Sprint(harness.TooMuch, i), From: bank.Account{Bank: 0, Number: 0}, To: bank.Account{Bank: 1, Number: 0}, Amount: 101}
 			began := time.Now()
-			r := local{c}.transfer(ctx, overdraft)
-			if quick = r.Reason == reasonFunds && time.Since(began) < lockTimeout; quick {
+			r := local{c}.Transfer(ctx, overdraft)
+			if quick = r.Reason == bank.ReasonFunds && time.Since(began) < bank.LockTimeout; quick {
 				break
 			}
 		}
 		require.True(t, quick, "no abort came before the other server could vote")
 
-		r := local{c}.transfer(ctx, transfer{"held-up", account{0, 1}, account{1, 0}, 1})
-		require.Equal(t, reasonBusy, r.Reason)
+		r := local{c}.Transfer(ctx, bank.Transfer{Request: "held-up", From: bank.Account{Bank: 0, Number: 1}, To: bank.Account{Bank: 1, Number: 0}, Amount: 1})
+		require.Equal(t, bank.ReasonBusy, r.Reason)
 		return nil
 	}))
-	final := func(ask transfer) result {
-		require.NoError(t, o.ask(ctx, local{c}, ask))
-		return o.told[ask.Request]
+	final := func(ask bank.Transfer) bank.Result {
+		require.NoError(t, w.Submit(ctx, local{c}, ask))
+		return w.Results[ask.Request]
 	}
-	require.Equal(t, reasonNoAccount, final(transfer{"nowhere", account{0, 0}, account{1, 2}, 1}).Reason)
-	require.Equal(t, reasonBad, final(transfer{"nothing", account{0, 0}, account{1, 0}, 0}).Reason)
-	delete(o.told, "nowhere")
-	delete(o.told, "nothing")
-	all := transfer{"all", account{0, 0}, account{1, 0}, 100}
-	require.Equal(t, committed, final(all).Verdict)
-	require.Equal(t, reasonDone, final(all).Reason, "a request that is repeated must not be made twice")
-	require.Equal(t, committed, final(transfer{"within", account{1, 1}, account{1, 0}, 100}).Verdict)
+	require.Equal(t, bank.ReasonNoAccount, final(bank.Transfer{Request: "nowhere", From: bank.Account{Bank: 0, Number: 0}, To: bank.Account{Bank: 1, Number: 2}, Amount: 1}).Reason)
+	require.Equal(t, bank.ReasonBad, final(bank.Transfer{Request: "nothing", From: bank.Account{Bank: 0, Number: 0}, To: bank.Account{Bank: 1, Number: 0}, Amount: 0}).Reason)
+	delete(w.Results, "nowhere")
+	delete(w.Results, "nothing")
+	all := bank.Transfer{Request: "all", From: bank.Account{Bank: 0, Number: 0}, To: bank.Account{Bank: 1, Number: 0}, Amount: 100}
+	require.Equal(t, bank.Committed, final(all).Verdict)
+	require.Equal(t, bank.ReasonDone, final(all).Reason, "a request that is repeated must not be made twice")
+	require.Equal(t, bank.Committed, final(bank.Transfer{Request: "within", From: bank.Account{Bank: 1, Number: 1}, To: bank.Account{Bank: 1, Number: 0}, Amount: 100}).Verdict)
 	nothingIsParked(t, stopped(t, c))
-	require.NoError(t, o.audit(ctx))
+	require.NoError(t, w.Audit(ctx))
 }
 
 func TestDeadServerAbortsWhatWaitsForIt(t *testing.T) {
 	ctx := testContext(t)
-	o := newOffice(t, 50, openingBalance)
-	c, err := open(ctx, newFolder(t), o.banks, nil)
+	w := newWorkload(t, 50, harness.OpeningBalance)
+	c, err := open(ctx, newDir(t), w.Banks, nil)
 	require.NoError(t, err)
-	victim := theServers(t).servers[1]
-	require.NoError(t, victim.kill())
-	defer victim.start(context.WithoutCancel(ctx)) // for the tests that follow, if this one fails
+	victim := testCluster(t).Servers[1]
+	require.NoError(t, victim.Kill())
+	defer victim.Start(context.WithoutCancel(ctx)) // for the tests that follow, if this one fails
 
 	began := time.Now()
-	answers := make(chan result, 50)
+	answers := make(chan bank.Result, 50)
 	for i := range cap(answers) {
-		c.begin(transfer{fmt.Sprint("r", i), account{0, i}, account{1, i}, 1}, func(r result) { answers <- r })
+		c.begin(bank.Transfer{Request: fmt.Sprint("r", i), From: bank.Account{Bank: 0, Number: i}, To: bank.Account{Bank: 1, Number: i}, Amount: 1}, func(r bank.Result) { answers <- r })
 	}
 	for range cap(answers) {
 		r := <-answers
-		require.Equal(t, reasonUnreachable, r.Reason, "%+v", r)
+		require.Equal(t, bank.ReasonUnreachable, r.Reason, "%+v", r)
 	}
 	require.Less(t, time.Since(began), voteTimeout, "they waited for a vote that could not come")
 
-	require.NoError(t, victim.start(ctx))
-	require.NoError(t, o.serve(ctx, local{c}, 20, 4))
+	require.NoError(t, victim.Start(ctx))
+	require.NoError(t, w.Run(ctx, local{c}, 20, 4))
 	nothingIsParked(t, stopped(t, c))
-	require.NoError(t, o.audit(ctx))
+	require.NoError(t, w.Audit(ctx))
 }
 
 // A vote can get lost after the server has prepared. Nobody knows of that
 // transaction then, except the server.
 func TestForgottenTransactionIsRolledBack(t *testing.T) {
 	ctx := testContext(t)
-	o := newOffice(t, 1, 100)
-	c, err := open(ctx, newFolder(t), o.banks, nil)
+	w := newWorkload(t, 1, 100)
+	c, err := open(ctx, newDir(t), w.Banks, nil)
 	require.NoError(t, err)
-	forget := func(id string) {
-		require.NoError(t, visit(ctx, o.banks[0], func(conn *pgx.Conn) error {
-			return prepare(ctx, conn, id, transfer{Request: id}, []change{{0, -1}})
+	forget := func(id string, changes ...bank.Change) {
+		require.NoError(t, bank.WithConn(ctx, w.Banks[0], func(conn *pgx.Conn) error {
+			return bank.Prepare(ctx, conn, id, bank.Transfer{Request: id}, changes)
 		}))
 	}
 	left := func() []string {
-		ids, err := o.leftPrepared(ctx)
+		ids, err := w.LeftPrepared(ctx)
 		require.NoError(t, err)
 		return ids[0]
 	}
 	foreign := "twophase-another-1-1" // under another log, which may know of a commit
-	forget(c.prefix() + "1-1000")
+	forget(c.prefix()+"1-1000", bank.Change{Account: 0, Delta: -1})
 	require.Eventually(t, func() bool { return len(left()) == 0 }, 5*time.Second, 20*time.Millisecond)
-	forget(foreign)
-	time.Sleep(2 * resolveEvery)
+	forget(foreign, bank.Change{Account: 0, Delta: -1})
+	forget(c.prefix() + "1-1001") // once this is gone, the resolver has passed over foreign
+	require.Eventually(t, func() bool { return len(left()) <= 1 }, 5*time.Second, 20*time.Millisecond)
 	nothingIsParked(t, stopped(t, c))
 	require.Equal(t, []string{foreign}, left(), "another coordinator's transaction was decided")
-	require.NoError(t, visit(ctx, o.banks[0], func(conn *pgx.Conn) error { return settle(ctx, conn, foreign, false) }))
-	require.NoError(t, o.audit(ctx))
+	require.NoError(t, bank.WithConn(ctx, w.Banks[0], func(conn *pgx.Conn) error { return bank.Finish(ctx, conn, foreign, false) }))
+	require.NoError(t, w.Audit(ctx))
 }
 
 func TestTwoCoordinatorsCannotShareALog(t *testing.T) {
 	ctx := testContext(t)
-	o := newOffice(t, 2, 100)
-	k := newKeeper(t, o)
-	_, err := k.current(ctx)
+	w := newWorkload(t, 2, 100)
+	sup := newSupervisor(t, w)
+	_, err := sup.Current(ctx)
 	require.NoError(t, err)
-	_, err = startCoordinator(ctx, k.job)
+	_, err = harness.StartCoordinator(ctx, sup.Config)
 	require.ErrorContains(t, err, "another coordinator has the log")
-	_, err = k.stop()
+	_, err = sup.Stop()
 	require.NoError(t, err)
 }
 
-func TestShowRuns(t *testing.T) {
-	theServers(t) // or skip
-	require.NoError(t, show(testContext(t), 150))
+func TestScenarioRuns(t *testing.T) {
+	testCluster(t) // or skip
+	require.NoError(t, harness.Scenario(testContext(t), 150))
+}
+
+// When the disk fails nobody can tell whether the decision is on it.
+func TestFailingLogLeavesTheTransactionToTheNextCoordinator(t *testing.T) {
+	ctx := testContext(t)
+	w := newWorkload(t, 1, 100)
+	dir := newDir(t)
+	c, err := open(ctx, dir, w.Banks, nil)
+	require.NoError(t, err)
+	// A pipe takes what is written, and cannot be forced to any disk.
+	end, pipe, err := os.Pipe()
+	require.NoError(t, err)
+	defer end.Close()
+	c.log.File.Close()
+	c.log.File = pipe
+	ask := bank.Transfer{Request: "r", From: bank.Account{Bank: 0, Number: 0}, To: bank.Account{Bank: 1, Number: 0}, Amount: 1}
+	r := local{c}.Transfer(ctx, ask)
+	require.Equal(t, bank.Unknown, r.Verdict)
+	r = local{c}.Transfer(ctx, bank.Transfer{Request: "other", From: bank.Account{Bank: 1, Number: 0}, To: bank.Account{Bank: 0, Number: 0}, Amount: 1})
+	require.True(t, r.Reason.Retryable(), "%+v", r)
+
+	soon, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+	defer cancel()
+	stats, err := c.close(soon)
+	require.Error(t, err)
+	nothingIsParked(t, stats)
+	left, err := w.LeftPrepared(ctx)
+	require.NoError(t, err)
+	require.Len(t, left[0], 1)
+	require.Equal(t, left[0], left[1])
+
+	c, err = open(ctx, dir, w.Banks, nil)
+	require.NoError(t, err)
+	left, err = w.LeftPrepared(ctx)
+	require.NoError(t, err)
+	require.Equal(t, [][]string{{}, {}}, left)
+	require.NoError(t, w.Submit(ctx, local{c}, ask))
+	require.Equal(t, bank.Committed, w.Results["r"].Verdict, "rolled back before, since nothing was written")
+	nothingIsParked(t, stopped(t, c))
+	require.NoError(t, w.Audit(ctx))
+}
+
+// outageWatcher calls notify whenever a client finds a server unreachable.
+type outageWatcher struct {
+	local
+	notify func()
+}
+
+func (w outageWatcher) Transfer(ctx context.Context, t bank.Transfer) bank.Result {
+	r := w.local.Transfer(ctx, t)
+	if r.Reason == bank.ReasonUnreachable {
+		w.notify()
+	}
+	return r
 }

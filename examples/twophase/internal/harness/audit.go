@@ -1,6 +1,6 @@
 //go:build unix
 
-package main
+package harness
 
 import (
 	"context"
@@ -8,14 +8,16 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/waitlist-go/waitlist/examples/twophase/internal/bank"
 )
 
-// leftPrepared lists, for each bank, the transactions that are prepared there.
-func (o *office) leftPrepared(ctx context.Context) ([][]string, error) {
-	left := make([][]string, len(o.banks))
-	for i, b := range o.banks {
-		err := visit(ctx, b, func(conn *pgx.Conn) (err error) {
-			left[i], err = prepared(ctx, conn, "")
+// LeftPrepared lists, for each bank, the transactions that are prepared there.
+func (w *Workload) LeftPrepared(ctx context.Context) ([][]string, error) {
+	left := make([][]string, len(w.Banks))
+	for i, b := range w.Banks {
+		err := bank.WithConn(ctx, b, func(conn *pgx.Conn) (err error) {
+			left[i], err = bank.ListPrepared(ctx, conn, "")
 			return err
 		})
 		if err != nil {
@@ -25,25 +27,25 @@ func (o *office) leftPrepared(ctx context.Context) ([][]string, error) {
 	return left, nil
 }
 
-// audit compares what the banks hold with what the clients were told. It is for a
-// moment in which nothing is under way: two servers cannot be read at one instant.
-func (o *office) audit(ctx context.Context) error {
-	left, err := o.leftPrepared(ctx)
+// Audit compares the banks with the clients' results. Nothing may be in flight, as there is no snapshot across
+// servers.
+func (w *Workload) Audit(ctx context.Context) error {
+	left, err := w.LeftPrepared(ctx)
 	if err != nil {
 		return err
 	}
 	var sum int64
 	moved := map[string][]int64{} // by request
-	for i, b := range o.banks {
+	for i, b := range w.Banks {
 		if len(left[i]) > 0 {
 			return fmt.Errorf("%s still has %v prepared", b.Name, left[i])
 		}
-		err := visit(ctx, b, func(conn *pgx.Conn) error {
+		err := bank.WithConn(ctx, b, func(conn *pgx.Conn) error {
 			var here int64
 			var wrong int
 			err := conn.QueryRow(ctx, `select sum(balance), count(*) filter (where balance <> $1 +
 				(select coalesce(sum(delta), 0) from entries where account = number)) from accounts`,
-				o.balance).Scan(&here, &wrong)
+				w.balance).Scan(&here, &wrong)
 			if err != nil {
 				return err
 			}
@@ -67,16 +69,16 @@ func (o *office) audit(ctx context.Context) error {
 			return err
 		}
 	}
-	if sum != o.total() {
-		return fmt.Errorf("all balances add up to %d, not to %d", sum, o.total())
+	if sum != w.total() {
+		return fmt.Errorf("all balances add up to %d, not to %d", sum, w.total())
 	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return compare(moved, o.told)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return compare(moved, w.Results)
 }
 
-// compare holds what was moved against what the clients were told.
-func compare(moved map[string][]int64, told map[string]result) error {
+// compare checks the ledger entries against the clients' results.
+func compare(moved map[string][]int64, told map[string]bank.Result) error {
 	for request, deltas := range moved {
 		if len(deltas) != 2 || deltas[0]+deltas[1] != 0 {
 			return fmt.Errorf("%s was made in part: %v", request, deltas)
@@ -87,8 +89,8 @@ func compare(moved map[string][]int64, told map[string]result) error {
 	}
 	for request, r := range told {
 		made := moved[request] != nil
-		told := r.Verdict == committed || r.Reason == reasonDone
-		if made != told || made && strings.HasPrefix(request, tooMuch) || !made && r.Reason != reasonFunds {
+		told := r.Verdict == bank.Committed || r.Reason == bank.ReasonDone
+		if made != told || made && strings.HasPrefix(request, TooMuch) || !made && r.Reason != bank.ReasonFunds {
 			return fmt.Errorf("%s: made is %v, and the client was told %+v", request, made, r)
 		}
 	}

@@ -15,58 +15,64 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/examples/twophase/internal/bank"
+	"github.com/waitlist-go/waitlist/examples/twophase/internal/failpoint"
+	"github.com/waitlist-go/waitlist/examples/twophase/internal/harness"
+	"github.com/waitlist-go/waitlist/examples/twophase/internal/postgres"
+	"github.com/waitlist-go/waitlist/examples/twophase/internal/txlog"
 )
 
-func TestFullDisk_IsSaidAndNothingIsInDoubt(t *testing.T) {
+func TestFullDisk_IsReportedAndNothingIsInDoubt(t *testing.T) {
 	ctx := testContext(t)
-	o := newOffice(t, 1, 100)
-	folder := newFolder(t)
-	c, err := open(ctx, folder, o.banks, nil)
+	w := newWorkload(t, 1, 100)
+	dir := newDir(t)
+	c, err := open(ctx, dir, w.Banks, nil)
 	require.NoError(t, err)
-	c.log.file.Close()
-	c.log.file, err = os.OpenFile("/dev/full", os.O_WRONLY, 0)
+	c.log.File.Close()
+	c.log.File, err = os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	require.NoError(t, err)
 	for i := range 2 { // the one that finds out, and one that comes later
-		r := local{c}.transfer(ctx, transfer{fmt.Sprint("r", i), account{0, 0}, account{1, 0}, 1})
-		require.Equal(t, aborted, r.Verdict, "%+v", r)
-		require.Equal(t, reasonDisk, r.Reason, "%+v", r)
+		r := local{c}.Transfer(ctx, bank.Transfer{Request: fmt.Sprint("r", i), From: bank.Account{Bank: 0, Number: 0}, To: bank.Account{Bank: 1, Number: 0}, Amount: 1})
+		require.Equal(t, bank.Aborted, r.Verdict, "%+v", r)
+		require.Equal(t, bank.ReasonDisk, r.Reason, "%+v", r)
 		require.Contains(t, r.Detail, "no space left on device")
 	}
-	<-c.log.failed
+	<-c.log.Failed
 	nothingIsParked(t, stopped(t, c))
-	require.NoError(t, o.audit(ctx))
+	require.NoError(t, w.Audit(ctx))
 }
 
 // TestFullDisk_ALogThatHasFilledItIsShortened: nearly all of it is about transactions
 // that have ended.
 func TestFullDisk_ALogThatHasFilledItIsShortened(t *testing.T) {
-	folder := t.TempDir()
-	if err := syscall.Mount("tmpfs", folder, "tmpfs", 0, "size=64k"); err != nil {
+	dir := t.TempDir()
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=64k"); err != nil {
 		t.Skip("no small disk: ", err)
 	}
-	defer syscall.Unmount(folder, syscall.MNT_DETACH) // also with a log still open
+	defer syscall.Unmount(dir, syscall.MNT_DETACH) // also with a log still open
 	var decided []string
 	for life := range 3 {
-		l, err := openLog(folder, nil)
+		l, err := txlog.Open(dir, nil)
 		require.NoError(t, err, "after %d decisions", len(decided))
 		if life > 0 {
 			last := decided[len(decided)-1]
-			require.Equal(t, []string{last}, l.unsettled())
-			l.end(last)
+			require.Equal(t, []string{last}, l.Unsettled())
+			l.End(last)
 		}
 		for {
 			id := fmt.Sprint("transaction-", len(decided))
 			result := make(chan error, 1)
-			require.NoError(t, l.commit(id, func(err error) { result <- err }))
+			require.NoError(t, l.Commit(id, func(err error) { result <- err }))
 			if err = <-result; err != nil {
 				break
 			}
 			decided = append(decided, id)
-			l.end(id) // is written with the next decision
+			l.End(id) // is written with the next decision
 		}
 		require.ErrorIs(t, err, syscall.ENOSPC)
 		require.Greater(t, len(decided), 500*(life+1), "it was shortened")
-		l.release()
+		l.Release()
 	}
 }
 
@@ -75,44 +81,44 @@ func TestFullDisk_TheCoordinatorLeavesAndIsReplaced(t *testing.T) {
 		t.Skip("only root can mount a small disk")
 	}
 	ctx := testContext(t)
-	o := newOffice(t, 20, openingBalance)
-	folder := newFolder(t)
-	if err := syscall.Mount("tmpfs", folder, "tmpfs", 0, "size=64k"); err != nil {
+	w := newWorkload(t, 20, harness.OpeningBalance)
+	dir := newDir(t)
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=64k"); err != nil {
 		t.Skip("no small disk: ", err)
 	}
-	defer syscall.Unmount(folder, 0)
-	filler := filepath.Join(folder, "filler")
-	k := &keeper{job: job{Folder: folder, Banks: o.banks}}
-	defer k.kill()
+	defer syscall.Unmount(dir, 0)
+	filler := filepath.Join(dir, "filler")
+	sup := &harness.Supervisor{Config: harness.Config{Dir: dir, Banks: w.Banks}}
+	defer sup.Kill()
 	var full []string
-	k.died = func(_ crashAt, err error) {
+	sup.OnExit = func(_ failpoint.CrashAt, err error) {
 		full = append(full, err.Error())
 		if len(full) == 3 { // each replacement has a page, and no more until there is room
 			require.NoError(t, os.Remove(filler))
 		}
 	}
-	_, err := k.current(ctx)
+	_, err := sup.Current(ctx)
 	require.NoError(t, err)
 	require.ErrorIs(t, os.WriteFile(filler, make([]byte, 1<<20), 0o600), syscall.ENOSPC)
-	require.NoError(t, o.serve(ctx, k, 500, testClients)) // enough decisions to fill a page
-	_, err = k.stop()
+	require.NoError(t, w.Run(ctx, sup, 500, testClients)) // enough decisions to fill a page
+	_, err = sup.Stop()
 	require.NoError(t, err)
 	require.Len(t, full, 3, "%q", full)
 	for _, why := range full {
 		require.Contains(t, why, "the disk of the decision log is full")
 	}
-	require.NoError(t, o.audit(ctx))
+	require.NoError(t, w.Audit(ctx))
 }
 
-func TestPrivateTMPDIR_OfRootGetsASentence(t *testing.T) {
+func TestPrivateTMPDIR_OfRootIsExplained(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("servers run as somebody else only for root")
 	}
-	theServers(t)
+	testCluster(t)
 	private := t.TempDir()
 	require.NoError(t, os.Chmod(private, 0o700))
 	t.Setenv("TMPDIR", private)
-	_, err := startCluster(testContext(t), "north")
+	_, err := postgres.StartCluster(testContext(t), "north")
 	require.ErrorContains(t, err, "set TMPDIR to a folder that everybody may enter")
 	left, err := os.ReadDir(private)
 	require.NoError(t, err)
@@ -126,26 +132,31 @@ func sharedMemory() []string {
 }
 
 func TestKilledAnywhere_NothingStaysInFoldersAndSharedMemory(t *testing.T) {
-	theServers(t) // or skip
+	testCluster(t) // or skip
 	before := sharedMemory()
-	folder, err := os.MkdirTemp("", "twophase-killed-")
+	dir, err := os.MkdirTemp("", "twophase-killed-")
 	require.NoError(t, err)
-	defer os.RemoveAll(folder)
-	require.NoError(t, os.Chmod(folder, 0o755)) // the servers' owner may enter it, and remove nothing in it
+	defer os.RemoveAll(dir)
+	require.NoError(t, os.Chmod(dir, 0o755)) // the servers' owner may enter it, and remove nothing in it
 	self, err := os.Executable()
 	require.NoError(t, err)
+	// These appear when initdb starts, while it runs, when a server starts, and when the coordinator does.
+	milestones := []string{"north.initdb", "north/global/pg_control", "north.log", "coordinator/decisions"}
 	for i, s := range []syscall.Signal{syscall.SIGKILL, syscall.SIGINT, syscall.SIGTERM, syscall.SIGKILL} {
 		var out bytes.Buffer
 		cmd := exec.CommandContext(context.WithoutCancel(t.Context()), self)
-		cmd.Env = append(os.Environ(), "TMPDIR="+folder, roleVariable+"=show")
+		cmd.Env = append(os.Environ(), "TMPDIR="+dir, harness.RoleVariable+"=show")
 		cmd.Stdout, cmd.Stderr = &out, &out
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		require.NoError(t, cmd.Start())
-		time.Sleep(time.Duration(i+1) * 250 * time.Millisecond) // the first second is initdb's
-		require.NoError(t, syscall.Kill(-cmd.Process.Pid, s))   // as a terminal does, to all of the group
+		require.Eventually(t, func() bool {
+			found, _ := filepath.Glob(filepath.Join(dir, "*", milestones[i]))
+			return len(found) > 0
+		}, time.Minute, time.Millisecond)
+		require.NoError(t, syscall.Kill(-cmd.Process.Pid, s)) // as a terminal does, to all of the group
 		_ = cmd.Wait()
 		require.Eventually(t, func() bool {
-			left, err := os.ReadDir(folder)
+			left, err := os.ReadDir(dir)
 			more := slices.DeleteFunc(sharedMemory(), func(name string) bool { return slices.Contains(before, name) })
 			return err == nil && len(left) == 0 && len(more) == 0
 		}, 20*time.Second, 50*time.Millisecond, "after %v, %d: %s", s, i, &out)

@@ -1,0 +1,215 @@
+//go:build unix
+
+// Package postgres starts and kills temporary PostgreSQL servers.
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"syscall"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/waitlist-go/waitlist/examples/internal/scratch"
+)
+
+// ErrNoPostgres means that PostgreSQL is not installed.
+var ErrNoPostgres = errors.New("no PostgreSQL server programs found; " +
+	"on Debian install them with: apt-get install postgresql (examples/install.sh does that)")
+
+// findPostgres returns the folder of initdb, pg_ctl and postgres. Debian keeps them out
+// of PATH, one folder per version.
+func findPostgres() (string, error) {
+	debian, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
+	slices.Reverse(debian) // the newest first
+	for _, dir := range append(filepath.SplitList(os.Getenv("PATH")), debian...) {
+		if _, err := exec.LookPath(filepath.Join(dir, "initdb")); err == nil {
+			return dir, nil
+		}
+	}
+	return "", ErrNoPostgres
+}
+
+// Cluster is some PostgreSQL servers in one temporary folder.
+type Cluster struct {
+	Servers   []*Server
+	Scratch   *scratch.Dir
+	bin       string
+	owner     *syscall.Credential // whom the servers run as; nil: as this process
+	guard     *exec.Cmd
+	keepAlive *os.File // closing it makes the guard stop the servers
+}
+
+// A Server listens on a Unix socket in its private directory, so it needs no port or password.
+type Server struct {
+	*Cluster
+	Name string
+	data string
+}
+
+// StartCluster makes and starts a server for each name.
+func StartCluster(ctx context.Context, names ...string) (c *Cluster, err error) {
+	c = &Cluster{}
+	if c.bin, err = findPostgres(); err != nil {
+		return nil, err
+	}
+	if c.owner, err = serverOwner(); err != nil {
+		return nil, err
+	}
+	if c.Scratch, err = scratch.New("twophase"); err != nil {
+		return nil, err
+	}
+	if err := c.startGuard(); err != nil {
+		return nil, errors.Join(err, c.Scratch.Remove())
+	}
+	var g errgroup.Group
+	for _, name := range names {
+		s := &Server{Cluster: c, Name: name, data: filepath.Join(c.Scratch.Path, name)}
+		c.Servers = append(c.Servers, s)
+		g.Go(func() error { return s.create(ctx) })
+	}
+	if err := g.Wait(); err != nil {
+		c.Stop()
+		return nil, err
+	}
+	return c, nil
+}
+
+// serverOwner returns the user to run servers as, since PostgreSQL refuses to run as root.
+func serverOwner() (*syscall.Credential, error) {
+	if os.Geteuid() != 0 {
+		return nil, nil
+	}
+	for _, name := range []string{"postgres", "nobody"} {
+		if found, err := user.Lookup(name); err == nil {
+			uid, _ := strconv.Atoi(found.Uid)
+			gid, _ := strconv.Atoi(found.Gid)
+			return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
+		}
+	}
+	return nil, errors.New("PostgreSQL does not run as root, and there is no user postgres or nobody to run it as")
+}
+
+// command is one of PostgreSQL's programs, as the servers' owner.
+func (c *Cluster) command(ctx context.Context, program string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, filepath.Join(c.bin, program), args...)
+	cmd.Dir = c.Scratch.Path // the owner may not be able to enter ours
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "LC_ALL=C", "TZ=UTC"}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: c.owner}
+	return cmd
+}
+
+// startGuard starts a process that stops the servers when its input ends, as it does even if this process is
+// killed.
+func (c *Cluster) startGuard() error {
+	// If this process was killed, a server may still be starting, so the guard makes several passes.
+	const script = `
+		trap '' INT TERM HUP
+		rounds=3
+		read -r word && rounds=1
+		while [ "$rounds" -gt 0 ]; do
+			for data in */; do
+				[ -f "$data/postmaster.pid" ] && "$1" -D "$data" -m immediate -w -t 20 stop
+			done
+			rounds=$((rounds - 1))
+			[ "$rounds" = 0 ] || sleep 1
+		done >/dev/null 2>&1`
+	if c.owner != nil {
+		if err := os.Chown(c.Scratch.Path, int(c.owner.Uid), int(c.owner.Gid)); err != nil {
+			return err
+		}
+	}
+	end, pipe, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer end.Close()
+	// As the servers' owner, since pg_ctl does not run as root either.
+	c.guard = exec.Command("/bin/sh", "-c", script, "guard", filepath.Join(c.bin, "pg_ctl"))
+	c.guard.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: c.owner}
+	c.guard.Dir = c.Scratch.Path
+	c.keepAlive, c.guard.Stdin = pipe, end
+	c.guard.ExtraFiles = []*os.File{c.Scratch.KeepAlive} // the folder stays until it has ended
+	if err = c.guard.Start(); errors.Is(err, os.ErrPermission) {
+		// Root may have a TMPDIR of its own.
+		return fmt.Errorf("PostgreSQL does not run as root, and user %d, whom it runs as here, cannot enter %s: "+
+			"set TMPDIR to a folder that everybody may enter, such as /tmp (%w)", c.owner.Uid, filepath.Dir(c.Scratch.Path), err)
+	}
+	return err
+}
+
+// Stop stops the servers and removes all that they have left.
+func (c *Cluster) Stop() {
+	c.keepAlive.WriteString("done\n") // no server is starting
+	c.keepAlive.Close()
+	c.guard.Wait()
+	c.Scratch.Remove()
+}
+
+func (s *Server) create(ctx context.Context) error {
+	// An interrupted initdb leaks shared memory in /dev/shm. So it ignores ctx and the terminal, and holds the guard's
+	// pipe open until it exits.
+	out, err := os.Create(s.data + ".initdb")
+	if err != nil {
+		return err
+	}
+	defer out.Close()
+	initdb := s.command(context.WithoutCancel(ctx), "initdb", "-D", s.data, "-U", "twophase",
+		"-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync")
+	initdb.SysProcAttr.Setsid = true
+	initdb.Stdout, initdb.Stderr, initdb.ExtraFiles = out, out, []*os.File{s.keepAlive}
+	if err := cmp.Or(initdb.Run(), ctx.Err()); err != nil {
+		output, _ := os.ReadFile(out.Name())
+		return fmt.Errorf("initdb of %s: %w\n%s", s.Name, err, output)
+	}
+	return s.Start(ctx)
+}
+
+// settings allow three times as many prepared transactions as a coordinator has in flight. Shared memory is in
+// files, so that a killed server leaks none. Process crashes need no fsync, since the page cache survives them.
+const settings = "-k . -c listen_addresses= -c max_prepared_transactions=384 -c shared_buffers=16MB " +
+	"-c dynamic_shared_memory_type=mmap -c jit=off -c fsync=off"
+
+// Start starts the server and returns when it takes connections.
+func (s *Server) Start(ctx context.Context) error {
+	log := s.data + ".log"
+	if err := s.command(ctx, "pg_ctl", "-D", s.data, "-l", log, "-o", settings, "-w", "-t", "30", "start").Run(); err != nil {
+		output, _ := os.ReadFile(log)
+		return fmt.Errorf("start of %s: %w\n%s", s.Name, err, output[max(0, len(output)-1000):])
+	}
+	return nil
+}
+
+// Kill is kill -9 of the postmaster and all its children. They are dead when it returns.
+func (s *Server) Kill() error {
+	// Stop the postmaster first, so that it forks no child that would keep the shared memory. Remove the lock files,
+	// since in a container that does not reap zombies the postmaster would still seem alive.
+	const script = `
+		postmaster=$(head -n 1 postmaster.pid) || exit
+		kill -STOP "$postmaster" || exit
+		while ps -o stat= -p "$postmaster" | grep -q '^[^TZ]'; do sleep 0.01; done
+		all="$postmaster $(pgrep -P "$postmaster" | tr '\n' ' ')"
+		kill -KILL $all
+		while ps -o stat= -p "$all" | grep -q '^[^Z]'; do sleep 0.01; done
+		rm postmaster.pid .s.PGSQL.5432.lock`
+	cmd := exec.Command("/bin/sh", "-c", script)
+	cmd.Dir = s.data
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("kill of %s: %w\n%s", s.Name, err, out)
+	}
+	return nil
+}
+
+// DSN returns the connection string for a schema.
+func (s *Server) DSN(schema string) string {
+	return fmt.Sprintf("postgres://twophase@/postgres?host=%s&port=5432&search_path=%s", url.QueryEscape(s.data), schema)
+}
