@@ -57,8 +57,8 @@ var (
 	ErrSessionEnded = errors.New(prefix + "session ended")
 
 	// ErrUnreachable ends an entry whose quorum can no longer be reached. It also rejects an Add if too
-	// many peers are down for its quorum. Its text quotes the peers' reasons, but it matches none of
-	// them, since a peer's timeout is not yours. See [Tally.Cause] and [Tally.Refused].
+	// many peers are down for its quorum. Its text quotes up to 2 KiB of the peers' reasons, but it matches
+	// none of them, since a peer's timeout is not yours. See [Tally.Cause] and [Tally.Refused].
 	ErrUnreachable = errors.New(prefix + "quorum is unreachable")
 
 	// ErrTruncated ends the requests of a [WatermarkList] that Truncate cuts off. Such errors match the
@@ -152,12 +152,9 @@ func unreachable(rule *threshold.Rule, failures []threshold.Failure) error {
 }
 
 func (e *unreachableError) Error() string {
-	var text strings.Builder
-	text.WriteString(ErrUnreachable.Error())
-	for _, f := range e.failures {
-		fmt.Fprintf(&text, "; peer %d: %s", e.members[f.Member], bare(f.Reason))
-	}
-	return text.String()
+	return ErrUnreachable.Error() + "; " + safetext.List(e.failures, "; ", 2*safetext.MaxText, func(f threshold.Failure) string {
+		return fmt.Sprintf("peer %d: %s", e.members[f.Member], bare(f.Reason))
+	})
 }
 
 func (e *unreachableError) Unwrap() error { return ErrUnreachable }

@@ -335,3 +335,14 @@ func TestErrReached_StillMatchesATruncateBelowTheWatermark(t *testing.T) {
 	_, err := NewWatermarkList(5, Options{}).Truncate(5, nil)
 	require.Same(t, ErrReached, err)
 }
+
+func TestErrUnreachable_TextIsBounded(t *testing.T) {
+	l, peers := New[int](Options{Shards: 1}), make([]PeerID, 1000)
+	for i := range peers {
+		peers[i] = PeerID(i)
+		l.PeerDown(peers[i], errors.New("connection refused"))
+	}
+	text := l.Add(1, Majority(peers...), Ignore).Error()
+	require.Less(t, len(text), 4096)
+	require.Regexp(t, `peer 0: connection refused; .*; and 9\d\d more$`, text)
+}

@@ -41,7 +41,7 @@ func Names[P any](name func(waitlist.PeerID) (P, bool)) Setting {
 	return Setting{func(s *settings) {
 		s.peerName = func(id waitlist.PeerID) (string, bool) {
 			if p, ok := name(id); ok {
-				return safetext.Of(p), true
+				return safetext.Name(p), true
 			}
 			return "", false
 		}

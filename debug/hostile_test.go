@@ -98,7 +98,7 @@ func TestNames_ACyclicNameIsShownByItsType(t *testing.T) {
 	loop["self"] = loop
 	list, _ := newWrites(t, waitlist.All(1), "k")
 	h := Handler(List("writes", list), Names(func(waitlist.PeerID) (any, bool) { return &loop, true }))
-	require.Equal(t, "*map[string]interface {}(…)", getJSON(t, h, "").Lists[0].Peers[0].Name)
+	require.Regexp(t, `^\*map\[string\]interface \{\}\(0x[0-9a-f]+\)$`, getJSON(t, h, "").Lists[0].Peers[0].Name)
 }
 
 func TestHandler_AKeyLooksAsItDoesInLogs(t *testing.T) {

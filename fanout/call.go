@@ -148,7 +148,7 @@ func (c *call[P, T]) findMembers(rule *threshold.Rule) *Error {
 		p := &c.peers[i]
 		p.member = int32(rule.Index(p.id))
 		if p.member < 0 {
-			return invalidQuorum("peer %s is not a member of Quorum", safetext.Of(p.name))
+			return invalidQuorum("peer %s is not a member of Quorum", safetext.Name(p.name))
 		}
 		if found.has(p.member) {
 			return repeatedPeer(p.name)
@@ -160,7 +160,7 @@ func (c *call[P, T]) findMembers(rule *threshold.Rule) *Error {
 			continue
 		}
 		if name, ok := c.group.roster.Name(waitlist.PeerID(id)); ok {
-			return invalidQuorum("member %s of Quorum is not among the peers", safetext.Of(name))
+			return invalidQuorum("member %s of Quorum is not among the peers", safetext.Name(name))
 		}
 		return invalidQuorum("member %d of Quorum is not in the group's roster", id)
 	}

@@ -44,7 +44,15 @@ type peerError struct {
 	err  error
 }
 
-// Error describes the cause, and what became of the peers that did not succeed.
+func (p peerError) String() string {
+	if p.err == nil {
+		return safetext.Name(p.name)
+	}
+	return safetext.Name(p.name) + ": " + safetext.Of(p.err)
+}
+
+// Error describes the cause, and what became of the peers that did not succeed. The text stays under 4 KiB: of many
+// peers it names some and counts the rest.
 func (e *Error) Error() string {
 	var text strings.Builder
 	text.WriteString("fanout: ")
@@ -57,17 +65,20 @@ func (e *Error) Error() string {
 	if e.kind == waitlist.ErrUnreachable {
 		text.WriteString(bare(e.kind) + ": ")
 	}
-	text.WriteString(bare(e.Cause))
-	var silent []string
+	text.WriteString(safetext.Cut(bare(e.Cause), safetext.MaxText))
+	var failed, silent []peerError
 	for _, p := range e.peers {
 		if p.err == nil {
-			silent = append(silent, safetext.Of(p.name))
+			silent = append(silent, p)
 		} else {
-			fmt.Fprintf(&text, "; %s: %s", safetext.Of(p.name), safetext.Of(p.err))
+			failed = append(failed, p)
 		}
 	}
+	if failed != nil {
+		text.WriteString("; " + safetext.List(failed, "; ", safetext.MaxText, peerError.String))
+	}
 	if silent != nil {
-		text.WriteString("; no response from " + strings.Join(silent, ", "))
+		text.WriteString("; no response from " + safetext.List(silent, ", ", safetext.MaxText/2, peerError.String))
 	}
 	return text.String()
 }
@@ -110,7 +121,7 @@ func invalidQuorum(format string, args ...any) *Error {
 	return newError(0, fmt.Errorf("%w: %s", waitlist.ErrInvalidQuorum, fmt.Sprintf(format, args...)))
 }
 
-func repeatedPeer(name any) *Error { return invalidQuorum("peer %s is repeated", safetext.Of(name)) }
+func repeatedPeer(name any) *Error { return invalidQuorum("peer %s is repeated", safetext.Name(name)) }
 
 func (e *Error) at(item int) *Error {
 	e.Item = item

@@ -24,6 +24,7 @@ type Config struct {
 }
 
 // Group tracks the calls of one kind, such as the reads of a store. P is a stable name for a peer, such as its address.
+// Errors, labels and the debug page print it. A pointer without a String method is printed as its type and address.
 //
 // A Group is safe for concurrent use, and holds no goroutine while it is idle. Create one with [New].
 type Group[P comparable] struct {

@@ -77,7 +77,7 @@ func GroupNames(list any) func(waitlist.PeerID) (string, bool) {
 	}
 	return func(id waitlist.PeerID) (string, bool) {
 		if name, ok := lookup(uint64(id)); ok {
-			return safetext.Of(name), true
+			return safetext.Name(name), true
 		}
 		return "", false
 	}

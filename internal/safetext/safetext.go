@@ -51,21 +51,25 @@ func Sprint(v any) (text string) {
 	return text
 }
 
+// Cut shortens s to limit bytes and an ellipsis, if it is longer.
+func Cut(s string, limit int) string {
+	if len(s) <= limit {
+		return s
+	}
+	end := limit
+	for end > limit-utf8.UTFMax && !utf8.RuneStart(s[end]) {
+		end--
+	}
+	return s[:end] + "…"
+}
+
 // cleanText cuts what is too long and escapes what is not UTF-8.
 func cleanText(s string) string {
-	more := ""
-	if len(s) > MaxText {
-		end := MaxText
-		for end > MaxText-utf8.UTFMax && !utf8.RuneStart(s[end]) {
-			end--
-		}
-		s, more = s[:end], "…"
-	}
-	if !utf8.ValidString(s) {
+	if s = Cut(s, MaxText); !utf8.ValidString(s) {
 		quoted := strconv.Quote(s)
 		s = quoted[1 : len(quoted)-1]
 	}
-	return s + more
+	return s
 }
 
 // printsItself reports whether fmt calls a method of a value of that type instead of

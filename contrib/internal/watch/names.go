@@ -68,7 +68,7 @@ func orDecimal[P any](lookup func(waitlist.PeerID) (P, bool)) namer {
 	}
 	return func(id waitlist.PeerID) string {
 		if name, ok := lookup(id); ok {
-			return safetext.Of(name)
+			return safetext.Name(name)
 		}
 		return decimal(id)
 	}
