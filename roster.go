@@ -1,6 +1,7 @@
 package waitlist
 
 import (
+	"iter"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -102,6 +103,17 @@ func (r *Roster[P]) Name(id PeerID) (name P, known bool) {
 	value, known := r.maps().names.Load(id)
 	name, _ = value.(P) // nil is a valid name if P is an interface
 	return name, known
+}
+
+// All yields the enrolled names and their ids, in no particular order. The roster may be
+// changed meanwhile, and names that come or go may or may not be yielded.
+func (r *Roster[P]) All() iter.Seq2[PeerID, P] {
+	return func(yield func(PeerID, P) bool) {
+		r.maps().names.Range(func(id, _ any) bool {
+			name, known := r.Name(id.(PeerID))
+			return !known || yield(id.(PeerID), name)
+		})
+	}
 }
 
 // Forget removes name, so that [Roster.Lookup] and [Roster.Name] no longer find it. If it

@@ -274,3 +274,13 @@ func BenchmarkRosterLookup(b *testing.B) {
 		return ids[name]
 	})
 }
+
+func TestRoster_AllAllowsForgetting(t *testing.T) {
+	r, seen := NewRoster("a", "b", "c"), map[PeerID]string{}
+	r.Forget("b")
+	for id, name := range r.All() {
+		seen[id] = name
+		r.Forget(name)
+	}
+	require.Equal(t, map[PeerID]string{1: "a", 3: "c"}, seen)
+}
