@@ -17,21 +17,9 @@ func (r *Rule) keepContributors(set []uint64) {
 	met, reached := both[:n], both[n:]
 	r.walk(met, set, nil, 0)
 	Put(reached, len(r.Members)+len(r.nodes)-1)
-	for i, parent := range slices.Backward(r.nodes) { // parents before their parts
-		if !Has(reached, len(r.Members)+i) {
-			continue
-		}
-		var previous node
-		if i > 0 {
-			previous = r.nodes[i-1]
-		}
-		for _, of := range r.counts[previous.counts:parent.counts] {
-			reached[of.word] |= met[of.word] & of.bits
-		}
-		for _, of := range r.weighs[previous.weighs:parent.weighs] {
-			if Has(met, of.at) {
-				Put(reached, of.at)
-			}
+	for i := range slices.Backward(r.nodes) { // parents before their parts
+		if Has(reached, len(r.Members)+i) {
+			r.eachChildWord(i, func(word int, bits uint64) { reached[word] |= met[word] & bits })
 		}
 	}
 	for i := range set {
