@@ -1,0 +1,59 @@
+// Package adaptive is the policy behind fanout's Options.Adaptive: whom to call first, and when to hedge. It is plain data,
+// with no locks, clocks, randomness or user code. docs/fanout.md states the rules, and test/sim measures them.
+package adaptive
+
+import "time"
+
+const (
+	resolution = 80 * time.Microsecond // shorter latencies count as this, since they differ by scheduling noise
+	maxCost    = 24 * time.Hour        // keeps doubling from overflowing
+	probeEvery = 12                    // times the peers of a call, so that all probes together add under 1/12 RPC to it
+)
+
+// Peer is what a group has learned about one peer. The zero value knows nothing.
+//
+// In its methods, typical is the group's [Pacer.Typical], which stands in for a cost that is unknown.
+type Peer struct {
+	cost time.Duration // a low estimate of its latency, inflated by failures; 0 if unknown
+	idle int           // calls in a row that have started without it
+
+	Avoided bool // by the last call that named it
+}
+
+// Cost returns the time that an RPC to the peer is expected to take.
+func (p *Peer) Cost(typical time.Duration) time.Duration {
+	if p.cost == 0 {
+		return typical
+	}
+	return p.cost
+}
+
+// Responded takes in a response. The cost falls at once and rises slowly, so one expensive request demotes nobody.
+func (p *Peer) Responded(latency time.Duration) {
+	latency = min(max(latency, resolution), maxCost)
+	p.cost = min(latency, p.Cost(latency)*5/4)
+}
+
+// Failed takes in a failure.
+func (p *Peer) Failed(typical time.Duration) { p.cost = min(2*max(p.cost, typical), maxCost) }
+
+// Abandoned takes in an RPC that was still running when its call no longer needed it.
+func (p *Peer) Abandoned(after, typical time.Duration) {
+	switch {
+	case after < p.Cost(typical): // too early to tell
+	case p.cost == 0:
+		p.cost = min(2*after, maxCost)
+	default:
+		p.cost = min(2*p.cost, maxCost)
+	}
+}
+
+// Named notes how a call to n peers starts. It reports whether to probe this one with an extra RPC.
+func (p *Peer) Named(as Candidate, called bool, n int) (probe bool) {
+	p.Avoided = as.avoided
+	p.idle++
+	if probe = !called && p.idle >= probeEvery*n; probe || called {
+		p.idle = 0
+	}
+	return probe
+}

@@ -1,0 +1,49 @@
+package adaptive
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/waitlist-go/waitlist/internal/threshold"
+)
+
+// tolerance is how many times the cost of the fastest quorum a peer may have and keep its place.
+const tolerance = 3
+
+// Candidate is a peer that a call may use.
+type Candidate struct {
+	Peer, Member int32 // its indexes among the peers of the call, and in the rule
+	Cost         time.Duration
+
+	place   int32 // in the caller's order
+	avoided bool
+}
+
+// Rank moves the candidates to avoid to the end, the cheapest of them first. In a trial it only marks them.
+func Rank(candidates []Candidate, rule *threshold.Rule, trial bool) {
+	lowest, highest := maxCost, time.Duration(0)
+	for i, c := range candidates {
+		candidates[i].place, lowest, highest = int32(i), min(lowest, c.Cost), max(highest, c.Cost)
+	}
+	if highest <= tolerance*lowest {
+		return
+	}
+
+	slices.SortFunc(candidates, func(a, b Candidate) int { return cmp.Compare(a.Cost, b.Cost) })
+	fastest := slices.Grow(make([]uint64, 0, 16), rule.Words())[:rule.Words()]
+	limit, met := time.Duration(0), false
+	for i, c := range candidates {
+		if !met {
+			threshold.Put(fastest, int(c.Member))
+			limit, met = tolerance*c.Cost, rule.Met(fastest, nil)
+		}
+		candidates[i].avoided = c.Cost > limit
+	}
+	if trial {
+		limit = highest
+	}
+	slices.SortFunc(candidates, func(a, b Candidate) int {
+		return cmp.Or(cmp.Compare(max(a.Cost, limit), max(b.Cost, limit)), cmp.Compare(a.place, b.place))
+	})
+}
