@@ -41,8 +41,6 @@ type response struct {
 	member int32
 	nack   bool
 	class  Class
-
-	untracked bool // not the peer's own response, so it does not count in its totals
 }
 
 var plainAck response
@@ -190,7 +188,7 @@ func (l *WaitingList[K]) respond(b *batch[K], key K, peer PeerID, r *response) (
 	ref, e := s.entries.Find(key, hash)
 	if e == nil || e.state() == retained {
 		s.unknown++
-		if l.engine.opts.TrackPeers && !r.untracked {
+		if l.engine.opts.TrackPeers {
 			s.totals.Response(uint64(peer))
 		}
 		s.mu.Unlock()
@@ -217,7 +215,7 @@ func (l *WaitingList[K]) respond(b *batch[K], key K, peer PeerID, r *response) (
 	if r.value != nil {
 		s.logLocked(ref, e, member, r)
 	}
-	if l.engine.opts.TrackPeers && !r.untracked {
+	if l.engine.opts.TrackPeers {
 		s.totals.Response(uint64(peer))
 	}
 

@@ -9,14 +9,14 @@ import (
 )
 
 func init() {
-	seam.Own = func(list any, names seam.Names) seam.Engine {
+	seam.Own = func(list any, group seam.Group) seam.Engine {
 		l := list.(*WaitingList[uint64])
-		l.names = names
+		l.group = group
 		return ownedList{l}
 	}
-	seam.PeerNames = func(list any) seam.Names {
+	seam.GroupOf = func(list any) seam.Group {
 		if l, ok := list.(*WaitingList[uint64]); ok {
-			return l.names
+			return l.group
 		}
 		return nil
 	}
@@ -60,11 +60,6 @@ func (o ownedList) Park(key uint64, rule *threshold.Rule, uncalled []uint64, own
 		e.extra.details = e.extra.details.clone()
 		e.extra.details.uncalled = uncalled
 	}
-	for member, peer := range rule.Members {
-		if l.opts.TrackPeers && !threshold.Has(uncalled, member) {
-			s.totals.Request(peer)
-		}
-	}
 	s.mu.Unlock()
 	l.timer.Arm(r.due)
 	return l.timer.Time(r.now), nil
@@ -73,9 +68,6 @@ func (o ownedList) Park(key uint64, rule *threshold.Rule, uncalled []uint64, own
 func (o ownedList) Await(key, peer uint64, awaited bool) {
 	s, _, e := o.list.lock(key)
 	defer s.mu.Unlock()
-	if awaited && s.engine.opts.TrackPeers {
-		s.totals.Request(peer)
-	}
 	if !e.parked() || e.rule.Index(peer) < 0 {
 		return
 	}
@@ -90,14 +82,7 @@ func (o ownedList) Await(key, peer uint64, awaited bool) {
 }
 
 func (o ownedList) Record(key, peer uint64, reason error) {
-	o.list.respond(nil, key, PeerID(peer), &response{value: reason, nack: reason != nil, untracked: true})
-}
-
-func (o ownedList) Responded(key, peer uint64) {
-	s, _ := o.list.locate(key)
-	s.mu.Lock()
-	s.totals.Response(peer)
-	s.mu.Unlock()
+	o.list.respond(nil, key, PeerID(peer), &response{value: reason, nack: reason != nil})
 }
 
 func (o ownedList) End(key uint64, end uint8, by uint64, cause error) bool {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waitlist-go/waitlist/internal/seam"
 	"github.com/waitlist-go/waitlist/internal/store"
 	"github.com/waitlist-go/waitlist/internal/timer"
 )
@@ -133,7 +134,7 @@ type PeerStatus struct {
 	Requests, Answers uint64
 }
 
-func (l *engine[K]) peers() []PeerStatus {
+func (l *engine[K]) peers(group seam.Group) []PeerStatus {
 	all := map[uint64]PeerStatus{}
 	l.down.Load().Each(func(peer uint64, reason error) { all[peer] = PeerStatus{Peer: PeerID(peer), Down: reason} })
 	l.eachShard(func(s *shard[K]) {
@@ -142,6 +143,13 @@ func (l *engine[K]) peers() []PeerStatus {
 			all[peer] = PeerStatus{PeerID(peer), p.Down, p.Requests + requests, p.Answers + responses}
 		})
 	})
+	if group != nil {
+		for _, p := range group.Peers() {
+			if p.Requests > 0 {
+				all[p.ID] = PeerStatus{PeerID(p.ID), all[p.ID].Down, p.Requests, p.Answers}
+			}
+		}
+	}
 	return slices.SortedFunc(maps.Values(all), func(a, b PeerStatus) int { return cmp.Compare(a.Peer, b.Peer) })
 }
 

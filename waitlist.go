@@ -21,7 +21,7 @@ import (
 type WaitingList[K comparable] struct {
 	hash   func(K) uint64
 	engine engine[K]
-	names  seam.Names // of the peers, if the list belongs to a fanout group
+	group  seam.Group // the fanout group that owns the list, or nil
 }
 
 // New returns an empty list. It panics if an option is negative.
@@ -391,6 +391,9 @@ func (l *WaitingList[K]) PeerDown(peer PeerID, reason error) (ended int) {
 //
 // To retire a peer for good, call PeerDown, PeerUp, and then [Roster.Forget].
 func (l *WaitingList[K]) PeerUp(peer PeerID) {
+	if l.group != nil && l.engine.down.Load().Reason(uint64(peer)) != nil {
+		l.group.Reset(uint64(peer)) // first, so that a call that finds the peer up does not find it busy
+	}
 	wasDown := l.setDown(peer, nil)
 	l.engine.eachShard(func(s *shard[K]) { // locking waits for verdicts that saw the peer down
 		if wasDown {
@@ -412,7 +415,7 @@ func (l *WaitingList[K]) setDown(peer PeerID, reason error) (wasDown bool) {
 //
 // The list assumes that every member of a quorum is sent the request. If you skip one, nack on its behalf once the entry
 // has ended, or it will look silent.
-func (l *WaitingList[K]) Peers() []PeerStatus { return l.engine.checked().peers() }
+func (l *WaitingList[K]) Peers() []PeerStatus { return l.engine.checked().peers(l.group) }
 
 // Has reports whether key has a parked entry or a retained outcome (see [Retain]).
 func (l *WaitingList[K]) Has(key K) bool {

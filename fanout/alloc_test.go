@@ -48,6 +48,11 @@ func TestAllocations(t *testing.T) {
 	}
 	assert.LessOrEqual(t, call(3, fanout.Options[int, int]{}), 10)
 	assert.LessOrEqual(t, call(30, fanout.Options[int, int]{Quorum: zones, CancelUnused: true}), 40)
+	zone := func(peer int) string { return "abc"[peer%3:][:1] }
+	assert.LessOrEqual(t, call(3, fanout.Options[int, int]{Zone: zone}), call(3, fanout.Options[int, int]{})+6)
+	for _, n := range []int{3, 30} {
+		assert.LessOrEqual(t, call(n, fanout.Options[int, int]{Adaptive: true}), call(n, fanout.Options[int, int]{Hedge: hedge}))
+	}
 	assert.LessOrEqual(t, batch(1_000), 150)
 	assert.LessOrEqual(t, batch(10_000), 150)
 

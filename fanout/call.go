@@ -1,8 +1,8 @@
 package fanout
 
 import (
+	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
@@ -13,31 +13,59 @@ import (
 
 // Options configure a [Call]. The zero value calls all peers and waits for a majority.
 type Options[P comparable, T any] struct {
-	// Need is the number of successes to wait for. Zero means a majority of the peers.
+	// Need is the number of successes to wait for or, with Zone, of zones. Zero means a majority.
 	Need int
 
-	// Quorum replaces Need, for zones, weights, joint quorums and [waitlist.Answered]. Its members must be exactly the
-	// peers of the call, by their ids in [Group.Roster].
+	// Zone, if set, groups the peers by a label, such as their zone, data center or partition. Need then counts the zones
+	// among the peers of the call. Peers with the empty label form one zone.
+	Zone func(P) string
+
+	// PerZone returns how many successes a zone with that many peers needs, from 1 to all. Nil means all. It requires Zone.
+	PerZone func(peers int) int
+
+	// Quorum replaces Need and Zone, for weights, joint quorums and [waitlist.Answered]. Its members must be exactly the
+	// peers of the call, by their ids in this group's [Group.Roster]. Ids from another roster may silently stand for the
+	// wrong peers, so groups that share a quorum must come from [NewWithRoster].
 	Quorum waitlist.Quorum
 
 	// Equal, if set, requires a quorum of equal values. It must be an equivalence relation. A call makes one comparison
 	// at a time, and none once it has succeeded. Equal cannot be combined with Answered.
 	Equal func(a, b T) bool
 
-	// Hedge, if positive, starts with the shortest prefix of the peers that can meet the quorum. Each time Hedge
-	// elapses, and each time a called peer that could still contribute fails, the next peers are called until they add
-	// a way to meet the quorum: one replica, or one whole zone. More are also called as soon as those called cannot
-	// meet it, as after a disagreement. The rest of a failed zone is passed over unless the quorum is lost.
+	// Adaptive calls the fewest peers, hedges after a delay that the group has learned, and tries slow and failing peers
+	// last. It is for reads, usually with CancelUnused. Give each kind of read its own group, since a group learns one delay.
+	//
+	// It changes who is called and when, never what counts as a quorum: an avoided peer is called if the quorum needs it.
+	// The order of the peers stands among those that are about equally good. Now and then a call also tries a peer that it
+	// could do without, so one that has recovered gets its traffic back. Errors of classes above 0 do not count against a
+	// peer. Timed hedges have a budget, so they cannot sustain an overload; a failed peer is always replaced at once.
+	//
+	// It follows the group's Clock, uses no randomness or background work, and forgets peers that calls no longer name.
+	// A Hedge beside it is the delay until one is learned, and must not be Forever.
+	Adaptive bool
+
+	// Hedge, if positive, is a fixed delay after which more peers are called. Prefer Adaptive: once an overload makes calls
+	// slower than Hedge, all of them hedge, and that extra load can keep the cluster from recovering.
+	//
+	// The call starts with the shortest prefix of the peers that can meet the quorum or, with Zone, with only the peers
+	// that it needs from the zones first mentioned. Each time Hedge elapses, each part of the quorum that is still waiting
+	// gets another way to be met, from the next peers: one replica, or one whole zone. A called peer that fails is replaced
+	// in the same way. More are also called as soon as those called cannot meet the quorum, as after a disagreement. The
+	// rest of a failed zone is passed over unless the quorum is lost.
 	//
 	// With [waitlist.Forever], time alone calls nobody. Under Answered a failure is a response, and is not replaced.
 	Hedge time.Duration
 
 	// CancelUnused cancels an RPC when the call ends, its zone fails or its peer goes down, and does not count the error
-	// that follows. RPCs also get the deadline of ctx, if that is earlier than their own. Set it for reads.
+	// that follows. RPCs also get the deadline of ctx, if that is earlier than their own, and its cause. Set it for reads.
+	// After errors of mixed classes, the RPCs of a failed zone go on, since they may decide which error is reported.
 	CancelUnused bool
 
 	// Classify sorts the errors of rpc into classes, such as 0 for outages and 1 for conflicts, so that the call's error
-	// is of the class that defeats the quorum, if one does. Nil puts all in class 0. It may run concurrently.
+	// is of the class that defeats the quorum, if one does. Nil puts all in class 0. Set [Config].PreferOutage with it.
+	//
+	// Return "not found" from rpc as a value, not as an error: a replica that lacks a key has responded, and must count
+	// toward the quorum. Classify may run concurrently and, with Adaptive or TrackPeers, after the call has returned.
 	Classify func(error) waitlist.Class
 
 	// Settled is called exactly once, with the call's error, after the last RPC has returned. It is the place to write
@@ -57,19 +85,20 @@ type Options[P comparable, T any] struct {
 // returns an [*Error] and all replies so far, including failures.
 //
 // The quorum is lost as soon as the failures of one class defeat it, and the last of them is the cause. Otherwise Call
-// hears all peers first. The cause is then [ErrDisagree] if only Equal stood in the way, and else the last failure.
+// first hears all peers that have a vote. The cause is then [ErrDisagree] if only Equal stood in the way, and else the last
+// failure, or the one that [Config].PreferOutage picks.
 //
 // Nothing is sent if the input is invalid ([waitlist.ErrInvalidQuorum], [waitlist.ErrInvalidOption]), ctx has ended, the
 // group is closed or full, or skipped peers decide the quorum.
 func Call[P comparable, T any](ctx context.Context, g *Group[P], peers []P,
 	rpc func(context.Context, P) (T, error), opts Options[P, T]) ([]Reply[P, T], error) {
-	c := &call[P, T]{rpc: rpc, quorum: opts.Quorum, hedge: opts.Hedge}
+	c := &call[P, T]{rpc: rpc, quorum: opts.Quorum}
 	c.group, c.policy, c.scope.caller = g, c, ctx
-	c.classify, c.settled, c.cancelUnused = opts.Classify, opts.Settled, opts.CancelUnused
+	c.classify, c.settled, c.cancelUnused, c.adaptive = opts.Classify, opts.Settled, opts.CancelUnused, opts.Adaptive
 	if opts.Equal != nil {
 		c.agreement = &agreement[T]{equal: opts.Equal, turn: make(chan struct{}, 1)}
 	}
-	if err := c.send(peers, opts.Need); err != nil {
+	if err := c.send(peers, &opts); err != nil {
 		return nil, c.settleUnsent(err)
 	}
 	err := c.wait()
@@ -81,64 +110,66 @@ type call[P comparable, T any] struct {
 	flight[P, T]
 	rpc    func(context.Context, P) (T, error)
 	quorum waitlist.Quorum
-	hedge  time.Duration
 
 	// Guarded by mu.
-	ballot     ballot
-	hedgeTimer waitlist.Timer
+	ballot    ballot
+	voteSpace [1]uint64 // up to 64 members
+	hedging   *hedging  // nil if all peers are called at once
 }
 
-func (c *call[P, T]) send(peers []P, need int) *Error {
-	if err := c.prepare(peers, need); err != nil {
+func (c *call[P, T]) send(peers []P, opts *Options[P, T]) *Error {
+	zones := zoning[P]{opts.Zone, opts.PerZone}
+	rule, err := c.validate(opts)
+	if err = cmp.Or(err, zones.validate()); err != nil {
 		return err
 	}
-	if err := c.admit(); err != nil {
+	c.peers = make([]peer[P, T], len(peers))
+	ids, zoneOf := make([]uint64, 0, 32), numberZones(make([]int32, 0, 32), peers, opts.Zone)
+	for i, name := range peers {
+		ids = append(ids, uint64(c.group.roster.ID(name)))
+		c.peers[i].name, c.peers[i].id = name, ids[i]
+	}
+	if rule == nil || len(peers) == 0 {
+		if rule, err = zones.rule(opts.Need, peers, ids, zoneOf); err != nil {
+			return err
+		}
+	}
+	if c.ballot.rule, c.ballot.votes = rule, c.voteSpace[:]; rule.Words() > 1 {
+		c.ballot.votes = c.ballot.newSet()
+	}
+	if err := cmp.Or(c.findMembers(rule), c.admit()); err != nil {
 		return err
 	}
 	if err := c.skipUnavailable(); err != nil {
 		return err
 	}
 	var spare set
-	if c.hedge > 0 {
-		spare = c.holdBack()
+	if opts.Hedge > 0 || opts.Adaptive {
+		spare = c.holdBack(opts.Hedge, zoneOf)
 	}
-	return c.start(c.ballot.rule, spare)
+	return c.start(rule, spare)
 }
 
-// prepare validates the input, and sets up the peers and the ballot.
-func (c *call[P, T]) prepare(peers []P, need int) *Error {
+// validate checks the options, and returns the rule of Quorum if that is set.
+func (c *call[P, T]) validate(opts *Options[P, T]) (*threshold.Rule, *Error) {
 	rule, ruleErr := seam.Rule(&c.quorum)
 	switch {
 	case c.rpc == nil:
-		return invalidOption("rpc is nil")
-	case c.hedge < 0:
-		return invalidOption("Hedge is negative: " + c.hedge.String())
+		return nil, invalidOption("rpc is nil")
+	case opts.Hedge < 0:
+		return nil, invalidOption("Hedge is negative: " + opts.Hedge.String())
+	case opts.Adaptive && opts.Hedge == waitlist.Forever:
+		return nil, invalidOption("Adaptive cannot be combined with a Hedge of Forever")
 	case ruleErr != nil:
-		return newError(0, ruleErr)
-	case rule != nil && need != 0:
-		return invalidOption("Need cannot be combined with Quorum")
-	case rule != nil && rule.Answered && c.agreement != nil:
-		return invalidOption("Equal cannot be combined with an Answered quorum")
+		return nil, newError(0, ruleErr)
+	case rule != nil && opts.Need != 0:
+		return nil, invalidOption("Need cannot be combined with Quorum")
+	case rule != nil && opts.Zone != nil:
+		return nil, invalidOption("Zone cannot be combined with Quorum")
+	case rule != nil && rule.Answered && opts.Equal != nil:
+		return nil, invalidOption("Equal cannot be combined with an Answered quorum")
 	}
-	need, err := resolveNeed(need, len(peers))
-	if err != nil {
-		return err
-	}
-	c.peers = make([]peer[P, T], len(peers))
-	ids := make([]uint64, 0, 32)
-	for i, name := range peers {
-		ids = append(ids, uint64(c.group.roster.ID(name)))
-		c.peers[i].name, c.peers[i].id = name, ids[i]
-	}
-	if rule == nil {
-		rule = countRule(need, ids)
-	}
-	if rule == nil { // findMembers names the peer that is repeated
-		slices.Sort(ids)
-		rule = countRule(1, slices.Compact(ids))
-	}
-	c.ballot.init(rule)
-	return c.findMembers(rule)
+	return rule, nil
 }
 
 // findMembers matches the peers one to one with the members of rule.
@@ -171,19 +202,25 @@ func (c *call[P, T]) invoke(ctx context.Context, i int) (T, error) {
 	return c.rpc(ctx, c.peers[i].name)
 }
 
+func (c *call[P, T]) inspect(i int) {
+	if c.agreement != nil {
+		c.agreement.place(c.peers[i].value)
+	}
+}
+
 func (c *call[P, T]) judgeLocked(i int) (done bool, err *Error) {
 	p, b := &c.peers[i], &c.ballot
-	b.unheard--
+	if h := c.hedging; h != nil {
+		h.awaited.drop(p.member)
+		h.spare.drop(p.member)
+	}
 	if p.status == succeeded || b.rule.Answered {
 		faction := noFaction
 		if c.agreement != nil {
 			faction = c.agreement.faction
 		}
-		if b.vote(p.member, faction) {
-			return true, nil
-		}
-		if p.status == succeeded && b.failures == nil && len(b.factions) <= 1 {
-			return false, nil
+		if met := b.vote(p.member, faction); met || b.failures == nil && len(b.factions) <= 1 {
+			return met, nil
 		}
 	}
 	err = c.handleSetbackLocked(p)
@@ -193,55 +230,47 @@ func (c *call[P, T]) judgeLocked(i int) (done bool, err *Error) {
 // handleSetbackLocked takes in a response once a peer has failed or disagreed. It returns an error if the quorum is
 // lost, and otherwise cancels and starts RPCs as needed.
 func (c *call[P, T]) handleSetbackLocked(p *peer[P, T]) *Error {
-	b := &c.ballot
-	before := len(b.failures)
-	if p.failure != nil && !b.rule.Answered {
-		b.failures = append(b.failures, threshold.Failure{Member: int(p.member), Class: int8(p.class), Reason: p.failure})
+	if p.status == excused {
+		c.ballot.excuse(p.member)
+	} else if p.failure != nil {
+		c.ballot.fail(threshold.Failure{Member: int(p.member), Class: int8(p.class), Reason: p.failure})
 	}
-	if cause := b.lost(); cause != nil {
+	if cause, _ := c.ballot.lost(c.group.preferOutage); cause != nil {
 		return unreachable(cause)
 	}
-	if started := c.key != 0; !started || !c.cancelUnused && c.hedge == 0 {
-		return nil
+	if started := c.key != 0; started && p.failure != nil {
+		c.cancelFailedZonesLocked(p.class)
 	}
-	var doomed set
-	if len(b.failures) > before {
-		doomed = b.doomed(before)
-	}
-	if c.cancelUnused {
-		p.ctx.cancel(context.Canceled) // still running if the peer went down
-		c.cancelLocked(doomed)
-	}
-	if c.hedge > 0 {
-		c.callSparesLocked(!p.spare && doomed.has(p.member))
+	if c.hedging != nil {
+		c.replaceLocked(p)
 	}
 	return nil
 }
 
-// cancelLocked cancels the RPCs to some members.
-func (c *call[P, T]) cancelLocked(members set) {
+func (c *call[P, T]) cancelFailedZonesLocked(class waitlist.Class) {
+	if !c.cancelUnused || c.ballot.failures == nil {
+		return
+	}
+	unused := c.ballot.unused(int8(class))
 	for i := range c.peers {
-		if p := &c.peers[i]; !p.spare && members.has(p.member) {
+		if p := &c.peers[i]; !p.spare && unused.has(p.member) {
 			p.ctx.cancel(context.Canceled)
 		}
 	}
 }
 
 func (c *call[P, T]) startedLocked() {
-	if c.cancelUnused && c.ballot.failures != nil {
-		c.cancelLocked(c.ballot.doomed(0))
+	c.cancelFailedZonesLocked(0)
+	if c.hedging != nil {
+		c.armHedgeLocked(0)
 	}
-	c.armHedgeLocked()
 }
 
 func (c *call[P, T]) endedLocked() {
-	if c.err == nil {
-		c.ballot.rule.KeepContributors(c.ballot.votes)
-		for i := range c.peers {
-			c.peers[i].used = c.ballot.votes.has(c.peers[i].member)
-		}
+	for i := range c.peers {
+		c.peers[i].used = c.err == nil && c.ballot.votes.has(c.peers[i].member)
 	}
-	if c.hedgeTimer != nil {
-		c.hedgeTimer.Stop()
+	if c.hedging != nil {
+		c.endHedgingLocked()
 	}
 }

@@ -91,6 +91,33 @@ func TestCall_LostQuorum(t *testing.T) {
 		unsure := &failure{waitlist.Inconclusive}
 		c.call("abc", options{Classify: classify}).fail("ab", unsure).wantWaiting("abc").ok("c").wantLost(unsure)
 	})
+	scenario(t, "CancelUnused does not change the cause", func(t *testing.T, c *cluster) {
+		abc, def, ghi := waitlist.Majority(c.ids("abc")...), waitlist.Majority(c.ids("def")...), waitlist.Majority(c.ids("ghi")...)
+		opts := options{Quorum: waitlist.AllOf(abc, def), Classify: classify, CancelUnused: true}
+		c.call("abcdef", opts).fail("a", errConflict).fail("b", errOutage).fail("c", errConflict).wantLost(errConflict)
+		opts.Quorum = waitlist.AtLeastOf(2, abc, def, ghi)
+		c.call("abcdefghi", opts).fail("a", errConflict).fail("b", errOutage).fail("cde", errConflict).wantLost(errConflict)
+	})
+	scenario(t, "a member without a vote is neither awaited nor the cause", func(t *testing.T, c *cluster) {
+		ids := c.ids("abcd")
+		opts := options{Quorum: waitlist.Weighted(2, map[waitlist.PeerID]uint64{ids[0]: 1, ids[1]: 1, ids[2]: 1, ids[3]: 0}), Classify: classify}
+		c.call("abcd", opts).ok("a").fail("b", errConflict).fail("c", errOutage).wantLost(errOutage)
+		c.call("abcd", opts).fail("b", errConflict).fail("c", errOutage).fail("d", errConflict).ok("a").wantLost(errOutage)
+	})
+	scenarioWith(t, "PreferOutage gives the outage in every order", fanout.Config{PreferOutage: true}, func(t *testing.T, c *cluster) {
+		for _, order := range []string{"abc", "acb", "bac", "bca", "cab", "cba"} {
+			call, batch := c.call("abc", options{Classify: classify}), c.batch("abc")
+			for _, peer := range split(order) {
+				err := map[string]error{"b": errConflict, "c": errOutage}[peer]
+				call.fail(peer, err)
+				batch.fail(peer, err)
+			}
+			call.wantLost(errOutage)
+			batch.wantLost(errOutage)
+		}
+		c.call("abc", options{Classify: classify}).fail("a", errOutage).fail("bc", errConflict).wantLost(errConflict)
+		c.call("abc", options{Equal: equal}).ok("a").reply("b", 2, nil).fail("c", errOutage).wantLost(fanout.ErrDisagree)
+	})
 	scenario(t, "disagreement", func(t *testing.T, c *cluster) {
 		c.call("abc", options{Equal: equal}).ok("a").reply("b", 2, nil).fail("c", errOutage).wantLost(fanout.ErrDisagree)
 	})
@@ -182,6 +209,11 @@ func TestCall_BadInput(t *testing.T) {
 			{"abcdefghic", options{}, "peer c is repeated"},
 			{"aa", options{Quorum: ab}, "peer a is repeated"},
 			{"ab", options{Need: 3}, "need 3"},
+			{"abcd", options{Zone: pairs, Need: 3}, "need 3 is out of range for 2 zones"},
+			{"abca", options{Zone: pairs}, "peer a is repeated"},
+			{"", options{Zone: pairs}, "no peers"},
+			{"abc", options{Zone: pairs, PerZone: func(int) int { return 2 }}, `2 for the 1 peers of zone "1"`},
+			{"ab", options{Zone: pairs, PerZone: func(int) int { return 0 }}, "PerZone returned 0"},
 			{"ab", options{Need: -1}, "need -1"},
 			{"ab", options{Quorum: waitlist.AllOf()}, "no parts"},
 			{"ab", options{Quorum: waitlist.External()}, "peer a is not a member"},
@@ -195,9 +227,12 @@ func TestCall_BadInput(t *testing.T) {
 	scenario(t, "options", func(t *testing.T, c *cluster) {
 		ab := waitlist.All(c.ids("ab")...)
 		for text, opts := range map[string]options{
-			"Need":  {Need: 1, Quorum: ab},
-			"Equal": {Equal: equal, Quorum: waitlist.Answered(ab)},
-			"Hedge": {Hedge: -1},
+			"Need":    {Need: 1, Quorum: ab},
+			"Equal":   {Equal: equal, Quorum: waitlist.Answered(ab)},
+			"Hedge":   {Hedge: -1},
+			"Forever": {Adaptive: true, Hedge: waitlist.Forever},
+			"PerZone": {PerZone: majority},
+			"Zone":    {Zone: pairs, Quorum: ab},
 		} {
 			assert.ErrorContains(t, c.call("ab", opts).wantError(0, waitlist.ErrInvalidOption), text)
 		}

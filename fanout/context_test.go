@@ -3,6 +3,7 @@ package fanout_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -49,6 +50,28 @@ func TestDeadline(t *testing.T) {
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 			require.Equal(t, waitlist.EndCanceled, err.(*fanout.Error).End)
 		}
+	})
+}
+
+// staleDeadline reports a deadline at which it does not end.
+type staleDeadline struct {
+	context.Context
+	at time.Time
+}
+
+func (s staleDeadline) Deadline() (time.Time, bool) { return s.at, true }
+
+func TestDeadline_ThatCtxDoesNotHonorHidesNoFailure(t *testing.T) {
+	scenario(t, "long past", func(t *testing.T, c *cluster) {
+		ctx := staleDeadline{t.Context(), time.Now().Add(-time.Hour)}
+		c.callIn(ctx, "abc", options{}).fail("ab", errOutage).wantLost(errOutage)
+		c.callIn(ctx, "abc", options{Hedge: hedge}).fail("a", errOutage).ok("bc").wantSuccess("bc")
+	})
+	scenario(t, "just past", func(t *testing.T, c *cluster) {
+		p := c.callIn(staleDeadline{t.Context(), time.Now()}, "abc", options{}).fail("ab", errOutage)
+		time.Sleep(200 * time.Millisecond)
+		synctest.Wait()
+		p.wantLost(errOutage)
 	})
 }
 
@@ -112,6 +135,13 @@ func TestCancelUnused(t *testing.T) {
 		defer cancel()
 		deadline, _ := c.callIn(ctx, "a", options{CancelUnused: true}).contexts["a"].Deadline()
 		assert.Equal(t, time.Second, time.Until(deadline))
+	})
+	scenario(t, "passes on the caller's cause", func(t *testing.T, c *cluster) {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		p := c.callIn(ctx, "a", options{CancelUnused: true})
+		cancel(errConflict)
+		<-p.contexts["a"].Done()
+		assert.Same(t, errConflict, context.Cause(p.contexts["a"]))
 	})
 	scenario(t, "at the end of the call", func(t *testing.T, c *cluster) {
 		assert.Empty(t, c.call("abc", options{CancelUnused: true}).ok("ab").live())

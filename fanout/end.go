@@ -10,10 +10,7 @@ import (
 func (f *flight[P, T]) Ended(end uint8, err error) {
 	defer close(f.wake)
 	if idle := f.conclude(waitlist.End(end), err); idle {
-		f.removeEntry()
-		if f.settled != nil {
-			go f.settle() // it may block
-		}
+		f.retire(false)
 	}
 }
 
@@ -28,12 +25,12 @@ func (f *flight[P, T]) conclude(end waitlist.End, err error) (idle bool) {
 	if err != nil {
 		f.err = newError(end, err)
 	}
-	if f.err != nil {
+	if f.err != nil && f.err.peers == nil {
 		f.err.peers = f.peerErrorsLocked()
 	}
 	for i := range f.peers {
 		if p := &f.peers[i]; p.rpc == running {
-			f.group.stragglers.add(p.id, +1)
+			p.record.stragglers.Add(1)
 		}
 	}
 	switch {
@@ -41,6 +38,8 @@ func (f *flight[P, T]) conclude(end waitlist.End, err error) (idle bool) {
 		f.cancelAllLocked(context.DeadlineExceeded)
 	case end == waitlist.EndClosed:
 		f.cancelAllLocked(waitlist.ErrClosed)
+	case f.cancelUnused && end == waitlist.EndCanceled:
+		f.cancelAllLocked(f.err.Cause)
 	case f.cancelUnused:
 		f.cancelAllLocked(context.Canceled)
 	}
@@ -91,10 +90,16 @@ func (f *flight[P, T]) cancelAllLocked(cause error) {
 	}
 }
 
-// removeEntry comes before Settled, so that Settled may call Shutdown.
-func (f *flight[P, T]) removeEntry() {
+// retire removes the entry and then runs Settled, so that Settled may call Shutdown. Settled may block, so it runs on
+// this goroutine only if that is the flight's own.
+func (f *flight[P, T]) retire(ownGoroutine bool) {
 	f.scope.close()
 	f.group.engine.Settle(f.key)
+	if ownGoroutine || f.settled == nil {
+		f.settle()
+	} else {
+		go f.settle()
+	}
 }
 
 func (f *flight[P, T]) settle() {

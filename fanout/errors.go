@@ -18,7 +18,7 @@ var (
 	ErrBusy = errors.New("fanout: peer has too many stragglers")
 )
 
-// Error is the type of every error of [Call] and [Batch]. Its text names the peers that failed or did not respond.
+// Error is the type of every error of [Call], [Batch] and [Gather]. Its text names the peers that failed or did not respond.
 //
 //	End             Cause                        also matches
 //	0               why nothing was sent         ErrNotParked; ctx.Err() or ErrUnreachable if that is why
@@ -32,7 +32,7 @@ var (
 type Error struct {
 	End   waitlist.End // as the list counts it; 0 if nothing was sent
 	Cause error        // what Unwrap returns, so that a gRPC status passes through
-	Item  int          // the item of a Batch that lost its quorum or was rejected; otherwise -1
+	Item  int          // the item of a Gather, or the one of a Batch that lost its quorum or was rejected; otherwise -1
 
 	kind  error // a sentinel that the error matches besides Cause, or nil
 	peers []peerError
@@ -122,6 +122,11 @@ func invalidQuorum(format string, args ...any) *Error {
 }
 
 func repeatedPeer(name any) *Error { return invalidQuorum("peer %s is repeated", safetext.Name(name)) }
+
+func (e *Error) clone() *Error {
+	c := *e
+	return &c
+}
 
 func (e *Error) at(item int) *Error {
 	e.Item = item

@@ -9,7 +9,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// flight is the life of one Call or Batch, and the owner of its entry in the list. It goes through these steps:
+// flight is the life of one Call, Batch or Gather, and the owner of its entry in the list. It goes through these steps:
 //
 //	start    the caller parks the entry and starts the RPCs (start.go)
 //	decide   a response (rpc.go) or ctx gives the verdict; later responses do not count
@@ -19,28 +19,33 @@ import (
 //
 // The list has the last word: a timeout, FailAll or Close that runs between decide and commit is the result.
 //
-// Lock order: mu, then a lock of the list, of an rpcContext or of the stragglers.
+// Lock order: mu, then a lock of the list, of an rpcContext, of a record or of the hedges. test/spec/flight.pml models these steps.
 type flight[P comparable, T any] struct {
 	// Immutable once started.
-	group        *Group[P]
-	policy       policy[T]
-	classify     func(error) waitlist.Class
-	settled      func([]Reply[P, T], error)
-	cancelUnused bool
-	agreement    *agreement[T] // nil without Equal
-	key          uint64
-	timeoutAt    time.Time // on the group's clock
-	scope        scope
-	wake         chan struct{} // closed once the flight has ended
-	peers        []peer[P, T]
+	group          *Group[P]
+	policy         policy[T]
+	classify       func(error) waitlist.Class
+	settled        func([]Reply[P, T], error)
+	cancelUnused   bool
+	adaptive       bool
+	typical        time.Duration // with adaptive: the latency of the group's calls
+	agreement      *agreement[T] // nil without Equal
+	key            uint64
+	since          time.Time // on the group's clock
+	callerDeadline time.Time // zero if ctx has none
+	scope          scope
+	wake           chan struct{} // closed once the flight has ended
+	peers          []peer[P, T]
 
-	mu      sync.Mutex
-	phase   atomic.Int32 // written under mu
-	running int32        // RPCs that have not returned
-	counted int32        // responses
-	held    bool         // see holdLocked
-	decider uint64       // the peer whose response gave the verdict, or 0
-	err     *Error       // the verdict, and then the result; nil is success
+	mu         sync.Mutex
+	phase      atomic.Int32  // written under mu
+	running    int32         // RPCs that have not returned
+	counted    int32         // responses
+	queue      sendQueue     // empty whenever mu is unlocked
+	lastReturn time.Duration // of an RPC, since the start; only if observed
+	held       bool          // see holdLocked
+	decider    uint64        // the peer whose response gave the verdict, or 0
+	err        *Error        // the verdict, and then the result; nil is success
 }
 
 // The phases of a flight.
@@ -50,10 +55,12 @@ const (
 	ended
 )
 
-// policy is what differs between Call and Batch. Peers are indexes into flight.peers.
+// policy is what differs between Call, Batch and Gather. Peers are indexes into flight.peers.
 type policy[T any] interface {
 	// invoke makes the RPC to a peer.
 	invoke(ctx context.Context, peer int) (T, error)
+	// inspect runs the user code that judgeLocked needs for the value of a successful RPC.
+	inspect(peer int)
 	// judgeLocked takes in the new status of a peer, and reports whether that decides the call, and how.
 	judgeLocked(peer int) (done bool, err *Error)
 	// startedLocked is called when the entry has been parked.
@@ -67,12 +74,17 @@ type peer[P comparable, T any] struct {
 	// Immutable once started.
 	name   P
 	id     uint64
+	record *record
 	member int32 // its index in the rule of a Call
-	first  bool  // called at the start
+	probe  bool  // called only to learn how it is doing
+
+	// Immutable once called.
+	next     int32         // in flight.queue
+	calledAt time.Duration // since the start
 
 	// Guarded by flight.mu. Only rpc changes once the flight has ended.
 	rpc     rpcState
-	spare   bool // left for hedging to call
+	spare   bool // not called at the start, nor since
 	status  status
 	class   waitlist.Class
 	used    bool
@@ -118,30 +130,6 @@ func (f *flight[P, T]) wait() error {
 	return f.err.orNil()
 }
 
-// checkDeadlines reports whether ctx or the Timeout is over, and ends the call by whichever was first. It reads the
-// clocks, because an RPC may notice a deadline before the timer of ctx or of the list has fired.
-func (f *flight[P, T]) checkDeadlines() (over bool) {
-	deadline, ok := f.scope.caller.Deadline()
-	expired := ok && time.Until(deadline) <= 0
-	expiredFirst := expired && f.group.realTime && !deadline.After(f.timeoutAt)
-	err := canceled(f.scope.caller)
-	if !expiredFirst && f.timedOut() {
-		err = newError(waitlist.EndTimedOut, waitlist.ErrTimeout)
-	}
-	if err == nil {
-		return expired
-	}
-	f.mu.Lock()
-	if f.undecided() {
-		f.err = err
-		f.phase.Store(decided)
-	}
-	f.mu.Unlock()
-	f.commit()
-	return true
-}
-
-func (f *flight[P, T]) timedOut() bool  { return !f.group.clock.Now().Before(f.timeoutAt) }
 func (f *flight[P, T]) undecided() bool { return f.phase.Load() == undecided }
 
 // countLocked sets the status of a pending peer. If that decides the call it reports true, and commit has to follow.
@@ -172,7 +160,10 @@ func (f *flight[P, T]) countLocked(i int, s status, failure error, class waitlis
 // countDown fails a peer that has gone down, and reports whether that decided the call.
 func (f *flight[P, T]) countDown(i int, reason error) bool {
 	f.mu.Lock()
-	defer f.mu.Unlock()
+	defer f.unlockAndSend()
+	if p := &f.peers[i]; f.cancelUnused && p.rpc == running {
+		p.ctx.cancel(context.Canceled)
+	}
 	return f.countLocked(i, unavailable, reason, 0)
 }
 

@@ -21,6 +21,16 @@ type Config struct {
 	// MaxStragglers bounds the goroutines and memory that a hung peer ties up. While a peer has this many stragglers
 	// or more it is busy, and new calls go on without it. Zero means 10,000.
 	MaxStragglers int
+
+	// PreferOutage chooses the cause of a lost quorum that no single class of errors defeats: the last failure of the
+	// lowest class, instead of the last of all. A success, a conflict and an outage then give the outage in every order,
+	// so the client retries. Set it whenever you use Classify. It never replaces [ErrDisagree].
+	PreferOutage bool
+
+	// Go, if set, starts each RPC in place of the go statement, so that a worker pool can reuse stacks that have grown.
+	// It must call run once, on another goroutine, and must not block or panic: start a new goroutine if no worker is
+	// idle. It is called concurrently, with no lock held.
+	Go func(run func())
 }
 
 // Group tracks the calls of one kind, such as the reads of a store. P is a stable name for a peer, such as its address.
@@ -29,21 +39,28 @@ type Config struct {
 // A Group is safe for concurrent use, and holds no goroutine while it is idle. Create one with [New].
 type Group[P comparable] struct {
 	// Immutable.
-	list       *waitlist.WaitingList[uint64]
-	engine     seam.Engine
-	clock      waitlist.Clock
-	realTime   bool // clock is the system's, which contexts follow
-	timeout    time.Duration
-	trackPeers bool
-	onPanic    func(key, value any, stack []byte)
+	list          *waitlist.WaitingList[uint64]
+	engine        seam.Engine
+	clock         waitlist.Clock
+	realTime      bool // clock is the system's, which contexts follow
+	timeout       time.Duration
+	trackPeers    bool
+	onPanic       func(key, value any, stack []byte)
+	spawn         func(func())
+	preferOutage  bool
+	maxStragglers int64
+	roster        *waitlist.Roster[P]
 
-	roster     waitlist.Roster[P]
-	stragglers stragglers
-	lastKey    atomic.Uint64
+	records records
+	hedges  hedges
+	lastKey atomic.Uint64
 }
 
-// New returns a group. It panics if MaxStragglers or an option is negative.
-func New[P comparable](cfg Config) *Group[P] {
+// New returns a group with a roster of its own. It panics if MaxStragglers or an option is negative.
+func New[P comparable](cfg Config) *Group[P] { return NewWithRoster[P](cfg, nil) }
+
+// NewWithRoster is [New] for groups that share a roster, and so can share a [waitlist.Quorum]. A nil roster means a new one.
+func NewWithRoster[P comparable](cfg Config, roster *waitlist.Roster[P]) *Group[P] {
 	if cfg.MaxStragglers < 0 {
 		panic(fmt.Sprintf("fanout: Config.MaxStragglers is negative: %d", cfg.MaxStragglers))
 	}
@@ -52,19 +69,22 @@ func New[P comparable](cfg Config) *Group[P] {
 		cfg.Clock = waitlist.SystemClock()
 	}
 	g := &Group[P]{
-		list:       waitlist.New[uint64](cfg.Options),
-		clock:      cfg.Clock,
-		realTime:   cfg.Clock == waitlist.SystemClock(),
-		trackPeers: cfg.TrackPeers,
-		onPanic:    cfg.OnPanic,
+		list:          waitlist.New[uint64](cfg.Options),
+		clock:         cfg.Clock,
+		realTime:      cfg.Clock == waitlist.SystemClock(),
+		trackPeers:    cfg.TrackPeers,
+		onPanic:       cfg.OnPanic,
+		spawn:         cfg.Go,
+		preferOutage:  cfg.PreferOutage,
+		maxStragglers: int64(cmp.Or(cfg.MaxStragglers, defaultMaxStragglers)),
+		roster:        cmp.Or(roster, new(waitlist.Roster[P])),
 	}
-	g.engine = seam.Own(g.list, func(id uint64) (any, bool) { return g.roster.Name(waitlist.PeerID(id)) })
+	g.engine = seam.Own(g.list, groupView[P]{g})
 	g.timeout = g.engine.Timeout()
-	g.stragglers.limit = cmp.Or(cfg.MaxStragglers, defaultMaxStragglers)
 	return g
 }
 
-// List returns the list that has an entry for each call. Use it for the debug page, metrics, PeerDown, FailAll and
+// List returns the list that has an entry for each call. Use it for the debug page, metrics, FailAll and
 // Shutdown. Its keys belong to the group: do not add entries, respond to them, or change them.
 //
 // In Stats, an ended call is Settling while it has stragglers, up to its Timeout. It is then Running until the last rpc
@@ -75,17 +95,6 @@ func New[P comparable](cfg Config) *Group[P] {
 // Settled function has returned.
 func (g *Group[P]) List() *waitlist.WaitingList[uint64] { return g.list }
 
-// Roster returns the ids of the peers, for building quorums and for PeerDown. Calls enroll their peers. When a peer has
-// left for good, call PeerDown and PeerUp on the list, and then [waitlist.Roster.Forget].
-func (g *Group[P]) Roster() *waitlist.Roster[P] { return &g.roster }
-
-// skipReason returns why a peer must not be called, or nil.
-func (g *Group[P]) skipReason(id uint64) error {
-	if reason := g.engine.Down(id); reason != nil {
-		return reason
-	}
-	if g.stragglers.busy(id) {
-		return ErrBusy
-	}
-	return nil
-}
+// Roster returns the ids of the peers, for building an [Options].Quorum. Calls enroll their peers, and [Group.Prune]
+// removes them. The ids mean nothing to a group with another roster.
+func (g *Group[P]) Roster() *waitlist.Roster[P] { return g.roster }

@@ -318,3 +318,25 @@ func TestGroup_SlowCallerKeepsItsVerdict(t *testing.T) {
 		})
 	}
 }
+
+func TestGo_StartsEveryRPCWithNoLockHeld(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var c *cluster
+		var started, busy atomic.Int32
+		c = newCluster(t, fanout.Config{Go: func(run func()) {
+			c.PeerDown("z", errDown) // locks the list and the call
+			c.Stats()
+			started.Add(1)
+			go func() { busy.Add(1); run(); busy.Add(-1) }()
+		}})
+		p := newProbe[int](t)
+		go fanout.Call(t.Context(), c.Group, split("abcdz"), p.rpc, options{Need: 1, Hedge: hedge, Settled: func([]reply, error) { <-t.Context().Done() }})
+		synctest.Wait()
+		c.advance(hedge)
+		p.fail("a", errOutage)
+		c.down("b")
+		assert.EqualValues(t, 4, started.Load())
+		p.ok("cdb")
+		assert.Zero(t, busy.Load(), "a blocked Settled holds no worker")
+	})
+}

@@ -1,75 +1,90 @@
 package fanout
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/adaptive"
 )
 
-// holdBack marks as spare all peers but the shortest prefix that can meet the quorum, and returns them.
-func (c *call[P, T]) holdBack() set {
-	spare := c.ballot.newSet()
+// hedging is the state of a call that holds peers back. It is guarded by flight.mu.
+type hedging struct {
+	spares
+	delay time.Duration
+	timer waitlist.Timer // nil while no spare would help
+
+	hedged set           // the members that the timer has called
+	paidAt time.Duration // when the budget last paid for a hedge, since the start; 0 if it has not
+	denied int           // hedges in a row
+
+	// Memory for the usual sizes.
+	orderSpace [3]adaptive.Candidate
+	setSpace   [3]uint64
+}
+
+// holdBack marks as spare the peers that the call starts without, and returns them. zoneOf is empty without Zone.
+func (c *call[P, T]) holdBack(delay time.Duration, zoneOf []int32) (uncalled set) {
+	h, n := &hedging{delay: delay}, c.ballot.rule.Words()
+	sets := slices.Grow(h.setSpace[:0], 3*n)[:3*n]
+	c.hedging, h.ballot, h.spare, h.awaited, uncalled = h, &c.ballot, sets[:n], sets[n:2*n], sets[2*n:]
+	h.order = slices.Grow(h.orderSpace[:0], len(c.peers))
 	for i := range c.peers {
 		if p := &c.peers[i]; p.status == pending {
-			p.spare = true
-			spare.put(p.member)
+			h.order = append(h.order, adaptive.Candidate{Peer: int32(i), Member: p.member})
+			h.spare.put(p.member)
 		}
 	}
-	c.pickSparesLocked(false, func(i int) { spare.drop(c.peers[i].member) })
-	return spare
-}
-
-// pickSparesLocked takes spare peers in order until those taken so far can meet the quorum. With another, it goes on
-// until the new ones add a way to meet it.
-func (c *call[P, T]) pickSparesLocked(another bool, pick func(peer int)) {
-	b := &c.ballot
-	var space [2]uint64
-	n := b.rule.Words()
-	both := slices.Grow(space[:0], 2*n)[:2*n]
-	awaited, newcomers := set(both[:n]), set(both[n:])
+	if len(zoneOf) > 0 {
+		slices.SortStableFunc(h.order, func(a, b adaptive.Candidate) int { return cmp.Compare(zoneOf[a.Peer], zoneOf[b.Peer]) })
+	}
+	if c.adaptive {
+		c.rank()
+	}
+	if h.extend(h.awaited.add(h.votes)); c.adaptive || len(zoneOf) > 0 { // a plain Hedge promises the whole prefix
+		h.trim(h.awaited)
+	}
+	h.spare.remove(h.awaited.remove(h.votes))
+	if c.adaptive {
+		c.addProbes()
+	}
 	for i := range c.peers {
-		if p := &c.peers[i]; p.status == pending && !p.spare {
-			awaited.put(p.member)
-		}
+		c.peers[i].spare = h.spare.has(c.peers[i].member)
 	}
-	var passOver set
-	if len(b.failures) > 0 {
-		passOver = b.doomed(0)
+	return uncalled.add(h.spare)
+}
+
+// replaceLocked calls the spares that the response of a peer makes necessary. A failed peer is replaced even if the
+// awaited ones are enough, since a hedge may have been sent because they are late.
+func (c *call[P, T]) replaceLocked(p *peer[P, T]) {
+	h := c.hedging
+	if p.failure != nil && !p.spare && !p.probe {
+		failed := h.newSet()
+		failed.put(p.member)
+		c.callSparesLocked(h.backups(failed))
 	}
-	// If those outside failed zones are not enough, the call is lost, and has to hear the rest to pick its error.
-	for _, skip := range [...]set{passOver, nil} {
-		for i := range c.peers {
-			p := &c.peers[i]
-			if !p.spare || p.status != pending || skip.has(p.member) {
-				continue
-			}
-			if met, helped := b.prospects(awaited, newcomers); met && (helped || !another) {
-				return
-			}
-			p.spare = false
-			awaited.put(p.member)
-			newcomers.put(p.member)
-			pick(i)
-		}
-		another = false
+	c.callSparesLocked(h.needed())
+	if h.timer == nil && len(h.factions) > 1 { // spares that were of no use to one faction may help another
+		c.armHedgeLocked(c.elapsed())
 	}
 }
 
-// callSparesLocked calls the peers that pickSparesLocked takes, and reports whether there were any.
-func (c *call[P, T]) callSparesLocked(another bool) (called bool) {
-	c.pickSparesLocked(another, func(i int) {
-		called = true
-		c.peers[i].rpc = running
-		c.running++
-		c.group.engine.Await(c.key, c.peers[i].id, true)
-		go c.run(i)
-	})
-	return called
+func (c *call[P, T]) callSparesLocked(members set) {
+	c.hedging.spare.remove(members)
+	c.hedging.awaited.add(members)
+	for i := range c.peers {
+		if p := &c.peers[i]; members.has(p.member) {
+			p.spare, p.calledAt = false, c.elapsed()
+			c.group.engine.Await(c.key, p.id, true)
+			c.enqueueLocked(i)
+		}
+	}
 }
 
-func (c *call[P, T]) armHedgeLocked() {
-	if c.hedge > 0 && c.hedge != waitlist.Forever {
-		c.hedgeTimer = c.group.clock.AfterFunc(c.hedge, c.onHedge)
+func (c *call[P, T]) armHedgeLocked(now time.Duration) {
+	if h := c.hedging; h.delay != waitlist.Forever && h.spare.len() > 0 {
+		h.timer = c.group.clock.AfterFunc(c.nextHedge(now), c.onHedge)
 	}
 }
 
@@ -78,8 +93,36 @@ func (c *call[P, T]) onHedge() {
 		return
 	}
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.undecided() && c.callSparesLocked(true) {
-		c.hedgeTimer.Reset(c.hedge)
+	defer c.unlockAndSend()
+	if !c.undecided() {
+		return
+	}
+	h, now := c.hedging, c.elapsed()
+	picks := h.backups(h.awaited)
+	if picks == nil {
+		h.timer = nil
+		return
+	}
+	if c.admitHedgeLocked(now) {
+		c.callSparesLocked(picks)
+		h.hedged = picks.add(h.hedged)
+	}
+	h.timer.Reset(c.nextHedge(now))
+}
+
+// endHedgingLocked stops the timer, and tells the group how the call went.
+func (c *call[P, T]) endHedgingLocked() {
+	h, group := c.hedging, &c.group.hedges
+	if h.timer != nil {
+		h.timer.Stop()
+	}
+	won := c.err == nil && h.hedged.keep(h.votes).len() > 0
+	if won {
+		group.mu.Lock()
+		group.won++
+		group.mu.Unlock()
+	}
+	if c.adaptive {
+		c.learnLocked(won)
 	}
 }

@@ -70,3 +70,23 @@ func TestHedge(t *testing.T) {
 		p.wantWaiting("ac")
 	})
 }
+
+func TestHedge_ManyParts(t *testing.T) {
+	const n = 50
+	peers := manyPeers(2 * n) // the preferred owners, and then their twins
+	start := func(c *cluster) *probe[int] {
+		var parts []waitlist.Quorum
+		for i := range n {
+			parts = append(parts, waitlist.AtLeast(1, c.ids(string(peers[i])+string(peers[n+i]))...))
+		}
+		return c.call(string(peers), options{Quorum: waitlist.AllOf(parts...), Hedge: hedge}).wantWaiting(string(peers[:n]))
+	}
+	scenario(t, "each unmet part gets a spare, and no other", func(t *testing.T, c *cluster) {
+		p := start(c).ok(string(peers[:n-3]))
+		c.advance(hedge)
+		p.wantWaiting(string(peers[:n]) + string(peers[2*n-3:]))
+	})
+	scenario(t, "a failure is replaced within its part", func(t *testing.T, c *cluster) {
+		start(c).fail(string(peers[30]), errOutage).wantWaiting(string(peers[:n]) + string(peers[n+30]))
+	})
+}

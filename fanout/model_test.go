@@ -48,6 +48,23 @@ func (s shape) contributors(peers string) string {
 	return strings.Join(found, "")
 }
 
+// hedgeState is whom a hedge finds and has added. Each of acked, called and hedged includes the one before.
+type hedgeState struct{ late, acked, called, hedged string }
+
+// waiting reports whether s waits for a late peer, and has no other way to be met from the hedge.
+func (h hedgeState) waiting(s shape) bool {
+	if s.parts == nil {
+		return s.met(h.late)
+	}
+	added := func(part shape) bool { return part.met(h.hedged) && !part.met(h.called) }
+	return s.met(h.called) && !s.met(h.acked) && slices.ContainsFunc(s.parts, h.waiting) && !slices.ContainsFunc(s.parts, added)
+}
+
+func (h hedgeState) wants(s shape, peer string) bool {
+	return s.peer == peer ||
+		(h.waiting(s) || !s.met(h.hedged)) && slices.ContainsFunc(s.parts, func(part shape) bool { return h.wants(part, peer) })
+}
+
 func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
 
 func shuffled(r *rand.Rand, peers string) string {
@@ -107,6 +124,13 @@ func (m *model) logged(keep func(reply) bool) string {
 
 func (m *model) unheard() string { return without(m.peers, peersOf(m.log)+m.excused) }
 
+func (m *model) spares() string  { return without(m.unheard(), m.called) }
+func (m *model) awaited() string { return without(m.unheard(), m.spares()) }
+
+func (m *model) voters(peers string) string {
+	return without(peers, without(m.peers, m.contributors(m.peers)))
+}
+
 func (m *model) viable() string {
 	return m.contributors(without(m.peers, m.logged(func(r reply) bool { return r.Err != nil && !m.answered })))
 }
@@ -125,7 +149,7 @@ func (m *model) quorums(hoped string) string {
 
 func (m *model) verdict() (end waitlist.End, cause error) {
 	for _, r := range m.log {
-		if r.Err != nil {
+		if r.Err != nil && (m.voters(r.Peer) != "" || classify(r.Err) == waitlist.Fatal) {
 			cause = r.Err
 		}
 	}
@@ -137,7 +161,7 @@ func (m *model) verdict() (end waitlist.End, cause error) {
 		return waitlist.EndReached, nil
 	case !m.answered && classify(cause) >= 0 && !m.met(without(m.peers, sameClass)):
 		return waitlist.EndUnreachable, cause
-	case m.unheard() != "":
+	case m.voters(m.unheard()) != "":
 		return 0, nil
 	case m.met(m.logged(func(r reply) bool { return r.Err == nil })):
 		return waitlist.EndUnreachable, fanout.ErrDisagree
@@ -145,25 +169,75 @@ func (m *model) verdict() (end waitlist.End, cause error) {
 	return waitlist.EndUnreachable, cause
 }
 
-// callMore calls the fewest next peers with which there can be a quorum; with another, one that includes some of them.
-func (m *model) callMore(another bool) {
-	next := without(m.unheard(), m.called)
-	if awaited := without(m.unheard(), next); m.opts.Hedge > 0 && m.quorums(m.unheard()) != "" {
-		next = without(next, without(m.contributors(m.peers), m.viable()))
-		for n := range len(next) {
-			if q := m.quorums(awaited + next[:n]); q != "" && (!another || strings.ContainsAny(q, next[:n])) {
-				next = next[:n]
-				break
-			}
+// factions returns the votes for each value, in order of first arrival.
+func (m *model) factions() (all []string) {
+	for _, first := range m.log {
+		if first.Err == nil && m.opts.Equal != nil {
+			all = append(all, m.logged(func(r reply) bool { return r.Err == nil && r.Value == first.Value }))
 		}
 	}
-	m.called += next
+	if all == nil {
+		return []string{m.logged(func(r reply) bool { return r.Err == nil || m.answered })}
+	}
+	return all
 }
 
-// cancel cancels the RPCs of those peers that are no longer viable.
-func (m *model) cancel(wereViable string) {
-	if m.opts.CancelUnused {
-		m.canceled += without(without(wereViable, m.viable()), without(m.peers, m.called))
+// prefix returns the first spares outside failed zones that meet the quorum together with hoped.
+func (m *model) prefix(hoped string) (string, bool) {
+	next := without(m.spares(), without(m.voters(m.peers), m.viable()))
+	for n := range len(next) + 1 {
+		if m.met(hoped + next[:n]) {
+			return next[:n], true
+		}
+	}
+	return "", false
+}
+
+func shortest(choices []string) string {
+	return slices.MinFunc(choices, func(a, b string) int { return len(a) - len(b) })
+}
+
+// callNeeded calls the spares without which there is no quorum, or all voters if there is none anyway.
+func (m *model) callNeeded() {
+	var choices []string
+	for _, votes := range m.factions() {
+		if next, ok := m.prefix(votes + m.awaited()); ok {
+			for _, peer := range slices.Backward(split(next)) {
+				if m.met(votes + m.awaited() + without(next, peer)) {
+					next = without(next, peer)
+				}
+			}
+			choices = append(choices, next)
+		}
+	}
+	m.called += shortest(append(choices, m.voters(m.spares())))
+}
+
+// backUp gives each part that waits for a late peer another way to be met.
+func (m *model) backUp(late string) {
+	var choices []string
+	for _, votes := range m.factions() {
+		hoped := votes + m.awaited()
+		h := hedgeState{late, votes, hoped + late, hoped + late}
+		for _, peer := range split(m.spares()) {
+			if h.wants(m.shape, peer) {
+				h.hedged, hoped = h.hedged+peer, hoped+peer
+			}
+		}
+		if next := without(m.spares(), without(m.peers, m.contributors(hoped))); m.met(hoped) && next != "" {
+			choices = append(choices, next)
+		}
+	}
+	if choices != nil {
+		m.called += shortest(choices)
+	}
+}
+
+// cancel cancels the RPCs of the zones that one class has failed, while the quorum is within reach.
+func (m *model) cancel(class waitlist.Class) {
+	if m.opts.CancelUnused && !m.answered && m.met(m.viable()) {
+		failed := m.logged(func(r reply) bool { return r.Err != nil && classify(r.Err) == class })
+		m.canceled += without(m.voters(m.called), m.contributors(without(m.peers, failed)))
 	}
 }
 
@@ -171,7 +245,6 @@ func (m *model) respond(r reply) (end waitlist.End, cause error) {
 	if !strings.Contains(m.unheard(), r.Peer) {
 		return 0, nil
 	}
-	viable := m.viable()
 	if r.Err != nil && r.Err != errDown && strings.Contains(m.canceled, r.Peer) {
 		m.excused += r.Peer
 	} else {
@@ -181,8 +254,12 @@ func (m *model) respond(r reply) (end waitlist.End, cause error) {
 		m.canceled += r.Peer
 	}
 	if end, cause = m.verdict(); end == 0 {
-		m.cancel(viable)
-		m.callMore(strings.Contains(m.called, r.Peer) && strings.Contains(without(viable, m.viable()), r.Peer))
+		if r.Err != nil && !m.answered && !strings.Contains(m.excused, r.Peer) {
+			if m.cancel(classify(r.Err)); strings.Contains(m.called, r.Peer) {
+				m.backUp(r.Peer)
+			}
+		}
+		m.callNeeded()
 	}
 	return end, cause
 }
@@ -217,8 +294,12 @@ func TestCall_AgreesWithModel(t *testing.T) {
 			p.wantError(0, errDown, waitlist.ErrUnreachable)
 			return
 		}
-		m.callMore(false)
-		m.cancel(m.contributors(m.peers))
+		if m.opts.Hedge > 0 {
+			m.called, _ = m.prefix(m.factions()[0])
+		} else {
+			m.called = m.unheard()
+		}
+		m.cancel(0)
 
 		for returned := []reply{}; end == 0; {
 			running := without(m.called, peersOf(returned))
@@ -234,7 +315,7 @@ func TestCall_AgreesWithModel(t *testing.T) {
 				end, cause = m.respond(reply{Peer: peer, Err: errDown})
 			case event < 9:
 				c.advance(hedge)
-				m.callMore(true)
+				m.backUp(m.awaited())
 			default:
 				next := reply{Peer: pick(r, split(running)...), Value: pick(r, 0, 0, 0, 1, 2), Err: pick(r, nil, nil, randomFailure(r))}
 				p.reply(next.Peer, next.Value, next.Err)

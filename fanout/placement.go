@@ -1,98 +1,180 @@
 package fanout
 
-// checkEvery is how many items a batch places between two looks at its context.
-const checkEvery = 512
+import (
+	"encoding/binary"
+	"slices"
 
-// placement says which items of a batch go to which peers, in both directions. Its flat slices make the number of
-// allocations independent of the number of items.
-type placement[P comparable] struct {
+	"github.com/waitlist-go/waitlist/internal/threshold"
+)
+
+// placement says which items go to which peers, in both directions. Its flat slices make the number of allocations
+// independent of the number of items.
+type placement struct {
 	items    []item
-	replicas []int32    // indexes into shares: those of item 0, then of item 1, and so on
-	shares   []share[P] // in order of first mention
-	assigned []int      // indexes into items: those of share 0, then of share 1, and so on
+	rules    []*threshold.Rule // their members are positions among an item's replicas
+	replicas []replica         // those of item 0, then of item 1, and so on
+	shares   []share           // by peer
+	assigned []int             // indexes into items: those of peer 0, then of peer 1, and so on
+	votes    []uint64          // a set for each item
+	words    int               // of each such set
 }
 
 type item struct {
-	end     int   // of its part of replicas
-	missing int32 // successes that it still needs
-	slack   int32 // failures that it can still tolerate
+	end      int32 // of its part of replicas
+	rule     int32 // an index into rules
+	heard    int32 // once decided: how many of the flight's responses had been counted
+	decided  bool
+	troubled bool // a replica has failed
 }
 
-// share is one peer's part of a batch.
-type share[P comparable] struct {
-	name   P
-	size   int
-	end    int // of its part of assigned
-	latest int // the last item that named the peer
+// replica is one item at one peer.
+type replica struct {
+	peer int32
+	nth  int32 // among the peer's items
 }
 
-// place asks for the replicas of n items. It stops if check returns an error.
-func (pl *placement[P]) place(n int, replicas func(int) ([]P, int, error), check func() *Error) *Error {
-	const usualReplicas, usualPeers, mostUpFront = 3, 100, 1 << 20
-	pl.items = make([]item, 0, min(n, mostUpFront))
-	pl.replicas = make([]int32, 0, usualReplicas*cap(pl.items))
-	pl.shares = make([]share[P], 0, min(cap(pl.replicas), usualPeers))
-	index := make(map[P]int32, cap(pl.shares))
-	for i := range n {
-		if i%checkEvery == 0 {
-			if err := check(); err != nil {
-				return err
-			}
-		}
-		names, need, err := replicas(i)
-		if err != nil {
-			return newError(0, err).at(i)
-		}
-		need, invalid := resolveNeed(need, len(names))
-		if invalid != nil {
-			return invalid.at(i)
-		}
-		for _, name := range names {
-			at, known := index[name]
-			if !known {
-				at = int32(len(pl.shares))
-				index[name], pl.shares = at, append(pl.shares, share[P]{name: name})
-			}
-			s := &pl.shares[at]
-			if known && s.latest == i {
-				return repeatedPeer(name).at(i)
-			}
-			s.latest = i
-			s.size++
-			pl.replicas = append(pl.replicas, at)
-		}
-		pl.items = append(pl.items, item{len(pl.replicas), int32(need), int32(len(names) - need)})
+// share is one peer's part of assigned.
+type share struct{ start, size int32 }
+
+// assign groups the undecided items by peer, with a counting sort.
+func (pl *placement) assign() {
+	clear(pl.shares)
+	for _, r := range pl.replicas {
+		pl.shares[r.peer].size++
 	}
-	pl.assign()
-	return nil
-}
-
-// assign groups the items by peer, with a counting sort.
-func (pl *placement[P]) assign() {
-	start := 0
-	for i := range pl.shares {
-		pl.shares[i].end = start
-		start += pl.shares[i].size
+	var start int32
+	for i, s := range pl.shares {
+		pl.shares[i] = share{start: start}
+		start += s.size
 	}
-	pl.assigned = make([]int, start)
 	for i := range pl.items {
-		for _, at := range pl.replicasOf(i) {
-			s := &pl.shares[at]
-			pl.assigned[s.end] = i
-			s.end++
+		if pl.items[i].decided {
+			continue
+		}
+		replicas := pl.replicasOf(i)
+		for k, r := range replicas {
+			s := &pl.shares[r.peer]
+			pl.assigned[s.start+s.size], replicas[k].nth = i, s.size
+			s.size++
 		}
 	}
 }
 
-func (pl *placement[P]) replicasOf(item int) []int32 {
-	start := 0
+func (pl *placement) replicasOf(item int) []replica {
+	var start int32
 	if item > 0 {
 		start = pl.items[item-1].end
 	}
 	return pl.replicas[start:pl.items[item].end]
 }
 
-func (pl *placement[P]) itemsOf(peer int) []int {
-	s := &pl.shares[peer]
-	return pl.assigned[s.end-s.size : s.end : s.end]
+func (pl *placement) itemsOf(peer int) []int {
+	s := pl.shares[peer]
+	return pl.assigned[s.start:][:s.size:s.size]
+}
+
+func (pl *placement) votesOf(item int) set { return pl.votes[item*pl.words:][:pl.words] }
+
+// placer builds a placement, one item at a time.
+type placer[P comparable] struct {
+	placement
+	zones zoning[P]
+
+	peers []placedPeer[P] // in order of first mention
+	index map[P]int32     // into peers
+
+	// Items of one shape, which is their need, size and pattern of zones, share a rule.
+	shapes           map[string]int32
+	shape, lastShape []byte
+	lastRule         int32
+	zoneOf           []int32
+}
+
+type placedPeer[P comparable] struct {
+	name   P
+	zone   string
+	latest int // the last item that named it
+}
+
+func newPlacer[P comparable](n int, zones zoning[P]) *placer[P] {
+	const usualReplicas, usualPeers, mostUpFront = 3, 100, 1 << 20
+	pl := &placer[P]{zones: zones, shapes: map[string]int32{}}
+	pl.items = make([]item, 0, min(n, mostUpFront))
+	pl.replicas = make([]replica, 0, usualReplicas*cap(pl.items))
+	pl.peers = make([]placedPeer[P], 0, min(cap(pl.replicas), usualPeers))
+	pl.index = make(map[P]int32, cap(pl.peers))
+	return pl
+}
+
+// add places the next item, unless it is invalid.
+func (pl *placer[P]) add(names []P, need int) *Error {
+	if len(pl.items) == 0 { // the others are likely to have as many replicas
+		pl.replicas = slices.Grow(pl.replicas, min(len(names), 16)*cap(pl.items))
+	}
+	replicas := pl.replicas
+	for _, name := range names {
+		at, known := pl.index[name]
+		if !known {
+			at = pl.addPeer(name)
+		} else if pl.peers[at].latest == len(pl.items) {
+			return repeatedPeer(name)
+		}
+		pl.peers[at].latest = len(pl.items)
+		replicas = append(replicas, replica{peer: at})
+	}
+	rule, err := pl.ruleFor(need, names, replicas[len(pl.replicas):])
+	if err == nil {
+		pl.replicas, pl.items = replicas, append(pl.items, item{end: int32(len(replicas)), rule: rule})
+	}
+	return err
+}
+
+// addRejected adds an item that goes to no peer.
+func (pl *placer[P]) addRejected() {
+	pl.items = append(pl.items, item{end: int32(len(pl.replicas)), decided: true})
+}
+
+func (pl *placer[P]) addPeer(name P) int32 {
+	p, at := placedPeer[P]{name: name}, int32(len(pl.peers))
+	if pl.zones.zone != nil {
+		p.zone = pl.zones.zone(name)
+	}
+	pl.index[name], pl.peers = at, append(pl.peers, p)
+	return at
+}
+
+// ruleFor returns the index of an item's rule.
+func (pl *placer[P]) ruleFor(need int, names []P, replicas []replica) (int32, *Error) {
+	if pl.zones.zone != nil {
+		pl.zoneOf = numberZones(pl.zoneOf[:0], replicas, func(r replica) string { return pl.peers[r.peer].zone })
+	}
+	pl.shape = binary.AppendUvarint(binary.AppendUvarint(pl.shape[:0], uint64(need)), uint64(len(names)))
+	for _, zone := range pl.zoneOf {
+		pl.shape = binary.AppendUvarint(pl.shape, uint64(zone))
+	}
+	if string(pl.shape) == string(pl.lastShape) {
+		return pl.lastRule, nil
+	}
+	at, known := pl.shapes[string(pl.shape)]
+	if !known {
+		positions := make([]uint64, len(names))
+		for i := range positions {
+			positions[i] = uint64(i)
+		}
+		rule, err := pl.zones.rule(need, names, positions, pl.zoneOf)
+		if err != nil {
+			return 0, err
+		}
+		at = int32(len(pl.rules))
+		pl.shapes[string(pl.shape)], pl.rules, pl.words = at, append(pl.rules, rule), max(pl.words, rule.Words())
+	}
+	pl.shape, pl.lastShape, pl.lastRule = pl.lastShape, pl.shape, at
+	return at, nil
+}
+
+func (pl *placer[P]) finish() placement {
+	pl.shares, pl.assigned = make([]share, len(pl.peers)), make([]int, len(pl.replicas))
+	pl.votes = make([]uint64, len(pl.items)*pl.words)
+	pl.assign()
+	return pl.placement
 }

@@ -3,6 +3,7 @@ package fanout
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/guard"
@@ -15,6 +16,47 @@ type attempt struct {
 	hasTurn  bool   // in the flight's agreement
 	status   status // what to count; pending if the response came too late
 	class    waitlist.Class
+
+	// For the peer's record.
+	finding finding
+	overdue bool // it failed after the call's deadline
+	silent  bool // it timed out, by that deadline or its own
+	took    time.Duration
+}
+
+// enqueueLocked counts the RPC to a peer as running. unlockAndSend starts it.
+func (f *flight[P, T]) enqueueLocked(i int) {
+	p := &f.peers[i]
+	p.rpc = running
+	f.running++
+	if f.group.trackPeers {
+		p.record.countRequest(true)
+	}
+	if f.queue.len++; f.queue.len == 1 {
+		f.queue.first = int32(i)
+	} else {
+		f.peers[f.queue.last].next = int32(i)
+	}
+	f.queue.last = int32(i)
+}
+
+// sendQueue is a list of peers, linked by peer.next.
+type sendQueue struct{ first, last, len int32 }
+
+// unlockAndSend unlocks before it starts the queued RPCs, because Config.Go is user code.
+func (f *flight[P, T]) unlockAndSend() {
+	queue := f.queue
+	f.queue = sendQueue{}
+	f.mu.Unlock()
+	for ; queue.len > 0; queue.len-- {
+		i := int(queue.first)
+		queue.first = f.peers[i].next
+		if f.group.spawn != nil {
+			f.group.spawn(func() { f.run(i) })
+		} else {
+			go f.run(i)
+		}
+	}
 }
 
 // run is the goroutine of one RPC. Keep the frames on the path of a success small: growing a new goroutine's stack
@@ -27,42 +69,66 @@ func (f *flight[P, T]) run(i int) {
 	p := &f.peers[i]
 	p.value, p.err = f.policy.invoke(&p.ctx, i)
 	a.returned = true
-	f.assess(i, &a)
+	wasCanceled := p.ctx.cancel(context.Canceled)
+	if f.observed() {
+		a.took = max(0, f.elapsed()-p.calledAt)
+	}
+	if p.err == nil {
+		f.assessValue(i, &a)
+	} else {
+		f.assessError(p.err, wasCanceled, &a)
+	}
 	frame.Returned = true
 }
 
-// assess works out what the result of an RPC counts as. It runs user code.
-func (f *flight[P, T]) assess(i int, a *attempt) {
-	p := &f.peers[i]
-	wasCanceled := p.ctx.cancel(context.Canceled)
-	if f.group.trackPeers && !f.isTimeout(p.err) {
-		f.group.engine.Responded(f.key, p.id)
+// observed reports whether the results of RPCs go into the peers' records.
+func (f *flight[P, T]) observed() bool { return f.adaptive || f.group.trackPeers }
+
+// assessValue works out what a successful RPC counts as. It runs user code.
+func (f *flight[P, T]) assessValue(i int, a *attempt) {
+	a.finding = responsive
+	if !f.undecided() || f.scope.caller.Err() != nil && f.checkDeadlines() {
+		return
 	}
-	switch {
-	case !f.undecided():
-	case p.err == nil && f.scope.caller.Err() == nil:
-		if f.agreement != nil {
-			f.agreement.takeTurn()
-			if a.hasTurn = true; f.undecided() {
-				f.agreement.place(p.value)
-			}
-		}
+	if f.agreement != nil {
+		f.agreement.takeTurn()
+		a.hasTurn = true
+	}
+	if f.undecided() {
+		f.policy.inspect(i)
 		a.status = succeeded
-	case f.checkDeadlines():
-	case wasCanceled:
-		a.status = excused
-	default:
-		if f.classify != nil {
-			a.class = f.classify(p.err)
-		}
-		a.status = failed
 	}
 }
 
-// isTimeout reports whether the error of an RPC means that its peer was silent. An RPC that was canceled as unused does
-// not: its peer may only be the slowest of the healthy ones.
-func (f *flight[P, T]) isTimeout(err error) bool {
-	return err != nil && (f.scope.expired() || f.timedOut() || errors.Is(err, context.DeadlineExceeded))
+// assessError works out what the error of an RPC counts as. It runs user code.
+func (f *flight[P, T]) assessError(err error, wasCanceled bool, a *attempt) {
+	inTime := f.undecided() && !f.checkDeadlines()
+	if !inTime && !f.observed() {
+		return
+	}
+	a.overdue = !inTime && (f.scope.expired() || f.timedOut())
+	a.silent = a.overdue || errors.Is(err, context.DeadlineExceeded)
+	counted := failed
+	switch {
+	case a.overdue:
+		a.finding = faulty
+	case wasCanceled:
+		counted = excused
+	default:
+		if a.class, a.finding = f.classOf(err), faulty; a.class > 0 || a.class == waitlist.Fatal {
+			a.finding = responsive
+		}
+	}
+	if inTime {
+		a.status = counted
+	}
+}
+
+func (f *flight[P, T]) classOf(err error) waitlist.Class {
+	if _, ours := err.(resultCountError); ours || f.classify == nil {
+		return 0
+	}
+	return f.classify(err)
 }
 
 // finish counts the result of an RPC, and settles the flight after its last straggler.
@@ -73,35 +139,41 @@ func (f *flight[P, T]) finish(i int, a *attempt) {
 	p := &f.peers[i]
 	failure := p.err
 	if a.err != nil {
-		if failure = a.err; !a.returned {
-			p.err = a.err
+		if failure, a.finding = a.err, faulty; !a.returned {
+			p.err, a.silent = a.err, true
 			p.ctx.cancel(context.Canceled)
 		}
 		if f.undecided() && !f.checkDeadlines() {
 			a.status = failed
 		}
 	}
+	if f.group.trackPeers {
+		p.record.countResult(a, failure)
+	}
+	if f.adaptive && a.finding != noEvidence && !a.overdue { // see learnLocked for those
+		p.record.learn(a.finding, a.took, f.typical)
+	}
 
 	// One critical section, or the RPC that decides a call could be taken for its straggler.
 	f.mu.Lock()
 	p.rpc = returned
 	f.running--
+	f.lastReturn = max(f.lastReturn, p.calledAt+a.took)
 	done := a.status != pending && f.countLocked(i, a.status, failure, a.class)
 	lastStraggler := false
 	if f.phase.Load() == ended {
-		f.group.stragglers.add(p.id, -1)
+		p.record.stragglers.Add(-1)
 		lastStraggler = f.readyToSettleLocked()
 	}
-	f.mu.Unlock()
-
 	if a.hasTurn {
 		f.agreement.endTurn()
 	}
+	f.unlockAndSend()
+
 	if done {
 		f.commit()
 	}
 	if lastStraggler {
-		f.removeEntry()
-		f.settle()
+		f.retire(f.group.spawn == nil)
 	}
 }

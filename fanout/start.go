@@ -18,11 +18,15 @@ func (f *flight[P, T]) admit() *Error {
 	return nil
 }
 
-// skipUnavailable fails the peers that are down or busy. It returns an error if they alone decide the call. The flight is
-// not shared yet, so it needs no lock.
+// skipUnavailable looks up the peers' records, and fails those that are down or busy. It returns an error if they alone
+// decide the call. The flight is not shared yet, so it needs no lock.
 func (f *flight[P, T]) skipUnavailable() (rejection *Error) {
 	for i := range f.peers {
-		reason := f.group.skipReason(f.peers[i].id)
+		p := &f.peers[i]
+		reason := f.group.engine.Down(p.id)
+		if p.record = f.group.records.get(p.id); reason == nil && p.record.stragglers.Load() >= f.group.maxStragglers {
+			reason = ErrBusy
+		}
 		if reason == nil {
 			continue
 		}
@@ -42,18 +46,16 @@ func (f *flight[P, T]) skipUnavailable() (rejection *Error) {
 
 // start parks the entry and calls the peers that are neither skipped nor spare. spare has the latter as members of rule.
 func (f *flight[P, T]) start(rule *threshold.Rule, spare set) *Error {
-	if f.cancelUnused {
-		if deadline, ok := f.scope.caller.Deadline(); ok {
+	if deadline, ok := f.scope.caller.Deadline(); ok {
+		if f.callerDeadline = deadline; f.cancelUnused {
 			f.scope.deadline = deadline
 		}
 	}
 	if err := f.park(rule, spare); err != nil {
 		return newError(0, err)
 	}
-	for i := range f.peers {
-		if f.peers[i].first {
-			go f.run(i)
-		}
+	if f.key%sweepEvery == 0 {
+		f.group.records.sweep()
 	}
 	// A concurrent PeerDown may have scanned the list before the entry was parked.
 	for i := range f.peers {
@@ -68,14 +70,15 @@ func (f *flight[P, T]) park(rule *threshold.Rule, spare set) error {
 	g := f.group
 	f.key, f.wake = g.lastKey.Add(1), make(chan struct{})
 	f.mu.Lock()
-	defer f.mu.Unlock()
+	defer f.unlockAndSend()
 	since, err := g.engine.Park(f.key, rule, spare, f)
 	if err != nil {
 		return err
 	}
-	f.timeoutAt = since.Add(g.timeout)
-	if g.realTime && g.timeout != waitlist.Forever && (f.scope.deadline.IsZero() || f.timeoutAt.Before(f.scope.deadline)) {
-		f.scope.deadline = f.timeoutAt
+	if f.since = since; g.realTime && g.timeout != waitlist.Forever {
+		if timeoutAt := since.Add(g.timeout); f.scope.deadline.IsZero() || timeoutAt.Before(f.scope.deadline) {
+			f.scope.deadline = timeoutAt
+		}
 	}
 	f.policy.startedLocked()
 	for i := range f.peers {
@@ -83,9 +86,11 @@ func (f *flight[P, T]) park(rule *threshold.Rule, spare set) error {
 		p.ctx.scope = &f.scope
 		if p.status == unavailable {
 			g.engine.Record(f.key, p.id, p.failure)
+			if g.trackPeers {
+				p.record.countRequest(false)
+			}
 		} else if !p.spare {
-			p.first, p.rpc = true, running
-			f.running++
+			f.enqueueLocked(i)
 		}
 	}
 	return nil

@@ -9,11 +9,11 @@ import (
 )
 
 var (
-	// Own returns the Engine of a new *waitlist.WaitingList[uint64], and sets the names of its peers.
-	Own func(list any, names Names) Engine
+	// Own returns the Engine of a new *waitlist.WaitingList[uint64], and ties the list to its group.
+	Own func(list any, group Group) Engine
 
-	// PeerNames returns the names given to Own, or nil for any other list.
-	PeerNames func(list any) Names
+	// GroupOf returns the group given to Own, or nil for any other list.
+	GroupOf func(list any) Group
 
 	// Rule returns the compiled form of a *waitlist.Quorum, or its error. The zero Quorum has neither.
 	Rule func(quorum any) (*threshold.Rule, error)
@@ -22,9 +22,6 @@ var (
 	// for callbacks on an Executor; other callbacks run right after the decision.
 	Waited func(outcome any) (time.Duration, bool)
 )
-
-// Names returns the user's name for a peer.
-type Names = func(id uint64) (name any, ok bool)
 
 // Owner decides an entry in place of the list. The list records the entry's responses without judging them. It still ends
 // the entry at its Timeout, and in Fail or Close. After its end the entry settles without using capacity, until
@@ -45,12 +42,10 @@ type Engine interface {
 	// It keeps uncalled, the set of members that are not awaited, which may be nil. Other goroutines may call the
 	// owner before Park returns.
 	Park(key uint64, rule *threshold.Rule, uncalled []uint64, owner Owner) (time.Time, error)
-	// Await sets whether a member is missing until it responds. Awaiting it counts a request in its totals.
+	// Await sets whether a member is missing until it responds.
 	Await(key, peer uint64, awaited bool)
 	// Record adds an ack to the tally of a parked entry, or a nack if there is a reason.
 	Record(key, peer uint64, reason error)
-	// Responded counts a response in the totals of a peer, even if the entry is gone.
-	Responded(key, peer uint64)
 	// End ends an entry, and reports false if it had ended. decider, unless it is no member, and cause are for the tally.
 	End(key uint64, end uint8, decider uint64, cause error) bool
 	// Settle removes an entry that has ended.

@@ -1,0 +1,107 @@
+package fanout
+
+import (
+	"sync"
+	"time"
+
+	"github.com/waitlist-go/waitlist/internal/adaptive"
+)
+
+// This file connects a call to package adaptive, which has the rules.
+
+// hedges is what the hedged calls of a group share.
+type hedges struct {
+	mu                sync.Mutex
+	sent, won, denied uint64
+	pacer             adaptive.Pacer
+}
+
+// rank sets the delay of an adaptive call, and moves the peers that it avoids to the end of its order.
+func (c *call[P, T]) rank() {
+	h, group := c.hedging, &c.group.hedges
+	group.mu.Lock()
+	trial := group.pacer.Begin()
+	c.typical = group.pacer.Typical()
+	if delay, learned := group.pacer.Delay(); learned || h.delay == 0 {
+		h.delay = delay
+	}
+	group.mu.Unlock()
+
+	for i := range h.order {
+		r := c.peers[h.order[i].Peer].record
+		r.mu.Lock()
+		h.order[i].Cost = r.learned.Cost(c.typical)
+		r.mu.Unlock()
+	}
+	adaptive.Rank(h.order, h.rule, trial)
+}
+
+// addProbes notes in each peer's record how the call treats it, and calls the spares that have been idle for too long.
+func (c *call[P, T]) addProbes() {
+	h := c.hedging
+	for _, candidate := range h.order {
+		p := &c.peers[candidate.Peer]
+		p.record.mu.Lock()
+		p.probe = p.record.learned.Named(candidate, h.awaited.has(p.member), len(c.peers))
+		p.record.mu.Unlock()
+		if p.probe {
+			h.spare.drop(p.member)
+			h.awaited.put(p.member)
+		}
+	}
+}
+
+// nextHedge returns how long the call waits for its next hedge, now after its start.
+func (c *call[P, T]) nextHedge(now time.Duration) time.Duration {
+	h := c.hedging
+	if !c.adaptive {
+		return h.delay
+	}
+	limit := c.group.timeout
+	if !c.callerDeadline.IsZero() && c.group.realTime {
+		limit = min(limit, c.callerDeadline.Sub(c.since))
+	}
+	return adaptive.Wait(h.delay, limit-now, h.denied)
+}
+
+// admitHedgeLocked reports whether the call may hedge now, and counts that.
+func (c *call[P, T]) admitHedgeLocked(now time.Duration) bool {
+	h, group := c.hedging, &c.group.hedges
+	group.mu.Lock()
+	defer group.mu.Unlock()
+	switch {
+	case !c.adaptive:
+	case group.pacer.Spend():
+		h.paidAt = now
+	case !group.pacer.Rescues(now):
+		group.denied++
+		h.denied++
+		return false
+	}
+	group.sent++
+	h.denied = 0
+	return true
+}
+
+// learnLocked takes in the end of an adaptive call. RPCs that are still running count now, since without CancelUnused
+// those to a hung peer would not return before the Timeout.
+func (c *call[P, T]) learnLocked(hedgeWon bool) {
+	if c.decider == 0 {
+		return
+	}
+	h, group, now := c.hedging, &c.group.hedges, c.lastReturn
+	for i := range c.peers {
+		if p := &c.peers[i]; p.rpc == running {
+			p.record.learn(noEvidence, now-p.calledAt, c.typical)
+		}
+	}
+	if c.err != nil {
+		return
+	}
+	group.mu.Lock()
+	defer group.mu.Unlock()
+	group.pacer.Succeeded(now)
+	if hedgeWon && h.paidAt > 0 && now-h.paidAt <= h.delay {
+		group.pacer.Refund()
+	}
+}

@@ -1,0 +1,57 @@
+package fanout
+
+import (
+	"time"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+// elapsed returns the time since the start of the call, on the group's clock.
+func (f *flight[P, T]) elapsed() time.Duration {
+	if f.group.realTime {
+		return time.Since(f.since) // half the cost of Now
+	}
+	return f.group.clock.Now().Sub(f.since)
+}
+
+func (f *flight[P, T]) timedOut() bool { return f.elapsed() >= f.group.timeout }
+
+// checkDeadlines reports whether ctx or the Timeout is over, and ends the call by whichever was first. It reads the
+// clocks, because an RPC may notice a deadline before the timer of ctx or of the list has fired.
+func (f *flight[P, T]) checkDeadlines() (over bool) {
+	expired := f.callerExpired()
+	expiredFirst := expired && f.group.realTime && f.callerDeadline.Sub(f.since) <= f.group.timeout
+	err := canceled(f.scope.caller)
+	if !expiredFirst && f.timedOut() {
+		err = newError(waitlist.EndTimedOut, waitlist.ErrTimeout)
+	}
+	if err == nil {
+		return false
+	}
+	f.mu.Lock()
+	if f.undecided() {
+		f.err = err
+		f.phase.Store(decided)
+	}
+	f.mu.Unlock()
+	f.commit()
+	return true
+}
+
+// callerExpired reports whether ctx has passed its deadline and ended. If the deadline has just passed, it waits briefly
+// for the end, to learn the cause. A deadline that ctx does not honor, as some detached contexts report, is ignored.
+func (f *flight[P, T]) callerExpired() bool {
+	const recent, timerLag = time.Second, 100 * time.Millisecond
+	if f.callerDeadline.IsZero() {
+		return false
+	}
+	ctx, past := f.scope.caller, time.Since(f.callerDeadline)
+	if past >= 0 && past < recent && ctx.Err() == nil && ctx.Done() != nil {
+		select {
+		case <-ctx.Done():
+		case <-f.wake:
+		case <-time.After(timerLag):
+		}
+	}
+	return past >= 0 && ctx.Err() != nil
+}

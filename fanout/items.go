@@ -1,0 +1,131 @@
+package fanout
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/threshold"
+)
+
+// checkEvery is how many items are placed between two looks at the context.
+const checkEvery = 512
+
+// itemized is what Batch and Gather share: a flight of many items, each with its own replicas and quorum.
+type itemized[P comparable, T any] struct {
+	flight[P, T]
+
+	// Guarded by mu, except for where the items go.
+	placement
+	open   int    // undecided items
+	ballot ballot // of the item that is being judged
+}
+
+// failureSource says why a peer that has responded failed an item, if it did.
+type failureSource interface {
+	failureOf(replica) (waitlist.Class, error)
+}
+
+// place asks for the replicas of n items, and sets up the peers. It calls reject with the error of each item that cannot be
+// sent, and stops if that returns an error.
+func (m *itemized[P, T]) place(n int, replicas func(int) ([]P, int, error), zones zoning[P], reject func(*Error) *Error) *Error {
+	switch {
+	case replicas == nil:
+		return invalidOption("replicas is nil")
+	case n < 0:
+		return invalidOption("n is negative: " + strconv.Itoa(n))
+	}
+	pl := newPlacer(n, zones)
+	for i := range n {
+		if i%checkEvery == 0 {
+			if err := m.admit(); err != nil {
+				return err
+			}
+		}
+		var invalid *Error
+		if names, need, err := replicas(i); err != nil {
+			invalid = newError(0, err)
+		} else if invalid = pl.add(names, need); invalid == nil {
+			m.open++
+			continue
+		}
+		if err := reject(invalid.at(i)); err != nil {
+			return err
+		}
+		pl.addRejected()
+	}
+	if err := m.admit(); err != nil {
+		return err
+	}
+	m.placement, m.peers = pl.finish(), make([]peer[P, T], len(pl.peers))
+	for i, p := range pl.peers {
+		m.peers[i].name, m.peers[i].id = p.name, uint64(m.group.roster.ID(p.name))
+	}
+	return nil
+}
+
+// startAll calls the peers that have items.
+func (m *itemized[P, T]) startAll() *Error {
+	ids := make([]uint64, 0, len(m.peers))
+	for i := range m.peers {
+		p := &m.peers[i]
+		if p.spare = p.status == pending && len(m.itemsOf(i)) == 0; !p.spare {
+			ids = append(ids, p.id)
+		}
+	}
+	return m.start(countRule(len(ids), ids), nil) // the list only shows this rule
+}
+
+func (m *itemized[P, T]) startedLocked() {}
+
+// judgeItemLocked counts a peer's response for one of its items, and returns what ballot.lost says if that loses it.
+// An item keeps only its votes. Its failures are collected from the peers when needed, so they take no memory.
+func (m *itemized[P, T]) judgeItemLocked(index, peer int, ok bool, source failureSource) (cause error, defeated bool) {
+	it, b := &m.items[index], &m.ballot
+	if it.decided {
+		return nil, false
+	}
+	replicas := m.replicasOf(index)
+	b.rule = m.rules[it.rule]
+	b.votes = m.votesOf(index)[:b.rule.Words()]
+	if ok && b.vote(int32(slices.IndexFunc(replicas, func(r replica) bool { return int(r.peer) == peer })), noFaction) {
+		m.decideLocked(index)
+		return nil, false
+	}
+	if it.troubled = it.troubled || !ok; !it.troubled {
+		return nil, false
+	}
+	return m.judgeFailuresLocked(index, source)
+}
+
+func (m *itemized[P, T]) judgeFailuresLocked(index int, source failureSource) (cause error, defeated bool) {
+	b, replicas := &m.ballot, m.replicasOf(index)
+	b.failures = b.failures[:0]
+	for _, member := range m.appendHeard(make([]int32, 0, 32), replicas, m.counted) {
+		if class, err := source.failureOf(replicas[member]); err != nil {
+			b.failures = append(b.failures, threshold.Failure{Member: int(member), Class: int8(class), Reason: err})
+		}
+	}
+	if cause, defeated = b.lost(m.group.preferOutage); cause != nil {
+		m.decideLocked(index)
+	}
+	return cause, defeated
+}
+
+func (m *itemized[P, T]) decideLocked(index int) {
+	m.items[index].decided, m.items[index].heard = true, m.counted
+	m.open--
+}
+
+// appendHeard appends the positions of the replicas that are among the flight's first n responses, in order of arrival.
+func (m *itemized[P, T]) appendHeard(members []int32, replicas []replica, n int32) []int32 {
+	for member, r := range replicas {
+		if p := &m.peers[r.peer]; p.status != pending && p.arrival < n {
+			members = append(members, int32(member))
+		}
+	}
+	slices.SortFunc(members, func(a, b int32) int {
+		return int(m.peers[replicas[a].peer].arrival - m.peers[replicas[b].peer].arrival)
+	})
+	return members
+}

@@ -1,0 +1,79 @@
+package fanout
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/seam"
+)
+
+// Stats is a snapshot of a group's hedges and peers. The Stats of [Group.List] count its calls.
+type Stats[P comparable] struct {
+	HedgesSent   uint64        // times that a call's delay elapsed and it called more peers
+	HedgesWon    uint64        // calls that succeeded with a reply from such a peer
+	HedgesDenied uint64        // times that the budget of Adaptive had no room for a hedge
+	Delay        time.Duration // the hedge delay that Adaptive has learned; 0 until it has
+
+	Peers []PeerStats[P] // in order of enrollment
+}
+
+// PeerStats is what a group knows about one peer. It starts afresh when the peer comes up after [Group.PeerDown].
+//
+// A failure is an error of rpc in class 0 or [waitlist.Inconclusive], a timeout or a panic, even after the quorum was met.
+// An RPC that was canceled as unused is neither a failure nor a sign of health.
+type PeerStats[P comparable] struct {
+	Peer       P
+	Stragglers int
+	Avoided    bool // Adaptive calls it last, because it is slow or failing
+
+	// These are zero without TrackPeers.
+	RPCs      uint64 // started
+	Failures  uint64
+	LastError error         // of the last failure
+	Latency   time.Duration // a moving average of the RPCs that neither failed nor were canceled
+}
+
+// Stats returns a snapshot of the group. Without TrackPeers, it may leave out peers that calls no longer name.
+func (g *Group[P]) Stats() Stats[P] {
+	view := groupView[P]{g}
+	h := view.Hedges()
+	stats := Stats[P]{HedgesSent: h.Sent, HedgesWon: h.Won, HedgesDenied: h.Denied, Delay: h.Delay}
+	for _, p := range view.Peers() {
+		if name, ok := g.roster.Name(waitlist.PeerID(p.ID)); ok {
+			stats.Peers = append(stats.Peers, PeerStats[P]{
+				Peer: name, Stragglers: p.Stragglers, Avoided: p.Avoided,
+				RPCs: p.RPCs, Failures: p.Failures, LastError: p.LastError, Latency: p.Latency,
+			})
+		}
+	}
+	return stats
+}
+
+// groupView implements [seam.Group].
+type groupView[P comparable] struct{ g *Group[P] }
+
+func (v groupView[P]) Name(id uint64) (any, bool) { return v.g.roster.Name(waitlist.PeerID(id)) }
+func (v groupView[P]) Reset(id uint64)            { v.g.records.drop(id) }
+
+func (v groupView[P]) Peers() (peers []seam.Peer) {
+	for id, r := range v.g.records.all {
+		r.mu.Lock()
+		peers = append(peers, seam.Peer{ID: id, Totals: r.totals, Stragglers: int(r.stragglers.Load()), Avoided: r.learned.Avoided})
+		r.mu.Unlock()
+	}
+	slices.SortFunc(peers, func(a, b seam.Peer) int { return cmp.Compare(a.ID, b.ID) })
+	return peers
+}
+
+func (v groupView[P]) Hedges() seam.Hedges {
+	h := &v.g.hedges
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	stats := seam.Hedges{Sent: h.sent, Won: h.won, Denied: h.denied}
+	if delay, learned := h.pacer.Delay(); learned {
+		stats.Delay = delay
+	}
+	return stats
+}
