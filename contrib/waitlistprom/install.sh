@@ -1,17 +1,20 @@
 #!/bin/sh
-# Installs promtool, with which the tests check the alert rules, if it is missing: Debian's
-# package prometheus. The tests pass over the rules without it, unless CI=true.
+# Installs promtool, which checks the alert rules, if it is missing. Without it those tests are skipped, unless CI=true.
 set -eu
-if command -v promtool >/dev/null; then
-	echo "waitlistprom: promtool is installed"
-	exit
-fi
+if command -v promtool >/dev/null; then exit; fi
 if ! command -v apt-get >/dev/null; then
-	echo "waitlistprom: promtool is missing; this is not Debian, so please install Prometheus" >&2
+	echo "waitlistprom: promtool is missing, and there is no apt-get; install it from a Prometheus release" >&2
 	exit 1
 fi
 sudo=
 [ "$(id -u)" = 0 ] || sudo=sudo
-echo "waitlistprom: installing prometheus"
+tmp=$(mktemp -d)
+trap 'rm -rf "$tmp"' EXIT
+cd "$tmp"
+
+# Debian 12 has promtool only in the server's package. Installing that would start a service, so unpack it instead.
 $sudo apt-get update -qq
-$sudo env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends prometheus
+apt-get download -qq promtool 2>/dev/null || apt-get download -qq prometheus
+dpkg-deb -x ./*.deb .
+$sudo install usr/bin/promtool /usr/local/bin/
+promtool --version
