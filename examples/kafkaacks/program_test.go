@@ -29,11 +29,11 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-func program(t *testing.T, folder string, args ...string) *exec.Cmd {
+func program(t *testing.T, dir string, args ...string) *exec.Cmd {
 	self, err := os.Executable()
 	require.NoError(t, err)
 	cmd := exec.CommandContext(t.Context(), self, args...)
-	cmd.Env = append(os.Environ(), programVariable+"=1", "TMPDIR="+folder)
+	cmd.Env = append(os.Environ(), programVariable+"=1", "TMPDIR="+dir)
 	return cmd
 }
 
@@ -58,8 +58,8 @@ func TestProgram_LeavesNothingHoweverItEnds(t *testing.T) {
 		{syscall.SIGKILL, []string{"-phase", "1h"}, -1},
 	} {
 		t.Run(c.signal.String()+c.args[0], func(t *testing.T) {
-			folder := t.TempDir()
-			cmd := program(t, folder, c.args...)
+			dir := t.TempDir()
+			cmd := program(t, dir, c.args...)
 			out, err := cmd.StdoutPipe()
 			require.NoError(t, err)
 			require.NoError(t, cmd.Start())
@@ -67,7 +67,7 @@ func TestProgram_LeavesNothingHoweverItEnds(t *testing.T) {
 			for lines.Scan() && !strings.Contains(lines.Text(), "kcat") && !strings.Contains(lines.Text(), "consumer") {
 			}
 			left := func() int {
-				files, err := os.ReadDir(folder)
+				files, err := os.ReadDir(dir)
 				require.NoError(t, err)
 				return len(files)
 			}
@@ -76,17 +76,17 @@ func TestProgram_LeavesNothingHoweverItEnds(t *testing.T) {
 			for lines.Scan() {
 			}
 			require.Equal(t, c.code, exitCode(cmd.Wait()))
-			require.Eventually(t, func() bool { return left() == 0 }, patience, time.Millisecond)
+			require.Eventually(t, func() bool { return left() == 0 }, 10*time.Second, time.Millisecond)
 		})
 	}
 }
 
 func TestProgram_ShowsAllAndLeavesNothing(t *testing.T) {
-	folder := t.TempDir()
-	out, err := program(t, folder, "-phase", "100ms", "-lag", "300ms", "-rate", "1000").CombinedOutput()
+	dir := t.TempDir()
+	out, err := program(t, dir, "-phase", "100ms", "-lag", "300ms", "-rate", "1000").CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	require.Contains(t, string(out), "the same bytes")
-	files, err := os.ReadDir(folder)
+	files, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Empty(t, files)
 }

@@ -35,10 +35,13 @@ func (l *Log) Table(rows ...string) {
 }
 
 // Percentile returns the pth percentile of samples, rounded for display, or 0 if there are none.
-func Percentile(samples []time.Duration, p int) time.Duration {
+func Percentile(samples []time.Duration, p float64) time.Duration {
+	return quantile(samples, p/100).Round(10 * time.Microsecond)
+}
+
+func quantile(samples []time.Duration, q float64) time.Duration {
 	if len(samples) == 0 {
 		return 0
 	}
-	sorted := slices.Sorted(slices.Values(samples))
-	return sorted[min(len(sorted)*p/100, len(sorted)-1)].Round(10 * time.Microsecond)
+	return slices.Sorted(slices.Values(samples))[int(q*float64(len(samples)-1))]
 }

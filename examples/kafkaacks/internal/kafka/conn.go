@@ -1,4 +1,4 @@
-package main
+package kafka
 
 import (
 	"bufio"
@@ -11,48 +11,45 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/protocol"
 )
 
 const (
-	// What a client may have under way on one connection. The next request stays in
-	// the socket, so a client that wants more is slowed down by TCP. While it is, nobody
-	// reads, so nobody sees it hang up before an answer is due: all waits are finite.
-	pipeline = 64
+	// maxInFlight limits the requests of one connection. At the limit the reader stops, and notices a disconnect only
+	// when a request ends.
+	maxInFlight = 64
 
-	idleLimit  = 10 * time.Minute
-	writeLimit = 30 * time.Second // a client that does not read for so long is gone
+	idleTimeout  = 10 * time.Minute
+	writeTimeout = 30 * time.Second
 )
 
 var errAcksNone = errors.New("a produce without acks has failed")
 
-// conn is a connection of a client or a follower. One goroutine reads requests, begins
-// what they ask for and goes on to the next; another writes the answers, which have to
-// come in the order of the requests. Between the two a request is an entry of a
-// waiting list and no goroutine.
+// A conn serves a client or a follower. One goroutine reads and starts requests, and another writes the responses
+// in request order. A waiting request holds no goroutine.
 type conn struct {
-	broker  *broker
+	broker  *Broker
 	net     net.Conn
 	ctx     context.Context // ends with the connection, and so with the broker
 	replies chan *reply
-	session waitlist.Session // holds all that waits on its behalf
+	session waitlist.Session // of its parked requests
 }
 
-// reply is the answer to a request, when it is known.
+// reply is a pending response.
 type reply struct {
-	header header
+	header protocol.Header
 	ready  chan struct{}
-	// body makes the answer, once ready, on the goroutine that writes. nil: there is
-	// no answer.
+	// body builds the response on the writer's goroutine. It is nil for acks=0.
 	body func() kmsg.Response
 }
 
 func (r *reply) done() { close(r.ready) }
 
-// serve returns when a connection is over and nothing waits on its behalf.
-func (b *broker) serve(nc net.Conn) {
+// serve handles a connection until it closes, and then ends its parked requests.
+func (b *Broker) serve(nc net.Conn) {
 	ctx, end := context.WithCancelCause(b.ctx)
 	context.AfterFunc(ctx, func() { nc.Close() })
-	c := &conn{broker: b, net: nc, ctx: ctx, replies: make(chan *reply, pipeline)}
+	c := &conn{broker: b, net: nc, ctx: ctx, replies: make(chan *reply, maxInFlight)}
 	var writer sync.WaitGroup
 	writer.Go(func() { end(c.write()) })
 	end(c.read())
@@ -63,17 +60,17 @@ func (b *broker) serve(nc net.Conn) {
 func (c *conn) read() error {
 	r := bufio.NewReaderSize(c.net, 32<<10)
 	for {
-		c.net.SetReadDeadline(time.Now().Add(idleLimit))
-		frame, err := readFrame(r)
+		c.net.SetReadDeadline(time.Now().Add(idleTimeout))
+		frame, err := protocol.ReadFrame(r)
 		if err != nil {
 			return err
 		}
-		h, req, err := parseRequest(frame)
+		h, req, err := protocol.ParseRequest(frame)
 		if err != nil {
-			return err // nobody knows what an answer to it would look like
+			return err // the response format is unknown
 		}
 		reply := &reply{header: h, ready: make(chan struct{})}
-		// It takes its place in the order of answers before anything can answer it.
+		// Queue the reply before the request can complete.
 		select {
 		case c.replies <- reply:
 		case <-c.ctx.Done():
@@ -98,13 +95,13 @@ func (c *conn) write() error {
 		case <-c.ctx.Done():
 		}
 		if c.ctx.Err() != nil {
-			return nil // what has ended with the connection is no answer
+			return nil // the request may have ended only because the connection did
 		}
 		if r.body == nil {
 			continue
 		}
-		c.net.SetWriteDeadline(time.Now().Add(writeLimit))
-		if _, err := c.net.Write(appendResponse(nil, r.header, r.body())); err != nil {
+		c.net.SetWriteDeadline(time.Now().Add(writeTimeout))
+		if _, err := c.net.Write(protocol.AppendResponse(nil, r.header, r.body())); err != nil {
 			return err
 		}
 	}
@@ -120,9 +117,9 @@ func (c *conn) handle(req kmsg.Request, r *reply) error {
 		c.fetch(req, r)
 		return nil
 	case nil:
-		resp = versions(nil)
+		resp = protocol.Versions(nil)
 	case *kmsg.ApiVersionsRequest:
-		resp = versions(req)
+		resp = protocol.Versions(req)
 	case *kmsg.MetadataRequest:
 		resp = b.serveMetadata(req)
 	case *kmsg.ListOffsetsRequest:

@@ -1,4 +1,4 @@
-package main
+package kafka
 
 import (
 	"bytes"
@@ -10,10 +10,10 @@ import (
 )
 
 // kcat runs Debian's client, which stands on librdkafka and takes some things more strictly than franz-go.
-func (w *world) kcat(stdin string, args ...string) string {
+func (w *testEnv) kcat(stdin string, args ...string) string {
 	w.t.Helper()
 	var out, complaints bytes.Buffer
-	cmd := exec.CommandContext(w.ctx, "kcat", append([]string{"-b", strings.Join(w.seeds(), ",")}, args...)...)
+	cmd := exec.CommandContext(w.ctx, "kcat", append([]string{"-b", strings.Join(w.Seeds(), ",")}, args...)...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &out, &complaints
 	require.NoError(w.t, cmd.Run(), "%s\n(examples/install.sh installs kcat)", &complaints)
 	require.Empty(w.t, complaints.String())
@@ -21,13 +21,13 @@ func (w *world) kcat(stdin string, args ...string) string {
 }
 
 func TestKcat_ReadsAnEmptyPartitionToItsEnd(t *testing.T) {
-	w := newWorld(t, never)
+	w := newTestEnv(t, never)
 	w.topic("orders", 2, led1)
 	require.Empty(t, w.kcat("", "-C", "-q", "-e", "-t", "orders", "-X", "fetch.wait.max.ms=10"))
 }
 
 func TestKcat_ProducesAndConsumes(t *testing.T) {
-	w := newWorld(t, never)
+	w := newTestEnv(t, never)
 	w.topic("orders", 2, led1, led2)
 	w.kcat("a\nb\nc\n", "-P", "-t", "orders", "-p", "0", "-X", "acks=all", "-X", "enable.idempotence=true")
 	w.kcat("d\n", "-P", "-t", "orders", "-p", "1", "-z", "zstd")
@@ -36,7 +36,7 @@ func TestKcat_ProducesAndConsumes(t *testing.T) {
 }
 
 func TestKcat_MakesATopicByAskingForIt(t *testing.T) {
-	w := newWorld(t, never)
+	w := newTestEnv(t, never)
 	w.kcat("a\n", "-P", "-t", "new")
 	require.Equal(t, "a\n", w.kcat("", "-C", "-q", "-e", "-t", "new"))
 	require.Equal(t, []string{"new"}, w.topicNames())

@@ -1,4 +1,4 @@
-package main
+package kafka
 
 import (
 	"context"
@@ -13,6 +13,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waitlist-go/waitlist/examples/internal/retry"
+	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/batchtest"
+	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/storage"
+	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/workload"
 )
 
 var (
@@ -22,25 +27,25 @@ var (
 
 func TestNothingAcknowledgedIsLostWithAFollower(t *testing.T) {
 	const total, victim = 50_000, 3
-	w := newWorld(t, 500*time.Millisecond)
+	w := newTestEnv(t, 500*time.Millisecond)
 	w.topic("orders", 2, led1, led2)
-	names := []partitionName{{"orders", 0}, {"orders", 1}}
-	l, err := newLoad(w.cluster, "orders", len(names))
+	names := []storage.TopicPartition{{Topic: "orders", Index: 0}, {Topic: "orders", Index: 1}}
+	l, err := workload.New(w.Seeds(), "orders", len(names))
 	require.NoError(t, err)
-	defer l.stop()
+	defer l.Stop()
 	ctx, cancel := context.WithCancel(w.ctx)
 	defer cancel() // before stop, which waits for the consumer
-	l.wg.Go(func() { l.consume(ctx) })
+	l.Group.Go(func() { l.Consume(ctx) })
 
 	// What is committed is on every replica in sync, at any moment.
-	l.wg.Go(func() {
-		for ; ctx.Err() == nil; pause(ctx, time.Millisecond) {
+	l.Group.Go(func() {
+		for ; ctx.Err() == nil; retry.Sleep(ctx, time.Millisecond) {
 			for _, name := range names {
-				mark := w.leading(name).highWatermark() // before the set: it may shrink
-				inSync := w.cluster.inSync(name)
-				for _, b := range w.living() {
-					if end := b.logOf(name).end(); slices.Contains(inSync, b.id) && end < mark {
-						t.Errorf("%s: broker %d is in sync and ends at %d, but the high watermark is %d", name, b.id, end, mark)
+				mark := w.leaderOf(name).HighWatermark() // before the set: it may shrink
+				inSync := w.Cluster.inSync(name)
+				for _, b := range w.LiveBrokers() {
+					if end := b.logOf(name).End(); slices.Contains(inSync, b.ID) && end < mark {
+						t.Errorf("%s: broker %d is in sync and ends at %d, but the high watermark is %d", name, b.ID, end, mark)
 						return
 					}
 				}
@@ -51,31 +56,31 @@ func TestNothingAcknowledgedIsLostWithAFollower(t *testing.T) {
 	produce := func(n int) {
 		for range n / 100 / len(names) {
 			for _, name := range names {
-				l.produce(ctx, name.index, 100)
+				l.Produce(ctx, name.Index, 100)
 			}
 		}
 	}
 	produce(total * 3 / 10)
-	w.kill(victim)
-	before := l.acknowledged()
+	w.Kill(victim)
+	before := l.Acknowledged()
 	produce(total * 2 / 10) // what they wait for is that the victim has left
 	for _, name := range names {
 		w.awaitInSync(name, 2)
 	}
-	require.NoError(t, l.producer.Flush(ctx))
-	require.Greater(t, l.acknowledged(), before)
+	require.NoError(t, l.Producer.Flush(ctx))
+	require.Greater(t, l.Acknowledged(), before)
 	produce(total * 2 / 10) // it misses these
-	require.NoError(t, w.start(victim))
+	require.NoError(t, w.Start(victim))
 	produce(total * 3 / 10)
-	require.NoError(t, l.finish(ctx))
-	require.Equal(t, total, l.acknowledged())
+	require.NoError(t, l.Finish(ctx))
+	require.Equal(t, total, l.Acknowledged())
 
 	for _, name := range names {
 		w.awaitInSync(name, 3)
-		leader := w.leading(name)
-		require.EqualValues(t, total/2, leader.log.end(), "a record was appended twice, or not at all")
-		w.eventually(func() bool { return leader.highWatermark() == total/2 }, "%s: the high watermark stays behind", name)
-		require.NoError(t, sameOnAll(w.cluster, name))
+		leader := w.leaderOf(name)
+		require.EqualValues(t, total/2, leader.log.End(), "a record was appended twice, or not at all")
+		w.eventually(func() bool { return leader.HighWatermark() == total/2 }, "%s: the high watermark stays behind", name)
+		require.NoError(t, VerifyReplicas(w.Cluster, name))
 	}
 	w.eventually(func() bool {
 		left, back := w.moves(victim)
@@ -86,56 +91,56 @@ func TestNothingAcknowledgedIsLostWithAFollower(t *testing.T) {
 // A leader that is killed forgets who waits, but not what its producers have sent: they
 // send again what is in the log.
 func TestProducersBatchesAreNotAppendedTwiceWhenTheLeaderReturns(t *testing.T) {
-	w := newWorld(t, never)
+	w := newTestEnv(t, never)
 	w.topic("orders", 2, led1)
-	name := partitionName{"orders", 0}
-	l, err := newLoad(w.cluster, "orders", 1)
+	name := storage.TopicPartition{Topic: "orders", Index: 0}
+	l, err := workload.New(w.Seeds(), "orders", 1)
 	require.NoError(t, err)
-	defer l.stop()
+	defer l.Stop()
 	ctx, cancel := context.WithCancel(w.ctx)
 	defer cancel()
-	l.wg.Go(func() { l.consume(ctx) })
+	l.Group.Go(func() { l.Consume(ctx) })
 
 	for range 3 {
-		w.kill(3) // now nothing is acknowledged
-		l.produce(ctx, 0, 2000)
-		w.eventually(func() bool { return w.leading(name).log.end()-w.leading(name).highWatermark() > 0 }, "nothing waits")
-		w.kill(1)
-		require.NoError(t, w.start(1))
-		l.produce(ctx, 0, 2000)
-		require.NoError(t, w.start(3))
+		w.Kill(3) // now nothing is acknowledged
+		l.Produce(ctx, 0, 2000)
+		w.eventually(func() bool { return w.leaderOf(name).log.End()-w.leaderOf(name).HighWatermark() > 0 }, "nothing waits")
+		w.Kill(1)
+		require.NoError(t, w.Start(1))
+		l.Produce(ctx, 0, 2000)
+		require.NoError(t, w.Start(3))
 	}
-	require.NoError(t, l.finish(ctx))
-	require.Equal(t, 12_000, l.acknowledged())
-	require.EqualValues(t, 12_000, w.leading(name).log.end())
+	require.NoError(t, l.Finish(ctx))
+	require.Equal(t, 12_000, l.Acknowledged())
+	require.EqualValues(t, 12_000, w.leaderOf(name).log.End())
 }
 
 // The list remembers what a follower has acked; one that returns with less must not
 // count for it.
 func TestFollowerThatLostItsDiskLeavesTheInSyncSetUntilItHasCaughtUp(t *testing.T) {
-	w := newWorld(t, never)
+	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1)
-	name := partitionName{"orders", 0}
+	name := storage.TopicPartition{Topic: "orders", Index: 0}
 	for i := range 20 {
-		require.NoError(t, w.produce(name, acksAll, patience, fmt.Sprint("before ", i)))
+		require.NoError(t, w.produce(name, acksAll, testTimeout, fmt.Sprint("before ", i)))
 	}
-	w.kill(3)
-	require.NoError(t, os.Remove(filepath.Join(w.folder, "broker-3", "orders-0.log")))
-	require.NoError(t, w.start(3))
+	w.Kill(3)
+	require.NoError(t, os.Remove(filepath.Join(w.dir, "broker-3", "orders-0.log")))
+	require.NoError(t, w.Start(3))
 	w.eventually(func() bool {
 		left, back := w.moves(3)
 		return left == 1 && back == 1
 	}, "it should leave and return")
-	require.NoError(t, w.produce(name, acksAll, patience, "after"))
-	require.EqualValues(t, 21, w.leading(name).highWatermark())
-	require.NoError(t, sameOnAll(w.cluster, name))
+	require.NoError(t, w.produce(name, acksAll, testTimeout, "after"))
+	require.EqualValues(t, 21, w.leaderOf(name).HighWatermark())
+	require.NoError(t, VerifyReplicas(w.Cluster, name))
 }
 
 func TestFollowerCannotClaimWhatTheLeaderHasNot(t *testing.T) {
-	w := newWorld(t, never)
+	w := newTestEnv(t, never)
 	w.topic("orders", 1, []int32{1, 2})
-	name := partitionName{"orders", 0}
-	w.kill(2)
+	name := storage.TopicPartition{Topic: "orders", Index: 0}
+	w.Kill(2)
 	conn := w.dial(1)
 	for i, offset := range []int64{-1, 1, 100} {
 		req := fetchRequest(name, offset, 1, 0)
@@ -152,28 +157,28 @@ func TestFollowerCannotClaimWhatTheLeaderHasNot(t *testing.T) {
 
 // Between the fetch of a follower and its return to the in-sync set the mark may rise.
 func TestFollowerThatIsBehindTheMarkIsNotAdmitted(t *testing.T) {
-	w := newWorld(t, 200*time.Millisecond)
+	w := newTestEnv(t, 200*time.Millisecond)
 	w.topic("orders", 1, led1)
-	name := partitionName{"orders", 0}
-	w.kill(3)
-	require.NoError(t, w.produce(name, acksAll, patience, "a", "b"))
+	name := storage.TopicPartition{Topic: "orders", Index: 0}
+	w.Kill(3)
+	require.NoError(t, w.produce(name, acksAll, testTimeout, "a", "b"))
 	w.awaitInSync(name, 2)
-	l := w.leading(name)
+	l := w.leaderOf(name)
 	for next, want := range [][]int32{{1, 2}, {1, 2}, {1, 2, 3}} {
 		l.isrMu.Lock()
-		l.admit(3, int64(next), *l.inSync.Load())
-		got := *l.inSync.Load()
+		l.expandISRLocked(3, int64(next), *l.isr.Load())
+		got := *l.isr.Load()
 		l.isrMu.Unlock()
 		require.Equal(t, want, got)
 		if next < 2 {
-			_, known := l.committed.Match(3)
-			require.False(t, known, "the rule still counts it")
+			_, known := l.Committed.Match(3)
+			require.False(t, known, "the quorum still counts it")
 		}
 	}
 }
 
 func TestEveryKindOfAcks(t *testing.T) {
-	w := newWorld(t, never)
+	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1, led2)
 	for i, opts := range [][]kgo.Opt{
 		{kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite()},
@@ -203,7 +208,7 @@ func TestEveryKindOfAcks(t *testing.T) {
 }
 
 func TestLongPollWakesOnTheAdvanceAndNotAtItsMaximumWait(t *testing.T) {
-	w := newWorld(t, never)
+	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1, led2)
 	c := w.client(
 		kgo.ConsumeTopics("orders"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
@@ -222,10 +227,10 @@ func TestLongPollWakesOnTheAdvanceAndNotAtItsMaximumWait(t *testing.T) {
 		}
 	}()
 	for i := range int32(20) {
-		name := partitionName{"orders", i % 2}
-		w.eventually(func() bool { return w.leading(name).committed.Len() > 0 }, "the poll is not parked")
+		name := storage.TopicPartition{Topic: "orders", Index: i % 2}
+		w.eventually(func() bool { return w.leaderOf(name).Committed.Len() > 0 }, "the poll is not parked")
 		began := time.Now()
-		require.NoError(t, producer.ProduceSync(w.ctx, &kgo.Record{Topic: "orders", Partition: name.index, Value: []byte{byte(i)}}).FirstErr())
+		require.NoError(t, producer.ProduceSync(w.ctx, &kgo.Record{Topic: "orders", Partition: name.Index, Value: []byte{byte(i)}}).FirstErr())
 		r := <-records
 		require.Equal(t, []byte{byte(i)}, r.Value)
 		require.Less(t, time.Since(began), 5*time.Second)
@@ -236,21 +241,21 @@ func TestLongPollWakesOnTheAdvanceAndNotAtItsMaximumWait(t *testing.T) {
 }
 
 func TestPollWaitsForItsMinimumAcrossPartitions(t *testing.T) {
-	w := newWorld(t, never)
+	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1, led1)
-	first, second := partitionName{"orders", 0}, partitionName{"orders", 1}
-	size := len(newBatch("a"))
+	first, second := storage.TopicPartition{Topic: "orders", Index: 0}, storage.TopicPartition{Topic: "orders", Index: 1}
+	size := len(batchtest.New("a"))
 	req := fetchRequest(first, 0, 3*size, 30*time.Second)
 	req.Topics[0].Partitions = append(req.Topics[0].Partitions, fetchRequest(second, 0, 0, 0).Topics[0].Partitions...)
 	conn := w.dial(1)
 	conn.send(req)
-	parked := func() int { return w.leading(first).committed.Len() + w.leading(second).committed.Len() }
+	parked := func() int { return w.leaderOf(first).Committed.Len() + w.leaderOf(second).Committed.Len() }
 	w.eventually(func() bool { return parked() == 2 }, "the fetch is not parked in both partitions")
 
-	require.NoError(t, w.produce(first, acksAll, patience, "a"))
-	require.NoError(t, w.produce(second, acksAll, patience, "b"))
+	require.NoError(t, w.produce(first, acksAll, testTimeout, "a"))
+	require.NoError(t, w.produce(second, acksAll, testTimeout, "b"))
 	w.eventually(func() bool { return parked() == 2 }, "two thirds should not be enough")
-	require.NoError(t, w.produce(first, acksAll, patience, "c"))
+	require.NoError(t, w.produce(first, acksAll, testTimeout, "c"))
 	resp := conn.receive(req, 1).(*kmsg.FetchResponse) // or its deadline comes before the wait's
 	require.Len(t, resp.Topics[0].Partitions[0].RecordBatches, 2*size)
 	require.Len(t, resp.Topics[0].Partitions[1].RecordBatches, size)
@@ -258,11 +263,11 @@ func TestPollWaitsForItsMinimumAcrossPartitions(t *testing.T) {
 }
 
 func TestPollEndsEmptyAtItsMaximumWait(t *testing.T) {
-	w := newWorld(t, never)
+	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1)
 	conn := w.dial(1)
 	for _, wait := range []time.Duration{-time.Second, 0, 50 * time.Millisecond} {
-		req := fetchRequest(partitionName{"orders", 0}, 0, 1, wait)
+		req := fetchRequest(storage.TopicPartition{Topic: "orders", Index: 0}, 0, 1, wait)
 		began := time.Now()
 		conn.send(req)
 		p := fetched(conn.receive(req, conn.next))
@@ -273,26 +278,26 @@ func TestPollEndsEmptyAtItsMaximumWait(t *testing.T) {
 }
 
 func TestConsumersSeeNothingAboveTheHighWatermark(t *testing.T) {
-	w := newWorld(t, never)
+	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1)
-	name := partitionName{"orders", 0}
-	require.NoError(t, w.produce(name, acksAll, patience, "seen"))
-	w.kill(2)
-	require.NoError(t, w.produce(name, acksLeader, patience, "not", "yet"))
-	require.EqualValues(t, 3, w.leading(name).log.end())
+	name := storage.TopicPartition{Topic: "orders", Index: 0}
+	require.NoError(t, w.produce(name, acksAll, testTimeout, "seen"))
+	w.Kill(2)
+	require.NoError(t, w.produce(name, acksLeader, testTimeout, "not", "yet"))
+	require.EqualValues(t, 3, w.leaderOf(name).log.End())
 
 	conn := w.dial(1)
 	req := fetchRequest(name, 0, 1, 0)
 	conn.send(req)
 	p := fetched(conn.receive(req, 1))
 	require.EqualValues(t, 1, p.HighWatermark)
-	require.Len(t, p.RecordBatches, len(newBatch("seen")))
+	require.Len(t, p.RecordBatches, len(batchtest.New("seen")))
 	offsets := kmsg.NewPtrListOffsetsRequest()
 	offsets.Version, offsets.ReplicaID = 5, -1
 	op := kmsg.NewListOffsetsRequestTopicPartition()
 	op.Timestamp = latestOffset
 	ot := kmsg.NewListOffsetsRequestTopic()
-	ot.Topic, ot.Partitions = name.topic, append(ot.Partitions, op)
+	ot.Topic, ot.Partitions = name.Topic, append(ot.Partitions, op)
 	offsets.Topics = append(offsets.Topics, ot)
 	conn.send(offsets)
 	require.EqualValues(t, 1, conn.receive(offsets, 2).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].Offset)
@@ -302,21 +307,21 @@ func TestConsumersSeeNothingAboveTheHighWatermark(t *testing.T) {
 	conn.send(req)
 	beyond := fetchRequest(name, 4, 1, 30*time.Second)
 	conn.send(beyond)
-	w.eventually(func() bool { return w.leading(name).committed.Len() == 1 }, "the fetch is not parked")
-	require.NoError(t, w.start(2))
+	w.eventually(func() bool { return w.leaderOf(name).Committed.Len() == 1 }, "the fetch is not parked")
+	require.NoError(t, w.Start(2))
 	p = fetched(conn.receive(req, 3))
 	require.EqualValues(t, 3, p.HighWatermark)
-	require.Len(t, p.RecordBatches, len(newBatch("not", "yet")))
+	require.Len(t, p.RecordBatches, len(batchtest.New("not", "yet")))
 	require.Equal(t, kerr.OffsetOutOfRange.Code, fetched(conn.receive(beyond, 4)).ErrorCode)
 }
 
 func TestTooFewInSyncRefuseAtOnce(t *testing.T) {
-	w := newWorld(t, 300*time.Millisecond)
+	w := newTestEnv(t, 300*time.Millisecond)
 	w.topic("orders", 2, led1)
-	name := partitionName{"orders", 0}
-	require.NoError(t, w.produce(name, acksAll, patience, "a"))
-	w.kill(2)
-	w.kill(3)
+	name := storage.TopicPartition{Topic: "orders", Index: 0}
+	require.NoError(t, w.produce(name, acksAll, testTimeout, "a"))
+	w.Kill(2)
+	w.Kill(3)
 	// They are believed in until they lag. Then what waits for them is in the log, but
 	// not where it was promised to be.
 	require.ErrorIs(t, w.produce(name, acksAll, 30*time.Second, "b"), kerr.NotEnoughReplicasAfterAppend)
@@ -324,57 +329,57 @@ func TestTooFewInSyncRefuseAtOnce(t *testing.T) {
 
 	began := time.Now()
 	require.ErrorIs(t, w.produce(name, acksAll, 30*time.Second, "c"), kerr.NotEnoughReplicas)
-	require.Less(t, time.Since(began), patience)
-	require.EqualValues(t, 2, w.leading(name).log.end(), "what was refused was appended")
-	require.NoError(t, w.produce(name, acksLeader, patience, "d"))
+	require.Less(t, time.Since(began), testTimeout)
+	require.EqualValues(t, 2, w.leaderOf(name).log.End(), "what was refused was appended")
+	require.NoError(t, w.produce(name, acksLeader, testTimeout, "d"))
 
-	require.NoError(t, w.start(2))
+	require.NoError(t, w.Start(2))
 	w.awaitInSync(name, 2)
-	require.NoError(t, w.produce(name, acksAll, patience, "e"))
-	require.NoError(t, sameOnAll(w.cluster, name))
+	require.NoError(t, w.produce(name, acksAll, testTimeout, "e"))
+	require.NoError(t, VerifyReplicas(w.Cluster, name))
 }
 
 func TestRequestsOwnTimeout(t *testing.T) {
-	w := newWorld(t, never)
+	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1)
-	name := partitionName{"orders", 0}
-	require.NoError(t, w.produce(name, acksAll, patience, "a"))
-	w.kill(3)
+	name := storage.TopicPartition{Topic: "orders", Index: 0}
+	require.NoError(t, w.produce(name, acksAll, testTimeout, "a"))
+	w.Kill(3)
 	const timeout = 50 * time.Millisecond
 	began := time.Now()
 	require.ErrorIs(t, w.produce(name, acksAll, timeout, "b"), kerr.RequestTimedOut)
 	require.GreaterOrEqual(t, time.Since(began), timeout)
 	require.ErrorIs(t, w.produce(name, acksAll, 0, "c"), kerr.RequestTimedOut)
-	require.Zero(t, w.leading(name).committed.Len())
+	require.Zero(t, w.leaderOf(name).Committed.Len())
 	// What has timed out is not undone.
-	require.NoError(t, w.start(3))
-	w.eventually(func() bool { return w.leading(name).highWatermark() == 3 }, "what timed out should be committed later")
+	require.NoError(t, w.Start(3))
+	w.eventually(func() bool { return w.leaderOf(name).HighWatermark() == 3 }, "what timed out should be committed later")
 }
 
 // Answers come in the order of the requests, though what is asked first ends last.
 func TestAnswersComeInOrder(t *testing.T) {
-	w := newWorld(t, never)
+	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1)
-	name := partitionName{"orders", 0}
+	name := storage.TopicPartition{Topic: "orders", Index: 0}
 	conn := w.dial(1)
 	waits, does := fetchRequest(name, 0, 1, 30*time.Second), fetchRequest(name, 0, 1, 0)
 	conn.send(waits)
-	for range 2 * pipeline {
+	for range 2 * maxInFlight {
 		conn.send(does)
 	}
-	w.eventually(func() bool { return w.leading(name).committed.Len() == 1 }, "the first should wait")
-	require.NoError(t, w.produce(name, acksAll, patience, "a"))
+	w.eventually(func() bool { return w.leaderOf(name).Committed.Len() == 1 }, "the first should wait")
+	require.NoError(t, w.produce(name, acksAll, testTimeout, "a"))
 	require.NotEmpty(t, fetched(conn.receive(waits, 1)).RecordBatches)
-	for i := range int32(2 * pipeline) {
+	for i := range int32(2 * maxInFlight) {
 		conn.receive(does, i+2)
 	}
 }
 
 func TestNothingWaitsForAClientThatHasHungUp(t *testing.T) {
-	w := newWorld(t, never)
+	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1, led1)
-	first, second := partitionName{"orders", 0}, partitionName{"orders", 1}
-	w.kill(2)
+	first, second := storage.TopicPartition{Topic: "orders", Index: 0}, storage.TopicPartition{Topic: "orders", Index: 1}
+	w.Kill(2)
 
 	poll := w.dial(1)
 	req := fetchRequest(first, 0, 1, time.Hour)
@@ -382,14 +387,14 @@ func TestNothingWaitsForAClientThatHasHungUp(t *testing.T) {
 	poll.send(req)
 	writer := w.dial(1)
 	for i := range 10 {
-		writer.send(produceRequest(first, acksAll, time.Hour, newBatch(fmt.Sprint(i))))
+		writer.send(produceRequest(first, acksAll, time.Hour, batchtest.New(fmt.Sprint(i))))
 	}
 	w.eventually(func() bool {
-		return w.leading(first).committed.Len() == 11 && w.leading(second).committed.Len() == 1
+		return w.leaderOf(first).Committed.Len() == 11 && w.leaderOf(second).Committed.Len() == 1
 	}, "all should be parked")
 	poll.Close()
 	writer.Close()
 	w.eventually(func() bool {
-		return w.leading(first).committed.Len() == 0 && w.leading(second).committed.Len() == 0
+		return w.leaderOf(first).Committed.Len() == 0 && w.leaderOf(second).Committed.Len() == 0
 	}, "requests wait for clients that are gone")
 }

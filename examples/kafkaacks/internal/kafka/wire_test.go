@@ -1,4 +1,4 @@
-package main
+package kafka
 
 import (
 	"encoding/binary"
@@ -10,12 +10,16 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/batchtest"
+	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/protocol"
+	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/storage"
 )
 
 // someRequests are one of each kind, in old and new versions.
 func someRequests() [][]byte {
-	at := partitionName{"orders", 0}
-	produce := produceRequest(at, acksAll, 100*time.Millisecond, newBatch("a", "b"))
+	at := storage.TopicPartition{Topic: "orders", Index: 0}
+	produce := produceRequest(at, acksAll, 100*time.Millisecond, batchtest.New("a", "b"))
 	metadata := kmsg.NewPtrMetadataRequest()
 	mt := kmsg.NewMetadataRequestTopic()
 	mt.Topic = new("orders")
@@ -30,8 +34,8 @@ func someRequests() [][]byte {
 		produce, metadata, offsets, fetchRequest(at, 0, 1, 10*time.Millisecond),
 		kmsg.NewPtrApiVersionsRequest(), kmsg.NewPtrInitProducerIDRequest(),
 	} {
-		s := served[kmsg.Key(req.Key())]
-		for _, version := range []int16{s.lowest, s.highest} {
+		s := protocol.Supported[kmsg.Key(req.Key())]
+		for _, version := range []int16{s.Lowest, s.Highest} {
 			req.SetVersion(version)
 			frames = append(frames, kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, 1))
 		}
@@ -40,7 +44,7 @@ func someRequests() [][]byte {
 }
 
 func TestMalformedFramesDoNotHarmABroker(t *testing.T) {
-	w := newWorld(t, never)
+	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1)
 	seed := uint64(time.Now().UnixNano())
 	t.Log("seed", seed)
@@ -79,9 +83,9 @@ func TestMalformedFramesDoNotHarmABroker(t *testing.T) {
 		}
 		send(frame)
 	}
-	// Still there, and what it has taken in is sound.
-	require.NoError(t, w.produce(partitionName{"orders", 0}, acksAll, patience, "fine"))
-	require.NoError(t, sameOnAll(w.cluster, partitionName{"orders", 0}))
+	// The broker still works, and its log is valid.
+	require.NoError(t, w.produce(storage.TopicPartition{Topic: "orders", Index: 0}, acksAll, testTimeout, "fine"))
+	require.NoError(t, VerifyReplicas(w.Cluster, storage.TopicPartition{Topic: "orders", Index: 0}))
 }
 
 // FuzzParseRequest looks for bytes that a broker cannot stand.
@@ -90,36 +94,36 @@ func FuzzParseRequest(f *testing.F) {
 		f.Add(frame[4:])
 	}
 	f.Fuzz(func(t *testing.T, frame []byte) {
-		if len(frame) < smallestFrame {
+		if len(frame) < protocol.SmallestFrame {
 			return
 		}
-		h, req, err := parseRequest(frame)
+		h, req, err := protocol.ParseRequest(frame)
 		if err == nil && req != nil {
-			require.Equal(t, h.version, req.GetVersion())
+			require.Equal(t, h.Version, req.GetVersion())
 		}
-		_, _ = parseProduced(frame)
+		_, _ = storage.ParseProduced(frame)
 	})
 }
 
 // A client that is newer than the broker has to find out.
 func TestVersionsAreToldInAnyVersion(t *testing.T) {
-	w := newWorld(t, never)
+	w := newTestEnv(t, never)
 	conn := w.dial(1)
 	_, err := conn.Write([]byte{0, 0, 0, 8, 0, 18, 0x7f, 0xff, 0, 0, 0, 5})
 	require.NoError(t, err)
 	asked := kmsg.NewPtrApiVersionsRequest()
 	resp := conn.receive(asked, 5).(*kmsg.ApiVersionsResponse)
 	require.Equal(t, kerr.UnsupportedVersion.Code, resp.ErrorCode)
-	require.Len(t, resp.ApiKeys, len(served))
+	require.Len(t, resp.ApiKeys, len(protocol.Supported))
 }
 
 func TestBadBatchesAreRefusedAndNotStored(t *testing.T) {
-	w := newWorld(t, never)
+	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1)
-	name := partitionName{"orders", 0}
-	good := func() []byte { return newBatch("a", "b", "c") }
+	name := storage.TopicPartition{Topic: "orders", Index: 0}
+	good := func() []byte { return batchtest.New("a", "b", "c") }
 	reseal := func(b []byte) []byte {
-		binary.BigEndian.PutUint32(b[17:], checksum(b))
+		binary.BigEndian.PutUint32(b[17:], batchtest.Checksum(b))
 		return b
 	}
 	for _, bad := range []struct {
@@ -128,24 +132,24 @@ func TestBadBatchesAreRefusedAndNotStored(t *testing.T) {
 		err   error
 	}{
 		{"empty", nil, kerr.CorruptMessage},
-		{"short", good()[:batchHead-1], kerr.CorruptMessage},
+		{"short", good()[:storage.BatchHeaderSize-1], kerr.CorruptMessage},
 		{"cut off", good()[:len(good())-1], kerr.CorruptMessage},
 		{"two in one", append(good(), good()...), kerr.InvalidRecord},
 		{"bit flipped", change(good(), len(good())-1, 1), kerr.CorruptMessage},
 		{"old format", change(good(), 16, 1), kerr.CorruptMessage},
 		{"wrong count", reseal(change(good(), 60, 7)), kerr.InvalidRecord},
 		{"no records", reseal(change(change(good(), 60, 0), 26, 0xff)), kerr.InvalidRecord},
-		{"transaction marker", reseal(change(good(), 22, attrControl)), kerr.InvalidRecord},
-		{"too large", newBatch(string(make([]byte, maxBatchSize))), kerr.MessageTooLarge},
+		{"transaction marker", reseal(change(good(), 22, storage.AttrControl)), kerr.InvalidRecord},
+		{"too large", batchtest.New(string(make([]byte, storage.MaxBatchSize))), kerr.MessageTooLarge},
 	} {
-		err := w.produceBatch(1, name, acksAll, patience, bad.batch)
+		err := w.produceBatch(1, name, acksAll, testTimeout, bad.batch)
 		require.ErrorIs(t, err, bad.err, bad.what)
 	}
-	require.ErrorIs(t, w.produceBatch(1, name, 2, patience, good()), kerr.InvalidRequiredAcks)
-	require.ErrorIs(t, w.produceBatch(2, name, 1, patience, good()), kerr.NotLeaderForPartition)
-	require.ErrorIs(t, w.produceBatch(1, partitionName{"nothing", 0}, 1, patience, good()), kerr.UnknownTopicOrPartition)
-	require.ErrorIs(t, w.produceBatch(1, partitionName{"orders", 1}, 1, patience, good()), kerr.UnknownTopicOrPartition)
-	require.Zero(t, w.leading(name).log.end())
+	require.ErrorIs(t, w.produceBatch(1, name, 2, testTimeout, good()), kerr.InvalidRequiredAcks)
+	require.ErrorIs(t, w.produceBatch(2, name, 1, testTimeout, good()), kerr.NotLeaderForPartition)
+	require.ErrorIs(t, w.produceBatch(1, storage.TopicPartition{Topic: "nothing", Index: 0}, 1, testTimeout, good()), kerr.UnknownTopicOrPartition)
+	require.ErrorIs(t, w.produceBatch(1, storage.TopicPartition{Topic: "orders", Index: 1}, 1, testTimeout, good()), kerr.UnknownTopicOrPartition)
+	require.Zero(t, w.leaderOf(name).log.End())
 }
 
 func change(b []byte, at int, to byte) []byte {
@@ -158,23 +162,23 @@ func change(b []byte, at int, to byte) []byte {
 
 // Without acks an error has no answer, so the connection says it.
 func TestFailureWithoutAcksEndsTheConnection(t *testing.T) {
-	w := newWorld(t, never)
+	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1)
 	conn := w.dial(1)
-	conn.send(produceRequest(partitionName{"orders", 0}, acksNone, patience, []byte("no batch")))
+	conn.send(produceRequest(storage.TopicPartition{Topic: "orders", Index: 0}, acksNone, testTimeout, []byte("no batch")))
 	_, err := conn.Read(make([]byte, 1))
 	require.ErrorIs(t, err, io.EOF)
 }
 
-func TestTopicsThatCannotBe(t *testing.T) {
-	w := newWorld(t, never)
+func TestInvalidTopicsAreRejected(t *testing.T) {
+	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1)
 	for name, replicas := range map[string][][]int32{
 		"../orders": {led1}, "..": {led1}, "": {led1},
 		"twice": {{1, 1}}, "stranger": {{1, 4}}, "nobody": {{}},
 	} {
-		require.Error(t, w.create(name, 1, replicas), name)
+		require.Error(t, w.Create(name, 1, replicas), name)
 	}
-	require.ErrorIs(t, w.create("orders", 1, [][]int32{led1}), kerr.TopicAlreadyExists)
+	require.ErrorIs(t, w.Create("orders", 1, [][]int32{led1}), kerr.TopicAlreadyExists)
 	require.Equal(t, []string{"orders"}, w.topicNames())
 }

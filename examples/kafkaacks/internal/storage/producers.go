@@ -1,4 +1,4 @@
-package main
+package storage
 
 import (
 	"slices"
@@ -6,21 +6,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// producers is what a leader knows of the idempotent producers of a partition. A
-// producer numbers its records and sends a batch again if it has heard nothing; by the
-// number the leader knows one that it has. The table is made from the log when the
-// leader starts, so it is as safe as the records.
-type producers map[int64]*producer
+// Producers is the state of a partition's idempotent producers, by producer id. It is rebuilt from the log.
+type Producers map[int64]*producer
 
 type producer struct {
 	epoch  int16
-	recent []batchInfo // the last ones, as many as a client may have under way
+	recent []BatchInfo // as many as a producer may have in flight
 }
 
-const clientsWindow = 5
+const producerWindow = 5
 
-// check tells whether a batch is the next one, or which earlier one it repeats.
-func (p producers) check(i batchInfo) (repeated *batchInfo, err error) {
+// Check validates a batch's sequence number. For a duplicate, it returns the original.
+func (p Producers) Check(i BatchInfo) (repeated *BatchInfo, err error) {
 	if i.producer < 0 {
 		return nil, nil
 	}
@@ -29,14 +26,13 @@ func (p producers) check(i batchInfo) (repeated *batchInfo, err error) {
 	case known != nil && i.epoch < known.epoch:
 		return nil, kerr.InvalidProducerEpoch
 	case known == nil || i.epoch > known.epoch:
-		// Something new begins at 0. Anything else means that an earlier batch has
-		// not arrived.
+		// A new producer or epoch starts at sequence 0.
 		if i.sequence != 0 {
 			return nil, kerr.OutOfOrderSequenceNumber
 		}
 		return nil, nil
 	}
-	at := slices.IndexFunc(known.recent, func(r batchInfo) bool {
+	at := slices.IndexFunc(known.recent, func(r BatchInfo) bool {
 		return r.sequence == i.sequence && r.count == i.count
 	})
 	if at >= 0 {
@@ -49,8 +45,8 @@ func (p producers) check(i batchInfo) (repeated *batchInfo, err error) {
 	return nil, nil
 }
 
-// note adds a batch that is in the log.
-func (p producers) note(i batchInfo) {
+// Record adds a batch that is in the log.
+func (p Producers) Record(i BatchInfo) {
 	if i.producer < 0 {
 		return
 	}
@@ -59,7 +55,7 @@ func (p producers) note(i batchInfo) {
 		known = &producer{epoch: i.epoch}
 		p[i.producer] = known
 	}
-	if len(known.recent) == clientsWindow {
+	if len(known.recent) == producerWindow {
 		known.recent = append(known.recent[:0], known.recent[1:]...)
 	}
 	known.recent = append(known.recent, i)

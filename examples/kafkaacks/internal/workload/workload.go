@@ -1,6 +1,8 @@
-package main
+// Package workload produces and consumes records with franz-go, and checks that none is lost or duplicated.
+package workload
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -10,50 +12,51 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/waitlist-go/waitlist/examples/internal/retry"
 )
 
-// load is a client that produces and one that consumes. The producer numbers its records in
-// each partition. It is idempotent and there is no other, so the number of a record has to
-// be its offset: in the acknowledgement, and again when it is consumed.
-type load struct {
+// A Load is a producer and a consumer. The producer is idempotent and numbers its records, so each record's number
+// must equal its offset, both when acknowledged and when consumed.
+type Load struct {
 	topic    string
-	producer *kgo.Client
+	Producer *kgo.Client
 	consumer *kgo.Client
 	idle     chan struct{} // closed: no more records are produced
-	wg       sync.WaitGroup
+	Group    sync.WaitGroup
 
 	mu       sync.Mutex
 	produced []int64 // by partition
 	consumed []int64 // by partition
 	acked    int     // in all
-	open     int     // not acknowledged yet, in all
+	inFlight int     // not acknowledged yet, in all
 	err      error
 }
 
-func newLoad(c *cluster, topic string, partitions int) (*load, error) {
-	l := &load{topic: topic, idle: make(chan struct{}), produced: make([]int64, partitions), consumed: make([]int64, partitions)}
+func New(brokers []string, topic string, partitions int) (*Load, error) {
+	l := &Load{topic: topic, idle: make(chan struct{}), produced: make([]int64, partitions), consumed: make([]int64, partitions)}
 	from := make(map[int32]kgo.Offset)
 	for p := range partitions {
 		from[int32(p)] = kgo.NewOffset().AtStart()
 	}
-	seeds, soon := kgo.SeedBrokers(c.seeds()...), kgo.MetadataMinAge(100*time.Millisecond) // a leader that returns is found sooner
-	retry := kgo.AlwaysRetryEOF()                                                          // a broker may die before its first answer
+	seeds, soon := kgo.SeedBrokers(brokers...), kgo.MetadataMinAge(100*time.Millisecond) // a leader that returns is found sooner
+	retryEOF := kgo.AlwaysRetryEOF()                                                     // a broker may die before its first answer
 	var err error
-	l.producer, err = kgo.NewClient(seeds, soon, retry,
+	l.Producer, err = kgo.NewClient(seeds, soon, retryEOF,
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ProducerLinger(time.Millisecond))
 	if err != nil {
 		return nil, err
 	}
-	l.consumer, err = kgo.NewClient(seeds, soon, retry,
+	l.consumer, err = kgo.NewClient(seeds, soon, retryEOF,
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}), kgo.FetchMaxWait(30*time.Second), kgo.FetchMinBytes(1))
 	if err != nil {
-		l.producer.Close()
+		l.Producer.Close()
 	}
 	return l, err
 }
 
-// produceSteadily produces at a rate in each partition until it is told to stop.
-func (l *load) produceSteadily(ctx context.Context, rate int) {
+// ProduceSteadily produces at a rate in each partition until it is told to stop.
+func (l *Load) ProduceSteadily(ctx context.Context, rate int) {
 	const steps = 50 // a second
 	tick := time.NewTicker(time.Second / steps)
 	defer tick.Stop()
@@ -61,7 +64,7 @@ func (l *load) produceSteadily(ctx context.Context, rate int) {
 		select {
 		case <-tick.C:
 			for p := range l.produced {
-				l.produce(ctx, int32(p), rate/steps)
+				l.Produce(ctx, int32(p), rate/steps)
 			}
 		case <-l.idle:
 			return
@@ -71,17 +74,17 @@ func (l *load) produceSteadily(ctx context.Context, rate int) {
 	}
 }
 
-// produce sends numbered records to a partition. It may block while many are not
+// Produce sends numbered records to a partition. It may block while many are not
 // acknowledged.
-func (l *load) produce(ctx context.Context, partition int32, n int) {
+func (l *Load) Produce(ctx context.Context, partition int32, n int) {
 	for range n {
 		l.mu.Lock()
 		number := l.produced[partition]
 		l.produced[partition]++
-		l.open++
+		l.inFlight++
 		l.mu.Unlock()
 		value := append(binary.BigEndian.AppendUint64(nil, uint64(number)), "an order of some length, as it may be"...)
-		l.producer.Produce(ctx, &kgo.Record{Topic: l.topic, Partition: partition, Value: value}, func(r *kgo.Record, err error) {
+		l.Producer.Produce(ctx, &kgo.Record{Topic: l.topic, Partition: partition, Value: value}, func(r *kgo.Record, err error) {
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			switch {
@@ -92,16 +95,16 @@ func (l *load) produce(ctx context.Context, partition int32, n int) {
 			default:
 				l.acked++
 			}
-			l.open--
+			l.inFlight--
 		})
 	}
 }
 
-func (l *load) failLocked(format string, args ...any) {
+func (l *Load) failLocked(format string, args ...any) {
 	l.err = errors.Join(l.err, fmt.Errorf(format, args...))
 }
 
-func (l *load) consume(ctx context.Context) {
+func (l *Load) Consume(ctx context.Context) {
 	for ctx.Err() == nil {
 		fetches := l.consumer.PollFetches(ctx)
 		if ctx.Err() != nil {
@@ -124,34 +127,28 @@ func (l *load) consume(ctx context.Context) {
 	}
 }
 
-func (l *load) acknowledged() int {
+func (l *Load) Acknowledged() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.acked
 }
 
-// finish stops producing, waits until all is acknowledged and consumed, and returns
-// what was wrong.
-func (l *load) finish(ctx context.Context) error {
+// Finish stops producing, waits until every record is acknowledged and consumed, and returns any violation.
+func (l *Load) Finish(ctx context.Context) error {
 	close(l.idle)
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	for {
+	var violation error
+	err := retry.Until(ctx, time.Minute, "all records are consumed", func() bool {
 		l.mu.Lock()
-		over, err := l.err != nil || l.open == 0 && slices.Equal(l.consumed, l.produced), l.err
-		l.mu.Unlock()
-		if over {
-			return err
-		}
-		if pause(ctx, time.Millisecond); ctx.Err() != nil {
-			return fmt.Errorf("not all was consumed: %w", ctx.Err())
-		}
-	}
+		defer l.mu.Unlock()
+		violation = l.err
+		return l.err != nil || l.inFlight == 0 && slices.Equal(l.consumed, l.produced)
+	})
+	return cmp.Or(violation, err)
 }
 
-// stop ends both clients. What was begun with the load has to end by its ctx.
-func (l *load) stop() {
-	l.producer.Close()
+// Stop closes the clients and waits for Group. Cancel the goroutines' context first.
+func (l *Load) Stop() {
+	l.Producer.Close()
 	l.consumer.Close()
-	l.wg.Wait()
+	l.Group.Wait()
 }

@@ -1,4 +1,4 @@
-package main
+package kafka
 
 import (
 	"sync/atomic"
@@ -6,25 +6,26 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/protocol"
 )
 
-// produce appends what a client sends. The request is answered when the last of its
-// partitions has ended, well or not; each of them waits on its own.
+// produce appends to each partition, and replies when all of them have a result.
 func (c *conn) produce(req *kmsg.ProduceRequest, r *reply) error {
 	resp := req.ResponseKind().(*kmsg.ProduceResponse)
-	var places int
+	var partitions int
 	for _, t := range req.Topics {
 		out := kmsg.NewProduceResponseTopic()
 		out.Topic = t.Topic
 		out.Partitions = make([]kmsg.ProduceResponseTopicPartition, len(t.Partitions))
-		places += len(t.Partitions)
+		partitions += len(t.Partitions)
 		resp.Topics = append(resp.Topics, out)
 	}
 
 	var failed atomic.Bool
 	var left atomic.Int64
-	left.Store(int64(places) + 1) // the one is for this loop, which must come to its end
-	one := func() {
+	left.Store(int64(partitions) + 1) // plus one for the loop below
+	finishOne := func() {
 		if left.Add(-1) > 0 {
 			return
 		}
@@ -33,20 +34,19 @@ func (c *conn) produce(req *kmsg.ProduceRequest, r *reply) error {
 		}
 		r.done()
 	}
-	patience := time.Duration(req.TimeoutMillis) * time.Millisecond
+	timeout := time.Duration(req.TimeoutMillis) * time.Millisecond
 	for i, t := range req.Topics {
 		for j, p := range t.Partitions {
-			// Every partition has a place of its own in the answer, so nobody has to
-			// lock it.
+			// Each partition writes its own element, so no lock is needed.
 			out := &resp.Topics[i].Partitions[j]
 			out.Default()
 			out.Partition = p.Partition
 			done := func(base int64, err error) {
-				out.BaseOffset, out.ErrorCode, out.LogStartOffset = base, codeOf(err), 0
+				out.BaseOffset, out.ErrorCode, out.LogStartOffset = base, protocol.CodeOf(err), 0
 				if err != nil {
 					failed.Store(true)
 				}
-				one()
+				finishOne()
 			}
 			l, err := c.broker.lookUp(t.Topic, p.Partition)
 			switch {
@@ -60,13 +60,12 @@ func (c *conn) produce(req *kmsg.ProduceRequest, r *reply) error {
 				done(-1, err)
 				continue
 			}
-			l.append(p.Records, req.Acks, patience, &c.session, done)
+			l.append(p.Records, req.Acks, timeout, &c.session, done)
 		}
 	}
-	one()
+	finishOne()
 	if req.Acks == acksNone && failed.Load() {
-		// There is no other way to tell a client that waits for no answer. It will
-		// ask anew who leads.
+		// With acks=0 there is no response. Closing the connection makes the client refresh its metadata.
 		return errAcksNone
 	}
 	return nil

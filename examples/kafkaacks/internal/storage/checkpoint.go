@@ -1,4 +1,4 @@
-package main
+package storage
 
 import (
 	"bytes"
@@ -10,38 +10,35 @@ import (
 	"time"
 )
 
-// A leader that returns knows its log, but not how much of it was committed, until every
-// replica in sync has told what it holds. One that is away would hide from consumers what they
-// have seen already. So a broker writes down the high watermarks of what it leads, in the file and
-// the form that Kafka has for it: the version, the number of lines, and "topic partition offset".
+// The checkpoint lets a restarted leader serve committed records while a follower is down. It has Kafka's format:
+// the version, the number of entries, and lines of "topic partition offset".
 
 const (
-	checkpointFile    = "replication-offset-checkpoint"
+	CheckpointFile    = "replication-offset-checkpoint"
 	checkpointVersion = 0
-	// What is committed later than the last checkpoint is committed again when the
-	// followers are heard. Kafka writes one every five seconds.
-	checkpointEvery = 100 * time.Millisecond
+	// Later records are committed again when the followers fetch. Kafka's default is five seconds.
+	CheckpointEvery = 100 * time.Millisecond
 )
 
-func writeCheckpoint(folder string, marks map[partitionName]int64) error {
+func WriteCheckpoint(dir string, marks map[TopicPartition]int64) error {
 	var b bytes.Buffer
 	fmt.Fprintln(&b, checkpointVersion)
 	fmt.Fprintln(&b, len(marks))
 	for name, mark := range marks {
-		fmt.Fprintln(&b, name.topic, name.index, mark)
+		fmt.Fprintln(&b, name.Topic, name.Index, mark)
 	}
-	path := filepath.Join(folder, checkpointFile)
+	path := filepath.Join(dir, CheckpointFile)
 	if err := os.WriteFile(path+".tmp", b.Bytes(), 0o644); err != nil {
 		return err
 	}
 	return os.Rename(path+".tmp", path) // so that a crash leaves the old one or the new one
 }
 
-func readCheckpoint(folder string) (map[partitionName]int64, error) {
-	path := filepath.Join(folder, checkpointFile)
+func ReadCheckpoint(dir string) (map[TopicPartition]int64, error) {
+	path := filepath.Join(dir, CheckpointFile)
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return map[partitionName]int64{}, nil
+		return map[TopicPartition]int64{}, nil
 	} else if err != nil {
 		return nil, err
 	}
@@ -54,7 +51,7 @@ func readCheckpoint(folder string) (map[partitionName]int64, error) {
 
 // parseCheckpoint rejects what it does not understand in full, since the next checkpoint
 // would overwrite it.
-func parseCheckpoint(r *bytes.Reader) (map[partitionName]int64, error) {
+func parseCheckpoint(r *bytes.Reader) (map[TopicPartition]int64, error) {
 	var version, count int
 	if _, err := fmt.Fscanln(r, &version); err != nil {
 		return nil, err
@@ -65,14 +62,14 @@ func parseCheckpoint(r *bytes.Reader) (map[partitionName]int64, error) {
 	if _, err := fmt.Fscanln(r, &count); err != nil {
 		return nil, err
 	}
-	marks := make(map[partitionName]int64)
+	marks := make(map[TopicPartition]int64)
 	for line := 3; r.Len() > 0; line++ {
-		var name partitionName
+		var name TopicPartition
 		var mark int64
-		if _, err := fmt.Fscanln(r, &name.topic, &name.index, &mark); err != nil {
+		if _, err := fmt.Fscanln(r, &name.Topic, &name.Index, &mark); err != nil {
 			return nil, fmt.Errorf("line %d: %w", line, err)
 		}
-		if name.index < 0 || mark < 0 {
+		if name.Index < 0 || mark < 0 {
 			return nil, fmt.Errorf("line %d: negative partition or offset", line)
 		}
 		marks[name] = mark
@@ -82,3 +79,10 @@ func parseCheckpoint(r *bytes.Reader) (map[partitionName]int64, error) {
 	}
 	return marks, nil
 }
+
+type TopicPartition struct {
+	Topic string
+	Index int32
+}
+
+func (p TopicPartition) String() string { return fmt.Sprintf("%s/%d", p.Topic, p.Index) }

@@ -1,4 +1,4 @@
-package main
+package kafka
 
 import (
 	"net"
@@ -6,51 +6,35 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/protocol"
+	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/storage"
 )
 
-// This file answers the requests that wait for nothing.
-
-// versions says which requests there are. asked is nil if the question itself came in a
-// version that is too new; then the answer is in the oldest, which everybody can read.
-func versions(asked *kmsg.ApiVersionsRequest) kmsg.Response {
-	resp := kmsg.NewPtrApiVersionsResponse()
-	if asked == nil {
-		resp.ErrorCode = kerr.UnsupportedVersion.Code
-	} else {
-		resp.Version = asked.Version
-	}
-	for key, s := range served {
-		k := kmsg.NewApiVersionsResponseApiKey()
-		k.ApiKey, k.MinVersion, k.MaxVersion = key.Int16(), s.lowest, s.highest
-		resp.ApiKeys = append(resp.ApiKeys, k)
-	}
-	return resp
-}
+// These requests never wait.
 
 // lookUp returns a partition if this broker leads it, or an error that sends the client
 // to the one that does.
-func (b *broker) lookUp(topic string, index int32) (*leader, error) {
-	if l := b.leaderOf(partitionName{topic, index}); l != nil {
+func (b *Broker) lookUp(topic string, index int32) (*leader, error) {
+	if l := b.leaderOf(storage.TopicPartition{Topic: topic, Index: index}); l != nil {
 		return l, nil
 	}
-	if all := b.cluster.metadata(topic); index < 0 || int(index) >= len(all) {
+	if all := b.cluster.Metadata(topic); index < 0 || int(index) >= len(all) {
 		return nil, kerr.UnknownTopicOrPartition
 	}
 	return nil, kerr.NotLeaderForPartition
 }
 
-func (b *broker) serveMetadata(req *kmsg.MetadataRequest) kmsg.Response {
+func (b *Broker) serveMetadata(req *kmsg.MetadataRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	var alive []int32
-	for _, other := range b.cluster.living() {
+	for _, other := range b.cluster.LiveBrokers() {
 		at := other.listener.Addr().(*net.TCPAddr)
-		mb := kmsg.NewMetadataResponseBroker()
-		mb.NodeID, mb.Host, mb.Port = other.id, at.IP.String(), int32(at.Port)
-		resp.Brokers = append(resp.Brokers, mb)
-		alive = append(alive, other.id)
+		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: other.ID, Host: at.IP.String(), Port: int32(at.Port)})
+		alive = append(alive, other.ID)
 	}
 	resp.ClusterID = new("kafkaacks")
-	resp.ControllerID = b.id // anyone can do what a controller is asked for
+	resp.ControllerID = b.ID
 
 	var names []string
 	if req.Topics == nil {
@@ -66,19 +50,19 @@ func (b *broker) serveMetadata(req *kmsg.MetadataRequest) kmsg.Response {
 	for _, name := range names {
 		out := kmsg.NewMetadataResponseTopic()
 		out.Topic = new(name)
-		all := b.cluster.metadata(name)
+		all := b.cluster.Metadata(name)
 		err := error(kerr.UnknownTopicOrPartition)
 		if all == nil && autoCreate {
-			err = b.cluster.create(name, usualMinInSync, [][]int32{{1, 2, 3}})
-			all = b.cluster.metadata(name)
+			err = b.cluster.Create(name, defaultMinISR, [][]int32{{1, 2, 3}})
+			all = b.cluster.Metadata(name)
 		}
 		if all == nil {
-			out.ErrorCode = codeOf(err)
+			out.ErrorCode = protocol.CodeOf(err)
 		}
 		for i, a := range all {
 			p := kmsg.NewMetadataResponseTopicPartition()
-			p.Partition, p.Leader, p.LeaderEpoch = int32(i), a.leader(), leaderEpoch
-			p.Replicas, p.ISR = a.replicas, a.inSync
+			p.Partition, p.Leader, p.LeaderEpoch = int32(i), a.leader(), storage.LeaderEpoch
+			p.Replicas, p.ISR = a.replicas, a.ISR
 			if !slices.Contains(alive, p.Leader) {
 				p.Leader, p.ErrorCode = -1, kerr.LeaderNotAvailable.Code
 			}
@@ -90,7 +74,7 @@ func (b *broker) serveMetadata(req *kmsg.MetadataRequest) kmsg.Response {
 }
 
 // serveInitProducerID gives an idempotent producer its id.
-func (b *broker) serveInitProducerID(req *kmsg.InitProducerIDRequest) kmsg.Response {
+func (b *Broker) serveInitProducerID(req *kmsg.InitProducerIDRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
 	resp.ProducerID = -1
 	if req.TransactionalID != nil {
@@ -106,7 +90,7 @@ const (
 	earliestOffset = -2
 )
 
-func (b *broker) serveListOffsets(req *kmsg.ListOffsetsRequest) kmsg.Response {
+func (b *Broker) serveListOffsets(req *kmsg.ListOffsetsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
 	for _, t := range req.Topics {
 		out := kmsg.NewListOffsetsResponseTopic()
@@ -119,13 +103,13 @@ func (b *broker) serveListOffsets(req *kmsg.ListOffsetsRequest) kmsg.Response {
 			switch {
 			case err != nil:
 			case p.Timestamp == earliestOffset:
-				o.Offset, o.LeaderEpoch = 0, leaderEpoch
+				o.Offset, o.LeaderEpoch = 0, storage.LeaderEpoch
 			case p.Timestamp == latestOffset:
-				o.Offset, o.LeaderEpoch = l.highWatermark(), leaderEpoch
-			default: // a time, and nobody looks into records here
+				o.Offset, o.LeaderEpoch = l.HighWatermark(), storage.LeaderEpoch
+			default: // lookup by timestamp
 				err = kerr.UnsupportedForMessageFormat
 			}
-			o.ErrorCode = codeOf(err)
+			o.ErrorCode = protocol.CodeOf(err)
 			out.Partitions = append(out.Partitions, o)
 		}
 		resp.Topics = append(resp.Topics, out)
