@@ -197,6 +197,8 @@ func Remind(after time.Duration, f func(Tally) (again time.Duration)) AddOption 
 
 // Retain lets a retry find its first attempt. One Wait with [OrJoin] and Retain is an idempotent receiver: the request is
 // sent once, and every retry gets its result. Key by request id, never by the data being read, or readers get stale values.
+// The list compares only keys: it detects neither a retry with another body nor a late response to an earlier attempt.
+// The idempotent receiver in docs/recipes.md handles both.
 //
 // The entry stays parked after its last request has left, until its [Timeout] or [Options].Timeout. A ctx or a session ends
 // only its own request, so end a term with [WaitingList.FailAll]. A failed send still ends the entry. Every method treats

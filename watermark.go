@@ -147,8 +147,10 @@ func (w *WatermarkList[I]) Advance(to I) (completed int) {
 //   - [AckDecided]: this ack moved the watermark, even if nothing was parked.
 //   - [AckCounted]: any other ack, including a first one below the watermark.
 //
-// A peer's index never falls, so a peer that has lost data must leave the quorum and rejoin. After
-// [WatermarkList.BeginTerm], drop messages of older terms before you call Ack.
+// A peer's index never falls, so give a peer that has lost data a new id, and swap the ids in one
+// [WatermarkList.SetQuorum]. Removing it first would let the smaller quorum commit what too few peers hold.
+//
+// After [WatermarkList.BeginTerm], drop messages of older terms before you call Ack.
 func (w *WatermarkList[I]) Ack(index I, peer PeerID) AckResult {
 	s := w.lock()
 	result, by := w.progress.ack(index, peer)

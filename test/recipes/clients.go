@@ -1,7 +1,6 @@
 package recipes
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -10,28 +9,48 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// writeOnce takes an id that the client repeats in each retry, and that no other request has.
-func writeOnce(ctx context.Context, n *node, id uint64, r row) error {
-	out, err := n.once.Wait(ctx, id, n.quorum, func() error {
-		n.send(message{id, "put once", r}, n.quorum.Members()...)
+var errReusedID = errors.New("request id was used for another write")
+
+// writeOnce takes an id that the client repeats in each retry. attempt is any write with a timeout of its own.
+func writeOnce(ctx context.Context, n *node, id uint64, r row, attempt func(context.Context, *node, row) error) error {
+	out, _ := n.once.Wait(ctx, id, waitlist.External(), func() error {
+		n.tasks.Go(func() { endAttempt(n, id, r, attempt(context.Background(), n, r)) })
 		return nil
-	}, waitlist.OrJoin(), waitlist.Retain(time.Minute))
-	return cmp.Or(out.Tally.Cause(), err)
+	}, waitlist.OrJoin(), waitlist.Retain(time.Minute), waitlist.Timeout(waitlist.Forever))
+	return resultFor(r, out)
 }
 
-// addOrJoin reports whether the caller is the first, and so has to send. After an error, done is not called.
-func addOrJoin[K comparable](l *waitlist.WaitingList[K], id K, quorum waitlist.Quorum,
-	done waitlist.Callback[K], conn *waitlist.Session) (first bool, err error) {
+func endAttempt(n *node, id uint64, r row, err error) {
+	if err != nil {
+		n.once.Fail(id, err)
+	} else {
+		n.once.Complete(id, r) // for large requests, retain a SHA-256 instead
+	}
+}
+
+func resultFor(r row, out waitlist.Outcome[uint64]) error {
+	if out.Err == nil && out.Value != r {
+		return errReusedID
+	}
+	return out.Err
+}
+
+// addOrJoin calls reply exactly once, unless it returns an error.
+func addOrJoin(n *node, id uint64, r row, conn *waitlist.Session, reply func(error)) error {
+	done := func(out waitlist.Outcome[uint64]) { reply(resultFor(r, out)) }
 	for { // the entry may end between Add and Join
-		if !l.Has(id) { // keeps expected duplicates out of the rejection metrics
-			err = l.Add(id, quorum, done, waitlist.InSession(conn), waitlist.Retain(time.Minute))
+		if !n.once.Has(id) { // keeps expected duplicates out of the rejection metrics
+			err := n.once.Add(id, waitlist.External(), done,
+				waitlist.InSession(conn), waitlist.Retain(time.Minute), waitlist.Timeout(waitlist.Forever))
+			if err == nil {
+				write(n, r, func(err error) { endAttempt(n, id, r, err) })
+			}
 			if !errors.Is(err, waitlist.ErrDuplicateKey) {
-				return err == nil, err
+				return err
 			}
 		}
-		err = l.Join(id, done, waitlist.InSession(conn))
-		if !errors.Is(err, waitlist.ErrUnknownKey) {
-			return false, err
+		if err := n.once.Join(id, done, waitlist.InSession(conn)); !errors.Is(err, waitlist.ErrUnknownKey) {
+			return err
 		}
 	}
 }

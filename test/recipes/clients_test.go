@@ -1,7 +1,6 @@
 package recipes
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"sync"
@@ -21,17 +20,19 @@ func writeByAddOrJoin(ctx context.Context, n *node, id uint64, r row) error {
 	var conn waitlist.Session
 	defer context.AfterFunc(ctx, func() { conn.End(ctx.Err()) })()
 	reply := make(chan error, 1)
-	first, err := addOrJoin(n.once, id, n.quorum, func(out waitlist.Outcome[uint64]) { reply <- cmp.Or(out.Tally.Cause(), out.Err) }, &conn)
-	if err != nil {
+	if err := addOrJoin(n, id, r, &conn, func(err error) { reply <- err }); err != nil {
 		return err
-	}
-	if first {
-		n.send(message{id, "put once", r}, n.quorum.Members()...)
 	}
 	return <-reply
 }
 
-var receivers = map[string]func(context.Context, *node, uint64, row) error{"writeOnce": writeOnce, "addOrJoin": writeByAddOrJoin}
+func writeOnceWithHints(ctx context.Context, n *node, id uint64, r row) error {
+	return writeOnce(ctx, n, id, r, func(ctx context.Context, n *node, r row) error {
+		return writeWithHints(ctx, n, r, new(hintQueue))
+	})
+}
+
+var receivers = map[string]func(context.Context, *node, uint64, row) error{"writeOnce": writeOnceWithHints, "addOrJoin": writeByAddOrJoin}
 
 func eachReceiver(t *testing.T, test func(c *cluster, attempt func() *caller)) {
 	for name, handle := range receivers {
@@ -83,7 +84,7 @@ func TestReceiver_ClientIDDoesNotCollideWithTheNodesOwn(t *testing.T) {
 		other, toOther := quorumRecipes["write"].start(c, "other"), c.sent()
 		client, sent := attempt(), c.sent()
 		require.Len(c, sent, 3)
-		require.Equal(c, toOther[0].id, sent[0].id)
+		require.EqualValues(c, 7, toOther[0].id)
 		toOther.ack(row{})
 		other.succeeds()
 		client.waits()
@@ -92,10 +93,56 @@ func TestReceiver_ClientIDDoesNotCollideWithTheNodesOwn(t *testing.T) {
 	})
 }
 
+func TestReceiver_LateNackDoesNotFailTheNextAttempt(t *testing.T) {
+	eachReceiver(t, func(c *cluster, attempt func() *caller) {
+		first, late := attempt(), c.sent()
+		expire()
+		first.fails(waitlist.ErrTimeout)
+		retry, sent := attempt(), c.sent()
+		late.nack(errOutage)
+		sent.to(1, 2).ack(row{})
+		retry.succeeds()
+	})
+}
+
+func TestReceiver_SettlingAttemptDoesNotBlockItsRetry(t *testing.T) {
+	eachReceiver(t, func(c *cluster, attempt func() *caller) {
+		first := attempt()
+		c.sent().to(1, 2).nack(errOutage)
+		first.fails(errOutage)
+		time.Sleep(14 * time.Second)
+		retry := attempt()
+		c.sent().ack(row{})
+		retry.succeeds()
+	})
+}
+
+func TestReceiver_AnotherBodyDoesNotSucceedUnsent(t *testing.T) {
+	for _, handle := range receivers {
+		simulate(t, func(c *cluster) {
+			attempt := func(r row) *caller {
+				return c.startWrite(func(ctx context.Context) error { return handle(ctx, c.node, 7, r) })
+			}
+			first, joined := attempt(oldRow), attempt(newRow)
+			c.sent().ack(row{})
+			first.succeeds()
+			joined.fails(errReusedID)
+			attempt(newRow).fails(errReusedID)
+			attempt(oldRow).succeeds()
+			require.Empty(c, c.sent())
+		})
+	}
+}
+
+func nodeWithoutTimeouts(quorum waitlist.Quorum) *node {
+	opts := waitlist.Options{ManualSweep: true}
+	return &node{list: waitlist.New[uint64](opts), once: waitlist.New[uint64](opts), quorum: quorum}
+}
+
 func TestReceiver_RacingAttemptsSendOnce(t *testing.T) {
 	for name, handle := range receivers {
 		var sent atomic.Uint64
-		n := &node{once: waitlist.New[uint64](waitlist.Options{ManualSweep: true}), quorum: waitlist.All(1)}
+		n := nodeWithoutTimeouts(waitlist.All(1))
 		n.transmit = func(to waitlist.PeerID, m message) {
 			sent.Add(1)
 			receive(n, to, m, nil)
@@ -107,14 +154,13 @@ func TestReceiver_RacingAttemptsSendOnce(t *testing.T) {
 }
 
 func TestAddOrJoin_RaceWithTheEndLosesNoCallback(t *testing.T) {
-	l := waitlist.New[int](waitlist.Options{ManualSweep: true})
+	n := nodeWithoutTimeouts(waitlist.External())
 	var unanswered atomic.Int32
 	attempt := func() {
 		unanswered.Add(1)
-		_, err := addOrJoin(l, 1, waitlist.External(), func(waitlist.Outcome[int]) { unanswered.Add(-1) }, nil)
-		assert.NoError(t, err)
+		assert.NoError(t, addOrJoin(n, 1, newRow, nil, func(error) { unanswered.Add(-1) }))
 	}
-	end := func() { l.Fail(1, errOutage) }
+	end := func() { n.list.Fail(n.lastID.Load(), errOutage) }
 	kit.Collide(kit.Rounds(100_000), attempt, func() {
 		end()
 		require.Zero(t, unanswered.Load())

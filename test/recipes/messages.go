@@ -1,7 +1,6 @@
 package recipes
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -18,13 +17,13 @@ type row struct {
 
 type message struct {
 	id  uint64 // echoed in the response; 0 if none is wanted
-	op  string // echoed too
+	op  string
 	row row
 }
 
 type node struct {
 	list     *waitlist.WaitingList[uint64] // keyed by lastID
-	once     *waitlist.WaitingList[uint64] // keyed by the clients' request ids; only for writeOnce
+	once     *waitlist.WaitingList[uint64] // keyed by the clients' request ids; peers never respond to it
 	quorum   waitlist.Quorum
 	lastID   atomic.Uint64                  // start at a random value, so that a restart reuses no id
 	transmit func(waitlist.PeerID, message) // may block until its write deadline
@@ -41,9 +40,7 @@ func (n *node) send(m message, peers ...waitlist.PeerID) {
 // write calls reply exactly once. reply must not block.
 func write(n *node, r row, reply func(error)) {
 	id := n.lastID.Add(1)
-	err := n.list.Add(id, n.quorum, func(out waitlist.Outcome[uint64]) {
-		reply(cmp.Or(out.Tally.Cause(), out.Err)) // the peers' own error, if they failed the write
-	})
+	err := n.list.Add(id, n.quorum, func(out waitlist.Outcome[uint64]) { reply(clientError(out)) })
 	if err != nil {
 		reply(err) // rejected, so the callback will not run
 		return
@@ -56,44 +53,77 @@ var errConflict = errors.New("version conflict")
 // receive is called by a connection's reader for each response.
 func receive(n *node, from waitlist.PeerID, m message, err error) {
 	const outage, conflict waitlist.Class = 0, 1
-	list := n.list
-	if m.op == "put once" {
-		list = n.once
-	}
 	switch {
 	case err == nil:
-		list.AckWith(m.id, from, m.row)
+		n.list.AckWith(m.id, from, m.row)
 	case errors.Is(err, errConflict):
-		list.NackAs(m.id, from, err, conflict)
+		n.list.NackAs(m.id, from, err, conflict)
 	default:
-		list.NackAs(m.id, from, err, outage)
+		n.list.NackAs(m.id, from, err, outage)
 	}
+}
+
+// clientError returns nil for a success, and a conflict only if conflicts alone defeat the quorum.
+func clientError(out waitlist.Outcome[uint64]) error {
+	if out.End != waitlist.EndUnreachable {
+		return out.Err
+	}
+	var conflicts []waitlist.PeerID
+	var outage error
+	for peer, reason := range out.Tally.Refused() {
+		if errors.Is(reason, errConflict) {
+			conflicts = append(conflicts, peer)
+		} else {
+			outage = reason
+		}
+	}
+	if out.Tally.Quorum().Verdict(nil, conflicts) == waitlist.Unreachable {
+		return out.Tally.Cause()
+	}
+	return outage
 }
 
 func request(ctx context.Context, n *node, op string, r row, opts ...waitlist.AddOption) (waitlist.Outcome[uint64], error) {
 	id := n.lastID.Add(1)
-	out, err := n.list.Wait(ctx, id, n.quorum, func() error {
+	out, _ := n.list.Wait(ctx, id, n.quorum, func() error {
 		n.send(message{id, op, r}, n.quorum.Members()...)
 		return nil
 	}, opts...)
-	return out, cmp.Or(out.Tally.Cause(), err)
+	return out, clientError(out)
 }
 
-func writeWithHints(ctx context.Context, n *node, r row, storeHint func(waitlist.PeerID, row)) error {
+type hint struct {
+	peer waitlist.PeerID
+	row  row
+}
+
+type hintQueue struct {
+	pending chan hint     // buffered; a fixed number of workers store what they receive
+	dropped atomic.Uint64 // alert on this: those replicas need a repair
+}
+
+// offer never blocks, so a stalled disk holds up no callback.
+func (q *hintQueue) offer(h hint) {
+	select {
+	case q.pending <- h:
+	default:
+		q.dropped.Add(1)
+	}
+}
+
+func writeWithHints(ctx context.Context, n *node, r row, hints *hintQueue) error {
 	_, err := request(ctx, n, "put", r, waitlist.OnSettled(15*time.Second, func(t waitlist.Tally) {
 		if t.End() != waitlist.EndReached {
 			return // the client got an error
 		}
-		n.tasks.Go(func() { // keep disk I/O off the sweeper
-			for peer := range t.Missing() {
-				storeHint(peer, r)
+		for peer := range t.Missing() {
+			hints.offer(hint{peer, r})
+		}
+		for peer, reason := range t.Refused() {
+			if !errors.Is(reason, errConflict) { // a replay would conflict again
+				hints.offer(hint{peer, r})
 			}
-			for peer, reason := range t.Refused() {
-				if !errors.Is(reason, errConflict) { // a replay would conflict again
-					storeHint(peer, r)
-				}
-			}
-		})
+		}
 	}))
 	return err
 }
@@ -123,7 +153,7 @@ func readWithRepair(ctx context.Context, n *node, key string) (row, error) {
 
 func writeWithResend(ctx context.Context, n *node, r row) error {
 	m, backoff := message{n.lastID.Add(1), "put", r}, 50*time.Millisecond
-	out, err := n.list.Wait(ctx, m.id, n.quorum, func() error {
+	out, _ := n.list.Wait(ctx, m.id, n.quorum, func() error {
 		n.send(m, n.quorum.Members()...)
 		return nil
 	}, waitlist.Remind(backoff, func(t waitlist.Tally) (again time.Duration) {
@@ -133,7 +163,7 @@ func writeWithResend(ctx context.Context, n *node, r row) error {
 		backoff = min(2*backoff, time.Second) // an entry's reminders never overlap
 		return backoff
 	}))
-	return cmp.Or(out.Tally.Cause(), err)
+	return clientError(out)
 }
 
 func commit(ctx context.Context, n *node, r row, logCommit func(txn uint64) error) error {
@@ -146,7 +176,7 @@ func commit(ctx context.Context, n *node, r row, logCommit func(txn uint64) erro
 		if out.End != 0 { // prepare was sent
 			n.send(message{id: txn, op: "abort"}, participants...)
 		}
-		return cmp.Or(out.Tally.Cause(), err)
+		return clientError(out)
 	}
 	if err := logCommit(txn); err != nil {
 		return err // the record may be on disk, so only recovery can decide

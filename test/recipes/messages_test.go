@@ -12,19 +12,53 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-func TestWrite_OutageDoesNotHideAConflictInAnyOrder(t *testing.T) {
-	for _, name := range []string{"write", "writeWithHints", "writeWithResend", "writeOnce", "loggedWrite"} {
+func failsInEveryOrder(t *testing.T, want error, responses ...error) {
+	for _, name := range []string{"write", "writeWithHints", "writeWithResend", "writeOnce", "addOrJoin", "loggedWrite", "readWithRepair"} {
 		simulate(t, func(c *cluster) {
-			errs := map[waitlist.PeerID]error{1: errConflict, 2: errConflict, 3: errOutage}
 			for _, order := range [][]waitlist.PeerID{{1, 2, 3}, {1, 3, 2}, {2, 1, 3}, {2, 3, 1}, {3, 1, 2}, {3, 2, 1}} {
 				call, sent := quorumRecipes[name].start(c, "k"), c.sent()
 				for _, peer := range order {
-					sent.to(peer).nack(errs[peer])
+					sent.to(peer).respond(row{}, responses[peer-1])
 				}
-				call.fails(errConflict)
+				call.fails(want)
 			}
 		})
 	}
+}
+
+func TestOutageDoesNotHideADecisiveConflict(t *testing.T) {
+	failsInEveryOrder(t, errConflict, errConflict, errConflict, errOutage)
+}
+
+func TestOneConflictDoesNotHideAnOutage(t *testing.T) {
+	failsInEveryOrder(t, errOutage, nil, errConflict, errOutage)
+}
+
+func TestRead_OneReplicaWithoutTheKeyDoesNotHideIt(t *testing.T) {
+	for _, name := range []string{"readWithRepair", "hedgedRead"} {
+		simulate(t, func(c *cluster) {
+			read, sent := quorumRecipes[name].start(c, "k"), c.sent()
+			sent.to(1).ack(newRow)
+			sent.to(2).nack(errOutage)
+			sent.to(3).ack(row{})
+			require.Equal(c, newRow, read.succeeds())
+		})
+	}
+}
+
+func TestHints_StalledStoreHoldsOnlyItsQueue(t *testing.T) {
+	simulate(t, func(c *cluster) {
+		hints := &hintQueue{pending: make(chan hint, 10)}
+		for range 100 {
+			put := c.startWrite(func(ctx context.Context) error { return writeWithHints(ctx, c.node, newRow, hints) })
+			c.sent().to(1, 2).ack(row{})
+			put.succeeds()
+		}
+		time.Sleep(time.Minute)
+		require.Len(c, hints.pending, 10)
+		require.EqualValues(c, 90, hints.dropped.Load())
+		require.Zero(c, c.node.list.Stats().Running)
+	})
 }
 
 func TestHints_OnlyForPeersThatMissedASuccessfulWrite(t *testing.T) {
@@ -40,17 +74,17 @@ func TestHints_OnlyForPeersThatMissedASuccessfulWrite(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(c *cluster) {
-				c.startWrite(func(ctx context.Context) error {
-					return writeWithHints(ctx, c.node, newRow, func(peer waitlist.PeerID, _ row) { c.deliver(packet{to: peer}) })
-				})
+				hints := &hintQueue{pending: make(chan hint, 3)}
+				c.startWrite(func(ctx context.Context) error { return writeWithHints(ctx, c.node, newRow, hints) })
 				sent := c.sent()
 				sent.to(tc.acks...).ack(row{})
 				sent.to(tc.nacks...).nack(errOutage)
 				sent.to(tc.conflicts...).nack(errConflict)
 				time.Sleep(time.Minute)
-				hints := c.sent()
-				require.Len(c, hints.to(3), tc.hints)
-				require.Empty(c, hints.to(1, 2))
+				require.Len(c, hints.pending, tc.hints)
+				for range tc.hints {
+					require.Equal(c, hint{3, newRow}, <-hints.pending)
+				}
 			})
 		})
 	}

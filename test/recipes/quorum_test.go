@@ -23,7 +23,7 @@ var quorumRecipes = map[string]quorumRecipe{
 		return <-reply
 	}},
 	"writeWithHints": {write: func(ctx context.Context, n *node, r row) error {
-		return writeWithHints(ctx, n, r, func(waitlist.PeerID, row) {})
+		return writeWithHints(ctx, n, r, new(hintQueue))
 	}},
 	"writeWithResend": {write: writeWithResend},
 	"commit": {write: func(ctx context.Context, n *node, r row) error {
@@ -33,7 +33,7 @@ var quorumRecipes = map[string]quorumRecipe{
 		return loggedWrite(ctx, n, r, slog.New(slog.DiscardHandler))
 	}},
 	"writeOnce": {write: func(ctx context.Context, n *node, r row) error {
-		return writeOnce(ctx, n, n.lastID.Add(1), r)
+		return writeOnceWithHints(ctx, n, n.lastID.Add(1), r)
 	}},
 	"addOrJoin": {write: func(ctx context.Context, n *node, r row) error {
 		return writeByAddOrJoin(ctx, n, n.lastID.Add(1), r)
