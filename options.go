@@ -28,8 +28,8 @@ type Options struct {
 	// take effect only when you call Sweep.
 	ManualSweep bool
 
-	// TrackPeers counts requests and responses for each peer, so that [WaitingList.Peers],
-	// the debug page and the metrics can show a silent peer while the quorum is still met.
+	// TrackPeers counts requests, responses and failures for each peer, so that [WaitingList.PeerHealth],
+	// the debug page and the metrics can show a silent or failing peer while the quorum is still met.
 	// A [WatermarkList] ignores it.
 	TrackPeers bool
 

@@ -189,7 +189,7 @@ func (l *WaitingList[K]) respond(b *batch[K], key K, peer PeerID, r *response) (
 	if e == nil || e.state() == retained {
 		s.unknown++
 		if l.engine.opts.TrackPeers {
-			s.totals.Response(uint64(peer))
+			s.trackLocked(peer, r)
 		}
 		s.mu.Unlock()
 		return AckUnknown
@@ -216,7 +216,7 @@ func (l *WaitingList[K]) respond(b *batch[K], key K, peer PeerID, r *response) (
 		s.logLocked(ref, e, member, r)
 	}
 	if l.engine.opts.TrackPeers {
-		s.totals.Response(uint64(peer))
+		s.trackLocked(peer, r)
 	}
 
 	v := verdict{decider: decider(member + 1), down: l.engine.down.Load()}

@@ -3,11 +3,9 @@ package waitlist
 import (
 	"cmp"
 	"iter"
-	"maps"
 	"slices"
 	"time"
 
-	"github.com/waitlist-go/waitlist/internal/seam"
 	"github.com/waitlist-go/waitlist/internal/store"
 	"github.com/waitlist-go/waitlist/internal/timer"
 )
@@ -119,38 +117,6 @@ func (l *engine[K]) stats() Stats {
 func (l *engine[K]) len() (n int) {
 	l.eachShard(func(s *shard[K]) { n += s.parked })
 	return n
-}
-
-// PeerStatus is what a list knows about one peer. See [WaitingList.Peers].
-//
-// A peer is silent if Requests grows and Answers does not. A healthy peer that always responds last keeps up.
-type PeerStatus struct {
-	Peer PeerID
-	Down error // the reason given to PeerDown, or nil
-
-	// Requests counts the entries that have named the peer, in Add, Wait or SetQuorum. Answers counts its acks and nacks,
-	// including late ones, but not AckDuplicate or AckNotMember; one that matches no counted request may be left out.
-	// Both are 0 without [Options].TrackPeers.
-	Requests, Answers uint64
-}
-
-func (l *engine[K]) peers(group seam.Group) []PeerStatus {
-	all := map[uint64]PeerStatus{}
-	l.down.Load().Each(func(peer uint64, reason error) { all[peer] = PeerStatus{Peer: PeerID(peer), Down: reason} })
-	l.eachShard(func(s *shard[K]) {
-		s.totals.Each(func(peer, requests, responses uint64) {
-			p := all[peer]
-			all[peer] = PeerStatus{PeerID(peer), p.Down, p.Requests + requests, p.Answers + responses}
-		})
-	})
-	if group != nil {
-		for _, p := range group.Peers() {
-			if p.Requests > 0 {
-				all[p.ID] = PeerStatus{PeerID(p.ID), all[p.ID].Down, p.Requests, p.Answers}
-			}
-		}
-	}
-	return slices.SortedFunc(maps.Values(all), func(a, b PeerStatus) int { return cmp.Compare(a.Peer, b.Peer) })
 }
 
 // Parked is a snapshot of one parked entry.

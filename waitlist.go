@@ -411,12 +411,6 @@ func (l *WaitingList[K]) setDown(peer PeerID, reason error) (wasDown bool) {
 	}
 }
 
-// Peers returns the peers that are down and, with [Options].TrackPeers, those that any entry has named, sorted by id.
-//
-// The list assumes that every member of a quorum is sent the request. If you skip one, nack on its behalf once the entry
-// has ended, or it will look silent.
-func (l *WaitingList[K]) Peers() []PeerStatus { return l.engine.checked().peers(l.group) }
-
 // Has reports whether key has a parked entry or a retained outcome (see [Retain]).
 func (l *WaitingList[K]) Has(key K) bool {
 	s, _, e := l.lock(key)

@@ -44,7 +44,7 @@ func TestTotals_AgreeWithAMap(t *testing.T) {
 		peers[i+1] = rng.Uint64()
 	}
 	var totals Totals
-	model := map[uint64][2]uint64{}
+	model := map[uint64]Total{}
 	for range 3000 {
 		peer := peers[rng.IntN(len(peers))]
 		switch c, known := model[peer]; rng.IntN(4) {
@@ -53,14 +53,14 @@ func TestTotals_AgreeWithAMap(t *testing.T) {
 			delete(model, peer)
 		case 1:
 			if totals.Response(peer); known {
-				model[peer] = [2]uint64{c[0], c[1] + 1}
+				model[peer] = Total{Requests: c.Requests, Responses: c.Responses + 1}
 			}
 		default:
 			totals.Request(peer)
-			model[peer] = [2]uint64{c[0] + 1, c[1]}
+			model[peer] = Total{Requests: c.Requests + 1, Responses: c.Responses}
 		}
-		got := map[uint64][2]uint64{}
-		totals.Each(func(peer, requests, responses uint64) { got[peer] = [2]uint64{requests, responses} })
+		got := map[uint64]Total{}
+		totals.AddTo(got)
 		require.True(t, maps.Equal(model, got))
 		require.Equal(t, len(model), totals.used)
 	}

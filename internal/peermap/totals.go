@@ -1,16 +1,29 @@
 package peermap
 
-// Totals counts requests and responses by peer. It is not safe for concurrent use. The zero value is empty.
+import "sync/atomic"
+
+// Totals counts requests, responses and failures by peer. It is not safe for concurrent use. The zero value is empty.
 //
 // It is a hash table with linear probing, so that a count touches one cache line. Each shard has its own, and Go's map
 // would add half again to the time of a request on a ring of 100 peers.
 type Totals struct {
-	cells []total // its length is 0 or a power of two
+	cells []cell // its length is 0 or a power of two
 	used  int
+
+	failed map[uint64]failures // apart from the cells, to keep those small
 }
 
-// total is an empty cell if requests is 0.
-type total struct{ peer, requests, responses uint64 }
+type failures struct {
+	count uint64
+	last  error
+	seq   uint64 // of last
+}
+
+// failureSeq orders the failures of different Totals. A clock would not: it may stand still or go back.
+var failureSeq atomic.Uint64
+
+// cell is empty if requests is 0.
+type cell struct{ peer, requests, responses uint64 }
 
 // find returns the cell of a peer, or the empty one where it belongs.
 func (t *Totals) find(peer uint64) int {
@@ -38,7 +51,7 @@ func (t *Totals) Request(peers ...uint64) {
 
 func (t *Totals) grow() {
 	old := t.cells
-	t.cells = make([]total, max(8, 2*len(old)))
+	t.cells = make([]cell, max(8, 2*len(old)))
 	for _, c := range old {
 		if c.requests != 0 {
 			t.cells[t.find(c.peer)] = c
@@ -47,13 +60,23 @@ func (t *Totals) grow() {
 }
 
 // Response counts a response, if the peer has had a request.
-func (t *Totals) Response(peer uint64) {
+func (t *Totals) Response(peer uint64) (counted bool) {
 	if t.used == 0 {
-		return
+		return false
 	}
-	if c := &t.cells[t.find(peer)]; c.requests != 0 {
+	c := &t.cells[t.find(peer)]
+	if c.requests != 0 {
 		c.responses++
 	}
+	return c.requests != 0
+}
+
+// Failure records that a counted response was a failure.
+func (t *Totals) Failure(peer uint64, reason error) {
+	if t.failed == nil {
+		t.failed = map[uint64]failures{}
+	}
+	t.failed[peer] = failures{t.failed[peer].count + 1, reason, failureSeq.Add(1)}
 }
 
 // Remove forgets a peer.
@@ -61,10 +84,11 @@ func (t *Totals) Remove(peer uint64) {
 	if t.used == 0 {
 		return
 	}
+	delete(t.failed, peer)
 	// The cells that follow may have probed past it, so they are inserted again.
 	for i := t.find(peer); t.cells[i].requests != 0; i = (i + 1) & (len(t.cells) - 1) {
 		c := t.cells[i]
-		if t.cells[i] = (total{}); c.peer == peer {
+		if t.cells[i] = (cell{}); c.peer == peer {
 			t.used--
 		} else {
 			t.cells[t.find(c.peer)] = c
@@ -72,11 +96,27 @@ func (t *Totals) Remove(peer uint64) {
 	}
 }
 
-// Each calls visit for every peer.
-func (t *Totals) Each(visit func(peer, requests, responses uint64)) {
+// Total is one peer's sum over several Totals.
+type Total struct {
+	Requests, Responses, Failures uint64
+	LastError                     error
+
+	seq uint64 // of LastError
+}
+
+// AddTo adds the counts of every peer to sums.
+func (t *Totals) AddTo(sums map[uint64]Total) {
 	for _, c := range t.cells {
-		if c.requests != 0 {
-			visit(c.peer, c.requests, c.responses)
+		if c.requests == 0 {
+			continue
 		}
+		sum, failed := sums[c.peer], t.failed[c.peer]
+		sum.Requests += c.requests
+		sum.Responses += c.responses
+		sum.Failures += failed.count
+		if failed.seq > sum.seq {
+			sum.LastError, sum.seq = failed.last, failed.seq
+		}
+		sums[c.peer] = sum
 	}
 }

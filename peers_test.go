@@ -1,0 +1,49 @@
+package waitlist_test
+
+import (
+	"fmt"
+	"io"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+func trackedWrite(t *testing.T, l *waitlist.WaitingList[int], key int, acks ...waitlist.PeerID) {
+	require.NoError(t, l.Add(key, waitlist.Majority(1, 2, 3), func(waitlist.Outcome[int]) {}))
+	for _, peer := range acks {
+		l.Ack(key, peer)
+	}
+}
+
+func TestPeerHealth_CountsOnlyOutagesEvenAfterTheQuorum(t *testing.T) {
+	for class, want := range map[waitlist.Class]uint64{0: 2, waitlist.Inconclusive: 2, waitlist.Fatal - 1: 2, waitlist.Fatal: 0, 1: 0} {
+		l := waitlist.New[int](waitlist.Options{TrackPeers: true})
+		trackedWrite(t, l, 1)
+		trackedWrite(t, l, 2, 1, 2)
+		l.NackAs(1, 3, io.EOF, class)
+		l.NackAs(1, 3, io.EOF, class) // a duplicate
+		l.NackAs(2, 3, io.EOF, class)
+		l.NackAs(2, 9, io.EOF, class) // never named
+		require.Len(t, l.PeerHealth(), 3)
+		require.Equal(t, want, l.PeerHealth()[2].Failures, "class %d", class)
+		require.NoError(t, l.Close())
+	}
+}
+
+func TestPeerHealth_LastErrorIsTheLatestOfAllShardsUntilPeerUp(t *testing.T) {
+	l := waitlist.New[int](waitlist.Options{TrackPeers: true})
+	defer l.Close()
+	for key := range 100 {
+		reason := fmt.Errorf("error %d", key)
+		trackedWrite(t, l, key, 1, 2)
+		l.Nack(key, 3, reason)
+		require.Same(t, reason, l.PeerHealth()[2].LastError)
+	}
+	require.Zero(t, testing.AllocsPerRun(100, func() { l.Nack(0, 3, io.EOF) }))
+	l.PeerDown(3, nil)
+	l.PeerUp(3)
+	trackedWrite(t, l, 0)
+	require.Equal(t, waitlist.PeerHealth{PeerStatus: waitlist.PeerStatus{Peer: 3, Requests: 1}}, l.PeerHealth()[2])
+}
