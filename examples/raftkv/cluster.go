@@ -9,13 +9,14 @@ import (
 	"net"
 	"path/filepath"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/examples/internal/retry"
+	"github.com/waitlist-go/waitlist/examples/raftkv/internal/workload"
 )
 
-// cluster is three nodes in one process, and the hand that pulls their plugs.
+// A cluster runs three nodes in one process, and injects their failures.
 type cluster struct {
 	dir     string
 	timeout time.Duration
@@ -23,11 +24,10 @@ type cluster struct {
 	peers   map[uint64]string
 	clients map[uint64]string
 
-	// terms lets others wait for an election: its watermark is the latest term in
-	// which somebody was elected.
+	// The watermark of terms is the latest term that had a leader.
 	terms *waitlist.WatermarkList[uint64]
 
-	failed chan error // from nodes that could not go on
+	failed chan error // fatal errors of nodes
 
 	mu     sync.Mutex
 	nodes  map[uint64]*node // those that are alive
@@ -36,23 +36,27 @@ type cluster struct {
 }
 
 const (
-	clusterSize = 3
-	patience    = 30 * time.Second // for an election, and for a node that catches up
+	clusterSize     = 3
+	recoveryTimeout = 30 * time.Second // for an election, and for a node that catches up
 )
 
 func startCluster(dir string, timeout, delay time.Duration) (*cluster, error) {
 	c := &cluster{
 		dir: dir, timeout: timeout, delay: delay, failed: make(chan error, clusterSize),
 		peers: make(map[uint64]string), clients: make(map[uint64]string), nodes: make(map[uint64]*node),
-		terms: waitlist.NewWatermarkList[uint64](0, waitlist.Options{Timeout: patience}),
+		terms: waitlist.NewWatermarkList[uint64](0, waitlist.Options{Timeout: recoveryTimeout}),
 	}
 	// Every node has to know all addresses, so they are taken before a node starts.
 	var listeners []net.Listener
+	defer func() {
+		for _, l := range listeners { // those that no node has taken
+			l.Close()
+		}
+	}()
 	for id := uint64(1); id <= clusterSize; id++ {
 		for _, addrs := range []map[uint64]string{c.peers, c.clients} {
 			l, err := net.Listen("tcp", "127.0.0.1:0")
 			if err != nil {
-				closeAll(listeners)
 				return nil, err
 			}
 			listeners = append(listeners, l)
@@ -63,26 +67,21 @@ func startCluster(dir string, timeout, delay time.Duration) (*cluster, error) {
 		err := c.start(id, listeners[0], listeners[1])
 		listeners = listeners[2:]
 		if err != nil {
-			closeAll(listeners)
 			return nil, errors.Join(err, c.close(context.Background()))
 		}
 	}
 	return c, nil
 }
 
-func closeAll(listeners []net.Listener) {
-	for _, l := range listeners {
-		l.Close()
-	}
-}
-
 func (c *cluster) start(id uint64, peers, clients net.Listener) error {
 	n, err := startNode(config{
 		id: id, dir: filepath.Join(c.dir, fmt.Sprint("node", id)), peers: c.peers, clients: c.clients,
-		peerListener: peers, httpListener: clients, timeout: c.timeout, delay: c.delay,
+		timeout: c.timeout, delay: c.delay,
 		elected: c.elected, failed: func(err error) { c.failed <- err },
-	})
+	}, peers, clients)
 	if err != nil {
+		peers.Close()
+		clients.Close()
 		return err
 	}
 	c.mu.Lock()
@@ -101,7 +100,7 @@ func (c *cluster) elected(id, term uint64) {
 	c.terms.Advance(term)
 }
 
-// waitLeader waits until somebody was elected in a term after the given one.
+// waitLeader waits for a leader of a term later than after.
 func (c *cluster) waitLeader(ctx context.Context, after uint64) (leader, term uint64, err error) {
 	if _, err := c.terms.Wait(ctx, after+1); err != nil {
 		return 0, 0, fmt.Errorf("no leader: %w", err)
@@ -140,46 +139,46 @@ func (c *cluster) restart(ctx context.Context, id uint64) error {
 	return c.start(id, peers, clients)
 }
 
-// listenAgain takes an address that was in use until just now. The system may have lent
-// the port to some outgoing connection, so it is patient.
-func listenAgain(ctx context.Context, addr string) (net.Listener, error) {
+// listenAgain retries, since an outgoing connection may briefly have been given the port.
+func listenAgain(ctx context.Context, addr string) (l net.Listener, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	for {
-		l, err := net.Listen("tcp", addr)
-		if err == nil || !errors.Is(err, syscall.EADDRINUSE) || ctx.Err() != nil {
-			return l, err
-		}
-		pause(ctx, 20*time.Millisecond)
-	}
+	err = retry.Do(ctx, func() (err error) {
+		l, err = net.Listen("tcp", addr)
+		return err
+	})
+	return l, err
 }
 
 // isolate cuts a node off from its peers, or connects it again. Clients reach it.
-func (c *cluster) isolate(id uint64, off bool) { c.node(id).peersIO.cutOff.Store(off) }
+func (c *cluster) isolate(id uint64, off bool) { c.node(id).Transport.Partitioned.Store(off) }
 
-// rejoined waits until a node answers reads again. It cannot before it has learnt who
-// leads, and has given up what it held as a leader itself.
+// rejoined waits until a node serves reads, which means that it knows the current leader.
 func (c *cluster) rejoined(ctx context.Context, id uint64) error {
-	n := c.node(id)
-	for {
-		if _, _, err := n.get(ctx, "any"); err == nil {
-			return nil
-		}
-		if pause(ctx, tick); ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-	}
+	return retry.Do(ctx, func() error {
+		_, _, err := c.node(id).Get(ctx, "any")
+		return err
+	})
 }
 
-// settle waits until every node has applied all that was written, and reports what is
-// still parked then, which must be nothing once the clients have gone.
-func (c *cluster) settle(ctx context.Context) error {
-	index, err := c.lastWrite(ctx)
+// converge makes a last write, waits until every node has applied it, and checks that nothing is parked.
+func (c *cluster) converge(ctx context.Context) error {
+	var index uint64
+	err := retry.Do(ctx, func() (err error) {
+		c.mu.Lock()
+		n := c.nodes[c.leader]
+		c.mu.Unlock()
+		if n == nil {
+			return errors.New("no leader")
+		}
+		index, err = n.Put(ctx, "the end", nil)
+		return err
+	})
 	if err != nil {
 		return err
 	}
 	for id := range c.peers {
-		if _, err := c.node(id).applied.Wait(ctx, index, waitlist.Timeout(patience)); err != nil {
+		if _, err := c.node(id).applied.Wait(ctx, index, waitlist.Timeout(recoveryTimeout)); err != nil {
 			return fmt.Errorf("node %d has not applied entry %d: %w", id, index, err)
 		}
 	}
@@ -193,24 +192,7 @@ func (c *cluster) settle(ctx context.Context) error {
 	return nil
 }
 
-// lastWrite writes once more, and returns the index of that write.
-func (c *cluster) lastWrite(ctx context.Context) (index uint64, err error) {
-	for {
-		c.mu.Lock()
-		n := c.nodes[c.leader]
-		c.mu.Unlock()
-		if n != nil {
-			if index, err = n.put(ctx, "the end", nil); err == nil || ctx.Err() != nil {
-				return index, err
-			}
-		}
-		if pause(ctx, tick); ctx.Err() != nil {
-			return 0, context.Cause(ctx)
-		}
-	}
-}
-
-// close stops all nodes in good order.
+// close stops all nodes gracefully.
 func (c *cluster) close(ctx context.Context) error {
 	c.mu.Lock()
 	nodes := c.nodes
@@ -222,4 +204,8 @@ func (c *cluster) close(ctx context.Context) error {
 	}
 	c.terms.Close()
 	return errors.Join(errs...)
+}
+
+func (c *cluster) newWorkload(clients, ops int) *workload.Workload {
+	return workload.New([]string{c.clients[1], c.clients[2], c.clients[3]}, clients, ops, c.timeout+time.Second)
 }

@@ -14,17 +14,18 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/waitlist-go/waitlist/examples/internal/fixture"
+	"github.com/waitlist-go/waitlist/examples/raftkv/internal/wal"
 )
 
 // The logs are those of "raftkv -serve -dir" after three PUTs, two of them to one key.
 func TestReleasedLogsOpen(t *testing.T) {
 	fixture.Each(t, func(t *testing.T, dir string) {
-		c, err := startCluster(dir, patience, 0)
+		c, err := startCluster(dir, recoveryTimeout, 0)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, c.close(t.Context())) }()
-		require.NoError(t, c.settle(t.Context()))
-		for _, id := range testVoters {
-			values := c.node(id).store.snapshot()
+		require.NoError(t, c.converge(t.Context()))
+		for _, id := range []uint64{1, 2, 3} {
+			values := c.node(id).store.Snapshot()
 			require.Equal(t, "new", string(values["a"]))
 			require.Equal(t, "two\r\nlines", string(values["b"]))
 		}
@@ -42,19 +43,21 @@ func TestUnknownRecordIsRejected(t *testing.T) {
 		"command":       func(m *raftpb.Message) { m.Entries[0].Data = []byte("DEL a") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := batchMessage(hardState(2, 1, 1), []*raftpb.Entry{entry(2, firstIndex, "")})
+			hard := &raftpb.HardState{Term: new(uint64(2)), Vote: new(uint64(1)), Commit: new(uint64(1))}
+			m := wal.BatchMessage(hard, []*raftpb.Entry{{Term: hard.Term, Index: new(uint64(wal.FirstIndex))}})
 			change(m)
 			payload, err := proto.Marshal(m)
 			require.NoError(t, err)
 			frame := binary.LittleEndian.AppendUint32(nil, uint32(len(payload)))
-			head := crc32.Checksum(frame, castagnoli)
+			table := crc32.MakeTable(crc32.Castagnoli)
+			head := crc32.Checksum(frame, table)
 			frame = binary.LittleEndian.AppendUint32(frame, head)
-			frame = binary.LittleEndian.AppendUint32(frame, crc32.Update(head, castagnoli, payload))
+			frame = binary.LittleEndian.AppendUint32(frame, crc32.Update(head, table, payload))
 
 			dir := fixture.Copy(t, "v2")
 			fixture.Rejected(t, filepath.Join(dir, "node1", "raft.wal"), append(frame, payload...), func() error {
-				_, err := startCluster(dir, patience, 0)
-				require.NotErrorIs(t, err, errDamaged)
+				_, err := startCluster(dir, recoveryTimeout, 0)
+				require.NotErrorIs(t, err, wal.ErrCorrupt)
 				return err
 			})
 		})

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"io"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -11,6 +12,9 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/examples/internal/cli"
+	"github.com/waitlist-go/waitlist/examples/raftkv/internal/wal"
 )
 
 func TestProgram(t *testing.T) {
@@ -29,17 +33,16 @@ func TestProgram(t *testing.T) {
 	require.Zero(t, status, "%s%s", &out, &errs)
 }
 
-// TestTroubleMayOutlastTheClients: whoever asks late for an operation that is done is
-// not told that there will be none.
-func TestTroubleMayOutlastTheClients(t *testing.T) {
-	w := newWorkload(newTestCluster(t, 10*time.Second, 0), 1, 3)
-	_, err := w.run(testContext(t))
+// Waiting for an operation that has already completed succeeds.
+func TestFaultsMayOutlastTheClients(t *testing.T) {
+	w := newTestCluster(t, 10*time.Second, 0).newWorkload(1, 3)
+	_, err := w.Run(testContext(t))
 	require.NoError(t, err)
-	_, err = w.done.Wait(t.Context(), 2)
+	_, err = w.Done.Wait(t.Context(), 2)
 	require.NoError(t, err)
 }
 
-func TestInterruptIsSaidAsSuch(t *testing.T) {
+func TestInterruptIsReportedAsSuch(t *testing.T) {
 	ctx, interrupt := context.WithCancel(testContext(t))
 	interrupt()
 	var out, errs strings.Builder
@@ -50,16 +53,16 @@ func TestInterruptIsSaidAsSuch(t *testing.T) {
 // TestASecondRunOnOneFolderIsRefused: two would write into one log.
 func TestASecondRunOnOneFolderIsRefused(t *testing.T) {
 	dir := t.TempDir()
-	w, _, _, err := loadLog(filepath.Join(dir, "node1"), testVoters)
+	w, _, _, err := wal.Open(filepath.Join(dir, "node1"), []uint64{1, 2, 3})
 	require.NoError(t, err)
 	var out, errs strings.Builder
 	assert.Equal(t, 1, program(testContext(t), []string{"-ops", "10", "-dir", dir}, &out, &errs))
 	assert.Contains(t, errs.String(), "another process is using it")
 	assert.Equal(t, 1, strings.Count(errs.String(), "\n"), "one line: %s", &errs)
-	require.NoError(t, w.close())
-	w, _, _, err = loadLog(filepath.Join(dir, "node1"), testVoters)
+	require.NoError(t, w.Close())
+	w, _, _, err = wal.Open(filepath.Join(dir, "node1"), []uint64{1, 2, 3})
 	require.NoError(t, err)
-	require.NoError(t, w.close())
+	require.NoError(t, w.Close())
 }
 
 func TestFlags(t *testing.T) {
@@ -74,19 +77,7 @@ func TestFlags(t *testing.T) {
 	assert.Empty(t, out.String())
 }
 
-func TestCommandSurvivesTheLog(t *testing.T) {
-	for _, c := range []command{
-		{requestID{1, 2}, "key", []byte("value")},
-		{requestID{15: 255}, "", []byte{}},
-		{requestID{}, strings.Repeat("k", 300), []byte{0, 255}},
-	} {
-		b := c.encode()
-		got, err := decodeCommand(b)
-		require.NoError(t, err)
-		assert.Equal(t, c, got)
-		for cut := range b[:len(b)-len(c.value)] {
-			_, err := decodeCommand(b[:cut])
-			assert.ErrorIs(t, err, errBadCommand, "cut at %d", cut)
-		}
-	}
+// program runs the command and returns its exit status.
+func program(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+	return cli.Report(ctx, "raftkv", run(ctx, args, stdout, stderr), stderr)
 }

@@ -6,185 +6,155 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"log"
-	"maps"
-	"net"
 	"net/http"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/waitlist-go/waitlist"
 	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/examples/raftkv/internal/httpapi"
+	"github.com/waitlist-go/waitlist/examples/raftkv/internal/kv"
+	"github.com/waitlist-go/waitlist/examples/raftkv/internal/replica"
+	"github.com/waitlist-go/waitlist/examples/raftkv/internal/wal"
 )
 
-// config is what a node has to be told. The listeners become the node's.
-type config struct {
-	id           uint64
-	dir          string            // of the log
-	peers        map[uint64]string // raft addresses of all nodes
-	clients      map[uint64]string // HTTP addresses of all nodes
-	peerListener net.Listener
-	httpListener net.Listener
-	timeout      time.Duration         // the latest answer to a request
-	delay        time.Duration         // see transport
-	elected      func(id, term uint64) // called by the node that has won an election; must not block
-	failed       func(error)           // called by the node when it cannot go on; must not block
-}
+const (
+	maxParked       = 10_000
+	resendReadIndex = replica.ElectionTicks * replica.Tick
+)
 
-// node is one replica. Requests come in on HTTP's goroutines (server.go), park in one of
-// the lists, and hand their work to one goroutine, the loop (loop.go), which owns raft
-// and the log.
+var errTermOver = errors.New("the leader has changed")
+
+// A node serves reads and writes on top of Raft. HTTP handlers park in Put and Get, and the Raft loop releases them
+// through Apply, ReadIndexReady and Observe.
 type node struct {
 	config
+	*replica.Replica
+	store  kv.Store
+	server *http.Server
+	loop   sync.WaitGroup
 
-	// What is parked, all of it in the session of the current term.
-	writes  *waitlist.WaitingList[requestID] // by request: until the command is applied here
-	reads   *waitlist.WaitingList[requestID] // by request: until the leader has named the read index
-	applied *waitlist.WatermarkList[uint64]  // by read index: until this node has applied it
+	writes  *waitlist.WaitingList[kv.RequestID] // until this node has applied the command
+	reads   *waitlist.WaitingList[kv.RequestID] // until the leader has returned a read index
+	applied *waitlist.WatermarkList[uint64]     // until this node has applied that index
 	term    atomic.Pointer[term]
-
-	store   store
-	server  *http.Server
-	peersIO *transport
-
-	tasks chan func()     // for the loop
-	ctx   context.Context // ends with the node; its cause says why
-	end   context.CancelCauseFunc
-	loop  sync.WaitGroup
-
-	// Owned by the loop.
-	raft    *raft.RawNode
-	wal     *wal
-	storage *raft.MemoryStorage
-	hard    *raftpb.HardState
 }
 
-// term is a time in which a node knows one leader, or none. What is parked in it ends
-// with it.
+// A term is the session of all requests made under one Raft term and leader.
 type term struct {
 	waitlist.Session
 	number uint64
-	leader uint64 // raft.None: nobody is known to lead
+	leader uint64 // raft.None if unknown
 }
 
-const (
-	tick          = 20 * time.Millisecond
-	electionTicks = 15
-	maxBatch      = 256
-	maxParked     = 10_000
-)
-
-var (
-	errKilled  = errors.New("killed")
-	errStopped = errors.New("the node has been stopped")
-)
-
-// startNode starts a replica from what its log holds. It answers requests at once, but
-// until it knows a leader the answer is that there is none.
-func startNode(cfg config) (*node, error) {
+func newNode(cfg config, r *replica.Replica) *node {
 	n := &node{
-		config:  cfg,
-		writes:  waitlist.New[requestID](waitlist.Options{Timeout: cfg.timeout, Capacity: maxParked}),
-		reads:   waitlist.New[requestID](waitlist.Options{Timeout: cfg.timeout, Capacity: maxParked}),
-		applied: waitlist.NewWatermarkList(uint64(firstIndex-1), waitlist.Options{Timeout: cfg.timeout}),
-		store:   store{values: make(map[string][]byte)},
-		tasks:   make(chan func(), maxBatch),
+		config: cfg, Replica: r,
+		writes:  waitlist.New[kv.RequestID](waitlist.Options{Timeout: cfg.timeout, Capacity: maxParked}),
+		reads:   waitlist.New[kv.RequestID](waitlist.Options{Timeout: cfg.timeout, Capacity: maxParked}),
+		applied: waitlist.NewWatermarkList(uint64(wal.FirstIndex-1), waitlist.Options{Timeout: cfg.timeout}),
 	}
-	n.ctx, n.end = context.WithCancelCause(context.Background())
-	if err := n.open(); err != nil {
-		cfg.peerListener.Close()
-		cfg.httpListener.Close()
-		return nil, fmt.Errorf("node %d: %w", cfg.id, err)
-	}
-	n.term.Store(&term{number: n.hard.GetTerm()})
-	n.peersIO = newTransport(cfg.id, cfg.peerListener, cfg.peers, cfg.delay, n.receive, n.reportUnreachable)
-	n.server = n.newServer()
-	go n.server.Serve(cfg.httpListener)
-	n.loop.Go(n.run)
-	return n, nil
+	n.term.Store(new(term))
+	return n
 }
 
-func (n *node) open() (err error) {
-	n.wal, n.storage, n.hard, err = loadLog(n.dir, slices.Sorted(maps.Keys(n.peers)))
+// Put sets a key and returns the write's log index.
+func (n *node) Put(ctx context.Context, key string, value []byte) (index uint64, err error) {
+	t := n.term.Load()
+	if t.leader != n.id {
+		return 0, fmt.Errorf("%w: this node does not lead", httpapi.ErrNotExecuted)
+	}
+	c := kv.Command{ID: kv.NewRequestID(), Key: key, Value: value}
+	propose := func() {
+		if !n.writes.Has(c.ID) { // the request ended while it was queued
+			return
+		}
+		if err := n.Raft.Propose(c.Encode()); err != nil {
+			n.writes.Fail(c.ID, err)
+		}
+	}
+	// Wait parks before it sends, so Apply finds the entry however soon the command commits.
+	out, err := n.writes.Wait(ctx, c.ID, waitlist.External(), func() error { return n.Do(ctx, propose) },
+		waitlist.InSession(&t.Session), waitlist.Timeout(n.timeout), waitlist.Note(key))
+	switch out.End {
+	case waitlist.EndCompleted:
+		return out.Value.(uint64), nil
+	case 0, waitlist.EndSendFailed, waitlist.EndFailed: // rejected by the list, the loop or Raft
+		return 0, fmt.Errorf("%w: %w", httpapi.ErrNotExecuted, err)
+	}
+	return 0, fmt.Errorf("%w: %w", httpapi.ErrUnknown, err)
+}
+
+// Get is a linearizable read on any node. An absent key is a result, not an error.
+func (n *node) Get(ctx context.Context, key string) (value []byte, ok bool, err error) {
+	t := n.term.Load()
+	if t.leader == raft.None {
+		return nil, false, fmt.Errorf("%w: no leader is known", httpapi.ErrNotExecuted)
+	}
+	ctx, cancel := context.WithTimeout(ctx, n.timeout)
+	defer cancel()
+	id := kv.NewRequestID()
+	readIndex := func() { n.Raft.ReadIndex(id[:]) }
+	resend := func(waitlist.Tally) time.Duration { // Raft may drop the request, and any response will do
+		n.TryDo(readIndex) // a reminder must not block
+		return resendReadIndex
+	}
+	out, err := n.reads.Wait(ctx, id, waitlist.External(), func() error { return n.Do(ctx, readIndex) },
+		waitlist.InSession(&t.Session), waitlist.Remind(resendReadIndex, resend))
+	if err == nil {
+		_, err = n.applied.Wait(ctx, out.Value.(uint64), waitlist.InSession(&t.Session))
+	}
 	if err != nil {
-		return err
+		return nil, false, fmt.Errorf("%w: %w", httpapi.ErrNotExecuted, err)
 	}
-	if err := checkCommands(n.storage); err != nil {
-		return errors.Join(fmt.Errorf("%s: %w", n.wal.f.Name(), err), n.wal.close())
-	}
-	n.raft, err = raft.NewRawNode(&raft.Config{
-		ID:                        n.id,
-		ElectionTick:              electionTicks,
-		HeartbeatTick:             2,
-		Storage:                   n.storage,
-		MaxSizePerMsg:             1 << 20,
-		MaxCommittedSizePerReady:  16 << 20,
-		MaxUncommittedEntriesSize: 64 << 20,
-		MaxInflightMsgs:           256,
-		// A leader that is cut off has to notice, for the sake of those who wait.
-		CheckQuorum: true,
-		PreVote:     true,
-		// Forwarding would leave the client of a follower with nobody who knows
-		// what became of its command when the leader changes. It is redirected instead.
-		DisableProposalForwarding: true,
-		Logger:                    &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)},
-	})
-	if err != nil {
-		n.wal.close()
-	}
-	return err
+	value, ok = n.store.Get(key)
+	return value, ok, nil
 }
 
-// do hands f to the loop, which may use raft. An error says that f will not run.
-func (n *node) do(ctx context.Context, f func()) error {
-	select {
-	case n.tasks <- f:
-		return nil
-	case <-n.ctx.Done():
-		return context.Cause(n.ctx)
-	case <-ctx.Done():
-		return context.Cause(ctx)
+// Apply applies a committed entry, and releases the write and the reads that wait for it.
+func (n *node) Apply(index uint64, data []byte) error {
+	if len(data) > 0 { // a leader's first entry is empty
+		c, err := kv.DecodeCommand(data)
+		if err != nil {
+			return err
+		}
+		n.store.Apply(c)
+		n.writes.Complete(c.ID, index) // does nothing unless its client waits on this node
+	}
+	n.applied.Advance(index)
+	return nil
+}
+
+// ReadIndexReady passes a read index to the read that asked for it.
+func (n *node) ReadIndexReady(s raft.ReadState) {
+	if len(s.RequestCtx) == len(kv.RequestID{}) {
+		n.reads.Complete(kv.RequestID(s.RequestCtx), s.Index)
 	}
 }
 
-// receive is called by the transport. It blocks while the loop is busy.
-func (n *node) receive(m *raftpb.Message) {
-	// An error of Step is about a message that raft has no use for, from a peer that is late.
-	_ = n.do(n.ctx, func() { _ = n.raft.Step(m) })
+// Observe fails all waiting requests if the term or the leader has changed, since they might never complete.
+func (n *node) Observe(number, leader uint64) {
+	old := n.term.Load()
+	if number == old.number && leader == old.leader {
+		return
+	}
+	n.term.Store(&term{number: number, leader: leader}) // first, so that the replies name the new leader
+	old.End(errTermOver)
+	if leader == n.id {
+		n.elected(n.id, number)
+	}
 }
 
-// reportUnreachable is called by the transport, also from the loop, and so never blocks.
-func (n *node) reportUnreachable(peer uint64) {
-	select {
-	case n.tasks <- func() { n.raft.ReportUnreachable(peer) }:
-	default: // the next message that gets lost says it again
-	}
+// closeLists fails all waiting requests with cause, and rejects new ones.
+func (n *node) closeLists(cause error) {
+	n.term.Load().End(cause)
+	n.writes.Close()
+	n.reads.Close()
+	n.applied.Close()
 }
 
 func (n *node) stats() map[string]waitlist.Stats {
 	return map[string]waitlist.Stats{"writes": n.writes.Stats(), "reads": n.reads.Stats(), "applied": n.applied.Stats()}
-}
-
-// close stops the node in good order: what is parked may still end well, as long as ctx
-// allows.
-func (n *node) close(ctx context.Context) error {
-	err := n.server.Shutdown(ctx) // waits for the requests
-	n.server.Close()
-	n.end(errStopped)
-	n.loop.Wait()
-	return errors.Join(err, n.wal.close())
-}
-
-// kill stops the node as losing power would: no connection is wound up, nothing is
-// answered, and what was not synced may be gone. It returns how many bytes of the log
-// were lost.
-func (n *node) kill() (lost int64, err error) {
-	n.server.Close()
-	n.end(errKilled)
-	n.loop.Wait()
-	return n.wal.crash()
 }

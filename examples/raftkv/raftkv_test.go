@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"net/http"
 	"net/http/httptest"
@@ -21,15 +22,19 @@ import (
 	"github.com/anishathalye/porcupine"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"github.com/waitlist-go/waitlist"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/goleak"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/examples/internal/retry"
+	"github.com/waitlist-go/waitlist/examples/raftkv/internal/httpapi"
+	"github.com/waitlist-go/waitlist/examples/raftkv/internal/kv"
+	"github.com/waitlist-go/waitlist/examples/raftkv/internal/workload"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestHistoryIsLinearizable is the whole of it: clients at work, frames that overtake
-// each other, leaders that lose power, are cut off, stand still, or have a full disk.
+// Clients run while messages are reordered and leaders crash, are partitioned, stall or fill their disk.
 func TestHistoryIsLinearizable(t *testing.T) {
 	const (
 		clients = 8
@@ -38,22 +43,22 @@ func TestHistoryIsLinearizable(t *testing.T) {
 		timeout = 10 * time.Second // no request should come near it
 	)
 	c := newTestCluster(t, timeout, time.Millisecond)
-	w := newWorkload(c, clients, ops)
+	w := c.newWorkload(clients, ops)
 	ctx := testContext(t)
 
-	var lives []*node // that have ended
-	troubled := make(chan error, 1)
+	var stopped []*node // that have ended
+	injected := make(chan error, 1)
 	go func() {
-		troubled <- func() error {
+		injected <- func() error {
 			for i := range kills {
-				if _, err := w.done.Wait(ctx, ops*(i+1)/(kills+1)); err != nil {
+				if _, err := w.Done.Wait(ctx, ops*(i+1)/(kills+1)); err != nil {
 					return err
 				}
 				leader, term, err := c.waitLeader(ctx, 0)
 				if err != nil {
 					return err
 				}
-				lives = append(lives, c.node(leader))
+				stopped = append(stopped, c.node(leader))
 				if i == 2 {
 					restore := fillDisk(ctx, c.node(leader))
 					t.Log(<-c.failed)
@@ -78,60 +83,60 @@ func TestHistoryIsLinearizable(t *testing.T) {
 				}
 				// In between a leader stands still, or lives on without its peers, and
 				// believes for a while that it leads.
-				if _, err := w.done.Wait(ctx, ops*(i+1)/(kills+1)+ops/(3*kills)); err != nil {
+				if _, err := w.Done.Wait(ctx, ops*(i+1)/(kills+1)+ops/(3*kills)); err != nil {
 					return err
 				}
 				if leader, term, err = c.waitLeader(ctx, 0); err != nil {
 					return err
 				}
-				goOn, what := stop(ctx, c.node(leader)), "stood still"
+				resume, what := stall(ctx, c.node(leader)), "stood still"
 				if i%2 == 0 {
-					goOn()
+					resume()
 					c.isolate(leader, true)
-					goOn, what = func() { c.isolate(leader, false) }, "was cut off"
+					resume, what = func() { c.isolate(leader, false) }, "was cut off"
 				}
 				if _, _, err := c.waitLeader(ctx, term); err != nil {
 					return err
 				}
-				goOn()
+				resume()
 				t.Logf("node %d %s in term %d", leader, what, term)
 			}
 			return nil
 		}()
 	}()
-	history, err := w.run(ctx)
+	history, err := w.Run(ctx)
 	require.NoError(t, err)
-	require.NoError(t, <-troubled)
+	require.NoError(t, <-injected)
 	require.Len(t, history, ops)
-	require.Len(t, lives, kills)
+	require.Len(t, stopped, kills)
 
 	// Nobody hung, and nobody was left to the deadline.
 	unknowns := 0
 	for _, op := range history {
-		assert.Less(t, op.slowest, timeout, "%+v", op)
-		if op.outcome == outcomeUnknown {
+		assert.Less(t, op.Slowest, timeout, "%+v", op)
+		if op.Outcome == workload.OutcomeUnknown {
 			unknowns++
 		}
 	}
 	t.Logf("%d writes with unknown outcome", unknowns)
 
 	// Nothing stays parked, and all nodes hold the same.
-	require.NoError(t, c.settle(ctx))
-	want := c.node(1).store.snapshot()
+	require.NoError(t, c.converge(ctx))
+	want := c.node(1).store.Snapshot()
 	for id := uint64(1); id <= clusterSize; id++ {
-		assert.Equal(t, want, c.node(id).store.snapshot(), "node %d", id)
-		lives = append(lives, c.node(id))
+		assert.Equal(t, want, c.node(id).store.Snapshot(), "node %d", id)
+		stopped = append(stopped, c.node(id))
 	}
 	require.NoError(t, c.close(ctx))
-	for _, n := range lives {
-		checkBooks(t, n)
+	for _, n := range stopped {
+		checkCounters(t, n)
 		assert.Zero(t, n.writes.Stats().TimedOut, "a write was left to its deadline")
 	}
 
 	result := porcupine.CheckOperationsTimeout(register, porcupineHistory(history), time.Minute)
 	require.Equal(t, porcupine.Ok, result, "the history is not linearizable")
 
-	// The judge is not asleep: one read that is out of date, among all these, is noticed.
+	// The checker must detect a single stale read.
 	forged := slices.Clone(history)
 	require.True(t, forge(forged), "no key was written twice and then read")
 	result = porcupine.CheckOperationsTimeout(register, porcupineHistory(forged), time.Minute)
@@ -143,54 +148,50 @@ var register = porcupine.Model{
 	Partition: func(history []porcupine.Operation) [][]porcupine.Operation {
 		byKey := make(map[string][]porcupine.Operation)
 		for _, o := range history {
-			key := o.Input.(operation).key
+			key := o.Input.(workload.Operation).Key
 			byKey[key] = append(byKey[key], o)
 		}
-		var parts [][]porcupine.Operation
-		for _, part := range byKey {
-			parts = append(parts, part)
-		}
-		return parts
+		return slices.Collect(maps.Values(byKey))
 	},
 	Init: func() any { return "" },
 	Step: func(state, input, _ any) (bool, any) {
-		if op := input.(operation); !op.put {
-			return op.value == state, state
+		if op := input.(workload.Operation); !op.Put {
+			return op.Value == state, state
 		} else {
-			return true, op.value
+			return true, op.Value
 		}
 	},
 }
 
 // porcupineHistory says when each operation can have taken effect: one whose outcome is
 // unknown at any time after its call, which may be never.
-func porcupineHistory(history []operation) []porcupine.Operation {
+func porcupineHistory(history []workload.Operation) []porcupine.Operation {
 	var ops []porcupine.Operation
 	for _, op := range history {
-		end := int64(op.end)
-		if op.outcome == outcomeUnknown {
+		end := int64(op.End)
+		if op.Outcome == workload.OutcomeUnknown {
 			end = math.MaxInt64
 		}
-		ops = append(ops, porcupine.Operation{ClientId: op.client, Input: op, Call: int64(op.call), Return: end})
+		ops = append(ops, porcupine.Operation{ClientId: op.Client, Input: op, Call: int64(op.Call), Return: end})
 	}
 	return ops
 }
 
 // forge makes one read return what was overwritten before it began.
-func forge(history []operation) bool {
-	slices.SortFunc(history, func(a, b operation) int { return int(a.call - b.call) })
-	older := make(map[string][]operation) // writes of a key that were answered
+func forge(history []workload.Operation) bool {
+	slices.SortFunc(history, func(a, b workload.Operation) int { return int(a.Call - b.Call) })
+	older := make(map[string][]workload.Operation) // writes of a key that were answered
 	for i, op := range history {
-		if op.put && op.outcome == outcomeDone {
-			older[op.key] = append(older[op.key], op)
+		if op.Put && op.Outcome == workload.OutcomeDone {
+			older[op.Key] = append(older[op.Key], op)
 		}
-		if op.put {
+		if op.Put {
 			continue
 		}
-		w := older[op.key]
+		w := older[op.Key]
 		for j := 1; j < len(w); j++ {
-			if w[j-1].end < w[j].call && w[j].end < op.call {
-				history[i].value = w[j-1].value
+			if w[j-1].End < w[j].Call && w[j].End < op.Call {
+				history[i].Value = w[j-1].Value
 				return true
 			}
 		}
@@ -198,9 +199,9 @@ func forge(history []operation) bool {
 	return false
 }
 
-// checkBooks checks that every request of a node that has ended was called back once,
+// checkCounters checks that every request of a node that has ended was called back once,
 // and that the lists are over.
-func checkBooks(t *testing.T, n *node) {
+func checkCounters(t *testing.T, n *node) {
 	t.Helper()
 	for _, done := range []<-chan struct{}{n.writes.Done(), n.reads.Done(), n.applied.Done()} {
 		<-done
@@ -228,23 +229,23 @@ func parked(n *node) (sum int) {
 func fillDisk(ctx context.Context, n *node) (restore func()) {
 	full, err := os.OpenFile("/dev/full", os.O_RDWR, 0)
 	if err == nil {
-		err = n.do(ctx, func() { n.wal.f, full = full, n.wal.f })
+		err = n.Do(ctx, func() { n.WAL.File, full = full, n.WAL.File })
 	}
 	if err != nil {
 		panic(err)
 	}
 	return func() {
 		n.loop.Wait()
-		n.wal.f.Close()
-		n.wal.f = full
+		n.WAL.File.Close()
+		n.WAL.File = full
 	}
 }
 
-// stop lets a node stand still, as SIGSTOP or a long pause would, though its clients can
+// stall lets a node stand still, as SIGSTOP or a long pause would, though its clients can
 // still connect.
-func stop(ctx context.Context, n *node) (goOn func()) {
+func stall(ctx context.Context, n *node) (resume func()) {
 	stopped := make(chan struct{})
-	if err := n.do(ctx, func() { <-stopped }); err != nil {
+	if err := n.Do(ctx, func() { <-stopped }); err != nil {
 		panic(err)
 	}
 	return func() { close(stopped) }
@@ -303,17 +304,17 @@ func TestDeposedLeaderNamesTheNext(t *testing.T) {
 	// The loop of a leader learns of another one: hold a write in its list, and let
 	// the new leader's first message depose it.
 	held := make(chan error, 1)
-	answer := func(out waitlist.Outcome[requestID]) { held <- out.Err }
-	require.NoError(t, old.writes.Add(requestID{}, waitlist.External(), answer, waitlist.InSession(&old.term.Load().Session)))
+	answer := func(out waitlist.Outcome[kv.RequestID]) { held <- out.Err }
+	require.NoError(t, old.writes.Add(kv.RequestID{}, waitlist.External(), answer, waitlist.InSession(&old.term.Load().Session)))
 	next := leader%clusterSize + 1
-	old.receive(&raftpb.Message{
+	old.Receive(&raftpb.Message{
 		Type: raftpb.MsgHeartbeat.Enum(), From: new(next), To: new(leader), Term: new(uint64(1000)),
 	})
 	lost := <-held
 	require.ErrorIs(t, lost, errTermOver)
 
 	w, req := httptest.NewRecorder(), httptest.NewRequest(http.MethodPut, "/kv/key", nil)
-	old.refuse(w, req, fmt.Errorf("%w: %w", errUnknown, lost))
+	httpapi.WriteError(old, w, req, fmt.Errorf("%w: %w", httpapi.ErrUnknown, lost))
 	assert.Equal(t, http.StatusServiceUnavailable, w.Code)
 	assert.Equal(t, c.clients[next], w.Header().Get("Kv-Leader"))
 }
@@ -326,8 +327,8 @@ func TestFollowerReadsWhatWasWritten(t *testing.T) {
 		value := fmt.Sprint(i)
 		require.NoError(t, putSomewhere(ctx, c, "key", value))
 		for id := uint64(1); id <= clusterSize; id++ {
-			got, ok, err := c.node(id).get(ctx, "key")
-			if errors.Is(err, errNone) {
+			got, ok, err := c.node(id).Get(ctx, "key")
+			if errors.Is(err, httpapi.ErrNotExecuted) {
 				continue // an election, on a slow day
 			}
 			require.NoError(t, err)
@@ -350,7 +351,7 @@ func TestRead_WaitsUntilItsIndexIsApplied(t *testing.T) {
 	n := c.node(follower)
 	read := make(chan error, 1)
 	go func() {
-		_, _, err := n.get(ctx, "key")
+		_, _, err := n.Get(ctx, "key")
 		read <- err
 	}()
 	for {
@@ -359,10 +360,10 @@ func TestRead_WaitsUntilItsIndexIsApplied(t *testing.T) {
 		}
 		select {
 		case err := <-read: // it misses its leader after a while
-			require.ErrorIs(t, err, errNone)
+			require.ErrorIs(t, err, httpapi.ErrNotExecuted)
 			return
 		default:
-			pause(ctx, time.Millisecond)
+			retry.Sleep(ctx, time.Millisecond)
 		}
 	}
 }
@@ -376,7 +377,7 @@ func TestRead_AnAnswerThatNobodyAskedForIsIgnored(t *testing.T) {
 	follower := leader%clusterSize + 1
 	require.NoError(t, c.rejoined(ctx, follower))
 	for _, size := range []int{0, 5, 16, 17} {
-		c.node(follower).receive(&raftpb.Message{
+		c.node(follower).Receive(&raftpb.Message{
 			Type: raftpb.MsgReadIndexResp.Enum(), From: &leader, To: &follower, Term: &term,
 			Index: new(uint64(1)), Entries: []*raftpb.Entry{{Data: make([]byte, size)}},
 		})
@@ -474,19 +475,19 @@ func TestDeadlineIsUnknown(t *testing.T) {
 	require.NoError(t, err)
 	n := c.node(leader)
 	c.isolate(leader, true)
-	_, err = n.put(ctx, "key", nil)
-	assert.ErrorIs(t, err, errUnknown)
+	_, err = n.Put(ctx, "key", nil)
+	assert.ErrorIs(t, err, httpapi.ErrUnknown)
 	assert.ErrorIs(t, err, waitlist.ErrTimeout)
 
 	w, req := httptest.NewRecorder(), httptest.NewRequest(http.MethodPut, "/kv/key", nil)
-	n.refuse(w, req, err)
+	httpapi.WriteError(n, w, req, err)
 	assert.Equal(t, http.StatusGatewayTimeout, w.Code)
 	assert.Equal(t, "unknown", w.Header().Get("Kv-Outcome"))
 }
 
-// TestFullDisk_IsSaidAtOnceAndTheNodeLeaves: its client hears the reason long before the
+// TestFullDisk_IsReportedAtOnceAndTheNodeLeaves: its client hears the reason long before the
 // deadline, nobody takes the node for a living one, and the others go on.
-func TestFullDisk_IsSaidAtOnceAndTheNodeLeaves(t *testing.T) {
+func TestFullDisk_IsReportedAtOnceAndTheNodeLeaves(t *testing.T) {
 	c := newTestCluster(t, time.Hour, 0)
 	ctx := testContext(t)
 	leader, term, err := c.waitLeader(ctx, 0)
@@ -507,7 +508,7 @@ func TestFullDisk_IsSaidAtOnceAndTheNodeLeaves(t *testing.T) {
 	_, err = c.kill(leader)
 	require.NoError(t, err)
 	require.NoError(t, c.restart(ctx, leader))
-	require.NoError(t, c.settle(ctx))
+	require.NoError(t, c.converge(ctx))
 }
 
 // TestLostLeadership_EndsTheTermAndNotTheConnection: the same connection serves the next
@@ -517,7 +518,7 @@ func TestLostLeadership_EndsTheTermAndNotTheConnection(t *testing.T) {
 	ctx := testContext(t)
 	leader, _, err := c.waitLeader(ctx, 0)
 	require.NoError(t, err)
-	shared := newHTTPClient(1)
+	shared := workload.NewHTTPClient(1)
 	defer shared.CloseIdleConnections()
 	c.isolate(leader, true)
 	var reused []bool
@@ -542,19 +543,15 @@ func TestClientThatHangsUp_IsNotWaitedFor(t *testing.T) {
 	leader, _, err := c.waitLeader(ctx, 0)
 	require.NoError(t, err)
 	n := c.node(leader)
-	goOn := stop(ctx, n) // nothing is decided meanwhile
-	defer goOn()
+	resume := stall(ctx, n) // nothing is decided meanwhile
+	defer resume()
 	client, hangUp := context.WithCancel(ctx)
 	hungUp := make(chan reply, 1)
 	go func() { hungUp <- request(client, http.MethodPut, c.clients[leader], "key") }()
-	for n.writes.Len() == 0 && ctx.Err() == nil {
-		pause(ctx, time.Millisecond)
-	}
+	require.Eventually(t, func() bool { return n.writes.Len() > 0 }, time.Minute, time.Millisecond)
 	hangUp()
 	require.Error(t, (<-hungUp).err)
-	for n.writes.Len() > 0 && ctx.Err() == nil {
-		pause(ctx, time.Millisecond)
-	}
+	require.Eventually(t, func() bool { return n.writes.Len() == 0 }, time.Minute, time.Millisecond)
 	assert.Equal(t, uint64(1), n.writes.Stats().Canceled)
 }
 
@@ -577,9 +574,9 @@ func TestAllLosePower(t *testing.T) {
 		}
 		_, _, err = c.waitLeader(ctx, term)
 		require.NoError(t, err)
-		require.NoError(t, c.settle(ctx))
+		require.NoError(t, c.converge(ctx))
 		for i := range 20 {
-			_, ok := c.node(1).store.get(fmt.Sprint(round, "-", i))
+			_, ok := c.node(1).store.Get(fmt.Sprint(round, "-", i))
 			assert.True(t, ok, "write %d of round %d is lost", i, round)
 		}
 	}
@@ -598,8 +595,7 @@ func newTestCluster(t *testing.T, timeout, delay time.Duration) *cluster {
 	return c
 }
 
-// testContext ends before the test runner loses its patience, so that a test that hangs
-// says where.
+// testContext ends before the test binary times out, so that a hung test reports where.
 func testContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	t.Cleanup(cancel)
@@ -615,7 +611,7 @@ type reply struct {
 
 // request makes one attempt. A write writes "a value".
 func request(ctx context.Context, method, addr, key string) reply {
-	shared := newHTTPClient(1)
+	shared := workload.NewHTTPClient(1)
 	defer shared.CloseIdleConnections()
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+addr, strings.NewReader("a value"))
 	if err != nil {
@@ -637,12 +633,12 @@ func request(ctx context.Context, method, addr, key string) reply {
 // putSomewhere writes, wherever the leader is. It writes again if it does not know whether
 // it has: a write of a deposed leader is in the log before what comes after it, or never.
 func putSomewhere(ctx context.Context, c *cluster, key, value string) error {
-	shared := newHTTPClient(1)
+	shared := workload.NewHTTPClient(1)
 	defer shared.CloseIdleConnections()
-	cl := &client{http: shared, addrs: []string{c.clients[1], c.clients[2], c.clients[3]}, limit: time.Minute}
-	op := operation{put: true, key: key, value: value}
-	for op.outcome != outcomeDone {
-		if err := cl.do(ctx, time.Now(), &op); err != nil {
+	cl := &workload.Client{Http: shared, Addrs: []string{c.clients[1], c.clients[2], c.clients[3]}, Limit: time.Minute}
+	op := workload.Operation{Put: true, Key: key, Value: value}
+	for op.Outcome != workload.OutcomeDone {
+		if err := cl.Do(ctx, time.Now(), &op); err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,6 @@
 //go:build unix
 
-package main
+package wal
 
 import (
 	"os"
@@ -27,7 +27,7 @@ func entry(term, index uint64, data string) *raftpb.Entry {
 // and returns where each ends.
 func writeLog(t *testing.T, dir string) (ends []int64) {
 	t.Helper()
-	w, _, _, err := loadLog(dir, testVoters)
+	w, _, _, err := Open(dir, testVoters)
 	require.NoError(t, err)
 	for _, b := range []struct {
 		hard    *raftpb.HardState
@@ -37,28 +37,28 @@ func writeLog(t *testing.T, dir string) (ends []int64) {
 		{hardState(2, 1, 3), []*raftpb.Entry{entry(2, 4, "b"), entry(2, 5, "c")}},
 		{hardState(3, 2, 4), []*raftpb.Entry{entry(3, 5, "other")}},
 	} {
-		require.NoError(t, w.write(b.hard, b.entries))
-		require.NoError(t, w.sync())
+		require.NoError(t, w.Write(b.hard, b.entries))
+		require.NoError(t, w.Sync())
 		ends = append(ends, w.written)
 	}
-	require.NoError(t, w.close())
+	require.NoError(t, w.Close())
 	return ends
 }
 
-// contents reads a log back, as "term" and "data" of its entries from firstIndex on.
+// contents reads a log back, as "term" and "data" of its entries from FirstIndex on.
 func contents(t *testing.T, dir string) (hard *raftpb.HardState, terms []uint64, data []string, err error) {
 	t.Helper()
-	w, storage, hard, err := loadLog(dir, testVoters)
+	w, storage, hard, err := Open(dir, testVoters)
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	require.NoError(t, w.close())
+	require.NoError(t, w.Close())
 	last, err := storage.LastIndex()
 	require.NoError(t, err)
-	if last < firstIndex {
+	if last < FirstIndex {
 		return hard, nil, nil, nil
 	}
-	entries, err := storage.Entries(firstIndex, last+1, 1<<30)
+	entries, err := storage.Entries(FirstIndex, last+1, 1<<30)
 	require.NoError(t, err)
 	for _, e := range entries {
 		terms = append(terms, e.GetTerm())
@@ -111,13 +111,13 @@ func TestTornTailIsCutOff(t *testing.T) {
 			require.Equal(t, want[batches], data, "cut at %d", cut)
 		}
 
-		w, storage, _, err := loadLog(dir, testVoters)
+		w, storage, _, err := Open(dir, testVoters)
 		require.NoError(t, err)
 		last, err := storage.LastIndex()
 		require.NoError(t, err)
-		require.NoError(t, w.write(hardState(9, 0, 1), []*raftpb.Entry{entry(9, last+1, "more")}))
-		require.NoError(t, w.sync())
-		require.NoError(t, w.close())
+		require.NoError(t, w.Write(hardState(9, 0, 1), []*raftpb.Entry{entry(9, last+1, "more")}))
+		require.NoError(t, w.Sync())
+		require.NoError(t, w.Close())
 		_, _, data, err := contents(t, dir)
 		require.NoError(t, err)
 		require.Equal(t, append(want[batches][:len(want[batches]):len(want[batches])], "more"), data, "cut at %d", cut)
@@ -144,7 +144,7 @@ func TestDamageIsNotTakenForATornTail(t *testing.T) {
 				require.NoError(t, err, "bit %d of byte %d", bit, at)
 				require.Equal(t, []string{"", "a", "b", "c"}, data, "bit %d of byte %d", bit, at)
 			} else {
-				require.ErrorIs(t, err, errDamaged, "bit %d of byte %d", bit, at)
+				require.ErrorIs(t, err, ErrCorrupt, "bit %d of byte %d", bit, at)
 			}
 		}
 	}
@@ -156,10 +156,10 @@ func TestCrashLosesOnlyWhatWasNotSynced(t *testing.T) {
 	for range 30 {
 		dir := t.TempDir()
 		writeLog(t, dir)
-		w, _, _, err := loadLog(dir, testVoters)
+		w, _, _, err := Open(dir, testVoters)
 		require.NoError(t, err)
-		require.NoError(t, w.write(hardState(4, 4, 4), []*raftpb.Entry{entry(4, 6, "unsynced")}))
-		_, err = w.crash()
+		require.NoError(t, w.Write(hardState(4, 4, 4), []*raftpb.Entry{entry(4, 6, "unsynced")}))
+		_, err = w.Crash()
 		require.NoError(t, err)
 		_, _, data, err := contents(t, dir)
 		require.NoError(t, err)
@@ -173,11 +173,11 @@ func TestCrashLosesOnlyWhatWasNotSynced(t *testing.T) {
 func TestGapIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	writeLog(t, dir)
-	w, _, _, err := loadLog(dir, testVoters)
+	w, _, _, err := Open(dir, testVoters)
 	require.NoError(t, err)
-	require.NoError(t, w.write(hardState(4, 4, 4), []*raftpb.Entry{entry(4, 9, "")}))
-	require.NoError(t, w.sync())
-	require.NoError(t, w.close())
+	require.NoError(t, w.Write(hardState(4, 4, 4), []*raftpb.Entry{entry(4, 9, "")}))
+	require.NoError(t, w.Sync())
+	require.NoError(t, w.Close())
 	_, _, _, err = contents(t, dir)
 	assert.ErrorContains(t, err, "does not follow")
 }

@@ -1,0 +1,205 @@
+//go:build unix
+
+// Package replica runs the Ready loop of go.etcd.io/raft over a WAL and a transport.
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"maps"
+	"net"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/waitlist-go/waitlist/examples/raftkv/internal/kv"
+	"github.com/waitlist-go/waitlist/examples/raftkv/internal/transport"
+	"github.com/waitlist-go/waitlist/examples/raftkv/internal/wal"
+)
+
+const (
+	Tick          = 20 * time.Millisecond
+	ElectionTicks = 15
+	maxBatch      = 256
+)
+
+// Causes for Stop.
+var (
+	ErrKilled  = errors.New("killed")
+	ErrStopped = errors.New("the node has been stopped")
+)
+
+// A StateMachine is called by the loop, and must not block.
+type StateMachine interface {
+	Apply(index uint64, data []byte) error
+	ReadIndexReady(raft.ReadState)
+	// Observe follows each round of Apply calls, so committed writes succeed before a leader change fails the rest.
+	Observe(term, leader uint64)
+}
+
+// A Replica drives a raft.RawNode. While Run is active, only functions passed to Do may use Raft and WAL.
+type Replica struct {
+	Raft      *raft.RawNode
+	WAL       *wal.WAL
+	Transport *transport.Transport
+	Stop      context.CancelCauseFunc // ends Run
+
+	ctx     context.Context
+	tasks   chan func()
+	storage *raft.MemoryStorage
+	hard    *raftpb.HardState
+}
+
+// Open replays the WAL in dir and starts the transport.
+func Open(id uint64, dir string, peers map[uint64]string, l net.Listener, delay time.Duration) (_ *Replica, err error) {
+	r := &Replica{tasks: make(chan func(), maxBatch)}
+	r.WAL, r.storage, r.hard, err = wal.Open(dir, slices.Sorted(maps.Keys(peers)))
+	if err != nil {
+		return nil, err
+	}
+	if err := kv.CheckCommands(r.storage); err != nil {
+		return nil, errors.Join(fmt.Errorf("%s: %w", r.WAL.File.Name(), err), r.WAL.Close())
+	}
+	r.Raft, err = raft.NewRawNode(&raft.Config{
+		ID:                        id,
+		ElectionTick:              ElectionTicks,
+		HeartbeatTick:             2,
+		Storage:                   r.storage,
+		MaxSizePerMsg:             1 << 20,
+		MaxCommittedSizePerReady:  16 << 20,
+		MaxUncommittedEntriesSize: 64 << 20,
+		MaxInflightMsgs:           256,
+		// A partitioned leader steps down, which releases its requests.
+		CheckQuorum: true,
+		PreVote:     true,
+		// Clients are redirected instead, since a forwarded proposal can be dropped silently.
+		DisableProposalForwarding: true,
+		Logger:                    &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)},
+	})
+	if err != nil {
+		return nil, errors.Join(err, r.WAL.Close())
+	}
+	r.ctx, r.Stop = context.WithCancelCause(context.Background())
+	unreachable := func(peer uint64) { r.TryDo(func() { r.Raft.ReportUnreachable(peer) }) }
+	r.Transport = transport.New(id, l, peers, delay, r.Receive, unreachable)
+	return r, nil
+}
+
+// Run is the Raft loop. It returns the cause passed to Stop, or the error that stopped it.
+func (r *Replica) Run(sm StateMachine) error {
+	ticker := time.NewTicker(Tick)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-r.ctx.Done():
+			return context.Cause(r.ctx)
+		case <-ticker.C:
+			r.Raft.Tick()
+		case f := <-r.tasks:
+			f()
+			for range len(r.tasks) { // so that one write to disk serves all of them
+				(<-r.tasks)()
+			}
+		}
+		for r.Raft.HasReady() {
+			if err := r.ready(r.Raft.Ready(), sm); err != nil {
+				r.Stop(err)
+				return context.Cause(r.ctx)
+			}
+		}
+		status := r.Raft.BasicStatus()
+		sm.Observe(status.GetTerm(), status.Lead)
+	}
+}
+
+// ready persists, sends and applies, in the order that Raft requires.
+func (r *Replica) ready(rd raft.Ready, sm StateMachine) error {
+	if err := r.persist(rd); err != nil {
+		return err
+	}
+	for _, e := range rd.CommittedEntries {
+		if e.GetType() != raftpb.EntryNormal {
+			return fmt.Errorf("entry %d: membership changes are not supported", e.GetIndex())
+		}
+		if err := sm.Apply(e.GetIndex(), e.GetData()); err != nil {
+			return fmt.Errorf("entry %d: %w", e.GetIndex(), err)
+		}
+	}
+	for _, s := range rd.ReadStates {
+		sm.ReadIndexReady(s)
+	}
+	r.Raft.Advance(rd)
+	return nil
+}
+
+// persist writes to the WAL and sends messages.
+func (r *Replica) persist(rd raft.Ready) error {
+	// A leader may replicate in parallel with its own write. All other messages wait for the fsync.
+	leading := r.Raft.BasicStatus().RaftState == raft.StateLeader
+	var afterSync []*raftpb.Message
+	for _, m := range rd.Messages {
+		if leading && (m.GetType() == raftpb.MsgApp || m.GetType() == raftpb.MsgHeartbeat) {
+			r.Transport.Send(m)
+		} else {
+			afterSync = append(afterSync, m)
+		}
+	}
+
+	if rd.HardState != nil {
+		r.hard = rd.HardState
+	}
+	// A commit index alone is not worth a write: it is learnt anew after a restart.
+	if rd.MustSync {
+		if err := r.WAL.Write(r.hard, rd.Entries); err != nil {
+			return err
+		}
+		if err := r.WAL.Sync(); err != nil {
+			return err
+		}
+		if context.Cause(r.ctx) == ErrKilled {
+			return ErrKilled // the simulated power failure may lose this write
+		}
+		r.WAL.MarkDurable()
+	}
+	if err := errors.Join(r.storage.Append(rd.Entries), r.storage.SetHardState(r.hard)); err != nil {
+		return err
+	}
+	if !raft.IsEmptySnap(rd.Snapshot) {
+		return errors.New("a peer sent a snapshot, though no log is ever compacted")
+	}
+	for _, m := range afterSync {
+		r.Transport.Send(m)
+	}
+	return nil
+}
+
+// Do queues f for the loop. After an error, f will not run.
+func (r *Replica) Do(ctx context.Context, f func()) error {
+	select {
+	case r.tasks <- f:
+		return nil
+	case <-r.ctx.Done():
+		return context.Cause(r.ctx)
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// TryDo queues f for the loop, or drops it if the queue is full.
+func (r *Replica) TryDo(f func()) {
+	select {
+	case r.tasks <- f:
+	default:
+	}
+}
+
+// Receive is called by the transport. It blocks while the loop is busy.
+func (r *Replica) Receive(m *raftpb.Message) {
+	// Step fails only for messages that Raft cannot use.
+	_ = r.Do(r.ctx, func() { _ = r.Raft.Step(m) })
+}

@@ -1,0 +1,75 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/waitlist-go/waitlist/debug"
+	"github.com/waitlist-go/waitlist/examples/raftkv/internal/httpapi"
+	"github.com/waitlist-go/waitlist/examples/raftkv/internal/replica"
+)
+
+type config struct {
+	id             uint64
+	dir            string
+	peers, clients map[uint64]string     // Raft and HTTP addresses of all nodes
+	timeout, delay time.Duration         // request timeout; injected network delay
+	elected        func(id, term uint64) // must not block
+	failed         func(error)           // must not block
+}
+
+// startNode starts a node from its WAL. If it succeeds, the node owns the listeners.
+func startNode(cfg config, peers, clients net.Listener) (*node, error) {
+	r, err := replica.Open(cfg.id, cfg.dir, cfg.peers, peers, cfg.delay)
+	if err != nil {
+		return nil, fmt.Errorf("node %d: %w", cfg.id, err)
+	}
+	n := newNode(cfg, r)
+	page := debug.Handler(debug.List("writes", n.writes), debug.List("reads", n.reads), debug.List("applied", n.applied))
+	// ReadTimeout must outlast a parked request.
+	n.server = &http.Server{Handler: httpapi.Handler(n, page), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: n.timeout + 10*time.Second}
+	go n.server.Serve(clients)
+	n.loop.Go(func() {
+		cause := n.Run(n)
+		n.closeLists(cause)
+		n.Transport.Close()
+		if cause != replica.ErrStopped && cause != replica.ErrKilled {
+			// Send the replies and close the port, so that the node does not look alive.
+			n.failed(fmt.Errorf("node %d has left: %w", n.id, cause))
+			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+			defer cancel()
+			_ = n.server.Shutdown(ctx)
+			n.server.Close()
+		}
+	})
+	return n, nil
+}
+
+// Leader implements httpapi.Backend.
+func (n *node) Leader() (addr string, self bool) {
+	leader := n.term.Load().leader
+	return n.clients[leader], leader == n.id
+}
+
+// close lets requests finish until ctx ends, and stops the node.
+func (n *node) close(ctx context.Context) error {
+	err := n.server.Shutdown(ctx)
+	n.server.Close()
+	n.Stop(replica.ErrStopped)
+	n.loop.Wait()
+	return errors.Join(err, n.WAL.Close())
+}
+
+// kill simulates a power failure, and returns how many unsynced bytes of the WAL were lost.
+func (n *node) kill() (lost int64, err error) {
+	n.server.Close()
+	n.Stop(replica.ErrKilled)
+	n.loop.Wait()
+	return n.WAL.Crash()
+}
