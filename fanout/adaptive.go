@@ -39,10 +39,11 @@ func (c *call[P, T]) rank() {
 // addProbes notes in each peer's record how the call treats it, and calls the spares that have been idle for too long.
 func (c *call[P, T]) addProbes() {
 	h := c.hedging
+	spares := h.spare.len()
 	for _, candidate := range h.order {
 		p := &c.peers[candidate.Peer]
 		p.record.mu.Lock()
-		p.probe = p.record.learned.Named(candidate, h.awaited.has(p.member), len(c.peers))
+		p.probe = p.record.learned.Named(candidate, h.awaited.has(p.member), spares)
 		p.record.mu.Unlock()
 		if p.probe {
 			h.spare.drop(p.member)
@@ -90,12 +91,7 @@ func (c *call[P, T]) learnLocked(hedgeWon bool) {
 		return
 	}
 	h, group, now := c.hedging, &c.group.hedges, c.lastReturn
-	for i := range c.peers {
-		if p := &c.peers[i]; p.rpc == running {
-			p.record.learn(noEvidence, now-p.calledAt, c.typical)
-		}
-	}
-	if c.err != nil {
+	if c.blameLateLocked(now); c.err != nil {
 		return
 	}
 	group.mu.Lock()
@@ -103,5 +99,14 @@ func (c *call[P, T]) learnLocked(hedgeWon bool) {
 	group.pacer.Succeeded(now)
 	if hedgeWon && h.paidAt > 0 && now-h.paidAt <= h.delay {
 		group.pacer.Refund()
+	}
+}
+
+// blameLateLocked holds the RPCs that are still running against their peers.
+func (c *call[P, T]) blameLateLocked(now time.Duration) {
+	for i := range c.peers {
+		if p := &c.peers[i]; p.rpc == running {
+			p.record.learn(noEvidence, now-p.calledAt, c.typical)
+		}
 	}
 }

@@ -56,6 +56,23 @@ func TestAllocations(t *testing.T) {
 	assert.LessOrEqual(t, batch(1_000), 150)
 	assert.LessOrEqual(t, batch(10_000), 150)
 
+	results := make([]result, 10_000)
+	gather := func(n int, opts fanout.GatherOptions[int, int]) int {
+		return measure(func() error {
+			_, err := fanout.Gather(ctx, g, n, func(i int) ([]int, int, error) { return peers[i%98:][:3], 0, nil },
+				func(_ context.Context, peer int, items []int) ([]result, error) {
+					if peer == 7 {
+						return nil, errOutage
+					}
+					return results[:len(items)], nil
+				}, opts)
+			return err
+		})
+	}
+	for _, opts := range []fanout.GatherOptions[int, int]{{}, {Zone: zone}} {
+		assert.InDelta(t, gather(1_000, opts), gather(10_000, opts), 5)
+	}
+
 	use = func(ctx context.Context) { ctx.Value(g) }
 	assert.LessOrEqual(t, call(3, fanout.Options[int, int]{}), 10)
 	use = func(ctx context.Context) { ctx.Done() }

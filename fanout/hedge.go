@@ -106,6 +106,8 @@ func (c *call[P, T]) onHedge() {
 	if c.admitHedgeLocked(now) {
 		c.callSparesLocked(picks)
 		h.hedged = picks.add(h.hedged)
+	} else if h.votes.len() > 0 {
+		c.blameLateLocked(now) // so that later calls need no hedge
 	}
 	h.timer.Reset(c.nextHedge(now))
 }

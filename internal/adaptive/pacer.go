@@ -13,7 +13,7 @@ const (
 	hedgeCost = 10             // in calls
 	maxDebt   = 20 * hedgeCost // allows a burst of hedges
 
-	overdueAfter = 8  // delays
+	overdueAfter = 3  // delays
 	stallAfter   = 16 // calls that begin without a success in between
 
 	trialEvery = 251 // calls; a prime, so that it falls on every turn of a round robin

@@ -7,7 +7,7 @@ import "time"
 const (
 	resolution = 80 * time.Microsecond // shorter latencies count as this, since they differ by scheduling noise
 	maxCost    = 24 * time.Hour        // keeps doubling from overflowing
-	probeEvery = 12                    // times the peers of a call, so that all probes together add under 1/12 RPC to it
+	probeEvery = 20                    // times one more than the spares of a call, which bounds all probes together
 )
 
 // Peer is what a group has learned about one peer. The zero value knows nothing.
@@ -15,7 +15,7 @@ const (
 // In its methods, typical is the group's [Pacer.Typical], which stands in for a cost that is unknown.
 type Peer struct {
 	cost time.Duration // a low estimate of its latency, inflated by failures; 0 if unknown
-	idle int           // calls in a row that have started without it
+	idle int           // calls in a row that have started without it, counted twice while it is avoided
 
 	Avoided bool // by the last call that named it
 }
@@ -48,11 +48,13 @@ func (p *Peer) Abandoned(after, typical time.Duration) {
 	}
 }
 
-// Named notes how a call to n peers starts. It reports whether to probe this one with an extra RPC.
-func (p *Peer) Named(as Candidate, called bool, n int) (probe bool) {
-	p.Avoided = as.avoided
+// Named notes how a call with so many spares starts. It reports whether to probe this one with an extra RPC.
+func (p *Peer) Named(as Candidate, called bool, spares int) (probe bool) {
 	p.idle++
-	if probe = !called && p.idle >= probeEvery*n; probe || called {
+	if p.Avoided = as.avoided; p.Avoided {
+		p.idle++
+	}
+	if probe = !called && p.idle >= probeEvery*(spares+1); probe || called {
 		p.idle = 0
 	}
 	return probe

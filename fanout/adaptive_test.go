@@ -1,0 +1,131 @@
+package fanout_test
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/fanout"
+)
+
+// reader makes adaptive calls, one at a time, to peers that take a millisecond unless the test says otherwise.
+type reader struct {
+	*cluster
+	latency map[string]time.Duration
+	errs    map[string]error
+}
+
+func withReader(t *testing.T, name string, test func(*testing.T, reader)) {
+	t.Run(name, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			test(t, reader{newCluster(t, fanout.Config{}), map[string]time.Duration{}, map[string]error{}})
+		})
+	})
+}
+
+// read makes n calls that must succeed, and returns the RPCs to each peer.
+func (r reader) read(n int, peers string, opts options) map[string]int {
+	var mu sync.Mutex
+	rpcs := map[string]int{}
+	opts.Adaptive, opts.Classify = true, classify
+	for range n {
+		_, err := fanout.Call(r.t.Context(), r.Group, split(peers), func(ctx context.Context, peer string) (int, error) {
+			mu.Lock()
+			rpcs[peer]++
+			mu.Unlock()
+			err := r.errs[peer]
+			select {
+			case <-time.After(max(time.Millisecond, r.latency[peer])):
+				return 1, err
+			case <-ctx.Done():
+				return 0, ctx.Err()
+			}
+		}, opts)
+		require.NoError(r.t, err)
+		synctest.Wait()
+	}
+	return rpcs
+}
+
+func TestAdaptive_Order(t *testing.T) {
+	for name, opts := range map[string]options{"alone": {}, "CancelUnused": {CancelUnused: true}, "Equal": {Equal: equal}} {
+		withReader(t, "a hung peer goes last until it recovers, even if it is then the slowest/"+name, func(t *testing.T, r reader) {
+			assert.Less(t, r.read(100, "abc", opts)["c"], 5)
+			r.latency["a"] = time.Hour
+			assert.Less(t, r.read(100, "abc", opts)["a"], 10)
+			assert.True(t, r.Stats().Peers[0].Avoided)
+			r.latency["a"] = 1500 * time.Microsecond
+			r.read(300, "abc", opts)
+			assert.Equal(t, 100, r.read(100, "abc", opts)["a"])
+			assert.False(t, r.Stats().Peers[0].Avoided)
+		})
+	}
+	withReader(t, "an avoided peer is called if the quorum needs it", func(t *testing.T, r reader) {
+		r.errs["a"] = errOutage
+		assert.Less(t, r.read(100, "abc", options{})["a"], 10)
+		r.errs["a"], r.errs["b"] = nil, errOutage
+		assert.Equal(t, 1, r.read(1, "abc", options{})["a"])
+	})
+	withReader(t, "errors that blame the request do not count", func(t *testing.T, r reader) {
+		r.errs["a"] = errConflict
+		assert.Equal(t, 100, r.read(100, "abc", options{})["a"])
+	})
+	withReader(t, "a sick peer takes its zone with it", func(t *testing.T, r reader) {
+		r.latency["b"] = time.Hour
+		assert.Less(t, r.read(100, "acebdf", options{Zone: pairs, CancelUnused: true})["a"], 10)
+	})
+	scenario(t, "the fewest peers of a joint quorum", func(t *testing.T, c *cluster) {
+		q := waitlist.AllOf(waitlist.Majority(c.ids("abc")...), waitlist.Majority(c.ids("def")...))
+		c.call("abcdef", options{Quorum: q, Adaptive: true}).wantWaiting("abde")
+	})
+}
+
+func TestAdaptive_Delay(t *testing.T) {
+	scenario(t, "is Hedge until it is learned", func(t *testing.T, c *cluster) {
+		opts := options{Adaptive: true, Hedge: 3 * time.Second}
+		for range 10 {
+			p := c.call("abc", opts)
+			c.advance(time.Second)
+			p.wantWaiting("ab").ok("ab")
+		}
+		delay, p := c.Stats().Delay, c.call("abc", opts)
+		assert.Less(t, delay, opts.Hedge)
+		c.advance(delay - 1)
+		p.wantWaiting("ab")
+		c.advance(1)
+		p.wantWaiting("abc")
+	})
+	withReader(t, "leaves time for the hedge", func(t *testing.T, r reader) {
+		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Millisecond)
+		defer cancel()
+		p := r.callIn(ctx, "abc", options{Adaptive: true})
+		r.advance(2 * time.Millisecond)
+		p.wantWaiting("abc")
+	})
+	scenario(t, "hedges have a budget, and replacements do not", func(t *testing.T, c *cluster) {
+		var last *probe[int]
+		for range 205 {
+			last = c.call("abc", options{Adaptive: true})
+			c.advance(hedge)
+		}
+		assert.InDelta(t, 40, c.Stats().HedgesSent, 2)
+		assert.NotZero(t, c.Stats().HedgesDenied)
+		last.wantWaiting("ab").fail("a", errOutage).wantWaiting("abc")
+	})
+}
+
+func TestAdaptive_ForgetsPeersThatCallsNoLongerName(t *testing.T) {
+	g, peers := fanout.New[string](fanout.Config{}), split("ab")
+	for range 8200 {
+		_, err := fanout.Call(t.Context(), g, peers, succeed, options{Adaptive: true})
+		require.NoError(t, err)
+		peers = peers[:1]
+	}
+	assert.Equal(t, []fanout.PeerStats[string]{{Peer: "a"}}, g.Stats().Peers)
+}

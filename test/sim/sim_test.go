@@ -1,0 +1,52 @@
+package sim
+
+import (
+	"flag"
+	"slices"
+	"testing"
+)
+
+var all = flag.Bool("all", false, "run every scene, with three seeds")
+
+func selected() (_ []scene, seeds uint64) {
+	if *all {
+		return scenes, 3
+	}
+	quick := []string{"quiet-hung", "after-outage", "lossy"}
+	return slices.DeleteFunc(slices.Clone(scenes), func(s scene) bool { return !slices.Contains(quick, s.name) }), 1
+}
+
+func TestAdaptive(t *testing.T) {
+	scenes, seeds := selected()
+	for _, s := range scenes {
+		t.Run(s.name, func(t *testing.T) {
+			for seed := uint64(1); seed <= seeds; seed++ {
+				r := simulate(t, s, "adaptive", seed).result()
+				t.Logf("%-12s seed%d  %v", s.name, seed, r)
+				atMost := func(what string, got, limit float64) {
+					if limit > 0 && got > limit {
+						t.Errorf("seed %d: %s is %.4g, want at most %.4g", seed, what, got, limit)
+					}
+				}
+				atMost("the failure rate", 1-r.ok, 0.001)
+				atMost("p50", r.p50, s.want.p50)
+				atMost("p99", r.p99, s.want.p99)
+				atMost("p99.9", r.p999, s.want.p999)
+				atMost("RPCs per call", r.rpcs, s.want.rpcs)
+				atMost("the time to regain traffic", r.back, s.want.back)
+				atMost("the last replica's share", r.lastShare, s.want.lastShare)
+			}
+		})
+	}
+}
+
+func TestBaselines(t *testing.T) {
+	if !*all || !testing.Verbose() {
+		t.Skip("only prints a table; use -all -v")
+	}
+	for _, s := range scenes {
+		for _, policy := range []string{"all", "never", "tuned", "oracle"} {
+			t.Logf("%-12s %-6s %v", s.name, policy, simulate(t, s, policy, 1).result())
+		}
+	}
+}
