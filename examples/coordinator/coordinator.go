@@ -13,49 +13,44 @@ import (
 	"time"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/examples/coordinator/internal/api"
+	"github.com/waitlist-go/waitlist/examples/coordinator/internal/rpc"
+	"github.com/waitlist-go/waitlist/examples/coordinator/internal/storage"
 	"github.com/waitlist-go/waitlist/fanout"
 )
 
-// A Node is where one replica is.
-type Node struct {
-	Name       string
-	Datacentre string
-	URL        string // http://host:port
-}
-
-// Config is what a coordinator has to be told.
+// Config configures a coordinator.
 type Config struct {
-	Local        string        // the datacentre that LOCAL_QUORUM means
-	Nodes        []Node        // all replicas; each holds every key
+	Local        string        // the datacenter that LOCAL_QUORUM means
+	Nodes        []rpc.Node    // all replicas; each holds every key
 	HintFile     string        // for this coordinator alone
 	Timeout      time.Duration // bounds a request and its RPCs
-	Hedge        time.Duration // how long a read waits for those it has asked before it asks another
-	ProbeTimeout time.Duration // how long a living replica may take to say so
+	Hedge        time.Duration // delay before a read calls another replica
+	ProbeTimeout time.Duration // a replica that takes longer is marked down
 	Clock        waitlist.Clock
 }
 
-// A coordinator takes requests of clients, asks replicas, and answers once enough of
-// them have. What a request goes through is in request.go.
+// A coordinator forwards clients' requests to the replicas. Reads and writes are in quorum.go.
 type coordinator struct {
 	cfg     Config
-	remotes []*remote           // by the order of their ids
-	order   map[Level][]*remote // all replicas, in the order in which a read calls them
-	rules   map[Level]waitlist.Quorum
+	remotes []*remote               // by the order of their ids
+	order   map[api.Level][]*remote // all replicas, in the order in which a read calls them
+	quorums map[api.Level]waitlist.Quorum
 	client  *http.Client
-	hints   *hints
+	hints   *storage.Hints
 
 	group    *fanout.Group[*remote]
 	requests *waitlist.WaitingList[uint64] // the group's list
 	lastTime atomic.Int64
 
-	ctx    context.Context // ends when shutdown has run out of patience
+	ctx    context.Context // ends after the grace period of shutdown
 	cancel context.CancelFunc
 	work   sync.WaitGroup // probing
 	gate   sync.RWMutex   // held for reading by each request of a client
 }
 
 func newCoordinator(cfg Config) (*coordinator, error) {
-	c := &coordinator{cfg: cfg, client: newClient()}
+	c := &coordinator{cfg: cfg, client: rpc.NewHTTPClient()}
 	c.group = fanout.New[*remote](fanout.Config{Options: waitlist.Options{Name: "requests", Timeout: cfg.Timeout, Clock: cfg.Clock}})
 	c.requests = c.group.List()
 	named := make(map[string]bool)
@@ -66,23 +61,23 @@ func newCoordinator(cfg Config) (*coordinator, error) {
 			return nil, fmt.Errorf("replica name %q is empty or used twice", n.Name)
 		}
 		named[n.Name] = true
-		r := &remote{Node: n, client: c.client, suspected: make(chan struct{}, 1)}
+		r := &remote{Client: rpc.Client{Node: n, HTTP: c.client}, suspected: make(chan struct{}, 1)}
 		r.id = c.group.Roster().ID(r) // ids start at 1
 		c.remotes = append(c.remotes, r)
-		members[n.Datacentre] = append(members[n.Datacentre], r.id)
-		if n.Datacentre != cfg.Local {
+		members[n.Datacenter] = append(members[n.Datacenter], r.id)
+		if n.Datacenter != cfg.Local {
 			far = append(far, r.id)
 		}
 	}
 	var err error
-	if c.rules, err = rules(cfg.Local, members); err != nil {
+	if c.quorums, err = quorums(cfg.Local, members); err != nil {
 		return nil, err
 	}
-	if c.hints, err = openHints(cfg.HintFile); err != nil {
+	if c.hints, err = storage.OpenHints(cfg.HintFile); err != nil {
 		return nil, err
 	}
-	c.order = make(map[Level][]*remote)
-	for level, quorum := range c.rules {
+	c.order = make(map[api.Level][]*remote)
+	for level, quorum := range c.quorums {
 		for _, id := range neededFirst(quorum, slices.Concat(members[cfg.Local], far)) {
 			c.order[level] = append(c.order[level], c.remote(id))
 		}
@@ -91,22 +86,19 @@ func newCoordinator(cfg Config) (*coordinator, error) {
 	return c, nil
 }
 
-// shutdown refuses new requests, lets those under way finish until ctx ends, and
-// returns when nothing of the coordinator runs any more. What replicas have not
-// confirmed by then is on disk as hints.
+// shutdown rejects new requests and lets those in flight finish until ctx ends. Unacknowledged writes become hints.
 func (c *coordinator) shutdown(ctx context.Context) error {
 	err := c.requests.Shutdown(ctx)
 	c.cancel()
 	<-c.requests.Done() // every RPC and Settled callback has returned
-	c.gate.Lock()       // clients whose requests have ended have their hints and answers
+	c.gate.Lock()       // waits for the handlers
 	defer c.gate.Unlock()
 	c.work.Wait()
 	c.client.CloseIdleConnections()
-	return errors.Join(err, c.hints.close())
+	return errors.Join(err, c.hints.Close())
 }
 
-// timestamp is later than all before it from this coordinator, so that of two writes
-// in a row the second one wins. The clocks of clients have no say in it.
+// timestamp returns a strictly increasing time, so that the later of two writes wins.
 func (c *coordinator) timestamp() int64 {
 	for {
 		last := c.lastTime.Load()
@@ -117,3 +109,11 @@ func (c *coordinator) timestamp() int64 {
 }
 
 func (c *coordinator) remote(peer waitlist.PeerID) *remote { return c.remotes[peer-1] }
+
+// A remote is the coordinator's state for one replica.
+type remote struct {
+	rpc.Client
+	id        waitlist.PeerID
+	calls     atomic.Int64  // RPCs in flight for clients' requests
+	suspected chan struct{} // triggers a probe
+}

@@ -16,6 +16,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/examples/coordinator/internal/api"
+	"github.com/waitlist-go/waitlist/examples/coordinator/internal/rpc"
+	"github.com/waitlist-go/waitlist/examples/coordinator/internal/storage"
 )
 
 func TestEveryLevelAgainstEverySetOfDead(t *testing.T) {
@@ -25,7 +28,7 @@ func TestEveryLevelAgainstEverySetOfDead(t *testing.T) {
 	}{{3, 3, "east"}, {2, 1, "west"}} {
 		for _, dead := range deadSets(shape.east+shape.west, 3) {
 			t.Run(fmt.Sprintf("%d+%d/local=%s/dead=%v", shape.east, shape.west, shape.local, dead), func(t *testing.T) {
-				w := newWorld(t, shape.east, shape.west, func(cfg *Config) { cfg.Local = shape.local })
+				w := newTestEnv(t, shape.east, shape.west, func(cfg *Config) { cfg.Local = shape.local })
 				require.Equal(t, http.StatusOK, w.put("old", "ALL", "value").status)
 				for _, i := range dead {
 					w.nodes[i].kill()
@@ -36,12 +39,12 @@ func TestEveryLevelAgainstEverySetOfDead(t *testing.T) {
 					if known {
 						w.probe()
 					}
-					owed := len(w.c.hints.pending(w.nodes[0].name))
+					live := len(w.c.hints.Pending(w.nodes[0].name))
 					if len(dead) > 0 {
-						owed = len(w.c.hints.pending(w.nodes[dead[0]].name))
+						live = len(w.c.hints.Pending(w.nodes[dead[0]].name))
 					}
 					sent := 0
-					for _, level := range levels {
+					for _, level := range api.Levels {
 						want := http.StatusServiceUnavailable
 						if definition(level, shape.local, w.cfg.Nodes, dead) {
 							want = http.StatusOK
@@ -68,9 +71,9 @@ func TestEveryLevelAgainstEverySetOfDead(t *testing.T) {
 					if known {
 						for i, n := range w.nodes {
 							if slices.Contains(dead, i) {
-								assert.Equal(t, owed+sent, len(w.c.hints.pending(n.name)), "%s is owed each write that was sent", n.name)
+								assert.Equal(t, live+sent, len(w.c.hints.Pending(n.name)), "%s is owed each write that was sent", n.name)
 							} else {
-								assert.Zero(t, len(w.c.hints.pending(n.name)), "%s has missed nothing", n.name)
+								assert.Zero(t, len(w.c.hints.Pending(n.name)), "%s has missed nothing", n.name)
 							}
 						}
 					}
@@ -86,13 +89,13 @@ func TestEveryLevelAgainstHungReplicas(t *testing.T) {
 	for _, hung := range [][]int{{5}, {1, 2}, {2, 5}, {3, 4, 5}, {0, 2, 4}} {
 		t.Run(fmt.Sprint(hung), func(t *testing.T) {
 			clock := waitlist.NewFakeClock(time.Now())
-			w := newWorld(t, 3, 3, func(cfg *Config) { cfg.Clock, cfg.Hedge = clock, time.Second })
+			w := newTestEnv(t, 3, 3, func(cfg *Config) { cfg.Clock, cfg.Hedge = clock, time.Second })
 			require.Equal(t, http.StatusOK, w.put("old", "ALL", "value").status)
 			w.settled()
 			for _, i := range hung {
 				w.nodes[i].hangs.Store(true)
 			}
-			for _, level := range levels {
+			for _, level := range api.Levels {
 				for _, method := range []string{http.MethodPut, http.MethodGet} {
 					key := "old"
 					if method == http.MethodPut {
@@ -100,7 +103,7 @@ func TestEveryLevelAgainstHungReplicas(t *testing.T) {
 					}
 					done := w.later(t.Context(), method, key, "level="+string(level), "x")
 					w.eventually("the healthy replicas hold the key before the clock moves", func() bool {
-						return !slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.hangs.Load() && n.replica.get(key).Time == 0 })
+						return !slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.hangs.Load() && n.replica.Get(key).Time == 0 })
 					})
 					if definition(level, "east", w.cfg.Nodes, hung) {
 						var a answer
@@ -117,7 +120,7 @@ func TestEveryLevelAgainstHungReplicas(t *testing.T) {
 						continue
 					}
 					w.parked(1)
-					w.heard() // of this and earlier ones, before their time is up
+					w.awaitResponses() // of this and earlier ones, before their time is up
 					clock.Advance(never - 1)
 					assert.Equal(t, 1, w.c.requests.Len(), "%s at %v", method, level)
 					clock.Advance(1)
@@ -128,22 +131,22 @@ func TestEveryLevelAgainstHungReplicas(t *testing.T) {
 					}
 				}
 			}
-			w.heard()
+			w.awaitResponses()
 			clock.Advance(2 * never)
 			w.settled()
 			for i, n := range w.nodes {
 				want := 0
 				if slices.Contains(hung, i) {
-					want = len(levels)
+					want = len(api.Levels)
 				}
-				assert.Equal(t, want, len(w.c.hints.pending(n.name)), n.name)
+				assert.Equal(t, want, len(w.c.hints.Pending(n.name)), n.name)
 			}
 		})
 	}
 }
 
 func TestARefusalFailsTheLevelAtOnceAndLeavesAHint(t *testing.T) {
-	w := newWorld(t, 3, 2)
+	w := newTestEnv(t, 3, 2)
 	w.nodes[0].refuses.Store(true)
 	a := w.put("k", "ALL", "v")
 	require.Equal(t, http.StatusServiceUnavailable, a.status)
@@ -152,16 +155,16 @@ func TestARefusalFailsTheLevelAtOnceAndLeavesAHint(t *testing.T) {
 	assert.False(t, w.down(w.c.remotes[0]), "who says no is not dead")
 	require.Equal(t, http.StatusOK, w.put("k", "QUORUM", "w").status)
 	w.settled()
-	require.Equal(t, 1, len(w.c.hints.pending("east-1")), "of one key, the newest version")
+	require.Equal(t, 1, len(w.c.hints.Pending("east-1")), "of one key, the newest version")
 
 	w.nodes[0].refuses.Store(false)
 	w.probe()
-	assert.Equal(t, "w", string(w.nodes[0].replica.get("k").Value))
-	assert.Zero(t, len(w.c.hints.pending("east-1")))
+	assert.Equal(t, "w", string(w.nodes[0].replica.Get("k").Value))
+	assert.Zero(t, len(w.c.hints.Pending("east-1")))
 }
 
 func TestKilledReplicasConverge(t *testing.T) {
-	w := newWorld(t, 3, 3)
+	w := newTestEnv(t, 3, 3)
 	require.Equal(t, http.StatusOK, w.put("key0", "ALL", "first").status)
 	require.Equal(t, http.StatusOK, w.put("gone", "ALL", "first").status)
 	w.nodes[2].kill()
@@ -173,8 +176,8 @@ func TestKilledReplicasConverge(t *testing.T) {
 	}
 	require.Equal(t, http.StatusOK, w.do(http.MethodDelete, "gone", "level=LOCAL_QUORUM", "").status)
 	w.settled()
-	require.Equal(t, 21, len(w.c.hints.pending("east-3")))
-	require.Equal(t, 21, len(w.c.hints.pending("west-2")))
+	require.Equal(t, 21, len(w.c.hints.Pending("east-3")))
+	require.Equal(t, 21, len(w.c.hints.Pending("west-2")))
 
 	// The hints outlive the coordinator, and one that is interrupted in the middle.
 	w.stopCoordinator()
@@ -183,28 +186,28 @@ func TestKilledReplicasConverge(t *testing.T) {
 	w.nodes[4].start()
 	w.nodes[4].refuses.Store(true)
 	w.probe()
-	require.Zero(t, len(w.c.hints.pending("east-3")))
-	require.Equal(t, 21, len(w.c.hints.pending("west-2")))
+	require.Zero(t, len(w.c.hints.Pending("east-3")))
+	require.Equal(t, 21, len(w.c.hints.Pending("west-2")))
 	w.nodes[4].refuses.Store(false)
 	w.stopCoordinator()
 	w.startCoordinator()
-	require.Zero(t, len(w.c.hints.pending("east-3")))
+	require.Zero(t, len(w.c.hints.Pending("east-3")))
 	w.probe()
-	require.Zero(t, len(w.c.hints.pending("west-2")))
+	require.Zero(t, len(w.c.hints.Pending("west-2")))
 
 	for i := range 20 {
-		cell := w.nodes[0].replica.get(fmt.Sprint("key", i))
+		cell := w.nodes[0].replica.Get(fmt.Sprint("key", i))
 		assert.Equal(t, fmt.Sprint("value", i, "EACH_QUORUM"), string(cell.Value))
 		assert.True(t, w.everywhere(fmt.Sprint("key", i), cell))
 	}
-	assert.True(t, w.everywhere("gone", w.nodes[0].replica.get("gone")))
+	assert.True(t, w.everywhere("gone", w.nodes[0].replica.Get("gone")))
 	assert.Equal(t, http.StatusNotFound, w.get("gone", "ALL").status)
 }
 
 // A crash is not a shutdown: what counts is what is on disk when the client has been
 // answered.
 func TestAHintIsOnDiskBeforeTheAnswer(t *testing.T) {
-	w := newWorld(t, 3, 2)
+	w := newTestEnv(t, 3, 2)
 	w.nodes[1].kill()
 	w.probe()
 	for i := range 10 {
@@ -213,49 +216,49 @@ func TestAHintIsOnDiskBeforeTheAnswer(t *testing.T) {
 		require.NoError(t, err)
 		copied := filepath.Join(w.dir, "copy")
 		require.NoError(t, os.WriteFile(copied, disk, 0o600))
-		h, err := openHints(copied)
+		h, err := storage.OpenHints(copied)
 		require.NoError(t, err)
-		assert.Equal(t, i+1, len(h.pending("east-2")))
-		require.NoError(t, h.close())
+		assert.Equal(t, i+1, len(h.Pending("east-2")))
+		require.NoError(t, h.Close())
 	}
 }
 
 func TestShutdownLeavesHintsForWhoHasNotAnswered(t *testing.T) {
-	w := newWorld(t, 3, 2)
+	w := newTestEnv(t, 3, 2)
 	w.nodes[3].hangs.Store(true)
 	require.Equal(t, http.StatusOK, w.put("k", "ONE", "v").status)
 	stuck := w.later(t.Context(), http.MethodPut, "k2", "level=ALL", "v")
 	w.eventually("parked", func() bool { return w.c.requests.Len() == 1 && w.c.requests.Stats().Settling == 1 })
-	w.heard()
+	w.awaitResponses()
 	w.stopCoordinator()
 	a := w.receive(stuck)
 	assert.Equal(t, http.StatusServiceUnavailable, a.status)
 	assert.Equal(t, "unknown", a.Stored)
 	w.startCoordinator()
-	assert.Equal(t, 2, len(w.c.hints.pending("west-1")))
+	assert.Equal(t, 2, len(w.c.hints.Pending("west-1")))
 	w.nodes[3].hangs.Store(false)
 	w.probe()
-	assert.Equal(t, "v", string(w.nodes[3].replica.get("k2").Value))
+	assert.Equal(t, "v", string(w.nodes[3].replica.Get("k2").Value))
 	assert.Equal(t, http.StatusOK, w.get("k2", "ALL").status)
 }
 
 func TestNothingIsAcceptedWhileClosing(t *testing.T) {
-	w := newWorld(t, 2, 1)
+	w := newTestEnv(t, 2, 1)
 	require.NoError(t, w.c.shutdown(t.Context()))
 	assert.Equal(t, http.StatusServiceUnavailable, w.put("k", "ONE", "v").status)
-	assert.Zero(t, w.nodes[0].replica.get("k"))
+	assert.Zero(t, w.nodes[0].replica.Get("k"))
 	w.front.Close()
 	w.c = nil
 }
 
 func TestConfigurationsThatCannotWorkAreRefused(t *testing.T) {
-	nodes := []Node{{Name: "a", Datacentre: "east"}, {Name: "b", Datacentre: "west"}}
+	nodes := []rpc.Node{{Name: "a", Datacenter: "east"}, {Name: "b", Datacenter: "west"}}
 	for name, cfg := range map[string]Config{
 		"no replicas":             {Local: "east"},
 		"TWO of one":              {Local: "east", Nodes: nodes[:1]},
 		"no replica is local":     {Local: "north", Nodes: nodes},
 		"a name used twice":       {Local: "east", Nodes: append(nodes, nodes[0])},
-		"a replica without name":  {Local: "east", Nodes: append(nodes, Node{Datacentre: "east"})},
+		"a replica without name":  {Local: "east", Nodes: append(nodes, rpc.Node{Datacenter: "east"})},
 		"a hint file in no place": {Local: "east", Nodes: nodes, HintFile: filepath.Join(t.TempDir(), "none", "hints")},
 	} {
 		_, err := newCoordinator(cfg)
@@ -277,12 +280,12 @@ func TestTimestampsNeverRepeat(t *testing.T) {
 
 // A level that was reached is reached without hints.
 func TestALostHintFailsNoWrite(t *testing.T) {
-	w := newWorld(t, 2, 1)
+	w := newTestEnv(t, 2, 1)
 	w.nodes[0].kill()
 	w.probe()
-	w.c.hints.mu.Lock()
-	w.c.hints.journal.broken = os.ErrPermission
-	w.c.hints.mu.Unlock()
+	w.c.hints.Mu.Lock()
+	w.c.hints.Journal.Broken = os.ErrPermission
+	w.c.hints.Mu.Unlock()
 	assert.Equal(t, http.StatusOK, w.put("k", "QUORUM", "v").status)
 	w.settled()
 
@@ -290,5 +293,5 @@ func TestALostHintFailsNoWrite(t *testing.T) {
 	w.nodes[0].start()
 	w.probe()
 	assert.Equal(t, http.StatusOK, w.get("k", "ALL").status)
-	assert.Equal(t, "v", string(w.nodes[0].replica.get("k").Value))
+	assert.Equal(t, "v", string(w.nodes[0].replica.Get("k").Value))
 }

@@ -14,10 +14,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/examples/coordinator/internal/storage"
 )
 
 func TestAStrangerAtTheAddressIsNotCounted(t *testing.T) {
-	w := newWorld(t, 1, 2, func(cfg *Config) { cfg.Nodes[2].URL = cfg.Nodes[1].URL })
+	w := newTestEnv(t, 1, 2, func(cfg *Config) { cfg.Nodes[2].URL = cfg.Nodes[1].URL })
 	a := w.put("k", "ALL", "v")
 	assert.Equal(t, http.StatusServiceUnavailable, a.status)
 	assert.Contains(t, a.Refused["west-2"], "this is west-1, not west-2")
@@ -26,7 +27,7 @@ func TestAStrangerAtTheAddressIsNotCounted(t *testing.T) {
 
 func TestReportsKeepTheirFormat(t *testing.T) {
 	clock := waitlist.NewFakeClock(time.Now())
-	w := newWorld(t, 3, 0, func(cfg *Config) { cfg.Clock = clock })
+	w := newTestEnv(t, 3, 0, func(cfg *Config) { cfg.Clock = clock })
 	w.c.requests.PeerDown(w.c.remotes[2].id, errors.New("gone"))
 	assert.JSONEq(t, `{"stored":"yes","acked":["east-1","east-2"],"missing":[],
 		"refused":{"east-3":"replica is known to be down"}}`, string(w.put("k", "QUORUM", "v").body))
@@ -43,7 +44,7 @@ func TestReportsKeepTheirFormat(t *testing.T) {
 }
 
 func TestMalformedRequests(t *testing.T) {
-	w := newWorld(t, 2, 1)
+	w := newTestEnv(t, 2, 1)
 	for _, c := range []struct {
 		method, path, body string
 		want               int
@@ -56,8 +57,8 @@ func TestMalformedRequests(t *testing.T) {
 		{"GET", "/kv/k?timestamp=5", "", 400},
 		{"DELETE", "/kv/k?level=SOME", "", 400},
 		{"PUT", "/kv/%ff", "v", 400},
-		{"PUT", "/kv/" + strings.Repeat("k", maxKey+1), "v", 400},
-		{"PUT", "/kv/k", strings.Repeat("v", maxValue+1), 413},
+		{"PUT", "/kv/" + strings.Repeat("k", storage.MaxKey+1), "v", 400},
+		{"PUT", "/kv/k", strings.Repeat("v", storage.MaxValue+1), 413},
 		{"POST", "/kv/k", "v", 405},
 		{"GET", "/kv/", "", 400},
 		{"GET", "/elsewhere", "", 404},
@@ -86,16 +87,16 @@ func TestMalformedRequests(t *testing.T) {
 		require.NoError(t, resp.Body.Close())
 		assert.Equal(t, c.want, resp.StatusCode, "PUT %s", c.body)
 	}
-	assert.Zero(t, w.nodes[0].replica.get("k"))
+	assert.Zero(t, w.nodes[0].replica.Get("k"))
 }
 
 func TestAnyKeyAndValueComeBackUnchanged(t *testing.T) {
-	w := newWorld(t, 2, 1)
-	for _, key := range []string{"k", "a/b", "a//b", "a/../b", "...", " ", "%", "%2F", "ü", "?a=b#c", "a+b", "\x00", strings.Repeat("k", maxKey)} {
+	w := newTestEnv(t, 2, 1)
+	for _, key := range []string{"k", "a/b", "a//b", "a/../b", "...", " ", "%", "%2F", "ü", "?a=b#c", "a+b", "\x00", strings.Repeat("k", storage.MaxKey)} {
 		value := "\x00\xff of " + key
 		require.Equal(t, http.StatusOK, w.put(key, "ALL", value).status, "%q", key)
 		assert.Equal(t, value, string(w.get(key, "ALL").body), "%q", key)
-		assert.Equal(t, value, string(w.nodes[0].replica.get(key).Value), "%q", key)
+		assert.Equal(t, value, string(w.nodes[0].replica.Get(key).Value), "%q", key)
 	}
 	// As somebody types them, too.
 	for _, key := range []string{"users/7", "a//b", "a/../b", "/", "."} {
@@ -104,9 +105,9 @@ func TestAnyKeyAndValueComeBackUnchanged(t *testing.T) {
 		answer := httptest.NewRecorder()
 		w.c.handler().ServeHTTP(answer, req)
 		require.Equal(t, http.StatusOK, answer.Code, "%q", key)
-		assert.Equal(t, "typed "+key, string(w.nodes[0].replica.get(key).Value), "%q", key)
+		assert.Equal(t, "typed "+key, string(w.nodes[0].replica.Get(key).Value), "%q", key)
 	}
-	long := strings.Repeat("\xff", maxValue)
+	long := strings.Repeat("\xff", storage.MaxValue)
 	require.Equal(t, http.StatusOK, w.put("long", "ALL", long).status)
 	assert.Equal(t, long, string(w.get("long", "ALL").body))
 	require.Equal(t, http.StatusOK, w.put("empty", "ALL", "").status)

@@ -5,60 +5,34 @@ package main
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/examples/coordinator/internal/api"
 )
 
-// A Level is how many replicas, and where, have to answer before a request is
-// answered.
-type Level string
-
-const (
-	One         Level = "ONE"          // any replica
-	Two         Level = "TWO"          // any two
-	Quorum      Level = "QUORUM"       // more than half of all, wherever they are
-	All         Level = "ALL"          // every one
-	LocalQuorum Level = "LOCAL_QUORUM" // more than half of those in the coordinator's datacentre
-	EachQuorum  Level = "EACH_QUORUM"  // more than half in every datacentre
-)
-
-var levels = []Level{One, Two, Quorum, All, LocalQuorum, EachQuorum}
-
-func parseLevel(s string) (Level, error) {
-	l := Level(strings.ToUpper(s))
-	if !slices.Contains(levels, l) {
-		return "", fmt.Errorf("no such level: %q (there are %v)", s, levels)
-	}
-	return l, nil
-}
-
-// rules turns the levels into quorum trees over the replicas of each datacentre.
-// A quorum sorts and allocates when it is built and is free to share afterwards, so
-// this is done once and not for each request.
-func rules(local string, members map[string][]waitlist.PeerID) (map[Level]waitlist.Quorum, error) {
+// quorums builds the quorum of each level. They are built once, and shared by all requests.
+func quorums(local string, members map[string][]waitlist.PeerID) (map[api.Level]waitlist.Quorum, error) {
 	var everyone []waitlist.PeerID
 	var majorities []waitlist.Quorum
 	for _, peers := range members {
 		everyone = append(everyone, peers...)
 		majorities = append(majorities, waitlist.Majority(peers...))
 	}
-	rules := map[Level]waitlist.Quorum{
-		One:         waitlist.AtLeast(1, everyone...),
-		Two:         waitlist.AtLeast(2, everyone...),
-		Quorum:      waitlist.Majority(everyone...),
-		All:         waitlist.All(everyone...),
-		LocalQuorum: localMajority(everyone, members[local]),
-		EachQuorum:  waitlist.AllOf(majorities...),
+	quorums := map[api.Level]waitlist.Quorum{
+		api.One:         waitlist.AtLeast(1, everyone...),
+		api.Two:         waitlist.AtLeast(2, everyone...),
+		api.Quorum:      waitlist.Majority(everyone...),
+		api.All:         waitlist.All(everyone...),
+		api.LocalQuorum: localMajority(everyone, members[local]),
+		api.EachQuorum:  waitlist.AllOf(majorities...),
 	}
-	// A level that no set of answers can satisfy is a mistake in the configuration
-	// and is found at the start, not by the first client that asks for it.
-	for _, l := range levels {
-		if err := rules[l].Err(); err != nil {
+	// Report an unsatisfiable level at startup.
+	for _, l := range api.Levels {
+		if err := quorums[l].Err(); err != nil {
 			return nil, fmt.Errorf("level %v: %w", l, err)
 		}
 	}
-	return rules, nil
+	return quorums, nil
 }
 
 // localMajority gives no vote to remote replicas. They are members all the same, so that

@@ -8,9 +8,8 @@ import (
 	"time"
 )
 
-// watch probes every replica now and then, and at once when a call finds nobody there,
-// until shutdown. Each has a goroutine of its own: one that hangs delays no news of the
-// others, and no news of one replica overtakes another.
+// watch probes each replica periodically, and after a failed dial. One goroutine per replica keeps its PeerDown and
+// PeerUp calls in order, and a hung replica from delaying the others.
 func (c *coordinator) watch(every time.Duration) {
 	for _, r := range c.remotes {
 		c.work.Go(func() {
@@ -29,12 +28,11 @@ func (c *coordinator) watch(every time.Duration) {
 	}
 }
 
-// probe asks a replica whether it is there. If not, the list ends at once what cannot be
-// decided without it, and refuses what comes later. If so, the replica gets its hints.
-// One goroutine for each replica may call it.
+// probe marks a replica down or up, and replays its hints if it is up. PeerDown fails the requests that cannot
+// reach their quorum without it.
 func (c *coordinator) probe(ctx context.Context, r *remote) {
 	probing, cancel := context.WithTimeout(ctx, c.cfg.ProbeTimeout)
-	_, err := r.get(probing, "") // any answer will do
+	_, err := r.Get(probing, "") // any answer will do
 	cancel()
 	wasDown := c.down()[r] != nil
 	switch {
@@ -63,19 +61,26 @@ func (c *coordinator) down() map[*remote]error {
 	return down
 }
 
-// deliverHints writes to r what it has missed. It may be interrupted anywhere: a
-// hint is let go of only when r has it.
+// deliverHints replays r's hints, and removes each once r has stored it.
 func (c *coordinator) deliverHints(ctx context.Context, r *remote) {
-	for key, cell := range c.hints.pending(r.Name) {
+	for key, cell := range c.hints.Pending(r.Name) {
 		sending, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
-		err := r.put(sending, key, cell)
+		err := r.Put(sending, key, cell)
 		cancel()
 		if err != nil {
 			slog.Warn("hint not delivered", "name", r.Name, "reason", err)
 			return // the next probe tries again
 		}
-		if err := c.hints.delivered(r.Name, key, cell); err != nil {
+		if err := c.hints.Delivered(r.Name, key, cell); err != nil {
 			slog.Error("hint delivered, but still on disk", "name", r.Name, "reason", err)
 		}
+	}
+}
+
+// suspect triggers a probe, unless one is pending.
+func (r *remote) suspect() {
+	select {
+	case r.suspected <- struct{}{}:
+	default:
 	}
 }

@@ -17,7 +17,7 @@ import (
 )
 
 func TestTheDetectorEndsWhatAHungReplicaHolds(t *testing.T) {
-	w := newWorld(t, 3, 2, func(cfg *Config) { cfg.ProbeTimeout = 20 * time.Millisecond })
+	w := newTestEnv(t, 3, 2, func(cfg *Config) { cfg.ProbeTimeout = 20 * time.Millisecond })
 	w.nodes[4].hangs.Store(true)
 	done := w.later(t.Context(), http.MethodPut, "k", "level=ALL", "v")
 	w.parked(1)
@@ -28,7 +28,7 @@ func TestTheDetectorEndsWhatAHungReplicaHolds(t *testing.T) {
 	assert.Contains(t, a.Refused, "west-2")
 
 	// The hint is on disk before the client has its answer.
-	assert.Equal(t, 1, len(w.c.hints.pending("west-2")))
+	assert.Equal(t, 1, len(w.c.hints.Pending("west-2")))
 
 	// From now on it is known, and who needs it is not even tried.
 	assert.Equal(t, "no", w.put("k", "EACH_QUORUM", "w").Stored, "a majority of two is both")
@@ -38,7 +38,7 @@ func TestTheDetectorEndsWhatAHungReplicaHolds(t *testing.T) {
 // A connection refused in an earlier life may be reported late, and must not end what
 // now waits for the living.
 func TestLiveness_NewsOfAnEarlierDeathEndsNothing(t *testing.T) {
-	w := newWorld(t, 2, 1)
+	w := newTestEnv(t, 2, 1)
 	r := w.c.remotes[2]
 	w.nodes[2].kill()
 	w.probe()
@@ -63,7 +63,7 @@ func TestLiveness_NewsOfAnEarlierDeathEndsNothing(t *testing.T) {
 }
 
 func TestLiveness_ARefusedConnectionHasTheReplicaProbedAtOnce(t *testing.T) {
-	w := newWorld(t, 2, 1)
+	w := newTestEnv(t, 2, 1)
 	w.c.watch(never)
 	w.eventually("it has been probed", func() bool { return w.nodes[2].gets.Load() == 1 })
 	w.nodes[2].hangs.Store(true)
@@ -79,7 +79,7 @@ func TestLiveness_ARefusedConnectionHasTheReplicaProbedAtOnce(t *testing.T) {
 // request fails, each client reads what it wrote last, and in the end all replicas
 // hold the same.
 func TestClientsNoticeNothingOfOneReplicaAtATime(t *testing.T) {
-	w := newWorld(t, 3, 2)
+	w := newTestEnv(t, 3, 2)
 	w.c.watch(2 * time.Millisecond)
 	stop := make(chan struct{})
 	var clients sync.WaitGroup
@@ -111,7 +111,7 @@ func TestClientsNoticeNothingOfOneReplicaAtATime(t *testing.T) {
 		r := w.c.remotes[round%len(w.nodes)]
 		n.kill()
 		w.eventually("its death is noticed", func() bool { return w.down(r) })
-		w.eventually("it has missed something", func() bool { return len(w.c.hints.pending(n.name)) > 0 })
+		w.eventually("it has missed something", func() bool { return len(w.c.hints.Pending(n.name)) > 0 })
 		n.start()
 		w.eventually("its return is noticed", func() bool { return !w.down(r) })
 		// A request that is so slow that it meets three deaths may fail, so those
@@ -125,11 +125,11 @@ func TestClientsNoticeNothingOfOneReplicaAtATime(t *testing.T) {
 	clients.Wait()
 	w.settled()
 	w.eventually("all hints are delivered", func() bool {
-		return !slices.ContainsFunc(w.nodes, func(n *node) bool { return len(w.c.hints.pending(n.name)) > 0 })
+		return !slices.ContainsFunc(w.nodes, func(n *node) bool { return len(w.c.hints.Pending(n.name)) > 0 })
 	})
 	for i := range 4 {
 		key := fmt.Sprint("key", i)
-		assert.True(t, w.everywhere(key, w.nodes[0].replica.get(key)), key)
+		assert.True(t, w.everywhere(key, w.nodes[0].replica.Get(key)), key)
 	}
 	assert.Zero(t, w.c.requests.Len())
 }

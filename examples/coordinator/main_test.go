@@ -21,11 +21,16 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/examples/coordinator/internal/api"
+	"github.com/waitlist-go/waitlist/examples/coordinator/internal/harness"
+	"github.com/waitlist-go/waitlist/examples/coordinator/internal/rpc"
+	"github.com/waitlist-go/waitlist/examples/internal/cli"
 )
 
 func TestDemonstration(t *testing.T) {
 	var out bytes.Buffer
-	require.NoError(t, demo(t.Context(), &out), "%s", &out)
+	require.NoError(t, harness.Run(t.Context(), &out), "%s", &out)
 	assert.Contains(t, out.String(), "the hints on its disk are replayed")
 }
 
@@ -35,15 +40,15 @@ func TestDemonstration_LeavesNothingHoweverItEnds(t *testing.T) {
 			if kill == syscall.SIGHUP && signal.Ignored(syscall.SIGHUP) {
 				t.Skip("whoever started the test ignores hangups, and so does what it starts")
 			}
-			folder := t.TempDir()
+			dir := t.TempDir()
 			cmd := exec.Command(os.Args[0])
-			cmd.Env = append(os.Environ(), "TMPDIR="+folder, showVariable+"=1")
+			cmd.Env = append(os.Environ(), "TMPDIR="+dir, mainVariable+"=1")
 			out, err := cmd.StdoutPipe()
 			require.NoError(t, err)
 			require.NoError(t, cmd.Start())
 			_, err = bufio.NewReader(out).ReadString('\n') // all replicas are running
 			require.NoError(t, err)
-			files, err := os.ReadDir(folder)
+			files, err := os.ReadDir(dir)
 			require.NoError(t, err)
 			require.Len(t, files, 1)
 			require.NoError(t, cmd.Process.Signal(kill))
@@ -53,7 +58,7 @@ func TestDemonstration_LeavesNothingHoweverItEnds(t *testing.T) {
 				assert.Equal(t, 1, end.ExitCode())
 			}
 			require.Eventually(t, func() bool {
-				files, err := os.ReadDir(folder)
+				files, err := os.ReadDir(dir)
 				return err == nil && len(files) == 0
 			}, 10*time.Second, time.Millisecond)
 		})
@@ -62,7 +67,7 @@ func TestDemonstration_LeavesNothingHoweverItEnds(t *testing.T) {
 
 func TestWithoutATemporaryFolderTheErrorSaysWhatToSet(t *testing.T) {
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "none"))
-	require.ErrorContains(t, demo(t.Context(), io.Discard), "TMPDIR")
+	require.ErrorContains(t, harness.Run(t.Context(), io.Discard), "TMPDIR")
 }
 
 func TestTheCommandsServe(t *testing.T) {
@@ -72,7 +77,7 @@ func TestTheCommandsServe(t *testing.T) {
 	start := func(args ...string) (url string) {
 		r, w := io.Pipe()
 		servers.Go(func() {
-			err := run(ctx, args, strings.NewReader(""), w, io.Discard)
+			err := run(ctx, args, w, io.Discard)
 			assert.NoError(t, err)
 			_ = w.CloseWithError(cmp.Or(err, io.EOF))
 		})
@@ -85,10 +90,10 @@ func TestTheCommandsServe(t *testing.T) {
 		url := start("replica", "-name", name, "-data", filepath.Join(dir, name))
 		args = append(args, "-replica", "east/"+name+"="+url)
 	}
-	client := newClient()
-	s := &show{front: &process{url: start(args...)}, client: client}
-	assert.NoError(t, s.must(t.Context(), http.MethodPut, "k", All, "v"))
-	code, body, err := s.request(t.Context(), http.MethodGet, "k", Two, "")
+	client := rpc.NewHTTPClient()
+	s := &harness.Scenario{Coordinator: &harness.Process{URL: start(args...)}, Client: client}
+	assert.NoError(t, s.Must(t.Context(), http.MethodPut, "k", api.All, "v"))
+	code, body, err := s.Request(t.Context(), http.MethodGet, "k", api.Two, "")
 	require.NoError(t, err)
 	assert.Equal(t, http.StatusOK, code)
 	assert.Equal(t, "v", body)
@@ -100,11 +105,11 @@ func TestTheCommandsServe(t *testing.T) {
 func TestHelpExplains(t *testing.T) {
 	for _, args := range [][]string{{"-h"}, {"replica", "-h"}, {"serve", "-h"}} {
 		var out bytes.Buffer
-		require.Error(t, run(t.Context(), args, nil, &out, &out))
+		require.Error(t, run(t.Context(), args, &out, &out))
 		assert.Contains(t, out.String(), "go run ./coordinator")
 	}
 	for _, args := range [][]string{{"bogus"}, {"replica"}, {"serve"}, {"replica", "-name", "a", "-data", "b", "c"}, {"serve", "-replica", "x"}, {"-bogus"}} {
 		var out bytes.Buffer
-		require.ErrorIs(t, run(t.Context(), args, nil, &out, &out), errUsage, "%q", args)
+		require.ErrorIs(t, run(t.Context(), args, &out, &out), cli.ErrUsage, "%q", args)
 	}
 }

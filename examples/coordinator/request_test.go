@@ -15,12 +15,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/examples/coordinator/internal/api"
+	"github.com/waitlist-go/waitlist/examples/coordinator/internal/storage"
 )
 
 // Between a request's look at who is down and its end, a replica may come back. The
 // request has not asked it, and must not wait for it.
-func TestAsk_NobodyWaitsForAReplicaThatWasNotAsked(t *testing.T) {
-	w := newWorld(t, 2, 1)
+func TestCall_NobodyWaitsForAReplicaThatWasNotAsked(t *testing.T) {
+	w := newTestEnv(t, 2, 1)
 	w.nodes[2].kill()
 	w.probe()
 	w.nodes[1].hangs.Store(true)
@@ -34,7 +36,7 @@ func TestAsk_NobodyWaitsForAReplicaThatWasNotAsked(t *testing.T) {
 }
 
 func TestAClientThatLeavesLeavesNothingParked(t *testing.T) {
-	w := newWorld(t, 3, 2)
+	w := newTestEnv(t, 3, 2)
 	w.nodes[0].hangs.Store(true)
 	ctx, leave := context.WithCancel(t.Context())
 	done := w.later(ctx, http.MethodPut, "k", "level=ALL", "v")
@@ -45,18 +47,18 @@ func TestAClientThatLeavesLeavesNothingParked(t *testing.T) {
 	assert.EqualValues(t, 1, w.c.requests.Stats().Canceled)
 
 	// The write goes on without the client.
-	w.eventually("stored", func() bool { return string(w.nodes[4].replica.get("k").Value) == "v" })
+	w.eventually("stored", func() bool { return string(w.nodes[4].replica.Get("k").Value) == "v" })
 }
 
 func TestAReadRepairsBeforeItAnswers(t *testing.T) {
-	w := newWorld(t, 3, 2)
-	newest := Cell{Value: []byte("new"), Time: 20}
+	w := newTestEnv(t, 3, 2)
+	newest := storage.Cell{Value: []byte("new"), Time: 20}
 	for i, n := range w.nodes {
-		cell := Cell{Value: []byte("old"), Time: 10}
+		cell := storage.Cell{Value: []byte("old"), Time: 10}
 		if i == 3 {
 			cell = newest
 		}
-		require.NoError(t, n.replica.put("k", cell))
+		require.NoError(t, n.replica.Put("k", cell))
 	}
 	a := w.get("k", "ALL")
 	assert.Equal(t, "new", string(a.body))
@@ -66,21 +68,21 @@ func TestAReadRepairsBeforeItAnswers(t *testing.T) {
 // The nearest replica is slow, so another is asked and answers with an old version. When
 // the slow one has answered after all, the other gets the newest.
 func TestRead_ALateAnswerRepairsWhoWasQuicker(t *testing.T) {
-	w := newWorld(t, 3, 2, func(cfg *Config) { cfg.Hedge = time.Millisecond })
-	newest := Cell{Value: []byte("new"), Time: 20}
-	require.NoError(t, w.nodes[0].replica.put("k", newest))
+	w := newTestEnv(t, 3, 2, func(cfg *Config) { cfg.Hedge = time.Millisecond })
+	newest := storage.Cell{Value: []byte("new"), Time: 20}
+	require.NoError(t, w.nodes[0].replica.Put("k", newest))
 	for _, n := range w.nodes[1:] { // a slow machine asks more than one of them
-		require.NoError(t, n.replica.put("k", Cell{Value: []byte("old"), Time: 10}))
+		require.NoError(t, n.replica.Put("k", storage.Cell{Value: []byte("old"), Time: 10}))
 	}
 	release := w.nodes[0].holdNext()
 	assert.Equal(t, "old", string(w.get("k", "ONE").body))
 	release()
 	w.settled()
-	assert.Equal(t, "new", string(w.nodes[1].replica.get("k").Value))
+	assert.Equal(t, "new", string(w.nodes[1].replica.Get("k").Value))
 }
 
 func TestRead_AsksNoMoreThanItNeeds(t *testing.T) {
-	w := newWorld(t, 3, 3, func(cfg *Config) { cfg.Local = "west" })
+	w := newTestEnv(t, 3, 3, func(cfg *Config) { cfg.Local = "west" })
 	require.Equal(t, http.StatusOK, w.put("k", "ALL", "v").status)
 	asked := func(level string) (names []string) {
 		for _, n := range w.nodes {
@@ -106,32 +108,32 @@ func TestRead_AsksNoMoreThanItNeeds(t *testing.T) {
 }
 
 func TestWrite_NoHintForWhoIsOnlySlower(t *testing.T) {
-	w := newWorld(t, 3, 0)
+	w := newTestEnv(t, 3, 0)
 	release := w.nodes[2].holdNext()
 	require.Equal(t, http.StatusOK, w.put("k", "QUORUM", "v").status)
 	w.eventually("it settles", func() bool { return w.c.requests.Stats().Settling == 1 })
 	release()
 	w.settled()
-	assert.Zero(t, w.c.hints.journal.records, "no hint was ever written")
+	assert.Zero(t, w.c.hints.Journal.Records, "no hint was ever written")
 
 	w.nodes[1].refuses.Store(true)
 	require.Equal(t, http.StatusOK, w.put("k", "QUORUM", "w").status)
 	w.settled()
-	assert.Equal(t, 1, w.c.hints.journal.records, "one hint, written once")
+	assert.Equal(t, 1, w.c.hints.Journal.Records, "one hint, written once")
 }
 
 func TestWrite_LocalQuorumLeavesHintsForRemoteReplicas(t *testing.T) {
-	w := newWorld(t, 2, 2)
+	w := newTestEnv(t, 2, 2)
 	w.nodes[2].refuses.Store(true)
 	w.nodes[3].kill()
 	w.probe()
 	require.Equal(t, http.StatusOK, w.put("k", "LOCAL_QUORUM", "v").status)
 	w.settled()
-	assert.Equal(t, []int{0, 0, 1, 1}, []int{len(w.c.hints.pending("east-1")), len(w.c.hints.pending("east-2")), len(w.c.hints.pending("west-1")), len(w.c.hints.pending("west-2"))})
+	assert.Equal(t, []int{0, 0, 1, 1}, []int{len(w.c.hints.Pending("east-1")), len(w.c.hints.Pending("east-2")), len(w.c.hints.Pending("west-1")), len(w.c.hints.Pending("west-2"))})
 }
 
 func TestWrite_TheSecondInARowWins(t *testing.T) {
-	w := newWorld(t, 2, 1)
+	w := newTestEnv(t, 2, 1)
 	ahead := strconv.FormatInt(time.Now().Add(30*time.Second).UnixMicro(), 10)
 	assert.Equal(t, http.StatusBadRequest, w.do(http.MethodPut, "k", "timestamp="+ahead, "first").status)
 	for i := range 50 {
@@ -147,43 +149,43 @@ func TestWrite_TheSecondInARowWins(t *testing.T) {
 // Of a write that failed, a minority may know. Once one read at QUORUM has seen it,
 // every later one has to, or the read has to say that it failed.
 func TestAReadThatCannotRepairFails(t *testing.T) {
-	w := newWorld(t, 3, 2)
-	require.NoError(t, w.nodes[0].replica.put("k", Cell{Value: []byte("new"), Time: 20}))
+	w := newTestEnv(t, 3, 2)
+	require.NoError(t, w.nodes[0].replica.Put("k", storage.Cell{Value: []byte("new"), Time: 20}))
 	w.nodes[3].kill()
 	w.nodes[4].kill()
 	w.probe()
 	// With two dead, QUORUM needs the three that live. One of them loses its disk's
 	// trust: it reads, but cannot write.
-	w.nodes[2].replica.mu.Lock()
-	w.nodes[2].replica.journal.broken = os.ErrPermission
-	w.nodes[2].replica.mu.Unlock()
+	w.nodes[2].replica.Mu.Lock()
+	w.nodes[2].replica.Journal.Broken = os.ErrPermission
+	w.nodes[2].replica.Mu.Unlock()
 	a := w.get("k", "QUORUM")
 	assert.Equal(t, http.StatusServiceUnavailable, a.status)
 	assert.Contains(t, a.Refused["east-3"], "permission")
-	w.eventually("who can be repaired is", func() bool { return string(w.nodes[1].replica.get("k").Value) == "new" })
+	w.eventually("who can be repaired is", func() bool { return string(w.nodes[1].replica.Get("k").Value) == "new" })
 }
 
 func TestTiesHaveOneWinnerEverywhere(t *testing.T) {
-	w := newWorld(t, 3, 2)
+	w := newTestEnv(t, 3, 2)
 	const at = 1e15
 	for i, values := range [][]string{{"apple", "pear"}, {"pear", "apple"}} {
 		key := fmt.Sprint("k", i)
-		write := func(c Cell) {
-			require.Equal(t, waitlist.EndReached, w.c.write(t.Context(), All, key, c).End)
+		write := func(c storage.Cell) {
+			require.Equal(t, waitlist.EndReached, w.c.write(t.Context(), api.All, key, c).End)
 		}
 		for _, v := range values {
-			write(Cell{Time: at, Value: []byte(v)})
+			write(storage.Cell{Time: at, Value: []byte(v)})
 		}
 		assert.Equal(t, "pear", string(w.get(key, "ALL").body))
-		write(Cell{Time: at, Deleted: true})
-		write(Cell{Time: at, Value: []byte("zebra")})
+		write(storage.Cell{Time: at, Deleted: true})
+		write(storage.Cell{Time: at, Value: []byte("zebra")})
 		assert.Equal(t, http.StatusNotFound, w.get(key, "ONE").status)
-		assert.True(t, w.everywhere(key, w.nodes[0].replica.get(key)))
+		assert.True(t, w.everywhere(key, w.nodes[0].replica.Get(key)))
 	}
 }
 
 func TestNewerIsATotalOrder(t *testing.T) {
-	ascending := []Cell{
+	ascending := []storage.Cell{
 		{},
 		{Time: 1},
 		{Time: 1, Value: []byte("a")},
@@ -194,7 +196,18 @@ func TestNewerIsATotalOrder(t *testing.T) {
 	}
 	for i, c := range ascending {
 		for j, d := range ascending {
-			assert.Equal(t, i > j, c.newer(d), "%v, %v", c, d)
+			assert.Equal(t, i > j, c.Newer(d), "%v, %v", c, d)
 		}
 	}
+}
+
+func TestRead_AnOutageIsNotReportedAsAbsence(t *testing.T) {
+	w := newTestEnv(t, 3, 0)
+	require.NoError(t, w.nodes[0].replica.Put("k", storage.Cell{Value: []byte("v"), Time: 1}))
+	w.nodes[1].kill() // the third replica is up, and lacks the key
+	assert.Equal(t, http.StatusServiceUnavailable, w.get("k", "ALL").status)
+	assert.Equal(t, "v", string(w.get("k", "QUORUM").body))
+	assert.Equal(t, http.StatusNotFound, w.get("absent", "QUORUM").status)
+	w.nodes[0].kill()
+	assert.Equal(t, http.StatusServiceUnavailable, w.get("absent", "QUORUM").status)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/examples/internal/retry"
 )
 
 // write is one request on its way to a peer.
@@ -16,7 +17,7 @@ type write struct {
 	index uint64 // in the log
 }
 
-// peer stands for a connection to another machine and what answers there.
+// A peer simulates a connection to a replica.
 type peer struct {
 	node  *node
 	id    waitlist.PeerID
@@ -40,7 +41,7 @@ func (p *peer) run(ctx context.Context) {
 			return
 		case w := <-p.inbox:
 			for p.stuck.Load() {
-				if !pause(ctx, 10*time.Millisecond) {
+				if !retry.Sleep(ctx, 10*time.Millisecond) {
 					return
 				}
 			}
@@ -58,7 +59,7 @@ func (p *peer) send(w write) {
 	}
 }
 
-// load is the clients.
+// load issues writes at the configured rate.
 func (n *node) load(ctx context.Context) {
 	tick := time.NewTicker(time.Second / time.Duration(n.rate))
 	defer tick.Stop()
@@ -87,33 +88,21 @@ func (n *node) put(index uint64) {
 	}
 }
 
-// trouble makes west-1 stuck and lets it go again.
-func (n *node) trouble(ctx context.Context) {
+// injectHangs makes west-1 hang and recover.
+func (n *node) injectHangs(ctx context.Context) {
 	victim := n.peers[len(n.peers)-1]
 	switch n.stuck {
 	case "never":
 		return
 	case "always":
 		victim.stuck.Store(true)
-		n.say("%s is stuck", victim.name)
+		n.printf("%s is stuck", victim.name)
 		return
 	}
-	for pause(ctx, n.period/2) {
+	for retry.Sleep(ctx, n.period/2) {
 		stuck := !victim.stuck.Load()
 		victim.stuck.Store(stuck)
-		n.say("%s  %s %s", time.Now().Format(time.TimeOnly), victim.name,
+		n.printf("%s  %s %s", time.Now().Format(time.TimeOnly), victim.name,
 			map[bool]string{true: "is stuck", false: "answers again, first what it has missed"}[stuck])
-	}
-}
-
-// pause waits, and reports false if ctx has ended first.
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
 	}
 }

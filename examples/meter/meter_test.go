@@ -20,6 +20,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
+
+	"github.com/waitlist-go/waitlist/examples/internal/cli"
 )
 
 // A program of this very binary can be sent signals.
@@ -168,7 +170,7 @@ func TestCommandLine_RefusesWhatMakesNoSense(t *testing.T) {
 		{"extra"}, {"-rate", "0"}, {"-rate", "much"}, {"-period", "1ns"}, {"-for", "-1s"}, {"-stuck", "perhaps"},
 		{"-listen", "0.0.0.0:0"}, {"-listen", ":8080"}, {"-listen", "127.0.0.1"}, {"-nonsense"},
 	} {
-		require.ErrorIs(t, run(t.Context(), args, io.Discard, io.Discard), errUsage, fmt.Sprint(args))
+		require.ErrorIs(t, run(t.Context(), args, io.Discard, io.Discard), cli.ErrUsage, fmt.Sprint(args))
 	}
 	require.ErrorIs(t, run(t.Context(), []string{"-h"}, io.Discard, io.Discard), flag.ErrHelp)
 }

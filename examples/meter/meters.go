@@ -41,12 +41,12 @@ func newMeters(roster *waitlist.Roster[string]) (*meters, error) {
 	return m, err
 }
 
-// instrument returns the options of a list whose ends both kinds of metrics are told of.
+// instrument adds both kinds of metrics to a list's options.
 func (m *meters) instrument(opts waitlist.Options) waitlist.Options {
 	return m.prom.Instrument(m.otel.Instrument(opts))
 }
 
-// watch adds the lists, whose statistics are read when somebody asks.
+// watch registers the lists, whose statistics are read on each scrape.
 func (m *meters) watch(n *node) {
 	waitlistprom.Watch(m.prom, n.writes)
 	waitlistprom.Watch(m.prom, n.log)
@@ -54,7 +54,7 @@ func (m *meters) watch(n *node) {
 	waitlistotel.Watch(m.otel, n.log)
 }
 
-// pages is all that the node serves. None of it asks for a password.
+// pages returns the node's routes, which have no authentication.
 func (m *meters) pages(n *node) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/debug/waitlist", debug.Handler(

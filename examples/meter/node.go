@@ -40,7 +40,6 @@ type node struct {
 	peers []*peer
 }
 
-// writeTimeout is what a client has patience for.
 const writeTimeout = 3 * time.Second
 
 // open makes the lists and the peers.
@@ -52,7 +51,7 @@ func (n *node) open(m *meters) {
 	for _, name := range []string{east1, east2, west1} {
 		n.peers = append(n.peers, newPeer(n, name))
 	}
-	// The rule has no peer twice and nobody is below the mark: it cannot be refused.
+	// This cannot fail: the quorum is valid, and no peer is behind yet.
 	_, _ = n.log.SetQuorum(waitlist.Majority(ids...), nil)
 	m.watch(n)
 }
@@ -68,7 +67,7 @@ func (n *node) run(ctx context.Context, listener net.Listener) (err error) {
 	n.open(m)
 
 	server := &http.Server{Handler: m.pages(n), ReadHeaderTimeout: 5 * time.Second}
-	served := make(chan error, 1) // has room for the only answer
+	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
 	n.announce(listener.Addr())
 
@@ -78,7 +77,7 @@ func (n *node) run(ctx context.Context, listener net.Listener) (err error) {
 		workers.Go(func() { p.run(working) })
 	}
 	workers.Go(func() { n.load(working) })
-	workers.Go(func() { n.trouble(working) })
+	workers.Go(func() { n.injectHangs(working) })
 	select {
 	case <-ctx.Done():
 	case err = <-served: // nothing is served any more
@@ -87,7 +86,7 @@ func (n *node) run(ctx context.Context, listener net.Listener) (err error) {
 	stop()
 	workers.Wait()
 
-	// What is parked has no peers any more. Its clients are told now.
+	// The peers have stopped, so abort what is still parked.
 	err = errors.Join(err, n.writes.Close(), n.log.Close())
 	<-n.writes.Done()
 	<-n.log.Done()
@@ -99,18 +98,18 @@ func (n *node) run(ctx context.Context, listener net.Listener) (err error) {
 	if serveErr := <-served; !errors.Is(serveErr, http.ErrServerClosed) {
 		err = errors.Join(err, serveErr)
 	}
-	n.say("%s", n.summary())
+	n.printf("%s", n.summary())
 	return err
 }
 
 // announce prints the addresses.
 func (n *node) announce(addr net.Addr) {
-	n.say("what is parked:  http://%s/debug/waitlist?refresh=2   (also with format=json or format=text)", addr)
-	n.say("Prometheus:      http://%s/metrics", addr)
-	n.say("OpenTelemetry:   http://%s/otel", addr)
+	n.printf("what is parked:  http://%s/debug/waitlist?refresh=2   (also with format=json or format=text)", addr)
+	n.printf("Prometheus:      http://%s/metrics", addr)
+	n.printf("OpenTelemetry:   http://%s/otel", addr)
 }
 
-func (n *node) say(format string, args ...any) { fmt.Fprintf(n.out, format+"\n", args...) }
+func (n *node) printf(format string, args ...any) { fmt.Fprintf(n.out, format+"\n", args...) }
 
 func (n *node) summary() string {
 	s := n.writes.Stats()

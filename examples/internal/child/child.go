@@ -20,13 +20,13 @@ type Process struct {
 }
 
 // Start starts a child with extra environment variables, and calls read with its output on a new goroutine.
-func Start(args, env []string, read func(stdout io.Reader)) (*Process, error) {
+func Start(args, env []string, stderr io.Writer, read func(stdout io.Reader)) (*Process, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
 	p := &Process{cmd: exec.Command(self, args...), done: make(chan struct{})}
-	p.cmd.Env, p.cmd.Stderr = append(os.Environ(), env...), os.Stderr
+	p.cmd.Env, p.cmd.Stderr = append(os.Environ(), env...), stderr
 	if p.Stdin, err = p.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}

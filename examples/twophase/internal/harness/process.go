@@ -65,7 +65,7 @@ var errCoordinatorGone = errors.New("the coordinator has ended")
 func StartCoordinator(ctx context.Context, cfg Config) (_ *Process, err error) {
 	p := &Process{calls: waitlist.New[uint64](waitlist.Options{Timeout: callLimit})}
 	ready := make(chan error, 1)
-	p.Process, err = child.Start(nil, []string{RoleVariable + "=coordinator"}, func(out io.Reader) { p.read(out, ready) })
+	p.Process, err = child.Start(nil, []string{RoleVariable + "=coordinator"}, os.Stderr, func(out io.Reader) { p.read(out, ready) })
 	if err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"os"
 	"sync"
 	"time"
 
@@ -57,7 +58,7 @@ func (l *EventLog) Await(ctx context.Context, who, what string, n int) error {
 // StartWorker starts a worker as a child process, and adds its events to log.
 func StartWorker(log *EventLog, name, url, queueName string, grace time.Duration) (*child.Process, error) {
 	args := []string{"work", "-child", "-url", url, "-queue", queueName, "-name", name, "-budget", grace.String()}
-	return child.Start(args, nil, func(stdout io.Reader) {
+	return child.Start(args, nil, os.Stderr, func(stdout io.Reader) {
 		decoder := json.NewDecoder(stdout)
 		for e := (queue.Event{}); decoder.Decode(&e) == nil; e = (queue.Event{}) {
 			log.Add(Record{e, name, time.Now()})

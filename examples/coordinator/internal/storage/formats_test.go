@@ -1,6 +1,6 @@
 //go:build unix
 
-package main
+package storage
 
 import (
 	"bytes"
@@ -17,9 +17,9 @@ import (
 
 func storedCells(t *testing.T, path string) map[string]Cell {
 	t.Helper()
-	r, err := openReplica("r", path)
+	r, err := OpenReplica("r", path)
 	require.NoError(t, err)
-	require.NoError(t, r.close())
+	require.NoError(t, r.Close())
 	return r.cells
 }
 
@@ -34,14 +34,14 @@ func TestReleasedReplicaFilesOpen(t *testing.T) {
 		require.Equal(t, want, storedCells(t, path))
 
 		for i, compact := range []bool{false, true} {
-			r, err := openReplica("r", path)
+			r, err := OpenReplica("r", path)
 			require.NoError(t, err)
 			if compact {
 				require.NoError(t, r.rewriteLocked())
 			}
 			want["added"] = Cell{Time: int64(5 + i)}
-			require.NoError(t, r.put("added", want["added"]))
-			require.NoError(t, r.close())
+			require.NoError(t, r.Put("added", want["added"]))
+			require.NoError(t, r.Close())
 			require.Equal(t, want, storedCells(t, path), "compacted: %v", compact)
 		}
 	})
@@ -50,11 +50,11 @@ func TestReleasedReplicaFilesOpen(t *testing.T) {
 // The files hold two hints for "a" to r1 and r2, the delivery to r1, and a deletion for r1.
 func TestReleasedHintFilesOpen(t *testing.T) {
 	fixture.Each(t, func(t *testing.T, dir string) {
-		h, err := openHints(filepath.Join(dir, "hints"))
+		h, err := OpenHints(filepath.Join(dir, "hints"))
 		require.NoError(t, err)
-		require.Equal(t, map[string]Cell{"gone": {Deleted: true, Time: 3}}, h.pending("r1"))
-		require.Equal(t, map[string]Cell{"a": {Value: []byte("new"), Time: 2}}, h.pending("r2"))
-		require.NoError(t, h.close())
+		require.Equal(t, map[string]Cell{"gone": {Deleted: true, Time: 3}}, h.Pending("r1"))
+		require.Equal(t, map[string]Cell{"a": {Value: []byte("new"), Time: 2}}, h.Pending("r2"))
+		require.NoError(t, h.Close())
 	})
 }
 
@@ -73,11 +73,11 @@ func TestVersion1LosesOnlyItsTornRecord(t *testing.T) {
 		start += len(record)
 	}
 
-	r, err := openReplica("r", path)
+	r, err := OpenReplica("r", path)
 	require.NoError(t, err)
 	before := fixture.Read(t, path)
-	require.NoError(t, r.put("long", Cell{Value: make([]byte, 2000), Time: 9}))
-	require.NoError(t, r.close())
+	require.NoError(t, r.Put("long", Cell{Value: make([]byte, 2000), Time: 9}))
+	require.NoError(t, r.Close())
 	torn := fixture.Read(t, path)
 	clear(torn[1024:1536])
 	require.NoError(t, os.WriteFile(path, torn, 0o600))
@@ -92,7 +92,7 @@ func TestFlippedBitIsRejectedInEitherVersion(t *testing.T) {
 		for bit := range 8 * len(whole) {
 			damaged := slices.Clone(whole)
 			damaged[bit/8] ^= 1 << (bit % 8)
-			fixture.Rejected(t, path, damaged, func() error { _, err := openReplica("r", path); return err })
+			fixture.Rejected(t, path, damaged, func() error { _, err := OpenReplica("r", path); return err })
 		}
 	})
 }
@@ -101,7 +101,7 @@ func TestUnknownRecordIsRejected(t *testing.T) {
 	dir := fixture.Copy(t, "v2")
 	path := filepath.Join(dir, "hints")
 	whole := fixture.Read(t, path)
-	open := func() error { _, err := openHints(path); return err }
+	open := func() error { _, err := OpenHints(path); return err }
 	for _, record := range []string{
 		`{"for":["r2"],"key":"a","expires":7}`,
 		`{"for":["r2"],"key":"a","cell":{"time":9,"ttl":7}}`,

@@ -1,6 +1,6 @@
 //go:build unix
 
-package main
+package storage
 
 import (
 	"fmt"
@@ -113,45 +113,45 @@ func TestJournal_AFlippedBitAnywhereIsAnErrorThatTruncatesNothing(t *testing.T) 
 
 func TestJournal_TwoOnOneFileAreRefused(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "r")
-	r, err := openReplica("r", path)
+	r, err := OpenReplica("r", path)
 	require.NoError(t, err)
 	for range 2 { // the second time the file has been replaced
-		_, err = openReplica("r", path)
+		_, err = OpenReplica("r", path)
 		require.ErrorContains(t, err, "another process is using")
 		require.NoError(t, r.rewriteLocked())
 	}
-	require.NoError(t, r.close())
-	r, err = openReplica("r", path)
+	require.NoError(t, r.Close())
+	r, err = OpenReplica("r", path)
 	require.NoError(t, err)
-	require.NoError(t, r.close())
+	require.NoError(t, r.Close())
 }
 
 func TestRewritingKeepsWhatIsWanted(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "hints")
-	h, err := openHints(path)
+	h, err := OpenHints(path)
 	require.NoError(t, err)
 	for i := range 600 {
-		require.NoError(t, h.add([]string{"a", "b"}, fmt.Sprint("k", i%3), Cell{Time: int64(i + 1)}))
+		require.NoError(t, h.Add([]string{"a", "b"}, fmt.Sprint("k", i%3), Cell{Time: int64(i + 1)}))
 		if i%3 == 2 {
-			for key, cell := range h.pending("a") {
-				require.NoError(t, h.delivered("a", key, cell))
+			for key, cell := range h.Pending("a") {
+				require.NoError(t, h.Delivered("a", key, cell))
 			}
 		}
 	}
-	require.Less(t, h.journal.records, 220)
-	require.NoError(t, h.delivered("b", "k0", Cell{Time: 1}), "a newer hint has taken its place")
-	before := h.pending("b")
+	require.Less(t, h.Journal.Records, 220)
+	require.NoError(t, h.Delivered("b", "k0", Cell{Time: 1}), "a newer hint has taken its place")
+	before := h.Pending("b")
 	require.Len(t, before, 3)
-	require.NoError(t, h.close())
+	require.NoError(t, h.Close())
 
-	h, err = openHints(path)
+	h, err = OpenHints(path)
 	require.NoError(t, err)
-	assert.Equal(t, before, h.pending("b"))
-	assert.Empty(t, h.pending("a"))
+	assert.Equal(t, before, h.Pending("b"))
+	assert.Empty(t, h.Pending("a"))
 	for key, cell := range before {
-		require.NoError(t, h.delivered("b", key, cell))
+		require.NoError(t, h.Delivered("b", key, cell))
 	}
-	require.NoError(t, h.close())
+	require.NoError(t, h.Close())
 	info, err := os.Stat(path)
 	require.NoError(t, err)
 	assert.Zero(t, info.Size(), "nothing is owed, nothing is kept")
@@ -160,35 +160,35 @@ func TestRewritingKeepsWhatIsWanted(t *testing.T) {
 // TestHints_OneOverwrittenKeyDoesNotFillTheDisk: nothing is delivered meanwhile.
 func TestHints_OneOverwrittenKeyDoesNotFillTheDisk(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "hints")
-	h, err := openHints(path)
+	h, err := OpenHints(path)
 	require.NoError(t, err)
 	for i := range 1000 {
-		require.NoError(t, h.add([]string{"a", "b"}, "k", Cell{Time: int64(i + 1)}))
-		require.Less(t, h.journal.records, 210)
+		require.NoError(t, h.Add([]string{"a", "b"}, "k", Cell{Time: int64(i + 1)}))
+		require.Less(t, h.Journal.Records, 210)
 	}
-	require.NoError(t, h.close())
-	h, err = openHints(path)
+	require.NoError(t, h.Close())
+	h, err = OpenHints(path)
 	require.NoError(t, err)
 	for _, name := range []string{"a", "b"} {
-		assert.Equal(t, map[string]Cell{"k": {Time: 1000}}, h.pending(name))
+		assert.Equal(t, map[string]Cell{"k": {Time: 1000}}, h.Pending(name))
 	}
-	require.NoError(t, h.close())
+	require.NoError(t, h.Close())
 }
 
 func TestAReplicaRemembers(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "r")
-	r, err := openReplica("r", path)
+	r, err := OpenReplica("r", path)
 	require.NoError(t, err)
 	for i := range 400 {
-		require.NoError(t, r.put("k", Cell{Time: int64(i + 1)}))
+		require.NoError(t, r.Put("k", Cell{Time: int64(i + 1)}))
 	}
-	require.NoError(t, r.put("k", Cell{Time: 7}))
-	assert.Less(t, r.journal.records, 210, "the file is rewritten while the replica runs")
-	require.NoError(t, r.close())
-	r, err = openReplica("r", path)
+	require.NoError(t, r.Put("k", Cell{Time: 7}))
+	assert.Less(t, r.Journal.Records, 210, "the file is rewritten while the replica runs")
+	require.NoError(t, r.Close())
+	r, err = OpenReplica("r", path)
 	require.NoError(t, err)
-	assert.EqualValues(t, 400, r.get("k").Time)
-	require.NoError(t, r.close())
+	assert.EqualValues(t, 400, r.Get("k").Time)
+	require.NoError(t, r.Close())
 }
 
 // TestAFileThatCannotBeRewrittenIsUsedAsItIs: a rewrite needs space, and the disk may be
@@ -209,24 +209,24 @@ func TestAFileThatCannotBeRewrittenIsUsedAsItIs(t *testing.T) {
 
 	path := filepath.Join(dir, "r")
 	write(path, replicaRecord{"k", old})
-	r, err := openReplica("r", path)
+	r, err := OpenReplica("r", path)
 	require.NoError(t, err)
-	assert.Equal(t, old, r.get("k"))
-	require.NoError(t, r.put("k", newer))
-	require.NoError(t, r.close())
-	r, err = openReplica("r", path)
+	assert.Equal(t, old, r.Get("k"))
+	require.NoError(t, r.Put("k", newer))
+	require.NoError(t, r.Close())
+	r, err = OpenReplica("r", path)
 	require.NoError(t, err)
-	assert.Equal(t, newer, r.get("k"))
-	require.NoError(t, r.close())
+	assert.Equal(t, newer, r.Get("k"))
+	require.NoError(t, r.Close())
 
 	path = filepath.Join(dir, "hints")
 	write(path, hintRecord{For: []string{"a"}, Key: "k", Cell: &old})
-	h, err := openHints(path)
+	h, err := OpenHints(path)
 	require.NoError(t, err)
-	require.NoError(t, h.add([]string{"a"}, "k", newer))
-	require.NoError(t, h.close())
-	h, err = openHints(path)
+	require.NoError(t, h.Add([]string{"a"}, "k", newer))
+	require.NoError(t, h.Close())
+	h, err = OpenHints(path)
 	require.NoError(t, err)
-	assert.Equal(t, map[string]Cell{"k": newer}, h.pending("a"))
-	require.NoError(t, h.close())
+	assert.Equal(t, map[string]Cell{"k": newer}, h.Pending("a"))
+	require.NoError(t, h.Close())
 }

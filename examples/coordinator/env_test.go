@@ -26,12 +26,15 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/examples/coordinator/internal/api"
+	"github.com/waitlist-go/waitlist/examples/coordinator/internal/rpc"
+	"github.com/waitlist-go/waitlist/examples/coordinator/internal/storage"
 )
 
 // The demonstration starts this very program again for each server, and here that
 // is the test binary.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && (os.Args[1] == "replica" || os.Args[1] == "serve") || os.Getenv(showVariable) != "" {
+	if len(os.Args) > 1 && (os.Args[1] == "replica" || os.Args[1] == "serve") || os.Getenv(mainVariable) != "" {
 		main()
 		return
 	}
@@ -39,13 +42,13 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// showVariable makes the test binary show what the program shows.
-const showVariable = "COORDINATOR_TEST_SHOW"
+// mainVariable makes the test binary run main.
+const mainVariable = "COORDINATOR_TEST_SHOW"
 
 const never = time.Hour // a test that needs it to pass has failed
 
-// A world is replicas that can be killed, a coordinator, and a client.
-type world struct {
+// A testEnv is replicas that can be killed, a coordinator, and a client.
+type testEnv struct {
 	t      *testing.T
 	dir    string
 	nodes  []*node
@@ -55,9 +58,9 @@ type world struct {
 	client *http.Client
 }
 
-// newWorld starts east replicas in the east and west ones in the west.
-func newWorld(t *testing.T, east, west int, change ...func(*Config)) *world {
-	w := &world{t: t, dir: t.TempDir(), client: newClient()}
+// newTestEnv starts east replicas in the east and west ones in the west.
+func newTestEnv(t *testing.T, east, west int, change ...func(*Config)) *testEnv {
+	w := &testEnv{t: t, dir: t.TempDir(), client: rpc.NewHTTPClient()}
 	w.client.Timeout = 20 * time.Second // far above what any answer takes, far below never
 	w.cfg = Config{
 		Local:        "east",
@@ -76,7 +79,7 @@ func newWorld(t *testing.T, east, west int, change ...func(*Config)) *world {
 		nd.path = filepath.Join(w.dir, nd.name)
 		nd.start()
 		w.nodes = append(w.nodes, nd)
-		w.cfg.Nodes = append(w.cfg.Nodes, Node{Name: nd.name, Datacentre: dc, URL: "http://" + nd.addr})
+		w.cfg.Nodes = append(w.cfg.Nodes, rpc.Node{Name: nd.name, Datacenter: dc, URL: "http://" + nd.addr})
 	}
 	for _, f := range change {
 		f(&w.cfg)
@@ -86,15 +89,15 @@ func newWorld(t *testing.T, east, west int, change ...func(*Config)) *world {
 	return w
 }
 
-func (w *world) startCoordinator() {
+func (w *testEnv) startCoordinator() {
 	var err error
 	w.c, err = newCoordinator(w.cfg)
 	require.NoError(w.t, err)
 	w.front = httptest.NewServer(w.c.handler())
 }
 
-// stopCoordinator waits for nothing: what is parked is given back. Nothing may stay.
-func (w *world) stopCoordinator() {
+// stopCoordinator shuts down without a grace period, and checks that nothing stays parked.
+func (w *testEnv) stopCoordinator() {
 	if w.c == nil {
 		return
 	}
@@ -111,7 +114,7 @@ func (w *world) stopCoordinator() {
 	w.c = nil
 }
 
-func (w *world) close() {
+func (w *testEnv) close() {
 	w.stopCoordinator()
 	for _, n := range w.nodes {
 		n.kill()
@@ -120,30 +123,30 @@ func (w *world) close() {
 }
 
 // probe is one round of the detector.
-func (w *world) probe() {
+func (w *testEnv) probe() {
 	for _, r := range w.c.remotes {
 		w.c.probe(context.Background(), r)
 	}
 }
 
 // settled waits until every request has heard from every replica that can answer.
-func (w *world) settled() {
+func (w *testEnv) settled() {
 	w.eventually("settled", func() bool {
 		s := w.c.status().Requests
 		return s.Parked+s.Settling+s.Running == 0
 	})
 }
 
-func (w *world) down(r *remote) bool { return w.c.down()[r] != nil }
+func (w *testEnv) down(r *remote) bool { return w.c.down()[r] != nil }
 
 // parked waits until n requests are parked.
-func (w *world) parked(n int) {
+func (w *testEnv) parked(n int) {
 	w.t.Helper()
 	w.eventually("parked", func() bool { return w.c.requests.Len() == n })
 }
 
-// heard waits until all that do not hang have answered whatever they were asked.
-func (w *world) heard() {
+// awaitResponses waits until all that do not hang have answered whatever they were asked.
+func (w *testEnv) awaitResponses() {
 	w.eventually("those that answer have answered", func() bool {
 		for i, n := range w.nodes {
 			if !n.hangs.Load() && w.c.remotes[i].calls.Load() != 0 {
@@ -154,14 +157,14 @@ func (w *world) heard() {
 	})
 }
 
-func (w *world) eventually(what string, ok func() bool) {
+func (w *testEnv) eventually(what string, ok func() bool) {
 	w.t.Helper()
 	require.Eventually(w.t, ok, 10*time.Second, time.Millisecond, what)
 }
 
 // everywhere says whether all replicas hold want under key.
-func (w *world) everywhere(key string, want Cell) bool {
-	return !slices.ContainsFunc(w.nodes, func(n *node) bool { return !assert.ObjectsAreEqual(want, n.replica.get(key)) })
+func (w *testEnv) everywhere(key string, want storage.Cell) bool {
+	return !slices.ContainsFunc(w.nodes, func(n *node) bool { return !assert.ObjectsAreEqual(want, n.replica.Get(key)) })
 }
 
 // An answer is what a client sees.
@@ -169,24 +172,24 @@ type answer struct {
 	status int
 	body   []byte
 	header http.Header
-	report
+	api.Report
 }
 
-func (w *world) do(method, key, query, body string) answer {
+func (w *testEnv) do(method, key, query, body string) answer {
 	w.t.Helper()
 	a, err := w.try(context.Background(), method, key, query, body)
 	require.NoError(w.t, err)
 	return a
 }
 
-func (w *world) put(key, level, value string) answer {
+func (w *testEnv) put(key, level, value string) answer {
 	return w.do(http.MethodPut, key, "level="+level, value)
 }
 
-func (w *world) get(key, level string) answer { return w.do(http.MethodGet, key, "level="+level, "") }
+func (w *testEnv) get(key, level string) answer { return w.do(http.MethodGet, key, "level="+level, "") }
 
 // try may be called from any goroutine.
-func (w *world) try(ctx context.Context, method, key, query, body string) (a answer, err error) {
+func (w *testEnv) try(ctx context.Context, method, key, query, body string) (a answer, err error) {
 	req, err := http.NewRequestWithContext(ctx, method, w.front.URL+"/kv/"+url.PathEscape(key)+"?"+query, strings.NewReader(body))
 	if err != nil {
 		return a, err
@@ -198,13 +201,13 @@ func (w *world) try(ctx context.Context, method, key, query, body string) (a ans
 	a.status, a.header = resp.StatusCode, resp.Header
 	a.body, err = io.ReadAll(resp.Body)
 	if resp.Header.Get("Content-Type") == "application/json" {
-		err = errors.Join(err, json.Unmarshal(a.body, &a.report))
+		err = errors.Join(err, json.Unmarshal(a.body, &a.Report))
 	}
 	return a, errors.Join(err, resp.Body.Close())
 }
 
 // later does a request in the background.
-func (w *world) later(ctx context.Context, method, key, query, body string) <-chan answer {
+func (w *testEnv) later(ctx context.Context, method, key, query, body string) <-chan answer {
 	done := make(chan answer, 1)
 	go func() {
 		a, err := w.try(ctx, method, key, query, body)
@@ -216,7 +219,7 @@ func (w *world) later(ctx context.Context, method, key, query, body string) <-ch
 	return done
 }
 
-func (w *world) receive(done <-chan answer) answer {
+func (w *testEnv) receive(done <-chan answer) answer {
 	w.t.Helper()
 	select {
 	case a := <-done:
@@ -233,8 +236,8 @@ type node struct {
 	t        *testing.T
 	name     string
 	path     string
-	addr     string // the same in each life
-	replica  *replica
+	addr     string // kept across restarts
+	replica  *storage.Replica
 	server   *http.Server
 	listener net.Listener
 	served   chan struct{}
@@ -248,7 +251,7 @@ type node struct {
 
 func (n *node) start() {
 	var err error
-	n.replica, err = openReplica(n.name, n.path)
+	n.replica, err = storage.OpenReplica(n.name, n.path)
 	require.NoError(n.t, err)
 	addr := n.addr
 	if addr == "" {
@@ -276,7 +279,7 @@ func (n *node) start() {
 			if req.Method == http.MethodGet {
 				n.gets.Add(1)
 			}
-			n.replica.ServeHTTP(w, req)
+			rpc.Server{Replica: n.replica}.ServeHTTP(w, req)
 		}
 	})}
 	n.served = make(chan struct{})
@@ -299,7 +302,7 @@ func (n *node) kill() {
 	}
 	_ = n.server.Close() // a test may have closed the listener
 	<-n.served
-	require.NoError(n.t, n.replica.close())
+	require.NoError(n.t, n.replica.Close())
 	n.server = nil
 }
 
@@ -320,27 +323,27 @@ func deadSets(n, most int) (sets [][]int) {
 }
 
 // definition says what each level means, by counting and without a quorum tree.
-func definition(level Level, local string, nodes []Node, dead []int) bool {
+func definition(level api.Level, local string, nodes []rpc.Node, dead []int) bool {
 	all, alive := map[string]int{}, map[string]int{}
 	for i, n := range nodes {
-		all[n.Datacentre]++
+		all[n.Datacenter]++
 		if !slices.Contains(dead, i) {
-			alive[n.Datacentre]++
+			alive[n.Datacenter]++
 		}
 	}
 	sum := alive["east"] + alive["west"]
 	switch level {
-	case One:
+	case api.One:
 		return sum >= 1
-	case Two:
+	case api.Two:
 		return sum >= 2
-	case Quorum:
+	case api.Quorum:
 		return sum > len(nodes)/2
-	case All:
+	case api.All:
 		return sum == len(nodes)
-	case LocalQuorum:
+	case api.LocalQuorum:
 		return alive[local] > all[local]/2
-	case EachQuorum:
+	case api.EachQuorum:
 		return alive["east"] > all["east"]/2 && alive["west"] > all["west"]/2
 	}
 	panic(level)

@@ -1,0 +1,85 @@
+//go:build unix
+
+// Package rpc is the HTTP protocol between the coordinator and its replicas.
+package rpc
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+
+	"github.com/waitlist-go/waitlist/examples/coordinator/internal/storage"
+)
+
+// A Client calls one replica.
+type Client struct {
+	Node
+	HTTP *http.Client
+}
+
+func (c *Client) String() string { return c.Name }
+
+// NewHTTPClient makes the client that all replicas share. It has no timeout of its own:
+// every call has a context that ends.
+func NewHTTPClient() *http.Client {
+	return &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}}
+}
+
+// Get returns the replica's version of key. An absent key is the zero Cell, not an error.
+func (c *Client) Get(ctx context.Context, key string) (cell storage.Cell, err error) {
+	data, err := c.call(ctx, http.MethodGet, key, nil, http.StatusOK)
+	if err == nil {
+		err = json.Unmarshal(data, &cell)
+	}
+	return cell, err
+}
+
+// Put stores cell, unless the replica has a newer version.
+func (c *Client) Put(ctx context.Context, key string, cell storage.Cell) error {
+	body, err := json.Marshal(cell)
+	if err != nil {
+		return err
+	}
+	_, err = c.call(ctx, http.MethodPut, key, body, http.StatusNoContent)
+	return err
+}
+
+func (c *Client) call(ctx context.Context, method, key string, body []byte, want int) ([]byte, error) {
+	query := url.Values{"replica": {c.Name}, "key": {key}}
+	req, err := http.NewRequestWithContext(ctx, method, c.URL+"/?"+query.Encode(), bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	// This lets net/http retry on a stale pooled connection, so that a restart is not reported as a failure. A nil
+	// value is not sent.
+	req.Header["Idempotency-Key"] = nil
+	resp, err := c.HTTP.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	data, err := io.ReadAll(io.LimitReader(resp.Body, storage.MaxBody))
+	if err == nil && resp.StatusCode != want {
+		err = fmt.Errorf("%s: %.200s", resp.Status, data)
+	}
+	return data, err
+}
+
+// IsDialError reports whether err is a failure to connect, which suggests that the replica is down.
+func IsDialError(err error) bool {
+	var op *net.OpError
+	return errors.As(err, &op) && op.Op == "dial"
+}
+
+// A Node is the name and location of a replica.
+type Node struct {
+	Name       string
+	Datacenter string
+	URL        string // http://host:port
+}
