@@ -8,22 +8,22 @@ import (
 	"time"
 )
 
-// dice makes decisions out of a fuzzer's bytes, 0 when there are no more.
-type dice struct {
-	data  []byte
-	marks bool  // for a WatermarkList
-	calm  bool  // functions do nothing but return
-	used  []int // keys of the last operations that park
+// generator turns bytes into a plan. Once they run out, every choice is 0.
+type generator struct {
+	data      []byte
+	watermark bool  // for a WatermarkList
+	calm      bool  // callbacks only return
+	used      []int // keys of the last operations that park
 }
 
-func (d *dice) roll(sides int) int {
-	if len(d.data) == 0 {
+func (g *generator) draw(sides int) int {
+	if len(g.data) == 0 {
 		return 0
 	}
-	n := int(d.data[0])
-	d.data = d.data[1:]
+	n := int(g.data[0])
+	g.data = g.data[1:]
 	if sides > 256 {
-		n += d.roll(256) << 8
+		n += g.draw(256) << 8
 	}
 	return n % sides
 }
@@ -48,20 +48,20 @@ func calmBytes(seed, round uint64) []byte {
 	return data
 }
 
-// What operations are drawn from: more of a kind makes it more frequent.
+// The operations to draw from, with their weights.
 var (
 	waitingKinds = kinds(map[kind]int{
 		opAdd: 54, opWait: 14, opJoin: 20, opAck: 60, opAckWith: 16, opNack: 44, opAckBatch: 8, opPeerDown: 5,
-		opPeerUp: 5, opSetRule: 6, opHas: 4, opExtend: 8, opComplete: 6, opFail: 6, opFailFunc: 5, opFailAll: 2,
-		opGet: 3, opAll: 3, opOldest: 2, opSweep: 6, opTick: 20, opJump: 4, opEnd: 8, opRenew: 5, opRun: 8,
+		opPeerUp: 5, opSetEntryQuorum: 6, opHas: 4, opExtend: 8, opComplete: 6, opFail: 6, opFailFunc: 5, opFailAll: 2,
+		opGet: 3, opAll: 3, opOldest: 2, opSweep: 6, opTick: 20, opJump: 4, opEndSession: 8, opRenewSession: 5, opRun: 8,
 		opShutdown: 1, opClose: 1,
 	})
-	// plainKinds leaves out what makes several waiters share an entry, and what hides how many were ended.
-	plainKinds = slices.DeleteFunc(slices.Clone(waitingKinds), func(k kind) bool { return k == opJoin || k == opSetRule })
+	// plainKinds leaves out what makes several requests share an entry, and what hides how many were ended.
+	plainKinds = slices.DeleteFunc(slices.Clone(waitingKinds), func(k kind) bool { return k == opJoin || k == opSetEntryQuorum })
 
 	watermarkKinds = kinds(map[kind]int{
 		opAdd: 60, opWait: 12, opAdvance: 16, opAck: 60, opSetQuorum: 14, opAppended: 6, opBeginTerm: 3, opTruncate: 6,
-		opFailAll: 2, opAll: 4, opOldest: 2, opSweep: 6, opTick: 18, opJump: 4, opEnd: 8, opRenew: 5, opRun: 8,
+		opFailAll: 2, opAll: 4, opOldest: 2, opSweep: 6, opTick: 18, opJump: 4, opEndSession: 8, opRenewSession: 5, opRun: 8,
 		opShutdown: 1, opClose: 1,
 	})
 )
@@ -73,196 +73,200 @@ func kinds(weights map[kind]int) (all []kind) {
 	return all
 }
 
-// decode makes a plan out of bytes. Every plan is sound: what makes no sense is for the list to refuse.
+// decode turns any bytes into a plan. Invalid calls are intended: the list must reject them.
 func decode(data []byte, from []kind) plan {
-	return (&dice{data: data, marks: slices.Contains(from, opAdvance)}).plan(from)
+	return (&generator{data: data, watermark: slices.Contains(from, opAdvance)}).plan(from)
 }
 
-func (d *dice) plan(from []kind) plan {
-	data := d.data
+func (g *generator) plan(from []kind) plan {
+	data := g.data
 	p := plan{setup: setup{
-		clock:      []int{sweptByTimer, sweptByTimer, sweptByOwner, sweptAtIntervals}[d.roll(4)],
-		capacity:   []int{0, 0, 0, 0, 1, 3, 20}[d.roll(7)],
-		shards:     []int{1, 1, 0, 3}[d.roll(4)],
-		executor:   max(0, d.roll(executorKinds+2)-2),
-		timeout:    []time.Duration{0, 0, time.Second, math.MaxInt64}[d.roll(4)],
-		trackPeers: d.roll(3) == 0,
+		clock:      []int{sweptByTimer, sweptByTimer, sweptByOwner, sweptAtIntervals}[g.draw(4)],
+		capacity:   []int{0, 0, 0, 0, 1, 3, 20}[g.draw(7)],
+		shards:     []int{1, 1, 0, 3}[g.draw(4)],
+		executor:   max(0, g.draw(executorKinds+2)-2),
+		timeout:    []time.Duration{0, 0, time.Second, math.MaxInt64}[g.draw(4)],
+		trackPeers: g.draw(3) == 0,
 	}}
-	if d.calm {
+	if g.calm {
 		p.executor = noExecutor
 	} else {
-		d.hooks(&p, from)
+		g.hooks(&p, from)
 	}
-	for len(d.data) > 0 {
-		p.ops = append(p.ops, d.op(from, len(data), 0))
+	for len(g.data) > 0 {
+		p.ops = append(p.ops, g.op(from, len(data), 0))
 	}
 	return p
 }
 
-// hooks makes the functions of a list's Options.
-func (d *dice) hooks(p *plan, from []kind) {
-	data := d.data
-	if d.roll(2) == 0 || p.executor == unwinding {
-		hook := d.hook(hookOnPanic, from, len(data))
+// hooks draws the hooks of the list's Options.
+func (g *generator) hooks(p *plan, from []kind) {
+	data := g.data
+	if g.draw(2) == 0 || p.executor == unwinding {
+		hook := g.hook(hookOnPanic, from, len(data))
 		if p.executor == unwinding {
-			hook.then = nil // what runs while its panic is reported is the list's choice
+			hook.nested = nil // what runs while its panic is reported is the list's choice
 		}
 		p.hooks = append(p.hooks, hook)
 	}
-	if d.roll(3) == 0 {
-		p.hooks = append(p.hooks, d.hook(hookOnEnd, from, len(data)))
+	if g.draw(3) == 0 {
+		p.hooks = append(p.hooks, g.hook(hookOnEnd, from, len(data)))
 	}
-	if p.executor == inline && p.clock == sweptByOwner && d.roll(2) == 0 { // else nobody knows yet what was swept
-		p.hooks = append(p.hooks, d.hook(hookExecutor, from, len(data)))
+	if p.executor == inline && p.clock == sweptByOwner && g.draw(2) == 0 { // with a timer, the hook would run before the model learns of the sweep
+		p.hooks = append(p.hooks, g.hook(hookExecutor, from, len(data)))
 	}
 	if p.executor == queued && p.clock == sweptAtIntervals {
-		p.executor = inline // or what has expired could not be foreseen
+		p.executor = inline // otherwise expiry could not be predicted
 	}
 }
 
-// hook makes one of the functions of a list's Options, which does something on every n-th call.
-func (d *dice) hook(k kind, from []kind, total int) op {
-	o := op{kind: k, n: 1 + d.roll(5)}
-	if d.roll(3) == 0 {
-		o.then = append(o.then, d.op(from, total, 2))
+// hook draws a hook that acts on every n-th call.
+func (g *generator) hook(k kind, from []kind, total int) op {
+	o := op{kind: k, n: 1 + g.draw(5)}
+	if g.draw(3) == 0 {
+		o.nested = append(o.nested, g.op(from, total, 2))
 	}
-	if k == hookOnEnd && d.roll(2) == 0 {
-		o.fate = fate(d.roll(3))
+	if k == hookOnEnd && g.draw(2) == 0 {
+		o.termination = termination(g.draw(3))
 		o.n++ // each exit deepens the stack
 	}
 	return o
 }
 
-func (d *dice) op(from []kind, total, depth int) op {
-	o := op{kind: from[d.roll(len(from))]}
-	if o.kind == opShutdown || o.kind == opClose { // few plans would have a life
+func (g *generator) op(from []kind, total, depth int) op {
+	o := op{kind: from[g.draw(len(from))]}
+	if o.kind == opShutdown || o.kind == opClose { // mostly near the end, or the rest of the plan tests little
 		switch {
-		case d.calm && 32*len(d.data) > total:
+		case g.calm && 32*len(g.data) > total:
 			o.kind = opSweep
-		case !d.calm && 4*len(d.data) > total && d.roll(8) > 0:
+		case !g.calm && 4*len(g.data) > total && g.draw(8) > 0:
 			o.kind = opAll
 		}
 	}
-	o.key = d.key(o.kind)
-	if d.calm && d.marks && (o.kind == opAdvance || o.kind == opAck) && 32*len(d.data) > total {
+	o.key = g.key(o.kind)
+	if g.calm && g.watermark && (o.kind == opAdvance || o.kind == opAck) && 32*len(g.data) > total {
 		o.key %= nearIndexes // beyond the greatest index nothing is parked any more
 	}
-	o.peer = d.roll([]int{3, 4, len(peers)}[d.roll(3)])
-	d.details(&o)
+	o.peer = g.draw([]int{3, 4, len(peers)}[g.draw(3)])
+	g.arguments(&o)
 	switch o.kind {
 	case opAdd:
-		if depth == 0 && d.roll(12) == 0 {
-			o.n = d.roll(70)
+		if depth == 0 && g.draw(12) == 0 {
+			o.n = g.draw(70)
 		}
 		fallthrough
 	case opWait, opJoin:
-		for range []int{0, 1, 1, 2, 3}[d.roll(5)] {
-			o.with = append(o.with, d.option(o.kind, from, total, depth))
+		for range []int{0, 1, 1, 2, 3}[g.draw(5)] {
+			o.options = append(o.options, g.option(o.kind, from, total, depth))
 		}
 		fallthrough
 	case opFailFunc, opAll, opShutdown:
-		d.function(&o, from, total, depth, 4)
+		g.callback(&o, from, total, depth, 4)
 		if o.kind == opShutdown {
-			o.fate = returns
+			o.termination = returns
 		}
 	}
 	return o
 }
 
-// key rolls a key: few, so that operations meet; many now and then; mostly one that somebody waits for.
-func (d *dice) key(k kind) int {
-	if len(d.used) > 0 && k != opAdd && d.roll(4) > 0 {
-		return d.used[d.roll(len(d.used))]
+// key draws a key, mostly a recent one, so that operations collide.
+func (g *generator) key(k kind) int {
+	if len(g.used) > 0 && k != opAdd && g.draw(4) > 0 {
+		return g.used[g.draw(len(g.used))]
 	}
-	key := d.roll([]int{3, 12, len(keys)}[d.roll(3)])
-	if k.parks() && len(d.used) < 4 {
-		d.used = append(d.used, key)
+	key := g.draw([]int{3, 12, len(keys)}[g.draw(3)])
+	if k.parks() && len(g.used) < 4 {
+		g.used = append(g.used, key)
 	} else if k.parks() {
-		d.used[d.roll(4)] = key
+		g.used[g.draw(4)] = key
 	}
 	return key
 }
 
-// details rolls what a call is given.
-func (d *dice) details(o *op) {
+// arguments draws the arguments of an operation.
+func (g *generator) arguments(o *op) {
 	switch o.kind {
 	case opAdd, opWait, opJoin:
-		o.rule = d.roll([]int{1, 3, len(rulings)}[d.roll(3)])
-		o.n = d.roll(3)
-		if d.roll([]int{40, 4}[o.kind&1]) == 0 {
+		o.quorum = g.draw([]int{1, 3, len(quorums)}[g.draw(3)])
+		o.n = g.draw(3)
+		oneIn := 40
+		if o.kind == opWait {
+			oneIn = 4
+		}
+		if g.draw(oneIn) == 0 {
 			o.err = 1 // no callback; a Wait's ctx has a deadline
 		}
 	case opAckBatch:
-		o.n = []int{0, 1, 4, 9, 20, 130, 200}[d.roll(7)]
-		o.rule, o.session = d.roll(3), d.roll(2) // the stride; 1: hashable keys only
+		o.n = []int{0, 1, 4, 9, 20, 130, 200}[g.draw(7)]
+		o.quorum, o.session = g.draw(3), g.draw(2) // the stride; 1: hashable keys only
 	case opNack:
-		o.n, o.err = d.roll(len(classes)), d.roll(len(reasons))
+		o.n, o.err = g.draw(len(classes)), g.draw(len(reasons))
 	case opPeerDown, opFail, opFailAll, opTruncate:
-		o.err = d.roll(len(reasons))
+		o.err = g.draw(len(reasons))
 	case opAckWith, opComplete, opOldest:
-		o.n = d.roll(4)
+		o.n = g.draw(4)
 	case opFailFunc:
-		o.n, o.err = d.roll(4), d.roll(len(reasons))
-	case opSetRule:
-		o.rule = d.roll(len(rulings))
+		o.n, o.err = g.draw(4), g.draw(len(reasons))
+	case opSetEntryQuorum:
+		o.quorum = g.draw(len(quorums))
 	case opSetQuorum:
-		o.rule, o.n = d.roll([]int{6, len(rulings)}[d.roll(2)]), d.roll(8)*d.roll(2)
+		o.quorum, o.n = g.draw([]int{6, len(quorums)}[g.draw(2)]), g.draw(8)*g.draw(2)
 	case opExtend:
-		o.time = d.roll([]int{saneTimeouts, len(timeouts)}[d.roll(2)])
+		o.time = g.draw([]int{ordinaryTimeouts, len(timeouts)}[g.draw(2)])
 	case opTick:
-		o.time = d.roll([]int{3, tickSteps}[d.roll(2)])
+		o.time = g.draw([]int{3, tickSteps}[g.draw(2)])
 	case opJump:
-		o.time = d.roll(len(steps))
-	case opEnd, opRenew:
-		o.session, o.err = 1+d.roll(3), d.roll(len(reasons))
+		o.time = g.draw(len(clockSteps))
+	case opEndSession, opRenewSession:
+		o.session, o.err = 1+g.draw(3), g.draw(len(reasons))
 	}
 }
 
-// option makes an option, seldom one that the call cannot have.
-func (d *dice) option(of kind, from []kind, total, depth int) op {
+// option draws an option, occasionally an invalid one.
+func (g *generator) option(of kind, from []kind, total, depth int) op {
 	choice := []kind{withTimeout, withSession, withNote, withSettled, withSettled, withRemind, withOrJoin, withRetain, withRetain}
-	o := op{kind: choice[d.roll(len(choice))], n: d.roll(len(agains)), session: d.roll(4)}
-	if of == opAdd && o.kind == withOrJoin && d.roll(8) > 0 || of == opJoin && d.roll(8) > 0 {
+	o := op{kind: choice[g.draw(len(choice))], n: g.draw(len(remindDelays)), session: g.draw(4)}
+	if of == opAdd && o.kind == withOrJoin && g.draw(8) > 0 || of == opJoin && g.draw(8) > 0 {
 		o.kind = withSession
 	}
-	if of == opWait && d.roll(4) == 0 {
+	if of == opWait && g.draw(4) == 0 {
 		o.kind = withOrJoin
 	}
-	if !d.marks && !slices.Contains(from, opJoin) && o.kind == withRetain {
+	if !g.watermark && !slices.Contains(from, opJoin) && o.kind == withRetain {
 		o.kind = withNote // see plainKinds
 	}
-	if d.marks && (o.kind == withOrJoin || o.kind == withSettled || o.kind == withRetain) && d.roll(8) > 0 {
+	if g.watermark && (o.kind == withOrJoin || o.kind == withSettled || o.kind == withRetain) && g.draw(8) > 0 {
 		o.kind = withRemind
 	}
-	o.time = d.roll([]int{saneTimeouts, saneTimeouts, saneTimeouts, len(timeouts)}[d.roll(4)])
+	o.time = g.draw([]int{ordinaryTimeouts, ordinaryTimeouts, ordinaryTimeouts, len(timeouts)}[g.draw(4)])
 	if o.kind == withSettled || o.kind == withRemind {
-		if d.roll(24) == 0 {
+		if g.draw(24) == 0 {
 			o.err = 1 // no function
 		}
-		d.function(&o, from, total, depth, 8)
-		o.fate = min(o.fate, exits)
+		g.callback(&o, from, total, depth, 8)
+		o.termination = min(o.termination, exits)
 	}
 	return o
 }
 
-// function rolls what a function does, and how it ends.
-func (d *dice) function(o *op, from []kind, total, depth, seldom int) {
-	if d.calm {
+// callback draws the nested operations of a callback, and how it ends.
+func (g *generator) callback(o *op, from []kind, total, depth, seldom int) {
+	if g.calm {
 		return
 	}
-	if depth < 3 && d.roll(seldom/2) == 0 {
-		for range d.roll(4) {
-			o.then = append(o.then, d.op(from, total, depth+1))
+	if depth < 3 && g.draw(seldom/2) == 0 {
+		for range g.draw(4) {
+			o.nested = append(o.nested, g.op(from, total, depth+1))
 		}
 	}
-	if o.kind == opWait && d.roll(3) == 0 { // others meet it while it waits
-		kinds := []kind{opJoin, opJoin, opGet, opEnd, opTick, opJoin}
-		if d.marks {
-			kinds = []kind{opAdd, opAck, opAll, opEnd, opTick, opAdvance}
+	if o.kind == opWait && g.draw(3) == 0 { // act on its key while it waits
+		kinds := []kind{opJoin, opJoin, opGet, opEndSession, opTick, opJoin}
+		if g.watermark {
+			kinds = []kind{opAdd, opAck, opAll, opEndSession, opTick, opAdvance}
 		}
-		o.then = append([]op{{kind: kinds[d.roll(6)], key: o.key, session: 1, time: d.roll(6)}}, o.then...)
+		o.nested = append([]op{{kind: kinds[g.draw(6)], key: o.key, session: 1, time: g.draw(6)}}, o.nested...)
 	}
-	if d.roll(6) == 0 {
-		o.fate = fate(d.roll(4))
+	if g.draw(6) == 0 {
+		o.termination = termination(g.draw(4))
 	}
 }

@@ -4,10 +4,10 @@ import (
 	"os"
 	"testing"
 
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-// report fails a test, and writes what made it fail where that survives it.
+// report fails a test, and saves the full error to a file.
 func report(t *testing.T, err error) {
 	t.Helper()
 	if file, failed := os.CreateTemp("", "waitlist-failing-*.txt"); failed == nil {
@@ -18,9 +18,9 @@ func report(t *testing.T, err error) {
 	t.Fatalf("%.5000s", err)
 }
 
-// trials is how many plans a test tries that deserves n.
+// trials scales a number of plans down for a quick run.
 func trials(n int) uint64 {
-	if Quick() {
+	if kit.Quick() {
 		return uint64(max(n/20, 12))
 	}
 	return uint64(n)

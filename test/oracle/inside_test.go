@@ -4,7 +4,7 @@ package oracle
 
 import "github.com/waitlist-go/waitlist"
 
-// With the tag the inside is looked at, or this does not compile: a model that looked at nothing would pass as well.
+// The model finds these methods by type assertion, so renaming one would otherwise disable its check silently.
 var (
 	_ interface {
 		CheckInvariants() error

@@ -7,59 +7,59 @@ import (
 	"slices"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-// model performs on an oracle what a world performs on its list, one call at a time. It compares the two after each
-// call, and in each function that the list calls. The order in which a call runs its callbacks is the list's choice;
-// the oracle follows.
+// model performs each operation on the oracle and then on the real list. It compares the two after the call, and at the
+// start of each callback. Where the order of callbacks is unspecified, it accepts the list's.
 type model[K comparable] struct {
-	world[K]
+	driver[K]
 	oracle[K]
-	foresee     func(o op, r *waiter[K]) (numbers, comparison[K]) // what only this kind of list has
-	skips       func(o op) bool                                   // what cannot be foreseen
-	compareMore func() error                                      // what only this kind of list shows
+	predictSpecific func(o op, r *request[K]) (scalars, comparison[K]) // operations specific to the kind of list
+	skips           func(o op) bool                                    // operations that cannot be predicted
+	compareSpecific func() error                                       // state specific to the kind of list
 
-	failure  error         // the first
-	steps    int           // calls so far
-	frames   []*frame[K]   // of the calls under way, the innermost last
-	ticking  int           // of these, how many move the clock
-	waits    int           // and how many are Waits
-	refusals map[error]int // how many were refused for which reason
-	shown    []shown       // tallies from earlier
-	panics   []panicked[K]
-	told     []func() // what OnPanic is being told of is over when it returns
-	pending  func()   // what is over when the next panic has been reported
+	failure      error         // the first
+	steps        int           // calls so far
+	frames       []*frame[K]   // of the calls in flight, the innermost last
+	ticking      int           // of these, how many move the clock
+	waits        int           // and how many are Waits
+	rejections   map[error]int // by reason
+	kept         []keptTally
+	panics       []pendingPanic[K]
+	afterOnPanic []func() // for each running OnPanic, what to record when it returns
+	pending      func()   // what to record once the next panic has been reported
 }
 
-// maxSteps bounds what callbacks that add entries with callbacks that add entries can do.
+// maxSteps bounds the recursion of callbacks that add entries.
 const maxSteps = 400
 
-// frame is one call under way.
+// frame is one call in flight.
 type frame[K comparable] struct {
-	first      any      // the panic that has to go on after it
-	exits      bool     // something in it has called Goexit
-	unhashable bool     // a run-time panic has to come out of it
-	gaveBack   int      // what it ended as a Shutdown without patience
-	told       *telling // what OnEnd was told last, if not known yet of whom
+	firstPanic any        // the panic that must propagate from it
+	exits      bool       // something in it has called Goexit
+	unhashable bool       // it must panic on an unhashable key
+	aborted    int        // by a Shutdown whose context ended
+	lastOnEnd  *onEndCall // the latest OnEnd call, until it is matched with a request
 }
 
-// telling is one call of OnEnd.
-type telling struct {
+// onEndCall is one call of OnEnd.
+type onEndCall struct {
 	waitlist.Ended
-	back bool
+	returned bool
 }
 
-// panicked is a panic of which OnPanic has to be told.
-type panicked[K comparable] struct {
-	value any
-	of    *waiter[K] // nil: not known
-	over  func()     // or nil
+// pendingPanic is a panic for which OnPanic is due.
+type pendingPanic[K comparable] struct {
+	value       any
+	request     *request[K] // nil: not known
+	afterReport func()      // or nil
 }
 
-// shown is a tally that was seen, and must not change any more.
-type shown struct {
+// keptTally is a tally with its content when first seen, which must never change.
+type keptTally struct {
 	tally waitlist.Tally
-	view  view
+	view  tallyView
 }
 
 func (m *model[K]) fail(err error) {
@@ -70,30 +70,30 @@ func (m *model[K]) fail(err error) {
 
 func (m *model[K]) failf(format string, args ...any) { m.fail(fmt.Errorf(format, args...)) }
 
-// frame returns the innermost call under way.
+// frame returns the innermost call in flight.
 func (m *model[K]) frame() *frame[K] { return m.frames[len(m.frames)-1] }
 
-// exact tells whether the timer sweeps at each deadline.
+// exact reports whether the timer sweeps at each deadline.
 func (m *model[K]) exact() bool { return m.setup.clock == sweptByTimer }
 
-// catchUp makes the oracle sweep as the timer has. The model cannot wait to be told, because a Wait that the timer has
-// claimed is seen only when it returns.
+// catchUp replays the timer's sweeps on the oracle. It cannot wait for callbacks to reveal them, because a Wait that
+// times out is seen only when it returns.
 func (m *model[K]) catchUp() {
 	if m.ticking > 0 && m.exact() {
 		m.oracle.catchUp()
 	}
 }
 
-// surprised makes the oracle sweep when something has come that only a sweep can explain.
-func (m *model[K]) surprised() {
+// inferSweep sweeps the oracle after a callback that only a sweep can explain.
+func (m *model[K]) inferSweep() {
 	if m.ticking > 0 {
 		m.sweep(m.now(), true)
 	}
 }
 
-// run does all of a plan, closes the list, and returns what went wrong first.
+// run performs a plan, closes the list, and returns the first difference.
 func (m *model[K]) run(p plan) error {
-	defer m.dismiss()
+	defer m.stopCallers()
 	m.calm = p.calm()
 	for i, o := range p.ops {
 		if m.step(o); m.failure != nil {
@@ -103,19 +103,19 @@ func (m *model[K]) run(p plan) error {
 	for m.step(op{kind: opClose}); len(m.runs) > 0 && m.failure == nil; {
 		m.step(op{kind: opRun})
 	}
-	m.look()
+	m.compareState()
 	select {
 	case <-m.list.Done():
 	default:
-		m.failf("closed, with nothing parked and no callback under way, but not done")
+		m.failf("closed, with nothing parked and no callback running, but not done")
 	}
-	if armed := m.world.clock.Armed(); armed > 0 {
+	if armed := m.driver.clock.Armed(); armed > 0 {
 		m.failf("%d timers are armed after the end", armed)
 	}
 	if name := m.list.Name(); name != "proof" {
 		m.failf("the list is called %q", name)
 	}
-	for _, s := range m.shown {
+	for _, s := range m.kept {
 		if err := s.view.differs(s.tally); err != nil {
 			m.failf("has changed: %w", err)
 		}
@@ -136,20 +136,20 @@ func (m *model[K]) step(o op) {
 	if m.failure != nil || m.steps >= maxSteps && len(m.frames) > 0 {
 		return
 	}
-	m.nothingTold()
+	m.flushOnEnd()
 	m.catchUp()
-	if o.kind == opTick && m.hidden() || o.kind == opRun && m.telling() || m.skips != nil && m.skips(o) {
+	if o.kind == opTick && m.sweepIsInvisible() || o.kind == opRun && m.inOnEnd() || m.skips != nil && m.skips(o) {
 		return
 	}
 	m.steps++
 	f := &frame[K]{}
 	m.frames = append(m.frames, f)
-	r := m.newWaiter(o)
-	want, compare := m.expect(o, r, f)
-	m.under(o.kind, 1)
+	r := m.newRequest(o)
+	want, compare := m.predict(o, r, f)
+	m.countInFlight(o.kind, 1)
 	got := m.call(o, r)
-	m.under(o.kind, -1)
-	m.nothingTold()
+	m.countInFlight(o.kind, -1)
+	m.flushOnEnd()
 	m.frames = m.frames[:len(m.frames)-1]
 	mismatch := error(nil)
 	if compare != nil {
@@ -161,8 +161,8 @@ func (m *model[K]) step(o op) {
 	m.check()
 }
 
-// hidden tells whether a sweep could do something now of which nobody is told.
-func (m *model[K]) hidden() bool {
+// sweepIsInvisible reports whether a sweep could now change the list without running a callback.
+func (m *model[K]) sweepIsInvisible() bool {
 	if m.exact() || m.setup.clock == sweptByOwner {
 		return false
 	}
@@ -174,14 +174,13 @@ func (m *model[K]) hidden() bool {
 	return m.waits > 0
 }
 
-// telling tells whether OnEnd is under way. An executor that went on with its queue there would keep no order: the
-// callback of this end has not begun.
-func (m *model[K]) telling() bool {
-	return slices.ContainsFunc(m.frames, func(f *frame[K]) bool { return f.told != nil && !f.told.back })
+// inOnEnd reports whether OnEnd is running. An executor that ran its queue now would overtake that request's callback.
+func (m *model[K]) inOnEnd() bool {
+	return slices.ContainsFunc(m.frames, func(f *frame[K]) bool { return f.lastOnEnd != nil && !f.lastOnEnd.returned })
 }
 
-// under keeps count of the calls under way that matter to others.
-func (m *model[K]) under(k kind, n int) {
+// countInFlight counts the ticks and Waits in flight.
+func (m *model[K]) countInFlight(k kind, n int) {
 	switch k {
 	case opTick:
 		m.ticking += n
@@ -194,8 +193,8 @@ func (m *model[K]) under(k kind, n int) {
 func (m *model[K]) compareReturn(o op, f *frame[K], got result[K], mismatch error) {
 	switch _, runtimeError := got.panicked.(runtime.Error); {
 	case f.unhashable && runtimeError:
-	case f.unhashable || got.panicked != f.first:
-		m.failf("%s: panic %v, want %v", kindNames[o.kind], got.panicked, f.first)
+	case f.unhashable || got.panicked != f.firstPanic:
+		m.failf("%s: panic %v, want %v", kindNames[o.kind], got.panicked, f.firstPanic)
 	case got.panicked != nil:
 	case got.exited != f.exits:
 		m.failf("%s: exit %v, want %v", kindNames[o.kind], got.exited, f.exits)
@@ -204,26 +203,25 @@ func (m *model[K]) compareReturn(o op, f *frame[K], got result[K], mismatch erro
 	}
 }
 
-// lookEvery is how many steps of a calm plan pass between two looks at all that a list shows. What calls return and
-// callbacks are told is compared each time.
-const lookEvery = 8
+// compareEvery is the number of steps between state comparisons in a calm plan. Results and callbacks are always compared.
+const compareEvery = 8
 
-// check compares all that can be asked at any time.
+// check verifies that no callback is overdue, and compares the state.
 func (m *model[K]) check() {
 	if m.failure != nil {
 		return
 	}
 	m.catchUp()
 	if len(m.frames) == 0 && m.executor != queued {
-		m.fail(m.owed())
+		m.fail(m.missingCallbacks())
 	}
-	if !m.calm || m.steps%lookEvery == 0 {
-		m.look()
+	if !m.calm || m.steps%compareEvery == 0 {
+		m.compareState()
 	}
 }
 
-// look compares books, sessions and the rest of what a list shows.
-func (m *model[K]) look() {
+// compareState compares counters, sessions, timers and the rest of the list's visible state.
+func (m *model[K]) compareState() {
 	stats := m.stats()
 	over := m.closed && stats.Parked == 0 && stats.Settling == 0 && stats.Retained == 0 && stats.Running == 0
 	got := m.list.Stats()
@@ -249,12 +247,12 @@ func (m *model[K]) look() {
 		}
 	}
 	m.fail(m.compareSessions())
-	if m.compareMore != nil {
-		m.fail(m.compareMore())
+	if m.compareSpecific != nil {
+		m.fail(m.compareSpecific())
 	}
-	m.fail(inspect(m.list))
-	spoil(m.list)
-	if armed := m.world.clock.Armed(); armed > 1 || armed == 1 && m.setup.clock == sweptByOwner {
+	m.fail(checkInvariants(m.list))
+	kit.Poison(m.list)
+	if armed := m.driver.clock.Armed(); armed > 1 || armed == 1 && m.setup.clock == sweptByOwner {
 		m.failf("%d timers are armed", armed)
 	}
 }
@@ -262,32 +260,32 @@ func (m *model[K]) look() {
 func (m *model[K]) compareSessions() (err error) {
 	for i := range m.sessions {
 		s := m.sessions[i].Load()
-		if n := s.Len(); n != m.held(s) {
-			return fmt.Errorf("session %d holds %d, want %d", i, n, m.held(s))
+		if n := s.Len(); n != m.sessionLen(s) {
+			return fmt.Errorf("session %d holds %d, want %d", i, n, m.sessionLen(s))
 		}
-		err = errors.Join(err, inspect(s))
+		err = errors.Join(err, checkInvariants(s))
 	}
 	return err
 }
 
-// owed tells what should have been called by now.
-func (m *model[K]) owed() error {
+// missingCallbacks returns an error if a callback is due but has not run.
+func (m *model[K]) missingCallbacks() error {
 	switch {
 	case len(m.ended) > 0:
 		return fmt.Errorf("%d were ended, but their callbacks were not called", len(m.ended))
-	case len(m.settled) > 0:
-		return fmt.Errorf("%d have settled, but their functions were not called", len(m.settled))
-	case len(m.remind) > 0:
-		return fmt.Errorf("%d reminders were due, but not called", len(m.remind))
-	case len(m.untold) > 0:
-		return fmt.Errorf("OnEnd was not told of %d ends of Waits", len(m.untold))
+	case len(m.settledDue) > 0:
+		return fmt.Errorf("%d have settled, but their OnSettled callbacks were not called", len(m.settledDue))
+	case len(m.remindDue) > 0:
+		return fmt.Errorf("%d reminders were due, but not called", len(m.remindDue))
+	case len(m.onEndDue) > 0:
+		return fmt.Errorf("OnEnd was not called for %d ends of Waits", len(m.onEndDue))
 	}
 	return nil
 }
 
-// show remembers a tally.
-func (m *model[K]) show(t waitlist.Tally) {
-	if len(m.shown) < 30 {
-		m.shown = append(m.shown, shown{t, viewOf(t)})
+// keepTally keeps a tally, to check later that it has not changed.
+func (m *model[K]) keepTally(t waitlist.Tally) {
+	if len(m.kept) < 30 {
+		m.kept = append(m.kept, keptTally{t, viewOf(t)})
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-// checkPlans tries plans of random bytes, and returns what they have met.
+// checkPlans tries random plans, and returns their coverage.
 func checkPlans(t *testing.T, target Target, n uint64) (met Met) {
 	t.Helper()
 	seed := kit.Seed(t)
@@ -23,37 +23,36 @@ func checkPlans(t *testing.T, target Target, n uint64) (met Met) {
 	return met
 }
 
-// requireAll makes sure that the plans have met all that is counted, and each reason to refuse: a generator that loses
-// its teeth fails.
-func requireAll(t *testing.T, met Met, refusals ...error) {
+// requireAll fails unless the plans moved every counter and caused every rejection, which guards the generator.
+func requireAll(t *testing.T, met Met, rejections ...error) {
 	t.Helper()
 	if trials(1000) < 1000 {
 		return // few plans may miss something by chance
 	}
-	for _, reason := range append(refusals, context.Canceled, waitlist.ErrNilCallback, waitlist.ErrInvalidOption,
+	for _, reason := range append(rejections, context.Canceled, waitlist.ErrNilCallback, waitlist.ErrInvalidOption,
 		waitlist.ErrClosed, waitlist.ErrSessionEnded, waitlist.ErrTimeout, waitlist.ErrFull) {
 		if met.Refusals[reason] == 0 {
-			t.Errorf("no plan has met a refusal with %v", reason)
+			t.Errorf("no plan caused a rejection with %v", reason)
 		}
 	}
 	for i, v := 0, reflect.ValueOf(met.Stats); i < v.NumField(); i++ {
 		if v.Field(i).CanUint() && v.Field(i).Uint() == 0 {
-			t.Errorf("no plan has met %s: %+v", v.Type().Field(i).Name, met)
+			t.Errorf("no plan covered %s: %+v", v.Type().Field(i).Name, met)
 		}
 	}
 }
 
-func TestWaitingListDoesWhatTheOracleForesees(t *testing.T) {
+func TestWaitingListMatchesTheOracle(t *testing.T) {
 	t.Parallel()
 	met := checkPlans(t, Targets[0], trials(1000))
 	met.Truncated, met.AcksBeyond = 1, 1 // of the other list
 	requireAll(t, met, waitlist.ErrInvalidQuorum, waitlist.ErrUnreachable, waitlist.ErrDuplicateKey, waitlist.ErrUnknownKey)
 	if trials(1000) == 1000 && slices.Contains(met.seen[:], 0) {
-		t.Errorf("no plan has met one of the events: %v", met.seen)
+		t.Errorf("no plan covered one of the events: %v", met.seen)
 	}
 }
 
-func TestWatermarkListDoesWhatTheOracleForesees(t *testing.T) {
+func TestWatermarkListMatchesTheOracle(t *testing.T) {
 	t.Parallel()
 	met := checkPlans(t, Targets[1], trials(1000))
 	// Of the other list, whose Waits also send.
@@ -61,4 +60,15 @@ func TestWatermarkListDoesWhatTheOracleForesees(t *testing.T) {
 	//lint:ignore SA1019 an alias of AcksUnknown
 	met.LateAcks = 1
 	requireAll(t, met)
+}
+
+func TestNoOperationIsLeftOutOfPlans(t *testing.T) {
+	for k := range numOps {
+		if kindNames[k] == "" {
+			t.Errorf("operation %d is not in kindNames", k)
+		}
+		if !slices.Contains(waitingKinds, k) && !slices.Contains(watermarkKinds, k) {
+			t.Errorf("operation %d (%s) has no weight in generate.go", k, kindNames[k])
+		}
+	}
 }

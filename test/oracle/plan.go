@@ -11,7 +11,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// kind is what an operation calls, or what an option or a hook is.
+// kind identifies an operation, an option or a hook.
 type kind uint8
 
 const (
@@ -24,7 +24,7 @@ const (
 	opAckBatch
 	opPeerDown
 	opPeerUp
-	opSetRule // SetQuorum of a parked entry
+	opSetEntryQuorum // SetQuorum of a parked entry
 	opHas
 	opExtend
 	opComplete
@@ -35,11 +35,11 @@ const (
 	opAll
 	opOldest
 	opSweep
-	opTick // the clock goes on
-	opJump // the clock is set, forward or back
-	opEnd  // of a session
-	opRenew
-	opRun // the executor runs what it was given
+	opTick       // advances the clock
+	opJump       // the clock is set, forward or back
+	opEndSession // of a session
+	opRenewSession
+	opRun // a queued executor runs its next callback
 	opShutdown
 	opClose
 	opAdvance
@@ -50,7 +50,7 @@ const (
 	numOps
 )
 
-// Options of an Add, a Wait or a Join, and functions of a list's own Options.
+// Options of a request, and hooks of the list.
 const (
 	withTimeout kind = numOps + iota
 	withSession
@@ -65,66 +65,80 @@ const (
 )
 
 var kindNames = [...]string{
-	"Add", "Wait", "Join", "Ack", "AckWith", "Nack", "AckBatch", "PeerDown", "PeerUp", "SetQuorum(key)", "Has",
-	"Extend", "Complete", "Fail", "FailFunc", "FailAll", "Get", "All", "Oldest", "Sweep", "tick", "jump", "End", "renew",
-	"run", "Shutdown", "Close", "Advance", "SetQuorum", "Appended", "BeginTerm", "Truncate",
-	"+Timeout", "+InSession", "+Note", "+OnSettled", "+Remind", "+OrJoin", "+Retain", "OnEnd", "OnPanic", "Executor",
+	opAdd: "Add", opWait: "Wait", opJoin: "Join", opAck: "Ack",
+	opAckWith: "AckWith", opNack: "Nack", opAckBatch: "AckBatch", opPeerDown: "PeerDown",
+	opPeerUp: "PeerUp", opSetEntryQuorum: "SetQuorum(key)", opHas: "Has", opExtend: "Extend",
+	opComplete: "Complete", opFail: "Fail", opFailFunc: "FailFunc", opFailAll: "FailAll",
+	opGet: "Get", opAll: "All", opOldest: "Oldest", opSweep: "Sweep",
+	opTick: "tick", opJump: "jump", opEndSession: "End", opRenewSession: "renew",
+	opRun: "run", opShutdown: "Shutdown", opClose: "Close", opAdvance: "Advance",
+	opSetQuorum: "SetQuorum", opAppended: "Appended", opBeginTerm: "BeginTerm", opTruncate: "Truncate",
+	withTimeout: "+Timeout", withSession: "+InSession", withNote: "+Note", withSettled: "+OnSettled",
+	withRemind: "+Remind", withOrJoin: "+OrJoin", withRetain: "+Retain", hookOnEnd: "OnEnd",
+	hookOnPanic: "OnPanic", hookExecutor: "Executor",
 }
 
-// parks tells whether a call of this kind makes somebody wait.
-func (k kind) parks() bool { return k <= opJoin }
+// parks reports whether the operation makes a request.
+func (k kind) parks() bool { return k == opAdd || k == opWait || k == opJoin }
 
-// fate is how a function of the caller's ends: a callback, a send, a predicate, a loop's body.
-type fate uint8
+// termination is how user code ends: a callback, a send, a predicate or a loop body.
+type termination uint8
 
 const (
-	returns fate = iota
+	returns termination = iota
 	panics
 	exits
-	fails // a send returns an error, a loop is left
+	fails // a send returns an error; a loop breaks
 )
 
-var fateNames = [...]string{"", "panic", "exit", "fail"}
+var terminationNames = [...]string{"", "panic", "exit", "fail"}
 
 // op is one call. Its fields are small numbers that index the tables below. So a list of ops can be made from bytes,
 // replayed, shrunk and read. An option of a call is an op, too.
 type op struct {
-	kind    kind
-	key     int
-	n       int // how many keys from key on; a variant of the call
-	peer    int
-	rule    int
-	session int // 0: none
-	time    int
-	err     int  // 0: nil; of an Add or an option: no function; of a Wait: its ctx has a deadline
-	with    []op // options
-	then    []op // what the function of this op does before it ends
-	fate    fate // and how it ends
+	kind        kind
+	key         int
+	n           int // how many keys from key on; a variant of the call
+	peer        int
+	quorum      int
+	session     int // 0: none
+	time        int
+	err         int         // 0: nil; of an Add or an option: no function; of a Wait: its ctx has a deadline
+	options     []op        // options
+	nested      []op        // operations that its callback performs
+	termination termination // how its callback ends
 }
 
-// timeouts are what an option or an Extend asks for.
+// The variants of a Wait, in op.n.
+const (
+	waitNestsInSend       = iota // send performs the nested operations
+	waitNestsWhileBlocked        // ctx.Done does
+	waitAlreadyCanceled          // ctx has ended before the call
+)
+
+// timeouts are the durations given to options and Extend.
 var timeouts = []time.Duration{
 	time.Second, time.Millisecond, 1, time.Hour, math.MaxInt64, 3 * time.Millisecond, 0, -5, math.MinInt64,
 }
 
-// saneTimeouts is how many of the timeouts are a millisecond or so, and legal.
-const saneTimeouts = 4
+// ordinaryTimeouts is the number of leading timeouts that are positive and finite.
+const ordinaryTimeouts = 4
 
-// agains are what a reminder returns.
-var agains = []time.Duration{0, time.Millisecond, 1, time.Second, -1, math.MaxInt64, 2 * time.Millisecond, math.MinInt64}
+// remindDelays are what a reminder returns.
+var remindDelays = []time.Duration{0, time.Millisecond, 1, time.Second, -1, math.MaxInt64, 2 * time.Millisecond, math.MinInt64}
 
-// steps are what a clock makes: a tick those from the first on, a jump any.
-var steps = []time.Duration{
+// clockSteps are movements of the clock. A tick uses the first tickSteps of them, and a jump any.
+var clockSteps = []time.Duration{
 	1, time.Millisecond, 2 * time.Millisecond, time.Second, 0, 10 * time.Second, time.Hour, 5000 * time.Hour,
 	-1, -time.Second, -1000 * time.Second,
 }
 
 const tickSteps = 8
 
-// peers may answer. Some are in no rule.
+// peers are the ids that respond. Some are in no quorum.
 var peers = []waitlist.PeerID{1, 2, 3, 4, 0, math.MaxUint64, 5, 65, 66, 70, 999}
 
-// reasons are what callers give. Some match errors of this package, which must not be taken for them.
+// reasons are the errors passed to the list. Some wrap its sentinels, to check that it does not confuse them.
 var reasons = []error{
 	nil, errors.New("reason"), fmt.Errorf("other's: %w", waitlist.ErrTimeout), fmt.Errorf("other's: %w", waitlist.ErrClosed),
 }
@@ -132,9 +146,9 @@ var reasons = []error{
 // classes are what a nack carries. The first stands for Nack, the others for NackAs.
 var classes = []waitlist.Class{0, 0, 1, 1, math.MaxInt8, waitlist.Inconclusive, waitlist.Fatal, math.MinInt8}
 
-// setup is how the list of a run is made.
+// setup is the configuration of a plan's list.
 type setup struct {
-	clock      int // 0: the timer sweeps; 1: the owner; 2: the timer, with an interval
+	clock      int // sweptByTimer, sweptByOwner or sweptAtIntervals
 	capacity   int
 	shards     int // of a WaitingList
 	executor   int
@@ -152,8 +166,8 @@ const (
 const (
 	noExecutor    = iota
 	inline        // runs at once, and twice
-	queued        // runs when told to
-	unwinding     // panics or exits instead of every third
+	queued        // runs a callback at each opRun
+	unwinding     // panics or exits instead of running every third callback
 	executorKinds = iota
 )
 
@@ -174,19 +188,19 @@ func (s *setup) has(k kind) bool {
 	return ok
 }
 
-// plan is a whole run: how the list is made and what is done to it.
+// plan is one test case: a configuration and a sequence of operations.
 type plan struct {
 	setup
 	ops []op
 }
 
-// calm tells whether no function panics, exits or calls the list.
+// calm reports whether no callback panics, exits or calls the list.
 func (p plan) calm() bool {
-	return len(p.hooks) == 0 && p.executor != unwinding && !slices.ContainsFunc(p.ops, op.hostile)
+	return len(p.hooks) == 0 && p.executor != unwinding && !slices.ContainsFunc(p.ops, op.disruptive)
 }
 
-func (o op) hostile() bool {
-	return o.fate != returns || len(o.then) > 0 || slices.ContainsFunc(o.with, op.hostile)
+func (o op) disruptive() bool {
+	return o.termination != returns || len(o.nested) > 0 || slices.ContainsFunc(o.options, op.disruptive)
 }
 
 func (p plan) String() string {
@@ -210,21 +224,21 @@ func write(b *strings.Builder, ops []op, indent string) {
 				fmt.Fprintf(b, " %s=%d", field.name, field.value)
 			}
 		}
-		if o.rule != 0 {
-			fmt.Fprintf(b, " rule=%s", rulings[o.rule].name)
+		if o.quorum != 0 {
+			fmt.Fprintf(b, " quorum=%s", quorums[o.quorum].name)
 		}
 		switch o.kind {
 		case opTick, opJump:
-			fmt.Fprintf(b, " %v", steps[o.time])
+			fmt.Fprintf(b, " %v", clockSteps[o.time])
 		case opNack:
 			fmt.Fprintf(b, " class=%d", classes[o.n])
 		case opExtend, withTimeout, withSettled, withRetain:
 			fmt.Fprintf(b, " %v", timeouts[o.time])
 		case withRemind:
-			fmt.Fprintf(b, " %v again=%v", timeouts[o.time], agains[o.n])
+			fmt.Fprintf(b, " %v again=%v", timeouts[o.time], remindDelays[o.n])
 		}
-		b.WriteString(" " + fateNames[o.fate] + "\n")
-		write(b, o.with, indent+"  ")
-		write(b, o.then, indent+"    ")
+		b.WriteString(" " + terminationNames[o.termination] + "\n")
+		write(b, o.options, indent+"  ")
+		write(b, o.nested, indent+"    ")
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-// Four goroutines at a time are let loose on a new list.
 func TestListsUnderConcurrentOperations(t *testing.T) {
 	for _, race := range Races {
 		t.Run(race.Name, func(t *testing.T) {

@@ -11,33 +11,32 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// racer lets several goroutines perform plans on one list at the same time. The results cannot be foreseen, but three
-// things must hold in the end. Each waiter that was not refused was told once how its wait ended. The returned
-// numbers add up to those of Stats. Nothing is left in the list.
+// racer performs several plans on one list concurrently. It predicts no results, but checks in the end that each
+// admitted request ended once, that the returned counts add up to Stats, and that the list is empty.
 type racer[K comparable] struct {
-	world[K]
-	exactLen  bool // Len is no sum of several moments
-	uncounted bool // calls do not say how many have reached their end
+	driver[K]
+	exactLen  bool // Len is atomic, not a sum over shards
+	uncounted bool // some calls do not return how many requests they completed
 
-	lost      atomic.Bool                          // a call was left by a panic or an exit, its result with it
-	sums      [waitlist.EndClosed + 1]atomic.Int64 // what calls said that they had ended
-	told      [waitlist.EndClosed + 1]atomic.Int64 // what callbacks and Waits were told
-	heard     [waitlist.EndClosed + 1]atomic.Int64 // what OnEnd was
-	steps     atomic.Int64
-	panics    atomic.Int64
-	caught    atomic.Int64 // by OnPanic
-	reminders atomic.Int64
-	over      atomic.Bool // Done is closed
+	lost         atomic.Bool                          // a call panicked or exited, so its result is unknown
+	returnedEnds [waitlist.EndClosed + 1]atomic.Int64 // ends, by the counts that calls returned
+	outcomeEnds  [waitlist.EndClosed + 1]atomic.Int64 // ends, by the outcomes of callbacks and Waits
+	hookEnds     [waitlist.EndClosed + 1]atomic.Int64 // ends, by OnEnd
+	steps        atomic.Int64
+	panics       atomic.Int64
+	caught       atomic.Int64 // by OnPanic
+	reminders    atomic.Int64
+	done         atomic.Bool // Done is closed
 
 	guard   sync.Mutex
-	all     []*waiter[K] // guarded by guard, like failure
+	all     []*request[K] // guarded by guard, like failure
 	failure error
 }
 
 func newRacer[K comparable](s setup) *racer[K] {
 	r := &racer[K]{}
-	r.setup, r.unsteady = s, true
-	r.witness = r
+	r.setup, r.allowJumps = s, true
+	r.observer = r
 	return r
 }
 
@@ -61,7 +60,7 @@ func (w *racer[K]) step(o op) {
 	if w.steps.Add(1) > 10*maxSteps && o.kind != opRun && o.kind != opClose {
 		return
 	}
-	r := w.newWaiter(o)
+	r := w.newRequest(o)
 	if r != nil {
 		w.guard.Lock()
 		w.all = append(w.all, r)
@@ -85,24 +84,24 @@ func (w *racer[K]) step(o op) {
 	w.record(o, r, &got)
 }
 
-// record enters what a call has returned.
-func (w *racer[K]) record(o op, r *waiter[K], got *result[K]) {
+// record counts the result of a call.
+func (w *racer[K]) record(o op, r *request[K], got *result[K]) {
 	switch o.kind {
 	case opAdd, opJoin:
-		r.accepted.Store(got.err == nil)
+		r.admitted.Store(got.err == nil)
 	case opWait:
-		r.accepted.Store(got.out.End != 0)
-		w.told[got.out.End].Add(1)
+		r.admitted.Store(got.out.End != 0)
+		w.outcomeEnds[got.out.End].Add(1)
 		if (got.out.End == 0) != errors.Is(got.err, waitlist.ErrNotParked) {
 			w.failf("a Wait returned %+v and %v", got.out, got.err)
 		}
 	}
 	if end, ended := got.ended(o); end != 0 {
-		w.sums[end].Add(int64(ended))
+		w.returnedEnds[end].Add(int64(ended))
 	}
 }
 
-// ended tells how many waiters a call says that it has ended, and how.
+// ended returns how many requests a call reports as ended, and how.
 func (got *result[K]) ended(o op) (end waitlist.End, n int) {
 	switch o.kind {
 	case opAckBatch, opAdvance, opSetQuorum:
@@ -113,7 +112,7 @@ func (got *result[K]) ended(o op) (end waitlist.End, n int) {
 		return waitlist.EndFailed, got.n
 	case opSweep:
 		return waitlist.EndTimedOut, got.n
-	case opEnd:
+	case opEndSession:
 		return waitlist.EndSession, got.n
 	case opTruncate:
 		return waitlist.EndTruncated, got.n
@@ -135,40 +134,40 @@ func (got *result[K]) ended(o op) (end waitlist.End, n int) {
 	return end, n
 }
 
-// alive complains if the list calls something when it is done.
-func (w *racer[K]) alive() {
-	if w.over.Load() {
+// checkNotDone fails if a callback runs after Done.
+func (w *racer[K]) checkNotDone() {
+	if w.done.Load() {
 		w.failf("called after Done was closed")
 	}
 }
 
-func (w *racer[K]) called(r *waiter[K], out waitlist.Outcome[K]) {
-	w.alive()
+func (w *racer[K]) callbackBegins(r *request[K], out waitlist.Outcome[K]) {
+	w.checkNotDone()
 	if n := r.calls.Load(); n != 1 {
 		w.failf("callback called %d times, now with %+v", n, out)
 	}
 	if (out.Err == nil) != (out.End == waitlist.EndReached || out.End == waitlist.EndCompleted) || errors.Is(out.Err, waitlist.ErrNotParked) {
 		w.failf("outcome %+v", out)
 	}
-	w.told[out.End].Add(1)
+	w.outcomeEnds[out.End].Add(1)
 }
 
-func (w *racer[K]) returning(r *waiter[K]) { r.back.Store(true) }
+func (w *racer[K]) callbackEnds(r *request[K]) { r.returned.Store(true) }
 
-func (w *racer[K]) settles(r *waiter[K], _ waitlist.Tally) {
-	w.alive()
+func (w *racer[K]) onSettledBegins(r *request[K], _ waitlist.Tally) {
+	w.checkNotDone()
 	if n := r.settledCalls.Load(); n != 1 {
 		w.failf("settled %d times", n)
 	}
-	if r.kind == opAdd && !r.back.Load() {
-		w.failf("settled before its callback was back")
+	if r.kind == opAdd && !r.returned.Load() {
+		w.failf("settled before its callback returned")
 	}
 }
 
-func (w *racer[K]) settlesBack(*waiter[K]) {}
+func (w *racer[K]) onSettledEnds(*request[K]) {}
 
-func (w *racer[K]) reminds(r *waiter[K], _ waitlist.Tally) {
-	w.alive()
+func (w *racer[K]) remindBegins(r *request[K], _ waitlist.Tally) {
+	w.checkNotDone()
 	w.reminders.Add(1)
 	if r.reminding.Swap(true) {
 		w.failf("two reminders of one entry at once")
@@ -178,26 +177,26 @@ func (w *racer[K]) reminds(r *waiter[K], _ waitlist.Tally) {
 	}
 }
 
-func (w *racer[K]) remindsBack(r *waiter[K], _ time.Duration) { r.reminding.Store(false) }
+func (w *racer[K]) remindEnds(r *request[K], _ time.Duration) { r.reminding.Store(false) }
 
-func (w *racer[K]) ends(x waitlist.Ended) {
-	w.alive()
-	w.heard[x.End].Add(1)
+func (w *racer[K]) onEndBegins(x waitlist.Ended) {
+	w.checkNotDone()
+	w.hookEnds[x.End].Add(1)
 	if x.Waited < 0 {
-		w.failf("OnEnd was told of a wait of %v", x.Waited)
+		w.failf("OnEnd was called with a wait of %v", x.Waited)
 	}
 }
 
-func (w *racer[K]) endsBack(fate)                         {}
-func (w *racer[K]) panickedBack()                         {}
-func (w *racer[K]) asked(op, K)                           {}
-func (w *racer[K]) sending(r *waiter[K])                  { r.sent.Store(true) }
-func (w *racer[K]) leaves(*waiter[K], ...error) bool      { return true }
-func (w *racer[K]) unsent(*waiter[K], ...error)           {}
-func (w *racer[K]) patience() bool                        { return true }
-func (w *racer[K]) panicked(_ K, _ bool, _ any, _ []byte) { w.caught.Add(1) }
+func (w *racer[K]) onEndEnds(termination)                      {}
+func (w *racer[K]) onPanicEnds()                               {}
+func (w *racer[K]) predicateCalled(op, K)                      {}
+func (w *racer[K]) sendBegins(r *request[K])                   { r.sent.Store(true) }
+func (w *racer[K]) cancelWait(*request[K], ...error) bool      { return true }
+func (w *racer[K]) sendFails(*request[K], ...error)            {}
+func (w *racer[K]) cancelShutdown() bool                       { return true }
+func (w *racer[K]) onPanicBegins(_ K, _ bool, _ any, _ []byte) { w.caught.Add(1) }
 
-func (w *racer[K]) unwinds(_ *waiter[K], callback bool, value any) {
+func (w *racer[K]) unwinds(_ *request[K], callback bool, value any) {
 	if callback && value != nil {
 		w.panics.Add(1)
 	}

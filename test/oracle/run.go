@@ -10,10 +10,10 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// Met is what plans have met: how many operations, and how often each of what Stats counts.
+// Met is the coverage of plans: how often they caused each event.
 type Met struct {
 	Steps    int
-	Refusals map[error]int // Adds, Waits and Joins that were refused, by the reason
+	Refusals map[error]int // rejected requests, by reason
 	waitlist.Stats
 	seen [numEvents]int
 }
@@ -22,20 +22,20 @@ type Met struct {
 const (
 	seenRetry   = iota // of a retained outcome
 	seenExpiry         // of a retained outcome
-	seenRejoin         // of an entry without a waiter
+	seenRejoin         // of an entry without a request
 	seenFatal          // a Fatal nack ends an entry
 	seenMixed          // nacks of mixed classes leave an entry parked
 	seenAckFail        // an ack ends an entry as unreachable
 	numEvents
 )
 
-// add adds what one list has met.
-func (m *Met) add(steps int, refusals map[error]int, st waitlist.Stats) {
+// add adds the counts of one list.
+func (m *Met) add(steps int, rejections map[error]int, st waitlist.Stats) {
 	m.Steps += steps
 	if m.Refusals == nil {
 		m.Refusals = map[error]int{}
 	}
-	for reason, n := range refusals {
+	for reason, n := range rejections {
 		m.Refusals[reason] += n
 	}
 	sum, part := reflect.ValueOf(&m.Stats).Elem(), reflect.ValueOf(st)
@@ -59,8 +59,8 @@ var Targets = []Target{
 	{"WatermarkList", watermarkKinds, checkWatermark},
 }
 
-// Try makes a plan of bytes, does it to a list and to the oracle, and adds to met what it met. If they differ, it
-// returns the first difference, with the shortest plan that it can find which shows one.
+// Try decodes a plan, compares a list with the oracle on it, and adds its coverage to met. It returns the first
+// difference, with a shrunk plan that shows it.
 func (t *Target) Try(data []byte, met *Met) error {
 	return t.tryPlan(decode(data, t.from), met)
 }
@@ -90,7 +90,7 @@ func (t *Target) TryRound(seed, round uint64, met *Met) error {
 
 // TryCalm tries the round-th long plan of a seed whose callbacks only return. Its operations cost a tenth.
 func (t *Target) TryCalm(seed, round uint64, met *Met) error {
-	d := &dice{data: calmBytes(seed, round), marks: slices.Contains(t.from, opAdvance), calm: true}
+	d := &generator{data: calmBytes(seed, round), watermark: slices.Contains(t.from, opAdvance), calm: true}
 	if err := t.tryPlan(d.plan(t.from), met); err != nil {
 		return fmt.Errorf("seed %d, calm round %d: %w", seed, round, err)
 	}
@@ -98,10 +98,10 @@ func (t *Target) TryCalm(seed, round uint64, met *Met) error {
 }
 
 func checkWaiting(p plan, met *Met) error {
-	return guarded(func() error {
+	return withWatchdog(func() error {
 		m := newWaitingModel(p)
 		err := m.run(p)
-		met.add(m.steps, m.refusals, m.stats())
+		met.add(m.steps, m.rejections, m.stats())
 		for event, n := range m.seen {
 			met.seen[event] += n
 		}
@@ -111,43 +111,42 @@ func checkWaiting(p plan, met *Met) error {
 
 // checkWatermark runs a plan on lists of signed and of unsigned indexes.
 func checkWatermark(p plan, met *Met) error {
-	return guarded(func() error {
+	return withWatchdog(func() error {
 		signed := newWatermarkModel[int32](p, -2)
 		err := signed.run(p)
-		if met.add(signed.steps, signed.refusals, signed.stats()); err != nil {
+		if met.add(signed.steps, signed.rejections, signed.stats()); err != nil {
 			return fmt.Errorf("int32: %w", err)
 		}
 		unsigned := newWatermarkModel[uint64](p, 3)
 		err = unsigned.run(p)
-		if met.add(unsigned.steps, unsigned.refusals, unsigned.stats()); err != nil {
+		if met.add(unsigned.steps, unsigned.rejections, unsigned.stats()); err != nil {
 			return fmt.Errorf("uint64: %w", err)
 		}
 		return nil
 	})
 }
 
-// A Race lets plans loose on one list at once.
+// A Race runs several plans on one list concurrently.
 type Race struct {
 	Name string
 	from []kind
 	run  func(plans []plan) error
 }
 
-// Races are what lists are tried on by several goroutines.
+// Races are the concurrent tests.
 var Races = []Race{
 	{"WaitingList", waitingKinds, func(plans []plan) error { return raceWaiting(plans, true) }},
 	{"WaitingList, counted", plainKinds, func(plans []plan) error { return raceWaiting(plans, false) }},
 	{"WatermarkList", watermarkKinds, raceWatermark},
 }
 
-// Try makes as many plans as there are goroutines, and lets them race. If something is wrong in the end, it returns
-// that, with the plans.
+// Try runs one plan on each goroutine. An error includes the plans.
 func (r *Race) Try(seed, round uint64, goroutines int) error {
 	var plans []plan
 	for i := range uint64(goroutines) {
 		plans = append(plans, decode(randomBytes(seed, uint64(goroutines)*round+i), r.from))
 	}
-	err := guarded(func() error { return r.run(plans) })
+	err := withWatchdog(func() error { return r.run(plans) })
 	if err == nil {
 		return nil
 	}
@@ -161,7 +160,7 @@ func (r *Race) Try(seed, round uint64, goroutines int) error {
 func raceWaiting(plans []plan, uncounted bool) error {
 	r := newRacer[any](plans[0].setup)
 	r.uncounted, r.exactLen = uncounted, r.shards == 1
-	waitingList(&r.world)
+	waitingList(&r.driver)
 	return r.run(plans)
 }
 
@@ -172,12 +171,12 @@ func raceWatermark(plans []plan) error {
 		s.hooks = append(s.hooks, op{kind: hookOnPanic, n: 1})
 	}
 	r := newWatermarkRacer(s)
-	watermarkList(&r.world, 3)
+	watermarkList(&r.driver, 3)
 	return r.run(plans)
 }
 
-// guarded runs a plan and complains if it hangs.
-func guarded(run func() error) error {
+// withWatchdog returns an error with all stacks if run hangs.
+func withWatchdog(run func() error) error {
 	over := make(chan error, 1)
 	go func() { over <- run() }()
 	select {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// shrink takes away from a failing plan whatever it fails without.
+// shrink simplifies a failing plan for as long as it still fails.
 func (p plan) shrink(failing func(plan) bool) plan {
 	deadline := time.Now().Add(20 * time.Second) // of a test that fails anyway
 	for again := true; again; {
@@ -23,7 +23,7 @@ func (p plan) shrink(failing func(plan) bool) plan {
 	return p
 }
 
-// smaller yields plans with a little less in them, the boldest first.
+// smaller yields simpler plans, the largest cuts first.
 func (p plan) smaller(yield func(plan) bool) {
 	going := true
 	smallerOps(p.ops, func(ops []op) bool {
@@ -79,12 +79,12 @@ func smallerOps(ops []op, yield func([]op) bool) bool {
 	return true
 }
 
-// smaller yields operations with a little less in them.
+// smaller yields simpler operations.
 func (o op) smaller(yield func(op) bool) bool {
 	for _, field := range []func(*op) *int{
 		func(o *op) *int { return &o.n }, func(o *op) *int { return &o.session },
 		func(o *op) *int { return &o.time }, func(o *op) *int { return &o.err },
-		func(o *op) *int { return &o.rule }, func(o *op) *int { return &o.key }, func(o *op) *int { return &o.peer },
+		func(o *op) *int { return &o.quorum }, func(o *op) *int { return &o.key }, func(o *op) *int { return &o.peer },
 	} {
 		for _, less := range []int{0, *field(&o) / 2, *field(&o) - 1} {
 			changed := o
@@ -96,14 +96,14 @@ func (o op) smaller(yield func(op) bool) bool {
 			}
 		}
 	}
-	if o.fate != returns {
+	if o.termination != returns {
 		changed := o
-		if changed.fate = returns; !yield(changed) {
+		if changed.termination = returns; !yield(changed) {
 			return false
 		}
 	}
 	for _, inside := range []func(*op) *[]op{
-		func(o *op) *[]op { return &o.then }, func(o *op) *[]op { return &o.with },
+		func(o *op) *[]op { return &o.nested }, func(o *op) *[]op { return &o.options },
 	} {
 		if !smallerOps(*inside(&o), func(less []op) bool {
 			changed := o

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"math"
 	"reflect"
 	"slices"
@@ -23,16 +22,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // subject is a list of either kind, as far as both promise the same.
 type subject interface {
-	FailAll(err error) (ended int)
-	Sweep() (expired int)
-	Len() int
-	All() iter.Seq[Parked[int]]
-	Oldest(n int) []Parked[int]
-	Name() string
-	Stats() Stats
-	Shutdown(ctx context.Context) error
-	Close() error
-	Done() <-chan struct{}
+	List[int]
 
 	add(key int, done Callback[int], opts ...AddOption) error
 	wait(ctx context.Context, key int, opts ...AddOption) (Outcome[int], error)

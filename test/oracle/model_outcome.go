@@ -1,0 +1,181 @@
+package oracle
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit"
+)
+
+// tallyView is a Tally that can be compared.
+type tallyView struct {
+	acked, missing    []waitlist.PeerID
+	nacked, responses []response
+	decider           waitlist.PeerID
+	decided           bool
+	quorum            string
+	end               waitlist.End
+	cause             error
+}
+
+// conclude adds how the entry has ended, if it has.
+func (v *tallyView) conclude(how endReason) {
+	v.end, v.cause = how.end, how.cause
+	if how.decider != nil {
+		v.decider, v.decided = *how.decider, true
+	}
+}
+
+func viewOf(t waitlist.Tally) tallyView {
+	v := tallyView{acked: slices.Collect(t.Acked()), missing: slices.Collect(t.Missing()), quorum: t.Quorum().String()}
+	for peer, reason := range t.Refused() {
+		v.nacked = append(v.nacked, response{peer, reason})
+	}
+	for peer, value := range t.Responses() {
+		v.responses = append(v.responses, response{peer, value})
+	}
+	v.end, v.cause = t.End(), t.Cause()
+	v.decider, v.decided = t.Decider()
+	return v
+}
+
+// noView is the view of the zero Tally.
+var noView = viewOf(waitlist.Tally{})
+
+// differs returns an error if t differs. It does not allocate otherwise.
+func (want tallyView) differs(t waitlist.Tally) error {
+	decider, decided := t.Decider()
+	if decider == want.decider && decided == want.decided && yields(t.Acked(), want.acked) && yields(t.Missing(), want.missing) &&
+		yieldsResponses(t.Responses(), want.responses) && yieldsResponses(t.Refused(), want.nacked) && t.Quorum().String() == want.quorum &&
+		t.End() == want.end && t.Cause() == want.cause {
+		return nil
+	}
+	return fmt.Errorf("tally %+v, want %+v", viewOf(t), want)
+}
+
+func yields(seq iter.Seq[waitlist.PeerID], want []waitlist.PeerID) bool {
+	for p := range seq {
+		if len(want) == 0 || want[0] != p {
+			return false
+		}
+		want = want[1:]
+	}
+	return len(want) == 0
+}
+
+func yieldsResponses[T any](seq iter.Seq2[waitlist.PeerID, T], want []response) bool {
+	for p, what := range seq {
+		if len(want) == 0 || want[0] != (response{p, what}) {
+			return false
+		}
+		want = want[1:]
+	}
+	return len(want) == 0
+}
+
+// expectedOutcome is the predicted outcome of a request.
+type expectedOutcome struct {
+	endReason
+	since  time.Duration
+	waited time.Duration
+	view   tallyView
+}
+
+var sentinels = []error{
+	waitlist.ErrNotParked, waitlist.ErrDuplicateKey, waitlist.ErrInvalidQuorum, waitlist.ErrFull, waitlist.ErrNilCallback,
+	waitlist.ErrInvalidOption, waitlist.ErrUnknownKey, waitlist.ErrClosed, waitlist.ErrTimeout, waitlist.ErrSessionEnded,
+	waitlist.ErrUnreachable, waitlist.ErrTruncated, waitlist.ErrNoReason, waitlist.ErrBelowWatermark, waitlist.ErrBehind,
+}
+
+// sentinelsIn returns those that an error matches, a bit for each. It does what errors.Is does, for all of them at once.
+func sentinelsIn(err error) (found uint) {
+	own, _ := err.(interface{ Is(error) bool })
+	for i, s := range sentinels {
+		if err == s || own != nil && own.Is(s) {
+			found |= 1 << i
+		}
+	}
+	switch x := err.(type) {
+	case interface{ Unwrap() error }:
+		found |= sentinelsIn(x.Unwrap())
+	case interface{ Unwrap() []error }:
+		for _, part := range x.Unwrap() {
+			found |= sentinelsIn(part)
+		}
+	}
+	return found
+}
+
+// matchesOnly checks that err matches all wanted errors, and no sentinel besides theirs.
+func matchesOnly(err error, wanted ...error) error {
+	if (err == nil) != (len(wanted) == 0) {
+		return fmt.Errorf("error %v, want %v", err, wanted)
+	}
+	var allowed uint
+	for _, w := range wanted {
+		if !errors.Is(err, w) {
+			return fmt.Errorf("error %v does not match %v", err, w)
+		}
+		allowed |= sentinelsIn(w)
+	}
+	if sentinelsIn(err) != allowed {
+		return fmt.Errorf("error %v matches more than %v", err, wanted)
+	}
+	return nil
+}
+
+// compareOutcome compares an outcome with the one predicted.
+func compareOutcome[K comparable](r *request[K], want *expectedOutcome, out *waitlist.Outcome[K]) error {
+	switch {
+	case out.Key != r.key && r.key == r.key:
+		return fmt.Errorf("key %v, want %v", out.Key, r.key)
+	case out.End != want.end:
+		return fmt.Errorf("%+v: ended as %v, want %v", *out, out.End, want.end)
+	case out.Value != want.value:
+		return fmt.Errorf("%+v: value %v, want %v", *out, out.Value, want.value)
+	case !out.Since.Equal(kit.FakeStart.Add(want.since)):
+		return fmt.Errorf("%+v: since %v, want %v", *out, out.Since.Sub(kit.FakeStart), want.since)
+	case want.exact != nil && out.Err != want.exact:
+		return fmt.Errorf("%v: error %v, want exactly %v", out.End, out.Err, want.exact)
+	}
+	if err := want.view.differs(out.Tally); err != nil {
+		return fmt.Errorf("%v: %w", out.End, err)
+	}
+	if err := want.compareError(out.Err); err != nil {
+		return fmt.Errorf("%v: %w", out.End, err)
+	}
+	return nil
+}
+
+func (want *expectedOutcome) compareError(err error) error {
+	if timeout, ok := err.(interface{ Timeout() bool }); want.end == waitlist.EndTimedOut && !(ok && timeout.Timeout()) {
+		return fmt.Errorf("%v is no timeout as package net has them", err)
+	}
+	if want.end == waitlist.EndUnreachable {
+		for _, s := range want.view.nacked {
+			if reason := strings.TrimPrefix(fmt.Sprint(s.value), "waitlist: "); !strings.Contains(err.Error(), reason) {
+				return fmt.Errorf("%v does not quote %v", err, reason)
+			}
+		}
+	}
+	return matchesOnly(err, want.match...)
+}
+
+// compareEnded checks the argument of OnEnd.
+func (want *expectedOutcome) compareEnded(x waitlist.Ended) error {
+	switch {
+	case x.End != want.end:
+		return fmt.Errorf("OnEnd was called with %v, want %v", x.End, want.end)
+	case x.Waited != want.waited:
+		return fmt.Errorf("OnEnd was called with %v after %v, want %v", x.End, x.Waited, want.waited)
+	}
+	if err := want.view.differs(x.Tally); err != nil {
+		return fmt.Errorf("OnEnd: %v: %w", x.End, err)
+	}
+	return nil
+}

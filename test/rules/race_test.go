@@ -1,0 +1,212 @@
+package rules
+
+import (
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+// These races have windows of a few nanoseconds, which random operations rarely meet: two calls at a time, again and
+// again.
+
+// closely makes two racers meet more closely than the barrier alone, each a little earlier or later every time.
+func closely(a, b func()) (func(), func()) {
+	var arrived, idle atomic.Int64
+	meet := func(racer func(), early int64) func() {
+		return func() {
+			n := arrived.Add(1)
+			for spins := 0; arrived.Load() < n+n%2 && spins < 10_000; spins++ {
+			}
+			for range max(0, early*(n/2%128-64)) {
+				idle.Load()
+			}
+			racer()
+		}
+	}
+	return meet(a, 1), meet(b, -1)
+}
+
+func TestLastPlaceIsTakenByOneOfTwo(t *testing.T) {
+	list := waitlist.New[int](waitlist.Options{ManualSweep: true, Capacity: 1})
+	var accepted atomic.Int32
+	add := func(key int) func() {
+		return func() {
+			if list.Add(key, OfThree, Ignore[int]) == nil {
+				accepted.Add(1)
+			}
+		}
+	}
+	first, second := closely(add(1), add(2))
+	Collide(Rounds(40_000), func() { accepted.Store(0) }, func() {
+		require.EqualValues(t, 1, accepted.Load(), "accepted, with one place free")
+		require.Equal(t, 1, list.FailAll(nil))
+	}, first, second)
+	Audit(t, list)
+}
+
+func TestRunCalledByTwoGoroutinesCallsOnce(t *testing.T) {
+	var run func()
+	list := waitlist.New[int](waitlist.Options{ManualSweep: true, Executor: func(r func()) { run = r }})
+	var calls atomic.Int32
+	first, second := closely(func() { run() }, func() { run() })
+	Collide(Rounds(100_000), func() {
+		calls.Store(0)
+		require.NoError(t, list.Add(1, OfThree, func(waitlist.Outcome[int]) { calls.Add(1) }))
+		require.True(t, list.Fail(1, nil))
+	}, func() {
+		require.EqualValues(t, 1, calls.Load())
+	}, first, second)
+	require.Zero(t, list.Stats().Running)
+}
+
+// A mover that finds the queue being drained leaves its completions there: nobody must have looked for the last time.
+func TestCompletionIsNotLeftInTheQueue(t *testing.T) {
+	list := waitlist.NewWatermarkList(0, waitlist.Options{ManualSweep: true})
+	index := 0
+	var calls atomic.Int32
+	first, second := closely(func() { list.Advance(index + 1) }, func() { list.Advance(index + 2) })
+	Collide(Rounds(40_000), func() {
+		calls.Store(0)
+		for i := range 2 {
+			require.NoError(t, list.Add(index+1+i, func(waitlist.Outcome[int]) { calls.Add(1) }))
+		}
+	}, func() {
+		require.EqualValues(t, 2, calls.Load())
+		index += 2
+	}, first, second)
+	require.Zero(t, list.Stats().Running)
+}
+
+// When an entry ends, another moves into its slot: an answer on its way to the first must not reach the second.
+func TestAnswerToAnEntryThatEndsReachesNobodyElse(t *testing.T) {
+	list := waitlist.New[int](waitlist.Options{ManualSweep: true, Shards: 1})
+	one := waitlist.AtLeast(1, 1, 2)
+	var acked waitlist.AckResult
+	var failed bool
+	first, second := closely(func() { acked = list.Ack(1, 1) }, func() { failed = list.Fail(1, nil) })
+	Collide(Rounds(40_000), func() {
+		require.NoError(t, list.Add(1, one, Ignore[int]))
+		require.NoError(t, list.Add(2, one, Ignore[int]))
+	}, func() {
+		require.True(t, failed && acked == waitlist.AckUnknown || !failed && acked == waitlist.AckDecided, "%v, %v", failed, acked)
+		require.Equal(t, 1, list.Len())
+		require.True(t, list.Fail(2, nil), "the other is still parked")
+	}, first, second)
+	Audit(t, list)
+}
+
+// An Add and the PeerDown that makes its rule unreachable: it is refused, or the pass sees it.
+func TestAddBesidePeerDownIsRefusedOrEnded(t *testing.T) {
+	list := waitlist.New[int](waitlist.Options{ManualSweep: true})
+	rule := waitlist.All(1, 2)
+	var err error
+	var ended int
+	key := 0
+	first, second := closely(func() { err = list.Add(key, rule, Ignore[int]) }, func() { ended = list.PeerDown(1, nil) })
+	Collide(Rounds(40_000), func() { key++ }, func() {
+		if err != nil {
+			require.ErrorIs(t, err, waitlist.ErrUnreachable)
+		}
+		require.Equal(t, err == nil, ended == 1, "%v, %d", err, ended)
+		require.Zero(t, list.Len())
+		list.PeerUp(1)
+	}, first, second)
+	Audit(t, list)
+}
+
+// After PeerUp has returned nothing ends in that peer's name any more, and what was not ended can still succeed.
+func TestNackBesidePeerUpEndsOnlyWhatWasUnreachable(t *testing.T) {
+	list := waitlist.New[int](waitlist.Options{ManualSweep: true})
+	var nacked waitlist.AckResult
+	first, second := closely(func() { nacked = list.Nack(1, 2, nil) }, func() { list.PeerUp(1) })
+	Collide(Rounds(20_000), func() {
+		require.NoError(t, list.Add(1, OfThree, Ignore[int]))
+		list.PeerDown(1, nil)
+	}, func() {
+		require.Equal(t, nacked == waitlist.AckCounted, list.Len() == 1)
+		if nacked == waitlist.AckCounted {
+			require.Equal(t, waitlist.AckCounted, list.Ack(1, 3))
+			require.Equal(t, waitlist.AckDecided, list.Ack(1, 1))
+		}
+	}, first, second)
+	Audit(t, list)
+}
+
+func TestTwoSessionsThatEndAtOnceEndTheirEntryOnce(t *testing.T) {
+	list := waitlist.New[int](waitlist.Options{ManualSweep: true})
+	var sessions [2]*waitlist.Session
+	var ended [2]int
+	first, second := closely(
+		func() { ended[0] = sessions[0].End(nil) }, func() { ended[1] = sessions[1].End(nil) })
+	Collide(Rounds(20_000), func() {
+		sessions = [2]*waitlist.Session{new(waitlist.Session), new(waitlist.Session)}
+		require.NoError(t, list.Add(1, OfThree, Ignore[int],
+			waitlist.InSession(sessions[0]), waitlist.InSession(sessions[1])))
+	}, func() {
+		require.Equal(t, 1, ended[0]+ended[1])
+		require.Zero(t, sessions[0].Len()+sessions[1].Len()+list.Len())
+	}, first, second)
+	Audit(t, list)
+}
+
+// An Add and the end of one of its sessions: it is refused and leaves nothing behind in the other, or it is ended.
+func TestAddBesideTheEndOfASessionIsRefusedOrEnded(t *testing.T) {
+	list := waitlist.New[int](waitlist.Options{ManualSweep: true, Capacity: 2})
+	marks := waitlist.NewWatermarkList(0, waitlist.Options{ManualSweep: true, Capacity: 1})
+	for name, add := range map[string]func(opts ...waitlist.AddOption) error{
+		"Add":  func(opts ...waitlist.AddOption) error { return list.Add(1, OfThree, Ignore[int], opts...) },
+		"Join": func(opts ...waitlist.AddOption) error { return list.Join(2, Ignore[int], opts...) },
+		"Mark": func(opts ...waitlist.AddOption) error { return marks.Add(1, Ignore[int], opts...) },
+	} {
+		require.NoError(t, list.Add(2, OfThree, Ignore[int]))
+		var stays, goes *waitlist.Session
+		var err error
+		var ended int
+		first, second := closely(
+			func() { err = add(waitlist.InSession(stays), waitlist.InSession(goes)) }, func() { ended = goes.End(nil) })
+		Collide(Rounds(20_000), func() { stays, goes = new(waitlist.Session), new(waitlist.Session) }, func() {
+			if err != nil {
+				require.ErrorIs(t, err, waitlist.ErrSessionEnded, name)
+			}
+			require.Equal(t, err == nil, ended == 1, "%s: %v, %d", name, err, ended)
+			require.Zero(t, stays.Len()+goes.Len()+marks.Len(), name)
+			require.Equal(t, 1, list.Len(), name)
+		}, first, second)
+		require.Equal(t, 1, list.FailAll(nil))
+		Audit(t, list)
+		Audit(t, marks)
+	}
+}
+
+// Once somebody has been refused because the list is closed, so is everybody, under any key.
+func TestCloseRefusesEverybodyAfterTheFirst(t *testing.T) {
+	var list *waitlist.WaitingList[int]
+	accepted := false
+	first, second := closely(func() { _ = list.Close() }, func() {
+		key := 0
+		for ; list.Add(key, OfThree, Ignore[int]) == nil; key++ {
+		}
+		for i := range 64 {
+			accepted = accepted || list.Add(key+i, OfThree, Ignore[int]) == nil
+		}
+	})
+	Collide(Rounds(5_000), func() { list = waitlist.New[int](waitlist.Options{ManualSweep: true, Shards: 16}) },
+		func() { require.False(t, accepted) }, first, second)
+}
+
+func TestTwoPeersThatGoDownAtOnceAreBothDown(t *testing.T) {
+	list, _ := manual(waitlist.Options{Shards: 1})
+	for peer := range waitlist.PeerID(500) { // the more are down, the longer it takes
+		list.PeerDown(1000+peer, ErrTest)
+	}
+	first, second := closely(func() { list.PeerDown(1, ErrTest) }, func() { list.PeerDown(2, ErrTest) })
+	Collide(Rounds(10_000), func() {}, func() {
+		require.ErrorIs(t, list.Add(1, OfThree, Ignore[int]), waitlist.ErrUnreachable)
+		list.PeerUp(1)
+		list.PeerUp(2)
+	}, first, second)
+	Audit(t, list)
+}

@@ -1,0 +1,230 @@
+package rules
+
+import (
+	"math"
+	"math/rand/v2"
+	"runtime"
+	"testing"
+	"time"
+	"weak"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+func TestClaim_NothingIsAllocatedOnAWatermarkListInUse(t *testing.T) {
+	if UnderRace() {
+		t.Skip("measured without the race detector")
+	}
+	for _, parked := range []int{0, 1, 1000, 100_000} {
+		w := waitlist.NewWatermarkList[uint64](0, waitlist.Options{Timeout: time.Hour, Capacity: 1_000_000})
+		SetRule(t, w, OfThree)
+		done := Ignore[uint64]
+		next, mark := uint64(1), uint64(0)
+		for range parked {
+			ParkAt(t, w, done, next)
+			next++
+		}
+		w.Appended(1 << 60)
+		add := func(opts ...waitlist.AddOption) {
+			if err := w.Add(next, done, opts...); err != nil {
+				t.Fatal(err)
+			}
+			next++
+			mark++
+		}
+		for name, f := range map[string]func(){
+			"Add, Advance":                func() { add(); w.Advance(mark) },
+			"Add with a timeout, Advance": func() { add(waitlist.Timeout(time.Minute), waitlist.InSession(nil)); w.Advance(mark) },
+			"Add, two acks and a third":   func() { add(); AckAt(w, mark, 1, 2, 3) },
+			"Add 12, Ack": func() {
+				for range 12 {
+					add()
+				}
+				AckAt(w, mark, 1, 3)
+			},
+			"Advance to what is reached": func() { w.Advance(mark); w.Advance(0) },
+			"Ack that changes nothing":   func() { w.Ack(mark, 1); w.Ack(mark, 9); w.Ack(1<<61, 1) },
+			"reads": func() {
+				w.Watermark()
+				w.Match(1)
+				w.Len()
+				w.Stats()
+				w.Sweep()
+				w.Appended(1 << 60)
+			},
+			"Add of what is reached": func() {
+				if err := w.Add(mark, done); err != nil {
+					t.Fatal(err)
+				}
+			},
+			"Add out of order, Advance": func() {
+				next += 2
+				for _, index := range []uint64{next - 1, next - 2} {
+					if err := w.Add(index, done); err != nil {
+						t.Fatal(err)
+					}
+				}
+				mark += 2
+				w.Advance(mark)
+			},
+			"refused Add": func() {
+				if w.Add(next, nil) == nil || w.Add(next, done, waitlist.Timeout(-1)) == nil {
+					t.Fatal("not refused")
+				}
+			},
+		} {
+			for range 100 { // until its memory is there
+				f()
+			}
+			assert.Zero(t, testing.AllocsPerRun(1000, f), "%s with %d parked", name, parked)
+			require.Equal(t, parked, w.Len(), name)
+		}
+		_ = w.Close()
+	}
+}
+
+func TestClaim_HeapOfAnEmptyWatermarkList(t *testing.T) {
+	if UnderRace() {
+		t.Skip("measured without the race detector")
+	}
+	const lists, limit = 10_000, 1024
+	least := int64(math.MaxInt64) // of three: the rest of the process may allocate too
+	for range 3 {
+		kept := make([]*waitlist.WatermarkList[int64], lists)
+		before := HeapInUse()
+		for i := range kept {
+			kept[i] = waitlist.NewWatermarkList[int64](0, waitlist.Options{})
+		}
+		least = min(least, (HeapInUse()-before)/lists)
+		runtime.KeepAlive(kept)
+	}
+	t.Log("bytes per empty list:", least)
+	assert.LessOrEqual(t, least, int64(limit))
+}
+
+// orders are the orders in which n entries are parked, all above the mark.
+func orders(n int) map[string]func(i int) uint64 {
+	perm := rand.New(rand.NewPCG(1, 1)).Perm(n)
+	return map[string]func(i int) uint64{
+		"in order":    func(i int) uint64 { return uint64(i + 1) },
+		"one index":   func(int) uint64 { return 1 },
+		"backwards":   func(i int) uint64 { return uint64(n - i) },
+		"shuffled":    func(i int) uint64 { return uint64(perm[i] + 1) },
+		"interleaved": func(i int) uint64 { return uint64(i/2 + 1 + i%2*n/2) },
+	}
+}
+
+func TestGrowth_OfAWatermarkListFollowsWhatIsParked(t *testing.T) {
+	if UnderRace() {
+		t.Skip("measured without the race detector")
+	}
+	const n = 50_000
+	type list = *waitlist.WatermarkList[uint64]
+	ends := map[string]func(w list, clock *waitlist.FakeClock){
+		"Advance": func(w list, _ *waitlist.FakeClock) { w.Advance(n) },
+		"Advance by one": func(w list, _ *waitlist.FakeClock) {
+			for i := range uint64(n) {
+				w.Advance(i + 1)
+			}
+		},
+		"FailAll":  func(w list, _ *waitlist.FakeClock) { w.FailAll(nil) },
+		"deadline": func(_ list, clock *waitlist.FakeClock) { clock.Advance(time.Hour) },
+		"Truncate": func(w list, _ *waitlist.FakeClock) { _, _ = w.Truncate(1, nil) },
+	}
+	for name, index := range orders(n) {
+		for leave, end := range ends {
+			if leave != "Advance by one" && name != "shuffled" {
+				continue // the same numbers
+			}
+			t.Run(name+"/"+leave, func(t *testing.T) {
+				clock := waitlist.NewFakeClock(time.Unix(0, 0))
+				w := waitlist.NewWatermarkList[uint64](0, waitlist.Options{Clock: clock, Timeout: time.Hour})
+				before := HeapInUse()
+				for i := range n {
+					ParkAt(t, w, Ignore, index(i))
+				}
+				limit := map[string]int64{"in order": 112, "one index": 112}[name]
+				if limit == 0 {
+					limit = 120
+				}
+				assert.LessOrEqual(t, (HeapInUse()-before)/n, limit, "bytes per entry")
+				end(w, clock)
+				AwaitCalls(w)
+				require.Zero(t, w.Len())
+				assert.Less(t, HeapInUse()-before, int64(32<<10), "left over")
+				runtime.KeepAlive(w)
+				runtime.KeepAlive(index)
+			})
+		}
+	}
+}
+
+func TestGrowth_EntriesThatLeaveFromTheMiddleGiveTheirMemoryBack(t *testing.T) {
+	if UnderRace() {
+		t.Skip("measured without the race detector")
+	}
+	const n, stay = 50_000, 100
+	for _, name := range []string{"in order", "shuffled"} {
+		for _, leave := range []string{"deadline", "session"} {
+			t.Run(name+"/"+leave, func(t *testing.T) {
+				index := orders(n)[name]
+				clock, session := waitlist.NewFakeClock(time.Unix(0, 0)), new(waitlist.Session)
+				w := waitlist.NewWatermarkList[uint64](0, waitlist.Options{Clock: clock, Timeout: time.Hour})
+				before := HeapInUse()
+				var outs []uint64
+				done := func(out waitlist.Outcome[uint64]) { outs = append(outs, out.Key) }
+				leaving := map[string]waitlist.AddOption{"deadline": waitlist.Timeout(time.Second), "session": waitlist.InSession(session)}[leave]
+				for i := range n {
+					if at := index(i); at%(n/stay) == 0 {
+						ParkAt(t, w, done, at)
+					} else {
+						require.NoError(t, w.Add(at, Ignore, leaving))
+					}
+				}
+				clock.Advance(time.Second)
+				session.End(nil)
+				require.Equal(t, stay, w.Len())
+				assert.Less(t, HeapInUse()-before, int64(64<<10), "with %d of %d left", stay, n)
+				require.Equal(t, stay, w.Advance(n))
+				for i, key := range outs {
+					require.EqualValues(t, (i+1)*n/stay, key)
+				}
+				runtime.KeepAlive(session)
+				runtime.KeepAlive(index)
+			})
+		}
+	}
+}
+
+func TestGrowth_OneOfThreePeersIsDead(t *testing.T) {
+	w := waitlist.NewWatermarkList[uint64](0, waitlist.Options{Timeout: time.Hour})
+	SetRule(t, w, OfThree)
+	ParkAt(t, w, Ignore, 1<<60)
+	before := HeapInUse()
+	for i := range uint64(Rounds(500_000)) {
+		if w.Add(i+1, Ignore) != nil || w.Ack(i+1, 1) != waitlist.AckCounted || w.Ack(i+1, 2) != waitlist.AckDecided {
+			t.Fatal(i)
+		}
+	}
+	assert.Less(t, HeapInUse()-before, int64(16<<10))
+	assert.Equal(t, 1, w.Len())
+	require.NoError(t, w.Close())
+}
+
+// What a callback has captured is free while those after it run, which may block.
+func TestMove_KeepsNoCallbackThatIsOver(t *testing.T) {
+	w := waitlist.NewWatermarkList[uint64](0, waitlist.Options{})
+	park := func(index uint64) weak.Pointer[[1 << 16]byte] {
+		captured := new([1 << 16]byte)
+		ParkAt(t, w, func(waitlist.Outcome[uint64]) { captured[0]++ }, index)
+		return weak.Make(captured)
+	}
+	first, second := park(1), park(2)
+	ParkAt(t, w, func(waitlist.Outcome[uint64]) {
+		assert.True(t, collected(func() bool { return first.Value() == nil && second.Value() == nil }))
+	}, 3)
+	require.Equal(t, 3, w.Advance(3))
+}
