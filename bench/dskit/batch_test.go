@@ -4,9 +4,12 @@ package dskit
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"math/rand/v2"
 	"testing"
 
+	"github.com/grafana/dskit/concurrency"
 	"github.com/grafana/dskit/ring"
 
 	"github.com/waitlist-go/waitlist/fanout"
@@ -36,24 +39,79 @@ func (t *table) Get(key uint32, _ ring.Operation, _ []ring.InstanceDesc, _, _ []
 	return ring.ReplicationSet{Instances: t.instances[key:][:3], MaxErrors: 1}, nil
 }
 
-func batch(ctx context.Context, name string, t *table) contender {
-	g := fanout.New[string](fanout.Config{})
-	replicas := func(item int) ([]string, int, error) { return t.addrs[t.keys[item]:][:3], 0, nil }
-	push := func(context.Context, string, []int) error { return nil }
+func (t *table) replicas(item int) ([]string, int, error) { return t.addrs[t.keys[item]:][:3], 0, nil }
+
+func nothing() {}
+
+func batch(ctx context.Context, name string, t *table, pool func(func()), work func()) contender {
+	g := fanout.New[string](fanout.Config{Go: pool})
+	push := func(context.Context, string, []int) error { work(); return nil }
 	return contender{name, func() error {
-		return fanout.Batch(ctx, g, len(t.keys), replicas, push, fanout.BatchOptions[string]{})
+		return fanout.Batch(ctx, g, len(t.keys), t.replicas, push, fanout.BatchOptions[string]{})
+	}}
+}
+
+func doBatch(ctx context.Context, t *table, pool func(func()), work func()) contender {
+	push := func(ring.InstanceDesc, []int) error { work(); return nil }
+	return contender{"dskit", func() error {
+		return ring.DoBatchWithOptions(ctx, ring.Write, t, t.keys, push, ring.DoBatchOptions{Go: pool})
+	}}
+}
+
+// gather's RPCs allocate their results, and fail each item with failure.
+func gather(ctx context.Context, name string, t *table, failure error) contender {
+	g := fanout.New[string](fanout.Config{})
+	get := func(_ context.Context, _ string, items []int) ([]fanout.Result[int], error) {
+		results := make([]fanout.Result[int], len(items))
+		for i, item := range items {
+			results[i] = fanout.Result[int]{Value: item, Err: failure}
+		}
+		return results, nil
+	}
+	return contender{name, func() error {
+		if _, err := fanout.Gather(ctx, g, len(t.keys), t.replicas, get, fanout.GatherOptions[string, int]{}); !errors.Is(err, failure) {
+			return fmt.Errorf("got %v, want %v", err, failure)
+		}
+		return nil
 	}}
 }
 
 func BenchmarkBatch(b *testing.B) {
 	t := newTable(1_000)
-	push := func(ring.InstanceDesc, []int) error { return nil }
-	compare(b, batch(b.Context(), "fanout", t), contender{"dskit", func() error {
-		return ring.DoBatchWithOptions(b.Context(), ring.Write, t, t.keys, push, ring.DoBatchOptions{})
-	}})
+	compare(b, batch(b.Context(), "fanout", t, nil, nothing), doBatch(b.Context(), t, nil, nothing))
 }
 
-// BenchmarkBatchGrowth has ratios of 10 if the cost of a batch is linear in its items.
+// useStack needs about kb kilobytes of stack, as encoding and sending a request does.
+//
+//go:noinline
+func useStack(kb int) byte {
+	var frame [1000]byte
+	if kb > 1 {
+		frame[kb] = useStack(kb - 1)
+	}
+	return frame[kb/2]
+}
+
+func BenchmarkBatchOnPool(b *testing.B) {
+	t, pool, work := newTable(1_000), concurrency.NewReusableGoroutinesPool(500), func() { useStack(10) }
+	defer pool.Close()
+	compare(b, batch(b.Context(), "fanout", t, pool.Go, work), doBatch(b.Context(), t, pool.Go, work))
+}
+
+func BenchmarkGather(b *testing.B) {
+	t := newTable(1_000)
+	compare(b, gather(b.Context(), "fanout", t, nil), doBatch(b.Context(), t, nil, nothing))
+}
+
+// BenchmarkBatchGrowth and BenchmarkGatherGrowth have ratios of 10 if the cost is linear in the items.
 func BenchmarkBatchGrowth(b *testing.B) {
-	compare(b, batch(b.Context(), "100k", newTable(100_000)), batch(b.Context(), "10k", newTable(10_000)))
+	compare(b, batch(b.Context(), "100k", newTable(100_000), nil, nothing), batch(b.Context(), "10k", newTable(10_000), nil, nothing))
+}
+
+func BenchmarkGatherGrowth(b *testing.B) {
+	for _, failure := range []error{nil, errors.New("conflict")} {
+		b.Run(fmt.Sprint("failing=", failure != nil), func(b *testing.B) {
+			compare(b, gather(b.Context(), "100k", newTable(100_000), failure), gather(b.Context(), "10k", newTable(10_000), failure))
+		})
+	}
 }

@@ -4,14 +4,15 @@ package dskit
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"slices"
+	"runtime"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/grafana/dskit/ring"
 
-	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
 )
 
@@ -69,16 +70,19 @@ func BenchmarkCall3(b *testing.B) {
 	})
 }
 
-func BenchmarkCall30InZones(b *testing.B) {
+func BenchmarkCall3InZones(b *testing.B)  { benchmarkZones(b, 3) }
+func BenchmarkCall30InZones(b *testing.B) { benchmarkZones(b, 30) }
+
+func benchmarkZones(b *testing.B, n int) {
 	eachRPC(b, func(b *testing.B, get rpc) {
-		peers, instances := cluster(30)
-		g := fanout.New[string](fanout.Config{})
-		var zones []waitlist.Quorum
-		for zone := range slices.Chunk(g.Roster().IDs(peers...), 10) {
-			zones = append(zones, waitlist.All(zone...))
+		peers, instances := cluster(n)
+		zones := map[string]string{}
+		for _, instance := range instances {
+			zones[instance.Addr] = instance.Zone
 		}
+		opts := fanout.Options[string, int]{Zone: func(addr string) string { return zones[addr] }, CancelUnused: true}
 		compare(b,
-			call(b.Context(), g, peers, get, fanout.Options[string, int]{Quorum: waitlist.AtLeastOf(2, zones...), CancelUnused: true}),
+			call(b.Context(), fanout.New[string](fanout.Config{}), peers, get, opts),
 			doUntilQuorum(b.Context(), ring.ReplicationSet{Instances: instances, MaxUnavailableZones: 1, ZoneAwarenessEnabled: true}, get))
 	})
 }
@@ -126,4 +130,33 @@ func plainMajority(ctx context.Context, peers []string, get rpc) ([]int, error) 
 		}
 	}
 	return values, nil
+}
+
+// BenchmarkAdaptive compares an adaptive call with a hedged one. In the parallel case, an operation is 64 calls on each
+// core, all on one group.
+func BenchmarkAdaptive(b *testing.B) {
+	eachRPC(b, func(b *testing.B, get rpc) {
+		peers, _ := cluster(3)
+		adaptive := call(b.Context(), fanout.New[string](fanout.Config{}), peers, get, fanout.Options[string, int]{Adaptive: true, CancelUnused: true})
+		hedged := call(b.Context(), fanout.New[string](fanout.Config{}), peers, get, fanout.Options[string, int]{Hedge: 10 * time.Millisecond, CancelUnused: true})
+		adaptive.name, hedged.name = "adaptive", "hedged"
+		b.Run("serial", func(b *testing.B) { compare(b, adaptive, hedged) })
+		b.Run("parallel", func(b *testing.B) { compare(b, onEachCore(adaptive), onEachCore(hedged)) })
+	})
+}
+
+func onEachCore(c contender) contender {
+	return contender{c.name, func() error {
+		var wg sync.WaitGroup
+		errs := make([]error, runtime.GOMAXPROCS(0))
+		for core := range errs {
+			wg.Go(func() {
+				for i := 0; i < 64 && errs[core] == nil; i++ {
+					errs[core] = c.op()
+				}
+			})
+		}
+		wg.Wait()
+		return errors.Join(errs...)
+	}}
 }

@@ -6,6 +6,8 @@ replace github.com/waitlist-go/waitlist => ../../
 
 require github.com/waitlist-go/waitlist v0.0.0-20261225041154-1a18afbb6443
 
+require golang.org/x/sync v0.22.0 // indirect
+
 require (
 	github.com/alecthomas/units v0.0.0-20240927000941-0f3dac36c52b // indirect
 	github.com/armon/go-metrics v0.4.1 // indirect
