@@ -32,7 +32,7 @@ func Example_fanout() {
 	reads := fanout.New[string](fanout.Config{})
 	get := func(ctx context.Context, peer string) (int, error) { return 7, nil } // your RPC
 	replies, err := fanout.Call(context.Background(), reads, []string{"a", "b", "c"}, get,
-		fanout.Options[string, int]{Hedge: 10 * time.Millisecond, CancelUnused: true})
+		fanout.Options[string, int]{Adaptive: true, CancelUnused: true})
 	fmt.Println(len(replies), err)
 	// Output: 2 <nil>
 }

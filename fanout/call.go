@@ -69,11 +69,14 @@ type Options[P comparable, T any] struct {
 	Classify func(error) waitlist.Class
 
 	// Settled is called exactly once, with the call's error, after the last RPC has returned. It is the place to write
-	// hints, repair replicas, close unused values and recycle the request's buffers. all has what each rpc returned, and
-	// a reply for each peer that was down or busy and so not called, in the order of the peers.
+	// hints and repair replicas. all has what each rpc returned, and a reply for each peer that was down or busy and so
+	// not called, in the order of the peers.
 	//
-	// Settled may block without delaying any call. It may run concurrently with the caller, and shares the values with
-	// it. If nothing was sent, it gets no replies and runs on the caller's goroutine before the call returns.
+	// Settled may block without delaying any call, but neither Capacity nor MaxStragglers bounds how many do. It may recycle
+	// the request's buffers once the transport is done with them too: net/http may read a request body until it closes it.
+	//
+	// Settled may run concurrently with the caller, and shares the values with it. If nothing was sent, it gets no replies
+	// and runs on the caller's goroutine before the call returns.
 	Settled func(all []Reply[P, T], err error)
 }
 

@@ -155,3 +155,19 @@ func TestCancelUnused(t *testing.T) {
 		assert.Equal(t, "ac", peersOf(p.replies))
 	})
 }
+
+func TestStreamExample_UnusedStreamsDoNotWaitForTheSlowestRPC(t *testing.T) {
+	start := func(c *cluster, need int) *probe[int] {
+		p := newProbe[int](c.t)
+		go openStreams(c.t.Context(), c.Group, split("abc"), need, func(ctx context.Context, peer string) error {
+			_, err := p.rpc(ctx, peer)
+			return err
+		})
+		synctest.Wait()
+		return p
+	}
+	scenario(t, "after a success and after a failure", func(t *testing.T, c *cluster) {
+		assert.Equal(t, "a", start(c, 1).ok("ab").live())
+		assert.Empty(t, start(c, 3).ok("a").fail("b", errOutage).live())
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
@@ -25,16 +26,17 @@ func ExampleCall() {
 		return "row", nil // your gRPC or HTTP call to addr
 	}
 	replies, err := fanout.Call(ctx, reads, []string{"a:9095", "b:9095", "c:9095"}, get,
-		fanout.Options[string, string]{Hedge: 10 * time.Millisecond, CancelUnused: true})
+		fanout.Options[string, string]{Adaptive: true, CancelUnused: true})
 
 	fmt.Println(len(replies), "replies, error:", err)
 	// Output: 2 replies, error: <nil>
 }
 
-// A write returns at a majority. Settled stores a hint for each replica that missed it.
+// A write returns at a majority. Settled stores a hint for each replica that missed it. No limit of the group applies to
+// Settled, so it should put the hint in a bounded queue, and never block.
 func ExampleCall_writeWithHints() {
 	writes := fanout.New[string](fanout.Config{})
-	writes.List().PeerDown(writes.Roster().ID("c"), errors.New("connection refused"))
+	writes.PeerDown("c", errors.New("connection refused"))
 
 	put := func(ctx context.Context, peer string) (struct{}, error) { return struct{}{}, nil }
 	hint := func(all []fanout.Reply[string, struct{}], err error) {
@@ -81,7 +83,7 @@ func ExampleCall_hedgedReadWithRepair() {
 		}
 	}
 	replies, err := fanout.Call(context.Background(), reads, []string{"a", "b", "c"}, get,
-		fanout.Options[string, int]{Hedge: time.Millisecond, CancelUnused: true, Settled: repair})
+		fanout.Options[string, int]{Adaptive: true, CancelUnused: true, Settled: repair})
 
 	drain(reads)
 	fmt.Println("version", newest(replies), "error:", err)
@@ -90,11 +92,10 @@ func ExampleCall_hedgedReadWithRepair() {
 	// version 7 error: <nil>
 }
 
-// A query needs every peer of any two zones. The third zone is called only after a failure.
+// A query needs every peer of any two zones. The third zone is called only if one of them fails or is slow.
 func ExampleCall_zones() {
 	queries := fanout.New[string](fanout.Config{})
-	zone := func(peers ...string) waitlist.Quorum { return waitlist.All(queries.Roster().IDs(peers...)...) }
-	twoZones := waitlist.AtLeastOf(2, zone("a1", "a2"), zone("b1", "b2"), zone("c1", "c2"))
+	zone := func(peer string) string { return peer[:1] }
 
 	query := func(ctx context.Context, peer string) (string, error) {
 		if peer == "b2" {
@@ -103,7 +104,7 @@ func ExampleCall_zones() {
 		return "rows of " + peer, nil
 	}
 	replies, err := fanout.Call(context.Background(), queries, []string{"a1", "a2", "b1", "b2", "c1", "c2"}, query,
-		fanout.Options[string, string]{Quorum: twoZones, Hedge: waitlist.Forever, CancelUnused: true})
+		fanout.Options[string, string]{Zone: zone, Need: 2, Adaptive: true, CancelUnused: true})
 	if err != nil {
 		fmt.Println(err)
 		return
@@ -116,6 +117,51 @@ func ExampleCall_zones() {
 	// rows of a2
 	// rows of c1
 	// rows of c2
+}
+
+// A write needs a majority in each of two data centers, like Cassandra's EACH_QUORUM.
+func ExampleCall_majorityInEachDataCenter() {
+	writes := fanout.New[string](fanout.Config{})
+	peers := []string{"eu1", "eu2", "eu3", "us1", "us2", "us3"}
+	put := func(ctx context.Context, peer string) (struct{}, error) { return struct{}{}, nil }
+	eachQuorum := fanout.Options[string, struct{}]{
+		Zone:    func(peer string) string { return peer[:2] },
+		PerZone: func(peers int) int { return peers/2 + 1 },
+		Need:    2,
+	}
+	for _, peer := range []string{"us1", "us2"} {
+		writes.PeerDown(peer, errors.New("connection refused"))
+		_, err := fanout.Call(context.Background(), writes, peers, put, eachQuorum)
+		fmt.Println(peer, "is down, stored:", err == nil)
+	}
+	// Output:
+	// us1 is down, stored: true
+	// us2 is down, stored: false
+}
+
+// Node d replaces c. Publish the new topology, and then prune each group.
+func ExampleGroup_Prune() {
+	writes := fanout.New[string](fanout.Config{})
+	write := func(peers []string) {
+		put := func(ctx context.Context, peer string) (struct{}, error) { return struct{}{}, nil }
+		_, err := fanout.Call(context.Background(), writes, peers, put, fanout.Options[string, struct{}]{})
+		fmt.Println(peers, err)
+	}
+	write([]string{"a", "b", "c"})
+
+	members := []string{"a", "b", "d"}
+	writes.Prune(func(peer string) bool { return slices.Contains(members, peer) })
+	write(members)
+
+	for _, p := range writes.Stats().Peers {
+		fmt.Println("knows", p.Peer)
+	}
+	// Output:
+	// [a b c] <nil>
+	// [a b d] <nil>
+	// knows a
+	// knows b
+	// knows d
 }
 
 // Two replicas have to report the same checksum.
@@ -167,6 +213,85 @@ func ExampleBatch() {
 	// d stores [17 22]
 }
 
+// A multi-get reads each key from a majority of its replicas, with one RPC per node. Settled repairs the stale ones.
+func ExampleGather_multiGetWithRepair() {
+	reads := fanout.New[string](fanout.Config{})
+	keys := []string{"x", "y"}
+	owners := map[string][]string{"x": {"a", "b", "c"}, "y": {"b", "c", "d"}}
+	versions := map[string]int{"a/x": 7, "b/x": 7, "c/x": 6, "b/y": 2, "c/y": 2}
+
+	replicas := func(item int) ([]string, int, error) { return owners[keys[item]], 0, nil }
+	get := func(ctx context.Context, peer string, items []int) ([]fanout.Result[int], error) {
+		results := make([]fanout.Result[int], len(items))
+		for i, item := range items {
+			results[i].Value = versions[peer+"/"+keys[item]] // a missing key is version 0, not an error
+		}
+		return results, nil
+	}
+	newest := func(item fanout.Item[string, int]) (version int) {
+		for _, r := range item.Replies {
+			version = max(version, r.Value)
+		}
+		return version
+	}
+	repair := func(all []fanout.Item[string, int], _ error) {
+		for i, item := range all {
+			for _, r := range item.Replies {
+				if r.Err == nil && r.Value < newest(item) {
+					fmt.Println("repair", keys[i], "on", r.Peer)
+				}
+			}
+		}
+	}
+	items, err := fanout.Gather(context.Background(), reads, len(keys), replicas, get, fanout.GatherOptions[string, int]{Settled: repair})
+
+	drain(reads)
+	fmt.Println(newest(items[0]), newest(items[1]), err)
+	// Output:
+	// repair x on c
+	// repair y on d
+	// 7 2 <nil>
+}
+
+// A batch write stores what it can and reports each key. Its error is the outage, so the sender retries.
+func ExampleGather_partialWrite() {
+	writes := fanout.New[string](fanout.Config{PreferOutage: true})
+	errConflict := errors.New("conflict")
+	keys := []string{"taken", "new", "stranded"}
+	owners := [][]string{{"a", "b", "c"}, {"b", "c", "d"}, {"c", "d", "e"}}
+
+	replicas := func(item int) ([]string, int, error) { return owners[item], 0, nil }
+	put := func(ctx context.Context, peer string, items []int) ([]fanout.Result[struct{}], error) {
+		if peer == "d" || peer == "e" {
+			return nil, errors.New("unavailable")
+		}
+		results := make([]fanout.Result[struct{}], len(items))
+		for i, item := range items {
+			if keys[item] == "taken" {
+				results[i].Err = errConflict
+			}
+		}
+		return results, nil
+	}
+	classify := func(err error) waitlist.Class {
+		if errors.Is(err, errConflict) {
+			return 1
+		}
+		return 0
+	}
+	items, err := fanout.Gather(context.Background(), writes, len(keys), replicas, put, fanout.GatherOptions[string, struct{}]{Classify: classify})
+
+	for i, item := range items {
+		fmt.Println(keys[i]+":", errors.Unwrap(item.Err))
+	}
+	fmt.Println("batch:", errors.Unwrap(err))
+	// Output:
+	// taken: conflict
+	// new: <nil>
+	// stranded: unavailable
+	// batch: unavailable
+}
+
 type httpError int
 
 func (e httpError) Error() string { return fmt.Sprint("HTTP ", int(e)) }
@@ -174,7 +299,7 @@ func (e httpError) Error() string { return fmt.Sprint("HTTP ", int(e)) }
 // Two replicas reject a write and one is unavailable. In whatever order they respond, the client gets the 4xx, and so
 // does not retry.
 func ExampleCall_errorClasses() {
-	writes := fanout.New[string](fanout.Config{})
+	writes := fanout.New[string](fanout.Config{PreferOutage: true})
 	statuses := map[string]httpError{"a": 409, "b": 503, "c": 409}
 	put := func(ctx context.Context, peer string) (struct{}, error) { return struct{}{}, statuses[peer] }
 
@@ -190,46 +315,6 @@ func ExampleCall_errorClasses() {
 
 	fmt.Println(errors.Unwrap(err))
 	// Output: HTTP 409
-}
-
-// A stream outlives the RPC that opens it, so it needs its own context. The caller closes the streams that it got, and
-// Settled closes the rest.
-func ExampleCall_stream() {
-	type stream struct {
-		ctx   context.Context // stands in for a gRPC client stream
-		close context.CancelFunc
-	}
-	ctx, queries := context.Background(), fanout.New[string](fanout.Config{})
-
-	open := func(rpcCtx context.Context, peer string) (stream, error) {
-		streamCtx, cancel := context.WithCancel(ctx)
-		untie := context.AfterFunc(rpcCtx, cancel)
-		s := stream{streamCtx, cancel} // client.Query(streamCtx, request); call cancel if that fails
-		if !untie() {
-			return stream{}, rpcCtx.Err()
-		}
-		return s, nil
-	}
-	closeUnused := func(all []fanout.Reply[string, stream], _ error) {
-		for _, r := range all {
-			if r.Err == nil && !r.Used {
-				r.Value.close()
-			}
-		}
-	}
-	replies, err := fanout.Call(ctx, queries, []string{"a", "b", "c"}, open,
-		fanout.Options[string, stream]{CancelUnused: true, Settled: closeUnused})
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	for _, r := range replies {
-		fmt.Println("still open:", r.Value.ctx.Err() == nil)
-		r.Value.close()
-	}
-	// Output:
-	// still open: true
-	// still open: true
 }
 
 // A test drives hedging and the timeout with a fake clock. Inside a synctest bubble, synctest.Wait replaces the channel.
