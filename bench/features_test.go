@@ -18,7 +18,7 @@ type features struct {
 }
 
 var featureSets = []features{
-	{name: "bare"},
+	{name: "none"},
 	{name: "OnEnd", onEnd: true},
 	{name: "session", session: true},
 	{name: "Note", note: true},
@@ -35,7 +35,7 @@ var payload, errNack = new(int), errors.New("disk full")
 // peer returns member i of key's quorum: with ownQuorum one of 100, as on a hash ring.
 func (f *features) peer(key, i uint64) uint64 {
 	if f.ownQuorum {
-		return (key*7+i*13)%100 + 1
+		return ringPeer(key, i)
 	}
 	return i + 1
 }
@@ -149,7 +149,7 @@ func BenchmarkFeatures(b *testing.B) {
 		for _, impl := range []struct {
 			name string
 			open func(*features, *calls) node
-		}{{"waitlist", waitlistNode}, {"hand", handNode}} {
+		}{{"waitlist", waitlistNode}, {"Full", handNode}} {
 			b.Run(fmt.Sprintf("request=%s/impl=%s", f.name, impl.name), func(b *testing.B) {
 				var got, want calls
 				n := impl.open(&f, &got)

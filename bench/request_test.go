@@ -108,3 +108,23 @@ func BenchmarkOldestFirst(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkBurst adds 5,000 bare requests to an empty table, and then acks them all.
+func BenchmarkBurst(b *testing.B) {
+	const burst = 5000
+	for _, impl := range expiringTables {
+		b.Run(fmt.Sprintf("size=%d/impl=%s", burst, impl.name), func(b *testing.B) {
+			var ended uint64
+			tab := impl.open(nil, func(uint64, bool) { ended++ })
+			defer tab.close()
+			steps := measure(b, warmUp, func(key uint64) {
+				if tab.add(key); (key+1)%burst == 0 {
+					for oldest := key + 1 - burst; oldest <= key; oldest++ {
+						ackAll(tab.ack, oldest)
+					}
+				}
+			})
+			require.Equal(b, steps-steps%burst, ended)
+		})
+	}
+}

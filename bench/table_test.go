@@ -39,7 +39,7 @@ type tableImpl struct {
 }
 
 var (
-	expiringTables = []tableImpl{{"waitlist", openWaitlist}, {"hand", openMinimal}, {"xsync", openXsync}}
+	expiringTables = []tableImpl{{"waitlist", openWaitlist}, {"Minimal", openMinimal}, {"xsync", openXsync}}
 	tables         = append(expiringTables, tableImpl{"etcd", openEtcd})
 )
 
@@ -59,11 +59,18 @@ func (c *manualClock) forBaseline() baselines.Clock {
 	return func() time.Duration { return c.elapsed }
 }
 
-func openWaitlist(clock *manualClock, done baselines.Done) table {
-	opts := waitlist.Options{Timeout: timeout}
-	if clock != nil {
-		opts.Clock, opts.ManualSweep = clock, true
+func (c *manualClock) options() waitlist.Options {
+	if c == nil {
+		return waitlist.Options{Timeout: timeout}
 	}
+	return waitlist.Options{Timeout: timeout, Clock: c, ManualSweep: true}
+}
+
+func openWaitlist(clock *manualClock, done baselines.Done) table {
+	return waitlistTable(clock.options(), done)
+}
+
+func waitlistTable(opts waitlist.Options, done baselines.Done) table {
 	l := waitlist.New[uint64](opts)
 	callback := func(out waitlist.Outcome[uint64]) { done(out.Key, out.Err == nil) }
 	return table{

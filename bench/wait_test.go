@@ -29,7 +29,7 @@ var blockers = []struct {
 		l := waitlist.New[uint64](waitlist.Options{Timeout: timeout})
 		return waitlistBlocker(l, func(key, peer uint64) { l.Ack(key, waitlist.PeerID(peer)) })
 	}},
-	{"request=bare/impl=hand", func() blocker {
+	{"request=bare/impl=Blocking", func() blocker {
 		h := baselines.NewBlocking()
 		return blocker{h.Wait, h.Ack, func() {}}
 	}},
@@ -42,7 +42,7 @@ var blockers = []struct {
 		ack := func(key, peer uint64) { l.AckWith(key, waitlist.PeerID(peer), payload) }
 		return waitlistBlocker(l, ack, waitlist.InSession(new(waitlist.Session)))
 	}},
-	{"request=full/impl=hand", func() blocker {
+	{"request=full/impl=Full", func() blocker {
 		f := baselines.NewFull(baselines.FullConfig{
 			Now: baselines.SystemClock, Timeout: timeout, OnEnd: func(baselines.Outcome, time.Duration) {},
 		})

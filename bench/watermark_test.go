@@ -15,28 +15,40 @@ import (
 
 type watermark struct {
 	add, advance func(index uint64)
-	close        func()
+	oldest       func(n int) (indexes []uint64)
+	sweep, close func()
 }
 
 var watermarks = []struct {
 	name string
-	open func(baselines.Done) watermark
+	open func(*manualClock, baselines.Done) watermark
 }{
-	{"waitlist", func(done baselines.Done) watermark {
-		w := waitlist.NewWatermarkList[uint64](0, waitlist.Options{Timeout: timeout})
+	{"waitlist", func(clock *manualClock, done baselines.Done) watermark {
+		w := waitlist.NewWatermarkList[uint64](0, clock.options())
 		callback := func(out waitlist.Outcome[uint64]) { done(out.Key, out.Err == nil) }
 		return watermark{
 			add:     func(index uint64) { must(w.Add(index, callback)) },
 			advance: func(index uint64) { w.Advance(index) },
-			close:   func() { must(w.Close()) },
+			oldest: func(n int) (indexes []uint64) {
+				for _, p := range w.Oldest(n) {
+					indexes = append(indexes, p.Key)
+				}
+				return indexes
+			},
+			sweep: func() { w.Sweep() },
+			close: func() { must(w.Close()) },
 		}
 	}},
-	{"hand", func(done baselines.Done) watermark { return baselineWatermark(baselines.NewHeapWatermark(), done) }},
-	{"btree", func(done baselines.Done) watermark { return baselineWatermark(baselines.NewBTreeWatermark(), done) }},
+	{"heap", func(clock *manualClock, done baselines.Done) watermark {
+		return baselineWatermark(baselines.NewHeapWatermark(clock.forBaseline(), timeout), done)
+	}},
+	{"btree", func(clock *manualClock, done baselines.Done) watermark {
+		return baselineWatermark(baselines.NewBTreeWatermark(clock.forBaseline(), timeout), done)
+	}},
 }
 
 func baselineWatermark(w *baselines.Watermark, done baselines.Done) watermark {
-	return watermark{func(index uint64) { w.Add(index, done) }, w.Advance, func() {}}
+	return watermark{func(index uint64) { w.Add(index, done) }, w.Advance, w.Oldest, w.Sweep, func() {}}
 }
 
 func TestWatermarksCompleteInOrder(t *testing.T) {
@@ -44,7 +56,7 @@ func TestWatermarksCompleteInOrder(t *testing.T) {
 	for _, impl := range watermarks {
 		t.Run(impl.name, func(t *testing.T) {
 			var last uint64
-			w := impl.open(func(index uint64, ok bool) {
+			w := impl.open(nil, func(index uint64, ok bool) {
 				last++
 				require.True(t, ok)
 				require.Equal(t, last, index)
@@ -64,13 +76,49 @@ func TestWatermarksCompleteInOrder(t *testing.T) {
 	}
 }
 
+func TestWatermarksExpireTheOldest(t *testing.T) {
+	for _, impl := range watermarks {
+		clock, ends := new(manualClock), map[uint64]bool{}
+		w := impl.open(clock, func(index uint64, ok bool) { ends[index] = ok })
+		for _, index := range []uint64{3, 1, 4, 2} {
+			clock.elapsed++
+			w.add(index)
+		}
+		require.Equal(t, []uint64{3, 1, 4}, w.oldest(3), impl.name)
+		clock.elapsed = timeout + 2
+		w.sweep()
+		w.advance(4)
+		require.Equal(t, map[uint64]bool{1: false, 2: true, 3: false, 4: true}, ends, impl.name)
+		w.close()
+	}
+}
+
+// BenchmarkGroupCommit adds a group of indexes, and then advances the mark past them all.
+func BenchmarkGroupCommit(b *testing.B) {
+	for _, group := range []uint64{10, 50, 10_000} {
+		for _, impl := range watermarks {
+			b.Run(fmt.Sprintf("group=%d/impl=%s", group, impl.name), func(b *testing.B) {
+				var completed uint64
+				w := impl.open(nil, func(uint64, bool) { completed++ })
+				defer w.close()
+				steps := measure(b, warmUp, func(last uint64) {
+					if w.add(last + 1); last+1 == completed+group {
+						w.advance(last + 1)
+					}
+				})
+				require.Equal(b, steps-steps%group, completed)
+			})
+		}
+	}
+}
+
 // BenchmarkWatermark adds the next index and advances the mark by one.
 func BenchmarkWatermark(b *testing.B) {
 	for _, parked := range []uint64{0, 1000, million} {
 		for _, impl := range watermarks {
 			b.Run(fmt.Sprintf("parked=%d/impl=%s", parked, impl.name), func(b *testing.B) {
 				var completed uint64
-				w := impl.open(func(uint64, bool) { completed++ })
+				w := impl.open(nil, func(uint64, bool) { completed++ })
 				defer w.close()
 				for i := range parked {
 					w.add(i + 1)

@@ -1,42 +1,57 @@
 package baselines
 
 import (
+	"cmp"
+	"math"
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/tidwall/btree"
 )
 
-// Watermark parks requests until a mark, initially 0, reaches their index. It has no timeouts,
+// Watermark parks requests until a mark, initially 0, reaches their index. It has timeouts,
 // holds one request per index, and does not order the callbacks of concurrent calls.
 type Watermark struct {
+	now     Clock
+	timeout time.Duration
+	buffers sync.Pool // of *[]indexed
+
 	mu      sync.Mutex
 	mark    uint64
 	pending priorityQueue
 }
 
 type indexed struct {
-	index uint64
-	done  Done
+	index    uint64
+	done     Done
+	deadline time.Duration
 }
 
 type priorityQueue interface {
 	push(indexed)
 	// popThrough removes the lowest index, unless that is above mark.
 	popThrough(mark uint64) (indexed, bool)
+	each(visit func(indexed))
 }
 
 // NewHeapWatermark returns a Watermark on a hand-written binary heap.
-func NewHeapWatermark() *Watermark { return &Watermark{pending: new(heapQueue)} }
+func NewHeapWatermark(now Clock, timeout time.Duration) *Watermark {
+	return &Watermark{now: now, timeout: timeout, pending: new(heapQueue)}
+}
 
 // NewBTreeWatermark returns a Watermark on tidwall/btree.
-func NewBTreeWatermark() *Watermark { return &Watermark{pending: new(treeQueue)} }
+func NewBTreeWatermark(now Clock, timeout time.Duration) *Watermark {
+	return &Watermark{now: now, timeout: timeout, pending: new(treeQueue)}
+}
 
 // Add parks a request, or completes it if the mark has reached index.
 func (w *Watermark) Add(index uint64, done Done) {
+	deadline := w.now() + w.timeout
 	w.mu.Lock()
 	reached := index <= w.mark
 	if !reached {
-		w.pending.push(indexed{index, done})
+		w.pending.push(indexed{index, done, deadline})
 	}
 	w.mu.Unlock()
 	if reached {
@@ -46,7 +61,11 @@ func (w *Watermark) Add(index uint64, done Done) {
 
 // Advance raises the mark and completes the requests up to it, in order.
 func (w *Watermark) Advance(to uint64) {
-	ready := make([]indexed, 0, 4)
+	buffer, _ := w.buffers.Get().(*[]indexed)
+	if buffer == nil {
+		buffer = new([]indexed)
+	}
+	ready := *buffer
 	w.mu.Lock()
 	w.mark = max(w.mark, to)
 	for r, ok := w.pending.popThrough(to); ok; r, ok = w.pending.popThrough(to) {
@@ -56,19 +75,64 @@ func (w *Watermark) Advance(to uint64) {
 	for _, r := range ready {
 		r.done(r.index, true)
 	}
+	clear(ready)
+	*buffer = ready[:0]
+	w.buffers.Put(buffer)
 }
 
-type treeQueue struct{ tree btree.Map[uint64, Done] }
+// Sweep scans all requests, and ends those that are due.
+func (w *Watermark) Sweep() {
+	now := w.now()
+	var due, others []indexed
+	w.mu.Lock()
+	for r, ok := w.pending.popThrough(math.MaxUint64); ok; r, ok = w.pending.popThrough(math.MaxUint64) {
+		if r.deadline <= now {
+			due = append(due, r)
+		} else {
+			others = append(others, r)
+		}
+	}
+	for _, r := range others {
+		w.pending.push(r)
+	}
+	w.mu.Unlock()
+	for _, r := range due {
+		r.done(r.index, false)
+	}
+}
+
+// Oldest returns the indexes of the n requests that have waited longest. n must be positive.
+func (w *Watermark) Oldest(n int) (indexes []uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	var oldest []indexed
+	w.pending.each(func(r indexed) {
+		if len(oldest) < n || r.deadline < oldest[n-1].deadline {
+			i, _ := slices.BinarySearchFunc(oldest, r, func(a, b indexed) int { return cmp.Compare(a.deadline, b.deadline) })
+			oldest = slices.Insert(oldest[:min(len(oldest), n-1)], i, r)
+		}
+	})
+	for _, r := range oldest {
+		indexes = append(indexes, r.index)
+	}
+	return indexes
+}
+
+type treeQueue struct{ tree btree.Map[uint64, indexed] }
 
 // Load is Set with a fast path for ascending keys.
-func (q *treeQueue) push(r indexed) { q.tree.Load(r.index, r.done) }
+func (q *treeQueue) push(r indexed) { q.tree.Load(r.index, r) }
 
 func (q *treeQueue) popThrough(mark uint64) (indexed, bool) {
 	if index, _, ok := q.tree.Min(); !ok || index > mark {
 		return indexed{}, false
 	}
-	index, done, _ := q.tree.PopMin()
-	return indexed{index, done}, true
+	_, r, _ := q.tree.PopMin()
+	return r, true
+}
+
+func (q *treeQueue) each(visit func(indexed)) {
+	q.tree.Scan(func(_ uint64, r indexed) bool { visit(r); return true })
 }
 
 // heapQueue avoids container/heap, which would box each element.
@@ -101,4 +165,10 @@ func (q *heapQueue) popThrough(mark uint64) (indexed, bool) {
 	h[i] = h[last]
 	h[last], *q = indexed{}, h[:last]
 	return lowest, true
+}
+
+func (q *heapQueue) each(visit func(indexed)) {
+	for _, r := range *q {
+		visit(r)
+	}
 }
