@@ -71,6 +71,7 @@ func (l *engine[K]) init(opts Options, shards int) {
 	l.opts, l.pools, l.shards = opts, poolsFor[K](), make([]*shard[K], shards)
 	for i := range l.shards {
 		l.shards[i] = &shard[K]{engine: l}
+		l.shards[i].entries.Pool = &l.pools.entries
 	}
 	l.closing.undrained.Store(int32(shards))
 	l.timer.Init(sourceOf(opts.Clock), opts.SweepInterval, l.fire)
@@ -135,6 +136,7 @@ func (l *engine[K]) reject(err error) error {
 
 // pools recycle per-request state. All lists of one key type share them, since a broker may have thousands of lists.
 type pools[K comparable] struct {
+	entries     store.Pool[K, entry[K]]
 	calls       fifo.Pool[call[K]]
 	backlogs    fifo.Pool[queuedCall[K]]
 	extras      pool[extra[K]]

@@ -119,9 +119,5 @@ func (l *WaitingList[K]) Poison() { l.engine.poison() }
 func (w *WatermarkList[I]) Poison() { w.engine.poison() }
 
 func (l *engine[K]) poison() {
-	l.eachShard(func(s *shard[K]) {
-		if s.entries.Len() > 0 {
-			s.entries.Compact((*entry[K]).moved)
-		}
-	})
+	l.eachShard(func(s *shard[K]) { s.entries.Shuffle((*entry[K]).moved) })
 }

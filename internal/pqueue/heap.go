@@ -22,6 +22,9 @@ func (p position) before(q position) bool {
 
 // push adds a slot to the heap.
 func (a *Queue) push(src Source, slot uint32) {
+	if n := len(a.heap); n == cap(a.heap) {
+		a.heap = heapPool.Resize(a.heap, n+1)[:n]
+	}
 	a.heap = append(a.heap, slot)
 	a.fill(src, uint32(len(a.heap)-1), slot)
 }
@@ -143,5 +146,5 @@ func shrunk(heap []uint32) []uint32 {
 	if cap(heap) < 64 || 4*len(heap) > cap(heap) {
 		return heap
 	}
-	return append(make([]uint32, 0, 2*len(heap)), heap...)
+	return heapPool.Resize(heap, 2*len(heap))[:len(heap)]
 }

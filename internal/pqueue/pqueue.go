@@ -2,9 +2,7 @@
 // data: it takes no lock and knows no clock.
 package pqueue
 
-import (
-	"slices"
-)
+import "github.com/waitlist-go/waitlist/internal/slicepool"
 
 // Source tells the positions of the slots of a [Queue]. The position of a slot must not change
 // while the slot is in the queue.
@@ -32,15 +30,17 @@ type link struct{ prev, next uint32 }
 
 const heaped = ^uint32(0)
 
+var (
+	linkPool slicepool.Pool[link]
+	heapPool slicepool.Pool[uint32]
+)
+
 func (a *Queue) link(slot uint32) *link { return &a.links[slot] }
 
 func before(src Source, x, y uint32) bool { return positionOf(src, x).before(positionOf(src, y)) }
 
-// Insert adds a slot, whose position is at.
+// Insert adds a slot, whose position is at. [Queue.Resize] must have made room for it.
 func (a *Queue) Insert(src Source, slot uint32, at uint64) {
-	for int(slot) >= len(a.links) {
-		a.links = append(a.links, link{})
-	}
 	if a.tail != 0 && a.bound > at && a.heapInstead(src, slot, at) {
 		return
 	}
@@ -149,5 +149,5 @@ func (a *Queue) From(src Source, at uint64) (slots []uint32) {
 	return slots
 }
 
-// Trim frees the memory of the slots from n on, none of which is in the queue.
-func (a *Queue) Trim(n uint32) { a.links = slices.Clone(a.links[:min(int(n), len(a.links))]) }
+// Resize makes room for the slots below n. No other may be in the queue.
+func (a *Queue) Resize(n int) { a.links = linkPool.Resize(a.links, n) }

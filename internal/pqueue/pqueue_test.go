@@ -33,6 +33,9 @@ func (m *model) Position(slot uint32) (at, rank uint64) {
 func (m *model) add(at uint64) {
 	m.next++
 	m.slots = append(m.slots, position{at, m.next})
+	if len(m.slots) > len(m.links) {
+		m.Resize(2 * len(m.slots))
+	}
 	m.Insert(m, uint32(len(m.slots)-1), at)
 }
 
@@ -45,8 +48,8 @@ func (m *model) end(slot int) {
 	}
 	m.slots[slot] = m.slots[last]
 	m.slots = m.slots[:last]
-	if 2*last < len(m.links) {
-		m.Trim(uint32(last))
+	if 4*last < len(m.links) {
+		m.Resize(last)
 	}
 }
 
@@ -278,7 +281,7 @@ func TestMemory_IsGivenBackAfterAPeak(t *testing.T) {
 	}
 	require.NoError(t, m.check(0))
 	assert.Less(t, cap(m.heap), 64)
-	assert.Zero(t, cap(m.links))
+	assert.Equal(t, 1, cap(m.links), "the least that the pool has")
 }
 
 // unordered returns a model of n slots of which all but one are in the heap.

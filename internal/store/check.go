@@ -7,12 +7,9 @@ import (
 
 // Check returns the first invariant that does not hold. It is for tests.
 func (s *Store[K, V]) Check() error {
-	var free []uint32
-	for r := s.free; len(free) < int(s.capacity-s.len); r = Ref(s.slot(r).id) {
-		if at := s.slot(r); at.due != vacant || !reflect.ValueOf(slot[K, V]{key: at.key, value: at.value}).IsZero() {
-			return fmt.Errorf("free slot %d holds %+v", r, *at)
-		}
-		free = append(free, uint32(r))
+	free, err := s.checkPages()
+	if err != nil {
+		return err
 	}
 	values, leaves := 0, len(s.bounds)/2
 	for r, v := range s.All() {
@@ -33,10 +30,15 @@ func (s *Store[K, V]) Check() error {
 		}
 	}
 	if s.order != nil {
-		return s.order.queue.Check(s.order, s.capacity, free...)
+		return s.order.queue.Check(s.order, uint32(len(s.pages)*pageSize), free...)
 	}
 	for _, c := range s.table {
 		if c != 0 {
+			values--
+		}
+	}
+	for _, c := range s.oldTable {
+		if c != 0 && (uint32(c)-1)/pageSize < s.unmigrated {
 			values--
 		}
 	}
@@ -44,4 +46,38 @@ func (s *Store[K, V]) Check() error {
 		return fmt.Errorf("the table has %d cells without a value", -values)
 	}
 	return nil
+}
+
+// checkPages checks the free slots, which it returns, and the ring.
+func (s *Store[K, V]) checkPages() (free []uint32, err error) {
+	inRing := make([]bool, len(s.pages))
+	for i, n := s.ring, s.ringLen; n > 0; i, n = s.pages[i].next, n-1 {
+		if next := s.pages[i].next; s.pages[next].prev != i || (next == s.ring) != (n == 1) {
+			return nil, fmt.Errorf("page %d is badly linked", i)
+		}
+		inRing[i] = true
+	}
+	for i, p := range s.pages {
+		if inRing[i] == (p.free == 0) {
+			return nil, fmt.Errorf("page %d has free slots %b, but in the ring is %v", i, p.free, inRing[i])
+		}
+		for j := range pageSize {
+			if p.used()&(1<<j) != 0 {
+				continue
+			}
+			if j < len(p.slots) && !reflect.ValueOf(&p.slots[j]).Elem().IsZero() {
+				return nil, fmt.Errorf("free slot %d of page %d holds %+v", j, i, p.slots[j])
+			}
+			free = append(free, uint32(i*pageSize+j))
+		}
+	}
+	return free, nil
+}
+
+// Shuffle moves every value as [Store.Compact] might. It is for tests.
+func (s *Store[K, V]) Shuffle(moved func(*V, Ref)) {
+	for r := range s.All() {
+		moved(s.relocate(r))
+		s.freeSlot(r)
+	}
 }

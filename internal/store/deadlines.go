@@ -10,6 +10,11 @@ import "math"
 // An insertion usually only reads its leaf, and a removal does nothing, which may leave the leaf too early. Sweep
 // corrects such a leaf when it becomes the earliest, so at most once for each removal.
 
+const (
+	groupSize     = 16
+	groupsPerPage = pageSize / groupSize
+)
+
 // Never is the time of a value that is never due.
 const Never = math.MaxInt64
 
@@ -55,23 +60,28 @@ func (s *Store[K, V]) Sweep(now int64, limit int, expire func(Ref)) (next int64,
 
 func (s *Store[K, V]) sweepGroup(group int, now int64, expire func(Ref)) (next int64) {
 	next = Never
-	for i := range groupSize {
-		at := s.slot(Ref(group*groupSize + i))
-		for at.due != vacant && at.due <= now {
-			expire(Ref(group*groupSize + i))
+	i, first := group/groupsPerPage, group%groupsPerPage*groupSize
+	if i >= len(s.pages) { // freed since its leaf was set
+		return next
+	}
+	p := &s.pages[i]
+	for j := first; j < min(first+groupSize, len(p.slots)); j++ {
+		for p.free&(1<<j) == 0 && p.slots[j].due <= now {
+			expire(Ref(i*pageSize + j))
 		}
-		if at.due != vacant {
-			next = min(next, at.due)
+		if p.free&(1<<j) == 0 {
+			next = min(next, p.slots[j].due)
 		}
 	}
 	return next
 }
 
-// resizeBounds rebuilds the tree with a leaf for each group. Leaves without a group are Never.
+// resizeBounds rebuilds the tree with a leaf for each group that there is room for.
 func (s *Store[K, V]) resizeBounds() {
-	old, leaves := s.bounds[len(s.bounds)/2:], powerOfTwo(int(s.capacity/groupSize))
-	s.bounds = make([]int64, 2*leaves)
-	kept := copy(s.bounds[leaves:][:int(s.capacity/groupSize)], old)
+	old, leaves := s.bounds, cap(s.pages)*groupsPerPage
+	s.bounds = s.Pool.bounds.Get(2 * leaves)
+	kept := copy(s.bounds[leaves:][:len(s.pages)*groupsPerPage], old[len(old)/2:])
+	s.Pool.bounds.Put(old)
 	for i := leaves + kept; i < 2*leaves; i++ {
 		s.bounds[i] = Never
 	}

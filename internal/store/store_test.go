@@ -25,7 +25,7 @@ func collide(key int) uint32 { return uint32(key%97 - 48) }
 func TestStore_AgreesWithASlice(t *testing.T) {
 	for seed := range uint64(6) {
 		rng, ordered := rand.New(rand.NewPCG(seed, 0)), seed%2 == 1
-		s := Store[int, *record]{inserted: math.MaxUint32 - 50} // 32 bits of it wrap around
+		s := Store[int, *record]{Pool: new(Pool[int, *record]), inserted: math.MaxUint32 - 50} // 32 bits of it wrap around
 		position := func(key int) uint64 { return uint64(key * 7 % 31) }
 		if ordered {
 			s.OrderBy(position)
@@ -90,14 +90,14 @@ func TestStore_AgreesWithASlice(t *testing.T) {
 				s.Compact(moved)
 			}
 			require.Equal(t, len(model), s.Len())
-			require.LessOrEqual(t, int(s.capacity), 2*s.Len()+pageSize/2)
+			require.LessOrEqual(t, int(s.capacity), 2*s.Len()+pageSize)
 		}
 	}
 }
 
 func TestOrder_OfEqualKeysHoweverManyInsertionsLieBetween(t *testing.T) {
 	for _, between := range []uint64{1<<31 - 2, 1<<31 - 1, 1 << 31, 1 << 32, 1 << 40} {
-		var s Store[uint64, int]
+		s := Store[uint64, int]{Pool: new(Pool[uint64, int])}
 		s.OrderBy(func(key uint64) uint64 { return key })
 		for i, key := range []uint64{9, 10, 5, 5, 5} {
 			_, v := s.Insert(key, 0, Never)
@@ -115,7 +115,7 @@ func TestOrder_OfEqualKeysHoweverManyInsertionsLieBetween(t *testing.T) {
 
 func TestDetach_OnlyIfItRemovesMany(t *testing.T) {
 	for due, want := range map[int64]int{100: 0, 500: 500, 1000: 1000} {
-		var s Store[int64, int]
+		s := Store[int64, int]{Pool: new(Pool[int64, int])}
 		for key := range int64(1000) {
 			s.Insert(key, uint32(key), key+1)
 		}
@@ -126,4 +126,72 @@ func TestDetach_OnlyIfItRemovesMany(t *testing.T) {
 			require.Equal(t, key >= int64(want), v != nil, key)
 		}
 	}
+}
+
+func TestResize_LosesNoValueAndMovesFewAtOnce(t *testing.T) {
+	const peak = 5000
+	rng := rand.New(rand.NewPCG(1, 2))
+	s := Store[int, int]{Pool: new(Pool[int, int])}
+	hash := func(key int) uint32 { return uint32(key/2) * 2654435761 }
+	var keys []int
+	migrating := map[bool]int{}
+	for step, growing := 0, true; growing || len(keys) > 0; step++ {
+		if len(keys) == 0 || growing == (rng.IntN(4) > 0) {
+			s.Insert(step, hash(step), Never)
+			keys = append(keys, step)
+		} else {
+			i := rng.IntN(len(keys))
+			ref, _ := s.Find(keys[i], hash(keys[i]))
+			s.Remove(ref)
+			moves := 0
+			s.Compact(func(*int, Ref) { moves++ })
+			require.LessOrEqual(t, moves, pageSize)
+			_, gone := s.Find(keys[i], hash(keys[i]))
+			require.Nil(t, gone)
+			keys = slices.Delete(keys, i, i+1)
+		}
+		if growing = growing && len(keys) < peak; s.oldTable != nil {
+			migrating[growing]++
+			s.Shuffle(func(*int, Ref) {})
+			require.NoError(t, s.Check())
+			for _, key := range keys {
+				ref, v := s.Find(key, hash(key))
+				require.True(t, v != nil && s.slot(ref).key == key)
+			}
+		}
+	}
+	require.Greater(t, min(migrating[true], migrating[false]), 3, "steps with two tables")
+	require.Len(t, s.table, smallTable)
+}
+
+func TestCompact_KeepsNoOldTableAfterAMassRemoval(t *testing.T) {
+	s := Store[uint32, int]{Pool: new(Pool[uint32, int])}
+	for key := range uint32(20_000) {
+		s.Insert(key, key*2654435761, Never)
+	}
+	for ref := range s.All() {
+		if ref%10 != 0 {
+			s.Remove(ref)
+		}
+	}
+	s.Compact(func(*int, Ref) {})
+	require.NoError(t, s.Check())
+	require.Less(t, len(s.table)+len(s.oldTable), 8*s.Len())
+}
+
+func TestAll_MeetsFewNewMinimaAmongSortedValues(t *testing.T) {
+	const n = 100_000
+	s := Store[uint32, int]{Pool: new(Pool[uint32, int])}
+	for key := range uint32(n) {
+		_, v := s.Insert(key, key*2654435761, Never)
+		*v = -int(key)
+	}
+	least, minima := 1, 0
+	for _, v := range s.All() {
+		if *v < least {
+			least, minima = *v, minima+1
+		}
+	}
+	require.Equal(t, 1-n, least)
+	require.Less(t, minima, n/10)
 }

@@ -1,28 +1,35 @@
 package store
 
-import "math/bits"
+import "iter"
 
-// The table uses open addressing with linear probing, and is at most half full. A cell holds a hash above a Ref plus
-// one; 0 is empty. Go's map would hash each key a second time, store it twice, and never shrink.
+// table uses open addressing with linear probing, and is at most half full. A cell holds a hash above a Ref plus one;
+// 0 is empty. Go's map would hash each key a second time, store it twice, and never shrink.
+//
+// A large table is resized in steps. Meanwhile the values in the first Store.unmigrated pages are in Store.oldTable,
+// whose cells for other pages are stale.
+type table []uint64
 
-func cell(hash uint32, r Ref) uint64 { return uint64(hash)<<32 | uint64(r+1) }
+const (
+	migrationStep = 4  // pages that an insertion or removal migrates to a new table
+	smallTable    = 64 // cells that are not worth shrinking
+)
+
+func cell(id ID, r Ref) uint64 { return uint64(id)>>32<<32 | uint64(r+1) }
 
 // Find returns the value with a key, or nil.
 func (s *Store[K, V]) Find(key K, hash uint32) (Ref, *V) {
 	if s.len == 0 {
 		return 0, nil
 	}
-	for i := hash; ; i++ {
-		c := s.table[int(i)&(len(s.table)-1)]
-		if c == 0 {
-			return 0, nil
-		}
-		if uint32(c>>32) == hash {
-			if at := s.slot(Ref(c) - 1); at.key == key {
-				return Ref(c) - 1, &at.value
-			}
+	for r := range s.table.lookup(hash) {
+		if at := s.slot(r); at.key == key {
+			return r, &at.value
 		}
 	}
+	if s.oldTable == nil {
+		return 0, nil
+	}
+	return s.findUnmigrated(hash, func(at *slot[K, V]) bool { return at.key == key })
 }
 
 // ID returns the ID of a value.
@@ -30,61 +37,98 @@ func (s *Store[K, V]) ID(r Ref) ID { return s.slot(r).id }
 
 // FindID returns the value with an ID, or nil if it was removed or the store is ordered.
 func (s *Store[K, V]) FindID(id ID) (Ref, *V) {
-	if s.table == nil {
-		return 0, nil
+	for r := range s.table.lookup(uint32(id >> 32)) {
+		if at := s.slot(r); at.id == id {
+			return r, &at.value
+		}
 	}
-	mask := uint32(len(s.table) - 1)
-	for i := uint32(id>>32) & mask; s.table[i] != 0; i = (i + 1) & mask {
-		if r := Ref(s.table[i]) - 1; s.slot(r).id == id {
+	return s.findUnmigrated(uint32(id>>32), func(at *slot[K, V]) bool { return at.id == id })
+}
+
+func (s *Store[K, V]) findUnmigrated(hash uint32, match func(*slot[K, V]) bool) (Ref, *V) {
+	for r := range s.oldTable.lookup(hash) {
+		if uint32(r/pageSize) < s.unmigrated && match(s.slot(r)) {
 			return r, s.Value(r)
 		}
 	}
 	return 0, nil
 }
 
-func (s *Store[K, V]) index(c uint64) {
-	mask := uint32(len(s.table) - 1)
-	i := uint32(c>>32) & mask
-	for s.table[i] != 0 {
-		i = (i + 1) & mask
+func (s *Store[K, V]) tableOf(r Ref) table {
+	if uint32(r/pageSize) < s.unmigrated {
+		return s.oldTable
 	}
-	s.table[i] = c
+	return s.table
 }
 
-// position returns where the table holds c.
-func (s *Store[K, V]) position(c uint64) uint32 {
-	mask := uint32(len(s.table) - 1)
-	i := uint32(c>>32) & mask
-	for s.table[i] != c {
-		i = (i + 1) & mask
+func (s *Store[K, V]) growTable() {
+	if need := 2 * int(s.capacity); s.order == nil && need > len(s.table) {
+		s.startTable(need)
 	}
-	return i
 }
 
-// unindex shifts later cells back into the hole, so there are no tombstones (Knuth, The Art of Computer Programming
+func (s *Store[K, V]) shrinkTable() {
+	if need := 2 * int(s.capacity); need <= len(s.table)/4 && len(s.table) > smallTable {
+		s.startTable(max(need, smallTable))
+	}
+}
+
+// startTable begins the migration to a table of at least that many cells.
+func (s *Store[K, V]) startTable(cells int) {
+	s.migrate(len(s.pages))
+	s.oldTable, s.unmigrated = s.table, uint32(len(s.pages))
+	s.table = s.Pool.tables.Get(cells)
+	s.table = s.table[:cap(s.table)]
+	s.migrate(migrationStep)
+}
+
+// migrate adds the values of up to that many pages to the new table.
+func (s *Store[K, V]) migrate(pages int) {
+	for range min(pages, int(s.unmigrated)) {
+		s.unmigrated--
+		p := &s.pages[s.unmigrated]
+		for j := range members(p.used()) {
+			s.table.add(cell(p.slots[j].id, Ref(s.unmigrated*pageSize+j)))
+		}
+	}
+	if s.unmigrated == 0 {
+		s.Pool.tables.Put(s.oldTable)
+		s.oldTable = nil
+	}
+}
+
+// lookup yields the Refs with a hash.
+func (t table) lookup(hash uint32) iter.Seq[Ref] {
+	return func(yield func(Ref) bool) {
+		for i := int(hash); len(t) > 0; i++ {
+			if c := t[i&(len(t)-1)]; c == 0 || uint32(c>>32) == hash && !yield(Ref(c)-1) {
+				return
+			}
+		}
+	}
+}
+
+func (t table) add(c uint64) {
+	mask := uint32(len(t) - 1)
+	i := uint32(c>>32) & mask
+	for t[i] != 0 {
+		i = (i + 1) & mask
+	}
+	t[i] = c
+}
+
+// remove shifts later cells back into the hole, so there are no tombstones (Knuth, The Art of Computer Programming
 // vol. 3, 6.4, algorithm R).
-func (s *Store[K, V]) unindex(c uint64) {
-	table, mask, hole := s.table, uint32(len(s.table)-1), s.position(c)
-	for i := (hole + 1) & mask; table[i] != 0; i = (i + 1) & mask {
-		if home := uint32(table[i] >> 32); (i-home)&mask >= (i-hole)&mask {
-			table[hole], hole = table[i], i
+func (t table) remove(c uint64) {
+	mask := uint32(len(t) - 1)
+	hole := uint32(c>>32) & mask
+	for t[hole] != c {
+		hole = (hole + 1) & mask
+	}
+	for i := (hole + 1) & mask; t[i] != 0; i = (i + 1) & mask {
+		if home := uint32(t[i] >> 32); (i-home)&mask >= (i-hole)&mask {
+			t[hole], hole = t[i], i
 		}
 	}
-	table[hole] = 0
+	t[hole] = 0
 }
-
-func (s *Store[K, V]) resizeTable(slots uint32) {
-	old, n := s.table, 2*powerOfTwo(int(slots))
-	if n == len(old) {
-		return
-	}
-	s.table = make([]uint64, n)
-	for _, c := range old {
-		if c != 0 {
-			s.index(c)
-		}
-	}
-}
-
-// powerOfTwo rounds n up to a power of two.
-func powerOfTwo(n int) int { return 1 << bits.Len(uint(max(n, 1)-1)) }
