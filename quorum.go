@@ -25,7 +25,7 @@ type PeerID uint64
 // reject it. The zero value is invalid.
 //
 // A Quorum never changes and keeps nothing of its caller's slices and maps. Any number of goroutines and
-// lists may share it. Building one allocates, once for a count of up to five peers; a quorum with parts does so when it is first used.
+// lists may share it. Building one allocates, once for a count of up to nine peers; a quorum with parts does so when it is first used.
 // Later, using one of up to 64 members allocates nothing. Quorums cannot be compared with ==.
 type Quorum struct {
 	_    [0]func()       // two equal rules may be built apart, so == does not compile
@@ -84,9 +84,13 @@ func AllOf(parts ...Quorum) Quorum { return AtLeastOf(len(parts), parts...) }
 // if n is below 1 or more than there are parts. It is also invalid if a part is invalid, [External] or
 // [Answered], even if the others would be enough.
 func AtLeastOf(n int, parts ...Quorum) Quorum {
-	trees := make([]*threshold.Tree, len(parts))
+	trees, space := make([]*threshold.Tree, len(parts)), make([]threshold.Tree, len(parts))
 	for i, q := range parts {
-		trees[i] = q.tree()
+		if q.rule != nil {
+			trees[i] = q.rule.TreeIn(&space[i])
+		} else {
+			trees[i] = q.tree()
+		}
 	}
 	return planned(threshold.Join(n, trees))
 }

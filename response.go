@@ -57,24 +57,40 @@ type responses struct {
 // details is shared between an entry and its tallies, so a snapshot copies nothing. The entry appends to the log, of which
 // a tally reads only its own prefix. To change anything else, the entry makes a copy.
 type details struct {
-	shortLog     [3]response // enough for the usual replication factor
-	*rareDetails             // never nil
+	log          []response // room for the nacks, and the acks with a payload, in order of arrival
+	*rareDetails            // never nil
 }
 
-// log has room for the nacks, and the acks with a payload, in order of arrival.
-func (d *details) log() []response {
-	if d.longLog != nil {
-		return d.longLog
+// detailsWith is details and the array behind their log.
+type detailsWith[A any] struct {
+	details
+	array A
+}
+
+// newDetails returns details with room for at least n responses. Up to threshold.FewMembers that takes one allocation.
+func newDetails(n int) *details {
+	switch {
+	case n <= 3:
+		d := new(detailsWith[[3]response])
+		d.log = d.array[:]
+		return &d.details
+	case n <= 5:
+		d := new(detailsWith[[5]response])
+		d.log = d.array[:]
+		return &d.details
+	case n <= threshold.FewMembers:
+		d := new(detailsWith[[threshold.FewMembers]response])
+		d.log = d.array[:]
+		return &d.details
 	}
-	return d.shortLog[:]
+	return &details{log: make([]response, n)}
 }
 
 type rareDetails struct {
-	longLog  []response // replaces shortLog
-	acked    []uint64   // in a tally of more than 64 members
-	uncalled []uint64   // members that the entry's owner has not called
-	cause    error      // Tally.Cause
-	err      error      // Outcome.Err, if responses failed the entry
+	acked    []uint64 // in a tally of more than 64 members
+	uncalled []uint64 // members that the entry's owner has not called
+	cause    error    // Tally.Cause
+	err      error    // Outcome.Err, if responses failed the entry
 }
 
 var noRareDetails rareDetails
@@ -88,24 +104,23 @@ func (d *details) clone() *details {
 		rare rareDetails
 	})
 	if c.rareDetails = &c.rare; d != nil {
-		c.shortLog, c.rare = d.shortLog, *d.rareDetails
+		c.log, c.rare = d.log, *d.rareDetails
 	}
 	return &c.details
 }
 
-// append returns the next element of the log.
-func (rs *responses) append() *response {
-	if rs.details == nil {
-		rs.details = &details{rareDetails: &noRareDetails}
-	}
-	log := rs.details.log()
-	if int(rs.logged) == len(log) {
-		log = slices.Concat(log, log) // twice the room
-		rs.details = rs.details.clone()
-		rs.details.longLog = log
+// append returns the next element of the log. expected is how long that is likely to become.
+func (rs *responses) append(expected int) *response {
+	if old := rs.details; old == nil || int(rs.logged) == len(old.log) {
+		d := newDetails(max(min(expected, threshold.FewMembers), 2*int(rs.logged)))
+		if d.rareDetails = &noRareDetails; old != nil {
+			copy(d.log, old.log)
+			d.rareDetails = old.rareDetails
+		}
+		rs.details = d
 	}
 	rs.logged++
-	return &log[rs.logged-1]
+	return &rs.details.log[rs.logged-1]
 }
 
 // fail records why responses have failed the entry.
@@ -247,7 +262,11 @@ func (s *shard[K]) logLocked(ref store.Ref, e *entry[K], member int, r *response
 	if x == nil {
 		x = s.extraLocked(ref, e)
 	}
-	logged := x.append()
+	expected := len(e.rule.Members)
+	if e.rule.Need > 0 && x.settled == nil && !r.nack {
+		expected = e.rule.Need
+	}
+	logged := x.append(expected)
 	logged.value, logged.member, logged.nack, logged.class = r.value, int32(member), r.nack, r.class
 	if r.nack {
 		_, nacked := e.sets()

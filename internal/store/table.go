@@ -1,7 +1,5 @@
 package store
 
-import "iter"
-
 // table uses open addressing with linear probing, and is at most half full. A cell holds a hash above a Ref plus one;
 // 0 is empty. Go's map would hash each key a second time, store it twice, and never shrink.
 //
@@ -21,15 +19,21 @@ func (s *Store[K, V]) Find(key K, hash uint32) (Ref, *V) {
 	if s.len == 0 {
 		return 0, nil
 	}
-	for r := range s.table.lookup(hash) {
-		if at := s.slot(r); at.key == key {
-			return r, &at.value
+	for i := int(hash); ; i++ { // search, without its indirect call
+		c := s.table[i&(len(s.table)-1)]
+		if c == 0 {
+			break
+		}
+		if uint32(c>>32) == hash {
+			if at := s.slot(Ref(c) - 1); at.key == key {
+				return Ref(c) - 1, &at.value
+			}
 		}
 	}
-	if s.oldTable == nil {
+	if s.unmigrated == 0 {
 		return 0, nil
 	}
-	return s.findUnmigrated(hash, func(at *slot[K, V]) bool { return at.key == key })
+	return s.search(s.oldTable, s.unmigrated, hash, func(at *slot[K, V]) bool { return at.key == key })
 }
 
 // ID returns the ID of a value.
@@ -37,17 +41,18 @@ func (s *Store[K, V]) ID(r Ref) ID { return s.slot(r).id }
 
 // FindID returns the value with an ID, or nil if it was removed or the store is ordered.
 func (s *Store[K, V]) FindID(id ID) (Ref, *V) {
-	for r := range s.table.lookup(uint32(id >> 32)) {
-		if at := s.slot(r); at.id == id {
-			return r, &at.value
-		}
+	hash, match := uint32(id>>32), func(at *slot[K, V]) bool { return at.id == id }
+	if r, v := s.search(s.oldTable, s.unmigrated, hash, match); v != nil {
+		return r, v
 	}
-	return s.findUnmigrated(uint32(id>>32), func(at *slot[K, V]) bool { return at.id == id })
+	return s.search(s.table, uint32(len(s.pages)), hash, match)
 }
 
-func (s *Store[K, V]) findUnmigrated(hash uint32, match func(*slot[K, V]) bool) (Ref, *V) {
-	for r := range s.oldTable.lookup(hash) {
-		if uint32(r/pageSize) < s.unmigrated && match(s.slot(r)) {
+// search returns a matching value from the first pages, or nil. t may be nil.
+func (s *Store[K, V]) search(t table, pages, hash uint32, match func(*slot[K, V]) bool) (Ref, *V) {
+	for i := int(hash); t != nil && t[i&(len(t)-1)] != 0; i++ {
+		c := t[i&(len(t)-1)]
+		if r := Ref(c) - 1; uint32(c>>32) == hash && uint32(r/pageSize) < pages && match(s.slot(r)) {
 			return r, s.Value(r)
 		}
 	}
@@ -94,17 +99,6 @@ func (s *Store[K, V]) migrate(pages int) {
 	if s.unmigrated == 0 {
 		s.Pool.tables.Put(s.oldTable)
 		s.oldTable = nil
-	}
-}
-
-// lookup yields the Refs with a hash.
-func (t table) lookup(hash uint32) iter.Seq[Ref] {
-	return func(yield func(Ref) bool) {
-		for i := int(hash); len(t) > 0; i++ {
-			if c := t[i&(len(t)-1)]; c == 0 || uint32(c>>32) == hash && !yield(Ref(c)-1) {
-				return
-			}
-		}
 	}
 }
 

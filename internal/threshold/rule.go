@@ -69,9 +69,18 @@ type weigh struct {
 // Tree returns the tree that describes the rule.
 func (r *Rule) Tree() *Tree {
 	if r.tree == nil {
-		return &Tree{need: uint64(r.Need), peers: r.Members}
+		return r.TreeIn(new(Tree))
 	}
 	return r.tree
+}
+
+// TreeIn is Tree for a caller that allocates many at once. It may fill in space, a zero Tree, and return that.
+func (r *Rule) TreeIn(space *Tree) *Tree {
+	if r.tree != nil {
+		return r.tree
+	}
+	space.need, space.peers = uint64(r.Need), r.Members
+	return space
 }
 
 // Index returns the peer's index among the members, or -1. It is small enough to be inlined.
