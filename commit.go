@@ -45,13 +45,16 @@ func (p *progress[I]) member(peer PeerID) int {
 	return p.rule.Index(uint64(peer))
 }
 
-// tally returns the members that are known to hold an index.
-func (p *progress[I]) tally(index I, end End, by decider) Tally {
-	if p.rule == nil {
-		return Tally{} // which programs compare with
+// watermarkTallyLocked fills in a zero Tally for an index. Without a quorum it stays zero, which programs compare with.
+func (s *shard[I]) watermarkTallyLocked(t *Tally, index I, v verdict) {
+	if t.rule, t.acked, t.details = s.holders(index); t.rule != nil {
+		t.end, t.decider = v.end, v.decider
 	}
+}
+
+// holders returns the members that are known to hold an index, as fields of a Tally. A whole one is slow to return.
+func (p *progress[I]) holders(index I) (rule *threshold.Rule, acked uint64, wide *details) {
 	var word [1]uint64
-	var wide *details
 	set := word[:]
 	if len(p.match) > 64 {
 		wide = wide.clone()
@@ -63,7 +66,7 @@ func (p *progress[I]) tally(index I, end End, by decider) Tally {
 			threshold.Put(set, i)
 		}
 	}
-	return Tally{rule: p.rule, acked: word[0], details: wide, end: end, decider: by}
+	return p.rule, word[0], wide
 }
 
 func (p *progress[I]) ack(index I, peer PeerID) (AckResult, decider) {

@@ -12,6 +12,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/fifo"
 	"github.com/waitlist-go/waitlist/internal/peermap"
 	"github.com/waitlist-go/waitlist/internal/store"
+	"github.com/waitlist-go/waitlist/internal/threshold"
 	"github.com/waitlist-go/waitlist/internal/timer"
 )
 
@@ -62,8 +63,8 @@ type shard[K comparable] struct {
 	// Guarded by mu.
 	entries store.Store[K, entry[K]]
 	counters
-	totals      peermap.Totals              // with Options.TrackPeers
-	sharedTally func(K, End, decider) Tally // on a WatermarkList, where the quorum belongs to the list
+	totals  peermap.Totals                              // with Options.TrackPeers
+	holders func(K) (*threshold.Rule, uint64, *details) // on a WatermarkList: progress.holders
 }
 
 func (l *engine[K]) init(opts Options, shards int) {

@@ -176,7 +176,7 @@ func (e *entry[K]) snapshot(t *Tally, v verdict) {
 func (s *shard[K]) tallyLocked(t *Tally, ref store.Ref, e *entry[K], v verdict) {
 	if e.rule == nil {
 		key, _ := s.entries.At(ref)
-		*t = s.sharedTally(key, v.end, v.decider)
+		s.watermarkTallyLocked(t, key, v)
 		return
 	}
 	e.snapshot(t, v)

@@ -106,15 +106,16 @@ func (w *WatermarkList[I]) Wait(ctx context.Context, index I, opts ...AddOption)
 // enter parks a request, completes it at once, or rejects it.
 func (w *WatermarkList[I]) enter(r *request[I]) error {
 	s, p := w.lock(), &w.progress
-	if s.sharedTally == nil { // on first use, since a broker's lists are mostly idle
-		s.sharedTally = p.tally
+	if s.holders == nil { // on first use, since a broker's lists are mostly idle
+		s.holders = p.holders
 		s.entries.OrderBy(p.distance)
 	}
 	err := s.admitLocked(r)
 	switch {
 	case err != nil:
 	case r.key <= p.watermark():
-		tally := p.tally(r.key, EndReached, 0)
+		var tally Tally
+		s.watermarkTallyLocked(&tally, r.key, verdict{end: EndReached})
 		s.completeAndUnlock(r, EndReached, nil, &tally)
 		return nil
 	case r.timeout <= 0:

@@ -78,6 +78,6 @@ func (s *Store[K, V]) checkPages() (free []uint32, err error) {
 func (s *Store[K, V]) Shuffle(moved func(*V, Ref)) {
 	for r := range s.All() {
 		moved(s.relocate(r))
-		s.freeSlot(r)
+		*s.freeSlot(r) = slot[K, V]{}
 	}
 }

@@ -57,13 +57,14 @@ func (s *Store[K, V]) takeSlot() (Ref, *slot[K, V]) {
 	return Ref(i*pageSize + j), &p.slots[j]
 }
 
-func (s *Store[K, V]) freeSlot(r Ref) {
+// freeSlot marks a slot as free, and returns it for the caller to clear.
+func (s *Store[K, V]) freeSlot(r Ref) *slot[K, V] {
 	p := &s.pages[r/pageSize]
 	if p.free == 0 {
 		s.joinRing(uint32(r / pageSize))
 	}
 	p.free |= 1 << (r % pageSize)
-	p.slots[r%pageSize] = slot[K, V]{}
+	return &p.slots[r%pageSize]
 }
 
 // joinRing makes a page the last to be filled. While a peak drains in order, values then move to the first pages, where

@@ -54,7 +54,7 @@ func (s *Store[K, V]) Value(r Ref) *V { return &s.slot(r).value }
 
 // Insert adds a zero value for the caller to fill in. An ordered store ignores hash.
 func (s *Store[K, V]) Insert(key K, hash uint32, due int64) (Ref, *V) {
-	if s.oldTable != nil {
+	if s.unmigrated > 0 {
 		s.migrate(migrationStep)
 	}
 	r, at := s.takeSlot()
@@ -74,15 +74,16 @@ func (s *Store[K, V]) Insert(key K, hash uint32, due int64) (Ref, *V) {
 
 // Remove removes a value. No other value moves.
 func (s *Store[K, V]) Remove(r Ref) {
-	if s.oldTable != nil {
+	if s.unmigrated > 0 {
 		s.migrate(migrationStep)
 	}
+	at := s.freeSlot(r)
 	if s.order != nil {
 		s.order.queue.Remove(s.order, uint32(r))
 	} else {
-		s.tableOf(r).remove(cell(s.slot(r).id, r))
+		s.tableOf(r).remove(cell(at.id, r))
 	}
-	s.freeSlot(r)
+	*at = slot[K, V]{}
 	s.len--
 }
 
