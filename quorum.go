@@ -25,7 +25,7 @@ type PeerID uint64
 // reject it. The zero value is invalid.
 //
 // A Quorum never changes and keeps nothing of its caller's slices and maps. Any number of goroutines and
-// lists may share it. Building one allocates, once for a count of up to nine peers; a quorum with parts does so when it is first used.
+// lists may share it. Building one allocates, once for a count of up to nine peers. A large or nested quorum does so on first use.
 // Later, using one of up to 64 members allocates nothing. Quorums cannot be compared with ==.
 type Quorum struct {
 	_    [0]func()       // two equal rules may be built apart, so == does not compile
@@ -84,13 +84,18 @@ func AllOf(parts ...Quorum) Quorum { return AtLeastOf(len(parts), parts...) }
 // if n is below 1 or more than there are parts. It is also invalid if a part is invalid, [External] or
 // [Answered], even if the others would be enough.
 func AtLeastOf(n int, parts ...Quorum) Quorum {
-	trees, space := make([]*threshold.Tree, len(parts)), make([]threshold.Tree, len(parts))
-	for i, q := range parts {
-		if q.rule != nil {
-			trees[i] = q.rule.TreeIn(&space[i])
-		} else {
-			trees[i] = q.tree()
+	if len(parts) <= threshold.FewParts {
+		var rules [threshold.FewParts]*threshold.Rule
+		for i, q := range parts {
+			rules[i] = q.rule
 		}
+		if rule := threshold.SmallJoin(n, rules[:len(parts)]); rule != nil {
+			return Quorum{rule: rule}
+		}
+	}
+	trees := make([]*threshold.Tree, len(parts))
+	for i, q := range parts {
+		trees[i] = q.tree()
 	}
 	return planned(threshold.Join(n, trees))
 }
@@ -110,6 +115,9 @@ var external = built(threshold.External())
 // Err returns nil if the quorum is valid. Otherwise the error matches [ErrInvalidQuorum] and says what is
 // wrong, and in which part. Quorums that could never be met are not valid.
 func (q Quorum) Err() error {
+	if q.rule != nil {
+		return nil
+	}
 	if f := q.tree().Fault(); f != nil {
 		return faultError{f}
 	}

@@ -34,7 +34,7 @@ type program struct {
 	Answered bool // those who refused count as those who acked
 	External bool // there are no members, and answers decide nothing
 
-	tree *Tree // what the rule was built from; nil for SmallCount
+	tree *Tree // what the rule was built from; nil for SmallCount and SmallJoin
 
 	// The nodes of the tree, each after its parts, the root last. While Met walks them, a node that is met
 	// sets a bit as a member does: the nodes' bits follow the members' bits in this order.
@@ -69,18 +69,9 @@ type weigh struct {
 // Tree returns the tree that describes the rule.
 func (r *Rule) Tree() *Tree {
 	if r.tree == nil {
-		return r.TreeIn(new(Tree))
+		return r.smallTree()
 	}
 	return r.tree
-}
-
-// TreeIn is Tree for a caller that allocates many at once. It may fill in space, a zero Tree, and return that.
-func (r *Rule) TreeIn(space *Tree) *Tree {
-	if r.tree != nil {
-		return r.tree
-	}
-	space.need, space.peers = uint64(r.Need), r.Members
-	return space
 }
 
 // Index returns the peer's index among the members, or -1. It is small enough to be inlined.
