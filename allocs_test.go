@@ -2,6 +2,7 @@ package waitlist_test
 
 import (
 	"runtime"
+	"runtime/debug"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -26,6 +27,21 @@ func TestAllocs_PerRequest(t *testing.T) {
 			// The margin is for shards that grow and shrink as their share of the keys varies.
 			assert.LessOrEqual(t, allocs/requests, w.maxAllocs+0.1)
 		})
+	}
+}
+
+func TestAllocs_NoneForRepeatedBursts(t *testing.T) {
+	if UnderRace() {
+		t.Skip("the race detector changes allocation counts")
+	}
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // a sync.Pool allocates after each collection
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))  // as AllocsPerRun does; each processor has its own part of a pool
+	for _, shape := range bursts {
+		burst := shape.start(t, shape.size)
+		for range 5 {
+			burst()
+		}
+		assert.Zero(t, testing.AllocsPerRun(10, burst), "%s of %d", shape.name, shape.size)
 	}
 }
 

@@ -63,6 +63,12 @@ var workloads = []workload{
 	{"production+TrackPeers", 2, addRequests(useProduction | useTrackPeers)},
 	{"Wait", 0, waitRequests(0)},
 	{"Wait+response+session+OnEnd", 1, waitRequests(useResponses | useSession | useOnEnd)},
+	{"majority-of-5", 2, memberRequests(5, 5, 0)},
+	{"majority-of-7", 2, memberRequests(7, 7, 0)},
+	{"majority-of-9", 2, memberRequests(9, 9, 0)},
+	{"majority-of-9+OnSettled", 2, memberRequests(9, 9, useOnSettled)},
+	{"two-majorities-of-3", 4, memberRequests(3, 4, 0)},
+	{"two-majorities-of-5", 4, memberRequests(5, 9, useOnSettled)},
 	// Each of the three go statements allocates its closure.
 	{"bare+goroutines", 3, addRequests(useGoroutines)},
 	{"production+goroutines", 3 + 2, addRequests(useProduction | useGoroutines)},
@@ -183,6 +189,85 @@ func addRequests(f featureSet) func(testing.TB) func() {
 				}
 			}
 		}
+	}
+}
+
+// memberRequests have a string key, payloads, and their own majority of the first size members. If there are more
+// members, they also need a majority of the last size.
+func memberRequests(size, members int, f featureSet) func(testing.TB) func() {
+	return func(tb testing.TB) func() {
+		l, opts, peers := waitlist.New[string](waitlist.Options{}), f.addOptions(), make([]waitlist.PeerID, members)
+		tb.Cleanup(func() { l.Close() })
+		for i := range peers {
+			peers[i] = useOwnQuorum.peer(10, uint64(i))
+		}
+		return func() {
+			q := waitlist.Majority(peers[:size]...)
+			if members > size {
+				q = waitlist.AllOf(q, waitlist.Majority(peers[members-size:]...))
+			}
+			if err := l.Add("key", q, func(waitlist.Outcome[string]) {}, opts...); err != nil { // as when the last is still parked
+				tb.Fatal(err)
+			}
+			for _, peer := range peers {
+				l.AckWith("key", peer, benchPayload)
+			}
+		}
+	}
+}
+
+// bursts fill an empty list and drain it again. start returns a function that does so once.
+var bursts = []struct {
+	name  string
+	size  uint64
+	start func(tb testing.TB, size uint64) (burst func())
+}{
+	{"acks", 5000, ackBursts},
+	{"commit", 10, commitBursts},
+	{"commit", 50, commitBursts},
+	{"commit", 10_000, commitBursts},
+}
+
+func ackBursts(tb testing.TB, size uint64) func() {
+	l := parkedList(tb, 0, waitlist.Options{})
+	return func() {
+		for key := range size {
+			_ = l.Add(key, OfThree, ignore)
+		}
+		for key := range size {
+			if l.Ack(key, 1); l.Ack(key, 2) != waitlist.AckDecided {
+				tb.Fatal("not decided:", key)
+			}
+			l.Ack(key, 3)
+		}
+	}
+}
+
+func commitBursts(tb testing.TB, size uint64) func() {
+	var last uint64
+	w := waitlist.NewWatermarkList(last, waitlist.Options{Timeout: time.Hour})
+	tb.Cleanup(func() { w.Close() })
+	return func() {
+		for range size {
+			last++
+			_ = w.Add(last, ignore)
+		}
+		if n := w.Advance(last); n != int(size) {
+			tb.Fatal("completed", n)
+		}
+	}
+}
+
+func BenchmarkBursts(b *testing.B) {
+	for _, shape := range bursts {
+		b.Run(fmt.Sprintf("end=%s/size=%d", shape.name, shape.size), func(b *testing.B) {
+			burst := shape.start(b, shape.size)
+			b.ReportAllocs()
+			for b.Loop() {
+				burst()
+			}
+			b.ReportMetric(float64(b.Elapsed())/float64(b.N)/float64(shape.size), "ns/request")
+		})
 	}
 }
 

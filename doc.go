@@ -64,19 +64,18 @@
 //	Ack, Nack, Complete   one hash, one lock. Ending an entry reads the clock only
 //	                      with OnEnd, Executor or Retain
 //	allocations           none for a request with a session, Note, Remind, OnSettled
-//	                      and OnEnd. One each for up to 3 payloads or nacks, building
-//	                      a quorum of up to 5 peers, a further session, Retain, and
-//	                      a Wait on a custom clock. Two per call on an Executor. More
-//	                      above 64 members, and while the list grows or shrinks
+//	                      and OnEnd. One each for building a quorum of up to 9 peers,
+//	                      their payloads or nacks (above 3 peers, a mix may take two),
+//	                      a further session, Retain, and a Wait on a custom clock. Two
+//	                      per call on an Executor. More above 64 members, and while
+//	                      the list grows beyond its recent size
 //	Advance, Truncate     one lock, and the requests that end
 //	a sweep               amortized, what is due
 //	Session.End           the requests in the session
 //	PeerDown, FailFunc,   everything parked
 //	FailAll, All, Oldest
-//	a parked entry        about 100 bytes without options; memory is freed after a peak
-//	an idle WaitingList   about 50 KiB when new and up to 256 KiB after use; with one
-//	                      shard, 1 KiB and a few KiB
-//	an idle WatermarkList under 1 KiB when new, a few KiB after use
+//
+// Memory is freed after a peak. bench/RESULTS.md in the repository has the sizes of entries and idle lists.
 //
 // # When not to use it
 //

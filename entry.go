@@ -291,7 +291,11 @@ func (s *shard[K]) endLocked(b *batch[K], ref store.Ref, v verdict) {
 	if e.done != nil {
 		res := s.claimLocked(b, v.end, e.done, nil, x)
 		res.key, res.since = key, e.since
-		s.tallyLocked(&res.tally, ref, e, v)
+		if x == nil && e.rule != nil { // all that tallyLocked would do
+			e.snapshot(&res.tally, v)
+		} else {
+			s.tallyLocked(&res.tally, ref, e, v)
+		}
 	}
 	for e.waiters != nil {
 		s.endWaiterLocked(b, e.waiters, v.end, v)

@@ -33,7 +33,7 @@ type WatermarkList[I Integer] struct {
 }
 
 // NewWatermarkList returns an empty list whose watermark is start, so all indexes up to start count as reached. It panics
-// if an option is negative. A new list takes under 1 KiB and holds no goroutine or timer.
+// if an option is negative. A new list is small and holds no goroutine or timer.
 func NewWatermarkList[I Integer](start I, opts Options) *WatermarkList[I] {
 	opts.check()
 	w := &WatermarkList[I]{progress: progress[I]{start: start}}

@@ -13,6 +13,7 @@ import (
 const (
 	pageSize   = 64
 	shortPages = 3 // each half as long as the next
+	spareSlots = 6 // stay free after shrinking, or a fluctuating size would keep moving values
 )
 
 type page[K comparable, V any] struct {
@@ -101,10 +102,10 @@ func (s *Store[K, V]) addPage() {
 
 func (s *Store[K, V]) setLowWater() {
 	withoutLast := s.capacity - uint32(len(s.pages[len(s.pages)-1].slots))
-	s.lowWater = min(s.capacity/2, withoutLast/3*2)
+	s.lowWater = min(s.capacity/2, max(withoutLast, spareSlots)-spareSlots)
 }
 
-// Sparse reports whether it is time for [Store.Compact]: the store is under half full, and would have room to spare
+// Sparse reports whether it is time for [Store.Compact]: the store is under half full, and would have spareSlots
 // without its last page.
 func (s *Store[K, V]) Sparse() bool { return s.len < s.lowWater }
 
