@@ -1,0 +1,151 @@
+// Command report turns benchmark output on its standard input into the tables of RESULTS.md. With -update FILE it also
+// replaces the tables in that file.
+package main
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+func main() {
+	update := flag.String("update", "", "the `file` whose tables to replace")
+	flag.Parse()
+	if err := run(os.Stdin, os.Stdout, *update); err != nil {
+		fmt.Fprintln(os.Stderr, "report:", err)
+		os.Exit(1)
+	}
+}
+
+func run(in io.Reader, out io.Writer, update string) error {
+	text, err := io.ReadAll(in)
+	if err != nil {
+		return err
+	}
+	res := parse(string(text))
+	bodies := make([]string, len(tables))
+	for i, t := range tables {
+		if bodies[i], err = res.render(t); err != nil {
+			return err
+		}
+		if i == 0 {
+			bodies[i] = fmt.Sprintf("Medians of %s, on one core of: %s.\n\n%s", res.config["run"], res.config["cpu"], bodies[i])
+		}
+		fmt.Fprintf(out, "## %s\n\n%s\n", t.title, bodies[i])
+	}
+	if update == "" {
+		return nil
+	}
+	page, err := os.ReadFile(update)
+	if err != nil {
+		return err
+	}
+	for i, t := range tables {
+		if page, err = replaceTable(page, t.title, bodies[i]); err != nil {
+			return err
+		}
+	}
+	return os.WriteFile(update, page, 0o644)
+}
+
+// replaceTable replaces the table with which a section begins, and its caption if it has one.
+func replaceTable(page []byte, title, body string) ([]byte, error) {
+	heading := "\n## " + title + "\n\n"
+	old := regexp.MustCompile(regexp.QuoteMeta(heading) + `(\w.*\n\n)?(\|.*\n)+`)
+	if !old.Match(page) {
+		return nil, fmt.Errorf("no section %q that begins with a table", title)
+	}
+	return old.ReplaceAllLiteral(page, []byte(heading+body)), nil
+}
+
+type series struct{ benchmark, impl, unit string }
+
+type results struct {
+	config  map[string]string
+	impls   []string // in order of appearance
+	samples map[series][]float64
+}
+
+var implPart = regexp.MustCompile(`/impl=(\w+)`)
+
+// parse reads the output of benchmarks that ran with GOMAXPROCS=1. A name without /impl= is the library's, and gets the
+// prefix "root/".
+func parse(text string) results {
+	res := results{config: map[string]string{}, samples: map[series][]float64{}}
+	for line := range strings.Lines(text) {
+		result, ok := strings.CutPrefix(line, "Benchmark")
+		fields := strings.Fields(result)
+		if !ok || len(fields) == 0 {
+			key, value, _ := strings.Cut(line, ":")
+			res.config[key] = strings.TrimSpace(value)
+			continue
+		}
+		name, impl := "root/"+fields[0], library
+		if m := implPart.FindStringSubmatch(name); m != nil {
+			name, impl = implPart.ReplaceAllString(fields[0], ""), m[1]
+		}
+		if !slices.Contains(res.impls, impl) {
+			res.impls = append(res.impls, impl)
+		}
+		for i := 2; i+1 < len(fields); i += 2 {
+			if value, err := strconv.ParseFloat(fields[i], 64); err == nil {
+				s := series{name, impl, fields[i+1]}
+				res.samples[s] = append(res.samples[s], value)
+			}
+		}
+	}
+	return res
+}
+
+func (res results) render(t table) (string, error) {
+	var text strings.Builder
+	text.WriteString("| | waitlist | baselines |\n|---|---:|---|\n")
+	for _, r := range t.rows {
+		own := res.figure(r, library)
+		if own == "" {
+			return "", fmt.Errorf("no %s for %s", r.unit, r.benchmark)
+		}
+		var others []string
+		for _, impl := range res.impls {
+			if figure := res.figure(r, impl); figure != "" && impl != library {
+				others = append(others, fmt.Sprintf("`%s` %s", impl, figure))
+			}
+		}
+		fmt.Fprintf(&text, "| %s | %s | %s |\n", r.label, own, strings.Join(others, "; "))
+	}
+	return text.String(), nil
+}
+
+// figure returns a median with its unit and any allocations, or "" if it was not measured.
+func (res results) figure(r row, impl string) string {
+	samples := res.samples[series{r.benchmark, impl, r.unit}]
+	if samples == nil {
+		return ""
+	}
+	unit, _, _ := strings.Cut(r.unit, "/")
+	text := twoDigits(median(samples)) + " " + unit
+	if allocs := res.samples[series{r.benchmark, impl, "allocs/op"}]; allocs != nil && median(allocs) > 0 {
+		text += fmt.Sprintf(" (%s alloc)", twoDigits(median(allocs)))
+	}
+	return text
+}
+
+func median(samples []float64) float64 {
+	sorted := slices.Sorted(slices.Values(samples))
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
+}
+
+// twoDigits rounds to two significant digits, and separates thousands.
+func twoDigits(x float64) string {
+	x, _ = strconv.ParseFloat(strconv.FormatFloat(x, 'g', 2, 64), 64)
+	text := strconv.FormatFloat(x, 'f', -1, 64)
+	for i := len(text) - 3; x >= 1000 && i > 0; i -= 3 {
+		text = text[:i] + "," + text[i:]
+	}
+	return text
+}

@@ -1,0 +1,48 @@
+package main
+
+import (
+	"io"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestRender_ShowsTheMedianNotTheFastest(t *testing.T) {
+	text, err := parse(`
+BenchmarkA/impl=waitlist/n=1 5 9000 ns/op 2 allocs/op
+BenchmarkA/impl=waitlist/n=1 5 100 ns/op 2 allocs/op
+BenchmarkA/impl=waitlist/n=1 5 1260 ns/op 2 allocs/op
+BenchmarkA/impl=heap/n=1 5 0.1 ns/op 0 allocs/op
+BenchmarkA/impl=heap/n=1 5 0.2 ns/op 0 allocs/op
+`).render(table{rows: []row{{"a", "A/n=1", perOp}}})
+	require.NoError(t, err)
+	require.Contains(t, text, "| a | 1,300 ns (2 alloc) | `heap` 0.15 ns |\n")
+}
+
+func TestRun_FailsIfABenchmarkIsMissing(t *testing.T) {
+	require.ErrorContains(t, run(strings.NewReader("PASS\n"), io.Discard, ""), "no ns/op for Features")
+}
+
+func TestReplaceTable_KeepsTheProse(t *testing.T) {
+	page, err := replaceTable([]byte("\n## A\n\nMedians of 1\n\n|old\n|old\n\nprose\n\n|other\n"), "A", "|new\n")
+	require.NoError(t, err)
+	require.Equal(t, "\n## A\n\n|new\n\nprose\n\n|other\n", string(page))
+	_, err = replaceTable(page, "B", "")
+	require.Error(t, err)
+}
+
+func TestTables_HaveASectionAndShowEachFigureOnce(t *testing.T) {
+	page, err := os.ReadFile("../RESULTS.md")
+	require.NoError(t, err)
+	seen := map[string]bool{}
+	for _, table := range tables {
+		_, err := replaceTable(page, table.title, "")
+		require.NoError(t, err)
+		for _, r := range table.rows {
+			require.False(t, seen[r.benchmark+r.unit], r.label)
+			seen[r.benchmark+r.unit] = true
+		}
+	}
+}

@@ -1,0 +1,86 @@
+package main
+
+const (
+	library = "waitlist"
+	perOp   = "ns/op"
+)
+
+// A table begins the section of RESULTS.md with its title.
+type table struct {
+	title string
+	rows  []row
+}
+
+// A row shows one figure for each implementation that the benchmark has.
+type row struct{ label, benchmark, unit string }
+
+var tables = []table{
+	{"In short", []row{
+		{"Production request", "Features/request=production", perOp},
+		{"Bare request, 1,000 others parked", "Bare/parked=1000/cores=1", perOp},
+		{"A million expire at once, each", "Expiry/due=1000000", "ns/entry"},
+		{"Garbage collection, a million parked", "Memory", "ms/GC"},
+	}},
+	{"Bare requests", []row{
+		{"`Bare`, 0 parked", "Bare/parked=0/cores=1", perOp},
+		{"`Bare`, 1,000,000 parked", "Bare/parked=1000000/cores=1", perOp},
+		{"`Bare`, 0 parked, two cores", "Bare/parked=0/cores=2", perOp},
+		{"`Bare`, 1,000 parked, two cores", "Bare/parked=1000/cores=2", perOp},
+		{"`Bare`, 1,000,000 parked, two cores", "Bare/parked=1000000/cores=2", perOp},
+		{"`OldestFirst`", "OldestFirst/inflight=20000", perOp},
+		{"`Burst`", "Burst/size=5000", perOp},
+	}},
+	{"Features", []row{
+		{"none", "Features/request=none", perOp},
+		{"OnEnd", "Features/request=OnEnd", perOp},
+		{"session", "Features/request=session", perOp},
+		{"Note", "Features/request=Note", perOp},
+		{"Remind", "Features/request=Remind", perOp},
+		{"OnSettled", "Features/request=OnSettled", perOp},
+		{"responses", "Features/request=responses", perOp},
+		{"nack", "Features/request=nack", perOp},
+		{"own-quorum", "Features/request=own-quorum", perOp},
+	}},
+	{"Members", []row{
+		{"a majority of 3", "Members/members=3", perOp},
+		{"a majority of 5", "Members/members=5", perOp},
+		{"a majority of 7", "Members/members=7", perOp},
+		{"a majority of 9", "Members/members=9", perOp},
+		{"two majorities of 3", "Members/members=3+3", perOp},
+		{"two majorities of 5", "Members/members=5+5", perOp},
+	}},
+	{"Blocking", []row{
+		{"`Wait`, bare", "Wait/request=bare", perOp},
+		{"`Wait`, full", "Wait/request=full", perOp},
+		{"`WaitInline`, bare", "WaitInline/request=bare", perOp},
+		{"`WaitInline`, full", "WaitInline/request=full", perOp},
+	}},
+	{"Watermarks", []row{
+		{"`Watermark`, 0 parked", "Watermark/parked=0", perOp},
+		{"`Watermark`, 1,000 parked", "Watermark/parked=1000", perOp},
+		{"`Watermark`, 1,000,000 parked", "Watermark/parked=1000000", perOp},
+		{"`GroupCommit` of 10", "GroupCommit/group=10", perOp},
+		{"`GroupCommit` of 50", "GroupCommit/group=50", perOp},
+		{"`GroupCommit` of 10,000", "GroupCommit/group=10000", perOp},
+	}},
+	{"A million parked", []row{
+		{"`Expiry` of half, each", "Expiry/due=500000", "ns/entry"},
+		{"`Drain` of one shard, longest request", "Drain/list=one-shard", "ms/longest"},
+		{"`Drain` of a watermark, longest request", "Drain/list=watermark", "ms/longest"},
+		{"`Oldest(1)`", "Oldest/n=1", "ms/call"},
+		{"`Oldest(50)`", "Oldest/n=50", "ms/call"},
+	}},
+	{"Memory", []row{
+		{"Heap per bare request, a million parked", "Memory", "B/entry"},
+		{"Heap left after that peak", "Memory", "KiB/after-peak"},
+	}},
+	{"Without a baseline", []row{
+		{"production with `TrackPeers`", "root/Features/request=production+TrackPeers", perOp},
+		{"bare with an `Executor`", "root/Features/request=Executor", perOp},
+		{"three goroutines that do nothing", "root/Goroutines", perOp},
+		{"bare, each ack on a new goroutine", "root/Features/request=bare+goroutines", perOp},
+		{"production, likewise", "root/Features/request=production+goroutines", perOp},
+		{"`PeerDown` of 1,000 peers, in all", "root/PeerDown/peers=1000", perOp},
+		{"`PeerDown` of 10,000 peers, in all", "root/PeerDown/peers=10000", perOp},
+	}},
+}
