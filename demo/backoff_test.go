@@ -2,13 +2,9 @@ package main
 
 import (
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"github.com/waitlist-go/waitlist"
 )
 
 func TestBackoff_DoublesUntilSomethingMoves(t *testing.T) {
@@ -28,22 +24,16 @@ func TestBackoff_DoublesUntilSomethingMoves(t *testing.T) {
 
 // While the log is quiet nothing is overdue. What gets lost afterwards is sent again after one interval.
 func TestBackoff_OfALogDoesNotGrowWhileNothingIsMissing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := &logLeader{list: waitlist.NewWatermarkList[uint64](0, waitlist.Options{}), batch: 1}
-		_, err := l.list.SetQuorum(waitlist.Majority(1, 2), nil)
-		require.NoError(t, err)
-		c := &cursor{l: l, peer: 2, at: 1, ready: make(chan struct{}, 1)}
-		l.cursors = map[waitlist.PeerID]*cursor{2: c}
-		go l.repair(t.Context(), time.Second)
-		time.Sleep(time.Hour + time.Second/2)
-		l.mu.Lock()
-		l.log = []op{{id: 1}}
-		l.mu.Unlock()
-		require.NotEmpty(t, c.next(nil))
-		require.Empty(t, c.next(nil))
-		time.Sleep(time.Second)
-		require.NotEmpty(t, c.next(nil))
-	})
+	var l Log
+	c := l.NewCursor(1, func() uint64 { return 0 })
+	for range 3600 {
+		c.repair()
+	}
+	l.Append(op{id: 1})
+	require.NotEmpty(t, c.next(nil))
+	require.Empty(t, c.next(nil))
+	c.repair()
+	require.NotEmpty(t, c.next(nil))
 }
 
 // A slow peer takes nothing for every other interval. It must not get all its hints again each time.

@@ -97,7 +97,7 @@ func (c *client) run(ctx context.Context, writes <-chan op) error {
 // write sends the writes, as many to a frame as are there and the window has
 // room for.
 func (c *client) write(ctx context.Context, writes <-chan op) {
-	out := stallGuard{c.conn}
+	out := stallGuard{Conn: c.conn}
 	var buf []byte
 	for {
 		batch := c.collect(ctx, writes)
@@ -242,14 +242,6 @@ func (c *client) abort(err error) {
 		close(c.broken)
 		c.conn.Close()
 	})
-}
-
-// progress is what the client has seen so far.
-type progress struct {
-	sent, answered int
-	ends           [waitlist.EndClosed + 1]int
-	refused        [endOfRefusals]int
-	still          time.Duration // for how long nothing has moved, with writes unanswered
 }
 
 func (c *client) progress() progress {

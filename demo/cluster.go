@@ -19,71 +19,65 @@ type cluster struct {
 	faults faults
 	lead   leader
 
-	mu      sync.Mutex
-	nodes   []*node // guarded by mu: by id, the one that runs or was the last to run
-	started []*node // guarded by mu: all that ever ran
+	mu    sync.Mutex
+	nodes []*node // by id: the one that runs, or ran last
 }
 
-// startCluster starts three nodes.
-func startCluster(cfg config, led *ledger) (*cluster, error) {
-	c := &cluster{token: rand.Uint64(), faults: cfg.faults}
-	for id := leaderID; id <= nodes; id++ {
-		n, err := newNode(id, c.token, cfg.faults, newStore(cfg.keep))
+const (
+	leaderID = waitlist.PeerID(1)
+	nodes    = 3
+)
+
+// members returns the ids of all nodes.
+func members() []waitlist.PeerID { return []waitlist.PeerID{leaderID, 2, 3} }
+
+// startCluster starts the nodes, whose stores keep so many writes, and waits until the leader is connected to the others.
+func startCluster(ctx context.Context, f faults, keep int, newLeader func(*node) (leader, error)) (_ *cluster, err error) {
+	c := &cluster{token: rand.Uint64(), faults: f}
+	defer func() {
 		if err != nil {
 			c.stop()
+		}
+	}()
+	for _, id := range members() {
+		n, err := newNode(id, c.token, f, newStore(keep))
+		if err != nil {
 			return nil, err
 		}
-		c.nodes, c.started = append(c.nodes, n), append(c.started, n)
+		c.nodes = append(c.nodes, n)
 	}
-	var err error
-	if c.lead, err = newLeader(cfg, c.nodes[0], led); err != nil {
-		c.stop()
+	first := c.nodes[0]
+	if c.lead, err = newLeader(first); err != nil {
 		return nil, err
 	}
-	c.nodes[0].lead = c.lead
-	for _, n := range c.nodes {
-		n.start(c.others(n.id), c.addr)
+	first.lead = c.lead
+	first.tasks.Go(first.accept)
+
+	ctx, cancel := context.WithTimeoutCause(ctx, 10*time.Second, errors.New("the nodes do not reach each other on 127.0.0.1"))
+	defer cancel()
+	for _, n := range c.nodes[1:] {
+		up := make(Signal, 1)
+		n.tasks.Go(n.accept)
+		first.tasks.Go(func() { first.link(n.id, c.addr, up.Notify) })
+		first.tasks.Go(func() { first.resend(n.id) })
+		select {
+		case <-up:
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
 	}
 	return c, nil
 }
 
-func newLeader(cfg config, first *node, led *ledger) (leader, error) {
-	var l interface {
-		leader
-		repair(ctx context.Context, interval time.Duration)
-	}
-	var err error
-	if cfg.log {
-		l, err = newLogLeader(first, members(), cfg, led)
-	} else {
-		l, err = newCoordinator(first, members(), cfg, led)
-	}
-	if err != nil {
-		return nil, err
-	}
-	// An ack takes at most two delays, and is then truly missing.
-	first.tasks.Go(func() { l.repair(first.ctx, 20*time.Millisecond+2*cfg.faults.delay) })
-	return l, nil
-}
-
-// members are the ids of all nodes.
-func members() (ids []waitlist.PeerID) {
-	for id := leaderID; id <= nodes; id++ {
-		ids = append(ids, id)
-	}
-	return ids
-}
-
-func (c *cluster) others(id waitlist.PeerID) []waitlist.PeerID {
-	return slices.DeleteFunc(members(), func(o waitlist.PeerID) bool { return o == id })
+// Nodes returns all nodes, alive or not, in order of id.
+func (c *cluster) Nodes() []*node {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Clone(c.nodes)
 }
 
 // node returns the node that runs under an id, or was the last to do so.
-func (c *cluster) node(id waitlist.PeerID) *node {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.nodes[id-1]
-}
+func (c *cluster) node(id waitlist.PeerID) *node { return c.Nodes()[id-1] }
 
 // addr returns where a node listens. A node that returns listens elsewhere.
 func (c *cluster) addr(id waitlist.PeerID) string { return c.node(id).addr() }
@@ -99,51 +93,28 @@ func (c *cluster) revive(id waitlist.PeerID) error {
 	if err != nil {
 		return fmt.Errorf("peer %d does not return: %w", id, err)
 	}
-	n.start(c.others(id), c.addr)
+	n.tasks.Go(n.accept)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.nodes[id-1] = n
-	c.started = append(c.started, n)
 	return nil
 }
 
 // alive returns the nodes that run, by their ids.
 func (c *cluster) alive() []*node {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return n.ctx.Err() != nil })
+	return slices.DeleteFunc(c.Nodes(), func(n *node) bool { return n.ctx.Err() != nil })
 }
 
 // stop stops all nodes and returns when everything they ran is gone. Nobody may
 // revive one meanwhile.
 func (c *cluster) stop() {
-	c.mu.Lock()
-	all := slices.Clone(c.started)
-	c.mu.Unlock()
+	all := c.Nodes()
 	for _, n := range all {
 		n.stop()
 	}
 	for _, n := range all {
 		n.wait()
 	}
-}
-
-// linked waits until every node is connected to every other.
-func (c *cluster) linked(ctx context.Context) error {
-	timer := time.NewTimer(linkPatience)
-	defer timer.Stop()
-	for id := range c.nodes {
-		for _, l := range c.node(waitlist.PeerID(id + 1)).links {
-			select {
-			case <-l.up:
-			case <-ctx.Done():
-				return context.Cause(ctx)
-			case <-timer.C:
-				return errors.New("the nodes do not reach each other on 127.0.0.1")
-			}
-		}
-	}
-	return nil
 }
 
 // catchUp waits until every living peer holds what the leader has for it, but no

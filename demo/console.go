@@ -109,3 +109,11 @@ func (c *console) line(p progress) string {
 		thousands(p.answered), of, thousands(p.ends[waitlist.EndReached]),
 		thousands(p.ends[waitlist.EndTimedOut]), others, thousands(p.sent-p.answered))
 }
+
+// progress is what the client has seen so far.
+type progress struct {
+	sent, answered int
+	ends           [waitlist.EndClosed + 1]int
+	refused        [endOfRefusals]int
+	still          time.Duration // for how long nothing has moved, with writes unanswered
+}

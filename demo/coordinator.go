@@ -2,11 +2,10 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -37,16 +36,6 @@ type coordinator struct {
 	lastID  atomic.Uint64
 }
 
-// A peer is what the coordinator has for one of the others, and the feed of the
-// connection to it.
-type peer struct {
-	box   *outbox[op] // new writes
-	hints *hints      // what it did not ack in time
-	batch int         // writes in a frame
-	turn  bool        // of the hints; used by the connection's pump only
-	down  atomic.Bool // it gets no new writes, only hints
-}
-
 func newCoordinator(n *node, members []waitlist.PeerID, cfg config, led *ledger) (*coordinator, error) {
 	c := &coordinator{
 		self:    n.id,
@@ -61,18 +50,10 @@ func newCoordinator(n *node, members []waitlist.PeerID, cfg config, led *ledger)
 	}
 	for _, id := range members {
 		if id != n.id {
-			c.peers[id] = newPeer(n.faults.batch(), cfg.keep)
+			c.peers[id] = newPeer(n.faults.batch(), cfg.keep, cmp.Or(cfg.hintBytes, hintBytes))
 		}
 	}
 	return c, c.quorum.Err()
-}
-
-func newPeer(batch, keep int) *peer {
-	box := newOutbox(boxBytes, func(buf []byte, items []op) ([]byte, int) {
-		taken := fit(items, batch)
-		return appendOps(buf, kindStore, items[:taken]), taken
-	})
-	return &peer{box: box, hints: newHints(hintBytes, keep, box.ready), batch: batch}
 }
 
 func (c *coordinator) submit(from *clientConn, ops []op) {
@@ -87,7 +68,7 @@ func (c *coordinator) submit(from *clientConn, ops []op) {
 		// Two clients may use the same ids, so the leader gives its own.
 		w := op{id: c.lastID.Add(1), key: o.key, value: o.value}
 		err := c.list.Add(w.id, c.quorum, func(out waitlist.Outcome[uint64]) {
-			c.ledger.ended(out.End, out.Since, out.Tally)
+			c.ledger.ended(out)
 			from.answer(answer{id: o.id, stored: out.Key, end: out.End})
 		},
 			waitlist.InSession(&from.session),
@@ -101,6 +82,10 @@ func (c *coordinator) submit(from *clientConn, ops []op) {
 		}
 		parked = append(parked, w)
 	}
+	c.replicate(parked)
+}
+
+func (c *coordinator) replicate(parked []op) {
 	for id, p := range c.peers {
 		if p.down.Load() {
 			continue // the list counts its refusal, and it gets a hint
@@ -132,20 +117,12 @@ func (c *coordinator) settled(w op, t waitlist.Tally) {
 	if c.store.admits(w) != nil {
 		return
 	}
+	acked := slices.Collect(t.Acked())
 	for id, p := range c.peers {
-		if !contains(t.Acked(), id) {
+		if !slices.Contains(acked, id) {
 			p.hints.write(w)
 		}
 	}
-}
-
-func contains(ids iter.Seq[waitlist.PeerID], id waitlist.PeerID) bool {
-	for o := range ids {
-		if o == id {
-			return true
-		}
-	}
-	return false
 }
 
 // whyRefused says what an error of Add is to a client.
@@ -159,12 +136,10 @@ func whyRefused(err error) refusal {
 	return listClosed // the list, or the client's session
 }
 
-func (c *coordinator) feed(peer waitlist.PeerID) feed { return c.peers[peer] }
-
 // linked tells the list that the peer is back. Then it sends the peer all parked
 // writes that it has not answered: they were never sent, or may have got lost with
 // the last connection. Writes that have ended meanwhile the peer gets as hints.
-func (c *coordinator) linked(id waitlist.PeerID) {
+func (c *coordinator) linked(id waitlist.PeerID) feed {
 	p := c.peers[id]
 	if p.down.Load() {
 		c.list.PeerUp(id)
@@ -172,11 +147,12 @@ func (c *coordinator) linked(id waitlist.PeerID) {
 	}
 	p.box.clear()
 	for parked := range c.list.All() {
-		if w, ok := parked.Note.(op); ok && contains(parked.Tally.Missing(), id) {
+		if w, ok := parked.Note.(op); ok && slices.Contains(slices.Collect(parked.Tally.Missing()), id) {
 			p.box.put(w) // what does not fit gets a hint
 		}
 	}
 	p.hints.rewind()
+	return p
 }
 
 // lost refuses, in the peer's name and until it is linked again, what it has not
@@ -212,46 +188,8 @@ func (c *coordinator) heard(peer waitlist.PeerID, k kind, body []byte) error {
 	return nil
 }
 
-// repair has hints sent again whose acks are overdue.
-func (c *coordinator) repair(ctx context.Context, interval time.Duration) {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-		for _, p := range c.peers {
-			p.hints.repair()
-		}
-	}
-}
-
-func (c *coordinator) drain(ctx context.Context) error {
-	err := c.list.Shutdown(ctx)
-	<-c.list.Done() // the last callback has returned
-	return err
-}
-
+func (c *coordinator) repair(peer waitlist.PeerID)           { c.peers[peer].hints.repair() }
 func (c *coordinator) lag(peer waitlist.PeerID) int          { return c.peers[peer].hints.left() }
 func (c *coordinator) hinted(peer waitlist.PeerID) hintCount { return c.peers[peer].hints.counts() }
-func (c *coordinator) stats() waitlist.Stats                 { return c.list.Stats() }
+func (c *coordinator) List() List                            { return c.list }
 func (c *coordinator) page() http.Handler                    { return debug.Handler(debug.List("writes", c.list)) }
-
-// next takes new writes and hints by turns, so that neither waits for the other.
-func (p *peer) next(buf []byte) []byte {
-	p.turn = !p.turn
-	first, second := p.box.next, p.nextHint
-	if p.turn {
-		first, second = second, first
-	}
-	if out := first(buf); len(out) > len(buf) {
-		return out
-	}
-	return second(buf)
-}
-
-func (p *peer) nextHint(buf []byte) []byte { return p.hints.next(buf, p.batch) }
-
-func (p *peer) wake() <-chan struct{} { return p.box.wake() }

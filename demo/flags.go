@@ -148,16 +148,16 @@ func open(from input, stdin io.Reader) (source, error) {
 	case "":
 		src = generated(from.writes)
 	case "-":
-		src = lines{"standard input", io.NopCloser(stdin)}
+		src = lines{name: "standard input", r: io.NopCloser(stdin)}
 	default:
 		f, err := os.Open(from.file)
 		if err != nil {
 			return nil, fmt.Errorf("-in: %w", err)
 		}
-		src = lines{from.file, f}
+		src = lines{name: from.file, r: f}
 	}
 	if from.hold {
-		src = held{src}
+		src = held{First: src}
 	}
 	return src, nil
 }

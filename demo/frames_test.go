@@ -2,7 +2,6 @@ package main
 
 import (
 	"encoding/binary"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -96,45 +95,8 @@ func TestFrames_OneThatIsTooLongEndsItsOwnConnectionOnly(t *testing.T) {
 		_, _ = bad.conn.Write(largest(t, maxFrame+1)) // the leader may hang up before it has all
 		_, _, err := bad.in.next()
 		require.Error(t, err)
-		got := talk(t, good, appendOps(nil, kindWrite, someOps[:1]), 1)
+		got := talk(t, good, writesOf(1, op{key: "a", value: "1"}), 1)
 		assert.Equal(t, waitlist.EndReached, got[0].end)
 		assert.Zero(t, drain(lead, 10*time.Second))
 	})
-}
-
-// However a leader batches what it accepts, its peers accept the frame, with the
-// longest ids there are.
-func TestFrames_NoBatchOfALeaderIsTooLong(t *testing.T) {
-	var frame []byte
-	for size := range 2*maxBatchBytes/maxOp + 2 {
-		for _, off := range []int{-1, 0, 1} {
-			each := max(0, min(maxOp, size*maxOp/4+off))
-			ops := slices.Repeat([]op{{id: 1<<64 - 1, key: strings.Repeat("k", each)}}, maxBatch)
-			for rest := ops; len(rest) > 0; {
-				n := fit(rest, maxBatch)
-				require.Positive(t, n)
-				for _, k := range []kind{kindStore, kindAppend} {
-					frame = appendOps(frame[:0], k, rest[:n])
-					require.LessOrEqual(t, len(frame)-4, maxFrame)
-				}
-				rest = rest[n:]
-			}
-		}
-	}
-}
-
-func TestInput_TheLongestLineIsTheLongestWrite(t *testing.T) {
-	for _, end := range []string{"", "\n", "\r\n", "\r"} {
-		for size, complaint := range map[int]string{maxOp - 1: "", maxOp: "", maxOp + 1: "line 1: longer than", 2 * maxOp: "line 1: longer than"} {
-			writes := make(chan op, 1)
-			in := lines{"test", readCloser{strings.NewReader("key=" + strings.Repeat("x", size-3) + end)}}
-			err := in.run(t.Context(), writes)
-			if complaint != "" {
-				assert.ErrorContains(t, err, complaint, "%d bytes", size)
-				continue
-			}
-			require.NoError(t, err, "%d bytes and %q", size, end)
-			require.Equal(t, size, (<-writes).size())
-		}
-	}
 }

@@ -23,10 +23,9 @@ func sized(full, small int) int {
 func started(t *testing.T, cfg config) (*cluster, leader, *ledger) {
 	t.Helper()
 	led := newLedger()
-	c, err := startCluster(cfg, led)
+	c, err := startCluster(t.Context(), cfg.faults, cfg.keep, func(n *node) (leader, error) { return newLeader(n, cfg, led) })
 	require.NoError(t, err)
 	t.Cleanup(c.stop)
-	require.NoError(t, c.linked(t.Context()))
 	return c, c.lead, led
 }
 

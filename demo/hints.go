@@ -15,18 +15,18 @@ const hintWindow = 1024
 // its answer was lost. The leader keeps them and sends them again until the peer
 // has them. A peer that is down gets them when it returns.
 type hints struct {
-	limit int           // bytes
-	keep  uint64        // older hints than so many ids are forgotten; 0: none are
-	ready chan struct{} // wakes the connection's pump
+	limit int    // bytes
+	keep  uint64 // older hints than so many ids are forgotten; 0: none are
+	ready Signal // wakes the connection's pump
 
 	mu      sync.Mutex
-	pending map[uint64]op // guarded by mu: not yet acked
-	order   []uint64      // guarded by mu: the ids in pending in order, and some that are no longer there
-	sent    int           // guarded by mu: order[:sent] has been sent since the last rewind
-	bytes   int           // guarded by mu. Invariant: the weight of all in pending
-	moved   bool          // guarded by mu: a hint was acked since repair last looked
-	retry   backoff       // guarded by mu
-	count   hintCount     // guarded by mu
+	pending map[uint64]op // not yet acked
+	order   []uint64      // the ids in pending in order, and some that are no longer there
+	sent    int           // order[:sent] has been sent since the last rewind
+	bytes   int           // Invariant: the weight of all in pending
+	moved   bool          // a hint was acked since repair last looked
+	retry   backoff
+	count   hintCount
 }
 
 // hintCount is what became of the hints for one peer.
@@ -37,7 +37,7 @@ type hintCount struct {
 	forgotten int // older than what the run remembers
 }
 
-func newHints(limit, keep int, ready chan struct{}) *hints {
+func newHints(limit, keep int, ready Signal) *hints {
 	return &hints{limit: limit, keep: uint64(keep), ready: ready, pending: make(map[uint64]op)}
 }
 
@@ -60,7 +60,7 @@ func (h *hints) write(o op) {
 		}
 		h.trimLocked()
 	}
-	nudge(h.ready)
+	h.ready.Notify()
 }
 
 func (h *hints) removeLocked(id uint64) bool {
@@ -118,7 +118,7 @@ func (h *hints) acked(ids []uint64) {
 		}
 	}
 	h.trimLocked()
-	nudge(h.ready) // there may be room again
+	h.ready.Notify() // there may be room again
 }
 
 // rewind has all hints sent again that are not acked, on a new connection.
@@ -135,7 +135,7 @@ func (h *hints) rewindLocked() {
 		return !ok
 	})
 	h.sent = 0
-	nudge(h.ready)
+	h.ready.Notify()
 }
 
 // repair is called once an interval. It has the hints sent again if none was
@@ -160,4 +160,11 @@ func (h *hints) counts() hintCount {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.count
+}
+
+// Bytes returns the memory that the pending hints hold.
+func (h *hints) Bytes() int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.bytes
 }

@@ -39,7 +39,7 @@ func (g generated) run(ctx context.Context, writes chan<- op) error {
 }
 
 // held has, after the writes of a source, generated ones until it is interrupted.
-type held struct{ source }
+type held struct{ First source }
 
 const (
 	holdPause = 10 * time.Millisecond
@@ -48,11 +48,11 @@ const (
 
 func (h held) total() int { return 0 }
 func (h held) String() string {
-	return fmt.Sprintf("%v, then %s writes a second until interrupted", h.source, thousands(int(holdBatch*time.Second/holdPause)))
+	return fmt.Sprintf("%v, then %s writes a second until interrupted", h.First, thousands(int(holdBatch*time.Second/holdPause)))
 }
 
 func (h held) run(ctx context.Context, writes chan<- op) error {
-	if err := h.source.run(ctx, writes); err != nil {
+	if err := h.First.run(ctx, writes); err != nil {
 		return err
 	}
 	tick := time.NewTicker(holdPause)

@@ -6,12 +6,13 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
 func readLines(t *testing.T, r io.Reader) (got []op, err error) {
 	writes := make(chan op, 10)
-	err = lines{"input", io.NopCloser(r)}.run(t.Context(), writes)
+	err = lines{name: "input", r: io.NopCloser(r)}.run(t.Context(), writes)
 	close(writes)
 	for o := range writes {
 		got = append(got, o)
@@ -48,5 +49,21 @@ func TestUTF16InputIsRejected(t *testing.T) {
 		got, err := readLines(t, strings.NewReader(text))
 		require.ErrorContains(t, err, "input is UTF-16")
 		require.Empty(t, got)
+	}
+}
+
+func TestInput_TheLongestLineIsTheLongestWrite(t *testing.T) {
+	for _, end := range []string{"", "\n", "\r\n", "\r"} {
+		for size, complaint := range map[int]string{maxOp - 1: "", maxOp: "", maxOp + 1: "line 1: longer than", 2 * maxOp: "line 1: longer than"} {
+			writes := make(chan op, 1)
+			in := lines{name: "test", r: io.NopCloser(strings.NewReader("key=" + strings.Repeat("x", size-3) + end))}
+			err := in.run(t.Context(), writes)
+			if complaint != "" {
+				assert.ErrorContains(t, err, complaint, "%d bytes", size)
+				continue
+			}
+			require.NoError(t, err, "%d bytes and %q", size, end)
+			require.Equal(t, size, (<-writes).size())
+		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 // A ledger is what the leader's callbacks note of every write that was parked.
 type ledger struct {
-	mu       sync.Mutex
+	sync.Mutex
 	calls    int                     // callbacks, one for every write that was parked
 	settles  int                     // second callbacks: one for each, with a WaitingList
 	early    int                     // acks that counted until the callback
@@ -32,10 +32,10 @@ func newLedger() *ledger {
 }
 
 // ended is called from callbacks, so it must be short.
-func (l *ledger) ended(end waitlist.End, since time.Time, tally waitlist.Tally) {
-	waited := time.Since(since)
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (l *ledger) ended(out waitlist.Outcome[uint64]) {
+	end, tally, waited := out.End, out.Tally, time.Since(out.Since)
+	l.Lock()
+	defer l.Unlock()
 	l.calls++
 	switch end {
 	case waitlist.EndReached:
@@ -63,8 +63,8 @@ func (l *ledger) ended(end waitlist.End, since time.Time, tally waitlist.Tally) 
 
 // settled is called from callbacks as well.
 func (l *ledger) settled(tally waitlist.Tally) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.Lock()
+	defer l.Unlock()
 	l.settles++
 	for range tally.Acked() {
 		l.acks++

@@ -53,7 +53,7 @@ func command(ctx context.Context, args []string, stdin io.Reader, stdout, stderr
 	fmt.Fprintf(stdout, "three nodes on 127.0.0.1, majority quorum, timeout %v; writes wait %s\n", cfg.timeout, how)
 	fmt.Fprintf(stdout, "input: %v\n", src)
 	con := newConsole(stdout, src.total())
-	res, err := run(ctx, cfg, src, con)
+	res, err := run(ctx, cfg, newLeader, src, con)
 	con.done()
 	if err != nil {
 		fmt.Fprintf(stderr, "demo: %v\n", err)
@@ -67,4 +67,11 @@ func command(ctx context.Context, args []string, stdin io.Reader, stdout, stderr
 		return 1
 	}
 	return 0
+}
+
+func newLeader(n *node, cfg config, led *ledger) (leader, error) {
+	if cfg.log {
+		return newLogLeader(n, members(), cfg, led)
+	}
+	return newCoordinator(n, members(), cfg, led)
 }

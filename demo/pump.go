@@ -66,7 +66,7 @@ const maxDelayed = 8 << 20
 // stop is closed or a write fails. Frames that are still delayed then are lost,
 // as they would be in a network.
 func pump(conn net.Conn, from feed, f faults, stop <-chan struct{}) error {
-	w := bufio.NewWriterSize(stallGuard{conn}, 64<<10)
+	w := bufio.NewWriterSize(stallGuard{Conn: conn}, 64<<10)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var (

@@ -20,7 +20,7 @@ func pumped(t *testing.T, n uint64, f faults) (ids []uint64) {
 			return appendIDs(buf, kindStored, items[0].id), 1
 		})
 		for id := uint64(1); id <= n; id++ {
-			require.Empty(t, box.put(verdict{kindStored, id}))
+			require.Empty(t, box.put(verdict{kind: kindStored, id: id}))
 		}
 		stop, gone := make(chan struct{}), make(chan struct{})
 		go func() {

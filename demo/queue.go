@@ -20,29 +20,21 @@ var errQueueFull = errors.New("too much waits for this peer already")
 // What waits is bounded in bytes, as the other side may be dead or may not read.
 // What does not fit is given back to the producer, who has to deal with it.
 type outbox[T weighed] struct {
-	limit int // bytes
 	frame func(buf []byte, items []T) (frame []byte, taken int)
-	ready chan struct{} // of one: something was put since the pump last looked
+	ready Signal // of one: something was put since the pump last looked
 
 	mu    sync.Mutex
-	items []T // guarded by mu
-	bytes int // guarded by mu. Invariant: the weight of all items, at most limit
+	limit int // bytes
+	items []T
+	bytes int // Invariant: the weight of all items, at most limit
 }
 
 // weighed is an item that knows how many bytes of memory it holds.
 type weighed interface{ weight() int }
 
-func (o op) weight() int    { return 40 + o.size() }
-func (answer) weight() int  { return answerBytes }
-func (verdict) weight() int { return 16 }
-
 // A client gets its answers even if one frame holds as many writes as it can: the
 // shortest takes three bytes.
-const (
-	answerBytes = 24
-
-	_ = uint(boxBytes - answerBytes*maxFrame/3)
-)
+const _ = uint(boxBytes - answerBytes*maxFrame/3)
 
 func newOutbox[T weighed](limit int, frame func([]byte, []T) ([]byte, int)) *outbox[T] {
 	return &outbox[T]{limit: limit, frame: frame, ready: make(chan struct{}, 1)}
@@ -62,7 +54,7 @@ func (b *outbox[T]) put(items ...T) (refused []T) {
 	}
 	b.items = append(b.items, items[:n]...)
 	b.mu.Unlock()
-	nudge(b.ready)
+	b.ready.Notify()
 	return items[n:]
 }
 
@@ -92,9 +84,27 @@ func (b *outbox[T]) clear() {
 
 func (b *outbox[T]) wake() <-chan struct{} { return b.ready }
 
-func nudge(c chan struct{}) {
+// Len returns the number of queued items.
+func (b *outbox[T]) Len() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.items)
+}
+
+// SetLimit changes the limit for later items.
+func (b *outbox[T]) SetLimit(bytes int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.limit = bytes
+}
+
+// A Signal wakes one goroutine. Make it with a buffer of 1.
+type Signal chan struct{}
+
+// Notify never blocks. Notifications that have not been received yet are merged.
+func (s Signal) Notify() {
 	select {
-	case c <- struct{}{}:
-	default: // it has not yet looked at the last one
+	case s <- struct{}{}:
+	default:
 	}
 }

@@ -18,17 +18,14 @@ type config struct {
 	log     bool
 	keep    int // how many of the newest writes everybody remembers; 0: all
 
-	capacity int           // how many writes a leader may hold; 0: parkLimit
-	window   int           // how many writes the client may have unanswered
-	patience time.Duration // how long an interrupted run waits for what is parked
+	capacity  int           // how many writes a leader may hold; 0: parkLimit
+	hintBytes int           // the limit on hints for each peer; 0 is the default
+	window    int           // how many writes the client may have unanswered
+	patience  time.Duration // how long an interrupted run waits for what is parked
 }
 
 const (
-	leaderID = waitlist.PeerID(1)
-	nodes    = 3
-
 	tickInterval   = 10 * time.Millisecond
-	linkPatience   = 10 * time.Second // for the nodes to find each other
 	answerSlack    = 10 * time.Second // beyond the timeout, after which an answer counts as lost
 	settlePatience = 2 * time.Second  // for late acks, before who is silent gets a hint
 	healPatience   = 10 * time.Second // for the peers to catch up once nothing goes wrong any more
@@ -42,17 +39,15 @@ type screen interface {
 }
 
 // run writes all that the source has to a cluster of three nodes.
-func run(ctx context.Context, cfg config, src source, scr screen) (*result, error) {
+func run(ctx context.Context, cfg config, newLeader func(*node, config, *ledger) (leader, error),
+	src source, scr screen) (*result, error) {
 	led := newLedger()
 	cfg.faults.healed = new(atomic.Bool)
-	c, err := startCluster(cfg, led)
+	c, err := startCluster(ctx, cfg.faults, cfg.keep, func(n *node) (leader, error) { return newLeader(n, cfg, led) })
 	if err != nil {
 		return nil, err
 	}
 	defer c.stop()
-	if err := c.linked(ctx); err != nil {
-		return nil, err
-	}
 	if cfg.http != "" {
 		url, stop, err := servePage(cfg.http, c.lead.page())
 		if err != nil {
@@ -151,9 +146,10 @@ func interrupt(cfg config, lead leader, scr screen, res *result) {
 func drain(lead leader, patience time.Duration) (givenBack int) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	before := lead.stats().Closed
-	_ = lead.drain(ctx) // says how many, too, in words
-	return int(lead.stats().Closed - before)
+	before := lead.List().Stats().Closed
+	_ = lead.List().Shutdown(ctx) // the error only repeats the count
+	<-lead.List().Done()          // every callback has returned
+	return int(lead.List().Stats().Closed - before)
 }
 
 // judge heals the network, lets living peers catch up, stops the cluster and
@@ -167,12 +163,12 @@ func judge(cfg config, c *cluster, cl *client, res *result) {
 	c.catchUp(patience)
 	alive := c.alive()
 	c.stop()
-	res.nodes = c.nodes
-	res.stats = c.lead.stats()
+	res.nodes = c.Nodes()
+	res.stats = c.lead.List().Stats()
 	res.progress = cl.progress()
-	res.faults = verify(cl, c.nodes, res.ledger, !cfg.log)
+	res.faults = verify(cl, c.Nodes(), res.ledger, !cfg.log)
 	res.hints = make(map[waitlist.PeerID]hintCount)
-	for _, n := range c.nodes[1:] {
+	for _, n := range c.Nodes()[1:] {
 		res.hints[n.id] = c.lead.hinted(n.id)
 	}
 	res.agreed = len(alive)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"io"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -38,7 +39,7 @@ func bothLists(t *testing.T, test func(t *testing.T, cfg config)) {
 
 func mustRun(t *testing.T, ctx context.Context, cfg config, src source, w watcher) *result {
 	t.Helper()
-	res, err := run(ctx, cfg, src, w)
+	res, err := run(ctx, cfg, newLeader, src, w)
 	require.NoError(t, err)
 	require.Empty(t, res.faults)
 	require.NoError(t, res.inputErr)
@@ -123,7 +124,7 @@ func TestALostMajority_WhatIsParkedEnds(t *testing.T) {
 		require.NoError(t, err)
 		res := &result{ledger: led, log: cfg.log}
 		err = write(t.Context(), cfg, lead, cl, generated(writes), watcher(func(progress) {
-			if lead.stats().Added >= uint64(cfg.window) {
+			if lead.List().Stats().Added >= uint64(cfg.window) {
 				c.kill(2)
 				c.kill(3)
 			}
@@ -157,7 +158,7 @@ func TestAnInterruptGivesBackWhatIsParked(t *testing.T) {
 		defer cancel()
 		res := &result{ledger: led, log: cfg.log}
 		err = write(ctx, cfg, lead, cl, generated(10_000), watcher(func(progress) {
-			if lead.stats().Parked == cfg.window { // what was sent may still be on its way to the leader
+			if lead.List().Stats().Parked == cfg.window { // what was sent may still be on its way to the leader
 				cancel()
 			}
 		}), res)
@@ -200,7 +201,7 @@ func TestAnInterrupt_NothingIsShownOnItsWayAfterTheDrain(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	w := drainWatcher{window: cfg.window, interrupt: cancel}
-	res, err := run(ctx, cfg, generated(10_000), &w)
+	res, err := run(ctx, cfg, newLeader, generated(10_000), &w)
 	require.NoError(t, err)
 	require.True(t, res.interrupted)
 	require.True(t, w.drained.Load())
@@ -210,7 +211,7 @@ func TestAnInterrupt_NothingIsShownOnItsWayAfterTheDrain(t *testing.T) {
 func TestAValueThatNoStoreTakes(t *testing.T) {
 	bothLists(t, func(t *testing.T, cfg config) {
 		in := strings.NewReader("a=1\nb=" + strings.Repeat("x", maxValue+1) + "\nc=3\n")
-		res := mustRun(t, t.Context(), cfg, lines{"test", readCloser{in}}, ignore)
+		res := mustRun(t, t.Context(), cfg, lines{name: "test", r: io.NopCloser(in)}, ignore)
 		assert.Equal(t, 2, res.ends[waitlist.EndReached])
 		if cfg.log {
 			assert.Equal(t, 1, res.ends[0], "it never got an index")
@@ -219,10 +220,6 @@ func TestAValueThatNoStoreTakes(t *testing.T) {
 		}
 	})
 }
-
-type readCloser struct{ *strings.Reader }
-
-func (readCloser) Close() error { return nil }
 
 // Connections that break are not peers that are gone: the links come back, and
 // with a log everything lost on the way is sent again.
@@ -234,12 +231,8 @@ func TestBrokenLinksAreRepaired(t *testing.T) {
 		if answered%500 != 0 {
 			return
 		}
-		for _, n := range c.nodes[1:] {
-			n.mu.Lock()
-			for c := range n.conns {
-				c.Close()
-			}
-			n.mu.Unlock()
+		for _, n := range c.Nodes()[1:] {
+			n.Disconnect()
 		}
 	}
 	cl, err := dial(t.Context(), c.node(1).addr(), c.node(1).token, 256, cut)
@@ -252,7 +245,7 @@ func TestBrokenLinksAreRepaired(t *testing.T) {
 	require.NoError(t, cl.run(t.Context(), ch))
 	assert.Zero(t, drain(lead, time.Second))
 	assert.Equal(t, writes, cl.progress().ends[waitlist.EndReached])
-	assert.Empty(t, verify(cl, c.nodes, led, false))
+	assert.Empty(t, verify(cl, c.Nodes(), led, false))
 }
 
 // When a client goes, what is parked for it ends with its session.
@@ -261,13 +254,13 @@ func TestAClientThatGoesTakesItsWritesWithIt(t *testing.T) {
 		cfg.faults.drop = 1
 		c, lead, _ := started(t, cfg)
 		conn, in := connect(t, c.node(1), hello{token: c.node(1).token, client: true})
-		_, err := conn.Write(appendOps(nil, kindWrite, []op{{1, "a", "1"}, {2, "b", "2"}}))
+		_, err := conn.Write(appendOps(nil, kindWrite, []op{{id: 1, key: "a", value: "1"}, {id: 2, key: "b", value: "2"}}))
 		require.NoError(t, err)
-		require.Eventually(t, func() bool { return lead.stats().Parked == 2 }, 10*time.Second, time.Millisecond)
+		require.Eventually(t, func() bool { return lead.List().Stats().Parked == 2 }, 10*time.Second, time.Millisecond)
 		conn.Close()
 		_, _, err = in.next()
 		require.Error(t, err)
-		require.Eventually(t, func() bool { return lead.stats().SessionEnded == 2 }, 10*time.Second, time.Millisecond)
+		require.Eventually(t, func() bool { return lead.List().Stats().SessionEnded == 2 }, 10*time.Second, time.Millisecond)
 		assert.Zero(t, drain(lead, 10*time.Millisecond))
 	})
 }
@@ -300,7 +293,7 @@ func TestStrangersAreHungUpOn(t *testing.T) {
 			"a client at a follower":      {c.node(2), hello{token: token, client: true}, nil},
 			"a client that sends acks":    {c.node(1), hello{token: token, client: true}, appendIDs(nil, kindStored, 1)},
 			"a client that sends garbage": {c.node(1), hello{token: token, client: true}, []byte("GET / HTTP/1.1\r\n\r\n")},
-			"a leader that sends writes":  {c.node(2), hello{token: token, peer: 1}, appendOps(nil, kindWrite, someOps)},
+			"a leader that sends writes":  {c.node(2), hello{token: token, peer: 1}, writesOf(3, op{key: "a"})},
 			"a leader that sends garbage": {c.node(2), hello{token: token, peer: 1}, []byte{0, 0, 0, 3, byte(kindStore), 255, 255}},
 		} {
 			conn, in := connect(t, c.to, c.h)
@@ -313,42 +306,12 @@ func TestStrangersAreHungUpOn(t *testing.T) {
 			require.ErrorIs(t, lead.heard(2, kindAppended, appendIDs(nil, kindAppended, 7)[5:]), errMalformed)
 		} else {
 			require.NoError(t, lead.heard(2, kindStored, appendIDs(nil, kindStored, 7)[5:]))
-			assert.EqualValues(t, 1, lead.stats().AcksUnknown)
+			assert.EqualValues(t, 1, lead.List().Stats().AcksUnknown)
 		}
 		require.ErrorIs(t, lead.heard(2, kindHello, appendIDs(nil, kindHello, 7)[5:]), errMalformed)
 		require.ErrorIs(t, lead.heard(2, kindStored, []byte{9}), errMalformed)
 		assert.Zero(t, drain(lead, time.Second))
 	})
-}
-
-// The verdict on a run must not depend on the code that it judges, so it is
-// tried on runs that went wrong.
-func TestVerifyFindsWhatIsBroken(t *testing.T) {
-	w := op{id: 1, key: "a", value: "1"}
-	try := func(r record, calls, settles int, holds ...op) []string {
-		var cluster []*node
-		for range nodes {
-			cluster = append(cluster, &node{store: newStore(0)})
-		}
-		for i, o := range holds {
-			require.NoError(t, cluster[i].store.put(o))
-		}
-		led := newLedger()
-		led.calls, led.settles = calls, settles
-		return verify(&client{sent: []record{r}}, cluster, led, true)
-	}
-	good := record{write: w, answers: 1, end: waitlist.EndReached, stored: 1}
-	assert.Empty(t, try(good, 1, 1, w, w))
-	assert.Equal(t, []string{"1 write committed without a majority that holds it"}, try(good, 1, 1, w))
-	assert.Equal(t, []string{"1 write on a node with another key or value"}, try(good, 1, 1, w, w, op{1, "a", "2"}))
-	assert.Equal(t, []string{"2 callbacks for 1 parked write"}, try(good, 2, 2, w, w))
-	assert.Equal(t, []string{"2 writes settled of 1"}, try(good, 1, 2, w, w))
-	assert.Equal(t, []string{"0 writes settled of 1"}, try(good, 1, 0, w, w))
-	twice := good
-	twice.answers = 2
-	assert.Equal(t, []string{"1 write got more than one answer"}, try(twice, 1, 1, w, w))
-	assert.Equal(t, []string{"1 write got no answer"}, try(record{write: w}, 0, 0))
-	assert.Empty(t, try(record{write: w, answers: 1, end: waitlist.EndTimedOut, stored: 1}, 1, 1, w))
 }
 
 // The client stops as well when a run is interrupted, and may be the first to
@@ -357,7 +320,7 @@ func TestInterrupt_CountsAlsoIfTheClientEndsFirst(t *testing.T) {
 	for range 20 {
 		ctx, cancel := context.WithCancel(t.Context())
 		cfg := config{window: 16, timeout: time.Minute, patience: time.Second, events: []event{{peer: 3, after: 1 << 40}}}
-		res := mustRun(t, ctx, cfg, held{generated(10)}, func(p progress) {
+		res := mustRun(t, ctx, cfg, held{First: generated(10)}, func(p progress) {
 			if p.answered >= 10 {
 				cancel()
 			}
@@ -365,4 +328,20 @@ func TestInterrupt_CountsAlsoIfTheClientEndsFirst(t *testing.T) {
 		require.True(t, res.interrupted)
 		require.True(t, res.ok(), "it need not have come to its events")
 	}
+}
+
+// A leader that forgets must bring a peer up to date that has been away for
+// longer than it remembers, and the client's books must balance all the same.
+func TestHold_EverybodyForgetsAndStillAgrees(t *testing.T) {
+	bothLists(t, func(t *testing.T, cfg config) {
+		cfg.keep, cfg.window = sized(1000, 100), sized(256, 25)
+		cfg.events = []event{{peer: 3, after: cfg.keep / 2}, {peer: 3, after: 8 * cfg.keep, returns: true}}
+		res := mustRun(t, t.Context(), cfg, generated(12*cfg.keep), ignore)
+		assert.Equal(t, 12*cfg.keep, res.ends[waitlist.EndReached])
+		for _, n := range res.nodes {
+			assert.LessOrEqual(t, n.store.len(), cfg.keep)
+		}
+		assert.Equal(t, 3, res.agreed)
+		assert.Equal(t, cfg.keep, res.nodes[2].store.len())
+	})
 }

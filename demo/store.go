@@ -30,10 +30,10 @@ type store struct {
 	keep uint64 // how many of the newest writes it keeps; 0: all
 
 	mu     sync.Mutex
-	writes map[uint64]op // guarded by mu
-	top    uint64        // guarded by mu: the highest id that it was given
-	floor  uint64        // guarded by mu. Invariant: no id in writes is at or below it
-	prefix uint64        // guarded by mu. Invariant: it was given all of 1 to prefix, or told to skip them
+	writes map[uint64]op
+	top    uint64 // the highest id that it was given
+	floor  uint64 // Invariant: no id in writes is at or below it
+	prefix uint64 // Invariant: it was given all of 1 to prefix, or told to skip them
 }
 
 func newStore(keep int) *store {

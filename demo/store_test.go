@@ -7,8 +7,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"github.com/waitlist-go/waitlist"
 )
 
 func TestStore_TakesValuesUpToTheirLimit(t *testing.T) {
@@ -88,18 +86,19 @@ func TestStore_ComparesWhatBothStillHave(t *testing.T) {
 	assert.Equal(t, []int{1, 1}, compared())
 }
 
-// A leader that forgets must bring a peer up to date that has been away for
-// longer than it remembers, and the client's books must balance all the same.
-func TestHold_EverybodyForgetsAndStillAgrees(t *testing.T) {
-	bothLists(t, func(t *testing.T, cfg config) {
-		cfg.keep, cfg.window = sized(1000, 100), sized(256, 25)
-		cfg.events = []event{{peer: 3, after: cfg.keep / 2}, {peer: 3, after: 8 * cfg.keep, returns: true}}
-		res := mustRun(t, t.Context(), cfg, generated(12*cfg.keep), ignore)
-		assert.Equal(t, 12*cfg.keep, res.ends[waitlist.EndReached])
-		for _, n := range res.nodes {
-			assert.LessOrEqual(t, n.store.len(), cfg.keep)
+func TestAStoreAcksNothingBehindAGap(t *testing.T) {
+	for range 200 {
+		s := newStore(0)
+		held := make(map[uint64]bool)
+		for range 60 {
+			id := 1 + rand.Uint64N(20)
+			held[id] = true
+			want := uint64(0)
+			for held[want+1] {
+				want++
+			}
+			require.Equal(t, want, s.extend([]op{{id: id}}))
 		}
-		assert.Equal(t, 3, res.agreed)
-		assert.Equal(t, cfg.keep, res.nodes[2].store.len())
-	})
+		require.Equal(t, len(held), s.len())
+	}
 }

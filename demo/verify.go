@@ -11,8 +11,8 @@ import (
 func verify(cl *client, cluster []*node, led *ledger, settles bool) (faults []string) {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
-	led.mu.Lock()
-	defer led.mu.Unlock()
+	led.Lock()
+	defer led.Unlock()
 	b := books{parked: cl.parked, repeated: cl.repeated}
 	for _, n := range cluster {
 		b.oldest = max(b.oldest, n.store.oldest())

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"io"
-	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -186,19 +186,23 @@ func FuzzFrames(f *testing.F) {
 	})
 }
 
-func TestAStoreAcksNothingBehindAGap(t *testing.T) {
-	for range 200 {
-		s := newStore(0)
-		held := make(map[uint64]bool)
-		for range 60 {
-			id := 1 + rand.Uint64N(20)
-			held[id] = true
-			want := uint64(0)
-			for held[want+1] {
-				want++
+// However a leader batches what it accepts, its peers accept the frame, with the
+// longest ids there are.
+func TestFrames_NoBatchOfALeaderIsTooLong(t *testing.T) {
+	var frame []byte
+	for size := range 2*maxBatchBytes/maxOp + 2 {
+		for _, off := range []int{-1, 0, 1} {
+			each := max(0, min(maxOp, size*maxOp/4+off))
+			ops := slices.Repeat([]op{{id: 1<<64 - 1, key: strings.Repeat("k", each)}}, maxBatch)
+			for rest := ops; len(rest) > 0; {
+				n := fit(rest, maxBatch)
+				require.Positive(t, n)
+				for _, k := range []kind{kindStore, kindAppend} {
+					frame = appendOps(frame[:0], k, rest[:n])
+					require.LessOrEqual(t, len(frame)-4, maxFrame)
+				}
+				rest = rest[n:]
 			}
-			require.Equal(t, want, s.extend([]op{{id: id}}))
 		}
-		require.Equal(t, len(held), s.len())
 	}
 }

@@ -1,0 +1,42 @@
+package main
+
+import (
+	"net"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/internal/kit"
+)
+
+// patient is a connection whose writes may take any time. Otherwise the follower
+// of a slow machine gives up on its leader before its queue is full.
+type patient struct{ net.Conn }
+
+func (patient) SetWriteDeadline(time.Time) error { return nil }
+
+// A leader that sends and does not read must not fill a follower's memory, and no
+// ack may vanish without a word: the connection ends, and everything is sent again.
+func TestFollower_EndsTheConnectionOfALeaderThatDoesNotRead(t *testing.T) {
+	n, err := newNode(3, 0, faults{}, newStore(0))
+	require.NoError(t, err)
+	defer n.stop()
+	acks := 100_000
+	if kit.Quick() {
+		n.ackBytes, acks = n.ackBytes/100, acks/100
+	}
+	near, far := net.Pipe()
+	ended := make(chan error, 1)
+	go func() { ended <- n.follow(patient{near}, newFrameReader(near)) }()
+	frame := appendOps(nil, kindStore, make([]op, acks))
+	for sent := 0; ; sent += acks {
+		if _, err := far.Write(frame); err != nil {
+			assert.Greater(t, (sent+acks)*verdict{}.weight(), n.ackBytes, "not before it is full")
+			break
+		}
+		require.Less(t, sent*verdict{}.weight(), 2*n.ackBytes)
+	}
+	assert.ErrorIs(t, <-ended, errQueueFull)
+}
