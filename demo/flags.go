@@ -7,6 +7,10 @@ import (
 	"io"
 	"os"
 	"time"
+
+	"github.com/waitlist-go/waitlist/demo/internal/scenario"
+	"github.com/waitlist-go/waitlist/demo/internal/store"
+	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
 // Longer times would only overflow what is reckoned with them.
@@ -22,12 +26,12 @@ const holdKeep = 1 << 16
 type input struct {
 	file   string
 	writes int
-	hold   bool
+	track  bool
 }
 
 // parse reads the flags. Every error it returns is the caller's mistake.
-func parse(args []string, stdin io.Reader, stderr io.Writer) (config, source, error) {
-	cfg := config{window: 1024, timeout: 500 * time.Millisecond, patience: 200 * time.Millisecond}
+func parse(args []string, stdin io.Reader, stderr io.Writer) (scenario.Config, scenario.Source, error) {
+	cfg := scenario.Config{Window: 1024, Timeout: 500 * time.Millisecond, Grace: 200 * time.Millisecond}
 	from := input{writes: 20000}
 	fs := flag.NewFlagSet("demo", flag.ContinueOnError)
 	fs.SetOutput(io.Discard) // errors are printed once, by the caller
@@ -36,40 +40,40 @@ func parse(args []string, stdin io.Reader, stderr io.Writer) (config, source, er
 		if errors.Is(err, flag.ErrHelp) {
 			help(fs, stderr)
 		}
-		return config{}, nil, err
+		return scenario.Config{}, nil, err
 	}
 	if err := check(fs, cfg, from); err != nil {
-		return config{}, nil, err
+		return scenario.Config{}, nil, err
 	}
 	var err error
-	if cfg.events, err = inOrder(cfg.events); err != nil {
-		return config{}, nil, err
+	if cfg.Events, err = scenario.SortEvents(cfg.Events); err != nil {
+		return scenario.Config{}, nil, err
 	}
 	src, err := open(from, stdin)
-	if from.hold {
-		cfg.keep = holdKeep
+	if from.track {
+		cfg.Keep = holdKeep
 	}
 	return cfg, src, err
 }
 
 // define names the flags and where their values go.
-func define(fs *flag.FlagSet, cfg *config, from *input) {
+func define(fs *flag.FlagSet, cfg *scenario.Config, from *input) {
 	fs.StringVar(&from.file, "in", "", "read key=value lines (ending in LF, CRLF or CR) from `FILE`; - is standard input")
 	fs.IntVar(&from.writes, "writes", from.writes, "write `N` generated pairs")
 	fs.Func("http", "serve the debug page at `ADDR`: a port on 127.0.0.1, or HOST:PORT", func(s string) (err error) {
-		cfg.http, err = pageAddr(s)
+		cfg.HTTP, err = scenario.PageAddr(s)
 		return err
 	})
-	fs.BoolVar(&from.hold, "hold", false, "after the input, keep generating writes until interrupted")
-	fs.Float64Var(&cfg.faults.drop, "drop", 0, "drop this `FRACTION` (0 to 1) of the frames between nodes")
-	fs.Float64Var(&cfg.faults.duplicate, "duplicate", 0, "send this `FRACTION` (0 to 1) of the frames between nodes twice")
-	fs.Var((*span)(&cfg.faults.delay), "delay", "delay each frame between nodes by up to this `DURATION`, which reorders them")
-	fs.Var((*span)(&cfg.timeout), "timeout", "time out a write after this `DURATION`")
-	fs.BoolVar(&cfg.log, "log", false, "replicate a log with cumulative acks, using a WatermarkList")
+	fs.BoolVar(&from.track, "hold", false, "after the input, keep generating writes until interrupted")
+	fs.Float64Var(&cfg.Faults.Drop, "drop", 0, "drop this `FRACTION` (0 to 1) of the frames between nodes")
+	fs.Float64Var(&cfg.Faults.Duplicate, "duplicate", 0, "send this `FRACTION` (0 to 1) of the frames between nodes twice")
+	fs.Var((*span)(&cfg.Faults.Delay), "delay", "delay each frame between nodes by up to this `DURATION`, which reorders them")
+	fs.Var((*span)(&cfg.Timeout), "timeout", "time out a write after this `DURATION`")
+	fs.BoolVar(&cfg.Log, "log", false, "replicate a log with cumulative acks, using a WatermarkList")
 	at := func(name, usage string, returns bool) {
 		fs.Func(name, usage, func(s string) error {
-			e, err := parseEvent(s, returns)
-			cfg.events = append(cfg.events, e)
+			e, err := scenario.ParseEvent(s, returns)
+			cfg.Events = append(cfg.Events, e)
 			return err
 		})
 	}
@@ -89,11 +93,11 @@ The exit status is 0 if every write got exactly one reply, every committed write
 is on a majority, and the live nodes agree. The whole input must also be read and
 every -kill and -return take place, unless the run is interrupted. Writes that
 time out or are rejected do not change it. It is 2 for a usage error, otherwise 1.
-`, maxValue, maxOp)
+`, store.MaxValue, wire.MaxOp)
 }
 
-// check refuses values that no run can have.
-func check(fs *flag.FlagSet, cfg config, from input) error {
+// check rejects values that no run can have.
+func check(fs *flag.FlagSet, cfg scenario.Config, from input) error {
 	given := make(map[string]bool)
 	fs.Visit(func(f *flag.Flag) { given[f.Name] = true })
 	share := func(v float64) bool { return v >= 0 && v <= 1 } // false for NaN
@@ -106,18 +110,18 @@ func check(fs *flag.FlagSet, cfg config, from input) error {
 		return errors.New("-in needs the name of a file, or - for standard input")
 	case from.writes < 1:
 		return fmt.Errorf("-writes must be at least 1, not %d", from.writes)
-	case !share(cfg.faults.drop):
-		return fmt.Errorf("-drop is a share from 0 to 1, not %v", cfg.faults.drop)
-	case !share(cfg.faults.duplicate):
-		return fmt.Errorf("-duplicate is a share from 0 to 1, not %v", cfg.faults.duplicate)
-	case cfg.faults.delay < 0:
-		return fmt.Errorf("-delay must not be negative, as %v is", cfg.faults.delay)
-	case cfg.faults.delay > maxDelay:
-		return fmt.Errorf("-delay must be at most %v, not %v", maxDelay, cfg.faults.delay)
-	case cfg.timeout <= 0:
-		return fmt.Errorf("-timeout must be positive, not %v", cfg.timeout)
-	case cfg.timeout > maxTimeout:
-		return fmt.Errorf("-timeout must be at most %v, not %v", maxTimeout, cfg.timeout)
+	case !share(cfg.Faults.Drop):
+		return fmt.Errorf("-drop is a share from 0 to 1, not %v", cfg.Faults.Drop)
+	case !share(cfg.Faults.Duplicate):
+		return fmt.Errorf("-duplicate is a share from 0 to 1, not %v", cfg.Faults.Duplicate)
+	case cfg.Faults.Delay < 0:
+		return fmt.Errorf("-delay must not be negative, as %v is", cfg.Faults.Delay)
+	case cfg.Faults.Delay > maxDelay:
+		return fmt.Errorf("-delay must be at most %v, not %v", maxDelay, cfg.Faults.Delay)
+	case cfg.Timeout <= 0:
+		return fmt.Errorf("-timeout must be positive, not %v", cfg.Timeout)
+	case cfg.Timeout > maxTimeout:
+		return fmt.Errorf("-timeout must be at most %v, not %v", maxTimeout, cfg.Timeout)
 	}
 	return nil
 }
@@ -142,22 +146,22 @@ func (s *span) Set(text string) error {
 // open returns the source that the flags name. Standard input is read only if the
 // flags say so. A program that was started by another one may have inherited an
 // input that is not meant for it.
-func open(from input, stdin io.Reader) (source, error) {
-	var src source
+func open(from input, stdin io.Reader) (scenario.Source, error) {
+	var src scenario.Source
 	switch from.file {
 	case "":
-		src = generated(from.writes)
+		src = scenario.Generated(from.writes)
 	case "-":
-		src = lines{name: "standard input", r: io.NopCloser(stdin)}
+		src = scenario.Lines{Name: "standard input", Reader: io.NopCloser(stdin)}
 	default:
 		f, err := os.Open(from.file)
 		if err != nil {
 			return nil, fmt.Errorf("-in: %w", err)
 		}
-		src = lines{name: from.file, r: f}
+		src = scenario.Lines{Name: from.file, Reader: f}
 	}
-	if from.hold {
-		src = held{First: src}
+	if from.track {
+		src = scenario.Endless{First: src}
 	}
 	return src, nil
 }

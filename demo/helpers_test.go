@@ -7,6 +7,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/waitlist-go/waitlist/demo/internal/cluster"
+	"github.com/waitlist-go/waitlist/demo/internal/report"
+	"github.com/waitlist-go/waitlist/demo/internal/scenario"
+	"github.com/waitlist-go/waitlist/demo/internal/wire"
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
@@ -20,29 +24,29 @@ func sized(full, small int) int {
 
 // started starts a cluster whose nodes have found each other. It stops with the
 // test.
-func started(t *testing.T, cfg config) (*cluster, leader, *ledger) {
+func started(t *testing.T, cfg scenario.Config) (*cluster.Cluster, cluster.Leader, *report.Metrics) {
 	t.Helper()
-	led := newLedger()
-	c, err := startCluster(t.Context(), cfg.faults, cfg.keep, func(n *node) (leader, error) { return newLeader(n, cfg, led) })
+	metrics := report.NewMetrics()
+	c, err := cluster.Start(t.Context(), cfg.Faults, cfg.Keep, func(n *cluster.Node) (cluster.Leader, error) { return newLeader(n, cfg, metrics) })
 	require.NoError(t, err)
-	t.Cleanup(c.stop)
-	return c, c.lead, led
+	t.Cleanup(c.Stop)
+	return c, c.Leader, metrics
 }
 
 // A rawClient is a client's connection whose frames the test makes by hand.
 type rawClient struct {
 	conn net.Conn
-	in   *frameReader
+	in   *wire.FrameReader
 }
 
-func dialRaw(t *testing.T, n *node) *rawClient {
+func dialRaw(t *testing.T, n *cluster.Node) *rawClient {
 	t.Helper()
-	conn, in := connect(t, n, hello{token: n.token, client: true})
+	conn, in := connect(t, n, wire.Hello{Token: n.Token, Client: true})
 	return &rawClient{conn, in}
 }
 
-// talk writes a frame to a leader and returns the next so many answers.
-func talk(t *testing.T, c *rawClient, frame []byte, answers int) (got []answer) {
+// talk writes a frame to a leader and returns the next so many replies.
+func talk(t *testing.T, c *rawClient, frame []byte, replies int) (got []wire.Reply) {
 	t.Helper()
 	require.NoError(t, c.conn.SetDeadline(time.Now().Add(20*time.Second)))
 	written := make(chan error, 1)
@@ -50,15 +54,15 @@ func talk(t *testing.T, c *rawClient, frame []byte, answers int) (got []answer) 
 		_, err := c.conn.Write(frame)
 		written <- err
 	}()
-	for len(got) < answers {
-		k, body, err := c.in.next()
+	for len(got) < replies {
+		k, body, err := c.in.Next()
 		require.NoError(t, err)
-		require.Equal(t, kindAnswer, k)
-		batch, err := decodeAnswers(body)
+		require.Equal(t, wire.KindReply, k)
+		batch, err := wire.DecodeReplies(body)
 		require.NoError(t, err)
 		got = append(got, batch...)
 	}
 	require.NoError(t, <-written)
-	require.Len(t, got, answers)
+	require.Len(t, got, replies)
 	return got
 }

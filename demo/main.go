@@ -11,11 +11,8 @@
 //	printf 'a=1\nb=2\n' | go run ./demo -in -
 //	go run ./demo -log
 //
-// Read coordinator.go first. It shows how a node uses a WaitingList, with hints
-// for peers that do not answer (hints.go). With -log, loglead.go does the same
-// with a WatermarkList. The other files are the nodes (node.go, cluster.go), their
-// connections (link.go, wire.go, queue.go, pump.go), the client (client.go), and a
-// run with its checks (run.go, verify.go).
+// Read coordinator.go first: it holds the use of a WaitingList. With -log,
+// logleader.go does the same with a WatermarkList. README.md maps the rest.
 package main
 
 import (
@@ -27,6 +24,10 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"github.com/waitlist-go/waitlist/demo/internal/cluster"
+	"github.com/waitlist-go/waitlist/demo/internal/report"
+	"github.com/waitlist-go/waitlist/demo/internal/scenario"
 )
 
 func main() {
@@ -47,31 +48,31 @@ func command(ctx context.Context, args []string, stdin io.Reader, stdout, stderr
 	}
 
 	how := "in a WaitingList, by request id"
-	if cfg.log {
+	if cfg.Log {
 		how = "in a WatermarkList, by log index"
 	}
-	fmt.Fprintf(stdout, "three nodes on 127.0.0.1, majority quorum, timeout %v; writes wait %s\n", cfg.timeout, how)
+	fmt.Fprintf(stdout, "three nodes on 127.0.0.1, majority quorum, timeout %v; writes wait %s\n", cfg.Timeout, how)
 	fmt.Fprintf(stdout, "input: %v\n", src)
-	con := newConsole(stdout, src.total())
-	res, err := run(ctx, cfg, newLeader, src, con)
-	con.done()
+	con := report.NewConsole(stdout, src.Total())
+	res, err := scenario.Run(ctx, cfg, newLeader, src, con)
+	con.Done()
 	if err != nil {
 		fmt.Fprintf(stderr, "demo: %v\n", err)
 		return 1
 	}
-	res.print(stdout)
-	if res.inputErr != nil {
-		fmt.Fprintf(stderr, "demo: %v\n", res.inputErr)
+	res.Print(stdout)
+	if res.InputErr != nil {
+		fmt.Fprintf(stderr, "demo: %v\n", res.InputErr)
 	}
-	if !res.ok() {
+	if !res.OK() {
 		return 1
 	}
 	return 0
 }
 
-func newLeader(n *node, cfg config, led *ledger) (leader, error) {
-	if cfg.log {
-		return newLogLeader(n, members(), cfg, led)
+func newLeader(n *cluster.Node, cfg scenario.Config, metrics *report.Metrics) (cluster.Leader, error) {
+	if cfg.Log {
+		return newLogLeader(n, cluster.Members(), cfg, metrics)
 	}
-	return newCoordinator(n, members(), cfg, led)
+	return newCoordinator(n, cluster.Members(), cfg, metrics)
 }

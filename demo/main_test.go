@@ -16,6 +16,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
+
+	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
 // asCommand makes the test binary behave as the command itself.
@@ -101,7 +103,7 @@ func TestABadLineEndsTheInputButNotTheWritesBeforeIt(t *testing.T) {
 	for pairs, complaint := range map[string]string{
 		"a=1\n\nnonsense\nb=2\n": `standard input, line 3: no "=" in "nonsense"`,
 		"a=1\n=2\n":              "standard input, line 2: no key",
-		"a=1\nb=" + strings.Repeat("x", maxOp+1) + "\nc=3\n": "standard input, line 2: longer than",
+		"a=1\nb=" + strings.Repeat("x", wire.MaxOp+1) + "\nc=3\n": "standard input, line 2: longer than",
 	} {
 		var out, errs strings.Builder
 		status := command(t.Context(), []string{"-in", "-", "-timeout", "1m"}, strings.NewReader(pairs), &out, &errs)
@@ -113,14 +115,14 @@ func TestABadLineEndsTheInputButNotTheWritesBeforeIt(t *testing.T) {
 }
 
 func TestReportTellsASlowPeerFromAFailedWrite(t *testing.T) {
-	report := func(args string) string {
+	output := func(args string) string {
 		var out strings.Builder
 		require.Zero(t, command(t.Context(), strings.Fields("-writes 50 "+args), nil, &out, &out), "%s", &out)
 		require.Regexp(t, `peer +decided +not needed +no response .*stored\n`, out.String())
 		return out.String()
 	}
-	assert.Regexp(t, `\n  3 +\d+ +\d+ +0 +0 +0 +0 +50\n`, report("-timeout 1m"))
-	assert.Regexp(t, `\n  3 +0 +0 +50 `, report("-drop 1 -timeout 10ms"))
+	assert.Regexp(t, `\n  3 +\d+ +\d+ +0 +0 +0 +0 +50\n`, output("-timeout 1m"))
+	assert.Regexp(t, `\n  3 +0 +0 +50 `, output("-drop 1 -timeout 10ms"))
 }
 
 // success is how the last line of a good run begins.
@@ -179,7 +181,7 @@ func interrupted(t *testing.T, args, line string, sig os.Signal) string {
 func TestInterruptDrains(t *testing.T) {
 	// No frame arrives and the timeout is far: only the interrupt ends this.
 	seen := interrupted(t, "-drop 1 -timeout 1h", "1,024 in flight", os.Interrupt)
-	assert.Regexp(t, `drained: [\d,]+ writes? aborted by shutdown`, seen) // what had not reached the leader was refused
+	assert.Regexp(t, `drained: [\d,]+ writes? aborted by shutdown`, seen) // what had not reached the leader was rejected
 	assert.Contains(t, seen, success)
 }
 

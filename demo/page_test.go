@@ -9,6 +9,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/demo/internal/scenario"
 )
 
 func TestPage_IsOnLoopbackUnlessAnAddressSaysOtherwise(t *testing.T) {
@@ -29,7 +31,7 @@ func TestPage_IsOnLoopbackUnlessAnAddressSaysOtherwise(t *testing.T) {
 		"http://host:80": "",
 		"::1:80":         "",
 	} {
-		got, err := pageAddr(flag)
+		got, err := scenario.PageAddr(flag)
 		assert.Equal(t, want, got, flag)
 		if want == "" {
 			assert.ErrorContains(t, err, "want PORT", flag)
@@ -50,12 +52,12 @@ func get(t *testing.T, url string) (status int, body string) {
 }
 
 func TestPage_IsServedUntilItIsStopped(t *testing.T) {
-	url, stop, err := servePage("127.0.0.1:0", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	url, stop, err := scenario.ServePage("127.0.0.1:0", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "the page")
 	}))
 	require.NoError(t, err)
 	defer http.DefaultClient.CloseIdleConnections()
-	host := strings.TrimSuffix(url, pagePath)
+	host := strings.TrimSuffix(url, scenario.PagePath)
 	for at, want := range map[string]string{url: "the page", host: "the page", host + "/": "the page"} {
 		status, body := get(t, at)
 		assert.Equal(t, 200, status)
@@ -64,7 +66,7 @@ func TestPage_IsServedUntilItIsStopped(t *testing.T) {
 	status, _ := get(t, host+"/debug")
 	assert.Equal(t, 404, status)
 
-	_, _, err = servePage(strings.TrimPrefix(host, "http://"), nil)
+	_, _, err = scenario.ServePage(strings.TrimPrefix(host, "http://"), nil)
 	assert.ErrorContains(t, err, "-http: listen", "the port is taken")
 	stop()
 	_, err = net.Dial("tcp", strings.TrimPrefix(host, "http://"))

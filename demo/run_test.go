@@ -13,14 +13,20 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/demo/internal/cluster"
+	"github.com/waitlist-go/waitlist/demo/internal/report"
+	"github.com/waitlist-go/waitlist/demo/internal/scenario"
+	"github.com/waitlist-go/waitlist/demo/internal/store"
+	"github.com/waitlist-go/waitlist/demo/internal/transport"
+	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
 // watcher is a screen for tests.
-type watcher func(progress)
+type watcher func(report.Progress)
 
-func (watcher) say(string, ...any) {}
-func (w watcher) show(p progress)  { w(p) }
-func ignore(progress)              {}
+func (watcher) Printf(string, ...any)    {}
+func (w watcher) Show(p report.Progress) { w(p) }
+func ignore(report.Progress)             {}
 func total(ends []int) (sum int) {
 	for _, n := range ends {
 		sum += n
@@ -29,146 +35,146 @@ func total(ends []int) (sum int) {
 }
 
 // bothLists runs a test with each way to lead.
-func bothLists(t *testing.T, test func(t *testing.T, cfg config)) {
+func bothLists(t *testing.T, test func(t *testing.T, cfg scenario.Config)) {
 	for name, log := range map[string]bool{"WaitingList": false, "WatermarkList": true} {
 		t.Run(name, func(t *testing.T) {
-			test(t, config{log: log, window: 256, timeout: time.Minute, patience: 10 * time.Millisecond})
+			test(t, scenario.Config{Log: log, Window: 256, Timeout: time.Minute, Grace: 10 * time.Millisecond})
 		})
 	}
 }
 
-func mustRun(t *testing.T, ctx context.Context, cfg config, src source, w watcher) *result {
+func mustRun(t *testing.T, ctx context.Context, cfg scenario.Config, src scenario.Source, w watcher) *scenario.Result {
 	t.Helper()
-	res, err := run(ctx, cfg, newLeader, src, w)
+	res, err := scenario.Run(ctx, cfg, newLeader, src, w)
 	require.NoError(t, err)
-	require.Empty(t, res.faults)
-	require.NoError(t, res.inputErr)
-	require.Equal(t, res.sent, res.answered)
-	require.Equal(t, res.sent, total(res.ends[:]))
-	s := res.stats
+	require.Empty(t, res.Violations)
+	require.NoError(t, res.InputErr)
+	require.Equal(t, res.Sent, res.Answered)
+	require.Equal(t, res.Sent, total(res.Ends[:]))
+	s := res.Stats
 	require.Zero(t, s.Parked+s.Running+s.Settling)
-	if !res.interrupted {
-		require.Positive(t, res.agreed, "the stores of the living are the same")
+	if !res.Interrupted {
+		require.Positive(t, res.Agreed, "the stores of the living are the same")
 	}
-	require.EqualValues(t, res.sent-res.ends[0], s.Added)
+	require.EqualValues(t, res.Sent-res.Ends[0], s.Added)
 	return res
 }
 
 func TestEveryWriteCommits(t *testing.T) {
 	writes := sized(3000, 600)
-	bothLists(t, func(t *testing.T, cfg config) {
-		res := mustRun(t, t.Context(), cfg, generated(writes), ignore)
-		assert.Equal(t, writes, res.ends[waitlist.EndReached])
+	bothLists(t, func(t *testing.T, cfg scenario.Config) {
+		res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
+		assert.Equal(t, writes, res.Ends[waitlist.EndReached])
 		decided := 0
-		for _, n := range res.ledger.decided {
+		for _, n := range res.Metrics.Decided {
 			decided += n
 		}
 		assert.Equal(t, writes, decided, "every commit has one peer that decided it")
-		assert.Equal(t, writes, res.ledger.waits.n)
-		assert.Equal(t, writes, res.nodes[0].store.len())
+		assert.Equal(t, writes, res.Metrics.Waits.Count)
+		assert.Equal(t, writes, res.Nodes[0].Store.Len())
 	})
 }
 
 func TestLossDuplicatesAndDisorderBreakNoPromise(t *testing.T) {
 	writes := sized(2000, 500)
-	bothLists(t, func(t *testing.T, cfg config) {
-		cfg.faults = faults{drop: 0.2, duplicate: 0.2, delay: 3 * time.Millisecond}
-		if !cfg.log {
-			cfg.timeout = 200 * time.Millisecond // what is lost stays lost
+	bothLists(t, func(t *testing.T, cfg scenario.Config) {
+		cfg.Faults = transport.Faults{Drop: 0.2, Duplicate: 0.2, Delay: 3 * time.Millisecond}
+		if !cfg.Log {
+			cfg.Timeout = 200 * time.Millisecond // what is lost stays lost
 		}
-		res := mustRun(t, t.Context(), cfg, generated(writes), ignore)
-		if cfg.log {
-			assert.Equal(t, writes, res.ends[waitlist.EndReached], "gaps are repaired")
+		res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
+		if cfg.Log {
+			assert.Equal(t, writes, res.Ends[waitlist.EndReached], "gaps are repaired")
 		} else {
-			assert.Equal(t, writes, res.ends[waitlist.EndReached]+res.ends[waitlist.EndTimedOut])
-			assert.Positive(t, res.ends[waitlist.EndTimedOut])
-			assert.Positive(t, res.ledger.acks-res.ledger.early, "acks that came late and counted")
-			assert.Positive(t, res.stats.AcksUnknown, "acks of writes that had settled")
+			assert.Equal(t, writes, res.Ends[waitlist.EndReached]+res.Ends[waitlist.EndTimedOut])
+			assert.Positive(t, res.Ends[waitlist.EndTimedOut])
+			assert.Positive(t, res.Metrics.Acks-res.Metrics.EarlyAcks, "acks that came late and counted")
+			assert.Positive(t, res.Stats.AcksUnknown, "acks of writes that had settled")
 		}
-		assert.Positive(t, res.ends[waitlist.EndReached])
-		assert.Positive(t, res.stats.AcksDuplicate)
+		assert.Positive(t, res.Ends[waitlist.EndReached])
+		assert.Positive(t, res.Stats.AcksDuplicate)
 	})
 }
 
 func TestALostMajorityIsRefusedAtOnceAndNotAfterItsTimeout(t *testing.T) {
-	bothLists(t, func(t *testing.T, cfg config) {
-		if cfg.log {
-			cfg.timeout = 300 * time.Millisecond // what has an index waits for its peers to return
+	bothLists(t, func(t *testing.T, cfg scenario.Config) {
+		if cfg.Log {
+			cfg.Timeout = 300 * time.Millisecond // what has an index waits for its peers to return
 		}
-		cfg.events = []event{{peer: 2, after: 300}, {peer: 3, after: 600}}
-		res := mustRun(t, t.Context(), cfg, generated(sized(20_000, 4000)), ignore)
-		assert.Positive(t, res.ends[waitlist.EndReached])
-		assert.Less(t, res.nodes[1].store.len(), 1500, "the dead hold what they had")
-		assert.Equal(t, cfg.events, res.happened)
-		if !cfg.log {
-			assert.Zero(t, res.ends[waitlist.EndTimedOut])
-			assert.LessOrEqual(t, res.ends[waitlist.EndUnreachable], cfg.window, "what was parked when the leader noticed")
+		cfg.Events = []scenario.Event{{Peer: 2, After: 300}, {Peer: 3, After: 600}}
+		res := mustRun(t, t.Context(), cfg, scenario.Generated(sized(20_000, 4000)), ignore)
+		assert.Positive(t, res.Ends[waitlist.EndReached])
+		assert.Less(t, res.Nodes[1].Store.Len(), 1500, "the dead hold what they had")
+		assert.Equal(t, cfg.Events, res.Happened)
+		if !cfg.Log {
+			assert.Zero(t, res.Ends[waitlist.EndTimedOut])
+			assert.LessOrEqual(t, res.Ends[waitlist.EndUnreachable], cfg.Window, "what was parked when the leader noticed")
 		}
-		assert.Positive(t, res.ends[0])
-		assert.Equal(t, res.ends[0], res.refused[tooFewPeers])
-		assert.Equal(t, res.nodes[0].store.len(), res.sent-res.ends[0], "what was refused is on no node")
+		assert.Positive(t, res.Ends[0])
+		assert.Equal(t, res.Ends[0], res.Rejected[wire.TooFewPeers])
+		assert.Equal(t, res.Nodes[0].Store.Len(), res.Sent-res.Ends[0], "what was refused is on no node")
 	})
 }
 
 func TestALostMajority_WhatIsParkedEnds(t *testing.T) {
 	writes := sized(10_000, 1000)
-	bothLists(t, func(t *testing.T, cfg config) {
-		cfg.faults.drop = 1 // nothing can commit
-		cfg.faults.healed = new(atomic.Bool)
+	bothLists(t, func(t *testing.T, cfg scenario.Config) {
+		cfg.Faults.Drop = 1 // nothing can commit
+		cfg.Faults.Healed = new(atomic.Bool)
 		end := waitlist.EndUnreachable // at once, not after a minute
-		if cfg.log {
-			cfg.timeout, end = 300*time.Millisecond, waitlist.EndTimedOut // its peers may return and get the log
+		if cfg.Log {
+			cfg.Timeout, end = 300*time.Millisecond, waitlist.EndTimedOut // its peers may return and get the log
 		}
-		c, lead, led := started(t, cfg)
-		cl, err := dial(t.Context(), c.node(leaderID).addr(), c.token, cfg.window, func(int) {})
+		c, lead, metrics := started(t, cfg)
+		cl, err := scenario.Dial(t.Context(), c.Node(cluster.LeaderID).Addr(), c.Token, cfg.Window, func(int) {})
 		require.NoError(t, err)
-		res := &result{ledger: led, log: cfg.log}
-		err = write(t.Context(), cfg, lead, cl, generated(writes), watcher(func(progress) {
-			if lead.List().Stats().Added >= uint64(cfg.window) {
-				c.kill(2)
-				c.kill(3)
+		res := &scenario.Result{Metrics: metrics, Log: cfg.Log}
+		err = scenario.Write(t.Context(), cfg, lead, cl, scenario.Generated(writes), watcher(func(report.Progress) {
+			if lead.List().Stats().Added >= uint64(cfg.Window) {
+				c.Kill(2)
+				c.Kill(3)
 			}
 		}), res)
 		require.NoError(t, err)
-		judge(cfg, c, cl, res)
-		assert.Empty(t, res.faults)
-		assert.GreaterOrEqual(t, res.ends[end], cfg.window)
-		assert.Equal(t, writes, res.ends[end]+res.refused[tooFewPeers])
+		scenario.Finish(cfg, c, cl, res)
+		assert.Empty(t, res.Violations)
+		assert.GreaterOrEqual(t, res.Ends[end], cfg.Window)
+		assert.Equal(t, writes, res.Ends[end]+res.Rejected[wire.TooFewPeers])
 	})
 }
 
 func TestAMinorityMayDieUnnoticed(t *testing.T) {
-	bothLists(t, func(t *testing.T, cfg config) {
-		cfg.events = []event{{peer: 3}}
-		res := mustRun(t, t.Context(), cfg, generated(1000), ignore)
-		assert.Equal(t, 1000, res.ends[waitlist.EndReached])
-		assert.Equal(t, 1000, res.ledger.unneeded[3]+res.ledger.refused[3])
-		assert.Zero(t, res.nodes[2].store.len())
+	bothLists(t, func(t *testing.T, cfg scenario.Config) {
+		cfg.Events = []scenario.Event{{Peer: 3}}
+		res := mustRun(t, t.Context(), cfg, scenario.Generated(1000), ignore)
+		assert.Equal(t, 1000, res.Ends[waitlist.EndReached])
+		assert.Equal(t, 1000, res.Metrics.Unneeded[3]+res.Metrics.Nacked[3])
+		assert.Zero(t, res.Nodes[2].Store.Len())
 	})
 }
 
 func TestAnInterruptGivesBackWhatIsParked(t *testing.T) {
-	bothLists(t, func(t *testing.T, cfg config) {
-		cfg.faults.drop = 1 // nothing can commit
-		cfg.faults.healed = new(atomic.Bool)
-		c, lead, led := started(t, cfg)
-		cl, err := dial(t.Context(), c.node(leaderID).addr(), c.token, cfg.window, func(int) {})
+	bothLists(t, func(t *testing.T, cfg scenario.Config) {
+		cfg.Faults.Drop = 1 // nothing can commit
+		cfg.Faults.Healed = new(atomic.Bool)
+		c, lead, metrics := started(t, cfg)
+		cl, err := scenario.Dial(t.Context(), c.Node(cluster.LeaderID).Addr(), c.Token, cfg.Window, func(int) {})
 		require.NoError(t, err)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		res := &result{ledger: led, log: cfg.log}
-		err = write(ctx, cfg, lead, cl, generated(10_000), watcher(func(progress) {
-			if lead.List().Stats().Parked == cfg.window { // what was sent may still be on its way to the leader
+		res := &scenario.Result{Metrics: metrics, Log: cfg.Log}
+		err = scenario.Write(ctx, cfg, lead, cl, scenario.Generated(10_000), watcher(func(report.Progress) {
+			if lead.List().Stats().Parked == cfg.Window { // what was sent may still be on its way to the leader
 				cancel()
 			}
 		}), res)
 		require.NoError(t, err)
-		judge(cfg, c, cl, res)
-		assert.Empty(t, res.faults)
-		assert.True(t, res.interrupted)
-		assert.Equal(t, cfg.window, res.givenBack)
-		assert.Equal(t, cfg.window, res.ends[waitlist.EndClosed])
-		assert.Equal(t, res.sent, res.givenBack+res.ends[0], "what came after the drain began was refused")
+		scenario.Finish(cfg, c, cl, res)
+		assert.Empty(t, res.Violations)
+		assert.True(t, res.Interrupted)
+		assert.Equal(t, cfg.Window, res.Aborted)
+		assert.Equal(t, cfg.Window, res.Ends[waitlist.EndClosed])
+		assert.Equal(t, res.Sent, res.Aborted+res.Ends[0], "what came after the drain began was refused")
 	})
 }
 
@@ -181,42 +187,42 @@ type drainWatcher struct {
 	unanswered atomic.Int64
 }
 
-func (w *drainWatcher) say(format string, _ ...any) {
+func (w *drainWatcher) Printf(format string, _ ...any) {
 	if strings.HasPrefix(format, "drained") {
 		w.drained.Store(true)
 	}
 }
 
-func (w *drainWatcher) show(p progress) {
-	if p.sent == w.window {
+func (w *drainWatcher) Show(p report.Progress) {
+	if p.Sent == w.window {
 		w.interrupt()
 	}
 	if w.drained.Load() {
-		w.unanswered.Add(int64(p.sent - p.answered))
+		w.unanswered.Add(int64(p.Sent - p.Answered))
 	}
 }
 
 func TestAnInterrupt_NothingIsShownOnItsWayAfterTheDrain(t *testing.T) {
-	cfg := config{window: 1024, timeout: time.Minute, patience: 20 * time.Millisecond, faults: faults{drop: 1}}
+	cfg := scenario.Config{Window: 1024, Timeout: time.Minute, Grace: 20 * time.Millisecond, Faults: transport.Faults{Drop: 1}}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	w := drainWatcher{window: cfg.window, interrupt: cancel}
-	res, err := run(ctx, cfg, newLeader, generated(10_000), &w)
+	w := drainWatcher{window: cfg.Window, interrupt: cancel}
+	res, err := scenario.Run(ctx, cfg, newLeader, scenario.Generated(10_000), &w)
 	require.NoError(t, err)
-	require.True(t, res.interrupted)
+	require.True(t, res.Interrupted)
 	require.True(t, w.drained.Load())
 	require.Zero(t, w.unanswered.Load())
 }
 
 func TestAValueThatNoStoreTakes(t *testing.T) {
-	bothLists(t, func(t *testing.T, cfg config) {
-		in := strings.NewReader("a=1\nb=" + strings.Repeat("x", maxValue+1) + "\nc=3\n")
-		res := mustRun(t, t.Context(), cfg, lines{name: "test", r: io.NopCloser(in)}, ignore)
-		assert.Equal(t, 2, res.ends[waitlist.EndReached])
-		if cfg.log {
-			assert.Equal(t, 1, res.ends[0], "it never got an index")
+	bothLists(t, func(t *testing.T, cfg scenario.Config) {
+		in := strings.NewReader("a=1\nb=" + strings.Repeat("x", store.MaxValue+1) + "\nc=3\n")
+		res := mustRun(t, t.Context(), cfg, scenario.Lines{Name: "test", Reader: io.NopCloser(in)}, ignore)
+		assert.Equal(t, 2, res.Ends[waitlist.EndReached])
+		if cfg.Log {
+			assert.Equal(t, 1, res.Ends[0], "it never got an index")
 		} else {
-			assert.Equal(t, 1, res.ends[waitlist.EndUnreachable], "its peers refused it")
+			assert.Equal(t, 1, res.Ends[waitlist.EndUnreachable], "its peers refused it")
 		}
 	})
 }
@@ -225,8 +231,8 @@ func TestAValueThatNoStoreTakes(t *testing.T) {
 // with a log everything lost on the way is sent again.
 func TestBrokenLinksAreRepaired(t *testing.T) {
 	const writes = 3000
-	cfg := config{log: true, timeout: time.Minute}
-	c, lead, led := started(t, cfg)
+	cfg := scenario.Config{Log: true, Timeout: time.Minute}
+	c, lead, metrics := started(t, cfg)
 	cut := func(answered int) {
 		if answered%500 != 0 {
 			return
@@ -235,82 +241,82 @@ func TestBrokenLinksAreRepaired(t *testing.T) {
 			n.Disconnect()
 		}
 	}
-	cl, err := dial(t.Context(), c.node(1).addr(), c.node(1).token, 256, cut)
+	cl, err := scenario.Dial(t.Context(), c.Node(1).Addr(), c.Node(1).Token, 256, cut)
 	require.NoError(t, err)
-	ch := make(chan op, maxBatch)
+	ch := make(chan wire.Op, wire.MaxBatch)
 	go func() {
-		_ = generated(writes).run(t.Context(), ch)
+		_ = scenario.Generated(writes).Run(t.Context(), ch)
 		close(ch)
 	}()
-	require.NoError(t, cl.run(t.Context(), ch))
-	assert.Zero(t, drain(lead, time.Second))
-	assert.Equal(t, writes, cl.progress().ends[waitlist.EndReached])
-	assert.Empty(t, verify(cl, c.Nodes(), led, false))
+	require.NoError(t, cl.Run(t.Context(), ch))
+	assert.Zero(t, scenario.Drain(lead, time.Second))
+	assert.Equal(t, writes, cl.Progress().Ends[waitlist.EndReached])
+	assert.Empty(t, scenario.Verify(cl, c.Nodes(), metrics, false))
 }
 
 // When a client goes, what is parked for it ends with its session.
 func TestAClientThatGoesTakesItsWritesWithIt(t *testing.T) {
-	bothLists(t, func(t *testing.T, cfg config) {
-		cfg.faults.drop = 1
+	bothLists(t, func(t *testing.T, cfg scenario.Config) {
+		cfg.Faults.Drop = 1
 		c, lead, _ := started(t, cfg)
-		conn, in := connect(t, c.node(1), hello{token: c.node(1).token, client: true})
-		_, err := conn.Write(appendOps(nil, kindWrite, []op{{id: 1, key: "a", value: "1"}, {id: 2, key: "b", value: "2"}}))
+		conn, in := connect(t, c.Node(1), wire.Hello{Token: c.Node(1).Token, Client: true})
+		_, err := conn.Write(wire.AppendOps(nil, wire.KindWrite, []wire.Op{{ID: 1, Key: "a", Value: "1"}, {ID: 2, Key: "b", Value: "2"}}))
 		require.NoError(t, err)
 		require.Eventually(t, func() bool { return lead.List().Stats().Parked == 2 }, 10*time.Second, time.Millisecond)
 		conn.Close()
-		_, _, err = in.next()
+		_, _, err = in.Next()
 		require.Error(t, err)
 		require.Eventually(t, func() bool { return lead.List().Stats().SessionEnded == 2 }, 10*time.Second, time.Millisecond)
-		assert.Zero(t, drain(lead, 10*time.Millisecond))
+		assert.Zero(t, scenario.Drain(lead, 10*time.Millisecond))
 	})
 }
 
 // connect opens a connection to a node and says hello.
-func connect(t *testing.T, n *node, h hello) (net.Conn, *frameReader) {
+func connect(t *testing.T, n *cluster.Node, h wire.Hello) (net.Conn, *wire.FrameReader) {
 	t.Helper()
-	conn, err := net.Dial("tcp", n.addr())
+	conn, err := net.Dial("tcp", n.Addr())
 	require.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
-	_, err = conn.Write(appendHello(nil, h))
+	_, err = conn.Write(wire.AppendHello(nil, h))
 	require.NoError(t, err)
-	in := newFrameReader(conn)
-	k, _, err := in.next()
+	in := wire.NewFrameReader(conn)
+	k, _, err := in.Next()
 	require.NoError(t, err)
-	require.Equal(t, kindHello, k)
+	require.Equal(t, wire.KindHello, k)
 	return conn, in
 }
 
 func TestStrangersAreHungUpOn(t *testing.T) {
-	bothLists(t, func(t *testing.T, cfg config) {
+	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		c, lead, _ := started(t, cfg)
-		token := c.node(1).token
+		token := c.Node(1).Token
 		for name, c := range map[string]struct {
-			to    *node
-			h     hello
+			to    *cluster.Node
+			h     wire.Hello
 			bytes []byte
 		}{
-			"another cluster":             {c.node(1), hello{token: token + 1, client: true}, nil},
-			"a client at a follower":      {c.node(2), hello{token: token, client: true}, nil},
-			"a client that sends acks":    {c.node(1), hello{token: token, client: true}, appendIDs(nil, kindStored, 1)},
-			"a client that sends garbage": {c.node(1), hello{token: token, client: true}, []byte("GET / HTTP/1.1\r\n\r\n")},
-			"a leader that sends writes":  {c.node(2), hello{token: token, peer: 1}, writesOf(3, op{key: "a"})},
-			"a leader that sends garbage": {c.node(2), hello{token: token, peer: 1}, []byte{0, 0, 0, 3, byte(kindStore), 255, 255}},
+			"another cluster":             {c.Node(1), wire.Hello{Token: token + 1, Client: true}, nil},
+			"a client at a follower":      {c.Node(2), wire.Hello{Token: token, Client: true}, nil},
+			"a client that sends acks":    {c.Node(1), wire.Hello{Token: token, Client: true}, wire.AppendIDs(nil, wire.KindStored, 1)},
+			"a client that sends garbage": {c.Node(1), wire.Hello{Token: token, Client: true}, []byte("GET / HTTP/1.1\r\n\r\n")},
+			"a leader that sends writes":  {c.Node(2), wire.Hello{Token: token, Peer: 1}, writesOf(3, wire.Op{Key: "a"})},
+			"a leader that sends garbage": {c.Node(2), wire.Hello{Token: token, Peer: 1}, []byte{0, 0, 0, 3, byte(wire.KindStore), 255, 255}},
 		} {
 			conn, in := connect(t, c.to, c.h)
 			_, _ = conn.Write(c.bytes)
-			_, _, err := in.next()
+			_, _, err := in.Next()
 			assert.Error(t, err, name)
 		}
 		// Acks of what was never sent.
-		if cfg.log {
-			require.ErrorIs(t, lead.heard(2, kindAppended, appendIDs(nil, kindAppended, 7)[5:]), errMalformed)
+		if cfg.Log {
+			require.ErrorIs(t, lead.Receive(2, wire.KindAppended, wire.AppendIDs(nil, wire.KindAppended, 7)[5:]), wire.ErrMalformed)
 		} else {
-			require.NoError(t, lead.heard(2, kindStored, appendIDs(nil, kindStored, 7)[5:]))
+			require.NoError(t, lead.Receive(2, wire.KindStored, wire.AppendIDs(nil, wire.KindStored, 7)[5:]))
 			assert.EqualValues(t, 1, lead.List().Stats().AcksUnknown)
 		}
-		require.ErrorIs(t, lead.heard(2, kindHello, appendIDs(nil, kindHello, 7)[5:]), errMalformed)
-		require.ErrorIs(t, lead.heard(2, kindStored, []byte{9}), errMalformed)
-		assert.Zero(t, drain(lead, time.Second))
+		require.ErrorIs(t, lead.Receive(2, wire.KindHello, wire.AppendIDs(nil, wire.KindHello, 7)[5:]), wire.ErrMalformed)
+		require.ErrorIs(t, lead.Receive(2, wire.KindStored, []byte{9}), wire.ErrMalformed)
+		assert.Zero(t, scenario.Drain(lead, time.Second))
 	})
 }
 
@@ -319,29 +325,29 @@ func TestStrangersAreHungUpOn(t *testing.T) {
 func TestInterrupt_CountsAlsoIfTheClientEndsFirst(t *testing.T) {
 	for range 20 {
 		ctx, cancel := context.WithCancel(t.Context())
-		cfg := config{window: 16, timeout: time.Minute, patience: time.Second, events: []event{{peer: 3, after: 1 << 40}}}
-		res := mustRun(t, ctx, cfg, held{First: generated(10)}, func(p progress) {
-			if p.answered >= 10 {
+		cfg := scenario.Config{Window: 16, Timeout: time.Minute, Grace: time.Second, Events: []scenario.Event{{Peer: 3, After: 1 << 40}}}
+		res := mustRun(t, ctx, cfg, scenario.Endless{First: scenario.Generated(10)}, func(p report.Progress) {
+			if p.Answered >= 10 {
 				cancel()
 			}
 		})
-		require.True(t, res.interrupted)
-		require.True(t, res.ok(), "it need not have come to its events")
+		require.True(t, res.Interrupted)
+		require.True(t, res.OK(), "it need not have come to its events")
 	}
 }
 
 // A leader that forgets must bring a peer up to date that has been away for
-// longer than it remembers, and the client's books must balance all the same.
+// longer than it remembers, and the client's counts must balance all the same.
 func TestHold_EverybodyForgetsAndStillAgrees(t *testing.T) {
-	bothLists(t, func(t *testing.T, cfg config) {
-		cfg.keep, cfg.window = sized(1000, 100), sized(256, 25)
-		cfg.events = []event{{peer: 3, after: cfg.keep / 2}, {peer: 3, after: 8 * cfg.keep, returns: true}}
-		res := mustRun(t, t.Context(), cfg, generated(12*cfg.keep), ignore)
-		assert.Equal(t, 12*cfg.keep, res.ends[waitlist.EndReached])
-		for _, n := range res.nodes {
-			assert.LessOrEqual(t, n.store.len(), cfg.keep)
+	bothLists(t, func(t *testing.T, cfg scenario.Config) {
+		cfg.Keep, cfg.Window = sized(1000, 100), sized(256, 25)
+		cfg.Events = []scenario.Event{{Peer: 3, After: cfg.Keep / 2}, {Peer: 3, After: 8 * cfg.Keep, Returns: true}}
+		res := mustRun(t, t.Context(), cfg, scenario.Generated(12*cfg.Keep), ignore)
+		assert.Equal(t, 12*cfg.Keep, res.Ends[waitlist.EndReached])
+		for _, n := range res.Nodes {
+			assert.LessOrEqual(t, n.Store.Len(), cfg.Keep)
 		}
-		assert.Equal(t, 3, res.agreed)
-		assert.Equal(t, cfg.keep, res.nodes[2].store.len())
+		assert.Equal(t, 3, res.Agreed)
+		assert.Equal(t, cfg.Keep, res.Nodes[2].Store.Len())
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/demo/internal/scenario"
 )
 
 func TestEvents_APeerDiesAndReturnsByTurns(t *testing.T) {
@@ -23,8 +24,8 @@ func TestEvents_APeerDiesAndReturnsByTurns(t *testing.T) {
 		cfg, _, err := parse(strings.Fields(flags), nil, io.Discard)
 		require.NoError(t, err, flags)
 		var got []string
-		for _, e := range cfg.events {
-			got = append(got, fmt.Sprint(e.peer, " ", e.verb(), " ", e.after))
+		for _, e := range cfg.Events {
+			got = append(got, fmt.Sprint(e.Peer, " ", e.Verb(), " ", e.After))
 		}
 		assert.Equal(t, want, strings.Join(got, ", "))
 	}
@@ -33,15 +34,15 @@ func TestEvents_APeerDiesAndReturnsByTurns(t *testing.T) {
 // A peer that returns has the store that it had, is sent what it missed, and
 // counts again.
 func TestReturn_ThePeerCatchesUpAndAllStoresAgree(t *testing.T) {
-	bothLists(t, func(t *testing.T, cfg config) {
+	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		step := sized(500, 20)
-		cfg.window = sized(256, 2)              // fewer writes must not mean fewer round trips
-		cfg.faults.delay = 2 * time.Millisecond // peer 3 is back in time, before peer 2 dies
-		cfg.events = []event{{peer: 3, after: step}, {peer: 3, after: 3 * step, returns: true}, {peer: 2, after: 24 * step}}
-		res := mustRun(t, t.Context(), cfg, generated(28*step), ignore)
-		assert.Equal(t, 28*step, res.ends[waitlist.EndReached], "peer 3 makes the majority once it is back")
-		assert.Equal(t, cfg.events, res.happened)
-		assert.Equal(t, 2, res.agreed)
-		assert.Equal(t, 28*step, res.nodes[2].store.len())
+		cfg.Window = sized(256, 2)              // fewer writes must not mean fewer round trips
+		cfg.Faults.Delay = 2 * time.Millisecond // peer 3 is back in time, before peer 2 dies
+		cfg.Events = []scenario.Event{{Peer: 3, After: step}, {Peer: 3, After: 3 * step, Returns: true}, {Peer: 2, After: 24 * step}}
+		res := mustRun(t, t.Context(), cfg, scenario.Generated(28*step), ignore)
+		assert.Equal(t, 28*step, res.Ends[waitlist.EndReached], "peer 3 makes the majority once it is back")
+		assert.Equal(t, cfg.Events, res.Happened)
+		assert.Equal(t, 2, res.Agreed)
+		assert.Equal(t, 28*step, res.Nodes[2].Store.Len())
 	})
 }

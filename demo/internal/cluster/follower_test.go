@@ -1,0 +1,45 @@
+package cluster
+
+import (
+	"net"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/demo/internal/store"
+	"github.com/waitlist-go/waitlist/demo/internal/transport"
+	"github.com/waitlist-go/waitlist/demo/internal/wire"
+	"github.com/waitlist-go/waitlist/internal/kit"
+)
+
+// patient is a connection whose writes may take any time. Otherwise the follower
+// of a slow machine gives up on its leader before its queue is full.
+type patient struct{ net.Conn }
+
+func (patient) SetWriteDeadline(time.Time) error { return nil }
+
+// A leader that sends and does not read must not fill a follower's memory, and no
+// ack may vanish without a word: the connection ends, and everything is sent again.
+func TestFollower_EndsTheConnectionOfALeaderThatDoesNotRead(t *testing.T) {
+	n, err := newNode(3, 0, transport.Faults{}, store.New(0))
+	require.NoError(t, err)
+	defer n.stop()
+	acks := 100_000
+	if kit.Quick() {
+		n.ackBytes, acks = n.ackBytes/100, acks/100
+	}
+	near, far := net.Pipe()
+	ended := make(chan error, 1)
+	go func() { ended <- n.follow(patient{near}, wire.NewFrameReader(near)) }()
+	frame := wire.AppendOps(nil, wire.KindStore, make([]wire.Op, acks))
+	for sent := 0; ; sent += acks {
+		if _, err := far.Write(frame); err != nil {
+			assert.Greater(t, (sent+acks)*wire.Response{}.Weight(), n.ackBytes, "not before it is full")
+			break
+		}
+		require.Less(t, sent*wire.Response{}.Weight(), 2*n.ackBytes)
+	}
+	assert.ErrorIs(t, <-ended, transport.ErrQueueFull)
+}

@@ -1,0 +1,258 @@
+package scenario
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/demo/internal/report"
+	"github.com/waitlist-go/waitlist/demo/internal/transport"
+	"github.com/waitlist-go/waitlist/demo/internal/wire"
+)
+
+// A Client writes to the leader over one connection. It does not wait for one
+// answer before it sends the next write, but it never has more writes unanswered
+// than its window. That also bounds the leader's list.
+type Client struct {
+	conn       net.Conn
+	token      uint64
+	window     chan struct{}      // one element per unanswered write
+	onReply    func(answered int) // called on the reading goroutine; must not block
+	broken     chan struct{}      // closed when no further reply can come
+	brokenOnce sync.Once
+
+	keep int // how many of the last writes it remembers at least; 0: all
+
+	mu         sync.Mutex
+	err        error    // why it is broken
+	base       int      // the writes up to this id are forgotten; all were answered
+	parked     int      // of those that are forgotten
+	repeated   int      // answers to those that are forgotten
+	sent       []record // the write with id i is sent[i-1-base]
+	answered   int
+	unexpected int // answers to writes that were never sent
+	ends       [waitlist.EndClosed + 1]int
+	rejected   [wire.NumRejections]int // by reason; their sum is ends[0]
+	lastMove   time.Time               // the last write or reply
+}
+
+// A record is what the client knows of one write.
+type record struct {
+	write   wire.Op
+	replies int
+	end     waitlist.End
+	stored  uint64 // the id under which the stores have it
+}
+
+func Dial(ctx context.Context, addr string, token uint64, window int, onReply func(int)) (*Client, error) {
+	dialer := net.Dialer{Timeout: transport.HelloTimeout}
+	conn, err := dialer.DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return nil, err
+	}
+	c := &Client{
+		conn:     conn,
+		token:    token,
+		window:   make(chan struct{}, window),
+		onReply:  onReply,
+		broken:   make(chan struct{}),
+		lastMove: time.Now(),
+	}
+	return c, nil
+}
+
+// Run sends what the channel has until it is closed or ctx ends, and returns
+// when every write that was sent has been answered. Only a connection that
+// breaks keeps it from that.
+func (c *Client) Run(ctx context.Context, writes <-chan wire.Op) error {
+	in := wire.NewFrameReader(c.conn)
+	if _, err := transport.Handshake(c.conn, in, wire.Hello{Token: c.token, Client: true}); err != nil {
+		c.conn.Close()
+		return err
+	}
+	gone := make(chan struct{})
+	go func() {
+		defer close(gone)
+		c.abort(c.read(in))
+	}()
+	defer func() {
+		c.conn.Close()
+		<-gone
+	}()
+	c.write(ctx, writes)
+	// All of the window can be taken once nothing is unanswered.
+	for range cap(c.window) {
+		select {
+		case c.window <- struct{}{}:
+		case <-c.broken:
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			return c.err
+		}
+	}
+	return nil
+}
+
+// write sends the writes, as many to a frame as are there and the window has
+// room for.
+func (c *Client) write(ctx context.Context, writes <-chan wire.Op) {
+	out := transport.StallGuard{Conn: c.conn}
+	var buf []byte
+	for {
+		batch := c.collect(ctx, writes)
+		if len(batch) == 0 {
+			return
+		}
+		c.mu.Lock()
+		c.forgetLocked()
+		for i := range batch {
+			batch[i].ID = uint64(c.base+len(c.sent)) + 1
+			c.sent = append(c.sent, record{write: batch[i]})
+		}
+		c.lastMove = time.Now()
+		c.mu.Unlock()
+		buf = wire.AppendOps(buf[:0], wire.KindWrite, batch)
+		if _, err := out.Write(buf); err != nil {
+			c.abort(err)
+			return
+		}
+	}
+}
+
+// forgetLocked drops old records, more than a few at a time, if they were
+// answered.
+func (c *Client) forgetLocked() {
+	if c.keep == 0 || len(c.sent) < 2*c.keep {
+		return
+	}
+	old := 0
+	for ; old < len(c.sent)-c.keep && c.sent[old].replies > 0; old++ {
+		if c.sent[old].stored > 0 {
+			c.parked++
+		}
+		c.repeated += c.sent[old].replies - 1
+	}
+	c.base += old
+	c.sent = slices.Clone(c.sent[old:])
+}
+
+// collect waits for one write and for room in the window, and then takes what
+// else is there. It returns nothing when there is nothing more to send.
+func (c *Client) collect(ctx context.Context, writes <-chan wire.Op) []wire.Op {
+	if ctx.Err() != nil {
+		return nil
+	}
+	var first wire.Op
+	select {
+	case o, ok := <-writes:
+		if !ok {
+			return nil
+		}
+		first = o
+	case <-ctx.Done():
+		return nil
+	case <-c.broken:
+		return nil
+	}
+	select {
+	case c.window <- struct{}{}:
+	case <-ctx.Done():
+		return nil
+	case <-c.broken:
+		return nil
+	}
+	batch := []wire.Op{first}
+	for bytes := first.Size(); len(batch) < wire.MaxBatch && bytes < wire.MaxBatchBytes; {
+		select {
+		case c.window <- struct{}{}:
+		default:
+			return batch
+		}
+		select {
+		case o, ok := <-writes:
+			if ok {
+				batch = append(batch, o)
+				bytes += o.Size()
+				continue
+			}
+		default:
+		}
+		<-c.window
+		break
+	}
+	return batch
+}
+
+// read takes replies until the connection ends.
+func (c *Client) read(in *wire.FrameReader) error {
+	for {
+		k, body, err := in.Next()
+		if err != nil {
+			return err
+		}
+		if k != wire.KindReply {
+			return fmt.Errorf("%w: kind %d from the leader", wire.ErrMalformed, k)
+		}
+		replies, err := wire.DecodeReplies(body)
+		if err != nil {
+			return err
+		}
+		for _, a := range replies {
+			if n, ok := c.take(a); ok {
+				c.onReply(n)
+				<-c.window
+			}
+		}
+	}
+}
+
+// take notes a reply, and reports whether it is the first to its write.
+func (c *Client) take(a wire.Reply) (answered int, first bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if a.ID < 1 || a.ID > uint64(c.base+len(c.sent)) || int(a.End) >= len(c.ends) || int(a.Reason) >= len(c.rejected) {
+		c.unexpected++
+		return c.answered, false
+	}
+	if a.ID <= uint64(c.base) {
+		c.repeated++
+		return c.answered, false
+	}
+	r := &c.sent[a.ID-1-uint64(c.base)]
+	if r.replies++; r.replies > 1 {
+		return c.answered, false
+	}
+	r.end, r.stored = a.End, a.Stored
+	c.answered++
+	c.ends[a.End]++
+	if a.End == 0 {
+		c.rejected[a.Reason]++
+	}
+	c.lastMove = time.Now()
+	return c.answered, true
+}
+
+// abort says that no further reply will come.
+func (c *Client) abort(err error) {
+	c.brokenOnce.Do(func() {
+		c.mu.Lock()
+		c.err = err
+		c.mu.Unlock()
+		close(c.broken)
+		c.conn.Close()
+	})
+}
+
+func (c *Client) Progress() report.Progress {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p := report.Progress{Sent: c.base + len(c.sent), Answered: c.answered, Ends: c.ends, Rejected: c.rejected}
+	if p.Answered < p.Sent {
+		p.Stalled = time.Since(c.lastMove)
+	}
+	return p
+}
