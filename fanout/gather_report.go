@@ -33,11 +33,12 @@ func (g *gather[P, T]) countReplies() int {
 // appendReplies appends the caller's replies for an item, as flight.replies does for a Call.
 func (g *gather[P, T]) appendReplies(replies []Reply[P, T], index int) []Reply[P, T] {
 	replicas, votes, failed := g.replicasOf(index), g.votesOf(index), g.failed(index)
-	for _, member := range g.appendHeard(make([]int32, 0, 32), replicas, g.items[index].heard) {
-		if !failed && !votes.has(member) {
+	g.heard = g.appendHeard(g.heard[:0], replicas, g.items[index].counted)
+	for _, h := range g.heard {
+		if !failed && !votes.has(h.member()) {
 			continue
 		}
-		r := replicas[member]
+		r := replicas[h.member()]
 		if p := &g.peers[r.peer]; p.status == succeeded {
 			result := &p.value.items[r.nth]
 			replies = append(replies, Reply[P, T]{p.name, result.Value, result.Err, !failed})

@@ -17,8 +17,9 @@ type itemized[P comparable, T any] struct {
 
 	// Guarded by mu, except for where the items go.
 	placement
-	open   int    // undecided items
-	ballot ballot // of the item that is being judged
+	open     int                 // undecided items
+	failures []threshold.Failure // memory for the item that is being judged
+	heard    []heard             // likewise; after the end, the caller reuses it
 }
 
 // failureSource says why a peer that has responded failed an item, if it did.
@@ -81,13 +82,13 @@ func (m *itemized[P, T]) startedLocked() {}
 // judgeItemLocked counts a peer's response for one of its items, and returns what ballot.lost says if that loses it.
 // An item keeps only its votes. Its failures are collected from the peers when needed, so they take no memory.
 func (m *itemized[P, T]) judgeItemLocked(index, peer int, ok bool, source failureSource) (cause error, defeated bool) {
-	it, b := &m.items[index], &m.ballot
+	it := &m.items[index]
 	if it.decided {
 		return nil, false
 	}
 	replicas := m.replicasOf(index)
-	b.rule = m.rules[it.rule]
-	b.votes = m.votesOf(index)[:b.rule.Words()]
+	rule := m.rules[it.rule]
+	b := ballot{rule: rule, votes: m.votesOf(index)[:rule.Words()]}
 	if ok && b.vote(int32(slices.IndexFunc(replicas, func(r replica) bool { return int(r.peer) == peer })), noFaction) {
 		m.decideLocked(index)
 		return nil, false
@@ -95,17 +96,19 @@ func (m *itemized[P, T]) judgeItemLocked(index, peer int, ok bool, source failur
 	if it.troubled = it.troubled || !ok; !it.troubled {
 		return nil, false
 	}
-	return m.judgeFailuresLocked(index, source)
+	return m.judgeFailuresLocked(&b, index, source)
 }
 
-func (m *itemized[P, T]) judgeFailuresLocked(index int, source failureSource) (cause error, defeated bool) {
-	b, replicas := &m.ballot, m.replicasOf(index)
-	b.failures = b.failures[:0]
-	for _, member := range m.appendHeard(make([]int32, 0, 32), replicas, m.counted) {
-		if class, err := source.failureOf(replicas[member]); err != nil {
-			b.failures = append(b.failures, threshold.Failure{Member: int(member), Class: int8(class), Reason: err})
+func (m *itemized[P, T]) judgeFailuresLocked(b *ballot, index int, source failureSource) (cause error, defeated bool) {
+	replicas := m.replicasOf(index)
+	b.failures = m.failures[:0]
+	m.heard = m.appendHeard(m.heard[:0], replicas, m.counted)
+	for _, h := range m.heard {
+		if class, err := source.failureOf(replicas[h.member()]); err != nil {
+			b.failures = append(b.failures, threshold.Failure{Member: int(h.member()), Class: int8(class), Reason: err})
 		}
 	}
+	m.failures = b.failures
 	if cause, defeated = b.lost(m.group.preferOutage); cause != nil {
 		m.decideLocked(index)
 	}
@@ -113,19 +116,22 @@ func (m *itemized[P, T]) judgeFailuresLocked(index int, source failureSource) (c
 }
 
 func (m *itemized[P, T]) decideLocked(index int) {
-	m.items[index].decided, m.items[index].heard = true, m.counted
+	m.items[index].decided, m.items[index].counted = true, m.counted
 	m.open--
 }
 
-// appendHeard appends the positions of the replicas that are among the flight's first n responses, in order of arrival.
-func (m *itemized[P, T]) appendHeard(members []int32, replicas []replica, n int32) []int32 {
+// heard is a replica that has responded: its arrival in the high half, so that it sorts by that, and its member in the low.
+type heard int64
+
+func (h heard) member() int32 { return int32(h) }
+
+// appendHeard appends the replicas that are among the flight's first n responses, in order of arrival.
+func (m *itemized[P, T]) appendHeard(all []heard, replicas []replica, n int32) []heard {
 	for member, r := range replicas {
 		if p := &m.peers[r.peer]; p.status != pending && p.arrival < n {
-			members = append(members, int32(member))
+			all = append(all, heard(p.arrival)<<32|heard(member))
 		}
 	}
-	slices.SortFunc(members, func(a, b int32) int {
-		return int(m.peers[replicas[a].peer].arrival - m.peers[replicas[b].peer].arrival)
-	})
-	return members
+	slices.Sort(all)
+	return all
 }

@@ -22,7 +22,7 @@ type placement struct {
 type item struct {
 	end      int32 // of its part of replicas
 	rule     int32 // an index into rules
-	heard    int32 // once decided: how many of the flight's responses had been counted
+	counted  int32 // once decided: how many of the flight's responses had been counted
 	decided  bool
 	troubled bool // a replica has failed
 }
@@ -83,11 +83,19 @@ type placer[P comparable] struct {
 	peers []placedPeer[P] // in order of first mention
 	index map[P]int32     // into peers
 
-	// Items of one shape, which is their need, size and pattern of zones, share a rule.
-	shapes           map[string]int32
-	shape, lastShape []byte
-	lastRule         int32
-	zoneOf           []int32
+	shapes   map[shape]int32 // into rules
+	last     shape           // spares the lookup if there are no zones
+	lastRule int32
+
+	// Memory for ruleFor.
+	zoneOf  []int32
+	zoneKey []byte
+}
+
+// shape is what an item's rule depends on.
+type shape struct {
+	need, peers int
+	zones       string // the zone of each replica, encoded
 }
 
 type placedPeer[P comparable] struct {
@@ -98,7 +106,7 @@ type placedPeer[P comparable] struct {
 
 func newPlacer[P comparable](n int, zones zoning[P]) *placer[P] {
 	const usualReplicas, usualPeers, mostUpFront = 3, 100, 1 << 20
-	pl := &placer[P]{zones: zones, shapes: map[string]int32{}}
+	pl := &placer[P]{zones: zones, shapes: map[shape]int32{}}
 	pl.items = make([]item, 0, min(n, mostUpFront))
 	pl.replicas = make([]replica, 0, usualReplicas*cap(pl.items))
 	pl.peers = make([]placedPeer[P], 0, min(cap(pl.replicas), usualPeers))
@@ -124,7 +132,8 @@ func (pl *placer[P]) add(names []P, need int) *Error {
 	}
 	rule, err := pl.ruleFor(need, names, replicas[len(pl.replicas):])
 	if err == nil {
-		pl.replicas, pl.items = replicas, append(pl.items, item{end: int32(len(replicas)), rule: rule})
+		pl.replicas = replicas
+		pl.items = append(pl.items, item{end: int32(len(replicas)), rule: rule})
 	}
 	return err
 }
@@ -147,15 +156,14 @@ func (pl *placer[P]) addPeer(name P) int32 {
 func (pl *placer[P]) ruleFor(need int, names []P, replicas []replica) (int32, *Error) {
 	if pl.zones.zone != nil {
 		pl.zoneOf = numberZones(pl.zoneOf[:0], replicas, func(r replica) string { return pl.peers[r.peer].zone })
-	}
-	pl.shape = binary.AppendUvarint(binary.AppendUvarint(pl.shape[:0], uint64(need)), uint64(len(names)))
-	for _, zone := range pl.zoneOf {
-		pl.shape = binary.AppendUvarint(pl.shape, uint64(zone))
-	}
-	if string(pl.shape) == string(pl.lastShape) {
+		pl.zoneKey = pl.zoneKey[:0]
+		for _, zone := range pl.zoneOf {
+			pl.zoneKey = binary.AppendUvarint(pl.zoneKey, uint64(zone))
+		}
+	} else if len(names) > 0 && need == pl.last.need && len(names) == pl.last.peers {
 		return pl.lastRule, nil
 	}
-	at, known := pl.shapes[string(pl.shape)]
+	at, known := pl.shapes[shape{need, len(names), string(pl.zoneKey)}]
 	if !known {
 		positions := make([]uint64, len(names))
 		for i := range positions {
@@ -166,9 +174,10 @@ func (pl *placer[P]) ruleFor(need int, names []P, replicas []replica) (int32, *E
 			return 0, err
 		}
 		at = int32(len(pl.rules))
-		pl.shapes[string(pl.shape)], pl.rules, pl.words = at, append(pl.rules, rule), max(pl.words, rule.Words())
+		pl.shapes[shape{need, len(names), string(pl.zoneKey)}] = at
+		pl.rules, pl.words = append(pl.rules, rule), max(pl.words, rule.Words())
 	}
-	pl.shape, pl.lastShape, pl.lastRule = pl.lastShape, pl.shape, at
+	pl.last, pl.lastRule = shape{need: need, peers: len(names)}, at
 	return at, nil
 }
 
