@@ -14,7 +14,7 @@ import (
 )
 
 func main() {
-	writes := fanout.New[string](fanout.Config{})
+	writes := fanout.New[string](fanout.Config{PreferOutage: true})
 	put := func(context.Context, string) (int, error) { return 0, status.Error(codes.AlreadyExists, "key exists") }
 	_, err := fanout.Call(context.Background(), writes, []string{"a", "b", "c"}, put,
 		fanout.Options[string, int]{Classify: waitlistgrpc.Classify})

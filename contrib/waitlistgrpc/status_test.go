@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -183,5 +185,54 @@ func TestStatus_UnknownErrorNeverBecomesSuccess(t *testing.T) {
 	for _, err := range []error{errPlain, oddError{}, errors.Join(errPlain, errPlain), &fanout.Error{}} {
 		assert.Zero(t, waitlistgrpc.Classify(err))
 		assertCode(t, codes.Unavailable, err)
+	}
+}
+
+func TestStatus_OneNotFoundDoesNotHideAnOutageInAnyOrder(t *testing.T) {
+	g, peers := newGroup(t, fanout.Config{}), serve(t, returns("v"), fails(errPlain), fails(errNotFound))
+	responses := map[*node]error{}
+	for _, peer := range peers {
+		_, responses[peer] = get(t.Context(), peer)
+	}
+	assertCode(t, codes.Unavailable, call(t.Context(), g, peers, options{}))
+	for _, delays := range [][]time.Duration{{1, 2, 3}, {1, 3, 2}, {2, 1, 3}, {2, 3, 1}, {3, 1, 2}, {3, 2, 1}} {
+		var err error
+		synctest.Test(t, func(t *testing.T) { // replays the responses in virtual time
+			_, err = fanout.Call(t.Context(), newGroup(t, fanout.Config{}), peers, func(_ context.Context, n *node) (string, error) {
+				time.Sleep(delays[slices.Index(peers, n)])
+				return "v", responses[n]
+			}, options{Classify: waitlistgrpc.Classify})
+		})
+		assertCode(t, codes.Unavailable, err)
+	}
+}
+
+func TestStatus_GatherKeepsTheMeaningOfItsItems(t *testing.T) {
+	g, peers := newGroup(t, fanout.Config{}), serve(t, returns("v"), fails(errNotFound), fails(errPlain), hangs)
+	g.PeerDown(peers[3], errPlain)
+	type item struct {
+		want       codes.Code
+		peer, need int
+		err        error
+	}
+	stored, absent := item{want: codes.OK}, item{want: codes.NotFound, peer: 1}
+	outage, skipped := item{want: codes.Unavailable, peer: 2}, item{want: codes.Unavailable, peer: 3}
+	invalid, unplaced := item{want: codes.Internal, need: 2}, item{want: codes.Unavailable, err: errPlain}
+	badKey := item{want: codes.InvalidArgument, err: status.Error(codes.InvalidArgument, "bad key")}
+
+	for _, batch := range [][]item{ // the last item decides the whole
+		{stored, absent}, {absent, outage}, {absent, skipped}, {stored, invalid}, {stored, unplaced}, {stored, badKey},
+		{skipped}, {invalid}, {badKey},
+	} {
+		items, err := fanout.Gather(t.Context(), g, len(batch),
+			func(i int) ([]*node, int, error) { return []*node{peers[batch[i].peer]}, batch[i].need, batch[i].err },
+			func(ctx context.Context, n *node, _ []int) ([]fanout.Result[string], error) {
+				value, err := get(ctx, n)
+				return []fanout.Result[string]{{Value: value, Err: err}}, nil
+			}, fanout.GatherOptions[*node, string]{Classify: waitlistgrpc.Classify})
+		assertCode(t, batch[len(batch)-1].want, err)
+		for i, got := range items {
+			assert.Equal(t, batch[i].want, received(t, got.Err).Code(), "%v", got.Err)
+		}
 	}
 }

@@ -61,3 +61,20 @@ func TestMonitor_StoppingIsNotAFailedProbe(t *testing.T) {
 		require.False(c, isDown(c.node.list, 1))
 	})
 }
+
+func TestMonitor_GroupCallsARecoveredPeerAgain(t *testing.T) {
+	simulate(t, func(c *cluster) {
+		recovery := time.Now().Add(5 * time.Second)
+		go monitor(c.Context(), "a", func(context.Context) error {
+			if time.Now().Before(recovery) {
+				return errOutage
+			}
+			return nil
+		}, c.group)
+		for _, rpcs := range []int{0, 1} {
+			time.Sleep(4 * time.Second)
+			quorumRecipes["hedgedRead"].start(c, "k")
+			require.Len(c, c.sent().to(1), rpcs)
+		}
+	})
+}

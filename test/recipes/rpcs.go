@@ -13,7 +13,7 @@ import (
 func hedgedRead(ctx context.Context, g *fanout.Group[string], nearestFirst []string,
 	get func(ctx context.Context, peer string) (row, error)) (row, error) {
 	replies, err := fanout.Call(ctx, g, nearestFirst, get,
-		fanout.Options[string, row]{Hedge: 10 * time.Millisecond, CancelUnused: true})
+		fanout.Options[string, row]{Adaptive: true, Hedge: 10 * time.Millisecond, CancelUnused: true})
 	if err != nil {
 		return row{}, err
 	}
