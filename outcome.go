@@ -167,7 +167,7 @@ func (t Tally) log() []response {
 	if t.details == nil {
 		return nil
 	}
-	return t.details.log[:t.logged]
+	return t.details.log()[:t.logged]
 }
 
 func (t Tally) hasAcked(member int) bool {

@@ -57,40 +57,47 @@ type responses struct {
 // details is shared between an entry and its tallies, so a snapshot copies nothing. The entry appends to the log, of which
 // a tally reads only its own prefix. To change anything else, the entry makes a copy.
 type details struct {
-	log          []response // room for the nacks, and the acks with a payload, in order of arrival
-	*rareDetails            // never nil
+	shortLog     [3]response // enough for the usual replication factor
+	*rareDetails             // never nil
 }
 
-// detailsWith is details and the array behind their log.
-type detailsWith[A any] struct {
+// longDetails is details with a longLog, in one allocation.
+type longDetails[A any] struct {
 	details
+	rare  rareDetails
 	array A
 }
 
-// newDetails returns details with room for at least n responses. Up to threshold.FewMembers that takes one allocation.
+// newDetails returns details with room for n responses, or for threshold.FewMembers if n is more.
 func newDetails(n int) *details {
 	switch {
 	case n <= 3:
-		d := new(detailsWith[[3]response])
-		d.log = d.array[:]
-		return &d.details
+		return &details{rareDetails: &noRareDetails}
 	case n <= 5:
-		d := new(detailsWith[[5]response])
-		d.log = d.array[:]
+		d := new(longDetails[[5]response])
+		d.rareDetails, d.rare.longLog = &d.rare, d.array[:]
 		return &d.details
-	case n <= threshold.FewMembers:
-		d := new(detailsWith[[threshold.FewMembers]response])
-		d.log = d.array[:]
+	default:
+		d := new(longDetails[[threshold.FewMembers]response])
+		d.rareDetails, d.rare.longLog = &d.rare, d.array[:]
 		return &d.details
 	}
-	return &details{log: make([]response, n)}
+}
+
+// log has room for the nacks, and the acks with a payload, in order of arrival.
+func (d *details) log() []response {
+	if d.longLog != nil {
+		return d.longLog
+	}
+	return d.shortLog[:]
 }
 
 type rareDetails struct {
-	acked    []uint64 // in a tally of more than 64 members
-	uncalled []uint64 // members that the entry's owner has not called
-	cause    error    // Tally.Cause
-	err      error    // Outcome.Err, if responses failed the entry
+	longLog  []response // replaces shortLog
+	acked    []uint64   // in a tally of more than 64 members
+	uncalled []uint64   // members that the entry's owner has not called
+	cause    error      // Tally.Cause
+	err      error      // Outcome.Err, if responses failed the entry
 }
 
 var noRareDetails rareDetails
@@ -104,23 +111,35 @@ func (d *details) clone() *details {
 		rare rareDetails
 	})
 	if c.rareDetails = &c.rare; d != nil {
-		c.log, c.rare = d.log, *d.rareDetails
+		c.shortLog, c.rare = d.shortLog, *d.rareDetails
 	}
 	return &c.details
 }
 
 // append returns the next element of the log. expected is how long that is likely to become.
 func (rs *responses) append(expected int) *response {
-	if old := rs.details; old == nil || int(rs.logged) == len(old.log) {
-		d := newDetails(max(min(expected, threshold.FewMembers), 2*int(rs.logged)))
-		if d.rareDetails = &noRareDetails; old != nil {
-			copy(d.log, old.log)
-			d.rareDetails = old.rareDetails
-		}
-		rs.details = d
+	if rs.details == nil {
+		rs.details = newDetails(expected)
+	}
+	log := rs.details.log()
+	if int(rs.logged) == len(log) {
+		rs.grow()
+		log = rs.details.log()
 	}
 	rs.logged++
-	return &rs.details.log[rs.logged-1]
+	return &log[rs.logged-1]
+}
+
+// grow makes room in a full log: for threshold.FewMembers, and from then on twice as much.
+func (rs *responses) grow() {
+	old, d := rs.details, newDetails(threshold.FewMembers)
+	log := d.longLog
+	if int(rs.logged) >= len(log) {
+		log = make([]response, 2*rs.logged)
+	}
+	copy(log, old.log())
+	*d.rareDetails = *old.rareDetails
+	d.longLog, rs.details = log, d
 }
 
 // fail records why responses have failed the entry.
