@@ -23,17 +23,24 @@ const noFaction = -1
 
 // vote counts a member toward the quorum, and reports whether it is met. If so, only the votes that make it remain.
 func (b *ballot) vote(member int32, faction int) (met bool) {
-	b.votes.put(member)
-	votes := b.votes
-	if faction != noFaction {
-		for len(b.factions) <= faction {
-			b.factions = append(b.factions, b.newSet())
-		}
-		votes = b.factions[faction]
-		votes.put(member)
+	if faction == noFaction {
+		return cast(b.rule, b.votes, member)
 	}
-	if met = b.rule.Met(votes, nil); met {
-		b.rule.KeepContributors(b.votes.keep(votes))
+	for len(b.factions) <= faction {
+		b.factions = append(b.factions, b.newSet())
+	}
+	b.votes.put(member)
+	if met = cast(b.rule, b.factions[faction], member); met {
+		b.votes = b.factions[faction]
+	}
+	return met
+}
+
+// cast is vote for a bare set of votes.
+func cast(rule *threshold.Rule, votes set, member int32) (met bool) {
+	votes.put(member)
+	if met = rule.Met(votes, nil); met {
+		rule.KeepContributors(votes)
 	}
 	return met
 }

@@ -68,7 +68,10 @@ func (b *batch[P]) inspect(int) {}
 
 func (b *batch[P]) judgeLocked(i int) (done bool, err *Error) {
 	for _, index := range b.itemsOf(i) {
-		if cause, _ := b.judgeItemLocked(index, i, b.peers[i].failure == nil, b); cause != nil {
+		if !b.countItemLocked(index, i, b.peers[i].failure == nil) {
+			continue
+		}
+		if cause, _ := b.lostLocked(index, b); cause != nil {
 			return true, unreachable(cause).at(index)
 		}
 	}

@@ -179,22 +179,27 @@ func (g *gather[P, T]) failureOf(r replica) (waitlist.Class, error) {
 }
 
 func (g *gather[P, T]) judgeLocked(i int) (done bool, err *Error) {
+	p := &g.peers[i]
+	allOK := p.status == succeeded && p.value.classes == nil
 	for nth, index := range g.itemsOf(i) {
-		if g.items[index].decided {
-			continue
-		}
-		class, failure := g.failureOf(replica{int32(i), int32(nth)})
-		if class == waitlist.Fatal {
-			g.decideLocked(index)
-			g.loseLocked(index, newError(waitlist.EndFailed, failure), rankFatal)
-		} else if cause, defeated := g.judgeItemLocked(index, i, failure == nil, g); cause != nil {
-			g.loseLocked(index, unreachable(cause), rankOfLoss(class, defeated))
+		if g.countItemLocked(index, i, allOK || p.status == succeeded && p.value.items[nth].Err == nil) {
+			g.judgeItemLocked(index, replica{int32(i), int32(nth)})
 		}
 	}
 	if g.open > 0 {
 		return false, nil
 	}
 	return true, g.summaryLocked()
+}
+
+// judgeItemLocked fails an item if the latest response has lost it.
+func (g *gather[P, T]) judgeItemLocked(index int, latest replica) {
+	if class, failure := g.failureOf(latest); class == waitlist.Fatal {
+		g.decideLocked(index)
+		g.loseLocked(index, newError(waitlist.EndFailed, failure), rankFatal)
+	} else if cause, defeated := g.lostLocked(index, g); cause != nil {
+		g.loseLocked(index, unreachable(cause), rankOfLoss(class, defeated))
+	}
 }
 
 func rankOfLoss(last waitlist.Class, defeated bool) int {

@@ -79,29 +79,26 @@ func (m *itemized[P, T]) startAll() *Error {
 
 func (m *itemized[P, T]) startedLocked() {}
 
-// judgeItemLocked counts a peer's response for one of its items, and returns what ballot.lost says if that loses it.
-// An item keeps only its votes. Its failures are collected from the peers when needed, so they take no memory.
-func (m *itemized[P, T]) judgeItemLocked(index, peer int, ok bool, source failureSource) (cause error, defeated bool) {
+// countItemLocked counts a peer's response for one of its items, and reports whether that may have lost the item.
+func (m *itemized[P, T]) countItemLocked(index, peer int, ok bool) (mayBeLost bool) {
 	it := &m.items[index]
 	if it.decided {
-		return nil, false
+		return false
 	}
-	replicas := m.replicasOf(index)
-	rule := m.rules[it.rule]
-	b := ballot{rule: rule, votes: m.votesOf(index)[:rule.Words()]}
-	if ok && b.vote(int32(slices.IndexFunc(replicas, func(r replica) bool { return int(r.peer) == peer })), noFaction) {
+	if !ok {
+		it.troubled = true
+	} else if cast(m.rules[it.rule], m.votesOf(index), m.memberOf(index, peer)) {
 		m.decideLocked(index)
-		return nil, false
+		return false
 	}
-	if it.troubled = it.troubled || !ok; !it.troubled {
-		return nil, false
-	}
-	return m.judgeFailuresLocked(&b, index, source)
+	return it.troubled
 }
 
-func (m *itemized[P, T]) judgeFailuresLocked(b *ballot, index int, source failureSource) (cause error, defeated bool) {
+// lostLocked is ballot.lost for an item. An item keeps only its votes. Its failures are collected from the peers when
+// needed, so they take no memory.
+func (m *itemized[P, T]) lostLocked(index int, source failureSource) (cause error, defeated bool) {
 	replicas := m.replicasOf(index)
-	b.failures = m.failures[:0]
+	b := ballot{rule: m.rules[m.items[index].rule], votes: m.votesOf(index), failures: m.failures[:0]}
 	m.heard = m.appendHeard(m.heard[:0], replicas, m.counted)
 	for _, h := range m.heard {
 		if class, err := source.failureOf(replicas[h.member()]); err != nil {

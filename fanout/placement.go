@@ -73,7 +73,17 @@ func (pl *placement) itemsOf(peer int) []int {
 	return pl.assigned[s.start:][:s.size:s.size]
 }
 
-func (pl *placement) votesOf(item int) set { return pl.votes[item*pl.words:][:pl.words] }
+// memberOf returns the position of a peer among the replicas of an item.
+func (pl *placement) memberOf(item, peer int) (member int32) {
+	for replicas := pl.replicasOf(item); int(replicas[member].peer) != peer; {
+		member++
+	}
+	return member
+}
+
+func (pl *placement) votesOf(item int) set {
+	return pl.votes[item*pl.words:][:pl.rules[pl.items[item].rule].Words()]
+}
 
 // placer builds a placement, one item at a time.
 type placer[P comparable] struct {
