@@ -95,7 +95,8 @@ type Options[P comparable, T any] struct {
 // group is closed or full, or skipped peers decide the quorum.
 func Call[P comparable, T any](ctx context.Context, g *Group[P], peers []P,
 	rpc func(context.Context, P) (T, error), opts Options[P, T]) ([]Reply[P, T], error) {
-	c := &call[P, T]{rpc: rpc, quorum: opts.Quorum}
+	c := newCall[P, T](len(peers))
+	c.rpc, c.quorum = rpc, opts.Quorum
 	c.group, c.policy, c.scope.caller = g, c, ctx
 	c.classify, c.settled, c.cancelUnused, c.adaptive = opts.Classify, opts.Settled, opts.CancelUnused, opts.Adaptive
 	if opts.Equal != nil {
@@ -120,13 +121,26 @@ type call[P comparable, T any] struct {
 	hedging   *hedging  // nil if all peers are called at once
 }
 
+// newCall returns a call to n peers, in one allocation for the usual replication factor.
+func newCall[P comparable, T any](n int) *call[P, T] {
+	const usual = 3
+	if n != usual {
+		return &call[P, T]{flight: flight[P, T]{peers: make([]peer[P, T], n)}}
+	}
+	block := new(struct {
+		call[P, T]
+		space [usual]peer[P, T]
+	})
+	block.peers = block.space[:]
+	return &block.call
+}
+
 func (c *call[P, T]) send(peers []P, opts *Options[P, T]) *Error {
 	zones := zoning[P]{opts.Zone, opts.PerZone}
 	rule, err := c.validate(opts)
 	if err = cmp.Or(err, zones.validate()); err != nil {
 		return err
 	}
-	c.peers = make([]peer[P, T], len(peers))
 	ids, zoneOf := make([]uint64, 0, 32), numberZones(make([]int32, 0, 32), peers, opts.Zone)
 	for i, name := range peers {
 		ids = append(ids, uint64(c.group.roster.ID(name)))

@@ -6,38 +6,6 @@ import (
 	"time"
 )
 
-// scope is what the contexts of one call's RPCs share: the caller's values, a deadline, and one timer for it.
-type scope struct {
-	caller   context.Context
-	deadline time.Time // on the system clock; zero if there is none
-
-	mu    sync.Mutex
-	timer context.Context
-	stop  context.CancelFunc
-}
-
-// parent returns a context without values that ends at the deadline.
-func (s *scope) parent() context.Context {
-	if s.deadline.IsZero() {
-		return context.Background()
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.timer == nil {
-		s.timer, s.stop = context.WithDeadline(context.Background(), s.deadline)
-	}
-	return s.timer
-}
-
-func (s *scope) expired() bool { return !s.deadline.IsZero() && time.Until(s.deadline) <= 0 }
-
-// close frees the timer. The context of every RPC must have been canceled.
-func (s *scope) close() {
-	if s.stop != nil {
-		s.stop()
-	}
-}
-
 // rpcContext is the context of one RPC. Its cancellation is that of a standard context, so that context.Cause works and
 // derived contexts need no goroutine, even behind a WithValue. That context is built when Done is first called.
 type rpcContext struct {

@@ -143,6 +143,18 @@ func TestCancelUnused(t *testing.T) {
 		<-p.contexts["a"].Done()
 		assert.Same(t, errConflict, context.Cause(p.contexts["a"]))
 	})
+	scenario(t, "ends at that deadline, however late it is first read", func(t *testing.T, c *cluster) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		watched, unwatched := c.callIn(ctx, "ab", options{CancelUnused: true}), c.callIn(ctx, "a", options{CancelUnused: true})
+		done := watched.contexts["a"].Done()
+		time.Sleep(time.Second)
+		assert.True(t, closed(done))
+		for _, rpc := range []context.Context{watched.contexts["a"], watched.contexts["b"], unwatched.contexts["a"]} {
+			assert.Equal(t, context.DeadlineExceeded, rpc.Err())
+			assert.Equal(t, context.DeadlineExceeded, context.Cause(rpc))
+		}
+	})
 	scenario(t, "at the end of the call", func(t *testing.T, c *cluster) {
 		assert.Empty(t, c.call("abc", options{CancelUnused: true}).ok("ab").live())
 	})
