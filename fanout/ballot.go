@@ -15,6 +15,13 @@ type ballot struct {
 	factions []set               // with Equal: votes, split by value
 }
 
+// reset starts a ballot without factions or excuses anew, and keeps its memory.
+func (b *ballot) reset(rule *threshold.Rule) {
+	b.rule, b.failures = rule, b.failures[:0]
+	b.votes = slices.Grow(b.votes[:0], rule.Words())[:rule.Words()]
+	clear(b.votes)
+}
+
 // newSet returns an empty set. Up to 256 members, the compiler keeps one that does not escape on the stack.
 func (b *ballot) newSet() set { return make(set, b.rule.Words()) }
 
@@ -23,31 +30,24 @@ const noFaction = -1
 
 // vote counts a member toward the quorum, and reports whether it is met. If so, only the votes that make it remain.
 func (b *ballot) vote(member int32, faction int) (met bool) {
-	if faction == noFaction {
-		return cast(b.rule, b.votes, member)
-	}
-	for len(b.factions) <= faction {
-		b.factions = append(b.factions, b.newSet())
-	}
 	b.votes.put(member)
-	if met = cast(b.rule, b.factions[faction], member); met {
-		b.votes = b.factions[faction]
+	votes := b.votes
+	if faction != noFaction {
+		for len(b.factions) <= faction {
+			b.factions = append(b.factions, b.newSet())
+		}
+		votes = b.factions[faction]
+		votes.put(member)
 	}
-	return met
-}
-
-// cast is vote for a bare set of votes.
-func cast(rule *threshold.Rule, votes set, member int32) (met bool) {
-	votes.put(member)
-	if met = rule.Met(votes, nil); met {
-		rule.KeepContributors(votes)
+	if met = b.rule.Met(votes, nil); met {
+		b.rule.KeepContributors(b.votes.keep(votes))
 	}
 	return met
 }
 
 // fail counts the failure of a member, unless it has no vote.
 func (b *ballot) fail(failure threshold.Failure) {
-	if b.viable(b.newSet(), nil).has(int32(failure.Member)) {
+	if b.rule.Need > 0 || b.viable(b.newSet(), nil).has(int32(failure.Member)) {
 		b.failures = append(b.failures, failure)
 	}
 }

@@ -67,19 +67,21 @@ func (b *batch[P]) invoke(ctx context.Context, i int) ([]int, error) {
 func (b *batch[P]) inspect(int) {}
 
 func (b *batch[P]) judgeLocked(i int) (done bool, err *Error) {
+	ok := b.peers[i].failure == nil
 	for _, index := range b.itemsOf(i) {
-		if !b.countItemLocked(index, i, b.peers[i].failure == nil) {
+		if !b.countItemLocked(index, ok) {
 			continue
 		}
-		if cause, _ := b.lostLocked(index, b); cause != nil {
+		if cause, _ := b.judgeItemLocked(index, b); cause != nil {
 			return true, unreachable(cause).at(index)
 		}
 	}
 	return b.open == 0, nil
 }
 
-func (b *batch[P]) failureOf(r replica) (waitlist.Class, error) {
-	return b.peers[r.peer].class, b.peers[r.peer].failure
+func (b *batch[P]) failureOf(index int, member int32) (waitlist.Class, error) {
+	p := &b.peers[b.replicasOf(index)[member]]
+	return p.class, p.failure
 }
 
 func (b *batch[P]) endedLocked() {

@@ -151,9 +151,8 @@ func (c *call[P, T]) send(peers []P, opts *Options[P, T]) *Error {
 			return err
 		}
 	}
-	if c.ballot.rule, c.ballot.votes = rule, c.voteSpace[:]; rule.Words() > 1 {
-		c.ballot.votes = c.ballot.newSet()
-	}
+	c.ballot.votes = c.voteSpace[:]
+	c.ballot.reset(rule)
 	if err := cmp.Or(c.findMembers(rule), c.admit()); err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/waitlist-go/waitlist"
 )
@@ -83,6 +84,7 @@ type gather[P comparable, T any] struct {
 	itemized[P, results[T]]
 	rpc func(context.Context, P, []int) ([]Result[T], error)
 	n   int
+	nth []int32 // see placement.offsets
 
 	// Guarded by mu.
 	errs      []*Error // by item; nil until one fails
@@ -130,6 +132,7 @@ func (g *gather[P, T]) send(n int, replicas func(int) ([]P, int, error), zones z
 	if g.open < placed {
 		g.assign()
 	}
+	g.nth = g.offsets()
 	return g.startAll()
 }
 
@@ -170,20 +173,21 @@ func (g *gather[P, T]) inspect(i int) {
 	}
 }
 
-func (g *gather[P, T]) failureOf(r replica) (waitlist.Class, error) {
-	p := &g.peers[r.peer]
+func (g *gather[P, T]) failureOf(index int, member int32) (waitlist.Class, error) {
+	at := g.startOf(index) + member
+	p := &g.peers[g.replicas[at]]
 	if p.status != succeeded || p.value.classes == nil {
 		return p.class, p.failure
 	}
-	return p.value.classes[r.nth], p.value.items[r.nth].Err
+	return p.value.classes[g.nth[at]], p.value.items[g.nth[at]].Err
 }
 
 func (g *gather[P, T]) judgeLocked(i int) (done bool, err *Error) {
 	p := &g.peers[i]
 	allOK := p.status == succeeded && p.value.classes == nil
 	for nth, index := range g.itemsOf(i) {
-		if g.countItemLocked(index, i, allOK || p.status == succeeded && p.value.items[nth].Err == nil) {
-			g.judgeItemLocked(index, replica{int32(i), int32(nth)})
+		if g.countItemLocked(index, allOK || p.status == succeeded && p.value.items[nth].Err == nil) {
+			g.judgeResultLocked(index, i)
 		}
 	}
 	if g.open > 0 {
@@ -192,12 +196,13 @@ func (g *gather[P, T]) judgeLocked(i int) (done bool, err *Error) {
 	return true, g.summaryLocked()
 }
 
-// judgeItemLocked fails an item if the latest response has lost it.
-func (g *gather[P, T]) judgeItemLocked(index int, latest replica) {
-	if class, failure := g.failureOf(latest); class == waitlist.Fatal {
+// judgeResultLocked judges an item after the response of a peer.
+func (g *gather[P, T]) judgeResultLocked(index, peer int) {
+	member := int32(slices.Index(g.replicasOf(index), int32(peer)))
+	if class, failure := g.failureOf(index, member); class == waitlist.Fatal {
 		g.decideLocked(index)
 		g.loseLocked(index, newError(waitlist.EndFailed, failure), rankFatal)
-	} else if cause, defeated := g.lostLocked(index, g); cause != nil {
+	} else if cause, defeated := g.judgeItemLocked(index, g); cause != nil {
 		g.loseLocked(index, unreachable(cause), rankOfLoss(class, defeated))
 	}
 }
@@ -219,9 +224,9 @@ func (g *gather[P, T]) loseLocked(index int, err *Error, rank int) {
 	}
 	replicas := g.replicasOf(index)
 	err.peers = make([]peerError, 0, len(replicas))
-	for _, r := range replicas {
-		p := &g.peers[r.peer]
-		if _, failure := g.failureOf(r); failure != nil || p.status == pending && p.rpc != notCalled {
+	for member, peer := range replicas {
+		p := &g.peers[peer]
+		if _, failure := g.failureOf(index, int32(member)); failure != nil || p.status == pending && p.rpc != notCalled {
 			err.peers = append(err.peers, peerError{p.name, failure})
 		}
 	}
@@ -252,7 +257,7 @@ func (g *gather[P, T]) summaryLocked() *Error {
 
 func (g *gather[P, T]) endedLocked() {
 	for index := 0; g.open > 0; index++ {
-		if !g.items[index].decided {
+		if !g.items[index].decided() {
 			g.decideLocked(index)
 			g.loseLocked(index, g.err.clone(), rankUndecided)
 		}

@@ -17,14 +17,13 @@ type itemized[P comparable, T any] struct {
 
 	// Guarded by mu, except for where the items go.
 	placement
-	open     int                 // undecided items
-	failures []threshold.Failure // memory for the item that is being judged
-	heard    []heard             // likewise; after the end, the caller reuses it
+	open    int // undecided items
+	scratch itemBallot
 }
 
 // failureSource says why a peer that has responded failed an item, if it did.
 type failureSource interface {
-	failureOf(replica) (waitlist.Class, error)
+	failureOf(item int, member int32) (waitlist.Class, error)
 }
 
 // place asks for the replicas of n items, and sets up the peers. It calls reject with the error of each item that cannot be
@@ -79,42 +78,57 @@ func (m *itemized[P, T]) startAll() *Error {
 
 func (m *itemized[P, T]) startedLocked() {}
 
-// countItemLocked counts a peer's response for one of its items, and reports whether that may have lost the item.
-func (m *itemized[P, T]) countItemLocked(index, peer int, ok bool) (mayBeLost bool) {
-	it := &m.items[index]
-	if it.decided {
-		return false
-	}
-	if !ok {
-		it.troubled = true
-	} else if cast(m.rules[it.rule], m.votesOf(index), m.memberOf(index, peer)) {
-		m.decideLocked(index)
-		return false
-	}
-	return it.troubled
-}
-
-// lostLocked is ballot.lost for an item. An item keeps only its votes. Its failures are collected from the peers when
-// needed, so they take no memory.
-func (m *itemized[P, T]) lostLocked(index int, source failureSource) (cause error, defeated bool) {
-	replicas := m.replicasOf(index)
-	b := ballot{rule: m.rules[m.items[index].rule], votes: m.votesOf(index), failures: m.failures[:0]}
-	m.heard = m.appendHeard(m.heard[:0], replicas, m.counted)
-	for _, h := range m.heard {
-		if class, err := source.failureOf(replicas[h.member()]); err != nil {
-			b.failures = append(b.failures, threshold.Failure{Member: int(h.member()), Class: int8(class), Reason: err})
+// countItemLocked counts a response for an item, and reports whether judgeItemLocked has to follow.
+func (m *itemized[P, T]) countItemLocked(index int, ok bool) (judge bool) {
+	switch it := &m.items[index]; {
+	case it.decided():
+	case !ok || it.missing == 0:
+		it.missing = 0
+		return true
+	default:
+		if it.missing--; it.missing == 0 {
+			it.counted = m.counted
+			m.open--
 		}
 	}
-	m.failures = b.failures
-	if cause, defeated = b.lost(m.group.preferOutage); cause != nil {
+	return false
+}
+
+// judgeItemLocked decides an item if its ballot is met or lost, and returns what ballot.lost says.
+func (m *itemized[P, T]) judgeItemLocked(index int, source failureSource) (cause error, defeated bool) {
+	met := m.replay(&m.scratch, index, source)
+	if !met && len(m.scratch.failures) > 0 {
+		cause, defeated = m.scratch.lost(m.group.preferOutage)
+	}
+	if met || cause != nil {
 		m.decideLocked(index)
 	}
 	return cause, defeated
 }
 
 func (m *itemized[P, T]) decideLocked(index int) {
-	m.items[index].decided, m.items[index].counted = true, m.counted
+	m.items[index].counted = m.counted
 	m.open--
+}
+
+// itemBallot is the ballot of one item, and the responses that went into it. Its memory is reused for the next item.
+type itemBallot struct {
+	ballot
+	heard []heard
+}
+
+// replay rebuilds the ballot of an item from the peers' responses, so that items need not keep one each.
+func (m *itemized[P, T]) replay(b *itemBallot, index int, source failureSource) (met bool) {
+	b.reset(m.rules[m.items[index].rule])
+	b.heard = m.appendHeard(b.heard[:0], index)
+	for _, h := range b.heard {
+		if class, err := source.failureOf(index, h.member()); err != nil {
+			b.fail(threshold.Failure{Member: int(h.member()), Class: int8(class), Reason: err})
+		} else {
+			met = b.vote(h.member(), noFaction)
+		}
+	}
+	return met
 }
 
 // heard is a replica that has responded: its arrival in the high half, so that it sorts by that, and its member in the low.
@@ -122,10 +136,11 @@ type heard int64
 
 func (h heard) member() int32 { return int32(h) }
 
-// appendHeard appends the replicas that are among the flight's first n responses, in order of arrival.
-func (m *itemized[P, T]) appendHeard(all []heard, replicas []replica, n int32) []heard {
-	for member, r := range replicas {
-		if p := &m.peers[r.peer]; p.status != pending && p.arrival < n {
+// appendHeard appends the replicas whose responses count for an item, in order of arrival.
+func (m *itemized[P, T]) appendHeard(all []heard, index int) []heard {
+	n := m.items[index].counted
+	for member, peer := range m.replicasOf(index) {
+		if p := &m.peers[peer]; p.status != pending && p.arrival < n {
 			all = append(all, heard(p.arrival)<<32|heard(member))
 		}
 	}

@@ -2,6 +2,7 @@ package fanout
 
 import (
 	"encoding/binary"
+	"math"
 	"slices"
 
 	"github.com/waitlist-go/waitlist/internal/threshold"
@@ -12,26 +13,24 @@ import (
 type placement struct {
 	items    []item
 	rules    []*threshold.Rule // their members are positions among an item's replicas
-	replicas []replica         // those of item 0, then of item 1, and so on
+	replicas []int32           // indexes of peers: those of item 0, then of item 1, and so on
 	shares   []share           // by peer
 	assigned []int             // indexes into items: those of peer 0, then of peer 1, and so on
-	votes    []uint64          // a set for each item
-	words    int               // of each such set
 }
 
 type item struct {
-	end      int32 // of its part of replicas
-	rule     int32 // an index into rules
-	counted  int32 // once decided: how many of the flight's responses had been counted
-	decided  bool
-	troubled bool // a replica has failed
+	end     int32 // of its part of replicas
+	rule    int32 // an index into rules
+	counted int32 // how many of the flight's responses had been counted when it was decided, or stillOpen
+
+	// missing is the number of successes that it still needs, as long as that is all there is to know: its quorum is
+	// a plain count, and nothing has failed. Otherwise it is 0, and a ballot judges each response.
+	missing int32
 }
 
-// replica is one item at one peer.
-type replica struct {
-	peer int32
-	nth  int32 // among the peer's items
-}
+const stillOpen = math.MaxInt32
+
+func (it item) decided() bool { return it.counted != stillOpen }
 
 // share is one peer's part of assigned.
 type share struct{ start, size int32 }
@@ -39,8 +38,8 @@ type share struct{ start, size int32 }
 // assign groups the undecided items by peer, with a counting sort.
 func (pl *placement) assign() {
 	clear(pl.shares)
-	for _, r := range pl.replicas {
-		pl.shares[r.peer].size++
+	for _, peer := range pl.replicas {
+		pl.shares[peer].size++
 	}
 	var start int32
 	for i, s := range pl.shares {
@@ -48,24 +47,27 @@ func (pl *placement) assign() {
 		start += s.size
 	}
 	for i := range pl.items {
-		if pl.items[i].decided {
+		if pl.items[i].decided() {
 			continue
 		}
-		replicas := pl.replicasOf(i)
-		for k, r := range replicas {
-			s := &pl.shares[r.peer]
-			pl.assigned[s.start+s.size], replicas[k].nth = i, s.size
+		for _, peer := range pl.replicasOf(i) {
+			s := &pl.shares[peer]
+			pl.assigned[s.start+s.size] = i
 			s.size++
 		}
 	}
 }
 
-func (pl *placement) replicasOf(item int) []replica {
-	var start int32
-	if item > 0 {
-		start = pl.items[item-1].end
+// startOf returns where an item's part of replicas begins.
+func (pl *placement) startOf(item int) int32 {
+	if item == 0 {
+		return 0
 	}
-	return pl.replicas[start:pl.items[item].end]
+	return pl.items[item-1].end
+}
+
+func (pl *placement) replicasOf(item int) []int32 {
+	return pl.replicas[pl.startOf(item):pl.items[item].end]
 }
 
 func (pl *placement) itemsOf(peer int) []int {
@@ -73,16 +75,16 @@ func (pl *placement) itemsOf(peer int) []int {
 	return pl.assigned[s.start:][:s.size:s.size]
 }
 
-// memberOf returns the position of a peer among the replicas of an item.
-func (pl *placement) memberOf(item, peer int) (member int32) {
-	for replicas := pl.replicasOf(item); int(replicas[member].peer) != peer; {
-		member++
+// offsets returns, beside replicas, the position of each undecided item among the items of that peer.
+func (pl *placement) offsets() []int32 {
+	offsets, next := make([]int32, len(pl.replicas)), make([]int32, len(pl.shares))
+	for i, it := range pl.items {
+		for at := pl.startOf(i); at < it.end && !it.decided(); at++ {
+			offsets[at] = next[pl.replicas[at]]
+			next[pl.replicas[at]]++
+		}
 	}
-	return member
-}
-
-func (pl *placement) votesOf(item int) set {
-	return pl.votes[item*pl.words:][:pl.rules[pl.items[item].rule].Words()]
+	return offsets
 }
 
 // placer builds a placement, one item at a time.
@@ -118,7 +120,7 @@ func newPlacer[P comparable](n int, zones zoning[P]) *placer[P] {
 	const usualReplicas, usualPeers, mostUpFront = 3, 100, 1 << 20
 	pl := &placer[P]{zones: zones, shapes: map[shape]int32{}}
 	pl.items = make([]item, 0, min(n, mostUpFront))
-	pl.replicas = make([]replica, 0, usualReplicas*cap(pl.items))
+	pl.replicas = make([]int32, 0, usualReplicas*cap(pl.items))
 	pl.peers = make([]placedPeer[P], 0, min(cap(pl.replicas), usualPeers))
 	pl.index = make(map[P]int32, cap(pl.peers))
 	return pl
@@ -138,19 +140,19 @@ func (pl *placer[P]) add(names []P, need int) *Error {
 			return repeatedPeer(name)
 		}
 		pl.peers[at].latest = len(pl.items)
-		replicas = append(replicas, replica{peer: at})
+		replicas = append(replicas, at)
 	}
 	rule, err := pl.ruleFor(need, names, replicas[len(pl.replicas):])
 	if err == nil {
 		pl.replicas = replicas
-		pl.items = append(pl.items, item{end: int32(len(replicas)), rule: rule})
+		pl.items = append(pl.items, item{end: int32(len(replicas)), rule: rule, counted: stillOpen, missing: int32(pl.rules[rule].Need)})
 	}
 	return err
 }
 
 // addRejected adds an item that goes to no peer.
 func (pl *placer[P]) addRejected() {
-	pl.items = append(pl.items, item{end: int32(len(pl.replicas)), decided: true})
+	pl.items = append(pl.items, item{end: int32(len(pl.replicas))})
 }
 
 func (pl *placer[P]) addPeer(name P) int32 {
@@ -163,9 +165,9 @@ func (pl *placer[P]) addPeer(name P) int32 {
 }
 
 // ruleFor returns the index of an item's rule.
-func (pl *placer[P]) ruleFor(need int, names []P, replicas []replica) (int32, *Error) {
+func (pl *placer[P]) ruleFor(need int, names []P, replicas []int32) (int32, *Error) {
 	if pl.zones.zone != nil {
-		pl.zoneOf = numberZones(pl.zoneOf[:0], replicas, func(r replica) string { return pl.peers[r.peer].zone })
+		pl.zoneOf = numberZones(pl.zoneOf[:0], replicas, func(peer int32) string { return pl.peers[peer].zone })
 		pl.zoneKey = pl.zoneKey[:0]
 		for _, zone := range pl.zoneOf {
 			pl.zoneKey = binary.AppendUvarint(pl.zoneKey, uint64(zone))
@@ -185,7 +187,7 @@ func (pl *placer[P]) ruleFor(need int, names []P, replicas []replica) (int32, *E
 		}
 		at = int32(len(pl.rules))
 		pl.shapes[shape{need, len(names), string(pl.zoneKey)}] = at
-		pl.rules, pl.words = append(pl.rules, rule), max(pl.words, rule.Words())
+		pl.rules = append(pl.rules, rule)
 	}
 	pl.last, pl.lastRule = shape{need: need, peers: len(names)}, at
 	return at, nil
@@ -193,7 +195,6 @@ func (pl *placer[P]) ruleFor(need int, names []P, replicas []replica) (int32, *E
 
 func (pl *placer[P]) finish() placement {
 	pl.shares, pl.assigned = make([]share, len(pl.peers)), make([]int, len(pl.replicas))
-	pl.votes = make([]uint64, len(pl.items)*pl.words)
 	pl.assign()
 	return pl.placement
 }
