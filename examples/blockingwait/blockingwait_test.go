@@ -17,7 +17,6 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/examples/blockingwait/internal/redisclient"
-	"github.com/waitlist-go/waitlist/examples/internal/retry"
 )
 
 func TestNoValueIsMissedAfterAFailover(t *testing.T) {
@@ -43,24 +42,26 @@ func TestValuesWrittenAcrossAFailoverReachAllWhoWait(t *testing.T) {
 	w := newTestEnv(t, numConnections, never)
 	c := w.startCallers(numCallers, never, spread)
 
-	killed := make(chan struct{})
+	killed, promoted := make(chan struct{}), make(chan struct{})
 	var writes sync.WaitGroup
 	for i := range numKeys {
 		writes.Go(func() {
 			// Some before the kill, some into the gap, some after.
-			retry.Sleep(w.ctx, time.Duration(i)*10*time.Millisecond)
-			if i >= numKeys*3/4 {
+			if i >= numKeys*2/3 {
+				<-promoted
+			} else if i >= numKeys/3 {
 				<-killed
 			}
 			_, err := w.writer.Put(w.ctx, key(i), valueOf(key(i)))
 			assert.NoError(t, err)
 		})
 	}
-	retry.Sleep(w.ctx, 150*time.Millisecond)
+	w.eventually(func() bool { return len(w.writer.All()) > 0 }, "a write has succeeded")
 	w.pair.Primary.Kill()
 	close(killed)
-	retry.Sleep(w.ctx, 150*time.Millisecond)
+	w.eventually(func() bool { return w.client.waits.Len() == 0 }, "all callers have lost their connection")
 	assert.NoError(t, w.pair.Promote(w.ctx))
+	close(promoted)
 	writes.Wait()
 
 	// A write that the replica has not confirmed may be gone, if none of its callers
@@ -375,7 +376,13 @@ func TestClosingTellsAllWhoWait(t *testing.T) {
 		_, err := lost.slots[0].get(w.ctx, "k", never)
 		searching <- err
 	}()
-	retry.Sleep(w.ctx, 50*time.Millisecond)
+	w.eventually(func() bool {
+		idle := lost.slots[0].lock.TryAcquire(1)
+		if idle {
+			lost.slots[0].lock.Release(1)
+		}
+		return !idle
+	}, "the caller is dialing")
 	lost.close()
 	require.ErrorIs(t, <-searching, errClosed)
 

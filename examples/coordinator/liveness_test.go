@@ -115,7 +115,7 @@ func TestClientsNoticeNothingOfOneReplicaAtATime(t *testing.T) {
 		n.start()
 		w.eventually("its return is noticed", func() bool { return !w.down(r) })
 		// A request that is so slow that it meets three deaths may fail, so those
-		// under way come to their end first.
+		// in flight finish first.
 		for i := range rounds {
 			seen := rounds[i].Load()
 			w.eventually("its clients go on", func() bool { return rounds[i].Load() > seen })

@@ -116,7 +116,7 @@ func (c *cluster) node(id uint64) *node {
 	return c.nodes[id]
 }
 
-// kill lets a node lose power.
+// kill simulates a power failure of one node.
 func (c *cluster) kill(id uint64) (lost int64, err error) {
 	c.mu.Lock()
 	n := c.nodes[id]

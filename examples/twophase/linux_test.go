@@ -33,7 +33,7 @@ func TestFullDisk_IsReportedAndNothingIsInDoubt(t *testing.T) {
 	c.log.File, err = os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	require.NoError(t, err)
 	for i := range 2 { // the one that finds out, and one that comes later
-		r := local{c}.Transfer(ctx, bank.Transfer{Request: fmt.Sprint("r", i), From: bank.Account{Bank: 0, Number: 0}, To: bank.Account{Bank: 1, Number: 0}, Amount: 1})
+		r := local{c}.Transfer(ctx, transfer(fmt.Sprint("r", i), account(0, 0), account(1, 0), 1))
 		require.Equal(t, bank.Aborted, r.Verdict, "%+v", r)
 		require.Equal(t, bank.ReasonDisk, r.Reason, "%+v", r)
 		require.Contains(t, r.Detail, "no space left on device")
@@ -145,7 +145,7 @@ func TestKilledAnywhere_NothingStaysInFoldersAndSharedMemory(t *testing.T) {
 	for i, s := range []syscall.Signal{syscall.SIGKILL, syscall.SIGINT, syscall.SIGTERM, syscall.SIGKILL} {
 		var out bytes.Buffer
 		cmd := exec.CommandContext(context.WithoutCancel(t.Context()), self)
-		cmd.Env = append(os.Environ(), "TMPDIR="+dir, harness.RoleVariable+"=show")
+		cmd.Env = append(os.Environ(), "TMPDIR="+dir, harness.RoleVariable+"=scenario")
 		cmd.Stdout, cmd.Stderr = &out, &out
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		require.NoError(t, cmd.Start())

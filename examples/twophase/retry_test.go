@@ -23,7 +23,7 @@ func TestRetryAtMaxConnectionsIsNotFinal(t *testing.T) {
 	dir := newDir(t)
 	c, err := open(ctx, dir, w.Banks, nil)
 	require.NoError(t, err)
-	paid := bank.Transfer{Request: "paid", From: bank.Account{Bank: 0, Number: 0}, To: bank.Account{Bank: 1, Number: 0}, Amount: 1}
+	paid := transfer("paid", account(0, 0), account(1, 0), 1)
 	require.Equal(t, bank.Committed, local{c}.Transfer(ctx, paid).Verdict)
 	stopped(t, c)
 	c, err = open(ctx, dir, w.Banks, nil) // its voters have no connections yet
@@ -41,7 +41,7 @@ func TestRetryAtMaxConnectionsIsNotFinal(t *testing.T) {
 		for ; err == nil; conn, err = bank.Dial(ctx, b, "filler") {
 			held = append(held, conn)
 		}
-		require.Equal(t, "53300", bank.SqlState(err), "too_many_connections")
+		require.Equal(t, "53300", bank.SQLState(err), "too_many_connections")
 	}
 	r := local{c}.Transfer(ctx, paid)
 	require.True(t, r.Reason.Retryable(), "%+v", r)
@@ -70,11 +70,11 @@ func TestValueOutOfRangeIsFinal(t *testing.T) {
 		return w.Results[tr.Request].Reason
 	}
 	for _, number := range []int64{1 << 31, -1<<31 - 1, math.MaxInt64, -1} {
-		missing := bank.Account{Bank: 1, Number: int(number)}
-		require.Equal(t, bank.ReasonNoAccount, final(bank.Transfer{Request: "to", From: bank.Account{Bank: 0, Number: 0}, To: missing, Amount: 1}), number)
-		require.Equal(t, bank.ReasonNoAccount, final(bank.Transfer{Request: "from", From: missing, To: bank.Account{Bank: 0, Number: 0}, Amount: 1}), number)
+		missing := account(1, int(number))
+		require.Equal(t, bank.ReasonNoAccount, final(transfer("to", account(0, 0), missing, 1)), number)
+		require.Equal(t, bank.ReasonNoAccount, final(transfer("from", missing, account(0, 0), 1)), number)
 	}
-	require.Equal(t, bank.ReasonOther, final(bank.Transfer{Request: "nul\x00", From: bank.Account{Bank: 0, Number: 0}, To: bank.Account{Bank: 1, Number: 0}, Amount: 1}))
+	require.Equal(t, bank.ReasonOther, final(transfer("nul\x00", account(0, 0), account(1, 0), 1)))
 }
 
 // outage is a coordinator whose server stays down.
@@ -112,7 +112,7 @@ func TestName_OfAnotherPayloadIsRefusedAndNeverDone(t *testing.T) {
 	defer c.close(ctx)
 	accounts := []bank.Account{{Bank: 0, Number: 0}, {Bank: 0, Number: 1}, {Bank: 1, Number: 0}, {Bank: 1, Number: 1}}
 	for i, name := range []string{"a", "b", "c", "d"} { // each bank is the home of some
-		first := bank.Transfer{Request: name, From: accounts[i], To: accounts[(i+1)%4], Amount: 7}
+		first := transfer(name, accounts[i], accounts[(i+1)%4], 7)
 		require.NoError(t, w.Submit(ctx, local{c}, first))
 		require.Equal(t, bank.Committed, w.Results[name].Verdict)
 		another := func(other bank.Transfer) {
@@ -122,17 +122,17 @@ func TestName_OfAnotherPayloadIsRefusedAndNeverDone(t *testing.T) {
 		for _, from := range accounts {
 			for _, to := range accounts {
 				if from != to && (from != first.From || to != first.To) {
-					another(bank.Transfer{Request: name, From: from, To: to, Amount: 7})
+					another(transfer(name, from, to, 7))
 				}
 			}
 		}
-		another(bank.Transfer{Request: name, From: first.From, To: first.To, Amount: 8})
-		another(bank.Transfer{Request: name, From: bank.Account{Bank: 0, Number: 2}, To: bank.Account{Bank: 1, Number: 2}, Amount: 7})
+		another(transfer(name, first.From, first.To, 8))
+		another(transfer(name, account(0, 2), account(1, 2), 7))
 		require.Equal(t, bank.ReasonDone, local{c}.Transfer(ctx, first).Reason)
 	}
 	// The name of a transfer that was not made is free.
-	require.Equal(t, bank.ReasonFunds, local{c}.Transfer(ctx, bank.Transfer{Request: "e", From: accounts[0], To: accounts[2], Amount: 1000}).Reason)
-	require.NoError(t, w.Submit(ctx, local{c}, bank.Transfer{Request: "e", From: accounts[0], To: accounts[2], Amount: 1}))
+	require.Equal(t, bank.ReasonFunds, local{c}.Transfer(ctx, transfer("e", accounts[0], accounts[2], 1000)).Reason)
+	require.NoError(t, w.Submit(ctx, local{c}, transfer("e", accounts[0], accounts[2], 1)))
 	nothingIsParked(t, stopped(t, c))
 	require.NoError(t, w.Audit(ctx))
 }

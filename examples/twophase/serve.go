@@ -37,7 +37,7 @@ func runCoordinator(in io.Reader, out io.Writer) int {
 	decoder := json.NewDecoder(in)
 	var cfg harness.Config
 	if decoder.Decode(&cfg) != nil {
-		return 1 // whoever started it has gone
+		return 1 // the parent has exited
 	}
 	c, err := open(context.Background(), cfg.Dir, cfg.Banks, cfg.Crash.Probe(failpoint.KillSelf))
 	if err != nil {

@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 	if harness.IsCoordinator() {
 		os.Exit(runCoordinator(os.Stdin, os.Stdout))
 	}
-	if os.Getenv(harness.RoleVariable) == "show" {
+	if os.Getenv(harness.RoleVariable) == "scenario" {
 		os.Args = os.Args[:1]
 		main()
 		return
@@ -72,6 +72,12 @@ func testContext(t *testing.T) context.Context {
 	return ctx
 }
 
+func account(b, number int) bank.Account { return bank.Account{Bank: b, Number: number} }
+
+func transfer(request string, from, to bank.Account, amount int64) bank.Transfer {
+	return bank.Transfer{Request: request, From: from, To: to, Amount: amount}
+}
+
 var names atomic.Int64
 
 // freshName does for a schema and a file, also when the tests run more than once.
@@ -92,7 +98,7 @@ func newWorkload(t *testing.T, accounts int, balance int64) *harness.Workload {
 	return w
 }
 
-// newDir is a folder for a log. Unlike t.TempDir it goes also when the test is killed.
+// newDir is a directory for a log. Unlike t.TempDir it is removed even if the test is killed.
 func newDir(t *testing.T) string {
 	dir := filepath.Join(testCluster(t).Scratch.Path, freshName())
 	require.NoError(t, os.Mkdir(dir, 0o700))
@@ -109,7 +115,7 @@ func newSupervisor(t *testing.T, w *harness.Workload, crashes ...failpoint.Crash
 type local struct{ *coordinator }
 
 func (l local) Transfer(ctx context.Context, t bank.Transfer) bank.Result {
-	answer := make(chan bank.Result, 1) // has room for the only answer
+	answer := make(chan bank.Result, 1)
 	l.begin(t, func(r bank.Result) { answer <- r })
 	select {
 	case r := <-answer:
@@ -182,7 +188,7 @@ func TestNoCrashOfAServerLosesOrMakesMoney(t *testing.T) {
 			crash := failpoint.CrashAt{Step: s, After: crashAfter}
 			w := newWorkload(t, testAccounts, harness.OpeningBalance)
 			dir := newDir(t)
-			first := bank.Transfer{Request: "first", From: bank.Account{Bank: 0, Number: 0}, To: bank.Account{Bank: 1, Number: 0}, Amount: 1}
+			first := transfer("first", account(0, 0), account(1, 0), 1)
 			if s == failpoint.Recovering {
 				// A coordinator dies first, so that there is something to recover.
 				crash.After = 1
@@ -240,7 +246,7 @@ func TestANoVoteAbortsAtOnce(t *testing.T) {
 		// quick, while on a busy machine much else can make it slow.
 		quick := false
 		for i := range 20 {
-			overdraft := bank.Transfer{Request: fmt.Sprint(harness.TooMuch, i), From: bank.Account{Bank: 0, Number: 0}, To: bank.Account{Bank: 1, Number: 0}, Amount: 101}
+			overdraft := transfer(fmt.Sprint(harness.TooMuch, i), account(0, 0), account(1, 0), 101)
 			began := time.Now()
 			r := local{c}.Transfer(ctx, overdraft)
 			if quick = r.Reason == bank.ReasonFunds && time.Since(began) < bank.LockTimeout; quick {
@@ -249,7 +255,7 @@ func TestANoVoteAbortsAtOnce(t *testing.T) {
 		}
 		require.True(t, quick, "no abort came before the other server could vote")
 
-		r := local{c}.Transfer(ctx, bank.Transfer{Request: "held-up", From: bank.Account{Bank: 0, Number: 1}, To: bank.Account{Bank: 1, Number: 0}, Amount: 1})
+		r := local{c}.Transfer(ctx, transfer("held-up", account(0, 1), account(1, 0), 1))
 		require.Equal(t, bank.ReasonBusy, r.Reason)
 		return nil
 	}))
@@ -257,14 +263,14 @@ func TestANoVoteAbortsAtOnce(t *testing.T) {
 		require.NoError(t, w.Submit(ctx, local{c}, ask))
 		return w.Results[ask.Request]
 	}
-	require.Equal(t, bank.ReasonNoAccount, final(bank.Transfer{Request: "nowhere", From: bank.Account{Bank: 0, Number: 0}, To: bank.Account{Bank: 1, Number: 2}, Amount: 1}).Reason)
-	require.Equal(t, bank.ReasonBad, final(bank.Transfer{Request: "nothing", From: bank.Account{Bank: 0, Number: 0}, To: bank.Account{Bank: 1, Number: 0}, Amount: 0}).Reason)
+	require.Equal(t, bank.ReasonNoAccount, final(transfer("nowhere", account(0, 0), account(1, 2), 1)).Reason)
+	require.Equal(t, bank.ReasonBad, final(transfer("nothing", account(0, 0), account(1, 0), 0)).Reason)
 	delete(w.Results, "nowhere")
 	delete(w.Results, "nothing")
-	all := bank.Transfer{Request: "all", From: bank.Account{Bank: 0, Number: 0}, To: bank.Account{Bank: 1, Number: 0}, Amount: 100}
+	all := transfer("all", account(0, 0), account(1, 0), 100)
 	require.Equal(t, bank.Committed, final(all).Verdict)
 	require.Equal(t, bank.ReasonDone, final(all).Reason, "a request that is repeated must not be made twice")
-	require.Equal(t, bank.Committed, final(bank.Transfer{Request: "within", From: bank.Account{Bank: 1, Number: 1}, To: bank.Account{Bank: 1, Number: 0}, Amount: 100}).Verdict)
+	require.Equal(t, bank.Committed, final(transfer("within", account(1, 1), account(1, 0), 100)).Verdict)
 	nothingIsParked(t, stopped(t, c))
 	require.NoError(t, w.Audit(ctx))
 }
@@ -281,7 +287,7 @@ func TestDeadServerAbortsWhatWaitsForIt(t *testing.T) {
 	began := time.Now()
 	answers := make(chan bank.Result, 50)
 	for i := range cap(answers) {
-		c.begin(bank.Transfer{Request: fmt.Sprint("r", i), From: bank.Account{Bank: 0, Number: i}, To: bank.Account{Bank: 1, Number: i}, Amount: 1}, func(r bank.Result) { answers <- r })
+		c.begin(transfer(fmt.Sprint("r", i), account(0, i), account(1, i), 1), func(r bank.Result) { answers <- r })
 	}
 	for range cap(answers) {
 		r := <-answers
@@ -354,10 +360,10 @@ func TestFailingLogLeavesTheTransactionToTheNextCoordinator(t *testing.T) {
 	defer end.Close()
 	c.log.File.Close()
 	c.log.File = pipe
-	ask := bank.Transfer{Request: "r", From: bank.Account{Bank: 0, Number: 0}, To: bank.Account{Bank: 1, Number: 0}, Amount: 1}
+	ask := transfer("r", account(0, 0), account(1, 0), 1)
 	r := local{c}.Transfer(ctx, ask)
 	require.Equal(t, bank.Unknown, r.Verdict)
-	r = local{c}.Transfer(ctx, bank.Transfer{Request: "other", From: bank.Account{Bank: 1, Number: 0}, To: bank.Account{Bank: 0, Number: 0}, Amount: 1})
+	r = local{c}.Transfer(ctx, transfer("other", account(1, 0), account(0, 0), 1))
 	require.True(t, r.Reason.Retryable(), "%+v", r)
 
 	soon, cancel := context.WithTimeout(ctx, 100*time.Millisecond)

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 	case len(os.Args) > 1 && os.Args[1] == "work":
 		main()
 		return
-	case len(os.Args) > 1 && os.Args[1] == "show":
+	case len(os.Args) > 1 && os.Args[1] == "scenario":
 		os.Args = os.Args[:1]
 		main()
 		return

@@ -42,7 +42,7 @@ func TestPlannedHandoverDoesNotWaitForTheTimeout(t *testing.T) {
 	h := harness.MeasureHandover(w.events, "anna", "ben", signalled, time.Now())
 	require.Equal(t, 8, h.Held)
 	require.Equal(t, 4, h.Finished, "what the budget allows is finished")
-	require.Equal(t, 4, h.Returned, "the rest is given back")
+	require.Equal(t, 4, h.Returned, "the rest is nacked")
 	require.Len(t, w.events.All("anna", "claimed"), 8, "who stops does not claim")
 	require.Less(t, h.Stopped, timeout/3)
 
@@ -50,7 +50,7 @@ func TestPlannedHandoverDoesNotWaitForTheTimeout(t *testing.T) {
 	require.NoError(t, ben.Stop())
 	h = harness.MeasureHandover(w.events, "anna", "ben", signalled, time.Now())
 	require.Positive(t, h.All)
-	require.Less(t, h.Waited, time.Second, "work that was given back waited for a claim to expire")
+	require.Less(t, h.Waited, time.Second, "work that was nacked waited for a claim to expire")
 	require.Less(t, h.All, timeout/3)
 	w.verify(jobs)
 	for _, r := range w.events.All("ben", "claimed") {
@@ -273,13 +273,13 @@ func TestARenewalWithoutAnAnswerLosesNoLease(t *testing.T) {
 	l, err := acquire(w.ctx, w.queue.Leases, "anna", w.queue.Timeout, func(err error) { t.Error(err) })
 	require.NoError(t, err)
 	// As if a write of its own had been stored, and the answer lost.
-	_, err = w.queue.Leases.Put(w.ctx, queue.LeaseKey, []byte(l.ID))
+	revision, err := w.queue.Leases.Put(w.ctx, queue.LeaseKey, []byte(l.ID))
 	require.NoError(t, err)
-	select {
-	case <-l.held.Done():
-		require.Fail(t, "lost")
-	case <-time.After(3 * time.Second):
-	}
+	require.Eventually(t, func() bool { // five renewals outlast the TTL
+		entry, err := w.queue.Leases.Get(w.ctx, queue.LeaseKey)
+		return err == nil && entry.Revision() >= revision+5
+	}, 20*time.Second, 10*time.Millisecond)
+	require.NoError(t, l.held.Err(), "lost")
 	l.release()
 	_, err = w.queue.Leases.Get(w.ctx, queue.LeaseKey)
 	require.Error(t, err, "not released")
@@ -320,7 +320,7 @@ func TestScenario_LeavesNothingHoweverItEnds(t *testing.T) {
 	t.Parallel()
 	for _, s := range []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM, syscall.SIGINT} {
 		folder := t.TempDir()
-		cmd := exec.CommandContext(t.Context(), os.Args[0], "show")
+		cmd := exec.CommandContext(t.Context(), os.Args[0], "scenario")
 		cmd.Env = append(os.Environ(), "TMPDIR="+folder)
 		out, err := cmd.StdoutPipe() // the workers do not have it, but they have standard error
 		require.NoError(t, err)

@@ -28,6 +28,7 @@ func (l *Ledger) Handle(value string) (first bool) {
 	return l.handled[value] == 1
 }
 
+// Times returns how often value was handled.
 func (l *Ledger) Times(value string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()

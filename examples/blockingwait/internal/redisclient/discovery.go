@@ -20,10 +20,11 @@ type Discovery struct {
 // CommandTimeout is how long a server may take to respond before it counts as hung.
 const CommandTimeout = 2 * time.Second
 
-func (g *Discovery) Options(addr string) *redis.Options {
+// Options returns the client options for one server.
+func (d *Discovery) Options(addr string) *redis.Options {
 	return &redis.Options{
 		Addr:     addr,
-		Password: g.Password,
+		Password: d.Password,
 		// Callers retry after discovering the primary. go-redis would retry on the same server.
 		MaxRetries:            -1,
 		DialerRetries:         1,
@@ -41,22 +42,22 @@ func (g *Discovery) Options(addr string) *redis.Options {
 var errNoPrimary = errors.New("no server is the primary")
 
 // primary returns the first server to report that role. It asks concurrently, since a server may hang.
-func (g *Discovery) primary(ctx context.Context) (string, error) {
+func (d *Discovery) primary(ctx context.Context) (string, error) {
 	type reply struct {
 		addr, role string
 		err        error
 	}
 	ctx, cancel := context.WithTimeout(ctx, CommandTimeout)
 	defer cancel()
-	replies := make(chan reply, len(g.Addrs))
-	for _, addr := range g.Addrs {
+	replies := make(chan reply, len(d.Addrs))
+	for _, addr := range d.Addrs {
 		go func() {
-			role, err := g.role(ctx, addr)
+			role, err := d.role(ctx, addr)
 			replies <- reply{addr, role, err}
 		}()
 	}
 	err := errNoPrimary
-	for range g.Addrs {
+	for range d.Addrs {
 		r := <-replies
 		if r.role == "master" {
 			return r.addr, nil
@@ -68,8 +69,8 @@ func (g *Discovery) primary(ctx context.Context) (string, error) {
 	return "", err
 }
 
-func (g *Discovery) role(ctx context.Context, addr string) (string, error) {
-	client := redis.NewClient(g.Options(addr))
+func (d *Discovery) role(ctx context.Context, addr string) (string, error) {
+	client := redis.NewClient(d.Options(addr))
 	defer client.Close()
 	reply, err := client.Do(ctx, "ROLE").Slice()
 	if err != nil || len(reply) == 0 {

@@ -67,12 +67,14 @@ type ReplicaStatus struct {
 	Calls int64  `json:"calls"` // RPCs in flight
 }
 
+// WriteJSON replies with v as JSON.
 func WriteJSON(w http.ResponseWriter, status int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(v) // fails only if the client is gone
 }
 
+// WriteError replies with err as a JSON object.
 func WriteError(w http.ResponseWriter, status int, err error) {
 	WriteJSON(w, status, map[string]string{"error": err.Error()})
 }

@@ -189,6 +189,7 @@ func (s *Scenario) Request(ctx context.Context, method, key string, level api.Le
 	return resp.StatusCode, string(data), err
 }
 
+// Must makes a request that has to return 200.
 func (s *Scenario) Must(ctx context.Context, method, key string, level api.Level, value string) error {
 	code, body, err := s.Request(ctx, method, key, level, value)
 	if err == nil && code != http.StatusOK {
@@ -215,7 +216,7 @@ func (s *Scenario) await(ctx context.Context, what string, ok func(api.Status) b
 	})
 }
 
-// idle says whether each request has ended and settled.
+// idle reports whether each request has ended and settled.
 func idle(st api.Status) bool {
 	return st.Requests.Parked+st.Requests.Settling+st.Requests.Running == 0
 }

@@ -24,6 +24,7 @@ type hintRecord struct {
 	Seq  uint64   `json:"seq,omitempty"` // only in version 1; not needed to replay it
 }
 
+// OpenHints opens or creates a hint file.
 func OpenHints(path string) (h *Hints, err error) {
 	h = &Hints{byReplica: make(map[string]map[string]Cell)}
 	if h.Journal, err = openJournal(path, h.applyLocked); err != nil {

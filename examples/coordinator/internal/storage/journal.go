@@ -87,7 +87,7 @@ func (j *journal[R]) load(replay func(R)) error {
 }
 
 // append writes one record, and with sync returns only once it is on disk. After an
-// error nothing of it counts.
+// error the record must not be acknowledged.
 func (j *journal[R]) append(record R, sync bool) error {
 	if j.Broken != nil {
 		return j.Broken

@@ -192,7 +192,7 @@ func TestAReplicaRemembers(t *testing.T) {
 }
 
 // TestAFileThatCannotBeRewrittenIsUsedAsItIs: a rewrite needs space, and the disk may be
-// full. Here a folder is in its way.
+// full. Here a directory is in its way.
 func TestAFileThatCannotBeRewrittenIsUsedAsItIs(t *testing.T) {
 	dir := t.TempDir()
 	write := func(path string, record any) {

@@ -21,6 +21,7 @@ type replicaRecord struct {
 	Cell Cell   `json:"cell"`
 }
 
+// OpenReplica opens or creates a replica's journal.
 func OpenReplica(name, path string) (r *Replica, err error) {
 	r = &Replica{Name: name, cells: make(map[string]Cell)}
 	if r.Journal, err = openJournal(path, func(rec replicaRecord) { r.cells[rec.Key] = rec.Cell }); err != nil {

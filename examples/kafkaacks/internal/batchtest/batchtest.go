@@ -27,4 +27,5 @@ func New(values ...string) []byte {
 	return raw
 }
 
+// Checksum returns the CRC of a batch.
 func Checksum(b []byte) uint32 { return crc32.Checksum(b[21:], crc32.MakeTable(crc32.Castagnoli)) }

@@ -39,6 +39,7 @@ type Cluster struct {
 	producerID int64
 }
 
+// ISRChange reports that an ISR has expanded or shrunk.
 type ISRChange struct {
 	Partition     storage.TopicPartition
 	Old, New      []int32
@@ -120,6 +121,7 @@ func (c *Cluster) addressOf(id int32) (string, bool) {
 	return c.addresses[id], ok
 }
 
+// LiveBrokers returns the running brokers, sorted by id.
 func (c *Cluster) LiveBrokers() []*Broker {
 	c.mu.Lock()
 	defer c.mu.Unlock()

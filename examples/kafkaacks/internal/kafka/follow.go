@@ -18,7 +18,7 @@ import (
 func (b *Broker) follow(leader int32) {
 	for ; b.ctx.Err() == nil; retry.Sleep(b.ctx, retry.Interval) {
 		if address, alive := b.cluster.addressOf(leader); alive {
-			// Whatever goes wrong, the next attempt begins at the end of the logs.
+			// After any error, the next attempt resumes at the log end offsets.
 			_ = b.followOnce(leader, address)
 		}
 	}

@@ -31,7 +31,7 @@ const (
 	// Decoding can make a frame of nothing but array elements many times larger, and
 	// only Produce has a reason to be large.
 	maxSmallFrame = 256 << 10
-	SmallestFrame = 8 // kind, version, correlation id
+	SmallestFrame = 8 // API key, version, correlation id
 )
 
 var errMalformed = errors.New("malformed frame")

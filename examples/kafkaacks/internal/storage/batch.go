@@ -37,6 +37,7 @@ type BatchInfo struct {
 	sequence int32 // of the first record
 }
 
+// Last returns the offset of the batch's last record.
 func (i BatchInfo) Last() int64 { return i.Base + int64(i.count) - 1 }
 
 // lastSequence wraps as sequences do.

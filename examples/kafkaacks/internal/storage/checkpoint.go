@@ -20,6 +20,7 @@ const (
 	CheckpointEvery = 100 * time.Millisecond
 )
 
+// WriteCheckpoint atomically replaces the high watermarks in dir.
 func WriteCheckpoint(dir string, marks map[TopicPartition]int64) error {
 	var b bytes.Buffer
 	fmt.Fprintln(&b, checkpointVersion)
@@ -34,6 +35,7 @@ func WriteCheckpoint(dir string, marks map[TopicPartition]int64) error {
 	return os.Rename(path+".tmp", path) // so that a crash leaves the old one or the new one
 }
 
+// ReadCheckpoint returns the high watermarks in dir, if there are any.
 func ReadCheckpoint(dir string) (map[TopicPartition]int64, error) {
 	path := filepath.Join(dir, CheckpointFile)
 	text, err := os.ReadFile(path)

@@ -104,6 +104,7 @@ func (l *Load) failLocked(format string, args ...any) {
 	l.err = errors.Join(l.err, fmt.Errorf(format, args...))
 }
 
+// Consume checks records until ctx ends or one is out of sequence.
 func (l *Load) Consume(ctx context.Context) {
 	for ctx.Err() == nil {
 		fetches := l.consumer.PollFetches(ctx)

@@ -35,6 +35,7 @@ type Command struct {
 	Value []byte
 }
 
+// Encode returns the id, the key's length as a varint, the key and the value.
 func (c Command) Encode() []byte {
 	b := binary.AppendUvarint(c.ID[:], uint64(len(c.Key)))
 	b = append(b, c.Key...)
@@ -43,6 +44,7 @@ func (c Command) Encode() []byte {
 
 var errBadCommand = errors.New("the log holds something that is not a command")
 
+// DecodeCommand reverses Encode.
 func DecodeCommand(b []byte) (Command, error) {
 	var id RequestID
 	if len(b) < len(id) {

@@ -153,7 +153,7 @@ func (r *Replica) persist(rd raft.Ready) error {
 	if rd.HardState != nil {
 		r.hard = rd.HardState
 	}
-	// A commit index alone is not worth a write: it is learnt anew after a restart.
+	// A commit index alone is not worth a write: it is learned again after a restart.
 	if rd.MustSync {
 		if err := r.WAL.Write(r.hard, rd.Entries); err != nil {
 			return err

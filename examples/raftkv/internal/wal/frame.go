@@ -54,6 +54,7 @@ func cutFrame(last uint32, b []byte) (payload []byte, sum uint32, ok bool, err e
 
 func zeros(b []byte) bool { return len(bytes.TrimLeft(b, "\x00")) == 0 }
 
+// BatchMessage returns the payload of a frame.
 func BatchMessage(hard *raftpb.HardState, entries []*raftpb.Entry) *raftpb.Message {
 	return &raftpb.Message{
 		Type: raftpb.MsgStorageAppend.Enum(),

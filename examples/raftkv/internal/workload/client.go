@@ -39,7 +39,7 @@ type Operation struct {
 type Client struct {
 	Http   *http.Client
 	Addrs  []string
-	target int // of addrs: who answered last
+	target int // index of the last node that replied
 	Limit  time.Duration
 }
 

@@ -37,7 +37,7 @@ func Dial(ctx context.Context, b Database, name string) (*pgx.Conn, error) {
 	return pgx.ConnectConfig(ctx, config)
 }
 
-// Execute executes a statement or, if it has no arguments, several.
+// Execute runs a statement or, if it has no arguments, several.
 func Execute(ctx context.Context, conn *pgx.Conn, sql string, args ...any) (pgconn.CommandTag, error) {
 	// On a timeout pgx closes the connection, whose state is unknown.
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)

@@ -16,6 +16,7 @@ const (
 	Unknown   Verdict = "unknown" // retry with the same idempotency key
 )
 
+// Result is the reply to one attempt at a transfer.
 type Result struct {
 	Verdict Verdict
 	Reason  Reason
@@ -59,7 +60,7 @@ func Classify(err error) *NoVote {
 	if no, ok := err.(*NoVote); ok {
 		return no
 	}
-	code := SqlState(err)
+	code := SQLState(err)
 	switch class := code[:min(2, len(code))]; {
 	case class == "40", class == "53", code == "55P03": // deadlock; out of connections, memory or disk; lock timeout
 		return &NoVote{ReasonBusy, err}
@@ -76,7 +77,8 @@ func Classify(err error) *NoVote {
 	}
 }
 
-func SqlState(err error) string {
+// SQLState returns the SQLSTATE code of err, or "" if it is not from the server.
+func SQLState(err error) string {
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return e.Code
 	}

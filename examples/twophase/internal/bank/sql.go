@@ -98,7 +98,7 @@ func Finish(ctx context.Context, conn *pgx.Conn, id string, commit bool) error {
 		verb = "commit"
 	}
 	_, err := Execute(ctx, conn, fmt.Sprintf("%s prepared '%s'", verb, id))
-	if SqlState(err) == "42704" { // undefined_object
+	if SQLState(err) == "42704" { // undefined_object
 		return nil
 	}
 	return err

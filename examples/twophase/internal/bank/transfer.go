@@ -23,6 +23,7 @@ type Transfer struct {
 	Amount  int64
 }
 
+// Change adjusts the balance of one account.
 type Change struct {
 	Account int
 	Delta   int64

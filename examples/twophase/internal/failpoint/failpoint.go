@@ -17,11 +17,11 @@ const (
 	Prepared   Step = "prepared"    // a server has prepared; its vote has not been counted
 	FirstVote  Step = "first-vote"  // one vote is counted, another is missing
 	AllVoted   Step = "all-voted"   // every server has voted yes; nothing is on disk
-	Written    Step = "written"     // the decision is in the file, but not yet forced to the disk
+	Written    Step = "written"     // the decision is in the file, but not yet synced
 	Decided    Step = "decided"     // the decision is on disk; nobody has been told
 	HalfSent   Step = "half-sent"   // one server is told the decision, another is not
 	AllSent    Step = "all-sent"    // every server has committed; the log has not noted it
-	VotedNo    Step = "voted-no"    // a server has refused; nothing has been rolled back
+	VotedNo    Step = "voted-no"    // a server has voted no; nothing has been rolled back
 	RolledBack Step = "rolled-back" // a server has rolled back what it had prepared
 	Recovering Step = "recovering"  // after a crash: the first leftover has been settled
 )
@@ -34,6 +34,7 @@ var Steps = []Step{
 // A Probe is called synchronously at every step. It may be nil.
 type Probe func(Step)
 
+// At calls the probe, if there is one.
 func (p Probe) At(s Step) {
 	if p != nil {
 		p(s)

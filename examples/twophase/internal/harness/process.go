@@ -31,6 +31,7 @@ type Config struct {
 	Crash failpoint.CrashAt
 }
 
+// Request asks a coordinator process for a transfer.
 type Request struct {
 	Number   uint64
 	Transfer bank.Transfer
@@ -44,7 +45,7 @@ type Response struct {
 	Failed string // the error of startup or shutdown
 }
 
-// IsCoordinator tells whether this process was started as a coordinator.
+// IsCoordinator reports whether this process was started as a coordinator.
 func IsCoordinator() bool { return os.Getenv(RoleVariable) == "coordinator" }
 
 // A Process is the parent's handle on a coordinator.

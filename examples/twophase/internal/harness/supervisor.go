@@ -30,6 +30,7 @@ func (sup *Supervisor) Transfer(ctx context.Context, t bank.Transfer) bank.Resul
 	return p.transfer(ctx, t)
 }
 
+// Current returns the running process, starting one if necessary.
 func (sup *Supervisor) Current(ctx context.Context) (*Process, error) {
 	sup.mu.Lock()
 	defer sup.mu.Unlock()

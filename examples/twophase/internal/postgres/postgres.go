@@ -26,8 +26,8 @@ import (
 var ErrNoPostgres = errors.New("no PostgreSQL server programs found; " +
 	"on Debian install them with: apt-get install postgresql (examples/install.sh does that)")
 
-// findPostgres returns the folder of initdb, pg_ctl and postgres. Debian keeps them out
-// of PATH, one folder per version.
+// findPostgres returns the directory of initdb, pg_ctl and postgres. Debian keeps them out
+// of PATH, one directory per version.
 func findPostgres() (string, error) {
 	debian, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
 	slices.Reverse(debian) // the newest first
@@ -39,12 +39,12 @@ func findPostgres() (string, error) {
 	return "", ErrNoPostgres
 }
 
-// Cluster is some PostgreSQL servers in one temporary folder.
+// Cluster is a set of PostgreSQL servers in one temporary directory.
 type Cluster struct {
 	Servers   []*Server
 	Scratch   *scratch.Dir
 	bin       string
-	owner     *syscall.Credential // whom the servers run as; nil: as this process
+	owner     *syscall.Credential // the servers' user; nil for the current one
 	guard     *exec.Cmd
 	keepAlive *os.File // closing it makes the guard stop the servers
 }
@@ -99,7 +99,7 @@ func serverOwner() (*syscall.Credential, error) {
 	return nil, errors.New("PostgreSQL does not run as root, and there is no user postgres or nobody to run it as")
 }
 
-// command is one of PostgreSQL's programs, as the servers' owner.
+// command prepares a PostgreSQL program to run as the servers' owner.
 func (c *Cluster) command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, filepath.Join(c.bin, program), args...)
 	cmd.Dir = c.Scratch.Path // the owner may not be able to enter ours
@@ -138,7 +138,7 @@ func (c *Cluster) startGuard() error {
 	c.guard.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: c.owner}
 	c.guard.Dir = c.Scratch.Path
 	c.keepAlive, c.guard.Stdin = pipe, end
-	c.guard.ExtraFiles = []*os.File{c.Scratch.KeepAlive} // the folder stays until it has ended
+	c.guard.ExtraFiles = []*os.File{c.Scratch.KeepAlive} // the directory stays until it has ended
 	if err = c.guard.Start(); errors.Is(err, os.ErrPermission) {
 		// Root may have a TMPDIR of its own.
 		return fmt.Errorf("PostgreSQL does not run as root, and user %d, whom it runs as here, cannot enter %s: "+

@@ -123,7 +123,7 @@ func (l *Log) rewrite(path string) (err error) {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// encodeLine makes a line of a body.
+// encodeLine adds the checksum and the newline.
 func encodeLine(body string) string {
 	return fmt.Sprintf("%08x %s\n", crc32.Checksum([]byte(body), castagnoli), body)
 }

@@ -47,7 +47,7 @@ func TestLogKeepsCommitsUntilTheyHaveEnded(t *testing.T) {
 	l = reopen(t, dir)
 	require.Equal(t, id, l.ID)
 	require.Greater(t, l.Epoch, epoch, "ids would be used twice")
-	require.ElementsMatch(t, []string{"a", "b"}, l.Unsettled(), "an end is not forced to the disk, a commit is")
+	require.ElementsMatch(t, []string{"a", "b"}, l.Unsettled(), "an end is not synced, a commit is")
 	l.End("a")
 	decide(t, l, "c")
 	leave(l)
@@ -61,7 +61,7 @@ func TestLogKeepsCommitsUntilTheyHaveEnded(t *testing.T) {
 }
 
 // Every prefix of the file is what a crash may leave, as long as no line that was
-// forced to the disk is cut.
+// synced is cut.
 func TestTornLastLineIsNoDecision(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "decisions")
