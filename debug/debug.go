@@ -12,8 +12,9 @@ import (
 // Source is a list that the page can show. Both *[waitlist.WaitingList] and
 // *[waitlist.WatermarkList] implement it.
 //
-// The page also uses their methods Done, Peers, Quorum, Watermark and Match if a source has
-// them, so a wrapper should forward those too.
+// The page also uses their methods Done, PeerHealth (or else Peers), Quorum, Watermark and Match
+// if a source has them, so a wrapper should forward those too. Do not wrap the list of a fanout
+// group: that hides the group's names, latencies and hedges.
 type Source[K comparable] interface {
 	Name() string
 	Stats() waitlist.Stats

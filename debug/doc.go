@@ -1,11 +1,11 @@
 // Package debug serves a status page for the waiting lists of a process: which peers are
-// down, silent or lagging, which requests are stuck, and how requests end.
+// unhealthy, which requests are stuck, and how requests end.
 //
 //	http.Handle("/debug/waitlist", debug.Handler(debug.List("writes", writes)))
 //
 // Use a [Registry] for lists that are added and removed at run time.
 //
-// The page shows keys, notes, peer names and nack reasons, and has no authentication.
+// The page shows keys, notes, peer names and peers' errors, and has no authentication.
 // Protect it as you would net/http/pprof. It uses no JavaScript and no external resources.
 //
 // # Unhealthy peers
@@ -14,6 +14,8 @@
 //
 //	down     reported with PeerDown
 //	silent   gets requests and does not respond; needs Options.TrackPeers
+//	failing  at least 5% of its recent requests fail; needs Options.TrackPeers
+//	slow     much slower than the other peers of a fanout group; needs Options.TrackPeers
 //	lagging  a member of a watermark list's quorum that does not keep up with the log
 //
 // A peer that merely responds last is healthy. For a watermark list the page also says
@@ -60,6 +62,10 @@
 // total_at_risk are their full counts. In a list, looked_at is how many of the oldest requests
 // were examined, before filtering, and rates_over_seconds is the interval that per_second and
 // recent_share cover, or 0 if there are no rates yet. Shares include rejected calls.
+//
+// A peer in health or unhealthy_peers may have failures, last_error and, given enough recent
+// traffic, error_rate. In a fanout group it may also have canceled, latency_seconds, stragglers
+// and avoided, and its list has hedges: sent, won, denied and delay_seconds.
 //
 // The fields peer, key, watermark and match are strings even if they hold a number, because
 // many parsers round integers above 2^53. Counts, lag, rates, shares and durations are numbers.

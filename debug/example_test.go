@@ -53,17 +53,17 @@ func ExampleHandler_curl() {
 	fmt.Print(w.Body)
 	// Output:
 	// writes: 2 parked, 0 running, 0 settling
-	// The oldest has waited 4.0 s. lon-1 has answered none of 2. ams-1 refused 1.
+	// The oldest has waited 4.0 s. lon-1 has responded to none of 2. ams-1 nacked 1.
 	//
-	//   PEER                         MISSING  REFUSED
-	//   lon-1  ####################        2        0
-	//   ams-1  ##########..........        1        1
-	//   fra-1  ....................        0        0
+	//   PEER                         MISSING  NACKED
+	//   lon-1  ####################        2       0
+	//   ams-1  ##########..........        1       1
+	//   fra-1  ....................        0       0
 	//
 	//   END        EVER  SHARE
 	//   timed out     1  100 %
 	//
-	//   KEY      WAITED  DEADLINE                MISSING       REFUSED            ACKED  NOTE
+	//   KEY      WAITED  DEADLINE                MISSING       NACKED             ACKED  NOTE
 	//   order/1   4.0 s  ########..  1.0 s left  lon-1         ams-1 (disk full)  fra-1  PUT
 	//   order/2   2.0 s  ####......  3.0 s left  ams-1, lon-1  -                  fra-1  PUT
 	//

@@ -37,6 +37,7 @@ type healthView struct {
 	Unanswered uint64  `json:"unanswered,omitempty"` // recent requests only
 	Match      string  `json:"match,omitempty"`
 	Lag        *uint64 `json:"lag,omitempty"`
+	trafficView
 }
 
 // unhealthyView is a peer in one state, in the list where it is furthest behind.
@@ -141,6 +142,14 @@ func (u unhealthyView) Elsewhere() string {
 	return " and " + plural(u.Lists-1, "other list")
 }
 
+// OtherError is the last error of a peer that has failed recently, unless Detail has it.
+func (v healthView) OtherError() string {
+	if v.ErrorRate == nil || *v.ErrorRate == 0 || v.State == health.Failing.String() {
+		return ""
+	}
+	return "; last error: " + v.LastError
+}
+
 func worstPeerFirst(a, b health.Peer) int {
 	return cmp.Or(cmp.Compare(b.State, a.State), cmp.Compare(b.Behind, a.Behind))
 }
@@ -155,7 +164,7 @@ func (r *reading) health() []healthView {
 }
 
 func (r *reading) healthOf(p health.Peer) healthView {
-	v := healthView{peer: r.peer(p.Peer), State: p.State.String(), Requests: p.Requests, Answers: p.Answers}
+	v := healthView{peer: r.peer(p.Peer), State: p.State.String(), Requests: p.Requests, Answers: p.Answers, trafficView: newTrafficView(p.Traffic)}
 	switch {
 	case p.MatchKnown:
 		v.Match, v.Lag = r.match(p.Peer), &p.Behind
@@ -170,8 +179,16 @@ func (r *reading) healthOf(p health.Peer) healthView {
 		}
 	case p.State == health.Silent:
 		v.Unanswered, v.Detail = p.Behind, "no response to "+plural(p.Behind, "request")
+	case p.State == health.Failing:
+		recent := p.Traffic.Recent
+		v.Detail = fmt.Sprintf("%s of %s failed; last error: %s", grouped(recent.Failures), plural(recent.Completed(), "recent request"), v.LastError)
+	case p.State == health.Slow:
+		v.Detail = slowDetail(p.Traffic)
 	default:
-		v.Detail = plural(p.Answers, "response") + " to " + plural(p.Requests, "request")
+		v.Detail = plural(p.Answers-min(p.Answers, v.Canceled), "response") + " to " + plural(p.Requests, "request")
+		if v.Canceled > 0 {
+			v.Detail += ", " + grouped(v.Canceled) + " canceled"
+		}
 	}
 	return v
 }

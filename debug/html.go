@@ -109,9 +109,9 @@ func (l listView) Settles() string {
 	case 0:
 		return ""
 	case 1:
-		return "1 is settling: it has ended, but not all of its peers have answered."
+		return "1 is settling: it has ended, but not all of its peers have responded."
 	default:
-		return grouped(n) + " are settling: they have ended, but not all of their peers have answered."
+		return grouped(n) + " are settling: they have ended, but not all of their peers have responded."
 	}
 }
 
@@ -155,11 +155,11 @@ func (l listView) blame() (said string) {
 	case len(worst) > 3:
 		said = fmt.Sprintf(" %d peers are missing in %d of %d each.", len(worst), most, shown)
 	case shown == 1:
-		said = fmt.Sprintf(" Not answered: %s.", listed(worst))
+		said = fmt.Sprintf(" Missing: %s.", listed(worst))
 	case most == shown && len(worst) > 1:
-		said = fmt.Sprintf(" %s have answered none of %d.", listed(worst), shown)
+		said = fmt.Sprintf(" %s have responded to none of %d.", listed(worst), shown)
 	case most == shown:
-		said = fmt.Sprintf(" %s has answered none of %d.", worst[0], shown)
+		said = fmt.Sprintf(" %s has responded to none of %d.", worst[0], shown)
 	case len(worst) > 1:
 		said = fmt.Sprintf(" %s are missing in %d of %d each.", listed(worst), most, shown)
 	default:
@@ -167,7 +167,7 @@ func (l listView) blame() (said string) {
 	}
 	refuser := slices.MaxFunc(l.Peers, func(a, b peerView) int { return cmp.Compare(a.Refused, b.Refused) })
 	if refuser.Refused > 0 {
-		said += fmt.Sprintf(" %s refused %d.", refuser.called(), refuser.Refused)
+		said += fmt.Sprintf(" %s nacked %d.", refuser.called(), refuser.Refused)
 	}
 	return said
 }
@@ -227,10 +227,10 @@ type counter struct {
 	Value uint64
 }
 
-// Counters are the other counters of Stats that are not 0, by the names of the fields.
+// Counters are the other counters of Stats that are not 0.
 func (l listView) Counters() []counter {
 	all := []counter{
-		{"Added", l.Stats.Added}, {"Joined", l.Stats.Joined}, {"Refused", l.Stats.Refused},
+		{"Added", l.Stats.Added}, {"Joined", l.Stats.Joined}, {"Rejected", l.Stats.Refused},
 		{"AcksDuplicate", l.Stats.AcksDuplicate}, {"AcksNotMember", l.Stats.AcksNotMember},
 		{"AcksUnknown", l.Stats.AcksUnknown}, {"AcksBeyond", l.Stats.AcksBeyond},
 		{"Reminded", l.Stats.Reminded}, {"CallbackPanics", l.Stats.CallbackPanics},

@@ -63,6 +63,9 @@ func (l listView) writeText(w io.Writer) {
 	if settles := l.Settles(); settles != "" {
 		fmt.Fprintln(w, settles)
 	}
+	if hedging := l.Hedging(); hedging != "" {
+		fmt.Fprintln(w, hedging)
+	}
 	if l.Risk != "" {
 		fmt.Fprintln(w, l.Risk.Sentence())
 	}
@@ -80,15 +83,21 @@ func (l listView) writeText(w io.Writer) {
 }
 
 func (l listView) healthTable() *table {
-	t := &table{head: []string{"peer", "state", ""}}
+	t := new(table)
 	for _, p := range l.Health {
-		t.rows = append(t.rows, []string{p.Label(), p.State, visible(p.Detail)})
+		head, row := []string{"peer", "state"}, []string{p.Label(), p.State}
+		if l.Group() {
+			for _, f := range p.Figures() {
+				head, row = append(head, "<"+f.Name), append(row, f.Value)
+			}
+		}
+		t.head, t.rows = append(head, ""), append(t.rows, append(row, visible(p.Detail+p.OtherError())))
 	}
 	return t
 }
 
 func (l listView) peersTable() *table {
-	t := &table{head: []string{"peer", "", "<missing", "<refused"}}
+	t := &table{head: []string{"peer", "", "<missing", "<nacked"}}
 	if l.Watermark != "" {
 		t.head = append(t.head, "<match")
 	}
@@ -118,7 +127,7 @@ func (l listView) endsTable() *table {
 }
 
 func (l listView) oldestTable() *table {
-	t := &table{head: []string{"key", "<waited", "deadline", "", "missing", "refused", "acked", "note"}}
+	t := &table{head: []string{"key", "<waited", "deadline", "", "missing", "nacked", "acked", "note"}}
 	for _, e := range l.Oldest {
 		spent := ""
 		if e.Expires() {

@@ -26,6 +26,17 @@ func duration(d time.Duration) string {
 	return fmt.Sprintf("%s d %d h", grouped(uint64(d/(24*time.Hour))), d%(24*time.Hour)/time.Hour)
 }
 
+// latency is duration with the precision that RPCs need: 240 µs, 1.5 ms.
+func latency(d time.Duration) string {
+	switch d = d.Round(time.Microsecond); {
+	case d < time.Millisecond:
+		return fmt.Sprintf("%d µs", d.Microseconds())
+	case d < 10*time.Millisecond:
+		return fmt.Sprintf("%.1f ms", 1000*d.Seconds())
+	}
+	return duration(d.Round(time.Millisecond))
+}
+
 // grouped writes a number with a comma between thousands.
 func grouped[N int | uint64](n N) string {
 	digits := strconv.FormatUint(uint64(max(n, 0)), 10)

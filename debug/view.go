@@ -34,6 +34,7 @@ type listView struct {
 	Watermark string         `json:"watermark,omitempty"`
 	Risk      risk           `json:"risk,omitempty"`
 	Health    []healthView   `json:"health"`
+	Hedges    *hedgesView    `json:"hedges,omitempty"`
 	Stats     waitlist.Stats `json:"stats"`
 	Over      float64        `json:"rates_over_seconds"` // 0: there are no rates yet
 	Ends      []endView      `json:"ends"`
@@ -142,6 +143,7 @@ func (p *page) view(q query) *view {
 func (l *listView) fill(r *reading, choices map[string]bool) {
 	l.Name, l.Closed, l.Stats = r.name, r.closed(), r.current
 	l.Watermark, l.Risk, l.Health = r.watermark(), r.risk(), r.health()
+	l.Hedges = newHedgesView(r.report)
 	l.countEnds(r.loads.take(r.current))
 
 	names := map[waitlist.PeerID]peer{}

@@ -48,10 +48,14 @@ func (r *record) countResult(a *attempt, err error) {
 	if !a.silent {
 		t.Answers++
 	}
+	if a.finding != noEvidence {
+		t.Streak, t.StreakTime = 0, 0
+	}
 	switch a.finding {
 	case noEvidence:
 		t.Canceled++
-		t.CanceledTime += a.took.Seconds()
+		t.Streak++
+		t.StreakTime += a.took.Seconds()
 	case responsive:
 		const weight = 16 // of the moving average
 		t.Successes++

@@ -1,23 +1,27 @@
-// Package health decides which peers of a list are down, silent or lagging, and which
+// Package health decides which peers of a list are unhealthy, and which
 // lists are worst off. The debug page and the metrics adapters share it, so they agree.
 //
 // A list keeps totals and no timestamps, and nothing here runs in the background. Each
 // check therefore compares the list with a baseline: an earlier check, at least [Grace]
-// old as soon as there is one. A peer is flagged on either kind of evidence:
+// old as soon as there is one. A peer is silent or lagging on either kind of evidence:
 //
 //   - Confirmed: it has had Grace to deliver what it owed at the baseline, and has not.
 //   - Estimated: since the baseline it has fallen further behind than requests in flight
 //     plausibly explain. This names a dead peer at the first look, but a large burst that
 //     is caught in flight can fool it, so alerts do not use it.
+//
+// The other states come from the results of requests: see [Traffic].
 package health
 
 import (
 	"cmp"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
 // Grace is how long a healthy peer may take to respond.
@@ -33,15 +37,19 @@ const (
 // State is the health of a peer. Higher is worse.
 type State int8
 
-// Lagging applies to watermark lists, Silent and Down to waiting lists.
+// Lagging applies to watermark lists, Slow to fanout groups, and the rest to all waiting lists.
 const (
 	OK State = iota
+	Slow
 	Lagging
+	Failing
 	Silent
 	Down
 )
 
-func (s State) String() string { return [...]string{"ok", "lagging", "silent", "down"}[s] }
+func (s State) String() string {
+	return [...]string{"ok", "slow", "lagging", "failing", "silent", "down"}[s]
+}
 
 // Peer is the health of one peer of one list.
 type Peer struct {
@@ -49,6 +57,7 @@ type Peer struct {
 	State      State
 	Confirmed  bool // State is not OK, and not an estimate
 	MatchKnown bool
+	Traffic    *Traffic // nil unless the list tracks its failures
 
 	// Behind is the lag in a log, if MatchKnown. Otherwise it counts the requests left
 	// without a response since the last baseline at which the peer was keeping up.
@@ -62,6 +71,8 @@ type Peer struct {
 type Report struct {
 	Peers    []Peer        // sorted by id
 	Log      bool          // the list is a watermark list
+	Group    bool          // the list belongs to a fanout group
+	Hedges   seam.Hedges   // of that group
 	Interval time.Duration // age of the baseline; 0 at the first check
 	Failures float64       // share of calls since the baseline that failed or were rejected
 
@@ -75,6 +86,7 @@ type Report struct {
 // Monitor checks one list. It is safe for concurrent use.
 type Monitor struct {
 	read func(*Report)
+	last atomic.Pointer[Report] // of a waiting list; never nil
 
 	mu       sync.Mutex
 	baseline *Report // before the first check, a list that has done nothing
@@ -85,20 +97,25 @@ type Monitor struct {
 func (m *Monitor) Check(now time.Time, stats waitlist.Stats) *Report {
 	r := &Report{at: now, calls: Calls(stats)}
 	r.failed = r.calls - stats.Reached - stats.Completed
+	last := m.last.Load() // before reading, or the totals of a concurrent check could look like a reset
 	m.read(r)
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	base := m.baseline
 	if m.next == nil {
-		r.judge(m.baseline, stats.Parked)
 		m.baseline, m.next = r, r
-		return r
+	} else {
+		if now.Sub(m.next.at).Abs() >= Grace { // Abs: a clock that was set back must not freeze the baseline
+			m.baseline, m.next = m.next, r
+		}
+		base, r.Interval = m.baseline, max(now.Sub(m.baseline.at), 0)
 	}
-	if now.Sub(m.next.at).Abs() >= Grace { // Abs: a clock that was set back must not freeze the baseline
-		m.baseline, m.next = m.next, r
+	r.judge(base, stats.Parked)
+	if !r.Log {
+		r.judgeTraffic(last)
+		m.last.Store(r)
 	}
-	r.Interval = max(now.Sub(m.baseline.at), 0)
-	r.judge(m.baseline, stats.Parked)
 	return r
 }
 

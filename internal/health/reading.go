@@ -16,11 +16,19 @@ type replicatedLog[K comparable] interface {
 }
 
 // NewMonitor returns a monitor for a list with keys of type K. It reports no peers unless
-// the list has the Peers method of a WaitingList, or the Quorum, Watermark and Match
+// the list has the PeerHealth or Peers method of a WaitingList, or the Quorum, Watermark and Match
 // methods of a WatermarkList.
 func NewMonitor[K comparable](list any) *Monitor {
 	m := &Monitor{read: func(*Report) {}, baseline: &Report{}}
+	m.last.Store(m.baseline)
 	switch list := list.(type) {
+	case interface{ PeerHealth() []waitlist.PeerHealth }:
+		group := seam.GroupOf(list)
+		m.read = func(r *Report) {
+			if r.readHealth(list.PeerHealth()); group != nil {
+				r.readGroup(group)
+			}
+		}
 	case interface{ Peers() []waitlist.PeerStatus }:
 		m.read = func(r *Report) { r.readPeers(list.Peers()) }
 	case replicatedLog[K]:
@@ -36,6 +44,31 @@ func (r *Report) readPeers(peers []waitlist.PeerStatus) {
 	for i, p := range peers {
 		r.Peers[i].PeerStatus = p
 	}
+}
+
+func (r *Report) readHealth(peers []waitlist.PeerHealth) {
+	r.Peers = make([]Peer, len(peers))
+	for i, p := range peers {
+		if r.Peers[i].PeerStatus = p.PeerStatus; p.Requests > 0 {
+			r.Peers[i].Traffic = &Traffic{Record: seam.Peer{Totals: seam.Totals{
+				Requests: p.Requests, Successes: excess(p.Answers, p.Failures), Failures: p.Failures, LastError: p.LastError,
+			}}}
+		}
+	}
+}
+
+// readGroup takes the peers' records from the group, since its list counts canceled RPCs as responses.
+func (r *Report) readGroup(group seam.Group) {
+	records := map[waitlist.PeerID]seam.Peer{}
+	for _, record := range group.Peers() {
+		records[waitlist.PeerID(record.ID)] = record
+	}
+	for _, p := range r.Peers {
+		if p.Traffic != nil {
+			p.Traffic.Record = records[p.Peer]
+		}
+	}
+	r.Group, r.Hedges = true, group.Hedges()
 }
 
 func readLog[K comparable](r *Report, log replicatedLog[K]) {

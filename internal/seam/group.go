@@ -31,9 +31,11 @@ type Totals struct {
 	// Each RPC that has returned is one of the other three. Successes include errors that blame the request.
 	RPCs, Successes, Failures, Canceled uint64
 
-	SuccessTime, CanceledTime float64       // sums, in seconds
-	Latency                   time.Duration // a moving average of the successes
-	LastError                 error         // of the last failure
+	Streak uint64 // RPCs canceled since the last success or failure
+
+	SuccessTime, StreakTime float64       // sums, in seconds
+	Latency                 time.Duration // a moving average of the successes
+	LastError               error         // of the last failure
 }
 
 // Hedges are as in fanout.Stats.

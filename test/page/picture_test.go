@@ -2,11 +2,13 @@ package page
 
 import (
 	"flag"
+	"fmt"
 	"os"
 	"testing"
 
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
+	"github.com/waitlist-go/waitlist"
 )
 
 var update = flag.Bool("update", false, "take docs/page.png anew")
@@ -27,9 +29,11 @@ func TestPicture_IsOfThePageAsItIs(t *testing.T) {
 		require.FileExists(t, picture, "take it with -update")
 		return
 	}
-	for range 4000 {
-		w.write("recent")
-		w.ack("recent", replicas[:4]...)
+	for i := range 4000 {
+		key := fmt.Sprint("recent/", i)
+		require.NoError(t, w.writes.Add(key, waitlist.Majority(w.roster.IDs(replicas...)...), func(waitlist.Outcome[string]) {}))
+		w.ack(key, "fra-1", "fra-2", "ams-2")
+		w.nack(key, "ams-1", "disk full")
 	}
 	<-w.loads // the page has reloaded: now it has rates of the last five seconds
 	b.do(chromedp.WaitVisible(chromedp.CSS(`.oldest`)))

@@ -1,0 +1,53 @@
+package health
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/seam"
+)
+
+type failingPeer struct{ totals waitlist.PeerHealth }
+
+func (p *failingPeer) PeerHealth() []waitlist.PeerHealth { return []waitlist.PeerHealth{p.totals} }
+
+func TestFailing_NeedsEnoughRecentResults(t *testing.T) {
+	for name, steps := range map[string][]struct {
+		second, responses, failures uint64
+		want                        State
+	}{
+		"too few":           {{0, 4, 4, OK}, {2, 4, 4, OK}, {4, 5, 5, Failing}},
+		"after a long life": {{0, 1e9, 1000, OK}, {2, 1e9 + 50, 1010, Failing}},
+		"frequent checks":   {{0, 25, 5, Failing}, {0, 30, 5, Failing}, {0, 45, 9, Failing}, {0, 50, 10, Failing}},
+		"recovers":          {{0, 1000, 1000, Failing}, {0, 1019, 1000, Failing}, {0, 1020, 1000, OK}},
+		"traffic stops":     {{0, 50, 50, Failing}, {30, 50, 50, Failing}, {90, 50, 50, OK}, {91, 51, 50, OK}},
+		"totals reset":      {{0, 50, 50, Failing}, {2, 1, 0, OK}},
+	} {
+		list := new(failingPeer)
+		m := NewMonitor[int](list)
+		for i, s := range steps {
+			list.totals.Requests, list.totals.Answers, list.totals.Failures = s.responses, s.responses, s.failures
+			require.Equal(t, s.want, m.Check(time.Unix(int64(s.second), 0), waitlist.Stats{}).Peers[0].State, "%s, step %d", name, i)
+		}
+	}
+}
+
+func TestHung_HedgesLostLongAgoAreNoExcuse(t *testing.T) {
+	healthy := seam.Totals{Requests: 1e6, Successes: 1e6, SuccessTime: 1000, Latency: time.Millisecond}
+	hung, hedges := healthy, seam.Hedges{Sent: 50_000}
+	m := NewMonitor[int](nil)
+	m.read = func(r *Report) {
+		r.Group, r.Hedges, r.Peers = true, hedges, make([]Peer, 2)
+		for i, totals := range []seam.Totals{healthy, hung} {
+			r.Peers[i].Peer, r.Peers[i].Traffic = waitlist.PeerID(i), &Traffic{Record: seam.Peer{Totals: totals}}
+		}
+	}
+	for second, want := range []State{OK, Silent} {
+		hung.Canceled, hung.Streak, hung.StreakTime = hung.Canceled+100, hung.Streak+100, hung.StreakTime+1
+		hedges.Sent, hedges.Won = hedges.Sent+100, hedges.Won+100
+		require.Equal(t, want, m.Check(time.Unix(int64(second), 0), waitlist.Stats{}).Peers[1].State)
+	}
+}
