@@ -14,7 +14,7 @@
 // # Metrics
 //
 // Every metric has the attribute list, which is [waitlist.Options].Name. Lists of the same name
-// are summed; ages and peer gauges take the maximum. The third column has the other attributes.
+// are summed; ages, lag and peer states take the maximum. The third column has the other attributes.
 //
 //	waitlist.parked                      up-down                  requests parked now
 //	waitlist.running                     up-down                  callbacks that have not returned
@@ -37,9 +37,19 @@
 //	waitlist.peer.down                   gauge         peer       1 between PeerDown and PeerUp
 //	waitlist.peer.lag                    gauge         peer       indexes behind; absent if unknown
 //	waitlist.peer.lagging                gauge         peer       1 if more than a collection interval behind
+//	waitlist.peer.successes              counter       peer       acks, and errors that blame the request (TrackPeers)
+//	waitlist.peer.failures               counter       peer       errors that blame the peer (TrackPeers)
+//	waitlist.peer.silent                 gauge         peer       1 if it does not respond (TrackPeers)
+//	waitlist.peer.canceled               counter       peer       RPCs canceled as unused (fanout, TrackPeers)
+//	waitlist.peer.rpc.time               counter, s    peer       time that its successes took (fanout, TrackPeers)
+//	waitlist.peer.stragglers             up-down       peer       RPCs that outlive their call (fanout, TrackPeers)
+//	waitlist.peer.slowed                 gauge         peer       1 if it has become slow (fanout, TrackPeers)
+//	waitlist.hedges.sent                 counter                  hedges sent (fanout)
+//	waitlist.hedges.won                  counter                  calls that used a hedge's response (fanout)
+//	waitlist.hedges.denied               counter                  hedges beyond the budget of Adaptive (fanout)
 //	waitlist.quorum.at_risk              up-down                  logs with a lagging member and none to spare
 //	waitlist.worst_list.oldest.age       gauge, s      name       ten worst lists: age of the oldest request
-//	waitlist.worst_list.unhealthy_peers  gauge         name       ten worst lists: peers down, silent or lagging
+//	waitlist.worst_list.unhealthy_peers  gauge         name       ten worst lists: unhealthy peers
 //	waitlist.worst_list.failure          gauge         name       ten worst lists: share of calls that fail
 //
 // A Prometheus exporter translates these to the names of package waitlistprom, so its
@@ -54,6 +64,10 @@
 // A forgotten list frees its name in the gauges, where the next new name takes its place.
 // Counters and the histogram keep the first MaxLists names, so that no sum falls and no rate
 // jumps. So does waitlist.running, which alerts compare with them.
+//
+// The counters decided, missing, refused, requests and responses keep the first MaxPeers peers.
+// In the other peer metrics, a new peer takes the place of a retired one, and an unhealthy peer
+// that of a healthy one, whose series then end.
 //
 // The SDK also limits each instrument to 2,000 attribute sets; see its WithCardinalityLimit.
 //

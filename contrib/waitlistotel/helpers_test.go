@@ -47,6 +47,10 @@ func collect(t *testing.T, reader *sdkmetric.ManualReader) collected {
 			for _, p := range data.DataPoints {
 				c[key(m.Name, p.Attributes)] = float64(p.Value)
 			}
+		case metricdata.Sum[float64]:
+			for _, p := range data.DataPoints {
+				c[key(m.Name, p.Attributes)] = p.Value
+			}
 		case metricdata.Gauge[float64]:
 			for _, p := range data.DataPoints {
 				c[key(m.Name, p.Attributes)] = p.Value

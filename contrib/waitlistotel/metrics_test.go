@@ -18,11 +18,12 @@ import (
 	"github.com/waitlist-go/waitlist/contrib/waitlistotel"
 )
 
-// busy makes m watch two lists that have seen everything which a metric counts.
+// busy makes m watch lists that have seen everything which a metric counts.
 func busy(t *testing.T, m *waitlistotel.Metrics) {
 	writes, commits := watchtest.Busy(t, m.Instrument)
 	waitlistotel.Watch(m, writes)
 	waitlistotel.Watch(m, commits)
+	waitlistotel.Watch(m, watchtest.Hedged(t))
 }
 
 func TestCollect_TellsWhatHappened(t *testing.T) {
@@ -63,6 +64,9 @@ func TestCollect_TellsWhatHappened(t *testing.T) {
 		"waitlist.peer.missing end=timed_out list=writes peer=bob":   1,
 		"waitlist.peer.missing end=timed_out list=writes peer=eve":   1,
 		"waitlist.peer.missing end=unreachable list=writes peer=eve": 1,
+		"waitlist.peer.failures list=writes peer=ann":                1,
+		"waitlist.peer.rpc.time list=reads peer=bob":                 0.25,
+		"waitlist.hedges.won list=reads":                             1,
 	} {
 		got, ok := c[key]
 		require.True(t, ok, key)
@@ -81,12 +85,15 @@ func TestCollect_InstrumentsHaveUnitsDescriptionsAndTheRightKind(t *testing.T) {
 		require.Regexp(t, `\.$`, m.Description, m.Name)
 		sum, isSum := m.Data.(metricdata.Sum[int64])
 		switch m.Name {
-		case "waitlist.parked", "waitlist.running", "waitlist.settling", "waitlist.retained", "waitlist.quorum.at_risk":
+		case "waitlist.parked", "waitlist.running", "waitlist.settling", "waitlist.retained", "waitlist.quorum.at_risk", "waitlist.peer.stragglers":
 			require.False(t, sum.IsMonotonic, m.Name)
 		case "waitlist.oldest.age", "waitlist.wait.duration", "waitlist.worst_list.oldest.age":
 			require.Equal(t, "s", m.Unit)
-		case "waitlist.peer.down", "waitlist.peer.lag", "waitlist.peer.lagging", "waitlist.worst_list.unhealthy_peers", "waitlist.worst_list.failure":
+		case "waitlist.peer.down", "waitlist.peer.lag", "waitlist.peer.lagging", "waitlist.peer.silent", "waitlist.peer.slowed",
+			"waitlist.worst_list.unhealthy_peers", "waitlist.worst_list.failure":
 			require.IsType(t, metricdata.Gauge[float64]{}, m.Data, m.Name)
+		case "waitlist.peer.rpc.time":
+			require.True(t, m.Data.(metricdata.Sum[float64]).IsMonotonic)
 		default:
 			require.True(t, isSum && sum.IsMonotonic, m.Name)
 		}

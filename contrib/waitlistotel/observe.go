@@ -15,10 +15,12 @@ func observe(meter metric.Meter, lists *watch.Collector) (_ metric.Registration,
 	instruments := map[*watch.Metric]metric.Observable{}
 	for _, m := range watch.Scraped {
 		unit, help := metric.WithUnit(m.Unit), metric.WithDescription(m.Help)
-		switch m.Kind {
-		case watch.Counter:
+		switch {
+		case m.Kind == watch.Counter && m.Unit == "s":
+			instruments[m], err = meter.Float64ObservableCounter(m.Name, unit, help)
+		case m.Kind == watch.Counter:
 			instruments[m], err = meter.Int64ObservableCounter(m.Name, unit, help)
-		case watch.UpDown:
+		case m.Kind == watch.UpDown:
 			instruments[m], err = meter.Int64ObservableUpDownCounter(m.Name, unit, help)
 		default:
 			instruments[m], err = meter.Float64ObservableGauge(m.Name, unit, help)

@@ -4,8 +4,8 @@ groups:
   - name: waitlist
     rules:
       # Lists whose requests wait long and time out by design are exempt from the alerts on
-      # timeouts, ended sessions, age, and missing or silent peers. Put "longpoll" in the name
-      # of such a list, or add its name to this pattern.
+      # timeouts, ended sessions, age, and missing, silent, failing or slow peers. Put "longpoll"
+      # in the name of such a list, or add its name to this pattern.
       - record: list:waitlist_parked:exempt
         expr: max by (job, instance, list) (waitlist_parked{list=~"(?i).*long.?poll.*"})
 
@@ -19,10 +19,12 @@ groups:
           summary: Peer {{ $labels.peer }} of {{ $labels.list }} is down.
           description: The debug page shows the reason. If the peer has left for good, call PeerUp to retire it.
 
+      # The counters cover sparse traffic. The gauge covers canceled RPCs, and peers beyond MaxPeers.
       - alert: WaitlistPeerSilent
         expr: |
-          sum by (job, instance, list, peer) (increase(waitlist_peer_requests_total[5m])) > 0
+          (sum by (job, instance, list, peer) (increase(waitlist_peer_requests_total[5m])) > 0
             and sum by (job, instance, list, peer) (increase(waitlist_peer_responses_total[5m])) == 0
+            or max by (job, instance, list, peer) (min_over_time(waitlist_peer_silent[3m])) == 1)
             unless on (job, instance, list, peer) waitlist_peer_down == 1
             unless on (job, instance, list) list:waitlist_parked:exempt
         for: 2m
@@ -32,11 +34,43 @@ groups:
           summary: Peer {{ $labels.peer }} of {{ $labels.list }} does not respond.
           description: It gets requests and sends neither acks nor nacks. The quorum may still hide this from clients.
 
-      # Nacks that arrive after the request has ended are not counted.
+      # The short window keeps the burst of one restart from firing it.
+      - alert: WaitlistPeerFailing
+        expr: |
+          sum by (job, instance, list, peer) (rate(waitlist_peer_failures_total[5m]))
+            / sum by (job, instance, list, peer) (rate(waitlist_peer_failures_total[5m]) + rate(waitlist_peer_successes_total[5m]))
+            > 0.05
+            and sum by (job, instance, list, peer) (increase(waitlist_peer_failures_total[5m])) >= 5
+            and sum by (job, instance, list, peer) (increase(waitlist_peer_failures_total[2m])) > 0
+            unless on (job, instance, list, peer) (waitlist_peer_down == 1 or min_over_time(waitlist_peer_silent[3m]) == 1)
+            unless on (job, instance, list) list:waitlist_parked:exempt
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Peer {{ $labels.peer }} fails {{ $value | humanizePercentage }} of its requests in {{ $labels.list }}.
+          description: The debug page shows its last error. The quorum may still hide this from clients.
+
+      - alert: WaitlistPeerSlow
+        expr: |
+          max by (job, instance, list, peer) (avg_over_time(waitlist_peer_slowed[3m])) > 0.5
+            unless on (job, instance, list) list:waitlist_parked:exempt
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Peer {{ $labels.peer }} has become slow in {{ $labels.list }}.
+          description: It is much slower than the other peers, and than it used to be. Check its load, disk and network.
+
+      # Counts only nacks that arrive before the request ends. Quiet if they blame the request.
+      # The test by list is for a peer label that the counters of failures do not have.
       - alert: WaitlistPeerNacks
         expr: |
           sum by (job, instance, list, peer) (rate(waitlist_peer_refused_total[5m]))
             > 0.5 * (sum by (job, instance, list, peer) (rate(waitlist_peer_requests_total[5m])) > 0)
+            unless on (job, instance, list) sum by (job, instance, list) (rate(waitlist_peer_failures_total[5m])) == 0
+            unless sum by (job, instance, list, peer) (rate(waitlist_peer_failures_total[5m]))
+              < sum by (job, instance, list, peer) (rate(waitlist_peer_successes_total[5m]))
             unless on (job, instance, list, peer) waitlist_peer_down == 1
         for: 5m
         labels:
@@ -112,11 +146,17 @@ groups:
             More than half of the requests that timed out had no response from this peer. Check its
             process, network and disk.
 
+      # Errors that blame the request, such as "not found", also end it as unreachable. With
+      # TrackPeers the alert is quiet while no peer is down and failures are too few to be the cause.
       - alert: WaitlistUnreachable
         expr: |
           sum by (job, instance, list) (rate(waitlist_ended_total{end="unreachable"}[5m]))
             > 0.01 * sum by (job, instance, list) (rate(waitlist_ended_total[5m]))
             and sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m])) > 10
+            unless (
+              sum by (job, instance, list) (rate(waitlist_peer_failures_total[5m]))
+                <= 0.01 * sum by (job, instance, list) (rate(waitlist_ended_total[5m]))
+                unless on (job, instance, list) max_over_time(waitlist_peer_down[5m]) == 1)
         for: 1m # if PeerDown is called they all end at once, and later ones are rejected: see the next rule
         labels:
           severity: critical

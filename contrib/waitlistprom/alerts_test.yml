@@ -289,3 +289,27 @@ tests:
             exp_annotations:
               summary: Peer n3 nacks most requests in writes.
               description: It fails fast, as with a refused connection or a full disk. The quorum may still hide this from clients.
+
+  - name: a peer that keeps failing or stays slow fires, and a restart does not
+    interval: 1m
+    input_series:
+      - {series: 'waitlist_peer_successes_total{job="node", instance="a", list="writes", peer="n3"}', values: '0+800x40'}
+      - {series: 'waitlist_peer_failures_total{job="node", instance="a", list="writes", peer="n3"}', values: '0x4 900x14 900+200x20'}
+      - {series: 'waitlist_peer_slowed{job="node", instance="a", list="writes", peer="n3"}', values: '0x4 1 1 0x12 1x20'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: WaitlistPeerFailing, exp_alerts: []}
+      - {eval_time: 10m, alertname: WaitlistPeerSlow, exp_alerts: []}
+      - eval_time: 30m
+        alertname: WaitlistPeerFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: node, instance: a, list: writes, peer: n3}
+            exp_annotations:
+              summary: Peer n3 fails 20% of its requests in writes.
+              description: The debug page shows its last error. The quorum may still hide this from clients.
+      - eval_time: 30m
+        alertname: WaitlistPeerSlow
+        exp_alerts:
+          - exp_labels: {severity: warning, job: node, instance: a, list: writes, peer: n3}
+            exp_annotations:
+              summary: Peer n3 has become slow in writes.
+              description: It is much slower than the other peers, and than it used to be. Check its load, disk and network.

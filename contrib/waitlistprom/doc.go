@@ -1,5 +1,5 @@
 // Package waitlistprom exports waiting lists to Prometheus: what is parked, how requests
-// end, and which peers are down, silent or lagging.
+// end, and which peers are down, silent, failing, slow or lagging.
 //
 //	metrics := waitlistprom.New(waitlistprom.Options{})
 //	prometheus.MustRegister(metrics)
@@ -14,7 +14,7 @@
 // # Metrics
 //
 // Every metric has the label list, which is [waitlist.Options].Name. Lists of the same name
-// are summed; ages and peer gauges take the maximum. The third column has the other labels.
+// are summed; ages, lag and peer states take the maximum. The third column has the other labels.
 //
 //	waitlist_parked                         gauge                 requests parked now
 //	waitlist_running                        gauge                 callbacks that have not returned
@@ -37,9 +37,19 @@
 //	waitlist_peer_down                      gauge      peer       1 between PeerDown and PeerUp
 //	waitlist_peer_lag                       gauge      peer       indexes behind; absent if unknown
 //	waitlist_peer_lagging                   gauge      peer       1 if more than a scrape interval behind
+//	waitlist_peer_successes_total           counter    peer       acks, and errors that blame the request (TrackPeers)
+//	waitlist_peer_failures_total            counter    peer       errors that blame the peer (TrackPeers)
+//	waitlist_peer_silent                    gauge      peer       1 if it does not respond (TrackPeers)
+//	waitlist_peer_canceled_total            counter    peer       RPCs canceled as unused (fanout, TrackPeers)
+//	waitlist_peer_rpc_time_seconds_total    counter    peer       time that its successes took (fanout, TrackPeers)
+//	waitlist_peer_stragglers                gauge      peer       RPCs that outlive their call (fanout, TrackPeers)
+//	waitlist_peer_slowed                    gauge      peer       1 if it has become slow (fanout, TrackPeers)
+//	waitlist_hedges_sent_total              counter               hedges sent (fanout)
+//	waitlist_hedges_won_total               counter               calls that used a hedge's response (fanout)
+//	waitlist_hedges_denied_total            counter               hedges beyond the budget of Adaptive (fanout)
 //	waitlist_quorum_at_risk                 gauge                 logs with a lagging member and none to spare
 //	waitlist_worst_list_oldest_age_seconds  gauge      name       ten worst lists: age of the oldest request
-//	waitlist_worst_list_unhealthy_peers     gauge      name       ten worst lists: peers down, silent or lagging
+//	waitlist_worst_list_unhealthy_peers     gauge      name       ten worst lists: unhealthy peers
 //	waitlist_worst_list_failure_ratio       gauge      name       ten worst lists: share of calls that fail
 //
 // The histogram is both classic and native. A server that scrapes native histograms drops
@@ -55,6 +65,10 @@
 // A forgotten list frees its name in the gauges, where the next new name takes its place.
 // Counters and the histogram keep the first MaxLists names, so that no sum falls and no rate
 // jumps. So does waitlist_running, which alerts compare with them.
+//
+// The counters decided, missing, refused, requests and responses keep the first MaxPeers peers.
+// In the other peer metrics, a new peer takes the place of a retired one, and an unhealthy peer
+// that of a healthy one, whose series then end.
 //
 // # Cost
 //

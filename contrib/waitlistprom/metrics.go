@@ -9,7 +9,8 @@ import (
 
 // Options configure [Metrics]. The zero value is ready to use.
 type Options struct {
-	// MaxPeers is how many values the label peer may have besides "other". Zero means 100.
+	// MaxPeers is how many values the label peer may have in a metric, besides "other".
+	// Zero means 100.
 	MaxPeers int
 
 	// MaxLists is how many values the label list may have in a metric, besides "other".
@@ -52,13 +53,14 @@ func New(opts Options) *Metrics {
 
 // Instrument returns opts with an OnEnd that feeds the histogram and the per-peer counters
 // under opts.Name, and then calls the OnEnd that opts had. Create one or more lists with the
-// result and pass each to [Watch]. Set opts.TrackPeers to detect silent peers.
+// result and pass each to [Watch]. Set opts.TrackPeers to detect unhealthy peers.
 func (m *Metrics) Instrument(opts waitlist.Options) waitlist.Options {
 	return m.lists.Instrument(opts)
 }
 
 // List is what [Watch] reads. [*waitlist.WaitingList] and [*waitlist.WatermarkList] implement
-// it. For peer health, a wrapper must also forward Peers, or Quorum, Watermark and Match.
+// it. For peer health, a wrapper must also forward PeerHealth, or Quorum, Watermark and Match.
+// With only Peers it has no failures. A wrapper hides a fanout group's names, hedges and RPCs.
 type List[K comparable] interface {
 	Name() string
 	Stats() waitlist.Stats

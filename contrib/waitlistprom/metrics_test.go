@@ -19,12 +19,13 @@ import (
 	"github.com/waitlist-go/waitlist/contrib/waitlistprom"
 )
 
-// busy returns metrics of two lists that have seen everything which a metric counts.
+// busy returns metrics of lists that have seen everything which a metric counts.
 func busy(t *testing.T) *waitlistprom.Metrics {
 	m := waitlistprom.New(waitlistprom.Options{PeerName: waitlistprom.RosterNames(watchtest.Roster)})
 	writes, commits := watchtest.Busy(t, m.Instrument)
 	waitlistprom.Watch(m, writes)
 	waitlistprom.Watch(m, commits)
+	waitlistprom.Watch(m, watchtest.Hedged(t))
 	return m
 }
 
@@ -68,6 +69,15 @@ func TestScrape_TellsWhatHappened(t *testing.T) {
 		{1, `waitlist_peer_missing_total list=writes end=timed_out peer=bob`},
 		{1, `waitlist_peer_missing_total list=writes end=timed_out peer=eve`},
 		{1, `waitlist_peer_missing_total list=writes end=unreachable peer=eve`},
+		{1, `waitlist_peer_failures_total list=writes peer=ann`},
+		{3, `waitlist_peer_successes_total list=writes peer=ann`},
+
+		{0, `waitlist_peer_successes_total list=reads peer=ann`},
+		{1, `waitlist_peer_canceled_total list=reads peer=ann`},
+		{0.25, `waitlist_peer_rpc_time_seconds_total list=reads peer=bob`},
+		{1, `waitlist_hedges_sent_total list=reads`},
+		{1, `waitlist_hedges_won_total list=reads`},
+		{0, `waitlist_hedges_denied_total list=reads`},
 	} {
 		words := strings.FieldsFunc(want.metric, func(r rune) bool { return r == ' ' || r == '=' })
 		require.Equal(t, want.value, s.value(words[0], words[1:]...), want.metric)

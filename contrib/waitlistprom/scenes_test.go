@@ -59,13 +59,20 @@ func play(t *testing.T, name string, step func(*node)) (input []object) {
 	waitlistprom.Watch(m, n.log)
 	_, err := n.log.SetQuorum(waitlist.Majority(1, 2, 3), nil)
 	require.NoError(t, err)
-	r, values := registry(t, m), map[string][]string{}
-	for minute := range 21 {
+	return record(t, m, func(int) {
 		for range 10 {
 			n.index++
 			step(n)
 			clock.Advance(6 * time.Second)
 		}
+	})
+}
+
+// record scrapes after each of the minutes 0 to 20, and returns the scrapes as promtool's input.
+func record(t *testing.T, m *waitlistprom.Metrics, run func(minute int)) (input []object) {
+	r, values := registry(t, m), map[string][]string{}
+	for minute := range 21 {
+		run(minute)
 		families, err := r.Gather()
 		require.NoError(t, err)
 		samples, err := expfmt.ExtractSamples(&expfmt.DecodeOptions{}, families...)
@@ -73,9 +80,10 @@ func play(t *testing.T, name string, step func(*node)) (input []object) {
 		for _, s := range samples {
 			series := s.Metric.String()
 			if values[series] == nil {
-				values[series] = slices.Repeat([]string{"_"}, 21)
+				values[series] = slices.Repeat([]string{"_"}, 22)
 			}
 			values[series][minute] = s.Value.String()
+			values[series][minute+1] = "stale" // unless the next scrape has it
 		}
 	}
 	for series, v := range values {
@@ -98,17 +106,31 @@ func expect(t *testing.T, input []object, query string, samples []object) {
 	promtool(t, "test", "rules", file)
 }
 
+// expectAlerts checks every alert that ever fires, given as "Name" or "Name:peer".
+func expectAlerts(t *testing.T, input []object, fired string) {
+	var want []object
+	for alert := range strings.FieldsSeq(fired) {
+		name, peer, ok := strings.Cut(alert, ":")
+		if ok {
+			peer = fmt.Sprintf(", peer=%q", peer)
+		}
+		want = append(want, object{"labels": fmt.Sprintf(`{alertname="Waitlist%s"%s}`, name, peer), "value": 1})
+	}
+	expect(t, input, `max by (alertname, peer) (max_over_time(ALERTS{alertstate="firing"}[1h]))`, want)
+}
+
 func TestAlerts_OnTheScrapesOfRealLists(t *testing.T) {
 	for _, scene := range []struct {
 		list  string
 		step  func(*node)
-		fired string // every alert that ever fires, with its peer
+		fired string
 	}{
 		{"healthy", (*node).healthy, ""},
 		{"idle", func(*node) {}, ""},
 		{"silent", func(n *node) { n.write(1, 2) }, "PeerSilent:3"},
 		{"down", func(n *node) { n.writes.PeerDown(3, errors.New("reset")); n.write(1, 2) }, "PeerDown:3"},
-		{"nacking", func(n *node) { n.write(1); n.writes.Nack(n.index, 3, nil); n.writes.Ack(n.index, 2) }, "PeerNacks:3"},
+		{"nacking", func(n *node) { n.write(1); n.writes.Nack(n.index, 3, nil); n.writes.Ack(n.index, 2) }, "PeerNacks:3 PeerFailing:3"},
+		{"nacking late", func(n *node) { n.write(1, 2); n.writes.Nack(n.index, 3, nil) }, "PeerFailing:3"},
 		{"lagging", func(n *node) { n.commit(); n.log.Ack(n.index/2, 3) }, "PeerLagging:3 QuorumAtRisk"},
 		{"match unknown", (*node).commit, "PeerLagging:3 QuorumAtRisk"},
 		{"failing", func(n *node) { _ = n.writes.Add(0, waitlist.External(), drop); n.writes.FailAll(nil) }, "RequestsFail"},
@@ -116,15 +138,7 @@ func TestAlerts_OnTheScrapesOfRealLists(t *testing.T) {
 		{"fetch-longpoll", func(n *node) { n.write(1) }, ""},
 	} {
 		t.Run(scene.list, func(t *testing.T) {
-			var want []object
-			for alert := range strings.FieldsSeq(scene.fired) {
-				name, peer, ok := strings.Cut(alert, ":")
-				if ok {
-					peer = fmt.Sprintf(", peer=%q", peer)
-				}
-				want = append(want, object{"labels": fmt.Sprintf(`{alertname="Waitlist%s"%s}`, name, peer), "value": 1})
-			}
-			expect(t, play(t, scene.list, scene.step), `max by (alertname, peer) (max_over_time(ALERTS{alertstate="firing"}[1h]))`, want)
+			expectAlerts(t, play(t, scene.list, scene.step), scene.fired)
 		})
 	}
 }

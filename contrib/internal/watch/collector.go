@@ -9,6 +9,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/health"
+	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
 // List is what an adapter reads of a list.
@@ -32,10 +33,11 @@ type Collector struct {
 	peerLabels *Names
 	listLabels *Names
 
-	mu     sync.Mutex // never held while a list, a clock or PeerName is called
-	lists  map[any]*watched
-	groups map[string]*group
-	leases leases
+	mu         sync.Mutex // never held while a list, a clock or PeerName is called
+	lists      map[any]*watched
+	groups     map[string]*group
+	leases     leases
+	peerLeases peerLeases
 }
 
 // group is the lists that share their counters.
@@ -51,6 +53,10 @@ type group struct {
 
 	stats waitlist.Stats        // sum of the latest reading of every list that it ever had
 	peers map[string]peerTotals // by label; unlike a list's totals, they survive PeerUp
+
+	results   map[string]health.Results // likewise, by the label of peerLeases
+	hedges    seam.Hedges
+	hadFanout bool // so it has hedges and RPC times
 }
 
 type peerTotals struct{ requests, responses uint64 }
@@ -74,7 +80,8 @@ func NewCollector(config Config) *Collector {
 	return &Collector{
 		config: config, peerLabels: NewNames(config.MaxPeers), listLabels: NewNames(config.MaxLists),
 		lists: map[any]*watched{}, groups: map[string]*group{},
-		leases: leases{max: config.MaxLists, byLabel: map[string]*lease{}},
+		leases:     leases{max: config.MaxLists, byLabel: map[string]*lease{}},
+		peerLeases: peerLeases{max: config.MaxPeers, held: map[string]bool{}},
 	}
 }
 
@@ -121,6 +128,7 @@ func Watch[K comparable](c *Collector, list List[K]) (forget func()) {
 		w.group.lists++
 		if w.fanout {
 			w.group.fanouts++
+			w.group.hadFanout = true
 		}
 		if w.group.lists == 1 || w.group.fanouts == 0 {
 			w.group.setNames(w.peerName)
@@ -161,7 +169,7 @@ func (c *Collector) groupLocked(name string) *group {
 		label = strings.Clone(label) // the caller's may be part of something larger
 		g = &group{
 			label: label, recorder: newRecorder(c.config.NewSink(label), c.peerLabels, c.config.PeerName),
-			clock: waitlist.SystemClock(), peers: map[string]peerTotals{},
+			clock: waitlist.SystemClock(), peers: map[string]peerTotals{}, results: map[string]health.Results{},
 		}
 		c.groups[label] = g
 	}

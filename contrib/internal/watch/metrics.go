@@ -24,6 +24,8 @@ type Metric struct {
 func (m *Metric) PrometheusName() string {
 	name := strings.ReplaceAll(m.Name, ".", "_")
 	switch {
+	case m.Kind == Counter && m.Unit == "s":
+		return name + "_seconds_total"
 	case m.Kind == Counter:
 		return name + "_total"
 	case m.Unit == "s":
@@ -42,6 +44,7 @@ func metric(kind Kind, name, unit, help string, labels ...string) *Metric {
 var Scraped = []*Metric{
 	parked, running, settling, retained, oldest, added, joined, ended, rejected, ignored, reminders, panics,
 	peerRequests, peerResponses, peerDown, peerLag, peerLagging, atRisk, worstAge, worstPeers, worstFailures,
+	peerSuccesses, peerFailures, peerSilent, peerCanceled, peerTime, peerStragglers, peerSlowed, hedgesSent, hedgesWon, hedgesDenied,
 }
 
 var (
@@ -65,8 +68,21 @@ var (
 	peerLagging   = metric(Gauge, "peer.lagging", "{peer}", "1 if the peer still lacks what the log held at the previous scrape, else 0.", "peer")
 	atRisk        = metric(UpDown, "quorum.at_risk", "{list}", "Logs that have a lagging member and would not survive one more failure.")
 
+	peerSuccesses = metric(Counter, "peer.successes", "{response}", "Acks of the peer, and errors that blame the request; needs TrackPeers.", "peer")
+	peerFailures  = metric(Counter, "peer.failures", "{failure}", "Nacks and RPC errors that blame the peer, including late ones; needs TrackPeers.", "peer")
+	peerSilent    = metric(Gauge, "peer.silent", "{peer}", "1 if the peer gets requests and does not respond, else 0; needs TrackPeers.", "peer")
+
+	// Of fanout groups.
+	peerCanceled   = metric(Counter, "peer.canceled", "{rpc}", "RPCs to the peer that were canceled as unused; needs TrackPeers.", "peer")
+	peerTime       = metric(Counter, "peer.rpc.time", "s", "Time that the peer's successes took; needs TrackPeers.", "peer")
+	peerStragglers = metric(UpDown, "peer.stragglers", "{rpc}", "RPCs to the peer that are in flight after their call has ended; needs TrackPeers.", "peer")
+	peerSlowed     = metric(Gauge, "peer.slowed", "{peer}", "1 if the peer is much slower than the others and than it used to be, else 0; needs TrackPeers.", "peer")
+	hedgesSent     = metric(Counter, "hedges.sent", "{hedge}", "Times that a call's delay elapsed and it called more peers.")
+	hedgesWon      = metric(Counter, "hedges.won", "{hedge}", "Calls that succeeded with the response to a hedge.")
+	hedgesDenied   = metric(Counter, "hedges.denied", "{hedge}", "Hedges that the budget of adaptive calls had no room for.")
+
 	worstAge      = metric(Gauge, "worst_list.oldest.age", "s", "Age of the oldest parked request, for the ten worst lists.", "name")
-	worstPeers    = metric(Gauge, "worst_list.unhealthy_peers", "{peer}", "Peers that are down, silent or lagging, for the ten worst lists.", "name")
+	worstPeers    = metric(Gauge, "worst_list.unhealthy_peers", "{peer}", "Peers that are unhealthy, for the ten worst lists.", "name")
 	worstFailures = metric(Gauge, "worst_list.failure", "1", "Share of recent calls that failed or were rejected, for the ten worst lists.", "name")
 )
 

@@ -5,13 +5,17 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/health"
+	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
 // reading is one list at one scrape. It is immutable.
 type reading struct {
 	stats    waitlist.Stats
 	peers    []health.Peer // sorted by id
-	labels   []string      // of peers
+	names    []string      // of peers
+	labels   []string      // the names, as bounded by Names
+	hedges   seam.Hedges
+	fanout   bool
 	severity health.Severity
 	log      bool
 	atRisk   bool
@@ -36,8 +40,14 @@ func (c *Collector) refresh(w *watched) bool {
 	}
 	w.last = next
 	addChange(&w.group.stats, last.stats, next.stats)
+	w.group.hedges.Sent += next.hedges.Sent - last.hedges.Sent
+	w.group.hedges.Won += next.hedges.Won - last.hedges.Won
+	w.group.hedges.Denied += next.hedges.Denied - last.hedges.Denied
+	for _, name := range next.names {
+		c.peerLeases.admit(name)
+	}
 	if !next.log {
-		w.group.addPeersLocked(last.peers, next)
+		w.group.addPeersLocked(last.peers, next, &c.peerLeases)
 	}
 	return true
 }
@@ -45,13 +55,17 @@ func (c *Collector) refresh(w *watched) bool {
 func (w *watched) read(clock waitlist.Clock) *reading {
 	stats, now := w.stats(), clock.Now()
 	report := w.monitor.Check(now, stats)
-	r := &reading{stats: stats, peers: report.Peers, labels: make([]string, len(report.Peers)), severity: report.Severity(0), log: report.Log}
+	r := &reading{
+		stats: stats, peers: report.Peers, hedges: report.Hedges, severity: report.Severity(0), log: report.Log, fanout: report.Group,
+		names: make([]string, len(report.Peers)), labels: make([]string, len(report.Peers)),
+	}
 	if health.MayHaveEntries(stats) {
 		r.severity.Oldest = w.age(now)
 	}
 	confirmed := false
 	for i, p := range r.peers {
-		r.labels[i] = w.group.series(w.peerName.of(p.Peer)).label
+		r.names[i] = validLabel(w.peerName.of(p.Peer))
+		r.labels[i] = w.group.series(r.names[i]).label
 		confirmed = confirmed || p.Confirmed
 	}
 	r.atRisk = confirmed && report.Risk() != health.Safe
@@ -59,16 +73,21 @@ func (w *watched) read(clock waitlist.Clock) *reading {
 }
 
 // addPeersLocked adds how much each peer's totals have grown. Totals that fell were reset.
-func (g *group) addPeersLocked(before []health.Peer, r *reading) {
+func (g *group) addPeersLocked(before []health.Peer, r *reading, leases *peerLeases) {
 	for i, p := range r.peers {
+		results := p.Traffic.Total()
 		for ; len(before) > 0 && before[0].Peer <= p.Peer; before = before[1:] {
 			if was := before[0]; was.Peer == p.Peer && was.Requests <= p.Requests && was.Answers <= p.Answers {
 				p.Requests -= was.Requests
 				p.Answers -= was.Answers
+				results = results.Since(was.Traffic.Total())
 			}
 		}
 		sum := g.peers[r.labels[i]]
 		g.peers[r.labels[i]] = peerTotals{sum.requests + p.Requests, sum.responses + p.Answers}
+		if label := leases.label(r.names[i]); p.Traffic != nil {
+			g.results[label] = g.results[label].Plus(results)
+		}
 	}
 }
 

@@ -35,6 +35,7 @@ func (c *Collector) Scrape() (Samples, []Sink) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.reassignPeersLocked()
 	samples := Samples{}
 	var sinks []Sink
 	for _, g := range c.groups {
@@ -42,7 +43,7 @@ func (c *Collector) Scrape() (Samples, []Sink) {
 		samples.addGroup(g)
 		if c.leases.byLabel[g.label] != nil {
 			for peer := range g.peers {
-				samples.raise(Series{peerDown, g.label, peer}, 0) // PeerUp removes a peer from its list
+				samples.raise(Series{peerDown, g.label, c.peerLeases.label(peer)}, 0) // PeerUp removes a peer from its list
 			}
 		}
 	}
@@ -54,6 +55,7 @@ func (c *Collector) Scrape() (Samples, []Sink) {
 	var troubled []*watched
 	for _, w := range c.lists {
 		samples.addGauges(w.lease.label, w.last)
+		samples.addPeerGauges(w.lease.label, w.last, &c.peerLeases)
 		if !w.last.severity.Healthy() {
 			troubled = append(troubled, w)
 		}
@@ -85,6 +87,19 @@ func (s Samples) addGroup(g *group) {
 		count(peerRequests, peer, totals.requests)
 		count(peerResponses, peer, totals.responses)
 	}
+	for peer, results := range g.results {
+		count(peerSuccesses, peer, results.Successes)
+		count(peerFailures, peer, results.Failures)
+		if g.hadFanout {
+			count(peerCanceled, peer, results.Canceled)
+			s[Series{peerTime, g.label, peer}] = results.Seconds
+		}
+	}
+	if g.hadFanout {
+		count(hedgesSent, "", g.hedges.Sent)
+		count(hedgesWon, "", g.hedges.Won)
+		count(hedgesDenied, "", g.hedges.Denied)
+	}
 }
 
 // addGauges merges one list into the gauges of its label.
@@ -96,14 +111,25 @@ func (s Samples) addGauges(list string, r *reading) {
 	if r.log {
 		s[Series{atRisk, list, ""}] += oneIf(r.atRisk)
 	}
+}
+
+func (s Samples) addPeerGauges(list string, r *reading, leases *peerLeases) {
 	for i, p := range r.peers {
+		peer := leases.label(r.names[i])
 		if r.log {
-			s.raise(Series{peerLagging, list, r.labels[i]}, oneIf(p.Confirmed))
+			s.raise(Series{peerLagging, list, peer}, oneIf(p.Confirmed))
 		} else {
-			s.raise(Series{peerDown, list, r.labels[i]}, oneIf(p.State == health.Down))
+			s.raise(Series{peerDown, list, peer}, oneIf(p.State == health.Down))
 		}
 		if p.MatchKnown {
-			s.raise(Series{peerLag, list, r.labels[i]}, float64(p.Behind))
+			s.raise(Series{peerLag, list, peer}, float64(p.Behind))
+		}
+		if t := p.Traffic; t != nil {
+			s.raise(Series{peerSilent, list, peer}, oneIf(p.State == health.Silent && p.Confirmed && !t.Idle))
+			if r.fanout {
+				s.raise(Series{peerSlowed, list, peer}, oneIf(t.Slowed))
+				s[Series{peerStragglers, list, peer}] += float64(t.Record.Stragglers)
+			}
 		}
 	}
 }

@@ -119,6 +119,32 @@ func TestPeers_CountersSurvivePeerUpAndAPanickingName(t *testing.T) {
 	require.Equal(t, values{"w/1": 7, "w/2": 0}, scrape(c, peerResponses))
 }
 
+func TestPeers_AnUnhealthyOneIsNamedWithinTheBound(t *testing.T) {
+	c := newCollector(1, nil)
+	list := waitlist.New[int](waitlist.Options{Name: "w", TrackPeers: true})
+	Watch(c, list)
+	for peer := range waitlist.PeerID(50) {
+		require.NoError(t, list.Add(0, waitlist.All(peer), drop))
+		list.Ack(0, peer)
+	}
+	require.Equal(t, values{"w/0": 1, "w/1": 1, "w/2": 1, "w/3": 1, "w/4": 1, "w/other": 45}, scrape(c, peerSuccesses))
+	for peer := range waitlist.PeerID(50) {
+		list.PeerDown(peer, nil)
+		require.EqualValues(t, 1, scrape(c, peerDown)["w/"+decimal(peer)])
+		for _, m := range Scraped {
+			if m.Labels[len(m.Labels)-1] == "peer" {
+				require.LessOrEqual(t, len(scrape(c, m)), 6, m.Name)
+			}
+		}
+		if peer%10 == 9 { // and one that is new
+			list.PeerDown(1000+peer, nil)
+			require.EqualValues(t, 1, scrape(c, peerDown)["w/"+decimal(1000+peer)])
+			list.PeerUp(1000 + peer)
+		}
+		list.PeerUp(peer)
+	}
+}
+
 func TestPeers_LagIsAbsentWhileTheMatchIsUnknown(t *testing.T) {
 	c, clock := newCollector(1, nil), waitlist.NewFakeClock(time.Unix(1000, 0))
 	log := waitlist.NewWatermarkList(0, c.Instrument(waitlist.Options{Name: "log", Clock: clock}))

@@ -2,6 +2,7 @@
 package watchtest
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/fanout"
 )
 
 // Roster has the peers that [Busy] uses.
@@ -71,4 +73,26 @@ func busyCommits(t testing.TB, clock *waitlist.FakeClock, instrument func(waitli
 	commits.Ack(9, ann) // beyond
 	clock.Advance(time.Second / 2)
 	return commits
+}
+
+// Hedged returns the list "reads" of a group after one call: ann hung, and bob responded to the hedge in 250 ms.
+func Hedged(t testing.TB) *waitlist.WaitingList[uint64] {
+	clock := waitlist.NewFakeClock(time.Unix(1000, 0))
+	g := fanout.New[string](fanout.Config{Options: waitlist.Options{Name: "reads", Clock: clock, TrackPeers: true}})
+	hedged := make(chan struct{})
+	_, err := fanout.Call(t.Context(), g, []string{"ann", "bob"}, func(ctx context.Context, peer string) (int, error) {
+		if peer == "bob" {
+			<-hedged
+			clock.Advance(250 * time.Millisecond)
+			return 0, nil
+		}
+		clock.Advance(time.Second)
+		close(hedged)
+		<-ctx.Done()
+		return 0, ctx.Err()
+	}, fanout.Options[string, int]{Need: 1, Hedge: time.Second, CancelUnused: true})
+	require.NoError(t, err)
+	require.NoError(t, g.List().Shutdown(t.Context()))
+	<-g.List().Done()
+	return g.List()
 }

@@ -1,0 +1,254 @@
+package waitlistprom_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/contrib/waitlistprom"
+	"github.com/waitlist-go/waitlist/debug"
+	"github.com/waitlist-go/waitlist/fanout"
+)
+
+const ms = time.Millisecond
+
+var errOutage, errNotFound = errors.New("connection refused"), errors.New("not found")
+
+// response is what a peer does with one RPC.
+type response struct {
+	after time.Duration
+	err   error
+}
+
+// read is one call, before it is made. Peers a, b and c respond in 1 to 1.5 ms unless an effect changes that.
+type read struct {
+	n         int
+	group     *fanout.Group[string]
+	peers     []string
+	responses []response
+	opts      fanout.Options[string, int]
+}
+
+type effect func(*read)
+
+func all(effects ...effect) effect {
+	return func(r *read) {
+		for _, e := range effects {
+			e(r)
+		}
+	}
+}
+
+func every(n int, e effect) effect {
+	return func(r *read) {
+		if r.n%n == 0 {
+			e(r)
+		}
+	}
+}
+
+func responds(peers string, after time.Duration, err error) effect {
+	return func(r *read) {
+		for _, p := range peers {
+			r.responses[p-'a'] = response{after, err}
+		}
+	}
+}
+
+func delays(peers string, by time.Duration) effect {
+	return func(r *read) {
+		for _, p := range peers {
+			r.responses[p-'a'].after += by
+		}
+	}
+}
+
+func hangs(peers string) effect { return responds(peers, time.Hour, nil) }
+func canceling(r *read)         { r.opts.CancelUnused = true }
+func hedged(r *read)            { r.opts.CancelUnused, r.opts.Hedge = true, 10*ms }
+func adaptive(r *read)          { r.opts.CancelUnused, r.opts.Adaptive = true, true }
+
+// replacing replaces a peer every period calls, total times. Each refuses connections shortly before it goes.
+func replacing(period, total int, prune bool) effect {
+	return func(r *read) {
+		done := min(r.n/period, total)
+		for i := range r.peers {
+			r.peers[i] += fmt.Sprint((done + 2 - i) / 3)
+		}
+		if done < total && r.n%period >= period/2 {
+			r.responses[done%3] = response{0, errOutage}
+		}
+		if prune && r.n%period == 0 {
+			r.group.Prune(func(p string) bool { return slices.Contains(r.peers, p) })
+		}
+	}
+}
+
+func (r *read) call(ctx context.Context) {
+	r.opts.Classify = func(err error) waitlist.Class {
+		if err == errNotFound {
+			return 1
+		}
+		return 0
+	}
+	_, _ = fanout.Call(ctx, r.group, r.peers, func(ctx context.Context, peer string) (int, error) {
+		select {
+		case <-time.After(r.responses[peer[0]-'a'].after):
+			return 0, r.responses[peer[0]-'a'].err
+		case <-ctx.Done():
+			return 0, ctx.Err()
+		}
+	}, r.opts)
+}
+
+func load(page http.Handler, format string) string {
+	w := httptest.NewRecorder()
+	page.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/?format="+format, nil))
+	return w.Body.String()
+}
+
+// unhealthy returns the peers that the page opens with, as "name:state".
+func unhealthy(t *testing.T, page http.Handler) string {
+	var v struct {
+		Peers []struct{ Name, State string } `json:"unhealthy_peers"`
+	}
+	require.NoError(t, json.Unmarshal([]byte(load(page, "json")), &v))
+	var found []string
+	for _, p := range v.Peers {
+		found = append(found, p.Name+":"+p.State)
+	}
+	return strings.Join(found, " ")
+}
+
+// A scene has 4 calls a second for 21 virtual minutes, with its fault in minutes 3 to 13.
+func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
+	none, far, costly := all(), delays("c", 40*ms), every(20, delays("abc", 100*ms))
+	for _, scene := range []struct {
+		name          string
+		always, fault effect
+		during, after string // on the page
+		fired         string
+	}{
+		{"refuses connections", none, responds("c", 0, errOutage), "c:failing", "", "PeerFailing:c PeerNacks:c"},
+		{"fails after the quorum", none, responds("c", 5*ms, errOutage), "c:failing", "", "PeerFailing:c"},
+		{"fails one in five", none, every(5, responds("c", ms, errOutage)), "c:failing", "", "PeerFailing:c"},
+		{"fails while avoided", adaptive, responds("a", 0, errOutage), "a:failing", "", "PeerFailing:a PeerNacks:a"},
+		{"two fail", none, responds("bc", 0, errOutage), "b:failing c:failing", "", "Unreachable PeerFailing:b PeerFailing:c PeerNacks:b PeerNacks:c"},
+		{"hangs", none, hangs("c"), "c:silent", "", "PeerSilent:c"},
+		{"hangs until a gRPC timeout", none, responds("c", 200*ms, errors.New("code = DeadlineExceeded")), "c:failing", "", "PeerFailing:c"},
+		{"hangs and is canceled", canceling, hangs("c"), "c:silent", "", "PeerSilent:c"},
+		{"hangs under hedges", all(hedged, costly), hangs("a"), "a:silent", "", "PeerSilent:a"},
+		{"hangs under Adaptive", all(adaptive, costly), hangs("a"), "a:silent", "", "PeerSilent:a"},
+		{"always hung, reads and writes", all(every(2, canceling), hangs("c")), none, "c:silent", "c:silent", "PeerFailing:c"},
+		{"always hung, hedged", all(hedged, hangs("a")), none, "a:silent", "a:silent", "PeerSilent:a"},
+		{"hangs after 119 were retired", replacing(4, 119, true), hangs("c"), "c39:silent", "", "PeerSilent:c39"},
+		{"fails after 119 were abandoned", replacing(4, 119, false), responds("c", 5*ms, errOutage), "c39:failing", "", "PeerFailing:c39"},
+		{"50 times slower", none, delays("c", 60*ms), "c:slow", "", "PeerSlow:c"},
+		{"slower beside a far one", far, delays("b", 60*ms), "b:slow", "c:slow", "PeerSlow:b"},
+
+		{"far", far, none, "c:slow", "c:slow", ""},
+		{"two far", delays("bc", 40*ms), none, "", "", ""},
+		{"far and canceled", all(far, canceling, costly), none, "", "", ""},
+		{"far and needed for a while", all(far, canceling), responds("a", 0, errNotFound), "c:slow", "", ""},
+		{"far under Adaptive", all(far, adaptive, costly, every(3000, hangs("a"))), none, "", "", ""},
+		{"all slower", none, delays("abc", 60*ms), "", "", ""},
+		{"some not found", none, every(20, responds("abc", ms, errNotFound)), "", "", ""},
+		{"all not found", none, responds("abc", ms, errNotFound), "", "", ""},
+		{"rare failures", none, every(100, responds("c", ms, errOutage)), "", "", ""},
+		{"hedges that win", hedged, every(20, delays("a", 50*ms)), "", "", ""},
+		{"hedges that lose", all(hedged, costly, every(3000, hangs("a"))), none, "", "", ""},
+		{"Adaptive", all(adaptive, costly), none, "", "", ""},
+		{"rolling replacement", replacing(300, 9, true), none, "", "", ""},
+	} {
+		t.Run(scene.name, func(t *testing.T) {
+			t.Parallel()
+			var input []object
+			synctest.Test(t, func(t *testing.T) {
+				m, rng, n := waitlistprom.New(waitlistprom.Options{}), rand.New(rand.NewPCG(1, 1)), 0
+				g := fanout.New[string](fanout.Config{Options: m.Instrument(waitlist.Options{Name: "reads", Timeout: time.Second, TrackPeers: true, Shards: 1})})
+				defer g.List().Close()
+				waitlistprom.Watch(m, g.List())
+				page, tick := debug.Handler(debug.List("", g.List())), time.Tick(250*ms)
+				var shown []string
+				input = record(t, m, func(minute int) {
+					for range 240 {
+						r := &read{n: n, group: g, peers: []string{"a", "b", "c"}}
+						for range r.peers {
+							r.responses = append(r.responses, response{after: ms + time.Duration(rng.IntN(500_000))})
+						}
+						if scene.always(r); minute >= 3 && minute <= 13 {
+							scene.fault(r)
+						}
+						r.call(t.Context())
+						n++
+						<-tick
+					}
+					shown = append(shown, unhealthy(t, page))
+				})
+				assert.Equal(t, scene.during, shown[13], "by minute: %q", shown)
+				assert.Equal(t, scene.after, shown[20], "by minute: %q", shown)
+			})
+			expectAlerts(t, input, scene.fired)
+		})
+	}
+}
+
+func TestPointerPeers_AreNeverReadByAScrapeOrThePage(t *testing.T) {
+	type client struct {
+		token string
+		mu    sync.Mutex
+		calls map[int]bool
+	}
+	var peers []*client
+	var names []string
+	for i := range 3 {
+		peers = append(peers, &client{token: "s3cret", calls: map[int]bool{}})
+		names = append(names, fmt.Sprintf("%T(%[1]p)", peers[i]))
+	}
+	m := waitlistprom.New(waitlistprom.Options{})
+	g := fanout.New[*client](fanout.Config{Options: m.Instrument(waitlist.Options{TrackPeers: true})})
+	defer g.List().Close()
+	waitlistprom.Watch(m, g.List())
+	call := func(n int) error {
+		_, err := fanout.Call(context.Background(), g, peers, func(_ context.Context, c *client) (int, error) {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.calls[n%64] = !c.calls[n%64]
+			return 0, errOutage
+		}, fanout.Options[*client, int]{})
+		return err
+	}
+	require.NotContains(t, call(0).Error(), "s3cret")
+
+	var traffic sync.WaitGroup
+	defer traffic.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	traffic.Go(func() {
+		for n := 0; ctx.Err() == nil; n++ {
+			_ = call(n)
+		}
+	})
+	r, page := registry(t, m), debug.Handler(debug.List("reads", g.List()))
+	for _, format := range slices.Repeat([]string{"html", "text", "json"}, 5) {
+		text, s := load(page, format), scrapeText(t, r)
+		require.NotContains(t, text, "s3cret")
+		require.Contains(t, text, names[0])
+		require.ElementsMatch(t, names, s.values("waitlist_peer_failures_total", "peer"))
+		require.ElementsMatch(t, names, s.values("waitlist_peer_refused_total", "peer"))
+	}
+}
