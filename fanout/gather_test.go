@@ -188,6 +188,15 @@ func TestGather(t *testing.T) {
 			assert.Equal(t, g.items, g.wholly)
 		}
 	})
+	scenario(t, "a ctx that has ended rejects every item", func(t *testing.T, c *cluster) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		for range 2 { // while placing, and before
+			g := c.gatherIn(ctx, 2, func(int) ([]string, int, error) { cancel(); return split("a"), 0, nil }, gatherOptions{})
+			g.wantError(0, context.Canceled)
+			assert.ErrorIs(t, g.items[1].Err, waitlist.ErrNotParked)
+		}
+	})
 	scenario(t, "no items", func(t *testing.T, c *cluster) {
 		c.gather(gatherOptions{}).wantSuccess("")
 		g := c.gatherIn(t.Context(), -1, func(int) ([]string, int, error) { return nil, 0, nil }, gatherOptions{})

@@ -10,6 +10,7 @@ import (
 // admit returns an error if ctx has ended or the group is closed.
 func (f *flight[P, T]) admit() *Error {
 	if err := canceled(f.scope.caller); err != nil {
+		err.End = 0
 		return err
 	}
 	if f.group.engine.Closed() {
