@@ -47,6 +47,7 @@ require (
 	github.com/prometheus/common v0.72.0 // indirect
 	github.com/prometheus/otlptranslator v1.0.0 // indirect
 	github.com/prometheus/procfs v0.22.0 // indirect
+	github.com/waitlist-go/waitlist/contrib/waitlistgrpc v0.0.0-20261225041154-1a18afbb6443
 	go.opentelemetry.io/auto/sdk v1.2.1 // indirect
 	go.opentelemetry.io/otel v1.47.0 // indirect
 	go.opentelemetry.io/otel/log v1.47.0 // indirect
@@ -68,3 +69,5 @@ replace github.com/waitlist-go/waitlist => ../
 replace github.com/waitlist-go/waitlist/contrib/waitlistotel => ../contrib/waitlistotel
 
 replace github.com/waitlist-go/waitlist/contrib/waitlistprom => ../contrib/waitlistprom
+
+replace github.com/waitlist-go/waitlist/contrib/waitlistgrpc => ../contrib/waitlistgrpc

@@ -1,88 +1,114 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"slices"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
 	pb "github.com/waitlist-go/waitlist/examples/grpcstore/storepb"
 	"github.com/waitlist-go/waitlist/fanout"
 )
 
-// A coordinator reads and writes each key on a majority of its replicas.
+// A coordinator reads and writes each key in a majority of the zones.
 type coordinator struct {
 	pb.UnimplementedStoreServer
-	group    *fanout.Group[*peer]
-	ring     ring
+	groups
+	topology topology
 	versions versions
+}
+
+// Get reads two zones, and the third if one of them fails or is slow.
+func (c *coordinator) Get(ctx context.Context, req *pb.GetRequest) (*pb.Entry, error) {
+	ring, release := c.topology.acquire()
+	defer release()
+	opts := fanout.Options[*peer, *pb.Entry]{Zone: zoneOf, CancelUnused: true, Classify: waitlistgrpc.Classify, Settled: repair}
+	switch {
+	case req.NoHedge:
+		opts.Hedge = waitlist.Forever
+	case req.HedgeMs > 0:
+		opts.Hedge = time.Duration(req.HedgeMs) * time.Millisecond
+	default:
+		opts.Adaptive = true
+	}
+	read := func(ctx context.Context, p *peer) (*pb.Entry, error) { return p.Read(ctx, req) }
+	return resolve(fanout.Call(ctx, c.reads, ring.replicas(req.Key), read, opts))
+}
+
+// MultiGet sends one RPC to each node, and returns when every key is decided.
+func (c *coordinator) MultiGet(ctx context.Context, req *pb.Keys) (*pb.Results, error) {
+	if len(req.Keys) > maxMultiGet {
+		return nil, tooManyKeys(maxMultiGet)
+	}
+	ring, release := c.topology.acquire()
+	defer release()
+	replicas := func(i int) ([]*peer, int, error) { return ring.replicas(req.Keys[i]), 0, nil } // 0: a majority
+	read := func(ctx context.Context, p *peer, items []int) (results []fanout.Result[*pb.Entry], _ error) {
+		batch, err := p.MultiRead(ctx, &pb.Keys{Keys: pick(req.Keys, items)})
+		for _, e := range batch.GetEntries() {
+			results = append(results, fanout.Result[*pb.Entry]{Value: e})
+		}
+		return results, err
+	}
+	items, _ := fanout.Gather(ctx, c.multiReads, len(req.Keys), replicas, read, fanout.GatherOptions[*peer, *pb.Entry]{
+		Zone: zoneOf, CancelUnused: true, Classify: waitlistgrpc.Classify, Settled: repairEach,
+	})
+	resp := &pb.Results{}
+	for i, item := range items {
+		e, err := resolve(item.Replies, item.Err)
+		resp.Results = append(resp.Results, result(req.Keys[i], e, err))
+	}
+	return resp, nil
 }
 
 func (c *coordinator) Put(ctx context.Context, e *pb.Entry) (*pb.Ack, error) {
 	return c.BatchPut(ctx, &pb.Batch{Entries: []*pb.Entry{e}})
 }
 
-// BatchPut sends one RPC to each node, and returns when every entry has its quorum.
+// BatchPut fails unless every entry has its quorum. Of several errors, Gather picks the one most worth a retry.
 func (c *coordinator) BatchPut(ctx context.Context, req *pb.Batch) (*pb.Ack, error) {
 	c.versions.stamp(req.Entries)
-	replicas := func(i int) ([]*peer, int, error) {
-		return c.ring.replicas(req.Entries[i].Key), 0, validate(req.Entries[i]) // 0: a majority
+	if err := validateAll(req.Entries); err != nil {
+		return nil, err
 	}
-	write := func(ctx context.Context, p *peer, items []int) error {
-		batch := &pb.Batch{}
-		for _, i := range items {
-			batch.Entries = append(batch.Entries, req.Entries[i])
-		}
-		_, err := p.Write(ctx, batch)
-		return err
-	}
-	// A failed batch is hinted too, since some replicas may have stored it.
-	hint := func(all []fanout.Reply[*peer, []int], _ error) {
-		for _, r := range all {
-			if r.Err != nil {
-				for _, i := range r.Value {
-					r.Peer.hint(req.Entries[i])
-				}
-			}
-		}
-	}
-	err := fanout.Batch(ctx, c.group, len(req.Entries), replicas, write, fanout.BatchOptions[*peer]{Settled: hint})
-	return &pb.Ack{}, toStatus(err)
+	_, err := c.write(ctx, req.Entries)
+	return &pb.Ack{}, waitlistgrpc.Status(err)
 }
 
-// Get reads two replicas, and the third if one of them fails or is slow.
-func (c *coordinator) Get(ctx context.Context, req *pb.GetRequest) (*pb.Entry, error) {
-	opts := fanout.Options[*peer, *pb.Entry]{Hedge: 5 * time.Millisecond, CancelUnused: true, Settled: repair}
-	if req.NoHedge {
-		opts.Hedge = waitlist.Forever
+// MultiPut stores the entries that it can, and reports each, so that the client retries only those that failed.
+func (c *coordinator) MultiPut(ctx context.Context, req *pb.Batch) (*pb.Results, error) {
+	if len(req.Entries) > maxMultiPut {
+		return nil, tooManyKeys(maxMultiPut)
 	}
-	read := func(ctx context.Context, p *peer) (*pb.Entry, error) { return p.Read(ctx, req) }
-	replies, err := fanout.Call(ctx, c.group, c.ring.replicas(req.Key), read, opts)
-	if err != nil {
-		return nil, toStatus(err)
+	c.versions.stamp(req.Entries)
+	items, _ := c.write(ctx, req.Entries)
+	resp := &pb.Results{}
+	for i, item := range items {
+		resp.Results = append(resp.Results, result(req.Entries[i].Key, nil, waitlistgrpc.Status(item.Err)))
 	}
-	if e := newest(replies); e.Version != 0 {
-		return e, nil
-	}
-	return nil, status.Error(codes.NotFound, "no such key")
+	return resp, nil
 }
 
-type reply = fanout.Reply[*peer, *pb.Entry]
-
-// repair queues the newest version for each replica that returned an older one.
-func repair(all []reply, _ error) {
-	for _, r := range all {
-		if e := newest(all); r.Err == nil && r.Value.GetVersion() < e.GetVersion() {
-			r.Peer.hint(e)
-		}
+// write sends one RPC to each node. The RPCs that no quorum waited for continue after it has returned.
+func (c *coordinator) write(ctx context.Context, entries []*pb.Entry) ([]fanout.Item[*peer, struct{}], error) {
+	ring, release := c.topology.acquire()
+	defer release()
+	replicas := func(i int) ([]*peer, int, error) { return ring.replicas(entries[i].Key), 0, validate(entries[i]) }
+	write := func(ctx context.Context, p *peer, items []int) ([]fanout.Result[struct{}], error) {
+		_, err := p.Write(ctx, &pb.Batch{Entries: pick(entries, items)})
+		return make([]fanout.Result[struct{}], len(items)), err
 	}
+	return fanout.Gather(ctx, c.writes, len(entries), replicas, write, fanout.GatherOptions[*peer, struct{}]{
+		Zone: zoneOf, Classify: waitlistgrpc.Classify,
+		Settled: func(all []fanout.Item[*peer, struct{}], _ error) { hintMissed(entries, all) },
+	})
 }
 
-func newest(replies []reply) *pb.Entry {
-	byVersion := func(a, b reply) int { return cmp.Compare(a.Value.GetVersion(), b.Value.GetVersion()) }
-	return slices.MaxFunc(replies, byVersion).Value
+// pick returns one node's share of a request.
+func pick[T any](all []T, items []int) []T {
+	share := make([]T, len(items))
+	for j, i := range items {
+		share[j] = all[i]
+	}
+	return share
 }

@@ -8,12 +8,10 @@ import (
 	"log"
 	"net"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/debug"
-	pb "github.com/waitlist-go/waitlist/examples/grpcstore/storepb"
 )
 
 func main() {
@@ -22,30 +20,21 @@ func main() {
 	ctx, c := context.Background(), startCluster(waitlist.SystemClock())
 	defer c.shutdown(ctx)
 
+	var lists []debug.Option
+	for _, g := range c.groups.all() {
+		lists = append(lists, debug.List("", g.List(), debug.Names(g.Roster().Name)))
+	}
 	l := must(net.Listen("tcp", "127.0.0.1:0"))
-	page := debug.Handler(debug.List("store", c.group.List(), debug.Names(c.group.Roster().Name)))
-	go func() { log.Fatal((&http.Server{Handler: page, ReadHeaderTimeout: time.Second}).Serve(l)) }()
+	page := &http.Server{Handler: debug.Handler(lists...), ReadHeaderTimeout: time.Second}
+	go func() { log.Fatal(page.Serve(l)) }()
 	fmt.Printf("debug page: http://%s/\n", l.Addr())
 
-	batch := &pb.Batch{}
-	for i := range 200 {
-		batch.Entries = append(batch.Entries, &pb.Entry{Key: fmt.Sprint("key", i), Value: []byte("value")})
-	}
-	must(c.client.BatchPut(ctx, batch))
-	slow, delay := c.ring[0].owner, 50*time.Millisecond
-	c.nodes[slow].delay.Store(int64(delay))
-	fmt.Printf("reading %d keys while %v takes %v per RPC\n", len(batch.Entries), slow, delay)
+	peers := c.topology.current().peers()
+	c.showPartialWrite(ctx, peers[0], peers[2])
+	written := must(c.replaceUnderLoad(ctx, peers[5]))
+	fmt.Printf("\nreplaced %v under load; MultiGet found all %d acknowledged writes\n", peers[5], written)
 	for range *rounds {
-		for _, hedge := range []bool{false, true} {
-			var ms []float64
-			for _, e := range batch.Entries {
-				start := time.Now()
-				must(c.client.Get(ctx, &pb.GetRequest{Key: e.Key, NoHedge: !hedge}))
-				ms = append(ms, time.Since(start).Seconds()*1000)
-			}
-			slices.Sort(ms)
-			fmt.Printf("hedging=%-5t  p50 %4.1f ms  p99 %4.1f ms\n", hedge, ms[len(ms)/2], ms[len(ms)*99/100])
-		}
+		c.compareHedging(ctx, peers[0])
 	}
 }
 

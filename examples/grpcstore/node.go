@@ -3,12 +3,9 @@ package main
 import (
 	"cmp"
 	"context"
+	"maps"
+	"slices"
 	"sync"
-	"sync/atomic"
-	"time"
-
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/status"
 
 	pb "github.com/waitlist-go/waitlist/examples/grpcstore/storepb"
 )
@@ -16,8 +13,6 @@ import (
 // A node keeps the newest version of each key, so writes may arrive late or twice.
 type node struct {
 	pb.UnimplementedReplicaServer
-	server *grpc.Server
-	delay  atomic.Int64 // injected latency, in nanoseconds
 
 	mu      sync.Mutex
 	entries map[string]*pb.Entry
@@ -40,11 +35,24 @@ func (n *node) Write(_ context.Context, req *pb.Batch) (*pb.Ack, error) {
 	return &pb.Ack{}, nil
 }
 
-func (n *node) injectDelay(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-	select {
-	case <-time.After(time.Duration(n.delay.Load())):
-		return next(ctx, req)
-	case <-ctx.Done():
-		return nil, status.FromContextError(ctx.Err()).Err()
+func (n *node) MultiRead(_ context.Context, req *pb.Keys) (*pb.Batch, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	batch := &pb.Batch{}
+	for _, key := range req.Keys {
+		batch.Entries = append(batch.Entries, cmp.Or(n.entries[key], &pb.Entry{}))
 	}
+	return batch, nil
+}
+
+func (n *node) Scan(_ *pb.ScanRequest, stream pb.Replica_ScanServer) error {
+	n.mu.Lock()
+	snapshot := slices.Collect(maps.Values(n.entries))
+	n.mu.Unlock()
+	for entries := range slices.Chunk(snapshot, 100) {
+		if err := stream.Send(&pb.Batch{Entries: entries}); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -5,6 +5,10 @@ import (
 	"log/slog"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials/insecure"
+
 	pb "github.com/waitlist-go/waitlist/examples/grpcstore/storepb"
 )
 
@@ -12,10 +16,21 @@ import (
 type peer struct {
 	pb.ReplicaClient
 	name  string
+	zone  string
 	hints chan *pb.Entry
 }
 
 func (p *peer) String() string { return p.name }
+
+func zoneOf(p *peer) string { return p.zone }
+
+// dial returns a connection that reconnects about once a second during an outage. gRPC's default backoff grows to two
+// minutes, for which a node that has recovered would stay unused.
+func dial(addr string, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
+	params := grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: 5 * time.Second}
+	params.Backoff.BaseDelay, params.Backoff.MaxDelay = 100*time.Millisecond, time.Second
+	return grpc.NewClient(addr, append(opts, grpc.WithConnectParams(params), grpc.WithTransportCredentials(insecure.NewCredentials()))...)
+}
 
 // hint queues e for replay. If the queue is full, the key is left to read repair.
 func (p *peer) hint(e *pb.Entry) {

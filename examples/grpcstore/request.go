@@ -1,8 +1,6 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -10,17 +8,35 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/waitlist-go/waitlist"
 	pb "github.com/waitlist-go/waitlist/examples/grpcstore/storepb"
 )
 
-var errInvalid = errors.New("an entry needs a key, and must not exceed 16 KiB")
+// These limits keep every message under the 4 MiB that gRPC accepts by default.
+const (
+	maxRequestBytes = 1 << 20
+	maxEntryBytes   = 16 << 10
+	maxMultiGet     = 100
+	maxMultiPut     = 1000
+)
 
 func validate(e *pb.Entry) error {
-	if e.Key == "" || proto.Size(e) > 16<<10 {
-		return errInvalid
+	if e.Key == "" || proto.Size(e) > maxEntryBytes {
+		return status.Errorf(codes.InvalidArgument, "an entry needs a key, and must not exceed %d KiB", maxEntryBytes>>10)
 	}
 	return nil
+}
+
+func validateAll(entries []*pb.Entry) error {
+	for i, e := range entries {
+		if s := status.Convert(validate(e)); s.Code() != codes.OK {
+			return status.Errorf(s.Code(), "entry %d: %s", i, s.Message())
+		}
+	}
+	return nil
+}
+
+func tooManyKeys(limit int) error {
+	return status.Errorf(codes.InvalidArgument, "the request has more than %d keys", limit)
 }
 
 // versions issues strictly increasing timestamps, so that the later of two writes wins.
@@ -38,18 +54,8 @@ func (v *versions) stamp(entries []*pb.Entry) {
 	}
 }
 
-// toStatus picks the gRPC code for an error of fanout. Left alone, a rejected call would be Unknown.
-func toStatus(err error) error {
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled): // a node's status matches neither
-		return status.FromContextError(err).Err()
-	case errors.Is(err, errInvalid):
-		return status.Error(codes.InvalidArgument, err.Error())
-	case errors.Is(err, waitlist.ErrFull):
-		return status.Error(codes.ResourceExhausted, err.Error())
-	default: // no quorum, or shutting down: the client may retry
-		return status.Error(codes.Unavailable, err.Error())
-	}
+// result reports one key of a MultiGet or MultiPut. err is nil or a status error.
+func result(key string, e *pb.Entry, err error) *pb.Result {
+	s := status.Convert(err)
+	return &pb.Result{Key: key, Code: uint32(s.Code()), Message: s.Message(), Entry: e}
 }

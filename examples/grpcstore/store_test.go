@@ -2,56 +2,179 @@ package main
 
 import (
 	"context"
+	"fmt"
+	"net"
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/waitlist-go/waitlist"
 	pb "github.com/waitlist-go/waitlist/examples/grpcstore/storepb"
-	"github.com/waitlist-go/waitlist/fanout"
 )
 
-func TestOneNodeHungAndAnotherStopped(t *testing.T) {
+// start returns a cluster whose calls hedge and time out only when the clock is advanced.
+func start(t *testing.T) (context.Context, *cluster, *waitlist.FakeClock) {
 	ctx, clock := t.Context(), waitlist.NewFakeClock(time.Now())
 	c := startCluster(clock)
 	t.Cleanup(func() { c.shutdown(ctx); goleak.VerifyNone(t) })
-	peers, key := c.ring.replicas("k"), &pb.GetRequest{Key: "k"}
-	hung, stopped := c.nodes[peers[0]], c.nodes[peers[1]]
-	code := func(_ any, err error) codes.Code { return status.Code(err) }
-	entry := func(v string) *pb.Entry { return &pb.Entry{Key: "k", Value: []byte(v)} }
-	until := func(ok func() bool) { t.Helper(); require.Eventually(t, ok, 10*time.Second, time.Millisecond) }
-	holds := func(n *node, v string) func() bool {
-		return func() bool { return string(must(n.Read(ctx, key)).Value) == v }
-	}
-	get := func(step time.Duration) codes.Code { // reads while the clock advances
+	return ctx, c, clock
+}
+
+func code[T any](_ T, err error) codes.Code { return status.Code(err) }
+
+func entry(value string) *pb.Entry { return &pb.Entry{Key: "k", Value: []byte(value)} }
+
+func until(t *testing.T, ok func() bool) {
+	t.Helper()
+	require.Eventually(t, ok, 10*time.Second, time.Millisecond)
+}
+
+func (h *host) value(key string) string {
+	return string(must(h.Read(context.Background(), &pb.GetRequest{Key: key})).Value)
+}
+
+func TestOneNodeHungAndAnotherStopped(t *testing.T) {
+	ctx, c, clock := start(t)
+	peers, key := c.topology.current().replicas("k"), &pb.GetRequest{Key: "k"}
+	hung, stopped := c.hosts[peers[0]], c.hosts[peers[1]]
+	get := func(req *pb.GetRequest, step time.Duration) codes.Code { // reads while the clock advances
 		done := make(chan codes.Code, 1)
-		go func() { done <- code(c.client.Get(ctx, key)) }()
-		until(func() bool { clock.Advance(step); return len(done) > 0 })
+		go func() { done <- code(c.client.Get(ctx, req)) }()
+		until(t, func() bool { clock.Advance(step); return len(done) > 0 })
 		return <-done
 	}
-	require.Equal(t, codes.InvalidArgument, code(c.client.BatchPut(ctx, &pb.Batch{Entries: []*pb.Entry{entry("x"), {}}})))
-	require.Equal(t, codes.ResourceExhausted, status.Code(toStatus(&fanout.Error{Cause: waitlist.ErrFull})))
-	require.Equal(t, codes.Canceled, status.Code(toStatus(&fanout.Error{Cause: context.Canceled})))
-	require.Equal(t, codes.NotFound, get(0))
+	require.Equal(t, codes.NotFound, get(key, 0))
 
 	must(stopped.Write(ctx, &pb.Batch{Entries: []*pb.Entry{{Key: "k", Value: []byte("repaired"), Version: 1}}}))
-	require.Equal(t, "repaired", string(must(c.client.Get(ctx, key)).Value))
-	until(holds(hung, "repaired"))
+	require.Equal(t, "repaired", string(must(c.client.Get(ctx, &pb.GetRequest{Key: "k", NoHedge: true})).Value))
+	until(t, func() bool { return hung.value("k") == "repaired" })
 
-	hung.delay.Store(int64(time.Hour))
+	hung.inject(delay(time.Hour))
 	must(c.client.BatchPut(ctx, &pb.Batch{Entries: []*pb.Entry{entry("overwritten"), entry("hinted")}}))
-	require.Equal(t, codes.OK, get(time.Millisecond), "the hedge replaces the hung node")
+	require.Equal(t, codes.OK, get(key, time.Millisecond), "the hedge replaces the hung node")
+	require.Equal(t, codes.OK, get(&pb.GetRequest{Key: "k", HedgeMs: 5}, time.Millisecond))
+	require.Equal(t, codes.DeadlineExceeded, get(&pb.GetRequest{Key: "k", NoHedge: true}, 100*time.Millisecond))
 	stopped.server.Stop()
-	require.Equal(t, codes.DeadlineExceeded, get(time.Second))
-	hung.delay.Store(0)
-	until(holds(hung, "hinted"))
+	require.Equal(t, codes.DeadlineExceeded, get(key, time.Second))
+	hung.inject(healthy)
+	until(t, func() bool { return hung.value("k") == "hinted" })
 	require.Equal(t, codes.OK, code(c.client.Put(ctx, entry("two of three"))))
 	hung.server.Stop()
 	require.Equal(t, codes.Unavailable, code(c.client.Put(ctx, entry("one of three"))))
+}
+
+func TestPartialFailureIsNeverTakenForSuccess(t *testing.T) {
+	ctx, c, _ := start(t)
+	ring := c.topology.current()
+	out := ring.replicas("key0")[:2]
+	for _, p := range out {
+		c.hosts[p].server.Stop()
+	}
+	keys, batch := sampleData("key", 50)
+	puts, gets := must(c.client.MultiPut(ctx, batch)).Results, must(c.client.MultiGet(ctx, &pb.Keys{Keys: keys})).Results
+	for i, key := range keys {
+		want, value := codes.OK, key
+		if peers := ring.replicas(key); slices.Contains(peers, out[0]) && slices.Contains(peers, out[1]) {
+			want, value = codes.Unavailable, ""
+		}
+		for _, r := range []*pb.Result{puts[i], gets[i]} {
+			require.Equal(t, key, r.Key)
+			require.Equal(t, want, codes.Code(r.Code), key)
+		}
+		require.Equal(t, value, string(gets[i].Entry.GetValue()))
+	}
+	require.Equal(t, codes.Unavailable, code(c.client.BatchPut(ctx, batch)))
+}
+
+func TestBadInputIsRejected(t *testing.T) {
+	ctx, c, _ := start(t)
+	batch := &pb.Batch{Entries: []*pb.Entry{entry("good"), {}, {Key: "big", Value: make([]byte, maxEntryBytes)}}}
+	_, err := c.client.BatchPut(ctx, batch)
+	require.ErrorContains(t, err, "InvalidArgument desc = entry 1")
+	require.Zero(t, c.writes.List().Stats().Added)
+
+	puts := must(c.client.MultiPut(ctx, batch)).Results
+	gets := must(c.client.MultiGet(ctx, &pb.Keys{Keys: []string{"k", "big"}})).Results
+	var got []codes.Code
+	for _, r := range slices.Concat(puts, gets) {
+		got = append(got, codes.Code(r.Code))
+	}
+	require.Equal(t, []codes.Code{codes.OK, codes.InvalidArgument, codes.InvalidArgument, codes.OK, codes.NotFound}, got)
+
+	keys, batch := sampleData("key", maxMultiPut+1)
+	require.Equal(t, codes.InvalidArgument, code(c.client.MultiPut(ctx, batch)))
+	require.Equal(t, codes.InvalidArgument, code(c.client.MultiGet(ctx, &pb.Keys{Keys: keys[:maxMultiGet+1]})))
+}
+
+func TestConflictOnOneKeyDoesNotHideOutageOfAnother(t *testing.T) {
+	ctx, c, _ := start(t)
+	for _, h := range c.hosts {
+		h.inject(fail(codes.Unavailable))
+	}
+	for _, p := range c.topology.current().replicas("key0") {
+		c.hosts[p].inject(fail(codes.AlreadyExists))
+	}
+	_, batch := sampleData("key", 50)
+	require.Equal(t, codes.AlreadyExists, code(c.client.Put(ctx, batch.Entries[0])))
+	require.Equal(t, codes.Unavailable, code(c.client.BatchPut(ctx, batch)))
+}
+
+func TestClientIsBlamedOnlyByAQuorum(t *testing.T) {
+	for _, tc := range []struct {
+		nodes [3]codes.Code
+		want  codes.Code
+	}{
+		{[3]codes.Code{codes.InvalidArgument, codes.InvalidArgument, codes.InvalidArgument}, codes.InvalidArgument},
+		{[3]codes.Code{codes.Canceled, codes.Canceled, codes.Canceled}, codes.Unavailable},
+		{[3]codes.Code{codes.OK, codes.Unavailable, codes.NotFound}, codes.Unavailable}, // Get calls the third node last
+		{[3]codes.Code{codes.OK, codes.NotFound, codes.Unavailable}, codes.Unavailable},
+	} {
+		t.Run(fmt.Sprint(tc.nodes), func(t *testing.T) {
+			ctx, c, _ := start(t)
+			for i, p := range c.topology.current().replicas("k") {
+				c.hosts[p].inject(fail(tc.nodes[i]))
+			}
+			require.Equal(t, tc.want, code(c.client.Get(ctx, &pb.GetRequest{Key: "k"})))
+			require.Equal(t, tc.want, codes.Code(must(c.client.MultiGet(ctx, &pb.Keys{Keys: []string{"k"}})).Results[0].Code))
+			require.Equal(t, tc.want, code(c.client.Put(ctx, entry("v"))))
+		})
+	}
+}
+
+func TestNodeWithoutTheKeyCountsAndIsRepaired(t *testing.T) {
+	ctx, c, _ := start(t)
+	peers := c.topology.current().replicas("k")
+	must(peers[0].Write(ctx, &pb.Batch{Entries: []*pb.Entry{{Key: "k", Value: []byte("k"), Version: 1}}}))
+	c.hosts[peers[1]].server.Stop()
+	require.NoError(t, c.readBack(ctx, []string{"k"}))
+	until(t, func() bool { return c.hosts[peers[2]].value("k") == "k" })
+}
+
+func TestRecoveredNodeDoesNotWaitOutALongBackoff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, server := bufconn.Listen(1<<16), grpc.NewServer()
+		pb.RegisterReplicaServer(server, &node{})
+		go server.Serve(l)
+		defer server.Stop()
+		recovery := time.Now().Add(10 * time.Minute)
+		conn := must(dial("passthrough:node", grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			if time.Now().Before(recovery) {
+				return nil, net.ErrClosed
+			}
+			return l.DialContext(ctx)
+		})))
+		defer conn.Close()
+		must(pb.NewReplicaClient(conn).Read(t.Context(), &pb.GetRequest{}, grpc.WaitForReady(true)))
+		require.Less(t, time.Since(recovery), 2*time.Second)
+	})
 }
 
 func TestFullHintQueueDropsInsteadOfBlocking(t *testing.T) {
