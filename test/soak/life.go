@@ -52,6 +52,8 @@ type totals struct {
 	retries    atomic.Uint64 // compared with their first attempt
 	lostWaits  atomic.Int64
 	ends       [waitlist.EndClosed + 1]atomic.Uint64
+
+	groups, calls, successes atomic.Uint64 // of fanout
 }
 
 func newLife[K comparable](w *world, d dice, name string) *life[K] {

@@ -7,6 +7,9 @@
 // of package oracle. Each minute it prints a line, and in the end a verdict: its exit code is 1 if a promise was broken.
 // An interrupt ends it early.
 //
+// It also makes random calls of package fanout, while peers fail, go down and are pruned, and groups shut down.
+// With -fanout it does only that.
+//
 //	go run ./test/soak -model 1000000000 -state model.json
 //
 // It makes so many operations on fresh lists and on the oracle of package oracle, and compares after each. The state file
@@ -28,6 +31,7 @@ func main() {
 	seed := flag.Uint64("seed", rand.Uint64(), "what random calls are drawn from")
 	operations := flag.Uint64("model", 0, "instead, make so many operations on lists and on the oracle")
 	state := flag.String("state", "", "with -model: keep the position in this file, and go on from there")
+	fanoutOnly := flag.Bool("fanout", false, "soak only package fanout")
 	flag.Parse()
 	interrupt := make(chan os.Signal, 1)
 	signal.Notify(interrupt, os.Interrupt)
@@ -41,6 +45,7 @@ func main() {
 		return
 	}
 	s := newSoak(*seed)
+	s.fanoutOnly = *fanoutOnly
 	if err := s.run(*length, interrupt); err != nil {
 		fmt.Printf("BROKEN, with seed %d: %v\n", *seed, err)
 		os.Exit(1)

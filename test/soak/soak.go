@@ -17,8 +17,9 @@ import (
 // soak is one run.
 type soak struct {
 	world
-	seed  uint64
-	start time.Time
+	seed       uint64
+	start      time.Time
+	fanoutOnly bool
 
 	mu   sync.Mutex
 	gone []departed // lists that are over, and may not have been collected yet; guarded by mu
@@ -45,10 +46,15 @@ func (s *soak) run(length time.Duration, interrupt <-chan os.Signal) error {
 	before := s.sample()
 	over := make(chan struct{})
 	var living sync.WaitGroup
-	for i := range uint64(2 * runtime.GOMAXPROCS(0)) {
-		living.Go(func() { s.generations(i, over) })
+	if !s.fanoutOnly {
+		for i := range uint64(2 * runtime.GOMAXPROCS(0)) {
+			living.Go(func() { s.generations(i, over) })
+		}
+		living.Go(func() { s.race(over) })
 	}
-	living.Go(func() { s.race(over) })
+	for i := range uint64(runtime.GOMAXPROCS(0)) {
+		living.Go(func() { s.clusters(i, over) })
+	}
 	s.watch(length, interrupt)
 	close(over)
 	living.Wait()
@@ -99,6 +105,20 @@ func (s *soak) generations(place uint64, over <-chan struct{}) {
 			l := newMarks(&s.world, d)
 			l.live(d, until, over)
 			leave(s, l.ledger.name, l.list)
+		}
+	}
+}
+
+// clusters soaks one pair of fanout groups after another.
+func (s *soak) clusters(slot uint64, over <-chan struct{}) {
+	for generation := uint64(0); ; generation++ {
+		select {
+		case <-over:
+			return
+		case <-s.broken:
+			return
+		default:
+			s.soakCluster(newDice(s.seed+slot<<32+generation, 0))
 		}
 	}
 }
@@ -192,9 +212,9 @@ func (s *soak) line() string {
 	for i := waitlist.EndReached; i <= waitlist.EndClosed; i++ {
 		fmt.Fprintf(&ends, " %v %d", i, s.ends[i].Load())
 	}
-	return fmt.Sprintf("%8v  %d operations (%.0f a second), %d lists, %d races, %d retries; heap %.1f MB, %d goroutines;%s",
+	return fmt.Sprintf("%8v  %d operations (%.0f a second), %d lists, %d races, %d retries; heap %.1f MB, %d goroutines;%s; %d fanout calls (%d succeeded), %d groups",
 		now.at.Round(time.Second), now.operations, float64(now.operations)/now.at.Seconds(), s.lists.Load(), s.races.Load(), s.retries.Load(),
-		float64(now.heap)/(1<<20), now.goroutines, ends.String())
+		float64(now.heap)/(1<<20), now.goroutines, ends.String(), s.calls.Load(), s.successes.Load(), s.groups.Load())
 }
 
 func (s *soak) verdict() string {
@@ -202,5 +222,6 @@ func (s *soak) verdict() string {
 	for i := range s.ends {
 		ended += s.ends[i].Load()
 	}
-	return fmt.Sprintf("%d requests ended once each, and nothing is left of %d lists\n%s", ended, s.lists.Load(), s.line())
+	return fmt.Sprintf("%d requests ended once each, and nothing is left of %d lists\n%s",
+		ended+s.calls.Load(), s.lists.Load()+s.groups.Load(), s.line())
 }
