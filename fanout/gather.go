@@ -49,7 +49,8 @@ type GatherOptions[P comparable, T any] struct {
 // [waitlist.Fatal], altogether. It does not count against the peer's health, so report a broken peer by rpc's error.
 //
 // The end of ctx, the Timeout, Close, FailAll or a Fatal error of rpc is the error of all items that are still undecided.
-// A rejection of the whole, such as [waitlist.ErrFull], is the error of every item.
+// A rejection of the whole, such as [waitlist.ErrFull], is the error of every item. Decided items keep their results, even
+// if such an end races with the last response and is what the list's Stats count.
 //
 // Gather's error is nil if every item succeeded. Otherwise it is the one most worth a retry, so that a conflict never
 // hides an outage. That is the error of the first item that was

@@ -32,7 +32,11 @@ func (g *group) drawCall(d dice, first int) {
 		defer time.AfterFunc(drawDelay(d), cancel).Stop()
 	}
 	t := newTrial(g, d, max(0, first-oneOf(d, 0, 0, 0, 1)))
-	err := oneOf(d, t.call, t.call, t.batch, t.gather)(ctx, d)
+	op := oneOf(d, t.call, t.call, t.batch)
+	if g.gathers && d.IntN(2) == 0 {
+		op = t.gather
+	}
+	err := op(ctx, d)
 	if t.returned(err); endOf(err) == 0 {
 		time.Sleep(time.Millisecond) // or rejections would crowd out the other calls
 	}

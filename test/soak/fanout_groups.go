@@ -32,8 +32,9 @@ type cluster struct {
 type group struct {
 	*fanout.Group[int]
 	ledger
-	config fanout.Config
-	idle   chan func() // to the idle workers of Config.Go
+	config  fanout.Config
+	gathers bool
+	idle    chan func() // to the idle workers of Config.Go
 
 	spawned, rpcs atomic.Uint64
 }
@@ -86,7 +87,7 @@ func (s *soak) soakCluster(d dice) {
 }
 
 func newGroup(w *world, d dice, roster *waitlist.Roster[int]) *group {
-	g := &group{idle: make(chan func())}
+	g := &group{idle: make(chan func()), gathers: oneOf(d, false, true)}
 	g.config = fanout.Config{
 		Options: waitlist.Options{
 			Timeout:    oneOf(d, 5*time.Millisecond, 200*time.Millisecond, waitlist.Forever),
@@ -180,10 +181,14 @@ func (g *group) checkCounts() {
 		}
 	}
 	st := g.List().Stats()
+	var returned uint64
 	for end, n := range st.Ends() {
-		equal(fmt.Sprint("calls that returned as ", end), g.told[end].Load(), n)
+		if returned += g.told[end].Load(); !g.gathers { // a Gather keeps its results if the list ends it at the last moment
+			equal(fmt.Sprint("calls that returned as ", end), g.told[end].Load(), n)
+		}
 		equal(fmt.Sprint("calls of OnEnd with ", end), g.heard[end].Load(), n)
 	}
+	equal("calls that returned", returned, st.Added)
 	equal("rejections", st.Refused, g.refused.Load())
 	equal("entries and callbacks left", uint64(st.Parked+st.Settling+st.Running), 0)
 	equal("calls of Settled", g.settled.Load(), g.toSettle.Load())
