@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/adaptive"
 )
 
@@ -88,10 +89,13 @@ func (c *call[P, T]) admitHedgeLocked(now time.Duration) bool {
 // those to a hung peer would not return before the Timeout.
 func (c *call[P, T]) learnLocked(hedgeWon bool) {
 	if c.decider == 0 {
+		if c.err.End == waitlist.EndTimedOut || c.err.End == waitlist.EndCanceled {
+			c.blameLateLocked(c.elapsed(), (*adaptive.Peer).TimedOut)
+		}
 		return
 	}
 	h, group, now := c.hedging, &c.group.hedges, c.lastReturn
-	if c.blameLateLocked(now); c.err != nil {
+	if c.blameLateLocked(now, (*adaptive.Peer).Abandoned); c.err != nil {
 		return
 	}
 	group.mu.Lock()
@@ -103,10 +107,12 @@ func (c *call[P, T]) learnLocked(hedgeWon bool) {
 }
 
 // blameLateLocked holds the RPCs that are still running against their peers.
-func (c *call[P, T]) blameLateLocked(now time.Duration) {
+func (c *call[P, T]) blameLateLocked(now time.Duration, blame func(p *adaptive.Peer, after, typical time.Duration)) {
 	for i := range c.peers {
 		if p := &c.peers[i]; p.rpc == running {
-			p.record.learn(noEvidence, now-p.calledAt, c.typical)
+			p.record.mu.Lock()
+			blame(&p.record.learned, now-p.calledAt, c.typical)
+			p.record.mu.Unlock()
 		}
 	}
 }

@@ -80,6 +80,26 @@ func TestAdaptive_Order(t *testing.T) {
 		r.latency["b"] = time.Hour
 		assert.Less(t, r.read(100, "acebdf", options{Zone: pairs, CancelUnused: true})["a"], 10)
 	})
+	for need := 1; need <= 2; need++ {
+		withReader(t, "a hung peer goes last even if no hedge can meet the deadline", func(t *testing.T, r reader) {
+			opts, failures := options{Need: need, Adaptive: true, CancelUnused: true}, 0
+			r.read(50, "abc", opts)
+			for range 100 {
+				ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Microsecond)
+				if _, err := fanout.Call(ctx, r.Group, split("abc"), func(ctx context.Context, peer string) (int, error) {
+					if time.Sleep(time.Millisecond); peer == "a" {
+						<-ctx.Done()
+					}
+					return 1, ctx.Err()
+				}, opts); err != nil {
+					failures++
+				}
+				cancel()
+			}
+			r.advance(time.Second)
+			assert.LessOrEqual(t, failures, 3)
+		})
+	}
 	scenario(t, "the fewest peers of a joint quorum", func(t *testing.T, c *cluster) {
 		q := waitlist.AllOf(waitlist.Majority(c.ids("abc")...), waitlist.Majority(c.ids("def")...))
 		c.call("abcdef", options{Quorum: q, Adaptive: true}).wantWaiting("abde")

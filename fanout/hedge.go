@@ -107,7 +107,7 @@ func (c *call[P, T]) onHedge() {
 		c.callSparesLocked(picks)
 		h.hedged = picks.add(h.hedged)
 	} else if h.votes.len() > 0 {
-		c.blameLateLocked(now) // so that later calls need no hedge
+		c.blameLateLocked(now, (*adaptive.Peer).Abandoned) // so that later calls need no hedge
 	}
 	h.timer.Reset(c.nextHedge(now))
 }

@@ -72,8 +72,6 @@ func (r *record) learn(found finding, took, typical time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch found {
-	case noEvidence:
-		r.learned.Abandoned(took, typical)
 	case responsive:
 		r.learned.Responded(took)
 	case faulty:

@@ -150,7 +150,7 @@ func (f *flight[P, T]) finish(i int, a *attempt) {
 	if f.group.trackPeers {
 		p.record.countResult(a, failure)
 	}
-	if f.adaptive && a.finding != noEvidence && !a.overdue { // see learnLocked for those
+	if f.adaptive && !a.overdue { // learnLocked covers those, and canceled RPCs
 		p.record.learn(a.finding, a.took, f.typical)
 	}
 

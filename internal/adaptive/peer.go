@@ -48,6 +48,14 @@ func (p *Peer) Abandoned(after, typical time.Duration) {
 	}
 }
 
+// TimedOut takes in an RPC that was still running when its caller gave up. Under a deadline that leaves no time for a
+// hedge, this is the only sign of a hung peer. The cost rises just enough to avoid it, since an outage times out all peers.
+func (p *Peer) TimedOut(after, typical time.Duration) {
+	if after >= typical {
+		p.cost = max(p.cost, min(2*max(p.cost, typical), (tolerance+1)*typical, maxCost))
+	}
+}
+
 // Named notes how a call with so many spares starts. It reports whether to probe this one with an extra RPC.
 func (p *Peer) Named(as Candidate, called bool, spares int) (probe bool) {
 	p.idle++
