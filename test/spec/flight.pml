@@ -1,0 +1,93 @@
+/*
+ * flight.pml: how a fanout call ends, and settles after its last RPC.
+ *
+ * Models flight.finish, commit, Ended, conclude, retire, enqueueLocked and unlockAndSend, and call.onHedge (package
+ * fanout). Two RPCs start at once, and a hedge may add a third. Any response may decide the call, the last one does,
+ * and the list may end the entry at any time. The hold that keeps Done open is left to closing.pml.
+ *
+ * Properties
+ *   ONCE       The call ends once.
+ *   LAST       Settled runs once, after the end, and no RPC runs from then on.
+ *   STRAGGLER  The count of stragglers is never negative, and 0 in Settled.
+ *   STUCK      Settled runs.
+ *
+ * Faults
+ *   FAULT_1 ONCE       commit ends the call without asking the list
+ *   FAULT_2 LAST       a queued RPC counts as running only after the unlock
+ *   FAULT_3 LAST       a hedge does not check the phase under the lock
+ *   FAULT_4 STRAGGLER  an RPC that returns between decide and Ended is taken for a straggler
+ *   FAULT_5 STUCK      Ended leaves Settled to a straggler, although there is none
+ */
+#include "spec.h"
+
+property ONCE, LAST, STRAGGLER;
+
+mtype = { undecided, decided, ended };
+
+bool parked = true; /* guarded by the shard's lock */
+
+mtype phase = undecided; /* guarded by flight.mu */
+byte running = 2;
+short stragglers;
+
+bool settled; /* for the properties */
+
+inline retire() {
+	atomic {
+		assert(LAST || !settled && phase == ended);
+		assert(STRAGGLER || stragglers == 0);
+		settled = true
+	}
+}
+
+inline endEntry(unasked) {
+	atomic { mine = parked || unasked; parked = false } /* Engine.End, a sweep or Close */
+	if
+	:: mine ->
+		atomic { /* conclude */
+			assert(ONCE || phase != ended);
+			stragglers = stragglers + running;
+			last = running == 0 && !fault(5);
+			phase = ended
+		}
+		when(last, retire())
+	:: else
+	fi
+}
+
+active [2] proctype RPC() {
+	bool done, mine, last;
+	assert(LAST || !settled);
+	atomic { /* finish */
+		running--;
+		if
+		:: phase == undecided -> phase = decided; done = true
+		:: phase == undecided && running > 0
+		:: phase == ended || phase == decided && fault(4) -> stragglers--; last = running == 0
+		:: else
+		fi;
+		assert(STRAGGLER || stragglers >= 0)
+	}
+	if
+	:: done -> endEntry(fault(1)) /* commit */
+	:: last -> retire()
+	:: else
+	fi
+}
+
+active proctype Hedge() {
+	bool queued;
+	atomic { queued = phase == undecided || fault(3); when(queued, omit(2, running++)) }
+	when(queued, plant(2, running++); run RPC()) /* unlockAndSend */
+}
+
+/* The Timeout, FailAll or Close. */
+active proctype List() {
+	bool mine, last;
+	if
+	:: endEntry(false)
+	:: skip
+	fi
+}
+
+active proctype Shutdown() { settled }
