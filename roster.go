@@ -119,8 +119,7 @@ func (r *Roster[P]) All() iter.Seq2[PeerID, P] {
 // Forget removes name, so that [Roster.Lookup] and [Roster.Name] no longer find it. If it
 // is enrolled again, it gets a new id. Forget does nothing if name is not enrolled.
 //
-// Lists and quorums keep the old id. To retire a peer, call [WaitingList.PeerDown] and
-// [WaitingList.PeerUp] first.
+// Lists and quorums keep the old id. See [WaitingList.PeerUp].
 func (r *Roster[P]) Forget(name P) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
