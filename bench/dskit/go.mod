@@ -4,7 +4,7 @@ go 1.26.0
 
 replace github.com/waitlist-go/waitlist => ../../
 
-require github.com/waitlist-go/waitlist v0.0.0-20261225041154-1a18afbb6443
+require github.com/waitlist-go/waitlist v0.0.0-20261225141729-bb08b85c4d34
 
 require golang.org/x/sync v0.22.0 // indirect
 
