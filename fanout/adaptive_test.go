@@ -2,6 +2,8 @@ package fanout_test
 
 import (
 	"context"
+	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -148,4 +150,31 @@ func TestAdaptive_ForgetsPeersThatCallsNoLongerName(t *testing.T) {
 		peers = peers[:1]
 	}
 	assert.Equal(t, []fanout.PeerStats[string]{{Peer: "a"}}, g.Stats().Peers)
+}
+
+// Whatever the group has learned, and however often that turns out wrong, a call finds a quorum if there is one.
+func TestAdaptive_FindsAnyQuorum(t *testing.T) {
+	eachSeed(t, 100, func(t *testing.T, c *cluster, r *rand.Rand) {
+		s, quorum := randomShape(r, c, r.IntN(3))
+		peers := shuffled(r, c.names(slices.Values(quorum.Members())))
+		opts := options{Quorum: quorum, Adaptive: true, Classify: classify, CancelUnused: pick(r, false, true), Equal: pick(r, nil, equal)}
+		for range 20 {
+			fates := map[string]string{}
+			for _, peer := range split(peers) {
+				fates[peer] = pick(r, "ok", "ok", "ok", "ok", "ok", "stale", "hung", "outage", "conflict")
+			}
+			good := where(peers, func(peer string) bool { return fates[peer] == "ok" })
+			for n := r.IntN(6); n > 0 && s.met(good); n-- {
+				replies, err := fanout.Call(t.Context(), c.Group, split(peers), func(ctx context.Context, peer string) (int, error) {
+					if time.Sleep(time.Duration(peer[0]) * 10 * time.Microsecond); fates[peer] == "hung" {
+						<-ctx.Done()
+						return 0, ctx.Err()
+					}
+					return len(fates[peer]), map[string]error{"outage": errOutage, "conflict": errConflict}[fates[peer]]
+				}, opts)
+				require.NoError(t, err, "%v of %s: %v", quorum, peers, fates)
+				require.True(t, s.met(peersOf(replies)))
+			}
+		}
+	})
 }
