@@ -20,6 +20,9 @@ type primary struct {
 }
 
 func (p *primary) write(ctx context.Context, r row) error {
+	if ctx.Err() != nil { // select would choose at random
+		return context.Cause(ctx)
+	}
 	select {
 	case p.slots <- struct{}{}:
 	case <-ctx.Done():
@@ -109,8 +112,14 @@ func streamLog(ctx context.Context, p *primary, backup waitlist.PeerID, dial fun
 		if err != nil {
 			return errors.Join(err, context.Cause(ctx))
 		}
-		if match, _ := p.commits.Match(backup); stored < match || p.commits.Ack(stored, backup) == waitlist.AckBeyond {
+		if match, _ := p.commits.Match(backup); stored < match {
 			return errDiverged
+		}
+		switch p.commits.Ack(stored, backup) {
+		case waitlist.AckBeyond:
+			return errDiverged
+		case waitlist.AckNotMember: // the ack is lost, and only a new connection repeats it
+			return errors.New("backup is not in the quorum")
 		}
 		if first {
 			sender.Go(func() { cancel(sendFrom(ctx, p, s, stored+1)) })

@@ -162,3 +162,31 @@ func TestReplicate_DivergedBackupCommitsNothingThatOnlyThePrimaryHolds(t *testin
 		})
 	}
 }
+
+func TestReplicate_AckBeforeSetQuorumIsNotLost(t *testing.T) {
+	simulate(t, func(c *cluster) {
+		p, write := newPrimary(c)
+		put := write()
+		p.commits.Ack(1, 1)
+		_, accept := startReplication(c, p, 3)
+		s := accept(1)
+		put.waits()
+		require.Error(c, s.ctx.Err(), "an open stream would never repeat its ack")
+		_, err := p.commits.SetQuorum(waitlist.All(1, 3), nil)
+		require.NoError(c, err)
+		accept(1)
+		put.succeeds()
+	})
+}
+
+func TestPrimary_CanceledWriteIsNotLogged(t *testing.T) {
+	simulate(t, func(c *cluster) {
+		p, _ := newPrimary(c)
+		ctx, cancel := context.WithCancel(c.Context())
+		cancel()
+		for range 100 {
+			require.ErrorIs(c, p.write(ctx, newRow), context.Canceled)
+		}
+		require.Empty(c, p.log)
+	})
+}
