@@ -369,7 +369,7 @@ func TestACallerThatIsGoneLeavesNothingParked(t *testing.T) {
 func TestClosingTellsAllWhoWait(t *testing.T) {
 	w := newTestEnv(t, numConnections, never)
 	c := w.startCallers(numCallers, never, spread)
-	// One looks for a primary in vain, on a connection that has had none.
+	// One client keeps looking for a primary, and has never found one.
 	lost := newClient(&redisclient.Discovery{}, 1, time.Second, never)
 	searching := make(chan error, 1)
 	go func() {

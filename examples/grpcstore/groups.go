@@ -22,7 +22,7 @@ func newGroups(clock waitlist.Clock) groups {
 	return groups{
 		reads:      group("reads", 10*time.Second),
 		multiReads: group("multi-reads", 10*time.Second),
-		writes:     group("writes", 10*time.Second),
+		writes:     group("store", 10*time.Second),
 		transfers:  group("transfers", 10*time.Minute),
 	}
 }

@@ -292,7 +292,7 @@ func TestDeposedLeaderAnswersAtOnce(t *testing.T) {
 	assert.NotEmpty(t, w.header.Get("Kv-Leader"))
 }
 
-// TestDeposedLeaderNamesTheNext: a write that was in hand when another was elected is
+// TestDeposedLeaderNamesTheNext: a write that was in flight when another was elected is
 // answered with that one's address.
 func TestDeposedLeaderNamesTheNext(t *testing.T) {
 	c := newTestCluster(t, time.Hour, 0)

@@ -63,7 +63,7 @@ func (t *term) serve(ctx context.Context) {
 	case <-t.lease.held.Done():
 		t.emit(queue.Event{What: "lost"})
 	case <-ctx.Done():
-		t.emit(queue.Event{What: "stopping", Note: fmt.Sprint(t.jobs.Len(), " in hand")})
+		t.emit(queue.Event{What: "stopping", Note: fmt.Sprint(t.jobs.Len(), " in flight")})
 	}
 	grace, cancel := context.WithTimeout(t.lease.held, t.grace) // losing the lease cuts it short
 	defer cancel()

@@ -30,8 +30,10 @@ func Report(ctx context.Context, name string, err error, stderr io.Writer) int {
 	if err == nil || errors.Is(err, flag.ErrHelp) {
 		return 0
 	}
-	if ctx.Err() != nil {
+	if ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx))) {
 		err = errors.New("interrupted")
+	} else if ctx.Err() != nil { // such as a failed shutdown
+		err = fmt.Errorf("interrupted: %w", err)
 	}
 	fmt.Fprintf(stderr, "%s: %v\n", name, err)
 	if errors.Is(err, ErrUsage) {
