@@ -170,7 +170,7 @@ func Note(v any) AddOption { return AddOption{kind: noteOption, note: v} }
 // An entry that has ended is settling until every member has responded or is down, a sweep finds that within has passed
 // since the Add, or the list is closed. Meanwhile it is not parked, but it counts responses, uses capacity and keeps its
 // key: Add, Join and [OrJoin] get [ErrDuplicateKey] (but see [Retain]). If you never sent to a member, nack on its behalf
-// when the request has ended.
+// when the request has ended, as described at [WaitingList.Peers].
 //
 // [External] has no members, so such an entry settles, and frees its key, as soon as it ends. To reserve a key until a
 // late response arrives, name the peer: All(server).

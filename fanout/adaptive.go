@@ -34,7 +34,7 @@ func (c *call[P, T]) rank() {
 		h.order[i].Cost = r.learned.Cost(c.typical)
 		r.mu.Unlock()
 	}
-	adaptive.Rank(h.order, h.rule, trial)
+	adaptive.Rank(h.order, h.rule, trial && adaptive.AffordsTrial(h.delay, c.timeLeft(0)))
 }
 
 // addProbes notes in each peer's record how the call treats it, and calls the spares that have been idle for too long.
@@ -59,11 +59,7 @@ func (c *call[P, T]) nextHedge(now time.Duration) time.Duration {
 	if !c.adaptive {
 		return h.delay
 	}
-	limit := c.group.timeout
-	if !c.callerDeadline.IsZero() && c.group.realTime {
-		limit = min(limit, c.callerDeadline.Sub(c.since))
-	}
-	return adaptive.Wait(h.delay, limit-now, h.denied)
+	return adaptive.Wait(h.delay, c.timeLeft(now), h.denied)
 }
 
 // admitHedgeLocked reports whether the call may hedge now, and counts that.
@@ -71,14 +67,14 @@ func (c *call[P, T]) admitHedgeLocked(now time.Duration) bool {
 	h, group := c.hedging, &c.group.hedges
 	group.mu.Lock()
 	defer group.mu.Unlock()
-	switch {
-	case !c.adaptive:
-	case group.pacer.Spend():
-		h.paidAt = now
-	case !group.pacer.Rescues(now):
-		group.denied++
-		h.denied++
-		return false
+	if c.adaptive {
+		budget, ok := group.pacer.Spend(now, c.timeLeft(now))
+		if !ok {
+			group.denied++
+			h.denied++
+			return false
+		}
+		h.hedgedAt, h.paidBy = now, budget
 	}
 	group.sent++
 	h.denied = 0
@@ -90,28 +86,32 @@ func (c *call[P, T]) admitHedgeLocked(now time.Duration) bool {
 func (c *call[P, T]) learnLocked(hedgeWon bool) {
 	if c.decider == 0 {
 		if c.err.End == waitlist.EndTimedOut || c.err.End == waitlist.EndCanceled {
-			c.blameLateLocked(c.elapsed(), (*adaptive.Peer).TimedOut)
+			c.blameLateLocked(c.elapsed(), true)
 		}
 		return
 	}
 	h, group, now := c.hedging, &c.group.hedges, c.lastReturn
-	if c.blameLateLocked(now, (*adaptive.Peer).Abandoned); c.err != nil {
+	if c.blameLateLocked(now, false); c.err != nil && !h.blamesRequest() {
 		return
 	}
 	group.mu.Lock()
 	defer group.mu.Unlock()
 	group.pacer.Succeeded(now)
-	if hedgeWon && h.paidAt > 0 && now-h.paidAt <= h.delay {
-		group.pacer.Refund()
+	if hedgeWon && now-h.hedgedAt <= h.delay {
+		group.pacer.Refund(h.paidBy)
 	}
 }
 
 // blameLateLocked holds the RPCs that are still running against their peers.
-func (c *call[P, T]) blameLateLocked(now time.Duration, blame func(p *adaptive.Peer, after, typical time.Duration)) {
+func (c *call[P, T]) blameLateLocked(now time.Duration, timedOut bool) {
 	for i := range c.peers {
 		if p := &c.peers[i]; p.rpc == running {
 			p.record.mu.Lock()
-			blame(&p.record.learned, now-p.calledAt, c.typical)
+			if !timedOut {
+				p.record.learned.Abandoned(now-p.calledAt, c.typical)
+			} else if p.calledAt == 0 {
+				p.record.learned.TimedOut(now, c.typical)
+			}
 			p.record.mu.Unlock()
 		}
 	}

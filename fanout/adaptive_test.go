@@ -41,18 +41,56 @@ func (r reader) read(n int, peers string, opts options) map[string]int {
 			mu.Lock()
 			rpcs[peer]++
 			mu.Unlock()
-			err := r.errs[peer]
-			select {
-			case <-time.After(max(time.Millisecond, r.latency[peer])):
-				return 1, err
-			case <-ctx.Done():
-				return 0, ctx.Err()
-			}
+			return r.respond(ctx, peer)
 		}, opts)
 		require.NoError(r.t, err)
 		synctest.Wait()
 	}
 	return rpcs
+}
+
+// succeedsWithin makes one call with a deadline.
+func (r reader) succeedsWithin(limit time.Duration, opts options) bool {
+	ctx, cancel := context.WithTimeout(r.t.Context(), limit)
+	defer cancel()
+	_, err := fanout.Call(ctx, r.Group, split("abc"), r.respond, opts)
+	return err == nil
+}
+
+func (r reader) respond(ctx context.Context, peer string) (int, error) {
+	err := r.errs[peer]
+	select {
+	case <-time.After(max(time.Millisecond, r.latency[peer])):
+		return 1, err
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
+}
+
+func TestAdaptive_Reserve(t *testing.T) {
+	opts := options{Adaptive: true, CancelUnused: true}
+	withReader(t, "saves a burst that meets a hung peer", func(t *testing.T, r reader) {
+		r.read(50, "abc", opts)
+		r.latency["a"] = time.Hour
+		var calls sync.WaitGroup
+		for range 400 {
+			calls.Go(func() { assert.True(t, r.succeedsWithin(10*time.Millisecond, opts)) })
+		}
+		calls.Wait()
+	})
+	withReader(t, "runs out if a minority of calls is always slow, as on an overloaded shard", func(t *testing.T, r reader) {
+		r.latency["x"], r.latency["y"], r.latency["z"] = time.Second, time.Second, time.Second
+		hedges := func() uint64 {
+			before := r.Stats().HedgesSent
+			for range 400 {
+				r.read(2, "abc", opts)
+				r.read(1, "xyz", opts)
+			}
+			return r.Stats().HedgesSent - before
+		}
+		hedges()
+		assert.InDelta(t, 0.11*1200, hedges(), 2)
+	})
 }
 
 func TestAdaptive_Order(t *testing.T) {
@@ -84,21 +122,15 @@ func TestAdaptive_Order(t *testing.T) {
 	})
 	for need := 1; need <= 2; need++ {
 		withReader(t, "a hung peer goes last even if no hedge can meet the deadline", func(t *testing.T, r reader) {
-			opts, failures := options{Need: need, Adaptive: true, CancelUnused: true}, 0
+			opts := options{Need: need, Adaptive: true, CancelUnused: true}
 			r.read(50, "abc", opts)
-			for range 100 {
-				ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Microsecond)
-				if _, err := fanout.Call(ctx, r.Group, split("abc"), func(ctx context.Context, peer string) (int, error) {
-					if time.Sleep(time.Millisecond); peer == "a" {
-						<-ctx.Done()
-					}
-					return 1, ctx.Err()
-				}, opts); err != nil {
+			r.latency["a"], r.latency["b"], r.latency["c"] = time.Hour, 1500*time.Microsecond, 1500*time.Microsecond
+			failures := 0
+			for range 600 { // past two trials
+				if !r.succeedsWithin(2500*time.Microsecond, opts) {
 					failures++
 				}
-				cancel()
 			}
-			r.advance(time.Second)
 			assert.LessOrEqual(t, failures, 3)
 		})
 	}
@@ -122,6 +154,12 @@ func TestAdaptive_Delay(t *testing.T) {
 		p.wantWaiting("ab")
 		c.advance(1)
 		p.wantWaiting("abc")
+	})
+	scenario(t, "is learned from errors that blame the request", func(t *testing.T, c *cluster) {
+		for range 10 {
+			c.call("abc", options{Adaptive: true, Classify: classify}).fail("ab", errConflict)
+		}
+		assert.NotZero(t, c.Stats().Delay)
 	})
 	withReader(t, "leaves time for the hedge", func(t *testing.T, r reader) {
 		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Millisecond)

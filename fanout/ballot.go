@@ -82,6 +82,11 @@ func (b *ballot) lost(preferOutage bool) (cause error, defeated bool) {
 	return cause, false
 }
 
+// blamesRequest reports whether no failure is an outage, so that the peers have responded as usual.
+func (b *ballot) blamesRequest() bool {
+	return !slices.ContainsFunc(b.failures, func(f threshold.Failure) bool { return f.Class <= 0 })
+}
+
 // viable fills members with those that can contribute to the quorum despite these failures, and returns it.
 func (b *ballot) viable(members set, failures []threshold.Failure) set {
 	for member := range b.rule.Members {

@@ -29,7 +29,7 @@ type BatchOptions[P comparable] struct {
 func Batch[P comparable](ctx context.Context, g *Group[P], n int, replicas func(item int) (peers []P, need int, err error),
 	rpc func(ctx context.Context, peer P, items []int) error, opts BatchOptions[P]) error {
 	b := &batch[P]{rpc: rpc}
-	b.group, b.policy, b.scope.caller = g, b, ctx
+	b.init(ctx, g, b)
 	b.classify, b.settled = opts.Classify, opts.Settled
 	if err := b.send(n, replicas); err != nil || n == 0 {
 		return b.settleUnsent(err)

@@ -57,8 +57,11 @@ type Options[P comparable, T any] struct {
 	Hedge time.Duration
 
 	// CancelUnused cancels an RPC when the call ends, its zone fails or its peer goes down, and does not count the error
-	// that follows. RPCs also get the deadline of ctx, if that is earlier than their own, and its cause. Set it for reads.
-	// After errors of mixed classes, the RPCs of a failed zone go on, since they may decide which error is reported.
+	// that follows. RPCs also get the deadline of ctx, if that is earlier than their own, and its cause if it is canceled.
+	// Set it for reads.
+	//
+	// A zone is canceled once the errors of one class have failed it. What its other peers would have returned then has no
+	// part in choosing the call's error, so after errors of mixed classes the call may wait longer for the other zones.
 	CancelUnused bool
 
 	// Classify sorts the errors of rpc into classes, such as 0 for outages and 1 for conflicts, so that the call's error
@@ -97,7 +100,7 @@ func Call[P comparable, T any](ctx context.Context, g *Group[P], peers []P,
 	rpc func(context.Context, P) (T, error), opts Options[P, T]) ([]Reply[P, T], error) {
 	c := newCall[P, T](len(peers))
 	c.rpc, c.quorum = rpc, opts.Quorum
-	c.group, c.policy, c.scope.caller = g, c, ctx
+	c.init(ctx, g, c)
 	c.classify, c.settled, c.cancelUnused, c.adaptive = opts.Classify, opts.Settled, opts.CancelUnused, opts.Adaptive
 	if opts.Equal != nil {
 		c.agreement = &agreement[T]{equal: opts.Equal, turn: make(chan struct{}, 1)}

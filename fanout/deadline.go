@@ -16,6 +16,17 @@ func (f *flight[P, T]) elapsed() time.Duration {
 
 func (f *flight[P, T]) timedOut() bool { return f.elapsed() >= f.group.timeout }
 
+// timeLeft returns the time until the Timeout or the deadline of ctx, now after the start.
+func (f *flight[P, T]) timeLeft(now time.Duration) time.Duration {
+	left := f.group.timeout - now
+	if !f.callerDeadline.IsZero() && f.group.realTime {
+		if until := time.Until(f.callerDeadline); until > 0 { // see callerExpired for the others
+			left = min(left, until)
+		}
+	}
+	return left
+}
+
 // checkDeadlines reports whether ctx or the Timeout is over, and ends the call by whichever was first. It reads the
 // clocks, because an RPC may notice a deadline before the timer of ctx or of the list has fired.
 func (f *flight[P, T]) checkDeadlines() (over bool) {

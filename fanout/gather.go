@@ -66,7 +66,7 @@ type GatherOptions[P comparable, T any] struct {
 func Gather[P comparable, T any](ctx context.Context, g *Group[P], n int, replicas func(item int) (peers []P, need int, err error),
 	rpc func(ctx context.Context, peer P, items []int) ([]Result[T], error), opts GatherOptions[P, T]) ([]Item[P, T], error) {
 	c := &gather[P, T]{rpc: rpc, n: max(n, 0)}
-	c.group, c.policy, c.scope.caller = g, c, ctx
+	c.init(ctx, g, c)
 	c.classify, c.cancelUnused = opts.Classify, opts.CancelUnused
 	if settled := opts.Settled; settled != nil {
 		c.settled = func(_ []Reply[P, results[T]], err error) { settled(c.report(len(c.replicas), c.appendAll), err) }

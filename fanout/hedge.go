@@ -15,9 +15,10 @@ type hedging struct {
 	delay time.Duration
 	timer waitlist.Timer // nil while no spare would help
 
-	hedged set           // the members that the timer has called
-	paidAt time.Duration // when the budget last paid for a hedge, since the start; 0 if it has not
-	denied int           // hedges in a row
+	hedged   set           // the members that the timer has called
+	hedgedAt time.Duration // the last hedge of an adaptive call, since its start
+	paidBy   adaptive.Budget
+	denied   int // hedges in a row
 
 	// Memory for the usual sizes.
 	orderSpace [3]adaptive.Candidate
@@ -107,7 +108,7 @@ func (c *call[P, T]) onHedge() {
 		c.callSparesLocked(picks)
 		h.hedged = picks.add(h.hedged)
 	} else if h.votes.len() > 0 {
-		c.blameLateLocked(now, (*adaptive.Peer).Abandoned) // so that later calls need no hedge
+		c.blameLateLocked(now, false) // so that later calls need no hedge
 	}
 	h.timer.Reset(c.nextHedge(now))
 }

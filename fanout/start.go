@@ -2,10 +2,19 @@ package fanout
 
 import (
 	"cmp"
+	"context"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/threshold"
 )
+
+// init ties a new flight to its caller, group and policy.
+func (f *flight[P, T]) init(ctx context.Context, g *Group[P], policy policy[T]) {
+	f.scope.caller, f.group, f.policy = ctx, g, policy
+	if deadline, ok := ctx.Deadline(); ok {
+		f.callerDeadline = deadline
+	}
+}
 
 // admit returns an error if ctx has ended or the group is closed.
 func (f *flight[P, T]) admit() *Error {
@@ -47,10 +56,8 @@ func (f *flight[P, T]) skipUnavailable() (rejection *Error) {
 
 // start parks the entry and calls the peers that are neither skipped nor spare. spare has the latter as members of rule.
 func (f *flight[P, T]) start(rule *threshold.Rule, spare set) *Error {
-	if deadline, ok := f.scope.caller.Deadline(); ok {
-		if f.callerDeadline = deadline; f.cancelUnused {
-			f.scope.deadline = deadline
-		}
+	if f.cancelUnused {
+		f.scope.deadline = f.callerDeadline
 	}
 	if err := f.park(rule, spare); err != nil {
 		return newError(0, err)

@@ -10,14 +10,22 @@ const (
 	window     = 128 // successful calls whose median sets the delay
 	minSamples = 8
 
-	hedgeCost = 10             // in calls
-	maxDebt   = 20 * hedgeCost // allows a burst of hedges
-
 	overdueAfter = 3  // delays
 	stallAfter   = 16 // calls that begin without a success in between
 
 	trialEvery = 251 // calls; a prime, so that it falls on every turn of a round robin
 )
+
+// Budget identifies what has paid for a hedge.
+type Budget uint8
+
+const (
+	regular Budget = iota
+	reserve        // for overdue calls, such as all those in flight when a peer hangs
+)
+
+// Each budget allows a hedge for so many calls, and a burst.
+var budgets = [...]struct{ calls, burst int }{regular: {10, 20}, reserve: {100, 200}}
 
 // Pacer decides when the calls of one group hedge. The zero value is ready to use.
 type Pacer struct {
@@ -26,15 +34,17 @@ type Pacer struct {
 	successes uint64
 
 	calls       uint64
-	lastSuccess uint64 // calls at that time
-	debt        int    // hedges that calls have not paid off
+	lastSuccess uint64            // calls at that time
+	debts       [len(budgets)]int // in calls
 }
 
 // Begin counts a call, and reports whether it is a trial, which keeps the caller's order. Probes alone would never clear
 // a peer that has recovered and is slightly slower than the rest, since they are canceled when the quorum is met.
 func (p *Pacer) Begin() (trial bool) {
 	p.calls++
-	p.debt = max(0, p.debt-1)
+	for b := range p.debts {
+		p.debts[b] = max(0, p.debts[b]-1)
+	}
 	return p.calls%trialEvery == 0
 }
 
@@ -67,32 +77,35 @@ func (p *Pacer) Delay() (delay time.Duration, learned bool) {
 	return p.Typical() * 5 / 2, true
 }
 
-// Spend reports whether the budget has room for a hedge, and if so charges it.
-func (p *Pacer) Spend() bool {
-	if p.debt+hedgeCost > maxDebt {
-		return false
+// Spend charges a budget for the hedge of a call that has waited for some time and has some left, if one has room.
+//
+// The reserve is closed while no calls succeed, so that an outage of all peers does not drain it.
+func (p *Pacer) Spend(waited, left time.Duration) (_ Budget, ok bool) {
+	if p.charge(regular) {
+		return regular, true
 	}
-	p.debt += hedgeCost
-	return true
+	delay, _ := p.Delay()
+	overdue := waited >= min(overdueAfter*delay, left)
+	return reserve, overdue && p.calls-p.lastSuccess < stallAfter && p.charge(reserve)
+}
+
+func (p *Pacer) charge(b Budget) (ok bool) {
+	if ok = p.debts[b] <= (budgets[b].burst-1)*budgets[b].calls; ok {
+		p.debts[b] += budgets[b].calls
+	}
+	return ok
 }
 
 // Refund cancels the charge for a hedge that won promptly, which shows that its peer had capacity to spare.
-func (p *Pacer) Refund() { p.debt = max(0, p.debt-hedgeCost) }
-
-// Rescues reports whether a call that has waited so long may hedge outside the budget. It must be far slower than the
-// other calls, and they must be succeeding. In an overload, one or the other is false.
-func (p *Pacer) Rescues(waited time.Duration) bool {
-	delay, _ := p.Delay()
-	return waited >= overdueAfter*delay && p.calls-p.lastSuccess < stallAfter
-}
+func (p *Pacer) Refund(b Budget) { p.debts[b] = max(0, p.debts[b]-budgets[b].calls) }
 
 // Wait returns the time until the next hedge of a call that has some time left, and was denied its last few.
 func Wait(delay, left time.Duration, denied int) time.Duration {
-	if denied > 0 {
-		return min(delay, maxCost) << min(denied-1, 16)
+	if denied == 0 {
+		return min(delay, max(left/2, resolution))
 	}
-	if left <= 0 {
-		return delay
-	}
-	return min(delay, max(left/2, resolution))
+	return min(min(delay, maxCost)<<min(denied-1, 16), max(left/2, delay/2))
 }
+
+// AffordsTrial reports whether a call has time to hedge if it turns out to rely on a hung peer.
+func AffordsTrial(delay, left time.Duration) bool { return left/2 >= delay }

@@ -7,7 +7,9 @@ import "time"
 const (
 	resolution = 80 * time.Microsecond // shorter latencies count as this, since they differ by scheduling noise
 	maxCost    = 24 * time.Hour        // keeps doubling from overflowing
-	probeEvery = 20                    // times one more than the spares of a call, which bounds all probes together
+	probeEvery = 18                    // times one more than the spares of a call, which bounds all probes together
+
+	tightDeadline = 8 // times the typical latency
 )
 
 // Peer is what a group has learned about one peer. The zero value knows nothing.
@@ -48,11 +50,11 @@ func (p *Peer) Abandoned(after, typical time.Duration) {
 	}
 }
 
-// TimedOut takes in an RPC that was still running when its caller gave up. Under a deadline that leaves no time for a
-// hedge, this is the only sign of a hung peer. The cost rises just enough to avoid it, since an outage times out all peers.
+// TimedOut takes in an RPC that had the whole of its call's time. Under a deadline that is too tight for a hedge, this is
+// the only sign of a hung peer. Under a longer one the hedges have failed too, which says little about this peer.
 func (p *Peer) TimedOut(after, typical time.Duration) {
-	if after >= typical {
-		p.cost = max(p.cost, min(2*max(p.cost, typical), (tolerance+1)*typical, maxCost))
+	if after >= typical && after <= tightDeadline*typical {
+		p.cost = max(p.cost, min(2*max(p.cost, typical), (tolerance+1)*after, maxCost))
 	}
 }
 
@@ -62,7 +64,7 @@ func (p *Peer) Named(as Candidate, called bool, spares int) (probe bool) {
 	if p.Avoided = as.avoided; p.Avoided {
 		p.idle++
 	}
-	if probe = !called && p.idle >= probeEvery*(spares+1); probe || called {
+	if probe = !called && p.idle > probeEvery*(spares+1); probe || called { // an odd period, unlike most workloads
 		p.idle = 0
 	}
 	return probe
