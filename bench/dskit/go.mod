@@ -4,7 +4,7 @@ go 1.26.0
 
 replace github.com/waitlist-go/waitlist => ../../
 
-require github.com/waitlist-go/waitlist v0.0.0-20261225141729-bb08b85c4d34
+require github.com/waitlist-go/waitlist v0.0.0-20261225165121-eb7217a4f6bd
 
 require golang.org/x/sync v0.22.0 // indirect
 
