@@ -102,10 +102,11 @@ func (c *call[P, T]) learnLocked(hedgeWon bool) {
 	}
 }
 
-// blameLateLocked holds the RPCs that are still running against their peers.
+// blameLateLocked holds the RPCs that the call has not heard against their peers. That includes those that have returned
+// since the verdict, as an RPC does that shares the call's deadline.
 func (c *call[P, T]) blameLateLocked(now time.Duration, timedOut bool) {
 	for i := range c.peers {
-		if p := &c.peers[i]; p.rpc == running {
+		if p := &c.peers[i]; p.unheard() {
 			p.record.mu.Lock()
 			if !timedOut {
 				p.record.learned.Abandoned(now-p.calledAt, c.typical)

@@ -24,9 +24,13 @@ type reader struct {
 }
 
 func withReader(t *testing.T, name string, test func(*testing.T, reader)) {
+	withReaderOf(t, name, fanout.Config{}, test)
+}
+
+func withReaderOf(t *testing.T, name string, cfg fanout.Config, test func(*testing.T, reader)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			test(t, reader{newCluster(t, fanout.Config{}), map[string]time.Duration{}, map[string]error{}})
+			test(t, reader{newCluster(t, cfg), map[string]time.Duration{}, map[string]error{}})
 		})
 	})
 }
@@ -120,9 +124,11 @@ func TestAdaptive_Order(t *testing.T) {
 		r.latency["b"] = time.Hour
 		assert.Less(t, r.read(100, "acebdf", options{Zone: pairs, CancelUnused: true})["a"], 10)
 	})
-	for need := 1; need <= 2; need++ {
-		withReader(t, "a hung peer goes last even if no hedge can meet the deadline", func(t *testing.T, r reader) {
-			opts := options{Need: need, Adaptive: true, CancelUnused: true}
+	// An RPC that shares the caller's deadline may return before the call has concluded. A slow OnEnd makes sure of that.
+	slowEnd := fanout.Config{Options: waitlist.Options{OnEnd: func(waitlist.Ended) { time.Sleep(1) }}}
+	for i, cfg := range []fanout.Config{{}, {}, slowEnd, slowEnd} {
+		withReaderOf(t, "a hung peer goes last even if no hedge can meet the deadline", cfg, func(t *testing.T, r reader) {
+			opts := options{Need: 1 + i%2, Adaptive: true, CancelUnused: true}
 			r.read(50, "abc", opts)
 			r.latency["a"], r.latency["b"], r.latency["c"] = time.Hour, 1500*time.Microsecond, 1500*time.Microsecond
 			failures := 0

@@ -98,6 +98,9 @@ type peer[P comparable, T any] struct {
 	ctx rpcContext
 }
 
+// unheard reports whether the peer was called, and no response of it has been counted.
+func (p *peer[P, T]) unheard() bool { return p.status == pending && p.rpc != notCalled }
+
 type rpcState uint8
 
 const (

@@ -227,7 +227,7 @@ func (g *gather[P, T]) loseLocked(index int, err *Error, rank int) {
 	err.peers = make([]peerError, 0, len(replicas))
 	for member, peer := range replicas {
 		p := &g.peers[peer]
-		if _, failure := g.failureOf(index, int32(member)); failure != nil || p.status == pending && p.rpc != notCalled {
+		if _, failure := g.failureOf(index, int32(member)); failure != nil || p.unheard() {
 			err.peers = append(err.peers, peerError{p.name, failure})
 		}
 	}

@@ -46,7 +46,7 @@ func (f *flight[P, T]) allReplies() []Reply[P, T] {
 // peerErrorsLocked returns the peers that have failed, and those that were called and have not responded.
 func (f *flight[P, T]) peerErrorsLocked() (errs []peerError) {
 	for i := range f.peers {
-		if p := &f.peers[i]; p.failure != nil || p.status == pending && p.rpc != notCalled {
+		if p := &f.peers[i]; p.failure != nil || p.unheard() {
 			errs = append(errs, peerError{p.name, p.failure})
 		}
 	}
