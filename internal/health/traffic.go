@@ -74,6 +74,7 @@ type Traffic struct {
 	Idle   bool          // it has had no request lately
 
 	sampleFrom          Results // the totals at which the open sample began
+	cleanFrom           Results // the totals at the last check that found a new failure
 	requestAt, resultAt time.Time
 	won, lost           int64 // the group's hedges during the peer's streak of canceled RPCs
 }
@@ -98,7 +99,7 @@ func (t *Traffic) advance(was *Traffic, now time.Time, won, lost int64) {
 	if was == nil || t.Total().resetSince(was.Total()) {
 		was = new(Traffic)
 	}
-	t.Recent, t.Best, t.sampleFrom = was.Recent, was.Best, was.sampleFrom
+	t.Recent, t.Best, t.sampleFrom, t.cleanFrom = was.Recent, was.Best, was.sampleFrom, was.cleanFrom
 	t.requestAt, t.resultAt, t.won, t.lost = was.requestAt, was.resultAt, was.won+won, was.lost+lost
 	if t.Record.Requests != was.Record.Requests {
 		t.requestAt = now
@@ -110,7 +111,14 @@ func (t *Traffic) advance(was *Traffic, now time.Time, won, lost int64) {
 	} else if now.Sub(t.resultAt).Abs() > idleAfter {
 		t.Recent = Results{}
 	}
-	if sample := t.Total().Since(t.sampleFrom); sample.conclusive() {
+	if t.Record.Failures != was.Record.Failures {
+		t.cleanFrom = t.Total()
+	}
+	sample := t.Total().Since(t.sampleFrom)
+	if !sample.conclusive() && t.Recent.failing() {
+		sample = t.Total().Since(t.cleanFrom) // the last few failures of an outage must not delay the recovery
+	}
+	if sample.conclusive() {
 		t.Recent, t.sampleFrom = sample, t.Total()
 	}
 	if latency, known := t.latency(); known && (t.Best == 0 || latency < t.Best) {

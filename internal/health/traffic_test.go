@@ -23,6 +23,7 @@ func TestFailing_NeedsEnoughRecentResults(t *testing.T) {
 		"after a long life": {{0, 1e9, 1000, OK}, {2, 1e9 + 50, 1010, Failing}},
 		"frequent checks":   {{0, 25, 5, Failing}, {0, 30, 5, Failing}, {0, 45, 9, Failing}, {0, 50, 10, Failing}},
 		"recovers":          {{0, 1000, 1000, Failing}, {0, 1019, 1000, Failing}, {0, 1020, 1000, OK}},
+		"recovers slowly":   {{0, 5, 5, Failing}, {15, 9, 9, Failing}, {60, 28, 9, Failing}, {75, 29, 9, OK}},
 		"traffic stops":     {{0, 50, 50, Failing}, {30, 50, 50, Failing}, {90, 50, 50, OK}, {91, 51, 50, OK}},
 		"totals reset":      {{0, 50, 50, Failing}, {2, 1, 0, OK}},
 	} {
