@@ -2,6 +2,8 @@ package debug
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -63,4 +65,63 @@ func TestFanout_PageWideNamesDoNotBlameAHealthyPeer(t *testing.T) {
 	require.Equal(t, "lon", getJSON(t, &r, "").Unhealthy[0].Name)
 	require.Equal(t, "lon", getJSON(t, Handler(List("reads", g.List()), names), "").Unhealthy[0].Name)
 	require.Equal(t, "fra", getJSON(t, Handler(List("reads", g.List(), names)), "").Unhealthy[0].Name, "the list's setting wins")
+}
+
+// failLon makes n calls, which lon fails with err unless that is nil.
+func failLon(t *testing.T, g *fanout.Group[string], n int, err error) {
+	for range n {
+		_, failure := fanout.Call(t.Context(), g, []string{"ams", "fra", "lon"}, func(_ context.Context, peer string) (int, error) {
+			if peer == "lon" {
+				return 0, err
+			}
+			return 0, nil
+		}, fanout.Options[string, int]{})
+		require.NoError(t, failure)
+	}
+	synctest.Wait()
+}
+
+func TestFanout_AFirstLoadWarnsThatItMayMissARecentFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := fanout.New[string](fanout.Config{Options: waitlist.Options{TrackPeers: true}})
+		defer g.List().Close()
+		h := Handler(List("reads", g.List()))
+		opening := func() string {
+			line, _, _ := strings.Cut(get(t, h, "?format=text").Body.String(), "\n")
+			return line
+		}
+		failLon(t, g, 500, nil)
+		time.Sleep(time.Hour)
+		failLon(t, g, 10, errors.New("refused"))
+		require.Equal(t, "Peers are judged over the last 1 h 0 m. Reload for their current state.", opening())
+
+		time.Sleep(time.Second)
+		failLon(t, g, 10, errors.New("refused"))
+		require.Equal(t, "lon is failing in reads: 10 of 10 recent requests failed; last error: refused", opening())
+	})
+}
+
+type errorFunc func() string
+
+func (f errorFunc) Error() string { return f() }
+
+func TestFanout_AHostileLastErrorIsText(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := fanout.New[string](fanout.Config{Options: waitlist.Options{TrackPeers: true}})
+		defer g.List().Close()
+		h := Handler(List("reads", g.List()))
+		for _, err := range []error{
+			errors.New("<script>\x1b[2J\xff" + strings.Repeat("x", 1<<20)),
+			(*nilError)(nil),
+			errorFunc(func() string { panic("<script>") }),
+			errorFunc(func() string { g.Stats(); g.List().Stats(); return "takes the locks" }),
+		} {
+			failLon(t, g, 5, err)
+			require.NotEmpty(t, getJSON(t, h, "").Unhealthy[0].LastError)
+			html, text := get(t, h, "?format=html").Body.String(), get(t, h, "?format=text").Body.String()
+			require.NotContains(t, html, "<script>")
+			require.NotContains(t, text, "\x1b")
+			require.Less(t, len(html)+len(text), 50_000)
+		}
+	})
 }

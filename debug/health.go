@@ -89,7 +89,7 @@ func summarize(lists []*reading) summary {
 	s := summary{Unhealthy: []unhealthyView{}, AtRisk: []riskView{}}
 	for _, r := range lists {
 		if len(r.report.Peers) > 0 {
-			s.interval = max(s.interval, r.report.Interval)
+			s.interval = max(s.interval, cmp.Or(r.report.Interval, time.Since(r.added))) // a first load judges the totals
 		}
 		if r.report.Severity(0).Unhealthy == 0 || r.closed() {
 			continue
