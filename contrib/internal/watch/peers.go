@@ -39,8 +39,9 @@ const (
 	unhealthy
 )
 
+// claimOf counts estimates too: a peer that mostly times out is never confirmed as silent.
 func claimOf(p health.Peer) claim {
-	if p.State == health.Down || p.Confirmed && (p.Traffic == nil || !p.Traffic.Idle) {
+	if p.State == health.Down || p.State != health.OK && (p.Traffic == nil || !p.Traffic.Idle) {
 		return unhealthy
 	}
 	return present
