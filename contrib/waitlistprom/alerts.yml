@@ -24,7 +24,7 @@ groups:
         expr: |
           (sum by (job, instance, list, peer) (increase(waitlist_peer_requests_total[5m])) > 0
             and sum by (job, instance, list, peer) (increase(waitlist_peer_responses_total[5m])) == 0
-            or max by (job, instance, list, peer) (min_over_time(waitlist_peer_silent[3m])) == 1)
+            or max by (job, instance, list, peer) (min_over_time(waitlist_peer_silent[3m]) and waitlist_peer_silent) == 1)
             unless on (job, instance, list, peer) waitlist_peer_down == 1
             unless on (job, instance, list) list:waitlist_parked:exempt
         for: 2m
@@ -34,15 +34,19 @@ groups:
           summary: Peer {{ $labels.peer }} of {{ $labels.list }} does not respond.
           description: It gets requests and sends neither acks nor nacks. The quorum may still hide this from clients.
 
-      # The short window keeps the burst of one restart from firing it.
+      # The peer must still be failing, or have failed before: one restart does not fire it, and a crash loop does.
       - alert: WaitlistPeerFailing
         expr: |
           sum by (job, instance, list, peer) (rate(waitlist_peer_failures_total[5m]))
             / sum by (job, instance, list, peer) (rate(waitlist_peer_failures_total[5m]) + rate(waitlist_peer_successes_total[5m]))
             > 0.05
             and sum by (job, instance, list, peer) (increase(waitlist_peer_failures_total[5m])) >= 5
-            and sum by (job, instance, list, peer) (increase(waitlist_peer_failures_total[2m])) > 0
-            unless on (job, instance, list, peer) (waitlist_peer_down == 1 or min_over_time(waitlist_peer_silent[3m]) == 1)
+            and on (job, instance, list, peer) (
+              rate(waitlist_peer_failures_total[2m])
+                > 0.05 * (rate(waitlist_peer_failures_total[2m]) + rate(waitlist_peer_successes_total[2m]))
+              or rate(waitlist_peer_failures_total[5m] offset 5m)
+                > 0.05 * (rate(waitlist_peer_failures_total[5m] offset 5m) + rate(waitlist_peer_successes_total[5m] offset 5m)))
+            unless on (job, instance, list, peer) (min_over_time(waitlist_peer_down[3m]) == 1 or min_over_time(waitlist_peer_silent[3m]) == 1)
             unless on (job, instance, list) list:waitlist_parked:exempt
         for: 5m
         labels:

@@ -61,6 +61,32 @@ func every(n int, e effect) effect {
 	}
 }
 
+// during applies an effect for length minutes in every period, starting at minute 3.
+func during(length, period int, e effect) effect {
+	return func(r *read) {
+		if minute := r.n/240 - 3; minute >= 0 && minute%period < length {
+			e(r)
+		}
+	}
+}
+
+// breaker marks c as down in every other minute.
+func breaker(r *read) {
+	if r.n/240%2 == 0 {
+		r.group.PeerDown("c", errOutage)
+	} else {
+		r.group.PeerUp("c")
+	}
+}
+
+// retiring hangs c from minute 3, and prunes it in minute 7.
+func retiring(r *read) {
+	if during(4, 60, hangs("c"))(r); r.n >= 7*240 {
+		r.peers[2] = "c1"
+		r.group.Prune(func(p string) bool { return p != "c" })
+	}
+}
+
 func responds(peers string, after time.Duration, err error) effect {
 	return func(r *read) {
 		for _, p := range peers {
@@ -148,6 +174,9 @@ func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
 		{"fails one in five", none, every(5, responds("c", ms, errOutage)), "c:failing", "", "PeerFailing:c"},
 		{"fails while avoided", adaptive, responds("a", 0, errOutage), "a:failing", "", "PeerFailing:a PeerNacks:a"},
 		{"two fail", none, responds("bc", 0, errOutage), "b:failing c:failing", "", "Unreachable PeerFailing:b PeerFailing:c PeerNacks:b PeerNacks:c"},
+		{"crash loop", none, during(1, 4, responds("c", 5*ms, errOutage)), "", "", "PeerFailing:c"},
+		{"hangs now and then", none, during(2, 5, hangs("c")), "c:silent", "", "PeerFailing:c"},
+		{"fails behind a circuit breaker", none, all(breaker, responds("c", 5*ms, errOutage)), "c:failing", "", "PeerFailing:c"},
 		{"hangs", none, hangs("c"), "c:silent", "", "PeerSilent:c"},
 		{"hangs until a gRPC timeout", none, responds("c", 200*ms, errors.New("code = DeadlineExceeded")), "c:failing", "", "PeerFailing:c"},
 		{"hangs and is canceled", canceling, hangs("c"), "c:silent", "", "PeerSilent:c"},
@@ -157,6 +186,7 @@ func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
 		{"always hung, hedged", all(hedged, hangs("a")), none, "a:silent", "a:silent", "PeerSilent:a"},
 		{"hangs after 119 were retired", replacing(4, 119, true), hangs("c"), "c39:silent", "", "PeerSilent:c39"},
 		{"fails after 119 were abandoned", replacing(4, 119, false), responds("c", 5*ms, errOutage), "c39:failing", "", "PeerFailing:c39"},
+		{"mostly hangs after 119 were abandoned", replacing(4, 119, false), all(hangs("c"), every(4, responds("c", ms, nil))), "c39:silent", "", "PeerFailing:c39"},
 		{"50 times slower", none, delays("c", 60*ms), "c:slow", "", "PeerSlow:c"},
 		{"slower beside a far one", far, delays("b", 60*ms), "b:slow", "c:slow", "PeerSlow:b"},
 
@@ -169,6 +199,8 @@ func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
 		{"some not found", none, every(20, responds("abc", ms, errNotFound)), "", "", ""},
 		{"all not found", none, responds("abc", ms, errNotFound), "", "", ""},
 		{"rare failures", none, every(100, responds("c", ms, errOutage)), "", "", ""},
+		{"rare failures and a restart", every(100, responds("c", ms, errOutage)), during(2, 60, responds("c", 0, errOutage)), "", "", ""},
+		{"retired soon after it hung", all(canceling, retiring), none, "", "", ""},
 		{"hedges that win", hedged, every(20, delays("a", 50*ms)), "", "", ""},
 		{"hedges that lose", all(hedged, costly, every(3000, hangs("a"))), none, "", "", ""},
 		{"Adaptive", all(adaptive, costly), none, "", "", ""},
