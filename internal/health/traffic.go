@@ -145,13 +145,17 @@ func (r *Report) judgeTraffic(last *Report) {
 	}
 	slices.Sort(latencies)
 	for i := range r.Peers {
-		switch p := &r.Peers[i]; {
-		case p.Traffic == nil || p.State != OK:
+		p := &r.Peers[i]
+		if p.Traffic == nil || p.State != OK {
+			continue
+		}
+		slow := p.Traffic.judgeLatency(latencies) // even if another state wins, or Slowed would flicker
+		switch {
 		case p.Traffic.hung(latencies):
 			p.State, p.Confirmed, p.Behind = Silent, true, p.Traffic.Record.Streak
 		case p.Traffic.Recent.failing():
 			p.State, p.Confirmed = Failing, true
-		case p.Traffic.judgeLatency(latencies):
+		case slow:
 			p.State, p.Confirmed = Slow, true
 		}
 	}

@@ -40,15 +40,34 @@ func TestHung_HedgesLostLongAgoAreNoExcuse(t *testing.T) {
 	healthy := seam.Totals{Requests: 1e6, Successes: 1e6, SuccessTime: 1000, Latency: time.Millisecond}
 	hung, hedges := healthy, seam.Hedges{Sent: 50_000}
 	m := NewMonitor[int](nil)
-	m.read = func(r *Report) {
-		r.Group, r.Hedges, r.Peers = true, hedges, make([]Peer, 2)
-		for i, totals := range []seam.Totals{healthy, hung} {
-			r.Peers[i].Peer, r.Peers[i].Traffic = waitlist.PeerID(i), &Traffic{Record: seam.Peer{Totals: totals}}
-		}
-	}
+	m.read = func(r *Report) { readTotals(r, hedges, healthy, hung) }
 	for second, want := range []State{OK, Silent} {
 		hung.Canceled, hung.Streak, hung.StreakTime = hung.Canceled+100, hung.Streak+100, hung.StreakTime+1
 		hedges.Sent, hedges.Won = hedges.Sent+100, hedges.Won+100
 		require.Equal(t, want, m.Check(time.Unix(int64(second), 0), waitlist.Stats{}).Peers[1].State)
+	}
+}
+
+// Under CancelUnused a slow peer finishes few RPCs, so checks find it hung and slow by turns.
+func TestSlowed_HoldsDuringAStreakOfCanceledRPCs(t *testing.T) {
+	healthy := seam.Totals{Requests: 1e6, Successes: 1e6, SuccessTime: 1000, Latency: time.Millisecond}
+	slow := healthy
+	m := NewMonitor[int](nil)
+	m.read = func(r *Report) { readTotals(r, seam.Hedges{}, healthy, slow) }
+	m.Check(time.Unix(0, 0), waitlist.Stats{})
+	for i, streak := range []uint64{5, 100, 5} {
+		slow.Successes, slow.SuccessTime, slow.Latency = slow.Successes+20, slow.SuccessTime+1, 50*time.Millisecond
+		slow.Canceled, slow.Streak, slow.StreakTime = slow.Canceled+1000, streak, float64(streak)/1000
+		p := m.Check(time.Unix(int64(i+1), 0), waitlist.Stats{}).Peers[1]
+		require.Equal(t, streak == 100, p.State == Silent)
+		require.True(t, p.Traffic.Slowed, "check %d", i)
+	}
+}
+
+func readTotals(r *Report, hedges seam.Hedges, peers ...seam.Totals) {
+	r.Group, r.Hedges, r.Peers = true, hedges, make([]Peer, len(peers))
+	for i, totals := range peers {
+		r.Peers[i].Peer, r.Peers[i].Traffic = waitlist.PeerID(i), &Traffic{Record: seam.Peer{Totals: totals}}
+		r.Peers[i].Answers = totals.Successes + totals.Canceled
 	}
 }
