@@ -70,7 +70,7 @@ func (p *primary) entry(ctx context.Context, index uint64) (row, error) {
 
 // stream ends with the context that it was dialed with, as in gRPC.
 type stream interface {
-	Send(index uint64, r row) error
+	Send(index uint64, r row) error   // the backup must skip an index that it already has
 	Recv() (stored uint64, err error) // the backup's last durable index: once on connecting, then as it grows
 }
 
