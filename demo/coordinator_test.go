@@ -88,7 +88,7 @@ func TestPeerDown_LastsUntilThePeerReturns(t *testing.T) {
 	write := func() wire.Reply {
 		return talk(t, client, wire.AppendOps(nil, wire.KindWrite, []wire.Op{{ID: 1, Key: "a"}}), 1)[0]
 	}
-	down := func(id waitlist.PeerID) bool { // to the list, which is told after the leader has noted it
+	down := func(id waitlist.PeerID) bool { // to the list, which learns it after the leader has noted it
 		const probe = 1 << 41
 		err := list.Add(probe, waitlist.All(id), func(waitlist.Outcome[uint64]) {})
 		list.Complete(probe, nil)
@@ -228,9 +228,9 @@ func TestDeadPeer_WhatWaitsForItIsBoundedInBytes(t *testing.T) {
 }
 
 // A queue is full long before a peer that does not read counts as gone. The
-// leader then answers for it: its writes become hints, and if neither queue has
+// leader then nacks for it: its writes become hints, and if neither queue has
 // room the write ends at once and not after its timeout.
-func TestSlowPeer_WhatItsQueueDoesNotTakeIsRefusedAtOnce(t *testing.T) {
+func TestSlowPeer_WhatItsQueueDoesNotTakeIsNackedAtOnce(t *testing.T) {
 	c, lead, _ := started(t, scenario.Config{Timeout: time.Hour})
 	full := func(id waitlist.PeerID) { lead.(*coordinator).peers[id].Outbox.SetLimit(0) }
 	client := dialRaw(t, c.Node(1))

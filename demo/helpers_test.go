@@ -50,7 +50,7 @@ func talk(t *testing.T, c *rawClient, frame []byte, replies int) (got []wire.Rep
 	t.Helper()
 	require.NoError(t, c.conn.SetDeadline(time.Now().Add(20*time.Second)))
 	written := make(chan error, 1)
-	go func() { // the leader may answer before it has read all
+	go func() { // the leader may reply before it has read all
 		_, err := c.conn.Write(frame)
 		written <- err
 	}()

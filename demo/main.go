@@ -1,6 +1,6 @@
 // Command demo is a replicated store of three nodes on loopback TCP. It shows
 // package waitlist at work. A client writes to the leader. The leader parks each
-// write and sends it to its peers. The callback answers the client once a
+// write and sends it to its peers. The callback replies to the client once a
 // majority holds the write, or the time is up.
 //
 //	go run ./demo

@@ -49,7 +49,7 @@ func mustRun(t *testing.T, ctx context.Context, cfg scenario.Config, src scenari
 	require.NoError(t, err)
 	require.Empty(t, res.Violations)
 	require.NoError(t, res.InputErr)
-	require.Equal(t, res.Sent, res.Answered)
+	require.Equal(t, res.Sent, res.Replied)
 	require.Equal(t, res.Sent, total(res.Ends[:]))
 	s := res.Stats
 	require.Zero(t, s.Parked+s.Running+s.Settling)
@@ -96,7 +96,7 @@ func TestLossDuplicatesAndDisorderBreakNoPromise(t *testing.T) {
 	})
 }
 
-func TestALostMajorityIsRefusedAtOnceAndNotAfterItsTimeout(t *testing.T) {
+func TestALostMajorityIsRejectedAtOnceAndNotAfterItsTimeout(t *testing.T) {
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		if cfg.Log {
 			cfg.Timeout = 300 * time.Millisecond // what has an index waits for its peers to return
@@ -178,13 +178,13 @@ func TestAnInterruptGivesBackWhatIsParked(t *testing.T) {
 	})
 }
 
-// drainWatcher is a screen that interrupts the run once the window is full, and notes what was unanswered in the
+// drainWatcher is a screen that interrupts the run once the window is full, and notes what was in flight in the
 // progress shown after the leader was drained.
 type drainWatcher struct {
-	window     int
-	interrupt  func()
-	drained    atomic.Bool
-	unanswered atomic.Int64
+	window    int
+	interrupt func()
+	drained   atomic.Bool
+	inFlight  atomic.Int64
 }
 
 func (w *drainWatcher) Printf(format string, _ ...any) {
@@ -198,7 +198,7 @@ func (w *drainWatcher) Show(p report.Progress) {
 		w.interrupt()
 	}
 	if w.drained.Load() {
-		w.unanswered.Add(int64(p.Sent - p.Answered))
+		w.inFlight.Add(int64(p.Sent - p.Replied))
 	}
 }
 
@@ -211,7 +211,7 @@ func TestAnInterrupt_NothingIsShownOnItsWayAfterTheDrain(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, res.Interrupted)
 	require.True(t, w.drained.Load())
-	require.Zero(t, w.unanswered.Load())
+	require.Zero(t, w.inFlight.Load())
 }
 
 func TestAValueThatNoStoreTakes(t *testing.T) {
@@ -233,8 +233,8 @@ func TestBrokenLinksAreRepaired(t *testing.T) {
 	const writes = 3000
 	cfg := scenario.Config{Log: true, Timeout: time.Minute}
 	c, lead, metrics := started(t, cfg)
-	cut := func(answered int) {
-		if answered%500 != 0 {
+	cut := func(replied int) {
+		if replied%500 != 0 {
 			return
 		}
 		for _, n := range c.Nodes()[1:] {
@@ -327,7 +327,7 @@ func TestInterrupt_CountsAlsoIfTheClientEndsFirst(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cfg := scenario.Config{Window: 16, Timeout: time.Minute, Grace: time.Second, Events: []scenario.Event{{Peer: 3, After: 1 << 40}}}
 		res := mustRun(t, ctx, cfg, scenario.Endless{First: scenario.Generated(10)}, func(p report.Progress) {
-			if p.Answered >= 10 {
+			if p.Replied >= 10 {
 				cancel()
 			}
 		})

@@ -159,7 +159,7 @@ func spread(i int) (connection int, k string) {
 	return i * numConnections / numCallers, key(i % numKeys)
 }
 
-// finish waits until all have an answer.
+// finish waits until all have a result.
 func (c *callers) finish() {
 	c.w.t.Helper()
 	c.running.Wait()

@@ -11,7 +11,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// writes makes a list with two of three answers, on a clock, and returns where its outcome will come.
+// writes parks a request that needs two of three acks, on a clock, and returns where its outcome will come.
 func writes(t *testing.T, clock waitlist.Clock) <-chan waitlist.Outcome[int] {
 	list := waitlist.New[int](waitlist.Options{Clock: clock, Timeout: 5 * time.Second})
 	t.Cleanup(func() { _ = list.Close() })

@@ -106,13 +106,13 @@ func TestEveryLevelAgainstHungReplicas(t *testing.T) {
 						return !slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.hangs.Load() && n.replica.Get(key).Time == 0 })
 					})
 					if definition(level, "east", w.cfg.Nodes, hung) {
-						var a answer
+						var a clientReply
 						w.eventually("enough are asked", func() bool {
 							select {
 							case a = <-done:
 								return true
 							default:
-								clock.Advance(time.Second / 100) // for the reads that have asked who hangs
+								clock.Advance(time.Second / 100) // for the reads that called a hung replica
 								return false
 							}
 						})
@@ -145,9 +145,9 @@ func TestEveryLevelAgainstHungReplicas(t *testing.T) {
 	}
 }
 
-func TestARefusalFailsTheLevelAtOnceAndLeavesAHint(t *testing.T) {
+func TestANackFailsTheLevelAtOnceAndLeavesAHint(t *testing.T) {
 	w := newTestEnv(t, 3, 2)
-	w.nodes[0].refuses.Store(true)
+	w.nodes[0].nacks.Store(true)
 	a := w.put("k", "ALL", "v")
 	require.Equal(t, http.StatusServiceUnavailable, a.status)
 	assert.Equal(t, "unknown", a.Stored)
@@ -157,7 +157,7 @@ func TestARefusalFailsTheLevelAtOnceAndLeavesAHint(t *testing.T) {
 	w.settled()
 	require.Equal(t, 1, len(w.c.hints.Pending("east-1")), "of one key, the newest version")
 
-	w.nodes[0].refuses.Store(false)
+	w.nodes[0].nacks.Store(false)
 	w.probe()
 	assert.Equal(t, "w", string(w.nodes[0].replica.Get("k").Value))
 	assert.Zero(t, len(w.c.hints.Pending("east-1")))
@@ -184,11 +184,11 @@ func TestKilledReplicasConverge(t *testing.T) {
 	w.startCoordinator()
 	w.nodes[2].start()
 	w.nodes[4].start()
-	w.nodes[4].refuses.Store(true)
+	w.nodes[4].nacks.Store(true)
 	w.probe()
 	require.Zero(t, len(w.c.hints.Pending("east-3")))
 	require.Equal(t, 21, len(w.c.hints.Pending("west-2")))
-	w.nodes[4].refuses.Store(false)
+	w.nodes[4].nacks.Store(false)
 	w.stopCoordinator()
 	w.startCoordinator()
 	require.Zero(t, len(w.c.hints.Pending("east-3")))
@@ -204,9 +204,8 @@ func TestKilledReplicasConverge(t *testing.T) {
 	assert.Equal(t, http.StatusNotFound, w.get("gone", "ALL").status)
 }
 
-// A crash is not a shutdown: what counts is what is on disk when the client has been
-// answered.
-func TestAHintIsOnDiskBeforeTheAnswer(t *testing.T) {
+// A crash is not a shutdown: what counts is what is on disk when the client has its reply.
+func TestAHintIsOnDiskBeforeTheReply(t *testing.T) {
 	w := newTestEnv(t, 3, 2)
 	w.nodes[1].kill()
 	w.probe()
@@ -223,7 +222,7 @@ func TestAHintIsOnDiskBeforeTheAnswer(t *testing.T) {
 	}
 }
 
-func TestShutdownLeavesHintsForWhoHasNotAnswered(t *testing.T) {
+func TestShutdownLeavesHintsForMissingReplicas(t *testing.T) {
 	w := newTestEnv(t, 3, 2)
 	w.nodes[3].hangs.Store(true)
 	require.Equal(t, http.StatusOK, w.put("k", "ONE", "v").status)
@@ -251,7 +250,7 @@ func TestNothingIsAcceptedWhileClosing(t *testing.T) {
 	w.c = nil
 }
 
-func TestConfigurationsThatCannotWorkAreRefused(t *testing.T) {
+func TestConfigurationsThatCannotWorkAreRejected(t *testing.T) {
 	nodes := []rpc.Node{{Name: "a", Datacenter: "east"}, {Name: "b", Datacenter: "west"}}
 	for name, cfg := range map[string]Config{
 		"no replicas":             {Local: "east"},

@@ -61,7 +61,7 @@ type testEnv struct {
 // newTestEnv starts east replicas in the east and west ones in the west.
 func newTestEnv(t *testing.T, east, west int, change ...func(*Config)) *testEnv {
 	w := &testEnv{t: t, dir: t.TempDir(), client: rpc.NewHTTPClient()}
-	w.client.Timeout = 20 * time.Second // far above what any answer takes, far below never
+	w.client.Timeout = 20 * time.Second // far above what any reply takes, far below never
 	w.cfg = Config{
 		Local:        "east",
 		HintFile:     filepath.Join(w.dir, "hints"),
@@ -129,7 +129,7 @@ func (w *testEnv) probe() {
 	}
 }
 
-// settled waits until every request has heard from every replica that can answer.
+// settled waits until every request has a response from every replica that can send one.
 func (w *testEnv) settled() {
 	w.eventually("settled", func() bool {
 		s := w.c.status().Requests
@@ -145,7 +145,7 @@ func (w *testEnv) parked(n int) {
 	w.eventually("parked", func() bool { return w.c.requests.Len() == n })
 }
 
-// awaitResponses waits until all that do not hang have answered whatever they were asked.
+// awaitResponses waits until all that do not hang have responded to every RPC.
 func (w *testEnv) awaitResponses() {
 	w.eventually("those that answer have answered", func() bool {
 		for i, n := range w.nodes {
@@ -167,29 +167,31 @@ func (w *testEnv) everywhere(key string, want storage.Cell) bool {
 	return !slices.ContainsFunc(w.nodes, func(n *node) bool { return !assert.ObjectsAreEqual(want, n.replica.Get(key)) })
 }
 
-// An answer is what a client sees.
-type answer struct {
+// A clientReply is what a client sees.
+type clientReply struct {
 	status int
 	body   []byte
 	header http.Header
 	api.Report
 }
 
-func (w *testEnv) do(method, key, query, body string) answer {
+func (w *testEnv) do(method, key, query, body string) clientReply {
 	w.t.Helper()
 	a, err := w.try(context.Background(), method, key, query, body)
 	require.NoError(w.t, err)
 	return a
 }
 
-func (w *testEnv) put(key, level, value string) answer {
+func (w *testEnv) put(key, level, value string) clientReply {
 	return w.do(http.MethodPut, key, "level="+level, value)
 }
 
-func (w *testEnv) get(key, level string) answer { return w.do(http.MethodGet, key, "level="+level, "") }
+func (w *testEnv) get(key, level string) clientReply {
+	return w.do(http.MethodGet, key, "level="+level, "")
+}
 
 // try may be called from any goroutine.
-func (w *testEnv) try(ctx context.Context, method, key, query, body string) (a answer, err error) {
+func (w *testEnv) try(ctx context.Context, method, key, query, body string) (a clientReply, err error) {
 	req, err := http.NewRequestWithContext(ctx, method, w.front.URL+"/kv/"+url.PathEscape(key)+"?"+query, strings.NewReader(body))
 	if err != nil {
 		return a, err
@@ -207,8 +209,8 @@ func (w *testEnv) try(ctx context.Context, method, key, query, body string) (a a
 }
 
 // later does a request in the background.
-func (w *testEnv) later(ctx context.Context, method, key, query, body string) <-chan answer {
-	done := make(chan answer, 1)
+func (w *testEnv) later(ctx context.Context, method, key, query, body string) <-chan clientReply {
+	done := make(chan clientReply, 1)
 	go func() {
 		a, err := w.try(ctx, method, key, query, body)
 		if err != nil {
@@ -219,14 +221,14 @@ func (w *testEnv) later(ctx context.Context, method, key, query, body string) <-
 	return done
 }
 
-func (w *testEnv) receive(done <-chan answer) answer {
+func (w *testEnv) receive(done <-chan clientReply) clientReply {
 	w.t.Helper()
 	select {
 	case a := <-done:
 		return a
 	case <-time.After(10 * time.Second):
 		require.FailNow(w.t, "no answer")
-		return answer{}
+		return clientReply{}
 	}
 }
 
@@ -242,11 +244,11 @@ type node struct {
 	listener net.Listener
 	served   chan struct{}
 
-	hangs   atomic.Bool  // takes requests and never answers
-	refuses atomic.Bool  // answers that it will not
-	hung    atomic.Int64 // requests that it has taken and not answered
-	gets    atomic.Int64 // reads that it has answered
-	hold    atomic.Pointer[chan struct{}]
+	hangs atomic.Bool  // takes requests and never responds
+	nacks atomic.Bool  // responds with an error
+	hung  atomic.Int64 // requests that it holds without a response
+	gets  atomic.Int64 // reads that it has served
+	hold  atomic.Pointer[chan struct{}]
 }
 
 func (n *node) start() {
@@ -273,7 +275,7 @@ func (n *node) start() {
 			n.hung.Add(1)
 			_, _ = io.Copy(io.Discard, req.Body)
 			<-req.Context().Done()
-		case n.refuses.Load():
+		case n.nacks.Load():
 			http.Error(w, "no space left", http.StatusInsufficientStorage)
 		default:
 			if req.Method == http.MethodGet {

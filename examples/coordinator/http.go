@@ -18,7 +18,7 @@ import (
 //
 //	PUT    /kv/KEY?level=LEVEL   the body is the value
 //	DELETE /kv/KEY?level=LEVEL
-//	GET    /kv/KEY?level=LEVEL   answers with the value
+//	GET    /kv/KEY?level=LEVEL   returns the value
 //	GET    /status
 //
 // The default level is QUORUM. A key may contain slashes, so there is no ServeMux, which would redirect a//b to a/b.

@@ -102,9 +102,9 @@ func TestAnyKeyAndValueComeBackUnchanged(t *testing.T) {
 	for _, key := range []string{"users/7", "a//b", "a/../b", "/", "."} {
 		req := httptest.NewRequest(http.MethodPut, "/kv/x?level=ALL", strings.NewReader("typed "+key))
 		req.URL.Path = "/kv/" + key
-		answer := httptest.NewRecorder()
-		w.c.handler().ServeHTTP(answer, req)
-		require.Equal(t, http.StatusOK, answer.Code, "%q", key)
+		recorder := httptest.NewRecorder()
+		w.c.handler().ServeHTTP(recorder, req)
+		require.Equal(t, http.StatusOK, recorder.Code, "%q", key)
 		assert.Equal(t, "typed "+key, string(w.nodes[0].replica.Get(key).Value), "%q", key)
 	}
 	long := strings.Repeat("\xff", storage.MaxValue)

@@ -32,7 +32,7 @@ func (c *coordinator) watch(every time.Duration) {
 // reach their quorum without it.
 func (c *coordinator) probe(ctx context.Context, r *remote) {
 	probing, cancel := context.WithTimeout(ctx, c.cfg.ProbeTimeout)
-	_, err := r.Get(probing, "") // any answer will do
+	_, err := r.Get(probing, "") // any response will do
 	cancel()
 	wasDown := c.down()[r] != nil
 	switch {

@@ -27,7 +27,7 @@ func TestTheDetectorEndsWhatAHungReplicaHolds(t *testing.T) {
 	assert.Equal(t, "unknown", a.Stored)
 	assert.Contains(t, a.Refused, "west-2")
 
-	// The hint is on disk before the client has its answer.
+	// The hint is on disk before the client has its reply.
 	assert.Equal(t, 1, len(w.c.hints.Pending("west-2")))
 
 	// From now on it is known, and who needs it is not even tried.

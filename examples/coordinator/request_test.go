@@ -20,8 +20,8 @@ import (
 )
 
 // Between a request's look at who is down and its end, a replica may come back. The
-// request has not asked it, and must not wait for it.
-func TestCall_NobodyWaitsForAReplicaThatWasNotAsked(t *testing.T) {
+// request has not called it, and must not wait for it.
+func TestCall_NobodyWaitsForAReplicaThatWasNotCalled(t *testing.T) {
 	w := newTestEnv(t, 2, 1)
 	w.nodes[2].kill()
 	w.probe()
@@ -46,11 +46,11 @@ func TestAClientThatLeavesLeavesNothingParked(t *testing.T) {
 	w.parked(0)
 	assert.EqualValues(t, 1, w.c.requests.Stats().Canceled)
 
-	// The write goes on without the client.
+	// The write continues without the client.
 	w.eventually("stored", func() bool { return string(w.nodes[4].replica.Get("k").Value) == "v" })
 }
 
-func TestAReadRepairsBeforeItAnswers(t *testing.T) {
+func TestAReadRepairsBeforeItReplies(t *testing.T) {
 	w := newTestEnv(t, 3, 2)
 	newest := storage.Cell{Value: []byte("new"), Time: 20}
 	for i, n := range w.nodes {
@@ -65,9 +65,9 @@ func TestAReadRepairsBeforeItAnswers(t *testing.T) {
 	assert.True(t, w.everywhere("k", newest), "when the client has its answer")
 }
 
-// The nearest replica is slow, so another is asked and answers with an old version. When
-// the slow one has answered after all, the other gets the newest.
-func TestRead_ALateAnswerRepairsWhoWasQuicker(t *testing.T) {
+// The nearest replica is slow, so another is called and responds with an old version. When
+// the slow one has responded after all, the other gets the newest.
+func TestRead_ALateResponseRepairsWhoWasQuicker(t *testing.T) {
 	w := newTestEnv(t, 3, 2, func(cfg *Config) { cfg.Hedge = time.Millisecond })
 	newest := storage.Cell{Value: []byte("new"), Time: 20}
 	require.NoError(t, w.nodes[0].replica.Put("k", newest))
@@ -84,7 +84,7 @@ func TestRead_ALateAnswerRepairsWhoWasQuicker(t *testing.T) {
 func TestRead_AsksNoMoreThanItNeeds(t *testing.T) {
 	w := newTestEnv(t, 3, 3, func(cfg *Config) { cfg.Local = "west" })
 	require.Equal(t, http.StatusOK, w.put("k", "ALL", "v").status)
-	asked := func(level string) (names []string) {
+	called := func(level string) (names []string) {
 		for _, n := range w.nodes {
 			n.gets.Store(0)
 		}
@@ -97,14 +97,14 @@ func TestRead_AsksNoMoreThanItNeeds(t *testing.T) {
 		}
 		return names
 	}
-	assert.Equal(t, []string{"west-1"}, asked("ONE"))
-	assert.Equal(t, []string{"east-1", "west-1", "west-2", "west-3"}, asked("QUORUM"))
-	assert.Equal(t, []string{"west-1", "west-2"}, asked("LOCAL_QUORUM"))
-	assert.Equal(t, []string{"east-1", "east-2", "west-1", "west-2"}, asked("EACH_QUORUM"))
-	w.nodes[3].refuses.Store(true)
-	assert.Equal(t, []string{"west-2"}, asked("ONE"))
-	assert.Equal(t, []string{"west-2", "west-3"}, asked("LOCAL_QUORUM"))
-	assert.Len(t, asked("QUORUM"), 4)
+	assert.Equal(t, []string{"west-1"}, called("ONE"))
+	assert.Equal(t, []string{"east-1", "west-1", "west-2", "west-3"}, called("QUORUM"))
+	assert.Equal(t, []string{"west-1", "west-2"}, called("LOCAL_QUORUM"))
+	assert.Equal(t, []string{"east-1", "east-2", "west-1", "west-2"}, called("EACH_QUORUM"))
+	w.nodes[3].nacks.Store(true)
+	assert.Equal(t, []string{"west-2"}, called("ONE"))
+	assert.Equal(t, []string{"west-2", "west-3"}, called("LOCAL_QUORUM"))
+	assert.Len(t, called("QUORUM"), 4)
 }
 
 func TestWrite_NoHintForWhoIsOnlySlower(t *testing.T) {
@@ -116,7 +116,7 @@ func TestWrite_NoHintForWhoIsOnlySlower(t *testing.T) {
 	w.settled()
 	assert.Zero(t, w.c.hints.Journal.Records, "no hint was ever written")
 
-	w.nodes[1].refuses.Store(true)
+	w.nodes[1].nacks.Store(true)
 	require.Equal(t, http.StatusOK, w.put("k", "QUORUM", "w").status)
 	w.settled()
 	assert.Equal(t, 1, w.c.hints.Journal.Records, "one hint, written once")
@@ -124,7 +124,7 @@ func TestWrite_NoHintForWhoIsOnlySlower(t *testing.T) {
 
 func TestWrite_LocalQuorumLeavesHintsForRemoteReplicas(t *testing.T) {
 	w := newTestEnv(t, 2, 2)
-	w.nodes[2].refuses.Store(true)
+	w.nodes[2].nacks.Store(true)
 	w.nodes[3].kill()
 	w.probe()
 	require.Equal(t, http.StatusOK, w.put("k", "LOCAL_QUORUM", "v").status)

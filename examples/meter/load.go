@@ -33,7 +33,7 @@ func newPeer(n *node, name string) *peer {
 	return &peer{node: n, id: n.roster.ID(name), name: name, inbox: make(chan write, inboxSize)}
 }
 
-// run is the connection's reader: each answer is an ack.
+// run is the connection's reader: each response is an ack.
 func (p *peer) run(ctx context.Context) {
 	for {
 		select {
@@ -73,12 +73,12 @@ func (n *node) load(ctx context.Context) {
 	}
 }
 
-// put replicates one write: park, then send. Its client would be answered in the callbacks.
+// put replicates one write: park, then send. A real node would reply to its client in the callbacks.
 func (n *node) put(index uint64) {
 	w := write{fmt.Sprintf("account-%d@%d", rand.IntN(1000), index), index}
 	client := waitlist.Note(fmt.Sprintf("client %d", rand.IntN(20)))
 	if n.writes.Add(w.key, n.all, func(waitlist.Outcome[string]) {}, client) != nil {
-		return // certainly not sent; Stats counts it as refused
+		return // rejected, so nothing is sent; Stats.Refused counts it
 	}
 	n.log.Appended(index)
 	// An error would come from a closed list only: its owner stops the load first.

@@ -72,12 +72,12 @@ func start(t *testing.T, args ...string) (base string, out *output) {
 
 func get(t *testing.T, url string) string {
 	t.Helper()
-	answer, err := http.Get(url)
+	resp, err := http.Get(url)
 	require.NoError(t, err)
-	defer answer.Body.Close()
-	body, err := io.ReadAll(answer.Body)
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
 	require.NoError(t, err)
-	require.Equal(t, http.StatusOK, answer.StatusCode, "%s", body)
+	require.Equal(t, http.StatusOK, resp.StatusCode, "%s", body)
 	return string(body)
 }
 
@@ -165,7 +165,7 @@ func TestSignals_EndItCleanly(t *testing.T) {
 	}
 }
 
-func TestCommandLine_RefusesWhatMakesNoSense(t *testing.T) {
+func TestCommandLine_RejectsWhatMakesNoSense(t *testing.T) {
 	for _, args := range [][]string{
 		{"extra"}, {"-rate", "0"}, {"-rate", "much"}, {"-period", "1ns"}, {"-for", "-1s"}, {"-stuck", "perhaps"},
 		{"-listen", "0.0.0.0:0"}, {"-listen", ":8080"}, {"-listen", "127.0.0.1"}, {"-nonsense"},

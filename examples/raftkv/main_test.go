@@ -50,8 +50,8 @@ func TestInterruptIsReportedAsSuch(t *testing.T) {
 	assert.Equal(t, "raftkv: interrupted\n", errs.String())
 }
 
-// TestASecondRunOnOneFolderIsRefused: two would write into one log.
-func TestASecondRunOnOneFolderIsRefused(t *testing.T) {
+// TestASecondRunOnOneFolderIsRejected: two would write into one log.
+func TestASecondRunOnOneFolderIsRejected(t *testing.T) {
 	dir := t.TempDir()
 	w, _, _, err := wal.Open(filepath.Join(dir, "node1"), []uint64{1, 2, 3})
 	require.NoError(t, err)

@@ -180,7 +180,7 @@ func porcupineHistory(history []workload.Operation) []porcupine.Operation {
 // forge makes one read return what was overwritten before it began.
 func forge(history []workload.Operation) bool {
 	slices.SortFunc(history, func(a, b workload.Operation) int { return int(a.Call - b.Call) })
-	older := make(map[string][]workload.Operation) // writes of a key that were answered
+	older := make(map[string][]workload.Operation) // writes of a key that were acknowledged
 	for i, op := range history {
 		if op.Put && op.Outcome == workload.OutcomeDone {
 			older[op.Key] = append(older[op.Key], op)
@@ -225,7 +225,7 @@ func parked(n *node) (sum int) {
 }
 
 // fillDisk lets every further write of a node's log fail. Once the node has left, restore
-// gives back the log.
+// restores the log.
 func fillDisk(ctx context.Context, n *node) (restore func()) {
 	full, err := os.OpenFile("/dev/full", os.O_RDWR, 0)
 	if err == nil {
@@ -251,9 +251,9 @@ func stall(ctx context.Context, n *node) (resume func()) {
 	return func() { close(stopped) }
 }
 
-// TestDeposedLeaderAnswersAtOnce: a leader that is cut off can neither write nor read. What
+// TestDeposedLeaderRepliesAtOnce: a leader that is cut off can neither write nor read. What
 // it holds must not wait for a deadline that is an hour away.
-func TestDeposedLeaderAnswersAtOnce(t *testing.T) {
+func TestDeposedLeaderRepliesAtOnce(t *testing.T) {
 	c := newTestCluster(t, time.Hour, 0)
 	ctx := testContext(t)
 	leader, term, err := c.waitLeader(ctx, 0)
@@ -275,7 +275,7 @@ func TestDeposedLeaderAnswersAtOnce(t *testing.T) {
 	assert.Equal(t, want, w.header.Get("Kv-Outcome"))
 	assert.Equal(t, "none", r.header.Get("Kv-Outcome"))
 
-	// Whoever comes now is told at once, too.
+	// A new request fails at once, too.
 	w = request(ctx, http.MethodPut, c.clients[leader], "key")
 	require.NoError(t, w.err)
 	assert.Equal(t, http.StatusServiceUnavailable, w.status)
@@ -293,7 +293,7 @@ func TestDeposedLeaderAnswersAtOnce(t *testing.T) {
 }
 
 // TestDeposedLeaderNamesTheNext: a write that was in flight when another was elected is
-// answered with that one's address.
+// failed with that one's address.
 func TestDeposedLeaderNamesTheNext(t *testing.T) {
 	c := newTestCluster(t, time.Hour, 0)
 	ctx := testContext(t)
@@ -304,8 +304,8 @@ func TestDeposedLeaderNamesTheNext(t *testing.T) {
 	// The loop of a leader learns of another one: hold a write in its list, and let
 	// the new leader's first message depose it.
 	held := make(chan error, 1)
-	answer := func(out waitlist.Outcome[kv.RequestID]) { held <- out.Err }
-	require.NoError(t, old.writes.Add(kv.RequestID{}, waitlist.External(), answer, waitlist.InSession(&old.term.Load().Session)))
+	reply := func(out waitlist.Outcome[kv.RequestID]) { held <- out.Err }
+	require.NoError(t, old.writes.Add(kv.RequestID{}, waitlist.External(), reply, waitlist.InSession(&old.term.Load().Session)))
 	next := leader%clusterSize + 1
 	old.Receive(&raftpb.Message{
 		Type: raftpb.MsgHeartbeat.Enum(), From: new(next), To: new(leader), Term: new(uint64(1000)),
@@ -319,7 +319,7 @@ func TestDeposedLeaderNamesTheNext(t *testing.T) {
 	assert.Equal(t, c.clients[next], w.Header().Get("Kv-Leader"))
 }
 
-// TestFollowerReadsWhatWasWritten: a read on any node sees what was answered before.
+// TestFollowerReadsWhatWasWritten: a read on any node sees what was acknowledged before.
 func TestFollowerReadsWhatWasWritten(t *testing.T) {
 	c := newTestCluster(t, 10*time.Second, time.Millisecond)
 	ctx := testContext(t)
@@ -347,7 +347,7 @@ func TestRead_WaitsUntilItsIndexIsApplied(t *testing.T) {
 	require.NoError(t, err)
 	follower := leader%clusterSize + 1
 	require.NoError(t, c.rejoined(ctx, follower))
-	c.isolate(follower, true) // so that only this test answers
+	c.isolate(follower, true) // so that only this test responds
 	n := c.node(follower)
 	read := make(chan error, 1)
 	go func() {
@@ -368,8 +368,8 @@ func TestRead_WaitsUntilItsIndexIsApplied(t *testing.T) {
 	}
 }
 
-// TestRead_AnAnswerThatNobodyAskedForIsIgnored: it may come from a peer of another version.
-func TestRead_AnAnswerThatNobodyAskedForIsIgnored(t *testing.T) {
+// TestRead_AnUnsolicitedResponseIsIgnored: it may come from a peer of another version.
+func TestRead_AnUnsolicitedResponseIsIgnored(t *testing.T) {
 	c := newTestCluster(t, 10*time.Second, 0)
 	ctx := testContext(t)
 	leader, term, err := c.waitLeader(ctx, 0)
@@ -443,8 +443,8 @@ func TestKeysThatDifferInSlashesAreNotMixedUp(t *testing.T) {
 	}
 }
 
-// TestMinorityAnswersAtOnce: a node that is alone knows that it cannot serve.
-func TestMinorityAnswersAtOnce(t *testing.T) {
+// TestMinorityRepliesAtOnce: a node that is alone knows that it cannot serve.
+func TestMinorityRepliesAtOnce(t *testing.T) {
 	c := newTestCluster(t, time.Hour, 0)
 	ctx := testContext(t)
 	leader, _, err := c.waitLeader(ctx, 0)
@@ -555,7 +555,7 @@ func TestClientThatHangsUp_IsNotWaitedFor(t *testing.T) {
 	assert.Equal(t, uint64(1), n.writes.Stats().Canceled)
 }
 
-// TestAllLosePower: what was answered is still there when every node has lost power.
+// TestAllLosePower: what was acknowledged is still there when every node has lost power.
 func TestAllLosePower(t *testing.T) {
 	c := newTestCluster(t, 10*time.Second, 0)
 	ctx := testContext(t)

@@ -58,7 +58,7 @@ func reasonOf(err error, t waitlist.Tally) bank.Reason {
 		}
 	}
 	switch {
-	case errors.Is(err, waitlist.ErrUnreachable): // known to be down before it was asked
+	case errors.Is(err, waitlist.ErrUnreachable): // known to be down before PREPARE was sent
 		return bank.ReasonUnreachable
 	case errors.Is(err, waitlist.ErrTimeout), errors.Is(err, waitlist.ErrFull):
 		return bank.ReasonBusy

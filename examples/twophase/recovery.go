@@ -86,7 +86,7 @@ func (c *coordinator) resolve(ctx context.Context, p *participant, lazy *bank.La
 		return err
 	}
 	for _, id := range ids {
-		// The order matters: server, inFlight, log. If a prepared transaction is no longer in flight, the log's answer is
+		// The order matters: server, inFlight, log. If a prepared transaction is no longer in flight, the log's verdict is
 		// final. If the log has already dropped its commit, the rollback finds nothing.
 		if c.inFlight.Has(id) {
 			continue

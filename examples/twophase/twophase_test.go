@@ -115,10 +115,10 @@ func newSupervisor(t *testing.T, w *harness.Workload, crashes ...failpoint.Crash
 type local struct{ *coordinator }
 
 func (l local) Transfer(ctx context.Context, t bank.Transfer) bank.Result {
-	answer := make(chan bank.Result, 1)
-	l.begin(t, func(r bank.Result) { answer <- r })
+	reply := make(chan bank.Result, 1)
+	l.begin(t, func(r bank.Result) { reply <- r })
 	select {
-	case r := <-answer:
+	case r := <-reply:
 		return r
 	case <-ctx.Done():
 		return bank.Result{Verdict: bank.Unknown, Reason: bank.ReasonOther, Detail: ctx.Err().Error()}
@@ -285,12 +285,12 @@ func TestDeadServerAbortsWhatWaitsForIt(t *testing.T) {
 	defer victim.Start(context.WithoutCancel(ctx)) // for the tests that follow, if this one fails
 
 	began := time.Now()
-	answers := make(chan bank.Result, 50)
-	for i := range cap(answers) {
-		c.begin(transfer(fmt.Sprint("r", i), account(0, i), account(1, i), 1), func(r bank.Result) { answers <- r })
+	replies := make(chan bank.Result, 50)
+	for i := range cap(replies) {
+		c.begin(transfer(fmt.Sprint("r", i), account(0, i), account(1, i), 1), func(r bank.Result) { replies <- r })
 	}
-	for range cap(answers) {
-		r := <-answers
+	for range cap(replies) {
+		r := <-replies
 		require.Equal(t, bank.ReasonUnreachable, r.Reason, "%+v", r)
 	}
 	require.Less(t, time.Since(began), voteTimeout, "they waited for a vote that could not come")

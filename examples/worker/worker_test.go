@@ -268,11 +268,11 @@ func TestAnOverwrittenLeaseIsLost(t *testing.T) {
 	}
 }
 
-func TestARenewalWithoutAnAnswerLosesNoLease(t *testing.T) {
+func TestARenewalWithoutAResponseLosesNoLease(t *testing.T) {
 	w := newTestEnv(t, 2*time.Second)
 	l, err := acquire(w.ctx, w.queue.Leases, "anna", w.queue.Timeout, func(err error) { t.Error(err) })
 	require.NoError(t, err)
-	// As if a write of its own had been stored, and the answer lost.
+	// As if a write of its own had been stored, and the response lost.
 	revision, err := w.queue.Leases.Put(w.ctx, queue.LeaseKey, []byte(l.ID))
 	require.NoError(t, err)
 	require.Eventually(t, func() bool { // five renewals outlast the TTL

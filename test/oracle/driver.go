@@ -176,7 +176,7 @@ func (d *driver[K]) nth(hook op) bool {
 }
 
 // An executor panics or exits only among the first maxUnwinding callbacks. Each exit deepens the stack on which the fake
-// clock goes on, and to report a panic takes as long as the stack is deep.
+// clock continues, and to report a panic takes as long as the stack is deep.
 const maxUnwinding = 100
 
 func (d *driver[K]) execute(run func()) {

@@ -53,10 +53,10 @@ func (d *driver[K]) performWait(r *request[K], wait func(context.Context, func()
 	if r.n == waitAlreadyCanceled {
 		cancel(errWaitCanceled)
 	}
-	asked := false
+	nested := false
 	watched := hookedContext{ctx, r.err > 0, func() <-chan struct{} {
-		if r.n == waitNestsWhileBlocked && !asked {
-			asked = true
+		if r.n == waitNestsWhileBlocked && !nested {
+			nested = true
 			d.performNested(r.op)
 		}
 		if d.observer.cancelWait(r, context.Canceled, errWaitCanceled) {

@@ -115,10 +115,10 @@ func performOnKey(d *driver[any], l *waitlist.WaitingList[any], o op) (res resul
 	case opFail:
 		res.ok = l.Fail(key, reasons[o.err])
 	case opFailFunc:
-		asked := false
+		nested := false
 		res.n = l.FailFunc(func(key any) bool {
-			if !asked {
-				asked = true
+			if !nested {
+				nested = true
 				d.performNested(o)
 				d.unwind(nil, min(o.termination, exits), false)
 			}

@@ -31,7 +31,7 @@ func requireAll(t *testing.T, met Met, rejections ...error) {
 	}
 	for _, reason := range append(rejections, context.Canceled, waitlist.ErrNilCallback, waitlist.ErrInvalidOption,
 		waitlist.ErrClosed, waitlist.ErrSessionEnded, waitlist.ErrTimeout, waitlist.ErrFull) {
-		if met.Refusals[reason] == 0 {
+		if met.Rejections[reason] == 0 {
 			t.Errorf("no plan caused a rejection with %v", reason)
 		}
 	}

@@ -21,13 +21,13 @@ var update = flag.Bool("update", false, "rewrite the golden files with what the 
 // without empty lines:
 //
 //	# Why the case is here.
-//	2 of                             the rule, drawn
+//	2 of                             the quorum, drawn
 //	|-- peer 1
 //	|-- peer 2 with 3                ... votes
 //	`-- all of                       ... or parts
 //	    `-- peer 4
 //	rule ...                         what String makes of it
-//	answers  1 2 4  verdict          begins a new round of answers
+//	answers  1 2 4  verdict          begins a new round of responses
 //	ack 1    + . .  undecided
 //	nack 4   + . -  unreachable
 //	peer 1 holds 3 ==-               begins a new set of indexes; = is committed, - is only held

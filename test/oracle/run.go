@@ -12,8 +12,8 @@ import (
 
 // Met is the coverage of plans: how often they caused each event.
 type Met struct {
-	Steps    int
-	Refusals map[error]int // rejected requests, by reason
+	Steps      int
+	Rejections map[error]int // rejected requests, by reason
 	waitlist.Stats
 	seen [numEvents]int
 }
@@ -32,11 +32,11 @@ const (
 // add adds the counts of one list.
 func (m *Met) add(steps int, rejections map[error]int, st waitlist.Stats) {
 	m.Steps += steps
-	if m.Refusals == nil {
-		m.Refusals = map[error]int{}
+	if m.Rejections == nil {
+		m.Rejections = map[error]int{}
 	}
 	for reason, n := range rejections {
-		m.Refusals[reason] += n
+		m.Rejections[reason] += n
 	}
 	sum, part := reflect.ValueOf(&m.Stats).Elem(), reflect.ValueOf(st)
 	for i := range sum.NumField() {

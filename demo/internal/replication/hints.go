@@ -15,7 +15,7 @@ const HintBytes = 32 << 20
 const hintWindow = 1024
 
 // Hints are the writes that one peer has not acked in time: it was down or slow, or
-// its answer was lost. The leader keeps them and sends them again until the peer
+// its ack was lost. The leader keeps them and sends them again until the peer
 // has them. A peer that is down gets them when it returns.
 type Hints struct {
 	limit int              // bytes

@@ -80,7 +80,7 @@ func TestHints_AreForgottenWithTheWritesThemselves(t *testing.T) {
 	assert.Equal(t, []uint64{91, 92, 93, 94, 96, 97, 98, 99, 100}, sentHints(t, h, 64))
 }
 
-// A peer that does not answer must not be flooded with the same hints.
+// A peer that does not respond must not be flooded with the same hints.
 func TestHints_NoMoreThanAWindowIsOnTheWay(t *testing.T) {
 	h := newHints(1<<20, 0, make(chan struct{}, 1))
 	for id := range uint64(3 * hintWindow) {

@@ -28,7 +28,7 @@ type console struct {
 	began   time.Time
 	last    time.Time // of the last line
 	tenths  int       // of the total, in the last line
-	shown   int       // answers, in the last line
+	shown   int       // replies, in the last line
 	showing bool      // the cursor is at the end of a line that will be rewritten
 }
 
@@ -57,7 +57,7 @@ func (c *console) Show(p Progress) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
-	idle := p.Answered == p.Sent
+	idle := p.Replied == p.Sent
 	if c.live {
 		if now.Sub(c.last) < liveInterval && !idle {
 			return
@@ -70,10 +70,10 @@ func (c *console) Show(p Progress) {
 	}
 	tenths := c.tenths
 	if c.total > 0 {
-		tenths = 10 * p.Answered / c.total
+		tenths = 10 * p.Replied / c.total
 	}
-	if tenths > c.tenths || now.Sub(c.last) >= lineInterval && !(idle && p.Answered == c.shown) {
-		c.tenths, c.shown, c.last = tenths, p.Answered, now
+	if tenths > c.tenths || now.Sub(c.last) >= lineInterval && !(idle && p.Replied == c.shown) {
+		c.tenths, c.shown, c.last = tenths, p.Replied, now
 		fmt.Fprintln(c.w, c.line(p))
 	}
 }
@@ -108,14 +108,14 @@ func (c *console) line(p Progress) string {
 		others += ", " + Thousands(n) + " rejected"
 	}
 	return fmt.Sprintf("%5.1fs  %s%s answered: %s committed, %s timed out%s; %s in flight", time.Since(c.began).Seconds(),
-		Thousands(p.Answered), of, Thousands(p.Ends[waitlist.EndReached]),
-		Thousands(p.Ends[waitlist.EndTimedOut]), others, Thousands(p.Sent-p.Answered))
+		Thousands(p.Replied), of, Thousands(p.Ends[waitlist.EndReached]),
+		Thousands(p.Ends[waitlist.EndTimedOut]), others, Thousands(p.Sent-p.Replied))
 }
 
 // Progress is what the client has seen so far.
 type Progress struct {
-	Sent, Answered int
-	Ends           [waitlist.EndClosed + 1]int
-	Rejected       [wire.NumRejections]int
-	Stalled        time.Duration // for how long nothing has moved, with writes unanswered
+	Sent, Replied int
+	Ends          [waitlist.EndClosed + 1]int
+	Rejected      [wire.NumRejections]int
+	Stalled       time.Duration // for how long nothing has moved, with writes in flight
 }

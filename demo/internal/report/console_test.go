@@ -12,7 +12,7 @@ func TestConsoleWritesLinesWhereThereIsNoTerminal(t *testing.T) {
 	var out strings.Builder
 	con := NewConsole(&out, 1000)
 	for n := range 1001 {
-		con.Show(Progress{Sent: 1000, Answered: n})
+		con.Show(Progress{Sent: 1000, Replied: n})
 	}
 	con.Printf("peer %d died", 3)
 	con.Done()
@@ -27,10 +27,10 @@ func TestConsoleRewritesItsLineOnATerminal(t *testing.T) {
 	var out strings.Builder
 	con := NewConsole(&out, 0)
 	con.live = true
-	con.Show(Progress{Sent: 5, Answered: 5})
+	con.Show(Progress{Sent: 5, Replied: 5})
 	con.Printf("peer 3 died")
-	con.Show(Progress{Sent: 6, Answered: 6})
-	con.Show(Progress{Sent: 7, Answered: 7})
+	con.Show(Progress{Sent: 6, Replied: 6})
+	con.Show(Progress{Sent: 7, Replied: 7})
 	con.Done()
 	parts := strings.Split(out.String(), "\r\x1b[K")
 	require.Len(t, parts, 3)

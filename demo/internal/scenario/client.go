@@ -15,26 +15,26 @@ import (
 )
 
 // A Client writes to the leader over one connection. It does not wait for one
-// answer before it sends the next write, but it never has more writes unanswered
+// reply before it sends the next write, but it never has more writes in flight
 // than its window. That also bounds the leader's list.
 type Client struct {
 	conn       net.Conn
 	token      uint64
-	window     chan struct{}      // one element per unanswered write
-	onReply    func(answered int) // called on the reading goroutine; must not block
-	broken     chan struct{}      // closed when no further reply can come
+	window     chan struct{}     // one element per write in flight
+	onReply    func(replied int) // called on the reading goroutine; must not block
+	broken     chan struct{}     // closed when no further reply can come
 	brokenOnce sync.Once
 
 	keep int // how many of the last writes it remembers at least; 0: all
 
 	mu         sync.Mutex
 	err        error    // why it is broken
-	base       int      // the writes up to this id are forgotten; all were answered
+	base       int      // the writes up to this id are forgotten; all have a reply
 	parked     int      // of those that are forgotten
-	repeated   int      // answers to those that are forgotten
+	repeated   int      // replies to those that are forgotten
 	sent       []record // the write with id i is sent[i-1-base]
-	answered   int
-	unexpected int // answers to writes that were never sent
+	replied    int
+	unexpected int // replies to writes that were never sent
 	ends       [waitlist.EndClosed + 1]int
 	rejected   [wire.NumRejections]int // by reason; their sum is ends[0]
 	lastMove   time.Time               // the last write or reply
@@ -66,7 +66,7 @@ func Dial(ctx context.Context, addr string, token uint64, window int, onReply fu
 }
 
 // Run sends what the channel has until it is closed or ctx ends, and returns
-// when every write that was sent has been answered. Only a connection that
+// when every write that was sent has a reply. Only a connection that
 // breaks keeps it from that.
 func (c *Client) Run(ctx context.Context, writes <-chan wire.Op) error {
 	in := wire.NewFrameReader(c.conn)
@@ -84,7 +84,7 @@ func (c *Client) Run(ctx context.Context, writes <-chan wire.Op) error {
 		<-gone
 	}()
 	c.write(ctx, writes)
-	// All of the window can be taken once nothing is unanswered.
+	// All of the window can be taken once nothing is in flight.
 	for range cap(c.window) {
 		select {
 		case c.window <- struct{}{}:
@@ -123,8 +123,7 @@ func (c *Client) write(ctx context.Context, writes <-chan wire.Op) {
 	}
 }
 
-// forgetLocked drops old records, more than a few at a time, if they were
-// answered.
+// forgetLocked drops old records, more than a few at a time, if they have a reply.
 func (c *Client) forgetLocked() {
 	if c.keep == 0 || len(c.sent) < 2*c.keep {
 		return
@@ -211,29 +210,29 @@ func (c *Client) read(in *wire.FrameReader) error {
 }
 
 // take notes a reply, and reports whether it is the first to its write.
-func (c *Client) take(a wire.Reply) (answered int, first bool) {
+func (c *Client) take(a wire.Reply) (replied int, first bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if a.ID < 1 || a.ID > uint64(c.base+len(c.sent)) || int(a.End) >= len(c.ends) || int(a.Reason) >= len(c.rejected) {
 		c.unexpected++
-		return c.answered, false
+		return c.replied, false
 	}
 	if a.ID <= uint64(c.base) {
 		c.repeated++
-		return c.answered, false
+		return c.replied, false
 	}
 	r := &c.sent[a.ID-1-uint64(c.base)]
 	if r.replies++; r.replies > 1 {
-		return c.answered, false
+		return c.replied, false
 	}
 	r.end, r.stored = a.End, a.Stored
-	c.answered++
+	c.replied++
 	c.ends[a.End]++
 	if a.End == 0 {
 		c.rejected[a.Reason]++
 	}
 	c.lastMove = time.Now()
-	return c.answered, true
+	return c.replied, true
 }
 
 // abort says that no further reply will come.
@@ -250,8 +249,8 @@ func (c *Client) abort(err error) {
 func (c *Client) Progress() report.Progress {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p := report.Progress{Sent: c.base + len(c.sent), Answered: c.answered, Ends: c.ends, Rejected: c.rejected}
-	if p.Answered < p.Sent {
+	p := report.Progress{Sent: c.base + len(c.sent), Replied: c.replied, Ends: c.ends, Rejected: c.rejected}
+	if p.Replied < p.Sent {
 		p.Stalled = time.Since(c.lastMove)
 	}
 	return p

@@ -38,8 +38,8 @@ func (r *Result) OK() bool {
 }
 
 func (r *Result) Print(w io.Writer) {
-	fmt.Fprintf(w, "\n%s in %v, %s writes per second\n", report.Counted(r.Answered, "write"),
-		r.took.Round(time.Millisecond), report.Thousands(int(float64(r.Answered)/max(r.took.Seconds(), 1e-9))))
+	fmt.Fprintf(w, "\n%s in %v, %s writes per second\n", report.Counted(r.Replied, "write"),
+		r.took.Round(time.Millisecond), report.Thousands(int(float64(r.Replied)/max(r.took.Seconds(), 1e-9))))
 	r.printEnds(w)
 	r.printAcks(w)
 	r.printPeers(w)

@@ -26,7 +26,7 @@ type Config struct {
 
 	Capacity  int           // of the leader's list; 0 is the default
 	HintBytes int           // the limit on hints for each peer; 0 is the default
-	Window    int           // how many writes the client may have unanswered
+	Window    int           // how many writes the client may have in flight
 	Grace     time.Duration // how long an interrupted run waits for what is parked
 }
 
@@ -72,7 +72,7 @@ func Run(ctx context.Context, cfg Config, newLeader func(*cluster.Node, Config, 
 	res := &Result{Metrics: metrics, Log: cfg.Log}
 	lost := Write(ctx, cfg, c.Leader, cl, src, scr, res)
 	if !res.Interrupted {
-		// Every write is answered. What still settles may take its time.
+		// Every write has a reply. What still settles may take its time.
 		res.Aborted = Drain(c.Leader, max(cfg.Grace, min(cfg.Timeout, settleGrace)))
 	}
 	res.Happened, res.missed = events.happened, events.due
@@ -86,8 +86,8 @@ func Run(ctx context.Context, cfg Config, newLeader func(*cluster.Node, Config, 
 	return res, nil
 }
 
-// Write has the client write what the source has, and returns when all of it is
-// answered. The error says why no further reply can come.
+// Write has the client write what the source has, and returns when every write has
+// a reply. The error says why no further reply can come.
 func Write(ctx context.Context, cfg Config, lead cluster.Leader, cl *Client, src Source, scr Screen, res *Result) error {
 	reading, stopReading := context.WithCancel(ctx)
 	defer stopReading()
@@ -108,7 +108,7 @@ func Write(ctx context.Context, cfg Config, lead cluster.Leader, cl *Client, src
 	return err
 }
 
-// watch runs the client until all its writes are answered, shows how far it is,
+// watch runs the client until all its writes have a reply, shows how far it is,
 // and drains the leader when ctx ends.
 func watch(ctx context.Context, cfg Config, lead cluster.Leader, cl *Client, writes <-chan wire.Op, scr Screen, res *Result) error {
 	clientErr := make(chan error, 1)

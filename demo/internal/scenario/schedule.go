@@ -13,7 +13,7 @@ import (
 	"github.com/waitlist-go/waitlist/demo/internal/report"
 )
 
-// An Event happens to a peer once so many writes have been answered.
+// An Event happens to a peer after a given number of replies.
 type Event struct {
 	Peer    waitlist.PeerID
 	After   int
@@ -83,8 +83,8 @@ type schedule struct {
 }
 
 // reach carries out the events that are due after so many replies.
-func (s *schedule) reach(answered int) {
-	for len(s.due) > 0 && s.due[0].After <= answered {
+func (s *schedule) reach(replied int) {
+	for len(s.due) > 0 && s.due[0].After <= replied {
 		e := s.due[0]
 		s.due = s.due[1:]
 		if !e.Returns {

@@ -8,7 +8,7 @@ import (
 	"github.com/waitlist-go/waitlist/demo/internal/report"
 )
 
-// Verify checks what the demo promises. It compares the client's answers with the
+// Verify checks what the demo promises. It compares the client's replies with the
 // stores, and does not ask the list.
 func Verify(cl *Client, all []*cluster.Node, metrics *report.Metrics, settles bool) (violations []string) {
 	cl.mu.Lock()

@@ -31,7 +31,7 @@ func TestOutbox_GivesBackWhatDoesNotFit(t *testing.T) {
 	}
 }
 
-func TestOutbox_KeepsOrderAcrossARefusal(t *testing.T) {
+func TestOutbox_KeepsOrderAcrossARejection(t *testing.T) {
 	box := smallBox(200)
 	large, small := wire.Op{ID: 1, Key: strings.Repeat("k", 161)}, wire.Op{ID: 2}
 	assert.Equal(t, []wire.Op{large, small}, box.Put(large, small), "what follows does not overtake")

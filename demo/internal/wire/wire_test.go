@@ -73,7 +73,7 @@ func TestATruncatedStreamIsNotAnOrderlyEnd(t *testing.T) {
 	}
 }
 
-func TestFramesOfNoLengthOrTooMuchAreRefused(t *testing.T) {
+func TestFramesOfNoLengthOrTooMuchAreRejected(t *testing.T) {
 	for _, n := range []uint32{0, MaxFrame + 1, 1<<31 - 1, 1<<32 - 1} {
 		in := NewFrameReader(bytes.NewReader(binary.BigEndian.AppendUint32(nil, n)))
 		_, _, err := in.Next()

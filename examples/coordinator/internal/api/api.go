@@ -54,7 +54,7 @@ type Report struct {
 	Refused map[string]string `json:"refused"`
 }
 
-// Status is the answer to GET /status.
+// Status is the reply to GET /status.
 type Status struct {
 	Replicas []ReplicaStatus `json:"replicas"`
 	Requests waitlist.Stats  `json:"requests"`

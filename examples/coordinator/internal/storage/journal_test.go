@@ -111,7 +111,7 @@ func TestJournal_AFlippedBitAnywhereIsAnErrorThatTruncatesNothing(t *testing.T) 
 	}
 }
 
-func TestJournal_TwoOnOneFileAreRefused(t *testing.T) {
+func TestJournal_TwoOnOneFileAreRejected(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "r")
 	r, err := OpenReplica("r", path)
 	require.NoError(t, err)

@@ -315,7 +315,7 @@ func TestConsumersSeeNothingAboveTheHighWatermark(t *testing.T) {
 	require.Equal(t, kerr.OffsetOutOfRange.Code, fetched(conn.receive(beyond, 4)).ErrorCode)
 }
 
-func TestTooFewInSyncRefuseAtOnce(t *testing.T) {
+func TestTooFewInSyncRejectAtOnce(t *testing.T) {
 	w := newTestEnv(t, 300*time.Millisecond)
 	w.topic("orders", 2, led1)
 	name := storage.TopicPartition{Topic: "orders", Index: 0}
@@ -356,8 +356,8 @@ func TestRequestsOwnTimeout(t *testing.T) {
 	w.eventually(func() bool { return w.leaderOf(name).HighWatermark() == 3 }, "what timed out should be committed later")
 }
 
-// Answers come in the order of the requests, though what is asked first ends last.
-func TestAnswersComeInOrder(t *testing.T) {
+// Responses come in the order of the requests, though the first request ends last.
+func TestResponsesComeInOrder(t *testing.T) {
 	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1)
 	name := storage.TopicPartition{Topic: "orders", Index: 0}

@@ -159,7 +159,7 @@ func (c *rawConn) send(req kmsg.Request) {
 	require.NoError(c.t, err)
 }
 
-// receive reads the answer to a request whose version has the older header.
+// receive reads the response to a request whose version has the older header.
 func (c *rawConn) receive(to kmsg.Request, correlation int32) kmsg.Response {
 	c.t.Helper()
 	var head [8]byte

@@ -93,7 +93,7 @@ func TestLeaderWhoseLogEndsBelowTheCheckpointDoesNotStart(t *testing.T) {
 	require.ErrorContains(t, w.Start(1), "orders/0", "the first attempt has made it forget")
 }
 
-// A leader that has just returned has not heard yet what its followers hold.
+// A leader that has just returned does not know yet what its followers hold.
 func TestFollowerThatLostItsDiskWhileTheLeaderWasAwayLeavesTheInSyncSet(t *testing.T) {
 	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1)

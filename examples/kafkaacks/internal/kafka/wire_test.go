@@ -53,7 +53,7 @@ func TestMalformedFramesDoNotHarmABroker(t *testing.T) {
 	send := func(frame []byte) {
 		conn := w.dial(1)
 		_, _ = conn.Write(frame) // the broker may have hung up in the middle
-		// It answers, hangs up, or waits for the rest, which never comes.
+		// It responds, hangs up, or waits for the rest, which never comes.
 		_ = conn.SetReadDeadline(time.Now().Add(time.Millisecond))
 		_, _ = conn.Read(make([]byte, 1))
 		conn.Close()
@@ -111,13 +111,13 @@ func TestVersionsAreToldInAnyVersion(t *testing.T) {
 	conn := w.dial(1)
 	_, err := conn.Write([]byte{0, 0, 0, 8, 0, 18, 0x7f, 0xff, 0, 0, 0, 5})
 	require.NoError(t, err)
-	asked := kmsg.NewPtrApiVersionsRequest()
-	resp := conn.receive(asked, 5).(*kmsg.ApiVersionsResponse)
+	req := kmsg.NewPtrApiVersionsRequest()
+	resp := conn.receive(req, 5).(*kmsg.ApiVersionsResponse)
 	require.Equal(t, kerr.UnsupportedVersion.Code, resp.ErrorCode)
 	require.Len(t, resp.ApiKeys, len(protocol.Supported))
 }
 
-func TestBadBatchesAreRefusedAndNotStored(t *testing.T) {
+func TestBadBatchesAreRejectedAndNotStored(t *testing.T) {
 	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1)
 	name := storage.TopicPartition{Topic: "orders", Index: 0}
@@ -160,7 +160,7 @@ func change(b []byte, at int, to byte) []byte {
 	return b
 }
 
-// Without acks an error has no answer, so the connection says it.
+// Without acks an error has no response, so the connection says it.
 func TestFailureWithoutAcksEndsTheConnection(t *testing.T) {
 	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1)

@@ -109,13 +109,13 @@ func AppendResponse(dst []byte, h Header, resp kmsg.Response) []byte {
 	return dst
 }
 
-// Versions returns the ApiVersions response. asked is nil for an unsupported version, which is answered in v0.
-func Versions(asked *kmsg.ApiVersionsRequest) kmsg.Response {
+// Versions returns the ApiVersions response. req is nil for an unsupported version, which gets a v0 response.
+func Versions(req *kmsg.ApiVersionsRequest) kmsg.Response {
 	resp := kmsg.NewPtrApiVersionsResponse()
-	if asked == nil {
+	if req == nil {
 		resp.ErrorCode = kerr.UnsupportedVersion.Code
 	} else {
-		resp.Version = asked.Version
+		resp.Version = req.Version
 	}
 	for key, s := range Supported {
 		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key.Int16(), MinVersion: s.Lowest, MaxVersion: s.Highest})

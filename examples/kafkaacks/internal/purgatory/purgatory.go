@@ -1,4 +1,4 @@
-// Package purgatory holds the Produce and Fetch requests that a partition's leader cannot answer yet.
+// Package purgatory holds the Produce and Fetch requests that a partition's leader cannot complete yet.
 //
 // Callbacks run on the goroutine that moves a watermark, which may hold the leader's locks. They must not block.
 package purgatory

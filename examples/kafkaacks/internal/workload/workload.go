@@ -40,7 +40,7 @@ func New(brokers []string, topic string, partitions int) (*Load, error) {
 		from[int32(p)] = kgo.NewOffset().AtStart()
 	}
 	seeds, soon := kgo.SeedBrokers(brokers...), kgo.MetadataMinAge(100*time.Millisecond) // a leader that returns is found sooner
-	retryEOF := kgo.AlwaysRetryEOF()                                                     // a broker may die before its first answer
+	retryEOF := kgo.AlwaysRetryEOF()                                                     // a broker may die before its first response
 	var err error
 	l.Producer, err = kgo.NewClient(seeds, soon, retryEOF,
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ProducerLinger(time.Millisecond))

@@ -169,8 +169,8 @@ func TestCrashLosesOnlyWhatWasNotSynced(t *testing.T) {
 	assert.True(t, seen[4], "nothing was ever lost")
 }
 
-// TestGapIsRefused: a log that skips an index was not written by this program.
-func TestGapIsRefused(t *testing.T) {
+// TestGapIsRejected: a log that skips an index was not written by this program.
+func TestGapIsRejected(t *testing.T) {
 	dir := t.TempDir()
 	writeLog(t, dir)
 	w, _, _, err := Open(dir, testVoters)

@@ -23,7 +23,7 @@ const (
 	OutcomeUnknown
 )
 
-// Operation is one write or read, from the first attempt to the answer.
+// Operation is one write or read, from the first attempt to the reply.
 type Operation struct {
 	Client  int
 	Put     bool

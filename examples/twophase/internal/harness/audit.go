@@ -83,7 +83,7 @@ func compare(moved map[string][]int64, told map[string]bank.Result) error {
 		if len(deltas) != 2 || deltas[0]+deltas[1] != 0 {
 			return fmt.Errorf("%s was made in part: %v", request, deltas)
 		}
-		if _, asked := told[request]; !asked {
+		if _, submitted := told[request]; !submitted {
 			return fmt.Errorf("%s was made, and its client was not told so", request)
 		}
 	}

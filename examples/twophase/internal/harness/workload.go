@@ -31,7 +31,7 @@ type Workload struct {
 	requests atomic.Uint64
 
 	mu      sync.Mutex
-	Results map[string]bank.Result // guarded by mu; by request: its final answer
+	Results map[string]bank.Result // guarded by mu; by request: its final result
 }
 
 // OpenWorkload creates a bank on each server.

@@ -81,7 +81,7 @@ func TestTornLastLineIsNoDecision(t *testing.T) {
 	}
 }
 
-func TestDamagedLogIsRefused(t *testing.T) {
+func TestDamagedLogIsRejected(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "decisions")
 	l := reopen(t, dir)
