@@ -157,10 +157,11 @@ func TestFollowerCannotClaimWhatTheLeaderHasNot(t *testing.T) {
 
 // Between the fetch of a follower and its return to the in-sync set the mark may rise.
 func TestFollowerThatIsBehindTheMarkIsNotAdmitted(t *testing.T) {
-	w := newTestEnv(t, 200*time.Millisecond)
+	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1)
 	name := storage.TopicPartition{Topic: "orders", Index: 0}
 	w.Kill(3)
+	w.expireLagAt(name, 2, 1, 2)
 	require.NoError(t, w.produce(name, acksAll, testTimeout, "a", "b"))
 	w.awaitInSync(name, 2)
 	l := w.leaderOf(name)
@@ -316,7 +317,7 @@ func TestConsumersSeeNothingAboveTheHighWatermark(t *testing.T) {
 }
 
 func TestTooFewInSyncRejectAtOnce(t *testing.T) {
-	w := newTestEnv(t, 300*time.Millisecond)
+	w := newTestEnv(t, never)
 	w.topic("orders", 2, led1)
 	name := storage.TopicPartition{Topic: "orders", Index: 0}
 	require.NoError(t, w.produce(name, acksAll, testTimeout, "a"))
@@ -324,6 +325,7 @@ func TestTooFewInSyncRejectAtOnce(t *testing.T) {
 	w.Kill(3)
 	// They are believed in until they lag. Then what waits for them is in the log, but
 	// not where it was promised to be.
+	w.expireLagAt(name, 2, 1)
 	require.ErrorIs(t, w.produce(name, acksAll, 30*time.Second, "b"), kerr.NotEnoughReplicasAfterAppend)
 	w.awaitInSync(name, 1)
 

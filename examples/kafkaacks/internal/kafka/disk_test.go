@@ -6,7 +6,6 @@ import (
 	"os"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -44,10 +43,11 @@ func TestFullDisk_OfTheLeaderIsReportedAndCostsNothing(t *testing.T) {
 }
 
 func TestFullDisk_OfAFollowerTakesItOutOfTheInSyncSet(t *testing.T) {
-	w := newTestEnv(t, 200*time.Millisecond)
+	w := newTestEnv(t, never)
 	w.topic("orders", 2, led1)
 	name := storage.TopicPartition{Topic: "orders", Index: 0}
 	restore := fill(t, w.LiveBrokers()[2].logOf(name))
+	w.expireLagAt(name, 1, 1, 2)
 	require.NoError(t, w.produce(name, acksAll, testTimeout, "a"))
 	require.Equal(t, []int32{1, 2}, w.inSync(name))
 	restore()

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
+	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/examples/internal/retry"
 	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/batchtest"
 	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/storage"
@@ -105,6 +106,23 @@ func (w *testEnv) eventually(what func() bool, format string, args ...any) {
 func (w *testEnv) awaitInSync(name storage.TopicPartition, n int) {
 	w.t.Helper()
 	w.eventually(func() bool { return len(w.Cluster.inSync(name)) == n }, "%s: %d should be in sync", name, n)
+}
+
+// expireLagAt acts as if the maximum lag had passed, as soon as the given brokers have the log up to end. A short real
+// lag would also evict a healthy follower whenever the machine pauses.
+func (w *testEnv) expireLagAt(name storage.TopicPartition, end int64, brokers ...int32) {
+	l := w.leaderOf(name)
+	behind := func(id int32) bool {
+		match, ok := l.Committed.Match(waitlist.PeerID(id))
+		return !ok || match < end-1
+	}
+	var expiring sync.WaitGroup
+	w.t.Cleanup(expiring.Wait)
+	expiring.Go(func() {
+		if retry.Until(w.ctx, testTimeout, "they have the log", func() bool { return !slices.ContainsFunc(brokers, behind) }) == nil {
+			l.removeLagging(time.Now().Add(2 * never))
+		}
+	})
 }
 
 // produce appends one batch, without the retries of a client.
