@@ -3,14 +3,12 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"flag"
 	"io"
 	"net"
 	"os"
 	"os/exec"
-	"os/signal"
 	"strings"
 	"syscall"
 	"testing"
@@ -20,6 +18,7 @@ import (
 
 	"github.com/waitlist-go/waitlist/examples/blockingwait/internal/redisserver"
 	"github.com/waitlist-go/waitlist/examples/internal/cli"
+	"github.com/waitlist-go/waitlist/examples/internal/scratch/scratchtest"
 )
 
 func TestAKilledServerLeavesNothing(t *testing.T) {
@@ -37,30 +36,13 @@ func TestScenario_LeavesNothingHoweverItEnds(t *testing.T) {
 	newTestEnv(t, 1, never) // skips where there is no Redis
 	for name, kill := range map[string]syscall.Signal{"kill": syscall.SIGKILL, "terminate": syscall.SIGTERM, "hangup": syscall.SIGHUP} {
 		t.Run(name, func(t *testing.T) {
-			if kill == syscall.SIGHUP && signal.Ignored(syscall.SIGHUP) {
-				t.Skip("whoever started the test ignores hangups, and so does what it starts")
-			}
-			dir := t.TempDir()
-			cmd := exec.Command(os.Args[0])
-			cmd.Env = append(os.Environ(), "TMPDIR="+dir, mainVariable+"=1")
-			out, err := cmd.StdoutPipe()
-			require.NoError(t, err)
-			require.NoError(t, cmd.Start())
-			_, err = bufio.NewReader(out).ReadString('\n') // both servers are running
-			require.NoError(t, err)
-			files, err := os.ReadDir(dir)
-			require.NoError(t, err)
-			require.Len(t, files, 2)
-			require.NoError(t, cmd.Process.Signal(kill))
-			var end *exec.ExitError
-			require.ErrorAs(t, cmd.Wait(), &end)
+			cmd := exec.CommandContext(t.Context(), os.Args[0])
+			cmd.Env = append(os.Environ(), mainVariable+"=1")
+			status := scratchtest.Signal(t, cmd, "", 2, kill) // the first line comes when the servers are running
+			require.NotZero(t, status)
 			if kill == syscall.SIGTERM {
-				require.Equal(t, 1, end.ExitCode())
+				require.Equal(t, 1, status)
 			}
-			require.Eventually(t, func() bool {
-				files, err := os.ReadDir(dir)
-				return err == nil && len(files) == 0
-			}, soon, time.Millisecond)
 		})
 	}
 }

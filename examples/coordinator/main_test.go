@@ -11,13 +11,11 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -26,6 +24,7 @@ import (
 	"github.com/waitlist-go/waitlist/examples/coordinator/internal/harness"
 	"github.com/waitlist-go/waitlist/examples/coordinator/internal/rpc"
 	"github.com/waitlist-go/waitlist/examples/internal/cli"
+	"github.com/waitlist-go/waitlist/examples/internal/scratch/scratchtest"
 )
 
 func TestDemonstration(t *testing.T) {
@@ -35,32 +34,15 @@ func TestDemonstration(t *testing.T) {
 }
 
 func TestDemonstration_LeavesNothingHoweverItEnds(t *testing.T) {
-	for name, kill := range map[string]os.Signal{"kill": os.Kill, "interrupt": os.Interrupt, "hangup": syscall.SIGHUP} {
+	for name, kill := range map[string]syscall.Signal{"kill": syscall.SIGKILL, "interrupt": syscall.SIGINT, "hangup": syscall.SIGHUP} {
 		t.Run(name, func(t *testing.T) {
-			if kill == syscall.SIGHUP && signal.Ignored(syscall.SIGHUP) {
-				t.Skip("whoever started the test ignores hangups, and so does what it starts")
+			cmd := exec.CommandContext(t.Context(), os.Args[0])
+			cmd.Env = append(os.Environ(), mainVariable+"=1")
+			status := scratchtest.Signal(t, cmd, "", 1, kill) // the first line comes when the servers are running
+			require.NotZero(t, status)
+			if kill == syscall.SIGINT {
+				require.Equal(t, 1, status)
 			}
-			dir := t.TempDir()
-			cmd := exec.Command(os.Args[0])
-			cmd.Env = append(os.Environ(), "TMPDIR="+dir, mainVariable+"=1")
-			out, err := cmd.StdoutPipe()
-			require.NoError(t, err)
-			require.NoError(t, cmd.Start())
-			_, err = bufio.NewReader(out).ReadString('\n') // all replicas are running
-			require.NoError(t, err)
-			files, err := os.ReadDir(dir)
-			require.NoError(t, err)
-			require.Len(t, files, 1)
-			require.NoError(t, cmd.Process.Signal(kill))
-			var end *exec.ExitError
-			require.ErrorAs(t, cmd.Wait(), &end)
-			if kill == os.Interrupt {
-				assert.Equal(t, 1, end.ExitCode())
-			}
-			require.Eventually(t, func() bool {
-				files, err := os.ReadDir(dir)
-				return err == nil && len(files) == 0
-			}, 10*time.Second, time.Millisecond)
 		})
 	}
 }

@@ -3,19 +3,18 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
+
+	"github.com/waitlist-go/waitlist/examples/internal/scratch/scratchtest"
 )
 
 const programVariable = "KAFKAACKS_PROGRAM"
@@ -58,25 +57,7 @@ func TestProgram_LeavesNothingHoweverItEnds(t *testing.T) {
 		{syscall.SIGKILL, []string{"-phase", "1h"}, -1},
 	} {
 		t.Run(c.signal.String()+c.args[0], func(t *testing.T) {
-			dir := t.TempDir()
-			cmd := program(t, dir, c.args...)
-			out, err := cmd.StdoutPipe()
-			require.NoError(t, err)
-			require.NoError(t, cmd.Start())
-			lines := bufio.NewScanner(out)
-			for lines.Scan() && !strings.Contains(lines.Text(), "kcat") && !strings.Contains(lines.Text(), "consumer") {
-			}
-			left := func() int {
-				files, err := os.ReadDir(dir)
-				require.NoError(t, err)
-				return len(files)
-			}
-			require.Equal(t, 1, left())
-			require.NoError(t, cmd.Process.Signal(c.signal))
-			for lines.Scan() {
-			}
-			require.Equal(t, c.code, exitCode(cmd.Wait()))
-			require.Eventually(t, func() bool { return left() == 0 }, 10*time.Second, time.Millisecond)
+			require.Equal(t, c.code, scratchtest.Signal(t, program(t, "", c.args...), "kcat|consumer", 1, c.signal))
 		})
 	}
 }
