@@ -32,7 +32,7 @@
 //
 // A panic in rpc, Classify, Equal or Settled goes to the group's OnPanic, or ends the process if there is none. Except in
 // Settled, a recovered panic or a [runtime.Goexit] is a failure of that peer, in class 0. Zone, PerZone and replicas run on
-// the caller's goroutine before anything is sent, and their panics propagate to it.
+// the caller's goroutine before anything is sent, and their panics propagate to it; Settled is then not called.
 //
 // # Testing
 //

@@ -17,7 +17,8 @@ func (g *Group[P]) PeerUp(peer P) {
 }
 
 // Prune drops all that the group, its list and its roster hold for the peers that keep rejects, including that they are
-// down. Call it whenever the topology changes. Calls in flight are unaffected.
+// down. Call it whenever the topology changes. Calls in flight are unaffected, and a later PeerDown does not reach them:
+// call that first if they should stop waiting for the peer.
 //
 // A later call that still names such a peer works, unless its Quorum has the peer's old id, and the next Prune removes
 // what it left. Prune all groups that share a roster, with the same keep: a peer that one drops is new to the others.

@@ -15,8 +15,8 @@ import (
 // Status converts an error of a list or of package fanout, wrapped or not, to the status error that a handler should
 // return. It returns nil for nil.
 //
-// A peer's status that blames the request (see [Classify]) is passed on with its message and details. Every other result
-// has a fixed text that names no peer, so log err if you need it:
+// A peer's status that blames the request is passed on with its message and details. That goes by the codes of [Classify],
+// whatever class the call gave it. Every other result has a fixed text that names no peer, so log err if you need it:
 //
 //	Canceled            the caller's context was canceled
 //	DeadlineExceeded    the caller's deadline passed; ErrTimeout
