@@ -2,6 +2,7 @@ package fanout
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
@@ -12,9 +13,10 @@ import (
 
 // hedges is what the hedged calls of a group share.
 type hedges struct {
-	mu                sync.Mutex
-	sent, won, denied uint64
-	pacer             adaptive.Pacer
+	sent, won, denied atomic.Uint64
+
+	mu    sync.Mutex
+	pacer adaptive.Pacer
 }
 
 // rank sets the delay of an adaptive call, and moves the peers that it avoids to the end of its order.
@@ -27,14 +29,19 @@ func (c *call[P, T]) rank() {
 		h.delay = delay
 	}
 	group.mu.Unlock()
+	c.reorder(trial && adaptive.AffordsTrial(h.delay, c.timeLeft(0)))
+}
 
+// reorder ranks the peers by what the group knows now.
+func (c *call[P, T]) reorder(trial bool) {
+	h := c.hedging
 	for i := range h.order {
 		r := c.peers[h.order[i].Peer].record
 		r.mu.Lock()
 		h.order[i].Cost = r.learned.Cost(c.typical)
 		r.mu.Unlock()
 	}
-	adaptive.Rank(h.order, h.rule, trial && adaptive.AffordsTrial(h.delay, c.timeLeft(0)))
+	adaptive.Rank(h.order, h.rule, trial)
 }
 
 // addProbes notes in each peer's record how the call treats it, and calls the spares that have been idle for too long.
@@ -59,26 +66,36 @@ func (c *call[P, T]) nextHedge(now time.Duration) time.Duration {
 	if !c.adaptive {
 		return h.delay
 	}
-	return adaptive.Wait(h.delay, c.timeLeft(now), h.denied)
+	return adaptive.Wait(h.delay, now, c.timeLeft(now), h.denied)
 }
 
-// admitHedgeLocked reports whether the call may hedge now, and counts that.
-func (c *call[P, T]) admitHedgeLocked(now time.Duration) bool {
+// admitHedgeLocked reports whether an adaptive call may hedge to these members now.
+func (c *call[P, T]) admitHedgeLocked(members set, now time.Duration) bool {
 	h, group := c.hedging, &c.group.hedges
 	group.mu.Lock()
-	defer group.mu.Unlock()
-	if c.adaptive {
-		budget, ok := group.pacer.Spend(now, c.timeLeft(now))
-		if !ok {
-			group.denied++
-			h.denied++
-			return false
-		}
-		h.hedgedAt, h.paidBy = now, budget
+	paid := group.pacer.Spend()
+	group.mu.Unlock()
+	if paid || adaptive.Overdue(h.delay, now, c.timeLeft(now)) && c.rescue(members, now) {
+		h.hedgedAt, h.paid, h.denied = now, paid, false
+		return true
 	}
-	group.sent++
-	h.denied = 0
-	return true
+	group.denied.Add(1)
+	h.denied = true
+	c.blameLocked(now, (*adaptive.Peer).Abandoned) // so that later calls need no hedge
+	return false
+}
+
+// rescue reports whether all these members take a hedge outside the budget.
+func (c *call[P, T]) rescue(members set, now time.Duration) bool {
+	ok := true
+	for i := range c.peers {
+		if p := &c.peers[i]; ok && members.has(p.member) {
+			p.record.mu.Lock()
+			ok = p.record.learned.Rescue(now, c.typical)
+			p.record.mu.Unlock()
+		}
+	}
+	return ok
 }
 
 // learnLocked takes in the end of an adaptive call. RPCs that are still running count now, since without CancelUnused
@@ -86,33 +103,34 @@ func (c *call[P, T]) admitHedgeLocked(now time.Duration) bool {
 func (c *call[P, T]) learnLocked(hedgeWon bool) {
 	if c.decider == 0 {
 		if c.err.End == waitlist.EndTimedOut || c.err.End == waitlist.EndCanceled {
-			c.blameLateLocked(c.elapsed(), true)
+			now := c.elapsed()
+			c.blameLocked(now, func(p *adaptive.Peer, after, typical time.Duration) {
+				if p.Late(after, typical); after == now {
+					p.TimedOut(after, typical)
+				}
+			})
 		}
 		return
 	}
 	h, group, now := c.hedging, &c.group.hedges, c.lastReturn
-	if c.blameLateLocked(now, false); c.err != nil && !h.blamesRequest() {
+	if c.blameLocked(now, (*adaptive.Peer).Abandoned); c.err != nil && !h.blamesRequest() {
 		return
 	}
 	group.mu.Lock()
 	defer group.mu.Unlock()
 	group.pacer.Succeeded(now)
-	if hedgeWon && now-h.hedgedAt <= h.delay {
-		group.pacer.Refund(h.paidBy)
+	if hedgeWon && h.paid && now-h.hedgedAt <= h.delay {
+		group.pacer.Refund()
 	}
 }
 
-// blameLateLocked holds the RPCs that the call has not heard against their peers. That includes those that have returned
+// blameLocked holds the RPCs that the call has not heard against their peers. That includes those that have returned
 // since the verdict, as an RPC does that shares the call's deadline.
-func (c *call[P, T]) blameLateLocked(now time.Duration, timedOut bool) {
+func (c *call[P, T]) blameLocked(now time.Duration, blame func(p *adaptive.Peer, after, typical time.Duration)) {
 	for i := range c.peers {
 		if p := &c.peers[i]; p.unheard() {
 			p.record.mu.Lock()
-			if !timedOut {
-				p.record.learned.Abandoned(now-p.calledAt, c.typical)
-			} else if p.calledAt == 0 {
-				p.record.learned.TimedOut(now, c.typical)
-			}
+			blame(&p.record.learned, now-p.calledAt, c.typical)
 			p.record.mu.Unlock()
 		}
 	}

@@ -1,10 +1,13 @@
 package fanout_test
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +18,9 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
 )
+
+// When no hedge helps, a group sends this many, one for every 10 calls, and one for every 32 that leave a spare idle.
+const burst = 20
 
 // reader makes adaptive calls, one at a time, to peers that take a millisecond unless the test says otherwise.
 type reader struct {
@@ -63,37 +69,74 @@ func (r reader) succeedsWithin(limit time.Duration, opts options) bool {
 
 func (r reader) respond(ctx context.Context, peer string) (int, error) {
 	err := r.errs[peer]
+	return 1, cmp.Or(sleep(ctx, max(time.Millisecond, r.latency[peer])), err)
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
 	select {
-	case <-time.After(max(time.Millisecond, r.latency[peer])):
-		return 1, err
+	case <-time.After(d):
+		return nil
 	case <-ctx.Done():
-		return 0, ctx.Err()
+		return ctx.Err()
 	}
 }
 
-func TestAdaptive_Reserve(t *testing.T) {
+// failuresAt makes n calls, one every gap, each with a deadline and its own latencies. It returns how many fail.
+func (r reader) failuresAt(n int, gap, limit time.Duration, peers string, need int, latency func(call int, peer string) time.Duration) int {
+	var calls sync.WaitGroup
+	var failures atomic.Int64
+	for i := range n {
+		calls.Go(func() {
+			ctx, cancel := context.WithTimeout(r.t.Context(), limit)
+			defer cancel()
+			if _, err := fanout.Call(ctx, r.Group, split(peers), func(ctx context.Context, peer string) (int, error) {
+				return 1, sleep(ctx, max(time.Millisecond, latency(i, peer)))
+			}, options{Need: need, Adaptive: true, CancelUnused: true}); err != nil {
+				failures.Add(1)
+			}
+		})
+		time.Sleep(gap)
+	}
+	calls.Wait()
+	return int(failures.Load())
+}
+
+// hanging returns latencies by which these peers never respond.
+func hanging(peers string) func(int, string) time.Duration {
+	return func(_ int, peer string) time.Duration { return time.Duration(strings.Count(peers, peer)) * time.Hour }
+}
+
+func TestAdaptive_Rescue(t *testing.T) {
+	const ms = time.Millisecond
 	opts := options{Adaptive: true, CancelUnused: true}
 	withReader(t, "saves a burst that meets a hung peer", func(t *testing.T, r reader) {
 		r.read(50, "abc", opts)
-		r.latency["a"] = time.Hour
-		var calls sync.WaitGroup
-		for range 400 {
-			calls.Go(func() { assert.True(t, r.succeedsWithin(10*time.Millisecond, opts)) })
-		}
-		calls.Wait()
+		assert.Zero(t, r.failuresAt(1000, 0, 10*ms, "abc", 2, hanging("a")))
 	})
-	withReader(t, "runs out if a minority of calls is always slow, as on an overloaded shard", func(t *testing.T, r reader) {
-		r.latency["x"], r.latency["y"], r.latency["z"] = time.Second, time.Second, time.Second
-		hedges := func() uint64 {
-			before := r.Stats().HedgesSent
-			for range 400 {
-				r.read(2, "abc", opts)
-				r.read(1, "xyz", opts)
+	withReader(t, "saves the calls that a near peer drops, although the spare is far", func(t *testing.T, r reader) {
+		assert.Zero(t, r.failuresAt(2000, ms, 200*ms, "abc", 2, func(call int, peer string) time.Duration {
+			if peer == "a" && call%4 == 0 {
+				return time.Hour
 			}
-			return r.Stats().HedgesSent - before
+			return map[string]time.Duration{"c": 20 * ms}[peer]
+		}))
+	})
+	withReader(t, "gets past several preferred peers that hang at once", func(t *testing.T, r reader) {
+		r.read(50, "abcdefg", options{Need: 1, CancelUnused: true})
+		assert.Zero(t, r.failuresAt(600, ms/20, 12*ms, "abcdefg", 1, hanging("abc")))
+	})
+	withReader(t, "stops while all peers hang", func(t *testing.T, r reader) {
+		r.read(50, "abc", opts)
+		r.failuresAt(1000, ms, 200*ms, "abc", 2, hanging("abc"))
+		assert.Less(t, r.Stats().HedgesSent, uint64(200))
+	})
+	withReader(t, "does not add to the load of a shard whose peers are all slow", func(t *testing.T, r reader) {
+		r.latency["x"], r.latency["y"], r.latency["z"] = time.Second, time.Second, time.Second
+		for range 400 {
+			r.read(2, "abc", opts)
+			r.read(1, "xyz", opts)
 		}
-		hedges()
-		assert.InDelta(t, 0.11*1200, hedges(), 2)
+		assert.InDelta(t, burst+1200/10+400/32, r.Stats().HedgesSent, 2)
 	})
 }
 
@@ -180,7 +223,7 @@ func TestAdaptive_Delay(t *testing.T) {
 			last = c.call("abc", options{Adaptive: true})
 			c.advance(hedge)
 		}
-		assert.InDelta(t, 40, c.Stats().HedgesSent, 2)
+		assert.InDelta(t, burst+205/10+205/32, c.Stats().HedgesSent, 2)
 		assert.NotZero(t, c.Stats().HedgesDenied)
 		last.wantWaiting("ab").fail("a", errOutage).wantWaiting("abc")
 	})

@@ -16,9 +16,9 @@ type hedging struct {
 	timer waitlist.Timer // nil while no spare would help
 
 	hedged   set           // the members that the timer has called
-	hedgedAt time.Duration // the last hedge of an adaptive call, since its start
-	paidBy   adaptive.Budget
-	denied   int // hedges in a row
+	hedgedAt time.Duration // of the last hedge, since the start of the call
+	paid     bool          // that hedge was charged to the budget
+	denied   bool          // a hedge has been denied since then
 
 	// Memory for the usual sizes.
 	orderSpace [3]adaptive.Candidate
@@ -99,31 +99,32 @@ func (c *call[P, T]) onHedge() {
 		return
 	}
 	h, now := c.hedging, c.elapsed()
+	if c.adaptive {
+		c.blameLocked(now, (*adaptive.Peer).Late)
+		c.reorder(false)
+	}
 	picks := h.backups(h.awaited)
 	if picks == nil {
 		h.timer = nil
 		return
 	}
-	if c.admitHedgeLocked(now) {
+	if !c.adaptive || c.admitHedgeLocked(picks, now) {
+		c.group.hedges.sent.Add(1)
 		c.callSparesLocked(picks)
 		h.hedged = picks.add(h.hedged)
-	} else if h.votes.len() > 0 {
-		c.blameLateLocked(now, false) // so that later calls need no hedge
 	}
 	h.timer.Reset(c.nextHedge(now))
 }
 
 // endHedgingLocked stops the timer, and tells the group how the call went.
 func (c *call[P, T]) endHedgingLocked() {
-	h, group := c.hedging, &c.group.hedges
+	h := c.hedging
 	if h.timer != nil {
 		h.timer.Stop()
 	}
 	won := c.err == nil && h.hedged.keep(h.votes).len() > 0
 	if won {
-		group.mu.Lock()
-		group.won++
-		group.mu.Unlock()
+		c.group.hedges.won.Add(1)
 	}
 	if c.adaptive {
 		c.learnLocked(won)

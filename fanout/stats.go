@@ -71,7 +71,7 @@ func (v groupView[P]) Hedges() seam.Hedges {
 	h := &v.g.hedges
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	stats := seam.Hedges{Sent: h.sent, Won: h.won, Denied: h.denied}
+	stats := seam.Hedges{Won: h.won.Load(), Sent: h.sent.Load(), Denied: h.denied.Load()} // in this order, Won is at most Sent
 	if delay, learned := h.pacer.Delay(); learned {
 		stats.Delay = delay
 	}

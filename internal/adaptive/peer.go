@@ -9,7 +9,8 @@ const (
 	maxCost    = 24 * time.Hour        // keeps doubling from overflowing
 	probeEvery = 18                    // times one more than the spares of a call, which bounds all probes together
 
-	tightDeadline = 8 // times the typical latency
+	restedAfter   = 32 // as Peer.idle counts; just before its probe would be due
+	tightDeadline = 8  // times the typical latency
 )
 
 // Peer is what a group has learned about one peer. The zero value knows nothing.
@@ -18,6 +19,7 @@ const (
 type Peer struct {
 	cost time.Duration // a low estimate of its latency, inflated by failures; 0 if unknown
 	idle int           // calls in a row that have started without it, counted twice while it is avoided
+	mute bool          // it has been late since its last response
 
 	Avoided bool // by the last call that named it
 }
@@ -33,7 +35,7 @@ func (p *Peer) Cost(typical time.Duration) time.Duration {
 // Responded takes in a response. The cost falls at once and rises slowly, so one expensive request demotes nobody.
 func (p *Peer) Responded(latency time.Duration) {
 	latency = min(max(latency, resolution), maxCost)
-	p.cost = min(latency, p.Cost(latency)*5/4)
+	p.cost, p.mute = min(latency, p.Cost(latency)*5/4), false
 }
 
 // Failed takes in a failure.
@@ -50,12 +52,28 @@ func (p *Peer) Abandoned(after, typical time.Duration) {
 	}
 }
 
+// Late takes in an RPC that its call is still waiting for, when that hedges or runs out of time.
+func (p *Peer) Late(after, typical time.Duration) { p.mute = p.mute || after >= p.Cost(typical) }
+
 // TimedOut takes in an RPC that had the whole of its call's time. Under a deadline that is too tight for a hedge, this is
 // the only sign of a hung peer. Under a longer one the hedges have failed too, which says little about this peer.
 func (p *Peer) TimedOut(after, typical time.Duration) {
 	if after >= typical && after <= tightDeadline*typical {
 		p.cost = max(p.cost, min(2*max(p.cost, typical), (tolerance+1)*after, maxCost))
 	}
+}
+
+// Rescue reports whether the peer takes a hedge outside the budget, for a call that is overdue. It does if it is much
+// faster than those that the call has waited for. The peer with the longest queue never is, so rescues cannot keep it
+// from draining. A peer that has been idle takes one too, since it may have recovered.
+func (p *Peer) Rescue(waited, typical time.Duration) (ok bool) {
+	if !p.mute && waited >= 2*p.Cost(typical) {
+		return true
+	}
+	if ok = p.idle >= restedAfter; ok {
+		p.idle = 0
+	}
+	return ok
 }
 
 // Named notes how a call with so many spares starts. It reports whether to probe this one with an extra RPC.

@@ -66,6 +66,9 @@ func rollingRestart(r int, now float64) health {
 	return sick(health{drop: 1}, int(now/500)*7%30)(r, now)
 }
 
+// farSpare makes replica 0 drop a quarter of its requests, and puts replica 2 far away.
+func farSpare(r int, _ float64) health { return [...]health{{drop: 0.25}, {}, {far: 15}}[r] }
+
 // scene is a cluster, its traffic and its fault. See withDefaults for the zero values.
 type scene struct {
 	name                  string
@@ -140,6 +143,10 @@ var scenes = []scene{
 		want: bounds{p99: 20, p999: 40, rpcs: 2.15}},
 	{name: "rolling", replicas: 30, zone: 10, rate: 0.3, to: 7000, fault: rollingRestart,
 		want: bounds{p99: 45, p999: 75, rpcs: 23}},
+	{name: "far-spare", ordered: true, to: 4000, fault: farSpare, want: bounds{p99: 80, p999: 120, rpcs: 2.35}},
+	{name: "half-stalled", replicas: 12, workers: 1, rate: 3.2, deaf: true, from: 14_000, to: 16_000, oracleHedge: timeout,
+		fault: during(1000, 1050, health{pause: 2000}, 0, 1, 2, 3, 4, 5),
+		want:  bounds{p99: 150, p999: 200, rpcs: 2.3}},
 }
 
 func (s scene) withDefaults() scene {
