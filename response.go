@@ -98,6 +98,8 @@ type rareDetails struct {
 	uncalled []uint64   // members that the entry's owner has not called
 	cause    error      // Tally.Cause
 	err      error      // Outcome.Err, if responses failed the entry
+
+	blamesRequest bool // see seam.BlamesRequest
 }
 
 var noRareDetails rareDetails
@@ -143,9 +145,9 @@ func (rs *responses) grow() {
 }
 
 // fail records why responses have failed the entry.
-func (rs *responses) fail(cause, err error) {
+func (rs *responses) fail(cause, err error, blamesRequest bool) {
 	rs.details = rs.details.clone()
-	rs.details.cause, rs.details.err = cause, err
+	rs.details.cause, rs.details.err, rs.details.blamesRequest = cause, err, blamesRequest
 }
 
 // sets returns the members that have acked, and those that have nacked. For a member in both, the ack counts. nacked is
@@ -306,7 +308,7 @@ func (s *shard[K]) judgeLocked(ref store.Ref, e *entry[K], by decider, latest *r
 	case x != nil && x.state == settling:
 		v.settle = e.allResponded(v.down)
 	case latest.class == Fatal:
-		x.fail(latest.value.(error), latest.value.(error))
+		x.fail(latest.value.(error), latest.value.(error), false)
 		v.end = EndFailed
 	case e.rule.Met(e.sets()):
 		v.end = EndReached
@@ -338,7 +340,7 @@ func (s *shard[K]) judgeFailuresLocked(ref store.Ref, e *entry[K], v verdict) En
 			cause = f.Reason
 		}
 	}
-	s.extraLocked(ref, e).fail(cause, unreachable(e.rule, failures))
+	s.extraLocked(ref, e).fail(cause, unreachable(e.rule, failures), e.rule.BlamesRequest(failures))
 	return EndUnreachable
 }
 

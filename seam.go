@@ -29,6 +29,10 @@ func init() {
 	seam.Waited = func(outcome any) (time.Duration, bool) {
 		return outcome.(interface{ waited() (time.Duration, bool) }).waited()
 	}
+	seam.BlamesRequest = func(tally any) bool {
+		d := tally.(Tally).details
+		return d != nil && d.blamesRequest
+	}
 }
 
 func (o Outcome[K]) waited() (time.Duration, bool) {
@@ -85,14 +89,14 @@ func (o ownedList) Record(key, peer uint64, reason error) {
 	o.list.respond(nil, key, PeerID(peer), &response{value: reason, nack: reason != nil})
 }
 
-func (o ownedList) End(key uint64, end uint8, by uint64, cause error) bool {
+func (o ownedList) End(key uint64, end uint8, by uint64, cause error, blamesRequest bool) bool {
 	s, ref, e := o.list.lock(key)
 	if !e.parked() {
 		s.mu.Unlock()
 		return false
 	}
 	if cause != nil {
-		e.extra.fail(cause, nil)
+		e.extra.fail(cause, nil, blamesRequest)
 	}
 	v := s.verdictLocked(End(end))
 	v.decider = decider(e.rule.Index(by) + 1)

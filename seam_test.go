@@ -39,8 +39,8 @@ func TestSeam_OwnerDecidesItsEntry(t *testing.T) {
 	_, err = engine.Park(2, rule, nil, &second)
 	assert.Same(t, waitlist.ErrFull, err)
 
-	assert.True(t, engine.End(1, uint8(waitlist.EndReached), 1, nil))
-	assert.False(t, engine.End(1, uint8(waitlist.EndCanceled), 0, nil))
+	assert.True(t, engine.End(1, uint8(waitlist.EndReached), 1, nil, false))
+	assert.False(t, engine.End(1, uint8(waitlist.EndCanceled), 0, nil, false))
 	assert.Equal(t, ownerLog{"down", waitlist.EndReached.String()}, first)
 	_, err = engine.Park(2, rule, nil, &second)
 	require.NoError(t, err, "a settling entry uses no capacity")

@@ -82,9 +82,17 @@ func (b *ballot) lost(preferOutage bool) (cause error, defeated bool) {
 	return cause, false
 }
 
-// blamesRequest reports whether no failure is an outage, so that the peers have responded as usual.
+// unreachable returns the error for a cause that lost has returned.
+func (b *ballot) unreachable(cause error) *Error {
+	err := unreachable(cause)
+	err.blamesRequest = b.blamesRequest()
+	return err
+}
+
+// blamesRequest reports whether a ballot that is lost would be so even if no peer had an outage.
 func (b *ballot) blamesRequest() bool {
-	return !slices.ContainsFunc(b.failures, func(f threshold.Failure) bool { return f.Class <= 0 })
+	outage := func(f threshold.Failure) bool { return f.Class <= 0 }
+	return !slices.ContainsFunc(b.failures, outage) || b.rule.BlamesRequest(b.failures)
 }
 
 // viable fills members with those that can contribute to the quorum despite these failures, and returns it.

@@ -73,7 +73,7 @@ func (b *batch[P]) judgeLocked(i int) (done bool, err *Error) {
 			continue
 		}
 		if cause, _ := b.judgeItemLocked(index, b); cause != nil {
-			return true, unreachable(cause).at(index)
+			return true, b.scratch.unreachable(cause).at(index)
 		}
 	}
 	return b.open == 0, nil

@@ -257,7 +257,7 @@ func (c *call[P, T]) handleSetbackLocked(p *peer[P, T]) *Error {
 		c.ballot.fail(threshold.Failure{Member: int(p.member), Class: int8(p.class), Reason: p.failure})
 	}
 	if cause, _ := c.ballot.lost(c.group.preferOutage); cause != nil {
-		return unreachable(cause)
+		return c.ballot.unreachable(cause)
 	}
 	if started := c.key != 0; started && p.failure != nil {
 		c.cancelFailedZonesLocked(p.class)

@@ -36,6 +36,8 @@ type Error struct {
 
 	kind  error // a sentinel that the error matches besides Cause, or nil
 	peers []peerError
+
+	blamesRequest bool // the quorum was lost, and not to an outage
 }
 
 // peerError is a peer that has failed or, if err is nil, has not responded.

@@ -187,11 +187,11 @@ func (f *flight[P, T]) commit() {
 	switch engine := f.group.engine; {
 	case phase != decided:
 	case err == nil:
-		engine.End(f.key, uint8(waitlist.EndReached), decider, nil)
+		engine.End(f.key, uint8(waitlist.EndReached), decider, nil, false)
 	case decider == 0:
-		engine.End(f.key, uint8(err.End), 0, nil)
+		engine.End(f.key, uint8(err.End), 0, nil, false)
 	default:
-		engine.End(f.key, uint8(err.End), decider, err.Cause)
+		engine.End(f.key, uint8(err.End), decider, err.Cause, err.blamesRequest)
 	}
 }
 

@@ -204,7 +204,7 @@ func (g *gather[P, T]) judgeResultLocked(index, peer int) {
 		g.decideLocked(index)
 		g.loseLocked(index, newError(waitlist.EndFailed, failure), rankFatal)
 	} else if cause, defeated := g.judgeItemLocked(index, g); cause != nil {
-		g.loseLocked(index, unreachable(cause), rankOfLoss(class, defeated))
+		g.loseLocked(index, g.scratch.unreachable(cause), rankOfLoss(class, defeated))
 	}
 }
 

@@ -24,6 +24,7 @@
 //	waitlist.added                       counter                  requests parked
 //	waitlist.joined                      counter                  those that joined another
 //	waitlist.ended                       counter       end        requests ended
+//	waitlist.request_errors              counter                  unreachable ends that blame the request
 //	waitlist.refused                     counter                  calls rejected
 //	waitlist.ignored_acks                counter       result     responses that changed nothing
 //	waitlist.reminders                   counter                  Remind callbacks called

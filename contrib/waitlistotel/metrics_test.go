@@ -43,6 +43,7 @@ func TestCollect_TellsWhatHappened(t *testing.T) {
 		"waitlist.ended end=unreachable list=writes":                 1,
 		"waitlist.ended end=closed list=writes":                      0,
 		"waitlist.refused list=writes":                               1,
+		"waitlist.request_errors list=writes":                        1,
 		"waitlist.ignored_acks list=writes result=duplicate":         1,
 		"waitlist.ignored_acks list=writes result=not_member":        1,
 		"waitlist.ignored_acks list=writes result=unknown":           1,

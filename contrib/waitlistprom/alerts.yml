@@ -150,13 +150,15 @@ groups:
             More than half of the requests that timed out had no response from this peer. Check its
             process, network and disk.
 
-      # Errors that blame the request, such as "not found", also end it as unreachable. With
-      # TrackPeers the alert is quiet while no peer is down and failures are too few to be the cause.
+      # Errors that blame the request, such as "not found", also end it as unreachable, and are deducted.
+      # Their counter appears with the first of them, so its rate is too low at first. The last clause
+      # bridges that: with TrackPeers, it holds while no peer is down and too few fail to be the cause.
       - alert: WaitlistUnreachable
         expr: |
-          sum by (job, instance, list) (rate(waitlist_ended_total{end="unreachable"}[5m]))
-            > 0.01 * sum by (job, instance, list) (rate(waitlist_ended_total[5m]))
-            and sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m])) > 10
+          (sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m]))
+            - sum by (job, instance, list) (increase(waitlist_request_errors_total[5m]))
+            or sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m])))
+            > 0.01 * sum by (job, instance, list) (increase(waitlist_ended_total[5m])) > 10
             unless (
               sum by (job, instance, list) (rate(waitlist_peer_failures_total[5m]))
                 <= 0.01 * sum by (job, instance, list) (rate(waitlist_ended_total[5m]))

@@ -24,6 +24,7 @@
 //	waitlist_added_total                    counter               requests parked
 //	waitlist_joined_total                   counter               those that joined another
 //	waitlist_ended_total                    counter    end        requests ended
+//	waitlist_request_errors_total           counter               unreachable ends that blame the request
 //	waitlist_refused_total                  counter               calls rejected
 //	waitlist_ignored_acks_total             counter    result     responses that changed nothing
 //	waitlist_reminders_total                counter               Remind callbacks called

@@ -70,7 +70,7 @@ func TestScrape_TellsWhatHappened(t *testing.T) {
 		{1, `waitlist_peer_missing_total list=writes end=timed_out peer=eve`},
 		{1, `waitlist_peer_missing_total list=writes end=unreachable peer=eve`},
 		{1, `waitlist_peer_failures_total list=writes peer=ann`},
-		{3, `waitlist_peer_successes_total list=writes peer=ann`},
+		{4, `waitlist_peer_successes_total list=writes peer=ann`},
 
 		{0, `waitlist_peer_successes_total list=reads peer=ann`},
 		{1, `waitlist_peer_canceled_total list=reads peer=ann`},

@@ -163,6 +163,7 @@ func unhealthy(t *testing.T, page http.Handler) string {
 // A scene has 4 calls a second for 21 virtual minutes, with its fault in minutes 3 to 13.
 func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
 	none, far, costly := all(), delays("c", 40*ms), every(20, delays("abc", 100*ms))
+	notFound := every(20, responds("abc", ms, errNotFound))
 	for _, scene := range []struct {
 		name          string
 		always, fault effect
@@ -174,6 +175,7 @@ func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
 		{"fails one in five", none, every(5, responds("c", ms, errOutage)), "c:failing", "", "PeerFailing:c"},
 		{"fails while avoided", adaptive, responds("a", 0, errOutage), "a:failing", "", "PeerFailing:a PeerNacks:a"},
 		{"two fail", none, responds("bc", 0, errOutage), "b:failing c:failing", "", "Unreachable PeerFailing:b PeerFailing:c PeerNacks:b PeerNacks:c"},
+		{"two fail beside not found", notFound, every(7, responds("bc", 0, errOutage)), "b:failing c:failing", "", "Unreachable PeerFailing:b PeerFailing:c"},
 		{"crash loop", none, during(1, 4, responds("c", 5*ms, errOutage)), "", "", "PeerFailing:c"},
 		{"hangs now and then", none, during(2, 5, hangs("c")), "c:silent", "", "PeerFailing:c"},
 		{"fails behind a circuit breaker", none, all(breaker, responds("c", 5*ms, errOutage)), "c:failing", "", "PeerFailing:c"},
@@ -196,8 +198,9 @@ func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
 		{"far and needed for a while", all(far, canceling), responds("a", 0, errNotFound), "c:slow", "", ""},
 		{"far under Adaptive", all(far, adaptive, costly, every(3000, hangs("a"))), none, "", "", ""},
 		{"all slower", none, delays("abc", 60*ms), "", "", ""},
-		{"some not found", none, every(20, responds("abc", ms, errNotFound)), "", "", ""},
+		{"some not found", none, notFound, "", "", ""},
 		{"all not found", none, responds("abc", ms, errNotFound), "", "", ""},
+		{"some not found, and a restart", notFound, during(1, 60, responds("c", 0, errOutage)), "", "", ""},
 		{"rare failures", none, every(100, responds("c", ms, errOutage)), "", "", ""},
 		{"rare failures and a restart", every(100, responds("c", ms, errOutage)), during(2, 60, responds("c", 0, errOutage)), "", "", ""},
 		{"retired soon after it hung", all(canceling, retiring), none, "", "", ""},

@@ -21,6 +21,10 @@ var (
 	// Waited returns the time from the Since of a waitlist.Outcome to the response that decided it. It is known only
 	// for callbacks on an Executor; other callbacks run right after the decision.
 	Waited func(outcome any) (time.Duration, bool)
+
+	// BlamesRequest reports whether the entry of a waitlist.Tally has lost its quorum to the request itself, as by conflicts
+	// or disagreement, and not to an outage.
+	BlamesRequest func(tally any) bool
 )
 
 // Owner decides an entry in place of the list. The list records the entry's responses without judging them. It still ends
@@ -46,8 +50,8 @@ type Engine interface {
 	Await(key, peer uint64, awaited bool)
 	// Record adds an ack to the tally of a parked entry, or a nack if there is a reason.
 	Record(key, peer uint64, reason error)
-	// End ends an entry, and reports false if it had ended. decider, unless it is no member, and cause are for the tally.
-	End(key uint64, end uint8, decider uint64, cause error) bool
+	// End ends an entry, and reports false if it had ended. The rest is for the tally; decider may be no member.
+	End(key uint64, end uint8, decider uint64, cause error, blamesRequest bool) bool
 	// Settle removes an entry that has ended.
 	Settle(key uint64)
 

@@ -9,6 +9,17 @@ type Failure struct {
 	Reason error
 }
 
+// BlamesRequest reports whether the failures of classes above 0 make the rule unreachable without the help of any outage.
+func (r *Rule) BlamesRequest(failures []Failure) bool {
+	set := slices.Grow(make([]uint64, 0, 4), r.Words())[:r.Words()]
+	for _, f := range failures {
+		if f.Class > 0 {
+			Put(set, f.Member)
+		}
+	}
+	return r.Lost(set)
+}
+
 // Defeat reports whether the failures of one class alone make the rule unreachable. cause is the reason of the last
 // failure whose class does, or else of the last failure of all.
 func (r *Rule) Defeat(failures []Failure) (cause error, defeated bool) {

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
 // Sink creates, in a metrics system, the series that OnEnd feeds for one value of the label list.
@@ -24,7 +25,8 @@ type recorder struct {
 	sink       Sink
 	peerLabels *Names
 	waited     byEnd[func(float64)]
-	byLabel    sync.Map // to func() *peerSeries
+	blamed     func() (inc func()) // requestErrors, created at its first use
+	byLabel    sync.Map            // to func() *peerSeries
 	cache      atomic.Pointer[peerCache]
 }
 
@@ -55,6 +57,7 @@ func (b byEnd[S]) get(end waitlist.End) S { return b[end]() }
 
 func newRecorder(sink Sink, peerLabels *Names, names namer) *recorder {
 	r := &recorder{sink: sink, peerLabels: peerLabels, waited: newByEnd(sink.Histogram)}
+	r.blamed = sync.OnceValue(func() func() { return sink.Counter(requestErrors) })
 	r.setNames(names)
 	return r
 }
@@ -65,6 +68,9 @@ func (r *recorder) setNames(names namer) {
 
 func (r *recorder) record(e waitlist.Ended) {
 	r.waited.get(e.End)(e.Waited.Seconds())
+	if e.End == waitlist.EndUnreachable && seam.BlamesRequest(e.Tally) {
+		r.blamed()()
+	}
 	if id, ok := e.Tally.Decider(); ok {
 		r.peer(id).decided.get(e.End)()
 	}

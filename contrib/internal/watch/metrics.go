@@ -89,9 +89,11 @@ var (
 // The metrics that go to a [Sink] as requests end.
 var (
 	Waited       = metric(Histogram, "wait.duration", "s", "How long requests were parked, by end.", "end")
-	PeerCounters = []*Metric{decided, missing, nacked}
+	PeerCounters = []*Metric{decided, missing, nacked, requestErrors} // all of its counters; released adapters use the name
 
 	decided = metric(Counter, "peer.decided", "{request}", "Responses that ended a request, by peer and end.", "peer", "end")
 	missing = metric(Counter, "peer.missing", "{request}", "Requests that failed without a response from the peer, by peer and end.", "peer", "end")
 	nacked  = metric(Counter, "peer.refused", "{request}", "Requests that ended after the peer had nacked them, or while it was down.", "peer")
+
+	requestErrors = metric(Counter, "request_errors", "{request}", "Requests that lost their quorum to errors that blame the request, or to disagreement.")
 )

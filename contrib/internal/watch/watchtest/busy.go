@@ -41,8 +41,8 @@ func busyWrites(t testing.TB, clock *waitlist.FakeClock, instrument func(waitlis
 	writes.Ack("reached", eve) // unknown
 
 	add("unreachable")
-	writes.Nack("unreachable", ann, errors.New("disk full"))
-	writes.Nack("unreachable", bob, errors.New("disk full"))
+	writes.NackAs("unreachable", ann, errors.New("conflict"), 1)
+	writes.NackAs("unreachable", bob, errors.New("conflict"), 1)
 
 	add("timed out")
 	writes.Ack("timed out", ann)
@@ -56,6 +56,7 @@ func busyWrites(t testing.TB, clock *waitlist.FakeClock, instrument func(waitlis
 	add("parked", waitlist.Remind(400*time.Millisecond, func(waitlist.Tally) time.Duration { return 0 }))
 	require.Error(t, writes.Add("parked", quorum, drop)) // refused
 	require.NoError(t, writes.Join("parked", drop))
+	writes.Nack("parked", ann, errors.New("disk full"))
 	return writes
 }
 
