@@ -77,11 +77,11 @@ func failLon(t *testing.T, g *fanout.Group[string], n int, err error) {
 			return 0, nil
 		}, fanout.Options[string, int]{})
 		require.NoError(t, failure)
+		synctest.Wait()
 	}
-	synctest.Wait()
 }
 
-func TestFanout_AFirstLoadWarnsThatItMayMissARecentFailure(t *testing.T) {
+func TestFanout_ALongHealthyPastDoesNotHideARecentFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := fanout.New[string](fanout.Config{Options: waitlist.Options{TrackPeers: true}})
 		defer g.List().Close()
@@ -93,8 +93,10 @@ func TestFanout_AFirstLoadWarnsThatItMayMissARecentFailure(t *testing.T) {
 		failLon(t, g, 500, nil)
 		time.Sleep(time.Hour)
 		failLon(t, g, 10, errors.New("refused"))
+		failLon(t, g, 1, nil)
 		require.Equal(t, "Peers are judged over the last 1 h 0 m. Reload for their current state.", opening())
 
+		failLon(t, g, 500, nil)
 		time.Sleep(time.Second)
 		failLon(t, g, 10, errors.New("refused"))
 		require.Equal(t, "lon is failing in reads: 10 of 10 recent requests failed; last error: refused", opening())

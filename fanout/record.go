@@ -59,10 +59,12 @@ func (r *record) countResult(a *attempt, err error) {
 	case responsive:
 		const weight = 16 // of the moving average
 		t.Successes++
+		t.FailureStreak = 0
 		t.SuccessTime += a.took.Seconds()
 		t.Latency += (a.took - t.Latency) / time.Duration(min(t.Successes, weight))
 	case faulty:
 		t.Failures++
+		t.FailureStreak++
 		t.LastError = err
 	}
 }

@@ -118,6 +118,9 @@ func (t *Traffic) advance(was *Traffic, now time.Time, won, lost int64) {
 	if !sample.conclusive() && t.Recent.failing() {
 		sample = t.Total().Since(t.cleanFrom) // the last few failures of an outage must not delay the recovery
 	}
+	if streak := min(t.Record.FailureStreak, sample.Failures); streak >= minFailures && !sample.failing() {
+		sample = Results{Failures: streak} // nor must a long healthy past hide an outage
+	}
 	if sample.conclusive() {
 		t.Recent, t.sampleFrom = sample, t.Total()
 	}

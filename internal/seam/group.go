@@ -31,7 +31,8 @@ type Totals struct {
 	// Each RPC that has returned is one of the other three. Successes include errors that blame the request.
 	RPCs, Successes, Failures, Canceled uint64
 
-	Streak uint64 // RPCs canceled since the last success or failure
+	Streak        uint64 // RPCs canceled since the last success or failure
+	FailureStreak uint64 // failures since the last success
 
 	SuccessTime, StreakTime float64       // sums, in seconds
 	Latency                 time.Duration // a moving average of the successes
