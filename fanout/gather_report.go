@@ -48,11 +48,16 @@ func (g *gather[P, T]) appendReplies(replies []Reply[P, T], b *itemBallot, index
 		if !all && !b.votes.has(h.member()) {
 			continue
 		}
-		if p := &g.peers[replicas[h.member()]]; p.status == succeeded {
-			result := &p.value.items[nth[h.member()]]
-			replies = append(replies, Reply[P, T]{p.name, result.Value, result.Err, !failed})
-		} else {
-			replies = append(replies, Reply[P, T]{Peer: p.name, Err: p.failure})
+		// In place: copying a whole Reply costs a write barrier for each of its pointers, even if they are nil.
+		replies = replies[:len(replies)+1]
+		reply, p := &replies[len(replies)-1], &g.peers[replicas[h.member()]]
+		if reply.Peer = p.name; p.status != succeeded {
+			reply.Err = p.failure
+			continue
+		}
+		result := &p.value.items[nth[h.member()]]
+		if reply.Value, reply.Used = result.Value, !failed; failed {
+			reply.Err = result.Err
 		}
 	}
 	return replies
