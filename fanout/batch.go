@@ -88,5 +88,6 @@ func (b *batch[P]) endedLocked() {
 	for i := range b.peers {
 		b.peers[i].used = b.err == nil && b.peers[i].status == succeeded
 	}
+	b.recycle()
 	b.placement = placement{} // stragglers need only their items
 }

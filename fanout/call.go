@@ -126,15 +126,16 @@ type call[P comparable, T any] struct {
 	hedging   *hedging  // nil if all peers are called at once
 }
 
+const usualReplicas = 3
+
 // newCall returns a call to n peers, in one allocation for the usual replication factor.
 func newCall[P comparable, T any](n int) *call[P, T] {
-	const usual = 3
-	if n != usual {
+	if n != usualReplicas {
 		return &call[P, T]{flight: flight[P, T]{peers: make([]peer[P, T], n)}}
 	}
 	block := new(struct {
 		call[P, T]
-		space [usual]peer[P, T]
+		space [usualReplicas]peer[P, T]
 	})
 	block.peers = block.space[:]
 	return &block.call

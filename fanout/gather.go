@@ -77,7 +77,11 @@ func Gather[P comparable, T any](ctx context.Context, g *Group[P], n int, replic
 	} else {
 		err = c.wait()
 	}
-	return c.report(c.countReplies(), c.appendReplies), err
+	items := c.report(c.countReplies(), c.appendReplies)
+	if opts.Settled == nil { // or it may be making its own report
+		c.recycle()
+	}
+	return items, err
 }
 
 // gather is the policy of a Gather.
@@ -85,7 +89,6 @@ type gather[P comparable, T any] struct {
 	itemized[P, results[T]]
 	rpc func(context.Context, P, []int) ([]Result[T], error)
 	n   int
-	nth []int32 // see placement.offsets
 
 	// Guarded by mu.
 	errs      []*Error // by item; nil until one fails
@@ -133,7 +136,7 @@ func (g *gather[P, T]) send(n int, replicas func(int) ([]P, int, error), zones z
 	if g.open < placed {
 		g.assign()
 	}
-	g.nth = g.offsets()
+	g.number()
 	return g.startAll()
 }
 

@@ -3,8 +3,8 @@ package fanout
 import (
 	"encoding/binary"
 	"math"
-	"slices"
 
+	"github.com/waitlist-go/waitlist/internal/slicepool"
 	"github.com/waitlist-go/waitlist/internal/threshold"
 )
 
@@ -16,6 +16,20 @@ type placement struct {
 	replicas []int32           // indexes of peers: those of item 0, then of item 1, and so on
 	shares   []share           // by peer
 	assigned []int             // indexes into items: those of peer 0, then of peer 1, and so on
+	nth      []int32           // beside replicas: the item's position among those of that peer; only for a Gather
+}
+
+var (
+	itemPool  slicepool.Pool[item]
+	indexPool slicepool.Pool[int32]
+)
+
+// recycle gives up all but what itemsOf needs, which stragglers may still call.
+func (pl *placement) recycle() {
+	itemPool.Put(pl.items)
+	indexPool.Put(pl.replicas)
+	indexPool.Put(pl.nth)
+	pl.items, pl.replicas, pl.nth = nil, nil, nil
 }
 
 type item struct {
@@ -75,22 +89,23 @@ func (pl *placement) itemsOf(peer int) []int {
 	return pl.assigned[s.start:][:s.size:s.size]
 }
 
-// offsets returns, beside replicas, the position of each undecided item among the items of that peer.
-func (pl *placement) offsets() []int32 {
-	offsets, next := make([]int32, len(pl.replicas)), make([]int32, len(pl.shares))
+// number sets nth for the undecided items.
+func (pl *placement) number() {
+	nth, next := indexPool.Get(len(pl.replicas)), make([]int32, len(pl.shares))
 	for i, it := range pl.items {
 		for at := pl.startOf(i); at < it.end && !it.decided(); at++ {
-			offsets[at] = next[pl.replicas[at]]
+			nth[at] = next[pl.replicas[at]]
 			next[pl.replicas[at]]++
 		}
 	}
-	return offsets
+	pl.nth = nth
 }
 
 // placer builds a placement, one item at a time.
 type placer[P comparable] struct {
 	placement
-	zones zoning[P]
+	zones    zoning[P]
+	expected int // items
 
 	peers []placedPeer[P] // in order of first mention
 	index map[P]int32     // into peers
@@ -117,19 +132,18 @@ type placedPeer[P comparable] struct {
 }
 
 func newPlacer[P comparable](n int, zones zoning[P]) *placer[P] {
-	const usualReplicas, usualPeers, mostUpFront = 3, 100, 1 << 20
-	pl := &placer[P]{zones: zones, shapes: map[shape]int32{}}
-	pl.items = make([]item, 0, min(n, mostUpFront))
-	pl.replicas = make([]int32, 0, usualReplicas*cap(pl.items))
-	pl.peers = make([]placedPeer[P], 0, min(cap(pl.replicas), usualPeers))
+	const usualPeers, mostUpFront = 100, 1 << 20
+	pl := &placer[P]{zones: zones, expected: min(n, mostUpFront), shapes: map[shape]int32{}}
+	pl.peers = make([]placedPeer[P], 0, min(usualReplicas*pl.expected, usualPeers))
+	pl.items = itemPool.Get(pl.expected)[:0]
 	pl.index = make(map[P]int32, cap(pl.peers))
 	return pl
 }
 
 // add places the next item, unless it is invalid.
 func (pl *placer[P]) add(names []P, need int) *Error {
-	if len(pl.items) == 0 { // the others are likely to have as many replicas
-		pl.replicas = slices.Grow(pl.replicas, min(len(names), 16)*cap(pl.items))
+	if pl.replicas == nil { // the others are likely to have as many replicas
+		pl.replicas = indexPool.Get(min(max(len(names), usualReplicas), 16) * pl.expected)[:0]
 	}
 	replicas := pl.replicas
 	for _, name := range names {
