@@ -4,10 +4,8 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,10 +28,10 @@ type Config struct {
 	Clock        waitlist.Clock
 }
 
-// A coordinator forwards clients' requests to the replicas. Reads and writes are in quorum.go.
+// A coordinator forwards clients' requests to the replicas. Its use of the library is in quorum.go.
 type coordinator struct {
 	cfg     Config
-	remotes []*remote               // by the order of their ids
+	remotes []*remote               // in the order of their ids, which start at 1
 	order   map[api.Level][]*remote // all replicas, in the order in which a read calls them
 	quorums map[api.Level]waitlist.Quorum
 	client  *http.Client
@@ -49,53 +47,24 @@ type coordinator struct {
 	gate   sync.RWMutex   // held for reading by each request of a client
 }
 
-func newCoordinator(cfg Config) (*coordinator, error) {
+func newCoordinator(cfg Config) (_ *coordinator, err error) {
 	c := &coordinator{cfg: cfg, client: rpc.NewHTTPClient()}
-	c.group = fanout.New[*remote](fanout.Config{Options: waitlist.Options{Name: "requests", Timeout: cfg.Timeout, Clock: cfg.Clock}})
-	c.requests = c.group.List()
 	named := make(map[string]bool)
-	members := make(map[string][]waitlist.PeerID)
-	var far []waitlist.PeerID
 	for _, n := range cfg.Nodes {
 		if named[n.Name] || n.Name == "" {
 			return nil, fmt.Errorf("replica name %q is empty or used twice", n.Name)
 		}
 		named[n.Name] = true
-		r := &remote{Client: rpc.Client{Node: n, HTTP: c.client}, suspected: make(chan struct{}, 1)}
-		r.id = c.group.Roster().ID(r) // ids start at 1
-		c.remotes = append(c.remotes, r)
-		members[n.Datacenter] = append(members[n.Datacenter], r.id)
-		if n.Datacenter != cfg.Local {
-			far = append(far, r.id)
-		}
+		c.remotes = append(c.remotes, &remote{Client: rpc.Client{Node: n, HTTP: c.client}, suspected: make(chan struct{}, 1)})
 	}
-	var err error
-	if c.quorums, err = quorums(cfg.Local, members); err != nil {
+	if err := c.openGroup(); err != nil {
 		return nil, err
 	}
 	if c.hints, err = storage.OpenHints(cfg.HintFile); err != nil {
 		return nil, err
 	}
-	c.order = make(map[api.Level][]*remote)
-	for level, quorum := range c.quorums {
-		for _, id := range neededFirst(quorum, slices.Concat(members[cfg.Local], far)) {
-			c.order[level] = append(c.order[level], c.remote(id))
-		}
-	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c, nil
-}
-
-// shutdown rejects new requests and lets those in flight finish until ctx ends. Unacknowledged writes become hints.
-func (c *coordinator) shutdown(ctx context.Context) error {
-	err := c.requests.Shutdown(ctx)
-	c.cancel()
-	<-c.requests.Done() // every RPC and Settled callback has returned
-	c.gate.Lock()       // waits for the handlers
-	defer c.gate.Unlock()
-	c.work.Wait()
-	c.client.CloseIdleConnections()
-	return errors.Join(err, c.hints.Close())
 }
 
 // timestamp returns a strictly increasing time, so that the later of two writes wins.

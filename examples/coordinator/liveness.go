@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"log/slog"
 	"time"
 )
 
@@ -28,52 +27,17 @@ func (c *coordinator) watch(every time.Duration) {
 	}
 }
 
-// probe marks a replica down or up, and replays its hints if it is up. PeerDown fails the requests that cannot
-// reach their quorum without it.
+// probe checks a replica, and replays its hints if it is up.
 func (c *coordinator) probe(ctx context.Context, r *remote) {
 	probing, cancel := context.WithTimeout(ctx, c.cfg.ProbeTimeout)
 	_, err := r.Get(probing, "") // any response will do
 	cancel()
-	wasDown := c.down()[r] != nil
-	switch {
-	case ctx.Err() != nil: // the coordinator is closing; the replica may be fine
+	if ctx.Err() != nil { // the coordinator is closing; the replica may be fine
 		return
-	case err != nil && !wasDown:
-		ended := c.requests.PeerDown(r.id, err)
-		slog.Warn("replica is down", "name", r.Name, "reason", err, "ended", ended)
-	case err == nil && wasDown:
-		c.requests.PeerUp(r.id)
-		slog.Info("replica is back", "name", r.Name)
 	}
+	c.recordProbe(r, err)
 	if err == nil {
 		c.deliverHints(ctx, r)
-	}
-}
-
-// down returns the replicas that are marked down, with the reasons.
-func (c *coordinator) down() map[*remote]error {
-	down := make(map[*remote]error)
-	for _, p := range c.requests.Peers() {
-		if p.Down != nil {
-			down[c.remote(p.Peer)] = p.Down
-		}
-	}
-	return down
-}
-
-// deliverHints replays r's hints, and removes each once r has stored it.
-func (c *coordinator) deliverHints(ctx context.Context, r *remote) {
-	for key, cell := range c.hints.Pending(r.Name) {
-		sending, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
-		err := r.Put(sending, key, cell)
-		cancel()
-		if err != nil {
-			slog.Warn("hint not delivered", "name", r.Name, "reason", err)
-			return // the next probe tries again
-		}
-		if err := c.hints.Delivered(r.Name, key, cell); err != nil {
-			slog.Error("hint delivered, but still on disk", "name", r.Name, "reason", err)
-		}
 	}
 }
 

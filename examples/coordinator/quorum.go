@@ -5,22 +5,81 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
-	"sync"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/examples/coordinator/internal/api"
-	"github.com/waitlist-go/waitlist/examples/coordinator/internal/rpc"
 	"github.com/waitlist-go/waitlist/examples/coordinator/internal/storage"
 	"github.com/waitlist-go/waitlist/fanout"
 )
 
 type (
-	reply   = fanout.Reply[*remote, storage.Cell]
-	options = fanout.Options[*remote, storage.Cell]
+	reply    = fanout.Reply[*remote, storage.Cell]
+	options  = fanout.Options[*remote, storage.Cell]
+	sendFunc = func(context.Context, *remote) (storage.Cell, error)
 )
+
+// openGroup creates the group and the quorum of each level. The quorums are built once, and shared by all requests.
+func (c *coordinator) openGroup() error {
+	c.group = fanout.New[*remote](fanout.Config{
+		Options: waitlist.Options{Name: "requests", Timeout: c.cfg.Timeout, Clock: c.cfg.Clock},
+	})
+	c.requests = c.group.List()
+
+	var local, far []waitlist.PeerID
+	datacenters := make(map[string][]waitlist.PeerID)
+	localVotes := make(map[waitlist.PeerID]uint64)
+	for _, r := range c.remotes {
+		r.id = c.group.Roster().ID(r)
+		datacenters[r.Datacenter] = append(datacenters[r.Datacenter], r.id)
+		if r.Datacenter == c.cfg.Local {
+			local = append(local, r.id)
+			localVotes[r.id] = 1
+		} else {
+			far = append(far, r.id)
+			localVotes[r.id] = 0 // a member without a vote still gets writes and hints
+		}
+	}
+	var majorities []waitlist.Quorum
+	for _, peers := range datacenters {
+		majorities = append(majorities, waitlist.Majority(peers...))
+	}
+	everyone := slices.Concat(local, far)
+	c.quorums = map[api.Level]waitlist.Quorum{
+		api.One:         waitlist.AtLeast(1, everyone...),
+		api.Two:         waitlist.AtLeast(2, everyone...),
+		api.Quorum:      waitlist.Majority(everyone...),
+		api.All:         waitlist.All(everyone...),
+		api.LocalQuorum: waitlist.Weighted(uint64(len(local)/2+1), localVotes),
+		api.EachQuorum:  waitlist.AllOf(majorities...),
+	}
+	c.order = make(map[api.Level][]*remote)
+	for _, level := range api.Levels {
+		if err := c.quorums[level].Err(); err != nil { // report an unsatisfiable level at startup
+			return fmt.Errorf("level %v: %w", level, err)
+		}
+		for _, id := range neededFirst(c.quorums[level], everyone) {
+			c.order[level] = append(c.order[level], c.remote(id))
+		}
+	}
+	return nil
+}
+
+// neededFirst moves the nearest replicas that make a quorum to the front. A hedged call
+// starts with a prefix, which at EACH_QUORUM would otherwise hold every local replica.
+func neededFirst(quorum waitlist.Quorum, nearest []waitlist.PeerID) []waitlist.PeerID {
+	needed := nearest
+	var spare []waitlist.PeerID
+	for i, peer := range slices.Backward(nearest) {
+		if rest := slices.Concat(needed[:i], needed[i+1:]); quorum.Verdict(rest, nil) == waitlist.Reached {
+			needed, spare = rest, slices.Insert(spare, 0, peer)
+		}
+	}
+	return slices.Concat(needed, spare)
+}
 
 // write sends a cell to all replicas, and returns when the level is reached.
 //
@@ -44,14 +103,6 @@ func (c *coordinator) write(ctx context.Context, level api.Level, key string, ce
 		c.hint(slices.Sorted(maps.Keys(out.failures())), key, cell)
 	}
 	return out
-}
-
-// hint stores a write for the replicas that missed it. Hints do not count toward the level, so a failure is only
-// logged, which leaves the key to read repair.
-func (c *coordinator) hint(replicas []string, key string, cell storage.Cell) {
-	if err := c.hints.Add(replicas, key, cell); err != nil {
-		slog.Error("hint lost", "key", key, "reason", err)
-	}
 }
 
 // read returns the newest version among a quorum. A replica without the key responds with the zero Cell. Absence
@@ -78,94 +129,46 @@ func (c *coordinator) read(ctx context.Context, level api.Level, key string) (st
 	return newest, out
 }
 
-// repairStale writes the newest version to the replicas that returned an older one.
-func (c *coordinator) repairStale(replies []reply, key string) {
-	newest, _, stale := compare(replies)
-	for _, r := range stale {
-		ctx, cancel := context.WithTimeout(c.ctx, c.cfg.Timeout)
-		if err := r.Put(ctx, key, newest); err != nil {
-			slog.Warn("repair failed", "reason", err) // the next read tries again
-		}
-		cancel()
-	}
-}
-
-// compare returns the newest version, and the replicas that have it or an older one.
-func compare(replies []reply) (newest storage.Cell, current, stale []*remote) {
-	for _, r := range replies {
-		if r.Err == nil && r.Value.Newer(newest) {
-			newest = r.Value
-		}
-	}
-	for _, r := range replies {
-		switch {
-		case r.Err != nil:
-		case newest.Newer(r.Value):
-			stale = append(stale, r.Peer)
-		default:
-			current = append(current, r.Peer)
-		}
-	}
-	return newest, current, stale
-}
-
-// An outcome is the state of a request when it ended.
-type outcome struct {
-	End       waitlist.End // 0 if nothing was sent
-	err       *fanout.Error
-	replies   []reply           // after a success, those that make the quorum
-	responses map[*remote]error // every replica that had responded or was down; nil for an ack
-}
-
-// failures returns why each replica failed, by name.
-func (o outcome) failures() map[string]string {
-	reasons := make(map[string]string)
-	for r, err := range o.responses {
-		if err != nil {
-			reasons[r.Name] = err.Error()
-		}
-	}
-	return reasons
-}
-
-var errDown = errors.New("replica is known to be down")
-
-// call makes one quorum call at level. A successful fanout.Call returns only its quorum, so call also records the
-// other responses so far, for the client's report and the hints.
-func (c *coordinator) call(ctx context.Context, level api.Level, send func(context.Context, *remote) (storage.Cell, error), opts options) outcome {
-	var mu sync.Mutex
-	responses := c.down()
-	for r := range responses {
-		responses[r] = errDown
-	}
-	record := func(ctx context.Context, r *remote) (storage.Cell, error) {
-		r.calls.Add(1)
-		defer r.calls.Add(-1)
-		cell, err := send(ctx, r)
-		if rpc.IsDialError(err) {
-			r.suspect()
-		}
-		if ctx.Err() == nil { // a replica that ran out of time has not responded
-			mu.Lock()
-			responses[r] = err
-			mu.Unlock()
-		}
-		return cell, err
-	}
+// call makes one quorum call at level.
+func (c *coordinator) call(ctx context.Context, level api.Level, send sendFunc, opts options) outcome {
+	rec := newRecorder(c.down())
 	opts.Quorum = c.quorums[level]
-	replies, err := fanout.Call(ctx, c.group, c.order[level], record, opts)
+	replies, err := fanout.Call(ctx, c.group, c.order[level], rec.wrap(send), opts)
+	return rec.outcome(replies, err, c.down())
+}
 
-	out := outcome{End: waitlist.EndReached, replies: replies, responses: c.down()}
-	if errors.As(err, &out.err) {
-		out.End = out.err.End
+// recordProbe marks a replica down or up. PeerDown fails the requests that cannot reach their quorum without it.
+// Calls for one replica must not overlap, or a stale result could be applied last.
+func (c *coordinator) recordProbe(r *remote, err error) {
+	switch wasDown := c.down()[r] != nil; {
+	case err != nil && !wasDown:
+		ended := c.requests.PeerDown(r.id, err)
+		slog.Warn("replica is down", "name", r.Name, "reason", err, "ended", ended)
+	case err == nil && wasDown:
+		c.requests.PeerUp(r.id)
+		slog.Info("replica is back", "name", r.Name)
 	}
-	if out.End != 0 {
-		for _, r := range replies {
-			out.responses[r.Peer] = r.Err
+}
+
+// down returns the replicas that are marked down, with the reasons.
+func (c *coordinator) down() map[*remote]error {
+	down := make(map[*remote]error)
+	for _, p := range c.requests.Peers() {
+		if p.Down != nil {
+			down[c.remote(p.Peer)] = p.Down
 		}
-		mu.Lock()
-		defer mu.Unlock()
-		maps.Copy(out.responses, responses)
 	}
-	return out
+	return down
+}
+
+// shutdown rejects new requests and lets those in flight finish until ctx ends. Unacknowledged writes become hints.
+func (c *coordinator) shutdown(ctx context.Context) error {
+	err := c.requests.Shutdown(ctx)
+	c.cancel()
+	<-c.requests.Done() // every RPC and Settled callback has returned
+	c.gate.Lock()       // waits for the handlers
+	defer c.gate.Unlock()
+	c.work.Wait()
+	c.client.CloseIdleConnections()
+	return errors.Join(err, c.hints.Close())
 }
