@@ -42,22 +42,18 @@ type coordinator struct {
 	workers sync.WaitGroup
 }
 
-func newCoordinator(log *txlog.Log, p failpoint.Probe) *coordinator {
-	return &coordinator{
-		log: log, probe: p,
+// newCoordinator starts with every participant down, until resolve has run there: a retry must not get a final no
+// vote while its earlier attempt can still commit.
+func newCoordinator(log *txlog.Log, banks []bank.Database, probe failpoint.Probe) *coordinator {
+	c := &coordinator{
+		log: log, probe: probe, participants: newParticipants(banks),
 		undecided: waitlist.New[string](waitlist.Options{Name: "undecided", Timeout: voteTimeout}),
 		inFlight:  waitlist.New[string](waitlist.Options{Name: "in flight", Timeout: waitlist.Forever, Capacity: maxInFlight}),
 	}
-}
-
-// A transaction is one attempt at a transfer.
-type transaction struct {
-	bank.Transfer
-	id      string // never reused, or it could collect the votes of an earlier attempt
-	changes map[waitlist.PeerID][]bank.Change
-	done    func(bank.Result)
-	commit  atomic.Bool   // set once the commit record is durable
-	sent    atomic.Uint64 // bit set of the participants that were sent the decision
+	for _, p := range c.participants {
+		c.undecided.PeerDown(p.peer, bank.Classify(errors.New("recovery has not finished on this server")))
+	}
+	return c
 }
 
 // begin starts a transfer. done is called exactly once and must not block.
@@ -80,7 +76,7 @@ func (c *coordinator) begin(t bank.Transfer, done func(bank.Result)) {
 	}
 	if err != nil { // nothing was sent
 		c.inFlight.Complete(id, nil)
-		done(bank.Abort(reasonOf(err, waitlist.Tally{}), err))
+		done(bank.Abort(reasonOf(err), err))
 		return
 	}
 	c.probe.At(failpoint.Parked)
@@ -117,46 +113,21 @@ func (c *coordinator) vote(p *participant, lazy *bank.LazyConn, tx *transaction)
 
 // decide commits if all participants voted yes, and aborts after a no vote, a timeout or a shutdown.
 func (c *coordinator) decide(tx *transaction, out waitlist.Outcome[string]) {
-	err := out.Err
+	prepared := slices.Collect(out.Tally.Acked())
 	switch out.End {
 	case waitlist.EndReached:
 		c.probe.At(failpoint.AllVoted)
-		err = c.log.Commit(tx.id, func(err error) { c.logged(tx, out.Tally, err) })
+		c.commit(tx, prepared)
+		return
 	case waitlist.EndUnreachable:
 		c.probe.At(failpoint.VotedNo)
 	}
-	if err != nil {
-		c.abort(tx, out.Tally, err)
+	reason := reasonOf(out.Err)
+	for _, vote := range out.Tally.Refused() {
+		reason = bank.Classify(vote).Reason
+		break // the first no vote will do
 	}
-}
-
-// logged is called with the result of writing the commit record.
-func (c *coordinator) logged(tx *transaction, votes waitlist.Tally, err error) {
-	switch {
-	case errors.Is(err, txlog.ErrNotWritten):
-		c.abort(tx, votes, err)
-	case err != nil:
-		// In doubt. It stays in flight, out of the resolver's reach, until the next coordinator reads the log.
-		tx.done(bank.Result{Verdict: bank.Unknown, Reason: bank.ReasonOther, Detail: err.Error()})
-	default:
-		c.probe.At(failpoint.Decided)
-		tx.commit.Store(true)
-		tx.done(bank.Result{Verdict: bank.Committed})
-		for peer := range votes.Acked() {
-			if tx.sent.Load() != 0 {
-				c.probe.At(failpoint.HalfSent)
-			}
-			c.participants[peer].send(tx)
-		}
-	}
-}
-
-// abort rolls back the participants that voted yes. Under presumed abort it needs no log record.
-func (c *coordinator) abort(tx *transaction, votes waitlist.Tally, cause error) {
-	tx.done(bank.Abort(reasonOf(cause, votes), cause))
-	for peer := range votes.Acked() {
-		c.participants[peer].send(tx)
-	}
+	c.abort(tx, prepared, reason, out.Err)
 }
 
 // deliver is phase two: one attempt to commit or roll back at a participant.
@@ -183,4 +154,24 @@ func (c *coordinator) resend(tx *transaction) func(waitlist.Tally) time.Duration
 		backoff = min(2*backoff, maxResend)
 		return backoff
 	}
+}
+
+// resolve finishes the transactions that are prepared at p but not in flight, and then marks p as up.
+func (c *coordinator) resolve(ctx context.Context, p *participant, lazy *bank.LazyConn, keep string) error {
+	if err := c.finishOrphans(ctx, p, lazy, keep, c.inFlight.Has); err != nil {
+		return err
+	}
+	c.undecided.PeerUp(p.peer)
+	return nil
+}
+
+// drain lets transactions finish until ctx ends. Then it aborts the undecided ones and returns an error.
+func (c *coordinator) drain(ctx context.Context) (waitlist.Stats, error) {
+	_ = c.undecided.Shutdown(ctx) // Stats counts what it aborted
+	<-c.undecided.Done()          // the last decision has been taken
+	err := c.inFlight.Shutdown(ctx)
+	c.cancel()
+	c.workers.Wait()
+	<-c.inFlight.Done()
+	return c.undecided.Stats(), err
 }

@@ -3,12 +3,8 @@
 package main
 
 import (
-	"errors"
-	"syscall"
-
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/examples/twophase/internal/bank"
-	"github.com/waitlist-go/waitlist/examples/twophase/internal/txlog"
 )
 
 // Each phase has its own connections to a server, since a prepare may wait for a lock that only the decision of
@@ -20,7 +16,16 @@ type participant struct {
 	peer             waitlist.PeerID
 	db               bank.Database
 	votes, decisions chan *transaction
-	recovered        bool // earlier coordinators' transactions are resolved; used only by resolve
+	recovered        bool // earlier coordinators' transactions are resolved; used only by finishOrphans
+}
+
+func newParticipants(banks []bank.Database) (all []*participant) {
+	for i, db := range banks {
+		p := &participant{peer: waitlist.PeerID(i), db: db}
+		p.votes, p.decisions = make(chan *transaction, maxInFlight), make(chan *transaction, maxInFlight)
+		all = append(all, p)
+	}
+	return all
 }
 
 // send queues a decision. If the queue is full, the reminder sends it later.
@@ -47,26 +52,5 @@ func startWorkers[T any](c *coordinator, p *participant, n int, queue <-chan T, 
 				}
 			}
 		})
-	}
-}
-
-// reasonOf maps the cause of an abort to a reason for the client.
-func reasonOf(err error, t waitlist.Tally) bank.Reason {
-	for _, vote := range t.Refused() {
-		if no, ok := vote.(*bank.NoVote); ok {
-			return no.Reason
-		}
-	}
-	switch {
-	case errors.Is(err, waitlist.ErrUnreachable): // known to be down before PREPARE was sent
-		return bank.ReasonUnreachable
-	case errors.Is(err, waitlist.ErrTimeout), errors.Is(err, waitlist.ErrFull):
-		return bank.ReasonBusy
-	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		return bank.ReasonDisk
-	case errors.Is(err, waitlist.ErrClosed), errors.Is(err, txlog.ErrNotWritten):
-		return bank.ReasonStopping
-	default:
-		return bank.ReasonOther
 	}
 }

@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -26,15 +25,8 @@ func open(ctx context.Context, dir string, banks []bank.Database, hook failpoint
 	if err != nil {
 		return nil, err
 	}
-	c := newCoordinator(log, hook)
+	c := newCoordinator(log, banks, hook)
 	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	for i, db := range banks {
-		p := &participant{peer: waitlist.PeerID(i), db: db}
-		p.votes, p.decisions = make(chan *transaction, maxInFlight), make(chan *transaction, maxInFlight)
-		c.participants = append(c.participants, p)
-		// A retry must not get a final no vote while its earlier attempt can still commit.
-		c.undecided.PeerDown(p.peer, bank.Classify(errors.New("recovery has not finished on this server")))
-	}
 	if c.recover(ctx, c.appName()) == nil {
 		for _, id := range log.Unsettled() { // now committed on every server
 			log.End(id)
@@ -69,9 +61,9 @@ func (c *coordinator) recover(ctx context.Context, keep string) error {
 	return g.Wait()
 }
 
-// resolve finishes this log's prepared transactions that are not in flight: it commits those with a commit record
-// and rolls back the rest. The first and last calls also fence all connections not named keep.
-func (c *coordinator) resolve(ctx context.Context, p *participant, lazy *bank.LazyConn, keep string) error {
+// finishOrphans finishes this log's prepared transactions that are not in flight: it commits those with a commit
+// record and rolls back the rest. The first and last calls also fence all connections not named keep.
+func (c *coordinator) finishOrphans(ctx context.Context, p *participant, lazy *bank.LazyConn, keep string, inFlight func(id string) bool) error {
 	conn, err := lazy.Get(ctx)
 	if err != nil {
 		return err
@@ -88,7 +80,7 @@ func (c *coordinator) resolve(ctx context.Context, p *participant, lazy *bank.La
 	for _, id := range ids {
 		// The order matters: server, inFlight, log. If a prepared transaction is no longer in flight, the log's verdict is
 		// final. If the log has already dropped its commit, the rollback finds nothing.
-		if c.inFlight.Has(id) {
+		if inFlight(id) {
 			continue
 		}
 		if err := bank.Finish(ctx, conn, id, c.log.Committed(id)); err != nil {
@@ -97,19 +89,12 @@ func (c *coordinator) resolve(ctx context.Context, p *participant, lazy *bank.La
 		c.probe.At(failpoint.Recovering)
 	}
 	p.recovered = true
-	c.undecided.PeerUp(p.peer)
 	return nil
 }
 
-// close lets transactions finish until ctx ends. Then it aborts the undecided ones and returns an error. Decisions
-// that remain undelivered are left to the next coordinator.
+// close drains the coordinator and releases its log. Decisions that remain undelivered are left to the next one.
 func (c *coordinator) close(ctx context.Context) (waitlist.Stats, error) {
-	_ = c.undecided.Shutdown(ctx) // Stats counts what it aborted
-	<-c.undecided.Done()          // the last decision has been taken
-	err := c.inFlight.Shutdown(ctx)
-	c.cancel()
-	c.workers.Wait()
-	<-c.inFlight.Done()
+	stats, err := c.drain(ctx)
 	if c.log.Stop() == nil {
 		// The log is final, so try once more to release the servers' locks, even if ctx has ended.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), bank.CallTimeout)
@@ -117,5 +102,5 @@ func (c *coordinator) close(ctx context.Context) (waitlist.Stats, error) {
 		_ = c.recover(ctx, "")
 	}
 	c.log.Release()
-	return c.undecided.Stats(), err
+	return stats, err
 }
