@@ -10,22 +10,11 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/examples/internal/retry"
 	"github.com/waitlist-go/waitlist/examples/worker/internal/queue"
 )
 
-const (
-	jobTimeout     = 10 * time.Minute
-	requestTimeout = 5 * time.Second // for one request to the server
-)
-
-// A worker processes jobs while it holds the queue's lease.
-type worker struct {
-	name  string
-	grace time.Duration     // how long jobs may run after a stop request
-	slots int               // limit on jobs in flight
-	emit  func(queue.Event) // called concurrently
-	queue *queue.Queue
-}
+const jobTimeout = 10 * time.Minute
 
 // A deliveryKey includes the delivery count, so that a late result cannot complete a redelivery.
 type deliveryKey struct{ seq, delivery uint64 }
@@ -38,19 +27,9 @@ type term struct {
 	freed chan struct{}                      // signals that an entry has ended
 }
 
-// run acquires the lease and processes jobs, repeatedly, until ctx ends.
-func (w *worker) run(ctx context.Context) {
-	for ctx.Err() == nil {
-		w.emit(queue.Event{What: "waiting"})
-		l, err := acquire(ctx, w.queue.Leases, w.name, w.queue.Timeout, w.warn)
-		if err != nil {
-			w.emit(queue.Event{What: "stopped", Note: "without the lease"})
-			return
-		}
-		w.emit(queue.Event{What: "lease", Note: fmt.Sprint("since revision ", l.Term)})
-		jobs := waitlist.New[deliveryKey](waitlist.Options{Name: "claims", Timeout: jobTimeout, Capacity: w.slots})
-		(&term{w, l, jobs, make(chan struct{}, 1)}).serve(ctx)
-	}
+func newTerm(w *worker, l *lease) *term {
+	jobs := waitlist.New[deliveryKey](waitlist.Options{Name: "claims", Timeout: jobTimeout, Capacity: w.slots})
+	return &term{worker: w, lease: l, jobs: jobs, freed: make(chan struct{}, 1)}
 }
 
 // serve processes jobs until ctx ends or the lease is lost. Then it hands over the unfinished jobs and the lease.
@@ -106,20 +85,8 @@ func (t *term) reply(j queue.Job, msg jetstream.Msg, out waitlist.Outcome[delive
 	e := queue.Event{What: "returned", Job: j.ID, Seq: out.Key.seq, Delivery: out.Key.delivery, Note: out.End.String()}
 	switch out.End {
 	case waitlist.EndCompleted:
-		ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
-		defer cancel()
 		result := queue.Effect{By: t.name, Lease: t.lease.Term, Delivery: out.Key.delivery, Result: out.Value.(string)}
-		first, err := t.queue.Apply(ctx, j, result)
-		if err != nil {
-			t.warn(errors.Join(err, msg.NakWithDelay(time.Second)))
-			e.Note = "done, but not applied"
-			break
-		}
-		e.What, e.Note = "done", "applied"
-		if !first {
-			e.Note = "had been applied"
-		}
-		t.check("ack", msg.DoubleAck(ctx))
+		e.What, e.Note = t.storeAndAck(j, msg, result)
 	case waitlist.EndTimedOut:
 		t.check("nak", msg.NakWithDelay(t.queue.Timeout)) // lets other jobs go first
 	default: // EndClosed
@@ -128,19 +95,64 @@ func (t *term) reply(j queue.Job, msg jetstream.Msg, out waitlist.Outcome[delive
 	t.emit(e)
 }
 
-// check reports an ack that could not be sent. The server then redelivers after AckWait.
-func (w *worker) check(kind string, err error) {
-	if err != nil && !errors.Is(err, jetstream.ErrMsgAlreadyAckd) {
-		w.warn(fmt.Errorf("%s: %w", kind, err))
+var errLeaseLost = errors.New("the lease is lost")
+
+// A lease is parked as an entry that expires with its TTL. Each renewal extends the deadline.
+type lease struct {
+	*queue.Lease
+	list    *waitlist.WaitingList[string]
+	held    context.Context // ends when the lease is lost or released
+	renewer sync.WaitGroup
+}
+
+// acquire waits for the lease and keeps it renewed. It fails only if ctx ends first.
+func acquire(ctx context.Context, bucket jetstream.KeyValue, name string, ttl time.Duration, warn func(error)) (*lease, error) {
+	stored, err := queue.AcquireLease(ctx, bucket, name, ttl, warn)
+	if err != nil {
+		return nil, err
+	}
+	held, lose := context.WithCancelCause(context.Background())
+	l := &lease{Lease: stored, held: held, list: waitlist.New[string](waitlist.Options{Name: "lease", Shards: 1})}
+	// The reminder only signals. If it waited for the server, it would delay the timeout that reports the loss.
+	due := make(chan struct{}, 1)
+	remind := func(waitlist.Tally) time.Duration { notify(due); return ttl / 3 }
+	err = l.list.Add(queue.LeaseKey, waitlist.External(), func(waitlist.Outcome[string]) { lose(errLeaseLost) },
+		waitlist.Timeout(l.Remaining()), waitlist.Remind(ttl/3, remind))
+	if err != nil { // it expired before the server's response arrived
+		lose(errLeaseLost)
+	}
+	l.renewer.Go(func() {
+		for {
+			select {
+			case <-due:
+				l.renew()
+			case <-held.Done():
+				return
+			}
+		}
+	})
+	return l, nil
+}
+
+// renew retries until the lease is renewed or has ended.
+func (l *lease) renew() {
+	for l.held.Err() == nil {
+		ctx, cancel := context.WithTimeout(context.Background(), min(l.Remaining(), l.TTL/3))
+		err := l.Write(ctx)
+		cancel()
+		if err == nil {
+			l.list.Extend(queue.LeaseKey, l.Remaining())
+			return
+		} else if errors.Is(err, queue.ErrTaken) {
+			l.list.Fail(queue.LeaseKey, err)
+		}
+		retry.Sleep(l.held, l.TTL/20)
 	}
 }
 
-func (w *worker) warn(err error) { w.emit(queue.Event{What: "trouble", Note: err.Error()}) }
-
-// notify signals c, unless a signal is already pending.
-func notify(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+// release deletes the lease, so that the next worker can acquire it at once.
+func (l *lease) release() {
+	l.list.Close()
+	l.renewer.Wait()
+	l.Delete()
 }
