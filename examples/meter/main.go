@@ -6,6 +6,7 @@ import (
 	"context"
 	"flag"
 	"io"
+	"log"
 	"net"
 	"slices"
 	"time"
@@ -24,28 +25,24 @@ func main() { cli.Main("meter", run) }
 
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	var flags flag.FlagSet
-	n := &node{out: stdout}
+	s := &scenario{Logger: log.New(stdout, "", 0)}
 	listen := flags.String("listen", "127.0.0.1:0", "loopback `address` to serve on; port 0 takes a free one")
 	limit := flags.Duration("for", 0, "end after this long; 0: when interrupted")
-	flags.IntVar(&n.rate, "rate", 200, "writes a second")
-	flags.DurationVar(&n.period, "period", 20*time.Second, "the stuck peer answers for half of it, then is stuck for the other")
-	flags.StringVar(&n.stuck, "stuck", "sometimes", "whether west-1 is stuck: sometimes, always or never")
+	flags.IntVar(&s.rate, "rate", 200, "writes a second")
+	flags.DurationVar(&s.period, "period", 20*time.Second, "the stuck peer answers for half of it, then is stuck for the other")
+	flags.StringVar(&s.stuck, "stuck", "sometimes", "whether west-1 is stuck: sometimes, always or never")
 	if err := cli.Parse(&flags, args, usage, stderr); err != nil {
 		return err
 	}
-	var wrong string
 	switch {
-	case n.rate < 1 || n.rate > 10_000:
-		wrong = "-rate is from 1 to 10000"
-	case n.period < 2*time.Millisecond || *limit < 0:
-		wrong = "-period is at least 2ms, and -for is not negative"
-	case !slices.Contains([]string{"sometimes", "always", "never"}, n.stuck):
-		wrong = "-stuck is sometimes, always or never"
+	case s.rate < 1 || s.rate > 10_000:
+		return cli.Usage("-rate is from 1 to 10000")
+	case s.period < 2*time.Millisecond || *limit < 0:
+		return cli.Usage("-period is at least 2ms, and -for is not negative")
+	case !slices.Contains([]string{"sometimes", "always", "never"}, s.stuck):
+		return cli.Usage("-stuck is sometimes, always or never")
 	case !isLoopback(*listen):
-		wrong = "-listen is a loopback address, such as 127.0.0.1:8080: the page has no authentication"
-	}
-	if wrong != "" {
-		return cli.Usage(wrong)
+		return cli.Usage("-listen is a loopback address, such as 127.0.0.1:8080: the page has no authentication")
 	}
 	if *limit > 0 {
 		var cancel context.CancelFunc
@@ -56,7 +53,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	return n.run(ctx, listener)
+	return s.run(ctx, listener)
 }
 
 func isLoopback(address string) bool {
