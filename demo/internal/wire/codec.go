@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/waitlist-go/waitlist"
 )
@@ -30,10 +31,7 @@ func (f *FrameReader) Next() (Kind, []byte, error) {
 	if n < 1 || n > MaxFrame {
 		return 0, nil, fmt.Errorf("%w: its length is %d", ErrMalformed, n)
 	}
-	if cap(f.buf) < n {
-		f.buf = make([]byte, n)
-	}
-	f.buf = f.buf[:n]
+	f.buf = slices.Grow(f.buf[:0], n)[:n]
 	if _, err := io.ReadFull(f.r, f.buf); err != nil {
 		if err == io.EOF {
 			err = io.ErrUnexpectedEOF
@@ -86,66 +84,63 @@ func Fit(ops []Op, most int) int {
 	return len(ops)
 }
 
-func AppendOps(buf []byte, k Kind, ops []Op) []byte {
+// appendBatch appends a frame that holds the number of items, and then each of them.
+func appendBatch[T any](buf []byte, k Kind, items []T, appendItem func([]byte, T) []byte) []byte {
 	return appendFrame(buf, k, func(b []byte) []byte {
-		b = binary.AppendUvarint(b, uint64(len(ops)))
-		for _, o := range ops {
-			b = binary.AppendUvarint(b, o.ID)
-			b = appendString(b, o.Key)
-			b = appendString(b, o.Value)
+		b = binary.AppendUvarint(b, uint64(len(items)))
+		for _, item := range items {
+			b = appendItem(b, item)
 		}
 		return b
+	})
+}
+
+// decodeBatch reverses appendBatch. Each item takes at least size bytes, which bounds the number that a body can
+// claim before anything is allocated.
+func decodeBatch[T any](body []byte, size int, decodeItem func(*decoder) T) ([]T, error) {
+	d := &decoder{rest: body}
+	n := d.uvarint()
+	if n > uint64(len(d.rest)/size) {
+		return nil, ErrMalformed
+	}
+	items := make([]T, n)
+	for i := range items {
+		items[i] = decodeItem(d)
+	}
+	return items, d.end()
+}
+
+func AppendOps(buf []byte, k Kind, ops []Op) []byte {
+	return appendBatch(buf, k, ops, func(b []byte, o Op) []byte {
+		b = binary.AppendUvarint(b, o.ID)
+		b = appendString(b, o.Key)
+		return appendString(b, o.Value)
 	})
 }
 
 func DecodeOps(body []byte) ([]Op, error) {
-	d := decoder{rest: body}
-	ops := make([]Op, d.count(3))
-	for i := range ops {
-		ops[i] = Op{ID: d.uvarint(), Key: d.string(), Value: d.string()}
-	}
-	return ops, d.end()
+	return decodeBatch(body, 3, func(d *decoder) Op { return Op{ID: d.uvarint(), Key: d.string(), Value: d.string()} })
 }
 
 func AppendReplies(buf []byte, replies []Reply) []byte {
-	return appendFrame(buf, KindReply, func(b []byte) []byte {
-		b = binary.AppendUvarint(b, uint64(len(replies)))
-		for _, a := range replies {
-			b = binary.AppendUvarint(b, a.ID)
-			b = binary.AppendUvarint(b, a.Stored)
-			b = append(b, byte(a.End), byte(a.Reason))
-		}
-		return b
+	return appendBatch(buf, KindReply, replies, func(b []byte, r Reply) []byte {
+		b = binary.AppendUvarint(b, r.ID)
+		b = binary.AppendUvarint(b, r.Stored)
+		return append(b, byte(r.End), byte(r.Reason))
 	})
 }
 
 func DecodeReplies(body []byte) ([]Reply, error) {
-	d := decoder{rest: body}
-	replies := make([]Reply, d.count(4))
-	for i := range replies {
-		replies[i] = Reply{ID: d.uvarint(), Stored: d.uvarint(), End: waitlist.End(d.byte()), Reason: Rejection(d.byte())}
-	}
-	return replies, d.end()
-}
-
-func AppendIDs(buf []byte, k Kind, ids ...uint64) []byte {
-	return appendFrame(buf, k, func(b []byte) []byte {
-		b = binary.AppendUvarint(b, uint64(len(ids)))
-		for _, id := range ids {
-			b = binary.AppendUvarint(b, id)
-		}
-		return b
+	return decodeBatch(body, 4, func(d *decoder) Reply {
+		return Reply{ID: d.uvarint(), Stored: d.uvarint(), End: waitlist.End(d.byte()), Reason: Rejection(d.byte())}
 	})
 }
 
-func DecodeIDs(body []byte) ([]uint64, error) {
-	d := decoder{rest: body}
-	ids := make([]uint64, d.count(1))
-	for i := range ids {
-		ids[i] = d.uvarint()
-	}
-	return ids, d.end()
+func AppendIDs(buf []byte, k Kind, ids ...uint64) []byte {
+	return appendBatch(buf, k, ids, binary.AppendUvarint)
 }
+
+func DecodeIDs(body []byte) ([]uint64, error) { return decodeBatch(body, 1, (*decoder).uvarint) }
 
 // decoder reads a body from the front. The first thing that does not fit fails
 // it; from then on it returns zeros, so that callers check once, with end.
@@ -185,17 +180,6 @@ func (d *decoder) string() string {
 	s := string(d.rest[:n])
 	d.rest = d.rest[n:]
 	return s
-}
-
-// count reads the number of elements that follow, of at least size bytes each.
-// It is checked against what is there before anything is allocated for it.
-func (d *decoder) count(size int) int {
-	n := d.uvarint()
-	if n > uint64(len(d.rest)/size) {
-		d.fail()
-		return 0
-	}
-	return int(n)
 }
 
 // end reports whether the body was as it had to be, to its last byte.
