@@ -26,7 +26,7 @@ const holdKeep = 1 << 16
 type input struct {
 	file   string
 	writes int
-	track  bool
+	hold   bool
 }
 
 // parse reads the flags. Every error it returns is the caller's mistake.
@@ -45,14 +45,13 @@ func parse(args []string, stdin io.Reader, stderr io.Writer) (scenario.Config, s
 	if err := check(fs, cfg, from); err != nil {
 		return scenario.Config{}, nil, err
 	}
-	var err error
-	if cfg.Events, err = scenario.SortEvents(cfg.Events); err != nil {
+	if err := scenario.SortEvents(cfg.Events); err != nil {
 		return scenario.Config{}, nil, err
 	}
-	src, err := open(from, stdin)
-	if from.track {
+	if from.hold {
 		cfg.Keep = holdKeep
 	}
+	src, err := open(from, stdin)
 	return cfg, src, err
 }
 
@@ -64,7 +63,7 @@ func define(fs *flag.FlagSet, cfg *scenario.Config, from *input) {
 		cfg.HTTP, err = scenario.PageAddr(s)
 		return err
 	})
-	fs.BoolVar(&from.track, "hold", false, "after the input, keep generating writes until interrupted")
+	fs.BoolVar(&from.hold, "hold", false, "after the input, keep generating writes until interrupted")
 	fs.Float64Var(&cfg.Faults.Drop, "drop", 0, "drop this `FRACTION` (0 to 1) of the frames between nodes")
 	fs.Float64Var(&cfg.Faults.Duplicate, "duplicate", 0, "send this `FRACTION` (0 to 1) of the frames between nodes twice")
 	fs.Var((*span)(&cfg.Faults.Delay), "delay", "delay each frame between nodes by up to this `DURATION`, which reorders them")
@@ -160,7 +159,7 @@ func open(from input, stdin io.Reader) (scenario.Source, error) {
 		}
 		src = scenario.Lines{Name: from.file, Reader: f}
 	}
-	if from.track {
+	if from.hold {
 		src = scenario.Endless{First: src}
 	}
 	return src, nil

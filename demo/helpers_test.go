@@ -26,7 +26,7 @@ func sized(full, small int) int {
 // test.
 func started(t *testing.T, cfg scenario.Config) (*cluster.Cluster, cluster.Leader, *report.Metrics) {
 	t.Helper()
-	metrics := report.NewMetrics()
+	metrics := new(report.Metrics)
 	c, err := cluster.Start(t.Context(), cfg.Faults, cfg.Keep, func(n *cluster.Node) (cluster.Leader, error) { return newLeader(n, cfg, metrics) })
 	require.NoError(t, err)
 	t.Cleanup(c.Stop)

@@ -19,7 +19,6 @@ import (
 // die and return.
 type Cluster struct {
 	Token  uint64
-	faults transport.Faults
 	Leader Leader
 
 	mu    sync.Mutex
@@ -36,7 +35,7 @@ func Members() []waitlist.PeerID { return []waitlist.PeerID{LeaderID, 2, 3} }
 
 // Start starts the nodes, whose stores keep so many writes, and waits until the leader is connected to the others.
 func Start(ctx context.Context, f transport.Faults, keep int, newLeader func(*Node) (Leader, error)) (_ *Cluster, err error) {
-	c := &Cluster{Token: rand.Uint64(), faults: f}
+	c := &Cluster{Token: rand.Uint64()}
 	defer func() {
 		if err != nil {
 			c.Stop()
@@ -91,8 +90,8 @@ func (c *Cluster) Kill(id waitlist.PeerID) { c.Node(id).stop() }
 // Restart starts a node again that has died, with the store that it had.
 func (c *Cluster) Restart(id waitlist.PeerID) error {
 	old := c.Node(id)
-	old.wait() // it is dead, so this takes no longer than its goroutines need to notice
-	n, err := newNode(id, c.Token, c.faults, old.Store)
+	old.tasks.Wait() // it is dead, so this takes no longer than its goroutines need to notice
+	n, err := newNode(id, c.Token, old.Faults, old.Store)
 	if err != nil {
 		return fmt.Errorf("peer %d does not return: %w", id, err)
 	}
@@ -116,7 +115,7 @@ func (c *Cluster) Stop() {
 		n.stop()
 	}
 	for _, n := range all {
-		n.wait()
+		n.tasks.Wait()
 	}
 }
 

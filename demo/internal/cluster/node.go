@@ -60,9 +60,6 @@ func (n *Node) Disconnect() {
 	}
 }
 
-// wait returns when everything that the node ran is gone.
-func (n *Node) wait() { n.tasks.Wait() }
-
 // track registers a connection, so that stop closes it.
 func (n *Node) track(c net.Conn) bool {
 	n.mu.Lock()
@@ -91,19 +88,13 @@ func (n *Node) pause(d time.Duration) {
 }
 
 func (n *Node) accept() {
-	for {
+	for n.ctx.Err() == nil {
 		c, err := n.ln.Accept()
-		switch {
-		case n.ctx.Err() != nil:
-			if err == nil {
-				c.Close()
-			}
-			return
-		case err != nil: // out of file descriptors, say: it may pass
-			n.pause(10 * time.Millisecond)
-		default:
-			n.tasks.Go(func() { n.serve(c) })
+		if err != nil {
+			n.pause(10 * time.Millisecond) // closed, or out of file descriptors, which may pass
+			continue
 		}
+		n.tasks.Go(func() { n.serve(c) })
 	}
 }
 

@@ -5,31 +5,26 @@ import (
 	"time"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/demo/internal/cluster"
 )
 
 // A Metrics counts what the leader's callbacks see. Lock it to read while they may run.
 type Metrics struct {
 	sync.Mutex
-	Calls          int                     // callbacks, one for every write that was parked
-	Settles        int                     // OnSettled callbacks
-	EarlyAcks      int                     // acks before the reply
-	Acks           int                     // all acks, as OnSettled sees them
-	Waits          Histogram               // of the committed writes
-	LongestTimeout time.Duration           // the longest wait of those that timed out
-	Decided        map[waitlist.PeerID]int // whose response ended it
-	Missing        map[waitlist.PeerID]int // who had not responded when it failed
-	Unneeded       map[waitlist.PeerID]int // who had not responded when it committed
-	Nacked         map[waitlist.PeerID]int // who had nacked, or was down
+	Calls          int           // callbacks, one for every write that was parked
+	Settles        int           // OnSettled callbacks
+	EarlyAcks      int           // acks before the reply
+	Acks           int           // all acks, as OnSettled sees them
+	Waits          Histogram     // of the committed writes
+	LongestTimeout time.Duration // the longest wait of those that timed out
+	Decided        byPeer        // whose response ended it
+	Missing        byPeer        // who had not responded when it failed
+	Unneeded       byPeer        // who had not responded when it committed
+	Nacked         byPeer        // who had nacked, or was down
 }
 
-func NewMetrics() *Metrics {
-	return &Metrics{
-		Decided:  make(map[waitlist.PeerID]int),
-		Missing:  make(map[waitlist.PeerID]int),
-		Unneeded: make(map[waitlist.PeerID]int),
-		Nacked:   make(map[waitlist.PeerID]int),
-	}
-}
+// byPeer is indexed by PeerID.
+type byPeer [cluster.Size + 1]int
 
 // Ended is called from callbacks, so it must be short.
 func (l *Metrics) Ended(out waitlist.Outcome[uint64]) {

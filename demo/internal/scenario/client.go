@@ -18,17 +18,16 @@ import (
 // reply before it sends the next write, but it never has more writes in flight
 // than its window. That also bounds the leader's list.
 type Client struct {
-	conn       net.Conn
-	token      uint64
-	window     chan struct{}     // one element per write in flight
-	onReply    func(replied int) // called on the reading goroutine; must not block
-	broken     chan struct{}     // closed when no further reply can come
-	brokenOnce sync.Once
+	conn    net.Conn
+	token   uint64
+	window  chan struct{}     // one element per write in flight
+	onReply func(replied int) // called on the reading goroutine; must not block
+	broken  context.Context   // ends when no further reply can come, and closes conn
+	abort   context.CancelCauseFunc
 
 	keep int // how many of the last writes it remembers at least; 0: all
 
 	mu         sync.Mutex
-	err        error    // why it is broken
 	base       int      // the writes up to this id are forgotten; all have a reply
 	parked     int      // of those that are forgotten
 	repeated   int      // replies to those that are forgotten
@@ -54,14 +53,9 @@ func Dial(ctx context.Context, addr string, token uint64, window int, onReply fu
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{
-		conn:     conn,
-		token:    token,
-		window:   make(chan struct{}, window),
-		onReply:  onReply,
-		broken:   make(chan struct{}),
-		lastMove: time.Now(),
-	}
+	c := &Client{conn: conn, token: token, window: make(chan struct{}, window), onReply: onReply, lastMove: time.Now()}
+	c.broken, c.abort = context.WithCancelCause(context.Background())
+	context.AfterFunc(c.broken, func() { conn.Close() })
 	return c, nil
 }
 
@@ -69,37 +63,40 @@ func Dial(ctx context.Context, addr string, token uint64, window int, onReply fu
 // when every write that was sent has a reply. Only a connection that
 // breaks keeps it from that.
 func (c *Client) Run(ctx context.Context, writes <-chan wire.Op) error {
+	var reader sync.WaitGroup
+	defer reader.Wait()
+	defer c.conn.Close() // ends the reader
 	in := wire.NewFrameReader(c.conn)
 	if _, err := transport.Handshake(c.conn, in, wire.Hello{Token: c.token, Client: true}); err != nil {
-		c.conn.Close()
 		return err
 	}
-	gone := make(chan struct{})
-	go func() {
-		defer close(gone)
-		c.abort(c.read(in))
-	}()
-	defer func() {
-		c.conn.Close()
-		<-gone
-	}()
+	reader.Go(func() { c.abort(c.read(in)) })
 	c.write(ctx, writes)
 	// All of the window can be taken once nothing is in flight.
 	for range cap(c.window) {
-		select {
-		case c.window <- struct{}{}:
-		case <-c.broken:
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			return c.err
+		if !send(c.broken, c.window, struct{}{}) {
+			return context.Cause(c.broken)
 		}
 	}
 	return nil
 }
 
+// send puts v on c. It returns false if ctx ends first.
+func send[T any](ctx context.Context, c chan<- T, v T) bool {
+	select {
+	case c <- v:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
 // write sends the writes, as many to a frame as are there and the window has
 // room for.
 func (c *Client) write(ctx context.Context, writes <-chan wire.Op) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	defer context.AfterFunc(c.broken, stop)()
 	out := transport.StallGuard{Conn: c.conn}
 	var buf []byte
 	for {
@@ -141,47 +138,21 @@ func (c *Client) forgetLocked() {
 
 // collect waits for one write and for room in the window, and then takes what
 // else is there. It returns nothing when there is nothing more to send.
-func (c *Client) collect(ctx context.Context, writes <-chan wire.Op) []wire.Op {
-	if ctx.Err() != nil {
-		return nil
-	}
-	var first wire.Op
-	select {
-	case o, ok := <-writes:
-		if !ok {
-			return nil
-		}
-		first = o
-	case <-ctx.Done():
-		return nil
-	case <-c.broken:
-		return nil
-	}
-	select {
-	case c.window <- struct{}{}:
-	case <-ctx.Done():
-		return nil
-	case <-c.broken:
-		return nil
-	}
-	batch := []wire.Op{first}
-	for bytes := first.Size(); len(batch) < wire.MaxBatch && bytes < wire.MaxBatchBytes; {
-		select {
-		case c.window <- struct{}{}:
-		default:
-			return batch
+func (c *Client) collect(ctx context.Context, writes <-chan wire.Op) (batch []wire.Op) {
+	for bytes := 0; ctx.Err() == nil && len(batch) < wire.MaxBatch && bytes < wire.MaxBatchBytes; {
+		// No other goroutine takes writes or fills the window, so their lengths tell whether this one would block.
+		if len(batch) > 0 && (len(writes) == 0 || len(c.window) == cap(c.window)) {
+			break
 		}
 		select {
 		case o, ok := <-writes:
-			if ok {
-				batch = append(batch, o)
-				bytes += o.Size()
-				continue
+			if !ok || !send(ctx, c.window, struct{}{}) {
+				return batch
 			}
-		default:
+			batch = append(batch, o)
+			bytes += o.Size()
+		case <-ctx.Done():
 		}
-		<-c.window
-		break
 	}
 	return batch
 }
@@ -233,17 +204,6 @@ func (c *Client) take(a wire.Reply) (replied int, first bool) {
 	}
 	c.lastMove = time.Now()
 	return c.replied, true
-}
-
-// abort says that no further reply will come.
-func (c *Client) abort(err error) {
-	c.brokenOnce.Do(func() {
-		c.mu.Lock()
-		c.err = err
-		c.mu.Unlock()
-		close(c.broken)
-		c.conn.Close()
-	})
 }
 
 func (c *Client) Progress() report.Progress {

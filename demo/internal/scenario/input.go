@@ -33,10 +33,8 @@ func (g Generated) String() string { return report.Thousands(int(g)) + " generat
 func (g Generated) Run(ctx context.Context, writes chan<- wire.Op) error {
 	for i := range int(g) {
 		o := wire.Op{Key: fmt.Sprintf("key-%06d", i+1), Value: fmt.Sprintf("value of write %d", i+1)}
-		select {
-		case writes <- o:
-		case <-ctx.Done():
-			return nil
+		if !send(ctx, writes, o) {
+			break
 		}
 	}
 	return nil
@@ -69,9 +67,7 @@ func (h Endless) Run(ctx context.Context, writes chan<- wire.Op) error {
 				return nil
 			}
 		}
-		select {
-		case writes <- wire.Op{Key: fmt.Sprintf("load-%06d", n), Value: fmt.Sprintf("value of held write %d", n)}:
-		case <-ctx.Done():
+		if !send(ctx, writes, wire.Op{Key: fmt.Sprintf("load-%06d", n), Value: fmt.Sprintf("value of held write %d", n)}) {
 			return nil
 		}
 	}
@@ -109,9 +105,7 @@ func (l Lines) Run(ctx context.Context, writes chan<- wire.Op) error {
 		case store.Sendable(wire.Op{Key: key, Value: value}) != nil:
 			return l.tooLong(n)
 		}
-		select {
-		case writes <- wire.Op{Key: key, Value: value}:
-		case <-ctx.Done():
+		if !send(ctx, writes, wire.Op{Key: key, Value: value}) {
 			return nil
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"sync"
 	"time"
 )
 
@@ -22,7 +23,7 @@ func PageAddr(s string) (string, error) {
 	if err != nil {
 		host, port = "", s // a port alone
 	}
-	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n > 65535 {
+	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
 		return "", errors.New("want PORT, :PORT or HOST:PORT; port 0 is any that is free")
 	}
 	if host == "" {
@@ -48,18 +49,15 @@ func ServePage(addr string, page http.Handler) (url string, stop func(), err err
 		IdleTimeout:       time.Minute,
 		ErrorLog:          log.New(io.Discard, "", 0),
 	}
-	gone := make(chan struct{})
-	go func() {
-		defer close(gone)
-		_ = srv.Serve(ln) // ends with the server
-	}()
+	var serving sync.WaitGroup
+	serving.Go(func() { _ = srv.Serve(ln) }) // ends with the server
 	stop = func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		if srv.Shutdown(ctx) != nil {
 			srv.Close() // somebody reads slowly
 		}
-		<-gone
+		serving.Wait()
 	}
 	return "http://" + ln.Addr().String() + PagePath, stop, nil
 }

@@ -46,7 +46,7 @@ type Screen interface {
 // Run writes all that the source has to a cluster of three nodes.
 func Run(ctx context.Context, cfg Config, newLeader func(*cluster.Node, Config, *report.Metrics) (cluster.Leader, error),
 	src Source, scr Screen) (*Result, error) {
-	metrics := report.NewMetrics()
+	metrics := new(report.Metrics)
 	cfg.Faults.Healed = new(atomic.Bool)
 	c, err := cluster.Start(ctx, cfg.Faults, cfg.Keep, func(n *cluster.Node) (cluster.Leader, error) { return newLeader(n, cfg, metrics) })
 	if err != nil {

@@ -55,22 +55,21 @@ func ParseEvent(s string, returns bool) (Event, error) {
 	return e, nil
 }
 
-// SortEvents returns the events by when they are due. Those that are due at once
+// SortEvents sorts the events by when they are due. Those that are due at once
 // keep their order. A peer dies and returns by turns.
-func SortEvents(events []Event) ([]Event, error) {
-	events = slices.Clone(events)
+func SortEvents(events []Event) error {
 	slices.SortStableFunc(events, func(a, b Event) int { return cmp.Compare(a.After, b.After) })
 	dead := make(map[waitlist.PeerID]bool)
 	for _, e := range events {
 		switch {
 		case e.Returns && !dead[e.Peer]:
-			return nil, fmt.Errorf("peer %d cannot return after %d writes: no -kill comes before", e.Peer, e.After)
+			return fmt.Errorf("peer %d cannot return after %d writes: no -kill comes before", e.Peer, e.After)
 		case !e.Returns && dead[e.Peer]:
-			return nil, fmt.Errorf("peer %d cannot die after %d writes: it is dead, and no -return comes before", e.Peer, e.After)
+			return fmt.Errorf("peer %d cannot die after %d writes: it is dead, and no -return comes before", e.Peer, e.After)
 		}
 		dead[e.Peer] = !e.Returns
 	}
-	return events, nil
+	return nil
 }
 
 // A schedule kills and restarts peers. It is used by one goroutine at a time.

@@ -22,28 +22,22 @@ func Verify(cl *Client, all []*cluster.Node, metrics *report.Metrics, settles bo
 	for _, r := range cl.sent {
 		b.add(r, all)
 	}
-	for _, f := range []struct {
-		n    int
-		what string
-	}{
-		{b.lost, "got no answer"},
-		{b.repeated, "got more than one answer"},
-		{b.minority, "committed without a majority that holds it"},
-		{b.altered, "on a node with another key or value"},
-	} {
-		if f.n > 0 {
-			violations = append(violations, report.Counted(f.n, "write")+" "+f.what)
+	broken := func(n int, noun, what string) {
+		if n > 0 {
+			violations = append(violations, report.Counted(n, noun)+" "+what)
 		}
 	}
+	broken(b.lost, "write", "got no answer")
+	broken(b.repeated, "write", "got more than one answer")
+	broken(b.minority, "write", "committed without a majority that holds it")
+	broken(b.altered, "write", "on a node with another key or value")
 	if b.lost == 0 && metrics.Calls != b.parked {
 		violations = append(violations, report.Counted(metrics.Calls, "callback")+" for "+report.Counted(b.parked, "parked write"))
 	}
 	if settles && metrics.Settles != metrics.Calls {
 		violations = append(violations, report.Counted(metrics.Settles, "write")+" settled of "+report.Thousands(metrics.Calls))
 	}
-	if cl.unexpected > 0 {
-		violations = append(violations, report.Counted(cl.unexpected, "answer")+" to no write")
-	}
+	broken(cl.unexpected, "answer", "to no write")
 	return violations
 }
 

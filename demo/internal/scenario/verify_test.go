@@ -25,7 +25,7 @@ func TestVerifyFindsWhatIsBroken(t *testing.T) {
 		for i, o := range holds {
 			require.NoError(t, all[i].Store.Put(o))
 		}
-		metrics := report.NewMetrics()
+		metrics := new(report.Metrics)
 		metrics.Calls, metrics.Settles = calls, settles
 		return Verify(&Client{sent: []record{r}}, all, metrics, true)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync"
 	"time"
 
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
@@ -39,17 +40,15 @@ func Handshake(c net.Conn, in *wire.FrameReader, me wire.Hello) (wire.Hello, err
 
 // Serve sends the frames of out and passes incoming ones to handle, until either direction fails.
 func Serve(c net.Conn, in *wire.FrameReader, out Feed, f Faults, handle func(wire.Kind, []byte) error) error {
-	stop, gone := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(gone)
+	stop := make(chan struct{})
+	var writer sync.WaitGroup
+	writer.Go(func() {
 		_ = pump(c, out, f, stop)
 		c.Close() // ends the reading, too
-	}()
-	defer func() {
-		close(stop)
-		c.Close()
-		<-gone
-	}()
+	})
+	defer writer.Wait()
+	defer c.Close()
+	defer close(stop)
 	for {
 		k, body, err := in.Next()
 		if err != nil {
