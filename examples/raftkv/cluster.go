@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/examples/internal/retry"
 	"github.com/waitlist-go/waitlist/examples/raftkv/internal/workload"
 )
@@ -23,16 +22,10 @@ type cluster struct {
 	delay   time.Duration
 	peers   map[uint64]string
 	clients map[uint64]string
+	failed  chan error // fatal errors of nodes
 
-	// The watermark of terms is the latest term that had a leader.
-	terms *waitlist.WatermarkList[uint64]
-
-	failed chan error // fatal errors of nodes
-
-	mu     sync.Mutex
-	nodes  map[uint64]*node // those that are alive
-	leader uint64           // of term
-	term   uint64
+	mu    sync.Mutex
+	nodes map[uint64]*node // those that are alive
 }
 
 const (
@@ -44,7 +37,6 @@ func startCluster(dir string, timeout, delay time.Duration) (*cluster, error) {
 	c := &cluster{
 		dir: dir, timeout: timeout, delay: delay, failed: make(chan error, clusterSize),
 		peers: make(map[uint64]string), clients: make(map[uint64]string), nodes: make(map[uint64]*node),
-		terms: waitlist.NewWatermarkList[uint64](0, waitlist.Options{Timeout: recoveryTimeout}),
 	}
 	// Every node has to know all addresses, so they are taken before a node starts.
 	var listeners []net.Listener
@@ -76,8 +68,7 @@ func startCluster(dir string, timeout, delay time.Duration) (*cluster, error) {
 func (c *cluster) start(id uint64, peers, clients net.Listener) error {
 	n, err := startNode(config{
 		id: id, dir: filepath.Join(c.dir, fmt.Sprint("node", id)), peers: c.peers, clients: c.clients,
-		timeout: c.timeout, delay: c.delay,
-		elected: c.elected, failed: func(err error) { c.failed <- err },
+		timeout: c.timeout, delay: c.delay, failed: func(err error) { c.failed <- err },
 	}, peers, clients)
 	if err != nil {
 		peers.Close()
@@ -90,24 +81,25 @@ func (c *cluster) start(id uint64, peers, clients net.Listener) error {
 	return nil
 }
 
-// elected is called by the loop of a node that has won an election.
-func (c *cluster) elected(id, term uint64) {
+// leader returns the live node that leads in the latest term, or zeros. A deposed leader may not know it yet.
+func (c *cluster) leader() (id, term uint64) {
 	c.mu.Lock()
-	if term > c.term {
-		c.leader, c.term = id, term
+	defer c.mu.Unlock()
+	for _, n := range c.nodes {
+		if t := n.term.Load(); t.leader == n.id && t.number > term {
+			id, term = n.id, t.number
+		}
 	}
-	c.mu.Unlock()
-	c.terms.Advance(term)
+	return id, term
 }
 
 // waitLeader waits for a leader of a term later than after.
 func (c *cluster) waitLeader(ctx context.Context, after uint64) (leader, term uint64, err error) {
-	if _, err := c.terms.Wait(ctx, after+1); err != nil {
-		return 0, 0, fmt.Errorf("no leader: %w", err)
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.leader, c.term, nil
+	err = retry.Until(ctx, recoveryTimeout, "a leader is elected", func() bool {
+		leader, term = c.leader()
+		return term > after
+	})
+	return leader, term, err
 }
 
 func (c *cluster) node(id uint64) *node {
@@ -165,9 +157,8 @@ func (c *cluster) rejoined(ctx context.Context, id uint64) error {
 func (c *cluster) converge(ctx context.Context) error {
 	var index uint64
 	err := retry.Do(ctx, func() (err error) {
-		c.mu.Lock()
-		n := c.nodes[c.leader]
-		c.mu.Unlock()
+		leader, _ := c.leader()
+		n := c.node(leader)
 		if n == nil {
 			return errors.New("no leader")
 		}
@@ -178,7 +169,7 @@ func (c *cluster) converge(ctx context.Context) error {
 		return err
 	}
 	for id := range c.peers {
-		if _, err := c.node(id).applied.Wait(ctx, index, waitlist.Timeout(recoveryTimeout)); err != nil {
+		if err := c.node(id).awaitApplied(ctx, index, recoveryTimeout); err != nil {
 			return fmt.Errorf("node %d has not applied entry %d: %w", id, index, err)
 		}
 	}
@@ -202,7 +193,6 @@ func (c *cluster) close(ctx context.Context) error {
 	for _, n := range nodes {
 		errs = append(errs, n.close(ctx))
 	}
-	c.terms.Close()
 	return errors.Join(errs...)
 }
 

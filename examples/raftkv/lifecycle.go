@@ -18,10 +18,9 @@ import (
 type config struct {
 	id             uint64
 	dir            string
-	peers, clients map[uint64]string     // Raft and HTTP addresses of all nodes
-	timeout, delay time.Duration         // request timeout; injected network delay
-	elected        func(id, term uint64) // must not block
-	failed         func(error)           // must not block
+	peers, clients map[uint64]string // Raft and HTTP addresses of all nodes
+	timeout, delay time.Duration     // request timeout; injected network delay
+	failed         func(error)       // must not block
 }
 
 // startNode starts a node from its WAL. If it succeeds, the node owns the listeners.

@@ -38,8 +38,7 @@ func TestFaultsMayOutlastTheClients(t *testing.T) {
 	w := newTestCluster(t, 10*time.Second, 0).newWorkload(1, 3)
 	_, err := w.Run(testContext(t))
 	require.NoError(t, err)
-	_, err = w.Done.Wait(t.Context(), 2)
-	require.NoError(t, err)
+	require.NoError(t, w.Await(t.Context(), 2))
 }
 
 func TestInterruptIsReportedAsSuch(t *testing.T) {

@@ -142,9 +142,12 @@ func (n *node) Observe(number, leader uint64) {
 	}
 	n.term.Store(&term{number: number, leader: leader}) // first, so that the replies name the new leader
 	old.End(errTermOver)
-	if leader == n.id {
-		n.elected(n.id, number)
-	}
+}
+
+// awaitApplied waits until this node has applied index, across any change of leader.
+func (n *node) awaitApplied(ctx context.Context, index uint64, timeout time.Duration) error {
+	_, err := n.applied.Wait(ctx, index, waitlist.Timeout(timeout))
+	return err
 }
 
 // closeLists fails all waiting requests with cause, and rejects new ones.

@@ -51,7 +51,7 @@ func TestHistoryIsLinearizable(t *testing.T) {
 	go func() {
 		injected <- func() error {
 			for i := range kills {
-				if _, err := w.Done.Wait(ctx, ops*(i+1)/(kills+1)); err != nil {
+				if err := w.Await(ctx, ops*(i+1)/(kills+1)); err != nil {
 					return err
 				}
 				leader, term, err := c.waitLeader(ctx, 0)
@@ -83,7 +83,7 @@ func TestHistoryIsLinearizable(t *testing.T) {
 				}
 				// In between a leader stands still, or lives on without its peers, and
 				// believes for a while that it leads.
-				if _, err := w.Done.Wait(ctx, ops*(i+1)/(kills+1)+ops/(3*kills)); err != nil {
+				if err := w.Await(ctx, ops*(i+1)/(kills+1)+ops/(3*kills)); err != nil {
 					return err
 				}
 				if leader, term, err = c.waitLeader(ctx, 0); err != nil {

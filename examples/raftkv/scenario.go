@@ -39,7 +39,7 @@ func scenario(ctx context.Context, set settings, c *cluster, out io.Writer) erro
 
 // injectFaults crashes the leader after a third of the operations, and partitions the leader after two thirds.
 func injectFaults(ctx context.Context, c *cluster, w *workload.Workload, out io.Writer) error {
-	if _, err := w.Done.Wait(ctx, w.Ops/3); err != nil {
+	if err := w.Await(ctx, w.Ops/3); err != nil {
 		return err
 	}
 	leader, term, err := c.waitLeader(ctx, 0)
@@ -51,18 +51,15 @@ func injectFaults(ctx context.Context, c *cluster, w *workload.Workload, out io.
 		return err
 	}
 	fmt.Fprintf(out, "  node %d has lost power, and %d bytes of its log that were not synced\n", leader, lost)
-	start := time.Now()
-	next, term, err := c.waitLeader(ctx, term)
-	if err != nil {
+	if err := awaitSuccessor(ctx, c, term, out); err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "  node %d leads in term %d, after %v\n", next, term, time.Since(start).Round(time.Millisecond))
 	if err := c.restart(ctx, leader); err != nil {
 		return err
 	}
 	fmt.Fprintf(out, "  node %d is back\n", leader)
 
-	if _, err := w.Done.Wait(ctx, w.Ops*2/3); err != nil {
+	if err := w.Await(ctx, w.Ops*2/3); err != nil {
 		return err
 	}
 	if leader, term, err = c.waitLeader(ctx, 0); err != nil {
@@ -72,15 +69,23 @@ func injectFaults(ctx context.Context, c *cluster, w *workload.Workload, out io.
 	before := old.writes.Stats().SessionEnded
 	c.isolate(leader, true)
 	fmt.Fprintf(out, "  node %d is cut off from its peers\n", leader)
-	start = time.Now()
-	if next, term, err = c.waitLeader(ctx, term); err != nil {
+	if err := awaitSuccessor(ctx, c, term, out); err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "  node %d leads in term %d, after %v\n", next, term, time.Since(start).Round(time.Millisecond))
 	c.isolate(leader, false)
 	if err := c.rejoined(ctx, leader); err != nil {
 		return err
 	}
 	fmt.Fprintf(out, "  node %d is back, and has answered \"unknown\" to %d writes that it held\n", leader, old.writes.Stats().SessionEnded-before)
 	return nil
+}
+
+// awaitSuccessor waits for the leader of a later term, and reports how long that took.
+func awaitSuccessor(ctx context.Context, c *cluster, term uint64, out io.Writer) error {
+	start := time.Now()
+	leader, term, err := c.waitLeader(ctx, term)
+	if err == nil {
+		fmt.Fprintf(out, "  node %d leads in term %d, after %v\n", leader, term, time.Since(start).Round(time.Millisecond))
+	}
+	return err
 }

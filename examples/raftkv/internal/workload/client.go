@@ -101,8 +101,7 @@ func (c *Client) attempt(ctx context.Context, op *Operation) (attemptResult, err
 	}
 	resp, err := c.Http.Do(req)
 	if err != nil {
-		var dial *net.OpError
-		if errors.As(err, &dial) && dial.Op == "dial" {
+		if e, ok := errors.AsType[*net.OpError](err); ok && e.Op == "dial" {
 			return attemptResult{outcome: OutcomeNone}, nil
 		}
 		return attemptResult{outcome: OutcomeUnknown}, nil
@@ -112,8 +111,6 @@ func (c *Client) attempt(ctx context.Context, op *Operation) (attemptResult, err
 	switch {
 	case err != nil:
 		return attemptResult{outcome: OutcomeUnknown}, nil
-	case resp.StatusCode == http.StatusOK && op.Put:
-		return attemptResult{outcome: OutcomeDone}, nil
 	case resp.StatusCode == http.StatusOK:
 		return attemptResult{outcome: OutcomeDone, value: string(got)}, nil
 	case resp.StatusCode == http.StatusNotFound && !op.Put:

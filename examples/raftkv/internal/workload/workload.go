@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/examples/internal/report"
+	"github.com/waitlist-go/waitlist/examples/internal/retry"
 )
 
 // A Workload is an even mix of reads and writes on a few keys. Each written value is unique.
@@ -20,17 +20,21 @@ type Workload struct {
 	addrs   []string
 	clients int
 	Ops     int
-	keys    int
 	Limit   time.Duration // for one attempt
 
-	// The watermark of Done counts the completed operations.
-	Done *waitlist.WatermarkList[int]
+	finished atomic.Int64
 }
+
+const keys = 64
 
 // New returns a workload for the nodes at addrs. An attempt that takes limit counts as hung.
 func New(addrs []string, clients, ops int, limit time.Duration) *Workload {
-	done := waitlist.NewWatermarkList(0, waitlist.Options{Timeout: 5 * time.Minute})
-	return &Workload{addrs: addrs, clients: clients, Ops: ops, keys: 64, Limit: limit, Done: done}
+	return &Workload{addrs: addrs, clients: clients, Ops: ops, Limit: limit}
+}
+
+// Await waits until n operations have completed.
+func (w *Workload) Await(ctx context.Context, n int) error {
+	return retry.Until(ctx, 5*time.Minute, fmt.Sprint(n, " operations are done"), func() bool { return w.finished.Load() >= int64(n) })
 }
 
 // Run does all operations and returns them, in no order.
@@ -42,13 +46,13 @@ func (w *Workload) Run(ctx context.Context) ([]Operation, error) {
 
 	began := time.Now()
 	histories := make([][]Operation, w.clients)
-	var started, finished atomic.Int64
+	var started atomic.Int64
 	var wg sync.WaitGroup
 	for i := range w.clients {
 		wg.Go(func() {
 			c := &Client{Http: shared, Addrs: w.addrs, target: i % len(w.addrs), Limit: w.Limit}
 			for n := int(started.Add(1)); n <= w.Ops; n = int(started.Add(1)) {
-				op := Operation{Client: i, Put: rand.N(2) == 0, Key: fmt.Sprint("key", rand.N(w.keys))}
+				op := Operation{Client: i, Put: rand.N(2) == 0, Key: fmt.Sprint("key", rand.N(keys))}
 				if op.Put {
 					op.Value = fmt.Sprintf("value %d of client %d", n, i)
 				} else {
@@ -59,7 +63,7 @@ func (w *Workload) Run(ctx context.Context) ([]Operation, error) {
 					return
 				}
 				histories[i] = append(histories[i], op)
-				w.Done.Advance(int(finished.Add(1)))
+				w.finished.Add(1)
 			}
 		})
 	}
