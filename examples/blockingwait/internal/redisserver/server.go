@@ -14,7 +14,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -49,7 +48,7 @@ const guardScript = `
 	cd / && rm -rf "$2"`
 
 // startServer starts a server without persistence. The password keeps other local users out.
-func startServer(ctx context.Context, port int, password, replicaOf string) (s *Server, err error) {
+func startServer(ctx context.Context, addr, password, replicaOf string) (s *Server, err error) {
 	program, err := exec.LookPath("redis-server")
 	if err != nil {
 		return nil, ErrNoRedis
@@ -57,14 +56,15 @@ func startServer(ctx context.Context, port int, password, replicaOf string) (s *
 	if program, err = filepath.Abs(program); err != nil {
 		return nil, err
 	}
-	s = &Server{Addr: net.JoinHostPort("127.0.0.1", strconv.Itoa(port))}
+	s = &Server{Addr: addr}
 	if s.Dir, err = os.MkdirTemp("", "blockingwait-"); err != nil {
 		return nil, fmt.Errorf("cannot create a temporary directory; check TMPDIR: %w", err)
 	}
+	_, port, _ := net.SplitHostPort(addr)
 	// K$ enables keyspace notifications for string commands.
 	config := fmt.Sprintf(`
 		bind 127.0.0.1
-		port %d
+		port %s
 		requirepass %s
 		masterauth %s
 		save ""
@@ -173,11 +173,11 @@ func (p *Pair) awaitSync(ctx context.Context) error {
 // start starts a server on a free port, and retries if another process takes that port first.
 func (p *Pair) start(ctx context.Context, replicaOf string) (s *Server, err error) {
 	for range 5 {
-		var port int
-		if port, err = freePort(); err != nil {
+		var addr string
+		if addr, err = freeAddr(); err != nil {
 			return nil, err
 		}
-		s, err = startServer(ctx, port, p.password, replicaOf)
+		s, err = startServer(ctx, addr, p.password, replicaOf)
 		if !errors.Is(err, errPortTaken) {
 			return s, err
 		}
@@ -213,9 +213,7 @@ func (p *Pair) Promote(ctx context.Context) error {
 
 // Rejoin restarts the killed server at its old address, as a replica of the new primary.
 func (p *Pair) Rejoin(ctx context.Context) error {
-	_, port, _ := net.SplitHostPort(p.Replica.Addr)
-	number, _ := strconv.Atoi(port)
-	s, err := startServer(ctx, number, p.password, p.Primary.Addr)
+	s, err := startServer(ctx, p.Replica.Addr, p.password, p.Primary.Addr)
 	if err != nil {
 		return err
 	}
@@ -223,15 +221,13 @@ func (p *Pair) Rejoin(ctx context.Context) error {
 	return p.awaitSync(ctx)
 }
 
-// freePort picks a port below the ephemeral range, so that no outgoing connection takes it while the server is
-// down.
-func freePort() (int, error) {
+// freeAddr picks a port below the ephemeral range, so that no outgoing connection takes it while the server is down.
+func freeAddr() (string, error) {
 	for range 100 {
-		port := 15000 + mathrand.IntN(15000)
-		l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
-		if err == nil {
-			return port, l.Close()
+		addr := fmt.Sprint("127.0.0.1:", 15000+mathrand.IntN(15000))
+		if l, err := net.Listen("tcp", addr); err == nil {
+			return addr, l.Close()
 		}
 	}
-	return 0, errors.New("no free port found")
+	return "", errors.New("no free port found")
 }

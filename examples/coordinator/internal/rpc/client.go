@@ -73,8 +73,8 @@ func (c *Client) call(ctx context.Context, method, key string, body []byte, want
 
 // IsDialError reports whether err is a failure to connect, which suggests that the replica is down.
 func IsDialError(err error) bool {
-	var op *net.OpError
-	return errors.As(err, &op) && op.Op == "dial"
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "dial"
 }
 
 // A Node is the name and location of a replica.
