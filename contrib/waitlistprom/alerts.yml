@@ -19,6 +19,16 @@ groups:
           summary: Peer {{ $labels.peer }} of {{ $labels.list }} is down.
           description: The debug page shows the reason. If the peer has left for good, call PeerUp to retire it.
 
+      # A failure detector hides a crash loop from the other rules: the peer is skipped, and is never down for long.
+      - alert: WaitlistPeerFlapping
+        expr: |
+          max by (job, instance, list, peer) (changes(waitlist_peer_down[15m]) and waitlist_peer_down) >= 5
+        labels:
+          severity: warning
+        annotations:
+          summary: Peer {{ $labels.peer }} of {{ $labels.list }} keeps going down.
+          description: It has been marked down at least three times in 15 minutes. Look for a crash loop or a bad link.
+
       # The counters cover sparse traffic. The gauge covers canceled RPCs, and peers beyond MaxPeers.
       - alert: WaitlistPeerSilent
         expr: |

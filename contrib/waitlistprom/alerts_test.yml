@@ -32,6 +32,7 @@ tests:
       - {eval_time: 30m, alertname: WaitlistPeerDown, exp_alerts: []}
       - {eval_time: 30m, alertname: WaitlistPeerSilent, exp_alerts: []}
       - {eval_time: 30m, alertname: WaitlistPeerLagging, exp_alerts: []}
+      - {eval_time: 30m, alertname: WaitlistPeerFlapping, exp_alerts: []}
       - {eval_time: 30m, alertname: WaitlistQuorumAtRisk, exp_alerts: []}
       - {eval_time: 30m, alertname: WaitlistRequestsFail, exp_alerts: []}
       - {eval_time: 30m, alertname: WaitlistPeerMissing, exp_alerts: []}
@@ -123,6 +124,21 @@ tests:
               description: >-
                 Too many peers are down to reach quorum, or the list is full or closed. The error from Add
                 says which.
+
+  - name: a peer goes down again and again, and another twice
+    interval: 1m
+    input_series:
+      - {series: 'waitlist_peer_down{job="node", instance="a", list="writes", peer="n2"}', values: '0 1 0 0 1 0x25'}
+      - {series: 'waitlist_peer_down{job="node", instance="a", list="writes", peer="n3"}', values: '0 1 0 0 1 0 0 1 0x22'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: WaitlistPeerFlapping
+        exp_alerts:
+          - exp_labels: {severity: warning, job: node, instance: a, list: writes, peer: n3}
+            exp_annotations:
+              summary: Peer n3 of writes keeps going down.
+              description: It has been marked down at least three times in 15 minutes. Look for a crash loop or a bad link.
+      - {eval_time: 25m, alertname: WaitlistPeerFlapping, exp_alerts: []}
 
   - name: a request that nothing ends
     interval: 1m

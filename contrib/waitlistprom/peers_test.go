@@ -79,6 +79,13 @@ func breaker(r *read) {
 	}
 }
 
+// spike slows all peers down from minute 1 until minute 4.
+func spike(r *read) {
+	if minute := r.n / 240; minute >= 1 && minute < 4 {
+		delays("abc", 20*ms)(r)
+	}
+}
+
 // retiring hangs c from minute 3, and prunes it in minute 7.
 func retiring(r *read) {
 	if during(4, 60, hangs("c"))(r); r.n >= 7*240 {
@@ -178,7 +185,8 @@ func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
 		{"two fail beside not found", notFound, every(7, responds("bc", 0, errOutage)), "b:failing c:failing", "", "Unreachable PeerFailing:b PeerFailing:c"},
 		{"crash loop", none, during(1, 4, responds("c", 5*ms, errOutage)), "", "", "PeerFailing:c"},
 		{"hangs now and then", none, during(2, 5, hangs("c")), "c:silent", "", "PeerFailing:c"},
-		{"fails behind a circuit breaker", none, all(breaker, responds("c", 5*ms, errOutage)), "c:failing", "", "PeerFailing:c"},
+		{"fails behind a circuit breaker", none, all(breaker, responds("c", 5*ms, errOutage)), "c:failing", "", "PeerFailing:c PeerFlapping:c"},
+		{"crash loop behind a failure detector", breaker, none, "", "c:down", "PeerFlapping:c"},
 		{"hangs", none, hangs("c"), "c:silent", "", "PeerSilent:c"},
 		{"hangs until a gRPC timeout", none, responds("c", 200*ms, errors.New("code = DeadlineExceeded")), "c:failing", "", "PeerFailing:c"},
 		{"hangs and is canceled", canceling, hangs("c"), "c:silent", "", "PeerSilent:c"},
@@ -190,6 +198,8 @@ func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
 		{"fails after 119 were abandoned", replacing(4, 119, false), responds("c", 5*ms, errOutage), "c39:failing", "", "PeerFailing:c39"},
 		{"mostly hangs after 119 were abandoned", replacing(4, 119, false), all(hangs("c"), every(4, responds("c", ms, nil))), "c39:silent", "", "PeerFailing:c39"},
 		{"50 times slower", none, delays("c", 60*ms), "c:slow", "", "PeerSlow:c"},
+		{"50 times slower, and wins a race now and then", canceling, all(delays("c", 60*ms), every(300, delays("ab", 100*ms))), "c:silent", "", "PeerSilent:c"},
+		{"hangs during a spike", all(canceling, spike), hangs("c"), "c:silent", "", "PeerSilent:c"},
 		{"slower beside a far one", far, delays("b", 60*ms), "b:slow", "c:slow", "PeerSlow:b"},
 
 		{"far", far, none, "c:slow", "c:slow", ""},

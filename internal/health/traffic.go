@@ -76,7 +76,10 @@ type Traffic struct {
 	sampleFrom          Results // the totals at which the open sample began
 	cleanFrom           Results // the totals at the last check that found a new failure
 	requestAt, resultAt time.Time
-	won, lost           int64 // the group's hedges during the peer's streak of canceled RPCs
+	won, lost           int64         // the group's hedges during the peer's streak of canceled RPCs
+	fresh               Results       // since the last check
+	latest              time.Duration // the mean latency at the last check that found new successes
+	unanswered          uint64        // its canceled RPCs while it is hung; otherwise 0
 }
 
 // Total returns all results of the peer. t may be nil.
@@ -101,17 +104,23 @@ func (t *Traffic) advance(was *Traffic, now time.Time, won, lost int64) {
 	}
 	t.Recent, t.Best, t.sampleFrom, t.cleanFrom = was.Recent, was.Best, was.sampleFrom, was.cleanFrom
 	t.requestAt, t.resultAt, t.won, t.lost = was.requestAt, was.resultAt, was.won+won, was.lost+lost
+	if t.fresh = t.Total().Since(was.Total()); was.unanswered > 0 {
+		t.unanswered = was.unanswered + t.fresh.Canceled
+	}
+	if t.latest = was.latest; t.fresh.Successes > 0 {
+		t.latest = mean(t.fresh.Seconds, t.fresh.Successes)
+	}
 	if t.Record.Requests != was.Record.Requests {
 		t.requestAt = now
 	}
 	t.Idle = now.Sub(t.requestAt).Abs() > idleAfter
-	if t.Total().Completed() > was.Total().Completed() {
+	if t.fresh.Completed() > 0 {
 		streak := int64(t.Record.Streak) // a new one; the last check may be days older
 		t.resultAt, t.won, t.lost = now, min(won, streak), min(max(lost, 0), streak)
 	} else if now.Sub(t.resultAt).Abs() > idleAfter {
 		t.Recent = Results{}
 	}
-	if t.Record.Failures != was.Record.Failures {
+	if t.fresh.Failures > 0 {
 		t.cleanFrom = t.Total()
 	}
 	sample := t.Total().Since(t.sampleFrom)
@@ -154,8 +163,8 @@ func (r *Report) judgeTraffic(last *Report) {
 		}
 		slow := p.Traffic.judgeLatency(latencies) // even if another state wins, or Slowed would flicker
 		switch {
-		case p.Traffic.hung(latencies):
-			p.State, p.Confirmed, p.Behind = Silent, true, p.Traffic.Record.Streak
+		case p.Traffic.judgeHung(latencies, slow):
+			p.State, p.Confirmed, p.Behind = Silent, true, p.Traffic.unanswered
 		case p.Traffic.Recent.failing():
 			p.State, p.Confirmed = Failing, true
 		case slow:
@@ -170,26 +179,47 @@ func (t *Traffic) judgeLatency(latencies []time.Duration) (slow bool) {
 	if !known || len(latencies) < 2 {
 		return false
 	}
-	exceeds := func(other, factor time.Duration) bool { return own/factor >= other && own-other > latencyNoise }
+	own = min(own, t.latest) // one stall inflates both averages of a spare, which gets few RPCs, for minutes
 
 	// For a peer above the median, these are the two medians of the others. With the upper one, a local replica does
 	// not make two remote ones slow. With the lower one, a far replica does not hide one that has slowed down.
 	lower, upper := latencies[(len(latencies)-2)/2], latencies[(len(latencies)-1)/2]
-	if exceeds(max(lower, t.Best), slowedFactor) {
+	if exceeds(own, max(lower, t.Best), slowedFactor) {
 		t.Slowed, t.Others = true, lower
 		return true
 	}
 	t.Others = upper
-	return exceeds(upper, slowFactor)
+	return exceeds(own, upper, slowFactor)
 }
 
-// hung reports whether the peer's streak of canceled RPCs shows that it has stopped responding. A far replica and a
-// spare have such streaks too, so the peer must have had many chances, and enough time in them.
-func (t *Traffic) hung(latencies []time.Duration) bool {
-	if t.Idle || len(latencies) == 0 {
-		return false
+func exceeds(latency, other, factor time.Duration) bool {
+	return latency/factor >= other && latency-other > latencyNoise
+}
+
+// judgeHung reports whether the peer has stopped responding before its RPCs are canceled.
+//
+// It then stays hung, unless it counts as slow, until it fails or responds in good time. A peer that has become very slow
+// still wins a race now and then, which ends its streak, and would in time teach that such streaks are usual.
+func (t *Traffic) judgeHung(latencies []time.Duration, slow bool) bool {
+	var typical time.Duration
+	if len(latencies) > 0 {
+		typical = latencies[len(latencies)/2]
 	}
-	r, typical := &t.Record, latencies[len(latencies)/2]
+	prompt := t.fresh.Successes > 0 && !exceeds(t.latest, max(t.Best, typical), slowedFactor)
+	if t.Idle || prompt || t.fresh.Failures > 0 {
+		t.unanswered = 0
+	}
+	if !t.Idle && len(latencies) > 0 && t.streakIsUnusual(typical) {
+		t.unanswered = max(t.unanswered, t.Record.Streak)
+		return true
+	}
+	return t.unanswered > 0 && !slow
+}
+
+// streakIsUnusual reports whether the peer's streak of canceled RPCs shows that it has stopped responding. A far replica
+// and a spare have such streaks too, so the peer must have had many chances, and enough time in them.
+func (t *Traffic) streakIsUnusual(typical time.Duration) bool {
+	r := &t.Record
 	won, lost := uint64(t.won), uint64(max(t.lost, 0))
 
 	// A hedge starts late, so losing it means nothing, and any lost hedge may have gone to this peer. One that is

@@ -64,6 +64,18 @@ func TestSlowed_HoldsDuringAStreakOfCanceledRPCs(t *testing.T) {
 	}
 }
 
+func TestSlow_OneStallOfASpareIsForgottenAtItsNextResponse(t *testing.T) {
+	healthy := seam.Totals{Requests: 1e6, Successes: 1e6, SuccessTime: 1000, Latency: time.Millisecond}
+	spare := healthy
+	m := NewMonitor[int](nil)
+	m.read = func(r *Report) { readTotals(r, seam.Hedges{}, healthy, spare) }
+	m.Check(time.Unix(0, 0), waitlist.Stats{})
+	spare.Successes, spare.SuccessTime, spare.Latency = spare.Successes+20, spare.SuccessTime+2, 125*time.Millisecond
+	require.Equal(t, Slow, m.Check(time.Unix(15, 0), waitlist.Stats{}).Peers[1].State)
+	spare.Successes, spare.SuccessTime, spare.Latency = spare.Successes+1, spare.SuccessTime+0.001, 117*time.Millisecond
+	require.Equal(t, OK, m.Check(time.Unix(30, 0), waitlist.Stats{}).Peers[1].State)
+}
+
 func readTotals(r *Report, hedges seam.Hedges, peers ...seam.Totals) {
 	r.Group, r.Hedges, r.Peers = true, hedges, make([]Peer, len(peers))
 	for i, totals := range peers {
