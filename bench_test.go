@@ -67,6 +67,7 @@ var workloads = []workload{
 	{"majority-of-7", 2, memberRequests(7, 7, 0)},
 	{"majority-of-9", 2, memberRequests(9, 9, 0)},
 	{"majority-of-9+OnSettled", 2, memberRequests(9, 9, useOnSettled)},
+	{"majority-of-9+nack", 3, memberRequests(9, 9, useNack)},
 	{"two-majorities-of-3", 4, memberRequests(3, 4, 0)},
 	{"two-majorities-of-5", 4, memberRequests(5, 9, useOnSettled)},
 	// Each of the three go statements allocates its closure.
@@ -209,8 +210,12 @@ func memberRequests(size, members int, f featureSet) func(testing.TB) func() {
 			if err := l.Add("key", q, func(waitlist.Outcome[string]) {}, opts...); err != nil { // as when the last is still parked
 				tb.Fatal(err)
 			}
-			for _, peer := range peers {
-				l.AckWith("key", peer, benchPayload)
+			for i, peer := range peers {
+				if i == 1 && f.has(useNack) { // after a payload, which has sized the log for a majority
+					l.Nack("key", peer, errBenchNack)
+				} else {
+					l.AckWith("key", peer, benchPayload)
+				}
 			}
 		}
 	}

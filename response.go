@@ -68,10 +68,11 @@ type longDetails[A any] struct {
 	array A
 }
 
-// newDetails returns details with room for n responses, or for threshold.FewMembers if n is more.
+// newDetails returns details with room for n responses. More than threshold.FewMembers start small, since they need to
+// grow anyway, and a single nack is the usual case.
 func newDetails(n int) *details {
 	switch {
-	case n <= 3:
+	case n <= 3 || n > threshold.FewMembers:
 		return &details{rareDetails: &noRareDetails}
 	case n <= 5:
 		d := new(longDetails[[5]response])
@@ -134,14 +135,17 @@ func (rs *responses) append(expected int) *response {
 
 // grow makes room in a full log: for threshold.FewMembers, and from then on twice as much.
 func (rs *responses) grow() {
-	old, d := rs.details, newDetails(threshold.FewMembers)
-	log := d.longLog
-	if int(rs.logged) >= len(log) {
-		log = make([]response, 2*rs.logged)
+	old := rs.details
+	if rs.logged < threshold.FewMembers {
+		rs.details = newDetails(threshold.FewMembers)
+		log := rs.details.longLog
+		*rs.details.rareDetails = *old.rareDetails
+		rs.details.longLog = log
+	} else {
+		rs.details = old.clone()
+		rs.details.longLog = make([]response, 2*rs.logged)
 	}
-	copy(log, old.log())
-	*d.rareDetails = *old.rareDetails
-	d.longLog, rs.details = log, d
+	copy(rs.details.longLog, old.log())
 }
 
 // fail records why responses have failed the entry.
