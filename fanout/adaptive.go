@@ -29,16 +29,16 @@ func (c *call[P, T]) rank() {
 		h.delay = delay
 	}
 	group.mu.Unlock()
-	c.reorder(trial && adaptive.AffordsTrial(h.delay, c.timeLeft(0)))
+	c.reorder((*adaptive.Peer).Cost, trial && adaptive.AffordsTrial(h.delay, c.timeLeft(0)))
 }
 
 // reorder ranks the peers by what the group knows now.
-func (c *call[P, T]) reorder(trial bool) {
+func (c *call[P, T]) reorder(cost func(*adaptive.Peer, time.Duration) time.Duration, trial bool) {
 	h := c.hedging
 	for i := range h.order {
 		r := c.peers[h.order[i].Peer].record
 		r.mu.Lock()
-		h.order[i].Cost = r.learned.Cost(c.typical)
+		h.order[i].Cost = cost(&r.learned, c.typical)
 		r.mu.Unlock()
 	}
 	adaptive.Rank(h.order, h.rule, trial)
@@ -71,31 +71,33 @@ func (c *call[P, T]) nextHedge(now time.Duration) time.Duration {
 
 // admitHedgeLocked reports whether an adaptive call may hedge to these members now.
 func (c *call[P, T]) admitHedgeLocked(members set, now time.Duration) bool {
-	h, group := c.hedging, &c.group.hedges
-	group.mu.Lock()
-	paid := group.pacer.Spend()
-	group.mu.Unlock()
-	if paid || adaptive.Overdue(h.delay, now, c.timeLeft(now)) && c.rescue(members, now) {
-		h.hedgedAt, h.paid, h.denied = now, paid, false
-		return true
+	h, paid := c.hedging, true
+	c.eachPeer(func(_ int32, p *adaptive.Peer) { paid = paid && p.Affords() })
+	admitted := paid || adaptive.Overdue(h.delay, now, c.timeLeft(now))
+	c.eachPeer(func(member int32, p *adaptive.Peer) {
+		if paid {
+			p.Spend()
+		} else if admitted && members.has(member) {
+			admitted = p.Rescue(now, c.typical)
+		}
+	})
+	if h.denied = !admitted; admitted {
+		h.hedgedAt, h.paid = now, paid
+	} else {
+		c.group.hedges.denied.Add(1)
+		c.blameLocked(now, (*adaptive.Peer).Abandoned) // so that later calls need no hedge
 	}
-	group.denied.Add(1)
-	h.denied = true
-	c.blameLocked(now, (*adaptive.Peer).Abandoned) // so that later calls need no hedge
-	return false
+	return admitted
 }
 
-// rescue reports whether all these members take a hedge outside the budget.
-func (c *call[P, T]) rescue(members set, now time.Duration) bool {
-	ok := true
-	for i := range c.peers {
-		if p := &c.peers[i]; ok && members.has(p.member) {
-			p.record.mu.Lock()
-			ok = p.record.learned.Rescue(now, c.typical)
-			p.record.mu.Unlock()
-		}
+// eachPeer visits what the group has learned about each peer that the call may use.
+func (c *call[P, T]) eachPeer(visit func(member int32, p *adaptive.Peer)) {
+	for _, candidate := range c.hedging.order {
+		r := c.peers[candidate.Peer].record
+		r.mu.Lock()
+		visit(candidate.Member, &r.learned)
+		r.mu.Unlock()
 	}
-	return ok
 }
 
 // learnLocked takes in the end of an adaptive call. RPCs that are still running count now, since without CancelUnused
@@ -105,7 +107,7 @@ func (c *call[P, T]) learnLocked(hedgeWon bool) {
 		if c.err.End == waitlist.EndTimedOut || c.err.End == waitlist.EndCanceled {
 			now := c.elapsed()
 			c.blameLocked(now, func(p *adaptive.Peer, after, typical time.Duration) {
-				if p.Late(after, typical); after == now {
+				if after == now { // not a hedge, which had only the rest
 					p.TimedOut(after, typical)
 				}
 			})
@@ -117,10 +119,10 @@ func (c *call[P, T]) learnLocked(hedgeWon bool) {
 		return
 	}
 	group.mu.Lock()
-	defer group.mu.Unlock()
 	group.pacer.Succeeded(now)
+	group.mu.Unlock()
 	if hedgeWon && h.paid && now-h.hedgedAt <= h.delay {
-		group.pacer.Refund()
+		c.eachPeer(func(_ int32, p *adaptive.Peer) { p.Refund() })
 	}
 }
 
@@ -130,6 +132,9 @@ func (c *call[P, T]) blameLocked(now time.Duration, blame func(p *adaptive.Peer,
 	for i := range c.peers {
 		if p := &c.peers[i]; p.unheard() {
 			p.record.mu.Lock()
+			if p.calledAt > 0 {
+				p.record.learned.Hedged(now-p.calledAt, false)
+			}
 			blame(&p.record.learned, now-p.calledAt, c.typical)
 			p.record.mu.Unlock()
 		}

@@ -136,7 +136,7 @@ func TestAdaptive_Rescue(t *testing.T) {
 			r.read(2, "abc", opts)
 			r.read(1, "xyz", opts)
 		}
-		assert.InDelta(t, burst+1200/10+400/32, r.Stats().HedgesSent, 2)
+		assert.InDelta(t, burst+400/10+400/32, r.Stats().HedgesSent, 2)
 	})
 }
 

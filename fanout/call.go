@@ -38,9 +38,9 @@ type Options[P comparable, T any] struct {
 	// It changes who is called and when, never what counts as a quorum: an avoided peer is called if the quorum needs it.
 	// The order of the peers stands among those that are about equally good. Now and then a call also tries a peer that it
 	// could do without, so one that has recovered gets its traffic back. Errors of classes above 0 do not count against a
-	// peer. A failed peer is always replaced at once. Timed hedges have a budget, so they cannot sustain an overload; a
-	// call that is overdue may exceed it for a peer that is responsive. Under a deadline of only a few times the usual
-	// latency, calls that are in flight when a peer hangs can time out before they have tried another.
+	// peer. A failed peer is always replaced at once. Timed hedges have a budget, so they cannot sustain an overload of
+	// replicas that have some room to spare; a call that is overdue may exceed it for a peer that is responsive. Under a
+	// deadline of only a few times the usual latency, calls in flight when a peer hangs can time out before they try another.
 	//
 	// It follows the group's Clock, uses no randomness or background work, and forgets peers that calls no longer name.
 	// A Hedge beside it is the delay until one is learned, and must not be Forever.

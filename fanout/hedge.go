@@ -101,7 +101,7 @@ func (c *call[P, T]) onHedge() {
 	h, now := c.hedging, c.elapsed()
 	if c.adaptive {
 		c.blameLocked(now, (*adaptive.Peer).Late)
-		c.reorder(false)
+		c.reorder((*adaptive.Peer).SpareCost, false)
 	}
 	picks := h.backups(h.awaited)
 	if picks == nil {

@@ -70,12 +70,14 @@ func (r *record) countResult(a *attempt, err error) {
 }
 
 // learn updates the peer's cost by an RPC of an adaptive call.
-func (r *record) learn(found finding, took, typical time.Duration) {
+func (r *record) learn(found finding, took, typical time.Duration, hedge bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch found {
 	case responsive:
-		r.learned.Responded(took)
+		if r.learned.Responded(took); hedge {
+			r.learned.Hedged(took, true)
+		}
 	case faulty:
 		r.learned.Failed(typical)
 	}

@@ -151,7 +151,7 @@ func (f *flight[P, T]) finish(i int, a *attempt) {
 		p.record.countResult(a, failure)
 	}
 	if f.adaptive && !a.overdue { // learnLocked covers those, and canceled RPCs
-		p.record.learn(a.finding, a.took, f.typical)
+		p.record.learn(a.finding, a.took, f.typical, p.calledAt > 0)
 	}
 
 	// One critical section, or the RPC that decides a call could be taken for its straggler.

@@ -10,10 +10,6 @@ const (
 	window     = 128 // successful calls whose median sets the delay
 	minSamples = 8
 
-	hedgeEvery   = 10 // calls
-	hedgeBurst   = 20
-	overdueAfter = 3 // delays
-
 	trialEvery = 251 // calls; a prime, so that it falls on every turn of a round robin
 )
 
@@ -22,16 +18,13 @@ type Pacer struct {
 	latencies [window]time.Duration // a ring
 	sorted    [window]time.Duration // the same values; those not yet written are 0
 	successes uint64
-
-	calls uint64
-	debt  int // of the hedge budget, in calls
+	calls     uint64
 }
 
 // Begin counts a call, and reports whether it is a trial, which keeps the caller's order. Probes alone would never clear
 // a peer that has recovered and is slightly slower than the rest, since they are canceled when the quorum is met.
 func (p *Pacer) Begin() (trial bool) {
 	p.calls++
-	p.debt = max(0, p.debt-1)
 	return p.calls%trialEvery == 0
 }
 
@@ -61,22 +54,6 @@ func (p *Pacer) Delay() (delay time.Duration, learned bool) {
 		return firstDelay, false
 	}
 	return p.Typical() * 5 / 2, true
-}
-
-// Spend charges the budget for a hedge, if it has room.
-func (p *Pacer) Spend() (ok bool) {
-	if ok = p.debt <= (hedgeBurst-1)*hedgeEvery; ok {
-		p.debt += hedgeEvery
-	}
-	return ok
-}
-
-// Refund cancels the charge for a hedge that won promptly, which shows that its peer had capacity to spare.
-func (p *Pacer) Refund() { p.debt = max(0, p.debt-hedgeEvery) }
-
-// Overdue reports whether a call that has waited for some time, and has some left, may ask for a [Peer.Rescue].
-func Overdue(delay, waited, left time.Duration) bool {
-	return waited/overdueAfter >= delay || waited >= left
 }
 
 // Wait returns the time until the next hedge of a call that has waited for some time and has some left. A call whose last

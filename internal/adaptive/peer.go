@@ -2,15 +2,17 @@
 // with no locks, clocks, randomness or user code. docs/fanout.md states the rules, and test/sim measures them.
 package adaptive
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 const (
 	resolution = 80 * time.Microsecond // shorter latencies count as this, since they differ by scheduling noise
 	maxCost    = 24 * time.Hour        // keeps doubling from overflowing
 	probeEvery = 18                    // times one more than the spares of a call, which bounds all probes together
 
-	restedAfter   = 32 // as Peer.idle counts; just before its probe would be due
-	tightDeadline = 8  // times the typical latency
+	tightDeadline = 8 // times the typical latency
 )
 
 // Peer is what a group has learned about one peer. The zero value knows nothing.
@@ -19,7 +21,12 @@ const (
 type Peer struct {
 	cost time.Duration // a low estimate of its latency, inflated by failures; 0 if unknown
 	idle int           // calls in a row that have started without it, counted twice while it is avoided
-	mute bool          // it has been late since its last response
+
+	// See hedge.go.
+	debt      int           // of its budget, in calls that name it
+	hedgeCost time.Duration // of its last hedge
+	lowest    time.Duration // of all its latencies; 0 if unknown
+	mute      bool          // it has been late since its last response
 
 	Avoided bool // by the last call that named it
 }
@@ -36,6 +43,7 @@ func (p *Peer) Cost(typical time.Duration) time.Duration {
 func (p *Peer) Responded(latency time.Duration) {
 	latency = min(max(latency, resolution), maxCost)
 	p.cost, p.mute = min(latency, p.Cost(latency)*5/4), false
+	p.lowest = min(latency, cmp.Or(p.lowest, latency))
 }
 
 // Failed takes in a failure.
@@ -52,9 +60,6 @@ func (p *Peer) Abandoned(after, typical time.Duration) {
 	}
 }
 
-// Late takes in an RPC that its call is still waiting for, when that hedges or runs out of time.
-func (p *Peer) Late(after, typical time.Duration) { p.mute = p.mute || after >= p.Cost(typical) }
-
 // TimedOut takes in an RPC that had the whole of its call's time. Under a deadline that is too tight for a hedge, this is
 // the only sign of a hung peer. Under a longer one the hedges have failed too, which says little about this peer.
 func (p *Peer) TimedOut(after, typical time.Duration) {
@@ -63,21 +68,9 @@ func (p *Peer) TimedOut(after, typical time.Duration) {
 	}
 }
 
-// Rescue reports whether the peer takes a hedge outside the budget, for a call that is overdue. It does if it is much
-// faster than those that the call has waited for. The peer with the longest queue never is, so rescues cannot keep it
-// from draining. A peer that has been idle takes one too, since it may have recovered.
-func (p *Peer) Rescue(waited, typical time.Duration) (ok bool) {
-	if !p.mute && waited >= 2*p.Cost(typical) {
-		return true
-	}
-	if ok = p.idle >= restedAfter; ok {
-		p.idle = 0
-	}
-	return ok
-}
-
 // Named notes how a call with so many spares starts. It reports whether to probe this one with an extra RPC.
 func (p *Peer) Named(as Candidate, called bool, spares int) (probe bool) {
+	p.debt = max(0, p.debt-1)
 	p.idle++
 	if p.Avoided = as.avoided; p.Avoided {
 		p.idle++

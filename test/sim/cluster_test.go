@@ -93,6 +93,8 @@ func (c *cluster) rpc(ctx context.Context, call, r int, s *sample) error {
 	case luck < h.drop+h.fail:
 		err = errors.New("unavailable")
 		time.AfterFunc(c.span(j.lag+luck/100), func() { close(j.done) })
+	case rand.New(rand.NewPCG(c.seed<<32+uint64(call), 2)).Float64() < c.cached:
+		time.AfterFunc(c.span(j.lag+luck/10), func() { close(j.done) })
 	default:
 		c.queues[r] = append(c.queues[r], j)
 		c.serveLocked(r)
@@ -112,6 +114,9 @@ func (c *cluster) choose(rng *rand.Rand) [][]int {
 	if c.ordered {
 		first = 0
 		slices.Sort(order)
+	}
+	if c.sharded {
+		first -= first % c.width
 	}
 	var front, back [][]int
 	for _, i := range order {

@@ -74,6 +74,7 @@ type scene struct {
 	name                  string
 	replicas, width, need int  // a call needs need of width neighbors on a ring of replicas
 	zone                  int  // replicas in a zone; if set, width and need count zones
+	sharded               bool // the replica sets do not overlap
 	ordered               bool // callers prefer the lowest replicas, instead of shuffling
 	deaf                  bool // cancellation saves no queued work, instead of half
 	workers, groups       int
@@ -81,6 +82,7 @@ type scene struct {
 	rate                  float64 // calls in a tick
 	spike                 float64 // multiplies the rate from tick 1000 to 3000
 	costly                float64 // share of calls that are 20 times the work, on every replica
+	cached                float64 // share of calls that every replica serves without queuing
 	from, to              float64 // calls that start in between are measured
 	fault                 fault
 	healed                float64 // when replica 0 recovers
@@ -144,9 +146,12 @@ var scenes = []scene{
 	{name: "rolling", replicas: 30, zone: 10, rate: 0.3, to: 7000, fault: rollingRestart,
 		want: bounds{p99: 45, p999: 75, rpcs: 23}},
 	{name: "far-spare", ordered: true, to: 4000, fault: farSpare, want: bounds{p99: 80, p999: 120, rpcs: 2.35}},
-	{name: "half-stalled", replicas: 12, workers: 1, rate: 3.2, deaf: true, from: 14_000, to: 16_000, oracleHedge: timeout,
-		fault: during(1000, 1050, health{pause: 2000}, 0, 1, 2, 3, 4, 5),
-		want:  bounds{p99: 150, p999: 200, rpcs: 2.3}},
+	{name: "one-shard", replicas: 18, sharded: true, workers: 1, rate: 5.4, deaf: true, from: 14_000, to: 15_000, oracleHedge: timeout,
+		fault: during(1000, 1050, health{pause: 1200}, 0, 1, 2), want: bounds{p99: 150, p999: 200, rpcs: 2.3}},
+	{name: "herding", need: 1, groups: 32, workers: 1, rate: 1.8, deaf: true, from: 20_000, to: 26_000, oracleHedge: timeout,
+		fault: during(1000, 1050, health{pause: 1200}), want: bounds{rpcs: 1.2}}, // no call fails, but the queues still swing
+	{name: "cache-hits", cached: 0.6, workers: 1, rate: 2.1, deaf: true, from: 20_000, to: 22_000, oracleHedge: timeout,
+		fault: during(1000, 1050, health{pause: 1200}), want: bounds{p99: 150, p999: 200, rpcs: 2.3}},
 }
 
 func (s scene) withDefaults() scene {
