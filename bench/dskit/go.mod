@@ -4,7 +4,7 @@ go 1.26.0
 
 replace github.com/waitlist-go/waitlist => ../../
 
-require github.com/waitlist-go/waitlist v0.0.0-20261225165121-eb7217a4f6bd
+require github.com/waitlist-go/waitlist v0.0.0-20261225191521-4bf987f76531
 
 require golang.org/x/sync v0.22.0 // indirect
 

@@ -6,7 +6,7 @@ require (
 	github.com/chromedp/cdproto v0.160.1
 	github.com/chromedp/chromedp v0.23.1
 	github.com/stretchr/testify v1.12.1
-	github.com/waitlist-go/waitlist v0.0.0-20261225165121-eb7217a4f6bd
+	github.com/waitlist-go/waitlist v0.0.0-20261225191521-4bf987f76531
 )
 
 require (

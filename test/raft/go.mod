@@ -3,7 +3,7 @@ module github.com/waitlist-go/waitlist/test/raft
 go 1.25.0
 
 require (
-	github.com/waitlist-go/waitlist v0.0.0-20261225165121-eb7217a4f6bd
+	github.com/waitlist-go/waitlist v0.0.0-20261225191521-4bf987f76531
 	go.etcd.io/raft/v3 v3.6.0
 )
 
