@@ -78,7 +78,7 @@ type Traffic struct {
 	requestAt, resultAt time.Time
 	won, lost           int64         // the group's hedges during the peer's streak of canceled RPCs
 	fresh               Results       // since the last check
-	latest              time.Duration // the mean latency at the last check that found new successes
+	latest              time.Duration // the mean latency of the fresh successes, falling to a quarter at most per check
 	unanswered          uint64        // its canceled RPCs while it is hung; otherwise 0
 }
 
@@ -108,7 +108,7 @@ func (t *Traffic) advance(was *Traffic, now time.Time, won, lost int64) {
 		t.unanswered = was.unanswered + t.fresh.Canceled
 	}
 	if t.latest = was.latest; t.fresh.Successes > 0 {
-		t.latest = mean(t.fresh.Seconds, t.fresh.Successes)
+		t.latest = max(mean(t.fresh.Seconds, t.fresh.Successes), was.latest/4)
 	}
 	if t.Record.Requests != was.Record.Requests {
 		t.requestAt = now
@@ -205,8 +205,10 @@ func (t *Traffic) judgeHung(latencies []time.Duration, slow bool) bool {
 	if len(latencies) > 0 {
 		typical = latencies[len(latencies)/2]
 	}
-	prompt := t.fresh.Successes > 0 && !exceeds(t.latest, max(t.Best, typical), slowedFactor)
-	if t.Idle || prompt || t.fresh.Failures > 0 {
+	prompt := t.fresh.Successes > 0 && !exceeds(mean(t.fresh.Seconds, t.fresh.Successes), max(t.Best, typical), slowedFactor)
+	// A far peer cannot clear itself, since its RPCs are canceled before it could respond even at its best.
+	hopeless := t.Best == 0 || t.Record.Streak > 0 && float64(mean(t.Record.StreakTime, t.Record.Streak)) < fairWait*float64(t.Best)
+	if t.Idle || prompt || hopeless || t.fresh.Failures > 0 {
 		t.unanswered = 0
 	}
 	if !t.Idle && len(latencies) > 0 && t.streakIsUnusual(typical) {

@@ -64,7 +64,7 @@ func TestSlowed_HoldsDuringAStreakOfCanceledRPCs(t *testing.T) {
 	}
 }
 
-func TestSlow_OneStallOfASpareIsForgottenAtItsNextResponse(t *testing.T) {
+func TestSlow_OneStallOfASpareIsSoonForgotten(t *testing.T) {
 	healthy := seam.Totals{Requests: 1e6, Successes: 1e6, SuccessTime: 1000, Latency: time.Millisecond}
 	spare := healthy
 	m := NewMonitor[int](nil)
@@ -72,8 +72,23 @@ func TestSlow_OneStallOfASpareIsForgottenAtItsNextResponse(t *testing.T) {
 	m.Check(time.Unix(0, 0), waitlist.Stats{})
 	spare.Successes, spare.SuccessTime, spare.Latency = spare.Successes+20, spare.SuccessTime+2, 125*time.Millisecond
 	require.Equal(t, Slow, m.Check(time.Unix(15, 0), waitlist.Stats{}).Peers[1].State)
-	spare.Successes, spare.SuccessTime, spare.Latency = spare.Successes+1, spare.SuccessTime+0.001, 117*time.Millisecond
-	require.Equal(t, OK, m.Check(time.Unix(30, 0), waitlist.Stats{}).Peers[1].State)
+	for i, want := range []State{Slow, Slow, OK} { // one fast response does not do, or a flaky peer would flicker
+		spare.Successes, spare.SuccessTime, spare.Latency = spare.Successes+1, spare.SuccessTime+0.001, spare.Latency*15/16
+		require.Equal(t, want, m.Check(time.Unix(int64(30+15*i), 0), waitlist.Stats{}).Peers[1].State)
+	}
+}
+
+func TestHung_AFarPeerDoesNotStaySilentOnceTheOthersAreFastAgain(t *testing.T) {
+	near := seam.Totals{Requests: 1e6, Successes: 1e6, SuccessTime: 1000, Latency: time.Millisecond}
+	far := seam.Totals{Requests: 1000, Successes: 1000, SuccessTime: 30, Latency: 30 * time.Millisecond}
+	m := NewMonitor[int](nil)
+	m.read = func(r *Report) { readTotals(r, seam.Hedges{}, near, near, far) }
+	m.Check(time.Unix(0, 0), waitlist.Stats{})
+	for i, canceledAfter := range []float64{0.025, 0.001} {
+		near.Successes, near.SuccessTime, far.Requests = near.Successes+150, near.SuccessTime+0.15, far.Requests+150
+		far.Canceled, far.Streak, far.StreakTime = far.Canceled+150, far.Streak+150, far.StreakTime+150*canceledAfter
+		require.Equal(t, i == 0, m.Check(time.Unix(int64(100+15*i), 0), waitlist.Stats{}).Peers[2].State == Silent)
+	}
 }
 
 func readTotals(r *Report, hedges seam.Hedges, peers ...seam.Totals) {
