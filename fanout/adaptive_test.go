@@ -168,7 +168,7 @@ func TestAdaptive_Order(t *testing.T) {
 		assert.Less(t, r.read(100, "acebdf", options{Zone: pairs, CancelUnused: true})["a"], 10)
 	})
 	// An RPC that shares the caller's deadline may return before the call has concluded. A slow OnEnd makes sure of that.
-	slowEnd := fanout.Config{Options: waitlist.Options{OnEnd: func(waitlist.Ended) { time.Sleep(1) }}}
+	slowEnd := fanout.Config{Options: waitlist.Options{OnEnd: func(waitlist.Ended) { time.Sleep(time.Nanosecond) }}}
 	for i, cfg := range []fanout.Config{{}, {}, slowEnd, slowEnd} {
 		withReaderOf(t, "a hung peer goes last even if no hedge can meet the deadline", cfg, func(t *testing.T, r reader) {
 			opts := options{Need: 1 + i%2, Adaptive: true, CancelUnused: true}
