@@ -136,7 +136,6 @@ func (g *gather[P, T]) send(n int, replicas func(int) ([]P, int, error), zones z
 	if g.open < placed {
 		g.assign()
 	}
-	g.number()
 	return g.startAll()
 }
 

@@ -144,6 +144,10 @@ func (m *itemized[P, T]) appendHeard(all []heard, index int) []heard {
 			all = append(all, heard(p.arrival)<<32|heard(member))
 		}
 	}
-	slices.Sort(all)
+	if len(all) == 2 { // the usual majority, for which Sort costs 3% of a Gather
+		all[0], all[1] = min(all[0], all[1]), max(all[0], all[1])
+	} else {
+		slices.Sort(all)
+	}
 	return all
 }

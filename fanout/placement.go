@@ -16,7 +16,7 @@ type placement struct {
 	replicas []int32           // indexes of peers: those of item 0, then of item 1, and so on
 	shares   []share           // by peer
 	assigned []int             // indexes into items: those of peer 0, then of peer 1, and so on
-	nth      []int32           // beside replicas: the item's position among those of that peer; only for a Gather
+	nth      []int32           // beside replicas: the item's position among those of that peer
 }
 
 var (
@@ -60,13 +60,10 @@ func (pl *placement) assign() {
 		pl.shares[i] = share{start: start}
 		start += s.size
 	}
-	for i := range pl.items {
-		if pl.items[i].decided() {
-			continue
-		}
-		for _, peer := range pl.replicasOf(i) {
-			s := &pl.shares[peer]
-			pl.assigned[s.start+s.size] = i
+	for i, it := range pl.items {
+		for at := pl.startOf(i); at < it.end && !it.decided(); at++ {
+			s := &pl.shares[pl.replicas[at]]
+			pl.assigned[s.start+s.size], pl.nth[at] = i, s.size
 			s.size++
 		}
 	}
@@ -87,18 +84,6 @@ func (pl *placement) replicasOf(item int) []int32 {
 func (pl *placement) itemsOf(peer int) []int {
 	s := pl.shares[peer]
 	return pl.assigned[s.start:][:s.size:s.size]
-}
-
-// number sets nth for the undecided items.
-func (pl *placement) number() {
-	nth, next := indexPool.Get(len(pl.replicas)), make([]int32, len(pl.shares))
-	for i, it := range pl.items {
-		for at := pl.startOf(i); at < it.end && !it.decided(); at++ {
-			nth[at] = next[pl.replicas[at]]
-			next[pl.replicas[at]]++
-		}
-	}
-	pl.nth = nth
 }
 
 // placer builds a placement, one item at a time.
@@ -209,6 +194,7 @@ func (pl *placer[P]) ruleFor(need int, names []P, replicas []int32) (int32, *Err
 
 func (pl *placer[P]) finish() placement {
 	pl.shares, pl.assigned = make([]share, len(pl.peers)), make([]int, len(pl.replicas))
+	pl.nth = indexPool.Get(len(pl.replicas))
 	pl.assign()
 	return pl.placement
 }
