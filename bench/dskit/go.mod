@@ -4,7 +4,7 @@ go 1.26.0
 
 replace github.com/waitlist-go/waitlist => ../../
 
-require github.com/waitlist-go/waitlist v0.0.0-20261225191521-4bf987f76531
+require github.com/waitlist-go/waitlist v0.0.0-20261225193718-6d28057e1b4e
 
 require golang.org/x/sync v0.22.0 // indirect
 
