@@ -24,7 +24,9 @@ type driver[K comparable] struct {
 	sessions        [4]atomic.Pointer[waitlist.Session]
 	calm            bool         // no callback panics, exits or calls the list
 	allowJumps      bool         // the clock may be set while a timer sweeps by it
+	limitExits      bool         // to maxUnwinding, since hooks that add requests can cause thousands in one call
 	submitted       atomic.Int64 // callbacks that the executor was given
+	exits           atomic.Int64
 	hooked          atomic.Int64 // calls of hooks
 
 	mu      sync.Mutex

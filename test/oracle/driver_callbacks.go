@@ -27,6 +27,9 @@ func (d *driver[K]) unwind(r *request[K], f termination, callback bool) {
 		d.observer.unwinds(r, callback, value)
 		panic(value)
 	case exits:
+		if d.limitExits && d.exits.Add(1) > maxUnwinding {
+			return
+		}
 		d.observer.unwinds(r, callback, nil)
 		runtime.Goexit()
 	}

@@ -3,6 +3,8 @@ package oracle
 import (
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
@@ -18,4 +20,9 @@ func TestListsUnderConcurrentOperations(t *testing.T) {
 			}
 		})
 	}
+}
+
+// In this round, OnEnd keeps adding requests whose callbacks exit, all on one goroutine.
+func TestRace_ManyExitsDoNotLookLikeAHang(t *testing.T) {
+	require.NoError(t, Races[2].Try(6124554184337227007, 711, 4))
 }

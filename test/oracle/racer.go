@@ -35,7 +35,7 @@ type racer[K comparable] struct {
 
 func newRacer[K comparable](s setup) *racer[K] {
 	r := &racer[K]{}
-	r.setup, r.allowJumps = s, true
+	r.setup, r.allowJumps, r.limitExits = s, true, true
 	r.observer = r
 	return r
 }

@@ -183,7 +183,7 @@ func withWatchdog(run func() error) error {
 	case err := <-over:
 		return err
 	case <-time.After(30 * time.Second):
-		stacks := make([]byte, 1<<16)
+		stacks := make([]byte, 1<<22)
 		return fmt.Errorf("hangs\n%s", stacks[:runtime.Stack(stacks, true)])
 	}
 }
