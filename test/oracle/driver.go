@@ -192,14 +192,14 @@ func (d *driver[K]) execute(run func()) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		d.runs = append(d.runs, run)
+		return
 	case unwinds && n%6 == 0:
 		d.unwind(nil, panics, true)
 	case unwinds && n%6 == 3:
 		d.unwind(nil, exits, true)
-	default:
-		run()
-		run()
 	}
+	run()
+	run()
 }
 
 // runOne lets a queued executor run the first of what it was given.

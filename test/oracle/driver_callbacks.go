@@ -19,7 +19,7 @@ func (d *driver[K]) performNested(o op) {
 
 var panicNumber atomic.Int64
 
-// unwind panics or exits the goroutine, if f says so.
+// unwind panics or exits the goroutine, if f says so. With limitExits it may return instead of exiting.
 func (d *driver[K]) unwind(r *request[K], f termination, callback bool) {
 	switch f {
 	case panics:

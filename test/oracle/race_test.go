@@ -26,3 +26,13 @@ func TestListsUnderConcurrentOperations(t *testing.T) {
 func TestRace_ManyExitsDoNotLookLikeAHang(t *testing.T) {
 	require.NoError(t, Races[2].Try(6124554184337227007, 711, 4))
 }
+
+// An executor that returns has accepted the call. If it then never runs it, Done stays open.
+func TestRace_ExecutorRunsTheCallInPlaceOfAnExit(t *testing.T) {
+	r := newRacer[any](setup{executor: unwinding})
+	r.exits.Store(maxUnwinding)
+	r.submitted.Store(2) // the third call would exit
+	ran := false
+	r.execute(func() { ran = true })
+	require.True(t, ran)
+}

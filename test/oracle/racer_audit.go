@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
@@ -45,8 +46,12 @@ func (w *racer[K]) run(plans []plan) error {
 	for w.hasRuns() {
 		w.step(op{kind: opRun})
 	}
-	<-w.list.Done()
-	w.done.Store(true)
+	select {
+	case <-w.list.Done():
+		w.done.Store(true)
+	case <-time.After(hangAfter / 2): // before the watchdog, whose stacks would not show what is missing
+		w.failf("Done is not closed")
+	}
 	return errors.Join(w.failure, w.auditList(), checkInvariants(w.list))
 }
 

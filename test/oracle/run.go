@@ -175,6 +175,8 @@ func raceWatermark(plans []plan) error {
 	return r.run(plans)
 }
 
+const hangAfter = time.Minute
+
 // withWatchdog returns an error with all stacks if run hangs.
 func withWatchdog(run func() error) error {
 	over := make(chan error, 1)
@@ -182,7 +184,7 @@ func withWatchdog(run func() error) error {
 	select {
 	case err := <-over:
 		return err
-	case <-time.After(30 * time.Second):
+	case <-time.After(hangAfter):
 		stacks := make([]byte, 1<<22)
 		return fmt.Errorf("hangs\n%s", stacks[:runtime.Stack(stacks, true)])
 	}
