@@ -1,6 +1,7 @@
 package waitlist_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"runtime"
@@ -550,6 +551,101 @@ func BenchmarkWatermarkRequest(b *testing.B) {
 				w.Ack(mark, 3)
 			}
 			w.Close()
+		})
+	}
+}
+
+// BenchmarkWaitBlocked has 16 callers block while one goroutine acks for all peers.
+func BenchmarkWaitBlocked(b *testing.B) {
+	const callers = 16
+	l, sent := parkedList(b, 0, waitlist.Options{}), make(chan uint64, callers)
+	b.ReportAllocs()
+	b.ResetTimer()
+	var peers, clients sync.WaitGroup
+	peers.Go(func() {
+		for key := range sent {
+			l.Ack(key, 1)
+			l.Ack(key, 2)
+			l.Ack(key, 3)
+		}
+	})
+	for key := range uint64(callers) {
+		clients.Go(func() {
+			ctx, cancel := context.WithCancel(b.Context())
+			defer cancel()
+			send := func() error { sent <- key; return nil }
+			for ; key < uint64(b.N); key += callers {
+				if _, err := l.Wait(ctx, key, OfThree, send); err != nil {
+					b.Error(err)
+					return
+				}
+			}
+		})
+	}
+	clients.Wait()
+	close(sent)
+	peers.Wait()
+}
+
+// BenchmarkDrain ends a million requests one by one, the oldest first, and reports the longest that one took.
+func BenchmarkDrain(b *testing.B) {
+	const parked = 1_000_000
+	drain := func(b *testing.B, add func(key uint64) error, end func(key uint64) bool) {
+		var longest time.Duration
+		for first := uint64(1); b.Loop(); first += parked {
+			for i := range uint64(parked) {
+				_ = add(first + i)
+			}
+			HeapInUse() // empties the pools, as a long peak would
+			for i := range uint64(parked) {
+				begin := time.Now()
+				if !end(first + i) {
+					b.Fatal("not ended:", first+i)
+				}
+				longest = max(longest, time.Since(begin))
+			}
+		}
+		b.ReportMetric(0, "ns/op")
+		b.ReportMetric(longest.Seconds()*1000, "ms/longest")
+	}
+	b.Run("list=one-shard", func(b *testing.B) {
+		l := parkedList(b, 0, waitlist.Options{Shards: 1})
+		drain(b,
+			func(key uint64) error { return l.Add(key, OfThree, ignore) },
+			func(key uint64) bool { l.Ack(key, 1); return l.Ack(key, 2) == waitlist.AckDecided })
+	})
+	b.Run("list=watermark", func(b *testing.B) {
+		w := waitlist.NewWatermarkList(uint64(0), waitlist.Options{Timeout: time.Hour})
+		defer w.Close()
+		drain(b,
+			func(index uint64) error { return w.Add(index, ignore) },
+			func(index uint64) bool { return w.Advance(index) == 1 })
+	})
+}
+
+// BenchmarkOldest searches a million requests on a watermark list that has been partly drained and refilled, so that they
+// no longer lie in order of age.
+func BenchmarkOldest(b *testing.B) {
+	const parked, refill = 1_000_000, 400_000
+	clock := waitlist.NewFakeClock(time.Unix(0, 0))
+	w := waitlist.NewWatermarkList(uint64(0), waitlist.Options{Timeout: time.Hour, Clock: clock, ManualSweep: true})
+	defer w.Close()
+	var mark uint64
+	for last := range uint64(parked + 2*refill) {
+		if last == mark+parked {
+			mark += refill
+			w.Advance(mark)
+		}
+		clock.Advance(time.Microsecond)
+		_ = w.Add(last+1, ignore)
+	}
+	for _, n := range []int{1, 50} {
+		b.Run(fmt.Sprintf("n=%d", n), func(b *testing.B) {
+			for b.Loop() {
+				if key := w.Oldest(n)[n-1].Key; key != mark+uint64(n) {
+					b.Fatal("found", key)
+				}
+			}
 		})
 	}
 }
