@@ -166,13 +166,13 @@ type queuedCall[K comparable] struct {
 // drainLimit is how many calls a drainer takes from the backlog before it starts a goroutine for the rest.
 const drainLimit = 256
 
-// completeAndUnlock ends the entries up to mark, and returns how many.
-func (c *completions[I]) completeAndUnlock(s *shard[I], mark uint64, by decider) int {
+// completeAndUnlock ends the entries up to the watermark, and returns how many.
+func (c *completions[I]) completeAndUnlock(s *shard[I], watermark I, by decider) int {
 	var b batch[I]
 	b.engine = s.engine
 	for s.entries.Len() > 0 {
-		ref, ok := s.entries.First(mark)
-		if !ok {
+		ref, index := s.entries.First()
+		if index > watermark {
 			break
 		}
 		s.endLocked(&b, ref, verdict{end: EndReached, decider: by})

@@ -136,7 +136,7 @@ func (w *WatermarkList[I]) enter(r *request[I]) error {
 func (w *WatermarkList[I]) Advance(to I) (completed int) {
 	s, p := w.lock(), &w.progress
 	p.mark = max(p.mark, p.distance(to))
-	return w.completions.completeAndUnlock(s, p.mark, 0)
+	return w.completions.completeAndUnlock(s, p.watermark(), 0)
 }
 
 // Ack records that peer holds everything up to index. If that raises the commit index of the quorum, the watermark
@@ -157,7 +157,7 @@ func (w *WatermarkList[I]) Ack(index I, peer PeerID) AckResult {
 	result, by := w.progress.ack(index, peer)
 	switch result {
 	case AckDecided:
-		w.completions.completeAndUnlock(s, w.progress.mark, by)
+		w.completions.completeAndUnlock(s, w.progress.watermark(), by)
 		return result
 	case AckNotMember:
 		s.notMembers++
@@ -190,7 +190,7 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 		s.mu.Unlock()
 		return 0, err
 	}
-	return w.completions.completeAndUnlock(s, w.progress.mark, 0), nil
+	return w.completions.completeAndUnlock(s, w.progress.watermark(), 0), nil
 }
 
 // Appended records where the log ends, so that a faulty peer cannot move the watermark too far: an ack beyond the end is

@@ -117,21 +117,12 @@ func (a *Queue) Rename(from, to uint32) {
 	}
 }
 
-// First returns the slot that comes first and its position.
-func (a *Queue) First(src Source) (slot uint32, at uint64, ok bool) {
-	heap := a.heap
-	switch {
-	case a.head == 0 && len(heap) == 0:
-		return 0, 0, false
-	case a.head == 0:
-		slot = heap[0]
-	case len(heap) == 0 || before(src, a.head-1, heap[0]):
-		slot = a.head - 1
-	default:
-		slot = heap[0]
+// First returns the slot that comes first. The queue must not be empty.
+func (a *Queue) First(src Source) (slot uint32) {
+	if a.head != 0 && (len(a.heap) == 0 || before(src, a.head-1, a.heap[0])) {
+		return a.head - 1
 	}
-	at, _ = src.Position(slot)
-	return slot, at, true
+	return a.heap[0]
 }
 
 // From returns the slots at or beyond a position, in no particular order. It costs what it

@@ -68,12 +68,11 @@ func (m *model) check(from uint64) error {
 	if err := m.Check(m, uint32(n)); err != nil {
 		return err
 	}
-	slot, at, ok := m.First(m)
-	switch want := m.earliest(); {
-	case ok != (n > 0):
-		return fmt.Errorf("first: %v with %d in use", ok, n)
-	case ok && (at != m.slots[want].at || !m.unranked && int(slot) != want):
-		return fmt.Errorf("first is slot %d at %d, want slot %d at %d", slot, at, want, m.slots[want].at)
+	if n > 0 {
+		slot, want := int(m.First(m)), m.earliest()
+		if m.slots[slot].at != m.slots[want].at || !m.unranked && slot != want {
+			return fmt.Errorf("first is slot %d at %d, want slot %d at %d", slot, m.slots[slot].at, want, m.slots[want].at)
+		}
 	}
 	got := m.From(m, from)
 	slices.Sort(got)
@@ -135,14 +134,14 @@ func play(data []byte) error {
 func (m *model) drain() error {
 	last := position{}
 	for len(m.slots) > 0 {
-		slot, at, _ := m.First(m)
+		slot := m.First(m)
 		here := m.slots[slot]
-		if at != here.at || here.at < last.at || !m.unranked && here.before(last) {
-			return fmt.Errorf("out of order: %v said to be at %d after %v", here, at, last)
+		if here.at < last.at || !m.unranked && here.before(last) {
+			return fmt.Errorf("out of order: %v after %v", here, last)
 		}
 		last = here
 		m.end(int(slot))
-		if err := m.check(at); err != nil {
+		if err := m.check(here.at); err != nil {
 			return err
 		}
 	}
@@ -213,8 +212,8 @@ func TestEqualPositions_ComeInOrderHoweverManyRanksLieBetween(t *testing.T) {
 		}
 		var ranks []uint64
 		for len(m.slots) > 6 {
-			slot, at, _ := m.First(m)
-			if at == 500 {
+			slot := m.First(m)
+			if m.slots[slot].at == 500 {
 				ranks = append(ranks, m.slots[slot].rank)
 			}
 			require.EqualValues(t, m.earliest(), slot, "age %d", age)
@@ -326,7 +325,7 @@ func TestCost_OfStragglersIsLogarithmicAndOfOthersConstant(t *testing.T) {
 	most(25, func() { m.add(n - 1) })
 	for range 1000 {
 		most(70, func() {
-			slot, _, _ := m.First(m)
+			slot := m.First(m)
 			m.end(int(slot))
 		})
 		most(70, func() { m.end(len(m.slots) / 2) })

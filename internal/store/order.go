@@ -21,10 +21,10 @@ func (s *Store[K, V]) OrderBy(position func(K) uint64) {
 	s.order = &order[K, V]{store: s, position: position}
 }
 
-// First returns the first value, if its position is at most limit.
-func (s *Store[K, V]) First(limit uint64) (r Ref, ok bool) {
-	first, at, ok := s.order.queue.First(s.order)
-	return Ref(first), ok && at <= limit
+// First returns the first value and its key. The store must not be empty.
+func (s *Store[K, V]) First() (Ref, K) {
+	r := Ref(s.order.queue.First(s.order))
+	return r, s.slot(r).key
 }
 
 // From calls visit for each value at or beyond a position, in no particular order. visit may remove its value.

@@ -47,7 +47,7 @@ func TestStore_AgreesWithASlice(t *testing.T) {
 			case op < 90:
 				r := model[rng.IntN(len(model))]
 				if ordered {
-					first, _ := s.First(math.MaxUint64)
+					first, _ := s.First()
 					require.Equal(t, slices.MinFunc(model, func(a, b *record) int { return int(position(a.key) - position(b.key)) }).ref, first)
 				} else {
 					_, byKey := s.Find(r.key, collide(r.key))
@@ -105,7 +105,7 @@ func TestOrder_OfEqualKeysHoweverManyInsertionsLieBetween(t *testing.T) {
 			s.inserted += between
 		}
 		var got []int
-		for ref, ok := s.First(5); ok; ref, ok = s.First(5) {
+		for ref, key := s.First(); key == 5; ref, key = s.First() {
 			got = append(got, *s.Value(ref))
 			s.Remove(ref)
 		}
