@@ -81,6 +81,8 @@ func (c *call[P, T]) admitHedgeLocked(members set, now time.Duration) bool {
 			admitted = p.Rescue(now, c.typical)
 		}
 	})
+	// Only later calls repay the budget or show that a spare has recovered, so the newest call cannot wait for that.
+	admitted = admitted || now >= c.timeLeft(now) && c.key == c.group.lastKey.Load()
 	if h.denied = !admitted; admitted {
 		h.hedgedAt, h.paid = now, paid
 	} else {

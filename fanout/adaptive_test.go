@@ -125,6 +125,23 @@ func TestAdaptive_Rescue(t *testing.T) {
 		r.read(50, "abcdefg", options{Need: 1, CancelUnused: true})
 		assert.Zero(t, r.failuresAt(600, ms/20, 12*ms, "abcdefg", 1, hanging("abc")))
 	})
+	withReader(t, "saves a lone caller whose expensive reads have spent the budget", func(t *testing.T, r reader) {
+		read := func(a, b, c time.Duration) bool {
+			r.latency["a"], r.latency["b"], r.latency["c"] = a, b+1, c+2
+			defer synctest.Wait()
+			return r.succeedsWithin(time.Second, opts)
+		}
+		for round := range 10 {
+			for i := range 300 + round {
+				latency := ms
+				if i >= 200 && i%3 == 0 {
+					latency = 30 * ms
+				}
+				require.True(t, read(latency, latency, latency))
+			}
+			assert.True(t, read(time.Hour, ms, ms), "round %d", round)
+		}
+	})
 	withReader(t, "stops while all peers hang", func(t *testing.T, r reader) {
 		r.read(50, "abc", opts)
 		r.failuresAt(1000, ms, 200*ms, "abc", 2, hanging("abc"))
