@@ -190,7 +190,8 @@ func TestClose_EndsTheReadingOfStatistics(t *testing.T) {
 	require.NoError(t, m.Close())
 	require.NoError(t, list.Add(1, waitlist.All(1), drop))
 	list.Ack(1, 1)
-	require.Equal(t, []string{"waitlist.peer.decided", "waitlist.peer.missing", "waitlist.peer.refused", "waitlist.wait.duration"}, collect(t, reader).names())
+	require.Equal(t, []string{"waitlist.peer.decided", "waitlist.peer.missing", "waitlist.peer.refused", "waitlist.request_errors", "waitlist.wait.duration"},
+		collect(t, reader).names())
 }
 
 func TestInstrument_KeepsTheHookThatWasThere(t *testing.T) {

@@ -161,8 +161,8 @@ groups:
             process, network and disk.
 
       # Errors that blame the request, such as "not found", also end it as unreachable, and are deducted.
-      # Their counter appears with the first of them, so its rate is too low at first. The last clause
-      # bridges that: with TrackPeers, it holds while no peer is down and too few fail to be the cause.
+      # Only an instrumented list counts them. For one that is merely watched, the last clause stands in:
+      # with TrackPeers, it holds while no peer is down and too few fail to be the cause.
       - alert: WaitlistUnreachable
         expr: |
           (sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m]))

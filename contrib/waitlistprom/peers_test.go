@@ -211,6 +211,7 @@ func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
 		{"some not found", none, notFound, "", "", ""},
 		{"all not found", none, responds("abc", ms, errNotFound), "", "", ""},
 		{"some not found, and a restart", notFound, during(1, 60, responds("c", 0, errOutage)), "", "", ""},
+		{"the first not found are a burst during a restart", none, during(1, 60, all(every(5, responds("ab", ms, errNotFound)), responds("c", 0, errOutage))), "", "", ""},
 		{"rare failures", none, every(100, responds("c", ms, errOutage)), "", "", ""},
 		{"rare failures and a restart", every(100, responds("c", ms, errOutage)), during(2, 60, responds("c", 0, errOutage)), "", "", ""},
 		{"retired soon after it hung", all(canceling, retiring), none, "", "", ""},

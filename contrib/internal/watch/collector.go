@@ -90,12 +90,13 @@ func NewCollector(config Config) *Collector {
 func (c *Collector) Instrument(opts waitlist.Options) waitlist.Options {
 	name, next := validLabel(opts.Name), opts.OnEnd
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	c.leases.reserve(name) // so that gauges and counters admit names in the same order
 	g := c.groupLocked(name)
 	if opts.Clock != nil {
 		g.clock = opts.Clock
 	}
+	c.mu.Unlock()
+	g.blamed() // starts at 0, like the ends that the alert deducts it from
 	opts.OnEnd = func(e waitlist.Ended) {
 		if next != nil {
 			defer next(e)

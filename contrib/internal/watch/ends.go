@@ -25,7 +25,7 @@ type recorder struct {
 	sink       Sink
 	peerLabels *Names
 	waited     byEnd[func(float64)]
-	blamed     func() (inc func()) // requestErrors, created at its first use
+	blamed     func() (inc func()) // requestErrors; the first call creates it
 	byLabel    sync.Map            // to func() *peerSeries
 	cache      atomic.Pointer[peerCache]
 }
