@@ -127,7 +127,7 @@ func (t *Traffic) advance(was *Traffic, now time.Time, won, lost int64) {
 	if !sample.conclusive() && t.Recent.failing() {
 		sample = t.Total().Since(t.cleanFrom) // the last few failures of an outage must not delay the recovery
 	}
-	if streak := min(t.Record.FailureStreak, sample.Failures); streak >= minFailures && !sample.failing() {
+	if streak := t.Record.FailureStreak; streak >= minFailures && t.fresh.Failures > 0 && !sample.failing() {
 		sample = Results{Failures: streak} // nor must a long healthy past hide an outage
 	}
 	if sample.conclusive() {
@@ -198,8 +198,9 @@ func exceeds(latency, other, factor time.Duration) bool {
 
 // judgeHung reports whether the peer has stopped responding before its RPCs are canceled.
 //
-// It then stays hung, unless it counts as slow, until it fails or responds in good time. A peer that has become very slow
-// still wins a race now and then, which ends its streak, and would in time teach that such streaks are usual.
+// It then stays hung, unless it counts as slow, until it fails, responds in good time, or responds often enough for
+// judgeLatency to judge it. A peer that has become very slow still wins a race now and then, which ends its streak, and
+// would in time teach that such streaks are usual.
 func (t *Traffic) judgeHung(latencies []time.Duration, slow bool) bool {
 	var typical time.Duration
 	if len(latencies) > 0 {
@@ -208,7 +209,7 @@ func (t *Traffic) judgeHung(latencies []time.Duration, slow bool) bool {
 	prompt := t.fresh.Successes > 0 && !exceeds(mean(t.fresh.Seconds, t.fresh.Successes), max(t.Best, typical), slowedFactor)
 	// A far peer cannot clear itself, since its RPCs are canceled before it could respond even at its best.
 	hopeless := t.Best == 0 || t.Record.Streak > 0 && float64(mean(t.Record.StreakTime, t.Record.Streak)) < fairWait*float64(t.Best)
-	if t.Idle || prompt || hopeless || t.fresh.Failures > 0 {
+	if t.Idle || prompt || t.fresh.Successes >= minSample || hopeless || t.fresh.Failures > 0 {
 		t.unanswered = 0
 	}
 	if !t.Idle && len(latencies) > 0 && t.streakIsUnusual(typical) {

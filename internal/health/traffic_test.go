@@ -91,6 +91,29 @@ func TestHung_AFarPeerDoesNotStaySilentOnceTheOthersAreFastAgain(t *testing.T) {
 	}
 }
 
+// A few scans make the mean of its successes look slow, although the other peers serve the same scans.
+func TestHung_EndsWithEnoughSuccessesWhateverTheirMean(t *testing.T) {
+	healthy := seam.Totals{Requests: 1e6, Successes: 1e6, SuccessTime: 1000, Latency: time.Millisecond}
+	peer := healthy
+	m := NewMonitor[int](nil)
+	m.read = func(r *Report) { readTotals(r, seam.Hedges{}, healthy, peer) }
+	m.Check(time.Unix(0, 0), waitlist.Stats{})
+	peer.Canceled, peer.Streak, peer.StreakTime = 100, 100, 1
+	require.Equal(t, Silent, m.Check(time.Unix(15, 0), waitlist.Stats{}).Peers[1].State)
+	peer.Successes, peer.SuccessTime, peer.Streak, peer.StreakTime = peer.Successes+1000, peer.SuccessTime+20, 0, 0
+	require.Equal(t, OK, m.Check(time.Unix(30, 0), waitlist.Stats{}).Peers[1].State)
+}
+
+func TestFailing_AStreakCountsAcrossChecks(t *testing.T) {
+	peer := seam.Totals{Requests: 500, Successes: 500}
+	m := NewMonitor[int](nil)
+	m.read = func(r *Report) { readTotals(r, seam.Hedges{}, peer) }
+	for second, want := range []State{OK, Failing} {
+		peer.Failures, peer.FailureStreak = peer.Failures+4, peer.FailureStreak+4
+		require.Equal(t, want, m.Check(time.Unix(int64(second), 0), waitlist.Stats{}).Peers[0].State)
+	}
+}
+
 func readTotals(r *Report, hedges seam.Hedges, peers ...seam.Totals) {
 	r.Group, r.Hedges, r.Peers = true, hedges, make([]Peer, len(peers))
 	for i, totals := range peers {
