@@ -5,8 +5,14 @@ import "time"
 // This file decides whether a call may hedge. A hedge is paid from a budget or, for a call that is overdue, is a rescue.
 // Both are kept by peer, so that an overloaded shard cannot live on what the healthy ones have saved.
 const (
-	hedgeEvery = 10 // calls
 	hedgeBurst = 20
+	hedgePrice = 40
+
+	// What a call earns for each peer that it names. A peer with a queue earns less, since hedges would lengthen that.
+	credit       = 4
+	queuedCredit = 1
+	queuedAfter  = 3   // as Peer.delayed counts
+	floorRise    = 128 // Peer.floor rises by 1/floorRise per response, or a lasting slowdown would pass for a queue
 
 	overdueAfter = 3  // delays
 	restedAfter  = 32 // as Peer.idle counts; just before its probe would be due
@@ -19,13 +25,22 @@ const (
 )
 
 // Affords reports whether the peer's budget has room for a hedge. All peers of a call pay for its hedges.
-func (p *Peer) Affords() bool { return p.debt <= (hedgeBurst-1)*hedgeEvery }
+func (p *Peer) Affords() bool { return p.debt <= (hedgeBurst-1)*hedgePrice }
 
 // Spend charges the budget for a hedge.
-func (p *Peer) Spend() { p.debt += hedgeEvery }
+func (p *Peer) Spend() { p.debt += hedgePrice }
 
 // Refund cancels the charge for a hedge that won promptly, which shows that there was capacity to spare.
-func (p *Peer) Refund() { p.debt = max(0, p.debt-hedgeEvery) }
+func (p *Peer) Refund() { p.debt = max(0, p.debt-hedgePrice) }
+
+// earn credits the budget for a call.
+func (p *Peer) earn() {
+	if p.delayed >= queuedAfter {
+		p.debt = max(0, p.debt-queuedCredit)
+	} else {
+		p.debt = max(0, p.debt-credit)
+	}
+}
 
 // Late takes in an RPC that its call is still waiting for, when it is time to hedge.
 func (p *Peer) Late(after, typical time.Duration) { p.mute = p.mute || after >= p.Cost(typical) }

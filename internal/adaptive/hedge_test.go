@@ -19,6 +19,41 @@ func slowedTo(latency time.Duration) *Peer {
 	return p
 }
 
+// callsPerHedge exhausts the budget, and returns after how many calls it has earned a further hedge.
+func callsPerHedge(p *Peer) (calls int) {
+	for p.Affords() {
+		p.Spend()
+	}
+	for ; !p.Affords(); calls++ {
+		p.Named(Candidate{}, true, 1)
+	}
+	return calls
+}
+
+func TestBudget_GrowsSlowlyWhileThePeerHasAQueue(t *testing.T) {
+	assert.Equal(t, 10, callsPerHedge(slowedTo(2*ms)))
+	p := slowedTo(10 * ms)
+	assert.Equal(t, 40, callsPerHedge(p))
+	p.Responded(ms)
+	assert.Equal(t, 10, callsPerHedge(p), "the queue is gone")
+}
+
+func TestBudget_ALastingSlowdownIsNoQueue(t *testing.T) {
+	p := slowedTo(10 * ms)
+	for range 200 {
+		p.Responded(10 * ms)
+	}
+	assert.Equal(t, 10, callsPerHedge(p))
+}
+
+func TestBudget_AFailureIsNoQueue(t *testing.T) {
+	p := slowedTo(ms)
+	for range 10 {
+		p.Failed(ms)
+	}
+	assert.Equal(t, 10, callsPerHedge(p))
+}
+
 func TestRescue_NeedsAWaitThatDwarfsTheSparesQueue(t *testing.T) {
 	for latency, wait := range map[time.Duration]time.Duration{ms: 2 * ms, 3 * ms: 6 * ms, 100 * ms: 600 * ms} {
 		assert.False(t, slowedTo(latency).Rescue(wait-1, ms), "%v", latency)

@@ -23,9 +23,11 @@ type Peer struct {
 	idle int           // calls in a row that have started without it, counted twice while it is avoided
 
 	// See hedge.go.
-	debt      int           // of its budget, in calls that name it
+	debt      int           // of its budget
 	hedgeCost time.Duration // of its last hedge
 	lowest    time.Duration // of all its latencies; 0 if unknown
+	floor     time.Duration // the lowest of its recent latencies
+	delayed   int           // responses in a row that were well above floor
 	mute      bool          // it has been late since its last response
 
 	Avoided bool // by the last call that named it
@@ -44,6 +46,10 @@ func (p *Peer) Responded(latency time.Duration) {
 	latency = min(max(latency, resolution), maxCost)
 	p.cost, p.mute = min(latency, p.Cost(latency)*5/4), false
 	p.lowest = min(latency, cmp.Or(p.lowest, latency))
+	p.floor = min(latency, cmp.Or(p.floor+p.floor/floorRise, latency))
+	if p.delayed++; latency <= noQueue*p.floor {
+		p.delayed = 0
+	}
 }
 
 // Failed takes in a failure.
@@ -70,7 +76,7 @@ func (p *Peer) TimedOut(after, typical time.Duration) {
 
 // Named notes how a call with so many spares starts. It reports whether to probe this one with an extra RPC.
 func (p *Peer) Named(as Candidate, called bool, spares int) (probe bool) {
-	p.debt = max(0, p.debt-1)
+	p.earn()
 	p.idle++
 	if p.Avoided = as.avoided; p.Avoided {
 		p.idle++

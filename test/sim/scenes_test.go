@@ -149,7 +149,7 @@ var scenes = []scene{
 	{name: "one-shard", replicas: 18, sharded: true, workers: 1, rate: 5.4, deaf: true, from: 14_000, to: 15_000, oracleHedge: timeout,
 		fault: during(1000, 1050, health{pause: 1200}, 0, 1, 2), want: bounds{p99: 150, p999: 200, rpcs: 2.3}},
 	{name: "herding", need: 1, groups: 32, workers: 1, rate: 1.8, deaf: true, from: 20_000, to: 26_000, oracleHedge: timeout,
-		fault: during(1000, 1050, health{pause: 1200}), want: bounds{rpcs: 1.2}}, // no call fails, but the queues still swing
+		fault: during(1000, 1050, health{pause: 1200}), want: bounds{p99: 150, p999: 200, rpcs: 1.2}},
 	{name: "cache-hits", cached: 0.6, workers: 1, rate: 2.1, deaf: true, from: 20_000, to: 22_000, oracleHedge: timeout,
 		fault: during(1000, 1050, health{pause: 1200}), want: bounds{p99: 150, p999: 200, rpcs: 2.3}},
 }
