@@ -81,6 +81,30 @@ func failLon(t *testing.T, g *fanout.Group[string], n int, err error) {
 	}
 }
 
+// A far peer never succeeds under CancelUnused, so only its canceled RPCs lie between its errors.
+func TestFanout_ErrorsBetweenCanceledRPCsAreNoStreak(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := fanout.New[string](fanout.Config{Options: waitlist.Options{TrackPeers: true}})
+		defer g.List().Close()
+		h := Handler(List("reads", g.List()))
+		failLon(t, g, 10, errors.New("refused"))
+		require.Contains(t, get(t, h, "?format=text").Body.String(), "lon is failing")
+
+		time.Sleep(2 * time.Minute)
+		_, err := fanout.Call(t.Context(), g, []string{"ams", "lon"}, func(ctx context.Context, peer string) (int, error) {
+			if peer == "lon" {
+				<-ctx.Done()
+			}
+			return 0, ctx.Err()
+		}, fanout.Options[string, int]{Need: 1, CancelUnused: true})
+		require.NoError(t, err)
+		synctest.Wait()
+		require.NotContains(t, get(t, h, "?format=text").Body.String(), "lon is failing")
+		failLon(t, g, 1, errors.New("reset"))
+		require.NotContains(t, get(t, h, "?format=text").Body.String(), "lon is failing")
+	})
+}
+
 func TestFanout_ALongHealthyPastDoesNotHideARecentFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := fanout.New[string](fanout.Config{Options: waitlist.Options{TrackPeers: true}})

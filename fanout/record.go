@@ -54,6 +54,7 @@ func (r *record) countResult(a *attempt, err error) {
 	switch a.finding {
 	case noEvidence:
 		t.Canceled++
+		t.FailureStreak = 0
 		t.Streak++
 		t.StreakTime += a.took.Seconds()
 	case responsive:

@@ -209,7 +209,7 @@ func (t *Traffic) judgeHung(latencies []time.Duration, slow bool) bool {
 	prompt := t.fresh.Successes > 0 && !exceeds(mean(t.fresh.Seconds, t.fresh.Successes), max(t.Best, typical), slowedFactor)
 	// A far peer cannot clear itself, since its RPCs are canceled before it could respond even at its best.
 	hopeless := t.Best == 0 || t.Record.Streak > 0 && float64(mean(t.Record.StreakTime, t.Record.Streak)) < fairWait*float64(t.Best)
-	if t.Idle || prompt || t.fresh.Successes >= minSample || hopeless || t.fresh.Failures > 0 {
+	if t.Idle || prompt || t.fresh.Successes >= minSample && !slow || hopeless || t.fresh.Failures > 0 {
 		t.unanswered = 0
 	}
 	if !t.Idle && len(latencies) > 0 && t.streakIsUnusual(typical) {

@@ -104,6 +104,20 @@ func TestHung_EndsWithEnoughSuccessesWhateverTheirMean(t *testing.T) {
 	require.Equal(t, OK, m.Check(time.Unix(30, 0), waitlist.Stats{}).Peers[1].State)
 }
 
+func TestHung_OutlastsABurstOfSlowSuccesses(t *testing.T) {
+	healthy := seam.Totals{Requests: 1e6, Successes: 1e6, SuccessTime: 1000, Latency: time.Millisecond}
+	peer := healthy
+	m := NewMonitor[int](nil)
+	m.read = func(r *Report) { readTotals(r, seam.Hedges{}, healthy, peer, healthy) }
+	m.Check(time.Unix(0, 0), waitlist.Stats{})
+	peer.Canceled, peer.Streak, peer.StreakTime = 100, 100, 1
+	require.Equal(t, Silent, m.Check(time.Unix(15, 0), waitlist.Stats{}).Peers[1].State)
+	peer.Successes, peer.SuccessTime, peer.Latency, peer.Streak, peer.StreakTime = peer.Successes+25, peer.SuccessTime+1.5, 50*time.Millisecond, 0, 0
+	require.Equal(t, Slow, m.Check(time.Unix(30, 0), waitlist.Stats{}).Peers[1].State)
+	peer.Requests, peer.Canceled, peer.Streak, peer.StreakTime = peer.Requests+100, 200, 100, 1
+	require.Equal(t, Silent, m.Check(time.Unix(100, 0), waitlist.Stats{}).Peers[1].State, "the slow sample has expired")
+}
+
 func TestFailing_AStreakCountsAcrossChecks(t *testing.T) {
 	peer := seam.Totals{Requests: 500, Successes: 500}
 	m := NewMonitor[int](nil)

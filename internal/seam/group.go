@@ -32,7 +32,7 @@ type Totals struct {
 	RPCs, Successes, Failures, Canceled uint64
 
 	Streak        uint64 // RPCs canceled since the last success or failure
-	FailureStreak uint64 // failures since the last success
+	FailureStreak uint64 // failures since the last success or canceled RPC
 
 	SuccessTime, StreakTime float64       // sums, in seconds
 	Latency                 time.Duration // a moving average of the successes
