@@ -71,9 +71,9 @@ func (c *call[P, T]) nextHedge(now time.Duration) time.Duration {
 
 // admitHedgeLocked reports whether an adaptive call may hedge to these members now.
 func (c *call[P, T]) admitHedgeLocked(members set, now time.Duration) bool {
-	h, paid := c.hedging, true
-	c.eachPeer(func(_ int32, p *adaptive.Peer) { paid = paid && p.Affords() })
-	admitted := paid || adaptive.Overdue(h.delay, now, c.timeLeft(now))
+	h, paid, left := c.hedging, true, c.timeLeft(now)
+	c.eachPeer(func(_ int32, p *adaptive.Peer) { paid = paid && p.Affords(now, left) })
+	admitted := paid || adaptive.Overdue(h.delay, now, left)
 	c.eachPeer(func(member int32, p *adaptive.Peer) {
 		if paid {
 			p.Spend()
@@ -81,8 +81,6 @@ func (c *call[P, T]) admitHedgeLocked(members set, now time.Duration) bool {
 			admitted = p.Rescue(now, c.typical)
 		}
 	})
-	// Only later calls repay the budget or show that a spare has recovered, so the newest call cannot wait for that.
-	admitted = admitted || now >= c.timeLeft(now) && c.key == c.group.lastKey.Load()
 	if h.denied = !admitted; admitted {
 		h.hedgedAt, h.paid = now, paid
 	} else {

@@ -142,6 +142,11 @@ func TestAdaptive_Rescue(t *testing.T) {
 			assert.True(t, read(time.Hour, ms, ms), "round %d", round)
 		}
 	})
+	withReader(t, "stops for a lone caller while all peers are too slow", func(t *testing.T, r reader) {
+		r.read(50, "abc", opts)
+		r.failuresAt(400, 250*ms, 200*ms, "abc", 2, hanging("abc"))
+		assert.Less(t, r.Stats().HedgesSent, uint64(100))
+	})
 	withReader(t, "stops while all peers hang", func(t *testing.T, r reader) {
 		r.read(50, "abc", opts)
 		r.failuresAt(1000, ms, 200*ms, "abc", 2, hanging("abc"))

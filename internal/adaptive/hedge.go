@@ -8,10 +8,14 @@ const (
 	hedgeBurst = 20
 	hedgePrice = 40
 
+	// Hedges beyond the burst, for calls that have used half their time. Only later calls repay the budget or show that a
+	// spare has recovered, and a lone caller makes none while it waits.
+	reserve = 4
+
 	// What a call earns for each peer that it names. A peer with a queue earns less, since hedges would lengthen that.
 	credit       = 4
 	queuedCredit = 1
-	queuedAfter  = 3   // as Peer.delayed counts
+	queuedAbove  = 2   // times Peer.floor
 	floorRise    = 128 // Peer.floor rises by 1/floorRise per response, or a lasting slowdown would pass for a queue
 
 	overdueAfter = 3  // delays
@@ -24,8 +28,15 @@ const (
 	noQueue         = 3 // times its lowest latency
 )
 
-// Affords reports whether the peer's budget has room for a hedge. All peers of a call pay for its hedges.
-func (p *Peer) Affords() bool { return p.debt <= (hedgeBurst-1)*hedgePrice }
+// Affords reports whether the peer's budget has room for a hedge of a call that has waited for some time, and has some
+// left. All peers of a call pay for its hedges.
+func (p *Peer) Affords(waited, left time.Duration) bool {
+	limit := hedgeBurst
+	if waited >= left {
+		limit += reserve
+	}
+	return p.debt+hedgePrice <= limit*hedgePrice
+}
 
 // Spend charges the budget for a hedge.
 func (p *Peer) Spend() { p.debt += hedgePrice }
@@ -35,7 +46,7 @@ func (p *Peer) Refund() { p.debt = max(0, p.debt-hedgePrice) }
 
 // earn credits the budget for a call.
 func (p *Peer) earn() {
-	if p.delayed >= queuedAfter {
+	if p.mean > queuedAbove*p.floor {
 		p.debt = max(0, p.debt-queuedCredit)
 	} else {
 		p.debt = max(0, p.debt-credit)

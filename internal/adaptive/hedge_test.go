@@ -1,6 +1,7 @@
 package adaptive
 
 import (
+	"cmp"
 	"testing"
 	"time"
 
@@ -19,39 +20,51 @@ func slowedTo(latency time.Duration) *Peer {
 	return p
 }
 
-// callsPerHedge exhausts the budget, and returns after how many calls it has earned a further hedge.
-func callsPerHedge(p *Peer) (calls int) {
-	for p.Affords() {
+// spendAll exhausts the budget for calls that have waited so long of a second, and returns the number of hedges.
+func spendAll(p *Peer, waited time.Duration) (hedges int) {
+	for ; p.Affords(waited, time.Second-waited); hedges++ {
 		p.Spend()
 	}
-	for ; !p.Affords(); calls++ {
+	return hedges
+}
+
+// callsPerHedge returns how many calls it takes to earn a hedge.
+func callsPerHedge(p *Peer) (calls int) {
+	for spendAll(p, 0); !p.Affords(0, time.Second); calls++ {
 		p.Named(Candidate{}, true, 1)
 	}
 	return calls
 }
 
+func TestBudget_KeepsAReserveForCallsPastHalfTheirTime(t *testing.T) {
+	p := slowedTo(ms)
+	assert.Equal(t, 20, spendAll(p, 499*ms))
+	assert.Equal(t, 4, spendAll(p, 500*ms))
+	assert.Equal(t, 50, callsPerHedge(p), "the reserve is repaid too")
+}
+
 func TestBudget_GrowsSlowlyWhileThePeerHasAQueue(t *testing.T) {
-	assert.Equal(t, 10, callsPerHedge(slowedTo(2*ms)))
 	p := slowedTo(10 * ms)
 	assert.Equal(t, 40, callsPerHedge(p))
-	p.Responded(ms)
+	for range 20 {
+		p.Responded(ms)
+	}
 	assert.Equal(t, 10, callsPerHedge(p), "the queue is gone")
 }
 
-func TestBudget_ALastingSlowdownIsNoQueue(t *testing.T) {
-	p := slowedTo(10 * ms)
-	for range 200 {
-		p.Responded(10 * ms)
+func TestBudget_WhatIsNoQueue(t *testing.T) {
+	for name, event := range map[string]func(p *Peer, i int){
+		"a lasting slowdown": func(p *Peer, _ int) { p.Responded(10 * ms) },
+		"failures":           func(p *Peer, _ int) { p.Failed(ms) },
+		"cache hits":         func(p *Peer, i int) { p.Responded(cmp.Or(map[int]time.Duration{0: ms / 10}[i%10], ms)) },
+		"expensive requests": func(p *Peer, i int) { p.Responded(cmp.Or(map[int]time.Duration{19: 100 * ms}[i%20], ms)) },
+	} {
+		p := slowedTo(ms)
+		for i := range 300 {
+			event(p, i)
+		}
+		assert.Equal(t, 10, callsPerHedge(p), name)
 	}
-	assert.Equal(t, 10, callsPerHedge(p))
-}
-
-func TestBudget_AFailureIsNoQueue(t *testing.T) {
-	p := slowedTo(ms)
-	for range 10 {
-		p.Failed(ms)
-	}
-	assert.Equal(t, 10, callsPerHedge(p))
 }
 
 func TestRescue_NeedsAWaitThatDwarfsTheSparesQueue(t *testing.T) {

@@ -26,8 +26,8 @@ type Peer struct {
 	debt      int           // of its budget
 	hedgeCost time.Duration // of its last hedge
 	lowest    time.Duration // of all its latencies; 0 if unknown
-	floor     time.Duration // the lowest of its recent latencies
-	delayed   int           // responses in a row that were well above floor
+	mean      time.Duration // a moving average of its latency
+	floor     time.Duration // the lowest mean of late
 	mute      bool          // it has been late since its last response
 
 	Avoided bool // by the last call that named it
@@ -46,10 +46,9 @@ func (p *Peer) Responded(latency time.Duration) {
 	latency = min(max(latency, resolution), maxCost)
 	p.cost, p.mute = min(latency, p.Cost(latency)*5/4), false
 	p.lowest = min(latency, cmp.Or(p.lowest, latency))
-	p.floor = min(latency, cmp.Or(p.floor+p.floor/floorRise, latency))
-	if p.delayed++; latency <= noQueue*p.floor {
-		p.delayed = 0
-	}
+	p.mean = cmp.Or(p.mean, latency)
+	p.mean += (min(latency, 3*p.mean) - p.mean) / 8 // one expensive request is no queue
+	p.floor = min(p.mean, cmp.Or(p.floor+p.floor/floorRise, p.mean))
 }
 
 // Failed takes in a failure.
