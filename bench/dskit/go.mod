@@ -4,7 +4,7 @@ go 1.26.0
 
 replace github.com/waitlist-go/waitlist => ../../
 
-require github.com/waitlist-go/waitlist v0.0.0-20261225193718-6d28057e1b4e
+require github.com/waitlist-go/waitlist v0.0.0-20261225213441-92571c327957
 
 require golang.org/x/sync v0.22.0 // indirect
 

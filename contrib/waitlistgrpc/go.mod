@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/stretchr/testify v1.12.1
-	github.com/waitlist-go/waitlist v0.0.0-20261225193718-6d28057e1b4e
+	github.com/waitlist-go/waitlist v0.0.0-20261225213441-92571c327957
 	google.golang.org/grpc v1.86.0
 	google.golang.org/protobuf v1.36.12
 )
