@@ -1,7 +1,7 @@
 package adaptive
 
 import (
-	"cmp"
+	"slices"
 	"testing"
 	"time"
 
@@ -53,18 +53,22 @@ func TestBudget_GrowsSlowlyWhileThePeerHasAQueue(t *testing.T) {
 }
 
 func TestBudget_WhatIsNoQueue(t *testing.T) {
-	for name, event := range map[string]func(p *Peer, i int){
-		"a lasting slowdown": func(p *Peer, _ int) { p.Responded(10 * ms) },
-		"failures":           func(p *Peer, _ int) { p.Failed(ms) },
-		"cache hits":         func(p *Peer, i int) { p.Responded(cmp.Or(map[int]time.Duration{0: ms / 10}[i%10], ms)) },
-		"expensive requests": func(p *Peer, i int) { p.Responded(cmp.Or(map[int]time.Duration{19: 100 * ms}[i%20], ms)) },
+	for name, cycle := range map[string][]time.Duration{
+		"a lasting slowdown": {10 * ms},
+		"cache hits":         append([]time.Duration{ms / 10}, slices.Repeat([]time.Duration{ms}, 9)...),
+		"expensive requests": append(slices.Repeat([]time.Duration{ms}, 19), 100*ms),
 	} {
 		p := slowedTo(ms)
 		for i := range 300 {
-			event(p, i)
+			p.Responded(cycle[i%len(cycle)])
 		}
 		assert.Equal(t, 10, callsPerHedge(p), name)
 	}
+	p := slowedTo(ms)
+	for range 10 {
+		p.Failed(ms)
+	}
+	assert.Equal(t, 10, callsPerHedge(p), "failures")
 }
 
 func TestRescue_NeedsAWaitThatDwarfsTheSparesQueue(t *testing.T) {

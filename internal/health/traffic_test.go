@@ -91,31 +91,30 @@ func TestHung_AFarPeerDoesNotStaySilentOnceTheOthersAreFastAgain(t *testing.T) {
 	}
 }
 
-// A few scans make the mean of its successes look slow, although the other peers serve the same scans.
-func TestHung_EndsWithEnoughSuccessesWhateverTheirMean(t *testing.T) {
+// silentPeer returns the totals of one of three peers, which was found silent at second 15, and a check of its state.
+func silentPeer(t *testing.T) (peer *seam.Totals, check func(second int64) State) {
 	healthy := seam.Totals{Requests: 1e6, Successes: 1e6, SuccessTime: 1000, Latency: time.Millisecond}
-	peer := healthy
-	m := NewMonitor[int](nil)
-	m.read = func(r *Report) { readTotals(r, seam.Hedges{}, healthy, peer) }
-	m.Check(time.Unix(0, 0), waitlist.Stats{})
-	peer.Canceled, peer.Streak, peer.StreakTime = 100, 100, 1
-	require.Equal(t, Silent, m.Check(time.Unix(15, 0), waitlist.Stats{}).Peers[1].State)
+	totals, m := healthy, NewMonitor[int](nil)
+	m.read = func(r *Report) { readTotals(r, seam.Hedges{}, totals, healthy, healthy) }
+	check = func(second int64) State { return m.Check(time.Unix(second, 0), waitlist.Stats{}).Peers[0].State }
+	check(0)
+	totals.Canceled, totals.Streak, totals.StreakTime = 100, 100, 1
+	require.Equal(t, Silent, check(15))
+	return &totals, check
+}
+
+func TestHung_EndsWithManySuccessesAlthoughScansInflateTheirMean(t *testing.T) {
+	peer, check := silentPeer(t)
 	peer.Successes, peer.SuccessTime, peer.Streak, peer.StreakTime = peer.Successes+1000, peer.SuccessTime+20, 0, 0
-	require.Equal(t, OK, m.Check(time.Unix(30, 0), waitlist.Stats{}).Peers[1].State)
+	require.Equal(t, OK, check(30))
 }
 
 func TestHung_OutlastsABurstOfSlowSuccesses(t *testing.T) {
-	healthy := seam.Totals{Requests: 1e6, Successes: 1e6, SuccessTime: 1000, Latency: time.Millisecond}
-	peer := healthy
-	m := NewMonitor[int](nil)
-	m.read = func(r *Report) { readTotals(r, seam.Hedges{}, healthy, peer, healthy) }
-	m.Check(time.Unix(0, 0), waitlist.Stats{})
-	peer.Canceled, peer.Streak, peer.StreakTime = 100, 100, 1
-	require.Equal(t, Silent, m.Check(time.Unix(15, 0), waitlist.Stats{}).Peers[1].State)
+	peer, check := silentPeer(t)
 	peer.Successes, peer.SuccessTime, peer.Latency, peer.Streak, peer.StreakTime = peer.Successes+25, peer.SuccessTime+1.5, 50*time.Millisecond, 0, 0
-	require.Equal(t, Slow, m.Check(time.Unix(30, 0), waitlist.Stats{}).Peers[1].State)
+	require.Equal(t, Slow, check(30))
 	peer.Requests, peer.Canceled, peer.Streak, peer.StreakTime = peer.Requests+100, 200, 100, 1
-	require.Equal(t, Silent, m.Check(time.Unix(100, 0), waitlist.Stats{}).Peers[1].State, "the slow sample has expired")
+	require.Equal(t, Silent, check(100), "the slow sample has expired")
 }
 
 func TestFailing_AStreakCountsAcrossChecks(t *testing.T) {
