@@ -316,9 +316,7 @@ func (s *shard[K]) judgeLocked(ref store.Ref, e *entry[K], by decider, latest *r
 		v.end = EndFailed
 	case e.rule.Met(e.sets()):
 		v.end = EndReached
-	// An ack fails an entry only as the last response after nacks of mixed classes. If peers that are down have made
-	// the quorum unreachable, a concurrent PeerDown is about to end the entry.
-	case latest.nack || e.rule.Answered || x != nil && x.classified && e.allResponded(v.down):
+	case latest.nack || e.rule.Answered || x != nil && x.classified: // an ack can lose a quorum only after mixed classes
 		v.end = s.judgeFailuresLocked(ref, e, v)
 	}
 	return v
@@ -335,16 +333,16 @@ func (s *shard[K]) judgeFailuresLocked(ref store.Ref, e *entry[K], v verdict) En
 	s.tallyLocked(&t, ref, e, v)
 	var space [8]threshold.Failure
 	failures := t.appendFailures(space[:0])
-	cause, defeated := e.rule.Defeat(failures)
-	if !defeated && !e.allResponded(v.down) {
+	// Peers that are down come last in a tally, but the latest failure is the decider's.
+	inOrder := append(make([]threshold.Failure, 0, len(space)), failures...)
+	if i := slices.IndexFunc(inOrder, func(f threshold.Failure) bool { return decider(f.Member+1) == v.decider }); i >= 0 {
+		inOrder = append(slices.Delete(inOrder, i, i+1), failures[i])
+	}
+	loss, lost := e.rule.Judge(acked, inOrder)
+	if !lost {
 		return 0
 	}
-	for _, f := range failures {
-		if decider(f.Member+1) == v.decider {
-			cause = f.Reason
-		}
-	}
-	s.extraLocked(ref, e).fail(cause, unreachable(e.rule, failures), e.rule.BlamesRequest(failures))
+	s.extraLocked(ref, e).fail(loss.Last.Reason, unreachable(e.rule, failures), loss.BlamesRequest)
 	return EndUnreachable
 }
 

@@ -115,7 +115,7 @@ func (c *call[P, T]) learnLocked(hedgeWon bool) {
 		return
 	}
 	h, group, now := c.hedging, &c.group.hedges, c.lastReturn
-	if c.blameLocked(now, (*adaptive.Peer).Abandoned); c.err != nil && !h.blamesRequest() {
+	if c.blameLocked(now, (*adaptive.Peer).Abandoned); c.err != nil && !c.err.blamesRequest {
 		return
 	}
 	group.mu.Lock()

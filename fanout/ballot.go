@@ -59,47 +59,26 @@ func (b *ballot) excuse(member int32) {
 	b.excused.put(member)
 }
 
-// lost returns the cause if a ballot whose quorum is not met has nothing left to wait for. defeated reports whether the
-// failures of one class suffice for that.
-func (b *ballot) lost(preferOutage bool) (cause error, defeated bool) {
-	if cause, defeated = b.rule.Defeat(b.failures); defeated {
-		return cause, true
-	}
-	unheard := b.viable(b.newSet(), nil).remove(b.votes).remove(b.excused)
+// lost returns the error of a ballot whose quorum is not met, if it has nothing left to wait for.
+func (b *ballot) lost(preferOutage bool) (err *Error, defeated bool) {
+	loss, lost := b.rule.Judge(b.newSet().add(b.votes).add(b.excused), b.failures)
 	switch {
-	case unheard.len() > len(b.failures):
+	case !lost:
 		return nil, false
 	case b.rule.Met(b.votes, nil):
-		return ErrDisagree, false
+		err = unreachable(ErrDisagree)
 	case preferOutage:
-		lowest := b.failures[0].Class
-		for _, f := range b.failures {
-			if f.Class <= lowest {
-				cause, lowest = f.Reason, f.Class
-			}
-		}
+		err = unreachable(loss.Cause.Reason)
+	default:
+		err = unreachable(loss.Last.Reason)
 	}
-	return cause, false
-}
-
-// unreachable returns the error for a cause that lost has returned.
-func (b *ballot) unreachable(cause error) *Error {
-	err := unreachable(cause)
-	err.blamesRequest = b.blamesRequest()
-	return err
-}
-
-// blamesRequest reports whether a ballot that is lost would be so even if no peer had an outage.
-func (b *ballot) blamesRequest() bool {
-	outage := func(f threshold.Failure) bool { return f.Class <= 0 }
-	return !slices.ContainsFunc(b.failures, outage) || b.rule.BlamesRequest(b.failures)
+	err.blamesRequest = loss.BlamesRequest
+	return err, loss.Defeated
 }
 
 // viable fills members with those that can contribute to the quorum despite these failures, and returns it.
 func (b *ballot) viable(members set, failures []threshold.Failure) set {
-	for member := range b.rule.Members {
-		members.put(int32(member))
-	}
+	b.rule.Voters(members)
 	for _, f := range failures {
 		members.drop(int32(f.Member))
 	}

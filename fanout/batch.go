@@ -72,8 +72,8 @@ func (b *batch[P]) judgeLocked(i int) (done bool, err *Error) {
 		if !b.countItemLocked(index, ok) {
 			continue
 		}
-		if cause, _ := b.judgeItemLocked(index, b); cause != nil {
-			return true, b.scratch.unreachable(cause).at(index)
+		if err, _ := b.judgeItemLocked(index, b); err != nil {
+			return true, err.at(index)
 		}
 	}
 	return b.open == 0, nil

@@ -257,8 +257,8 @@ func (c *call[P, T]) handleSetbackLocked(p *peer[P, T]) *Error {
 	} else if p.failure != nil {
 		c.ballot.fail(threshold.Failure{Member: int(p.member), Class: int8(p.class), Reason: p.failure})
 	}
-	if cause, _ := c.ballot.lost(c.group.preferOutage); cause != nil {
-		return c.ballot.unreachable(cause)
+	if err, _ := c.ballot.lost(c.group.preferOutage); err != nil {
+		return err
 	}
 	if started := c.key != 0; started && p.failure != nil {
 		c.cancelFailedZonesLocked(p.class)

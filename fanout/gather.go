@@ -205,8 +205,8 @@ func (g *gather[P, T]) judgeResultLocked(index, peer int) {
 	if class, failure := g.failureOf(index, member); class == waitlist.Fatal {
 		g.decideLocked(index)
 		g.loseLocked(index, newError(waitlist.EndFailed, failure), rankFatal)
-	} else if cause, defeated := g.judgeItemLocked(index, g); cause != nil {
-		g.loseLocked(index, g.scratch.unreachable(cause), rankOfLoss(class, defeated))
+	} else if err, defeated := g.judgeItemLocked(index, g); err != nil {
+		g.loseLocked(index, err, rankOfLoss(class, defeated))
 	}
 }
 

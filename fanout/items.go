@@ -95,15 +95,15 @@ func (m *itemized[P, T]) countItemLocked(index int, ok bool) (judge bool) {
 }
 
 // judgeItemLocked decides an item if its ballot is met or lost, and returns what ballot.lost says.
-func (m *itemized[P, T]) judgeItemLocked(index int, source failureSource) (cause error, defeated bool) {
+func (m *itemized[P, T]) judgeItemLocked(index int, source failureSource) (err *Error, defeated bool) {
 	met := m.replay(&m.scratch, index, source)
 	if !met && len(m.scratch.failures) > 0 {
-		cause, defeated = m.scratch.lost(m.group.preferOutage)
+		err, defeated = m.scratch.lost(m.group.preferOutage)
 	}
-	if met || cause != nil {
+	if met || err != nil {
 		m.decideLocked(index)
 	}
-	return cause, defeated
+	return err, defeated
 }
 
 func (m *itemized[P, T]) decideLocked(index int) {

@@ -174,3 +174,22 @@ func TestTally_WithoutAQuorumIsZero(t *testing.T) {
 		require.True(t, out.Tally == Tally{}, "index %d", out.Key)
 	}
 }
+
+func TestNackAs_DoesNotWaitForAMemberWithoutAVote(t *testing.T) {
+	for _, order := range [][]PeerID{{1, 2, 3}, {1, 3, 2}, {2, 1, 3}, {2, 3, 1}, {3, 1, 2}, {3, 2, 1}} {
+		s, got := NewStage(Options{}), new(Outcomes[string])
+		require.NoError(t, s.Add("k", Weighted(2, map[PeerID]uint64{1: 1, 2: 1, 3: 1, 4: 0}), got.Note))
+		for _, peer := range order {
+			require.Empty(t, got.Keys())
+			switch peer {
+			case 1:
+				s.Ack("k", peer)
+			case 2:
+				s.NackAs("k", peer, errConflict, conflict)
+			case 3:
+				s.NackAs("k", peer, errOutage, outage)
+			}
+		}
+		require.Equal(t, EndUnreachable, got.One(t).End, "order %v", order)
+	}
+}
