@@ -9,7 +9,8 @@ import (
 // rpcContext is the context of one RPC. Its cancellation is that of a standard context, so that context.Cause works and
 // derived contexts need no goroutine, even behind a WithValue. That context is built when Done is first called.
 type rpcContext struct {
-	scope *scope
+	scope   *scope
+	attempt Attempt
 
 	mu          sync.Mutex
 	canceled    bool
@@ -45,6 +46,9 @@ func (c *rpcContext) Err() error {
 // Value returns the caller's values, except for the private key by which package context finds a cancelable context.
 // That is the only key for which alreadyCanceled has a value.
 func (c *rpcContext) Value(key any) any {
+	if key == (attemptKey{}) {
+		return c.attempt
+	}
 	if alreadyCanceled.Value(key) != nil {
 		return c.build().Value(key)
 	}

@@ -63,22 +63,22 @@ func (c *call[P, T]) replaceLocked(p *peer[P, T]) {
 	if p.failure != nil && !p.spare && !p.probe {
 		failed := h.newSet()
 		failed.put(p.member)
-		c.callSparesLocked(h.backups(failed))
+		c.callSparesLocked(h.backups(failed), AttemptReplacement)
 	}
-	c.callSparesLocked(h.needed())
+	c.callSparesLocked(h.needed(), AttemptReplacement)
 	if h.timer == nil && len(h.factions) > 1 { // spares that were of no use to one faction may help another
 		c.armHedgeLocked(c.elapsed())
 	}
 }
 
-func (c *call[P, T]) callSparesLocked(members set) {
+func (c *call[P, T]) callSparesLocked(members set, why Attempt) {
 	c.hedging.spare.remove(members)
 	c.hedging.awaited.add(members)
 	for i := range c.peers {
 		if p := &c.peers[i]; members.has(p.member) {
 			p.spare, p.calledAt = false, c.elapsed()
 			c.group.engine.Await(c.key, p.id, true)
-			c.enqueueLocked(i)
+			c.enqueueLocked(i, why)
 		}
 	}
 }
@@ -110,7 +110,7 @@ func (c *call[P, T]) onHedge() {
 	}
 	if !c.adaptive || c.admitHedgeLocked(picks, now) {
 		c.group.hedges.sent.Add(1)
-		c.callSparesLocked(picks)
+		c.callSparesLocked(picks, AttemptHedge)
 		h.hedged = picks.add(h.hedged)
 	}
 	h.timer.Reset(c.nextHedge(now))

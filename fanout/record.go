@@ -41,7 +41,7 @@ func (r *record) countRequest(sent bool) {
 }
 
 // countResult counts an RPC that has returned.
-func (r *record) countResult(a *attempt, err error) {
+func (r *record) countResult(a *rpcRun, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	t := &r.totals

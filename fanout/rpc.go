@@ -9,8 +9,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/guard"
 )
 
-// attempt is the state of an RPC's goroutine that must survive a panic or an exit.
-type attempt struct {
+// rpcRun is the state of an RPC's goroutine that must survive a panic or an exit.
+type rpcRun struct {
 	abort
 	returned bool   // rpc did not panic or exit
 	hasTurn  bool   // in the flight's agreement
@@ -25,9 +25,9 @@ type attempt struct {
 }
 
 // enqueueLocked counts the RPC to a peer as running. unlockAndSend starts it.
-func (f *flight[P, T]) enqueueLocked(i int) {
+func (f *flight[P, T]) enqueueLocked(i int, why Attempt) {
 	p := &f.peers[i]
-	p.rpc = running
+	p.rpc, p.ctx.attempt = running, why
 	f.running++
 	if f.group.trackPeers {
 		p.record.countRequest(true)
@@ -62,7 +62,7 @@ func (f *flight[P, T]) unlockAndSend() {
 // run is the goroutine of one RPC. Keep the frames on the path of a success small: growing a new goroutine's stack
 // costs more than all the rest.
 func (f *flight[P, T]) run(i int) {
-	var a attempt
+	var a rpcRun
 	defer f.finish(i, &a)
 	var frame guard.Frame // Group.protect, without its two frames
 	defer frame.Catch(func() { f.group.report(f.key, &a.abort) }, func(value any) bool { return f.group.caught(&a.abort, value) })
@@ -85,7 +85,7 @@ func (f *flight[P, T]) run(i int) {
 func (f *flight[P, T]) observed() bool { return f.adaptive || f.group.trackPeers }
 
 // assessValue works out what a successful RPC counts as. It runs user code.
-func (f *flight[P, T]) assessValue(i int, a *attempt) {
+func (f *flight[P, T]) assessValue(i int, a *rpcRun) {
 	a.finding = responsive
 	if !f.undecided() || f.scope.caller.Err() != nil && f.checkDeadlines() {
 		return
@@ -101,7 +101,7 @@ func (f *flight[P, T]) assessValue(i int, a *attempt) {
 }
 
 // assessError works out what the error of an RPC counts as. It runs user code.
-func (f *flight[P, T]) assessError(err error, wasCanceled bool, a *attempt) {
+func (f *flight[P, T]) assessError(err error, wasCanceled bool, a *rpcRun) {
 	inTime := f.undecided() && !f.checkDeadlines()
 	if !inTime && !f.observed() {
 		return
@@ -132,7 +132,7 @@ func (f *flight[P, T]) classOf(err error) waitlist.Class {
 }
 
 // finish counts the result of an RPC, and settles the flight after its last straggler.
-func (f *flight[P, T]) finish(i int, a *attempt) {
+func (f *flight[P, T]) finish(i int, a *rpcRun) {
 	if a.crashing {
 		return // the caller must not go on as if the panic had been handled
 	}

@@ -97,8 +97,10 @@ func (f *flight[P, T]) park(rule *threshold.Rule, spare set) error {
 			if g.trackPeers {
 				p.record.countRequest(false)
 			}
+		} else if p.probe {
+			f.enqueueLocked(i, AttemptProbe)
 		} else if !p.spare {
-			f.enqueueLocked(i)
+			f.enqueueLocked(i, AttemptFirst)
 		}
 	}
 	return nil
