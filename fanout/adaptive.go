@@ -100,6 +100,22 @@ func (c *call[P, T]) eachPeer(visit func(member int32, p *adaptive.Peer)) {
 	}
 }
 
+// learn updates the cost of a peer by an RPC that has returned. learnLocked covers those that are overdue or canceled.
+func (f *flight[P, T]) learn(p *peer[P, T], o *observation) {
+	r := p.record
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case o.overdue:
+	case o.finding == responsive:
+		if r.learned.Responded(o.took); p.calledAt > 0 {
+			r.learned.Hedged(o.took, true)
+		}
+	case o.finding == faulty:
+		r.learned.Failed(f.typical)
+	}
+}
+
 // learnLocked takes in the end of an adaptive call. RPCs that are still running count now, since without CancelUnused
 // those to a hung peer would not return before the Timeout.
 func (c *call[P, T]) learnLocked(hedgeWon bool) {

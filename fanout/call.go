@@ -230,6 +230,8 @@ func (c *call[P, T]) inspect(i int) {
 	}
 }
 
+func (c *call[P, T]) observeItems(int, *observation) {}
+
 func (c *call[P, T]) judgeLocked(i int) (done bool, err *Error) {
 	p, b := &c.peers[i], &c.ballot
 	if h := c.hedging; h != nil {

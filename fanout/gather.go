@@ -176,6 +176,18 @@ func (g *gather[P, T]) inspect(i int) {
 	}
 }
 
+func (g *gather[P, T]) observeItems(i int, o *observation) {
+	got := &g.peers[i].value
+	o.items = len(got.items)
+	for nth := range got.items {
+		if err := got.items[nth].Err; err != nil && got.classes != nil {
+			o.addItemError(err, got.classes[nth])
+		} else if err != nil {
+			o.addItemError(err, g.classOf(err))
+		}
+	}
+}
+
 func (g *gather[P, T]) failureOf(index int, member int32) (waitlist.Class, error) {
 	at := g.startOf(index) + member
 	p := &g.peers[g.replicas[at]]

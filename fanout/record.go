@@ -22,15 +22,6 @@ type record struct {
 	learned adaptive.Peer
 }
 
-// finding is what an RPC shows about its peer.
-type finding uint8
-
-const (
-	noEvidence finding = iota // it was canceled
-	responsive                // a success, or an error that blames the request
-	faulty
-)
-
 // countRequest counts an RPC that starts, or that was skipped.
 func (r *record) countRequest(sent bool) {
 	r.mu.Lock()
@@ -40,8 +31,9 @@ func (r *record) countRequest(sent bool) {
 	}
 }
 
-// countResult counts an RPC that has returned.
-func (r *record) countResult(a *rpcRun, err error) {
+// track counts an RPC that has returned.
+func (f *flight[P, T]) track(p *peer[P, T], a *observation) {
+	r := p.record
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	t := &r.totals
@@ -66,21 +58,7 @@ func (r *record) countResult(a *rpcRun, err error) {
 	case faulty:
 		t.Failures++
 		t.FailureStreak++
-		t.LastError = err
-	}
-}
-
-// learn updates the peer's cost by an RPC of an adaptive call.
-func (r *record) learn(found finding, took, typical time.Duration, hedge bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	switch found {
-	case responsive:
-		if r.learned.Responded(took); hedge {
-			r.learned.Hedged(took, true)
-		}
-	case faulty:
-		r.learned.Failed(typical)
+		t.LastError = a.failure
 	}
 }
 

@@ -3,7 +3,6 @@ package fanout
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/guard"
@@ -15,13 +14,7 @@ type rpcRun struct {
 	returned bool   // rpc did not panic or exit
 	hasTurn  bool   // in the flight's agreement
 	status   status // what to count; pending if the response came too late
-	class    waitlist.Class
-
-	// For the peer's record.
-	finding finding
-	overdue bool // it failed after the call's deadline
-	silent  bool // it timed out, by that deadline or its own
-	took    time.Duration
+	observation
 }
 
 // enqueueLocked counts the RPC to a peer as running. unlockAndSend starts it.
@@ -75,6 +68,9 @@ func (f *flight[P, T]) run(i int) {
 	}
 	if p.err == nil {
 		f.assessValue(i, &a)
+		if f.observed() && !wasCanceled {
+			f.policy.observeItems(i, &a.observation)
+		}
 	} else {
 		f.assessError(p.err, wasCanceled, &a)
 	}
@@ -115,9 +111,8 @@ func (f *flight[P, T]) assessError(err error, wasCanceled bool, a *rpcRun) {
 	case wasCanceled:
 		counted = excused
 	default:
-		if a.class, a.finding = f.classOf(err), faulty; a.class > 0 || a.class == waitlist.Fatal {
-			a.finding = responsive
-		}
+		a.class = f.classOf(err)
+		a.finding = findingOf(a.class)
 	}
 	if inTime {
 		a.status = counted
@@ -147,11 +142,11 @@ func (f *flight[P, T]) finish(i int, a *rpcRun) {
 			a.status = failed
 		}
 	}
-	if f.group.trackPeers {
-		p.record.countResult(a, failure)
+	if a.failure = failure; f.group.trackPeers {
+		f.track(p, &a.observation)
 	}
-	if f.adaptive && !a.overdue { // learnLocked covers those, and canceled RPCs
-		p.record.learn(a.finding, a.took, f.typical, p.calledAt > 0)
+	if f.adaptive {
+		f.learn(p, &a.observation)
 	}
 
 	// One critical section, or the RPC that decides a call could be taken for its straggler.

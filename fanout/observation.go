@@ -1,0 +1,47 @@
+package fanout
+
+import (
+	"time"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+// observation is what an RPC that has returned shows about its peer. TrackPeers and Adaptive read it.
+type observation struct {
+	finding finding
+	failure error // nil after a success
+	class   waitlist.Class
+	overdue bool // it failed after the call's deadline
+	silent  bool // it timed out, by that deadline or its own
+	took    time.Duration
+
+	// For a Gather's RPC that succeeded.
+	items       int
+	itemOutages int // items with an error that blames the peer
+	itemBlames  int // items with an error that blames the request
+	itemError   error
+}
+
+type finding uint8
+
+const (
+	noEvidence finding = iota // it was canceled
+	responsive                // a success, or an error that blames the request
+	faulty
+)
+
+// findingOf returns what an error of that class shows.
+func findingOf(class waitlist.Class) finding {
+	if class > 0 || class == waitlist.Fatal {
+		return responsive
+	}
+	return faulty
+}
+
+func (o *observation) addItemError(err error, class waitlist.Class) {
+	if o.itemError = err; findingOf(class) == faulty {
+		o.itemOutages++
+	} else {
+		o.itemBlames++
+	}
+}
