@@ -64,8 +64,8 @@ func (b *batch[P]) invoke(ctx context.Context, i int) ([]int, error) {
 	return p.value, b.rpc(ctx, p.name, p.value)
 }
 
-func (b *batch[P]) inspect(int)                    {}
-func (b *batch[P]) observeItems(int, *observation) {}
+func (b *batch[P]) inspect(int)                  {}
+func (b *batch[P]) observeItems(int) itemResults { return itemResults{} }
 
 func (b *batch[P]) judgeLocked(i int) (done bool, err *Error) {
 	ok := b.peers[i].failure == nil

@@ -230,7 +230,7 @@ func (c *call[P, T]) inspect(i int) {
 	}
 }
 
-func (c *call[P, T]) observeItems(int, *observation) {}
+func (c *call[P, T]) observeItems(int) itemResults { return itemResults{} }
 
 func (c *call[P, T]) judgeLocked(i int) (done bool, err *Error) {
 	p, b := &c.peers[i], &c.ballot

@@ -61,8 +61,8 @@ type policy[T any] interface {
 	invoke(ctx context.Context, peer int) (T, error)
 	// inspect runs the user code that judgeLocked needs for the value of a successful RPC.
 	inspect(peer int)
-	// observeItems adds what the value of a successful RPC says about its items, even after the call. It may run user code.
-	observeItems(peer int, o *observation)
+	// observeItems returns what the value of a successful RPC says about its items, even after the call. It may run user code.
+	observeItems(peer int) itemResults
 	// judgeLocked takes in the new status of a peer, and reports whether that decides the call, and how.
 	judgeLocked(peer int) (done bool, err *Error)
 	// startedLocked is called when the entry has been parked.

@@ -176,7 +176,7 @@ func (g *gather[P, T]) inspect(i int) {
 	}
 }
 
-func (g *gather[P, T]) observeItems(i int, o *observation) {
+func (g *gather[P, T]) observeItems(i int) (o itemResults) {
 	got := &g.peers[i].value
 	o.items = len(got.items)
 	for nth := range got.items {
@@ -186,6 +186,7 @@ func (g *gather[P, T]) observeItems(i int, o *observation) {
 			o.addItemError(err, g.classOf(err))
 		}
 	}
+	return o
 }
 
 func (g *gather[P, T]) failureOf(index int, member int32) (waitlist.Class, error) {

@@ -14,8 +14,11 @@ type observation struct {
 	overdue bool // it failed after the call's deadline
 	silent  bool // it timed out, by that deadline or its own
 	took    time.Duration
+	itemResults
+}
 
-	// For a Gather's RPC that succeeded.
+// itemResults counts the results of a Gather's RPC that succeeded.
+type itemResults struct {
 	items       int
 	itemOutages int // items with an error that blames the peer
 	itemBlames  int // items with an error that blames the request
@@ -38,7 +41,7 @@ func findingOf(class waitlist.Class) finding {
 	return faulty
 }
 
-func (o *observation) addItemError(err error, class waitlist.Class) {
+func (o *itemResults) addItemError(err error, class waitlist.Class) {
 	if o.itemError = err; findingOf(class) == faulty {
 		o.itemOutages++
 	} else {

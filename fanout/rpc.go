@@ -69,7 +69,7 @@ func (f *flight[P, T]) run(i int) {
 	if p.err == nil {
 		f.assessValue(i, &a)
 		if f.observed() && !wasCanceled {
-			f.policy.observeItems(i, &a.observation)
+			a.itemResults = f.policy.observeItems(i)
 		}
 	} else {
 		f.assessError(p.err, wasCanceled, &a)
