@@ -48,7 +48,7 @@ func (p *progress[I]) member(peer PeerID) int {
 // watermarkTallyLocked fills in a zero Tally for an index. Without a quorum it stays zero, which programs compare with.
 func (s *shard[I]) watermarkTallyLocked(t *Tally, index I, v verdict) {
 	if t.rule, t.acked, t.details = s.holders(index); t.rule != nil {
-		t.end, t.decider = v.end, v.decider
+		t.names, t.end, t.decider = s.engine.names, v.end, v.decider
 	}
 }
 
@@ -95,7 +95,7 @@ func (p *progress[I]) commit(to uint64) bool {
 	return true
 }
 
-func (p *progress[I]) setRule(rule *threshold.Rule, joining map[PeerID]I) error {
+func (p *progress[I]) setRule(rule *threshold.Rule, joining map[PeerID]I, names *peerNames) error {
 	match := make([]matchIndex[I], len(rule.Members))
 	for i, member := range rule.Members {
 		peer := PeerID(member)
@@ -105,9 +105,9 @@ func (p *progress[I]) setRule(rule *threshold.Rule, joining map[PeerID]I) error 
 			match[i] = p.match[was]
 		case !named:
 		case index < p.watermark():
-			return behindError{peer, "lies below the watermark"}
+			return behindError{peer, names, "lies below the watermark"}
 		case p.beyondLog(index):
-			return behindError{peer, "claims more than the log holds"}
+			return behindError{peer, names, "claims more than the log holds"}
 		default:
 			match[i] = matchIndex[I]{index, true}
 		}

@@ -212,7 +212,7 @@ func (b *batch[K]) run() {
 		case toInvoke:
 			if b.stage = toCount; c.done != nil {
 				var out Outcome[K]
-				out.Key, out.End, out.Err, out.Value, out.Tally = c.key, c.end, c.tally.errOr(b.err), b.value, c.tally
+				out.Key, out.End, out.Err, out.Value, out.Tally = c.key, c.end, c.tally.errOr(c.end, b.err), b.value, c.tally
 				out.Since = b.engine.timer.Time(c.since)
 				c.done(out)
 			} else if c.kind == settledCall {

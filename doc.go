@@ -46,7 +46,7 @@
 //   - It was itself a retry, or got [ErrDuplicateKey] or [ErrUnknownKey]. An earlier call may have sent it.
 //   - A WatermarkList rejected it, but its entry is already in the log.
 //
-// Switch on Outcome.End: Outcome.Err may wrap unrelated errors. [Tally.Cause] is the peer's error behind a lost quorum.
+// Switch on Outcome.End: Outcome.Err may wrap unrelated errors. [Outcome.Reason] is the error to act on.
 //
 // # Concurrency
 //

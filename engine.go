@@ -36,6 +36,7 @@ type engine[K comparable] struct {
 	opts   Options // Timeout has its default applied
 	shards []*shard[K]
 	pools  *pools[K]
+	names  *peerNames // nil without Options.PeerName
 
 	// down is read under a shard's lock. So a verdict either sees a change, or is over by the time PeerDown or PeerUp
 	// has locked that shard.
@@ -70,6 +71,9 @@ type shard[K comparable] struct {
 func (l *engine[K]) init(opts Options, shards int) {
 	opts.Timeout = cmp.Or(opts.Timeout, defaultTimeout)
 	l.opts, l.pools, l.shards = opts, poolsFor[K](), make([]*shard[K], shards)
+	if opts.PeerName != nil {
+		l.names = &peerNames{opts.PeerName}
+	}
 	for i := range l.shards {
 		l.shards[i] = &shard[K]{engine: l}
 		l.shards[i].entries.Pool = &l.pools.entries

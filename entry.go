@@ -292,7 +292,7 @@ func (s *shard[K]) endLocked(b *batch[K], ref store.Ref, v verdict) {
 		res := s.claimLocked(b, v.end, e.done, nil, x)
 		res.key, res.since = key, e.since
 		if x == nil && e.rule != nil { // all that tallyLocked would do
-			e.snapshot(&res.tally, v)
+			e.snapshot(&res.tally, v, s.engine.names)
 		} else {
 			s.tallyLocked(&res.tally, ref, e, v)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/waitlist-go/waitlist/internal/guard"
@@ -58,7 +59,7 @@ var (
 
 	// ErrUnreachable ends an entry whose quorum can no longer be reached. It also rejects an Add if too
 	// many peers are down for its quorum. Its text quotes up to 2 KiB of the peers' reasons, but it matches
-	// none of them, since a peer's timeout is not yours. See [Tally.Cause] and [Tally.Refused].
+	// none of them, since a peer's timeout is not yours. See [Outcome.Reason] and [Tally.Refused].
 	ErrUnreachable = errors.New(prefix + "quorum is unreachable")
 
 	// ErrTruncated ends the requests of a [WatermarkList] that Truncate cuts off. Such errors match the
@@ -134,30 +135,59 @@ func (e optionError) Unwrap() error { return ErrInvalidOption }
 
 // behindError names the peer that joins and does not hold what is committed.
 type behindError struct {
-	peer PeerID
-	why  string
+	peer  PeerID
+	names *peerNames
+	why   string
 }
 
-func (e behindError) Error() string { return fmt.Sprintf("%v: peer %d %s", ErrBehind, e.peer, e.why) }
+func (e behindError) Error() string {
+	return fmt.Sprintf("%v: peer %s %s", ErrBehind, e.names.of(uint64(e.peer)), e.why)
+}
+
 func (e behindError) Unwrap() error { return ErrBehind }
 
-// unreachableError is the error of EndUnreachable. It does not hold the tally, so keeping it keeps no payloads.
-type unreachableError struct {
+// peersError adds to an error which peers have failed, and which have not responded. It does not hold the tally, so
+// keeping it keeps no payloads.
+type peersError struct {
+	kind     error
+	names    *peerNames
 	members  []uint64
 	failures []threshold.Failure
+	missing  []PeerID
 }
 
-func unreachable(rule *threshold.Rule, failures []threshold.Failure) error {
-	return &unreachableError{rule.Members, append([]threshold.Failure(nil), failures...)}
+func (e *peersError) Error() string {
+	text := safetext.Sprint(e.kind)
+	if e.failures != nil {
+		text += "; " + safetext.List(e.failures, "; ", 2*safetext.MaxText, func(f threshold.Failure) string {
+			return fmt.Sprintf("peer %s: %s", e.names.of(e.members[f.Member]), bare(f.Reason))
+		})
+	}
+	if e.missing != nil {
+		text += "; no response from " + safetext.List(e.missing, ", ", safetext.MaxText, func(p PeerID) string { return e.names.of(uint64(p)) })
+	}
+	return text
 }
 
-func (e *unreachableError) Error() string {
-	return ErrUnreachable.Error() + "; " + safetext.List(e.failures, "; ", 2*safetext.MaxText, func(f threshold.Failure) string {
-		return fmt.Sprintf("peer %d: %s", e.members[f.Member], bare(f.Reason))
-	})
+func (e *peersError) Unwrap() error { return e.kind }
+
+// peersTimeout keeps the method that os.IsTimeout looks for.
+type peersTimeout struct{ peersError }
+
+func (*peersTimeout) Timeout() bool { return true }
+
+// unreachable returns the error for a lost quorum.
+func (t Tally) unreachable() error {
+	return &peersError{ErrUnreachable, t.names, t.members(), t.appendFailures(nil), nil}
 }
 
-func (e *unreachableError) Unwrap() error { return ErrUnreachable }
+// explain adds the peers to err if a deadline ended the request, be it the entry's or that of a Wait's ctx.
+func (t Tally) explain(end End, err error) error {
+	if end != EndTimedOut && (end != EndCanceled || !matches(err, context.DeadlineExceeded)) || len(t.members()) == 0 {
+		return err
+	}
+	return &peersTimeout{peersError{err, t.names, t.members(), t.appendFailures(nil), slices.Collect(t.Missing())}}
+}
 
 // contextError matches a finished context's error and its cause.
 func contextError(ctx context.Context) error {

@@ -151,7 +151,7 @@ func (d *detached[K]) pop(c *call[K]) bool {
 	}
 	*c = call[K]{shard: d.shard}
 	c.key, c.since, c.end, c.done, e.done = key, e.since, d.verdict.end, e.done, nil
-	e.snapshot(&c.tally, d.verdict)
+	e.snapshot(&c.tally, d.verdict, d.shard.engine.names)
 	return true
 }
 

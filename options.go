@@ -24,6 +24,14 @@ type Options struct {
 	// [Clock]. On the system clock it is capped at a minute.
 	SweepInterval time.Duration
 
+	// PeerName names peers in errors, in logs, on the debug page and in the metrics; pass [Roster.Label]. JSON and a
+	// [Quorum]'s own texts keep the ids. With it, the error of a timeout also says who has not responded, so match
+	// that with [errors.Is], not ==.
+	//
+	// It is called only to print a peer, on any goroutine and with no lock held. A name is cut at 256 bytes and
+	// escaped. If it is empty or PeerName panics, the id is used. A fanout group ignores it.
+	PeerName func(PeerID) string
+
 	// ManualSweep disables the timer. Timeouts, reminders, settling and retention then
 	// take effect only when you call Sweep.
 	ManualSweep bool

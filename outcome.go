@@ -3,7 +3,6 @@ package waitlist
 import (
 	"fmt"
 	"iter"
-	"slices"
 	"strings"
 	"time"
 
@@ -34,6 +33,18 @@ type Outcome[K comparable] struct {
 	Tally Tally     // the peers' responses
 }
 
+// Reason returns the error to act on: nil after a success, a peer's own error after [EndUnreachable], and otherwise Err.
+// Log Err, which names all the peers that failed.
+//
+// The peer's error is of the [Class] that alone defeats the quorum, or else the last of the lowest class. So two conflicts
+// and an outage give a conflict, and an ack, a conflict and an outage give the outage, in any order.
+func (o Outcome[K]) Reason() error {
+	if d := o.Tally.details; o.End == EndUnreachable && d != nil && d.failure != nil {
+		return d.failure.reason
+	}
+	return o.Err
+}
+
 // End says how a request ended. [Stats] has a counter for each.
 type End uint8
 
@@ -58,6 +69,7 @@ type Tally struct {
 	acked     uint64   // a set of up to 64 members; larger ones are in details
 	details   *details // may be nil
 	down      *peermap.Down
+	names     *peerNames
 	decidedAt int64  // Unix nanoseconds, or 0: see engine.stamp
 	logged    uint32 // how much of details.log is part of this snapshot
 	decider   decider
@@ -126,16 +138,14 @@ func (t Tally) Decider() (PeerID, bool) {
 	return PeerID(t.rule.Members[t.decider-1]), true
 }
 
-// Cause returns the error to pass on to the client when peers have failed the entry: the reason behind
-// [EndUnreachable], or that of a [Fatal] nack, exactly as the peer gave it. Otherwise it returns nil.
-//
-// It is the reason of the [Tally.Decider]. If an ack or [WaitingList.SetQuorum] ended the entry, it is the last reason in
-// [Tally.Refused] whose [Class] alone defeats the quorum, or else the last of all. Late responses do not change it.
+// Cause returns the peer's error behind [EndUnreachable] or a [Fatal] nack, and otherwise nil. It differs from
+// [Outcome.Reason], which most callers want, when no [Class] alone defeats the quorum: it is then the reason of the
+// [Tally.Decider] or, after an ack or [WaitingList.SetQuorum], the last in [Tally.Refused]. Late responses do not change it.
 func (t Tally) Cause() error {
-	if t.details == nil {
+	if t.details == nil || t.details.failure == nil {
 		return nil
 	}
-	return t.details.cause
+	return t.details.failure.cause
 }
 
 // End returns how the entry ended, which an [OnSettled] callback needs to know. It is 0 while the entry is parked, even
@@ -149,9 +159,9 @@ func (t Tally) Quorum() Quorum { return Quorum{rule: t.rule} }
 // String returns the quorum, the acks and the nacks on one line, for logs.
 func (t Tally) String() string {
 	var text strings.Builder
-	fmt.Fprintf(&text, "%v: acked %d", t.Quorum(), slices.Collect(t.Acked()))
+	fmt.Fprintf(&text, "%s: acked %s", t.Quorum().tree().Draw(t.names.of), t.names.all(t.Acked()))
 	for peer, reason := range t.Refused() {
-		fmt.Fprintf(&text, ", %d refused (%s)", peer, strings.ReplaceAll(safetext.Sprint(reason), "\n", "; "))
+		fmt.Fprintf(&text, ", %s refused (%s)", t.names.of(uint64(peer)), strings.ReplaceAll(safetext.Sprint(reason), "\n", "; "))
 	}
 	return text.String()
 }
@@ -214,10 +224,13 @@ func (t Tally) appendFailures(failures []threshold.Failure) []threshold.Failure 
 	return failures
 }
 
-// errOr returns the error with which responses have failed the entry, or else err.
-func (t *Tally) errOr(err error) error {
-	if t.details != nil && t.details.err != nil {
-		return t.details.err
+// errOr returns Outcome.Err for a request with this tally, given the error of the operation that ended it.
+func (t *Tally) errOr(end End, err error) error {
+	if t.details != nil && t.details.failure != nil && t.details.failure.err != nil {
+		return t.details.failure.err
+	}
+	if err != nil && t.names != nil {
+		return t.explain(end, err)
 	}
 	return err
 }

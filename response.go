@@ -97,10 +97,15 @@ type rareDetails struct {
 	longLog  []response // replaces shortLog
 	acked    []uint64   // in a tally of more than 64 members
 	uncalled []uint64   // members that the entry's owner has not called
-	cause    error      // Tally.Cause
-	err      error      // Outcome.Err, if responses failed the entry
+	failure  *failure   // set if responses failed the entry
+}
 
-	blamesRequest bool // see seam.BlamesRequest
+// failure is why responses have failed an entry.
+type failure struct {
+	err           error // Outcome.Err
+	reason        error // Outcome.Reason
+	cause         error // Tally.Cause
+	blamesRequest bool  // see seam.BlamesRequest
 }
 
 var noRareDetails rareDetails
@@ -149,9 +154,9 @@ func (rs *responses) grow() {
 }
 
 // fail records why responses have failed the entry.
-func (rs *responses) fail(cause, err error, blamesRequest bool) {
+func (rs *responses) fail(f failure) {
 	rs.details = rs.details.clone()
-	rs.details.cause, rs.details.err, rs.details.blamesRequest = cause, err, blamesRequest
+	rs.details.failure = &f
 }
 
 // sets returns the members that have acked, and those that have nacked. For a member in both, the ack counts. nacked is
@@ -193,8 +198,8 @@ func (e *entry[K]) allResponded(down *peermap.Down) bool {
 }
 
 // snapshot fills in the part of a tally that needs no extra.
-func (e *entry[K]) snapshot(t *Tally, v verdict) {
-	t.rule, t.acked, t.down, t.end, t.decider = e.rule, e.acked[0], v.down, v.end, v.decider
+func (e *entry[K]) snapshot(t *Tally, v verdict, names *peerNames) {
+	t.rule, t.acked, t.down, t.names, t.end, t.decider = e.rule, e.acked[0], v.down, names, v.end, v.decider
 }
 
 // tallyLocked fills in a zero Tally with a snapshot of an entry's responses.
@@ -204,7 +209,7 @@ func (s *shard[K]) tallyLocked(t *Tally, ref store.Ref, e *entry[K], v verdict) 
 		s.watermarkTallyLocked(t, key, v)
 		return
 	}
-	e.snapshot(t, v)
+	e.snapshot(t, v, s.engine.names)
 	if x := e.extra; x != nil {
 		if t.details, t.logged = x.details, x.logged; x.wide != nil {
 			t.details = x.wideDetails()
@@ -312,7 +317,7 @@ func (s *shard[K]) judgeLocked(ref store.Ref, e *entry[K], by decider, latest *r
 	case x != nil && x.state == settling:
 		v.settle = e.allResponded(v.down)
 	case latest.class == Fatal:
-		x.fail(latest.value.(error), latest.value.(error), false)
+		x.fail(failure{err: latest.value.(error), cause: latest.value.(error)})
 		v.end = EndFailed
 	case e.rule.Met(e.sets()):
 		v.end = EndReached
@@ -331,18 +336,17 @@ func (s *shard[K]) judgeFailuresLocked(ref store.Ref, e *entry[K], v verdict) En
 	}
 	var t Tally
 	s.tallyLocked(&t, ref, e, v)
-	var space [8]threshold.Failure
-	failures := t.appendFailures(space[:0])
+	failures := t.appendFailures(make([]threshold.Failure, 0, 8))
 	// Peers that are down come last in a tally, but the latest failure is the decider's.
-	inOrder := append(make([]threshold.Failure, 0, len(space)), failures...)
-	if i := slices.IndexFunc(inOrder, func(f threshold.Failure) bool { return decider(f.Member+1) == v.decider }); i >= 0 {
-		inOrder = append(slices.Delete(inOrder, i, i+1), failures[i])
+	if i := slices.IndexFunc(failures, func(f threshold.Failure) bool { return decider(f.Member+1) == v.decider }); i >= 0 {
+		latest := failures[i]
+		failures = append(slices.Delete(failures, i, i+1), latest)
 	}
-	loss, lost := e.rule.Judge(acked, inOrder)
+	loss, lost := e.rule.Judge(acked, failures)
 	if !lost {
 		return 0
 	}
-	s.extraLocked(ref, e).fail(loss.Last.Reason, unreachable(e.rule, failures), loss.BlamesRequest)
+	s.extraLocked(ref, e).fail(failure{t.unreachable(), loss.Cause.Reason, loss.Last.Reason, loss.BlamesRequest})
 	return EndUnreachable
 }
 
@@ -371,11 +375,11 @@ func endByFailures(rule *threshold.Rule, acked, nacked []uint64, down *peermap.D
 }
 
 // rejectIfDown fails fast when the peers that are down decide a quorum before anyone has responded.
-func rejectIfDown(rule *threshold.Rule, down *peermap.Down) error {
+func (l *engine[K]) rejectIfDown(rule *threshold.Rule, down *peermap.Down) error {
 	if endByFailures(rule, nil, nil, down) == 0 {
 		return nil
 	}
-	return &rejection{unreachable(rule, Tally{rule: rule, down: down}.appendFailures(nil))}
+	return &rejection{Tally{rule: rule, down: down, names: l.names}.unreachable()}
 }
 
 // applyLocked ends or settles an entry if the verdict says so.

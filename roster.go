@@ -1,10 +1,16 @@
 package waitlist
 
 import (
+	"cmp"
+	"fmt"
 	"iter"
+	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/waitlist-go/waitlist/internal/guard"
+	"github.com/waitlist-go/waitlist/internal/safetext"
 )
 
 // Roster assigns a [PeerID] to each peer whose name is of another type, such as an
@@ -105,6 +111,15 @@ func (r *Roster[P]) Name(id PeerID) (name P, known bool) {
 	return name, known
 }
 
+// Label returns the name that has id as text, or the number if id is not enrolled. Use it as [Options].PeerName.
+// A pointer without a String method is printed as its type and address.
+func (r *Roster[P]) Label(id PeerID) string {
+	if name, known := r.Name(id); known {
+		return safetext.Name(name)
+	}
+	return peerText(id)
+}
+
 // All yields the enrolled names and their ids, in no particular order. The roster may be
 // changed meanwhile, and names that come or go may or may not be yielded.
 func (r *Roster[P]) All() iter.Seq2[PeerID, P] {
@@ -136,4 +151,45 @@ func (r *Roster[P]) maps() *rosterMaps {
 		r.lazyMaps.CompareAndSwap(nil, new(rosterMaps))
 	}
 	return r.lazyMaps.Load()
+}
+
+// Responses is [Tally.Responses] with the peers' names and the payloads' type:
+//
+//	rows := maps.Collect(waitlist.Responses[Row](out.Tally, roster))
+//
+// It leaves out a peer that is not in the roster, and panics if a payload is not a T.
+func Responses[T any, P comparable](t Tally, r *Roster[P]) iter.Seq2[P, T] {
+	return func(yield func(P, T) bool) {
+		for id, payload := range t.Responses() {
+			value, ok := payload.(T)
+			if !ok {
+				panic(fmt.Sprintf("%sResponses: the payload of peer %s is %T, not %v", prefix, safetext.Line(r.Label(id)), payload, reflect.TypeFor[T]()))
+			}
+			if name, known := r.Name(id); known && !yield(name, value) {
+				return
+			}
+		}
+	}
+}
+
+// peerNames is Options.PeerName behind a pointer, which keeps a Tally comparable. Nil prints ids.
+type peerNames struct{ user func(PeerID) string }
+
+var byID *peerNames
+
+// of returns the text for a peer. It runs user code.
+func (n *peerNames) of(peer uint64) string {
+	var name string
+	if n != nil {
+		guard.Each(guard.Ignore, func() { name = safetext.Line(n.user(PeerID(peer))) })
+	}
+	return cmp.Or(name, peerText(PeerID(peer)))
+}
+
+func (n *peerNames) all(peers iter.Seq[PeerID]) []string {
+	names := []string{}
+	for peer := range peers {
+		names = append(names, n.of(uint64(peer)))
+	}
+	return names
 }

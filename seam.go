@@ -31,9 +31,19 @@ func init() {
 	}
 	seam.BlamesRequest = func(tally any) bool {
 		d := tally.(Tally).details
-		return d != nil && d.blamesRequest
+		return d != nil && d.failure != nil && d.failure.blamesRequest
+	}
+	seam.PeerName = func(of any) func(uint64) string {
+		if of, ok := of.(interface{ peerNames() *peerNames }); ok && of.peerNames() != nil {
+			return of.peerNames().of
+		}
+		return nil
 	}
 }
+
+func (t Tally) peerNames() *peerNames             { return t.names }
+func (l *WaitingList[K]) peerNames() *peerNames   { return l.engine.names }
+func (w *WatermarkList[I]) peerNames() *peerNames { return w.engine.names }
 
 func (o Outcome[K]) waited() (time.Duration, bool) {
 	return time.Duration(max(0, o.Tally.decidedAt-o.Since.UnixNano())), o.Tally.decidedAt != 0
@@ -96,7 +106,7 @@ func (o ownedList) End(key uint64, end uint8, by uint64, cause error, blamesRequ
 		return false
 	}
 	if cause != nil {
-		e.extra.fail(cause, nil, blamesRequest)
+		e.extra.fail(failure{cause: cause, blamesRequest: blamesRequest})
 	}
 	v := s.verdictLocked(End(end))
 	v.decider = decider(e.rule.Index(by) + 1)

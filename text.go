@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"iter"
 	"log/slog"
 	"math"
 	"slices"
@@ -126,8 +125,8 @@ func (v *Verdict) UnmarshalText(text []byte) error { return parseEnum(v, string(
 func (v *Verdict) UnmarshalJSON(data []byte) error { return parseEnumJSON(v, data) }
 
 // LogValue returns the tally as a [log/slog] group: quorum, acked, missing, refused (if a
-// peer nacked) and decider (if a response ended the entry). Peers are strings, as in
-// [Parked.MarshalJSON]. Payloads are omitted. A tally without a quorum is an empty group,
+// peer nacked) and decider (if a response ended the entry). Peers are strings, by
+// [Options].PeerName if that is set. Payloads are omitted. A tally without a quorum is an empty group,
 // which handlers omit.
 func (t Tally) LogValue() slog.Value { return slog.GroupValue(t.attrs()...) }
 
@@ -202,7 +201,7 @@ func (p Parked[K]) MarshalJSON() ([]byte, error) {
 		Key:       safetext.Of(p.Key),
 		Since:     p.Since.Format(time.RFC3339Nano),
 		Deadline:  p.Deadline.Format(time.RFC3339Nano),
-		tallyText: p.Tally.text(),
+		tallyText: p.Tally.text(byID),
 	}
 	if isNever(p.Since, p.Deadline) {
 		out.Deadline = neverText
@@ -253,7 +252,7 @@ func (t Tally) MarshalJSON() ([]byte, error) {
 	out := struct {
 		tallyText
 		Decider string `json:"decider,omitempty"`
-	}{tallyText: t.text()}
+	}{tallyText: t.text(byID)}
 	if out.Quorum == "" {
 		return []byte("{}"), nil
 	}
@@ -272,7 +271,7 @@ func (q Quorum) MarshalJSON() ([]byte, error) {
 	return encodeJSON(struct {
 		Quorum  string   `json:"quorum"`
 		Members []string `json:"members"`
-	}{q.String(), peerTexts(slices.Values(q.Members()))})
+	}{q.String(), byID.all(slices.Values(q.Members()))})
 }
 
 // MarshalJSON encodes the status as an object keyed by its field names. Peer is a string, as in
@@ -303,20 +302,20 @@ type tallyText struct {
 }
 
 // text formats the tally. None of the slices is nil.
-func (t Tally) text() tallyText {
-	text := tallyText{Acked: peerTexts(t.Acked()), Missing: peerTexts(t.Missing()), Refused: refusals{}}
+func (t Tally) text(names *peerNames) tallyText {
+	text := tallyText{Acked: names.all(t.Acked()), Missing: names.all(t.Missing()), Refused: refusals{}}
 	for peer, reason := range t.Refused() {
-		text.Refused = append(text.Refused, refusalText{peerText(peer), safetext.Of(reason)})
+		text.Refused = append(text.Refused, refusalText{names.of(uint64(peer)), safetext.Of(reason)})
 	}
 	if q := t.Quorum(); q.Err() == nil {
-		text.Quorum = q.String()
+		text.Quorum = q.tree().Draw(names.of)
 	}
 	return text
 }
 
 // attrs returns the tally's log attributes, none if it has no quorum.
 func (t Tally) attrs() (attrs []slog.Attr) {
-	text := t.text()
+	text := t.text(t.names)
 	if text.Quorum != "" {
 		attrs = append(attrs, slog.String("quorum", text.Quorum), slog.Any("acked", text.Acked), slog.Any("missing", text.Missing))
 	}
@@ -324,7 +323,7 @@ func (t Tally) attrs() (attrs []slog.Attr) {
 		attrs = append(attrs, slog.Any("refused", text.Refused))
 	}
 	if decider, decided := t.Decider(); decided {
-		attrs = append(attrs, slog.String("decider", peerText(decider)))
+		attrs = append(attrs, slog.String("decider", t.names.of(uint64(decider))))
 	}
 	return attrs
 }
@@ -350,14 +349,6 @@ func (r refusals) String() string {
 }
 
 func peerText(p PeerID) string { return strconv.FormatUint(uint64(p), 10) }
-
-func peerTexts(peers iter.Seq[PeerID]) []string {
-	texts := []string{}
-	for p := range peers {
-		texts = append(texts, peerText(p))
-	}
-	return texts
-}
 
 // neverText is shown as the deadline of an entry that does not expire.
 const neverText = "never"

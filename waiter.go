@@ -257,7 +257,7 @@ func (l *engine[K]) finishWait(out *Outcome[K], r *request[K], err error) {
 		out.Key, out.Err = r.key, l.reject(err)
 	} else {
 		w := r.waiter.wait
-		out.Key, out.End, out.Err, out.Value, out.Tally = w.result.key, w.result.end, w.result.tally.errOr(w.err), w.value, w.result.tally
+		out.Key, out.End, out.Err, out.Value, out.Tally = w.result.key, w.result.end, w.result.tally.errOr(w.result.end, w.err), w.value, w.result.tally
 		out.Since = l.timer.Time(w.since)
 	}
 	if r.waiter == nil || r.waiter.pinned {

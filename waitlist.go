@@ -165,7 +165,7 @@ func (l *WaitingList[K]) enter(r *request[K]) error {
 		err = rejectedDuplicate
 	default:
 		if down := l.engine.down.Load(); down != nil {
-			if err = rejectIfDown(r.rule, down); err != nil {
+			if err = l.engine.rejectIfDown(r.rule, down); err != nil {
 				break
 			}
 		}
@@ -202,11 +202,10 @@ func (l *WaitingList[K]) Nack(key K, peer PeerID, reason error) AckResult {
 	return l.NackAs(key, peer, reason, 0)
 }
 
-// NackAs is [WaitingList.Nack] with an error class, so that [Tally.Cause] is of the class that defeats the quorum. Under a
-// majority of three, two conflicts and an outage give the conflict in any order. If no class does, it is the last nack.
+// NackAs is [WaitingList.Nack] with an error class, by which [Outcome.Reason] picks the error to report.
 //
-// The entry ends as [EndUnreachable] when the nacks of one class alone defeat the quorum, or when every member has
-// responded or is down without meeting it. So after nacks of mixed classes the entry waits for the other members, until
+// The entry ends as [EndUnreachable] when the nacks of one class alone defeat the quorum, or when every member with a vote
+// has responded or is down without meeting it. So after nacks of mixed classes the entry waits for the other voters, until
 // its deadline if one is silent, and even an ack can end it as unreachable. A peer's first nack keeps its class.
 //
 // A [Fatal] nack ends a parked entry at once as [EndFailed] with reason. Like any nack, it is ignored if the peer is not

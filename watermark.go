@@ -184,7 +184,7 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 	rule, err := q.compiled()
 	s := w.lock()
 	if err == nil {
-		err = w.progress.setRule(rule, match)
+		err = w.progress.setRule(rule, match, w.engine.names)
 	}
 	if err != nil {
 		s.mu.Unlock()

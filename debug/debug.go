@@ -32,7 +32,7 @@ type Setting struct {
 
 func (s Setting) apply(p *page) { p.settings = append(p.settings, s) }
 
-// Names sets how peers are named, typically by a [waitlist.Roster]:
+// Names sets how peers are named, in place of the list's [waitlist.Options].PeerName:
 //
 //	debug.Names(roster.Name)
 //

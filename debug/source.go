@@ -1,18 +1,21 @@
 package debug
 
 import (
+	"strconv"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/guard"
 	"github.com/waitlist-go/waitlist/internal/health"
 	"github.com/waitlist-go/waitlist/internal/safetext"
+	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
 // source is one list of one page, with the type of its keys erased.
 type source struct {
 	name      string
 	added     time.Time
+	defaults  settings
 	overrides []Setting // of the page's settings; the last wins
 	stats     func() waitlist.Stats
 	oldest    func(n int) (count int, entry func(i int) waitlist.Parked[any])
@@ -39,11 +42,19 @@ type listOption[K comparable] struct {
 // apply adds a new source, so pages that share the option do not share history.
 func (o *listOption[K]) apply(p *page) {
 	s := &source{
-		name: o.name, added: time.Now(), stats: o.list.Stats, oldest: o.oldest,
+		name: o.name, added: time.Now(), defaults: settings{now: time.Now}, stats: o.list.Stats, oldest: o.oldest,
 		done:      func() <-chan struct{} { return nil },
 		watermark: func() string { return "" },
 		match:     func(waitlist.PeerID) string { return "" },
 		monitor:   health.NewMonitor[K](o.list),
+	}
+	if name := seam.PeerName(o.list); name != nil {
+		s.defaults.peerName = func(id waitlist.PeerID) (string, bool) {
+			if text := name(uint64(id)); text != strconv.FormatUint(uint64(id), 10) {
+				return text, true
+			}
+			return "", false
+		}
 	}
 	if names := health.GroupNames(o.list); names != nil {
 		s.overrides = []Setting{Names(names)} // a group's ids are not those of the page's roster
@@ -102,7 +113,7 @@ type reading struct {
 
 // read takes a reading under the page's settings.
 func (s *source) read(shared []Setting) *reading {
-	r := &reading{source: s, settings: settings{now: time.Now}}
+	r := &reading{source: s, settings: s.defaults}
 	for _, layer := range [][]Setting{shared, s.overrides} {
 		for _, setting := range layer {
 			if setting.set != nil {

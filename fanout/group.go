@@ -15,7 +15,7 @@ const defaultMaxStragglers = 10_000
 // Config configures a [Group]. The zero value is ready to use.
 type Config struct {
 	// Options configure the group's list. Timeout bounds each call and its RPCs. Capacity counts only calls that have
-	// not ended, so stragglers do not use it up. Executor is not used.
+	// not ended, so stragglers do not use it up. Executor and PeerName are not used.
 	waitlist.Options
 
 	// MaxStragglers bounds the goroutines and memory that a hung peer ties up. While a peer has this many stragglers
@@ -64,7 +64,7 @@ func NewWithRoster[P comparable](cfg Config, roster *waitlist.Roster[P]) *Group[
 	if cfg.MaxStragglers < 0 {
 		panic(fmt.Sprintf("fanout: Config.MaxStragglers is negative: %d", cfg.MaxStragglers))
 	}
-	cfg.Executor = nil
+	cfg.Executor, cfg.PeerName = nil, nil
 	if cfg.Clock == nil {
 		cfg.Clock = waitlist.SystemClock()
 	}

@@ -17,8 +17,7 @@ import (
 // SpanOption changes what [Traced] and [Record] report.
 type SpanOption func(*span)
 
-// WithPeerName makes events name peers by f instead of by their decimal ids. Use it with
-// [RosterNames] if the ids come from a roster, since those are local to the process.
+// WithPeerName makes events name peers by f, instead of by the list's own PeerName or their decimal ids.
 func WithPeerName(f func(waitlist.PeerID) string) SpanOption {
 	return func(s *span) { s.peerName = f }
 }
@@ -43,6 +42,9 @@ func Record[K comparable](ctx context.Context, out waitlist.Outcome[K], opts ...
 	s := span{Span: trace.SpanFromContext(ctx)}
 	if !s.IsRecording() {
 		return
+	}
+	if name := seam.PeerName(out.Tally); name != nil {
+		s.peerName = func(id waitlist.PeerID) string { return name(uint64(id)) }
 	}
 	for _, o := range opts {
 		o(&s)

@@ -78,6 +78,15 @@ func local(events []event) []event {
 	return events
 }
 
+func TestTraced_UsesTheListsNames(t *testing.T) {
+	list := waitlist.New[int](waitlist.Options{PeerName: waitlist.NewRoster("ann").Label})
+	events := traced(t, func(ctx context.Context) {
+		require.NoError(t, list.Add(7, waitlist.All(1), waitlistotel.Traced(ctx, drop[int])))
+		list.Ack(7, 1)
+	})
+	require.Equal(t, "ann", events[1].attributes["waitlist.peer"])
+}
+
 func TestTraced_TellsWhoRefusedAndWhyByName(t *testing.T) {
 	roster := waitlist.NewRoster("ann", "bob", "eve")
 	list := waitlist.New[int](waitlist.Options{})

@@ -19,8 +19,8 @@ type Options struct {
 
 	// PeerName returns the label value for a peer; see [RosterNames]. It must be safe for
 	// concurrent use. Peers may share a name, such as their zone. If it panics, the decimal
-	// id is used. Nil means decimal ids. It does not apply to a fanout group's list once that
-	// is passed to [Watch]: a group has its own ids and names.
+	// id is used. Nil means the list's own PeerName, or else decimal ids. Neither applies to a
+	// fanout group's list once that is passed to [Watch]: a group has its own names.
 	PeerName func(waitlist.PeerID) string
 
 	// Buckets are the upper bounds of the classic histogram in seconds, strictly increasing.

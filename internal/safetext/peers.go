@@ -3,7 +3,9 @@ package safetext
 import (
 	"fmt"
 	"reflect"
+	"strconv"
 	"strings"
+	"unicode/utf8"
 )
 
 // Name returns the name of a peer. It is [Of], except that it never reads through a pointer: what a client points to may
@@ -13,6 +15,17 @@ func Name(peer any) string {
 		return cleanText(fmt.Sprintf("%T(%p)", peer, peer))
 	}
 	return Of(peer)
+}
+
+// Line returns a name for use inside a line of text: short, and with whatever is not printable escaped as in Go source.
+func Line(name string) string {
+	const maxName = 256 // any host name fits
+	name = Cut(name, maxName)
+	if utf8.ValidString(name) && !strings.ContainsFunc(name, func(r rune) bool { return !strconv.IsPrint(r) }) {
+		return name
+	}
+	quoted := strconv.Quote(name)
+	return quoted[1 : len(quoted)-1]
 }
 
 // List joins the texts of the first items with sep, within about limit bytes, and counts the rest. It keeps an error

@@ -15,6 +15,9 @@ var (
 	// GroupOf returns the group given to Own, or nil for any other list.
 	GroupOf func(list any) Group
 
+	// PeerName returns the Options.PeerName of a list or a waitlist.Tally, made safe to call and to print, or nil.
+	PeerName func(listOrTally any) func(id uint64) string
+
 	// Rule returns the compiled form of a *waitlist.Quorum, or its error. The zero Quorum has neither.
 	Rule func(quorum any) (*threshold.Rule, error)
 

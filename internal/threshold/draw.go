@@ -9,18 +9,23 @@ const maxText = 1 << 20
 // "all of (2 of {1 2 3}, 1 of {4})", "answered (2 of {1 2 3})", "external", "invalid: no peers". A drawing
 // beyond a megabyte is cut short.
 func (t *Tree) String() string {
+	return t.Draw(func(peer uint64) string { return strconv.FormatUint(peer, 10) })
+}
+
+// Draw is [Tree.String] with names for the peers.
+func (t *Tree) Draw(name func(peer uint64) string) string {
 	switch f := t.Fault(); {
 	case f != nil:
 		return "invalid: " + f.String()
 	case t.external:
 		return "external"
 	case t.answered:
-		return "answered (" + t.draw() + ")"
+		return "answered (" + t.draw(name) + ")"
 	}
-	return t.draw()
+	return t.draw(name)
 }
 
-func (t *Tree) draw() string {
+func (t *Tree) draw(name func(uint64) string) string {
 	var b []byte
 	for path := []step{{tree: t}}; len(path) > 0; {
 		if len(b) > maxText {
@@ -30,7 +35,7 @@ func (t *Tree) draw() string {
 		t, next := top.tree, top.next
 		switch {
 		case t.parts == nil:
-			b = t.appendPeers(b)
+			b = t.appendPeers(b, name)
 		case next == len(t.parts):
 			b = append(b, ')')
 		case next > 0:
@@ -50,7 +55,7 @@ func (t *Tree) draw() string {
 	return string(b)
 }
 
-func (t *Tree) appendPeers(b []byte) []byte {
+func (t *Tree) appendPeers(b []byte, name func(uint64) string) []byte {
 	b = append(strconv.AppendUint(b, t.need, 10), " of {"...)
 	for i, p := range t.peers {
 		if len(b) > maxText {
@@ -59,7 +64,7 @@ func (t *Tree) appendPeers(b []byte) []byte {
 		if i > 0 {
 			b = append(b, ' ')
 		}
-		b = strconv.AppendUint(b, p, 10)
+		b = append(b, name(p)...)
 		if t.votes != nil {
 			b = strconv.AppendUint(append(b, ':'), t.votes[i], 10)
 		}

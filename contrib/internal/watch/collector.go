@@ -3,12 +3,14 @@
 package watch
 
 import (
+	"cmp"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/health"
+	"github.com/waitlist-go/waitlist/internal/safetext"
 	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
@@ -96,12 +98,17 @@ func (c *Collector) Instrument(opts waitlist.Options) waitlist.Options {
 		g.clock = opts.Clock
 	}
 	c.mu.Unlock()
-	g.blamed() // starts at 0, like the ends that the alert deducts it from
+	g.blamed()         // starts at 0, like the ends that the alert deducts it from
+	var own *peerCache // lists of one name may number their peers differently
+	if name := opts.PeerName; name != nil {
+		own = new(peerCache)
+		own.setNames(func(id waitlist.PeerID) string { return cmp.Or(safetext.Line(name(id)), decimal(id)) })
+	}
 	opts.OnEnd = func(e waitlist.Ended) {
 		if next != nil {
 			defer next(e)
 		}
-		g.record(e)
+		g.record(e, own)
 	}
 	return opts
 }
@@ -121,6 +128,10 @@ func Watch[K comparable](c *Collector, list List[K]) (forget func()) {
 	if names := health.GroupNames(list); names != nil {
 		w.fanout, w.peerName = true, orDecimal(names)
 	}
+	shared := w.peerName
+	if name := seam.PeerName(list); shared == nil && name != nil {
+		w.peerName = func(id waitlist.PeerID) string { return name(uint64(id)) }
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.lists[list] == nil {
@@ -132,9 +143,9 @@ func Watch[K comparable](c *Collector, list List[K]) (forget func()) {
 			w.group.hadFanout = true
 		}
 		if w.group.lists == 1 || w.group.fanouts == 0 {
-			w.group.setNames(w.peerName)
+			w.group.cache.setNames(shared)
 		} else {
-			w.group.setNames(nil) // OnEnd cannot tell whose roster an id is from
+			w.group.cache.setNames(nil) // OnEnd cannot tell whose roster an id is from
 		}
 	}
 	return func() { c.forget(list) }

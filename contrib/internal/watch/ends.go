@@ -27,13 +27,20 @@ type recorder struct {
 	waited     byEnd[func(float64)]
 	blamed     func() (inc func()) // requestErrors; the first call creates it
 	byLabel    sync.Map            // to func() *peerSeries
-	cache      atomic.Pointer[peerCache]
+	cache      peerCache
 }
 
-// peerCache is copied on write.
-type peerCache struct {
+// peerCache finds the series of a peer by its id.
+type peerCache struct{ atomic.Pointer[cachedPeers] }
+
+// cachedPeers is copied on write.
+type cachedPeers struct {
 	names namer
 	byID  map[waitlist.PeerID]*peerSeries
+}
+
+func (c *peerCache) setNames(names namer) {
+	c.Store(&cachedPeers{names, map[waitlist.PeerID]*peerSeries{}})
 }
 
 type peerSeries struct {
@@ -58,46 +65,46 @@ func (b byEnd[S]) get(end waitlist.End) S { return b[end]() }
 func newRecorder(sink Sink, peerLabels *Names, names namer) *recorder {
 	r := &recorder{sink: sink, peerLabels: peerLabels, waited: newByEnd(sink.Histogram)}
 	r.blamed = sync.OnceValue(func() func() { return sink.Counter(requestErrors) })
-	r.setNames(names)
+	r.cache.setNames(names)
 	return r
 }
 
-func (r *recorder) setNames(names namer) {
-	r.cache.Store(&peerCache{names, map[waitlist.PeerID]*peerSeries{}})
-}
-
-func (r *recorder) record(e waitlist.Ended) {
+// record counts an end. It names peers by the list's cache, which may be nil, unless the recorder has names of its own.
+func (r *recorder) record(e waitlist.Ended, cache *peerCache) {
+	if cache == nil || r.cache.Load().names != nil {
+		cache = &r.cache
+	}
 	r.waited.get(e.End)(e.Waited.Seconds())
 	if e.End == waitlist.EndUnreachable && seam.BlamesRequest(e.Tally) {
 		r.blamed()()
 	}
 	if id, ok := e.Tally.Decider(); ok {
-		r.peer(id).decided.get(e.End)()
+		r.peer(cache, id).decided.get(e.End)()
 	}
 	for id := range e.Tally.Refused() {
-		r.peer(id).nacked()
+		r.peer(cache, id).nacked()
 	}
 	failed := e.End != waitlist.EndReached && e.End != waitlist.EndCompleted
 	for id := range e.Tally.Missing() {
-		if p := r.peer(id); failed {
+		if p := r.peer(cache, id); failed {
 			p.missing.get(e.End)()
 		}
 	}
 	for id := range e.Tally.Acked() {
-		r.peer(id) // starts its series while it is healthy
+		r.peer(cache, id) // starts its series while it is healthy
 	}
 }
 
-func (r *recorder) peer(id waitlist.PeerID) *peerSeries {
-	cache := r.cache.Load()
+func (r *recorder) peer(c *peerCache, id waitlist.PeerID) *peerSeries {
+	cache := c.Load()
 	if p := cache.byID[id]; p != nil {
 		return p
 	}
 	p := r.series(cache.names.of(id))
 	if len(cache.byID) < maxCached {
-		next := &peerCache{cache.names, maps.Clone(cache.byID)}
+		next := &cachedPeers{cache.names, maps.Clone(cache.byID)}
 		next.byID[id] = p
-		r.cache.CompareAndSwap(cache, next) // the loser caches it next time
+		c.CompareAndSwap(cache, next) // the loser caches it next time
 	}
 	return p
 }

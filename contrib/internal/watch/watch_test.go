@@ -216,7 +216,7 @@ func TestRecorder_ManyPeersMayShareANameAndTheCacheIsBounded(t *testing.T) {
 	zone := func(id waitlist.PeerID) string { return fmt.Sprint("zone-", id%3) }
 	r := newRecorder(discard{}, NewNames(3), zone)
 	for id := range waitlist.PeerID(2 * maxCached) {
-		require.Equal(t, zone(id), r.peer(id).label)
+		require.Equal(t, zone(id), r.peer(&r.cache, id).label)
 	}
 	require.Len(t, r.cache.Load().byID, maxCached)
 }
