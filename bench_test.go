@@ -54,6 +54,8 @@ var workloads = []workload{
 	{"OnEnd", 0, addRequests(useOnEnd)},
 	{"session", 0, addRequests(useSession)},
 	{"Note", 0, addRequests(useNote)},
+	{"Message", 0, addRequests(useMessage)},
+	{"PeerName", 0, addRequests(usePeerName)},
 	{"Remind", 0, addRequests(useRemind)},
 	{"OnSettled", 0, addRequests(useOnSettled)},
 	{"responses", 1, addRequests(useResponses)},
@@ -93,6 +95,8 @@ const (
 	useOnEnd featureSet = 1 << iota
 	useSession
 	useNote
+	useMessage
+	usePeerName
 	useRemind
 	useOnSettled
 	useResponses
@@ -112,6 +116,9 @@ func (f featureSet) newList(tb testing.TB) *waitlist.WaitingList[uint64] {
 	if f.has(useOnEnd) {
 		opts.OnEnd = func(waitlist.Ended) {}
 	}
+	if f.has(usePeerName) {
+		opts.PeerName = waitlist.NewRoster("ams", "fra", "lon").Label
+	}
 	if f.has(useExecutor) {
 		opts.Executor = func(run func()) { run() }
 	}
@@ -124,6 +131,9 @@ func (f featureSet) addOptions() (opts []waitlist.AddOption) {
 	}
 	if f.has(useNote) {
 		opts = append(opts, waitlist.Note(new(int)))
+	}
+	if f.has(useMessage) {
+		opts = append(opts, waitlist.Message(new(int)))
 	}
 	if f.has(useOnSettled) {
 		opts = append(opts, waitlist.OnSettled(time.Hour, func(waitlist.Tally) {}))
@@ -646,6 +656,30 @@ func BenchmarkOldest(b *testing.B) {
 					b.Fatal("found", key)
 				}
 			}
+		})
+	}
+}
+
+// BenchmarkOutstanding resends everything that is parked. All, which also visits each entry but does not sort, is the baseline.
+func BenchmarkOutstanding(b *testing.B) {
+	for _, n := range []int{10_000, 100_000, 1_000_000} {
+		b.Run(fmt.Sprintf("parked=%d", n), func(b *testing.B) {
+			l := parkedList(b, 0, waitlist.Options{})
+			for key := range uint64(n) {
+				assert.NoError(b, l.Add(key, OfThree, ignore, waitlist.Message(l)))
+			}
+			b.Run("method=Outstanding", func(b *testing.B) {
+				for b.Loop() {
+					for range l.Outstanding(1) {
+					}
+				}
+			})
+			b.Run("method=All", func(b *testing.B) {
+				for b.Loop() {
+					for range l.All() {
+					}
+				}
+			})
 		})
 	}
 }

@@ -34,7 +34,7 @@
 // The first event to claim a request ends it, and later ones change nothing. A late response to an ended entry would
 // count for a new entry with the same key, so do not reuse keys.
 //
-// A parked entry can have reminders ([Remind]), be joined ([WaitingList.Join], [OrJoin]), and get a new deadline
+// A parked entry can have reminders ([Remind]), be joined ([WaitingList.AddOrJoin], [OrJoin]), and get a new deadline
 // ([WaitingList.Extend]) or quorum ([WaitingList.SetQuorum]).
 //
 // # Errors and retries
@@ -63,8 +63,8 @@
 //	                      deadline also arms the timer
 //	Ack, Nack, Complete   one hash, one lock. Ending an entry reads the clock only
 //	                      with OnEnd, Executor or Retain
-//	allocations           none for a request with a session, Note, Remind, OnSettled
-//	                      and OnEnd. One each for building a quorum of up to 9 peers,
+//	allocations           none for a request with a session, Note, Message, Remind,
+//	                      OnSettled and OnEnd. One each for building a quorum of up to 9 peers,
 //	                      their payloads or nacks (above 3 peers, a mix may take two),
 //	                      a further session, Retain, and a Wait on a custom clock. Two
 //	                      per call on an Executor. More above 64 members, and while
@@ -74,6 +74,7 @@
 //	Session.End           the requests in the session
 //	PeerDown, FailFunc,   everything parked
 //	FailAll, All, Oldest
+//	Outstanding           everything parked, and a sort of what it yields
 //
 // Memory is freed after a peak. bench/RESULTS.md in the repository has the sizes of entries and idle lists.
 //

@@ -45,7 +45,8 @@ type engine[K comparable] struct {
 	timer   timer.Timer
 	closing closing
 
-	inUse    atomic.Int64 // capacity in use; counted only if there is a limit
+	inUse    atomic.Int64  // capacity in use; counted only if there is a limit
+	messages atomic.Uint64 // the last message.seq; raised under the lock of that entry's shard
 	rejected atomic.Uint64
 	panics   atomic.Uint64
 }

@@ -50,8 +50,9 @@ type extra[K comparable] struct {
 	deadline int64 // when the current state ends
 	backstop int64 // no waiter's backstop is earlier
 	responses
-	note  any
-	owner seam.Owner // judges the responses in place of the list
+	note    any
+	message message
+	owner   seam.Owner // judges the responses in place of the list
 
 	remind    func(Tally) time.Duration // nil once the entry has ended
 	remindAt  int64
@@ -63,6 +64,12 @@ type extra[K comparable] struct {
 
 	retain    time.Duration // the option
 	retention *retention[K] // set when an entry with Retain succeeds
+}
+
+// message is the value of the Message option.
+type message struct {
+	value any
+	seq   uint64 // orders the messages of all shards; 0 if there is none
 }
 
 // settlement is a pending OnSettled callback. It outlives its entry, because it also waits for the entry's callbacks.
@@ -233,6 +240,9 @@ func (s *shard[K]) parkLocked(r *request[K]) error {
 
 func (s *shard[K]) applyOptionsLocked(x *extra[K], r *request[K]) {
 	x.note, x.retain = r.note, r.retain
+	if r.has(messageOption) {
+		x.message = message{r.message, s.engine.messages.Add(1)}
+	}
 	if r.settled != nil {
 		x.settled, x.settleBy = r.settled, timer.Add(r.now, r.settleWithin)
 	}
@@ -386,6 +396,7 @@ func (s *shard[K]) settleLocked(b *batch[K], ref store.Ref, down *peermap.Down) 
 		s.removeLocked(b, ref, e)
 		return
 	}
+	x.message = message{}
 	s.setStateLocked(x, retained)
 	b.armBy(s.setDeadlineLocked(ref, x.retention.until))
 }

@@ -24,7 +24,7 @@ var (
 	ErrNotParked = errors.New(prefix + "not parked")
 
 	// ErrDuplicateKey rejects an Add whose key is parked, settling or retained. That entry is
-	// unaffected. It also rejects a Join, and a Wait with [OrJoin], while the key is settling. The
+	// unaffected. It also rejects a Join, an AddOrJoin, and a Wait with [OrJoin], while the key is settling. The
 	// request under the key was sent by somebody else: this error does not say what became of it.
 	ErrDuplicateKey = errors.New(prefix + "key is already parked or settling")
 

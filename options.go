@@ -128,7 +128,7 @@ type AddOption struct {
 	invalid bool
 	span    time.Duration
 	session *Session
-	note    any
+	value   any // of Note or Message
 	settled func(Tally)
 	remind  func(Tally) time.Duration
 }
@@ -144,18 +144,19 @@ const (
 	remindOption
 	retainOption
 	joinOption
+	messageOption
 
-	entryOptions = noteOption | settledOption | remindOption | retainOption // stored in an extra
+	entryOptions = noteOption | messageOption | settledOption | remindOption | retainOption // stored in an extra
 
 	// The options that each call takes.
 	forJoin      = sessionOption
 	forWatermark = timeoutOption | sessionOption | noteOption | remindOption
-	forAdd       = forWatermark | settledOption | retainOption
+	forAdd       = forWatermark | messageOption | settledOption | retainOption
 	forWait      = forAdd | joinOption
 )
 
 var optionNames = map[optionKind]string{
-	timeoutOption: "Timeout", sessionOption: "InSession", noteOption: "Note",
+	timeoutOption: "Timeout", sessionOption: "InSession", noteOption: "Note", messageOption: "Message",
 	settledOption: "OnSettled", remindOption: "Remind", retainOption: "Retain", joinOption: "OrJoin",
 }
 
@@ -169,7 +170,11 @@ func InSession(s *Session) AddOption { return AddOption{kind: sessionOption, ses
 
 // Note attaches a description, such as the client and the operation, which [Parked] and the debug page show. It may be
 // printed on any goroutine, so it must not change while the entry is parked.
-func Note(v any) AddOption { return AddOption{kind: noteOption, note: v} }
+func Note(v any) AddOption { return AddOption{kind: noteOption, value: v} }
+
+// Message keeps the request with its entry, so that [WaitingList.Outstanding] can yield it for resending. Unlike a [Note],
+// it is never shown. It is released when the entry is removed or retained. Join and [WatermarkList] do not take this option.
+func Message(v any) AddOption { return AddOption{kind: messageOption, value: v} }
 
 // OnSettled calls f with the final tally, once the entry has ended and its stragglers have responded. Use it to write
 // hints for [Tally.Missing] and [Tally.Refused], or for read repair. Check [Tally.End] first: after a failed send every
@@ -224,8 +229,8 @@ func Retain(d time.Duration) AddOption {
 }
 
 // OrJoin makes a [WaitingList.Wait] join the entry under its key, as singleflight does, instead of failing with
-// [ErrDuplicateKey]. A Wait that joins does not call send, and ignores its quorum, [Timeout], [Note], [OnSettled], [Remind]
-// and [Retain]. Put what callers must not share, such as the consistency level, in the key.
+// [ErrDuplicateKey]. A Wait that joins does not call send, and ignores its quorum and all options but
+// [InSession]. Put what callers must not share, such as the consistency level, in the key.
 //
 // A joined read can be stale: one that starts after a write may join a read that was sent before that write. Do not join
 // reads that must be linearizable or must see the caller's own writes.
@@ -233,8 +238,7 @@ func Retain(d time.Duration) AddOption {
 // Each ctx bounds only its own Wait, including the first; the entry has Timeout or [Options].Timeout. A failed send ends
 // the entry for everyone, so send should not depend on the first caller's ctx.
 //
-// A settling entry cannot be joined, unless its outcome is retained. Add does not take this option, because its caller
-// must know whether to send: see [WaitingList.Join].
+// A settling entry cannot be joined, unless its outcome is retained. With a callback, use [WaitingList.AddOrJoin].
 func OrJoin() AddOption { return AddOption{kind: joinOption} }
 
 // addOptions are the options of one call.
@@ -244,6 +248,7 @@ type addOptions struct {
 	session      *Session
 	moreSessions []*Session
 	note         any
+	message      any
 	settled      func(Tally)
 	settleWithin time.Duration
 	remind       func(Tally) time.Duration
@@ -266,7 +271,9 @@ func (a *addOptions) parse(opts []AddOption, allowed optionKind) error {
 			}
 			a.addSession(o.session)
 		case noteOption:
-			a.note = o.note
+			a.note = o.value
+		case messageOption:
+			a.message = o.value
 		case settledOption:
 			a.settleWithin, a.settled = o.span, o.settled
 		case remindOption:

@@ -155,7 +155,7 @@ func (r *Roster[P]) maps() *rosterMaps {
 
 // Responses is [Tally.Responses] with the peers' names and the payloads' type:
 //
-//	rows := maps.Collect(waitlist.Responses[Row](out.Tally, roster))
+//	rows := maps.Collect(waitlist.Responses[row](out.Tally, roster))
 //
 // It leaves out a peer that is not in the roster, and panics if a payload is not a T.
 func Responses[T any, P comparable](t Tally, r *Roster[P]) iter.Seq2[P, T] {

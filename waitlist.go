@@ -61,24 +61,35 @@ func (l *WaitingList[K]) lock(key K) (*shard[K], store.Ref, *entry[K]) {
 // An earlier attempt at the same request may still have been sent.
 //
 // Do not reuse a key while responses to its earlier use may be in flight: they would count for the new entry. For
-// retries, put the attempt number in the key, or see [WaitingList.Join] and [Retain].
+// retries, put the attempt number in the key, or see [WaitingList.AddOrJoin] and [Retain].
 func (l *WaitingList[K]) Add(key K, quorum Quorum, done Callback[K], opts ...AddOption) error {
+	_, err := l.add(key, quorum, done, opts, 0)
+	return err
+}
+
+// AddOrJoin is [WaitingList.Add], except that it joins an entry that is already under key, in one step: see
+// [WaitingList.Join] and [OrJoin]. Send the request only if added is true. It is false after an error, a join, or a
+// retained outcome.
+func (l *WaitingList[K]) AddOrJoin(key K, quorum Quorum, done Callback[K], opts ...AddOption) (added bool, err error) {
+	return l.add(key, quorum, done, opts, joinOption)
+}
+
+func (l *WaitingList[K]) add(key K, quorum Quorum, done Callback[K], opts []AddOption, implied optionKind) (added bool, err error) {
 	if l.engine.checked(); done == nil {
-		return l.engine.reject(rejectedNil)
+		return false, l.engine.reject(rejectedNil)
 	}
 	var r request[K]
-	r.key, r.done = key, done
-	var err error
+	r.key, r.done, r.given = key, done, implied
 	if r.rule, err = quorum.compiled(); err != nil {
 		err = &rejection{err}
 	} else if err = l.engine.prepare(&r, opts, forAdd); err == nil {
 		err = l.enter(&r)
 	}
 	if err != nil {
-		return l.engine.reject(err)
+		return false, l.engine.reject(err)
 	}
 	l.engine.timer.Arm(r.due)
-	return nil
+	return r.created, nil
 }
 
 // Wait parks a request, calls send, and blocks until the request or ctx ends. It returns the outcome and its Err.
@@ -124,8 +135,7 @@ func (l *WaitingList[K]) Wait(ctx context.Context, key K, quorum Quorum, send fu
 // Wait's ctx, those who stay get [Options].Timeout from when that Wait leaves.
 //
 // An error matches [ErrNotParked] and the first of these that applies: [ErrNilCallback], [ErrInvalidOption], [ErrClosed],
-// [ErrSessionEnded], [ErrUnknownKey], [ErrDuplicateKey] (the entry is settling), [ErrFull]. If Add returned
-// ErrDuplicateKey and Join returns ErrUnknownKey, the entry ended in between: call Add again.
+// [ErrSessionEnded], [ErrUnknownKey], [ErrDuplicateKey] (the entry is settling), [ErrFull].
 func (l *WaitingList[K]) Join(key K, done Callback[K], opts ...AddOption) error {
 	if l.engine.checked(); done == nil {
 		return l.engine.reject(rejectedNil)
@@ -350,7 +360,7 @@ func (l *WaitingList[K]) SetQuorum(key K, q Quorum) (found bool, err error) {
 // PeerDown returns the number of requests ended. Add fails fast with [ErrUnreachable] when the peers that are down
 // already decide its quorum. A concurrent Add is either rejected or ended.
 //
-// Do not call PeerDown if you will resend after reconnecting. Acks and nacks from a peer that is down still count, and
+// Do not call PeerDown for a short outage: see [WaitingList.Outstanding]. Acks and nacks from a peer that is down still count, and
 // stay after PeerUp. The last reason stands; nil becomes [ErrNoReason]. Each list has to be told separately, and scans all
 // its entries.
 func (l *WaitingList[K]) PeerDown(peer PeerID, reason error) (ended int) {
@@ -430,6 +440,26 @@ func (l *WaitingList[K]) Get(key K) (Parked[K], bool) {
 // All yields a snapshot of each parked entry, in no particular order. It copies one shard at a time and holds no lock
 // while the loop body runs, so the body may call any method. An entry may have ended by the time it is yielded.
 func (l *WaitingList[K]) All() iter.Seq[Parked[K]] { return l.engine.checked().all }
+
+// Outstanding yields the key and [Message] of each entry that names peer and has no response from it, in the order in
+// which they were added. Use it to resend after a reconnect. It makes no difference whether the peer is down.
+//
+// An entry is gone once its quorum is met, unless [OnSettled] keeps it for its stragglers. So without that option, a peer
+// that was away does not get what the others have completed.
+//
+// Each loop takes a snapshot of the entries added before it began, one shard at a time, and holds no lock while its body
+// runs. An entry may have ended by the time it is yielded. To lose nothing, install the new connection before the loop;
+// the peer may then get a message twice.
+func (l *WaitingList[K]) Outstanding(peer PeerID) iter.Seq2[K, any] {
+	l.engine.checked()
+	return func(yield func(K, any) bool) {
+		for _, m := range l.engine.outstanding(peer) {
+			if !yield(m.key, m.value) {
+				return
+			}
+		}
+	}
+}
 
 // Oldest returns snapshots of up to n entries that have waited longest, oldest first. It scans all entries.
 func (l *WaitingList[K]) Oldest(n int) []Parked[K] { return l.engine.checked().oldest(n) }

@@ -3,13 +3,16 @@ package rules
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"runtime"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
@@ -382,4 +385,57 @@ func TestJoin_EachWaiterOnceWhoeverEndsIt(t *testing.T) {
 		func() { wait, _ = l.Wait(ctx, 1, All(1, 2), nil, OrJoin()) },
 	)
 	require.NoError(t, l.Close())
+}
+
+func TestAddOrJoin_OnlyTheFirstSends(t *testing.T) {
+	s, got := NewStage(Options{}), new(Outcomes[string])
+	addOrJoin := func(opts ...AddOption) bool {
+		added, err := s.AddOrJoin("k", OfThree, got.Note, opts...)
+		require.NoError(t, err)
+		return added
+	}
+	first := new(Session)
+	require.True(t, addOrJoin(InSession(first), Message("first"), Retain(time.Hour)))
+	require.False(t, addOrJoin(Message("second"), Timeout(time.Nanosecond)))
+	first.End(ErrTest)
+	require.Equal(t, EndSession, got.One(t).End)
+
+	s.Clock.Advance(time.Millisecond)
+	require.Equal(t, map[string]any{"k": "first"}, maps.Collect(s.Outstanding(1)), "a join keeps the entry's options")
+	s.Complete("k", 7)
+	require.Equal(t, 7, got.One(t).Value)
+	require.False(t, addOrJoin(), "retained")
+	require.Equal(t, 7, got.One(t).Value)
+
+	s.Clock.Advance(time.Hour)
+	require.True(t, addOrJoin(OnSettled(time.Hour, func(Tally) {})))
+	s.Clock.Advance(time.Minute)
+	require.Equal(t, EndTimedOut, got.One(t).End)
+	added, err := s.AddOrJoin("k", OfThree, got.Note)
+	require.ErrorIs(t, err, ErrDuplicateKey, "settling")
+	require.False(t, added)
+}
+
+func TestAddOrJoin_NeverFailsBecauseTheEntryEndsInBetween(t *testing.T) {
+	const workers, each = 4, 2000
+	list := New[int](Options{Timeout: Forever})
+	var sent, completed, called atomic.Int64
+	var wg sync.WaitGroup
+	for range workers {
+		wg.Go(func() {
+			for range each {
+				added, err := list.AddOrJoin(1, External(), func(Outcome[int]) { called.Add(1) })
+				if assert.NoError(t, err) && added {
+					sent.Add(1)
+					runtime.Gosched()
+					if list.Complete(1, nil) {
+						completed.Add(1)
+					}
+				}
+			}
+		})
+	}
+	wg.Wait()
+	require.EqualValues(t, workers*each, called.Load())
+	require.Equal(t, sent.Load(), completed.Load())
 }
