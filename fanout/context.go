@@ -6,10 +6,45 @@ import (
 	"time"
 )
 
+// rpcParent is what the contexts of one call's RPCs share: the caller's values, and a deadline with one timer.
+type rpcParent struct {
+	values   context.Context // the caller's
+	deadline time.Time       // on the system clock; zero if there is none
+
+	once  sync.Once
+	timed context.Context
+	stop  context.CancelFunc
+}
+
+// get returns a context without values that ends at the deadline. The first call starts the timer.
+func (p *rpcParent) get() context.Context {
+	if p.deadline.IsZero() {
+		return context.Background()
+	}
+	p.once.Do(func() { p.timed, p.stop = context.WithDeadline(context.Background(), p.deadline) })
+	return p.timed
+}
+
+// limit moves the deadline to at, if that is earlier.
+func (p *rpcParent) limit(at time.Time) {
+	if p.deadline.IsZero() || at.Before(p.deadline) {
+		p.deadline = at
+	}
+}
+
+func (p *rpcParent) expired() bool { return !p.deadline.IsZero() && time.Until(p.deadline) <= 0 }
+
+// close frees the timer. The context of every RPC must have been canceled.
+func (p *rpcParent) close() {
+	if p.stop != nil {
+		p.stop()
+	}
+}
+
 // rpcContext is the context of one RPC. Its cancellation is that of a standard context, so that context.Cause works and
 // derived contexts need no goroutine, even behind a WithValue. That context is built when Done is first called.
 type rpcContext struct {
-	scope   *scope
+	parent  *rpcParent
 	attempt Attempt
 
 	mu          sync.Mutex
@@ -28,7 +63,7 @@ func canceledWith(cause error) context.Context {
 }
 
 func (c *rpcContext) Deadline() (time.Time, bool) {
-	return c.scope.deadline, !c.scope.deadline.IsZero()
+	return c.parent.deadline, !c.parent.deadline.IsZero()
 }
 
 func (c *rpcContext) Done() <-chan struct{} { return c.build().Done() }
@@ -37,14 +72,13 @@ func (c *rpcContext) Err() error {
 	c.mu.Lock()
 	untouched := c.inner == nil
 	c.mu.Unlock()
-	if untouched && !c.scope.expired() {
+	if untouched && !c.parent.expired() {
 		return nil
 	}
 	return c.build().Err()
 }
 
-// Value returns the caller's values, except for the private key by which package context finds a cancelable context.
-// That is the only key for which alreadyCanceled has a value.
+// Value returns the caller's values. What any cancelable context has a value for, such as its cause, is the RPC's own.
 func (c *rpcContext) Value(key any) any {
 	if key == (attemptKey{}) {
 		return c.attempt
@@ -52,7 +86,7 @@ func (c *rpcContext) Value(key any) any {
 	if alreadyCanceled.Value(key) != nil {
 		return c.build().Value(key)
 	}
-	return c.scope.caller.Value(key)
+	return c.parent.values.Value(key)
 }
 
 // String keeps fmt from reading the fields without the lock.
@@ -62,7 +96,7 @@ func (c *rpcContext) build() context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.inner == nil {
-		c.inner, c.cancelInner = context.WithCancelCause(c.scope.parent())
+		c.inner, c.cancelInner = context.WithCancelCause(c.parent.get())
 	}
 	return c.inner
 }

@@ -67,6 +67,13 @@ func TestDeadline_ThatCtxDoesNotHonorHidesNoFailure(t *testing.T) {
 		c.callIn(ctx, "abc", options{}).fail("ab", errOutage).wantLost(errOutage)
 		c.callIn(ctx, "abc", options{Hedge: hedge}).fail("a", errOutage).ok("bc").wantSuccess("bc")
 	})
+	scenario(t, "on another clock, it does not expire the RPCs", func(t *testing.T, c *cluster) {
+		p := c.callIn(staleDeadline{t.Context(), time.Unix(1, 0)}, "abc", options{CancelUnused: true})
+		assert.Equal(t, "abc", p.live())
+		deadline, ok := p.contexts["a"].Deadline()
+		assert.True(t, !ok || deadline.After(time.Now()))
+		p.ok("ab").wantSuccess("ab")
+	})
 	scenario(t, "just past", func(t *testing.T, c *cluster) {
 		p := c.callIn(staleDeadline{t.Context(), time.Now()}, "abc", options{}).fail("ab", errOutage)
 		time.Sleep(200 * time.Millisecond)

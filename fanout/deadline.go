@@ -32,7 +32,7 @@ func (f *flight[P, T]) timeLeft(now time.Duration) time.Duration {
 func (f *flight[P, T]) checkDeadlines() (over bool) {
 	expired := f.callerExpired()
 	expiredFirst := expired && f.group.realTime && f.callerDeadline.Sub(f.since) <= f.group.timeout
-	err := canceled(f.scope.caller)
+	err := canceled(f.caller)
 	if !expiredFirst && f.timedOut() {
 		err = newError(waitlist.EndTimedOut, waitlist.ErrTimeout)
 	}
@@ -56,7 +56,7 @@ func (f *flight[P, T]) callerExpired() bool {
 	if f.callerDeadline.IsZero() {
 		return false
 	}
-	ctx, past := f.scope.caller, time.Since(f.callerDeadline)
+	ctx, past := f.caller, time.Since(f.callerDeadline)
 	if past >= 0 && past < recent && ctx.Err() == nil && ctx.Done() != nil {
 		select {
 		case <-ctx.Done():

@@ -80,7 +80,7 @@ func (f *flight[P, T]) Settled() {
 // cancelAllLocked cancels the running RPCs. If their deadline has passed it leaves that to the timer, so that their
 // contexts report DeadlineExceeded rather than Canceled.
 func (f *flight[P, T]) cancelAllLocked(cause error) {
-	if f.running == 0 || f.scope.expired() {
+	if f.running == 0 || f.parent.expired() {
 		return
 	}
 	for i := range f.peers {
@@ -93,7 +93,7 @@ func (f *flight[P, T]) cancelAllLocked(cause error) {
 // retire removes the entry and then runs Settled, so that Settled may call Shutdown. Settled may block, so it runs on
 // this goroutine only if that is the flight's own.
 func (f *flight[P, T]) retire(ownGoroutine bool) {
-	f.scope.close()
+	f.parent.close()
 	f.group.engine.Settle(f.key)
 	if ownGoroutine || f.settled == nil {
 		f.settle()

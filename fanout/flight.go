@@ -32,8 +32,9 @@ type flight[P comparable, T any] struct {
 	agreement      *agreement[T] // nil without Equal
 	key            uint64
 	since          time.Time // on the group's clock
+	caller         context.Context
 	callerDeadline time.Time // zero if ctx has none
-	scope          scope
+	parent         rpcParent
 	wake           chan struct{} // closed once the flight has ended
 	peers          []peer[P, T]
 
@@ -124,7 +125,7 @@ const (
 
 // wait blocks the caller until the flight has ended.
 func (f *flight[P, T]) wait() error {
-	if done := f.scope.caller.Done(); done != nil {
+	if done := f.caller.Done(); done != nil {
 		select {
 		case <-f.wake:
 		case <-done:

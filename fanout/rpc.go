@@ -20,7 +20,7 @@ type rpcRun struct {
 // enqueueLocked counts the RPC to a peer as running. unlockAndSend starts it.
 func (f *flight[P, T]) enqueueLocked(i int, why Attempt) {
 	p := &f.peers[i]
-	p.rpc, p.ctx.attempt = running, why
+	p.rpc, p.ctx.parent, p.ctx.attempt = running, &f.parent, why
 	f.running++
 	if f.group.trackPeers {
 		p.record.countRequest(true)
@@ -83,7 +83,7 @@ func (f *flight[P, T]) observed() bool { return f.adaptive || f.group.trackPeers
 // assessValue works out what a successful RPC counts as. It runs user code.
 func (f *flight[P, T]) assessValue(i int, a *rpcRun) {
 	a.finding = responsive
-	if !f.undecided() || f.scope.caller.Err() != nil && f.checkDeadlines() {
+	if !f.undecided() || f.caller.Err() != nil && f.checkDeadlines() {
 		return
 	}
 	if f.agreement != nil {
@@ -102,7 +102,7 @@ func (f *flight[P, T]) assessError(err error, wasCanceled bool, a *rpcRun) {
 	if !inTime && !f.observed() {
 		return
 	}
-	a.overdue = !inTime && (f.scope.expired() || f.timedOut())
+	a.overdue = !inTime && (f.parent.expired() || f.timedOut())
 	a.silent = a.overdue || errors.Is(err, context.DeadlineExceeded)
 	counted := failed
 	switch {

@@ -3,6 +3,7 @@ package fanout
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/threshold"
@@ -10,7 +11,7 @@ import (
 
 // init ties a new flight to its caller, group and policy.
 func (f *flight[P, T]) init(ctx context.Context, g *Group[P], policy policy[T]) {
-	f.scope.caller, f.group, f.policy = ctx, g, policy
+	f.caller, f.parent.values, f.group, f.policy = ctx, ctx, g, policy
 	if deadline, ok := ctx.Deadline(); ok {
 		f.callerDeadline = deadline
 	}
@@ -18,7 +19,7 @@ func (f *flight[P, T]) init(ctx context.Context, g *Group[P], policy policy[T]) 
 
 // admit returns an error if ctx has ended or the group is closed.
 func (f *flight[P, T]) admit() *Error {
-	if err := canceled(f.scope.caller); err != nil {
+	if err := canceled(f.caller); err != nil {
 		err.End = 0
 		return err
 	}
@@ -56,8 +57,9 @@ func (f *flight[P, T]) skipUnavailable() (rejection *Error) {
 
 // start parks the entry and calls the peers that are neither skipped nor spare. spare has the latter as members of rule.
 func (f *flight[P, T]) start(rule *threshold.Rule, spare set) *Error {
-	if f.cancelUnused {
-		f.scope.deadline = f.callerDeadline
+	// A deadline that has passed while ctx lives on is not on the system clock, or not honored.
+	if f.cancelUnused && !f.callerDeadline.IsZero() && time.Until(f.callerDeadline) > 0 {
+		f.parent.limit(f.callerDeadline)
 	}
 	if err := f.park(rule, spare); err != nil {
 		return newError(0, err)
@@ -84,14 +86,11 @@ func (f *flight[P, T]) park(rule *threshold.Rule, spare set) error {
 		return err
 	}
 	if f.since = since; g.realTime && g.timeout != waitlist.Forever {
-		if timeoutAt := since.Add(g.timeout); f.scope.deadline.IsZero() || timeoutAt.Before(f.scope.deadline) {
-			f.scope.deadline = timeoutAt
-		}
+		f.parent.limit(since.Add(g.timeout))
 	}
 	f.policy.startedLocked()
 	for i := range f.peers {
 		p := &f.peers[i]
-		p.ctx.scope = &f.scope
 		if p.status == unavailable {
 			g.engine.Record(f.key, p.id, p.failure)
 			if g.trackPeers {
