@@ -37,7 +37,9 @@ type Error struct {
 	kind  error // a sentinel that the error matches besides Cause, or nil
 	peers []peerError
 
-	blamesRequest bool // the quorum was lost, and not to an outage
+	fromPeer      bool           // Cause is the failure of a peer
+	class         waitlist.Class // of that failure
+	blamesRequest bool           // the quorum was lost, and not to an outage
 }
 
 // peerError is a peer that has failed or, if err is nil, has not responded.
@@ -53,37 +55,55 @@ func (p peerError) String() string {
 	return safetext.Name(p.name) + ": " + safetext.Of(p.err)
 }
 
-// Error describes the cause, and what became of the peers that did not succeed. The text stays under 4 KiB: of many
-// peers it names some and counts the rest.
+// Error describes the cause, and what became of the peers that did not succeed. Peers that returned the cause come first.
+// The text stays under 4 KiB: of many peers it names some and counts the rest.
 func (e *Error) Error() string {
-	var text strings.Builder
-	text.WriteString("fanout: ")
-	if e.End == 0 {
-		text.WriteString("nothing sent: ")
-	}
-	if e.Item >= 0 {
-		fmt.Fprintf(&text, "item %d: ", e.Item)
-	}
-	if e.kind == waitlist.ErrUnreachable {
-		text.WriteString(bare(e.kind) + ": ")
-	}
-	text.WriteString(safetext.Cut(bare(e.Cause), safetext.MaxText))
-	var failed, silent []peerError
+	var decisive, failed, silent []peerError
+	cause := safetext.Of(e.Cause)
 	for _, p := range e.peers {
-		if p.err == nil {
+		switch {
+		case p.err == nil:
 			silent = append(silent, p)
-		} else {
+		case e.fromPeer && safetext.Of(p.err) == cause:
+			decisive = append(decisive, p)
+		default:
 			failed = append(failed, p)
 		}
 	}
+	var prefix string
+	if e.End == 0 {
+		prefix = "nothing sent: "
+	}
+	if e.Item >= 0 {
+		prefix += fmt.Sprintf("item %d: ", e.Item)
+	}
+	var summary, parts []string
+	if e.kind == waitlist.ErrUnreachable {
+		summary = append(summary, bare(e.kind))
+	}
+	switch text := safetext.Cut(bare(e.Cause), safetext.MaxText); len(decisive) {
+	case 0:
+		summary = append(summary, text)
+	case 1:
+		summary = append(summary, text+" (from "+safetext.Name(decisive[0].name)+")")
+	default:
+		failed = append(decisive, failed...)
+	}
+	if summary != nil {
+		parts = append(parts, strings.Join(summary, ": "))
+	}
 	if failed != nil {
-		text.WriteString("; " + safetext.List(failed, "; ", safetext.MaxText, peerError.String))
+		parts = append(parts, safetext.List(failed, "; ", safetext.MaxText, peerError.String))
 	}
 	if silent != nil {
-		text.WriteString("; no response from " + safetext.List(silent, ", ", safetext.MaxText/2, peerError.String))
+		parts = append(parts, "no response from "+safetext.List(silent, ", ", safetext.MaxText/2, peerError.String))
 	}
-	return text.String()
+	return "fanout: " + prefix + strings.Join(parts, "; ")
 }
+
+// Class returns the class of the peer's error that is the Cause, and false if the Cause is no peer's error. A peer that
+// was down or busy has failed in class 0.
+func (e *Error) Class() (class waitlist.Class, ok bool) { return e.class, e.fromPeer }
 
 // Unwrap returns Cause.
 func (e *Error) Unwrap() error { return e.Cause }
@@ -105,6 +125,8 @@ func newError(end waitlist.End, cause error) *Error { return &Error{End: end, Ca
 func unreachable(cause error) *Error {
 	return &Error{End: waitlist.EndUnreachable, Cause: cause, Item: -1, kind: waitlist.ErrUnreachable}
 }
+
+func fatal(cause error) *Error { return newError(waitlist.EndFailed, cause).ofClass(waitlist.Fatal) }
 
 // canceled returns nil unless ctx has ended.
 func canceled(ctx context.Context) *Error {
@@ -128,6 +150,12 @@ func repeatedPeer(name any) *Error { return invalidQuorum("peer %s is repeated",
 func (e *Error) clone() *Error {
 	c := *e
 	return &c
+}
+
+// ofClass marks the Cause as a peer's failure.
+func (e *Error) ofClass(class waitlist.Class) *Error {
+	e.fromPeer, e.class = true, class
+	return e
 }
 
 func (e *Error) at(item int) *Error {

@@ -16,5 +16,5 @@ func TestJSON_ShowsTheTextOfErrors(t *testing.T) {
 	got, err := json.Marshal([]any{replies[0], callErr})
 	require.NoError(t, err)
 	require.JSONEq(t, `[{"Peer":"a","Value":7,"Err":"disk full","Used":false},
-		"fanout: quorum is unreachable: disk full; a: disk full"]`, string(got))
+		"fanout: quorum is unreachable: disk full (from a)"]`, string(got))
 }
