@@ -3,6 +3,7 @@ package fanout
 import (
 	"slices"
 
+	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/threshold"
 )
 
@@ -13,6 +14,7 @@ type ballot struct {
 	failures []threshold.Failure // in order of arrival; none under Answered
 	excused  set                 // the members that will never respond, and have not failed
 	factions []set               // with Equal: votes, split by value
+	leaders  []int               // the largest factions, at most maxLeaders
 }
 
 // reset starts a ballot without factions or excuses anew, and keeps its memory.
@@ -38,11 +40,30 @@ func (b *ballot) vote(member int32, faction int) (met bool) {
 		}
 		votes = b.factions[faction]
 		votes.put(member)
+		b.promote(faction)
 	}
 	if met = b.rule.Met(votes, nil); met {
 		b.rule.KeepContributors(b.votes.keep(votes))
 	}
 	return met
+}
+
+// maxLeaders bounds the factions for which a hedged call looks for spares, since each search visits all peers.
+const maxLeaders = 4
+
+// promote makes a faction that has grown a leader, if there is room or it has outgrown one.
+func (b *ballot) promote(faction int) {
+	if slices.Contains(b.leaders, faction) {
+		return
+	}
+	if len(b.leaders) < maxLeaders {
+		b.leaders = append(b.leaders, faction)
+		return
+	}
+	smallest := slices.MinFunc(b.leaders, func(x, y int) int { return b.factions[x].len() - b.factions[y].len() })
+	if b.factions[faction].len() > b.factions[smallest].len() {
+		b.leaders[slices.Index(b.leaders, smallest)] = faction
+	}
 }
 
 // fail counts the failure of a member, unless it has no vote.
@@ -59,21 +80,23 @@ func (b *ballot) excuse(member int32) {
 	b.excused.put(member)
 }
 
-// lost returns the error of a ballot whose quorum is not met, if it has nothing left to wait for.
-func (b *ballot) lost(preferOutage bool) (err *Error, defeated bool) {
-	loss, lost := b.rule.Judge(b.newSet().add(b.votes).add(b.excused), b.failures)
-	switch {
-	case !lost:
-		return nil, false
-	case b.rule.Met(b.votes, nil):
-		err = unreachable(ErrDisagree)
-	case preferOutage:
-		err = unreachable(loss.Cause.Reason)
-	default:
-		err = unreachable(loss.Last.Reason)
+// lost reports whether a ballot whose quorum is not met has nothing left to wait for, and why.
+func (b *ballot) lost() (threshold.Loss, bool) {
+	return b.rule.Judge(b.newSet().add(b.votes).add(b.excused), b.failures)
+}
+
+// errorOf returns the error of a ballot that is lost.
+func (b *ballot) errorOf(loss threshold.Loss, preferOutage bool) *Error {
+	cause := loss.Last
+	if preferOutage {
+		cause = loss.Cause
+	}
+	err := unreachable(ErrDisagree)
+	if !b.rule.Met(b.votes, nil) {
+		err.ofClass(waitlist.Class(cause.Class)).Cause = cause.Reason
 	}
 	err.blamesRequest = loss.BlamesRequest
-	return err, loss.Defeated
+	return err
 }
 
 // viable fills members with those that can contribute to the quorum despite these failures, and returns it.

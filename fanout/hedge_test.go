@@ -62,6 +62,13 @@ func TestHedge(t *testing.T) {
 	scenario(t, "a disagreement calls more at once", func(t *testing.T, c *cluster) {
 		c.call("abcd", options{Need: 2, Hedge: hedge, Equal: equal}).ok("a").reply("b", 2, nil).wantWaiting("abc")
 	})
+	scenario(t, "among many values, a late one that leads needs no more peers", func(t *testing.T, c *cluster) {
+		p := c.call("abcdefghijkl", options{Need: 3, Hedge: hedge, Equal: equal})
+		for i, peer := range split("abcdefg") {
+			p.reply(peer, i, nil)
+		}
+		p.wantWaiting("abcdefghi").reply("h", 6, nil).wantWaiting("abcdefghi").reply("i", 6, nil).wantSuccess("ghi")
+	})
 	scenario(t, "a spare that goes down is neither replaced nor called", func(t *testing.T, c *cluster) {
 		p := c.call("abcd", options{Need: 1, Hedge: hedge})
 		c.down("b")

@@ -77,13 +77,13 @@ func (s *spares) backups(late set) set {
 	})
 }
 
-// fewest returns the smallest set that pick finds for the votes of any faction. Nil means that it found none.
+// fewest returns the smallest set that pick finds for the votes of a leading faction. Nil means that it found none.
 func (s *spares) fewest(pick func(votes set) set) (best set) {
 	if s.factions == nil {
 		return pick(s.votes)
 	}
-	for _, votes := range s.factions {
-		if picks := pick(votes); picks != nil && (best == nil || picks.len() < best.len()) {
+	for _, faction := range s.leaders {
+		if picks := pick(s.factions[faction]); picks != nil && (best == nil || picks.len() < best.len()) {
 			best = picks
 		}
 	}
