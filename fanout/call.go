@@ -3,6 +3,7 @@ package fanout
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
@@ -70,7 +71,7 @@ type Options[P comparable, T any] struct {
 	// is of the class that defeats the quorum, if one does. Nil puts all in class 0. Set [Config].PreferOutage with it.
 	//
 	// Return "not found" from rpc as a value, not as an error: a replica that lacks a key has responded, and must count
-	// toward the quorum. Classify may run concurrently and, with Adaptive or TrackPeers, after the call has returned.
+	// toward the quorum. Classify may run concurrently, and after the call has returned.
 	Classify func(error) waitlist.Class
 
 	// Settled is called exactly once, with the call's error, after the last RPC has returned. It is the place to write
@@ -149,8 +150,13 @@ func (c *call[P, T]) send(peers []P, opts *Options[P, T]) *Error {
 	}
 	ids, zoneOf := make([]uint64, 0, 32), numberZones(make([]int32, 0, 32), peers, opts.Zone)
 	for i, name := range peers {
-		ids = append(ids, uint64(c.group.roster.ID(name)))
+		ids = append(ids, c.group.enroll(name))
 		c.peers[i].name, c.peers[i].id = name, ids[i]
+	}
+	for i, name := range peers { // the rule finds repeated ids, but a name that Prune has just forgotten may have two
+		if id, _ := c.group.roster.Lookup(name); uint64(id) != ids[i] && slices.Contains(peers[i+1:], name) {
+			return repeatedPeer(name)
+		}
 	}
 	if rule == nil || len(peers) == 0 {
 		if rule, err = zones.rule(opts.Need, peers, ids, zoneOf); err != nil {
@@ -259,8 +265,8 @@ func (c *call[P, T]) handleSetbackLocked(p *peer[P, T]) *Error {
 	} else if p.failure != nil {
 		c.ballot.fail(threshold.Failure{Member: int(p.member), Class: int8(p.class), Reason: p.failure})
 	}
-	if err, _ := c.ballot.lost(c.group.preferOutage); err != nil {
-		return err
+	if loss, lost := c.ballot.lost(); lost {
+		return c.ballot.errorOf(loss, c.group.preferOutage)
 	}
 	if started := c.key != 0; started && p.failure != nil {
 		c.cancelFailedZonesLocked(p.class)

@@ -68,7 +68,7 @@ func TestCall_LostQuorum(t *testing.T) {
 		err := c.call("abc", options{}).fail("a", errOutage).fail("c", last).wantLost(last)
 		assert.Same(t, last, errors.Unwrap(err))
 		assert.Equal(t, -1, err.Item)
-		assert.EqualError(t, err, "fanout: quorum is unreachable: out of order; a: out of order; c: out of order; no response from b")
+		assert.EqualError(t, err, "fanout: quorum is unreachable; a: out of order; c: out of order; no response from b")
 	})
 	scenario(t, "an outage does not hide two conflicts", func(t *testing.T, c *cluster) {
 		for _, order := range []string{"abc", "acb", "bac", "bca", "cab", "cba"} {

@@ -152,7 +152,7 @@ func (f *flight[P, T]) countLocked(i int, s status, failure error, class waitlis
 		f.group.engine.Record(f.key, p.id, failure)
 	}
 	if class == waitlist.Fatal {
-		done, f.err = true, newError(waitlist.EndFailed, failure)
+		done, f.err = true, fatal(failure)
 	} else {
 		done, f.err = f.policy.judgeLocked(i)
 	}

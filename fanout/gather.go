@@ -217,7 +217,7 @@ func (g *gather[P, T]) judgeResultLocked(index, peer int) {
 	member := int32(slices.Index(g.replicasOf(index), int32(peer)))
 	if class, failure := g.failureOf(index, member); class == waitlist.Fatal {
 		g.decideLocked(index)
-		g.loseLocked(index, newError(waitlist.EndFailed, failure), rankFatal)
+		g.loseLocked(index, fatal(failure), rankFatal)
 	} else if err, defeated := g.judgeItemLocked(index, g); err != nil {
 		g.loseLocked(index, err, rankOfLoss(class, defeated))
 	}

@@ -3,6 +3,7 @@ package fanout
 import (
 	"cmp"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -51,6 +52,7 @@ type Group[P comparable] struct {
 	maxStragglers int64
 	roster        *waitlist.Roster[P]
 
+	names   sync.Map // by id, of the peers that calls have named since Prune; a shared roster may have forgotten them
 	records records
 	hedges  hedges
 	lastKey atomic.Uint64

@@ -59,7 +59,7 @@ func (m *itemized[P, T]) place(n int, replicas func(int) ([]P, int, error), zone
 	}
 	m.placement, m.peers = pl.finish(), make([]peer[P, T], len(pl.peers))
 	for i, p := range pl.peers {
-		m.peers[i].name, m.peers[i].id = p.name, uint64(m.group.roster.ID(p.name))
+		m.peers[i].name, m.peers[i].id = p.name, m.group.enroll(p.name)
 	}
 	return nil
 }
@@ -98,7 +98,9 @@ func (m *itemized[P, T]) countItemLocked(index int, ok bool) (judge bool) {
 func (m *itemized[P, T]) judgeItemLocked(index int, source failureSource) (err *Error, defeated bool) {
 	met := m.replay(&m.scratch, index, source)
 	if !met && len(m.scratch.failures) > 0 {
-		err, defeated = m.scratch.lost(m.group.preferOutage)
+		if loss, lost := m.scratch.lost(); lost {
+			err, defeated = m.scratch.errorOf(loss, m.group.preferOutage), loss.Defeated
+		}
 	}
 	if met || err != nil {
 		m.decideLocked(index)

@@ -2,10 +2,26 @@ package fanout
 
 import "github.com/waitlist-go/waitlist"
 
+// enroll returns the id of a peer that a call names.
+func (g *Group[P]) enroll(peer P) uint64 {
+	id := g.roster.ID(peer)
+	if _, known := g.names.Load(id); !known {
+		g.names.Store(id, peer)
+	}
+	return uint64(id)
+}
+
 // PeerDown marks a peer as down until [Group.PeerUp]. New calls skip it, and calls that are waiting for it count it as
 // failed with reason. It returns the number of calls that this ends. Each group has to be told separately.
 func (g *Group[P]) PeerDown(peer P, reason error) (ended int) {
-	return g.list.PeerDown(g.roster.ID(peer), reason)
+	current := g.roster.ID(peer)
+	ended = g.list.PeerDown(current, reason)
+	for id, name := range g.names.Range {
+		if id != current && name == any(peer) { // its id before another group pruned the roster
+			ended += g.list.PeerDown(id.(waitlist.PeerID), reason)
+		}
+	}
+	return ended
 }
 
 // PeerUp undoes [Group.PeerDown]. The peer starts afresh: its earlier failures, latency and stragglers no longer count.
@@ -17,8 +33,8 @@ func (g *Group[P]) PeerUp(peer P) {
 }
 
 // Prune drops all that the group, its list and its roster hold for the peers that keep rejects, including that they are
-// down. Call it whenever the topology changes. Calls in flight are unaffected, and a later PeerDown does not reach them:
-// call that first if they should stop waiting for the peer.
+// down. Call it whenever the topology changes. Calls in flight are unaffected, and this group's next PeerDown does not reach
+// them: call that first if they should stop waiting for the peer.
 //
 // A later call that still names such a peer works, unless its Quorum has the peer's old id, and the next Prune removes
 // what it left. Prune all groups that share a roster, with the same keep: a peer that one drops is new to the others.
@@ -32,6 +48,11 @@ func (g *Group[P]) Prune(keep func(P) bool) {
 	for _, p := range g.list.Peers() {
 		if _, named := g.roster.Name(p.Peer); !named && p.Down != nil {
 			g.list.PeerUp(p.Peer)
+		}
+	}
+	for id := range g.names.Range {
+		if _, named := g.roster.Name(id.(waitlist.PeerID)); !named {
+			g.names.Delete(id)
 		}
 	}
 	for id := range g.records.all {

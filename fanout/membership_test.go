@@ -1,7 +1,10 @@
 package fanout_test
 
 import (
+	"context"
+	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/assert"
 
@@ -55,4 +58,38 @@ func TestPrune(t *testing.T) {
 		other.Prune(keep)
 		wantOnlyA(t, other)
 	})
+}
+
+func TestPeerDown_ReachesCallsAfterAnotherGroupHasPruned(t *testing.T) {
+	scenario(t, "one group after the other", func(t *testing.T, c *cluster) {
+		other := &cluster{t: t, Group: fanout.NewWithRoster(fanout.Config{}, c.Roster())}
+		call, batch := other.call("ab", options{}), other.batch("ab")
+		for i, g := range []*cluster{c, other} {
+			assert.Equal(t, 2*i, g.PeerDown("b", errDown))
+			g.Prune(func(peer string) bool { return peer != "b" })
+		}
+		synctest.Wait()
+		call.wantLost(errDown)
+		batch.wantLost(errDown)
+		assert.Empty(t, other.List().Peers())
+	})
+}
+
+func TestCall_RejectsARepeatedPeerWhilePruneRuns(t *testing.T) {
+	g := fanout.New[string](fanout.Config{})
+	ctx, stop := context.WithCancel(t.Context())
+	var pruner sync.WaitGroup
+	defer pruner.Wait()
+	defer stop()
+	pruner.Go(func() {
+		for ctx.Err() == nil {
+			g.Roster().Forget("a") // as Prune does, but more often
+		}
+	})
+	for range 2_000 {
+		_, err := fanout.Call(ctx, g, split("abcdefga"), succeed, options{})
+		if !assert.ErrorIs(t, err, waitlist.ErrInvalidQuorum) {
+			break
+		}
+	}
 }

@@ -46,7 +46,7 @@ func (f *flight[P, T]) skipUnavailable() (rejection *Error) {
 			continue
 		}
 		if done, err := f.policy.judgeLocked(i); done {
-			rejection = cmp.Or(err, unreachable(reason)) // under Answered, failures meet the quorum
+			rejection = cmp.Or(err, unreachable(reason).ofClass(0)) // under Answered, failures meet the quorum
 		}
 	}
 	if rejection != nil {
