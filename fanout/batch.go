@@ -8,30 +8,43 @@ import (
 
 // BatchOptions configure a [Batch]. The zero value is ready to use.
 type BatchOptions[P comparable] struct {
+	// DecideAll makes the items independent, for a sender that drops its data on some errors, such as a 4xx. An item that
+	// fails or is rejected does not stop the others, and Batch returns the error that [Gather] would, at the same moment.
+	// So a conflict never hides an outage. Unlike Gather, it builds no result or error for each item.
+	DecideAll bool
+
 	// Classify is as in [Options]. The error of a peer counts for each of its items.
 	Classify func(error) waitlist.Class
 
 	// Settled is as in [Options]. The replies are in the order in which replicas first named the peers. Each Value is
-	// the peer's items, even if it failed or was skipped. Used marks the successes that preceded the batch's.
+	// the peer's items among those sent, even if it failed or was skipped. Used marks the successes that
+	// preceded the batch's.
 	Settled func(all []Reply[P, []int], err error)
 }
 
 // Batch writes n items, each to its own replicas under its own quorum, with one RPC per peer. It returns nil when every
 // item has its quorum, at once if there are no items. The first item to lose its quorum, as described at [Call], ends the
 // batch with an [*Error]. Other items may still be written, or may have failed for another reason: a conflict on one item
-// can hide that another is stored nowhere. If the sender drops a batch on some errors, use [Gather], which reports each item.
+// can hide that another is stored nowhere. If the sender drops a batch on some errors, set [BatchOptions].DecideAll.
 //
 // replicas returns the peers of an item and how many must succeed; 0 means a majority. Batch calls it once for each item,
 // in order and on this goroutine, before it sends anything or starts the Timeout, and checks ctx at least every 1,000
-// items. replicas may reuse its slice. If it fails, its error is the cause and nothing is sent.
+// items. replicas may reuse its slice. If it fails, its error is the cause and, without DecideAll, nothing is sent.
 //
 // rpc receives a peer's items in ascending order, and must not modify the slice.
 func Batch[P comparable](ctx context.Context, g *Group[P], n int, replicas func(item int) (peers []P, need int, err error),
 	rpc func(ctx context.Context, peer P, items []int) error, opts BatchOptions[P]) error {
 	b := &batch[P]{rpc: rpc}
 	b.init(ctx, g, b)
-	b.classify, b.settled = opts.Classify, opts.Settled
-	if err := b.send(n, replicas); err != nil || n == 0 {
+	b.n, b.failFast, b.classify = max(n, 0), !opts.DecideAll, opts.Classify
+	if settled := opts.Settled; settled != nil {
+		b.settled = func(err error) { settled(b.allItems(), err) }
+	}
+	if rpc == nil {
+		return b.settleUnsent(b.rejectAll(invalidOption("rpc is nil")))
+	}
+	defer b.recycle()
+	if sent, err := b.send(n, replicas, zoning[P]{}); !sent {
 		return b.settleUnsent(err)
 	}
 	return b.wait()
@@ -39,56 +52,27 @@ func Batch[P comparable](ctx context.Context, g *Group[P], n int, replicas func(
 
 // batch is the policy of a Batch.
 type batch[P comparable] struct {
-	itemized[P, []int]
+	itemized[P, struct{}]
 	rpc func(context.Context, P, []int) error
 }
 
-func (b *batch[P]) send(n int, replicas func(int) ([]P, int, error)) *Error {
-	if b.rpc == nil {
-		return invalidOption("rpc is nil")
+func (b *batch[P]) invoke(ctx context.Context, p *peer[P, results[struct{}]]) (results[struct{}], error) {
+	return results[struct{}]{}, b.rpc(ctx, p.name, p.load.items)
+}
+
+func (b *batch[P]) inspect(*results[struct{}])                  {}
+func (b *batch[P]) observeItems(*results[struct{}]) itemResults { return itemResults{} }
+
+// allItems returns the replies for Settled. The flight has ended, and all RPCs have returned.
+func (b *batch[P]) allItems() []Reply[P, []int] {
+	if !b.sent() {
+		return nil
 	}
-	if err := b.place(n, replicas, zoning[P]{}, func(err *Error) *Error { return err }); err != nil || n == 0 {
-		return err
-	}
+	all := make([]Reply[P, []int], 0, len(b.peers))
 	for i := range b.peers {
-		b.peers[i].value = b.itemsOf(i)
-	}
-	if err := b.skipUnavailable(); err != nil {
-		return err
-	}
-	return b.startAll()
-}
-
-func (b *batch[P]) invoke(ctx context.Context, i int) ([]int, error) {
-	p := &b.peers[i]
-	return p.value, b.rpc(ctx, p.name, p.value)
-}
-
-func (b *batch[P]) inspect(int)                  {}
-func (b *batch[P]) observeItems(int) itemResults { return itemResults{} }
-
-func (b *batch[P]) judgeLocked(i int) (done bool, err *Error) {
-	ok := b.peers[i].failure == nil
-	for _, index := range b.itemsOf(i) {
-		if !b.countItemLocked(index, ok) {
-			continue
-		}
-		if err, _ := b.judgeItemLocked(index, b); err != nil {
-			return true, err.at(index)
+		if p := &b.peers[i]; len(p.load.items) > 0 {
+			all = append(all, Reply[P, []int]{p.name, p.load.items, p.finalErr(), b.err == nil && p.status == succeeded})
 		}
 	}
-	return b.open == 0, nil
-}
-
-func (b *batch[P]) failureOf(index int, member int32) (waitlist.Class, error) {
-	p := &b.peers[b.replicasOf(index)[member]]
-	return p.class, p.failure
-}
-
-func (b *batch[P]) endedLocked() {
-	for i := range b.peers {
-		b.peers[i].used = b.err == nil && b.peers[i].status == succeeded
-	}
-	b.recycle()
-	b.placement = placement{} // stragglers need only their items
+	return all
 }

@@ -2,7 +2,10 @@ package fanout_test
 
 import (
 	"context"
+	"math/rand/v2"
+	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -54,6 +57,17 @@ func TestBatch(t *testing.T) {
 			assert.LessOrEqual(t, asked, 1000)
 		}
 	})
+	scenario(t, "a deadline that passes while a few wide items are placed sends nothing", func(t *testing.T, c *cluster) {
+		ctx, cancel := context.WithCancel(t.Context())
+		asked, peers := 0, split(string(manyPeers(1000)))
+		c.batchIn(ctx, 200, func(int) ([]string, int, error) {
+			if asked++; asked == 3 {
+				cancel()
+			}
+			return peers, 0, nil
+		}).wantError(0, context.Canceled)
+		assert.Equal(t, 3, asked)
+	})
 	scenario(t, "an empty batch succeeds", func(t *testing.T, c *cluster) {
 		c.batch().wantSuccess("")
 		assert.Zero(t, c.List().Stats())
@@ -86,6 +100,44 @@ func TestBatch_BadInput(t *testing.T) {
 		} {
 			assert.ErrorIs(t, err, waitlist.ErrInvalidOption)
 			assert.ErrorContains(t, err, text)
+		}
+	})
+}
+
+func TestDecideAll_EndsAsAGatherDoes(t *testing.T) {
+	eachSeed(t, 300, func(t *testing.T, _ *cluster, r *rand.Rand) {
+		const all = "abcdefg"
+		c := newCluster(t, fanout.Config{PreferOutage: pick(r, false, true)})
+		c.down(where(all, func(string) bool { return r.IntN(8) == 0 }))
+		n := r.IntN(6)
+		peers, needs, errs := make([]string, n), make([]int, n), make([]error, n)
+		for i := range n {
+			peers[i], needs[i] = shuffled(r, all)[:1+r.IntN(4)], pick(r, 0, 0, 0, 1, 2)
+			if r.IntN(12) == 0 {
+				errs[i] = errNoOwner
+			}
+		}
+		replicas := func(i int) ([]string, int, error) { return split(peers[i]), needs[i], errs[i] }
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		g, b := c.gatherIn(ctx, n, replicas, gatherOptions{}), c.batchWith(ctx, n, replicas, fanout.BatchOptions[string]{DecideAll: true})
+		require.Equal(t, g.called(), b.called())
+		for _, peer := range split(shuffled(r, g.called())) {
+			switch r.IntN(30) {
+			case 0:
+				cancel()
+			case 1, 2:
+				c.down(pick(r, split(all)...))
+			}
+			synctest.Wait()
+			err := pick(r, nil, randomFailure(r))
+			g.fail(peer, err)
+			b.fail(peer, err)
+			require.Equal(t, g.returned.Load(), b.returned.Load())
+		}
+		require.Equal(t, g.err, b.err)
+		for _, reply := range b.all {
+			require.True(t, reply.Err == errDown || slices.Equal(g.sent[reply.Peer], reply.Value))
 		}
 	})
 }

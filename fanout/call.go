@@ -104,7 +104,10 @@ func Call[P comparable, T any](ctx context.Context, g *Group[P], peers []P,
 	c := newCall[P, T](len(peers))
 	c.rpc, c.quorum = rpc, opts.Quorum
 	c.init(ctx, g, c)
-	c.classify, c.settled, c.cancelUnused, c.adaptive = opts.Classify, opts.Settled, opts.CancelUnused, opts.Adaptive
+	c.classify, c.cancelUnused, c.adaptive = opts.Classify, opts.CancelUnused, opts.Adaptive
+	if settled := opts.Settled; settled != nil {
+		c.settled = func(err error) { settled(c.allReplies(), err) }
+	}
 	if opts.Equal != nil {
 		c.agreement = &agreement[T]{equal: opts.Equal, turn: make(chan struct{}, 1)}
 	}
@@ -112,7 +115,9 @@ func Call[P comparable, T any](ctx context.Context, g *Group[P], peers []P,
 		return nil, c.settleUnsent(err)
 	}
 	err := c.wait()
-	return c.replies(), err
+	replies := c.replies()
+	c.dropValues()
+	return replies, err
 }
 
 // call is the policy of a Call.
@@ -148,7 +153,7 @@ func (c *call[P, T]) send(peers []P, opts *Options[P, T]) *Error {
 	if err = cmp.Or(err, zones.validate()); err != nil {
 		return err
 	}
-	ids, zoneOf := make([]uint64, 0, 32), numberZones(make([]int32, 0, 32), peers, opts.Zone)
+	ids, zoneOf := make([]uint64, 0, 32), zones.number(make([]int32, 0, 32), peers)
 	for i, name := range peers {
 		ids = append(ids, c.group.enroll(name))
 		c.peers[i].name, c.peers[i].id = name, ids[i]
@@ -226,20 +231,23 @@ func (c *call[P, T]) findMembers(rule *threshold.Rule) *Error {
 	return nil
 }
 
-func (c *call[P, T]) invoke(ctx context.Context, i int) (T, error) {
-	return c.rpc(ctx, c.peers[i].name)
+func (c *call[P, T]) invoke(ctx context.Context, p *peer[P, T]) (T, error) {
+	return c.rpc(ctx, p.name)
 }
 
-func (c *call[P, T]) inspect(i int) {
+func (c *call[P, T]) inspect(value *T) {
 	if c.agreement != nil {
-		c.agreement.place(c.peers[i].value)
+		c.agreement.place(*value)
 	}
 }
 
-func (c *call[P, T]) observeItems(int) itemResults { return itemResults{} }
+func (c *call[P, T]) observeItems(*T) itemResults { return itemResults{} }
 
-func (c *call[P, T]) judgeLocked(i int) (done bool, err *Error) {
-	p, b := &c.peers[i], &c.ballot
+func (c *call[P, T]) judgeLocked(p *peer[P, T]) (done bool, err *Error) {
+	if p.class == waitlist.Fatal {
+		return true, fatal(p.failure)
+	}
+	b := &c.ballot
 	if h := c.hedging; h != nil {
 		h.awaited.drop(p.member)
 		h.spare.drop(p.member)

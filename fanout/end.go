@@ -28,8 +28,8 @@ func (f *flight[P, T]) conclude(end waitlist.End, err error) (idle bool) {
 	if f.err != nil && f.err.peers == nil {
 		f.err.peers = f.peerErrorsLocked()
 	}
-	for i := range f.peers {
-		if p := &f.peers[i]; p.rpc == running {
+	for p := range f.all {
+		if p.rpc == running {
 			p.record.stragglers.Add(1)
 		}
 	}
@@ -83,10 +83,26 @@ func (f *flight[P, T]) cancelAllLocked(cause error) {
 	if f.running == 0 || f.parent.expired() {
 		return
 	}
-	for i := range f.peers {
-		if p := &f.peers[i]; p.rpc == running {
+	for p := range f.all {
+		if p.rpc == running {
 			p.ctx.cancel(cause)
 		}
+	}
+}
+
+// dropValues frees the values once the caller has its result, or one hung RPC would keep those of all peers.
+func (f *flight[P, T]) dropValues() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for p := range f.all {
+		f.dropValueLocked(p)
+	}
+}
+
+func (f *flight[P, T]) dropValueLocked(p *peer[P, T]) {
+	if p.rpc == returned && f.settled == nil {
+		var zero T
+		p.value = zero
 	}
 }
 
@@ -110,7 +126,7 @@ func (f *flight[P, T]) settle() {
 		}
 	}()
 	if f.settled != nil {
-		f.group.protect(f.key, &a, func() { f.settled(f.allReplies(), f.err.orNil()) })
+		f.group.protect(f.key, &a, func() { f.settled(f.err.orNil()) })
 	}
 }
 
@@ -125,7 +141,7 @@ func (f *flight[P, T]) settleUnsent(err *Error) error {
 		if g.engine.Hold(f.key) {
 			defer g.engine.Release(f.key)
 		}
-		g.protect(f.key, new(abort), func() { f.settled(nil, err.orNil()) })
+		g.protect(f.key, new(abort), func() { f.settled(err.orNil()) })
 	}
 	return err.orNil()
 }

@@ -23,9 +23,9 @@ import (
 type flight[P comparable, T any] struct {
 	// Immutable once started.
 	group          *Group[P]
-	policy         policy[T]
+	policy         policy[P, T]
 	classify       func(error) waitlist.Class
-	settled        func([]Reply[P, T], error)
+	settled        func(error) // calls Settled; nil if there is none
 	cancelUnused   bool
 	adaptive       bool
 	typical        time.Duration // with adaptive: the latency of the group's calls
@@ -39,14 +39,15 @@ type flight[P comparable, T any] struct {
 	peers          []peer[P, T]
 
 	mu         sync.Mutex
-	phase      atomic.Int32  // written under mu
-	running    int32         // RPCs that have not returned
-	counted    int32         // responses
-	queue      sendQueue     // empty whenever mu is unlocked
-	lastReturn time.Duration // of an RPC, since the start; only if observed
-	held       bool          // see holdLocked
-	decider    uint64        // the peer whose response gave the verdict, or 0
-	err        *Error        // the verdict, and then the result; nil is success
+	phase      atomic.Int32    // written under mu
+	running    int32           // RPCs that have not returned
+	counted    int32           // responses
+	later      []*peer[P, T]   // RPCs beyond one for each peer, which only a hedged Gather has
+	queue      sendQueue[P, T] // empty whenever mu is unlocked
+	lastReturn time.Duration   // of an RPC, since the start; only if observed
+	held       bool            // see holdLocked
+	decider    uint64          // the peer whose response gave the verdict, or 0
+	err        *Error          // the verdict, and then the result; nil is success
 }
 
 // The phases of a flight.
@@ -56,33 +57,35 @@ const (
 	ended
 )
 
-// policy is what differs between Call, Batch and Gather. Peers are indexes into flight.peers.
-type policy[T any] interface {
+// policy is what differs between Call, Batch and Gather.
+type policy[P comparable, T any] interface {
 	// invoke makes the RPC to a peer.
-	invoke(ctx context.Context, peer int) (T, error)
+	invoke(ctx context.Context, p *peer[P, T]) (T, error)
 	// inspect runs the user code that judgeLocked needs for the value of a successful RPC.
-	inspect(peer int)
+	inspect(value *T)
 	// observeItems returns what the value of a successful RPC says about its items, even after the call. It may run user code.
-	observeItems(peer int) itemResults
+	observeItems(value *T) itemResults
 	// judgeLocked takes in the new status of a peer, and reports whether that decides the call, and how.
-	judgeLocked(peer int) (done bool, err *Error)
+	judgeLocked(p *peer[P, T]) (done bool, err *Error)
 	// startedLocked is called when the entry has been parked.
 	startedLocked()
-	// endedLocked is called when the result is final. After a success it marks the peers that were used.
+	// endedLocked is called when the result is final.
 	endedLocked()
 }
 
-// peer is the part of a flight that concerns one peer.
+// peer is the part of a flight that concerns one peer, and its RPC.
 type peer[P comparable, T any] struct {
 	// Immutable once started.
-	name   P
-	id     uint64
-	record *record
-	member int32 // its index in the rule of a Call
-	probe  bool  // called only to learn how it is doing
+	name    P
+	id      uint64
+	record  *record
+	member  int32 // its index in the rule of a Call
+	load    *load // its items in a Batch or Gather
+	skipped bool  // down or busy at the start
+	probe   bool  // called only to learn how it is doing
 
 	// Immutable once called.
-	next     int32         // in flight.queue
+	next     *peer[P, T]   // in flight.queue
 	calledAt time.Duration // since the start
 
 	// Guarded by flight.mu. Only rpc changes once the flight has ended.
@@ -103,6 +106,14 @@ type peer[P comparable, T any] struct {
 
 // unheard reports whether the peer was called, and no response of it has been counted.
 func (p *peer[P, T]) unheard() bool { return p.status == pending && p.rpc != notCalled }
+
+// finalErr returns what the RPC returned, or why there was none. It must not be running.
+func (p *peer[P, T]) finalErr() error {
+	if p.rpc == returned {
+		return p.err
+	}
+	return p.failure
+}
 
 type rpcState uint8
 
@@ -136,27 +147,46 @@ func (f *flight[P, T]) wait() error {
 	return f.err.orNil()
 }
 
+// at returns an element of peers or, beyond those, of later.
+func (f *flight[P, T]) at(i int32) *peer[P, T] {
+	if int(i) < len(f.peers) {
+		return &f.peers[i]
+	}
+	return f.later[int(i)-len(f.peers)]
+}
+
+// all yields later and peers.
+func (f *flight[P, T]) all(yield func(*peer[P, T]) bool) {
+	for _, p := range f.later {
+		if !yield(p) {
+			return
+		}
+	}
+	for i := range f.peers {
+		if !yield(&f.peers[i]) {
+			return
+		}
+	}
+}
+
+// sent reports whether the entry was parked, for use once the call has its result.
+func (f *flight[P, T]) sent() bool { return f.phase.Load() == ended }
+
 func (f *flight[P, T]) undecided() bool { return f.phase.Load() == undecided }
 
 // countLocked sets the status of a pending peer. If that decides the call it reports true, and commit has to follow.
-func (f *flight[P, T]) countLocked(i int, s status, failure error, class waitlist.Class) (done bool) {
-	p := &f.peers[i]
+func (f *flight[P, T]) countLocked(p *peer[P, T], s status, failure error, class waitlist.Class) (done bool) {
 	if !f.undecided() || p.status != pending {
 		return false
 	}
 	p.class = class
-	f.setStatusLocked(i, s, failure)
+	f.setStatusLocked(p, s, failure)
 	if s == excused {
 		f.group.engine.Await(f.key, p.id, false)
 	} else if p.rpc != notCalled {
 		f.group.engine.Record(f.key, p.id, failure)
 	}
-	if class == waitlist.Fatal {
-		done, f.err = true, fatal(failure)
-	} else {
-		done, f.err = f.policy.judgeLocked(i)
-	}
-	if done {
+	if done, f.err = f.policy.judgeLocked(p); done {
 		f.decider = p.id
 		f.phase.Store(decided)
 	}
@@ -164,17 +194,22 @@ func (f *flight[P, T]) countLocked(i int, s status, failure error, class waitlis
 }
 
 // countDown fails a peer that has gone down, and reports whether that decided the call.
-func (f *flight[P, T]) countDown(i int, reason error) bool {
+func (f *flight[P, T]) countDown(id uint64, reason error) (done bool) {
 	f.mu.Lock()
 	defer f.unlockAndSend()
-	if p := &f.peers[i]; f.cancelUnused && p.rpc == running {
-		p.ctx.cancel(context.Canceled)
+	for p := range f.all {
+		if p.id != id {
+			continue
+		}
+		if f.cancelUnused && p.rpc == running {
+			p.ctx.cancel(context.Canceled)
+		}
+		done = f.countLocked(p, unavailable, reason, 0) || done
 	}
-	return f.countLocked(i, unavailable, reason, 0)
+	return done
 }
 
-func (f *flight[P, T]) setStatusLocked(i int, s status, failure error) {
-	p := &f.peers[i]
+func (f *flight[P, T]) setStatusLocked(p *peer[P, T], s status, failure error) {
 	p.status = s
 	if s != excused {
 		p.failure, p.arrival = failure, f.counted
@@ -199,12 +234,9 @@ func (f *flight[P, T]) commit() {
 }
 
 // PeerDown implements seam.Owner.
-func (f *flight[P, T]) PeerDown(id uint64, reason error) bool {
-	for i := range f.peers {
-		if f.peers[i].id == id && f.countDown(i, reason) {
-			f.commit()
-			return true
-		}
+func (f *flight[P, T]) PeerDown(id uint64, reason error) (done bool) {
+	if done = f.countDown(id, reason); done {
+		f.commit()
 	}
-	return false
+	return done
 }

@@ -1,10 +1,10 @@
 package fanout
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"math"
-	"slices"
+	"sync"
 
 	"github.com/waitlist-go/waitlist"
 )
@@ -34,7 +34,8 @@ type GatherOptions[P comparable, T any] struct {
 	Classify func(error) waitlist.Class
 
 	// Settled is as in [Options]. It gets all n items, in slices of its own, each with its Err and the replies of all its
-	// peers. An item that was not sent has no replies.
+	// peers. An item that was not sent has no replies. The caller's items are complete before it runs, so it may recycle
+	// the slices that rpc returned.
 	Settled func(all []Item[P, T], err error)
 }
 
@@ -65,51 +66,42 @@ type GatherOptions[P comparable, T any] struct {
 // Its End is 0 only if no item was sent. Otherwise an item's 0 becomes EndUnreachable for skipped peers, or EndFailed.
 func Gather[P comparable, T any](ctx context.Context, g *Group[P], n int, replicas func(item int) (peers []P, need int, err error),
 	rpc func(ctx context.Context, peer P, items []int) ([]Result[T], error), opts GatherOptions[P, T]) ([]Item[P, T], error) {
-	c := &gather[P, T]{rpc: rpc, n: max(n, 0)}
+	c := &gather[P, T]{rpc: rpc}
 	c.init(ctx, g, c)
+	c.n, c.reported = max(n, 0), max(n, 0)
 	c.classify, c.cancelUnused = opts.Classify, opts.CancelUnused
 	if settled := opts.Settled; settled != nil {
-		c.settled = func(_ []Reply[P, results[T]], err error) { settled(c.report(len(c.replicas), c.appendAll), err) }
+		c.settled = func(err error) {
+			c.reporting.Wait() // Settled may recycle the results that the caller's items are made from
+			all := c.reportAll()
+			c.recycle()
+			settled(all, err)
+		}
 	}
+
 	var err error
-	if rejection := c.send(n, replicas, zoning[P]{opts.Zone, opts.PerZone}); rejection != nil || c.key == 0 {
-		err = c.settleUnsent(c.rejectAll(rejection))
-	} else {
+	c.reporting.Add(1)
+	sent, rejection := c.send(n, replicas, &opts)
+	if sent {
 		err = c.wait()
 	}
-	items := c.report(c.countReplies(), c.appendReplies)
-	if opts.Settled == nil { // or it may be making its own report
+	items := c.report()
+	if c.reporting.Done(); opts.Settled == nil {
 		c.recycle()
+		c.dropValues()
+	}
+	if !sent {
+		err = c.settleUnsent(rejection)
 	}
 	return items, err
 }
 
 // gather is the policy of a Gather.
 type gather[P comparable, T any] struct {
-	itemized[P, results[T]]
-	rpc func(context.Context, P, []int) ([]Result[T], error)
-	n   int
-
-	// Guarded by mu.
-	errs      []*Error // by item; nil until one fails
-	worst     *Error   // of errs, the one most worth a retry
-	worstRank int
+	itemized[P, T]
+	rpc       func(context.Context, P, []int) ([]Result[T], error)
+	reporting sync.WaitGroup // until the caller has its items
 }
-
-// results is the value of a Gather's RPC.
-type results[T any] struct {
-	items   []Result[T]
-	classes []waitlist.Class // of the items' errors; nil if there are none
-}
-
-// The ranks of item errors, the one most worth a retry first. A loss to a class above 0 has that class as its rank.
-const (
-	rankUndecided = iota - 3
-	rankOutage
-	rankMixed
-	rankRejected
-	rankFatal = math.MaxInt
-)
 
 // resultCountError is the failure of a peer whose rpc returned a wrong number of results.
 type resultCountError struct{ results, items int }
@@ -118,49 +110,26 @@ func (e resultCountError) Error() string {
 	return fmt.Sprintf("fanout: rpc returned %d results for %d items", e.results, e.items)
 }
 
-// send starts the flight if any item can be sent. Its error is a rejection of the whole.
-func (g *gather[P, T]) send(n int, replicas func(int) ([]P, int, error), zones zoning[P]) *Error {
+func (g *gather[P, T]) send(n int, replicas func(int) ([]P, int, error), opts *GatherOptions[P, T]) (sent bool, err *Error) {
+	zones := zoning[P]{opts.Zone, opts.PerZone}
 	if g.rpc == nil {
-		return invalidOption("rpc is nil")
+		err = invalidOption("rpc is nil")
 	}
-	if err := zones.validate(); err != nil {
-		return err
+	if err = cmp.Or(err, zones.validate()); err != nil {
+		return false, g.rejectAll(err)
 	}
-	if err := g.place(n, replicas, zones, func(err *Error) *Error { g.failLocked(err, rankRejected); return nil }); err != nil {
-		return err
-	}
-	placed := g.open
-	if g.skipUnavailable() != nil || g.open == 0 { // the items have the errors
-		return nil
-	}
-	if g.open < placed {
-		g.assign()
-	}
-	return g.startAll()
+	return g.itemized.send(n, replicas, zones)
 }
 
-// rejectAll gives every item the error, if there is one. It returns the error of a Gather that has sent nothing.
-func (g *gather[P, T]) rejectAll(err *Error) *Error {
-	for i := 0; err != nil && i < g.n; i++ {
-		g.failLocked(err.clone().at(i), rankUndecided)
-	}
-	if g.worst != nil {
-		return g.worst
-	}
-	return err
-}
-
-func (g *gather[P, T]) invoke(ctx context.Context, i int) (results[T], error) {
-	items := g.itemsOf(i)
-	got, err := g.rpc(ctx, g.peers[i].name, items)
-	if err == nil && len(got) != len(items) {
-		err = resultCountError{len(got), len(items)}
+func (g *gather[P, T]) invoke(ctx context.Context, p *peer[P, results[T]]) (results[T], error) {
+	got, err := g.rpc(ctx, p.name, p.load.items)
+	if err == nil && len(got) != len(p.load.items) {
+		err = resultCountError{len(got), len(p.load.items)}
 	}
 	return results[T]{items: got}, err
 }
 
-func (g *gather[P, T]) inspect(i int) {
-	got := &g.peers[i].value
+func (g *gather[P, T]) inspect(got *results[T]) {
 	for nth := range got.items {
 		err := got.items[nth].Err
 		if err == nil {
@@ -176,8 +145,7 @@ func (g *gather[P, T]) inspect(i int) {
 	}
 }
 
-func (g *gather[P, T]) observeItems(i int) (o itemResults) {
-	got := &g.peers[i].value
+func (g *gather[P, T]) observeItems(got *results[T]) (o itemResults) {
 	o.items = len(got.items)
 	for nth := range got.items {
 		if err := got.items[nth].Err; err != nil && got.classes != nil {
@@ -187,96 +155,4 @@ func (g *gather[P, T]) observeItems(i int) (o itemResults) {
 		}
 	}
 	return o
-}
-
-func (g *gather[P, T]) failureOf(index int, member int32) (waitlist.Class, error) {
-	at := g.startOf(index) + member
-	p := &g.peers[g.replicas[at]]
-	if p.status != succeeded || p.value.classes == nil {
-		return p.class, p.failure
-	}
-	return p.value.classes[g.nth[at]], p.value.items[g.nth[at]].Err
-}
-
-func (g *gather[P, T]) judgeLocked(i int) (done bool, err *Error) {
-	p := &g.peers[i]
-	allOK := p.status == succeeded && p.value.classes == nil
-	for nth, index := range g.itemsOf(i) {
-		if g.countItemLocked(index, allOK || p.status == succeeded && p.value.items[nth].Err == nil) {
-			g.judgeResultLocked(index, i)
-		}
-	}
-	if g.open > 0 {
-		return false, nil
-	}
-	return true, g.summaryLocked()
-}
-
-// judgeResultLocked judges an item after the response of a peer.
-func (g *gather[P, T]) judgeResultLocked(index, peer int) {
-	member := int32(slices.Index(g.replicasOf(index), int32(peer)))
-	if class, failure := g.failureOf(index, member); class == waitlist.Fatal {
-		g.decideLocked(index)
-		g.loseLocked(index, fatal(failure), rankFatal)
-	} else if err, defeated := g.judgeItemLocked(index, g); err != nil {
-		g.loseLocked(index, err, rankOfLoss(class, defeated))
-	}
-}
-
-func rankOfLoss(last waitlist.Class, defeated bool) int {
-	switch {
-	case !defeated:
-		return rankMixed
-	case last == 0:
-		return rankOutage
-	}
-	return int(last)
-}
-
-// loseLocked fails an item that was placed, and names its peers in the error.
-func (g *gather[P, T]) loseLocked(index int, err *Error, rank int) {
-	if started := g.key != 0; !started {
-		err.End = 0
-	}
-	replicas := g.replicasOf(index)
-	err.peers = make([]peerError, 0, len(replicas))
-	for member, peer := range replicas {
-		p := &g.peers[peer]
-		if _, failure := g.failureOf(index, int32(member)); failure != nil || p.unheard() {
-			err.peers = append(err.peers, peerError{p.name, failure})
-		}
-	}
-	g.failLocked(err.at(index), rank)
-}
-
-func (g *gather[P, T]) failLocked(err *Error, rank int) {
-	if g.errs == nil {
-		g.errs = make([]*Error, g.n)
-	}
-	g.errs[err.Item] = err
-	if g.worst == nil || rank < g.worstRank || rank == g.worstRank && err.Item < g.worst.Item {
-		g.worst, g.worstRank = err, rank
-	}
-}
-
-// summaryLocked returns the error of a Gather that has sent something.
-func (g *gather[P, T]) summaryLocked() *Error {
-	if g.worst == nil || g.worst.End != 0 {
-		return g.worst
-	}
-	err := g.worst.clone()
-	if err.End = waitlist.EndUnreachable; g.worstRank == rankRejected {
-		err.End = waitlist.EndFailed
-	}
-	return err
-}
-
-func (g *gather[P, T]) endedLocked() {
-	for index := 0; g.open > 0; index++ {
-		if !g.items[index].decided() {
-			g.decideLocked(index)
-			g.loseLocked(index, g.err.clone(), rankUndecided)
-		}
-	}
-	g.err = g.summaryLocked()
 }

@@ -1,81 +1,75 @@
 package fanout
 
-import "cmp"
+// report returns the caller's items, as flight.replies does for a Call. The flight has ended.
+func (g *gather[P, T]) report() []Item[P, T] {
+	size := 0
+	for i := range g.items {
+		if it := &g.items[i]; it.state == itemMet && len(g.shapes[it.shape].zoneOf) == 0 {
+			size += int(g.shapes[it.shape].toMeet[0])
+		} else {
+			size += int(it.heard)
+		}
+	}
+	return g.buildItems(size, func(replies []Reply[P, T], it *item) []Reply[P, T] {
+		replicas := g.replicasOf(it)
+		for _, member := range g.byArrival(it) {
+			if r, used := &replicas[member], g.used(it, member); used || it.state == itemFailed {
+				replies = appendReply(replies, g.at(r.rpc).name, g.resultOf(r), used)
+			}
+		}
+		return replies
+	})
+}
 
-// report returns the items of a Gather that has ended. Their replies, of which there are at most size, share one array.
-func (g *gather[P, T]) report(size int, appendReplies func([]Reply[P, T], *itemBallot, int) []Reply[P, T]) []Item[P, T] {
+// reportAll returns the items for Settled, as flight.allReplies does for a Call. All RPCs have returned.
+func (g *gather[P, T]) reportAll() []Item[P, T] {
+	return g.buildItems(len(g.replicas), func(replies []Reply[P, T], it *item) []Reply[P, T] {
+		for member, r := range g.replicasOf(it) {
+			switch p := g.at(r.rpc); {
+			case p.rpc == returned && p.err == nil:
+				replies = appendReply(replies, p.name, p.value.items[r.nth], g.used(it, int32(member)))
+			case p.rpc == returned:
+				replies = appendReply(replies, p.name, Result[T]{Err: p.err}, false)
+			case r.failed:
+				replies = appendReply(replies, p.name, Result[T]{Err: p.failure}, false)
+			}
+		}
+		return replies
+	})
+}
+
+// used reports whether the response of a member is part of the quorum that the item has met.
+func (g *gather[P, T]) used(it *item, member int32) bool {
+	r := &g.replicas[it.first+member]
+	return it.state == itemMet && r.arrival > 0 && !r.failed && g.shapes[it.shape].contributes(g.successes[it.row:], member)
+}
+
+// buildItems returns all items with their errors. The replies of those that were sent, at most size, share one array.
+func (g *gather[P, T]) buildItems(size int, appendReplies func([]Reply[P, T], *item) []Reply[P, T]) []Item[P, T] {
 	if g.n == 0 {
 		return nil
 	}
 	items, replies := make([]Item[P, T], g.n), make([]Reply[P, T], 0, size)
-	var scratch itemBallot
 	for i := range items {
-		if g.failed(i) {
+		if g.errs != nil && g.errs[i] != nil {
 			if items[i].Err = g.errs[i]; g.errs[i].End == 0 {
 				continue
 			}
 		}
 		start := len(replies)
-		if replies = appendReplies(replies, &scratch, i); len(replies) > start {
+		if replies = appendReplies(replies, &g.items[i]); len(replies) > start {
 			items[i].Replies = replies[start:len(replies):len(replies)]
 		}
 	}
 	return items
 }
 
-func (g *gather[P, T]) failed(index int) bool { return g.errs != nil && g.errs[index] != nil }
-
-// countReplies returns an upper bound for what appendReplies appends in all.
-func (g *gather[P, T]) countReplies() (n int) {
-	if g.errs != nil {
-		return len(g.replicas)
-	}
-	for _, it := range g.items {
-		n += cmp.Or(g.rules[it.rule].Need, len(g.rules[it.rule].Members))
-	}
-	return n
-}
-
-// appendReplies appends the caller's replies for an item, as flight.replies does for a Call.
-func (g *gather[P, T]) appendReplies(replies []Reply[P, T], b *itemBallot, index int) []Reply[P, T] {
-	replicas, nth, failed := g.replicasOf(index), g.nth[g.startOf(index):], g.failed(index)
-	b.heard = g.appendHeard(b.heard[:0], index)
-	all := failed || len(b.heard) == g.rules[g.items[index].rule].Need
-	if !all {
-		g.replay(b, index, g)
-	}
-	for _, h := range b.heard {
-		if !all && !b.votes.has(h.member()) {
-			continue
-		}
-		// In place: copying a whole Reply costs a write barrier for each of its pointers, even if they are nil.
-		replies = replies[:len(replies)+1]
-		reply, p := &replies[len(replies)-1], &g.peers[replicas[h.member()]]
-		if reply.Peer = p.name; p.status != succeeded {
-			reply.Err = p.failure
-			continue
-		}
-		result := &p.value.items[nth[h.member()]]
-		if reply.Value, reply.Used = result.Value, !failed; failed {
-			reply.Err = result.Err
-		}
-	}
-	return replies
-}
-
-// appendAll appends the replies for an item that Settled gets, as flight.allReplies does for a Call.
-func (g *gather[P, T]) appendAll(replies []Reply[P, T], b *itemBallot, index int) []Reply[P, T] {
-	met := g.replay(b, index, g)
-	nth := g.nth[g.startOf(index):]
-	for member, peer := range g.replicasOf(index) {
-		p := &g.peers[peer]
-		reply := Reply[P, T]{Peer: p.name, Err: p.err, Used: met && b.votes.has(int32(member))}
-		if p.rpc == notCalled {
-			reply.Err = p.failure
-		} else if p.err == nil {
-			reply.Value, reply.Err = p.value.items[nth[member]].Value, p.value.items[nth[member]].Err
-		}
-		replies = append(replies, reply)
+// appendReply writes in place, within the capacity: copying a whole Reply costs a write barrier for each of its pointers.
+func appendReply[P comparable, T any](replies []Reply[P, T], peer P, result Result[T], used bool) []Reply[P, T] {
+	replies = replies[:len(replies)+1]
+	reply := &replies[len(replies)-1]
+	if reply.Peer, reply.Value, reply.Used = peer, result.Value, used; result.Err != nil {
+		reply.Err = result.Err
 	}
 	return replies
 }

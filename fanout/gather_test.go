@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
+	"weak"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -208,5 +210,55 @@ func TestGather(t *testing.T) {
 		g := c.gather(gatherOptions{}, string(peers[137:]), string(peers))
 		g.fail(string(peers[:69]), errOutage).ok(string(peers[69:])).wantSuccess("")
 		assert.Equal(t, string(peers[69:]), peersOf(g.items[1].Replies))
+	})
+}
+
+func TestGather_SettledMayRecycleTheResults(t *testing.T) {
+	g := fanout.New[string](fanout.Config{})
+	for range 100 {
+		results := make([]result, 500)
+		items, err := fanout.Gather(t.Context(), g, len(results), func(int) ([]string, int, error) { return split("a"), 0, nil },
+			func(context.Context, string, []int) ([]result, error) {
+				for i := range results {
+					results[i].Value = 1
+				}
+				return results, nil
+			}, gatherOptions{Settled: func([]item, error) { clear(results) }})
+		require.NoError(t, err)
+		require.False(t, slices.ContainsFunc(items, func(it item) bool { return it.Replies[0].Value != 1 }))
+	}
+}
+
+func TestHungPeer_DoesNotKeepTheValuesOfOthers(t *testing.T) {
+	type row = *[1 << 10]byte
+	scenario(t, "of a Call or a Gather", func(t *testing.T, c *cluster) {
+		rows, late := make(chan weak.Pointer[[1 << 10]byte], 6), make(chan struct{})
+		get := func(ctx context.Context, peer string) (row, error) {
+			switch peer {
+			case "c":
+				<-late
+			case "d":
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			value := new([1 << 10]byte)
+			rows <- weak.Make(value)
+			return value, nil
+		}
+		_, err := fanout.Call(t.Context(), c.Group, split("abcd"), get, fanout.Options[string, row]{Need: 2})
+		require.NoError(t, err)
+		_, err = fanout.Gather(t.Context(), c.Group, 1, func(int) ([]string, int, error) { return split("abcd"), 2, nil },
+			func(ctx context.Context, peer string, _ []int) ([]fanout.Result[row], error) {
+				value, err := get(ctx, peer)
+				return []fanout.Result[row]{{Value: value}}, err
+			}, fanout.GatherOptions[string, row]{})
+		require.NoError(t, err)
+		close(late)
+		synctest.Wait()
+		runtime.GC()
+		for range cap(rows) {
+			assert.Nil(t, (<-rows).Value())
+		}
+		assert.Equal(t, 2, c.List().Stats().Settling)
 	})
 }

@@ -196,12 +196,17 @@ func (c *cluster) batch(items ...string) *probe[[]int] {
 }
 
 func (c *cluster) batchIn(ctx context.Context, n int, replicas func(int) ([]string, int, error)) *probe[[]int] {
+	return c.batchWith(ctx, n, replicas, fanout.BatchOptions[string]{})
+}
+
+func (c *cluster) batchWith(ctx context.Context, n int, replicas func(int) ([]string, int, error), opts fanout.BatchOptions[string]) *probe[[]int] {
 	p := newProbe[[]int](c.t)
+	opts.Classify, opts.Settled = classify, p.settled
 	return p.start(func() {
 		p.err = fanout.Batch(ctx, c.Group, n, replicas, func(ctx context.Context, peer string, _ []int) error {
 			_, err := p.rpc(ctx, peer)
 			return err
-		}, fanout.BatchOptions[string]{Classify: classify, Settled: p.settled})
+		}, opts)
 	})
 }
 

@@ -78,7 +78,7 @@ func (c *call[P, T]) callSparesLocked(members set, why Attempt) {
 		if p := &c.peers[i]; members.has(p.member) {
 			p.spare, p.calledAt = false, c.elapsed()
 			c.group.engine.Await(c.key, p.id, true)
-			c.enqueueLocked(i, why)
+			c.enqueueLocked(p, why)
 		}
 	}
 }

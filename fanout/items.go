@@ -1,34 +1,68 @@
 package fanout
 
 import (
-	"slices"
 	"strconv"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/threshold"
 )
 
-// checkEvery is how many items are placed between two looks at the context.
-const checkEvery = 512
-
-// itemized is what Batch and Gather share: a flight of many items, each with its own replicas and quorum.
+// itemized is the policy that Batch and Gather share: a flight of many items, each with its own replicas and quorum.
+// A response costs a counter's update for each of its items, and an item that is lost is judged once.
 type itemized[P comparable, T any] struct {
-	flight[P, T]
+	flight[P, results[T]]
+	n        int
+	failFast bool // the first item to fail ends the call
 
-	// Guarded by mu, except for where the items go.
+	// Guarded by mu until the flight has ended.
 	placement
-	open    int // undecided items
-	scratch itemBallot
+	assigned  load      // the arrays behind the loads of the peers
+	open      int       // undecided items
+	successes []int32   // a row of counters for each item
+	failures  [][]int32 // the same for each class that has occurred
+	itemErrors
+
+	// Memory for one item at a time.
+	ballot ballot
+	order  []int32
 }
 
-// failureSource says why a peer that has responded failed an item, if it did.
-type failureSource interface {
-	failureOf(item int, member int32) (waitlist.Class, error)
+// results is the value of an RPC. It is empty for a Batch.
+type results[T any] struct {
+	items   []Result[T]
+	classes []waitlist.Class // of the items' errors; nil if there are none
 }
 
-// place asks for the replicas of n items, and sets up the peers. It calls reject with the error of each item that cannot be
-// sent, and stops if that returns an error.
-func (m *itemized[P, T]) place(n int, replicas func(int) ([]P, int, error), zones zoning[P], reject func(*Error) *Error) *Error {
+// send starts the flight if any item can be sent, and reports whether it did. If not, the error is that of the call.
+func (m *itemized[P, T]) send(n int, replicas func(int) ([]P, int, error), zones zoning[P]) (sent bool, err *Error) {
+	if err := m.place(n, replicas, zones); err != nil {
+		return false, m.rejectAll(err)
+	}
+	placed := m.open
+	if m.skipUnavailable() != nil || m.open == 0 {
+		return false, m.worst
+	}
+	if m.open < placed {
+		m.assignLoads()
+	}
+	ids := make([]uint64, 0, len(m.peers))
+	for i := range m.peers {
+		p := &m.peers[i]
+		if p.spare = p.status == pending && len(p.load.items) == 0; !p.spare {
+			ids = append(ids, p.id)
+		}
+	}
+	if err := m.start(countRule(len(ids), ids), nil); err != nil { // the list only shows this rule
+		return false, m.rejectAll(err)
+	}
+	return true, nil
+}
+
+// checkEvery is how many items and replicas are placed between two looks at the context.
+const checkEvery = 1000
+
+// place asks for the replicas of n items, and sets up the peers. Its error is a rejection of the whole.
+func (m *itemized[P, T]) place(n int, replicas func(int) ([]P, int, error), zones zoning[P]) *Error {
 	switch {
 	case replicas == nil:
 		return invalidOption("replicas is nil")
@@ -36,120 +70,203 @@ func (m *itemized[P, T]) place(n int, replicas func(int) ([]P, int, error), zone
 		return invalidOption("n is negative: " + strconv.Itoa(n))
 	}
 	pl := newPlacer(n, zones)
-	for i := range n {
-		if i%checkEvery == 0 {
+	for i, unchecked := 0, checkEvery; i < n; i++ {
+		if unchecked >= checkEvery {
 			if err := m.admit(); err != nil {
 				return err
 			}
+			unchecked = 0
 		}
-		var invalid *Error
-		if names, need, err := replicas(i); err != nil {
-			invalid = newError(0, err)
-		} else if invalid = pl.add(names, need); invalid == nil {
-			m.open++
-			continue
+		names, need, err := replicas(i)
+		unchecked += 1 + len(names)
+		if err == nil {
+			invalid := pl.add(names, need)
+			if invalid == nil {
+				m.open++
+				continue
+			}
+			err = invalid.Cause
 		}
-		if err := reject(invalid.at(i)); err != nil {
-			return err
+		if m.failFast {
+			return newError(0, err).at(i)
 		}
-		pl.addRejected()
+		if pl.items = append(pl.items, item{state: itemUnsent}); m.wants(i, rankRejected) {
+			m.keep(newError(0, err).at(i), rankRejected)
+		}
 	}
 	if err := m.admit(); err != nil {
 		return err
 	}
-	m.placement, m.peers = pl.finish(), make([]peer[P, T], len(pl.peers))
+	m.placement, m.peers = pl.placement, make([]peer[P, results[T]], len(pl.peers))
 	for i, p := range pl.peers {
 		m.peers[i].name, m.peers[i].id = p.name, m.group.enroll(p.name)
 	}
+	m.successes = int32Pool.Get(int(m.counters))
+	m.assigned = load{make([]int, len(m.replicas)), int32Pool.Get(len(m.replicas))}
+	m.assignLoads()
 	return nil
 }
 
-// startAll calls the peers that have items.
-func (m *itemized[P, T]) startAll() *Error {
-	ids := make([]uint64, 0, len(m.peers))
-	for i := range m.peers {
-		p := &m.peers[i]
-		if p.spare = p.status == pending && len(m.itemsOf(i)) == 0; !p.spare {
-			ids = append(ids, p.id)
-		}
+func (m *itemized[P, T]) assignLoads() {
+	loads := make([]load, len(m.peers))
+	m.assign(loads, m.assigned)
+	for i := range loads {
+		m.peers[i].load = &loads[i]
 	}
-	return m.start(countRule(len(ids), ids), nil) // the list only shows this rule
+}
+
+// recycle gives up the state of the items, once the call has ended and been reported. Stragglers need only load.items.
+func (m *itemized[P, T]) recycle() {
+	itemPool.Put(m.items)
+	replicaPool.Put(m.replicas)
+	int32Pool.Put(m.assigned.replicas)
+	int32Pool.Put(m.successes)
+	for _, rows := range m.failures {
+		int32Pool.Put(rows)
+	}
+	m.placement, m.successes, m.failures, m.errs = placement{}, nil, nil, nil
 }
 
 func (m *itemized[P, T]) startedLocked() {}
 
-// countItemLocked counts a response for an item, and reports whether judgeItemLocked has to follow.
-func (m *itemized[P, T]) countItemLocked(index int, ok bool) (judge bool) {
-	switch it := &m.items[index]; {
-	case it.decided():
-	case !ok || it.missing == 0:
-		it.missing = 0
-		return true
-	default:
-		if it.missing--; it.missing == 0 {
-			it.counted = m.counted
+func (m *itemized[P, T]) judgeLocked(p *peer[P, results[T]]) (done bool, err *Error) {
+	var classes []waitlist.Class
+	if p.status == succeeded { // or the RPC may still be writing them
+		classes = p.value.classes
+	}
+	for nth, index := range p.load.items {
+		it, at := &m.items[index], p.load.replicas[nth]
+		r := &m.replicas[at]
+		if it.state != itemOpen || r.arrival > 0 {
+			continue
+		}
+		it.heard++
+		if r.arrival = it.heard; p.failure != nil {
+			r.failed, r.class = true, p.class
+		} else if classes != nil && p.value.items[nth].Err != nil {
+			r.failed, r.class = true, classes[nth]
+		}
+
+		switch s, member := m.shapes[it.shape], at-it.first; {
+		case !r.failed && s.count(m.successes[it.row:], member, s.toMeet):
+			it.state = itemMet
 			m.open--
+		case p.class == waitlist.Fatal: // it ends the call, and so all items
+		case r.class == waitlist.Fatal:
+			m.failLocked(index, rankFatal, func() *Error { return fatal(m.resultOf(r).Err) })
+		case r.failed && r.class >= 0 && s.count(m.failuresOf(r.class)[it.row:], member, s.toDefeat), it.heard == it.size:
+			if m.judgeItemLocked(index); m.failFast && m.worst != nil {
+				m.worst.peers = nil // the flight names all peers
+				return true, m.worst
+			}
 		}
 	}
-	return false
-}
-
-// judgeItemLocked decides an item if its ballot is met or lost, and returns what ballot.lost says.
-func (m *itemized[P, T]) judgeItemLocked(index int, source failureSource) (err *Error, defeated bool) {
-	met := m.replay(&m.scratch, index, source)
-	if !met && len(m.scratch.failures) > 0 {
-		if loss, lost := m.scratch.lost(); lost {
-			err, defeated = m.scratch.errorOf(loss, m.group.preferOutage), loss.Defeated
-		}
+	switch {
+	case p.class == waitlist.Fatal:
+		return true, fatal(p.failure)
+	case m.open == 0:
+		return true, m.summary()
 	}
-	if met || err != nil {
-		m.decideLocked(index)
+	return false, nil
+}
+
+func (m *itemized[P, T]) failuresOf(class waitlist.Class) []int32 {
+	for len(m.failures) <= int(class) {
+		m.failures = append(m.failures, nil)
 	}
-	return err, defeated
+	if m.failures[class] == nil {
+		m.failures[class] = int32Pool.Get(int(m.counters))
+	}
+	return m.failures[class]
 }
 
-func (m *itemized[P, T]) decideLocked(index int) {
-	m.items[index].counted = m.counted
-	m.open--
+// judgeItemLocked fails an item if its ballot is lost.
+func (m *itemized[P, T]) judgeItemLocked(index int) {
+	b := m.ballotOf(&m.items[index])
+	if loss, lost := b.lost(); lost {
+		m.failLocked(index, rankOfLoss(&loss), func() *Error { return b.errorOf(loss, m.group.preferOutage) })
+	}
 }
 
-// itemBallot is the ballot of one item, and the responses that went into it. Its memory is reused for the next item.
-type itemBallot struct {
-	ballot
-	heard []heard
-}
-
-// replay rebuilds the ballot of an item from the peers' responses, so that items need not keep one each.
-func (m *itemized[P, T]) replay(b *itemBallot, index int, source failureSource) (met bool) {
-	b.reset(m.rules[m.items[index].rule])
-	b.heard = m.appendHeard(b.heard[:0], index)
-	for _, h := range b.heard {
-		if class, err := source.failureOf(index, h.member()); err != nil {
-			b.fail(threshold.Failure{Member: int(h.member()), Class: int8(class), Reason: err})
+// ballotOf returns the responses of an item as a ballot, which is valid until the next call.
+func (m *itemized[P, T]) ballotOf(it *item) *ballot {
+	b, replicas := &m.ballot, m.replicasOf(it)
+	b.reset(m.shapes[it.shape].rule)
+	for _, member := range m.byArrival(it) {
+		if r := &replicas[member]; r.failed {
+			b.failures = append(b.failures, threshold.Failure{Member: int(member), Class: int8(r.class), Reason: m.resultOf(r).Err})
 		} else {
-			met = b.vote(h.member(), noFaction)
+			b.votes.put(member)
 		}
 	}
-	return met
+	return b
 }
 
-// heard is a replica that has responded: its arrival in the high half, so that it sorts by that, and its member in the low.
-type heard int64
-
-func (h heard) member() int32 { return int32(h) }
-
-// appendHeard appends the replicas whose responses count for an item, in order of arrival.
-func (m *itemized[P, T]) appendHeard(all []heard, index int) []heard {
-	n := m.items[index].counted
-	for member, peer := range m.replicasOf(index) {
-		if p := &m.peers[peer]; p.status != pending && p.arrival < n {
-			all = append(all, heard(p.arrival)<<32|heard(member))
+// byArrival returns the members whose responses count for an item. The slice is valid until the next call.
+func (m *itemized[P, T]) byArrival(it *item) []int32 {
+	if len(m.order) < int(it.size) {
+		m.order = make([]int32, it.size)
+	}
+	for member, r := range m.replicasOf(it) {
+		if r.arrival > 0 {
+			m.order[r.arrival-1] = int32(member)
 		}
 	}
-	if len(all) == 2 { // the usual majority, for which Sort costs 3% of a Gather
-		all[0], all[1] = min(all[0], all[1]), max(all[0], all[1])
-	} else {
-		slices.Sort(all)
+	return m.order[:it.heard]
+}
+
+// resultOf returns the response of a replica that was counted. A Batch has results only for failures.
+func (m *itemized[P, T]) resultOf(r *replica) Result[T] {
+	p := m.at(r.rpc)
+	if p.status != succeeded {
+		return Result[T]{Err: p.failure}
 	}
-	return all
+	return p.value.items[r.nth]
+}
+
+// failLocked decides an open item. It builds the error, which names the item's peers, only if that will be reported.
+func (m *itemized[P, T]) failLocked(index, rank int, newErr func() *Error) {
+	it, started := &m.items[index], m.key != 0
+	if it.state = itemFailed; !started {
+		it.state = itemUnsent
+	}
+	if m.open--; !m.wants(index, rank) {
+		return
+	}
+	err := newErr().at(index)
+	if !started {
+		err.End = 0
+	}
+	err.peers = make([]peerError, 0, it.size)
+	for _, r := range m.replicasOf(it) {
+		if p := m.at(r.rpc); r.failed {
+			err.peers = append(err.peers, peerError{p.name, m.resultOf(&r).Err})
+		} else if r.arrival == 0 && p.rpc != notCalled {
+			err.peers = append(err.peers, peerError{p.name, nil})
+		}
+	}
+	m.keep(err, rank)
+}
+
+func (m *itemized[P, T]) endedLocked() {
+	if m.failFast {
+		return
+	}
+	for index := 0; m.open > 0; index++ {
+		if m.items[index].state == itemOpen {
+			m.failLocked(index, rankUndecided, m.err.clone)
+		}
+	}
+	m.err = m.summary()
+}
+
+// rejectAll gives every item the error, and returns that of the call.
+func (m *itemized[P, T]) rejectAll(err *Error) *Error {
+	if m.failFast || m.n == 0 {
+		return err
+	}
+	for i := 0; i < m.n && m.wants(i, rankUndecided); i++ {
+		m.keep(err.clone().at(i), rankUndecided)
+	}
+	return m.worst
 }

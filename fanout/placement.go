@@ -2,88 +2,85 @@ package fanout
 
 import (
 	"encoding/binary"
-	"math"
+	"slices"
 
+	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/slicepool"
-	"github.com/waitlist-go/waitlist/internal/threshold"
 )
 
-// placement says which items go to which peers, in both directions. Its flat slices make the number of allocations
+// placement is the items of a Batch or Gather, and what is known of each. Its flat slices make the number of allocations
 // independent of the number of items.
 type placement struct {
 	items    []item
-	rules    []*threshold.Rule // their members are positions among an item's replicas
-	replicas []int32           // indexes of peers: those of item 0, then of item 1, and so on
-	shares   []share           // by peer
-	assigned []int             // indexes into items: those of peer 0, then of peer 1, and so on
-	nth      []int32           // beside replicas: the item's position among those of that peer
-}
-
-var (
-	itemPool  slicepool.Pool[item]
-	indexPool slicepool.Pool[int32]
-)
-
-// recycle gives up all but what itemsOf needs, which stragglers may still call.
-func (pl *placement) recycle() {
-	itemPool.Put(pl.items)
-	indexPool.Put(pl.replicas)
-	indexPool.Put(pl.nth)
-	pl.items, pl.replicas, pl.nth = nil, nil, nil
+	replicas []replica // those of item 0, then of item 1, and so on
+	shapes   []*shape
+	counters int32 // the length of all items' rows together; see shape
 }
 
 type item struct {
-	end     int32 // of its part of replicas
-	rule    int32 // an index into rules
-	counted int32 // how many of the flight's responses had been counted when it was decided, or stillOpen
-
-	// missing is the number of successes that it still needs, as long as that is all there is to know: its quorum is
-	// a plain count, and nothing has failed. Otherwise it is 0, and a ballot judges each response.
-	missing int32
+	first, size int32 // its part of replicas
+	shape       int32 // an index into shapes
+	row         int32 // where its counters start
+	heard       int32 // responses that count; later ones than the deciding one do not
+	state       itemState
 }
 
-const stillOpen = math.MaxInt32
+type itemState uint8
 
-func (it item) decided() bool { return it.counted != stillOpen }
+const (
+	itemOpen itemState = iota
+	itemMet
+	itemFailed
+	itemUnsent // rejected, or decided by skipped peers
+)
 
-// share is one peer's part of assigned.
-type share struct{ start, size int32 }
+// replica is one item at one peer.
+type replica struct {
+	rpc     int32 // the RPC that carries it, for flight.at; its peer's entry until it is sent
+	nth     int32 // its position among the items of that RPC
+	arrival int32 // 1 for the item's first response, and so on; 0 if none was counted
+	failed  bool
+	class   waitlist.Class // of the failure
+}
 
-// assign groups the undecided items by peer, with a counting sort.
-func (pl *placement) assign() {
-	clear(pl.shares)
-	for _, peer := range pl.replicas {
-		pl.shares[peer].size++
+// load is the items of one peer, or of one RPC.
+type load struct {
+	items    []int   // ascending
+	replicas []int32 // of each item, as an index into placement.replicas
+}
+
+var (
+	itemPool    slicepool.Pool[item]
+	replicaPool slicepool.Pool[replica]
+	int32Pool   slicepool.Pool[int32]
+)
+
+func (pl *placement) replicasOf(it *item) []replica { return pl.replicas[it.first:][:it.size] }
+
+// assign groups the open items by peer, with a counting sort. The loads share the arrays of all.
+func (pl *placement) assign(loads []load, all load) {
+	sizes := make([]int32, len(loads))
+	for _, r := range pl.replicas {
+		sizes[r.rpc]++
 	}
-	var start int32
-	for i, s := range pl.shares {
-		pl.shares[i] = share{start: start}
-		start += s.size
+	next, start := make([]int32, len(loads)), int32(0)
+	for peer, size := range sizes {
+		next[peer], start = start, start+size
 	}
-	for i, it := range pl.items {
-		for at := pl.startOf(i); at < it.end && !it.decided(); at++ {
-			s := &pl.shares[pl.replicas[at]]
-			pl.assigned[s.start+s.size], pl.nth[at] = i, s.size
-			s.size++
+	clear(sizes)
+	for index := range pl.items {
+		it := &pl.items[index]
+		for at := it.first; at < it.first+it.size && it.state == itemOpen; at++ {
+			r := &pl.replicas[at]
+			r.nth = sizes[r.rpc]
+			sizes[r.rpc]++
+			all.items[next[r.rpc]+r.nth], all.replicas[next[r.rpc]+r.nth] = index, at
 		}
 	}
-}
-
-// startOf returns where an item's part of replicas begins.
-func (pl *placement) startOf(item int) int32 {
-	if item == 0 {
-		return 0
+	for peer, from := range next {
+		to := from + sizes[peer]
+		loads[peer] = load{all.items[from:to:to], all.replicas[from:to]}
 	}
-	return pl.items[item-1].end
-}
-
-func (pl *placement) replicasOf(item int) []int32 {
-	return pl.replicas[pl.startOf(item):pl.items[item].end]
-}
-
-func (pl *placement) itemsOf(peer int) []int {
-	s := pl.shares[peer]
-	return pl.assigned[s.start:][:s.size:s.size]
 }
 
 // placer builds a placement, one item at a time.
@@ -95,17 +92,18 @@ type placer[P comparable] struct {
 	peers []placedPeer[P] // in order of first mention
 	index map[P]int32     // into peers
 
-	shapes   map[shape]int32 // into rules
-	last     shape           // spares the lookup if there are no zones
-	lastRule int32
+	known     map[shapeKey]int32 // into shapes
+	last      shapeKey           // saves the lookup if there are no zones
+	lastShape int32
 
-	// Memory for ruleFor.
-	zoneOf  []int32
-	zoneKey []byte
+	// Memory for shapeOf.
+	numbering zoneNumbering
+	zoneOf    []int32
+	zoneKey   []byte
 }
 
-// shape is what an item's rule depends on.
-type shape struct {
+// shapeKey is what an item's shape depends on.
+type shapeKey struct {
 	need, peers int
 	zones       string // the zone of each replica, encoded
 }
@@ -118,40 +116,37 @@ type placedPeer[P comparable] struct {
 
 func newPlacer[P comparable](n int, zones zoning[P]) *placer[P] {
 	const usualPeers, mostUpFront = 100, 1 << 20
-	pl := &placer[P]{zones: zones, expected: min(n, mostUpFront), shapes: map[shape]int32{}}
+	pl := &placer[P]{zones: zones, expected: min(n, mostUpFront), known: map[shapeKey]int32{}}
 	pl.peers = make([]placedPeer[P], 0, min(usualReplicas*pl.expected, usualPeers))
 	pl.items = itemPool.Get(pl.expected)[:0]
+	pl.replicas = replicaPool.Get(usualReplicas * pl.expected)[:0]
 	pl.index = make(map[P]int32, cap(pl.peers))
 	return pl
 }
 
 // add places the next item, unless it is invalid.
 func (pl *placer[P]) add(names []P, need int) *Error {
-	if pl.replicas == nil { // the others are likely to have as many replicas
-		pl.replicas = indexPool.Get(min(max(len(names), usualReplicas), 16) * pl.expected)[:0]
+	first := len(pl.replicas)
+	if size := first + len(names); size > cap(pl.replicas) {
+		pl.replicas = replicaPool.Resize(pl.replicas, size)[:first]
 	}
-	replicas := pl.replicas
-	for _, name := range names {
+	replicas := pl.replicas[first:][:len(names)]
+	for i, name := range names {
 		at, known := pl.index[name]
 		if !known {
 			at = pl.addPeer(name)
 		} else if pl.peers[at].latest == len(pl.items) {
 			return repeatedPeer(name)
 		}
-		pl.peers[at].latest = len(pl.items)
-		replicas = append(replicas, at)
+		pl.peers[at].latest, replicas[i].rpc = len(pl.items), at
 	}
-	rule, err := pl.ruleFor(need, names, replicas[len(pl.replicas):])
+	shape, err := pl.shapeOf(need, names, replicas)
 	if err == nil {
-		pl.replicas = replicas
-		pl.items = append(pl.items, item{end: int32(len(replicas)), rule: rule, counted: stillOpen, missing: int32(pl.rules[rule].Need)})
+		pl.items = append(pl.items, item{first: int32(first), size: int32(len(names)), shape: shape, row: pl.counters})
+		pl.replicas = pl.replicas[:first+len(names)]
+		pl.counters += int32(len(pl.shapes[shape].toMeet))
 	}
 	return err
-}
-
-// addRejected adds an item that goes to no peer.
-func (pl *placer[P]) addRejected() {
-	pl.items = append(pl.items, item{end: int32(len(pl.replicas))})
 }
 
 func (pl *placer[P]) addPeer(name P) int32 {
@@ -163,18 +158,19 @@ func (pl *placer[P]) addPeer(name P) int32 {
 	return at
 }
 
-// ruleFor returns the index of an item's rule.
-func (pl *placer[P]) ruleFor(need int, names []P, replicas []int32) (int32, *Error) {
+// shapeOf returns the index of an item's shape.
+func (pl *placer[P]) shapeOf(need int, names []P, replicas []replica) (int32, *Error) {
 	if pl.zones.zone != nil {
-		pl.zoneOf = numberZones(pl.zoneOf[:0], replicas, func(peer int32) string { return pl.peers[peer].zone })
-		pl.zoneKey = pl.zoneKey[:0]
-		for _, zone := range pl.zoneOf {
-			pl.zoneKey = binary.AppendUvarint(pl.zoneKey, uint64(zone))
+		pl.numbering.reset()
+		pl.zoneOf, pl.zoneKey = pl.zoneOf[:0], pl.zoneKey[:0]
+		for _, r := range replicas {
+			zone := pl.numbering.of(pl.peers[r.rpc].zone)
+			pl.zoneOf, pl.zoneKey = append(pl.zoneOf, zone), binary.AppendUvarint(pl.zoneKey, uint64(zone))
 		}
 	} else if len(names) > 0 && need == pl.last.need && len(names) == pl.last.peers {
-		return pl.lastRule, nil
+		return pl.lastShape, nil
 	}
-	at, known := pl.shapes[shape{need, len(names), string(pl.zoneKey)}]
+	at, known := pl.known[shapeKey{need, len(names), string(pl.zoneKey)}]
 	if !known {
 		positions := make([]uint64, len(names))
 		for i := range positions {
@@ -184,17 +180,10 @@ func (pl *placer[P]) ruleFor(need int, names []P, replicas []int32) (int32, *Err
 		if err != nil {
 			return 0, err
 		}
-		at = int32(len(pl.rules))
-		pl.shapes[shape{need, len(names), string(pl.zoneKey)}] = at
-		pl.rules = append(pl.rules, rule)
+		at = int32(len(pl.shapes))
+		pl.known[shapeKey{need, len(names), string(pl.zoneKey)}] = at
+		pl.shapes = append(pl.shapes, newShape(rule, slices.Clone(pl.zoneOf)))
 	}
-	pl.last, pl.lastRule = shape{need: need, peers: len(names)}, at
+	pl.last, pl.lastShape = shapeKey{need: need, peers: len(names)}, at
 	return at, nil
-}
-
-func (pl *placer[P]) finish() placement {
-	pl.shares, pl.assigned = make([]share, len(pl.peers)), make([]int, len(pl.replicas))
-	pl.nth = indexPool.Get(len(pl.replicas))
-	pl.assign()
-	return pl.placement
 }

@@ -32,12 +32,13 @@ func (f *flight[P, T]) replies() []Reply[P, T] {
 
 // allReplies returns the replies for Settled. The flight has ended, and all RPCs have returned.
 func (f *flight[P, T]) allReplies() []Reply[P, T] {
+	if !f.sent() {
+		return nil
+	}
 	all := make([]Reply[P, T], 0, len(f.peers))
 	for i := range f.peers {
-		if p := &f.peers[i]; p.rpc == returned {
-			all = append(all, Reply[P, T]{p.name, p.value, p.err, p.used})
-		} else if p.status == unavailable {
-			all = append(all, Reply[P, T]{p.name, p.value, p.failure, p.used})
+		if p := &f.peers[i]; p.rpc == returned || p.status == unavailable {
+			all = append(all, Reply[P, T]{p.name, p.value, p.finalErr(), p.used})
 		}
 	}
 	return all

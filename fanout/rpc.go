@@ -18,58 +18,54 @@ type rpcRun struct {
 }
 
 // enqueueLocked counts the RPC to a peer as running. unlockAndSend starts it.
-func (f *flight[P, T]) enqueueLocked(i int, why Attempt) {
-	p := &f.peers[i]
+func (f *flight[P, T]) enqueueLocked(p *peer[P, T], why Attempt) {
 	p.rpc, p.ctx.parent, p.ctx.attempt = running, &f.parent, why
 	f.running++
 	if f.group.trackPeers {
 		p.record.countRequest(true)
 	}
-	if f.queue.len++; f.queue.len == 1 {
-		f.queue.first = int32(i)
+	if f.queue.first == nil {
+		f.queue.first = p
 	} else {
-		f.peers[f.queue.last].next = int32(i)
+		f.queue.last.next = p
 	}
-	f.queue.last = int32(i)
+	f.queue.last = p
 }
 
 // sendQueue is a list of peers, linked by peer.next.
-type sendQueue struct{ first, last, len int32 }
+type sendQueue[P comparable, T any] struct{ first, last *peer[P, T] }
 
 // unlockAndSend unlocks before it starts the queued RPCs, because Config.Go is user code.
 func (f *flight[P, T]) unlockAndSend() {
-	queue := f.queue
-	f.queue = sendQueue{}
+	first := f.queue.first
+	f.queue = sendQueue[P, T]{}
 	f.mu.Unlock()
-	for ; queue.len > 0; queue.len-- {
-		i := int(queue.first)
-		queue.first = f.peers[i].next
-		if f.group.spawn != nil {
-			f.group.spawn(func() { f.run(i) })
+	for next := first; next != nil; next = next.next {
+		if p := next; f.group.spawn != nil {
+			f.group.spawn(func() { f.run(p) })
 		} else {
-			go f.run(i)
+			go f.run(p)
 		}
 	}
 }
 
 // run is the goroutine of one RPC. Keep the frames on the path of a success small: growing a new goroutine's stack
 // costs more than all the rest.
-func (f *flight[P, T]) run(i int) {
+func (f *flight[P, T]) run(p *peer[P, T]) {
 	var a rpcRun
-	defer f.finish(i, &a)
+	defer f.finish(p, &a)
 	var frame guard.Frame // Group.protect, without its two frames
 	defer frame.Catch(func() { f.group.report(f.key, &a.abort) }, func(value any) bool { return f.group.caught(&a.abort, value) })
-	p := &f.peers[i]
-	p.value, p.err = f.policy.invoke(&p.ctx, i)
+	p.value, p.err = f.policy.invoke(&p.ctx, p)
 	a.returned = true
 	wasCanceled := p.ctx.cancel(context.Canceled)
 	if f.observed() {
 		a.took = max(0, f.elapsed()-p.calledAt)
 	}
 	if p.err == nil {
-		f.assessValue(i, &a)
+		f.assessValue(&p.value, &a)
 		if f.observed() && !wasCanceled {
-			a.itemResults = f.policy.observeItems(i)
+			a.itemResults = f.policy.observeItems(&p.value)
 		}
 	} else {
 		f.assessError(p.err, wasCanceled, &a)
@@ -81,7 +77,7 @@ func (f *flight[P, T]) run(i int) {
 func (f *flight[P, T]) observed() bool { return f.adaptive || f.group.trackPeers }
 
 // assessValue works out what a successful RPC counts as. It runs user code.
-func (f *flight[P, T]) assessValue(i int, a *rpcRun) {
+func (f *flight[P, T]) assessValue(value *T, a *rpcRun) {
 	a.finding = responsive
 	if !f.undecided() || f.caller.Err() != nil && f.checkDeadlines() {
 		return
@@ -91,7 +87,7 @@ func (f *flight[P, T]) assessValue(i int, a *rpcRun) {
 		a.hasTurn = true
 	}
 	if f.undecided() {
-		f.policy.inspect(i)
+		f.policy.inspect(value)
 		a.status = succeeded
 	}
 }
@@ -127,11 +123,10 @@ func (f *flight[P, T]) classOf(err error) waitlist.Class {
 }
 
 // finish counts the result of an RPC, and settles the flight after its last straggler.
-func (f *flight[P, T]) finish(i int, a *rpcRun) {
+func (f *flight[P, T]) finish(p *peer[P, T], a *rpcRun) {
 	if a.crashing {
 		return // the caller must not go on as if the panic had been handled
 	}
-	p := &f.peers[i]
 	failure := p.err
 	if a.err != nil {
 		if failure, a.finding = a.err, faulty; !a.returned {
@@ -154,10 +149,11 @@ func (f *flight[P, T]) finish(i int, a *rpcRun) {
 	p.rpc = returned
 	f.running--
 	f.lastReturn = max(f.lastReturn, p.calledAt+a.took)
-	done := a.status != pending && f.countLocked(i, a.status, failure, a.class)
+	done := a.status != pending && f.countLocked(p, a.status, failure, a.class)
 	lastStraggler := false
 	if f.phase.Load() == ended {
 		p.record.stragglers.Add(-1)
+		f.dropValueLocked(p)
 		lastStraggler = f.readyToSettleLocked()
 	}
 	if a.hasTurn {

@@ -10,7 +10,7 @@ import (
 )
 
 // init ties a new flight to its caller, group and policy.
-func (f *flight[P, T]) init(ctx context.Context, g *Group[P], policy policy[T]) {
+func (f *flight[P, T]) init(ctx context.Context, g *Group[P], policy policy[P, T]) {
 	f.caller, f.parent.values, f.group, f.policy = ctx, ctx, g, policy
 	if deadline, ok := ctx.Deadline(); ok {
 		f.callerDeadline = deadline
@@ -41,11 +41,12 @@ func (f *flight[P, T]) skipUnavailable() (rejection *Error) {
 		if reason == nil {
 			continue
 		}
-		f.setStatusLocked(i, unavailable, reason)
+		p.skipped = true
+		f.setStatusLocked(p, unavailable, reason)
 		if rejection != nil {
 			continue
 		}
-		if done, err := f.policy.judgeLocked(i); done {
+		if done, err := f.policy.judgeLocked(p); done {
 			rejection = cmp.Or(err, unreachable(reason).ofClass(0)) // under Answered, failures meet the quorum
 		}
 	}
@@ -57,6 +58,9 @@ func (f *flight[P, T]) skipUnavailable() (rejection *Error) {
 
 // start parks the entry and calls the peers that are neither skipped nor spare. spare has the latter as members of rule.
 func (f *flight[P, T]) start(rule *threshold.Rule, spare set) *Error {
+	if err := f.admit(); err != nil { // setting up a large call takes time
+		return err
+	}
 	// A deadline that has passed while ctx lives on is not on the system clock, or not honored.
 	if f.cancelUnused && !f.callerDeadline.IsZero() && time.Until(f.callerDeadline) > 0 {
 		f.parent.limit(f.callerDeadline)
@@ -69,8 +73,10 @@ func (f *flight[P, T]) start(rule *threshold.Rule, spare set) *Error {
 	}
 	// A concurrent PeerDown may have scanned the list before the entry was parked.
 	for i := range f.peers {
-		if reason := f.group.engine.Down(f.peers[i].id); reason != nil && f.countDown(i, reason) {
-			f.commit()
+		if p := &f.peers[i]; !p.skipped {
+			if reason := f.group.engine.Down(p.id); reason != nil {
+				f.PeerDown(p.id, reason)
+			}
 		}
 	}
 	return nil
@@ -91,15 +97,15 @@ func (f *flight[P, T]) park(rule *threshold.Rule, spare set) error {
 	f.policy.startedLocked()
 	for i := range f.peers {
 		p := &f.peers[i]
-		if p.status == unavailable {
+		if p.skipped {
 			g.engine.Record(f.key, p.id, p.failure)
 			if g.trackPeers {
 				p.record.countRequest(false)
 			}
 		} else if p.probe {
-			f.enqueueLocked(i, AttemptProbe)
+			f.enqueueLocked(p, AttemptProbe)
 		} else if !p.spare {
-			f.enqueueLocked(i, AttemptFirst)
+			f.enqueueLocked(p, AttemptFirst)
 		}
 	}
 	return nil

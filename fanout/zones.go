@@ -20,20 +20,44 @@ func (z zoning[P]) validate() *Error {
 	return nil
 }
 
-// numberZones appends the zone of each peer to zoneOf, unless label is nil. Zones are numbered in order of first mention.
-// The search is linear, like each evaluation of their quorum.
-func numberZones[P any](zoneOf []int32, peers []P, label func(P) string) []int32 {
-	if label == nil {
-		return zoneOf
+// zoneNumbering numbers zones in order of first mention. A few are found faster by a search than in a map.
+type zoneNumbering struct {
+	n    int32
+	few  [8]string
+	more map[string]int32
+}
+
+func (z *zoneNumbering) reset() {
+	z.n = 0
+	clear(z.more)
+}
+
+func (z *zoneNumbering) of(label string) int32 {
+	if n := slices.Index(z.few[:min(int(z.n), len(z.few))], label); n >= 0 {
+		return int32(n)
 	}
-	labels := make([]string, 0, 16)
-	for _, peer := range peers {
-		name := label(peer)
-		n := slices.Index(labels, name)
-		if n < 0 {
-			n, labels = len(labels), append(labels, name)
+	if n, ok := z.more[label]; ok {
+		return n
+	}
+	switch {
+	case int(z.n) < len(z.few):
+		z.few[z.n] = label
+	case z.more == nil:
+		z.more = map[string]int32{label: z.n}
+	default:
+		z.more[label] = z.n
+	}
+	z.n++
+	return z.n - 1
+}
+
+// number appends the zone of each peer to zoneOf, unless there are no zones.
+func (z zoning[P]) number(zoneOf []int32, peers []P) []int32 {
+	if z.zone != nil {
+		var numbering zoneNumbering
+		for _, peer := range peers {
+			zoneOf = append(zoneOf, numbering.of(z.zone(peer)))
 		}
-		zoneOf = append(zoneOf, int32(n))
 	}
 	return zoneOf
 }

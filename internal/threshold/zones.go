@@ -47,3 +47,13 @@ func Zoned(need int, zones []Zone, peers []uint64, zoneOf []int32) *Rule {
 	r.addNode(root.need, at, nil)
 	return r
 }
+
+// Counts returns the size and need of the root of a tree made by [Count] or [Zoned], and then those of each zone.
+func (t *Tree) Counts() []Zone {
+	counts := make([]Zone, 0, 1+len(t.parts))
+	counts = append(counts, Zone{Size: len(t.peers) + len(t.parts), Need: int(t.need)})
+	for _, part := range t.parts {
+		counts = append(counts, Zone{Size: len(part.peers), Need: int(part.need)})
+	}
+	return counts
+}

@@ -1,0 +1,66 @@
+package fanout
+
+import (
+	"math"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/threshold"
+)
+
+// itemErrors keeps the error that is most worth a retry and, for a Gather, that of each item.
+type itemErrors struct {
+	reported  int      // the number of items of a Gather; 0 for a Batch
+	errs      []*Error // by item; nil until one is kept
+	worst     *Error
+	worstRank int
+}
+
+// The ranks of item errors, the one most worth a retry first. A loss to a class above 0 has that class as its rank.
+const (
+	rankUndecided = iota - 3
+	rankOutage
+	rankMixed
+	rankRejected
+	rankFatal = math.MaxInt
+)
+
+func rankOfLoss(loss *threshold.Loss) int {
+	switch {
+	case !loss.Defeated:
+		return rankMixed
+	case loss.Cause.Class == 0:
+		return rankOutage
+	}
+	return int(loss.Cause.Class)
+}
+
+func (e *itemErrors) outranks(item, rank int) bool {
+	return e.worst == nil || rank < e.worstRank || rank == e.worstRank && item < e.worst.Item
+}
+
+// wants reports whether keep would have a use for such an error.
+func (e *itemErrors) wants(item, rank int) bool { return e.reported > 0 || e.outranks(item, rank) }
+
+func (e *itemErrors) keep(err *Error, rank int) {
+	if e.reported > 0 {
+		if e.errs == nil {
+			e.errs = make([]*Error, e.reported)
+		}
+		e.errs[err.Item] = err
+	}
+	if e.outranks(err.Item, rank) {
+		e.worst, e.worstRank = err, rank
+	}
+}
+
+// summary returns the error of a call that has sent something.
+func (e *itemErrors) summary() *Error {
+	if e.worst == nil || e.worst.End != 0 {
+		return e.worst
+	}
+	err := e.worst.clone()
+	if err.End = waitlist.EndUnreachable; e.worstRank == rankRejected {
+		err.End = waitlist.EndFailed
+	}
+	return err
+}
