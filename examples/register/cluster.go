@@ -1,0 +1,103 @@
+package main
+
+import (
+	"context"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+// A cluster runs nodes in one process, each with a port on loopback and a connection to every other.
+type cluster struct {
+	nodes     map[string]*node
+	listeners map[string]net.Listener
+	tasks     sync.WaitGroup
+	ctx       context.Context // ends the dialing
+	cancel    context.CancelFunc
+
+	mu    sync.Mutex
+	conns []net.Conn // dialed since the last break
+}
+
+func startCluster(clock waitlist.Clock, names ...string) (*cluster, error) {
+	c := &cluster{nodes: map[string]*node{}, listeners: map[string]net.Listener{}}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	for _, name := range names {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			c.stop()
+			return nil, err
+		}
+		c.listeners[name] = listener
+	}
+	for i, name := range names {
+		others := slices.Concat(names[:i], names[i+1:])
+		n := newNode(name, others, clock)
+		c.nodes[name] = n
+		c.tasks.Go(func() { c.accept(n, c.listeners[name]) })
+		for _, peer := range others {
+			c.tasks.Go(func() { c.redial(n, peer) })
+		}
+	}
+	return c, nil
+}
+
+func (c *cluster) accept(n *node, listener net.Listener) {
+	for {
+		conn, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		c.tasks.Go(func() { n.Serve(conn) })
+	}
+}
+
+func (c *cluster) redial(n *node, peer string) {
+	for {
+		if conn, err := c.dial(peer); err == nil {
+			n.Replicate(peer, conn)
+		}
+		select {
+		case <-time.After(10 * time.Millisecond):
+		case <-c.ctx.Done():
+			return
+		}
+	}
+}
+
+func (c *cluster) dial(peer string) (net.Conn, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	conn, err := new(net.Dialer).DialContext(c.ctx, "tcp", c.listeners[peer].Addr().String())
+	if err == nil {
+		c.conns = append(c.conns, conn)
+	}
+	return conn, err
+}
+
+// breakConnections loses whatever is in flight. The nodes reconnect.
+func (c *cluster) breakConnections() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, conn := range c.conns {
+		conn.Close()
+	}
+	c.conns = nil
+}
+
+// isolate breaks all connections for good.
+func (c *cluster) isolate() {
+	c.cancel()
+	c.breakConnections()
+}
+
+func (c *cluster) stop() {
+	c.isolate()
+	for _, listener := range c.listeners {
+		listener.Close()
+	}
+	c.tasks.Wait()
+}

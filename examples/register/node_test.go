@@ -1,0 +1,207 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"net"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+// The tests play the peers of one node. A FakeClock decides when a request times out, and synctest.Wait returns once the
+// node has handled all that it was sent, so nothing sleeps.
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// withLeader runs test on ams, which leads term 1 of a cluster with these other members.
+func withLeader(t *testing.T, others []string, test func(*testing.T, *node, *waitlist.FakeClock)) {
+	synctest.Test(t, func(t *testing.T) {
+		clock := waitlist.NewFakeClock(time.Unix(0, 0))
+		n := newNode("ams", others, clock)
+		n.Lead(1)
+		test(t, n, clock)
+	})
+}
+
+var twoOthers, fourOthers = []string{"fra", "lon"}, []string{"fra", "lon", "nyc", "sfo"}
+
+// peer is the far end of a connection.
+type peer struct {
+	net.Conn
+	t  *testing.T
+	in *json.Decoder
+}
+
+func connect(t *testing.T, n *node, name string) peer {
+	near, far := net.Pipe()
+	t.Cleanup(func() { far.Close() })
+	go n.Replicate(name, near)
+	synctest.Wait()
+	return peer{far, t, json.NewDecoder(far)}
+}
+
+func (p peer) receive() (m message) {
+	require.NoError(p.t, p.in.Decode(&m))
+	return m
+}
+
+// respond sends a response. To ack a write, send it back.
+func (p peer) respond(m message) {
+	require.NoError(p.t, json.NewEncoder(p).Encode(m))
+	synctest.Wait()
+}
+
+// client collects every reply to one request.
+type client chan error
+
+func startWrite(n *node, value string) client {
+	c := make(client, 10)
+	n.Write(value, func(err error) { c <- err })
+	return c
+}
+
+func (c client) onlyReply(t *testing.T) error {
+	t.Helper()
+	require.Len(t, c, 1, "replies")
+	return <-c
+}
+
+func TestLostConnectionLosesNoWrite(t *testing.T) {
+	withLeader(t, twoOthers, func(t *testing.T, n *node, clock *waitlist.FakeClock) {
+		fra := connect(t, n, "fra")
+		acked, inFlight := startWrite(n, "acked"), startWrite(n, "in flight")
+		fra.respond(fra.receive())
+		fra.receive()
+		fra.Close()
+		synctest.Wait()
+		unsent := startWrite(n, "unsent")
+
+		fra = connect(t, n, "fra")
+		for _, want := range []string{"in flight", "unsent"} {
+			m := fra.receive()
+			require.Equal(t, want, string(m.Row.Value))
+			fra.respond(m)
+		}
+		clock.Advance(time.Hour)
+		for _, c := range []client{acked, inFlight, unsent} {
+			assert.NoError(t, c.onlyReply(t))
+		}
+	})
+}
+
+func TestDuplicateAckCountsOnce(t *testing.T) {
+	withLeader(t, fourOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
+		fra, lon := connect(t, n, "fra"), connect(t, n, "lon")
+		c, m := startWrite(n, "v"), fra.receive()
+		fra.respond(m)
+		fra.respond(m)
+		require.Empty(t, c, "two of five have the write")
+
+		lon.respond(lon.receive())
+		lon.respond(m)
+		assert.NoError(t, c.onlyReply(t))
+	})
+}
+
+func TestLateAckAnswersNobody(t *testing.T) {
+	withLeader(t, twoOthers, func(t *testing.T, n *node, clock *waitlist.FakeClock) {
+		fra := connect(t, n, "fra")
+		first, late := startWrite(n, "v1"), fra.receive()
+		clock.Advance(timeout)
+		second := startWrite(n, "v2")
+		fra.respond(late)
+		assert.EqualError(t, first.onlyReply(t), "waitlist: timed out; no response from fra, lon")
+		require.Empty(t, second)
+
+		fra.respond(fra.receive())
+		assert.NoError(t, second.onlyReply(t))
+	})
+}
+
+func TestDeposedLeaderFailsItsWritesAtOnce(t *testing.T) {
+	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
+		fra := connect(t, n, "fra")
+		first, second := startWrite(n, "v1"), startWrite(n, "v2")
+		fra.respond(message{ID: fra.receive().ID, Term: 2, Rejected: true})
+		assert.ErrorIs(t, first.onlyReply(t), errNotLeader)
+		assert.ErrorIs(t, second.onlyReply(t), errNotLeader)
+		assert.ErrorIs(t, startWrite(n, "v3").onlyReply(t), waitlist.ErrNotParked)
+	})
+}
+
+func TestReplicaRejectsAnEarlierTermAndKeepsTheNewestRow(t *testing.T) {
+	n := newNode("fra", []string{"ams", "lon"}, nil)
+	newest := row{2, 5, []byte("newest")}
+	n.store(message{Term: 2, Row: newest})
+	assert.Equal(t, message{Term: 2, Row: newest}, n.store(message{Term: 2, Row: row{2, 4, []byte("resent")}}))
+	assert.Equal(t, message{Term: 2, Row: newest, Rejected: true}, n.store(message{Term: 1, Row: row{1, 9, []byte("deposed")}}))
+}
+
+func TestNewLeaderReadsAWriteThatItMissed(t *testing.T) {
+	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
+		fra, missed, values := connect(t, n, "fra"), row{2, 7, []byte("missed")}, make(chan string, 10)
+		n.Lead(3)
+		n.Read(func(value string, err error) {
+			assert.NoError(t, err)
+			values <- value
+		})
+		fra.respond(message{ID: fra.receive().ID, Term: 3, Row: missed})
+		require.Empty(t, values, "a majority does not have the row yet")
+
+		writeBack := fra.receive()
+		require.Equal(t, missed, writeBack.Row)
+		fra.respond(writeBack)
+		assert.Equal(t, "missed", <-values)
+	})
+}
+
+func TestShutdownLetsWritesFinishUntilItsContextEnds(t *testing.T) {
+	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
+		fra := connect(t, n, "fra")
+		finished, aborted := startWrite(n, "v1"), startWrite(n, "v2")
+		ctx, cancel := context.WithCancel(t.Context())
+		done := make(chan error)
+		go func() { done <- n.Shutdown(ctx) }()
+		synctest.Wait()
+		assert.ErrorIs(t, startWrite(n, "v3").onlyReply(t), waitlist.ErrClosed)
+
+		fra.respond(fra.receive())
+		cancel()
+		assert.ErrorIs(t, <-done, context.Canceled)
+		assert.NoError(t, finished.onlyReply(t))
+		assert.ErrorIs(t, aborted.onlyReply(t), waitlist.ErrClosed)
+	})
+}
+
+func TestOversizedInputIsRejected(t *testing.T) {
+	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
+		fra := connect(t, n, "fra")
+		assert.ErrorIs(t, startWrite(n, strings.Repeat("x", maxValue+1)).onlyReply(t), errTooLarge)
+		largest := startWrite(n, strings.Repeat("\x00", maxValue))
+		fra.respond(fra.receive())
+		assert.NoError(t, largest.onlyReply(t))
+
+		_, err := fra.Write(make([]byte, 1<<20))
+		assert.ErrorIs(t, err, io.ErrClosedPipe)
+	})
+}
+
+func TestScenarioOverTCP(t *testing.T) {
+	var out strings.Builder
+	clock := waitlist.NewFakeClock(time.Unix(0, 0))
+	require.NoError(t, run(&out, clock, clock.Advance))
+	assert.Equal(t, `ams leads: 500 writes stored, although every connection broke halfway
+fra leads: it reads "v500"
+a write to ams: not the leader
+a write to fra, cut off from the others: waitlist: timed out; no response from ams, lon
+`, out.String())
+}
