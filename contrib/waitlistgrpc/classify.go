@@ -17,8 +17,8 @@ import (
 //
 // Set PreferOutage in the group's config too. Without it, if one replica has a key, one is out and the third returns
 // NotFound, the cause is whichever failure came last, and the client may be told that a stored key does not exist.
-// Better still, return absence as a value: it then counts toward the quorum, and that read succeeds. A list has no
-// such option; see "Report the right error" in docs/recipes.md.
+// Better still, return absence as a value: it then counts toward the quorum, and that read succeeds. A list needs no
+// such option: see [StatusOf].
 func Classify(err error) waitlist.Class {
 	if requestFault(err) != nil {
 		return 1

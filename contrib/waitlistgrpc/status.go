@@ -26,17 +26,25 @@ import (
 //	Internal            ErrInvalidQuorum, ErrInvalidOption, ErrNilCallback
 //	Unavailable         everything else, including a peer's Canceled or DeadlineExceeded
 //
-// A list's [waitlist.ErrUnreachable] does not wrap the peers' errors. To pass one on, use
-//
-//	Status(cmp.Or(outcome.Tally.Cause(), outcome.Err))
-//
-// A list returns the errors of Nack, Fail and send as they were given, so Status takes an error of package context among
-// them for the caller's own. Those of a gRPC client are statuses, and are not mistaken.
+// For a request that was parked in a list, use [StatusOf]. Status would take a peer's error of package context for the
+// caller's own.
 func Status(err error) error {
 	if err == nil {
 		return nil
 	}
 	return cmp.Or(outermost(err), unavailable).Err()
+}
+
+// StatusOf is [Status] for the outcome of a request in a list. It passes on the status in [waitlist.Outcome.Reason] if that
+// blames the request. A context error from Nack, Fail or send is Unavailable, since the client is still waiting.
+func StatusOf[K comparable](out waitlist.Outcome[K]) error {
+	switch out.End {
+	case waitlist.EndUnreachable:
+		return cmp.Or(requestFault(out.Reason()), unreachable).Err()
+	case waitlist.EndFailed, waitlist.EndSendFailed:
+		return ofFailure(out.Err).Err()
+	}
+	return Status(out.Err)
 }
 
 var (
@@ -112,10 +120,16 @@ func ofCall(err *fanout.Error) *status.Status {
 		return cmp.Or(requestFault(err.Cause), unreachable)
 	case err.Is(waitlist.ErrUnreachable): // skipped peers never saw the request, so they cannot blame it
 		return unreachable
+	case err.End == waitlist.EndFailed:
+		return ofFailure(err.Cause)
 	}
-	s := outermost(err.Cause)
-	if err.End == waitlist.EndFailed && (s == canceled || s == deadlineExceeded) {
-		return unavailable // the context was not the caller's
+	return cmp.Or(outermost(err.Cause), unavailable)
+}
+
+// ofFailure converts an error whose context, if it has one, was not the caller's.
+func ofFailure(err error) *status.Status {
+	if s := outermost(err); s != nil && s != canceled && s != deadlineExceeded {
+		return s
 	}
-	return cmp.Or(s, unavailable)
+	return unavailable
 }

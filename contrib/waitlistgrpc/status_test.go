@@ -156,6 +156,37 @@ func TestStatus_ListOutcomeOutranksItsCause(t *testing.T) {
 	}
 }
 
+func TestStatusOf_APeersContextIsNotTheClients(t *testing.T) {
+	list := waitlist.New[int](waitlist.Options{PeerName: waitlist.NewRoster("ams", "fra", "lon").Label})
+	wait := func(ctx context.Context, send func() error) codes.Code {
+		out, _ := list.Wait(ctx, 1, waitlist.Majority(1, 2, 3), send)
+		return status.Code(waitlistgrpc.StatusOf(out))
+	}
+	respond := func(errs ...error) codes.Code {
+		return wait(t.Context(), func() error {
+			for i, err := range errs {
+				if peer := waitlist.PeerID(i + 1); err == nil {
+					list.Ack(1, peer)
+				} else {
+					list.NackAs(1, peer, err, waitlistgrpc.Classify(err))
+				}
+			}
+			return nil
+		})
+	}
+	for _, err := range []error{context.Canceled, context.DeadlineExceeded} {
+		assert.Equal(t, codes.Unavailable, respond(err, err))
+		assert.Equal(t, codes.Unavailable, respond(nil, err, errNotFound))
+		assert.Equal(t, codes.NotFound, respond(errNotFound, err, errNotFound))
+		assert.Equal(t, codes.Unavailable, wait(t.Context(), func() error { return err }))
+		assert.Equal(t, codes.Unavailable, wait(t.Context(), func() error { list.NackAs(1, 1, err, waitlist.Fatal); return nil }))
+	}
+	assert.Equal(t, codes.OK, respond(nil, nil))
+	assert.Equal(t, codes.DeadlineExceeded, wait(t.Context(), func() error { list.Extend(1, 0); list.Sweep(); return nil }))
+	ctx, cancel := context.WithCancel(t.Context())
+	assert.Equal(t, codes.Canceled, wait(ctx, func() error { cancel(); return nil }))
+}
+
 func TestStatus_ListRejectionsKeepTheirMeaning(t *testing.T) {
 	list := waitlist.New[int](waitlist.Options{Capacity: 2})
 	quorum, ignore := waitlist.Majority(1), func(waitlist.Outcome[int]) {}
