@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"maps"
 	"slices"
 	"time"
 
@@ -38,9 +39,10 @@ func Example_fanout() {
 }
 
 func ExampleWaitingList_Wait() {
+	const server waitlist.PeerID = 1
 	calls := waitlist.New[uint64](waitlist.Options{})
-	out, err := calls.Wait(context.Background(), 43, waitlist.AtLeast(1, 8, 9), func() error {
-		go calls.Ack(43, 9) // send here; the connection's reader acks
+	out, err := calls.Wait(context.Background(), 43, waitlist.All(server), func() error {
+		go calls.Ack(43, server) // send here; the connection's reader acks
 		return nil
 	})
 	fmt.Println(out.End, err)
@@ -72,7 +74,7 @@ func ExampleWaitingList_NackAs() {
 	const outage, conflict waitlist.Class = 0, 1
 	writes := waitlist.New[uint64](waitlist.Options{})
 	err := writes.Add(42, waitlist.Majority(1, 2, 3), func(out waitlist.Outcome[uint64]) {
-		fmt.Printf("%v: %v\n", out.End, out.Tally.Cause())
+		fmt.Printf("%v: %v\n", out.End, out.Reason())
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -86,12 +88,58 @@ func ExampleWaitingList_NackAs() {
 func ExampleWaitingList_PeerDown() {
 	peers := waitlist.NewRoster("eu-1", "eu-2", "us-1")
 	quorum := waitlist.Majority(peers.IDs("eu-1", "eu-2", "us-1")...)
-	writes := waitlist.New[uint64](waitlist.Options{})
+	writes := waitlist.New[uint64](waitlist.Options{PeerName: peers.Label})
 
 	writes.PeerDown(peers.ID("eu-2"), errors.New("connection reset"))
 	writes.PeerDown(peers.ID("us-1"), errors.New("no route"))
 	fmt.Println(writes.Add(42, quorum, func(waitlist.Outcome[uint64]) {}))
-	// Output: waitlist: not parked: quorum is unreachable; peer 2: connection reset; peer 3: no route
+	// Output: waitlist: not parked: quorum is unreachable; peer eu-2: connection reset; peer us-1: no route
+}
+
+func ExampleResponses() {
+	peers := waitlist.NewRoster("ams", "fra", "lon")
+	reads := waitlist.New[uint64](waitlist.Options{PeerName: peers.Label})
+	err := reads.Add(42, waitlist.Majority(peers.IDs("ams", "fra", "lon")...), func(out waitlist.Outcome[uint64]) {
+		fmt.Println(maps.Collect(waitlist.Responses[int](out.Tally, peers)), out.Reason())
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	reads.AckWith(42, peers.ID("lon"), 7)
+	reads.AckWith(42, peers.ID("ams"), 6)
+	// Output: map[ams:6 lon:7] <nil>
+}
+
+// Peer 2 has reconnected, and gets what it has not acked.
+func ExampleWaitingList_Outstanding() {
+	writes := waitlist.New[int](waitlist.Options{})
+	defer writes.Close()
+	for id, m := range []string{"put a", "put b", "put c"} {
+		if err := writes.Add(id, waitlist.Majority(1, 2, 3), func(waitlist.Outcome[int]) {}, waitlist.Message(m)); err != nil {
+			log.Fatal(err)
+		}
+	}
+	writes.Ack(1, 2)
+	for id, m := range writes.Outstanding(2) {
+		fmt.Println("resend", id, m)
+	}
+	// Output:
+	// resend 0 put a
+	// resend 2 put c
+}
+
+func ExampleWaitingList_AddOrJoin() {
+	fetches := waitlist.New[string](waitlist.Options{})
+	for range 2 {
+		added, err := fetches.AddOrJoin("k", waitlist.External(), func(out waitlist.Outcome[string]) { fmt.Println(out.Value) })
+		fmt.Println("send:", added, err)
+	}
+	fetches.Complete("k", 7)
+	// Output:
+	// send: true <nil>
+	// send: false <nil>
+	// 7
+	// 7
 }
 
 // A client gives up, a majority acks, and the retry gets the success without a second send.

@@ -214,7 +214,7 @@ func Remind(after time.Duration, f func(Tally) (again time.Duration)) AddOption 
 // The idempotent receiver in docs/recipes.md handles both.
 //
 // The entry stays parked after its last request has left, until its [Timeout] or [Options].Timeout. A ctx or a session ends
-// only its own request, so end a term with [WaitingList.FailAll]. A failed send still ends the entry. Every method treats
+// only its own request. A failed send still ends the entry. Every method treats
 // an entry without requests as parked, but Len, the end counters, [Options].OnEnd and returned counts leave it out.
 //
 // After [EndReached] or [EndCompleted], the outcome is retained until the entry has settled and a sweep finds that d has

@@ -10,6 +10,9 @@ import (
 // Session is a scope of requests, such as a client connection, a term of leadership or a partition. Ending it ends its
 // requests. It may hold requests of several lists, and a request may be in several sessions: see [InSession].
 //
+// A leader gives each term a Session, parks the term's requests in it, and calls [Session.End] when it steps down, before
+// it applies or commits another leader's entries. That works for both kinds of list, and also rejects a request that comes late.
+//
 // Create a new Session for each reconnection, so that ending the old one late cannot affect new requests. The zero value
 // is ready to use. A Session must not be copied after first use.
 type Session struct {

@@ -485,7 +485,8 @@ func (l *WaitingList[K]) Sweep() (expired int) { return l.engine.checked().sweep
 //
 // If ctx ends first, Shutdown aborts the remaining requests as [EndClosed] with ErrClosed, so that their callbacks can
 // release leases right away, and settling entries settle. If it aborted any, the error says how many and matches ctx's
-// error; otherwise it is nil. Stop consuming the queue that feeds the list first, or it will redeliver what you release.
+// error; otherwise it is nil. If the requests are jobs from a message broker, stop fetching first,
+// or you will be given the released jobs again.
 // Shut several lists down in parallel, or the second accepts requests while the first drains.
 //
 // Shutdown does not wait for callbacks on other goroutines: wait for [WaitingList.Done] before the process exits. It may be

@@ -22,6 +22,8 @@ type Integer interface {
 // the list. A callback that blocks delays all later ones, so set [Options].Executor for those. Other ends, such as
 // timeouts, have no order, with completions or among themselves.
 //
+// The list does not know whose entry is at an index, so a leader parks its proposals in the [Session] of its term.
+//
 // All methods are safe for concurrent use, and callbacks may call them. A list has one lock. Create a list with
 // [NewWatermarkList], and do not copy it.
 type WatermarkList[I Integer] struct {
@@ -56,10 +58,8 @@ func (w *WatermarkList[I]) lock() *shard[I] {
 // [ErrTimeout] (no time left, and the index is not reached), [ErrFull]. If the log entry has not been appended, reject the
 // client's request. If it has, it may still commit: report an unknown result, and ack the entry as usual.
 //
-// A leader should assign the index, call Add and append to its log under one lock of its own. It should step down under
-// the same lock, and then call [WatermarkList.Truncate] or [WatermarkList.FailAll]. Otherwise a proposal could park after
-// that and be completed by another leader's entry. Holding the lock is safe: Add never calls done for an index above the
-// watermark.
+// A leader should assign the index, call Add and append to its log under one lock of its own. That is safe: Add never
+// calls done for an index above the watermark.
 func (w *WatermarkList[I]) Add(index I, done Callback[I], opts ...AddOption) error {
 	l := w.engine.checked()
 	if done == nil {
@@ -85,9 +85,6 @@ func (w *WatermarkList[I]) Add(index I, done Callback[I], opts ...AddOption) err
 //
 // If ctx has ended, or for any reason that [WatermarkList.Add] lists, nothing is parked. The outcome's End is then 0 and
 // the error matches [ErrNotParked]. Cancellation and the deadline of ctx work as in [WaitingList.Wait].
-//
-// To wait for your own proposal, pass [InSession] with a Session for your term, and end that when you lose leadership,
-// before the next Advance. Otherwise a late Wait could be completed by another leader's entry.
 func (w *WatermarkList[I]) Wait(ctx context.Context, index I, opts ...AddOption) (out Outcome[I], err error) {
 	l := w.engine.checked()
 	var r request[I]
@@ -130,9 +127,6 @@ func (w *WatermarkList[I]) enter(r *request[I]) error {
 // Advance raises the watermark to an index, completes what it reaches as [EndReached], and returns the number of requests
 // completed. A lower index does nothing. The callbacks run in order before Advance returns, unless there is an
 // [Options].Executor, or another goroutine or an outer call on this one is already running completions.
-//
-// After losing leadership, call [WatermarkList.FailAll] or [WatermarkList.Truncate] before the next Advance. Otherwise
-// another leader's entries complete your requests.
 func (w *WatermarkList[I]) Advance(to I) (completed int) {
 	s, p := w.lock(), &w.progress
 	p.mark = max(p.mark, p.distance(to))
@@ -150,8 +144,6 @@ func (w *WatermarkList[I]) Advance(to I) (completed int) {
 //
 // A peer's index never falls, so give a peer that has lost data a new id, and swap the ids in one
 // [WatermarkList.SetQuorum]. Removing it first would let the smaller quorum commit what too few peers hold.
-//
-// After [WatermarkList.BeginTerm], drop messages of older terms before you call Ack.
 func (w *WatermarkList[I]) Ack(index I, peer PeerID) AckResult {
 	s := w.lock()
 	result, by := w.progress.ack(index, peer)
@@ -212,9 +204,8 @@ func (w *WatermarkList[I]) Appended(last I) {
 // section 5.4.2). Advance is not restricted. The limit of [WatermarkList.Appended] is lifted. The last call counts, even
 // with a lower first.
 //
-// The list cannot tell terms apart. Check a message's term and call Ack under the same lock under which you call
-// BeginTerm, or an old ack may count in the new term. Callbacks would run under that lock too, so set an
-// [Options].Executor.
+// The list cannot tell the acks of different terms apart, so give each term a new list. To keep one instead, check a
+// message's term and call Ack under the same lock as BeginTerm; callbacks then run under that lock too.
 func (w *WatermarkList[I]) BeginTerm(first I) {
 	defer w.lock().mu.Unlock()
 	w.progress.beginTerm(first)
@@ -225,9 +216,6 @@ func (w *WatermarkList[I]) BeginTerm(first I) {
 // tallies from before the cut, and an error that matches [ErrTruncated] and cause; a nil cause becomes [ErrNoReason].
 //
 // If from is not above the watermark, Truncate changes nothing and returns [ErrBelowWatermark].
-//
-// A deposed leader that has not heard from its successor truncates everything above its watermark, with the same care as
-// for [WatermarkList.FailAll].
 func (w *WatermarkList[I]) Truncate(from I, cause error) (ended int, err error) {
 	s, p := w.lock(), &w.progress
 	if from <= p.watermark() {
@@ -245,9 +233,6 @@ func (w *WatermarkList[I]) Truncate(from I, cause error) (ended int, err error) 
 
 // FailAll ends every parked request as [EndFailed] with err, and returns how many. A nil err becomes [ErrNoReason].
 // Requests that the callbacks add are not affected.
-//
-// Call it after losing leadership, before the next Advance. If the list commits by acks, first call
-// [WatermarkList.SetQuorum] with [External], so that no late ack moves the watermark.
 func (w *WatermarkList[I]) FailAll(err error) (ended int) {
 	return w.engine.checked().endAll(EndFailed, orNoReason(err))
 }

@@ -72,7 +72,8 @@ func (c *coordinator) Submit(from *cluster.ClientConn, ops []wire.Op) {
 			from.Reply(wire.Reply{ID: o.ID, Stored: out.Key, End: out.End})
 		},
 			waitlist.InSession(&from.Session),
-			waitlist.Note(w), // for the debug page, and for Connected
+			waitlist.Note(w), // for the debug page
+			waitlist.Message(w),
 			waitlist.OnSettled(c.timeout, func(t waitlist.Tally) { c.settled(w, t) }))
 		if err != nil {
 			// No callback will run. Nothing was sent, so the client can safely retry.
@@ -132,7 +133,7 @@ func rejectionFor(err error) wire.Rejection {
 	return wire.ListClosed // the list, or the client's session
 }
 
-// Connected resends the parked writes that the peer has not responded to. Those that have ended reach it as hints.
+// Connected resends the writes that the peer has not responded to. Those that have settled reach it as hints.
 func (c *coordinator) Connected(id waitlist.PeerID) transport.Feed {
 	p := c.peers[id]
 	if p.Down.Load() {
@@ -140,10 +141,8 @@ func (c *coordinator) Connected(id waitlist.PeerID) transport.Feed {
 		p.Down.Store(false) // a write that is parked and was not queued is found below
 	}
 	p.Outbox.Clear()
-	for parked := range c.list.All() {
-		if w, ok := parked.Note.(wire.Op); ok && slices.Contains(slices.Collect(parked.Tally.Missing()), id) {
-			p.Outbox.Put(w) // what does not fit gets a hint
-		}
+	for _, w := range c.list.Outstanding(id) {
+		p.Outbox.Put(w.(wire.Op)) // what does not fit gets a hint
 	}
 	p.Hints.Rewind()
 	return p
@@ -170,7 +169,7 @@ func (c *coordinator) Receive(peer waitlist.PeerID, k wire.Kind, body []byte) er
 		c.peers[peer].Hints.Acked(ids)
 	case k == wire.KindNack:
 		for _, id := range ids {
-			c.list.Nack(id, peer, fmt.Errorf("peer %d: %w", peer, store.ErrTooLong))
+			c.list.Nack(id, peer, store.ErrTooLong)
 		}
 	default:
 		return fmt.Errorf("%w: kind %d from a follower", wire.ErrMalformed, k)

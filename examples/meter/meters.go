@@ -48,7 +48,7 @@ func newNode(peers ...string) (*node, error) {
 		n.peers = append(n.peers, newPeer(name))
 	}
 
-	prom := waitlistprom.New(waitlistprom.Options{PeerName: waitlistprom.RosterNames(n.roster)})
+	prom := waitlistprom.New(waitlistprom.Options{})
 	n.promRegistry.MustRegister(prom, collectors.NewGoCollector())
 
 	reader, err := exporter.New(exporter.WithRegisterer(n.otelRegistry))
@@ -56,12 +56,15 @@ func newNode(peers ...string) (*node, error) {
 		return nil, err
 	}
 	n.provider = metric.NewMeterProvider(metric.WithReader(reader)) // or an OTLP exporter's reader
-	n.otel, err = waitlistotel.New(waitlistotel.Options{MeterProvider: n.provider, PeerName: waitlistotel.RosterNames(n.roster)})
+	n.otel, err = waitlistotel.New(waitlistotel.Options{MeterProvider: n.provider})
 	if err != nil {
 		return nil, err
 	}
 
-	instrument := func(opts waitlist.Options) waitlist.Options { return prom.Instrument(n.otel.Instrument(opts)) }
+	instrument := func(opts waitlist.Options) waitlist.Options {
+		opts.PeerName = n.roster.Label // for errors, the page and both kinds of metrics
+		return prom.Instrument(n.otel.Instrument(opts))
+	}
 	n.writes = waitlist.New[string](instrument(waitlist.Options{Name: "writes", Timeout: writeTimeout, TrackPeers: true}))
 	n.log = waitlist.NewWatermarkList[uint64](0, instrument(waitlist.Options{Name: "log", Timeout: writeTimeout}))
 	ids := n.roster.IDs(peers...)
@@ -79,11 +82,7 @@ func newNode(peers ...string) (*node, error) {
 // pages returns the node's routes, which have no authentication.
 func (n *node) pages() http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("/debug/waitlist", debug.Handler(
-		debug.List("writes", n.writes),
-		debug.List("log", n.log),
-		debug.Names(n.roster.Name),
-	))
+	mux.Handle("/debug/waitlist", debug.Handler(debug.List("writes", n.writes), debug.List("log", n.log)))
 	mux.Handle("/metrics", promhttp.HandlerFor(n.promRegistry, promhttp.HandlerOpts{}))
 	mux.Handle("/otel", promhttp.HandlerFor(n.otelRegistry, promhttp.HandlerOpts{}))
 	mux.Handle("/{$}", http.RedirectHandler("/debug/waitlist", http.StatusFound))

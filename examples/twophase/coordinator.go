@@ -123,9 +123,8 @@ func (c *coordinator) decide(tx *transaction, out waitlist.Outcome[string]) {
 		c.probe.At(failpoint.VotedNo)
 	}
 	reason := reasonOf(out.Err)
-	for _, vote := range out.Tally.Refused() {
-		reason = bank.Classify(vote).Reason
-		break // the first no vote will do
+	if out.End == waitlist.EndUnreachable {
+		reason = bank.Classify(out.Reason()).Reason
 	}
 	c.abort(tx, prepared, reason, out.Err)
 }

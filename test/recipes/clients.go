@@ -37,22 +37,12 @@ func resultFor(r row, out waitlist.Outcome[uint64]) error {
 
 // addOrJoin calls reply exactly once, unless it returns an error.
 func addOrJoin(n *node, id uint64, r row, conn *waitlist.Session, reply func(error)) error {
-	done := func(out waitlist.Outcome[uint64]) { reply(resultFor(r, out)) }
-	for { // the entry may end between Add and Join
-		if !n.once.Has(id) { // keeps expected duplicates out of the rejection metrics
-			err := n.once.Add(id, waitlist.External(), done,
-				waitlist.InSession(conn), waitlist.Retain(time.Minute), waitlist.Timeout(waitlist.Forever))
-			if err == nil {
-				write(n, r, func(err error) { endAttempt(n, id, r, err) })
-			}
-			if !errors.Is(err, waitlist.ErrDuplicateKey) {
-				return err
-			}
-		}
-		if err := n.once.Join(id, done, waitlist.InSession(conn)); !errors.Is(err, waitlist.ErrUnknownKey) {
-			return err
-		}
+	added, err := n.once.AddOrJoin(id, waitlist.External(), func(out waitlist.Outcome[uint64]) { reply(resultFor(r, out)) },
+		waitlist.InSession(conn), waitlist.Retain(time.Minute), waitlist.Timeout(waitlist.Forever))
+	if added {
+		write(n, r, func(err error) { endAttempt(n, id, r, err) })
 	}
+	return err
 }
 
 // sharedRead may return a row that was read before it was called. fetch must have its own timeout.

@@ -21,6 +21,7 @@ var (
 	replicas       = []string{"a", "b", "c"} // peers 1, 2 and 3
 	oldRow, newRow = row{"k", "old", 1}, row{"k", "new", 2}
 	errOutage      = errors.New("outage")
+	errNotLeader   = errors.New("not the leader")
 )
 
 // cluster is a node whose three peers are played by the test. It runs in a synctest bubble, so sleeping takes no time.
@@ -47,7 +48,7 @@ func simulate(t *testing.T, test func(*cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		opts := waitlist.Options{Timeout: timeout}
 		c := &cluster{T: t, group: fanout.New[string](fanout.Config{Options: opts}), readers: waitlist.New[string](opts)}
-		c.node = &node{list: waitlist.New[uint64](opts), once: waitlist.New[uint64](opts), quorum: waitlist.Majority(c.group.Roster().IDs(replicas...)...)}
+		c.node = &node{list: waitlist.New[uint64](opts), once: waitlist.New[uint64](opts), peers: c.group.Roster(), quorum: waitlist.Majority(c.group.Roster().IDs(replicas...)...)}
 		c.node.transmit = func(to waitlist.PeerID, m message) {
 			c.deliver(packet{m, to, func(r row, err error) { receive(c.node, to, message{m.id, m.op, r}, err) }})
 		}

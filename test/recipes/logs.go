@@ -1,8 +1,10 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 
@@ -19,74 +21,153 @@ func propose(ctx context.Context, n *node, term *waitlist.Session, submit func(i
 	return out.Value.(row), nil
 }
 
-var errNotLeader = errors.New("not the leader")
-
-type leader struct {
-	commits *waitlist.WatermarkList[uint64] // with Executor: waitlist.InOrder(), so no callback runs under mu
+// term is one term of leadership. To step down, call End.
+type term struct {
+	waitlist.Session
+	number  uint64
+	commits *waitlist.WatermarkList[uint64]
 
 	mu   sync.Mutex
-	term uint64 // 0 unless this node leads
 	last uint64 // the last index in the log
 }
 
-func (l *leader) elected(term, last uint64, voters waitlist.Quorum) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.commits.BeginTerm(last + 1) // earlier entries commit only with one of this term
-	if _, err := l.commits.SetQuorum(voters, nil); err != nil {
-		return err
-	}
-	l.term, l.last = term, last
-	return nil
+func newTerm(number, committed, last uint64, voters waitlist.Quorum, opts waitlist.Options) (*term, error) {
+	t := &term{number: number, commits: waitlist.NewWatermarkList(committed, opts), last: last}
+	t.commits.BeginTerm(last + 1) // earlier entries commit only with one of this term
+	t.commits.Appended(last)
+	_, err := t.commits.SetQuorum(voters, nil)
+	return t, err
 }
 
-// propose calls reply exactly once, unless it returns an error. enqueue hands the entry to the log writer.
-// It runs under mu, which keeps entries in order, so it must not block or call the leader's methods.
-func (l *leader) propose(enqueue func(term, index uint64), reply func(error)) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.term == 0 {
-		return errNotLeader
+// propose calls reply exactly once, unless it returns an error. enqueue hands the entry to the log writer. It runs
+// under mu, which keeps entries in order, so it must not block or call the term's methods.
+func (t *term) propose(enqueue func(term, index uint64), reply func(error)) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	err := t.commits.Add(t.last+1, func(out waitlist.Outcome[uint64]) { reply(out.Err) }, waitlist.InSession(&t.Session))
+	if err == nil {
+		t.last++
+		t.commits.Appended(t.last)
+		enqueue(t.number, t.last)
 	}
-	if err := l.commits.Add(l.last+1, func(out waitlist.Outcome[uint64]) { reply(out.Err) }); err != nil {
-		return err
-	}
-	l.last++
-	enqueue(l.term, l.last)
-	return nil
+	return err
 }
 
 // stored records that a peer, or the leader's own disk, holds the log up to index.
-func (l *leader) stored(peer waitlist.PeerID, term, index uint64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.term != 0 && term == l.term && index <= l.last {
-		l.commits.Ack(index, peer)
+func (t *term) stored(peer waitlist.PeerID, term, index uint64) {
+	if term == t.number {
+		t.commits.Ack(index, peer)
 	}
 }
 
-func (l *leader) stepDown() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.term = 0
-	l.commits.FailAll(errors.New("leadership lost; the entry may still commit"))
+var errTooFewReplicas = errors.New("too few in-sync replicas")
+
+type partition struct {
+	commits   *waitlist.WatermarkList[int64]
+	minInSync int
+
+	mu   sync.Mutex
+	last int64 // the last offset in the log
 }
 
-// shrink removes a lagging replica, which completes the requests that it held up.
-func shrink(partition *waitlist.WatermarkList[int64], replica waitlist.PeerID, minInSync int) error {
-	inSync := slices.DeleteFunc(partition.Quorum().Members(), func(p waitlist.PeerID) bool { return p == replica })
-	if len(inSync) < minInSync {
-		return errors.New("not enough in-sync replicas")
+// produce calls reply exactly once, unless it returns an error. enqueue is as for a term's propose.
+func (p *partition) produce(enqueue func(offset int64), reply func(error)) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.check(p.commits.Quorum()); err != nil {
+		return err // not in the log
 	}
-	_, err := partition.SetQuorum(waitlist.All(inSync...), nil)
+	err := p.commits.Add(p.last+1, func(out waitlist.Outcome[int64]) { reply(cmp.Or(out.Err, p.check(out.Tally.Quorum()))) })
+	if err == nil {
+		p.last++
+		p.commits.Appended(p.last)
+		enqueue(p.last)
+	}
+	return err
+}
+
+func (p *partition) check(inSync waitlist.Quorum) error {
+	if len(inSync.Members()) < p.minInSync {
+		return errTooFewReplicas
+	}
+	return nil
+}
+
+// shrink removes a lagging replica, which ends the requests that it held up.
+func (p *partition) shrink(replica waitlist.PeerID) error {
+	inSync := slices.DeleteFunc(p.commits.Quorum().Members(), func(id waitlist.PeerID) bool { return id == replica })
+	_, err := p.commits.SetQuorum(waitlist.All(inSync...), nil)
 	return err
 }
 
 // expand adds a replica that holds the log up to offset, or fails with ErrBehind.
-func expand(partition *waitlist.WatermarkList[int64], replica waitlist.PeerID, offset int64) error {
-	inSync := append(partition.Quorum().Members(), replica)
-	_, err := partition.SetQuorum(waitlist.All(inSync...), map[waitlist.PeerID]int64{replica: offset})
+func (p *partition) expand(replica waitlist.PeerID, offset int64) error {
+	inSync := append(p.commits.Quorum().Members(), replica)
+	_, err := p.commits.SetQuorum(waitlist.All(inSync...), map[waitlist.PeerID]int64{replica: offset})
 	return err
+}
+
+type producer struct {
+	commits *waitlist.WatermarkList[uint64]
+	pending sync.Map // its keys are channels, each closed when a callback has returned
+}
+
+// send calls done exactly once.
+func (p *producer) send(index uint64, done func(error)) {
+	returned := make(chan struct{})
+	p.pending.Store(returned, nil)
+	end := func(err error) {
+		defer p.pending.Delete(returned)
+		defer close(returned)
+		done(err)
+	}
+	if err := p.commits.Add(index, func(out waitlist.Outcome[uint64]) { end(out.Err) }); err != nil {
+		end(err)
+	}
+}
+
+// flush returns nil once the callbacks of all earlier sends have returned. Do not call it from one.
+func (p *producer) flush(ctx context.Context) error {
+	for returned := range maps.Collect(p.pending.Range) {
+		select {
+		case <-returned.(chan struct{}):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+type readIndexer struct {
+	rounds *waitlist.WaitingList[uint64]
+	wake   chan struct{} // with a buffer of 1
+
+	mu   sync.Mutex
+	next uint64 // the round that has not started
+}
+
+// request calls done exactly once, unless it returns an error. The outcome's Value is the read index.
+func (r *readIndexer) request(done waitlist.Callback[uint64], term *waitlist.Session) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	added, err := r.rounds.AddOrJoin(r.next, waitlist.External(), done, waitlist.InSession(term))
+	if added && len(r.wake) == 0 {
+		r.wake <- struct{}{}
+	}
+	return err
+}
+
+// round is for one goroutine to call after each receive from wake. confirm must have a timeout.
+func (r *readIndexer) round(confirm func() (index uint64, err error)) {
+	r.mu.Lock()
+	round := r.next
+	r.next++
+	r.mu.Unlock()
+	if index, err := confirm(); err != nil {
+		r.rounds.Fail(round, err)
+	} else {
+		r.rounds.Complete(round, index)
+	}
 }
 
 func readAfter(ctx context.Context, applied *waitlist.WatermarkList[uint64], lastWrite uint64, read func() row) (row, error) {

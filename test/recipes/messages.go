@@ -24,6 +24,7 @@ type message struct {
 type node struct {
 	list     *waitlist.WaitingList[uint64] // keyed by lastID
 	once     *waitlist.WaitingList[uint64] // keyed by the clients' request ids; peers never respond to it
+	peers    *waitlist.Roster[string]      // its Label is the PeerName of list
 	quorum   waitlist.Quorum
 	lastID   atomic.Uint64                  // start at a random value, so that a restart reuses no id
 	transmit func(waitlist.PeerID, message) // may block until its write deadline
@@ -39,13 +40,20 @@ func (n *node) send(m message, peers ...waitlist.PeerID) {
 
 // write calls reply exactly once. reply must not block.
 func write(n *node, r row, reply func(error)) {
-	id := n.lastID.Add(1)
-	err := n.list.Add(id, n.quorum, func(out waitlist.Outcome[uint64]) { reply(clientError(out)) })
+	m := message{n.lastID.Add(1), "put", r}
+	err := n.list.Add(m.id, n.quorum, func(out waitlist.Outcome[uint64]) { reply(out.Reason()) }, waitlist.Message(m))
 	if err != nil {
 		reply(err) // rejected, so the callback will not run
 		return
 	}
-	n.send(message{id, "put", r}, n.quorum.Members()...)
+	n.send(m, n.quorum.Members()...)
+}
+
+// reconnected runs on the new connection's goroutine, once transmit uses that connection.
+func reconnected(n *node, peer waitlist.PeerID) {
+	for _, m := range n.list.Outstanding(peer) {
+		n.transmit(peer, m.(message))
+	}
 }
 
 var errConflict = errors.New("version conflict")
@@ -63,33 +71,13 @@ func receive(n *node, from waitlist.PeerID, m message, err error) {
 	}
 }
 
-// clientError returns nil for a success, and a conflict only if conflicts alone defeat the quorum.
-func clientError(out waitlist.Outcome[uint64]) error {
-	if out.End != waitlist.EndUnreachable {
-		return out.Err
-	}
-	var conflicts []waitlist.PeerID
-	var outage error
-	for peer, reason := range out.Tally.Refused() {
-		if errors.Is(reason, errConflict) {
-			conflicts = append(conflicts, peer)
-		} else {
-			outage = reason
-		}
-	}
-	if out.Tally.Quorum().Verdict(nil, conflicts) == waitlist.Unreachable {
-		return out.Tally.Cause()
-	}
-	return outage
-}
-
 func request(ctx context.Context, n *node, op string, r row, opts ...waitlist.AddOption) (waitlist.Outcome[uint64], error) {
 	id := n.lastID.Add(1)
 	out, _ := n.list.Wait(ctx, id, n.quorum, func() error {
 		n.send(message{id, op, r}, n.quorum.Members()...)
 		return nil
 	}, opts...)
-	return out, clientError(out)
+	return out, out.Reason()
 }
 
 type hint struct {
@@ -130,8 +118,8 @@ func writeWithHints(ctx context.Context, n *node, r row, hints *hintQueue) error
 
 func readWithRepair(ctx context.Context, n *node, key string) (row, error) {
 	newest := func(t waitlist.Tally) (best row) {
-		for _, response := range t.Responses() {
-			if r := response.(row); r.version > best.version {
+		for _, r := range waitlist.Responses[row](t, n.peers) {
+			if r.version > best.version {
 				best = r
 			}
 		}
@@ -139,9 +127,9 @@ func readWithRepair(ctx context.Context, n *node, key string) (row, error) {
 	}
 	out, err := request(ctx, n, "get", row{key: key}, waitlist.OnSettled(15*time.Second, func(t waitlist.Tally) {
 		best := newest(t)
-		for peer, response := range t.Responses() {
-			if response.(row).version < best.version {
-				n.send(message{op: "put", row: best}, peer)
+		for peer, r := range waitlist.Responses[row](t, n.peers) {
+			if r.version < best.version {
+				n.send(message{op: "put", row: best}, n.peers.ID(peer))
 			}
 		}
 	}))
@@ -163,7 +151,7 @@ func writeWithResend(ctx context.Context, n *node, r row) error {
 		backoff = min(2*backoff, time.Second) // an entry's reminders never overlap
 		return backoff
 	}))
-	return clientError(out)
+	return out.Reason()
 }
 
 func commit(ctx context.Context, n *node, r row, logCommit func(txn uint64) error) error {
@@ -176,7 +164,7 @@ func commit(ctx context.Context, n *node, r row, logCommit func(txn uint64) erro
 		if out.End != 0 { // prepare was sent
 			n.send(message{id: txn, op: "abort"}, participants...)
 		}
-		return clientError(out)
+		return out.Reason()
 	}
 	if err := logCommit(txn); err != nil {
 		return err // the record may be on disk, so only recovery can decide

@@ -151,3 +151,23 @@ func TestCommit_AnnouncesOnlyALoggedDecision(t *testing.T) {
 		require.Empty(c, decide(nil, errOutage))
 	})
 }
+
+func TestReconnect_ResendsInOrderWhatThePeerOwes(t *testing.T) {
+	simulate(t, func(c *cluster) {
+		var writes []*caller
+		for _, key := range []string{"a", "b", "c"} {
+			writes = append(writes, quorumRecipes["write"].start(c, key))
+		}
+		sent := c.sent()
+		sent.to(1).ack(row{})
+		sent.to(2)[1:2].ack(row{}) // the others are lost with the connection
+		reconnected(c.node, 2)
+		resent := c.sent()
+		require.Len(c, resent.to(2), 2)
+		require.Equal(c, []string{"a", "c"}, []string{resent[0].row.key, resent[1].row.key})
+		resent.ack(row{})
+		for _, w := range writes {
+			w.succeeds()
+		}
+	})
+}

@@ -48,3 +48,10 @@ func shutdown(ctx context.Context, lists ...list) error {
 	wg.Wait()
 	return errors.Join(errs...)
 }
+
+// newTickedList returns a list whose requests time out after so many calls of tick, however long those take.
+func newTickedList(ticks int) (list *waitlist.WaitingList[uint64], tick func()) {
+	clock := waitlist.NewFakeClock(time.Unix(0, 0))
+	list = waitlist.New[uint64](waitlist.Options{Clock: clock, Timeout: time.Duration(ticks) * time.Second})
+	return list, func() { clock.Advance(time.Second) }
+}

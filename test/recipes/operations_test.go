@@ -61,3 +61,17 @@ func TestShutdown_ClosesAllListsAtOnceAndAbortsWhatRemains(t *testing.T) {
 		stuck.fails(waitlist.ErrClosed)
 	})
 }
+
+func TestTickedList_APausedProcessTimesNothingOut(t *testing.T) {
+	simulate(t, func(c *cluster) {
+		list, tick := newTickedList(3)
+		var ends []waitlist.End
+		require.NoError(c, list.Add(1, c.node.quorum, func(out waitlist.Outcome[uint64]) { ends = append(ends, out.End) }))
+		tick()
+		time.Sleep(time.Hour)
+		tick()
+		require.Empty(c, ends)
+		tick()
+		require.Equal(c, []waitlist.End{waitlist.EndTimedOut}, ends)
+	})
+}
