@@ -2,6 +2,7 @@ package fanout
 
 import (
 	"context"
+	"slices"
 
 	"github.com/waitlist-go/waitlist"
 )
@@ -37,13 +38,14 @@ func Batch[P comparable](ctx context.Context, g *Group[P], n int, replicas func(
 	b := &batch[P]{rpc: rpc}
 	b.init(ctx, g, b)
 	b.n, b.failFast, b.classify = max(n, 0), !opts.DecideAll, opts.Classify
+	b.placement = newPlacement(b.n)
+	defer b.release()
 	if settled := opts.Settled; settled != nil {
 		b.settled = func(err error) { settled(b.allItems(), err) }
 	}
 	if rpc == nil {
 		return b.settleUnsent(b.rejectAll(invalidOption("rpc is nil")))
 	}
-	defer b.recycle()
 	if sent, err := b.send(n, replicas, zoning[P]{}); !sent {
 		return b.settleUnsent(err)
 	}
@@ -57,7 +59,7 @@ type batch[P comparable] struct {
 }
 
 func (b *batch[P]) invoke(ctx context.Context, p *peer[P, results[struct{}]]) (results[struct{}], error) {
-	return results[struct{}]{}, b.rpc(ctx, p.name, p.load.items)
+	return results[struct{}]{}, b.rpc(ctx, p.name, slices.Clip(p.load.items))
 }
 
 func (b *batch[P]) inspect(*results[struct{}])                  {}
@@ -71,7 +73,7 @@ func (b *batch[P]) allItems() []Reply[P, []int] {
 	all := make([]Reply[P, []int], 0, len(b.peers))
 	for i := range b.peers {
 		if p := &b.peers[i]; len(p.load.items) > 0 {
-			all = append(all, Reply[P, []int]{p.name, p.load.items, p.finalErr(), b.err == nil && p.status == succeeded})
+			all = append(all, Reply[P, []int]{p.name, slices.Clip(p.load.items), p.finalErr(), b.err == nil && p.status == succeeded})
 		}
 	}
 	return all

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/waitlist-go/waitlist"
@@ -68,13 +69,14 @@ func Gather[P comparable, T any](ctx context.Context, g *Group[P], n int, replic
 	rpc func(ctx context.Context, peer P, items []int) ([]Result[T], error), opts GatherOptions[P, T]) ([]Item[P, T], error) {
 	c := &gather[P, T]{rpc: rpc}
 	c.init(ctx, g, c)
-	c.n, c.reported = max(n, 0), max(n, 0)
+	c.n = max(n, 0)
+	c.reported, c.placement = c.n, newPlacement(c.n)
 	c.classify, c.cancelUnused = opts.Classify, opts.CancelUnused
 	if settled := opts.Settled; settled != nil {
 		c.settled = func(err error) {
 			c.reporting.Wait() // Settled may recycle the results that the caller's items are made from
 			all := c.reportAll()
-			c.recycle()
+			c.release()
 			settled(all, err)
 		}
 	}
@@ -87,7 +89,7 @@ func Gather[P comparable, T any](ctx context.Context, g *Group[P], n int, replic
 	}
 	items := c.report()
 	if c.reporting.Done(); opts.Settled == nil {
-		c.recycle()
+		c.release()
 		c.dropValues()
 	}
 	if !sent {
@@ -122,7 +124,7 @@ func (g *gather[P, T]) send(n int, replicas func(int) ([]P, int, error), opts *G
 }
 
 func (g *gather[P, T]) invoke(ctx context.Context, p *peer[P, results[T]]) (results[T], error) {
-	got, err := g.rpc(ctx, p.name, p.load.items)
+	got, err := g.rpc(ctx, p.name, slices.Clip(p.load.items))
 	if err == nil && len(got) != len(p.load.items) {
 		err = resultCountError{len(got), len(p.load.items)}
 	}

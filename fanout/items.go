@@ -15,11 +15,9 @@ type itemized[P comparable, T any] struct {
 	failFast bool // the first item to fail ends the call
 
 	// Guarded by mu until the flight has ended.
-	placement
-	assigned  load      // the arrays behind the loads of the peers
-	open      int       // undecided items
-	successes []int32   // a row of counters for each item
-	failures  [][]int32 // the same for each class that has occurred
+	*placement
+	loads []load // by peer
+	open  int    // undecided items
 	itemErrors
 
 	// Memory for one item at a time.
@@ -43,7 +41,7 @@ func (m *itemized[P, T]) send(n int, replicas func(int) ([]P, int, error), zones
 		return false, m.worst
 	}
 	if m.open < placed {
-		m.assignLoads()
+		m.assign(m.loads)
 	}
 	ids := make([]uint64, 0, len(m.peers))
 	for i := range m.peers {
@@ -69,7 +67,7 @@ func (m *itemized[P, T]) place(n int, replicas func(int) ([]P, int, error), zone
 	case n < 0:
 		return invalidOption("n is negative: " + strconv.Itoa(n))
 	}
-	pl := newPlacer(n, zones)
+	pl := newPlacer(m.placement, n, zones)
 	for i, unchecked := 0, checkEvery; i < n; i++ {
 		if unchecked >= checkEvery {
 			if err := m.admit(); err != nil {
@@ -97,34 +95,17 @@ func (m *itemized[P, T]) place(n int, replicas func(int) ([]P, int, error), zone
 	if err := m.admit(); err != nil {
 		return err
 	}
-	m.placement, m.peers = pl.placement, make([]peer[P, results[T]], len(pl.peers))
+	m.loads, m.peers = pl.finish(), make([]peer[P, results[T]], len(pl.peers))
 	for i, p := range pl.peers {
-		m.peers[i].name, m.peers[i].id = p.name, m.group.enroll(p.name)
+		m.peers[i].name, m.peers[i].id, m.peers[i].load = p.name, m.group.enroll(p.name), &m.loads[i]
 	}
-	m.successes = int32Pool.Get(int(m.counters))
-	m.assigned = load{make([]int, len(m.replicas)), int32Pool.Get(len(m.replicas))}
-	m.assignLoads()
 	return nil
 }
 
-func (m *itemized[P, T]) assignLoads() {
-	loads := make([]load, len(m.peers))
-	m.assign(loads, m.assigned)
-	for i := range loads {
-		m.peers[i].load = &loads[i]
-	}
-}
-
-// recycle gives up the state of the items, once the call has ended and been reported. Stragglers need only load.items.
-func (m *itemized[P, T]) recycle() {
-	itemPool.Put(m.items)
-	replicaPool.Put(m.replicas)
-	int32Pool.Put(m.assigned.replicas)
-	int32Pool.Put(m.successes)
-	for _, rows := range m.failures {
-		int32Pool.Put(rows)
-	}
-	m.placement, m.successes, m.failures, m.errs = placement{}, nil, nil, nil
+// release gives up the items, once the call has ended and been reported. Stragglers need only load.items.
+func (m *itemized[P, T]) release() {
+	m.recycle()
+	m.placement, m.errs = nil, nil
 }
 
 func (m *itemized[P, T]) startedLocked() {}
@@ -168,16 +149,6 @@ func (m *itemized[P, T]) judgeLocked(p *peer[P, results[T]]) (done bool, err *Er
 		return true, m.summary()
 	}
 	return false, nil
-}
-
-func (m *itemized[P, T]) failuresOf(class waitlist.Class) []int32 {
-	for len(m.failures) <= int(class) {
-		m.failures = append(m.failures, nil)
-	}
-	if m.failures[class] == nil {
-		m.failures[class] = int32Pool.Get(int(m.counters))
-	}
-	return m.failures[class]
 }
 
 // judgeItemLocked fails an item if its ballot is lost.

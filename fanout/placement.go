@@ -2,19 +2,66 @@ package fanout
 
 import (
 	"encoding/binary"
+	"math/bits"
 	"slices"
+	"sync"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/slicepool"
 )
 
 // placement is the items of a Batch or Gather, and what is known of each. Its flat slices make the number of allocations
-// independent of the number of items.
+// independent of the number of items, and are reused by a later call.
 type placement struct {
 	items    []item
 	replicas []replica // those of item 0, then of item 1, and so on
 	shapes   []*shape
-	counters int32 // the length of all items' rows together; see shape
+	assigned []int32 // the array behind load.replicas
+
+	// A row of counters for each item; see shape.
+	successes []int32
+	failures  [][]int32 // by class; empty until that occurs
+
+	pool *sync.Pool
+}
+
+// placements are pooled by the logarithm of the number of items, so that small calls do not keep large arrays alive.
+var placements [bits.UintSize]sync.Pool
+
+func newPlacement(n int) *placement {
+	const mostUpFront = 1 << 20
+	pool := &placements[bits.Len(uint(n))]
+	if pl, ok := pool.Get().(*placement); ok {
+		return pl
+	}
+	n = min(n, mostUpFront)
+	return &placement{items: make([]item, 0, n), replicas: make([]replica, 0, usualReplicas*n), pool: pool}
+}
+
+func (pl *placement) recycle() {
+	clear(pl.shapes)
+	pl.items, pl.replicas, pl.shapes = pl.items[:0], pl.replicas[:0], pl.shapes[:0]
+	for class := range pl.failures {
+		pl.failures[class] = pl.failures[class][:0]
+	}
+	pl.pool.Put(pl)
+}
+
+// failuresOf returns the rows that count the failures of a class.
+func (pl *placement) failuresOf(class waitlist.Class) []int32 {
+	for len(pl.failures) <= int(class) {
+		pl.failures = append(pl.failures, nil)
+	}
+	if len(pl.failures[class]) == 0 {
+		pl.failures[class] = zeros(pl.failures[class], len(pl.successes))
+	}
+	return pl.failures[class]
+}
+
+// zeros returns n zeros, in the array of s if that has room.
+func zeros(s []int32, n int) []int32 {
+	s = slices.Grow(s[:0], n)[:n]
+	clear(s)
+	return s
 }
 
 type item struct {
@@ -49,57 +96,50 @@ type load struct {
 	replicas []int32 // of each item, as an index into placement.replicas
 }
 
-var (
-	itemPool    slicepool.Pool[item]
-	replicaPool slicepool.Pool[replica]
-	int32Pool   slicepool.Pool[int32]
-)
+func (l *load) add(item int, replica int32) {
+	l.items = append(l.items, item)
+	l.replicas = append(l.replicas, replica)
+}
 
 func (pl *placement) replicasOf(it *item) []replica { return pl.replicas[it.first:][:it.size] }
 
-// assign groups the open items by peer, with a counting sort. The loads share the arrays of all.
-func (pl *placement) assign(loads []load, all load) {
-	sizes := make([]int32, len(loads))
-	for _, r := range pl.replicas {
-		sizes[r.rpc]++
+// assign fills the loads of the peers, each of which has room for all that name it, with the open items.
+func (pl *placement) assign(loads []load) {
+	for i := range loads {
+		loads[i] = load{loads[i].items[:0], loads[i].replicas[:0]}
 	}
-	next, start := make([]int32, len(loads)), int32(0)
-	for peer, size := range sizes {
-		next[peer], start = start, start+size
-	}
-	clear(sizes)
 	for index := range pl.items {
 		it := &pl.items[index]
-		for at := it.first; at < it.first+it.size && it.state == itemOpen; at++ {
-			r := &pl.replicas[at]
-			r.nth = sizes[r.rpc]
-			sizes[r.rpc]++
-			all.items[next[r.rpc]+r.nth], all.replicas[next[r.rpc]+r.nth] = index, at
+		if it.state != itemOpen {
+			continue
 		}
-	}
-	for peer, from := range next {
-		to := from + sizes[peer]
-		loads[peer] = load{all.items[from:to:to], all.replicas[from:to]}
+		replicas := pl.replicasOf(it)
+		for member := range replicas {
+			r := &replicas[member]
+			l := &loads[r.rpc]
+			r.nth = int32(len(l.items))
+			l.add(index, it.first+int32(member))
+		}
 	}
 }
 
 // placer builds a placement, one item at a time.
 type placer[P comparable] struct {
-	placement
+	*placement
+	counters int32 // in the rows so far
 	zones    zoning[P]
-	expected int // items
 
 	peers []placedPeer[P] // in order of first mention
-	index map[P]int32     // into peers
+	index numbering[P]    // into peers
 
 	known     map[shapeKey]int32 // into shapes
 	last      shapeKey           // saves the lookup if there are no zones
 	lastShape int32
 
 	// Memory for shapeOf.
-	numbering zoneNumbering
-	zoneOf    []int32
-	zoneKey   []byte
+	labels  numbering[string]
+	zoneOf  []int32
+	zoneKey []byte
 }
 
 // shapeKey is what an item's shape depends on.
@@ -111,34 +151,33 @@ type shapeKey struct {
 type placedPeer[P comparable] struct {
 	name   P
 	zone   string
-	latest int // the last item that named it
+	latest int32 // the last item that named it
+	named  int32 // how many did
 }
 
-func newPlacer[P comparable](n int, zones zoning[P]) *placer[P] {
-	const usualPeers, mostUpFront = 100, 1 << 20
-	pl := &placer[P]{zones: zones, expected: min(n, mostUpFront), known: map[shapeKey]int32{}}
-	pl.peers = make([]placedPeer[P], 0, min(usualReplicas*pl.expected, usualPeers))
-	pl.items = itemPool.Get(pl.expected)[:0]
-	pl.replicas = replicaPool.Get(usualReplicas * pl.expected)[:0]
-	pl.index = make(map[P]int32, cap(pl.peers))
-	return pl
+func newPlacer[P comparable](into *placement, n int, zones zoning[P]) *placer[P] {
+	peers := make([]placedPeer[P], 0, min(usualReplicas*min(n, usualPeers), usualPeers))
+	return &placer[P]{placement: into, zones: zones, peers: peers, known: map[shapeKey]int32{}}
 }
 
 // add places the next item, unless it is invalid.
 func (pl *placer[P]) add(names []P, need int) *Error {
-	first := len(pl.replicas)
-	if size := first + len(names); size > cap(pl.replicas) {
-		pl.replicas = replicaPool.Resize(pl.replicas, size)[:first]
+	index, first := int32(len(pl.items)), len(pl.replicas)
+	if first+len(names) > cap(pl.replicas) {
+		pl.replicas = slices.Grow(pl.replicas, first+len(names)) // twice the size, which append stops doing
 	}
 	replicas := pl.replicas[first:][:len(names)]
 	for i, name := range names {
-		at, known := pl.index[name]
+		at, known := pl.index.of(name)
 		if !known {
-			at = pl.addPeer(name)
-		} else if pl.peers[at].latest == len(pl.items) {
+			pl.addPeer(name)
+		}
+		p := &pl.peers[at]
+		if known && p.latest == index {
 			return repeatedPeer(name)
 		}
-		pl.peers[at].latest, replicas[i].rpc = len(pl.items), at
+		p.latest, replicas[i] = index, replica{rpc: at}
+		p.named++
 	}
 	shape, err := pl.shapeOf(need, names, replicas)
 	if err == nil {
@@ -149,22 +188,37 @@ func (pl *placer[P]) add(names []P, need int) *Error {
 	return err
 }
 
-func (pl *placer[P]) addPeer(name P) int32 {
-	p, at := placedPeer[P]{name: name}, int32(len(pl.peers))
+func (pl *placer[P]) addPeer(name P) {
+	p := placedPeer[P]{name: name}
 	if pl.zones.zone != nil {
 		p.zone = pl.zones.zone(name)
 	}
-	pl.index[name], pl.peers = at, append(pl.peers, p)
-	return at
+	pl.peers = append(pl.peers, p)
+}
+
+// finish sets up the counters, and returns the loads of the peers.
+func (pl *placer[P]) finish() []load {
+	total := 0
+	for _, p := range pl.peers {
+		total += int(p.named)
+	}
+	pl.successes, pl.assigned = zeros(pl.successes, int(pl.counters)), slices.Grow(pl.assigned, total)
+	loads, items, replicas := make([]load, len(pl.peers)), make([]int, total), pl.assigned[:total]
+	for i, p := range pl.peers {
+		loads[i] = load{items[:0:p.named], replicas[:0:p.named]}
+		items, replicas = items[p.named:], replicas[p.named:]
+	}
+	pl.assign(loads)
+	return loads
 }
 
 // shapeOf returns the index of an item's shape.
 func (pl *placer[P]) shapeOf(need int, names []P, replicas []replica) (int32, *Error) {
 	if pl.zones.zone != nil {
-		pl.numbering.reset()
+		pl.labels.reset()
 		pl.zoneOf, pl.zoneKey = pl.zoneOf[:0], pl.zoneKey[:0]
 		for _, r := range replicas {
-			zone := pl.numbering.of(pl.peers[r.rpc].zone)
+			zone, _ := pl.labels.of(pl.peers[r.rpc].zone)
 			pl.zoneOf, pl.zoneKey = append(pl.zoneOf, zone), binary.AppendUvarint(pl.zoneKey, uint64(zone))
 		}
 	} else if len(names) > 0 && need == pl.last.need && len(names) == pl.last.peers {

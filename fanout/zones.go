@@ -20,43 +20,13 @@ func (z zoning[P]) validate() *Error {
 	return nil
 }
 
-// zoneNumbering numbers zones in order of first mention. A few are found faster by a search than in a map.
-type zoneNumbering struct {
-	n    int32
-	few  [8]string
-	more map[string]int32
-}
-
-func (z *zoneNumbering) reset() {
-	z.n = 0
-	clear(z.more)
-}
-
-func (z *zoneNumbering) of(label string) int32 {
-	if n := slices.Index(z.few[:min(int(z.n), len(z.few))], label); n >= 0 {
-		return int32(n)
-	}
-	if n, ok := z.more[label]; ok {
-		return n
-	}
-	switch {
-	case int(z.n) < len(z.few):
-		z.few[z.n] = label
-	case z.more == nil:
-		z.more = map[string]int32{label: z.n}
-	default:
-		z.more[label] = z.n
-	}
-	z.n++
-	return z.n - 1
-}
-
 // number appends the zone of each peer to zoneOf, unless there are no zones.
 func (z zoning[P]) number(zoneOf []int32, peers []P) []int32 {
 	if z.zone != nil {
-		var numbering zoneNumbering
+		var labels numbering[string]
 		for _, peer := range peers {
-			zoneOf = append(zoneOf, numbering.of(z.zone(peer)))
+			zone, _ := labels.of(z.zone(peer))
+			zoneOf = append(zoneOf, zone)
 		}
 	}
 	return zoneOf
