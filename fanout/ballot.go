@@ -14,6 +14,7 @@ type ballot struct {
 	failures []threshold.Failure // in order of arrival; none under Answered
 	excused  set                 // the members that will never respond, and have not failed
 	factions []set               // with Equal: votes, split by value
+	winners  set                 // votes, or the first faction to meet the quorum; nil until it is met
 	leaders  []int               // the largest factions, at most maxLeaders
 }
 
@@ -30,7 +31,7 @@ func (b *ballot) newSet() set { return make(set, b.rule.Words()) }
 // noFaction is the faction of every vote in a call without Equal.
 const noFaction = -1
 
-// vote counts a member toward the quorum, and reports whether it is met. If so, only the votes that make it remain.
+// vote counts a member toward the quorum, and reports whether its vote, and those equal to it, meet that.
 func (b *ballot) vote(member int32, faction int) (met bool) {
 	b.votes.put(member)
 	votes := b.votes
@@ -42,8 +43,8 @@ func (b *ballot) vote(member int32, faction int) (met bool) {
 		votes.put(member)
 		b.promote(faction)
 	}
-	if met = b.rule.Met(votes, nil); met {
-		b.rule.KeepContributors(b.votes.keep(votes))
+	if met = b.rule.Met(votes, nil); met && b.winners == nil {
+		b.winners = votes
 	}
 	return met
 }

@@ -59,6 +59,15 @@ type Options[P comparable, T any] struct {
 	// With [waitlist.Forever], time alone calls nobody. Under Answered a failure is a response, and is not replaced.
 	Hedge time.Duration
 
+	// Linger, if positive, is how long a call that has met its quorum goes on waiting for the other peers. It is for locks,
+	// and for reads that want every replica but can do with a quorum. The call then returns every success or, with Equal,
+	// those that agree with the quorum. All are Used. Under [waitlist.Answered] they include failures.
+	//
+	// A call that lingers cannot fail: the end of ctx, the Timeout, Close or a [waitlist.Fatal] error only ends the wait. In
+	// the group's list it has ended already, and is Settling. A lost quorum still fails at once, and CancelUnused leaves a
+	// failed zone running. Linger may be [waitlist.Forever], and cannot be combined with Hedge or Adaptive.
+	Linger time.Duration
+
 	// CancelUnused cancels an RPC when the call ends, its zone fails or its peer goes down, and does not count the error
 	// that follows. RPCs also get the deadline of ctx, if that is earlier than their own, and its cause if it is canceled.
 	// Set it for reads.
@@ -87,7 +96,8 @@ type Options[P comparable, T any] struct {
 }
 
 // Call calls rpc at most once for each peer, each on its own goroutine, and returns when a quorum has succeeded. The
-// replies are those that make the quorum, in order of arrival. Under [waitlist.Answered] they include failures. Call keeps
+// replies are those that make the quorum (but see Linger), in order of
+// arrival. Under [waitlist.Answered] they include failures. Call keeps
 // neither peers nor the slice that it returns.
 //
 // The call also ends with ctx, at the group's Timeout, at a [waitlist.Fatal] error, or when the quorum is lost. It then
@@ -105,6 +115,7 @@ func Call[P comparable, T any](ctx context.Context, g *Group[P], peers []P,
 	c.rpc, c.quorum = rpc, opts.Quorum
 	c.init(ctx, g, c)
 	c.classify, c.cancelUnused, c.adaptive = opts.Classify, opts.CancelUnused, opts.Adaptive
+	c.linger.period = opts.Linger
 	if settled := opts.Settled; settled != nil {
 		c.settled = func(err error) { settled(c.allReplies(), err) }
 	}
@@ -115,6 +126,10 @@ func Call[P comparable, T any](ctx context.Context, g *Group[P], peers []P,
 		return nil, c.settleUnsent(err)
 	}
 	err := c.wait()
+	if c.linger.begun && c.agreement != nil { // Equal may still be reading a value that the caller is about to get
+		c.agreement.takeTurn()
+		c.agreement.endTurn()
+	}
 	replies := c.replies()
 	c.dropValues()
 	return replies, err
@@ -193,6 +208,10 @@ func (c *call[P, T]) validate(opts *Options[P, T]) (*threshold.Rule, *Error) {
 		return nil, invalidOption("Hedge is negative: " + opts.Hedge.String())
 	case opts.Adaptive && opts.Hedge == waitlist.Forever:
 		return nil, invalidOption("Adaptive cannot be combined with a Hedge of Forever")
+	case opts.Linger < 0:
+		return nil, invalidOption("Linger is negative: " + opts.Linger.String())
+	case opts.Linger > 0 && (opts.Hedge > 0 || opts.Adaptive):
+		return nil, invalidOption("Linger cannot be combined with Hedge or Adaptive")
 	case ruleErr != nil:
 		return nil, newError(0, ruleErr)
 	case rule != nil && opts.Need != 0:
@@ -261,6 +280,9 @@ func (c *call[P, T]) judgeLocked(p *peer[P, T]) (done bool, err *Error) {
 			return met, nil
 		}
 	}
+	if c.linger.begun {
+		return false, nil
+	}
 	err = c.handleSetbackLocked(p)
 	return err != nil, err
 }
@@ -286,7 +308,7 @@ func (c *call[P, T]) handleSetbackLocked(p *peer[P, T]) *Error {
 }
 
 func (c *call[P, T]) cancelFailedZonesLocked(class waitlist.Class) {
-	if !c.cancelUnused || c.ballot.failures == nil {
+	if !c.cancelUnused || c.linger.period > 0 || c.ballot.failures == nil {
 		return
 	}
 	unused := c.ballot.unused(int8(class))
@@ -305,8 +327,13 @@ func (c *call[P, T]) startedLocked() {
 }
 
 func (c *call[P, T]) endedLocked() {
-	for i := range c.peers {
-		c.peers[i].used = c.err == nil && c.ballot.votes.has(c.peers[i].member)
+	if b := &c.ballot; c.err == nil {
+		if b.votes = b.winners; c.linger.period == 0 {
+			b.rule.KeepContributors(b.votes)
+		}
+		for i := range c.peers {
+			c.peers[i].used = b.votes.has(c.peers[i].member)
+		}
 	}
 	if c.hedging != nil {
 		c.endHedgingLocked()

@@ -227,12 +227,15 @@ func TestCall_BadInput(t *testing.T) {
 	scenario(t, "options", func(t *testing.T, c *cluster) {
 		ab := waitlist.All(c.ids("ab")...)
 		for text, opts := range map[string]options{
-			"Need":    {Need: 1, Quorum: ab},
-			"Equal":   {Equal: equal, Quorum: waitlist.Answered(ab)},
-			"Hedge":   {Hedge: -1},
-			"Forever": {Adaptive: true, Hedge: waitlist.Forever},
-			"PerZone": {PerZone: majority},
-			"Zone":    {Zone: pairs, Quorum: ab},
+			"Need":               {Need: 1, Quorum: ab},
+			"Equal":              {Equal: equal, Quorum: waitlist.Answered(ab)},
+			"Hedge":              {Hedge: -1},
+			"Linger is negative": {Linger: -1},
+			"Linger cannot":      {Linger: 1, Hedge: hedge},
+			"or Adaptive":        {Linger: 1, Adaptive: true},
+			"Forever":            {Adaptive: true, Hedge: waitlist.Forever},
+			"PerZone":            {PerZone: majority},
+			"Zone":               {Zone: pairs, Quorum: ab},
 		} {
 			assert.ErrorContains(t, c.call("ab", opts).wantError(0, waitlist.ErrInvalidOption), text)
 		}

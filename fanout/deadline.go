@@ -36,17 +36,10 @@ func (f *flight[P, T]) checkDeadlines() (over bool) {
 	if !expiredFirst && f.timedOut() {
 		err = newError(waitlist.EndTimedOut, waitlist.ErrTimeout)
 	}
-	if err == nil {
-		return false
+	if err != nil {
+		f.interrupt(err)
 	}
-	f.mu.Lock()
-	if f.undecided() {
-		f.err = err
-		f.phase.Store(decided)
-	}
-	f.mu.Unlock()
-	f.commit()
-	return true
+	return err != nil
 }
 
 // callerExpired reports whether ctx has passed its deadline and ended. If the deadline has just passed, it waits briefly

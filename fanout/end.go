@@ -8,17 +8,26 @@ import (
 
 // Ended implements seam.Owner.
 func (f *flight[P, T]) Ended(end uint8, err error) {
-	defer close(f.wake)
-	if idle := f.conclude(waitlist.End(end), err); idle {
+	concluded, idle := f.conclude(waitlist.End(end), err)
+	if concluded {
+		defer close(f.wake)
+	}
+	if idle {
 		f.retire(false)
 	}
 }
 
-// conclude fixes the result, and reports whether all RPCs have returned.
-func (f *flight[P, T]) conclude(end waitlist.End, err error) (idle bool) {
+// conclude fixes the result, unless the call lingers or has one. It reports whether it did, and all RPCs have returned.
+func (f *flight[P, T]) conclude(end waitlist.End, err error) (concluded, idle bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if f.linger.entryEnded = true; f.phase.Load() == ended || f.undecided() && end == waitlist.EndReached && f.linger.begun {
+		return false, false
+	}
 	defer f.phase.Store(ended)
+	if f.linger.timer != nil {
+		f.linger.timer.Stop()
+	}
 	if end == waitlist.EndCompleted { // by Complete, which has no replies to offer
 		err = waitlist.ErrNoReason
 	}
@@ -44,7 +53,7 @@ func (f *flight[P, T]) conclude(end waitlist.End, err error) (idle bool) {
 		f.cancelAllLocked(context.Canceled)
 	}
 	f.policy.endedLocked()
-	return f.readyToSettleLocked()
+	return true, f.readyToSettleLocked()
 }
 
 // readyToSettleLocked reports whether all RPCs of an ended flight have returned. If so, Settled is now pending.
@@ -64,9 +73,12 @@ func (f *flight[P, T]) holdLocked() {
 
 // Settled implements seam.Owner. If there are stragglers, their Timeout has come or the list was closed.
 func (f *flight[P, T]) Settled() {
+	if f.linger.period > 0 {
+		defer f.stopLingering()
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.running == 0 {
+	if f.running == 0 && f.phase.Load() == ended {
 		return
 	}
 	f.holdLocked()

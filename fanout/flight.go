@@ -17,6 +17,8 @@ import (
 //	Ended    the list has ended the entry; the caller returns, and running RPCs become stragglers (end.go)
 //	settle   the last RPC has returned too; the entry is removed, and Settled runs
 //
+// With Linger, the entry ends at the quorum, but the flight stays undecided until it has waited too (linger.go).
+//
 // The list has the last word: a timeout, FailAll or Close that runs between decide and commit is the result.
 //
 // Lock order: mu, then a lock of the list, of an rpcContext, of a record or of the hedges. test/spec/flight.pml models these steps.
@@ -47,7 +49,8 @@ type flight[P comparable, T any] struct {
 	lastReturn time.Duration   // of an RPC, since the start; only if observed
 	held       bool            // see holdLocked
 	decider    uint64          // the peer whose response gave the verdict, or 0
-	err        *Error          // the verdict, and then the result; nil is success
+	linger     lingering
+	err        *Error // the verdict, and then the result; nil is success
 }
 
 // The phases of a flight.
@@ -186,9 +189,17 @@ func (f *flight[P, T]) countLocked(p *peer[P, T], s status, failure error, class
 	} else if p.rpc != notCalled {
 		f.group.engine.Record(f.key, p.id, failure)
 	}
-	if done, f.err = f.policy.judgeLocked(p); done {
-		f.decider = p.id
-		f.phase.Store(decided)
+	done, err := f.policy.judgeLocked(p)
+	if f.linger.begun {
+		if done = class == waitlist.Fatal || f.heardAll(); done {
+			f.phase.Store(decided)
+		}
+	} else if done {
+		if f.decider, f.err = p.id, err; err == nil && f.linger.period > 0 && !f.heardAll() {
+			f.beginLingerLocked()
+		} else {
+			f.phase.Store(decided)
+		}
 	}
 	return done
 }
@@ -217,13 +228,30 @@ func (f *flight[P, T]) setStatusLocked(p *peer[P, T], s status, failure error) {
 	}
 }
 
+// interrupt decides the call without a response, unless it is decided. A call that lingers succeeds all the same.
+func (f *flight[P, T]) interrupt(err *Error) {
+	f.mu.Lock()
+	if f.undecided() {
+		f.phase.Store(decided)
+		if !f.linger.begun {
+			f.err = err
+		} else if err != nil && err.End == waitlist.EndCanceled && f.cancelUnused {
+			f.cancelAllLocked(err.Cause)
+		}
+	}
+	f.mu.Unlock()
+	f.commit()
+}
+
 // commit ends the entry with the verdict, unless it has ended.
 func (f *flight[P, T]) commit() {
 	f.mu.Lock()
-	phase, err, decider := f.phase.Load(), f.err, f.decider
+	phase, err, decider, linger := f.phase.Load(), f.err, f.decider, f.linger
 	f.mu.Unlock()
 	switch engine := f.group.engine; {
-	case phase != decided:
+	case phase == decided && linger.entryEnded:
+		f.Ended(uint8(waitlist.EndReached), nil)
+	case phase == ended || phase == undecided && !linger.begun:
 	case err == nil:
 		engine.End(f.key, uint8(waitlist.EndReached), decider, nil, false)
 	case decider == 0:

@@ -1,0 +1,28 @@
+package fanout
+
+import (
+	"time"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+// lingering is the state of Options.Linger. The entry ends at the quorum, so that the list can no longer fail the call, and
+// counts it as a success. The flight concludes when both that has happened and the wait is over, in either order.
+type lingering struct {
+	period time.Duration // immutable
+
+	begun      bool           // the quorum is met, and some peers had not responded
+	entryEnded bool           // the list has called Ended
+	timer      waitlist.Timer // nil under Forever
+}
+
+func (f *flight[P, T]) heardAll() bool { return int(f.counted) == len(f.peers) }
+
+func (f *flight[P, T]) beginLingerLocked() {
+	if f.linger.begun = true; f.linger.period != waitlist.Forever {
+		f.linger.timer = f.group.clock.AfterFunc(f.linger.period, f.stopLingering)
+	}
+}
+
+// stopLingering ends the wait of a call that has met its quorum.
+func (f *flight[P, T]) stopLingering() { f.interrupt(nil) }
