@@ -69,7 +69,7 @@ type racerState struct {
 	calls, settledCalls, remindCalls atomic.Int32
 	admitted                         atomic.Bool // the call has returned no error
 	lost                             atomic.Bool // the call was left by a panic or an exit
-	sent, returned                   atomic.Bool // its send was called; its callback has returned
+	sent, returned                   atomic.Bool // its send was called, or AddOrJoin has added; its callback has returned
 	reminding                        atomic.Bool // a reminder runs
 }
 
@@ -82,6 +82,7 @@ type requestOptions struct {
 	settled  *op
 	remind   *op
 	retain   *op
+	message  *op
 	orJoin   bool
 }
 
@@ -98,8 +99,15 @@ type result[K comparable] struct {
 	err      error
 	out      waitlist.Outcome[K]
 	parked   []waitlist.Parked[K]
+	owed     []owed[K]
 	panicked any
 	exited   bool
+}
+
+// owed is what Outstanding yields.
+type owed[K comparable] struct {
+	key     K
+	message any
 }
 
 // differs checks a call that must return want and no error.
@@ -115,6 +123,8 @@ var (
 	errWaitCanceled     = errors.New("wait canceled")
 	errShutdownCanceled = errors.New("shutdown canceled")
 )
+
+func peerName(p waitlist.PeerID) string { return fmt.Sprintf("<%d>", p) }
 
 // clockTime is the time on a list that is about to read its clock.
 func (d *driver[K]) clockTime() time.Duration {
@@ -139,6 +149,9 @@ func (d *driver[K]) options() waitlist.Options {
 	o := waitlist.Options{
 		Name: "proof", Timeout: d.timeout, Capacity: d.capacity, Shards: d.shards, Clock: d.clock,
 		ManualSweep: d.setup.clock == sweptByOwner, TrackPeers: d.trackPeers,
+	}
+	if d.named {
+		o.PeerName = peerName
 	}
 	if d.setup.clock == sweptAtIntervals {
 		o.SweepInterval = interval

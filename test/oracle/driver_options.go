@@ -31,7 +31,9 @@ func (d *driver[K]) newRequest(o op) *request[K] {
 			c.settled = option
 		case withRemind:
 			c.remind = option
-		case withOrJoin:
+		case withMessage:
+			c.message = option
+		case withOrJoin, viaAddOrJoin:
 			c.orJoin = true
 		case withRetain:
 			c.retain = option
@@ -60,6 +62,8 @@ func (d *driver[K]) addOptions(r *request[K]) (all []waitlist.AddOption) {
 			all = append(all, waitlist.OnSettled(timeouts[o.time], d.settledFunc(r, o)))
 		case withRemind:
 			all = append(all, waitlist.Remind(timeouts[o.time], d.remindFunc(r, o)))
+		case withMessage:
+			all = append(all, waitlist.Message(o))
 		case withOrJoin:
 			all = append(all, waitlist.OrJoin())
 		case withRetain:

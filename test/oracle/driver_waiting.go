@@ -69,7 +69,15 @@ func waitingList(d *driver[any]) *waitlist.WaitingList[any] {
 		key, peer, q := keys[o.key], peers[o.peer], quorums[o.quorum].real
 		switch o.kind {
 		case opAdd:
-			res.err = l.Add(key, q, d.callback(r), d.addOptions(r)...)
+			if r.opts.orJoin {
+				res.ok, res.err = l.AddOrJoin(key, q, d.callback(r), d.addOptions(r)...)
+			} else {
+				res.err = l.Add(key, q, d.callback(r), d.addOptions(r)...)
+			}
+		case opOutstanding:
+			for key, message := range l.Outstanding(peer) {
+				res.owed = append(res.owed, owed[any]{key, message})
+			}
 		case opWait:
 			return d.performWait(r, func(ctx context.Context, send func() error) (waitlist.Outcome[any], error) {
 				return l.Wait(ctx, key, q, send, d.addOptions(r)...)

@@ -54,7 +54,7 @@ var (
 		opAdd: 54, opWait: 14, opJoin: 20, opAck: 60, opAckWith: 16, opNack: 44, opAckBatch: 8, opPeerDown: 5,
 		opPeerUp: 5, opSetEntryQuorum: 6, opHas: 4, opExtend: 8, opComplete: 6, opFail: 6, opFailFunc: 5, opFailAll: 2,
 		opGet: 3, opAll: 3, opOldest: 2, opSweep: 6, opTick: 20, opJump: 4, opEndSession: 8, opRenewSession: 5, opRun: 8,
-		opShutdown: 1, opClose: 1,
+		opShutdown: 1, opClose: 1, opOutstanding: 8,
 	})
 	// plainKinds leaves out what makes several requests share an entry, and what hides how many were ended.
 	plainKinds = slices.DeleteFunc(slices.Clone(waitingKinds), func(k kind) bool { return k == opJoin || k == opSetEntryQuorum })
@@ -87,6 +87,7 @@ func (g *generator) plan(from []kind) plan {
 		executor:   max(0, g.draw(executorKinds+2)-2),
 		timeout:    []time.Duration{0, 0, time.Second, math.MaxInt64}[g.draw(4)],
 		trackPeers: g.draw(3) == 0,
+		named:      g.draw(3) == 1,
 	}}
 	if g.calm {
 		p.executor = noExecutor
@@ -224,10 +225,13 @@ func (g *generator) arguments(o *op) {
 
 // option draws an option, occasionally an invalid one.
 func (g *generator) option(of kind, from []kind, total, depth int) op {
-	choice := []kind{withTimeout, withSession, withNote, withSettled, withSettled, withRemind, withOrJoin, withRetain, withRetain}
+	choice := []kind{withTimeout, withSession, withNote, withSettled, withSettled, withRemind, withOrJoin, withRetain, withRetain, withMessage}
 	o := op{kind: choice[g.draw(len(choice))], n: g.draw(len(remindDelays)), session: g.draw(4)}
 	if of == opAdd && o.kind == withOrJoin && g.draw(8) > 0 || of == opJoin && g.draw(8) > 0 {
 		o.kind = withSession
+	}
+	if of == opAdd && slices.Contains(from, opJoin) && g.draw(6) == 1 {
+		o.kind = viaAddOrJoin
 	}
 	if of == opWait && g.draw(4) == 0 {
 		o.kind = withOrJoin
@@ -235,7 +239,7 @@ func (g *generator) option(of kind, from []kind, total, depth int) op {
 	if !g.watermark && !slices.Contains(from, opJoin) && o.kind == withRetain {
 		o.kind = withNote // see plainKinds
 	}
-	if g.watermark && (o.kind == withOrJoin || o.kind == withSettled || o.kind == withRetain) && g.draw(8) > 0 {
+	if g.watermark && (o.kind == withOrJoin || o.kind == withSettled || o.kind == withRetain || o.kind == withMessage) && g.draw(8) > 0 {
 		o.kind = withRemind
 	}
 	o.time = g.draw([]int{ordinaryTimeouts, ordinaryTimeouts, ordinaryTimeouts, len(timeouts)}[g.draw(4)])

@@ -1,6 +1,7 @@
 package oracle
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"iter"
@@ -84,6 +85,8 @@ type expectedOutcome struct {
 	since  time.Duration
 	waited time.Duration
 	view   tallyView
+
+	namesMissing bool // Err says who has not responded
 }
 
 var sentinels = []error{
@@ -142,6 +145,8 @@ func compareOutcome[K comparable](r *request[K], want *expectedOutcome, out *wai
 		return fmt.Errorf("%+v: since %v, want %v", *out, out.Since.Sub(kit.FakeStart), want.since)
 	case want.exact != nil && out.Err != want.exact:
 		return fmt.Errorf("%v: error %v, want exactly %v", out.End, out.Err, want.exact)
+	case out.Reason() != cmp.Or(want.reason, out.Err):
+		return fmt.Errorf("%v: reason %v, want %v", out.End, out.Reason(), cmp.Or(want.reason, out.Err))
 	}
 	if err := want.view.differs(out.Tally); err != nil {
 		return fmt.Errorf("%v: %w", out.End, err)
@@ -155,6 +160,11 @@ func compareOutcome[K comparable](r *request[K], want *expectedOutcome, out *wai
 func (want *expectedOutcome) compareError(err error) error {
 	if timeout, ok := err.(interface{ Timeout() bool }); want.end == waitlist.EndTimedOut && !(ok && timeout.Timeout()) {
 		return fmt.Errorf("%v is no timeout as package net has them", err)
+	}
+	for i := 0; want.namesMissing && i < len(want.view.missing); i++ {
+		if name := peerName(want.view.missing[i]); !strings.Contains(err.Error(), name) {
+			return fmt.Errorf("%v does not name %s", err, name)
+		}
 	}
 	if want.end == waitlist.EndUnreachable {
 		for _, s := range want.view.nacked {

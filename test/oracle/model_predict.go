@@ -149,7 +149,7 @@ func (m *model[K]) expectRejected(r *request[K], rejection ...error) (want scala
 			return err
 		}
 		out := &got.out
-		if r.kind == opWait && (fmt.Sprint(out.Key) != fmt.Sprint(r.key) || out.End != 0 || out.Err != got.err || out.Value != nil ||
+		if got.ok || r.kind == opWait && (fmt.Sprint(out.Key) != fmt.Sprint(r.key) || out.End != 0 || out.Err != got.err || out.Value != nil ||
 			!out.Since.IsZero() || noView.differs(out.Tally) != nil) {
 			return fmt.Errorf("rejected with %+v, want only key %v and error %v", *out, r.key, got.err)
 		}

@@ -1,6 +1,7 @@
 package oracle
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -44,6 +45,8 @@ func (m *waitingModel) predictOp(o op, r *request[any]) (want scalars, compare c
 	case opAckBatch:
 		f.unhashable = slices.Contains(batch(o), len(keys)-1)
 	case opPeerDown, opPeerUp, opFailFunc:
+	case opOutstanding:
+		return want, m.predictOutstanding(peers[o.peer])
 	case opAdd, opWait, opJoin:
 		r.key = key
 		return m.predictRequest(r, f)
@@ -110,6 +113,24 @@ func (m *waitingModel) predictGet(e *entry[any]) (want scalars, compare comparis
 	}
 }
 
+func (m *waitingModel) predictOutstanding(peer waitlist.PeerID) comparison[any] {
+	entries := slices.Concat(m.oracle.parked, m.settling)
+	slices.SortFunc(entries, func(a, b *entry[any]) int { return cmp.Compare(a.number, b.number) })
+	var want []owed[any]
+	for _, e := range entries {
+		if message := e.first.opts.message; message != nil && e.quorum.has(peer) && !e.hasAcked(peer) && !e.hasNacked(peer) {
+			want = append(want, owed[any]{e.key, message})
+			m.seen[seenOwed]++
+		}
+	}
+	return func(got result[any]) error {
+		if !slices.EqualFunc(got.owed, want, func(a, b owed[any]) bool { return same(a.key, b.key) && a.message == b.message }) {
+			return fmt.Errorf("yields %v, want %v", got.owed, want)
+		}
+		return nil
+	}
+}
+
 // predictSetQuorum predicts a SetQuorum of a parked entry.
 func (m *waitingModel) predictSetQuorum(o op, e *entry[any]) (want scalars, compare comparison[any]) {
 	quorum := quorums[o.quorum]
@@ -159,6 +180,9 @@ func (m *waitingModel) predictRequest(r *request[any], f *frame[any]) (want scal
 	} else {
 		for _, p := range m.park(r, quorums[r.quorum]).quorum.peers {
 			m.countRequest(r.key, p)
+		}
+		if r.kind == opAdd && r.opts.orJoin {
+			return scalars{ok: true}, nil
 		}
 	}
 	return m.expectAdmitted(r)

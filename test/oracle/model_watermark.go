@@ -118,7 +118,9 @@ func rejectedWith[I waitlist.Integer](got result[I], rejection error) error {
 
 // namesPeer checks that an error names one of the peers.
 func namesPeer(err error, peers []waitlist.PeerID) error {
-	named := func(p waitlist.PeerID) bool { return strings.Contains(err.Error(), fmt.Sprintf("peer %d ", p)) }
+	named := func(p waitlist.PeerID) bool {
+		return strings.Contains(err.Error(), fmt.Sprintf("peer %d ", p)) || strings.Contains(err.Error(), peerName(p))
+	}
 	if len(peers) > 0 && !slices.ContainsFunc(peers, named) {
 		return fmt.Errorf("%w names none of %v", err, peers)
 	}

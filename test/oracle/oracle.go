@@ -18,6 +18,7 @@ type oracle[K comparable] struct {
 	view        func(e *entry[K]) tallyView // depends on the kind of list
 	onEnd       bool                        // the list has an OnEnd hook
 	tracksPeers bool
+	named       bool
 
 	parked     []*entry[K]                      // in order of registration
 	settling   []*entry[K]                      // ended, but responses still count
@@ -41,7 +42,7 @@ func newOracle[K comparable](s setup, now func() time.Duration, viewed func(e *e
 		capacity: s.capacity, timeout: s.timeout, clock: now, view: viewed, onEnd: s.has(hookOnEnd),
 		ended: map[*request[K]]*expectedOutcome{}, settledDue: map[*entry[K]]tallyView{}, remindDue: map[*entry[K]]tallyView{},
 		causes: map[*waitlist.Session]error{}, down: map[waitlist.PeerID]error{},
-		tracksPeers: s.trackPeers, totals: map[waitlist.PeerID]*peerTotals[K]{},
+		named: s.named, tracksPeers: s.trackPeers, totals: map[waitlist.PeerID]*peerTotals[K]{},
 	}
 	if o.timeout == 0 {
 		o.timeout = 10 * time.Second
@@ -56,6 +57,7 @@ type entry[K comparable] struct {
 	first    *request[K]   // the request that parked it
 	requests []*request[K] // in order of joining
 	since    time.Duration
+	number   uint64 // in order of parking
 	peerResponses
 
 	deadline deadline
@@ -153,7 +155,7 @@ func (o *oracle[K]) timeoutOf(r *request[K]) time.Duration {
 
 // park parks an entry for its first request.
 func (o *oracle[K]) park(r *request[K], quorum *quorumCase) *entry[K] {
-	e := &entry[K]{key: r.key, quorum: quorum, first: r, since: o.now()}
+	e := &entry[K]{key: r.key, quorum: quorum, first: r, since: o.now(), number: o.counters.Added}
 	e.deadline, e.reminder, e.settles = o.deadlineIn(o.timeoutOf(r)), deadline{at: never}, deadline{at: never}
 	if r.kind == opWait && r.err > 0 && r.opts.timeout == nil && !r.opts.orJoin && r.opts.retain == nil {
 		e.byCtx, e.deadline = true, deadline{at: never}
@@ -185,6 +187,7 @@ type endReason struct {
 	exact   error            // what its Err must be, if not nil
 	decider *waitlist.PeerID // Tally.Decider
 	cause   error            // Tally.Cause
+	reason  error            // Outcome.Reason, if that is not Err
 }
 
 func failedWith(err error) endReason {
@@ -239,6 +242,9 @@ func (o *oracle[K]) leave(r *request[K], how endReason) {
 // finish counts the end of a request, and makes its callbacks due.
 func (o *oracle[K]) finish(r *request[K], how endReason) {
 	x := &expectedOutcome{endReason: how, since: r.since, waited: o.now() - r.since, view: o.view(r.entry)}
+	if o.named && how.end == waitlist.EndTimedOut {
+		x.exact, x.namesMissing = nil, true
+	}
 	o.ended[r] = x
 	switch {
 	case r.kind != opWait:
@@ -325,7 +331,7 @@ func invalidOption[K comparable](r *request[K], watermark bool) bool {
 			return watermark || r.kind != opWait
 		case o.kind == withRetain:
 			return watermark || timeouts[o.time] <= 0
-		case o.kind == withSettled && watermark:
+		case (o.kind == withSettled || o.kind == withMessage) && watermark:
 			return true
 		case o.kind == withSettled || o.kind == withRemind:
 			return o.err > 0 || timeouts[o.time] <= 0

@@ -34,6 +34,7 @@ const (
 	opGet
 	opAll
 	opOldest
+	opOutstanding
 	opSweep
 	opTick       // advances the clock
 	opJump       // the clock is set, forward or back
@@ -59,6 +60,8 @@ const (
 	withRemind
 	withOrJoin
 	withRetain
+	withMessage
+	viaAddOrJoin // turns an Add into an AddOrJoin
 	hookOnEnd
 	hookOnPanic
 	hookExecutor
@@ -76,6 +79,7 @@ var kindNames = [...]string{
 	withTimeout: "+Timeout", withSession: "+InSession", withNote: "+Note", withSettled: "+OnSettled",
 	withRemind: "+Remind", withOrJoin: "+OrJoin", withRetain: "+Retain", hookOnEnd: "OnEnd",
 	hookOnPanic: "OnPanic", hookExecutor: "Executor",
+	opOutstanding: "Outstanding", withMessage: "+Message", viaAddOrJoin: "as AddOrJoin",
 }
 
 // parks reports whether the operation makes a request.
@@ -154,6 +158,7 @@ type setup struct {
 	executor   int
 	timeout    time.Duration
 	trackPeers bool
+	named      bool // the list has a PeerName
 	hooks      []op // OnEnd, OnPanic and what the executor does
 }
 
@@ -205,9 +210,9 @@ func (o op) disruptive() bool {
 
 func (p plan) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "clock=%s capacity=%d shards=%d executor=%s timeout=%v trackPeers=%v\n",
+	fmt.Fprintf(&b, "clock=%s capacity=%d shards=%d executor=%s timeout=%v trackPeers=%v named=%v\n",
 		[]string{"timer", "manual", "interval"}[p.clock], p.capacity, p.shards,
-		[]string{"none", "inline", "queued", "unwinding"}[p.executor], p.timeout, p.trackPeers)
+		[]string{"none", "inline", "queued", "unwinding"}[p.executor], p.timeout, p.trackPeers, p.named)
 	write(&b, p.hooks, "  ")
 	write(&b, p.ops, "")
 	return b.String()

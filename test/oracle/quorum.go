@@ -62,6 +62,11 @@ func (d quorumTree) met(acked func(waitlist.PeerID) bool) bool {
 	return got >= d.need
 }
 
+func (d quorumTree) hasVote(p waitlist.PeerID) bool {
+	i := slices.Index(d.peers, p)
+	return i >= 0 && (d.votes == nil || d.votes[i] > 0) || slices.ContainsFunc(d.parts, func(part quorumTree) bool { return part.hasVote(p) })
+}
+
 func (d quorumTree) members() []waitlist.PeerID {
 	all := map[waitlist.PeerID]bool{}
 	d.each(func(p waitlist.PeerID) { all[p] = true })

@@ -89,6 +89,7 @@ func (w *racer[K]) record(o op, r *request[K], got *result[K]) {
 	switch o.kind {
 	case opAdd, opJoin:
 		r.admitted.Store(got.err == nil)
+		r.sent.Store(got.ok)
 	case opWait:
 		r.admitted.Store(got.out.End != 0)
 		w.outcomeEnds[got.out.End].Add(1)

@@ -120,7 +120,7 @@ func (r *request[K]) audit() error {
 		return fmt.Errorf("%s of key %d was called %d times; accepted: %v", kindNames[r.kind], r.op.key, calls, admitted)
 	case settled > 1 || settled == 1 && (!admitted || r.opts.settled == nil):
 		return fmt.Errorf("%s of key %d settled %d times; accepted: %v", kindNames[r.kind], r.op.key, settled, admitted)
-	case settled == 0 && r.opts.settled != nil && admitted && !r.lost.Load() && (r.kind == opAdd || !r.opts.orJoin || r.sent.Load()):
+	case settled == 0 && r.opts.settled != nil && admitted && !r.lost.Load() && (!r.opts.orJoin || r.sent.Load()):
 		return fmt.Errorf("%s of key %d never settled", kindNames[r.kind], r.op.key)
 	}
 	return nil

@@ -26,6 +26,7 @@ const (
 	seenFatal          // a Fatal nack ends an entry
 	seenMixed          // nacks of mixed classes leave an entry parked
 	seenAckFail        // an ack ends an entry as unreachable
+	seenOwed           // Outstanding yields an entry
 	numEvents
 )
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -157,6 +158,12 @@ func (l *life[K]) callback(d dice, r *request) waitlist.Callback[K] {
 	then := l.then(d)
 	return func(out waitlist.Outcome[K]) {
 		r.ended(out.End, out.Err, out.Value, out.Tally)
+		if reason := out.Reason(); (reason == out.Err) == (out.End == waitlist.EndUnreachable) || (reason == nil) != (out.Err == nil) {
+			r.found("%v has the reason %v", out.End, reason)
+		}
+		if out.End == waitlist.EndUnreachable && l.named != strings.Contains(out.Err.Error(), "peer node-") {
+			r.found("with names: %v; got %v", l.named, out.Err)
+		}
 		then()
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
@@ -15,6 +16,7 @@ type setup struct {
 	ticking  string
 	executor string
 	onEnd    bool
+	named    bool
 }
 
 func drawSetup(d dice) setup {
@@ -29,6 +31,7 @@ func drawSetup(d dice) setup {
 		ticking:  []string{"system", "system", "unsteady", "fake"}[d.IntN(4)],
 		executor: []string{"none", "none", "none", "InOrder", "goroutines", "twice", "panicking"}[d.IntN(7)],
 		onEnd:    d.IntN(3) == 0,
+		named:    d.IntN(2) == 0,
 	}
 }
 
@@ -44,6 +47,12 @@ func (l *life[K]) listOptions() waitlist.Options {
 		o.OnEnd = func(x waitlist.Ended) {
 			l.alive("OnEnd")
 			l.heard[x.End].Add(1)
+		}
+	}
+	if l.named {
+		o.PeerName = func(id waitlist.PeerID) string {
+			l.list.Len() // deadlocks if a lock is held
+			return fmt.Sprint("node-", id)
 		}
 	}
 	switch l.ticking {

@@ -84,7 +84,9 @@ func (l *waiting) rarely(d dice, key uint64, peer waitlist.PeerID) {
 			l.list.Peers()
 		}
 	case 3:
-		l.list.Get(key)
+		if l.list.Get(key); d.IntN(20) == 0 {
+			l.resend(peer)
+		}
 	case 4:
 		if d.IntN(100) == 0 {
 			l.does(waitlist.EndFailed, func(c *claim) int {
@@ -104,12 +106,32 @@ func (l *waiting) rarely(d dice, key uint64, peer waitlist.PeerID) {
 func (l *waiting) add(d dice, key uint64) {
 	r := &request{ledger: &l.ledger}
 	opts := l.options(d, r, true)
+	if d.IntN(4) == 0 {
+		opts = append(opts, waitlist.Message(key))
+	}
 	func() {
 		defer r.left()
-		r.returned(l.list.Add(key, rules[d.IntN(len(rules))], l.callback(d, r), opts...))
+		if quorum := rules[d.IntN(len(rules))]; r.settles || d.IntN(4) > 0 { // a join would ignore OnSettled
+			r.returned(l.list.Add(key, quorum, l.callback(d, r), opts...))
+		} else {
+			added, err := l.list.AddOrJoin(key, quorum, l.callback(d, r), opts...)
+			if r.returned(err); added && err != nil {
+				r.found("AddOrJoin has added, and returned %v", err)
+			}
+		}
 	}()
 	for peer := range waitlist.PeerID(d.IntN(4)) {
 		l.list.Ack(key, peer+1)
+	}
+}
+
+// resend lets a peer ack what it owes.
+func (l *waiting) resend(peer waitlist.PeerID) {
+	for key, message := range l.list.Outstanding(peer) {
+		if message != key {
+			l.ledger.found("Outstanding yields the message %v for key %d", message, key)
+		}
+		l.list.Ack(key, peer)
 	}
 }
 
