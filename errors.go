@@ -181,12 +181,17 @@ func (t Tally) unreachable() error {
 	return &peersError{ErrUnreachable, t.names, t.members(), t.appendFailures(nil), nil}
 }
 
-// explain adds the peers to err if a deadline ended the request, be it the entry's or that of a Wait's ctx.
-func (t Tally) explain(end End, err error) error {
-	if end != EndTimedOut && (end != EndCanceled || !matches(err, context.DeadlineExceeded)) || len(t.members()) == 0 {
-		return err
+// explain is errOr for a request that has failed. With names, it adds the peers to the error of a deadline, be that the
+// entry's or that of a Wait's ctx.
+func (t *Tally) explain(end End, err error) error {
+	switch d := t.details; {
+	case d != nil && d.failure != nil && d.failure.err != nil:
+		return d.failure.err
+	case err == nil || t.names == nil || len(t.members()) == 0:
+	case end == EndTimedOut, end == EndCanceled && matches(err, context.DeadlineExceeded):
+		return &peersTimeout{peersError{err, t.names, t.members(), t.appendFailures(nil), slices.Collect(t.Missing())}}
 	}
-	return &peersTimeout{peersError{err, t.names, t.members(), t.appendFailures(nil), slices.Collect(t.Missing())}}
+	return err
 }
 
 // contextError matches a finished context's error and its cause.

@@ -226,11 +226,8 @@ func (t Tally) appendFailures(failures []threshold.Failure) []threshold.Failure 
 
 // errOr returns Outcome.Err for a request with this tally, given the error of the operation that ended it.
 func (t *Tally) errOr(end End, err error) error {
-	if t.details != nil && t.details.failure != nil && t.details.failure.err != nil {
-		return t.details.failure.err
+	if end <= EndCompleted {
+		return nil
 	}
-	if err != nil && t.names != nil {
-		return t.explain(end, err)
-	}
-	return err
+	return t.explain(end, err)
 }
