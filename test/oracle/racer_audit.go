@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
@@ -49,7 +48,7 @@ func (w *racer[K]) run(plans []plan) error {
 	select {
 	case <-w.list.Done():
 		w.done.Store(true)
-	case <-time.After(hangAfter / 2): // before the watchdog, whose stacks would not show what is missing
+	case <-after(HangAfter / 2): // before the watchdog, whose stacks would not show what is missing
 		w.failf("Done is not closed")
 	}
 	return errors.Join(w.failure, w.auditList(), checkInvariants(w.list))

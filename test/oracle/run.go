@@ -176,7 +176,17 @@ func raceWatermark(plans []plan) error {
 	return r.run(plans)
 }
 
-const hangAfter = time.Minute
+// HangAfter, if positive, is how long a plan may take. It is for tools: in a test, a busy machine must not look like a hang,
+// so that is left to the timeout of go test.
+var HangAfter time.Duration
+
+// after is time.After, except that 0 means never.
+func after(d time.Duration) <-chan time.Time {
+	if d == 0 {
+		return nil
+	}
+	return time.After(d)
+}
 
 // withWatchdog returns an error with all stacks if run hangs.
 func withWatchdog(run func() error) error {
@@ -185,7 +195,7 @@ func withWatchdog(run func() error) error {
 	select {
 	case err := <-over:
 		return err
-	case <-time.After(hangAfter):
+	case <-after(HangAfter):
 		stacks := make([]byte, 1<<22)
 		return fmt.Errorf("hangs\n%s", stacks[:runtime.Stack(stacks, true)])
 	}

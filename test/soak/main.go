@@ -24,6 +24,8 @@ import (
 	"os/signal"
 	"runtime/debug"
 	"time"
+
+	"github.com/waitlist-go/waitlist/test/oracle"
 )
 
 func main() {
@@ -33,6 +35,7 @@ func main() {
 	state := flag.String("state", "", "with -model: keep the position in this file, and go on from there")
 	fanoutOnly := flag.Bool("fanout", false, "soak only package fanout")
 	flag.Parse()
+	oracle.HangAfter = time.Minute
 	interrupt := make(chan os.Signal, 1)
 	signal.Notify(interrupt, os.Interrupt)
 
