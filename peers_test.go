@@ -4,10 +4,13 @@ import (
 	"fmt"
 	"io"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func trackedWrite(t *testing.T, l *waitlist.WaitingList[int], key int, acks ...waitlist.PeerID) {
@@ -46,4 +49,53 @@ func TestPeerHealth_LastErrorIsTheLatestOfAllShardsUntilPeerUp(t *testing.T) {
 	l.PeerUp(3)
 	trackedWrite(t, l, 0)
 	require.Equal(t, waitlist.PeerHealth{PeerStatus: waitlist.PeerStatus{Peer: 3, Requests: 1}}, l.PeerHealth()[2])
+}
+
+func TestTrackPeers_AllocatesNothingEvenIfEachRequestOpensABucket(t *testing.T) {
+	clock := waitlist.NewFakeClock(time.Unix(0, 0))
+	l, quorum := waitlist.New[int](waitlist.Options{TrackPeers: true, Clock: clock, ManualSweep: true, Shards: 1}), waitlist.Majority(1, 2, 3)
+	request := func() {
+		clock.Advance(time.Minute)
+		_ = l.Add(0, quorum, func(waitlist.Outcome[int]) {})
+		l.Ack(0, 1)
+		l.Ack(0, 2)
+		l.NackAs(0, 3, io.EOF, 1)
+	}
+	for range 20 { // fills the rings
+		request()
+	}
+	require.Zero(t, testing.AllocsPerRun(100, request))
+	require.EqualValues(t, 121, l.Stats().Reached)
+}
+
+func TestTrackPeers_MemoryPerPeerIsBounded(t *testing.T) {
+	if kit.UnderRace() {
+		t.Skip("measured without the race detector")
+	}
+	const peers = 2000
+	clock, before := waitlist.NewFakeClock(time.Unix(0, 0)), kit.HeapInUse()
+	l := waitlist.New[int](waitlist.Options{TrackPeers: true, Clock: clock, ManualSweep: true, Shards: 1})
+	for range 40 {
+		clock.Advance(time.Minute)
+		for peer := range waitlist.PeerID(peers) {
+			_ = l.Add(0, waitlist.All(peer), func(waitlist.Outcome[int]) {})
+			l.Nack(0, peer, io.EOF)
+		}
+	}
+	perPeer := (kit.HeapInUse() - before) / peers
+	t.Log("bytes per peer:", perPeer)
+	require.Less(t, perPeer, int64(3<<10))
+	require.Len(t, l.Peers(), peers)
+}
+
+func TestTrackPeers_IdleListsNeedNoGoroutineOrTimer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // fails if a goroutine stays
+		clock := kit.NewHandClock()
+		for range 10_000 {
+			l := waitlist.New[int](waitlist.Options{TrackPeers: true, Clock: clock, Shards: 1})
+			require.NoError(t, l.Add(0, waitlist.All(1), func(waitlist.Outcome[int]) {}, waitlist.Timeout(waitlist.Forever)))
+			l.Ack(0, 1)
+		}
+		require.Zero(t, clock.Armings.Load())
+	})
 }

@@ -58,6 +58,9 @@ func (o ownedList) Park(key uint64, rule *threshold.Rule, uncalled []uint64, own
 	r.given, r.settled = settledOption, func(Tally) { owner.Settled() }
 	r.settleWithin = l.opts.Timeout
 	_ = l.prepare(&r, nil, 0) // only options can be invalid
+	if t := o.list.tracker; t != nil {
+		t.advance(r.now)
+	}
 	s, hash := o.list.locate(key)
 	r.hash = hash
 	s.mu.Lock()
@@ -136,8 +139,14 @@ func (o ownedList) Release(key uint64) {
 	o.list.engine.release()
 }
 
+func (o ownedList) CountRejection() {
+	if t := o.list.tracker; t != nil {
+		t.advance(t.timer.Now())
+	}
+	o.list.engine.rejected.Add(1)
+}
+
 func (o ownedList) Down(peer uint64) error { return o.list.engine.down.Load().Reason(peer) }
 func (o ownedList) Closed() bool           { return o.list.engine.shards[0].closed.Load() }
 func (o ownedList) Timeout() time.Duration { return o.list.engine.opts.Timeout }
-func (o ownedList) CountRejection()        { o.list.engine.rejected.Add(1) }
 func (o ownedList) CountPanic()            { o.list.engine.panics.Add(1) }

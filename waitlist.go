@@ -22,6 +22,8 @@ type WaitingList[K comparable] struct {
 	hash   func(K) uint64
 	engine engine[K]
 	group  seam.Group // the fanout group that owns the list, or nil
+
+	tracker *tracker // nil without Options.TrackPeers
 }
 
 // New returns an empty list. It panics if an option is negative.
@@ -31,6 +33,9 @@ func New[K comparable](opts Options) *WaitingList[K] {
 	opts.check()
 	l := &WaitingList[K]{hash: store.Hasher[K]()}
 	l.engine.init(opts, 1<<bits.Len(uint(min(cmp.Or(opts.Shards, defaultShards), maxShards)-1)))
+	if opts.TrackPeers {
+		l.tracker = l.newTracker()
+	}
 	return l
 }
 
@@ -181,9 +186,13 @@ func (l *WaitingList[K]) enter(r *request[K]) error {
 		}
 		if e != nil {
 			err = rejectedDuplicate
-		} else if err = s.parkLocked(r); err == nil && l.engine.opts.TrackPeers {
-			s.totals.Request(r.rule.Members...)
+		} else {
+			err = s.parkLocked(r)
 		}
+	}
+	if l.tracker != nil {
+		l.trackAndUnlock(s, r)
+		return err
 	}
 	s.mu.Unlock()
 	return err
@@ -409,6 +418,9 @@ func (l *WaitingList[K]) PeerUp(peer PeerID) {
 			s.totals.Remove(uint64(peer))
 		}
 	})
+	if wasDown && l.tracker != nil {
+		l.tracker.forget(peer)
+	}
 }
 
 // setDown marks a peer as down, or as up if reason is nil. test/spec/peerdown.pml models how verdicts see the change.

@@ -5,6 +5,7 @@ import (
 	"iter"
 
 	"github.com/waitlist-go/waitlist/internal/store"
+	"github.com/waitlist-go/waitlist/internal/window"
 )
 
 // Integer is the constraint for log indexes and offsets.
@@ -32,6 +33,7 @@ type WatermarkList[I Integer] struct {
 	// Guarded by the lock of the only shard.
 	progress    progress[I]
 	completions completions[I]
+	heads       *window.Heads // nil until the debug page or an adapter watches the list
 }
 
 // NewWatermarkList returns an empty list whose watermark is start, so all indexes up to start count as reached. It panics
@@ -147,6 +149,9 @@ func (w *WatermarkList[I]) Advance(to I) (completed int) {
 func (w *WatermarkList[I]) Ack(index I, peer PeerID) AckResult {
 	s := w.lock()
 	result, by := w.progress.ack(index, peer)
+	if w.heads != nil && w.heads.Lacks(max(w.progress.mark, w.progress.distance(index))) {
+		defer w.date(peer)
+	}
 	switch result {
 	case AckDecided:
 		w.completions.completeAndUnlock(s, w.progress.watermark(), by)
@@ -182,6 +187,9 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 		s.mu.Unlock()
 		return 0, err
 	}
+	if w.heads != nil {
+		defer w.date(q.Members()...)
+	}
 	return w.completions.completeAndUnlock(s, w.progress.watermark(), 0), nil
 }
 
@@ -209,6 +217,7 @@ func (w *WatermarkList[I]) Appended(last I) {
 func (w *WatermarkList[I]) BeginTerm(first I) {
 	defer w.lock().mu.Unlock()
 	w.progress.beginTerm(first)
+	w.heads.Clear()
 }
 
 // Truncate ends every request at from and above as [EndTruncated], forgets the acks for those indexes, and returns the
@@ -227,6 +236,7 @@ func (w *WatermarkList[I]) Truncate(from I, cause error) (ended int, err error) 
 		s.entries.From(p.distance(from), func(ref store.Ref) { s.endLocked(&b, ref, verdict{end: EndTruncated}) })
 	}
 	p.cut(from - 1)
+	w.heads.Clear()
 	s.unlock()
 	return b.finish(), nil
 }

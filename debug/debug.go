@@ -12,9 +12,9 @@ import (
 // Source is a list that the page can show. Both *[waitlist.WaitingList] and
 // *[waitlist.WatermarkList] implement it.
 //
-// The page also uses their methods Done, PeerHealth (or else Peers), Quorum, Watermark and Match
-// if a source has them, so a wrapper should forward those too. Do not wrap the list of a fanout
-// group: that hides the group's names, latencies and hedges.
+// A wrapper should embed its list. One that only forwards Done, PeerHealth (or else Peers), Quorum,
+// Watermark and Match has its peers judged by what changes between loads. Do not wrap the list of
+// a fanout group: that hides the group's names, latencies and hedges.
 type Source[K comparable] interface {
 	Name() string
 	Stats() waitlist.Stats
@@ -49,7 +49,7 @@ func Names[P any](name func(waitlist.PeerID) (P, bool)) Setting {
 	}}
 }
 
-// Clock sets the clock that measures ages, time left and how long a peer has been behind.
+// Clock sets the clock that measures ages and time left.
 // Pass the list's own clock. Nil, the default, means the system clock. Rates always use the
 // system clock.
 func Clock(c waitlist.Clock) Setting {

@@ -10,20 +10,12 @@
 //
 // # Unhealthy peers
 //
-// The page opens with the peers that need attention, even if nothing is parked:
+// The page opens with the peers that are down, silent, failing, slow or lagging, even if nothing
+// is parked. Silent, failing and slow need Options.TrackPeers. A state comes from the list's
+// recent traffic, so it is the same in every load and in the metrics; docs/operating.md has the
+// rules. For a watermark list the page also says when one more failure would stop commits.
 //
-//	down     reported with PeerDown
-//	silent   gets requests and does not respond; needs Options.TrackPeers
-//	failing  at least 5% of its recent requests fail; needs Options.TrackPeers
-//	slow     much slower than the other peers of a fanout group; needs Options.TrackPeers
-//	lagging  a member of a watermark list's quorum that does not keep up with the log
-//
-// A peer that merely responds last is healthy. For a watermark list the page also says
-// when one more failure would stop commits.
-//
-// The handler has no goroutine: it compares each load with an earlier one, and the first
-// load with the time at which the list was added. After a long pause, load the page again
-// a second later. Rates compare with the load nearest to ten seconds ago.
+// The handler has no goroutine: rates compare with the load nearest to ten seconds ago.
 //
 // # Query parameters
 //
@@ -43,7 +35,7 @@
 //
 // # Paging
 //
-// Paged output ranks the lists worst first: those with slow or failing requests, then those
+// Paged output ranks the lists worst first: those with failing or slow requests, then those
 // with unhealthy peers. Filters drop a list unless it has a matching request, or matches
 // itself: text by its name, peer by being unhealthy in it. If there are several pages, each
 // list shows three requests; select it with list=NAME for more. A page number past the end
@@ -63,7 +55,7 @@
 // were examined, before filtering, and rates_over_seconds is the interval that per_second and
 // recent_share cover, or 0 if there are no rates yet. Shares include rejected calls.
 //
-// A peer in health or unhealthy_peers may have failures, last_error and, given enough recent
+// A peer in health or unhealthy_peers may have failures, last_error and, given recent
 // traffic, error_rate. In a fanout group it may also have canceled, latency_seconds, stragglers
 // and avoided, and its list has hedges: sent, won, denied and delay_seconds.
 //

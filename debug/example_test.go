@@ -72,7 +72,8 @@ func ExampleHandler_curl() {
 
 // A broker adds a list for each partition that it leads.
 func ExampleRegistry() {
-	partition := waitlist.NewWatermarkList[int64](0, waitlist.Options{Name: "orders-17"})
+	clock := waitlist.NewFakeClock(time.Now())
+	partition := waitlist.NewWatermarkList[int64](0, waitlist.Options{Name: "orders-17", Clock: clock})
 	operators := http.NewServeMux()
 
 	var lists debug.Registry
@@ -85,6 +86,7 @@ func ExampleRegistry() {
 	partition.Ack(50_200, 1)
 	partition.Ack(50_200, 2)
 	partition.Ack(502, 3)
+	clock.Advance(10 * time.Second)
 
 	w := httptest.NewRecorder()
 	operators.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/debug/waitlist?format=text", nil))

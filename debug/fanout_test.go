@@ -3,6 +3,7 @@ package debug
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -118,12 +119,12 @@ func TestFanout_ALongHealthyPastDoesNotHideARecentFailure(t *testing.T) {
 		time.Sleep(time.Hour)
 		failLon(t, g, 10, errors.New("refused"))
 		failLon(t, g, 1, nil)
-		require.Equal(t, "Peers are judged over the last 1 h 0 m. Reload for their current state.", opening())
+		require.Equal(t, "lon is failing in reads: 10 of 11 recent requests failed; last error: refused", opening())
 
 		failLon(t, g, 500, nil)
 		time.Sleep(time.Second)
 		failLon(t, g, 10, errors.New("refused"))
-		require.Equal(t, "lon is failing in reads: 10 of 10 recent requests failed; last error: refused", opening())
+		require.Equal(t, "lon is failing in reads: 20 of 521 recent requests failed; last error: refused", opening())
 	})
 }
 
@@ -149,5 +150,18 @@ func TestFanout_AHostileLastErrorIsText(t *testing.T) {
 			require.NotContains(t, text, "\x1b")
 			require.Less(t, len(html)+len(text), 50_000)
 		}
+	})
+}
+
+func TestFanout_AFirstLoadLongAfterARestartFindsItOK(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := fanout.New[string](fanout.Config{Options: waitlist.Options{TrackPeers: true}})
+		defer g.List().Close()
+		h := Handler(List("reads", g.List()))
+		for _, err := range slices.Concat(slices.Repeat([]error{errors.New("refused")}, 60), make([]error, 13*60)) {
+			failLon(t, g, 1, err)
+			time.Sleep(time.Second)
+		}
+		require.Empty(t, getJSON(t, h, "").Unhealthy)
 	})
 }

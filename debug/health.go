@@ -4,16 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/waitlist-go/waitlist/internal/health"
 	"github.com/waitlist-go/waitlist/internal/safetext"
 )
 
-const (
-	maxSummary = 100         // unhealthy peers, and logs at risk
-	staleAfter = time.Minute // a baseline this old says little about the present
-)
+const maxSummary = 100 // unhealthy peers, and logs at risk
 
 // summary is what the page opens with. It covers the lists of all pages, whatever the filters.
 type summary struct {
@@ -22,8 +18,6 @@ type summary struct {
 
 	TotalUnhealthy int `json:"total_unhealthy_peers"`
 	TotalAtRisk    int `json:"total_at_risk"`
-
-	interval time.Duration // age of the oldest baseline
 }
 
 // healthView is the health of one peer in one list.
@@ -88,9 +82,6 @@ func summarize(lists []*reading) summary {
 	byKey := map[key]*finding{}
 	s := summary{Unhealthy: []unhealthyView{}, AtRisk: []riskView{}}
 	for _, r := range lists {
-		if len(r.report.Peers) > 0 {
-			s.interval = max(s.interval, cmp.Or(r.report.Interval, time.Since(r.added))) // a first load judges the totals
-		}
 		if r.report.Severity(0).Unhealthy == 0 || r.closed() {
 			continue
 		}
@@ -126,14 +117,6 @@ func summarize(lists []*reading) summary {
 	return s
 }
 
-// Caveat warns if peers were judged over so long a time that a recent failure may not show.
-func (s summary) Caveat() string {
-	if s.interval < staleAfter {
-		return ""
-	}
-	return fmt.Sprintf("Peers are judged over the last %s. Reload for their current state.", duration(s.interval))
-}
-
 // Elsewhere says in how many other lists the peer has that state, if any.
 func (u unhealthyView) Elsewhere() string {
 	if u.Lists == 1 {
@@ -164,7 +147,7 @@ func (r *reading) health() []healthView {
 }
 
 func (r *reading) healthOf(p health.Peer) healthView {
-	v := healthView{peer: r.peer(p.Peer), State: p.State.String(), Requests: p.Requests, Answers: p.Answers, trafficView: newTrafficView(p.Traffic)}
+	v := healthView{peer: r.peer(p.Peer), State: p.State.String(), Requests: p.Requests, Answers: p.Answers, trafficView: newTrafficView(p)}
 	switch {
 	case p.MatchKnown:
 		v.Match, v.Lag = r.match(p.Peer), &p.Behind
@@ -180,10 +163,9 @@ func (r *reading) healthOf(p health.Peer) healthView {
 	case p.State == health.Silent:
 		v.Unanswered, v.Detail = p.Behind, "no response to "+plural(p.Behind, "request")
 	case p.State == health.Failing:
-		recent := p.Traffic.Recent
-		v.Detail = fmt.Sprintf("%s of %s failed; last error: %s", grouped(recent.Failures), plural(recent.Completed(), "recent request"), v.LastError)
+		v.Detail = failingDetail(p.Verdict) + "; last error: " + v.LastError
 	case p.State == health.Slow:
-		v.Detail = slowDetail(p.Traffic)
+		v.Detail = slowDetail(p.Verdict)
 	default:
 		v.Detail = plural(p.Answers-min(p.Answers, v.Canceled), "response") + " to " + plural(p.Requests, "request")
 		if v.Canceled > 0 {

@@ -21,7 +21,7 @@ func TestSummary_AMajorityDoesNotHideAFailedPeer(t *testing.T) {
 				list.Ack(key, peer)
 			}
 		}
-		clock.Advance(time.Second)
+		clock.Advance(10 * time.Second)
 	}
 	opening := func() string {
 		line, _, _ := strings.Cut(get(t, h, "?format=text").Body.String(), "\n")
@@ -41,16 +41,15 @@ func TestSummary_AMajorityDoesNotHideAFailedPeer(t *testing.T) {
 	list.PeerUp(3)
 	write(10, 1, 2, 3)
 	require.Empty(t, getJSON(t, h, "").Unhealthy)
-
-	clock.Advance(time.Hour)
-	require.Equal(t, "Peers are judged over the last 1 h 0 m. Reload for their current state.", opening())
 }
 
 func TestSummary_AnUnknownMatchIsNotANumber(t *testing.T) {
-	log := waitlist.NewWatermarkList(0, waitlist.Options{})
+	clock := waitlist.NewFakeClock(start)
+	log := waitlist.NewWatermarkList(0, waitlist.Options{Clock: clock})
 	_, err := log.SetQuorum(waitlist.All(1, 2), map[waitlist.PeerID]int{1: 5000})
 	require.NoError(t, err)
 	h := Handler(List("log", log))
+	clock.Advance(10 * time.Second)
 	v := getJSON(t, h, "")
 	require.Equal(t, healthView{peer: peer{ID: 2}, State: "lagging", Detail: "match unknown: no ack in this term"}, v.Unhealthy[0].healthView)
 	require.Equal(t, []riskView{{"log", "stalled"}}, v.AtRisk)

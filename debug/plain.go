@@ -40,9 +40,7 @@ func (s summary) writeText(w io.Writer) {
 	if more := s.TotalAtRisk - briefRows; more > 0 {
 		fmt.Fprintf(w, "and %s at risk\n", plural(more, "more list"))
 	}
-	if caveat := s.Caveat(); caveat != "" {
-		fmt.Fprintf(w, "%s\n\n", caveat)
-	} else if s.TotalUnhealthy > 0 {
+	if s.TotalUnhealthy > 0 {
 		fmt.Fprintln(w)
 	}
 }

@@ -2,6 +2,7 @@ package debug
 
 import (
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
@@ -37,6 +38,8 @@ func broker(t testing.TB, n, stuck, parked int) []Option {
 		require.NoError(t, err)
 		options = append(options, List(fmt.Sprint("orders-", i), logs[i]))
 	}
+	Handler(options...) // a log dates its indexes once it is watched
+	clock.Advance(5 * time.Second)
 	require.NoError(t, logs[stuck].Add(9001, func(waitlist.Outcome[int]) {}, waitlist.Note("needle")))
 	clock.Advance(5 * time.Second)
 	for _, at := range rand.New(rand.NewPCG(1, 2)).Perm(n) {
@@ -107,6 +110,30 @@ func TestPaging_ShowsEveryListOnceWorstFirst(t *testing.T) {
 	require.ElementsMatch(t, getJSON(t, Handler(broker(t, 45, 37, 0)...), "").names(), names)
 	require.Equal(t, 3, getJSON(t, r, "&page=99").Page)
 	require.Equal(t, http.StatusBadRequest, get(t, r, "?page=0").Code)
+}
+
+// The others have requests that wait for a silent peer, and all have a long healthy past.
+func TestPaging_AListThatFailsEveryCallComesFirst(t *testing.T) {
+	clock := waitlist.NewFakeClock(start)
+	r, lists := register(Clock(clock)), make([]*waitlist.WaitingList[int], 48)
+	for i := range lists {
+		lists[i] = waitlist.New[int](waitlist.Options{Clock: clock, Timeout: time.Hour, TrackPeers: true, Shards: 1})
+		r.Add(List(strconv.Itoa(i), lists[i]))
+	}
+	for key := range 200 {
+		for i, l := range lists {
+			require.NoError(t, l.Add(key, waitlist.All(1), func(waitlist.Outcome[int]) {}))
+			if key < 140 {
+				l.Ack(key, 1)
+			} else if i == 40 {
+				l.NackAs(key, 1, io.EOF, 1)
+			}
+		}
+		clock.Advance(time.Second)
+	}
+	for range 2 { // a reload finds no new call
+		require.Equal(t, "40", getJSON(t, r, "").names()[0])
+	}
 }
 
 func TestPaging_FiltersDropLists(t *testing.T) {

@@ -14,7 +14,6 @@ import (
 // source is one list of one page, with the type of its keys erased.
 type source struct {
 	name      string
-	added     time.Time
 	defaults  settings
 	overrides []Setting // of the page's settings; the last wins
 	stats     func() waitlist.Stats
@@ -42,7 +41,7 @@ type listOption[K comparable] struct {
 // apply adds a new source, so pages that share the option do not share history.
 func (o *listOption[K]) apply(p *page) {
 	s := &source{
-		name: o.name, added: time.Now(), defaults: settings{now: time.Now}, stats: o.list.Stats, oldest: o.oldest,
+		name: o.name, defaults: settings{now: time.Now}, stats: o.list.Stats, oldest: o.oldest,
 		done:      func() <-chan struct{} { return nil },
 		watermark: func() string { return "" },
 		match:     func(waitlist.PeerID) string { return "" },

@@ -12,7 +12,7 @@ import (
 // trafficView is how the requests to a peer came out.
 type trafficView struct {
 	Failures  uint64   `json:"failures,omitempty"`
-	ErrorRate *float64 `json:"error_rate,omitempty"` // nil without enough recent results
+	ErrorRate *float64 `json:"error_rate,omitempty"` // nil without recent results
 	LastError string   `json:"last_error,omitempty"`
 
 	// In a fanout group.
@@ -24,17 +24,17 @@ type trafficView struct {
 	latency string // "" if unknown
 }
 
-func newTrafficView(t *health.Traffic) trafficView {
-	if t == nil {
+func newTrafficView(p health.Peer) trafficView {
+	r := p.Record
+	if r == nil {
 		return trafficView{}
 	}
-	r := t.Record
 	v := trafficView{Failures: r.Failures, Canceled: r.Canceled, Latency: r.Latency.Seconds(), Stragglers: r.Stragglers, Avoided: r.Avoided}
-	if rate := t.Recent.ErrorRate(); t.Recent.Completed() > 0 {
+	if rate := p.ErrorRate(); p.Recent.Results > 0 {
 		v.ErrorRate = &rate
 	}
-	if r.LastError != nil {
-		v.LastError = safetext.Of(r.LastError)
+	if p.LastError != nil {
+		v.LastError = safetext.Of(p.LastError)
 	}
 	if r.Successes > 0 {
 		v.latency = latency(r.Latency)
@@ -57,10 +57,17 @@ func (v trafficView) Figures() []figure {
 	return []figure{{"Error rate", rate}, {"Latency", cmp.Or(v.latency, "-")}, {"Stragglers", grouped(v.Stragglers)}, {"Avoided", avoided}}
 }
 
-func slowDetail(t *health.Traffic) string {
-	detail := fmt.Sprintf("responds in %s, other peers in %s", latency(t.Record.Latency), latency(t.Others))
-	if t.Slowed {
-		return detail + "; it used to take " + latency(t.Best)
+func failingDetail(v health.Verdict) string {
+	if v.Blamed {
+		return fmt.Sprintf("%s of recent requests failed, far more than on the best peer", percent(v.ErrorRate()))
+	}
+	return fmt.Sprintf("%s of %s failed", grouped(uint64(v.Recent.Failures)), plural(uint64(v.Recent.Results), "recent request"))
+}
+
+func slowDetail(v health.Verdict) string {
+	detail := fmt.Sprintf("responds in %s, other peers in %s", latency(v.Recent.Successes.Mean()), latency(v.Others))
+	if v.Slowed {
+		return detail + "; it used to take " + latency(v.Best)
 	}
 	return detail + "; not seen much faster, so it may just be far away"
 }
@@ -74,7 +81,7 @@ type hedgesView struct {
 }
 
 func newHedgesView(r *health.Report) *hedgesView {
-	if !r.Group {
+	if r.Hedges == nil {
 		return nil
 	}
 	return &hedgesView{r.Hedges.Sent, r.Hedges.Won, r.Hedges.Denied, r.Hedges.Delay.Seconds()}

@@ -1,6 +1,7 @@
 package fanout
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +21,8 @@ type record struct {
 	mu      sync.Mutex
 	totals  seam.Totals // zero without TrackPeers
 	learned adaptive.Peer
+
+	canceledAfter time.Duration // a moving average. A far peer has no other sign of its latency
 }
 
 // countRequest counts an RPC that starts, or that was skipped.
@@ -40,25 +43,61 @@ func (f *flight[P, T]) track(p *peer[P, T], a *observation) {
 	if !a.silent {
 		t.Answers++
 	}
-	if a.finding != noEvidence {
-		t.Streak, t.StreakTime = 0, 0
-	}
 	switch a.finding {
 	case noEvidence:
 		t.Canceled++
-		t.FailureStreak = 0
-		t.Streak++
-		t.StreakTime += a.took.Seconds()
 	case responsive:
-		const weight = 16 // of the moving average
 		t.Successes++
-		t.FailureStreak = 0
 		t.SuccessTime += a.took.Seconds()
-		t.Latency += (a.took - t.Latency) / time.Duration(min(t.Successes, weight))
+		t.Latency += (a.took - t.Latency) / time.Duration(min(t.Successes, averageOver))
 	case faulty:
 		t.Failures++
-		t.FailureStreak++
 		t.LastError = a.failure
+	}
+	r.weighLocked(a, p.calledAt == 0)
+}
+
+// averageOver is the weight of a record's moving averages.
+const averageOver = 16
+
+// weighLocked adds an RPC to the evidence that its peer is judged by. first says that the call started with it.
+func (r *record) weighLocked(a *observation, first bool) {
+	e := &r.totals.Evidence
+	if a.overdue && a.took < max(r.totals.Latency, r.canceledAfter) { // the caller was impatient
+		e.Answers++
+		return
+	}
+	if a.silent && a.finding == faulty {
+		e.Timeouts++
+	} else {
+		e.Answers++
+	}
+	var failed, blamed float64
+	switch {
+	case a.finding == faulty:
+		failed, e.LastFailure = 1, a.failure
+	case a.finding == noEvidence:
+		if first { // a hedge is expected to lose
+			e.Beaten.Add(a.took)
+			r.canceledAfter += (a.took - r.canceledAfter) / time.Duration(min(e.Beaten.N, averageOver))
+		}
+		return
+	case a.failure != nil:
+		blamed, e.LastBlame = 1, a.failure
+	default:
+		e.Succeeded(a.took)
+		if a.itemOutages > 0 {
+			failed, e.LastFailure = float64(a.itemOutages)/float64(a.items), a.itemError
+		}
+		if a.itemBlames > 0 {
+			blamed, e.LastBlame = float64(a.itemBlames)/float64(a.items), a.itemError
+		}
+	}
+	e.Results++
+	e.Failures += math.Ceil(failed)
+	e.FailedShare += failed
+	if e.Blamed += blamed; first {
+		e.BlamedFirst += blamed
 	}
 }
 

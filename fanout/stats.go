@@ -60,8 +60,10 @@ func (v groupView[P]) Reset(id uint64)            { v.g.records.drop(id) }
 func (v groupView[P]) Peers() (peers []seam.Peer) {
 	for id, r := range v.g.records.all {
 		r.mu.Lock()
-		peers = append(peers, seam.Peer{ID: id, Totals: r.totals, Stragglers: int(r.stragglers.Load()), Avoided: r.learned.Avoided})
+		p := seam.Peer{ID: id, Totals: r.totals, Stragglers: int(r.stragglers.Load()), Avoided: r.learned.Avoided}
 		r.mu.Unlock()
+		p.Evidence.ID, p.Evidence.Requests = id, float64(p.Requests)
+		peers = append(peers, p)
 	}
 	slices.SortFunc(peers, func(a, b seam.Peer) int { return cmp.Compare(a.ID, b.ID) })
 	return peers

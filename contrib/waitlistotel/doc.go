@@ -14,44 +14,45 @@
 // # Metrics
 //
 // Every metric has the attribute list, which is [waitlist.Options].Name. Lists of the same name
-// are summed; ages, lag and peer states take the maximum. The third column has the other attributes.
+// are summed; ages, lag and unhealthy states take the maximum. The third column has the other attributes.
 //
-//	waitlist.parked                      up-down                  requests parked now
-//	waitlist.running                     up-down                  callbacks that have not returned
-//	waitlist.settling                    up-down                  ended, still collecting late responses
-//	waitlist.retained                    up-down                  entries and outcomes kept for retries
-//	waitlist.oldest.age                  gauge, s                 age of the oldest parked request, or 0
-//	waitlist.added                       counter                  requests parked
-//	waitlist.joined                      counter                  those that joined another
-//	waitlist.ended                       counter       end        requests ended
-//	waitlist.request_errors              counter                  unreachable ends that blame the request
-//	waitlist.refused                     counter                  calls rejected
-//	waitlist.ignored_acks                counter       result     responses that changed nothing
-//	waitlist.reminders                   counter                  Remind callbacks called
-//	waitlist.callback.panics             counter                  panics of callbacks
-//	waitlist.wait.duration               histogram, s  end        time from Add to the end
-//	waitlist.peer.decided                counter       peer, end  responses that ended a request
-//	waitlist.peer.missing                counter       peer, end  requests that failed without its response
-//	waitlist.peer.refused                counter       peer       requests that it nacked or was down for
-//	waitlist.peer.requests               counter       peer       requests that named it (TrackPeers)
-//	waitlist.peer.responses              counter       peer       its acks and nacks (TrackPeers)
-//	waitlist.peer.down                   gauge         peer       1 between PeerDown and PeerUp
-//	waitlist.peer.lag                    gauge         peer       indexes behind; absent if unknown
-//	waitlist.peer.lagging                gauge         peer       1 if more than a collection interval behind
-//	waitlist.peer.successes              counter       peer       acks, and errors that blame the request (TrackPeers)
-//	waitlist.peer.failures               counter       peer       errors that blame the peer (TrackPeers)
-//	waitlist.peer.silent                 gauge         peer       1 if it does not respond (TrackPeers)
-//	waitlist.peer.canceled               counter       peer       RPCs canceled as unused (fanout, TrackPeers)
-//	waitlist.peer.rpc.time               counter, s    peer       time that its successes took (fanout, TrackPeers)
-//	waitlist.peer.stragglers             up-down       peer       RPCs that outlive their call (fanout, TrackPeers)
-//	waitlist.peer.slowed                 gauge         peer       1 if it has become slow (fanout, TrackPeers)
-//	waitlist.hedges.sent                 counter                  hedges sent (fanout)
-//	waitlist.hedges.won                  counter                  calls that used a hedge's response (fanout)
-//	waitlist.hedges.denied               counter                  hedges beyond the budget of Adaptive (fanout)
-//	waitlist.quorum.at_risk              up-down                  logs with a lagging member and none to spare
-//	waitlist.worst_list.oldest.age       gauge, s      name       ten worst lists: age of the oldest request
-//	waitlist.worst_list.unhealthy_peers  gauge         name       ten worst lists: unhealthy peers
-//	waitlist.worst_list.failure          gauge         name       ten worst lists: share of calls that fail
+//	waitlist.parked                      up-down                    requests parked now
+//	waitlist.running                     up-down                    callbacks that have not returned
+//	waitlist.settling                    up-down                    ended, still collecting late responses
+//	waitlist.retained                    up-down                    entries and outcomes kept for retries
+//	waitlist.oldest.age                  gauge, s                   age of the oldest parked request, or 0
+//	waitlist.added                       counter                    requests parked
+//	waitlist.joined                      counter                    those that joined another
+//	waitlist.ended                       counter       end          requests ended
+//	waitlist.request_errors              counter                    unreachable ends that blame the request
+//	waitlist.refused                     counter                    calls rejected
+//	waitlist.ignored_acks                counter       result       responses that changed nothing
+//	waitlist.reminders                   counter                    Remind callbacks called
+//	waitlist.callback.panics             counter                    panics of callbacks
+//	waitlist.wait.duration               histogram, s  end          time from Add to the end
+//	waitlist.peer.decided                counter       peer, end    responses that ended a request
+//	waitlist.peer.missing                counter       peer, end    requests that failed without its response
+//	waitlist.peer.refused                counter       peer         requests that it nacked or was down for
+//	waitlist.peer.requests               counter       peer         requests that named it (TrackPeers)
+//	waitlist.peer.responses              counter       peer         its acks and nacks (TrackPeers)
+//	waitlist.peer.state                  gauge         peer, state  1 for its state, 0 for the others
+//	waitlist.peer.down                   gauge         peer         1 between PeerDown and PeerUp
+//	waitlist.peer.lag                    gauge         peer         indexes behind; absent if unknown
+//	waitlist.peer.lagging                gauge         peer         1 if it stays seconds behind
+//	waitlist.peer.successes              counter       peer         acks, and errors that blame the request (TrackPeers)
+//	waitlist.peer.failures               counter       peer         errors that blame the peer (TrackPeers)
+//	waitlist.peer.silent                 gauge         peer         1 if it does not respond (TrackPeers)
+//	waitlist.peer.canceled               counter       peer         RPCs canceled as unused (fanout, TrackPeers)
+//	waitlist.peer.rpc.time               counter, s    peer         time that its successes took (fanout, TrackPeers)
+//	waitlist.peer.stragglers             up-down       peer         RPCs that outlive their call (fanout, TrackPeers)
+//	waitlist.peer.slowed                 gauge         peer         1 if it has become slow (fanout, TrackPeers)
+//	waitlist.hedges.sent                 counter                    hedges sent (fanout)
+//	waitlist.hedges.won                  counter                    calls that used a hedge's response (fanout)
+//	waitlist.hedges.denied               counter                    hedges beyond the budget of Adaptive (fanout)
+//	waitlist.quorum.at_risk              up-down                    logs with a lagging member and none to spare
+//	waitlist.worst_list.oldest.age       gauge, s      name         ten worst lists: age of the oldest request
+//	waitlist.worst_list.unhealthy_peers  gauge         name         ten worst lists: unhealthy peers
+//	waitlist.worst_list.failure          gauge         name         ten worst lists: share of calls that fail
 //
 // A Prometheus exporter translates these to the names of package waitlistprom, so its
 // dashboard and alert rules apply. For an exponential histogram, configure an SDK view.
@@ -86,4 +87,6 @@
 // runs the callback. Other ends carry the time at which they are recorded.
 // Keys and errors are printed as in the list's logs. Ending the span and setting its status
 // are left to the caller.
+//
+// [TraceRPC] gives each RPC of a fanout call a span of its own.
 package waitlistotel

@@ -90,7 +90,7 @@ func TestCollect_InstrumentsHaveUnitsDescriptionsAndTheRightKind(t *testing.T) {
 			require.False(t, sum.IsMonotonic, m.Name)
 		case "waitlist.oldest.age", "waitlist.wait.duration", "waitlist.worst_list.oldest.age":
 			require.Equal(t, "s", m.Unit)
-		case "waitlist.peer.down", "waitlist.peer.lag", "waitlist.peer.lagging", "waitlist.peer.silent", "waitlist.peer.slowed",
+		case "waitlist.peer.state", "waitlist.peer.down", "waitlist.peer.lag", "waitlist.peer.lagging", "waitlist.peer.silent", "waitlist.peer.slowed",
 			"waitlist.worst_list.unhealthy_peers", "waitlist.worst_list.failure":
 			require.IsType(t, metricdata.Gauge[float64]{}, m.Data, m.Name)
 		case "waitlist.peer.rpc.time":
@@ -155,7 +155,7 @@ func TestPrometheusExporter_TranslatesIntoTheNamesOfWaitlistprom(t *testing.T) {
 		wanted = append(wanted, w[1])
 	}
 	require.ElementsMatch(t, wanted, names)
-	require.Equal(t, map[string]bool{"list": true, "name": true, "end": true, "result": true, "peer": true}, labels)
+	require.Equal(t, map[string]bool{"list": true, "name": true, "end": true, "result": true, "state": true, "peer": true}, labels)
 }
 
 func TestNames_DocumentationListsExactlyWhatIsExported(t *testing.T) {

@@ -9,9 +9,17 @@ groups:
       - record: list:waitlist_parked:exempt
         expr: max by (job, instance, list) (waitlist_parked{list=~"(?i).*long.?poll.*"})
 
+      # A silent peer counts as failing if some of its RPCs return while many time out.
+      - record: peer:waitlist_peer_state:failing
+        expr: |
+          max by (job, instance, list, peer) (
+            waitlist_peer_state{state="failing"}
+              or waitlist_peer_state{state="silent"} and ignoring (state) rate(waitlist_peer_failures_total[2m])
+                > 0.5 * (rate(waitlist_peer_successes_total[2m]) + rate(waitlist_peer_canceled_total[2m]) > 0))
+
       - alert: WaitlistPeerDown
         expr: |
-          max by (job, instance, list, peer) (waitlist_peer_down) == 1
+          max by (job, instance, list, peer) (waitlist_peer_state{state="down"}) == 1
         for: 2m
         labels:
           severity: warning
@@ -29,45 +37,40 @@ groups:
           summary: Peer {{ $labels.peer }} of {{ $labels.list }} keeps going down.
           description: It has been marked down at least three times in 15 minutes. Look for a crash loop or a bad link.
 
-      # The counters cover sparse traffic. The gauge covers canceled RPCs, and peers beyond MaxPeers.
       - alert: WaitlistPeerSilent
         expr: |
-          (sum by (job, instance, list, peer) (increase(waitlist_peer_requests_total[5m])) > 0
-            and sum by (job, instance, list, peer) (increase(waitlist_peer_responses_total[5m])) == 0
-            or max by (job, instance, list, peer) (min_over_time(waitlist_peer_silent[3m]) and waitlist_peer_silent) == 1)
-            unless on (job, instance, list, peer) waitlist_peer_down == 1
+          max by (job, instance, list, peer) (
+            min_over_time(waitlist_peer_state{state="silent"}[2m30s]) and waitlist_peer_state{state="silent"}) == 1
+            unless peer:waitlist_peer_state:failing == 1
             unless on (job, instance, list) list:waitlist_parked:exempt
-        for: 2m
+        for: 1m30s
         labels:
           severity: warning
         annotations:
           summary: Peer {{ $labels.peer }} of {{ $labels.list }} does not respond.
           description: It gets requests and sends neither acks nor nacks. The quorum may still hide this from clients.
 
-      # The peer must still be failing, or have failed before: one restart does not fire it, and a crash loop does.
+      # It stays failing, or has one short outage after another, as in a crash loop. A single restart does not fire it.
       - alert: WaitlistPeerFailing
         expr: |
-          sum by (job, instance, list, peer) (rate(waitlist_peer_failures_total[5m]))
-            / sum by (job, instance, list, peer) (rate(waitlist_peer_failures_total[5m]) + rate(waitlist_peer_successes_total[5m]))
-            > 0.05
-            and sum by (job, instance, list, peer) (increase(waitlist_peer_failures_total[5m])) >= 5
-            and on (job, instance, list, peer) (
-              rate(waitlist_peer_failures_total[2m])
-                > 0.05 * (rate(waitlist_peer_failures_total[2m]) + rate(waitlist_peer_successes_total[2m]))
-              or rate(waitlist_peer_failures_total[5m] offset 5m)
-                > 0.05 * (rate(waitlist_peer_failures_total[5m] offset 5m) + rate(waitlist_peer_successes_total[5m] offset 5m)))
-            unless on (job, instance, list, peer) (min_over_time(waitlist_peer_down[3m]) == 1 or min_over_time(waitlist_peer_silent[3m]) == 1)
+          (avg_over_time(peer:waitlist_peer_state:failing[3m]) > 0.4
+            or max by (job, instance, list, peer) (max_over_time(waitlist_peer_state{state=~"failing|silent"}[5m])) == 1
+              and max by (job, instance, list, peer) (max_over_time(waitlist_peer_state{state=~"failing|silent"}[6m] offset 6m)) == 1
+              and on (job, instance, list, peer) rate(waitlist_peer_failures_total[10m]) > 0.05 * rate(waitlist_peer_successes_total[10m])
+              unless on (job, instance, list, peer) max_over_time(ALERTS{alertname="WaitlistPeerSilent", alertstate="firing"}[6m]))
+            unless on (job, instance, list, peer) min_over_time(waitlist_peer_state{state="down"}[3m]) == 1
             unless on (job, instance, list) list:waitlist_parked:exempt
-        for: 5m
+        for: 4m
         labels:
           severity: warning
         annotations:
-          summary: Peer {{ $labels.peer }} fails {{ $value | humanizePercentage }} of its requests in {{ $labels.list }}.
+          summary: Peer {{ $labels.peer }} is failing in {{ $labels.list }}.
           description: The debug page shows its last error. The quorum may still hide this from clients.
 
       - alert: WaitlistPeerSlow
         expr: |
-          max by (job, instance, list, peer) (avg_over_time(waitlist_peer_slowed[3m])) > 0.5
+          max by (job, instance, list, peer) (avg_over_time(waitlist_peer_state{state="slow"}[3m])) > 0.5
+            and on (job, instance, list, peer) max_over_time(waitlist_peer_slowed[3m]) == 1
             unless on (job, instance, list) list:waitlist_parked:exempt
         for: 5m
         labels:
@@ -76,16 +79,12 @@ groups:
           summary: Peer {{ $labels.peer }} has become slow in {{ $labels.list }}.
           description: It is much slower than the other peers, and than it used to be. Check its load, disk and network.
 
-      # Counts only nacks that arrive before the request ends. Quiet if they blame the request.
-      # The test by list is for a peer label that the counters of failures do not have.
+      # Counts only nacks that arrive before the request ends.
       - alert: WaitlistPeerNacks
         expr: |
           sum by (job, instance, list, peer) (rate(waitlist_peer_refused_total[5m]))
             > 0.5 * (sum by (job, instance, list, peer) (rate(waitlist_peer_requests_total[5m])) > 0)
-            unless on (job, instance, list) sum by (job, instance, list) (rate(waitlist_peer_failures_total[5m])) == 0
-            unless sum by (job, instance, list, peer) (rate(waitlist_peer_failures_total[5m]))
-              < sum by (job, instance, list, peer) (rate(waitlist_peer_successes_total[5m]))
-            unless on (job, instance, list, peer) waitlist_peer_down == 1
+            and on (job, instance, list, peer) waitlist_peer_state{state="failing"} == 1
         for: 5m
         labels:
           severity: warning
@@ -95,13 +94,13 @@ groups:
 
       - alert: WaitlistPeerLagging
         expr: |
-          max by (job, instance, list, peer) (waitlist_peer_lagging) == 1
+          max by (job, instance, list, peer) (waitlist_peer_state{state="lagging"}) == 1
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: Peer {{ $labels.peer }} lags in {{ $labels.list }}.
-          description: It stays more than one scrape interval behind the log. waitlist_peer_lag shows how far.
+          description: It stays several seconds behind the log. waitlist_peer_lag shows how far.
 
       - alert: WaitlistQuorumAtRisk
         expr: |
@@ -127,6 +126,17 @@ groups:
           summary: More than 5% of the requests in {{ $labels.list }} fail on this node.
           description: Sends fail, sessions end, or the application aborts requests. See waitlist_ended_total by end.
 
+      - alert: WaitlistRequestsFail
+        expr: |
+          sum by (job, instance, list) (increase(waitlist_ended_total{end=~"failed|send_failed|truncated|closed"}[5m]))
+            > 0.5 * sum by (job, instance, list) (increase(waitlist_ended_total[5m])) > 3
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: Most requests in {{ $labels.list }} fail on this node.
+          description: Sends fail, peers return fatal errors, or the application aborts requests. See waitlist_ended_total by end.
+
       - alert: WaitlistRequestsTimeOut
         expr: |
           sum by (job, instance, list) (rate(waitlist_ended_total{end=~"timed_out|canceled"}[5m]))
@@ -141,6 +151,18 @@ groups:
             Peers do not respond in time. A Wait whose context expires counts as canceled.
             WaitlistPeerMissing names the peer; if it does not fire, check the network and the load on
             all peers.
+
+      - alert: WaitlistRequestsTimeOut
+        expr: |
+          sum by (job, instance, list) (increase(waitlist_ended_total{end=~"timed_out|canceled"}[5m]))
+            > 0.5 * sum by (job, instance, list) (increase(waitlist_ended_total[5m])) > 3
+            unless on (job, instance, list) list:waitlist_parked:exempt
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: Most requests in {{ $labels.list }} time out or are canceled.
+          description: Too few peers respond in time. WaitlistPeerMissing and WaitlistPeerSilent name them.
 
       - alert: WaitlistPeerMissing
         expr: |
@@ -160,19 +182,16 @@ groups:
             More than half of the requests that timed out had no response from this peer. Check its
             process, network and disk.
 
-      # Errors that blame the request, such as "not found", also end it as unreachable, and are deducted.
-      # Only an instrumented list counts them. For one that is merely watched, the last clause stands in:
-      # with TrackPeers, it holds while no peer is down and too few fail to be the cause.
+      # Errors that blame the request, such as "not found", also end it as unreachable. They are deducted if the list is
+      # instrumented, unless they fail most requests: full disks and bad credentials look the same.
       - alert: WaitlistUnreachable
         expr: |
           (sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m]))
             - sum by (job, instance, list) (increase(waitlist_request_errors_total[5m]))
             or sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m])))
             > 0.01 * sum by (job, instance, list) (increase(waitlist_ended_total[5m])) > 10
-            unless (
-              sum by (job, instance, list) (rate(waitlist_peer_failures_total[5m]))
-                <= 0.01 * sum by (job, instance, list) (rate(waitlist_ended_total[5m]))
-                unless on (job, instance, list) max_over_time(waitlist_peer_down[5m]) == 1)
+            or sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m]))
+              > 0.5 * sum by (job, instance, list) (increase(waitlist_ended_total[5m])) > 3
         for: 1m # if PeerDown is called they all end at once, and later ones are rejected: see the next rule
         labels:
           severity: critical
@@ -185,7 +204,7 @@ groups:
         expr: |
           sum by (job, instance, list) (rate(waitlist_refused_total[5m]))
             > sum by (job, instance, list) (rate(waitlist_added_total[5m]))
-            and sum by (job, instance, list) (increase(waitlist_refused_total[5m])) > 10
+            and sum by (job, instance, list) (increase(waitlist_refused_total[5m])) > 3
         for: 2m
         labels:
           severity: critical

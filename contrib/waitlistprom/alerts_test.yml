@@ -23,8 +23,8 @@ tests:
       - {series: 'waitlist_ignored_acks_total{job="node", instance="a", list="writes", result="beyond"}', values: '0x40'}
       - {series: 'waitlist_peer_requests_total{job="node", instance="a", list="writes", peer="n3"}', values: '100+6000x40'}
       - {series: 'waitlist_peer_responses_total{job="node", instance="a", list="writes", peer="n3"}', values: '0+6000x40'}
-      - {series: 'waitlist_peer_down{job="node", instance="a", list="writes", peer="n3"}', values: '0x29 1 0x9'}
-      - {series: 'waitlist_peer_lagging{job="node", instance="a", list="writes", peer="n3"}', values: '0x28 1 1 0x9'}
+      - {series: 'waitlist_peer_state{job="node", instance="a", list="writes", peer="n3", state="down"}', values: '0x29 1 0x9'}
+      - {series: 'waitlist_peer_state{job="node", instance="a", list="writes", peer="n3", state="lagging"}', values: '0x28 1 1 0x9'}
       - {series: 'waitlist_quorum_at_risk{job="node", instance="a", list="writes"}', values: '0x28 1 1 0x9'}
       - {series: 'waitlist_ended_total{job="node", instance="a", list="writes", end="failed"}', values: '0x26 5000x13'}
     alert_rule_test:
@@ -239,12 +239,9 @@ tests:
   - name: unhealthy peers and failing sends
     interval: 1m
     input_series:
-      - {series: 'waitlist_peer_down{job="node", instance="a", list="writes", peer="n1"}', values: '1x40'}
-      - {series: 'waitlist_peer_requests_total{job="node", instance="a", list="writes", peer="n1"}', values: '0+60x40'}
-      - {series: 'waitlist_peer_responses_total{job="node", instance="a", list="writes", peer="n1"}', values: '0x40'}
-      - {series: 'waitlist_peer_requests_total{job="node", instance="a", list="writes", peer="n2"}', values: '0+60x40'}
-      - {series: 'waitlist_peer_responses_total{job="node", instance="a", list="writes", peer="n2"}', values: '0x40'}
-      - {series: 'waitlist_peer_lagging{job="node", instance="a", list="writes", peer="n3"}', values: '1x40'}
+      - {series: 'waitlist_peer_state{job="node", instance="a", list="writes", peer="n1", state="down"}', values: '1x40'}
+      - {series: 'waitlist_peer_state{job="node", instance="a", list="writes", peer="n2", state="silent"}', values: '1x40'}
+      - {series: 'waitlist_peer_state{job="node", instance="a", list="writes", peer="n3", state="lagging"}', values: '1x40'}
       - {series: 'waitlist_quorum_at_risk{job="node", instance="a", list="writes"}', values: '1x40'}
       - {series: 'waitlist_ended_total{job="node", instance="a", list="writes", end="send_failed"}', values: '0+60x40'}
     alert_rule_test:
@@ -268,7 +265,7 @@ tests:
           - exp_labels: {severity: warning, job: node, instance: a, list: writes, peer: n3}
             exp_annotations:
               summary: Peer n3 lags in writes.
-              description: It stays more than one scrape interval behind the log. waitlist_peer_lag shows how far.
+              description: It stays several seconds behind the log. waitlist_peer_lag shows how far.
       - eval_time: 15m
         alertname: WaitlistQuorumAtRisk
         exp_alerts:
@@ -283,6 +280,10 @@ tests:
             exp_annotations:
               summary: More than 5% of the requests in writes fail on this node.
               description: Sends fail, sessions end, or the application aborts requests. See waitlist_ended_total by end.
+          - exp_labels: {severity: critical, job: node, instance: a, list: writes}
+            exp_annotations:
+              summary: Most requests in writes fail on this node.
+              description: Sends fail, peers return fatal errors, or the application aborts requests. See waitlist_ended_total by end.
 
   - name: a new instance that is busy in its first scrape
     interval: 1m
@@ -296,6 +297,7 @@ tests:
     input_series:
       - {series: 'waitlist_peer_requests_total{job="node", instance="a", list="writes", peer="n3"}', values: '0+600x40'}
       - {series: 'waitlist_peer_refused_total{job="node", instance="a", list="writes", peer="n3"}', values: '0+60x19 1200+600x20'}
+      - {series: 'waitlist_peer_state{job="node", instance="a", list="writes", peer="n3", state="failing"}', values: '1x40'}
     alert_rule_test:
       - {eval_time: 20m, alertname: WaitlistPeerNacks, exp_alerts: []}
       - eval_time: 30m
@@ -312,6 +314,8 @@ tests:
       - {series: 'waitlist_peer_successes_total{job="node", instance="a", list="writes", peer="n3"}', values: '0+800x40'}
       - {series: 'waitlist_peer_failures_total{job="node", instance="a", list="writes", peer="n3"}', values: '0x4 900x14 900+200x20'}
       - {series: 'waitlist_peer_slowed{job="node", instance="a", list="writes", peer="n3"}', values: '0x4 1 1 0x12 1x20'}
+      - {series: 'waitlist_peer_state{job="node", instance="a", list="writes", peer="n3", state="slow"}', values: '0x4 1 1 0x12 1x20'}
+      - {series: 'waitlist_peer_state{job="node", instance="a", list="writes", peer="n3", state="failing"}', values: '0x4 1 1 0x12 1x20'}
     alert_rule_test:
       - {eval_time: 10m, alertname: WaitlistPeerFailing, exp_alerts: []}
       - {eval_time: 10m, alertname: WaitlistPeerSlow, exp_alerts: []}
@@ -320,7 +324,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: node, instance: a, list: writes, peer: n3}
             exp_annotations:
-              summary: Peer n3 fails 20% of its requests in writes.
+              summary: Peer n3 is failing in writes.
               description: The debug page shows its last error. The quorum may still hide this from clients.
       - eval_time: 30m
         alertname: WaitlistPeerSlow

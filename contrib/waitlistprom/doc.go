@@ -14,44 +14,45 @@
 // # Metrics
 //
 // Every metric has the label list, which is [waitlist.Options].Name. Lists of the same name
-// are summed; ages, lag and peer states take the maximum. The third column has the other labels.
+// are summed; ages, lag and unhealthy states take the maximum. The third column has the other labels.
 //
-//	waitlist_parked                         gauge                 requests parked now
-//	waitlist_running                        gauge                 callbacks that have not returned
-//	waitlist_settling                       gauge                 ended, still collecting late responses
-//	waitlist_retained                       gauge                 entries and outcomes kept for retries
-//	waitlist_oldest_age_seconds             gauge                 age of the oldest parked request, or 0
-//	waitlist_added_total                    counter               requests parked
-//	waitlist_joined_total                   counter               those that joined another
-//	waitlist_ended_total                    counter    end        requests ended
-//	waitlist_request_errors_total           counter               unreachable ends that blame the request
-//	waitlist_refused_total                  counter               calls rejected
-//	waitlist_ignored_acks_total             counter    result     responses that changed nothing
-//	waitlist_reminders_total                counter               Remind callbacks called
-//	waitlist_callback_panics_total          counter               panics of callbacks
-//	waitlist_wait_duration_seconds          histogram  end        time from Add to the end
-//	waitlist_peer_decided_total             counter    peer, end  responses that ended a request
-//	waitlist_peer_missing_total             counter    peer, end  requests that failed without its response
-//	waitlist_peer_refused_total             counter    peer       requests that it nacked or was down for
-//	waitlist_peer_requests_total            counter    peer       requests that named it (TrackPeers)
-//	waitlist_peer_responses_total           counter    peer       its acks and nacks (TrackPeers)
-//	waitlist_peer_down                      gauge      peer       1 between PeerDown and PeerUp
-//	waitlist_peer_lag                       gauge      peer       indexes behind; absent if unknown
-//	waitlist_peer_lagging                   gauge      peer       1 if more than a scrape interval behind
-//	waitlist_peer_successes_total           counter    peer       acks, and errors that blame the request (TrackPeers)
-//	waitlist_peer_failures_total            counter    peer       errors that blame the peer (TrackPeers)
-//	waitlist_peer_silent                    gauge      peer       1 if it does not respond (TrackPeers)
-//	waitlist_peer_canceled_total            counter    peer       RPCs canceled as unused (fanout, TrackPeers)
-//	waitlist_peer_rpc_time_seconds_total    counter    peer       time that its successes took (fanout, TrackPeers)
-//	waitlist_peer_stragglers                gauge      peer       RPCs that outlive their call (fanout, TrackPeers)
-//	waitlist_peer_slowed                    gauge      peer       1 if it has become slow (fanout, TrackPeers)
-//	waitlist_hedges_sent_total              counter               hedges sent (fanout)
-//	waitlist_hedges_won_total               counter               calls that used a hedge's response (fanout)
-//	waitlist_hedges_denied_total            counter               hedges beyond the budget of Adaptive (fanout)
-//	waitlist_quorum_at_risk                 gauge                 logs with a lagging member and none to spare
-//	waitlist_worst_list_oldest_age_seconds  gauge      name       ten worst lists: age of the oldest request
-//	waitlist_worst_list_unhealthy_peers     gauge      name       ten worst lists: unhealthy peers
-//	waitlist_worst_list_failure_ratio       gauge      name       ten worst lists: share of calls that fail
+//	waitlist_parked                         gauge                   requests parked now
+//	waitlist_running                        gauge                   callbacks that have not returned
+//	waitlist_settling                       gauge                   ended, still collecting late responses
+//	waitlist_retained                       gauge                   entries and outcomes kept for retries
+//	waitlist_oldest_age_seconds             gauge                   age of the oldest parked request, or 0
+//	waitlist_added_total                    counter                 requests parked
+//	waitlist_joined_total                   counter                 those that joined another
+//	waitlist_ended_total                    counter    end          requests ended
+//	waitlist_request_errors_total           counter                 unreachable ends that blame the request
+//	waitlist_refused_total                  counter                 calls rejected
+//	waitlist_ignored_acks_total             counter    result       responses that changed nothing
+//	waitlist_reminders_total                counter                 Remind callbacks called
+//	waitlist_callback_panics_total          counter                 panics of callbacks
+//	waitlist_wait_duration_seconds          histogram  end          time from Add to the end
+//	waitlist_peer_decided_total             counter    peer, end    responses that ended a request
+//	waitlist_peer_missing_total             counter    peer, end    requests that failed without its response
+//	waitlist_peer_refused_total             counter    peer         requests that it nacked or was down for
+//	waitlist_peer_requests_total            counter    peer         requests that named it (TrackPeers)
+//	waitlist_peer_responses_total           counter    peer         its acks and nacks (TrackPeers)
+//	waitlist_peer_state                     gauge      peer, state  1 for its state, 0 for the others
+//	waitlist_peer_down                      gauge      peer         1 between PeerDown and PeerUp
+//	waitlist_peer_lag                       gauge      peer         indexes behind; absent if unknown
+//	waitlist_peer_lagging                   gauge      peer         1 if it stays seconds behind
+//	waitlist_peer_successes_total           counter    peer         acks, and errors that blame the request (TrackPeers)
+//	waitlist_peer_failures_total            counter    peer         errors that blame the peer (TrackPeers)
+//	waitlist_peer_silent                    gauge      peer         1 if it does not respond (TrackPeers)
+//	waitlist_peer_canceled_total            counter    peer         RPCs canceled as unused (fanout, TrackPeers)
+//	waitlist_peer_rpc_time_seconds_total    counter    peer         time that its successes took (fanout, TrackPeers)
+//	waitlist_peer_stragglers                gauge      peer         RPCs that outlive their call (fanout, TrackPeers)
+//	waitlist_peer_slowed                    gauge      peer         1 if it has become slow (fanout, TrackPeers)
+//	waitlist_hedges_sent_total              counter                 hedges sent (fanout)
+//	waitlist_hedges_won_total               counter                 calls that used a hedge's response (fanout)
+//	waitlist_hedges_denied_total            counter                 hedges beyond the budget of Adaptive (fanout)
+//	waitlist_quorum_at_risk                 gauge                   logs with a lagging member and none to spare
+//	waitlist_worst_list_oldest_age_seconds  gauge      name         ten worst lists: age of the oldest request
+//	waitlist_worst_list_unhealthy_peers     gauge      name         ten worst lists: unhealthy peers
+//	waitlist_worst_list_failure_ratio       gauge      name         ten worst lists: share of calls that fail
 //
 // The histogram is both classic and native. A server that scrapes native histograms drops
 // the classic buckets unless it is configured to keep them.

@@ -59,8 +59,9 @@ func (m *Metrics) Instrument(opts waitlist.Options) waitlist.Options {
 }
 
 // List is what [Watch] reads. [*waitlist.WaitingList] and [*waitlist.WatermarkList] implement
-// it. For peer health, a wrapper must also forward PeerHealth, or Quorum, Watermark and Match.
-// With only Peers it has no failures. A wrapper hides a fanout group's names, hedges and RPCs.
+// it. A wrapper should embed its list. One that only forwards PeerHealth, or Quorum, Watermark and
+// Match, has its peers judged by what changes between readings, and with only Peers it has no
+// failures. Any wrapper hides a fanout group's names, hedges and RPCs.
 type List[K comparable] interface {
 	Name() string
 	Stats() waitlist.Stats

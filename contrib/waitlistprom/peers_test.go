@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -26,7 +27,10 @@ import (
 
 const ms = time.Millisecond
 
-var errOutage, errNotFound = errors.New("connection refused"), errors.New("not found")
+var (
+	errOutage            = errors.New("connection refused")
+	errNotFound, errFull = errors.New("not found"), errors.New("disk full") // in class 1
+)
 
 // response is what a peer does with one RPC.
 type response struct {
@@ -41,6 +45,9 @@ type read struct {
 	peers     []string
 	responses []response
 	opts      fanout.Options[string, int]
+	skip      bool
+	deadline  time.Duration
+	itemErr   func(peer string, item int) error // makes it a Gather of 20 items
 }
 
 type effect func(*read)
@@ -115,6 +122,28 @@ func canceling(r *read)         { r.opts.CancelUnused = true }
 func hedged(r *read)            { r.opts.CancelUnused, r.opts.Hedge = true, 10*ms }
 func adaptive(r *read)          { r.opts.CancelUnused, r.opts.Adaptive = true, true }
 
+func impatient(r *read) { r.deadline = 10 * ms }
+
+// thin makes one call in so many seconds.
+func thin(seconds int) effect { return func(r *read) { r.skip = r.n%(4*seconds) != 0 } }
+
+// zones puts a and d in one zone, b and e in another, and c and f in a third.
+func zones(r *read) {
+	r.peers, r.opts.Zone = strings.Split("abcdef", ""), func(peer string) string { return fmt.Sprint(peer[0] % 3) }
+}
+
+// gathering has the peers fail the first n items of every so many calls.
+func gathering(peers string, n, every int, err error) effect {
+	return func(r *read) {
+		r.itemErr = func(peer string, item int) error {
+			if strings.Contains(peers, peer) && item < n && r.n%every == 0 {
+				return err
+			}
+			return nil
+		}
+	}
+}
+
 // replacing replaces a peer every period calls, total times. Each refuses connections shortly before it goes.
 func replacing(period, total int, prune bool) effect {
 	return func(r *read) {
@@ -131,21 +160,42 @@ func replacing(period, total int, prune bool) effect {
 	}
 }
 
-func (r *read) call(ctx context.Context) {
-	r.opts.Classify = func(err error) waitlist.Class {
-		if err == errNotFound {
-			return 1
-		}
-		return 0
+func classify(err error) waitlist.Class {
+	if err == errNotFound || err == errFull {
+		return 1
 	}
-	_, _ = fanout.Call(ctx, r.group, r.peers, func(ctx context.Context, peer string) (int, error) {
-		select {
-		case <-time.After(r.responses[peer[0]-'a'].after):
-			return 0, r.responses[peer[0]-'a'].err
-		case <-ctx.Done():
-			return 0, ctx.Err()
-		}
-	}, r.opts)
+	return 0
+}
+
+func (r *read) rpc(ctx context.Context, peer string) (int, error) {
+	select {
+	case <-time.After(r.responses[peer[0]-'a'].after):
+		return 0, r.responses[peer[0]-'a'].err
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
+}
+
+func (r *read) call(ctx context.Context) {
+	if r.deadline > 0 {
+		var cancel func()
+		ctx, cancel = context.WithTimeout(ctx, r.deadline)
+		defer cancel()
+	}
+	switch r.opts.Classify = classify; {
+	case r.skip:
+	case r.itemErr == nil:
+		_, _ = fanout.Call(ctx, r.group, r.peers, r.rpc, r.opts)
+	default:
+		replicas := func(int) ([]string, int, error) { return r.peers, 2, nil }
+		_, _ = fanout.Gather(ctx, r.group, 20, replicas, func(ctx context.Context, peer string, items []int) (results []fanout.Result[int], err error) {
+			for _, item := range items {
+				results = append(results, fanout.Result[int]{Err: r.itemErr(peer, item)})
+			}
+			_, err = r.rpc(ctx, peer)
+			return results, err
+		}, fanout.GatherOptions[string, int]{Classify: classify})
+	}
 }
 
 func load(page http.Handler, format string) string {
@@ -164,7 +214,22 @@ func unhealthy(t *testing.T, page http.Handler) string {
 	for _, p := range v.Peers {
 		found = append(found, p.Name+":"+p.State)
 	}
+	slices.Sort(found)
 	return strings.Join(found, " ")
+}
+
+// gauged is unhealthy, as the gauge has it.
+func gauged(t *testing.T, r *prometheus.Registry) (found []string) {
+	families, err := r.Gather()
+	require.NoError(t, err)
+	for _, f := range families {
+		for _, m := range f.GetMetric() {
+			if l := m.GetLabel(); f.GetName() == "waitlist_peer_state" && m.GetGauge().GetValue() == 1 && l[2].GetValue() != "ok" {
+				found = append(found, l[1].GetValue()+":"+l[2].GetValue())
+			}
+		}
+	}
+	return found
 }
 
 // A scene has 4 calls a second for 21 virtual minutes, with its fault in minutes 3 to 13.
@@ -201,15 +266,34 @@ func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
 		{"50 times slower, and wins a race now and then", canceling, all(delays("c", 60*ms), every(300, delays("ab", 100*ms))), "c:silent", "", "PeerSilent:c"},
 		{"hangs during a spike", all(canceling, spike), hangs("c"), "c:silent", "", "PeerSilent:c"},
 		{"slower beside a far one", far, delays("b", 60*ms), "b:slow", "c:slow", "PeerSlow:b"},
+		{"two fail 5% of the items", gathering("", 0, 1, nil), gathering("bc", 2, 2, errOutage), "b:failing c:failing", "", "Unreachable PeerFailing:b PeerFailing:c"},
+		{"one fails all items", gathering("", 0, 1, nil), gathering("c", 20, 1, errOutage), "c:failing", "", "PeerFailing:c"},
+		{"one has no room for any item", gathering("abc", 5, 9, errNotFound), gathering("c", 20, 1, errFull), "c:failing", "", "PeerFailing:c"},
+		{"two disks are full", none, responds("bc", 0, errFull), "b:failing c:failing", "", "Unreachable PeerFailing:b PeerFailing:c PeerNacks:b PeerNacks:c"},
+		{"one disk is full", notFound, responds("c", 5*ms, errFull), "c:failing", "", "PeerFailing:c"},
+		{"alone in blaming every request", all(far, canceling), responds("a", 0, errNotFound), "a:failing c:slow", "", "PeerFailing:a PeerNacks:a"},
+		{"every request is blamed", none, responds("abc", ms, errNotFound), "", "", "Unreachable"},
+		{"two fail one call in 40 s", thin(40), responds("bc", 0, errOutage), "b:failing c:failing", "", "Unreachable PeerFailing:b PeerFailing:c PeerNacks:b PeerNacks:c"},
+		{"hangs under Adaptive, one call a second", all(adaptive, thin(1)), hangs("a"), "a:silent", "", "PeerSilent:a"},
+		{"the spare hangs under Adaptive", all(adaptive, costly), hangs("c"), "c:silent", "", "PeerSilent:c"},
+		{"the spare hangs under Adaptive, one call a second", all(adaptive, thin(1)), hangs("c"), "c:silent", "", "PeerSilent:c"},
+		{"a zone hangs under Adaptive", all(adaptive, zones), hangs("ad"), "a:silent d:silent", "", "PeerSilent:a PeerSilent:d"},
+		{"the spare zone hangs under Adaptive", all(adaptive, zones), hangs("be"), "b:silent e:silent", "", "PeerSilent:b PeerSilent:e"},
+		{"hangs until it is busy", none, hangs("c"), "c:silent", "", "PeerSilent:c"},
+		{"hangs beside an impatient caller", all(canceling, delays("abc", 40*ms), every(10, impatient)), hangs("c"), "c:silent", "", "PeerSilent:c RequestsTimeOut PeerMissing:a PeerMissing:b PeerMissing:c"},
 
+		{"an impatient caller", all(canceling, delays("abc", 40*ms), delays("c", 5*ms)), every(10, impatient), "", "", "RequestsTimeOut PeerMissing:a PeerMissing:b PeerMissing:c"},
+		{"rare failures of items", none, gathering("c", 1, 5, errOutage), "", "", ""},
+		{"the spare is called only for not found", hedged, every(4, responds("abc", ms, errNotFound)), "", "", ""},
+		{"Adaptive, one call a second", all(adaptive, thin(1)), none, "", "", ""},
+		{"a restart at one call in 10 s", thin(10), during(2, 60, responds("c", 0, errOutage)), "", "", ""},
 		{"far", far, none, "c:slow", "c:slow", ""},
 		{"two far", delays("bc", 40*ms), none, "", "", ""},
 		{"far and canceled", all(far, canceling, costly), none, "", "", ""},
-		{"far and needed for a while", all(far, canceling), responds("a", 0, errNotFound), "c:slow", "", ""},
+		{"far and needed for a while", all(far, canceling), func(r *read) { r.opts.Need = 3 }, "c:slow", "", ""},
 		{"far under Adaptive", all(far, adaptive, costly, every(3000, hangs("a"))), none, "", "", ""},
 		{"all slower", none, delays("abc", 60*ms), "", "", ""},
 		{"some not found", none, notFound, "", "", ""},
-		{"all not found", none, responds("abc", ms, errNotFound), "", "", ""},
 		{"some not found, and a restart", notFound, during(1, 60, responds("c", 0, errOutage)), "", "", ""},
 		{"the first not found are a burst during a restart", none, during(1, 60, all(every(5, responds("ab", ms, errNotFound)), responds("c", 0, errOutage))), "", "", ""},
 		{"rare failures", none, every(100, responds("c", ms, errOutage)), "", "", ""},
@@ -225,7 +309,11 @@ func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
 			var input []object
 			synctest.Test(t, func(t *testing.T) {
 				m, rng, n := waitlistprom.New(waitlistprom.Options{}), rand.New(rand.NewPCG(1, 1)), 0
-				g := fanout.New[string](fanout.Config{Options: m.Instrument(waitlist.Options{Name: "reads", Timeout: time.Second, TrackPeers: true, Shards: 1})})
+				cfg := fanout.Config{Options: m.Instrument(waitlist.Options{Name: "reads", Timeout: time.Second, TrackPeers: true, Shards: 1})}
+				if strings.HasSuffix(scene.name, "busy") {
+					cfg.Timeout, cfg.MaxStragglers = 10*time.Second, 4
+				}
+				g, second := fanout.New[string](cfg), registry(t, m)
 				defer g.List().Close()
 				waitlistprom.Watch(m, g.List())
 				page, tick := debug.Handler(debug.List("", g.List())), time.Tick(250*ms)
@@ -233,7 +321,7 @@ func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
 				input = record(t, m, func(minute int) {
 					for range 240 {
 						r := &read{n: n, group: g, peers: []string{"a", "b", "c"}}
-						for range r.peers {
+						for range 6 {
 							r.responses = append(r.responses, response{after: ms + time.Duration(rng.IntN(500_000))})
 						}
 						if scene.always(r); minute >= 3 && minute <= 13 {
@@ -243,12 +331,16 @@ func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
 						n++
 						<-tick
 					}
+					synctest.Wait()
 					shown = append(shown, unhealthy(t, page))
+					assert.ElementsMatch(t, strings.Fields(shown[minute]), gauged(t, second), "minute %d", minute)
 				})
 				assert.Equal(t, scene.during, shown[13], "by minute: %q", shown)
 				assert.Equal(t, scene.after, shown[20], "by minute: %q", shown)
 			})
-			expectAlerts(t, input, scene.fired)
+			if expectAlerts(t, input, scene.fired); strings.Contains(scene.name, "hangs under Adaptive") {
+				expectAlertsBy(t, input, "9m", scene.fired) // 7 minutes into the fault, since the scrape at 0m ends minute 0
+			}
 		})
 	}
 }

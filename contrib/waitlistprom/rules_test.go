@@ -64,7 +64,11 @@ func TestDashboard_EveryExpressionUsesMetricsThatAreExported(t *testing.T) {
 	unseen := slices.DeleteFunc(exported(t), func(name string) bool {
 		return slices.Contains(metricsIn(exprs...), name)
 	})
-	require.Equal(t, []string{"waitlist_added_total", "waitlist_joined_total", "waitlist_settling"}, unseen)
+	require.Equal(t, []string{
+		"waitlist_added_total", "waitlist_joined_total",
+		"waitlist_peer_down", "waitlist_peer_lagging", "waitlist_peer_requests_total", "waitlist_peer_responses_total", // the state stands in
+		"waitlist_peer_silent", "waitlist_peer_slowed", "waitlist_settling",
+	}, unseen)
 }
 
 // A server that takes native histograms drops the classic buckets, unless told otherwise.
@@ -158,7 +162,7 @@ func promtool(t *testing.T, args ...string) string {
 }
 
 func TestAlerts_PromtoolAcceptsTheRules(t *testing.T) {
-	require.Contains(t, promtool(t, "check", "rules", "alerts.yml"), "20 rules found")
+	require.Contains(t, promtool(t, "check", "rules", "alerts.yml"), "23 rules found")
 }
 
 func TestAlerts_FireWhenTheyShould(t *testing.T) {

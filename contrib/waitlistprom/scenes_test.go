@@ -16,6 +16,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistprom"
+	"github.com/waitlist-go/waitlist/debug"
 )
 
 // node has a list of each kind, under a majority of three.
@@ -92,13 +93,13 @@ func record(t *testing.T, m *waitlistprom.Metrics, run func(minute int)) (input 
 	return input
 }
 
-// expect has promtool check what a query returns after 20 minutes under the alert rules.
-func expect(t *testing.T, input []object, query string, samples []object) {
+// expect has promtool check what a query returns at some time under the alert rules.
+func expect(t *testing.T, input []object, at, query string, samples []object) {
 	rules, err := filepath.Abs("alerts.yml")
 	require.NoError(t, err)
 	test, err := json.Marshal(object{"rule_files": []string{rules}, "tests": []object{{
 		"interval": "1m", "input_series": input,
-		"promql_expr_test": []object{{"expr": query, "eval_time": "20m", "exp_samples": samples}},
+		"promql_expr_test": []object{{"expr": query, "eval_time": at, "exp_samples": samples}},
 	}}})
 	require.NoError(t, err)
 	file := filepath.Join(t.TempDir(), "test.yml")
@@ -107,7 +108,9 @@ func expect(t *testing.T, input []object, query string, samples []object) {
 }
 
 // expectAlerts checks every alert that ever fires, given as "Name" or "Name:peer".
-func expectAlerts(t *testing.T, input []object, fired string) {
+func expectAlerts(t *testing.T, input []object, fired string) { expectAlertsBy(t, input, "20m", fired) }
+
+func expectAlertsBy(t *testing.T, input []object, at, fired string) {
 	var want []object
 	for alert := range strings.FieldsSeq(fired) {
 		name, peer, ok := strings.Cut(alert, ":")
@@ -116,7 +119,7 @@ func expectAlerts(t *testing.T, input []object, fired string) {
 		}
 		want = append(want, object{"labels": fmt.Sprintf(`{alertname="Waitlist%s"%s}`, name, peer), "value": 1})
 	}
-	expect(t, input, `max by (alertname, peer) (max_over_time(ALERTS{alertstate="firing"}[1h]))`, want)
+	expect(t, input, at, `max by (alertname, peer) (max_over_time(ALERTS{alertstate="firing"}[1h]))`, want)
 }
 
 func TestAlerts_OnTheScrapesOfRealLists(t *testing.T) {
@@ -143,6 +146,50 @@ func TestAlerts_OnTheScrapesOfRealLists(t *testing.T) {
 	}
 }
 
+func TestAlerts_AreCriticalIfTheFewCallsThatThereAreAllFail(t *testing.T) {
+	for alert, fail := range map[string]func(*node){
+		"Unreachable": func(n *node) {
+			n.write()
+			n.writes.NackAs(n.index, 2, errFull, 1)
+			n.writes.NackAs(n.index, 3, errFull, 1)
+		},
+		"RequestsTimeOut":     func(n *node) { n.write(1) },
+		"RequestsFail":        func(n *node) { n.write(); n.writes.NackAs(n.index, 2, errFull, waitlist.Fatal) },
+		"RefusesMostRequests": func(n *node) { _ = n.writes.Add(0, waitlist.Majority(), drop) },
+	} {
+		input := play(t, "writes", func(n *node) {
+			if n.index%7 == 0 { // every 42 s
+				fail(n)
+			}
+		})
+		want := []object{{"labels": `{alertname="Waitlist` + alert + `"}`, "value": 1}}
+		expect(t, input, "10m", `max by (alertname) (ALERTS{alertstate="firing", severity="critical"})`, want)
+	}
+}
+
+func TestAlerts_TwoServersAgreeOnAFollowerNineSecondsBehind(t *testing.T) {
+	m, clock := waitlistprom.New(waitlistprom.Options{PeerName: waitlistprom.RosterNames(waitlist.NewRoster("a", "b", "c"))}), waitlist.NewFakeClock(time.Unix(0, 0))
+	log := waitlist.NewWatermarkList(0, m.Instrument(waitlist.Options{Name: "log", Clock: clock}))
+	waitlistprom.Watch(m, log)
+	_, err := log.SetQuorum(waitlist.Majority(1, 2, 3), nil)
+	require.NoError(t, err)
+	page, servers := debug.Handler(debug.List("", log), debug.Names(waitlist.NewRoster("a", "b", "c").Name)), registry(t, m)
+	index := 0
+	input := record(t, m, func(minute int) {
+		for range 120 {
+			index++
+			log.Ack(index, 1)
+			log.Ack(index, 2)
+			log.Ack(index-18, 3)
+			if clock.Advance(time.Second / 2); minute > 0 && (index%30 == 0 || index%30 == 5) {
+				require.Equal(t, []string{"c:lagging"}, gauged(t, servers))
+				require.Equal(t, "c:lagging", unhealthy(t, page))
+			}
+		}
+	})
+	expectAlerts(t, input, "PeerLagging:c QuorumAtRisk")
+}
+
 func TestDashboard_RejectedCallsCountAgainstSuccess(t *testing.T) {
 	input := play(t, "writes", func(n *node) {
 		n.write(1, 2, 3)
@@ -153,5 +200,5 @@ func TestDashboard_RejectedCallsCountAgainstSuccess(t *testing.T) {
 	d := readDashboard(t)
 	d.Panels = d.Panels[3:4]
 	require.Equal(t, "Success", d.Panels[0].Title)
-	expect(t, input, "round(100 * "+d.expressions()[0]+")", []object{{"labels": "{}", "value": 10}})
+	expect(t, input, "20m", "round(100 * "+d.expressions()[0]+")", []object{{"labels": "{}", "value": 10}})
 }

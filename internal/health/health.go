@@ -1,40 +1,15 @@
-// Package health decides which peers of a list are unhealthy, and which
-// lists are worst off. The debug page and the metrics adapters share it, so they agree.
-//
-// A list keeps totals and no timestamps, and nothing here runs in the background. Each
-// check therefore compares the list with a baseline: an earlier check, at least [Grace]
-// old as soon as there is one. A peer is silent or lagging on either kind of evidence:
-//
-//   - Confirmed: it has had Grace to deliver what it owed at the baseline, and has not.
-//   - Estimated: since the baseline it has fallen further behind than requests in flight
-//     plausibly explain. This names a dead peer at the first look, but a large burst that
-//     is caught in flight can fool it, so alerts do not use it.
-//
-// The other states come from the results of requests: see [Traffic].
+// Package health decides which peers of a list are unhealthy, and which lists are worst off. A state depends only on
+// the list's windows and the time, so the debug page and the metrics adapters agree, whoever reads them and when.
 package health
 
 import (
-	"cmp"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/seam"
+	"github.com/waitlist-go/waitlist/internal/window"
 )
 
-// Grace is how long a healthy peer may take to respond.
-const Grace = time.Second
-
-// Thresholds of the estimates. docs/operating.md states them.
-const (
-	minUnanswered = 20
-	minLag        = 1000
-	horizon       = 10 * time.Second
-)
-
-// State is the health of a peer. Higher is worse.
+// State is the health of a peer. Higher is worse, and a peer has the worst that applies.
 type State int8
 
 // Lagging applies to watermark lists, Slow to fanout groups, and the rest to all waiting lists.
@@ -51,152 +26,127 @@ func (s State) String() string {
 	return [...]string{"ok", "slow", "lagging", "failing", "silent", "down"}[s]
 }
 
-// Peer is the health of one peer of one list.
-type Peer struct {
-	waitlist.PeerStatus
-	State      State
-	Confirmed  bool // State is not OK, and not an estimate
-	MatchKnown bool
-	Traffic    *Traffic // nil unless the list tracks its failures
+const (
+	minResults  = 5 // fewer errors or latencies show nothing
+	failingRate = 0.03
 
-	// Behind is the lag in a log, if MatchKnown. Otherwise it counts the requests left
-	// without a response since the last baseline at which the peer was keeping up.
-	Behind uint64
+	overdueAfter = 2 * window.Width // the requests of a bucket this old have had at least Width
+	beatenFor    = 20 * time.Second
+	fairWait     = 0.75 // share of its best latency in which a live peer responds now and then
 
-	match uint64
-	owes  bool // a response is due from it
+	slowFactor   = 10                   // times the latency of the other peers
+	slowedFactor = 5                    // times theirs and the peer's own best
+	latencyNoise = 5 * time.Millisecond // a smaller difference is never slow
+)
+
+// Verdict is the state of a peer with a window, and the figures behind it.
+type Verdict struct {
+	State        State
+	Recent       window.Counts
+	Unanswered   float64       // recent requests without a response
+	Blamed       bool          // it is failing by errors that blame the request
+	LastError    error         // the last of those; otherwise the last that blames the peer
+	Slowed       bool          // it is slow and used to be fast, so it is not merely far away; whatever its State
+	Best, Others time.Duration // the latencies that it was compared with
 }
 
-// Report is the result of one check. It is immutable.
-type Report struct {
-	Peers    []Peer        // sorted by id
-	Log      bool          // the list is a watermark list
-	Group    bool          // the list belongs to a fanout group
-	Hedges   seam.Hedges   // of that group
-	Interval time.Duration // age of the baseline; 0 at the first check
-	Failures float64       // share of calls since the baseline that failed or were rejected
-
-	at            time.Time
-	calls, failed uint64
-	quorum        waitlist.Quorum
-	head          uint64 // the highest match or the watermark, whichever is greater
-	anyMatch      bool
-}
-
-// Monitor checks one list. It is safe for concurrent use.
-type Monitor struct {
-	read func(*Report)
-	last atomic.Pointer[Report] // of a waiting list; never nil
-
-	mu       sync.Mutex
-	baseline *Report // before the first check, a list that has done nothing
-	next     *Report // becomes the baseline once it is Grace old; nil before the first check
-}
-
-// Check reads and judges the peers. now is the time on the list's clock.
-func (m *Monitor) Check(now time.Time, stats waitlist.Stats) *Report {
-	r := &Report{at: now, calls: Calls(stats)}
-	r.failed = r.calls - stats.Reached - stats.Completed
-	last := m.last.Load() // before reading, or the totals of a concurrent check could look like a reset
-	m.read(r)
-
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	base := m.baseline
-	if m.next == nil {
-		m.baseline, m.next = r, r
-	} else {
-		if now.Sub(m.next.at).Abs() >= Grace { // Abs: a clock that was set back must not freeze the baseline
-			m.baseline, m.next = m.next, r
-		}
-		base, r.Interval = m.baseline, max(now.Sub(m.baseline.at), 0)
+// ErrorRate is the share of recent results that count against the peer.
+func (v Verdict) ErrorRate() float64 {
+	if v.Blamed {
+		return v.Recent.ErrorRate() + v.Recent.Blamed/v.Recent.Results
 	}
-	r.judge(base, stats.Parked)
-	if !r.Log {
-		r.judgeTraffic(last)
-		m.last.Store(r)
-	}
-	return r
+	return v.Recent.ErrorRate()
 }
 
-// Calls counts the calls that have a result: they have ended or were rejected.
-func Calls(stats waitlist.Stats) uint64 {
-	calls := stats.Refused
-	for _, n := range stats.Ends() {
-		calls += n
-	}
-	return calls
+// baseline is what a peer is compared with: the recent results of all peers of its list.
+type baseline struct {
+	errorRate float64         // of the best peer, in any class
+	latencies []time.Duration // sorted
 }
 
-func (r *Report) judge(base *Report, parked int) {
-	if calls := excess(r.calls, base.calls); calls > 0 {
-		r.Failures = float64(excess(r.failed, base.failed)) / float64(calls)
-	}
-	for i := range r.Peers {
-		if r.Log {
-			r.judgeLag(&r.Peers[i], base)
-		} else {
-			r.judgeSilence(&r.Peers[i], base, uint64(parked))
+func baselineOf(h *window.History, now time.Time) baseline {
+	const doubt = 3 // errors added to each peer, so that a few lucky results do not set the standard
+	b := baseline{errorRate: 1}
+	for _, w := range h.Peers {
+		c := w.Recent(now)
+		b.errorRate = min(b.errorRate, (c.FailedShare+c.Blamed+doubt)/(c.Results+doubt))
+		if c.Successes.N >= minResults {
+			b.latencies = append(b.latencies, c.Successes.Mean())
 		}
 	}
+	slices.Sort(b.latencies)
+	return b
 }
 
-func (r *Report) judgeSilence(p *Peer, base *Report, parked uint64) {
-	was, _ := base.peer(p.Peer)
-	if p.Requests < was.Requests || p.Answers < was.Answers || was.Down != nil && p.Down == nil {
-		was = Peer{} // PeerUp has reset the totals
+// judge returns the state of a peer that is not down.
+func judge(w *window.Window, list baseline, now time.Time) Verdict {
+	c := w.Recent(now)
+	v := Verdict{Recent: c, LastError: w.LastFailure, Best: w.Best()}
+	for _, span := range w.Spans(now) {
+		v.Unanswered = max(v.Unanswered, span.Requests-span.Answers)
 	}
-	requests, answers := p.Requests-was.Requests, p.Answers-was.Answers
-	p.Behind = excess(requests, answers)
-	missed := excess(p.Behind, parked) // a parked request may have been sent just now
-	switch {
-	case p.Down != nil:
-		p.State, p.Confirmed = Down, true
-	case answers == 0 && (was.State == Silent || was.owes && r.Interval >= Grace):
-		p.State, p.Confirmed = Silent, r.Interval >= Grace
-	case missed >= minUnanswered && float64(missed) >= r.inFlight(requests), missed >= minLag && parked == 0:
-		p.State = Silent
+	var slow bool
+	slow, v.Slowed, v.Others = compareLatency(c.Successes, v.Best, list.latencies)
+	failing := c.Failures >= minResults && c.ErrorRate() >= failingRate
+	switch beaten := beaten(w, list, now); {
+	case overdue(w, now), failing && c.Timeouts > c.Results/2, beaten > 0:
+		v.State, v.Unanswered = Silent, v.Unanswered+beaten
+	case failing:
+		v.State = Failing
+	case c.BlamedFirst >= minResults && c.BlamedFirst/c.Returned() > 2*list.errorRate+0.1:
+		v.State, v.Blamed, v.LastError = Failing, true, w.LastBlame
+	case slow:
+		v.State = Slow
 	}
-	if answers == 0 {
-		p.Behind += was.Behind
-		p.owes = was.owes || requests > 0
-	} else {
-		// It may have died during the interval. If the load has stopped too, no later request
-		// will show that. A peer that was silent before has recovered instead.
-		p.owes = p.Behind >= minUnanswered && was.State != Silent
-	}
+	return v
 }
 
-// inFlight returns how many of the n requests or indexes since the baseline a healthy peer
-// may still owe: half of them, but no more than horizon's worth.
-func (r *Report) inFlight(n uint64) float64 {
-	return float64(n) * horizon.Seconds() / max(r.Interval, 2*horizon).Seconds()
+// overdue finds the newest bucket of requests that the peer has had time for, and reports whether all its responses
+// since then are too few even for those.
+func overdue(w *window.Window, now time.Time) bool {
+	var fresh float64
+	for age, c := range w.Spans(now) {
+		if age < overdueAfter {
+			fresh = c.Requests
+		} else if due := c.Requests - fresh; due > 0 {
+			return c.Answers < due && c.Answers <= 0.75*c.Requests // if the traffic has stopped, all are due
+		}
+	}
+	return false
 }
 
-func (r *Report) judgeLag(p *Peer, base *Report) {
-	was, member := base.peer(p.Peer)
-	appended := excess(r.head, base.head)
-	var overdue bool // it lacks something that the log had at the baseline
-	var lost uint64  // how much its lag has grown
-	switch {
-	case p.MatchKnown:
-		overdue, lost = p.match < min(base.head, r.head), excess(p.Behind, was.Behind)
-	case r.anyMatch && !was.MatchKnown: // otherwise a term has just begun
-		overdue, lost = member && base.anyMatch, appended
+// beaten returns how many RPCs were canceled before the peer responded, if that shows it to be hung, or else 0. It
+// happens to a far or unlucky peer too, so they must have had enough time, and be far more than is usual for it.
+func beaten(w *window.Window, list baseline, now time.Time) (n float64) {
+	enough := time.Duration(fairWait * float64(w.Best()))
+	if w.Successes.N == 0 { // the others stand in, and only a hedge delay gives an RPC that much time
+		if len(list.latencies) == 0 {
+			return 0
+		}
+		enough = slowedFactor * slices.Max(list.latencies)
 	}
-	p.Confirmed = overdue && r.Interval >= Grace
-	if p.Confirmed || overdue && was.State == Lagging || lost >= minLag && float64(lost) >= r.inFlight(appended) {
-		p.State = Lagging
+	unlikely := 3 + 7*w.Odds // a live peer loses this many in a row about once in 1,000 tries
+	for age, c := range w.Spans(now) {
+		if age >= beatenFor && c.Beaten.N >= unlikely*(c.Results-c.Timeouts+1) && c.Beaten.Mean() >= enough {
+			n = c.Beaten.N
+		}
 	}
+	return n
 }
 
-func (r *Report) peer(id waitlist.PeerID) (Peer, bool) {
-	i, found := slices.BinarySearchFunc(r.Peers, id, func(p Peer, id waitlist.PeerID) int { return cmp.Compare(p.Peer, id) })
-	if !found {
-		return Peer{}, false
+// compareLatency compares a peer's successes with the sorted latencies of its list, which include its own.
+func compareLatency(own window.Durations, best time.Duration, all []time.Duration) (slow, slowed bool, others time.Duration) {
+	if own.N < minResults || len(all) < 2 {
+		return false, false, 0
 	}
-	return r.Peers[i], true
+	exceeds := func(other, factor time.Duration) bool {
+		return own.Mean()/factor >= other && own.Mean()-other > latencyNoise
+	}
+	// For a peer above the median, these are the two medians of the others. With the upper one, a local replica does
+	// not make two remote ones slow. With the lower one, a far replica does not hide one that has slowed down.
+	lower, upper := all[(len(all)-2)/2], all[(len(all)-1)/2]
+	if exceeds(max(lower, best), slowedFactor) {
+		return true, true, lower
+	}
+	return exceeds(upper, slowFactor), false, upper
 }
-
-// excess returns a - b, or 0 if b is greater.
-func excess(a, b uint64) uint64 { return a - min(a, b) }

@@ -1,8 +1,9 @@
 package health
 
 import (
-	"errors"
+	"io"
 	"math"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,94 +12,157 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-type onePeer struct{ waitlist.PeerStatus }
-
-func (p *onePeer) Peers() []waitlist.PeerStatus { return []waitlist.PeerStatus{p.PeerStatus} }
-
-// step is a check at some second: of requests and responses, or of head and match.
-type step struct {
-	second, due, done int64
-	want              State
+// node has a list and a log, on one clock.
+type node struct {
+	t      *testing.T
+	clock  *waitlist.FakeClock
+	writes *waitlist.WaitingList[int]
+	log    *waitlist.WatermarkList[int64]
+	keys   int
 }
 
-func TestSilence(t *testing.T) {
-	for name, steps := range map[string][]step{
-		"always last":            {{0, 0, 0, OK}, {2, 1000, 900, OK}, {4, 2000, 1900, OK}, {6, 2000, 2000, OK}},
-		"dead at the first look": {{0, 20_000, 1000, Silent}, {0, 20_000, 1000, Silent}},
-		"dies after a long life": {{0, 1e9, 1e9 - 500, OK}, {2, 1e9 + 50, 1e9 - 500, Silent}},
-		"little traffic":         {{0, 5, 5, OK}, {2, 6, 5, OK}, {2, 6, 5, OK}, {4, 6, 5, Silent}, {99, 6, 5, Silent}},
-		"always one in flight":   {{0, 1, 0, OK}, {2, 2, 1, OK}, {4, 3, 2, OK}},
-		"recovers":               {{0, 500, 0, Silent}, {2, 510, 10, OK}, {4, 510, 10, OK}},
-		"lossy, then idle":       {{0, 1000, 990, OK}, {2, 1000, 990, OK}, {4, 1000, 990, OK}},
-		"lossy under load":       {{0, 1000, 900, OK}, {2, 2000, 1800, OK}, {4, 3000, 2700, OK}},
-		"dead for a minute":      {{0, 0, 0, OK}, {86_400, 864_000, 863_400, Silent}},
-		"last for a day":         {{0, 0, 0, OK}, {86_400, 864e5, 864e5 - 200, OK}, {86_402, 864e5, 864e5, OK}},
-		"dies, then load stops":  {{0, 0, 0, OK}, {2, 1000, 900, OK}, {4, 1000, 900, Silent}, {6, 1001, 901, OK}},
-		"dies late in a burst":   {{0, 0, 0, OK}, {2, 20_000, 15_000, Silent}},
-		"recovers, load stops":   {{0, 500, 0, Silent}, {2, 1000, 400, OK}, {4, 1000, 400, OK}},
-		"totals reset":           {{0, 500, 0, Silent}, {2, 1, 0, OK}},
-		"clock set back":         {{99, 500, 500, OK}, {0, 501, 500, OK}, {2, 501, 500, Silent}},
-	} {
-		list := new(onePeer)
-		m := NewMonitor[int](list)
-		for i, s := range steps {
-			list.Requests, list.Answers = uint64(s.due), uint64(s.done)
-			require.Equal(t, s.want, m.Check(time.Unix(s.second, 0), waitlist.Stats{}).Peers[0].State, "%s, step %d", name, i)
+func newNode(t *testing.T, start int64, q waitlist.Quorum) *node {
+	clock := waitlist.NewFakeClock(time.Unix(0, 0))
+	n := &node{
+		t: t, clock: clock, writes: waitlist.New[int](waitlist.Options{Clock: clock, TrackPeers: true, Shards: 4}),
+		log: waitlist.NewWatermarkList(start, waitlist.Options{Clock: clock}),
+	}
+	_, err := n.log.SetQuorum(q, nil)
+	require.NoError(t, err)
+	return n
+}
+
+func (n *node) at(second int64) { n.clock.Advance(time.Unix(second, 0).Sub(n.clock.Now())) }
+
+// write makes a request for each letter, which 1 acks and 2 acks (a), fails (f), blames (b), skips (s) or loses (-).
+func (n *node) write(responses string) {
+	for _, response := range responses {
+		n.keys++
+		require.NoError(n.t, n.writes.Add(n.keys, waitlist.AtLeast(1, 1, 2), func(waitlist.Outcome[int]) {}))
+		switch n.writes.Ack(n.keys, 1); response {
+		case 'a':
+			n.writes.Ack(n.keys, 2)
+		case 'f':
+			n.writes.Nack(n.keys, 2, io.EOF)
+		case 'b':
+			n.writes.NackAs(n.keys, 2, io.EOF, 1)
+		case 's':
+			n.writes.NackAs(n.keys, 2, nil, 1)
 		}
 	}
 }
 
-func TestSilence_ABurstThatIsStillParkedGetsItsGrace(t *testing.T) {
-	list := &onePeer{waitlist.PeerStatus{Requests: 500}}
-	m := NewMonitor[int](list)
-	state := func(second int64) State {
-		return m.Check(time.Unix(second, 0), waitlist.Stats{Parked: 500}).Peers[0].State
+// forwarder and logForwarder are wrappers that hide what their lists keep.
+type (
+	forwarder    struct{ peerHealth }
+	peerHealth   interface{ PeerHealth() []waitlist.PeerHealth }
+	logForwarder struct{ replicatedLog[int64] }
+)
+
+func (n *node) check(m *Monitor) *Report { return m.Check(n.clock.Now(), waitlist.Stats{}) }
+
+func TestStates_OfAWaitingList(t *testing.T) {
+	x := strings.Repeat
+	for name, steps := range map[string][]struct {
+		second    int64
+		responses string
+		want      State
+	}{
+		"dead from the start":     {{0, x("-", 50), OK}, {9, "", OK}, {10, "", Silent}},
+		"dies after a long life":  {{0, x("a", 5000), OK}, {5, x("-", 50), OK}, {15, "-", Silent}},
+		"dies under thin load":    {{0, "aaaaa", OK}, {40, "-", OK}, {50, "", Silent}, {140, "", Silent}},
+		"dies late in a burst":    {{0, x("a", 150) + x("-", 50), OK}, {10, "", Silent}, {11, x("a", 50), OK}},
+		"silent, then abandoned":  {{0, "-", OK}, {119, "", Silent}, {120, "", OK}},
+		"recovers":                {{0, x("-", 500), OK}, {10, x("a", 10), Silent}, {20, "", OK}},
+		"lossy, then idle":        {{0, x("aaaaaaaaa-", 100), OK}, {10, "", OK}},
+		"lossy under load":        {{0, x("aaaaaaaaa-", 10), OK}, {5, x("aaaaaaaaa-", 10), OK}, {10, x("aaaaaaaaa-", 10), OK}},
+		"too few failures":        {{0, "ffff", OK}, {4, "f", Failing}},
+		"fails under thin load":   {{0, "f", OK}, {40, "f", OK}, {80, "f", OK}, {120, "f", OK}, {160, "f", Failing}},
+		"fails after a long life": {{0, x("a", 5000), OK}, {40, x("aaaaf", 10), Failing}},
+		"stops failing":           {{0, x("f", 1000), Failing}, {30, x("a", 50), Failing}, {31, "", OK}},
+		"fails, then abandoned":   {{0, x("f", 50), Failing}, {119, "", Failing}, {120, "", OK}, {121, "a", OK}},
+		"alone blames requests":   {{0, x("ab", 25), Failing}},
+		"blames a few more":       {{0, x("aaaaaaaaab", 25), OK}},
+		"is never sent anything":  {{0, x("s", 50), OK}, {10, "", OK}},
+	} {
+		n := newNode(t, 0, waitlist.External())
+		monitors := []*Monitor{NewMonitor[int](n.writes), NewMonitor[int](struct{ *waitlist.WaitingList[int] }{n.writes})}
+		if !strings.Contains(name, "blames") { // PeerHealth does not count those
+			monitors = append(monitors, NewMonitor[int](forwarder{n.writes}))
+		}
+		for i, s := range steps {
+			n.at(s.second)
+			n.write(s.responses)
+			for j, m := range monitors {
+				peers := n.check(m).Peers
+				require.Equal(t, []State{OK, s.want}, []State{peers[0].State, peers[1].State}, "%s, step %d, monitor %d", name, i, j)
+			}
+		}
 	}
-	require.Equal(t, OK, state(0))
-	require.Equal(t, Silent, state(1))
-	list.Down = errors.New("reset")
-	require.Equal(t, Down, state(1))
 }
 
-func newLog(t *testing.T, start int64, q waitlist.Quorum) (*waitlist.WatermarkList[int64], func(second int64) *Report) {
-	log := waitlist.NewWatermarkList(start, waitlist.Options{})
-	_, err := log.SetQuorum(q, nil)
-	require.NoError(t, err)
-	m := NewMonitor[int64](log)
-	return log, func(second int64) *Report { return m.Check(time.Unix(second, 0), log.Stats()) }
+func TestStates_PeerUpStartsAfresh(t *testing.T) {
+	n := newNode(t, 0, waitlist.External())
+	m := NewMonitor[int](n.writes)
+	n.write("fffff")
+	n.at(5)
+	n.write("f")
+	n.writes.PeerDown(2, nil)
+	require.Equal(t, Down, n.check(m).Peers[1].State)
+	n.writes.PeerUp(2)
+	n.write("ffffaaaaaa") // the totals are back above what they were
+	require.EqualValues(t, 10, n.check(m).Peers[1].Recent.Results)
+	require.Equal(t, OK, n.check(m).Peers[1].State)
 }
 
 func TestLag(t *testing.T) {
-	for name, steps := range map[string][]step{
-		"always last":            {{0, 0, 0, OK}, {2, 1e6, 9e5, OK}, {2, 1e6, 9e5, OK}, {4, 2e6, 19e5, OK}},
-		"dead at the first look": {{0, 50_200, 502, Lagging}, {0, 50_200, 502, Lagging}},
-		"dead for a minute":      {{0, 0, 0, OK}, {86_400, 86_400_000, 86_340_000, Lagging}},
-		"stops one short":        {{0, 10, 9, OK}, {2, 10, 9, Lagging}, {2, 10, 10, OK}},
-		"moves, but far behind":  {{0, 900, 100, OK}, {2, 1000, 200, Lagging}, {4, 1100, 300, Lagging}, {6, 1200, 1190, OK}},
-		"negative indexes":       {{0, 5, -5, OK}, {2, 5, -5, Lagging}},
+	for name, steps := range map[string][]struct {
+		second, head, match int64
+		want                State
+	}{
+		"always last":           {{0, 0, 0, OK}, {6, 1e6, 0, OK}, {12, 2e6, 1e6, OK}, {18, 3e6, 2e6, OK}},
+		"dead":                  {{0, 50_200, 502, OK}, {7, 50_200, 502, Lagging}, {86_400, 50_200, 502, Lagging}},
+		"stops one short":       {{0, 10, 9, OK}, {7, 10, 9, Lagging}, {7, 10, 10, OK}},
+		"after a quiet day":     {{0, 10, 10, OK}, {86_400, 11, 10, OK}},
+		"moves, but far behind": {{0, 900, 100, OK}, {8, 1000, 200, Lagging}, {10, 1100, 300, Lagging}, {12, 1200, 1190, OK}},
+		"negative indexes":      {{0, 5, -5, OK}, {7, 5, -5, Lagging}},
 	} {
-		log, check := newLog(t, math.MinInt64, waitlist.All(1, 2)) // the watermark stays with the slow member
+		n := newNode(t, math.MinInt64, waitlist.All(1, 2)) // the watermark stays with the slow member
+		monitors := []*Monitor{NewMonitor[int64](n.log), NewMonitor[int64](logForwarder{n.log})}
 		for i, s := range steps {
-			log.Ack(s.due, 1)
-			log.Ack(s.done, 2)
-			peers := check(s.second).Peers
-			require.Equal(t, []State{OK, s.want}, []State{peers[0].State, peers[1].State}, "%s, step %d", name, i)
-			require.EqualValues(t, s.due-s.done, peers[1].Behind)
+			n.at(s.second)
+			n.log.Ack(s.head, 1)
+			n.log.Ack(s.match, 2)
+			for j, m := range monitors {
+				peers := n.check(m).Peers
+				require.Equal(t, []State{OK, s.want}, []State{peers[0].State, peers[1].State}, "%s, step %d, monitor %d", name, i, j)
+				require.EqualValues(t, s.head-s.match, peers[1].Behind)
+			}
 		}
 	}
 }
 
-func TestLag_ANewTermGetsItsGrace(t *testing.T) {
-	log, check := newLog(t, 1e6, waitlist.All(1, 2))
-	check(0)
-	require.Zero(t, check(5).Severity(0).Unhealthy, "nobody has acked, so nothing is known to be due")
-	log.Ack(2e6, 1)
-	log.Ack(2e6, 2)
-	check(10)
-	log.BeginTerm(2e6 + 1)
-	log.Ack(2e6+1, 1)
-	require.Equal(t, OK, check(15).Peers[1].State)
-	require.True(t, check(20).Peers[1].Confirmed)
+func TestLag_ANewTermOrTailGetsItsTime(t *testing.T) {
+	n := newNode(t, 100, waitlist.All(1, 2))
+	m := NewMonitor[int64](n.log)
+	state := func(second int64) State {
+		n.at(second)
+		return n.check(m).Peers[1].State
+	}
+	n.log.Ack(500, 9)
+	require.Equal(t, OK, state(10), "no member has acked, so nothing is known to be due")
+	n.log.Ack(200, 1)
+	n.log.Ack(200, 2)
+	n.at(20)
+	n.log.BeginTerm(201)
+	n.log.Ack(210, 1)
+	require.Equal(t, []State{OK, Lagging}, []State{state(26), state(27)})
+
+	n.log.Ack(205, 2)
+	_, err := n.log.Truncate(206, nil)
+	require.NoError(t, err)
+	n.log.Ack(208, 1)
+	require.Equal(t, []State{OK, Lagging}, []State{state(33), state(34)})
 }
 
 func TestRisk(t *testing.T) {
@@ -116,19 +180,21 @@ func TestRisk(t *testing.T) {
 		{waitlist.AllOf(waitlist.Majority(1, 2, 3), waitlist.AtLeast(1, 4, 5)), 4, AtRisk},
 		{waitlist.Weighted(2, map[waitlist.PeerID]uint64{1: 1, 2: 1, 3: 1, 4: 0}), 3, Safe},
 	} {
-		log, check := newLog(t, 0, c.quorum)
+		n := newNode(t, 0, c.quorum)
+		m := NewMonitor[int64](n.log)
 		for peer := range c.healthy {
-			log.Ack(5000, peer+1)
+			n.log.Ack(5000, peer+1)
 		}
-		require.Equal(t, c.want, check(0).Risk(), "%v with %d healthy", c.quorum, c.healthy)
+		n.at(10)
+		require.Equal(t, c.want, n.check(m).Risk(), "%v with %d healthy", c.quorum, c.healthy)
 	}
 }
 
 func TestWorstFirst(t *testing.T) {
 	ranked := []Severity{
+		{Failures: 0.9},
 		{Oldest: 2 * time.Second, Unhealthy: 1},
 		{Oldest: time.Minute},
-		{Failures: 0.9},
 		{Unhealthy: 1, behind: 5000},
 		{Unhealthy: 1, behind: 5, Oldest: time.Millisecond},
 		{Oldest: time.Millisecond},

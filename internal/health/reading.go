@@ -2,11 +2,45 @@ package health
 
 import (
 	"reflect"
+	"sync"
+	"time"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/safetext"
 	"github.com/waitlist-go/waitlist/internal/seam"
+	"github.com/waitlist-go/waitlist/internal/window"
 )
+
+// Peer is the health of one peer of one list.
+type Peer struct {
+	waitlist.PeerStatus
+	Verdict
+	Record     *seam.Peer // outside a group: only Requests, Successes, Failures and LastError; nil if untracked
+	MatchKnown bool
+	Behind     uint64 // the lag in a log, if MatchKnown; Unanswered if it is silent or down
+}
+
+// Report is one reading of a list. It is immutable.
+type Report struct {
+	Peers    []Peer       // sorted by id
+	Log      bool         // the list is a watermark list
+	Hedges   *seam.Hedges // nil unless it belongs to a fanout group
+	Failures float64      // share of recent calls that failed or were rejected
+
+	quorum waitlist.Quorum
+}
+
+// Monitor reads one list. It is safe for concurrent use.
+type Monitor struct {
+	read    func(r *Report, now time.Time)
+	history func() (*window.History, time.Time) // the list's; may be nil
+
+	// What a list does not keep itself is fed by each reading instead, so it is only as fine as readings are frequent.
+	// That is the calls of a list without TrackPeers, and everything behind a wrapper that does not embed its list.
+	mu    sync.Mutex
+	own   window.History
+	heads window.Heads
+}
 
 // replicatedLog is the part of a WatermarkList that lag is computed from.
 type replicatedLog[K comparable] interface {
@@ -15,77 +49,131 @@ type replicatedLog[K comparable] interface {
 	Match(waitlist.PeerID) (K, bool)
 }
 
-// NewMonitor returns a monitor for a list with keys of type K. It reports no peers unless
-// the list has the PeerHealth or Peers method of a WaitingList, or the Quorum, Watermark and Match
-// methods of a WatermarkList.
+// NewMonitor returns a monitor for a list with keys of type K. It reports no peers unless the list has the PeerHealth or
+// Peers method of a WaitingList, or the Quorum, Watermark and Match methods of a WatermarkList.
 func NewMonitor[K comparable](list any) *Monitor {
-	m := &Monitor{read: func(*Report) {}, baseline: &Report{}}
-	m.last.Store(m.baseline)
+	m := &Monitor{read: func(*Report, time.Time) {}, history: seam.History(list)}
 	switch list := list.(type) {
 	case interface{ PeerHealth() []waitlist.PeerHealth }:
-		group := seam.GroupOf(list)
-		m.read = func(r *Report) {
-			if r.readHealth(list.PeerHealth()); group != nil {
-				r.readGroup(group)
-			}
-		}
+		m.read = func(r *Report, _ time.Time) { r.readPeers(list.PeerHealth(), seam.GroupOf(list)) }
 	case interface{ Peers() []waitlist.PeerStatus }:
-		m.read = func(r *Report) { r.readPeers(list.Peers()) }
+		m.read = func(r *Report, _ time.Time) {
+			var peers []waitlist.PeerHealth
+			for _, p := range list.Peers() {
+				peers = append(peers, waitlist.PeerHealth{PeerStatus: p})
+			}
+			r.readPeers(peers, nil)
+		}
 	case replicatedLog[K]:
-		var zero K
-		m.baseline.head = position(zero)
-		m.read = func(r *Report) { readLog(r, list) }
+		due := seam.Due(list)
+		m.read = func(r *Report, now time.Time) { readLog(m, r, list, due, now) }
 	}
 	return m
 }
 
-func (r *Report) readPeers(peers []waitlist.PeerStatus) {
-	r.Peers = make([]Peer, len(peers))
-	for i, p := range peers {
-		r.Peers[i].PeerStatus = p
+// Check reads and judges the peers. now matters only for what the list does not keep itself.
+func (m *Monitor) Check(now time.Time, stats waitlist.Stats) *Report {
+	r := new(Report)
+	if m.read(r, now); m.history != nil {
+		r.judge(m.history())
+		return r
 	}
-}
-
-func (r *Report) readHealth(peers []waitlist.PeerHealth) {
-	r.Peers = make([]Peer, len(peers))
-	for i, p := range peers {
-		if r.Peers[i].PeerStatus = p.PeerStatus; p.Requests > 0 {
-			r.Peers[i].Traffic = &Traffic{Record: seam.Peer{Totals: seam.Totals{
-				Requests: p.Requests, Successes: excess(p.Answers, p.Failures), Failures: p.Failures, LastError: p.LastError,
-			}}}
-		}
-	}
-}
-
-// readGroup takes the peers' records from the group, since its list counts canceled RPCs as responses.
-func (r *Report) readGroup(group seam.Group) {
-	records := map[waitlist.PeerID]seam.Peer{}
-	for _, record := range group.Peers() {
-		records[waitlist.PeerID(record.ID)] = record
-	}
+	var totals []window.Totals
 	for _, p := range r.Peers {
-		if p.Traffic != nil {
-			p.Traffic.Record = records[p.Peer]
+		if t := p.Record; t != nil {
+			counts := window.Responses(p.Requests, p.Answers, t.Failures, 0)
+			totals = append(totals, window.Totals{ID: uint64(p.Peer), Counts: counts, LastFailure: t.LastError})
 		}
 	}
-	r.Group, r.Hedges = true, group.Hedges()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.own.Update(now, window.Calls(stats.Reached+stats.Completed, Calls(stats)), totals)
+	r.judge(&m.own, now)
+	return r
 }
 
-func readLog[K comparable](r *Report, log replicatedLog[K]) {
-	r.Log, r.quorum, r.head = true, log.Quorum(), position(log.Watermark())
-	members := r.quorum.Members()
-	r.Peers = make([]Peer, len(members))
-	for i, id := range members {
+// Calls counts the calls that have a result: they have ended or were rejected.
+func Calls(stats waitlist.Stats) uint64 {
+	calls := stats.Refused
+	for _, n := range stats.Ends() {
+		calls += n
+	}
+	return calls
+}
+
+func (r *Report) judge(h *window.History, now time.Time) {
+	r.Failures = h.Calls.Recent(now).ErrorRate()
+	list := baselineOf(h, now)
+	for i := range r.Peers {
 		p := &r.Peers[i]
-		p.Peer = id
-		if index, known := log.Match(id); known {
-			p.MatchKnown, p.match = true, position(index)
-			r.anyMatch, r.head = true, max(r.head, p.match)
+		if w := h.Peers[uint64(p.Peer)]; w != nil {
+			p.Verdict = judge(w, list, now)
 		}
+		if p.Down != nil {
+			p.State = Down
+		}
+		if p.State >= Silent {
+			p.Behind = uint64(p.Unanswered)
+		}
+	}
+}
+
+// readPeers prefers the records of the group, if any, since its list counts canceled RPCs as responses.
+func (r *Report) readPeers(peers []waitlist.PeerHealth, group seam.Group) {
+	records := map[uint64]seam.Peer{}
+	if group != nil {
+		for _, record := range group.Peers() {
+			records[record.ID] = record
+		}
+		hedges := group.Hedges()
+		r.Hedges = &hedges
+	}
+	r.Peers = make([]Peer, len(peers))
+	for i, p := range peers {
+		record, ok := records[uint64(p.Peer)]
+		if !ok {
+			record.Totals = seam.Totals{Requests: p.Requests, Successes: p.Answers - min(p.Answers, p.Failures), Failures: p.Failures, LastError: p.LastError}
+		}
+		if r.Peers[i].PeerStatus = p.PeerStatus; p.Requests > 0 {
+			r.Peers[i].Record = &record
+		}
+	}
+}
+
+// readLog finds the members that lack an index which is due. listDue is nil if the log does not date its indexes.
+func readLog[K comparable](m *Monitor, r *Report, log replicatedLog[K], listDue func() any, now time.Time) {
+	var due uint64
+	var anyDue, anyMatch bool
+	if listDue != nil { // before the matches, so that they are no older
+		index, ok := listDue().(K)
+		due, anyDue = position(index), ok
+	}
+	r.Log, r.quorum = true, log.Quorum()
+	head, members := position(log.Watermark()), r.quorum.Members()
+	r.Peers = make([]Peer, len(members))
+	matches := make([]uint64, len(members))
+	for i, id := range members {
+		index, known := log.Match(id)
+		if r.Peers[i].Peer, r.Peers[i].MatchKnown = id, known; known {
+			matches[i] = position(index)
+			head, anyMatch = max(head, matches[i]), true
+		}
+	}
+	if listDue == nil {
+		m.mu.Lock()
+		if m.heads.Reach(now, head); !anyMatch { // a term has begun
+			m.heads.Clear()
+		}
+		due, anyDue = m.heads.Due(now)
+		m.mu.Unlock()
 	}
 	for i := range r.Peers {
-		if p := &r.Peers[i]; p.MatchKnown {
-			p.Behind = r.head - p.match
+		p := &r.Peers[i]
+		if p.MatchKnown {
+			p.Behind = head - matches[i]
+		}
+		if anyDue && anyMatch && (!p.MatchKnown || matches[i] < min(due, head)) {
+			p.State = Lagging
 		}
 	}
 }

@@ -66,11 +66,12 @@ func (r *Report) Severity(oldest time.Duration) Severity {
 // level puts what clients feel above what a quorum still hides: one dead broker lags in
 // thousands of lists, and must not bury the one that is stuck.
 func (s Severity) level() int {
-	felt := s.Oldest >= Grace || s.Failures >= 0.5
-	switch {
-	case felt && s.Unhealthy > 0:
+	switch stuck := s.Oldest >= time.Second; {
+	case s.Failures >= 0.5:
+		return 4
+	case stuck && s.Unhealthy > 0:
 		return 3
-	case felt:
+	case stuck:
 		return 2
 	case s.Unhealthy > 0 || s.Failures >= 0.01:
 		return 1
@@ -85,7 +86,7 @@ func (s Severity) Healthy() bool { return s.level() == 0 }
 func WorstFirst(a, b Severity) int {
 	return cmp.Or(
 		cmp.Compare(b.level(), a.level()),
-		cmp.Compare(b.Oldest/Grace, a.Oldest/Grace),
+		cmp.Compare(b.Oldest/time.Second, a.Oldest/time.Second),
 		cmp.Compare(b.Failures, a.Failures),
 		cmp.Compare(b.behind, a.behind),
 		cmp.Compare(b.Oldest, a.Oldest),

@@ -2,7 +2,7 @@ package peermap
 
 import "sync/atomic"
 
-// Totals counts requests, responses and failures by peer. It is not safe for concurrent use. The zero value is empty.
+// Totals counts requests, responses and nacks by peer. It is not safe for concurrent use. The zero value is empty.
 //
 // It is a hash table with linear probing, so that a count touches one cache line. Each shard has its own, and Go's map
 // would add half again to the time of a request on a ring of 100 peers.
@@ -10,17 +10,26 @@ type Totals struct {
 	cells []cell // its length is 0 or a power of two
 	used  int
 
-	failed map[uint64]failures // apart from the cells, to keep those small
+	nacked map[uint64]nacks // apart from the cells, to keep those small
 }
 
-type failures struct {
-	count uint64
-	last  error
-	seq   uint64 // of last
+type nacks struct{ failures, blames Errors }
+
+// Errors counts the nacks of one kind.
+type Errors struct {
+	Count uint64
+	Last  error
+	seq   uint64 // of Last
 }
 
-// failureSeq orders the failures of different Totals. A clock would not: it may stand still or go back.
-var failureSeq atomic.Uint64
+func (e *Errors) add(other Errors) {
+	if e.Count += other.Count; other.seq > e.seq {
+		e.Last, e.seq = other.Last, other.seq
+	}
+}
+
+// errorSeq orders the errors of different Totals. A clock would not: it may stand still or go back.
+var errorSeq atomic.Uint64
 
 // cell is empty if requests is 0.
 type cell struct{ peer, requests, responses uint64 }
@@ -71,12 +80,18 @@ func (t *Totals) Response(peer uint64) (counted bool) {
 	return c.requests != 0
 }
 
-// Failure records that a counted response was a failure.
-func (t *Totals) Failure(peer uint64, reason error) {
-	if t.failed == nil {
-		t.failed = map[uint64]failures{}
+// Nack records that a counted response was an error, which blames either the request or the peer.
+func (t *Totals) Nack(peer uint64, reason error, blamesRequest bool) {
+	if t.nacked == nil {
+		t.nacked = map[uint64]nacks{}
 	}
-	t.failed[peer] = failures{t.failed[peer].count + 1, reason, failureSeq.Add(1)}
+	n, latest := t.nacked[peer], Errors{1, reason, errorSeq.Add(1)}
+	if blamesRequest {
+		n.blames.add(latest)
+	} else {
+		n.failures.add(latest)
+	}
+	t.nacked[peer] = n
 }
 
 // Remove forgets a peer.
@@ -84,7 +99,7 @@ func (t *Totals) Remove(peer uint64) {
 	if t.used == 0 {
 		return
 	}
-	delete(t.failed, peer)
+	delete(t.nacked, peer)
 	// The cells that follow may have probed past it, so they are inserted again.
 	for i := t.find(peer); t.cells[i].requests != 0; i = (i + 1) & (len(t.cells) - 1) {
 		c := t.cells[i]
@@ -98,25 +113,24 @@ func (t *Totals) Remove(peer uint64) {
 
 // Total is one peer's sum over several Totals.
 type Total struct {
-	Requests, Responses, Failures uint64
-	LastError                     error
-
-	seq uint64 // of LastError
+	Requests, Responses uint64
+	Failures, Blames    Errors // those that blame the peer, and the request
 }
 
 // AddTo adds the counts of every peer to sums.
 func (t *Totals) AddTo(sums map[uint64]Total) {
 	for _, c := range t.cells {
-		if c.requests == 0 {
-			continue
+		if c.requests != 0 {
+			sum := sums[c.peer]
+			sum.Requests += c.requests
+			sum.Responses += c.responses
+			sums[c.peer] = sum
 		}
-		sum, failed := sums[c.peer], t.failed[c.peer]
-		sum.Requests += c.requests
-		sum.Responses += c.responses
-		sum.Failures += failed.count
-		if failed.seq > sum.seq {
-			sum.LastError, sum.seq = failed.last, failed.seq
-		}
-		sums[c.peer] = sum
+	}
+	for peer, n := range t.nacked {
+		sum := sums[peer]
+		sum.Failures.add(n.failures)
+		sum.Blames.add(n.blames)
+		sums[peer] = sum
 	}
 }

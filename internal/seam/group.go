@@ -1,6 +1,10 @@
 package seam
 
-import "time"
+import (
+	"time"
+
+	"github.com/waitlist-go/waitlist/internal/window"
+)
 
 // Group is a fanout group as its list, the debug page and the metrics see it. The group keeps the totals of its peers in
 // place of the list.
@@ -31,12 +35,11 @@ type Totals struct {
 	// Each RPC that has returned is one of the other three. Successes include errors that blame the request.
 	RPCs, Successes, Failures, Canceled uint64
 
-	Streak        uint64 // RPCs canceled since the last success or failure
-	FailureStreak uint64 // failures since the last success or canceled RPC
+	SuccessTime float64       // a sum, in seconds
+	Latency     time.Duration // a moving average of the successes
+	LastError   error         // of the last failure
 
-	SuccessTime, StreakTime float64       // sums, in seconds
-	Latency                 time.Duration // a moving average of the successes
-	LastError               error         // of the last failure
+	Evidence window.Totals // what the peer is judged by
 }
 
 // Hedges are as in fanout.Stats.

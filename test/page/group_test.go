@@ -1,6 +1,7 @@
 package page
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,7 @@ func troubledReads(t *testing.T, failure error, format string) (page *httptest.R
 		defer g.List().Close()
 		h := debug.Handler(debug.List("reads", g.List()))
 		for _, trouble := range []bool{false, true} {
+			time.Sleep(time.Minute)
 			rpc := func(_ context.Context, peer string) (int, error) {
 				if trouble && peer == "ams-1" {
 					return 0, failure
@@ -50,11 +52,7 @@ func TestScene_AGroupShowsItsFailingAndSlowPeers(t *testing.T) {
 	const reason = "<img src=x> dial tcp 10.2.0.7:7000: connection refused"
 	require.Regexp(t, `fra-2 +slow +0 % +100 ms +\d +yes`, troubledReads(t, errors.New(reason), "text").Body.String())
 
-	b, page := open(t), troubledReads(t, errors.New(reason), "html")
-	url, _ := serveHandler(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		maps.Copy(w.Header(), page.Header())
-		_, _ = w.Write(page.Body.Bytes())
-	}))
+	b, url := open(t), serveRecorded(t, troubledReads(t, errors.New(reason), "html"))
 	for _, width := range []int64{320, 390, 861, 1100} {
 		b.size(width, 1100)
 		b.do(chromedp.Navigate(url))
@@ -67,4 +65,52 @@ func TestScene_AGroupShowsItsFailingAndSlowPeers(t *testing.T) {
 		require.Empty(t, b.firstScreen("img"))
 		require.LessOrEqual(t, eval[int64](b, `document.documentElement.scrollWidth`), width)
 	}
+}
+
+func TestScene_FullDisksAndAHungPeerAreNamed(t *testing.T) {
+	full := errors.New("rpc error: code = ResourceExhausted desc = no space left on device")
+	for name, scene := range map[string]struct {
+		faults map[string]error // nil hangs
+		want   []string
+	}{
+		"full-disks": {map[string]error{"fra-2": full, "ams-1": full}, []string{
+			"failing fra-2 in writes: 100 % of recent requests failed, far more than on the best peer; last error: " + full.Error(),
+			"failing ams-1 in writes: 100 % of recent requests failed, far more than on the best peer; last error: " + full.Error(),
+		}},
+		"hung": {map[string]error{"ams-1": nil}, []string{"silent ams-1 in writes: no response to 600 requests"}},
+	} {
+		page := httptest.NewRecorder()
+		synctest.Test(t, func(t *testing.T) {
+			g := fanout.New[string](fanout.Config{Options: waitlist.Options{Timeout: 2 * time.Second, TrackPeers: true}})
+			defer g.List().Close()
+			h, tick := debug.Handler(debug.List("writes", g.List())), time.Tick(100*time.Millisecond)
+			for n := range 1200 {
+				_, _ = fanout.Call(t.Context(), g, replicas[:3], func(ctx context.Context, peer string) (int, error) {
+					time.Sleep(2 * time.Millisecond)
+					err, faulty := scene.faults[peer]
+					if !faulty || n < 600 {
+						return 0, nil
+					} else if err == nil {
+						<-ctx.Done()
+					}
+					return 0, cmp.Or(err, ctx.Err())
+				}, fanout.Options[string, int]{Classify: func(error) waitlist.Class { return 1 }})
+				<-tick
+			}
+			h.ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/?format=html", nil))
+		})
+		b := open(t)
+		b.size(1100, 700)
+		b.do(chromedp.Navigate(serveRecorded(t, page)))
+		b.shoot(name)
+		require.Equal(t, scene.want, b.firstScreen("#unhealthy li"))
+	}
+}
+
+func serveRecorded(t *testing.T, page *httptest.ResponseRecorder) string {
+	url, _ := serveHandler(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		maps.Copy(w.Header(), page.Header())
+		_, _ = w.Write(page.Body.Bytes())
+	}))
+	return url
 }

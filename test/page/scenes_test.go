@@ -45,6 +45,7 @@ func TestScene_AMajorityHidesNoFailure(t *testing.T) {
 	}
 	_, err := w.raft.SetQuorum(waitlist.Majority(1, 2, 3), map[waitlist.PeerID]uint64{1: 170_200, 2: 170_200, 3: 120_502})
 	require.NoError(t, err)
+	w.clock.Advance(10 * time.Second)
 	b.do(chromedp.Navigate(w.url))
 	require.Equal(t, "0 parked · waitlist", eval[string](b, `document.title`))
 	require.Equal(t, []string{

@@ -56,12 +56,15 @@ type group struct {
 	stats waitlist.Stats        // sum of the latest reading of every list that it ever had
 	peers map[string]peerTotals // by label; unlike a list's totals, they survive PeerUp
 
-	results   map[string]health.Results // likewise, by the label of peerLeases
+	results   map[string]results // likewise, by the label of peerLeases
 	hedges    seam.Hedges
 	hadFanout bool // so it has hedges and RPC times
 }
 
 type peerTotals struct{ requests, responses uint64 }
+
+// results are the values of resultCounters for one peer.
+type results [len(resultCounters)]float64
 
 // watched is one list, with the type of its keys erased.
 type watched struct {
@@ -117,7 +120,7 @@ func (c *Collector) Instrument(opts waitlist.Options) waitlist.Options {
 func Watch[K comparable](c *Collector, list List[K]) (forget func()) {
 	w := &watched{
 		name: validLabel(list.Name()), peerName: c.config.PeerName,
-		stats: list.Stats, monitor: health.NewMonitor[K](list), last: &reading{},
+		stats: list.Stats, monitor: health.NewMonitor[K](list), last: noReading,
 		age: func(now time.Time) time.Duration {
 			for _, p := range list.Oldest(1) {
 				return max(now.Sub(p.Since), 0)
@@ -181,7 +184,7 @@ func (c *Collector) groupLocked(name string) *group {
 		label = strings.Clone(label) // the caller's may be part of something larger
 		g = &group{
 			label: label, recorder: newRecorder(c.config.NewSink(label), c.peerLabels, c.config.PeerName),
-			clock: waitlist.SystemClock(), peers: map[string]peerTotals{}, results: map[string]health.Results{},
+			clock: waitlist.SystemClock(), peers: map[string]peerTotals{}, results: map[string]results{},
 		}
 		c.groups[label] = g
 	}

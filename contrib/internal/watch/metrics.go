@@ -45,7 +45,11 @@ var Scraped = []*Metric{
 	parked, running, settling, retained, oldest, added, joined, ended, rejected, ignored, reminders, panics,
 	peerRequests, peerResponses, peerDown, peerLag, peerLagging, atRisk, worstAge, worstPeers, worstFailures,
 	peerSuccesses, peerFailures, peerSilent, peerCanceled, peerTime, peerStragglers, peerSlowed, hedgesSent, hedgesWon, hedgesDenied,
+	peerState,
 }
+
+// Only fanout groups have the last two.
+var resultCounters = [...]*Metric{peerSuccesses, peerFailures, peerCanceled, peerTime}
 
 var (
 	parked    = metric(UpDown, "parked", "{request}", "Requests that are parked now.")
@@ -63,9 +67,10 @@ var (
 
 	peerRequests  = metric(Counter, "peer.requests", "{request}", "Requests that named the peer; needs TrackPeers.", "peer")
 	peerResponses = metric(Counter, "peer.responses", "{response}", "Acks and nacks of the peer, including late ones; needs TrackPeers.", "peer")
+	peerState     = metric(Gauge, "peer.state", "{peer}", "1 for the state that the peer is in, and 0 for the others.", "peer", "state")
 	peerDown      = metric(Gauge, "peer.down", "{peer}", "1 between PeerDown and PeerUp, else 0.", "peer")
 	peerLag       = metric(Gauge, "peer.lag", "{index}", "Distance from the peer's match to the head of the log; absent if the match is unknown.", "peer")
-	peerLagging   = metric(Gauge, "peer.lagging", "{peer}", "1 if the peer still lacks what the log held at the previous scrape, else 0.", "peer")
+	peerLagging   = metric(Gauge, "peer.lagging", "{peer}", "1 if the peer is lagging, else 0.", "peer")
 	atRisk        = metric(UpDown, "quorum.at_risk", "{list}", "Logs that have a lagging member and would not survive one more failure.")
 
 	peerSuccesses = metric(Counter, "peer.successes", "{response}", "Acks of the peer, and errors that blame the request; needs TrackPeers.", "peer")

@@ -39,9 +39,8 @@ const (
 	unhealthy
 )
 
-// claimOf counts estimates too: a peer that mostly times out is never confirmed as silent.
 func claimOf(p health.Peer) claim {
-	if p.State == health.Down || p.State != health.OK && (p.Traffic == nil || !p.Traffic.Idle) {
+	if p.State != health.OK {
 		return unhealthy
 	}
 	return present
@@ -73,7 +72,7 @@ func (c *Collector) reassignPeersLocked() {
 	claims := map[string]claim{}
 	for _, w := range c.lists {
 		for i, name := range w.last.names {
-			claims[name] = max(claims[name], claimOf(w.last.peers[i]))
+			claims[name] = max(claims[name], claimOf(w.last.Peers[i]))
 		}
 	}
 	for _, name := range c.peerLeases.reassign(claims) {

@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"cmp"
 	"reflect"
 
 	"github.com/waitlist-go/waitlist"
@@ -10,16 +11,15 @@ import (
 
 // reading is one list at one scrape. It is immutable.
 type reading struct {
+	*health.Report
 	stats    waitlist.Stats
-	peers    []health.Peer // sorted by id
-	names    []string      // of peers
-	labels   []string      // the names, as bounded by Names
-	hedges   seam.Hedges
-	fanout   bool
+	names    []string // of Peers
+	labels   []string // the names, as bounded by Names
 	severity health.Severity
-	log      bool
 	atRisk   bool
 }
+
+var noReading = &reading{Report: new(health.Report)}
 
 // refresh reads a list without the lock and adds the change to its group. If another
 // reading was stored meanwhile, either may be the newer; refresh then discards its own, so
@@ -40,14 +40,16 @@ func (c *Collector) refresh(w *watched) bool {
 	}
 	w.last = next
 	addChange(&w.group.stats, last.stats, next.stats)
-	w.group.hedges.Sent += next.hedges.Sent - last.hedges.Sent
-	w.group.hedges.Won += next.hedges.Won - last.hedges.Won
-	w.group.hedges.Denied += next.hedges.Denied - last.hedges.Denied
+	if h, was := next.Hedges, cmp.Or(last.Hedges, new(seam.Hedges)); h != nil {
+		w.group.hedges.Sent += h.Sent - was.Sent
+		w.group.hedges.Won += h.Won - was.Won
+		w.group.hedges.Denied += h.Denied - was.Denied
+	}
 	for _, name := range next.names {
 		c.peerLeases.admit(name)
 	}
-	if !next.log {
-		w.group.addPeersLocked(last.peers, next, &c.peerLeases)
+	if !next.Log {
+		w.group.addPeersLocked(last.Peers, next, &c.peerLeases)
 	}
 	return true
 }
@@ -55,40 +57,53 @@ func (c *Collector) refresh(w *watched) bool {
 func (w *watched) read(clock waitlist.Clock) *reading {
 	stats, now := w.stats(), clock.Now()
 	report := w.monitor.Check(now, stats)
-	r := &reading{
-		stats: stats, peers: report.Peers, hedges: report.Hedges, severity: report.Severity(0), log: report.Log, fanout: report.Group,
-		names: make([]string, len(report.Peers)), labels: make([]string, len(report.Peers)),
-	}
+	r := &reading{Report: report, stats: stats, severity: report.Severity(0)}
 	if health.MayHaveEntries(stats) {
 		r.severity.Oldest = w.age(now)
 	}
-	confirmed := false
-	for i, p := range r.peers {
-		r.names[i] = validLabel(w.peerName.of(p.Peer))
-		r.labels[i] = w.group.series(r.names[i]).label
-		confirmed = confirmed || p.Confirmed
+	for _, p := range r.Peers {
+		name := validLabel(w.peerName.of(p.Peer))
+		r.names, r.labels = append(r.names, name), append(r.labels, w.group.series(name).label)
 	}
-	r.atRisk = confirmed && report.Risk() != health.Safe
+	r.atRisk = r.severity.Unhealthy > 0 && report.Risk() != health.Safe
 	return r
 }
 
 // addPeersLocked adds how much each peer's totals have grown. Totals that fell were reset.
 func (g *group) addPeersLocked(before []health.Peer, r *reading, leases *peerLeases) {
-	for i, p := range r.peers {
-		results := p.Traffic.Total()
+	for i, p := range r.Peers {
+		var was health.Peer
 		for ; len(before) > 0 && before[0].Peer <= p.Peer; before = before[1:] {
-			if was := before[0]; was.Peer == p.Peer && was.Requests <= p.Requests && was.Answers <= p.Answers {
-				p.Requests -= was.Requests
-				p.Answers -= was.Answers
-				results = results.Since(was.Traffic.Total())
+			if b := before[0]; b.Peer == p.Peer && !resetSince(b, p) {
+				was = b
 			}
 		}
 		sum := g.peers[r.labels[i]]
-		g.peers[r.labels[i]] = peerTotals{sum.requests + p.Requests, sum.responses + p.Answers}
-		if label := leases.label(r.names[i]); p.Traffic != nil {
-			g.results[label] = g.results[label].Plus(results)
+		g.peers[r.labels[i]] = peerTotals{sum.requests + p.Requests - was.Requests, sum.responses + p.Answers - was.Answers}
+		if label := leases.label(r.names[i]); p.Record != nil {
+			sum, old := g.results[label], resultsOf(was)
+			for j, n := range resultsOf(p) {
+				sum[j] += n - old[j]
+			}
+			g.results[label] = sum
 		}
 	}
+}
+
+func resultsOf(p health.Peer) results {
+	if t := p.Record; t != nil {
+		return results{float64(t.Successes), float64(t.Failures), float64(t.Canceled), t.SuccessTime}
+	}
+	return results{}
+}
+
+func resetSince(was, p health.Peer) bool {
+	for i, n := range resultsOf(p) {
+		if n < resultsOf(was)[i] {
+			return true
+		}
+	}
+	return p.Requests < was.Requests || p.Answers < was.Answers
 }
 
 // addChange adds to - from to sum, field by field.

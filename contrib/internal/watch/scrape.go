@@ -15,11 +15,19 @@ const worstLists = 10
 type Series struct {
 	Metric *Metric
 	List   string
-	Label  string // value of the metric's second label, if it has one
+	Labels [2]string // values of the metric's other labels
+}
+
+func (m *Metric) of(list string, labels ...string) Series {
+	s := Series{Metric: m, List: list}
+	copy(s.Labels[:], labels)
+	return s
 }
 
 // Values returns the values of the metric's labels.
-func (s Series) Values() []string { return []string{s.List, s.Label}[:len(s.Metric.Labels)] }
+func (s Series) Values() []string {
+	return []string{s.List, s.Labels[0], s.Labels[1]}[:len(s.Metric.Labels)]
+}
 
 // Samples are the values of one scrape.
 type Samples map[Series]float64
@@ -43,13 +51,13 @@ func (c *Collector) Scrape() (Samples, []Sink) {
 		samples.addGroup(g)
 		if c.leases.byLabel[g.label] != nil {
 			for peer := range g.peers {
-				samples.raise(Series{peerDown, g.label, c.peerLeases.label(peer)}, 0) // PeerUp removes a peer from its list
+				samples.raise(peerDown.of(g.label, c.peerLeases.label(peer)), 0) // PeerUp removes a peer from its list
 			}
 		}
 	}
 	for _, l := range c.leases.byLabel {
 		if l.watched {
-			samples.addGauges(l.label, &reading{}) // zeros, even if its lists are forgotten
+			samples.addGauges(l.label, noReading) // zeros, even if its lists are forgotten
 		}
 	}
 	var troubled []*watched
@@ -69,8 +77,8 @@ func (s Samples) addGroup(g *group) {
 	if !g.watched {
 		return // instrumented but not watched: zeros would be a lie
 	}
-	s[Series{running, g.label, ""}] = float64(st.Running) // a gauge, but alerts join it with ended
-	count := func(m *Metric, label string, n uint64) { s[Series{m, g.label, label}] = float64(n) }
+	s[running.of(g.label)] = float64(st.Running) // a gauge, but alerts join it with ended
+	count := func(m *Metric, label string, n uint64) { s[m.of(g.label, label)] = float64(n) }
 	count(added, "", st.Added)
 	count(joined, "", st.Joined)
 	count(rejected, "", st.Refused)
@@ -88,11 +96,10 @@ func (s Samples) addGroup(g *group) {
 		count(peerResponses, peer, totals.responses)
 	}
 	for peer, results := range g.results {
-		count(peerSuccesses, peer, results.Successes)
-		count(peerFailures, peer, results.Failures)
-		if g.hadFanout {
-			count(peerCanceled, peer, results.Canceled)
-			s[Series{peerTime, g.label, peer}] = results.Seconds
+		for i, m := range resultCounters {
+			if i < 2 || g.hadFanout {
+				s[m.of(g.label, peer)] = results[i]
+			}
 		}
 	}
 	if g.hadFanout {
@@ -104,34 +111,46 @@ func (s Samples) addGroup(g *group) {
 
 // addGauges merges one list into the gauges of its label.
 func (s Samples) addGauges(list string, r *reading) {
-	s[Series{parked, list, ""}] += float64(r.stats.Parked)
-	s[Series{settling, list, ""}] += float64(r.stats.Settling)
-	s[Series{retained, list, ""}] += float64(r.stats.Retained)
-	s.raise(Series{oldest, list, ""}, r.severity.Oldest.Seconds())
-	if r.log {
-		s[Series{atRisk, list, ""}] += oneIf(r.atRisk)
+	s[parked.of(list)] += float64(r.stats.Parked)
+	s[settling.of(list)] += float64(r.stats.Settling)
+	s[retained.of(list)] += float64(r.stats.Retained)
+	s.raise(oldest.of(list), r.severity.Oldest.Seconds())
+	if r.Log {
+		s[atRisk.of(list)] += oneIf(r.atRisk)
 	}
 }
 
 func (s Samples) addPeerGauges(list string, r *reading, leases *peerLeases) {
-	for i, p := range r.peers {
+	for i, p := range r.Peers {
 		peer := leases.label(r.names[i])
-		if r.log {
-			s.raise(Series{peerLagging, list, peer}, oneIf(p.Confirmed))
+		s.addState(list, peer, p.State)
+		if r.Log {
+			s.raise(peerLagging.of(list, peer), oneIf(p.State == health.Lagging))
 		} else {
-			s.raise(Series{peerDown, list, peer}, oneIf(p.State == health.Down))
+			s.raise(peerDown.of(list, peer), oneIf(p.State == health.Down))
 		}
 		if p.MatchKnown {
-			s.raise(Series{peerLag, list, peer}, float64(p.Behind))
+			s.raise(peerLag.of(list, peer), float64(p.Behind))
 		}
-		if t := p.Traffic; t != nil {
-			s.raise(Series{peerSilent, list, peer}, oneIf(p.State == health.Silent && p.Confirmed && !t.Idle))
-			if r.fanout {
-				s.raise(Series{peerSlowed, list, peer}, oneIf(t.Slowed))
-				s[Series{peerStragglers, list, peer}] += float64(t.Record.Stragglers)
+		if p.Record != nil {
+			s.raise(peerSilent.of(list, peer), oneIf(p.State == health.Silent))
+			if r.Hedges != nil {
+				s.raise(peerSlowed.of(list, peer), oneIf(p.Slowed))
+				s[peerStragglers.of(list, peer)] += float64(p.Record.Stragglers)
 			}
 		}
 	}
+}
+
+// addState merges a state into a label, which lists and peers may share. It is ok only if all of them are.
+func (s Samples) addState(list, peer string, state health.State) {
+	ok := 1.0
+	for each := health.OK + 1; each <= health.Down; each++ {
+		series := peerState.of(list, peer, each.String())
+		s.raise(series, oneIf(each == state))
+		ok = min(ok, 1-s[series])
+	}
+	s[peerState.of(list, peer, health.OK.String())] = ok
 }
 
 func (s Samples) addWorst(lists []*watched) {
@@ -143,9 +162,9 @@ func (s Samples) addWorst(lists []*watched) {
 		if names[w.name] = true; len(names) > worstLists {
 			return
 		}
-		s.raise(Series{worstAge, w.lease.label, w.name}, w.last.severity.Oldest.Seconds())
-		s.raise(Series{worstPeers, w.lease.label, w.name}, float64(w.last.severity.Unhealthy))
-		s.raise(Series{worstFailures, w.lease.label, w.name}, w.last.severity.Failures)
+		s.raise(worstAge.of(w.lease.label, w.name), w.last.severity.Oldest.Seconds())
+		s.raise(worstPeers.of(w.lease.label, w.name), float64(w.last.severity.Unhealthy))
+		s.raise(worstFailures.of(w.lease.label, w.name), w.last.severity.Failures)
 	}
 }
 

@@ -1,0 +1,92 @@
+package window
+
+import (
+	"math"
+	"time"
+)
+
+// Counts says how the requests to a peer came out. In the fields marked as shares, an RPC of a Gather counts with the
+// share of its items that have such an error.
+type Counts struct {
+	Requests, Answers float64 // as in waitlist.PeerStatus, so canceled RPCs are answers
+
+	Results     float64 // responses and timeouts, but not canceled RPCs
+	Timeouts    float64
+	Failures    float64 // results with an error that blames the peer, including timeouts
+	FailedShare float64
+
+	// Shares with an error that blames the request. A spare is called because of such errors, and then returns the same
+	// one, so BlamedFirst has only the RPCs that a call started with.
+	Blamed, BlamedFirst float64
+
+	Successes Durations // of RPCs
+	Beaten    Durations // RPCs that a call started with and then canceled
+}
+
+// Responses returns the counts of a peer that has no RPCs. failures and blames are among the answers.
+func Responses(requests, answers, failures, blames uint64) Counts {
+	a, f, b := float64(answers), float64(failures), float64(blames)
+	return Counts{Requests: float64(requests), Answers: a, Results: a, Failures: f, FailedShare: f, Blamed: b, BlamedFirst: b}
+}
+
+// Calls returns the counts of a list as its clients see it.
+func Calls(succeeded, all uint64) Counts { return Responses(all, all, all-succeeded, 0) }
+
+// Returned counts the results and the canceled RPCs.
+func (c Counts) Returned() float64 { return c.Answers + c.Timeouts }
+
+// ErrorRate is the share of the results that blame the peer.
+func (c Counts) ErrorRate() float64 { return c.FailedShare / max(c.Results, 1) }
+
+func (c Counts) since(b Counts) Counts {
+	return Counts{
+		c.Requests - b.Requests, c.Answers - b.Answers, c.Results - b.Results, c.Timeouts - b.Timeouts,
+		c.Failures - b.Failures, c.FailedShare - b.FailedShare, c.Blamed - b.Blamed, c.BlamedFirst - b.BlamedFirst,
+		c.Successes.since(b.Successes), c.Beaten.since(b.Beaten),
+	}
+}
+
+// Durations has a geometric mean, which a stall or a few expensive requests hardly move.
+type Durations struct{ N, logs float64 }
+
+// Add counts a duration.
+func (d *Durations) Add(took time.Duration) { d.N, d.logs = d.N+1, d.logs+logOf(took) }
+
+// Mean returns the geometric mean.
+func (d Durations) Mean() time.Duration { return expOf(d.logs / max(d.N, 1)) }
+
+func (d Durations) since(b Durations) Durations { return Durations{d.N - b.N, d.logs - b.logs} }
+
+func logOf(d time.Duration) float64   { return math.Log(float64(max(d, time.Microsecond))) }
+func expOf(log float64) time.Duration { return time.Duration(math.Round(math.Exp(log))) }
+
+// Totals is the counts of a peer since it came up, and what is usual for it.
+type Totals struct {
+	ID uint64
+	Counts
+	LastFailure, LastBlame error
+
+	// Odds is how many RPCs are usually beaten for each prompt success. An outage has none, so it teaches nothing.
+	Odds float64
+
+	latency, best float64 // logarithms: a moving average of the successes, and its minimum
+	beaten        float64 // Beaten.N at the last prompt success
+}
+
+// Succeeded counts the latency of an RPC.
+func (t *Totals) Succeeded(took time.Duration) {
+	const latencyWeight, oddsWeight = 16, 256 // of the moving averages
+	const prompt = 1.6                        // as a logarithm: up to 5 times its best
+	log, s := logOf(took), &t.Successes
+	s.N, s.logs = s.N+1, s.logs+log
+	if t.latency += (log - t.latency) / min(s.N, latencyWeight); s.N == 1 || t.latency < t.best {
+		t.best = t.latency
+	}
+	if log <= t.best+prompt {
+		t.Odds += (t.Beaten.N - t.beaten - t.Odds) / min(s.N, oddsWeight)
+		t.beaten = t.Beaten.N
+	}
+}
+
+// Best is the latency of the peer at its best. It needs a success.
+func (t *Totals) Best() time.Duration { return expOf(t.best) }

@@ -1,0 +1,113 @@
+// Package window is the recent past of a list: how the requests to each peer came out, and when a log reached each
+// index. It is plain data. The list feeds it, and package health judges it.
+package window
+
+import (
+	"cmp"
+	"iter"
+	"maps"
+	"slices"
+	"time"
+)
+
+const (
+	// Width is the time that one bucket covers.
+	Width = 5 * time.Second
+
+	maxBuckets = 16
+	maxGap     = 2 * time.Minute // what came before a pause this long is no longer recent
+
+	// The usual sample covers sampleAge. Under thin traffic it goes further back, for sampleSize requests.
+	sampleAge, maxSampleAge = 30 * time.Second, 5 * time.Minute
+	sampleSize              = 50
+)
+
+// Window cuts running totals into a short ring of buckets. Time without traffic has no bucket, so the thinner the
+// traffic, the further back the ring reaches.
+type Window struct {
+	Totals
+	buckets []mark[Counts] // each has the counts at which it began
+}
+
+type mark[T any] struct {
+	at    time.Time
+	value T
+}
+
+// push appends to a ring that has its oldest element first.
+func push[T any](ring []T, newest T) []T {
+	if len(ring) == maxBuckets {
+		ring = slices.Delete(ring, 0, 1)
+	}
+	return append(ring, newest)
+}
+
+// Update puts the growth of the totals into the bucket for that time. Totals that have fallen start a new window.
+func (w *Window) Update(at time.Time, totals Totals) {
+	if totals.Requests < w.Requests || totals.Answers < w.Answers {
+		*w = Window{}
+	}
+	if n := len(w.buckets); totals.Counts != w.Counts && (n == 0 || at.Sub(w.buckets[n-1].at) >= Width) {
+		w.buckets = push(w.buckets, mark[Counts]{at, w.Counts})
+	}
+	w.Totals = totals
+}
+
+// Spans yields the sum of the newest bucket, of the newest two, and so on, each with the time since it began.
+func (w *Window) Spans(now time.Time) iter.Seq2[time.Duration, Counts] {
+	return func(yield func(time.Duration, Counts) bool) {
+		next := now
+		for _, b := range slices.Backward(w.buckets) {
+			if next.Sub(b.at) >= maxGap || !yield(now.Sub(b.at), w.since(b.value)) {
+				return
+			}
+			next = b.at
+		}
+	}
+}
+
+// Recent returns the usual sample.
+func (w *Window) Recent(now time.Time) (sample Counts) {
+	for age, span := range w.Spans(now) {
+		if age > maxSampleAge || age > sampleAge && sample.Returned() >= sampleSize {
+			break
+		}
+		sample = span
+	}
+	return sample
+}
+
+// History is the windows of one list.
+type History struct {
+	Calls Window // see [Calls]
+	Peers map[uint64]*Window
+}
+
+// Update updates every window, and drops those of the peers that are gone. peers is sorted by id.
+func (h *History) Update(at time.Time, calls Counts, peers []Totals) {
+	h.Calls.Update(at, Totals{Counts: calls})
+	if h.Peers == nil && len(peers) > 0 {
+		h.Peers = map[uint64]*Window{}
+	}
+	for _, p := range peers {
+		if h.Peers[p.ID] == nil {
+			h.Peers[p.ID] = new(Window)
+		}
+		h.Peers[p.ID].Update(at, p)
+	}
+	maps.DeleteFunc(h.Peers, func(id uint64, _ *Window) bool {
+		_, found := slices.BinarySearchFunc(peers, id, func(p Totals, id uint64) int { return cmp.Compare(p.ID, id) })
+		return !found
+	})
+}
+
+// Clone returns a deep copy.
+func (h *History) Clone() *History {
+	c := &History{*h.Calls.clone(), maps.Clone(h.Peers)}
+	for id, w := range h.Peers {
+		c.Peers[id] = w.clone()
+	}
+	return c
+}
+
+func (w *Window) clone() *Window { return &Window{w.Totals, slices.Clone(w.buckets)} }
