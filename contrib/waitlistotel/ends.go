@@ -2,6 +2,7 @@ package waitlistotel
 
 import (
 	"context"
+	"sync"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
@@ -13,6 +14,9 @@ import (
 type ends struct {
 	waited   metric.Float64Histogram
 	counters map[*watch.Metric]metric.Int64Counter
+
+	mu        sync.Mutex
+	unstarted []func() // each adds 0 to a new series
 }
 
 func newEnds(meter metric.Meter, buckets []float64) (e *ends, err error) {
@@ -26,6 +30,18 @@ func newEnds(meter metric.Meter, buckets []float64) (e *ends, err error) {
 	e.waited, err = meter.Float64Histogram(m.Name, metric.WithUnit(m.Unit), metric.WithDescription(m.Help),
 		metric.WithExplicitBucketBoundaries(buckets...))
 	return e, err
+}
+
+// startSeries adds 0 again to the series that are new since the last collection. The global provider drops what is added
+// before a real one is set.
+func (e *ends) startSeries() {
+	e.mu.Lock()
+	unstarted := e.unstarted
+	e.unstarted = nil
+	e.mu.Unlock()
+	for _, start := range unstarted {
+		start()
+	}
 }
 
 func (e *ends) newSink(list string) watch.Sink { return sink{e, list} }
@@ -43,7 +59,11 @@ func (s sink) Histogram(end string) func(float64) {
 
 func (s sink) Counter(m *watch.Metric, labels ...string) func() {
 	counter, opts := s.counters[m], []metric.AddOption{attributes(m, append([]string{s.list}, labels...))}
-	counter.Add(context.Background(), 0, opts...)
+	start := func() { counter.Add(context.Background(), 0, opts...) }
+	start()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.unstarted = append(s.unstarted, start)
 	return func() { counter.Add(context.Background(), 1, opts...) }
 }
 

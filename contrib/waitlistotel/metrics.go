@@ -33,7 +33,7 @@ type Options struct {
 	PeerName func(waitlist.PeerID) string
 
 	// Buckets are the histogram's upper bounds in seconds, strictly increasing. An SDK view
-	// overrides them. Nil means 15 buckets from 0.5 ms to 30 s.
+	// overrides them. Empty means 15 buckets from 0.5 ms to 30 s.
 	Buckets []float64
 }
 
@@ -49,6 +49,9 @@ type Metrics struct {
 func New(opts Options) (*Metrics, error) {
 	maxPeers := watch.Limit("waitlistotel: Options.MaxPeers", opts.MaxPeers)
 	maxLists := watch.Limit("waitlistotel: Options.MaxLists", opts.MaxLists)
+	if len(opts.Buckets) == 0 {
+		opts.Buckets = nil // the SDK's own bounds suit milliseconds
+	}
 	buckets, err := watch.Buckets(opts.Buckets)
 	if err != nil {
 		return nil, fmt.Errorf("waitlistotel: %w", err)
@@ -62,7 +65,7 @@ func New(opts Options) (*Metrics, error) {
 		return nil, err
 	}
 	lists := watch.NewCollector(watch.Config{MaxLists: maxLists, MaxPeers: maxPeers, PeerName: opts.PeerName, NewSink: ends.newSink})
-	registration, err := observe(meter, lists)
+	registration, err := observe(meter, lists, ends)
 	if err != nil {
 		return nil, err
 	}
@@ -80,8 +83,9 @@ func (m *Metrics) Instrument(opts waitlist.Options) waitlist.Options {
 }
 
 // List is what [Watch] reads. [*waitlist.WaitingList] and [*waitlist.WatermarkList] implement
-// it. For peer health, a wrapper must also forward PeerHealth, or Quorum, Watermark and Match.
-// With only Peers it has no failures. A wrapper hides a fanout group's names, hedges and RPCs.
+// it. A wrapper should embed its list. One that only forwards PeerHealth, or Quorum, Watermark and
+// Match, has its peers judged by what changes between readings, and with only Peers it has no
+// failures. Any wrapper hides a fanout group's names, hedges and RPCs.
 type List[K comparable] interface {
 	Name() string
 	Stats() waitlist.Stats

@@ -7,8 +7,11 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/metric/noop"
+	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
+	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistotel"
@@ -94,10 +97,38 @@ func TestNew_NegativeBoundPanicsNamingTheField(t *testing.T) {
 	})
 }
 
-func TestNew_UsesTheGlobalProviderIfNoneIsGiven(t *testing.T) {
+func TestNew_CountersStartAtZeroUnderAGlobalProviderThatIsSetLater(t *testing.T) {
 	m, err := waitlistotel.New(waitlistotel.Options{})
 	require.NoError(t, err)
+	list := watched[int](m, waitlist.Options{Name: "writes"})
+	require.NoError(t, list.Add(1, waitlist.All(1), drop))
+	list.Ack(1, 1)
+
+	otel.SetMeterProvider(globalProvider)
+	c := collect(t, globalReader)
+	require.Contains(t, c, "waitlist.request_errors list=writes")
+	require.Contains(t, c, "waitlist.peer.refused list=writes peer=1")
 	require.NoError(t, m.Close())
+}
+
+// A process has one global provider, however often the test runs.
+var (
+	globalReader   = sdkmetric.NewManualReader()
+	globalProvider = sdkmetric.NewMeterProvider(sdkmetric.WithReader(globalReader))
+)
+
+func TestNew_EmptyBucketsSuitSeconds(t *testing.T) {
+	m, reader := meter(t, waitlistotel.Options{Buckets: []float64{}})
+	list := watched[int](m, waitlist.Options{})
+	require.NoError(t, list.Add(1, waitlist.All(1), drop))
+	list.Ack(1, 1)
+	var bounds []float64
+	for _, m := range read(t, reader).Metrics {
+		if h, ok := m.Data.(metricdata.Histogram[float64]); ok {
+			bounds = h.DataPoints[0].Bounds
+		}
+	}
+	require.Subset(t, bounds, []float64{0.001, 30})
 }
 
 func TestNew_RejectsBucketsThatDoNotIncrease(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 )
 
 // observe creates the asynchronous instruments and the callback that feeds them.
-func observe(meter metric.Meter, lists *watch.Collector) (_ metric.Registration, err error) {
+func observe(meter metric.Meter, lists *watch.Collector, ends *ends) (_ metric.Registration, err error) {
 	instruments := map[*watch.Metric]metric.Observable{}
 	for _, m := range watch.Scraped {
 		unit, help := metric.WithUnit(m.Unit), metric.WithDescription(m.Help)
@@ -31,6 +31,7 @@ func observe(meter metric.Meter, lists *watch.Collector) (_ metric.Registration,
 	}
 	return meter.RegisterCallback(func(_ context.Context, o metric.Observer) error {
 		samples, _ := lists.Scrape()
+		ends.startSeries()
 		for series, value := range samples {
 			attrs := attributes(series.Metric, series.Values())
 			switch instrument := instruments[series.Metric].(type) {
