@@ -13,6 +13,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistotel"
+	"github.com/waitlist-go/waitlist/fanout"
 )
 
 func Example() {
@@ -71,4 +72,23 @@ func ExampleTraced() {
 	// waitlist.parked waitlist.key=a
 	// waitlist.decided waitlist.peer=3
 	// waitlist.ended waitlist.end=reached waitlist.acked=["1","3"] waitlist.missing=["2"]
+}
+
+func ExampleTraceRPC() {
+	exporter := tracetest.NewInMemoryExporter()
+	ctx, span := sdktrace.NewTracerProvider(sdktrace.WithSyncer(exporter)).Tracer("server").Start(context.Background(), "get")
+	defer span.End()
+	reads, replicas := fanout.New[string](fanout.Config{}), []string{"fra-1"}
+	get := func(context.Context, string) (int, error) { return 42, nil }
+
+	replies, err := fanout.Call(ctx, reads, replicas, waitlistotel.TraceRPC("read", get), fanout.Options[string, int]{})
+
+	fmt.Println(replies[0].Value, err)
+	for _, kv := range exporter.GetSpans()[0].Attributes {
+		fmt.Println(kv.Key, kv.Value.String())
+	}
+	// Output:
+	// 42 <nil>
+	// waitlist.peer fra-1
+	// waitlist.attempt first
 }
