@@ -12,7 +12,7 @@
 //	go run ./demo -log
 //
 // Read coordinator.go first: it holds the use of a WaitingList. With -log,
-// logleader.go does the same with a WatermarkList. README.md maps the rest.
+// logleader.go does the same with a WatermarkList. The rest is the harness.
 package main
 
 import (

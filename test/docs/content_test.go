@@ -91,17 +91,17 @@ func TestDocs_OtherBlocksAreExcerptsOfExamples(t *testing.T) {
 	}
 }
 
-// A pasted recipe must not depend on a helper that the reader cannot see.
-func TestDocs_RecipesAreShownInFull(t *testing.T) {
-	page := read(t, "docs/recipes.md")
-	for _, file := range glob(t, "test/recipes/*.go") {
-		if strings.HasSuffix(file, "_test.go") {
-			continue
-		}
-		for name, code := range declarations(t, file) {
-			assert.True(t, strings.Contains(page, code), "docs/recipes.md does not show %s", name)
+var recipeLink = regexp.MustCompile("\\[`(\\w+)`\\]\\(\\.\\./([\\w/]+\\.go)\\)")
+
+func TestDocs_LinksToCodeNameADeclarationOfThatFile(t *testing.T) {
+	links := 0
+	for _, page := range glob(t, "docs/*.md") {
+		for _, link := range recipeLink.FindAllStringSubmatch(read(t, page), -1) {
+			links++
+			assert.NotEmpty(t, declarations(t, link[2])[link[1]], "%s: %s", page, link[0])
 		}
 	}
+	assert.Greater(t, links, 20)
 }
 
 func TestDocs_ShowTheFiguresThatWereMeasured(t *testing.T) {

@@ -11,7 +11,16 @@ import (
 
 var errReusedID = errors.New("request id was used for another write")
 
-// writeOnce takes an id that the client repeats in each retry. attempt is any write with a timeout of its own.
+// writeOnce is an idempotent receiver. The client repeats id in each retry; in a multi-tenant server, key by client and
+// sequence number. attempt is any write with a timeout of its own. It is sent once, and continues if its client leaves.
+// A retry joins it, or gets its success for a minute afterwards. The same id with another body gets errReusedID.
+//
+// Client ids need their own list, and each attempt its own request id. If peers responded under the client's id, a late
+// nack of one attempt could fail the next, and an attempt that is still settling would reject its retry. Only the
+// attempt may end the entry in once, so do not call FailAll on that list.
+//
+// Peers must still deduplicate: a retry is sent again after a failure, after that minute, after a restart, or by
+// another node. Here the row's version does that; otherwise put the client's id in the message.
 func writeOnce(ctx context.Context, n *node, id uint64, r row, attempt func(context.Context, *node, row) error) error {
 	out, _ := n.once.Wait(ctx, id, waitlist.External(), func() error {
 		n.tasks.Go(func() { endAttempt(n, id, r, attempt(context.Background(), n, r)) })
@@ -35,7 +44,7 @@ func resultFor(r row, out waitlist.Outcome[uint64]) error {
 	return out.Err
 }
 
-// addOrJoin calls reply exactly once, unless it returns an error.
+// addOrJoin is writeOnce with a callback. It calls reply exactly once, unless it returns an error.
 func addOrJoin(n *node, id uint64, r row, conn *waitlist.Session, reply func(error)) error {
 	added, err := n.once.AddOrJoin(id, waitlist.External(), func(out waitlist.Outcome[uint64]) { reply(resultFor(r, out)) },
 		waitlist.InSession(conn), waitlist.Retain(time.Minute), waitlist.Timeout(waitlist.Forever))
@@ -45,7 +54,14 @@ func addOrJoin(n *node, id uint64, r row, conn *waitlist.Session, reply func(err
 	return err
 }
 
-// sharedRead may return a row that was read before it was called. fetch must have its own timeout.
+// sharedRead lets concurrent readers of a key share one fetch, as singleflight does, and each can cancel alone. Put
+// whatever they must not share, such as the tenant or consistency level, in the key.
+//
+// It may return a row that was read before it was called, so do not use it for reads that must be linearizable or see
+// the caller's own writes.
+//
+// fetch, such as hedgedRead, has its own timeout and request id. Only the fetch ends the entry, so a late response
+// cannot complete a later read. For the same reason, do not call FailAll on readers.
 func sharedRead(ctx context.Context, readers *waitlist.WaitingList[string], key string,
 	fetch func(ctx context.Context, key string) (row, error)) (row, error) {
 	out, err := readers.Wait(ctx, key, waitlist.External(), func() error {
@@ -70,6 +86,12 @@ func sharedRead(ctx context.Context, readers *waitlist.WaitingList[string], key 
 
 const server waitlist.PeerID = 1
 
+// conn multiplexes calls for a protocol with few stream ids, where the id of a call that timed out must stay reserved
+// until its response arrives. All(server) with OnSettled does that; External would free it at once. With 64-bit ids, a
+// counter with External and Complete is enough.
+//
+// Callers wait for a free id, which is backpressure. A server that drops requests eventually uses up the ids, so
+// reconnect when Stats().Settling stays high. Pass an application error as a response, not as a nack.
 type conn struct {
 	calls *waitlist.WaitingList[uint16]
 	free  chan uint16                           // buffered, and filled with every stream id
@@ -113,6 +135,8 @@ func publish(polls *waitlist.WaitingList[string], store *sync.Map, r row) {
 	polls.Complete(r.key, nil)
 }
 
+// poll is a long poll, with ctx as its only deadline. The entry only wakes the callers, and the value comes from the
+// store, so a late wake-up is harmless.
 func poll(ctx context.Context, polls *waitlist.WaitingList[string], store *sync.Map, key string) (row, error) {
 	for {
 		if r, ok := store.Load(key); ok {

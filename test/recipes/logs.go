@@ -11,7 +11,8 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// propose returns the row that the apply loop passes to n.list.Complete(id, result).
+// propose is for use on top of a Raft library. It returns the row that the apply loop passes to n.list.Complete(id,
+// result). Put the id in the command, and make it unique across nodes, because every node applies every command.
 func propose(ctx context.Context, n *node, term *waitlist.Session, submit func(id uint64) error) (row, error) {
 	id := n.lastID.Add(1)
 	out, err := n.list.Wait(ctx, id, waitlist.External(), func() error { return submit(id) }, waitlist.InSession(term))
@@ -21,7 +22,11 @@ func propose(ctx context.Context, n *node, term *waitlist.Session, submit func(i
 	return out.Value.(row), nil
 }
 
-// term is one term of leadership. To step down, call End.
+// term is one term of a leader that computes the commit index itself. To step down, call End. Each term has its own
+// list, so an ack of one term cannot count in another.
+//
+// After an election, propose a no-op entry, as Raft does. Otherwise the entries of earlier terms stay uncommitted until
+// a client writes.
 type term struct {
 	waitlist.Session
 	number  uint64
@@ -62,6 +67,12 @@ func (t *term) stored(peer waitlist.PeerID, term, index uint64) {
 
 var errTooFewReplicas = errors.New("too few in-sync replicas")
 
+// partition is Kafka's acks=all. Start with SetQuorum(All(replicas...), nil), Ack what each fetch shows a replica to
+// hold, and change the in-sync set from one goroutine. Below the minimum, waiting producers get an error at once and
+// new ones are rejected. The records of those that were waiting stay in the log and become visible.
+//
+// Indexes are inclusive, whereas Kafka's fetch offset, log end offset and high watermark name the next record. So an
+// empty partition starts at -1, and Ack and expand take the fetch offset minus 1.
 type partition struct {
 	commits   *waitlist.WatermarkList[int64]
 	minInSync int
@@ -107,6 +118,8 @@ func (p *partition) expand(replica waitlist.PeerID, offset int64) error {
 	return err
 }
 
+// producer can flush. A Wait for the last index cannot: it is woken before any callback runs, and timeouts have no
+// order.
 type producer struct {
 	commits *waitlist.WatermarkList[uint64]
 	pending sync.Map // its keys are channels, each closed when a callback has returned
@@ -138,6 +151,8 @@ func (p *producer) flush(ctx context.Context) error {
 	return nil
 }
 
+// readIndexer batches ReadIndex. Reads share one confirmation of leadership, but never one that started before they
+// did. Then each waits until its index is applied, with readAfter.
 type readIndexer struct {
 	rounds *waitlist.WaitingList[uint64]
 	wake   chan struct{} // with a buffer of 1
@@ -170,6 +185,8 @@ func (r *readIndexer) round(confirm func() (index uint64, err error)) {
 	}
 }
 
+// readAfter lets a client read its own writes on a follower. The apply loop calls applied.Advance after it has updated
+// the state machine.
 func readAfter(ctx context.Context, applied *waitlist.WatermarkList[uint64], lastWrite uint64, read func() row) (row, error) {
 	if _, err := applied.Wait(ctx, lastWrite); err != nil {
 		return row{}, err // try another replica

@@ -12,7 +12,13 @@ type peerMarker[P any] interface {
 	PeerUp(peer P)
 }
 
-// monitor runs until ctx ends, and leaves the peer marked as it was.
+// monitor is a failure detector for one peer. It runs until ctx ends, and leaves the peer marked as it was. It probes
+// on its own, because fanout does not call a peer that is down. Several results in a row are needed either way, so one
+// lost probe fails no request. The interval is also the probe's timeout. Leave out lists whose requests are resent
+// after a reconnect.
+//
+// Before you retire a peer, cancel its monitor and wait for it to return. Otherwise a later PeerDown enrolls the peer
+// again, and it stays down forever.
 func monitor[P any](ctx context.Context, peer P, probe func(context.Context) error, lists ...peerMarker[P]) {
 	const interval, downAfter, upAfter = time.Second, 3, 2
 	var failures, successes int // in a row

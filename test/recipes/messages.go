@@ -21,6 +21,7 @@ type message struct {
 	row row
 }
 
+// node is what most recipes share: a transport on which responses arrive separately from requests.
 type node struct {
 	list     *waitlist.WaitingList[uint64] // keyed by lastID
 	once     *waitlist.WaitingList[uint64] // keyed by the clients' request ids; peers never respond to it
@@ -31,7 +32,7 @@ type node struct {
 	tasks    sync.WaitGroup                 // on shutdown, wait for each list's Done and then for these
 }
 
-// send never blocks, so callbacks may call it.
+// send never blocks, so callbacks may call it. With a send queue that never blocks, it needs no goroutine.
 func (n *node) send(m message, peers ...waitlist.PeerID) {
 	for _, peer := range peers {
 		n.tasks.Go(func() { n.transmit(peer, m) })
@@ -58,7 +59,8 @@ func reconnected(n *node, peer waitlist.PeerID) {
 
 var errConflict = errors.New("version conflict")
 
-// receive is called by a connection's reader for each response.
+// receive is called by a connection's reader for each response. The classes let Outcome.Reason pick the client's error.
+// A missing key is a value, not an error.
 func receive(n *node, from waitlist.PeerID, m message, err error) {
 	const outage, conflict waitlist.Class = 0, 1
 	switch {
@@ -71,6 +73,8 @@ func receive(n *node, from waitlist.PeerID, m message, err error) {
 	}
 }
 
+// request is a blocking call. Wait cannot interrupt the function that sends, so a network write there needs its own
+// deadline.
 func request(ctx context.Context, n *node, op string, r row, opts ...waitlist.AddOption) (waitlist.Outcome[uint64], error) {
 	id := n.lastID.Add(1)
 	out, _ := n.list.Wait(ctx, id, n.quorum, func() error {
@@ -85,6 +89,8 @@ type hint struct {
 	row  row
 }
 
+// hintQueue is bounded, because Capacity covers neither a callback that blocks nor the goroutines that it starts. Use
+// the same queue in fanout's Settled.
 type hintQueue struct {
 	pending chan hint     // buffered; a fixed number of workers store what they receive
 	dropped atomic.Uint64 // alert on this: those replicas need a repair
@@ -99,6 +105,9 @@ func (q *hintQueue) offer(h hint) {
 	}
 }
 
+// writeWithHints is hinted handoff. When the quorum is met, the last replica is usually just slower. OnSettled waits
+// for it, so only replicas that have an outage or stay silent get a hint. Its duration counts from the start of the
+// request: make it longer than the timeout.
 func writeWithHints(ctx context.Context, n *node, r row, hints *hintQueue) error {
 	_, err := request(ctx, n, "put", r, waitlist.OnSettled(15*time.Second, func(t waitlist.Tally) {
 		if t.End() != waitlist.EndReached {
@@ -116,6 +125,8 @@ func writeWithHints(ctx context.Context, n *node, r row, hints *hintQueue) error
 	return err
 }
 
+// readWithRepair returns the newest row of the quorum, and its repair also sees the stragglers. A replica without the
+// key responds with a zero row, because Responses skips a nil payload.
 func readWithRepair(ctx context.Context, n *node, key string) (row, error) {
 	newest := func(t waitlist.Tally) (best row) {
 		for _, r := range waitlist.Responses[row](t, n.peers) {
@@ -139,6 +150,8 @@ func readWithRepair(ctx context.Context, n *node, key string) (row, error) {
 	return newest(out.Tally), nil
 }
 
+// writeWithResend resends with backoff, so peers must tolerate duplicates. Remind runs on the sweeper, where an RPC
+// would delay the reminders and timeouts of all other requests.
 func writeWithResend(ctx context.Context, n *node, r row) error {
 	m, backoff := message{n.lastID.Add(1), "put", r}, 50*time.Millisecond
 	out, _ := n.list.Wait(ctx, m.id, n.quorum, func() error {
@@ -154,6 +167,8 @@ func writeWithResend(ctx context.Context, n *node, r row) error {
 	return out.Reason()
 }
 
+// commit is two-phase commit. The first nack or a timeout aborts. A participant that is prepared and has no decision
+// must ask for it; a finished transaction without a commit record is aborted. examples/twophase includes that recovery.
 func commit(ctx context.Context, n *node, r row, logCommit func(txn uint64) error) error {
 	txn, participants := n.lastID.Add(1), n.quorum.Members()
 	out, err := n.list.Wait(ctx, txn, waitlist.All(participants...), func() error {

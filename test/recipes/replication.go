@@ -10,6 +10,14 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
+// primary appends with backpressure. Appending and then calling Wait gives none: Capacity rejects the request, but its
+// entry is already in the log. So a write takes a slot first, and holds it until the entry commits, even if the caller
+// has left. No list counts the callers that wait for a slot. If you export metrics of appended, put "longpoll" in its
+// name, which the alerts ignore.
+//
+// It covers one term of one primary. Across elections or restarts, add the checks of type term, and have backups drop
+// the entries that the new primary lacks. To stop, shut down commits, then cancel the streams, and close appended last:
+// pending writes need both to commit.
 type primary struct {
 	commits  *waitlist.WatermarkList[uint64] // starts at 0, with SetQuorum and Appended(0) called
 	appended *waitlist.WatermarkList[uint64] // starts at 0; wakes the streams
@@ -76,7 +84,13 @@ type stream interface {
 
 var errDiverged = errors.New("backup has lost entries, or has some that the primary lacks")
 
-// replicate runs until ctx ends or the backup has diverged.
+// replicate runs until ctx ends or the backup has diverged. Run it for each member of the quorum, including the
+// primary's own disk. A broken stream fails no request: the next one resumes from the durable index that the backup
+// reports, which also replaces any lost acks. Enable the transport's keepalive, so that a dead connection breaks.
+//
+// After errDiverged, give the backup a new PeerID at once, and swap the ids in one SetQuorum: until then its old acks
+// count for entries that it has lost. Then rebuild it. Do not remove it and add it later: the smaller quorum takes
+// effect at once, and with one backup it commits what only the primary holds.
 func replicate(ctx context.Context, p *primary, backup waitlist.PeerID, dial func(context.Context) (stream, error), log *slog.Logger) error {
 	const minBackoff, maxBackoff = 50 * time.Millisecond, 2 * time.Second
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {

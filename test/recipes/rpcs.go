@@ -10,6 +10,8 @@ import (
 	"github.com/waitlist-go/waitlist/fanout"
 )
 
+// hedgedRead calls the nearest majority, and one more replica after each failure or delay. The delay is 10 ms only
+// until the group has learned one. get returns a missing key as a zero row, not as an error.
 func hedgedRead(ctx context.Context, g *fanout.Group[string], nearestFirst []string,
 	get func(ctx context.Context, peer string) (row, error)) (row, error) {
 	replies, err := fanout.Call(ctx, g, nearestFirst, get,
@@ -22,6 +24,8 @@ func hedgedRead(ctx context.Context, g *fanout.Group[string], nearestFirst []str
 	}).Value, nil
 }
 
+// gather queries every shard. Under Answered a failure counts as a response, so check failed before you treat the rows
+// as complete. A silent shard times out the whole query, unless query has a shorter deadline of its own.
 func gather(ctx context.Context, g *fanout.Group[string], shards []string,
 	query func(ctx context.Context, shard string) (row, error)) (rows []row, failed []string, err error) {
 	everyShard := waitlist.Answered(waitlist.All(g.Roster().IDs(shards...)...))

@@ -14,6 +14,17 @@
 //
 // It makes so many operations on fresh lists and on the oracle of package oracle, and compares after each. The state file
 // lets a run go on that was interrupted.
+//
+// The soak exits with status 1 unless:
+//
+//   - each request ends once, or is rejected and never called back;
+//   - the count that a call returns equals the number of requests that it ended;
+//   - Tally.End, Tally.Cause and Outcome.Reason agree with the outcome;
+//   - a retry within the Retain period gets the first outcome and is not sent again;
+//   - Stats and Peers agree with the soak's own counts;
+//   - an idle list has nothing parked past its deadline, and admits a request if it has capacity;
+//   - a closed list closes Done, is garbage collected, and leaves no goroutine;
+//   - no fanout call succeeds without its quorum, and each has one Settled, after its last RPC.
 package main
 
 import (
