@@ -1,9 +1,10 @@
 /*
  * flight.pml: how a fanout call ends, and settles after its last RPC.
  *
- * Models flight.finish, commit, Ended, conclude, retire, enqueueLocked and unlockAndSend, and call.onHedge (package
+ * Models flight.finish, commit, Ended, conclude, retire, enqueueLocked and unlockAndSend, onHedge and interrupt (package
  * fanout). Two RPCs start at once, and a hedge may add a third. Any response may decide the call, the last one does,
- * and the list may end the entry at any time. The hold that keeps Done open is left to closing.pml.
+ * and the list may end the entry at any time. A response may also meet the quorum of a call that lingers, which a timer
+ * may then interrupt. The hold that keeps Done open is left to closing.pml.
  *
  * Properties
  *   ONCE       The call ends once.
@@ -12,11 +13,12 @@
  *   STUCK      Settled runs.
  *
  * Faults
- *   FAULT_1 ONCE       commit ends the call without asking the list
+ *   FAULT_1 ONCE       conclude does not check whether the call has ended
  *   FAULT_2 LAST       a queued RPC counts as running only after the unlock
  *   FAULT_3 LAST       a hedge does not check the phase under the lock
  *   FAULT_4 STRAGGLER  an RPC that returns between decide and Ended is taken for a straggler
  *   FAULT_5 STUCK      Ended leaves Settled to a straggler, although there is none
+ *   FAULT_6 STUCK      commit leaves the end of a call that has lingered to the list, whose entry has ended
  */
 #include "spec.h"
 
@@ -29,6 +31,7 @@ bool parked = true; /* guarded by the shard's lock */
 mtype phase = undecided; /* guarded by flight.mu */
 byte running = 2;
 short stragglers;
+bool lingers, entryEnded;
 
 bool settled; /* for the properties */
 
@@ -40,18 +43,31 @@ inline retire() {
 	}
 }
 
-inline endEntry(unasked) {
-	atomic { mine = parked || unasked; parked = false } /* Engine.End, a sweep or Close */
-	if
-	:: mine ->
-		atomic { /* conclude */
+inline conclude(reached) {
+	atomic {
+		entryEnded = true;
+		if
+		:: phase == ended && !fault(1) || phase == undecided && reached && lingers -> last = false
+		:: else ->
 			assert(ONCE || phase != ended);
 			stragglers = stragglers + running;
 			last = running == 0 && !fault(5);
 			phase = ended
-		}
-		when(last, retire())
-	:: else
+		fi
+	}
+	when(last, retire())
+}
+
+inline endEntry(reached) {
+	atomic { mine = parked; parked = false } /* Engine.End, a sweep or Close */
+	when(mine, conclude(reached))
+}
+
+inline commit() {
+	atomic { mine = phase == decided && entryEnded && !fault(6) }
+	if
+	:: mine -> conclude(true)
+	:: else -> endEntry(true)
 	fi
 }
 
@@ -63,13 +79,14 @@ active [2] proctype RPC() {
 		if
 		:: phase == undecided -> phase = decided; done = true
 		:: phase == undecided && running > 0
+		:: phase == undecided && running > 0 && !lingers -> lingers = true; done = true
 		:: phase == ended || phase == decided && fault(4) -> stragglers--; last = running == 0
 		:: else
 		fi;
 		assert(STRAGGLER || stragglers >= 0)
 	}
 	if
-	:: done -> endEntry(fault(1)) /* commit */
+	:: done -> commit()
 	:: last -> retire()
 	:: else
 	fi
@@ -79,6 +96,15 @@ active proctype Hedge() {
 	bool queued;
 	atomic { queued = phase == undecided || fault(3); when(queued, omit(2, running++)) }
 	when(queued, plant(2, running++); run RPC()) /* unlockAndSend */
+}
+
+/* The timer of Linger, or the end of ctx. */
+active proctype Interrupt() {
+	bool mine, last;
+	if
+	:: atomic { when(phase == undecided, phase = decided) }; commit()
+	:: skip
+	fi
 }
 
 /* The Timeout, FailAll or Close. */
