@@ -292,6 +292,56 @@ func ExampleGather_partialWrite() {
 	// batch: unavailable
 }
 
+// A write with one verdict. One series is rejected by all its replicas, and another is stored nowhere. The sender gets
+// the 503 and retries, whichever happens first. Without DecideAll it might get the 409, and drop both.
+func ExampleBatch_oneVerdict() {
+	writes := fanout.New[string](fanout.Config{PreferOutage: true})
+	owners := [][]string{{"a", "b", "c"}, {"d", "e", "f"}}
+	statuses := map[string]httpError{"a": 409, "b": 409, "c": 409, "d": 503, "e": 503, "f": 503}
+
+	replicas := func(item int) ([]string, int, error) { return owners[item], 0, nil }
+	push := func(ctx context.Context, peer string, items []int) error { return statuses[peer] }
+	classify := func(err error) waitlist.Class {
+		if err == httpError(409) {
+			return 1
+		}
+		return 0
+	}
+	err := fanout.Batch(context.Background(), writes, len(owners), replicas, push,
+		fanout.BatchOptions[string]{DecideAll: true, Classify: classify})
+
+	var failure *fanout.Error
+	if errors.As(err, &failure) {
+		class, fromPeer := failure.Class()
+		fmt.Println(failure.Cause, "retry:", !fromPeer || class == 0)
+	}
+	// Output: HTTP 503 retry: true
+}
+
+// A lock needs a majority, and is held on every node that grants it soon after that. Settled releases the grants
+// that the caller does not know of: late ones, or all if there was no quorum.
+func ExampleCall_lockOnAllReachableNodes() {
+	locks := fanout.New[string](fanout.Config{})
+	lock := func(ctx context.Context, node string) (struct{}, error) {
+		if node == "d" {
+			return struct{}{}, errors.New("connection refused")
+		}
+		return struct{}{}, nil
+	}
+	releaseUnused := func(all []fanout.Reply[string, struct{}], _ error) {
+		for _, r := range all {
+			if r.Err == nil && !r.Used {
+				fmt.Println("unlock", r.Peer)
+			}
+		}
+	}
+	held, err := fanout.Call(context.Background(), locks, []string{"a", "b", "c", "d", "e"}, lock,
+		fanout.Options[string, struct{}]{Linger: 5 * time.Second, Settled: releaseUnused})
+
+	fmt.Println("held on", len(held), "nodes, error:", err)
+	// Output: held on 4 nodes, error: <nil>
+}
+
 type httpError int
 
 func (e httpError) Error() string { return fmt.Sprint("HTTP ", int(e)) }

@@ -68,6 +68,9 @@ func (t *trial) call(ctx context.Context, d dice) error {
 		Hedge: oneOf(d, 0, 0, drawDelay(d), waitlist.Forever), CancelUnused: oneOf(d, false, true), Classify: oneOf(d, nil, classify),
 	}
 	opts.Adaptive = opts.Hedge != waitlist.Forever && oneOf(d, false, true)
+	if opts.Hedge == 0 && !opts.Adaptive {
+		opts.Linger = oneOf(d, 0, drawDelay(d), waitlist.Forever)
+	}
 	if t.usesIDs = d.IntN(4) == 0; t.usesIDs {
 		it.answered = d.IntN(4) == 0
 		opts.Quorum = it.quorum(t.Roster())
@@ -81,7 +84,7 @@ func (t *trial) call(ctx context.Context, d dice) error {
 		opts.Settled = func(all []fanout.Reply[int, int], err error) { t.settle(peersOf(all), err) }
 	}
 	replies, err := fanout.Call(ctx, t.Group, it.peers, func(ctx context.Context, peer int) (int, error) {
-		return t.rpcTo(peer).results[0].Value, t.serve(ctx, peer)
+		return t.rpcTo(peer).results[0].Value, t.serve(ctx, peer, []int{0})
 	}, opts)
 	t.checkReplies(0, replies, err)
 	return err
@@ -89,17 +92,17 @@ func (t *trial) call(ctx context.Context, d dice) error {
 
 func (t *trial) batch(ctx context.Context, d dice) error {
 	t.drawItems(d, 1+d.IntN(maxItems), zoning{})
-	opts := fanout.BatchOptions[int]{Classify: oneOf(d, nil, classify)}
+	opts := fanout.BatchOptions[int]{Classify: oneOf(d, nil, classify), DecideAll: t.gathers && oneOf(d, false, true)}
 	if t.settles {
 		opts.Settled = func(all []fanout.Reply[int, []int], err error) { t.settle(peersOf(all), err) }
 	}
 	err := fanout.Batch(ctx, t.Group, len(t.items), t.replicas, func(ctx context.Context, peer int, items []int) error {
 		for i, it := range t.items {
-			if slices.Contains(it.peers, peer) != slices.Contains(items, i) {
+			if owns, got := slices.Contains(it.peers, peer), slices.Contains(items, i); got && !owns || owns && !got && !opts.DecideAll {
 				t.found("peer %d got items %v of %+v", peer, items, t.items)
 			}
 		}
-		return t.serve(ctx, peer)
+		return t.serve(ctx, peer, items)
 	}, opts)
 	for _, it := range t.items {
 		if err == nil && !it.met(func(peer int) bool { return t.rpcTo(peer).succeeded.Load() }) {
@@ -131,7 +134,7 @@ func (t *trial) gather(ctx context.Context, d dice) error {
 		for _, i := range items {
 			results = append(results, t.rpcTo(peer).results[i])
 		}
-		return results, t.serve(ctx, peer)
+		return results, t.serve(ctx, peer, items)
 	}
 	items, err := fanout.Gather(ctx, t.Group, len(t.items), t.replicas, rpc, opts)
 	failed := false

@@ -33,7 +33,7 @@ type group struct {
 	*fanout.Group[int]
 	ledger
 	config  fanout.Config
-	gathers bool
+	gathers bool        // it also makes calls whose items are independent
 	idle    chan func() // to the idle workers of Config.Go
 
 	spawned, rpcs atomic.Uint64

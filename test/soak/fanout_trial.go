@@ -21,6 +21,7 @@ type trial struct {
 	script  [clusterSize]scriptedRPC
 	items   []item
 	usesIDs bool // it has a Quorum, which a concurrent Prune may invalidate
+	resends bool // a hedged Gather may send a peer several RPCs
 	settles bool
 	linger  time.Duration // in Settled
 
@@ -36,6 +37,7 @@ type scriptedRPC struct {
 	results [maxItems]fanout.Result[int]
 
 	started, succeeded atomic.Bool
+	got                [maxItems]atomic.Bool
 }
 
 func drawError(d dice) error {
@@ -57,11 +59,16 @@ func newTrial(g *group, d dice, first int) *trial {
 func (t *trial) rpcTo(peer int) *scriptedRPC { return &t.script[peer-t.first] }
 
 // serve is the body of every RPC.
-func (t *trial) serve(ctx context.Context, peer int) error {
+func (t *trial) serve(ctx context.Context, peer int, items []int) error {
 	r := t.rpcTo(peer)
 	t.rpcs.Add(1)
-	if r.started.Swap(true) {
+	if r.started.Swap(true) && !t.resends {
 		t.found("peer %d got two RPCs from one call", peer)
+	}
+	for _, i := range items {
+		if r.got[i].Swap(true) {
+			t.found("peer %d got item %d twice", peer, i)
+		}
 	}
 	defer func() {
 		if t.hasSettled.Load() {
