@@ -88,18 +88,27 @@ func (c *cluster) readBack(ctx context.Context, keys []string) error {
 	return nil
 }
 
-const readInterval, readDeadline = time.Millisecond, 200 * time.Millisecond
+const (
+	readInterval = time.Millisecond
+	readDeadline = 200 * time.Millisecond
+	nodeLatency  = 2 * time.Millisecond // without it, the percentiles would show only the scheduler's noise
+)
 
 // compareHedging prints the latency and cost of reads under each hedging policy, as one node falls sick and recovers.
 func (c *cluster) compareHedging(ctx context.Context, sick *peer) {
 	keys, batch := sampleData("key", 1000)
 	must(c.client.BatchPut(ctx, batch))
-	fmt.Printf("\n%d reads per row, one every %v, with a deadline of %v:\n", len(keys), readInterval, readDeadline)
-	fmt.Printf("%-8v %-9s %7s %7s %7s %10s %9s\n", sick, "hedge", "p50 ms", "p99 ms", "failed", "RPCs/read", "to "+sick.name)
+	for _, h := range c.hosts {
+		h.inject(delay(nodeLatency))
+		defer h.inject(healthy)
+	}
+	fmt.Printf("\n%d reads per row, one every %v, with a deadline of %v. Nodes take %v, except when %v is sick:\n",
+		len(keys), readInterval, readDeadline, nodeLatency, sick)
+	fmt.Printf("%-10s %-9s %7s %7s %7s %10s %12s\n", "sick node", "hedge", "p50 ms", "p99 ms", "failed", "RPCs/read", "to sick node")
 	states := []struct {
 		name  string
 		fault fault
-	}{{"healthy", healthy}, {"slow", delay(50 * time.Millisecond)}, {"hung", delay(time.Hour)}, {"back", healthy}}
+	}{{"healthy", delay(nodeLatency)}, {"slow", delay(50 * time.Millisecond)}, {"hung", delay(time.Hour)}, {"recovered", delay(nodeLatency)}}
 	policies := []struct {
 		name    string
 		noHedge bool
@@ -112,7 +121,7 @@ func (c *cluster) compareHedging(ctx context.Context, sick *peer) {
 			ms, failed := c.timeReads(ctx, keys, policy.noHedge, policy.hedgeMs)
 			all, toSick := c.readRPCs(sick)
 			n := len(keys)
-			fmt.Printf("%-8s %-9s %7.1f %7.1f %7d %10.2f %9.2f\n", state.name, policy.name, ms[n/2], ms[n*99/100], failed,
+			fmt.Printf("%-10s %-9s %7.1f %7.1f %7d %10.2f %12.2f\n", state.name, policy.name, ms[n/2], ms[n*99/100], failed,
 				(all-allBefore)/float64(n), (toSick-sickBefore)/float64(n))
 		}
 	}
