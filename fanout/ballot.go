@@ -18,6 +18,15 @@ type ballot struct {
 	leaders  []int               // the largest factions, at most maxLeaders
 }
 
+// testHookVisit, if set, is called by the steps that visit all members of a ballot, so that tests can bound the work.
+var testHookVisit func(members int)
+
+func visit(members int) {
+	if testHookVisit != nil {
+		testHookVisit(members)
+	}
+}
+
 // reset starts a ballot without factions or excuses anew, and keeps its memory.
 func (b *ballot) reset(rule *threshold.Rule) {
 	b.rule, b.failures = rule, b.failures[:0]

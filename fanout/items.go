@@ -175,6 +175,7 @@ func (m *itemized[P, T]) ballotOf(it *item) *ballot {
 
 // byArrival returns the members whose responses count for an item. The slice is valid until the next call.
 func (m *itemized[P, T]) byArrival(it *item) []int32 {
+	visit(int(it.size))
 	if len(m.order) < int(it.size) {
 		m.order = make([]int32, it.size)
 	}
@@ -210,10 +211,14 @@ func (m *itemized[P, T]) failLocked(index, rank int, newErr func() *Error) {
 	}
 	err.peers = make([]peerError, 0, it.size)
 	for _, r := range m.replicasOf(it) {
-		if p := m.at(r.rpc); r.failed {
-			err.peers = append(err.peers, peerError{p.name, m.resultOf(&r).Err})
+		p := m.at(r.rpc)
+		if p.load.label == nil {
+			p.load.label = p.name
+		}
+		if r.failed {
+			err.peers = append(err.peers, peerError{p.load.label, m.resultOf(&r).Err})
 		} else if r.arrival == 0 && p.rpc != notCalled {
-			err.peers = append(err.peers, peerError{p.name, nil})
+			err.peers = append(err.peers, peerError{p.load.label, nil})
 		}
 	}
 	m.keep(err, rank)

@@ -94,6 +94,7 @@ type replica struct {
 type load struct {
 	items    []int   // ascending
 	replicas []int32 // of each item, as an index into placement.replicas
+	label    any     // the peer's name, converted once for all errors
 }
 
 func (l *load) add(item int, replica int32) {
@@ -106,7 +107,7 @@ func (pl *placement) replicasOf(it *item) []replica { return pl.replicas[it.firs
 // assign fills the loads of the peers, each of which has room for all that name it, with the open items.
 func (pl *placement) assign(loads []load) {
 	for i := range loads {
-		loads[i] = load{loads[i].items[:0], loads[i].replicas[:0]}
+		loads[i] = load{items: loads[i].items[:0], replicas: loads[i].replicas[:0]}
 	}
 	for index := range pl.items {
 		it := &pl.items[index]
@@ -205,7 +206,7 @@ func (pl *placer[P]) finish() []load {
 	pl.successes, pl.assigned = zeros(pl.successes, int(pl.counters)), slices.Grow(pl.assigned, total)
 	loads, items, replicas := make([]load, len(pl.peers)), make([]int, total), pl.assigned[:total]
 	for i, p := range pl.peers {
-		loads[i] = load{items[:0:p.named], replicas[:0:p.named]}
+		loads[i] = load{items: items[:0:p.named], replicas: replicas[:0:p.named]}
 		items, replicas = items[p.named:], replicas[p.named:]
 	}
 	pl.assign(loads)

@@ -16,6 +16,7 @@ type spares struct {
 
 // extend adds spares to hoped, in order, until it meets the quorum, and reports whether it does. It passes over failed zones.
 func (s *spares) extend(hoped set) (met bool) {
+	visit(len(s.order))
 	doomed := s.doomed(s.failures)
 	met = s.rule.Met(hoped, nil)
 	for _, c := range s.order {

@@ -15,25 +15,25 @@ import (
 	"github.com/waitlist-go/waitlist/fanout"
 )
 
-// table is a ring of 100 peers whose lookup is a slice expression, so that the benchmarks measure only the fan-out.
+// table is a ring whose lookup is a slice expression, so that the benchmarks measure only the fan-out.
 type table struct {
 	addrs     []string // the first two are repeated at the end
 	instances []ring.InstanceDesc
 	keys      []uint32 // each is the index of its first replica
 }
 
-func newTable(items int) *table {
-	addrs, instances := cluster(100)
+func newTable(items, peers int) *table {
+	addrs, instances := cluster(peers)
 	t := &table{addrs: append(addrs, addrs[:2]...), instances: append(instances, instances[:2]...)}
 	random := rand.New(rand.NewPCG(1, 2))
 	for range items {
-		t.keys = append(t.keys, random.Uint32N(100))
+		t.keys = append(t.keys, random.Uint32N(uint32(peers)))
 	}
 	return t
 }
 
 func (t *table) ReplicationFactor() int { return 3 }
-func (t *table) InstancesCount() int    { return 100 }
+func (t *table) InstancesCount() int    { return len(t.addrs) - 2 }
 
 func (t *table) Get(key uint32, _ ring.Operation, _ []ring.InstanceDesc, _, _ []string) (ring.ReplicationSet, error) {
 	return ring.ReplicationSet{Instances: t.instances[key:][:3], MaxErrors: 1}, nil
@@ -77,7 +77,7 @@ func gather(ctx context.Context, name string, t *table, failure error) contender
 }
 
 func BenchmarkBatch(b *testing.B) {
-	t := newTable(1_000)
+	t := newTable(1_000, 100)
 	compare(b, batch(b.Context(), "fanout", t, nil, nothing), doBatch(b.Context(), t, nil, nothing))
 }
 
@@ -93,25 +93,25 @@ func useStack(kb int) byte {
 }
 
 func BenchmarkBatchOnPool(b *testing.B) {
-	t, pool, work := newTable(1_000), concurrency.NewReusableGoroutinesPool(500), func() { useStack(10) }
+	t, pool, work := newTable(1_000, 100), concurrency.NewReusableGoroutinesPool(500), func() { useStack(10) }
 	defer pool.Close()
 	compare(b, batch(b.Context(), "fanout", t, pool.Go, work), doBatch(b.Context(), t, pool.Go, work))
 }
 
 func BenchmarkGather(b *testing.B) {
-	t := newTable(1_000)
+	t := newTable(1_000, 100)
 	compare(b, gather(b.Context(), "fanout", t, nil), doBatch(b.Context(), t, nil, nothing))
 }
 
 // BenchmarkBatchGrowth and BenchmarkGatherGrowth have ratios of 10 if the cost is linear in the items.
 func BenchmarkBatchGrowth(b *testing.B) {
-	compare(b, batch(b.Context(), "100k", newTable(100_000), nil, nothing), batch(b.Context(), "10k", newTable(10_000), nil, nothing))
+	compare(b, batch(b.Context(), "100k", newTable(100_000, 100), nil, nothing), batch(b.Context(), "10k", newTable(10_000, 100), nil, nothing))
 }
 
 func BenchmarkGatherGrowth(b *testing.B) {
 	for _, failure := range []error{nil, errors.New("conflict")} {
 		b.Run(fmt.Sprint("failing=", failure != nil), func(b *testing.B) {
-			compare(b, gather(b.Context(), "100k", newTable(100_000), failure), gather(b.Context(), "10k", newTable(10_000), failure))
+			compare(b, gather(b.Context(), "100k", newTable(100_000, 100), failure), gather(b.Context(), "10k", newTable(10_000, 100), failure))
 		})
 	}
 }

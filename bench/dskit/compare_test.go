@@ -18,13 +18,13 @@ type contender struct {
 // cost is what a contender has used in all its turns.
 type cost struct{ ops, wall, cpu, allocs, bytes float64 }
 
-// turn is long enough for a contender to pay for its own garbage, and short enough for both to see the same machine.
+// turn is long enough for a contender to pay for its own garbage, and short enough for all to see the same machine.
 const turn = 50 * time.Millisecond
 
-// compare runs two contenders in alternating turns. It reports the cost per operation of each, and the ratios of the
+// compare runs contenders in alternating turns. It reports the cost per operation of each, and the ratios of the
 // first to the second. CPU time is that of the process, so it includes stragglers and the garbage collector.
 func compare(b *testing.B, contenders ...contender) {
-	var costs [2]cost
+	costs := make([]cost, len(contenders))
 	for b.Loop() {
 		for i, c := range contenders {
 			costs[i].addTurn(b, c.op)
@@ -39,6 +39,7 @@ func compare(b *testing.B, contenders ...contender) {
 	}
 	x, y := costs[0], costs[1]
 	b.ReportMetric(x.wall/x.ops/(y.wall/y.ops), "time-ratio")
+	b.ReportMetric(x.bytes/x.ops/(y.bytes/y.ops), "bytes-ratio")
 	b.ReportMetric(x.cpu/x.ops/(y.cpu/y.ops), "cpu-ratio")
 }
 
