@@ -281,3 +281,219 @@ func ExampleFakeClock() {
 	// 1 parked
 	// timed out waiting for [1]
 }
+
+// A lease is an entry that heartbeats extend, until its job is done.
+func ExampleWaitingList_Extend() {
+	clock := waitlist.NewFakeClock(time.Unix(0, 0))
+	leases := waitlist.New[string](waitlist.Options{Clock: clock, Timeout: 5 * time.Second})
+	for _, job := range []string{"alive", "stuck"} {
+		err := leases.Add(job, waitlist.External(), func(out waitlist.Outcome[string]) { fmt.Println(out.Key, out.End) })
+		if err != nil {
+			log.Fatal(err)
+		}
+	}
+	leases.Extend("alive", time.Minute)
+	clock.Advance(10 * time.Second)
+	fmt.Println(leases.Has("alive"), leases.Has("stuck"))
+	leases.Complete("alive", nil)
+	// Output:
+	// stuck timed out
+	// true false
+	// alive completed
+}
+
+// report prints how a request has ended.
+func report[K comparable](out waitlist.Outcome[K]) { fmt.Println(out.Key, out.End, out.Reason()) }
+
+// park returns a list in which the keys wait for a majority of three.
+func park(opts waitlist.Options, keys ...int) *waitlist.WaitingList[int] {
+	list := waitlist.New[int](opts)
+	for _, key := range keys {
+		if err := list.Add(key, waitlist.Majority(1, 2, 3), report); err != nil {
+			log.Fatal(err)
+		}
+	}
+	return list
+}
+
+// One frame of a replication stream acks several requests.
+func ExampleWaitingList_AckBatch() {
+	writes := park(waitlist.Options{}, 7, 8)
+	writes.AckBatch([]int{7, 8}, 1)
+	writes.Nack(7, 2, errors.New("disk full")) // peer 3 can still make a majority
+	fmt.Println(writes.AckBatch([]int{7, 8}, 3), "ended")
+	// Output:
+	// 7 reached <nil>
+	// 8 reached <nil>
+	// 2 ended
+}
+
+// A retry waits for the attempt in flight, and sends nothing.
+func ExampleWaitingList_Join() {
+	writes := park(waitlist.Options{}, 7)
+	if err := writes.Join(7, func(out waitlist.Outcome[int]) { fmt.Println("retry:", out.End) }); err != nil {
+		log.Fatal(err)
+	}
+	writes.Ack(7, 1)
+	writes.Ack(7, 2)
+	// Output:
+	// 7 reached <nil>
+	// retry: reached
+}
+
+func ExampleWaitingList_Fail() {
+	writes := park(waitlist.Options{}, 7, 8, 9)
+	writes.Fail(7, errors.New("too large"))
+	writes.FailFunc(func(key int) bool { return key%2 == 0 }, errors.New("shard moved"))
+	writes.FailAll(errors.New("disk lost"))
+	// Output:
+	// 7 failed too large
+	// 8 failed shard moved
+	// 9 failed disk lost
+}
+
+// Peer 4 replaces peer 3 while a write is in flight.
+func ExampleWaitingList_SetQuorum() {
+	writes := park(waitlist.Options{}, 7)
+	writes.Ack(7, 1)
+	fmt.Println(writes.SetQuorum(7, waitlist.Majority(1, 2, 4)))
+	writes.Ack(7, 4)
+	// Output:
+	// true <nil>
+	// 7 reached <nil>
+}
+
+// What is stuck, and on whom? Package debug shows this on a page.
+func ExampleWaitingList_Oldest() {
+	writes := park(waitlist.Options{Name: "writes"}, 7)
+	writes.Ack(7, 1)
+	fmt.Println(writes.Name(), "has", writes.Len(), "of", writes.Stats().Added, "parked")
+	fmt.Println(writes.Oldest(1)[0].Tally)
+	for p := range writes.All() {
+		fmt.Println(p.Key, "waits for", slices.Collect(p.Tally.Missing()))
+	}
+	_, parked := writes.Get(8)
+	fmt.Println(parked)
+	writes.Close()
+	// Output:
+	// writes has 1 of 1 parked
+	// 2 of {1 2 3}: acked [1]
+	// 7 waits for [2 3]
+	// false
+	// 7 closed waitlist: list is closed
+}
+
+func ExampleWaitingList_PeerHealth() {
+	writes := park(waitlist.Options{TrackPeers: true}, 7)
+	writes.Nack(7, 3, errors.New("disk full"))
+	writes.Ack(7, 1)
+	writes.Ack(7, 2)
+	for _, p := range writes.PeerHealth() {
+		fmt.Println(p.Peer, p.Answers, p.LastError)
+	}
+	writes.PeerDown(3, errors.New("replaced"))
+	writes.PeerUp(3) // forgets it
+	fmt.Println(len(writes.Peers()), "peers")
+	// Output:
+	// 7 reached <nil>
+	// 1 1 <nil>
+	// 2 1 <nil>
+	// 3 1 disk full
+	// 2 peers
+}
+
+// An event loop that wants timeouts on its own goroutine sweeps by itself.
+func ExampleWaitingList_Sweep() {
+	clock := waitlist.NewFakeClock(time.Unix(0, 0))
+	writes := park(waitlist.Options{Clock: clock, ManualSweep: true}, 7)
+	clock.Advance(time.Minute)
+	fmt.Println(writes.Len(), "parked")
+	writes.Sweep()
+	// Output:
+	// 1 parked
+	// 7 timed out waitlist: timed out
+}
+
+func ExampleWaitingList_Shutdown() {
+	writes := park(waitlist.Options{}, 7)
+	grace, cancel := context.WithTimeout(context.Background(), 0) // in production, some seconds
+	defer cancel()
+	err := writes.Shutdown(grace)
+	<-writes.Done()
+	fmt.Println(errors.Is(err, context.DeadlineExceeded))
+	// Output:
+	// 7 closed waitlist: list is closed
+	// true
+}
+
+// parkInLog returns a list at watermark 100 in which these indexes wait.
+func parkInLog(opts waitlist.Options, indexes ...int) *waitlist.WatermarkList[int] {
+	list := waitlist.NewWatermarkList(100, opts)
+	for _, index := range indexes {
+		if err := list.Add(index, report); err != nil {
+			log.Fatal(err)
+		}
+	}
+	return list
+}
+
+// A new leader's log ends at 104. Nothing commits until a majority holds its own first entry.
+func ExampleWatermarkList_BeginTerm() {
+	commits := waitlist.NewWatermarkList(100, waitlist.Options{})
+	commits.BeginTerm(105)
+	if _, err := commits.SetQuorum(waitlist.Majority(1, 2, 3), nil); err != nil {
+		log.Fatal(err)
+	}
+	if err := commits.Add(105, report); err != nil {
+		log.Fatal(err)
+	}
+	commits.Appended(105)
+	commits.Ack(105, 1)
+	commits.Ack(104, 2)
+	match, _ := commits.Match(2)
+	fmt.Println(commits.Quorum(), "has committed", commits.Watermark(), "with peer 2 at", match)
+	commits.Ack(105, 2)
+	// Output:
+	// 2 of {1 2 3} has committed 100 with peer 2 at 104
+	// 105 reached <nil>
+}
+
+func ExampleWatermarkList_Truncate() {
+	commits := parkInLog(waitlist.Options{}, 101, 102)
+	if _, err := commits.Truncate(102, errors.New("overwritten")); err != nil {
+		log.Fatal(err)
+	}
+	commits.FailAll(errors.New("disk lost"))
+	// Output:
+	// 102 truncated waitlist: truncated: overwritten
+	// 101 failed disk lost
+}
+
+func ExampleWatermarkList_Oldest() {
+	clock := waitlist.NewFakeClock(time.Unix(0, 0))
+	commits := parkInLog(waitlist.Options{Name: "commits", Clock: clock, ManualSweep: true}, 101)
+	fmt.Println(commits.Name(), "has", commits.Len(), "parked, the oldest at", commits.Oldest(1)[0].Key)
+	for p := range commits.All() {
+		fmt.Println(p.Key, "expires in", p.Deadline.Sub(clock.Now()))
+	}
+	clock.Advance(time.Minute)
+	commits.Sweep()
+	fmt.Println(commits.Stats().TimedOut, "timed out")
+	// Output:
+	// commits has 1 parked, the oldest at 101
+	// 101 expires in 10s
+	// 101 timed out waitlist: timed out
+	// 1 timed out
+}
+
+func ExampleWatermarkList_Shutdown() {
+	commits := parkInLog(waitlist.Options{}, 101)
+	defer commits.Close()
+	go commits.Advance(101) // the log goes on meanwhile
+	err := commits.Shutdown(context.Background())
+	<-commits.Done()
+	fmt.Println(err)
+	// Output:
+	// 101 reached <nil>
+	// <nil>
+}

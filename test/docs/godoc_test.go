@@ -1,11 +1,13 @@
 package docs
 
 import (
+	"fmt"
 	"go/ast"
 	"go/doc"
 	"go/doc/comment"
 	"go/parser"
 	"go/token"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -13,6 +15,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
 )
 
 // documentation returns the package as its users read it, and each of its comments by what it is about.
@@ -111,4 +115,32 @@ func prose(blocks []comment.Block) (text []comment.Text) {
 		}
 	}
 	return text
+}
+
+func TestDocs_EveryMethodOfAListIsInAnExample(t *testing.T) {
+	file, err := parser.ParseFile(token.NewFileSet(), "", read(t, "example_test.go"), 0)
+	require.NoError(t, err)
+	called := map[string]bool{}
+	for _, d := range file.Decls {
+		if f, ok := d.(*ast.FuncDecl); ok && strings.HasPrefix(f.Name.Name, "Example") {
+			list := "WaitingList"
+			if strings.HasPrefix(f.Name.Name, "ExampleWatermarkList") {
+				list = "WatermarkList"
+			}
+			ast.Inspect(f, func(n ast.Node) bool {
+				if s, ok := n.(*ast.SelectorExpr); ok && fmt.Sprint(s.X) != "waitlist" {
+					called[list+"."+s.Sel.Name] = true
+				}
+				return true
+			})
+		}
+	}
+	for _, list := range []reflect.Type{reflect.TypeFor[*waitlist.WaitingList[int]](), reflect.TypeFor[*waitlist.WatermarkList[int]]()} {
+		name := strings.TrimSuffix(list.Elem().Name(), "[int]")
+		for i := range list.NumMethod() {
+			if method := list.Method(i).Name; method != "CheckInvariants" && method != "Poison" { // of the tag waitlistproof
+				assert.True(t, called[name+"."+method], "no Example calls %s.%s", name, method)
+			}
+		}
+	}
 }
