@@ -12,61 +12,36 @@ import (
 	"github.com/waitlist-go/waitlist/internal/timer"
 )
 
-// Clock gives a list the time and runs its timer. A list uses the
-// system clock unless [Options] names another one. [FakeClock] is a Clock for tests.
+// Clock gives a list the time and runs its timer. The default is [SystemClock], and [FakeClock] is for tests.
 //
-// A list calls its clock from any goroutine, and while it holds a lock of its own. A
-// Clock therefore must follow these rules:
+// A list calls its clock from any goroutine, and under a lock of its own. So the methods of a Clock and its Timers must
+// be safe for concurrent use, and must not block or call the list. None of them may call f itself, and f must run with
+// no lock held that they need.
 //
-//   - All methods of a Clock and of its Timers are safe for concurrent use and do
-//     not block.
-//   - None of them calls the list.
-//   - A call that arms, stops or resets a timer never calls f before it returns.
-//   - The Clock holds no lock that those methods need while f runs, because f calls
-//     them.
+// If Now goes back, the list treats time as stopped until it has caught up. If it moves in steps, an entry may expire
+// one step late. Entries added over 292 years after the first reading do not expire.
 //
-// If Now goes back, the list treats time as stopped until Now has caught up. So after
-// one reading that was far ahead, what was due by that reading expires, and nothing else does
-// until then. If Now moves in steps, an entry may expire one step late. Entries added more than
-// 292 years after a list's first reading do not expire.
-//
-// A list on the system clock works in a bubble of testing/synctest, if the list is
-// made inside the bubble and used only there. The bubble has its own time, and a
-// timer belongs to the bubble in which it was made. A list that is used both inside and outside
-// a bubble may never expire an entry, or the runtime panics. The same holds for any
-// other Clock that is built on package time. A list on a [FakeClock] needs no bubble.
+// Under testing/synctest, create a list inside the bubble and use it only there, unless it is on a FakeClock.
 type Clock interface {
-	// Now returns the current time. A list compares two readings by their monotonic
-	// parts if both have one.
+	// Now returns the current time.
 	Now() time.Time
 
-	// AfterFunc arranges for one call of f, d from now or as soon as possible after
-	// that. With d <= 0 the call comes as soon as possible. AfterFunc may run f on any
-	// goroutine, but never before it returns.
+	// AfterFunc arranges for one call of f, on any goroutine, no sooner than d from now.
 	AfterFunc(d time.Duration, f func()) Timer
 }
 
-// Timer is one call that [Clock].AfterFunc has arranged. It behaves like the
-// [time.Timer] that [time.AfterFunc] returns; that type is a Timer.
+// Timer is a call that [Clock].AfterFunc has arranged. It behaves like the result of [time.AfterFunc].
 type Timer interface {
-	// Stop cancels the arranged call and reports whether there was one. After false
-	// the call was canceled before, or f has been started. Stop does not wait for f
-	// to return. [WaitingList.Done] does: if Stop reports false and f is never called,
-	// Done is never closed.
+	// Stop cancels the call, and reports whether it was still pending. If Stop reports false and f is never called, the
+	// list's Done is never closed.
 	Stop() bool
 
-	// Reset cancels the arranged call, if there is one, and arranges for one d from
-	// now. It reports what Stop would have reported. After false the new call of f may
-	// run at the same time as an earlier one.
+	// Reset is Stop, followed by arranging a call d from now.
 	Reset(d time.Duration) bool
 }
 
-// SystemClock returns the clock that a list uses by default: [time.Now] and
-// [time.AfterFunc]. A Clock of your own can embed it and change one method. All values
-// that SystemClock returns are equal.
-//
-// If the system's time is set while a list exists, the times that the list reports, such as
-// [Parked].Since, do not follow. [time.Since] is still correct for them.
+// SystemClock returns the clock of package time. A list's times, such as [Parked].Since, do not follow if the system's
+// time is set.
 func SystemClock() Clock { return systemClock{} }
 
 // systemClock is package time. The zero value is the only one.
@@ -88,27 +63,16 @@ type clockSource struct{ Clock }
 
 func (c clockSource) AfterFunc(d time.Duration, f func()) timer.Alarm { return c.Clock.AfterFunc(d, f) }
 
-// FakeClock is a [Clock] for tests. Its time changes only through [FakeClock.Advance], so
-// a test of an hour of timeouts takes no time.
+// FakeClock is a [Clock] whose time changes only through [FakeClock.Advance], so a test of an hour of timeouts takes no
+// time.
 //
-//	clock := waitlist.NewFakeClock(time.Unix(0, 0))
-//	list := waitlist.New[string](waitlist.Options{Timeout: time.Minute, Clock: clock})
-//	// Add ...
-//	clock.Advance(time.Minute) // the requests that were still parked have timed out
+// Entries expire in deadline order. In the callback of a timeout, Now is the entry's deadline, and Advance waits for
+// the callback. None of this holds with an [Options].Executor, SweepInterval or ManualSweep.
 //
-// Entries expire in deadline order, with ties in no particular order. Deadlines are exact:
-// in a callback that reports a timeout, Now returns the entry's deadline, and Advance waits
-// for the callback to return. None of this holds with an [Options].Executor, with manual
-// sweeps, or if [Options].SweepInterval spaces the sweeps out.
+// Contexts do not follow a FakeClock. A Wait or Shutdown that needs it to move blocks until another goroutine calls
+// Advance, so do not call them from a callback that Advance runs.
 //
-// Contexts do not follow a FakeClock. A [WaitingList.Wait] or [WaitingList.Shutdown] that
-// waits for a deadline on this clock blocks until another goroutine calls Advance. Do not
-// call them from a function that Advance runs, such as a callback of a list without an
-// Executor: the clock cannot move until that function returns. The call would block forever,
-// unless its ctx ends or something else ends the entry. Start a goroutine for it.
-//
-// A FakeClock and its timers are safe for concurrent use, including from timer functions.
-// The zero value is a clock set to the zero time. A FakeClock must not be copied.
+// It is safe for concurrent use, and must not be copied. The zero value is set to the zero time.
 type FakeClock struct {
 	mu sync.Mutex // never held while a timer's function runs or WaitArmed blocks
 
@@ -143,17 +107,14 @@ func NewFakeClock(start time.Time) *FakeClock {
 	return &FakeClock{now: start, target: start}
 }
 
-// Now returns the clock's current time. While a timer function runs, that is the time at
-// which the timer was due.
+// Now returns the current time. While a timer function runs, that is when it was due.
 func (c *FakeClock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.now
 }
 
-// AfterFunc arranges for [FakeClock.Advance] to call f once the clock has moved by d. If
-// d <= 0, the Advance in progress calls f, or else the next one, even Advance(0). AfterFunc
-// itself never calls f.
+// AfterFunc arranges for [FakeClock.Advance] to call f once the clock has moved by d. If d <= 0, even Advance(0) does.
 func (c *FakeClock) AfterFunc(d time.Duration, f func()) Timer {
 	t := &fakeTimer{clock: c, f: f}
 	c.mu.Lock()
@@ -162,22 +123,14 @@ func (c *FakeClock) AfterFunc(d time.Duration, f func()) Timer {
 	return t
 }
 
-// Advance moves the clock forward by d and fires every timer that falls due, including
-// those armed along the way. Timer functions run one at a time on the caller's goroutine,
-// ordered by due time and then by when they were armed. Advance returns when all of them
-// have returned and the clock has reached its target. It panics if d is negative.
+// Advance moves the clock forward by d, and runs every timer that falls due on the caller's goroutine, in order. It
+// panics if d is negative. If another Advance is in progress, it adds d to that call's target and returns at once.
 //
-// If another Advance is in progress, on this goroutine or another, Advance adds d to that
-// call's target and returns immediately.
+// If a timer function panics or exits its goroutine, as t.FailNow does, the clock first reaches its target. Then the
+// first panic propagates, or the goroutine exits.
 //
-// A timer function may call anything, but must not wait for a later time on this clock; see
-// [FakeClock]. If it panics or calls [runtime.Goexit], as t.FailNow does, the clock first
-// fires the remaining timers and reaches its target. Then the panic propagates with its
-// original value, or the goroutine exits. Only the first of several panics propagates. After
-// both a panic and a Goexit, in either order, the panic propagates, and the goroutine exits
-// even if it is recovered.
-//
-// The clock stops at the last second that [time.Time] can represent.
+// Timers that are due together run in the order in which they were armed. The clock stops at the last second that
+// [time.Time] can represent.
 func (c *FakeClock) Advance(d time.Duration) {
 	if d < 0 {
 		panic("waitlist: FakeClock.Advance: negative duration " + d.String())
@@ -187,17 +140,14 @@ func (c *FakeClock) Advance(d time.Duration) {
 	}
 }
 
-// Armed returns the number of timers that are armed and have neither been stopped nor
-// fired. A list arms one timer at most. The timer of a list that has become empty may
-// still be armed; it then fires once more at most.
+// Armed returns the number of pending timers. A list has at most one, which it may keep for a while after it empties.
 func (c *FakeClock) Armed() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.waiting)
 }
 
-// Next returns the time from Now until the earliest timer is due, so advancing by it fires
-// that timer. It returns 0 if a timer is already due, and false if none ever will be.
+// Next returns the time until the earliest timer is due, and false if none ever will be.
 func (c *FakeClock) Next() (time.Duration, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -211,19 +161,9 @@ func (c *FakeClock) Next() (time.Duration, bool) {
 	return first.due.Sub(c.now), true
 }
 
-// WaitArmed blocks until [FakeClock.Armed] is at least n, and returns nil. If ctx ends first,
-// it returns ctx's error. If enough timers are already armed, or n <= 0, it returns nil even
-// if ctx has ended.
-//
-// Call it before Advance when other goroutines arm timers. By the time it returns, some of
-// the timers may have been stopped or have fired.
-//
-// It counts timers, not requests. A list has one timer for all its entries, keeps it for a
-// while after it empties, and has none for a Wait without [OrJoin] whose ctx has a deadline.
-// To wait until n requests are parked, check the list's Len or use testing/synctest.
-//
-// In a synctest bubble, WaitArmed is durably blocking. The goroutines that arm the timers
-// must belong to the same bubble.
+// WaitArmed blocks until [FakeClock.Armed] is at least n, or returns the error of ctx if that ends first. Call it
+// before Advance when other goroutines arm timers. It counts timers, not requests: for those, check the list's Len. In
+// a synctest bubble it is durably blocking.
 func (c *FakeClock) WaitArmed(ctx context.Context, n int) error {
 	ready := c.whenArmed(n)
 	if ready == nil {

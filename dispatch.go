@@ -50,7 +50,8 @@ const (
 // first callback runs, so a callback cannot change what the operation ends.
 //
 // Delivery runs under [guard.Finish]. Each step is marked as taken before it enters user code, so that after a panic or
-// an exit run resumes with the next one.
+// an exit run resumes with the next one. Each exit keeps about 2 KB of stack until the operation returns, so hundreds of
+// thousands in one overflow it. So does a very long chain of callbacks that each end the next entry.
 type batch[K comparable] struct {
 	engine *engine[K]
 	err    error // Outcome.Err, unless responses failed the entry
@@ -335,15 +336,12 @@ func (h *handoff[K]) run() {
 	})
 }
 
-// InOrder returns an executor for [Options].Executor that runs callbacks one at a time, first in first out, on a
-// goroutine that exists only while there is work. Use it if callbacks block or take locks, and their order matters.
-// Each call returns a new queue; lists that share an executor share its order.
+// InOrder returns an [Options].Executor that runs callbacks one at a time, first in first out, on a goroutine that
+// exists only while there is work. Its queue is unbounded. A slow callback delays all later ones, so it must not wait
+// for one. A panic that [Options].OnPanic does not recover ends the process.
 //
-// The queue is unbounded and frees its memory as it drains. Submitting never blocks and never calls run itself, so a run
-// may submit more. Each run happens before the next. A slow callback delays all later ones, so it must not wait for one.
-//
-// A run that calls [runtime.Goexit] ends only itself. A run that panics ends the process, and nothing queued behind it
-// runs; [Options].OnPanic recovers a list's callbacks before that. A nil run panics in the caller.
+// Each call returns a new queue, and lists that share one share its order. Submitting never blocks. A run that exits
+// its goroutine ends only itself.
 func InOrder() func(run func()) {
 	return new(inOrder).submit
 }

@@ -31,22 +31,16 @@
 //	 ▼
 //	retained (only with Retain, after a success): retries get the same outcome
 //
-// The first event to claim a request ends it, and later ones change nothing. A late response to an ended entry would
-// count for a new entry with the same key, so do not reuse keys.
-//
-// A parked entry can have reminders ([Remind]), be joined ([WaitingList.AddOrJoin], [OrJoin]), and get a new deadline
-// ([WaitingList.Extend]) or quorum ([WaitingList.SetQuorum]).
+// The first event to claim a request ends it, and later ones change nothing.
 //
 // # Errors and retries
 //
-// Add before you send. An error that matches [ErrNotParked] then means that this call sent nothing, so a first attempt is
-// safe to retry. In every other case the result is unknown, and a retry must be idempotent:
+// An error that matches [ErrNotParked] means that the request was rejected, so you have sent nothing. After any other
+// failure peers may have stored the request, so retry only what is idempotent. That also holds for a rejected retry, and
+// for an entry that was appended to the log before a WatermarkList rejected it.
 //
-//   - The request ended other than as [EndReached] or [EndCompleted]. Peers may have stored it.
-//   - It was itself a retry, or got [ErrDuplicateKey] or [ErrUnknownKey]. An earlier call may have sent it.
-//   - A WatermarkList rejected it, but its entry is already in the log.
-//
-// Switch on Outcome.End: Outcome.Err may wrap unrelated errors. [Outcome.Reason] is the error to act on.
+// To learn how a request ended, switch on Outcome.End: Outcome.Err may wrap unrelated errors. [Outcome.Reason] is the
+// error to pass on.
 //
 // # Concurrency
 //
@@ -57,29 +51,5 @@
 // several requests claims all of them before it runs the first callback. If a callback panics or exits its goroutine, the
 // others still run, and then the panic or exit propagates. [Options].OnPanic recovers panics.
 //
-// # Costs
-//
-//	Add, Wait, Join       one reading of the clock, one hash, one lock. The earliest
-//	                      deadline also arms the timer
-//	Ack, Nack, Complete   one hash, one lock. Ending an entry reads the clock only
-//	                      with OnEnd, Executor or Retain
-//	allocations           none for a request with a session, Note, Message, Remind,
-//	                      OnSettled and OnEnd. One each for building a quorum of up to 9 peers,
-//	                      their payloads or nacks (above 3 peers, a mix may take two),
-//	                      a further session, Retain, and a Wait on a custom clock. Two
-//	                      per call on an Executor. More above 64 members, and while
-//	                      the list grows beyond its recent size
-//	Advance, Truncate     one lock, and the requests that end
-//	a sweep               amortized, what is due
-//	Session.End           the requests in the session
-//	PeerDown, FailFunc,   everything parked
-//	FailAll, All, Oldest
-//	Outstanding           everything parked, and a sort of what it yields
-//
-// Memory is freed after a peak. bench/RESULTS.md in the repository has the sizes of entries and idle lists.
-//
-// # When not to use it
-//
-// A list is not a durable queue: parked requests die with the process. It does not send, retry or elect. If you wait for a
-// single response and can afford a goroutine per request, a channel is enough.
+// docs/limits.md in the repository says what each call costs, and examples/register is a whole node.
 package waitlist

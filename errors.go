@@ -12,62 +12,48 @@ import (
 	"github.com/waitlist-go/waitlist/internal/threshold"
 )
 
-// The errors of this package. Match them with [errors.Is]; the errors that are returned may say more
-// than the sentinel alone.
-//
-// Every error of Add and Join, and of a Wait whose outcome has no End, matches [ErrNotParked] and its
-// reason. To learn how a request ended, switch on Outcome.End: Outcome.Err may wrap unrelated errors,
-// including another list's ErrNotParked.
+// The errors of this package. Match them with [errors.Is].
 var (
-	// ErrNotParked is matched by every error that says that nothing was parked and that no callback
-	// will be called.
+	// ErrNotParked is matched by every rejection: nothing was parked, and no callback will be called.
 	ErrNotParked = errors.New(prefix + "not parked")
 
-	// ErrDuplicateKey rejects an Add whose key is parked, settling or retained. That entry is
-	// unaffected. It also rejects a Join, an AddOrJoin, and a Wait with [OrJoin], while the key is settling. The
-	// request under the key was sent by somebody else: this error does not say what became of it.
+	// ErrDuplicateKey rejects an Add whose key is parked, settling or retained, and a join while it is settling.
 	ErrDuplicateKey = errors.New(prefix + "key is already parked or settling")
 
 	// ErrInvalidQuorum rejects a quorum that is malformed or can never be met.
 	ErrInvalidQuorum = errors.New(prefix + "invalid quorum")
 
-	// ErrInvalidOption rejects an option that the call does not take, or whose callback is nil, or whose
-	// duration is not positive (for [Timeout], that is [ErrTimeout]). The error names the option.
+	// ErrInvalidOption rejects an option that the call does not take, or whose callback is nil or duration not
+	// positive, even if a later one would override it.
 	ErrInvalidOption = errors.New(prefix + "invalid option")
 
-	// ErrFull rejects an Add beyond [Options].Capacity. Settling and retained entries use capacity too.
+	// ErrFull rejects a request beyond [Options].Capacity.
 	ErrFull = errors.New(prefix + "capacity is used up")
 
 	// ErrNilCallback rejects an Add without a callback.
 	ErrNilCallback = errors.New(prefix + "nil callback")
 
-	// ErrUnknownKey rejects a Join when nothing is parked under its key. What was there may have ended
-	// a moment ago, in any way.
+	// ErrUnknownKey rejects a Join when nothing is parked under its key.
 	ErrUnknownKey = errors.New(prefix + "nothing is parked under the key")
 
-	// ErrClosed rejects an Add to a list that shuts down, and ends the requests that Shutdown or Close
-	// aborts.
+	// ErrClosed rejects or ends a request because of Shutdown or Close.
 	ErrClosed = errors.New(prefix + "list is closed")
 
-	// ErrTimeout rejects an Add that has no time left, and ends the requests whose deadline has come.
-	// It has a method Timeout() bool that returns true, as the timeouts of package net do. It is not a net.Error.
+	// ErrTimeout ends a request at its deadline, or rejects one that has no time left. Its Timeout method returns true.
+	// It is not a net.Error.
 	ErrTimeout error = timeoutError{}
 
-	// ErrSessionEnded rejects an Add into an ended [Session] and ends the requests that a Session still
-	// held. Such errors match the cause given to [Session.End] too.
+	// ErrSessionEnded rejects or ends a request whose [Session] has ended. The error matches the cause too.
 	ErrSessionEnded = errors.New(prefix + "session ended")
 
-	// ErrUnreachable ends an entry whose quorum can no longer be reached. It also rejects an Add if too
-	// many peers are down for its quorum. Its text quotes up to 2 KiB of the peers' reasons, but it matches
-	// none of them, since a peer's timeout is not yours. See [Outcome.Reason] and [Tally.Refused].
+	// ErrUnreachable rejects or ends a request whose quorum cannot be met. It quotes the peers' errors but matches
+	// none, since a peer's timeout is not yours: see [Outcome.Reason]. Its text stays under 4 KiB.
 	ErrUnreachable = errors.New(prefix + "quorum is unreachable")
 
-	// ErrTruncated ends the requests of a [WatermarkList] that Truncate cuts off. Such errors match the
-	// cause given to [WatermarkList.Truncate] too.
+	// ErrTruncated ends a request that [WatermarkList.Truncate] cuts off. The error matches its cause too.
 	ErrTruncated = errors.New(prefix + "truncated")
 
-	// ErrNoReason replaces a nil error or reason in any call, so that Outcome.Err is nil only for a
-	// request that succeeded.
+	// ErrNoReason replaces a nil error in any call, so that a failure never looks like a success.
 	ErrNoReason = errors.New(prefix + "no reason given")
 
 	// ErrBelowWatermark rejects a Truncate at or below the watermark.
@@ -78,8 +64,7 @@ var (
 	// Deprecated: Use ErrBelowWatermark.
 	ErrReached = ErrBelowWatermark
 
-	// ErrBehind rejects a [WatermarkList.SetQuorum] if a new member lies below the watermark, or beyond
-	// the end of the log. The error names the peer.
+	// ErrBehind rejects a [WatermarkList.SetQuorum] whose new member has not caught up.
 	ErrBehind = errors.New(prefix + "a joining peer does not hold what is committed")
 )
 

@@ -12,15 +12,8 @@ import (
 )
 
 // Callback is called exactly once with the outcome of its request. By then the entry has been removed and no lock is
-// held, so it may call any method, including Close, and Add with the same key. (The key stays in use while joined
-// requests wait, and for as long as [OnSettled] or [Retain] keeps it.)
-//
-// It runs on the goroutine that ended the entry, such as the caller of Ack or the sweeper's timer, unless there is an
-// [Options].Executor. A [WatermarkList] may run it on another goroutine, to keep completions in order.
-//
-// If it panics or exits its goroutine, the other callbacks of the same operation still run, while the stack unwinds.
-// Each exit uses about 2 KB of stack until the operation returns, so hundreds of thousands in one overflow it. So does a
-// very long chain of callbacks that each end the next entry.
+// held, so it may call any method. It may Add the same key, unless joined requests, [OnSettled] or [Retain] still hold
+// that.
 type Callback[K comparable] func(Outcome[K])
 
 // Outcome is how a request ended. It is a plain value and may be kept.
@@ -91,8 +84,8 @@ func (t Tally) Acked() iter.Seq[PeerID] {
 	}
 }
 
-// Missing yields the members that have not responded and are not down, in ascending order. In a successful outcome they
-// may only be slower than the quorum; in the tally of [OnSettled] they never responded.
+// Missing yields the members that have not responded and are not down, in ascending order. After a success they may
+// only be slower than the quorum.
 func (t Tally) Missing() iter.Seq[PeerID] {
 	return func(yield func(PeerID) bool) {
 		var space [1]uint64
@@ -105,8 +98,7 @@ func (t Tally) Missing() iter.Seq[PeerID] {
 	}
 }
 
-// Refused yields the members that have nacked and not acked since, with their reasons, in order of arrival. Members that
-// were down and had not responded come last, in ascending order (see [WaitingList.PeerDown]).
+// Refused yields the members that have nacked and not acked since, in order of arrival, and then those that are down.
 func (t Tally) Refused() iter.Seq2[PeerID, error] {
 	return func(yield func(PeerID, error) bool) {
 		var space [8]threshold.Failure
@@ -129,8 +121,7 @@ func (t Tally) Responses() iter.Seq2[PeerID, any] {
 	}
 }
 
-// Decider returns the peer whose response ended the entry, if one did. If [WaitingList.PeerDown] ended it, that is the
-// peer that went down.
+// Decider returns the peer whose response, or going down, ended the entry.
 func (t Tally) Decider() (PeerID, bool) {
 	if t.decider == 0 {
 		return 0, false
@@ -138,9 +129,10 @@ func (t Tally) Decider() (PeerID, bool) {
 	return PeerID(t.rule.Members[t.decider-1]), true
 }
 
-// Cause returns the peer's error behind [EndUnreachable] or a [Fatal] nack, and otherwise nil. It differs from
-// [Outcome.Reason], which most callers want, when no [Class] alone defeats the quorum: it is then the reason of the
-// [Tally.Decider] or, after an ack or [WaitingList.SetQuorum], the last in [Tally.Refused]. Late responses do not change it.
+// Cause returns the peer's error behind [EndUnreachable] or a [Fatal] nack, or nil. Late responses do not change it.
+//
+// Most callers want [Outcome.Reason], which differs when no [Class] alone defeats the quorum. Cause is then the error
+// of the [Tally.Decider] or, after an ack or [WaitingList.SetQuorum], the last in [Tally.Refused] that has a vote.
 func (t Tally) Cause() error {
 	if t.details == nil || t.details.failure == nil {
 		return nil
@@ -148,12 +140,11 @@ func (t Tally) Cause() error {
 	return t.details.failure.cause
 }
 
-// End returns how the entry ended, which an [OnSettled] callback needs to know. It is 0 while the entry is parked, even
-// for a request that has left it early, and in a tally without a quorum.
+// End returns how the entry ended. It is 0 while the entry is parked, even for a request that has left it early, and in
+// a tally without a quorum.
 func (t Tally) End() End { return t.end }
 
-// Quorum returns the quorum under which the responses were counted. It is the zero Quorum on a [WatermarkList] without
-// one, and for a request that was never parked.
+// Quorum returns the quorum under which the responses were counted, or the zero Quorum.
 func (t Tally) Quorum() Quorum { return Quorum{rule: t.rule} }
 
 // String returns the quorum, the acks and the nacks on one line, for logs.

@@ -12,22 +12,17 @@ import (
 // [Roster] gives ids to peers that have names of another type.
 type PeerID uint64
 
-// Quorum says which peers are enough. Build one with [Majority], [All], [AtLeast] or
-// [Weighted], and join quorums with [AllOf] or [AtLeastOf]. [Answered] counts nacks as well as acks.
-// [External] is the quorum that no peer decides.
+// Quorum says which peers are enough. Build one with [Majority], [All], [AtLeast] or [Weighted], and nest them with
+// [AllOf] or [AtLeastOf]. A peer may be in several parts, and counts in each.
 //
-// A quorum is a threshold tree: each leaf is a peer, and each node needs some number (or some weight) of
-// its children. That covers counted and weighted voting (Gifford 1979), joint consensus (Raft,
-// Ongaro 2014) and hierarchical quorums (Kumar 1991) with one evaluator. More responses never undo a
-// quorum that is met.
+// A quorum is invalid if it is the zero value, names nobody, repeats a peer, needs nothing, can never be met, or has a
+// part that is invalid, [External] or [Answered]. Lists reject it, and [Quorum.Err] says why.
 //
-// A mistake in a quorum does not panic. The quorum is invalid, [Quorum.Err] returns the reason, and lists
-// reject it. The zero value is invalid.
-//
-// A Quorum never changes and keeps nothing of its caller's slices and maps. Any number of goroutines and
-// lists may share it. Building one allocates, once for a count of up to nine peers. A large or nested quorum does so on first use.
-// Later, using one of up to 64 members allocates nothing. Quorums cannot be compared with ==.
+// A Quorum is immutable, so build it once and share it. It keeps none of its caller's slices or maps, and cannot be
+// compared with ==.
 type Quorum struct {
+	// A threshold tree: each leaf is a peer, and each node needs some number or weight of its children. That covers
+	// weighted voting (Gifford 1979), joint consensus (Ongaro 2014) and hierarchical quorums (Kumar 1991).
 	_    [0]func()       // two equal rules may be built apart, so == does not compile
 	rule *threshold.Rule // nil: the rule is invalid, or plan builds it at the first use
 	plan *plan           // nil if there is a rule; both are nil in the zero value
@@ -42,14 +37,13 @@ const (
 	Unreachable                    // not enough, even if all that have not nacked ack
 )
 
-// Majority is met by more than half of the peers. It is invalid if there are none, or one is repeated.
+// Majority is met by more than half of the peers.
 func Majority(peers ...PeerID) Quorum { return AtLeast(len(peers)/2+1, peers...) }
 
-// All is met when every one of the peers has acked. It is invalid if there are none, or one is repeated.
+// All is met when every one of the peers has acked.
 func All(peers ...PeerID) Quorum { return AtLeast(len(peers), peers...) }
 
-// AtLeast is met by any n of the peers. It is invalid if one of them is repeated, or if n is below 1 or
-// more than there are peers.
+// AtLeast is met by any n of the peers.
 func AtLeast(n int, peers ...PeerID) Quorum {
 	if rule := threshold.SmallCount(n, peers); rule != nil {
 		return Quorum{rule: rule}
@@ -61,10 +55,8 @@ func AtLeast(n int, peers ...PeerID) Quorum {
 	return built(threshold.Count(n, members))
 }
 
-// Weighted is met by peers that have at least need votes together (Gifford's weighted voting). A peer
-// with no votes decides nothing, but its responses are in the tally. Use that for remote replicas under a
-// local quorum. The quorum is invalid if need is 0, or if all votes together are less than need or overflow
-// a uint64.
+// Weighted is met by peers that have at least need votes together. A peer without votes decides nothing, but is in the
+// tally. The sum of all votes must fit a uint64.
 func Weighted(need uint64, votes map[PeerID]uint64) Quorum {
 	members, weights := make([]uint64, len(votes)), make([]uint64, len(votes))
 	for i, p := range slices.Sorted(maps.Keys(votes)) {
@@ -73,16 +65,10 @@ func Weighted(need uint64, votes map[PeerID]uint64) Quorum {
 	return built(threshold.Weigh(need, members, weights))
 }
 
-// AllOf is met when every part is. The old and the new membership as parts give Raft's joint consensus.
-// One majority for each data center gives Cassandra's EACH_QUORUM. A peer may be in several parts, and its
-// response counts in each. The quorum is invalid if there are no parts, or if a part is invalid, [External] or
-// [Answered].
+// AllOf is met when every part is, as in Raft's joint consensus or Cassandra's EACH_QUORUM.
 func AllOf(parts ...Quorum) Quorum { return AtLeastOf(len(parts), parts...) }
 
-// AtLeastOf is met when any n of the parts are. Use it for hierarchical quorums (Kumar), or for some of
-// several fault domains. A peer may be in several parts, and its response counts in each. The quorum is invalid
-// if n is below 1 or more than there are parts. It is also invalid if a part is invalid, [External] or
-// [Answered], even if the others would be enough.
+// AtLeastOf is met when any n of the parts are, such as two of three zones.
 func AtLeastOf(n int, parts ...Quorum) Quorum {
 	if len(parts) <= threshold.FewParts {
 		var rules [threshold.FewParts]*threshold.Rule
@@ -100,20 +86,16 @@ func AtLeastOf(n int, parts ...Quorum) Quorum {
 	return planned(threshold.Join(n, trees))
 }
 
-// Answered is met when the peers that have responded, either way, meet q: scatter and gather. It is never
-// [Unreachable], and its commit index is q's. It is invalid if q is invalid, external or answered itself,
-// and it cannot be part of another quorum.
+// Answered is met when the peers that have responded, with an ack or a nack, meet q. Use it to scatter and gather. It
+// is never [Unreachable]. Its commit index is that of q.
 func Answered(q Quorum) Quorum { return planned(threshold.Answered(q.tree())) }
 
-// External is the quorum of a request that no peer decides: [WaitingList.Complete], [WaitingList.Fail]
-// and similar methods do, or [WatermarkList.Advance]. It has no members, its verdict is always [Undecided],
-// and its commit index is 0. It cannot be part of another quorum.
+// External is the quorum of a request that no peer decides, but [WaitingList.Complete] or the like. It has no members.
 func External() Quorum { return external }
 
 var external = built(threshold.External())
 
-// Err returns nil if the quorum is valid. Otherwise the error matches [ErrInvalidQuorum] and says what is
-// wrong, and in which part. Quorums that could never be met are not valid.
+// Err returns nil if the quorum is valid, or else an error that matches [ErrInvalidQuorum] and says what is wrong.
 func (q Quorum) Err() error {
 	if q.rule != nil {
 		return nil
@@ -124,8 +106,7 @@ func (q Quorum) Err() error {
 	return nil
 }
 
-// Members returns the peers that the quorum names, sorted and without repeats, members without a vote
-// included. The slice is the caller's. An external or invalid quorum has none.
+// Members returns the peers that the quorum names, sorted, in a new slice. An invalid quorum has none.
 func (q Quorum) Members() []PeerID {
 	r, err := q.compiled()
 	if err != nil || r.External {
@@ -138,13 +119,8 @@ func (q Quorum) Members() []PeerID {
 	return members
 }
 
-// Verdict tells what the responses mean. It is [Reached] if the peers that acked are enough, and [Unreachable] if not
-// even all peers that have not nacked would be enough. Else it is [Undecided]. Under [Answered] a nack counts
-// like an ack. A peer in both lists has acked. Repeats and peers that are not members change nothing. An invalid
-// quorum is Unreachable, an external one Undecided.
-//
-// Cost: a search for each response, then one walk of the tree (one popcount for a counted quorum) for each
-// list.
+// Verdict tells what these acks and nacks mean. A peer in both lists has acked, and other peers are ignored. An invalid
+// quorum is [Unreachable], an external one [Undecided].
 func (q Quorum) Verdict(acked, refused []PeerID) Verdict {
 	r, err := q.compiled()
 	if err != nil {
@@ -178,13 +154,8 @@ func enter(r *threshold.Rule, set []uint64, peers []PeerID) {
 	}
 }
 
-// CommittedIndex returns the largest index that is held by enough members for the quorum. match returns the
-// index up to which a member holds everything, or 0 for nothing. For a majority the result is the median, as
-// in Raft. It is 0 if the quorum is invalid or external.
-//
-// It calls match once for each member, in ascending order of id, and keeps it no longer than the call; a nil match
-// panics if the quorum has members. Cost: one scan of the members for each distinct index above the result and at it;
-// beyond 64 members, a sort.
+// CommittedIndex returns the largest index that a quorum of members holds, or 0 if the quorum is invalid or external.
+// It calls match once for each member, in ascending order, for the index up to which that holds everything.
 func (q Quorum) CommittedIndex(match func(PeerID) uint64) uint64 {
 	r, err := q.compiled()
 	if err != nil {
@@ -201,9 +172,7 @@ func (q Quorum) CommittedIndex(match func(PeerID) uint64) uint64 {
 	return r.Committed(held[:len(r.Members)])
 }
 
-// String draws the tree on one line, members sorted and parts in the order given: "2 of {1 2 3}",
-// "5 of {1:3 2:2}" with votes, "all of (2 of {1 2 3}, 1 of {4})", "answered (2 of {1 2 3})", "external",
-// "invalid: no peers". Beyond a megabyte it is cut short.
+// String returns one line of at most about a megabyte, such as "2 of {1 2 3}" or "all of (2 of {1 2 3}, 1 of {4})".
 func (q Quorum) String() string { return q.tree().String() }
 
 // plan is a rule that is built when it is first used. A rule that is only a part of others is never built

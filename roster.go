@@ -13,22 +13,15 @@ import (
 	"github.com/waitlist-go/waitlist/internal/safetext"
 )
 
-// Roster assigns a [PeerID] to each peer whose name is of another type, such as an
-// address or a UUID.
+// Roster assigns a [PeerID] to each peer whose name is of another type, such as an address. Enroll the peers of your
+// configuration with [Roster.ID]. For names from the network use [Roster.Lookup], so that strangers cannot fill the
+// roster.
 //
-// Use [Roster.ID] or [Roster.IDs] to enroll the peers in your configuration. Use
-// [Roster.Lookup] for names that arrive from the network, so that unknown senders cannot
-// fill the roster. A name stays enrolled until [Roster.Forget].
+// Ids count from 1 and are never reused. Do not store or send them: another process may number the peers differently.
+// Names are compared like map keys.
 //
-// Ids are assigned consecutively from 1 and never reused. Do not store or send them:
-// another process, or this one after a restart, may number the same peers differently.
-//
-// A Roster is safe for concurrent use. Looking up a known name takes no lock and does not
-// allocate. The zero value is an empty roster. A Roster must not be copied.
-//
-// Names are compared with ==, like map keys. A name that is not equal to itself (a NaN) is
-// enrolled again each time and cannot be forgotten. A name whose dynamic type is not
-// hashable causes a panic, which leaves the roster unchanged and usable.
+// The zero value is empty. A Roster is safe for concurrent use, and must not be copied. Looking up a known name takes
+// no lock and does not allocate.
 type Roster[P comparable] struct {
 	mu sync.Mutex // serializes writers
 
@@ -47,8 +40,7 @@ type rosterMaps struct {
 	names sync.Map // PeerID to name
 }
 
-// NewRoster returns a roster in which names have the ids 1, 2, 3 and so on. A repeated
-// name keeps its first id.
+// NewRoster returns a roster in which names have the ids 1, 2, 3 and so on. A repeated name keeps its first id.
 func NewRoster[P comparable](names ...P) *Roster[P] {
 	r := new(Roster[P])
 	r.IDs(names...)
@@ -63,8 +55,7 @@ func (r *Roster[P]) ID(name P) PeerID {
 	return r.IDs(name)[0]
 }
 
-// IDs returns one id for each of names, in order. New names are enrolled atomically, in
-// the same order. A repeated name gives a repeated id, unless it is forgotten concurrently.
+// IDs returns the id of each name, enrolling the new ones atomically.
 func (r *Roster[P]) IDs(names ...P) []PeerID {
 	ids := make([]PeerID, len(names))
 	for i, name := range names { // an unhashable name panics here, before anything changes
@@ -120,8 +111,7 @@ func (r *Roster[P]) Label(id PeerID) string {
 	return peerText(id)
 }
 
-// All yields the enrolled names and their ids, in no particular order. The roster may be
-// changed meanwhile, and names that come or go may or may not be yielded.
+// All yields the enrolled names and their ids, in no particular order. The roster may change meanwhile.
 func (r *Roster[P]) All() iter.Seq2[PeerID, P] {
 	return func(yield func(PeerID, P) bool) {
 		r.maps().names.Range(func(id, _ any) bool {
@@ -131,10 +121,7 @@ func (r *Roster[P]) All() iter.Seq2[PeerID, P] {
 	}
 }
 
-// Forget removes name, so that [Roster.Lookup] and [Roster.Name] no longer find it. If it
-// is enrolled again, it gets a new id. Forget does nothing if name is not enrolled.
-//
-// Lists and quorums keep the old id. See [WaitingList.PeerUp].
+// Forget removes name. If it is enrolled again, it gets a new id. Lists and quorums keep the old one.
 func (r *Roster[P]) Forget(name P) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

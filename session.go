@@ -7,14 +7,11 @@ import (
 	"github.com/waitlist-go/waitlist/internal/guard"
 )
 
-// Session is a scope of requests, such as a client connection, a term of leadership or a partition. Ending it ends its
-// requests. It may hold requests of several lists, and a request may be in several sessions: see [InSession].
+// Session is a set of requests that end together, in any number of lists: see [InSession]. Create one for each client
+// connection or term of leadership. A leader calls [Session.End] when it steps down, before it applies or commits
+// another leader's entries.
 //
-// A leader gives each term a Session, parks the term's requests in it, and calls [Session.End] when it steps down, before
-// it applies or commits another leader's entries. That works for both kinds of list, and also rejects a request that comes late.
-//
-// Create a new Session for each reconnection, so that ending the old one late cannot affect new requests. The zero value
-// is ready to use. A Session must not be copied after first use.
+// The zero value is ready to use. A Session must not be copied.
 type Session struct {
 	mu    sync.Mutex
 	first *membership // a doubly linked list
@@ -48,12 +45,9 @@ type anyBatch interface {
 	finish() int
 }
 
-// End ends every request in the session as [EndSession], and returns how many. Their error matches [ErrSessionEnded]
-// and cause; a nil cause becomes [ErrNoReason]. From now on the session rejects requests with that error. A second End
-// keeps the first cause and returns 0.
-//
-// End claims all requests, then wakes the Waits, and then runs the callbacks in no particular order. Its cost follows
-// the size of the session. Any goroutine may call it, including callbacks.
+// End ends every request in the session as [EndSession], in no particular order, and returns how many. Their error
+// matches [ErrSessionEnded] and cause, and the session rejects later requests with it. A second End does nothing. It
+// may be called from a callback, and wakes the Waits before it runs any.
 func (s *Session) End(cause error) (ended int) {
 	err := caused(ErrSessionEnded, cause)
 	s.mu.Lock()

@@ -86,52 +86,48 @@ func parseEnumJSON[E enum](v *E, data []byte) error {
 	return parseEnum(v, text)
 }
 
-// String returns the name of e, such as "timed out". It returns "never parked" for 0,
-// and the form "End(77)" for an undefined value.
+// String returns a name such as "timed out", or "never parked" for 0. An undefined value has the form "End(77)", here
+// and for the other enums.
 func (e End) String() string { return enumName("End", endNames[:], uint8(e)) }
 
-// MarshalText returns the text of [End.String], for JSON and logs. It never fails.
+// MarshalText returns the name.
 func (e End) MarshalText() ([]byte, error) { return []byte(e.String()), nil }
 
-// UnmarshalText accepts the text of [End.String], or a decimal number.
+// UnmarshalText accepts a name or a number.
 func (e *End) UnmarshalText(text []byte) error { return parseEnum(e, string(text)) }
 
-// UnmarshalJSON accepts a number, or a string as [End.UnmarshalText] does.
+// UnmarshalJSON accepts a name or a number.
 func (e *End) UnmarshalJSON(data []byte) error { return parseEnumJSON(e, data) }
 
-// String returns the name of r, such as "not a member", or the form "AckResult(77)" for
-// an undefined value.
+// String returns a name such as "not a member".
 func (r AckResult) String() string { return enumName("AckResult", ackResultNames[:], uint8(r)) }
 
-// MarshalText returns the text of [AckResult.String], for JSON and logs. It never fails.
+// MarshalText returns the name.
 func (r AckResult) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
 
-// UnmarshalText accepts the text of [AckResult.String], or a decimal number.
+// UnmarshalText accepts a name or a number.
 func (r *AckResult) UnmarshalText(text []byte) error { return parseEnum(r, string(text)) }
 
-// UnmarshalJSON accepts a number, or a string as [AckResult.UnmarshalText] does.
+// UnmarshalJSON accepts a name or a number.
 func (r *AckResult) UnmarshalJSON(data []byte) error { return parseEnumJSON(r, data) }
 
-// String returns the name of v in lower case, or the form "Verdict(77)" for an undefined value.
+// String returns a name such as "reached".
 func (v Verdict) String() string { return enumName("Verdict", verdictNames[:], uint8(v)) }
 
-// MarshalText returns the text of [Verdict.String], for JSON and logs. It never fails.
+// MarshalText returns the name.
 func (v Verdict) MarshalText() ([]byte, error) { return []byte(v.String()), nil }
 
-// UnmarshalText accepts the text of [Verdict.String], or a decimal number.
+// UnmarshalText accepts a name or a number.
 func (v *Verdict) UnmarshalText(text []byte) error { return parseEnum(v, string(text)) }
 
-// UnmarshalJSON accepts a number, or a string as [Verdict.UnmarshalText] does.
+// UnmarshalJSON accepts a name or a number.
 func (v *Verdict) UnmarshalJSON(data []byte) error { return parseEnumJSON(v, data) }
 
-// LogValue returns the tally as a [log/slog] group: quorum, acked, missing, refused (if a
-// peer nacked) and decider (if a response ended the entry). Peers are strings, by
-// [Options].PeerName if that is set. Payloads are omitted. A tally without a quorum is an empty group,
-// which handlers omit.
+// LogValue returns a group with quorum, acked, missing and, if there are any, refused and decider. Payloads are
+// omitted.
 func (t Tally) LogValue() slog.Value { return slog.GroupValue(t.attrs()...) }
 
-// LogValue returns the entry as a [log/slog] group, with the keys and values of
-// [Parked.MarshalJSON]. Formatting times is left to the handler where possible.
+// LogValue returns a group with the keys of [Parked.MarshalJSON].
 func (p Parked[K]) LogValue() slog.Value {
 	attrs := []slog.Attr{
 		slog.String("key", safetext.Of(p.Key)),
@@ -148,9 +144,8 @@ func (p Parked[K]) LogValue() slog.Value {
 	return slog.GroupValue(append(attrs, p.Tally.attrs()...)...)
 }
 
-// LogValue returns the outcome as a [log/slog] group: key, end and error (if any) as text,
-// since, and the attributes of [Tally.LogValue]. A request that was never parked has neither
-// since nor a tally. Value is omitted because it may be large or secret.
+// LogValue returns a group with key, end, error, since, and those of [Tally.LogValue]. Value is omitted, since it may
+// be secret.
 func (o Outcome[K]) LogValue() slog.Value {
 	attrs := []slog.Attr{
 		slog.String("key", safetext.Of(o.Key)),
@@ -166,30 +161,13 @@ func (o Outcome[K]) LogValue() slog.Value {
 	return slog.GroupValue(attrs...)
 }
 
-// MarshalJSON returns the entry as a JSON object. It never fails and holds no lock.
+// MarshalJSON returns an object with key, since, deadline, note, acked, missing, refused (each a peer and a reason) and
+// quorum. Peers are strings, since JavaScript rounds large numbers. The key, note and reasons are text, cut at 1,024
+// bytes.
 //
-//	{
-//	  "key": "txn-7",
-//	  "since": "2024-02-29T23:59:59Z",
-//	  "deadline": "2024-03-01T00:00:09Z",
-//	  "note": "PUT /a",
-//	  "acked": ["1"],
-//	  "missing": ["2"],
-//	  "refused": [{"peer": "3", "reason": "disk full"}],
-//	  "quorum": "2 of {1 2 3}"
-//	}
-//
-// The key, the note and the reasons are formatted as by [fmt.Sprint]. Text beyond 1,024
-// bytes is truncated with an ellipsis, and invalid UTF-8 is escaped as in Go source. A huge
-// or cyclic value is shown by its type alone. If a String or Error method panics, the text
-// says so. Formatting reads what the key and the note point to, so do not modify that while
-// the entry is parked, unless a String method synchronizes the access.
-//
-// Times use [time.RFC3339Nano]. The deadline is "never" if it is a century or more after
-// since. The arrays are never null. The note and the quorum are omitted if there is none.
-//
-// Peers are strings because a [PeerID] has 64 bits, and JavaScript and other JSON readers
-// round numbers above 2^53.
+// Times use [time.RFC3339Nano], and the deadline is "never" if it is a century or more after since. The arrays are
+// never null. The note and the quorum are omitted if there is none. It never fails: a huge or cyclic value is shown by
+// its type, invalid UTF-8 is escaped, and a String method that panics is reported in the text.
 func (p Parked[K]) MarshalJSON() ([]byte, error) {
 	out := struct {
 		Key      string  `json:"key"`
@@ -213,16 +191,11 @@ func (p Parked[K]) MarshalJSON() ([]byte, error) {
 	return json.Marshal(out)
 }
 
-// MarshalJSON encodes the outcome as an object keyed by its field names. Key, Value and
-// Since are encoded as by [json.Marshal], and can fail likewise. Unlike [Outcome.LogValue],
-// it includes Value.
+// MarshalJSON encodes the fields by name, including Value. Err is null or its text. An error with JSON of its own is
+// encoded as that, and its text follows as ErrText. A struct that embeds an Outcome inherits this method, so use a
+// named field.
 //
-// Err is null, or the error's text within the limits of [Parked.MarshalJSON]. An error that
-// has JSON content of its own, such as exported fields, is encoded as that instead, and its
-// text follows as "ErrText". Only an outcome without an error can be unmarshaled.
-//
-// A struct that embeds an Outcome inherits this method, which omits the struct's other
-// fields. Use a named field instead.
+// Key, Value and Since can fail to encode as in [json.Marshal]. Only an outcome without an error can be unmarshaled.
 func (o Outcome[K]) MarshalJSON() ([]byte, error) {
 	out := struct {
 		Key     K
@@ -243,11 +216,7 @@ func (o Outcome[K]) MarshalJSON() ([]byte, error) {
 	return encodeJSON(&out)
 }
 
-// MarshalJSON encodes the tally as an object with the keys acked, missing, refused and quorum
-// of [Parked.MarshalJSON], and decider if there is one. Payloads are omitted. A tally without
-// a quorum is {}. It never fails.
-//
-// The encoding is for display: unmarshaling it into a Tally has no effect.
+// MarshalJSON returns, for display only, the keys of [Tally.LogValue] with the peers' ids.
 func (t Tally) MarshalJSON() ([]byte, error) {
 	out := struct {
 		tallyText
@@ -262,11 +231,7 @@ func (t Tally) MarshalJSON() ([]byte, error) {
 	return encodeJSON(out)
 }
 
-// MarshalJSON encodes [Quorum.String] and [Quorum.Members] as an object. It never fails.
-//
-//	{"quorum": "2 of {1 2 3}", "members": ["1", "2", "3"]}
-//
-// The encoding is for display: unmarshaling it into a Quorum has no effect.
+// MarshalJSON returns, for display only, an object such as {"quorum": "1 of {1 2}", "members": ["1", "2"]}.
 func (q Quorum) MarshalJSON() ([]byte, error) {
 	return encodeJSON(struct {
 		Quorum  string   `json:"quorum"`
@@ -274,8 +239,7 @@ func (q Quorum) MarshalJSON() ([]byte, error) {
 	}{q.String(), byID.all(slices.Values(q.Members()))})
 }
 
-// MarshalJSON encodes the status as an object keyed by its field names. Peer is a string, as in
-// [Parked.MarshalJSON], and Down is null or the error's text. It never fails.
+// MarshalJSON encodes the fields by name. Peer is a string, and Down is null or its text.
 func (p PeerStatus) MarshalJSON() ([]byte, error) {
 	return encodeJSON(struct {
 		Peer              string

@@ -14,10 +14,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/timer"
 )
 
-// WaitingList parks requests by key until a quorum of peers has responded, the deadline passes, or the application ends
-// them. Each entry has its own [Quorum], and each request ends exactly once.
-//
-// All methods are safe for concurrent use, and callbacks may call them. Create a list with [New], and do not copy it.
+// WaitingList parks requests by key, each until its [Quorum] has responded, its deadline passes, or the application
+// ends it. Create one with [New], and do not copy it. Like a map, it panics on a key that cannot be hashed.
 type WaitingList[K comparable] struct {
 	hash   func(K) uint64
 	engine engine[K]
@@ -26,10 +24,9 @@ type WaitingList[K comparable] struct {
 	tracker *tracker // nil without Options.TrackPeers
 }
 
-// New returns an empty list. It panics if an option is negative.
-//
-// An empty list holds no goroutine and needs no Close. Its timer may fire once more, on the system clock within a minute.
+// New returns an empty list, which holds no goroutine and needs no Close. It panics if an option is negative.
 func New[K comparable](opts Options) *WaitingList[K] {
+	// The timer of a list that has become empty may fire once more, on the system clock within a minute.
 	opts.check()
 	l := &WaitingList[K]{hash: store.Hasher[K]()}
 	l.engine.init(opts, 1<<bits.Len(uint(min(cmp.Or(opts.Shards, defaultShards), maxShards)-1)))
@@ -58,23 +55,18 @@ func (l *WaitingList[K]) lock(key K) (*shard[K], store.Ref, *entry[K]) {
 }
 
 // Add parks a request under key until the quorum has acked or something else ends it, and then calls done exactly once.
-// Add before you send, so that no response can arrive first.
+// Add before you send, so that no response can arrive first. Do not reuse a key while responses to it may be in flight.
 //
-// An error means that nothing was parked and done will not be called. It matches [ErrNotParked] and the first of these
-// that applies: [ErrNilCallback], [ErrInvalidQuorum], [ErrInvalidOption], [ErrClosed], [ErrSessionEnded] (and the
-// session's cause), [ErrTimeout] (no time left), [ErrUnreachable] (too many peers are down), [ErrDuplicateKey], [ErrFull].
-// An earlier attempt at the same request may still have been sent.
-//
-// Do not reuse a key while responses to its earlier use may be in flight: they would count for the new entry. For
-// retries, put the attempt number in the key, or see [WaitingList.AddOrJoin] and [Retain].
+// An error means that done will not be called. It matches [ErrNotParked] and the first of these that applies:
+// [ErrNilCallback], [ErrInvalidQuorum], [ErrInvalidOption], [ErrClosed], [ErrSessionEnded], [ErrTimeout],
+// [ErrUnreachable], [ErrDuplicateKey], [ErrFull].
 func (l *WaitingList[K]) Add(key K, quorum Quorum, done Callback[K], opts ...AddOption) error {
 	_, err := l.add(key, quorum, done, opts, 0)
 	return err
 }
 
-// AddOrJoin is [WaitingList.Add], except that it joins an entry that is already under key, in one step: see
-// [WaitingList.Join] and [OrJoin]. Send the request only if added is true. It is false after an error, a join, or a
-// retained outcome.
+// AddOrJoin is [WaitingList.Add], or [WaitingList.Join] if key has an entry, in one step. A join ignores the quorum and
+// all options but [InSession]. Send the request only if added is true.
 func (l *WaitingList[K]) AddOrJoin(key K, quorum Quorum, done Callback[K], opts ...AddOption) (added bool, err error) {
 	return l.add(key, quorum, done, opts, joinOption)
 }
@@ -97,22 +89,18 @@ func (l *WaitingList[K]) add(key K, quorum Quorum, done Callback[K], opts []AddO
 	return r.created, nil
 }
 
-// Wait parks a request, calls send, and blocks until the request or ctx ends. It returns the outcome and its Err.
+// Wait parks a request, calls send, and blocks until the request or ctx ends. It returns the outcome and its Err. If
+// ctx has ended, or [WaitingList.Add] would fail, send is not called and the outcome's End is 0.
 //
-// If ctx has ended, or for any reason that [WaitingList.Add] lists, nothing is parked and send is not called. The
-// outcome's End is then 0 and the error matches [ErrNotParked].
+// send may be nil. It runs on this goroutine, may ack and nack, and must watch ctx itself if it can block. If it fails,
+// panics or exits, the entry ends as [EndSendFailed] with an error that matches send's. If ctx ends, the request ends
+// as [EndCanceled] with an error that matches ctx's error and cause, unless something else ended it first.
 //
-// send runs on this goroutine with no lock held, and may ack and nack; it may be nil. If it fails, panics or exits, the
-// entry ends as [EndSendFailed] with an error that matches send's. Wait does not watch ctx while send runs, so a send
-// that can block must watch it itself. If ctx ends, the request ends as [EndCanceled] with an error that matches ctx's
-// error and cause. If something else ended the request first, Wait returns that outcome.
+// A deadline of ctx replaces [Options].Timeout, even if it is later. With [Timeout], [OrJoin] or [Retain], both apply.
+// If ctx has not ended one Options.Timeout after its deadline, by the list's clock, the request ends as [EndTimedOut].
 //
-// A deadline of ctx replaces [Options].Timeout, even if it is later. With [Timeout], [OrJoin] or [Retain], both ctx and the
-// timeout apply. In any case, a Wait that is still parked one Options.Timeout after the deadline of ctx, as with a detached
-// ctx that never ends, ends as [EndTimedOut]. This relies on the list's clock telling the same time as ctx.
-//
-// Waits are woken before any callback runs. Without an [Options].Executor, a Wait whose send fails runs the callbacks of
-// joined requests, and the last waiter to be canceled may run the [OnSettled] callback.
+// Waits are woken before any callback runs. Without an [Options].Executor, a Wait that ends its entry may run that
+// entry's other callbacks.
 func (l *WaitingList[K]) Wait(ctx context.Context, key K, quorum Quorum, send func() error, opts ...AddOption) (out Outcome[K], err error) {
 	l.engine.checked()
 	var r request[K]
@@ -130,17 +118,16 @@ func (l *WaitingList[K]) Wait(ctx context.Context, key K, quorum Quorum, send fu
 	return out, out.Err
 }
 
-// Join adds a request to the entry under key, so that a retry gets the result of the attempt in flight. If the key has
-// a retained outcome (see [Retain]), done is called with that, or given to the [Options].Executor, before Join returns.
+// Join adds a request to the entry under key, so that a retry gets the result of the attempt in flight. It gets a
+// retained outcome (see [Retain]) before Join returns, unless there is an [Options].Executor.
 //
-// The request shares the entry's quorum, tally and deadline, and has its own callback and sessions; [InSession] is the
-// only option. It counts in Len, Stats and Capacity. done is called exactly once: when the entry ends, after the
-// callbacks of earlier requests, or when one of its sessions ends. A request that leaves early does not affect the
-// others. The entry ends when its last request leaves, unless it has Retain. If the entry's deadline was that of a
-// Wait's ctx, those who stay get [Options].Timeout from when that Wait leaves.
+// The request shares the entry's quorum, tally and deadline, and counts in Len and Capacity. done is called exactly
+// once: when the entry ends, after the callbacks of earlier requests, or when one of its own sessions ends. The entry
+// ends when its last request leaves, unless it has Retain. If its deadline was that of a Wait's ctx, those who stay get
+// Options.Timeout from when that Wait leaves.
 //
-// An error matches [ErrNotParked] and the first of these that applies: [ErrNilCallback], [ErrInvalidOption], [ErrClosed],
-// [ErrSessionEnded], [ErrUnknownKey], [ErrDuplicateKey] (the entry is settling), [ErrFull].
+// An error matches [ErrNotParked] and the first of these that applies: [ErrNilCallback], [ErrInvalidOption],
+// [ErrClosed], [ErrSessionEnded], [ErrUnknownKey], [ErrDuplicateKey] (the entry is settling), [ErrFull].
 func (l *WaitingList[K]) Join(key K, done Callback[K], opts ...AddOption) error {
 	if l.engine.checked(); done == nil {
 		return l.engine.reject(rejectedNil)
@@ -198,46 +185,40 @@ func (l *WaitingList[K]) enter(r *request[K]) error {
 	return err
 }
 
-// Ack counts peer's acknowledgement for the entry under key. If that meets the quorum, the entry ends as [EndReached],
-// and its callback runs before Ack returns unless there is an [Options].Executor. An ack that arrives after the deadline
-// but before the sweep still counts.
-//
-// An unknown key, or a peer outside the quorum, is counted in [Stats] and changes nothing. [AckUnknown] guarantees that
-// the ack is not, and never will be, in any tally.
+// Ack counts peer's acknowledgement for the entry under key. If that meets the quorum, the entry ends as [EndReached].
+// An ack after the deadline counts until the sweep. [AckUnknown] guarantees that the ack is not, and never will be, in
+// any tally.
 func (l *WaitingList[K]) Ack(key K, peer PeerID) AckResult {
 	return l.respond(nil, key, peer, &plainAck)
 }
 
-// AckWith is [WaitingList.Ack] with a payload, which [Tally.Responses] yields. A nil payload is none. It stays in memory
-// as long as the entry or any Tally of it.
+// AckWith is [WaitingList.Ack] with a payload for [Responses], which stays in memory as long as any Tally of the entry.
+// A nil payload is none.
 func (l *WaitingList[K]) AckWith(key K, peer PeerID, payload any) AckResult {
 	return l.respond(nil, key, peer, &response{value: payload})
 }
 
-// Nack counts peer's failure for the entry under key. Once the remaining peers cannot meet the quorum, the entry ends as
-// [EndUnreachable], so do not nack what you will retry. A later ack from the peer replaces the nack. A nil reason becomes
-// [ErrNoReason]. Nack is [WaitingList.NackAs] with class 0.
+// Nack counts peer's failure, in class 0. Once the other peers cannot meet the quorum, the entry ends as
+// [EndUnreachable], so do not nack what you will retry. A later ack from the peer replaces the nack.
 func (l *WaitingList[K]) Nack(key K, peer PeerID, reason error) AckResult {
 	return l.NackAs(key, peer, reason, 0)
 }
 
 // NackAs is [WaitingList.Nack] with an error class, by which [Outcome.Reason] picks the error to report.
 //
-// The entry ends as [EndUnreachable] when the nacks of one class alone defeat the quorum, or when every member with a vote
-// has responded or is down without meeting it. So after nacks of mixed classes the entry waits for the other voters, until
-// its deadline if one is silent, and even an ack can end it as unreachable. A peer's first nack keeps its class.
-//
-// A [Fatal] nack ends a parked entry at once as [EndFailed] with reason. Like any nack, it is ignored if the peer is not
-// a member or has responded. Under [Answered], every other class simply counts as a response.
+// The entry ends as [EndUnreachable] when the nacks of one class alone defeat the quorum, or when every member with a
+// vote has responded or is down. So after nacks of mixed classes it waits for the other voters, and even an ack can end
+// it as unreachable. A peer's first nack stands, even against a [Fatal] one. Under [Answered], every class but Fatal
+// simply counts as a response.
 func (l *WaitingList[K]) NackAs(key K, peer PeerID, reason error, class Class) AckResult {
 	return l.respond(nil, key, peer, &response{value: orNoReason(reason), nack: true, class: class})
 }
 
-// AckBatch is [WaitingList.Ack] for many keys, such as one frame of a replication stream. It returns how many requests it
-// ended, and runs their callbacks after it has counted all acks. Up to 128 keys allocate nothing.
+// AckBatch is [WaitingList.Ack] for many keys. It returns how many requests it ended, and runs their callbacks after it
+// has counted all acks. Up to 128 keys allocate nothing.
 //
-// A repeated key is a duplicate, even if its first occurrence ended the entry; an unknown key is unknown each time. If a
-// key cannot be hashed, AckBatch panics before it counts any. keys must not change during the call, and is not kept.
+// A repeated key is a duplicate, even if its first occurrence ended the entry. A key that cannot be hashed panics
+// before any is counted. keys is not kept.
 func (l *WaitingList[K]) AckBatch(keys []K, peer PeerID) (ended int) {
 	b := batch[K]{engine: l.engine.checked()}
 	var (
@@ -273,11 +254,11 @@ func (l *WaitingList[K]) AckBatch(keys []K, peer PeerID) (ended int) {
 	return b.finish()
 }
 
-// Complete ends the entry under key as [EndCompleted], whatever its quorum, with value in the outcome. It reports whether
-// an entry was parked.
+// Complete ends the entry under key as [EndCompleted] with value, whatever its quorum. It reports whether one was
+// parked.
 func (l *WaitingList[K]) Complete(key K, value any) bool { return l.end(key, EndCompleted, nil, value) }
 
-// Fail ends the entry under key as [EndFailed] with err; nil becomes [ErrNoReason]. It reports whether an entry was parked.
+// Fail ends the entry under key as [EndFailed] with err. It reports whether one was parked.
 func (l *WaitingList[K]) Fail(key K, err error) bool {
 	return l.end(key, EndFailed, orNoReason(err), nil)
 }
@@ -292,17 +273,14 @@ func (l *WaitingList[K]) end(key K, end End, err error, value any) bool {
 	return true
 }
 
-// FailAll ends every parked request as [EndFailed] with err, and returns how many. A nil err becomes [ErrNoReason].
-// Requests that the callbacks add are not affected.
+// FailAll ends every parked request as [EndFailed] with err, and returns how many. Requests that the callbacks add are
+// not affected.
 func (l *WaitingList[K]) FailAll(err error) (ended int) {
 	return l.engine.checked().endAll(EndFailed, orNoReason(err))
 }
 
-// FailFunc ends every entry whose key matches as [EndFailed] with err, and returns the number of requests ended. A nil
-// err becomes [ErrNoReason].
-//
-// It copies all keys, calls match once for each with no lock held, and then ends the matching entries that are still
-// parked. An entry added meanwhile under the same key is not affected. If match panics, nothing is ended.
+// FailFunc is [WaitingList.FailAll] for the keys that match. It calls match on a snapshot of the keys, with no lock
+// held, before it ends any. Entries added meanwhile are not affected.
 func (l *WaitingList[K]) FailFunc(match func(K) bool, err error) (ended int) {
 	type candidate struct {
 		key K
@@ -330,9 +308,8 @@ func (l *WaitingList[K]) FailFunc(match func(K) bool, err error) (ended int) {
 	return b.finish()
 }
 
-// Extend moves the deadline of the entry under key to timeout from now, forward or back, for all its requests. Use it for
-// heartbeats and lease renewals. With 0 or less the entry expires at the next sweep; with [Forever], never. Reminders do
-// not move. Extend reports whether an entry was parked.
+// Extend moves the deadline of the entry under key to timeout from now, forward or back. Reminders do not move. It
+// reports whether an entry was parked. With 0 or less the entry expires at the next sweep, and with [Forever] never.
 func (l *WaitingList[K]) Extend(key K, timeout time.Duration) bool {
 	deadline := timer.Add(l.engine.checked().timer.Now(), timeout)
 	s, ref, e := l.lock(key)
@@ -349,9 +326,8 @@ func (l *WaitingList[K]) Extend(key K, timeout time.Duration) bool {
 	return true
 }
 
-// SetQuorum replaces the quorum of the entry under key. Members that stay keep their responses; the others' are dropped.
-// If the new quorum is met or unreachable, the entry ends at once. An invalid quorum changes nothing, and the error
-// matches [ErrInvalidQuorum]. Either way, found reports whether an entry was parked.
+// SetQuorum replaces the quorum of the entry under key, which may end it. Members that stay keep their responses. An
+// invalid quorum changes nothing, and the error matches [ErrInvalidQuorum].
 func (l *WaitingList[K]) SetQuorum(key K, q Quorum) (found bool, err error) {
 	rule, err := q.compiled()
 	s, ref, e := l.lock(key)
@@ -364,14 +340,12 @@ func (l *WaitingList[K]) SetQuorum(key K, q Quorum) (found bool, err error) {
 	return true, nil
 }
 
-// PeerDown marks peer as down until [WaitingList.PeerUp]. Meanwhile it counts as having nacked, with reason and in class 0,
-// in every entry to which it has not responded. Entries that this makes unreachable, or meets under [Answered], end now;
-// PeerDown returns the number of requests ended. Add fails fast with [ErrUnreachable] when the peers that are down
-// already decide its quorum. A concurrent Add is either rejected or ended.
+// PeerDown marks peer as down until [WaitingList.PeerUp], and returns the number of requests that this ends. Meanwhile
+// the peer counts as having nacked with the latest reason, in class 0, wherever it has not responded. Its responses
+// still count. An Add that the peers that are down would decide is rejected with [ErrUnreachable].
 //
-// Do not call PeerDown for a short outage: see [WaitingList.Outstanding]. Acks and nacks from a peer that is down still count, and
-// stay after PeerUp. The last reason stands; nil becomes [ErrNoReason]. Each list has to be told separately, and scans all
-// its entries.
+// A concurrent Add is either rejected or ended. Each list has to be told separately. To ride out a short outage
+// instead, resend with [WaitingList.Outstanding].
 func (l *WaitingList[K]) PeerDown(peer PeerID, reason error) (ended int) {
 	reason = orNoReason(reason)
 	l.setDown(peer, reason)
@@ -403,11 +377,10 @@ func (l *WaitingList[K]) PeerDown(peer PeerID, reason error) (ended int) {
 	return ended
 }
 
-// PeerUp undoes [WaitingList.PeerDown] for entries that are still parked or settling. Once it has returned, no entry ends
-// because that peer was down. It also removes the peer and its totals from [WaitingList.Peers]. It does nothing for a peer
-// that is not down.
+// PeerUp undoes [WaitingList.PeerDown], also for entries that are parked, and drops the peer's totals. It does nothing
+// for a peer that is not down. To retire a peer, call PeerDown, PeerUp and [Roster.Forget].
 //
-// To retire a peer for good, call PeerDown, PeerUp, and then [Roster.Forget].
+// Once it has returned, no entry ends because that peer was down. Responses from while it was down stay.
 func (l *WaitingList[K]) PeerUp(peer PeerID) {
 	if l.group != nil && l.engine.down.Load().Reason(uint64(peer)) != nil {
 		l.group.Reset(uint64(peer)) // first, so that a call that finds the peer up does not find it busy
@@ -449,19 +422,15 @@ func (l *WaitingList[K]) Get(key K) (Parked[K], bool) {
 	return s.snapshotLocked(ref), true
 }
 
-// All yields a snapshot of each parked entry, in no particular order. It copies one shard at a time and holds no lock
-// while the loop body runs, so the body may call any method. An entry may have ended by the time it is yielded.
+// All yields a snapshot of each parked entry, in no particular order. The loop body may call any method.
 func (l *WaitingList[K]) All() iter.Seq[Parked[K]] { return l.engine.checked().all }
 
-// Outstanding yields the key and [Message] of each entry that names peer and has no response from it, in the order in
-// which they were added. Use it to resend after a reconnect. It makes no difference whether the peer is down.
+// Outstanding yields the key and [Message] of each entry that names peer and has no response from it, in the order
+// added, even if the peer is down. Use it to resend after a reconnect. An entry is gone once its quorum is met, unless
+// [OnSettled] keeps it.
 //
-// An entry is gone once its quorum is met, unless [OnSettled] keeps it for its stragglers. So without that option, a peer
-// that was away does not get what the others have completed.
-//
-// Each loop takes a snapshot of the entries added before it began, one shard at a time, and holds no lock while its body
-// runs. An entry may have ended by the time it is yielded. To lose nothing, install the new connection before the loop;
-// the peer may then get a message twice.
+// The loop runs on a snapshot, with no lock held. To lose nothing, install the new connection first; the peer may then
+// get a message twice.
 func (l *WaitingList[K]) Outstanding(peer PeerID) iter.Seq2[K, any] {
 	l.engine.checked()
 	return func(yield func(K, any) bool) {
@@ -473,42 +442,38 @@ func (l *WaitingList[K]) Outstanding(peer PeerID) iter.Seq2[K, any] {
 	}
 }
 
-// Oldest returns snapshots of up to n entries that have waited longest, oldest first. It scans all entries.
+// Oldest returns snapshots of the n entries that have waited longest, oldest first.
 func (l *WaitingList[K]) Oldest(n int) []Parked[K] { return l.engine.checked().oldest(n) }
 
-// Len returns the number of parked requests. It counts one shard at a time, so under concurrent use the sum may exceed
-// the capacity.
+// Len returns the number of parked requests. Under concurrent use it is approximate.
 func (l *WaitingList[K]) Len() int { return l.engine.checked().len() }
 
-// Stats returns the list's counters. It locks one shard at a time.
+// Stats returns the list's counters.
 func (l *WaitingList[K]) Stats() Stats { return l.engine.checked().stats() }
 
 // Name returns [Options].Name.
 func (l *WaitingList[K]) Name() string { return l.engine.checked().opts.Name }
 
-// Sweep ends every request whose deadline has passed as [EndTimedOut], and returns how many. It also handles what is due
-// for [OnSettled], [Remind] and [Retain]. The list's timer does this by itself, unless [Options].ManualSweep is set.
-//
-// A sweep decides by one reading of the clock, and runs callbacks after it has claimed everything that is due.
+// Sweep handles everything that is due, and returns how many requests timed out. The list's timer does this by itself,
+// unless [Options].ManualSweep is set.
 func (l *WaitingList[K]) Sweep() (expired int) { return l.engine.checked().sweepNow() }
 
-// Shutdown rejects new requests with [ErrClosed], drops retained outcomes, and waits until nothing is parked or settling.
-// Once one request has been rejected, all are.
+// Shutdown rejects new requests with [ErrClosed], drops retained outcomes, and waits until nothing is parked or
+// settling. Keep passing on the peers' responses meanwhile.
 //
-// If ctx ends first, Shutdown aborts the remaining requests as [EndClosed] with ErrClosed, so that their callbacks can
-// release leases right away, and settling entries settle. If it aborted any, the error says how many and matches ctx's
-// error; otherwise it is nil. If the requests are jobs from a message broker, stop fetching first,
-// or you will be given the released jobs again.
-// Shut several lists down in parallel, or the second accepts requests while the first drains.
+// If ctx ends first, the remaining requests end as [EndClosed], and settling entries settle. If there were any, the
+// error says how many and matches ctx's error.
 //
-// Shutdown does not wait for callbacks on other goroutines: wait for [WaitingList.Done] before the process exits. It may be
-// called repeatedly, and from a callback; if that callback's entry has [OnSettled], it waits until the entry has settled.
+// Shutdown does not wait for callbacks on other goroutines: see [WaitingList.Done]. It may be called repeatedly, and
+// from a callback. If that callback's entry has [OnSettled], it waits until the entry has settled.
+//
+// Once one request has been rejected, all are. If the requests are jobs from a message broker, stop fetching first, or
+// you will be given the aborted jobs again.
 func (l *WaitingList[K]) Shutdown(ctx context.Context) error { return l.engine.checked().shutdown(ctx) }
 
 // Close is [WaitingList.Shutdown] without waiting: it aborts all parked requests at once. It always returns nil.
 func (l *WaitingList[K]) Close() error { return l.engine.checked().close() }
 
-// Done returns a channel that is closed when the list has shut down and every callback, sweep and timer has finished.
-// After that only a Wait's send and the match of [WaitingList.FailFunc] may still run. Waiting for Done inside a callback
-// deadlocks.
+// Done returns a channel that is closed when the list has shut down and every callback has returned. Waiting for it
+// inside a callback deadlocks. Only a Wait's send and the match of [WaitingList.FailFunc] may run later.
 func (l *WaitingList[K]) Done() <-chan struct{} { return l.engine.checked().done() }
