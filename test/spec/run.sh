@@ -96,7 +96,7 @@ if [ "${1:-}" = -j ]; then
 fi
 specs=("$@")
 if [ ${#specs[@]} -eq 0 ]; then
-	specs=(claim arming closing session drain peerdown wait)
+	mapfile -t specs < <(cd "$here" && basename -s .pml -- *.pml)
 fi
 # The properties of a specification that no planted fault breaks.
 untested() {
