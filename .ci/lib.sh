@@ -4,6 +4,7 @@ set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export GOTOOLCHAIN=local GOWORK=off
+export GOFLAGS="${GOFLAGS:-} -vet=off" # .ci/lint vets once, so go test need not in every configuration
 
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
