@@ -14,17 +14,20 @@ import (
 )
 
 func Example() {
-	writes := waitlist.New[uint64](waitlist.Options{Timeout: 2 * time.Second})
-	err := writes.Add(42, waitlist.Majority(1, 2, 3), func(out waitlist.Outcome[uint64]) {
+	peers := waitlist.NewRoster[string]()
+	majority := waitlist.Majority(peers.IDs("ams", "fra", "lon")...)
+	writes := waitlist.New[uint64](waitlist.Options{Timeout: 2 * time.Second, PeerName: peers.Label})
+
+	err := writes.Add(42, majority, func(out waitlist.Outcome[uint64]) {
 		fmt.Println(out.Key, out.End, out.Err) // runs exactly once: reply to the client
 	})
 	if err != nil {
 		log.Fatal(err) // rejected: the callback will not run
 	}
 	// Now send request 42, and report each peer's response:
-	writes.Ack(42, 1) // the local replica acks like any other
-	writes.Ack(42, 3) // a majority: the callback runs here
-	writes.Ack(42, 2) // late: ignored
+	writes.Ack(42, peers.ID("ams")) // the local replica acks like any other
+	writes.Ack(42, peers.ID("lon")) // a majority: the callback runs here
+	writes.Ack(42, peers.ID("fra")) // late: ignored
 	// Output: 42 reached <nil>
 }
 

@@ -34,7 +34,7 @@ func run(in io.Reader, out io.Writer, update string) error {
 			return err
 		}
 		if i == 0 {
-			bodies[i] = fmt.Sprintf("Medians of %s, on one core of: %s.\n\n%s", res.config["run"], res.config["cpu"], bodies[i])
+			bodies[i] = fmt.Sprintf("Measured on one core (%s). Medians of %s.\n\n%s", res.config["cpu"], res.config["run"], bodies[i])
 		}
 		fmt.Fprintf(out, "## %s\n\n%s\n", t.title, bodies[i])
 	}
