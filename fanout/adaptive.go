@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/adaptive"
 )
 
@@ -29,16 +28,16 @@ func (c *call[P, T]) rank() {
 		h.delay = delay
 	}
 	group.mu.Unlock()
-	c.reorder((*adaptive.Peer).Cost, trial && adaptive.AffordsTrial(h.delay, c.timeLeft(0)))
+	c.reorder(trial)
 }
 
 // reorder ranks the peers by what the group knows now.
-func (c *call[P, T]) reorder(cost func(*adaptive.Peer, time.Duration) time.Duration, trial bool) {
+func (c *call[P, T]) reorder(trial bool) {
 	h := c.hedging
 	for i := range h.order {
 		r := c.peers[h.order[i].Peer].record
 		r.mu.Lock()
-		h.order[i].Cost = cost(&r.learned, c.typical)
+		h.order[i].Cost = r.learned.Cost(c.typical)
 		r.mu.Unlock()
 	}
 	adaptive.Rank(h.order, h.rule, trial)
@@ -66,93 +65,91 @@ func (c *call[P, T]) nextHedge(now time.Duration) time.Duration {
 	if !c.adaptive {
 		return h.delay
 	}
-	return adaptive.Wait(h.delay, now, c.timeLeft(now), h.denied)
+	return adaptive.Wait(h.delay, now, c.timeLeft(now))
 }
 
 // admitHedgeLocked reports whether an adaptive call may hedge to these members now.
-func (c *call[P, T]) admitHedgeLocked(members set, now time.Duration) bool {
-	h, paid, left := c.hedging, true, c.timeLeft(now)
-	c.eachPeer(func(_ int32, p *adaptive.Peer) { paid = paid && p.Affords(now, left) })
-	admitted := paid || adaptive.Overdue(h.delay, now, left)
-	c.eachPeer(func(member int32, p *adaptive.Peer) {
-		if paid {
-			p.Spend()
-		} else if admitted && members.has(member) {
-			admitted = p.Rescue(now, c.typical)
+func (c *call[P, T]) admitHedgeLocked(picks set, now time.Duration) bool {
+	h, paid, rescued := c.hedging, true, true
+	c.eachLearned(func(p *peer[P, T], learned *adaptive.Peer) {
+		paid = paid && learned.Affords()
+		if picks.has(p.member) {
+			rescued = rescued && learned.Rescue(now, c.typical)
+		} else if p.unheard() && !p.probe {
+			rescued = rescued && learned.Overdue(h.delay, now)
 		}
 	})
-	if h.denied = !admitted; admitted {
-		h.hedgedAt, h.paid = now, paid
-	} else {
+	if !paid && !rescued {
 		c.group.hedges.denied.Add(1)
-		c.blameLocked(now, (*adaptive.Peer).Abandoned) // so that later calls need no hedge
+		c.blameLocked(now, (*adaptive.Peer).Denied)
+		return false
 	}
-	return admitted
-}
-
-// eachPeer visits what the group has learned about each peer that the call may use.
-func (c *call[P, T]) eachPeer(visit func(member int32, p *adaptive.Peer)) {
-	for _, candidate := range c.hedging.order {
-		r := c.peers[candidate.Peer].record
-		r.mu.Lock()
-		visit(candidate.Member, &r.learned)
-		r.mu.Unlock()
-	}
-}
-
-// learn updates the cost of a peer by an RPC that has returned. learnLocked covers those that are overdue or canceled.
-func (f *flight[P, T]) learn(p *peer[P, T], o *observation) {
-	r := p.record
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	switch {
-	case o.overdue:
-	case o.finding == responsive:
-		if r.learned.Responded(o.took); p.calledAt > 0 {
-			r.learned.Hedged(o.took, true)
+	h.hedgedAt, h.paid = now, paid
+	c.eachLearned(func(p *peer[P, T], learned *adaptive.Peer) {
+		if paid {
+			learned.Spend()
 		}
-	case o.finding == faulty:
-		r.learned.Failed(f.typical)
-	}
+		if picks.has(p.member) {
+			learned.Hedged()
+		}
+	})
+	return true
 }
 
 // learnLocked takes in the end of an adaptive call. RPCs that are still running count now, since without CancelUnused
 // those to a hung peer would not return before the Timeout.
-func (c *call[P, T]) learnLocked(hedgeWon bool) {
-	if c.decider == 0 {
-		if c.err.End == waitlist.EndTimedOut || c.err.End == waitlist.EndCanceled {
-			now := c.elapsed()
-			c.blameLocked(now, func(p *adaptive.Peer, after, typical time.Duration) {
-				if after == now { // not a hedge, which had only the rest
-					p.TimedOut(after, typical)
-				}
-			})
-		}
-		return
-	}
+func (c *call[P, T]) learnLocked() {
 	h, group, now := c.hedging, &c.group.hedges, c.lastReturn
-	if c.blameLocked(now, (*adaptive.Peer).Abandoned); c.err != nil && !c.err.blamesRequest {
-		return
+	if c.decider == 0 {
+		now = c.elapsed()
+	} else if c.err == nil || c.err.blamesRequest {
+		group.mu.Lock()
+		group.pacer.Succeeded(now)
+		group.mu.Unlock()
 	}
-	group.mu.Lock()
-	group.pacer.Succeeded(now)
-	group.mu.Unlock()
-	if hedgeWon && h.paid && now-h.hedgedAt <= h.delay {
-		c.eachPeer(func(_ int32, p *adaptive.Peer) { p.Refund() })
+	if c.blameLocked(now, (*adaptive.Peer).Unanswered); h.paid {
+		c.eachLearned(func(_ *peer[P, T], learned *adaptive.Peer) { learned.Charge(max(0, now-h.hedgedAt), h.delay) })
+	}
+}
+
+// eachLearned visits each peer that the call may use, under the lock of its record.
+func (c *call[P, T]) eachLearned(visit func(*peer[P, T], *adaptive.Peer)) {
+	for _, candidate := range c.hedging.order {
+		p := &c.peers[candidate.Peer]
+		p.record.mu.Lock()
+		visit(p, &p.record.learned)
+		p.record.mu.Unlock()
 	}
 }
 
 // blameLocked holds the RPCs that the call has not heard against their peers. That includes those that have returned
 // since the verdict, as an RPC does that shares the call's deadline.
-func (c *call[P, T]) blameLocked(now time.Duration, blame func(p *adaptive.Peer, after, typical time.Duration)) {
+func (c *call[P, T]) blameLocked(now time.Duration, blame func(*adaptive.Peer, adaptive.RPC)) {
 	for i := range c.peers {
 		if p := &c.peers[i]; p.unheard() {
 			p.record.mu.Lock()
-			if p.calledAt > 0 {
-				p.record.learned.Hedged(now-p.calledAt, false)
-			}
-			blame(&p.record.learned, now-p.calledAt, c.typical)
+			blame(&p.record.learned, c.describe(p, now-p.calledAt))
 			p.record.mu.Unlock()
 		}
 	}
+}
+
+// learn takes in an RPC that has returned. learnLocked covers those that are overdue or canceled.
+func (f *flight[P, T]) learn(p *peer[P, T], o *observation) {
+	r, rpc := p.record, f.describe(p, o.took)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case o.overdue || o.finding == noEvidence:
+	case o.finding == faulty:
+		r.learned.Failed(rpc)
+	case o.failure != nil:
+		r.learned.Rejected(rpc)
+	default:
+		r.learned.Responded(rpc)
+	}
+}
+
+func (f *flight[P, T]) describe(p *peer[P, T], took time.Duration) adaptive.RPC {
+	return adaptive.RPC{Call: f.key, Typical: f.typical, Took: took, Backup: p.calledAt > 0}
 }

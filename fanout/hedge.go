@@ -13,12 +13,11 @@ import (
 type hedging struct {
 	spares
 	delay time.Duration
-	timer waitlist.Timer // nil while no spare would help
+	timer waitlist.Timer // nil while it has nothing to do
 
 	hedged   set           // the members that the timer has called
 	hedgedAt time.Duration // of the last hedge, since the start of the call
 	paid     bool          // that hedge was charged to the budget
-	denied   bool          // a hedge has been denied since then
 
 	// Memory for the usual sizes.
 	orderSpace [3]adaptive.Candidate
@@ -100,15 +99,15 @@ func (c *call[P, T]) onHedge() {
 	}
 	h, now := c.hedging, c.elapsed()
 	if c.adaptive {
-		c.blameLocked(now, (*adaptive.Peer).Late)
-		c.reorder((*adaptive.Peer).SpareCost, false)
+		c.reorder(false) // the next spare may have hung since the start
 	}
-	picks := h.backups(h.awaited)
-	if picks == nil {
+	switch picks := h.backups(h.awaited); {
+	case picks == nil && !c.adaptive:
 		h.timer = nil
 		return
-	}
-	if !c.adaptive || c.admitHedgeLocked(picks, now) {
+	case picks == nil: // other calls must learn that these peers are late, or they would all be rescued by them
+		c.blameLocked(now, (*adaptive.Peer).Unanswered)
+	case !c.adaptive || c.admitHedgeLocked(picks, now):
 		c.group.hedges.sent.Add(1)
 		c.callSparesLocked(picks, AttemptHedge)
 		h.hedged = picks.add(h.hedged)
@@ -122,11 +121,10 @@ func (c *call[P, T]) endHedgingLocked() {
 	if h.timer != nil {
 		h.timer.Stop()
 	}
-	won := c.err == nil && h.hedged.keep(h.votes).len() > 0
-	if won {
+	if c.err == nil && h.hedged.keep(h.votes).len() > 0 {
 		c.group.hedges.won.Add(1)
 	}
 	if c.adaptive {
-		c.learnLocked(won)
+		c.learnLocked()
 	}
 }

@@ -1,7 +1,6 @@
 package adaptive
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -10,98 +9,89 @@ import (
 
 const ms = time.Millisecond
 
-// slowedTo returns a peer that used to take a millisecond.
+// slowedTo returns a peer that used to take a millisecond. It has responded to call 1.
 func slowedTo(latency time.Duration) *Peer {
 	p := new(Peer)
-	p.Responded(ms)
-	for range 50 {
-		p.Responded(latency)
+	p.Responded(RPC{Call: 1, Took: ms})
+	for p.Cost(0) < latency {
+		p.Responded(RPC{Call: 1, Took: latency})
 	}
 	return p
 }
 
-// spendAll exhausts the budget for calls that have waited so long of a second, and returns the number of hedges.
-func spendAll(p *Peer, waited time.Duration) (hedges int) {
-	for ; p.Affords(waited, time.Second-waited); hedges++ {
+// hedgesOf returns how many of 8,000 calls get a hedge once the budget is spent, if each hedge runs for so long.
+func hedgesOf(p *Peer, ran, delay time.Duration) (hedges int) {
+	for p.Affords() {
 		p.Spend()
+	}
+	for range 8000 {
+		if p.Named(Candidate{}, true, 1); p.Affords() {
+			p.Spend()
+			p.Charge(ran, delay)
+			hedges++
+		}
 	}
 	return hedges
 }
 
-// callsPerHedge returns how many calls it takes to earn a hedge.
-func callsPerHedge(p *Peer) (calls int) {
-	for spendAll(p, 0); !p.Affords(0, time.Second); calls++ {
-		p.Named(Candidate{}, true, 1)
+func TestBudget_ChargesForTheTimeThatAHedgeRan(t *testing.T) {
+	for ran, want := range map[time.Duration]int{0: 2000, 2 * ms: 2000, 4 * ms: 1000, 16 * ms: 250, time.Hour: 100} {
+		assert.InDelta(t, want, hedgesOf(slowedTo(ms), ran, 4*ms), 1, "%v", ran)
 	}
-	return calls
 }
 
-func TestBudget_KeepsAReserveForCallsPastHalfTheirTime(t *testing.T) {
-	p := slowedTo(ms)
-	assert.Equal(t, 20, spendAll(p, 499*ms))
-	assert.Equal(t, 4, spendAll(p, 500*ms))
-	assert.Equal(t, 50, callsPerHedge(p), "the reserve is repaid too")
+func TestBudget_IsNotFooledByAnInflatedDelay(t *testing.T) {
+	assert.InDelta(t, 100, hedgesOf(slowedTo(100*ms), 100*ms, 200*ms), 1)
 }
 
-func TestBudget_GrowsSlowlyWhileThePeerHasAQueue(t *testing.T) {
-	p := slowedTo(10 * ms)
-	assert.Equal(t, 40, callsPerHedge(p))
-	for range 20 {
-		p.Responded(ms)
-	}
-	assert.Equal(t, 10, callsPerHedge(p), "the queue is gone")
-}
-
-func TestBudget_WhatIsNoQueue(t *testing.T) {
-	for name, cycle := range map[string][]time.Duration{
-		"a lasting slowdown": {10 * ms},
-		"cache hits":         append([]time.Duration{ms / 10}, slices.Repeat([]time.Duration{ms}, 9)...),
-		"expensive requests": append(slices.Repeat([]time.Duration{ms}, 19), 100*ms),
-	} {
-		p := slowedTo(ms)
-		for i := range 300 {
-			p.Responded(cycle[i%len(cycle)])
-		}
-		assert.Equal(t, 10, callsPerHedge(p), name)
-	}
-	p := slowedTo(ms)
-	for range 10 {
-		p.Failed(ms)
-	}
-	assert.Equal(t, 10, callsPerHedge(p), "failures")
+func TestBudget_DistanceIsNoExpense(t *testing.T) {
+	far := new(Peer)
+	far.Responded(RPC{Took: 60 * ms})
+	assert.InDelta(t, 1000, hedgesOf(far, 60*ms, 4*ms), 1)
 }
 
 func TestRescue_NeedsAWaitThatDwarfsTheSparesQueue(t *testing.T) {
-	for latency, wait := range map[time.Duration]time.Duration{ms: 2 * ms, 3 * ms: 6 * ms, 100 * ms: 600 * ms} {
-		assert.False(t, slowedTo(latency).Rescue(wait-1, ms), "%v", latency)
-		assert.True(t, slowedTo(latency).Rescue(wait, ms), "%v", latency)
-	}
+	assert.True(t, slowedTo(3*ms).Rescue(0, ms))
+	assert.False(t, slowedTo(103*ms).Rescue(599*ms, ms))
+	assert.True(t, slowedTo(103*ms).Rescue(600*ms, ms))
 }
 
 func TestRescue_IsNotFooledByCheapRequests(t *testing.T) {
 	p := slowedTo(ms)
-	for range 10 {
-		p.Hedged(100*ms, false)
-		p.Responded(ms)
+	for call := range uint64(10) {
+		p.Responded(RPC{Call: call + 1, Took: ms})
+		p.Unanswered(RPC{Call: call, Took: 100 * ms, Backup: true})
 	}
 	assert.False(t, p.Rescue(500*ms, ms))
-	p.Hedged(ms, true)
-	assert.True(t, p.Rescue(2*ms, ms))
+	for range 20 {
+		p.Responded(RPC{Took: ms, Backup: true})
+	}
+	assert.True(t, p.Rescue(0, ms))
 }
 
-func TestRescue_ResumesAsSoonAsAMutePeerResponds(t *testing.T) {
+func TestRescue_ResumesAsSoonAsASilentPeerResponds(t *testing.T) {
 	p := slowedTo(ms)
-	p.Late(ms, ms)
-	for range 10 {
-		p.Hedged(time.Second, false)
+	for range 100 {
+		rpc := RPC{Call: 2, Typical: ms, Took: time.Second, Backup: true}
+		p.Denied(rpc)
+		p.Unanswered(rpc)
 	}
 	assert.False(t, p.Rescue(time.Hour, ms))
-	p.Responded(ms)
-	assert.True(t, p.Rescue(2*ms, ms))
+	p.Responded(RPC{Call: 3, Took: ms})
+	assert.True(t, p.Rescue(0, ms))
 }
 
-func TestOverdue_AfterThreeDelaysOrHalfTheTime(t *testing.T) {
-	assert.False(t, Overdue(10*ms, 29*ms, 30*ms))
-	assert.True(t, Overdue(10*ms, 30*ms, time.Second))
-	assert.True(t, Overdue(10*ms, 5*ms, 5*ms))
+func TestCost_IgnoresASlowRequestToAPeerThatServesLaterOnes(t *testing.T) {
+	p, slow := slowedTo(ms), RPC{Call: 2, Typical: ms, Took: time.Second}
+	p.Responded(RPC{Call: 3, Took: ms})
+	p.Denied(slow)
+	p.Unanswered(slow)
+	assert.Equal(t, ms, p.Cost(0))
+}
+
+func TestCost_ARejectionClearsFailuresAndShowsNoSpeed(t *testing.T) {
+	p := slowedTo(ms)
+	p.Failed(RPC{Typical: time.Second})
+	p.Rejected(RPC{Typical: 2 * ms, Took: ms / 10})
+	assert.Equal(t, 2*ms, p.Cost(0))
 }

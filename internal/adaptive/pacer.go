@@ -1,14 +1,14 @@
 package adaptive
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
 
 const (
 	firstDelay = 10 * time.Millisecond
-	window     = 128 // successful calls whose median sets the delay
-	minSamples = 8
+	window     = 128 // successful calls that set the delay
 
 	trialEvery = 251 // calls; a prime, so that it falls on every turn of a round robin
 )
@@ -41,29 +41,21 @@ func (p *Pacer) Succeeded(latency time.Duration) {
 }
 
 // Typical returns the median latency of recent calls, or a guess.
-func (p *Pacer) Typical() time.Duration {
-	if p.successes == 0 {
-		return firstDelay
-	}
-	return p.sorted[window-1-min(p.successes, window)/2]
-}
+func (p *Pacer) Typical() time.Duration { return cmp.Or(p.slowest(2), firstDelay) }
 
-// Delay returns how long a call waits before it hedges, and whether that has been learned.
+// slowest returns the latency that one in n recent calls exceeds, or 0 if there are none.
+func (p *Pacer) slowest(n uint64) time.Duration { return p.sorted[window-1-min(p.successes, window)/n] }
+
+// Delay returns how long a call waits before it hedges, and whether that has been learned. It is a little above the 90th
+// percentile, which follows the spread of the latencies [narrow, bursts]. The median bounds it, since a sick peer or
+// expensive requests can slow more than 10% of the calls [lossy].
 func (p *Pacer) Delay() (delay time.Duration, learned bool) {
-	if p.successes < minSamples {
-		return firstDelay, false
-	}
-	return p.Typical() * 5 / 2, true
+	const tail = 10 // one call in so many; with fewer calls there is no such percentile yet
+	return min(cmp.Or(p.slowest(tail)*11/10, firstDelay), p.Typical()*5/2), p.successes >= tail
 }
 
-// Wait returns the time until the next hedge of a call that has waited for some time and has some left. A call whose last
-// hedge was denied backs off.
-func Wait(delay, waited, left time.Duration, denied bool) time.Duration {
-	if denied {
-		return min(max(delay, waited/2), max(left/2, delay/2))
-	}
-	return min(delay, max(left/2, resolution))
+// Wait returns the time until a call next tries to hedge, when it has waited for some time and has some left. It leaves
+// most of that to the hedge. It grows with the wait, which bounds the work for a call that keeps being denied.
+func Wait(delay, waited, left time.Duration) time.Duration {
+	return min(max(delay, waited/8), max(left/3, resolution))
 }
-
-// AffordsTrial reports whether a call has time to hedge if it turns out to rely on a hung peer.
-func AffordsTrial(delay, left time.Duration) bool { return left/2 >= delay }

@@ -1,5 +1,8 @@
 // Package adaptive is the policy behind fanout's Options.Adaptive: whom to call first, and when to hedge. It is plain data,
-// with no locks, clocks, randomness or user code. docs/fanout.md states the rules, and test/sim measures them.
+// with no locks, clocks, randomness or user code.
+//
+// A [Pacer] learns the hedge delay of a group. A [Peer] learns the cost by which [Rank] orders it, and keeps a budget for
+// hedges. Comments name in brackets the scenes of test/sim that fail without a rule.
 package adaptive
 
 import (
@@ -10,68 +13,82 @@ import (
 const (
 	resolution = 80 * time.Microsecond // shorter latencies count as this, since they differ by scheduling noise
 	maxCost    = 24 * time.Hour        // keeps doubling from overflowing
-	probeEvery = 18                    // times one more than the spares of a call, which bounds all probes together
-
-	tightDeadline = 8 // times the typical latency
+	costRise   = 128                   // a response raises the cost by at most 1/costRise
+	probeEvery = 16                    // times one more than the spares of a call, which bounds all probes together
 )
 
 // Peer is what a group has learned about one peer. The zero value knows nothing.
-//
-// In its methods, typical is the group's [Pacer.Typical], which stands in for a cost that is unknown.
 type Peer struct {
-	cost time.Duration // a low estimate of its latency, inflated by failures; 0 if unknown
-	idle int           // calls in a row that have started without it, counted twice while it is avoided
+	cost   time.Duration // its lowest latency of late, inflated by failures and silence; 0 if unknown
+	latest uint64        // the latest call that it has responded to
+	idle   int           // calls since the last that started with it or hedged to it, counted twice while it is avoided
 
 	// See hedge.go.
-	debt      int           // of its budget
-	hedgeCost time.Duration // of its last hedge
+	debt      float64       // of its budget, in hedges
+	hedgeCost time.Duration // a moving average of the time that hedges to it take
 	lowest    time.Duration // of all its latencies; 0 if unknown
-	mean      time.Duration // a moving average of its latency
-	floor     time.Duration // the lowest mean of late
-	mute      bool          // it has been late since its last response
 
 	Avoided bool // by the last call that named it
 }
 
-// Cost returns the time that an RPC to the peer is expected to take.
-func (p *Peer) Cost(typical time.Duration) time.Duration {
-	if p.cost == 0 {
-		return typical
-	}
-	return p.cost
+// RPC describes one RPC to a peer.
+type RPC struct {
+	Call    uint64        // the number of its call; later calls have higher numbers
+	Typical time.Duration // the [Pacer.Typical] at the start of the call
+	Took    time.Duration // so far, if it has not returned
+	Backup  bool          // it is a hedge or a replacement
 }
 
-// Responded takes in a response. The cost falls at once and rises slowly, so one expensive request demotes nobody.
-func (p *Peer) Responded(latency time.Duration) {
-	latency = min(max(latency, resolution), maxCost)
-	p.cost, p.mute = min(latency, p.Cost(latency)*5/4), false
+// Cost returns the time that an RPC to the peer is expected to take. The typical latency stands in if that is unknown.
+func (p *Peer) Cost(typical time.Duration) time.Duration { return cmp.Or(p.cost, typical) }
+
+// Responded takes in a success. The cost falls at once and rises slowly, so it reflects neither an expensive request nor
+// the queue at the end of a burst, which would send the whole next burst elsewhere [bursts-1of3].
+func (p *Peer) Responded(rpc RPC) {
+	latency := min(max(rpc.Took, resolution), maxCost)
+	p.cost = min(latency, cmp.Or(p.cost+p.cost/costRise, latency))
 	p.lowest = min(latency, cmp.Or(p.lowest, latency))
-	p.mean = cmp.Or(p.mean, latency)
-	p.mean += (min(latency, 3*p.mean) - p.mean) / 8 // one expensive request is no queue
-	p.floor = min(p.mean, cmp.Or(p.floor+p.floor/floorRise, p.mean))
-}
-
-// Failed takes in a failure.
-func (p *Peer) Failed(typical time.Duration) { p.cost = min(2*max(p.cost, typical), maxCost) }
-
-// Abandoned takes in an RPC that was still running when its call no longer needed it.
-func (p *Peer) Abandoned(after, typical time.Duration) {
-	switch {
-	case after < p.Cost(typical): // too early to tell
-	case p.cost == 0:
-		p.cost = min(2*after, maxCost)
-	default:
-		p.cost = min(2*p.cost, maxCost)
+	p.latest = max(p.latest, rpc.Call)
+	if rpc.Backup {
+		p.hedgeTook(latency)
 	}
 }
 
-// TimedOut takes in an RPC that had the whole of its call's time. Under a deadline that is too tight for a hedge, this is
-// the only sign of a hung peer. Under a longer one the hedges have failed too, which says little about this peer.
-func (p *Peer) TimedOut(after, typical time.Duration) {
-	if after >= typical && after <= tightDeadline*typical {
-		p.cost = max(p.cost, min(2*max(p.cost, typical), (tolerance+1)*after, maxCost))
+// Rejected takes in an error that blames the request. That clears the peer of earlier failures. But it may not have done
+// the work, so it must not come to look faster than the others [fast-rejections].
+func (p *Peer) Rejected(rpc RPC) {
+	p.cost, p.latest = min(p.cost, max(rpc.Took, rpc.Typical)), max(p.latest, rpc.Call)
+}
+
+// Failed takes in an error that blames the peer.
+func (p *Peer) Failed(rpc RPC) { p.cost = min(2*max(p.cost, rpc.Typical), maxCost) }
+
+// Denied takes in an RPC that is late, when its call is denied a hedge. Silence then counts as a failure, so that later
+// calls avoid the peer however much the others cost [hung-beside-far, after-outage].
+func (p *Peer) Denied(rpc RPC) {
+	if p.silentSince(rpc) {
+		p.Failed(rpc)
 	}
 }
+
+// Unanswered takes in an RPC that is still running when its call ends, or would hedge and has no spare left. Took is
+// only a lower bound of its latency.
+func (p *Peer) Unanswered(rpc RPC) {
+	if cost := p.Cost(rpc.Typical); !p.silentSince(rpc) {
+		if rpc.Backup && rpc.Took > p.hedgeCost {
+			p.hedgeTook(min(rpc.Took, maxCost))
+		}
+	} else if rpc.Took >= max(cost, rpc.Typical) {
+		p.cost = min(2*cost, maxCost)
+	}
+}
+
+// silentSince reports whether the peer has responded to no later call. If it has, the request is slow and the peer is not
+// [bursts-1of3, mixed-costs].
+func (p *Peer) silentSince(rpc RPC) bool { return p.latest <= rpc.Call }
+
+// Hedged notes that a hedge goes to the peer. That serves as a probe too [far-last].
+func (p *Peer) Hedged() { p.idle = 0 }
 
 // Named notes how a call with so many spares starts. It reports whether to probe this one with an extra RPC.
 func (p *Peer) Named(as Candidate, called bool, spares int) (probe bool) {

@@ -16,6 +16,18 @@ import (
 	"github.com/waitlist-go/waitlist/fanout"
 )
 
+var (
+	errOutage = errors.New("unavailable")
+	errShed   = errors.New("too many requests")
+)
+
+func classify(err error) waitlist.Class {
+	if err == errShed {
+		return 1
+	}
+	return 0
+}
+
 type job struct {
 	ctx       context.Context
 	work, lag float64
@@ -24,7 +36,7 @@ type job struct {
 }
 
 // sample is one measured call.
-type sample struct{ began, latency, rpcs float64 }
+type sample struct{ began, latency, rpcs, weight float64 }
 
 // cluster is one run of a scene.
 type cluster struct {
@@ -70,12 +82,9 @@ func (c *cluster) serveLocked(r int) {
 func (c *cluster) rpc(ctx context.Context, call, r int, s *sample) error {
 	rng := rand.New(rand.NewPCG(c.seed<<32+uint64(call), uint64(r+1)*0x9e3779b97f4a7c15))
 	h := c.fault(r, c.now())
-	j := job{ctx, math.Exp(rng.NormFloat64() / 2), roundTrip + h.far, rng.IntN(2) == 0, make(chan struct{})}
+	j := job{ctx, s.weight * math.Exp(rng.NormFloat64()*c.spread), roundTrip + h.far, rng.IntN(2) == 0, make(chan struct{})}
 	if rng.IntN(50) == 0 {
 		j.work *= 10
-	}
-	if rand.New(rand.NewPCG(c.seed<<32+uint64(call), 1)).Float64() < c.costly {
-		j.work *= 20
 	}
 	var err error
 	c.mu.Lock()
@@ -91,7 +100,9 @@ func (c *cluster) rpc(ctx context.Context, call, r int, s *sample) error {
 	switch luck := rng.Float64(); {
 	case luck < h.drop:
 	case luck < h.drop+h.fail:
-		err = errors.New("unavailable")
+		if err = errOutage; h.shed {
+			err, j.lag = errShed, j.lag/10
+		}
 		time.AfterFunc(c.span(j.lag+luck/100), func() { close(j.done) })
 	case rand.New(rand.NewPCG(c.seed<<32+uint64(call), 2)).Float64() < c.cached:
 		time.AfterFunc(c.span(j.lag+luck/10), func() { close(j.done) })
@@ -135,12 +146,12 @@ func (c *cluster) choose(rng *rand.Rand) [][]int {
 }
 
 func (c *cluster) call(g *fanout.Group[int], n int, zones [][]int) {
-	opts := fanout.Options[int, int]{Need: c.need, CancelUnused: true}
+	opts := fanout.Options[int, int]{Need: c.need, CancelUnused: true, Classify: classify}
 	switch c.policy {
 	case "never":
 		opts.Hedge = waitlist.Forever
 	case "tuned":
-		opts.Hedge = c.span(tunedHedge)
+		opts.Hedge = c.span(c.tunedHedge)
 	case "oracle": // knows which replicas are sick, and the best fixed delay
 		opts.Hedge = c.span(c.oracleHedge)
 	case "adaptive":
@@ -153,7 +164,10 @@ func (c *cluster) call(g *fanout.Group[int], n int, zones [][]int) {
 		}
 		opts.Need, opts.Quorum = 0, waitlist.AtLeastOf(c.need, parts...)
 	}
-	s := &sample{began: c.now()}
+	s := &sample{began: c.now(), weight: 1}
+	if rand.New(rand.NewPCG(c.seed<<32+uint64(n), 1)).Float64() < c.costly {
+		s.weight = c.weight
+	}
 	_, err := fanout.Call(context.Background(), g, slices.Concat(zones...),
 		func(ctx context.Context, r int) (int, error) { return 0, c.rpc(ctx, n, r, s) }, opts)
 	c.mu.Lock()
@@ -166,16 +180,30 @@ func (c *cluster) call(g *fanout.Group[int], n int, zones [][]int) {
 	}
 }
 
-// result has the latencies of all calls, failed or not. back is how long replica 0 took to regain its traffic, and
-// lastShare is the share of calls that reached the last replica.
-type result struct{ p50, p99, p999, ok, rpcs, back, lastShare float64 }
+// result has the latencies of all calls, failed or not. work is the RPCs, each by the weight of its call, as a multiple of
+// the fewest possible. back is how long replica 0 took to regain its traffic. The shares are those of the calls that
+// reached the first and the last replica.
+type result struct{ p50, p99, p999, ok, rpcs, work, back, firstShare, lastShare float64 }
 
 func (r result) String() string {
-	return fmt.Sprintf("p50 %6.1f p99 %6.1f p99.9 %6.1f ok %6.2f%% rpcs %.2f last %.2f back %.0f",
-		r.p50, r.p99, r.p999, 100*r.ok, r.rpcs, r.lastShare, r.back)
+	return fmt.Sprintf("p50 %6.1f p99 %6.1f p99.9 %6.1f ok %6.2f%% rpcs %.2f work %.2f first %.2f last %.2f back %.0f",
+		r.p50, r.p99, r.p999, 100*r.ok, r.rpcs, r.work, r.firstShare, r.lastShare, r.back)
 }
 
-// simulate sends open-loop Poisson traffic through independent groups that share the replicas.
+// gap returns the time from call n to the next. Bursts are periodic, and other arrivals are Poisson.
+func (c *cluster) gap(n int, rng *rand.Rand) float64 {
+	switch {
+	case (n+1)%c.burst != 0:
+		return 0
+	case c.burst > 1:
+		return float64(c.burst) / c.rate
+	case c.now() >= 1000 && c.now() < 3000:
+		return rng.ExpFloat64() / (c.rate * c.spike)
+	}
+	return rng.ExpFloat64() / c.rate
+}
+
+// simulate sends open-loop traffic through independent groups that share the replicas.
 func simulate(t *testing.T, s scene, policy string, seed uint64) *cluster {
 	c := &cluster{scene: s.withDefaults(), policy: policy, seed: seed}
 	c.queues, c.busy, c.rpcs = make([][]job, c.replicas), make([]int, c.replicas), make([]int, c.replicas)
@@ -186,17 +214,13 @@ func simulate(t *testing.T, s scene, policy string, seed uint64) *cluster {
 		c.start = time.Now()
 		groups := make([]*fanout.Group[int], c.groups)
 		for i := range groups {
-			groups[i] = fanout.New[int](fanout.Config{Options: waitlist.Options{Timeout: c.span(timeout)}})
+			groups[i] = fanout.New[int](fanout.Config{Options: waitlist.Options{Timeout: c.span(c.deadline)}})
 			defer groups[i].List().Close()
 		}
 		rng := rand.New(rand.NewPCG(seed, 0))
 		for n := 0; c.now() < c.to; n++ {
 			go c.call(groups[rng.IntN(c.groups)], n, c.choose(rng))
-			rate := c.rate
-			if c.now() >= 1000 && c.now() < 3000 {
-				rate *= c.spike
-			}
-			time.Sleep(c.span(rng.ExpFloat64()/rate) + 1)
+			time.Sleep(c.span(c.gap(n, rng)) + 1) // never 0, so that calls start in the same order in every run
 		}
 		time.Sleep(c.span(1000 * timeout)) // the queues drain
 	})
@@ -205,7 +229,13 @@ func simulate(t *testing.T, s scene, policy string, seed uint64) *cluster {
 
 func (c *cluster) result() result {
 	r, n := summarize(c.samples), float64(len(c.samples))
-	r.ok, r.back, r.lastShare = 1-float64(c.failures)/n, c.back, float64(c.rpcs[c.replicas-1])/n
+	r.ok, r.back = 1-float64(c.failures)/n, c.back
+	r.firstShare, r.lastShare = float64(c.rpcs[0])/n, float64(c.rpcs[c.replicas-1])/n
+	var done, needed float64
+	for _, s := range c.samples {
+		done, needed = done+s.weight*s.rpcs, needed+s.weight*float64(c.need*c.zone)
+	}
+	r.work = done / needed
 	return r
 }
 

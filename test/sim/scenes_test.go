@@ -11,7 +11,7 @@ import (
 const (
 	timeout    = 1000
 	roundTrip  = 0.5
-	tunedHedge = 4 // about the 95th percentile of a healthy call
+	tunedHedge = 4 // about the 95th percentile of a healthy call, in most scenes
 )
 
 // health is the state of a replica at some time. The zero value is healthy.
@@ -21,6 +21,7 @@ type health struct {
 	pause float64 // nothing is served for so long
 	drop  float64 // share of requests that are never answered
 	fail  float64 // share of requests that fail at once
+	shed  bool    // those failures come ten times as fast and blame the request, as a 429 may
 }
 
 type fault func(replica int, now float64) health
@@ -69,29 +70,40 @@ func rollingRestart(r int, now float64) health {
 // farSpare makes replica 0 drop a quarter of its requests, and puts replica 2 far away.
 func farSpare(r int, _ float64) health { return [...]health{{drop: 0.25}, {}, {far: 15}}[r] }
 
-// scene is a cluster, its traffic and its fault. See withDefaults for the zero values.
-type scene struct {
-	name                  string
-	replicas, width, need int  // a call needs need of width neighbors on a ring of replicas
-	zone                  int  // replicas in a zone; if set, width and need count zones
-	sharded               bool // the replica sets do not overlap
-	ordered               bool // callers prefer the lowest replicas, instead of shuffling
-	deaf                  bool // cancellation saves no queued work, instead of half
-	workers, groups       int
-	tick                  time.Duration
-	rate                  float64 // calls in a tick
-	spike                 float64 // multiplies the rate from tick 1000 to 3000
-	costly                float64 // share of calls that are 20 times the work, on every replica
-	cached                float64 // share of calls that every replica serves without queuing
-	from, to              float64 // calls that start in between are measured
-	fault                 fault
-	healed                float64 // when replica 0 recovers
-	oracleHedge           float64
-	want                  bounds
+// hungBesideFar hangs replica 0, whose only substitute is far away.
+func hungBesideFar(r int, now float64) health {
+	if r == 2 {
+		return health{far: 60}
+	}
+	return sick(health{drop: 1}, 0)(r, now)
 }
 
-// bounds are the most that Adaptive may show. Zero is no bound.
-type bounds struct{ p50, p99, p999, rpcs, back, lastShare float64 }
+// scene is a cluster, its traffic and its fault. See withDefaults for the zero values.
+type scene struct {
+	name                    string
+	replicas, width, need   int  // a call needs need of width neighbors on a ring of replicas
+	zone                    int  // replicas in a zone; if set, width and need count zones
+	sharded                 bool // the replica sets do not overlap
+	ordered                 bool // callers prefer the lowest replicas, instead of shuffling
+	deaf                    bool // cancellation saves no queued work, instead of half
+	workers, groups         int
+	tick                    time.Duration
+	rate                    float64 // calls in a tick
+	spike                   float64 // multiplies the rate from tick 1000 to 3000
+	burst                   int     // calls that arrive together
+	deadline                float64 // of each call
+	spread                  float64 // standard deviation of the logarithm of the service time
+	costly, weight          float64 // share of calls that are weight times the work, on every replica
+	cached                  float64 // share of calls that every replica serves without queuing
+	from, to                float64 // calls that start in between are measured
+	fault                   fault
+	healed                  float64 // when replica 0 recovers
+	tunedHedge, oracleHedge float64 // the 95th percentile of a healthy call, and the best fixed delay
+	want                    bounds
+}
+
+// bounds are the most that Adaptive may show. Zero is no bound, except that 0.1% of the calls may then fail.
+type bounds struct{ p50, p99, p999, failures, rpcs, work, back, firstShare, lastShare float64 }
 
 var scenes = []scene{
 	{name: "healthy", want: bounds{p99: 8.5, p999: 14, rpcs: 2.12}},
@@ -152,6 +164,19 @@ var scenes = []scene{
 		fault: during(1000, 1050, health{pause: 1200}), want: bounds{p99: 150, p999: 200, rpcs: 1.2}},
 	{name: "cache-hits", cached: 0.6, workers: 1, rate: 2.1, deaf: true, from: 20_000, to: 22_000, oracleHedge: timeout,
 		fault: during(1000, 1050, health{pause: 1200}), want: bounds{p99: 150, p999: 200, rpcs: 2.3}},
+	{name: "fast-rejections", need: 1, to: 4000, fault: sick(health{fail: 1, shed: true}, 0), want: bounds{p99: 12, firstShare: 0.38}},
+	{name: "hung-beside-far", fault: hungBesideFar, want: bounds{p99: 78, rpcs: 2.15}},
+	{name: "bursts", burst: 100, workers: 16, rate: 0.5, to: 15_000, want: bounds{p99: 9, rpcs: 2.15}},
+	{name: "bursts-1of3", burst: 100, need: 1, groups: 1, workers: 8, rate: 0.5, to: 15_000, want: bounds{p99: 9, rpcs: 1.15}},
+	{name: "narrow", spread: 0.1, tunedHedge: 1.8, workers: 16, want: bounds{p99: 3.8, rpcs: 2.12}},
+	{name: "heavy-queries", costly: 0.05, weight: 40, workers: 32, want: bounds{work: 1.15}},
+	{name: "several-hung", replicas: 7, width: 7, need: 1, ordered: true, groups: 1, workers: 64, rate: 20, from: 50, to: 250,
+		fault: during(100, 250, health{drop: 1}, 0, 1, 2), want: bounds{p99: 20, p999: 40, rpcs: 1.25}},
+	{name: "far-shard", replicas: 12, sharded: true, to: 4000, fault: during(0, math.Inf(1), health{far: 30}, 0, 1, 2),
+		want: bounds{p99: 45, rpcs: 2.15}},
+	{name: "tight-deadline", need: 1, ordered: true, spread: 0.1, deadline: 3, to: 4000, fault: sick(health{drop: 1}, 0),
+		want: bounds{failures: 0.03}},
+	{name: "tight-and-busy", spread: 0.1, deadline: 4, rate: 3, deaf: true, to: 3000, want: bounds{failures: 0.1, rpcs: 2.35}},
 }
 
 func (s scene) withDefaults() scene {
@@ -159,6 +184,8 @@ func (s scene) withDefaults() scene {
 	s.workers, s.groups, s.zone = cmp.Or(s.workers, 4), cmp.Or(s.groups, 4), cmp.Or(s.zone, 1)
 	s.tick, s.rate, s.spike = cmp.Or(s.tick, time.Millisecond), cmp.Or(s.rate, 1), cmp.Or(s.spike, 1)
 	s.from, s.to, s.oracleHedge = cmp.Or(s.from, 1000), cmp.Or(s.to, 8000), cmp.Or(s.oracleHedge, tunedHedge)
+	s.burst, s.spread, s.weight = cmp.Or(s.burst, 1), cmp.Or(s.spread, 0.5), cmp.Or(s.weight, 20)
+	s.deadline, s.tunedHedge = cmp.Or(s.deadline, timeout), cmp.Or(s.tunedHedge, tunedHedge)
 	if s.fault == nil {
 		s.fault = sick(health{})
 	}

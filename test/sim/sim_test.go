@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"flag"
 	"slices"
 	"testing"
@@ -28,11 +29,13 @@ func TestAdaptive(t *testing.T) {
 						t.Errorf("seed %d: %s is %.4g, want at most %.4g", seed, what, got, limit)
 					}
 				}
-				atMost("the failure rate", 1-r.ok, 0.001)
+				atMost("the failure rate", 1-r.ok, cmp.Or(s.want.failures, 0.001))
 				atMost("p50", r.p50, s.want.p50)
 				atMost("p99", r.p99, s.want.p99)
 				atMost("p99.9", r.p999, s.want.p999)
 				atMost("RPCs per call", r.rpcs, s.want.rpcs)
+				atMost("the work", r.work, s.want.work)
+				atMost("the first replica's share", r.firstShare, s.want.firstShare)
 				atMost("the time to regain traffic", r.back, s.want.back)
 				atMost("the last replica's share", r.lastShare, s.want.lastShare)
 			}
@@ -45,8 +48,10 @@ func TestBaselines(t *testing.T) {
 		t.Skip("only prints a table; use -all -v")
 	}
 	for _, s := range scenes {
-		for _, policy := range []string{"all", "never", "tuned", "oracle"} {
-			t.Logf("%-12s %-6s %v", s.name, policy, simulate(t, s, policy, 1).result())
-		}
+		t.Run(s.name, func(t *testing.T) {
+			for _, policy := range []string{"all", "never", "tuned", "oracle"} {
+				t.Logf("%-12s %-6s %v", s.name, policy, simulate(t, s, policy, 1).result())
+			}
+		})
 	}
 }
