@@ -8,7 +8,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/adaptive"
 )
 
-// This file connects a call to package adaptive, which has the rules.
+// This file connects a Call or Gather to package adaptive, which has the rules.
 
 // hedges is what the hedged calls of a group share.
 type hedges struct {
@@ -19,73 +19,71 @@ type hedges struct {
 }
 
 // rank sets the delay of an adaptive call, and moves the peers that it avoids to the end of its order.
-func (c *call[P, T]) rank() {
-	h, group := c.hedging, &c.group.hedges
+func (f *flight[P, T]) rank() {
+	h, group := f.hedging, &f.group.hedges
 	group.mu.Lock()
 	trial := group.pacer.Begin()
-	c.typical = group.pacer.Typical()
+	f.typical = group.pacer.Typical()
 	if delay, learned := group.pacer.Delay(); learned || h.delay == 0 {
 		h.delay = delay
 	}
 	group.mu.Unlock()
-	c.reorder(trial)
+	f.reorder(trial)
 }
 
 // reorder ranks the peers by what the group knows now.
-func (c *call[P, T]) reorder(trial bool) {
-	h := c.hedging
+func (f *flight[P, T]) reorder(trial bool) {
+	h := f.hedging
 	for i := range h.order {
-		r := c.peers[h.order[i].Peer].record
+		r := f.peers[h.order[i].Peer].record
 		r.mu.Lock()
-		h.order[i].Cost = r.learned.Cost(c.typical)
+		h.order[i].Cost = r.learned.Cost(f.typical)
 		r.mu.Unlock()
 	}
-	adaptive.Rank(h.order, h.rule, trial)
+	h.planner.rankQuorums(trial)
 }
 
 // addProbes notes in each peer's record how the call treats it, and calls the spares that have been idle for too long.
-func (c *call[P, T]) addProbes() {
-	h := c.hedging
-	spares := h.spare.len()
-	for _, candidate := range h.order {
-		p := &c.peers[candidate.Peer]
+func (f *flight[P, T]) addProbes(called, spare set) {
+	spares := spare.len()
+	for _, candidate := range f.hedging.order {
+		p := &f.peers[candidate.Peer]
 		p.record.mu.Lock()
-		p.probe = p.record.learned.Named(candidate, h.awaited.has(p.member), spares)
+		p.probe = p.record.learned.Named(candidate, called.has(p.member), spares)
 		p.record.mu.Unlock()
 		if p.probe {
-			h.spare.drop(p.member)
-			h.awaited.put(p.member)
+			spare.drop(p.member)
+			called.put(p.member)
 		}
 	}
 }
 
 // nextHedge returns how long the call waits for its next hedge, now after its start.
-func (c *call[P, T]) nextHedge(now time.Duration) time.Duration {
-	h := c.hedging
-	if !c.adaptive {
+func (f *flight[P, T]) nextHedge(now time.Duration) time.Duration {
+	h := f.hedging
+	if !f.adaptive {
 		return h.delay
 	}
-	return adaptive.Wait(h.delay, now, c.timeLeft(now))
+	return adaptive.Wait(h.delay, now, f.timeLeft(now))
 }
 
 // admitHedgeLocked reports whether an adaptive call may hedge to these members now.
-func (c *call[P, T]) admitHedgeLocked(picks set, now time.Duration) bool {
-	h, paid, rescued := c.hedging, true, true
-	c.eachLearned(func(p *peer[P, T], learned *adaptive.Peer) {
+func (f *flight[P, T]) admitHedgeLocked(picks set, now time.Duration) bool {
+	h, paid, rescued := f.hedging, true, true
+	f.eachLearned(func(p *peer[P, T], learned *adaptive.Peer) {
 		paid = paid && learned.Affords()
-		if picks.has(p.member) {
-			rescued = rescued && learned.Rescue(now, c.typical)
-		} else if p.unheard() && !p.probe {
-			rescued = rescued && learned.Overdue(h.delay, now)
-		}
+		rescued = rescued && (!picks.has(p.member) || learned.Rescue(now, f.typical))
+	})
+	f.eachUnheard(func(p *peer[P, T], learned *adaptive.Peer) {
+		rescued = rescued && (p.probe || learned.Overdue(h.delay, now))
 	})
 	if !paid && !rescued {
-		c.group.hedges.denied.Add(1)
-		c.blameLocked(now, (*adaptive.Peer).Denied)
+		f.group.hedges.denied.Add(1)
+		f.blameLocked(now, (*adaptive.Peer).Denied)
 		return false
 	}
 	h.hedgedAt, h.paid = now, paid
-	c.eachLearned(func(p *peer[P, T], learned *adaptive.Peer) {
+	f.eachLearned(func(p *peer[P, T], learned *adaptive.Peer) {
 		if paid {
 			learned.Spend()
 		}
@@ -98,24 +96,24 @@ func (c *call[P, T]) admitHedgeLocked(picks set, now time.Duration) bool {
 
 // learnLocked takes in the end of an adaptive call. RPCs that are still running count now, since without CancelUnused
 // those to a hung peer would not return before the Timeout.
-func (c *call[P, T]) learnLocked() {
-	h, group, now := c.hedging, &c.group.hedges, c.lastReturn
-	if c.decider == 0 {
-		now = c.elapsed()
-	} else if c.err == nil || c.err.blamesRequest {
+func (f *flight[P, T]) learnLocked() {
+	h, group, now := f.hedging, &f.group.hedges, f.lastReturn
+	if f.decider == 0 {
+		now = f.elapsed()
+	} else if f.err == nil || f.err.blamesRequest {
 		group.mu.Lock()
 		group.pacer.Succeeded(now)
 		group.mu.Unlock()
 	}
-	if c.blameLocked(now, (*adaptive.Peer).Unanswered); h.paid {
-		c.eachLearned(func(_ *peer[P, T], learned *adaptive.Peer) { learned.Charge(max(0, now-h.hedgedAt), h.delay) })
+	if f.blameLocked(now, (*adaptive.Peer).Unanswered); h.paid {
+		f.eachLearned(func(_ *peer[P, T], learned *adaptive.Peer) { learned.Charge(max(0, now-h.hedgedAt), h.delay) })
 	}
 }
 
 // eachLearned visits each peer that the call may use, under the lock of its record.
-func (c *call[P, T]) eachLearned(visit func(*peer[P, T], *adaptive.Peer)) {
-	for _, candidate := range c.hedging.order {
-		p := &c.peers[candidate.Peer]
+func (f *flight[P, T]) eachLearned(visit func(*peer[P, T], *adaptive.Peer)) {
+	for _, candidate := range f.hedging.order {
+		p := &f.peers[candidate.Peer]
 		p.record.mu.Lock()
 		visit(p, &p.record.learned)
 		p.record.mu.Unlock()
@@ -124,26 +122,32 @@ func (c *call[P, T]) eachLearned(visit func(*peer[P, T], *adaptive.Peer)) {
 
 // blameLocked holds the RPCs that the call has not heard against their peers. That includes those that have returned
 // since the verdict, as an RPC does that shares the call's deadline.
-func (c *call[P, T]) blameLocked(now time.Duration, blame func(*adaptive.Peer, adaptive.RPC)) {
-	for i := range c.peers {
-		if p := &c.peers[i]; p.unheard() {
+func (f *flight[P, T]) blameLocked(now time.Duration, blame func(*adaptive.Peer, adaptive.RPC)) {
+	f.eachUnheard(func(p *peer[P, T], learned *adaptive.Peer) { blame(learned, f.describe(p, now-p.calledAt)) })
+}
+
+// eachUnheard visits each RPC that the call has not heard, under the lock of its peer's record.
+func (f *flight[P, T]) eachUnheard(visit func(*peer[P, T], *adaptive.Peer)) {
+	for p := range f.all {
+		if p.unheard() {
 			p.record.mu.Lock()
-			blame(&p.record.learned, c.describe(p, now-p.calledAt))
+			visit(p, &p.record.learned)
 			p.record.mu.Unlock()
 		}
 	}
 }
 
-// learn takes in an RPC that has returned. learnLocked covers those that are overdue or canceled.
+// learn takes in an RPC that has returned. One of a Gather has failed if all its items have. learnLocked covers those that
+// are overdue or canceled.
 func (f *flight[P, T]) learn(p *peer[P, T], o *observation) {
 	r, rpc := p.record, f.describe(p, o.took)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
 	case o.overdue || o.finding == noEvidence:
-	case o.finding == faulty:
+	case o.finding == faulty || o.items > 0 && o.itemOutages == o.items:
 		r.learned.Failed(rpc)
-	case o.failure != nil:
+	case o.failure != nil || o.items > 0 && o.itemOutages+o.itemBlames == o.items:
 		r.learned.Rejected(rpc)
 	default:
 		r.learned.Responded(rpc)

@@ -29,9 +29,7 @@ func visit(members int) {
 
 // reset starts a ballot without factions or excuses anew, and keeps its memory.
 func (b *ballot) reset(rule *threshold.Rule) {
-	b.rule, b.failures = rule, b.failures[:0]
-	b.votes = slices.Grow(b.votes[:0], rule.Words())[:rule.Words()]
-	clear(b.votes)
+	b.rule, b.failures, b.votes = rule, b.failures[:0], zeros(b.votes, rule.Words())
 }
 
 // newSet returns an empty set. Up to 256 members, the compiler keeps one that does not escape on the stack.

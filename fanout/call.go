@@ -38,10 +38,11 @@ type Options[P comparable, T any] struct {
 	//
 	// It changes who is called and when, never what counts as a quorum: an avoided peer is called if the quorum needs it.
 	// The order of the peers stands among those that are about equally good. Now and then a call also tries a peer that it
-	// could do without, so one that has recovered gets its traffic back. Errors of classes above 0 do not count against a
-	// peer. A failed peer is always replaced at once. Timed hedges have a budget, so they cannot sustain an overload of
-	// replicas that have some room to spare; a call that is overdue may exceed it for a peer that is responsive. Under a
-	// deadline of only a few times the usual latency, calls in flight when a peer hangs can time out before they try another.
+	// could do without, so one that has recovered gets its traffic back. Errors of classes above 0 neither count against a
+	// peer nor make it look fast. A failed peer is always replaced at once. Timed hedges have a budget and pay for the time
+	// that they run, so they cannot sustain an overload of replicas that have some room to spare; a call that is overdue
+	// may exceed the budget for a peer with little or no queue. Under a deadline of only a few times the usual latency,
+	// calls that try a hung peer can time out before another responds.
 	//
 	// It follows the group's Clock, uses no randomness or background work, and forgets peers that calls no longer name.
 	// A Hedge beside it is the delay until one is learned, and must not be Forever.
@@ -144,7 +145,7 @@ type call[P comparable, T any] struct {
 	// Guarded by mu.
 	ballot    ballot
 	voteSpace [1]uint64 // up to 64 members
-	hedging   *hedging  // nil if all peers are called at once
+	spares    *spares   // nil if all peers are called at once
 }
 
 const usualReplicas = 3
@@ -204,10 +205,6 @@ func (c *call[P, T]) validate(opts *Options[P, T]) (*threshold.Rule, *Error) {
 	switch {
 	case c.rpc == nil:
 		return nil, invalidOption("rpc is nil")
-	case opts.Hedge < 0:
-		return nil, invalidOption("Hedge is negative: " + opts.Hedge.String())
-	case opts.Adaptive && opts.Hedge == waitlist.Forever:
-		return nil, invalidOption("Adaptive cannot be combined with a Hedge of Forever")
 	case opts.Linger < 0:
 		return nil, invalidOption("Linger is negative: " + opts.Linger.String())
 	case opts.Linger > 0 && (opts.Hedge > 0 || opts.Adaptive):
@@ -221,7 +218,7 @@ func (c *call[P, T]) validate(opts *Options[P, T]) (*threshold.Rule, *Error) {
 	case rule != nil && rule.Answered && opts.Equal != nil:
 		return nil, invalidOption("Equal cannot be combined with an Answered quorum")
 	}
-	return rule, nil
+	return rule, validateHedge(opts.Hedge, opts.Adaptive)
 }
 
 // findMembers matches the peers one to one with the members of rule.
@@ -267,9 +264,9 @@ func (c *call[P, T]) judgeLocked(p *peer[P, T]) (done bool, err *Error) {
 		return true, fatal(p.failure)
 	}
 	b := &c.ballot
-	if h := c.hedging; h != nil {
-		h.awaited.drop(p.member)
-		h.spare.drop(p.member)
+	if s := c.spares; s != nil {
+		s.awaited.drop(p.member)
+		s.spare.drop(p.member)
 	}
 	if p.status == succeeded || b.rule.Answered {
 		faction := noFaction
@@ -301,7 +298,7 @@ func (c *call[P, T]) handleSetbackLocked(p *peer[P, T]) *Error {
 	if started := c.key != 0; started && p.failure != nil {
 		c.cancelFailedZonesLocked(p.class)
 	}
-	if c.hedging != nil {
+	if c.spares != nil {
 		c.replaceLocked(p)
 	}
 	return nil
@@ -321,7 +318,7 @@ func (c *call[P, T]) cancelFailedZonesLocked(class waitlist.Class) {
 
 func (c *call[P, T]) startedLocked() {
 	c.cancelFailedZonesLocked(0)
-	if c.hedging != nil {
+	if c.spares != nil && c.spares.spare.len() > 0 {
 		c.armHedgeLocked(0)
 	}
 }
@@ -334,8 +331,5 @@ func (c *call[P, T]) endedLocked() {
 		for i := range c.peers {
 			c.peers[i].used = b.votes.has(c.peers[i].member)
 		}
-	}
-	if c.hedging != nil {
-		c.endHedgingLocked()
 	}
 }

@@ -52,7 +52,9 @@ func (f *flight[P, T]) conclude(end waitlist.End, err error) (concluded, idle bo
 	case f.cancelUnused:
 		f.cancelAllLocked(context.Canceled)
 	}
-	f.policy.endedLocked()
+	if f.policy.endedLocked(); f.hedging != nil {
+		f.endHedgingLocked()
+	}
 	return true, f.readyToSettleLocked()
 }
 

@@ -253,6 +253,31 @@ func ExampleGather_multiGetWithRepair() {
 	// 7 2 <nil>
 }
 
+// A multi-get reads one copy of each key. Node a fails, so only its key goes to another node.
+func ExampleGather_oneCopy() {
+	reads := fanout.New[string](fanout.Config{})
+	owners := [][]string{{"a", "b", "c"}, {"b", "c", "a"}, {"c", "a", "b"}}
+
+	replicas := func(item int) ([]string, int, error) { return owners[item], 1, nil }
+	get := func(ctx context.Context, peer string, items []int) ([]fanout.Result[string], error) {
+		fmt.Println(peer, "is asked for", items)
+		if peer == "a" {
+			return nil, errors.New("connection refused")
+		}
+		return make([]fanout.Result[string], len(items)), nil
+	}
+	_, err := fanout.Gather(context.Background(), reads, len(owners), replicas, get,
+		fanout.GatherOptions[string, string]{Adaptive: true, Hedge: 5 * time.Second, CancelUnused: true})
+
+	fmt.Println("error:", err)
+	// Unordered output:
+	// a is asked for [0]
+	// b is asked for [1]
+	// c is asked for [2]
+	// b is asked for [0]
+	// error: <nil>
+}
+
 // A batch write stores what it can and reports each key. Its error is the outage, so the sender retries.
 func ExampleGather_partialWrite() {
 	writes := fanout.New[string](fanout.Config{PreferOutage: true})

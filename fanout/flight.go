@@ -44,7 +44,8 @@ type flight[P comparable, T any] struct {
 	phase      atomic.Int32    // written under mu
 	running    int32           // RPCs that have not returned
 	counted    int32           // responses
-	later      []*peer[P, T]   // RPCs beyond one for each peer, which only a hedged Gather has
+	hedging    *hedging        // nil if all peers are called at once
+	later      []*peer[P, T]   // the RPCs of a hedged Gather, which may have several for a peer
 	queue      sendQueue[P, T] // empty whenever mu is unlocked
 	lastReturn time.Duration   // of an RPC, since the start; only if observed
 	held       bool            // see holdLocked
@@ -186,7 +187,7 @@ func (f *flight[P, T]) countLocked(p *peer[P, T], s status, failure error, class
 	f.setStatusLocked(p, s, failure)
 	if s == excused {
 		f.group.engine.Await(f.key, p.id, false)
-	} else if p.rpc != notCalled {
+	} else if p.rpc != notCalled && f.later == nil { // see hedgedItems.recordLocked
 		f.group.engine.Record(f.key, p.id, failure)
 	}
 	done, err := f.policy.judgeLocked(p)

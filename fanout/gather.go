@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/waitlist-go/waitlist"
 )
@@ -28,6 +29,14 @@ type GatherOptions[P comparable, T any] struct {
 	Zone    func(P) string
 	PerZone func(peers int) int
 
+	// Adaptive and Hedge are as in [Options], for each item. An item starts with the fewest of its peers. When one of them
+	// fails it, or the delay elapses, it goes to its next peers, together with the other items that do: each such step is
+	// one RPC for each peer. So a peer may get several RPCs, but never the same item twice, nor one that is decided.
+	//
+	// To Adaptive the Gather is one call, with one delay and one hedge at a time. A probe carries one item.
+	Adaptive bool
+	Hedge    time.Duration
+
 	// CancelUnused is as in [Options], except that a failed zone cancels nothing, since other items may need its peers.
 	CancelUnused bool
 
@@ -35,20 +44,20 @@ type GatherOptions[P comparable, T any] struct {
 	Classify func(error) waitlist.Class
 
 	// Settled is as in [Options]. It gets all n items, in slices of its own, each with its Err and the replies of all its
-	// peers. An item that was not sent has no replies. The caller's items are complete before it runs, so it may recycle
+	// peers that were called or skipped. An item that was not sent has no replies. The caller's items are complete before it runs, so it may recycle
 	// the slices that rpc returned.
 	Settled func(all []Item[P, T], err error)
 }
 
-// Gather is n Calls that share one RPC per peer: a multi-get, or a batch write that reports each item. It returns n items
-// as soon as all are decided, even with an error. An item that fails does not stop the others.
+// Gather is n Calls that share their RPCs, one per peer unless it hedges: a multi-get, or a batch write that reports each
+// item. It returns n items as soon as all are decided, even with an error. An item that fails does not stop the others.
 //
 // replicas and items are as in [Batch]. An item is not sent, and its error has an End of 0, if replicas fails for it, its
 // peers or need are invalid, or skipped peers decide it. No peer gets an empty RPC.
 //
 // rpc returns one result for each of items, in order, in a slice that Gather keeps. Its own error fails all these items
 // at that peer, and so does a wrong number of results, in class 0. A Result.Err fails one item at that peer or, if it is
-// [waitlist.Fatal], altogether. It does not count against the peer's health, so report a broken peer by rpc's error.
+// [waitlist.Fatal], altogether. It is no failure in [PeerStats], but counts toward the peer's health.
 //
 // The end of ctx, the Timeout, Close, FailAll or a Fatal error of rpc is the error of all items that are still undecided.
 // A rejection of the whole, such as [waitlist.ErrFull], is the error of every item. Decided items keep their results, even
@@ -71,7 +80,7 @@ func Gather[P comparable, T any](ctx context.Context, g *Group[P], n int, replic
 	c.init(ctx, g, c)
 	c.n = max(n, 0)
 	c.reported, c.placement = c.n, newPlacement(c.n)
-	c.classify, c.cancelUnused = opts.Classify, opts.CancelUnused
+	c.classify, c.cancelUnused, c.adaptive, c.hedge = opts.Classify, opts.CancelUnused, opts.Adaptive, opts.Hedge
 	if settled := opts.Settled; settled != nil {
 		c.settled = func(err error) {
 			c.reporting.Wait() // Settled may recycle the results that the caller's items are made from
@@ -117,7 +126,7 @@ func (g *gather[P, T]) send(n int, replicas func(int) ([]P, int, error), opts *G
 	if g.rpc == nil {
 		err = invalidOption("rpc is nil")
 	}
-	if err = cmp.Or(err, zones.validate()); err != nil {
+	if err = cmp.Or(err, zones.validate(), validateHedge(opts.Hedge, opts.Adaptive)); err != nil {
 		return false, g.rejectAll(err)
 	}
 	return g.itemized.send(n, replicas, zones)

@@ -38,12 +38,6 @@ func (g *gather[P, T]) reportAll() []Item[P, T] {
 	})
 }
 
-// used reports whether the response of a member is part of the quorum that the item has met.
-func (g *gather[P, T]) used(it *item, member int32) bool {
-	r := &g.replicas[it.first+member]
-	return it.state == itemMet && r.arrival > 0 && !r.failed && g.shapes[it.shape].contributes(g.successes[it.row:], member)
-}
-
 // buildItems returns all items with their errors. The replies of those that were sent, at most size, share one array.
 func (g *gather[P, T]) buildItems(size int, appendReplies func([]Reply[P, T], *item) []Reply[P, T]) []Item[P, T] {
 	if g.n == 0 {

@@ -2,6 +2,7 @@ package fanout
 
 import (
 	"strconv"
+	"time"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/threshold"
@@ -13,11 +14,13 @@ type itemized[P comparable, T any] struct {
 	flight[P, results[T]]
 	n        int
 	failFast bool // the first item to fail ends the call
+	hedge    time.Duration
 
 	// Guarded by mu until the flight has ended.
 	*placement
-	loads []load // by peer
-	open  int    // undecided items
+	loads  []load             // by peer
+	open   int                // undecided items
+	hedged *hedgedItems[P, T] // nil if all peers are called at once
 	itemErrors
 
 	// Memory for one item at a time.
@@ -50,7 +53,18 @@ func (m *itemized[P, T]) send(n int, replicas func(int) ([]P, int, error), zones
 			ids = append(ids, p.id)
 		}
 	}
-	if err := m.start(countRule(len(ids), ids), nil); err != nil { // the list only shows this rule
+	shown := countRule(len(ids), ids) // the list judges nothing by it
+	var uncalled set
+	if m.hedge > 0 || m.adaptive {
+		called := m.holdBack(m.hedge)
+		uncalled = newSet(len(ids))
+		for _, c := range m.hedging.order {
+			if !called.has(c.Member) {
+				uncalled.put(int32(shown.Index(m.peers[c.Peer].id)))
+			}
+		}
+	}
+	if err := m.start(shown, uncalled); err != nil {
 		return false, m.rejectAll(err)
 	}
 	return true, nil
@@ -108,9 +122,26 @@ func (m *itemized[P, T]) release() {
 	m.placement, m.errs = nil, nil
 }
 
-func (m *itemized[P, T]) startedLocked() {}
+func (m *itemized[P, T]) startedLocked() {
+	if m.hedged != nil {
+		m.hedged.sendPlanLocked(nil, AttemptFirst)
+		m.armHedgeLocked(0)
+	}
+}
 
 func (m *itemized[P, T]) judgeLocked(p *peer[P, results[T]]) (done bool, err *Error) {
+	switch done, err = m.countItemsLocked(p); {
+	case m.hedged == nil:
+	case done:
+		m.hedged.recordLocked()
+	default:
+		m.hedged.replaceLocked(p)
+	}
+	return done, err
+}
+
+// countItemsLocked counts the response of a peer for each of its open items, and reports whether that decides the call.
+func (m *itemized[P, T]) countItemsLocked(p *peer[P, results[T]]) (done bool, err *Error) {
 	var classes []waitlist.Class
 	if p.status == succeeded { // or the RPC may still be writing them
 		classes = p.value.classes
@@ -196,6 +227,12 @@ func (m *itemized[P, T]) resultOf(r *replica) Result[T] {
 	return p.value.items[r.nth]
 }
 
+// used reports whether the response of a member is part of the quorum that the item has met.
+func (m *itemized[P, T]) used(it *item, member int32) bool {
+	r := &m.replicas[it.first+member]
+	return it.state == itemMet && r.arrival > 0 && !r.failed && m.shapes[it.shape].contributes(m.successes[it.row:], member)
+}
+
 // failLocked decides an open item. It builds the error, which names the item's peers, only if that will be reported.
 func (m *itemized[P, T]) failLocked(index, rank int, newErr func() *Error) {
 	it, started := &m.items[index], m.key != 0
@@ -233,7 +270,9 @@ func (m *itemized[P, T]) endedLocked() {
 			m.failLocked(index, rankUndecided, m.err.clone)
 		}
 	}
-	m.err = m.summary()
+	if m.err = m.summary(); m.hedged != nil {
+		m.hedged.markUsedLocked()
+	}
 }
 
 // rejectAll gives every item the error, and returns that of the call.

@@ -58,7 +58,7 @@ func (pl *placement) failuresOf(class waitlist.Class) []int32 {
 }
 
 // zeros returns n zeros, in the array of s if that has room.
-func zeros(s []int32, n int) []int32 {
+func zeros[E any](s []E, n int) []E {
 	s = slices.Grow(s[:0], n)[:n]
 	clear(s)
 	return s

@@ -9,6 +9,8 @@ import (
 // set is a set of members of a rule. Nil is empty, and cannot be added to.
 type set []uint64
 
+func newSet(members int) set { return make(set, (members+63)/64) }
+
 func (s set) has(member int32) bool { return threshold.Has(s, int(member)) }
 func (s set) put(member int32)      { threshold.Put(s, int(member)) }
 func (s set) drop(member int32)     { threshold.Drop(s, int(member)) }

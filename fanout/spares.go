@@ -1,17 +1,55 @@
 package fanout
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/waitlist-go/waitlist/internal/adaptive"
 )
 
-// spares chooses the peers that a hedged call uses next. Like ballot it is plain data.
+// spares chooses the peers that a hedged Call, or an item of a hedged Gather, uses next. Like ballot it is plain data.
 type spares struct {
 	*ballot
 	order   []adaptive.Candidate // by preference
 	spare   set                  // not called, and available
 	awaited set                  // called, and yet to respond
+}
+
+// groupZones sorts the order by zone, if there are zones. index returns a candidate's place in zoneOf.
+func (s *spares) groupZones(zoneOf []int32, index func(adaptive.Candidate) int32) {
+	if len(zoneOf) > 0 {
+		slices.SortStableFunc(s.order, func(a, b adaptive.Candidate) int { return cmp.Compare(zoneOf[index(a)], zoneOf[index(b)]) })
+	}
+}
+
+// first returns the members to start with: a prefix of the order or, if fewest, only those of it that the quorum needs.
+// Nobody has been called yet, and the result is s.awaited.
+func (s *spares) first(fewest bool) set {
+	if s.extend(s.awaited.add(s.votes)); fewest {
+		s.trim(s.awaited)
+	}
+	return s.awaited.remove(s.votes)
+}
+
+// take notes that members are called.
+func (s *spares) take(members set) {
+	s.spare.remove(members)
+	s.awaited.add(members)
+}
+
+// replacements takes the spares that the response of a member makes necessary. A member that was relied on and has failed
+// is replaced even if the awaited ones are enough, since a hedge may have been sent because they are late.
+func (s *spares) replacements(member int32, letDown bool) set {
+	var backups set
+	if letDown {
+		late := s.newSet()
+		late.put(member)
+		backups = s.backups(late)
+		s.take(backups)
+	}
+	needed := s.needed()
+	s.take(needed)
+	return needed.add(backups)
 }
 
 // extend adds spares to hoped, in order, until it meets the quorum, and reports whether it does. It passes over failed zones.

@@ -94,7 +94,7 @@ func (p *Peer) Hedged() { p.idle = 0 }
 func (p *Peer) Named(as Candidate, called bool, spares int) (probe bool) {
 	p.earn()
 	p.idle++
-	if p.Avoided = as.avoided; p.Avoided {
+	if p.Avoided = as.Avoided; p.Avoided {
 		p.idle++
 	}
 	if probe = !called && p.idle > probeEvery*(spares+1); probe || called { // an odd period, unlike most workloads

@@ -15,9 +15,9 @@ const tolerance = 3
 type Candidate struct {
 	Peer, Member int32 // its indexes among the peers of the call, and in the rule
 	Cost         time.Duration
+	Avoided      bool // set by Rank
 
-	place   int32 // in the caller's order
-	avoided bool
+	place int32 // in the caller's order
 }
 
 // Rank moves the candidates to avoid to the end, the cheapest of them first. In a trial it only marks them.
@@ -38,7 +38,7 @@ func Rank(candidates []Candidate, rule *threshold.Rule, trial bool) {
 			threshold.Put(fastest, int(c.Member))
 			limit, met = tolerance*c.Cost, rule.Met(fastest, nil)
 		}
-		candidates[i].avoided = c.Cost > limit
+		candidates[i].Avoided = c.Cost > limit
 	}
 	if trial {
 		limit = highest

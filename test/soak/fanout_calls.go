@@ -121,6 +121,9 @@ func (t *trial) gather(ctx context.Context, d dice) error {
 	opts := fanout.GatherOptions[int, int]{
 		Zone: z.zone, PerZone: z.perZone, CancelUnused: oneOf(d, false, true), Classify: oneOf(d, nil, classify),
 	}
+	opts.Hedge = oneOf(d, 0, 0, drawDelay(d), waitlist.Forever)
+	opts.Adaptive = opts.Hedge != waitlist.Forever && oneOf(d, false, true)
+	t.resends = opts.Hedge > 0 || opts.Adaptive
 	if t.settles {
 		opts.Settled = func(all []fanout.Item[int, int], err error) {
 			var peers []int
