@@ -35,7 +35,7 @@ func (c *coordinator) Get(ctx context.Context, req *pb.GetRequest) (*pb.Entry, e
 	return resolve(fanout.Call(ctx, c.reads, ring.replicas(req.Key), read, opts))
 }
 
-// MultiGet sends one RPC to each node, and returns when every key is decided.
+// MultiGet reads each key as Get does, with one RPC to each node that it starts with. It returns when every key is decided.
 func (c *coordinator) MultiGet(ctx context.Context, req *pb.Keys) (*pb.Results, error) {
 	if len(req.Keys) > maxMultiGet {
 		return nil, tooManyKeys(maxMultiGet)
@@ -51,7 +51,7 @@ func (c *coordinator) MultiGet(ctx context.Context, req *pb.Keys) (*pb.Results, 
 		return results, err
 	}
 	items, _ := fanout.Gather(ctx, c.multiReads, len(req.Keys), replicas, read, fanout.GatherOptions[*peer, *pb.Entry]{
-		Zone: zoneOf, CancelUnused: true, Classify: waitlistgrpc.Classify, Settled: repairEach,
+		Zone: zoneOf, Adaptive: true, CancelUnused: true, Classify: waitlistgrpc.Classify, Settled: repairEach,
 	})
 	resp := &pb.Results{}
 	for i, item := range items {

@@ -158,6 +158,28 @@ func TestNodeWithoutTheKeyCountsAndIsRepaired(t *testing.T) {
 	until(t, func() bool { return c.hosts[peers[2]].value("k") == "k" })
 }
 
+func TestMultiGetAsksTheThirdZoneOnlyIfANodeHangs(t *testing.T) {
+	ctx, c, clock := start(t)
+	must(c.client.Put(ctx, entry("k")))
+	require.NoError(t, c.readBack(ctx, []string{"k"}))
+	var rpcs uint64
+	for _, p := range c.multiReads.Stats().Peers {
+		rpcs += p.RPCs
+	}
+	require.EqualValues(t, 2, rpcs)
+
+	c.hosts[c.topology.current().replicas("k")[0]].inject(delay(time.Hour))
+	done := make(chan error, 1)
+	go func() { done <- c.readBack(ctx, []string{"k"}) }()
+	until(t, func() bool {
+		if c.multiReads.Stats().HedgesSent == 0 {
+			clock.Advance(time.Millisecond)
+		}
+		return len(done) > 0
+	})
+	require.NoError(t, <-done)
+}
+
 func TestRecoveredNodeDoesNotWaitOutALongBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, server := bufconn.Listen(1<<16), grpc.NewServer()
