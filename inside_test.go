@@ -9,19 +9,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// All other tests are in package waitlist_test. What they need of the inside is exported here.
+// What internals_test.go needs is exported here. It imports internal/kit, and so cannot be in this package.
 const (
 	DefaultShards = defaultShards
 	MaxShards     = maxShards
-	DrainLimit    = drainLimit
 	NumEnds       = numEnds
-	Uninitialized = uninitialized
 )
 
-var (
-	Bare      = bare
-	EndOfTime = endOfTime
-)
+var EndOfTime = endOfTime
 
 // ShardOf returns a key's shard, to be compared with others.
 func ShardOf[K comparable](l *WaitingList[K], key K) any {

@@ -7,9 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
-
-	"github.com/stretchr/testify/require"
 )
 
 // UnderRace tells whether the race detector is built in. It makes every step about ten times as slow, it
@@ -61,16 +58,6 @@ func Collide(n int, prepare, check func(), racers ...func()) {
 		}
 		back.Wait()
 		check()
-	}
-}
-
-// Soon waits until a channel is closed, and fails the test if that takes half a minute.
-func Soon(t *testing.T, over <-chan struct{}, what string) {
-	t.Helper()
-	select {
-	case <-over:
-	case <-time.After(30 * time.Second):
-		require.FailNow(t, "never: "+what)
 	}
 }
 

@@ -224,7 +224,6 @@ func TestExecutor_OfBothListsGetsOneRunPerCallbackInOrder(t *testing.T) {
 			for key := range 4 {
 				require.NoError(t, s.add(20+key, Ignore), "free as soon as it is claimed")
 			}
-			s.FailAll(nil)
 			require.NoError(t, s.Close())
 			require.Len(t, runs, 7)
 			for _, run := range runs {

@@ -1,19 +1,16 @@
 package rules
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"runtime"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 	"unsafe"
 	"weak"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
@@ -230,136 +227,6 @@ func TestPayload_OfBothListsIsCollectableOnceItsEntryHasEnded(t *testing.T) {
 		require.NoError(t, s.Close())
 		require.Equal(t, parked, others)
 		runtime.KeepAlive(s)
-	})
-}
-
-func TestShutdown_OfBothListsOfNothingReturnsAtOnce(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		for _, used := range []bool{false, true} {
-			s := build(Options{})
-			if used {
-				require.NoError(t, s.add(11, Ignore))
-				s.reach(11)
-			}
-			require.NoError(t, s.Shutdown(context.Background()))
-			require.NoError(t, s.Shutdown(over()))
-			require.NoError(t, s.Close())
-			<-s.Done()
-			require.ErrorIs(t, s.add(12, Ignore), ErrClosed)
-			require.Zero(t, s.reach(13))
-		}
-	})
-}
-
-func TestShutdown_OfBothListsGivesBackTheRest(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		synctest.Test(t, func(t *testing.T) {
-			s := build(Options{Timeout: 5 * time.Minute, Clock: SystemClock()})
-			var outs Outcomes[int]
-			begun, cause := time.Now(), errors.New("deploy")
-			for _, key := range []int{13, 11, 12, 14} {
-				require.NoError(t, s.add(key, outs.Note))
-			}
-			ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, cause)
-			defer cancel()
-			go func() {
-				time.Sleep(time.Second / 2)
-				assert.Equal(t, 1, s.reach(11))
-				assert.ErrorIs(t, s.add(19, outs.Note), ErrClosed)
-			}()
-			err := s.Shutdown(ctx)
-			require.Equal(t, time.Second, time.Since(begun))
-			require.ErrorIs(t, err, context.DeadlineExceeded)
-			require.ErrorIs(t, err, cause)
-			require.ErrorContains(t, err, "3")
-			list := outs.Take()
-			require.Equal(t, []End{EndReached, EndClosed, EndClosed, EndClosed}, ends(list))
-			for _, out := range list[1:] {
-				require.ErrorIs(t, out.Err, ErrClosed)
-			}
-			<-s.Done()
-			require.NoError(t, s.Shutdown(t.Context()), "this call gave nothing back")
-			s.audit(t)
-		})
-	})
-}
-
-func TestShutdown_OfBothListsRacingTheLastEndNeverHangs(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		var s *stand
-		var called atomic.Int32
-		failed := 0
-		Collide(Rounds(50_000), func() {
-			s = build(Options{ManualSweep: true, Shards: 1})
-			called.Store(0)
-			for _, key := range []int{11, 12} {
-				_ = s.add(key, func(Outcome[int]) { called.Add(1) })
-			}
-		}, func() {
-			<-s.Done()
-			require.EqualValues(t, 2, called.Load())
-			require.Zero(t, failed)
-		},
-			func() { s.reach(11); s.reach(12) },
-			func() {
-				if s.Shutdown(context.Background()) != nil {
-					failed++
-				}
-			},
-		)
-	})
-}
-
-func TestClose_OfBothListsRefusesOrEndsWhatRacesIt(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		var s *stand
-		var called atomic.Int32
-		var end End
-		var err error
-		var out Outcome[int]
-		Collide(Rounds(50_000), func() {
-			s = build(Options{Timeout: time.Hour, Shards: 1})
-			called.Store(0)
-		}, func() {
-			<-s.Done()
-			if err == nil {
-				require.EqualValues(t, 1, called.Load())
-				require.Equal(t, EndClosed, end)
-			} else {
-				require.ErrorIs(t, err, ErrClosed)
-				require.Zero(t, called.Load())
-			}
-			require.ErrorIs(t, out.Err, ErrClosed)
-			require.Equal(t, out.End == 0, errors.Is(out.Err, ErrNotParked))
-			require.Zero(t, s.Len())
-		},
-			func() { err = s.add(11, func(out Outcome[int]) { end = out.End; called.Add(1) }) },
-			func() { out, _ = s.wait(context.Background(), 12) },
-			func() { _ = s.Close() },
-		)
-	})
-}
-
-func TestDone_OfBothListsWaitsForCallbacksInTheQueue(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		synctest.Test(t, func(t *testing.T) {
-			s := build(Options{})
-			gate := make(chan struct{})
-			var outs Outcomes[int]
-			for key := 11; key <= 13; key++ {
-				require.NoError(t, s.add(key, func(out Outcome[int]) { <-gate; outs.Note(out) }))
-			}
-			go s.reach(13)
-			synctest.Wait()
-			require.NoError(t, s.Shutdown(t.Context()), "nothing is parked, and it waits for nobody's callback")
-			for range 3 {
-				require.False(t, IsClosed(s.Done()))
-				gate <- struct{}{}
-			}
-			<-s.Done()
-			require.Equal(t, []int{11, 12, 13}, outs.Keys())
-			s.audit(t)
-		})
 	})
 }
 

@@ -2,13 +2,10 @@ package rules
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"reflect"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -191,39 +188,6 @@ func over() context.Context {
 	return ctx
 }
 
-func TestZeroValue_OfBothListsPanicsInEveryMethodAndLocksNothing(t *testing.T) {
-	for _, list := range []any{new(WaitingList[int]), new(WatermarkList[int])} {
-		v := reflect.ValueOf(list)
-		for i := range v.NumMethod() {
-			name, method := v.Type().Method(i).Name, v.Method(i)
-			if name == "CheckInvariants" || name == "Poison" {
-				continue
-			}
-			var args []reflect.Value
-			for j := range method.Type().NumIn() {
-				if !method.Type().IsVariadic() || j < method.Type().NumIn()-1 {
-					args = append(args, reflect.Zero(method.Type().In(j)))
-				}
-			}
-			for range 2 {
-				require.PanicsWithValue(t, "waitlist: this list was not made by New or NewWatermarkList", func() { method.Call(args) }, "%T.%s", list, name)
-			}
-		}
-	}
-}
-
-func TestOptions_OfBothListsThatMakeNoSenseNameTheirField(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		for field, opts := range map[string]Options{
-			"Timeout": {Timeout: -1}, "SweepInterval": {SweepInterval: -1}, "Capacity": {Capacity: -1},
-		} {
-			_, value := OutcomeOf(func() { build(opts) })
-			require.Contains(t, value, field)
-		}
-		require.Equal(t, "log", build(Options{Name: "log"}).Name())
-	})
-}
-
 func TestEnd_HasItsCounterAndItsError(t *testing.T) {
 	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
 		var ended []Ended
@@ -256,71 +220,6 @@ func TestEnd_HasItsCounterAndItsError(t *testing.T) {
 		}
 		require.EqualValues(t, 2, s.Stats().Added)
 		require.Zero(t, s.session.Len())
-		s.audit(t)
-	})
-}
-
-func TestEnd_NilErrorIsNeverASuccess(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		s := build(Options{})
-		var outs Outcomes[int]
-		s.park(t, 11, outs.Note)
-		s.FailAll(nil)
-		require.ErrorIs(t, outs.One(t).Err, ErrNoReason)
-		s.park(t, 11, outs.Note)
-		s.session.End(nil)
-		require.ErrorIs(t, outs.One(t).Err, ErrNoReason)
-	})
-}
-
-func TestCapacity_IsFreeAgainBeforeTheFirstCallback(t *testing.T) {
-	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
-		s := build(Options{Capacity: 50})
-		free := 0
-		for i := range 50 {
-			s.park(t, 11+i, func(Outcome[int]) {
-				if free++; free == 1 && w.end != EndClosed {
-					for j := range 50 {
-						require.NoError(t, s.add(5000+j, Ignore))
-					}
-					require.ErrorIs(t, s.add(6000, Ignore), ErrFull)
-				}
-			})
-		}
-		require.ErrorIs(t, s.add(6000, Ignore), ErrFull)
-		require.ErrorIs(t, s.add(6000, Ignore, Timeout(0)), ErrTimeout)
-		require.ErrorIs(t, s.add(6000, nil), ErrNilCallback)
-		require.ErrorIs(t, s.add(6000, Ignore, Remind(0, nil)), ErrInvalidOption)
-		_, err := s.wait(t.Context(), 6000)
-		require.ErrorIs(t, err, ErrFull)
-		require.Equal(t, 50, s.Len())
-		w.run(s)
-		require.Equal(t, 50, free)
-		require.EqualValues(t, 5+min(1, s.Len()), s.Stats().Refused)
-		s.audit(t)
-	})
-}
-
-func TestCapacity_IsExactForBothUnderConcurrency(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		s := build(Options{Capacity: 100})
-		var wg sync.WaitGroup
-		var accepted atomic.Int64
-		for g := range 4 {
-			wg.Go(func() {
-				for i := range 200 {
-					switch err := s.add(11+i*4+g, Ignore); {
-					case err == nil:
-						accepted.Add(1)
-					case !errors.Is(err, ErrFull):
-						t.Error(err)
-					}
-				}
-			})
-		}
-		wg.Wait()
-		require.EqualValues(t, 100, accepted.Load())
-		require.Equal(t, 100, s.reach(1000))
 		s.audit(t)
 	})
 }
@@ -388,4 +287,56 @@ func TestClaim_WaitThatParksNothingAllocatesOneObject(t *testing.T) {
 		require.LessOrEqual(t, testing.AllocsPerRun(1000, wait), 1., name)
 	}
 	require.NoError(t, l.Close())
+}
+
+// Every method of a list that is the zero value, twice, so that no lock was left held.
+func TestZeroList_PanicsInEveryMethodAndHangsInNone(t *testing.T) {
+	context := reflect.ValueOf(t.Context())
+	for _, zero := range []any{new(WaitingList[int]), new(WatermarkList[int])} {
+		list := reflect.ValueOf(zero)
+		called := 0
+		for i := range list.NumMethod() {
+			method, name := list.Method(i), list.Type().Method(i).Name
+			if name == "CheckInvariants" || name == "Poison" {
+				continue // only there with a build tag, for the tests
+			}
+			called++
+			var args, zeros []reflect.Value
+			for p := range method.Type().NumIn() {
+				switch in := method.Type().In(p); {
+				case method.Type().IsVariadic() && p == method.Type().NumIn()-1:
+				case in.Kind() == reflect.Interface && context.Type().Implements(in):
+					args = append(args, context)
+				case in.Kind() == reflect.Func:
+					args = append(args, reflect.MakeFunc(in, func([]reflect.Value) []reflect.Value { panic("called") }))
+				case in == reflect.TypeFor[Quorum]():
+					args = append(args, reflect.ValueOf(OfThree))
+				default:
+					args = append(args, reflect.Zero(in))
+				}
+			}
+			for p := range args {
+				zeros = append(zeros, reflect.Zero(method.Type().In(p)))
+			}
+			for _, args := range [][]reflect.Value{args, zeros} {
+				require.PanicsWithValue(t, "waitlist: this list was not made by New or NewWatermarkList", func() { method.Call(args) }, "%s.%s", list.Type(), name)
+			}
+		}
+		require.Greater(t, called, 15)
+	}
+}
+
+func TestEnd_NilErrorIsNeverASuccess(t *testing.T) {
+	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+		s := build(Options{})
+		var outs Outcomes[int]
+		s.park(t, 11, outs.Note)
+		s.FailAll(nil)
+		require.ErrorIs(t, outs.One(t).Err, ErrNoReason)
+		s.park(t, 11, outs.Note)
+		require.Equal(t, 1, s.session.End(nil))
+		err := outs.One(t).Err
+		require.ErrorIs(t, err, ErrNoReason)
+		require.ErrorIs(t, err, ErrSessionEnded)
+	})
 }

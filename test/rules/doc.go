@@ -1,3 +1,3 @@
-// Package rules tests the rules that a user can see, through the public API: the life of a request, and what both
-// lists promise alike. The tests beside the sources, in the root, are for one source file each.
+// Package rules tests the documented contract through the public API, in files by subject. The both_ files run
+// each test on both kinds of list, and the race_ files make calls collide.
 package rules

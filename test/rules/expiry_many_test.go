@@ -1,11 +1,14 @@
 package rules
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
@@ -58,5 +61,42 @@ func TestSweep_OfManyAmongOthersEndsEachAsIfItWereAlone(t *testing.T) {
 			require.NoError(t, s.add(key, Ignore))
 		}
 		require.ErrorIs(t, s.add(1<<20, Ignore), ErrFull, "as many places are free as requests have ended")
+	})
+}
+
+func TestMassExpiry_DrainsAListThatShutsDownDespitePanics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const n = 2000
+		clock, called := NewFakeClock(FakeStart), 0
+		l := New[int](Options{Clock: clock, Shards: 2})
+		for key := range n {
+			require.NoError(t, l.Add(key, OfThree, func(out Outcome[int]) {
+				assert.Equal(t, Stats{Added: n, TimedOut: n, Running: n - called, CallbackPanics: uint64(called)}, l.Stats())
+				called++
+				panic(out.Err)
+			}))
+		}
+		go func() { assert.NoError(t, l.Shutdown(t.Context())) }()
+		synctest.Wait()
+		require.PanicsWithValue(t, ErrTimeout, func() { clock.Advance(time.Hour) })
+		require.Equal(t, n, called)
+		require.True(t, IsClosed(l.Done()))
+	})
+}
+
+func TestMassExpiry_UsesTheExecutorAndDoesNotDrainAShardWithSurvivors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock, runs := NewFakeClock(FakeStart), 0
+		l := New[int](Options{Clock: clock, Shards: 1, Executor: func(run func()) { runs++; run() }})
+		for key := range 1001 {
+			require.NoError(t, l.Add(key, OfThree, Ignore))
+		}
+		l.Extend(1000, Forever)
+		go func() { assert.NoError(t, l.Shutdown(context.Background())) }()
+		synctest.Wait()
+		clock.Advance(time.Hour)
+		require.Equal(t, 1000, runs)
+		require.False(t, IsClosed(l.Done()))
+		require.True(t, l.Complete(1000, nil))
 	})
 }

@@ -181,22 +181,6 @@ func TestAddBesideTheEndOfASessionIsRefusedOrEnded(t *testing.T) {
 	}
 }
 
-// Once somebody has been refused because the list is closed, so is everybody, under any key.
-func TestCloseRefusesEverybodyAfterTheFirst(t *testing.T) {
-	var list *waitlist.WaitingList[int]
-	accepted := false
-	first, second := closely(func() { _ = list.Close() }, func() {
-		key := 0
-		for ; list.Add(key, OfThree, Ignore[int]) == nil; key++ {
-		}
-		for i := range 64 {
-			accepted = accepted || list.Add(key+i, OfThree, Ignore[int]) == nil
-		}
-	})
-	Collide(Rounds(5_000), func() { list = waitlist.New[int](waitlist.Options{ManualSweep: true, Shards: 16}) },
-		func() { require.False(t, accepted) }, first, second)
-}
-
 func TestTwoPeersThatGoDownAtOnceAreBothDown(t *testing.T) {
 	list, _ := manual(waitlist.Options{Shards: 1})
 	for peer := range waitlist.PeerID(500) { // the more are down, the longer it takes

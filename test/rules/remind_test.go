@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"fmt"
 	"runtime"
 	"sync/atomic"
 	"testing"
@@ -321,4 +322,22 @@ func TestIdleList_IsCollectedWithinAMinute(t *testing.T) {
 			require.Nil(t, l.Value(), "list %d", i)
 		}
 	})
+}
+
+func TestRemind_ThatOutlivesItsEntryDoesNotRescheduleAnother(t *testing.T) {
+	s, reminded := NewStage(Options{}), 0
+	require.NoError(t, s.Add("old", OfThree, Ignore, Remind(time.Second, func(tally Tally) time.Duration {
+		require.Zero(t, tally.End())
+		s.Complete("old", nil)
+		for key := range 100 { // one of them would get the old entry's memory
+			require.NoError(t, s.Add(fmt.Sprint(key), OfThree, Ignore, Remind(5*time.Second, func(Tally) time.Duration { reminded++; return 0 })))
+		}
+		return time.Second
+	})))
+	s.Clock.Advance(5 * time.Second)
+	require.Zero(t, reminded)
+	p, _ := s.Get("0")
+	require.Equal(t, FakeStart.Add(11*time.Second), p.Deadline)
+	s.Clock.Advance(time.Second)
+	require.Equal(t, 100, reminded)
 }

@@ -371,3 +371,26 @@ func TestCapacity_BoundsParkedSettlingAndRetained(t *testing.T) {
 	require.NoError(t, s.Add("new", OfThree, Ignore))
 	require.ErrorIs(t, s.Add("newer", OfThree, Ignore), ErrFull)
 }
+
+func TestRetain_CountsFromTheEndInABatchWithOthers(t *testing.T) {
+	s := NewStage(Options{})
+	require.NoError(t, s.Add("kept", All(1), Ignore, Retain(1)))
+	require.NoError(t, s.Add("plain", All(1), Ignore))
+	s.Clock.Advance(time.Second)
+	require.Equal(t, 2, s.AckBatch([]string{"kept", "plain"}, 1))
+	s.Sweep()
+	require.True(t, s.Has("kept"))
+	s.Clock.Advance(1)
+	require.False(t, s.Has("kept"))
+}
+
+func TestRetain_ExpiresEvenIfTheClockPanickedAtTheEnd(t *testing.T) {
+	clock := NewHandClock()
+	l := New[int](Options{Clock: clock})
+	require.NoError(t, l.Add(1, All(1), Ignore, Retain(time.Second)))
+	clock.Bend = func(time.Time) time.Time { clock.Bend = nil; panic("clock") }
+	require.Panics(t, func() { l.Ack(1, 1) })
+	require.True(t, l.Has(1))
+	clock.Advance(time.Second)
+	require.False(t, l.Has(1))
+}

@@ -73,17 +73,6 @@ func TestSession_SecondEndKeepsTheFirstCause(t *testing.T) {
 	}
 }
 
-func TestSession_NilCauseIsNeverASuccess(t *testing.T) {
-	var outs Outcomes[int]
-	var s Session
-	l := New[int](Options{})
-	require.NoError(t, l.Add(1, OfThree, outs.Note, InSession(&s)))
-	require.Equal(t, 1, s.End(nil))
-	out := outs.One(t)
-	require.ErrorIs(t, out.Err, ErrSessionEnded)
-	require.ErrorIs(t, out.Err, ErrNoReason)
-}
-
 func TestSession_EntryThatEndedOtherwiseHasLeftIt(t *testing.T) {
 	for _, ending := range Endings {
 		if ending.End == EndSession {
@@ -423,4 +412,22 @@ func TestSession_ThatEndsWhileARequestEntersLeavesItNowhere(t *testing.T) {
 		t.Logf("%s: %d were refused on their way", name, refused)
 		require.NoError(t, l.Close())
 	}
+}
+
+// An ack ends a request that End has just taken out of its session. Its waiter must not serve the next request.
+func TestSession_EndSparesARequestThatReusesAWaiter(t *testing.T) {
+	l := New[int](Options{ManualSweep: true, Shards: 1})
+	var ending *Session
+	var other Session
+	Collide(Rounds(20_000), func() {
+		ending = new(Session)
+		require.NoError(t, l.Add(1, All(1), Ignore, InSession(ending)))
+	}, func() {
+		require.Equal(t, 1, other.Len())
+		require.True(t, l.Complete(2, nil))
+	},
+		func() { ending.End(nil) },
+		func() { l.Ack(1, 1); assert.NoError(t, l.Add(2, All(1), Ignore, InSession(&other))) },
+	)
+	Audit(t, l)
 }

@@ -1,28 +1,539 @@
 package rules
 
 import (
+	"bytes"
+	"fmt"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
+
+// drainLimit is how many callbacks of others a mover runs before it passes the rest to a goroutine.
+const drainLimit = 256
+
+func TestOrder_LateEntryCompletesInsideItsAdd(t *testing.T) {
+	w := NewWatermarkList[int](2, Unswept)
+	var log []string
+	note := func(s string) Callback[int] { return func(Outcome[int]) { log = append(log, s) } }
+	ParkAt(t, w, func(Outcome[int]) {
+		log = append(log, "3")
+		assert.Equal(t, 5, w.Watermark())
+		assert.Zero(t, w.Len(), "all were claimed before the first is called")
+		ParkAt(t, w, note("late"), 5)
+		log = append(log, "added")
+		assert.Zero(t, w.Advance(5))
+		ParkAt(t, w, note("6"), 6)
+		assert.Equal(t, 1, w.Advance(7), "claimed by this call, called by the one that drains")
+		log = append(log, "3 ends")
+	}, 3)
+	ParkAt(t, w, note("4"), 4)
+	ParkAt(t, w, note("5"), 5)
+	assert.Equal(t, 3, w.Advance(5))
+	assert.Equal(t, []string{"3", "late", "added", "3 ends", "4", "5", "6"}, log)
+	AuditMarks(t, w)
+}
+
+// stackDepth returns how many frames the goroutine has on its stack, up to 200.
+func stackDepth() int {
+	var frames [200]uintptr
+	return runtime.Callers(0, frames[:])
+}
+
+func TestNestedEnds_ChainOfMoversDoesNotGrowTheStack(t *testing.T) {
+	for name, mover := range map[string]func(w *WatermarkList[int], to int) int{
+		"Advance": func(w *WatermarkList[int], to int) int { return w.Advance(to) },
+		"Ack": func(w *WatermarkList[int], to int) int {
+			return map[AckResult]int{AckDecided: 1}[w.Ack(to, 1)]
+		},
+		"SetQuorum": func(w *WatermarkList[int], to int) int {
+			_, _ = w.SetQuorum(All(1, 2), nil)
+			w.Ack(to, 1)
+			n, _ := w.SetQuorum(All(1), nil)
+			return n
+		},
+	} {
+		w := NewWatermarkList(0, Unswept)
+		SetRule(t, w, All(1))
+		links := Rounds(map[string]int{"Advance": 1_000_000}[name] + 50_000)
+		calls, depths := 0, map[int]int{}
+		var link Callback[int]
+		link = func(out Outcome[int]) {
+			calls++
+			if out.Key%500 == 2 {
+				depths[stackDepth()]++
+			}
+			if out.Key == links {
+				return
+			}
+			_ = w.Add(out.Key+1, link)
+			before := calls
+			if n := mover(w, out.Key+1); n != 1 || calls != before {
+				t.Errorf("%s returned %d and called %d at link %d", name, n, calls-before, out.Key)
+			}
+		}
+		ParkAt(t, w, link, 1)
+		mover(w, 1)
+		AwaitCalls(w)
+		require.Equal(t, links, calls, name)
+		require.LessOrEqual(t, len(depths), 2, "frames of the mover and of the goroutine, and how often: %v", depths)
+	}
+}
+
+func TestNestedEnds_AddsAtAReachedIndexDoNotGrowTheStackOfInOrder(t *testing.T) {
+	w := NewWatermarkList[int](10, Options{Executor: InOrder()})
+	left, depths := Rounds(200_000), map[int]int{}
+	var link Callback[int]
+	link = func(Outcome[int]) {
+		if left--; left%500 == 0 {
+			depths[stackDepth()]++
+		}
+		if left > 0 {
+			_ = w.Add(left%10, link)
+		}
+	}
+	ParkAt(t, w, link, 10)
+	AwaitCalls(w)
+	require.Zero(t, left)
+	require.Len(t, depths, 1, "frames and how often")
+	require.NoError(t, w.Close())
+	<-w.Done()
+}
+
+// Nobody who moves the mark is held without bound by what others move meanwhile.
+func TestCaptiveMover_CallsItsOwnAndOneBatchMore(t *testing.T) {
+	for _, own := range []int{1, 10, 1000} {
+		synctest.Test(t, func(t *testing.T) {
+			w := NewWatermarkList[int](0, Unswept)
+			gate := make(chan struct{})
+			calls, back := 0, false
+			const last = 5000
+			var link Callback[int]
+			link = func(out Outcome[int]) {
+				if calls == own+drainLimit {
+					<-gate // on the mover's goroutine this would be for ever
+				}
+				calls++
+				assert.Equal(t, calls, out.Key)
+				if next := out.Key + own; next <= last && w.Add(next, link) == nil {
+					w.Advance(next) // so the queue never is empty
+				}
+			}
+			for index := range own {
+				ParkAt(t, w, link, index+1)
+			}
+			go func() {
+				assert.Equal(t, own, w.Advance(own))
+				back = true
+			}()
+			synctest.Wait()
+			require.True(t, back, "held by completions that are not its own")
+			require.Equal(t, own+drainLimit, calls)
+			require.Equal(t, own, w.Stats().Running, "the goroutine of the list has begun the next")
+
+			require.NoError(t, w.Close())
+			synctest.Wait()
+			require.False(t, IsClosed(w.Done()), "the goroutine of the list is at work")
+			close(gate)
+			<-w.Done()
+			require.Equal(t, own+drainLimit+own, calls, "what came after Close was refused")
+			AuditMarks(t, w)
+		})
+	}
+}
+
+// The goroutine of the list has been started, but cannot run yet.
+func TestCaptiveMover_MovesAgainBeforeOthersTakeWhatItHasPassedOn(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	w := NewWatermarkList[int](0, Unswept)
+	const many = 3 * drainLimit
+	var outs Outcomes[int]
+	ParkAt(t, w, func(out Outcome[int]) { outs.Note(out); w.Advance(many) }, 1)
+	for index := range many {
+		ParkAt(t, w, outs.Note, index+2)
+	}
+	w.Advance(1)
+	w.Advance(many + 1)
+	AwaitCalls(w)
+	require.Len(t, outs.Keys(), many+1)
+	require.True(t, slices.IsSorted(outs.Keys()))
+	AuditMarks(t, w)
+}
+
+func TestCaptiveMover_ThreeReadersWithSlowCallbacksAreHeldForOneBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const slow = 200 * time.Microsecond // of the bubble's clock
+		w := NewWatermarkList[int](0, Options{Timeout: Forever})
+		var next, called atomic.Int64
+		var longest [3]time.Duration
+		var readers sync.WaitGroup
+		begun := time.Now()
+		for r := range 3 {
+			readers.Go(func() {
+				for time.Since(begun) < 200*time.Millisecond {
+					index := int(next.Add(1))
+					ParkAt(t, w, func(Outcome[int]) { time.Sleep(slow); called.Add(1) }, index)
+					start := time.Now()
+					w.Advance(index)
+					longest[r] = max(longest[r], time.Since(start))
+					time.Sleep(slow / 4)
+				}
+			})
+		}
+		readers.Wait()
+		held := slices.Max(longest[:])
+		require.LessOrEqual(t, held, (drainLimit+3)*slow)
+		require.Greater(t, held, drainLimit*slow/2, "one of them has drained")
+		require.Less(t, called.Load(), next.Load(), "there is a backlog")
+		require.NoError(t, w.Close())
+		<-w.Done()
+		require.Equal(t, next.Load(), called.Load())
+		require.LessOrEqual(t, time.Since(begun), time.Duration(called.Load())*slow, "without a pause between callbacks")
+		AuditMarks(t, w)
+	})
+}
+
+// A callback exits the goroutine of the list while a mover claims many Waits. The mover then finds a long backlog of others,
+// and nobody who is calling it: whoever comes next is on its way.
+func TestCaptiveMover_IsNotHeldForABacklogWhenACallbackExits(t *testing.T) {
+	const many, chain = 2000, drainLimit + 10
+	for range max(1, Rounds(5)) {
+		w := NewWatermarkList[int](0, Unswept)
+		var moving atomic.Bool
+		var waits sync.WaitGroup
+		back, held := make(chan struct{}), 0 // held: how many completions of others the mover has called
+		other := func(Outcome[int]) {
+			if calledBy("moveWaits") {
+				held++
+			}
+		}
+		var link Callback[int]
+		link = func(out Outcome[int]) {
+			if out.Key < chain { // beyond the mover's patience, so that a goroutine of the list goes on
+				ParkAt(t, w, link, out.Key+1)
+				w.Advance(out.Key + 1)
+				return
+			}
+			w.Advance(chain + many)
+			go func() {
+				defer close(back)
+				moving.Store(true)
+				moveWaits(w, chain+many+1)
+			}()
+			for !moving.Load() {
+				runtime.Gosched()
+			}
+			runtime.Goexit()
+		}
+		ParkAt(t, w, link, 1)
+		for i := range many {
+			ParkAt(t, w, other, chain+1+i)
+			waits.Go(func() { _, _ = w.Wait(t.Context(), chain+many+1) })
+		}
+		for w.Len() < 2*many+1 {
+			runtime.Gosched()
+		}
+		w.Advance(1)
+		<-back
+		waits.Wait()
+		AwaitCalls(w)
+		require.LessOrEqual(t, held, drainLimit)
+		AuditMarks(t, w)
+	}
+}
+
+func moveWaits(w *WatermarkList[int], to int) { w.Advance(to) }
+
+// calledBy tells whether a function of this file is on the stack.
+func calledBy(name string) bool {
+	stack := make([]byte, 1<<14)
+	return bytes.Contains(stack[:runtime.Stack(stack, false)], []byte("."+name+"("))
+}
+
+func TestCaptiveMover_WhatIsPassedOnSurvivesPanicsAndExits(t *testing.T) {
+	for _, own := range []int{1, 10} {
+		synctest.Test(t, func(t *testing.T) {
+			var told []any
+			w := NewWatermarkList[int](0, Options{Timeout: Forever, OnPanic: func(key, _ any, _ []byte) { told = append(told, key) }})
+			var got Outcomes[int]
+			const last = 1000
+			var link Callback[int]
+			link = func(out Outcome[int]) {
+				got.Note(out)
+				if next := out.Key + own; next <= last {
+					ParkAt(t, w, link, next)
+					w.Advance(next)
+				}
+				switch out.Key {
+				case 450, 451, 850:
+					panic(out.Key)
+				case 453, 454, 550, 1000:
+					runtime.Goexit()
+				}
+			}
+			for index := range own {
+				ParkAt(t, w, link, index+1)
+			}
+			how, _ := OutcomeOf(func() { w.Advance(own) })
+			require.Equal(t, Returns, how, "nothing of it comes up at the mover")
+			synctest.Wait()
+			require.Len(t, got.Keys(), last)
+			require.True(t, slices.IsSorted(got.Keys()))
+			require.Equal(t, []any{450, 451, 850}, told)
+			require.EqualValues(t, 3, w.Stats().CallbackPanics)
+			AuditMarks(t, w)
+			ParkAt(t, w, got.Note, 2000)
+			require.Equal(t, 1, w.Advance(2000))
+			require.Len(t, got.Keys(), last+1, "movers drain again")
+			require.NoError(t, w.Close())
+			<-w.Done()
+		})
+	}
+}
+
+func TestBlockedCallback_HoldsUpNobodyElse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var ended Outcomes[int] // as OnEnd is told, where the callbacks are called
+		w := NewWatermarkList(10, Options{Timeout: time.Hour, OnEnd: func(e Ended) {
+			if e.End == EndReached {
+				ended.Note(Outcome[int]{Key: len(slices.Collect(e.Tally.Missing()))})
+			}
+		}})
+		SetRule(t, w, All(1))
+		gate := make(chan struct{})
+		var outs, waits Outcomes[int]
+		var session Session
+		ParkAt(t, w, func(out Outcome[int]) { <-gate; outs.Note(out) }, 11)
+		ParkAt(t, w, outs.Note, 12, 13)
+		require.NoError(t, w.Add(50, outs.Note, InSession(&session)))
+		require.NoError(t, w.Add(51, outs.Note, Timeout(time.Second)))
+		for _, index := range []int{11, 13, 14, 60, 70} {
+			go func() {
+				out, _ := w.Wait(t.Context(), index)
+				waits.Note(out)
+			}()
+		}
+		synctest.Wait()
+		drained := false
+		go func() {
+			assert.Equal(t, 2, w.Advance(11), "the entry and the Wait")
+			drained = true
+		}()
+		synctest.Wait()
+		require.Equal(t, []int{11}, waits.Keys(), "a Wait does not wait for a callback")
+		require.Equal(t, 2, w.Stats().Running, "the callback, and OnEnd for the Wait")
+
+		// On this goroutine: nothing blocks, completions only queue up.
+		require.Equal(t, AckDecided, w.Ack(12, 1))
+		require.Equal(t, 2, w.Advance(13), "the entry and the Wait")
+		synctest.Wait()
+		require.Equal(t, []int{11, 13}, waits.Keys())
+		require.Empty(t, outs.Keys(), "completions keep their order")
+		require.Equal(t, []int{1}, ended.Keys(), "OnEnd of a Wait that is completed goes through the queue")
+		ParkAt(t, w, outs.Note, 13)
+		require.Equal(t, []int{13}, outs.Keys(), "but what is reached completes inside its Add")
+		require.Equal(t, 1, session.End(nil))
+		time.Sleep(2 * time.Second)
+		synctest.Wait()
+		require.Equal(t, []int{13, 50, 51}, outs.Keys(), "and other ends have no order relative to them")
+		n, err := w.Truncate(70, nil)
+		require.NoError(t, err)
+		require.Equal(t, 1, n)
+		require.Equal(t, 5, w.Stats().Running, "one runs, two callbacks and OnEnd for two Waits are in the queue")
+		go func() { _ = w.Shutdown(t.Context()) }()
+		synctest.Wait()
+		require.Equal(t, 1, w.Advance(14))
+		require.Equal(t, 1, w.FailAll(ErrTest))
+		require.NoError(t, w.Close())
+		synctest.Wait()
+		require.Equal(t, []int{11, 13, 14, 60, 70}, slices.Sorted(slices.Values(waits.Keys())))
+		require.False(t, IsClosed(w.Done()), "a callback is running")
+		require.False(t, drained)
+
+		outs.Take()
+		close(gate)
+		<-w.Done()
+		synctest.Wait()
+		require.True(t, drained)
+		require.Equal(t, []int{11, 12, 13}, outs.Keys())
+		require.Len(t, ended.Take(), 7)
+		AuditMarks(t, w)
+	})
+}
+
+// Callbacks append to the queue, from the stack of the drain and from other goroutines, and then unwind:
+// what they appended runs before the unwinding goes on, and the first panic is the one that does.
+func TestPanic_GoesOnOnlyWhenTheQueueIsEmpty(t *testing.T) {
+	for _, c := range []struct {
+		hows  []Fate
+		want  Fate
+		value any
+	}{
+		{[]Fate{Panics, Returns, Returns}, Panics, 0},
+		{[]Fate{Panics, Panics, Panics}, Panics, 0},
+		{[]Fate{Returns, Panics, Returns, Panics}, Panics, 1},
+		{[]Fate{Exits, Returns}, Exits, nil},
+		{[]Fate{Exits, Exits, Exits}, Exits, nil},
+		{[]Fate{Returns, Returns, Exits}, Exits, nil},
+		{[]Fate{Panics, Exits}, Panics, 0},
+		{[]Fate{Panics, Exits, Returns}, Panics, 0},
+		{[]Fate{Exits, Panics}, Panics, 1},
+		{[]Fate{Returns, Exits, Panics, Exits, Panics, Returns}, Panics, 2},
+	} {
+		for _, by := range []string{"callbacks", "other goroutines", "one mover"} {
+			t.Run(fmt.Sprint(c.hows, " appended by ", by), func(t *testing.T) {
+				w := NewWatermarkList(0, Unswept)
+				var got []int
+				var link func(i int) Callback[int]
+				link = func(i int) Callback[int] {
+					return func(Outcome[int]) {
+						got = append(got, i)
+						if i+1 < len(c.hows) && by != "one mover" {
+							ParkAt(t, w, link(i+1), i+2)
+							move := func() { assert.Equal(t, 1, w.Advance(i+2)) }
+							if by == "callbacks" {
+								move()
+							} else {
+								OutcomeOf(move)
+							}
+						}
+						switch c.hows[i] {
+						case Panics:
+							panic(i)
+						case Exits:
+							runtime.Goexit()
+						}
+					}
+				}
+				ParkAt(t, w, link(0), 1)
+				to := 1
+				if by == "one mover" {
+					for to < len(c.hows) {
+						to++
+						ParkAt(t, w, link(to-1), to)
+					}
+				}
+				how, value := OutcomeOf(func() { w.Advance(to) })
+				assert.Equal(t, c.want, how)
+				assert.Equal(t, c.value, value)
+				assert.Len(t, got, len(c.hows))
+				assert.True(t, slices.IsSorted(got), "%v", got)
+				AuditMarks(t, w)
+				ParkAt(t, w, func(Outcome[int]) { got = nil }, 100)
+				assert.Equal(t, 1, w.Advance(100), "nobody is draining any more")
+				assert.Nil(t, got)
+			})
+		}
+	}
+}
+
+func TestPanic_ManyInARowWithOnPanicDoNotGrowTheStack(t *testing.T) {
+	told := 0
+	w := NewWatermarkList(0, Options{OnPanic: func(any, any, []byte) { told++ }})
+	depths := map[int]int{}
+	var link Callback[int]
+	link = func(out Outcome[int]) {
+		depths[stackDepth()]++
+		if out.Key < 2000 {
+			_ = w.Add(out.Key+1, link)
+			w.Advance(out.Key + 1)
+		}
+		panic(out.Key)
+	}
+	ParkAt(t, w, link, 1)
+	w.Advance(1)
+	AwaitCalls(w)
+	assert.Equal(t, 2000, told)
+	assert.LessOrEqual(t, len(depths), 2, "frames of the mover and of the goroutine: %v", depths)
+}
+
+func TestOrder_TwoGoroutinesThatAdvanceByOneNeverOvertake(t *testing.T) {
+	const n = 20_000
+	for range Rounds(60) {
+		w := NewWatermarkList(0, Unswept)
+		var next, last, misplaced atomic.Int64
+		done := func(out Outcome[int]) {
+			if last.Swap(int64(out.Key)) != int64(out.Key-1) {
+				misplaced.Add(1)
+			}
+			if out.Key%500 == 0 {
+				runtime.Gosched() // so that they also interleave on one core
+			}
+		}
+		for index := range n {
+			if err := w.Add(index+1, done); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var movers sync.WaitGroup
+		for range 2 {
+			movers.Go(func() {
+				for to := next.Add(1); to <= n; to = next.Add(1) {
+					w.Advance(int(to))
+				}
+			})
+		}
+		movers.Wait()
+		AwaitCalls(w)
+		require.Zero(t, misplaced.Load())
+		require.EqualValues(t, n, last.Load())
+	}
+}
+
+func TestBacklog_KeepsTheTimeOfItsDecisionAndUsesTheExecutor(t *testing.T) {
+	clock, runs := NewFakeClock(FakeStart), 0
+	var waited []time.Duration
+	w := NewWatermarkList(0, Options{
+		Clock:    clock,
+		Executor: func(run func()) { runs++; run() },
+		OnEnd:    func(e Ended) { waited = append(waited, e.Waited) },
+	})
+	ParkAt(t, w, func(Outcome[int]) {
+		for index := 2; index <= 4; index++ {
+			clock.Advance(time.Second)
+			w.Advance(index)
+		}
+	}, 1)
+	ParkAt(t, w, Ignore, 2, 3)
+	w.Advance(1)
+	require.Equal(t, []time.Duration{0, time.Second, 2 * time.Second}, waited)
+	require.Equal(t, 3, runs)
+}
+
+func TestTally_OfAnIndexThatWasReachedOnArrival(t *testing.T) {
+	for _, members := range []int{64, 65} {
+		w := NewWatermarkList(0, Unswept)
+		SetRule(t, w, AtLeast(1, Span(1, members)...))
+		w.Ack(1, PeerID(members))
+		out, err := w.Wait(t.Context(), 1)
+		require.NoError(t, err)
+		require.Equal(t, []PeerID{PeerID(members)}, slices.Collect(out.Tally.Acked()))
+		require.Equal(t, EndReached, out.Tally.End())
+		_, decided := out.Tally.Decider()
+		require.False(t, decided)
+	}
+}
 
 // A mover calls what it has completed itself and a few hundred more. What others have added beyond that goes to a
 // goroutine of the list, in order, also after callbacks that exit and panic there. Done waits for it.
 func TestMoverIsNotHeldByWhatOthersComplete(t *testing.T) {
 	const last = 2000
 	reported := 0
-	list := waitlist.NewWatermarkList(0, waitlist.Options{
+	list := NewWatermarkList(0, Options{
 		ManualSweep: true, OnPanic: func(any, any, []byte) { reported++ },
 	})
 	begun, others, back := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	var order []int
 	add := func(index int, then func()) {
-		require.NoError(t, list.Add(index, func(out waitlist.Outcome[int]) {
+		require.NoError(t, list.Add(index, func(out Outcome[int]) {
 			order = append(order, out.Key) // one after the other: nobody else writes
 			then()
 		}))
@@ -46,13 +557,13 @@ func TestMoverIsNotHeldByWhatOthersComplete(t *testing.T) {
 		completed = list.Advance(1)
 		close(back)
 	}()
-	Soon(t, begun, "the first callback begins")
+	<-begun
 	require.Equal(t, last-1, list.Advance(last), "and it does not wait for the other")
 	close(others)
-	Soon(t, back, "the mover is back")
+	<-back
 	require.Equal(t, 1, completed)
 	require.NoError(t, list.Close())
-	Soon(t, list.Done(), "done")
+	<-list.Done()
 
 	require.Len(t, order, last)
 	for i, index := range order {
@@ -67,15 +578,15 @@ func TestMoverIsNotHeldByWhatOthersComplete(t *testing.T) {
 func TestManyMoversLoseNoCompletion(t *testing.T) {
 	const movers = 4
 	entries := Rounds(20_000)
-	list := waitlist.NewWatermarkList(int64(0), waitlist.Options{ManualSweep: true})
+	list := NewWatermarkList(int64(0), Options{ManualSweep: true})
 	var next, called, under, latest atomic.Int64
 	var wrong atomic.Bool
 	var running sync.WaitGroup
 	for range movers {
 		running.Go(func() {
 			for index := next.Add(1); index <= int64(entries); index = next.Add(1) {
-				err := list.Add(index, func(out waitlist.Outcome[int64]) { called.Add(1) })
-				err2 := list.Add(index+int64(entries), func(out waitlist.Outcome[int64]) {
+				err := list.Add(index, func(out Outcome[int64]) { called.Add(1) })
+				err2 := list.Add(index+int64(entries), func(out Outcome[int64]) {
 					called.Add(1)
 					if under.Add(1) != 1 || latest.Swap(out.Key) > out.Key {
 						wrong.Store(true)
@@ -92,7 +603,7 @@ func TestManyMoversLoseNoCompletion(t *testing.T) {
 	running.Wait()
 	list.Advance(int64(2 * entries))
 	require.NoError(t, list.Close())
-	Soon(t, list.Done(), "done")
+	<-list.Done()
 	require.EqualValues(t, 2*entries, called.Load())
 	require.False(t, wrong.Load(), "a completion came out of order, or beside another")
 	Audit(t, list)

@@ -1,7 +1,6 @@
 package rules
 
 import (
-	"math"
 	"math/rand/v2"
 	"runtime"
 	"testing"
@@ -84,25 +83,6 @@ func TestClaim_NothingIsAllocatedOnAWatermarkListInUse(t *testing.T) {
 		}
 		_ = w.Close()
 	}
-}
-
-func TestClaim_HeapOfAnEmptyWatermarkList(t *testing.T) {
-	if UnderRace() {
-		t.Skip("measured without the race detector")
-	}
-	const lists, limit = 10_000, 1024
-	least := int64(math.MaxInt64) // of three: the rest of the process may allocate too
-	for range 3 {
-		kept := make([]*waitlist.WatermarkList[int64], lists)
-		before := HeapInUse()
-		for i := range kept {
-			kept[i] = waitlist.NewWatermarkList[int64](0, waitlist.Options{})
-		}
-		least = min(least, (HeapInUse()-before)/lists)
-		runtime.KeepAlive(kept)
-	}
-	t.Log("bytes per empty list:", least)
-	assert.LessOrEqual(t, least, int64(limit))
 }
 
 // orders are the orders in which n entries are parked, all above the mark.

@@ -1,4 +1,4 @@
-package waitlist_test
+package rules
 
 import (
 	"io"
@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
-	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -16,16 +15,6 @@ import (
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
-
-// sameShard returns n keys that share a shard.
-func sameShard(l *WaitingList[int], n int) (keys []int) {
-	for key := 0; len(keys) < n; key++ {
-		if ShardOf(l, key) == ShardOf(l, 0) {
-			keys = append(keys, key)
-		}
-	}
-	return keys
-}
 
 // heapOf returns what the heap holds for each of n lists, with its timer.
 func heapOf[L io.Closer](t *testing.T, n int, made func() L) int64 {
@@ -204,120 +193,74 @@ func TestGrowth_MemoryIsGivenBackAsTheListDrains(t *testing.T) {
 	}
 }
 
-// The key is used again while references to its first use are still about.
-func TestSlots_TheSecondUseOfAKeyIsUntouched(t *testing.T) {
-	for _, ending := range Endings {
-		if ending.All && ending.End != EndTimedOut && ending.End != EndSession {
-			continue // these end the second one too, rightly
-		}
-		var outs Outcomes[string]
-		s := NewStage(Options{})
-		s.Park(t, "k", outs.Note)
-		for p := range s.All() { // somebody has seen the first and goes on later
-			ending.Run(s, p.Key)
-			require.Equal(t, ending.End, outs.One(t).End)
-			require.NoError(t, s.Add("k", OfThree, outs.Note, Timeout(2*time.Hour)))
-		}
-		s.Session.End(ErrTest)
-		s.Sweep()
-		s.Clock.Advance(time.Hour)
-		s.Session.End(ErrTest)
-		require.Empty(t, outs.Take(), ending.Name)
-		p, ok := s.Get("k")
-		require.True(t, ok)
-		require.Empty(t, slices.Collect(p.Tally.Acked()), "a new entry begins without answers")
-		require.Zero(t, s.Session.Len())
-		s.Clock.Advance(time.Hour)
-		require.Equal(t, EndTimedOut, outs.One(t).End)
+func TestClaim_RequestAllocatesNothing(t *testing.T) {
+	if UnderRace() {
+		t.Skip("the race detector allocates")
+	}
+	keys := make([]uint64, 128)
+	for i := range keys {
+		keys[i] = uint64(i)
+	}
+	wide := Majority(Span(1, 64)...)
+	l := New[uint64](Options{Capacity: 1000})
+	defer l.Close()
+	require.NoError(t, l.Add(1<<40, OfThree, Ignore))
+	crowded := New[uint64](Options{Shards: 1}) // so that it has an index
+	for key := range uint64(100) {
+		require.NoError(t, crowded.Add(1000+key, OfThree, Ignore))
+	}
+	claims := map[string]func(){
+		"Add, two acks, a late third": func() {
+			_ = l.Add(7, OfThree, Ignore)
+			l.Ack(7, 1)
+			l.Ack(7, 2)
+			l.Ack(7, 3)
+		},
+		"its own timeout": func() {
+			_ = l.Add(7, OfThree, Ignore, Timeout(time.Hour), InSession(nil))
+			l.Ack(7, 1)
+			l.Ack(7, 1)
+			l.Ack(7, 9)
+			l.Ack(7, 2)
+		},
+		"weights and parts": func() { _ = l.Add(7, jointForAllocs, Ignore); l.Ack(7, 1); l.Ack(7, 2); l.Ack(7, 3) },
+		"64 members":        func() { _ = l.Add(7, wide, Ignore); l.Ack(7, 64); l.Ack(7, 1); l.Complete(7, nil) },
+		"Fail":              func() { _ = l.Add(7, OfThree, Ignore); l.Fail(7, nil) },
+		"AckBatch of 128, the most": func() {
+			for _, key := range keys {
+				_ = l.Add(key, OfThree, Ignore)
+			}
+			l.AckBatch(keys, 1)
+			l.AckBatch(keys, 2)
+			l.AckBatch(keys, 3)
+		},
+		"AckBatch that ends nothing": func() { l.AckBatch(keys[:1], 1) },
+		"FailAll of 128": func() {
+			for _, key := range keys {
+				_ = l.Add(key, OfThree, Ignore)
+			}
+			l.FailAll(nil)
+			_ = l.Add(1<<40, OfThree, Ignore)
+		},
+		"among a hundred in one shard": func() {
+			for i, key := range keys[:8] {
+				_ = crowded.Add(key, OfThree, Ignore, Timeout(time.Hour-time.Duration(i)*time.Second))
+			}
+			for _, key := range keys[:8] {
+				crowded.Fail(key, nil)
+			}
+		},
+		"refusals": func() {
+			_ = l.Add(1<<40, OfThree, Ignore)
+			_ = l.Add(7, OfThree, nil)
+			_ = l.Add(7, OfThree, Ignore, Timeout(0))
+		},
+		"looks": func() { l.Len(); l.Stats(); l.Get(1 << 40); l.Has(1 << 40) },
+	}
+	for name, claim := range claims {
+		claim() // blocks and slabs are made once
+		assert.Zero(t, testing.AllocsPerRun(100, claim), name)
 	}
 }
 
-// What is added while a shard that was large shrinks is found, and no memory is left behind.
-func TestSlots_OfALargeShardComeAndGo(t *testing.T) {
-	l := New[int](Options{ManualSweep: true, Shards: 1})
-	const n = 200
-	for key := range n {
-		require.NoError(t, l.Add(key, OfThree, Ignore))
-	}
-	for key := range n {
-		require.True(t, l.Fail(key, nil))
-		if key%20 == 0 {
-			require.NoError(t, l.Add(n+key, OfThree, Ignore))
-			Audit(t, l)
-		}
-	}
-	require.Equal(t, n/20, l.FailAll(nil))
-}
-
-// A model of the slots: whatever is added and ended in whatever order, each entry
-// keeps its own answers, deadline and session.
-func TestSlots_EntriesKeepTheirOwnWhileOthersComeAndGo(t *testing.T) {
-	type want struct {
-		acked    int
-		deadline time.Time
-		session  int
-	}
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	dice := rand.New(rand.NewPCG(seed, 0))
-	clock := NewFakeClock(FakeStart)
-	l := New[int](Options{Clock: clock, ManualSweep: true})
-	var sessions [3]Session
-	model := map[int]want{}
-	keys := sameShard(l, 200)
-	rule := AtLeast(4, 1, 2, 3, 4)
-	for range Rounds(20_000) {
-		key := keys[dice.IntN(len(keys))]
-		w, parked := model[key]
-		switch op := dice.IntN(10); {
-		case op < 5 && !parked:
-			timeout := time.Duration(1 + dice.IntN(1000))
-			w = want{deadline: clock.Now().Add(timeout), session: dice.IntN(4)}
-			opts := []AddOption{Timeout(timeout)}
-			if w.session < 3 {
-				opts = append(opts, InSession(&sessions[w.session]))
-			}
-			require.NoError(t, l.Add(key, rule, Ignore, opts...))
-			model[key] = w
-		case op < 5:
-			require.ErrorIs(t, l.Add(key, rule, Ignore), ErrDuplicateKey)
-		case op < 8 && parked:
-			w.acked++
-			model[key] = w
-			got := l.AckWith(key, PeerID(w.acked), w.acked)
-			if w.acked < 4 {
-				require.Equal(t, AckCounted, got)
-				break
-			}
-			require.Equal(t, AckDecided, got)
-			delete(model, key)
-		case op < 9:
-			require.Equal(t, parked, l.Fail(key, nil))
-			delete(model, key)
-		default:
-			clock.Advance(time.Duration(dice.IntN(50)))
-			due := 0
-			for key, w := range model {
-				if !w.deadline.After(clock.Now()) {
-					due++
-					delete(model, key)
-				}
-			}
-			require.Equal(t, due, l.Sweep())
-		}
-	}
-	held := [4]int{}
-	for p := range l.All() {
-		w := model[p.Key]
-		require.True(t, p.Deadline.Equal(w.deadline))
-		require.Len(t, slices.Collect(p.Tally.Acked()), w.acked)
-		held[w.session]++
-	}
-	require.Equal(t, len(model), l.Len())
-	for i := range sessions {
-		require.Equal(t, held[i], sessions[i].Len())
-		require.Equal(t, held[i], sessions[i].End(nil))
-	}
-	require.Equal(t, held[3], l.Len())
-	Audit(t, l)
-}
+var jointForAllocs = AllOf(Weighted(2, map[PeerID]uint64{1: 1, 2: 1, 3: 2}), Majority(1, 2, 3))

@@ -1,4 +1,4 @@
-package waitlist_test
+package rules
 
 import (
 	"context"
@@ -211,9 +211,9 @@ func TestErrors_ACauseThatPanicsTwiceBreaksNoCall(t *testing.T) {
 	cancel(selfish{})
 	_, err := l.Wait(ctx, 1, OfThree, nil)
 	require.ErrorIs(t, err, context.Canceled)
-	require.ErrorContains(t, err, "context canceled: waitlist_test.selfish(PANIC)")
+	require.ErrorContains(t, err, "context canceled: rules.selfish(PANIC)")
 	require.NoError(t, l.Add(1, All(1), func(out Outcome[int]) {
-		require.Equal(t, "1 of {1}: acked [], 1 refused (waitlist_test.selfish(PANIC))", out.Tally.String())
+		require.Equal(t, "1 of {1}: acked [], 1 refused (rules.selfish(PANIC))", out.Tally.String())
 	}))
 	l.Nack(1, 1, selfish{})
 }
@@ -241,7 +241,7 @@ func TestErrors_NilIsNeverReportedAsSuccess(t *testing.T) {
 		end(s)
 		out := outs.One(t)
 		require.Error(t, out.Err, name)
-		require.ErrorContains(t, out.Err, Bare(ErrNoReason), name)
+		require.ErrorContains(t, out.Err, bare(ErrNoReason), name)
 		require.NotEqual(t, EndReached, out.End)
 		if out.End == EndUnreachable {
 			require.Equal(t, map[PeerID]error{1: ErrNoReason, 2: ErrNoReason}, maps.Collect(out.Tally.Refused()))
@@ -290,7 +290,7 @@ func TestRefusals_ComeInTheirOrder(t *testing.T) {
 		err := step.add()
 		require.ErrorIs(t, err, ErrNotParked)
 		require.NotErrorIs(t, ErrNotParked, err)
-		require.ErrorContains(t, err, Bare(step.reason))
+		require.ErrorContains(t, err, bare(step.reason))
 		require.Equal(t, 1, strings.Count(err.Error(), "waitlist: "), err.Error())
 		for j, other := range steps {
 			require.Equal(t, i == j, errors.Is(err, other.reason), "%v is %v", err, other.reason)
@@ -307,7 +307,7 @@ func TestInvalidQuorum_SaysWhatIsWrong(t *testing.T) {
 		err := l.Add(1, bad, Ignore)
 		require.ErrorIs(t, err, ErrInvalidQuorum)
 		require.ErrorIs(t, err, ErrNotParked)
-		require.ErrorContains(t, err, Bare(bad.Err()))
+		require.ErrorContains(t, err, bare(bad.Err()))
 	}
 	require.EqualValues(t, 7, l.Stats().Refused)
 }
@@ -346,3 +346,6 @@ func TestErrUnreachable_TextIsBounded(t *testing.T) {
 	require.Less(t, len(text), 4096)
 	require.Regexp(t, `peer 0: connection refused; .*; and 9\d\d more$`, text)
 }
+
+// bare returns the text of an error as it reads inside another.
+func bare(err error) string { return strings.TrimPrefix(err.Error(), "waitlist: ") }

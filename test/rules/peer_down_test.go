@@ -1,9 +1,9 @@
-package waitlist_test
+package rules
 
 import (
+	"errors"
 	"fmt"
 	"maps"
-	"runtime"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -83,29 +83,6 @@ func TestPeerDown_RefusesAnAddThatItDecides(t *testing.T) {
 	require.ErrorIs(t, s.Add("k", OfThree, called), ErrUnreachable, "a duplicate, and full")
 	require.NoError(t, s.Close())
 	require.ErrorIs(t, s.Add("k", OfThree, called), ErrClosed)
-	Audit(t, s.WaitingList)
-}
-
-func TestPeerUp_TakesItBack(t *testing.T) {
-	s := NewStage(Options{})
-	require.NoError(t, s.Add("k", OfThree, Ignore))
-	s.PeerDown(3, ErrTest)
-	s.PeerDown(2, ErrTest)
-	require.Zero(t, s.Len())
-	s.PeerUp(99) // which is not down
-	s.PeerUp(2)
-	require.NoError(t, s.Add("k", OfThree, Ignore))
-	held, _ := s.Get("k")
-	s.PeerUp(3)
-	s.PeerUp(3) // which is up
-	s.PeerUp(99)
-	require.Len(t, maps.Collect(held.Tally.Refused()), 1, "a tally of that time carries it for ever")
-	p, _ := s.Get("k")
-	require.Empty(t, maps.Collect(p.Tally.Refused()))
-	require.Equal(t, AckCounted, s.Nack("k", 1, ErrTest), "3 may ack again")
-	require.Equal(t, AckCounted, s.Ack("k", 3))
-	require.Equal(t, AckDecided, s.Ack("k", 2))
-	require.False(t, AnyPeerDown(s.WaitingList), "nobody is remembered")
 	Audit(t, s.WaitingList)
 }
 
@@ -283,34 +260,6 @@ func TestPeerDown_RacingAddIsRefusedOrEnds(t *testing.T) {
 	}
 }
 
-// After PeerUp has returned nothing more ends in the peer's name.
-func TestPeerUp_IsABarrier(t *testing.T) {
-	l := New[int](Options{Shards: 4})
-	var ended atomic.Int64
-	var counted, parked int
-	Collide(Rounds(20_000), func() {
-		ended.Store(0)
-		for key := range 80 {
-			require.NoError(t, l.Add(key, All(1, 2), func(Outcome[int]) { ended.Add(1) }))
-		}
-	}, func() {
-		require.EqualValues(t, ended.Load(), counted)
-		require.Equal(t, 80-counted, parked, "some have ended since PeerUp")
-		require.Equal(t, parked, l.FailAll(ErrTest))
-	},
-		func() { counted = l.PeerDown(2, ErrTest) },
-		func() {
-			for !AnyPeerDown(l) { // PeerDown has begun
-				runtime.Gosched()
-			}
-			l.PeerUp(2)
-			parked = l.Len()
-		},
-	)
-	Audit(t, l)
-	require.NoError(t, l.Close())
-}
-
 // Whatever goes up and down meanwhile: what ended as unreachable has a tally that says so.
 func TestPeerDown_VerdictAndTallyAgree(t *testing.T) {
 	l := New[int](Options{Shards: 1})
@@ -336,27 +285,6 @@ func TestPeerDown_VerdictAndTallyAgree(t *testing.T) {
 	Audit(t, l)
 }
 
-// What PeerDown does not end it does not allocate for, and leaves nothing with.
-func TestPeerDown_AllocatesNothingForAnEntryItDoesNotEnd(t *testing.T) {
-	for name, quorum := range map[string]Quorum{
-		"counted": OfThree, "answered": Answered(All(1, 2, 3)), "joint": AllOf(OfThree, Majority(3, 4, 5)), "many members": Majority(Span(1, 65)...),
-	} {
-		l := New[int](Options{})
-		for key := range 10_000 {
-			require.NoError(t, l.Add(key, quorum, Ignore))
-			l.Ack(key, 1)
-		}
-		extras := EntriesWithExtras(l)
-		allocations := testing.AllocsPerRun(3, func() {
-			require.Zero(t, l.PeerDown(3, ErrTest))
-			l.PeerUp(3)
-		})
-		require.Less(t, allocations, 50.0, name)
-		require.Equal(t, extras, EntriesWithExtras(l), "%s: something stays with the entries", name)
-		require.NoError(t, l.Close())
-	}
-}
-
 // Neither do entries that settle, nor acks, whatever the number of members.
 func TestPeerDown_AllocatesNothingForRulesOfManyMembers(t *testing.T) {
 	l := New[int](Options{Shards: 1, Timeout: Forever})
@@ -370,26 +298,6 @@ func TestPeerDown_AllocatesNothingForRulesOfManyMembers(t *testing.T) {
 	next := PeerID(0)
 	require.Zero(t, testing.AllocsPerRun(20, func() { next++; l.Ack(-1, next) }))
 	require.NoError(t, l.Close())
-}
-
-// An ack cannot make a rule unreachable. So it is not to blame when it comes while a PeerDown is on its way to the entry.
-func TestPeerDown_AnAckBesideItEndsNothing(t *testing.T) {
-	var session Session
-	for name, ack := range map[string]func(l *WaitingList[int]) AckResult{
-		"payload": func(l *WaitingList[int]) AckResult { return l.AckWith(1, 1, "stored") },
-		"session": func(l *WaitingList[int]) AckResult { return l.Ack(1, 1) },
-	} {
-		l := New[int](Options{})
-		var outs Outcomes[int]
-		require.NoError(t, l.Add(1, All(1, 2, 3), outs.Note, InSession(&session)))
-		BeginPeerDown(l, 3, ErrTest)
-		require.Equal(t, AckCounted, ack(l), name)
-		require.Equal(t, 1, l.PeerDown(3, ErrTest), name)
-		out := outs.One(t)
-		by, _ := out.Tally.Decider()
-		require.Equal(t, EndUnreachable, out.End, name)
-		require.Equal(t, PeerID(3), by, name)
-	}
 }
 
 // 5 alone decides. Peers that have answered, or are not members, go down at the same moment.
@@ -426,4 +334,67 @@ func TestPeerUp_RemovesTheOnlyPeer(t *testing.T) {
 	l.PeerDown(1, nil)
 	l.PeerUp(1)
 	require.Empty(t, l.Peers())
+}
+
+func TestPeerDown_IsAStateUntilPeerUp(t *testing.T) {
+	var outs Outcomes[int]
+	l := New[int](Options{})
+	defer l.Close()
+	reasonBefore, down := errors.New("before"), errors.New("down")
+	require.NoError(t, l.Add(1, All(1, 2), outs.Note))        // names it: ended
+	require.NoError(t, l.Add(2, OfThree, outs.Note))          // goes on without it
+	require.NoError(t, l.Add(3, All(2, 3), outs.Note))        // does not name it
+	require.NoError(t, l.Add(4, All(1, 2), outs.Note))        // has an answer from it
+	require.NoError(t, l.Add(5, OfThree, outs.Note))          // has a refusal from it
+	require.NoError(t, l.Add(6, External(), outs.Note))       // asks nobody
+	require.NoError(t, l.Add(7, AtLeast(1, 1), outs.Note))    // nobody else: ended
+	require.NoError(t, l.Add(8, AtLeast(2, 1, 2), outs.Note)) // needs both: ended
+	l.Ack(4, 1)
+	l.Nack(5, 1, reasonBefore)
+	before := l.Stats()
+
+	require.Equal(t, 3, l.PeerDown(1, down))
+
+	after := l.Stats()
+	require.Equal(t, before.AcksDuplicate, after.AcksDuplicate)
+	require.Equal(t, before.AcksNotMember, after.AcksNotMember)
+	require.Equal(t, []int{1, 7, 8}, slices.Sorted(slices.Values(outs.Keys())))
+	for _, out := range outs.Take() {
+		require.Equal(t, EndUnreachable, out.End)
+		require.ErrorIs(t, out.Err, ErrUnreachable)
+		require.NotErrorIs(t, out.Err, down, "a peer's reason is not the list's")
+		require.Equal(t, down, maps.Collect(out.Tally.Refused())[1])
+		peer, ok := out.Tally.Decider()
+		require.True(t, ok)
+		require.Equal(t, PeerID(1), peer)
+	}
+	p, _ := l.Get(2)
+	require.Equal(t, []PeerID{2, 3}, slices.Collect(p.Tally.Missing()))
+	require.Equal(t, map[PeerID]error{1: down}, maps.Collect(p.Tally.Refused()))
+	p, _ = l.Get(4)
+	require.Equal(t, []PeerID{1}, slices.Collect(p.Tally.Acked()), "its ack stays")
+	require.Empty(t, maps.Collect(p.Tally.Refused()))
+
+	require.Zero(t, l.PeerDown(1, ErrTest), "told once")
+	p, _ = l.Get(2)
+	require.Equal(t, map[PeerID]error{1: ErrTest}, maps.Collect(p.Tally.Refused()), "the last reason stands")
+	err := l.Add(1, All(1, 2), outs.Note)
+	require.ErrorIs(t, err, ErrUnreachable, "later entries know of it")
+	require.ErrorIs(t, err, ErrNotParked)
+	require.NoError(t, l.Add(9, OfThree, outs.Note), "and go on without it")
+	require.Equal(t, AckCounted, l.Ack(2, 1), "its ack counts")
+	l.PeerUp(1)
+	require.NoError(t, l.Add(1, All(1, 2), outs.Note))
+	p, _ = l.Get(9)
+	require.Empty(t, maps.Collect(p.Tally.Refused()), "taken back for what is parked")
+
+	require.Equal(t, 2, l.PeerDown(3, nil), "3, and 5, whose own refusal outlasts PeerUp")
+	for _, out := range outs.Take() {
+		reasons := map[PeerID]error{3: ErrNoReason}
+		if out.Key == 5 {
+			reasons[1] = reasonBefore
+		}
+		require.Equal(t, reasons, maps.Collect(out.Tally.Refused()))
+	}
+	Audit(t, l)
 }

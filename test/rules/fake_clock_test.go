@@ -1,14 +1,9 @@
-package waitlist_test
+package rules
 
 import (
 	"context"
 	"fmt"
-	"math"
-	"math/rand/v2"
 	"runtime"
-	"slices"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -44,7 +39,6 @@ func TestFakeClock_FiresAtDueTimesAndInOrderOfArming(t *testing.T) {
 	clock.AfterFunc(time.Second, log.note("early"))
 	clock.AfterFunc(4*time.Second, log.note("not due"))
 	assert.True(t, first.Reset(2*time.Second)) // and goes to the end of its queue
-	require.NoError(t, CheckClock(clock))
 
 	clock.Advance(time.Second - 1)
 	assert.Empty(t, log.lines)
@@ -52,7 +46,6 @@ func TestFakeClock_FiresAtDueTimesAndInOrderOfArming(t *testing.T) {
 	assert.Equal(t, []string{"early@1s", "second@2s", "was first@2s", "late@3s"}, log.lines)
 	assert.Equal(t, FakeStart.Add(4*time.Second-1), clock.Now())
 	assert.Equal(t, 1, clock.Armed())
-	require.NoError(t, CheckClock(clock))
 }
 
 func TestFakeClock_FiresAtTheDueTimeAndNotAfterIt(t *testing.T) {
@@ -121,7 +114,6 @@ func TestFakeClock_HoldsNoLockWhileATimerRuns(t *testing.T) {
 		assert.True(t, other.Reset(time.Minute))
 		assert.True(t, other.Stop())
 		clock.AfterFunc(time.Second, log.note("new"))
-		require.NoError(t, CheckClock(clock))
 	})
 	clock.Advance(2 * time.Second)
 	assert.Equal(t, []string{"new@2s"}, log.lines)
@@ -219,7 +211,6 @@ func TestFakeClock_RunsTheRestAfterAPanicOrExit(t *testing.T) {
 			assert.Equal(t, test.want, advanceOutcome(clock, time.Minute))
 			assert.Equal(t, want, log.lines)
 			assert.Equal(t, FakeStart.Add(time.Minute), clock.Now(), "it arrives before the panic goes on")
-			require.NoError(t, CheckClock(clock))
 
 			clock.AfterFunc(time.Second, log.note("next"))
 			assert.Equal(t, advanceFate{}, advanceOutcome(clock, time.Second), "the clock still works")
@@ -274,39 +265,6 @@ func TestFakeClock_StackGrowsByOneLevelPerExit(t *testing.T) {
 	assert.Less(t, perExit, 10)
 }
 
-func TestFakeClock_SaturatesAtTheEndOfTime(t *testing.T) {
-	for _, start := range []time.Time{FakeStart, {}, EndOfTime.Add(-time.Hour), time.Now()} {
-		clock := NewFakeClock(start)
-		var fired []time.Duration
-		clock.AfterFunc(math.MaxInt64, func() { fired = append(fired, clock.Now().Sub(start)) })
-		last := start
-		for range 3 {
-			clock.Advance(math.MaxInt64)
-			assert.False(t, clock.Now().Before(last), "from %v: went back to %v", last, clock.Now())
-			last = clock.Now()
-			require.NoError(t, CheckClock(clock))
-		}
-		if start.Before(EndOfTime.Add(-math.MaxInt64)) {
-			assert.Equal(t, []time.Duration{math.MaxInt64}, fired)
-		} else {
-			assert.Empty(t, fired, "due after the end of time")
-			assert.True(t, clock.Now().Equal(EndOfTime))
-		}
-	}
-}
-
-func TestFakeClock_DoesNotSpinAtTheEndOfTime(t *testing.T) {
-	clock := NewFakeClock(EndOfTime.Add(-3 * time.Second))
-	fired := 0
-	var again Timer
-	again = clock.AfterFunc(time.Second, func() { fired++; again.Reset(time.Second) })
-	clock.Advance(time.Hour)
-	clock.Advance(time.Hour)
-	assert.Equal(t, 2, fired)
-	assert.Equal(t, 1, clock.Armed())
-	assert.True(t, again.Stop())
-}
-
 func TestFakeClock_ZeroValueStandsAtTheZeroTime(t *testing.T) {
 	var clock FakeClock
 	fired := false
@@ -314,19 +272,6 @@ func TestFakeClock_ZeroValueStandsAtTheZeroTime(t *testing.T) {
 	clock.Advance(time.Second)
 	assert.True(t, fired)
 	assert.Equal(t, time.Time{}.Add(time.Second), clock.Now())
-}
-
-func TestFakeClock_StaysFastWithManyTimers(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
-	random := rand.New(rand.NewPCG(1, 2))
-	var fired []time.Time
-	for range 10_000 {
-		clock.AfterFunc(time.Duration(random.Int64N(1e9)), func() { fired = append(fired, clock.Now()) })
-	}
-	require.NoError(t, CheckClock(clock))
-	clock.Advance(time.Second)
-	assert.Len(t, fired, 10_000)
-	assert.True(t, slices.IsSortedFunc(fired, time.Time.Compare))
 }
 
 func TestFakeClock_AdvanceFromAnotherGoroutineDoesNotWait(t *testing.T) {
@@ -345,90 +290,6 @@ func TestFakeClock_AdvanceFromAnotherGoroutineDoesNotWait(t *testing.T) {
 		assert.Equal(t, []string{"second@3s"}, log.lines)
 		assert.Equal(t, FakeStart.Add(3*time.Second), clock.Now())
 	})
-}
-
-// TestFakeClock_LosesNoTimerUnderConcurrency: every arming ends in one call or in
-// one report that it was called off.
-func TestFakeClock_LosesNoTimerUnderConcurrency(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
-	var armed, fired, calledOff, running atomic.Int64
-	var users sync.WaitGroup
-	for user := range uint64(4) {
-		users.Go(func() {
-			random := rand.New(rand.NewPCG(user, 1))
-			var timers []Timer
-			for range 500 {
-				switch random.IntN(4) {
-				case 0:
-					timers = append(timers, clock.AfterFunc(time.Duration(random.IntN(50)), func() {
-						assert.Equal(t, int64(1), running.Add(1), "two at once")
-						fired.Add(1)
-						running.Add(-1)
-					}))
-					armed.Add(1)
-				case 1:
-					clock.Advance(time.Duration(random.IntN(20)))
-				default:
-					if len(timers) == 0 {
-						continue
-					}
-					timer := timers[random.IntN(len(timers))]
-					waited := false
-					if random.IntN(2) == 0 {
-						waited = timer.Stop()
-					} else {
-						waited = timer.Reset(time.Duration(random.IntN(50)))
-						armed.Add(1)
-					}
-					if waited {
-						calledOff.Add(1)
-					}
-				}
-			}
-		})
-	}
-	users.Wait()
-	require.NoError(t, CheckClock(clock))
-	clock.Advance(time.Second)
-	assert.Zero(t, clock.Armed())
-	assert.Equal(t, armed.Load(), fired.Load()+calledOff.Load())
-}
-
-// Two goroutines advance at the same time, others look on: nothing is lost, run twice
-// or run early, and what the clock is asked for adds up.
-func TestFakeClock_AdvanceAgainstAdvanceAddsUp(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
-	var now time.Duration
-	var fired [3]time.Duration // by timer: when
-	over, cancel := context.WithCancel(t.Context())
-	cancel()
-	look := func() {
-		if d, armed := clock.Next(); armed && d < 0 {
-			t.Error("Next is negative")
-		}
-		if n := clock.Armed(); n > 3 {
-			t.Error("armed:", n)
-		}
-		if clock.WaitArmed(over, 4) == nil {
-			t.Error("four are armed")
-		}
-	}
-	Collide(Rounds(20_000), func() {
-		for i := range fired {
-			fired[i] = 0
-			clock.AfterFunc(time.Duration(i+1), func() { fired[i] += clock.Now().Sub(FakeStart) })
-		}
-	}, func() {
-		require.Equal(t, [3]time.Duration{now + 1, now + 2, now + 3}, fired)
-		now += 3
-		require.Equal(t, FakeStart.Add(now), clock.Now())
-		require.Zero(t, clock.Armed())
-		require.NoError(t, CheckClock(clock))
-	},
-		func() { clock.Advance(1) },
-		func() { clock.Advance(2) },
-		look,
-	)
 }
 
 func TestFakeClock_NextIsUntilTheFirstTimerIsDue(t *testing.T) {
@@ -453,135 +314,6 @@ func TestFakeClock_NextIsUntilTheFirstTimerIsDue(t *testing.T) {
 	assert.Equal(t, "5m0s true", next())
 	early.Stop()
 	assert.Equal(t, "0s false", next())
-}
-
-// A test that runs the timers one by one, by Next, comes to an end.
-func TestFakeClock_NextLeadsToEveryTimerThatFires(t *testing.T) {
-	for _, test := range []struct {
-		start time.Time
-		fired []time.Duration
-	}{
-		{FakeStart, []time.Duration{time.Second, math.MaxInt64}},
-		{EndOfTime.Add(-math.MaxInt64), []time.Duration{time.Second}},
-		{EndOfTime.Add(-time.Second), nil},
-	} {
-		clock := NewFakeClock(test.start)
-		var fired []time.Duration
-		note := func() { fired = append(fired, clock.Now().Sub(test.start)) }
-		clock.AfterFunc(time.Second, note)
-		clock.AfterFunc(math.MaxInt64, note)
-		for d, armed := clock.Next(); armed; d, armed = clock.Next() {
-			before := len(fired)
-			clock.Advance(d)
-			require.Len(t, fired, before+1, "Advance runs the timer that Next has seen")
-		}
-		assert.Equal(t, test.fired, fired, "from %v", test.start)
-		d, _ := clock.Next()
-		assert.Zero(t, d)
-		assert.Equal(t, 2-len(fired), clock.Armed(), "those at the end of time stay")
-	}
-}
-
-func TestFakeClock_WaitArmedReturnsAtOnce(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
-	over, cancel := context.WithCancel(t.Context())
-	cancel()
-	for _, n := range []int{0, -1, math.MinInt} {
-		assert.NoError(t, clock.WaitArmed(over, n), "%d", n)
-	}
-	assert.ErrorIs(t, clock.WaitArmed(over, 1), context.Canceled)
-	for n := range 3 {
-		clock.AfterFunc(time.Hour, func() {})
-		assert.NoError(t, clock.WaitArmed(over, n+1), "as many as there are")
-		assert.ErrorIs(t, clock.WaitArmed(over, n+2), context.Canceled, "one more")
-	}
-	assert.NoError(t, clock.WaitArmed(t.Context(), 3), "nor does it wait for the end of its context")
-	assert.ErrorIs(t, clock.WaitArmed(over, math.MaxInt), context.Canceled)
-	assert.Zero(t, ArmedWaits(clock), "what has given up leaves nothing behind")
-}
-
-// armedWaiter runs WaitArmed on a goroutine and tells when it has returned.
-func armedWaiter(ctx context.Context, clock *FakeClock, n int) (returned func() bool, err func() error) {
-	var over atomic.Bool
-	result := make(chan error, 1)
-	go func() {
-		result <- clock.WaitArmed(ctx, n)
-		over.Store(true)
-	}()
-	return over.Load, func() error { return <-result }
-}
-
-func TestFakeClock_WaitArmedSleepsUntilTheTimersAreThere(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		clock := NewFakeClock(FakeStart)
-		two, _ := armedWaiter(t.Context(), clock, 2)
-		three, _ := armedWaiter(t.Context(), clock, 3)
-		alsoTwo, _ := armedWaiter(t.Context(), clock, 2)
-		want := func(armed int, wantTwo, wantThree bool) {
-			t.Helper()
-			synctest.Wait() // would not return if WaitArmed polled
-			assert.Equal(t, armed, clock.Armed(), "no lock is held meanwhile")
-			assert.Equal(t, [3]bool{wantTwo, wantThree, wantTwo}, [3]bool{two(), three(), alsoTwo()})
-			require.NoError(t, CheckClock(clock))
-		}
-		want(0, false, false)
-		first := clock.AfterFunc(time.Second, func() {})
-		want(1, false, false)
-		first.Reset(time.Minute)
-		want(1, false, false) // the same timer once more is not a second one
-		clock.AfterFunc(time.Second, func() {})
-		want(2, true, false)
-		clock.Advance(time.Second)
-		want(1, true, false)
-		clock.AfterFunc(time.Second, func() {})
-		want(2, true, false) // three in all, but never at once
-		clock.AfterFunc(time.Second, func() {})
-		want(3, true, true)
-		assert.Zero(t, ArmedWaits(clock))
-	})
-}
-
-func TestFakeClock_WaitArmedGivesUpWithItsContext(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		clock := NewFakeClock(FakeStart)
-		stays, _ := armedWaiter(t.Context(), clock, 1)
-		for range 100 {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			_, err := armedWaiter(ctx, clock, 1)
-			defer func() { assert.ErrorIs(t, err(), context.DeadlineExceeded) }()
-		}
-		time.Sleep(time.Minute)
-		synctest.Wait()
-		assert.Equal(t, 1, ArmedWaits(clock), "those that gave up have left")
-		assert.False(t, stays())
-		clock.AfterFunc(time.Second, func() {})
-		synctest.Wait()
-		assert.True(t, stays())
-	})
-}
-
-// armingContext is over, and arms a timer just before WaitArmed looks whether it is.
-type armingContext struct {
-	context.Context
-	clock *FakeClock
-}
-
-func (c armingContext) Done() <-chan struct{} {
-	c.clock.AfterFunc(time.Second, func() {})
-	return c.Context.Done()
-}
-
-// If the timers are there when the context ends, it does not matter which of the two
-// WaitArmed sees first.
-func TestFakeClock_WaitArmedPrefersTheTimersToAContextThatIsOver(t *testing.T) {
-	over, cancel := context.WithCancel(t.Context())
-	cancel()
-	for range 100 {
-		clock := NewFakeClock(FakeStart)
-		require.NoError(t, clock.WaitArmed(armingContext{over, clock}, 1))
-		require.Zero(t, ArmedWaits(clock))
-	}
 }
 
 func TestFakeClock_WaitArmedSeesTheTimersOfALoopOnAnotherGoroutine(t *testing.T) {

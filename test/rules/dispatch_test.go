@@ -1,4 +1,4 @@
-package waitlist_test
+package rules
 
 import (
 	"math/rand/v2"
@@ -32,9 +32,7 @@ func TestPanic_HarmsNoOtherCallback(t *testing.T) {
 			<-done
 		},
 	}
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	dice := rand.New(rand.NewPCG(seed, 1))
+	dice := rand.New(rand.NewPCG(Seed(t), 1))
 	for name, run := range passes {
 		for how, executor := range executors {
 			for try := range max(4, Rounds(40)) {

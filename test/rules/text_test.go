@@ -1,4 +1,4 @@
-package waitlist_test
+package rules
 
 import (
 	"bytes"

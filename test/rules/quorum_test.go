@@ -1,4 +1,4 @@
-package waitlist_test
+package rules
 
 import (
 	"fmt"
@@ -255,29 +255,6 @@ func TestUnknownVerdictHasAName(t *testing.T) {
 	assert.Equal(t, "undecided reached unreachable", fmt.Sprint(Undecided, " ", Reached, " ", Unreachable))
 	assert.Equal(t, "Verdict(0)", Verdict(0).String(), "the zero value is no verdict")
 	assert.Equal(t, "Verdict(255)", Verdict(255).String())
-}
-
-func TestUsingARuleAllocatesNothingUpTo64Members(t *testing.T) {
-	var peers []PeerID
-	votes := map[PeerID]uint64{}
-	for p := range PeerID(64) {
-		peers = append(peers, p)
-		votes[p] = uint64(p) % 5
-	}
-	match := func(p PeerID) uint64 { return uint64(p) * 3 % 17 }
-	for _, q := range []Quorum{
-		Majority(1, 2, 3), Majority(peers...), Weighted(60, votes), External(), {}, Majority(),
-		Answered(Majority(1, 2, 3)), Answered(AllOf(Majority(peers...), All(1, 2))),
-		AllOf(Majority(peers[:40]...), Majority(peers[20:]...)),
-		AtLeastOf(2, Majority(peers[:9]...), AllOf(All(1, 2), Weighted(60, votes)), AtLeast(3, peers[50:]...)),
-	} {
-		assert.Zero(t, testing.AllocsPerRun(50, func() {
-			q.Verdict(peers[:30], peers[10:])
-			q.CommittedIndex(match)
-			err := Sound(q)
-			_ = err == q.Err() && q.Err() == nil
-		}), q)
-	}
 }
 
 // How to read it: one verdict or commit index per op, of a rule built before. The cost of answers is

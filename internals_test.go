@@ -1,0 +1,691 @@
+package waitlist_test
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"reflect"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/seam"
+)
+
+// ownerLog is a seam.Owner that notes its calls.
+type ownerLog []string
+
+func (o *ownerLog) PeerDown(uint64, error) bool { *o = append(*o, "down"); return false }
+func (o *ownerLog) Ended(end uint8, _ error)    { *o = append(*o, End(end).String()) }
+func (o *ownerLog) Settled()                    { *o = append(*o, "settled") }
+
+func TestSeam_OwnerDecidesItsEntry(t *testing.T) {
+	clock := NewFakeClock(time.Unix(0, 0))
+	list := New[uint64](Options{Clock: clock, Capacity: 1})
+	engine, quorum := seam.Own(list, nil), AtLeast(1, 1, 2, 3)
+	rule, err := seam.Rule(&quorum)
+	require.NoError(t, err)
+	var first, second ownerLog
+	_, err = engine.Park(1, rule, []uint64{0b100}, &first)
+	require.NoError(t, err)
+
+	engine.Record(1, 1, nil)
+	parked, ok := list.Get(1)
+	require.True(t, ok, "the list does not judge responses")
+	assert.Equal(t, []PeerID{2}, slices.Collect(parked.Tally.Missing()))
+	list.PeerDown(1, io.EOF) // has responded
+	list.PeerDown(2, io.EOF)
+	_, err = engine.Park(2, rule, nil, &second)
+	assert.Same(t, ErrFull, err)
+
+	assert.True(t, engine.End(1, uint8(EndReached), 1, nil, false))
+	assert.False(t, engine.End(1, uint8(EndCanceled), 0, nil, false))
+	assert.Equal(t, ownerLog{"down", EndReached.String()}, first)
+	_, err = engine.Park(2, rule, nil, &second)
+	require.NoError(t, err, "a settling entry uses no capacity")
+
+	clock.Advance(engine.Timeout())
+	assert.Equal(t, ownerLog{"settled"}, first[2:])
+	assert.Equal(t, ownerLog{EndTimedOut.String(), "settled"}, second)
+}
+
+func TestFakeClock_KeepsItsInvariantsHoweverATimerEnds(t *testing.T) {
+	for fates := range 3 * 3 * 3 {
+		clock := NewFakeClock(FakeStart)
+		late, stopped := clock.AfterFunc(time.Second, func() {}), clock.AfterFunc(time.Hour, func() {})
+		for i, fate := range []Fate{Fate(fates % 3), Fate(fates / 3 % 3), Fate(fates / 9)} {
+			clock.AfterFunc(time.Duration(2-i)*time.Second, func() {
+				late.Reset(time.Hour)
+				stopped.Stop()
+				clock.AfterFunc(time.Second, func() {})
+				assert.NoError(t, CheckClock(clock), "inside a timer")
+				fate.Leave()
+			})
+		}
+		late.Reset(time.Second)
+		require.NoError(t, CheckClock(clock))
+		OutcomeOf(func() { clock.Advance(time.Minute) })
+		require.NoError(t, CheckClock(clock))
+	}
+}
+
+func TestFakeClock_SaturatesAtTheEndOfTime(t *testing.T) {
+	for _, start := range []time.Time{FakeStart, {}, EndOfTime.Add(-time.Hour), time.Now()} {
+		clock := NewFakeClock(start)
+		var fired []time.Duration
+		clock.AfterFunc(math.MaxInt64, func() { fired = append(fired, clock.Now().Sub(start)) })
+		last := start
+		for range 3 {
+			clock.Advance(math.MaxInt64)
+			assert.False(t, clock.Now().Before(last), "from %v: went back to %v", last, clock.Now())
+			last = clock.Now()
+			require.NoError(t, CheckClock(clock))
+		}
+		if start.Before(EndOfTime.Add(-math.MaxInt64)) {
+			assert.Equal(t, []time.Duration{math.MaxInt64}, fired)
+		} else {
+			assert.Empty(t, fired, "due after the end of time")
+			assert.True(t, clock.Now().Equal(EndOfTime))
+		}
+	}
+}
+
+func TestFakeClock_DoesNotSpinAtTheEndOfTime(t *testing.T) {
+	clock := NewFakeClock(EndOfTime.Add(-3 * time.Second))
+	fired := 0
+	var again Timer
+	again = clock.AfterFunc(time.Second, func() { fired++; again.Reset(time.Second) })
+	clock.Advance(time.Hour)
+	clock.Advance(time.Hour)
+	assert.Equal(t, 2, fired)
+	assert.Equal(t, 1, clock.Armed())
+	assert.True(t, again.Stop())
+}
+
+func TestFakeClock_StaysFastWithManyTimers(t *testing.T) {
+	clock := NewFakeClock(FakeStart)
+	random := rand.New(rand.NewPCG(1, 2))
+	var fired []time.Time
+	for range 10_000 {
+		clock.AfterFunc(time.Duration(random.Int64N(1e9)), func() { fired = append(fired, clock.Now()) })
+	}
+	require.NoError(t, CheckClock(clock))
+	clock.Advance(time.Second)
+	assert.Len(t, fired, 10_000)
+	assert.True(t, slices.IsSortedFunc(fired, time.Time.Compare))
+}
+
+// TestFakeClock_LosesNoTimerUnderConcurrency: every arming ends in one call or in
+// one report that it was called off.
+func TestFakeClock_LosesNoTimerUnderConcurrency(t *testing.T) {
+	clock := NewFakeClock(FakeStart)
+	var armed, fired, calledOff, running atomic.Int64
+	var users sync.WaitGroup
+	for user := range uint64(4) {
+		users.Go(func() {
+			random := rand.New(rand.NewPCG(user, 1))
+			var timers []Timer
+			for range 500 {
+				switch random.IntN(4) {
+				case 0:
+					timers = append(timers, clock.AfterFunc(time.Duration(random.IntN(50)), func() {
+						assert.Equal(t, int64(1), running.Add(1), "two at once")
+						fired.Add(1)
+						running.Add(-1)
+					}))
+					armed.Add(1)
+				case 1:
+					clock.Advance(time.Duration(random.IntN(20)))
+				default:
+					if len(timers) == 0 {
+						continue
+					}
+					timer := timers[random.IntN(len(timers))]
+					waited := false
+					if random.IntN(2) == 0 {
+						waited = timer.Stop()
+					} else {
+						waited = timer.Reset(time.Duration(random.IntN(50)))
+						armed.Add(1)
+					}
+					if waited {
+						calledOff.Add(1)
+					}
+				}
+			}
+		})
+	}
+	users.Wait()
+	require.NoError(t, CheckClock(clock))
+	clock.Advance(time.Second)
+	assert.Zero(t, clock.Armed())
+	assert.Equal(t, armed.Load(), fired.Load()+calledOff.Load())
+}
+
+// Two goroutines advance at the same time, others look on: nothing is lost, run twice
+// or run early, and what the clock is asked for adds up.
+func TestFakeClock_AdvanceAgainstAdvanceAddsUp(t *testing.T) {
+	clock := NewFakeClock(FakeStart)
+	var now time.Duration
+	var fired [3]time.Duration // by timer: when
+	over, cancel := context.WithCancel(t.Context())
+	cancel()
+	look := func() {
+		if d, armed := clock.Next(); armed && d < 0 {
+			t.Error("Next is negative")
+		}
+		if n := clock.Armed(); n > 3 {
+			t.Error("armed:", n)
+		}
+		if clock.WaitArmed(over, 4) == nil {
+			t.Error("four are armed")
+		}
+	}
+	Collide(Rounds(20_000), func() {
+		for i := range fired {
+			fired[i] = 0
+			clock.AfterFunc(time.Duration(i+1), func() { fired[i] += clock.Now().Sub(FakeStart) })
+		}
+	}, func() {
+		require.Equal(t, [3]time.Duration{now + 1, now + 2, now + 3}, fired)
+		now += 3
+		require.Equal(t, FakeStart.Add(now), clock.Now())
+		require.Zero(t, clock.Armed())
+		require.NoError(t, CheckClock(clock))
+	},
+		func() { clock.Advance(1) },
+		func() { clock.Advance(2) },
+		look,
+	)
+}
+
+// A test that runs the timers one by one, by Next, comes to an end.
+func TestFakeClock_NextLeadsToEveryTimerThatFires(t *testing.T) {
+	for _, test := range []struct {
+		start time.Time
+		fired []time.Duration
+	}{
+		{FakeStart, []time.Duration{time.Second, math.MaxInt64}},
+		{EndOfTime.Add(-math.MaxInt64), []time.Duration{time.Second}},
+		{EndOfTime.Add(-time.Second), nil},
+	} {
+		clock := NewFakeClock(test.start)
+		var fired []time.Duration
+		note := func() { fired = append(fired, clock.Now().Sub(test.start)) }
+		clock.AfterFunc(time.Second, note)
+		clock.AfterFunc(math.MaxInt64, note)
+		for d, armed := clock.Next(); armed; d, armed = clock.Next() {
+			before := len(fired)
+			clock.Advance(d)
+			require.Len(t, fired, before+1, "Advance runs the timer that Next has seen")
+		}
+		assert.Equal(t, test.fired, fired, "from %v", test.start)
+		d, _ := clock.Next()
+		assert.Zero(t, d)
+		assert.Equal(t, 2-len(fired), clock.Armed(), "those at the end of time stay")
+	}
+}
+
+func TestFakeClock_WaitArmedReturnsAtOnce(t *testing.T) {
+	clock := NewFakeClock(FakeStart)
+	over, cancel := context.WithCancel(t.Context())
+	cancel()
+	for _, n := range []int{0, -1, math.MinInt} {
+		assert.NoError(t, clock.WaitArmed(over, n), "%d", n)
+	}
+	assert.ErrorIs(t, clock.WaitArmed(over, 1), context.Canceled)
+	for n := range 3 {
+		clock.AfterFunc(time.Hour, func() {})
+		assert.NoError(t, clock.WaitArmed(over, n+1), "as many as there are")
+		assert.ErrorIs(t, clock.WaitArmed(over, n+2), context.Canceled, "one more")
+	}
+	assert.NoError(t, clock.WaitArmed(t.Context(), 3), "nor does it wait for the end of its context")
+	assert.ErrorIs(t, clock.WaitArmed(over, math.MaxInt), context.Canceled)
+	assert.Zero(t, ArmedWaits(clock), "what has given up leaves nothing behind")
+}
+
+// armedWaiter runs WaitArmed on a goroutine and tells when it has returned.
+func armedWaiter(ctx context.Context, clock *FakeClock, n int) (returned func() bool, err func() error) {
+	var over atomic.Bool
+	result := make(chan error, 1)
+	go func() {
+		result <- clock.WaitArmed(ctx, n)
+		over.Store(true)
+	}()
+	return over.Load, func() error { return <-result }
+}
+
+func TestFakeClock_WaitArmedSleepsUntilTheTimersAreThere(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock := NewFakeClock(FakeStart)
+		two, _ := armedWaiter(t.Context(), clock, 2)
+		three, _ := armedWaiter(t.Context(), clock, 3)
+		alsoTwo, _ := armedWaiter(t.Context(), clock, 2)
+		want := func(armed int, wantTwo, wantThree bool) {
+			t.Helper()
+			synctest.Wait() // would not return if WaitArmed polled
+			assert.Equal(t, armed, clock.Armed(), "no lock is held meanwhile")
+			assert.Equal(t, [3]bool{wantTwo, wantThree, wantTwo}, [3]bool{two(), three(), alsoTwo()})
+			require.NoError(t, CheckClock(clock))
+		}
+		want(0, false, false)
+		first := clock.AfterFunc(time.Second, func() {})
+		want(1, false, false)
+		first.Reset(time.Minute)
+		want(1, false, false) // the same timer once more is not a second one
+		clock.AfterFunc(time.Second, func() {})
+		want(2, true, false)
+		clock.Advance(time.Second)
+		want(1, true, false)
+		clock.AfterFunc(time.Second, func() {})
+		want(2, true, false) // three in all, but never at once
+		clock.AfterFunc(time.Second, func() {})
+		want(3, true, true)
+		assert.Zero(t, ArmedWaits(clock))
+	})
+}
+
+func TestFakeClock_WaitArmedGivesUpWithItsContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock := NewFakeClock(FakeStart)
+		stays, _ := armedWaiter(t.Context(), clock, 1)
+		for range 100 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			_, err := armedWaiter(ctx, clock, 1)
+			defer func() { assert.ErrorIs(t, err(), context.DeadlineExceeded) }()
+		}
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		assert.Equal(t, 1, ArmedWaits(clock), "those that gave up have left")
+		assert.False(t, stays())
+		clock.AfterFunc(time.Second, func() {})
+		synctest.Wait()
+		assert.True(t, stays())
+	})
+}
+
+// armingContext is over, and arms a timer just before WaitArmed looks whether it is.
+type armingContext struct {
+	context.Context
+	clock *FakeClock
+}
+
+func (c armingContext) Done() <-chan struct{} {
+	c.clock.AfterFunc(time.Second, func() {})
+	return c.Context.Done()
+}
+
+// If the timers are there when the context ends, it does not matter which of the two
+// WaitArmed sees first.
+func TestFakeClock_WaitArmedPrefersTheTimersToAContextThatIsOver(t *testing.T) {
+	over, cancel := context.WithCancel(t.Context())
+	cancel()
+	for range 100 {
+		clock := NewFakeClock(FakeStart)
+		require.NoError(t, clock.WaitArmed(armingContext{over, clock}, 1))
+		require.Zero(t, ArmedWaits(clock))
+	}
+}
+
+func TestOptions_ShardsAreRoundedUpToAPowerOfTwo(t *testing.T) {
+	for given, want := range map[int]int{0: 128, 1: 1, 2: 2, 3: 4, 4: 4, 5: 8, 127: 128, 128: 128, 129: 256, math.MaxInt: MaxShards} {
+		l := New[int](Options{Shards: given})
+		require.Equal(t, want, NumShards(l), "%d", given)
+		used := map[any]bool{}
+		for key := range min(64*want, 1<<14) {
+			used[ShardOf(l, key)] = true
+		}
+		require.Greater(t, 2*len(used), min(want, 1<<14), "each has its share of the keys")
+		require.NoError(t, l.Add(1, Majority(1), Ignore))
+		require.Equal(t, AckDecided, l.Ack(1, 1))
+		Audit(t, l)
+		require.NoError(t, l.Close())
+	}
+}
+
+func TestKeys_ConsecutiveIDsSpreadOverTheShards(t *testing.T) {
+	for range 2000 {
+		l := New[uint64](Options{})
+		used := map[any]bool{}
+		for id := range uint64(256) {
+			used[ShardOf(l, id)] = true
+		}
+		require.Greater(t, len(used), DefaultShards/2)
+	}
+}
+
+func TestCallback_TwoThatAckEachOtherBothComplete(t *testing.T) {
+	l := New[int](Options{ManualSweep: true})
+	same, other := 1, 1
+	for ShardOf(l, same) != ShardOf(l, 0) {
+		same++
+	}
+	for ShardOf(l, other) == ShardOf(l, 0) {
+		other++
+	}
+	for name, keys := range map[string][2]int{
+		"same shard":   {0, same},
+		"other shards": {0, other},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a, b := keys[0], keys[1]
+			var calls atomic.Int32
+			both := Majority(1, 2)
+			Collide(Rounds(20_000), func() {
+				calls.Store(0)
+				// Each needs an ack from its own reader and one from the other's callback, or
+				// from its reader twice.
+				rule := AtLeastOf(1, both, All(3))
+				require.NoError(t, l.Add(a, rule, func(Outcome[int]) { l.Ack(b, 3); calls.Add(1) }))
+				require.NoError(t, l.Add(b, rule, func(Outcome[int]) { l.Ack(a, 3); calls.Add(1) }))
+			}, func() {
+				require.EqualValues(t, 2, calls.Load())
+				require.Zero(t, l.Len())
+			},
+				func() { l.Ack(a, 1); l.Ack(a, 2) },
+				func() { l.Ack(b, 1); l.Ack(b, 2) },
+			)
+		})
+	}
+}
+
+func TestCapacity_EveryRefusalLeavesItAsItWas(t *testing.T) {
+	over, cancel := context.WithCancel(context.Background())
+	cancel()
+	var ended Session
+	ended.End(nil)
+	clock := NewFakeClock(FakeStart)
+	l := New[int](Options{Capacity: 3, Clock: clock})
+	require.NoError(t, l.Add(0, OfThree, Ignore))
+	exits := func(f func()) {
+		done := make(chan struct{})
+		go func() { defer close(done); f() }()
+		<-done
+	}
+	refusals := map[string]func(){
+		"duplicate":       func() { require.ErrorIs(t, l.Add(0, OfThree, Ignore), ErrDuplicateKey) },
+		"invalid":         func() { require.ErrorIs(t, l.Add(9, Quorum{}, Ignore), ErrInvalidQuorum) },
+		"nil callback":    func() { require.ErrorIs(t, l.Add(9, OfThree, nil), ErrNilCallback) },
+		"no time left":    func() { require.ErrorIs(t, l.Add(9, OfThree, Ignore, Timeout(0)), ErrTimeout) },
+		"session ended":   func() { require.ErrorIs(t, l.Add(9, OfThree, Ignore, InSession(&ended)), ErrSessionEnded) },
+		"wide, duplicate": func() { require.ErrorIs(t, l.Add(0, All(Span(0, 100)...), Ignore), ErrDuplicateKey) },
+		"context over": func() {
+			_, err := l.Wait(over, 9, OfThree, nil)
+			require.ErrorIs(t, err, context.Canceled)
+		},
+	}
+	canceled := map[string]func(){
+		"failing send": func() {
+			_, err := l.Wait(context.Background(), 9, OfThree, func() error { return ErrTest })
+			require.ErrorIs(t, err, ErrTest)
+		},
+		"panicking send": func() {
+			require.PanicsWithValue(t, "send", func() {
+				_, _ = l.Wait(context.Background(), 9, OfThree, func() error { panic("send") })
+			})
+		},
+		"exiting send": func() {
+			exits(func() {
+				_, _ = l.Wait(context.Background(), 9, OfThree, func() error { runtime.Goexit(); return nil })
+			})
+		},
+	}
+	for name, refused := range refusals {
+		before := l.Stats()
+		refused()
+		after := l.Stats()
+		before.Refused++
+		require.Equal(t, before, after, name)
+		RequireRoom(t, l, 2)
+	}
+	for name, cancel := range canceled {
+		before := l.Stats()
+		cancel()
+		after := l.Stats()
+		before.Added++
+		before.SendFailed++
+		require.Equal(t, before, after, name)
+		RequireRoom(t, l, 2)
+	}
+	require.NoError(t, l.Close())
+	require.ErrorIs(t, l.Add(9, OfThree, Ignore), ErrClosed)
+	require.Zero(t, CapacityInUse(l))
+	Audit(t, l)
+}
+
+// A mass expiry moves the entries that stay to new memory. They keep their responses, sessions, reminders and deadlines.
+func TestMassExpiry_EndsEachOnceAndSparesTheRest(t *testing.T) {
+	const n = 4000
+	clock, observed, reminded, settled := NewFakeClock(FakeStart), 0, 0, 0
+	l := New[int](Options{Clock: clock, Shards: 1, Capacity: n, Timeout: time.Hour, OnEnd: func(e Ended) {
+		require.Equal(t, clock.Now().Sub(FakeStart), e.Waited)
+		observed++
+	}})
+	var outs Outcomes[int]
+	var session Session
+	for key := range n {
+		opts := []AddOption{Timeout(time.Second)}
+		switch key % 11 {
+		case 0:
+			opts = nil
+		case 1:
+			opts = []AddOption{InSession(&session)}
+		case 2:
+			opts = []AddOption{Remind(time.Minute, func(Tally) time.Duration { reminded++; return 0 })}
+		case 3:
+			opts = append(opts, InSession(&session))
+		case 4:
+			opts = append(opts, OnSettled(time.Second, func(Tally) { settled++ }))
+		}
+		require.NoError(t, l.Add(key, OfThree, outs.Note, opts...))
+		l.Ack(key, 1)
+	}
+	l.PeerDown(3, ErrTest)
+	const each = n/11 + 1
+	require.Equal(t, each, l.FailFunc(func(key int) bool { // holds references across the expiry
+		clock.Advance(FakeStart.Add(time.Second).Sub(clock.Now()))
+		return key%11 == 0
+	}, ErrTest))
+	require.EqualValues(t, 2*each, CapacityInUse(l))
+	Audit(t, l)
+	require.Equal(t, each, session.End(nil))
+	clock.Advance(time.Hour)
+	require.Equal(t, each, reminded)
+	require.Equal(t, each, settled)
+	require.Equal(t, n, observed)
+	require.Len(t, slices.Compact(slices.Sorted(slices.Values(outs.Keys()))), n)
+	for _, out := range outs.Take() {
+		want := cmp.Or(map[int]End{0: EndFailed, 1: EndSession}[out.Key%11], EndTimedOut)
+		require.Equal(t, want, out.End)
+		require.Equal(t, want, out.Tally.End())
+		require.Equal(t, "2 of {1 2 3}: acked [1], 3 refused (test reason)", out.Tally.String())
+	}
+	Audit(t, l)
+}
+
+func TestAddOptions_TheZeroOneSetsNothing(t *testing.T) {
+	l := New[int](Options{})
+	require.NoError(t, l.Add(0, Majority(1), Ignore, AddOption{}, Timeout(time.Second)))
+	require.Zero(t, EntriesWithExtras(l), "neither takes memory")
+	var s Session
+	opts := make([]AddOption, 2)
+	opts[0] = InSession(&s)
+	require.NoError(t, l.Add(1, Majority(1), Ignore, opts...))
+	require.Equal(t, 1, s.Len())
+	require.Equal(t, 1, s.End(nil))
+}
+
+func TestPeerUp_TakesItBack(t *testing.T) {
+	s := NewStage(Options{})
+	require.NoError(t, s.Add("k", OfThree, Ignore))
+	s.PeerDown(3, ErrTest)
+	s.PeerDown(2, ErrTest)
+	require.Zero(t, s.Len())
+	s.PeerUp(99) // which is not down
+	s.PeerUp(2)
+	require.NoError(t, s.Add("k", OfThree, Ignore))
+	held, _ := s.Get("k")
+	s.PeerUp(3)
+	s.PeerUp(3) // which is up
+	s.PeerUp(99)
+	require.Len(t, maps.Collect(held.Tally.Refused()), 1, "a tally of that time carries it for ever")
+	p, _ := s.Get("k")
+	require.Empty(t, maps.Collect(p.Tally.Refused()))
+	require.Equal(t, AckCounted, s.Nack("k", 1, ErrTest), "3 may ack again")
+	require.Equal(t, AckCounted, s.Ack("k", 3))
+	require.Equal(t, AckDecided, s.Ack("k", 2))
+	require.False(t, AnyPeerDown(s.WaitingList), "nobody is remembered")
+	Audit(t, s.WaitingList)
+}
+
+// After PeerUp has returned nothing more ends in the peer's name.
+func TestPeerUp_IsABarrier(t *testing.T) {
+	l := New[int](Options{Shards: 4})
+	var ended atomic.Int64
+	var counted, parked int
+	Collide(Rounds(20_000), func() {
+		ended.Store(0)
+		for key := range 80 {
+			require.NoError(t, l.Add(key, All(1, 2), func(Outcome[int]) { ended.Add(1) }))
+		}
+	}, func() {
+		require.EqualValues(t, ended.Load(), counted)
+		require.Equal(t, 80-counted, parked, "some have ended since PeerUp")
+		require.Equal(t, parked, l.FailAll(ErrTest))
+	},
+		func() { counted = l.PeerDown(2, ErrTest) },
+		func() {
+			for !AnyPeerDown(l) { // PeerDown has begun
+				runtime.Gosched()
+			}
+			l.PeerUp(2)
+			parked = l.Len()
+		},
+	)
+	Audit(t, l)
+	require.NoError(t, l.Close())
+}
+
+// What PeerDown does not end it does not allocate for, and leaves nothing with.
+func TestPeerDown_AllocatesNothingForAnEntryItDoesNotEnd(t *testing.T) {
+	for name, quorum := range map[string]Quorum{
+		"counted": OfThree, "answered": Answered(All(1, 2, 3)), "joint": AllOf(OfThree, Majority(3, 4, 5)), "many members": Majority(Span(1, 65)...),
+	} {
+		l := New[int](Options{})
+		for key := range 10_000 {
+			require.NoError(t, l.Add(key, quorum, Ignore))
+			l.Ack(key, 1)
+		}
+		extras := EntriesWithExtras(l)
+		allocations := testing.AllocsPerRun(3, func() {
+			require.Zero(t, l.PeerDown(3, ErrTest))
+			l.PeerUp(3)
+		})
+		require.Less(t, allocations, 50.0, name)
+		require.Equal(t, extras, EntriesWithExtras(l), "%s: something stays with the entries", name)
+		require.NoError(t, l.Close())
+	}
+}
+
+// An ack cannot make a rule unreachable. So it is not to blame when it comes while a PeerDown is on its way to the entry.
+func TestPeerDown_AnAckBesideItEndsNothing(t *testing.T) {
+	var session Session
+	for name, ack := range map[string]func(l *WaitingList[int]) AckResult{
+		"payload": func(l *WaitingList[int]) AckResult { return l.AckWith(1, 1, "stored") },
+		"session": func(l *WaitingList[int]) AckResult { return l.Ack(1, 1) },
+	} {
+		l := New[int](Options{})
+		var outs Outcomes[int]
+		require.NoError(t, l.Add(1, All(1, 2, 3), outs.Note, InSession(&session)))
+		BeginPeerDown(l, 3, ErrTest)
+		require.Equal(t, AckCounted, ack(l), name)
+		require.Equal(t, 1, l.PeerDown(3, ErrTest), name)
+		out := outs.One(t)
+		by, _ := out.Tally.Decider()
+		require.Equal(t, EndUnreachable, out.End, name)
+		require.Equal(t, PeerID(3), by, name)
+	}
+}
+
+func TestUsingARuleAllocatesNothingUpTo64Members(t *testing.T) {
+	var peers []PeerID
+	votes := map[PeerID]uint64{}
+	for p := range PeerID(64) {
+		peers = append(peers, p)
+		votes[p] = uint64(p) % 5
+	}
+	match := func(p PeerID) uint64 { return uint64(p) * 3 % 17 }
+	for _, q := range []Quorum{
+		Majority(1, 2, 3), Majority(peers...), Weighted(60, votes), External(), {}, Majority(),
+		Answered(Majority(1, 2, 3)), Answered(AllOf(Majority(peers...), All(1, 2))),
+		AllOf(Majority(peers[:40]...), Majority(peers[20:]...)),
+		AtLeastOf(2, Majority(peers[:9]...), AllOf(All(1, 2), Weighted(60, votes)), AtLeast(3, peers[50:]...)),
+	} {
+		assert.Zero(t, testing.AllocsPerRun(50, func() {
+			q.Verdict(peers[:30], peers[10:])
+			q.CommittedIndex(match)
+			err := Sound(q)
+			_ = err == q.Err() && q.Err() == nil
+		}), q)
+	}
+}
+
+func TestStats_OneCounterPerEnd(t *testing.T) {
+	counters := map[End]string{
+		EndReached: "Reached", EndCompleted: "Completed", EndTimedOut: "TimedOut", EndUnreachable: "Unreachable",
+		EndFailed: "Failed", EndTruncated: "Truncated", EndSession: "SessionEnded", EndCanceled: "Canceled", EndSendFailed: "SendFailed", EndClosed: "Closed",
+	}
+	require.Len(t, counters, int(NumEnds)-1)
+	for _, ending := range Endings {
+		s := NewStage(Options{})
+		s.Park(t, "k", func(Outcome[string]) { require.Equal(t, 1, s.Stats().Running) })
+		require.Equal(t, Stats{Parked: 1, Added: 1}, s.Stats())
+		ending.Run(s, "k")
+		st := reflect.ValueOf(s.Stats())
+		for end, name := range counters {
+			want := uint64(0)
+			if end == ending.End {
+				want = 1
+			}
+			require.Equal(t, want, st.FieldByName(name).Uint(), "%s: %s", ending.Name, name)
+		}
+		require.Zero(t, s.Stats().Parked+s.Stats().Running)
+		require.EqualValues(t, 1, s.Stats().Added)
+	}
+}
+
+func TestStats_EndsAreEveryEndWithItsCounter(t *testing.T) {
+	var st Stats
+	counters := reflect.ValueOf(&st).Elem()
+	from, to := reflect.TypeFor[Stats](), 0
+	for i := range from.NumField() {
+		if from.Field(i).Name == "Reached" {
+			to = i
+		}
+	}
+	for i := range uint64(NumEnds - EndReached) {
+		counters.Field(to + int(i)).SetUint(100 + i) // the fields stand in the order of the ends
+	}
+	want := End(0)
+	for end, n := range st.Ends() {
+		want++
+		require.Equal(t, want, end)
+		require.EqualValues(t, 99+end, n, end)
+	}
+	require.Equal(t, EndClosed, want)
+	for range st.Ends() {
+		break
+	}
+}

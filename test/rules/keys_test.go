@@ -1,0 +1,159 @@
+package rules
+
+import (
+	"math"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+func TestAdd_OfAKeyThatIsParkedLeavesTheFirstIntact(t *testing.T) {
+	var outs Outcomes[int]
+	l := New[int](Options{})
+	defer l.Close()
+	require.NoError(t, l.Add(1, OfThree, outs.Note))
+	require.Equal(t, AckCounted, l.Ack(1, 2))
+	before, _ := l.Get(1)
+	require.ErrorIs(t, l.Add(1, All(7), func(Outcome[int]) { t.Error("called") }, Timeout(time.Nanosecond)), ErrDuplicateKey)
+	_, err := l.Wait(t.Context(), 1, All(7), func() error { t.Error("sent"); return nil })
+	require.ErrorIs(t, err, ErrDuplicateKey)
+	after, _ := l.Get(1)
+	require.Equal(t, before, after)
+	require.Equal(t, AckNotMember, l.Ack(1, 7))
+	require.Equal(t, AckDecided, l.Ack(1, 3))
+	require.Equal(t, []PeerID{2, 3}, slices.Collect(outs.One(t).Tally.Acked()))
+	require.EqualValues(t, 2, l.Stats().Refused)
+}
+
+func TestAdd_TwoOfOneKeyAtOnceHaveOneWinner(t *testing.T) {
+	l := New[int](Options{ManualSweep: true})
+	var errs [2]error
+	var called [2]atomic.Int32
+	add := func(i int) func() {
+		return func() { errs[i] = l.Add(1, OfThree, func(Outcome[int]) { called[i].Add(1) }) }
+	}
+	Collide(Rounds(20_000), func() { called[0].Store(0); called[1].Store(0) }, func() {
+		winner := 0
+		if errs[0] != nil {
+			winner = 1
+		}
+		require.NoError(t, errs[winner])
+		require.ErrorIs(t, errs[1-winner], ErrDuplicateKey)
+		require.True(t, l.Complete(1, nil))
+		require.EqualValues(t, 1, called[winner].Load())
+		require.Zero(t, called[1-winner].Load())
+	}, add(0), add(1))
+	Audit(t, l)
+}
+
+func TestKeys_WhateverComparableAdmits(t *testing.T) {
+	type pair struct{ a, b string }
+	t.Run("integer", func(t *testing.T) { parkAndAck[uint64](t, 1, 1<<63) })
+	t.Run("string", func(t *testing.T) { parkAndAck(t, "", "\x00") })
+	// Each type of key compiles the whole package once more, so one stands for the others.
+	for name, keys := range map[string][2]any{
+		"struct":        {pair{"x", "y"}, pair{"xy", ""}},
+		"array":         {[16]byte{1}, [16]byte{15: 1}},
+		"pointer":       {new(int), new(int)},
+		"nil interface": {nil, 0},
+		"types differ":  {int32(1), int64(1)},
+		"zeros":         {0.0, 1.0},
+		"complex":       {1i, 1 + 0i},
+	} {
+		t.Run(name, func(t *testing.T) { parkAndAck(t, keys[0], keys[1]) })
+	}
+}
+
+func parkAndAck[K comparable](t *testing.T, a, b K) {
+	t.Helper()
+	var outs Outcomes[K]
+	l := New[K](Options{})
+	defer l.Close()
+	require.NoError(t, l.Add(a, Majority(1), outs.Note))
+	require.Equal(t, AckUnknown, l.Ack(b, 1))
+	require.NoError(t, l.Add(b, Majority(1), outs.Note))
+	require.ErrorIs(t, l.Add(a, Majority(1), outs.Note), ErrDuplicateKey)
+	require.Equal(t, AckDecided, l.Ack(b, 1))
+	require.True(t, outs.One(t).Key == b)
+	require.Equal(t, AckDecided, l.Ack(a, 1))
+	require.True(t, outs.One(t).Key == a)
+	Audit(t, l)
+}
+
+func TestKeys_NegativeZeroIsZero(t *testing.T) {
+	l := New[any](Options{})
+	defer l.Close()
+	require.NoError(t, l.Add(0.0, Majority(1), Ignore))
+	require.Equal(t, AckDecided, l.Ack(math.Copysign(0, -1), 1))
+}
+
+func TestKeys_NaNIsParkedNeverAckedAndLetGo(t *testing.T) {
+	type pair struct {
+		id int
+		f  float64
+	}
+	nan := any(pair{1, math.NaN()})
+	clock := NewFakeClock(FakeStart)
+	for name, end := range map[string]func(l *WaitingList[any]) int{
+		"deadline": func(l *WaitingList[any]) int { clock.Advance(10 * time.Second); return 3 },
+		"FailAll":  func(l *WaitingList[any]) int { return l.FailAll(nil) },
+		"FailFunc": func(l *WaitingList[any]) int {
+			return l.FailFunc(func(key any) bool { return math.IsNaN(key.(pair).f) }, nil)
+		},
+		"PeerDown": func(l *WaitingList[any]) int { return l.PeerDown(1, nil) + l.PeerDown(2, nil) },
+		"Close":    func(l *WaitingList[any]) int { _ = l.Close(); return 3 },
+	} {
+		var outs Outcomes[any]
+		l := New[any](Options{Clock: clock})
+		for range 3 { // it is no duplicate of itself
+			require.NoError(t, l.Add(nan, OfThree, outs.Note), name)
+		}
+		require.Equal(t, AckUnknown, l.Ack(nan, 1))
+		require.False(t, l.Complete(nan, nil))
+		require.Zero(t, l.AckBatch([]any{nan, nan}, 1))
+		require.EqualValues(t, 3, l.Stats().AcksUnknown)
+		_, ok := l.Get(nan)
+		require.False(t, ok || l.Has(nan) || l.Extend(nan, time.Hour))
+		require.ErrorIs(t, l.Join(nan, outs.Note), ErrUnknownKey)
+		require.Equal(t, 3, end(l), name)
+		require.Len(t, outs.Take(), 3, name)
+		Audit(t, l)
+		require.Zero(t, l.Len())
+	}
+}
+
+func TestKeys_UnhashablePanicsInTheCallerAndChangesNothing(t *testing.T) {
+	l := New[any](Options{Capacity: 2})
+	defer l.Close()
+	var outs Outcomes[any]
+	require.NoError(t, l.Add("fine", Majority(1), outs.Note))
+	before := l.Stats()
+	for _, bad := range []any{[]int{1}, map[int]int{}, func() {}, struct{ x any }{[]int{}}, [1]any{[]int{}}} {
+		for name, call := range map[string]func(){
+			"Add":       func() { _ = l.Add(bad, OfThree, outs.Note) },
+			"Wait":      func() { _, _ = l.Wait(t.Context(), bad, OfThree, func() error { t.Error("sent"); return nil }) },
+			"Ack":       func() { l.Ack(bad, 1) },
+			"AckWith":   func() { l.AckWith(bad, 1, 1) },
+			"Nack":      func() { l.Nack(bad, 1, nil) },
+			"Complete":  func() { l.Complete(bad, nil) },
+			"Fail":      func() { l.Fail(bad, nil) },
+			"Get":       func() { l.Get(bad) },
+			"AckBatch":  func() { l.AckBatch([]any{"fine", bad}, 1) },
+			"Has":       func() { l.Has(bad) },
+			"Extend":    func() { l.Extend(bad, time.Hour) },
+			"Join":      func() { _ = l.Join(bad, outs.Note) },
+			"SetQuorum": func() { _, _ = l.SetQuorum(bad, OfThree) },
+		} {
+			require.Panics(t, call, "%s(%T)", name, bad)
+		}
+	}
+	require.Equal(t, before, l.Stats())
+	Audit(t, l) // nothing is locked, and "fine" was not acked by the batch
+	require.Equal(t, AckDecided, l.Ack("fine", 1))
+	outs.One(t)
+}
