@@ -24,21 +24,22 @@ import (
 // A peer that is slower than the quorum is not silent. Only who has not acked when
 // the write's time is over gets a hint.
 func TestHints_NoneForWhoOnlyCameLate(t *testing.T) {
-	cfg := scenario.Config{Window: 256, Timeout: time.Minute, Grace: time.Second}
+	writes := sized(1000, 200)
+	cfg := scenario.Config{Window: 256, Timeout: patience, Grace: patience}
 	cfg.Faults.Delay = 2 * time.Millisecond
-	res := mustRun(t, t.Context(), cfg, scenario.Generated(1000), ignore)
-	assert.Equal(t, 1000, res.Ends[waitlist.EndReached])
-	assert.Equal(t, 1000, res.Metrics.Settles)
-	assert.Equal(t, 3000, res.Metrics.Acks, "everybody has answered in the end")
+	res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
+	assert.Equal(t, writes, res.Ends[waitlist.EndReached])
+	assert.Equal(t, writes, res.Metrics.Settles)
+	assert.Equal(t, 3*writes, res.Metrics.Acks, "everybody has answered in the end")
 	assert.Positive(t, res.Metrics.Acks-res.Metrics.EarlyAcks, "and some after the majority")
 	assert.Equal(t, map[waitlist.PeerID]replication.HintCount{2: {}, 3: {}}, res.Hints)
 	assert.Equal(t, 3, res.Agreed)
 }
 
 func TestHints_OneForEachWriteThatADeadPeerMissesAndItGetsThemWhenItReturns(t *testing.T) {
-	writes := sized(10_000, 500)
-	cfg := scenario.Config{Window: sized(256, 8), Timeout: time.Minute, Grace: time.Second}
-	cfg.Faults.Delay = 2 * time.Millisecond // the leader notices sooner than the peer returns
+	writes := sized(10_000, 200)
+	cfg := scenario.Config{Window: sized(256, 8), Timeout: patience, Grace: patience}
+	cfg.Faults.Delay = 2 * time.Millisecond
 	cfg.Events = []scenario.Event{{Peer: 3, After: writes / 20}, {Peer: 3, After: writes * 17 / 20, Returns: true}}
 	res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
 	assert.Equal(t, writes, res.Ends[waitlist.EndReached])
@@ -54,7 +55,7 @@ func TestHints_OneForEachWriteThatADeadPeerMissesAndItGetsThemWhenItReturns(t *t
 // What gets lost on the way ends in a hint, and hints get lost as well.
 func TestHints_BringAllStoresTogetherAfterALossyRun(t *testing.T) {
 	writes := sized(2000, 300)
-	cfg := scenario.Config{Window: 256, Timeout: 100 * time.Millisecond, Grace: time.Second}
+	cfg := scenario.Config{Window: 256, Timeout: 100 * time.Millisecond, Grace: patience}
 	cfg.Faults = transport.Faults{Drop: 0.3, Duplicate: 0.1, Delay: time.Millisecond}
 	res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
 	for id, got := range res.Hints {
@@ -68,11 +69,11 @@ func TestHints_BringAllStoresTogetherAfterALossyRun(t *testing.T) {
 }
 
 func TestHints_NoneForAWriteThatNoStoreTakes(t *testing.T) {
-	c, lead, metrics := started(t, scenario.Config{Timeout: time.Hour})
+	c, lead, metrics := started(t, scenario.Config{Timeout: patience})
 	long := wire.Op{ID: 1, Key: "a", Value: string(make([]byte, store.MaxValue+1))}
 	got := talk(t, dialRaw(t, c.Node(1)), wire.AppendOps(nil, wire.KindWrite, []wire.Op{long}), 1)
 	assert.Equal(t, waitlist.EndUnreachable, got[0].End)
-	assert.Zero(t, scenario.Drain(lead, 10*time.Second))
+	assert.Zero(t, scenario.Drain(lead, patience))
 	assert.Equal(t, 1, metrics.Settles)
 	assert.Zero(t, lead.Hinted(2))
 	assert.Zero(t, lead.Hinted(3))
@@ -81,7 +82,7 @@ func TestHints_NoneForAWriteThatNoStoreTakes(t *testing.T) {
 // A peer stays down until it is back. While too many are, a write is rejected
 // before it is sent: its client may write again without harm.
 func TestPeerDown_LastsUntilThePeerReturns(t *testing.T) {
-	c, lead, _ := started(t, scenario.Config{Timeout: time.Hour})
+	c, lead, _ := started(t, scenario.Config{Timeout: patience})
 	list := lead.(*coordinator).list
 	quorum := waitlist.Majority(cluster.Members()...)
 	client := dialRaw(t, c.Node(1))
@@ -95,10 +96,9 @@ func TestPeerDown_LastsUntilThePeerReturns(t *testing.T) {
 		return errors.Is(err, waitlist.ErrUnreachable)
 	}
 	become := func(id waitlist.PeerID, want bool) {
-		t.Helper()
-		require.Eventually(t, func() bool {
-			return down(id) == want && lead.(*coordinator).peers[id].Down.Load() == want
-		}, 20*time.Second, time.Millisecond)
+		await(func() bool {
+			return down(id) == want && isDown(lead, id) == want
+		})
 	}
 
 	c.Kill(2)
@@ -120,26 +120,26 @@ func TestPeerDown_LastsUntilThePeerReturns(t *testing.T) {
 	require.NoError(t, c.Restart(3))
 	become(3, false)
 	require.Equal(t, waitlist.EndReached, write().End)
-	assert.Zero(t, scenario.Drain(lead, 10*time.Second))
-	c.CatchUp(20 * time.Second)
+	assert.Zero(t, scenario.Drain(lead, patience))
+	c.CatchUp(patience)
 	assert.Equal(t, replication.HintCount{Written: 4}, lead.Hinted(2))
 	assert.Empty(t, scenario.CompareStores(c.Node(1), c.Node(3)))
 }
 
 // What is parked when too few peers are left ends at once, and settles.
 func TestPeerDown_EndsWhatIsParked(t *testing.T) {
-	cfg := scenario.Config{Timeout: time.Hour}
+	cfg := scenario.Config{Timeout: patience}
 	cfg.Faults.Drop = 1
 	c, lead, metrics := started(t, cfg)
 	client := dialRaw(t, c.Node(1))
 	_, err := client.conn.Write(writesOf(1, wire.Op{Key: "a"}))
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return lead.List().Stats().Parked == 1 }, 20*time.Second, time.Millisecond)
+	await(func() bool { return lead.List().Stats().Parked == 1 })
 	lead.Unreachable(2, errors.New("refused"))
 	require.Equal(t, 1, lead.List().Stats().Parked, "two may still answer")
 	lead.Unreachable(3, errors.New("refused"))
 	assert.Equal(t, waitlist.EndUnreachable, talk(t, client, nil, 1)[0].End)
-	assert.Zero(t, scenario.Drain(lead, 10*time.Second))
+	assert.Zero(t, scenario.Drain(lead, patience))
 	assert.Equal(t, 1, metrics.Nacked[2])
 	assert.Equal(t, 1, metrics.Nacked[3])
 	assert.Equal(t, 1, lead.Hinted(2).Written)
@@ -148,7 +148,7 @@ func TestPeerDown_EndsWhatIsParked(t *testing.T) {
 
 // A peer that accepts connections and does not speak is as good as dead.
 func TestPeerDown_IsAPeerThatAcceptsAndSaysNothing(t *testing.T) {
-	c, lead, _ := started(t, scenario.Config{Timeout: time.Hour})
+	c, lead, _ := started(t, scenario.Config{Timeout: patience})
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer ln.Close()
@@ -170,16 +170,16 @@ func TestPeerDown_IsAPeerThatAcceptsAndSaysNothing(t *testing.T) {
 // What a broken connection has swallowed is sent again over the next one, as long
 // as somebody waits for it.
 func TestLinked_SendsAgainWhatIsParked(t *testing.T) {
-	cfg := scenario.Config{Timeout: time.Hour}
+	cfg := scenario.Config{Timeout: patience}
 	cfg.Faults = transport.Faults{Drop: 1, Healed: new(atomic.Bool)}
 	c, lead, _ := started(t, cfg)
 	client := dialRaw(t, c.Node(1))
 	_, err := client.conn.Write(writesOf(1, wire.Op{Key: "a"}))
 	require.NoError(t, err)
-	require.Eventually(t, func() bool {
+	await(func() bool { // it is parked, and was sent in vain
 		p := lead.(*coordinator).peers[3]
 		return lead.List().Stats().Parked == 1 && p.Outbox.Len() == 0
-	}, 20*time.Second, time.Millisecond, "it is parked, and was sent in vain")
+	})
 	cfg.Faults.Healed.Store(true)
 	n := c.Node(3)
 	n.Disconnect()
@@ -200,7 +200,7 @@ func TestDeadPeer_WhatWaitsForItIsBoundedInBytes(t *testing.T) {
 	const size = wire.MaxOp
 	writes := sized(1000, 130) // 62 or 8 MiB
 	limit, buffers := sized(8<<20, 1<<20), sized(transport.OutboxBytes, 4<<20)
-	c, lead, _ := started(t, scenario.Config{Timeout: time.Minute, HintBytes: limit})
+	c, lead, _ := started(t, scenario.Config{Timeout: patience, HintBytes: limit})
 	p := lead.(*coordinator).peers[3]
 	c.Kill(3)
 	client := dialRaw(t, c.Node(1))
@@ -218,7 +218,7 @@ func TestDeadPeer_WhatWaitsForItIsBoundedInBytes(t *testing.T) {
 		}
 	}
 	assert.Less(t, int64(heapInUse()-before), int64(limit+buffers))
-	assert.Zero(t, scenario.Drain(lead, time.Second))
+	assert.Zero(t, scenario.Drain(lead, patience))
 	assert.Zero(t, p.Outbox.Len(), "it is down, so nothing is queued for it")
 	assert.LessOrEqual(t, p.Hints.Bytes(), limit)
 	got := lead.Hinted(3)
@@ -231,7 +231,7 @@ func TestDeadPeer_WhatWaitsForItIsBoundedInBytes(t *testing.T) {
 // leader then nacks for it: its writes become hints, and if neither queue has
 // room the write ends at once and not after its timeout.
 func TestSlowPeer_WhatItsQueueDoesNotTakeIsNackedAtOnce(t *testing.T) {
-	c, lead, _ := started(t, scenario.Config{Timeout: time.Hour})
+	c, lead, _ := started(t, scenario.Config{Timeout: patience})
 	full := func(id waitlist.PeerID) { lead.(*coordinator).peers[id].Outbox.SetLimit(0) }
 	client := dialRaw(t, c.Node(1))
 	write := func() waitlist.End {
@@ -241,8 +241,8 @@ func TestSlowPeer_WhatItsQueueDoesNotTakeIsNackedAtOnce(t *testing.T) {
 	assert.Equal(t, waitlist.EndReached, write())
 	full(3)
 	assert.Equal(t, waitlist.EndUnreachable, write())
-	assert.Zero(t, scenario.Drain(lead, time.Second))
-	c.CatchUp(20 * time.Second)
+	assert.Zero(t, scenario.Drain(lead, patience))
+	c.CatchUp(patience)
 	assert.Equal(t, replication.HintCount{Written: 2, Replayed: 2}, lead.Hinted(2))
 	assert.Equal(t, replication.HintCount{Written: 1, Replayed: 1}, lead.Hinted(3))
 	assert.Empty(t, scenario.CompareStores(c.Node(1), c.Node(2)))

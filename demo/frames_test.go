@@ -4,11 +4,9 @@ import (
 	"encoding/binary"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/demo/internal/scenario"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
@@ -74,17 +72,15 @@ func TestFrames_WhatAClientMaySendNeverStopsReplication(t *testing.T) {
 					}
 				}
 				after := func() waitlist.End { return talk(t, client, writesOf(1, wire.Op{Key: "after"}), 1)[0].End }
-				for deadline := time.Now().Add(20 * time.Second); after() != stored; {
-					require.True(t, time.Now().Before(deadline), "there is room again when all has settled")
-				}
+				await(func() bool { return after() == stored }) // there is room again when all has settled
 				for range sized(200, 5) {
 					require.Equal(t, stored, after(), "replication has stopped")
 				}
-				require.Eventually(t, func() bool {
+				await(func() bool { // every peer goes on, not only a majority
 					n := c.Node(1).Store.Len()
 					return c.Node(2).Store.Len() == n && c.Node(3).Store.Len() == n
-				}, 20*time.Second, time.Millisecond, "every peer goes on, not only a majority")
-				assert.Zero(t, scenario.Drain(lead, 10*time.Second))
+				})
+				assert.Zero(t, scenario.Drain(lead, patience))
 			})
 		})
 	}
@@ -99,6 +95,6 @@ func TestFrames_OneThatIsTooLongEndsItsOwnConnectionOnly(t *testing.T) {
 		require.Error(t, err)
 		got := talk(t, good, writesOf(1, wire.Op{Key: "a", Value: "1"}), 1)
 		assert.Equal(t, waitlist.EndReached, got[0].End)
-		assert.Zero(t, scenario.Drain(lead, 10*time.Second))
+		assert.Zero(t, scenario.Drain(lead, patience))
 	})
 }

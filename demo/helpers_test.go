@@ -2,11 +2,12 @@ package main
 
 import (
 	"net"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-
+	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/demo/internal/cluster"
 	"github.com/waitlist-go/waitlist/demo/internal/report"
 	"github.com/waitlist-go/waitlist/demo/internal/scenario"
@@ -16,10 +17,30 @@ import (
 
 // sized returns small under the race detector and with -short, and otherwise full.
 func sized(full, small int) int {
-	if kit.UnderRace() || testing.Short() {
+	if kit.Quick() {
 		return small
 	}
 	return full
+}
+
+// patience is a timeout or grace period that no test reaches. If one hangs, go test ends it.
+const patience = 24 * time.Hour
+
+// await polls until a condition holds.
+func await(holds func() bool) {
+	for !holds() {
+		time.Sleep(time.Millisecond)
+	}
+}
+
+// isDown reports whether a leader has noticed that a peer is down.
+func isDown(lead cluster.Leader, peer waitlist.PeerID) bool {
+	if l, ok := lead.(*logLeader); ok {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return slices.Contains(l.down, peer)
+	}
+	return lead.(*coordinator).peers[peer].Down.Load()
 }
 
 // started starts a cluster whose nodes have found each other. It stops with the
@@ -48,7 +69,6 @@ func dialRaw(t *testing.T, n *cluster.Node) *rawClient {
 // talk writes a frame to a leader and returns the next so many replies.
 func talk(t *testing.T, c *rawClient, frame []byte, replies int) (got []wire.Reply) {
 	t.Helper()
-	require.NoError(t, c.conn.SetDeadline(time.Now().Add(20*time.Second)))
 	written := make(chan error, 1)
 	go func() { // the leader may reply before it has read all
 		_, err := c.conn.Write(frame)

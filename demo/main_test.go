@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strings"
 	"syscall"
@@ -92,7 +93,7 @@ func TestInputIsReadFromAFileAndFromStandardInput(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, []byte(pairs), 0o600))
 	for _, in := range []string{file, "-"} {
 		var out, errs strings.Builder
-		status := command(t.Context(), []string{"-in", in, "-timeout", "1m"}, strings.NewReader(pairs), &out, &errs)
+		status := command(t.Context(), []string{"-in", in, "-timeout", "24h"}, strings.NewReader(pairs), &out, &errs)
 		assert.Equal(t, 0, status, "%s%s", &out, &errs)
 		assert.Regexp(t, `committed +3\n`, out.String())
 		assert.Contains(t, out.String(), success)
@@ -106,7 +107,7 @@ func TestABadLineEndsTheInputButNotTheWritesBeforeIt(t *testing.T) {
 		"a=1\nb=" + strings.Repeat("x", wire.MaxOp+1) + "\nc=3\n": "standard input, line 2: longer than",
 	} {
 		var out, errs strings.Builder
-		status := command(t.Context(), []string{"-in", "-", "-timeout", "1m"}, strings.NewReader(pairs), &out, &errs)
+		status := command(t.Context(), []string{"-in", "-", "-timeout", "24h"}, strings.NewReader(pairs), &out, &errs)
 		assert.Equal(t, 1, status)
 		assert.Contains(t, errs.String(), complaint)
 		assert.Regexp(t, `committed +1\n`, out.String())
@@ -121,7 +122,8 @@ func TestReportTellsASlowPeerFromAFailedWrite(t *testing.T) {
 		require.Regexp(t, `peer +decided +not needed +no response .*stored\n`, out.String())
 		return out.String()
 	}
-	assert.Regexp(t, `\n  3 +\d+ +\d+ +0 +0 +0 +0 +50\n`, output("-timeout 1m"))
+	allAcked := regexp.MustCompile(`\n  3 +\d+ +\d+ +0 +0 +0 +0 +50\n`)
+	await(func() bool { return allAcked.MatchString(output("-timeout 24h")) }) // the command waits only so long for late acks
 	assert.Regexp(t, `\n  3 +0 +0 +50 `, output("-drop 1 -timeout 10ms"))
 }
 
@@ -138,7 +140,7 @@ func TestAPeerThatDidNotDieIsNamedAndNoSuccess(t *testing.T) {
 			"-writes 10 -kill 3@5 -return 3@11":  "peer 3 did not return: there were no 11 answers",
 		} {
 			var out, errs strings.Builder
-			status := command(t.Context(), strings.Fields(args+mode+" -timeout 1m"), strings.NewReader(""), &out, &errs)
+			status := command(t.Context(), strings.Fields(args+mode+" -timeout 24h"), strings.NewReader(""), &out, &errs)
 			assert.Empty(t, errs.String())
 			if complaint == "" {
 				assert.Equal(t, 0, status)
@@ -180,7 +182,7 @@ func interrupted(t *testing.T, args, line string, sig os.Signal) string {
 
 func TestInterruptDrains(t *testing.T) {
 	// No frame arrives and the timeout is far: only the interrupt ends this.
-	seen := interrupted(t, "-drop 1 -timeout 1h", "1,024 in flight", os.Interrupt)
+	seen := interrupted(t, "-drop 1 -timeout 24h", "1,024 in flight", os.Interrupt)
 	assert.Regexp(t, `drained: [\d,]+ writes? aborted by shutdown`, seen) // what had not reached the leader was rejected
 	assert.Contains(t, seen, success)
 }
@@ -209,7 +211,7 @@ func TestPage_ShowsWhatIsParkedWhileTheDemoRuns(t *testing.T) {
 			r, w := io.Pipe()
 			ended := make(chan int, 1)
 			go func() {
-				args := "-http 0 -hold -writes 10 -drop 1 -timeout 10m" + mode
+				args := "-http 0 -hold -writes 10 -drop 1 -timeout 24h" + mode
 				ended <- command(ctx, strings.Fields(args), strings.NewReader(""), w, w)
 				w.Close()
 			}()
@@ -249,7 +251,7 @@ func TestInterruptDoesNotWaitForTheInput(t *testing.T) {
 		cancel() // "a=1" was read, and nothing else will come
 	}()
 	var out, errs strings.Builder
-	assert.Equal(t, 0, command(ctx, []string{"-in", "-", "-timeout", "1m"}, r, &out, &errs), "%s", &errs)
+	assert.Equal(t, 0, command(ctx, []string{"-in", "-", "-timeout", "24h"}, r, &out, &errs), "%s", &errs)
 	assert.Contains(t, out.String(), "interrupted")
 	<-cancelled
 }

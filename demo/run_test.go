@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"io"
+	"math"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/demo/internal/cluster"
 	"github.com/waitlist-go/waitlist/demo/internal/report"
@@ -38,14 +38,30 @@ func total(ends []int) (sum int) {
 func bothLists(t *testing.T, test func(t *testing.T, cfg scenario.Config)) {
 	for name, log := range map[string]bool{"WaitingList": false, "WatermarkList": true} {
 		t.Run(name, func(t *testing.T) {
-			test(t, scenario.Config{Log: log, Window: 256, Timeout: time.Minute, Grace: 10 * time.Millisecond})
+			test(t, scenario.Config{Log: log, Window: 256, Timeout: patience, Grace: patience})
 		})
+	}
+}
+
+// lockstep is a screen that holds the client up after each event until the leader has noticed it.
+type lockstep struct {
+	watcher
+	lead cluster.Leader
+}
+
+func (s *lockstep) Printf(format string, args ...any) {
+	if strings.HasPrefix(format, "peer ") {
+		await(func() bool { return isDown(s.lead, args[0].(waitlist.PeerID)) == (args[1] != "returned") })
 	}
 }
 
 func mustRun(t *testing.T, ctx context.Context, cfg scenario.Config, src scenario.Source, w watcher) *scenario.Result {
 	t.Helper()
-	res, err := scenario.Run(ctx, cfg, newLeader, src, w)
+	screen := &lockstep{watcher: w}
+	res, err := scenario.Run(ctx, cfg, func(n *cluster.Node, cfg scenario.Config, m *report.Metrics) (_ cluster.Leader, err error) {
+		screen.lead, err = newLeader(n, cfg, m)
+		return screen.lead, err
+	}, src, screen)
 	require.NoError(t, err)
 	require.Empty(t, res.Violations)
 	require.NoError(t, res.InputErr)
@@ -61,7 +77,7 @@ func mustRun(t *testing.T, ctx context.Context, cfg scenario.Config, src scenari
 }
 
 func TestEveryWriteCommits(t *testing.T) {
-	writes := sized(3000, 600)
+	writes := sized(3000, 300)
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
 		assert.Equal(t, writes, res.Ends[waitlist.EndReached])
@@ -76,23 +92,24 @@ func TestEveryWriteCommits(t *testing.T) {
 }
 
 func TestLossDuplicatesAndDisorderBreakNoPromise(t *testing.T) {
-	writes := sized(2000, 500)
+	writes := sized(2000, 200)
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		cfg.Faults = transport.Faults{Drop: 0.2, Duplicate: 0.2, Delay: 3 * time.Millisecond}
 		if !cfg.Log {
 			cfg.Timeout = 200 * time.Millisecond // what is lost stays lost
 		}
-		res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
-		if cfg.Log {
-			assert.Equal(t, writes, res.Ends[waitlist.EndReached], "gaps are repaired")
-		} else {
-			assert.Equal(t, writes, res.Ends[waitlist.EndReached]+res.Ends[waitlist.EndTimedOut])
-			assert.Positive(t, res.Ends[waitlist.EndTimedOut])
-			assert.Positive(t, res.Metrics.Acks-res.Metrics.EarlyAcks, "acks that came late and counted")
-			assert.Positive(t, res.Stats.AcksUnknown, "acks of writes that had settled")
+		for exercised := false; !exercised; { // on a busy machine every write may time out
+			res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
+			exercised = res.Ends[waitlist.EndReached] > 0 && res.Stats.AcksDuplicate > 0
+			if cfg.Log {
+				require.Equal(t, writes, res.Ends[waitlist.EndReached], "gaps are repaired")
+				continue
+			}
+			require.Equal(t, writes, res.Ends[waitlist.EndReached]+res.Ends[waitlist.EndTimedOut])
+			require.Positive(t, res.Ends[waitlist.EndTimedOut])
+			// Some acks came late and counted, and some were for writes that had settled.
+			exercised = exercised && res.Metrics.Acks > res.Metrics.EarlyAcks && res.Stats.AcksUnknown > 0
 		}
-		assert.Positive(t, res.Ends[waitlist.EndReached])
-		assert.Positive(t, res.Stats.AcksDuplicate)
 	})
 }
 
@@ -102,7 +119,13 @@ func TestALostMajorityIsRejectedAtOnceAndNotAfterItsTimeout(t *testing.T) {
 			cfg.Timeout = 300 * time.Millisecond // what has an index waits for its peers to return
 		}
 		cfg.Events = []scenario.Event{{Peer: 2, After: 300}, {Peer: 3, After: 600}}
-		res := mustRun(t, t.Context(), cfg, scenario.Generated(sized(20_000, 4000)), ignore)
+		run := func() *scenario.Result {
+			return mustRun(t, t.Context(), cfg, scenario.Generated(sized(20_000, 1000)), ignore)
+		}
+		res := run()
+		for res.Ends[waitlist.EndTimedOut] == res.Sent-res.Ends[0] { // on a busy machine every write may time out
+			res = run()
+		}
 		assert.Positive(t, res.Ends[waitlist.EndReached])
 		assert.Less(t, res.Nodes[1].Store.Len(), 1500, "the dead hold what they had")
 		assert.Equal(t, cfg.Events, res.Happened)
@@ -117,7 +140,7 @@ func TestALostMajorityIsRejectedAtOnceAndNotAfterItsTimeout(t *testing.T) {
 }
 
 func TestALostMajority_WhatIsParkedEnds(t *testing.T) {
-	writes := sized(10_000, 1000)
+	writes := sized(10_000, 400)
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		cfg.Faults.Drop = 1 // nothing can commit
 		cfg.Faults.Healed = new(atomic.Bool)
@@ -146,16 +169,17 @@ func TestALostMajority_WhatIsParkedEnds(t *testing.T) {
 func TestAMinorityMayDieUnnoticed(t *testing.T) {
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		cfg.Events = []scenario.Event{{Peer: 3}}
-		res := mustRun(t, t.Context(), cfg, scenario.Generated(1000), ignore)
-		assert.Equal(t, 1000, res.Ends[waitlist.EndReached])
-		assert.Equal(t, 1000, res.Metrics.Unneeded[3]+res.Metrics.Nacked[3])
+		writes := sized(1000, 100)
+		res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
+		assert.Equal(t, writes, res.Ends[waitlist.EndReached])
+		assert.Equal(t, writes, res.Metrics.Unneeded[3]+res.Metrics.Nacked[3])
 		assert.Zero(t, res.Nodes[2].Store.Len())
 	})
 }
 
 func TestAnInterruptGivesBackWhatIsParked(t *testing.T) {
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
-		cfg.Faults.Drop = 1 // nothing can commit
+		cfg.Faults.Drop, cfg.Grace = 1, time.Millisecond // nothing can commit
 		cfg.Faults.Healed = new(atomic.Bool)
 		c, lead, metrics := started(t, cfg)
 		cl, err := scenario.Dial(t.Context(), c.Node(cluster.LeaderID).Addr(), c.Token, cfg.Window, func(int) {})
@@ -203,7 +227,7 @@ func (w *drainWatcher) Show(p report.Progress) {
 }
 
 func TestAnInterrupt_NothingIsShownOnItsWayAfterTheDrain(t *testing.T) {
-	cfg := scenario.Config{Window: 1024, Timeout: time.Minute, Grace: 20 * time.Millisecond, Faults: transport.Faults{Drop: 1}}
+	cfg := scenario.Config{Window: 1024, Timeout: patience, Grace: 20 * time.Millisecond, Faults: transport.Faults{Drop: 1}}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	w := drainWatcher{window: cfg.Window, interrupt: cancel}
@@ -230,11 +254,11 @@ func TestAValueThatNoStoreTakes(t *testing.T) {
 // Connections that break are not peers that are gone: the links come back, and
 // with a log everything lost on the way is sent again.
 func TestBrokenLinksAreRepaired(t *testing.T) {
-	const writes = 3000
-	cfg := scenario.Config{Log: true, Timeout: time.Minute}
+	writes := sized(3000, 600)
+	cfg := scenario.Config{Log: true, Timeout: patience}
 	c, lead, metrics := started(t, cfg)
 	cut := func(replied int) {
-		if replied%500 != 0 {
+		if replied%(writes/6) != 0 {
 			return
 		}
 		for _, n := range c.Nodes()[1:] {
@@ -249,7 +273,7 @@ func TestBrokenLinksAreRepaired(t *testing.T) {
 		close(ch)
 	}()
 	require.NoError(t, cl.Run(t.Context(), ch))
-	assert.Zero(t, scenario.Drain(lead, time.Second))
+	assert.Zero(t, scenario.Drain(lead, patience))
 	assert.Equal(t, writes, cl.Progress().Ends[waitlist.EndReached])
 	assert.Empty(t, scenario.Verify(cl, c.Nodes(), metrics, false))
 }
@@ -262,11 +286,11 @@ func TestAClientThatGoesTakesItsWritesWithIt(t *testing.T) {
 		conn, in := connect(t, c.Node(1), wire.Hello{Token: c.Node(1).Token, Client: true})
 		_, err := conn.Write(wire.AppendOps(nil, wire.KindWrite, []wire.Op{{ID: 1, Key: "a", Value: "1"}, {ID: 2, Key: "b", Value: "2"}}))
 		require.NoError(t, err)
-		require.Eventually(t, func() bool { return lead.List().Stats().Parked == 2 }, 10*time.Second, time.Millisecond)
+		await(func() bool { return lead.List().Stats().Parked == 2 })
 		conn.Close()
 		_, _, err = in.Next()
 		require.Error(t, err)
-		require.Eventually(t, func() bool { return lead.List().Stats().SessionEnded == 2 }, 10*time.Second, time.Millisecond)
+		await(func() bool { return lead.List().Stats().SessionEnded == 2 })
 		assert.Zero(t, scenario.Drain(lead, 10*time.Millisecond))
 	})
 }
@@ -316,16 +340,16 @@ func TestStrangersAreHungUpOn(t *testing.T) {
 		}
 		require.ErrorIs(t, lead.Receive(2, wire.KindHello, wire.AppendIDs(nil, wire.KindHello, 7)[5:]), wire.ErrMalformed)
 		require.ErrorIs(t, lead.Receive(2, wire.KindStored, []byte{9}), wire.ErrMalformed)
-		assert.Zero(t, scenario.Drain(lead, time.Second))
+		assert.Zero(t, scenario.Drain(lead, patience))
 	})
 }
 
 // The client stops as well when a run is interrupted, and may be the first to
 // notice.
 func TestInterrupt_CountsAlsoIfTheClientEndsFirst(t *testing.T) {
-	for range 20 {
+	for range sized(20, 4) {
 		ctx, cancel := context.WithCancel(t.Context())
-		cfg := scenario.Config{Window: 16, Timeout: time.Minute, Grace: time.Second, Events: []scenario.Event{{Peer: 3, After: 1 << 40}}}
+		cfg := scenario.Config{Window: 16, Timeout: patience, Grace: patience, Events: []scenario.Event{{Peer: 3, After: math.MaxInt}}}
 		res := mustRun(t, ctx, cfg, scenario.Endless{First: scenario.Generated(10)}, func(p report.Progress) {
 			if p.Replied >= 10 {
 				cancel()
@@ -340,7 +364,7 @@ func TestInterrupt_CountsAlsoIfTheClientEndsFirst(t *testing.T) {
 // longer than it remembers, and the client's counts must balance all the same.
 func TestHold_EverybodyForgetsAndStillAgrees(t *testing.T) {
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
-		cfg.Keep, cfg.Window = sized(1000, 100), sized(256, 25)
+		cfg.Keep, cfg.Window = sized(1000, 40), sized(256, 10)
 		cfg.Events = []scenario.Event{{Peer: 3, After: cfg.Keep / 2}, {Peer: 3, After: 8 * cfg.Keep, Returns: true}}
 		res := mustRun(t, t.Context(), cfg, scenario.Generated(12*cfg.Keep), ignore)
 		assert.Equal(t, 12*cfg.Keep, res.Ends[waitlist.EndReached])

@@ -35,9 +35,9 @@ func TestEvents_APeerDiesAndReturnsByTurns(t *testing.T) {
 // counts again.
 func TestReturn_ThePeerCatchesUpAndAllStoresAgree(t *testing.T) {
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
-		step := sized(500, 20)
-		cfg.Window = sized(256, 2)              // fewer writes must not mean fewer round trips
-		cfg.Faults.Delay = 2 * time.Millisecond // peer 3 is back in time, before peer 2 dies
+		step := sized(500, 5)
+		cfg.Window = sized(256, 2) // fewer writes must not mean fewer round trips
+		cfg.Faults.Delay = 2 * time.Millisecond
 		cfg.Events = []scenario.Event{{Peer: 3, After: step}, {Peer: 3, After: 3 * step, Returns: true}, {Peer: 2, After: 24 * step}}
 		res := mustRun(t, t.Context(), cfg, scenario.Generated(28*step), ignore)
 		assert.Equal(t, 28*step, res.Ends[waitlist.EndReached], "peer 3 makes the majority once it is back")

@@ -65,7 +65,7 @@ func TestStore_SkipsWhatTheLogNoLongerHas(t *testing.T) {
 	assert.EqualValues(t, 12, s.Skip(5), "it never goes back")
 	assert.EqualValues(t, 13, s.Extend([]wire.Op{{ID: 3}, {ID: 13}}))
 	assert.Equal(t, 3, s.Len(), "3 is forgotten")
-	assert.EqualValues(t, 1<<60, s.Skip(1<<60), "in no time")
+	assert.EqualValues(t, uint64(1<<60), s.Skip(1<<60), "in no time")
 	assert.Zero(t, s.Len())
 }
 
