@@ -4,8 +4,8 @@
 //	reads := fanout.New[string](fanout.Config{})
 //	replies, err := fanout.Call(ctx, reads, replicas, get, fanout.Options[string, Row]{Adaptive: true, CancelUnused: true})
 //
-// [Call] sends one request to a set of replicas. [Gather] reads or writes many items, each on its own replicas, with one
-// RPC per peer and a result per item. [Batch] is its cheaper form for writes that need only one verdict. Each is one entry
+// [Call] sends one request to a set of replicas. [Gather] reads or writes many items, each on its own replicas, with shared
+// RPCs and a result per item. [Batch] is its cheaper form for writes that need only one verdict. Each is one entry
 // in the [waitlist.WaitingList] of a [Group], so it shows on the debug page and in the metrics. The rest of this overview
 // applies to all three.
 //
