@@ -33,11 +33,14 @@ func TestHedgedGather_EachItemGoesAndEndsAsItsCall(t *testing.T) {
 		c.down(where(all, func(string) bool { return r.IntN(12) == 0 }))
 		opts := pick(r, gatherOptions{}, gatherOptions{Zone: pairs}, gatherOptions{Zone: triples, PerZone: majority})
 		opts.Hedge, opts.Classify = pick(r, hedge, hedge, waitlist.Forever), classify
+		opts.Adaptive = opts.Hedge == hedge && r.IntN(3) == 0
 		n := 1 + r.IntN(5)
 		peers, needs, calls := make([]string, n), make([]int, n), make([]*probe[int], n)
 		for i := range n {
 			peers[i], needs[i] = shuffled(r, all)[:2+r.IntN(5)], r.IntN(3)
-			calls[i] = c.call(peers[i], options{Need: needs[i], Zone: opts.Zone, PerZone: opts.PerZone, Classify: classify, Hedge: opts.Hedge})
+			calls[i] = c.call(peers[i], options{
+				Need: needs[i], Zone: opts.Zone, PerZone: opts.PerZone, Classify: classify, Hedge: opts.Hedge, Adaptive: opts.Adaptive,
+			})
 		}
 
 		started := make(chan *request, n*len(all))
@@ -70,7 +73,7 @@ func TestHedgedGather_EachItemGoesAndEndsAsItsCall(t *testing.T) {
 			case event < 2:
 				c.down(pick(r, split(all)...))
 				continue
-			case event < 6:
+			case event < 6 && !opts.Adaptive: // whose budget counts the Gather as one call
 				c.advance(hedge)
 				continue
 			}

@@ -86,8 +86,9 @@ func TestCall_RejectsARepeatedPeerWhilePruneRuns(t *testing.T) {
 			g.Roster().Forget("a") // as Prune does, but more often
 		}
 	})
-	for range 2_000 {
-		_, err := fanout.Call(ctx, g, split("abcdefga"), succeed, options{})
+	peers := split("a" + string(manyPeers(1_000)) + "a") // far apart, to give the pruner time
+	for range 100 {
+		_, err := fanout.Call(ctx, g, peers, succeed, options{})
 		if !assert.ErrorIs(t, err, waitlist.ErrInvalidQuorum) {
 			break
 		}

@@ -235,7 +235,7 @@ func (m *model) backUp(late string) {
 
 // cancel cancels the RPCs of the zones that one class has failed, while the quorum is within reach.
 func (m *model) cancel(class waitlist.Class) {
-	if m.opts.CancelUnused && !m.answered && m.met(m.viable()) {
+	if m.opts.CancelUnused && m.opts.Linger == 0 && !m.answered && m.met(m.viable()) {
 		failed := m.logged(func(r reply) bool { return r.Err != nil && classify(r.Err) == class })
 		m.canceled += without(m.voters(m.called), m.contributors(without(m.peers, failed)))
 	}
@@ -264,6 +264,24 @@ func (m *model) respond(r reply) (end waitlist.End, cause error) {
 	return end, cause
 }
 
+// linger plays the time after the quorum, and returns the peers whose replies the call should then have returned.
+func (m *model) linger(c *cluster, p *probe[int], r *rand.Rand) string {
+	agreed := m.log[len(m.log)-1].Value
+	for m.unheard() != "" {
+		p.wantWaiting(sorted(m.called))
+		next := reply{Peer: pick(r, split(m.unheard())...), Value: pick(r, 0, 0, 1), Err: pick(r, nil, nil, randomFailure(r))}
+		if r.IntN(8) == 0 {
+			c.advance(m.opts.Linger)
+			break
+		}
+		if p.reply(next.Peer, next.Value, next.Err); classify(next.Err) == waitlist.Fatal {
+			break
+		}
+		m.log = append(m.log, next)
+	}
+	return m.logged(func(r reply) bool { return m.answered || r.Err == nil && (m.opts.Equal == nil || r.Value == agreed) })
+}
+
 func eachSeed(t *testing.T, seeds uint64, test func(*testing.T, *cluster, *rand.Rand)) {
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
@@ -281,6 +299,9 @@ func TestCall_AgreesWithModel(t *testing.T) {
 			m.opts.Quorum = waitlist.Answered(m.opts.Quorum)
 		} else {
 			m.opts.Equal = pick(r, nil, equal)
+		}
+		if m.opts.Hedge == 0 {
+			m.opts.Linger = pick(r, 0, timeout/2)
 		}
 		for _, peer := range split(where(m.peers, func(string) bool { return r.IntN(12) == 0 })) {
 			c.down(peer)
@@ -325,7 +346,10 @@ func TestCall_AgreesWithModel(t *testing.T) {
 		}
 
 		require.Equal(t, sorted(m.called), p.called())
-		if end == waitlist.EndReached {
+		if end == waitlist.EndReached && m.opts.Linger > 0 {
+			want := m.linger(c, p, r)
+			p.wantSuccess(want)
+		} else if end == waitlist.EndReached {
 			p.wantSuccess(m.logged(func(r reply) bool { return strings.Contains(m.quorums(""), r.Peer) }))
 		} else {
 			p.wantError(end, cause)
