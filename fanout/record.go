@@ -85,7 +85,9 @@ func (r *record) weighLocked(a *observation, first bool) {
 	case a.failure != nil:
 		blamed, e.LastBlame = 1, a.failure
 	default:
-		e.Succeeded(a.took)
+		if first { // a spare finishes only the expensive requests
+			e.Succeeded(a.took)
+		}
 		if a.itemOutages > 0 {
 			failed, e.LastFailure = float64(a.itemOutages)/float64(a.items), a.itemError
 		}

@@ -40,10 +40,10 @@ groups:
       - alert: WaitlistPeerSilent
         expr: |
           max by (job, instance, list, peer) (
-            min_over_time(waitlist_peer_state{state="silent"}[2m30s]) and waitlist_peer_state{state="silent"}) == 1
+            min_over_time(waitlist_peer_state{state="silent"}[2m15s]) and waitlist_peer_state{state="silent"}) == 1
             unless peer:waitlist_peer_state:failing == 1
             unless on (job, instance, list) list:waitlist_parked:exempt
-        for: 1m30s
+        for: 1m15s
         labels:
           severity: warning
         annotations:

@@ -285,6 +285,7 @@ func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
 		{"an impatient caller", all(canceling, delays("abc", 40*ms), delays("c", 5*ms)), every(10, impatient), "", "", "RequestsTimeOut PeerMissing:a PeerMissing:b PeerMissing:c"},
 		{"rare failures of items", none, gathering("c", 1, 5, errOutage), "", "", ""},
 		{"the spare is called only for not found", hedged, every(4, responds("abc", ms, errNotFound)), "", "", ""},
+		{"the spare finishes only expensive requests", hedged, every(10, all(delays("abc", 60*ms), delays("b", 20*ms))), "", "", ""},
 		{"Adaptive, one call a second", all(adaptive, thin(1)), none, "", "", ""},
 		{"a restart at one call in 10 s", thin(10), during(2, 60, responds("c", 0, errOutage)), "", "", ""},
 		{"far", far, none, "c:slow", "c:slow", ""},

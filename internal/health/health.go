@@ -125,7 +125,8 @@ func beaten(w *window.Window, list baseline, now time.Time) (n float64) {
 		}
 		enough = slowedFactor * slices.Max(list.latencies)
 	}
-	unlikely := 3 + 7*w.Odds // a live peer loses this many in a row about once in 1,000 tries
+	// A live peer loses this many in a row less than once in 100 tries. Odds from few successes may be too low.
+	unlikely := 2 + 5*(w.Odds+2/max(w.Successes.N, 1))
 	for age, c := range w.Spans(now) {
 		if age >= beatenFor && c.Beaten.N >= unlikely*(c.Results-c.Timeouts+1) && c.Beaten.Mean() >= enough {
 			n = c.Beaten.N

@@ -19,8 +19,8 @@ type Counts struct {
 	// one, so BlamedFirst has only the RPCs that a call started with.
 	Blamed, BlamedFirst float64
 
-	Successes Durations // of RPCs
-	Beaten    Durations // RPCs that a call started with and then canceled
+	// The RPCs that a call started with: those that succeeded, and those that it canceled.
+	Successes, Beaten Durations
 }
 
 // Responses returns the counts of a peer that has no RPCs. failures and blames are among the answers.
