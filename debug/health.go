@@ -43,28 +43,15 @@ type unhealthyView struct {
 
 // riskView is a log that a lagging member has left without redundancy.
 type riskView struct {
-	List string `json:"list"`
-	Risk risk   `json:"risk"`
+	List string      `json:"list"`
+	Risk health.Risk `json:"risk"`
 }
 
-// risk is the text of a health.Risk, and empty for Safe.
-type risk string
-
-func (r *reading) risk() risk {
-	if level := r.report.Risk(); level != health.Safe && !r.closed() {
-		return risk(level.String())
+func (r *reading) risk() health.Risk {
+	if r.closed() {
+		return health.Safe
 	}
-	return ""
-}
-
-func (r risk) stalled() bool { return string(r) == health.Stalled.String() }
-
-// Sentence explains a risk that is not empty.
-func (r risk) Sentence() string {
-	if r.stalled() {
-		return "Commits are held up: the peers that keep up are not a quorum."
-	}
-	return "One more failure would stop commits."
+	return r.report.Risk()
 }
 
 func summarize(lists []*reading) summary {
@@ -78,7 +65,7 @@ func summarize(lists []*reading) summary {
 		lists int
 	}
 	var findings []*finding
-	var stalled, atRisk []*reading
+	byRisk := map[health.Risk][]*reading{}
 	byKey := map[key]*finding{}
 	s := summary{Unhealthy: []unhealthyView{}, AtRisk: []riskView{}}
 	for _, r := range lists {
@@ -100,16 +87,15 @@ func summarize(lists []*reading) summary {
 				f.worst, f.in = p, r
 			}
 		}
-		if level := r.risk(); level.stalled() {
-			stalled = append(stalled, r)
-		} else if level != "" {
-			atRisk = append(atRisk, r)
+		risk := r.risk()
+		byRisk[risk] = append(byRisk[risk], r)
+	}
+	for _, risk := range []health.Risk{health.Stalled, health.AtRisk} {
+		for _, r := range slices.SortedFunc(slices.Values(byRisk[risk]), worstFirst) {
+			s.AtRisk = append(s.AtRisk, riskView{r.name, risk})
 		}
 	}
-	s.TotalUnhealthy, s.TotalAtRisk = len(findings), len(stalled)+len(atRisk)
-	for _, r := range first(append(worst(stalled, maxSummary), worst(atRisk, maxSummary)...), maxSummary) {
-		s.AtRisk = append(s.AtRisk, riskView{r.name, r.risk()})
-	}
+	s.TotalUnhealthy, s.TotalAtRisk, s.AtRisk = len(findings), len(s.AtRisk), first(s.AtRisk, maxSummary)
 	slices.SortStableFunc(findings, func(a, b *finding) int { return worstPeerFirst(a.worst, b.worst) })
 	for _, f := range first(findings, maxSummary) {
 		s.Unhealthy = append(s.Unhealthy, unhealthyView{f.in.healthOf(f.worst), f.in.name, f.lists})

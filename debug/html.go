@@ -49,36 +49,13 @@ var contentPolicy = func() string {
 
 func writeHTML(w io.Writer, v *view) error { return htmlPage.Execute(w, v) }
 
-// choice is one line of a select box.
-type choice struct {
-	Value, Label string
-	Selected     bool
-}
+// Sizes and Refreshes are the choices of the form, the current one among them.
+func (q query) Sizes() []int     { return sortedSet(20, 50, 200, maxOldest, q.N) }
+func (q query) Refreshes() []int { return sortedSet(0, 2, 5, 30, q.Refresh) }
 
-// Oldest are the choices of how many to look at, the current one among them.
-func (q query) Oldest() []choice {
-	return numbers([]int{20, 50, 200, maxOldest}, q.N, func(n int) string { return grouped(n) + " oldest" })
-}
-
-// Refreshes are the choices of how often to reload.
-func (q query) Refreshes() []choice {
-	return numbers([]int{0, 2, 5, 30}, q.Refresh, func(n int) string {
-		if n == 0 {
-			return "no refresh"
-		}
-		return fmt.Sprintf("every %d s", n)
-	})
-}
-
-func numbers(offered []int, current int, label func(int) string) (all []choice) {
-	if !slices.Contains(offered, current) {
-		offered = append(offered, current)
-		slices.Sort(offered)
-	}
-	for _, n := range offered {
-		all = append(all, choice{strconv.Itoa(n), label(n), n == current})
-	}
-	return all
+func sortedSet(all ...int) []int {
+	slices.Sort(all)
+	return slices.Compact(all)
 }
 
 // Empty explains a page without lists.

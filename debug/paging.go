@@ -28,25 +28,14 @@ func worstFirst(a, b *reading) int {
 	return cmp.Or(health.WorstFirst(a.severity, b.severity), a.position-b.position)
 }
 
-// worst returns the n worst lists in order, without sorting all the others.
-func worst(lists []*reading, n int) []*reading {
-	var top []*reading
-	for _, r := range lists {
-		if len(top) < n || worstFirst(r, top[n-1]) < 0 {
-			i, _ := slices.BinarySearchFunc(top, r, worstFirst)
-			top = first(slices.Insert(top, i, r), n)
-		}
-	}
-	return top
-}
-
 // selectPage applies the filters and returns the lists of the requested page.
 func (v *view) selectPage(lists []*reading) []*reading {
 	lists = slices.DeleteFunc(lists, func(r *reading) bool { return !r.matches })
 	v.Total = len(lists)
 	v.Pages = max((v.Total+pageSize-1)/pageSize, 1)
 	v.Page = min(max(v.Query.Page, 1), v.Pages)
-	return worst(lists, v.Page*pageSize)[(v.Page-1)*pageSize:]
+	slices.SortFunc(lists, worstFirst)
+	return first(lists[(v.Page-1)*pageSize:], pageSize)
 }
 
 // Turn returns a link to the page that many pages on, or "" if there is none.
@@ -113,20 +102,7 @@ func mentions(e waitlist.Parked[any], text string) bool {
 			return true
 		}
 	}
-	return contains(keyText(e.Key), text) || e.Note != nil && contains(safetext.Of(e.Note), text)
-}
-
-// keyText is safetext.Of, without the cost of fmt for the usual log indexes.
-func keyText(key any) string {
-	switch key := key.(type) {
-	case int:
-		return strconv.Itoa(key)
-	case int64:
-		return strconv.FormatInt(key, 10)
-	case uint64:
-		return strconv.FormatUint(key, 10)
-	}
-	return safetext.Of(key)
+	return contains(safetext.Of(e.Key), text) || e.Note != nil && contains(safetext.Of(e.Note), text)
 }
 
 // contains searches s, both as it is and as the page shows it, ignoring case.

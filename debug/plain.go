@@ -1,6 +1,7 @@
 package debug
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"math"
@@ -102,7 +103,7 @@ func (l listView) peersTable() *table {
 	for _, p := range l.Peers {
 		row := []string{p.Label(), bar(p.MissingShare(), 20), grouped(p.Missing), grouped(p.Refused)}
 		if l.Watermark != "" {
-			row = append(row, orDash(visible(p.Match)))
+			row = append(row, cmp.Or(visible(p.Match), "-"))
 		}
 		t.rows = append(t.rows, row)
 	}
@@ -198,12 +199,5 @@ func joined[T any](all []T, label func(T) string) string {
 	for i, one := range all {
 		labels[i] = label(one)
 	}
-	return orDash(strings.Join(labels, ", "))
-}
-
-func orDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
+	return cmp.Or(strings.Join(labels, ", "), "-")
 }

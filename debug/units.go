@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"strings"
 	"time"
+	"unicode/utf8"
 )
 
 // duration writes a time span with two units at most: 480 ms, 8.2 s, 3 m 12 s, 2 d 4 h.
@@ -83,4 +85,14 @@ func share[N int | uint64 | time.Duration](part, whole N) float64 {
 		return 0
 	}
 	return min(max(float64(part)/float64(whole), 0), 1)
+}
+
+// visible escapes text with characters that cannot be seen or that change how others are shown:
+// control characters, terminal sequences, changes of direction, broken UTF-8.
+func visible(s string) string {
+	if utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return !strconv.IsPrint(r) }) {
+		return s
+	}
+	quoted := strconv.Quote(s)
+	return quoted[1 : len(quoted)-1]
 }

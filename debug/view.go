@@ -32,7 +32,7 @@ type listView struct {
 	Name      string         `json:"name"`
 	Closed    bool           `json:"closed"`
 	Watermark string         `json:"watermark,omitempty"`
-	Risk      risk           `json:"risk,omitempty"`
+	Risk      health.Risk    `json:"risk,omitempty"`
 	Health    []healthView   `json:"health"`
 	Hedges    *hedgesView    `json:"hedges,omitempty"`
 	Stats     waitlist.Stats `json:"stats"`

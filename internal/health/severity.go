@@ -8,16 +8,22 @@ import (
 )
 
 // Risk says how close a log is to losing its quorum.
-type Risk int8
+type Risk string
 
 // The risks, from best to worst.
 const (
-	Safe    Risk = iota // it survives any one failure, or has no quorum to lose
-	AtRisk              // one more failure can stop commits
-	Stalled             // the members that keep up are not a quorum
+	Safe    Risk = ""        // it survives any one failure, or has no quorum to lose
+	AtRisk  Risk = "at risk" // one more failure can stop commits
+	Stalled Risk = "stalled" // the members that keep up are not a quorum
 )
 
-func (r Risk) String() string { return [...]string{"safe", "at risk", "stalled"}[r] }
+// Sentence explains a risk that is not Safe.
+func (r Risk) Sentence() string {
+	if r == Stalled {
+		return "Commits are held up: the peers that keep up are not a quorum."
+	}
+	return "One more failure would stop commits."
+}
 
 // Risk counts lagging members as failed. It evaluates the quorum once for each other member.
 func (r *Report) Risk() Risk {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
@@ -20,6 +21,10 @@ func TestPicture_IsOfThePageAsItIs(t *testing.T) {
 	b := open(t)
 	w := newWorld(t)
 	w.traffic(48_000)
+	_, err := w.raft.SetQuorum(waitlist.Majority(w.roster.IDs("fra-1", "ams-1", "lon-1")...), nil)
+	require.NoError(t, err)
+	w.raft.Ack(120_000, w.roster.ID("fra-1"))
+	w.clock.Advance(time.Minute)
 	w.serve() // anew: its rates do not know of that
 	b.size(1100, 1000)
 	b.do(chromedp.Navigate(w.url + "?refresh=5"))

@@ -48,23 +48,11 @@ type group struct {
 	label string
 
 	// Guarded by the collector's lock.
-	clock   waitlist.Clock
-	lists   int
-	fanouts int  // how many of the lists belong to fanout groups
-	watched bool // it has had a list
-
-	stats waitlist.Stats        // sum of the latest reading of every list that it ever had
-	peers map[string]peerTotals // by label; unlike a list's totals, they survive PeerUp
-
-	results   map[string]results // likewise, by the label of peerLeases
-	hedges    seam.Hedges
-	hadFanout bool // so it has hedges and RPC times
+	clock    waitlist.Clock
+	lists    int
+	fanouts  int     // how many of the lists belong to fanout groups
+	counters Samples // the growth of every list that it ever had; unlike a list's totals, they survive PeerUp
 }
-
-type peerTotals struct{ requests, responses uint64 }
-
-// results are the values of resultCounters for one peer.
-type results [len(resultCounters)]float64
 
 // watched is one list, with the type of its keys erased.
 type watched struct {
@@ -139,11 +127,9 @@ func Watch[K comparable](c *Collector, list List[K]) (forget func()) {
 	defer c.mu.Unlock()
 	if c.lists[list] == nil {
 		c.lists[list], w.group, w.lease = w, c.groupLocked(w.name), c.leases.acquire(w.name)
-		w.group.watched = true
 		w.group.lists++
 		if w.fanout {
 			w.group.fanouts++
-			w.group.hadFanout = true
 		}
 		if w.group.lists == 1 || w.group.fanouts == 0 {
 			w.group.cache.setNames(shared)
@@ -168,7 +154,7 @@ func (c *Collector) forget(list any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	g := w.group
-	addChange(&g.stats, w.last.stats, counters(w.last.stats))
+	g.counters[running.of(g.label)] -= float64(w.last.stats.Running)
 	w.last = nil
 	g.lists--
 	if w.fanout {
@@ -184,7 +170,7 @@ func (c *Collector) groupLocked(name string) *group {
 		label = strings.Clone(label) // the caller's may be part of something larger
 		g = &group{
 			label: label, recorder: newRecorder(c.config.NewSink(label), c.peerLabels, c.config.PeerName),
-			clock: waitlist.SystemClock(), peers: map[string]peerTotals{}, results: map[string]results{},
+			clock: waitlist.SystemClock(), counters: Samples{},
 		}
 		c.groups[label] = g
 	}

@@ -48,9 +48,6 @@ var Scraped = []*Metric{
 	peerState,
 }
 
-// Only fanout groups have the last two.
-var resultCounters = [...]*Metric{peerSuccesses, peerFailures, peerCanceled, peerTime}
-
 var (
 	parked    = metric(UpDown, "parked", "{request}", "Requests that are parked now.")
 	running   = metric(UpDown, "running", "{request}", "Callbacks that have not returned, including those queued on an executor.")

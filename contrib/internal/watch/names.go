@@ -63,9 +63,6 @@ func RosterNames[P comparable](roster *waitlist.Roster[P]) func(waitlist.PeerID)
 }
 
 func orDecimal[P any](lookup func(waitlist.PeerID) (P, bool)) namer {
-	if lookup == nil {
-		return nil
-	}
 	return func(id waitlist.PeerID) string {
 		if name, ok := lookup(id); ok {
 			return safetext.Name(name)

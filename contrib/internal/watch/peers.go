@@ -77,7 +77,9 @@ func (c *Collector) reassignPeersLocked() {
 	}
 	for _, name := range c.peerLeases.reassign(claims) {
 		for _, g := range c.groups {
-			delete(g.results, name)
+			for _, m := range peerTotals[leasedFrom:] {
+				delete(g.counters, m.of(g.label, name))
+			}
 		}
 	}
 }

@@ -2,7 +2,7 @@ package watch
 
 import (
 	"cmp"
-	"reflect"
+	"maps"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/health"
@@ -39,12 +39,7 @@ func (c *Collector) refresh(w *watched) bool {
 		return false
 	}
 	w.last = next
-	addChange(&w.group.stats, last.stats, next.stats)
-	if h, was := next.Hedges, cmp.Or(last.Hedges, new(seam.Hedges)); h != nil {
-		w.group.hedges.Sent += h.Sent - was.Sent
-		w.group.hedges.Won += h.Won - was.Won
-		w.group.hedges.Denied += h.Denied - was.Denied
-	}
+	w.group.addListLocked(last, next)
 	for _, name := range next.names {
 		c.peerLeases.admit(name)
 	}
@@ -69,57 +64,69 @@ func (w *watched) read(clock waitlist.Clock) *reading {
 	return r
 }
 
-// addPeersLocked adds how much each peer's totals have grown. Totals that fell were reset.
+// addListLocked adds how much a list's counters have grown.
+func (g *group) addListLocked(last, next *reading) {
+	from, to := &last.stats, &next.stats
+	g.counters[running.of(g.label)] += float64(to.Running - from.Running) // a gauge, but alerts join it with ended
+	add := func(m *Metric, from, to uint64, label ...string) {
+		g.counters[m.of(g.label, label...)] += float64(to) - float64(from)
+	}
+	add(added, from.Added, to.Added)
+	add(joined, from.Joined, to.Joined)
+	add(rejected, from.Refused, to.Refused)
+	add(reminders, from.Reminded, to.Reminded)
+	add(panics, from.CallbackPanics, to.CallbackPanics)
+	add(ignored, from.AcksDuplicate, to.AcksDuplicate, "duplicate")
+	add(ignored, from.AcksNotMember, to.AcksNotMember, "not_member")
+	add(ignored, from.AcksUnknown, to.AcksUnknown, "unknown")
+	add(ignored, from.AcksBeyond, to.AcksBeyond, "beyond")
+	before := maps.Collect(from.Ends())
+	for end, n := range to.Ends() {
+		add(ended, before[end], n, EndLabel(end))
+	}
+	if from, to := cmp.Or(last.Hedges, new(seam.Hedges)), next.Hedges; to != nil {
+		add(hedgesSent, from.Sent, to.Sent)
+		add(hedgesWon, from.Won, to.Won)
+		add(hedgesDenied, from.Denied, to.Denied)
+	}
+}
+
+// peerTotals are the counters that come from a peer's totals. From leasedFrom on, peerLeases labels them.
+var peerTotals = [...]*Metric{peerRequests, peerResponses, peerSuccesses, peerFailures, peerCanceled, peerTime}
+
+const leasedFrom = 2
+
+// totalsOf returns the values of those peerTotals that the peer has.
+func (r *reading) totalsOf(p health.Peer) []float64 {
+	totals := []float64{float64(p.Requests), float64(p.Answers)}
+	if t := p.Record; t != nil {
+		if totals = append(totals, float64(t.Successes), float64(t.Failures)); r.Hedges != nil {
+			totals = append(totals, float64(t.Canceled), t.SuccessTime)
+		}
+	}
+	return totals
+}
+
+// addPeersLocked adds how much each peer's totals have grown. If any fell, all were reset.
 func (g *group) addPeersLocked(before []health.Peer, r *reading, leases *peerLeases) {
 	for i, p := range r.Peers {
-		var was health.Peer
+		var was [len(peerTotals)]float64
 		for ; len(before) > 0 && before[0].Peer <= p.Peer; before = before[1:] {
-			if b := before[0]; b.Peer == p.Peer && !resetSince(b, p) {
-				was = b
+			if before[0].Peer == p.Peer {
+				copy(was[:], r.totalsOf(before[0]))
 			}
 		}
-		sum := g.peers[r.labels[i]]
-		g.peers[r.labels[i]] = peerTotals{sum.requests + p.Requests - was.Requests, sum.responses + p.Answers - was.Answers}
-		if label := leases.label(r.names[i]); p.Record != nil {
-			sum, old := g.results[label], resultsOf(was)
-			for j, n := range resultsOf(p) {
-				sum[j] += n - old[j]
+		totals, label := r.totalsOf(p), r.labels[i]
+		for j, n := range totals {
+			if n < was[j] {
+				clear(was[:])
 			}
-			g.results[label] = sum
+		}
+		for j, n := range totals {
+			if j == leasedFrom {
+				label = leases.label(r.names[i])
+			}
+			g.counters[peerTotals[j].of(g.label, label)] += n - was[j]
 		}
 	}
-}
-
-func resultsOf(p health.Peer) results {
-	if t := p.Record; t != nil {
-		return results{float64(t.Successes), float64(t.Failures), float64(t.Canceled), t.SuccessTime}
-	}
-	return results{}
-}
-
-func resetSince(was, p health.Peer) bool {
-	for i, n := range resultsOf(p) {
-		if n < resultsOf(was)[i] {
-			return true
-		}
-	}
-	return p.Requests < was.Requests || p.Answers < was.Answers
-}
-
-// addChange adds to - from to sum, field by field.
-func addChange(sum *waitlist.Stats, from, to waitlist.Stats) {
-	s, f, t := reflect.ValueOf(sum).Elem(), reflect.ValueOf(from), reflect.ValueOf(to)
-	for i := range s.NumField() {
-		if field := s.Field(i); field.CanInt() {
-			field.SetInt(field.Int() + t.Field(i).Int() - f.Field(i).Int())
-		} else {
-			field.SetUint(field.Uint() + t.Field(i).Uint() - f.Field(i).Uint())
-		}
-	}
-}
-
-// counters returns stats without its gauges.
-func counters(stats waitlist.Stats) waitlist.Stats {
-	stats.Parked, stats.Running, stats.Settling, stats.Retained = 0, 0, 0, 0
-	return stats
 }

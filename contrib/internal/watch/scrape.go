@@ -48,10 +48,9 @@ func (c *Collector) Scrape() (Samples, []Sink) {
 	var sinks []Sink
 	for _, g := range c.groups {
 		sinks = append(sinks, g.sink)
-		samples.addGroup(g)
-		if c.leases.byLabel[g.label] != nil {
-			for peer := range g.peers {
-				samples.raise(peerDown.of(g.label, c.peerLeases.label(peer)), 0) // PeerUp removes a peer from its list
+		for series, n := range g.counters {
+			if samples[series] = n; series.Metric == peerRequests && c.leases.byLabel[g.label] != nil {
+				samples.raise(peerDown.of(g.label, c.peerLeases.label(series.Labels[0])), 0) // PeerUp removes a peer from its list
 			}
 		}
 	}
@@ -70,43 +69,6 @@ func (c *Collector) Scrape() (Samples, []Sink) {
 	}
 	samples.addWorst(troubled)
 	return samples, sinks
-}
-
-func (s Samples) addGroup(g *group) {
-	st := g.stats
-	if !g.watched {
-		return // instrumented but not watched: zeros would be a lie
-	}
-	s[running.of(g.label)] = float64(st.Running) // a gauge, but alerts join it with ended
-	count := func(m *Metric, label string, n uint64) { s[m.of(g.label, label)] = float64(n) }
-	count(added, "", st.Added)
-	count(joined, "", st.Joined)
-	count(rejected, "", st.Refused)
-	count(reminders, "", st.Reminded)
-	count(panics, "", st.CallbackPanics)
-	count(ignored, "duplicate", st.AcksDuplicate)
-	count(ignored, "not_member", st.AcksNotMember)
-	count(ignored, "unknown", st.AcksUnknown)
-	count(ignored, "beyond", st.AcksBeyond)
-	for end, n := range st.Ends() {
-		count(ended, EndLabel(end), n)
-	}
-	for peer, totals := range g.peers {
-		count(peerRequests, peer, totals.requests)
-		count(peerResponses, peer, totals.responses)
-	}
-	for peer, results := range g.results {
-		for i, m := range resultCounters {
-			if i < 2 || g.hadFanout {
-				s[m.of(g.label, peer)] = results[i]
-			}
-		}
-	}
-	if g.hadFanout {
-		count(hedgesSent, "", g.hedges.Sent)
-		count(hedgesWon, "", g.hedges.Won)
-		count(hedgesDenied, "", g.hedges.Denied)
-	}
 }
 
 // addGauges merges one list into the gauges of its label.
