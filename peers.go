@@ -204,6 +204,18 @@ func (w *WatermarkList[I]) dateIndexes() (due func() any) {
 	}
 }
 
+// finishWatchedAck unlocks after an ack that counted, and dates the head if that has risen.
+func (w *WatermarkList[I]) finishWatchedAck(s *shard[I], index I, peer PeerID, by decider) {
+	if w.heads.Lacks(max(w.progress.mark, w.progress.distance(index))) {
+		defer w.date(peer)
+	}
+	if by == 0 {
+		s.mu.Unlock()
+	} else {
+		w.completions.completeAndUnlock(s, w.progress.watermark(), by)
+	}
+}
+
 // date dates the head of the log, which is the watermark or the highest match of these members. Until one of them has
 // a match, nothing is due. No lock may be held.
 func (w *WatermarkList[I]) date(members ...PeerID) {

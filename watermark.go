@@ -131,8 +131,9 @@ func (w *WatermarkList[I]) Advance(to I) (completed int) {
 func (w *WatermarkList[I]) Ack(index I, peer PeerID) AckResult {
 	s := w.lock()
 	result, by := w.progress.ack(index, peer)
-	if w.heads != nil && w.heads.Lacks(max(w.progress.mark, w.progress.distance(index))) {
-		defer w.date(peer)
+	if w.heads != nil && (result == AckCounted || result == AckDecided) {
+		w.finishWatchedAck(s, index, peer, by)
+		return result
 	}
 	switch result {
 	case AckDecided:
