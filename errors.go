@@ -23,8 +23,8 @@ var (
 	// ErrInvalidQuorum rejects a quorum that is malformed or can never be met.
 	ErrInvalidQuorum = errors.New(prefix + "invalid quorum")
 
-	// ErrInvalidOption rejects an option that the call does not take, or whose callback is nil or duration not
-	// positive, even if a later one would override it.
+	// ErrInvalidOption rejects an option that the call does not take, or with a nil callback, or (except for [Timeout])
+	// with a duration that is not positive, even if a later one would override it.
 	ErrInvalidOption = errors.New(prefix + "invalid option")
 
 	// ErrFull rejects a request beyond [Options].Capacity.
@@ -56,7 +56,7 @@ var (
 	// ErrNoReason replaces a nil error in any call, so that a failure never looks like a success.
 	ErrNoReason = errors.New(prefix + "no reason given")
 
-	// ErrBelowWatermark rejects a Truncate at or below the watermark.
+	// ErrBelowWatermark is returned by Truncate for an index at or below the watermark.
 	ErrBelowWatermark = errors.New(prefix + "watermark has already reached the index")
 
 	// ErrReached is the same error as [ErrBelowWatermark].
@@ -64,7 +64,8 @@ var (
 	// Deprecated: Use ErrBelowWatermark.
 	ErrReached = ErrBelowWatermark
 
-	// ErrBehind rejects a [WatermarkList.SetQuorum] whose new member has not caught up.
+	// ErrBehind is returned by [WatermarkList.SetQuorum] if a new member is below the watermark or beyond the end of
+	// the log.
 	ErrBehind = errors.New(prefix + "a joining peer does not hold what is committed")
 )
 

@@ -22,9 +22,9 @@ type Options struct {
 	// zero means 1 ms, and the maximum is a minute. On another, zero means no limit.
 	SweepInterval time.Duration
 
-	// PeerName names peers in errors, logs, the debug page and the metrics; pass [Roster.Label]. JSON and a [Quorum]'s
-	// own texts keep the ids. With it, the error of a timeout also says who has not responded, so match that with
-	// [errors.Is].
+	// PeerName names peers in errors, logs, the debug page and the metrics; pass [Roster.Label]. MarshalJSON keeps the
+	// ids, except in error texts, and so do a [Quorum]'s own String and Err. With it, the error of a timeout also says
+	// who has not responded, so match that with [errors.Is].
 	//
 	// It is called only to print a peer, with no lock held. A name is cut at 256 bytes and escaped. If it is empty or
 	// PeerName panics, the id is used.
@@ -154,16 +154,17 @@ func InSession(s *Session) AddOption { return AddOption{kind: sessionOption, ses
 // change while the entry is parked. That includes what v points to, unless its String method synchronizes.
 func Note(v any) AddOption { return AddOption{kind: noteOption, value: v} }
 
-// Message keeps the request with its entry, for [WaitingList.Outstanding], until the entry is removed or retained.
+// Message stores v, the message to resend, for [WaitingList.Outstanding], until the entry is removed or retained.
 // Unlike a [Note], it is never shown.
 func Message(v any) AddOption { return AddOption{kind: messageOption, value: v} }
 
 // OnSettled calls f once with the final tally, when the entry has ended and its stragglers have responded. Use it for
 // hints and read repair. Check [Tally.End] first: after a failed send every member is missing.
 //
-// An entry that has ended is settling until every member has responded or is down, within has passed since the Add, or
-// the list is closed. Meanwhile it counts responses, uses capacity, and keeps its key. Under [External] it settles at
-// once. If you never sent to a member, nack on its behalf, as described at [WaitingList.Peers].
+// An entry that has ended is settling until every member has responded or is down, the duration within has elapsed
+// since the Add, or the list is closed. Meanwhile it counts responses, uses capacity, and keeps its key. Under
+// [External] it settles at once. If you never sent to a member, nack on its behalf, as described at
+// [WaitingList.Peers].
 //
 // f runs like a callback, after those of the entry, but possibly before a Wait has returned.
 func OnSettled(within time.Duration, f func(Tally)) AddOption {
@@ -183,8 +184,9 @@ func Remind(after time.Duration, f func(Tally) (again time.Duration)) AddOption 
 // every retry gets its result. Key by request id, never by the data being read. The list compares only keys, so see the
 // recipes for an idempotent receiver.
 //
-// The entry stays parked until its timeout, even if contexts and sessions have ended all its requests. Len, the end
-// counters and [Options].OnEnd then leave it out. A failed send still ends it.
+// The entry stays parked until its timeout, even if contexts and sessions have ended all its requests, so it outlives a
+// term. [Stats] then counts it as Retained, and Len, the end counters and [Options].OnEnd leave it out. A failed send
+// still ends it.
 //
 // After a success, the outcome is retained until the entry has settled and d has passed since the end. A join gets it
 // at once, even if the list is full or peers are down, and does not extend d. Each such join counts as a request.

@@ -26,11 +26,12 @@ type Outcome[K comparable] struct {
 	Tally Tally     // the peers' responses
 }
 
-// Reason returns the error to act on: nil after a success, a peer's own error after [EndUnreachable], and otherwise Err.
-// Log Err, which names all the peers that failed.
+// Reason returns the error to act on: nil after a success, a peer's own error after [EndUnreachable], and otherwise
+// Err. Log Err, which names all the peers that failed.
 //
-// The peer's error is of the [Class] that alone defeats the quorum, or else the last of the lowest class. So two conflicts
-// and an outage give a conflict, and an ack, a conflict and an outage give the outage, in any order.
+// The peer's error is of the [Class] that alone defeats the quorum. If none does, it is the latest in the
+// lowest-numbered class, which may be [Inconclusive]. So two conflicts and an outage give a conflict, and an ack, a
+// conflict and an outage give the outage, in any order.
 func (o Outcome[K]) Reason() error {
 	if d := o.Tally.details; o.End == EndUnreachable && d != nil && d.failure != nil {
 		return d.failure.reason

@@ -121,7 +121,8 @@ func (r *Roster[P]) All() iter.Seq2[PeerID, P] {
 	}
 }
 
-// Forget removes name. If it is enrolled again, it gets a new id. Lists and quorums keep the old one.
+// Forget removes name. If it is enrolled again, it gets a new id. Lists and quorums keep the old one. Wait until no
+// request names it: see [Responses].
 func (r *Roster[P]) Forget(name P) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -144,7 +145,8 @@ func (r *Roster[P]) maps() *rosterMaps {
 //
 //	rows := maps.Collect(waitlist.Responses[row](out.Tally, roster))
 //
-// It leaves out a peer that is not in the roster, and panics if a payload is not a T.
+// It panics if a payload is not a T. It leaves out a peer that is not in the roster, although its ack has counted. So
+// forget a peer only when no request names it, or a quorum read may miss the newest value.
 func Responses[T any, P comparable](t Tally, r *Roster[P]) iter.Seq2[P, T] {
 	return func(yield func(P, T) bool) {
 		for id, payload := range t.Responses() {

@@ -97,7 +97,7 @@ func (l *WaitingList[K]) add(key K, quorum Quorum, done Callback[K], opts []AddO
 // as [EndCanceled] with an error that matches ctx's error and cause, unless something else ended it first.
 //
 // A deadline of ctx replaces [Options].Timeout, even if it is later. With [Timeout], [OrJoin] or [Retain], both apply.
-// If ctx has not ended one Options.Timeout after its deadline, by the list's clock, the request ends as [EndTimedOut].
+// If the list's clock passes that deadline by Options.Timeout and ctx is still live, the request ends as [EndTimedOut].
 //
 // Waits are woken before any callback runs. Without an [Options].Executor, a Wait that ends its entry may run that
 // entry's other callbacks.
@@ -342,7 +342,7 @@ func (l *WaitingList[K]) SetQuorum(key K, q Quorum) (found bool, err error) {
 
 // PeerDown marks peer as down until [WaitingList.PeerUp], and returns the number of requests that this ends. Meanwhile
 // the peer counts as having nacked with the latest reason, in class 0, wherever it has not responded. Its responses
-// still count. An Add that the peers that are down would decide is rejected with [ErrUnreachable].
+// still count. An Add is rejected with [ErrUnreachable] if the peers that are down already decide its quorum.
 //
 // A concurrent Add is either rejected or ended. Each list has to be told separately. To ride out a short outage
 // instead, resend with [WaitingList.Outstanding].
@@ -425,9 +425,10 @@ func (l *WaitingList[K]) Get(key K) (Parked[K], bool) {
 // All yields a snapshot of each parked entry, in no particular order. The loop body may call any method.
 func (l *WaitingList[K]) All() iter.Seq[Parked[K]] { return l.engine.checked().all }
 
-// Outstanding yields the key and [Message] of each entry that names peer and has no response from it, in the order
-// added, even if the peer is down. Use it to resend after a reconnect. An entry is gone once its quorum is met, unless
-// [OnSettled] keeps it.
+// Outstanding yields the key and message of each entry that has a [Message], names peer and has no response from it, in
+// the order added, even if the peer is down. Use it to resend after a reconnect. An entry is gone once its quorum is
+// met, unless it has [OnSettled]: it is then yielded while it settles, even if it has failed. Settling does not wait
+// for a peer that is down.
 //
 // The loop runs on a snapshot, with no lock held. To lose nothing, install the new connection first; the peer may then
 // get a message twice.
@@ -467,8 +468,8 @@ func (l *WaitingList[K]) Sweep() (expired int) { return l.engine.checked().sweep
 // Shutdown does not wait for callbacks on other goroutines: see [WaitingList.Done]. It may be called repeatedly, and
 // from a callback. If that callback's entry has [OnSettled], it waits until the entry has settled.
 //
-// Once one request has been rejected, all are. If the requests are jobs from a message broker, stop fetching first, or
-// you will be given the aborted jobs again.
+// After the first ErrClosed, every later request gets it too, including one that a callback adds. If the requests are
+// jobs from a message broker, stop fetching first, or you will be given the aborted jobs again.
 func (l *WaitingList[K]) Shutdown(ctx context.Context) error { return l.engine.checked().shutdown(ctx) }
 
 // Close is [WaitingList.Shutdown] without waiting: it aborts all parked requests at once. It always returns nil.

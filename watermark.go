@@ -19,8 +19,8 @@ type Integer interface {
 // term.
 //
 // Requests complete in order of index, and then of arrival, even if several goroutines move the watermark. One of them
-// at a time runs the callbacks, and after 256 of the others' leaves the rest to a temporary goroutine. A callback that
-// blocks delays all later ones. Other ends, such as timeouts, have no order.
+// at a time runs the callbacks. After running 256 for other callers, it hands the rest to a temporary goroutine. A
+// callback that blocks delays all later ones. Other ends, such as timeouts, have no order.
 //
 // Create one with [NewWatermarkList], and do not copy it.
 type WatermarkList[I Integer] struct {
@@ -50,8 +50,8 @@ func (w *WatermarkList[I]) lock() *shard[I] {
 // the index has been reached, it does so at once, in no order with other callbacks. Otherwise Add runs no callback, so
 // a leader can assign the index, Add and append under one lock.
 //
-// Errors are as for [WaitingList.Add], except that an index that has been reached needs no time left. If the entry is
-// already in the log, it may commit even though Add failed.
+// Errors are as for [WaitingList.Add], except that a reached index succeeds even if the timeout is not positive. If the
+// entry is already in the log, it may commit even though Add failed.
 func (w *WatermarkList[I]) Add(index I, done Callback[I], opts ...AddOption) error {
 	l := w.engine.checked()
 	if done == nil {

@@ -179,7 +179,7 @@ func readMessages(conn net.Conn, handle func(message)) {
 	}
 }
 
-// Shutdown rejects new requests and lets the others finish until ctx ends. Close the connections afterwards.
+// Shutdown lets writes finish until ctx ends. It rejects new requests, which includes the second half of a read.
 func (n *node) Shutdown(ctx context.Context) error {
 	defer func() { <-n.list.Done() }() // every client has its reply
 	return n.list.Shutdown(ctx)

@@ -22,8 +22,9 @@ func propose(ctx context.Context, n *node, term *waitlist.Session, submit func(i
 	return out.Value.(row), nil
 }
 
-// term is one term of a leader that computes the commit index itself. To step down, call End. Each term has its own
-// list, so an ack of one term cannot count in another.
+// term is one term of a leader that computes the commit index itself. To step down, call End. That ends the requests,
+// while acks of this term may still move its watermark, which is safe. Each term has its own list, so an ack of one
+// term cannot count in another.
 //
 // After an election, propose a no-op entry, as Raft does. Otherwise the entries of earlier terms stay uncommitted until
 // a client writes.
@@ -67,9 +68,10 @@ func (t *term) stored(peer waitlist.PeerID, term, index uint64) {
 
 var errTooFewReplicas = errors.New("too few in-sync replicas")
 
-// partition is Kafka's acks=all. Start with SetQuorum(All(replicas...), nil), Ack what each fetch shows a replica to
-// hold, and change the in-sync set from one goroutine. Below the minimum, waiting producers get an error at once and
-// new ones are rejected. The records of those that were waiting stay in the log and become visible.
+// partition is Kafka's acks=all. Start with Appended(last) and SetQuorum(All(replicas...), nil), Ack what each fetch
+// shows a replica to hold, and change the in-sync set from one goroutine. Below the minimum, new producers are
+// rejected, and those that are waiting get an error as soon as the remaining replicas have acked. Their records stay in
+// the log and become visible.
 //
 // Indexes are inclusive, whereas Kafka's fetch offset, log end offset and high watermark name the next record. So an
 // empty partition starts at -1, and Ack and expand take the fetch offset minus 1.
@@ -111,15 +113,15 @@ func (p *partition) shrink(replica waitlist.PeerID) error {
 	return err
 }
 
-// expand adds a replica that holds the log up to offset, or fails with ErrBehind.
+// expand adds a replica that is not in the set and holds the log up to offset, or fails with ErrBehind.
 func (p *partition) expand(replica waitlist.PeerID, offset int64) error {
 	inSync := append(p.commits.Quorum().Members(), replica)
 	_, err := p.commits.SetQuorum(waitlist.All(inSync...), map[waitlist.PeerID]int64{replica: offset})
 	return err
 }
 
-// producer can flush. A Wait for the last index cannot: it is woken before any callback runs, and timeouts have no
-// order.
+// producer can flush. Waiting for the last index is not a flush: a Wait is woken before any callback runs, and timeouts
+// have no order.
 type producer struct {
 	commits *waitlist.WatermarkList[uint64]
 	pending sync.Map // its keys are channels, each closed when a callback has returned

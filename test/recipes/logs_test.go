@@ -110,6 +110,7 @@ func TestTerm_LateAckDoesNotCountInTheNextTerm(t *testing.T) {
 func TestInSyncSet_TooFewReplicasFailWritesAtOnceUntilOneReturns(t *testing.T) {
 	opts, _ := onFakeClock()
 	p, got := &partition{commits: waitlist.NewWatermarkList(int64(-1), opts), minInSync: 2, last: -1}, new(replies)
+	p.commits.Appended(p.last)
 	_, err := p.commits.SetQuorum(waitlist.All(1, 2, 3), nil)
 	require.NoError(t, err)
 	produce := func() error {

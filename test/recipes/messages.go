@@ -25,7 +25,7 @@ type message struct {
 type node struct {
 	list     *waitlist.WaitingList[uint64] // keyed by lastID
 	once     *waitlist.WaitingList[uint64] // keyed by the clients' request ids; peers never respond to it
-	peers    *waitlist.Roster[string]      // its Label is the PeerName of list
+	peers    *waitlist.Roster[string]      // its Label is the PeerName of list; forget no peer that a request names
 	quorum   waitlist.Quorum
 	lastID   atomic.Uint64                  // start at a random value, so that a restart reuses no id
 	transmit func(waitlist.PeerID, message) // may block until its write deadline

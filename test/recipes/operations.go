@@ -56,7 +56,8 @@ func shutdown(ctx context.Context, lists ...list) error {
 }
 
 // newTickedList returns a list whose requests time out after so many calls of tick, however long those take. Call tick
-// where you tick Raft, and a paused process times nothing out when it resumes. Timeout callbacks run inside tick.
+// where you tick Raft, and a paused process times nothing out when it resumes. Timeout callbacks run inside tick. Give
+// a Wait the Timeout option too, or the deadline of its ctx replaces the ticks.
 func newTickedList(ticks int) (list *waitlist.WaitingList[uint64], tick func()) {
 	clock := waitlist.NewFakeClock(time.Unix(0, 0))
 	list = waitlist.New[uint64](waitlist.Options{Clock: clock, Timeout: time.Duration(ticks) * time.Second})

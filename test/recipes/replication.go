@@ -88,9 +88,9 @@ var errDiverged = errors.New("backup has lost entries, or has some that the prim
 // primary's own disk. A broken stream fails no request: the next one resumes from the durable index that the backup
 // reports, which also replaces any lost acks. Enable the transport's keepalive, so that a dead connection breaks.
 //
-// After errDiverged, give the backup a new PeerID at once, and swap the ids in one SetQuorum: until then its old acks
-// count for entries that it has lost. Then rebuild it. Do not remove it and add it later: the smaller quorum takes
-// effect at once, and with one backup it commits what only the primary holds.
+// After errDiverged, the backup's old acks count for entries that it has lost. So first give it a new PeerID, then swap
+// the ids in one SetQuorum, and then rebuild it. Do not remove it and add it later: the smaller quorum would commit
+// what too few peers hold.
 func replicate(ctx context.Context, p *primary, backup waitlist.PeerID, dial func(context.Context) (stream, error), log *slog.Logger) error {
 	const minBackoff, maxBackoff = 50 * time.Millisecond, 2 * time.Second
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {

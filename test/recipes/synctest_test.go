@@ -22,7 +22,8 @@ func TestWriteTimesOut(t *testing.T) {
 	writes.Ack(42, 1)
 	clock.Advance(time.Hour) // the callback runs here
 	writes.Ack(42, 2)        // too late
-	require.Equal(t, []error{waitlist.ErrTimeout}, replies)
+	require.Len(t, replies, 1)
+	require.ErrorIs(t, replies[0], waitlist.ErrTimeout)
 }
 
 func TestSilentPeerTimesOut(t *testing.T) {
