@@ -116,13 +116,14 @@ func TestFakeClock_DoesNotSpinAtTheEndOfTime(t *testing.T) {
 func TestFakeClock_StaysFastWithManyTimers(t *testing.T) {
 	clock := NewFakeClock(FakeStart)
 	random := rand.New(rand.NewPCG(1, 2))
+	n := Sized(10_000, 500)
 	var fired []time.Time
-	for range 10_000 {
+	for range n {
 		clock.AfterFunc(time.Duration(random.Int64N(1e9)), func() { fired = append(fired, clock.Now()) })
 	}
 	require.NoError(t, CheckClock(clock))
 	clock.Advance(time.Second)
-	assert.Len(t, fired, 10_000)
+	assert.Len(t, fired, n)
 	assert.True(t, slices.IsSortedFunc(fired, time.Time.Compare))
 }
 
@@ -341,10 +342,13 @@ func TestFakeClock_WaitArmedPrefersTheTimersToAContextThatIsOver(t *testing.T) {
 
 func TestOptions_ShardsAreRoundedUpToAPowerOfTwo(t *testing.T) {
 	for given, want := range map[int]int{0: 128, 1: 1, 2: 2, 3: 4, 4: 4, 5: 8, 127: 128, 128: 128, 129: 256, math.MaxInt: MaxShards} {
-		l := New[int](Options{Shards: given})
+		if UnderRace() && want == MaxShards {
+			continue // too many locks for the race detector
+		}
+		l := New[int](Options{Timeout: time.Hour, Shards: given})
 		require.Equal(t, want, NumShards(l), "%d", given)
 		used := map[any]bool{}
-		for key := range min(64*want, 1<<14) {
+		for key := range min(Sized(64, 16)*want, 1<<14) {
 			used[ShardOf(l, key)] = true
 		}
 		require.Greater(t, 2*len(used), min(want, 1<<14), "each has its share of the keys")
@@ -356,8 +360,8 @@ func TestOptions_ShardsAreRoundedUpToAPowerOfTwo(t *testing.T) {
 }
 
 func TestKeys_ConsecutiveIDsSpreadOverTheShards(t *testing.T) {
-	for range 2000 {
-		l := New[uint64](Options{})
+	for range Sized(2000, 20) {
+		l := New[uint64](Options{Timeout: time.Hour})
 		used := map[any]bool{}
 		for id := range uint64(256) {
 			used[ShardOf(l, id)] = true
@@ -467,7 +471,7 @@ func TestCapacity_EveryRefusalLeavesItAsItWas(t *testing.T) {
 
 // A mass expiry moves the entries that stay to new memory. They keep their responses, sessions, reminders and deadlines.
 func TestMassExpiry_EndsEachOnceAndSparesTheRest(t *testing.T) {
-	const n = 4000
+	n := Sized(4000, 1503)
 	clock, observed, reminded, settled := NewFakeClock(FakeStart), 0, 0, 0
 	l := New[int](Options{Clock: clock, Shards: 1, Capacity: n, Timeout: time.Hour, OnEnd: func(e Ended) {
 		require.Equal(t, clock.Now().Sub(FakeStart), e.Waited)
@@ -493,7 +497,7 @@ func TestMassExpiry_EndsEachOnceAndSparesTheRest(t *testing.T) {
 		l.Ack(key, 1)
 	}
 	l.PeerDown(3, ErrTest)
-	const each = n/11 + 1
+	each := n/11 + 1
 	require.Equal(t, each, l.FailFunc(func(key int) bool { // holds references across the expiry
 		clock.Advance(FakeStart.Add(time.Second).Sub(clock.Now()))
 		return key%11 == 0
@@ -516,7 +520,7 @@ func TestMassExpiry_EndsEachOnceAndSparesTheRest(t *testing.T) {
 }
 
 func TestAddOptions_TheZeroOneSetsNothing(t *testing.T) {
-	l := New[int](Options{})
+	l := New[int](Options{ManualSweep: true})
 	require.NoError(t, l.Add(0, Majority(1), Ignore, AddOption{}, Timeout(time.Second)))
 	require.Zero(t, EntriesWithExtras(l), "neither takes memory")
 	var s Session
@@ -552,10 +556,10 @@ func TestPeerUp_TakesItBack(t *testing.T) {
 
 // After PeerUp has returned nothing more ends in the peer's name.
 func TestPeerUp_IsABarrier(t *testing.T) {
-	l := New[int](Options{Shards: 4})
+	l := New[int](Options{Timeout: time.Hour, Shards: 4})
 	var ended atomic.Int64
 	var counted, parked int
-	Collide(Rounds(20_000), func() {
+	Collide(Sized(20_000, 20), func() {
 		ended.Store(0)
 		for key := range 80 {
 			require.NoError(t, l.Add(key, All(1, 2), func(Outcome[int]) { ended.Add(1) }))
@@ -583,8 +587,8 @@ func TestPeerDown_AllocatesNothingForAnEntryItDoesNotEnd(t *testing.T) {
 	for name, quorum := range map[string]Quorum{
 		"counted": OfThree, "answered": Answered(All(1, 2, 3)), "joint": AllOf(OfThree, Majority(3, 4, 5)), "many members": Majority(Span(1, 65)...),
 	} {
-		l := New[int](Options{})
-		for key := range 10_000 {
+		l := New[int](Options{Timeout: time.Hour})
+		for key := range Sized(10_000, 300) {
 			require.NoError(t, l.Add(key, quorum, Ignore))
 			l.Ack(key, 1)
 		}
@@ -606,7 +610,7 @@ func TestPeerDown_AnAckBesideItEndsNothing(t *testing.T) {
 		"payload": func(l *WaitingList[int]) AckResult { return l.AckWith(1, 1, "stored") },
 		"session": func(l *WaitingList[int]) AckResult { return l.Ack(1, 1) },
 	} {
-		l := New[int](Options{})
+		l := New[int](Options{Timeout: time.Hour})
 		var outs Outcomes[int]
 		require.NoError(t, l.Add(1, All(1, 2, 3), outs.Note, InSession(&session)))
 		BeginPeerDown(l, 3, ErrTest)

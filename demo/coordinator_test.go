@@ -19,12 +19,13 @@ import (
 	"github.com/waitlist-go/waitlist/demo/internal/store"
 	"github.com/waitlist-go/waitlist/demo/internal/transport"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 // A peer that is slower than the quorum is not silent. Only who has not acked when
 // the write's time is over gets a hint.
 func TestHints_NoneForWhoOnlyCameLate(t *testing.T) {
-	writes := sized(1000, 200)
+	writes := kit.Sized(1000, 200)
 	cfg := scenario.Config{Window: 256, Timeout: patience, Grace: patience}
 	cfg.Faults.Delay = 2 * time.Millisecond
 	res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
@@ -37,8 +38,8 @@ func TestHints_NoneForWhoOnlyCameLate(t *testing.T) {
 }
 
 func TestHints_OneForEachWriteThatADeadPeerMissesAndItGetsThemWhenItReturns(t *testing.T) {
-	writes := sized(10_000, 200)
-	cfg := scenario.Config{Window: sized(256, 8), Timeout: patience, Grace: patience}
+	writes := kit.Sized(10_000, 200)
+	cfg := scenario.Config{Window: kit.Sized(256, 8), Timeout: patience, Grace: patience}
 	cfg.Faults.Delay = 2 * time.Millisecond
 	cfg.Events = []scenario.Event{{Peer: 3, After: writes / 20}, {Peer: 3, After: writes * 17 / 20, Returns: true}}
 	res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
@@ -54,7 +55,7 @@ func TestHints_OneForEachWriteThatADeadPeerMissesAndItGetsThemWhenItReturns(t *t
 
 // What gets lost on the way ends in a hint, and hints get lost as well.
 func TestHints_BringAllStoresTogetherAfterALossyRun(t *testing.T) {
-	writes := sized(2000, 300)
+	writes := kit.Sized(2000, 300)
 	cfg := scenario.Config{Window: 256, Timeout: 100 * time.Millisecond, Grace: patience}
 	cfg.Faults = transport.Faults{Drop: 0.3, Duplicate: 0.1, Delay: time.Millisecond}
 	res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
@@ -198,8 +199,8 @@ func heapInUse() uint64 {
 // that the others have long acked, and what it does not keep must be counted.
 func TestDeadPeer_WhatWaitsForItIsBoundedInBytes(t *testing.T) {
 	const size = wire.MaxOp
-	writes := sized(1000, 130) // 62 or 8 MiB
-	limit, buffers := sized(8<<20, 1<<20), sized(transport.OutboxBytes, 4<<20)
+	writes := kit.Sized(1000, 130) // 62 or 8 MiB
+	limit, buffers := kit.Sized(8<<20, 1<<20), kit.Sized(transport.OutboxBytes, 4<<20)
 	c, lead, _ := started(t, scenario.Config{Timeout: patience, HintBytes: limit})
 	p := lead.(*coordinator).peers[3]
 	c.Kill(3)

@@ -10,6 +10,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/demo/internal/scenario"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 // largest returns a write whose frame, with the id 1, is so many bytes long
@@ -39,7 +40,7 @@ func writesOf(n int, o wire.Op) []byte {
 func TestFrames_WhatAClientMaySendNeverStopsReplication(t *testing.T) {
 	ofSize := func(n int) wire.Op { return wire.Op{Key: strings.Repeat("k", n-1), Value: "v"} }
 	const stored, rejected = waitlist.EndReached, waitlist.End(0)
-	capacity := sized(10_000, 500)
+	capacity := kit.Sized(10_000, 500)
 	for _, try := range []struct {
 		name    string
 		frame   []byte
@@ -62,7 +63,7 @@ func TestFrames_WhatAClientMaySendNeverStopsReplication(t *testing.T) {
 				cfg.Capacity = capacity
 				c, lead, _ := started(t, cfg)
 				client := dialRaw(t, c.Node(1))
-				before := sized(200, 128) // from 128 on, the leader's ids take two bytes
+				before := kit.Sized(200, 128) // from 128 on, the leader's ids take two bytes
 				for _, a := range talk(t, client, writesOf(before, wire.Op{Key: "before"}), before) {
 					require.Equal(t, stored, a.End)
 				}
@@ -73,7 +74,7 @@ func TestFrames_WhatAClientMaySendNeverStopsReplication(t *testing.T) {
 				}
 				after := func() waitlist.End { return talk(t, client, writesOf(1, wire.Op{Key: "after"}), 1)[0].End }
 				await(func() bool { return after() == stored }) // there is room again when all has settled
-				for range sized(200, 5) {
+				for range kit.Sized(200, 5) {
 					require.Equal(t, stored, after(), "replication has stopped")
 				}
 				await(func() bool { // every peer goes on, not only a majority

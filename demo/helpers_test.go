@@ -12,16 +12,7 @@ import (
 	"github.com/waitlist-go/waitlist/demo/internal/report"
 	"github.com/waitlist-go/waitlist/demo/internal/scenario"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
-	"github.com/waitlist-go/waitlist/internal/kit"
 )
-
-// sized returns small under the race detector and with -short, and otherwise full.
-func sized(full, small int) int {
-	if kit.Quick() {
-		return small
-	}
-	return full
-}
 
 // patience is a timeout or grace period that no test reaches. If one hangs, go test ends it.
 const patience = 24 * time.Hour

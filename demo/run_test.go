@@ -19,6 +19,7 @@ import (
 	"github.com/waitlist-go/waitlist/demo/internal/store"
 	"github.com/waitlist-go/waitlist/demo/internal/transport"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 // watcher is a screen for tests.
@@ -77,7 +78,7 @@ func mustRun(t *testing.T, ctx context.Context, cfg scenario.Config, src scenari
 }
 
 func TestEveryWriteCommits(t *testing.T) {
-	writes := sized(3000, 300)
+	writes := kit.Sized(3000, 300)
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
 		assert.Equal(t, writes, res.Ends[waitlist.EndReached])
@@ -92,7 +93,7 @@ func TestEveryWriteCommits(t *testing.T) {
 }
 
 func TestLossDuplicatesAndDisorderBreakNoPromise(t *testing.T) {
-	writes := sized(2000, 200)
+	writes := kit.Sized(2000, 200)
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		cfg.Faults = transport.Faults{Drop: 0.2, Duplicate: 0.2, Delay: 3 * time.Millisecond}
 		if !cfg.Log {
@@ -120,7 +121,7 @@ func TestALostMajorityIsRejectedAtOnceAndNotAfterItsTimeout(t *testing.T) {
 		}
 		cfg.Events = []scenario.Event{{Peer: 2, After: 300}, {Peer: 3, After: 600}}
 		run := func() *scenario.Result {
-			return mustRun(t, t.Context(), cfg, scenario.Generated(sized(20_000, 1000)), ignore)
+			return mustRun(t, t.Context(), cfg, scenario.Generated(kit.Sized(20_000, 1000)), ignore)
 		}
 		res := run()
 		for res.Ends[waitlist.EndTimedOut] == res.Sent-res.Ends[0] { // on a busy machine every write may time out
@@ -140,7 +141,7 @@ func TestALostMajorityIsRejectedAtOnceAndNotAfterItsTimeout(t *testing.T) {
 }
 
 func TestALostMajority_WhatIsParkedEnds(t *testing.T) {
-	writes := sized(10_000, 400)
+	writes := kit.Sized(10_000, 400)
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		cfg.Faults.Drop = 1 // nothing can commit
 		cfg.Faults.Healed = new(atomic.Bool)
@@ -169,7 +170,7 @@ func TestALostMajority_WhatIsParkedEnds(t *testing.T) {
 func TestAMinorityMayDieUnnoticed(t *testing.T) {
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		cfg.Events = []scenario.Event{{Peer: 3}}
-		writes := sized(1000, 100)
+		writes := kit.Sized(1000, 100)
 		res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
 		assert.Equal(t, writes, res.Ends[waitlist.EndReached])
 		assert.Equal(t, writes, res.Metrics.Unneeded[3]+res.Metrics.Nacked[3])
@@ -254,7 +255,7 @@ func TestAValueThatNoStoreTakes(t *testing.T) {
 // Connections that break are not peers that are gone: the links come back, and
 // with a log everything lost on the way is sent again.
 func TestBrokenLinksAreRepaired(t *testing.T) {
-	writes := sized(3000, 600)
+	writes := kit.Sized(3000, 600)
 	cfg := scenario.Config{Log: true, Timeout: patience}
 	c, lead, metrics := started(t, cfg)
 	cut := func(replied int) {
@@ -347,7 +348,7 @@ func TestStrangersAreHungUpOn(t *testing.T) {
 // The client stops as well when a run is interrupted, and may be the first to
 // notice.
 func TestInterrupt_CountsAlsoIfTheClientEndsFirst(t *testing.T) {
-	for range sized(20, 4) {
+	for range kit.Sized(20, 4) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cfg := scenario.Config{Window: 16, Timeout: patience, Grace: patience, Events: []scenario.Event{{Peer: 3, After: math.MaxInt}}}
 		res := mustRun(t, ctx, cfg, scenario.Endless{First: scenario.Generated(10)}, func(p report.Progress) {
@@ -364,7 +365,7 @@ func TestInterrupt_CountsAlsoIfTheClientEndsFirst(t *testing.T) {
 // longer than it remembers, and the client's counts must balance all the same.
 func TestHold_EverybodyForgetsAndStillAgrees(t *testing.T) {
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
-		cfg.Keep, cfg.Window = sized(1000, 40), sized(256, 10)
+		cfg.Keep, cfg.Window = kit.Sized(1000, 40), kit.Sized(256, 10)
 		cfg.Events = []scenario.Event{{Peer: 3, After: cfg.Keep / 2}, {Peer: 3, After: 8 * cfg.Keep, Returns: true}}
 		res := mustRun(t, t.Context(), cfg, scenario.Generated(12*cfg.Keep), ignore)
 		assert.Equal(t, 12*cfg.Keep, res.Ends[waitlist.EndReached])

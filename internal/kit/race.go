@@ -2,29 +2,25 @@ package kit
 
 import (
 	"runtime"
-	"runtime/debug"
-	"slices"
 	"sync"
 	"sync/atomic"
-	"testing"
+
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // UnderRace tells whether the race detector is built in. It makes every step about ten times as slow, it
 // allocates, and a sync.Pool forgets at random.
-var UnderRace = sync.OnceValue(func() bool {
-	info, _ := debug.ReadBuildInfo()
-	return info != nil && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
-})
+func UnderRace() bool { return quick.UnderRace() }
 
 // Quick reports whether tests run at reduced length: under the race detector, and with -short.
-func Quick() bool { return UnderRace() || testing.Short() }
+func Quick() bool { return quick.Run() }
 
-// Rounds returns how often to try a race that deserves n tries. A [Quick] run makes 0.5% of them, or up to 5% to reach 100.
+// Sized returns small in a [Quick] run, and otherwise full.
+func Sized(full, small int) int { return quick.Sized(full, small) }
+
+// Rounds returns how often to try a race that deserves n tries. A [Quick] run makes 0.1% of them, or up to 5% to reach 50.
 func Rounds(n int) int {
-	if Quick() {
-		return max(n/200, min(n/20, 100))
-	}
-	return n
+	return Sized(n, max(n/1000, min(n/20, 50)))
 }
 
 // Collide runs the racers n times, each on a goroutine of its own and released together. Before each round it

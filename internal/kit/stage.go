@@ -1,6 +1,7 @@
 package kit
 
 import (
+	"cmp"
 	"context"
 	"testing"
 	"time"
@@ -19,10 +20,11 @@ type Stage struct {
 	Session *Session
 }
 
-// NewStage makes an empty stage.
+// NewStage makes an empty stage. In a [Quick] run it has few shards, since each costs a lock in every scan.
 func NewStage(opts Options) *Stage {
 	clock := NewFakeClock(FakeStart)
 	opts.Clock = clock
+	opts.Shards = cmp.Or(opts.Shards, Sized(0, 4))
 	return &Stage{New[string](opts), clock, new(Session)}
 }
 
@@ -32,13 +34,16 @@ func (s *Stage) Park(t *testing.T, key string, done Callback[string]) {
 	require.NoError(t, s.Add(key, OfThree, done, InSession(s.Session), Timeout(time.Hour)))
 }
 
-// Endings are the ways to end an entry of a Stage that was added and not waited for.
-var Endings = []struct {
+// An Ending is a way to end an entry of a Stage that was added and not waited for.
+type Ending struct {
 	Name string
 	End  End
 	All  bool // it ends everything on the stage
 	Run  func(s *Stage, key string)
-}{
+}
+
+// Endings are all of them.
+var Endings = []Ending{
 	{"Ack", EndReached, false, func(s *Stage, key string) { s.Ack(key, 1); s.Ack(key, 2) }},
 	{"AckWith", EndReached, false, func(s *Stage, key string) { s.AckWith(key, 1, "a"); s.AckWith(key, 3, "b") }},
 	{"AckBatch", EndReached, false, func(s *Stage, key string) {

@@ -7,13 +7,15 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestDown_AgreesWithAMapAndKeepsSnapshots(t *testing.T) {
 	rng, members := rand.New(rand.NewPCG(1, 1)), []uint64{0, 3, 4, 9, 20, 29, 77}
 	var d *Down
 	model := map[uint64]error{}
-	for range 1000 {
+	for range quick.Sized(1000, 200) {
 		snapshot, want := d, maps.Clone(model)
 		peer := rng.Uint64N(30)
 		if delete(model, peer); rng.IntN(2) == 0 {
@@ -45,7 +47,7 @@ func TestTotals_AgreeWithAMap(t *testing.T) {
 	}
 	var totals Totals
 	model := map[uint64]Total{}
-	for range 3000 {
+	for range quick.Sized(3000, 500) {
 		peer := peers[rng.IntN(len(peers))]
 		switch c, known := model[peer]; rng.IntN(4) {
 		case 0:

@@ -9,6 +9,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // model is a queue together with a plain slice, by slot, that must say the same. It uses the
@@ -160,7 +162,7 @@ func TestQueue_KeepsTheOrderOfASortedSlice(t *testing.T) {
 	seed := uint64(1)
 	t.Log("seed", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	for range 300 {
+	for range quick.Sized(300, 10) {
 		data := randomBytes(rng)
 		require.NoError(t, play(data), "%v", data)
 	}
@@ -226,8 +228,9 @@ func TestEqualPositions_ComeInOrderHoweverManyRanksLieBetween(t *testing.T) {
 
 // One long timeout among short ones must not push every short one into the heap.
 func TestOutlier_IsTheOneThatGoesIntoTheHeap(t *testing.T) {
+	n := quick.Sized(500, 200)
 	m := new(model)
-	for i := range uint64(500) {
+	for i := range uint64(n) {
 		m.looks = 0
 		m.add(10 + i)
 		if i > 8 && i%100 != 51 {
@@ -238,14 +241,14 @@ func TestOutlier_IsTheOneThatGoesIntoTheHeap(t *testing.T) {
 		}
 		require.NoError(t, m.check(0))
 	}
-	assert.Len(t, m.heap, 5)
+	assert.Len(t, m.heap, n/100)
 	assert.NoError(t, m.check(500))
 }
 
 // Whoever leaves the middle of the heap is followed by one from below, though all below a neighbour come earlier.
 func TestStragglers_AreFollowedFromBelow(t *testing.T) {
 	const n = 200
-	for leaver := range n {
+	for leaver := 0; leaver < n; leaver += quick.Sized(1, 7) {
 		m := new(model)
 		for i := range uint64(n) {
 			at := uint64(0)
@@ -297,9 +300,9 @@ func unordered(n int) *model {
 }
 
 func TestFrom_CostsWhatItReturnsAmongStragglers(t *testing.T) {
-	const n = 100_000
+	n := quick.Sized(100_000, 3000)
 	m := unordered(n)
-	m.add(10 * n) // far ahead of all, and gone again
+	m.add(uint64(10 * n)) // far ahead of all, and gone again
 	m.end(n + 2)
 	require.Greater(t, len(m.heap), n-10)
 	for _, count := range []int{0, 1, 10, 1000} {
@@ -311,8 +314,8 @@ func TestFrom_CostsWhatItReturnsAmongStragglers(t *testing.T) {
 }
 
 func TestCost_OfStragglersIsLogarithmicAndOfOthersConstant(t *testing.T) {
-	const n = 100_000
-	m := unordered(n) // about 17 halvings, or 8 levels
+	n := uint64(quick.Sized(100_000, 3000))
+	m := unordered(int(n)) // up to 17 halvings, or 8 levels
 	most := func(limit int, f func()) {
 		t.Helper()
 		m.looks = 0

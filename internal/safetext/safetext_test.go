@@ -11,6 +11,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/stretchr/testify/assert"
+
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 type panicsInString struct{ value any }
@@ -63,6 +65,7 @@ func hostile() map[string]struct {
 	value any
 	want  string
 } {
+	huge := quick.Sized(1<<24, 1<<16)
 	loop := &ring{}
 	loop.next, loop.self = loop, loop
 	selfSlice := []any{nil}
@@ -111,10 +114,10 @@ func hostile() map[string]struct {
 		"pointer to itself":                       {selfPointer, "0x…"},
 		"deep":                                    {deep, "[]interface {}(…)"},
 		"wide":                                    {wide, "[]interface {}(…)"},
-		"huge slice":                              {make([]byte, 1<<24), "[]uint8(…)"},
+		"huge slice":                              {make([]byte, huge), "[]uint8(…)"},
 		"huge array behind a pointer":             {new([1 << 20]int), "*[1048576]int(…)"},
-		"long text":                               {strings.Repeat("x", 1<<24), strings.Repeat("x", MaxText) + "…"},
-		"long named text":                         {namedText(strings.Repeat("x", 1<<24)), strings.Repeat("x", MaxText) + "…"},
+		"long text":                               {strings.Repeat("x", huge), strings.Repeat("x", MaxText) + "…"},
+		"long named text":                         {namedText(strings.Repeat("x", huge)), strings.Repeat("x", MaxText) + "…"},
 		"long text in a struct":                   {struct{ S string }{strings.Repeat("x", 2*MaxText)}, "{" + strings.Repeat("x", MaxText-1) + "…"},
 		"text as long as may be":                  {strings.Repeat("x", MaxText), strings.Repeat("x", MaxText)},
 		"text longer by a byte":                   {strings.Repeat("x", MaxText+1), strings.Repeat("x", MaxText) + "…"},

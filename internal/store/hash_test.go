@@ -9,6 +9,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // Keys that follow a pattern, as ids from a counter or of several nodes do, must not meet in a few shards, nor
@@ -27,9 +29,9 @@ func TestHash_SpreadsIntegersThatFollowAPattern(t *testing.T) {
 		assert.Less(t, slices.Max(cells[:]), most, "%s: keys in one cell", name)
 	}
 	type id uint64
-	for range 20 { // the seeds are random
+	for range quick.Sized(20, 1) { // the seeds are random
 		wide, narrow, named := Hasher[int64](), Hasher[int32](), Hasher[id]()
-		for shift := range 48 {
+		for shift := 0; shift < 48; shift += quick.Sized(1, 8) {
 			spread(fmt.Sprintf("steps of 1<<%d", shift), func(i int) uint64 { return wide(int64(i) << shift) })
 		}
 		spread("int32", func(i int) uint64 { return narrow(int32(-i)) })

@@ -7,6 +7,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // chains are rules nested to any depth, and what a plain rule of the same meaning needs.
@@ -51,14 +53,15 @@ func allocated(f func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
-// A rule nested 4,000 deep: four times the levels may cost about four times as much, not
+// Four times the levels may cost about four times as much, not
 // sixteen times.
 func TestBuild_CostsWhatTheRuleHolds(t *testing.T) {
+	deep := quick.Sized(4000, 400)
 	for name := range chains {
 		t.Run(name, func(t *testing.T) {
 			var nodes [2]int
 			var bytes [2]uint64
-			for i, levels := range []int{1000, 4000} {
+			for i, levels := range []int{deep / 4, deep} {
 				bytes[i] = allocated(func() {
 					r := Build(chain(name, levels))
 					NewMarks(r, nil)
@@ -68,14 +71,14 @@ func TestBuild_CostsWhatTheRuleHolds(t *testing.T) {
 			t.Logf("%d and %d bytes, %d and %d nodes", bytes[0], bytes[1], nodes[0], nodes[1])
 			assert.Less(t, bytes[1], 7*bytes[0])
 			assert.LessOrEqual(t, nodes[1], 5*nodes[0])
-			assert.LessOrEqual(t, nodes[1], 8*4000, "at most three children and two nodes a level")
+			assert.LessOrEqual(t, nodes[1], 8*deep, "at most three children and two nodes a level")
 		})
 	}
 }
 
 // A recursion that takes a frame for each level does not fit this stack.
 func TestDeepRule_IsEvaluatedOnASmallStack(t *testing.T) {
-	const levels, stack = 5_000, 256 << 10
+	levels, stack := quick.Sized(5_000, 200), 256<<10
 	for name := range chains {
 		t.Run(name, func(t *testing.T) {
 			defer debug.SetMaxStack(debug.SetMaxStack(stack))
@@ -95,7 +98,7 @@ func TestDeepRule_IsEvaluatedOnASmallStack(t *testing.T) {
 			require.False(t, a.Met(nobody, nil))
 			require.Positive(t, r.Committed(held))
 			m := NewMarks(r, nil)
-			for i, h := range held[:min(len(held), 500)] {
+			for i, h := range held[:min(len(held), levels/10)] {
 				m.Raise(i, h)
 			}
 			require.Equal(t, r.Committed(held), NewMarks(r, held).Committed())
@@ -106,7 +109,7 @@ func TestDeepRule_IsEvaluatedOnASmallStack(t *testing.T) {
 
 func TestDeepRule_MeansWhatItSays(t *testing.T) {
 	t.Parallel()
-	const levels = 4000
+	levels := quick.Sized(4000, 200)
 	same := Build(chain("all of, same peers", levels))
 	for set, want := range []bool{false, false, false, true, false, true, true, true} {
 		acked := []uint64{uint64(set)}
@@ -141,8 +144,9 @@ func TestDeepRule_MeansWhatItSays(t *testing.T) {
 }
 
 func TestFault_OfADeepPartNamesTheWay(t *testing.T) {
+	deep := quick.Sized(4000, 400)
 	bytes := [2]uint64{}
-	for i, levels := range []int{1000, 4000} {
+	for i, levels := range []int{deep / 4, deep} {
 		bytes[i] = allocated(func() {
 			bad := Count(0, upTo(1))
 			for range levels {

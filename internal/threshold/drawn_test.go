@@ -5,6 +5,8 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // drawn is a rule as a person would draw it, and the oracle of these tests: it knows no bits, no order
@@ -91,15 +93,16 @@ func (d drawn) commit(members, held []uint64) uint64 {
 // Six ids, out of order and with both extremes, of which small shapes use the first.
 var ids = []uint64{3, 0, math.MaxUint64, 8, 1, 5}
 
-// shapes calls visit with every kind of rule over at most six members. Which peer is which makes no
-// difference to a rule, so shapes that differ by a renaming are visited once.
+// shapes calls visit with every kind of rule over at most six members, or three in a quick run. Which peer is which
+// makes no difference to a rule, so shapes that differ by a renaming are visited once.
 func shapes(visit func(family string, d drawn)) {
+	ids := ids[:quick.Sized(len(ids), 3)]
 	for m := 1; m <= len(ids); m++ {
 		for n := 1; n <= m; n++ {
 			visit("flat", counts(n, ids[:m]...))
 		}
 	}
-	weighed(visit, nil, 0)
+	weighed(visit, ids, nil, 0)
 	for m := 1; m <= len(ids); m++ { // two sides with every overlap: the first a members, the last b, of m
 		for a := 1; a <= m; a++ {
 			for b := max(1, m-a); b <= a; b++ {
@@ -114,7 +117,7 @@ func shapes(visit func(family string, d drawn)) {
 }
 
 // weighed visits every multiset of votes from 0 to 3, and every need.
-func weighed(visit func(string, drawn), votes []uint64, total uint64) {
+func weighed(visit func(string, drawn), ids, votes []uint64, total uint64) {
 	for need := uint64(1); need <= total; need++ {
 		visit("weighted", drawn{need: need, peers: ids[:len(votes)], votes: slices.Clone(votes)})
 	}
@@ -122,7 +125,7 @@ func weighed(visit func(string, drawn), votes []uint64, total uint64) {
 		return
 	}
 	for v := slices.Max(append([]uint64{0}, votes...)); v <= 3; v++ {
-		weighed(visit, append(votes, v), total+v)
+		weighed(visit, ids, append(votes, v), total+v)
 	}
 }
 

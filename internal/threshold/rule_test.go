@@ -3,12 +3,12 @@ package threshold
 import (
 	"math"
 	"math/rand/v2"
-	"runtime/debug"
-	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // An answer too early, or one too late. Every set of acks beside every set of refusals.
@@ -21,6 +21,7 @@ func TestMet_AndLostAreNeverOneAnswerOff(t *testing.T) {
 		answered := Build(Answered(d.tree()))
 		met := d.truth(r.Members)
 		all := len(met) - 1
+		stride := quick.Sized(1, 11)
 		for acked := range met {
 			for refused := acked % stride; refused < len(met); refused += stride {
 				yes, no := []uint64{uint64(acked)}, []uint64{uint64(refused)}
@@ -42,7 +43,7 @@ func TestMet_AndLostAreNeverOneAnswerOff(t *testing.T) {
 		assert.False(t, r.Lost(nil), "a sound rule is met if all of its members ack")
 	})
 	for _, family := range []string{"flat", "weighted", "joint", "hierarchical", "deep"} {
-		assert.Greater(t, rules[family], 20, family)
+		assert.Greater(t, rules[family], quick.Sized(20, 5), family)
 	}
 	t.Logf("%v rules", rules)
 }
@@ -132,7 +133,7 @@ func TestRule_OfManyMembersFollowsTheSameDefinition(t *testing.T) {
 	for _, d := range wideRules() {
 		r := d.rule()
 		answered := Build(Answered(d.tree()))
-		for round := 0; round < 60; round += stride {
+		for round := 0; round < 60; round += quick.Sized(1, 31) {
 			yes, no, either := make([]uint64, r.Words()), make([]uint64, r.Words()), make([]uint64, r.Words())
 			held := make([]uint64, len(r.Members))
 			for i := range r.Members {
@@ -222,7 +223,7 @@ func TestNeed_IsSetWhereOnePopcountDecides(t *testing.T) {
 
 func TestUse_AllocatesNothingUpTo64Members(t *testing.T) {
 	deep := Count(2, upTo(3))
-	for range 4000 {
+	for range quick.Sized(4000, 100) {
 		deep = Join(2, []*Tree{deep, Count(2, upTo(3))})
 	}
 	weights := make([]uint64, 64)
@@ -260,11 +261,3 @@ func TestSet_NilIsEmpty(t *testing.T) {
 	Drop(set, 64)
 	assert.Equal(t, []uint64{8, 0}, set)
 }
-
-// stride is the step of the longest loops. The race detector slows them tenfold and has nothing to find in plain data.
-var stride = func() int {
-	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		return 11
-	}
-	return 1
-}()

@@ -5,11 +5,13 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestSmallJoin_IsWhatBuildMakesOfTheTree(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
-	for range 500 {
+	for range quick.Sized(500, 50) {
 		var rules []*Rule
 		var trees []*Tree
 		for range 2 + rng.IntN(FewParts-1) {

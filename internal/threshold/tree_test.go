@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestFault_SaysWhatIsWrongAndWhere(t *testing.T) {
@@ -59,10 +61,10 @@ func TestFault_SaysWhatIsWrongAndWhere(t *testing.T) {
 func TestString_OfManyMembersOrDeepFaultsIsCutShort(t *testing.T) {
 	t.Parallel()
 	deep := Count(1, nil)
-	for range 200_000 {
+	for range quick.Sized(200_000, 20_000) {
 		deep = Join(1, []*Tree{deep})
 	}
-	for _, tree := range []*Tree{Count(1, upTo(300_000)), deep} {
+	for _, tree := range []*Tree{Count(1, upTo(quick.Sized(300_000, 30_000))), deep} {
 		assert.Less(t, len(tree.String()), maxText+100)
 	}
 }
@@ -118,6 +120,9 @@ func TestBuild_CountsAPartAsOftenAsItIsThere(t *testing.T) {
 
 // Beyond 65,536 members and nodes a set is no longer on the stack. There are two more.
 func TestBuild_OfMorePartsThanAStackHolds(t *testing.T) {
+	if quick.UnderRace() {
+		t.Skip("needs its size, and has nothing that could race")
+	}
 	t.Parallel()
 	parts := make([]*Tree, 65_530)
 	for i := range parts {

@@ -20,8 +20,5 @@ func report(t *testing.T, err error) {
 
 // trials scales a number of plans down for a quick run.
 func trials(n int) uint64 {
-	if kit.Quick() {
-		return uint64(max(n/20, 12))
-	}
-	return uint64(n)
+	return uint64(kit.Sized(n, max(n/100, 4)))
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 // tree makes a quorum of at most six peers, valid more often than not.
@@ -47,7 +48,7 @@ func (g *generator) tree(depth int) quorumTree {
 func FuzzQuorum(f *testing.F) {
 	f.Add([]byte{})
 	rng := rand.New(rand.NewPCG(1, 2))
-	for range 500 {
+	for range kit.Sized(500, 30) {
 		seed := make([]byte, 80)
 		for i := range seed {
 			seed[i] = byte(rng.Uint32())

@@ -148,7 +148,7 @@ func TestManyMembersFollowTheSameDefinition(t *testing.T) {
 		members := q.Members()
 		require.Equal(t, d.members(), members)
 		for round := range 60 {
-			if !kit.Quick() || round%11 == 0 {
+			if !kit.Quick() || round%31 == 0 {
 				checkManyMembers(t, d, q, rng, round)
 			}
 		}

@@ -3,6 +3,7 @@ package oracle
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 
@@ -78,6 +79,7 @@ func (w *racer[K]) watch(stop chan struct{}) {
 		}
 		last = st
 		kit.Poison(w.list)
+		runtime.Gosched() // or the racers wait for a core
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -51,7 +52,7 @@ func TestAll_OfAWatermarkListShowsOneMoment(t *testing.T) {
 		assert.NoError(t, err)
 	}
 	look := func() { showsUndecided(t, list, func() {}) }
-	Collide(Rounds(4000), func() {}, func() {}, write, look)
+	Collide(Sized(4000, 15), func() {}, func() {}, write, look)
 	Audit(t, list)
 }
 
@@ -77,12 +78,12 @@ func TestAll_OfAWaitingListShowsWhatWasParked(t *testing.T) {
 			}
 		})
 	}
-	Collide(Rounds(1000), func() {}, func() {}, write, look)
+	Collide(Sized(1000, 15), func() {}, func() {}, write, look)
 	Audit(t, list)
 }
 
 func TestAll_ShowsWhoWasDownWhenItLooked(t *testing.T) {
-	list := waitlist.New[int](waitlist.Options{Shards: 1})
+	list := waitlist.New[int](waitlist.Options{Timeout: time.Hour, Shards: 1})
 	for key := range 10 {
 		require.NoError(t, list.Add(key, OfThree, Ignore))
 	}

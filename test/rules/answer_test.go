@@ -91,7 +91,7 @@ func TestAck_AfterTheEndDoesNothing(t *testing.T) {
 
 func TestAck_CountsOncePerPeer(t *testing.T) {
 	var outs Outcomes[int]
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	require.NoError(t, l.Add(1, AtLeast(3, 1, 2, 3, 4, 5), outs.Note))
 	require.Equal(t, AckCounted, l.Ack(1, 4))
@@ -128,7 +128,7 @@ func TestAck_OfANonMemberCountsForNothing(t *testing.T) {
 	}
 	for name, rule := range rules {
 		t.Run(name, func(t *testing.T) {
-			l := New[int](Options{})
+			l := New[int](Options{Timeout: time.Hour})
 			defer l.Close()
 			require.NoError(t, l.Add(1, rule, Ignore))
 			for _, stranger := range []PeerID{0, 5, 64, 65, 999, 1130, math.MaxUint64} {
@@ -150,7 +150,7 @@ func TestAck_OfANonMemberCountsForNothing(t *testing.T) {
 }
 
 func TestAck_CountsUnderTheRuleThatTheEntryWasAddedWith(t *testing.T) {
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	require.NoError(t, l.Add(1, Majority(1, 2, 3), Ignore))
 	require.NoError(t, l.Add(2, Majority(1, 2, 4), Ignore))
@@ -174,7 +174,7 @@ func TestAck_WhatPrecedesItHappensBeforeTheCallback(t *testing.T) {
 
 func TestAckBatch_RepeatedAndUnknownKeys(t *testing.T) {
 	var outs Outcomes[int]
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	for i := range 10 {
 		require.NoError(t, l.Add(i, OfThree, outs.Note))
@@ -227,8 +227,8 @@ func TestAckBatch_ARepeatedKeyAcksNoLaterEntry(t *testing.T) {
 }
 
 func TestAckBatch_OfAnySize(t *testing.T) {
-	for _, n := range []int{1, 2, 63, 64, 65, 127, 128, 129, 1000, 5000} {
-		l := New[int](Options{})
+	for _, n := range []int{1, 2, 63, 64, 65, 127, 128, 129, Sized(1000, 200), Sized(5000, 300)} {
+		l := New[int](Options{Timeout: time.Hour})
 		called, keys := map[int]int{}, make([]int, 0, 3*n)
 		for i := range n {
 			require.NoError(t, l.Add(i, Majority(1), func(out Outcome[int]) { called[out.Key]++ }))
@@ -247,8 +247,8 @@ func TestAckBatch_OfAnySize(t *testing.T) {
 }
 
 func TestAckBatch_RepeatsAreFoundInLargeBatches(t *testing.T) {
-	for _, n := range []int{1, 63, 64, 65, 128, 129, 1000, 20_000} {
-		l := New[int](Options{})
+	for _, n := range []int{1, 63, 64, 65, 128, 129, Sized(1000, 200), Sized(20_000, 600)} {
+		l := New[int](Options{Timeout: time.Hour})
 		var keys []int
 		for i := range n {
 			require.NoError(t, l.Add(i, Majority(1), Ignore))
@@ -265,8 +265,8 @@ func TestAckBatch_RepeatsAreFoundInLargeBatches(t *testing.T) {
 
 // The first of two equal keys ends its request, which settles before AckBatch comes to the second.
 func TestAckBatch_ARepeatedKeyIsADuplicateAlsoIfOthersSettleItMeanwhile(t *testing.T) {
-	l := New[int](Options{})
-	keys := make([]int, 50_000)
+	l := New[int](Options{Timeout: time.Hour})
+	keys := make([]int, Sized(50_000, 1000))
 	for i := range len(keys) - 1 {
 		keys[i] = i
 	}

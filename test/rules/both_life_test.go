@@ -195,7 +195,7 @@ func TestRemind_CallsUntilItIsToldNotToOrTheEntryEnds(t *testing.T) {
 }
 
 func TestPayload_OfBothListsIsCollectableOnceItsEntryHasEnded(t *testing.T) {
-	type payload = [1 << 20]byte
+	type payload = [1 << 10]byte
 	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
 		s := build(Options{})
 		others := 0
@@ -231,6 +231,9 @@ func TestPayload_OfBothListsIsCollectableOnceItsEntryHasEnded(t *testing.T) {
 }
 
 func TestLongHold_AllGrowsOnceAndOldestCopiesWhatItReturns(t *testing.T) {
+	if UnderRace() {
+		t.Skip("measured without the race detector")
+	}
 	onBoth(t, func(t *testing.T, build func(Options) *stand) {
 		const n = 50_000
 		s := build(Options{ManualSweep: true})

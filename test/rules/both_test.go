@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -149,12 +150,13 @@ var kinds = []kind{
 	}},
 }
 
-// stand makes a list on a clock of its own, unless the options have one.
+// stand makes a list on a clock of its own, unless the options have one. In a quick run it has few shards.
 func (k kind) stand(opts Options) *stand {
 	clock := NewHandClock()
 	if opts.Clock == nil {
 		opts.Clock = clock
 	}
+	opts.Shards = cmp.Or(opts.Shards, Sized(0, 4))
 	return &stand{k.make(opts), clock, new(Session)}
 }
 
@@ -277,7 +279,7 @@ func TestClaim_WaitThatParksNothingAllocatesOneObject(t *testing.T) {
 	if UnderRace() {
 		t.Skip("the race detector allocates")
 	}
-	l, w := New[int](Options{Capacity: 1}), NewWatermarkList(10, Options{})
+	l, w := New[int](Options{Timeout: time.Hour, Capacity: 1}), NewWatermarkList(10, Options{Timeout: time.Hour})
 	require.NoError(t, l.Add(1, OfThree, Ignore))
 	for name, wait := range map[string]func(){
 		"refused by a WaitingList":   func() { _, _ = l.Wait(t.Context(), 2, OfThree, nil) },

@@ -37,7 +37,7 @@ var passes = map[string]func(l *WaitingList[int], clock *FakeClock, s *Session, 
 
 // The callbacks end the next entry, by every means, and add new ones.
 func TestBatch_SkipsNoneCallsNoneTwiceAndTouchesNothingNew(t *testing.T) {
-	const n = 300
+	n := Sized(300, 30)
 	for name, run := range passes {
 		t.Run(name, func(t *testing.T) {
 			clock := NewFakeClock(FakeStart)
@@ -106,7 +106,7 @@ func TestCallback_OfEveryEndMayCallEverything(t *testing.T) {
 		for name, call := range calls {
 			for _, executor := range []func(func()){nil, func(run func()) { run() }} {
 				called := map[string]int{}
-				s := NewStage(Options{Executor: executor})
+				s := NewStage(Options{Executor: executor, Shards: Sized(128, 2)})
 				s.Park(t, "k", func(Outcome[string]) { called["k"]++; call(s); call(s) })
 				require.NoError(t, s.Add("other", OfThree, func(Outcome[string]) { called["other"]++; call(s) }))
 				ending.Run(s, "k")
@@ -144,7 +144,7 @@ func TestCallback_OfTwoListsThatAckEachOther(t *testing.T) {
 
 // A chain of callbacks, each ending the next, is as deep as the caller makes it.
 func TestCallback_LongChainOfEndsIsAsDeepAsItsCallerMakesIt(t *testing.T) {
-	const n = 10_000
+	n := Sized(10_000, 200)
 	l := New[int](Options{ManualSweep: true})
 	called := 0
 	for i := range n {

@@ -107,7 +107,7 @@ func TestExtend_EachEntryAtItsOwnTime(t *testing.T) {
 			delete(deadlines, key)
 		}, opts...))
 	}
-	for range 3000 {
+	for range Sized(3000, 300) {
 		key, timeout := random.IntN(300), time.Duration(1+random.IntN(20_000))*time.Millisecond
 		if _, parked := deadlines[key]; l.Extend(key, timeout) {
 			require.True(t, parked)
@@ -225,7 +225,7 @@ func TestSetQuorum_AnInvalidRuleChangesNothing(t *testing.T) {
 // What was said before outlasts each change of the rule: by the first member too, in an entry that had no room for it,
 // and if the new rule has more members than fit into a word.
 func TestSetQuorum_KeepsAnswersAcrossRulesOfAnySize(t *testing.T) {
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	many := AtLeast(60, Span(1, 70)...)
 	for _, opts := range [][]AddOption{nil, {Note("it has an extra")}} {
 		for _, rule := range []Quorum{Majority(1, 2, 3, 4, 5), many} {
@@ -305,7 +305,7 @@ func TestSetQuorum_MembersThatStayKeepTheirAnswers(t *testing.T) {
 }
 
 func TestSetQuorum_RacingTheAcksItNeeds(t *testing.T) {
-	l := New[int](Options{Shards: 1})
+	l := New[int](Options{Timeout: time.Hour, Shards: 1})
 	var ended atomic.Int32
 	Collide(Rounds(20_000), func() {
 		ended.Store(0)
@@ -357,8 +357,11 @@ func TestNote_IsShownWhileParked(t *testing.T) {
 
 // A snapshot of everything is grown once, and one of a few costs what it returns.
 func TestMemory_SnapshotsAreGrownOnce(t *testing.T) {
+	if UnderRace() {
+		t.Skip("measured without the race detector")
+	}
 	const n = 50_000
-	l, w := New[int](Options{Shards: 1}), NewWatermarkList[int](0, Options{})
+	l, w := New[int](Options{Timeout: time.Hour, Shards: 1}), NewWatermarkList[int](0, Options{Timeout: time.Hour})
 	for i := range n {
 		require.NoError(t, l.Add(i, OfThree, Ignore))
 		require.NoError(t, w.Add(1+i, Ignore))
@@ -386,7 +389,7 @@ func TestMemory_SnapshotsAreGrownOnce(t *testing.T) {
 
 // A list of one shard has a moment, and the capacity holds at each.
 func TestGauges_NeverAboveTheCapacity(t *testing.T) {
-	l := New[int](Options{Shards: 1, Capacity: 2})
+	l := New[int](Options{Timeout: time.Hour, Shards: 1, Capacity: 2})
 	churn := func(key int) func() {
 		return func() {
 			for range 20 {
@@ -396,7 +399,7 @@ func TestGauges_NeverAboveTheCapacity(t *testing.T) {
 			}
 		}
 	}
-	Collide(Rounds(2000), func() {}, func() {
+	Collide(Sized(2000, 10), func() {}, func() {
 		l.FailAll(ErrTest)
 		requireGauges(t, l, 0, 0, 0)
 		Audit(t, l)

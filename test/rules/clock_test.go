@@ -145,7 +145,7 @@ func TestClock_EntriesForEverKeepNoTimer(t *testing.T) {
 }
 
 func TestClock_NoTimeLeftIsRefused(t *testing.T) {
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	for _, d := range []time.Duration{0, -1, math.MinInt64} {
 		require.ErrorIs(t, l.Add(1, OfThree, Ignore, Timeout(d)), ErrTimeout)
 	}

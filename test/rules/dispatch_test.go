@@ -36,7 +36,7 @@ func TestPanic_HarmsNoOtherCallback(t *testing.T) {
 	for name, run := range passes {
 		for how, executor := range executors {
 			for try := range max(4, Rounds(40)) {
-				fates := make([]Fate, 12)
+				fates := make([]Fate, Sized(12, 4))
 				for i := range fates {
 					fates[i] = Fate(dice.IntN(3))
 					if try%4 == 0 && fates[i] == Exits || try%4 == 1 && fates[i] == Panics {
@@ -45,7 +45,7 @@ func TestPanic_HarmsNoOtherCallback(t *testing.T) {
 				}
 				for _, reported := range []bool{true, false} {
 					var told []any
-					opts := Options{Executor: executor}
+					opts := Options{Executor: executor, Shards: Sized(128, 2)}
 					if reported {
 						opts.OnPanic = func(key, value any, stack []byte) {
 							require.Equal(t, key, value)
@@ -192,7 +192,7 @@ func TestGoexit_DropsNoPanicThatIsOnItsWay(t *testing.T) {
 	require.Equal(t, Panics, how)
 	require.Equal(t, "clock", value)
 
-	l = New[int](Options{OnEnd: func(Ended) { panic("OnEnd") }})
+	l = New[int](Options{ManualSweep: true, OnEnd: func(Ended) { panic("OnEnd") }})
 	how, value = OutcomeOf(func() {
 		_, _ = l.Wait(t.Context(), 1, Majority(1), func() error { l.Ack(1, 1); return nil },
 			OnSettled(time.Second, func(Tally) { runtime.Goexit() }))
@@ -204,7 +204,7 @@ func TestGoexit_DropsNoPanicThatIsOnItsWay(t *testing.T) {
 func TestOnPanic_MayCallAnything(t *testing.T) {
 	var l *WaitingList[int]
 	told := 0
-	l = New[int](Options{OnPanic: func(any, any, []byte) {
+	l = New[int](Options{Timeout: time.Hour, OnPanic: func(any, any, []byte) {
 		told++
 		require.NoError(t, l.Add(1, OfThree, Ignore))
 		require.True(t, l.Complete(1, nil))
@@ -220,14 +220,15 @@ func TestOnPanic_MayCallAnything(t *testing.T) {
 }
 
 func TestOnPanic_ThatPanicsStopsNobody(t *testing.T) {
-	l := New[int](Options{OnPanic: func(_, value any, _ []byte) { panic(value) }})
+	n := Sized(1000, 20)
+	l := New[int](Options{Timeout: time.Hour, OnPanic: func(_, value any, _ []byte) { panic(value) }})
 	called := 0
-	for i := range 1000 {
+	for i := range n {
 		require.NoError(t, l.Add(i, Majority(1), func(Outcome[int]) { called++; panic(called) }))
 	}
 	require.PanicsWithValue(t, 1, func() { l.FailAll(nil) })
-	require.Equal(t, 1000, called)
-	require.EqualValues(t, 1000, l.Stats().CallbackPanics)
+	require.Equal(t, n, called)
+	require.EqualValues(t, n, l.Stats().CallbackPanics)
 }
 
 func TestExecutor_ThatUnwindsLosesNothing(t *testing.T) {
@@ -237,6 +238,7 @@ func TestExecutor_ThatUnwindsLosesNothing(t *testing.T) {
 			called := 0
 			var l *WaitingList[int]
 			l = New[int](Options{
+				Timeout: time.Hour,
 				Executor: func(run func()) {
 					if before {
 						run()
@@ -266,7 +268,7 @@ func TestExecutor_ThatUnwindsLosesNothing(t *testing.T) {
 }
 
 func TestExecutor_ThatPanicsFirstKeepsItsPanic(t *testing.T) {
-	l := New[int](Options{Executor: func(func()) { panic("executor") }})
+	l := New[int](Options{Timeout: time.Hour, Executor: func(func()) { panic("executor") }})
 	require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { panic("callback") }))
 	require.PanicsWithValue(t, "executor", func() { l.Ack(1, 1) })
 	require.EqualValues(t, 2, l.Stats().CallbackPanics)
@@ -287,7 +289,7 @@ func TestExecutor_APanicAfterRunIsCountedOnce(t *testing.T) {
 		{fails, false, 1, "callback"},
 		{fails, true, 2, nil},
 	} {
-		opts := Options{Executor: func(run func()) { run(); panic("executor") }}
+		opts := Options{Timeout: time.Hour, Executor: func(run func()) { run(); panic("executor") }}
 		if c.told {
 			opts.OnPanic = func(any, any, []byte) {}
 		}
@@ -300,7 +302,7 @@ func TestExecutor_APanicAfterRunIsCountedOnce(t *testing.T) {
 }
 
 func TestExecutor_ThatAlwaysPanicsDoesNotGrowTheStack(t *testing.T) {
-	l := New[int](Options{Executor: func(func()) { panic("executor") }})
+	l := New[int](Options{Timeout: time.Hour, Executor: func(func()) { panic("executor") }})
 	depths := map[int]int{}
 	for key := range 10 {
 		require.NoError(t, l.Add(key, OfThree, func(Outcome[int]) { depths[stackDepth()]++ }))
@@ -312,6 +314,7 @@ func TestExecutor_ThatAlwaysPanicsDoesNotGrowTheStack(t *testing.T) {
 func TestExecutor_PanicAfterDoneIsNotReported(t *testing.T) {
 	var l *WaitingList[int]
 	l = New[int](Options{
+		Timeout:  time.Hour,
 		Executor: func(run func()) { run(); panic("executor") },
 		OnPanic:  func(any, any, []byte) { require.False(t, IsClosed(l.Done())) },
 	})
@@ -322,7 +325,7 @@ func TestExecutor_PanicAfterDoneIsNotReported(t *testing.T) {
 
 func TestExecutor_ThatBlocksKeepsNothingOfACallbackThatIsOver(t *testing.T) {
 	freed, called, release := make(chan struct{}), make(chan struct{}), make(chan struct{})
-	l := New[int](Options{Executor: func(run func()) {
+	l := New[int](Options{Timeout: time.Hour, Executor: func(run func()) {
 		go func() { run(); close(called) }()
 		<-release
 	}})
@@ -343,7 +346,7 @@ func TestExecutor_ThatHoldsOnToRunKeepsNoCallbackAlive(t *testing.T) {
 	for _, unwind := range []func(){func() { panic("full") }, runtime.Goexit} {
 		for _, inOnEnd := range []bool{false, true} {
 			var kept []func()
-			opts := Options{OnPanic: func(any, any, []byte) {}, Executor: func(run func()) {
+			opts := Options{Timeout: time.Hour, OnPanic: func(any, any, []byte) {}, Executor: func(run func()) {
 				kept = append(kept, run)
 				if !inOnEnd {
 					unwind()
@@ -405,7 +408,7 @@ func TestExecutor_OnOneGoroutineKeepsTheOrderOfCalls(t *testing.T) {
 		}
 	})
 	var outs Outcomes[int]
-	l := New[int](Options{Executor: func(run func()) { runs <- run }})
+	l := New[int](Options{Timeout: time.Hour, Executor: func(run func()) { runs <- run }})
 	var want []int
 	for i := range 100 {
 		require.NoError(t, l.Add(i, Majority(1), outs.Note))
@@ -423,7 +426,7 @@ func TestExecutor_OnOneGoroutineKeepsTheOrderOfCalls(t *testing.T) {
 
 func TestExecutor_GetsWhatIsReachedWhenItComesButNoWait(t *testing.T) {
 	var runs []func()
-	w := NewWatermarkList(10, Options{Executor: func(run func()) { runs = append(runs, run) }})
+	w := NewWatermarkList(10, Options{Timeout: time.Hour, Executor: func(run func()) { runs = append(runs, run) }})
 	var outs Outcomes[int]
 	ParkAt(t, w, outs.Note, 10)
 	require.Len(t, runs, 1, "handed over before Add returns")
@@ -457,6 +460,7 @@ func TestExecutor_KeepsItsRunWhenOnEndOfALaterWaitPanics(t *testing.T) {
 	var runs []func()
 	var outs Outcomes[int]
 	l := New[int](Options{
+		Timeout:  time.Hour,
 		Executor: func(run func()) { runs = append(runs, run) },
 		OnEnd:    func(Ended) { panic("OnEnd") },
 		OnPanic:  func(any, any, []byte) {},

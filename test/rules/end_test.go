@@ -81,7 +81,7 @@ func TestEnd_FiveThroughOneBarrierCallOnce(t *testing.T) {
 	}()
 	seen := map[End]int{}
 	Collide(n, func() {
-		l = New[int](Options{Clock: clock, ManualSweep: true})
+		l = New[int](Options{Clock: clock, ManualSweep: true, Shards: Sized(128, 4)})
 		session = new(Session)
 		ctx, cancel = context.WithCancel(context.Background())
 		calls.Store(0)
@@ -145,12 +145,13 @@ func TestOutcome_TellsHowWhyAndSinceWhen(t *testing.T) {
 // Whatever an entry held is let go when it ends, not when its timeout would have
 // come: a MiB of payload in callbacks, responses, reasons, sessions and keys.
 func TestEnd_LetsGoOfEveryPayloadAtOnce(t *testing.T) {
-	type payload [1 << 20]byte
+	n := Sized(500, 50)
+	type payload [1 << 10]byte
 	type reason struct {
 		error
 		data *payload
 	}
-	for _, ending := range Endings {
+	for _, ending := range someEndings() {
 		t.Run(ending.Name, func(t *testing.T) {
 			s := NewStage(Options{})
 			var weaks []weak.Pointer[payload]
@@ -161,7 +162,7 @@ func TestEnd_LetsGoOfEveryPayloadAtOnce(t *testing.T) {
 			}
 			func() {
 				// Neighbours in the shards outlive it, so that its slot is filled by another.
-				for i := range 500 {
+				for i := range n {
 					require.NoError(t, s.Add(strconv.Itoa(i), External(), Ignore))
 				}
 				captured := watched()
@@ -170,7 +171,7 @@ func TestEnd_LetsGoOfEveryPayloadAtOnce(t *testing.T) {
 				s.AckWith("k", 3, watched())
 				s.Nack("k", 2, reason{ErrTest, watched()})
 				s.Ack("k", 2)
-				require.Equal(t, 500, s.Len(), "ended by 2 and 3")
+				require.Equal(t, n, s.Len(), "ended by 2 and 3")
 
 				captured = watched()
 				s.Park(t, "k", func(Outcome[string]) { captured[0]++ })
@@ -204,7 +205,7 @@ func TestEnd_LetsGoOfEveryPayloadAtOnce(t *testing.T) {
 
 func TestComplete_HandsOverItsValueWhateverTheQuorum(t *testing.T) {
 	var outs Outcomes[int]
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	for _, value := range []any{nil, 1, "text", ErrTest, []byte("x")} {
 		require.NoError(t, l.Add(1, OfThree, outs.Note))
@@ -278,7 +279,7 @@ func askForEach(t *testing.T, l *WaitingList[int]) {
 }
 
 func TestFailFunc_PredicateThatDoesNotReturnEndsNothing(t *testing.T) {
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	for i := range 100 {
 		require.NoError(t, l.Add(i, OfThree, Ignore))

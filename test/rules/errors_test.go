@@ -61,7 +61,7 @@ func TestErrors_RefusedAndTimedOutAreToldApart(t *testing.T) {
 
 // What a Wait sends may itself be refused, by another list. The Wait was parked all the same.
 func TestErrors_ARefusalInsideSendIsNotTheWaits(t *testing.T) {
-	l, other := New[int](Options{}), New[int](Options{})
+	l, other := New[int](Options{Timeout: time.Hour}), New[int](Options{Timeout: time.Hour})
 	require.NoError(t, other.Close())
 	out, err := l.Wait(t.Context(), 1, OfThree, func() error { return other.Add(1, OfThree, Ignore) })
 	require.Equal(t, EndSendFailed, out.End)
@@ -71,7 +71,7 @@ func TestErrors_ARefusalInsideSendIsNotTheWaits(t *testing.T) {
 }
 
 func TestErrTimeout_IsATimeoutAsThoseOfPackageNet(t *testing.T) {
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	refused := l.Add(1, OfThree, Ignore, Timeout(0))
 	for _, err := range []error{ErrTimeout, refused, fmt.Errorf("wrapped: %w", ErrTimeout)} {
 		var timeout interface{ Timeout() bool }
@@ -85,7 +85,7 @@ func TestErrTimeout_IsATimeoutAsThoseOfPackageNet(t *testing.T) {
 // What a peer says is in the tally and in the text. It is never mistaken for what happened here.
 func TestErrUnreachable_MatchesNothingOfWhatPeersSay(t *testing.T) {
 	var outs Outcomes[int]
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	foreign := []error{ErrTimeout, ErrClosed, ErrSessionEnded, ErrNotParked, ErrNoReason, context.Canceled, context.DeadlineExceeded, net.ErrClosed}
 	for _, sentinel := range foreign {
 		reason := fmt.Errorf("peer: %w", sentinel)
@@ -120,8 +120,8 @@ func TestErrors_Texts(t *testing.T) {
 	var ended, silent Session
 	ended.End(errors.New("connection reset"))
 	silent.End(nil)
-	l := New[int](Options{Capacity: 2})
-	w := NewWatermarkList(10, Options{})
+	l := New[int](Options{Timeout: time.Hour, Capacity: 2})
+	w := NewWatermarkList(10, Options{Timeout: time.Hour})
 	_, err := w.SetQuorum(OfThree, nil)
 	require.NoError(t, err)
 	w.Appended(20)
@@ -206,7 +206,7 @@ func TestErrors_AReasonThatIsANilPointerBreaksNoText(t *testing.T) {
 
 // fmt recovers what an Error method panics with, prints it, and does not recover what comes then.
 func TestErrors_ACauseThatPanicsTwiceBreaksNoCall(t *testing.T) {
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(selfish{})
 	_, err := l.Wait(ctx, 1, OfThree, nil)
@@ -258,13 +258,13 @@ func TestRefusals_ComeInTheirOrder(t *testing.T) {
 	cancel()
 	var ended Session
 	ended.End(ErrTest)
-	full := New[int](Options{Capacity: 1})
+	full := New[int](Options{Timeout: time.Hour, Capacity: 1})
 	require.NoError(t, full.Add(1, OfThree, Ignore))
-	down := New[int](Options{Capacity: 1})
+	down := New[int](Options{Timeout: time.Hour, Capacity: 1})
 	require.NoError(t, down.Add(1, OfThree, Ignore))
 	down.PeerDown(1, nil)
 	down.PeerDown(2, nil)
-	closed := New[int](Options{Capacity: 1})
+	closed := New[int](Options{Timeout: time.Hour, Capacity: 1})
 	require.NoError(t, closed.Close())
 	defer full.Close()
 
@@ -302,7 +302,7 @@ func TestRefusals_ComeInTheirOrder(t *testing.T) {
 }
 
 func TestInvalidQuorum_SaysWhatIsWrong(t *testing.T) {
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	for _, bad := range []Quorum{{}, Majority(), AtLeast(0, 1), AtLeast(3, 1, 2), All(1, 1), Weighted(9, map[PeerID]uint64{1: 1}), AllOf(External(), OfThree)} {
 		err := l.Add(1, bad, Ignore)
 		require.ErrorIs(t, err, ErrInvalidQuorum)
@@ -313,7 +313,7 @@ func TestInvalidQuorum_SaysWhatIsWrong(t *testing.T) {
 }
 
 func TestErrUnreachable_KeepsNoPayloads(t *testing.T) {
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	var kept error
 	freed := make(chan struct{})
 	func() {
@@ -332,12 +332,12 @@ func TestErrUnreachable_KeepsNoPayloads(t *testing.T) {
 }
 
 func TestErrReached_StillMatchesATruncateBelowTheWatermark(t *testing.T) {
-	_, err := NewWatermarkList(5, Options{}).Truncate(5, nil)
+	_, err := NewWatermarkList(5, Options{Timeout: time.Hour}).Truncate(5, nil)
 	require.Same(t, ErrReached, err)
 }
 
 func TestErrUnreachable_TextIsBounded(t *testing.T) {
-	l, peers := New[int](Options{Shards: 1}), make([]PeerID, 1000)
+	l, peers := New[int](Options{Timeout: time.Hour, Shards: 1}), make([]PeerID, 1000)
 	for i := range peers {
 		peers[i] = PeerID(i)
 		l.PeerDown(peers[i], errors.New("connection refused"))

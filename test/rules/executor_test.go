@@ -231,6 +231,9 @@ func TestInOrder_LetsGoOfARunOnceItHasBeenCalled(t *testing.T) {
 }
 
 func TestInOrder_GivesTheQueueBackAsItDrains(t *testing.T) {
+	if UnderRace() {
+		t.Skip("measured without the race detector")
+	}
 	const n = 1_000_000
 	submit := InOrder()
 	release := make(chan struct{})
@@ -283,6 +286,7 @@ func TestExecutor_ItsPanicIsReportedBeforeTheListIsDone(t *testing.T) {
 	var l *WaitingList[int]
 	reported := false
 	l = New[int](Options{
+		Timeout:  time.Hour,
 		Executor: func(func()) { panic("executor") },
 		OnPanic: func(any, any, []byte) {
 			reported = true

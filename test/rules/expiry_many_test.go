@@ -18,7 +18,7 @@ import (
 // changes nothing for anybody, whatever stays in between, and whatever an entry has to it.
 func TestSweep_OfManyAmongOthersEndsEachAsIfItWereAlone(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		const all = 3000
+		all := Sized(3000, 1200)
 		told, called := map[any]int{}, map[int]int{}
 		s := build(Options{Shards: 1, Capacity: all, OnEnd: func(e Ended) {
 			require.Equal(t, time.Second, e.Waited)
@@ -54,7 +54,7 @@ func TestSweep_OfManyAmongOthersEndsEachAsIfItWereAlone(t *testing.T) {
 		for key, n := range called {
 			require.Equal(t, 1, n, fmt.Sprint(key))
 		}
-		require.Equal(t, map[any]int{EndTimedOut: all * 2 / 3, "panics": 20}, told)
+		require.Equal(t, map[any]int{EndTimedOut: all * 2 / 3, "panics": all / 150}, told)
 		require.Equal(t, all/3, s.Len())
 		s.audit(t)
 		for key := 11 + all; key < 11+all+all*2/3; key++ {

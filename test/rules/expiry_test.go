@@ -82,23 +82,24 @@ func TestSweeper_IdleListIsWokenAtMostOnceMore(t *testing.T) {
 }
 
 func TestSweeper_ReadsTheClockOnceAndClaimsAllBeforeItCalls(t *testing.T) {
+	n := Sized(300, 30)
 	clock := NewHandClock()
 	l := New[int](Options{Clock: clock, ManualSweep: true})
 	called := map[int]int{}
-	for i := range 300 {
+	for i := range n {
 		require.NoError(t, l.Add(i, Majority(1), func(out Outcome[int]) {
 			called[out.Key]++
 			require.Zero(t, l.Len())
-			for j := range 300 {
+			for j := range n {
 				require.Equal(t, AckUnknown, l.Ack(j, 1))
 			}
 		}, Timeout(time.Second+time.Duration(i))))
 	}
 	clock.Advance(2 * time.Second)
 	before := clock.Readings.Load()
-	require.Equal(t, 300, l.Sweep())
+	require.Equal(t, n, l.Sweep())
 	require.Equal(t, before+1, clock.Readings.Load())
-	require.Len(t, called, 300)
+	require.Len(t, called, n)
 	require.Zero(t, l.Sweep())
 }
 

@@ -233,17 +233,18 @@ func TestFakeClock_RunsWhatAPanickingTimerArmed(t *testing.T) {
 
 func TestFakeClock_StackDoesNotGrowWithPanics(t *testing.T) {
 	clock := NewFakeClock(FakeStart)
+	n := Sized(1000, 50)
 	var depths []int
 	frames := make([]uintptr, 4096)
-	for range 1000 {
+	for range n {
 		clock.AfterFunc(time.Second, func() {
 			depths = append(depths, runtime.Callers(0, frames))
 			panic("again")
 		})
 	}
 	assert.Panics(t, func() { clock.Advance(time.Second) })
-	require.Len(t, depths, 1000)
-	assert.Equal(t, depths[1], depths[999])
+	require.Len(t, depths, n)
+	assert.Equal(t, depths[1], depths[n-1])
 }
 
 func TestFakeClock_StackGrowsByOneLevelPerExit(t *testing.T) {

@@ -92,11 +92,7 @@ func (c *crowd) play(add, few, many func()) {
 		c.end(func(int) bool { return true }, func() int { return c.list.FailAll(nil) })
 		c.notes = !c.notes
 	}
-	rounds := 60
-	if Quick() {
-		rounds = 12
-	}
-	for range rounds {
+	for range Sized(60, 4) {
 		for goal, patience := c.rng.IntN(1<<(3+c.rng.IntN(7))), 3000; len(c.deadline) != goal && patience > 0; patience-- {
 			switch roll := c.rng.IntN(100); {
 			case roll == 0:
@@ -190,7 +186,7 @@ func TestWaitingList_FewAndMany(t *testing.T) {
 
 // Thousands leave while many more stay. The memory of those that have left is not kept for ever.
 func TestWaitingList_ThousandsLeaveOfMany(t *testing.T) {
-	const n, leave = 14_000, 4_097 // one more than may be kept
+	n, leave := Sized(14_000, 1400), Sized(4_097, 410)
 	list := waitlist.New[int](waitlist.Options{Shards: 1, ManualSweep: true})
 	for key := range n {
 		require.NoError(t, list.Add(key, waitlist.All(1), Ignore))

@@ -138,7 +138,7 @@ func TestGrowth_MemoryFollowsWhatIsParked(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l, s := New[int](Options{}), new(Session)
+			l, s := New[int](Options{Timeout: time.Hour}), new(Session)
 			before := HeapInUse()
 			for key := range Rounds(1_000_000) {
 				request(l, s, key)
@@ -168,7 +168,7 @@ func TestGrowth_MemoryIsGivenBackAsTheListDrains(t *testing.T) {
 	} {
 		for _, random := range []bool{false, true} {
 			t.Run(name, func(t *testing.T) {
-				l := New[uint64](Options{})
+				l := New[uint64](Options{Timeout: time.Hour})
 				before := HeapInUse()
 				for i := range n {
 					timeout := time.Hour
@@ -202,10 +202,10 @@ func TestClaim_RequestAllocatesNothing(t *testing.T) {
 		keys[i] = uint64(i)
 	}
 	wide := Majority(Span(1, 64)...)
-	l := New[uint64](Options{Capacity: 1000})
+	l := New[uint64](Options{Timeout: time.Hour, Capacity: 1000})
 	defer l.Close()
 	require.NoError(t, l.Add(1<<40, OfThree, Ignore))
-	crowded := New[uint64](Options{Shards: 1}) // so that it has an index
+	crowded := New[uint64](Options{Timeout: time.Hour, Shards: 1}) // so that it has an index
 	for key := range uint64(100) {
 		require.NoError(t, crowded.Add(1000+key, OfThree, Ignore))
 	}

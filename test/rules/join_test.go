@@ -348,7 +348,7 @@ func TestRetries_TheNewConnectionGetsTheResult(t *testing.T) {
 
 // The last ack, two sessions and a ctx meet, and one more joins or begins anew.
 func TestJoin_EachWaiterOnceWhoeverEndsIt(t *testing.T) {
-	l := New[int](Options{Shards: 1, Capacity: 5})
+	l := New[int](Options{Timeout: time.Hour, Shards: 1, Capacity: 5})
 	var called [4]atomic.Int32
 	note := func(i int) Callback[int] { return func(Outcome[int]) { called[i].Add(1) } }
 	var a, b *Session
@@ -417,7 +417,7 @@ func TestAddOrJoin_OnlyTheFirstSends(t *testing.T) {
 }
 
 func TestAddOrJoin_NeverFailsBecauseTheEntryEndsInBetween(t *testing.T) {
-	const workers, each = 4, 2000
+	workers, each := 4, Sized(2000, 100)
 	list := New[int](Options{Timeout: Forever})
 	var sent, completed, called atomic.Int64
 	var wg sync.WaitGroup

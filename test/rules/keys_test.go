@@ -14,7 +14,7 @@ import (
 
 func TestAdd_OfAKeyThatIsParkedLeavesTheFirstIntact(t *testing.T) {
 	var outs Outcomes[int]
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	require.NoError(t, l.Add(1, OfThree, outs.Note))
 	require.Equal(t, AckCounted, l.Ack(1, 2))
@@ -72,7 +72,7 @@ func TestKeys_WhateverComparableAdmits(t *testing.T) {
 func parkAndAck[K comparable](t *testing.T, a, b K) {
 	t.Helper()
 	var outs Outcomes[K]
-	l := New[K](Options{})
+	l := New[K](Options{Timeout: time.Hour})
 	defer l.Close()
 	require.NoError(t, l.Add(a, Majority(1), outs.Note))
 	require.Equal(t, AckUnknown, l.Ack(b, 1))
@@ -86,7 +86,7 @@ func parkAndAck[K comparable](t *testing.T, a, b K) {
 }
 
 func TestKeys_NegativeZeroIsZero(t *testing.T) {
-	l := New[any](Options{})
+	l := New[any](Options{Timeout: time.Hour})
 	defer l.Close()
 	require.NoError(t, l.Add(0.0, Majority(1), Ignore))
 	require.Equal(t, AckDecided, l.Ack(math.Copysign(0, -1), 1))
@@ -128,7 +128,7 @@ func TestKeys_NaNIsParkedNeverAckedAndLetGo(t *testing.T) {
 }
 
 func TestKeys_UnhashablePanicsInTheCallerAndChangesNothing(t *testing.T) {
-	l := New[any](Options{Capacity: 2})
+	l := New[any](Options{Timeout: time.Hour, Capacity: 2})
 	defer l.Close()
 	var outs Outcomes[any]
 	require.NoError(t, l.Add("fine", Majority(1), outs.Note))

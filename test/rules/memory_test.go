@@ -2,6 +2,7 @@ package rules
 
 import (
 	"runtime"
+	"slices"
 	"testing"
 	"time"
 	"weak"
@@ -13,17 +14,22 @@ import (
 
 // collected waits for a collection that frees what nobody refers to.
 func collected(freed func() bool) bool {
-	for range 100 { // a collection may be under way
-		if runtime.GC(); freed() {
-			return true
-		}
+	for tries := 0; tries < 100 && !freed(); tries++ { // a collection may be in progress
+		runtime.GC()
 	}
-	return false
+	return freed()
+}
+
+// someEndings is for tests that collect garbage after each ending. A quick run takes an ack, a deadline and Close.
+func someEndings() []Ending {
+	return slices.DeleteFunc(slices.Clone(Endings), func(e Ending) bool {
+		return Quick() && e.Name != "Ack" && e.Name != "deadline" && e.Name != "Close"
+	})
 }
 
 // The function of OnSettled may take long: it writes hints. What the callback has captured is free by then.
 func TestOnSettled_KeepsNoCallbackThatIsOver(t *testing.T) {
-	list := waitlist.New[int](waitlist.Options{})
+	list := waitlist.New[int](waitlist.Options{Timeout: time.Hour})
 	captured := new([1 << 16]byte)
 	held, settled := weak.Make(captured), false
 	require.NoError(t, list.Add(1, waitlist.All(1), func(waitlist.Outcome[int]) { captured[0]++ },

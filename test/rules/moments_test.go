@@ -17,7 +17,7 @@ import (
 )
 
 func TestMoments_OptionsThatMakeNoSenseAreRefused(t *testing.T) {
-	s, w := NewStage(Options{Capacity: 1}), NewWatermarkList[int](0, Options{})
+	s, w := NewStage(Options{Capacity: 1}), NewWatermarkList[int](0, Options{Timeout: time.Hour})
 	settled, remind := func(Tally) {}, func(Tally) time.Duration { return 0 }
 	for _, c := range []struct {
 		name   string
@@ -278,8 +278,8 @@ func (h hoard) held() (names []string) {
 }
 
 func TestMemory_NothingIsRememberedOnceItIsOver(t *testing.T) {
-	for _, ending := range Endings {
-		for _, wait := range []bool{false, true} {
+	for _, ending := range someEndings() {
+		for _, wait := range []bool{true, false}[:Sized(2, 1)] {
 			h := hoard{}
 			s := NewStage(Options{OnEnd: func(Ended) {}})
 			other, leaver := new(Session), new(Session) // they outlive the entry

@@ -30,7 +30,7 @@ func TestPeerName_ErrorsNameThePeers(t *testing.T) {
 	assert.EqualError(t, got.One(t).Err, "waitlist: quorum is unreachable; peer lon: outage; peer fra: outage")
 	assert.ErrorContains(t, s.Add("k", All(2), got.Note), "peer fra: outage")
 
-	log := NewWatermarkList(10, Options{PeerName: cities().Label})
+	log := NewWatermarkList(10, Options{Timeout: time.Hour, PeerName: cities().Label})
 	_, err := log.SetQuorum(OfThree, map[PeerID]int{3: 9})
 	assert.ErrorContains(t, err, "peer lon lies below the watermark")
 }

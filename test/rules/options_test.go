@@ -75,7 +75,7 @@ func TestOnEnd_ReadsTheClockOnceACall(t *testing.T) {
 		var readings [2]int32
 		for i, onEnd := range []func(Ended){nil, func(Ended) {}} {
 			clock := NewHandClock()
-			s := &Stage{WaitingList: New[string](Options{Clock: clock, OnEnd: onEnd}), Clock: clock.FakeClock, Session: new(Session)}
+			s := &Stage{WaitingList: New[string](Options{Clock: clock, OnEnd: onEnd, Shards: Sized(128, 4)}), Clock: clock.FakeClock, Session: new(Session)}
 			clock.Bend = func(now time.Time) time.Time {
 				if s.WaitingList != nil {
 					s.Len() // a reading under a lock would hang
@@ -286,11 +286,12 @@ func TestJoin_ContextsEndTheirOwnWaiterOnly(t *testing.T) {
 }
 
 func TestOrJoin_ManyAskAndOneIsSent(t *testing.T) {
+	n := Sized(1000, 50)
 	synctest.Test(t, func(t *testing.T) {
-		l := New[int](Options{Capacity: 1000})
+		l := New[int](Options{Capacity: n})
 		var all sync.WaitGroup
-		sent, values := 0, make(chan any, 1000)
-		for range 1000 {
+		sent, values := 0, make(chan any, n)
+		for range n {
 			all.Go(func() {
 				out, err := l.Wait(t.Context(), 7, OfThree, func() error { sent++; return nil }, OrJoin())
 				require.NoError(t, err)
@@ -299,7 +300,7 @@ func TestOrJoin_ManyAskAndOneIsSent(t *testing.T) {
 		}
 		synctest.Wait()
 		require.Equal(t, 1, sent)
-		requireGauges(t, l, 1000, 0, 0)
+		requireGauges(t, l, n, 0, 0)
 		_, err := l.Wait(t.Context(), 7, OfThree, nil, OrJoin())
 		require.ErrorIs(t, err, ErrFull)
 		_, err = l.Wait(t.Context(), 7, OfThree, nil)
@@ -307,10 +308,10 @@ func TestOrJoin_ManyAskAndOneIsSent(t *testing.T) {
 		Audit(t, l)
 		require.True(t, l.Complete(7, "answer"))
 		all.Wait()
-		for range 1000 {
+		for range n {
 			require.Equal(t, "answer", <-values)
 		}
-		require.EqualValues(t, 999, l.Stats().Joined)
+		require.EqualValues(t, n-1, l.Stats().Joined)
 		Audit(t, l)
 		require.NoError(t, l.Close())
 	})
@@ -386,18 +387,20 @@ func TestOptions_ThatMakeNoSenseNameTheirField(t *testing.T) {
 }
 
 func TestOptions_ZeroIsReadyToUse(t *testing.T) {
-	l := New[int](Options{})
-	defer l.Close()
-	before := time.Now()
-	require.NoError(t, l.Add(1, OfThree, Ignore))
-	p, _ := l.Get(1)
-	require.Equal(t, 10*time.Second, p.Deadline.Sub(p.Since), "the default timeout")
-	require.WithinRange(t, p.Since, before, time.Now())
+	synctest.Test(t, func(t *testing.T) {
+		l := New[int](Options{})
+		defer l.Close()
+		before := time.Now()
+		require.NoError(t, l.Add(1, OfThree, Ignore))
+		p, _ := l.Get(1)
+		require.Equal(t, 10*time.Second, p.Deadline.Sub(p.Since), "the default timeout")
+		require.WithinRange(t, p.Since, before, time.Now())
+	})
 }
 
 func TestAddOptions_TheLastOfAKindCountsAndSessionsAddUp(t *testing.T) {
 	var a, b Session
-	l := New[int](Options{Timeout: time.Minute})
+	l := New[int](Options{Timeout: time.Minute, ManualSweep: true})
 	defer l.Close()
 	timeout := func(key int, opts ...AddOption) time.Duration {
 		require.NoError(t, l.Add(key, OfThree, Ignore, opts...))

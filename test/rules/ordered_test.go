@@ -286,7 +286,7 @@ func TestTruncate_EndsTheSuffixAndForgetsItsAcks(t *testing.T) {
 		requireMatches(t, w, map[PeerID]int{1: 1000}, 2)
 		require.Equal(t, AckDecided, w.Ack(11, 2))
 	}
-	for from := 31; from <= 61; from++ {
+	for from := 31; from <= 61; from += Sized(1, 10) {
 		w := markedAtTen()
 		w.Ack(30, 2)
 		require.Equal(t, 30, w.Watermark())

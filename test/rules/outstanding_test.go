@@ -47,11 +47,12 @@ func TestOutstanding_YieldsWhatThePeerOwes(t *testing.T) {
 }
 
 func TestOutstanding_KeepsTheOrderWhileTheClockStandsStill(t *testing.T) {
+	n := Sized(5000, 500)
 	list := New[int](Options{Clock: NewFakeClock(time.Unix(0, 0))})
 	wide := Majority(Span(1, 100)...)
 	var want []int
-	for i := range 5000 {
-		key := i * 7919 % 5000
+	for i := range n {
+		key := i * 7919 % n
 		require.NoError(t, list.Add(key, wide, Ignore[int], Message(nil)))
 		want = append(want, key)
 	}
@@ -68,7 +69,7 @@ func TestOutstanding_KeepsTheOrderWhileTheClockStandsStill(t *testing.T) {
 }
 
 func TestOutstanding_HasNoGapBesideConcurrentAdds(t *testing.T) {
-	const n = 5000
+	n := Sized(5000, 300)
 	list := New[int](Options{Timeout: Forever})
 	var adder sync.WaitGroup
 	defer adder.Wait()
@@ -104,9 +105,9 @@ func TestMessage_IsNeverShownAndNotRetained(t *testing.T) {
 }
 
 func TestMessage_JoinAndWatermarkListRejectIt(t *testing.T) {
-	log := NewWatermarkList(0, Options{})
+	log := NewWatermarkList(0, Options{Timeout: time.Hour})
 	_, err := log.Wait(context.Background(), 1, Message(1))
-	for _, err := range []error{err, log.Add(1, Ignore[int], Message(1)), New[int](Options{}).Join(1, Ignore[int], Message(1))} {
+	for _, err := range []error{err, log.Add(1, Ignore[int], Message(1)), New[int](Options{Timeout: time.Hour}).Join(1, Ignore[int], Message(1))} {
 		assert.ErrorIs(t, err, ErrInvalidOption)
 		assert.ErrorContains(t, err, "Message")
 	}

@@ -132,8 +132,9 @@ func TestPeerDown_IsRememberedMemberOrNot(t *testing.T) {
 
 // Whichever are fewer, the members or the peers that are down: the same members count as down.
 func TestPeerDown_FindsFewMembersAmongManyPeersAndFewPeersAmongManyMembers(t *testing.T) {
-	for _, down := range [][]PeerID{{2, 300}, Span(2, 299)} {
-		for _, members := range [][]PeerID{{1, 2, 300, 301}, Span(1, 1000)} {
+	last := Sized(300, 70)
+	for _, down := range [][]PeerID{{2, PeerID(last)}, Span(2, last-1)} {
+		for _, members := range [][]PeerID{{1, 2, PeerID(last), PeerID(last + 1)}, Span(1, Sized(1000, 130))} {
 			s := NewStage(Options{})
 			for _, peer := range slices.Backward(down) {
 				s.PeerDown(peer, errOther)
@@ -161,22 +162,23 @@ func TestPeerDown_FindsFewMembersAmongManyPeersAndFewPeersAmongManyMembers(t *te
 
 // The claims come first: a callback that takes the peer up again saves none of them, and what it adds is not touched.
 func TestPeerDown_ClaimsAllBeforeItCalls(t *testing.T) {
+	n := Sized(1000, 100)
 	s := NewStage(Options{})
 	ended := 0
-	for i := range 1000 {
+	for i := range n {
 		key := fmt.Sprint(i)
 		require.NoError(t, s.Add(key, All(1, 2), func(out Outcome[string]) {
 			ended++
 			require.Equal(t, EndUnreachable, out.End)
 			require.Equal(t, map[PeerID]error{2: ErrTest}, maps.Collect(out.Tally.Refused()))
 			s.PeerUp(2)
-			require.False(t, s.Fail(fmt.Sprint((i+1)%1000), nil), "it is claimed, or new")
+			require.False(t, s.Fail(fmt.Sprint((i+1)%n), nil), "it is claimed, or new")
 			require.NoError(t, s.Add("new "+key, All(1, 2), Ignore))
 		}))
 	}
-	require.Equal(t, 1000, s.PeerDown(2, ErrTest))
-	require.Equal(t, 1000, ended)
-	require.Equal(t, 1000, s.Len())
+	require.Equal(t, n, s.PeerDown(2, ErrTest))
+	require.Equal(t, n, ended)
+	require.Equal(t, n, s.Len())
 	Audit(t, s.WaitingList)
 }
 
@@ -227,7 +229,7 @@ func TestAnswered_IsMetByThoseWhoHaveAnsweredEitherWay(t *testing.T) {
 // No Add slips between the state and the pass: it is refused, or the pass ends it.
 func TestPeerDown_RacingAddIsRefusedOrEnds(t *testing.T) {
 	for name, quorum := range map[string]Quorum{"all": All(1, 2), "answered": Answered(AtLeast(1, 1, 2))} {
-		l := New[int](Options{})
+		l := New[int](Options{Timeout: time.Hour})
 		var key, added, ended atomic.Int64
 		var counted int
 		Collide(Rounds(20_000), func() {
@@ -252,7 +254,7 @@ func TestPeerDown_RacingAddIsRefusedOrEnds(t *testing.T) {
 			func() { counted = l.PeerDown(2, ErrTest) },
 		)
 		Audit(t, l)
-		if !testing.Short() && !UnderRace() { // of a thousand rounds all may go one way
+		if !Quick() { // of a thousand rounds all may go one way
 			require.NotZero(t, l.Stats().Refused)
 			require.NotZero(t, l.Stats().Added)
 		}
@@ -262,7 +264,7 @@ func TestPeerDown_RacingAddIsRefusedOrEnds(t *testing.T) {
 
 // Whatever goes up and down meanwhile: what ended as unreachable has a tally that says so.
 func TestPeerDown_VerdictAndTallyAgree(t *testing.T) {
-	l := New[int](Options{Shards: 1})
+	l := New[int](Options{Timeout: time.Hour, Shards: 1})
 	var outs Outcomes[int]
 	Collide(Rounds(20_000), func() {
 		for key := range 4 {
@@ -288,7 +290,7 @@ func TestPeerDown_VerdictAndTallyAgree(t *testing.T) {
 // Neither do entries that settle, nor acks, whatever the number of members.
 func TestPeerDown_AllocatesNothingForRulesOfManyMembers(t *testing.T) {
 	l := New[int](Options{Shards: 1, Timeout: Forever})
-	for key := range 1000 {
+	for key := range Sized(1000, 300) {
 		require.NoError(t, l.Add(key, Majority(Span(1, 65)...), Ignore, OnSettled(Forever, func(Tally) {})))
 		require.True(t, l.Complete(key, nil))
 	}
@@ -302,11 +304,12 @@ func TestPeerDown_AllocatesNothingForRulesOfManyMembers(t *testing.T) {
 
 // 5 alone decides. Peers that have answered, or are not members, go down at the same moment.
 func TestPeerDown_BlamesNobodyElse(t *testing.T) {
+	n := Sized(2_000, 100)
 	for _, other := range []PeerID{3, 4, 9} {
 		for range 3 {
-			l := New[int](Options{})
+			l := New[int](Options{Timeout: time.Hour})
 			var blamed [10]atomic.Int32
-			for key := range 2_000 {
+			for key := range n {
 				require.NoError(t, l.Add(key, Majority(3, 4, 5), func(out Outcome[int]) {
 					by, _ := out.Tally.Decider()
 					blamed[by].Add(1)
@@ -323,13 +326,13 @@ func TestPeerDown_BlamesNobodyElse(t *testing.T) {
 			<-begun
 			l.PeerDown(5, ErrTest)
 			<-over
-			require.EqualValues(t, 2_000, blamed[5].Load(), "not %d", other)
+			require.EqualValues(t, n, blamed[5].Load(), "not %d", other)
 		}
 	}
 }
 
 func TestPeerUp_RemovesTheOnlyPeer(t *testing.T) {
-	l := New[int](Options{TrackPeers: true})
+	l := New[int](Options{Timeout: time.Hour, TrackPeers: true})
 	require.NoError(t, l.Add(1, All(1), Ignore))
 	l.PeerDown(1, nil)
 	l.PeerUp(1)
@@ -338,7 +341,7 @@ func TestPeerUp_RemovesTheOnlyPeer(t *testing.T) {
 
 func TestPeerDown_IsAStateUntilPeerUp(t *testing.T) {
 	var outs Outcomes[int]
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	reasonBefore, down := errors.New("before"), errors.New("down")
 	require.NoError(t, l.Add(1, All(1, 2), outs.Note))        // names it: ended

@@ -3,6 +3,7 @@ package rules
 import (
 	"strconv"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
@@ -79,7 +80,7 @@ func TestPeers_PeerUpRemovesOnlyAPeerThatIsDown(t *testing.T) {
 }
 
 func TestWatermarkList_QuorumIsTheOneInForce(t *testing.T) {
-	w := NewWatermarkList(10, Options{TrackPeers: true})
+	w := NewWatermarkList(10, Options{Timeout: time.Hour, TrackPeers: true})
 	require.Zero(t, w.Quorum())
 	SetRule(t, w, OfThree)
 	_, err := w.SetQuorum(Majority(), nil)

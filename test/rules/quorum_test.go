@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestCommitIndexAsksEachMemberOnce(t *testing.T) {
@@ -74,6 +75,9 @@ func TestAnsweredIsMetByEveryOrderOfAnswersThatMeetsItsRule(t *testing.T) {
 		AtLeast(1, 1, 2, 3), Majority(1, 2, 3), All(1, 2, 3), Weighted(3, map[PeerID]uint64{1: 2, 2: 1, 3: 1, 4: 0}),
 		AllOf(Majority(1, 2, 3), All(4)), AtLeastOf(1, All(1, 2), All(3, 4)), AtLeastOf(2, All(1), Majority(1, 2, 3), All(4)),
 	} {
+		if Quick() && len(q.Members()) > 3 {
+			continue // each member multiplies the orders
+		}
 		a := Answered(q)
 		require.NoError(t, a.Err())
 		assert.Equal(t, "answered ("+q.String()+")", a.String())
@@ -116,8 +120,9 @@ func TestAnsweredIsMetByEveryOrderOfAnswersThatMeetsItsRule(t *testing.T) {
 // A rule nested 4,000 deep, with the same peers at each level and with new ones.
 func TestDeepRuleIsBuiltAndAsked(t *testing.T) {
 	t.Parallel()
+	n := PeerID(Sized(4000, 200))
 	same, fresh, any := Majority(1, 2, 3), Majority(1, 2, 3), Majority(1, 2, 3)
-	for level := range PeerID(4000) {
+	for level := range n {
 		same = AllOf(same, Majority(1, 2, 3))
 		fresh = AllOf(fresh, Majority(level, level+1, level+2))
 		any = AtLeastOf(1, any, Majority(3*level, 3*level+1, 3*level+2))
@@ -126,13 +131,13 @@ func TestDeepRuleIsBuiltAndAsked(t *testing.T) {
 	assert.Equal(t, Reached, same.Verdict([]PeerID{1, 3}, []PeerID{2}))
 	assert.Equal(t, Unreachable, same.Verdict([]PeerID{1}, []PeerID{2, 3}))
 	assert.Equal(t, Reached, Answered(same).Verdict([]PeerID{1}, []PeerID{2}))
-	assert.Len(t, fresh.Members(), 4002)
+	assert.Len(t, fresh.Members(), int(n)+2)
 	assert.Equal(t, Reached, fresh.Verdict(fresh.Members()[1:], nil))
-	assert.Equal(t, Unreachable, fresh.Verdict(nil, []PeerID{1999, 2001}))
+	assert.Equal(t, Unreachable, fresh.Verdict(nil, []PeerID{n/2 - 1, n/2 + 1}))
 	assert.Equal(t, uint64(4), fresh.CommittedIndex(func(p PeerID) uint64 { return 4 + uint64(p)%3%2 }))
-	assert.Equal(t, Reached, any.Verdict([]PeerID{6000, 6002}, nil))
-	assert.Equal(t, Undecided, any.Verdict([]PeerID{6000}, any.Members()[:5999]))
-	assert.Len(t, same.String(), 4000*len("all of (, 2 of {1 2 3})")+len("2 of {1 2 3}"))
+	assert.Equal(t, Reached, any.Verdict([]PeerID{3 * n / 2, 3*n/2 + 2}, nil))
+	assert.Equal(t, Undecided, any.Verdict([]PeerID{3 * n / 2}, any.Members()[:3*n/2-1]))
+	assert.Len(t, same.String(), int(n)*len("all of (, 2 of {1 2 3})")+len("2 of {1 2 3}"))
 }
 
 func TestBadRuleSaysWhatIsWrongAndItsNeighbourPasses(t *testing.T) {

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -19,7 +20,7 @@ type parker func(key int, done waitlist.Callback[int], opts ...waitlist.AddOptio
 func onBothLists(t *testing.T, test func(t *testing.T, clock *waitlist.FakeClock, list List[int], park parker)) {
 	t.Run("WaitingList", func(t *testing.T) {
 		clock := waitlist.NewFakeClock(FakeStart)
-		list := waitlist.New[int](waitlist.Options{Clock: clock})
+		list := waitlist.New[int](waitlist.Options{Clock: clock, Shards: Sized(128, 8)})
 		test(t, clock, list, func(key int, done waitlist.Callback[int], opts ...waitlist.AddOption) error {
 			return list.Add(key, OfThree, done, opts...)
 		})
@@ -108,7 +109,7 @@ func TestFirstReadingsOfAClockAgree(t *testing.T) {
 		clock := NewHandClock()
 		ahead := new(atomic.Int64) // each reading finds it a second later
 		clock.Bend = func(now time.Time) time.Time { return now.Add(time.Duration(ahead.Add(1)) * time.Second) }
-		list = waitlist.New[int](waitlist.Options{ManualSweep: true, Clock: clock})
+		list = waitlist.New[int](waitlist.Options{ManualSweep: true, Clock: clock, Shards: Sized(128, 8)})
 	}, func() {
 		one, _ := list.Get(1)
 		two, _ := list.Get(2)
@@ -205,6 +206,7 @@ func TestLastTwoOfAClosingListLetItBeDone(t *testing.T) {
 		go func() { down <- list.Shutdown(t.Context()) }()
 		for list.Add(3, OfThree, Ignore) == nil {
 			list.Fail(3, nil)
+			runtime.Gosched()
 		}
 	}, func() {
 		require.NoError(t, <-down)

@@ -16,7 +16,7 @@ import (
 // guards, even if the two do not meet closely.
 func inPairs(prepare func(), calls ...func()) {
 	round, n := 0, len(calls)
-	Collide(3_000, func() { round++; prepare() }, func() {},
+	Collide(Sized(3_000, 2*n*n), func() { round++; prepare() }, func() {},
 		func() { calls[round%n]() }, func() { calls[round/n%n]() })
 }
 
@@ -105,7 +105,8 @@ func TestEveryTwoCallsOfAFakeClockAtOnce(t *testing.T) {
 // entry's place is free afterwards.
 func TestPeerUpWaitsForVerdictsThatKnowThePeerAsDown(t *testing.T) {
 	list := waitlist.New[int](waitlist.Options{ManualSweep: true, Capacity: 1})
-	rule := waitlist.AtLeast(4999, Span(1, 5000)...)
+	members := Sized(5000, 200)
+	rule := waitlist.AtLeast(members-1, Span(1, members)...)
 	var nacked waitlist.AckResult
 	var err error
 	first, second := closely(func() { nacked = list.Nack(1, 2, nil) }, func() {
@@ -131,7 +132,7 @@ func TestMoverPassesOnBesideAnotherAndBesideTheTimer(t *testing.T) {
 	var list *waitlist.WatermarkList[int]
 	var arming, passed atomic.Bool
 	called := 0
-	Collide(Rounds(5_000), func() {
+	Collide(Sized(5_000, 5), func() {
 		called = 0
 		arming.Store(false)
 		passed.Store(false)

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -15,7 +16,7 @@ import (
 // manual makes a list that only these tests sweep, on a clock that only they advance.
 func manual(o waitlist.Options) (*waitlist.WaitingList[int], *waitlist.FakeClock) {
 	clock := waitlist.NewFakeClock(FakeStart)
-	o.ManualSweep, o.Clock = true, clock
+	o.ManualSweep, o.Clock, o.Shards = true, clock, cmp.Or(o.Shards, Sized(0, 4))
 	return waitlist.New[int](o), clock
 }
 

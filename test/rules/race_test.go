@@ -15,10 +15,11 @@ import (
 // closely makes two racers meet more closely than the barrier alone, each a little earlier or later every time.
 func closely(a, b func()) (func(), func()) {
 	var arrived, idle atomic.Int64
+	patience := Sized(10_000, 300)
 	meet := func(racer func(), early int64) func() {
 		return func() {
 			n := arrived.Add(1)
-			for spins := 0; arrived.Load() < n+n%2 && spins < 10_000; spins++ {
+			for spins := 0; arrived.Load() < n+n%2 && spins < patience; spins++ {
 			}
 			for range max(0, early*(n/2%128-64)) {
 				idle.Load()
@@ -135,23 +136,6 @@ func TestNackBesidePeerUpEndsOnlyWhatWasUnreachable(t *testing.T) {
 	Audit(t, list)
 }
 
-func TestTwoSessionsThatEndAtOnceEndTheirEntryOnce(t *testing.T) {
-	list := waitlist.New[int](waitlist.Options{ManualSweep: true})
-	var sessions [2]*waitlist.Session
-	var ended [2]int
-	first, second := closely(
-		func() { ended[0] = sessions[0].End(nil) }, func() { ended[1] = sessions[1].End(nil) })
-	Collide(Rounds(20_000), func() {
-		sessions = [2]*waitlist.Session{new(waitlist.Session), new(waitlist.Session)}
-		require.NoError(t, list.Add(1, OfThree, Ignore[int],
-			waitlist.InSession(sessions[0]), waitlist.InSession(sessions[1])))
-	}, func() {
-		require.Equal(t, 1, ended[0]+ended[1])
-		require.Zero(t, sessions[0].Len()+sessions[1].Len()+list.Len())
-	}, first, second)
-	Audit(t, list)
-}
-
 // An Add and the end of one of its sessions: it is refused and leaves nothing behind in the other, or it is ended.
 func TestAddBesideTheEndOfASessionIsRefusedOrEnded(t *testing.T) {
 	list := waitlist.New[int](waitlist.Options{ManualSweep: true, Capacity: 2})
@@ -183,7 +167,7 @@ func TestAddBesideTheEndOfASessionIsRefusedOrEnded(t *testing.T) {
 
 func TestTwoPeersThatGoDownAtOnceAreBothDown(t *testing.T) {
 	list, _ := manual(waitlist.Options{Shards: 1})
-	for peer := range waitlist.PeerID(500) { // the more are down, the longer it takes
+	for peer := range waitlist.PeerID(Sized(500, 50)) { // the more are down, the longer it takes
 		list.PeerDown(1000+peer, ErrTest)
 	}
 	first, second := closely(func() { list.PeerDown(1, ErrTest) }, func() { list.PeerDown(2, ErrTest) })

@@ -305,7 +305,7 @@ func TestRemind_OneAtATimeWhoeverSweeps(t *testing.T) {
 func TestIdleList_IsCollectedWithinAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lists []weak.Pointer[WaitingList[int]]
-		for range 2000 {
+		for range Sized(2000, 50) {
 			l := New[int](Options{Timeout: 24 * time.Hour, Shards: 1})
 			require.NoError(t, l.Add(1, OfThree, Ignore, Remind(12*time.Hour, func(Tally) time.Duration { return 0 }),
 				OnSettled(time.Hour, func(Tally) {})))

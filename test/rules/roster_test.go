@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestRosterNumbersNamesFromOneWithoutGaps(t *testing.T) {
@@ -183,7 +184,7 @@ func TestRosterConcurrentForgetLeavesNoStaleID(t *testing.T) {
 }
 
 func TestRosterNeverShowsHalfOfAnEnrollment(t *testing.T) {
-	names := make([]int, 20_000)
+	names := make([]int, Sized(20_000, 1000))
 	for i := range names {
 		names[i] = i
 	}
@@ -218,10 +219,13 @@ func TestRosterIsNotCopiedForEachName(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		return after.TotalAlloc - before.TotalAlloc
 	}
-	assert.Less(t, allocated(10_000), 15*allocated(1000))
+	assert.Less(t, allocated(Sized(10_000, 1000)), 15*allocated(Sized(1000, 100)))
 }
 
 func TestRosterDoesNotGrowUnderChurn(t *testing.T) {
+	if UnderRace() {
+		t.Skip("measured without the race detector")
+	}
 	const names = 50_000
 	heap := func() int64 {
 		var stats runtime.MemStats

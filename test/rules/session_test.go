@@ -22,7 +22,7 @@ import (
 func TestSession_EndGivesBackItsPermits(t *testing.T) {
 	var outs Outcomes[int]
 	var s Session
-	l := New[int](Options{Capacity: 60})
+	l := New[int](Options{Timeout: time.Hour, Capacity: 60})
 	defer l.Close()
 	for i := range 50 {
 		require.NoError(t, l.Add(i, OfThree, outs.Note, InSession(&s)))
@@ -56,7 +56,7 @@ func TestSession_SecondEndKeepsTheFirstCause(t *testing.T) {
 			want = ErrNoReason
 		}
 		var s Session
-		l := New[int](Options{})
+		l := New[int](Options{Timeout: time.Hour})
 		require.Zero(t, s.End(cause))
 		require.Zero(t, s.End(second))
 		err := l.Add(1, OfThree, func(Outcome[int]) { t.Error("called") }, InSession(&s))
@@ -99,7 +99,7 @@ func TestSession_EntryThatEndedOtherwiseHasLeftIt(t *testing.T) {
 func TestSession_LateEndOfTheOldConnectionSparesTheNew(t *testing.T) {
 	var outs Outcomes[int]
 	before, after := new(Session), new(Session)
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	for i := range 20 {
 		require.NoError(t, l.Add(i, OfThree, outs.Note, InSession(before)))
 	}
@@ -124,7 +124,7 @@ func TestSession_LateEndOfTheOldConnectionSparesTheNew(t *testing.T) {
 
 func TestSession_HoldsEntriesOfSeveralLists(t *testing.T) {
 	var s Session
-	ints, names, marks := New[int](Options{}), New[string](Options{}), NewWatermarkList[int](0, Options{})
+	ints, names, marks := New[int](Options{Timeout: time.Hour}), New[string](Options{Timeout: time.Hour}), NewWatermarkList[int](0, Options{Timeout: time.Hour})
 	called := map[string]int{}
 	all := func(key any) { // whatever is called first: all is over by then
 		called[fmt.Sprint(key)]++
@@ -150,28 +150,30 @@ func TestSession_HoldsEntriesOfSeveralLists(t *testing.T) {
 }
 
 func TestSession_OfManyListsEndsEachOnce(t *testing.T) {
+	n := Sized(5000, 500)
 	var s Session
 	var called int
-	lists := make([]*WatermarkList[int], 500)
+	lists := make([]*WatermarkList[int], n/10)
 	for i := range lists {
 		lists[i] = NewWatermarkList(0, Options{ManualSweep: true})
 	}
-	for i := range 5000 {
+	for i := range n {
 		require.NoError(t, lists[i%len(lists)].Add(i+1, func(Outcome[int]) { called++ }, InSession(&s)))
 	}
-	require.Equal(t, 5000, s.End(nil))
-	require.Equal(t, 5000, called)
+	require.Equal(t, n, s.End(nil))
+	require.Equal(t, n, called)
 	require.Zero(t, s.Len())
 }
 
 func TestSession_EndClaimsAllBeforeItCalls(t *testing.T) {
+	n := Sized(200, 30)
 	var s, next Session
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	ended := map[int]int{}
-	for i := range 200 {
+	for i := range n {
 		require.NoError(t, l.Add(i, Majority(1), func(out Outcome[int]) {
 			ended[out.Key]++
-			for j := range 200 {
+			for j := range n {
 				require.Equal(t, AckUnknown, l.Ack(j, 1), "it is not claimed yet")
 			}
 			require.ErrorIs(t, l.Add(out.Key, Majority(1), Ignore, InSession(&s)), ErrSessionEnded)
@@ -179,15 +181,15 @@ func TestSession_EndClaimsAllBeforeItCalls(t *testing.T) {
 			require.Zero(t, s.End(ErrTest))
 		}, InSession(&s)))
 	}
-	require.Equal(t, 200, s.End(nil))
-	require.Len(t, ended, 200)
-	require.Equal(t, 200, next.Len())
-	require.Equal(t, 200, next.End(nil))
+	require.Equal(t, n, s.End(nil))
+	require.Len(t, ended, n)
+	require.Equal(t, n, next.Len())
+	require.Equal(t, n, next.End(nil))
 }
 
 func TestSession_EndWakesAWaitBeforeItCalls(t *testing.T) {
 	var s Session
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	// The callback would wait for ever if the waiter were not woken before it.
 	woken := make(chan struct{})
 	for i := range 50 {
@@ -257,7 +259,7 @@ func TestSession_EntryOfTwoEndsWithTheFirstAndLeavesTheOther(t *testing.T) {
 	for first := range 2 {
 		var sessions [2]Session
 		var outs Outcomes[int]
-		l := New[int](Options{})
+		l := New[int](Options{Timeout: time.Hour})
 		in := []AddOption{InSession(&sessions[0]), InSession(nil), InSession(&sessions[1]), InSession(&sessions[0])}
 		require.NoError(t, l.Add(1, OfThree, func(out Outcome[int]) {
 			require.Zero(t, sessions[0].Len()+sessions[1].Len())
@@ -291,6 +293,7 @@ func TestSession_EndsOfTwoThatShareAnEntryCallOnce(t *testing.T) {
 	var a, b *Session
 	var called atomic.Int32
 	var byA, byB, held int
+	first, second := closely(func() { byA = a.End(nil) }, func() { byB = b.End(nil) })
 	Collide(Rounds(20_000), func() {
 		a, b = new(Session), new(Session)
 		called.Store(0)
@@ -304,11 +307,7 @@ func TestSession_EndsOfTwoThatShareAnEntryCallOnce(t *testing.T) {
 		require.Zero(t, l.Len())
 		CheckInvariants(t, a)
 		CheckInvariants(t, b)
-	},
-		func() { byA = a.End(nil) },
-		func() { byB = b.End(nil) },
-		func() { held = a.Len() + b.Len() },
-	)
+	}, first, second, func() { held = a.Len() + b.Len() })
 	Audit(t, l)
 }
 
@@ -375,7 +374,7 @@ func TestSession_ThatEndsWhileARequestEntersLeavesItNowhere(t *testing.T) {
 		kind kind
 		park park
 	}{"Add": {kinds[0], add}, "Join": {kinds[0], join}, "Add to a WatermarkList": {kinds[1], add}} {
-		l := c.kind.make(Options{ManualSweep: true, Capacity: 2})
+		l := c.kind.make(Options{ManualSweep: true, Capacity: 2, Shards: Sized(128, 4)})
 		require.NoError(t, l.add(11, Ignore))
 		var sessions []Session
 		var in []AddOption
@@ -384,7 +383,7 @@ func TestSession_ThatEndsWhileARequestEntersLeavesItNowhere(t *testing.T) {
 		var over atomic.Bool
 		ended, refused := 0, 0
 		Collide(Rounds(10_000), func() {
-			sessions, in = make([]Session, 500), in[:0]
+			sessions, in = make([]Session, Sized(500, 20)), in[:0]
 			for i := range sessions {
 				in = append(in, InSession(&sessions[i]))
 			}

@@ -32,7 +32,7 @@ func TestShutdown_RacingTheLastCompletionReturns(t *testing.T) {
 				n = 100_000
 			}
 			Collide(Rounds(n), func() {
-				l = New[int](Options{ManualSweep: true})
+				l = New[int](Options{ManualSweep: true, Shards: Sized(128, 4)})
 				called.Store(0)
 				require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { called.Add(1) }))
 			}, func() {
@@ -112,7 +112,7 @@ func TestClose_AddRacingItIsRefusedOrEnded(t *testing.T) {
 			}
 			Collide(Rounds(n), func() {
 				key += 2
-				l = New[int](Options{Clock: clock})
+				l = New[int](Options{Clock: clock, Shards: Sized(128, 4)})
 				called[0].Store(0)
 				called[1].Store(0)
 			}, func() {
@@ -161,7 +161,7 @@ func TestClose_RefusesEverybodyAfterTheFirst(t *testing.T) {
 				}
 			}
 			Collide(Rounds(20_000), func() {
-				l = New[int](Options{ManualSweep: true})
+				l = New[int](Options{ManualSweep: true, Shards: Sized(128, 16)})
 				refused.Store(false)
 			}, func() { require.Zero(t, accepted.Load()) },
 				adder(0), adder(1<<20), func() { closing(l) })
@@ -263,7 +263,7 @@ func TestDone_WaitsForTheSweepWhoseExecutorHasNotReturned(t *testing.T) {
 }
 
 func TestDone_NotInsideTheLastCallback(t *testing.T) {
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	require.NoError(t, l.Add(1, OfThree, func(Outcome[int]) {
 		require.NoError(t, l.Close())
 		require.NoError(t, l.Shutdown(context.Background()))
@@ -280,7 +280,7 @@ func TestDone_WithTheTimerInFlight(t *testing.T) {
 	var called atomic.Int32
 	Collide(Rounds(20_000), func() {
 		called.Store(0)
-		l = New[int](Options{Clock: clock})
+		l = New[int](Options{Clock: clock, Shards: Sized(128, 4)})
 		require.NoError(t, l.Add(1, OfThree, func(Outcome[int]) { called.Add(1) }, Timeout(time.Second)))
 	}, func() {
 		require.EqualValues(t, 1, called.Load())

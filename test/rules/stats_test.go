@@ -19,7 +19,7 @@ import (
 )
 
 func TestStats_CountsWhatWasNotTaken(t *testing.T) {
-	l := New[int](Options{OnPanic: func(any, any, []byte) {}})
+	l := New[int](Options{Timeout: time.Hour, OnPanic: func(any, any, []byte) {}})
 	require.Equal(t, Stats{}, l.Stats())
 	require.NoError(t, l.Add(1, OfThree, Ignore))
 	require.Error(t, l.Add(1, OfThree, Ignore))
@@ -105,7 +105,7 @@ func TestStats_HasTheseFields(t *testing.T) {
 }
 
 func TestGet_IsASnapshot(t *testing.T) {
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	require.NoError(t, l.Add(1, Majority(1, 2, 3, 4, 5), Ignore))
 	l.AckWith(1, 1, "one")
@@ -124,9 +124,10 @@ func TestGet_IsASnapshot(t *testing.T) {
 }
 
 func TestAll_BodyMayDoAnything(t *testing.T) {
-	l := New[int](Options{})
+	n := Sized(1000, 200)
+	l := New[int](Options{ManualSweep: true})
 	defer l.Close()
-	for i := range 1000 {
+	for i := range n {
 		require.NoError(t, l.Add(i, OfThree, Ignore))
 		l.Ack(i, PeerID(i%3+1))
 	}
@@ -142,17 +143,17 @@ func TestAll_BodyMayDoAnything(t *testing.T) {
 		l.Fail(p.Key, nil)
 		require.NoError(t, l.Add(p.Key+10_000, OfThree, Ignore))
 	}
-	for i := range 1000 {
+	for i := range n {
 		require.True(t, seen[i], "skipped")
 	}
-	require.Equal(t, 1000, l.Len())
-	n := 0
+	require.Equal(t, n, l.Len())
+	yielded := 0
 	for range l.All() {
-		if n++; n == 10 {
+		if yielded++; yielded == 10 {
 			break
 		}
 	}
-	require.Equal(t, 10, n)
+	require.Equal(t, 10, yielded)
 	l.FailAll(nil)
 	for range l.All() {
 		t.Fatal("an empty list yields nothing")
@@ -160,7 +161,7 @@ func TestAll_BodyMayDoAnything(t *testing.T) {
 }
 
 func TestAll_PanickingBodyLocksNothing(t *testing.T) {
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	require.NoError(t, l.Add(1, OfThree, Ignore))
 	require.Panics(t, func() {
@@ -172,7 +173,7 @@ func TestAll_PanickingBodyLocksNothing(t *testing.T) {
 }
 
 func TestOldest_AreThoseThatHaveWaitedLongestInOrder(t *testing.T) {
-	const parked = 500
+	parked := Sized(500, 120)
 	clock := NewFakeClock(FakeStart)
 	for _, shards := range []int{1, 16} {
 		l := New[int](Options{Clock: clock, Shards: shards, Timeout: Forever})
@@ -286,8 +287,8 @@ func TestHas_TellsWhatIsParked(t *testing.T) {
 
 func TestName_IsThatOfTheOptions(t *testing.T) {
 	for _, name := range []string{"", "orders"} {
-		require.Equal(t, name, New[int](Options{Name: name}).Name())
-		require.Equal(t, name, NewWatermarkList(0, Options{Name: name}).Name())
+		require.Equal(t, name, New[int](Options{Timeout: time.Hour, Name: name}).Name())
+		require.Equal(t, name, NewWatermarkList(0, Options{Timeout: time.Hour, Name: name}).Name())
 	}
 }
 

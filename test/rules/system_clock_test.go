@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestSystemClock_IsPackageTime(t *testing.T) {
@@ -53,7 +54,7 @@ func TestSystemClock_SweepsAreAnIntervalApart(t *testing.T) {
 // time, in a bubble, and on a FakeClock: the same timers have to fire at the
 // same times, and the same calls of Stop and Reset to find one waiting.
 func TestFakeClock_DoesWhatPackageTimeDoes(t *testing.T) {
-	for seed := range uint64(50) {
+	for seed := range uint64(Sized(50, 5)) {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
 			fake := NewFakeClock(start)

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
@@ -49,7 +50,7 @@ func TestTally_ResponsesInOrderOfArrivalAndNilIsNone(t *testing.T) {
 	for name, rule := range map[string]Quorum{"small": All(1, 2, 3, 4), "wide": AtLeast(4, Span(1, 100)...)} {
 		var outs Outcomes[int]
 		var nilPointer *int
-		l := New[int](Options{})
+		l := New[int](Options{Timeout: time.Hour})
 		require.NoError(t, l.Add(1, rule, outs.Note))
 		l.AckWith(1, 3, "three")
 		l.AckWith(1, 1, nil)
@@ -110,7 +111,7 @@ func TestTally_ZeroIsEmpty(t *testing.T) {
 }
 
 func TestTally_OnOneLine(t *testing.T) {
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	require.NoError(t, l.Add(1, All(1, 2, 3), func(out Outcome[int]) {
 		require.Equal(t, "3 of {1 2 3}: acked [1], 2 refused (disk full; log full)", out.Tally.String())
 	}))
@@ -128,7 +129,7 @@ func reasons(tally Tally) (all []error) {
 
 func TestTally_RefusedAreThoseWhoStillRefuse(t *testing.T) {
 	var outs Outcomes[int]
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	changed, a, b := errors.New("changed its mind"), errors.New("a"), errors.New("b")
 	require.NoError(t, l.Add(1, Majority(1, 2, 3, 4), outs.Note))
@@ -152,7 +153,7 @@ func TestTally_ManyMembersCountBeyondOneWord(t *testing.T) {
 		peers := Span(7, n)
 		for name, rule := range map[string]Quorum{"majority": Majority(peers...), "all": All(peers...), "any": AtLeast(1, peers...)} {
 			var outs Outcomes[int]
-			l := New[int](Options{Capacity: 1})
+			l := New[int](Options{Timeout: time.Hour, Capacity: 1})
 			need := map[string]int{"majority": n/2 + 1, "all": n, "any": 1}[name]
 
 			require.NoError(t, l.Add(1, rule, outs.Note))
@@ -196,7 +197,7 @@ func TestVerdict_UnreachableAtTheSecondRefusalOfThree(t *testing.T) {
 	for name, rule := range map[string]Quorum{"majority": OfThree, "wide": AtLeast(69, Span(1, 70)...), "weighted": Weighted(3, map[PeerID]uint64{1: 2, 2: 1, 3: 1})} {
 		for _, nils := range []bool{false, true} {
 			var outs Outcomes[int]
-			l := New[int](Options{})
+			l := New[int](Options{Timeout: time.Hour})
 			require.NoError(t, l.Add(1, rule, outs.Note))
 			reason := second
 			if nils {
@@ -236,7 +237,7 @@ func TestVerdict_NeverOneAnswerTooEarlyOrTooLate(t *testing.T) {
 		Weighted(3, map[PeerID]uint64{1: 2, 2: 1, 3: 1}), Weighted(1, map[PeerID]uint64{1: 1, 2: 0}),
 		AllOf(Majority(1, 2, 3), Majority(4)), AllOf(Majority(1, 2), Majority(2, 3)), AtLeastOf(1, All(1, 2), All(3, 4)),
 	}
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	key := 0
 	for _, rule := range rules {
@@ -251,10 +252,7 @@ func TestVerdict_NeverOneAnswerTooEarlyOrTooLate(t *testing.T) {
 		for range length {
 			total *= base
 		}
-		step := 1
-		if UnderRace() || testing.Short() {
-			step = 37
-		}
+		step := Sized(1, 331)
 		for n := 0; n < total; n += step {
 			key++
 			var out Outcome[int]
@@ -295,7 +293,7 @@ func TestVerdict_NeverOneAnswerTooEarlyOrTooLate(t *testing.T) {
 
 func TestVerdict_JointIsUndecidedUntilTheSmallSideHasSpoken(t *testing.T) {
 	var outs Outcomes[int]
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	require.NoError(t, l.Add(1, AllOf(Majority(1, 2, 3), Majority(4)), outs.Note))
 	require.Equal(t, AckCounted, l.Ack(1, 1))
@@ -324,7 +322,7 @@ func TestVerdict_JointIsUndecidedUntilTheSmallSideHasSpoken(t *testing.T) {
 
 func TestVerdict_MemberWithoutVotesAnswersButDecidesNothing(t *testing.T) {
 	var outs Outcomes[int]
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	rule := Weighted(2, map[PeerID]uint64{1: 1, 2: 1, 9: 0})
 	require.NoError(t, l.Add(1, rule, outs.Note))
@@ -343,7 +341,7 @@ func TestVerdict_MemberWithoutVotesAnswersButDecidesNothing(t *testing.T) {
 // A loop over a tally may be left at any time; a tally without a rule has nobody in it.
 func TestTally_LoopsMayBeLeft(t *testing.T) {
 	var outs Outcomes[int]
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	l.PeerDown(5, ErrTest)
 	require.NoError(t, l.Add(1, AtLeast(4, Span(1, 6)...), outs.Note))
 	l.Nack(1, 1, ErrTest)

@@ -158,7 +158,7 @@ func TestParked_AsJSONWithoutARule(t *testing.T) {
 	}
 	require.NoError(t, w.Close())
 
-	l := New[string](Options{})
+	l := New[string](Options{Timeout: time.Hour})
 	require.NoError(t, l.Add("a", External(), Ignore))
 	external, _ := l.Get("a")
 	require.NoError(t, l.Close())
@@ -169,7 +169,7 @@ func TestParked_AsJSONWithoutARule(t *testing.T) {
 // Peers above 2^53 come back whole, also from readers whose numbers are doubles.
 func TestParked_AsJSONKeepsLargePeers(t *testing.T) {
 	large := []PeerID{1<<53 + 1, 1<<63 + 1, math.MaxUint64}
-	l := New[string](Options{})
+	l := New[string](Options{Timeout: time.Hour})
 	require.NoError(t, l.Add("a", All(large...), Ignore))
 	l.Ack("a", large[0])
 	p, _ := l.Get("a")
@@ -286,7 +286,7 @@ func (panicsInError) Error() string { panic("in Error") }
 func TestText_HostileKeysAndNotesAreAlwaysValid(t *testing.T) {
 	cycle := map[string]any{}
 	cycle["self"] = cycle
-	for _, value := range []any{&cycle, panicsInError{}, math.NaN(), make(chan int), "a\xff\x00\n", strings.Repeat("x", 1<<20)} {
+	for _, value := range []any{&cycle, panicsInError{}, math.NaN(), make(chan int), "a\xff\x00\n", strings.Repeat("x", Sized(1<<20, 1<<15))} {
 		p := parkedOn[any](t, "key", value)
 		p.Key = value
 		_, got := parkedText(t, p)
@@ -298,7 +298,7 @@ func TestText_HostileKeysAndNotesAreAlwaysValid(t *testing.T) {
 }
 
 func TestText_ReasonsThatPanicAreText(t *testing.T) {
-	l := New[string](Options{})
+	l := New[string](Options{Timeout: time.Hour})
 	var out Outcome[string]
 	require.NoError(t, l.Add("a", OfThree, func(o Outcome[string]) { out = o }))
 	l.Nack("a", 1, panicsInError{})
@@ -401,7 +401,7 @@ func TestEnums_Unmarshal(t *testing.T) {
 }
 
 func testEnumUnmarshal[E ~uint8](t *testing.T) {
-	for n := range 256 {
+	for n := 0; n < 256; n += Sized(1, 5) {
 		want := map[E][]E{E(n): {E(n)}}
 		require.Equal(t, want, unmarshaled[map[E][]E](t, marshaled(t, want)))
 		require.Equal(t, want, unmarshaled[map[E][]E](t, fmt.Sprintf(`{"%d":[%d]}`, n, n)))

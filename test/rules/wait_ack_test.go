@@ -101,7 +101,7 @@ func TestAck_ToAWaitDoesAllThatAnAckToAnAddDoes(t *testing.T) {
 
 // Another entry has moved to the slot of the one that has ended.
 func TestWait_WhoseSendFailsAfterTheQuorumEndsNobodyElse(t *testing.T) {
-	l := New[int](Options{Shards: 1})
+	l := New[int](Options{Timeout: time.Hour, Shards: 1})
 	out, err := l.Wait(t.Context(), 1, OfThree, func() error {
 		require.NoError(t, l.Add(2, OfThree, Ignore))
 		l.Ack(1, 1)

@@ -37,7 +37,7 @@ func TestWait_MemoryCrossesTheBorderOfABubble(t *testing.T) {
 		require.NoError(t, l.Close())
 	}
 	shared := New[int](Options{Clock: NewFakeClock(time.Time{})})
-	for i := range 10 {
+	for i := range Sized(10, 2) {
 		marks := NewWatermarkList[int](0, Options{})
 		made := New[int](Options{}) // outside, and used in one bubble
 		clocked := New[int](Options{Clock: struct{ Clock }{SystemClock()}})
@@ -78,7 +78,7 @@ func TestClaim_WaitAllocatesNothing(t *testing.T) {
 	if UnderRace() {
 		t.Skip("the race detector allocates")
 	}
-	l, w := New[uint64](Options{}), NewWatermarkList[uint64](0, Options{})
+	l, w := New[uint64](Options{Timeout: time.Hour}), NewWatermarkList[uint64](0, Options{Timeout: time.Hour})
 	sent := make(chan uint64)
 	go func() { // the peers
 		for key := range sent {
@@ -149,7 +149,7 @@ func TestWait_ThatIsClaimedStaysUntilItIsWoken(t *testing.T) {
 // A Wait uses the memory of one that is over. These must not meet in it.
 func TestWait_HasNothingToDoWithAnEarlierOne(t *testing.T) {
 	for range 10 { // memory is not always used again
-		l := New[int](Options{})
+		l := New[int](Options{Timeout: time.Hour})
 		_, err := l.Wait(t.Context(), 1, Majority(1), func() error { l.AckWith(1, 1, "payload"); return nil })
 		require.NoError(t, err)
 		out, err := l.Wait(t.Context(), 2, Majority(1), func() error { l.Ack(2, 1); return nil })

@@ -19,7 +19,7 @@ import (
 )
 
 func TestWait_SendMayAckBeforeItReturns(t *testing.T) {
-	l := New[int](Options{Capacity: 1})
+	l := New[int](Options{Timeout: time.Hour, Capacity: 1})
 	defer l.Close()
 	for range 3 {
 		out, err := l.Wait(t.Context(), 1, OfThree, func() error {
@@ -118,7 +118,7 @@ func TestWait_LetsGoOfWhatItHasReturned(t *testing.T) {
 			})
 		},
 	} {
-		l := New[int](Options{})
+		l := New[int](Options{Timeout: time.Hour})
 		var held weak.Pointer[payload]
 		func() {
 			p := new(payload)
@@ -140,7 +140,7 @@ func TestWait_IsRefusedIfItsContextIsOver(t *testing.T) {
 	cause := errors.New("cause")
 	ctx, cancel := context.WithCancelCause(context.Background())
 	cancel(cause)
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	out, err := l.Wait(ctx, 1, Quorum{}, func() error { t.Error("sent"); return nil })
 	require.Equal(t, Outcome[int]{Key: 1, Err: err}, out)
 	require.ErrorIs(t, err, ErrNotParked)
@@ -178,7 +178,7 @@ func (e detailedError) Error() string { return "detailed" }
 
 func TestWait_ContextsWithOddErrors(t *testing.T) {
 	for _, err := range []error{listOfErrors{"a", "b"}, detailedError{[]int{1}}, nil} {
-		l := New[int](Options{})
+		l := New[int](Options{Timeout: time.Hour})
 		ctx := oddContext{context.Background(), make(chan struct{}), err}
 		out, got := l.Wait(ctx, 1, Majority(1), func() error { close(ctx.done); return nil })
 		require.Equal(t, EndCanceled, out.End)
@@ -224,7 +224,7 @@ func TestWait_FailingSendIsRolledBack(t *testing.T) {
 
 func TestWait_SendThatDoesNotReturnIsRolledBack(t *testing.T) {
 	for name, leave := range map[string]func(){"panic": func() { panic("send") }, "exit": runtime.Goexit} {
-		l := New[int](Options{Capacity: 1, OnPanic: func(_, _ any, _ []byte) { t.Error("a send is no callback") }})
+		l := New[int](Options{Timeout: time.Hour, Capacity: 1, OnPanic: func(_, _ any, _ []byte) { t.Error("a send is no callback") }})
 		var value any
 		done := make(chan struct{})
 		go func() {
@@ -276,7 +276,7 @@ func TestWait_ThatHasGivenUpNeverBlocksTheReader(t *testing.T) {
 }
 
 func TestWait_ThatStillSendsNeverBlocksTheReader(t *testing.T) {
-	l := New[int](Options{})
+	l := New[int](Options{Timeout: time.Hour})
 	sending, finish := make(chan struct{}), make(chan struct{})
 	go func() {
 		<-sending
@@ -435,7 +435,7 @@ func TestWait_WithADetachedContextEndsHoweverLongItsEntryLasts(t *testing.T) {
 }
 
 func TestWait_WithAnInvalidQuorumIsNotParked(t *testing.T) {
-	_, err := New[int](Options{}).Wait(t.Context(), 1, Majority(), nil)
+	_, err := New[int](Options{Timeout: time.Hour}).Wait(t.Context(), 1, Majority(), nil)
 	require.ErrorIs(t, err, ErrNotParked)
 	require.ErrorIs(t, err, ErrInvalidQuorum)
 }

@@ -31,7 +31,7 @@ func TestAck_CountsInEveryKindOfRuleFromEveryStart(t *testing.T) {
 				ParkAt(t, w, outs.Note, start+i)
 			}
 			match := map[waitlist.PeerID]int32{}
-			for range 300 {
+			for range Sized(300, 40) {
 				peer, at := q.Members()[rng.IntN(len(q.Members()))], rng.Int32N(61)
 				mark := w.Watermark()
 				result := w.Ack(start+at, peer)
@@ -57,8 +57,11 @@ func TestAck_OfCumulativeIndexesInAnyInterleaving(t *testing.T) {
 		rng := rand.New(rand.NewPCG(1, 2))
 		var walk func(left [4]int)
 		walk = func(left [4]int) {
-			if len(order) == 12 && (!UnderRace() || rng.IntN(30) == 0) {
+			switch {
+			case len(order) == 12:
 				ackInterleaved(t, q, acks, order)
+			case len(order) >= 6 && len(order) <= 9 && Quick() && rng.IntN(4) > 0:
+				return // a sample of about one in 256
 			}
 			for peer := waitlist.PeerID(1); peer <= 3; peer++ {
 				if left[peer] > 0 {

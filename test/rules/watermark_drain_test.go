@@ -63,7 +63,7 @@ func TestNestedEnds_ChainOfMoversDoesNotGrowTheStack(t *testing.T) {
 	} {
 		w := NewWatermarkList(0, Unswept)
 		SetRule(t, w, All(1))
-		links := Rounds(map[string]int{"Advance": 1_000_000}[name] + 50_000)
+		links := Sized(map[string]int{"Advance": 1_000_000}[name]+50_000, 600)
 		calls, depths := 0, map[int]int{}
 		var link Callback[int]
 		link = func(out Outcome[int]) {
@@ -89,7 +89,7 @@ func TestNestedEnds_ChainOfMoversDoesNotGrowTheStack(t *testing.T) {
 }
 
 func TestNestedEnds_AddsAtAReachedIndexDoNotGrowTheStackOfInOrder(t *testing.T) {
-	w := NewWatermarkList[int](10, Options{Executor: InOrder()})
+	w := NewWatermarkList[int](10, Options{Timeout: time.Hour, Executor: InOrder()})
 	left, depths := Rounds(200_000), map[int]int{}
 	var link Callback[int]
 	link = func(Outcome[int]) {
@@ -178,7 +178,7 @@ func TestCaptiveMover_ThreeReadersWithSlowCallbacksAreHeldForOneBatch(t *testing
 		begun := time.Now()
 		for r := range 3 {
 			readers.Go(func() {
-				for time.Since(begun) < 200*time.Millisecond {
+				for time.Since(begun) < time.Duration(Sized(200, 100))*time.Millisecond {
 					index := int(next.Add(1))
 					ParkAt(t, w, func(Outcome[int]) { time.Sleep(slow); called.Add(1) }, index)
 					start := time.Now()
@@ -204,7 +204,7 @@ func TestCaptiveMover_ThreeReadersWithSlowCallbacksAreHeldForOneBatch(t *testing
 // A callback exits the goroutine of the list while a mover claims many Waits. The mover then finds a long backlog of others,
 // and nobody who is calling it: whoever comes next is on its way.
 func TestCaptiveMover_IsNotHeldForABacklogWhenACallbackExits(t *testing.T) {
-	const many, chain = 2000, drainLimit + 10
+	many, chain := Sized(2000, drainLimit+50), drainLimit+10
 	for range max(1, Rounds(5)) {
 		w := NewWatermarkList[int](0, Unswept)
 		var moving atomic.Bool
@@ -436,13 +436,14 @@ func TestPanic_GoesOnOnlyWhenTheQueueIsEmpty(t *testing.T) {
 }
 
 func TestPanic_ManyInARowWithOnPanicDoNotGrowTheStack(t *testing.T) {
+	n := Sized(2000, drainLimit+20)
 	told := 0
-	w := NewWatermarkList(0, Options{OnPanic: func(any, any, []byte) { told++ }})
+	w := NewWatermarkList(0, Options{Timeout: time.Hour, OnPanic: func(any, any, []byte) { told++ }})
 	depths := map[int]int{}
 	var link Callback[int]
 	link = func(out Outcome[int]) {
 		depths[stackDepth()]++
-		if out.Key < 2000 {
+		if out.Key < n {
 			_ = w.Add(out.Key+1, link)
 			w.Advance(out.Key + 1)
 		}
@@ -451,12 +452,12 @@ func TestPanic_ManyInARowWithOnPanicDoNotGrowTheStack(t *testing.T) {
 	ParkAt(t, w, link, 1)
 	w.Advance(1)
 	AwaitCalls(w)
-	assert.Equal(t, 2000, told)
+	assert.Equal(t, n, told)
 	assert.LessOrEqual(t, len(depths), 2, "frames of the mover and of the goroutine: %v", depths)
 }
 
 func TestOrder_TwoGoroutinesThatAdvanceByOneNeverOvertake(t *testing.T) {
-	const n = 20_000
+	n := Sized(20_000, 600)
 	for range Rounds(60) {
 		w := NewWatermarkList(0, Unswept)
 		var next, last, misplaced atomic.Int64
@@ -476,7 +477,7 @@ func TestOrder_TwoGoroutinesThatAdvanceByOneNeverOvertake(t *testing.T) {
 		var movers sync.WaitGroup
 		for range 2 {
 			movers.Go(func() {
-				for to := next.Add(1); to <= n; to = next.Add(1) {
+				for to := next.Add(1); to <= int64(n); to = next.Add(1) {
 					w.Advance(int(to))
 				}
 			})
@@ -492,6 +493,7 @@ func TestBacklog_KeepsTheTimeOfItsDecisionAndUsesTheExecutor(t *testing.T) {
 	clock, runs := NewFakeClock(FakeStart), 0
 	var waited []time.Duration
 	w := NewWatermarkList(0, Options{
+		Timeout:  time.Hour,
 		Clock:    clock,
 		Executor: func(run func()) { runs++; run() },
 		OnEnd:    func(e Ended) { waited = append(waited, e.Waited) },
@@ -528,6 +530,7 @@ func TestMoverIsNotHeldByWhatOthersComplete(t *testing.T) {
 	const last = 2000
 	reported := 0
 	list := NewWatermarkList(0, Options{
+		Timeout:     time.Hour,
 		ManualSweep: true, OnPanic: func(any, any, []byte) { reported++ },
 	})
 	begun, others, back := make(chan struct{}), make(chan struct{}), make(chan struct{})

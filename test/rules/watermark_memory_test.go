@@ -196,7 +196,7 @@ func TestGrowth_OneOfThreePeersIsDead(t *testing.T) {
 
 // What a callback has captured is free while those after it run, which may block.
 func TestMove_KeepsNoCallbackThatIsOver(t *testing.T) {
-	w := waitlist.NewWatermarkList[uint64](0, waitlist.Options{})
+	w := waitlist.NewWatermarkList[uint64](0, waitlist.Options{Timeout: time.Hour})
 	park := func(index uint64) weak.Pointer[[1 << 16]byte] {
 		captured := new([1 << 16]byte)
 		ParkAt(t, w, func(waitlist.Outcome[uint64]) { captured[0]++ }, index)

@@ -22,10 +22,10 @@ func byIndexThenRegistration(a, b [2]int) int { return slices.Compare(a[:], b[:]
 func TestOrder_ByIndexThenByRegistration(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	for _, shuffled := range []int{0, 1, 10, 1000} { // how many are out of order
-		for range 3 {
+		for range Sized(3, 1) {
 			w := waitlist.NewWatermarkList[int](0, Unswept)
 			var got [][2]int
-			parked := make([][2]int, 1000)
+			parked := make([][2]int, Sized(1000, 300))
 			for i := range parked {
 				parked[i][0] = 1 + i/3
 			}
@@ -50,7 +50,7 @@ func TestOrder_ByIndexThenByRegistration(t *testing.T) {
 
 func TestOrder_IsKeptWhenEntriesLeaveFromTheMiddle(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
-	for range 50 {
+	for range Sized(50, 3) {
 		w := waitlist.NewWatermarkList[int](0, Unswept)
 		var session waitlist.Session
 		var got, want [][2]int
@@ -76,7 +76,7 @@ func TestOrder_IsKeptWhenEntriesLeaveFromTheMiddle(t *testing.T) {
 }
 
 func TestOrder_HoldsAcrossConcurrentAndReentrantMovers(t *testing.T) {
-	const last = 3000
+	last := Sized(3000, 400)
 	rng := rand.New(rand.NewPCG(7, 8))
 	for range Rounds(60) {
 		w := waitlist.NewWatermarkList[int](0, Unswept)
@@ -104,7 +104,7 @@ func TestOrder_HoldsAcrossConcurrentAndReentrantMovers(t *testing.T) {
 		var next atomic.Int64
 		for range 2 {
 			wg.Go(func() {
-				for to := next.Add(5); to < last+5; to = next.Add(5) {
+				for to := next.Add(5); to < int64(last)+5; to = next.Add(5) {
 					completed.Add(int64(w.Advance(int(to))))
 				}
 			})
@@ -117,7 +117,7 @@ func TestOrder_HoldsAcrossConcurrentAndReentrantMovers(t *testing.T) {
 			})
 		}
 		wg.Go(func() {
-			for i := range 200 {
+			for i := range last / 15 {
 				n, err := w.SetQuorum([]waitlist.Quorum{waitlist.All(1, 2), waitlist.AtLeast(1, 1, 2)}[i%2], nil)
 				assert.NoError(t, err)
 				completed.Add(int64(n))
@@ -163,7 +163,7 @@ func TestMovers_OfTwoListsThatMoveEachOther(t *testing.T) {
 
 func TestAdvance_CountsWhatThisCallHasClaimed(t *testing.T) {
 	w := waitlist.NewWatermarkList[int](0, Unswept)
-	each := max(2000, Rounds(20_000))
+	each := Sized(20_000, 400)
 	var called, counted atomic.Int64
 	var add, move sync.WaitGroup
 	for g := range 2 {
@@ -207,7 +207,7 @@ func TestAdvance_CountsWhatThisCallHasClaimed(t *testing.T) {
 }
 
 func TestWait_ItsContextAgainstAdvanceHasOneWinner(t *testing.T) {
-	w := waitlist.NewWatermarkList(0, waitlist.Options{})
+	w := waitlist.NewWatermarkList(0, waitlist.Options{Timeout: time.Hour})
 	index, claimed := 0, 0
 	var ctx context.Context
 	var cancel context.CancelFunc
@@ -251,7 +251,7 @@ func TestLostWakeup_AddAndWaitAgainstEveryMover(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := waitlist.NewWatermarkList(0, waitlist.Options{})
+			w := waitlist.NewWatermarkList(0, waitlist.Options{Timeout: time.Hour})
 			to, called, stray := 0, atomic.Int32{}, 0
 			done := func(waitlist.Outcome[int]) { called.Add(1) }
 			Collide(Rounds(map[string]int{"Advance": 100_000, "Ack": 20_000, "SetQuorum": 20_000, "match": 20_000}[name]), func() {
@@ -280,7 +280,7 @@ func TestLostWakeup_AddAndWaitAgainstEveryMover(t *testing.T) {
 
 // What one mover completes while another is just leaving is called by one of the two.
 func TestLostCompletion_OfMoversOneOfWhichIsLeaving(t *testing.T) {
-	w := waitlist.NewWatermarkList(0, waitlist.Options{})
+	w := waitlist.NewWatermarkList(0, waitlist.Options{Timeout: time.Hour})
 	to, called := 0, atomic.Int32{}
 	done := func(waitlist.Outcome[int]) { called.Add(1) }
 	Collide(Rounds(600_000), func() {

@@ -306,8 +306,9 @@ func TestAdd_GivesTheFirstReasonThatApplies(t *testing.T) {
 }
 
 func TestWait_ThousandAtOneIndexAllWake(t *testing.T) {
+	n := Sized(1000, 50)
 	for name, move := range map[string]func(w *WatermarkList[int]){
-		"Advance": func(w *WatermarkList[int]) { assert.Equal(t, 1000, w.Advance(42)) },
+		"Advance": func(w *WatermarkList[int]) { assert.Equal(t, n, w.Advance(42)) },
 		"Ack":     func(w *WatermarkList[int]) { assert.Equal(t, AckDecided, w.Ack(43, 1)) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -315,7 +316,7 @@ func TestWait_ThousandAtOneIndexAllWake(t *testing.T) {
 				w := NewWatermarkList(0, Options{})
 				SetRule(t, w, All(1))
 				var woken atomic.Int32
-				for range 1000 {
+				for range n {
 					go func() {
 						if out, err := w.Wait(t.Context(), 42); err == nil && out.End == EndReached {
 							woken.Add(1)
@@ -323,10 +324,10 @@ func TestWait_ThousandAtOneIndexAllWake(t *testing.T) {
 					}()
 				}
 				synctest.Wait()
-				require.Equal(t, 1000, w.Len())
+				require.Equal(t, n, w.Len())
 				move(w)
 				synctest.Wait()
-				assert.EqualValues(t, 1000, woken.Load())
+				assert.EqualValues(t, n, woken.Load())
 				AuditMarks(t, w)
 				require.NoError(t, w.Close())
 			})
