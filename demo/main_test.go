@@ -19,6 +19,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 // asCommand makes the test binary behave as the command itself.
@@ -190,6 +191,9 @@ func TestInterruptDrains(t *testing.T) {
 func TestHold_EndsCleanlyWhenItIsTold(t *testing.T) {
 	for name, sig := range map[string]os.Signal{"SIGINT": os.Interrupt, "SIGTERM": syscall.SIGTERM} {
 		for _, mode := range []string{"", " -log"} {
+			if kit.Quick() && (sig == os.Interrupt) != (mode == "") {
+				continue // each signal and each mode once
+			}
 			t.Run(name+mode, func(t *testing.T) {
 				t.Parallel()
 				seen := interrupted(t, "-hold -writes 100 -kill 3@200 -return 3@300"+mode, "peer 3 returned", sig)

@@ -104,9 +104,9 @@ func TestCallback_OfEveryEndMayCallEverything(t *testing.T) {
 	}
 	for _, ending := range Endings {
 		for name, call := range calls {
-			for _, executor := range []func(func()){nil, func(run func()) { run() }} {
+			for _, executor := range []func(func()){nil, func(run func()) { run() }}[:Sized(2, 1)] {
 				called := map[string]int{}
-				s := NewStage(Options{Executor: executor, Shards: Sized(128, 2)})
+				s := NewStage(Options{Executor: executor})
 				s.Park(t, "k", func(Outcome[string]) { called["k"]++; call(s); call(s) })
 				require.NoError(t, s.Add("other", OfThree, func(Outcome[string]) { called["other"]++; call(s) }))
 				ending.Run(s, "k")

@@ -124,7 +124,7 @@ func TestPeerName_HostileNamesStayShortText(t *testing.T) {
 
 func TestPeerName_AGroupIgnoresIt(t *testing.T) {
 	var tally Tally
-	g := fanout.New[string](fanout.Config{Options: Options{PeerName: cities().Label, OnEnd: func(e Ended) { tally = e.Tally }}})
+	g := fanout.New[string](fanout.Config{Options: Options{Timeout: time.Hour, PeerName: cities().Label, OnEnd: func(e Ended) { tally = e.Tally }}})
 	_, err := fanout.Call(t.Context(), g, []string{"nyc"}, func(context.Context, string) (int, error) { return 0, nil }, fanout.Options[string, int]{})
 	require.NoError(t, err)
 	assert.Equal(t, "1 of {1}: acked [1]", tally.String())

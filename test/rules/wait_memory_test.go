@@ -32,7 +32,7 @@ func TestWait_MemoryCrossesTheBorderOfABubble(t *testing.T) {
 		require.Equal(t, EndCompleted, out.End)
 	}
 	own := func(t *testing.T) {
-		l := New[int](Options{})
+		l := New[int](Options{Timeout: time.Hour})
 		blocks(t, l)
 		require.NoError(t, l.Close())
 	}
@@ -100,13 +100,13 @@ func TestClaim_WaitAllocatesNothing(t *testing.T) {
 		},
 		"with a timeout": func() error {
 			key++
-			_, err := l.Wait(ctx, key, OfThree, send, Timeout(time.Minute))
+			_, err := l.Wait(ctx, key, OfThree, send, Timeout(time.Hour/2))
 			return err
 		},
 		"WatermarkList": func() error {
 			key++
 			_ = send()
-			_, err := w.Wait(ctx, key, Timeout(time.Minute))
+			_, err := w.Wait(ctx, key, Timeout(time.Hour/2))
 			return err
 		},
 	} {

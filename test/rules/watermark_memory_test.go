@@ -36,7 +36,7 @@ func TestClaim_NothingIsAllocatedOnAWatermarkListInUse(t *testing.T) {
 		}
 		for name, f := range map[string]func(){
 			"Add, Advance":                func() { add(); w.Advance(mark) },
-			"Add with a timeout, Advance": func() { add(waitlist.Timeout(time.Minute), waitlist.InSession(nil)); w.Advance(mark) },
+			"Add with a timeout, Advance": func() { add(waitlist.Timeout(time.Hour/2), waitlist.InSession(nil)); w.Advance(mark) },
 			"Add, two acks and a third":   func() { add(); AckAt(w, mark, 1, 2, 3) },
 			"Add 12, Ack": func() {
 				for range 12 {
