@@ -1,4 +1,4 @@
-package waitlist_test
+package rules
 
 import (
 	"fmt"
@@ -8,21 +8,20 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/kit"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func trackedWrite(t *testing.T, l *waitlist.WaitingList[int], key int, acks ...waitlist.PeerID) {
-	require.NoError(t, l.Add(key, waitlist.Majority(1, 2, 3), func(waitlist.Outcome[int]) {}))
+func trackedWrite(t *testing.T, l *WaitingList[int], key int, acks ...PeerID) {
+	require.NoError(t, l.Add(key, Majority(1, 2, 3), func(Outcome[int]) {}))
 	for _, peer := range acks {
 		l.Ack(key, peer)
 	}
 }
 
 func TestPeerHealth_CountsOnlyOutagesEvenAfterTheQuorum(t *testing.T) {
-	for class, want := range map[waitlist.Class]uint64{0: 2, waitlist.Inconclusive: 2, waitlist.Fatal - 1: 2, waitlist.Fatal: 0, 1: 0} {
-		l := waitlist.New[int](waitlist.Options{TrackPeers: true})
+	for class, want := range map[Class]uint64{0: 2, Inconclusive: 2, Fatal - 1: 2, Fatal: 0, 1: 0} {
+		l := New[int](Options{TrackPeers: true, Timeout: time.Hour})
 		trackedWrite(t, l, 1)
 		trackedWrite(t, l, 2, 1, 2)
 		l.NackAs(1, 3, io.EOF, class)
@@ -36,7 +35,7 @@ func TestPeerHealth_CountsOnlyOutagesEvenAfterTheQuorum(t *testing.T) {
 }
 
 func TestPeerHealth_LastErrorIsTheLatestOfAllShardsUntilPeerUp(t *testing.T) {
-	l := waitlist.New[int](waitlist.Options{TrackPeers: true})
+	l := New[int](Options{TrackPeers: true, Timeout: time.Hour})
 	defer l.Close()
 	for key := range 100 {
 		reason := fmt.Errorf("error %d", key)
@@ -48,15 +47,15 @@ func TestPeerHealth_LastErrorIsTheLatestOfAllShardsUntilPeerUp(t *testing.T) {
 	l.PeerDown(3, nil)
 	l.PeerUp(3)
 	trackedWrite(t, l, 0)
-	require.Equal(t, waitlist.PeerHealth{PeerStatus: waitlist.PeerStatus{Peer: 3, Requests: 1}}, l.PeerHealth()[2])
+	require.Equal(t, PeerHealth{PeerStatus: PeerStatus{Peer: 3, Requests: 1}}, l.PeerHealth()[2])
 }
 
 func TestTrackPeers_AllocatesNothingEvenIfEachRequestOpensABucket(t *testing.T) {
-	clock := waitlist.NewFakeClock(time.Unix(0, 0))
-	l, quorum := waitlist.New[int](waitlist.Options{TrackPeers: true, Clock: clock, ManualSweep: true, Shards: 1}), waitlist.Majority(1, 2, 3)
+	clock := NewFakeClock(time.Unix(0, 0))
+	l, quorum := New[int](Options{TrackPeers: true, Clock: clock, ManualSweep: true, Shards: 1}), Majority(1, 2, 3)
 	request := func() {
 		clock.Advance(time.Minute)
-		_ = l.Add(0, quorum, func(waitlist.Outcome[int]) {})
+		_ = l.Add(0, quorum, func(Outcome[int]) {})
 		l.Ack(0, 1)
 		l.Ack(0, 2)
 		l.NackAs(0, 3, io.EOF, 1)
@@ -69,20 +68,20 @@ func TestTrackPeers_AllocatesNothingEvenIfEachRequestOpensABucket(t *testing.T) 
 }
 
 func TestTrackPeers_MemoryPerPeerIsBounded(t *testing.T) {
-	if kit.UnderRace() {
+	if UnderRace() {
 		t.Skip("measured without the race detector")
 	}
 	const peers = 2000
-	clock, before := waitlist.NewFakeClock(time.Unix(0, 0)), kit.HeapInUse()
-	l := waitlist.New[int](waitlist.Options{TrackPeers: true, Clock: clock, ManualSweep: true, Shards: 1})
+	clock, before := NewFakeClock(time.Unix(0, 0)), HeapInUse()
+	l := New[int](Options{TrackPeers: true, Clock: clock, ManualSweep: true, Shards: 1})
 	for range 40 {
 		clock.Advance(time.Minute)
-		for peer := range waitlist.PeerID(peers) {
-			_ = l.Add(0, waitlist.All(peer), func(waitlist.Outcome[int]) {})
+		for peer := range PeerID(peers) {
+			_ = l.Add(0, All(peer), func(Outcome[int]) {})
 			l.Nack(0, peer, io.EOF)
 		}
 	}
-	perPeer := (kit.HeapInUse() - before) / peers
+	perPeer := (HeapInUse() - before) / peers
 	t.Log("bytes per peer:", perPeer)
 	require.Less(t, perPeer, int64(3<<10))
 	require.Len(t, l.Peers(), peers)
@@ -90,10 +89,10 @@ func TestTrackPeers_MemoryPerPeerIsBounded(t *testing.T) {
 
 func TestTrackPeers_IdleListsNeedNoGoroutineOrTimer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // fails if a goroutine stays
-		clock := kit.NewHandClock()
-		for range 10_000 {
-			l := waitlist.New[int](waitlist.Options{TrackPeers: true, Clock: clock, Shards: 1})
-			require.NoError(t, l.Add(0, waitlist.All(1), func(waitlist.Outcome[int]) {}, waitlist.Timeout(waitlist.Forever)))
+		clock := NewHandClock()
+		for range Sized(10_000, 100) {
+			l := New[int](Options{TrackPeers: true, Clock: clock, Shards: 1})
+			require.NoError(t, l.Add(0, All(1), func(Outcome[int]) {}, Timeout(Forever)))
 			l.Ack(0, 1)
 		}
 		require.Zero(t, clock.Armings.Load())
