@@ -29,7 +29,7 @@ import (
 //
 // The shard's lock decides who ends a request, so it ends exactly once. User code runs only after the unlock.
 //
-// Lock order: the timer or closing.mu, then a shard, then a session. Only rejectNew locks two shards, and nothing locks
+// Lock order: the timer, closing.mu or Session.claim, then a shard, then a session. Only rejectNew locks two shards, and nothing locks
 // two sessions.
 type engine[K comparable] struct {
 	// Immutable.

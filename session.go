@@ -13,6 +13,8 @@ import (
 //
 // The zero value is ready to use. A Session must not be copied.
 type Session struct {
+	claim sync.Once // of all requests, by the first End
+
 	mu    sync.Mutex
 	first *membership // a doubly linked list
 	len   int
@@ -46,25 +48,16 @@ type anyBatch interface {
 }
 
 // End ends every request in the session as [EndSession], in no particular order, and returns how many. Their error
-// matches [ErrSessionEnded] and cause, and the session rejects later requests with it. A second End does nothing. It
-// may be called from a callback, and wakes the Waits before it runs any.
+// matches [ErrSessionEnded] and cause, and the session rejects later requests with it. It wakes the Waits before it
+// runs any callback.
+//
+// Any goroutine or callback may call End, repeatedly. The first cause stands, and no call returns while a request is
+// still parked in the session.
 func (s *Session) End(cause error) (ended int) {
-	err := caused(ErrSessionEnded, cause)
-	s.mu.Lock()
-	first := s.ended.CompareAndSwap(nil, &err)
-	s.mu.Unlock()
-	if !first {
-		return 0
-	}
-
-	// Shards are locked before sessions, so the session is unlocked between take and endSession. If the request ends in
-	// between, its waiter is pinned and endSession does nothing. test/spec/session.pml models this.
-	end := &sessionEnd{err: err, byEngine: map[any]anyBatch{}}
+	end := &sessionEnd{err: caused(ErrSessionEnded, cause)}
 	woken, finished := 0, 0
 	guard.Finish(func() {
-		for m := s.take(); m != nil; m = s.take() {
-			m.endSession(end)
-		}
+		s.claim.Do(func() { s.claimAll(end) })
 		for ; woken < len(end.batches); woken++ {
 			end.batches[woken].wake()
 		}
@@ -73,6 +66,23 @@ func (s *Session) End(cause error) (ended int) {
 		}
 	}, nil)
 	return ended
+}
+
+// claimAll closes the session and claims its requests. The only user code in it is a list's clock.
+//
+// Shards are locked before sessions, so the session is unlocked between take and endSession. If the request ends in
+// between, its waiter is pinned and endSession does nothing. test/spec/session.pml models this.
+func (s *Session) claimAll(end *sessionEnd) {
+	err := end.err // on its own, or the session would keep the batches alive
+	s.mu.Lock()
+	s.ended.Store(&err)
+	s.mu.Unlock()
+	end.byEngine = map[any]anyBatch{}
+	guard.Finish(func() {
+		for m := s.take(); m != nil; m = s.take() {
+			m.endSession(end)
+		}
+	}, nil)
 }
 
 func (w *waiter[K]) endSession(end *sessionEnd) {

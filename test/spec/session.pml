@@ -3,7 +3,7 @@
  *
  * Models Session.End and take, membership.enter and leave (session.go), enrollLocked and claimLocked (entry.go), and
  * shard.leave and leaveSessions (waiter.go). One request is in sessions 0 and 1. A second is in session 1 only, and
- * reuses the first one's waiter if that has been recycled. One session ends, or both; either request may be acked.
+ * reuses the first one's waiter if that has been recycled. One session ends, or both, or one twice; either request may be acked.
  *
  * Properties
  *   ONCE     An admitted request ends at most once, and a rejected one never.
@@ -11,6 +11,7 @@
  *   OWN      A session ends only its own requests.
  *   PINNED   No waiter is recycled while a Session.End points to it.
  *   LEN      A session holds, and counts, exactly its parked requests.
+ *   BARRIER  When any End returns, no request is parked in its session.
  *   STUCK    No deadlock.
  *
  * Faults
@@ -22,10 +23,11 @@
  *   FAULT_6 LEN      a rejected request stays in the sessions that it has entered
  *   FAULT_7 LEN      membership.leave unlinks what take has unlinked
  *   FAULT_8 STUCK    End holds the session's lock while it locks the shard
+ *   FAULT_9 BARRIER  a second End does not wait for the first
  */
 #include "spec.h"
 
-property ONCE, OUTLIVE, OWN, PINNED, LEN;
+property ONCE, OUTLIVE, OWN, PINNED, LEN, BARRIER;
 
 bool shard;
 
@@ -34,7 +36,7 @@ byte first[2];
 bool linked[2], pinned[2], pooled[2];
 
 /* By session. Its critical sections are single steps, so only fault 8 holds mu between steps. */
-bool mu[2], ended[2];
+bool mu[2], ended[2], claimed[2];
 byte members[2], length[2];
 
 byte held[2]; /* for the properties: how many Ends point to a waiter */
@@ -112,14 +114,21 @@ proctype End(byte me) {
 		atomic { held[w]--; unlock(shard) }
 	:: !members[me] -> break
 	od;
-	plant(2, ended[me] = true)
+	plant(2, ended[me] = true);
+	claimed[me] = true
+}
+
+/* A later End, followed by a call that locks the shard, such as Advance. */
+proctype EndAgain(byte me) {
+	claimed[me] || ended[me] && fault(9);
+	atomic { !shard; assert(BARRIER || !parkedIn(me, 0) && !parkedIn(me, 1)) }
 }
 
 init {
 	byte s;
 	atomic {
 		run Add(0); run Add(1); run Ack(0); run Ack(1);
-		if :: run End(0) :: run End(1) :: run End(0); run End(1) fi
+		if :: run End(0) :: run End(1) :: run End(0); run End(1) :: run End(1); run EndAgain(1) fi
 	}
 	_nr_pr == 1;
 	for (s : 0 .. 1) {
