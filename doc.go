@@ -40,7 +40,7 @@
 // for an entry that was appended to the log before a WatermarkList rejected it.
 //
 // To learn how a request ended, switch on Outcome.End: Outcome.Err may wrap unrelated errors. [Outcome.Reason] is the
-// error to pass on.
+// error to act on.
 //
 // # Concurrency
 //

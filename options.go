@@ -184,9 +184,9 @@ func Remind(after time.Duration, f func(Tally) (again time.Duration)) AddOption 
 // every retry gets its result. Key by request id, never by the data being read. The list compares only keys, so see the
 // recipes for an idempotent receiver.
 //
-// The entry stays parked until its timeout, even if contexts and sessions have ended all its requests, so it outlives a
-// term. [Stats] then counts it as Retained, and Len, the end counters and [Options].OnEnd leave it out. A failed send
-// still ends it.
+// The entry stays parked until its timeout, even if contexts and sessions have ended all its requests, so end it with
+// [WaitingList.FailAll] if it must not outlive a term. Without requests it counts as Retained in [Stats], and Len, the
+// end counters and [Options].OnEnd leave it out. A failed send still ends it.
 //
 // After a success, the outcome is retained until the entry has settled and d has passed since the end. A join gets it
 // at once, even if the list is full or peers are down, and does not extend d. Each such join counts as a request.

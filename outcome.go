@@ -32,6 +32,9 @@ type Outcome[K comparable] struct {
 // The peer's error is of the [Class] that alone defeats the quorum. If none does, it is the latest in the
 // lowest-numbered class, which may be [Inconclusive]. So two conflicts and an outage give a conflict, and an ack, a
 // conflict and an outage give the outage, in any order.
+//
+// A peer's error may be a context error although your client is still waiting, so take a status code from End, as
+// waitlistgrpc.StatusOf does.
 func (o Outcome[K]) Reason() error {
 	if d := o.Tally.details; o.End == EndUnreachable && d != nil && d.failure != nil {
 		return d.failure.reason

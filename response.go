@@ -27,7 +27,7 @@ const (
 type Class int8
 
 const (
-	// Inconclusive is the class of an error that never ends an entry before every member has responded.
+	// Inconclusive is the class of an error that never ends an entry before every member with a vote has responded.
 	// Classes below Fatal behave the same.
 	Inconclusive Class = -1
 

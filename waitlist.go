@@ -65,8 +65,8 @@ func (l *WaitingList[K]) Add(key K, quorum Quorum, done Callback[K], opts ...Add
 	return err
 }
 
-// AddOrJoin is [WaitingList.Add], or [WaitingList.Join] if key has an entry, in one step. A join ignores the quorum and
-// all options but [InSession]. Send the request only if added is true.
+// AddOrJoin is [WaitingList.Add], or [WaitingList.Join] if key has an entry, in one step. A join uses neither the
+// quorum nor any option but [InSession], though they must be valid. Send the request only if added is true.
 func (l *WaitingList[K]) AddOrJoin(key K, quorum Quorum, done Callback[K], opts ...AddOption) (added bool, err error) {
 	return l.add(key, quorum, done, opts, joinOption)
 }

@@ -133,7 +133,7 @@ func rejectionFor(err error) wire.Rejection {
 	return wire.ListClosed // the list, or the client's session
 }
 
-// Connected resends the writes that the peer has not responded to. Those that have settled reach it as hints.
+// Connected resends the parked writes that the peer has not responded to. Those that have ended reach it as hints.
 func (c *coordinator) Connected(id waitlist.PeerID) transport.Feed {
 	p := c.peers[id]
 	if p.Down.Load() {
@@ -141,8 +141,10 @@ func (c *coordinator) Connected(id waitlist.PeerID) transport.Feed {
 		p.Down.Store(false) // a write that is parked and was not queued is found below
 	}
 	p.Outbox.Clear()
-	for _, w := range c.list.Outstanding(id) {
-		p.Outbox.Put(w.(wire.Op)) // what does not fit gets a hint
+	for key, w := range c.list.Outstanding(id) {
+		if c.list.Has(key) {
+			p.Outbox.Put(w.(wire.Op)) // what does not fit gets a hint
+		}
 	}
 	p.Hints.Rewind()
 	return p

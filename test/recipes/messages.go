@@ -60,7 +60,8 @@ func reconnected(n *node, peer waitlist.PeerID) {
 var errConflict = errors.New("version conflict")
 
 // receive is called by a connection's reader for each response. The classes let Outcome.Reason pick the client's error.
-// A missing key is a value, not an error.
+// Do not nack with a context error, or convert it first: it would look like the client's own. A missing key is a value,
+// not an error.
 func receive(n *node, from waitlist.PeerID, m message, err error) {
 	const outage, conflict waitlist.Class = 0, 1
 	switch {
