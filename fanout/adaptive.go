@@ -94,13 +94,13 @@ func (f *flight[P, T]) admitHedgeLocked(picks set, now time.Duration) bool {
 	return true
 }
 
-// learnLocked takes in the end of an adaptive call. RPCs that are still running count now, since without CancelUnused
-// those to a hung peer would not return before the Timeout.
-func (f *flight[P, T]) learnLocked() {
+// learnLocked takes in the end of an adaptive call, which was served if it or any of its items succeeded. RPCs that are
+// still running count now, since without CancelUnused those to a hung peer would not return before the Timeout.
+func (f *flight[P, T]) learnLocked(served bool) {
 	h, group, now := f.hedging, &f.group.hedges, f.lastReturn
 	if f.decider == 0 {
 		now = f.elapsed()
-	} else if f.err == nil || f.err.blamesRequest {
+	} else if served || f.err.blamesRequest {
 		group.mu.Lock()
 		group.pacer.Succeeded(now)
 		group.mu.Unlock()
@@ -145,6 +145,7 @@ func (f *flight[P, T]) learn(p *peer[P, T], o *observation) {
 	defer r.mu.Unlock()
 	switch {
 	case o.overdue || o.finding == noEvidence:
+	case o.items > 0 && o.itemOutages == o.items && p.ctx.attempt != AttemptFirst && !p.probe: // they may fail everywhere
 	case o.finding == faulty || o.items > 0 && o.itemOutages == o.items:
 		r.learned.Failed(rpc)
 	case o.failure != nil || o.items > 0 && o.itemOutages+o.itemBlames == o.items:

@@ -9,17 +9,18 @@ import (
 
 // BatchOptions configure a [Batch]. The zero value is ready to use.
 type BatchOptions[P comparable] struct {
-	// DecideAll makes the items independent, for a sender that drops its data on some errors, such as a 4xx. An item that
-	// fails or is rejected does not stop the others, and Batch returns the error that [Gather] would, at the same moment.
-	// So a conflict never hides an outage. Unlike Gather, it builds no result or error for each item.
+	// DecideAll makes the items independent, for a sender that drops its data on some errors, such as a 4xx. An item
+	// that fails or is rejected does not stop the others, and Batch returns the error that [Gather] would, at the same
+	// moment. Set Classify and [Config].PreferOutage with it, so that a conflict does not hide an outage. Unlike
+	// Gather, it builds no result or error for each item.
 	DecideAll bool
 
 	// Classify is as in [Options]. The error of a peer counts for each of its items.
 	Classify func(error) waitlist.Class
 
 	// Settled is as in [Options]. The replies are in the order in which replicas first named the peers. Each Value is
-	// the peer's items among those sent, even if it failed or was skipped. Used marks the successes that
-	// preceded the batch's.
+	// the peer's items among those sent, even if it failed or was skipped. Used marks the peers that had succeeded when
+	// the batch did.
 	Settled func(all []Reply[P, []int], err error)
 }
 

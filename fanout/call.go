@@ -45,7 +45,7 @@ type Options[P comparable, T any] struct {
 	// calls that try a hung peer can time out before another responds.
 	//
 	// It follows the group's Clock, uses no randomness or background work, and forgets peers that calls no longer name.
-	// A Hedge beside it is the delay until one is learned, and must not be Forever.
+	// Until it has learned a delay it uses Hedge, if that is set. Hedge must then not be Forever.
 	Adaptive bool
 
 	// Hedge, if positive, is a fixed delay after which more peers are called. Prefer Adaptive: once an overload makes calls

@@ -338,13 +338,13 @@ func ExampleBatch_oneVerdict() {
 	var failure *fanout.Error
 	if errors.As(err, &failure) {
 		class, fromPeer := failure.Class()
-		fmt.Println(failure.Cause, "retry:", !fromPeer || class == 0)
+		fmt.Println(failure.Cause, "retry:", !fromPeer || class != 1)
 	}
 	// Output: HTTP 503 retry: true
 }
 
-// A lock needs a majority, and is held on every node that grants it soon after that. Settled releases the grants
-// that the caller does not know of: late ones, or all if there was no quorum.
+// A lock needs a majority, and is held on every node that grants it soon after that. Settled unlocks the other
+// nodes, since even one that returned an error may have granted it. That waits for the slowest RPC, up to the Timeout.
 func ExampleCall_lockOnAllReachableNodes() {
 	locks := fanout.New[string](fanout.Config{})
 	lock := func(ctx context.Context, node string) (struct{}, error) {
@@ -355,7 +355,7 @@ func ExampleCall_lockOnAllReachableNodes() {
 	}
 	releaseUnused := func(all []fanout.Reply[string, struct{}], _ error) {
 		for _, r := range all {
-			if r.Err == nil && !r.Used {
+			if !r.Used {
 				fmt.Println("unlock", r.Peer)
 			}
 		}
@@ -363,8 +363,11 @@ func ExampleCall_lockOnAllReachableNodes() {
 	held, err := fanout.Call(context.Background(), locks, []string{"a", "b", "c", "d", "e"}, lock,
 		fanout.Options[string, struct{}]{Linger: 5 * time.Second, Settled: releaseUnused})
 
+	drain(locks)
 	fmt.Println("held on", len(held), "nodes, error:", err)
-	// Output: held on 4 nodes, error: <nil>
+	// Output:
+	// unlock d
+	// held on 4 nodes, error: <nil>
 }
 
 type httpError int

@@ -43,9 +43,9 @@ type GatherOptions[P comparable, T any] struct {
 	// Classify is as in [Options]. It is called for the error of rpc and for each Result.Err.
 	Classify func(error) waitlist.Class
 
-	// Settled is as in [Options]. It gets all n items, in slices of its own, each with its Err and the replies of all its
-	// peers that were called or skipped. An item that was not sent has no replies. The caller's items are complete before it runs, so it may recycle
-	// the slices that rpc returned.
+	// Settled is as in [Options]. It gets all n items, in slices of its own, each with its Err and the replies of all
+	// its peers that were called or skipped. An item that was not sent has no replies. The caller's items are complete
+	// before it runs, so it may recycle the slices that rpc returned.
 	Settled func(all []Item[P, T], err error)
 }
 
@@ -57,23 +57,23 @@ type GatherOptions[P comparable, T any] struct {
 //
 // rpc returns one result for each of items, in order, in a slice that Gather keeps. Its own error fails all these items
 // at that peer, and so does a wrong number of results, in class 0. A Result.Err fails one item at that peer or, if it is
-// [waitlist.Fatal], altogether. It is no failure in [PeerStats], but counts toward the peer's health.
+// [waitlist.Fatal], altogether. [PeerStats].Failures does not count it, but Adaptive and the debug page do.
 //
 // The end of ctx, the Timeout, Close, FailAll or a Fatal error of rpc is the error of all items that are still undecided.
 // A rejection of the whole, such as [waitlist.ErrFull], is the error of every item. Decided items keep their results, even
 // if such an end races with the last response and is what the list's Stats count.
 //
-// Gather's error is nil if every item succeeded. Otherwise it is the one most worth a retry, so that a conflict never
-// hides an outage. That is the error of the first item that was
+// Gather's error is nil if every item succeeded. Otherwise it is the one most worth a retry, so that an item lost to
+// conflicts does not hide one lost to outages. That is the error of the first item that was
 //
-//  1. still undecided; or else
+//  1. still undecided, as after a timeout or a Fatal error of rpc; or else
 //  2. lost to class 0,
-//  3. lost to no single class,
+//  3. lost to no single class, or to [waitlist.Inconclusive] errors; see [Config].PreferOutage,
 //  4. rejected by replicas or as invalid,
 //  5. lost to class 1, then 2 and so on,
 //  6. failed by a Fatal result.
 //
-// Its End is 0 only if no item was sent. Otherwise an item's 0 becomes EndUnreachable for skipped peers, or EndFailed.
+// If that item was not sent but others were, End is EndUnreachable when skipped peers decided it, and otherwise EndFailed.
 func Gather[P comparable, T any](ctx context.Context, g *Group[P], n int, replicas func(item int) (peers []P, need int, err error),
 	rpc func(ctx context.Context, peer P, items []int) ([]Result[T], error), opts GatherOptions[P, T]) ([]Item[P, T], error) {
 	c := &gather[P, T]{rpc: rpc}

@@ -24,8 +24,9 @@ type Config struct {
 	MaxStragglers int
 
 	// PreferOutage chooses the cause of a lost quorum that no single class of errors defeats: the last failure of the
-	// lowest class, instead of the last of all. A success, a conflict and an outage then give the outage in every order,
-	// so the client retries. Set it whenever you use Classify. It never replaces [ErrDisagree].
+	// lowest class, instead of the last of all. A success, a conflict and an outage then give the outage in every
+	// order, so the client retries. Set it whenever you use Classify. Inconclusive is lower than 0. It never replaces
+	// [ErrDisagree].
 	PreferOutage bool
 
 	// Go, if set, starts each RPC in place of the go statement, so that a worker pool can reuse stacks that have grown.
@@ -89,7 +90,7 @@ func NewWithRoster[P comparable](cfg Config, roster *waitlist.Roster[P]) *Group[
 // List returns the list that has an entry for each call. Use it for the debug page, metrics, FailAll and
 // Shutdown. Its keys belong to the group: do not add entries, respond to them, or change them.
 //
-// In Stats, an ended call is Settling while it has stragglers, up to its Timeout. It is then Running until the last rpc
+// In Stats, an ended call is Settling while it lingers or has stragglers, up to its Timeout. It is then Running until the last rpc
 // and Settled have returned.
 //
 // Shutdown rejects new calls, and waits for calls and their stragglers, each until its Timeout. Close, or the end of

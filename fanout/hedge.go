@@ -80,13 +80,14 @@ func (f *flight[P, T]) endHedgingLocked() {
 	if timer := f.hedging.timer; timer != nil {
 		timer.Stop()
 	}
+	served, won := f.err == nil, false
 	for p := range f.all {
-		if f.err == nil && p.used && p.ctx.attempt == AttemptHedge {
-			f.group.hedges.won.Add(1)
-			break
-		}
+		served, won = served || p.used, won || p.used && p.ctx.attempt == AttemptHedge
+	}
+	if won && f.err == nil {
+		f.group.hedges.won.Add(1)
 	}
 	if f.adaptive {
-		f.learnLocked()
+		f.learnLocked(served)
 	}
 }
