@@ -16,7 +16,7 @@ import (
 func Example() {
 	peers := waitlist.NewRoster[string]()
 	majority := waitlist.Majority(peers.IDs("ams", "fra", "lon")...)
-	writes := waitlist.New[uint64](waitlist.Options{Timeout: 2 * time.Second, PeerName: peers.Label})
+	writes := waitlist.New[uint64](waitlist.Options{PeerName: peers.Label})
 
 	err := writes.Add(42, majority, func(out waitlist.Outcome[uint64]) {
 		fmt.Println(out.Key, out.End, out.Err) // runs exactly once: reply to the client
