@@ -97,9 +97,8 @@ type Options[P comparable, T any] struct {
 }
 
 // Call calls rpc at most once for each peer, each on its own goroutine, and returns when a quorum has succeeded. The
-// replies are those that make the quorum (but see Linger), in order of
-// arrival. Under [waitlist.Answered] they include failures. Call keeps
-// neither peers nor the slice that it returns.
+// replies are those that make the quorum (but see Linger), in order of arrival. Under [waitlist.Answered] they include
+// failures. Call keeps neither peers nor the slice that it returns.
 //
 // The call also ends with ctx, at the group's Timeout, at a [waitlist.Fatal] error, or when the quorum is lost. It then
 // returns an [*Error] and all replies so far, including failures.
