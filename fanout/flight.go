@@ -104,6 +104,7 @@ type peer[P comparable, T any] struct {
 	// What the RPC returned. Written by its goroutine.
 	value T
 	err   error
+	run   rpcRun // here rather than on that goroutine's stack; see flight.run
 
 	ctx rpcContext
 }

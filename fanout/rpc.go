@@ -50,27 +50,32 @@ func (f *flight[P, T]) unlockAndSend() {
 }
 
 // run is the goroutine of one RPC. Keep the frames on the path of a success small: growing a new goroutine's stack
-// costs more than all the rest.
+// costs more than all the rest. The first ctx.Done of an RPC only just fits on top of this one.
 func (f *flight[P, T]) run(p *peer[P, T]) {
-	var a rpcRun
-	defer f.finish(p, &a)
+	a := &p.run
+	defer f.finish(p, a)
 	var frame guard.Frame // Group.protect, without its two frames
 	defer frame.Catch(func() { f.group.report(f.key, &a.abort) }, func(value any) bool { return f.group.caught(&a.abort, value) })
 	p.value, p.err = f.policy.invoke(&p.ctx, p)
+	f.assess(p, a)
+	frame.Returned = true
+}
+
+// assess works out what an RPC that has returned counts as. It runs user code.
+func (f *flight[P, T]) assess(p *peer[P, T], a *rpcRun) {
 	a.returned = true
 	wasCanceled := p.ctx.cancel(context.Canceled)
 	if f.observed() {
 		a.took = max(0, f.elapsed()-p.calledAt)
 	}
 	if p.err == nil {
-		f.assessValue(&p.value, &a)
+		f.assessValue(&p.value, a)
 		if f.observed() && !wasCanceled {
 			a.itemResults = f.policy.observeItems(&p.value)
 		}
 	} else {
-		f.assessError(p.err, wasCanceled, &a)
+		f.assessError(p.err, wasCanceled, a)
 	}
-	frame.Returned = true
 }
 
 // observed reports whether the results of RPCs go into the peers' records.
@@ -150,14 +155,14 @@ func (f *flight[P, T]) finish(p *peer[P, T], a *rpcRun) {
 	f.running--
 	f.lastReturn = max(f.lastReturn, p.calledAt+a.took)
 	done := a.status != pending && f.countLocked(p, a.status, failure, a.class)
+	if a.hasTurn {
+		f.agreement.endTurn()
+	}
 	lastStraggler := false
 	if f.phase.Load() == ended {
 		p.record.stragglers.Add(-1)
 		f.dropValueLocked(p)
 		lastStraggler = f.readyToSettleLocked()
-	}
-	if a.hasTurn {
-		f.agreement.endTurn()
 	}
 	f.unlockAndSend()
 
