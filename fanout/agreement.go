@@ -14,6 +14,16 @@ type agreement[T any] struct {
 func (a *agreement[T]) takeTurn() { a.turn <- struct{}{} }
 func (a *agreement[T]) endTurn()  { <-a.turn }
 
+// forget frees the values of a call that has ended, unless it is someone's turn. That RPC calls it again.
+func (a *agreement[T]) forget() {
+	select {
+	case a.turn <- struct{}{}:
+		a.values = nil
+		a.endTurn()
+	default:
+	}
+}
+
 // place finds the faction of a value, or starts a new one.
 func (a *agreement[T]) place(value T) {
 	a.faction = slices.IndexFunc(a.values, func(other T) bool { return a.equal(other, value) })

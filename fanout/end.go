@@ -118,6 +118,9 @@ func (f *flight[P, T]) dropValueLocked(p *peer[P, T]) {
 		var zero T
 		p.value = zero
 	}
+	if f.agreement != nil {
+		f.agreement.forget()
+	}
 }
 
 // retire removes the entry and then runs Settled, so that Settled may call Shutdown. Settled may block, so it runs on

@@ -232,7 +232,7 @@ func TestGather_SettledMayRecycleTheResults(t *testing.T) {
 func TestHungPeer_DoesNotKeepTheValuesOfOthers(t *testing.T) {
 	type row = *[1 << 10]byte
 	scenario(t, "of a Call or a Gather", func(t *testing.T, c *cluster) {
-		rows, late := make(chan weak.Pointer[[1 << 10]byte], 6), make(chan struct{})
+		rows, late := make(chan weak.Pointer[[1 << 10]byte], 9), make(chan struct{})
 		get := func(ctx context.Context, peer string) (row, error) {
 			switch peer {
 			case "c":
@@ -247,6 +247,8 @@ func TestHungPeer_DoesNotKeepTheValuesOfOthers(t *testing.T) {
 		}
 		_, err := fanout.Call(t.Context(), c.Group, split("abcd"), get, fanout.Options[string, row]{Need: 2})
 		require.NoError(t, err)
+		_, err = fanout.Call(t.Context(), c.Group, split("abcd"), get, fanout.Options[string, row]{Need: 2, Equal: func(a, b row) bool { return *a == *b }})
+		require.NoError(t, err)
 		_, err = fanout.Gather(t.Context(), c.Group, 1, func(int) ([]string, int, error) { return split("abcd"), 2, nil },
 			func(ctx context.Context, peer string, _ []int) ([]fanout.Result[row], error) {
 				value, err := get(ctx, peer)
@@ -259,6 +261,6 @@ func TestHungPeer_DoesNotKeepTheValuesOfOthers(t *testing.T) {
 		for range cap(rows) {
 			assert.Nil(t, (<-rows).Value())
 		}
-		assert.Equal(t, 2, c.List().Stats().Settling)
+		assert.Equal(t, 3, c.List().Stats().Settling)
 	})
 }
