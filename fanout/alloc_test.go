@@ -6,6 +6,7 @@ import (
 	"context"
 	"runtime"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 
@@ -14,7 +15,7 @@ import (
 )
 
 func TestAllocations(t *testing.T) {
-	ctx, g := t.Context(), fanout.New[int](fanout.Config{Options: waitlist.Options{Shards: 1}})
+	ctx, g := t.Context(), fanout.New[int](fanout.Config{Options: waitlist.Options{Shards: 1, Timeout: time.Hour}})
 	peers := make([]int, 100)
 	for i := range peers {
 		peers[i] = i

@@ -12,11 +12,12 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
 	"github.com/waitlist-go/waitlist/internal/health"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestPeerName_DoesNotReadThroughAPointer(t *testing.T) {
 	type client struct{ token string }
-	g, peer := fanout.New[*client](fanout.Config{}), &client{"secret"}
+	g, peer := fanout.New[*client](untimed), &client{"secret"}
 	want := fmt.Sprintf("*fanout_test.client(%p)", peer)
 	fail := func(context.Context, *client) (int, error) { return 0, errOutage }
 	for _, peers := range [][]*client{{peer}, {peer, peer}} {
@@ -37,7 +38,7 @@ func manyPeers(n int) []rune {
 }
 
 func TestError_TextIsBounded(t *testing.T) {
-	for name, text := range map[string]string{"short": "connection refused", "huge": strings.Repeat("\xff", 1<<16)} {
+	for name, text := range map[string]string{"short": "connection refused", "huge": strings.Repeat("\xff", quick.Sized(1<<16, 1<<11))} {
 		scenario(t, name, func(t *testing.T, c *cluster) {
 			peers, cause := manyPeers(400), errors.New(text)
 			err := c.call(string(peers), options{}).fail(string(peers[:200]), cause).wantLost(cause)

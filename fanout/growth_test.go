@@ -11,13 +11,14 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // wide is a write of items that all have the same replicas, of which the first few are down.
 type wide struct{ items, replicas, down int }
 
 func (w wide) group() (*fanout.Group[int], []int) {
-	g, peers := fanout.New[int](fanout.Config{}), make([]int, w.replicas)
+	g, peers := fanout.New[int](untimed), make([]int, w.replicas)
 	for i := range peers {
 		if peers[i] = i; i < w.down {
 			g.PeerDown(i, errDown)
@@ -55,7 +56,7 @@ func (w wide) writes(ctx context.Context, respond func(peer int) error) map[stri
 
 func TestItems_WorkIsLinearInReplicasWhenPeersFail(t *testing.T) {
 	for scene, errs := range map[string][]error{"healthy": {nil}, "conflicts": {errConflict}, "mixed": {nil, errOutage, errConflict, errOutage, errConflict}} {
-		for _, w := range []wide{{1_000, 3, 1}, {20, 65, 1}, {5, 1_000, 100}} {
+		for _, w := range []wide{{quick.Sized(1_000, 50), 3, 1}, {20, 65, 1}, {5, 1_000, 100}}[:quick.Sized(3, 2)] {
 			for name, write := range w.writes(t.Context(), func(peer int) error { return errs[peer%len(errs)] }) {
 				visits := fanout.CountVisits(t, func() { assert.Equal(t, scene == "healthy", write() == nil) })
 				assert.LessOrEqual(t, visits, 2*w.items*w.replicas, "%s, %s, %+v", name, scene, w) // to judge, and to report

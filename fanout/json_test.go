@@ -11,7 +11,7 @@ import (
 )
 
 func TestJSON_ShowsTheTextOfErrors(t *testing.T) {
-	replies, callErr := fanout.Call(t.Context(), fanout.New[string](fanout.Config{}), []string{"a"},
+	replies, callErr := fanout.Call(t.Context(), fanout.New[string](untimed), []string{"a"},
 		func(context.Context, string) (int, error) { return 7, errors.New("disk full") }, fanout.Options[string, int]{})
 	got, err := json.Marshal([]any{replies[0], callErr})
 	require.NoError(t, err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestPeerUp_ForgetsStragglersFromBeforeTheRestart(t *testing.T) {
@@ -76,7 +77,7 @@ func TestPeerDown_ReachesCallsAfterAnotherGroupHasPruned(t *testing.T) {
 }
 
 func TestCall_RejectsARepeatedPeerWhilePruneRuns(t *testing.T) {
-	g := fanout.New[string](fanout.Config{})
+	g := fanout.New[string](untimed)
 	ctx, stop := context.WithCancel(t.Context())
 	var pruner sync.WaitGroup
 	defer pruner.Wait()
@@ -87,7 +88,7 @@ func TestCall_RejectsARepeatedPeerWhilePruneRuns(t *testing.T) {
 		}
 	})
 	peers := split("a" + string(manyPeers(1_000)) + "a") // far apart, to give the pruner time
-	for range 100 {
+	for range quick.Sized(100, 5) {
 		_, err := fanout.Call(ctx, g, peers, succeed, options{})
 		if !assert.ErrorIs(t, err, waitlist.ErrInvalidQuorum) {
 			break

@@ -13,6 +13,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // The model works out from scratch, after each event, what a call should have done. It shares no code with the library.
@@ -282,8 +283,8 @@ func (m *model) linger(c *cluster, p *probe[int], r *rand.Rand) string {
 	return m.logged(func(r reply) bool { return m.answered || r.Err == nil && (m.opts.Equal == nil || r.Value == agreed) })
 }
 
-func eachSeed(t *testing.T, seeds uint64, test func(*testing.T, *cluster, *rand.Rand)) {
-	for seed := range seeds {
+func eachSeed(t *testing.T, seeds int, test func(*testing.T, *cluster, *rand.Rand)) {
+	for seed := range uint64(quick.Sized(seeds, seeds/16)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { test(t, newCluster(t, fanout.Config{}), rand.New(rand.NewPCG(seed, 0))) })
 		})

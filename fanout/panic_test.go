@@ -44,7 +44,7 @@ var sites = []string{"rpc", "Classify", "Equal", "Settled"}
 func TestPanic_GoesToOnPanicAndFailsThePeer(t *testing.T) {
 	for _, site := range sites {
 		var values []any
-		g := fanout.New[string](fanout.Config{Options: waitlist.Options{OnPanic: func(_, value any, stack []byte) {
+		g := fanout.New[string](fanout.Config{Options: waitlist.Options{Timeout: waitlist.Forever, OnPanic: func(_, value any, stack []byte) {
 			values = append(values, value)
 			assert.Contains(t, string(stack), "explode", site)
 		}}})
@@ -61,7 +61,7 @@ func TestPanic_GoesToOnPanicAndFailsThePeer(t *testing.T) {
 func TestPanic_WithoutOnPanicEndsTheProcess(t *testing.T) {
 	const variable = "FANOUT_PANIC_SITE"
 	if site := os.Getenv(variable); site != "" {
-		_ = sabotage(fanout.New[string](fanout.Config{}), site, explode)
+		_ = sabotage(fanout.New[string](untimed), site, explode)
 		return
 	}
 	for _, site := range sites {
@@ -75,7 +75,7 @@ func TestPanic_WithoutOnPanicEndsTheProcess(t *testing.T) {
 
 func TestGoexit(t *testing.T) {
 	for _, site := range sites {
-		err := sabotage(fanout.New[string](fanout.Config{}), site, runtime.Goexit)
+		err := sabotage(fanout.New[string](untimed), site, runtime.Goexit)
 		assert.Equal(t, site != "Settled", errors.Is(err, waitlist.ErrUnreachable), "%s: %v", site, err)
 	}
 	scenario(t, "is of class 0, and Settled still has the items", func(t *testing.T, c *cluster) {
@@ -88,6 +88,6 @@ func TestGoexit(t *testing.T) {
 }
 
 func TestGoexit_InOnPanicStillFailsThePeer(t *testing.T) {
-	g := fanout.New[string](fanout.Config{Options: waitlist.Options{OnPanic: func(_, _ any, _ []byte) { runtime.Goexit() }}})
+	g := fanout.New[string](fanout.Config{Options: waitlist.Options{Timeout: waitlist.Forever, OnPanic: func(_, _ any, _ []byte) { runtime.Goexit() }}})
 	assert.ErrorContains(t, sabotage(g, "Equal", explode), "panic: boom")
 }

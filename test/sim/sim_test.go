@@ -5,6 +5,8 @@ import (
 	"flag"
 	"slices"
 	"testing"
+
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 var all = flag.Bool("all", false, "run every scene, with three seeds")
@@ -13,8 +15,8 @@ func selected() (_ []scene, seeds uint64) {
 	if *all {
 		return scenes, 3
 	}
-	quick := []string{"quiet-hung", "after-outage", "lossy"}
-	return slices.DeleteFunc(slices.Clone(scenes), func(s scene) bool { return !slices.Contains(quick, s.name) }), 1
+	names := []string{"quiet-hung", "after-outage", "lossy"}[:quick.Sized(3, 1)]
+	return slices.DeleteFunc(slices.Clone(scenes), func(s scene) bool { return !slices.Contains(names, s.name) }), 1
 }
 
 func TestAdaptive(t *testing.T) {
