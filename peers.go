@@ -3,15 +3,10 @@ package waitlist
 import (
 	"cmp"
 	"maps"
-	"math"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/waitlist-go/waitlist/internal/peermap"
-	"github.com/waitlist-go/waitlist/internal/seam"
-	"github.com/waitlist-go/waitlist/internal/timer"
 	"github.com/waitlist-go/waitlist/internal/window"
 )
 
@@ -83,44 +78,11 @@ func (s *shard[K]) trackLocked(peer PeerID, r *response) {
 	}
 }
 
-func init() {
-	seam.History = func(list any) func() (*window.History, time.Time) {
-		if l, ok := list.(interface{ peerTracker() *tracker }); ok && l.peerTracker() != nil {
-			return l.peerTracker().read
-		}
-		return nil
-	}
-	seam.Due = func(list any) func() any {
-		if w, ok := list.(interface{ dateIndexes() func() any }); ok {
-			return w.dateIndexes()
-		}
-		return nil
-	}
-}
-
-// tracker keeps the windows of a list with TrackPeers. Requests and responses only count in the totals of their shard or
-// record, so that they share no memory. The first request after each window.Width closes a bucket, by summing those.
-//
-// Lock order: a flight of the group, then mu, then a shard or a record of the group.
-type tracker struct {
-	timer *timer.Timer
-	clock Clock
-	sum   func() (calls window.Counts, peers []window.Totals) // needs mu, since it reuses its memory
-	next  atomic.Int64                                        // when the open bucket ends
-
-	mu      sync.Mutex
-	opened  time.Time      // when the open bucket began
-	history window.History // without that bucket
-}
-
-func (l *WaitingList[K]) peerTracker() *tracker { return l.tracker }
-
-func (l *WaitingList[K]) newTracker() *tracker {
-	t := &tracker{timer: &l.engine.timer, clock: cmp.Or(l.engine.opts.Clock, SystemClock())}
-	t.next.Store(math.MinInt64)
+// newTracker returns a tracker that sums the totals of the shards, or the records of the group.
+func (l *WaitingList[K]) newTracker() *window.Tracker {
 	var peers []window.Totals
 	sums := map[uint64]peermap.Total{}
-	t.sum = func() (window.Counts, []window.Totals) {
+	return window.NewTracker(&l.engine.timer, cmp.Or(l.engine.opts.Clock, SystemClock()).Now, func() (window.Counts, []window.Totals) {
 		var succeeded, calls uint64
 		clear(sums)
 		l.engine.eachShard(func(s *shard[K]) {
@@ -142,51 +104,10 @@ func (l *WaitingList[K]) newTracker() *tracker {
 			}
 		}
 		return window.Calls(succeeded, calls+l.engine.rejected.Load()), peers
-	}
-	return t
+	})
 }
 
-// trackAndUnlock counts a request in the totals of its peers, in the bucket of its time.
-func (l *WaitingList[K]) trackAndUnlock(s *shard[K], r *request[K]) {
-	if r.now >= l.tracker.next.Load() {
-		s.mu.Unlock()
-		l.tracker.advance(r.now)
-		s.mu.Lock()
-	}
-	if r.created {
-		s.totals.Request(r.rule.Members...)
-	}
-	s.mu.Unlock()
-}
-
-// advance opens a new bucket if the open one has ended. Concurrent requests do not wait for it.
-func (t *tracker) advance(now int64) {
-	if next := t.next.Load(); now < next || !t.next.CompareAndSwap(next, timer.Add(now, window.Width)) {
-		return
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	calls, peers := t.sum()
-	t.history.Update(t.opened, calls, peers)
-	t.opened = t.timer.Time(now)
-}
-
-// read returns a copy of the history with the open bucket, and the time.
-func (t *tracker) read() (*window.History, time.Time) {
-	now := t.clock.Now()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	history := t.history.Clone()
-	calls, peers := t.sum()
-	history.Update(t.opened, calls, peers)
-	return history, now
-}
-
-func (t *tracker) forget(peer PeerID) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	delete(t.history.Peers, uint64(peer))
-}
+func (l *WaitingList[K]) peerTracker() *window.Tracker { return l.tracker }
 
 // dateIndexes implements seam.Due. A log that nobody watches has no dates, and its acks read no clock.
 func (w *WatermarkList[I]) dateIndexes() (due func() any) {
@@ -201,18 +122,6 @@ func (w *WatermarkList[I]) dateIndexes() (due func() any) {
 			return w.progress.start + I(distance)
 		}
 		return nil
-	}
-}
-
-// finishWatchedAck unlocks after an ack that counted, and dates the head if that has risen.
-func (w *WatermarkList[I]) finishWatchedAck(s *shard[I], index I, peer PeerID, by decider) {
-	if w.heads.Lacks(max(w.progress.mark, w.progress.distance(index))) {
-		defer w.date(peer)
-	}
-	if by == 0 {
-		s.mu.Unlock()
-	} else {
-		w.completions.completeAndUnlock(s, w.progress.watermark(), by)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/waitlist-go/waitlist/internal/seam"
 	"github.com/waitlist-go/waitlist/internal/threshold"
+	"github.com/waitlist-go/waitlist/internal/window"
 )
 
 func init() {
@@ -33,6 +34,18 @@ func init() {
 		d := tally.(Tally).details
 		return d != nil && d.failure != nil && d.failure.blamesRequest
 	}
+	seam.Tracker = func(list any) *window.Tracker {
+		if l, ok := list.(interface{ peerTracker() *window.Tracker }); ok {
+			return l.peerTracker()
+		}
+		return nil
+	}
+	seam.Due = func(list any) func() any {
+		if w, ok := list.(interface{ dateIndexes() func() any }); ok {
+			return w.dateIndexes()
+		}
+		return nil
+	}
 	seam.PeerName = func(of any) func(uint64) string {
 		if of, ok := of.(interface{ peerNames() *peerNames }); ok && of.peerNames() != nil {
 			return of.peerNames().of
@@ -58,9 +71,7 @@ func (o ownedList) Park(key uint64, rule *threshold.Rule, uncalled []uint64, own
 	r.given, r.settled = settledOption, func(Tally) { owner.Settled() }
 	r.settleWithin = l.opts.Timeout
 	_ = l.prepare(&r, nil, 0) // only options can be invalid
-	if t := o.list.tracker; t != nil {
-		t.advance(r.now)
-	}
+	o.list.tracker.Advance(r.now)
 	s, hash := o.list.locate(key)
 	r.hash = hash
 	s.mu.Lock()
@@ -141,7 +152,7 @@ func (o ownedList) Release(key uint64) {
 
 func (o ownedList) CountRejection() {
 	if t := o.list.tracker; t != nil {
-		t.advance(t.timer.Now())
+		t.Advance(o.list.engine.timer.Now())
 	}
 	o.list.engine.rejected.Add(1)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/seam"
 	"github.com/waitlist-go/waitlist/internal/store"
 	"github.com/waitlist-go/waitlist/internal/timer"
+	"github.com/waitlist-go/waitlist/internal/window"
 )
 
 // WaitingList parks requests by key, each until its [Quorum] has responded, its deadline passes, or the application
@@ -21,7 +22,7 @@ type WaitingList[K comparable] struct {
 	engine engine[K]
 	group  seam.Group // the fanout group that owns the list, or nil
 
-	tracker *tracker // nil without Options.TrackPeers
+	tracker *window.Tracker // nil without Options.TrackPeers
 }
 
 // New returns an empty list, which holds no goroutine and needs no Close. It panics if an option is negative.
@@ -148,6 +149,7 @@ func (l *WaitingList[K]) Join(key K, done Callback[K], opts ...AddOption) error 
 func (l *WaitingList[K]) enter(r *request[K]) error {
 	s, hash := l.split(l.hash(r.key))
 	r.hash = hash
+	l.tracker.Advance(r.now)
 	s.mu.Lock()
 	ref, e := s.entries.Find(r.key, hash)
 	err := s.admitLocked(r)
@@ -173,13 +175,9 @@ func (l *WaitingList[K]) enter(r *request[K]) error {
 		}
 		if e != nil {
 			err = rejectedDuplicate
-		} else {
-			err = s.parkLocked(r)
+		} else if err = s.parkLocked(r); err == nil && l.tracker != nil {
+			s.totals.Request(r.rule.Members...)
 		}
-	}
-	if l.tracker != nil {
-		l.trackAndUnlock(s, r)
-		return err
 	}
 	s.mu.Unlock()
 	return err
@@ -392,7 +390,7 @@ func (l *WaitingList[K]) PeerUp(peer PeerID) {
 		}
 	})
 	if wasDown && l.tracker != nil {
-		l.tracker.forget(peer)
+		l.tracker.Forget(uint64(peer))
 	}
 }
 

@@ -131,9 +131,8 @@ func (w *WatermarkList[I]) Advance(to I) (completed int) {
 func (w *WatermarkList[I]) Ack(index I, peer PeerID) AckResult {
 	s := w.lock()
 	result, by := w.progress.ack(index, peer)
-	if w.heads != nil && (result == AckCounted || result == AckDecided) {
-		w.finishWatchedAck(s, index, peer, by)
-		return result
+	if p := &w.progress; w.heads != nil && (result == AckCounted || result == AckDecided) && w.heads.Lacks(max(p.mark, p.distance(index))) {
+		defer w.date(peer) // after the unlock, since it reads the clock
 	}
 	switch result {
 	case AckDecided:
@@ -180,6 +179,9 @@ func (w *WatermarkList[I]) Appended(last I) {
 	defer w.lock().mu.Unlock()
 	p := &w.progress
 	if last = max(last, p.watermark()); !p.bounded || last < p.last {
+		if p.bounded {
+			w.heads.Clear()
+		}
 		p.cut(last)
 	}
 	p.last, p.bounded = last, true

@@ -69,8 +69,8 @@
 //
 // A load reads Stats and the peers of every list, and calls Oldest(n) on each list that it
 // shows or filters. Paged output also calls Oldest(1) on each list with parked requests.
-// Oldest scans everything that is parked. The page never changes a list, and keeps about a
-// dozen copies of its Stats.
+// Oldest scans everything that is parked. The page keeps about a dozen copies of a list's
+// Stats. Its only effect on a list is that a watermark list reads the clock as its log grows.
 //
 // Keys and notes are printed while their requests are in flight, so anything they point to
 // must not change while the entry is parked.

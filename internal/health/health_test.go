@@ -163,6 +163,12 @@ func TestLag_ANewTermOrTailGetsItsTime(t *testing.T) {
 	require.NoError(t, err)
 	n.log.Ack(208, 1)
 	require.Equal(t, []State{OK, Lagging}, []State{state(33), state(34)})
+
+	n.log.Appended(208)
+	n.log.Appended(206) // cuts the tail too
+	n.log.Appended(207)
+	n.log.Ack(207, 1)
+	require.Equal(t, []State{OK, Lagging}, []State{state(40), state(41)})
 }
 
 func TestRisk(t *testing.T) {

@@ -33,7 +33,7 @@ type Report struct {
 // Monitor reads one list. It is safe for concurrent use.
 type Monitor struct {
 	read    func(r *Report, now time.Time)
-	history func() (*window.History, time.Time) // the list's; may be nil
+	tracker *window.Tracker // the list's; may be nil
 
 	// What a list does not keep itself is fed by each reading instead, so it is only as fine as readings are frequent.
 	// That is the calls of a list without TrackPeers, and everything behind a wrapper that does not embed its list.
@@ -52,7 +52,7 @@ type replicatedLog[K comparable] interface {
 // NewMonitor returns a monitor for a list with keys of type K. It reports no peers unless the list has the PeerHealth or
 // Peers method of a WaitingList, or the Quorum, Watermark and Match methods of a WatermarkList.
 func NewMonitor[K comparable](list any) *Monitor {
-	m := &Monitor{read: func(*Report, time.Time) {}, history: seam.History(list)}
+	m := &Monitor{read: func(*Report, time.Time) {}, tracker: seam.Tracker(list)}
 	switch list := list.(type) {
 	case interface{ PeerHealth() []waitlist.PeerHealth }:
 		m.read = func(r *Report, _ time.Time) { r.readPeers(list.PeerHealth(), seam.GroupOf(list)) }
@@ -74,8 +74,8 @@ func NewMonitor[K comparable](list any) *Monitor {
 // Check reads and judges the peers. now matters only for what the list does not keep itself.
 func (m *Monitor) Check(now time.Time, stats waitlist.Stats) *Report {
 	r := new(Report)
-	if m.read(r, now); m.history != nil {
-		r.judge(m.history())
+	if m.read(r, now); m.tracker != nil {
+		r.judge(m.tracker.Read())
 		return r
 	}
 	var totals []window.Totals

@@ -1,5 +1,5 @@
 // Package window is the recent past of a list: how the requests to each peer came out, and when a log reached each
-// index. It is plain data. The list feeds it, and package health judges it.
+// index. All but the [Tracker] is plain data. The list feeds it, and package health judges it.
 package window
 
 import (
