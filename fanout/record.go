@@ -8,6 +8,7 @@ import (
 
 	"github.com/waitlist-go/waitlist/internal/adaptive"
 	"github.com/waitlist-go/waitlist/internal/seam"
+	"github.com/waitlist-go/waitlist/internal/window"
 )
 
 // record is all that a group knows about one peer. MaxStragglers, Adaptive, Stats, the debug page and the metrics read it.
@@ -79,6 +80,7 @@ func (r *record) weighLocked(a *observation, first bool) {
 	case a.finding == noEvidence:
 		if first { // a hedge is expected to lose
 			e.Beaten.Add(a.took)
+			e.Streak.Add(a.took)
 			r.canceledAfter += (a.took - r.canceledAfter) / time.Duration(min(e.Beaten.N, averageOver))
 		}
 		return
@@ -95,7 +97,9 @@ func (r *record) weighLocked(a *observation, first bool) {
 			blamed, e.LastBlame = float64(a.itemBlames)/float64(a.items), a.itemError
 		}
 	}
-	e.Results++
+	if e.Results++; !a.silent {
+		e.Streak = window.Durations{}
+	}
 	e.Failures += math.Ceil(failed)
 	e.FailedShare += failed
 	if e.Blamed += blamed; first {

@@ -60,20 +60,25 @@ func (v Verdict) ErrorRate() float64 {
 
 // baseline is what a peer is compared with: the recent results of all peers of its list.
 type baseline struct {
-	errorRate float64         // of the best peer, in any class
+	blames    float64         // the highest share of a peer's requests that it may blame
 	latencies []time.Duration // sorted
 }
 
 func baselineOf(h *window.History, now time.Time) baseline {
 	const doubt = 3 // errors added to each peer, so that a few lucky results do not set the standard
-	b := baseline{errorRate: 1}
+	var b baseline
+	seen, possible := 1.0, h.Calls.Recent(now).ErrorRate() // error rates of the best peer, in any class
 	for _, w := range h.Peers {
 		c := w.Recent(now)
-		b.errorRate = min(b.errorRate, (c.FailedShare+c.Blamed+doubt)/(c.Results+doubt))
+		seen = min(seen, (c.FailedShare+c.Blamed+doubt)/(c.Results+doubt))
+
+		// A peer may only look better because the calls that fail cancel it, or never get to it.
+		possible = min(possible, 1-c.Successes.N/max(c.Returned(), 1))
 		if c.Successes.N >= minResults {
 			b.latencies = append(b.latencies, c.Successes.Mean())
 		}
 	}
+	b.blames = max(2*seen, possible) + 0.1
 	slices.Sort(b.latencies)
 	return b
 }
@@ -93,7 +98,7 @@ func judge(w *window.Window, list baseline, now time.Time) Verdict {
 		v.State, v.Unanswered = Silent, v.Unanswered+beaten
 	case failing:
 		v.State = Failing
-	case c.BlamedFirst >= minResults && c.BlamedFirst/c.Returned() > 2*list.errorRate+0.1:
+	case c.BlamedFirst >= minResults && c.BlamedFirst/c.Returned() > list.blames:
 		v.State, v.Blamed, v.LastError = Failing, true, w.LastBlame
 	case slow:
 		v.State = Slow
@@ -128,7 +133,11 @@ func beaten(w *window.Window, list baseline, now time.Time) (n float64) {
 	// A live peer loses this many in a row less than once in 100 tries. Odds from few successes may be too low.
 	unlikely := 2 + 5*(w.Odds+2/max(w.Successes.N, 1))
 	for age, c := range w.Spans(now) {
-		if age >= beatenFor && c.Beaten.N >= unlikely*(c.Results-c.Timeouts+1) && c.Beaten.Mean() >= enough {
+		responses := c.Results - c.Timeouts
+		if responses == 0 {
+			c.Beaten = w.Streak
+		}
+		if age >= beatenFor && c.Beaten.N >= unlikely*(responses+1) && c.Beaten.Mean() >= enough {
 			n = c.Beaten.N
 		}
 	}

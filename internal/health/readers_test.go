@@ -14,6 +14,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 // cluster plays seeded traffic to a list, a log and a group, whose peers keep changing their behavior.
@@ -60,14 +61,7 @@ func (c *cluster) request(t *testing.T, key int, peers [3]behavior, cancelUnused
 			c.log.Ack(key, id)
 		}
 	}
-	_, _ = fanout.Call(t.Context(), c.reads, []int{0, 1, 2}, func(ctx context.Context, peer int) (int, error) {
-		select {
-		case <-time.After(peers[peer].latency):
-			return 0, peers[peer].err
-		case <-ctx.Done():
-			return 0, ctx.Err()
-		}
-	}, fanout.Options[int, int]{Classify: classify, CancelUnused: cancelUnused})
+	call(t, c.reads, peers, fanout.Options[int, int]{Classify: classify, CancelUnused: cancelUnused})
 }
 
 // play returns the states after every few requests, as seen by a reader that is new each time, while others read at will.
@@ -92,7 +86,7 @@ func play(t *testing.T, seed uint64, readers int) (seen [][]State) {
 
 		rng := rand.New(rand.NewPCG(seed, 0))
 		var peers [3]behavior
-		for phase := range 12 {
+		for phase := range kit.Sized(12, 3) {
 			peers[rng.IntN(3)] = behaviors[rng.IntN(len(behaviors))]
 			pause := []time.Duration{time.Second / 4, time.Second, 20 * time.Second}[rng.IntN(3)]
 			for n := range 60 {
@@ -118,7 +112,7 @@ func play(t *testing.T, seed uint64, readers int) (seen [][]State) {
 
 func TestReaders_AllSeeTheSameStatesWheneverTheyRead(t *testing.T) {
 	covered := map[State]bool{}
-	for seed := range uint64(4) {
+	for seed := range uint64(kit.Sized(4, 1)) {
 		alone := play(t, seed, 0)
 		require.Equal(t, alone, play(t, seed, 1+int(seed)), "seed %d", seed)
 		for _, states := range alone {
@@ -127,5 +121,5 @@ func TestReaders_AllSeeTheSameStatesWheneverTheyRead(t *testing.T) {
 			}
 		}
 	}
-	require.Len(t, covered, 5, "all states but down")
+	require.GreaterOrEqual(t, len(covered), kit.Sized(5, 3), "a full run meets all states but down")
 }

@@ -26,7 +26,10 @@ type Counts struct {
 // Responses returns the counts of a peer that has no RPCs. failures and blames are among the answers.
 func Responses(requests, answers, failures, blames uint64) Counts {
 	a, f, b := float64(answers), float64(failures), float64(blames)
-	return Counts{Requests: float64(requests), Answers: a, Results: a, Failures: f, FailedShare: f, Blamed: b, BlamedFirst: b}
+	return Counts{
+		Requests: float64(requests), Answers: a, Results: a, Failures: f, FailedShare: f, Blamed: b, BlamedFirst: b,
+		Successes: Durations{N: a - f - b}, // they take no time
+	}
 }
 
 // Calls returns the counts of a list as its clients see it.
@@ -68,6 +71,9 @@ type Totals struct {
 
 	// Odds is how many RPCs are usually beaten for each prompt success. An outage has none, so it teaches nothing.
 	Odds float64
+
+	// Streak is the part of Beaten since the peer's last response. A spare's lost hedges push its probes out of the ring.
+	Streak Durations
 
 	latency, best float64 // logarithms: a moving average of the successes, and its minimum
 	beaten        float64 // Beaten.N at the last prompt success

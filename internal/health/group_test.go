@@ -1,0 +1,94 @@
+package health
+
+import (
+	"context"
+	"io"
+	"math"
+	"math/rand/v2"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/fanout"
+	"github.com/waitlist-go/waitlist/internal/kit"
+)
+
+const ms = time.Millisecond
+
+func call(t *testing.T, g *fanout.Group[int], peers [3]behavior, opts fanout.Options[int, int]) {
+	_, _ = fanout.Call(t.Context(), g, []int{0, 1, 2}, func(ctx context.Context, peer int) (int, error) {
+		select {
+		case <-time.After(peers[peer].latency):
+			return 0, peers[peer].err
+		case <-ctx.Done():
+			return 0, ctx.Err()
+		}
+	}, opts)
+}
+
+// statesAfter makes n calls to a new group, and returns the states after each of the last ten.
+func statesAfter(t *testing.T, n int, pause time.Duration, opts fanout.Options[int, int], peers func(i int) [3]behavior) (seen [][]State) {
+	synctest.Test(t, func(t *testing.T) {
+		g := fanout.New[int](fanout.Config{Options: waitlist.Options{Timeout: time.Second, TrackPeers: true, Shards: 1}})
+		defer g.List().Close()
+		for i := range n {
+			call(t, g, peers(i), opts)
+			if time.Sleep(pause); i >= n-10 {
+				seen = append(seen, look([]*Monitor{NewMonitor[uint64](g.List())}))
+			}
+		}
+	})
+	return seen
+}
+
+func TestBlames_CountOnlyAgainstAPeerThatWasAskedTheSame(t *testing.T) {
+	blamed := io.ErrShortWrite
+	quorum := fanout.Options[int, int]{CancelUnused: true, Classify: classify}
+	hedged := fanout.Options[int, int]{Need: 1, Hedge: 10 * ms, Classify: func(error) waitlist.Class { return waitlist.Fatal }}
+	for name, scene := range map[string]struct {
+		opts  fanout.Options[int, int]
+		calls [][3]behavior // in turn
+		want  []State
+	}{
+		"the last peer is canceled whenever nothing is found": {quorum, [][3]behavior{
+			{{ms, blamed}, {ms, blamed}, {4 * ms, blamed}},
+			{{5 * ms, nil}, {7 * ms, nil}, {6 * ms, nil}},
+			{{7 * ms, nil}, {5 * ms, nil}, {6 * ms, nil}},
+		}, []State{OK, OK, OK}},
+		"the spare gets only hedges, which find something": {hedged, [][3]behavior{
+			{{ms, blamed}, {ms, blamed}, {ms, blamed}},
+			{{20 * ms, nil}, {ms, nil}, {ms, nil}},
+		}, []State{OK, OK}}, // the third is never called
+		"two disks are full, and the third peer is often canceled": {quorum, [][3]behavior{
+			{{2 * ms, blamed}, {2 * ms, blamed}, {ms, nil}},
+			{{2 * ms, blamed}, {2 * ms, blamed}, {3 * ms, nil}},
+		}, []State{Failing, Failing, OK}},
+	} {
+		for _, states := range statesAfter(t, 60, 100*ms, scene.opts, func(i int) [3]behavior { return scene.calls[i%len(scene.calls)] }) {
+			require.Equal(t, scene.want, states, name)
+		}
+	}
+}
+
+func TestSilent_LostHedgesDoNotHideTheProbesOfAHungSpare(t *testing.T) {
+	if kit.Quick() {
+		t.Skip("the probes take many calls")
+	}
+	for seed := range uint64(3) {
+		rng := rand.New(rand.NewPCG(seed, 1))
+		for _, states := range statesAfter(t, 1500, time.Second, fanout.Options[int, int]{Adaptive: true, CancelUnused: true}, func(i int) (peers [3]behavior) {
+			for p := range peers {
+				peers[p].latency = time.Duration(float64(5*ms) * math.Exp(rng.NormFloat64()/2))
+			}
+			if i >= 600 {
+				peers[2].latency = time.Hour
+			}
+			return peers
+		}) {
+			require.Equal(t, []State{OK, OK, Silent}, states, "seed %d", seed)
+		}
+	}
+}
