@@ -37,6 +37,7 @@ tests:
       - {eval_time: 30m, alertname: WaitlistRequestsFail, exp_alerts: []}
       - {eval_time: 30m, alertname: WaitlistPeerMissing, exp_alerts: []}
       - {eval_time: 30m, alertname: WaitlistUnreachable, exp_alerts: []}
+      - {eval_time: 30m, alertname: WaitlistMostRequestsNacked, exp_alerts: []}
       - {eval_time: 30m, alertname: WaitlistOldestTooOld, exp_alerts: []}
       - {eval_time: 30m, alertname: WaitlistCallbacksBlock, exp_alerts: []}
       - {eval_time: 30m, alertname: WaitlistRefusesRequests, exp_alerts: []}
@@ -95,6 +96,31 @@ tests:
           - exp_labels: {severity: critical, job: node, instance: a, list: writes}
             exp_annotations:
               summary: More than 1% of the requests in writes lose their quorum.
+              description: >-
+                Too many peers nack or are down to reach quorum. waitlist_peer_refused_total shows which.
+
+  - name: nothing is found, in a list that is watched and not instrumented
+    interval: 1m
+    input_series:
+      - {series: 'waitlist_ended_total{job="node", instance="a", list="reads", end="unreachable"}', values: '0+60x40'}
+      - {series: 'waitlist_peer_failures_total{job="node", instance="a", list="reads", peer="n1"}', values: '0x40'}
+      - {series: 'waitlist_peer_state{job="node", instance="a", list="reads", peer="n1", state="failing"}', values: '0x25 1x14'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: WaitlistUnreachable, exp_alerts: []}
+      - eval_time: 20m
+        alertname: WaitlistMostRequestsNacked
+        exp_alerts:
+          - exp_labels: {severity: warning, job: node, instance: a, list: reads}
+            exp_annotations:
+              summary: Most requests in reads fail with errors that blame the request.
+              description: No peer stands out. Look for a bad client, expired credentials, or full disks on all peers.
+      - {eval_time: 30m, alertname: WaitlistMostRequestsNacked, exp_alerts: []}
+      - eval_time: 30m
+        alertname: WaitlistUnreachable
+        exp_alerts:
+          - exp_labels: {severity: critical, job: node, instance: a, list: reads}
+            exp_annotations:
+              summary: More than 1% of the requests in reads lose their quorum.
               description: >-
                 Too many peers nack or are down to reach quorum. waitlist_peer_refused_total shows which.
 

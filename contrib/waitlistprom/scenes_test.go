@@ -149,7 +149,7 @@ func TestAlerts_OnTheScrapesOfRealLists(t *testing.T) {
 func TestAlerts_AreCriticalIfTheFewCallsThatThereAreAllFail(t *testing.T) {
 	for alert, fail := range map[string]func(*node){
 		"Unreachable": func(n *node) {
-			n.write()
+			n.write(1)
 			n.writes.NackAs(n.index, 2, errFull, 1)
 			n.writes.NackAs(n.index, 3, errFull, 1)
 		},
