@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"go.uber.org/goleak"
 )
 
@@ -181,7 +182,7 @@ func TestHandler_ServesManyAtOnceUnderTraffic(t *testing.T) {
 	}
 	for _, f := range []string{"html", "json", "text"} {
 		readers.Go(func() {
-			for range 20 {
+			for range quick.Sized(20, 4) {
 				if w := get(t, h, "?n=5&format="+f); w.Code != http.StatusOK {
 					t.Errorf("status %d: %s", w.Code, w.Body)
 				}

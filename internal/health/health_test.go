@@ -4,9 +4,11 @@ import (
 	"io"
 	"math"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
@@ -113,6 +115,34 @@ func TestStates_PeerUpStartsAfresh(t *testing.T) {
 	n.write("ffffaaaaaa") // the totals are back above what they were
 	require.EqualValues(t, 10, n.check(m).Peers[1].Recent.Results)
 	require.Equal(t, OK, n.check(m).Peers[1].State)
+}
+
+func TestStates_NoRequestIsLostWhileBucketsCloseUnderReaders(t *testing.T) {
+	n := newNode(t, 0, waitlist.External())
+	m := NewMonitor[int](n.writes)
+	n.write("a")
+	const workers, each = 4, 200
+	var wg sync.WaitGroup
+	for w := range workers {
+		wg.Go(func() {
+			for i := range each {
+				key := -1 - w*each - i
+				assert.NoError(t, n.writes.Add(key, waitlist.All(1, 2), func(waitlist.Outcome[int]) {}))
+				n.writes.Ack(key, 1)
+				n.writes.Ack(key, 2)
+				if n.clock.Advance(25 * time.Millisecond); i%10 == 0 {
+					n.writes.PeerDown(3, nil)
+					n.check(m)
+					n.writes.PeerUp(3)
+				}
+			}
+		})
+	}
+	wg.Wait()
+	for _, p := range n.check(m).Peers {
+		require.Equal(t, OK, p.State)
+		require.EqualValues(t, 1+workers*each, p.Recent.Results)
+	}
 }
 
 func TestLag(t *testing.T) {

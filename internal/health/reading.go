@@ -36,7 +36,7 @@ type Monitor struct {
 	tracker *window.Tracker // the list's; may be nil
 
 	// What a list does not keep itself is fed by each reading instead, so it is only as fine as readings are frequent.
-	// That is the calls of a list without TrackPeers, and everything behind a wrapper that does not embed its list.
+	// That is the calls of a log or a list without TrackPeers, and everything behind a wrapper that does not embed its list.
 	mu    sync.Mutex
 	own   window.History
 	heads window.Heads

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func drop[K comparable](waitlist.Outcome[K]) {}
@@ -80,10 +81,11 @@ func TestForget_RacingScrapesNeverSeeACounterFall(t *testing.T) {
 	c := newCollector(2, nil)
 	Watch(c, waitlist.New[int](waitlist.Options{Name: "conn"}))
 	var wg sync.WaitGroup
+	rounds := quick.Sized(100, 25)
 	for range 4 {
 		wg.Go(func() {
 			last := 0.0
-			for i := range 100 {
+			for i := range rounds {
 				useOnce(c, "conn")
 				useOnce(c, strconv.Itoa(i))
 				now := scrape(c, added)["conn"]
@@ -95,7 +97,7 @@ func TestForget_RacingScrapesNeverSeeACounterFall(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	require.EqualValues(t, 400, scrape(c, added)["conn"])
+	require.EqualValues(t, 4*rounds, scrape(c, added)["conn"])
 	require.LessOrEqual(t, len(scrape(c, added)), 3)
 }
 
@@ -128,7 +130,7 @@ func TestPeers_AnUnhealthyOneIsNamedWithinTheBound(t *testing.T) {
 		list.Ack(0, peer)
 	}
 	require.Equal(t, values{"w/0": 1, "w/1": 1, "w/2": 1, "w/3": 1, "w/4": 1, "w/other": 45}, scrape(c, peerSuccesses))
-	for peer := range waitlist.PeerID(50) {
+	for peer := range waitlist.PeerID(quick.Sized(50, 10)) {
 		list.PeerDown(peer, nil)
 		require.EqualValues(t, 1, scrape(c, peerDown)["w/"+decimal(peer)])
 		for _, m := range Scraped {
