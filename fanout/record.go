@@ -55,6 +55,12 @@ func (f *flight[P, T]) track(p *peer[P, T], a *observation) {
 		t.Failures++
 		t.LastError = a.failure
 	}
+	// A healthy peer often takes up to this many times its mean, the more so since a tight deadline lowers that mean.
+	const tail = 3
+	if byCaller := a.overdue && p.calledAt+a.took < f.group.timeout; byCaller && a.took < max(tail*t.Latency, r.canceledAfter) {
+		t.Evidence.Answers++ // the caller was impatient
+		return
+	}
 	r.weighLocked(a, p.calledAt == 0)
 }
 
@@ -64,10 +70,6 @@ const averageOver = 16
 // weighLocked adds an RPC to the evidence that its peer is judged by. first says that the call started with it.
 func (r *record) weighLocked(a *observation, first bool) {
 	e := &r.totals.Evidence
-	if a.overdue && a.took < max(r.totals.Latency, r.canceledAfter) { // the caller was impatient
-		e.Answers++
-		return
-	}
 	if a.silent && a.finding == faulty {
 		e.Timeouts++
 	} else {

@@ -92,3 +92,35 @@ func TestSilent_LostHedgesDoNotHideTheProbesOfAHungSpare(t *testing.T) {
 		}
 	}
 }
+
+// Only the fast RPCs survive such a deadline, so the peers' usual latency sinks below it.
+func TestDeadline_NearTheUsualLatencyBlamesNoPeer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := fanout.New[int](fanout.Config{Options: waitlist.Options{Timeout: time.Second, TrackPeers: true, Shards: 1}})
+		defer g.List().Close()
+		rng := rand.New(rand.NewPCG(1, 1))
+		for i := range kit.Sized(1000, 200) {
+			allowed := time.Second
+			if i > 50 && i%3 == 0 {
+				allowed = 2 * ms
+			}
+			var latencies [3]time.Duration
+			for p := range latencies {
+				latencies[p] = time.Duration(float64(2*ms) * math.Exp(rng.NormFloat64()/2))
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), allowed)
+			_, _ = fanout.Call(ctx, g, []int{0, 1, 2}, func(ctx context.Context, peer int) (int, error) {
+				select {
+				case <-time.After(latencies[peer]):
+					return 0, nil
+				case <-ctx.Done():
+					return 0, ctx.Err()
+				}
+			}, fanout.Options[int, int]{CancelUnused: true})
+			cancel()
+			if time.Sleep(100 * ms); i%50 == 49 {
+				require.Equal(t, []State{OK, OK, OK}, look([]*Monitor{NewMonitor[uint64](g.List())}), "after call %d", i)
+			}
+		}
+	})
+}
