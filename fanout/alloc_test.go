@@ -51,9 +51,6 @@ func TestAllocations(t *testing.T) {
 	assert.LessOrEqual(t, call(30, fanout.Options[int, int]{Quorum: zones, CancelUnused: true}), 40)
 	zone := func(peer int) string { return "abc"[peer%3:][:1] }
 	assert.LessOrEqual(t, call(3, fanout.Options[int, int]{Zone: zone}), call(3, fanout.Options[int, int]{})+6)
-	for _, n := range []int{3, 30} {
-		assert.LessOrEqual(t, call(n, fanout.Options[int, int]{Adaptive: true}), call(n, fanout.Options[int, int]{Hedge: hedge}))
-	}
 	assert.LessOrEqual(t, batch(1_000), 150)
 	assert.LessOrEqual(t, batch(10_000), 150)
 
@@ -78,4 +75,11 @@ func TestAllocations(t *testing.T) {
 	assert.LessOrEqual(t, call(3, fanout.Options[int, int]{}), 10)
 	use = func(ctx context.Context) { ctx.Done() }
 	assert.LessOrEqual(t, call(3, fanout.Options[int, int]{}), 26)
+
+	// On the system clock, scheduling would decide how many hedges are sent.
+	use = func(context.Context) {}
+	g = fanout.New[int](fanout.Config{Options: waitlist.Options{Shards: 1, Clock: waitlist.NewFakeClock(time.Unix(0, 0))}})
+	for _, n := range []int{3, 30} {
+		assert.LessOrEqual(t, call(n, fanout.Options[int, int]{Adaptive: true}), call(n, fanout.Options[int, int]{Hedge: hedge}))
+	}
 }
