@@ -12,11 +12,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/debug"
 	"github.com/waitlist-go/waitlist/demo/internal/cluster"
-	"github.com/waitlist-go/waitlist/demo/internal/replication"
-	"github.com/waitlist-go/waitlist/demo/internal/report"
 	"github.com/waitlist-go/waitlist/demo/internal/scenario"
-	"github.com/waitlist-go/waitlist/demo/internal/store"
-	"github.com/waitlist-go/waitlist/demo/internal/transport"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
@@ -27,16 +23,16 @@ const defaultCapacity = 1 << 17
 // majority has acked it. It then settles: a peer that has not acked by the timeout gets the write later, as a hint.
 type coordinator struct {
 	self    waitlist.PeerID
-	store   *store.Store
+	store   *cluster.Store
 	timeout time.Duration
 	quorum  waitlist.Quorum // built once, shared by all requests
 	list    *waitlist.WaitingList[uint64]
-	peers   map[waitlist.PeerID]*replication.Peer
-	metrics *report.Metrics
+	peers   map[waitlist.PeerID]*cluster.Peer
+	metrics *scenario.Metrics
 	lastID  atomic.Uint64
 }
 
-func newCoordinator(n *cluster.Node, members []waitlist.PeerID, cfg scenario.Config, metrics *report.Metrics) (*coordinator, error) {
+func newCoordinator(n *cluster.Node, members []waitlist.PeerID, cfg scenario.Config, metrics *scenario.Metrics) (*coordinator, error) {
 	c := &coordinator{
 		self:    n.ID,
 		store:   n.Store,
@@ -46,12 +42,12 @@ func newCoordinator(n *cluster.Node, members []waitlist.PeerID, cfg scenario.Con
 		list: waitlist.New[uint64](waitlist.Options{
 			Name: "writes", Timeout: cfg.Timeout, Capacity: cmp.Or(cfg.Capacity, defaultCapacity), TrackPeers: true,
 		}),
-		peers:   make(map[waitlist.PeerID]*replication.Peer),
+		peers:   make(map[waitlist.PeerID]*cluster.Peer),
 		metrics: metrics,
 	}
 	for _, id := range members {
 		if id != n.ID {
-			c.peers[id] = replication.NewPeer(n.Faults.Batch(), cfg.Keep, cmp.Or(cfg.HintBytes, replication.HintBytes))
+			c.peers[id] = cluster.NewPeer(n.Faults.Batch(), cfg.Keep, cmp.Or(cfg.HintBytes, cluster.HintBytes))
 		}
 	}
 	return c, c.quorum.Err()
@@ -61,7 +57,7 @@ func (c *coordinator) Submit(from *cluster.ClientConn, ops []wire.Op) {
 	// Park before sending, so that every ack finds its entry.
 	parked := make([]wire.Op, 0, len(ops))
 	for _, o := range ops {
-		if store.Sendable(o) != nil {
+		if cluster.Sendable(o) != nil {
 			from.Reply(wire.Reply{ID: o.ID, Reason: wire.TooLarge})
 			continue
 		}
@@ -92,7 +88,7 @@ func (c *coordinator) replicate(parked []wire.Op) {
 		}
 		// If the peer's queue is full, nack on its behalf rather than wait for the timeout.
 		for _, o := range p.Outbox.Put(parked...) {
-			c.list.Nack(o.ID, id, transport.ErrQueueFull)
+			c.list.Nack(o.ID, id, wire.ErrQueueFull)
 		}
 	}
 	// The leader is one of the peers: it stores, and acks, like the others.
@@ -134,7 +130,7 @@ func rejectionFor(err error) wire.Rejection {
 }
 
 // Connected resends the parked writes that the peer has not responded to. Those that have ended reach it as hints.
-func (c *coordinator) Connected(id waitlist.PeerID) transport.Feed {
+func (c *coordinator) Connected(id waitlist.PeerID) wire.Feed {
 	p := c.peers[id]
 	if p.Down.Load() {
 		c.list.PeerUp(id)
@@ -171,7 +167,7 @@ func (c *coordinator) Receive(peer waitlist.PeerID, k wire.Kind, body []byte) er
 		c.peers[peer].Hints.Acked(ids)
 	case k == wire.KindNack:
 		for _, id := range ids {
-			c.list.Nack(id, peer, store.ErrTooLong)
+			c.list.Nack(id, peer, cluster.ErrTooLong)
 		}
 	default:
 		return fmt.Errorf("%w: kind %d from a follower", wire.ErrMalformed, k)
@@ -181,7 +177,7 @@ func (c *coordinator) Receive(peer waitlist.PeerID, k wire.Kind, body []byte) er
 
 func (c *coordinator) Resend(peer waitlist.PeerID)  { c.peers[peer].Hints.Resend() }
 func (c *coordinator) Lag(peer waitlist.PeerID) int { return c.peers[peer].Hints.Len() }
-func (c *coordinator) Hinted(peer waitlist.PeerID) replication.HintCount {
+func (c *coordinator) Hinted(peer waitlist.PeerID) cluster.HintCount {
 	return c.peers[peer].Hints.Counts()
 }
 func (c *coordinator) List() cluster.List { return c.list }

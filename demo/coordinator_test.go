@@ -14,10 +14,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/demo/internal/cluster"
-	"github.com/waitlist-go/waitlist/demo/internal/replication"
 	"github.com/waitlist-go/waitlist/demo/internal/scenario"
-	"github.com/waitlist-go/waitlist/demo/internal/store"
-	"github.com/waitlist-go/waitlist/demo/internal/transport"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
@@ -33,7 +30,7 @@ func TestHints_NoneForWhoOnlyCameLate(t *testing.T) {
 	assert.Equal(t, writes, res.Metrics.Settles)
 	assert.Equal(t, 3*writes, res.Metrics.Acks, "everybody has answered in the end")
 	assert.Positive(t, res.Metrics.Acks-res.Metrics.EarlyAcks, "and some after the majority")
-	assert.Equal(t, map[waitlist.PeerID]replication.HintCount{2: {}, 3: {}}, res.Hints)
+	assert.Equal(t, map[waitlist.PeerID]cluster.HintCount{2: {}, 3: {}}, res.Hints)
 	assert.Equal(t, 3, res.Agreed)
 }
 
@@ -57,7 +54,7 @@ func TestHints_OneForEachWriteThatADeadPeerMissesAndItGetsThemWhenItReturns(t *t
 func TestHints_BringAllStoresTogetherAfterALossyRun(t *testing.T) {
 	writes := kit.Sized(2000, 300)
 	cfg := scenario.Config{Window: 256, Timeout: 100 * time.Millisecond, Grace: patience}
-	cfg.Faults = transport.Faults{Drop: 0.3, Duplicate: 0.1, Delay: time.Millisecond}
+	cfg.Faults = wire.Faults{Drop: 0.3, Duplicate: 0.1, Delay: time.Millisecond}
 	res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
 	for id, got := range res.Hints {
 		assert.Positive(t, got.Written, "peer %d", id)
@@ -71,7 +68,7 @@ func TestHints_BringAllStoresTogetherAfterALossyRun(t *testing.T) {
 
 func TestHints_NoneForAWriteThatNoStoreTakes(t *testing.T) {
 	c, lead, metrics := started(t, scenario.Config{Timeout: patience})
-	long := wire.Op{ID: 1, Key: "a", Value: string(make([]byte, store.MaxValue+1))}
+	long := wire.Op{ID: 1, Key: "a", Value: string(make([]byte, cluster.MaxValue+1))}
 	got := talk(t, dialRaw(t, c.Node(1)), wire.AppendOps(nil, wire.KindWrite, []wire.Op{long}), 1)
 	assert.Equal(t, waitlist.EndUnreachable, got[0].End)
 	assert.Zero(t, scenario.Drain(lead, patience))
@@ -123,7 +120,7 @@ func TestPeerDown_LastsUntilThePeerReturns(t *testing.T) {
 	require.Equal(t, waitlist.EndReached, write().End)
 	assert.Zero(t, scenario.Drain(lead, patience))
 	c.CatchUp(patience)
-	assert.Equal(t, replication.HintCount{Written: 4}, lead.Hinted(2))
+	assert.Equal(t, cluster.HintCount{Written: 4}, lead.Hinted(2))
 	assert.Empty(t, scenario.CompareStores(c.Node(1), c.Node(3)))
 }
 
@@ -172,7 +169,7 @@ func TestPeerDown_IsAPeerThatAcceptsAndSaysNothing(t *testing.T) {
 // as somebody waits for it.
 func TestLinked_SendsAgainWhatIsParked(t *testing.T) {
 	cfg := scenario.Config{Timeout: patience}
-	cfg.Faults = transport.Faults{Drop: 1, Healed: new(atomic.Bool)}
+	cfg.Faults = wire.Faults{Drop: 1, Healed: new(atomic.Bool)}
 	c, lead, _ := started(t, cfg)
 	client := dialRaw(t, c.Node(1))
 	_, err := client.conn.Write(writesOf(1, wire.Op{Key: "a"}))
@@ -200,7 +197,7 @@ func heapInUse() uint64 {
 func TestDeadPeer_WhatWaitsForItIsBoundedInBytes(t *testing.T) {
 	const size = wire.MaxOp
 	writes := kit.Sized(1000, 130) // 62 or 8 MiB
-	limit, buffers := kit.Sized(8<<20, 1<<20), kit.Sized(transport.OutboxBytes, 4<<20)
+	limit, buffers := kit.Sized(8<<20, 1<<20), kit.Sized(wire.OutboxBytes, 4<<20)
 	c, lead, _ := started(t, scenario.Config{Timeout: patience, HintBytes: limit})
 	p := lead.(*coordinator).peers[3]
 	c.Kill(3)
@@ -244,8 +241,8 @@ func TestSlowPeer_WhatItsQueueDoesNotTakeIsNackedAtOnce(t *testing.T) {
 	assert.Equal(t, waitlist.EndUnreachable, write())
 	assert.Zero(t, scenario.Drain(lead, patience))
 	c.CatchUp(patience)
-	assert.Equal(t, replication.HintCount{Written: 2, Replayed: 2}, lead.Hinted(2))
-	assert.Equal(t, replication.HintCount{Written: 1, Replayed: 1}, lead.Hinted(3))
+	assert.Equal(t, cluster.HintCount{Written: 2, Replayed: 2}, lead.Hinted(2))
+	assert.Equal(t, cluster.HintCount{Written: 1, Replayed: 1}, lead.Hinted(3))
 	assert.Empty(t, scenario.CompareStores(c.Node(1), c.Node(2)))
 	assert.Empty(t, scenario.CompareStores(c.Node(1), c.Node(3)))
 }

@@ -8,8 +8,8 @@ import (
 	"os"
 	"time"
 
+	"github.com/waitlist-go/waitlist/demo/internal/cluster"
 	"github.com/waitlist-go/waitlist/demo/internal/scenario"
-	"github.com/waitlist-go/waitlist/demo/internal/store"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
@@ -92,7 +92,7 @@ The exit status is 0 if every write got exactly one reply, every committed write
 is on a majority, and the live nodes agree. The whole input must also be read and
 every -kill and -return take place, unless the run is interrupted. Writes that
 time out or are rejected do not change it. It is 2 for a usage error, otherwise 1.
-`, store.MaxValue, wire.MaxOp)
+`, cluster.MaxValue, wire.MaxOp)
 }
 
 // check rejects values that no run can have.

@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/demo/internal/cluster"
-	"github.com/waitlist-go/waitlist/demo/internal/report"
 	"github.com/waitlist-go/waitlist/demo/internal/scenario"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
@@ -36,9 +35,9 @@ func isDown(lead cluster.Leader, peer waitlist.PeerID) bool {
 
 // started starts a cluster whose nodes have found each other. It stops with the
 // test.
-func started(t *testing.T, cfg scenario.Config) (*cluster.Cluster, cluster.Leader, *report.Metrics) {
+func started(t *testing.T, cfg scenario.Config) (*cluster.Cluster, cluster.Leader, *scenario.Metrics) {
 	t.Helper()
-	metrics := new(report.Metrics)
+	metrics := new(scenario.Metrics)
 	c, err := cluster.Start(t.Context(), cfg.Faults, cfg.Keep, func(n *cluster.Node) (cluster.Leader, error) { return newLeader(n, cfg, metrics) })
 	require.NoError(t, err)
 	t.Cleanup(c.Stop)

@@ -10,11 +10,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/debug"
 	"github.com/waitlist-go/waitlist/demo/internal/cluster"
-	"github.com/waitlist-go/waitlist/demo/internal/replication"
-	"github.com/waitlist-go/waitlist/demo/internal/report"
 	"github.com/waitlist-go/waitlist/demo/internal/scenario"
-	"github.com/waitlist-go/waitlist/demo/internal/store"
-	"github.com/waitlist-go/waitlist/demo/internal/transport"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
@@ -25,18 +21,18 @@ import (
 // and may still commit.
 type logLeader struct {
 	self    waitlist.PeerID
-	store   *store.Store
+	store   *cluster.Store
 	quorum  waitlist.Quorum
 	list    *waitlist.WatermarkList[uint64]
-	cursors map[waitlist.PeerID]*replication.Cursor
-	metrics *report.Metrics
-	log     replication.Log
+	cursors map[waitlist.PeerID]*cluster.Cursor
+	metrics *scenario.Metrics
+	log     cluster.Log
 
 	mu   sync.Mutex // orders appends, and guards down
 	down []waitlist.PeerID
 }
 
-func newLogLeader(n *cluster.Node, members []waitlist.PeerID, cfg scenario.Config, metrics *report.Metrics) (*logLeader, error) {
+func newLogLeader(n *cluster.Node, members []waitlist.PeerID, cfg scenario.Config, metrics *scenario.Metrics) (*logLeader, error) {
 	l := &logLeader{
 		self:   n.ID,
 		store:  n.Store,
@@ -44,9 +40,9 @@ func newLogLeader(n *cluster.Node, members []waitlist.PeerID, cfg scenario.Confi
 		list: waitlist.NewWatermarkList[uint64](0, waitlist.Options{
 			Name: "writes", Timeout: cfg.Timeout, Capacity: cmp.Or(cfg.Capacity, defaultCapacity),
 		}),
-		cursors: make(map[waitlist.PeerID]*replication.Cursor),
+		cursors: make(map[waitlist.PeerID]*cluster.Cursor),
 		metrics: metrics,
-		log:     replication.Log{Keep: cfg.Keep},
+		log:     cluster.Log{Keep: cfg.Keep},
 	}
 	for _, id := range members {
 		if id != n.ID {
@@ -99,7 +95,7 @@ func (l *logLeader) append(from *cluster.ClientConn, ops []wire.Op) (entries []w
 	return entries
 }
 
-func (l *logLeader) Connected(peer waitlist.PeerID) transport.Feed {
+func (l *logLeader) Connected(peer waitlist.PeerID) wire.Feed {
 	l.setDown(peer, false)
 	l.cursors[peer].Rewind()
 	return l.cursors[peer]
@@ -136,8 +132,8 @@ func (l *logLeader) match(peer waitlist.PeerID) uint64 {
 	return index
 }
 
-func (l *logLeader) Resend(peer waitlist.PeerID)                         { l.cursors[peer].Resend() }
-func (l *logLeader) Lag(peer waitlist.PeerID) int                        { return int(l.log.Last() - l.match(peer)) }
-func (l *logLeader) Hinted(waitlist.PeerID) (none replication.HintCount) { return none }
-func (l *logLeader) List() cluster.List                                  { return l.list }
-func (l *logLeader) Page() http.Handler                                  { return debug.Handler(debug.List("writes", l.list)) }
+func (l *logLeader) Resend(peer waitlist.PeerID)                     { l.cursors[peer].Resend() }
+func (l *logLeader) Lag(peer waitlist.PeerID) int                    { return int(l.log.Last() - l.match(peer)) }
+func (l *logLeader) Hinted(waitlist.PeerID) (none cluster.HintCount) { return none }
+func (l *logLeader) List() cluster.List                              { return l.list }
+func (l *logLeader) Page() http.Handler                              { return debug.Handler(debug.List("writes", l.list)) }

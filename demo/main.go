@@ -26,7 +26,6 @@ import (
 	"syscall"
 
 	"github.com/waitlist-go/waitlist/demo/internal/cluster"
-	"github.com/waitlist-go/waitlist/demo/internal/report"
 	"github.com/waitlist-go/waitlist/demo/internal/scenario"
 )
 
@@ -53,7 +52,7 @@ func command(ctx context.Context, args []string, stdin io.Reader, stdout, stderr
 	}
 	fmt.Fprintf(stdout, "three nodes on 127.0.0.1, majority quorum, timeout %v; writes wait %s\n", cfg.Timeout, how)
 	fmt.Fprintf(stdout, "input: %v\n", src)
-	con := report.NewConsole(stdout, src.Total())
+	con := scenario.NewConsole(stdout, src.Total())
 	res, err := scenario.Run(ctx, cfg, newLeader, src, con)
 	con.Done()
 	if err != nil {
@@ -70,7 +69,7 @@ func command(ctx context.Context, args []string, stdin io.Reader, stdout, stderr
 	return 0
 }
 
-func newLeader(n *cluster.Node, cfg scenario.Config, metrics *report.Metrics) (cluster.Leader, error) {
+func newLeader(n *cluster.Node, cfg scenario.Config, metrics *scenario.Metrics) (cluster.Leader, error) {
 	if cfg.Log {
 		return newLogLeader(n, cluster.Members(), cfg, metrics)
 	}

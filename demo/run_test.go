@@ -14,20 +14,17 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/demo/internal/cluster"
-	"github.com/waitlist-go/waitlist/demo/internal/report"
 	"github.com/waitlist-go/waitlist/demo/internal/scenario"
-	"github.com/waitlist-go/waitlist/demo/internal/store"
-	"github.com/waitlist-go/waitlist/demo/internal/transport"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 // watcher is a screen for tests.
-type watcher func(report.Progress)
+type watcher func(scenario.Progress)
 
-func (watcher) Printf(string, ...any)    {}
-func (w watcher) Show(p report.Progress) { w(p) }
-func ignore(report.Progress)             {}
+func (watcher) Printf(string, ...any)      {}
+func (w watcher) Show(p scenario.Progress) { w(p) }
+func ignore(scenario.Progress)             {}
 func total(ends []int) (sum int) {
 	for _, n := range ends {
 		sum += n
@@ -59,7 +56,7 @@ func (s *lockstep) Printf(format string, args ...any) {
 func mustRun(t *testing.T, ctx context.Context, cfg scenario.Config, src scenario.Source, w watcher) *scenario.Result {
 	t.Helper()
 	screen := &lockstep{watcher: w}
-	res, err := scenario.Run(ctx, cfg, func(n *cluster.Node, cfg scenario.Config, m *report.Metrics) (_ cluster.Leader, err error) {
+	res, err := scenario.Run(ctx, cfg, func(n *cluster.Node, cfg scenario.Config, m *scenario.Metrics) (_ cluster.Leader, err error) {
 		screen.lead, err = newLeader(n, cfg, m)
 		return screen.lead, err
 	}, src, screen)
@@ -95,7 +92,7 @@ func TestEveryWriteCommits(t *testing.T) {
 func TestLossDuplicatesAndDisorderBreakNoPromise(t *testing.T) {
 	writes := kit.Sized(2000, 200)
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
-		cfg.Faults = transport.Faults{Drop: 0.2, Duplicate: 0.2, Delay: 3 * time.Millisecond}
+		cfg.Faults = wire.Faults{Drop: 0.2, Duplicate: 0.2, Delay: 3 * time.Millisecond}
 		if !cfg.Log {
 			cfg.Timeout = 200 * time.Millisecond // what is lost stays lost
 		}
@@ -153,7 +150,7 @@ func TestALostMajority_WhatIsParkedEnds(t *testing.T) {
 		cl, err := scenario.Dial(t.Context(), c.Node(cluster.LeaderID).Addr(), c.Token, cfg.Window, func(int) {})
 		require.NoError(t, err)
 		res := &scenario.Result{Metrics: metrics, Log: cfg.Log}
-		err = scenario.Write(t.Context(), cfg, lead, cl, scenario.Generated(writes), watcher(func(report.Progress) {
+		err = scenario.Write(t.Context(), cfg, lead, cl, scenario.Generated(writes), watcher(func(scenario.Progress) {
 			if lead.List().Stats().Added >= uint64(cfg.Window) {
 				c.Kill(2)
 				c.Kill(3)
@@ -188,7 +185,7 @@ func TestAnInterruptGivesBackWhatIsParked(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		res := &scenario.Result{Metrics: metrics, Log: cfg.Log}
-		err = scenario.Write(ctx, cfg, lead, cl, scenario.Generated(10_000), watcher(func(report.Progress) {
+		err = scenario.Write(ctx, cfg, lead, cl, scenario.Generated(10_000), watcher(func(scenario.Progress) {
 			if lead.List().Stats().Parked == cfg.Window { // what was sent may still be on its way to the leader
 				cancel()
 			}
@@ -218,7 +215,7 @@ func (w *drainWatcher) Printf(format string, _ ...any) {
 	}
 }
 
-func (w *drainWatcher) Show(p report.Progress) {
+func (w *drainWatcher) Show(p scenario.Progress) {
 	if p.Sent == w.window {
 		w.interrupt()
 	}
@@ -228,7 +225,7 @@ func (w *drainWatcher) Show(p report.Progress) {
 }
 
 func TestAnInterrupt_NothingIsShownOnItsWayAfterTheDrain(t *testing.T) {
-	cfg := scenario.Config{Window: 1024, Timeout: patience, Grace: 20 * time.Millisecond, Faults: transport.Faults{Drop: 1}}
+	cfg := scenario.Config{Window: 1024, Timeout: patience, Grace: 20 * time.Millisecond, Faults: wire.Faults{Drop: 1}}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	w := drainWatcher{window: cfg.Window, interrupt: cancel}
@@ -241,7 +238,7 @@ func TestAnInterrupt_NothingIsShownOnItsWayAfterTheDrain(t *testing.T) {
 
 func TestAValueThatNoStoreTakes(t *testing.T) {
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
-		in := strings.NewReader("a=1\nb=" + strings.Repeat("x", store.MaxValue+1) + "\nc=3\n")
+		in := strings.NewReader("a=1\nb=" + strings.Repeat("x", cluster.MaxValue+1) + "\nc=3\n")
 		res := mustRun(t, t.Context(), cfg, scenario.Lines{Name: "test", Reader: io.NopCloser(in)}, ignore)
 		assert.Equal(t, 2, res.Ends[waitlist.EndReached])
 		if cfg.Log {
@@ -351,7 +348,7 @@ func TestInterrupt_CountsAlsoIfTheClientEndsFirst(t *testing.T) {
 	for range kit.Sized(20, 4) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cfg := scenario.Config{Window: 16, Timeout: patience, Grace: patience, Events: []scenario.Event{{Peer: 3, After: math.MaxInt}}}
-		res := mustRun(t, ctx, cfg, scenario.Endless{First: scenario.Generated(10)}, func(p report.Progress) {
+		res := mustRun(t, ctx, cfg, scenario.Endless{First: scenario.Generated(10)}, func(p scenario.Progress) {
 			if p.Replied >= 10 {
 				cancel()
 			}

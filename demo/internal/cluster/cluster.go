@@ -1,4 +1,5 @@
-// Package cluster runs three nodes on loopback TCP, one of them with a [Leader].
+// Package cluster runs three nodes on loopback TCP, one of them with a [Leader]. Each has a [Store], and the leader
+// tracks what it has yet to send to each follower: writes, hints and log entries.
 package cluster
 
 import (
@@ -11,8 +12,7 @@ import (
 	"time"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/demo/internal/store"
-	"github.com/waitlist-go/waitlist/demo/internal/transport"
+	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
 // A Cluster is three nodes that know each other. Node 1 leads. The others may
@@ -34,7 +34,7 @@ const (
 func Members() []waitlist.PeerID { return []waitlist.PeerID{LeaderID, 2, 3} }
 
 // Start starts the nodes, whose stores keep so many writes, and waits until the leader is connected to the others.
-func Start(ctx context.Context, f transport.Faults, keep int, newLeader func(*Node) (Leader, error)) (_ *Cluster, err error) {
+func Start(ctx context.Context, f wire.Faults, keep int, newLeader func(*Node) (Leader, error)) (_ *Cluster, err error) {
 	c := &Cluster{Token: rand.Uint64()}
 	defer func() {
 		if err != nil {
@@ -42,7 +42,7 @@ func Start(ctx context.Context, f transport.Faults, keep int, newLeader func(*No
 		}
 	}()
 	for _, id := range Members() {
-		n, err := newNode(id, c.Token, f, store.New(keep))
+		n, err := newNode(id, c.Token, f, NewStore(keep))
 		if err != nil {
 			return nil, err
 		}
@@ -58,7 +58,7 @@ func Start(ctx context.Context, f transport.Faults, keep int, newLeader func(*No
 	ctx, cancel := context.WithTimeoutCause(ctx, 10*time.Second, errors.New("the nodes do not reach each other on 127.0.0.1"))
 	defer cancel()
 	for _, n := range c.nodes[1:] {
-		up := make(transport.Signal, 1)
+		up := make(wire.Signal, 1)
 		n.tasks.Go(n.accept)
 		first.tasks.Go(func() { first.link(n.ID, c.Addr, up.Notify) })
 		first.tasks.Go(func() { first.resend(n.ID) })

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/waitlist-go/waitlist/demo/internal/transport"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
@@ -26,13 +25,13 @@ func frameResponses(buf []byte, items []wire.Response, most int) ([]byte, int) {
 
 // follow serves a connection from the leader.
 func (n *Node) follow(c net.Conn, in *wire.FrameReader) error {
-	out := transport.NewOutbox(n.ackBytes, func(buf []byte, items []wire.Response) ([]byte, int) {
+	out := wire.NewOutbox(n.ackBytes, func(buf []byte, items []wire.Response) ([]byte, int) {
 		return frameResponses(buf, items, n.Faults.Batch())
 	})
-	return transport.Serve(c, in, out, n.Faults, func(k wire.Kind, body []byte) error {
+	return wire.Serve(c, in, out, n.Faults, func(k wire.Kind, body []byte) error {
 		responses, err := n.apply(k, body)
 		if err == nil && len(out.Put(responses...)) > 0 {
-			err = transport.ErrQueueFull // the leader does not read; it will dial again
+			err = wire.ErrQueueFull // the leader does not read; it will dial again
 		}
 		return err
 	})

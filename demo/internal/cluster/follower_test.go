@@ -8,8 +8,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/waitlist-go/waitlist/demo/internal/store"
-	"github.com/waitlist-go/waitlist/demo/internal/transport"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
@@ -23,7 +21,7 @@ func (patient) SetWriteDeadline(time.Time) error { return nil }
 // A leader that sends and does not read must not fill a follower's memory, and no
 // ack may vanish without a word: the connection ends, and everything is sent again.
 func TestFollower_EndsTheConnectionOfALeaderThatDoesNotRead(t *testing.T) {
-	n, err := newNode(3, 0, transport.Faults{}, store.New(0))
+	n, err := newNode(3, 0, wire.Faults{}, NewStore(0))
 	require.NoError(t, err)
 	defer n.stop()
 	acks := 100_000
@@ -41,5 +39,5 @@ func TestFollower_EndsTheConnectionOfALeaderThatDoesNotRead(t *testing.T) {
 		}
 		require.Less(t, sent*wire.Response{}.Weight(), 2*n.ackBytes)
 	}
-	assert.ErrorIs(t, <-ended, transport.ErrQueueFull)
+	assert.ErrorIs(t, <-ended, wire.ErrQueueFull)
 }

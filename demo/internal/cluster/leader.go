@@ -7,8 +7,6 @@ import (
 	"net/http"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/demo/internal/replication"
-	"github.com/waitlist-go/waitlist/demo/internal/transport"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
@@ -17,7 +15,7 @@ type Leader interface {
 	// Submit takes a batch of writes. Each gets exactly one reply, on any goroutine.
 	Submit(from *ClientConn, ops []wire.Op)
 	// Connected returns the frames to send on a new connection to a follower.
-	Connected(peer waitlist.PeerID) transport.Feed
+	Connected(peer waitlist.PeerID) wire.Feed
 	// Unreachable is called when an attempt to connect has failed.
 	Unreachable(peer waitlist.PeerID, reason error)
 	// Receive handles a frame from a follower. An error ends the connection.
@@ -27,7 +25,7 @@ type Leader interface {
 
 	// For shutdown and reports.
 	Lag(peer waitlist.PeerID) (writes int)
-	Hinted(peer waitlist.PeerID) replication.HintCount
+	Hinted(peer waitlist.PeerID) HintCount
 	List() List
 	Page() http.Handler
 }
@@ -44,7 +42,7 @@ type ClientConn struct {
 	// Session ends the client's parked writes when its connection ends.
 	Session waitlist.Session
 	conn    net.Conn
-	out     *transport.Outbox[wire.Reply]
+	out     *wire.Outbox[wire.Reply]
 }
 
 // Reply never blocks, since callbacks call it. A client whose queue is full is disconnected.
@@ -55,11 +53,11 @@ func (c *ClientConn) Reply(a wire.Reply) {
 }
 
 func (n *Node) serveClient(c net.Conn, in *wire.FrameReader) {
-	client := &ClientConn{conn: c, out: transport.NewOutbox(transport.OutboxBytes, func(buf []byte, items []wire.Reply) ([]byte, int) {
+	client := &ClientConn{conn: c, out: wire.NewOutbox(wire.OutboxBytes, func(buf []byte, items []wire.Reply) ([]byte, int) {
 		taken := min(len(items), wire.MaxBatch)
 		return wire.AppendReplies(buf, items[:taken]), taken
 	})}
-	err := transport.Serve(c, in, client.out, transport.Faults{}, func(k wire.Kind, body []byte) error {
+	err := wire.Serve(c, in, client.out, wire.Faults{}, func(k wire.Kind, body []byte) error {
 		if k != wire.KindWrite {
 			return fmt.Errorf("%w: kind %d from a client", wire.ErrMalformed, k)
 		}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/demo/internal/transport"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
@@ -44,14 +43,14 @@ func (n *Node) Connect(peer waitlist.PeerID, addr string, up func()) bool {
 	defer n.untrack(c)
 	out := n.leader.Connected(peer)
 	up()
-	_ = transport.Serve(c, in, out, n.Faults, func(k wire.Kind, body []byte) error {
+	_ = wire.Serve(c, in, out, n.Faults, func(k wire.Kind, body []byte) error {
 		return n.leader.Receive(peer, k, body) // the connection identifies the sender, never the frame
 	})
 	return true
 }
 
 func (n *Node) dial(peer waitlist.PeerID, addr string) (net.Conn, *wire.FrameReader, error) {
-	dialer := net.Dialer{Timeout: transport.HelloTimeout}
+	dialer := net.Dialer{Timeout: wire.HelloTimeout}
 	c, err := dialer.DialContext(n.ctx, "tcp", addr)
 	if err != nil {
 		return nil, nil, err
@@ -60,7 +59,7 @@ func (n *Node) dial(peer waitlist.PeerID, addr string) (net.Conn, *wire.FrameRea
 		return nil, nil, net.ErrClosed
 	}
 	in := wire.NewFrameReader(c)
-	who, err := transport.Handshake(c, in, wire.Hello{Token: n.Token, Peer: n.ID})
+	who, err := wire.Handshake(c, in, wire.Hello{Token: n.Token, Peer: n.ID})
 	if err == nil && who.Peer != peer {
 		err = fmt.Errorf("this is peer %d", who.Peer)
 	}

@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/demo/internal/store"
-	"github.com/waitlist-go/waitlist/demo/internal/transport"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
@@ -16,8 +14,8 @@ import (
 type Node struct {
 	ID     waitlist.PeerID
 	Token  uint64
-	Faults transport.Faults
-	Store  *store.Store
+	Faults wire.Faults
+	Store  *Store
 	leader Leader // nil: a follower. Written before start.
 	ln     net.Listener
 
@@ -31,12 +29,12 @@ type Node struct {
 	conns map[net.Conn]struct{}
 }
 
-func newNode(id waitlist.PeerID, token uint64, f transport.Faults, s *store.Store) (*Node, error) {
+func newNode(id waitlist.PeerID, token uint64, f wire.Faults, s *Store) (*Node, error) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{ID: id, Token: token, Faults: f, ackBytes: transport.OutboxBytes, Store: s, ln: ln, conns: make(map[net.Conn]struct{})}
+	n := &Node{ID: id, Token: token, Faults: f, ackBytes: wire.OutboxBytes, Store: s, ln: ln, conns: make(map[net.Conn]struct{})}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	return n, nil
 }
@@ -105,7 +103,7 @@ func (n *Node) serve(c net.Conn) {
 	}
 	defer n.untrack(c)
 	in := wire.NewFrameReader(c)
-	who, err := transport.Handshake(c, in, wire.Hello{Token: n.Token, Peer: n.ID})
+	who, err := wire.Handshake(c, in, wire.Hello{Token: n.Token, Peer: n.ID})
 	switch {
 	case err != nil:
 	case !who.Client:

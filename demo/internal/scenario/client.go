@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/demo/internal/report"
-	"github.com/waitlist-go/waitlist/demo/internal/transport"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
@@ -48,7 +46,7 @@ type record struct {
 }
 
 func Dial(ctx context.Context, addr string, token uint64, window int, onReply func(int)) (*Client, error) {
-	dialer := net.Dialer{Timeout: transport.HelloTimeout}
+	dialer := net.Dialer{Timeout: wire.HelloTimeout}
 	conn, err := dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
@@ -67,7 +65,7 @@ func (c *Client) Run(ctx context.Context, writes <-chan wire.Op) error {
 	defer reader.Wait()
 	defer c.conn.Close() // ends the reader
 	in := wire.NewFrameReader(c.conn)
-	if _, err := transport.Handshake(c.conn, in, wire.Hello{Token: c.token, Client: true}); err != nil {
+	if _, err := wire.Handshake(c.conn, in, wire.Hello{Token: c.token, Client: true}); err != nil {
 		return err
 	}
 	reader.Go(func() { c.abort(c.read(in)) })
@@ -97,7 +95,7 @@ func (c *Client) write(ctx context.Context, writes <-chan wire.Op) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	defer context.AfterFunc(c.broken, stop)()
-	out := transport.StallGuard{Conn: c.conn}
+	out := wire.StallGuard{Conn: c.conn}
 	var buf []byte
 	for {
 		batch := c.collect(ctx, writes)
@@ -206,10 +204,10 @@ func (c *Client) take(a wire.Reply) (replied int, first bool) {
 	return c.replied, true
 }
 
-func (c *Client) Progress() report.Progress {
+func (c *Client) Progress() Progress {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	p := report.Progress{Sent: c.base + len(c.sent), Replied: c.replied, Ends: c.ends, Rejected: c.rejected}
+	p := Progress{Sent: c.base + len(c.sent), Replied: c.replied, Ends: c.ends, Rejected: c.rejected}
 	if p.Replied < p.Sent {
 		p.Stalled = time.Since(c.lastMove)
 	}

@@ -10,8 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waitlist-go/waitlist/demo/internal/report"
-	"github.com/waitlist-go/waitlist/demo/internal/store"
+	"github.com/waitlist-go/waitlist/demo/internal/cluster"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
@@ -28,7 +27,7 @@ type Source interface {
 type Generated int
 
 func (g Generated) Total() int     { return int(g) }
-func (g Generated) String() string { return report.Thousands(int(g)) + " generated writes" }
+func (g Generated) String() string { return Thousands(int(g)) + " generated writes" }
 
 func (g Generated) Run(ctx context.Context, writes chan<- wire.Op) error {
 	for i := range int(g) {
@@ -50,7 +49,7 @@ const (
 
 func (h Endless) Total() int { return 0 }
 func (h Endless) String() string {
-	return fmt.Sprintf("%v, then %s writes a second until interrupted", h.First, report.Thousands(int(holdBatch*time.Second/holdPause)))
+	return fmt.Sprintf("%v, then %s writes a second until interrupted", h.First, Thousands(int(holdBatch*time.Second/holdPause)))
 }
 
 func (h Endless) Run(ctx context.Context, writes chan<- wire.Op) error {
@@ -102,7 +101,7 @@ func (l Lines) Run(ctx context.Context, writes chan<- wire.Op) error {
 			return fmt.Errorf("%s, line %d: no \"=\" in %.40q", l.Name, n, line)
 		case key == "":
 			return fmt.Errorf("%s, line %d: no key before the \"=\"", l.Name, n)
-		case store.Sendable(wire.Op{Key: key, Value: value}) != nil:
+		case cluster.Sendable(wire.Op{Key: key, Value: value}) != nil:
 			return l.tooLong(n)
 		}
 		if !send(ctx, writes, wire.Op{Key: key, Value: value}) {

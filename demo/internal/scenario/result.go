@@ -8,19 +8,17 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/demo/internal/cluster"
-	"github.com/waitlist-go/waitlist/demo/internal/replication"
-	"github.com/waitlist-go/waitlist/demo/internal/report"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
 // Result is the outcome of a run.
 type Result struct {
-	report.Progress
+	Progress
 	Log         bool // with a WatermarkList
-	Metrics     *report.Metrics
+	Metrics     *Metrics
 	Stats       waitlist.Stats
 	Nodes       []*cluster.Node
-	Hints       map[waitlist.PeerID]replication.HintCount
+	Hints       map[waitlist.PeerID]cluster.HintCount
 	Happened    []Event // to peers
 	missed      []Event // because the run had too few writes
 	took        time.Duration
@@ -38,8 +36,8 @@ func (r *Result) OK() bool {
 }
 
 func (r *Result) Print(w io.Writer) {
-	fmt.Fprintf(w, "\n%s in %v, %s writes per second\n", report.Counted(r.Replied, "write"),
-		r.took.Round(time.Millisecond), report.Thousands(int(float64(r.Replied)/max(r.took.Seconds(), 1e-9))))
+	fmt.Fprintf(w, "\n%s in %v, %s writes per second\n", Counted(r.Replied, "write"),
+		r.took.Round(time.Millisecond), Thousands(int(float64(r.Replied)/max(r.took.Seconds(), 1e-9))))
 	r.printEnds(w)
 	r.printAcks(w)
 	r.printPeers(w)
@@ -51,7 +49,7 @@ func row(w io.Writer, name string, n int, note string) {
 	if n == 0 {
 		note = ""
 	}
-	fmt.Fprintln(w, strings.TrimRight(fmt.Sprintf("  %-18s%12s   %s", name, report.Thousands(n), note), " "))
+	fmt.Fprintln(w, strings.TrimRight(fmt.Sprintf("  %-18s%12s   %s", name, Thousands(n), note), " "))
 }
 
 // printEnds tells how the writes ended, and how long they waited.
@@ -69,10 +67,10 @@ func (r *Result) printEnds(w io.Writer) {
 		}
 	}
 	waits := &r.Metrics.Waits
-	fmt.Fprintf(w, "\n  %-18s p50 %s   p99 %s   max %s\n", "commit latency", report.ShortDuration(waits.Percentile(0.50)),
-		report.ShortDuration(waits.Percentile(0.99)), report.ShortDuration(waits.Max))
+	fmt.Fprintf(w, "\n  %-18s p50 %s   p99 %s   max %s\n", "commit latency", ShortDuration(waits.Percentile(0.50)),
+		ShortDuration(waits.Percentile(0.99)), ShortDuration(waits.Max))
 	if r.Metrics.LongestTimeout > 0 {
-		fmt.Fprintf(w, "  %-18s max %s\n", "timed out after", report.ShortDuration(r.Metrics.LongestTimeout))
+		fmt.Fprintf(w, "  %-18s max %s\n", "timed out after", ShortDuration(r.Metrics.LongestTimeout))
 	}
 }
 
@@ -109,7 +107,7 @@ func (r *Result) printPeers(w io.Writer) {
 		}
 		fmt.Fprintf(w, "  %-10s", name)
 		for i, cell := range append(cells, n.Store.Len()) {
-			fmt.Fprintf(w, "  %*s", max(7, len(columns[i])), report.Thousands(cell))
+			fmt.Fprintf(w, "  %*s", max(7, len(columns[i])), Thousands(cell))
 		}
 		fmt.Fprintln(w, r.history(n.ID))
 	}
@@ -138,18 +136,18 @@ func (r *Result) printVerdict(w io.Writer) {
 	}
 	for _, n := range r.Nodes {
 		if h := r.Hints[n.ID]; h.Lost > 0 {
-			fmt.Fprintf(w, "no room for %s for peer %d, which may lack these writes\n", report.Counted(h.Lost, "hint"), n.ID)
+			fmt.Fprintf(w, "no room for %s for peer %d, which may lack these writes\n", Counted(h.Lost, "hint"), n.ID)
 		}
 	}
 	for _, e := range r.missed {
-		fmt.Fprintf(w, "peer %d did not %s: there were no %s answers\n", e.Peer, e.Verb(), report.Thousands(e.After))
+		fmt.Fprintf(w, "peer %d did not %s: there were no %s answers\n", e.Peer, e.Verb(), Thousands(e.After))
 	}
 	if !r.OK() {
 		return
 	}
 	fmt.Fprintf(w, "every write was answered exactly once, every committed write is on a majority of the nodes\n")
 	if r.Agreed > 1 {
-		fmt.Fprintf(w, "the stores of %s agree\n", report.Counted(r.Agreed, "node"))
+		fmt.Fprintf(w, "the stores of %s agree\n", Counted(r.Agreed, "node"))
 	}
 }
 
@@ -158,7 +156,7 @@ func (r *Result) history(id waitlist.PeerID) string {
 	var told strings.Builder
 	for _, e := range r.Happened {
 		if e.Peer == id {
-			fmt.Fprintf(&told, "   %s after %s", e.past(), report.Thousands(e.After))
+			fmt.Fprintf(&told, "   %s after %s", e.past(), Thousands(e.After))
 		}
 	}
 	return told.String()

@@ -1,4 +1,4 @@
-// Package scenario writes to a cluster, kills and restarts its nodes, and verifies the result.
+// Package scenario writes to a cluster, kills and restarts its nodes, and verifies and reports the result.
 package scenario
 
 import (
@@ -9,15 +9,12 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/demo/internal/cluster"
-	"github.com/waitlist-go/waitlist/demo/internal/replication"
-	"github.com/waitlist-go/waitlist/demo/internal/report"
-	"github.com/waitlist-go/waitlist/demo/internal/transport"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
 // Config is what the flags say, and what only tests change.
 type Config struct {
-	Faults  transport.Faults
+	Faults  wire.Faults
 	Events  []Event // in order
 	Timeout time.Duration
 	HTTP    string // where to serve the page; "": nowhere
@@ -40,13 +37,13 @@ const (
 // Screen shows the progress of a run. It must be safe for concurrent use.
 type Screen interface {
 	Printf(format string, args ...any) // something happened
-	Show(report.Progress)              // so far
+	Show(Progress)                     // so far
 }
 
 // Run writes all that the source has to a cluster of three nodes.
-func Run(ctx context.Context, cfg Config, newLeader func(*cluster.Node, Config, *report.Metrics) (cluster.Leader, error),
+func Run(ctx context.Context, cfg Config, newLeader func(*cluster.Node, Config, *Metrics) (cluster.Leader, error),
 	src Source, scr Screen) (*Result, error) {
-	metrics := new(report.Metrics)
+	metrics := new(Metrics)
 	cfg.Faults.Healed = new(atomic.Bool)
 	c, err := cluster.Start(ctx, cfg.Faults, cfg.Keep, func(n *cluster.Node) (cluster.Leader, error) { return newLeader(n, cfg, metrics) })
 	if err != nil {
@@ -143,7 +140,7 @@ func interrupt(cfg Config, lead cluster.Leader, scr Screen, res *Result) {
 	res.Interrupted = true
 	scr.Printf("interrupted: rejecting new writes; those in flight have %v to finish", cfg.Grace)
 	res.Aborted = Drain(lead, cfg.Grace)
-	scr.Printf("drained: %s aborted by shutdown", report.Counted(res.Aborted, "write"))
+	scr.Printf("drained: %s aborted by shutdown", Counted(res.Aborted, "write"))
 }
 
 // Drain shuts the leader's list down, and returns how many writes it aborted after the grace period.
@@ -171,7 +168,7 @@ func Finish(cfg Config, c *cluster.Cluster, cl *Client, res *Result) {
 	res.Stats = c.Leader.List().Stats()
 	res.Progress = cl.Progress()
 	res.Violations = Verify(cl, c.Nodes(), res.Metrics, !cfg.Log)
-	res.Hints = make(map[waitlist.PeerID]replication.HintCount)
+	res.Hints = make(map[waitlist.PeerID]cluster.HintCount)
 	for _, n := range c.Nodes()[1:] {
 		res.Hints[n.ID] = c.Leader.Hinted(n.ID)
 	}

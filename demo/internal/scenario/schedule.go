@@ -10,7 +10,6 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/demo/internal/cluster"
-	"github.com/waitlist-go/waitlist/demo/internal/report"
 )
 
 // An Event happens to a peer after a given number of replies.
@@ -93,6 +92,6 @@ func (s *schedule) reach(replied int) {
 			continue
 		}
 		s.happened = append(s.happened, e)
-		s.scr.Printf("peer %d %s after %s writes", e.Peer, e.past(), report.Thousands(e.After))
+		s.scr.Printf("peer %d %s after %s writes", e.Peer, e.past(), Thousands(e.After))
 	}
 }

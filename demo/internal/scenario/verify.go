@@ -5,12 +5,11 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/demo/internal/cluster"
-	"github.com/waitlist-go/waitlist/demo/internal/report"
 )
 
 // Verify checks what the demo promises. It compares the client's replies with the
 // stores, and does not ask the list.
-func Verify(cl *Client, all []*cluster.Node, metrics *report.Metrics, settles bool) (violations []string) {
+func Verify(cl *Client, all []*cluster.Node, metrics *Metrics, settles bool) (violations []string) {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	metrics.Lock()
@@ -24,7 +23,7 @@ func Verify(cl *Client, all []*cluster.Node, metrics *report.Metrics, settles bo
 	}
 	broken := func(n int, noun, what string) {
 		if n > 0 {
-			violations = append(violations, report.Counted(n, noun)+" "+what)
+			violations = append(violations, Counted(n, noun)+" "+what)
 		}
 	}
 	broken(b.lost, "write", "got no answer")
@@ -32,10 +31,10 @@ func Verify(cl *Client, all []*cluster.Node, metrics *report.Metrics, settles bo
 	broken(b.minority, "write", "committed without a majority that holds it")
 	broken(b.altered, "write", "on a node with another key or value")
 	if b.lost == 0 && metrics.Calls != b.parked {
-		violations = append(violations, report.Counted(metrics.Calls, "callback")+" for "+report.Counted(b.parked, "parked write"))
+		violations = append(violations, Counted(metrics.Calls, "callback")+" for "+Counted(b.parked, "parked write"))
 	}
 	if settles && metrics.Settles != metrics.Calls {
-		violations = append(violations, report.Counted(metrics.Settles, "write")+" settled of "+report.Thousands(metrics.Calls))
+		violations = append(violations, Counted(metrics.Settles, "write")+" settled of "+Thousands(metrics.Calls))
 	}
 	broken(cl.unexpected, "answer", "to no write")
 	return violations
@@ -83,10 +82,10 @@ func (b *audit) add(r record, all []*cluster.Node) {
 func CompareStores(lead, peer *cluster.Node) (violations []string) {
 	missing, other := lead.Store.Compare(peer.Store)
 	if missing > 0 {
-		violations = append(violations, fmt.Sprintf("peer %d lives and lacks %s", peer.ID, report.Counted(missing, "write")))
+		violations = append(violations, fmt.Sprintf("peer %d lives and lacks %s", peer.ID, Counted(missing, "write")))
 	}
 	if other > 0 {
-		violations = append(violations, fmt.Sprintf("peer %d has %s that the leader has not", peer.ID, report.Counted(other, "write")))
+		violations = append(violations, fmt.Sprintf("peer %d has %s that the leader has not", peer.ID, Counted(other, "write")))
 	}
 	return violations
 }

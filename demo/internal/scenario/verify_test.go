@@ -8,8 +8,6 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/demo/internal/cluster"
-	"github.com/waitlist-go/waitlist/demo/internal/report"
-	"github.com/waitlist-go/waitlist/demo/internal/store"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
@@ -20,12 +18,12 @@ func TestVerifyFindsWhatIsBroken(t *testing.T) {
 	try := func(r record, calls, settles int, holds ...wire.Op) []string {
 		var all []*cluster.Node
 		for range cluster.Size {
-			all = append(all, &cluster.Node{Store: store.New(0)})
+			all = append(all, &cluster.Node{Store: cluster.NewStore(0)})
 		}
 		for i, o := range holds {
 			require.NoError(t, all[i].Store.Put(o))
 		}
-		metrics := new(report.Metrics)
+		metrics := new(Metrics)
 		metrics.Calls, metrics.Settles = calls, settles
 		return Verify(&Client{sent: []record{r}}, all, metrics, true)
 	}

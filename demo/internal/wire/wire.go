@@ -1,4 +1,4 @@
-// Package wire defines the demo's messages and their encoding.
+// Package wire encodes the demo's messages, sends them through bounded queues, and injects network faults.
 package wire
 
 import (

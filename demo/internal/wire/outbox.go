@@ -1,10 +1,8 @@
-package transport
+package wire
 
 import (
 	"errors"
 	"sync"
-
-	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
 // OutboxBytes is how much may wait for one connection, in bytes of memory. It has
@@ -30,7 +28,7 @@ type weighed interface{ Weight() int }
 
 // A client gets its replies even if one frame holds as many writes as it can: the
 // shortest takes three bytes.
-const _ = uint(OutboxBytes - wire.ReplyBytes*wire.MaxFrame/3)
+const _ = uint(OutboxBytes - ReplyBytes*MaxFrame/3)
 
 func NewOutbox[T weighed](limit int, frame func([]byte, []T) ([]byte, int)) *Outbox[T] {
 	return &Outbox[T]{limit: limit, frame: frame, Ready: make(chan struct{}, 1)}

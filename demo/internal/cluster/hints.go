@@ -1,10 +1,9 @@
-package replication
+package cluster
 
 import (
 	"slices"
 	"sync"
 
-	"github.com/waitlist-go/waitlist/demo/internal/transport"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
@@ -18,9 +17,9 @@ const hintWindow = 1024
 // its ack was lost. The leader keeps them and sends them again until the peer
 // has them. A peer that is down gets them when it returns.
 type Hints struct {
-	limit int              // bytes
-	keep  uint64           // older hints than so many ids are forgotten; 0: none are
-	ready transport.Signal // wakes the connection's pump
+	limit int         // bytes
+	keep  uint64      // older hints than so many ids are forgotten; 0: none are
+	ready wire.Signal // wakes the connection's pump
 
 	mu      sync.Mutex
 	pending map[uint64]wire.Op // not yet acked
@@ -40,7 +39,7 @@ type HintCount struct {
 	Forgotten int // older than what the run remembers
 }
 
-func newHints(limit, keep int, ready transport.Signal) *Hints {
+func newHints(limit, keep int, ready wire.Signal) *Hints {
 	return &Hints{limit: limit, keep: uint64(keep), ready: ready, pending: make(map[uint64]wire.Op)}
 }
 

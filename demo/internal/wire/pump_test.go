@@ -1,4 +1,4 @@
-package transport
+package wire
 
 import (
 	"net"
@@ -9,8 +9,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
 // pumped sends frames with the ids 1 to n through the faults and returns the
@@ -18,11 +16,11 @@ import (
 func pumped(t *testing.T, n uint64, f Faults) (ids []uint64) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
-		box := NewOutbox(OutboxBytes, func(buf []byte, items []wire.Response) ([]byte, int) {
-			return wire.AppendIDs(buf, wire.KindStored, items[0].ID), 1
+		box := NewOutbox(OutboxBytes, func(buf []byte, items []Response) ([]byte, int) {
+			return AppendIDs(buf, KindStored, items[0].ID), 1
 		})
 		for id := uint64(1); id <= n; id++ {
-			require.Empty(t, box.Put(wire.Response{Kind: wire.KindStored, ID: id}))
+			require.Empty(t, box.Put(Response{Kind: KindStored, ID: id}))
 		}
 		stop, gone := make(chan struct{}), make(chan struct{})
 		go func() {
@@ -34,13 +32,13 @@ func pumped(t *testing.T, n uint64, f Faults) (ids []uint64) {
 			time.Sleep(time.Minute) // of the bubble
 			close(stop)
 		}()
-		in := wire.NewFrameReader(far)
+		in := NewFrameReader(far)
 		for {
 			_, body, err := in.Next()
 			if err != nil {
 				break
 			}
-			got, err := wire.DecodeIDs(body)
+			got, err := DecodeIDs(body)
 			require.NoError(t, err)
 			ids = append(ids, got...)
 		}

@@ -1,4 +1,4 @@
-package transport
+package wire
 
 import (
 	"net"
@@ -9,19 +9,17 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
-func smallBox(limit int) *Outbox[wire.Op] {
-	return NewOutbox(limit, func(buf []byte, items []wire.Op) ([]byte, int) {
-		n := wire.Fit(items, wire.MaxBatch)
-		return wire.AppendOps(buf, wire.KindStore, items[:n]), n
+func smallBox(limit int) *Outbox[Op] {
+	return NewOutbox(limit, func(buf []byte, items []Op) ([]byte, int) {
+		n := Fit(items, MaxBatch)
+		return AppendOps(buf, KindStore, items[:n]), n
 	})
 }
 
 func TestOutbox_GivesBackWhatDoesNotFit(t *testing.T) {
-	one := wire.Op{ID: 1, Key: strings.Repeat("k", 60)} // of weight 100
+	one := Op{ID: 1, Key: strings.Repeat("k", 60)} // of weight 100
 	for limit, fits := range map[int]int{0: 0, 99: 0, 100: 1, 101: 1, 299: 2, 300: 3, 1000: 5} {
 		box := smallBox(limit)
 		rejected := box.Put(one, one, one, one, one)
@@ -33,15 +31,15 @@ func TestOutbox_GivesBackWhatDoesNotFit(t *testing.T) {
 
 func TestOutbox_KeepsOrderAcrossARejection(t *testing.T) {
 	box := smallBox(200)
-	large, small := wire.Op{ID: 1, Key: strings.Repeat("k", 161)}, wire.Op{ID: 2}
-	assert.Equal(t, []wire.Op{large, small}, box.Put(large, small), "what follows does not overtake")
+	large, small := Op{ID: 1, Key: strings.Repeat("k", 161)}, Op{ID: 2}
+	assert.Equal(t, []Op{large, small}, box.Put(large, small), "what follows does not overtake")
 	assert.Empty(t, box.Put(small))
 }
 
 func TestOutbox_HasRoomAgainForWhatItHasSent(t *testing.T) {
 	box := smallBox(1000)
 	for range 1000 {
-		require.Empty(t, box.Put(wire.Op{Key: strings.Repeat("k", 900)}))
+		require.Empty(t, box.Put(Op{Key: strings.Repeat("k", 900)}))
 		require.NotEmpty(t, box.Next(nil))
 		require.Zero(t, box.bytes)
 	}
@@ -55,7 +53,7 @@ func TestPump_DelaysNoMoreThanItMayHold(t *testing.T) {
 		near, far := net.Pipe()
 		defer far.Close()
 		box := smallBox(64 << 20)
-		large := wire.Op{Key: strings.Repeat("k", wire.MaxOp)}
+		large := Op{Key: strings.Repeat("k", MaxOp)}
 		for range 1000 {
 			require.Empty(t, box.Put(large))
 		}
@@ -67,8 +65,8 @@ func TestPump_DelaysNoMoreThanItMayHold(t *testing.T) {
 		}()
 		synctest.Wait() // the pump sleeps
 		taken := 1000 - box.Len()
-		assert.LessOrEqual(t, taken*wire.MaxOp, maxDelayed+wire.MaxBatchBytes)
-		assert.GreaterOrEqual(t, taken*wire.MaxOp, maxDelayed/2)
+		assert.LessOrEqual(t, taken*MaxOp, maxDelayed+MaxBatchBytes)
+		assert.GreaterOrEqual(t, taken*MaxOp, maxDelayed/2)
 		close(stop)
 		<-gone
 	})

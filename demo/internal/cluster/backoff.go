@@ -1,4 +1,4 @@
-package replication
+package cluster
 
 // maxBackoff is how many intervals pass between two attempts at most.
 const maxBackoff = 64

@@ -1,4 +1,4 @@
-package transport
+package wire
 
 import (
 	"bufio"
@@ -8,8 +8,6 @@ import (
 	"net"
 	"sync/atomic"
 	"time"
-
-	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
 // A Feed supplies the frames that a connection sends.
@@ -31,7 +29,7 @@ func (f Faults) Batch() int {
 	if f.Drop > 0 || f.Duplicate > 0 || f.Delay > 0 {
 		return 1
 	}
-	return wire.MaxBatch
+	return MaxBatch
 }
 
 func (f Faults) over() bool { return f.Healed != nil && f.Healed.Load() }

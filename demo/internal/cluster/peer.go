@@ -1,24 +1,22 @@
-// Package replication tracks what the leader has yet to send to each follower: writes, hints and log entries.
-package replication
+package cluster
 
 import (
 	"sync/atomic"
 
-	"github.com/waitlist-go/waitlist/demo/internal/transport"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
 // A Peer is the feed of one follower's connection: new writes, and hints.
 type Peer struct {
-	Outbox *transport.Outbox[wire.Op] // new writes
-	Hints  *Hints                     // what it did not ack in time
-	batch  int                        // writes in a frame
-	turn   bool                       // hints go first; used only by the connection's writer
-	Down   atomic.Bool                // it gets no new writes, only hints
+	Outbox *wire.Outbox[wire.Op] // new writes
+	Hints  *Hints                // what it did not ack in time
+	batch  int                   // writes in a frame
+	turn   bool                  // hints go first; used only by the connection's writer
+	Down   atomic.Bool           // it gets no new writes, only hints
 }
 
 func NewPeer(batch, keep, hintLimit int) *Peer {
-	box := transport.NewOutbox(transport.OutboxBytes, func(buf []byte, items []wire.Op) ([]byte, int) {
+	box := wire.NewOutbox(wire.OutboxBytes, func(buf []byte, items []wire.Op) ([]byte, int) {
 		taken := wire.Fit(items, batch)
 		return wire.AppendOps(buf, wire.KindStore, items[:taken]), taken
 	})

@@ -1,5 +1,4 @@
-// Package store is a node's in-memory storage.
-package store
+package cluster
 
 import (
 	"errors"
@@ -39,7 +38,7 @@ type Store struct {
 	prefix uint64 // Invariant: it was given all of 1 to prefix, or told to skip them
 }
 
-func New(keep int) *Store {
+func NewStore(keep int) *Store {
 	return &Store{keep: uint64(keep), writes: make(map[uint64]wire.Op)}
 }
 

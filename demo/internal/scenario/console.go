@@ -1,5 +1,4 @@
-// Package report collects metrics and shows progress.
-package report
+package scenario
 
 import (
 	"fmt"

@@ -1,10 +1,9 @@
-package replication
+package cluster
 
 import (
 	"slices"
 	"sync"
 
-	"github.com/waitlist-go/waitlist/demo/internal/transport"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
@@ -43,7 +42,7 @@ func (l *Log) lastLocked() uint64 { return l.base + uint64(len(l.log)) }
 
 // NewCursor returns a cursor that sends up to batch entries in a frame. match returns what its follower has acked.
 func (l *Log) NewCursor(batch int, match func() uint64) *Cursor {
-	return &Cursor{l: l, batch: batch, match: match, at: 1, ready: make(transport.Signal, 1)}
+	return &Cursor{l: l, batch: batch, match: match, at: 1, ready: make(wire.Signal, 1)}
 }
 
 // A Cursor is one follower's place in the log, and the feed of its link.
@@ -51,7 +50,7 @@ type Cursor struct {
 	l     *Log
 	batch int
 	match func() uint64
-	ready transport.Signal
+	ready wire.Signal
 
 	// Guarded by l.mu.
 	at    uint64 // the next index to send

@@ -1,4 +1,4 @@
-package store
+package cluster
 
 import (
 	"math/rand/v2"
@@ -13,15 +13,15 @@ import (
 
 func TestStore_TakesValuesUpToTheirLimit(t *testing.T) {
 	for size, want := range map[int]error{MaxValue - 1: nil, MaxValue: nil, MaxValue + 1: ErrTooLong} {
-		assert.Equal(t, want, New(0).Put(wire.Op{ID: 1, Value: strings.Repeat("x", size)}))
+		assert.Equal(t, want, NewStore(0).Put(wire.Op{ID: 1, Value: strings.Repeat("x", size)}))
 	}
 	for size, want := range map[int]error{wire.MaxOp - 1: nil, wire.MaxOp: nil, wire.MaxOp + 1: errTooLarge} {
-		assert.Equal(t, want, New(0).Put(wire.Op{ID: 1, Key: strings.Repeat("x", size)}))
+		assert.Equal(t, want, NewStore(0).Put(wire.Op{ID: 1, Key: strings.Repeat("x", size)}))
 	}
 }
 
 func TestStore_KeepsTheNewestOnly(t *testing.T) {
-	byID, byIndex := New(100), New(100)
+	byID, byIndex := NewStore(100), NewStore(100)
 	for first := uint64(1); first < 10_000; first += 50 {
 		batch := make([]wire.Op, 50)
 		for i := range batch {
@@ -48,7 +48,7 @@ func TestStore_KeepsTheNewestOnly(t *testing.T) {
 // What lies behind a gap must stay until the gap is filled, or the peer would lack
 // it for good.
 func TestStore_ForgetsNothingBehindAGap(t *testing.T) {
-	s := New(10)
+	s := NewStore(10)
 	for id := uint64(2); id <= 100; id++ {
 		require.Zero(t, s.Extend([]wire.Op{{ID: id}}))
 	}
@@ -58,7 +58,7 @@ func TestStore_ForgetsNothingBehindAGap(t *testing.T) {
 }
 
 func TestStore_SkipsWhatTheLogNoLongerHas(t *testing.T) {
-	s := New(0)
+	s := NewStore(0)
 	s.Extend([]wire.Op{{ID: 1}, {ID: 2}, {ID: 9}, {ID: 11}, {ID: 12}})
 	assert.EqualValues(t, 12, s.Skip(10), "11 and 12 follow")
 	assert.Equal(t, 2, s.Len())
@@ -70,7 +70,7 @@ func TestStore_SkipsWhatTheLogNoLongerHas(t *testing.T) {
 }
 
 func TestStore_ComparesWhatBothStillHave(t *testing.T) {
-	a, b := New(0), New(3)
+	a, b := NewStore(0), NewStore(3)
 	for id := range uint64(10) {
 		require.NoError(t, a.Put(wire.Op{ID: id + 1}))
 		require.NoError(t, b.Put(wire.Op{ID: id + 1}))
@@ -90,7 +90,7 @@ func TestStore_ComparesWhatBothStillHave(t *testing.T) {
 
 func TestAStoreAcksNothingBehindAGap(t *testing.T) {
 	for range 200 {
-		s := New(0)
+		s := NewStore(0)
 		held := make(map[uint64]bool)
 		for range 60 {
 			id := 1 + rand.Uint64N(20)
