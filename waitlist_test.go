@@ -12,12 +12,12 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { kit.Main(m) }
 
 var twoOfThree = waitlist.Majority(1, 2, 3)
 
@@ -107,7 +107,6 @@ func TestAWatermarkCompletesRequestsInIndexOrder(t *testing.T) {
 }
 
 func TestCloseEndsEveryRequestAndLeaksNothing(t *testing.T) {
-	defer goleak.VerifyNone(t)
 	list := waitlist.New[int](waitlist.Options{Timeout: waitlist.Forever})
 	var got outcomes
 	require.NoError(t, list.Add(1, twoOfThree, got.record))
@@ -124,4 +123,5 @@ func TestCloseEndsEveryRequestAndLeaksNothing(t *testing.T) {
 	assert.ErrorIs(t, got[0].Err, waitlist.ErrClosed)
 	assert.ErrorIs(t, <-waited, waitlist.ErrClosed)
 	assert.ErrorIs(t, list.Add(3, twoOfThree, got.record), waitlist.ErrClosed)
+	assert.NoError(t, kit.Leaks())
 }

@@ -7,15 +7,15 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/kit/quick"
-	"go.uber.org/goleak"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { kit.Main(m) }
 
 func TestHandler_ShowsWhatIsStuckSinceWhenAndWhoHasNotAnswered(t *testing.T) {
 	roster := waitlist.NewRoster("fra", "ams", "lon")
@@ -160,7 +160,7 @@ func TestHandler_IsNotCachedSniffedOrScripted(t *testing.T) {
 }
 
 func TestHandler_ServesManyAtOnceUnderTraffic(t *testing.T) {
-	list := waitlist.New[int](waitlist.Options{})
+	list := waitlist.New[int](waitlist.Options{Timeout: waitlist.Forever})
 	defer func() { require.NoError(t, list.Close()) }()
 	h := Handler(List("writes", list))
 	var readers, writers sync.WaitGroup
@@ -182,7 +182,7 @@ func TestHandler_ServesManyAtOnceUnderTraffic(t *testing.T) {
 	}
 	for _, f := range []string{"html", "json", "text"} {
 		readers.Go(func() {
-			for range quick.Sized(20, 4) {
+			for range kit.Rounds(40) {
 				if w := get(t, h, "?n=5&format="+f); w.Code != http.StatusOK {
 					t.Errorf("status %d: %s", w.Code, w.Body)
 				}
@@ -221,12 +221,15 @@ func TestList_OfSeveralHandlersHasTheSettingsOfEach(t *testing.T) {
 }
 
 func TestClock_NilIsTheSystemClock(t *testing.T) {
-	list := waitlist.New[string](waitlist.Options{Timeout: time.Hour})
-	defer func() { require.NoError(t, list.Close()) }()
-	require.NoError(t, list.Add("k", waitlist.External(), func(waitlist.Outcome[string]) {}))
-	e := getJSON(t, Handler(List("writes", list, Clock(nil))), "").Lists[0].Oldest[0]
-	require.Less(t, e.Age, 60.0)
-	require.NotEmpty(t, e.Deadline)
+	synctest.Test(t, func(t *testing.T) {
+		list := waitlist.New[string](waitlist.Options{})
+		defer func() { require.NoError(t, list.Close()) }()
+		require.NoError(t, list.Add("k", waitlist.External(), func(waitlist.Outcome[string]) {}))
+		time.Sleep(3 * time.Second)
+		e := getJSON(t, Handler(List("writes", list, Clock(nil))), "").Lists[0].Oldest[0]
+		require.InDelta(t, 3, e.Age, 0)
+		require.NotEmpty(t, e.Deadline)
+	})
 }
 
 func TestHandler_AClockBehindTheListNeverGivesANegativeAge(t *testing.T) {

@@ -75,7 +75,7 @@ type nilError struct{ text string }
 func (e *nilError) Error() string { return e.text }
 
 func TestHandler_AKeyWhoseStringPanicsIsShownAsText(t *testing.T) {
-	list := waitlist.New[any](waitlist.Options{})
+	list := waitlist.New[any](waitlist.Options{Clock: waitlist.NewFakeClock(start)})
 	defer func() { require.NoError(t, list.Close()) }()
 	nothing := func(waitlist.Outcome[any]) {}
 	q := waitlist.AtLeast(1, 1, 2)
@@ -106,7 +106,7 @@ func TestHandler_AKeyLooksAsItDoesInLogs(t *testing.T) {
 		id   [2]byte
 		name string
 	}
-	list := waitlist.New[any](waitlist.Options{})
+	list := waitlist.New[any](waitlist.Options{Clock: waitlist.NewFakeClock(start)})
 	defer func() { require.NoError(t, list.Close()) }()
 	q := waitlist.AtLeast(1, 1, 2)
 	loop := []any{nil}

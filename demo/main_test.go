@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"strings"
 	"syscall"
@@ -16,7 +15,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 	"github.com/waitlist-go/waitlist/internal/kit"
@@ -26,10 +24,11 @@ import (
 const asCommand = "DEMO_AS_COMMAND"
 
 func TestMain(m *testing.M) {
+	wire.Patience = patience
 	if os.Getenv(asCommand) != "" {
 		main()
 	}
-	goleak.VerifyTestMain(m)
+	kit.Main(m)
 }
 
 func TestWrongFlagsEndWithStatusTwo(t *testing.T) {
@@ -123,8 +122,7 @@ func TestReportTellsASlowPeerFromAFailedWrite(t *testing.T) {
 		require.Regexp(t, `peer +decided +not needed +no response .*stored\n`, out.String())
 		return out.String()
 	}
-	allAcked := regexp.MustCompile(`\n  3 +\d+ +\d+ +0 +0 +0 +0 +50\n`)
-	await(func() bool { return allAcked.MatchString(output("-timeout 24h")) }) // the command waits only so long for late acks
+	assert.Regexp(t, `\n  3 +\d+ +\d+ +0 +0 +0 +0 +50\n`, output("-timeout 24h"))
 	assert.Regexp(t, `\n  3 +0 +0 +50 `, output("-drop 1 -timeout 10ms"))
 }
 
@@ -227,15 +225,15 @@ func TestPage_ShowsWhatIsParkedWhileTheDemoRuns(t *testing.T) {
 				if _, url, ok := strings.Cut(lines.Text(), "debug page: "); ok {
 					page = url
 					require.Regexp(t, `^http://127\.0\.0\.1:[0-9]+/debug/waitlist$`, page)
-				}
-				if page != "" && body == "" && strings.Contains(lines.Text(), "1,024 in flight") {
-					_, body = get(t, page)
+					await(func() bool {
+						_, body = get(t, page)
+						return strings.Contains(body, "key-000001") // what has waited longest
+					})
 					cancel()
 				}
 			}
 			assert.Equal(t, 0, <-ended, "%s", &seen)
 			assert.Contains(t, body, "writes", "the list's name")
-			assert.Contains(t, body, "key-000001", "what has waited longest")
 			_, err := http.Get(page)
 			assert.Error(t, err, "it ends with the run")
 		})

@@ -20,7 +20,7 @@ func drain(g *fanout.Group[string]) {
 // A read returns the replies of a majority.
 func ExampleCall() {
 	ctx := context.Background()
-	reads := fanout.New[string](fanout.Config{Options: waitlist.Options{Timeout: 2 * time.Second}})
+	reads := fanout.New[string](fanout.Config{})
 
 	get := func(ctx context.Context, addr string) (string, error) {
 		return "row", nil // your gRPC or HTTP call to addr
@@ -253,7 +253,8 @@ func ExampleGather_multiGetWithRepair() {
 	// 7 2 <nil>
 }
 
-// A multi-get reads one copy of each key. Node a fails, so only its key goes to another node.
+// A multi-get reads one copy of each key. Node a fails, so only its key goes to another node. With Adaptive
+// or a finite Hedge, so would the keys of a slow node.
 func ExampleGather_oneCopy() {
 	reads := fanout.New[string](fanout.Config{})
 	owners := [][]string{{"a", "b", "c"}, {"b", "c", "a"}, {"c", "a", "b"}}
@@ -267,7 +268,7 @@ func ExampleGather_oneCopy() {
 		return make([]fanout.Result[string], len(items)), nil
 	}
 	_, err := fanout.Gather(context.Background(), reads, len(owners), replicas, get,
-		fanout.GatherOptions[string, string]{Adaptive: true, Hedge: 5 * time.Second, CancelUnused: true})
+		fanout.GatherOptions[string, string]{Hedge: waitlist.Forever, CancelUnused: true})
 
 	fmt.Println("error:", err)
 	// Unordered output:
@@ -343,8 +344,8 @@ func ExampleBatch_oneVerdict() {
 	// Output: HTTP 503 retry: true
 }
 
-// A lock needs a majority, and is held on every node that grants it soon after that. Settled unlocks the other
-// nodes, since even one that returned an error may have granted it. That waits for the slowest RPC, up to the Timeout.
+// A lock needs a majority, and is held on every node that grants it within the Timeout. A shorter Linger gives up on slow
+// nodes sooner. Settled unlocks the other nodes, since even one that returned an error may have granted it.
 func ExampleCall_lockOnAllReachableNodes() {
 	locks := fanout.New[string](fanout.Config{})
 	lock := func(ctx context.Context, node string) (struct{}, error) {
@@ -361,7 +362,7 @@ func ExampleCall_lockOnAllReachableNodes() {
 		}
 	}
 	held, err := fanout.Call(context.Background(), locks, []string{"a", "b", "c", "d", "e"}, lock,
-		fanout.Options[string, struct{}]{Linger: 5 * time.Second, Settled: releaseUnused})
+		fanout.Options[string, struct{}]{Linger: waitlist.Forever, Settled: releaseUnused})
 
 	drain(locks)
 	fmt.Println("held on", len(held), "nodes, error:", err)

@@ -15,16 +15,16 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
+	"github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // In these tests a peer's name is one letter, and a string is a list of peers.
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { kit.Main(m) }
 
 type (
 	options = fanout.Options[string, int]

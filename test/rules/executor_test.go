@@ -20,7 +20,6 @@ import (
 )
 
 func TestInOrder_CallsFirstInFirstOutAndOneAtATime(t *testing.T) {
-	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	const submitters = 8
 	each := Rounds(20_000)
 	execute := InOrder()
@@ -54,14 +53,14 @@ func TestInOrder_HasAGoroutineOnlyWhileSomethingIsQueued(t *testing.T) {
 	current := goleak.IgnoreCurrent()
 	execute := InOrder()
 	for range 3 { // it ends, and starts again
-		require.NoError(t, goleak.Find(current), "nothing is queued")
+		require.NoError(t, Leaks(current), "nothing is queued")
 		release, called := make(chan struct{}), make(chan struct{})
 		execute(func() { <-release })
 		execute(func() { close(called) })
 		close(release)
 		<-called
 	}
-	require.NoError(t, goleak.Find(current), "drained")
+	require.NoError(t, Leaks(current), "drained")
 }
 
 // The bubble would end in a deadlock if submitting waited for what is running.
@@ -86,7 +85,6 @@ func TestInOrder_SubmittingNeitherBlocksNorCalls(t *testing.T) {
 }
 
 func TestInOrder_GoesOnAfterGoexit(t *testing.T) {
-	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	for _, exits := range [][]int{{0}, {4}, {9}, {0, 1, 2, 3, 4, 5, 6, 7, 8, 9}} {
 		t.Run(fmt.Sprint("exits=", exits), func(t *testing.T) {
 			l := New[int](Options{Executor: InOrder(), ManualSweep: true})
@@ -185,7 +183,7 @@ func TestInOrder_RefusesANilRunInTheCaller(t *testing.T) {
 
 // Ends that end the next entry, link after link, take constant stack.
 func TestInOrder_NestedEndsTakeConstantStack(t *testing.T) {
-	n := Rounds(100_000)
+	n := Sized(100_000, 100)
 	l := New[int](Options{Executor: InOrder(), ManualSweep: true})
 	frames := make([]uintptr, 256)
 	deepest, last := 0, -1

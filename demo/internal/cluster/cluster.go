@@ -55,7 +55,7 @@ func Start(ctx context.Context, f wire.Faults, keep int, newLeader func(*Node) (
 	first.leader = c.Leader
 	first.tasks.Go(first.accept)
 
-	ctx, cancel := context.WithTimeoutCause(ctx, 10*time.Second, errors.New("the nodes do not reach each other on 127.0.0.1"))
+	ctx, cancel := context.WithTimeoutCause(ctx, 5*wire.Patience, errors.New("the nodes do not reach each other on 127.0.0.1"))
 	defer cancel()
 	for _, n := range c.nodes[1:] {
 		up := make(wire.Signal, 1)

@@ -12,11 +12,10 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-// patient is a connection whose writes may take any time. Otherwise the follower
-// of a slow machine gives up on its leader before its queue is full.
-type patient struct{ net.Conn }
-
-func (patient) SetWriteDeadline(time.Time) error { return nil }
+func TestMain(m *testing.M) {
+	wire.Patience = 24 * time.Hour
+	kit.Main(m)
+}
 
 // A leader that sends and does not read must not fill a follower's memory, and no
 // ack may vanish without a word: the connection ends, and everything is sent again.
@@ -30,7 +29,7 @@ func TestFollower_EndsTheConnectionOfALeaderThatDoesNotRead(t *testing.T) {
 	}
 	near, far := net.Pipe()
 	ended := make(chan error, 1)
-	go func() { ended <- n.follow(patient{near}, wire.NewFrameReader(near)) }()
+	go func() { ended <- n.follow(near, wire.NewFrameReader(near)) }()
 	frame := wire.AppendOps(nil, wire.KindStore, make([]wire.Op, acks))
 	for sent := 0; ; sent += acks {
 		if _, err := far.Write(frame); err != nil {

@@ -50,7 +50,7 @@ func (n *Node) Connect(peer waitlist.PeerID, addr string, up func()) bool {
 }
 
 func (n *Node) dial(peer waitlist.PeerID, addr string) (net.Conn, *wire.FrameReader, error) {
-	dialer := net.Dialer{Timeout: wire.HelloTimeout}
+	dialer := net.Dialer{Timeout: wire.Patience}
 	c, err := dialer.DialContext(n.ctx, "tcp", addr)
 	if err != nil {
 		return nil, nil, err

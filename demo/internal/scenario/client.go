@@ -46,7 +46,7 @@ type record struct {
 }
 
 func Dial(ctx context.Context, addr string, token uint64, window int, onReply func(int)) (*Client, error) {
-	dialer := net.Dialer{Timeout: wire.HelloTimeout}
+	dialer := net.Dialer{Timeout: wire.Patience}
 	conn, err := dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err

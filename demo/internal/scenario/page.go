@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
 // PagePath is where the page lies.
@@ -44,9 +46,9 @@ func ServePage(addr string, page http.Handler) (url string, stop func(), err err
 	mux.Handle("GET /{$}", http.RedirectHandler(PagePath, http.StatusFound))
 	srv := &http.Server{
 		Handler:           mux,
-		ReadHeaderTimeout: 5 * time.Second,
-		WriteTimeout:      10 * time.Second,
-		IdleTimeout:       time.Minute,
+		ReadHeaderTimeout: wire.Patience * 5 / 2,
+		WriteTimeout:      5 * wire.Patience,
+		IdleTimeout:       30 * wire.Patience,
 		ErrorLog:          log.New(io.Discard, "", 0),
 	}
 	var serving sync.WaitGroup

@@ -27,12 +27,7 @@ type Config struct {
 	Grace     time.Duration // how long an interrupted run waits for what is parked
 }
 
-const (
-	tickInterval = 10 * time.Millisecond
-	replySlack   = 10 * time.Second // beyond the timeout, after which a reply counts as lost
-	settleGrace  = 2 * time.Second  // for late acks, before who is silent gets a hint
-	catchUpGrace = 10 * time.Second // for the peers to catch up once nothing goes wrong any more
-)
+const tickInterval = 10 * time.Millisecond
 
 // Screen shows the progress of a run. It must be safe for concurrent use.
 type Screen interface {
@@ -69,8 +64,8 @@ func Run(ctx context.Context, cfg Config, newLeader func(*cluster.Node, Config, 
 	res := &Result{Metrics: metrics, Log: cfg.Log}
 	lost := Write(ctx, cfg, c.Leader, cl, src, scr, res)
 	if !res.Interrupted {
-		// Every write has a reply. What still settles may take its time.
-		res.Aborted = Drain(c.Leader, max(cfg.Grace, min(cfg.Timeout, settleGrace)))
+		// Every write has a reply. Wait for late acks, before a silent peer gets a hint.
+		res.Aborted = Drain(c.Leader, max(cfg.Grace, min(cfg.Timeout, wire.Patience)))
 	}
 	res.Happened, res.missed = events.happened, events.due
 	Finish(cfg, c, cl, res)
@@ -128,7 +123,7 @@ func watch(ctx context.Context, cfg Config, lead cluster.Leader, cl *Client, wri
 			if !res.Interrupted { // else only the last replies are in flight, and the result tells of them
 				scr.Show(p)
 			}
-			if p.Stalled > cfg.Timeout+replySlack {
+			if p.Stalled > cfg.Timeout+5*wire.Patience { // a reply is lost
 				cl.abort(fmt.Errorf("no answer for %v", p.Stalled.Round(time.Second)))
 			}
 		}
@@ -157,7 +152,7 @@ func Drain(lead cluster.Leader, grace time.Duration) (aborted int) {
 // checks what the demo promises.
 func Finish(cfg Config, c *cluster.Cluster, cl *Client, res *Result) {
 	cfg.Faults.Healed.Store(true)
-	grace := catchUpGrace
+	grace := 5 * wire.Patience
 	if res.Interrupted {
 		grace = cfg.Grace
 	}

@@ -8,11 +8,13 @@ import (
 	"time"
 )
 
-const HelloTimeout = 2 * time.Second // for a connection to say who it is
+// Patience is how long the harness waits for a step that should be prompt, such as a handshake. Its other limits are
+// multiples of it. Tests raise it before they start, so that they do not take a busy machine for a hung node.
+var Patience = 2 * time.Second
 
 // Handshake exchanges Hello frames on a new connection, and returns the other side's.
 func Handshake(c net.Conn, in *FrameReader, me Hello) (Hello, error) {
-	if err := c.SetDeadline(time.Now().Add(HelloTimeout)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(Patience)); err != nil {
 		return Hello{}, err
 	}
 	if _, err := c.Write(AppendHello(nil, me)); err != nil {

@@ -53,10 +53,6 @@ func (f Faults) wait() time.Duration {
 	return rand.N(f.Delay)
 }
 
-// stallTimeout is how long a write to a connection may take before the
-// connection counts as broken.
-const stallTimeout = 5 * time.Second
-
 // maxDelayed is how many bytes of frames a pump holds back to delay them. While
 // it holds that many it takes nothing more from its feed.
 const maxDelayed = 8 << 20
@@ -105,11 +101,11 @@ func pump(conn net.Conn, from Feed, f Faults, stop <-chan struct{}) error {
 	}
 }
 
-// StallGuard gives each write to a connection its own deadline.
+// StallGuard gives each write to a connection its own deadline, after which the connection counts as broken.
 type StallGuard struct{ net.Conn }
 
 func (g StallGuard) Write(p []byte) (int, error) {
-	if err := g.SetWriteDeadline(time.Now().Add(stallTimeout)); err != nil {
+	if err := g.SetWriteDeadline(time.Now().Add(Patience * 5 / 2)); err != nil {
 		return 0, err
 	}
 	return g.Conn.Write(p)
