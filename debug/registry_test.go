@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func (v view) names() (names []string) {
@@ -115,7 +116,7 @@ func TestPaging_ShowsEveryListOnceWorstFirst(t *testing.T) {
 // The others have requests that wait for a silent peer, and all have a long healthy past.
 func TestPaging_AListThatFailsEveryCallComesFirst(t *testing.T) {
 	clock := waitlist.NewFakeClock(start)
-	r, lists := register(Clock(clock)), make([]*waitlist.WaitingList[int], 48)
+	r, lists := register(Clock(clock)), make([]*waitlist.WaitingList[int], quick.Sized(48, 3))
 	for i := range lists {
 		lists[i] = waitlist.New[int](waitlist.Options{Clock: clock, Timeout: time.Hour, TrackPeers: true, Shards: 1})
 		r.Add(List(strconv.Itoa(i), lists[i]))
@@ -125,14 +126,14 @@ func TestPaging_AListThatFailsEveryCallComesFirst(t *testing.T) {
 			require.NoError(t, l.Add(key, waitlist.All(1), func(waitlist.Outcome[int]) {}))
 			if key < 140 {
 				l.Ack(key, 1)
-			} else if i == 40 {
+			} else if i == len(lists)-1 {
 				l.NackAs(key, 1, io.EOF, 1)
 			}
 		}
 		clock.Advance(time.Second)
 	}
 	for range 2 { // a reload finds no new call
-		require.Equal(t, "40", getJSON(t, r, "").names()[0])
+		require.Equal(t, strconv.Itoa(len(lists)-1), getJSON(t, r, "").names()[0])
 	}
 }
 

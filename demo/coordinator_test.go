@@ -52,7 +52,7 @@ func TestHints_OneForEachWriteThatADeadPeerMissesAndItGetsThemWhenItReturns(t *t
 
 // What gets lost on the way ends in a hint, and hints get lost as well.
 func TestHints_BringAllStoresTogetherAfterALossyRun(t *testing.T) {
-	writes := kit.Sized(2000, 300)
+	writes := kit.Sized(2000, 100)
 	cfg := scenario.Config{Window: 256, Timeout: 100 * time.Millisecond, Grace: patience}
 	cfg.Faults = wire.Faults{Drop: 0.3, Duplicate: 0.1, Delay: time.Millisecond}
 	res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
@@ -195,9 +195,11 @@ func heapInUse() uint64 {
 // A peer that is gone acks nothing. What the leader keeps for it must not be all
 // that the others have long acked, and what it does not keep must be counted.
 func TestDeadPeer_WhatWaitsForItIsBoundedInBytes(t *testing.T) {
-	const size = wire.MaxOp
-	writes := kit.Sized(1000, 130) // 62 or 8 MiB
-	limit, buffers := kit.Sized(8<<20, 1<<20), kit.Sized(wire.OutboxBytes, 4<<20)
+	if kit.Quick() {
+		t.Skip("too long for a quick run")
+	}
+	const size, writes = wire.MaxOp, 1000 // 62 MiB
+	const limit, buffers = 8 << 20, wire.OutboxBytes
 	c, lead, _ := started(t, scenario.Config{Timeout: patience, HintBytes: limit})
 	p := lead.(*coordinator).peers[3]
 	c.Kill(3)

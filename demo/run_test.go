@@ -90,7 +90,7 @@ func TestEveryWriteCommits(t *testing.T) {
 }
 
 func TestLossDuplicatesAndDisorderBreakNoPromise(t *testing.T) {
-	writes := kit.Sized(2000, 200)
+	writes := kit.Sized(2000, 100)
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		cfg.Faults = wire.Faults{Drop: 0.2, Duplicate: 0.2, Delay: 3 * time.Millisecond}
 		if !cfg.Log {
@@ -252,7 +252,7 @@ func TestAValueThatNoStoreTakes(t *testing.T) {
 // Connections that break are not peers that are gone: the links come back, and
 // with a log everything lost on the way is sent again.
 func TestBrokenLinksAreRepaired(t *testing.T) {
-	writes := kit.Sized(3000, 600)
+	writes := kit.Sized(3000, 300)
 	cfg := scenario.Config{Log: true, Timeout: patience}
 	c, lead, metrics := started(t, cfg)
 	cut := func(replied int) {
@@ -345,7 +345,7 @@ func TestStrangersAreHungUpOn(t *testing.T) {
 // The client stops as well when a run is interrupted, and may be the first to
 // notice.
 func TestInterrupt_CountsAlsoIfTheClientEndsFirst(t *testing.T) {
-	for range kit.Sized(20, 4) {
+	for range kit.Rounds(20) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cfg := scenario.Config{Window: 16, Timeout: patience, Grace: patience, Events: []scenario.Event{{Peer: 3, After: math.MaxInt}}}
 		res := mustRun(t, ctx, cfg, scenario.Endless{First: scenario.Generated(10)}, func(p scenario.Progress) {

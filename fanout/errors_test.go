@@ -12,7 +12,6 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
 	"github.com/waitlist-go/waitlist/internal/health"
-	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestPeerName_DoesNotReadThroughAPointer(t *testing.T) {
@@ -38,8 +37,11 @@ func manyPeers(n int) []rune {
 }
 
 func TestError_TextIsBounded(t *testing.T) {
-	for name, text := range map[string]string{"short": "connection refused", "huge": strings.Repeat("\xff", quick.Sized(1<<16, 1<<11))} {
+	for name, text := range map[string]string{"short": "connection refused", "huge": strings.Repeat("\xff", 1<<16)} {
 		scenario(t, name, func(t *testing.T, c *cluster) {
+			if name == "huge" {
+				long(t)
+			}
 			peers, cause := manyPeers(400), errors.New(text)
 			err := c.call(string(peers), options{}).fail(string(peers[:200]), cause).wantLost(cause)
 			assert.Less(t, len(err.Error()), 4096)

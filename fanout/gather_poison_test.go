@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist/fanout"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestAdaptiveGather_OneBadKeyTeachesNothingAboutHealthyPeers(t *testing.T) {
@@ -32,7 +33,7 @@ func TestAdaptiveGather_OneBadKeyTeachesNothingAboutHealthyPeers(t *testing.T) {
 					}
 					return results, nil
 				}
-				for range 100 {
+				for range quick.Sized(100, 40) {
 					_, err := fanout.Gather(t.Context(), g, 10, replicas, get, fanout.GatherOptions[string, int]{Adaptive: true})
 					require.ErrorIs(t, err, errOutage)
 				}

@@ -17,7 +17,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
-	"github.com/waitlist-go/waitlist/internal/kit/quick"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 type (
@@ -216,7 +216,7 @@ func TestGather(t *testing.T) {
 
 func TestGather_SettledMayRecycleTheResults(t *testing.T) {
 	g := fanout.New[string](untimed)
-	for range quick.Sized(100, 10) {
+	for range kit.Rounds(100) {
 		results := make([]result, 500)
 		items, err := fanout.Gather(t.Context(), g, len(results), func(int) ([]string, int, error) { return split("a"), 0, nil },
 			func(context.Context, string, []int) ([]result, error) {

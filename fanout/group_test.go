@@ -16,6 +16,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
+	"github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
@@ -77,7 +78,7 @@ func TestGroup_SlowPeer(t *testing.T) {
 		c.call("abc", options{}).wantWaiting("abc")
 	})
 	scenarioWith(t, "a peer that has responded is not busy", fanout.Config{MaxStragglers: 1}, func(t *testing.T, c *cluster) {
-		for range 500 {
+		for range kit.Rounds(500) {
 			_, err := fanout.Call(t.Context(), c.Group, split("abc"), succeed, options{Need: 3})
 			require.NoError(t, err)
 		}
@@ -194,7 +195,7 @@ func TestGroup_Races(t *testing.T) {
 			settled atomic.Uint64
 			ends    [waitlist.EndClosed + 1]atomic.Uint64
 		)
-		const workers, calls = 6, 150
+		workers, calls := 6, max(kit.Rounds(150), 23) // 23 calls reach each case
 		for worker := range workers {
 			wg.Go(func() {
 				for i := range calls {

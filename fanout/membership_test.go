@@ -10,7 +10,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
-	"github.com/waitlist-go/waitlist/internal/kit/quick"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestPeerUp_ForgetsStragglersFromBeforeTheRestart(t *testing.T) {
@@ -88,7 +88,7 @@ func TestCall_RejectsARepeatedPeerWhilePruneRuns(t *testing.T) {
 		}
 	})
 	peers := split("a" + string(manyPeers(1_000)) + "a") // far apart, to give the pruner time
-	for range quick.Sized(100, 5) {
+	for range kit.Rounds(100) {
 		_, err := fanout.Call(ctx, g, peers, succeed, options{})
 		if !assert.ErrorIs(t, err, waitlist.ErrInvalidQuorum) {
 			break

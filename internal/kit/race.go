@@ -1,7 +1,9 @@
 package kit
 
 import (
+	"os"
 	"runtime"
+	"strconv"
 	"sync"
 	"sync/atomic"
 
@@ -18,9 +20,17 @@ func Quick() bool { return quick.Run() }
 // Sized returns small in a [Quick] run, and otherwise full.
 func Sized(full, small int) int { return quick.Sized(full, small) }
 
-// Rounds returns how often to try a race that deserves n tries. A [Quick] run makes 0.1% of them, or up to 5% to reach 50.
+// Rounds returns how often to try a race that deserves n tries. A [Quick] run makes 5% of them, and at most 16.
+// WAITLIST_ROUNDS, if set, is the limit instead.
 func Rounds(n int) int {
-	return Sized(n, max(n/1000, min(n/20, 50)))
+	if text := os.Getenv("WAITLIST_ROUNDS"); text != "" {
+		limit, err := strconv.Atoi(text)
+		if err != nil || limit < 1 {
+			panic("WAITLIST_ROUNDS is not a positive number: " + text)
+		}
+		return min(n, limit)
+	}
+	return Sized(n, max(1, min(n/20, 16)))
 }
 
 // Collide runs the racers n times, each on a goroutine of its own and released together. Before each round it

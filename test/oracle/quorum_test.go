@@ -143,6 +143,9 @@ func TestManyMembersFollowTheSameDefinition(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(7, 9))
 	for _, d := range manyMembers() {
+		if kit.Quick() && len(d.peers) > 130 {
+			continue
+		}
 		q := d.build()
 		require.NoError(t, q.Err())
 		members := q.Members()

@@ -262,7 +262,7 @@ func TestExecutor_ThatPanicsOrExitsLosesNoCallback(t *testing.T) {
 	})
 }
 
-func TestCallback_ThatTakesTheCallersReadLockNeedsAnExecutorInBothLists(t *testing.T) {
+func TestCallback_ThatTakesTheCallersReadLockNeedsAnExecutor(t *testing.T) {
 	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
 		var mu sync.RWMutex
 		var wg sync.WaitGroup

@@ -197,6 +197,9 @@ func TestRemind_CallsUntilItIsToldNotToOrTheEntryEnds(t *testing.T) {
 func TestPayload_OfBothListsIsCollectableOnceItsEntryHasEnded(t *testing.T) {
 	type payload = [1 << 10]byte
 	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
+		if Quick() && w.name != "deadline" && w.name != "AckBatch" && w.name != "Advance" {
+			t.Skip("collecting garbage is slow")
+		}
 		s := build(Options{})
 		others := 0
 		if w.name != "FailFunc" && w.end != EndTruncated {
@@ -256,7 +259,7 @@ func TestLongHold_AllGrowsOnceAndOldestCopiesWhatItReturns(t *testing.T) {
 		require.LessOrEqual(t, bytes, 1.2*n*each, "grown once, not by doubling")
 		require.LessOrEqual(t, calls, 20.)
 		calls, bytes = allocations(func() { require.Len(t, s.Oldest(100), 100) })
-		require.LessOrEqual(t, bytes, 128*400*each)
+		require.LessOrEqual(t, bytes, n*each/50)
 		require.LessOrEqual(t, calls, 128*10.)
 		require.True(t, slices.IsSortedFunc(s.Oldest(100), func(a, b Parked[int]) int { return a.Key - b.Key }))
 	})

@@ -2,8 +2,6 @@ package rules
 
 import (
 	"context"
-	"runtime"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -152,33 +150,4 @@ func TestCallback_LongChainOfEndsIsAsDeepAsItsCallerMakesIt(t *testing.T) {
 	}
 	l.Ack(0, 1)
 	require.Equal(t, n, called)
-}
-
-func TestCallback_ThatTakesTheCallersReadLockNeedsAnExecutor(t *testing.T) {
-	for _, ending := range Endings {
-		t.Run(ending.Name, func(t *testing.T) {
-			var mu sync.RWMutex
-			var ran sync.WaitGroup
-			s := NewStage(Options{Executor: func(run func()) { ran.Go(run) }})
-			s.Park(t, "k", func(Outcome[string]) {
-				mu.RLock()
-				defer mu.RUnlock()
-			})
-
-			mu.RLock()
-			ran.Go(func() {
-				mu.Lock() // with a writer waiting, no new reader gets in
-				defer mu.Unlock()
-			})
-			for mu.TryRLock() {
-				mu.RUnlock()
-				runtime.Gosched()
-			}
-			ending.Run(s, "k")
-			mu.RUnlock()
-			ran.Wait()
-			require.NoError(t, s.Close())
-			<-s.Done()
-		})
-	}
 }

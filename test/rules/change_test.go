@@ -1,16 +1,13 @@
 package rules
 
 import (
-	"iter"
 	"maps"
 	"math"
 	"math/rand/v2"
-	"runtime"
 	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
-	"unsafe"
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
@@ -121,26 +118,6 @@ func TestExtend_EachEntryAtItsOwnTime(t *testing.T) {
 	clock.Advance(time.Minute)
 	require.Empty(t, deadlines)
 	require.Zero(t, clock.Armed())
-	Audit(t, l)
-}
-
-func TestExtend_RacingTheSweep(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
-	l := New[int](Options{Clock: clock, ManualSweep: true, Shards: 1})
-	var ended atomic.Int32
-	var extended bool
-	Collide(Rounds(20_000), func() {
-		ended.Store(0)
-		require.NoError(t, l.Add(1, OfThree, func(Outcome[int]) { ended.Add(1) }, Timeout(1)))
-		clock.Advance(1)
-	}, func() {
-		require.Equal(t, extended, l.Has(1))
-		require.Equal(t, extended, l.Complete(1, nil))
-		require.EqualValues(t, 1, ended.Load())
-	},
-		func() { l.Sweep() },
-		func() { extended = l.Extend(1, time.Hour) },
-	)
 	Audit(t, l)
 }
 
@@ -261,7 +238,7 @@ func TestSetQuorum_MembersThatStayKeepTheirAnswers(t *testing.T) {
 	s := NewStage(Options{Timeout: Forever})
 	require.NoError(t, s.Add("k", Weighted(1, map[PeerID]uint64{999: 1}), Ignore))
 	answers, payloads := map[PeerID]error{}, map[PeerID]int{}
-	for step := range Rounds(20_000) {
+	for step := range Sized(20_000, 50) {
 		switch peer, what := PeerID(random.IntN(150)), random.IntN(100); {
 		case what == 0: // only peer 999, who never answers, has a vote
 			members := map[PeerID]uint64{999: 1}
@@ -353,38 +330,6 @@ func TestNote_IsShownWhileParked(t *testing.T) {
 	require.NoError(t, s.Add("k", OfThree, Ignore))
 	require.Equal(t, []any{nil, nil, nil}, shown())
 	Audit(t, s.WaitingList)
-}
-
-// A snapshot of everything is grown once, and one of a few costs what it returns.
-func TestMemory_SnapshotsAreGrownOnce(t *testing.T) {
-	if UnderRace() {
-		t.Skip("measured without the race detector")
-	}
-	const n = 50_000
-	l, w := New[int](Options{Timeout: time.Hour, Shards: 1}), NewWatermarkList[int](0, Options{Timeout: time.Hour})
-	for i := range n {
-		require.NoError(t, l.Add(i, OfThree, Ignore))
-		require.NoError(t, w.Add(1+i, Ignore))
-	}
-	allocated := func(f func()) uintptr {
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-		f()
-		runtime.ReadMemStats(&after)
-		return uintptr(after.TotalAlloc - before.TotalAlloc)
-	}
-	all := n * unsafe.Sizeof(Parked[int]{})
-	for name, snapshots := range map[string]iter.Seq[Parked[int]]{"waiting": l.All(), "watermark": w.All()} {
-		require.Less(t, allocated(func() {
-			for p := range snapshots {
-				_ = p
-			}
-		}), all+all/4, name)
-	}
-	require.Less(t, allocated(func() { require.Len(t, l.Oldest(100), 100) }), all/50)
-	require.Less(t, allocated(func() { require.Len(t, w.Oldest(100), 100) }), all/50)
-	require.NoError(t, l.Close())
-	require.NoError(t, w.Close())
 }
 
 // A list of one shard has a moment, and the capacity holds at each.

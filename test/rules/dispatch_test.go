@@ -35,7 +35,7 @@ func TestPanic_HarmsNoOtherCallback(t *testing.T) {
 	dice := rand.New(rand.NewPCG(Seed(t), 1))
 	for name, run := range passes {
 		for how, executor := range executors {
-			for try := range max(4, Rounds(40)) {
+			for try := range Sized(40, 3) {
 				fates := make([]Fate, Sized(12, 4))
 				for i := range fates {
 					fates[i] = Fate(dice.IntN(3))

@@ -66,12 +66,12 @@ func TestSweep_OfManyAmongOthersEndsEachAsIfItWereAlone(t *testing.T) {
 
 func TestMassExpiry_DrainsAListThatShutsDownDespitePanics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const n = 2000
+		n := Sized(2000, 700)
 		clock, called := NewFakeClock(FakeStart), 0
 		l := New[int](Options{Clock: clock, Shards: 2})
 		for key := range n {
 			require.NoError(t, l.Add(key, OfThree, func(out Outcome[int]) {
-				assert.Equal(t, Stats{Added: n, TimedOut: n, Running: n - called, CallbackPanics: uint64(called)}, l.Stats())
+				assert.Equal(t, Stats{Added: uint64(n), TimedOut: uint64(n), Running: n - called, CallbackPanics: uint64(called)}, l.Stats())
 				called++
 				panic(out.Err)
 			}))

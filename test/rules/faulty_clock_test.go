@@ -146,7 +146,7 @@ func TestFaultyClock_StopsNeitherExpiryNorDoneForGood(t *testing.T) {
 
 // The list stands still until the clock has caught up. From then on everything is on time again.
 func TestFaultyClock_OneThatWasSetBackIsOnTimeOnceItHasCaughtUp(t *testing.T) {
-	for _, back := range []time.Duration{time.Millisecond, 100 * time.Millisecond, time.Second, 10 * time.Second, 1000 * time.Second} {
+	for _, back := range []time.Duration{time.Millisecond, 100 * time.Millisecond, time.Second, 10 * time.Second, 1000 * time.Second}[:Sized(5, 3)] {
 		for _, step := range []time.Duration{1, time.Microsecond, time.Millisecond} {
 			clock, ahead, timeout := NewHandClock(), back, time.Millisecond
 			clock.Bend = func(now time.Time) time.Time { return now.Add(ahead).Truncate(step) }

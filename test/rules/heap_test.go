@@ -140,7 +140,7 @@ func TestGrowth_MemoryFollowsWhatIsParked(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l, s := New[int](Options{Timeout: time.Hour}), new(Session)
 			before := HeapInUse()
-			for key := range Rounds(1_000_000) {
+			for key := range Sized(1_000_000, 200) {
 				request(l, s, key)
 			}
 			require.Equal(t, 100, l.Len())

@@ -71,12 +71,13 @@ func TestPeerName_TimeoutSaysWhoHasNotResponded(t *testing.T) {
 func TestPeerName_MassExpiryNamesThePeersToo(t *testing.T) {
 	clock, got := NewFakeClock(time.Unix(0, 0)), new(Outcomes[int])
 	list := New[int](Options{Clock: clock, Shards: 1, PeerName: cities().Label})
-	for key := range 2000 {
+	n := Sized(2000, 600)
+	for key := range n {
 		require.NoError(t, list.Add(key, OfThree, got.Note))
 		list.Ack(key, 1)
 	}
 	clock.Advance(time.Minute)
-	require.Len(t, got.List, 2000)
+	require.Len(t, got.List, n)
 	for _, out := range got.List {
 		require.EqualError(t, out.Err, "waitlist: timed out; no response from fra, lon")
 	}

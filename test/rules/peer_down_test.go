@@ -232,6 +232,16 @@ func TestPeerDown_RacingAddIsRefusedOrEnds(t *testing.T) {
 		l := New[int](Options{Timeout: time.Hour})
 		var key, added, ended atomic.Int64
 		var counted int
+		add, down := closely(func() {
+			for range 3 {
+				err := l.Add(int(key.Add(1)), quorum, func(Outcome[int]) { ended.Add(1) })
+				if err == nil {
+					added.Add(1)
+				} else {
+					require.ErrorIs(t, err, ErrUnreachable)
+				}
+			}
+		}, func() { counted = l.PeerDown(2, ErrTest) })
 		Collide(Rounds(20_000), func() {
 			added.Store(0)
 			ended.Store(0)
@@ -240,19 +250,7 @@ func TestPeerDown_RacingAddIsRefusedOrEnds(t *testing.T) {
 			require.Equal(t, added.Load(), ended.Load(), name)
 			require.EqualValues(t, added.Load(), counted)
 			require.Zero(t, l.Len())
-		},
-			func() {
-				for range 3 {
-					err := l.Add(int(key.Add(1)), quorum, func(Outcome[int]) { ended.Add(1) })
-					if err == nil {
-						added.Add(1)
-					} else {
-						require.ErrorIs(t, err, ErrUnreachable)
-					}
-				}
-			},
-			func() { counted = l.PeerDown(2, ErrTest) },
-		)
+		}, add, down)
 		Audit(t, l)
 		if !Quick() { // of a thousand rounds all may go one way
 			require.NotZero(t, l.Stats().Refused)

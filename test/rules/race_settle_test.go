@@ -87,13 +87,15 @@ func TestExtendBesideASweepIsNeverLost(t *testing.T) {
 	list, clock := manual(waitlist.Options{})
 	var extended bool
 	var expired int
+	var outs Outcomes[int]
 	first, second := closely(func() { extended = list.Extend(1, time.Hour) }, func() { expired = list.Sweep() })
 	Collide(Rounds(20_000), func() {
-		require.NoError(t, list.Add(1, OfThree, Ignore[int], waitlist.Timeout(1)))
+		require.NoError(t, list.Add(1, OfThree, outs.Note, waitlist.Timeout(1)))
 		clock.Advance(1)
 	}, func() {
 		require.Equal(t, extended, expired == 0, "extended: %v, expired: %d", extended, expired)
 		require.Equal(t, 1-expired, list.FailAll(nil))
+		require.Len(t, outs.Take(), 1)
 	}, first, second)
 	Audit(t, list)
 }
@@ -156,17 +158,5 @@ func TestLastPlaceIsTakenByAJoinOrAnAdd(t *testing.T) {
 		require.ErrorIs(t, errors.Join(errs[:]...), waitlist.ErrFull)
 		require.Equal(t, 2, list.FailAll(nil))
 	}, first, second)
-	Audit(t, list)
-}
-
-func TestSetQuorumBesideTheAckThatMeetsItEndsTheEntry(t *testing.T) {
-	list, _ := manual(waitlist.Options{})
-	var told atomic.Int32
-	one := waitlist.AtLeast(1, 1, 2)
-	first, second := closely(func() { list.Ack(1, 1) }, func() { _, _ = list.SetQuorum(1, one) })
-	Collide(Rounds(20_000), func() {
-		told.Store(0)
-		require.NoError(t, list.Add(1, waitlist.All(1, 2), func(waitlist.Outcome[int]) { told.Add(1) }))
-	}, func() { require.EqualValues(t, 1, told.Load()) }, first, second)
 	Audit(t, list)
 }

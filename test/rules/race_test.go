@@ -99,25 +99,6 @@ func TestAnswerToAnEntryThatEndsReachesNobodyElse(t *testing.T) {
 	Audit(t, list)
 }
 
-// An Add and the PeerDown that makes its rule unreachable: it is refused, or the pass sees it.
-func TestAddBesidePeerDownIsRefusedOrEnded(t *testing.T) {
-	list := waitlist.New[int](waitlist.Options{ManualSweep: true})
-	rule := waitlist.All(1, 2)
-	var err error
-	var ended int
-	key := 0
-	first, second := closely(func() { err = list.Add(key, rule, Ignore[int]) }, func() { ended = list.PeerDown(1, nil) })
-	Collide(Rounds(40_000), func() { key++ }, func() {
-		if err != nil {
-			require.ErrorIs(t, err, waitlist.ErrUnreachable)
-		}
-		require.Equal(t, err == nil, ended == 1, "%v, %d", err, ended)
-		require.Zero(t, list.Len())
-		list.PeerUp(1)
-	}, first, second)
-	Audit(t, list)
-}
-
 // After PeerUp has returned nothing ends in that peer's name any more, and what was not ended can still succeed.
 func TestNackBesidePeerUpEndsOnlyWhatWasUnreachable(t *testing.T) {
 	list := waitlist.New[int](waitlist.Options{ManualSweep: true})

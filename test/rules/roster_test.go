@@ -168,7 +168,7 @@ func TestRosterConcurrentForgetLeavesNoStaleID(t *testing.T) {
 	var users sync.WaitGroup
 	for range 4 {
 		users.Go(func() {
-			for i := range 1000 {
+			for i := range Rounds(1000) {
 				if name, known := roster.Name(roster.ID(i % 3)); known {
 					assert.Equal(t, i%3, name)
 				}

@@ -187,26 +187,6 @@ func TestSession_EndClaimsAllBeforeItCalls(t *testing.T) {
 	require.Equal(t, n, next.End(nil))
 }
 
-func TestSession_EndWakesAWaitBeforeItCalls(t *testing.T) {
-	var s Session
-	l := New[int](Options{Timeout: time.Hour})
-	// The callback would wait for ever if the waiter were not woken before it.
-	woken := make(chan struct{})
-	for i := range 50 {
-		require.NoError(t, l.Add(i, OfThree, func(Outcome[int]) { <-woken }, InSession(&s)))
-	}
-	done := make(chan struct{})
-	out, err := l.Wait(t.Context(), 99, OfThree, func() error {
-		go func() { defer close(done); s.End(ErrTest) }()
-		return nil
-	}, InSession(&s))
-	close(woken)
-	<-done
-	require.Equal(t, EndSession, out.End)
-	require.ErrorIs(t, err, ErrSessionEnded)
-	require.ErrorIs(t, err, ErrTest)
-}
-
 // The callbacks of each list wait until the waiters of all lists are awake. They would wait for ever if End
 // went from list to list.
 func TestSession_EndWakesTheWaitsOfEveryListBeforeItCalls(t *testing.T) {

@@ -74,7 +74,7 @@ func TestSlots_EntriesKeepTheirOwnWhileOthersComeAndGo(t *testing.T) {
 	var sessions [3]Session
 	model := map[int]want{}
 	rule := AtLeast(4, 1, 2, 3, 4)
-	for range Rounds(20_000) {
+	for range Sized(20_000, 50) {
 		key := dice.IntN(200)
 		w, parked := model[key]
 		switch op := dice.IntN(10); {

@@ -149,7 +149,7 @@ func TestTally_RefusedAreThoseWhoStillRefuse(t *testing.T) {
 }
 
 func TestTally_ManyMembersCountBeyondOneWord(t *testing.T) {
-	for _, n := range []int{63, 64, 65, 130, 200} {
+	for _, n := range []int{63, 64, 65, 130, 200}[:Sized(5, 3)] {
 		peers := Span(7, n)
 		for name, rule := range map[string]Quorum{"majority": Majority(peers...), "all": All(peers...), "any": AtLeast(1, peers...)} {
 			var outs Outcomes[int]

@@ -286,7 +286,7 @@ func (panicsInError) Error() string { panic("in Error") }
 func TestText_HostileKeysAndNotesAreAlwaysValid(t *testing.T) {
 	cycle := map[string]any{}
 	cycle["self"] = cycle
-	for _, value := range []any{&cycle, panicsInError{}, math.NaN(), make(chan int), "a\xff\x00\n", strings.Repeat("x", Sized(1<<20, 1<<15))} {
+	for _, value := range []any{&cycle, panicsInError{}, math.NaN(), make(chan int), "a\xff\x00\n", strings.Repeat("x", Sized(1<<20, 1<<12))}[Sized(0, 1):] {
 		p := parkedOn[any](t, "key", value)
 		p.Key = value
 		_, got := parkedText(t, p)

@@ -291,30 +291,6 @@ func TestWait_ThatStillSendsNeverBlocksTheReader(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-// Whoever ends several entries wakes the waiters among them before any callback.
-func TestWait_IsWokenBeforeAnybodysCallback(t *testing.T) {
-	for _, ending := range Endings {
-		if !ending.All {
-			continue
-		}
-		for _, executor := range []func(func()){nil, func(run func()) { run() }} {
-			s := NewStage(Options{Executor: executor})
-			woken := make(chan struct{})
-			for i := range 100 {
-				s.Park(t, string(rune('0'+i)), func(Outcome[string]) { <-woken })
-			}
-			done := make(chan struct{})
-			out, _ := s.Wait(t.Context(), "wait", OfThree, func() error {
-				go func() { defer close(done); ending.Run(s, "wait") }()
-				return nil
-			}, InSession(s.Session), Timeout(time.Hour))
-			close(woken)
-			<-done
-			require.Equal(t, ending.End, out.End)
-		}
-	}
-}
-
 func TestWait_LateEndOfItsContextSparesTheNextUseOfTheKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var outs Outcomes[int]

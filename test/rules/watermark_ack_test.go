@@ -22,7 +22,7 @@ func TestAck_CountsInEveryKindOfRuleFromEveryStart(t *testing.T) {
 		waitlist.AllOf(OfThree, waitlist.Majority(4)), waitlist.AllOf(OfThree, waitlist.Majority(3, 4, 5)),
 		waitlist.AtLeastOf(2, waitlist.Majority(1, 2), waitlist.Majority(3, 4), waitlist.All(5)), waitlist.Answered(OfThree), waitlist.AtLeast(40, Span(1, 70)...),
 	} {
-		for _, start := range []int32{0, -40, 7, math.MinInt32, math.MaxInt32 - 60} {
+		for _, start := range []int32{0, -40, 7, math.MinInt32, math.MaxInt32 - 60}[Sized(0, 3):] {
 			rng := rand.New(rand.NewPCG(uint64(start), 1))
 			w := waitlist.NewWatermarkList(start, Unswept)
 			SetRule(t, w, q)
@@ -60,8 +60,8 @@ func TestAck_OfCumulativeIndexesInAnyInterleaving(t *testing.T) {
 			switch {
 			case len(order) == 12:
 				ackInterleaved(t, q, acks, order)
-			case len(order) >= 6 && len(order) <= 9 && Quick() && rng.IntN(4) > 0:
-				return // a sample of about one in 256
+			case len(order) >= 6 && len(order) <= 10 && Quick() && rng.IntN(4) > 0:
+				return // a sample of about one in 1,000
 			}
 			for peer := waitlist.PeerID(1); peer <= 3; peer++ {
 				if left[peer] > 0 {

@@ -90,7 +90,7 @@ func TestNestedEnds_ChainOfMoversDoesNotGrowTheStack(t *testing.T) {
 
 func TestNestedEnds_AddsAtAReachedIndexDoNotGrowTheStackOfInOrder(t *testing.T) {
 	w := NewWatermarkList[int](10, Options{Timeout: time.Hour, Executor: InOrder()})
-	left, depths := Rounds(200_000), map[int]int{}
+	left, depths := Sized(200_000, 200), map[int]int{}
 	var link Callback[int]
 	link = func(Outcome[int]) {
 		if left--; left%500 == 0 {
@@ -205,7 +205,7 @@ func TestCaptiveMover_ThreeReadersWithSlowCallbacksAreHeldForOneBatch(t *testing
 // and nobody who is calling it: whoever comes next is on its way.
 func TestCaptiveMover_IsNotHeldForABacklogWhenACallbackExits(t *testing.T) {
 	many, chain := Sized(2000, drainLimit+50), drainLimit+10
-	for range max(1, Rounds(5)) {
+	for range Rounds(5) {
 		w := NewWatermarkList[int](0, Unswept)
 		var moving atomic.Bool
 		var waits sync.WaitGroup

@@ -184,7 +184,7 @@ func TestGrowth_OneOfThreePeersIsDead(t *testing.T) {
 	SetRule(t, w, OfThree)
 	ParkAt(t, w, Ignore, 1<<60)
 	before := HeapInUse()
-	for i := range uint64(Rounds(500_000)) {
+	for i := range uint64(Sized(500_000, 500)) {
 		if w.Add(i+1, Ignore) != nil || w.Ack(i+1, 1) != waitlist.AckCounted || w.Ack(i+1, 2) != waitlist.AckDecided {
 			t.Fatal(i)
 		}

@@ -76,7 +76,7 @@ func TestOrder_IsKeptWhenEntriesLeaveFromTheMiddle(t *testing.T) {
 }
 
 func TestOrder_HoldsAcrossConcurrentAndReentrantMovers(t *testing.T) {
-	last := Sized(3000, 400)
+	last := Sized(3000, 200)
 	rng := rand.New(rand.NewPCG(7, 8))
 	for range Rounds(60) {
 		w := waitlist.NewWatermarkList[int](0, Unswept)
