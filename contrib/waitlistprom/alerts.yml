@@ -182,33 +182,19 @@ groups:
             More than half of the requests that timed out had no response from this peer. Check its
             process, network and disk.
 
-      # Errors that blame the request, such as "not found", also end it as unreachable, and are deducted. Only an
-      # instrumented list counts them. For one that is merely watched, the health of its peers stands in.
-      - record: list:waitlist_ended_total:unreachable5m
+      # Errors that blame the request, such as "not found", also end it as unreachable. They are deducted, if the list is
+      # instrumented.
+      - record: list:waitlist_ended_total:outages5m
         expr: |
           sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m]))
             - sum by (job, instance, list) (increase(waitlist_request_errors_total[5m]))
             or sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m]))
-              unless (
-                sum by (job, instance, list) (rate(waitlist_peer_failures_total[5m]))
-                  <= 0.01 * sum by (job, instance, list) (rate(waitlist_ended_total[5m]))
-                  unless on (job, instance, list) max_over_time(waitlist_peer_state{state=~"down|failing"}[5m]) == 1)
 
-      - record: list:waitlist_ended_total:mostly_unreachable
-        expr: |
-          sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m]))
-            > 0.5 * sum by (job, instance, list) (increase(waitlist_ended_total[5m])) > 3
-
-      # The second clause is for thin traffic. The third is for a peer that is failing by errors that blame the request,
-      # as with a full disk.
+      # The second clause is for thin traffic.
       - alert: WaitlistUnreachable
         expr: |
-          list:waitlist_ended_total:unreachable5m
-            > 0.01 * sum by (job, instance, list) (increase(waitlist_ended_total[5m])) > 10
-            or list:waitlist_ended_total:unreachable5m > 0.5 * list:waitlist_ended_total:mostly_unreachable
-            or list:waitlist_ended_total:mostly_unreachable and on (job, instance, list) (
-              waitlist_peer_state{state="failing"} == 1
-                unless ignoring (state) rate(waitlist_peer_failures_total[5m]) > 0.01 * rate(waitlist_peer_successes_total[5m]))
+          list:waitlist_ended_total:outages5m > 0.01 * sum by (job, instance, list) (increase(waitlist_ended_total[5m])) > 10
+            or list:waitlist_ended_total:outages5m > 0.5 * sum by (job, instance, list) (increase(waitlist_ended_total[5m])) > 3
         for: 1m # if PeerDown is called they all end at once, and later ones are rejected: see the next rule
         labels:
           severity: critical
@@ -219,13 +205,15 @@ groups:
 
       - alert: WaitlistMostRequestsNacked
         expr: |
-          list:waitlist_ended_total:mostly_unreachable unless on (job, instance, list) ALERTS{alertname="WaitlistUnreachable"}
+          sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m]))
+            > 0.5 * sum by (job, instance, list) (increase(waitlist_ended_total[5m])) > 3
+            unless on (job, instance, list) ALERTS{alertname="WaitlistUnreachable"}
         for: 5m
         labels:
-          severity: warning
+          severity: critical
         annotations:
           summary: Most requests in {{ $labels.list }} fail with errors that blame the request.
-          description: No peer stands out. Look for a bad client, expired credentials, or full disks on all peers.
+          description: The debug page shows the errors. Look for full disks, expired credentials or a bad client.
 
       - alert: WaitlistRefusesMostRequests
         expr: |

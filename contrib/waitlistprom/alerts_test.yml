@@ -99,21 +99,20 @@ tests:
               description: >-
                 Too many peers nack or are down to reach quorum. waitlist_peer_refused_total shows which.
 
-  - name: nothing is found, in a list that is watched and not instrumented
+  - name: errors blame every request, and later the peers
     interval: 1m
     input_series:
       - {series: 'waitlist_ended_total{job="node", instance="a", list="reads", end="unreachable"}', values: '0+60x40'}
-      - {series: 'waitlist_peer_failures_total{job="node", instance="a", list="reads", peer="n1"}', values: '0x40'}
-      - {series: 'waitlist_peer_state{job="node", instance="a", list="reads", peer="n1", state="failing"}', values: '0x25 1x14'}
+      - {series: 'waitlist_request_errors_total{job="node", instance="a", list="reads"}', values: '0+60x25 1500x14'}
     alert_rule_test:
       - {eval_time: 20m, alertname: WaitlistUnreachable, exp_alerts: []}
       - eval_time: 20m
         alertname: WaitlistMostRequestsNacked
         exp_alerts:
-          - exp_labels: {severity: warning, job: node, instance: a, list: reads}
+          - exp_labels: {severity: critical, job: node, instance: a, list: reads}
             exp_annotations:
               summary: Most requests in reads fail with errors that blame the request.
-              description: No peer stands out. Look for a bad client, expired credentials, or full disks on all peers.
+              description: The debug page shows the errors. Look for full disks, expired credentials or a bad client.
       - {eval_time: 30m, alertname: WaitlistMostRequestsNacked, exp_alerts: []}
       - eval_time: 30m
         alertname: WaitlistUnreachable

@@ -269,7 +269,7 @@ func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
 		{"two fail 5% of the items", gathering("", 0, 1, nil), gathering("bc", 2, 2, errOutage), "b:failing c:failing", "", "Unreachable PeerFailing:b PeerFailing:c"},
 		{"one fails all items", gathering("", 0, 1, nil), gathering("c", 20, 1, errOutage), "c:failing", "", "PeerFailing:c"},
 		{"one has no room for any item", gathering("abc", 5, 9, errNotFound), gathering("c", 20, 1, errFull), "c:failing", "", "PeerFailing:c"},
-		{"two disks are full", none, responds("bc", 0, errFull), "b:failing c:failing", "", "Unreachable PeerFailing:b PeerFailing:c PeerNacks:b PeerNacks:c"},
+		{"two disks are full", none, responds("bc", 0, errFull), "b:failing c:failing", "", "MostRequestsNacked PeerFailing:b PeerFailing:c PeerNacks:b PeerNacks:c"},
 		{"one disk is full", notFound, responds("c", 5*ms, errFull), "c:failing", "", "PeerFailing:c"},
 		{"alone in blaming every request", all(far, canceling), responds("a", 0, errNotFound), "a:failing c:slow", "", "PeerFailing:a PeerNacks:a"},
 		{"all not found", none, responds("abc", ms, errNotFound), "", "", "MostRequestsNacked"},

@@ -148,7 +148,8 @@ func TestAlerts_OnTheScrapesOfRealLists(t *testing.T) {
 
 func TestAlerts_AreCriticalIfTheFewCallsThatThereAreAllFail(t *testing.T) {
 	for alert, fail := range map[string]func(*node){
-		"Unreachable": func(n *node) {
+		"Unreachable": func(n *node) { n.write(1); n.writes.Nack(n.index, 2, errOutage); n.writes.Nack(n.index, 3, errOutage) },
+		"MostRequestsNacked": func(n *node) {
 			n.write(1)
 			n.writes.NackAs(n.index, 2, errFull, 1)
 			n.writes.NackAs(n.index, 3, errFull, 1)
