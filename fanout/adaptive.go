@@ -46,10 +46,14 @@ func (f *flight[P, T]) reorder(trial bool) {
 // addProbes notes in each peer's record how the call treats it, and calls the spares that have been idle for too long.
 func (f *flight[P, T]) addProbes(called, spare set) {
 	spares := spare.len()
+	var now time.Time
+	if f.group.trackPeers { // which cannot judge a peer that is hardly called
+		now = f.group.clock.Now()
+	}
 	for _, candidate := range f.hedging.order {
 		p := &f.peers[candidate.Peer]
 		p.record.mu.Lock()
-		p.probe = p.record.learned.Named(candidate, called.has(p.member), spares)
+		p.probe = p.record.learned.Named(candidate, called.has(p.member), spares, now)
 		p.record.mu.Unlock()
 		if p.probe {
 			spare.drop(p.member)

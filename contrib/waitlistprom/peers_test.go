@@ -122,7 +122,8 @@ func canceling(r *read)         { r.opts.CancelUnused = true }
 func hedged(r *read)            { r.opts.CancelUnused, r.opts.Hedge = true, 10*ms }
 func adaptive(r *read)          { r.opts.CancelUnused, r.opts.Adaptive = true, true }
 
-func impatient(r *read) { r.deadline = 10 * ms }
+func needs(n int) effect { return func(r *read) { r.opts.Need = n } }
+func impatient(r *read)  { r.deadline = 10 * ms }
 
 // thin makes one call in so many seconds.
 func thin(seconds int) effect { return func(r *read) { r.skip = r.n%(4*seconds) != 0 } }
@@ -279,6 +280,10 @@ func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
 		{"hangs under Adaptive, one call a second", all(adaptive, thin(1)), hangs("a"), "a:silent", "", "PeerSilent:a"},
 		{"the spare hangs under Adaptive", all(adaptive, costly), hangs("c"), "c:silent", "", "PeerSilent:c"},
 		{"the spare hangs under Adaptive, one call a second", all(adaptive, thin(1)), hangs("c"), "c:silent", "", "PeerSilent:c"},
+		{"the spare hangs under Adaptive, one call a second for one replica", all(adaptive, thin(1), needs(1)), hangs("c"), "c:silent", "", "PeerSilent:c"},
+		{"the spare zone hangs under Adaptive, one call a second", all(adaptive, zones, thin(1)), hangs("cf"), "c:silent f:silent", "", "PeerSilent:c PeerSilent:f"},
+		{"fails, one call in 90 s", thin(90), responds("c", 5*ms, errOutage), "c:failing", "", "PeerFailing:c"},
+		{"hangs, one call in 3 minutes", thin(180), hangs("c"), "c:silent", "", "PeerSilent:c"},
 		{"a zone hangs under Adaptive", all(adaptive, zones), hangs("ad"), "a:silent d:silent", "", "PeerSilent:a PeerSilent:d"},
 		{"the spare zone hangs under Adaptive", all(adaptive, zones), hangs("be"), "b:silent e:silent", "", "PeerSilent:b PeerSilent:e"},
 		{"hangs until it is busy", none, hangs("c"), "c:silent", "", "PeerSilent:c"},
@@ -293,7 +298,8 @@ func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
 		{"far", far, none, "c:slow", "c:slow", ""},
 		{"two far", delays("bc", 40*ms), none, "", "", ""},
 		{"far and canceled", all(far, canceling, costly), none, "", "", ""},
-		{"far and needed for a while", all(far, canceling), func(r *read) { r.opts.Need = 3 }, "c:slow", "", ""},
+		{"far and needed for a while", all(far, canceling), needs(3), "c:slow", "", ""},
+		{"far under Adaptive, one call a second", all(far, adaptive, thin(1)), none, "", "", ""},
 		{"far under Adaptive", all(far, adaptive, costly, every(3000, hangs("a"))), none, "", "", ""},
 		{"all slower", none, delays("abc", 60*ms), "", "", ""},
 		{"some not found", none, notFound, "", "", ""},

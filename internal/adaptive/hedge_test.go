@@ -25,7 +25,7 @@ func hedgesOf(p *Peer, ran, delay time.Duration) (hedges int) {
 		p.Spend()
 	}
 	for range 8000 {
-		if p.Named(Candidate{}, true, 1); p.Affords() {
+		if p.Named(Candidate{}, true, 1, time.Time{}); p.Affords() {
 			p.Spend()
 			p.Charge(ran, delay)
 			hedges++

@@ -15,6 +15,9 @@ const (
 	maxCost    = 24 * time.Hour        // keeps doubling from overflowing
 	costRise   = 128                   // a response raises the cost by at most 1/costRise
 	probeEvery = 16                    // times one more than the spares of a call, which bounds all probes together
+
+	// Probes by time. It takes about ten lost probes in a row to tell a hung spare from an unlucky one.
+	probeInterval, retryInterval = 30 * time.Second, 4 * time.Second
 )
 
 // Peer is what a group has learned about one peer. The zero value knows nothing.
@@ -22,6 +25,10 @@ type Peer struct {
 	cost   time.Duration // its lowest latency of late, inflated by failures and silence; 0 if unknown
 	latest uint64        // the latest call that it has responded to
 	idle   int           // calls since the last that started with it or hedged to it, counted twice while it is avoided
+
+	triedAt    time.Time // when a call last started with it, as a probe or not
+	passedOver int       // calls since then
+	lost       bool      // that RPC was unanswered
 
 	// See hedge.go.
 	debt      float64       // of its budget, in hedges
@@ -74,6 +81,7 @@ func (p *Peer) Denied(rpc RPC) {
 // Unanswered takes in an RPC that is still running when its call ends, or would hedge and has no spare left. Took is
 // only a lower bound of its latency.
 func (p *Peer) Unanswered(rpc RPC) {
+	p.lost = p.lost || !rpc.Backup
 	if cost := p.Cost(rpc.Typical); !p.silentSince(rpc) {
 		if rpc.Backup && rpc.Took > p.hedgeCost {
 			p.hedgeTook(min(rpc.Took, maxCost))
@@ -90,15 +98,23 @@ func (p *Peer) silentSince(rpc RPC) bool { return p.latest <= rpc.Call }
 // Hedged notes that a hedge goes to the peer. That serves as a probe too [far-last].
 func (p *Peer) Hedged() { p.idle = 0 }
 
-// Named notes how a call with so many spares starts. It reports whether to probe this one with an extra RPC.
-func (p *Peer) Named(as Candidate, called bool, spares int) (probe bool) {
+// Named notes how a call with so many spares starts. It reports whether to probe this one with an extra RPC. Probes go by
+// the number of calls and, unless now is always the same, also by time.
+func (p *Peer) Named(as Candidate, called bool, spares int, now time.Time) (probe bool) {
 	p.earn()
 	p.idle++
+	p.passedOver++
 	if p.Avoided = as.Avoided; p.Avoided {
 		p.idle++
 	}
-	if probe = !called && p.idle > probeEvery*(spares+1); probe || called { // an odd period, unlike most workloads
-		p.idle = 0
+	interval := probeInterval
+	if p.lost {
+		interval = retryInterval
+	}
+	due := p.idle > probeEvery*(spares+1) || // an odd period, unlike most workloads
+		p.passedOver > spares+1 && now.Sub(p.triedAt) >= interval // on average less than one such probe for a call
+	if probe = due && !called; probe || called {
+		p.idle, p.triedAt, p.passedOver, p.lost = 0, now, 0, false
 	}
 	return probe
 }

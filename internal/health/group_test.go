@@ -29,14 +29,14 @@ func call(t *testing.T, g *fanout.Group[int], peers [3]behavior, opts fanout.Opt
 	}, opts)
 }
 
-// statesAfter makes n calls to a new group, and returns the states after each of the last ten.
-func statesAfter(t *testing.T, n int, pause time.Duration, opts fanout.Options[int, int], peers func(i int) [3]behavior) (seen [][]State) {
+// statesDuring makes n calls to a new group, and returns the states after every tenth.
+func statesDuring(t *testing.T, n int, pause time.Duration, opts fanout.Options[int, int], peers func(i int) [3]behavior) (seen [][]State) {
 	synctest.Test(t, func(t *testing.T) {
 		g := fanout.New[int](fanout.Config{Options: waitlist.Options{Timeout: time.Second, TrackPeers: true, Shards: 1}})
 		defer g.List().Close()
 		for i := range n {
 			call(t, g, peers(i), opts)
-			if time.Sleep(pause); i >= n-10 {
+			if time.Sleep(pause); i%10 == 9 {
 				seen = append(seen, look([]*Monitor{NewMonitor[uint64](g.List())}))
 			}
 		}
@@ -67,29 +67,46 @@ func TestBlames_CountOnlyAgainstAPeerThatWasAskedTheSame(t *testing.T) {
 			{{2 * ms, blamed}, {2 * ms, blamed}, {3 * ms, nil}},
 		}, []State{Failing, Failing, OK}},
 	} {
-		for _, states := range statesAfter(t, 60, 100*ms, scene.opts, func(i int) [3]behavior { return scene.calls[i%len(scene.calls)] }) {
+		for _, states := range statesDuring(t, 60, 100*ms, scene.opts, func(i int) [3]behavior { return scene.calls[i%len(scene.calls)] })[3:] {
 			require.Equal(t, scene.want, states, name)
 		}
 	}
 }
 
-func TestSilent_LostHedgesDoNotHideTheProbesOfAHungSpare(t *testing.T) {
-	if kit.Quick() {
-		t.Skip("the probes take many calls")
-	}
-	for seed := range uint64(3) {
-		rng := rand.New(rand.NewPCG(seed, 1))
-		for _, states := range statesAfter(t, 1500, time.Second, fanout.Options[int, int]{Adaptive: true, CancelUnused: true}, func(i int) (peers [3]behavior) {
+// Only probes show a spare's health, and it is most of them that a healthy one loses under Need: 1.
+func TestSilent_AHungSpareShowsWithinMinutesAtOneCallASecond(t *testing.T) {
+	const hangsAt, shownBy = 300, 510 // in seconds; the alert takes 3.5 minutes more
+	for seed := range uint64(kit.Sized(12, 1)) {
+		rng, spread := rand.New(rand.NewPCG(seed, 1)), []float64{0.5, 0.1, 1}[seed%3]
+		opts := fanout.Options[int, int]{Need: 1 + int(seed%2), Adaptive: true, CancelUnused: true}
+		seen := statesDuring(t, kit.Sized(900, shownBy+10), time.Second, opts, func(i int) (peers [3]behavior) {
 			for p := range peers {
-				peers[p].latency = time.Duration(float64(5*ms) * math.Exp(rng.NormFloat64()/2))
+				peers[p].latency = time.Duration(float64(5*ms) * math.Exp(rng.NormFloat64()*spread))
 			}
-			if i >= 600 {
+			if i >= hangsAt {
 				peers[2].latency = time.Hour
 			}
 			return peers
-		}) {
-			require.Equal(t, []State{OK, OK, Silent}, states, "seed %d", seed)
+		})
+		for i, states := range seen {
+			if second := 10 * (i + 1); second <= hangsAt {
+				require.NotContains(t, states, Silent, "seed %d, second %d", seed, second)
+			} else if second >= shownBy {
+				require.Equal(t, []State{OK, OK, Silent}, states, "seed %d, second %d", seed, second)
+			}
 		}
+	}
+}
+
+func TestSilent_ALuckyWinDoesNotSetTheStandardForAFarPeer(t *testing.T) {
+	seen := statesDuring(t, 400, time.Second, fanout.Options[int, int]{CancelUnused: true}, func(i int) [3]behavior {
+		if i == 0 {
+			return [3]behavior{{latency: 4 * ms}, {latency: 6 * ms}, {latency: 5 * ms}}
+		}
+		return [3]behavior{{latency: 4 * ms}, {latency: 5 * ms}, {latency: 8 * ms}}
+	})
+	for _, states := range seen {
+		require.Equal(t, []State{OK, OK, OK}, states)
 	}
 }
 

@@ -3,6 +3,7 @@
 package health
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -27,12 +28,13 @@ func (s State) String() string {
 }
 
 const (
-	minResults  = 5 // fewer errors or latencies show nothing
+	minResults  = window.MinResults
 	failingRate = 0.03
 
 	overdueAfter = 2 * window.Width // the requests of a bucket this old have had at least Width
 	beatenFor    = 20 * time.Second
-	fairWait     = 0.75 // share of its best latency in which a live peer responds now and then
+	fairWait     = 0.75  // share of its best latency in which a live peer responds now and then
+	badLuck      = 0.001 // the chance that a live peer is beaten so often in a row
 
 	slowFactor   = 10                   // times the latency of the other peers
 	slowedFactor = 5                    // times theirs and the peer's own best
@@ -123,15 +125,17 @@ func overdue(w *window.Window, now time.Time) bool {
 // beaten returns how many RPCs were canceled before the peer responded, if that shows it to be hung, or else 0. It
 // happens to a far or unlucky peer too, so they must have had enough time, and be far more than is usual for it.
 func beaten(w *window.Window, list baseline, now time.Time) (n float64) {
-	enough := time.Duration(fairWait * float64(w.Best()))
-	if w.Successes.N == 0 { // the others stand in, and only a hedge delay gives an RPC that much time
-		if len(list.latencies) == 0 {
-			return 0
-		}
-		enough = slowedFactor * slices.Max(list.latencies)
+	var enough time.Duration
+	var unlikely float64
+	switch seen := w.Successes.N; {
+	case seen > 0: // the fewer successes its odds come from, the longer a run they leave room for
+		enough = time.Duration(fairWait * float64(w.Best()))
+		unlikely = (w.Odds + 1) * seen * (math.Pow(badLuck, -1/seen) - 1)
+	case len(list.latencies) > 0: // the others stand in, and only a hedge delay gives an RPC that much time
+		enough, unlikely = slowedFactor*slices.Max(list.latencies), 2*minResults
+	default:
+		return 0
 	}
-	// A live peer loses this many in a row less than once in 100 tries. Odds from few successes may be too low.
-	unlikely := 2 + 5*(w.Odds+2/max(w.Successes.N, 1))
 	for age, c := range w.Spans(now) {
 		responses := c.Results - c.Timeouts
 		if responses == 0 {

@@ -15,11 +15,17 @@ const (
 	Width = 5 * time.Second
 
 	maxBuckets = 16
-	maxGap     = 2 * time.Minute // what came before a pause this long is no longer recent
 
-	// The usual sample covers sampleAge. Under thin traffic it goes further back, for sampleSize requests.
-	sampleAge, maxSampleAge = 30 * time.Second, 5 * time.Minute
-	sampleSize              = 50
+	// A pause that is twice as long as the one before it, within these bounds, ends the recent past.
+	minGap, maxGap = 2 * time.Minute, 5 * time.Minute
+
+	// The usual sample covers sampleAge. Under thin traffic it goes back to thinAge for sampleSize results, and further
+	// only for MinResults.
+	sampleAge, thinAge = 30 * time.Second, 5 * time.Minute
+	sampleSize         = 50
+
+	// MinResults is the fewest errors or latencies that show anything.
+	MinResults = 5
 )
 
 // Window cuts running totals into a short ring of buckets. Time without traffic has no bucket, so the thinner the
@@ -57,8 +63,9 @@ func (w *Window) Update(at time.Time, totals Totals) {
 func (w *Window) Spans(now time.Time) iter.Seq2[time.Duration, Counts] {
 	return func(yield func(time.Duration, Counts) bool) {
 		next := now
-		for _, b := range slices.Backward(w.buckets) {
-			if next.Sub(b.at) >= maxGap || !yield(now.Sub(b.at), w.since(b.value)) {
+		for i, b := range slices.Backward(w.buckets) {
+			usual := b.at.Sub(w.buckets[max(i-1, 0)].at)
+			if next.Sub(b.at) >= min(max(2*usual, minGap), maxGap) || !yield(now.Sub(b.at), w.since(b.value)) {
 				return
 			}
 			next = b.at
@@ -69,7 +76,7 @@ func (w *Window) Spans(now time.Time) iter.Seq2[time.Duration, Counts] {
 // Recent returns the usual sample.
 func (w *Window) Recent(now time.Time) (sample Counts) {
 	for age, span := range w.Spans(now) {
-		if age > maxSampleAge || age > sampleAge && sample.Returned() >= sampleSize {
+		if n := sample.Returned(); age > sampleAge && n >= sampleSize || age > thinAge && n >= MinResults {
 			break
 		}
 		sample = span
