@@ -17,7 +17,7 @@ const (
 	probeEvery = 16                    // times one more than the spares of a call, which bounds all probes together
 
 	// Probes by time. It takes about ten lost probes in a row to tell a hung spare from an unlucky one.
-	probeInterval, retryInterval = 30 * time.Second, 4 * time.Second
+	probeInterval, retryInterval = 30 * time.Second, 3 * time.Second
 )
 
 // Peer is what a group has learned about one peer. The zero value knows nothing.
@@ -26,8 +26,8 @@ type Peer struct {
 	latest uint64        // the latest call that it has responded to
 	idle   int           // calls since the last that started with it or hedged to it, counted twice while it is avoided
 
-	triedAt    time.Time // when a call last started with it, as a probe or not
-	passedOver int       // calls since then
+	passedOver int       // calls since the last that started with it, as a probe or not
+	passedAt   time.Time // the first of those
 	lost       bool      // that RPC was unanswered
 
 	// See hedge.go.
@@ -103,7 +103,9 @@ func (p *Peer) Hedged() { p.idle = 0 }
 func (p *Peer) Named(as Candidate, called bool, spares int, now time.Time) (probe bool) {
 	p.earn()
 	p.idle++
-	p.passedOver++
+	if p.passedOver++; p.passedOver == 1 {
+		p.passedAt = now
+	}
 	if p.Avoided = as.Avoided; p.Avoided {
 		p.idle++
 	}
@@ -112,9 +114,9 @@ func (p *Peer) Named(as Candidate, called bool, spares int, now time.Time) (prob
 		interval = retryInterval
 	}
 	due := p.idle > probeEvery*(spares+1) || // an odd period, unlike most workloads
-		p.passedOver > spares+1 && now.Sub(p.triedAt) >= interval // on average less than one such probe for a call
+		p.passedOver > spares+1 && now.Sub(p.passedAt) >= interval // on average less than one such probe for a call
 	if probe = due && !called; probe || called {
-		p.idle, p.triedAt, p.passedOver, p.lost = 0, now, 0, false
+		p.idle, p.passedOver, p.lost = 0, 0, false
 	}
 	return probe
 }
