@@ -43,7 +43,7 @@ func TestHandler_ShowsWhatIsStuckSinceWhenAndWhoHasNotAnswered(t *testing.T) {
 
 	html := get(t, h, "").Body.String()
 	for _, part := range []string{
-		"<title>2 parked · waitlist</title>", "The oldest has waited 2.0 s. ams and lon have responded to none of 2.",
+		"<title>2 parked · waitlist</title>", "The oldest has waited 2.0 s. No response from ams, lon in 2 of 2.",
 		"second", "8.0 s left", ">unreachable</td>",
 	} {
 		require.Contains(t, html, part)

@@ -53,7 +53,7 @@ func ExampleHandler_curl() {
 	fmt.Print(w.Body)
 	// Output:
 	// writes: 2 parked, 0 running, 0 settling
-	// The oldest has waited 4.0 s. lon-1 has responded to none of 2. ams-1 nacked 1.
+	// The oldest has waited 4.0 s. No response from lon-1 in 2 of 2. ams-1 nacked 1.
 	//
 	//   PEER                         MISSING  NACKED
 	//   lon-1  ####################        2       0

@@ -7,7 +7,6 @@ import (
 	"encoding/base64"
 	"fmt"
 	"html/template"
-	"io"
 	"reflect"
 	"slices"
 	"strconv"
@@ -47,8 +46,6 @@ var contentPolicy = func() string {
 		"'; img-src data:; form-action 'self'; base-uri 'none'; frame-ancestors 'self'"
 }()
 
-func writeHTML(w io.Writer, v *view) error { return htmlPage.Execute(w, v) }
-
 // Sizes and Refreshes are the choices of the form, the current one among them.
 func (q query) Sizes() []int     { return sortedSet(20, 50, 200, maxOldest, q.N) }
 func (q query) Refreshes() []int { return sortedSet(0, 2, 5, 30, q.Refresh) }
@@ -76,20 +73,15 @@ func (l listView) Rows() int {
 
 // Clock is when the page was made, for people.
 func (v *view) Clock() string {
-	at, _, _ := strings.Cut(strings.Replace(v.Time, "T", " ", 1), ".")
-	return strings.TrimSuffix(at, "Z") + " UTC"
+	return strings.Replace(v.Time[:len(time.DateTime)], "T", " ", 1) + " UTC"
 }
 
 // Settles says in words how many requests are settling, "" if none is.
 func (l listView) Settles() string {
-	switch n := l.Stats.Settling; n {
-	case 0:
+	if l.Stats.Settling == 0 {
 		return ""
-	case 1:
-		return "1 is settling: it has ended, but not all of its peers have responded."
-	default:
-		return grouped(n) + " are settling: they have ended, but not all of their peers have responded."
 	}
+	return "Settling: " + plural(l.Stats.Settling, "request") + " ended before all peers had responded."
 }
 
 // Headline says in words what is stuck, since when, and who has not answered.
@@ -108,8 +100,8 @@ func (l listView) Headline() string {
 			grouped(len(l.Oldest)), grouped(l.LookedAt), duration(l.Oldest[0].age))
 	}
 	said += l.blame()
-	if n := l.overdue(); n > 0 {
-		said += fmt.Sprintf(" %s past the deadline.", plural(n, "request"))
+	if overdue := slices.DeleteFunc(slices.Clone(l.Oldest), func(e entryView) bool { return e.Spent() < 1 }); len(overdue) > 0 {
+		said += fmt.Sprintf(" %s past the deadline.", plural(len(overdue), "request"))
 	}
 	return said
 }
@@ -119,7 +111,6 @@ func (l listView) blame() (said string) {
 	if len(l.Peers) == 0 {
 		return ""
 	}
-	shown := len(l.Oldest)
 	most := l.Peers[0].Missing
 	var worst []string
 	for _, p := range l.Peers {
@@ -127,20 +118,11 @@ func (l listView) blame() (said string) {
 			worst = append(worst, p.called())
 		}
 	}
-	switch {
-	case most == 0:
-	case len(worst) > 3:
-		said = fmt.Sprintf(" %d peers are missing in %d of %d each.", len(worst), most, shown)
-	case shown == 1:
-		said = fmt.Sprintf(" Missing: %s.", listed(worst))
-	case most == shown && len(worst) > 1:
-		said = fmt.Sprintf(" %s have responded to none of %d.", listed(worst), shown)
-	case most == shown:
-		said = fmt.Sprintf(" %s has responded to none of %d.", worst[0], shown)
-	case len(worst) > 1:
-		said = fmt.Sprintf(" %s are missing in %d of %d each.", listed(worst), most, shown)
-	default:
-		said = fmt.Sprintf(" %s is missing in %d of %d.", worst[0], most, shown)
+	if len(worst) > 3 {
+		worst = []string{plural(len(worst), "peer")}
+	}
+	if most > 0 {
+		said = fmt.Sprintf(" No response from %s in %d of %d.", strings.Join(worst, ", "), most, len(l.Oldest))
 	}
 	refuser := slices.MaxFunc(l.Peers, func(a, b peerView) int { return cmp.Compare(a.Refused, b.Refused) })
 	if refuser.Refused > 0 {
@@ -157,37 +139,10 @@ func (p peer) called() string {
 	return p.Label()
 }
 
-// listed joins names as a sentence does.
-func listed(names []string) string {
-	if len(names) < 2 {
-		return strings.Join(names, "")
-	}
-	last := len(names) - 1
-	return strings.Join(names[:last], ", ") + " and " + names[last]
-}
-
 // few returns the first of many: fifty members do not fit a line.
 func few(all any, most int) any {
 	v := reflect.ValueOf(all)
 	return v.Slice(0, min(v.Len(), most)).Interface()
-}
-
-// overdue counts the requests that a sweep should have ended.
-func (l listView) overdue() (n int) {
-	for _, e := range l.Oldest {
-		if e.timeout > 0 && e.age >= e.timeout {
-			n++
-		}
-	}
-	return n
-}
-
-// OldestAge is how long the oldest request has waited, "" if there is none.
-func (l listView) OldestAge() string {
-	if len(l.Oldest) == 0 {
-		return ""
-	}
-	return duration(l.Oldest[0].age)
 }
 
 // Window says over which time the rates are taken, "" if there are none.

@@ -48,18 +48,16 @@ func TestListView_BlamesWhoIsMissingMost(t *testing.T) {
 	}{
 		{nil, ""},
 		{[]peerView{p("a", 0, 0)}, ""},
-		{[]peerView{p("a", 10, 0), p("b", 2, 0)}, " a has responded to none of 10."},
-		{[]peerView{p("a", 10, 0), p("b", 10, 0), p("c", 10, 0)}, " a, b and c have responded to none of 10."},
-		{[]peerView{p("a", 4, 0), p("b", 4, 0), p("c", 1, 3)}, " a and b are missing in 4 of 10 each. c nacked 3."},
-		{[]peerView{p("a", 4, 0), p("b", 4, 0), p("c", 4, 0), p("d", 4, 0)}, " 4 peers are missing in 4 of 10 each."},
-		{[]peerView{p("a", 4, 0), p("b", 1, 0)}, " a is missing in 4 of 10."},
-		{[]peerView{p("", 10, 0)}, " Peer 0 has responded to none of 10."},
+		{[]peerView{p("a", 10, 0), p("b", 2, 0)}, " No response from a in 10 of 10."},
+		{[]peerView{p("a", 10, 0), p("b", 10, 0), p("c", 10, 0)}, " No response from a, b, c in 10 of 10."},
+		{[]peerView{p("a", 4, 0), p("b", 4, 0), p("c", 1, 3)}, " No response from a, b in 4 of 10. c nacked 3."},
+		{[]peerView{p("a", 4, 0), p("b", 4, 0), p("c", 4, 0), p("d", 4, 0)}, " No response from 4 peers in 4 of 10."},
+		{[]peerView{p("a", 4, 0), p("b", 1, 0)}, " No response from a in 4 of 10."},
+		{[]peerView{p("", 10, 0)}, " No response from Peer 0 in 10 of 10."},
 		{[]peerView{p("a", 0, 7), p("b", 0, 2)}, " a nacked 7."},
 	} {
 		require.Equal(t, c.want, listView{Peers: c.peers, Oldest: make([]entryView, 10)}.blame())
 	}
-	one := listView{Peers: []peerView{p("a", 1, 0), p("b", 1, 0)}, Oldest: make([]entryView, 1)}
-	require.Equal(t, " Missing: a and b.", one.blame())
 }
 
 func TestHandler_ARuleOfManyMembersFitsThePage(t *testing.T) {
@@ -73,7 +71,7 @@ func TestHandler_ARuleOfManyMembersFitsThePage(t *testing.T) {
 	html := get(t, h, "").Body.String()
 	require.Contains(t, html, `<a class="peer" href="?peer=11">11</a> and 88 more`)
 	require.Contains(t, html, "and 76 more</p>")
-	require.Contains(t, html, "100 peers are missing in 1 of 1 each.")
+	require.Contains(t, html, "No response from 100 peers in 1 of 1.")
 }
 
 func TestHandler_ManyListsBeginWithATableOfThem(t *testing.T) {
@@ -115,8 +113,8 @@ func TestHandler_ASilentPeerUnderAQuorumLeavesATrace(t *testing.T) {
 	list, clock := newWrites(t, waitlist.External())
 	h := Handler(List("writes", list), Clock(clock))
 	for i, want := range []string{
-		"1 is settling: it has ended, but not all of its peers have responded.",
-		"2 are settling: they have ended, but not all of their peers have responded.",
+		"Settling: 1 request ended before all peers had responded.",
+		"Settling: 2 requests ended before all peers had responded.",
 	} {
 		key := strconv.Itoa(i)
 		require.NoError(t, list.Add(key, waitlist.Majority(1, 2, 3), func(waitlist.Outcome[string]) {},

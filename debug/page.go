@@ -77,6 +77,6 @@ func write(b *bytes.Buffer, v *view) (media string, err error) {
 		writeText(b, v)
 		return "text/plain; charset=utf-8", nil
 	default:
-		return "text/html; charset=utf-8", writeHTML(b, v)
+		return "text/html; charset=utf-8", htmlPage.Execute(b, v)
 	}
 }

@@ -1,8 +1,10 @@
 package debug
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
+	"mime"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -46,20 +48,15 @@ func parseQuery(r *http.Request) (query, error) {
 	if err != nil {
 		return query{}, fmt.Errorf("the query cannot be read: %w", err)
 	}
+	n, badN := number(values, "n", defaultOldest, 1, maxOldest)
+	refresh, badRefresh := number(values, "refresh", 0, 0, maxRefresh)
+	page, badPage := number(values, "page", 0, 1, maxPage)
+	if err := cmp.Or(badN, badRefresh, badPage); err != nil {
+		return query{}, err
+	}
 	q := query{
-		Format: format(values.Get("format")),
-		Peer:   values.Get("peer"),
-		Text:   strings.TrimSpace(values.Get("text")),
-		List:   values.Get("list"),
-	}
-	if q.N, err = number(values, "n", defaultOldest, 1, maxOldest); err != nil {
-		return query{}, err
-	}
-	if q.Refresh, err = number(values, "refresh", 0, 0, maxRefresh); err != nil {
-		return query{}, err
-	}
-	if q.Page, err = number(values, "page", 0, 1, maxPage); err != nil {
-		return query{}, err
+		Format: format(values.Get("format")), N: n, Refresh: refresh, Page: page,
+		Peer: values.Get("peer"), Text: strings.TrimSpace(values.Get("text")), List: values.Get("list"),
 	}
 	q.asked = url.Values{}
 	for name, value := range map[string]string{
@@ -128,51 +125,21 @@ func (q query) With(pairs ...string) string {
 	return "?" + changed.Encode()
 }
 
-// negotiate chooses a format for a request that names none.
-func negotiate(h http.Header) format {
-	best, quality := format(""), 0.0
-	for _, header := range h.Values("Accept") {
-		for part := range strings.SplitSeq(header, ",") {
-			media, params, _ := strings.Cut(part, ";")
-			var f format
-			switch strings.ToLower(strings.TrimSpace(media)) {
-			case "text/html", "application/xhtml+xml":
-				f = formatHTML
-			case "application/json":
-				f = formatJSON
-			case "text/plain":
-				f = formatText
-			default:
-				continue
-			}
-			if q := qValue(params); q > quality { // of equals the first
-				best, quality = f, q
-			}
-		}
-	}
-	if best != "" {
-		return best
-	}
-	agent := strings.ToLower(h.Get("User-Agent"))
-	for _, terminal := range []string{"curl/", "wget/", "httpie/"} {
-		if strings.HasPrefix(agent, terminal) {
-			return formatText
-		}
-	}
-	return formatHTML
+var formatOfMedia = map[string]format{
+	"text/html": formatHTML, "application/xhtml+xml": formatHTML, "application/json": formatJSON, "text/plain": formatText,
 }
 
-// qValue reads the q of an Accept header's part: 1 if there is none.
-func qValue(params string) float64 {
-	for param := range strings.SplitSeq(params, ";") {
-		name, value, _ := strings.Cut(strings.TrimSpace(param), "=")
-		if strings.EqualFold(name, "q") {
-			q, err := strconv.ParseFloat(value, 64)
-			if err != nil {
-				return 0
-			}
-			return q
+// negotiate chooses a format for a request that names none.
+func negotiate(h http.Header) format {
+	best, quality := formatHTML, 0.0
+	if agent, _, _ := strings.Cut(strings.ToLower(h.Get("User-Agent")), "/"); agent == "curl" || agent == "wget" || agent == "httpie" {
+		best = formatText
+	}
+	for part := range strings.SplitSeq(strings.Join(h.Values("Accept"), ","), ",") {
+		media, params, _ := mime.ParseMediaType(part)
+		if q, _ := strconv.ParseFloat(cmp.Or(params["q"], "1"), 64); formatOfMedia[media] != "" && q > quality { // of equals the first
+			best, quality = formatOfMedia[media], q
 		}
 	}
-	return 1
+	return best
 }

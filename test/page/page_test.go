@@ -36,7 +36,7 @@ func TestPage_ShowsWhatIsParkedTheOldestFirst(t *testing.T) {
 	require.Equal(t, "9 parked · waitlist", eval[string](b, `document.title`))
 	require.Equal(t, "watermark 120418", eval[string](b, `document.querySelector("#list-1 .badge").textContent`))
 	require.Equal(t,
-		"The oldest has waited 4.7 s. lon-1 has responded to none of 6. ams-1 nacked 4.",
+		"The oldest has waited 4.7 s. No response from lon-1 in 6 of 6. ams-1 nacked 4.",
 		eval[string](b, `document.querySelector(".headline").textContent`))
 }
 
