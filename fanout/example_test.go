@@ -59,7 +59,7 @@ func ExampleCall_writeWithHints() {
 // A read asks two replicas, and the third only if one of them is slow. Settled repairs the stale ones.
 func ExampleCall_hedgedReadWithRepair() {
 	type reply = fanout.Reply[string, int]
-	reads := fanout.New[string](fanout.Config{})
+	reads := fanout.New[string](fanout.Config{Options: waitlist.Options{Timeout: time.Minute}})
 	versions := map[string]int{"a": 6, "c": 7}
 
 	get := func(ctx context.Context, peer string) (int, error) {
