@@ -19,8 +19,11 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/fifo"
+	"github.com/waitlist-go/waitlist/internal/guard"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/internal/seam"
+	"github.com/waitlist-go/waitlist/internal/slicepool"
 )
 
 // ownerLog is a seam.Owner that notes its calls.
@@ -691,5 +694,106 @@ func TestStats_EndsAreEveryEndWithItsCounter(t *testing.T) {
 	require.Equal(t, EndClosed, want)
 	for range st.Ends() {
 		break
+	}
+}
+
+// The smallest internal packages are tested here, since linking a binary for each takes far longer than its test.
+
+func TestFifo_KeepsItsOrderAcrossBlocks(t *testing.T) {
+	var q fifo.Queue[int]
+	var pool fifo.Pool[int]
+	pushed, popped := 0, 0
+	for _, n := range []int{1, 59, 60, 61, 200} {
+		for _, left := range []int{n / 2, 1, 0} {
+			for range n {
+				item := q.Push(&pool)
+				require.Zero(t, *item)
+				pushed++
+				*item = pushed
+			}
+			for ; pushed-popped > left; popped++ {
+				var item int
+				q.Pop(&pool, &item)
+				require.Equal(t, popped+1, item)
+			}
+			want := pushed
+			for item := range q.Backward {
+				require.Equal(t, want, *item)
+				want--
+			}
+			require.Equal(t, popped, want)
+			require.Equal(t, left == 0, q.Empty())
+		}
+	}
+	require.Zero(t, q)
+}
+
+func TestGuard_RunsEveryStepAndPropagatesTheFirstUnhandledPanic(t *testing.T) {
+	const (
+		returns = iota
+		exits
+		panicsHandled
+		panics
+		panicsHandledWhileExiting
+		kinds
+	)
+	framed := func(work func(), caught func(any) bool) {
+		var f guard.Frame
+		defer f.Catch(work, caught)
+		work()
+		f.Returned = true
+	}
+	for _, run := range []func(func(), func(any) bool){guard.Finish, framed} {
+		for n := range kinds * kinds * kinds {
+			steps, taken := []int{n % kinds, n / kinds % kinds, n / kinds / kinds}, 0
+			var want any
+			returned, wantReturn, result := false, true, make(chan any)
+			go func() {
+				defer func() { result <- recover() }()
+				run(func() {
+					for taken < len(steps) {
+						step := steps[taken]
+						taken++
+						wantReturn = wantReturn && (step == returns || step == panicsHandled)
+						switch step {
+						case panicsHandled:
+							panic("handled")
+						case panics:
+							if want == nil {
+								want = taken
+							}
+							panic(taken)
+						case panicsHandledWhileExiting:
+							defer panic("handled")
+							fallthrough
+						case exits:
+							runtime.Goexit()
+						}
+					}
+				}, func(value any) bool { return value == "handled" })
+				returned = true
+			}()
+			got := <-result
+			require.Equal(t, want, got, steps)
+			require.Equal(t, wantReturn, returned, steps)
+			require.Equal(t, len(steps), taken, steps)
+		}
+	}
+}
+
+func TestSlicePool_ResizeLeaksNothingOfAnEarlierUse(t *testing.T) {
+	var p slicepool.Pool[int]
+	var s []int
+	rng := rand.New(rand.NewPCG(1, 2))
+	for step := range 1000 {
+		p.Put(slices.Repeat([]int{-1}, rng.IntN(40))) // of any capacity
+		want := make([]int, rng.IntN(40))
+		copy(want, s)
+		s = p.Resize(s, len(want))
+		require.Equal(t, want, s)
+		require.LessOrEqual(t, cap(s), max(1, 2*len(s)-1))
+		for i := range s {
+			s[i] = step
+		}
 	}
 }

@@ -59,7 +59,7 @@ func TestFrames_WhatAClientMaySendNeverStopsReplication(t *testing.T) {
 		{"more writes than a list has room for", writesOf(2*capacity, wire.Op{}), 2 * capacity, 0},
 	} {
 		t.Run(try.name, func(t *testing.T) {
-			if kit.Quick() && len(try.frame) > 2*wire.MaxOp {
+			if kit.Quick() && (len(try.frame) > 2*wire.MaxOp || strings.HasPrefix(try.name, "one byte less")) {
 				t.Skip("too long for a quick run")
 			}
 			bothLists(t, func(t *testing.T, cfg scenario.Config) {

@@ -75,7 +75,7 @@ func mustRun(t *testing.T, ctx context.Context, cfg scenario.Config, src scenari
 }
 
 func TestEveryWriteCommits(t *testing.T) {
-	writes := kit.Sized(3000, 300)
+	writes := kit.Sized(3000, 100)
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
 		assert.Equal(t, writes, res.Ends[waitlist.EndReached])

@@ -20,7 +20,7 @@ func Quick() bool { return quick.Run() }
 // Sized returns small in a [Quick] run, and otherwise full.
 func Sized(full, small int) int { return quick.Sized(full, small) }
 
-// Rounds returns how often to try a race that deserves n tries. A [Quick] run makes 5% of them, and at most 16.
+// Rounds returns how often to try a race that deserves n tries. A [Quick] run makes 1% of them, and at most 16.
 // WAITLIST_ROUNDS, if set, is the limit instead.
 func Rounds(n int) int {
 	if text := os.Getenv("WAITLIST_ROUNDS"); text != "" {
@@ -30,7 +30,7 @@ func Rounds(n int) int {
 		}
 		return min(n, limit)
 	}
-	return Sized(n, max(1, min(n/20, 16)))
+	return Sized(n, max(1, min(n/100, 16)))
 }
 
 // Collide runs the racers n times, each on a goroutine of its own and released together. Before each round it

@@ -151,6 +151,9 @@ func TestRaise_PastMembersThatAreLevel(t *testing.T) {
 }
 
 func TestRaise_AllocatesNothing(t *testing.T) {
+	if quick.UnderRace() {
+		t.Skip("measured without the race detector")
+	}
 	deep := Count(2, upTo(3))
 	for range 100 {
 		deep = Join(2, []*Tree{deep, Count(2, upTo(3))})

@@ -20,7 +20,7 @@ func declarations(t *testing.T, files ...string) map[string]string {
 	code := map[string]string{}
 	for _, filename := range files {
 		source := read(t, filename)
-		file, err := parser.ParseFile(token.NewFileSet(), filename, source, parser.ParseComments)
+		file, err := parser.ParseFile(token.NewFileSet(), filename, source, parser.ParseComments|parser.SkipObjectResolution)
 		require.NoError(t, err)
 		between := func(from, to token.Pos) string { return source[from-file.FileStart : to-file.FileStart] }
 		add := func(name string, comment *ast.CommentGroup, d ast.Decl) {
@@ -94,11 +94,14 @@ func TestDocs_OtherBlocksAreExcerptsOfExamples(t *testing.T) {
 var recipeLink = regexp.MustCompile("\\[`(\\w+)`\\]\\(\\.\\./([\\w/]+\\.go)\\)")
 
 func TestDocs_LinksToCodeNameADeclarationOfThatFile(t *testing.T) {
-	links := 0
+	links, declared := 0, map[string]map[string]string{}
 	for _, page := range glob(t, "docs/*.md") {
 		for _, link := range recipeLink.FindAllStringSubmatch(read(t, page), -1) {
 			links++
-			assert.NotEmpty(t, declarations(t, link[2])[link[1]], "%s: %s", page, link[0])
+			if declared[link[2]] == nil {
+				declared[link[2]] = declarations(t, link[2])
+			}
+			assert.NotEmpty(t, declared[link[2]][link[1]], "%s: %s", page, link[0])
 		}
 	}
 	assert.Greater(t, links, 20)

@@ -25,7 +25,7 @@ func documentation(t *testing.T) (pkg *doc.Package, comments map[string]string) 
 	var parsed []*ast.File
 	for _, name := range glob(t, "*.go") {
 		if !strings.HasSuffix(name, "_test.go") {
-			file, err := parser.ParseFile(files, name, read(t, name), parser.ParseComments)
+			file, err := parser.ParseFile(files, name, read(t, name), parser.ParseComments|parser.SkipObjectResolution)
 			require.NoError(t, err)
 			parsed = append(parsed, file)
 		}

@@ -13,7 +13,7 @@ func TestListsUnderConcurrentOperations(t *testing.T) {
 		t.Run(race.Name, func(t *testing.T) {
 			t.Parallel()
 			seed := kit.Seed(t)
-			for round := range trials(300) {
+			for round := range uint64(kit.Rounds(300)) {
 				if err := race.Try(seed, round, 4); err != nil {
 					report(t, err)
 				}

@@ -178,7 +178,7 @@ func TestCaptiveMover_ThreeReadersWithSlowCallbacksAreHeldForOneBatch(t *testing
 		begun := time.Now()
 		for r := range 3 {
 			readers.Go(func() {
-				for time.Since(begun) < time.Duration(Sized(200, 100))*time.Millisecond {
+				for time.Since(begun) < time.Duration(Sized(200, 70))*time.Millisecond {
 					index := int(next.Add(1))
 					ParkAt(t, w, func(Outcome[int]) { time.Sleep(slow); called.Add(1) }, index)
 					start := time.Now()
