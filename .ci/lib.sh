@@ -4,7 +4,9 @@ set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export GOTOOLCHAIN=local GOWORK=off
-export GOFLAGS="${GOFLAGS:-} -vet=off" # .ci/lint vets once, so go test need not in every configuration
+# .ci/lint vets once, so go test need not in every configuration. With -trimpath, jobs that build in temporary directories
+# share compiled packages with all others.
+export GOFLAGS="${GOFLAGS:-} -vet=off -trimpath"
 
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
