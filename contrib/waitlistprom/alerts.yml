@@ -48,7 +48,7 @@ groups:
           severity: warning
         annotations:
           summary: Peer {{ $labels.peer }} of {{ $labels.list }} does not respond.
-          description: It gets requests and sends neither acks nor nacks. The quorum may still hide this from clients.
+          description: It sends neither acks nor nacks or, under CancelUnused, no longer keeps up with the other peers.
 
       # It stays failing, or has one short outage after another, as in a crash loop. A single restart does not fire it.
       - alert: WaitlistPeerFailing
@@ -182,13 +182,15 @@ groups:
             More than half of the requests that timed out had no response from this peer. Check its
             process, network and disk.
 
-      # Errors that blame the request, such as "not found", also end it as unreachable. They are deducted, if the list is
-      # instrumented.
+      # Errors that blame the request, such as "not found", also end it as unreachable. They are deducted. Only an
+      # instrumented list counts them. One that is merely watched has no outage while its peers hardly ever fail.
       - record: list:waitlist_ended_total:outages5m
         expr: |
           sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m]))
             - sum by (job, instance, list) (increase(waitlist_request_errors_total[5m]))
             or sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m]))
+              unless sum by (job, instance, list) (rate(waitlist_peer_failures_total[5m]))
+                <= 0.01 * sum by (job, instance, list) (rate(waitlist_ended_total[5m]))
 
       # The second clause is for thin traffic.
       - alert: WaitlistUnreachable

@@ -123,6 +123,15 @@ tests:
               description: >-
                 Too many peers nack or are down to reach quorum. waitlist_peer_refused_total shows which.
 
+  - name: some reads find nothing, in a list that is watched and not instrumented
+    interval: 1m
+    input_series:
+      - {series: 'waitlist_ended_total{job="node", instance="a", list="reads", end="reached"}', values: '0+600x40'}
+      - {series: 'waitlist_ended_total{job="node", instance="a", list="reads", end="unreachable"}', values: '0+60x40'}
+      - {series: 'waitlist_peer_failures_total{job="node", instance="a", list="reads", peer="n1"}', values: '0x40'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: WaitlistUnreachable, exp_alerts: []}
+
   # PeerDown ends what is parked at minute 10. After that each Add is rejected.
   - name: no quorum, and the peers are known to be down
     interval: 1m
@@ -283,7 +292,7 @@ tests:
           - exp_labels: {severity: warning, job: node, instance: a, list: writes, peer: n2}
             exp_annotations:
               summary: Peer n2 of writes does not respond.
-              description: It gets requests and sends neither acks nor nacks. The quorum may still hide this from clients.
+              description: It sends neither acks nor nacks or, under CancelUnused, no longer keeps up with the other peers.
       - eval_time: 15m
         alertname: WaitlistPeerLagging
         exp_alerts:
