@@ -61,14 +61,14 @@ func (f *flight[P, T]) track(p *peer[P, T], a *observation) {
 		t.Evidence.Answers++ // the caller was impatient
 		return
 	}
-	r.weighLocked(a, p.calledAt == 0)
+	r.weighLocked(a, p.calledAt == 0, p.probe)
 }
 
 // averageOver is the weight of a record's moving averages.
 const averageOver = 16
 
 // weighLocked adds an RPC to the evidence that its peer is judged by. first says that the call started with it.
-func (r *record) weighLocked(a *observation, first bool) {
+func (r *record) weighLocked(a *observation, first, probe bool) {
 	e := &r.totals.Evidence
 	if a.silent && a.finding == faulty {
 		e.Timeouts++
@@ -90,7 +90,7 @@ func (r *record) weighLocked(a *observation, first bool) {
 		blamed, e.LastBlame = 1, a.failure
 	default:
 		if first { // a spare finishes only the expensive requests
-			e.Succeeded(a.took)
+			e.Succeeded(a.took, !probe || a.items == 0) // the probe of a Gather has only one item
 		}
 		if a.itemOutages > 0 {
 			failed, e.LastFailure = float64(a.itemOutages)/float64(a.items), a.itemError

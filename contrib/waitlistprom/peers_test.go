@@ -125,6 +125,9 @@ func adaptive(r *read)          { r.opts.CancelUnused, r.opts.Adaptive = true, t
 func needs(n int) effect { return func(r *read) { r.opts.Need = n } }
 func impatient(r *read)  { r.deadline = 10 * ms }
 
+// checked makes a health check of one call in 30 s.
+var checked = every(120, func(r *read) { r.opts = fanout.Options[string, int]{} })
+
 // thin makes one call in so many seconds.
 func thin(seconds int) effect { return func(r *read) { r.skip = r.n%(4*seconds) != 0 } }
 
@@ -283,7 +286,9 @@ func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
 		{"the spare hangs under Adaptive, one call a second for one replica", all(adaptive, thin(1), needs(1)), hangs("c"), "c:silent", "", "PeerSilent:c"},
 		{"the spare zone hangs under Adaptive, one call a second", all(adaptive, zones, thin(1)), hangs("cf"), "c:silent f:silent", "", "PeerSilent:c PeerSilent:f"},
 		{"fails, one call in 90 s", thin(90), responds("c", 5*ms, errOutage), "c:failing", "", "PeerFailing:c"},
-		{"hangs, one call in 3 minutes", thin(180), hangs("c"), "c:silent", "", "PeerSilent:c"},
+		{"hangs, one call in 3 minutes", thin(180), hangs("c"), "", "", "PeerFailing:c"},
+		{"a far spare hangs under Adaptive, with a health check", all(far, adaptive, checked), hangs("c"), "c:silent", "", "PeerSilent:c"},
+		{"a far peer hangs and is canceled, with a health check", all(far, canceling, checked), hangs("c"), "c:silent", "", "PeerSilent:c"},
 		{"a zone hangs under Adaptive", all(adaptive, zones), hangs("ad"), "a:silent d:silent", "", "PeerSilent:a PeerSilent:d"},
 		{"the spare zone hangs under Adaptive", all(adaptive, zones), hangs("be"), "b:silent e:silent", "", "PeerSilent:b PeerSilent:e"},
 		{"hangs until it is busy", none, hangs("c"), "c:silent", "", "PeerSilent:c"},
@@ -300,6 +305,9 @@ func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
 		{"far and canceled", all(far, canceling, costly), none, "", "", ""},
 		{"far and needed for a while", all(far, canceling), needs(3), "c:slow", "", ""},
 		{"far under Adaptive, one call a second", all(far, adaptive, thin(1)), none, "", "", ""},
+		{"somewhat slower under Adaptive, with a health check", all(adaptive, checked), delays("c", 2*ms), "", "", ""},
+		{"a far peer restarts under Adaptive", all(far, adaptive), during(1, 60, responds("c", 0, errOutage)), "", "", ""},
+		{"a restart during a job that runs every 3 minutes", func(r *read) { r.skip = r.n%720 >= 20 }, during(1, 60, responds("c", 0, errOutage)), "", "", ""},
 		{"far under Adaptive", all(far, adaptive, costly, every(3000, hangs("a"))), none, "", "", ""},
 		{"all slower", none, delays("abc", 60*ms), "", "", ""},
 		{"some not found", none, notFound, "", "", ""},

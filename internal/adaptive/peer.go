@@ -14,7 +14,7 @@ const (
 	resolution = 80 * time.Microsecond // shorter latencies count as this, since they differ by scheduling noise
 	maxCost    = 24 * time.Hour        // keeps doubling from overflowing
 	costRise   = 128                   // a response raises the cost by at most 1/costRise
-	probeEvery = 16                    // times one more than the spares of a call, which bounds all probes together
+	probeEvery = 16                    // times one more than the spares of a call, which bounds these probes together
 
 	// Probes by time. It takes about ten lost probes in a row to tell a hung spare from an unlucky one.
 	probeInterval, retryInterval = 30 * time.Second, 3 * time.Second

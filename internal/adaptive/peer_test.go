@@ -16,7 +16,7 @@ func TestProbes_GoByTimeOnlyUnderThinTraffic(t *testing.T) {
 	}{
 		"without a clock":            {0, 1, true, 100},
 		"busy":                       {ms, 1, true, 100},
-		"one call a second":          {time.Second, 1, false, 106},
+		"one call a second":          {time.Second, 1, false, 107},
 		"one call a second, hung":    {time.Second, 1, true, 818},
 		"one call an hour":           {time.Hour, 1, false, 1100},
 		"one call an hour, 98 spare": {time.Hour, 98, true, 33},
@@ -26,8 +26,10 @@ func TestProbes_GoByTimeOnlyUnderThinTraffic(t *testing.T) {
 		probes := 0
 		for range 3300 {
 			if now = now.Add(c.pause); p.Named(Candidate{}, false, c.spares, now) {
-				if probes++; c.hung {
+				if probes++; c.hung || probes == 1 {
 					p.Unanswered(RPC{})
+				} else {
+					p.Unanswered(RPC{Backup: true}) // a hedge is expected to lose
 				}
 			}
 		}

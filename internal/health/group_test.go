@@ -5,6 +5,7 @@ import (
 	"io"
 	"math"
 	"math/rand/v2"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -107,6 +108,83 @@ func TestSilent_ALuckyWinDoesNotSetTheStandardForAFarPeer(t *testing.T) {
 	})
 	for _, states := range seen {
 		require.Equal(t, []State{OK, OK, OK}, states)
+	}
+}
+
+func TestSilent_APeerThatUsuallyLosesNeedsALongerRun(t *testing.T) {
+	seen := statesDuring(t, 500, time.Second, fanout.Options[int, int]{CancelUnused: true}, func(i int) [3]behavior {
+		if i%40 == 0 {
+			return [3]behavior{{latency: 4 * ms}, {latency: 6 * ms}, {latency: 5 * ms}}
+		}
+		return [3]behavior{{latency: 4 * ms}, {latency: 5 * ms}, {latency: 8 * ms}}
+	})
+	for _, states := range seen {
+		require.Equal(t, []State{OK, OK, OK}, states)
+	}
+}
+
+func TestSilent_APeerThatHasNeverRespondedIsHungOnlyIfManyHedgesBeatIt(t *testing.T) {
+	seen := statesDuring(t, 10, 5*time.Second, fanout.Options[int, int]{Hedge: 10 * ms, CancelUnused: true}, func(int) [3]behavior {
+		return [3]behavior{{latency: time.Hour}, {latency: ms}, {latency: ms}}
+	})
+	require.Equal(t, [][]State{{Silent, OK, OK}}, seen)
+	seen = statesDuring(t, 10, 5*time.Second, fanout.Options[int, int]{Hedge: 10 * ms, CancelUnused: true}, func(i int) [3]behavior {
+		if i == 0 {
+			return [3]behavior{{err: io.EOF}, {latency: ms}, {latency: ms}}
+		}
+		return [3]behavior{{latency: time.Hour}, {latency: ms}, {latency: ms}}
+	})
+	require.Equal(t, [][]State{{OK, OK, OK}}, seen)
+}
+
+// gatherFor reads 100 items from one of three peers once a second. An RPC takes 5 ms, and 1 ms for each item.
+func gatherFor(t *testing.T, g *fanout.Group[int], seconds, hung int) {
+	replicas := func(int) ([]int, int, error) { return []int{0, 1, 2}, 1, nil }
+	for range seconds {
+		_, err := fanout.Gather(t.Context(), g, 100, replicas, func(ctx context.Context, peer int, items []int) ([]fanout.Result[int], error) {
+			if peer == hung {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			time.Sleep(time.Duration(5+len(items)) * ms)
+			return make([]fanout.Result[int], len(items)), nil
+		}, fanout.GatherOptions[int, int]{Adaptive: true, CancelUnused: true, Hedge: 200 * ms})
+		require.NoError(t, err)
+		time.Sleep(time.Second)
+	}
+}
+
+func TestSlow_TheSmallProbesOfAGatherDoNotMakeItsOtherRPCsSlow(t *testing.T) {
+	if kit.Quick() {
+		t.Skip("the probes take many calls")
+	}
+	synctest.Test(t, func(t *testing.T) {
+		g := fanout.New[int](fanout.Config{Options: waitlist.Options{Timeout: time.Second, TrackPeers: true, Shards: 1}})
+		defer g.List().Close()
+		monitors := []*Monitor{NewMonitor[uint64](g.List())}
+		for range 10 {
+			gatherFor(t, g, 45, -1)
+			require.Equal(t, []State{OK, OK, OK}, look(monitors))
+		}
+		gatherFor(t, g, 150, 2)
+		require.Equal(t, []State{OK, OK, Silent}, look(monitors))
+	})
+}
+
+func TestProbes_GoByTimeOnlyWithTrackPeers(t *testing.T) {
+	for tracked, want := range map[bool]int32{false: 2 * 20, true: 2*20 + 6} {
+		synctest.Test(t, func(t *testing.T) {
+			g := fanout.New[int](fanout.Config{Options: waitlist.Options{TrackPeers: tracked, Shards: 1}})
+			var rpcs atomic.Int32
+			for range 20 {
+				_, err := fanout.Call(t.Context(), g, []int{0, 1, 2}, func(context.Context, int) (int32, error) {
+					return rpcs.Add(1), nil
+				}, fanout.Options[int, int32]{Adaptive: true})
+				require.NoError(t, err)
+				time.Sleep(time.Minute)
+			}
+			require.Equal(t, want, rpcs.Load())
+		})
 	}
 }
 

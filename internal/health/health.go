@@ -94,11 +94,10 @@ func judge(w *window.Window, list baseline, now time.Time) Verdict {
 	}
 	var slow bool
 	slow, v.Slowed, v.Others = compareLatency(c.Successes, v.Best, list.latencies)
-	failing := c.Failures >= minResults && c.ErrorRate() >= failingRate
 	switch beaten := beaten(w, list, now); {
-	case overdue(w, now), failing && c.Timeouts > c.Results/2, beaten > 0:
+	case overdue(w, now), c.Timeouts > max(c.Results/2, 1), beaten > 0:
 		v.State, v.Unanswered = Silent, v.Unanswered+beaten
-	case failing:
+	case c.Failures >= minResults && c.ErrorRate() >= failingRate:
 		v.State = Failing
 	case c.BlamedFirst >= minResults && c.BlamedFirst/c.Returned() > list.blames:
 		v.State, v.Blamed, v.LastError = Failing, true, w.LastBlame
@@ -127,7 +126,7 @@ func overdue(w *window.Window, now time.Time) bool {
 func beaten(w *window.Window, list baseline, now time.Time) (n float64) {
 	var enough time.Duration
 	var unlikely float64
-	switch seen := w.Successes.N; {
+	switch seen := w.Wins; {
 	case seen > 0: // the fewer successes its odds come from, the longer a run they leave room for
 		enough = time.Duration(fairWait * float64(w.Best()))
 		unlikely = (w.Odds + 1) * seen * (math.Pow(badLuck, -1/seen) - 1)

@@ -69,30 +69,32 @@ type Totals struct {
 	Counts
 	LastFailure, LastBlame error
 
-	// Odds is how many RPCs are usually beaten for each prompt success. An outage has none, so it teaches nothing.
-	Odds float64
+	// Wins counts the RPCs that a call started with and that succeeded. Odds is how many are usually beaten for each prompt
+	// win. An outage has none, so it teaches nothing.
+	Wins, Odds float64
 
 	// Streak is the part of Beaten since the peer's last response. A spare's lost hedges push its probes out of the ring.
 	Streak Durations
 
 	latency, best float64 // logarithms: a moving average of the successes, and its minimum
-	beaten        float64 // Beaten.N at the last prompt success
+	beaten        float64 // Beaten.N at the last prompt win
 }
 
-// Succeeded counts the latency of an RPC.
-func (t *Totals) Succeeded(took time.Duration) {
+// Succeeded counts an RPC that a call started with. typical says whether its latency compares with that of other RPCs.
+func (t *Totals) Succeeded(took time.Duration, typical bool) {
 	const latencyWeight, oddsWeight = 16, 256 // of the moving averages
 	const prompt = 1.6                        // as a logarithm: up to 5 times its best
-	log, s := logOf(took), &t.Successes
-	s.N, s.logs = s.N+1, s.logs+log
-	if t.latency += (log - t.latency) / min(s.N, latencyWeight); s.N == 1 || t.latency < t.best {
-		t.best = t.latency
+	if s := &t.Successes; typical {
+		s.Add(took)
+		if t.latency += (logOf(took) - t.latency) / min(s.N, latencyWeight); s.N == 1 || t.latency < t.best {
+			t.best = t.latency
+		}
 	}
-	if log <= t.best+prompt {
-		t.Odds += (t.Beaten.N - t.beaten - t.Odds) / min(s.N, oddsWeight)
+	if t.Wins++; !typical || logOf(took) <= t.best+prompt {
+		t.Odds += (t.Beaten.N - t.beaten - t.Odds) / min(t.Wins, oddsWeight)
 		t.beaten = t.Beaten.N
 	}
 }
 
-// Best is the latency of the peer at its best. It needs a success.
+// Best is the latency of the peer at its best, or next to nothing if that is unknown.
 func (t *Totals) Best() time.Duration { return expOf(t.best) }

@@ -15,14 +15,12 @@ const (
 	Width = 5 * time.Second
 
 	maxBuckets = 16
+	maxGap     = 2 * time.Minute // what came before a pause this long is no longer recent
 
-	// A pause that is twice as long as the one before it, within these bounds, ends the recent past.
-	minGap, maxGap = 2 * time.Minute, 5 * time.Minute
-
-	// The usual sample covers sampleAge. Under thin traffic it goes back to thinAge for sampleSize results, and further
-	// only for MinResults.
-	sampleAge, thinAge = 30 * time.Second, 5 * time.Minute
-	sampleSize         = 50
+	// The usual sample covers sampleAge. Under thin traffic it goes back to thinAge for sampleSize RPCs, or cleanSize if
+	// none has an error, so that a past outage is soon forgotten. It goes as far as the ring for MinResults.
+	sampleAge, thinAge    = 30 * time.Second, 5 * time.Minute
+	sampleSize, cleanSize = 50, 15
 
 	// MinResults is the fewest errors or latencies that show anything.
 	MinResults = 5
@@ -63,9 +61,8 @@ func (w *Window) Update(at time.Time, totals Totals) {
 func (w *Window) Spans(now time.Time) iter.Seq2[time.Duration, Counts] {
 	return func(yield func(time.Duration, Counts) bool) {
 		next := now
-		for i, b := range slices.Backward(w.buckets) {
-			usual := b.at.Sub(w.buckets[max(i-1, 0)].at)
-			if next.Sub(b.at) >= min(max(2*usual, minGap), maxGap) || !yield(now.Sub(b.at), w.since(b.value)) {
+		for _, b := range slices.Backward(w.buckets) {
+			if next.Sub(b.at) >= maxGap || !yield(now.Sub(b.at), w.since(b.value)) {
 				return
 			}
 			next = b.at
@@ -76,7 +73,8 @@ func (w *Window) Spans(now time.Time) iter.Seq2[time.Duration, Counts] {
 // Recent returns the usual sample.
 func (w *Window) Recent(now time.Time) (sample Counts) {
 	for age, span := range w.Spans(now) {
-		if n := sample.Returned(); age > sampleAge && n >= sampleSize || age > thinAge && n >= MinResults {
+		enough := sample.Returned() >= sampleSize || sample.Results >= cleanSize && sample.Failures+sample.Blamed == 0
+		if sample.Results >= MinResults && (age > thinAge || age > sampleAge && enough) {
 			break
 		}
 		sample = span
