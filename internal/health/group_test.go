@@ -32,6 +32,9 @@ func call(t *testing.T, g *fanout.Group[int], peers [3]behavior, opts fanout.Opt
 
 // statesDuring makes n calls to a new group, and returns the states after every tenth.
 func statesDuring(t *testing.T, n int, pause time.Duration, opts fanout.Options[int, int], peers func(i int) [3]behavior) (seen [][]State) {
+	if n > 100 && kit.Quick() {
+		t.Skip("a long scene")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		g := fanout.New[int](fanout.Config{Options: waitlist.Options{Timeout: time.Second, TrackPeers: true, Shards: 1}})
 		defer g.List().Close()
@@ -77,10 +80,10 @@ func TestBlames_CountOnlyAgainstAPeerThatWasAskedTheSame(t *testing.T) {
 // Only probes show a spare's health, and it is most of them that a healthy one loses under Need: 1.
 func TestSilent_AHungSpareShowsWithinMinutesAtOneCallASecond(t *testing.T) {
 	const hangsAt, shownBy = 300, 510 // in seconds; the alert takes 3.5 minutes more
-	for seed := range uint64(kit.Sized(12, 1)) {
+	for seed := range uint64(12) {
 		rng, spread := rand.New(rand.NewPCG(seed, 1)), []float64{0.5, 0.1, 1}[seed%3]
 		opts := fanout.Options[int, int]{Need: 1 + int(seed%2), Adaptive: true, CancelUnused: true}
-		seen := statesDuring(t, kit.Sized(900, shownBy+10), time.Second, opts, func(i int) (peers [3]behavior) {
+		seen := statesDuring(t, 900, time.Second, opts, func(i int) (peers [3]behavior) {
 			for p := range peers {
 				peers[p].latency = time.Duration(float64(5*ms) * math.Exp(rng.NormFloat64()*spread))
 			}
@@ -156,7 +159,7 @@ func gatherFor(t *testing.T, g *fanout.Group[int], seconds, hung int) {
 
 func TestSlow_TheSmallProbesOfAGatherDoNotMakeItsOtherRPCsSlow(t *testing.T) {
 	if kit.Quick() {
-		t.Skip("the probes take many calls")
+		t.Skip("a long scene")
 	}
 	synctest.Test(t, func(t *testing.T) {
 		g := fanout.New[int](fanout.Config{Options: waitlist.Options{Timeout: time.Second, TrackPeers: true, Shards: 1}})

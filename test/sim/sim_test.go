@@ -1,3 +1,5 @@
+//go:build !race
+
 package sim
 
 import (
@@ -5,8 +7,6 @@ import (
 	"flag"
 	"slices"
 	"testing"
-
-	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 var all = flag.Bool("all", false, "run every scene, with three seeds")
@@ -15,7 +15,7 @@ func selected() (_ []scene, seeds uint64) {
 	if *all {
 		return scenes, 3
 	}
-	names := []string{"quiet-hung", "after-outage", "lossy"}[:quick.Sized(3, 1)]
+	names := []string{"quiet-hung", "after-outage", "lossy"}
 	return slices.DeleteFunc(slices.Clone(scenes), func(s scene) bool { return !slices.Contains(names, s.name) }), 1
 }
 
