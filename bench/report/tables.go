@@ -75,6 +75,7 @@ var tables = []table{
 		{"Heap left after that peak", "Memory", "KiB/after-peak"},
 	}},
 	{"Without a baseline", []row{
+		{"production", "root/Features/request=production", perOp},
 		{"production with `TrackPeers`", "root/Features/request=production+TrackPeers", perOp},
 		{"bare with an `Executor`", "root/Features/request=Executor", perOp},
 		{"three goroutines that do nothing", "root/Goroutines", perOp},
