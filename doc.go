@@ -35,9 +35,9 @@
 //
 // # Errors and retries
 //
-// An error that matches [ErrNotParked] means that the request was rejected, so you have sent nothing. After any other
-// failure peers may have stored the request, so retry only what is idempotent. That also holds for a rejected retry, and
-// for an entry that was appended to the log before a WatermarkList rejected it.
+// An error that matches [ErrNotParked] is a rejection: nothing was parked, so you have sent nothing. After any other
+// failure peers may have stored the request, so retry only what is idempotent. They may also have it if the rejected
+// request was a retry, or if you appended it to the log before a WatermarkList rejected it.
 //
 // To learn how a request ended, switch on Outcome.End: Outcome.Err may wrap unrelated errors. [Outcome.Reason] is the
 // error to act on.

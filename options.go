@@ -161,8 +161,8 @@ func Message(v any) AddOption { return AddOption{kind: messageOption, value: v} 
 // OnSettled calls f once with the final tally, when the entry has ended and its stragglers have responded. Use it for
 // hints and read repair. Check [Tally.End] first: after a failed send every member is missing.
 //
-// An entry that has ended is settling until every member has responded or is down, the duration within has elapsed
-// since the Add, or the list is closed. Meanwhile it counts responses, uses capacity, and keeps its key. Under
+// An entry that has ended is settling until every member has responded or is down, the list is closed, or the
+// time since the Add reaches within. Meanwhile it counts responses, uses capacity, and keeps its key. Under
 // [External] it settles at once. If you never sent to a member, nack on its behalf, as described at
 // [WaitingList.Peers].
 //
@@ -184,7 +184,7 @@ func Remind(after time.Duration, f func(Tally) (again time.Duration)) AddOption 
 // every retry gets its result. Key by request id, never by the data being read. The list compares only keys, so see the
 // recipes for an idempotent receiver.
 //
-// The entry stays parked until its timeout, even if contexts and sessions have ended all its requests, so end it with
+// The entry lives until its timeout, even if contexts and sessions have ended all its requests, so end it with
 // [WaitingList.FailAll] if it must not outlive a term. Without requests it counts as Retained in [Stats], and Len, the
 // end counters and [Options].OnEnd leave it out. A failed send still ends it.
 //

@@ -98,7 +98,7 @@ func (l *WaitingList[K]) add(key K, quorum Quorum, done Callback[K], opts []AddO
 // as [EndCanceled] with an error that matches ctx's error and cause, unless something else ended it first.
 //
 // A deadline of ctx replaces [Options].Timeout, even if it is later. With [Timeout], [OrJoin] or [Retain], both apply.
-// If the list's clock passes that deadline by Options.Timeout and ctx is still live, the request ends as [EndTimedOut].
+// If ctx outlives its deadline by Options.Timeout, as on a [FakeClock], the request ends as [EndTimedOut].
 //
 // Waits are woken before any callback runs. Without an [Options].Executor, a Wait that ends its entry may run that
 // entry's other callbacks.

@@ -13,15 +13,14 @@ import (
 
 // One line makes the page. Serve it where only operators reach it.
 func ExampleHandler() {
-	writes := waitlist.New[string](waitlist.Options{Name: "writes", TrackPeers: true})
-	raft := waitlist.NewWatermarkList[uint64](0, waitlist.Options{Name: "raft log"})
 	roster := waitlist.NewRoster("fra-1", "ams-1", "lon-1")
+	writes := waitlist.New[string](waitlist.Options{PeerName: roster.Label, TrackPeers: true})
+	raft := waitlist.NewWatermarkList[uint64](0, waitlist.Options{PeerName: roster.Label})
 
 	operators := http.NewServeMux()
 	operators.Handle("/debug/waitlist", debug.Handler(
 		debug.List("writes", writes),
 		debug.List("raft log", raft),
-		debug.Names(roster.Name),
 	))
 	// go http.ListenAndServe("127.0.0.1:6060", operators)
 }

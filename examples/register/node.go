@@ -78,7 +78,7 @@ func (n *node) Write(value string, reply func(error)) {
 	}
 }
 
-// Read is like Write. It stores the newest row of a majority back, so that no later read finds an older one.
+// Read is like Write. It writes back a majority's newest row, so that no later read finds an older one.
 func (n *node) Read(reply func(string, error)) {
 	n.request(n.leading.Load(), row{}, func(newest row, err error) {
 		if err != nil {
