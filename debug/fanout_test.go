@@ -167,3 +167,24 @@ func TestFanout_AFirstLoadLongAfterARestartFindsItOK(t *testing.T) {
 		require.Empty(t, getJSON(t, h, "").Unhealthy)
 	})
 }
+
+func TestFanout_ThePageSaysWhyAPeerStandsOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := fanout.New[string](fanout.Config{Options: waitlist.Options{TrackPeers: true}})
+		defer g.List().Close()
+		h := Handler(List("writes", g.List()))
+		for range 20 {
+			_, err := fanout.Call(t.Context(), g, []string{"ams", "fra", "lon"}, func(_ context.Context, peer string) (int, error) {
+				if peer == "fra" {
+					return 0, errors.New("disk full")
+				}
+				time.Sleep(map[string]time.Duration{"ams": 2 * time.Millisecond, "lon": 80 * time.Millisecond}[peer])
+				return 0, nil
+			}, fanout.Options[string, int]{Classify: func(error) waitlist.Class { return 1 }})
+			require.NoError(t, err)
+		}
+		page := get(t, h, "?format=text").Body.String()
+		require.Contains(t, page, "fra is failing in writes: 100 % of recent requests failed, far more than on the best peer; last error: disk full")
+		require.Contains(t, page, "lon is slow in writes: responds in 80 ms, other peers in 2.0 ms; not seen much faster")
+	})
+}

@@ -96,8 +96,10 @@ func TestLossDuplicatesAndDisorderBreakNoPromise(t *testing.T) {
 		if !cfg.Log {
 			cfg.Timeout = 200 * time.Millisecond // what is lost stays lost
 		}
-		for exercised := false; !exercised; { // on a busy machine every write may time out
+		for try, exercised := 0, false; !exercised; try++ { // on a busy machine every write may time out
+			require.Less(t, try, 8, "no run had successes, duplicate acks and late acks")
 			res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
+			cfg.Timeout *= 2
 			exercised = res.Ends[waitlist.EndReached] > 0 && res.Stats.AcksDuplicate > 0
 			if cfg.Log {
 				require.Equal(t, writes, res.Ends[waitlist.EndReached], "gaps are repaired")
@@ -121,7 +123,8 @@ func TestALostMajorityIsRejectedAtOnceAndNotAfterItsTimeout(t *testing.T) {
 			return mustRun(t, t.Context(), cfg, scenario.Generated(kit.Sized(20_000, 1000)), ignore)
 		}
 		res := run()
-		for res.Ends[waitlist.EndTimedOut] == res.Sent-res.Ends[0] { // on a busy machine every write may time out
+		for try := 0; try < 8 && res.Ends[waitlist.EndReached] == 0; try++ { // on a busy machine every write may time out
+			cfg.Timeout *= 2
 			res = run()
 		}
 		assert.Positive(t, res.Ends[waitlist.EndReached])

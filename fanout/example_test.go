@@ -253,10 +253,10 @@ func ExampleGather_multiGetWithRepair() {
 	// 7 2 <nil>
 }
 
-// A multi-get reads one copy of each key. Node a fails, so only its key goes to another node. With Adaptive
-// or a finite Hedge, so would the keys of a slow node.
+// A multi-get reads one copy of each key. Node a fails, so only its key goes to another node. So would
+// the keys of a slow node, after a delay that Adaptive learns.
 func ExampleGather_oneCopy() {
-	reads := fanout.New[string](fanout.Config{})
+	reads := fanout.New[string](fanout.Config{Options: waitlist.Options{Timeout: time.Minute}})
 	owners := [][]string{{"a", "b", "c"}, {"b", "c", "a"}, {"c", "a", "b"}}
 
 	replicas := func(item int) ([]string, int, error) { return owners[item], 1, nil }
@@ -268,7 +268,7 @@ func ExampleGather_oneCopy() {
 		return make([]fanout.Result[string], len(items)), nil
 	}
 	_, err := fanout.Gather(context.Background(), reads, len(owners), replicas, get,
-		fanout.GatherOptions[string, string]{Hedge: waitlist.Forever, CancelUnused: true})
+		fanout.GatherOptions[string, string]{Adaptive: true, Hedge: 10 * time.Second, CancelUnused: true}) // Hedge is its first guess
 
 	fmt.Println("error:", err)
 	// Unordered output:
@@ -344,10 +344,10 @@ func ExampleBatch_oneVerdict() {
 	// Output: HTTP 503 retry: true
 }
 
-// A lock needs a majority, and is held on every node that grants it within the Timeout. A shorter Linger gives up on slow
-// nodes sooner. Settled unlocks the other nodes, since even one that returned an error may have granted it.
+// A lock needs a majority, and is held on every node that grants it within Linger after that. Settled unlocks
+// the other nodes, since even one that returned an error may have granted it.
 func ExampleCall_lockOnAllReachableNodes() {
-	locks := fanout.New[string](fanout.Config{})
+	locks := fanout.New[string](fanout.Config{Options: waitlist.Options{Timeout: time.Minute}})
 	lock := func(ctx context.Context, node string) (struct{}, error) {
 		if node == "d" {
 			return struct{}{}, errors.New("connection refused")
@@ -362,7 +362,7 @@ func ExampleCall_lockOnAllReachableNodes() {
 		}
 	}
 	held, err := fanout.Call(context.Background(), locks, []string{"a", "b", "c", "d", "e"}, lock,
-		fanout.Options[string, struct{}]{Linger: waitlist.Forever, Settled: releaseUnused})
+		fanout.Options[string, struct{}]{Linger: 10 * time.Second, Settled: releaseUnused})
 
 	drain(locks)
 	fmt.Println("held on", len(held), "nodes, error:", err)

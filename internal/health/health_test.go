@@ -54,10 +54,12 @@ func (n *node) write(responses string) {
 	}
 }
 
-// forwarder and logForwarder are wrappers that hide what their lists keep.
+// The forwarders are wrappers that hide what their lists keep.
 type (
 	forwarder    struct{ peerHealth }
 	peerHealth   interface{ PeerHealth() []waitlist.PeerHealth }
+	oldForwarder struct{ peers }
+	peers        interface{ Peers() []waitlist.PeerStatus }
 	logForwarder struct{ replicatedLog[int64] }
 )
 
@@ -93,6 +95,9 @@ func TestStates_OfAWaitingList(t *testing.T) {
 		monitors := []*Monitor{NewMonitor[int](n.writes), NewMonitor[int](struct{ *waitlist.WaitingList[int] }{n.writes})}
 		if !strings.Contains(name, "blames") { // PeerHealth does not count those
 			monitors = append(monitors, NewMonitor[int](forwarder{n.writes}))
+		}
+		if strings.HasPrefix(name, "d") { // Peers shows only who is dead
+			monitors = append(monitors, NewMonitor[int](oldForwarder{n.writes}))
 		}
 		for i, s := range steps {
 			n.at(s.second)

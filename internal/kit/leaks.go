@@ -11,14 +11,15 @@ import (
 
 var unblocked = regexp.MustCompile(`in state (runnable|running|preempted)`)
 
-// Leaks is [goleak.Find], but gives up only once the goroutines that it finds are all blocked. One that can run may be
-// about to exit, and a busy machine can delay that for longer than goleak waits.
-func Leaks(opts ...goleak.Option) error {
-	for {
-		if err := goleak.Find(opts...); err == nil || !unblocked.MatchString(err.Error()) {
-			return err
+// Leaks is [goleak.Find], but tries again while a goroutine that it finds can run. That one may be about to exit, and a
+// busy machine can delay it for longer than goleak waits.
+func Leaks(opts ...goleak.Option) (err error) {
+	for range 200 { // over a minute, for one that spins
+		if err = goleak.Find(opts...); err == nil || !unblocked.MatchString(err.Error()) {
+			break
 		}
 	}
+	return err
 }
 
 // Main is a TestMain that fails if the tests leave a goroutine behind.

@@ -139,8 +139,11 @@ func TestGrowth_MemoryFollowsWhatIsParked(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l, s := New[int](Options{Timeout: time.Hour}), new(Session)
+			if Quick() {
+				t.Skip("growth shows only after many requests")
+			}
 			before := HeapInUse()
-			for key := range Sized(1_000_000, 200) {
+			for key := range 1_000_000 {
 				request(l, s, key)
 			}
 			require.Equal(t, 100, l.Len())

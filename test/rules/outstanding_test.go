@@ -58,6 +58,10 @@ func TestOutstanding_KeepsTheOrderWhileTheClockStandsStill(t *testing.T) {
 	}
 	want = slices.DeleteFunc(want, func(key int) bool { return key%5 != 0 && list.Complete(key, nil) }) // the others move
 	require.Equal(t, want, owed(list, 100))
+	for key := range list.Outstanding(100) {
+		require.Equal(t, want[0], key)
+		break
+	}
 
 	var got []int
 	for key := range list.Outstanding(100) { // the body may change the list, and does not change the snapshot

@@ -93,7 +93,7 @@ func TestNestedEnds_AddsAtAReachedIndexDoNotGrowTheStackOfInOrder(t *testing.T) 
 	left, depths := Sized(200_000, 200), map[int]int{}
 	var link Callback[int]
 	link = func(Outcome[int]) {
-		if left--; left%500 == 0 {
+		if left--; left%Sized(500, 50) == 0 {
 			depths[stackDepth()]++
 		}
 		if left > 0 {

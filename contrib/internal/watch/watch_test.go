@@ -42,8 +42,8 @@ func scrape(c *Collector, m *Metric) values {
 
 func TestScrape_SumsListsOfOneNameAndForgetLeavesCounters(t *testing.T) {
 	c := newCollector(10, nil)
-	writes := waitlist.New[string](waitlist.Options{Name: "log"})
-	commits := waitlist.NewWatermarkList[int32](0, waitlist.Options{Name: "log"})
+	writes := waitlist.New[string](waitlist.Options{Name: "log", Timeout: time.Hour})
+	commits := waitlist.NewWatermarkList[int32](0, waitlist.Options{Name: "log", Timeout: time.Hour})
 	Watch(c, writes)
 	forget := Watch(c, writes) // twice is once
 	Watch(c, commits)
@@ -61,7 +61,7 @@ func TestScrape_SumsListsOfOneNameAndForgetLeavesCounters(t *testing.T) {
 
 // useOnce watches a list for the life of one request.
 func useOnce(c *Collector, name string) {
-	list := waitlist.New[int](c.Instrument(waitlist.Options{Name: name}))
+	list := waitlist.New[int](c.Instrument(waitlist.Options{Name: name, Timeout: time.Hour}))
 	defer Watch(c, list)()
 	_ = list.Add(0, waitlist.All(1), drop)
 	list.Ack(0, 1)
@@ -103,7 +103,7 @@ func TestForget_RacingScrapesNeverSeeACounterFall(t *testing.T) {
 
 func TestPeers_CountersSurvivePeerUpAndAPanickingName(t *testing.T) {
 	c := newCollector(1, func(waitlist.PeerID) string { panic("no such peer") })
-	list := waitlist.New[int](c.Instrument(waitlist.Options{Name: "w", TrackPeers: true}))
+	list := waitlist.New[int](c.Instrument(waitlist.Options{Name: "w", Timeout: time.Hour, TrackPeers: true}))
 	Watch(c, list)
 	write := func(n int) {
 		for key := range n {
@@ -123,7 +123,7 @@ func TestPeers_CountersSurvivePeerUpAndAPanickingName(t *testing.T) {
 
 func TestPeers_AnUnhealthyOneIsNamedWithinTheBound(t *testing.T) {
 	c := newCollector(1, nil)
-	list := waitlist.New[int](waitlist.Options{Name: "w", TrackPeers: true})
+	list := waitlist.New[int](waitlist.Options{Name: "w", Timeout: time.Hour, TrackPeers: true})
 	Watch(c, list)
 	for peer := range waitlist.PeerID(50) {
 		require.NoError(t, list.Add(0, waitlist.All(peer), drop))
