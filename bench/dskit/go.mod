@@ -4,7 +4,7 @@ go 1.26.0
 
 replace github.com/waitlist-go/waitlist => ../../
 
-require github.com/waitlist-go/waitlist v0.0.0-20261226040047-f1ad0962b1ae
+require github.com/waitlist-go/waitlist v0.0.0-20261226070501-767f99578e20
 
 require golang.org/x/sync v0.22.0 // indirect
 

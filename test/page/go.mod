@@ -6,7 +6,7 @@ require (
 	github.com/chromedp/cdproto v0.160.1
 	github.com/chromedp/chromedp v0.23.1
 	github.com/stretchr/testify v1.12.1
-	github.com/waitlist-go/waitlist v0.0.0-20261226040047-f1ad0962b1ae
+	github.com/waitlist-go/waitlist v0.0.0-20261226070501-767f99578e20
 )
 
 require (
