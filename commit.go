@@ -47,7 +47,7 @@ func (p *progress[I]) member(peer PeerID) int {
 
 // watermarkTallyLocked fills in a zero Tally for an index. Without a quorum it stays zero, which programs compare with.
 func (s *shard[I]) watermarkTallyLocked(t *Tally, index I, v verdict) {
-	if t.rule, t.acked, t.details = s.holders(index); t.rule != nil {
+	if t.rule, t.acked, t.details = s.engine.holders(index); t.rule != nil {
 		t.names, t.end, t.decider = s.engine.names, v.end, v.decider
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/waitlist-go/waitlist/internal/fifo"
 	"github.com/waitlist-go/waitlist/internal/peermap"
+	"github.com/waitlist-go/waitlist/internal/sendq"
 	"github.com/waitlist-go/waitlist/internal/store"
 	"github.com/waitlist-go/waitlist/internal/threshold"
 	"github.com/waitlist-go/waitlist/internal/timer"
@@ -29,11 +30,11 @@ import (
 //
 // The shard's lock decides who ends a request, so it ends exactly once. User code runs only after the unlock.
 //
-// Lock order: the timer, closing.mu or Session.claim, then a shard, then a session. Only rejectNew locks two shards, and nothing locks
-// two sessions.
+// Lock order: the timer, closing.mu or Session.claim, then a shard, then a session or the queues. Only rejectNew locks two
+// shards, and nothing locks two sessions.
 type engine[K comparable] struct {
 	// Immutable.
-	opts   Options // Timeout has its default applied
+	opts   Options // Timeout and MaxBacklog have their defaults applied
 	shards []*shard[K]
 	pools  *pools[K]
 	names  *peerNames // nil without Options.PeerName
@@ -44,9 +45,12 @@ type engine[K comparable] struct {
 
 	timer   timer.Timer
 	closing closing
+	queues  sendq.Queues // of the Outbox loops
 
-	inUse    atomic.Int64  // capacity in use; counted only if there is a limit
-	messages atomic.Uint64 // the last message.seq; raised under the lock of that entry's shard
+	// holders is progress.holders on a WatermarkList, and is guarded by the lock of its one shard.
+	holders func(K) (*threshold.Rule, uint64, *details)
+
+	inUse    atomic.Int64 // capacity in use; counted only if there is a limit
 	rejected atomic.Uint64
 	panics   atomic.Uint64
 }
@@ -65,12 +69,13 @@ type shard[K comparable] struct {
 	// Guarded by mu.
 	entries store.Store[K, entry[K]]
 	counters
-	totals  peermap.Totals                              // with Options.TrackPeers
-	holders func(K) (*threshold.Rule, uint64, *details) // on a WatermarkList: progress.holders
+	totals        peermap.Totals // with Options.TrackPeers
+	newestMessage *extra[K]      // see message
 }
 
 func (l *engine[K]) init(opts Options, shards int) {
 	opts.Timeout = cmp.Or(opts.Timeout, defaultTimeout)
+	opts.MaxBacklog = cmp.Or(opts.MaxBacklog, defaultBacklog)
 	l.opts, l.pools, l.shards = opts, poolsFor[K](), make([]*shard[K], shards)
 	if opts.PeerName != nil {
 		l.names = &peerNames{opts.PeerName}

@@ -51,7 +51,7 @@ type extra[K comparable] struct {
 	backstop int64 // no waiter's backstop is earlier
 	responses
 	note    any
-	message message
+	message message[K]
 	owner   seam.Owner // judges the responses in place of the list
 
 	remind    func(Tally) time.Duration // nil once the entry has ended
@@ -64,12 +64,6 @@ type extra[K comparable] struct {
 
 	retain    time.Duration // the option
 	retention *retention[K] // set when an entry with Retain succeeds
-}
-
-// message is the value of the Message option.
-type message struct {
-	value any
-	seq   uint64 // orders the messages of all shards; 0 if there is none
 }
 
 // settlement is a pending OnSettled callback. It outlives its entry, because it also waits for the entry's callbacks.
@@ -241,7 +235,7 @@ func (s *shard[K]) parkLocked(r *request[K]) error {
 func (s *shard[K]) applyOptionsLocked(x *extra[K], r *request[K]) {
 	x.note, x.retain = r.note, r.retain
 	if r.has(messageOption) {
-		x.message = message{r.message, s.engine.messages.Add(1)}
+		s.postLocked(x, r.message, r.rule.Members)
 	}
 	if r.settled != nil {
 		x.settled, x.settleBy = r.settled, timer.Add(r.now, r.settleWithin)
@@ -311,6 +305,9 @@ func (s *shard[K]) endLocked(b *batch[K], ref store.Ref, v verdict) {
 		s.endWaiterLocked(b, e.waiters, v.end, v)
 	}
 	s.engine.unreserve(b.claimed - before - 1)
+	if x != nil && x.message.seq != 0 && v.end.failed() {
+		s.engine.queues.Recall(x.message.queuedFor, x.message.seq)
+	}
 	if x != nil && (x.settled != nil || x.retain > 0) {
 		s.lingerLocked(b, ref, e, v)
 	} else {
@@ -366,7 +363,7 @@ func (s *shard[K]) lingerLocked(b *batch[K], ref store.Ref, e *entry[K], v verdi
 	if x.owner != nil {
 		s.engine.unreserve(1)
 	}
-	if x.retain > 0 && (v.end == EndReached || v.end == EndCompleted) {
+	if x.retain > 0 && !v.end.failed() {
 		x.retention = &retention[K]{value: b.value, until: timer.Never, shard: s, id: s.entries.ID(ref), next: b.retained}
 		s.tallyLocked(&x.retention.tally, ref, e, v)
 		b.needsTime, b.retained = true, x.retention
@@ -396,7 +393,7 @@ func (s *shard[K]) settleLocked(b *batch[K], ref store.Ref, down *peermap.Down) 
 		s.removeLocked(b, ref, e)
 		return
 	}
-	x.message = message{}
+	s.dropMessageLocked(x)
 	s.setStateLocked(x, retained)
 	b.armBy(s.setDeadlineLocked(ref, x.retention.until))
 }
@@ -409,6 +406,7 @@ func (s *shard[K]) removeLocked(b *batch[K], ref store.Ref, e *entry[K]) {
 	}
 	if x != nil {
 		s.countState(x.state, -1)
+		s.dropMessageLocked(x)
 		recycle := !x.reminding
 		if *x = (extra[K]{}); recycle {
 			s.engine.pools.extras.put(x)

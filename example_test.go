@@ -113,6 +113,36 @@ func ExampleResponses() {
 	// Output: map[ams:6 lon:7] <nil>
 }
 
+// The list is the send queue: Add does not send, and each connection runs a loop.
+func ExampleOutbox() {
+	writes := waitlist.New[uint64](waitlist.Options{})
+	reply := func(out waitlist.Outcome[uint64]) { fmt.Println("reply", out.Key, out.End) }
+	type put struct {
+		id    uint64
+		value string
+	}
+	for _, m := range []put{{41, "a"}, {42, "b"}} {
+		if err := writes.Add(m.id, waitlist.Majority(1, 2, 3), reply, waitlist.Message(m)); err != nil {
+			log.Fatal(err)
+		}
+		writes.Ack(m.id, 1) // the local replica
+	}
+
+	connection, hangUp := context.WithCancel(context.Background())
+	defer hangUp()
+	for batch := range waitlist.Outbox[put](connection, writes, 2) {
+		fmt.Println("send", batch)
+		for _, m := range batch {
+			writes.Ack(m.id, 2) // the connection's reader does this
+		}
+		hangUp()
+	}
+	// Output:
+	// send [{41 a} {42 b}]
+	// reply 41 reached
+	// reply 42 reached
+}
+
 // Peer 2 has reconnected, and gets what it has not acked.
 func ExampleWaitingList_Outstanding() {
 	writes := waitlist.New[int](waitlist.Options{})

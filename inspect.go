@@ -36,6 +36,7 @@ func (l *engine[K]) check(belongs func(*shard[K], K, *entry[K]) bool) (err error
 	l.eachShard(func(s *shard[K]) {
 		err = errors.Join(err, s.entries.Check())
 		var want counters
+		messages := 0
 		for ref := range s.entries.All() {
 			key, e := s.entries.At(ref)
 			requests, problem := s.checkEntryLocked(ref, e)
@@ -44,6 +45,9 @@ func (l *engine[K]) check(belongs func(*shard[K], K, *entry[K]) bool) (err error
 			}
 			if problem != "" {
 				err = errors.Join(err, fmt.Errorf("entry %v %s", key, problem))
+			}
+			if e.extra != nil && e.extra.message.seq != 0 {
+				messages++
 			}
 			want.parked += requests
 			want.countState(e.state(), 1)
@@ -54,6 +58,7 @@ func (l *engine[K]) check(belongs func(*shard[K], K, *entry[K]) bool) (err error
 		if want.parked != s.parked || want.settling != s.settling || want.retained != s.retained || s.returned.Load() > s.calls {
 			err = errors.Join(err, fmt.Errorf("counters are %+v, but the entries give %+v", s.counters, want))
 		}
+		err = errors.Join(err, s.checkMessagesLocked(messages))
 		if s.entries.Len() > 0 || !s.closed.Load() {
 			undrained++
 		}
@@ -68,6 +73,19 @@ func (l *engine[K]) check(belongs func(*shard[K], K, *entry[K]) bool) (err error
 		err = errors.Join(err, fmt.Errorf("%d shards count as undrained, want %d", got, undrained))
 	}
 	return err
+}
+
+func (s *shard[K]) checkMessagesLocked(want int) error {
+	n := 0
+	for newer, x := (*extra[K])(nil), s.newestMessage; x != nil; newer, x = x, x.message.older {
+		if n++; x.message.newer != newer || newer != nil && x.message.seq >= newer.message.seq || s.entries.Value(x.ref).extra != x {
+			return fmt.Errorf("message %d is badly linked", x.message.seq)
+		}
+	}
+	if n != want {
+		return fmt.Errorf("%d messages are linked, but the entries have %d", n, want)
+	}
+	return nil
 }
 
 func (s *shard[K]) checkEntryLocked(ref store.Ref, e *entry[K]) (requests int, problem string) {

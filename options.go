@@ -67,6 +67,10 @@ type Options struct {
 	// even if OnEnd panics. For a Wait it is called after the wake-up, and never on the Executor. It costs a reading of
 	// the clock.
 	OnEnd func(Ended)
+
+	// MaxBacklog is how many messages each [Outbox] loop holds for a peer that is slow. Zero means 4,096. These include
+	// messages of requests that have ended, which Capacity does not count, so lower it if messages are large.
+	MaxBacklog int
 }
 
 // Ended is the argument of [Options].OnEnd.
@@ -79,6 +83,7 @@ type Ended struct {
 const (
 	defaultTimeout = 10 * time.Second
 	defaultShards  = 128
+	defaultBacklog = 4096
 	maxShards      = 1 << 16
 )
 
@@ -93,6 +98,8 @@ func (o *Options) check() {
 		panic(o.complaint("Options.Capacity is negative: %d", o.Capacity))
 	case o.Shards < 0:
 		panic(o.complaint("Options.Shards is negative: %d", o.Shards))
+	case o.MaxBacklog < 0:
+		panic(o.complaint("Options.MaxBacklog is negative: %d", o.MaxBacklog))
 	}
 }
 
@@ -154,8 +161,11 @@ func InSession(s *Session) AddOption { return AddOption{kind: sessionOption, ses
 // change while the entry is parked. That includes what v points to, unless its String method synchronizes.
 func Note(v any) AddOption { return AddOption{kind: noteOption, value: v} }
 
-// Message stores v, the message to resend, for [WaitingList.Outstanding], until the entry is removed or retained.
-// Unlike a [Note], it is never shown.
+// Message stores v, the message to send to the quorum's members, for [Outbox] and [WaitingList.Outstanding]. Unlike a
+// [Note], it is never shown.
+//
+// Neither v nor anything that it points to may change once it is added, even after the callback has run: a slower
+// peer's connection may still be about to send it. So do not return its buffer to a pool.
 func Message(v any) AddOption { return AddOption{kind: messageOption, value: v} }
 
 // OnSettled calls f once with the final tally, when the entry has ended and its stragglers have responded. Use it for

@@ -60,6 +60,8 @@ const (
 	numEnds
 )
 
+func (e End) failed() bool { return e > EndCompleted }
+
 // Tally is an immutable snapshot of the responses to an entry. It may be kept, and used by any number of goroutines.
 type Tally struct {
 	rule      *threshold.Rule
@@ -221,7 +223,7 @@ func (t Tally) appendFailures(failures []threshold.Failure) []threshold.Failure 
 
 // errOr returns Outcome.Err for a request with this tally, given the error of the operation that ended it.
 func (t *Tally) errOr(end End, err error) error {
-	if end <= EndCompleted {
+	if !end.failed() {
 		return nil
 	}
 	return t.explain(end, err)

@@ -168,33 +168,6 @@ func (l *engine[K]) all(yield func(Parked[K]) bool) {
 	}
 }
 
-type keyedMessage[K comparable] struct {
-	key K
-	message
-}
-
-// outstanding returns the messages that a peer has not responded to, in order. It leaves out all that are added meanwhile,
-// since it could find a later one and miss an earlier.
-func (l *engine[K]) outstanding(peer PeerID) (found []keyedMessage[K]) {
-	last := l.messages.Load()
-	var ofShard []keyedMessage[K]
-	for _, s := range l.shards {
-		s.mu.Lock()
-		for ref, e := range s.entries.All() {
-			if x := e.extra; x != nil && x.message.seq != 0 && x.message.seq <= last {
-				if member := e.rule.Index(uint64(peer)); member >= 0 && !e.responded(member) {
-					key, _ := s.entries.At(ref)
-					ofShard = append(ofShard, keyedMessage[K]{key, x.message})
-				}
-			}
-		}
-		s.mu.Unlock()
-		found, ofShard = append(found, ofShard...), ofShard[:0] // not under the lock: it may copy all
-	}
-	slices.SortFunc(found, func(a, b keyedMessage[K]) int { return cmp.Compare(a.seq, b.seq) })
-	return found
-}
-
 // oldest collects candidates, and drops the younger half whenever it has twice as many as needed.
 func (l *engine[K]) oldest(n int) []Parked[K] {
 	if n <= 0 {

@@ -56,7 +56,8 @@ func (l *WaitingList[K]) lock(key K) (*shard[K], store.Ref, *entry[K]) {
 }
 
 // Add parks a request under key until the quorum has acked or something else ends it, and then calls done exactly once.
-// Add before you send, so that no response can arrive first. Do not reuse a key while responses to it may be in flight.
+// Add before you send, so that no response can arrive first, or pass a [Message] and let [Outbox] send it. Do not reuse
+// a key while responses to it may be in flight.
 //
 // An error means that done will not be called. It matches [ErrNotParked] and the first of these that applies:
 // [ErrNilCallback], [ErrInvalidQuorum], [ErrInvalidOption], [ErrClosed], [ErrSessionEnded], [ErrTimeout],
@@ -325,7 +326,8 @@ func (l *WaitingList[K]) Extend(key K, timeout time.Duration) bool {
 }
 
 // SetQuorum replaces the quorum of the entry under key, which may end it. Members that stay keep their responses. An
-// invalid quorum changes nothing, and the error matches [ErrInvalidQuorum].
+// invalid quorum changes nothing, and the error matches [ErrInvalidQuorum]. An [Outbox] loop that is already running
+// may not yield the entry's [Message] to a new member, so restart it.
 func (l *WaitingList[K]) SetQuorum(key K, q Quorum) (found bool, err error) {
 	rule, err := q.compiled()
 	s, ref, e := l.lock(key)
@@ -343,7 +345,7 @@ func (l *WaitingList[K]) SetQuorum(key K, q Quorum) (found bool, err error) {
 // still count. An Add is rejected with [ErrUnreachable] if the peers that are down already decide its quorum.
 //
 // A concurrent Add is either rejected or ended. Each list has to be told separately. To ride out a short outage
-// instead, resend with [WaitingList.Outstanding].
+// instead, reconnect and let [Outbox] resend.
 func (l *WaitingList[K]) PeerDown(peer PeerID, reason error) (ended int) {
 	reason = orNoReason(reason)
 	l.setDown(peer, reason)
@@ -424,12 +426,14 @@ func (l *WaitingList[K]) Get(key K) (Parked[K], bool) {
 func (l *WaitingList[K]) All() iter.Seq[Parked[K]] { return l.engine.checked().all }
 
 // Outstanding yields the key and message of each entry that has a [Message], names peer and has no response from it, in
-// the order added, even if the peer is down. Use it to resend after a reconnect. An entry is gone once its quorum is
-// met, unless it has [OnSettled]: it is then yielded while it settles, even if it has failed. Settling does not wait
-// for a peer that is down.
+// the order added, even if the peer is down. To send on a connection use [Outbox], which also orders these messages
+// before new ones, and leaves out requests that have failed.
 //
-// The loop runs on a snapshot, with no lock held. To lose nothing, install the new connection first; the peer may then
-// get a message twice.
+// An entry is gone once its quorum is met, unless it has [OnSettled]: it is then yielded while it settles, even if it
+// has failed. Settling does not wait for a peer that is down.
+//
+// The loop runs on a snapshot, with no lock held. If you resend from it, install the new connection first so that
+// nothing is lost; the peer may then get a message twice.
 func (l *WaitingList[K]) Outstanding(peer PeerID) iter.Seq2[K, any] {
 	l.engine.checked()
 	return func(yield func(K, any) bool) {

@@ -92,8 +92,8 @@ func (w *WatermarkList[I]) Wait(ctx context.Context, index I, opts ...AddOption)
 // enter parks a request, completes it at once, or rejects it.
 func (w *WatermarkList[I]) enter(r *request[I]) error {
 	s, p := w.lock(), &w.progress
-	if s.holders == nil { // on first use, since a broker's lists are mostly idle
-		s.holders = p.holders
+	if w.engine.holders == nil { // on first use, since a broker's lists are mostly idle
+		w.engine.holders = p.holders
 		s.entries.OrderBy(p.distance)
 	}
 	err := s.admitLocked(r)

@@ -367,6 +367,7 @@ func TestOptions_ThatMakeNoSenseNameTheirField(t *testing.T) {
 		"Timeout":       {Timeout: -1},
 		"SweepInterval": {SweepInterval: -time.Hour},
 		"Capacity":      {Capacity: -1},
+		"MaxBacklog":    {MaxBacklog: -1},
 		"Shards":        {Shards: -1, Name: "orders"},
 	} {
 		for name, build := range map[string]func(){

@@ -1,0 +1,116 @@
+package waitlist
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/waitlist-go/waitlist/internal/sendq"
+	"github.com/waitlist-go/waitlist/internal/store"
+)
+
+// message is the value of an entry's Message option. It is guarded by the shard's lock.
+//
+// A message is numbered and queued under that lock. So whoever knows a number and then locks each shard finds every
+// message up to it, unless its entry is gone. A shard chains its messages by number, so that finding the recent ones does
+// not visit the others.
+type message[K comparable] struct {
+	value        any
+	seq          sendq.Seq // 0 if the entry has no message
+	queuedFor    []uint64  // the members at the time of the Add, which SetQuorum does not change
+	older, newer *extra[K]
+}
+
+// postLocked stores a message in its entry, and queues it for the members' Outbox loops.
+func (s *shard[K]) postLocked(x *extra[K], value any, members []uint64) {
+	x.message = message[K]{value: value, seq: s.engine.queues.Post(members, value), queuedFor: members, older: s.newestMessage}
+	if s.newestMessage != nil {
+		s.newestMessage.message.newer = x
+	}
+	s.newestMessage = x
+}
+
+// dropMessageLocked takes the message, if there is one, from an entry. Queues that have it keep it.
+func (s *shard[K]) dropMessageLocked(x *extra[K]) {
+	m := &x.message
+	if m.seq == 0 {
+		return
+	}
+	if m.older != nil {
+		m.older.message.newer = m.newer
+	}
+	if m.newer != nil {
+		m.newer.message.older = m.older
+	} else {
+		s.newestMessage = m.older
+	}
+	*m = message[K]{}
+}
+
+// eachMessage calls visit, under the shard's lock, for each entry that names peer and has a message in gap.
+func (s *shard[K]) eachMessage(peer PeerID, gap sendq.Gap, visit func(x *extra[K], responded bool)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for x := s.newestMessage; x != nil && x.message.seq > gap.After; x = x.message.older {
+		e := s.entries.Value(x.ref)
+		if member := e.rule.Index(uint64(peer)); member >= 0 && x.message.seq <= gap.Last {
+			visit(x, e.responded(member))
+		}
+	}
+}
+
+type keyedMessage[K comparable] struct {
+	key   K
+	value any
+	seq   sendq.Seq
+}
+
+// outstanding returns the messages that a peer has not responded to, in order. It leaves out all that are added meanwhile,
+// since it could find a later one and miss an earlier.
+func (l *engine[K]) outstanding(peer PeerID) (found []keyedMessage[K]) {
+	all := sendq.Gap{Last: l.queues.Last()}
+	var ofShard []keyedMessage[K]
+	for _, s := range l.shards {
+		s.eachMessage(peer, all, func(x *extra[K], responded bool) {
+			if key, _ := s.entries.At(x.ref); !responded {
+				ofShard = append(ofShard, keyedMessage[K]{key, x.message.value, x.message.seq})
+			}
+		})
+		found, ofShard = append(found, ofShard...), ofShard[:0] // not under the lock: it may copy all
+	}
+	slices.SortFunc(found, func(a, b keyedMessage[K]) int { return cmp.Compare(a.seq, b.seq) })
+	return found
+}
+
+// messageRef finds a message again without keeping it in memory.
+type messageRef[K comparable] struct {
+	shard *shard[K]
+	id    store.ID
+	seq   sendq.Seq
+}
+
+// messagesIn returns the messages for a peer in gap, in order. With onlyOwed it leaves out those that the peer has
+// responded to.
+func (l *engine[K]) messagesIn(gap sendq.Gap, peer PeerID, onlyOwed bool) (found []messageRef[K]) {
+	var ofShard []messageRef[K]
+	for _, s := range l.shards {
+		s.eachMessage(peer, gap, func(x *extra[K], responded bool) {
+			if !onlyOwed || !responded {
+				ofShard = append(ofShard, messageRef[K]{s, s.entries.ID(x.ref), x.message.seq})
+			}
+		})
+		found, ofShard = append(found, ofShard...), ofShard[:0] // as in outstanding
+	}
+	slices.SortFunc(found, func(a, b messageRef[K]) int { return cmp.Compare(a.seq, b.seq) })
+	return found
+}
+
+// load returns the message, unless its entry has failed or is gone.
+func (r messageRef[K]) load() (value any, ok bool) {
+	r.shard.mu.Lock()
+	defer r.shard.mu.Unlock()
+	_, e := r.shard.entries.FindID(r.id)
+	if e == nil || e.extra == nil || e.extra.message.seq != r.seq || e.extra.end.failed() {
+		return nil, false
+	}
+	return e.extra.message.value, true
+}

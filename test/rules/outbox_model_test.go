@@ -1,0 +1,158 @@
+package rules
+
+import (
+	"cmp"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+// outboxModel checks every batch against the godoc of Outbox. It learns the fate of each message from the callbacks.
+// Messages are numbered in the order added, and keys are reused.
+type outboxModel struct {
+	*testing.T
+	random   *rand.Rand
+	clock    *FakeClock
+	list     *WaitingList[int]
+	backlog  int
+	messages []*modelMessage
+	byKey    map[int]*modelMessage
+	loops    []*modelLoop
+}
+
+type modelMessage struct {
+	members      []PeerID
+	responded    map[PeerID]bool
+	failed, gone bool
+}
+
+type modelLoop struct {
+	*sender[int]
+	peer PeerID
+	// due has the messages that the loop has not passed, and whether it may skip each once its entry is gone.
+	due map[int]bool
+	// overflowed is set from when the backlog may be exceeded until the loop has caught up.
+	overflowed bool
+}
+
+func TestOutbox_AgreesWithModel(t *testing.T) {
+	seed := Seed(t)
+	for history := range uint64(Sized(400, 20)) {
+		synctest.Test(t, func(t *testing.T) {
+			m := &outboxModel{T: t, random: rand.New(rand.NewPCG(seed, history)), clock: NewFakeClock(FakeStart), byKey: map[int]*modelMessage{}}
+			m.backlog = 1 << m.random.IntN(7)
+			m.list = New[int](Options{Clock: m.clock, MaxBacklog: m.backlog, Shards: 1 << m.random.IntN(3), Timeout: 10 * time.Second})
+			for range 500 {
+				m.step()
+				Poison(m.list)
+			}
+			require.NoError(t, m.list.Close())
+			for _, loop := range m.loops {
+				for m.read(loop) {
+				}
+				require.True(t, loop.hasEnded())
+			}
+			Audit(t, m.list)
+		})
+	}
+}
+
+func (m *outboxModel) step() {
+	key, peer := m.random.IntN(24), PeerID(1+m.random.IntN(4))
+	switch n := m.random.IntN(100); {
+	case n < 35:
+		m.add(key)
+	case n < 65:
+		if m.list.Ack(key, peer) <= AckDecided {
+			m.byKey[key].responded[peer] = true
+		}
+	case n < 70:
+		if m.list.Nack(key, peer, ErrTest) <= AckDecided {
+			m.byKey[key].responded[peer] = true
+		}
+	case n < 73:
+		m.list.Fail(key, ErrTest)
+	case n < 78:
+		m.list.Complete(key, nil)
+	case n < 83:
+		m.clock.Advance(time.Second)
+	case n < 85:
+		m.connect(peer)
+	case n < 86 && len(m.loops) > 0:
+		m.loops[0].cancel()
+		require.True(m, m.loops[0].hasEnded())
+		m.loops = m.loops[1:]
+	case len(m.loops) > 0:
+		m.read(m.loops[m.random.IntN(len(m.loops))])
+	}
+}
+
+func (m *outboxModel) add(key int) {
+	n, settles := len(m.messages), m.random.IntN(3) == 0
+	msg := &modelMessage{members: slices.Delete(Span(1, 4), key%4, key%4+1), responded: map[PeerID]bool{}}
+	opts := []AddOption{Message(n)}
+	if settles {
+		opts = append(opts, OnSettled(15*time.Second, func(Tally) { msg.gone = true }))
+	}
+	if m.random.IntN(4) == 0 {
+		opts = append(opts, Retain(time.Second))
+	}
+	err := m.list.Add(key, Majority(msg.members...), func(out Outcome[int]) { msg.failed, msg.gone = out.Err != nil, !settles }, opts...)
+	if err != nil {
+		return
+	}
+	m.messages, m.byKey[key] = append(m.messages, msg), msg
+	for _, loop := range m.loops {
+		if !slices.Contains(msg.members, loop.peer) {
+			continue
+		}
+		loop.due[n] = false
+		maps.DeleteFunc(loop.due, func(n int, _ bool) bool { return m.messages[n].failed })
+		if loop.overflowed = loop.overflowed || len(loop.due) > m.backlog; loop.overflowed {
+			for n := range loop.due {
+				loop.due[n] = true
+			}
+		}
+		if !loop.stalled {
+			m.read(loop)
+		}
+	}
+}
+
+func (m *outboxModel) connect(peer PeerID) {
+	loop := &modelLoop{sender: startSender[int](m.T, m.list, peer), peer: peer, due: map[int]bool{}}
+	for n, msg := range m.messages {
+		if slices.Contains(msg.members, peer) && !msg.responded[peer] && !msg.gone {
+			loop.due[n] = true
+		}
+	}
+	m.loops = append(m.loops, loop)
+	m.read(loop)
+}
+
+// read checks the next batch of a loop, and reports whether there was one.
+func (m *outboxModel) read(loop *modelLoop) bool {
+	batch := loop.next()
+	require.True(m, slices.IsSortedFunc(batch, cmp.Compare[int]), "%v is out of order", batch)
+	require.LessOrEqual(m, len(batch), m.backlog)
+	for _, n := range batch {
+		require.Contains(m, loop.due, n, "yielded twice, late, or to the wrong peer")
+		require.False(m, m.messages[n].failed, "%d has failed", n)
+		delete(loop.due, n)
+	}
+	for n, optional := range loop.due {
+		if msg := m.messages[n]; batch == nil || n < batch[len(batch)-1] {
+			require.True(m, msg.failed || msg.gone && optional, "%d was lost", n)
+			delete(loop.due, n)
+		}
+	}
+	loop.overflowed = loop.overflowed && batch != nil
+	return batch != nil
+}

@@ -1,0 +1,408 @@
+package rules
+
+import (
+	"context"
+	"iter"
+	"runtime"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+	"weak"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+// sender is an Outbox loop in a synctest bubble. After each batch it stalls, until the test asks for the next.
+type sender[M any] struct {
+	cancel  context.CancelFunc
+	batches chan []M
+	resume  chan struct{}
+	stalled bool
+	ended   chan struct{}
+}
+
+func startSender[M any, K comparable](t *testing.T, l *WaitingList[K], peer PeerID) *sender[M] {
+	ctx, cancel := context.WithCancel(t.Context())
+	s := &sender[M]{cancel: cancel, batches: make(chan []M, 1), resume: make(chan struct{}), ended: make(chan struct{})}
+	go func() {
+		defer close(s.ended)
+		for batch := range Outbox[M](ctx, l, peer) {
+			s.batches <- batch
+			select {
+			case <-s.resume:
+			case <-ctx.Done():
+			}
+		}
+	}()
+	synctest.Wait()
+	return s
+}
+
+// next returns the next batch, or nil if the loop blocks or has ended.
+func (s *sender[M]) next() []M {
+	if s.stalled {
+		s.resume <- struct{}{}
+	}
+	synctest.Wait()
+	if s.stalled = len(s.batches) > 0; !s.stalled {
+		return nil
+	}
+	return <-s.batches
+}
+
+func (s *sender[M]) drain() (all []M) {
+	for batch := s.next(); batch != nil; batch = s.next() {
+		all = append(all, batch...)
+	}
+	return all
+}
+
+func (s *sender[M]) hasEnded() bool {
+	synctest.Wait()
+	return IsClosed(s.ended)
+}
+
+// stalledSender returns a loop for peer 3 that has caught up, and is stuck in its body.
+func stalledSender[M any, K comparable](t *testing.T, l *WaitingList[K]) *sender[M] {
+	var (
+		key K
+		m   M
+	)
+	require.NoError(t, l.Add(key, All(3), Ignore[K], Message(m)))
+	s := startSender[M](t, l, 3)
+	require.Len(t, s.next(), 1)
+	l.Ack(key, 3)
+	return s
+}
+
+// post adds requests whose message is their key.
+func post[K comparable](t *testing.T, l *WaitingList[K], keys []K, opts ...AddOption) {
+	for _, key := range keys {
+		require.NoError(t, l.Add(key, OfThree, Ignore[K], append(opts, Message(key))...))
+	}
+}
+
+func ackByOthers[K comparable](l *WaitingList[K], keys ...K) {
+	l.AckBatch(keys, 1)
+	l.AckBatch(keys, 2)
+}
+
+func numbers(from, to int) (all []int) {
+	for i := from; i <= to; i++ {
+		all = append(all, i)
+	}
+	return all
+}
+
+var settlesLate = OnSettled(100*time.Hour, func(Tally) {})
+
+func TestOutbox_YieldsWhatIsOwedAndThenWhatIsAdded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New[string](Options{})
+		defer l.Close()
+		post(t, l, []string{"owed", "acked", "nacked", "ended"})
+		post(t, l, []string{"settling"}, settlesLate)
+		post(t, l, []string{"retained"}, Retain(time.Hour))
+		l.Ack("acked", 3)
+		l.Nack("nacked", 3, ErrTest)
+		ackByOthers(l, "ended", "settling", "retained")
+		s := startSender[string](t, l, 3)
+		assert.Equal(t, []string{"owed", "settling"}, s.drain())
+
+		require.NoError(t, l.Add("for others", OfOthers, Ignore[string], Message("for others")))
+		require.NoError(t, l.Add("no message", OfThree, Ignore[string]))
+		require.Error(t, l.Add("owed", OfThree, Ignore[string], Message("rejected")))
+		_, err := l.AddOrJoin("owed", OfThree, Ignore[string], Message("joined"))
+		require.NoError(t, err)
+		assert.Nil(t, s.next())
+
+		post(t, l, []string{"new"})
+		assert.Equal(t, []string{"new"}, s.next(), "a batch does not wait to fill")
+	})
+}
+
+func TestOutbox_SendsNoDeadWrite(t *testing.T) {
+	for _, ending := range Endings {
+		for name, opt := range map[string]AddOption{"removed": {}, "settling": settlesLate} {
+			t.Run(ending.Name+"/"+name, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					stage := NewStage(Options{})
+					s := stalledSender[string](t, stage.WaitingList)
+					post(t, stage.WaitingList, []string{"w"}, opt, InSession(stage.Session), Timeout(time.Hour))
+					ending.Run(stage, "w")
+					if ending.End <= EndCompleted {
+						assert.Equal(t, []string{"w"}, s.drain(), "a slower replica gets it too")
+					} else {
+						assert.Empty(t, s.drain())
+						assert.Empty(t, startSender[string](t, stage.WaitingList, 3).drain(), "after a reconnect")
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestOutbox_SendsNoWriteThatDiesDuringACatchUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New[int](Options{MaxBacklog: 2})
+		defer l.Close()
+		post(t, l, numbers(1, 4))
+		post(t, l, numbers(5, 6), settlesLate)
+		s := startSender[int](t, l, 3)
+		require.Equal(t, []int{1, 2}, s.next())
+		l.Fail(3, ErrTest)
+		l.Fail(5, ErrTest)
+		require.NoError(t, l.Add(3, OfThree, Ignore[int], Message(33)))
+		assert.Equal(t, []int{4, 6, 33}, s.drain())
+	})
+}
+
+func TestOutbox_SendsNothingOfAWaitThatHasLeft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New[int](Options{})
+		defer l.Close()
+		s := stalledSender[int](t, l)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := l.Wait(ctx, 1, OfThree, func() error { return ErrTest }, Message(1))
+		require.ErrorIs(t, err, ErrTest)
+		_, err = l.Wait(ctx, 2, OfThree, nil, Message(2))
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		assert.Empty(t, s.drain())
+	})
+}
+
+func TestOutbox_KeepsTheMessageThatARetryWillJoin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, client := New[int](Options{}), new(Session)
+		defer l.Close()
+		s := stalledSender[int](t, l)
+		post(t, l, []int{1}, InSession(client), Retain(time.Hour))
+		client.End(ErrTest)
+		assert.Equal(t, []int{1}, s.drain())
+	})
+}
+
+func TestOutbox_SetQuorumDoesNotSaveADeadWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New[int](Options{})
+		defer l.Close()
+		s := stalledSender[int](t, l)
+		post(t, l, []int{1, 2})
+		for key := range 2 {
+			_, err := l.SetQuorum(key+1, Majority(1, 2, 4))
+			require.NoError(t, err)
+		}
+		l.Fail(1, ErrTest)
+		assert.Equal(t, []int{2}, s.drain())
+		assert.Equal(t, []int{2}, startSender[int](t, l, 4).drain(), "the new member")
+	})
+}
+
+func TestOutbox_FullBacklogSkipsOnlyEntriesThatAreGone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const backlog = 10
+		l := New[int](Options{MaxBacklog: backlog})
+		defer l.Close()
+		s := stalledSender[int](t, l)
+		post(t, l, numbers(1, 100))
+		post(t, l, []int{101}, settlesLate)
+		ackByOthers(l, append(numbers(1, 50), 101)...)
+		l.Ack(60, 3) // over another connection
+		assert.Equal(t, numbers(51, 101), s.drain())
+
+		post(t, l, []int{200})
+		require.Len(t, s.next(), 1)
+		for _, key := range numbers(201, 300) { // failed messages take no room
+			if post(t, l, []int{key}); key <= 300-backlog {
+				l.Fail(key, ErrTest)
+			}
+			ackByOthers(l, key)
+		}
+		assert.Equal(t, numbers(301-backlog, 300), s.drain(), "a backlog that is just full")
+	})
+}
+
+func TestOutbox_BatchesAreBoundedAndBelongToTheCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New[int](Options{})
+		defer l.Close()
+		post(t, l, numbers(1, 600))
+		s := startSender[int](t, l, 3)
+		post(t, l, numbers(601, 1200))
+		var batches [][]int
+		for batch := s.next(); batch != nil; batch = s.next() {
+			assert.LessOrEqual(t, len(batch), 256)
+			batches = append(batches, batch)
+		}
+		assert.Equal(t, numbers(1, 1200), slices.Concat(batches...))
+	})
+}
+
+type bulky [64]byte
+
+// postBulky adds n requests that succeed at once or stay parked, and returns a count of their messages in memory.
+func postBulky(t *testing.T, l *WaitingList[int], n int, succeed bool) (inMemory func() int) {
+	var messages []weak.Pointer[bulky]
+	for key := range n {
+		m := new(bulky)
+		messages = append(messages, weak.Make(m))
+		require.NoError(t, l.Add(key+1, OfThree, Ignore[int], Message(m)))
+		if succeed {
+			ackByOthers(l, key+1)
+		}
+	}
+	return func() (n int) {
+		synctest.Wait()
+		runtime.GC()
+		for _, m := range messages {
+			if m.Value() != nil {
+				n++
+			}
+		}
+		return n
+	}
+}
+
+func TestOutbox_StalledPeerHoldsNoMoreThanTheBacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const backlog = 16
+		l := New[int](Options{MaxBacklog: backlog})
+		defer l.Close()
+		s := stalledSender[*bulky](t, l)
+		inMemory := postBulky(t, l, backlog, true)
+		require.Equal(t, backlog, inMemory())
+		s.cancel()
+		assert.Zero(t, inMemory(), "after the loop")
+
+		s = stalledSender[*bulky](t, l)
+		assert.LessOrEqual(t, postBulky(t, l, 1000, true)(), backlog)
+		s.cancel()
+
+		inMemory = postBulky(t, l, 1000, false)
+		startSender[*bulky](t, l, 3)
+		ackByOthers(l, numbers(1, 1000)...)
+		assert.LessOrEqual(t, inMemory(), backlog, "stalled in a catch-up")
+	})
+}
+
+func TestOutbox_AllocatesOnlyTheBatch(t *testing.T) {
+	if UnderRace() {
+		t.Skip("the race detector allocates")
+	}
+	l, m, keys := New[int](Options{Shards: 1}), Message("m"), numbers(1, 100)
+	defer l.Close()
+	next, stop := iter.Pull(Outbox[string](t.Context(), l, 3))
+	defer stop()
+	round := func() {
+		for _, key := range keys {
+			_ = l.Add(key, OfThree, Ignore[int], m)
+		}
+		if batch, _ := next(); len(batch) != len(keys) {
+			t.Fatalf("a batch of %d", len(batch))
+		}
+		ackByOthers(l, keys...)
+	}
+	round()
+	assert.Equal(t, 1.0, testing.AllocsPerRun(100, round))
+}
+
+func TestOutbox_LoopsAreIndependentAndOutlastPeerDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New[int](Options{})
+		defer l.Close()
+		stalled, s := stalledSender[int](t, l), startSender[int](t, l, 3)
+		l.PeerDown(3, ErrTest)
+		post(t, l, []int{1})
+		assert.Equal(t, []int{1}, s.drain())
+		stalled.cancel()
+		require.True(t, stalled.hasEnded())
+		post(t, l, []int{2})
+		assert.Equal(t, []int{2}, s.drain())
+	})
+}
+
+func TestOutbox_YieldsNothingOnceItsContextHasEnded(t *testing.T) {
+	l := New[int](Options{MaxBacklog: 1})
+	defer l.Close()
+	post(t, l, []int{1, 2})
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	loop := Outbox[int](ctx, l, 3)
+	var got []int
+	for batch := range loop {
+		got = append(got, batch...)
+		cancel()
+	}
+	assert.Equal(t, []int{1}, got)
+	assert.Empty(t, slices.Collect(loop))
+}
+
+func TestOutbox_EndsWhenShutdownHasLeftNothingToYield(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New[int](Options{})
+		slow, prompt := stalledSender[int](t, l), startSender[int](t, l, 2)
+		post(t, l, []int{1})
+		go func() { assert.NoError(t, l.Shutdown(t.Context())) }()
+		require.Equal(t, []int{1}, prompt.drain())
+		require.False(t, prompt.hasEnded(), "the connection must stay open for the ack")
+
+		ackByOthers(l, 1)
+		assert.True(t, prompt.hasEnded())
+		assert.True(t, IsClosed(l.Done()), "Done waits for no loop")
+		assert.Equal(t, []int{1}, slow.drain())
+		assert.True(t, slow.hasEnded())
+		assert.True(t, startSender[int](t, l, 3).hasEnded())
+	})
+}
+
+func TestOutbox_MessageOfAnotherTypePanicsAndLeavesTheListUsable(t *testing.T) {
+	l := New[int](Options{})
+	defer l.Close()
+	require.NoError(t, l.Add(1, OfThree, Ignore[int], Message(nil)))
+	post(t, l, []int{2})
+	assert.PanicsWithValue(t, "waitlist: Outbox: a message is <nil>, not int", func() { _ = slices.Collect(Outbox[int](t.Context(), l, 3)) })
+	assert.PanicsWithValue(t, "waitlist: Outbox: a message is int, not error", func() { _ = slices.Collect(Outbox[error](t.Context(), l, 3)) })
+	post(t, l, []int{3})
+	for batch := range Outbox[any](t.Context(), l, 3) {
+		assert.Equal(t, []any{nil, 2, 3}, batch)
+		break
+	}
+}
+
+// Loops start and overflow while several goroutines add. Nothing ends, so each loop must yield everything.
+func TestOutbox_ConcurrentAddsComeOnceAndInOneOrder(t *testing.T) {
+	const adders, each = 3, 100
+	for round := range Rounds(300) {
+		l := New[int](Options{MaxBacklog: 1 << (round % 10), Shards: 4, Timeout: Forever})
+		var (
+			wg  sync.WaitGroup
+			got [3][]int
+		)
+		for i := range adders {
+			wg.Go(func() {
+				for _, key := range numbers(i*each, i*each+each-1) {
+					assert.NoError(t, l.Add(key, OfThree, Ignore[int], Message(key)))
+					runtime.Gosched()
+				}
+			})
+			wg.Go(func() {
+				for batch := range Outbox[int](t.Context(), l, PeerID(i+1)) {
+					if got[i] = append(got[i], batch...); len(got[i]) >= adders*each {
+						break
+					}
+				}
+			})
+		}
+		wg.Wait()
+		want := owed(l, 1)
+		require.Len(t, want, adders*each)
+		require.Equal(t, [3][]int{want, want, want}, got)
+		require.NoError(t, l.Close())
+	}
+}
