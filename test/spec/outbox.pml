@@ -1,0 +1,146 @@
+/*
+ * outbox.pml: the start, wake-up and catch-up of an Outbox loop, against requests and a shutdown.
+ *
+ * Models outbox.next and take (outbox.go), postLocked, messagesIn and load (message.go), the recall in
+ * endLocked (entry.go), and package sendq. Three requests are added to two shards, and one loop starts
+ * at any time. MaxBacklog is 1, so a batch is one message. Each request fails, succeeds without this
+ * peer, or waits until the loop has yielded it. One that has failed may settle for a while. The list is
+ * drained when all three are gone.
+ *
+ * Properties
+ *   STUCK    The loop yields each request that waits for it, and ends after the shutdown.
+ *   ORDER    Messages come in order, and none twice.
+ *   KEPT     The loop never passes over a message that is parked.
+ *   SLOWER   Unless the queue overflows, it yields each message of a success that was added after its start.
+ *   DEAD     No message enters a batch once its request has failed.
+ *
+ * Faults
+ *   FAULT_1 STUCK    Post does not signal a loop that waits
+ *   FAULT_2 STUCK    the loop asks for a signal after Take has unlocked
+ *   FAULT_3 ORDER    a catch-up goes beyond the end of its gap
+ *   FAULT_4 KEPT     Post is called before the shard is locked
+ *   FAULT_5 KEPT     a full queue is dropped without a gap
+ *   FAULT_6 SLOWER   the loop ends without a last Take
+ *   FAULT_7 DEAD     a failure does not recall its message
+ *   FAULT_8 DEAD     load does not check how a settling entry has ended
+ */
+#include "spec.h"
+
+property ORDER, KEPT, SLOWER, DEAD;
+
+#define N 3
+
+bool shard[2]; /* their mutexes */
+
+/* By number, and guarded by the mutex of the shard in home. */
+byte home[N + 1];
+bool linked[N + 1], failed[N + 1];
+
+/* Guarded by the mutex of the queues. */
+byte last, queued, taken;
+bool open, dropped, waiting;
+
+bool ready; /* the channel */
+byte gone;  /* the list is drained when this is N */
+
+/* For the properties only. */
+bool yielded[N + 1], succeeded[N + 1], overflowed;
+byte latest, start;
+
+inline Post() {
+	atomic {
+		last++; seq = last; home[seq] = s;
+		if
+		:: open && !dropped && queued == 0 -> queued = seq
+		:: open && !dropped && queued != 0 -> queued = 0; dropped = !fault(5); overflowed = true
+		:: else
+		fi;
+		when(waiting && !fault(1), waiting = false; ready = true)
+	}
+}
+
+proctype Request(byte s) {
+	byte seq;
+#if fault(4)
+	Post();
+	lock(shard[s]);
+#else
+	lock(shard[s]);
+	Post();
+#endif
+	atomic { linked[seq] = true; unlock(shard[s]) }
+
+	if
+	:: true -> yielded[seq]
+	:: true -> skip
+	:: true ->
+		lock(shard[s]);
+		atomic { when(queued == seq && !fault(7), queued = 0) }
+		atomic { failed[seq] = true; unlock(shard[s]) }
+	fi;
+	atomic { !shard[s] -> succeeded[seq] = !failed[seq]; linked[seq] = false }
+	gone++
+}
+
+inline yield(m) {
+	assert(ORDER || m > latest);
+	assert(DEAD || !failed[m]);
+	for (i : latest + 1 .. m - 1) { /* a message that has just been recalled still has its shard locked */
+		assert(KEPT || failed[i] || succeeded[i] || shard[home[i]])
+	}
+	i = 0;
+	latest = m; yielded[m] = true
+}
+
+inline scan(k) {
+	atomic {
+		!shard[k] ->
+		for (i : after + 1 .. N) {
+			when(linked[i] && home[i] == k && (i <= upTo || fault(3)), missed[i] = true)
+		}
+		i = 0
+	}
+}
+
+inline resume() { after = taken; upTo = last; taken = last; dropped = false }
+
+proctype Loop() {
+	byte i, n, after, upTo;
+	bool missed[N + 1], drained;
+	atomic { open = true; start = last; resume() }
+catchUp:
+	scan(0);
+	scan(1);
+	for (n : 1 .. N) {
+		atomic {
+			!missed[n] || !shard[home[n]] ->
+			when(missed[n] && linked[n] && (!failed[n] || fault(8)), yield(n));
+			missed[n] = false
+		}
+	}
+take:
+	atomic {
+		if
+		:: dropped -> resume(); goto catchUp
+		:: !dropped && queued != 0 -> yield(queued); taken = queued; queued = 0; goto take
+		:: else -> waiting = !fault(2)
+		fi
+	}
+#if fault(2)
+	waiting = true;
+#endif
+	if
+	:: atomic { !drained && ready -> ready = false }; goto take
+	:: !drained && gone == N -> drained = true; omit(6, goto take)
+	:: drained
+	fi;
+	atomic {
+		for (i : start + 1 .. N) {
+			assert(SLOWER || yielded[i] || failed[i] || overflowed)
+		}
+	}
+}
+
+init {
+	atomic { run Request(0); run Request(0); run Request(1); run Loop() }
+}
