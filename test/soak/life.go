@@ -51,6 +51,7 @@ type totals struct {
 	lists      atomic.Uint64
 	races      atomic.Uint64
 	retries    atomic.Uint64 // compared with their first attempt
+	sent       atomic.Uint64 // messages that Outbox has yielded
 	lostWaits  atomic.Int64
 	ends       [waitlist.EndClosed + 1]atomic.Uint64
 
@@ -269,6 +270,6 @@ func (l *life[K]) onBoth(d dice) {
 }
 
 func (s setup) String() string {
-	return fmt.Sprintf("(clock %s, executor %s, shards %d, capacity %d, manual %v, OnEnd %v)",
-		s.ticking, s.executor, s.Shards, s.Capacity, s.ManualSweep, s.onEnd)
+	return fmt.Sprintf("(clock %s, executor %s, shards %d, capacity %d, backlog %d, manual %v, OnEnd %v)",
+		s.ticking, s.executor, s.Shards, s.Capacity, s.MaxBacklog, s.ManualSweep, s.onEnd)
 }

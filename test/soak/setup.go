@@ -27,6 +27,7 @@ func drawSetup(d dice) setup {
 			TrackPeers:  d.IntN(2) == 0,
 			Shards:      []int{0, 0, 1, 4}[d.IntN(4)],
 			Capacity:    []int{0, 0, 0, 10, 1000}[d.IntN(5)],
+			MaxBacklog:  []int{0, 1, 16}[d.IntN(3)],
 		},
 		ticking:  []string{"system", "system", "unsteady", "fake"}[d.IntN(4)],
 		executor: []string{"none", "none", "none", "InOrder", "goroutines", "twice", "panicking"}[d.IntN(7)],

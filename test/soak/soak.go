@@ -98,7 +98,9 @@ func (s *soak) generations(place uint64, over <-chan struct{}) {
 		until := time.Now().Add(time.Second << d.IntN(8) / 4)
 		if place%2 == 0 {
 			l := newWaiting(&s.world, d)
+			waitForSenders := l.startSenders(d)
 			l.live(d, until, over)
+			waitForSenders()
 			l.comparePeers()
 			leave(s, l.ledger.name, l.list)
 		} else {
@@ -212,8 +214,8 @@ func (s *soak) line() string {
 	for i := waitlist.EndReached; i <= waitlist.EndClosed; i++ {
 		fmt.Fprintf(&ends, " %v %d", i, s.ends[i].Load())
 	}
-	return fmt.Sprintf("%8v  %d operations (%.0f a second), %d lists, %d races, %d retries; heap %.1f MB, %d goroutines;%s; %d fanout calls (%d succeeded), %d groups",
-		now.at.Round(time.Second), now.operations, float64(now.operations)/now.at.Seconds(), s.lists.Load(), s.races.Load(), s.retries.Load(),
+	return fmt.Sprintf("%8v  %d operations (%.0f a second), %d lists, %d races, %d retries, %d messages sent; heap %.1f MB, %d goroutines;%s; %d fanout calls (%d succeeded), %d groups",
+		now.at.Round(time.Second), now.operations, float64(now.operations)/now.at.Seconds(), s.lists.Load(), s.races.Load(), s.retries.Load(), s.sent.Load(),
 		float64(now.heap)/(1<<20), now.goroutines, ends.String(), s.calls.Load(), s.successes.Load(), s.groups.Load())
 }
 

@@ -20,6 +20,7 @@ type waiting struct {
 
 	requests  atomic.Uint64 // to trackedPeer
 	responses atomic.Int64
+	ticks     atomic.Uint64 // orders what happens to letters
 }
 
 var (
@@ -106,20 +107,22 @@ func (l *waiting) rarely(d dice, key uint64, peer waitlist.PeerID) {
 func (l *waiting) add(d dice, key uint64) {
 	r := &request{ledger: &l.ledger}
 	opts := l.options(d, r, true)
+	m, done := l.newLetter(key, l.callback(d, r))
 	if d.IntN(4) == 0 {
-		opts = append(opts, waitlist.Message(key))
+		opts = append(opts, waitlist.Message(m))
 	}
 	func() {
 		defer r.left()
 		if quorum := rules[d.IntN(len(rules))]; r.settles || d.IntN(4) > 0 { // a join would ignore OnSettled
-			r.returned(l.list.Add(key, quorum, l.callback(d, r), opts...))
+			r.returned(l.list.Add(key, quorum, done, opts...))
 		} else {
-			added, err := l.list.AddOrJoin(key, quorum, l.callback(d, r), opts...)
+			added, err := l.list.AddOrJoin(key, quorum, done, opts...)
 			if r.returned(err); added && err != nil {
 				r.found("AddOrJoin has added, and returned %v", err)
 			}
 		}
 	}()
+	m.added.Store(l.ticks.Add(1))
 	for peer := range waitlist.PeerID(d.IntN(4)) {
 		l.list.Ack(key, peer+1)
 	}
@@ -128,8 +131,8 @@ func (l *waiting) add(d dice, key uint64) {
 // resend lets a peer ack what it owes.
 func (l *waiting) resend(peer waitlist.PeerID) {
 	for key, message := range l.list.Outstanding(peer) {
-		if message != key {
-			l.ledger.found("Outstanding yields the message %v for key %d", message, key)
+		if of := message.(*letter).key; of != key {
+			l.ledger.found("Outstanding yields the message of key %d for key %d", of, key)
 		}
 		l.list.Ack(key, peer)
 	}
