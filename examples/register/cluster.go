@@ -14,6 +14,7 @@ import (
 type cluster struct {
 	nodes     map[string]*node
 	listeners map[string]net.Listener
+	pauses    map[string]*sync.RWMutex // locked while the node is paused
 	tasks     sync.WaitGroup
 	ctx       context.Context // ends the dialing
 	cancel    context.CancelFunc
@@ -23,7 +24,7 @@ type cluster struct {
 }
 
 func startCluster(clock waitlist.Clock, names ...string) (*cluster, error) {
-	c := &cluster{nodes: map[string]*node{}, listeners: map[string]net.Listener{}}
+	c := &cluster{nodes: map[string]*node{}, listeners: map[string]net.Listener{}, pauses: map[string]*sync.RWMutex{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	for _, name := range names {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -31,13 +32,13 @@ func startCluster(clock waitlist.Clock, names ...string) (*cluster, error) {
 			c.stop()
 			return nil, err
 		}
-		c.listeners[name] = listener
+		c.listeners[name], c.pauses[name] = listener, new(sync.RWMutex)
 	}
 	for i, name := range names {
 		others := slices.Concat(names[:i], names[i+1:])
 		n := newNode(name, others, clock)
 		c.nodes[name] = n
-		c.tasks.Go(func() { c.accept(n, c.listeners[name]) })
+		c.tasks.Go(func() { c.accept(n, name) })
 		for _, peer := range others {
 			c.tasks.Go(func() { c.redial(n, peer) })
 		}
@@ -45,14 +46,34 @@ func startCluster(clock waitlist.Clock, names ...string) (*cluster, error) {
 	return c, nil
 }
 
-func (c *cluster) accept(n *node, listener net.Listener) {
+func (c *cluster) accept(n *node, name string) {
 	for {
-		conn, err := listener.Accept()
+		conn, err := c.listeners[name].Accept()
 		if err != nil {
 			return
 		}
-		c.tasks.Go(func() { n.Serve(conn) })
+		c.tasks.Go(func() { n.Serve(pausable{conn, c.pauses[name]}) })
 	}
+}
+
+// pausable is a connection that delivers nothing while its node is paused.
+type pausable struct {
+	net.Conn
+	pause *sync.RWMutex
+}
+
+func (c pausable) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.pause.RLock()
+	defer c.pause.RUnlock()
+	return n, err
+}
+
+// whilePaused calls f while a node reads no message.
+func (c *cluster) whilePaused(name string, f func() error) error {
+	c.pauses[name].Lock()
+	defer c.pauses[name].Unlock()
+	return f()
 }
 
 func (c *cluster) redial(n *node, peer string) {
@@ -62,6 +83,8 @@ func (c *cluster) redial(n *node, peer string) {
 		}
 		select {
 		case <-time.After(10 * time.Millisecond):
+		case <-n.list.Done():
+			return
 		case <-c.ctx.Done():
 			return
 		}

@@ -1,5 +1,5 @@
-// Command register replicates a register to three nodes over loopback TCP, through a reconnect and a change of leader.
-// node.go is the node. This file is the scenario, and cluster.go its network.
+// Command register replicates a register to three nodes over loopback TCP, through a paused peer, a reconnect and a change of
+// leader. node.go is the node. This file is the scenario, and cluster.go its network.
 package main
 
 import (
@@ -37,21 +37,17 @@ func run(stdout io.Writer, clock waitlist.Clock, sleep func(time.Duration)) erro
 	defer c.stop()
 	ams, fra := c.nodes["ams"], c.nodes["fra"]
 
-	const writes = 500
+	const behind, writes = 2000, 500
 	ams.Lead(1)
-	if err := <-write(ams, "v0"); err != nil {
+	if err := c.whilePaused("lon", func() error { return writeMany(ams, behind, nil) }); err != nil {
 		return err
 	}
-	var replies []<-chan error
-	for i := 1; i <= writes; i++ {
-		if replies = append(replies, write(ams, fmt.Sprint("v", i))); i == writes/2 {
-			c.breakConnections()
-		}
+	if err := c.whilePaused("fra", func() error { return writeMany(ams, writes, nil) }); err != nil {
+		return err
 	}
-	for _, reply := range replies {
-		if err := <-reply; err != nil {
-			return err
-		}
+	fmt.Fprintf(stdout, "ams leads: %d writes stored while lon was paused, and then %d while fra was\n", behind, writes)
+	if err := writeMany(ams, writes, c.breakConnections); err != nil {
+		return err
 	}
 	fmt.Fprintf(stdout, "ams leads: %d writes stored, although every connection broke halfway\n", writes)
 
@@ -64,7 +60,8 @@ func run(stdout io.Writer, clock waitlist.Clock, sleep func(time.Duration)) erro
 	if err := errors.Join(<-read, <-write(fra, "w1")); err != nil {
 		return err
 	}
-	fmt.Fprintln(stdout, "a write to ams:", withoutDetails(<-write(ams, "stale")))
+	<-write(ams, "stale") // from the responses to this, if not before, ams learns of the new term
+	fmt.Fprintln(stdout, "a write to ams:", <-write(ams, "stale"))
 
 	c.isolate()
 	lost := write(fra, "w2")
@@ -85,10 +82,22 @@ func write(n *node, value string) <-chan error {
 	return reply
 }
 
-// withoutDetails hides whether a deposed leader knew that before the write or learned it from the responses.
-func withoutDetails(err error) error {
-	if errors.Is(err, errNotLeader) {
-		return errNotLeader
+// writeMany writes v1 to v<count>, 500 at a time. It calls halfway, which may be nil, with writes in flight.
+func writeMany(n *node, count int, halfway func()) error {
+	var replies []<-chan error
+	for i := 1; i <= count; i++ {
+		replies = append(replies, write(n, fmt.Sprint("v", i)))
+		if i == count/2 && halfway != nil {
+			halfway()
+		}
+		if len(replies) == 500 || i == count {
+			for _, reply := range replies {
+				if err := <-reply; err != nil {
+					return err
+				}
+			}
+			replies = nil
+		}
 	}
-	return err
+	return nil
 }

@@ -16,7 +16,11 @@ import (
 const timeout, maxInFlight = time.Second, 1024
 const maxValue = 32 << 10 // keeps a message within bufio.Scanner's limit of 64 KiB
 
-var errNotLeader, errTooLarge = errors.New("not the leader"), errors.New("value is over 32 KiB")
+var (
+	errTooLarge  = errors.New("value is over 32 KiB")
+	errNotLeader = errors.New("not the leader") // rejects a request, so nothing was sent
+	errDeposed   = errors.New("lost leadership while the request was in flight; a write may or may not be stored")
+)
 
 // A row is one version of the register.
 type row struct {
@@ -39,13 +43,13 @@ type leadership struct {
 	term uint64
 }
 
-// A node is one replica of a register. While it leads, it also takes reads and writes.
+// A node is one replica of a register. While it leads, it also takes reads and writes. They are linearizable, and none
+// times out while the leader can reach a majority that keeps up. simulation_test.go checks both.
 type node struct {
 	self    waitlist.PeerID
 	peers   *waitlist.Roster[string]
 	quorum  waitlist.Quorum
 	list    *waitlist.WaitingList[uint64]
-	queues  map[string]chan message // to send, by peer
 	lastID  atomic.Uint64
 	leading atomic.Pointer[leadership]
 
@@ -55,12 +59,11 @@ type node struct {
 }
 
 func newNode(self string, others []string, clock waitlist.Clock) *node {
-	n := &node{peers: waitlist.NewRoster(self), queues: map[string]chan message{}}
+	n := &node{peers: waitlist.NewRoster(self)}
 	n.self, n.quorum = n.peers.ID(self), waitlist.Majority(append(n.peers.IDs(others...), n.peers.ID(self))...)
-	n.list = waitlist.New[uint64](waitlist.Options{Timeout: timeout, Capacity: maxInFlight, PeerName: n.peers.Label, Clock: clock})
-	for _, peer := range others {
-		n.queues[peer] = make(chan message, maxInFlight)
-	}
+	n.list = waitlist.New[uint64](waitlist.Options{
+		Timeout: timeout, Capacity: maxInFlight, MaxBacklog: maxInFlight, PeerName: n.peers.Label, Clock: clock,
+	})
 	n.leading.Store(new(leadership))
 	n.leading.Load().End(errNotLeader)
 	return n
@@ -69,7 +72,8 @@ func newNode(self string, others []string, clock waitlist.Clock) *node {
 // Lead starts a term, from 1 up, that an election has given to this node alone.
 func (n *node) Lead(term uint64) { n.leading.Swap(&leadership{term: term}).End(errNotLeader) }
 
-// Write calls reply exactly once, and reply must not block. After an error the value may or may not be stored.
+// Write calls reply exactly once, and reply must not block. After errTooLarge, or an error that matches
+// waitlist.ErrNotParked, nothing was sent. After any other error the value may or may not be stored.
 func (n *node) Write(value string, reply func(error)) {
 	if l := n.leading.Load(); len(value) > maxValue {
 		reply(errTooLarge)
@@ -93,6 +97,9 @@ func (n *node) Read(reply func(string, error)) {
 func (n *node) request(l *leadership, r row, reply func(newest row, err error)) {
 	m := message{ID: n.lastID.Add(1), Term: l.term, Row: r}
 	err := n.list.Add(m.ID, n.quorum, func(out waitlist.Outcome[uint64]) {
+		if out.End == waitlist.EndSession {
+			out.Err = errDeposed
+		}
 		for _, theirs := range waitlist.Responses[row](out.Tally, n.peers) {
 			if theirs.newer(r) {
 				r = theirs
@@ -104,13 +111,7 @@ func (n *node) request(l *leadership, r row, reply func(newest row, err error)) 
 		reply(row{}, err) // rejected, so the callback will not run
 		return
 	}
-	for _, queue := range n.queues {
-		select {
-		case queue <- m:
-		default: // the peer is away or far behind
-		}
-	}
-	n.receive(n.self, n.store(m))
+	n.receive(n.self, n.store(m)) // Replicate sends it to the others
 }
 
 // receive counts a response. The list ignores one that is late or a duplicate.
@@ -138,30 +139,32 @@ func (n *node) store(m message) message {
 	return message{ID: m.ID, Term: n.term, Row: n.row, Rejected: m.Term < n.term}
 }
 
-// Serve responds to another node's messages until conn breaks.
+// Serve responds to another node's messages until conn breaks, and closes it.
 func (n *node) Serve(conn net.Conn) {
-	out := json.NewEncoder(conn) // if a write fails, so does the next read
-	readMessages(conn, func(m message) { _ = out.Encode(n.store(m)) })
+	out := json.NewEncoder(conn)
+	readMessages(conn, func(m message) {
+		if out.Encode(n.store(m)) != nil {
+			conn.Close() // so that the other node dials again
+		}
+	})
 }
 
-// Replicate sends to a peer until conn breaks. Then dial, and call it again.
+// Replicate sends to a peer until conn breaks or the node has shut down, and closes conn. Unless the node has shut down,
+// dial and call it again: it resends what the peer has not responded to.
 func (n *node) Replicate(peer string, conn net.Conn) {
-	id, queue, out, broken := n.peers.ID(peer), n.queues[peer], json.NewEncoder(conn), make(chan struct{})
+	defer conn.Close()
+	id, out := n.peers.ID(peer), bufio.NewWriter(conn)
+	connected, broken := context.WithCancel(context.Background())
 	go func() {
-		defer close(broken)
+		defer broken()
 		readMessages(conn, func(m message) { n.receive(id, m) })
 	}()
-	for len(queue) > 0 {
-		<-queue // Outstanding has what still matters, and what the last connection lost
-	}
-	for _, m := range n.list.Outstanding(id) {
-		_ = out.Encode(m)
-	}
-	for {
-		select {
-		case m := <-queue:
-			_ = out.Encode(m)
-		case <-broken:
+	encoder := json.NewEncoder(out)
+	for batch := range waitlist.Outbox[message](connected, n.list, id) {
+		for _, m := range batch {
+			_ = encoder.Encode(m) // Flush returns the first error
+		}
+		if out.Flush() != nil {
 			return
 		}
 	}
@@ -179,7 +182,8 @@ func readMessages(conn net.Conn, handle func(message)) {
 	}
 }
 
-// Shutdown lets writes finish until ctx ends. It rejects new requests, which includes the second half of a read.
+// Shutdown lets writes finish until ctx ends. It rejects new requests, so a read that has not begun its write-back
+// fails with waitlist.ErrClosed.
 func (n *node) Shutdown(ctx context.Context) error {
 	defer func() { <-n.list.Done() }() // every client has its reply
 	return n.list.Shutdown(ctx)

@@ -98,6 +98,74 @@ func TestLostConnectionLosesNoWrite(t *testing.T) {
 	})
 }
 
+// ackAll makes the peer a healthy replica from now on.
+func (p peer) ackAll() {
+	go newNode("peer", nil, nil).Serve(p.Conn)
+	synctest.Wait()
+}
+
+func startWrites(n *node, count int) (clients []client) {
+	for range count {
+		clients = append(clients, startWrite(n, "v"))
+	}
+	return clients
+}
+
+func requireReplies(t *testing.T, clients []client, want error) {
+	t.Helper()
+	for _, c := range clients {
+		require.ErrorIs(t, c.onlyReply(t), want)
+	}
+}
+
+func TestRetriesSucceedAfterBothPeersHavePaused(t *testing.T) {
+	withLeader(t, twoOthers, func(t *testing.T, n *node, clock *waitlist.FakeClock) {
+		fra, lon := connect(t, n, "fra"), connect(t, n, "lon")
+		first := startWrites(n, maxInFlight)
+		clock.Advance(timeout)
+		requireReplies(t, first, waitlist.ErrTimeout)
+
+		retries := startWrites(n, maxInFlight)
+		fra.ackAll()
+		lon.ackAll()
+		requireReplies(t, retries, nil)
+	})
+}
+
+func TestPeerThatFellBehindTakesOverFromOneThatDies(t *testing.T) {
+	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
+		fra, lon := connect(t, n, "fra"), connect(t, n, "lon")
+		fra.ackAll()
+		for range 3 {
+			writes := startWrites(n, maxInFlight)
+			synctest.Wait()
+			requireReplies(t, writes, nil)
+		}
+		fra.Close()
+		writes := startWrites(n, maxInFlight)
+		lon.ackAll()
+		requireReplies(t, writes, nil)
+	})
+}
+
+func TestFailedWriteClosesItsConnection(t *testing.T) {
+	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
+		startWrite(n, "v")
+		near, far := net.Pipe()
+		require.NoError(t, near.SetWriteDeadline(time.Now().Add(time.Second)))
+		n.Replicate("fra", near)
+		_, err := far.Read(make([]byte, 1))
+		assert.Equal(t, io.EOF, err, "the leader's side")
+
+		near, far = net.Pipe()
+		require.NoError(t, near.SetWriteDeadline(time.Now().Add(time.Second)))
+		go func() { assert.NoError(t, json.NewEncoder(far).Encode(message{Term: 1})) }()
+		n.Serve(near)
+		_, err = far.Read(make([]byte, 1))
+		assert.Equal(t, io.EOF, err, "the replica's side")
+	})
+}
+
 func TestDuplicateAckCountsOnce(t *testing.T) {
 	withLeader(t, fourOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
 		fra, lon := connect(t, n, "fra"), connect(t, n, "lon")
@@ -132,9 +200,11 @@ func TestDeposedLeaderFailsItsWritesAtOnce(t *testing.T) {
 		fra := connect(t, n, "fra")
 		first, second := startWrite(n, "v1"), startWrite(n, "v2")
 		fra.respond(message{ID: fra.receive().ID, Term: 2, Rejected: true})
-		assert.ErrorIs(t, first.onlyReply(t), errNotLeader)
-		assert.ErrorIs(t, second.onlyReply(t), errNotLeader)
-		assert.ErrorIs(t, startWrite(n, "v3").onlyReply(t), waitlist.ErrNotParked)
+		assert.Equal(t, errDeposed, first.onlyReply(t), "it was sent, so it must not look like a rejection")
+		assert.Equal(t, errDeposed, second.onlyReply(t))
+		rejected := startWrite(n, "v3").onlyReply(t)
+		assert.ErrorIs(t, rejected, errNotLeader)
+		assert.ErrorIs(t, rejected, waitlist.ErrNotParked)
 	})
 }
 
@@ -182,6 +252,18 @@ func TestShutdownLetsWritesFinishUntilItsContextEnds(t *testing.T) {
 	})
 }
 
+func TestShutdownFailsAReadBeforeItsWriteBackAndEndsTheConnections(t *testing.T) {
+	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
+		fra, read := connect(t, n, "fra"), make(client, 10)
+		n.Read(func(_ string, err error) { read <- err })
+		go func() { assert.NoError(t, n.Shutdown(t.Context())) }()
+		synctest.Wait()
+		fra.respond(fra.receive())
+		assert.ErrorIs(t, read.onlyReply(t), waitlist.ErrClosed)
+		assert.Equal(t, io.EOF, fra.in.Decode(new(message)))
+	})
+}
+
 func TestOversizedInputIsRejected(t *testing.T) {
 	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
 		fra := connect(t, n, "fra")
@@ -199,9 +281,10 @@ func TestScenarioOverTCP(t *testing.T) {
 	var out strings.Builder
 	clock := waitlist.NewFakeClock(time.Unix(0, 0))
 	require.NoError(t, run(&out, clock, clock.Advance))
-	assert.Equal(t, `ams leads: 500 writes stored, although every connection broke halfway
+	assert.Equal(t, `ams leads: 2000 writes stored while lon was paused, and then 500 while fra was
+ams leads: 500 writes stored, although every connection broke halfway
 fra leads: it reads "v500"
-a write to ams: not the leader
+a write to ams: waitlist: not parked: session ended: not the leader
 a write to fra, cut off from the others: waitlist: timed out; no response from ams, lon
 `, out.String())
 }
