@@ -55,6 +55,16 @@ var tables = []table{
 		{"`WaitInline`, bare", "WaitInline/request=bare", perOp},
 		{"`WaitInline`, full", "WaitInline/request=full", perOp},
 	}},
+	{"Sending", []row{
+		{"2 peers, healthy, 512 in flight", "Send/peers=2/stalled=0/inflight=512", perOp},
+		{"2 peers, healthy, 100,000 in flight", "Send/peers=2/stalled=0/inflight=100000", perOp},
+		{"2 peers, one stalled, 512 in flight", "Send/peers=2/stalled=1/inflight=512", perOp},
+		{"2 peers, one stalled, 100,000 in flight", "Send/peers=2/stalled=1/inflight=100000", perOp},
+		{"30 peers, healthy, 512 in flight", "Send/peers=30/stalled=0/inflight=512", perOp},
+		{"30 peers, healthy, 100,000 in flight", "Send/peers=30/stalled=0/inflight=100000", perOp},
+		{"30 peers, one stalled, 512 in flight", "Send/peers=30/stalled=1/inflight=512", perOp},
+		{"30 peers, one stalled, 100,000 in flight", "Send/peers=30/stalled=1/inflight=100000", perOp},
+	}},
 	{"Watermarks", []row{
 		{"`Watermark`, 0 parked", "Watermark/parked=0", perOp},
 		{"`Watermark`, 1,000 parked", "Watermark/parked=1000", perOp},
