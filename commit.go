@@ -47,13 +47,13 @@ func (p *progress[I]) member(peer PeerID) int {
 
 // watermarkTallyLocked fills in a zero Tally for an index. Without a quorum it stays zero, which programs compare with.
 func (s *shard[I]) watermarkTallyLocked(t *Tally, index I, v verdict) {
-	if t.rule, t.acked, t.details = s.engine.holders(index); t.rule != nil {
+	if t.rule, t.acked, t.details, t.lagging = s.engine.holders(index); t.rule != nil {
 		t.names, t.end, t.decider = s.engine.names, v.end, v.decider
 	}
 }
 
 // holders returns the members that are known to hold an index, as fields of a Tally. A whole one is slow to return.
-func (p *progress[I]) holders(index I) (rule *threshold.Rule, acked uint64, wide *details) {
+func (p *progress[I]) holders(index I) (rule *threshold.Rule, acked uint64, wide *details, lagging bool) {
 	var word [1]uint64
 	set := word[:]
 	if len(p.match) > 64 {
@@ -64,9 +64,11 @@ func (p *progress[I]) holders(index I) (rule *threshold.Rule, acked uint64, wide
 	for i, m := range p.match {
 		if m.known && m.index >= index {
 			threshold.Put(set, i)
+		} else if m.known {
+			lagging = true
 		}
 	}
-	return p.rule, word[0], wide
+	return p.rule, word[0], wide, lagging
 }
 
 func (p *progress[I]) ack(index I, peer PeerID) (AckResult, decider) {

@@ -48,7 +48,7 @@ type engine[K comparable] struct {
 	queues  sendq.Queues // of the Outbox loops
 
 	// holders is progress.holders on a WatermarkList, and is guarded by the lock of its one shard.
-	holders func(K) (*threshold.Rule, uint64, *details)
+	holders func(K) (*threshold.Rule, uint64, *details, bool)
 
 	inUse    atomic.Int64 // capacity in use; counted only if there is a limit
 	rejected atomic.Uint64

@@ -140,6 +140,7 @@ type peersError struct {
 	members  []uint64
 	failures []threshold.Failure
 	missing  []PeerID
+	lagging  bool
 }
 
 func (e *peersError) Error() string {
@@ -150,7 +151,11 @@ func (e *peersError) Error() string {
 		})
 	}
 	if e.missing != nil {
-		text += "; no response from " + safetext.List(e.missing, ", ", safetext.MaxText, func(p PeerID) string { return e.names.of(uint64(p)) })
+		label := "; no response from "
+		if e.lagging {
+			label = "; peers that lack the index: "
+		}
+		text += label + safetext.List(e.missing, ", ", safetext.MaxText, func(p PeerID) string { return e.names.of(uint64(p)) })
 	}
 	return text
 }
@@ -164,7 +169,7 @@ func (*peersTimeout) Timeout() bool { return true }
 
 // unreachable returns the error for a lost quorum.
 func (t Tally) unreachable() error {
-	return &peersError{ErrUnreachable, t.names, t.members(), t.appendFailures(nil), nil}
+	return &peersError{ErrUnreachable, t.names, t.members(), t.appendFailures(nil), nil, false}
 }
 
 // explain is errOr for a request that has failed. With names, it adds the peers to the error of a deadline, be that the
@@ -175,7 +180,7 @@ func (t *Tally) explain(end End, err error) error {
 		return d.failure.err
 	case err == nil || t.names == nil || len(t.members()) == 0:
 	case end == EndTimedOut, end == EndCanceled && matches(err, context.DeadlineExceeded):
-		return &peersTimeout{peersError{err, t.names, t.members(), t.appendFailures(nil), slices.Collect(t.Missing())}}
+		return &peersTimeout{peersError{err, t.names, t.members(), t.appendFailures(nil), slices.Collect(t.Missing()), t.lagging}}
 	}
 	return err
 }

@@ -73,6 +73,7 @@ type Tally struct {
 	logged    uint32 // how much of details.log is part of this snapshot
 	decider   decider
 	end       End
+	lagging   bool // on a WatermarkList: some missing member has acked a lower index
 }
 
 // decider is the index, plus 1, of the member whose response ended an entry. 0 is nobody.
@@ -91,7 +92,7 @@ func (t Tally) Acked() iter.Seq[PeerID] {
 }
 
 // Missing yields the members that have not responded and are not down, in ascending order. After a success they may
-// only be slower than the quorum.
+// only be slower than the quorum. On a [WatermarkList] they are the members not known to hold the key.
 func (t Tally) Missing() iter.Seq[PeerID] {
 	return func(yield func(PeerID) bool) {
 		var space [1]uint64

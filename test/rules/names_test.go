@@ -83,6 +83,20 @@ func TestPeerName_MassExpiryNamesThePeersToo(t *testing.T) {
 	}
 }
 
+func TestPeerName_TimeoutOfALogDoesNotCallALaggingPeerSilent(t *testing.T) {
+	clock, got := NewFakeClock(time.Unix(0, 0)), new(Outcomes[int])
+	commits := NewWatermarkList(0, Options{Clock: clock, PeerName: cities().Label})
+	_, err := commits.SetQuorum(OfThree, nil)
+	require.NoError(t, err)
+	require.NoError(t, commits.Add(5, got.Note))
+	commits.Ack(5, 1)
+	commits.Ack(4, 2)
+	commits.Ack(3, 3)
+	clock.Advance(time.Minute)
+	require.Len(t, got.List, 1)
+	require.EqualError(t, got.List[0].Err, "waitlist: timed out; peers that lack the index: fra, lon")
+}
+
 func TestPeerName_LogsHaveNamesAndJSONKeepsIDs(t *testing.T) {
 	calls, roster := 0, cities()
 	s, got := NewStage(Options{PeerName: func(id PeerID) string { calls++; return roster.Label(id) }}), new(Outcomes[string])
