@@ -113,34 +113,43 @@ func ExampleResponses() {
 	// Output: map[ams:6 lon:7] <nil>
 }
 
-// The list is the send queue: Add does not send, and each connection runs a loop.
+// The list is the send queue. Here peer 2 connects after two writes, and each connection breaks after one batch.
 func ExampleOutbox() {
-	writes := waitlist.New[uint64](waitlist.Options{})
-	reply := func(out waitlist.Outcome[uint64]) { fmt.Println("reply", out.Key, out.End) }
-	type put struct {
-		id    uint64
-		value string
-	}
-	for _, m := range []put{{41, "a"}, {42, "b"}} {
-		if err := writes.Add(m.id, waitlist.Majority(1, 2, 3), reply, waitlist.Message(m)); err != nil {
+	writes := waitlist.New[int](waitlist.Options{})
+	defer writes.Close()
+	majority, reply := waitlist.Majority(1, 2, 3), func(waitlist.Outcome[int]) {}
+	for id, m := range []put{"a=1", "b=2"} {
+		err := writes.Add(id, majority, reply, waitlist.Message(m)) // that is all: no send
+		if err != nil {
 			log.Fatal(err)
 		}
-		writes.Ack(m.id, 1) // the local replica
 	}
 
-	connection, hangUp := context.WithCancel(context.Background())
-	defer hangUp()
-	for batch := range waitlist.Outbox[put](connection, writes, 2) {
-		fmt.Println("send", batch)
-		for _, m := range batch {
-			writes.Ack(m.id, 2) // the connection's reader does this
+	replicate := func(ctx context.Context, peer waitlist.PeerID, conn brokenConn) error {
+		for batch := range waitlist.Outbox[put](ctx, writes, peer) { // one loop for each connection
+			if err := conn.write(batch); err != nil {
+				return err // dial, and loop again
+			}
 		}
-		hangUp()
+		return ctx.Err() // nil if the list has shut down: stop dialing
 	}
+	fmt.Println(replicate(context.Background(), 2, brokenConn{}))
+	writes.Ack(0, 2) // the first write did arrive
+	fmt.Println(replicate(context.Background(), 2, brokenConn{}))
 	// Output:
-	// send [{41 a} {42 b}]
-	// reply 41 reached
-	// reply 42 reached
+	// send [a=1 b=2]
+	// connection reset
+	// send [b=2]
+	// connection reset
+}
+
+type put string
+
+type brokenConn struct{}
+
+func (brokenConn) write(batch []put) error {
+	fmt.Println("send", batch)
+	return errors.New("connection reset")
 }
 
 // Peer 2 has reconnected, and gets what it has not acked.
