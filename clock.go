@@ -15,8 +15,8 @@ import (
 // Clock gives a list the time and runs its timer. The default is [SystemClock], and [FakeClock] is for tests.
 //
 // A list calls its clock from any goroutine, and under a lock of its own. So the methods of a Clock and its Timers must
-// be safe for concurrent use, and must not block or call the list. None of them may call f itself, and f must run with
-// no lock held that they need.
+// be safe for concurrent use, and must not block, call the list or end a [Session], which would deadlock. None of them
+// may call f itself, and f must run with no lock held that they need.
 //
 // If Now goes back, the list treats time as stopped until it has caught up. If it moves in steps, an entry may expire
 // one step late. Entries added over 292 years after the first reading do not expire.

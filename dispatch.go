@@ -337,8 +337,9 @@ func (h *handoff[K]) run() {
 }
 
 // InOrder returns an [Options].Executor that runs callbacks one at a time, first in first out, on a goroutine that
-// exists only while there is work. Its queue is unbounded. A slow callback delays all later ones, so it must not wait
-// for one. A panic that [Options].OnPanic does not recover ends the process.
+// exists only while there is work. Use it for callbacks that take locks, not for ones that block: a slow callback delays
+// all later ones, and one that waits for a later one deadlocks. Its queue is unbounded. A panic that [Options].OnPanic
+// does not recover ends the process.
 //
 // Each call returns a new queue, and lists that share one share its order. Submitting never blocks. A run that exits
 // its goroutine ends only itself.

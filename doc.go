@@ -4,9 +4,10 @@
 // every participant has voted. A list holds the request meanwhile, with a quorum, a deadline and a callback. The callback
 // is called exactly once. No goroutine is blocked per request, and an idle list holds none.
 //
-// A [WaitingList] is keyed by anything comparable, such as a request id, and each entry has its own [Quorum]. A
-// [WatermarkList] is keyed by log index, and its high watermark completes requests in order. For quorum calls over unary
-// gRPC or HTTP, start with [github.com/waitlist-go/waitlist/fanout], which also does the fan-out.
+// A [WaitingList] is keyed by anything comparable, such as a request id, and each entry has its own [Quorum]. With
+// [Outbox] it is also the send queue of your connections. A [WatermarkList] is keyed by log index, and its high watermark
+// completes requests in order. For quorum calls over unary gRPC or HTTP, start with
+// [github.com/waitlist-go/waitlist/fanout], which also does the fan-out.
 //
 // # Lifecycle
 //
@@ -45,7 +46,7 @@
 // # Concurrency
 //
 // All methods are safe for concurrent use, and callbacks may call them. A callback runs inside the call that ended its
-// request: in Ack, in Close, or on the sweeper's timer. Set [Options].Executor if callbacks block or take locks.
+// request: in Ack, in Close, or on the sweeper's timer. Set [Options].Executor if callbacks take locks or block.
 //
 // Whatever happened before an Ack, Complete or Advance that counted happens before the callback. An operation that ends
 // several requests claims all of them before it runs the first callback. If a callback panics or exits its goroutine, the

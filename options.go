@@ -16,6 +16,9 @@ type Options struct {
 	Name string
 
 	// Timeout is how long an entry may stay parked by default. Zero means 10 seconds; see also [Forever].
+	//
+	// It does not limit a Wait whose ctx has a deadline: that replaces it, even if it is an hour away. To cap such a
+	// Wait, pass it the [Timeout] option.
 	Timeout time.Duration
 
 	// SweepInterval is the least time between two sweeps, so an entry may expire that much late. On the system clock
@@ -24,7 +27,7 @@ type Options struct {
 
 	// PeerName names peers in errors, logs, the debug page and the metrics; pass [Roster.Label]. MarshalJSON keeps the
 	// ids, except in error texts, and so do a [Quorum]'s own String and Err. With it, the error of a timeout also says
-	// who has not responded, so match that with [errors.Is].
+	// who has not responded or lacks the index, so match that with [errors.Is].
 	//
 	// It is called only to print a peer, with no lock held. A name is cut at 256 bytes and escaped. If it is empty or
 	// PeerName panics, the id is used.
@@ -49,8 +52,9 @@ type Options struct {
 	// Clock tells the time and runs the sweeper's timer. Nil means the system clock.
 	Clock Clock
 
-	// Executor runs callbacks elsewhere. Set one, such as [InOrder], if they block or take locks that the caller of Ack
-	// may hold.
+	// Executor runs callbacks elsewhere. If they take locks that the caller of Ack may hold, set it to [InOrder]. If they
+	// block, give each a goroutine with func(run func()) { go run() }: under InOrder, one that blocks delays all later
+	// replies.
 	//
 	// It is called with no lock held, for each callback, including those of OnSettled and Remind. It must call run
 	// once, on any goroutine; a second call does nothing. Its queue must be unbounded, and accept work until Done is

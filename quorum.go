@@ -9,7 +9,7 @@ import (
 )
 
 // PeerID names a peer: a replica, a shard, a worker. Any value serves, 0 included.
-// [Roster] gives ids to peers that have names of another type.
+// [Roster] gives ids to peers that have names of another type. Each roster counts from 1, so do not mix the ids of two.
 type PeerID uint64
 
 // Quorum says which peers are enough. Build one with [Majority], [All], [AtLeast] or [Weighted], and nest them with

@@ -13,12 +13,15 @@ import (
 	"github.com/waitlist-go/waitlist/internal/safetext"
 )
 
-// Roster assigns a [PeerID] to each peer whose name is of another type, such as an address. Enroll the peers of your
+// Roster assigns a [PeerID] to each peer whose name is of another type, such as a string. Enroll the peers of your
 // configuration with [Roster.ID]. For names from the network use [Roster.Lookup], so that strangers cannot fill the
 // roster.
 //
-// Ids count from 1 and are never reused. Do not store or send them: another process may number the peers differently.
-// Names are compared like map keys.
+// A name must stand for one copy of the data, so prefer a node id to an address. A peer that moves to another address
+// would get a second id, and could count twice in a quorum. Names are compared like map keys.
+//
+// Ids count from 1 in every roster, and are never reused. So take all the ids of a list from one roster. Do not store or
+// send them: another process may number the peers differently.
 //
 // The zero value is empty. A Roster is safe for concurrent use, and must not be copied. Looking up a known name takes
 // no lock and does not allocate.
@@ -121,8 +124,10 @@ func (r *Roster[P]) All() iter.Seq2[PeerID, P] {
 	}
 }
 
-// Forget removes name. If it is enrolled again, it gets a new id. Lists and quorums keep the old one. Wait until no
-// request names it: see [Responses].
+// Forget removes name. If it is enrolled again, it gets a new id. Lists and quorums keep the old one.
+//
+// From then on [Responses] leaves out that peer's payloads, although its acks have counted, so a quorum read could miss
+// the newest value. Forget a peer only as the last step of retiring it: see [WaitingList.PeerUp].
 func (r *Roster[P]) Forget(name P) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -145,8 +150,11 @@ func (r *Roster[P]) maps() *rosterMaps {
 //
 //	rows := maps.Collect(waitlist.Responses[row](out.Tally, roster))
 //
-// It panics if a payload is not a T. It leaves out a peer that is not in the roster, although its ack has counted. So
-// forget a peer only when no request names it, or a quorum read may miss the newest value.
+// r must be the roster that the quorum's ids came from. It panics if a payload is not a T.
+//
+// It leaves out an ack that has no payload, and a peer that is not in the roster, although both have counted. A quorum
+// read could then miss the newest value. So ack with [WaitingList.AckWith] for the local replica too, and forget a peer
+// only when no request names it.
 func Responses[T any, P comparable](t Tally, r *Roster[P]) iter.Seq2[P, T] {
 	return func(yield func(P, T) bool) {
 		for id, payload := range t.Responses() {

@@ -53,6 +53,10 @@ type anyBatch interface {
 //
 // Any goroutine or callback may call End, repeatedly. The first cause stands, and no call returns while a request is
 // still parked in the session.
+//
+// End does not wait for callbacks on other goroutines. A request that an Ack claimed just before is no longer in the
+// session, and its callback may run after End returns. So before you drop what the callbacks use, wait for them: give
+// each term its own list, close it, and wait for its Done, or count the callbacks with a [sync.WaitGroup].
 func (s *Session) End(cause error) (ended int) {
 	end := &sessionEnd{err: caused(ErrSessionEnded, cause)}
 	woken, finished := 0, 0

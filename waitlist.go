@@ -98,11 +98,14 @@ func (l *WaitingList[K]) add(key K, quorum Quorum, done Callback[K], opts []AddO
 // panics or exits, the entry ends as [EndSendFailed] with an error that matches send's. If ctx ends, the request ends
 // as [EndCanceled] with an error that matches ctx's error and cause, unless something else ended it first.
 //
-// A deadline of ctx replaces [Options].Timeout, even if it is later. With [Timeout], [OrJoin] or [Retain], both apply.
-// If ctx outlives its deadline by Options.Timeout, as on a [FakeClock], the request ends as [EndTimedOut].
+// A deadline of ctx replaces [Options].Timeout, even if it is later. To cap it, pass the [Timeout] option: with that,
+// [OrJoin] or [Retain], the earlier of the two deadlines applies.
 //
 // Waits are woken before any callback runs. Without an [Options].Executor, a Wait that ends its entry may run that
 // entry's other callbacks.
+//
+// On the list's clock, a deadline can pass while ctx stays live, as when a test advances a [FakeClock]. The list then
+// waits for a further Options.Timeout, and ends the request as [EndTimedOut].
 func (l *WaitingList[K]) Wait(ctx context.Context, key K, quorum Quorum, send func() error, opts ...AddOption) (out Outcome[K], err error) {
 	l.engine.checked()
 	var r request[K]
@@ -185,6 +188,8 @@ func (l *WaitingList[K]) enter(r *request[K]) error {
 }
 
 // Ack counts peer's acknowledgement for the entry under key. If that meets the quorum, the entry ends as [EndReached].
+// It has no payload, so [Responses] leaves it out; for a read, use [WaitingList.AckWith] for the local replica too.
+//
 // An ack after the deadline counts until the sweep. [AckUnknown] guarantees that the ack is not, and never will be, in
 // any tally.
 func (l *WaitingList[K]) Ack(key K, peer PeerID) AckResult {
@@ -192,7 +197,8 @@ func (l *WaitingList[K]) Ack(key K, peer PeerID) AckResult {
 }
 
 // AckWith is [WaitingList.Ack] with a payload for [Responses], which stays in memory as long as any Tally of the entry.
-// A nil payload is none.
+// A nil payload is none. Use it for every member, including the local replica: an ack without a payload counts for the
+// quorum, but Responses leaves it out, and it may be the one with the newest value.
 func (l *WaitingList[K]) AckWith(key K, peer PeerID, payload any) AckResult {
 	return l.respond(nil, key, peer, &response{value: payload})
 }
@@ -274,6 +280,9 @@ func (l *WaitingList[K]) end(key K, end End, err error, value any) bool {
 
 // FailAll ends every parked request as [EndFailed] with err, and returns how many. Requests that the callbacks add are
 // not affected.
+//
+// A request that a concurrent Ack has just claimed is no longer parked, so its callback may run after FailAll returns.
+// Before you drop what callbacks use, wait for them: see [Session.End].
 func (l *WaitingList[K]) FailAll(err error) (ended int) {
 	return l.engine.checked().endAll(EndFailed, orNoReason(err))
 }
@@ -378,9 +387,14 @@ func (l *WaitingList[K]) PeerDown(peer PeerID, reason error) (ended int) {
 }
 
 // PeerUp undoes [WaitingList.PeerDown], also for entries that are parked, and drops the peer's totals. It does nothing
-// for a peer that is not down. To retire a peer, call PeerDown, PeerUp and [Roster.Forget].
+// for a peer that is not down. Once it has returned, no entry ends because that peer was down. Responses from while it
+// was down stay.
 //
-// Once it has returned, no entry ends because that peer was down. Responses from while it was down stay.
+// To retire a peer for good:
+//
+//  1. Leave it out of new quorums, and call PeerDown, so that no request waits for it.
+//  2. Wait until the requests that name it have ended and settled, and you have read their outcomes.
+//  3. Call PeerUp, which makes the list forget the peer, and then [Roster.Forget].
 func (l *WaitingList[K]) PeerUp(peer PeerID) {
 	if l.group != nil && l.engine.down.Load().Reason(uint64(peer)) != nil {
 		l.group.Reset(uint64(peer)) // first, so that a call that finds the peer up does not find it busy
@@ -470,8 +484,9 @@ func (l *WaitingList[K]) Sweep() (expired int) { return l.engine.checked().sweep
 // Shutdown does not wait for callbacks on other goroutines: see [WaitingList.Done]. It may be called repeatedly, and
 // from a callback. If that callback's entry has [OnSettled], it waits until the entry has settled.
 //
-// After the first ErrClosed, every later request gets it too, including one that a callback adds. If the requests are
-// jobs from a message broker, stop fetching first, or you will be given the aborted jobs again.
+// After the first ErrClosed, every later request gets it too, including one that a callback adds. So an operation that
+// takes two requests, in this list or in two, fails at the second: to let it finish, wait for it before you shut down.
+// If the requests are jobs from a message broker, stop fetching first, or you will be given the aborted jobs again.
 func (l *WaitingList[K]) Shutdown(ctx context.Context) error { return l.engine.checked().shutdown(ctx) }
 
 // Close is [WaitingList.Shutdown] without waiting: it aborts all parked requests at once. It always returns nil.

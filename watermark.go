@@ -18,6 +18,9 @@ type Integer interface {
 // quorum. The list does not know whose entry is at an index, so a leader parks its proposals in the [Session] of its
 // term.
 //
+// A list that counts acks must also be told where the log ends, with [WatermarkList.Appended]. docs/logs.md in the
+// repository follows a leader from its start to its step down.
+//
 // Requests complete in order of index, and then of arrival, even if several goroutines move the watermark. One of them
 // at a time runs the callbacks. After running 256 for other callers, it hands the rest to a temporary goroutine. A
 // callback that blocks delays all later ones. Other ends, such as timeouts, have no order.
@@ -124,7 +127,7 @@ func (w *WatermarkList[I]) Advance(to I) (completed int) {
 
 // Ack records that peer holds everything up to index. If that raises the commit index of the quorum, the watermark
 // follows. The result is the first that applies of [AckNotMember], [AckBeyond], [AckDuplicate], [AckDecided] (the
-// watermark moved) and [AckCounted].
+// watermark moved) and [AckCounted]. Call [WatermarkList.Appended] first, or a stale ack can commit beyond the log.
 //
 // A peer's index never falls, so give a peer that has lost data a new id, and swap the ids in one
 // [WatermarkList.SetQuorum]. Removing it first would let too few peers commit.
@@ -154,8 +157,10 @@ func (w *WatermarkList[I]) Ack(index I, peer PeerID) AckResult {
 // watermark.
 //
 // match gives the indexes that new members hold. If one is below the watermark or beyond the end of the log, the error
-// matches [ErrBehind]. A new member that is not in match is not checked, which suits Raft but not an in-sync set. After
-// an error nothing has changed. Peers that leave are forgotten, and other peers in match are ignored.
+// matches [ErrBehind], and nothing has changed. Peers that leave are forgotten, and other peers in match are ignored.
+//
+// A new member that is not in match may hold nothing yet. In Raft that is safe, since such a member cannot win an
+// election. Where any member may become the leader, as in Kafka's in-sync set, put every new member in match.
 func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed int, err error) {
 	rule, err := q.compiled()
 	s := w.lock()
@@ -172,9 +177,13 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 	return w.completions.completeAndUnlock(s, w.progress.watermark(), 0), nil
 }
 
-// Appended records where the log ends, so that a faulty peer cannot ack beyond it. Call it before you send what you
-// have appended. Earlier acks are cut back to the end, which is never below the watermark. Advance and Add are not
-// limited. [WatermarkList.Truncate] lowers the end.
+// Appended records where the log ends, so that a stale or faulty ack cannot commit entries that do not exist. Call it
+// when the list is new, after [WatermarkList.BeginTerm], and each time before you send what you have appended. Until the
+// first call any ack counts. If you miss a later call, acks of the new entries get [AckBeyond], and their requests time
+// out.
+//
+// Earlier acks are cut back to the end, which is never below the watermark. Advance and Add are not limited.
+// [WatermarkList.Truncate] lowers the end.
 func (w *WatermarkList[I]) Appended(last I) {
 	defer w.lock().mu.Unlock()
 	p := &w.progress
@@ -219,7 +228,8 @@ func (w *WatermarkList[I]) Truncate(from I, cause error) (ended int, err error) 
 	return b.finish(), nil
 }
 
-// FailAll ends every parked request as [EndFailed] with err, and returns how many.
+// FailAll ends every parked request as [EndFailed] with err, and returns how many. The callbacks of requests that have
+// already been reached may still run after it returns: see [Session.End].
 func (w *WatermarkList[I]) FailAll(err error) (ended int) {
 	return w.engine.checked().endAll(EndFailed, orNoReason(err))
 }
