@@ -60,16 +60,24 @@ func ExampleWatermarkList() {
 	// Output: reached <nil>
 }
 
-// Acks are cumulative. The watermark is the highest index that a quorum holds.
+// Acks are cumulative. The watermark is the highest index that a quorum holds. A leader makes a new list for each term,
+// and passes it only the acks of that term. docs/logs.md has the whole procedure.
 func ExampleWatermarkList_Ack() {
-	commits := waitlist.NewWatermarkList(uint64(100), waitlist.Options{})
+	const committed, last = 100, 102 // the log, when the term begins
+	commits := waitlist.NewWatermarkList(uint64(committed), waitlist.Options{})
+	commits.BeginTerm(last + 1)
+	commits.Appended(last)
 	if _, err := commits.SetQuorum(waitlist.Majority(1, 2, 3), nil); err != nil {
 		log.Fatal(err)
 	}
+	commits.Appended(107) // after each append, before you send
 	commits.Ack(107, 1)
+	fmt.Println(commits.Ack(900, 2) == waitlist.AckBeyond)
 	commits.Ack(104, 3)
 	fmt.Println(commits.Watermark())
-	// Output: 104
+	// Output:
+	// true
+	// 104
 }
 
 // The client gets the conflict, in whatever order the peers respond.
@@ -152,7 +160,7 @@ func (brokenConn) write(batch []put) error {
 	return errors.New("connection reset")
 }
 
-// Peer 2 has reconnected, and gets what it has not acked.
+// What has peer 2 not responded to? To send it, use Outbox, which also keeps the order with new messages.
 func ExampleWaitingList_Outstanding() {
 	writes := waitlist.New[int](waitlist.Options{})
 	defer writes.Close()
@@ -163,11 +171,11 @@ func ExampleWaitingList_Outstanding() {
 	}
 	writes.Ack(1, 2)
 	for id, m := range writes.Outstanding(2) {
-		fmt.Println("resend", id, m)
+		fmt.Println(id, m)
 	}
 	// Output:
-	// resend 0 put a
-	// resend 2 put c
+	// 0 put a
+	// 2 put c
 }
 
 func ExampleWaitingList_AddOrJoin() {
@@ -293,7 +301,7 @@ func ExampleRoster() {
 func ExampleInOrder() {
 	writes := waitlist.New[uint64](waitlist.Options{Executor: waitlist.InOrder()})
 	err := writes.Add(42, waitlist.All(1), func(out waitlist.Outcome[uint64]) {
-		fmt.Println(out.End, out.Err) // may sync a file or take a lock
+		fmt.Println(out.End, out.Err) // may take a lock; to block for long, start a goroutine
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -324,7 +332,7 @@ func ExampleFakeClock() {
 	// timed out waiting for [1]
 }
 
-// A lease is an entry that heartbeats extend, until its job is done.
+// Heartbeats extend a job's deadline until it is done. For leases that survive a shutdown, see examples/worker.
 func ExampleWaitingList_Extend() {
 	clock := waitlist.NewFakeClock(time.Unix(0, 0))
 	leases := waitlist.New[string](waitlist.Options{Clock: clock, Timeout: 5 * time.Second})

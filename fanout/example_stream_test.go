@@ -14,8 +14,10 @@ type stream struct {
 	keep  func() bool
 }
 
-// openStreams returns need open streams, which the caller closes. It closes any other as soon as that is known to be
-// unused. Settled would be too late for that, since it waits for the slowest RPC.
+// openStreams returns need open streams, which the caller closes, or an error. It closes every other stream as soon as
+// that is known to be unused. Settled would be too late for that, since it waits for the slowest RPC.
+//
+// A stream must end with the context that it was dialed with.
 func openStreams(ctx context.Context, g *fanout.Group[string], peers []string, need int, dial func(context.Context, string) error) ([]stream, error) {
 	unused, closeUnused := context.WithCancel(context.Background())
 	defer closeUnused()

@@ -32,64 +32,52 @@ func ExampleCall() {
 	// Output: 2 replies, error: <nil>
 }
 
-// A write returns at a majority. Settled stores a hint for each replica that missed it. No limit of the group applies to
-// Settled, so it should put the hint in a bounded queue, and never block.
-func ExampleCall_writeWithHints() {
+// A write returns at a majority, and Settled later learns what became of every peer. For hinted handoff, copy
+// examples/recipes/hints.go.
+func ExampleCall_settled() {
 	writes := fanout.New[string](fanout.Config{})
 	writes.PeerDown("c", errors.New("connection refused"))
 
 	put := func(ctx context.Context, peer string) (struct{}, error) { return struct{}{}, nil }
-	hint := func(all []fanout.Reply[string, struct{}], err error) {
+	settled := func(all []fanout.Reply[string, struct{}], _ error) {
 		for _, r := range all {
-			if err == nil && r.Err != nil {
-				fmt.Printf("hint for %s: %v\n", r.Peer, r.Err)
-			}
+			fmt.Println(r.Peer, r.Err)
 		}
 	}
 	acks, err := fanout.Call(context.Background(), writes, []string{"a", "b", "c"}, put,
-		fanout.Options[string, struct{}]{Settled: hint})
+		fanout.Options[string, struct{}]{Settled: settled})
 
 	drain(writes)
 	fmt.Println(len(acks), "acks, error:", err)
 	// Output:
-	// hint for c: connection refused
+	// a <nil>
+	// b <nil>
+	// c connection refused
 	// 2 acks, error: <nil>
 }
 
-// A read asks two replicas, and the third only if one of them is slow. Settled repairs the stale ones.
-func ExampleCall_hedgedReadWithRepair() {
-	type reply = fanout.Reply[string, int]
-	reads := fanout.New[string](fanout.Config{Options: waitlist.Options{Timeout: time.Minute}})
-	versions := map[string]int{"a": 6, "c": 7}
-
-	get := func(ctx context.Context, peer string) (int, error) {
-		if peer == "b" { // hangs
-			<-ctx.Done()
-			return 0, ctx.Err()
+// A query goes to every shard. Under Answered a failure counts as a response, so check each reply.
+func ExampleCall_everyShard() {
+	queries, shards := fanout.New[string](fanout.Config{}), []string{"a", "b"}
+	query := func(ctx context.Context, shard string) (rows int, err error) {
+		if shard == "b" {
+			return 0, errors.New("disk failure")
 		}
-		return versions[peer], nil
+		return 7, nil
 	}
-	newest := func(replies []reply) (version int) {
-		for _, r := range replies {
-			version = max(version, r.Value)
-		}
-		return version
+	everyShard := waitlist.Answered(waitlist.All(queries.Roster().IDs(shards...)...))
+	replies, err := fanout.Call(context.Background(), queries, shards, query,
+		fanout.Options[string, int]{Quorum: everyShard, CancelUnused: true})
+	if err != nil {
+		fmt.Println(err) // a silent shard times out the whole query
+		return
 	}
-	repair := func(all []reply, _ error) {
-		for _, r := range all {
-			if r.Err == nil && r.Value < newest(all) {
-				fmt.Println("repair", r.Peer)
-			}
-		}
+	for _, r := range replies {
+		fmt.Println(r.Peer, r.Value, r.Err)
 	}
-	replies, err := fanout.Call(context.Background(), reads, []string{"a", "b", "c"}, get,
-		fanout.Options[string, int]{Adaptive: true, CancelUnused: true, Settled: repair})
-
-	drain(reads)
-	fmt.Println("version", newest(replies), "error:", err)
-	// Output:
-	// repair a
-	// version 7 error: <nil>
+	// Unordered output:
+	// a 7 <nil>
+	// b 0 disk failure
 }
 
 // A query needs every peer of any two zones. The third zone is called only if one of them fails or is slow.
@@ -139,29 +127,26 @@ func ExampleCall_majorityInEachDataCenter() {
 	// us2 is down, stored: false
 }
 
-// Node d replaces c. Publish the new topology, and then prune each group.
+// Node c has left, and the group forgets it. Prune moves no data. To replace a replica, first copy its data to the new
+// one, as examples/grpcstore does, or a read can miss a write that has succeeded.
 func ExampleGroup_Prune() {
-	writes := fanout.New[string](fanout.Config{})
-	write := func(peers []string) {
-		put := func(ctx context.Context, peer string) (struct{}, error) { return struct{}{}, nil }
-		_, err := fanout.Call(context.Background(), writes, peers, put, fanout.Options[string, struct{}]{})
-		fmt.Println(peers, err)
+	pings := fanout.New[string](fanout.Config{})
+	ping := func(ctx context.Context, peer string) (struct{}, error) { return struct{}{}, nil }
+	_, err := fanout.Call(context.Background(), pings, []string{"a", "b", "c"}, ping, fanout.Options[string, struct{}]{Need: 3})
+	if err != nil {
+		fmt.Println(err)
+		return
 	}
-	write([]string{"a", "b", "c"})
 
-	members := []string{"a", "b", "d"}
-	writes.Prune(func(peer string) bool { return slices.Contains(members, peer) })
-	write(members)
+	members := []string{"a", "b"}
+	pings.Prune(func(peer string) bool { return slices.Contains(members, peer) })
 
-	for _, p := range writes.Stats().Peers {
-		fmt.Println("knows", p.Peer)
+	for _, peer := range pings.Roster().All() {
+		fmt.Println("knows", peer)
 	}
-	// Output:
-	// [a b c] <nil>
-	// [a b d] <nil>
+	// Unordered output:
 	// knows a
 	// knows b
-	// knows d
 }
 
 // Two replicas have to report the same checksum.
@@ -171,13 +156,15 @@ func ExampleCall_equalValues() {
 	get := func(ctx context.Context, peer string) (string, error) { return checksums[peer], nil }
 	opts := fanout.Options[string, string]{Equal: func(a, b string) bool { return a == b }}
 
-	replies, err := fanout.Call(context.Background(), reads, []string{"a", "b", "c"}, get, opts)
-	fmt.Println(replies[0].Value, err)
-
-	_, err = fanout.Call(context.Background(), reads, []string{"b", "c", "d"}, get, opts)
-	fmt.Println(errors.Is(err, fanout.ErrDisagree), err)
+	for _, peers := range [][]string{{"a", "b", "c"}, {"b", "c", "d"}} {
+		if replies, err := fanout.Call(context.Background(), reads, peers, get, opts); err != nil {
+			fmt.Println(errors.Is(err, fanout.ErrDisagree), err)
+		} else {
+			fmt.Println(replies[0].Value)
+		}
+	}
 	// Output:
-	// 9f2c <nil>
+	// 9f2c
 	// true fanout: quorum is unreachable: replies disagree
 }
 
@@ -213,8 +200,8 @@ func ExampleBatch() {
 	// d stores [17 22]
 }
 
-// A multi-get reads each key from a majority of its replicas, with one RPC per node. Settled repairs the stale ones.
-func ExampleGather_multiGetWithRepair() {
+// A multi-get reads each key from a majority of its replicas, with one RPC per node.
+func ExampleGather() {
 	reads := fanout.New[string](fanout.Config{})
 	keys := []string{"x", "y"}
 	owners := map[string][]string{"x": {"a", "b", "c"}, "y": {"b", "c", "d"}}
@@ -228,29 +215,21 @@ func ExampleGather_multiGetWithRepair() {
 		}
 		return results, nil
 	}
-	newest := func(item fanout.Item[string, int]) (version int) {
+	items, err := fanout.Gather(context.Background(), reads, len(keys), replicas, get, fanout.GatherOptions[string, int]{CancelUnused: true})
+	if err != nil {
+		fmt.Println(err) // the Err of each item says which keys failed
+		return
+	}
+	for i, item := range items {
+		newest := 0
 		for _, r := range item.Replies {
-			version = max(version, r.Value)
+			newest = max(newest, r.Value)
 		}
-		return version
+		fmt.Println(keys[i], "has version", newest)
 	}
-	repair := func(all []fanout.Item[string, int], _ error) {
-		for i, item := range all {
-			for _, r := range item.Replies {
-				if r.Err == nil && r.Value < newest(item) {
-					fmt.Println("repair", keys[i], "on", r.Peer)
-				}
-			}
-		}
-	}
-	items, err := fanout.Gather(context.Background(), reads, len(keys), replicas, get, fanout.GatherOptions[string, int]{Settled: repair})
-
-	drain(reads)
-	fmt.Println(newest(items[0]), newest(items[1]), err)
 	// Output:
-	// repair x on c
-	// repair y on d
-	// 7 2 <nil>
+	// x has version 7
+	// y has version 2
 }
 
 // A multi-get reads one copy of each key. Node a fails, so only its key goes to another node. So would
@@ -279,7 +258,8 @@ func ExampleGather_oneCopy() {
 	// error: <nil>
 }
 
-// A batch write stores what it can and reports each key. Its error is the outage, so the sender retries.
+// A batch write stores what it can and reports each key. Its error is the outage, so the sender retries. To turn that
+// into an HTTP status, copy examples/recipes/verdict.go.
 func ExampleGather_partialWrite() {
 	writes := fanout.New[string](fanout.Config{PreferOutage: true})
 	errConflict := errors.New("conflict")
@@ -318,82 +298,20 @@ func ExampleGather_partialWrite() {
 	// batch: unavailable
 }
 
-// A write with one verdict. One series is rejected by all its replicas, and another is stored nowhere. The sender gets
-// the 503 and retries, whichever happens first. Without DecideAll it might get the 409, and drop both.
-func ExampleBatch_oneVerdict() {
-	writes := fanout.New[string](fanout.Config{PreferOutage: true})
-	owners := [][]string{{"a", "b", "c"}, {"d", "e", "f"}}
-	statuses := map[string]httpError{"a": 409, "b": 409, "c": 409, "d": 503, "e": 503, "f": 503}
-
-	replicas := func(item int) ([]string, int, error) { return owners[item], 0, nil }
-	push := func(ctx context.Context, peer string, items []int) error { return statuses[peer] }
-	classify := func(err error) waitlist.Class {
-		if err == httpError(409) {
-			return 1
+// A call that has its majority waits a while longer for the other peers. For a lock, copy examples/recipes/lock.go.
+func ExampleCall_linger() {
+	reads := fanout.New[string](fanout.Config{Options: waitlist.Options{Timeout: time.Minute}})
+	get := func(ctx context.Context, peer string) (string, error) {
+		if peer == "d" {
+			return "", errors.New("connection refused")
 		}
-		return 0
+		return "row", nil
 	}
-	err := fanout.Batch(context.Background(), writes, len(owners), replicas, push,
-		fanout.BatchOptions[string]{DecideAll: true, Classify: classify})
+	replies, err := fanout.Call(context.Background(), reads, []string{"a", "b", "c", "d", "e"}, get,
+		fanout.Options[string, string]{Linger: 10 * time.Second})
 
-	var failure *fanout.Error
-	if errors.As(err, &failure) {
-		class, fromPeer := failure.Class()
-		fmt.Println(failure.Cause, "retry:", !fromPeer || class != 1)
-	}
-	// Output: HTTP 503 retry: true
-}
-
-// A lock needs a majority, and is held on every node that grants it within Linger after that. Settled unlocks
-// the other nodes, since even one that returned an error may have granted it.
-func ExampleCall_lockOnAllReachableNodes() {
-	locks := fanout.New[string](fanout.Config{Options: waitlist.Options{Timeout: time.Minute}})
-	lock := func(ctx context.Context, node string) (struct{}, error) {
-		if node == "d" {
-			return struct{}{}, errors.New("connection refused")
-		}
-		return struct{}{}, nil
-	}
-	releaseUnused := func(all []fanout.Reply[string, struct{}], _ error) {
-		for _, r := range all {
-			if !r.Used {
-				fmt.Println("unlock", r.Peer)
-			}
-		}
-	}
-	held, err := fanout.Call(context.Background(), locks, []string{"a", "b", "c", "d", "e"}, lock,
-		fanout.Options[string, struct{}]{Linger: 10 * time.Second, Settled: releaseUnused})
-
-	drain(locks)
-	fmt.Println("held on", len(held), "nodes, error:", err)
-	// Output:
-	// unlock d
-	// held on 4 nodes, error: <nil>
-}
-
-type httpError int
-
-func (e httpError) Error() string { return fmt.Sprint("HTTP ", int(e)) }
-
-// Two replicas reject a write and one is unavailable. In whatever order they respond, the client gets the 4xx, and so
-// does not retry.
-func ExampleCall_errorClasses() {
-	writes := fanout.New[string](fanout.Config{PreferOutage: true})
-	statuses := map[string]httpError{"a": 409, "b": 503, "c": 409}
-	put := func(ctx context.Context, peer string) (struct{}, error) { return struct{}{}, statuses[peer] }
-
-	classify := func(err error) waitlist.Class {
-		var status httpError
-		if errors.As(err, &status) && status/100 == 4 {
-			return 1
-		}
-		return 0 // outages, like peers that are down
-	}
-	_, err := fanout.Call(context.Background(), writes, []string{"a", "b", "c"}, put,
-		fanout.Options[string, struct{}]{Classify: classify})
-
-	fmt.Println(errors.Unwrap(err))
-	// Output: HTTP 409
+	fmt.Println(len(replies), "replies, error:", err)
+	// Output: 4 replies, error: <nil>
 }
 
 // A test drives hedging and the timeout with a fake clock. Inside a synctest bubble, synctest.Wait replaces the channel.

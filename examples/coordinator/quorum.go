@@ -87,7 +87,7 @@ func neededFirst(quorum waitlist.Quorum, nearest []waitlist.PeerID) []waitlist.P
 // fails or times out. A failed write is hinted too, since some replicas may have stored it.
 //
 // For brevity, Settled blocks on the disk here and on RPCs in read. No limit of the group counts blocked callbacks,
-// so a production server should hand that work to a bounded queue: see hintQueue in test/recipes.
+// so a production server should hand that work to a bounded queue: see hintQueue in examples/recipes.
 func (c *coordinator) write(ctx context.Context, level api.Level, key string, cell storage.Cell) outcome {
 	put := func(ctx context.Context, r *remote) (storage.Cell, error) { return cell, r.Put(ctx, key, cell) }
 	out := c.call(ctx, level, put, options{Settled: func(all []reply, _ error) {

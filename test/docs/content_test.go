@@ -15,41 +15,31 @@ import (
 )
 
 // goBlock captures the names in the comment before a block, if any, and the code.
-var goBlock = regexp.MustCompile("(?s)(?:<!-- ([\\w ]+) -->\n)?```go\n(.*?)```")
+var goBlock = regexp.MustCompile("(?s)(?:<!-- ([\\w. ]+) -->\n)?```go\n(.*?)```")
 
-// declarations returns source code by name: the body of an Example, or a declaration with its comment and methods.
+// declarations returns source code by name: the body of an Example, or a type, a function or a type.method.
 func declarations(t *testing.T, files ...string) map[string]string {
 	code := map[string]string{}
 	for _, filename := range files {
 		source := read(t, filename)
-		file, err := parser.ParseFile(token.NewFileSet(), filename, source, parser.ParseComments|parser.SkipObjectResolution)
+		file, err := parser.ParseFile(token.NewFileSet(), filename, source, parser.SkipObjectResolution)
 		require.NoError(t, err)
 		between := func(from, to token.Pos) string { return source[from-file.FileStart : to-file.FileStart] }
-		add := func(name string, comment *ast.CommentGroup, d ast.Decl) {
-			from := d.Pos()
-			if comment != nil {
-				from = comment.Pos()
-			}
-			code[name] = strings.TrimPrefix(code[name]+"\n"+between(from, d.End())+"\n", "\n")
-		}
 		for _, d := range file.Decls {
+			text := between(d.Pos(), d.End()) + "\n"
 			switch d := d.(type) {
 			case *ast.FuncDecl:
-				switch {
-				case d.Recv != nil:
+				name := d.Name.Name
+				if d.Recv != nil {
 					receiver := d.Recv.List[0].Type
-					add(strings.TrimPrefix(between(receiver.Pos(), receiver.End()), "*"), d.Doc, d)
-				case strings.HasPrefix(d.Name.Name, "Example"):
-					code[d.Name.Name] = strings.ReplaceAll(between(d.Body.Lbrace+1, d.Body.Rbrace), "\n\t", "\n")[1:]
-				default:
-					add(d.Name.Name, d.Doc, d)
+					name = strings.TrimPrefix(between(receiver.Pos(), receiver.End()), "*") + "." + name
+				} else if strings.HasPrefix(name, "Example") {
+					text = strings.ReplaceAll(between(d.Body.Lbrace+1, d.Body.Rbrace), "\n\t", "\n")[1:]
 				}
+				code[name] = text
 			case *ast.GenDecl:
-				switch spec := d.Specs[0].(type) {
-				case *ast.TypeSpec:
-					add(spec.Name.Name, d.Doc, d)
-				case *ast.ValueSpec:
-					add(spec.Names[0].Name, d.Doc, d)
+				if spec, ok := d.Specs[0].(*ast.TypeSpec); ok {
+					code[spec.Name.Name] = text
 				}
 			}
 		}
@@ -58,11 +48,11 @@ func declarations(t *testing.T, files ...string) map[string]string {
 }
 
 func TestDocs_NamedBlocksAreTheTestedCode(t *testing.T) {
-	code := declarations(t, glob(t, "example_test.go", "fanout/example_test.go", "test/recipes/*.go")...)
+	code := declarations(t, glob(t, "example_test.go", "fanout/example_test.go", "examples/recipes/*.go")...)
 	for _, page := range glob(t, "README.md", "docs/*.md") {
 		checkOrUpdate(t, page, goBlock.ReplaceAllStringFunc(read(t, page), func(block string) string {
 			names := goBlock.FindStringSubmatch(block)[1]
-			if names == "" {
+			if names == "" || inModuleZip(repo) && !strings.HasPrefix(names, "Example") { // the recipes are in a nested module
 				return block
 			}
 			var parts []string
@@ -93,9 +83,12 @@ func TestDocs_OtherBlocksAreExcerptsOfExamples(t *testing.T) {
 	}
 }
 
-var recipeLink = regexp.MustCompile("\\[`(\\w+)`\\]\\(\\.\\./([\\w/]+\\.go)\\)")
+var recipeLink = regexp.MustCompile("\\[`([\\w.]+)`\\]\\(\\.\\./([\\w/]+\\.go)\\)")
 
 func TestDocs_LinksToCodeNameADeclarationOfThatFile(t *testing.T) {
+	if inModuleZip(repo) {
+		t.Skip("the recipes are in a nested module")
+	}
 	links, declared := 0, map[string]map[string]string{}
 	for _, page := range glob(t, "docs/*.md") {
 		for _, link := range recipeLink.FindAllStringSubmatch(read(t, page), -1) {

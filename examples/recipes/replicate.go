@@ -10,72 +10,6 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// primary appends with backpressure. Appending and then calling Wait gives none: Capacity rejects the request, but its
-// entry is already in the log. So a write takes a slot first, and holds it until the entry commits, even if the caller
-// has left. No list counts the callers that wait for a slot. If you export metrics of appended, put "longpoll" in its
-// name, which the alerts ignore.
-//
-// It covers one term of one primary. Across elections or restarts, add the checks of type term, and have backups drop
-// the entries that the new primary lacks. To stop, shut down commits, then cancel the streams, and close appended last:
-// pending writes need both to commit.
-type primary struct {
-	commits  *waitlist.WatermarkList[uint64] // starts at 0, with SetQuorum and Appended(0) called
-	appended *waitlist.WatermarkList[uint64] // starts at 0; wakes the streams
-	slots    chan struct{}                   // buffered: the limit on uncommitted entries
-
-	mu  sync.Mutex
-	log []row // the first has index 1
-}
-
-func (p *primary) write(ctx context.Context, r row) error {
-	if ctx.Err() != nil { // select would choose at random
-		return context.Cause(ctx)
-	}
-	select {
-	case p.slots <- struct{}{}:
-	case <-ctx.Done():
-		return context.Cause(ctx) // not in the log
-	}
-	result := make(chan error, 1)
-	end := func(err error) {
-		<-p.slots
-		result <- err
-	}
-	if err := p.append(r, end); err != nil {
-		end(err) // not in the log
-	}
-	select {
-	case err := <-result:
-		return err
-	case <-ctx.Done():
-		return context.Cause(ctx) // the entry may still commit
-	}
-}
-
-func (p *primary) append(r row, end func(error)) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	index := uint64(len(p.log)) + 1
-	err := p.commits.Add(index, func(out waitlist.Outcome[uint64]) { end(out.Err) }, waitlist.Timeout(waitlist.Forever))
-	if err != nil {
-		return err
-	}
-	p.log = append(p.log, r)
-	p.commits.Appended(index)
-	p.appended.Advance(index)
-	return nil
-}
-
-// entry waits until the log has the index.
-func (p *primary) entry(ctx context.Context, index uint64) (row, error) {
-	if _, err := p.appended.Wait(ctx, index, waitlist.Timeout(waitlist.Forever)); err != nil {
-		return row{}, err
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.log[index-1], nil
-}
-
 // stream ends with the context that it was dialed with, as in gRPC.
 type stream interface {
 	Send(index uint64, r row) error   // the backup must skip an index that it already has
@@ -84,9 +18,11 @@ type stream interface {
 
 var errDiverged = errors.New("backup has lost entries, or has some that the primary lacks")
 
-// replicate runs until ctx ends or the backup has diverged. Run it for each member of the quorum, including the
-// primary's own disk. A broken stream fails no request: the next one resumes from the durable index that the backup
-// reports, which also replaces any lost acks. Enable the transport's keepalive, so that a dead connection breaks.
+// replicate sends a backup the log in order and without gaps, until ctx ends or the backup has diverged. A broken stream
+// fails no request: the next one resumes from the durable index that the backup reports, which also replaces lost acks.
+//
+// Run it for each member of the quorum, including the primary's own disk. Enable the transport's keepalive, so that a dead
+// connection breaks.
 //
 // After errDiverged, the backup's old acks count for entries that it has lost. So first give it a new PeerID, then swap
 // the ids in one SetQuorum, and then rebuild it. Do not remove it and add it later: the smaller quorum would commit

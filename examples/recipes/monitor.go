@@ -12,10 +12,11 @@ type peerMarker[P any] interface {
 	PeerUp(peer P)
 }
 
-// monitor is a failure detector for one peer. It runs until ctx ends, and leaves the peer marked as it was. It probes
-// on its own, because fanout does not call a peer that is down. Several results in a row are needed either way, so one
-// lost probe fails no request. The interval is also the probe's timeout. Leave out lists whose requests are resent
-// after a reconnect.
+// monitor marks a peer as down after three failed probes in a row, and as up after two good ones, so one lost probe
+// fails no request. It runs until ctx ends, and leaves the peer marked as it was.
+//
+// probe must return when its context ends, which is after a second. It must not go through a fanout group, which does
+// not call a peer that is down. Leave out lists whose requests should wait for a reconnect.
 //
 // Before you retire a peer, cancel its monitor and wait for it to return. Otherwise a later PeerDown enrolls the peer
 // again, and it stays down forever.

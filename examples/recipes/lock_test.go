@@ -1,0 +1,115 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/fanout"
+)
+
+const ttl = 2 * timeout
+
+var errHeld = errors.New("held")
+
+type lease struct {
+	token   string
+	expires time.Time
+}
+
+// lockNode grants a lock to one token at a time.
+type lockNode struct{ locked[lease] }
+
+func (n *lockNode) lock(token string, expires time.Time) (err error) {
+	n.with(func(l *lease) {
+		if l.token != token && time.Now().Before(l.expires) {
+			err = errHeld
+		} else {
+			*l = lease{token, expires}
+		}
+	})
+	return err
+}
+
+func (n *lockNode) unlock(token string) {
+	n.with(func(l *lease) {
+		if l.token == token {
+			*l = lease{}
+		}
+	})
+}
+
+// newLocker returns a locker on five nodes, which it reaches through rpc.
+func newLocker(g *fanout.Group[string], rpc func(ctx context.Context, node string, handle func() error) error) (*locker, map[string]*lockNode) {
+	nodes := map[string]*lockNode{"a": {}, "b": {}, "c": {}, "d": {}, "e": {}}
+	return &locker{group: g, nodes: five, ttl: ttl,
+		lock: func(ctx context.Context, node, token string) error {
+			return rpc(ctx, node, func() error { return nodes[node].lock(token, time.Now().Add(ttl)) })
+		},
+		unlock: func(ctx context.Context, node, token string) {
+			_ = rpc(ctx, node, func() error { nodes[node].unlock(token); return nil }) // the lease expires anyway
+		},
+	}, nodes
+}
+
+func TestLock_HasOneOwner(t *testing.T) {
+	simulate(t, func(w *world) {
+		l, _ := newLocker(w.group(), func(ctx context.Context, node string, handle func() error) error {
+			_, err := call(ctx, w, node, func() (struct{}, error) { return struct{}{}, handle() })
+			return err
+		})
+		var owner lockNode
+		w.clients(func(ctx context.Context, client int) error {
+			expires, release, err := l.acquire(ctx)
+			if err != nil {
+				return err
+			}
+			if time.Now().Before(expires) {
+				assert.NoError(w, owner.lock(five[client], expires), "two owners")
+			}
+			if time.Sleep(w.upTo(timeout / 10)); w.fault() {
+				time.Sleep(ttl) // the owner is paused beyond its lease
+			}
+			owner.unlock(five[client])
+			release()
+			return nil
+		})
+	})
+}
+
+func TestLock_FailedAttemptUnlocksAtOnceAndDoesNotUndoItsRetry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const slow = ttl / 4
+		g := fanout.New[string](fanout.Config{})
+		defer func() { require.NoError(t, shutdown(t.Context(), g.List())) }()
+		l, nodes := newLocker(g, func(_ context.Context, node string, handle func() error) error {
+			if node == "e" {
+				time.Sleep(slow)
+				return errOutage
+			}
+			return handle()
+		})
+		for _, node := range []string{"c", "d"} { // the vote is split
+			require.NoError(t, nodes[node].lock("rival", time.Now().Add(ttl)))
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), slow/10)
+		defer cancel()
+		_, _, err := l.acquire(ctx)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+
+		nodes["c"].unlock("rival")
+		nodes["d"].unlock("rival")
+		_, release, err := l.acquire(t.Context())
+		require.NoError(t, err, "the first attempt still holds its nodes")
+		defer release()
+
+		time.Sleep(2 * slow) // the first attempt settles
+		_, _, err = l.acquire(t.Context())
+		require.ErrorIs(t, err, errHeld)
+	})
+}

@@ -1,0 +1,62 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+type errorOf struct{ row row }
+
+func (e errorOf) Error() string { return "could not write " + e.row.value }
+
+func TestWriteOnce_RetriesShareOneAttempt(t *testing.T) {
+	simulate(t, func(w *world) {
+		once := waitlist.New[uint64](waitlist.Options{Shards: 2})
+		var running, succeeded set[uint64]
+		var stored set[row]
+		w.clients(func(ctx context.Context, _ int) error {
+			id := uint64(w.now() / (timeout / 2)) // so clients repeat each other's ids
+			r := row{version: id}
+			if w.fault() {
+				r.value = "another body"
+			}
+			err := writeOnce(ctx, once, id, r, func(r row) error {
+				assert.True(w, running.add(id), "two attempts at once")
+				defer running.remove(id)
+				assert.False(w, succeeded.has(id), "an attempt after a success")
+				if w.travel("a"); w.fault() {
+					return errorOf{r}
+				}
+				succeeded.add(id)
+				stored.add(r)
+				return nil
+			})
+			assert.True(w, err != nil || stored.has(r), "the success of another body")
+			var failed errorOf
+			assert.True(w, !errors.As(err, &failed) || failed.row == r, "the error of another body")
+			return err
+		})
+	})
+}
+
+func TestWriteOnce_AnotherBodyDoesNotGetTheFirstOnesError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		once := waitlist.New[uint64](waitlist.Options{})
+		conflict := func(row) error {
+			time.Sleep(time.Second)
+			return errConflict
+		}
+		go func() { assert.Equal(t, errConflict, writeOnce(t.Context(), once, 7, row{value: "first"}, conflict)) }()
+		synctest.Wait()
+		require.Equal(t, errReusedID, writeOnce(t.Context(), once, 7, row{value: "second"}, conflict))
+		synctest.Wait()
+	})
+}

@@ -1,0 +1,85 @@
+package recipes
+
+import (
+	"context"
+	"sync"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+// primary appends to a log with backpressure. A write succeeds only when a quorum holds it, and the log never has more
+// uncommitted entries than the limit. A write takes a slot before it is appended, and holds it until the entry commits,
+// even if the caller has left. No list counts the callers that wait for a slot.
+//
+// It is for a fixed primary whose backups start empty. With elections or restarts, use term. To stop, shut down commits,
+// then cancel the streams, and close appended last: pending writes need both to commit.
+type primary struct {
+	commits  *waitlist.WatermarkList[uint64]
+	appended *waitlist.WatermarkList[uint64] // wakes the streams
+	slots    chan struct{}
+
+	mu  sync.Mutex
+	log []row // the first has index 1
+}
+
+func newPrimary(quorum waitlist.Quorum, limit int) (*primary, error) {
+	p := &primary{
+		commits:  waitlist.NewWatermarkList(uint64(0), waitlist.Options{Name: "commits"}),
+		appended: waitlist.NewWatermarkList(uint64(0), waitlist.Options{Name: "longpoll"}), // the alerts ignore this name
+		slots:    make(chan struct{}, limit),
+	}
+	p.commits.Appended(0)
+	if _, err := p.commits.SetQuorum(quorum, nil); err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+func (p *primary) write(ctx context.Context, r row) error {
+	if ctx.Err() != nil { // select would choose at random
+		return context.Cause(ctx)
+	}
+	select {
+	case p.slots <- struct{}{}:
+	case <-ctx.Done():
+		return context.Cause(ctx) // not in the log
+	}
+	result := make(chan error, 1)
+	end := func(err error) {
+		<-p.slots
+		result <- err
+	}
+	if err := p.append(r, end); err != nil {
+		end(err) // not in the log
+	}
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx) // the entry may still commit
+	}
+}
+
+func (p *primary) append(r row, end func(error)) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	index := uint64(len(p.log)) + 1
+	err := p.commits.Add(index, func(out waitlist.Outcome[uint64]) { end(out.Err) }, waitlist.Timeout(waitlist.Forever))
+	if err != nil {
+		return err
+	}
+	p.log = append(p.log, r)
+	p.commits.Appended(index)
+	p.appended.Advance(index)
+	return nil
+}
+
+// entry waits until the log has the index.
+func (p *primary) entry(ctx context.Context, index uint64) (row, error) {
+	if _, err := p.appended.Wait(ctx, index, waitlist.Timeout(waitlist.Forever)); err != nil {
+		return row{}, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.log[index-1], nil
+}

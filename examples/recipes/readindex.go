@@ -1,0 +1,24 @@
+package recipes
+
+import "context"
+
+// readIndex returns an index at or beyond every write that had succeeded when it was called, under any leader. Pass it
+// to readAfter, on any node, for a linearizable read.
+//
+// It confirms that the node still leads by waiting for a majority to ack a heartbeat that started after the call. Reads
+// share these rounds, and a later round makes up for a lost one. A peer must not ack once it has seen a higher term.
+func (t *term) readIndex(ctx context.Context) (uint64, error) {
+	index := max(t.commits.Watermark(), t.first) // a new leader does not know how much has committed
+	if _, err := t.rounds.Wait(ctx, t.round.Load()+1); err != nil {
+		return 0, err
+	}
+	return index, nil
+}
+
+// startRound returns the number to send in the next heartbeat. Call it from one goroutine. For faster reads, send a
+// heartbeat early when rounds.Len is above 0.
+func (t *term) startRound() uint64 {
+	round := t.round.Add(1)
+	t.rounds.Appended(round)
+	return round
+}

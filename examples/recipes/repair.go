@@ -1,0 +1,45 @@
+package recipes
+
+import (
+	"context"
+
+	"github.com/waitlist-go/waitlist/fanout"
+)
+
+// readWithRepair returns a row that is at least as new as every write that a majority of these replicas had stored when
+// it was called. It asks a majority, hedges if one is slow, and queues a repair for each that returned an older row.
+//
+// It is not linearizable. A write that is in flight or has failed may be on a minority, so one read can return it and
+// the next an older row. Repair may also spread a write whose client got an error.
+//
+// It needs these of the store:
+//   - No two writes of a key have the same version. End each version with the writer's id, for example.
+//   - A replica keeps the highest version, and rejects no write on a condition: repair would overrule the rejection.
+//   - A delete is a write of a tombstone, which stays until every replica has it. Otherwise repair restores the row.
+//   - get returns a missing key as version 0, not as an error.
+func readWithRepair(ctx context.Context, g *fanout.Group[string], nearestFirst []string, repairs *hintQueue,
+	get func(ctx context.Context, replica string) (row, error)) (row, error) {
+	repair := func(all []fanout.Reply[string, row], _ error) {
+		best := newest(all)
+		for _, r := range all {
+			if r.Err == nil && r.Value.version < best.version {
+				repairs.offer(hint{r.Peer, best})
+			}
+		}
+	}
+	replies, err := fanout.Call(ctx, g, nearestFirst, get,
+		fanout.Options[string, row]{Adaptive: true, CancelUnused: true, Settled: repair})
+	if err != nil {
+		return row{}, err // without a majority, even the newest reply may be stale
+	}
+	return newest(replies), nil
+}
+
+func newest(replies []fanout.Reply[string, row]) (best row) {
+	for _, r := range replies {
+		if r.Err == nil && r.Value.version > best.version {
+			best = r.Value
+		}
+	}
+	return best
+}

@@ -1,0 +1,109 @@
+package recipes
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+var (
+	errNotLeader   = errors.New("not the leader")                               // the entry is not in the log
+	errSteppedDown = errors.New("leader stepped down; the result is not known") // the next leader may commit it
+)
+
+// term is one term of a leader that counts acks itself. A proposal succeeds only when a majority of the voters holds
+// its entry, so that every later leader has it. Each term has its own lists, so no ack counts in another term.
+//
+// Elections and log matching are yours, and must follow Raft. A peer acks an index only when its log is durable and
+// equals the leader's up to there. The leader's own disk acks like any other peer.
+type term struct {
+	number  uint64
+	first   uint64                          // the index of this term's first entry
+	commits *waitlist.WatermarkList[uint64] // by log index
+	rounds  *waitlist.WatermarkList[uint64] // by heartbeat: see readIndex
+	round   atomic.Uint64                   // the last round that has started
+	enqueue func(entry)                     // hands an entry to the log writer under mu, so it must not block
+
+	mu          sync.Mutex
+	last        uint64 // the last index in the log
+	config      config
+	configIndex uint64 // the config may change once this index has committed
+	ended       bool
+}
+
+type entry struct {
+	term, index uint64
+	command     string // empty in a no-op and in a change of config
+	config      config // nil unless it changes
+}
+
+// ack is a peer's response to an append or a heartbeat.
+type ack struct {
+	peer               waitlist.PeerID
+	term, index, round uint64 // term and round are echoed from the leader's message
+}
+
+// beginTerm starts a term for a leader whose log ends at last, and is known to be committed up to committed. c is the
+// latest config in that log.
+func beginTerm(number, committed, last uint64, c config, enqueue func(entry)) (*term, error) {
+	t := &term{number: number, first: last + 1, last: last, configIndex: last + 1, enqueue: enqueue}
+	t.commits = waitlist.NewWatermarkList(committed, waitlist.Options{
+		Capacity: 10_000,             // with no timeout, this bounds the uncommitted proposals
+		Timeout:  waitlist.Forever,   // a leader that loses its majority must step down
+		Executor: waitlist.InOrder(), // no callback runs under mu
+	})
+	t.rounds = waitlist.NewWatermarkList(uint64(0), waitlist.Options{Capacity: 10_000})
+	t.commits.BeginTerm(t.first)
+	t.rounds.Appended(0)
+	if err := t.setConfigLocked(c); err != nil {
+		return nil, err
+	}
+	t.appendLocked(entry{}) // a no-op, with which the entries of earlier terms commit
+	return t, nil
+}
+
+func (t *term) appendLocked(e entry) {
+	t.last++
+	e.term, e.index = t.number, t.last
+	t.commits.Appended(t.last)
+	t.enqueue(e)
+}
+
+// propose calls reply exactly once, unless it returns an error. Then the command is not in the log. Successes are
+// reported in the order of the log. reply must not block.
+func (t *term) propose(command string, reply func(index uint64, err error)) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.ended {
+		return errNotLeader
+	}
+	err := t.commits.Add(t.last+1, func(out waitlist.Outcome[uint64]) { reply(out.Key, out.Err) })
+	if err == nil {
+		t.appendLocked(entry{command: command})
+	}
+	return err
+}
+
+// acked counts a response, and returns the commit index, up to which the node may apply its log.
+func (t *term) acked(a ack) (committed uint64) {
+	if a.term == t.number {
+		t.commits.Ack(a.index, a.peer)
+		t.rounds.Ack(a.round, a.peer)
+	}
+	return t.commits.Watermark()
+}
+
+// stepDown ends the term. Once it has returned, nothing more is enqueued, and every reply has returned. Call it, and
+// drain the log writer, before the node accepts another leader's entries. Do not call it from a reply, or under a lock
+// that a reply takes.
+func (t *term) stepDown() {
+	t.mu.Lock() // waits for a proposal that is between Add and enqueue
+	t.ended = true
+	t.mu.Unlock()
+	t.rounds.Close()
+	t.commits.FailAll(errSteppedDown)
+	t.commits.Close()
+	<-t.commits.Done() // waits for callbacks that an ack had already claimed
+}

@@ -1,0 +1,56 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/fanout"
+)
+
+// writeBatch writes n items, each to a majority of its replicas, and returns one HTTP status for a sender that drops
+// its batch after a 4xx. 200 means that every item is stored. A 4xx means that each item is either stored, or rejected
+// by so many replicas that no retry can store it. Anything else gives 503. Log the error.
+//
+// g needs Config.PreferOutage, and writes must be idempotent. put returns a result for each item, because one status
+// for a whole RPC cannot say which items it blames: with Batch, one item's conflict would hide another's outage.
+func writeBatch(ctx context.Context, g *fanout.Group[string], n int, replicas func(item int) []string,
+	put func(ctx context.Context, replica string, items []int) ([]fanout.Result[struct{}], error)) (status int, err error) {
+	majority := func(item int) ([]string, int, error) { return replicas(item), 0, nil }
+	rpc := func(ctx context.Context, replica string, items []int) ([]fanout.Result[struct{}], error) {
+		results, err := put(ctx, replica, items)
+		if err != nil {
+			return nil, fmt.Errorf("whole request failed: %v", err) // not %w: even a 4xx blames no item
+		}
+		return results, nil
+	}
+	_, err = fanout.Gather(ctx, g, n, majority, rpc, fanout.GatherOptions[string, struct{}]{Classify: classify})
+	if err == nil {
+		return http.StatusOK, nil
+	}
+	if status, ok := rejection(err); ok { // Gather returns the error that is most worth a retry
+		return status, err
+	}
+	return http.StatusServiceUnavailable, err
+}
+
+type httpError int
+
+func (e httpError) Error() string { return fmt.Sprint("HTTP ", int(e)) }
+
+// rejection returns the status of an error that a retry would get again.
+func rejection(err error) (status int, ok bool) {
+	var e httpError
+	ok = errors.As(err, &e) && e/100 == 4 && e != http.StatusRequestTimeout && e != http.StatusTooManyRequests
+	return int(e), ok
+}
+
+// classify also suits a Call.
+func classify(err error) waitlist.Class {
+	if _, ok := rejection(err); ok {
+		return 1
+	}
+	return 0 // an outage, like a peer that is down
+}
