@@ -56,6 +56,29 @@ func TestFanout_NamesAHungPeerAndNoHealthyOne(t *testing.T) {
 	}
 }
 
+func TestFanout_ShowsErrorsThatBlameTheRequestWhileTheyAreRecent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := fanout.New[string](fanout.Config{Options: waitlist.Options{TrackPeers: true}})
+		defer g.List().Close()
+		h := Handler(List("reads", g.List()))
+		read := func(err error) {
+			for range 100 {
+				_, _ = fanout.Call(t.Context(), g, []string{"fra", "ams", "lon"},
+					func(context.Context, string) (int, error) { return 0, err },
+					fanout.Options[string, int]{Classify: func(error) waitlist.Class { return 1 }})
+				time.Sleep(time.Second)
+			}
+		}
+		read(errors.New("no such row"))
+		require.Empty(t, getJSON(t, h, "").Unhealthy)
+		for _, format := range []string{"html", "text", "json"} {
+			require.Contains(t, get(t, h, "?format="+format).Body.String(), "of recent responses blame the request: no such row")
+		}
+		read(nil)
+		require.NotContains(t, get(t, h, "?format=text").Body.String(), "no such row")
+	})
+}
+
 func TestFanout_PageWideNamesDoNotBlameAHealthyPeer(t *testing.T) {
 	g := fanout.New[string](fanout.Config{})
 	g.List().PeerDown(g.Roster().ID("lon"), nil)

@@ -158,6 +158,7 @@ func (r *reading) healthOf(p health.Peer) healthView {
 			v.Detail += ", " + grouped(v.Canceled) + " canceled"
 		}
 	}
+	v.Detail += blameDetail(p.Verdict)
 	return v
 }
 

@@ -64,6 +64,14 @@ func failingDetail(v health.Verdict) string {
 	return fmt.Sprintf("%s of %s failed", grouped(uint64(v.Recent.Failures)), plural(uint64(v.Recent.Results), "recent request"))
 }
 
+// blameDetail describes recent errors that blame the request, unless they are why the peer is failing.
+func blameDetail(v health.Verdict) string {
+	if v.Blamed || v.Recent.Blamed <= 0 {
+		return ""
+	}
+	return fmt.Sprintf("; %s of recent responses blame the request: %s", percent(v.Recent.Blamed/v.Recent.Results), safetext.Of(v.LastBlame))
+}
+
 func slowDetail(v health.Verdict) string {
 	detail := fmt.Sprintf("responds in %s, other peers in %s", latency(v.Recent.Successes.Mean()), latency(v.Others))
 	if v.Slowed {

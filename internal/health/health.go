@@ -48,6 +48,7 @@ type Verdict struct {
 	Unanswered   float64       // recent requests without a response
 	Blamed       bool          // it is failing by errors that blame the request
 	LastError    error         // the last of those; otherwise the last that blames the peer
+	LastBlame    error         // the last that blames the request, whatever its State
 	Slowed       bool          // it is slow and used to be fast, so it is not merely far away; whatever its State
 	Best, Others time.Duration // the latencies that it was compared with
 }
@@ -88,7 +89,7 @@ func baselineOf(h *window.History, now time.Time) baseline {
 // judge returns the state of a peer that is not down.
 func judge(w *window.Window, list baseline, now time.Time) Verdict {
 	c := w.Recent(now)
-	v := Verdict{Recent: c, LastError: w.LastFailure, Best: w.Best()}
+	v := Verdict{Recent: c, LastError: w.LastFailure, LastBlame: w.LastBlame, Best: w.Best()}
 	for _, span := range w.Spans(now) {
 		v.Unanswered = max(v.Unanswered, span.Requests-span.Answers)
 	}
