@@ -21,6 +21,9 @@ const ms = time.Millisecond
 
 func call(t *testing.T, g *fanout.Group[int], peers [3]behavior, opts fanout.Options[int, int]) {
 	_, _ = fanout.Call(t.Context(), g, []int{0, 1, 2}, func(ctx context.Context, peer int) (int, error) {
+		if peers[peer].latency <= 0 { // under -race, Go 1.26.8 crashes if a bubble selects on timers that are already due
+			return 0, peers[peer].err
+		}
 		select {
 		case <-time.After(peers[peer].latency):
 			return 0, peers[peer].err
