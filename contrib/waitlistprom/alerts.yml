@@ -1,5 +1,7 @@
 # Alert rules for waiting lists. Adjust the thresholds to your service.
 # Checked and tested with promtool; see alerts_test.yml.
+#
+# Keep the rules in one group and in this order: each reads the results of those above it.
 groups:
   - name: waitlist
     rules:
@@ -8,6 +10,234 @@ groups:
       # in the name of such a list, or add its name to this pattern.
       - record: list:waitlist_parked:exempt
         expr: max by (job, instance, list) (waitlist_parked{list=~"(?i).*long.?poll.*"})
+
+      # ---- How many calls fail, and why ----
+      # The label "cause" is timeout, unreachable, nacked (by errors that blame the request), failed or rejected.
+
+      # Errors that blame the request, such as "not found", also end it as unreachable. They are deducted. Only an
+      # instrumented list counts them. One that is merely watched has no outage while its peers hardly ever fail.
+      - record: list:waitlist_ended_total:outages5m
+        expr: |
+          sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m]))
+            - sum by (job, instance, list) (increase(waitlist_request_errors_total[5m]))
+            or sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m]))
+              unless sum by (job, instance, list) (rate(waitlist_peer_failures_total[5m]))
+                <= 0.01 * sum by (job, instance, list) (rate(waitlist_ended_total[5m]))
+
+      # Calls by end, with "rejected" as one more end.
+      - record: list:waitlist_calls:increase5m
+        expr: |
+          sum by (job, instance, list, end) (
+            increase(waitlist_ended_total[5m]) or label_replace(increase(waitlist_refused_total[5m]), "end", "rejected", "", ""))
+
+      - record: list:waitlist_failures:increase5m
+        expr: |
+          sum by (job, instance, list, cause) (
+            label_replace(list:waitlist_calls:increase5m{end=~"timed_out|canceled"}, "cause", "timeout", "", "")
+              unless on (job, instance, list) list:waitlist_parked:exempt
+            or label_replace(list:waitlist_calls:increase5m{end=~"failed|send_failed|truncated|closed"}, "cause", "failed", "", "")
+            or label_replace(list:waitlist_calls:increase5m{end="rejected"}, "cause", "rejected", "", "")
+            or label_replace(list:waitlist_ended_total:outages5m, "cause", "unreachable", "", "")
+            or label_replace(list:waitlist_calls:increase5m{end="unreachable"} - ignoring (end) list:waitlist_ended_total:outages5m
+              or ignoring (end) list:waitlist_calls:increase5m{end="unreachable"}, "cause", "nacked", "", ""))
+
+      # Rejections are compared with the requests that were accepted, since those may take long to end.
+      - record: list:waitlist_failures:ratio5m
+        expr: |
+          list:waitlist_failures:increase5m{cause!="rejected"}
+            / on (job, instance, list) group_left () (sum by (job, instance, list) (list:waitlist_calls:increase5m) > 0)
+          or list:waitlist_failures:increase5m{cause="rejected"}
+            / on (job, instance, list) group_left () (sum by (job, instance, list) (
+              list:waitlist_calls:increase5m{end="rejected"} or increase(waitlist_added_total[5m])) > 0)
+
+      # The next three rules do the same for the last minute. If it has only one scrape, two minutes stand in, unless the target is gone.
+      - record: list:waitlist_calls:rate1m
+        expr: |
+          sum by (job, instance, list, end) (
+            rate(waitlist_ended_total[1m]) or rate(waitlist_ended_total[2m])
+              or label_replace(rate(waitlist_refused_total[1m]) or rate(waitlist_refused_total[2m]), "end", "rejected", "", ""))
+            and on (job, instance, list) waitlist_ended_total
+
+      - record: list:waitlist_ended_total:outage_rate1m
+        expr: |
+          sum by (job, instance, list) (list:waitlist_calls:rate1m{end="unreachable"})
+            - sum by (job, instance, list) (rate(waitlist_request_errors_total[1m]) or rate(waitlist_request_errors_total[2m]))
+            or sum by (job, instance, list) (list:waitlist_calls:rate1m{end="unreachable"}) and list:waitlist_ended_total:outages5m
+
+      - record: list:waitlist_failures:ratio1m
+        expr: |
+          sum by (job, instance, list, cause) (
+            label_replace(list:waitlist_calls:rate1m{end=~"timed_out|canceled"}, "cause", "timeout", "", "")
+              unless on (job, instance, list) list:waitlist_parked:exempt
+            or label_replace(list:waitlist_calls:rate1m{end=~"failed|send_failed|truncated|closed"}, "cause", "failed", "", "")
+            or label_replace(list:waitlist_ended_total:outage_rate1m, "cause", "unreachable", "", "")
+            or label_replace(list:waitlist_calls:rate1m{end="unreachable"} - ignoring (end) list:waitlist_ended_total:outage_rate1m
+              or ignoring (end) list:waitlist_calls:rate1m{end="unreachable"}, "cause", "nacked", "", "")
+          ) / on (job, instance, list) group_left () (sum by (job, instance, list) (list:waitlist_calls:rate1m) > 0)
+          or sum by (job, instance, list, cause) (label_replace(list:waitlist_calls:rate1m{end="rejected"}, "cause", "rejected", "", ""))
+            / on (job, instance, list) group_left () (sum by (job, instance, list) (
+              list:waitlist_calls:rate1m{end="rejected"} or rate(waitlist_added_total[1m]) or rate(waitlist_added_total[2m])) > 0)
+
+      # ---- Outages: one critical alert for each list ----
+      # These alerts have no "for", because it would start again whenever the cause changes. The records do the waiting.
+
+      # The share of the last minute's calls that failed, whatever the cause. A run of "not found" is no outage, so errors
+      # that blame the request count only if they make a peer fail, as a full disk does.
+      - record: list:waitlist_outage:ratio1m
+        expr: |
+          sum by (job, instance, list) (
+            list:waitlist_failures:ratio1m{cause!="nacked"}
+              or list:waitlist_failures:ratio1m and on (job, instance, list) (
+                waitlist_peer_state{state="failing"} == 1
+                  unless ignoring (state) rate(waitlist_peer_failures_total[2m]) > 0.03 * rate(waitlist_peer_successes_total[2m])))
+
+      # 1 if a cause has failed too many calls in five minutes, and has not mostly stopped since. This finds partial
+      # outages, and those under thin traffic.
+      - record: list:waitlist_outage:severe5m
+        expr: |
+          group by (job, instance, list, cause) (
+            (list:waitlist_failures:ratio5m > 0.5 and list:waitlist_failures:increase5m > 3
+              or list:waitlist_failures:ratio5m{cause="unreachable"} > 0.01 and list:waitlist_failures:increase5m > 10)
+              unless avg_over_time(list:waitlist_failures:ratio1m[1m15s]) < list:waitlist_failures:ratio5m / 4)
+            or 0 * list:waitlist_failures:increase5m
+
+      # The causes that deserve a page, with their shares. In the first clause, more than 60% of the calls have failed for
+      # a minute, which outlasts the burst of a leader change. In the others, one cause has been severe for 1, 2 or 5 minutes.
+      - record: list:waitlist_outage:causes
+        expr: |
+          list:waitlist_failures:ratio1m > 0.1 and on (job, instance, list) (
+            list:waitlist_outage:ratio1m and list:waitlist_outage:ratio1m offset 1m > 0.6
+              and min_over_time(list:waitlist_outage:ratio1m[1m]) > 0.6
+              and sum by (job, instance, list) (list:waitlist_failures:increase5m) > 3)
+          or list:waitlist_failures:ratio5m{cause="unreachable"}
+            and list:waitlist_outage:severe5m offset 1m == 1 and min_over_time(list:waitlist_outage:severe5m[1m]) == 1
+          or list:waitlist_failures:ratio5m{cause=~"timeout|rejected"}
+            and list:waitlist_outage:severe5m offset 2m == 1 and min_over_time(list:waitlist_outage:severe5m[2m]) == 1
+          or list:waitlist_failures:ratio5m
+            and list:waitlist_outage:severe5m offset 5m == 1 and min_over_time(list:waitlist_outage:severe5m[5m]) == 1
+
+      # One cause for each list. An outage keeps the cause that it began with until it is over, so that it pages once.
+      # Only "nacked" gives way to another, since a list may always have such errors.
+      - record: list:waitlist_outage
+        expr: |
+          list:waitlist_outage{cause!="nacked"} and on (job, instance, list) (
+            list:waitlist_outage:causes{cause!="nacked"} or avg_over_time(list:waitlist_outage:ratio1m[1m15s]) > 0.4)
+          or on (job, instance, list) topk by (job, instance, list) (1, list:waitlist_outage:causes{cause!="nacked"})
+          or on (job, instance, list) list:waitlist_outage:causes
+          or on (job, instance, list) list:waitlist_outage and on (job, instance, list)
+            avg_over_time(list:waitlist_outage:ratio1m[1m15s]) > 0.4
+
+      - alert: WaitlistRequestsTimeOut
+        expr: max by (job, instance, list) (list:waitlist_outage{cause="timeout"})
+        labels:
+          severity: critical
+        annotations:
+          summary: Most requests in {{ $labels.list }} time out or are canceled.
+          description: Too few peers respond in time. The debug page and the alerts on peers name them.
+
+      - alert: WaitlistUnreachable
+        expr: max by (job, instance, list) (list:waitlist_outage{cause="unreachable"})
+        labels:
+          severity: critical
+        annotations:
+          summary: More than 1% of the requests in {{ $labels.list }} lose their quorum.
+          description: >-
+            Too many peers nack or are down to reach quorum. waitlist_peer_refused_total shows which.
+
+      - alert: WaitlistMostRequestsNacked
+        expr: max by (job, instance, list) (list:waitlist_outage{cause="nacked"})
+        labels:
+          severity: critical
+        annotations:
+          summary: Most requests in {{ $labels.list }} fail with errors that blame the request.
+          description: With TrackPeers, the debug page shows the errors. Look for full disks, expired credentials or a bad client.
+
+      - alert: WaitlistRequestsFail
+        expr: max by (job, instance, list) (list:waitlist_outage{cause="failed"})
+        labels:
+          severity: critical
+        annotations:
+          summary: Most requests in {{ $labels.list }} fail on this node.
+          description: Sends fail, peers return fatal errors, or the application aborts requests. See waitlist_ended_total by end.
+
+      - alert: WaitlistRefusesMostRequests
+        expr: max by (job, instance, list) (list:waitlist_outage{cause="rejected"})
+        labels:
+          severity: critical
+        annotations:
+          summary: Most requests for {{ $labels.list }} are rejected.
+          description: >-
+            Too many peers are down to reach quorum, or the list is full or closed. The error from Add
+            says which.
+
+      # ---- Lesser trouble of a list's clients ----
+      # Each is quiet during an outage, and a warning also while another of these fires.
+
+      - alert: WaitlistOldestTooOld
+        expr: |
+          max by (job, instance, list) (waitlist_oldest_age_seconds) > 600
+            unless on (job, instance, list) list:waitlist_parked:exempt
+            unless on (job, instance, list) list:waitlist_outage
+        labels:
+          severity: critical
+        annotations:
+          summary: A request in {{ $labels.list }} has waited for {{ $value | humanizeDuration }}.
+          description: >-
+            No response or timeout has ended it. The debug page shows its key and the missing peers.
+            If long waits are expected, exempt the list. With ManualSweep, check that the list is
+            still swept.
+
+      - alert: WaitlistRequestsTimeOut
+        expr: |
+          sum by (job, instance, list) (rate(waitlist_ended_total{end=~"timed_out|canceled"}[5m]))
+            > 0.01 * sum by (job, instance, list) (rate(waitlist_ended_total[5m]))
+            unless on (job, instance, list) list:waitlist_parked:exempt
+            unless on (job, instance, list) list:waitlist_outage
+            unless on (job, instance, list) ALERTS{alertname=~"Waitlist(RequestsFail|RefusesRequests|OldestTooOld)", alertstate="firing"}
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: More than 1% of the requests in {{ $labels.list }} time out or are canceled.
+          description: >-
+            Peers do not respond in time. A Wait whose context expires counts as canceled.
+            If no alert names a peer, check the callers' deadlines, the network and the load on all peers.
+
+      - alert: WaitlistRequestsFail
+        expr: |
+          sum by (job, instance, list) (
+            rate(waitlist_ended_total{end=~"failed|send_failed|truncated|closed"}[5m])
+              or (rate(waitlist_ended_total{end="session_ended"}[5m])
+                unless on (job, instance, list) list:waitlist_parked:exempt)
+          ) > 0.05 * sum by (job, instance, list) (rate(waitlist_ended_total[5m]))
+            unless on (job, instance, list) list:waitlist_outage
+            unless on (job, instance, list) ALERTS{alertname=~"Waitlist(RequestsTimeOut|RefusesRequests|OldestTooOld)", alertstate="firing"}
+        for: 10m # outlasts the burst of one leader change
+        labels:
+          severity: warning
+        annotations:
+          summary: More than 5% of the requests in {{ $labels.list }} fail on this node.
+          description: Sends fail, sessions end, or the application aborts requests. See waitlist_ended_total by end.
+
+      - alert: WaitlistRefusesRequests
+        expr: |
+          sum by (job, instance, list) (rate(waitlist_refused_total[5m]))
+            > 0.01 * (
+              sum by (job, instance, list) (rate(waitlist_added_total[5m]))
+                + sum by (job, instance, list) (rate(waitlist_refused_total[5m])))
+            unless on (job, instance, list) list:waitlist_outage
+            unless on (job, instance, list) ALERTS{alertname=~"Waitlist(RequestsTimeOut|RequestsFail|OldestTooOld)", alertstate="firing"}
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: More than 1% of the requests for {{ $labels.list }} are rejected.
+          description: >-
+            The list is full or closed, keys are duplicated, or peers are down. The error from Add
+            says which.
+
+      # ---- Peers: one warning for each peer of a list ----
+      # The first to fire keeps the others quiet.
 
       # A silent peer counts as failing if some of its RPCs return while many time out.
       - record: peer:waitlist_peer_state:failing
@@ -20,6 +250,7 @@ groups:
       - alert: WaitlistPeerDown
         expr: |
           max by (job, instance, list, peer) (waitlist_peer_state{state="down"}) == 1
+            unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerDown", alertstate="firing"}
         for: 2m
         labels:
           severity: warning
@@ -31,6 +262,7 @@ groups:
       - alert: WaitlistPeerFlapping
         expr: |
           max by (job, instance, list, peer) (changes(waitlist_peer_down[15m]) and waitlist_peer_down) >= 5
+            unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerFlapping", alertstate="firing"}
         labels:
           severity: warning
         annotations:
@@ -43,6 +275,7 @@ groups:
             min_over_time(waitlist_peer_state{state="silent"}[2m15s]) and waitlist_peer_state{state="silent"}) == 1
             unless peer:waitlist_peer_state:failing == 1
             unless on (job, instance, list) list:waitlist_parked:exempt
+            unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerSilent", alertstate="firing"}
         for: 1m15s
         labels:
           severity: warning
@@ -60,6 +293,7 @@ groups:
               unless on (job, instance, list, peer) max_over_time(ALERTS{alertname="WaitlistPeerSilent", alertstate="firing"}[6m]))
             unless on (job, instance, list, peer) min_over_time(waitlist_peer_state{state="down"}[3m]) == 1
             unless on (job, instance, list) list:waitlist_parked:exempt
+            unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerFailing", alertstate="firing"}
         for: 4m
         labels:
           severity: warning
@@ -72,6 +306,7 @@ groups:
           max by (job, instance, list, peer) (avg_over_time(waitlist_peer_state{state="slow"}[3m])) > 0.5
             and on (job, instance, list, peer) max_over_time(waitlist_peer_slowed[3m]) == 1
             unless on (job, instance, list) list:waitlist_parked:exempt
+            unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerSlow", alertstate="firing"}
         for: 5m
         labels:
           severity: warning
@@ -79,22 +314,10 @@ groups:
           summary: Peer {{ $labels.peer }} has become slow in {{ $labels.list }}.
           description: It is much slower than the other peers, and than it used to be. Check its load, disk and network.
 
-      # Counts only nacks that arrive before the request ends.
-      - alert: WaitlistPeerNacks
-        expr: |
-          sum by (job, instance, list, peer) (rate(waitlist_peer_refused_total[5m]))
-            > 0.5 * (sum by (job, instance, list, peer) (rate(waitlist_peer_requests_total[5m])) > 0)
-            and on (job, instance, list, peer) waitlist_peer_state{state="failing"} == 1
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: Peer {{ $labels.peer }} nacks most requests in {{ $labels.list }}.
-          description: It fails fast, as with a refused connection or a full disk. The quorum may still hide this from clients.
-
       - alert: WaitlistPeerLagging
         expr: |
           max by (job, instance, list, peer) (waitlist_peer_state{state="lagging"}) == 1
+            unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerLagging", alertstate="firing"}
         for: 5m
         labels:
           severity: warning
@@ -102,77 +325,54 @@ groups:
           summary: Peer {{ $labels.peer }} lags in {{ $labels.list }}.
           description: It stays several seconds behind the log. waitlist_peer_lag shows how far.
 
+      # It always comes with WaitlistPeerLagging, so it only informs.
       - alert: WaitlistQuorumAtRisk
         expr: |
           sum by (job, instance, list) (waitlist_quorum_at_risk) > 0
         for: 5m
         labels:
-          severity: warning
+          severity: info
         annotations:
           summary: One more failure would stop commits in {{ $labels.list }}.
           description: A member lags and no other can be spared. Do not restart another until it has caught up.
 
-      - alert: WaitlistRequestsFail
+      # For exempt lists, since elsewhere WaitlistPeerFailing comes first. Counts only nacks that arrive before the request ends.
+      - alert: WaitlistPeerNacks
         expr: |
-          sum by (job, instance, list) (
-            rate(waitlist_ended_total{end=~"failed|send_failed|truncated|closed"}[5m])
-              or (rate(waitlist_ended_total{end="session_ended"}[5m])
-                unless on (job, instance, list) list:waitlist_parked:exempt)
-          ) > 0.05 * sum by (job, instance, list) (rate(waitlist_ended_total[5m]))
-        for: 10m # outlasts the burst of one leader change
-        labels:
-          severity: warning
-        annotations:
-          summary: More than 5% of the requests in {{ $labels.list }} fail on this node.
-          description: Sends fail, sessions end, or the application aborts requests. See waitlist_ended_total by end.
-
-      - alert: WaitlistRequestsFail
-        expr: |
-          sum by (job, instance, list) (increase(waitlist_ended_total{end=~"failed|send_failed|truncated|closed"}[5m]))
-            > 0.5 * sum by (job, instance, list) (increase(waitlist_ended_total[5m])) > 3
-        for: 5m
-        labels:
-          severity: critical
-        annotations:
-          summary: Most requests in {{ $labels.list }} fail on this node.
-          description: Sends fail, peers return fatal errors, or the application aborts requests. See waitlist_ended_total by end.
-
-      - alert: WaitlistRequestsTimeOut
-        expr: |
-          sum by (job, instance, list) (rate(waitlist_ended_total{end=~"timed_out|canceled"}[5m]))
-            > 0.01 * sum by (job, instance, list) (rate(waitlist_ended_total[5m]))
-            unless on (job, instance, list) list:waitlist_parked:exempt
+          sum by (job, instance, list, peer) (rate(waitlist_peer_refused_total[5m]))
+            > 0.5 * (sum by (job, instance, list, peer) (rate(waitlist_peer_requests_total[5m])) > 0)
+            and on (job, instance, list, peer) waitlist_peer_state{state="failing"} == 1
+            unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerNacks", alertstate="firing"}
+            unless on (job, instance, list, peer) ALERTS{alertname="WaitlistPeerFailing"}
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: More than 1% of the requests in {{ $labels.list }} time out or are canceled.
-          description: >-
-            Peers do not respond in time. A Wait whose context expires counts as canceled.
-            WaitlistPeerMissing names the peer; if it does not fire, check the network and the load on
-            all peers.
+          summary: Peer {{ $labels.peer }} nacks most requests in {{ $labels.list }}.
+          description: It fails fast, as with a refused connection or a full disk. The quorum may still hide this from clients.
 
-      - alert: WaitlistRequestsTimeOut
+      # The share of a list's timeouts that had no response from the peer, if more than 1% of its calls time out.
+      - record: peer:waitlist_peer_missing:ratio5m
         expr: |
-          sum by (job, instance, list) (increase(waitlist_ended_total{end=~"timed_out|canceled"}[5m]))
-            > 0.5 * sum by (job, instance, list) (increase(waitlist_ended_total[5m])) > 3
-            unless on (job, instance, list) list:waitlist_parked:exempt
-        for: 2m
-        labels:
-          severity: critical
-        annotations:
-          summary: Most requests in {{ $labels.list }} time out or are canceled.
-          description: Too few peers respond in time. WaitlistPeerMissing and WaitlistPeerSilent name them.
+          sum by (job, instance, list, peer) (increase(waitlist_peer_missing_total{end=~"timed_out|canceled"}[5m]))
+            / on (job, instance, list) group_left ()
+          (list:waitlist_failures:increase5m{cause="timeout"} and list:waitlist_failures:ratio5m > 0.01)
 
+      # A caller that gives up early misses healthy peers too. So the peer must be missing far more often than any other,
+      # unless most calls time out. With TrackPeers, it must also fail RPCs or never respond to some requests.
       - alert: WaitlistPeerMissing
         expr: |
-          sum by (job, instance, list, peer) (rate(waitlist_peer_missing_total{end=~"timed_out|canceled"}[5m]))
-            > on (job, instance, list) group_left ()
-          (0.5 * sum by (job, instance, list) (rate(waitlist_ended_total{end=~"timed_out|canceled"}[5m])))
-            and on (job, instance, list)
-          sum by (job, instance, list) (rate(waitlist_ended_total{end=~"timed_out|canceled"}[5m]))
-            > 0.01 * sum by (job, instance, list) (rate(waitlist_ended_total[5m]))
-            unless on (job, instance, list) list:waitlist_parked:exempt
+          peer:waitlist_peer_missing:ratio5m > 0.5
+            and (
+              peer:waitlist_peer_missing:ratio5m and on (job, instance, list) list:waitlist_failures:ratio5m{cause="timeout"} > 0.5
+                or topk by (job, instance, list) (1, peer:waitlist_peer_missing:ratio5m)
+                  and on (job, instance, list) count by (job, instance, list) (
+                    1.5 * peer:waitlist_peer_missing:ratio5m
+                      > on (job, instance, list) group_left () max by (job, instance, list) (peer:waitlist_peer_missing:ratio5m)) == 1)
+            unless on (job, instance, list, peer)
+              rate(waitlist_peer_responses_total[5m]) - rate(waitlist_peer_failures_total[5m]) > 0.99 * rate(waitlist_peer_requests_total[5m])
+            unless on (job, instance, list) (max_over_time(list:waitlist_outage[5m]) unless list:waitlist_outage) # what an outage left behind
+            unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerMissing"}
         for: 5m
         labels:
           severity: warning
@@ -182,67 +382,7 @@ groups:
             More than half of the requests that timed out had no response from this peer. Check its
             process, network and disk.
 
-      # Errors that blame the request, such as "not found", also end it as unreachable. They are deducted. Only an
-      # instrumented list counts them. One that is merely watched has no outage while its peers hardly ever fail.
-      - record: list:waitlist_ended_total:outages5m
-        expr: |
-          sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m]))
-            - sum by (job, instance, list) (increase(waitlist_request_errors_total[5m]))
-            or sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m]))
-              unless sum by (job, instance, list) (rate(waitlist_peer_failures_total[5m]))
-                <= 0.01 * sum by (job, instance, list) (rate(waitlist_ended_total[5m]))
-
-      # The second clause is for thin traffic.
-      - alert: WaitlistUnreachable
-        expr: |
-          list:waitlist_ended_total:outages5m > 0.01 * sum by (job, instance, list) (increase(waitlist_ended_total[5m])) > 10
-            or list:waitlist_ended_total:outages5m > 0.5 * sum by (job, instance, list) (increase(waitlist_ended_total[5m])) > 3
-        for: 1m # if PeerDown is called they all end at once, and later ones are rejected: see the next rule
-        labels:
-          severity: critical
-        annotations:
-          summary: More than 1% of the requests in {{ $labels.list }} lose their quorum.
-          description: >-
-            Too many peers nack or are down to reach quorum. waitlist_peer_refused_total shows which.
-
-      - alert: WaitlistMostRequestsNacked
-        expr: |
-          sum by (job, instance, list) (increase(waitlist_ended_total{end="unreachable"}[5m]))
-            > 0.5 * sum by (job, instance, list) (increase(waitlist_ended_total[5m])) > 3
-            unless on (job, instance, list) ALERTS{alertname="WaitlistUnreachable"}
-        for: 5m
-        labels:
-          severity: critical
-        annotations:
-          summary: Most requests in {{ $labels.list }} fail with errors that blame the request.
-          description: The debug page shows the errors. Look for full disks, expired credentials or a bad client.
-
-      - alert: WaitlistRefusesMostRequests
-        expr: |
-          sum by (job, instance, list) (rate(waitlist_refused_total[5m]))
-            > sum by (job, instance, list) (rate(waitlist_added_total[5m]))
-            and sum by (job, instance, list) (increase(waitlist_refused_total[5m])) > 3
-        for: 2m
-        labels:
-          severity: critical
-        annotations:
-          summary: Most requests for {{ $labels.list }} are rejected.
-          description: >-
-            Too many peers are down to reach quorum, or the list is full or closed. The error from Add
-            says which.
-
-      - alert: WaitlistOldestTooOld
-        expr: |
-          max by (job, instance, list) (waitlist_oldest_age_seconds) > 600
-            unless on (job, instance, list) list:waitlist_parked:exempt
-        labels:
-          severity: critical
-        annotations:
-          summary: A request in {{ $labels.list }} has waited for {{ $value | humanizeDuration }}.
-          description: >-
-            No response or timeout has ended it. The debug page shows its key and the missing peers.
-            If long waits are expected, exempt the list. With ManualSweep, check that the list is
-            still swept.
+      # ---- Bugs and misconfiguration ----
 
       - alert: WaitlistCallbacksBlock
         expr: |
@@ -259,21 +399,6 @@ groups:
           description: >-
             A callback blocks the goroutine that ended its request, or the executor's. Take
             a goroutine profile and look for the callback.
-
-      - alert: WaitlistRefusesRequests
-        expr: |
-          sum by (job, instance, list) (rate(waitlist_refused_total[5m]))
-            > 0.01 * (
-              sum by (job, instance, list) (rate(waitlist_added_total[5m]))
-                + sum by (job, instance, list) (rate(waitlist_refused_total[5m])))
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: More than 1% of the requests for {{ $labels.list }} are rejected.
-          description: >-
-            The list is full or closed, keys are duplicated, or peers are down. The error from Add
-            says which.
 
       - alert: WaitlistCallbackPanics
         expr: sum by (job, instance, list) (increase(waitlist_callback_panics_total[10m])) > 0

@@ -70,8 +70,7 @@ tests:
               summary: More than 1% of the requests in writes time out or are canceled.
               description: >-
                 Peers do not respond in time. A Wait whose context expires counts as canceled.
-                WaitlistPeerMissing names the peer; if it does not fire, check the network and the load on
-                all peers.
+                If no alert names a peer, check the callers' deadlines, the network and the load on all peers.
           - exp_labels: {severity: warning, job: node, instance: b, list: writes}
             exp_annotations: *timeouts
       - eval_time: 20m
@@ -112,7 +111,7 @@ tests:
           - exp_labels: {severity: critical, job: node, instance: a, list: reads}
             exp_annotations:
               summary: Most requests in reads fail with errors that blame the request.
-              description: The debug page shows the errors. Look for full disks, expired credentials or a bad client.
+              description: With TrackPeers, the debug page shows the errors. Look for full disks, expired credentials or a bad client.
       - {eval_time: 30m, alertname: WaitlistMostRequestsNacked, exp_alerts: []}
       - eval_time: 30m
         alertname: WaitlistUnreachable
@@ -141,15 +140,9 @@ tests:
       - {series: 'waitlist_added_total{job="node", instance="a", list="writes"}', values: '0+600x10 6100x30'}
       - {series: 'waitlist_refused_total{job="node", instance="a", list="writes"}', values: '0x10 0+600x30'}
     alert_rule_test:
+      - {eval_time: 13m, alertname: WaitlistUnreachable, exp_alerts: []}
+      - {eval_time: 30m, alertname: WaitlistRefusesRequests, exp_alerts: []}
       - eval_time: 13m
-        alertname: WaitlistUnreachable
-        exp_alerts:
-          - exp_labels: {severity: critical, job: node, instance: a, list: writes}
-            exp_annotations:
-              summary: More than 1% of the requests in writes lose their quorum.
-              description: >-
-                Too many peers nack or are down to reach quorum. waitlist_peer_refused_total shows which.
-      - eval_time: 30m
         alertname: WaitlistRefusesMostRequests
         exp_alerts:
           - exp_labels: {severity: critical, job: node, instance: a, list: writes}
@@ -221,21 +214,38 @@ tests:
     input_series:
       - {series: 'waitlist_added_total{job="node", instance="a", list="writes"}', values: '0+600x40'}
       - {series: 'waitlist_refused_total{job="node", instance="a", list="writes"}', values: '0+60x40'}
+      - {series: 'waitlist_ended_total{job="node", instance="a", list="writes", end="reached"}', values: '0x40'} # they wait long
       # One that rejects everything, as a closed one does.
       - {series: 'waitlist_added_total{job="node", instance="b", list="writes"}', values: '0x40'}
       - {series: 'waitlist_refused_total{job="node", instance="b", list="writes"}', values: '0+60x40'}
     alert_rule_test:
       - eval_time: 20m
+        alertname: WaitlistRefusesMostRequests
+        exp_alerts:
+          - exp_labels: {severity: critical, job: node, instance: b, list: writes}
+            exp_annotations:
+              summary: Most requests for writes are rejected.
+              description: >-
+                Too many peers are down to reach quorum, or the list is full or closed. The error from Add
+                says which.
+      - eval_time: 20m
         alertname: WaitlistRefusesRequests
         exp_alerts:
           - exp_labels: {severity: warning, job: node, instance: a, list: writes}
-            exp_annotations: &refused
+            exp_annotations:
               summary: More than 1% of the requests for writes are rejected.
               description: >-
                 The list is full or closed, keys are duplicated, or peers are down. The error from Add
                 says which.
-          - exp_labels: {severity: warning, job: node, instance: b, list: writes}
-            exp_annotations: *refused
+
+  - name: a node rejects requests while it shuts down, and is gone for a while
+    interval: 1m
+    input_series:
+      - {series: 'waitlist_ended_total{job="node", instance="a", list="writes", end="reached"}', values: '0+60x9 550 stale _ 0+60x9'}
+      - {series: 'waitlist_added_total{job="node", instance="a", list="writes"}', values: '0+60x9 550 stale _ 0+60x9'}
+      - {series: 'waitlist_refused_total{job="node", instance="a", list="writes"}', values: '0x8 10 60 stale _ 0x9'}
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'max_over_time(ALERTS{severity="critical"}[1h])', exp_samples: []}
 
   - name: bugs in the program and in peers
     interval: 1m
@@ -278,6 +288,8 @@ tests:
       - {series: 'waitlist_peer_state{job="node", instance="a", list="writes", peer="n3", state="lagging"}', values: '1x40'}
       - {series: 'waitlist_quorum_at_risk{job="node", instance="a", list="writes"}', values: '1x40'}
       - {series: 'waitlist_ended_total{job="node", instance="a", list="writes", end="send_failed"}', values: '0+60x40'}
+      - {series: 'waitlist_ended_total{job="node", instance="b", list="writes", end="send_failed"}', values: '0+60x40'}
+      - {series: 'waitlist_ended_total{job="node", instance="b", list="writes", end="reached"}', values: '0+600x40'}
     alert_rule_test:
       - eval_time: 15m
         alertname: WaitlistPeerDown
@@ -303,14 +315,14 @@ tests:
       - eval_time: 15m
         alertname: WaitlistQuorumAtRisk
         exp_alerts:
-          - exp_labels: {severity: warning, job: node, instance: a, list: writes}
+          - exp_labels: {severity: info, job: node, instance: a, list: writes}
             exp_annotations:
               summary: One more failure would stop commits in writes.
               description: A member lags and no other can be spared. Do not restart another until it has caught up.
       - eval_time: 15m
         alertname: WaitlistRequestsFail
         exp_alerts:
-          - exp_labels: {severity: warning, job: node, instance: a, list: writes}
+          - exp_labels: {severity: warning, job: node, instance: b, list: writes}
             exp_annotations:
               summary: More than 5% of the requests in writes fail on this node.
               description: Sends fail, sessions end, or the application aborts requests. See waitlist_ended_total by end.
@@ -326,20 +338,21 @@ tests:
     alert_rule_test:
       - {eval_time: 0m, alertname: WaitlistCallbacksBlock, exp_alerts: []}
 
-  - name: a peer that nacks a few requests, then all
+  - name: a peer of an exempt list that nacks a few requests, then all
     interval: 1m
     input_series:
-      - {series: 'waitlist_peer_requests_total{job="node", instance="a", list="writes", peer="n3"}', values: '0+600x40'}
-      - {series: 'waitlist_peer_refused_total{job="node", instance="a", list="writes", peer="n3"}', values: '0+60x19 1200+600x20'}
-      - {series: 'waitlist_peer_state{job="node", instance="a", list="writes", peer="n3", state="failing"}', values: '1x40'}
+      - {series: 'waitlist_parked{job="node", instance="a", list="longpoll"}', values: '3x40'}
+      - {series: 'waitlist_peer_requests_total{job="node", instance="a", list="longpoll", peer="n3"}', values: '0+600x40'}
+      - {series: 'waitlist_peer_refused_total{job="node", instance="a", list="longpoll", peer="n3"}', values: '0+60x19 1200+600x20'}
+      - {series: 'waitlist_peer_state{job="node", instance="a", list="longpoll", peer="n3", state="failing"}', values: '1x40'}
     alert_rule_test:
       - {eval_time: 20m, alertname: WaitlistPeerNacks, exp_alerts: []}
       - eval_time: 30m
         alertname: WaitlistPeerNacks
         exp_alerts:
-          - exp_labels: {severity: warning, job: node, instance: a, list: writes, peer: n3}
+          - exp_labels: {severity: warning, job: node, instance: a, list: longpoll, peer: n3}
             exp_annotations:
-              summary: Peer n3 nacks most requests in writes.
+              summary: Peer n3 nacks most requests in longpoll.
               description: It fails fast, as with a refused connection or a full disk. The quorum may still hide this from clients.
 
   - name: a peer that keeps failing or stays slow fires, and a restart does not
@@ -347,8 +360,8 @@ tests:
     input_series:
       - {series: 'waitlist_peer_successes_total{job="node", instance="a", list="writes", peer="n3"}', values: '0+800x40'}
       - {series: 'waitlist_peer_failures_total{job="node", instance="a", list="writes", peer="n3"}', values: '0x4 900x14 900+200x20'}
-      - {series: 'waitlist_peer_slowed{job="node", instance="a", list="writes", peer="n3"}', values: '0x4 1 1 0x12 1x20'}
-      - {series: 'waitlist_peer_state{job="node", instance="a", list="writes", peer="n3", state="slow"}', values: '0x4 1 1 0x12 1x20'}
+      - {series: 'waitlist_peer_slowed{job="node", instance="a", list="writes", peer="n2"}', values: '0x4 1 1 0x12 1x20'}
+      - {series: 'waitlist_peer_state{job="node", instance="a", list="writes", peer="n2", state="slow"}', values: '0x4 1 1 0x12 1x20'}
       - {series: 'waitlist_peer_state{job="node", instance="a", list="writes", peer="n3", state="failing"}', values: '0x4 1 1 0x12 1x20'}
     alert_rule_test:
       - {eval_time: 10m, alertname: WaitlistPeerFailing, exp_alerts: []}
@@ -363,7 +376,7 @@ tests:
       - eval_time: 30m
         alertname: WaitlistPeerSlow
         exp_alerts:
-          - exp_labels: {severity: warning, job: node, instance: a, list: writes, peer: n3}
+          - exp_labels: {severity: warning, job: node, instance: a, list: writes, peer: n2}
             exp_annotations:
-              summary: Peer n3 has become slow in writes.
+              summary: Peer n2 has become slow in writes.
               description: It is much slower than the other peers, and than it used to be. Check its load, disk and network.

@@ -128,7 +128,12 @@ func TestAlerts_UseMetricsThatAreExported(t *testing.T) {
 	for _, file := range []string{"alerts.yml", "alerts_test.yml"} {
 		source, err := os.ReadFile(file)
 		require.NoError(t, err)
-		used := metricsIn(string(source))
+		text := string(source)
+		for _, record := range regexp.MustCompile(`\w+:waitlist_[\w:]+`).FindAllString(text, -1) {
+			require.Contains(t, string(source), "- record: "+record+"\n")
+			text = strings.Replace(text, record, "", 1)
+		}
+		used := metricsIn(text)
 		require.Greater(t, len(used), 7)
 		require.Subset(t, exported(t), used, file)
 	}
@@ -162,7 +167,7 @@ func promtool(t *testing.T, args ...string) string {
 }
 
 func TestAlerts_PromtoolAcceptsTheRules(t *testing.T) {
-	require.Contains(t, promtool(t, "check", "rules", "alerts.yml"), "25 rules found")
+	require.Contains(t, promtool(t, "check", "rules", "alerts.yml"), "36 rules found")
 }
 
 func TestAlerts_FireWhenTheyShould(t *testing.T) {

@@ -70,21 +70,29 @@ func play(t *testing.T, name string, step func(*node)) (input []object) {
 }
 
 // record scrapes after each of the minutes 0 to 20, and returns the scrapes as promtool's input.
-func record(t *testing.T, m *waitlistprom.Metrics, run func(minute int)) (input []object) {
+func record(t *testing.T, m *waitlistprom.Metrics, run func(minute int)) []object {
+	return recordScrapes(t, m, 21, run)
+}
+
+// recordScrapes calls run before each of n scrapes. It leaves out the histograms, which no rule reads.
+func recordScrapes(t *testing.T, m *waitlistprom.Metrics, n int, run func(i int)) (input []object) {
 	r, values := registry(t, m), map[string][]string{}
-	for minute := range 21 {
-		run(minute)
+	for i := range n {
+		run(i)
 		families, err := r.Gather()
 		require.NoError(t, err)
 		samples, err := expfmt.ExtractSamples(&expfmt.DecodeOptions{}, families...)
 		require.NoError(t, err)
 		for _, s := range samples {
 			series := s.Metric.String()
-			if values[series] == nil {
-				values[series] = slices.Repeat([]string{"_"}, 22)
+			if strings.HasPrefix(series, "waitlist_wait_duration") {
+				continue
 			}
-			values[series][minute] = s.Value.String()
-			values[series][minute+1] = "stale" // unless the next scrape has it
+			if values[series] == nil {
+				values[series] = slices.Repeat([]string{"_"}, n+1)
+			}
+			values[series][i] = s.Value.String()
+			values[series][i+1] = "stale" // unless the next scrape has it
 		}
 	}
 	for series, v := range values {
@@ -95,12 +103,17 @@ func record(t *testing.T, m *waitlistprom.Metrics, run func(minute int)) (input 
 
 // expect has promtool check what a query returns at some time under the alert rules.
 func expect(t *testing.T, input []object, at, query string, samples []object) {
+	expectAll(t, input, time.Minute, time.Minute, object{"expr": query, "eval_time": at, "exp_samples": samples})
+}
+
+// expectAll is expect for several queries, and for any intervals of scrapes and of rule evaluations.
+func expectAll(t *testing.T, input []object, scrape, evaluation time.Duration, queries ...object) {
 	rules, err := filepath.Abs("alerts.yml")
 	require.NoError(t, err)
-	test, err := json.Marshal(object{"rule_files": []string{rules}, "tests": []object{{
-		"interval": "1m", "input_series": input,
-		"promql_expr_test": []object{{"expr": query, "eval_time": at, "exp_samples": samples}},
-	}}})
+	test, err := json.Marshal(object{
+		"rule_files": []string{rules}, "evaluation_interval": evaluation.String(),
+		"tests": []object{{"interval": scrape.String(), "input_series": input, "promql_expr_test": queries}},
+	})
 	require.NoError(t, err)
 	file := filepath.Join(t.TempDir(), "test.yml")
 	require.NoError(t, os.WriteFile(file, test, 0o600))
@@ -111,7 +124,14 @@ func expect(t *testing.T, input []object, at, query string, samples []object) {
 func expectAlerts(t *testing.T, input []object, fired string) { expectAlertsBy(t, input, "20m", fired) }
 
 func expectAlertsBy(t *testing.T, input []object, at, fired string) {
-	var want []object
+	expect(t, input, at, everFired, alerts(fired))
+}
+
+// everFired counts the alerts of each name and peer, so a warning and its critical twin make 2.
+const everFired = `count by (alertname, peer) (max_over_time(ALERTS{alertstate="firing"}[1d]))`
+
+// alerts returns one sample for each "Name" or "Name:peer".
+func alerts(fired string) (want []object) {
 	for alert := range strings.FieldsSeq(fired) {
 		name, peer, ok := strings.Cut(alert, ":")
 		if ok {
@@ -119,7 +139,7 @@ func expectAlertsBy(t *testing.T, input []object, at, fired string) {
 		}
 		want = append(want, object{"labels": fmt.Sprintf(`{alertname="Waitlist%s"%s}`, name, peer), "value": 1})
 	}
-	expect(t, input, at, `max by (alertname, peer) (max_over_time(ALERTS{alertstate="firing"}[1h]))`, want)
+	return want
 }
 
 func TestAlerts_OnTheScrapesOfRealLists(t *testing.T) {
@@ -132,12 +152,13 @@ func TestAlerts_OnTheScrapesOfRealLists(t *testing.T) {
 		{"idle", func(*node) {}, ""},
 		{"silent", func(n *node) { n.write(1, 2) }, "PeerSilent:3"},
 		{"down", func(n *node) { n.writes.PeerDown(3, errors.New("reset")); n.write(1, 2) }, "PeerDown:3"},
-		{"nacking", func(n *node) { n.write(1); n.writes.Nack(n.index, 3, nil); n.writes.Ack(n.index, 2) }, "PeerNacks:3 PeerFailing:3"},
+		{"nacking", func(n *node) { n.write(1); n.writes.Nack(n.index, 3, nil); n.writes.Ack(n.index, 2) }, "PeerFailing:3"},
+		{"nacking-longpoll", func(n *node) { n.write(1); n.writes.Nack(n.index, 3, nil); n.writes.Ack(n.index, 2) }, "PeerNacks:3"},
 		{"nacking late", func(n *node) { n.write(1, 2); n.writes.Nack(n.index, 3, nil) }, "PeerFailing:3"},
 		{"lagging", func(n *node) { n.commit(); n.log.Ack(n.index/2, 3) }, "PeerLagging:3 QuorumAtRisk"},
 		{"match unknown", (*node).commit, "PeerLagging:3 QuorumAtRisk"},
 		{"failing", func(n *node) { _ = n.writes.Add(0, waitlist.External(), drop); n.writes.FailAll(nil) }, "RequestsFail"},
-		{"fetch", func(n *node) { n.write(1) }, "RequestsTimeOut PeerMissing:2 PeerMissing:3 PeerSilent:2 PeerSilent:3"},
+		{"fetch", func(n *node) { n.write(1) }, "RequestsTimeOut PeerSilent:2 PeerSilent:3"},
 		{"fetch-longpoll", func(n *node) { n.write(1) }, ""},
 	} {
 		t.Run(scene.list, func(t *testing.T) {
