@@ -36,6 +36,7 @@ type coordinator struct {
 	log          *txlog.Log
 	probe        failpoint.Probe
 	seq          atomic.Uint64
+	draining     atomic.Bool // from when inFlight may abort its entries until the log is final
 
 	ctx     context.Context // ends the workers
 	cancel  context.CancelFunc
@@ -157,17 +158,24 @@ func (c *coordinator) resend(tx *transaction) func(waitlist.Tally) time.Duration
 
 // resolve finishes the transactions that are prepared at p but not in flight, and then marks p as up.
 func (c *coordinator) resolve(ctx context.Context, p *participant, lazy *bank.LazyConn, keep string) error {
-	if err := c.finishOrphans(ctx, p, lazy, keep, c.inFlight.Has); err != nil {
+	if err := c.finishOrphans(ctx, p, lazy, keep, c.unfinished); err != nil {
 		return err
 	}
 	c.undecided.PeerUp(p.peer)
 	return nil
 }
 
+// unfinished reports whether the resolver must leave a transaction alone. Shutdown removes entries whose commit record
+// may still become durable, so while draining, the absence of an entry proves nothing.
+func (c *coordinator) unfinished(id string) bool {
+	return c.inFlight.Has(id) || c.draining.Load() // in this order, since draining is set first
+}
+
 // drain lets transactions finish until ctx ends. Then it aborts the undecided ones and returns an error.
 func (c *coordinator) drain(ctx context.Context) (waitlist.Stats, error) {
 	_ = c.undecided.Shutdown(ctx) // Stats counts what it aborted
 	<-c.undecided.Done()          // the last decision has been taken
+	c.draining.Store(true)
 	err := c.inFlight.Shutdown(ctx)
 	c.cancel()
 	c.workers.Wait()

@@ -97,6 +97,7 @@ func (c *coordinator) close(ctx context.Context) (waitlist.Stats, error) {
 	stats, err := c.drain(ctx)
 	if c.log.Stop() == nil {
 		// The log is final, so try once more to release the servers' locks, even if ctx has ended.
+		c.draining.Store(false)
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), bank.CallTimeout)
 		defer cancel()
 		_ = c.recover(ctx, "")

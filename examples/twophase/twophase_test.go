@@ -387,6 +387,32 @@ func TestFailingLogLeavesTheTransactionToTheNextCoordinator(t *testing.T) {
 	require.NoError(t, w.Audit(ctx))
 }
 
+// Shutdown aborts the entry of a transaction whose commit record is still being synced. That must not make it an orphan.
+func TestShutdownDuringASlowLogWriteRollsNothingBack(t *testing.T) {
+	ctx := testContext(t)
+	w := newWorkload(t, 1, 100)
+	syncing, synced := make(chan struct{}), make(chan struct{})
+	c, err := open(ctx, newDir(t), w.Banks, failpoint.CrashAt{Step: failpoint.Written}.Probe(func() { close(syncing); <-synced }))
+	require.NoError(t, err)
+	submitted := make(chan error, 1)
+	go func() { submitted <- w.Submit(ctx, local{c}, transfer("r", account(0, 0), account(1, 0), 1)) }()
+	<-syncing
+
+	expired, cancel := context.WithCancel(ctx)
+	cancel()
+	_, err = c.drain(expired)
+	require.Error(t, err)
+	lazy := w.Banks[0].Lazy(c.appName())
+	require.NoError(t, c.resolve(ctx, c.participants[0], lazy, c.appName())) // a pass that runs before drain stops the workers
+	lazy.Close()
+
+	close(synced)
+	require.NoError(t, <-submitted)
+	require.Equal(t, bank.Committed, w.Results["r"].Verdict)
+	_, _ = c.close(expired) // finishes what is prepared, now that the log is final
+	require.NoError(t, w.Audit(ctx))
+}
+
 // outageWatcher calls notify whenever a client finds a server unreachable.
 type outageWatcher struct {
 	local
