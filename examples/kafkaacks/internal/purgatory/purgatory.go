@@ -21,7 +21,8 @@ type Partition struct {
 	// Appended tracks the leader's own log. Followers wait here.
 	Appended *waitlist.WatermarkList[int64]
 
-	leader int32
+	leader    int32
+	inherited int64 // the log end offset when the leader started
 }
 
 // New starts from the checkpointed high watermark. The rest of the log commits when the followers have fetched.
@@ -30,6 +31,7 @@ func New(leader int32, isr []int32, highWatermark, logEnd int64) *Partition {
 		Committed: waitlist.NewWatermarkList(highWatermark-1, waitlist.Options{}),
 		Appended:  waitlist.NewWatermarkList(logEnd-1, waitlist.Options{}),
 		leader:    leader,
+		inherited: logEnd,
 	}
 	p.Committed.SetQuorum(all(isr), nil) // valid, since the ISR always includes the leader
 	p.LeaderAppended(logEnd - 1)
@@ -85,7 +87,13 @@ func (p *Partition) FollowerFetched(id int32, offset int64) bool {
 
 // ExpandISR sets an ISR that adds the follower id, or returns waitlist.ErrBehind if it lacks committed records. The
 // check is atomic with the change, so the high watermark cannot rise in between. Publish the new ISR afterwards.
+//
+// The checkpoint that a leader starts from may be stale, so any record that it inherited may have been acknowledged.
+// The follower must have those too.
 func (p *Partition) ExpandISR(isr []int32, id int32, offset int64) error {
+	if offset < p.inherited {
+		return waitlist.ErrBehind
+	}
 	_, err := p.Committed.SetQuorum(all(isr), map[waitlist.PeerID]int64{waitlist.PeerID(id): offset - 1})
 	return err
 }
