@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/assert"
+
 	"github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )

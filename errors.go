@@ -172,6 +172,14 @@ func (t Tally) unreachable() error {
 	return &peersError{ErrUnreachable, t.names, t.members(), t.appendFailures(nil), nil, false}
 }
 
+// errOr returns Outcome.Err for a request with this tally, given the error of the operation that ended it.
+func (t *Tally) errOr(end End, err error) error {
+	if !end.failed() {
+		return nil
+	}
+	return t.explain(end, err)
+}
+
 // explain is errOr for a request that has failed. With names, it adds the peers to the error of a deadline, be that the
 // entry's or that of a Wait's ctx.
 func (t *Tally) explain(end End, err error) error {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
 	. "github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/fifo"
 	"github.com/waitlist-go/waitlist/internal/guard"

@@ -259,6 +259,68 @@ func (l *WaitingList[K]) AckBatch(keys []K, peer PeerID) (ended int) {
 	return b.finish()
 }
 
+// respond counts a response to the entry under key. Every response to a WaitingList is counted here. If it ends or
+// settles the entry, the calls go to b; with a nil b they are made before respond returns.
+func (l *WaitingList[K]) respond(b *batch[K], key K, peer PeerID, r *response) (result AckResult) {
+	l.engine.checked()
+	s, hash := l.split(l.hash(key))
+	s.mu.Lock()
+	ref, e := s.entries.Find(key, hash)
+	if e == nil || e.state() == retained {
+		s.unknown++
+		if l.engine.opts.TrackPeers {
+			s.trackLocked(peer, r)
+		}
+		s.mu.Unlock()
+		return AckUnknown
+	}
+	member := e.rule.Index(uint64(peer))
+	if member < 0 {
+		s.notMembers++
+		s.mu.Unlock()
+		return AckNotMember
+	}
+	acked, bit := &e.acked[0], uint64(1)<<(uint(member)%64)
+	if len(e.rule.Members) > 64 {
+		acked = &e.extra.wide[member/64]
+	}
+	if *acked&bit != 0 || r.nack && e.responded(member) {
+		s.duplicates++
+		s.mu.Unlock()
+		return AckDuplicate
+	}
+	if !r.nack {
+		*acked |= bit
+	}
+	if r.value != nil {
+		s.logLocked(ref, e, member, r)
+	}
+	if l.engine.opts.TrackPeers {
+		s.trackLocked(peer, r)
+	}
+
+	v := verdict{decider: decider(member + 1), down: l.engine.down.Load()}
+	if x := e.extra; r.nack || e.rule.Need == 0 || x != nil && (x.state == settling || x.classified || x.owner != nil) {
+		v = s.judgeLocked(ref, e, v.decider, r)
+	} else if bits.OnesCount64(e.acked[0]) >= e.rule.Need { // all that judgeLocked would check for the usual ack
+		v.end = EndReached
+	}
+	switch {
+	case v.end == 0 && !v.settle:
+		s.mu.Unlock()
+		return AckCounted
+	case b == nil:
+		s.applyAndUnlock(ref, v, nil, nil)
+	default:
+		s.applyLocked(b, ref, v)
+		s.unlock()
+	}
+	if v.settle {
+		return AckCounted
+	}
+	return AckDecided
+}
+
 // Complete ends the entry under key as [EndCompleted] with value, whatever its quorum. It reports whether one was
 // parked.
 func (l *WaitingList[K]) Complete(key K, value any) bool { return l.end(key, EndCompleted, nil, value) }

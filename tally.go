@@ -1,0 +1,329 @@
+package waitlist
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/waitlist-go/waitlist/internal/peermap"
+	"github.com/waitlist-go/waitlist/internal/safetext"
+	"github.com/waitlist-go/waitlist/internal/threshold"
+)
+
+// Tally is an immutable snapshot of the responses to an entry. It may be kept, and used by any number of goroutines.
+type Tally struct {
+	rule      *threshold.Rule
+	acked     uint64   // a set of up to 64 members; larger ones are in details
+	details   *details // may be nil
+	down      *peermap.Down
+	names     *peerNames
+	decidedAt int64  // Unix nanoseconds, or 0: see engine.stamp
+	logged    uint32 // how much of details.log is part of this snapshot
+	decider   decider
+	end       End
+	lagging   bool // on a WatermarkList: some missing member has acked a lower index
+}
+
+// decider is the index, plus 1, of the member whose response ended an entry. 0 is nobody.
+type decider uint32
+
+// Acked yields the members that have acknowledged, in ascending order. On a [WatermarkList] they are the members known
+// to hold everything up to the key.
+func (t Tally) Acked() iter.Seq[PeerID] {
+	return func(yield func(PeerID) bool) {
+		for i, peer := range t.members() {
+			if t.hasAcked(i) && !yield(PeerID(peer)) {
+				return
+			}
+		}
+	}
+}
+
+// Missing yields the members that have not responded and are not down, in ascending order. After a success they may
+// only be slower than the quorum. On a [WatermarkList] they are the members not known to hold the key.
+func (t Tally) Missing() iter.Seq[PeerID] {
+	return func(yield func(PeerID) bool) {
+		var space [1]uint64
+		accounted := t.accounted(space[:])
+		for i, peer := range t.members() {
+			if !threshold.Has(accounted, i) && t.down.Reason(peer) == nil && !yield(PeerID(peer)) {
+				return
+			}
+		}
+	}
+}
+
+// Refused yields the members that have nacked and not acked since, in order of arrival, and then those that are down.
+func (t Tally) Refused() iter.Seq2[PeerID, error] {
+	return func(yield func(PeerID, error) bool) {
+		var space [8]threshold.Failure
+		for _, f := range t.appendFailures(space[:0]) {
+			if !yield(PeerID(t.rule.Members[f.Member]), f.Reason) {
+				return
+			}
+		}
+	}
+}
+
+// Responses yields the payloads given to [WaitingList.AckWith], in order of arrival.
+func (t Tally) Responses() iter.Seq2[PeerID, any] {
+	return func(yield func(PeerID, any) bool) {
+		for _, r := range t.log() {
+			if !r.nack && !yield(PeerID(t.rule.Members[r.member]), r.value) {
+				return
+			}
+		}
+	}
+}
+
+// Decider returns the peer whose response, or going down, ended the entry.
+func (t Tally) Decider() (PeerID, bool) {
+	if t.decider == 0 {
+		return 0, false
+	}
+	return PeerID(t.rule.Members[t.decider-1]), true
+}
+
+// Cause returns the peer's error behind [EndUnreachable] or a [Fatal] nack, or nil. Late responses do not change it.
+//
+// Most callers want [Outcome.Reason], which differs when no [Class] alone defeats the quorum. Cause is then the error
+// of the [Tally.Decider] or, after an ack or [WaitingList.SetQuorum], the last in [Tally.Refused] that has a vote.
+func (t Tally) Cause() error {
+	if t.details == nil || t.details.failure == nil {
+		return nil
+	}
+	return t.details.failure.cause
+}
+
+// End returns how the entry ended. It is 0 while the entry is parked, even for a request that has left it early, and in
+// a tally without a quorum.
+func (t Tally) End() End { return t.end }
+
+// Quorum returns the quorum under which the responses were counted, or the zero Quorum.
+func (t Tally) Quorum() Quorum { return Quorum{rule: t.rule} }
+
+// String returns the quorum, the acks and the nacks on one line, for logs.
+func (t Tally) String() string {
+	var text strings.Builder
+	fmt.Fprintf(&text, "%s: acked %s", t.Quorum().tree().Draw(t.names.of), t.names.all(t.Acked()))
+	for peer, reason := range t.Refused() {
+		fmt.Fprintf(&text, ", %s refused (%s)", t.names.of(uint64(peer)), strings.ReplaceAll(safetext.Sprint(reason), "\n", "; "))
+	}
+	return text.String()
+}
+
+func (t Tally) members() []uint64 {
+	if t.rule == nil {
+		return nil
+	}
+	return t.rule.Members
+}
+
+func (t Tally) log() []response {
+	if t.details == nil {
+		return nil
+	}
+	return t.details.log()[:t.logged]
+}
+
+func (t Tally) hasAcked(member int) bool {
+	if t.details != nil && t.details.acked != nil {
+		return threshold.Has(t.details.acked, member)
+	}
+	return t.acked>>member&1 != 0
+}
+
+// accounted returns the members that have responded or were never called. It uses set, of one word, if they fit.
+func (t Tally) accounted(set []uint64) []uint64 {
+	if set[0] = t.acked; len(t.members()) > 64 {
+		set = make([]uint64, t.rule.Words())
+	}
+	if t.details == nil {
+		return set
+	}
+	copy(set, t.details.acked)
+	for i, word := range t.details.uncalled {
+		set[i] |= word
+	}
+	for _, r := range t.log() {
+		threshold.Put(set, int(r.member))
+	}
+	return set
+}
+
+// appendFailures appends what Refused yields.
+func (t Tally) appendFailures(failures []threshold.Failure) []threshold.Failure {
+	for _, r := range t.log() {
+		if !t.hasAcked(int(r.member)) {
+			failures = append(failures, threshold.Failure{Member: int(r.member), Class: int8(r.class), Reason: r.value.(error)})
+		}
+	}
+	if t.down != nil {
+		var space [1]uint64
+		accounted := t.accounted(space[:])
+		t.down.Among(t.members(), func(member int, reason error) {
+			if !threshold.Has(accounted, member) {
+				failures = append(failures, threshold.Failure{Member: member, Reason: reason})
+			}
+		})
+	}
+	return failures
+}
+
+// AckResult says what became of one peer's response.
+type AckResult uint8
+
+// The results of [WaitingList.Ack], [WaitingList.AckWith], [WaitingList.Nack] and [WatermarkList.Ack].
+const (
+	AckCounted   AckResult = 1 + iota // counted, and did not end the entry; it may have settled it
+	AckDecided                        // ended the entry, either way, or moved the watermark
+	AckDuplicate                      // the peer's first response stands (but an ack after a nack counts)
+	AckNotMember                      // the peer is not in the quorum; nothing was counted
+	AckUnknown                        // nothing is parked under the key: it has ended, or never existed
+	AckBeyond                         // the log ends before this index; nothing was counted
+)
+
+// Class is a family of errors, for [WaitingList.NackAs]. Classes from 0 up are yours to define, such as 0 for outages
+// (5xx) and 1 for conflicts (4xx). Use 0 for outages, because a peer that is down counts in class 0.
+type Class int8
+
+const (
+	// Inconclusive is the class of an error that never ends an entry before every member with a vote has responded.
+	// Classes below Fatal behave the same.
+	Inconclusive Class = -1
+
+	// Fatal is the class of an error that ends the entry at once, as EndFailed.
+	Fatal Class = -2
+)
+
+// response is an ack or a nack.
+type response struct {
+	value  any // the payload of an ack, or the error of a nack
+	member int32
+	nack   bool
+	class  Class
+}
+
+var plainAck response
+
+// responses is the part of an entry's tally that does not fit in entry.acked.
+type responses struct {
+	nacked     [1]uint64 // see sets
+	wide       []uint64  // see sets
+	details    *details  // shared with tallies
+	logged     uint32    // how much of details.log is in use
+	classified bool      // some nack has a class other than 0
+}
+
+// details is shared between an entry and its tallies, so a snapshot copies nothing. The entry appends to the log, of which
+// a tally reads only its own prefix. To change anything else, the entry makes a copy.
+type details struct {
+	shortLog     [3]response // enough for the usual replication factor
+	*rareDetails             // never nil
+}
+
+// longDetails is details with a longLog, in one allocation.
+type longDetails[A any] struct {
+	details
+	rare  rareDetails
+	array A
+}
+
+// newDetails returns details with room for n responses. More than threshold.FewMembers start small, since they need to
+// grow anyway, and a single nack is the usual case.
+func newDetails(n int) *details {
+	switch {
+	case n <= 3 || n > threshold.FewMembers:
+		return &details{rareDetails: &noRareDetails}
+	case n <= 5:
+		d := new(longDetails[[5]response])
+		d.rareDetails, d.rare.longLog = &d.rare, d.array[:]
+		return &d.details
+	default:
+		d := new(longDetails[[threshold.FewMembers]response])
+		d.rareDetails, d.rare.longLog = &d.rare, d.array[:]
+		return &d.details
+	}
+}
+
+// log has room for the nacks, and the acks with a payload, in order of arrival.
+func (d *details) log() []response {
+	if d.longLog != nil {
+		return d.longLog
+	}
+	return d.shortLog[:]
+}
+
+type rareDetails struct {
+	longLog  []response // replaces shortLog
+	acked    []uint64   // in a tally of more than 64 members
+	uncalled []uint64   // members that the entry's owner has not called
+	failure  *failure   // set if responses failed the entry
+}
+
+// failure is why responses have failed an entry.
+type failure struct {
+	err           error // Outcome.Err
+	reason        error // Outcome.Reason
+	cause         error // Tally.Cause
+	blamesRequest bool  // see seam.BlamesRequest
+}
+
+var noRareDetails rareDetails
+
+// clone returns a copy that the caller may change. d may be nil. Inlined, it would bloat the frames of every ack.
+//
+//go:noinline
+func (d *details) clone() *details {
+	c := new(struct {
+		details
+		rare rareDetails
+	})
+	if c.rareDetails = &c.rare; d != nil {
+		c.shortLog, c.rare = d.shortLog, *d.rareDetails
+	}
+	return &c.details
+}
+
+// append returns the next element of the log. expected is how long that is likely to become.
+func (rs *responses) append(expected int) *response {
+	if rs.details == nil {
+		rs.details = newDetails(expected)
+	}
+	log := rs.details.log()
+	if int(rs.logged) == len(log) {
+		rs.grow()
+		log = rs.details.log()
+	}
+	rs.logged++
+	return &log[rs.logged-1]
+}
+
+// grow makes room in a full log: for threshold.FewMembers, and from then on twice as much.
+func (rs *responses) grow() {
+	old := rs.details
+	if rs.logged < threshold.FewMembers {
+		rs.details = newDetails(threshold.FewMembers)
+		log := rs.details.longLog
+		*rs.details.rareDetails = *old.rareDetails
+		rs.details.longLog = log
+	} else {
+		rs.details = old.clone()
+		rs.details.longLog = make([]response, 2*rs.logged)
+	}
+	copy(rs.details.longLog, old.log())
+}
+
+// fail records why responses have failed the entry.
+func (rs *responses) fail(f failure) {
+	rs.details = rs.details.clone()
+	rs.details.failure = &f
+}
+
+// wideDetails returns the details for a tally of more than 64 members.
+func (rs *responses) wideDetails() *details {
+	d := rs.details.clone()
+	d.acked = slices.Clone(rs.wide[:len(rs.wide)/2])
+	return d
+}
