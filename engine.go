@@ -73,6 +73,26 @@ type shard[K comparable] struct {
 	newestMessage *extra[K]      // see message
 }
 
+// counters are a shard's part of Stats.
+type counters struct {
+	parked  int
+	calls   uint64 // claimed so far; see shard.returned
+	unknown uint64
+	ended   [numEnds - 1]uint64 // by End, minus 1
+
+	settling, retained                               int32
+	joined, reminded, duplicates, notMembers, beyond uint64
+}
+
+func (c *counters) countState(of state, delta int32) {
+	switch of {
+	case settling:
+		c.settling += delta
+	case abandoned, retained:
+		c.retained += delta
+	}
+}
+
 func (l *engine[K]) init(opts Options, shards int) {
 	opts.Timeout = cmp.Or(opts.Timeout, defaultTimeout)
 	opts.MaxBacklog = cmp.Or(opts.MaxBacklog, defaultBacklog)

@@ -211,3 +211,13 @@ func (s *shard[K]) setRuleLocked(ref store.Ref, e *entry[K], rule *threshold.Rul
 		}
 	}
 }
+
+// trackLocked counts a response in the totals of its peer.
+func (s *shard[K]) trackLocked(peer PeerID, r *response) {
+	if !s.totals.Response(uint64(peer)) || !r.nack {
+		return
+	}
+	if reason, blamesRequest := r.value.(error), r.class > 0 || r.class == Fatal; !blamesRequest || reason != ErrNoReason {
+		s.totals.Nack(uint64(peer), reason, blamesRequest)
+	}
+}

@@ -1,13 +1,8 @@
 package waitlist
 
 import (
-	"cmp"
 	"iter"
-	"slices"
 	"time"
-
-	"github.com/waitlist-go/waitlist/internal/store"
-	"github.com/waitlist-go/waitlist/internal/timer"
 )
 
 // Stats is a snapshot of a list's counters. Added always equals Parked plus the counters from Reached to Closed.
@@ -70,55 +65,6 @@ func (st *Stats) ends() [numEnds - 1]*uint64 {
 	}
 }
 
-// counters are a shard's part of Stats.
-type counters struct {
-	parked  int
-	calls   uint64 // claimed so far; see shard.returned
-	unknown uint64
-	ended   [numEnds - 1]uint64 // by End, minus 1
-
-	settling, retained                               int32
-	joined, reminded, duplicates, notMembers, beyond uint64
-}
-
-func (c *counters) countState(of state, delta int32) {
-	switch of {
-	case settling:
-		c.settling += delta
-	case abandoned, retained:
-		c.retained += delta
-	}
-}
-
-func (l *engine[K]) stats() Stats {
-	st := Stats{Refused: l.rejected.Load(), CallbackPanics: l.panics.Load()}
-	ends := st.ends()
-	l.eachShard(func(s *shard[K]) {
-		st.Parked += s.parked
-		st.Running += int(s.calls - s.returned.Load())
-		st.Settling += int(s.settling)
-		st.Retained += int(s.retained)
-		for i, n := range s.ended {
-			*ends[i] += n
-			st.Added += n
-		}
-		st.Joined += s.joined
-		st.Reminded += s.reminded
-		st.AcksUnknown += s.unknown
-		st.AcksDuplicate += s.duplicates
-		st.AcksNotMember += s.notMembers
-		st.AcksBeyond += s.beyond
-	})
-	st.Added += uint64(st.Parked)
-	st.DuplicateAcks, st.ForeignAcks, st.LateAcks = st.AcksDuplicate, st.AcksNotMember, st.AcksUnknown
-	return st
-}
-
-func (l *engine[K]) len() (n int) {
-	l.eachShard(func(s *shard[K]) { n += s.parked })
-	return n
-}
-
 // Parked is a snapshot of one parked entry.
 type Parked[K comparable] struct {
 	Key      K
@@ -128,91 +74,25 @@ type Parked[K comparable] struct {
 	Tally    Tally     // the responses so far
 }
 
-func (s *shard[K]) snapshotLocked(ref store.Ref) Parked[K] {
-	key, e := s.entries.At(ref)
-	p := Parked[K]{Key: key, Since: s.engine.timer.Time(e.since)}
-	if deadline := s.deadlineLocked(ref, e); deadline == timer.Never {
-		p.Deadline = p.Since.Add(Forever)
-	} else {
-		p.Deadline = s.engine.timer.Time(deadline)
-	}
-	if e.extra != nil {
-		p.Note = e.extra.note
-	}
-	s.tallyLocked(&p.Tally, ref, e, s.verdictLocked(0))
-	return p
+// PeerStatus is what a list knows about one peer. See [WaitingList.Peers].
+//
+// A peer is silent if Requests grows and Answers does not. A healthy peer that always responds last keeps up.
+type PeerStatus struct {
+	Peer PeerID
+	Down error // the reason given to PeerDown, or nil
+
+	// Requests counts the entries that have named the peer, in Add, Wait or SetQuorum. Answers counts its acks and nacks,
+	// including late ones, but not AckDuplicate or AckNotMember; one that matches no counted request may be left out.
+	// Both are 0 without [Options].TrackPeers.
+	Requests, Answers uint64
 }
 
-// all yields a snapshot of each parked entry, copying one shard at a time.
-func (l *engine[K]) all(yield func(Parked[K]) bool) {
-	var snapshots []Parked[K]
-	for _, s := range l.shards {
-		s.mu.Lock()
-		n := s.entries.Len()
-		s.mu.Unlock()
-		if snapshots = snapshots[:0]; cap(snapshots) < n {
-			snapshots = make([]Parked[K], 0, n+n/16) // not under the lock: it may be large
-		}
-		s.mu.Lock()
-		for ref, e := range s.entries.All() {
-			if e.parked() {
-				snapshots = append(snapshots, s.snapshotLocked(ref))
-			}
-		}
-		s.mu.Unlock()
-		for _, p := range snapshots {
-			if !yield(p) {
-				return
-			}
-		}
-	}
-}
+// PeerHealth is a [PeerStatus] with the peer's failures. See [WaitingList.PeerHealth].
+type PeerHealth struct {
+	PeerStatus
 
-// oldest collects candidates, and drops the younger half whenever it has twice as many as needed.
-func (l *engine[K]) oldest(n int) []Parked[K] {
-	if n <= 0 {
-		return nil
-	}
-	var found []Parked[K]
-	limit := int64(timer.Never) // entries parked from then on are not among the oldest
-	trim := func() {
-		slices.SortStableFunc(found, func(a, b Parked[K]) int { return a.Since.Compare(b.Since) })
-		if len(found) >= n {
-			found, limit = slices.Delete(found, n, len(found)), l.timer.Offset(found[n-1].Since)
-		}
-	}
-	for _, s := range l.shards {
-		if found = s.appendOldest(found, n, limit); len(found)/2 >= n {
-			trim()
-		}
-	}
-	trim()
-	return found
-}
-
-// appendOldest appends the n oldest entries of those parked before limit, and takes snapshots of no others.
-func (s *shard[K]) appendOldest(found []Parked[K], n int, limit int64) []Parked[K] {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	var refs []store.Ref
-	since := func(ref store.Ref) int64 { return s.entries.Value(ref).since }
-	trim := func() {
-		if len(refs) > n {
-			slices.SortFunc(refs, func(a, b store.Ref) int { return cmp.Or(cmp.Compare(since(a), since(b)), cmp.Compare(a, b)) })
-			refs, limit = refs[:n], since(refs[n-1])
-		}
-	}
-	for ref, e := range s.entries.All() {
-		if e.since < limit && e.parked() {
-			if refs = append(refs, ref); len(refs)/2 >= n {
-				trim()
-			}
-		}
-	}
-	trim()
-	found = slices.Grow(found, len(refs))
-	for _, ref := range refs {
-		found = append(found, s.snapshotLocked(ref))
-	}
-	return found
+	// Failures counts the nacks among Answers that are of class 0 or [Inconclusive], even if the entry had ended. Other
+	// classes blame the request. On the list of a fanout group it counts RPCs with such errors, and those that time out.
+	Failures  uint64
+	LastError error // of the last failure, however old
 }
