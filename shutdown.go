@@ -1,0 +1,137 @@
+package waitlist
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"sync"
+	"sync/atomic"
+)
+
+// closing tracks a shutdown. First all shards reject new requests. The list is drained when all of them are empty, and
+// done when also every call has returned and nobody holds it. test/spec/closing.pml models it.
+type closing struct {
+	undrained atomic.Int32 // shards that are open or not empty
+	holds     atomic.Int64 // see hold; negative once the list is done
+
+	mu            sync.Mutex
+	idleShards    int // this many shards were found idle after the list was drained, so they still are
+	drained, done latch
+}
+
+// latch is a one-time event whose channel is made on demand.
+type latch struct {
+	set bool
+	ch  chan struct{}
+}
+
+func (e *latch) setLocked() {
+	if e.set = true; e.ch != nil {
+		close(e.ch)
+	}
+}
+
+func (c *closing) channel(e *latch) <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e.ch == nil {
+		if e.ch = make(chan struct{}); e.set {
+			close(e.ch)
+		}
+	}
+	return e.ch
+}
+
+func (l *engine[K]) done() <-chan struct{} { return l.closing.channel(&l.closing.done) }
+
+func (l *engine[K]) shutdown(ctx context.Context) error {
+	l.rejectNew()
+	select {
+	case <-l.closing.channel(&l.closing.drained):
+		return nil
+	case <-ctx.Done():
+	}
+	if n := l.endAll(EndClosed, ErrClosed); n > 0 {
+		return fmt.Errorf("waitlist: shutdown gave back %d parked: %w", n, contextError(ctx))
+	}
+	return nil
+}
+
+func (l *engine[K]) close() error {
+	l.rejectNew()
+	l.endAll(EndClosed, ErrClosed)
+	return nil
+}
+
+// rejectNew closes all shards and drops retained outcomes. It locks all shards at once, so that no request is admitted
+// after another was rejected.
+func (l *engine[K]) rejectNew() {
+	b := batch[K]{engine: l}
+	for _, s := range l.shards {
+		s.mu.Lock()
+	}
+	for _, s := range l.shards {
+		if !s.closed.Swap(true) && s.entries.Len() == 0 {
+			b.drained++
+		}
+		for ref, e := range s.entries.All() {
+			if s.retained == 0 {
+				break
+			}
+			if e.state() == retained {
+				s.removeLocked(&b, ref, e)
+			}
+		}
+		s.unlock()
+	}
+	b.finish()
+}
+
+// shardsDrained counts n shards that have become closed and empty. No lock may be held.
+func (l *engine[K]) shardsDrained(n int32) {
+	c := &l.closing
+	if c.undrained.Add(-n) > 0 {
+		return
+	}
+	defer func() { // the clock may panic
+		c.mu.Lock()
+		c.drained.setLocked()
+		c.mu.Unlock()
+		l.checkDone()
+	}()
+	l.timer.Stop()
+}
+
+// hold keeps Done open until release is called. It reports false, and needs no release, if the list is done.
+func (l *engine[K]) hold() bool { return l.closing.holds.Add(1) > 0 }
+
+func (l *engine[K]) release() {
+	l.closing.holds.Add(-1)
+	l.checkDone()
+}
+
+// checkDone closes Done if nothing is left. It is called after each step that may have been the last.
+func (l *engine[K]) checkDone() {
+	c := &l.closing
+	if c.undrained.Load() > 0 {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.drained.set || l.timer.Firing() {
+		return
+	}
+	for c.idleShards < len(l.shards) && l.shards[c.idleShards].idle() {
+		c.idleShards++
+	}
+	if c.idleShards == len(l.shards) && c.holds.CompareAndSwap(0, math.MinInt64) {
+		c.done.setLocked()
+	}
+}
+
+// idle reports whether every call that was claimed in the shard has returned.
+func (s *shard[K]) idle() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.calls == s.returned.Load()
+}
