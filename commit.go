@@ -6,6 +6,11 @@ import (
 	"github.com/waitlist-go/waitlist/internal/threshold"
 )
 
+// Integer is the constraint for log indexes and offsets.
+type Integer interface {
+	~int | ~int32 | ~int64 | ~uint | ~uint32 | ~uint64
+}
+
 // progress computes the watermark of a WatermarkList from its members' acks.
 //
 // Indexes of any integer type become unsigned distances from start. An index at or below start has distance 0.

@@ -89,16 +89,6 @@ func (s *Session) claimAll(end *sessionEnd) {
 	}, nil)
 }
 
-func (w *waiter[K]) endSession(end *sessionEnd) {
-	l := w.shard.engine
-	b, ok := end.byEngine[l].(*batch[K])
-	if !ok {
-		b = &batch[K]{engine: l, err: end.err}
-		end.byEngine[l], end.batches = b, append(end.batches, b)
-	}
-	w.leave(b, EndSession)
-}
-
 // Len returns the number of requests in the session.
 func (s *Session) Len() int {
 	s.mu.Lock()

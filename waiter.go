@@ -70,6 +70,16 @@ func (w *waiter[K]) leave(b *batch[K], end End) {
 	s.leave(b, w, end, now)
 }
 
+func (w *waiter[K]) endSession(end *sessionEnd) {
+	l := w.shard.engine
+	b, ok := end.byEngine[l].(*batch[K])
+	if !ok {
+		b = &batch[K]{engine: l, err: end.err}
+		end.byEngine[l], end.batches = b, append(end.batches, b)
+	}
+	w.leave(b, EndSession)
+}
+
 func (s *shard[K]) leave(b *batch[K], w *waiter[K], end End, now int64) {
 	s.mu.Lock()
 	defer s.unlock()

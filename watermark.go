@@ -8,11 +8,6 @@ import (
 	"github.com/waitlist-go/waitlist/internal/window"
 )
 
-// Integer is the constraint for log indexes and offsets.
-type Integer interface {
-	~int | ~int32 | ~int64 | ~uint | ~uint32 | ~uint64
-}
-
 // WatermarkList parks requests by log index, any number per index, until the high watermark reaches them.
 // [WatermarkList.Advance] moves the watermark directly, and [WatermarkList.Ack] moves it to the commit index of a
 // quorum. The list does not know whose entry is at an index, so a leader parks its proposals in the [Session] of its
