@@ -2,7 +2,6 @@ package waitlist
 
 import (
 	"runtime/debug"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -333,60 +332,5 @@ func (h *handoff[K]) run() {
 			h.propagated.Store(true)
 		}
 		return handled
-	})
-}
-
-// InOrder returns an [Options].Executor that runs callbacks one at a time, first in first out, on a goroutine that
-// exists only while there is work. Use it for callbacks that take locks, not for ones that block: a slow callback delays
-// all later ones, and one that waits for a later one deadlocks. Its queue is unbounded. A panic that [Options].OnPanic
-// does not recover ends the process.
-//
-// Each call returns a new queue, and lists that share one share its order. Submitting never blocks. A run that exits
-// its goroutine ends only itself.
-func InOrder() func(run func()) {
-	return new(inOrder).submit
-}
-
-type inOrder struct {
-	mu      sync.Mutex
-	queue   fifo.Queue[func()]
-	serving bool // a goroutine is in serve; true if queue is not empty
-}
-
-var runPool fifo.Pool[func()]
-
-func (o *inOrder) submit(run func()) {
-	if run == nil {
-		panic(prefix + "InOrder: nil run")
-	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if *o.queue.Push(&runPool) = run; !o.serving {
-		o.serving = true
-		go o.serve()
-	}
-}
-
-func (o *inOrder) next() (run func()) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.serving = !o.queue.Empty(); o.serving {
-		o.queue.Pop(&runPool, &run)
-	}
-	return run
-}
-
-// serve runs the queue until it is empty. After an exit another goroutine continues. After a panic none does: a later
-// run must not take effect if an earlier one did not.
-func (o *inOrder) serve() {
-	guard.Each(func(value any) bool {
-		if value == nil {
-			go o.serve()
-		}
-		return false
-	}, func() {
-		for run := o.next(); run != nil; run = o.next() {
-			run()
-		}
 	})
 }

@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/waitlist-go/waitlist/internal/inorder"
 )
 
 // Forever is a timeout that never expires.
@@ -113,6 +115,17 @@ func (o *Options) complaint(format string, args ...any) string {
 		list += fmt.Sprintf(" %q", o.Name)
 	}
 	return list + ": " + fmt.Sprintf(format, args...)
+}
+
+// InOrder returns an [Options].Executor that runs callbacks one at a time, first in first out, on a goroutine that
+// exists only while there is work. Use it for callbacks that take locks, not for ones that block: a slow callback delays
+// all later ones, and one that waits for a later one deadlocks. Its queue is unbounded. A panic that [Options].OnPanic
+// does not recover ends the process.
+//
+// Each call returns a new queue, and lists that share one share its order. Submitting never blocks. A run that exits
+// its goroutine ends only itself.
+func InOrder() func(run func()) {
+	return new(inorder.Queue).Submit
 }
 
 // AddOption configures one Add, Wait or Join. The last option of a kind counts, except that those of [InSession] add

@@ -1,0 +1,55 @@
+// Package inorder runs functions one at a time, first in first out, on a goroutine that exists only while there is work.
+package inorder
+
+import (
+	"sync"
+
+	"github.com/waitlist-go/waitlist/internal/fifo"
+	"github.com/waitlist-go/waitlist/internal/guard"
+)
+
+// Queue is safe for concurrent use. The zero value is empty.
+type Queue struct {
+	mu      sync.Mutex
+	runs    fifo.Queue[func()]
+	serving bool // a goroutine is in serve; true if runs is not empty
+}
+
+var runPool fifo.Pool[func()]
+
+// Submit queues run, and never blocks.
+func (q *Queue) Submit(run func()) {
+	if run == nil {
+		panic("waitlist: InOrder: nil run")
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if *q.runs.Push(&runPool) = run; !q.serving {
+		q.serving = true
+		go q.serve()
+	}
+}
+
+func (q *Queue) next() (run func()) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.serving = !q.runs.Empty(); q.serving {
+		q.runs.Pop(&runPool, &run)
+	}
+	return run
+}
+
+// serve runs the queue until it is empty. After an exit another goroutine continues. After a panic none does: a later
+// run must not take effect if an earlier one did not.
+func (q *Queue) serve() {
+	guard.Each(func(value any) bool {
+		if value == nil {
+			go q.serve()
+		}
+		return false
+	}, func() {
+		for run := q.next(); run != nil; run = q.next() {
+			run()
+		}
+	})
+}
