@@ -1,13 +1,13 @@
+// The tests in this file need a look inside a list or a FakeClock. Those that need none are in test/rules.
+
 package waitlist_test
 
 import (
 	"cmp"
 	"context"
 	"io"
-	"maps"
 	"math"
 	"math/rand/v2"
-	"reflect"
 	"runtime"
 	"slices"
 	"sync"
@@ -20,11 +20,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	. "github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/fifo"
-	"github.com/waitlist-go/waitlist/internal/guard"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/internal/seam"
-	"github.com/waitlist-go/waitlist/internal/slicepool"
 )
 
 // ownerLog is a seam.Owner that notes its calls.
@@ -535,57 +532,6 @@ func TestAddOptions_TheZeroOneSetsNothing(t *testing.T) {
 	require.Equal(t, 1, s.End(nil))
 }
 
-func TestPeerUp_TakesItBack(t *testing.T) {
-	s := NewStage(Options{})
-	require.NoError(t, s.Add("k", OfThree, Ignore))
-	s.PeerDown(3, ErrTest)
-	s.PeerDown(2, ErrTest)
-	require.Zero(t, s.Len())
-	s.PeerUp(99) // which is not down
-	s.PeerUp(2)
-	require.NoError(t, s.Add("k", OfThree, Ignore))
-	held, _ := s.Get("k")
-	s.PeerUp(3)
-	s.PeerUp(3) // which is up
-	s.PeerUp(99)
-	require.Len(t, maps.Collect(held.Tally.Refused()), 1, "a tally of that time carries it for ever")
-	p, _ := s.Get("k")
-	require.Empty(t, maps.Collect(p.Tally.Refused()))
-	require.Equal(t, AckCounted, s.Nack("k", 1, ErrTest), "3 may ack again")
-	require.Equal(t, AckCounted, s.Ack("k", 3))
-	require.Equal(t, AckDecided, s.Ack("k", 2))
-	require.False(t, AnyPeerDown(s.WaitingList), "nobody is remembered")
-	Audit(t, s.WaitingList)
-}
-
-// After PeerUp has returned nothing more ends in the peer's name.
-func TestPeerUp_IsABarrier(t *testing.T) {
-	l := New[int](Options{Timeout: time.Hour, Shards: 4})
-	var ended atomic.Int64
-	var counted, parked int
-	Collide(Sized(20_000, 20), func() {
-		ended.Store(0)
-		for key := range 80 {
-			require.NoError(t, l.Add(key, All(1, 2), func(Outcome[int]) { ended.Add(1) }))
-		}
-	}, func() {
-		require.EqualValues(t, ended.Load(), counted)
-		require.Equal(t, 80-counted, parked, "some have ended since PeerUp")
-		require.Equal(t, parked, l.FailAll(ErrTest))
-	},
-		func() { counted = l.PeerDown(2, ErrTest) },
-		func() {
-			for !AnyPeerDown(l) { // PeerDown has begun
-				runtime.Gosched()
-			}
-			l.PeerUp(2)
-			parked = l.Len()
-		},
-	)
-	Audit(t, l)
-	require.NoError(t, l.Close())
-}
-
 // What PeerDown does not end it does not allocate for, and leaves nothing with.
 func TestPeerDown_AllocatesNothingForAnEntryItDoesNotEnd(t *testing.T) {
 	for name, quorum := range map[string]Quorum{
@@ -627,174 +573,19 @@ func TestPeerDown_AnAckBesideItEndsNothing(t *testing.T) {
 	}
 }
 
-func TestUsingARuleAllocatesNothingUpTo64Members(t *testing.T) {
-	var peers []PeerID
-	votes := map[PeerID]uint64{}
-	for p := range PeerID(64) {
-		peers = append(peers, p)
-		votes[p] = uint64(p) % 5
-	}
-	match := func(p PeerID) uint64 { return uint64(p) * 3 % 17 }
-	for _, q := range []Quorum{
-		Majority(1, 2, 3), Majority(peers...), Weighted(60, votes), External(), {}, Majority(),
-		Answered(Majority(1, 2, 3)), Answered(AllOf(Majority(peers...), All(1, 2))),
-		AllOf(Majority(peers[:40]...), Majority(peers[20:]...)),
-		AtLeastOf(2, Majority(peers[:9]...), AllOf(All(1, 2), Weighted(60, votes)), AtLeast(3, peers[50:]...)),
-	} {
-		assert.Zero(t, testing.AllocsPerRun(50, func() {
-			q.Verdict(peers[:30], peers[10:])
-			q.CommittedIndex(match)
-			err := Sound(q)
-			_ = err == q.Err() && q.Err() == nil
-		}), q)
-	}
+// Between the last claim and the stop of the timer, an Add that was overtaken may still arm it.
+func TestDone_NotBeforeTheTimerIsStopped(t *testing.T) {
+	l := New[int](Options{})
+	DrainInSteps(l, func() { require.False(t, IsClosed(l.Done())) })
+	require.True(t, IsClosed(l.Done()))
 }
 
-func TestStats_OneCounterPerEnd(t *testing.T) {
-	counters := map[End]string{
-		EndReached: "Reached", EndCompleted: "Completed", EndTimedOut: "TimedOut", EndUnreachable: "Unreachable",
-		EndFailed: "Failed", EndTruncated: "Truncated", EndSession: "SessionEnded", EndCanceled: "Canceled", EndSendFailed: "SendFailed", EndClosed: "Closed",
-	}
-	require.Len(t, counters, int(NumEnds)-1)
-	for _, ending := range Endings {
-		s := NewStage(Options{})
-		s.Park(t, "k", func(Outcome[string]) { require.Equal(t, 1, s.Stats().Running) })
-		require.Equal(t, Stats{Parked: 1, Added: 1}, s.Stats())
-		ending.Run(s, "k")
-		st := reflect.ValueOf(s.Stats())
-		for end, name := range counters {
-			want := uint64(0)
-			if end == ending.End {
-				want = 1
-			}
-			require.Equal(t, want, st.FieldByName(name).Uint(), "%s: %s", ending.Name, name)
-		}
-		require.Zero(t, s.Stats().Parked+s.Stats().Running)
-		require.EqualValues(t, 1, s.Stats().Added)
-	}
-}
-
-func TestStats_EndsAreEveryEndWithItsCounter(t *testing.T) {
-	var st Stats
-	counters := reflect.ValueOf(&st).Elem()
-	from, to := reflect.TypeFor[Stats](), 0
-	for i := range from.NumField() {
-		if from.Field(i).Name == "Reached" {
-			to = i
-		}
-	}
-	for i := range uint64(NumEnds - EndReached) {
-		counters.Field(to + int(i)).SetUint(100 + i) // the fields stand in the order of the ends
-	}
-	want := End(0)
-	for end, n := range st.Ends() {
-		want++
-		require.Equal(t, want, end)
-		require.EqualValues(t, 99+end, n, end)
-	}
-	require.Equal(t, EndClosed, want)
-	for range st.Ends() {
-		break
-	}
-}
-
-// The smallest internal packages are tested here, since linking a binary for each takes far longer than its test.
-
-func TestFifo_KeepsItsOrderAcrossBlocks(t *testing.T) {
-	var q fifo.Queue[int]
-	var pool fifo.Pool[int]
-	pushed, popped := 0, 0
-	for _, n := range []int{1, 59, 60, 61, 200} {
-		for _, left := range []int{n / 2, 1, 0} {
-			for range n {
-				item := q.Push(&pool)
-				require.Zero(t, *item)
-				pushed++
-				*item = pushed
-			}
-			for ; pushed-popped > left; popped++ {
-				var item int
-				q.Pop(&pool, &item)
-				require.Equal(t, popped+1, item)
-			}
-			want := pushed
-			for item := range q.Backward {
-				require.Equal(t, want, *item)
-				want--
-			}
-			require.Equal(t, popped, want)
-			require.Equal(t, left == 0, q.Empty())
-		}
-	}
-	require.Zero(t, q)
-}
-
-func TestGuard_RunsEveryStepAndPropagatesTheFirstUnhandledPanic(t *testing.T) {
-	const (
-		returns = iota
-		exits
-		panicsHandled
-		panics
-		panicsHandledWhileExiting
-		kinds
-	)
-	framed := func(work func(), caught func(any) bool) {
-		var f guard.Frame
-		defer f.Catch(work, caught)
-		work()
-		f.Returned = true
-	}
-	for _, run := range []func(func(), func(any) bool){guard.Finish, framed} {
-		for n := range kinds * kinds * kinds {
-			steps, taken := []int{n % kinds, n / kinds % kinds, n / kinds / kinds}, 0
-			var want any
-			returned, wantReturn, result := false, true, make(chan any)
-			go func() {
-				defer func() { result <- recover() }()
-				run(func() {
-					for taken < len(steps) {
-						step := steps[taken]
-						taken++
-						wantReturn = wantReturn && (step == returns || step == panicsHandled)
-						switch step {
-						case panicsHandled:
-							panic("handled")
-						case panics:
-							if want == nil {
-								want = taken
-							}
-							panic(taken)
-						case panicsHandledWhileExiting:
-							defer panic("handled")
-							fallthrough
-						case exits:
-							runtime.Goexit()
-						}
-					}
-				}, func(value any) bool { return value == "handled" })
-				returned = true
-			}()
-			got := <-result
-			require.Equal(t, want, got, steps)
-			require.Equal(t, wantReturn, returned, steps)
-			require.Equal(t, len(steps), taken, steps)
-		}
-	}
-}
-
-func TestSlicePool_ResizeLeaksNothingOfAnEarlierUse(t *testing.T) {
-	var p slicepool.Pool[int]
-	var s []int
-	rng := rand.New(rand.NewPCG(1, 2))
-	for step := range 1000 {
-		p.Put(slices.Repeat([]int{-1}, rng.IntN(40))) // of any capacity
-		want := make([]int, rng.IntN(40))
-		copy(want, s)
-		s = p.Resize(s, len(want))
-		require.Equal(t, want, s)
-		require.LessOrEqual(t, cap(s), max(1, 2*len(s)-1))
-		for i := range s {
-			s[i] = step
-		}
-	}
+func TestFakeClock_LetsGoOfTimersThatAreOver(t *testing.T) {
+	clock := NewFakeClock(time.Unix(0, 0))
+	stopped := clock.AfterFunc(time.Second, func() {})
+	clock.AfterFunc(time.Second, func() {})
+	require.Equal(t, 2, TimersInMemory(clock))
+	stopped.Stop()
+	clock.Advance(time.Second)
+	assert.Zero(t, TimersInMemory(clock))
 }

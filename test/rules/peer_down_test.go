@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -398,4 +399,55 @@ func TestPeerDown_IsAStateUntilPeerUp(t *testing.T) {
 		require.Equal(t, reasons, maps.Collect(out.Tally.Refused()))
 	}
 	Audit(t, l)
+}
+
+func TestPeerUp_TakesItBack(t *testing.T) {
+	s := NewStage(Options{})
+	require.NoError(t, s.Add("k", OfThree, Ignore))
+	s.PeerDown(3, ErrTest)
+	s.PeerDown(2, ErrTest)
+	require.Zero(t, s.Len())
+	s.PeerUp(99) // which is not down
+	s.PeerUp(2)
+	require.NoError(t, s.Add("k", OfThree, Ignore))
+	held, _ := s.Get("k")
+	s.PeerUp(3)
+	s.PeerUp(3) // which is up
+	s.PeerUp(99)
+	require.Len(t, maps.Collect(held.Tally.Refused()), 1, "a tally of that time carries it forever")
+	p, _ := s.Get("k")
+	require.Empty(t, maps.Collect(p.Tally.Refused()))
+	require.Equal(t, AckCounted, s.Nack("k", 1, ErrTest), "3 may ack again")
+	require.Equal(t, AckCounted, s.Ack("k", 3))
+	require.Equal(t, AckDecided, s.Ack("k", 2))
+	require.Empty(t, s.Peers(), "nobody is remembered")
+	Audit(t, s.WaitingList)
+}
+
+// After PeerUp has returned nothing more ends in the peer's name.
+func TestPeerUp_IsABarrier(t *testing.T) {
+	l := New[int](Options{Timeout: time.Hour, Shards: 4})
+	var ended atomic.Int64
+	var counted, parked int
+	Collide(Sized(20_000, 20), func() {
+		ended.Store(0)
+		for key := range 80 {
+			require.NoError(t, l.Add(key, All(1, 2), func(Outcome[int]) { ended.Add(1) }))
+		}
+	}, func() {
+		require.EqualValues(t, ended.Load(), counted)
+		require.Equal(t, 80-counted, parked, "some have ended since PeerUp")
+		require.Equal(t, parked, l.FailAll(ErrTest))
+	},
+		func() { counted = l.PeerDown(2, ErrTest) },
+		func() {
+			for len(l.Peers()) == 0 { // PeerDown has begun
+				runtime.Gosched()
+			}
+			l.PeerUp(2)
+			parked = l.Len()
+		},
+	)
+	Audit(t, l)
+	require.NoError(t, l.Close())
 }

@@ -317,3 +317,25 @@ func TestRuleOfOneMemberMoreThanAWordHolds(t *testing.T) {
 	assert.Equal(t, Unreachable, q.Verdict(nil, peers[64:]))
 	assert.Equal(t, uint64(7), q.CommittedIndex(func(PeerID) uint64 { return 7 }))
 }
+
+func TestQuorum_UsingOneAllocatesNothingUpTo64Members(t *testing.T) {
+	var peers []PeerID
+	votes := map[PeerID]uint64{}
+	for p := range PeerID(64) {
+		peers = append(peers, p)
+		votes[p] = uint64(p) % 5
+	}
+	match := func(p PeerID) uint64 { return uint64(p) * 3 % 17 }
+	for _, q := range []Quorum{
+		Majority(1, 2, 3), Majority(peers...), Weighted(60, votes), External(), {}, Majority(),
+		Answered(Majority(1, 2, 3)), Answered(AllOf(Majority(peers...), All(1, 2))),
+		AllOf(Majority(peers[:40]...), Majority(peers[20:]...)),
+		AtLeastOf(2, Majority(peers[:9]...), AllOf(All(1, 2), Weighted(60, votes)), AtLeast(3, peers[50:]...)),
+	} {
+		assert.Zero(t, testing.AllocsPerRun(50, func() {
+			q.Verdict(peers[:30], peers[10:])
+			q.CommittedIndex(match)
+			_ = q.Err()
+		}), q)
+	}
+}

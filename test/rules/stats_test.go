@@ -303,3 +303,51 @@ func TestOldest_WhenYoungerEntriesHaveReusedEarlierMemory(t *testing.T) {
 	oldest := l.Oldest(2)
 	require.Equal(t, []int{10, 11}, []int{oldest[0].Key, oldest[1].Key})
 }
+
+func TestStats_OneCounterPerEnd(t *testing.T) {
+	counters := map[End]string{
+		EndReached: "Reached", EndCompleted: "Completed", EndTimedOut: "TimedOut", EndUnreachable: "Unreachable",
+		EndFailed: "Failed", EndTruncated: "Truncated", EndSession: "SessionEnded", EndCanceled: "Canceled", EndSendFailed: "SendFailed", EndClosed: "Closed",
+	}
+	require.Len(t, maps.Collect(Stats{}.Ends()), len(counters))
+	for _, ending := range Endings {
+		s := NewStage(Options{})
+		s.Park(t, "k", func(Outcome[string]) { require.Equal(t, 1, s.Stats().Running) })
+		require.Equal(t, Stats{Parked: 1, Added: 1}, s.Stats())
+		ending.Run(s, "k")
+		st := reflect.ValueOf(s.Stats())
+		for end, name := range counters {
+			want := uint64(0)
+			if end == ending.End {
+				want = 1
+			}
+			require.Equal(t, want, st.FieldByName(name).Uint(), "%s: %s", ending.Name, name)
+		}
+		require.Zero(t, s.Stats().Parked+s.Stats().Running)
+		require.EqualValues(t, 1, s.Stats().Added)
+	}
+}
+
+func TestStats_EndsAreEveryEndWithItsCounter(t *testing.T) {
+	var st Stats
+	counters := reflect.ValueOf(&st).Elem()
+	from, to := reflect.TypeFor[Stats](), 0
+	for i := range from.NumField() {
+		if from.Field(i).Name == "Reached" {
+			to = i
+		}
+	}
+	for i := range uint64(EndClosed) {
+		counters.Field(to + int(i)).SetUint(100 + i) // the fields stand in the order of the ends
+	}
+	want := End(0)
+	for end, n := range st.Ends() {
+		want++
+		require.Equal(t, want, end)
+		require.EqualValues(t, 99+end, n, end)
+	}
+	require.Equal(t, EndClosed, want)
+	for range st.Ends() {
+		break
+	}
+}

@@ -1,7 +1,7 @@
 /*
  * claim.pml: the life of an entry.
  *
- * Models entry.go, respond and judgeLocked (response.go), shard.leave and endByID (waiter.go), expireLocked and
+ * Models entry.go, respond (waitlist.go), judgeLocked (response.go), shard.leave and endByID (waiter.go), expireLocked and
  * retention.start (expiry.go), and batch.finish (dispatch.go).
  *
  * There is one key, a majority of three, and three requests. Each request parks, joins or gets a retained outcome.

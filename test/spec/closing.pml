@@ -1,7 +1,7 @@
 /*
  * closing.pml: Shutdown, Close and Done.
  *
- * Models rejectNew, endAll, shardsDrained, hold, release and checkDone (engine.go), batch.wake, caught and countReturned
+ * Models shutdown.go, endAll (engine.go), batch.wake, caught and countReturned
  * (dispatch.go), engine.fire (expiry.go), and Timer.Stop. Two shards get one request each. Close races with the Adds and
  * with one of: an Ack, an Ack whose executor panics, the timer, or a Shutdown.
  *

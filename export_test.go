@@ -2,18 +2,13 @@ package waitlist
 
 import (
 	"errors"
-	"testing"
-	"time"
-
-	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
 )
 
-// What internals_test.go needs is exported here. It imports internal/kit, and so cannot be in this package.
+// This file exports what internals_test.go needs, which imports internal/kit and so cannot be in this package.
+
 const (
 	DefaultShards = defaultShards
 	MaxShards     = maxShards
-	NumEnds       = numEnds
 )
 
 var EndOfTime = endOfTime
@@ -42,18 +37,29 @@ func EntriesWithExtras[K comparable](l *WaitingList[K]) (n int) {
 // CapacityInUse returns how much of the capacity is in use.
 func CapacityInUse[K comparable](l *WaitingList[K]) int64 { return l.engine.inUse.Load() }
 
-// AnyPeerDown tells whether a list remembers a peer that is down.
-func AnyPeerDown[K comparable](l *WaitingList[K]) bool { return l.engine.down.Load() != nil }
-
-// BeginPeerDown does what PeerDown does first: before it looks at what is parked.
+// BeginPeerDown marks a peer as down, which is what PeerDown does before it scans the entries.
 func BeginPeerDown[K comparable](l *WaitingList[K], peer PeerID, reason error) {
 	l.setDown(peer, reason)
 }
 
-// Sound makes a rule ready for use.
-func Sound(q Quorum) error {
-	_, err := q.compiled()
-	return err
+// DrainInSteps takes the two steps that end a shutdown, and calls between after the first: the last entry is gone, but
+// the timer has not been stopped.
+func DrainInSteps[K comparable](l *WaitingList[K], between func()) {
+	l.engine.closing.undrained.Store(0)
+	l.engine.checkDone()
+	between()
+	l.engine.closing.undrained.Store(1)
+	l.engine.shardsDrained(1)
+}
+
+// TimersInMemory returns how many timers a FakeClock refers to.
+func TimersInMemory(c *FakeClock) (n int) {
+	for _, timer := range c.waiting[:cap(c.waiting)] {
+		if timer != nil {
+			n++
+		}
+	}
+	return n
 }
 
 // ArmedWaits returns how many calls of WaitArmed block.
@@ -89,36 +95,9 @@ func CheckClock(c *FakeClock) error {
 		}
 		select {
 		case <-ready:
-			return errors.New("a call of WaitArmed was woken, but not taken off")
+			return errors.New("a call of WaitArmed was woken, but not removed")
 		default:
 		}
 	}
 	return nil
-}
-
-// Between the last claim and the stop of the timer an Add that was overtaken may
-// still arm it; whoever looks then must not find the list done.
-func TestDone_NotBeforeTheTimerIsStopped(t *testing.T) {
-	l := New[int](Options{})
-	l.engine.closing.undrained.Store(0) // as the last claim leaves it
-	l.engine.checkDone()
-	select {
-	case <-l.Done():
-		require.Fail(t, "done too early")
-	default:
-	}
-	l.engine.closing.undrained.Store(1)
-	l.engine.shardsDrained(1)
-	<-l.Done()
-}
-
-func TestFakeClock_LetsGoOfTimersThatAreOver(t *testing.T) {
-	clock := NewFakeClock(time.Unix(0, 0))
-	stopped := clock.AfterFunc(time.Second, func() {})
-	clock.AfterFunc(time.Second, func() {})
-	stopped.Stop()
-	clock.Advance(time.Second)
-	for _, timer := range clock.waiting[:cap(clock.waiting)] {
-		assert.Nil(t, timer)
-	}
 }

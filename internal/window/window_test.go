@@ -1,0 +1,102 @@
+package window
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/internal/timer"
+)
+
+var start = time.Unix(1_000_000, 0)
+
+// feed updates a window with the running totals of a peer.
+type feed struct {
+	Window
+	now                 time.Time
+	responses, failures uint64
+}
+
+// run adds that many responses and failures in each of n periods.
+func (f *feed) run(n int, period time.Duration, responses, failures uint64) {
+	for range n {
+		f.responses, f.failures = f.responses+responses, f.failures+failures
+		f.Update(f.now, Totals{Counts: Responses(f.responses, f.responses, f.failures, 0)})
+		f.now = f.now.Add(period)
+	}
+}
+
+func TestRecent_ForgetsAnOutageUnderHeavyTraffic(t *testing.T) {
+	f := feed{now: start}
+	f.run(10, Width, 100, 100)
+	f.run(3, Width, 100, 0)
+	assert.Equal(t, 0.5, f.Recent(f.now).ErrorRate())
+	f.run(3, Width, 100, 0)
+	assert.Equal(t, Responses(600, 600, 0, 0), f.Recent(f.now), "30 seconds")
+}
+
+func TestRecent_ReachesFurtherBackUnderThinTraffic(t *testing.T) {
+	f := feed{now: start}
+	f.run(40, 30*time.Second, 1, 1)
+	assert.Equal(t, 10.0, f.Recent(f.now).Results, "5 minutes")
+	assert.Len(t, f.buckets, maxBuckets)
+	assert.Zero(t, f.Recent(f.now.Add(maxGap)), "after a pause")
+}
+
+func TestUpdate_StartsAgainWhenTotalsFall(t *testing.T) {
+	f := feed{now: start}
+	f.run(2, Width, 100, 100)
+	f.responses, f.failures = 0, 0
+	f.run(1, Width, 7, 0)
+	assert.Equal(t, Responses(7, 7, 0, 0), f.Recent(f.now))
+}
+
+func TestHistory_DropsPeersThatAreGoneAndSharesNothingWithAClone(t *testing.T) {
+	var h History
+	one, two := Responses(1, 1, 0, 0), Responses(2, 2, 0, 0)
+	h.Update(start, one, []Totals{{ID: 1, Counts: one}, {ID: 2, Counts: one}})
+	clone := h.Clone()
+	h.Update(start.Add(Width), two, []Totals{{ID: 2, Counts: two}})
+	assert.NotContains(t, h.Peers, uint64(1))
+	assert.Equal(t, two, h.Peers[2].Counts)
+	assert.Len(t, clone.Peers, 2)
+	assert.Equal(t, one, clone.Peers[2].Counts)
+}
+
+func TestTracker_SumsOncePerBucketAndReadsTheOpenOne(t *testing.T) {
+	var (
+		clock       timer.Timer
+		calls, sums uint64
+	)
+	clock.Init(nil, 0, func() {})
+	now := clock.Now()
+	tracker := NewTracker(&clock, func() time.Time { return clock.Time(now) }, func() (Counts, []Totals) {
+		sums++
+		return Calls(calls, calls), nil
+	})
+	for range 12 {
+		tracker.Advance(now)
+		calls, now = calls+1, now+int64(time.Second)
+	}
+	require.EqualValues(t, 3, sums)
+	history, at := tracker.Read()
+	assert.Equal(t, Calls(12, 12), history.Calls.Recent(at))
+	assert.Equal(t, Calls(10, 10), tracker.history.Calls.Counts, "reading changes nothing")
+}
+
+func TestHeads_AnIndexIsDueOnceItIsMaxLagOld(t *testing.T) {
+	var h Heads
+	h.Reach(start, 10)
+	h.Reach(start.Add(time.Second/2), 12) // in the same second
+	h.Reach(start.Add(3*time.Second), 20)
+	h.Reach(start.Add(5*time.Second), 15) // not a new head
+	for age, want := range map[time.Duration]uint64{MaxLag - 1: 0, MaxLag: 12, MaxLag + 3*time.Second: 20, time.Hour: 20} {
+		index, ok := h.Due(start.Add(age))
+		assert.Equal(t, want, index, age)
+		assert.Equal(t, want != 0, ok, age)
+	}
+	h.Clear()
+	assert.True(t, h.Lacks(1))
+}
