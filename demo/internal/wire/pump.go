@@ -62,8 +62,6 @@ const maxDelayed = 8 << 20
 // as they would be in a network.
 func pump(conn net.Conn, from Feed, f Faults, stop <-chan struct{}) error {
 	w := bufio.NewWriterSize(StallGuard{Conn: conn}, 64<<10)
-	timer := time.NewTimer(0)
-	defer timer.Stop()
 	var (
 		late delayed
 		buf  []byte
@@ -89,14 +87,15 @@ func pump(conn net.Conn, from Feed, f Faults, stop <-chan struct{}) error {
 		if err := w.Flush(); err != nil {
 			return err
 		}
+		var due <-chan time.Time
 		if late.Len() > 0 {
-			timer.Reset(time.Until(late.frames[0].due))
+			due = time.After(max(1, time.Until(late.frames[0].due))) // positive: see docs/testing.md
 		}
 		select {
 		case <-stop:
 			return nil
 		case <-from.Wake():
-		case <-timer.C:
+		case <-due:
 		}
 	}
 }
