@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"runtime"
 	"runtime/debug"
 	"sync"
@@ -681,6 +682,36 @@ func BenchmarkOutstanding(b *testing.B) {
 					}
 				}
 			})
+		})
+	}
+}
+
+// BenchmarkCatchUp overflows the backlog of an Outbox loop and lets it catch up. The time must not grow with the older
+// messages that are parked.
+func BenchmarkCatchUp(b *testing.B) {
+	const backlog = 1000
+	for _, older := range []uint64{0, 100_000, 1_000_000} {
+		b.Run(fmt.Sprintf("older=%d", older), func(b *testing.B) {
+			l, key := parkedList(b, 0, waitlist.Options{MaxBacklog: backlog}), uint64(0)
+			next, stop := iter.Pull(waitlist.Outbox[string](b.Context(), l, 3))
+			defer stop()
+			send := func(n uint64) {
+				for range n {
+					key++
+					assert.NoError(b, l.Add(key, OfThree, ignore, waitlist.Message("m")))
+				}
+				for n > 0 {
+					batch, _ := next()
+					n -= uint64(len(batch))
+				}
+			}
+			send(older)
+			for b.Loop() {
+				send(2 * backlog)
+				for i := range uint64(2 * backlog) {
+					l.Complete(key-i, nil)
+				}
+			}
 		})
 	}
 }

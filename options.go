@@ -208,8 +208,8 @@ func Remind(after time.Duration, f func(Tally) (again time.Duration)) AddOption 
 }
 
 // Retain lets a retry find its first attempt. With [OrJoin] or [WaitingList.AddOrJoin], the request is sent once and
-// every retry gets its result. Key by request id, never by the data being read. The list compares only keys, so see the
-// recipes for an idempotent receiver.
+// every retry gets its result. Key by request id, never by the data being read. The list compares only keys, so see
+// examples/recipes in the repository for an idempotent receiver.
 //
 // The entry lives until its timeout, even if contexts and sessions have ended all its requests, so end it with
 // [WaitingList.FailAll] if it must not outlive a term. Without requests it counts as Retained in [Stats], and Len, the

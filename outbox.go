@@ -22,8 +22,8 @@ import (
 // names peer. It blocks while there is none. Messages come in the order in which they were added, and none comes twice in
 // one loop. The next loop repeats those without a response, so peers must tolerate duplicates.
 //
-// A batch has 1 to 256 messages and belongs to the caller. It does not wait to fill, so flush once for each. Add never
-// waits for a loop, and the loop's body may call any method.
+// A batch has 1 to 256 messages and belongs to the caller. It does not wait to fill, so flush once for each. No lock
+// is held in the loop's body, so it may call any method, and a stalled peer does not delay Add.
 //
 // Once an entry has failed, its message is not yielded, unless it is in a batch already. A message that was added during
 // the loop is still yielded after other peers have met the quorum, so a slower replica gets it too. A later loop yields
@@ -36,11 +36,17 @@ import (
 // yield. So if it ends while ctx is live, stop dialing. [WaitingList.PeerDown] does not end it, and [WaitingList.Done]
 // does not wait for it. Loops for one peer are independent.
 //
+// A message belongs to its entry. If the request that added it leaves, the message is still yielded while the entry
+// stays parked for joined requests or [Retain].
+//
 // [WaitingList.SetQuorum] queues nothing and recalls nothing. Restart the loop of a member that it adds, which then gets
 // the message in order. Outbox panics if a message is not an M, and the list stays usable.
 func Outbox[M any, K comparable](ctx context.Context, l *WaitingList[K], peer PeerID) iter.Seq[[]M] {
 	l.engine.checked()
 	return func(yield func([]M) bool) {
+		if ctx.Err() != nil {
+			return
+		}
 		o := l.engine.openOutbox(peer)
 		defer o.queue.Close()
 		var values []any

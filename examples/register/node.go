@@ -150,7 +150,8 @@ func (n *node) Serve(conn net.Conn) {
 }
 
 // Replicate sends to a peer until conn breaks or the node has shut down, and closes conn. Unless the node has shut down,
-// dial and call it again: it resends what the peer has not responded to.
+// dial and call it again: it resends what the peer has not responded to. A shutdown does not interrupt a write to a
+// stalled peer, so close the connections afterwards.
 func (n *node) Replicate(peer string, conn net.Conn) {
 	defer conn.Close()
 	id, out := n.peers.ID(peer), bufio.NewWriter(conn)

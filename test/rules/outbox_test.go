@@ -361,6 +361,47 @@ func TestOutbox_EndsWhenShutdownHasLeftNothingToYield(t *testing.T) {
 	})
 }
 
+// hookedContext calls a function when a loop is about to block.
+type hookedContext struct {
+	context.Context
+	onDone func()
+}
+
+func (c hookedContext) Done() <-chan struct{} { c.onDone(); return c.Context.Done() }
+
+func TestOutbox_YieldsAMessageThatArrivesRightBeforeTheShutdown(t *testing.T) {
+	for range 64 { // a select chooses at random
+		l := New[int](Options{Shards: 1})
+		ctx := hookedContext{t.Context(), sync.OnceFunc(func() {
+			post(t, l, []int{1})
+			ackByOthers(l, 1)
+			require.NoError(t, l.Close())
+		})}
+		require.Equal(t, [][]int{{1}}, slices.Collect(Outbox[int](ctx, l, 3)))
+	}
+}
+
+func TestOutbox_LeavesNoGapIfCanceledBeforeRequestsFail(t *testing.T) {
+	for range Rounds(500) {
+		l := New[int](Options{MaxBacklog: 8, Timeout: Forever})
+		post(t, l, numbers(1, 200))
+		ctx, cancel := context.WithCancel(t.Context())
+		var (
+			closer sync.WaitGroup
+			got    []int
+		)
+		for batch := range Outbox[int](ctx, l, 3) {
+			if got = append(got, batch...); len(got) == len(batch) {
+				closer.Go(func() { cancel(); assert.NoError(t, l.Close()) })
+			}
+			runtime.Gosched()
+		}
+		closer.Wait()
+		cancel()
+		require.Equal(t, numbers(1, len(got)), got)
+	}
+}
+
 func TestOutbox_MessageOfAnotherTypePanicsAndLeavesTheListUsable(t *testing.T) {
 	l := New[int](Options{})
 	defer l.Close()

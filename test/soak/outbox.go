@@ -12,13 +12,14 @@ import (
 // letter is a Message. Its times are ticks of waiting.ticks, and 0 until they have happened.
 type letter struct {
 	key           uint64
+	plain         bool   // its quorum stays, and its entry does not settle
 	written       uint64 // before its Add
 	added, failed atomic.Uint64
 }
 
 // newLetter returns a letter, and a callback that records its failure and then calls done.
-func (l *waiting) newLetter(key uint64, done waitlist.Callback[uint64]) (*letter, waitlist.Callback[uint64]) {
-	m := &letter{key: key, written: l.ticks.Add(1)}
+func (l *waiting) newLetter(key uint64, plain bool, done waitlist.Callback[uint64]) (*letter, waitlist.Callback[uint64]) {
+	m := &letter{key: key, plain: plain, written: l.ticks.Add(1)}
 	return m, func(out waitlist.Outcome[uint64]) {
 		if out.Tally.End() > waitlist.EndCompleted { // of the entry, which may outlive this request
 			m.failed.Store(l.ticks.Add(1))
@@ -58,6 +59,9 @@ func (l *waiting) connection(d dice, peer waitlist.PeerID) (redial bool) {
 			seen[m], newest = true, max(newest, m.written)
 		}
 		l.sent.Add(uint64(len(batch)))
+		if d.IntN(50) == 0 {
+			l.lookForLostLetters(peer, seen, newest)
+		}
 		if d.IntN(200) == 0 {
 			return true
 		} else if d.IntN(20) == 0 {
@@ -66,4 +70,14 @@ func (l *waiting) connection(d dice, peer waitlist.PeerID) (redial bool) {
 		asked = l.ticks.Add(1)
 	}
 	return ctx.Err() != nil
+}
+
+// lookForLostLetters checks that a loop has passed over no letter that is still parked.
+func (l *waiting) lookForLostLetters(peer waitlist.PeerID, seen map[*letter]bool, newest uint64) {
+	for key, message := range l.list.Outstanding(peer) {
+		m := message.(*letter)
+		if added := m.added.Load(); m.plain && added != 0 && added < newest && !seen[m] {
+			l.ledger.found("Outbox has skipped the message of key %d, which is parked", key)
+		}
+	}
 }

@@ -79,7 +79,7 @@ func (l *waiting) rarely(d dice, key uint64, peer waitlist.PeerID) {
 	case 0:
 		l.list.Extend(key, time.Duration(d.IntN(int(20*time.Millisecond))))
 	case 1:
-		_, _ = l.list.SetQuorum(key, rules[d.IntN(len(rules))])
+		_, _ = l.list.SetQuorum(key&^1, rules[d.IntN(len(rules))]) // odd keys keep their quorum
 	case 2:
 		if l.list.Has(key) {
 			l.list.Peers()
@@ -107,7 +107,7 @@ func (l *waiting) rarely(d dice, key uint64, peer waitlist.PeerID) {
 func (l *waiting) add(d dice, key uint64) {
 	r := &request{ledger: &l.ledger}
 	opts := l.options(d, r, true)
-	m, done := l.newLetter(key, l.callback(d, r))
+	m, done := l.newLetter(key, key%2 == 1 && !r.settles, l.callback(d, r))
 	if d.IntN(4) == 0 {
 		opts = append(opts, waitlist.Message(m))
 	}
