@@ -75,7 +75,8 @@ type Options struct {
 	OnEnd func(Ended)
 
 	// MaxBacklog is how many messages each [Outbox] loop holds for a peer that is slow. Zero means 4,096. These include
-	// messages of requests that have ended, which Capacity does not count, so lower it if messages are large.
+	// messages of requests that have ended, which Capacity does not count, so lower it if messages are large. A peer that
+	// resumes gets them before any new one, so it should be able to work them off well within a timeout.
 	MaxBacklog int
 }
 

@@ -14,6 +14,7 @@ import (
 )
 
 const timeout, maxInFlight = time.Second, 1024
+const maxBacklog = 32     // small, or a peer that resumes is busy with old writes while new ones time out
 const maxValue = 32 << 10 // keeps a message within bufio.Scanner's limit of 64 KiB
 
 var (
@@ -62,7 +63,7 @@ func newNode(self string, others []string, clock waitlist.Clock) *node {
 	n := &node{peers: waitlist.NewRoster(self)}
 	n.self, n.quorum = n.peers.ID(self), waitlist.Majority(append(n.peers.IDs(others...), n.peers.ID(self))...)
 	n.list = waitlist.New[uint64](waitlist.Options{
-		Timeout: timeout, Capacity: maxInFlight, MaxBacklog: maxInFlight, PeerName: n.peers.Label, Clock: clock,
+		Timeout: timeout, Capacity: maxInFlight, MaxBacklog: maxBacklog, PeerName: n.peers.Label, Clock: clock,
 	})
 	n.leading.Store(new(leadership))
 	n.leading.Load().End(errNotLeader)

@@ -148,6 +148,24 @@ func TestPeerThatFellBehindTakesOverFromOneThatDies(t *testing.T) {
 	})
 }
 
+func TestPeerThatResumesIsNotKeptBusyWithOldWrites(t *testing.T) {
+	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
+		fra, lon := connect(t, n, "fra"), connect(t, n, "lon")
+		fra.ackAll()
+		for range 1000 {
+			startWrite(n, "old")
+			synctest.Wait()
+		}
+		fra.Close()
+		startWrite(n, "new")
+		old := 0
+		for string(lon.receive().Row.Value) == "old" {
+			old++
+		}
+		assert.Less(t, old, 100)
+	})
+}
+
 func TestFailedWriteClosesItsConnection(t *testing.T) {
 	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
 		startWrite(n, "v")
