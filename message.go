@@ -82,33 +82,34 @@ func (l *engine[K]) outstanding(peer PeerID) (found []keyedMessage[K]) {
 }
 
 // messageRef finds a message again without keeping it in memory.
-type messageRef[K comparable] struct {
-	shard *shard[K]
-	id    store.ID
+type messageRef struct {
 	seq   sendq.Seq
+	shard int
+	id    store.ID
 }
 
 // messagesIn returns the messages for a peer in gap, in order. With onlyOwed it leaves out those that the peer has
 // responded to.
-func (l *engine[K]) messagesIn(gap sendq.Gap, peer PeerID, onlyOwed bool) (found []messageRef[K]) {
-	var ofShard []messageRef[K]
-	for _, s := range l.shards {
+func (l *engine[K]) messagesIn(gap sendq.Gap, peer PeerID, onlyOwed bool) []messageRef {
+	byShard := make([][]messageRef, len(l.shards))
+	for i, s := range l.shards {
 		s.eachMessage(peer, gap, func(x *extra[K], responded bool) {
 			if !onlyOwed || !responded {
-				ofShard = append(ofShard, messageRef[K]{s, s.entries.ID(x.ref), x.message.seq})
+				byShard[i] = append(byShard[i], messageRef{x.message.seq, i, s.entries.ID(x.ref)})
 			}
 		})
-		found, ofShard = append(found, ofShard...), ofShard[:0] // as in outstanding
 	}
-	slices.SortFunc(found, func(a, b messageRef[K]) int { return cmp.Compare(a.seq, b.seq) })
+	found := slices.Concat(byShard...)
+	slices.SortFunc(found, func(a, b messageRef) int { return cmp.Compare(a.seq, b.seq) })
 	return found
 }
 
-// load returns the message, unless its entry has failed or is gone.
-func (r messageRef[K]) load() (value any, ok bool) {
-	r.shard.mu.Lock()
-	defer r.shard.mu.Unlock()
-	_, e := r.shard.entries.FindID(r.id)
+// loadMessage returns a message, unless its entry has failed or is gone.
+func (l *engine[K]) loadMessage(r messageRef) (value any, ok bool) {
+	s := l.shards[r.shard]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, e := s.entries.FindID(r.id)
 	if e == nil || e.extra == nil || e.extra.message.seq != r.seq || e.extra.end.failed() {
 		return nil, false
 	}

@@ -85,7 +85,7 @@ type outbox[K comparable] struct {
 	engine  *engine[K]
 	peer    PeerID
 	queue   *sendq.Queue
-	missed  []messageRef[K] // the rest of the latest gap, which comes before the queue
+	missed  []messageRef    // the rest of the latest gap, which comes before the queue
 	drained <-chan struct{} // nil once it has been found closed
 }
 
@@ -115,7 +115,7 @@ func (o *outbox[K]) take(batch []any) []any {
 	limit := min(maxBatch, o.engine.opts.MaxBacklog)
 	for {
 		for ; len(o.missed) > 0 && len(batch) < limit; o.missed = o.missed[1:] {
-			if value, ok := o.missed[0].load(); ok {
+			if value, ok := o.engine.loadMessage(o.missed[0]); ok {
 				batch = append(batch, value)
 			}
 		}

@@ -164,7 +164,9 @@ func (q *Queue) removeLocked(it *item) {
 
 // compactLocked deletes the removed items once they are the majority, which takes amortized constant time.
 func (q *Queue) compactLocked() {
-	if len(q.items) > 2*q.held {
+	if q.held == 0 { // the usual case, with nothing to move
+		q.items, q.head = q.items[:0], 0
+	} else if len(q.items) > 2*q.held {
 		q.items, q.head = slices.DeleteFunc(q.items, func(it item) bool { return it.removed }), 0
 	}
 }

@@ -1,7 +1,7 @@
 /*
  * outbox.pml: the start, wake-up and catch-up of an Outbox loop, against requests and a shutdown.
  *
- * Models outbox.next and take (outbox.go), postLocked, messagesIn and load (message.go), the recall in
+ * Models outbox.next and take (outbox.go), postLocked, messagesIn and loadMessage (message.go), the recall in
  * endLocked (entry.go), and package sendq. Three requests are added to two shards, and one loop starts
  * at any time. MaxBacklog is 1, so a batch is one message. Each request fails, succeeds without this
  * peer, or waits until the loop has yielded it. One that has failed may settle for a while. The list is
@@ -22,7 +22,7 @@
  *   FAULT_5 KEPT     a full queue is dropped without a gap
  *   FAULT_6 SLOWER   the loop ends without a last Take
  *   FAULT_7 DEAD     a failure does not recall its message
- *   FAULT_8 DEAD     load does not check how a settling entry has ended
+ *   FAULT_8 DEAD     loadMessage does not check how a settling entry has ended
  */
 #include "spec.h"
 
