@@ -149,7 +149,7 @@ func (f *flight[P, T]) learn(p *peer[P, T], o *observation) {
 	defer r.mu.Unlock()
 	switch {
 	case o.overdue || o.finding == noEvidence:
-	case o.items > 0 && o.itemOutages == o.items && p.ctx.attempt != AttemptFirst && !p.probe: // they may fail everywhere
+	case o.items > 0 && o.itemOutages == o.items && p.attempt != AttemptFirst && !p.probe: // they may fail everywhere
 	case o.finding == faulty || o.items > 0 && o.itemOutages == o.items:
 		r.learned.Failed(rpc)
 	case o.failure != nil || o.items > 0 && o.itemOutages+o.itemBlames == o.items:

@@ -309,8 +309,8 @@ func (c *call[P, T]) cancelFailedZonesLocked(class waitlist.Class) {
 	}
 	unused := c.ballot.unused(int8(class))
 	for i := range c.peers {
-		if p := &c.peers[i]; !p.spare && unused.has(p.member) {
-			p.ctx.cancel(context.Canceled)
+		if p := &c.peers[i]; p.rpc == running && unused.has(p.member) {
+			p.cancel(context.Canceled)
 		}
 	}
 }

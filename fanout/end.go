@@ -99,7 +99,7 @@ func (f *flight[P, T]) cancelAllLocked(cause error) {
 	}
 	for p := range f.all {
 		if p.rpc == running {
-			p.ctx.cancel(cause)
+			p.cancel(cause)
 		}
 	}
 }

@@ -21,7 +21,7 @@ import (
 //
 // The list has the last word: a timeout, FailAll or Close that runs between decide and commit is the result.
 //
-// Lock order: mu, then a lock of the list, of an rpcContext, of a record or of the hedges. test/spec/flight.pml models these steps.
+// Lock order: mu, then a lock of the list, of a context, of a record or of the hedges. test/spec/flight.pml models these steps.
 type flight[P comparable, T any] struct {
 	// Immutable once started.
 	group          *Group[P]
@@ -71,7 +71,7 @@ type policy[P comparable, T any] interface {
 	observeItems(value *T) itemResults
 	// judgeLocked takes in the new status of a peer, and reports whether that decides the call, and how.
 	judgeLocked(p *peer[P, T]) (done bool, err *Error)
-	// startedLocked is called when the entry has been parked.
+	// startedLocked is called when the entry has been parked, and the RPCs of the peers that are not spare are queued.
 	startedLocked()
 	// endedLocked is called when the result is final.
 	endedLocked()
@@ -91,6 +91,9 @@ type peer[P comparable, T any] struct {
 	// Immutable once called.
 	next     *peer[P, T]   // in flight.queue
 	calledAt time.Duration // since the start
+	attempt  Attempt
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
 
 	// Guarded by flight.mu. Only rpc changes once the flight has ended.
 	rpc     rpcState
@@ -105,8 +108,6 @@ type peer[P comparable, T any] struct {
 	value T
 	err   error
 	run   rpcRun // here rather than on that goroutine's stack; see flight.run
-
-	ctx rpcContext
 }
 
 // unheard reports whether the peer was called, and no response of it has been counted.
@@ -215,7 +216,7 @@ func (f *flight[P, T]) countDown(id uint64, reason error) (done bool) {
 			continue
 		}
 		if f.cancelUnused && p.rpc == running {
-			p.ctx.cancel(context.Canceled)
+			p.cancel(context.Canceled)
 		}
 		done = f.countLocked(p, unavailable, reason, 0) || done
 	}

@@ -82,7 +82,7 @@ func (f *flight[P, T]) endHedgingLocked() {
 	}
 	served, won := f.err == nil, false
 	for p := range f.all {
-		served, won = served || p.used, won || p.used && p.ctx.attempt == AttemptHedge
+		served, won = served || p.used, won || p.used && p.attempt == AttemptHedge
 	}
 	if won && f.err == nil {
 		f.group.hedges.won.Add(1)

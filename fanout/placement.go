@@ -131,14 +131,14 @@ type placer[P comparable] struct {
 	zones    zoning[P]
 
 	peers []placedPeer[P] // in order of first mention
-	index numbering[P]    // into peers
+	index map[P]int32     // into peers
 
 	known     map[shapeKey]int32 // into shapes
 	last      shapeKey           // saves the lookup if there are no zones
 	lastShape int32
 
 	// Memory for shapeOf.
-	labels  numbering[string]
+	labels  map[string]int32
 	zoneOf  []int32
 	zoneKey []byte
 }
@@ -157,8 +157,12 @@ type placedPeer[P comparable] struct {
 }
 
 func newPlacer[P comparable](into *placement, n int, zones zoning[P]) *placer[P] {
-	peers := make([]placedPeer[P], 0, min(usualReplicas*min(n, usualPeers), usualPeers))
-	return &placer[P]{placement: into, zones: zones, peers: peers, known: map[shapeKey]int32{}}
+	const usualPeers = 100 // the size of a cluster for which memory is set aside
+	peers := min(usualReplicas*min(n, usualPeers), usualPeers)
+	return &placer[P]{
+		placement: into, zones: zones, peers: make([]placedPeer[P], 0, peers), index: make(map[P]int32, peers),
+		known: map[shapeKey]int32{}, labels: map[string]int32{},
+	}
 }
 
 // add places the next item, unless it is invalid.
@@ -169,8 +173,9 @@ func (pl *placer[P]) add(names []P, need int) *Error {
 	}
 	replicas := pl.replicas[first:][:len(names)]
 	for i, name := range names {
-		at, known := pl.index.of(name)
+		at, known := pl.index[name]
 		if !known {
+			at = int32(len(pl.peers))
 			pl.addPeer(name)
 		}
 		p := &pl.peers[at]
@@ -194,6 +199,7 @@ func (pl *placer[P]) addPeer(name P) {
 	if pl.zones.zone != nil {
 		p.zone = pl.zones.zone(name)
 	}
+	pl.index[name] = int32(len(pl.peers))
 	pl.peers = append(pl.peers, p)
 }
 
@@ -216,10 +222,10 @@ func (pl *placer[P]) finish() []load {
 // shapeOf returns the index of an item's shape.
 func (pl *placer[P]) shapeOf(need int, names []P, replicas []replica) (int32, *Error) {
 	if pl.zones.zone != nil {
-		pl.labels.reset()
+		clear(pl.labels)
 		pl.zoneOf, pl.zoneKey = pl.zoneOf[:0], pl.zoneKey[:0]
 		for _, r := range replicas {
-			zone, _ := pl.labels.of(pl.peers[r.rpc].zone)
+			zone := numberZone(pl.labels, pl.peers[r.rpc].zone)
 			pl.zoneOf, pl.zoneKey = append(pl.zoneOf, zone), binary.AppendUvarint(pl.zoneKey, uint64(zone))
 		}
 	} else if len(names) > 0 && need == pl.last.need && len(names) == pl.last.peers {

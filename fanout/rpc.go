@@ -19,7 +19,8 @@ type rpcRun struct {
 
 // enqueueLocked counts the RPC to a peer as running. unlockAndSend starts it.
 func (f *flight[P, T]) enqueueLocked(p *peer[P, T], why Attempt) {
-	p.rpc, p.ctx.parent, p.ctx.attempt = running, &f.parent, why
+	p.rpc, p.attempt = running, why
+	p.ctx, p.cancel = f.parent.derive(why)
 	f.running++
 	if f.group.trackPeers {
 		p.record.countRequest(true)
@@ -50,13 +51,13 @@ func (f *flight[P, T]) unlockAndSend() {
 }
 
 // run is the goroutine of one RPC. Keep the frames on the path of a success small: growing a new goroutine's stack
-// costs more than all the rest. The first ctx.Done of an RPC only just fits on top of this one.
+// costs more than all the rest.
 func (f *flight[P, T]) run(p *peer[P, T]) {
 	a := &p.run
 	defer f.finish(p, a)
 	var frame guard.Frame // Group.protect, without its two frames
 	defer frame.Catch(func() { f.group.report(f.key, &a.abort) }, func(value any) bool { return f.group.caught(&a.abort, value) })
-	p.value, p.err = f.policy.invoke(&p.ctx, p)
+	p.value, p.err = f.policy.invoke(p.ctx, p)
 	f.assess(p, a)
 	frame.Returned = true
 }
@@ -64,7 +65,8 @@ func (f *flight[P, T]) run(p *peer[P, T]) {
 // assess works out what an RPC that has returned counts as. It runs user code.
 func (f *flight[P, T]) assess(p *peer[P, T], a *rpcRun) {
 	a.returned = true
-	wasCanceled := p.ctx.cancel(context.Canceled)
+	wasCanceled := p.ctx.Err() == context.Canceled
+	p.cancel(context.Canceled)
 	if f.observed() {
 		a.took = max(0, f.elapsed()-p.calledAt)
 	}
@@ -136,7 +138,7 @@ func (f *flight[P, T]) finish(p *peer[P, T], a *rpcRun) {
 	if a.err != nil {
 		if failure, a.finding = a.err, faulty; !a.returned {
 			p.err, a.silent = a.err, true
-			p.ctx.cancel(context.Canceled)
+			p.cancel(context.Canceled)
 		}
 		if f.undecided() && !f.checkDeadlines() {
 			a.status = failed

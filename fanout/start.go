@@ -11,7 +11,7 @@ import (
 
 // init ties a new flight to its caller, group and policy.
 func (f *flight[P, T]) init(ctx context.Context, g *Group[P], policy policy[P, T]) {
-	f.caller, f.parent.values, f.group, f.policy = ctx, ctx, g, policy
+	f.caller, f.group, f.policy = ctx, g, policy
 	if deadline, ok := ctx.Deadline(); ok {
 		f.callerDeadline = deadline
 	}
@@ -94,7 +94,7 @@ func (f *flight[P, T]) park(rule *threshold.Rule, spare set) error {
 	if f.since = since; g.realTime && g.timeout != waitlist.Forever {
 		f.parent.limit(since.Add(g.timeout))
 	}
-	f.policy.startedLocked()
+	f.parent.open(f.caller)
 	for i := range f.peers {
 		p := &f.peers[i]
 		if p.skipped {
@@ -108,5 +108,6 @@ func (f *flight[P, T]) park(rule *threshold.Rule, spare set) error {
 			f.enqueueLocked(p, AttemptFirst)
 		}
 	}
+	f.policy.startedLocked()
 	return nil
 }

@@ -23,13 +23,22 @@ func (z zoning[P]) validate() *Error {
 // number appends the zone of each peer to zoneOf, unless there are no zones.
 func (z zoning[P]) number(zoneOf []int32, peers []P) []int32 {
 	if z.zone != nil {
-		var labels numbering[string]
+		labels := map[string]int32{}
 		for _, peer := range peers {
-			zone, _ := labels.of(z.zone(peer))
-			zoneOf = append(zoneOf, zone)
+			zoneOf = append(zoneOf, numberZone(labels, z.zone(peer)))
 		}
 	}
 	return zoneOf
+}
+
+// numberZone gives labels the numbers 0, 1, 2 and so on, in order of first mention.
+func numberZone(labels map[string]int32, label string) int32 {
+	zone, known := labels[label]
+	if !known {
+		zone = int32(len(labels))
+		labels[label] = zone
+	}
+	return zone
 }
 
 // rule returns the quorum for need of the peers or, if zoneOf is not empty, of their zones. ids are to be its members.
