@@ -2,11 +2,13 @@ package waitlistotel
 
 import (
 	"context"
+	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
 	"github.com/waitlist-go/waitlist/internal/safetext"
 )
@@ -15,8 +17,8 @@ import (
 // the provider of the span in the call's context, and has the attributes waitlist.peer and waitlist.attempt; see
 // [fanout.AttemptOf].
 //
-// An error or a panic of rpc sets the span's status. An RPC that was canceled as unused is no error: its span has
-// waitlist.canceled instead.
+// An error or a panic of rpc sets the span's status. An RPC that was canceled, as unused or by the caller with any cause,
+// is no error: its span has waitlist.canceled instead.
 func TraceRPC[P comparable, T any](name string, rpc func(context.Context, P) (T, error)) func(context.Context, P) (T, error) {
 	return func(ctx context.Context, peer P) (value T, err error) {
 		ctx, span := trace.SpanFromContext(ctx).TracerProvider().Tracer(scope).Start(ctx, name)
@@ -34,7 +36,7 @@ func TraceRPC[P comparable, T any](name string, rpc func(context.Context, P) (T,
 			case !returned:
 				span.SetStatus(codes.Error, "the RPC panicked or exited")
 			case err == nil:
-			case context.Cause(ctx) == context.Canceled:
+			case canceled(ctx):
 				span.SetAttributes(attribute.Bool("waitlist.canceled", true))
 			default:
 				span.SetStatus(codes.Error, safetext.Of(err))
@@ -44,4 +46,16 @@ func TraceRPC[P comparable, T any](name string, rpc func(context.Context, P) (T,
 		returned = true
 		return value, err
 	}
+}
+
+// canceled reports whether an RPC's context was canceled, other than by the group's Close or Timeout.
+func canceled(ctx context.Context) bool {
+	switch context.Cause(ctx) {
+	case waitlist.ErrClosed:
+		return false
+	case context.DeadlineExceeded: // with time left, that is the error of some other work of the caller
+		deadline, ok := ctx.Deadline()
+		return ok && time.Until(deadline) > 0
+	}
+	return ctx.Err() == context.Canceled
 }

@@ -3,11 +3,14 @@ package waitlistotel_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
@@ -46,6 +49,49 @@ func TestTraceRPC_FailuresTimeoutsAndPanicsAreErrors(t *testing.T) {
 			{"hangs", "replacement", "context deadline exceeded"},
 		}, got)
 	})
+}
+
+func TestTraceRPC_ACallersCancellationIsNoErrorWhateverItsCause(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		cause    error // of the caller's cancellation, if there is one
+		end      func(*fanout.Group[string], *waitlist.FakeClock)
+		fake     bool
+		canceled bool
+	}{
+		{name: "plain", cause: context.Canceled, canceled: true},
+		{name: "a sibling failed", cause: errors.New("not found"), canceled: true},
+		{name: "a sibling timed out", cause: context.DeadlineExceeded, canceled: true},
+		{name: "a sibling wrapped its timeout", cause: fmt.Errorf("get: %w", context.DeadlineExceeded), fake: true, canceled: true},
+		{name: "Close", end: func(g *fanout.Group[string], _ *waitlist.FakeClock) { g.List().Close() }},
+		{name: "Timeout", end: func(*fanout.Group[string], *waitlist.FakeClock) { time.Sleep(time.Minute) }},
+		{name: "Timeout on a fake clock", end: func(_ *fanout.Group[string], c *waitlist.FakeClock) { c.Advance(time.Minute) }, fake: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			exporter, clock, cfg := tracetest.NewInMemoryExporter(), waitlist.NewFakeClock(time.Unix(0, 0)), fanout.Config{}
+			if c.fake {
+				cfg.Clock = clock
+			}
+			ctx, _ := sdktrace.NewTracerProvider(sdktrace.WithSyncer(exporter)).Tracer("test").Start(t.Context(), "get")
+			ctx, cancel := context.WithCancelCause(ctx)
+			defer cancel(nil)
+			g := fanout.New[string](cfg)
+			go fanout.Call(ctx, g, []string{"a"}, waitlistotel.TraceRPC("read", func(ctx context.Context, _ string) (int, error) {
+				<-ctx.Done()
+				return 0, ctx.Err()
+			}), fanout.Options[string, int]{CancelUnused: true})
+			if synctest.Wait(); c.cause != nil {
+				cancel(c.cause)
+			} else {
+				c.end(g, clock)
+			}
+			synctest.Wait()
+
+			span := exporter.GetSpans()[0]
+			require.Equal(t, c.canceled, span.Status.Code != codes.Error, c.name)
+			require.Equal(t, c.canceled, slices.Contains(span.Attributes, attribute.Bool("waitlist.canceled", true)), c.name)
+		})
+	}
 }
 
 func TestTraceRPC_WithoutASpanOnlyCalls(t *testing.T) {
