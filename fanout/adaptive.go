@@ -1,6 +1,7 @@
 package fanout
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,69 +34,67 @@ func (f *flight[P, T]) rank() {
 
 // reorder ranks the peers by what the group knows now.
 func (f *flight[P, T]) reorder(trial bool) {
-	h := f.hedging
-	for i := range h.order {
-		r := f.peers[h.order[i].Peer].record
-		r.mu.Lock()
-		h.order[i].Cost = r.learned.Cost(f.typical)
-		r.mu.Unlock()
-	}
-	h.planner.rankQuorums(trial)
+	f.eachLearned(func(c *adaptive.Candidate, learned *adaptive.Peer) {
+		c.Cost, c.Serving = learned.Cost(f.typical), learned.Serving
+	})
+	f.hedging.planner.rankQuorums(trial)
 }
 
-// addProbes notes in each peer's record how the call treats it, and calls the spares that have been idle for too long.
-func (f *flight[P, T]) addProbes(called, spare set) {
-	spares := spare.len()
+// addProbes notes in each peer's record how the call treats it, and adds the spares that have been idle too long to called.
+func (f *flight[P, T]) addProbes(called set) {
+	spares := len(f.hedging.order) - called.len()
 	var now time.Time
 	if f.group.trackPeers { // which cannot judge a peer that is hardly called
 		now = f.group.clock.Now()
 	}
-	for _, candidate := range f.hedging.order {
-		p := &f.peers[candidate.Peer]
-		p.record.mu.Lock()
-		p.probe = p.record.learned.Named(candidate, called.has(p.member), spares, now)
-		p.record.mu.Unlock()
-		if p.probe {
-			spare.drop(p.member)
+	f.eachLearned(func(c *adaptive.Candidate, learned *adaptive.Peer) {
+		p := &f.peers[c.Peer]
+		if p.probe = learned.Named(*c, called.has(p.member), spares, now); p.probe {
 			called.put(p.member)
 		}
-	}
-}
-
-// nextHedge returns how long the call waits for its next hedge, now after its start.
-func (f *flight[P, T]) nextHedge(now time.Duration) time.Duration {
-	h := f.hedging
-	if !f.adaptive {
-		return h.delay
-	}
-	return adaptive.Wait(h.delay, now, f.timeLeft(now))
-}
-
-// admitHedgeLocked reports whether an adaptive call may hedge to these members now.
-func (f *flight[P, T]) admitHedgeLocked(picks set, now time.Duration) bool {
-	h, paid, rescued := f.hedging, true, true
-	f.eachLearned(func(p *peer[P, T], learned *adaptive.Peer) {
-		paid = paid && learned.Affords()
-		rescued = rescued && (!picks.has(p.member) || learned.Rescue(now, f.typical))
+		c.Calls = learned.Calls
 	})
+}
+
+// admitLocked returns the peers that an adaptive call may hedge to now, given the results of planHedgeLocked.
+func (f *flight[P, T]) admitLocked(picks, spares set, now time.Duration) (admitted set) {
+	solvent, noRescue, overdue := make(set, len(picks)), slices.Clone(picks), true
 	f.eachUnheard(func(p *peer[P, T], learned *adaptive.Peer) {
-		rescued = rescued && (p.probe || learned.Overdue(h.delay, now))
+		overdue = overdue && (p.probe || learned.Overdue(f.hedging.delay, now))
 	})
-	if !paid && !rescued {
+	f.eachLearned(func(c *adaptive.Candidate, learned *adaptive.Peer) {
+		if learned.Affords() {
+			solvent.put(c.Member)
+		}
+		if overdue && learned.Rescue(now, f.typical) {
+			noRescue.drop(c.Member)
+		}
+	})
+	refused, paid := make(set, len(picks)), solvent.len() == len(f.hedging.order)
+	if spares == nil { // each pick decides for itself
+		refused, paid = noRescue.remove(solvent), slices.Clone(picks).keep(solvent).len() > 0
+	} else if !paid && noRescue.len() > 0 {
+		refused = spares
+	}
+	admitted = picks.remove(refused)
+	if adaptive.Desperate(now, f.timeLeft(now)) {
+		f.eachLearned(func(c *adaptive.Candidate, learned *adaptive.Peer) {
+			if refused.has(c.Member) && learned.LastResort(c, now, f.since.Add(now)) {
+				admitted.put(c.Member)
+			}
+		})
+	}
+	if refused.remove(admitted).len() > 0 {
 		f.group.hedges.denied.Add(1)
 		f.blameLocked(now, (*adaptive.Peer).Denied)
-		return false
 	}
-	h.hedgedAt, h.paid = now, paid
-	f.eachLearned(func(p *peer[P, T], learned *adaptive.Peer) {
-		if paid {
-			learned.Spend()
-		}
-		if picks.has(p.member) {
-			learned.Hedged()
-		}
-	})
-	return true
+	if admitted.len() > 0 {
+		f.hedging.hedgedAt = now
+		f.eachLearned(func(c *adaptive.Candidate, learned *adaptive.Peer) {
+			learned.Book(c, admitted.has(c.Member), paid, f.since.Add(now))
+		})
+	}
+	return admitted
 }
 
 // learnLocked takes in the end of an adaptive call, which was served if it or any of its items succeeded. RPCs that are
@@ -109,18 +108,19 @@ func (f *flight[P, T]) learnLocked(served bool) {
 		group.pacer.Succeeded(now)
 		group.mu.Unlock()
 	}
-	if f.blameLocked(now, (*adaptive.Peer).Unanswered); h.paid {
-		f.eachLearned(func(_ *peer[P, T], learned *adaptive.Peer) { learned.Charge(max(0, now-h.hedgedAt), h.delay) })
-	}
+	f.blameLocked(now, (*adaptive.Peer).Unanswered)
+	f.eachLearned(func(c *adaptive.Candidate, learned *adaptive.Peer) {
+		learned.Settle(c, h.hedgedAt, max(0, now-h.hedgedAt), h.delay, served)
+	})
 }
 
 // eachLearned visits each peer that the call may use, under the lock of its record.
-func (f *flight[P, T]) eachLearned(visit func(*peer[P, T], *adaptive.Peer)) {
-	for _, candidate := range f.hedging.order {
-		p := &f.peers[candidate.Peer]
-		p.record.mu.Lock()
-		visit(p, &p.record.learned)
-		p.record.mu.Unlock()
+func (f *flight[P, T]) eachLearned(visit func(*adaptive.Candidate, *adaptive.Peer)) {
+	for i, c := range f.hedging.order {
+		r := f.peers[c.Peer].record
+		r.mu.Lock()
+		visit(&f.hedging.order[i], &r.learned)
+		r.mu.Unlock()
 	}
 }
 
@@ -160,5 +160,5 @@ func (f *flight[P, T]) learn(p *peer[P, T], o *observation) {
 }
 
 func (f *flight[P, T]) describe(p *peer[P, T], took time.Duration) adaptive.RPC {
-	return adaptive.RPC{Call: f.key, Typical: f.typical, Took: took, Backup: p.calledAt > 0}
+	return adaptive.RPC{Call: f.key, Typical: f.typical, Took: took, Backup: p.calledAt > 0, Smaller: int(p.smaller)}
 }

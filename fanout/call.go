@@ -41,8 +41,10 @@ type Options[P comparable, T any] struct {
 	// could do without, so one that has recovered gets its traffic back. Errors of classes above 0 neither count against a
 	// peer nor make it look fast. A failed peer is always replaced at once. Timed hedges have a budget and pay for the time
 	// that they run, so they cannot sustain an overload of replicas that have some room to spare; a call that is overdue
-	// may exceed the budget for a peer with little or no queue. Under a deadline of only a few times the usual latency,
-	// calls that try a hung peer can time out before another responds.
+	// may exceed the budget for a peer with little or no queue, and now and then for any peer once half its time is gone.
+	//
+	// After any history of hangs and failures, every call succeeds once a quorum has been healthy and idle for a minute.
+	// That takes a deadline with room for the hedges: about 10 times the usual latency, and more if several peers hang.
 	//
 	// It follows the group's Clock, uses no randomness or background work, and forgets peers that calls no longer name.
 	// Until it has learned a delay it uses Hedge, if that is set. Hedge must then not be Forever.

@@ -30,10 +30,11 @@ func (c *call[P, T]) holdBack(delay time.Duration, zoneOf []int32) (uncalled set
 	if c.spares, c.hedging = s, &block.hedging; c.adaptive {
 		c.rank()
 	}
-	s.take(s.first(c.adaptive || len(zoneOf) > 0))
+	called := s.first(c.adaptive || len(zoneOf) > 0)
 	if c.adaptive {
-		c.addProbes(s.awaited, s.spare)
+		c.addProbes(called)
 	}
+	s.take(called)
 	for i := range c.peers {
 		c.peers[i].spare = s.spare.has(c.peers[i].member)
 	}
@@ -41,19 +42,23 @@ func (c *call[P, T]) holdBack(delay time.Duration, zoneOf []int32) (uncalled set
 }
 
 func (c *call[P, T]) rankQuorums(trial bool) { adaptive.Rank(c.spares.order, c.spares.rule, trial) }
-func (c *call[P, T]) dropPlanLocked()        {}
-func (c *call[P, T]) planHedgeLocked() set   { return c.spares.backups(c.spares.awaited) }
+func (c *call[P, T]) recordLocked()          {}
+
+func (c *call[P, T]) planHedgeLocked() (picks, spares set) {
+	s := c.spares
+	return s.backups(s.awaited), s.viable(s.newSet(), s.failures).keep(s.spare)
+}
 
 // replaceLocked calls the spares that the response of a peer makes necessary.
 func (c *call[P, T]) replaceLocked(p *peer[P, T]) {
 	s := c.spares
-	c.sendPlanLocked(s.replacements(p.member, p.failure != nil && !p.spare && !p.probe), AttemptReplacement)
-	if c.hedging.timer == nil && len(s.factions) > 1 && s.spare.len() > 0 { // spares of no use to one faction may help another
+	c.sendLocked(s.replacements(p.member, p.failure != nil && !p.spare && !p.probe), AttemptReplacement)
+	if !c.hedging.ticking && len(s.factions) > 1 && s.spare.len() > 0 { // spares of no use to one faction may help another
 		c.armHedgeLocked(c.elapsed())
 	}
 }
 
-func (c *call[P, T]) sendPlanLocked(picks set, why Attempt) {
+func (c *call[P, T]) sendLocked(picks set, why Attempt) {
 	c.spares.take(picks)
 	for i := range c.peers {
 		if p := &c.peers[i]; picks.has(p.member) {

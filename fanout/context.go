@@ -3,43 +3,33 @@ package fanout
 import (
 	"context"
 	"time"
+
+	"github.com/waitlist-go/waitlist"
 )
 
-// rpcParent is what the contexts of one call's RPCs share: the caller's values, and a deadline with one timer.
-type rpcParent struct {
-	deadline time.Time // on the system clock; zero if there is none
-	ctx      context.Context
-	stop     context.CancelFunc // nil without a deadline
-}
-
-// limit moves the deadline to at, if that is earlier.
-func (p *rpcParent) limit(at time.Time) {
-	if p.deadline.IsZero() || at.Before(p.deadline) {
-		p.deadline = at
+// openContext sets the parent of the RPCs' contexts, which has the caller's values, and their deadline with one timer.
+func (f *flight[P, T]) openContext() {
+	if g := f.group; g.realTime && g.timeout != waitlist.Forever {
+		f.rpcDeadline = f.since.Add(g.timeout)
+	}
+	// A deadline that has passed while ctx lives on is not on the system clock, or not honored.
+	if at := f.callerDeadline; f.cancelUnused && time.Until(at) > 0 && (f.rpcDeadline.IsZero() || at.Before(f.rpcDeadline)) {
+		f.rpcDeadline = at
+	}
+	f.rpcParent = context.WithValue(context.WithoutCancel(f.caller), attemptKey{}, AttemptFirst)
+	if !f.rpcDeadline.IsZero() {
+		f.rpcParent, f.closeContext = context.WithDeadline(f.rpcParent, f.rpcDeadline)
 	}
 }
 
-func (p *rpcParent) expired() bool { return !p.deadline.IsZero() && time.Until(p.deadline) <= 0 }
-
-// open starts the timer, once the deadline is final.
-func (p *rpcParent) open(caller context.Context) {
-	p.ctx = context.WithValue(context.WithoutCancel(caller), attemptKey{}, AttemptFirst)
-	if !p.deadline.IsZero() {
-		p.ctx, p.stop = context.WithDeadline(p.ctx, p.deadline)
-	}
-}
-
-// derive returns the context of one RPC.
-func (p *rpcParent) derive(why Attempt) (context.Context, context.CancelCauseFunc) {
+// newContext returns the context of one RPC.
+func (f *flight[P, T]) newContext(why Attempt) (context.Context, context.CancelCauseFunc) {
 	if why == AttemptFirst {
-		return context.WithCancelCause(p.ctx)
+		return context.WithCancelCause(f.rpcParent)
 	}
-	return context.WithCancelCause(context.WithValue(p.ctx, attemptKey{}, why))
+	return context.WithCancelCause(context.WithValue(f.rpcParent, attemptKey{}, why))
 }
 
-// close frees the timer. All RPCs must have returned.
-func (p *rpcParent) close() {
-	if p.stop != nil {
-		p.stop()
-	}
+func (f *flight[P, T]) rpcsExpired() bool {
+	return !f.rpcDeadline.IsZero() && time.Until(f.rpcDeadline) <= 0
 }

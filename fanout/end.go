@@ -94,7 +94,7 @@ func (f *flight[P, T]) Settled() {
 // cancelAllLocked cancels the running RPCs. If their deadline has passed it leaves that to the timer, so that their
 // contexts report DeadlineExceeded rather than Canceled.
 func (f *flight[P, T]) cancelAllLocked(cause error) {
-	if f.running == 0 || f.parent.expired() {
+	if f.running == 0 || f.rpcsExpired() {
 		return
 	}
 	for p := range f.all {
@@ -126,7 +126,9 @@ func (f *flight[P, T]) dropValueLocked(p *peer[P, T]) {
 // retire removes the entry and then runs Settled, so that Settled may call Shutdown. Settled may block, so it runs on
 // this goroutine only if that is the flight's own.
 func (f *flight[P, T]) retire(ownGoroutine bool) {
-	f.parent.close()
+	if f.closeContext != nil {
+		f.closeContext()
+	}
 	f.group.engine.Settle(f.key)
 	if ownGoroutine || f.settled == nil {
 		f.settle()

@@ -36,20 +36,23 @@ type flight[P comparable, T any] struct {
 	since          time.Time // on the group's clock
 	caller         context.Context
 	callerDeadline time.Time // zero if ctx has none
-	parent         rpcParent
-	wake           chan struct{} // closed once the flight has ended
+	rpcDeadline    time.Time // on the system clock; zero if there is none
+	rpcParent      context.Context
+	closeContext   context.CancelFunc // nil without that deadline
+	wake           chan struct{}      // closed once the flight has ended
 	peers          []peer[P, T]
 
 	mu         sync.Mutex
-	phase      atomic.Int32    // written under mu
-	running    int32           // RPCs that have not returned
-	counted    int32           // responses
-	hedging    *hedging        // nil if all peers are called at once
-	later      []*peer[P, T]   // the RPCs of a hedged Gather, which may have several for a peer
-	queue      sendQueue[P, T] // empty whenever mu is unlocked
-	lastReturn time.Duration   // of an RPC, since the start; only if observed
-	held       bool            // see holdLocked
-	decider    uint64          // the peer whose response gave the verdict, or 0
+	phase      atomic.Int32  // written under mu
+	running    int32         // RPCs that have not returned
+	counted    int32         // responses
+	hedging    *hedging      // nil if all peers are called at once
+	later      []*peer[P, T] // the RPCs of a hedged Gather, which may have several for a peer
+	queue      []*peer[P, T] // RPCs to start; nil whenever mu is unlocked
+	queueSpace [usualReplicas]*peer[P, T]
+	lastReturn time.Duration // of an RPC, since the start; only if observed
+	held       bool          // see holdLocked
+	decider    uint64        // the peer whose response gave the verdict, or 0
 	linger     lingering
 	err        *Error // the verdict, and then the result; nil is success
 }
@@ -89,9 +92,9 @@ type peer[P comparable, T any] struct {
 	probe   bool  // called only to learn how it is doing
 
 	// Immutable once called.
-	next     *peer[P, T]   // in flight.queue
 	calledAt time.Duration // since the start
 	attempt  Attempt
+	smaller  int32 // see adaptive.RPC
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
 
@@ -142,14 +145,12 @@ const (
 
 // wait blocks the caller until the flight has ended.
 func (f *flight[P, T]) wait() error {
-	if done := f.caller.Done(); done != nil {
-		select {
-		case <-f.wake:
-		case <-done:
-			f.checkDeadlines()
-		}
+	select {
+	case <-f.wake:
+	case <-f.caller.Done():
+		f.checkDeadlines()
+		<-f.wake
 	}
-	<-f.wake
 	return f.err.orNil()
 }
 
@@ -250,6 +251,9 @@ func (f *flight[P, T]) interrupt(err *Error) {
 func (f *flight[P, T]) commit() {
 	f.mu.Lock()
 	phase, err, decider, linger := f.phase.Load(), f.err, f.decider, f.linger
+	if phase == decided && f.hedging != nil {
+		f.hedging.planner.recordLocked()
+	}
 	f.mu.Unlock()
 	switch engine := f.group.engine; {
 	case phase == decided && linger.entryEnded:

@@ -30,10 +30,12 @@ type GatherOptions[P comparable, T any] struct {
 	PerZone func(peers int) int
 
 	// Adaptive and Hedge are as in [Options], for each item. An item starts with the fewest of its peers. When one of them
-	// fails it, or the delay elapses, it goes to its next peers, together with the other items that do: each such step is
-	// one RPC for each peer. So a peer may get several RPCs, but never the same item twice, nor one that is decided.
+	// fails it, or the delay elapses, it goes to its next peers, in one RPC with the other items that wait for that peer.
+	// A peer never gets the same item twice, nor one that is decided. If it has several RPCs in flight, replacements wait
+	// for a response, but no longer than the delay. It gets at most 16 RPCs: the last has all its remaining items.
 	//
-	// To Adaptive the Gather is one call, with one delay and one hedge at a time. A probe carries one item.
+	// To Adaptive the Gather is one call with one delay, but a peer that is denied a hedge holds up only its own items.
+	// A probe carries one item or, if the peer's last RPC succeeded, as many as a usual RPC.
 	Adaptive bool
 	Hedge    time.Duration
 

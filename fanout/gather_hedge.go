@@ -1,88 +1,94 @@
 package fanout
 
 import (
-	"slices"
 	"time"
 
+	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/adaptive"
 )
 
-// hedgedItems plans the RPCs of a Gather with Hedge or Adaptive. Each item chooses its peers as a Call does, through spares.
-// The choices are drafted by peer, and each draft becomes one RPC.
+// hedgedItems chooses the peers of a Gather with Hedge or Adaptive. Each item chooses as a Call does, through spares: at the
+// start, when a peer fails it, and at the first tick after each choice. A choice puts the item on a queue of that peer, and
+// gather_queue.go turns queues into RPCs. So an item is visited a few times for each replica, however long the call takes.
 //
 // Every RPC is an element of flight.later. An element of flight.peers is never called: it stands for the peer itself, whose
 // index is its member, and its load is all the items that name it.
 type hedgedItems[P comparable, T any] struct {
 	*itemized[P, T]
-	hedging hedging
-	plans   []peerPlan // by peer
-	trial   bool       // see adaptive.Rank
-	spares  spares     // of one item at a time
+	hedging   hedging
+	lanes     []lane  // by peer
+	due       []int32 // the items that the next tick gives another peer
+	usual     int     // the mean number of items in the first RPCs
+	trial     bool    // see adaptive.Rank
+	spares    spares  // of one item at a time
+	recording bool    // see recordLocked
 }
 
-type peerPlan struct {
-	draft   load
-	probe   bool // the draft is one
-	cost    time.Duration
-	avoided bool // for some item
-	unheard int  // RPCs
-}
-
-// holdBack drafts the first RPCs, and returns the peers that have one.
+// holdBack queues the items for their first peers, and returns the peers that will be called.
 func (m *itemized[P, T]) holdBack(delay time.Duration) (called set) {
-	h := &hedgedItems[P, T]{itemized: m, plans: make([]peerPlan, len(m.peers))}
-	h.hedging, m.hedged, m.flight.hedging = hedging{planner: h, delay: delay}, h, &h.hedging
-	idle := newSet(len(m.peers))
+	h := &hedgedItems[P, T]{itemized: m, lanes: make([]lane, len(m.peers)), due: make([]int32, 0, m.open)}
+	h.hedging = hedging{planner: h, delay: delay, order: make([]adaptive.Candidate, 0, len(m.peers))}
+	m.hedged, m.flight.hedging = h, &h.hedging
 	for i := range m.peers {
 		p := &m.peers[i]
 		if p.member = int32(i); !p.spare && !p.skipped {
-			h.hedging.order = append(h.hedging.order, adaptive.Candidate{Peer: p.member, Member: p.member})
-			p.spare = true
-			idle.put(p.member)
+			h.hedging.order = append(h.hedging.order, adaptive.Candidate{Peer: p.member, Member: p.member, Items: len(p.load.items)})
+			p.spare, h.lanes[i].Candidate = true, &h.hedging.order[len(h.hedging.order)-1]
 		}
 	}
 	if m.adaptive {
 		m.rank()
 	}
-	called = h.plan(func(s *spares, it *item) set {
-		for _, c := range s.order {
-			h.plans[c.Peer].avoided = h.plans[c.Peer].avoided || c.Avoided
+	for index := range m.items {
+		if it := &m.items[index]; it.state == itemOpen {
+			s := h.sparesOf(it, needed)
+			for _, c := range s.order {
+				h.lanes[c.Peer].Avoided = h.lanes[c.Peer].Avoided || c.Avoided
+			}
+			h.choose(index, s.first(m.adaptive || len(m.shapes[it.shape].zoneOf) > 0), needed)
 		}
-		return s.first(m.adaptive || len(m.shapes[it.shape].zoneOf) > 0)
-	})
-	if m.adaptive {
-		for i, c := range h.hedging.order {
-			h.hedging.order[i].Avoided = h.plans[c.Peer].avoided
-		}
-		m.addProbes(called, idle.remove(called))
 	}
-	for i := range m.peers {
-		if p, plan := &m.peers[i], &h.plans[i]; p.probe { // one item shows how the peer is doing
-			plan.draft.add(p.load.items[0], p.load.replicas[0])
-			plan.probe, p.probe = true, false
-		}
+	called = h.waiting(needed)
+	for i := range h.lanes {
+		h.usual += h.lanes[i].queues[needed].len
+	}
+	if h.usual /= called.len(); m.adaptive {
+		m.addProbes(called)
 	}
 	return called
 }
 
-func (h *hedgedItems[P, T]) rankQuorums(trial bool) {
-	h.trial = trial
+// startLocked sends the first RPCs. A probe has one item or, if the peer is serving, enough to show how fast it is.
+func (h *hedgedItems[P, T]) startLocked() {
 	for _, c := range h.hedging.order {
-		h.plans[c.Peer].cost = c.Cost
+		if p, items := &h.peers[c.Peer], 1; p.probe {
+			if c.Serving {
+				items = min(h.usual, len(p.load.items))
+			}
+			h.callLocked(int(c.Peer), queue{items, items}, anyItem, AttemptProbe)
+		}
+	}
+	h.sendLocked(h.waiting(needed), AttemptFirst)
+	h.armHedgeLocked(0)
+	if timeout := h.group.timeout; timeout != waitlist.Forever {
+		h.after(timeout-timeout/8, h.recordLocked)
 	}
 }
 
-// sparesOf returns the choices of an item. They are valid until the next call.
-func (h *hedgedItems[P, T]) sparesOf(it *item) *spares {
+func (h *hedgedItems[P, T]) rankQuorums(trial bool) { h.trial = trial } // each item ranks its own peers
+
+// sparesOf returns the choices of an item for a kind of queue. They are valid until the next call. A peer counts as called
+// once the item is on its queue, except that a replacement cannot rely on a hedge that may be refused.
+func (h *hedgedItems[P, T]) sparesOf(it *item, kind queueKind) *spares {
 	s := &h.spares
 	s.ballot, s.order = h.ballotOf(it), s.order[:0]
 	s.spare, s.awaited = zeros(s.spare, len(s.votes)), zeros(s.awaited, len(s.votes))
 	for member, r := range h.replicasOf(it) {
 		p := h.at(r.rpc)
 		if !p.skipped {
-			s.order = append(s.order, adaptive.Candidate{Peer: p.member, Member: int32(member), Cost: h.plans[p.member].cost})
+			s.order = append(s.order, adaptive.Candidate{Peer: p.member, Member: int32(member), Cost: h.lanes[p.member].Cost})
 		}
-		if r.arrival == 0 && p.rpc == notCalled {
+		if r.arrival == 0 && p.rpc == notCalled && r.queued < kind {
 			s.spare.put(int32(member))
 		} else if r.arrival == 0 {
 			s.awaited.put(int32(member))
@@ -94,92 +100,73 @@ func (h *hedgedItems[P, T]) sparesOf(it *item) *spares {
 	return s
 }
 
-// plan drafts the members that pick returns for each open item, and returns their peers, or nil if there are none.
-func (h *hedgedItems[P, T]) plan(pick func(*spares, *item) set) (peers set) {
-	for index := range h.items {
-		if it := &h.items[index]; it.state == itemOpen {
-			h.draft(index, pick(h.sparesOf(it), it))
-		}
-	}
-	for i := range h.plans {
-		if len(h.plans[i].draft.items) > 0 {
-			if peers == nil {
-				peers = newSet(len(h.plans))
-			}
-			peers.put(int32(i))
-		}
-	}
-	return peers
-}
-
-func (h *hedgedItems[P, T]) draft(index int, members set) {
+// choose puts an item on the queues of some of its members. If that leaves a spare, the next tick looks at it again.
+func (h *hedgedItems[P, T]) choose(index int, members set, kind queueKind) {
 	it := &h.items[index]
-	for member, r := range h.replicasOf(it) {
-		if members.has(int32(member)) {
-			h.plans[r.rpc].draft.add(index, it.first+int32(member))
+	for member := range it.size {
+		if r := &h.replicas[it.first+member]; members.has(member) {
+			q := &h.lanes[r.rpc].queues[kind]
+			r.queued, q.len, q.end = kind, q.len+1, max(q.end, int(r.nth)+1)
 		}
+	}
+	if !it.due && members.len() > 0 && h.spares.spare.remove(members).len() > 0 {
+		it.due, h.due = true, append(h.due, int32(index))
 	}
 }
 
-func (h *hedgedItems[P, T]) planHedgeLocked() set {
-	return h.plan(func(s *spares, _ *item) set { return s.backups(s.awaited) })
-}
-
-func (h *hedgedItems[P, T]) dropPlanLocked() {
-	for i := range h.plans {
-		h.plans[i].draft = load{}
+// planHedgeLocked queues a hedge for each item that is due. A hedge that was refused stays on its queue, and is late like
+// any other, so the item goes on to its next peer.
+func (h *hedgedItems[P, T]) planHedgeLocked() (picks, spares set) {
+	due := h.due
+	h.due = h.due[:0] // each item adds at most itself
+	for _, index := range due {
+		it := &h.items[index]
+		if it.due = false; it.state == itemOpen {
+			s := h.sparesOf(it, hedged)
+			h.choose(int(index), s.backups(s.awaited), hedged)
+		}
 	}
+	return h.waiting(hedged), nil
 }
 
-func (h *hedgedItems[P, T]) sendPlanLocked(_ set, why Attempt) {
-	for i := range h.plans {
-		plan, of := &h.plans[i], &h.peers[i]
-		if len(plan.draft.items) == 0 {
-			continue
-		}
-		draft := plan.draft
-		p := &peer[P, results[T]]{name: of.name, id: of.id, record: of.record, member: of.member, load: &draft, probe: plan.probe}
-		for nth, at := range draft.replicas {
-			h.replicas[at].rpc, h.replicas[at].nth = int32(len(h.peers)+len(h.later)), int32(nth)
-		}
-		h.later = append(h.later, p)
-		plan.draft, plan.probe = load{}, false
-		if plan.unheard++; why != AttemptFirst {
-			p.calledAt = h.elapsed()
-			h.group.engine.Await(h.key, p.id, true)
-		}
-		if p.probe {
-			h.enqueueLocked(p, AttemptProbe)
-		} else {
-			h.enqueueLocked(p, why)
-		}
+// heardLocked takes in a response, or that a peer is down, once its items have been counted.
+func (h *hedgedItems[P, T]) heardLocked(p *peer[P, results[T]]) {
+	l := &h.lanes[p.member]
+	if l.down = l.down || p.status == unavailable; p.spare {
+		return
+	}
+	if l.unheard--; l.unheard == 0 {
+		h.group.engine.Await(h.key, p.id, false)
+	}
+	if l.failure == nil {
+		l.failure = p.failure
+	}
+	if h.recording {
+		h.recordLocked()
 	}
 }
 
 // replaceLocked follows a response that has not decided the call. It sends the open items that failed to their next peers.
 func (h *hedgedItems[P, T]) replaceLocked(p *peer[P, results[T]]) {
-	if plan := &h.plans[p.member]; !p.spare {
-		if plan.unheard--; plan.unheard == 0 {
-			h.group.engine.Await(h.key, p.id, false)
-		}
-	}
 	for nth, index := range p.load.items {
 		it, at := &h.items[index], p.load.replicas[nth]
 		if r := &h.replicas[at]; it.state == itemOpen && r.failed && h.at(r.rpc) == p {
-			h.draft(index, h.sparesOf(it).replacements(at-it.first, !p.spare && !p.probe))
+			reliedOn := r.queued == needed || r.queued == hedged && !p.spare
+			h.choose(index, h.sparesOf(it, needed).replacements(at-it.first, reliedOn), needed)
 		}
 	}
-	h.sendPlanLocked(nil, AttemptReplacement)
+	h.sendReplacementsLocked()
 }
 
-// recordLocked shows the list the last response of each peer. That waits for the verdict, because the list does not pass
-// on the PeerDown of a peer that has responded.
+// recordLocked shows the list one response for each peer: its first failure, or else a success. The list does not pass on
+// the PeerDown of a peer that has responded, so this waits for the verdict, or until the list is about to time the call out.
 func (h *hedgedItems[P, T]) recordLocked() {
-	recorded := newSet(len(h.peers))
-	for _, p := range slices.Backward(h.later) {
-		if p.status != pending && !recorded.has(p.member) {
-			recorded.put(p.member)
-			h.group.engine.Record(h.key, p.id, p.failure)
+	h.recording = true
+	for i := range h.lanes {
+		l := &h.lanes[i]
+		if !l.recorded && l.rpcs > l.unheard && (l.failure != nil || l.unheard == 0 || h.decider != 0) {
+			l.recorded = true
+			h.group.engine.Record(h.key, h.peers[i].id, l.failure)
 		}
 	}
 }

@@ -14,7 +14,8 @@ func (g *gather[P, T]) report() []Item[P, T] {
 		replicas := g.replicasOf(it)
 		for _, member := range g.byArrival(it) {
 			if r, used := &replicas[member], g.used(it, member); used || it.state == itemFailed {
-				replies = appendReply(replies, g.at(r.rpc).name, g.resultOf(r), used)
+				got := g.resultOf(r)
+				replies = append(replies, Reply[P, T]{g.at(r.rpc).name, got.Value, got.Err, used})
 			}
 		}
 		return replies
@@ -27,11 +28,12 @@ func (g *gather[P, T]) reportAll() []Item[P, T] {
 		for member, r := range g.replicasOf(it) {
 			switch p := g.at(r.rpc); {
 			case p.rpc == returned && p.err == nil:
-				replies = appendReply(replies, p.name, p.value.items[r.nth], g.used(it, int32(member)))
+				got := p.value.items[r.nth]
+				replies = append(replies, Reply[P, T]{p.name, got.Value, got.Err, g.used(it, int32(member))})
 			case p.rpc == returned:
-				replies = appendReply(replies, p.name, Result[T]{Err: p.err}, false)
+				replies = append(replies, Reply[P, T]{Peer: p.name, Err: p.err})
 			case r.failed:
-				replies = appendReply(replies, p.name, Result[T]{Err: p.failure}, false)
+				replies = append(replies, Reply[P, T]{Peer: p.name, Err: p.failure})
 			}
 		}
 		return replies
@@ -56,14 +58,4 @@ func (g *gather[P, T]) buildItems(size int, appendReplies func([]Reply[P, T], *i
 		}
 	}
 	return items
-}
-
-// appendReply writes in place, within the capacity: copying a whole Reply costs a write barrier for each of its pointers.
-func appendReply[P comparable, T any](replies []Reply[P, T], peer P, result Result[T], used bool) []Reply[P, T] {
-	replies = replies[:len(replies)+1]
-	reply := &replies[len(replies)-1]
-	if reply.Peer, reply.Value, reply.Used = peer, result.Value, used; result.Err != nil {
-		reply.Err = result.Err
-	}
-	return replies
 }

@@ -35,8 +35,9 @@ type Config struct {
 	Go func(run func())
 }
 
-// Group tracks the calls of one kind, such as the reads of a store. P is a stable name for a peer, such as its address.
-// Errors, labels and the debug page print it. A pointer without a String method is printed as its type and address.
+// Group tracks the calls of one kind, such as the reads of a store. P is a stable name for a peer, such as its node ID.
+// Use an address only if it never moves: a replica that a call reaches under two names counts twice toward the quorum.
+// Errors, labels and the debug page print the name, or the type and address of a pointer without a String method.
 //
 // A Group is safe for concurrent use, and holds no goroutine while it is idle. Create one with [New].
 type Group[P comparable] struct {
@@ -99,5 +100,5 @@ func NewWithRoster[P comparable](cfg Config, roster *waitlist.Roster[P]) *Group[
 func (g *Group[P]) List() *waitlist.WaitingList[uint64] { return g.list }
 
 // Roster returns the ids of the peers, for building an [Options].Quorum. Calls enroll their peers, and [Group.Prune]
-// removes them. The ids mean nothing to a group with another roster.
+// removes them. Never mix the ids of two rosters: the same id names different peers in each, and no error shows it.
 func (g *Group[P]) Roster() *waitlist.Roster[P] { return g.roster }

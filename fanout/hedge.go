@@ -13,22 +13,23 @@ type hedging struct {
 	planner planner
 	order   []adaptive.Candidate // the peers that the call may use
 	delay   time.Duration
-	timer   waitlist.Timer // nil while it has nothing to do
+	timers  []waitlist.Timer // see after
+	ticking bool             // unless no hedge would help
 
 	hedgedAt time.Duration // of the last hedge, since the start of the call
-	paid     bool          // that hedge was charged to the budget
 }
 
 // planner is the part of a hedged call that knows its quorums. Sets are of peer.member.
 type planner interface {
 	// rankQuorums takes in the costs in hedging.order, and moves the peers to avoid to the end of each quorum's order.
 	rankQuorums(trial bool)
-	// planHedgeLocked returns the peers that a hedge would call now, or nil if none would help.
-	planHedgeLocked() set
-	// sendPlanLocked calls the peers of the latest plan.
-	sendPlanLocked(picks set, why Attempt)
-	// dropPlanLocked forgets it instead.
-	dropPlanLocked()
+	// planHedgeLocked returns the peers that a hedge would call now, or nil if none would help. A Call needs all of them
+	// or none, and also returns the spares to fall back on. A Gather returns no spares, and can use each pick on its own.
+	planHedgeLocked() (picks, spares set)
+	// sendLocked calls peers.
+	sendLocked(picks set, why Attempt)
+	// recordLocked shows the list the responses that it has not been shown.
+	recordLocked()
 }
 
 func validateHedge(hedge time.Duration, adaptive bool) *Error {
@@ -41,43 +42,56 @@ func validateHedge(hedge time.Duration, adaptive bool) *Error {
 	return nil
 }
 
+// after runs a step of the call later, under its lock, unless the call is decided or out of time by then.
+func (f *flight[P, T]) after(d time.Duration, stepLocked func()) {
+	f.hedging.timers = append(f.hedging.timers, f.group.clock.AfterFunc(d, func() {
+		if !f.undecided() || f.checkDeadlines() {
+			return
+		}
+		f.mu.Lock()
+		defer f.unlockAndSend()
+		if f.undecided() {
+			stepLocked()
+		}
+	}))
+}
+
+// armHedgeLocked sets the time of the next tick, now after the start of the call.
 func (f *flight[P, T]) armHedgeLocked(now time.Duration) {
-	if h := f.hedging; h.delay != waitlist.Forever {
-		h.timer = f.group.clock.AfterFunc(f.nextHedge(now), f.onHedge)
+	h := f.hedging
+	if h.ticking = true; f.adaptive {
+		f.after(adaptive.Wait(h.delay, now, f.timeLeft(now)), f.hedgeLocked)
+	} else if h.delay != waitlist.Forever {
+		f.after(h.delay, f.hedgeLocked)
 	}
 }
 
-func (f *flight[P, T]) onHedge() {
-	if !f.undecided() || f.checkDeadlines() {
-		return
-	}
-	f.mu.Lock()
-	defer f.unlockAndSend()
-	if !f.undecided() {
-		return
-	}
+// hedgeLocked is one tick.
+func (f *flight[P, T]) hedgeLocked() {
 	h, now := f.hedging, f.elapsed()
 	if f.adaptive {
 		f.reorder(false)
 	}
-	switch picks := h.planner.planHedgeLocked(); {
+	picks, spares := h.planner.planHedgeLocked()
+	switch {
 	case picks == nil && !f.adaptive:
-		h.timer = nil
+		h.ticking = false
 		return
 	case picks == nil: // other calls must learn that these peers are late, or they would all be rescued by them
 		f.blameLocked(now, (*adaptive.Peer).Unanswered)
-	case !f.adaptive || f.admitHedgeLocked(picks, now):
-		f.group.hedges.sent.Add(1)
-		h.planner.sendPlanLocked(picks, AttemptHedge)
-	default:
-		h.planner.dropPlanLocked()
+	case f.adaptive:
+		picks = f.admitLocked(picks, spares, now)
 	}
-	h.timer.Reset(f.nextHedge(now))
+	if picks.len() > 0 {
+		f.group.hedges.sent.Add(1)
+		h.planner.sendLocked(picks, AttemptHedge)
+	}
+	f.armHedgeLocked(now)
 }
 
-// endHedgingLocked stops the timer, and tells the group how the call went. The RPCs that were used are marked.
+// endHedgingLocked stops the timers, and tells the group how the call went. The RPCs that were used are marked.
 func (f *flight[P, T]) endHedgingLocked() {
-	if timer := f.hedging.timer; timer != nil {
+	for _, timer := range f.hedging.timers {
 		timer.Stop()
 	}
 	served, won := f.err == nil, false

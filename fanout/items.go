@@ -124,18 +124,15 @@ func (m *itemized[P, T]) release() {
 
 func (m *itemized[P, T]) startedLocked() {
 	if m.hedged != nil {
-		m.hedged.sendPlanLocked(nil, AttemptFirst)
-		m.armHedgeLocked(0)
+		m.hedged.startLocked()
 	}
 }
 
 func (m *itemized[P, T]) judgeLocked(p *peer[P, results[T]]) (done bool, err *Error) {
-	switch done, err = m.countItemsLocked(p); {
-	case m.hedged == nil:
-	case done:
-		m.hedged.recordLocked()
-	default:
-		m.hedged.replaceLocked(p)
+	if done, err = m.countItemsLocked(p); m.hedged != nil {
+		if m.hedged.heardLocked(p); !done {
+			m.hedged.replaceLocked(p)
+		}
 	}
 	return done, err
 }

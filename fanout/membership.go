@@ -36,6 +36,8 @@ func (g *Group[P]) PeerUp(peer P) {
 // down. Call it whenever the topology changes. Calls in flight are unaffected, and this group's next PeerDown does not reach
 // them: call that first if they should stop waiting for the peer.
 //
+// Prune moves no data. Copy a replica's data to its replacement before calls name that, or a read can miss an acked write.
+//
 // A later call that still names such a peer works, unless its Quorum has the peer's old id, and the next Prune removes
 // what it left. Prune all groups that share a roster, with the same keep: a peer that one drops is new to the others.
 func (g *Group[P]) Prune(keep func(P) bool) {

@@ -70,6 +70,7 @@ type item struct {
 	row         int32 // where its counters start
 	heard       int32 // responses that count; later ones than the deciding one do not
 	state       itemState
+	due         bool // in hedgedItems.due
 }
 
 type itemState uint8
@@ -83,9 +84,10 @@ const (
 
 // replica is one item at one peer.
 type replica struct {
-	rpc     int32 // the RPC that carries it, for flight.at; its peer's entry until it is sent
-	nth     int32 // its position among the items of that RPC
-	arrival int32 // 1 for the item's first response, and so on; 0 if none was counted
+	rpc     int32     // the RPC that carries it, for flight.at; its peer's entry until it is sent
+	nth     int32     // its position among the items of that RPC
+	arrival int32     // 1 for the item's first response, and so on; 0 if none was counted
+	queued  queueKind // the last queue that it was put on; only if hedged
 	failed  bool
 	class   waitlist.Class // of the failure
 }
@@ -175,8 +177,7 @@ func (pl *placer[P]) add(names []P, need int) *Error {
 	for i, name := range names {
 		at, known := pl.index[name]
 		if !known {
-			at = int32(len(pl.peers))
-			pl.addPeer(name)
+			at = pl.addPeer(name)
 		}
 		p := &pl.peers[at]
 		if known && p.latest == index {
@@ -194,13 +195,14 @@ func (pl *placer[P]) add(names []P, need int) *Error {
 	return err
 }
 
-func (pl *placer[P]) addPeer(name P) {
+func (pl *placer[P]) addPeer(name P) (index int32) {
 	p := placedPeer[P]{name: name}
 	if pl.zones.zone != nil {
 		p.zone = pl.zones.zone(name)
 	}
 	pl.index[name] = int32(len(pl.peers))
 	pl.peers = append(pl.peers, p)
+	return int32(len(pl.peers) - 1)
 }
 
 // finish sets up the counters, and returns the loads of the peers.

@@ -90,7 +90,7 @@ func (r *record) weighLocked(a *observation, first, probe bool) {
 		blamed, e.LastBlame = 1, a.failure
 	default:
 		if first { // a spare finishes only the expensive requests
-			e.Succeeded(a.took, !probe || a.items == 0) // the probe of a Gather has only one item
+			e.Succeeded(a.took, !probe || a.items == 0) // the probe of a Gather may have only one item
 		}
 		if a.itemOutages > 0 {
 			failed, e.LastFailure = float64(a.itemOutages)/float64(a.items), a.itemError

@@ -20,29 +20,21 @@ type rpcRun struct {
 // enqueueLocked counts the RPC to a peer as running. unlockAndSend starts it.
 func (f *flight[P, T]) enqueueLocked(p *peer[P, T], why Attempt) {
 	p.rpc, p.attempt = running, why
-	p.ctx, p.cancel = f.parent.derive(why)
+	p.ctx, p.cancel = f.newContext(why)
 	f.running++
 	if f.group.trackPeers {
 		p.record.countRequest(true)
 	}
-	if f.queue.first == nil {
-		f.queue.first = p
-	} else {
-		f.queue.last.next = p
-	}
-	f.queue.last = p
+	f.queue = append(f.queue, p)
 }
-
-// sendQueue is a list of peers, linked by peer.next.
-type sendQueue[P comparable, T any] struct{ first, last *peer[P, T] }
 
 // unlockAndSend unlocks before it starts the queued RPCs, because Config.Go is user code.
 func (f *flight[P, T]) unlockAndSend() {
-	first := f.queue.first
-	f.queue = sendQueue[P, T]{}
+	queue := f.queue
+	f.queue = nil
 	f.mu.Unlock()
-	for next := first; next != nil; next = next.next {
-		if p := next; f.group.spawn != nil {
+	for _, p := range queue {
+		if f.group.spawn != nil {
 			f.group.spawn(func() { f.run(p) })
 		} else {
 			go f.run(p)
@@ -105,7 +97,7 @@ func (f *flight[P, T]) assessError(err error, wasCanceled bool, a *rpcRun) {
 	if !inTime && !f.observed() {
 		return
 	}
-	a.overdue = !inTime && (f.parent.expired() || f.timedOut())
+	a.overdue = !inTime && (f.rpcsExpired() || f.timedOut())
 	a.silent = a.overdue || errors.Is(err, context.DeadlineExceeded)
 	counted := failed
 	switch {

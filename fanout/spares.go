@@ -98,9 +98,9 @@ func (s *spares) needed() set {
 // there are none. A late peer is either awaited or has just failed.
 func (s *spares) backups(late set) set {
 	return s.fewest(func(votes set) set {
-		hoped := slices.Clone(votes).add(s.awaited)
-		called := slices.Clone(hoped).add(late)
-		hedged, wanted := slices.Clone(called), s.newSet()
+		hoped := s.newSet().add(votes).add(s.awaited)
+		called := s.newSet().add(hoped).add(late)
+		hedged, wanted := s.newSet().add(called), s.newSet()
 		s.rule.Backups(wanted, votes, late, called, hedged)
 		for _, c := range s.order {
 			if s.spare.has(c.Member) && wanted.has(c.Member) {

@@ -3,7 +3,6 @@ package fanout
 import (
 	"cmp"
 	"context"
-	"time"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/threshold"
@@ -61,10 +60,6 @@ func (f *flight[P, T]) start(rule *threshold.Rule, spare set) *Error {
 	if err := f.admit(); err != nil { // setting up a large call takes time
 		return err
 	}
-	// A deadline that has passed while ctx lives on is not on the system clock, or not honored.
-	if f.cancelUnused && !f.callerDeadline.IsZero() && time.Until(f.callerDeadline) > 0 {
-		f.parent.limit(f.callerDeadline)
-	}
 	if err := f.park(rule, spare); err != nil {
 		return newError(0, err)
 	}
@@ -91,10 +86,8 @@ func (f *flight[P, T]) park(rule *threshold.Rule, spare set) error {
 	if err != nil {
 		return err
 	}
-	if f.since = since; g.realTime && g.timeout != waitlist.Forever {
-		f.parent.limit(since.Add(g.timeout))
-	}
-	f.parent.open(f.caller)
+	f.since, f.queue = since, f.queueSpace[:0]
+	f.openContext()
 	for i := range f.peers {
 		p := &f.peers[i]
 		if p.skipped {
@@ -102,7 +95,7 @@ func (f *flight[P, T]) park(rule *threshold.Rule, spare set) error {
 			if g.trackPeers {
 				p.record.countRequest(false)
 			}
-		} else if p.probe {
+		} else if !p.spare && p.probe {
 			f.enqueueLocked(p, AttemptProbe)
 		} else if !p.spare {
 			f.enqueueLocked(p, AttemptFirst)

@@ -34,8 +34,12 @@ type Peer struct {
 	debt      float64       // of its budget, in hedges
 	hedgeCost time.Duration // a moving average of the time that hedges to it take
 	lowest    time.Duration // of all its latencies; 0 if unknown
+	paidAt    time.Time     // its last hedge
+	retest    retests
 
+	Calls   int  // that have named it
 	Avoided bool // by the last call that named it
+	Serving bool // its last RPC succeeded
 }
 
 // RPC describes one RPC to a peer.
@@ -44,6 +48,7 @@ type RPC struct {
 	Typical time.Duration // the [Pacer.Typical] at the start of the call
 	Took    time.Duration // so far, if it has not returned
 	Backup  bool          // it is a hedge or a replacement
+	Smaller int           // by what factor it has fewer items than a usual RPC; below 2 it is of the usual size
 }
 
 // Cost returns the time that an RPC to the peer is expected to take. The typical latency stands in if that is unknown.
@@ -51,12 +56,18 @@ func (p *Peer) Cost(typical time.Duration) time.Duration { return cmp.Or(p.cost,
 
 // Responded takes in a success. The cost falls at once and rises slowly, so it reflects neither an expensive request nor
 // the queue at the end of a burst, which would send the whole next burst elsewhere [bursts-1of3].
+//
+// A small RPC gives only an upper bound of the cost, since all of its time may have gone into its items.
 func (p *Peer) Responded(rpc RPC) {
 	latency := min(max(rpc.Took, resolution), maxCost)
-	p.cost = min(latency, cmp.Or(p.cost+p.cost/costRise, latency))
+	if rpc.Smaller < 2 {
+		p.cost = min(latency, cmp.Or(p.cost+p.cost/costRise, latency))
+	} else if by := time.Duration(rpc.Smaller); latency < p.cost/by {
+		p.cost = latency * by
+	}
 	p.lowest = min(latency, cmp.Or(p.lowest, latency))
-	p.latest = max(p.latest, rpc.Call)
-	if rpc.Backup {
+	p.latest, p.Serving = max(p.latest, rpc.Call), true
+	if p.retest.observe(rpc, true); rpc.Backup {
 		p.hedgeTook(latency)
 	}
 }
@@ -68,11 +79,12 @@ func (p *Peer) Rejected(rpc RPC) {
 }
 
 // Failed takes in an error that blames the peer.
-func (p *Peer) Failed(rpc RPC) { p.cost = min(2*max(p.cost, rpc.Typical), maxCost) }
+func (p *Peer) Failed(rpc RPC) { p.cost, p.Serving = min(2*max(p.cost, rpc.Typical), maxCost), false }
 
 // Denied takes in an RPC that is late, when its call is denied a hedge. Silence then counts as a failure, so that later
 // calls avoid the peer however much the others cost [hung-beside-far, after-outage].
 func (p *Peer) Denied(rpc RPC) {
+	p.retest.observe(rpc, false)
 	if p.silentSince(rpc) {
 		p.Failed(rpc)
 	}
@@ -81,7 +93,8 @@ func (p *Peer) Denied(rpc RPC) {
 // Unanswered takes in an RPC that is still running when its call ends, or would hedge and has no spare left. Took is
 // only a lower bound of its latency.
 func (p *Peer) Unanswered(rpc RPC) {
-	p.lost = p.lost || !rpc.Backup
+	p.retest.observe(rpc, false)
+	p.lost, p.Serving = p.lost || !rpc.Backup, false
 	if cost := p.Cost(rpc.Typical); !p.silentSince(rpc) {
 		if rpc.Backup && rpc.Took > p.hedgeCost {
 			p.hedgeTook(min(rpc.Took, maxCost))
@@ -95,13 +108,11 @@ func (p *Peer) Unanswered(rpc RPC) {
 // [bursts-1of3, mixed-costs].
 func (p *Peer) silentSince(rpc RPC) bool { return p.latest <= rpc.Call }
 
-// Hedged notes that a hedge goes to the peer. That serves as a probe too [far-last].
-func (p *Peer) Hedged() { p.idle = 0 }
-
 // Named notes how a call with so many spares starts. It reports whether to probe this one with an extra RPC. Probes go by
 // the number of calls and, unless now is always the same, also by time.
 func (p *Peer) Named(as Candidate, called bool, spares int, now time.Time) (probe bool) {
 	p.earn()
+	p.Calls++
 	p.idle++
 	if p.passedOver++; p.passedOver == 1 {
 		p.passedAt = now

@@ -14,10 +14,15 @@ const tolerance = 3
 // Candidate is a peer that a call may use.
 type Candidate struct {
 	Peer, Member int32 // its indexes among the peers of the call, and in the rule
+	Items        int   // of a Gather, that name it
 	Cost         time.Duration
+	Serving      bool // as in Peer
+	Calls        int  // as in Peer, at the start of the call
 	Avoided      bool // set by Rank
 
-	place int32 // in the caller's order
+	place  int32 // in the caller's order
+	paid   bool  // it has made a deposit for the call's last hedge
+	retest bool  // the call has used one of its retests
 }
 
 // Rank moves the candidates to avoid to the end, the cheapest of them first. In a trial it only marks them.

@@ -1,8 +1,8 @@
 /*
  * flight.pml: how a fanout call ends, and settles after its last RPC.
  *
- * Models flight.finish, commit, Ended, conclude, retire, enqueueLocked and unlockAndSend, onHedge and interrupt (package
- * fanout). Two RPCs start at once, and a hedge may add a third. Any response may decide the call, the last one does,
+ * Models flight.finish, commit, Ended, conclude, retire, enqueueLocked and unlockAndSend, after and interrupt (package
+ * fanout). Two RPCs start at once, and a timer may add a third. Any response may decide the call, the last one does,
  * and the list may end the entry at any time. A response may also meet the quorum of a call that lingers, which a timer
  * may then interrupt. The hold that keeps Done open is left to closing.pml.
  *

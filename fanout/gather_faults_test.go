@@ -1,0 +1,304 @@
+package fanout_test
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/fanout"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
+)
+
+// keyspace is keys that each have three replicas, at random among some peers.
+type keyspace struct {
+	group    *fanout.Group[int]
+	replicas [][]int
+	need     int
+	serve    func(ctx context.Context, peer, items int) error
+
+	mu   sync.Mutex
+	rpcs []int // by peer, in the last gather
+}
+
+type keyOptions = fanout.GatherOptions[int, int]
+
+var adaptiveKeys = keyOptions{Adaptive: true, CancelUnused: true}
+
+func newKeyspace(keys, peers, need int, limit time.Duration) *keyspace {
+	k := &keyspace{need: need, serve: takes(time.Millisecond), rpcs: make([]int, peers)}
+	k.group = fanout.New[int](fanout.Config{Options: waitlist.Options{Timeout: limit, Shards: 1}})
+	r := rand.New(rand.NewPCG(1, 0))
+	for range keys {
+		k.replicas = append(k.replicas, slices.Clone(r.Perm(peers)[:3]))
+	}
+	return k
+}
+
+func takes(d time.Duration) func(context.Context, int, int) error {
+	return func(ctx context.Context, _, _ int) error { return sleep(ctx, d) }
+}
+
+// gather reads all keys, and waits for the stragglers.
+func (k *keyspace) gather(opts keyOptions) (items []fanout.Item[int, int], took time.Duration) {
+	clear(k.rpcs)
+	start := time.Now()
+	items, _ = fanout.Gather(context.Background(), k.group, len(k.replicas), func(i int) ([]int, int, error) { return k.replicas[i], k.need, nil },
+		func(ctx context.Context, peer int, items []int) ([]result, error) {
+			k.mu.Lock()
+			k.rpcs[peer]++
+			k.mu.Unlock()
+			if err := k.serve(ctx, peer, len(items)); err != nil {
+				return nil, err
+			}
+			return make([]result, len(items)), nil
+		}, opts)
+	took = time.Since(start)
+	for k.group.List().Stats().Settling > 0 {
+		time.Sleep(time.Millisecond)
+	}
+	return items, took
+}
+
+// calls reads each key with a Call of its own, and returns their errors.
+func (k *keyspace) calls(g *fanout.Group[int], opts keyOptions) []error {
+	var calls sync.WaitGroup
+	errs := make([]error, len(k.replicas))
+	for i, peers := range k.replicas {
+		calls.Go(func() {
+			_, errs[i] = fanout.Call(context.Background(), g, peers, func(ctx context.Context, peer int) (int, error) {
+				return 0, k.serve(ctx, peer, 1)
+			}, fanout.Options[int, int]{Need: k.need, Hedge: opts.Hedge, Adaptive: opts.Adaptive, CancelUnused: true})
+		})
+	}
+	calls.Wait()
+	synctest.Wait()
+	return errs
+}
+
+// sicken makes some peers fail, and others hang.
+func (k *keyspace) sicken(failing, hung []int) {
+	k.serve = func(ctx context.Context, peer, _ int) error {
+		switch {
+		case slices.Contains(failing, peer):
+			return errOutage
+		case slices.Contains(hung, peer):
+			return hang(ctx, nil)
+		}
+		return sleep(ctx, time.Millisecond)
+	}
+}
+
+func TestAdaptiveGather_AFailingSpareHoldsUpNoOtherHedge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newKeyspace(300, 30, 2, time.Second)
+		for call := range quick.Sized(300, 30) {
+			var stalled []int
+			if call%3 == 2 {
+				stalled = []int{1 + call*7%29}
+			}
+			k.sicken([]int{0}, stalled)
+			items, _ := k.gather(adaptiveKeys)
+			for i, peers := range k.replicas {
+				hopeless := stalled != nil && slices.Contains(peers, 0) && slices.Contains(peers, stalled[0])
+				require.Equal(t, hopeless, items[i].Err != nil, "call %d: %v", call, items[i].Err)
+			}
+		}
+	})
+}
+
+func TestHedgedGather_LosesNoItemThatItsCallGets(t *testing.T) {
+	eachSeed(t, 40, func(t *testing.T, _ *cluster, r *rand.Rand) {
+		peers := pick(r, 3, 6, 30)
+		k, alone := newKeyspace(pick(r, 5, 60), peers, 1+r.IntN(2), time.Second), newKeyspace(0, 0, 0, time.Second).group
+		opts := pick(r, adaptiveKeys, adaptiveKeys, adaptiveKeys, keyOptions{Hedge: hedge, CancelUnused: true})
+		for range 8 {
+			sick := r.Perm(peers)[:r.IntN(min(peers, 8)+1)]
+			failing := r.IntN(len(sick) + 1)
+			k.sicken(sick[:failing], sick[failing:])
+			for range 1 + r.IntN(3) {
+				items, _ := k.gather(opts)
+				for i, err := range k.calls(alone, opts) {
+					if err == nil {
+						require.NoError(t, items[i].Err)
+					}
+				}
+			}
+		}
+	})
+}
+
+// hardship is what befalls a keyspace after it has been prompt for a while.
+type hardship struct {
+	name        string
+	peers, need int
+	serve       func(ctx context.Context, peer, items int) error
+}
+
+var (
+	allFail = hardship{"30 peers fail, 1 of 3", 30, 1, func(ctx context.Context, _, _ int) error {
+		return cmp.Or(sleep(ctx, time.Millisecond), error(errOutage))
+	}}
+	slowdowns = []hardship{
+		{"30 peers slow down, 2 of 3", 30, 2, takes(100 * time.Millisecond)},
+		{"30 peers slow down, 1 of 3", 30, 1, takes(100 * time.Millisecond)},
+		{"2 of 3 peers hang", 3, 2, func(ctx context.Context, peer, _ int) error {
+			return sleep(ctx, time.Millisecond+time.Duration(peer)*time.Hour)
+		}},
+	}
+)
+
+// befall returns two keyspaces that have learned their delay from small calls. The second then meets the hardship.
+func (h hardship) befall(keys int, limit time.Duration) (prompt, sick *keyspace) {
+	warm := func() *keyspace {
+		k := newKeyspace(keys, h.peers, h.need, limit)
+		all := k.replicas
+		k.replicas = all[:100]
+		for range 20 {
+			k.gather(adaptiveKeys)
+		}
+		k.replicas = all
+		return k
+	}
+	prompt, sick = warm(), warm()
+	sick.serve = h.serve
+	return prompt, sick
+}
+
+// allocated returns the bytes that one gather allocates.
+func (k *keyspace) allocated() float64 {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	k.gather(adaptiveKeys)
+	runtime.ReadMemStats(&after)
+	return float64(after.TotalAlloc - before.TotalAlloc)
+}
+
+func TestAdaptiveGather_WorkDoesNotGrowWithTheWait(t *testing.T) {
+	for _, h := range slowdowns {
+		synctest.Test(t, func(t *testing.T) {
+			prompt, sick := h.befall(quick.Sized(5_000, 200), timeout)
+			visits := func(k *keyspace) int { return fanout.CountVisits(t, func() { k.gather(adaptiveKeys) }) }
+			for call := range 4 { // the later ones are denied their hedges
+				assert.Less(t, visits(sick), 3*visits(prompt), "%s, call %d", h.name, call)
+				if !quick.Run() { // the race detector empties pools at random
+					assert.Less(t, sick.allocated(), 3*prompt.allocated(), "%s, call %d", h.name, call)
+				}
+			}
+		})
+	}
+}
+
+func TestHedgedGather_RPCsDoNotGrowWithTheKeysWhenPeersFail(t *testing.T) {
+	for name, latency := range map[string]func(peer, items int) time.Duration{
+		"at once":           func(int, int) time.Duration { return 0 },
+		"together":          func(int, int) time.Duration { return time.Millisecond },
+		"one after another": func(peer, items int) time.Duration { return time.Duration(items * (1 + peer) * 1000) },
+	} {
+		for _, keys := range []int{1_000, 10_000}[:quick.Sized(2, 1)] {
+			for _, opts := range []keyOptions{adaptiveKeys, {Hedge: waitlist.Forever}} {
+				synctest.Test(t, func(t *testing.T) {
+					k := newKeyspace(keys, 30, 1, timeout)
+					k.serve = func(_ context.Context, peer, items int) error { time.Sleep(latency(peer, items)); return errOutage }
+					items, _ := k.gather(opts)
+					assert.LessOrEqual(t, slices.Max(k.rpcs), 16, "%s, %d keys", name, keys)
+					assert.False(t, slices.ContainsFunc(items, func(it fanout.Item[int, int]) bool { return len(it.Replies) != 3 }))
+				})
+			}
+		}
+	}
+}
+
+func TestHedgedGather_ReplacementsShareRPCsAndWaitBriefly(t *testing.T) {
+	for _, delay := range []time.Duration{2 * time.Second, waitlist.Forever} {
+		synctest.Test(t, func(t *testing.T) {
+			k := newKeyspace(1_000, 30, 1, timeout)
+			k.serve = func(ctx context.Context, peer, _ int) error {
+				if peer < 10 {
+					time.Sleep(time.Duration(peer))
+					return errOutage
+				}
+				return sleep(ctx, time.Second)
+			}
+			items, took := k.gather(keyOptions{Hedge: delay})
+			assert.InDelta(t, time.Second+timeout/16, took, float64(time.Millisecond))
+			assert.Equal(t, 6, slices.Max(k.rpcs[10:]))
+			for i, peers := range k.replicas {
+				assert.Equal(t, slices.Max(peers) < 10, items[i].Err != nil)
+			}
+		})
+	}
+}
+
+func TestAdaptiveGather_ASmallRPCDoesNotClearASlowPeer(t *testing.T) {
+	long(t)
+	for _, c := range []struct {
+		keys, peers, need int
+		cancel            bool
+	}{{300, 6, 1, true}, {300, 3, 2, true}, {1_000, 30, 2, true}, {300, 6, 1, false}} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				k, slowdown := newKeyspace(c.keys, c.peers, c.need, timeout), 20
+				k.serve = func(ctx context.Context, peer, items int) error {
+					if peer == 0 {
+						items *= slowdown
+					}
+					return sleep(ctx, time.Duration(items)*20*time.Microsecond)
+				}
+				opts, times := keyOptions{Adaptive: true, CancelUnused: c.cancel}, []time.Duration(nil)
+				for range 320 {
+					_, took := k.gather(opts)
+					times = append(times, took)
+				}
+				usual := slices.Min(times)
+				waited := slices.DeleteFunc(times[20:], func(d time.Duration) bool { return d < usual*5/4 })
+				assert.Less(t, len(waited), 300*2/100)
+
+				slowdown = 1
+				for range 60 {
+					k.gather(opts)
+				}
+				assert.False(t, slices.ContainsFunc(k.group.Stats().Peers, func(p fanout.PeerStats[int]) bool { return p.Avoided }))
+			})
+		})
+	}
+}
+
+func TestHedgedGather_TheTallyOfATimeoutHasThePeersThatResponded(t *testing.T) {
+	for name, limit := range map[string]time.Duration{"Timeout": time.Hour, "ctx": time.Second} {
+		var tally waitlist.Tally
+		cfg := fanout.Config{Options: waitlist.Options{OnEnd: func(e waitlist.Ended) { tally = e.Tally }}}
+		scenarioWith(t, name, cfg, func(t *testing.T, c *cluster) {
+			ctx, cancel := context.WithTimeout(t.Context(), limit)
+			defer cancel()
+			g := c.gatherIn(ctx, 2, func(int) ([]string, int, error) { return split("abcd"), 3, nil }, gatherOptions{Hedge: waitlist.Forever})
+			g.fail("a", errOutage).ok("b")
+			if name == "ctx" {
+				time.Sleep(limit)
+			} else {
+				c.advance(timeout - 1)
+				g.ok("d")
+				c.advance(1)
+			}
+			synctest.Wait()
+			var nacked strings.Builder
+			for peer, reason := range tally.Refused() {
+				nacked.WriteString(c.names(slices.Values([]waitlist.PeerID{peer})) + ": " + reason.Error())
+			}
+			assert.Equal(t, "a: out of order", nacked.String())
+			assert.Equal(t, map[string]string{"Timeout": "c", "ctx": "cd"}[name], c.names(tally.Missing()))
+			assert.Equal(t, map[string]string{"Timeout": "bd", "ctx": "b"}[name], c.names(tally.Acked()))
+		})
+	}
+}

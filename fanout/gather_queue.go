@@ -1,0 +1,111 @@
+package fanout
+
+import "github.com/waitlist-go/waitlist/internal/adaptive"
+
+// This file turns the items that wait for a peer of a hedged Gather into RPCs.
+
+const (
+	// maxUnheard is the number of RPCs in flight to a peer beyond which its replacements wait, and so share an RPC.
+	maxUnheard = 5
+	// maxRPCs bounds the RPCs to a peer, also when they fail too fast to overlap. The last takes every item that may need it.
+	maxRPCs = 16
+)
+
+// queueKind is why an item waits for a peer, in order of urgency.
+type queueKind uint8
+
+const (
+	anyItem queueKind = iota // it is on no queue
+	hedged                   // sent at a tick, if Adaptive admits it
+	needed                   // a first choice or a replacement
+)
+
+// queue is the items among the first end of a peer's load whose replicas are marked with its kind, so they stay in order.
+// len is an upper bound of their number, since those that are decided drop out unnoticed.
+type queue struct{ end, len int }
+
+// lane is the state of one peer in a hedged Gather.
+type lane struct {
+	*adaptive.Candidate // in hedging.order; Avoided if any item avoids it. Nil if the peer is of no use
+
+	queues        [needed + 1]queue // by kind
+	rpcs, unheard int
+	down          bool
+	failure       error // the first
+	recorded      bool
+}
+
+// sendable reports whether the nth item of a peer is open, at least that urgent, and has not been sent to it.
+func (h *hedgedItems[P, T]) sendable(i, nth int, kind queueKind) bool {
+	r := &h.replicas[h.loads[i].replicas[nth]]
+	return r.queued >= kind && int(r.rpc) == i && h.items[h.loads[i].items[nth]].state == itemOpen && !h.lanes[i].down
+}
+
+// waiting returns the peers with a sendable item on that queue, or nil if there are none.
+func (h *hedgedItems[P, T]) waiting(kind queueKind) (peers set) {
+	for i := range h.lanes {
+		q := &h.lanes[i].queues[kind]
+		for q.end > 0 && !h.sendable(i, q.end-1, kind) {
+			q.end--
+		}
+		if q.end > 0 {
+			if peers == nil {
+				peers = newSet(len(h.lanes))
+			}
+			peers.put(int32(i))
+		}
+	}
+	return peers
+}
+
+// sendReplacementsLocked sends those that need not wait. The others go at a response of their peer, or after a short time.
+func (h *hedgedItems[P, T]) sendReplacementsLocked() {
+	ready, held := h.waiting(needed), false
+	for i := range int32(len(h.lanes)) {
+		if ready.has(i) && h.lanes[i].unheard >= maxUnheard {
+			ready.drop(i)
+			held = true
+		}
+	}
+	if held {
+		h.after(min(h.hedging.delay, h.timeLeft(h.elapsed())/16), func() { h.sendLocked(h.waiting(needed), AttemptReplacement) })
+	}
+	h.sendLocked(ready, AttemptReplacement)
+}
+
+// sendLocked empties a queue of each of these peers into one RPC.
+func (h *hedgedItems[P, T]) sendLocked(peers set, why Attempt) {
+	kind := needed
+	if why == AttemptHedge {
+		kind = hedged
+	}
+	for i := range h.lanes {
+		if l, all := &h.lanes[i], len(h.loads[i].items); peers.has(int32(i)) && l.rpcs == maxRPCs-1 {
+			h.callLocked(i, queue{all, all}, anyItem, why)
+		} else if peers.has(int32(i)) {
+			h.callLocked(i, l.queues[kind], kind, why)
+			l.queues[kind] = queue{}
+		}
+	}
+}
+
+// callLocked makes one RPC of the sendable items of a queue. There must be some.
+func (h *hedgedItems[P, T]) callLocked(i int, q queue, kind queueKind, why Attempt) {
+	of, l := &h.peers[i], &h.lanes[i]
+	p := &peer[P, results[T]]{name: of.name, id: of.id, record: of.record, member: of.member, probe: why == AttemptProbe}
+	p.load = &load{items: make([]int, 0, q.len), replicas: make([]int32, 0, q.len)}
+	for nth, at := range of.load.replicas[:q.end] {
+		if h.sendable(i, nth, kind) {
+			h.replicas[at].rpc, h.replicas[at].nth = int32(len(h.peers)+len(h.later)), int32(len(p.load.items))
+			p.load.add(of.load.items[nth], at)
+		}
+	}
+	p.smaller = int32(min(h.usual, len(of.load.items)) / len(p.load.items))
+	h.later = append(h.later, p)
+	l.rpcs++
+	if l.unheard++; why == AttemptHedge || why == AttemptReplacement {
+		p.calledAt = h.elapsed()
+		h.group.engine.Await(h.key, p.id, true)
+	}
+	h.enqueueLocked(p, why)
+}
