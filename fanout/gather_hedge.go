@@ -94,7 +94,7 @@ func (h *hedgedItems[P, T]) sparesOf(it *item, kind queueKind) *spares {
 			s.awaited.put(int32(member))
 		}
 	}
-	if s.groupZones(h.shapes[it.shape].zoneOf, func(c adaptive.Candidate) int32 { return c.Member }); h.adaptive {
+	if s.groupZones(h.shapes[it.shape].zoneOf, func(c adaptive.Candidate) int32 { return c.Member }); h.adaptive && s.spare.len() > 1 {
 		adaptive.Rank(s.order, s.rule, h.trial)
 	}
 	return s
