@@ -428,10 +428,10 @@ func (l *WaitingList[K]) PeerDown(peer PeerID, reason error) (ended int) {
 		}
 		for ref, e := range s.entries.All() {
 			switch member := e.rule.Index(uint64(peer)); {
-			case member < 0 || e.responded(member) || e.state() == retained:
-			case e.extra != nil && e.extra.owner != nil:
+			case member < 0 || e.state() == retained:
+			case e.extra != nil && e.extra.owner != nil: // which may have sent the peer more since it responded
 				owners = append(owners, e.extra.owner)
-			default:
+			case !e.responded(member):
 				s.applyLocked(&b, ref, s.judgeLocked(ref, e, decider(member+1), setback))
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -301,4 +302,14 @@ func TestHedgedGather_TheTallyOfATimeoutHasThePeersThatResponded(t *testing.T) {
 			assert.Equal(t, map[string]string{"Timeout": "bd", "ctx": "b"}[name], c.names(tally.Acked()))
 		})
 	}
+}
+
+func TestHedgedGather_TheTallyOfFailAllHasThePeersThatFailed(t *testing.T) {
+	var tally waitlist.Tally
+	cfg := fanout.Config{Options: waitlist.Options{OnEnd: func(e waitlist.Ended) { tally = e.Tally }}}
+	scenarioWith(t, "FailAll", cfg, func(t *testing.T, c *cluster) {
+		c.gather(gatherOptions{Hedge: waitlist.Forever}, "abc").fail("a", errOutage)
+		c.List().FailAll(errConflict)
+		assert.Equal(t, map[waitlist.PeerID]error{c.ids("a")[0]: errOutage}, maps.Collect(tally.Refused()))
+	})
 }

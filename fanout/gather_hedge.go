@@ -138,8 +138,9 @@ func (h *hedgedItems[P, T]) heardLocked(p *peer[P, results[T]]) {
 	if l.unheard--; l.unheard == 0 {
 		h.group.engine.Await(h.key, p.id, false)
 	}
-	if l.failure == nil {
-		l.failure = p.failure
+	if p.failure != nil && !l.recorded {
+		l.recorded = true
+		h.group.engine.Record(h.key, p.id, p.failure)
 	}
 	if h.recording {
 		h.recordLocked()
@@ -158,15 +159,15 @@ func (h *hedgedItems[P, T]) replaceLocked(p *peer[P, results[T]]) {
 	h.sendReplacementsLocked()
 }
 
-// recordLocked shows the list one response for each peer: its first failure, or else a success. The list does not pass on
-// the PeerDown of a peer that has responded, so this waits for the verdict, or until the list is about to time the call out.
+// recordLocked shows the list the successes; heardLocked shows it each peer's first failure. The list takes no failure
+// after a success, so this waits for the verdict, or until the list is about to time the call out.
 func (h *hedgedItems[P, T]) recordLocked() {
 	h.recording = true
 	for i := range h.lanes {
 		l := &h.lanes[i]
-		if !l.recorded && l.rpcs > l.unheard && (l.failure != nil || l.unheard == 0 || h.decider != 0) {
+		if !l.recorded && l.rpcs > l.unheard && (l.unheard == 0 || h.decider != 0) {
 			l.recorded = true
-			h.group.engine.Record(h.key, h.peers[i].id, l.failure)
+			h.group.engine.Record(h.key, h.peers[i].id, nil)
 		}
 	}
 }

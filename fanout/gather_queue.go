@@ -31,7 +31,6 @@ type lane struct {
 	queues        [needed + 1]queue // by kind
 	rpcs, unheard int
 	down          bool
-	failure       error // the first
 	recorded      bool
 }
 
