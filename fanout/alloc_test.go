@@ -1,5 +1,3 @@
-//go:build !race
-
 package fanout_test
 
 import (
@@ -12,9 +10,13 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestAllocations(t *testing.T) {
+	if kit.UnderRace() {
+		t.Skip("the race detector changes allocation counts")
+	}
 	ctx, g := t.Context(), fanout.New[int](fanout.Config{Options: waitlist.Options{Shards: 1, Timeout: time.Hour}})
 	peers := make([]int, 100)
 	for i := range peers {

@@ -1,5 +1,3 @@
-//go:build !race
-
 package sim
 
 import (
@@ -7,6 +5,8 @@ import (
 	"flag"
 	"slices"
 	"testing"
+
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 var all = flag.Bool("all", false, "run every scene, with three seeds")
@@ -20,6 +20,9 @@ func selected() (_ []scene, seeds uint64) {
 }
 
 func TestAdaptive(t *testing.T) {
+	if kit.UnderRace() {
+		t.Skip("too slow for the race detector; run go test ./test/sim")
+	}
 	scenes, seeds := selected()
 	for _, s := range scenes {
 		t.Run(s.name, func(t *testing.T) {
