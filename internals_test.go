@@ -45,19 +45,19 @@ func TestSeam_OwnerDecidesItsEntry(t *testing.T) {
 	parked, ok := list.Get(1)
 	require.True(t, ok, "the list does not judge responses")
 	assert.Equal(t, []PeerID{2}, slices.Collect(parked.Tally.Missing()))
-	list.PeerDown(1, io.EOF) // has responded
+	list.PeerDown(1, io.EOF) // has responded, but the owner may have sent it more
 	list.PeerDown(2, io.EOF)
 	_, err = engine.Park(2, rule, nil, &second)
 	assert.Same(t, ErrFull, err)
 
 	assert.True(t, engine.End(1, uint8(EndReached), 1, nil, false))
 	assert.False(t, engine.End(1, uint8(EndCanceled), 0, nil, false))
-	assert.Equal(t, ownerLog{"down", EndReached.String()}, first)
+	assert.Equal(t, ownerLog{"down", "down", EndReached.String()}, first)
 	_, err = engine.Park(2, rule, nil, &second)
 	require.NoError(t, err, "a settling entry uses no capacity")
 
 	clock.Advance(engine.Timeout())
-	assert.Equal(t, ownerLog{"settled"}, first[2:])
+	assert.Equal(t, ownerLog{"settled"}, first[3:])
 	assert.Equal(t, ownerLog{EndTimedOut.String(), "settled"}, second)
 }
 

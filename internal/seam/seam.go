@@ -34,7 +34,7 @@ var (
 // the entry at its Timeout, and in Fail or Close. After its end the entry settles without using capacity, until
 // Engine.Settle, the Timeout or Close. Its methods are called with no lock held.
 type Owner interface {
-	// PeerDown is called when a member without a response goes down. It reports whether that ended the entry.
+	// PeerDown is called when a member goes down, even one that has responded. It reports whether that ended the entry.
 	PeerDown(peer uint64, reason error) (ended bool)
 	// Ended is called once, whoever ended the entry. After Engine.End, err is nil.
 	Ended(end uint8, err error)
