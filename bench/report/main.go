@@ -28,15 +28,18 @@ func run(in io.Reader, out io.Writer, update string) error {
 		return err
 	}
 	res := parse(string(text))
-	bodies := make([]string, len(tables))
+	titles, bodies := []string{headlinesTitle}, make([]string, 1+len(tables))
 	for i, t := range tables {
-		if bodies[i], err = res.render(t); err != nil {
+		titles = append(titles, t.title)
+		if bodies[i+1], err = res.render(t); err != nil {
 			return err
 		}
-		if i == 0 {
-			bodies[i] = fmt.Sprintf("Measured on one core (%s). Medians of %s.\n\n%s", res.config["cpu"], res.config["run"], bodies[i])
-		}
-		fmt.Fprintf(out, "## %s\n\n%s\n", t.title, bodies[i])
+	}
+	if bodies[0], err = res.renderRatios(headlines); err != nil {
+		return err
+	}
+	for i, title := range titles {
+		fmt.Fprintf(out, "## %s\n\n%s\n", title, bodies[i])
 	}
 	if update == "" {
 		return nil
@@ -45,8 +48,8 @@ func run(in io.Reader, out io.Writer, update string) error {
 	if err != nil {
 		return err
 	}
-	for i, t := range tables {
-		if page, err = replaceTable(page, t.title, bodies[i]); err != nil {
+	for i, title := range titles {
+		if page, err = replaceTable(page, title, bodies[i]); err != nil {
 			return err
 		}
 	}
@@ -117,6 +120,20 @@ func (res results) render(t table) (string, error) {
 			}
 		}
 		fmt.Fprintf(&text, "| %s | %s | %s |\n", r.label, own, strings.Join(others, "; "))
+	}
+	return text.String(), nil
+}
+
+func (res results) renderRatios(headlines []headline) (string, error) {
+	var text strings.Builder
+	fmt.Fprintf(&text, "Lower is faster. Measured on one core (%s); medians of %s.\n\n", res.config["cpu"], res.config["run"])
+	text.WriteString("| Task | Time | Compared with |\n|---|---:|---|\n")
+	for _, h := range headlines {
+		own, other := res.samples[series{h.benchmark, library, h.unit}], res.samples[series{h.benchmark, h.impl, h.unit}]
+		if own == nil || other == nil {
+			return "", fmt.Errorf("no %s for %s beside %s", h.unit, h.benchmark, h.impl)
+		}
+		fmt.Fprintf(&text, "| %s | %s× | %s |\n", h.label, twoDigits(median(own)/median(other)), h.baseline)
 	}
 	return text.String(), nil
 }

@@ -21,8 +21,21 @@ BenchmarkA/impl=heap/n=1 5 0.2 ns/op 0 allocs/op
 	require.Contains(t, text, "| a | 1,300 ns (2 alloc) | `heap` 0.15 ns |\n")
 }
 
+func TestRenderRatios_DividesByTheNamedBaseline(t *testing.T) {
+	res := parse(`
+BenchmarkA/impl=waitlist 5 300 ns/op
+BenchmarkA/impl=heap 5 100 ns/op
+BenchmarkA/impl=btree 5 400 ns/op
+`)
+	text, err := res.renderRatios([]headline{{row{"a", "A", perOp}, "btree", "a tree"}})
+	require.NoError(t, err)
+	require.Contains(t, text, "| a | 0.75× | a tree |\n")
+	_, err = res.renderRatios([]headline{{row{"a", "A", perOp}, "etcd", "etcd"}})
+	require.Error(t, err)
+}
+
 func TestRun_FailsIfABenchmarkIsMissing(t *testing.T) {
-	require.ErrorContains(t, run(strings.NewReader("PASS\n"), io.Discard, ""), "no ns/op for Features")
+	require.ErrorContains(t, run(strings.NewReader("PASS\n"), io.Discard, ""), "no ns/op for Bare")
 }
 
 func TestReplaceTable_KeepsTheProse(t *testing.T) {

@@ -14,15 +14,27 @@ type table struct {
 // A row shows one figure for each implementation that the benchmark has.
 type row struct{ label, benchmark, unit string }
 
+// A headline compares the library with one baseline, in words that the README can show without defining them.
+type headline struct {
+	row
+	impl, baseline string
+}
+
+const headlinesTitle = "In short"
+
+var headlines = []headline{
+	{row{"Add a request and ack it", "Bare/parked=1000/cores=1", perOp}, "etcd", "etcd's `wait` package"},
+	{row{"The same", "Bare/parked=1000/cores=1", perOp}, "Minimal", "a hand-written map without nacks, counters or shutdown"},
+	{row{"The same with a session, payloads, metrics, a resend timer and late acks", "Features/request=production", perOp}, "Full", "hand-written code with those features"},
+	{row{"Add a request, and send it to two peers", "Send/peers=2/stalled=0/inflight=512", perOp}, "channels", "a channel for each peer in place of `Outbox`"},
+	{row{"Expire a million requests at once", "Expiry/due=1000000", "ns/entry"}, "Minimal", "the map without nacks, counters or shutdown"},
+	{row{"Collect garbage with a million parked", "Memory", "ms/GC"}, "etcd", "etcd's `wait` package"},
+}
+
 var tables = []table{
-	{"In short", []row{
-		{"Production request", "Features/request=production", perOp},
-		{"Bare request, 1,000 others parked", "Bare/parked=1000/cores=1", perOp},
-		{"A million expire at once, each", "Expiry/due=1000000", "ns/entry"},
-		{"Garbage collection, a million parked", "Memory", "ms/GC"},
-	}},
 	{"Bare requests", []row{
 		{"`Bare`, 0 parked", "Bare/parked=0/cores=1", perOp},
+		{"`Bare`, 1,000 parked", "Bare/parked=1000/cores=1", perOp},
 		{"`Bare`, 1,000,000 parked", "Bare/parked=1000000/cores=1", perOp},
 		{"`Bare`, 0 parked, two cores", "Bare/parked=0/cores=2", perOp},
 		{"`Bare`, 1,000 parked, two cores", "Bare/parked=1000/cores=2", perOp},
@@ -40,6 +52,7 @@ var tables = []table{
 		{"responses", "Features/request=responses", perOp},
 		{"nack", "Features/request=nack", perOp},
 		{"own-quorum", "Features/request=own-quorum", perOp},
+		{"production", "Features/request=production", perOp},
 	}},
 	{"Members", []row{
 		{"a majority of 3", "Members/members=3", perOp},
@@ -74,6 +87,7 @@ var tables = []table{
 		{"`GroupCommit` of 10,000", "GroupCommit/group=10000", perOp},
 	}},
 	{"A million parked", []row{
+		{"`Expiry` of all, each", "Expiry/due=1000000", "ns/entry"},
 		{"`Expiry` of half, each", "Expiry/due=500000", "ns/entry"},
 		{"`Drain` of one shard, longest request", "Drain/list=one-shard", "ms/longest"},
 		{"`Drain` of a watermark, longest request", "Drain/list=watermark", "ms/longest"},
@@ -82,6 +96,7 @@ var tables = []table{
 	}},
 	{"Memory", []row{
 		{"Heap per bare request, a million parked", "Memory", "B/entry"},
+		{"Garbage collection, a million parked", "Memory", "ms/GC"},
 		{"Heap left after that peak", "Memory", "KiB/after-peak"},
 	}},
 	{"Without a baseline", []row{
