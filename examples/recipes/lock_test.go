@@ -69,9 +69,8 @@ func TestLock_HasOneOwner(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			if time.Now().Before(expires) {
-				assert.NoError(w, owner.lock(five[client], expires), "two owners")
-			}
+			assert.GreaterOrEqual(w, time.Until(expires), ttl/2, "little is left of the lease")
+			assert.NoError(w, owner.lock(five[client], expires), "two owners")
 			if time.Sleep(w.upTo(timeout / 10)); w.fault() {
 				time.Sleep(ttl) // the owner is paused beyond its lease
 			}
@@ -86,7 +85,7 @@ func TestLock_FailedAttemptUnlocksAtOnceAndDoesNotUndoItsRetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const slow = ttl / 4
 		g := fanout.New[string](fanout.Config{})
-		defer func() { require.NoError(t, shutdown(t.Context(), g.List())) }()
+		defer time.Sleep(time.Minute) // for the calls to e
 		l, nodes := newLocker(g, func(_ context.Context, node string, handle func() error) error {
 			if node == "e" {
 				time.Sleep(slow)
@@ -108,8 +107,54 @@ func TestLock_FailedAttemptUnlocksAtOnceAndDoesNotUndoItsRetry(t *testing.T) {
 		require.NoError(t, err, "the first attempt still holds its nodes")
 		defer release()
 
-		time.Sleep(2 * slow) // the first attempt settles
+		time.Sleep(2 * slow) // the first attempt hears from e
 		_, _, err = l.acquire(t.Context())
 		require.ErrorIs(t, err, errHeld)
 	})
+}
+
+func TestLock_AttemptDoesNotOutlastItsLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := fanout.New[string](fanout.Config{})
+		defer time.Sleep(time.Minute) // for the unlocks
+		l, _ := newLocker(g, func(_ context.Context, _ string, handle func() error) error {
+			defer time.Sleep(ttl) // the response is late
+			return handle()
+		})
+		_, _, err := l.acquire(t.Context())
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+	})
+}
+
+func TestLock_HungNodeDoesNotKeepLateGrantsLocked(t *testing.T) {
+	const late = ttl / 10
+	for name, patience := range map[string]time.Duration{"after a release": ttl, "after a failure": time.Millisecond} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := fanout.New[string](fanout.Config{})
+				defer time.Sleep(time.Minute) // for the calls to e
+				l, nodes := newLocker(g, func(ctx context.Context, node string, handle func() error) error {
+					switch node {
+					case "c":
+						time.Sleep(late / 10)
+					case "d":
+						time.Sleep(late)
+					case "e":
+						<-ctx.Done()
+						return ctx.Err()
+					}
+					return handle()
+				})
+				ctx, cancel := context.WithTimeout(t.Context(), patience)
+				defer cancel()
+				if _, release, err := l.acquire(ctx); err == nil {
+					release()
+				}
+				time.Sleep(3 * late)
+				for _, node := range five {
+					assert.NoError(t, nodes[node].lock("rival", time.Now().Add(ttl)), node)
+				}
+			})
+		})
+	}
 }
