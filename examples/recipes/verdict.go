@@ -30,8 +30,12 @@ func writeBatch(ctx context.Context, g *fanout.Group[string], n int, replicas fu
 	if err == nil {
 		return http.StatusOK, nil
 	}
-	if status, ok := rejection(err); ok { // Gather returns the error that is most worth a retry
-		return status, err
+	// Gather returns the error that is most worth a retry. Go by its class: a status alone may have come from PeerDown.
+	var lost *fanout.Error
+	if errors.As(err, &lost) {
+		if class, _ := lost.Class(); class == rejected {
+			return statusOf(err), err
+		}
 	}
 	return http.StatusServiceUnavailable, err
 }
@@ -40,17 +44,22 @@ type httpError int
 
 func (e httpError) Error() string { return fmt.Sprint("HTTP ", int(e)) }
 
-// rejection returns the status of an error that a retry would get again.
-func rejection(err error) (status int, ok bool) {
+// statusOf returns 0 for an error that has no status.
+func statusOf(err error) int {
 	var e httpError
-	ok = errors.As(err, &e) && e/100 == 4 && e != http.StatusRequestTimeout && e != http.StatusTooManyRequests
-	return int(e), ok
+	errors.As(err, &e)
+	return int(e)
 }
+
+const (
+	outage   waitlist.Class = 0 // also the class of a peer that is down
+	rejected waitlist.Class = 1 // a retry would get the same error
+)
 
 // classify also suits a Call.
 func classify(err error) waitlist.Class {
-	if _, ok := rejection(err); ok {
-		return 1
+	if s := statusOf(err); s/100 == 4 && s != http.StatusRequestTimeout && s != http.StatusTooManyRequests {
+		return rejected
 	}
-	return 0 // an outage, like a peer that is down
+	return outage
 }

@@ -3,7 +3,10 @@ package recipes
 import (
 	"context"
 	"net/http"
+	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -58,13 +61,42 @@ func TestWriteBatch_SenderDropsNothingThatARetryCouldStore(t *testing.T) {
 	})
 }
 
+// Each row is what the replicas return for one item, beside another item that all of them reject.
 func TestWriteBatch_ConflictHidesNoErrorThatIsWorthARetry(t *testing.T) {
-	for other, want := range map[error]int{nil: 409, httpError(409): 409, httpError(408): 503, httpError(429): 503, errOutage: 503} {
-		g := fanout.New[string](fanout.Config{PreferOutage: true})
-		status, _ := writeBatch(t.Context(), g, 2, func(int) []string { return three },
-			func(context.Context, string, []int) ([]itemResult, error) {
-				return []itemResult{{Err: httpError(409)}, {Err: other}}, nil
-			})
-		require.Equal(t, want, status, "the other item got %v", other)
+	const conflict, tooMany = httpError(409), httpError(429)
+	for _, tc := range []struct {
+		errs []error
+		want int
+	}{
+		{[]error{nil, nil, nil}, 409},
+		{[]error{conflict, conflict, tooMany}, 409},
+		{[]error{httpError(408), httpError(408), nil}, 503},
+		{[]error{errOutage, errOutage, errOutage}, 503},
+		{[]error{nil, tooMany, conflict}, 503},
+		{[]error{nil, conflict, tooMany}, 503},
+		{[]error{conflict, tooMany}, 409},
+		{[]error{nil, nil, tooMany, conflict}, 503},
+		{[]error{nil, tooMany, conflict, conflict}, 409},
+		{[]error{nil, nil, tooMany, conflict, conflict}, 503},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			g := fanout.New[string](fanout.Config{PreferOutage: true})
+			status, _ := writeBatch(t.Context(), g, 2, func(int) []string { return five[:len(tc.errs)] },
+				func(_ context.Context, replica string, _ []int) ([]itemResult, error) {
+					i := slices.Index(five, replica)
+					time.Sleep(time.Duration(i+1) * time.Millisecond) // so they respond in order
+					return []itemResult{{Err: conflict}, {Err: tc.errs[i]}}, nil
+				})
+			assert.Equal(t, tc.want, status, "%v", tc.errs)
+			require.NoError(t, shutdown(t.Context(), g.List()))
+		})
 	}
+}
+
+func TestWriteBatch_StatusOfAFailedProbeRejectsNoItem(t *testing.T) {
+	g := fanout.New[string](fanout.Config{PreferOutage: true})
+	g.PeerDown("a", httpError(404))
+	g.PeerDown("b", httpError(404))
+	status, _ := writeBatch(t.Context(), g, 1, ring, nil)
+	require.Equal(t, http.StatusServiceUnavailable, status)
 }
