@@ -79,9 +79,9 @@ func addVoters(c *cluster, l *leader, t *term) {
 				}
 			})
 			_ = t.addLearner(roster.ID(name)) // it may be a member already
-			if !ended && !voted && t.promote(roster.ID(name)) == nil {
+			if maxLag := uint64(c.intN(3)); !ended && !voted && t.promote(roster.ID(name), maxLag) == nil {
 				c.locked(func() {
-					assert.GreaterOrEqual(c, uint64(len(c.replicas[name].log)), committed, "%s votes too early", name)
+					assert.GreaterOrEqual(c, uint64(len(c.replicas[name].log))+maxLag, committed, "%s votes too early", name)
 				})
 			}
 		}
@@ -172,15 +172,67 @@ func TestReadIndex_OfANewLeaderCoversWhatEarlierTermsCommitted(t *testing.T) {
 
 func TestPromote_LearnerThatLacksCommittedEntriesGetsNoVote(t *testing.T) {
 	leader := newLeader(t, config{1: 1, 2: 1, 3: 1, 4: 0, 5: 0}, func(entry) {})
-	require.ErrorIs(t, leader.promote(4), errNotCaughtUp, "it is empty")
+	require.ErrorIs(t, leader.promote(4, 100), errNotCaughtUp, "it is empty")
 	ackAll(leader, 4, 0, 4)
-	require.ErrorIs(t, leader.promote(4), errNotCaughtUp, "the new leader's watermark is too low")
+	require.ErrorIs(t, leader.promote(4, 0), errNotCaughtUp, "the new leader's watermark is too low")
 	require.EqualValues(t, 4, ackAll(leader, 10, 0, 1, 4, 5), "learners have committed")
-	require.ErrorIs(t, leader.promote(4), errChangePending)
+	require.ErrorIs(t, leader.promote(4, 0), errChangePending)
 	ackAll(leader, 10, 0, 2)
-	require.ErrorIs(t, leader.promote(6), errNotCaughtUp, "a stranger")
-	require.NoError(t, leader.promote(4))
-	require.ErrorIs(t, leader.promote(5), errChangePending, "two changes at once")
+	require.ErrorIs(t, leader.promote(6, 0), errNotCaughtUp, "a stranger")
+	require.NoError(t, leader.promote(4, 0))
+	require.ErrorIs(t, leader.promote(5, 0), errChangePending, "two changes at once")
 	require.EqualValues(t, 10, ackAll(leader, 11, 0, 1, 2), "two of four are no majority")
 	require.EqualValues(t, 11, ackAll(leader, 11, 0, 4))
+}
+
+func TestReadIndex_FollowsTheConfigAndEndsWithTheTerm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader := newLeader(t, threeVoters, func(entry) {})
+		results := make(chan error, 1)
+		read := func() (round uint64) {
+			go func() {
+				_, err := leader.readIndex(t.Context())
+				results <- err
+			}()
+			synctest.Wait()
+			return leader.startRound()
+		}
+		pending := func() bool {
+			synctest.Wait()
+			return len(results) == 0
+		}
+		ackAll(leader, 10, 0, 1, 2)
+		require.NoError(t, leader.addLearner(4))
+		ackAll(leader, 11, 0, 1, 2, 4)
+
+		round := read()
+		ackAll(leader, 11, round, 1)
+		ackAll(leader, 11, round, 4)
+		require.True(t, pending(), "confirmed by a learner")
+		require.NoError(t, leader.promote(4, 0))
+		require.True(t, pending(), "confirmed by two of four")
+		ackAll(leader, 11, round, 2)
+		require.NoError(t, <-results)
+
+		round = read()
+		leader.stepDown()
+		ackAll(leader, 11, round, 1, 2, 3, 4)
+		require.ErrorIs(t, <-results, waitlist.ErrClosed)
+		read()
+		require.ErrorIs(t, <-results, waitlist.ErrClosed)
+	})
+}
+
+// Under steady load, a learner that is farther away than the majority never holds every committed entry.
+func TestPromote_LearnerThatTrailsASteadyLoadGetsItsVote(t *testing.T) {
+	leader := newLeader(t, config{1: 1, 2: 1, 3: 1, 4: 0}, func(entry) {})
+	const last, maxLag = 20, 3
+	for range last - 10 {
+		require.NoError(t, leader.propose("x", func(uint64, error) {}))
+	}
+	ackAll(leader, last, 0, 1, 2)
+	ackAll(leader, last-maxLag-1, 0, 4)
+	require.ErrorIs(t, leader.promote(4, maxLag), errNotCaughtUp)
+	ackAll(leader, last-maxLag, 0, 4)
+	require.NoError(t, leader.promote(4, maxLag))
 }
