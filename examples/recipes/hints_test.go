@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
 )
 
@@ -57,17 +58,20 @@ func TestHints_EveryReplicaAcksOrGetsAHint(t *testing.T) {
 }
 
 func TestHints_WriteThatSucceedsAfterItsClientLeftGetsAHintByName(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g, queue, r := fanout.New[string](fanout.Config{}), &hintQueue{pending: make(chan hint, 3)}, row{version: 1}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-		defer cancel()
-		err := writeWithHints(ctx, g, three, r, queue, func(_ context.Context, replica string, _ row) error {
-			if time.Sleep(time.Second); replica == "c" {
-				return errOutage
-			}
-			return nil
+	for _, latency := range []time.Duration{timeout / 2, 2 * timeout} {
+		synctest.Test(t, func(t *testing.T) {
+			g := fanout.New[string](fanout.Config{Options: waitlist.Options{Timeout: timeout}})
+			queue, r := &hintQueue{pending: make(chan hint, 3)}, row{version: 1}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+			defer cancel()
+			err := writeWithHints(ctx, g, five[:4], r, queue, func(_ context.Context, replica string, _ row) error {
+				if time.Sleep(latency); replica == "c" {
+					return errOutage
+				}
+				return nil
+			})
+			require.ErrorIs(t, err, context.DeadlineExceeded)
+			require.Equal(t, []hint{{"c", r}}, drain(t, g, queue), "after %v", latency)
 		})
-		require.ErrorIs(t, err, context.DeadlineExceeded)
-		require.Equal(t, []hint{{"c", r}}, drain(t, g, queue))
-	})
+	}
 }

@@ -14,7 +14,7 @@ type leaderLoop struct {
 	voters    waitlist.Quorum
 	proposals <-chan string
 	acks      <-chan ack
-	enqueue   func(entry)        // hands an entry to the log writer
+	enqueue   func(entry)        // hands an entry to the log writer; must not block, since that writer sends acks
 	commit    func(index uint64) // applies the log up to index, and replies to those clients
 }
 

@@ -13,7 +13,8 @@ type peerMarker[P any] interface {
 }
 
 // monitor marks a peer as down after three failed probes in a row, and as up after two good ones, so one lost probe
-// fails no request. It runs until ctx ends, and leaves the peer marked as it was.
+// fails no request. It runs until ctx ends, and leaves the peer marked as it was. Let nothing else call PeerDown for the
+// peer meanwhile: the monitor would not undo that while its probes keep succeeding.
 //
 // probe must return when its context ends, which is after a second. It must not go through a fanout group, which does
 // not call a peer that is down. Leave out lists whose requests should wait for a reconnect.

@@ -60,3 +60,21 @@ func TestWriteOnce_AnotherBodyDoesNotGetTheFirstOnesError(t *testing.T) {
 		synctest.Wait()
 	})
 }
+
+func TestWriteOnce_FullOrClosedListStartsNoAttempt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		once := waitlist.New[uint64](waitlist.Options{Capacity: 1})
+		var attempts int
+		write := func(id uint64) error {
+			return writeOnce(t.Context(), once, id, row{version: id}, func(row) error { attempts++; return nil })
+		}
+		require.NoError(t, write(1))
+		require.ErrorIs(t, write(2), waitlist.ErrFull)
+		require.NoError(t, write(1), "a retry needs no capacity")
+		time.Sleep(2 * time.Minute)
+		require.NoError(t, write(2))
+		once.Close()
+		require.ErrorIs(t, write(2), waitlist.ErrClosed)
+		require.Equal(t, 2, attempts)
+	})
+}

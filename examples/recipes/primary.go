@@ -2,6 +2,7 @@ package recipes
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	"github.com/waitlist-go/waitlist"
@@ -23,6 +24,9 @@ type primary struct {
 }
 
 func newPrimary(quorum waitlist.Quorum, limit int) (*primary, error) {
+	if limit < 1 {
+		return nil, errors.New("limit must be at least 1")
+	}
 	p := &primary{
 		commits:  waitlist.NewWatermarkList(uint64(0), waitlist.Options{Name: "commits"}),
 		appended: waitlist.NewWatermarkList(uint64(0), waitlist.Options{Name: "longpoll"}), // the alerts ignore this name

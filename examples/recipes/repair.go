@@ -15,7 +15,8 @@ import (
 // It needs these of the store:
 //   - No two writes of a key have the same version. End each version with the writer's id, for example.
 //   - A replica keeps the highest version, and rejects no write on a condition: repair would overrule the rejection.
-//   - A delete is a write of a tombstone, which stays until every replica has it. Otherwise repair restores the row.
+//   - A delete is a write of a tombstone, which stays until every replica has it, and no older hint or repair can still
+//     arrive. Otherwise the row comes back.
 //   - get returns a missing key as version 0, not as an error.
 func readWithRepair(ctx context.Context, g *fanout.Group[string], nearestFirst []string, repairs *hintQueue,
 	get func(ctx context.Context, replica string) (row, error)) (row, error) {

@@ -102,3 +102,8 @@ func TestReplicate_AckBeforeSetQuorumIsNotLost(t *testing.T) {
 		require.ErrorContains(t, err, "not in the quorum", "an open stream would never repeat its ack")
 	})
 }
+
+func TestPrimary_LimitThatAdmitsNoWriteIsRejected(t *testing.T) {
+	_, err := newPrimary(waitlist.All(1), 0)
+	require.ErrorContains(t, err, "limit")
+}

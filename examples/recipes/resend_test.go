@@ -57,3 +57,9 @@ func TestResend_PeerThatReportedAnOutageIsAskedAgain(t *testing.T) {
 		require.Equal(t, [...]int{healthy: 1, recovers: 2, dead: 2}, sent.v)
 	})
 }
+
+func TestResend_RejectionIsAnError(t *testing.T) {
+	writes := waitlist.New[uint64](waitlist.Options{})
+	writes.Close()
+	require.ErrorIs(t, writeWithResend(t.Context(), writes, 7, waitlist.All(1), nil), waitlist.ErrClosed)
+}
