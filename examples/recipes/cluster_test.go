@@ -155,6 +155,7 @@ func (c *cluster) enqueue(l *leader, e entry) {
 func (c *cluster) sendHeartbeats(l *leader) {
 	defer l.stepDown()
 	for ended := false; !ended && c.sleep(timeout/20+c.upTo(timeout/10)); {
+		c.travel(l.name) // a paused leader starts no round, and may be deposed with its last one acked
 		round := l.startRound()
 		c.locked(func() {
 			if ended = l.term > l.number; ended {

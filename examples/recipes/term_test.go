@@ -41,10 +41,13 @@ func leadByTerm(c *cluster, l *leader, committed, last uint64, members config) {
 		})
 	}
 	l.read = func(ctx context.Context) (string, error) {
+		var committed uint64
+		c.locked(func() { committed = uint64(len(c.committed)) })
 		index, err := t.readIndex(ctx)
 		if err != nil {
 			return "", err
 		}
+		assert.GreaterOrEqual(c, index, committed, "a stale index") // the replica that is read may be ahead, and hide it
 		return readAt(ctx, index)
 	}
 	l.write = func(ctx context.Context, value string) error {
