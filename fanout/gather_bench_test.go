@@ -12,7 +12,7 @@ import (
 )
 
 // BenchmarkGatherInHardship alternates an adaptive Gather in hardship with a prompt one. Both mostly wait, so it reports
-// the CPU time of the process.
+// the CPU time of the process. That includes the timers of a long wait, which do not grow with the keys.
 func BenchmarkGatherInHardship(b *testing.B) {
 	for _, h := range append(slowdowns, allFail) {
 		for _, keys := range []int{10_000, 100_000} {
