@@ -52,7 +52,6 @@ func (f *flight[P, T]) addProbes(called set) {
 		if p.probe = learned.Named(*c, called.has(p.member), spares, now); p.probe {
 			called.put(p.member)
 		}
-		c.Calls = learned.Calls
 	})
 }
 

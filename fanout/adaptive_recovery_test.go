@@ -135,3 +135,28 @@ func TestAdaptive_EveryCallSucceedsOnceAQuorumHasBeenHealthyForAMinute(t *testin
 		}
 	})
 }
+
+// The budget may pay for only the first hedges of a burst, which must not then be taken for busy traffic.
+func TestAdaptive_ABurstAfterAQuietMinuteSucceeds(t *testing.T) {
+	eachSeed(t, 80, func(t *testing.T, c *cluster, r *rand.Rand) {
+		o := &outages{cluster: c, peers: "abcdefghi"[:pick(r, 5, 7, 9)], keys: pick(r, 0, 1, 4), deadline: 50 * time.Millisecond}
+		o.need = len(o.peers)/2 + 1
+		for range 1 + r.IntN(4) {
+			o.afflict(r, o.peers)
+			o.reads(1+r.IntN(6), pick(r, 1, 1, 4))
+		}
+		o.afflict(r, shuffled(r, o.peers)[o.need:])
+		time.Sleep(time.Minute)
+
+		var callers sync.WaitGroup
+		for caller := range 20 {
+			callers.Go(func() {
+				for range 2 {
+					assert.True(t, o.read(caller), "caller %d", caller)
+				}
+			})
+			time.Sleep(150 * time.Microsecond)
+		}
+		callers.Wait()
+	})
+}

@@ -40,6 +40,7 @@ func (p *Peer) Charge(ran, delay time.Duration) {
 
 // Book notes a hedge of a call that names the peer, whether it goes to this peer, and whether the budget pays for it.
 func (p *Peer) Book(as *Candidate, called, paid bool, now time.Time) {
+	p.earnRetests(now)
 	if as.paid = paid && p.Affords(); as.paid {
 		p.Spend()
 		p.paidAt = now

@@ -37,7 +37,6 @@ type Peer struct {
 	paidAt    time.Time     // its last hedge
 	retest    retests
 
-	Calls   int  // that have named it
 	Avoided bool // by the last call that named it
 	Serving bool // its last RPC succeeded
 }
@@ -112,7 +111,7 @@ func (p *Peer) silentSince(rpc RPC) bool { return p.latest <= rpc.Call }
 // the number of calls and, unless now is always the same, also by time.
 func (p *Peer) Named(as Candidate, called bool, spares int, now time.Time) (probe bool) {
 	p.earn()
-	p.Calls++
+	p.retest.calls++
 	p.idle++
 	if p.passedOver++; p.passedOver == 1 {
 		p.passedAt = now

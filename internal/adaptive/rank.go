@@ -17,7 +17,6 @@ type Candidate struct {
 	Items        int   // of a Gather, that name it
 	Cost         time.Duration
 	Serving      bool // as in Peer
-	Calls        int  // as in Peer, at the start of the call
 	Avoided      bool // set by Rank
 
 	place  int32 // in the caller's order

@@ -8,14 +8,15 @@ const (
 	retestEvery = 5 * time.Second
 	maxRetests  = 12 // that a peer saves up
 
-	// Busier traffic probes the peer and refills its budget, and retests would only prolong an overload [herding]. It gets
-	// them only when the budget has paid for nothing in a long time.
-	thinTraffic = 100 * time.Millisecond // between calls
+	// Busy traffic probes the peer and refills its budget, and retests would only prolong an overload [herding]. So each
+	// call uses up some of the time that earns them, unless the budget has paid for nothing in a long time.
+	timePerCall = 100 * time.Millisecond
 	staleBudget = 30 * time.Second
 )
 
 type retests struct {
 	used    time.Time     // those earned until then are spent
+	calls   int           // that have named the peer, and are not yet in used
 	pending bool          // the peer has not served the last one
 	slowest time.Duration // its highest latency since it served one; 0 if it never has
 }
@@ -30,17 +31,27 @@ func (p *Peer) LastResort(as *Candidate, waited time.Duration, now time.Time) bo
 	if r.slowest > 0 && waited/rescueAfter >= r.slowest {
 		return true
 	}
-	if later := time.Duration(p.Calls - as.Calls); later*thinTraffic > waited && now.Sub(p.paidAt) < staleBudget {
+	earned := min(p.earnRetests(now), time.Duration(max(as.Items, 1))*retestEvery)
+	if earned < retestEvery {
 		return false
 	}
-	if saved := time.Duration(min(max(as.Items, 1), maxRetests)) * retestEvery; r.used.IsZero() || now.Sub(r.used) > saved {
-		r.used = now.Add(-saved)
-	}
-	if now.Sub(r.used) < retestEvery {
-		return false
-	}
-	r.used, r.pending, as.retest = r.used.Add(retestEvery), true, true
+	r.used, r.pending, as.retest = now.Add(retestEvery-earned), true, true
 	return true
+}
+
+// earnRetests brings the time that the peer has saved up for retests up to date, and returns it.
+func (p *Peer) earnRetests(now time.Time) time.Duration {
+	r := &p.retest
+	saved := now.Sub(r.used)
+	if r.used.IsZero() {
+		saved = retestEvery
+	}
+	if now.Sub(p.paidAt) < staleBudget {
+		saved -= time.Duration(r.calls) * timePerCall
+	}
+	saved = min(max(saved, 0), maxRetests*retestEvery)
+	r.used, r.calls = now.Add(-saved), 0
+	return saved
 }
 
 // observe takes in an RPC that was served, or else has taken at least so long.
