@@ -11,8 +11,9 @@ import (
 type BatchOptions[P comparable] struct {
 	// DecideAll makes the items independent, for a sender that drops its data on some errors, such as a 4xx. An item
 	// that fails or is rejected does not stop the others, and Batch returns the error that [Gather] would, at the same
-	// moment. Set Classify and [Config].PreferOutage with it, so that a conflict does not hide an outage. Unlike
-	// Gather, it builds no result or error for each item.
+	// moment. Set Classify and [Config].PreferOutage with it, so that one peer's conflict does not hide another's
+	// outage. A peer's error counts for all its items, so if a peer can reject just some of them, use Gather. Unlike
+	// Gather, DecideAll builds no result or error for each item.
 	DecideAll bool
 
 	// Classify is as in [Options]. The error of a peer counts for each of its items.

@@ -88,7 +88,8 @@ type Options[P comparable, T any] struct {
 
 	// Settled is called exactly once, with the call's error, after the last RPC has returned. It is the place to write
 	// hints and repair replicas. all has what each rpc returned, and a reply for each peer that was down or busy and so
-	// not called, in the order of the peers.
+	// not called, in the order of the peers. err is only what the caller was told: a write may reach its quorum after the
+	// caller has left, so count the replies.
 	//
 	// Settled may block without delaying any call, but neither Capacity nor MaxStragglers bounds how many do. It may recycle
 	// the request's buffers once the transport is done with them too: net/http may read a request body until it closes it.
