@@ -19,8 +19,8 @@ type Options struct {
 
 	// Timeout is how long an entry may stay parked by default. Zero means 10 seconds; see also [Forever].
 	//
-	// It does not limit a Wait whose ctx has a deadline: that replaces it, even if it is an hour away. To cap such a
-	// Wait, pass it the [Timeout] option.
+	// It does not limit a Wait whose ctx has a deadline: that replaces it, even if it is an hour away, unless the Wait
+	// has [OrJoin] or [Retain]. To cap such a Wait, pass it the [Timeout] option.
 	Timeout time.Duration
 
 	// SweepInterval is the least time between two sweeps, so an entry may expire that much late. On the system clock

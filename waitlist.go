@@ -104,8 +104,8 @@ func (l *WaitingList[K]) add(key K, quorum Quorum, done Callback[K], opts []AddO
 // Waits are woken before any callback runs. Without an [Options].Executor, a Wait that ends its entry may run that
 // entry's other callbacks.
 //
-// On the list's clock, a deadline can pass while ctx stays live, as when a test advances a [FakeClock]. The list then
-// waits for a further Options.Timeout, and ends the request as [EndTimedOut].
+// The deadline of ctx can pass on the list's clock while ctx stays live, as when a test advances a [FakeClock]. The list
+// then waits for a further Options.Timeout, and ends the request as [EndTimedOut].
 func (l *WaitingList[K]) Wait(ctx context.Context, key K, quorum Quorum, send func() error, opts ...AddOption) (out Outcome[K], err error) {
 	l.engine.checked()
 	var r request[K]
@@ -547,7 +547,9 @@ func (l *WaitingList[K]) Sweep() (expired int) { return l.engine.checked().sweep
 // from a callback. If that callback's entry has [OnSettled], it waits until the entry has settled.
 //
 // After the first ErrClosed, every later request gets it too, including one that a callback adds. So an operation that
-// takes two requests, in this list or in two, fails at the second: to let it finish, wait for it before you shut down.
+// takes two requests fails at the second if that one's list is shutting down. With two lists, shut them down in the
+// order in which operations use them; with one, wait for the operations first.
+//
 // If the requests are jobs from a message broker, stop fetching first, or you will be given the aborted jobs again.
 func (l *WaitingList[K]) Shutdown(ctx context.Context) error { return l.engine.checked().shutdown(ctx) }
 

@@ -173,9 +173,9 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 }
 
 // Appended records where the log ends, so that a stale or faulty ack cannot commit entries that do not exist. Call it
-// when the list is new, after [WatermarkList.BeginTerm], and each time before you send what you have appended. Until the
-// first call any ack counts. If you miss a later call, acks of the new entries get [AckBeyond], and their requests time
-// out.
+// before the first ack, and again after [WatermarkList.BeginTerm]: until then any ack counts. Then call it after each
+// append, before you send. If you miss one of those calls, acks of the new entries get [AckBeyond], and their requests
+// time out.
 //
 // Earlier acks are cut back to the end, which is never below the watermark. Advance and Add are not limited.
 // [WatermarkList.Truncate] lowers the end.
