@@ -359,12 +359,14 @@ groups:
           (list:waitlist_failures:increase5m{cause="timeout"} and list:waitlist_failures:ratio5m > 0.01)
 
       # A caller that gives up early misses healthy peers too. So the peer must be missing far more often than any other,
-      # unless most calls time out. With TrackPeers, it must also fail RPCs or never respond to some requests.
+      # unless most calls time out in a list without TrackPeers. With TrackPeers, which exports waitlist_peer_requests_total,
+      # the peer must also fail RPCs or never respond to some requests.
       - alert: WaitlistPeerMissing
         expr: |
           peer:waitlist_peer_missing:ratio5m > 0.5
             and (
               peer:waitlist_peer_missing:ratio5m and on (job, instance, list) list:waitlist_failures:ratio5m{cause="timeout"} > 0.5
+                  unless on (job, instance, list, peer) waitlist_peer_requests_total
                 or topk by (job, instance, list) (1, peer:waitlist_peer_missing:ratio5m)
                   and on (job, instance, list) count by (job, instance, list) (
                     1.5 * peer:waitlist_peer_missing:ratio5m

@@ -171,7 +171,7 @@ func TestOutage_PagesOnceAndClearsWithinThreeMinutes(t *testing.T) {
 }
 
 func TestAlerts_BlameNoHealthyPeerAndIgnoreBlips(t *testing.T) {
-	slow := delays("abc", 40*ms)
+	slow, mostlyImpatient := delays("abc", 40*ms), all(impatient, every(5, func(r *read) { r.deadline = 0 }))
 	for name, s := range map[string]struct {
 		incident
 		fired string
@@ -185,6 +185,8 @@ func TestAlerts_BlameNoHealthyPeerAndIgnoreBlips(t *testing.T) {
 				responds("abc"[r.n/60%3:][:1], 0, errOutage)(r)
 			}
 		}, length: 3 * time.Minute}, ""},
+		"4 s of nacks exceed 1% of the calls":   {incident{fault: responds("bc", 0, errOutage), length: 4 * time.Second, gap: 100 * ms}, "Unreachable"},
+		"2 s of nacks do not":                   {incident{fault: responds("bc", 0, errOutage), length: 2 * time.Second, gap: 100 * ms}, ""},
 		"a burst of not found during a restart": {incident{fault: all(responds("ab", ms, errNotFound), responds("c", 0, errOutage)), length: 2 * time.Minute}, ""},
 
 		"an impatient caller":                      {incident{always: slow, fault: every(10, impatient)}, "RequestsTimeOut"},
@@ -192,7 +194,10 @@ func TestAlerts_BlameNoHealthyPeerAndIgnoreBlips(t *testing.T) {
 		"an impatient caller and two far peers":    {incident{always: delays("bc", 40*ms), fault: every(10, impatient)}, "RequestsTimeOut"},
 		"the same without TrackPeers":              {incident{always: delays("bc", 40*ms), fault: every(10, impatient), untracked: true}, "RequestsTimeOut"},
 		"an impatient caller who needs a far peer": {incident{always: all(needs(3), delays("c", 40*ms)), fault: every(10, impatient)}, "RequestsTimeOut"},
-		"most callers are impatient":               {incident{always: slow, fault: all(impatient, every(5, func(r *read) { r.deadline = 0 }))}, "RequestsTimeOut"},
+		"most callers are impatient":               {incident{always: slow, fault: mostlyImpatient}, "RequestsTimeOut"},
+		"most are impatient, under Adaptive":       {incident{always: all(slow, adaptive), fault: mostlyImpatient}, "RequestsTimeOut"},
+		"all are impatient and two peers hang":     {incident{always: all(adaptive, impatient), fault: hangs("bc")}, "RequestsTimeOut PeerSilent:b PeerSilent:c"},
+		"most are impatient, without TrackPeers":   {incident{always: slow, fault: mostlyImpatient, untracked: true}, "RequestsTimeOut PeerMissing:a PeerMissing:b PeerMissing:c"},
 		"a needed peer drops some requests":        {incident{always: needs(3), fault: every(10, hangs("c"))}, "RequestsTimeOut PeerFailing:c"},
 		"the same peer without TrackPeers":         {incident{always: needs(3), fault: every(10, hangs("c")), untracked: true}, "RequestsTimeOut PeerMissing:c"},
 		"timeouts and rejections":                  {incident{fault: all(slow, every(10, impatient), every(9, needs(4)))}, "RequestsTimeOut"},
