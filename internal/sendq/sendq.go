@@ -118,7 +118,9 @@ func (q *Queue) Take(batch []any, n int) ([]any, Gap) {
 			q.removeLocked(it)
 		}
 	}
-	q.compactLocked()
+	if q.held == 0 {
+		q.items, q.head = q.items[:0], 0
+	}
 	return batch, Gap{}
 }
 
@@ -137,6 +139,9 @@ func (q *Queue) pushLocked(it item) {
 	case q.held == q.limit:
 		q.items, q.head, q.held, q.dropped = nil, 0, 0, true
 	default:
+		if len(q.items) == cap(q.items) && len(q.items) > 2*q.held { // most are removed, so reuse their room
+			q.items, q.head = slices.DeleteFunc(q.items, func(it item) bool { return it.removed }), 0
+		}
 		q.items = append(q.items, it)
 		q.held++
 	}
@@ -153,20 +158,10 @@ func (q *Queue) recallLocked(seq Seq) {
 	rest := q.items[q.head:]
 	if i, found := slices.BinarySearchFunc(rest, seq, func(it item, seq Seq) int { return cmp.Compare(it.seq, seq) }); found {
 		q.removeLocked(&rest[i])
-		q.compactLocked()
 	}
 }
 
 func (q *Queue) removeLocked(it *item) {
 	it.value, it.removed = nil, true
 	q.held--
-}
-
-// compactLocked deletes the removed items once they are the majority, which takes amortized constant time.
-func (q *Queue) compactLocked() {
-	if q.held == 0 { // the usual case, with nothing to move
-		q.items, q.head = q.items[:0], 0
-	} else if len(q.items) > 2*q.held {
-		q.items, q.head = slices.DeleteFunc(q.items, func(it item) bool { return it.removed }), 0
-	}
 }

@@ -15,13 +15,13 @@ func TestQueue_StaysShortWhileMessagesComeAndGo(t *testing.T) {
 	qs.Post(onePeer, "stays")
 	for range 1000 {
 		qs.Recall(onePeer, qs.Post(onePeer, "fails"))
-		require.LessOrEqual(t, len(q.items), 2)
+		require.LessOrEqual(t, cap(q.items), 8)
 	}
 	for range 1000 {
 		qs.Post(onePeer, "next")
 		batch, _ := q.Take(nil, 1)
 		require.Len(t, batch, 1)
-		require.LessOrEqual(t, len(q.items), 2)
+		require.LessOrEqual(t, cap(q.items), 8)
 	}
 }
 
