@@ -130,10 +130,14 @@ func (res results) renderRatios(headlines []headline) (string, error) {
 	text.WriteString("| Task | Time | Compared with |\n|---|---:|---|\n")
 	for _, h := range headlines {
 		own, other := res.samples[series{h.benchmark, library, h.unit}], res.samples[series{h.benchmark, h.impl, h.unit}]
-		if own == nil || other == nil {
+		if own == nil || len(other) != len(own) {
 			return "", fmt.Errorf("no %s for %s beside %s", h.unit, h.benchmark, h.impl)
 		}
-		fmt.Fprintf(&text, "| %s | %s× | %s |\n", h.label, twoDigits(median(own)/median(other)), h.baseline)
+		ratios := make([]float64, len(own)) // by round, since the host's speed changes between them
+		for i := range own {
+			ratios[i] = own[i] / other[i]
+		}
+		fmt.Fprintf(&text, "| %s | %s× | %s |\n", h.label, twoDigits(median(ratios)), h.baseline)
 	}
 	return text.String(), nil
 }

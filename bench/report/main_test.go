@@ -21,10 +21,14 @@ BenchmarkA/impl=heap/n=1 5 0.2 ns/op 0 allocs/op
 	require.Contains(t, text, "| a | 1,300 ns (2 alloc) | `heap` 0.15 ns |\n")
 }
 
-func TestRenderRatios_DividesByTheNamedBaseline(t *testing.T) {
+func TestRenderRatios_DividesByTheNamedBaselineInEachRound(t *testing.T) {
 	res := parse(`
 BenchmarkA/impl=waitlist 5 300 ns/op
 BenchmarkA/impl=heap 5 100 ns/op
+BenchmarkA/impl=btree 5 400 ns/op
+BenchmarkA/impl=waitlist 5 600 ns/op
+BenchmarkA/impl=btree 5 800 ns/op
+BenchmarkA/impl=waitlist 5 600 ns/op
 BenchmarkA/impl=btree 5 400 ns/op
 `)
 	text, err := res.renderRatios([]headline{{row{"a", "A", perOp}, "btree", "a tree"}})
