@@ -6,7 +6,7 @@ require (
 	github.com/chromedp/cdproto v0.160.1
 	github.com/chromedp/chromedp v0.23.1
 	github.com/stretchr/testify v1.12.1
-	github.com/waitlist-go/waitlist v0.0.0-20261226070501-767f99578e20
+	github.com/waitlist-go/waitlist v0.0.0-20261226115236-449bf168aa49
 )
 
 require (
