@@ -15,19 +15,21 @@ import (
 
 func main() {
 	update := flag.String("update", "", "the `file` whose tables to replace")
+	quartile := flag.Bool("quartile", false, "show the lower quartile of the rounds instead of their median")
 	flag.Parse()
-	if err := run(os.Stdin, os.Stdout, *update); err != nil {
+	if err := run(os.Stdin, os.Stdout, *update, *quartile); err != nil {
 		fmt.Fprintln(os.Stderr, "report:", err)
 		os.Exit(1)
 	}
 }
 
-func run(in io.Reader, out io.Writer, update string) error {
+func run(in io.Reader, out io.Writer, update string, quartile bool) error {
 	text, err := io.ReadAll(in)
 	if err != nil {
 		return err
 	}
 	res := parse(string(text))
+	res.quartile = quartile
 	titles, bodies := []string{headlinesTitle}, make([]string, 1+len(tables))
 	for i, t := range tables {
 		titles = append(titles, t.title)
@@ -69,9 +71,10 @@ func replaceTable(page []byte, title, body string) ([]byte, error) {
 type series struct{ benchmark, impl, unit string }
 
 type results struct {
-	config  map[string]string
-	impls   []string // in order of appearance
-	samples map[series][]float64
+	config   map[string]string
+	impls    []string // in order of appearance
+	samples  map[series][]float64
+	quartile bool // whether summarize returns the lower quartile
 }
 
 var implPart = regexp.MustCompile(`/impl=(\w+)`)
@@ -126,38 +129,42 @@ func (res results) render(t table) (string, error) {
 
 func (res results) renderRatios(headlines []headline) (string, error) {
 	var text strings.Builder
-	fmt.Fprintf(&text, "Lower is faster. Measured on one core (%s); medians of %s.\n\n", res.config["cpu"], res.config["run"])
+	statistic := "medians"
+	if res.quartile {
+		statistic = "lower quartiles"
+	}
+	fmt.Fprintf(&text, "Lower is faster. Measured on one core (%s); %s of %s.\n\n", res.config["cpu"], statistic, res.config["run"])
 	text.WriteString("| Task | Time | Compared with |\n|---|---:|---|\n")
 	for _, h := range headlines {
 		own, other := res.samples[series{h.benchmark, library, h.unit}], res.samples[series{h.benchmark, h.impl, h.unit}]
-		if own == nil || len(other) != len(own) {
+		if own == nil || other == nil {
 			return "", fmt.Errorf("no %s for %s beside %s", h.unit, h.benchmark, h.impl)
 		}
-		ratios := make([]float64, len(own)) // by round, since the host's speed changes between them
-		for i := range own {
-			ratios[i] = own[i] / other[i]
-		}
-		fmt.Fprintf(&text, "| %s | %s× | %s |\n", h.label, twoDigits(median(ratios)), h.baseline)
+		fmt.Fprintf(&text, "| %s | %s× | %s |\n", h.label, twoDigits(res.summarize(own)/res.summarize(other)), h.baseline)
 	}
 	return text.String(), nil
 }
 
-// figure returns a median with its unit and any allocations, or "" if it was not measured.
+// figure returns the summary of a series with its unit and any allocations, or "" if it was not measured.
 func (res results) figure(r row, impl string) string {
 	samples := res.samples[series{r.benchmark, impl, r.unit}]
 	if samples == nil {
 		return ""
 	}
 	unit, _, _ := strings.Cut(r.unit, "/")
-	text := twoDigits(median(samples)) + " " + unit
-	if allocs := res.samples[series{r.benchmark, impl, "allocs/op"}]; allocs != nil && median(allocs) > 0 {
-		text += fmt.Sprintf(" (%s alloc)", twoDigits(median(allocs)))
+	text := twoDigits(res.summarize(samples)) + " " + unit
+	if allocs := res.samples[series{r.benchmark, impl, "allocs/op"}]; allocs != nil && res.summarize(allocs) > 0 {
+		text += fmt.Sprintf(" (%s alloc)", twoDigits(res.summarize(allocs)))
 	}
 	return text
 }
 
-func median(samples []float64) float64 {
+// summarize returns the median of samples, or their lower quartile, which is the median of the lower half.
+func (res results) summarize(samples []float64) float64 {
 	sorted := slices.Sorted(slices.Values(samples))
+	if res.quartile {
+		sorted = sorted[:(len(sorted)+1)/2]
+	}
 	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -21,14 +22,10 @@ BenchmarkA/impl=heap/n=1 5 0.2 ns/op 0 allocs/op
 	require.Contains(t, text, "| a | 1,300 ns (2 alloc) | `heap` 0.15 ns |\n")
 }
 
-func TestRenderRatios_DividesByTheNamedBaselineInEachRound(t *testing.T) {
+func TestRenderRatios_DividesByTheNamedBaseline(t *testing.T) {
 	res := parse(`
 BenchmarkA/impl=waitlist 5 300 ns/op
 BenchmarkA/impl=heap 5 100 ns/op
-BenchmarkA/impl=btree 5 400 ns/op
-BenchmarkA/impl=waitlist 5 600 ns/op
-BenchmarkA/impl=btree 5 800 ns/op
-BenchmarkA/impl=waitlist 5 600 ns/op
 BenchmarkA/impl=btree 5 400 ns/op
 `)
 	text, err := res.renderRatios([]headline{{row{"a", "A", perOp}, "btree", "a tree"}})
@@ -38,8 +35,22 @@ BenchmarkA/impl=btree 5 400 ns/op
 	require.Error(t, err)
 }
 
+func TestQuartile_IgnoresSlowRoundsAndALuckyOne(t *testing.T) {
+	var rounds strings.Builder
+	for _, ns := range []int{600, 310, 100, 640, 300, 620, 610, 320, 630} {
+		fmt.Fprintf(&rounds, "BenchmarkA/impl=waitlist 5 %d ns/op\nBenchmarkA/impl=heap 5 100 ns/op\n", ns)
+	}
+	res, a := parse(rounds.String()), row{"a", "A", perOp}
+	res.quartile = true
+	require.Equal(t, "310 ns", res.figure(a, library))
+	text, err := res.renderRatios([]headline{{a, "heap", "a heap"}})
+	require.NoError(t, err)
+	require.Contains(t, text, "lower quartiles")
+	require.Contains(t, text, "| a | 3.1× | a heap |\n")
+}
+
 func TestRun_FailsIfABenchmarkIsMissing(t *testing.T) {
-	require.ErrorContains(t, run(strings.NewReader("PASS\n"), io.Discard, ""), "no ns/op for Bare")
+	require.ErrorContains(t, run(strings.NewReader("PASS\n"), io.Discard, "", false), "no ns/op for Bare")
 }
 
 func TestReplaceTable_KeepsTheProse(t *testing.T) {
