@@ -4,9 +4,12 @@ set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export GOTOOLCHAIN=local GOWORK=off
-# .ci/lint vets once, so go test need not in every configuration. With -trimpath, jobs that build in temporary directories
-# share compiled packages with all others.
-export GOFLAGS="${GOFLAGS:-} -vet=off -trimpath"
+# Most of the time goes into compiling, so every job builds with the same flags and shares the compiled packages.
+# -trimpath extends that to temporary directories. The compiler is faster without debugger tables and with fewer garbage
+# collections; -toolexec keeps GOGC from the tests.
+build_flags="-trimpath -gcflags=all=-dwarf=false '-toolexec=env GOGC=400'"
+# .ci/lint vets once, so go test need not in every configuration. The timeout allows for a machine that other jobs keep busy.
+export GOFLAGS="${GOFLAGS:-} -vet=off -timeout=30m $build_flags"
 
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
