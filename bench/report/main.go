@@ -3,6 +3,7 @@
 package main
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -15,7 +16,7 @@ import (
 
 func main() {
 	update := flag.String("update", "", "the `file` whose tables to replace")
-	quartile := flag.Bool("quartile", false, "show the lower quartile of the rounds instead of their median")
+	quartile := flag.Bool("quartile", false, "show times as lower quartiles of the rounds instead of medians")
 	flag.Parse()
 	if err := run(os.Stdin, os.Stdout, *update, *quartile); err != nil {
 		fmt.Fprintln(os.Stderr, "report:", err)
@@ -30,6 +31,9 @@ func run(in io.Reader, out io.Writer, update string, quartile bool) error {
 	}
 	res := parse(string(text))
 	res.quartile = quartile
+	if update != "" && res.config["run"] == "" {
+		return errors.New(`the results are incomplete: they lack the "run:" line that bench/run writes last`)
+	}
 	titles, bodies := []string{headlinesTitle}, make([]string, 1+len(tables))
 	for i, t := range tables {
 		titles = append(titles, t.title)
@@ -129,18 +133,18 @@ func (res results) render(t table) (string, error) {
 
 func (res results) renderRatios(headlines []headline) (string, error) {
 	var text strings.Builder
-	statistic := "medians"
-	if res.quartile {
-		statistic = "lower quartiles"
-	}
-	fmt.Fprintf(&text, "Lower is faster. Measured on one core (%s); %s of %s.\n\n", res.config["cpu"], statistic, res.config["run"])
+	fmt.Fprintf(&text, "Lower is faster. Measured on one core (%s); medians of %s.\n\n", res.config["cpu"], res.config["run"])
 	text.WriteString("| Task | Time | Compared with |\n|---|---:|---|\n")
 	for _, h := range headlines {
 		own, other := res.samples[series{h.benchmark, library, h.unit}], res.samples[series{h.benchmark, h.impl, h.unit}]
-		if own == nil || other == nil {
+		if own == nil || len(other) != len(own) {
 			return "", fmt.Errorf("no %s for %s beside %s", h.unit, h.benchmark, h.impl)
 		}
-		fmt.Fprintf(&text, "| %s | %s× | %s |\n", h.label, twoDigits(res.summarize(own)/res.summarize(other)), h.baseline)
+		ratios := make([]float64, len(own)) // by round, since the host's speed changes between them
+		for i := range own {
+			ratios[i] = own[i] / other[i]
+		}
+		fmt.Fprintf(&text, "| %s | %s× | %s |\n", h.label, twoDigits(median(ratios)), h.baseline)
 	}
 	return text.String(), nil
 }
@@ -161,10 +165,14 @@ func (res results) figure(r row, impl string) string {
 
 // summarize returns the median of samples, or their lower quartile, which is the median of the lower half.
 func (res results) summarize(samples []float64) float64 {
-	sorted := slices.Sorted(slices.Values(samples))
 	if res.quartile {
-		sorted = sorted[:(len(sorted)+1)/2]
+		samples = slices.Sorted(slices.Values(samples))[:(len(samples)+1)/2]
 	}
+	return median(samples)
+}
+
+func median(samples []float64) float64 {
+	sorted := slices.Sorted(slices.Values(samples))
 	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }
 

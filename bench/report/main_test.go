@@ -22,10 +22,14 @@ BenchmarkA/impl=heap/n=1 5 0.2 ns/op 0 allocs/op
 	require.Contains(t, text, "| a | 1,300 ns (2 alloc) | `heap` 0.15 ns |\n")
 }
 
-func TestRenderRatios_DividesByTheNamedBaseline(t *testing.T) {
+func TestRenderRatios_DividesByTheNamedBaselineInEachRound(t *testing.T) {
 	res := parse(`
 BenchmarkA/impl=waitlist 5 300 ns/op
 BenchmarkA/impl=heap 5 100 ns/op
+BenchmarkA/impl=btree 5 400 ns/op
+BenchmarkA/impl=waitlist 5 600 ns/op
+BenchmarkA/impl=btree 5 800 ns/op
+BenchmarkA/impl=waitlist 5 600 ns/op
 BenchmarkA/impl=btree 5 400 ns/op
 `)
 	text, err := res.renderRatios([]headline{{row{"a", "A", perOp}, "btree", "a tree"}})
@@ -38,15 +42,16 @@ BenchmarkA/impl=btree 5 400 ns/op
 func TestQuartile_IgnoresSlowRoundsAndALuckyOne(t *testing.T) {
 	var rounds strings.Builder
 	for _, ns := range []int{600, 310, 100, 640, 300, 620, 610, 320, 630} {
-		fmt.Fprintf(&rounds, "BenchmarkA/impl=waitlist 5 %d ns/op\nBenchmarkA/impl=heap 5 100 ns/op\n", ns)
+		fmt.Fprintf(&rounds, "BenchmarkA/impl=waitlist 5 %d ns/op\n", ns)
 	}
-	res, a := parse(rounds.String()), row{"a", "A", perOp}
+	res := parse(rounds.String())
 	res.quartile = true
-	require.Equal(t, "310 ns", res.figure(a, library))
-	text, err := res.renderRatios([]headline{{a, "heap", "a heap"}})
-	require.NoError(t, err)
-	require.Contains(t, text, "lower quartiles")
-	require.Contains(t, text, "| a | 3.1× | a heap |\n")
+	require.Equal(t, "310 ns", res.figure(row{"a", "A", perOp}, library))
+}
+
+func TestRun_DoesNotPublishAnInterruptedRun(t *testing.T) {
+	err := run(strings.NewReader("BenchmarkA/impl=waitlist 5 300 ns/op\n"), io.Discard, "RESULTS.md", false)
+	require.ErrorContains(t, err, "incomplete")
 }
 
 func TestRun_FailsIfABenchmarkIsMissing(t *testing.T) {

@@ -25,9 +25,9 @@ const headlinesTitle = "In short"
 var headlines = []headline{
 	{row{"Add a request and ack it", "Bare/parked=1000/cores=1", perOp}, "etcd", "etcd's `wait` package"},
 	{row{"The same", "Bare/parked=1000/cores=1", perOp}, "Minimal", "a hand-written map without nacks, counters or shutdown"},
-	{row{"The same with a session, payloads, metrics, a resend timer and late acks", "Features/request=production", perOp}, "Full", "hand-written code with those features"},
-	{row{"Add a request, and send it to two peers", "Send/peers=2/stalled=0/inflight=512", perOp}, "channels", "a channel for each peer in place of `Outbox`"},
-	{row{"Expire a million requests at once", "Expiry/due=1000000", "ns/entry"}, "Minimal", "the map without nacks, counters or shutdown"},
+	{row{"The same with its own quorum, a session, payloads, metrics and a resend timer", "Features/request=production", perOp}, "Full", "hand-written code with those features"},
+	{row{"Add a request, and send it to two peers, with 512 in flight", "Send/peers=2/stalled=0/inflight=512", perOp}, "channels", "a channel for each peer in place of `Outbox`"},
+	{row{"Expire a million requests without options at once", "Expiry/due=1000000", "ns/entry"}, "Minimal", "the map without nacks, counters or shutdown"},
 	{row{"Collect garbage with a million parked", "Memory", "ms/GC"}, "etcd", "etcd's `wait` package"},
 }
 
