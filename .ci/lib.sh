@@ -4,7 +4,7 @@ set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export GOTOOLCHAIN=local GOWORK=off
-# Most of the time goes into compiling, so every job builds with the same flags and shares the compiled packages.
+# Half of the time goes into compiling, so every job builds with the same flags and shares the compiled packages.
 # -trimpath extends that to temporary directories. The compiler is faster without debugger tables and with fewer garbage
 # collections; -toolexec keeps GOGC from the tests.
 build_flags="-trimpath -gcflags=all=-dwarf=false '-toolexec=env GOGC=400'"
