@@ -235,73 +235,74 @@ func TestAdd_GivesTheFirstReasonThatApplies(t *testing.T) {
 	cause := errors.New("cause")
 	reasons := []error{ErrNilCallback, ErrInvalidOption, ErrClosed, ErrSessionEnded, ErrTimeout, ErrFull}
 	for set := range 1 << 7 { // each reason by a bit, in their order; bit 4: the index is reached
-		has := func(bit int) bool { return set>>bit&1 != 0 }
-		w := NewWatermarkList(10, Options{Capacity: 1, ManualSweep: true})
-		var outs Outcomes[int]
-		var session Session
-		done, index, opts := outs.Note, 60, []AddOption{InSession(&session)}
-		want := slices.Concat(reasons[:4], []error{nil}, reasons[4:], []error{nil})[min(7, bits.TrailingZeros(uint(set)))]
-		if has(6) {
-			ParkAt(t, w, Ignore, 50)
-		}
-		if has(5) {
-			opts = append(opts, Timeout(-1))
-		}
-		if has(4) {
-			index = 10
-		}
-		if has(3) {
-			session.End(cause)
-		}
-		if has(2) { // with patience, so that a full list stays full
-			go func() { _ = w.Shutdown(context.Background()) }()
-			for !errors.Is(w.Add(-1, Ignore), ErrClosed) {
-				runtime.Gosched()
+		synctest.Test(t, func(t *testing.T) {
+			has := func(bit int) bool { return set>>bit&1 != 0 }
+			w := NewWatermarkList(10, Options{Capacity: 1, ManualSweep: true})
+			var outs Outcomes[int]
+			var session Session
+			done, index, opts := outs.Note, 60, []AddOption{InSession(&session)}
+			want := slices.Concat(reasons[:4], []error{nil}, reasons[4:], []error{nil})[min(7, bits.TrailingZeros(uint(set)))]
+			if has(6) {
+				ParkAt(t, w, Ignore, 50)
 			}
-		}
-		if has(1) {
-			opts = append(opts, []AddOption{OrJoin(), OnSettled(1, func(Tally) {}), Remind(0, nil)}[set%3])
-		}
-		before := w.Stats()
-		check := func(err error) {
-			t.Helper()
-			if want == nil {
-				require.NoError(t, err)
+			if has(5) {
+				opts = append(opts, Timeout(-1))
+			}
+			if has(4) {
+				index = 10
+			}
+			if has(3) {
+				session.End(cause)
+			}
+			if has(2) { // with patience, so that a full list stays full
+				go func() { _ = w.Shutdown(context.Background()) }()
+				synctest.Wait()
+			}
+			if has(1) {
+				opts = append(opts, []AddOption{OrJoin(), OnSettled(1, func(Tally) {}), Remind(0, nil)}[set%3])
+			}
+			before := w.Stats()
+			check := func(err error) {
+				t.Helper()
+				if want == nil {
+					require.NoError(t, err)
+					return
+				}
+				require.ErrorIs(t, err, ErrNotParked)
+				for _, reason := range reasons {
+					require.Equal(t, reason == want, errors.Is(err, reason), "%07b: %v", set, err)
+				}
+				require.Equal(t, want == ErrSessionEnded, errors.Is(err, cause))
+				require.Empty(t, outs.Keys())
+				before.Refused++
+				require.Equal(t, before, w.Stats())
+			}
+			if has(0) {
+				check(w.Add(index, nil, opts...))
+				w.FailAll(nil)
 				return
 			}
-			require.ErrorIs(t, err, ErrNotParked)
-			for _, reason := range reasons {
-				require.Equal(t, reason == want, errors.Is(err, reason), "%07b: %v", set, err)
+			check(w.Add(index, done, opts...))
+			if want != nil || has(4) {
+				out, err := w.Wait(t.Context(), index, opts...)
+				require.Equal(t, want != nil, out.End == 0)
+				require.Equal(t, err, out.Err)
+				require.Equal(t, index, out.Key)
+				check(err)
 			}
-			require.Equal(t, want == ErrSessionEnded, errors.Is(err, cause))
-			require.Empty(t, outs.Keys())
-			before.Refused++
-			require.Equal(t, before, w.Stats())
-		}
-		if has(0) {
-			check(w.Add(index, nil, opts...))
+			ctx, cancel := context.WithCancelCause(t.Context()) // one that is over comes first of all
+			cancel(cause)
+			out, err := w.Wait(ctx, index, opts...)
+			require.Zero(t, out.End)
+			for _, target := range []error{ErrNotParked, context.Canceled, cause} {
+				require.ErrorIs(t, err, target)
+			}
+			require.NotErrorIs(t, err, ErrInvalidOption)
 			w.FailAll(nil)
-			continue
-		}
-		check(w.Add(index, done, opts...))
-		if want != nil || has(4) {
-			out, err := w.Wait(t.Context(), index, opts...)
-			require.Equal(t, want != nil, out.End == 0)
-			require.Equal(t, err, out.Err)
-			require.Equal(t, index, out.Key)
-			check(err)
-		}
-		ctx, cancel := context.WithCancelCause(t.Context()) // one that is over comes first of all
-		cancel(cause)
-		out, err := w.Wait(ctx, index, opts...)
-		require.Zero(t, out.End)
-		for _, target := range []error{ErrNotParked, context.Canceled, cause} {
-			require.ErrorIs(t, err, target)
-		}
-		require.NotErrorIs(t, err, ErrInvalidOption)
-		w.FailAll(nil)
-		require.Zero(t, session.Len())
-		AuditMarks(t, w)
+			require.Zero(t, session.Len())
+			synctest.Wait() // Shutdown has returned
+			AuditMarks(t, w)
+		})
 	}
 }
 
