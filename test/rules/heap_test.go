@@ -39,7 +39,8 @@ func TestClaim_HeapOfAnIdleList(t *testing.T) {
 	}
 	if os.Getenv("WAITLIST_ALONE") == "" { // the timers of other tests free their lists at any time
 		alone := exec.Command(os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
-		alone.Env = append(os.Environ(), "WAITLIST_ALONE=1")
+		// With more processors the runtime starts threads at any time, and each takes about 5 KiB of the heap.
+		alone.Env = append(os.Environ(), "WAITLIST_ALONE=1", "GOMAXPROCS=1")
 		out, err := alone.CombinedOutput()
 		require.NoError(t, err, "%s", out)
 		t.Logf("%s", out)
