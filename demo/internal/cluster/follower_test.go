@@ -3,6 +3,7 @@ package cluster
 import (
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -20,23 +21,26 @@ func TestMain(m *testing.M) {
 // A leader that sends and does not read must not fill a follower's memory, and no
 // ack may vanish without a word: the connection ends, and everything is sent again.
 func TestFollower_EndsTheConnectionOfALeaderThatDoesNotRead(t *testing.T) {
-	n, err := newNode(3, 0, wire.Faults{}, NewStore(0))
-	require.NoError(t, err)
-	defer n.stop()
-	acks := 100_000
-	if kit.Quick() {
-		n.ackBytes, acks = n.ackBytes/100, acks/100
-	}
-	near, far := net.Pipe()
-	ended := make(chan error, 1)
-	go func() { ended <- n.follow(near, wire.NewFrameReader(near)) }()
-	frame := wire.AppendOps(nil, wire.KindStore, make([]wire.Op, acks))
-	for sent := 0; ; sent += acks {
-		if _, err := far.Write(frame); err != nil {
-			assert.Greater(t, (sent+acks)*wire.Response{}.Weight(), n.ackBytes, "not before it is full")
-			break
+	synctest.Test(t, func(t *testing.T) {
+		n, err := newNode(3, 0, wire.Faults{}, NewStore(0))
+		require.NoError(t, err)
+		defer n.stop()
+		acks := 100_000
+		if kit.Quick() {
+			n.ackBytes, acks = n.ackBytes/100, acks/100
 		}
-		require.Less(t, sent*wire.Response{}.Weight(), 2*n.ackBytes)
-	}
-	assert.ErrorIs(t, <-ended, wire.ErrQueueFull)
+		near, far := net.Pipe()
+		ended := make(chan error, 1)
+		go func() { ended <- n.follow(near, wire.NewFrameReader(near)) }()
+		frame := wire.AppendOps(nil, wire.KindStore, make([]wire.Op, acks))
+		for sent := 0; ; sent += acks {
+			if _, err := far.Write(frame); err != nil {
+				assert.Greater(t, (sent+acks)*wire.Response{}.Weight(), n.ackBytes, "not before it is full")
+				break
+			}
+			require.Less(t, sent*wire.Response{}.Weight(), 2*n.ackBytes)
+			synctest.Wait() // the follower blocks on its first acks, so its write buffer takes no more out of the queue
+		}
+		assert.ErrorIs(t, <-ended, wire.ErrQueueFull)
+	})
 }
