@@ -64,13 +64,13 @@ func TestLiveness_NewsOfAnEarlierDeathEndsNothing(t *testing.T) {
 
 func TestLiveness_ARefusedConnectionHasTheReplicaProbedAtOnce(t *testing.T) {
 	w := newTestEnv(t, 2, 1)
+	w.nodes[2].server.SetKeepAlivesEnabled(false) // every RPC has to dial
 	w.c.watch(never)
 	w.eventually("it has been probed", func() bool { return w.nodes[2].gets.Load() == 1 })
 	w.nodes[2].hangs.Store(true)
 	stuck := w.later(t.Context(), http.MethodPut, "k", "level=ALL", "v")
 	w.eventually("it has been asked", func() bool { return w.nodes[2].hung.Load() == 1 })
 	require.NoError(t, w.nodes[2].listener.Close()) // whoever asks now finds nobody
-	w.c.client.CloseIdleConnections()
 	require.Equal(t, http.StatusOK, w.put("k", "QUORUM", "v").status)
 	assert.Contains(t, w.receive(stuck).Refused, "west-1")
 }
