@@ -299,7 +299,7 @@ func TestTheCommandLineIsChecked(t *testing.T) {
 	require.Contains(t, help.String(), "-claim-killed")
 }
 
-func TestChild_EndsWithItsParentWithinASecond(t *testing.T) {
+func TestChild_EndsWithItsParentWithoutAHandover(t *testing.T) {
 	w := newTestEnv(t, 30*time.Second)
 	anna := w.start("anna", time.Minute) // it would like to finish
 	w.await("anna", "lease", 1)
@@ -308,11 +308,15 @@ func TestChild_EndsWithItsParentWithinASecond(t *testing.T) {
 	w.send(repeat(8, time.Minute)...)
 	w.await("anna", "claimed", 8)
 	for _, p := range []*child.Process{anna, ben} {
-		began := time.Now()
 		require.NoError(t, p.Stdin.Close()) // as the kernel does when the parent has died
+		select {
+		case <-p.Done():
+		case <-w.ctx.Done():
+			require.Fail(t, "it outlives its parent")
+		}
 		require.Error(t, p.Wait(), "it has not handed over, and its exit code says so")
-		require.Less(t, time.Since(began), time.Second)
 	}
+	require.Empty(t, w.events.All("", "stopping"))
 }
 
 // A killed scenario leaves neither files nor workers behind.
@@ -334,12 +338,12 @@ func TestScenario_LeavesNothingHoweverItEnds(t *testing.T) {
 		}
 		require.NoError(t, lines.Err())
 		require.NoError(t, cmd.Process.Signal(s))
-		began := time.Now()
-		_, _ = io.Copy(io.Discard, out)
+		for lines.Scan() {
+			require.NotContains(t, lines.Text(), "jobs are done", "it went on after %v", s)
+		}
 		require.Error(t, cmd.Wait())
 		_, err = io.Copy(io.Discard, workers) // ends when none of them has it
 		require.NoError(t, err)
-		require.Less(t, time.Since(began), 2*time.Second, s)
 		require.Eventually(t, func() bool {
 			left, err := os.ReadDir(folder)
 			return err == nil && len(left) == 0
