@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	case len(os.Args) > 1 && os.Args[1] == "scenario":
-		os.Args = os.Args[:1]
+		os.Args = slices.Delete(os.Args, 1, 2)
 		main()
 		return
 	}

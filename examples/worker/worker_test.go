@@ -324,7 +324,7 @@ func TestScenario_LeavesNothingHoweverItEnds(t *testing.T) {
 	t.Parallel()
 	for _, s := range []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM, syscall.SIGINT} {
 		folder := t.TempDir()
-		cmd := exec.CommandContext(t.Context(), os.Args[0], "scenario")
+		cmd := exec.CommandContext(t.Context(), os.Args[0], "scenario", "-jobs", "400") // half a minute of work
 		cmd.Env = append(os.Environ(), "TMPDIR="+folder)
 		out, err := cmd.StdoutPipe() // the workers do not have it, but they have standard error
 		require.NoError(t, err)
@@ -336,7 +336,7 @@ func TestScenario_LeavesNothingHoweverItEnds(t *testing.T) {
 		lines := bufio.NewScanner(out)
 		for lines.Scan() && !strings.Contains(lines.Text(), "ben: waiting") {
 		}
-		require.NoError(t, lines.Err())
+		require.Contains(t, lines.Text(), "ben: waiting")
 		require.NoError(t, cmd.Process.Signal(s))
 		for lines.Scan() {
 			require.NotContains(t, lines.Text(), "jobs are done", "it went on after %v", s)
