@@ -238,6 +238,7 @@ func TestAdd_GivesTheFirstReasonThatApplies(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			has := func(bit int) bool { return set>>bit&1 != 0 }
 			w := NewWatermarkList(10, Options{Capacity: 1, ManualSweep: true})
+			defer w.Close()
 			var outs Outcomes[int]
 			var session Session
 			done, index, opts := outs.Note, 60, []AddOption{InSession(&session)}

@@ -30,6 +30,7 @@ func TestFollower_EndsTheConnectionOfALeaderThatDoesNotRead(t *testing.T) {
 			n.ackBytes, acks = n.ackBytes/100, acks/100
 		}
 		near, far := net.Pipe()
+		defer far.Close()
 		ended := make(chan error, 1)
 		go func() { ended <- n.follow(near, wire.NewFrameReader(near)) }()
 		frame := wire.AppendOps(nil, wire.KindStore, make([]wire.Op, acks))
