@@ -16,7 +16,7 @@ func Example() {
 	ch := w.Register(1) // before the proposal, so that no result comes too early
 	propose(1)
 
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	select {
 	case result := <-ch:

@@ -3,7 +3,6 @@ package waitlistotel_test
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
@@ -24,7 +23,7 @@ func Example() {
 	if err != nil {
 		panic(err)
 	}
-	writes := waitlist.New[string](metrics.Instrument(waitlist.Options{Name: "writes", Timeout: time.Second, TrackPeers: true}))
+	writes := waitlist.New[string](metrics.Instrument(waitlist.Options{Name: "writes", TrackPeers: true}))
 	waitlistotel.Watch(metrics, writes)
 
 	_ = writes.Add("a", waitlist.Majority(1, 2, 3), func(waitlist.Outcome[string]) {})

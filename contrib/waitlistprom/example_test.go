@@ -2,7 +2,6 @@ package waitlistprom_test
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -16,7 +15,7 @@ func Example() {
 	metrics := waitlistprom.New(waitlistprom.Options{})
 	registry.MustRegister(metrics)
 
-	writes := waitlist.New[string](metrics.Instrument(waitlist.Options{Name: "writes", Timeout: time.Second, TrackPeers: true}))
+	writes := waitlist.New[string](metrics.Instrument(waitlist.Options{Name: "writes", TrackPeers: true}))
 	waitlistprom.Watch(metrics, writes)
 
 	handler := promhttp.HandlerFor(registry, promhttp.HandlerOpts{}) // for /metrics
