@@ -32,6 +32,16 @@ func TestAKilledServerLeavesNothing(t *testing.T) {
 	}
 }
 
+// A replica that has only loaded the snapshot counts for WAIT, although it may get no writes for another second.
+func TestAReplicaIsNotInSyncUntilItReceivesWrites(t *testing.T) {
+	w := newTestEnv(t, 1, never)
+	w.pair.Replica.Kill()
+	// What is written during the delay goes into the snapshot.
+	require.NoError(t, w.pair.Primary.Admin.ConfigSet(w.ctx, "repl-diskless-sync-delay", "1").Err())
+	require.NoError(t, w.pair.Rejoin(w.ctx))
+	require.Contains(t, w.pair.Replica.Admin.Info(w.ctx, "commandstats").Val(), "cmdstat_publish", "it has not run the probe")
+}
+
 func TestScenario_LeavesNothingHoweverItEnds(t *testing.T) {
 	newTestEnv(t, 1, never) // skips where there is no Redis
 	for name, kill := range map[string]syscall.Signal{"kill": syscall.SIGKILL, "terminate": syscall.SIGTERM, "hangup": syscall.SIGHUP} {

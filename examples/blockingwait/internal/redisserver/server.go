@@ -153,18 +153,21 @@ func StartPair(ctx context.Context) (p *Pair, err error) {
 }
 
 // awaitSync waits until the replica acknowledges writes, which may take a second. WAIT succeeds trivially if nothing
-// was written, so it follows a PUBLISH, which is replicated but wakes no caller.
+// was written since the snapshot, so it follows a PUBLISH, which is replicated but wakes no caller.
 func (p *Pair) awaitSync(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	return retry.Do(ctx, func() error {
+		notInSync := fmt.Errorf("the replica %s is not in sync", p.Replica.Addr)
+		info, err := p.Replica.Admin.Info(ctx, "replication").Result()
+		if !strings.Contains(info, "master_link_status:up") { // it has not loaded the snapshot
+			return errors.Join(notInSync, err)
+		}
 		pipe := p.Primary.Admin.Pipeline()
 		pipe.Publish(ctx, "blockingwait-probe", "")
 		wait := pipe.Do(ctx, "WAIT", 1, (redisclient.CommandTimeout / 4).Milliseconds())
-		_, err := pipe.Exec(ctx)
-		info, infoErr := p.Replica.Admin.Info(ctx, "replication").Result()
-		if wait.Val() != int64(1) || !strings.Contains(info, "master_link_status:up") {
-			return errors.Join(fmt.Errorf("the replica %s is not in sync", p.Replica.Addr), err, infoErr)
+		if _, err := pipe.Exec(ctx); wait.Val() != int64(1) {
+			return errors.Join(notInSync, err)
 		}
 		return nil
 	})
