@@ -31,7 +31,7 @@ import (
 // shards, and nothing locks two sessions.
 type engine[K comparable] struct {
 	// Immutable.
-	opts   Options // Timeout and MaxBacklog have their defaults applied
+	opts   Options // Timeout and the limits of Outbox have their defaults applied
 	shards []*shard[K]
 	pools  *pools[K]
 	names  *peerNames // nil without Options.PeerName
@@ -93,6 +93,8 @@ func (c *counters) countState(of state, delta int32) {
 func (l *engine[K]) init(opts Options, shards int) {
 	opts.Timeout = cmp.Or(opts.Timeout, defaultTimeout)
 	opts.MaxBacklog = cmp.Or(opts.MaxBacklog, defaultBacklog)
+	opts.MaxBacklogBytes = cmp.Or(opts.MaxBacklogBytes, defaultBacklogBytes)
+	opts.MaxBatchBytes = cmp.Or(opts.MaxBatchBytes, defaultBatchBytes)
 	l.opts, l.pools, l.shards = opts, poolsFor[K](), make([]*shard[K], shards)
 	if opts.PeerName != nil {
 		l.names = &peerNames{opts.PeerName}

@@ -161,6 +161,9 @@ func (l *engine[K]) prepare(r *request[K], opts []AddOption, allowed optionKind)
 		if err := r.parse(opts, allowed); err != nil {
 			return err
 		}
+		if r.message.Size > l.opts.MaxBatchBytes {
+			return rejectedTooLarge(r.message.Size, l.opts.MaxBatchBytes)
+		}
 	}
 	r.now = l.timer.Now()
 	r.deadline = timer.Add(r.now, r.timeout)

@@ -24,8 +24,11 @@ var (
 	ErrInvalidQuorum = errors.New(prefix + "invalid quorum")
 
 	// ErrInvalidOption rejects an option that the call does not take, or with a nil callback, or (except for [Timeout])
-	// with a duration that is not positive, even if a later one would override it.
+	// with a duration that is not positive, or with a negative size, even if a later one would override it.
 	ErrInvalidOption = errors.New(prefix + "invalid option")
+
+	// ErrTooLarge rejects a request whose [SizedMessage] is larger than [Options].MaxBatchBytes.
+	ErrTooLarge = errors.New(prefix + "message is too large")
 
 	// ErrFull rejects a request beyond [Options].Capacity.
 	ErrFull = errors.New(prefix + "capacity is used up")
@@ -104,6 +107,10 @@ var (
 	rejectedTimeout   = &rejection{ErrTimeout}
 	rejectedUnknown   = &rejection{ErrUnknownKey}
 )
+
+func rejectedTooLarge(size, limit int) error {
+	return &rejection{fmt.Errorf("%w: %d bytes, and MaxBatchBytes is %d", ErrTooLarge, size, limit)}
+}
 
 // causedError is a sentinel of this package, or the error of a context, together with its cause. It matches both.
 type causedError struct{ kind, cause error }

@@ -14,15 +14,16 @@ import (
 // message up to it, unless its entry is gone. A shard chains its messages by number, so that finding the recent ones does
 // not visit the others.
 type message[K comparable] struct {
-	value        any
+	sendq.Message
 	seq          sendq.Seq // 0 if the entry has no message
 	queuedFor    []uint64  // the members at the time of the Add, which SetQuorum does not change
 	older, newer *extra[K]
 }
 
 // postLocked stores a message in its entry, and queues it for the members' Outbox loops.
-func (s *shard[K]) postLocked(x *extra[K], value any, members []uint64) {
-	x.message = message[K]{value: value, seq: s.engine.queues.Post(members, value), queuedFor: members, older: s.newestMessage}
+func (s *shard[K]) postLocked(x *extra[K], m sendq.Message, members []uint64) {
+	x.message.Message, x.message.seq = m, s.engine.queues.Post(members, m)
+	x.message.queuedFor, x.message.older = members, s.newestMessage
 	if s.newestMessage != nil {
 		s.newestMessage.message.newer = x
 	}
@@ -72,7 +73,7 @@ func (l *engine[K]) outstanding(peer PeerID) (found []keyedMessage[K]) {
 	for _, s := range l.shards {
 		s.eachMessage(peer, all, func(x *extra[K], responded bool) {
 			if key, _ := s.entries.At(x.ref); !responded {
-				ofShard = append(ofShard, keyedMessage[K]{key, x.message.value, x.message.seq})
+				ofShard = append(ofShard, keyedMessage[K]{key, x.message.Value, x.message.seq})
 			}
 		})
 		found, ofShard = append(found, ofShard...), ofShard[:0] // not under the lock: it may copy all
@@ -105,13 +106,13 @@ func (l *engine[K]) messagesIn(gap sendq.Gap, peer PeerID, onlyOwed bool) []mess
 }
 
 // loadMessage returns a message, unless its entry has failed or is gone.
-func (l *engine[K]) loadMessage(r messageRef) (value any, ok bool) {
+func (l *engine[K]) loadMessage(r messageRef) (m sendq.Message, ok bool) {
 	s := l.shards[r.shard]
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	_, e := s.entries.FindID(r.id)
 	if e == nil || e.extra == nil || e.extra.message.seq != r.seq || e.extra.end.failed() {
-		return nil, false
+		return m, false
 	}
-	return e.extra.message.value, true
+	return e.extra.message.Message, true
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waitlist-go/waitlist/internal/inorder"
+	"github.com/waitlist-go/waitlist/internal/sendq"
 )
 
 // Forever is a timeout that never expires.
@@ -75,9 +76,18 @@ type Options struct {
 	OnEnd func(Ended)
 
 	// MaxBacklog is how many messages each [Outbox] loop holds for a peer that is slow. Zero means 4,096. These include
-	// messages of requests that have ended, which Capacity does not count, so lower it if messages are large. A peer that
-	// resumes gets them before any new one, so it should be able to work them off well within a timeout.
+	// messages of requests that have ended, which Capacity does not count. A peer that resumes gets them before any new
+	// one, so it should be able to work them off well within a timeout.
 	MaxBacklog int
+
+	// MaxBatchBytes bounds the sum of the sizes in a batch of [Outbox]: see [SizedMessage]. A larger message is rejected
+	// with [ErrTooLarge]. Keep it below your transport's limit, with room for framing. Zero means 2 MiB, which is half of
+	// gRPC's default limit.
+	MaxBatchBytes int
+
+	// MaxBacklogBytes is MaxBacklog for the sum of the messages' sizes, except that a loop always has room for one
+	// message. Zero means 256 MiB. Keep it above the bytes in flight, or the slowest healthy peer misses writes.
+	MaxBacklogBytes int
 }
 
 // Ended is the argument of [Options].OnEnd.
@@ -88,10 +98,12 @@ type Ended struct {
 }
 
 const (
-	defaultTimeout = 10 * time.Second
-	defaultShards  = 128
-	defaultBacklog = 4096
-	maxShards      = 1 << 16
+	defaultTimeout      = 10 * time.Second
+	defaultBatchBytes   = 2 << 20
+	defaultBacklogBytes = 256 << 20
+	defaultShards       = 128
+	defaultBacklog      = 4096
+	maxShards           = 1 << 16
 )
 
 // check panics on invalid options, which are programming errors.
@@ -107,6 +119,10 @@ func (o *Options) check() {
 		panic(o.complaint("Options.Shards is negative: %d", o.Shards))
 	case o.MaxBacklog < 0:
 		panic(o.complaint("Options.MaxBacklog is negative: %d", o.MaxBacklog))
+	case o.MaxBatchBytes < 0:
+		panic(o.complaint("Options.MaxBatchBytes is negative: %d", o.MaxBatchBytes))
+	case o.MaxBacklogBytes < 0:
+		panic(o.complaint("Options.MaxBacklogBytes is negative: %d", o.MaxBacklogBytes))
 	}
 }
 
@@ -138,6 +154,7 @@ type AddOption struct {
 	span    time.Duration
 	session *Session
 	value   any // of Note or Message
+	size    int // of SizedMessage
 	settled func(Tally)
 	remind  func(Tally) time.Duration
 }
@@ -180,11 +197,18 @@ func InSession(s *Session) AddOption { return AddOption{kind: sessionOption, ses
 func Note(v any) AddOption { return AddOption{kind: noteOption, value: v} }
 
 // Message stores v, the message to send to the quorum's members, for [Outbox] and [WaitingList.Outstanding]. Unlike a
-// [Note], it is never shown.
+// [Note], it is never shown. Its size counts as 0, so prefer [SizedMessage] unless all messages are small.
 //
 // Neither v nor anything that it points to may change once it is added, even after the callback has run: a slower
 // peer's connection may still be about to send it. So do not return its buffer to a pool.
 func Message(v any) AddOption { return AddOption{kind: messageOption, value: v} }
+
+// SizedMessage is [Message] with the size of v on the wire, or an estimate of it. Sizes keep a batch within
+// [Options].MaxBatchBytes, and a slow peer's backlog within MaxBacklogBytes. A size above MaxBatchBytes is rejected with
+// [ErrTooLarge], and a negative one with [ErrInvalidOption].
+func SizedMessage(v any, bytes int) AddOption {
+	return AddOption{kind: messageOption, value: v, size: bytes, invalid: bytes < 0}
+}
 
 // OnSettled calls f once with the final tally, when the entry has ended and its stragglers have responded. Use it for
 // hints and read repair. Check [Tally.End] first: after a failed send every member is missing.
@@ -240,7 +264,7 @@ type addOptions struct {
 	session      *Session
 	moreSessions []*Session
 	note         any
-	message      any
+	message      sendq.Message
 	settled      func(Tally)
 	settleWithin time.Duration
 	remind       func(Tally) time.Duration
@@ -252,7 +276,7 @@ func (a *addOptions) parse(opts []AddOption, allowed optionKind) error {
 	for i := range opts {
 		o := &opts[i]
 		if o.invalid || o.kind&^allowed != 0 {
-			return &rejection{optionError{optionNames[o.kind], o.problem(allowed)}}
+			return &rejection{optionError{o.name(), o.problem(allowed)}}
 		}
 		switch o.kind {
 		case timeoutOption:
@@ -265,7 +289,7 @@ func (a *addOptions) parse(opts []AddOption, allowed optionKind) error {
 		case noteOption:
 			a.note = o.value
 		case messageOption:
-			a.message = o.value
+			a.message = sendq.Message{Value: o.value, Size: o.size}
 		case settledOption:
 			a.settleWithin, a.settled = o.span, o.settled
 		case remindOption:
@@ -278,6 +302,13 @@ func (a *addOptions) parse(opts []AddOption, allowed optionKind) error {
 	return nil
 }
 
+func (o *AddOption) name() string {
+	if o.size != 0 {
+		return "SizedMessage"
+	}
+	return optionNames[o.kind]
+}
+
 // problem returns why the option is rejected.
 func (o *AddOption) problem(allowed optionKind) string {
 	switch {
@@ -285,6 +316,8 @@ func (o *AddOption) problem(allowed optionKind) string {
 		return "this call cannot have it"
 	case o.kind == settledOption && o.settled == nil, o.kind == remindOption && o.remind == nil:
 		return "the function is nil"
+	case o.size < 0:
+		return "the size is negative"
 	}
 	return "the span of time is not positive"
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/waitlist-go/waitlist/internal/sendq"
 )
 
-// Outbox yields the messages to send to peer, in batches, so that the list is your send queue. Give each request a
-// [Message], and run one loop for each connection:
+// Outbox yields the messages to send to peer, in batches, so that the list is your send queue. Most programs use it
+// through [github.com/waitlist-go/waitlist/pipeline], which also dials, reconnects and detects stalls. To do that yourself,
+// give each request a [SizedMessage] or a [Message], and run one loop for each connection:
 //
 //	for batch := range waitlist.Outbox[message](ctx, writes, peer) {
 //		if err := conn.write(batch); err != nil {
@@ -22,15 +23,16 @@ import (
 // names peer. It blocks while there is none. Messages come in the order in which they were added, and none comes twice in
 // one loop. The next loop repeats those without a response, so peers must tolerate duplicates.
 //
-// A batch has 1 to 256 messages and belongs to the caller. It does not wait to fill, so flush once for each. No lock
-// is held in the loop's body, so it may call any method, and a stalled peer does not delay Add.
+// A batch has 1 to 256 messages, whose sizes add up to at most [Options].MaxBatchBytes, and belongs to the caller. It
+// does not wait to fill, so flush once for each. No lock is held in the loop's body, so it may call any method, and a
+// stalled peer does not delay Add.
 //
 // Once an entry has failed, its message is not yielded, unless it is in a batch already. A message that was added during
 // the loop is still yielded after other peers have met the quorum, so a slower replica gets it too. A later loop yields
 // it only while the entry settles: see [OnSettled].
 //
-// If a loop falls more than [Options].MaxBacklog messages behind, it skips those whose entries are gone. It never skips
-// one that is parked, or that has succeeded and is settling.
+// If a loop falls further behind than [Options].MaxBacklog or MaxBacklogBytes, it skips the messages whose entries are
+// gone. It never skips one that is parked, or that has succeeded and is settling.
 //
 // A loop ends when ctx does, which it checks before each batch, or when the list has shut down and nothing is left to
 // yield. So if it ends while ctx is live, stop dialing. [WaitingList.PeerDown] does not end it, and [WaitingList.Done]
@@ -90,7 +92,7 @@ type outbox[K comparable] struct {
 }
 
 func (l *engine[K]) openOutbox(peer PeerID) *outbox[K] {
-	queue, earlier := l.queues.Open(uint64(peer), l.opts.MaxBacklog)
+	queue, earlier := l.queues.Open(uint64(peer), sendq.Amount{Messages: l.opts.MaxBacklog, Bytes: l.opts.MaxBacklogBytes})
 	return &outbox[K]{l, peer, queue, l.messagesIn(earlier, peer, true), l.closing.channel(&l.closing.drained)}
 }
 
@@ -112,16 +114,17 @@ func (o *outbox[K]) next(ctx context.Context, batch []any) []any {
 
 // take is next without waiting.
 func (o *outbox[K]) take(batch []any) []any {
-	limit := min(maxBatch, o.engine.opts.MaxBacklog)
+	limit := sendq.Amount{Messages: min(maxBatch, o.engine.opts.MaxBacklog), Bytes: o.engine.opts.MaxBatchBytes}
 	for {
-		for ; len(o.missed) > 0 && len(batch) < limit; o.missed = o.missed[1:] {
-			if value, ok := o.engine.loadMessage(o.missed[0]); ok {
-				batch = append(batch, value)
+		for loaded := (sendq.Amount{}); len(o.missed) > 0; o.missed = o.missed[1:] {
+			if m, ok := o.engine.loadMessage(o.missed[0]); ok {
+				if !loaded.Fits(m.Size, limit) {
+					return batch
+				}
+				batch, loaded = append(batch, m.Value), loaded.Plus(m.Size)
 			}
 		}
-		if len(o.missed) == 0 {
-			o.missed = nil // frees the array
-		}
+		o.missed = nil // frees the array
 		if len(batch) > 0 {
 			return batch
 		}

@@ -60,7 +60,7 @@ func (l *WaitingList[K]) lock(key K) (*shard[K], store.Ref, *entry[K]) {
 // a key while responses to it may be in flight.
 //
 // An error means that done will not be called. It matches [ErrNotParked] and the first of these that applies:
-// [ErrNilCallback], [ErrInvalidQuorum], [ErrInvalidOption], [ErrClosed], [ErrSessionEnded], [ErrTimeout],
+// [ErrNilCallback], [ErrInvalidQuorum], [ErrInvalidOption], [ErrTooLarge], [ErrClosed], [ErrSessionEnded], [ErrTimeout],
 // [ErrUnreachable], [ErrDuplicateKey], [ErrFull].
 func (l *WaitingList[K]) Add(key K, quorum Quorum, done Callback[K], opts ...AddOption) error {
 	_, err := l.add(key, quorum, done, opts, 0)

@@ -8,6 +8,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"iter"
 	"maps"
 	"os"
 	"runtime"
@@ -26,6 +27,7 @@ var epoch = time.Unix(1_700_000_000, 0)
 // works are the things of which one can be counted.
 var works = map[string]func(n int) (completed int){
 	"request":    request,
+	"message":    message,
 	"production": production,
 	"wait":       wait,
 	"blocked":    blocked,
@@ -64,6 +66,37 @@ func request(n int) (completed int) {
 		list.Ack(key, 1)
 		list.Ack(key, 2)
 		list.Ack(key, 3)
+	}
+	return completed
+}
+
+// message is a request with a Message, which two Outbox loops take in batches.
+func message(n int) (completed int) {
+	const batch = 100
+	list := waitlist.New[uint64](waitlist.Options{})
+	quorum := waitlist.Majority(1, 2, 3)
+	done := func(waitlist.Outcome[uint64]) { completed++ }
+	var loops []func() ([]string, bool)
+	for _, peer := range []waitlist.PeerID{2, 3} {
+		next, stop := iter.Pull(waitlist.Outbox[string](context.Background(), list, peer))
+		defer stop()
+		loops = append(loops, next)
+	}
+	for first := uint64(0); first < uint64(n); first += batch {
+		end := min(first+batch, uint64(n))
+		for key := first; key < end; key++ {
+			if err := list.Add(key, quorum, done, waitlist.Message("value")); err != nil {
+				panic(err)
+			}
+		}
+		for _, next := range loops {
+			next()
+		}
+		for key := first; key < end; key++ {
+			list.Ack(key, 1)
+			list.Ack(key, 2)
+			list.Ack(key, 3)
+		}
 	}
 	return completed
 }

@@ -21,6 +21,7 @@ import (
 //	Canceled            the caller's context was canceled
 //	DeadlineExceeded    the caller's deadline passed; ErrTimeout
 //	ResourceExhausted   ErrFull
+//	InvalidArgument     ErrTooLarge
 //	Aborted             ErrDisagree, ErrDuplicateKey, ErrUnknownKey
 //	FailedPrecondition  ErrBehind, ErrBelowWatermark
 //	Internal            ErrInvalidQuorum, ErrInvalidOption, ErrNilCallback
@@ -95,6 +96,8 @@ func ofSentinel(err error) *status.Status {
 		return disagree
 	case waitlist.ErrFull:
 		return status.New(codes.ResourceExhausted, "too many requests in flight")
+	case waitlist.ErrTooLarge:
+		return status.New(codes.InvalidArgument, "request is too large")
 	case waitlist.ErrDuplicateKey, waitlist.ErrUnknownKey:
 		return status.New(codes.Aborted, "conflict with another attempt of this request")
 	case waitlist.ErrBehind:

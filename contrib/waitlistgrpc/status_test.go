@@ -83,6 +83,13 @@ func TestStatus_DisagreementAndBugsAreNotOutages(t *testing.T) {
 	assertCode(t, codes.Internal, call(t.Context(), g, append(peers, peers[0]), options{}))
 }
 
+func TestStatus_TooLargeMessageIsNotToBeRetried(t *testing.T) {
+	list := waitlist.New[int](waitlist.Options{MaxBatchBytes: 10})
+	out, err := list.Wait(t.Context(), 1, waitlist.All(1), nil, waitlist.SizedMessage("v", 11))
+	assertCode(t, codes.InvalidArgument, err)
+	assert.Equal(t, codes.InvalidArgument, status.Code(waitlistgrpc.StatusOf(out)))
+}
+
 func TestStatus_ContextErrorOfAnRPCIsNotTheCallers(t *testing.T) {
 	for _, class := range []waitlist.Class{0, waitlist.Fatal} {
 		for cause, want := range map[error]codes.Code{

@@ -13,6 +13,12 @@ import (
 // Seq is the position of a message in the order of a list, from 1 up.
 type Seq uint64
 
+// A Message is a value to send, with its size in bytes.
+type Message struct {
+	Value any
+	Size  int
+}
+
 // A Gap is the messages in (After, Last], which a queue did not keep. The zero value is empty.
 type Gap struct{ After, Last Seq }
 
@@ -28,23 +34,26 @@ type Queue struct {
 	// Immutable.
 	all   *Queues
 	peer  uint64
-	limit int
+	limit Amount
 	ready chan struct{} // has room for one signal
 
 	// Guarded by all.mu.
 	items   []item // sorted by seq
 	head    int    // the items before it have been taken
-	held    int    // how many items are not removed
+	held    Amount // the items that are not removed
 	taken   Seq    // the reader has all up to here, as messages or as a gap
 	dropped bool   // nothing is queued until the reader has taken the gap
 	waiting bool   // the reader found nothing, and needs a signal
 }
 
 type item struct {
-	seq     Seq
-	value   any
-	removed bool // taken or recalled
+	seq   Seq
+	value any
+	size  int // or removed
 }
+
+// removed is the size of an item that was taken or recalled.
+const removed = -1
 
 // Last returns the number of the latest message.
 func (qs *Queues) Last() Seq {
@@ -54,13 +63,13 @@ func (qs *Queues) Last() Seq {
 }
 
 // Post numbers a message, and appends it to every queue of these peers.
-func (qs *Queues) Post(peers []uint64, value any) Seq {
+func (qs *Queues) Post(peers []uint64, m Message) Seq {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	qs.last++
 	for _, peer := range peers {
 		for _, q := range qs.byPeer[peer] {
-			q.pushLocked(item{seq: qs.last, value: value})
+			q.pushLocked(m, qs.last)
 		}
 	}
 	return qs.last
@@ -77,8 +86,8 @@ func (qs *Queues) Recall(peers []uint64, seq Seq) {
 	}
 }
 
-// Open returns a queue that holds up to limit messages for peer, and the gap of all messages so far.
-func (qs *Queues) Open(peer uint64, limit int) (*Queue, Gap) {
+// Open returns a queue that holds messages for peer up to limit, and the gap of all messages so far.
+func (qs *Queues) Open(peer uint64, limit Amount) (*Queue, Gap) {
 	q := &Queue{all: qs, peer: peer, limit: limit, ready: make(chan struct{}, 1)}
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
@@ -103,24 +112,27 @@ func (q *Queue) Close() {
 	}
 }
 
-// Take moves the oldest messages to batch, until that has n. If the queue was dropped, it returns a gap instead, which
-// the reader must send before it calls Take again. If it returns neither, wait for [Queue.Ready].
-func (q *Queue) Take(batch []any, n int) ([]any, Gap) {
+// Take moves the values of the oldest messages to batch, up to limit. If the queue was dropped, it returns a gap instead,
+// which the reader must send before it calls Take again. If it returns neither, wait for [Queue.Ready].
+func (q *Queue) Take(batch []any, limit Amount) ([]any, Gap) {
 	q.all.mu.Lock()
 	defer q.all.mu.Unlock()
 	if q.dropped {
 		return batch, q.resumeLocked()
 	}
-	q.waiting = q.held == 0
-	for ; q.held > 0 && len(batch) < n; q.head++ {
-		if it := &q.items[q.head]; !it.removed {
-			batch, q.taken = append(batch, it.value), it.seq
+	q.waiting = q.held.Messages == 0
+	var moved Amount
+	for rest := q.items[q.head:]; len(rest) > 0; rest = rest[1:] {
+		if it := &rest[0]; it.size != removed {
+			if !moved.Fits(it.size, limit) {
+				q.head = len(q.items) - len(rest)
+				return batch, Gap{}
+			}
+			batch, moved, q.taken = append(batch, it.value), moved.Plus(it.size), it.seq
 			q.removeLocked(it)
 		}
 	}
-	if q.held == 0 {
-		q.items, q.head = q.items[:0], 0
-	}
+	q.items, q.head = q.items[:0], 0
 	return batch, Gap{}
 }
 
@@ -133,17 +145,17 @@ func (q *Queue) resumeLocked() Gap {
 	return gap
 }
 
-func (q *Queue) pushLocked(it item) {
+func (q *Queue) pushLocked(m Message, seq Seq) {
 	switch {
 	case q.dropped:
-	case q.held == q.limit:
-		q.items, q.head, q.held, q.dropped = nil, 0, 0, true
+	case !q.held.Fits(m.Size, q.limit):
+		q.items, q.head, q.held, q.dropped = nil, 0, Amount{}, true
 	default:
-		if len(q.items) == cap(q.items) && len(q.items) > 2*q.held { // most are removed, so reuse their room
-			q.items, q.head = slices.DeleteFunc(q.items, func(it item) bool { return it.removed }), 0
+		if len(q.items) == cap(q.items) && len(q.items) > 2*q.held.Messages { // most are removed, so reuse their room
+			q.items, q.head = slices.DeleteFunc(q.items, func(it item) bool { return it.size == removed }), 0
 		}
-		q.items = append(q.items, it)
-		q.held++
+		q.items = append(q.items, item{value: m.Value, size: m.Size, seq: seq})
+		q.held = q.held.Plus(m.Size)
 	}
 	if q.waiting {
 		q.waiting = false
@@ -162,6 +174,6 @@ func (q *Queue) recallLocked(seq Seq) {
 }
 
 func (q *Queue) removeLocked(it *item) {
-	it.value, it.removed = nil, true
-	q.held--
+	q.held = q.held.minus(it.size)
+	it.value, it.size = nil, removed
 }

@@ -9,17 +9,19 @@ import (
 
 var onePeer = []uint64{1}
 
+func take(q *Queue, n int) ([]any, Gap) { return q.Take(nil, Amount{Messages: n}) }
+
 func TestQueue_StaysShortWhileMessagesComeAndGo(t *testing.T) {
 	var qs Queues
-	q, _ := qs.Open(1, 10)
-	qs.Post(onePeer, "stays")
+	q, _ := qs.Open(1, Amount{Messages: 10})
+	qs.Post(onePeer, Message{Value: "stays"})
 	for range 1000 {
-		qs.Recall(onePeer, qs.Post(onePeer, "fails"))
+		qs.Recall(onePeer, qs.Post(onePeer, Message{Value: "fails"}))
 		require.LessOrEqual(t, cap(q.items), 8)
 	}
 	for range 1000 {
-		qs.Post(onePeer, "next")
-		batch, _ := q.Take(nil, 1)
+		qs.Post(onePeer, Message{Value: "next"})
+		batch, _ := take(q, 1)
 		require.Len(t, batch, 1)
 		require.LessOrEqual(t, cap(q.items), 8)
 	}
@@ -29,23 +31,23 @@ func TestQueue_GapsCoverExactlyWhatItDidNotKeep(t *testing.T) {
 	var qs Queues
 	post := func(n int) {
 		for range n {
-			qs.Post(onePeer, qs.Last()+1)
+			qs.Post(onePeer, Message{Value: qs.Last() + 1})
 		}
 	}
 	post(3)
-	q, gap := qs.Open(1, 2)
+	q, gap := qs.Open(1, Amount{Messages: 2})
 	assert.Equal(t, Gap{0, 3}, gap)
 	post(2)
-	batch, gap := q.Take(nil, 1)
+	batch, gap := take(q, 1)
 	assert.Equal(t, []any{Seq(4)}, batch)
 	assert.Zero(t, gap)
 
 	post(5)
-	batch, gap = q.Take(nil, 10)
+	batch, gap = take(q, 10)
 	assert.Empty(t, batch)
 	assert.Equal(t, Gap{4, 10}, gap)
 	post(1)
-	batch, _ = q.Take(nil, 10)
+	batch, _ = take(q, 10)
 	assert.Equal(t, []any{Seq(11)}, batch)
 
 	q.Close()

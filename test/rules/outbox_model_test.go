@@ -2,6 +2,8 @@ package rules
 
 import (
 	"cmp"
+	"errors"
+	"iter"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -21,13 +23,14 @@ type outboxModel struct {
 	random   *rand.Rand
 	clock    *FakeClock
 	list     *WaitingList[int]
-	backlog  int
+	opts     Options
 	messages []*modelMessage
 	byKey    map[int]*modelMessage
 	loops    []*modelLoop
 }
 
 type modelMessage struct {
+	size         int
 	members      []PeerID
 	responded    map[PeerID]bool
 	failed, gone bool
@@ -47,8 +50,11 @@ func TestOutbox_AgreesWithModel(t *testing.T) {
 	for history := range uint64(Sized(400, 20)) {
 		synctest.Test(t, func(t *testing.T) {
 			m := &outboxModel{T: t, random: rand.New(rand.NewPCG(seed, history)), clock: NewFakeClock(FakeStart), byKey: map[int]*modelMessage{}}
-			m.backlog = 1 << m.random.IntN(7)
-			m.list = New[int](Options{Clock: m.clock, MaxBacklog: m.backlog, Shards: 1 << m.random.IntN(3), Timeout: 10 * time.Second})
+			m.opts = Options{
+				Clock: m.clock, Shards: 1 << m.random.IntN(3), Timeout: 10 * time.Second,
+				MaxBacklog: 1 << m.random.IntN(7), MaxBacklogBytes: 1 << m.random.IntN(12), MaxBatchBytes: 8 << m.random.IntN(6),
+			}
+			m.list = New[int](m.opts)
 			for range 500 {
 				m.step()
 				Poison(m.list)
@@ -98,6 +104,10 @@ func (m *outboxModel) add(key int) {
 	n, settles := len(m.messages), m.random.IntN(3) == 0
 	msg := &modelMessage{members: slices.Delete(Span(1, 4), key%4, key%4+1), responded: map[PeerID]bool{}}
 	opts := []AddOption{Message(n)}
+	if m.random.IntN(4) > 0 {
+		msg.size = m.random.IntN(20)
+		opts[0] = SizedMessage(n, msg.size)
+	}
 	if settles {
 		opts = append(opts, OnSettled(15*time.Second, func(Tally) { msg.gone = true }))
 	}
@@ -105,6 +115,7 @@ func (m *outboxModel) add(key int) {
 		opts = append(opts, Retain(time.Second))
 	}
 	err := m.list.Add(key, Majority(msg.members...), func(out Outcome[int]) { msg.failed, msg.gone = out.Err != nil, !settles }, opts...)
+	require.Equal(m, msg.size > m.opts.MaxBatchBytes, errors.Is(err, ErrTooLarge), err)
 	if err != nil {
 		return
 	}
@@ -115,7 +126,8 @@ func (m *outboxModel) add(key int) {
 		}
 		loop.due[n] = false
 		maps.DeleteFunc(loop.due, func(n int, _ bool) bool { return m.messages[n].failed })
-		if loop.overflowed = loop.overflowed || len(loop.due) > m.backlog; loop.overflowed {
+		tooLarge := len(loop.due) > 1 && m.size(maps.Keys(loop.due)) > m.opts.MaxBacklogBytes
+		if loop.overflowed = loop.overflowed || len(loop.due) > m.opts.MaxBacklog || tooLarge; loop.overflowed {
 			for n := range loop.due {
 				loop.due[n] = true
 			}
@@ -124,6 +136,13 @@ func (m *outboxModel) add(key int) {
 			m.read(loop)
 		}
 	}
+}
+
+func (m *outboxModel) size(messages iter.Seq[int]) (sum int) {
+	for n := range messages {
+		sum += m.messages[n].size
+	}
+	return sum
 }
 
 func (m *outboxModel) connect(peer PeerID) {
@@ -141,7 +160,8 @@ func (m *outboxModel) connect(peer PeerID) {
 func (m *outboxModel) read(loop *modelLoop) bool {
 	batch := loop.next()
 	require.True(m, slices.IsSortedFunc(batch, cmp.Compare[int]), "%v is out of order", batch)
-	require.LessOrEqual(m, len(batch), m.backlog)
+	require.LessOrEqual(m, len(batch), m.opts.MaxBacklog)
+	require.LessOrEqual(m, m.size(slices.Values(batch)), m.opts.MaxBatchBytes)
 	for _, n := range batch {
 		require.Contains(m, loop.due, n, "yielded twice, late, or to the wrong peer")
 		require.False(m, m.messages[n].failed, "%d has failed", n)

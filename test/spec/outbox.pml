@@ -3,7 +3,7 @@
  *
  * Models outbox.next and take (outbox.go), postLocked, messagesIn and loadMessage (message.go), the recall in
  * endLocked (entry.go), and package sendq. Three requests are added to two shards, and one loop starts
- * at any time. MaxBacklog is 1, so a batch is one message. Each request fails, succeeds without this
+ * at any time. MaxBacklog is 1, so a batch is one message, and sizes play no part. Each request fails, succeeds without this
  * peer, or waits until the loop has yielded it. One that has failed may settle for a while. The list is
  * drained when all three are gone.
  *
