@@ -53,7 +53,7 @@ const (
 // thousands in one overflow it. So does a very long chain of callbacks that each end the next entry.
 type batch[K comparable] struct {
 	engine *engine[K]
-	err    error // Outcome.Err, unless responses failed the entry
+	err    error // Outcome.Err, unless the entry has lost its quorum
 	value  any   // Outcome.Value
 
 	claimed   int           // requests ended

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/waitlist-go/waitlist/internal/guard"
+	"github.com/waitlist-go/waitlist/internal/mask"
 	"github.com/waitlist-go/waitlist/internal/safetext"
 	"github.com/waitlist-go/waitlist/internal/threshold"
 )
@@ -15,6 +16,11 @@ import (
 // The errors of this package. Match them with [errors.Is].
 var (
 	// ErrNotParked is matched by every rejection: nothing was parked, and no callback will be called.
+	//
+	// The Err and Reason of a request that was parked do not match it, even if their cause is the rejection of another
+	// request, as in an errgroup. Such a cause is wrapped, and still matches everything else. There are two exceptions,
+	// where you choose the error for that very request: [WaitingList.Fail], and a Wait's own send. Their errors are
+	// passed on unchanged, as are the peers' errors in a [Tally].
 	ErrNotParked = errors.New(prefix + "not parked")
 
 	// ErrDuplicateKey rejects an Add whose key is parked, settling or retained, and a join while it is settling.
@@ -91,6 +97,10 @@ func orNoReason(err error) error {
 	return err
 }
 
+// asCause makes an error fit to end requests that were parked: it is not nil, and does not match ErrNotParked. It runs
+// user code.
+func asCause(err error) error { return mask.Hide(orNoReason(err), ErrNotParked) }
+
 // rejection is the error of an Add that parked nothing.
 type rejection struct{ reason error }
 
@@ -118,7 +128,8 @@ type causedError struct{ kind, cause error }
 func (e *causedError) Error() string   { return safetext.Sprint(e.kind) + ": " + bare(e.cause) }
 func (e *causedError) Unwrap() []error { return []error{e.kind, e.cause} }
 
-func caused(kind, cause error) error { return &causedError{kind, orNoReason(cause)} }
+// caused runs user code.
+func caused(kind, cause error) error { return &causedError{kind, asCause(cause)} }
 
 // optionError says which option a call cannot have, and why.
 type optionError struct{ option, why string }
@@ -194,7 +205,7 @@ func (t *Tally) explain(end End, err error) error {
 	case d != nil && d.failure != nil && d.failure.err != nil:
 		return d.failure.err
 	case err == nil || t.names == nil || len(t.members()) == 0:
-	case end == EndTimedOut, end == EndCanceled && matches(err, context.DeadlineExceeded):
+	case end == EndTimedOut, end == EndCanceled && guard.Is(err, context.DeadlineExceeded):
 		return &peersTimeout{peersError{err, t.names, t.members(), t.appendFailures(nil), slices.Collect(t.Missing()), t.lagging}}
 	}
 	return err
@@ -203,14 +214,8 @@ func (t *Tally) explain(end End, err error) error {
 // contextError matches a finished context's error and its cause.
 func contextError(ctx context.Context) error {
 	err, cause := orNoReason(ctx.Err()), context.Cause(ctx)
-	if cause == nil || matches(err, cause) {
+	if cause == nil || guard.Is(err, cause) {
 		return err
 	}
-	return &causedError{err, cause}
-}
-
-// matches is errors.Is, but reports false where that panics on an error that cannot be compared.
-func matches(err, target error) (is bool) {
-	guard.Each(guard.Ignore, func() { is = errors.Is(err, target) })
-	return is
+	return caused(err, cause)
 }

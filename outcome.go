@@ -30,7 +30,7 @@ type Outcome[K comparable] struct {
 // waitlistgrpc.StatusOf does.
 func (o Outcome[K]) Reason() error {
 	if d := o.Tally.details; o.End == EndUnreachable && d != nil && d.failure != nil {
-		return d.failure.reason
+		return asCause(d.failure.reason)
 	}
 	return o.Err
 }

@@ -98,7 +98,7 @@ func (s *shard[K]) judgeLocked(ref store.Ref, e *entry[K], by decider, latest *r
 	case x != nil && x.state == settling:
 		v.settle = e.allResponded(v.down)
 	case latest.class == Fatal:
-		x.fail(failure{err: latest.value.(error), cause: latest.value.(error)})
+		x.fail(failure{cause: latest.value.(error)})
 		v.end = EndFailed
 	case e.rule.Met(e.sets()):
 		v.end = EndReached

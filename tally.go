@@ -264,7 +264,7 @@ type rareDetails struct {
 
 // failure is why responses have failed an entry.
 type failure struct {
-	err           error // Outcome.Err
+	err           error // Outcome.Err, or nil if the batch has that
 	reason        error // Outcome.Reason
 	cause         error // Tally.Cause
 	blamesRequest bool  // see seam.BlamesRequest

@@ -201,8 +201,10 @@ func (l *engine[K]) await(ctx context.Context, r *request[K], send func() error)
 		err = send()
 	}
 	if err != nil {
-		l.abort(r, end, err)
-		w.block(nil)
+		l.abort(r, end, asCause(err)) // for the requests that have joined
+		if w.block(nil); w.result.end == EndSendFailed {
+			w.err = err
+		}
 	} else if end = EndCanceled; !w.block(w.watch(ctx)) {
 		l.abort(r, end, contextError(ctx))
 		<-w.signal

@@ -216,7 +216,19 @@ func (l *WaitingList[K]) Nack(key K, peer PeerID, reason error) AckResult {
 // it as unreachable. A peer's first nack stands, even against a [Fatal] one. Under [Answered], every class but Fatal
 // simply counts as a response.
 func (l *WaitingList[K]) NackAs(key K, peer PeerID, reason error, class Class) AckResult {
-	return l.respond(nil, key, peer, &response{value: orNoReason(reason), nack: true, class: class})
+	r := &response{value: orNoReason(reason), nack: true, class: class}
+	if class == Fatal {
+		return l.respondFatal(key, peer, r, asCause(reason))
+	}
+	return l.respond(nil, key, peer, r)
+}
+
+// respondFatal counts a response that fails the entry with err.
+func (l *WaitingList[K]) respondFatal(key K, peer PeerID, r *response, err error) AckResult {
+	b := batch[K]{engine: l.engine.checked(), err: err}
+	result := l.respond(&b, key, peer, r)
+	b.finish()
+	return result
 }
 
 // AckBatch is [WaitingList.Ack] for many keys. It returns how many requests it ended, and runs their callbacks after it
@@ -346,7 +358,7 @@ func (l *WaitingList[K]) end(key K, end End, err error, value any) bool {
 // A request that a concurrent Ack has just claimed is no longer parked, so its callback may run after FailAll returns.
 // Before you drop what callbacks use, wait for them: see [Session.End].
 func (l *WaitingList[K]) FailAll(err error) (ended int) {
-	return l.engine.checked().endAll(EndFailed, orNoReason(err))
+	return l.engine.checked().endAll(EndFailed, asCause(err))
 }
 
 // FailFunc is [WaitingList.FailAll] for the keys that match. It calls match on a snapshot of the keys, with no lock
@@ -369,7 +381,7 @@ func (l *WaitingList[K]) FailFunc(match func(K) bool, err error) (ended int) {
 	for i := range byShard {
 		byShard[i] = slices.DeleteFunc(byShard[i], func(c candidate) bool { return !match(c.key) })
 	}
-	b := batch[K]{engine: &l.engine, err: orNoReason(err)}
+	b := batch[K]{engine: &l.engine, err: asCause(err)}
 	for i, s := range l.engine.shards {
 		for _, c := range byShard[i] {
 			s.endByID(&b, c.id, EndFailed)

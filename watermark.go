@@ -208,12 +208,13 @@ func (w *WatermarkList[I]) BeginTerm(first I) {
 // many it ended. Call it when another leader's entries replace that part of the log. If from is not above the
 // watermark, it returns [ErrBelowWatermark]. The outcomes have the tallies from before the cut.
 func (w *WatermarkList[I]) Truncate(from I, cause error) (ended int, err error) {
+	cause = caused(ErrTruncated, cause)
 	s, p := w.lock(), &w.progress
 	if from <= p.watermark() {
 		s.mu.Unlock()
 		return 0, ErrBelowWatermark
 	}
-	b := batch[I]{engine: &w.engine, err: caused(ErrTruncated, cause)}
+	b := batch[I]{engine: &w.engine, err: cause}
 	if s.entries.Len() > 0 {
 		s.entries.From(p.distance(from), func(ref store.Ref) { s.endLocked(&b, ref, verdict{end: EndTruncated}) })
 	}
@@ -226,7 +227,7 @@ func (w *WatermarkList[I]) Truncate(from I, cause error) (ended int, err error) 
 // FailAll ends every parked request as [EndFailed] with err, and returns how many. The callbacks of requests that have
 // already been reached may still run after it returns: see [Session.End].
 func (w *WatermarkList[I]) FailAll(err error) (ended int) {
-	return w.engine.checked().endAll(EndFailed, orNoReason(err))
+	return w.engine.checked().endAll(EndFailed, asCause(err))
 }
 
 // Watermark returns the highest index that has been reached.

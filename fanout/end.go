@@ -145,7 +145,7 @@ func (f *flight[P, T]) settle() {
 		}
 	}()
 	if f.settled != nil {
-		f.group.protect(f.key, &a, func() { f.settled(f.err.orNil()) })
+		f.group.protect(f.key, &a, func() { f.settled(f.result()) })
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/mask"
 	"github.com/waitlist-go/waitlist/internal/safetext"
 )
 
@@ -28,7 +29,8 @@ var (
 //	EndTimedOut     ErrTimeout                   context.DeadlineExceeded
 //	EndClosed       ErrClosed
 //
-// A peer's error may itself match any of these, so switch on End to learn how the call ended.
+// Switch on End to learn how the call ended, since a peer's error may itself match most of these. Only
+// [waitlist.ErrNotParked] is reliable: unless End is 0, neither the error nor its Cause matches it.
 type Error struct {
 	End   waitlist.End // as the list counts it; 0 if nothing was sent
 	Cause error        // what Unwrap returns, so that a gRPC status passes through
@@ -40,6 +42,7 @@ type Error struct {
 	fromPeer      bool           // Cause is the failure of a peer
 	class         waitlist.Class // of that failure
 	blamesRequest bool           // the quorum was lost, and not to an outage
+	masked        bool           // see maskRejection
 }
 
 // peerError is a peer that has failed or, if err is nil, has not responded.
@@ -150,6 +153,14 @@ func repeatedPeer(name any) *Error { return invalidQuorum("peer %s is repeated",
 func (e *Error) clone() *Error {
 	c := *e
 	return &c
+}
+
+// maskRejection keeps the Cause from saying that nothing was sent, if something was. It runs user code, and writes to e
+// only the first time.
+func (e *Error) maskRejection() {
+	if e != nil && e.End != 0 && !e.masked {
+		e.Cause, e.masked = mask.Hide(e.Cause, waitlist.ErrNotParked), true
+	}
 }
 
 // ofClass marks the Cause as a peer's failure.

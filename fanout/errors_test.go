@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
@@ -89,4 +91,65 @@ func TestError_Class(t *testing.T) {
 		wantClass(t, aborted.err, 0, false)
 		wantClass(t, late.err, 0, false)
 	})
+}
+
+func TestError_OfACallThatWasSentIsNoRejection(t *testing.T) {
+	wantSent := func(t *testing.T, err error, end waitlist.End) {
+		t.Helper()
+		require.IsType(t, &fanout.Error{}, err)
+		assert.Equal(t, end, err.(*fanout.Error).End)
+		for _, err := range []error{err, err.(*fanout.Error).Cause} {
+			assert.NotErrorIs(t, err, waitlist.ErrNotParked)
+			assert.ErrorIs(t, err, errRejected)
+			assert.ErrorIs(t, err, waitlist.ErrUnknownKey)
+		}
+	}
+	for name, test := range map[string]struct {
+		end waitlist.End
+		by  func(*cluster, context.CancelCauseFunc, func(string, error))
+	}{
+		"ctx":      {waitlist.EndCanceled, func(_ *cluster, cancel context.CancelCauseFunc, _ func(string, error)) { cancel(errRejected) }},
+		"FailAll":  {waitlist.EndFailed, func(c *cluster, _ context.CancelCauseFunc, _ func(string, error)) { c.List().FailAll(errRejected) }},
+		"Fail":     {waitlist.EndFailed, func(c *cluster, _ context.CancelCauseFunc, _ func(string, error)) { failEach(c, errRejected) }},
+		"PeerDown": {waitlist.EndUnreachable, func(c *cluster, _ context.CancelCauseFunc, _ func(string, error)) { c.PeerDown("a", errRejected) }},
+		"a peer":   {waitlist.EndUnreachable, func(_ *cluster, _ context.CancelCauseFunc, fail func(string, error)) { fail("a", errRejected) }},
+		"Fatal": {waitlist.EndFailed, func(_ *cluster, _ context.CancelCauseFunc, fail func(string, error)) {
+			fail("a", &relayed{*errFatal, errRejected})
+		}},
+	} {
+		scenario(t, name, func(t *testing.T, c *cluster) {
+			ctx, cancel := context.WithCancelCause(t.Context())
+			defer cancel(nil)
+			both := func(int) ([]string, int, error) { return split("ab"), 0, nil }
+			call, batch, gather := c.callIn(ctx, "ab", options{Classify: classify}), c.batchIn(ctx, 2, both), c.gatherIn(ctx, 2, both, gatherOptions{})
+			test.by(c, cancel, func(peer string, err error) {
+				call.fail(peer, err)
+				batch.fail(peer, err)
+				gather.fail(peer, err)
+			})
+			synctest.Wait()
+			for _, err := range []error{call.err, batch.err, gather.err, gather.items[0].Err, gather.items[1].Err} {
+				wantSent(t, err, test.end)
+			}
+		})
+	}
+	scenario(t, "items", func(t *testing.T, c *cluster) {
+		g := c.gatherIn(t.Context(), 2, func(i int) ([]string, int, error) { return split("a"), 0, []error{errRejected, nil}[i] }, gatherOptions{})
+		g.results = func(string, int) result { return result{Err: &relayed{*errConflict, errRejected}} }
+		g.ok("a")
+		wantSent(t, g.err, waitlist.EndFailed) // for the item that was not sent
+		wantSent(t, g.items[1].Err, waitlist.EndUnreachable)
+		wantSent(t, g.wholly[1].Err, waitlist.EndUnreachable)
+		assert.ErrorIs(t, g.items[0].Err, waitlist.ErrNotParked)
+	})
+	scenario(t, "other causes and the replies are unchanged", func(t *testing.T, c *cluster) {
+		assert.Same(t, errOutage, c.call("a", options{}).fail("a", errOutage).wantLost(errOutage).Cause)
+		assert.Same(t, errRejected, c.call("a", options{}).fail("a", errRejected).replies[0].Err)
+	})
+}
+
+func failEach(c *cluster, err error) {
+	for parked := range c.List().All() {
+		c.List().Fail(parked.Key, err)
+	}
 }

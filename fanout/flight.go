@@ -54,7 +54,8 @@ type flight[P comparable, T any] struct {
 	held       bool          // see holdLocked
 	decider    uint64        // the peer whose response gave the verdict, or 0
 	linger     lingering
-	err        *Error // the verdict, and then the result; nil is success
+	err        *Error    // the verdict, and then the result; nil is success
+	maskOnce   sync.Once // see result
 }
 
 // The phases of a flight.
@@ -151,7 +152,17 @@ func (f *flight[P, T]) wait() error {
 		f.checkDeadlines()
 		<-f.wake
 	}
-	return f.err.orNil()
+	return f.result()
+}
+
+// result returns the error of a flight that has ended, to the caller or to Settled. The verdict was reached under mu, where
+// no method of its cause could be called.
+func (f *flight[P, T]) result() error {
+	if f.err == nil {
+		return nil
+	}
+	f.maskOnce.Do(f.err.maskRejection)
+	return f.err
 }
 
 // at returns an element of peers or, beyond those, of later.
@@ -251,6 +262,10 @@ func (f *flight[P, T]) interrupt(err *Error) {
 func (f *flight[P, T]) commit() {
 	f.mu.Lock()
 	phase, err, decider, linger := f.phase.Load(), f.err, f.decider, f.linger
+	var cause error
+	if phase == decided && err != nil {
+		cause = err.Cause // result may replace it once the flight has ended
+	}
 	if phase == decided && f.hedging != nil {
 		f.hedging.planner.recordLocked()
 	}
@@ -264,7 +279,7 @@ func (f *flight[P, T]) commit() {
 	case decider == 0:
 		engine.End(f.key, uint8(err.End), 0, nil, false)
 	default:
-		engine.End(f.key, uint8(err.End), decider, err.Cause, err.blamesRequest)
+		engine.End(f.key, uint8(err.End), decider, cause, err.blamesRequest)
 	}
 }
 

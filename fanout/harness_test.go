@@ -52,10 +52,24 @@ type failure struct{ class waitlist.Class }
 
 func (*failure) Error() string { return "out of order" }
 
+// relayed is a failure that wraps an error of this library, as from a peer that uses it too.
+type relayed struct {
+	failure
+	inner error
+}
+
+func (r *relayed) Unwrap() error { return r.inner }
+
+// errRejected is the rejection of a request in some other list.
+var errRejected = waitlist.New[int](waitlist.Options{}).Join(0, func(waitlist.Outcome[int]) {})
+
 var errOutage, errConflict, errFatal, errDown = &failure{0}, &failure{1}, &failure{waitlist.Fatal}, errors.New("link down")
 
 func classify(err error) waitlist.Class {
-	if f, ok := err.(*failure); ok {
+	switch f := err.(type) {
+	case *failure:
+		return f.class
+	case *relayed:
 		return f.class
 	}
 	return 0
@@ -283,6 +297,8 @@ func (p *probe[T]) wantError(end waitlist.End, cause error, matches ...error) *f
 	if end == 0 {
 		require.Empty(p.t, p.called())
 		require.Empty(p.t, p.all)
+	} else {
+		require.NotErrorIs(p.t, err.Cause, waitlist.ErrNotParked)
 	}
 	return err
 }

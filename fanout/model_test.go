@@ -85,7 +85,11 @@ func without(peers, others string) string {
 func sorted(peers string) string { return strings.Join(slices.Sorted(slices.Values(split(peers))), "") }
 
 func randomFailure(r *rand.Rand) error {
-	return &failure{pick(r, 0, 0, 0, 0, 0, 1, 1, 1, 1, 2, waitlist.Inconclusive, waitlist.Fatal, -3)}
+	f := failure{pick(r, 0, 0, 0, 0, 0, 1, 1, 1, 1, 2, waitlist.Inconclusive, waitlist.Fatal, -3)}
+	if r.IntN(2) == 0 {
+		return &f
+	}
+	return &relayed{f, pick(r, errRejected, errRejected, waitlist.ErrClosed, waitlist.ErrTimeout, fanout.ErrDisagree)}
 }
 
 // randomShape returns counts, weights, and nested zones that may overlap.
@@ -308,8 +312,8 @@ func TestCall_AgreesWithModel(t *testing.T) {
 			c.down(peer)
 			m.log = append(m.log, reply{Peer: peer, Err: errDown})
 		}
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
+		ctx, cancel := context.WithCancelCause(t.Context())
+		defer cancel(nil)
 		p := c.callIn(ctx, m.peers, m.opts)
 		end, cause := m.verdict()
 		if end != 0 {
@@ -328,9 +332,9 @@ func TestCall_AgreesWithModel(t *testing.T) {
 			require.Equal(t, sorted(without(running, m.canceled)), p.wantWaiting(sorted(m.called)).live())
 			switch event := r.IntN(40); {
 			case event == 0:
-				cancel()
+				end, cause = waitlist.EndCanceled, pick(r, context.Canceled, errRejected)
+				cancel(cause)
 				synctest.Wait()
-				end, cause = waitlist.EndCanceled, context.Canceled
 			case event < 4:
 				peer := pick(r, split(m.peers)...)
 				c.down(peer)

@@ -2,6 +2,8 @@
 // panics or calls [runtime.Goexit].
 package guard
 
+import "errors"
+
 // Finish calls work until it returns. If user code inside work panics or exits the goroutine, Finish calls caught and
 // then work again. So work must record its progress before each call of user code, and do nothing once it is complete.
 //
@@ -76,3 +78,9 @@ func Each(caught func(value any) (handled bool), steps ...func()) {
 
 // Ignore handles every panic by dropping it.
 func Ignore(any) bool { return true }
+
+// Is is [errors.Is], but reports false where that panics: in a method of err, or on an error that cannot be compared.
+func Is(err, target error) (is bool) {
+	Each(Ignore, func() { is = errors.Is(err, target) })
+	return is
+}

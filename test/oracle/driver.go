@@ -119,8 +119,8 @@ func (got result[K]) differs(want scalars) error {
 }
 
 var (
-	errSend             = errors.New("send failed")
-	errWaitCanceled     = errors.New("wait canceled")
+	errSend             = fmt.Errorf("send failed: %w", errRejected)
+	errWaitCanceled     = fmt.Errorf("wait canceled: %w", errRejected)
 	errShutdownCanceled = errors.New("shutdown canceled")
 )
 

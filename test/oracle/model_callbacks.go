@@ -184,7 +184,7 @@ func (m *model[K]) sendFails(r *request[K], reasons ...error) {
 	m.flushOnEnd()
 	m.catchUp()
 	if !r.entry.ended {
-		m.end(r.entry, endReason{end: waitlist.EndSendFailed, match: reasons})
+		m.end(r.entry, endReason{end: waitlist.EndSendFailed, match: reasons, exact: reasons[0]})
 	}
 }
 

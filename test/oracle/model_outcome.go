@@ -1,7 +1,6 @@
 package oracle
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"iter"
@@ -114,22 +113,36 @@ func sentinelsIn(err error) (found uint) {
 	return found
 }
 
+// notParked is the bit of ErrNotParked in sentinelsIn.
+const notParked = 1
+
 // matchesOnly checks that err matches all wanted errors, and no sentinel besides theirs.
-func matchesOnly(err error, wanted ...error) error {
+func matchesOnly(err error, wanted ...error) error { return matchesAllBut(0, err, wanted...) }
+
+// matchesAllBut is matchesOnly, except that err must not match the hidden sentinels.
+func matchesAllBut(hidden uint, err error, wanted ...error) error {
 	if (err == nil) != (len(wanted) == 0) {
 		return fmt.Errorf("error %v, want %v", err, wanted)
 	}
 	var allowed uint
 	for _, w := range wanted {
-		if !errors.Is(err, w) {
+		if !errors.Is(err, w) && (w != waitlist.ErrNotParked || hidden&notParked == 0) {
 			return fmt.Errorf("error %v does not match %v", err, w)
 		}
 		allowed |= sentinelsIn(w)
 	}
-	if sentinelsIn(err) != allowed {
-		return fmt.Errorf("error %v matches more than %v", err, wanted)
+	if got, want := sentinelsIn(err), allowed&^hidden; got != want {
+		return fmt.Errorf("error %v matches the sentinels %b, want %b of %v", err, got, want, wanted)
 	}
 	return nil
+}
+
+// passesOn reports whether got is the error given or, if that is another request's rejection, all of it but ErrNotParked.
+func (want *expectedOutcome) passesOn(given, got error) bool {
+	if want.chosen || sentinelsIn(given)&notParked == 0 {
+		return got == given
+	}
+	return matchesAllBut(notParked, got, given) == nil && got.Error() == given.Error()
 }
 
 // compareOutcome compares an outcome with the one predicted.
@@ -143,10 +156,10 @@ func compareOutcome[K comparable](r *request[K], want *expectedOutcome, out *wai
 		return fmt.Errorf("%+v: value %v, want %v", *out, out.Value, want.value)
 	case !out.Since.Equal(kit.FakeStart.Add(want.since)):
 		return fmt.Errorf("%+v: since %v, want %v", *out, out.Since.Sub(kit.FakeStart), want.since)
-	case want.exact != nil && out.Err != want.exact:
+	case want.exact != nil && !want.passesOn(want.exact, out.Err):
 		return fmt.Errorf("%v: error %v, want exactly %v", out.End, out.Err, want.exact)
-	case out.Reason() != cmp.Or(want.reason, out.Err):
-		return fmt.Errorf("%v: reason %v, want %v", out.End, out.Reason(), cmp.Or(want.reason, out.Err))
+	case want.reason == nil && out.Reason() != out.Err, want.reason != nil && !want.passesOn(want.reason, out.Reason()):
+		return fmt.Errorf("%v: reason %v, want %v or else %v", out.End, out.Reason(), want.reason, out.Err)
 	}
 	if err := want.view.differs(out.Tally); err != nil {
 		return fmt.Errorf("%v: %w", out.End, err)
@@ -173,7 +186,10 @@ func (want *expectedOutcome) compareError(err error) error {
 			}
 		}
 	}
-	return matchesOnly(err, want.match...)
+	if want.chosen {
+		return matchesOnly(err, want.match...)
+	}
+	return matchesAllBut(notParked, err, want.match...)
 }
 
 // compareEnded checks the argument of OnEnd.

@@ -95,7 +95,9 @@ func (m *waitingModel) predictScalars(o op, key any) (want scalars) {
 	case opComplete:
 		m.end(e, endReason{end: waitlist.EndCompleted, value: payload(o)})
 	case opFail:
-		m.end(e, failedWith(orNoReason(reasons[o.err])))
+		how := failedWith(orNoReason(reasons[o.err]))
+		how.chosen = true
+		m.end(e, how)
 	}
 	return want
 }

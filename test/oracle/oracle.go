@@ -184,7 +184,8 @@ type endReason struct {
 	end     waitlist.End
 	value   any
 	match   []error          // what its Err must match
-	exact   error            // what its Err must be, if not nil
+	exact   error            // what its Err must be, if not nil; but see expectedOutcome.passesOn
+	chosen  bool             // the caller gave exact for this very request
 	decider *waitlist.PeerID // Tally.Decider
 	cause   error            // Tally.Cause
 	reason  error            // Outcome.Reason, if that is not Err
@@ -244,6 +245,9 @@ func (o *oracle[K]) finish(r *request[K], how endReason) {
 	x := &expectedOutcome{endReason: how, since: r.since, waited: o.now() - r.since, view: o.view(r.entry)}
 	if o.named && how.end == waitlist.EndTimedOut {
 		x.exact, x.namesMissing = nil, true
+	}
+	if how.end == waitlist.EndSendFailed {
+		x.chosen = r == r.entry.first
 	}
 	o.ended[r] = x
 	switch {

@@ -142,10 +142,14 @@ const tickSteps = 8
 // peers are the ids that respond. Some are in no quorum.
 var peers = []waitlist.PeerID{1, 2, 3, 4, 0, math.MaxUint64, 5, 65, 66, 70, 999}
 
-// reasons are the errors passed to the list. Some wrap its sentinels, to check that it does not confuse them.
+// reasons are the errors passed to the list. Some are or wrap its own errors, to check that it does not confuse them.
 var reasons = []error{
 	nil, errors.New("reason"), fmt.Errorf("other's: %w", waitlist.ErrTimeout), fmt.Errorf("other's: %w", waitlist.ErrClosed),
+	errRejected, fmt.Errorf("other's: %w", errRejected), waitlist.ErrNotParked,
 }
+
+// errRejected is the rejection of a request in another list.
+var errRejected = waitlist.New[int](waitlist.Options{}).Join(0, func(waitlist.Outcome[int]) {})
 
 // classes are what a nack carries. The first stands for Nack, the others for NackAs.
 var classes = []waitlist.Class{0, 0, 1, 1, math.MaxInt8, waitlist.Inconclusive, waitlist.Fatal, math.MinInt8}

@@ -93,13 +93,18 @@ func (w *racer[K]) record(o op, r *request[K], got *result[K]) {
 	case opWait:
 		r.admitted.Store(got.out.End != 0)
 		w.outcomeEnds[got.out.End].Add(1)
-		if (got.out.End == 0) != errors.Is(got.err, waitlist.ErrNotParked) {
+		if (got.out.End == 0) != errors.Is(got.err, waitlist.ErrNotParked) && !mayBeChosen(r, &got.out) {
 			w.failf("a Wait returned %+v and %v", got.out, got.err)
 		}
 	}
 	if end, ended := got.ended(o); end != 0 {
 		w.returnedEnds[end].Add(int64(ended))
 	}
+}
+
+// mayBeChosen reports whether the error of a request may come from Fail or from its own send, which pass on a rejection.
+func mayBeChosen[K comparable](r *request[K], out *waitlist.Outcome[K]) bool {
+	return out.End == waitlist.EndFailed && out.Tally.Cause() == nil || out.End == waitlist.EndSendFailed && r.sent.Load()
 }
 
 // ended returns how many requests a call reports as ended, and how.
@@ -147,7 +152,8 @@ func (w *racer[K]) callbackBegins(r *request[K], out waitlist.Outcome[K]) {
 	if n := r.calls.Load(); n != 1 {
 		w.failf("callback called %d times, now with %+v", n, out)
 	}
-	if (out.Err == nil) != (out.End == waitlist.EndReached || out.End == waitlist.EndCompleted) || errors.Is(out.Err, waitlist.ErrNotParked) {
+	if (out.Err == nil) != (out.End == waitlist.EndReached || out.End == waitlist.EndCompleted) ||
+		errors.Is(out.Reason(), waitlist.ErrNotParked) && !mayBeChosen(r, &out) {
 		w.failf("outcome %+v", out)
 	}
 	w.outcomeEnds[out.End].Add(1)

@@ -1,0 +1,31 @@
+// Package mask keeps an error from matching one target, and leaves the rest of it visible.
+package mask
+
+import (
+	"errors"
+	"reflect"
+
+	"github.com/waitlist-go/waitlist/internal/guard"
+)
+
+// Hide returns an error that has the text of err, and matches all that err does except target. That is err itself unless
+// it matches target. Hide calls methods of err, so no lock may be held.
+func Hide(err, target error) error {
+	switch {
+	case !guard.Is(err, target):
+		return err
+	case reflect.ValueOf(err).Comparable():
+		return masked{err, target} // a value, so that hiding twice gives equal errors
+	}
+	return &masked{err, target} // errors.Is would panic on comparing the value
+}
+
+// masked has no Unwrap method, since errors.Is would follow that to the target.
+type masked struct{ err, target error }
+
+func (m masked) Error() string        { return m.err.Error() }
+func (m masked) Is(target error) bool { return target != m.target && errors.Is(m.err, target) }
+func (m masked) As(target any) bool   { return errors.As(m.err, target) }
+
+// Unmask returns the original error. It is for waitlistgrpc, which walks an error from the outside in.
+func (m masked) Unmask() error { return m.err }
