@@ -3,7 +3,6 @@ package waitlistgrpc
 import (
 	"cmp"
 	"context"
-	"errors"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -16,7 +15,8 @@ import (
 // return. It returns nil for nil.
 //
 // A peer's status that blames the request is passed on with its message and details. That goes by the codes of [Classify],
-// whatever class the call gave it. Every other result has a fixed text that names no peer, so log err if you need it:
+// whatever class the call gave it. A status that is only the cause of a cancellation, or of a session's end, is not passed on.
+// Every other result has a fixed text that names no peer, so log err if you need it:
 //
 //	Canceled            the caller's context was canceled
 //	DeadlineExceeded    the caller's deadline passed; ErrTimeout
@@ -33,7 +33,7 @@ func Status(err error) error {
 	if err == nil {
 		return nil
 	}
-	return cmp.Or(outermost(err), unavailable).Err()
+	return ofError(err).Err()
 }
 
 // StatusOf is [Status] for the outcome of a request in a list. It passes on the status in [waitlist.Outcome.Reason] if that
@@ -41,7 +41,7 @@ func Status(err error) error {
 func StatusOf[K comparable](out waitlist.Outcome[K]) error {
 	switch out.End {
 	case waitlist.EndUnreachable:
-		return cmp.Or(requestFault(out.Reason()), unreachable).Err()
+		return cmp.Or(blame(out.Reason()), unreachable).Err()
 	case waitlist.EndFailed, waitlist.EndSendFailed:
 		return ofFailure(out.Err).Err()
 	}
@@ -57,24 +57,59 @@ var (
 	disagree         = status.New(codes.Aborted, "replicas disagree")
 )
 
-// outermost returns the status of the first error in err's tree that has one, or nil. errors.Is would not do: the outer
-// error says what happened, and may wrap any cause, as when a session ends with context.Canceled.
-func outermost(err error) *status.Status {
-	if s := ofSentinel(err); s != nil {
-		return s
+// masked is a cause whose rejection the library has hidden, because the request that it ended had been sent.
+type masked interface {
+	error
+	Unmask() error
+}
+
+// outermost returns the first error in err's tree that says what happened, or nil. errors.Is and errors.As would not do: that
+// error may wrap any cause, as when a session ends with context.Canceled.
+func outermost(err error) error {
+	if ofSentinel(err) != nil {
+		return err
+	}
+	switch e := err.(type) {
+	case *fanout.Error, statusError, masked:
+		return err
+	case interface{ As(any) bool }:
+		if carrier := statusError(nil); e.As(&carrier) {
+			return carrier
+		}
 	}
 	switch err := err.(type) {
-	case *fanout.Error:
-		return ofCall(err)
-	case statusError:
-		return cmp.Or(requestFault(err), unavailable)
 	case interface{ Unwrap() error }:
 		return outermost(err.Unwrap())
 	case interface{ Unwrap() []error }:
 		for _, inner := range err.Unwrap() {
-			if s := outermost(inner); s != nil {
-				return s
+			if found := outermost(inner); found != nil {
+				return found
 			}
+		}
+	}
+	return nil
+}
+
+// ofError returns the status of any error.
+func ofError(err error) *status.Status {
+	err = outermost(err)
+	if call, ok := err.(*fanout.Error); ok {
+		return ofCall(call)
+	}
+	return cmp.Or(ofSentinel(err), blame(err), unavailable)
+}
+
+// blame returns the status with which err blames the request, or nil. The errors of the library give none: in a cause they
+// are about some other request.
+func blame(err error) *status.Status {
+	switch err := outermost(err).(type) {
+	case statusError:
+		return requestFault(err)
+	case masked:
+		return blame(err.Unmask())
+	case *fanout.Error:
+		if ofEnd(err) == nil {
+			return blame(err.Cause)
 		}
 	}
 	return nil
@@ -110,28 +145,37 @@ func ofSentinel(err error) *status.Status {
 	return nil
 }
 
-// ofCall relies on Error.Is, which unlike errors.Is ignores the cause.
 func ofCall(err *fanout.Error) *status.Status {
-	switch {
+	switch s := ofEnd(err); {
+	case s != nil:
+		return s
+	case err.End == waitlist.EndUnreachable:
+		return cmp.Or(blame(err.Cause), unreachable)
+	case err.End == waitlist.EndFailed:
+		return ofFailure(err.Cause)
+	}
+	return ofError(err.Cause)
+}
+
+// ofEnd returns the status of a call whose cause has no say in it, or nil. It relies on Error.Is, which unlike errors.Is
+// ignores the cause.
+func ofEnd(err *fanout.Error) *status.Status {
+	switch _, fromPeer := err.Class(); {
 	case err.Is(context.Canceled):
 		return canceled
 	case err.Is(context.DeadlineExceeded):
 		return deadlineExceeded
-	case err.End == waitlist.EndUnreachable && errors.Is(err.Cause, fanout.ErrDisagree):
+	case err.End == waitlist.EndUnreachable && !fromPeer && err.Cause == fanout.ErrDisagree:
 		return disagree
-	case err.End == waitlist.EndUnreachable:
-		return cmp.Or(requestFault(err.Cause), unreachable)
-	case err.Is(waitlist.ErrUnreachable): // skipped peers never saw the request, so they cannot blame it
+	case err.End == 0 && err.Is(waitlist.ErrUnreachable): // skipped peers never saw the request, so they cannot blame it
 		return unreachable
-	case err.End == waitlist.EndFailed:
-		return ofFailure(err.Cause)
 	}
-	return cmp.Or(outermost(err.Cause), unavailable)
+	return nil
 }
 
 // ofFailure converts an error whose context, if it has one, was not the caller's.
 func ofFailure(err error) *status.Status {
-	if s := outermost(err); s != nil && s != canceled && s != deadlineExceeded {
+	if s := ofError(err); s != canceled && s != deadlineExceeded {
 		return s
 	}
 	return unavailable

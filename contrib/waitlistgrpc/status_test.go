@@ -274,3 +274,52 @@ func TestStatus_GatherKeepsTheMeaningOfItsItems(t *testing.T) {
 		}
 	}
 }
+
+// lostTo returns the statuses of a request in a list, and of a call, whose only peer fails with err.
+func lostTo(t *testing.T, err error, class waitlist.Class) (ofList, ofCall codes.Code) {
+	list := waitlist.New[int](waitlist.Options{})
+	out, _ := list.Wait(t.Context(), 1, waitlist.Majority(1), func() error { list.NackAs(1, 1, err, class); return nil })
+	return status.Code(waitlistgrpc.StatusOf(out)), status.Code(waitlistgrpc.Status(callFailing(t.Context(), err, class)))
+}
+
+func callFailing(ctx context.Context, err error, class waitlist.Class) error {
+	_, err = fanout.Call(ctx, fanout.New[int](fanout.Config{}), []int{1}, func(context.Context, int) (int, error) { return 0, err },
+		fanout.Options[int, int]{Classify: func(error) waitlist.Class { return class }})
+	return err
+}
+
+// viaAs has a status that only errors.As finds.
+type viaAs struct{ error }
+
+func (e viaAs) As(target any) bool { return errors.As(e.error, target) }
+
+func TestStatus_IsNotPickedByAnErrorInsideAPeersError(t *testing.T) {
+	list, ignore := waitlist.New[int](waitlist.Options{Capacity: 1}), func(waitlist.Outcome[int]) {}
+	defer list.Close()
+	require.NoError(t, list.Add(1, waitlist.Majority(1), ignore))
+	full := list.Add(2, waitlist.Majority(1), ignore)
+	session := new(waitlist.Session)
+	session.End(errNotFound)
+	ctx, cancel := context.WithCancelCause(t.Context())
+	cancel(errNotFound)
+
+	for name, test := range map[string]struct {
+		err  error
+		want codes.Code
+	}{
+		"a rejection":                 {full, codes.Unavailable},
+		"the cause of a session":      {list.Add(2, waitlist.Majority(1), ignore, waitlist.InSession(session)), codes.Unavailable},
+		"the cause of a cancellation": {callFailing(ctx, nil, 0), codes.Unavailable},
+		"a status and a rejection":    {errors.Join(errNotFound, full), codes.NotFound},
+		"a call lost to a status":     {callFailing(t.Context(), errNotFound, 1), codes.NotFound},
+		"a status behind As":          {viaAs{errNotFound}, codes.NotFound},
+	} {
+		for _, class := range []waitlist.Class{0, waitlist.Fatal} {
+			ofList, ofCall := lostTo(t, test.err, class)
+			assert.Equal(t, test.want, ofList, "%s, in a list, class %d", name, class)
+			assert.Equal(t, test.want, ofCall, "%s, in a call, class %d", name, class)
+		}
+	}
+	_, ofCall := lostTo(t, fanout.ErrDisagree, 0)
+	assert.Equal(t, codes.Unavailable, ofCall, "the peer's replicas disagree, not ours")
+}
