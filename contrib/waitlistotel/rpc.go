@@ -17,8 +17,8 @@ import (
 // the provider of the span in the call's context, and has the attributes waitlist.peer and waitlist.attempt; see
 // [fanout.AttemptOf].
 //
-// An error or a panic of rpc sets the span's status. An RPC that was canceled, as unused or by the caller with any cause,
-// is no error: its span has waitlist.canceled instead.
+// An error or a panic of rpc sets the span's status. An RPC that was canceled, as unused or by the caller, is no error: its
+// span has waitlist.canceled instead. The exception is a cause equal to [waitlist.ErrClosed], which stands for the group's Close.
 func TraceRPC[P comparable, T any](name string, rpc func(context.Context, P) (T, error)) func(context.Context, P) (T, error) {
 	return func(ctx context.Context, peer P) (value T, err error) {
 		ctx, span := trace.SpanFromContext(ctx).TracerProvider().Tracer(scope).Start(ctx, name)
