@@ -21,6 +21,7 @@ func init() {
 		}
 		return nil
 	}
+	seam.Timeout = func(list any) time.Duration { return list.(interface{ timeout() time.Duration }).timeout() }
 	seam.Rule = func(quorum any) (*threshold.Rule, error) {
 		if q := quorum.(*Quorum); q.rule != nil || q.plan != nil {
 			return q.compiled()
@@ -57,6 +58,8 @@ func init() {
 func (t Tally) peerNames() *peerNames             { return t.names }
 func (l *WaitingList[K]) peerNames() *peerNames   { return l.engine.names }
 func (w *WatermarkList[I]) peerNames() *peerNames { return w.engine.names }
+
+func (l *WaitingList[K]) timeout() time.Duration { return l.engine.opts.Timeout }
 
 func (o Outcome[K]) waited() (time.Duration, bool) {
 	return time.Duration(max(0, o.Tally.decidedAt-o.Since.UnixNano())), o.Tally.decidedAt != 0

@@ -1,0 +1,12 @@
+// Package pipeline drives a [waitlist.WaitingList] over connections: gRPC streams, TCP, or a protocol such as Redis's.
+// You dial, write and read. [Run] batches the list's messages, sends them without waiting for responses, detects a
+// stalled peer, reconnects, resends, and drains at shutdown.
+//
+// Start one Run for each peer, and add each request with a [waitlist.SizedMessage]. Peers must tolerate duplicates, since
+// a new connection repeats what they have not responded to. [waitlist.Outbox] says which messages are sent, and in what
+// order.
+//
+// The package uses real time, whatever the list's clock, so test with [testing/synctest].
+//
+// docs/sending.md in the repository has a gRPC stream and advice on other protocols, and examples/register is a whole node.
+package pipeline

@@ -1,0 +1,81 @@
+package pipeline_test
+
+import (
+	"fmt"
+	"io"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/pipeline"
+)
+
+func TestLog_EachLossAndRecoveryHasALine(t *testing.T) {
+	named := waitlist.Options{Name: "writes", PeerName: func(waitlist.PeerID) string { return "fra" }}
+	inBubble(t, named, func(b *bench) {
+		b.start(pipeline.Options{})
+		sleep(2 * time.Second)
+		require.Empty(b, b.log.take())
+		for range 3 {
+			b.conn().fail(errReset)
+			sleep(2 * time.Second)
+			assert.Equal(b, []string{
+				`level=WARN msg="pipeline: connection failed" list=writes peer=fra failures=1 err="receive: connection reset"`,
+				`level=INFO msg="pipeline: connection restored" list=writes peer=fra failures=1`,
+			}, b.log.take())
+		}
+	})
+}
+
+func TestLog_FrozenPeerThatAcceptsConnectionsIsNotRestored(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.add(1)
+		b.start(pipeline.Options{Timeout: 2 * time.Second})
+		sleep(time.Minute)
+		lines := b.log.take()
+		assert.Len(b, lines, 6)
+		for _, line := range lines {
+			assert.Regexp(b, `peer=7 .* err="no response for 2s"`, line)
+		}
+	})
+}
+
+func TestLog_GivesRecvsErrorIfSendSaysOnlyEOF(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.start(pipeline.Options{})
+		c := b.conn()
+		c.blocking.Store(true)
+		b.add(1)
+		c.sends <- fmt.Errorf("stream: %w", io.EOF)
+		sleep(10 * time.Millisecond)
+		require.NoError(b, c.ctx.Err(), "gRPC would replace the status by Canceled")
+		c.fail(errReset)
+		assert.Contains(b, b.log.take()[0], `err="receive: connection reset"`)
+
+		sleep(5 * time.Second)
+		b.conn().ack(1)
+		sleep(5 * time.Second)
+		c = b.conn()
+		c.blocking.Store(true)
+		b.add(2)
+		c.sends <- io.EOF
+		sleep(time.Second / 2)
+		assert.True(b, c.isClosed(), "Recv has nothing to tell")
+		assert.Contains(b, b.log.take()[1], `err="send: EOF"`)
+	})
+}
+
+func TestLog_GoesToTheDefaultLogger(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		defer slog.SetDefault(slog.Default())
+		slog.SetDefault(slog.New(slog.NewTextHandler(&b.log, nil)))
+		b.onDial(refuse)
+		time.AfterFunc(time.Second, func() { b.list.Close() })
+		require.NoError(b, pipeline.Run(b.Context(), b.list, peer, b.dial, pipeline.Options{}))
+		assert.Contains(b, b.log.take()[0], `err="dial: connection refused"`)
+	})
+}

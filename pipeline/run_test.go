@@ -1,0 +1,268 @@
+package pipeline_test
+
+import (
+	"context"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/pipeline"
+)
+
+func TestRun_SendsWithoutWaitingAndResendsWhatIsUnanswered(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.add(1)
+		b.start(pipeline.Options{})
+		b.add(2, 3)
+		require.Equal(b, []int{1, 2, 3}, b.conn().messages())
+		b.conn().ack(2)
+		b.conn().fail(errReset)
+		b.add(4)
+		sleep(time.Second)
+		assert.Equal(b, []int{1, 3, 4}, b.conn().messages())
+	})
+}
+
+func TestRun_TwoForOnePeerEachSendEverything(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		other := &bench{T: b.T, list: b.list, result: make(chan error, 1)}
+		b.start(pipeline.Options{})
+		other.start(pipeline.Options{})
+		b.add(1, 2)
+		assert.Equal(b, []int{1, 2}, b.conn().messages())
+		assert.Equal(b, []int{1, 2}, other.conn().messages())
+	})
+}
+
+func TestRun_MisusePanics(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		assert.PanicsWithValue(b, "pipeline: dial is nil", func() { _ = pipeline.Run[int](b.Context(), b.list, peer, nil, pipeline.Options{}) })
+		assert.PanicsWithValue(b, "pipeline: Options.Timeout is negative: -1ns", func() {
+			_ = pipeline.Run(b.Context(), b.list, peer, b.dial, pipeline.Options{Timeout: -1})
+		})
+		for _, omit := range []func(*pipeline.Conn[int]){
+			func(c *pipeline.Conn[int]) { c.Send = nil },
+			func(c *pipeline.Conn[int]) { c.Recv = nil },
+			func(c *pipeline.Conn[int]) { c.Close = nil },
+		} {
+			assert.PanicsWithValue(b, "pipeline: dial returned a Conn with a nil function", func() {
+				_ = pipeline.Run(b.Context(), b.list, peer, func(ctx context.Context) (pipeline.Conn[int], error) {
+					c, err := (&bench{T: b.T, list: b.list}).dial(ctx)
+					omit(&c)
+					return c, err
+				}, pipeline.Options{})
+			})
+		}
+
+		require.NoError(b, b.list.Add(1, waitlist.All(peer), b.ends.Note, waitlist.Message("not an int")))
+		assert.Panics(b, func() { _ = pipeline.Run(b.Context(), b.list, peer, b.dial, pipeline.Options{}) })
+		assert.True(b, b.conn().isClosed())
+	})
+}
+
+func TestRun_ErrorFromSendOrRecvEndsTheConnection(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.start(pipeline.Options{})
+		first := b.conn()
+		first.blocking.Store(true)
+		b.add(1)
+		first.fail(errReset)
+		require.True(b, first.isClosed())
+
+		sleep(time.Second)
+		second := b.conn()
+		second.blocking.Store(true)
+		b.add(2)
+		second.sends <- errReset
+		synctest.Wait()
+		require.True(b, second.isClosed())
+		sleep(time.Second)
+		assert.Equal(b, []int{1, 2}, b.conn().messages())
+	})
+}
+
+func TestRun_RedialsBackOffWithJitter(t *testing.T) {
+	for name, fail := range map[string]func(*bench){
+		"refused": func(b *bench) { b.onDial(refuse) },
+		"dropped after a frame": func(b *bench) {
+			b.onDial(func(context.Context) error {
+				time.AfterFunc(time.Millisecond, func() {
+					b.mu.Lock()
+					c := b.conns[len(b.conns)-1]
+					b.mu.Unlock()
+					for _, f := range []frame{{}, {err: errReset}} {
+						select {
+						case c.frames <- f:
+						case <-c.closed:
+						}
+					}
+				})
+				return nil
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, waitlist.Options{}, func(b *bench) {
+				fail(b)
+				b.start(pipeline.Options{})
+				sleep(time.Minute)
+				var gaps []time.Duration
+				for dials := b.dialTimes(); len(dials) > 1; dials = dials[1:] {
+					gaps = append(gaps, dials[1].Sub(dials[0]))
+				}
+				assert.Less(b, gaps[0], 50*time.Millisecond)
+				late := slices.Sorted(slices.Values(gaps[10:]))
+				assert.Greater(b, late[0], time.Second/2)
+				assert.Less(b, late[len(late)-1], time.Second+10*time.Millisecond)
+				assert.Greater(b, len(slices.Compact(late)), 10, "no jitter")
+				assert.Len(b, b.log.take(), 6)
+			})
+		})
+	}
+}
+
+func TestRun_BackoffStartsOverAfterAConnectionThatLasted(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.onDial(refuse)
+		b.start(pipeline.Options{})
+		sleep(time.Minute)
+		b.onDial(accept)
+		sleep(5 * time.Second)
+		b.conn().fail(errReset)
+		sleep(50 * time.Millisecond)
+		assert.False(b, b.conn().isClosed())
+	})
+}
+
+func TestRun_TimeoutBoundsADialButNotItsContext(t *testing.T) {
+	for name, c := range map[string]struct{ ofList, option, want time.Duration }{
+		"short list timeout": {time.Second, 0, 10 * time.Second},
+		"long list timeout":  {time.Hour, 0, time.Hour},
+		"no list timeout":    {waitlist.Forever, 0, time.Minute},
+		"option":             {time.Hour, 2 * time.Second, 2 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, waitlist.Options{Timeout: c.ofList}, func(b *bench) {
+				b.onDial(hang)
+				b.start(pipeline.Options{Timeout: c.option})
+				b.onDial(accept)
+				sleep(c.want)
+				require.Len(b, b.dialTimes(), 1)
+				sleep(50 * time.Millisecond)
+				require.Len(b, b.dialTimes(), 2)
+				assert.Contains(b, b.log.take()[0], "dial: timed out after "+c.want.String())
+
+				sleep(3 * c.want)
+				assert.NoError(b, b.conn().ctx.Err())
+				assert.Len(b, b.dialTimes(), 2)
+			})
+		})
+	}
+}
+
+func TestRun_ClosesAConnectionThatArrivesTooLate(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.add(1)
+		b.onDial(func(ctx context.Context) error {
+			<-ctx.Done()
+			return nil
+		})
+		b.start(pipeline.Options{})
+		sleep(timeout)
+		assert.True(b, b.conn().isClosed())
+		assert.Empty(b, b.conn().messages())
+	})
+}
+
+func TestRun_OutageFailsNoRequest(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.start(pipeline.Options{})
+		b.add(1)
+		b.onDial(refuse)
+		sleep(time.Minute)
+		b.add(2)
+		assert.Empty(b, b.list.Peers(), "marked as down")
+
+		b.onDial(accept)
+		sleep(time.Second)
+		b.conn().ack(b.conn().messages()...)
+		assert.EqualValues(b, 2, b.list.Stats().Reached)
+	})
+}
+
+func TestRun_LeavesAPeerDownThatTheCallerHasMarked(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.list.PeerDown(peer, errRefused)
+		b.start(pipeline.Options{})
+		b.conn().ack()
+		sleep(time.Minute)
+		assert.Equal(b, []waitlist.PeerStatus{{Peer: peer, Down: errRefused}}, b.list.Peers())
+	})
+}
+
+func TestRun_ReturnsTheCauseOfItsContext(t *testing.T) {
+	for name, connect := range map[string]func(context.Context) error{"dialing": hang, "backing off": refuse, "connected": accept} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, waitlist.Options{}, func(b *bench) {
+				b.onDial(connect)
+				b.start(pipeline.Options{})
+				b.log.take()
+				b.cancel(errReset)
+				require.True(b, b.hasReturned())
+				assert.Equal(b, errReset, <-b.result)
+				assert.Empty(b, b.log.take())
+			})
+		})
+	}
+}
+
+func TestRun_NoCallOutlivesIt(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.start(pipeline.Options{})
+		release := make(chan struct{})
+		require.NoError(b, b.list.Add(1, waitlist.All(peer), func(waitlist.Outcome[int]) { <-release }, waitlist.Message(1)))
+		b.conn().ack(1)
+		b.cancel(nil)
+		require.False(b, b.hasReturned(), "Recv is still in the callback")
+		close(release)
+		assert.Equal(b, context.Canceled, <-b.result)
+	})
+}
+
+// Each Send adds one message, so that the loop never blocks, and makes a caller ready that adds another. On one processor,
+// that caller runs before the next batch only if Run yields.
+func TestRun_YieldsSoThatReadyCallersFillTheNextBatch(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		const batches = 200
+		var lastKey atomic.Int64
+		add := func() {
+			assert.NoError(b, b.list.Add(int(lastKey.Add(1)), waitlist.All(peer), b.ends.Note, waitlist.Message(0)))
+		}
+		add()
+		ctx, cancel := context.WithCancel(b.Context())
+		sent, filled := 0, 0
+		_ = pipeline.Run(ctx, b.list, peer, func(ctx context.Context) (pipeline.Conn[int], error) {
+			c, err := b.dial(ctx)
+			c.Send = func(batch []int) error {
+				if sent++; sent == batches {
+					cancel()
+				}
+				filled += min(len(batch)-1, 1)
+				add()
+				go add()
+				return nil
+			}
+			return c, err
+		}, pipeline.Options{})
+		synctest.Wait()
+		assert.Greater(b, filled, batches/2)
+	})
+}

@@ -1,0 +1,183 @@
+package pipeline_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/pipeline"
+)
+
+const (
+	simTimeout = time.Second
+	faultsEnd  = 5 * time.Second
+	recovered  = faultsEnd + 3*time.Second // after a last timeout and a backoff
+)
+
+// simulation replicates numbered writes to three peers, whose connections break, freeze, hang and refuse for a while.
+// Half of the runs shut down amid the faults.
+type simulation struct {
+	*testing.T
+	start time.Time
+	list  *waitlist.WaitingList[int]
+	open  atomic.Int32 // connections
+	rate  float64      // of faults
+
+	mu     sync.Mutex
+	random *rand.Rand
+	stored map[int]map[waitlist.PeerID]bool
+}
+
+func TestRun_KeepsOrderAndRecoversUnderRandomFaults(t *testing.T) {
+	seed := kit.Seed(t)
+	for history := range uint64(kit.Sized(400, 20)) {
+		t.Run(fmt.Sprint(history), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := &simulation{T: t, start: time.Now(), random: rand.New(rand.NewPCG(seed, history)), stored: map[int]map[waitlist.PeerID]bool{}}
+				s.rate = s.random.Float64() / 4
+				s.list = waitlist.New[int](waitlist.Options{Timeout: time.Minute, Shards: 2, MaxBatchBytes: 100})
+				s.run(history%2 == 0)
+			})
+		})
+	}
+}
+
+func (s *simulation) run(outlastsFaults bool) {
+	peers := []waitlist.PeerID{1, 2, 3}
+	var runs sync.WaitGroup
+	for _, peer := range peers {
+		runs.Go(func() {
+			dial := func(ctx context.Context) (pipeline.Conn[int], error) { return s.dial(ctx, peer) }
+			assert.NoError(s, pipeline.Run(s.Context(), s.list, peer, dial, pipeline.Options{Timeout: simTimeout, Logger: slog.New(slog.DiscardHandler)}))
+		})
+	}
+	end := recovered + time.Second
+	if !outlastsFaults {
+		end = s.upTo(faultsEnd)
+	}
+	var afterFaults []int
+	for key := 1; time.Since(s.start) < end; key++ {
+		if time.Since(s.start) > recovered {
+			afterFaults = append(afterFaults, key)
+		}
+		assert.NoError(s, s.list.Add(key, waitlist.Majority(peers...), func(out waitlist.Outcome[int]) {
+			assert.NoError(s, out.Err, "an outage has failed a write")
+			assert.GreaterOrEqual(s, s.copies(key), 2)
+			assert.Less(s, time.Since(s.start), max(recovered, out.Since.Sub(s.start)+time.Second), "no progress")
+		}, waitlist.SizedMessage(key, int(s.upTo(60)))))
+		time.Sleep(s.upTo(100*time.Millisecond) * (s.upTo(2) - 1)) // half come in bursts
+	}
+	assert.NoError(s, s.list.Shutdown(s.Context()))
+	drained := time.Now()
+	runs.Wait()
+	assert.LessOrEqual(s, time.Since(drained), simTimeout)
+	assert.Zero(s, s.open.Load(), "connections left open")
+	for _, key := range afterFaults {
+		assert.Equal(s, 3, s.copies(key), "a healthy peer lacks write %d", key)
+	}
+	time.Sleep(time.Minute) // for the peers to end
+}
+
+// dial returns a stream like gRPC's. It has buffers that a close loses, and only Recv says why it has ended.
+func (s *simulation) dial(ctx context.Context, peer waitlist.PeerID) (pipeline.Conn[int], error) {
+	if s.fault() {
+		return pipeline.Conn[int]{}, errRefused
+	} else if s.fault() {
+		return pipeline.Conn[int]{}, hang(ctx)
+	}
+	s.open.Add(1)
+	stream, end := context.WithCancelCause(context.Background())
+	requests, responses := make(chan []int, 4), make(chan []int, 4)
+	go func() { end(s.serve(stream, peer, requests, responses)) }()
+	return pipeline.Conn[int]{
+		Send: func(batch []int) error {
+			select {
+			case requests <- batch:
+				return nil
+			case <-stream.Done():
+				return io.EOF
+			}
+		},
+		Recv: func() (int, error) {
+			select {
+			case keys := <-responses:
+				s.list.AckBatch(keys, peer)
+				return len(keys), nil
+			case <-stream.Done():
+				return 0, context.Cause(stream)
+			}
+		},
+		Close: func() error {
+			s.open.Add(-1)
+			end(nil)
+			return nil
+		},
+	}, nil
+}
+
+func (s *simulation) serve(stream context.Context, peer waitlist.PeerID, requests <-chan []int, responses chan<- []int) error {
+	for last := 0; ; {
+		var batch []int
+		select {
+		case batch = <-requests:
+		case <-stream.Done():
+		}
+		switch time.Sleep(s.upTo(time.Duration(peer) * 5 * time.Millisecond)); {
+		case stream.Err() != nil, s.fault():
+			return errReset
+		case s.fault():
+			return hang(stream)
+		}
+		for _, key := range batch {
+			assert.Greater(s, key, last, "out of order")
+			last = key
+			s.store(key, peer)
+		}
+		if s.fault() {
+			return errReset
+		}
+		select {
+		case responses <- batch:
+		case <-stream.Done():
+		}
+	}
+}
+
+func (s *simulation) fault() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Since(s.start) < faultsEnd && s.random.Float64() < s.rate
+}
+
+// upTo returns a positive duration.
+func (s *simulation) upTo(d time.Duration) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return 1 + time.Duration(s.random.Int64N(int64(d)))
+}
+
+func (s *simulation) store(key int, peer waitlist.PeerID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stored[key] == nil {
+		s.stored[key] = map[waitlist.PeerID]bool{}
+	}
+	s.stored[key][peer] = true
+}
+
+func (s *simulation) copies(key int) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.stored[key])
+}
