@@ -5,6 +5,7 @@ package storage
 import (
 	"bytes"
 	"encoding/json"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -112,4 +113,37 @@ func TestUnknownRecordIsRejected(t *testing.T) {
 		fixture.Rejected(t, path, content, open)
 	}
 	fixture.Rejected(t, path, append([]byte("JOURNAL3"), whole...), open)
+}
+
+func TestFileOfAnotherKindIsNotEmptied(t *testing.T) {
+	dir := t.TempDir()
+	hints, replica := filepath.Join(dir, "hints"), filepath.Join(dir, "replica")
+	t.Run("hints", func(t *testing.T) {
+		fixture.RejectsOtherFiles(t, hints, func() error { _, err := OpenHints(hints); return err })
+	})
+	t.Run("replica", func(t *testing.T) {
+		fixture.RejectsOtherFiles(t, replica, func() error { _, err := OpenReplica("r", replica); return err })
+	})
+}
+
+func TestTornFirstRecordIsNotTakenForAnotherKind(t *testing.T) {
+	fixture.Each(t, func(t *testing.T, dir string) {
+		for name, open := range map[string]func(string) (io.Closer, error){
+			"hints":   func(path string) (io.Closer, error) { return OpenHints(path) },
+			"replica": func(path string) (io.Closer, error) { return OpenReplica("r", path) },
+		} {
+			path := filepath.Join(dir, name)
+			whole := fixture.Read(t, path)
+			end := bytes.Index(whole, []byte("}}")) + 2
+			for size := range end {
+				for _, zeros := range []int{0, end - size} {
+					require.NoError(t, os.WriteFile(path, slices.Concat(whole[:size], make([]byte, zeros)), 0o600))
+					file, err := open(path)
+					require.NoError(t, err, "%d zeros at %d", zeros, size)
+					require.NoError(t, file.Close())
+					require.Empty(t, fixture.Read(t, path))
+				}
+			}
+		}
+	})
 }

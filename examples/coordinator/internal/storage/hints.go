@@ -16,7 +16,7 @@ type Hints struct {
 	byReplica map[string]map[string]Cell // by replica and key
 }
 
-// hintRecord is a hint on disk, or, without a cell, that it has been delivered.
+// hintRecord is a hint on disk, or, without a cell, that it has been delivered. Its first field identifies the file.
 type hintRecord struct {
 	For  []string `json:"for"`
 	Key  string   `json:"key"`
@@ -27,7 +27,7 @@ type hintRecord struct {
 // OpenHints opens or creates a hint file.
 func OpenHints(path string) (h *Hints, err error) {
 	h = &Hints{byReplica: make(map[string]map[string]Cell)}
-	if h.Journal, err = openJournal(path, h.applyLocked); err != nil {
+	if h.Journal, err = openJournal(path, h.applyLocked, `{"for":`, `{"seq":`); err != nil {
 		return nil, err
 	}
 	h.compactLocked()

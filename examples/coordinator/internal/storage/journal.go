@@ -29,8 +29,9 @@ type journal[R any] struct {
 }
 
 // openJournal opens or creates a journal and replays it, dropping a torn last record. Corruption or an unknown
-// field is an error with its offset, and leaves the file unchanged.
-func openJournal[R any](path string, replay func(R)) (*journal[R], error) {
+// field is an error with its offset, and leaves the file unchanged. So is a file whose first payload begins with
+// none of starts, if there are any.
+func openJournal[R any](path string, replay func(R), starts ...string) (*journal[R], error) {
 	lock, err := disk.OpenLocked(path+".lock", 0o600)
 	if err != nil {
 		return nil, err
@@ -39,16 +40,20 @@ func openJournal[R any](path string, replay func(R)) (*journal[R], error) {
 	if j.file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
-	if err := j.load(replay); err != nil {
+	if err := j.load(replay, starts); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", path, err), j.close())
 	}
 	return j, nil
 }
 
-func (j *journal[R]) load(replay func(R)) error {
+func (j *journal[R]) load(replay func(R), starts []string) error {
 	data, err := io.ReadAll(j.file)
 	if err != nil {
 		return err
+	}
+	// Another kind of file could pass for a torn record, or decode as records that compaction drops.
+	if len(starts) > 0 && !slices.ContainsFunc(starts, func(start string) bool { return beginsWith(data, start) }) {
+		return errors.New("at byte 0: damaged record, or another kind of file")
 	}
 	// A file does not state its version: the checksums of its first record decide.
 	_, _, errV1 := cutRecordV1(data)

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"strings"
 )
 
 const (
@@ -67,6 +68,19 @@ func cutRecordV1(data []byte) (payload []byte, n int, err error) {
 		return nil, 0, nil
 	}
 	return nil, 0, errors.New("damaged record")
+}
+
+// beginsWith reports whether data, as far as it was written, can be a record whose payload begins with start.
+func beginsWith(data []byte, start string) bool {
+	data = bytes.TrimRight(data, "\x00")
+	if len(data) > 3 && data[3] != 0 { // a length of 16 MiB or more, as in any text
+		return false
+	}
+	at := func(header int) bool {
+		payload := data[min(header, len(data)):]
+		return strings.HasPrefix(start, string(payload[:min(len(start), len(payload))]))
+	}
+	return at(journalHeader) || at(journalHeaderV1)
 }
 
 // decodeRecord rejects what it does not understand in full, since compaction would drop it.

@@ -16,6 +16,7 @@ type Replica struct {
 	cells   map[string]Cell         // guarded by mu
 }
 
+// replicaRecord is a cell on disk. Its first field identifies the file.
 type replicaRecord struct {
 	Key  string `json:"key"`
 	Cell Cell   `json:"cell"`
@@ -24,7 +25,7 @@ type replicaRecord struct {
 // OpenReplica opens or creates a replica's journal.
 func OpenReplica(name, path string) (r *Replica, err error) {
 	r = &Replica{Name: name, cells: make(map[string]Cell)}
-	if r.Journal, err = openJournal(path, func(rec replicaRecord) { r.cells[rec.Key] = rec.Cell }); err != nil {
+	if r.Journal, err = openJournal(path, func(rec replicaRecord) { r.cells[rec.Key] = rec.Cell }, `{"key":`); err != nil {
 		return nil, err
 	}
 	r.compactLocked()

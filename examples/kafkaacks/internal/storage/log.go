@@ -81,6 +81,9 @@ func (l *Log) recover(seen func(BatchInfo)) error {
 // checkFormat returns an error if b, which does not parse as the batch at offset next, is in
 // an unknown format rather than left by an incomplete write. remaining is the size of the file from b on.
 func checkFormat(b []byte, next, remaining int64) error {
+	if base := b[:min(8, len(b))]; next == 0 && len(bytes.TrimRight(base, "\x00")) > 0 {
+		return errors.New("no batch at offset 0: the log is damaged, or this is another kind of file")
+	}
 	if len(bytes.TrimRight(b, "\x00")) <= magicAt { // torn before the magic
 		return nil
 	}

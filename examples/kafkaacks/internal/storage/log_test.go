@@ -198,3 +198,10 @@ func TestRemainsOfAFailedWriteAreNoUnknownFormat(t *testing.T) {
 		require.Equal(t, whole, fixture.Read(t, path))
 	}
 }
+
+func TestFileOfAnotherKindIsNotEmptied(t *testing.T) {
+	dir := t.TempDir()
+	fixture.RejectsOtherFiles(t, filepath.Join(dir, CheckpointFile), func() error { _, err := ReadCheckpoint(dir); return err })
+	log := filepath.Join(dir, "orders-0.log")
+	fixture.RejectsOtherFiles(t, log, func() error { _, err := OpenLog(log, func(BatchInfo) {}); return err })
+}

@@ -52,6 +52,15 @@ func cutFrame(last uint32, b []byte) (payload []byte, sum uint32, ok bool, err e
 	return payload, sum, true, nil
 }
 
+// beginsWithFrame reports whether b, as far as it was written, can be the first frame of a log. That frame is under
+// 16 MiB, since a leader sends a new node one message at a time, and its payload begins with the message type.
+func beginsWithFrame(b []byte) bool {
+	b = bytes.TrimRight(b, "\x00")
+	start := []byte{1 << 3, byte(raftpb.MsgStorageAppend)} // field 1, a varint
+	payload := b[min(frameHeader, len(b)):]
+	return (len(b) < 4 || b[3] == 0) && bytes.HasPrefix(start, payload[:min(len(start), len(payload))])
+}
+
 func zeros(b []byte) bool { return len(bytes.TrimLeft(b, "\x00")) == 0 }
 
 // BatchMessage returns the payload of a frame.

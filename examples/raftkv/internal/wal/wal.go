@@ -63,6 +63,10 @@ func (w *WAL) load(replay func(*raftpb.HardState, []*raftpb.Entry) error) error 
 	if err != nil {
 		return err
 	}
+	// Another kind of file could pass for a torn frame. One that is intact gets its error from decodeBatch.
+	if _, _, intact, _ := cutFrame(0, data); !intact && !beginsWithFrame(data) {
+		return fmt.Errorf("%w, at byte 0, or this is another kind of file", ErrCorrupt)
+	}
 	rest := data
 	for len(rest) > 0 {
 		payload, sum, ok, err := cutFrame(w.last, rest)

@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/waitlist-go/waitlist/examples/internal/fixture"
 )
 
 var testVoters = []uint64{1, 2, 3}
@@ -180,4 +182,12 @@ func TestGapIsRejected(t *testing.T) {
 	require.NoError(t, w.Close())
 	_, _, _, err = contents(t, dir)
 	assert.ErrorContains(t, err, "does not follow")
+}
+
+func TestFileOfAnotherKindIsNotEmptied(t *testing.T) {
+	dir := t.TempDir()
+	fixture.RejectsOtherFiles(t, filepath.Join(dir, "raft.wal"), func() error {
+		_, _, _, err := Open(dir, testVoters)
+		return err
+	})
 }

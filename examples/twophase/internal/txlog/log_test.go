@@ -164,3 +164,8 @@ func TestUnknownRecordIsRejected(t *testing.T) {
 		})
 	}
 }
+
+func TestFileOfAnotherKindIsNotEmptied(t *testing.T) {
+	dir := t.TempDir()
+	fixture.RejectsOtherFiles(t, filepath.Join(dir, "decisions"), func() error { _, err := Open(dir, nil); return err })
+}
