@@ -36,6 +36,7 @@ type coordinator struct {
 	log          *txlog.Log
 	probe        failpoint.Probe
 	seq          atomic.Uint64
+	unanswered   sync.Map    // set of the request names with an attempt that has no reply yet
 	draining     atomic.Bool // from when inFlight may abort its entries until the log is final
 
 	ctx     context.Context // ends the workers
@@ -63,8 +64,15 @@ func (c *coordinator) begin(t bank.Transfer, done func(bank.Result)) {
 		done(bank.Abort(bank.ReasonBad, err))
 		return
 	}
+	// A retry that overtook an undecided attempt could get a final no vote, and that attempt could still commit.
+	// Once decided, an attempt has either aborted, or holds its name's lock on each of its servers.
+	if _, busy := c.unanswered.LoadOrStore(t.Request, nil); busy {
+		done(bank.Abort(bank.ReasonBusy, errors.New("an earlier attempt is undecided")))
+		return
+	}
+	reply := func(r bank.Result) { c.unanswered.Delete(t.Request); done(r) }
 	id := fmt.Sprintf("%s%d-%d", c.prefix(), c.log.Epoch, c.seq.Add(1))
-	tx := &transaction{Transfer: t, id: id, changes: t.Changes(len(c.participants)), done: done}
+	tx := &transaction{Transfer: t, id: id, changes: t.Changes(len(c.participants)), done: reply}
 	all := waitlist.All(slices.Collect(maps.Keys(tx.changes))...)
 	err := c.inFlight.Add(id, all, func(out waitlist.Outcome[string]) {
 		if out.End == waitlist.EndReached && tx.commit.Load() {
@@ -77,7 +85,7 @@ func (c *coordinator) begin(t bank.Transfer, done func(bank.Result)) {
 	}
 	if err != nil { // nothing was sent
 		c.inFlight.Complete(id, nil)
-		done(bank.Abort(reasonOf(err), err))
+		reply(bank.Abort(reasonOf(err), err))
 		return
 	}
 	c.probe.At(failpoint.Parked)

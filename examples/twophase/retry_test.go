@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist/examples/twophase/internal/bank"
+	"github.com/waitlist-go/waitlist/examples/twophase/internal/failpoint"
 	"github.com/waitlist-go/waitlist/examples/twophase/internal/harness"
 )
 
@@ -134,5 +135,30 @@ func TestName_OfAnotherPayloadIsRejectedAndNeverDone(t *testing.T) {
 	require.Equal(t, bank.ReasonFunds, local{c}.Transfer(ctx, transfer("e", accounts[0], accounts[2], 1000)).Reason)
 	require.NoError(t, w.Submit(ctx, local{c}, transfer("e", accounts[0], accounts[2], 1)))
 	nothingIsParked(t, stopped(t, c))
+	require.NoError(t, w.Audit(ctx))
+}
+
+// The first attempt pauses before it reaches a server. Its client retries, and then the money arrives.
+func TestTransferDoesNotCommitAfterAFinalReplyToItsRetry(t *testing.T) {
+	ctx := testContext(t)
+	w := newWorkload(t, 1, 100)
+	paused, resume := make(chan struct{}), make(chan struct{})
+	c, err := open(ctx, newDir(t), w.Banks, failpoint.CrashAt{Step: failpoint.Parked}.Probe(func() { close(paused); <-resume }))
+	require.NoError(t, err)
+	defer c.close(ctx)
+	pay := transfer("pay", account(0, 0), account(1, 0), 150)
+	first := make(chan bank.Result, 1)
+	go func() { first <- local{c}.Transfer(ctx, pay) }()
+	<-paused
+	retries := []bank.Result{local{c}.Transfer(ctx, pay), local{c}.Transfer(ctx, pay)}
+	require.NoError(t, w.Submit(ctx, local{c}, transfer("deposit", account(1, 0), account(0, 0), 100)))
+	close(resume)
+
+	if (<-first).Verdict == bank.Committed { // on a busy machine its votes may time out instead
+		for _, r := range retries {
+			require.Equal(t, bank.ReasonBusy, r.Reason)
+		}
+	}
+	require.NoError(t, w.Submit(ctx, local{c}, pay), "the name is still busy")
 	require.NoError(t, w.Audit(ctx))
 }
