@@ -75,9 +75,14 @@ func (n *node) Put(ctx context.Context, key string, value []byte) (index uint64,
 			n.writes.Fail(c.ID, err)
 		}
 	}
+	send := func() error {
+		// The entry's timeout does not interrupt send, which blocks while the loop's queue is full.
+		ctx, cancel := context.WithTimeout(ctx, n.timeout)
+		defer cancel()
+		return n.Do(ctx, propose)
+	}
 	// Wait parks before it sends, so Apply finds the entry however soon the command commits.
-	out, err := n.writes.Wait(ctx, c.ID, waitlist.External(), func() error { return n.Do(ctx, propose) },
-		waitlist.InSession(&t.Session), waitlist.Timeout(n.timeout), waitlist.Note(key))
+	out, err := n.writes.Wait(ctx, c.ID, waitlist.External(), send, waitlist.InSession(&t.Session), waitlist.Timeout(n.timeout), waitlist.Note(key))
 	switch out.End {
 	case waitlist.EndCompleted:
 		return out.Value.(uint64), nil

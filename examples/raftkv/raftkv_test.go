@@ -485,6 +485,30 @@ func TestDeadlineIsUnknown(t *testing.T) {
 	assert.Equal(t, "unknown", w.Header().Get("Kv-Outcome"))
 }
 
+func TestRequestTimesOutWhileTheLoopsQueueIsFull(t *testing.T) {
+	c := newTestCluster(t, 20*time.Millisecond, 0)
+	ctx := testContext(t)
+	leader, _, err := c.waitLeader(ctx, 0)
+	require.NoError(t, err)
+	n := c.node(leader)
+	stalled, resume := make(chan struct{}), make(chan struct{})
+	defer close(resume)
+	require.NoError(t, n.Do(ctx, func() { close(stalled); <-resume }))
+	<-stalled
+	for range 10_000 { // far more than the queue holds
+		n.TryDo(func() {})
+	}
+
+	client, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	for _, method := range []string{http.MethodPut, http.MethodGet} {
+		r := request(client, method, c.clients[leader], "key")
+		require.NoError(t, r.err, "%s got no reply", method)
+		assert.NotEmpty(t, r.header.Get("Kv-Outcome"), method)
+	}
+	assert.Zero(t, n.writes.Len()+n.reads.Len())
+}
+
 // TestFullDisk_IsReportedAtOnceAndTheNodeLeaves: its client hears the reason long before the
 // deadline, nobody takes the node for a living one, and the others go on.
 func TestFullDisk_IsReportedAtOnceAndTheNodeLeaves(t *testing.T) {
