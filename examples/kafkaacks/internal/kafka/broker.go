@@ -39,6 +39,13 @@ type replica struct {
 	leader  *leader // nil on a follower
 }
 
+func (r replica) close() {
+	if r.leader != nil {
+		r.leader.Close()
+	}
+	r.log.Close()
+}
+
 const anyPort = "127.0.0.1:0"
 
 // newBroker opens a listener, preferably at address. run starts serving it.
@@ -77,8 +84,9 @@ func (b *Broker) run() {
 
 func (b *Broker) Address() string { return b.listener.Addr().String() }
 
-// host opens a partition's log, if this broker is one of its replicas.
-func (b *Broker) host(name storage.TopicPartition, a Assignment) error {
+// host opens a partition's log, if this broker is one of its replicas. A leader must have the offsets below
+// replicated, which a follower has, or it would reuse them for other records.
+func (b *Broker) host(name storage.TopicPartition, a Assignment, replicated int64) error {
 	if !slices.Contains(a.replicas, b.ID) {
 		return nil
 	}
@@ -97,9 +105,24 @@ func (b *Broker) host(name storage.TopicPartition, a Assignment) error {
 	if end := log.End(); end < mark {
 		log.Close()
 		return fmt.Errorf("%s: the log of its leader is damaged: it ends at offset %d, and all up to %d was committed", name, end, mark)
+	} else if end < replicated {
+		log.Close()
+		return fmt.Errorf("%s: its leader has lost records: its log ends at offset %d, and a follower's at %d", name, end, replicated)
 	}
 	b.replicas[name] = replica{log, b.ID, newLeader(b, name, a, log, known, mark)}
 	return nil
+}
+
+// drop closes the replicas of a topic that could not be created.
+func (b *Broker) drop(topic string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for name, r := range b.replicas {
+		if name.Topic == topic {
+			r.close()
+			delete(b.replicas, name)
+		}
+	}
 }
 
 func (b *Broker) leaderOf(name storage.TopicPartition) *leader {
@@ -132,11 +155,8 @@ func (b *Broker) kill() {
 	b.stop()
 	b.listener.Close()
 	b.wg.Wait()
-	for _, l := range b.leaders() {
-		l.Close()
-	}
 	for _, r := range b.replicas {
-		r.log.Close()
+		r.close()
 	}
 }
 

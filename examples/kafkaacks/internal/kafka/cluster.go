@@ -32,11 +32,10 @@ type Cluster struct {
 	onISRChange func(ISRChange)
 	Metrics     Metrics
 
-	mu         sync.Mutex // taken after a leader's isrMu, never before
-	alive      map[int32]*Broker
-	addresses  map[int32]string // kept across restarts
-	topics     map[string][]Assignment
-	producerID int64
+	mu     sync.Mutex // taken after a leader's isrMu, never before
+	alive  map[int32]*Broker
+	latest map[int32]*Broker // alive or not; a dead one still tells its address and where its logs ended
+	topics map[string][]Assignment
 }
 
 // ISRChange reports that an ISR has expanded or shrunk.
@@ -60,7 +59,7 @@ func (a Assignment) leader() int32 { return a.replicas[0] }
 func NewCluster(dir string, lagMax time.Duration, changed func(ISRChange)) (*Cluster, error) {
 	c := &Cluster{
 		dir: dir, lagMax: lagMax, onISRChange: changed,
-		alive: make(map[int32]*Broker), addresses: make(map[int32]string), topics: make(map[string][]Assignment),
+		alive: make(map[int32]*Broker), latest: make(map[int32]*Broker), topics: make(map[string][]Assignment),
 	}
 	for id := range int32(numBrokers) {
 		if err := c.Start(id + 1); err != nil {
@@ -85,20 +84,21 @@ func (c *Cluster) Start(id int32) error {
 	if c.alive[id] != nil {
 		return fmt.Errorf("broker %d is alive", id)
 	}
-	b, err := newBroker(c, id, filepath.Join(c.dir, fmt.Sprint("broker-", id)), c.addresses[id])
+	b, err := newBroker(c, id, filepath.Join(c.dir, fmt.Sprint("broker-", id)), c.addressLocked(id))
 	if err != nil {
 		return err
 	}
 	for topic, all := range c.topics {
 		for i, a := range all {
-			if err := b.host(storage.TopicPartition{Topic: topic, Index: int32(i)}, a); err != nil {
+			name := storage.TopicPartition{Topic: topic, Index: int32(i)}
+			if err := b.host(name, a, c.replicatedLocked(name, a)); err != nil {
 				b.kill()
 				return err
 			}
 		}
 	}
 	b.run()
-	c.alive[id], c.addresses[id] = b, b.Address()
+	c.alive[id], c.latest[id] = b, b
 	return nil
 }
 
@@ -118,7 +118,25 @@ func (c *Cluster) addressOf(id int32) (string, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	_, ok := c.alive[id]
-	return c.addresses[id], ok
+	return c.addressLocked(id), ok
+}
+
+// addressLocked returns where a broker is or was, if it has ever started.
+func (c *Cluster) addressLocked(id int32) string {
+	if b := c.latest[id]; b != nil {
+		return b.Address()
+	}
+	return ""
+}
+
+// replicatedLocked returns the highest log end offset that a follower of a partition is known to have.
+func (c *Cluster) replicatedLocked(name storage.TopicPartition, a Assignment) (end int64) {
+	for _, id := range a.replicas[1:] {
+		if log := c.latest[id].logOf(name); log != nil {
+			end = max(end, log.End())
+		}
+	}
+	return end
 }
 
 // LiveBrokers returns the running brokers, sorted by id.
@@ -166,13 +184,6 @@ func (c *Cluster) setInSync(name storage.TopicPartition, isr []int32) {
 	}
 }
 
-func (c *Cluster) nextProducerID() int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.producerID++
-	return c.producerID
-}
-
 func (c *Cluster) topicNames() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -201,8 +212,15 @@ func (c *Cluster) Create(topic string, minISR int, replicas [][]int32) error {
 		return kerr.TopicAlreadyExists
 	}
 	for i, a := range all {
-		for _, b := range c.alive {
-			if err := b.host(storage.TopicPartition{Topic: topic, Index: int32(i)}, a); err != nil {
+		name := storage.TopicPartition{Topic: topic, Index: int32(i)}
+		for _, id := range slices.Backward(a.replicas) { // the leader last, to compare its log with the followers'
+			if c.alive[id] == nil {
+				continue
+			}
+			if err := c.alive[id].host(name, a, c.replicatedLocked(name, a)); err != nil {
+				for _, b := range c.alive {
+					b.drop(topic)
+				}
 				return err
 			}
 		}

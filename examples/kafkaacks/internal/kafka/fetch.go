@@ -56,8 +56,7 @@ func (p *fetchPart) resolve(b *Broker, topic string, replica int32) {
 	}
 	p.List = p.leader.Committed
 	if replica >= 0 {
-		if !p.leader.recordFetch(replica, p.Offset, time.Now()) {
-			p.err = kerr.ReplicaNotAvailable
+		if p.err = p.leader.recordFetch(replica, p.Offset, time.Now()); p.err != nil {
 			return
 		}
 		p.List = p.leader.Appended

@@ -16,10 +16,11 @@ import (
 // A leader appends to a partition and maintains its ISR. Purgatory callbacks may run under mu or isrMu.
 type leader struct {
 	*purgatory.Partition
-	name    storage.TopicPartition
-	cluster *Cluster
-	log     *storage.Log
-	minISR  int
+	name      storage.TopicPartition
+	cluster   *Cluster
+	log       *storage.Log
+	minISR    int
+	inherited int64 // the log end offset at startup
 
 	mu        sync.Mutex // orders appends
 	producers storage.Producers
@@ -40,7 +41,8 @@ type follower struct {
 func newLeader(b *Broker, name storage.TopicPartition, a Assignment, log *storage.Log, known storage.Producers, highWatermark int64) *leader {
 	l := &leader{
 		Partition: purgatory.New(b.ID, a.ISR, highWatermark, log.End()),
-		name:      name, cluster: b.cluster, log: log, minISR: a.minISR, producers: known, followers: make(map[int32]*follower),
+		name:      name, cluster: b.cluster, log: log, minISR: a.minISR, inherited: log.End(),
+		producers: known, followers: make(map[int32]*follower),
 	}
 	for _, id := range a.replicas[1:] {
 		l.followers[id] = &follower{caughtUp: time.Now()}
@@ -106,17 +108,19 @@ func (l *leader) appendOnceLocked(b []byte, info storage.BatchInfo) (storage.Bat
 	return info, err
 }
 
-// recordFetch updates a follower's state and ISR membership. It returns false if id is not a follower.
-func (l *leader) recordFetch(id int32, next int64, now time.Time) bool {
+// recordFetch updates a follower's state and ISR membership. After an error the fetch must not be served.
+func (l *leader) recordFetch(id int32, next int64, now time.Time) error {
 	l.isrMu.Lock()
 	defer l.isrMu.Unlock()
 	f := l.followers[id]
 	if f == nil {
-		return false
+		return kerr.ReplicaNotAvailable
 	}
 	end := l.log.End()
-	if next < 0 || next > end {
-		return true // the fetch fails with OFFSET_OUT_OF_RANGE
+	// Until its first fetch is served, a follower has nothing that this leader appended. If it has more than the
+	// leader started with, those are other records under the same offsets, however far the log has grown since.
+	if next < 0 || next > end || f.lastFetch.IsZero() && next > l.inherited {
+		return kerr.OffsetOutOfRange
 	}
 	// Under steady load a follower never reaches the log end. As in Kafka, it was caught up at its previous fetch if
 	// it now has all that the leader had then.
@@ -132,7 +136,7 @@ func (l *leader) recordFetch(id int32, next int64, now time.Time) bool {
 	} else if !l.FollowerFetched(id, next) {
 		l.shrinkISRLocked(id)
 	}
-	return true
+	return nil
 }
 
 // expandISRLocked adds a follower that has all committed records. One that is behind tries again with its next fetch.

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"math/rand/v2"
 	"net"
 	"slices"
 
@@ -73,7 +74,8 @@ func (b *Broker) serveMetadata(req *kmsg.MetadataRequest) kmsg.Response {
 	return resp
 }
 
-// serveInitProducerID gives an idempotent producer its id.
+// serveInitProducerID gives an idempotent producer its id. It is random, since a counter would restart with the
+// cluster, and a new producer's batches would be taken for duplicates of those in the logs.
 func (b *Broker) serveInitProducerID(req *kmsg.InitProducerIDRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
 	resp.ProducerID = -1
@@ -81,7 +83,7 @@ func (b *Broker) serveInitProducerID(req *kmsg.InitProducerIDRequest) kmsg.Respo
 		resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
 		return resp
 	}
-	resp.ProducerID = b.cluster.nextProducerID()
+	resp.ProducerID = rand.Int64()
 	return resp
 }
 

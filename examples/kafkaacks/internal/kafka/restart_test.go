@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -9,7 +10,10 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/waitlist-go/waitlist/examples/internal/fixture"
 	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/storage"
 	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/workload"
 )
@@ -110,4 +114,101 @@ func TestFollowerThatLostItsDiskWhileTheLeaderWasAwayLeavesTheInSyncSet(t *testi
 		return left == 1 && back == 1
 	}, "it should leave and return")
 	require.NoError(t, VerifyReplicas(w.Cluster, name))
+}
+
+// restartCluster stops all brokers, and starts them on their files with an empty metadata table.
+func (w *testEnv) restartCluster() {
+	w.t.Helper()
+	w.Close()
+	c, err := NewCluster(w.dir, w.lagMax, w.onISRChange)
+	require.NoError(w.t, err)
+	w.Cluster = c
+}
+
+func (w *testEnv) logFile(broker int) string {
+	return filepath.Join(w.dir, fmt.Sprint("broker-", broker), "orders-0.log")
+}
+
+func (w *testEnv) wipe(broker int) {
+	w.t.Helper()
+	w.Kill(int32(broker))
+	require.NoError(w.t, os.RemoveAll(filepath.Dir(w.logFile(broker))))
+}
+
+func TestNewProducerIsNotTakenForOneFromBeforeTheClustersRestart(t *testing.T) {
+	w := newTestEnv(t, never)
+	name := storage.TopicPartition{Topic: "orders", Index: 0}
+	for life := range 3 {
+		w.topic("orders", 2, led1)
+		c := w.client()
+		require.NoError(t, c.ProduceSync(w.ctx, &kgo.Record{Topic: "orders", Value: []byte{byte(life)}}).FirstErr())
+		c.Close()
+		require.EqualValues(t, life+1, w.leaderOf(name).log.End(), "the record was dropped as a duplicate")
+		w.restartCluster()
+	}
+}
+
+func TestLeaderThatLostItsDiskDoesNotStart(t *testing.T) {
+	for _, down := range [][]int32{nil, {2}, {2, 3}} {
+		t.Run(fmt.Sprint("down=", down), func(t *testing.T) {
+			w := newTestEnv(t, never)
+			w.topic("orders", 1, led1)
+			name := storage.TopicPartition{Topic: "orders", Index: 0}
+			require.NoError(t, w.produce(name, acksAll, testTimeout, "a", "b"))
+			for _, id := range down {
+				w.Kill(id)
+			}
+			w.wipe(1)
+			for range 2 {
+				require.ErrorContains(t, w.Start(1), "orders/0")
+			}
+
+			require.NoError(t, os.WriteFile(w.logFile(1), fixture.Read(t, w.logFile(2)), 0o644))
+			for _, id := range append([]int32{1}, down...) {
+				require.NoError(t, w.Start(id))
+			}
+			require.NoError(t, w.produce(name, acksAll, testTimeout, "c"))
+			require.EqualValues(t, 3, w.leaderOf(name).HighWatermark())
+			require.NoError(t, VerifyReplicas(w.Cluster, name))
+		})
+	}
+}
+
+func TestLeaderThatLostItsDiskDoesNotLeadAfterTheClustersRestart(t *testing.T) {
+	w := newTestEnv(t, never)
+	w.topic("orders", 1, led1)
+	name := storage.TopicPartition{Topic: "orders", Index: 0}
+	require.NoError(t, w.produce(name, acksAll, testTimeout, "a", "b"))
+	w.wipe(1)
+	w.restartCluster()
+	require.ErrorContains(t, w.Create("orders", 1, [][]int32{led1}), "orders/0")
+	for _, b := range w.LiveBrokers() {
+		require.Nil(t, b.logOf(name), "broker %d", b.ID)
+	}
+
+	require.NoError(t, os.WriteFile(w.logFile(1), fixture.Read(t, w.logFile(2)), 0o644))
+	w.topic("orders", 1, led1)
+	require.NoError(t, w.produce(name, acksAll, testTimeout, "c"))
+	require.NoError(t, VerifyReplicas(w.Cluster, name))
+}
+
+// The follower has been down since the cluster's restart, so nobody knows what it holds.
+func TestFetchOfAFollowerWithRecordsThatTheLeaderLostIsNoAck(t *testing.T) {
+	w := newTestEnv(t, never)
+	w.topic("orders", 2, []int32{1, 2})
+	name := storage.TopicPartition{Topic: "orders", Index: 0}
+	require.NoError(t, w.produce(name, acksAll, testTimeout, "old"))
+	w.wipe(1)
+	w.restartCluster()
+	w.Kill(2)
+	w.topic("orders", 2, []int32{1, 2})
+	require.NoError(t, w.produce(name, acksLeader, testTimeout, "new"))
+
+	conn, req := w.dial(1), fetchRequest(name, 1, 0, 0)
+	req.ReplicaID = 2
+	for range 2 {
+		conn.send(req)
+		require.Equal(t, kerr.OffsetOutOfRange.Code, fetched(conn.receive(req, conn.next)).ErrorCode)
+		require.Zero(t, w.leaderOf(name).HighWatermark())
+	}
 }
