@@ -1,8 +1,10 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"io"
 	"time"
 )
 
@@ -60,42 +62,97 @@ func call[T any](ctx context.Context, w *world, peer string, handle func() (T, e
 	}
 }
 
-// link is a connection. It keeps the order of messages, and may break before a request or before its response.
-type link[Request, Response any] struct {
+// maxFrame is the size limit of a link, which stands for gRPC's 4 MiB.
+const maxFrame = 4096
+
+var errFrameTooLarge = errors.New("received message larger than max")
+
+// sized is a request that knows its size on the wire.
+type sized interface{ size() int }
+
+// link is a connection with the habits of a gRPC stream. It keeps the order of frames. Send returns once a frame is
+// buffered, and the end of the connection loses the buffers. Only Recv tells why it has ended.
+type link[Request sized, Response any] struct {
 	ctx       context.Context
+	end       context.CancelCauseFunc
 	requests  chan Request
 	responses chan Response
 }
 
-// dial connects to a peer, which sends the greetings and then handles each request.
-func dial[Request, Response any](ctx context.Context, w *world, peer string, handle func(Request) Response,
-	greetings ...Response) (*link[Request, Response], error) {
-	if w.fault() {
-		return nil, errOutage
+func newLink[Request sized, Response any](ctx context.Context) *link[Request, Response] {
+	const buffered = 16
+	ctx, end := context.WithCancelCause(ctx)
+	return &link[Request, Response]{ctx, end, make(chan Request, buffered), make(chan Response, buffered)}
+}
+
+// dial connects to a peer that handles each request. If report is not nil, the peer also sends its result at once, and
+// whenever it has been idle for a while. A dial may fail or hang. A connection may break or freeze for good, before a
+// request or before its response.
+func dial[Request sized, Response any](ctx context.Context, w *world, peer string, handle func(Request) Response,
+	report func() Response) (*link[Request, Response], error) {
+	if err := w.connectionFault(ctx); err != nil {
+		return nil, err
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	l := &link[Request, Response]{ctx, make(chan Request, 2), make(chan Response, 2)}
-	for _, r := range greetings {
-		l.responses <- r
-	}
-	go func() {
-		defer cancel(errOutage)
-		for {
-			request, err := take(ctx, l.requests)
-			if err != nil || w.fault() {
-				return
-			}
-			w.travel(peer)
-			if response := handle(request); w.fault() || give(ctx, l.responses, response) != nil {
-				return
-			}
-		}
-	}()
+	l := newLink[Request, Response](ctx)
+	go func() { l.end(l.serve(w, peer, handle, report)) }()
 	return l, nil
 }
 
-func (l *link[Request, Response]) Send(r Request) error    { return give(l.ctx, l.requests, r) }
+func (l *link[Request, Response]) serve(w *world, peer string, handle func(Request) Response, report func() Response) error {
+	var idle <-chan time.Time
+	for wait := time.Duration(0); ; wait = timeout / 2 {
+		if report != nil {
+			idle = time.After(wait)
+		}
+		var response Response
+		select {
+		case <-l.ctx.Done():
+			return nil
+		case <-idle:
+			w.travel(peer)
+			response = report()
+		case request := <-l.requests:
+			if err := cmp.Or(l.ctx.Err(), w.connectionFault(l.ctx)); err != nil {
+				return err
+			}
+			if w.travel(peer); request.size() > maxFrame {
+				return errFrameTooLarge
+			}
+			response = handle(request)
+		}
+		if err := w.connectionFault(l.ctx); err != nil {
+			return err
+		}
+		if err := give(l.ctx, l.responses, response); err != nil {
+			return err
+		}
+	}
+}
+
+// connectionFault usually returns nil. Otherwise it fails at once, or hangs until ctx ends.
+func (w *world) connectionFault(ctx context.Context) error {
+	if !w.fault() {
+		return nil
+	}
+	if w.intN(4) == 0 {
+		<-ctx.Done()
+	}
+	return cmp.Or(ctx.Err(), errOutage)
+}
+
+func (l *link[Request, Response]) Send(r Request) error {
+	if give(l.ctx, l.requests, r) != nil {
+		return io.EOF
+	}
+	return nil
+}
+
 func (l *link[Request, Response]) Recv() (Response, error) { return take(l.ctx, l.responses) }
+
+func (l *link[Request, Response]) Close() error {
+	l.end(nil)
+	return nil
+}
 
 func give[T any](ctx context.Context, c chan<- T, v T) error {
 	select {

@@ -3,6 +3,7 @@ package recipes
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 
 	"github.com/waitlist-go/waitlist"
@@ -13,17 +14,19 @@ import (
 // even if the caller has left. No list counts the callers that wait for a slot.
 //
 // It is for a fixed primary whose backups start empty. With elections or restarts, use term. To stop, shut down commits,
-// then cancel the streams, and close appended last: pending writes need both to commit.
+// then cancel the streams, and close appended last: pending writes need both to commit. A backup that the quorum did not
+// need may then lack the last entries.
 type primary struct {
 	commits  *waitlist.WatermarkList[uint64]
 	appended *waitlist.WatermarkList[uint64] // wakes the streams
 	slots    chan struct{}
+	maxSize  int // of a row; a larger one would break every stream, and could never leave the log
 
 	mu  sync.Mutex
 	log []row // the first has index 1
 }
 
-func newPrimary(quorum waitlist.Quorum, limit int) (*primary, error) {
+func newPrimary(quorum waitlist.Quorum, limit, maxSize int) (*primary, error) {
 	if limit < 1 {
 		return nil, errors.New("limit must be at least 1")
 	}
@@ -31,6 +34,7 @@ func newPrimary(quorum waitlist.Quorum, limit int) (*primary, error) {
 		commits:  waitlist.NewWatermarkList(uint64(0), waitlist.Options{Name: "commits"}),
 		appended: waitlist.NewWatermarkList(uint64(0), waitlist.Options{Name: "longpoll"}), // the alerts ignore this name
 		slots:    make(chan struct{}, limit),
+		maxSize:  maxSize,
 	}
 	p.commits.Appended(0)
 	if _, err := p.commits.SetQuorum(quorum, nil); err != nil {
@@ -40,6 +44,9 @@ func newPrimary(quorum waitlist.Quorum, limit int) (*primary, error) {
 }
 
 func (p *primary) write(ctx context.Context, r row) error {
+	if r.size() > p.maxSize {
+		return fmt.Errorf("row of %d bytes is over the limit of %d", r.size(), p.maxSize)
+	}
 	if ctx.Err() != nil { // select would choose at random
 		return context.Cause(ctx)
 	}

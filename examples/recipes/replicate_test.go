@@ -2,7 +2,9 @@ package recipes
 
 import (
 	"context"
+	"io"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,6 +20,8 @@ type indexedRow struct {
 	row   row
 }
 
+func (e indexedRow) size() int { return e.row.size() }
+
 type rowStream struct{ *link[indexedRow, uint64] }
 
 func (s rowStream) Send(index uint64, r row) error { return s.link.Send(indexedRow{index, r}) }
@@ -25,7 +29,7 @@ func (s rowStream) Send(index uint64, r row) error { return s.link.Send(indexedR
 func TestPrimary_BoundsItsLogAndBackupsGetItWithoutGaps(t *testing.T) {
 	simulate(t, func(w *world) {
 		limit := 1 + w.intN(5)
-		p, err := newPrimary(waitlist.Majority(roster.IDs(three...)...), limit)
+		p, err := newPrimary(waitlist.Majority(roster.IDs(three...)...), limit, maxFrame)
 		require.NoError(w, err)
 		var stored set[at[row]]
 		backups := map[string]*locked[[]row]{"a": {}, "b": {}, "c": {}}
@@ -42,9 +46,9 @@ func TestPrimary_BoundsItsLogAndBackupsGetItWithoutGaps(t *testing.T) {
 			}
 			go func() {
 				assert.ErrorIs(w, replicate(w.ctx, p, roster.ID(name), func(ctx context.Context) (stream, error) {
-					l, err := dial(ctx, w, name, store, store(indexedRow{}))
+					l, err := dial(ctx, w, name, store, func() uint64 { return store(indexedRow{}) })
 					return rowStream{l}, err
-				}, quiet), context.Canceled)
+				}, 2*timeout, quiet), context.Canceled)
 			}()
 		}
 		log := func() []row {
@@ -54,6 +58,9 @@ func TestPrimary_BoundsItsLogAndBackupsGetItWithoutGaps(t *testing.T) {
 		}
 		w.clients(func(ctx context.Context, _ int) error {
 			r := w.newRow()
+			if w.fault() {
+				r.value += strings.Repeat(" ", maxFrame)
+			}
 			err := p.write(ctx, r)
 			assert.True(w, err != nil || count(&stored, r) >= 2, "succeeded without a majority")
 			assert.LessOrEqual(w, len(log())-int(p.commits.Watermark()), limit, "uncommitted entries")
@@ -70,9 +77,8 @@ func TestPrimary_BoundsItsLogAndBackupsGetItWithoutGaps(t *testing.T) {
 // reports dials streams on which a backup reports these indexes, one for each, and which then break.
 func reports(stored ...uint64) func(context.Context) (stream, error) {
 	return func(ctx context.Context) (stream, error) {
-		ctx, cancel := context.WithCancel(ctx)
-		time.AfterFunc(time.Millisecond, cancel)
-		l := &link[indexedRow, uint64]{ctx: ctx, responses: make(chan uint64, 1)}
+		l := newLink[indexedRow, uint64](ctx)
+		time.AfterFunc(time.Millisecond, func() { l.end(errOutage) })
 		l.responses <- stored[0]
 		stored = stored[min(1, len(stored)-1):]
 		return rowStream{l}, nil
@@ -82,28 +88,47 @@ func reports(stored ...uint64) func(context.Context) (stream, error) {
 func TestReplicate_StopsAtABackupThatHasLostOrInventedEntries(t *testing.T) {
 	for _, stored := range []uint64{0, 2} {
 		synctest.Test(t, func(t *testing.T) {
-			p, err := newPrimary(waitlist.All(1, 2), 1)
+			p, err := newPrimary(waitlist.All(1, 2), 1, maxFrame)
 			require.NoError(t, err)
 			require.NoError(t, p.append(row{}, func(error) {}))
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			require.ErrorIs(t, replicate(ctx, p, 2, reports(1, stored), quiet), errDiverged)
+			require.ErrorIs(t, replicate(ctx, p, 2, reports(1, stored), timeout, quiet), errDiverged)
 		})
 	}
 }
 
 func TestReplicate_AckBeforeSetQuorumIsNotLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, err := newPrimary(waitlist.All(1), 1)
+		p, err := newPrimary(waitlist.All(1), 1, maxFrame)
 		require.NoError(t, err)
-		l := &link[indexedRow, uint64]{ctx: t.Context(), responses: make(chan uint64, 1)}
+		l := newLink[indexedRow, uint64](t.Context())
 		l.responses <- 0
-		err = streamLog(t.Context(), p, 2, func(context.Context) (stream, error) { return rowStream{l}, nil })
+		err = streamLog(t.Context(), p, 2, func(context.Context) (stream, error) { return rowStream{l}, nil }, timeout)
 		require.ErrorContains(t, err, "not in the quorum", "an open stream would never repeat its ack")
 	})
 }
 
+func TestReplicate_GivesTheCauseOfAStreamWhoseSendSaysOnlyEOF(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, err := newPrimary(waitlist.All(1), 1, maxFrame)
+		require.NoError(t, err)
+		require.NoError(t, p.append(row{}, func(error) {}))
+		err = streamLog(t.Context(), p, 1, func(ctx context.Context) (stream, error) {
+			l := newLink[indexedRow, uint64](ctx)
+			l.responses <- 0
+			time.AfterFunc(time.Millisecond, func() { l.end(errOutage) })
+			return endedStream{rowStream{l}}, nil
+		}, timeout)
+		require.Equal(t, errOutage, err)
+	})
+}
+
+type endedStream struct{ rowStream }
+
+func (endedStream) Send(uint64, row) error { return io.EOF }
+
 func TestPrimary_LimitThatAdmitsNoWriteIsRejected(t *testing.T) {
-	_, err := newPrimary(waitlist.All(1), 0)
+	_, err := newPrimary(waitlist.All(1), 0, maxFrame)
 	require.ErrorContains(t, err, "limit")
 }

@@ -16,6 +16,8 @@ import (
 //
 // g needs Config.PreferOutage, and writes must be idempotent. put returns a result for each item, because one status
 // for a whole RPC cannot say which items it blames: with Batch, one item's conflict would hide another's outage.
+//
+// Reject a batch that is too large for put before you call this, or each retry of it gets another 503.
 func writeBatch(ctx context.Context, g *fanout.Group[string], n int, replicas func(item int) []string,
 	put func(ctx context.Context, replica string, items []int) ([]fanout.Result[struct{}], error)) (status int, err error) {
 	majority := func(item int) ([]string, int, error) { return replicas(item), 0, nil }

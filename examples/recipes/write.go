@@ -3,24 +3,24 @@ package recipes
 import (
 	"context"
 	"errors"
-	"log/slog"
-	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/pipeline"
 )
 
 // node replicates writes over connections. A write succeeds only when a quorum has stored it. Each connection carries
-// the writes in the order in which they were added, and a broken connection fails none of them.
+// the writes in the order in which they were added, and one that breaks or stalls fails none of them before its deadline.
 //
 // Peers must tolerate duplicates, because the next connection repeats what they have not responded to. They must also
 // tolerate gaps: a write that has ended is not sent on a later connection.
+//
+// To stop, shut down writes, and wait for each connect to return. Every peer that is connected then has the last writes.
 type node struct {
-	writes *waitlist.WaitingList[uint64] // set its Capacity and MaxBacklog, which bound the memory
+	writes *waitlist.WaitingList[uint64] // set its Capacity, and keep MaxBatchBytes below the transport's limit
 	quorum waitlist.Quorum
 	lastID atomic.Uint64 // start at a random value, so that a restart reuses no id
-	log    *slog.Logger
+	opts   pipeline.Options
 }
 
 type message struct {
@@ -33,75 +33,55 @@ type response struct {
 	err error  // never a context error, which the client would take for its own
 }
 
-// conn ends with the context that it was dialed with, as a gRPC stream does. It needs a keepalive, so that it breaks
-// when its peer is dead.
+// conn is your transport, such as that of dialGRPC.
 type conn interface {
 	Send([]message) error
-	Recv() (response, error)
+	Recv() ([]response, error)
+	Close() error // makes Send and Recv return
 }
 
-var errConflict = errors.New("version conflict")
+var (
+	errConflict = errors.New("version conflict")
+	errStarting = errors.New("replica is starting")
+)
 
 // write calls reply exactly once. reply must not block.
 func (n *node) write(r row, reply func(error)) {
 	m := message{n.lastID.Add(1), r}
-	err := n.writes.Add(m.id, n.quorum, func(out waitlist.Outcome[uint64]) { reply(out.Reason()) }, waitlist.Message(m))
-	if err != nil {
+	done := func(out waitlist.Outcome[uint64]) { reply(out.Reason()) }
+	if err := n.writes.Add(m.id, n.quorum, done, waitlist.SizedMessage(m, r.size())); err != nil {
 		reply(err) // rejected, so the callback will not run
 	}
 }
 
 // connect keeps a connection to peer until ctx ends or the list has shut down. Run it for each member of the quorum.
-func (n *node) connect(ctx context.Context, peer waitlist.PeerID, dial func(context.Context) (conn, error)) {
-	for {
-		err := n.exchange(ctx, peer, dial)
-		if err == nil {
-			return
+// dial must return when its context ends.
+func (n *node) connect(ctx context.Context, peer waitlist.PeerID, dial func(context.Context) (conn, error)) error {
+	return pipeline.Run(ctx, n.writes, peer, func(ctx context.Context) (pipeline.Conn[message], error) {
+		c, err := dial(ctx)
+		if err != nil {
+			return pipeline.Conn[message]{}, err
 		}
-		n.log.Info("connection ended", "peer", peer, "err", err)
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-n.writes.Done():
-			return
-		case <-ctx.Done():
-			return
-		}
-	}
+		return pipeline.Conn[message]{Send: c.Send, Recv: func() (int, error) { return n.receive(peer, c) }, Close: c.Close}, nil
+	}, n.opts)
 }
 
-// exchange serves one connection. It returns nil if the list has shut down.
-func (n *node) exchange(ctx context.Context, peer waitlist.PeerID, dial func(context.Context) (conn, error)) error {
-	var reader sync.WaitGroup
-	defer reader.Wait()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	c, err := dial(ctx)
-	if err != nil {
-		return err
-	}
-	reader.Go(func() { cancel(n.receive(peer, c)) })
-	for batch := range waitlist.Outbox[message](ctx, n.writes, peer) {
-		if err := c.Send(batch); err != nil {
-			return err
-		}
-	}
-	return context.Cause(ctx)
-}
-
-// receive counts responses until the connection breaks. With the two classes, a client gets a conflict only if
-// conflicts alone defeat the quorum, and otherwise an outage, which it may retry.
-func (n *node) receive(peer waitlist.PeerID, c conn) error {
+// receive counts the responses of one frame. With the two classes, a client gets a conflict only if conflicts alone
+// defeat the quorum, and otherwise an outage, which it may retry.
+func (n *node) receive(peer waitlist.PeerID, c conn) (answered int, err error) {
 	const outage, conflict waitlist.Class = 0, 1
-	for {
-		switch r, err := c.Recv(); {
-		case err != nil:
-			return err
+	responses, err := c.Recv()
+	for _, r := range responses {
+		switch {
 		case r.err == nil:
 			n.writes.Ack(r.id, peer)
+		case errors.Is(r.err, errStarting):
+			return 0, r.err // a nack would be final, while the next connection sends the write again
 		case errors.Is(r.err, errConflict):
 			n.writes.NackAs(r.id, peer, r.err, conflict)
 		default:
 			n.writes.NackAs(r.id, peer, r.err, outage)
 		}
 	}
+	return len(responses), err
 }

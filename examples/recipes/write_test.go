@@ -3,39 +3,67 @@ package recipes
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/pipeline"
 )
 
-type messageConn struct{ *link[message, response] }
+type messages []message
 
-func (c messageConn) Send(batch []message) error {
+func (batch messages) size() (sum int) {
 	for _, m := range batch {
-		if err := c.link.Send(m); err != nil {
-			return err
-		}
+		sum += m.row.size()
 	}
-	return nil
+	return sum
 }
+
+type messageConn struct{ *link[messages, []response] }
+
+func (c messageConn) Send(batch []message) error { return c.link.Send(batch) }
 
 // startNode connects a node to three peers. accept returns the handler of a new connection.
 func startNode(w *world, opts waitlist.Options, accept func(peer string) func(message) error) *node {
-	n := &node{writes: waitlist.New[uint64](opts), quorum: waitlist.Majority(roster.IDs(three...)...), log: quiet}
+	n, _ := startConnections(w, opts, accept)
+	return n
+}
+
+// startConnections is startNode, and also returns a group that waits for each connect.
+func startConnections(w *world, opts waitlist.Options, accept func(peer string) func(message) error) (*node, *sync.WaitGroup) {
+	opts.MaxBatchBytes = maxFrame / 2
+	n := &node{
+		writes: waitlist.New[uint64](opts), quorum: waitlist.Majority(roster.IDs(three...)...),
+		opts: pipeline.Options{Timeout: 2 * timeout, Logger: quiet},
+	}
+	connections := new(sync.WaitGroup)
 	for _, peer := range three {
-		go n.connect(w.ctx, roster.ID(peer), func(ctx context.Context) (conn, error) {
-			handle := accept(peer)
-			l, err := dial(ctx, w, peer, func(m message) response { return response{m.id, handle(m)} })
-			return messageConn{l}, err
+		connections.Go(func() {
+			err := n.connect(w.ctx, roster.ID(peer), func(ctx context.Context) (conn, error) {
+				handle := accept(peer)
+				l, err := dial(ctx, w, peer, func(batch messages) (responses []response) {
+					for _, m := range batch {
+						responses = append(responses, response{m.id, handle(m)})
+					}
+					return responses
+				}, nil)
+				return messageConn{l}, err
+			})
+			assert.True(w, err == nil || w.ctx.Err() != nil, "%v", err)
 		})
 	}
-	return n
+	return n, connections
+}
+
+// newLargeRow returns a row of which a few fill a frame.
+func (w *world) newLargeRow() row {
+	r := w.newRow()
+	r.value += strings.Repeat(" ", w.intN(maxFrame/3))
+	return r
 }
 
 // await returns what start passes to its callback.
@@ -83,30 +111,64 @@ func TestWrite_SucceedsOnlyAtAMajorityAndIsSentInOrder(t *testing.T) {
 	})
 }
 
-func TestWrite_BrokenConnectionsFailNoWrite(t *testing.T) {
+func TestWrite_BrokenConnectionsAndStartingPeersFailNoWrite(t *testing.T) {
 	simulate(t, func(w *world) {
 		n := startNode(w, waitlist.Options{Timeout: faultsLast + recovery, MaxBacklog: 1}, func(string) func(message) error {
-			return func(message) error { return nil }
+			return func(message) error {
+				if w.fault() {
+					return errStarting
+				}
+				return nil
+			}
 		})
-		w.clients(func(context.Context, int) error {
-			err := await(func(done func(error)) { n.write(w.newRow(), done) })
-			assert.NoError(w, err)
-			return err
-		})
+		for ; w.faulty(); w.sleep(w.upTo(timeout / 4)) { // these pile up during an outage
+			n.write(w.newLargeRow(), func(err error) { assert.NoError(w, err) })
+			if w.fault() {
+				tooLarge := row{value: strings.Repeat(" ", maxFrame)}
+				assert.ErrorIs(w, await(func(done func(error)) { n.write(tooLarge, done) }), waitlist.ErrTooLarge)
+			}
+		}
+		assert.NoError(w, n.writes.Shutdown(w.ctx))
 	})
 }
 
-func TestConnect_StopsDialingAfterShutdown(t *testing.T) {
-	for _, dialErr := range []error{nil, errOutage} {
-		synctest.Test(t, func(t *testing.T) {
-			n := &node{writes: waitlist.New[uint64](waitlist.Options{}), log: quiet}
-			time.AfterFunc(time.Second, func() { n.writes.Close() })
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			n.connect(ctx, 1, func(ctx context.Context) (conn, error) {
-				return messageConn{&link[message, response]{ctx: ctx}}, dialErr
-			})
-			require.NoError(t, ctx.Err())
+func TestWrite_ShutdownLeavesNoAcknowledgedWriteInABuffer(t *testing.T) {
+	simulate(t, func(w *world) {
+		var stored set[at[row]]
+		n, connections := startConnections(w, waitlist.Options{}, func(peer string) func(message) error {
+			return func(m message) error {
+				if peer == "c" {
+					time.Sleep(10 * time.Millisecond)
+				}
+				stored.add(at[row]{peer, m.row})
+				return nil
+			}
 		})
-	}
+		time.Sleep(faultsLast + recovery)
+		var rows []row
+		for range 50 {
+			rows = append(rows, w.newLargeRow())
+			n.write(rows[len(rows)-1], func(err error) { assert.NoError(w, err) })
+		}
+		assert.NoError(w, n.writes.Shutdown(w.ctx))
+		connections.Wait()
+		for _, r := range rows {
+			assert.Equal(w, 3, count(&stored, r))
+		}
+	})
+}
+
+func TestWrite_ShutdownAmidFaultsIsBounded(t *testing.T) {
+	simulate(t, func(w *world) {
+		n, connections := startConnections(w, w.options(), func(string) func(message) error {
+			return func(message) error { return nil }
+		})
+		for w.sleep(w.upTo(timeout/4)) && w.intN(20) > 0 {
+			n.write(w.newLargeRow(), func(error) {})
+		}
+		assert.NoError(w, n.writes.Shutdown(w.ctx))
+		done := time.Now()
+		connections.Wait()
+		assert.LessOrEqual(w, time.Since(done), n.opts.Timeout)
+	})
 }

@@ -1,0 +1,96 @@
+package recipes
+
+import (
+	"io"
+	"math"
+	"net"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// proxy forwards TCP connections, and can freeze them, as a stopped process or a lost route does.
+type proxy struct {
+	address string
+	heldUp  chan struct{} // gets a signal when a connection is accepted during a freeze
+
+	mu       sync.Mutex
+	changed  sync.Cond
+	accepted int
+	frozen   int // the connections up to this number forward nothing
+}
+
+func listen(t *testing.T) net.Listener {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	return listener
+}
+
+func startProxy(t *testing.T, target string) *proxy {
+	listener := listen(t)
+	p := &proxy{address: listener.Addr().String(), heldUp: make(chan struct{}, 1000)}
+	p.changed.L = &p.mu
+	var tasks sync.WaitGroup
+	t.Cleanup(func() {
+		listener.Close()
+		p.thaw()
+		tasks.Wait()
+	})
+	tasks.Go(func() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			server, err := net.Dial("tcp", target)
+			if !assert.NoError(t, err) {
+				return
+			}
+			number := p.accept()
+			tasks.Go(func() { p.forward(number, client, server) })
+			tasks.Go(func() { p.forward(number, server, client) })
+		}
+	})
+	return p
+}
+
+func (p *proxy) accept() (number int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.accepted++; p.accepted <= p.frozen {
+		p.heldUp <- struct{}{}
+	}
+	return p.accepted
+}
+
+func (p *proxy) forward(number int, from io.Reader, to io.WriteCloser) {
+	defer to.Close()
+	for buffer := make([]byte, 32<<10); ; {
+		n, err := from.Read(buffer)
+		p.mu.Lock()
+		for number <= p.frozen {
+			p.changed.Wait()
+		}
+		p.mu.Unlock()
+		if err == nil {
+			_, err = to.Write(buffer[:n])
+		}
+		if err != nil {
+			return
+		}
+	}
+}
+
+// freeze stops all connections, also new ones. After acceptAgain, new ones work. After thaw, all do.
+func (p *proxy) freeze()      { p.change(func() { p.frozen = math.MaxInt }) }
+func (p *proxy) acceptAgain() { p.change(func() { p.frozen = p.accepted }) }
+func (p *proxy) thaw()        { p.change(func() { p.frozen = 0 }) }
+
+func (p *proxy) change(f func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	f()
+	p.changed.Broadcast()
+}
