@@ -5,7 +5,6 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/waitlist-go/waitlist"
 )
@@ -16,7 +15,7 @@ type cluster struct {
 	listeners map[string]net.Listener
 	pauses    map[string]*sync.RWMutex // locked while the node is paused
 	tasks     sync.WaitGroup
-	ctx       context.Context // ends the dialing
+	ctx       context.Context // ends the connections
 	cancel    context.CancelFunc
 
 	mu    sync.Mutex
@@ -40,7 +39,8 @@ func startCluster(clock waitlist.Clock, names ...string) (*cluster, error) {
 		c.nodes[name] = n
 		c.tasks.Go(func() { c.accept(n, name) })
 		for _, peer := range others {
-			c.tasks.Go(func() { c.redial(n, peer) })
+			dial := func(ctx context.Context) (net.Conn, error) { return c.dial(ctx, peer) }
+			c.tasks.Go(func() { _ = n.Replicate(c.ctx, peer, dial) }) // fails only when c.ctx ends
 		}
 	}
 	return c, nil
@@ -76,25 +76,10 @@ func (c *cluster) whilePaused(name string, f func() error) error {
 	return f()
 }
 
-func (c *cluster) redial(n *node, peer string) {
-	for {
-		if conn, err := c.dial(peer); err == nil {
-			n.Replicate(peer, conn)
-		}
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-n.list.Done():
-			return
-		case <-c.ctx.Done():
-			return
-		}
-	}
-}
-
-func (c *cluster) dial(peer string) (net.Conn, error) {
+func (c *cluster) dial(ctx context.Context, peer string) (net.Conn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	conn, err := new(net.Dialer).DialContext(c.ctx, "tcp", c.listeners[peer].Addr().String())
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", c.listeners[peer].Addr().String())
 	if err == nil {
 		c.conns = append(c.conns, conn)
 	}
@@ -114,7 +99,7 @@ func (c *cluster) breakConnections() {
 // isolate breaks all connections for good.
 func (c *cluster) isolate() {
 	c.cancel()
-	c.breakConnections()
+	c.breakConnections() // at once
 }
 
 func (c *cluster) stop() {

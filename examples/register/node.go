@@ -2,15 +2,18 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/pipeline"
 )
 
 const timeout, maxInFlight = time.Second, 1024
@@ -63,7 +66,7 @@ func newNode(self string, others []string, clock waitlist.Clock) *node {
 	n := &node{peers: waitlist.NewRoster(self)}
 	n.self, n.quorum = n.peers.ID(self), waitlist.Majority(append(n.peers.IDs(others...), n.peers.ID(self))...)
 	n.list = waitlist.New[uint64](waitlist.Options{
-		Timeout: timeout, Capacity: maxInFlight, MaxBacklog: maxBacklog, PeerName: n.peers.Label, Clock: clock,
+		Name: self, Timeout: timeout, Capacity: maxInFlight, MaxBacklog: maxBacklog, PeerName: n.peers.Label, Clock: clock,
 	})
 	n.leading.Store(new(leadership))
 	n.leading.Load().End(errNotLeader)
@@ -107,7 +110,7 @@ func (n *node) request(l *leadership, r row, reply func(newest row, err error)) 
 			}
 		}
 		reply(r, out.Err)
-	}, waitlist.Message(m), waitlist.InSession(&l.Session))
+	}, waitlist.SizedMessage(m, len(r.Value)), waitlist.InSession(&l.Session))
 	if err != nil {
 		reply(row{}, err) // rejected, so the callback will not run
 		return
@@ -142,50 +145,54 @@ func (n *node) store(m message) message {
 
 // Serve responds to another node's messages until conn breaks, and closes it.
 func (n *node) Serve(conn net.Conn) {
-	out := json.NewEncoder(conn)
-	readMessages(conn, func(m message) {
-		if out.Encode(n.store(m)) != nil {
-			conn.Close() // so that the other node dials again
-		}
-	})
-}
-
-// Replicate sends to a peer until conn breaks or the node has shut down, and closes conn. Unless the node has shut down,
-// dial and call it again: it resends what the peer has not responded to. A shutdown does not interrupt a write to a
-// stalled peer, so close the connections afterwards.
-func (n *node) Replicate(peer string, conn net.Conn) {
 	defer conn.Close()
-	id, out := n.peers.ID(peer), bufio.NewWriter(conn)
-	connected, broken := context.WithCancel(context.Background())
-	go func() {
-		defer broken()
-		readMessages(conn, func(m message) { n.receive(id, m) })
-	}()
-	encoder := json.NewEncoder(out)
-	for batch := range waitlist.Outbox[message](connected, n.list, id) {
-		for _, m := range batch {
-			_ = encoder.Encode(m) // Flush returns the first error
-		}
-		if out.Flush() != nil {
+	for in, out := bufio.NewScanner(conn), json.NewEncoder(conn); ; {
+		if m, err := readMessage(in); err != nil || out.Encode(n.store(m)) != nil {
 			return
 		}
 	}
 }
 
-// readMessages closes conn at its end, or at a line that is too long or no message.
-func readMessages(conn net.Conn, handle func(message)) {
-	defer conn.Close()
-	for in := bufio.NewScanner(conn); in.Scan(); {
-		var m message
-		if json.Unmarshal(in.Bytes(), &m) != nil {
-			return
+// Replicate keeps a connection to a peer, and sends it the requests. It returns when ctx ends, or when the node has shut
+// down and the peer has caught up or timed out.
+func (n *node) Replicate(ctx context.Context, peer string, dial func(context.Context) (net.Conn, error)) error {
+	id := n.peers.ID(peer)
+	return pipeline.Run(ctx, n.list, id, func(ctx context.Context) (pipeline.Conn[message], error) {
+		conn, err := dial(ctx)
+		if err != nil {
+			return pipeline.Conn[message]{}, err
 		}
-		handle(m)
+		in, out := bufio.NewScanner(conn), bufio.NewWriter(conn)
+		encoder := json.NewEncoder(out)
+		send := func(batch []message) error {
+			for _, m := range batch {
+				_ = encoder.Encode(m) // Flush returns the first error
+			}
+			return out.Flush()
+		}
+		recv := func() (answered int, err error) {
+			m, err := readMessage(in)
+			if err != nil {
+				return 0, err
+			}
+			n.receive(id, m)
+			return 1, nil
+		}
+		return pipeline.Conn[message]{Send: send, Recv: recv, Close: conn.Close}, nil
+	}, pipeline.Options{})
+}
+
+// readMessage fails at a line that is too long or no message.
+func readMessage(in *bufio.Scanner) (m message, err error) {
+	if !in.Scan() {
+		return m, cmp.Or(in.Err(), io.EOF)
 	}
+	err = json.Unmarshal(in.Bytes(), &m)
+	return m, err
 }
 
 // Shutdown lets writes finish until ctx ends. It rejects new requests, so a read that has not begun its write-back
-// fails with waitlist.ErrClosed.
+// fails with waitlist.ErrClosed. To let a slower peer get the last writes, then wait for each Replicate to return.
 func (n *node) Shutdown(ctx context.Context) error {
 	defer func() { <-n.list.Done() }() // every client has its reply
 	return n.list.Shutdown(ctx)

@@ -3,7 +3,9 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
+	"log/slog"
 	"net"
 	"strings"
 	"testing"
@@ -20,7 +22,10 @@ import (
 // The tests play the peers of one node. A FakeClock decides when a request times out, and synctest.Wait returns once the
 // node has handled all that it was sent, so nothing sleeps.
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	slog.SetDefault(slog.New(slog.DiscardHandler))
+	goleak.VerifyTestMain(m)
+}
 
 // withLeader runs test on ams, which leads term 1 of a cluster with these other members.
 func withLeader(t *testing.T, others []string, test func(*testing.T, *node, *waitlist.FakeClock)) {
@@ -44,9 +49,20 @@ type peer struct {
 func connect(t *testing.T, n *node, name string) peer {
 	near, far := net.Pipe()
 	t.Cleanup(func() { far.Close() })
-	go n.Replicate(name, near)
-	synctest.Wait()
+	replicateOn(t, n, name, near)
 	return peer{far, t, json.NewDecoder(far)}
+}
+
+// replicateOn gives the node these connections to a peer, one for each dial, and then refuses.
+func replicateOn(t *testing.T, n *node, name string, conns ...net.Conn) {
+	go n.Replicate(t.Context(), name, func(context.Context) (conn net.Conn, err error) {
+		if len(conns) == 0 {
+			return nil, errors.New("connection refused")
+		}
+		conn, conns = conns[0], conns[1:]
+		return conn, nil
+	})
+	synctest.Wait()
 }
 
 func (p peer) receive() (m message) {
@@ -171,7 +187,8 @@ func TestFailedWriteClosesItsConnection(t *testing.T) {
 		startWrite(n, "v")
 		near, far := net.Pipe()
 		require.NoError(t, near.SetWriteDeadline(time.Now().Add(time.Second)))
-		n.Replicate("fra", near)
+		replicateOn(t, n, "fra", near)
+		time.Sleep(time.Second)
 		_, err := far.Read(make([]byte, 1))
 		assert.Equal(t, io.EOF, err, "the leader's side")
 
@@ -181,6 +198,16 @@ func TestFailedWriteClosesItsConnection(t *testing.T) {
 		n.Serve(near)
 		_, err = far.Read(make([]byte, 1))
 		assert.Equal(t, io.EOF, err, "the replica's side")
+	})
+}
+
+func TestFrozenPeerIsDialedAgain(t *testing.T) {
+	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
+		frozen, _ := net.Pipe()
+		near, far := net.Pipe()
+		replicateOn(t, n, "fra", frozen, near)
+		peer{Conn: far}.ackAll()
+		assert.NoError(t, <-startWrite(n, "v"))
 	})
 }
 

@@ -86,7 +86,7 @@ func simulate(t *testing.T, seed uint64, bug func(*simulation)) (err error) {
 	s := &simulation{seed: seed, problems: map[error]bool{}}
 	synctest.Test(t, func(t *testing.T) {
 		s.start = time.Now()
-		s.connect([]string{"a", "b", "c", "d", "e"}[:3+2*(seed%2)])
+		s.connect(t, []string{"a", "b", "c", "d", "e"}[:3+2*(seed%2)])
 		s.nodes[0].Lead(1)
 		var clients sync.WaitGroup
 		for id := range uint64(8) {
@@ -108,7 +108,7 @@ func simulate(t *testing.T, seed uint64, bug func(*simulation)) (err error) {
 	return err
 }
 
-func (s *simulation) connect(names []string) {
+func (s *simulation) connect(t *testing.T, names []string) {
 	for i, name := range names {
 		s.nodes = append(s.nodes, newNode(name, slices.Concat(names[:i], names[i+1:]), nil))
 	}
@@ -118,24 +118,18 @@ func (s *simulation) connect(names []string) {
 			if i != j {
 				l := &link{latency: time.Duration(1+(i+2*j)%4) * time.Millisecond}
 				s.links[i] = append(s.links[i], l)
-				s.tasks.Go(func() { s.redial(l, from, to, names[j]) })
+				dial := func(context.Context) (net.Conn, error) { return s.dial(l, to), nil }
+				s.tasks.Go(func() { assert.NoError(t, from.Replicate(t.Context(), names[j], dial)) })
 			}
 		}
 	}
 }
 
-func (s *simulation) redial(l *link, from, to *node, name string) {
-	for {
-		near, far := net.Pipe()
-		l.current.Store(&near)
-		s.tasks.Go(func() { to.Serve(faultyConn{far, l, l.latency}) })
-		from.Replicate(name, faultyConn{near, l, 0})
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-from.list.Done():
-			return
-		}
-	}
+func (s *simulation) dial(l *link, to *node) net.Conn {
+	near, far := net.Pipe()
+	l.current.Store(&near)
+	s.tasks.Go(func() { to.Serve(faultyConn{far, l, l.latency}) })
+	return faultyConn{near, l, 0}
 }
 
 func (s *simulation) injectFaults(bug func(*simulation)) {
@@ -229,7 +223,7 @@ func (s *simulation) request(to int64, a access, done func()) {
 }
 
 // reachesMajority reports whether a node has had a majority for long enough to recover. A connection that breaks is
-// healthy, since it is dialed again at once.
+// healthy, since it is dialed again soon.
 func (s *simulation) reachesMajority(from int64) bool {
 	healthy := 1
 	for _, l := range s.links[from] {
