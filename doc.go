@@ -4,10 +4,11 @@
 // every participant has voted. A list holds the request meanwhile, with a quorum, a deadline and a callback. The callback
 // is called exactly once. No goroutine is blocked per request, and an idle list holds none.
 //
-// A [WaitingList] is keyed by anything comparable, such as a request id, and each entry has its own [Quorum]. With
-// [Outbox] it is also the send queue of your connections. A [WatermarkList] is keyed by log index, and its high watermark
-// completes requests in order. For quorum calls over unary gRPC or HTTP, start with
-// [github.com/waitlist-go/waitlist/fanout], which also does the fan-out.
+// A [WaitingList] is keyed by anything comparable, such as a request id, and each entry has its own [Quorum]. A
+// [WatermarkList] is keyed by log index, and its high watermark completes requests in order.
+//
+// Two packages also do the sending: [github.com/waitlist-go/waitlist/pipeline] on gRPC streams or TCP, and
+// [github.com/waitlist-go/waitlist/fanout] by unary gRPC or HTTP calls.
 //
 // # Lifecycle
 //

@@ -1,0 +1,133 @@
+package pipeline_test
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"log/slog"
+	"net"
+	"strconv"
+	"sync"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/pipeline"
+)
+
+type put struct {
+	id    uint64
+	value string
+}
+
+// dialReplica stands for net.Dialer.DialContext. The replica responds to each line with its id.
+func dialReplica(context.Context, waitlist.PeerID) (net.Conn, error) {
+	near, far := net.Pipe()
+	go func() {
+		defer far.Close()
+		for in := bufio.NewReader(far); ; {
+			var m put
+			if _, err := fmt.Fscanf(in, "%d %q\n", &m.id, &m.value); err != nil {
+				return
+			}
+			fmt.Fprintln(far, m.id)
+		}
+	}()
+	return near, nil
+}
+
+// Three replicas, on a protocol of lines.
+func ExampleRun() {
+	ctx := context.Background()
+	writes := waitlist.New[uint64](waitlist.Options{Name: "writes"})
+	majority := waitlist.Majority(1, 2, 3)
+
+	var runs sync.WaitGroup
+	for _, peer := range majority.Members() {
+		dial := func(ctx context.Context) (pipeline.Conn[put], error) {
+			conn, err := dialReplica(ctx, peer)
+			if err != nil {
+				return pipeline.Conn[put]{}, err
+			}
+			in, out := bufio.NewScanner(conn), bufio.NewWriter(conn)
+			return pipeline.Conn[put]{
+				Send: func(batch []put) error {
+					for _, m := range batch {
+						fmt.Fprintf(out, "%d %q\n", m.id, m.value)
+					}
+					return out.Flush()
+				},
+				Recv: func() (answered int, err error) {
+					if !in.Scan() {
+						return 0, cmp.Or(in.Err(), io.EOF)
+					}
+					id, err := strconv.ParseUint(in.Text(), 10, 64)
+					if err != nil {
+						return 0, err
+					}
+					writes.Ack(id, peer)
+					return 1, nil
+				},
+				Close: conn.Close,
+			}, nil
+		}
+		runs.Go(func() { pipeline.Run(ctx, writes, peer, dial, pipeline.Options{}) })
+	}
+
+	m := put{id: 42, value: "a=1"}
+	out, err := writes.Wait(ctx, m.id, majority, nil, waitlist.SizedMessage(m, len(m.value))) // Run sends it
+	fmt.Println(out.End, err)
+
+	if err := writes.Shutdown(ctx); err != nil {
+		log.Print(err)
+	}
+	runs.Wait() // for the slowest replica
+	// Output: reached <nil>
+}
+
+// To fail fast during an outage, mark the peer in dial.
+func ExampleRun_failFast() {
+	const peer waitlist.PeerID = 1
+	writes := waitlist.New[uint64](waitlist.Options{})
+	connect := func(context.Context) (pipeline.Conn[put], error) {
+		return pipeline.Conn[put]{}, errors.New("connection refused")
+	}
+
+	dial := func(ctx context.Context) (pipeline.Conn[put], error) {
+		conn, err := connect(ctx)
+		if err != nil {
+			writes.PeerDown(peer, err)
+		} else {
+			writes.PeerUp(peer)
+		}
+		return conn, err
+	}
+	var runs sync.WaitGroup
+	runs.Go(func() {
+		pipeline.Run(context.Background(), writes, peer, dial, pipeline.Options{Logger: slog.New(slog.DiscardHandler)})
+	})
+
+	out, _ := writes.Wait(context.Background(), 42, waitlist.All(peer), nil, waitlist.Message(put{id: 42}))
+	fmt.Println(errors.Is(out.Err, waitlist.ErrUnreachable))
+	writes.Close()
+	runs.Wait()
+	// Output: true
+}
+
+// A read on a net.Conn ignores the context, so a handshake needs something to interrupt it.
+func ExampleRun_handshake() {
+	handshake := func(ctx context.Context, conn net.Conn, in *bufio.Reader) error {
+		stop := context.AfterFunc(ctx, func() { conn.Close() })
+		defer stop()
+		_, err := in.ReadSlice('\n') // the peer's greeting
+		return err
+	}
+
+	conn, _ := net.Pipe() // to a peer that hangs
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel() // as Run does at its timeout
+	fmt.Println(handshake(ctx, conn, bufio.NewReader(conn)))
+	// Output: io: read/write on closed pipe
+}
