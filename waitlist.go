@@ -94,9 +94,10 @@ func (l *WaitingList[K]) add(key K, quorum Quorum, done Callback[K], opts []AddO
 // Wait parks a request, calls send, and blocks until the request or ctx ends. It returns the outcome and its Err. If
 // ctx has ended, or [WaitingList.Add] would fail, send is not called and the outcome's End is 0.
 //
-// send may be nil. It runs on this goroutine, may ack and nack, and must watch ctx itself if it can block. If it fails,
-// panics or exits, the entry ends as [EndSendFailed] with an error that matches send's. If ctx ends, the request ends
-// as [EndCanceled] with an error that matches ctx's error and cause, unless something else ended it first.
+// send may be nil. It runs on this goroutine, and may ack and nack. Neither a timeout nor a session interrupts it, so if
+// it can block, it must watch ctx and have a deadline of its own. If it fails, panics or exits, the entry ends as
+// [EndSendFailed] with an error that matches send's. If ctx ends, the request ends as [EndCanceled] with an error that
+// matches ctx's error and cause, unless something else ended it first.
 //
 // A deadline of ctx replaces [Options].Timeout, even if it is later. To cap it, pass the [Timeout] option: with that,
 // [OrJoin] or [Retain], the earlier of the two deadlines applies.
@@ -464,11 +465,12 @@ func (l *WaitingList[K]) PeerDown(peer PeerID, reason error) (ended int) {
 // for a peer that is not down. Once it has returned, no entry ends because that peer was down. Responses from while it
 // was down stay.
 //
-// To retire a peer for good:
+// To retire a peer for good, without failing a request:
 //
-//  1. Leave it out of new quorums, and call PeerDown, so that no request waits for it.
-//  2. Wait until the requests that name it have ended and settled, and you have read their outcomes.
-//  3. Call PeerUp, which makes the list forget the peer, and then [Roster.Forget].
+//  1. Leave it out of new quorums. Keep its connection, since requests in flight may need its ack.
+//  2. Let the longest timeout of those requests pass, so that all have ended.
+//  3. Close its connection, and call PeerDown, which settles any entry that still waits for it.
+//  4. Call PeerUp, which makes the list forget the peer, and then [Roster.Forget].
 func (l *WaitingList[K]) PeerUp(peer PeerID) {
 	if l.group != nil && l.engine.down.Load().Reason(uint64(peer)) != nil {
 		l.group.Reset(uint64(peer)) // first, so that a call that finds the peer up does not find it busy

@@ -451,3 +451,25 @@ func TestPeerUp_IsABarrier(t *testing.T) {
 	Audit(t, l)
 	require.NoError(t, l.Close())
 }
+
+// It follows the godoc of PeerUp.
+func TestPeerUp_RetiringAPeerWhileAnotherIsDownFailsNoRequest(t *testing.T) {
+	clock, peers := NewFakeClock(FakeStart), NewRoster("ams", "fra", "lon")
+	l := New[int](Options{Clock: clock, Timeout: time.Second, TrackPeers: true, PeerName: peers.Label})
+	ams, fra, lon := peers.ID("ams"), peers.ID("fra"), peers.ID("lon")
+	l.PeerDown(fra, ErrTest)
+	require.NoError(t, l.Add(1, Majority(ams, fra, lon), Ignore[int]))
+	require.NoError(t, l.Add(2, AtLeast(1, ams, lon), Ignore[int], OnSettled(Forever, func(Tally) {})))
+	l.AckBatch([]int{1, 2}, ams)
+
+	l.Ack(1, lon) // on the connection that it keeps for one timeout
+	clock.Advance(time.Second)
+	l.PeerDown(lon, ErrTest)
+	l.PeerUp(lon)
+	peers.Forget("lon")
+
+	require.Equal(t, Stats{Added: 2, Reached: 2}, l.Stats())
+	for _, p := range l.Peers() {
+		require.NotEqual(t, lon, p.Peer)
+	}
+}
