@@ -5,9 +5,11 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
 )
@@ -39,4 +41,31 @@ func TestShutdown_RequestThatSpansTwoListsFinishes(t *testing.T) {
 		assert.True(w, err == nil || grace.Err() != nil, "%v", err)
 		assert.Zero(w, unanswered.Load())
 	})
+}
+
+func TestShutdown_EndOfContextAbortsACallbackThatWaitsInALaterList(t *testing.T) {
+	for name, start := range map[string]func(first *waitlist.WaitingList[int]){
+		"it is waiting already": func(first *waitlist.WaitingList[int]) { first.Complete(1, nil) },
+		"the abort calls it":    func(*waitlist.WaitingList[int]) {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				opts := waitlist.Options{Timeout: time.Hour}
+				first, idle, last := waitlist.New[int](opts), waitlist.New[int](opts), waitlist.New[int](opts)
+				var waited error
+				require.NoError(t, first.Add(1, waitlist.External(), func(waitlist.Outcome[int]) {
+					_, waited = last.Wait(t.Context(), 1, waitlist.Majority(1, 2, 3), nil)
+				}))
+				go start(first)
+				synctest.Wait()
+
+				began := time.Now()
+				grace, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				require.ErrorIs(t, shutdown(grace, first, idle, last), context.DeadlineExceeded)
+				require.Equal(t, time.Second, time.Since(began))
+				require.ErrorIs(t, waited, waitlist.ErrClosed)
+			})
+		})
+	}
 }
