@@ -24,6 +24,7 @@ type cluster struct {
 	replicas    map[string]*replica
 	committed   []entry
 	committedIn map[uint64]uint64 // by term, the highest index that its leader has committed
+	isolated    []string          // these reach only each other
 }
 
 type replica struct {
@@ -38,17 +39,19 @@ type replica struct {
 	leader    *leader
 }
 
-// leader is a replica in a term that it has won. It keeps leading until it hears of a higher one.
+// leader is a replica in a term that it has won. It keeps leading until it hears of a higher one, or its recipe gives up.
 type leader struct {
 	*replica
 	number uint64
 	ended  bool
+	own    []entry // its log in this term, which no later leader overwrites
 
 	acked      func(ack)
-	startRound func() uint64
+	startRound func() (round uint64, leading bool)
 	stepDown   func()
 	write      func(ctx context.Context, value string) error
 	read       func(ctx context.Context) (string, error)
+	setVoter   func(name string, votes bool) // tries the next step toward that; nil if the voters are fixed
 }
 
 // leadFunc starts a recipe for a new leader, and sets the leader's functions.
@@ -61,6 +64,7 @@ func startCluster(w *world, lead leadFunc) *cluster {
 			applied: waitlist.NewWatermarkList(uint64(0), w.options())}
 	}
 	go c.holdElections()
+	go c.isolateLeaders()
 	return c
 }
 
@@ -79,6 +83,15 @@ func configOf(log []entry) config {
 	return config{1: 1, 2: 1, 3: 1}
 }
 
+func votersOf(log []entry) []string {
+	return slices.DeleteFunc(slices.Clone(five), func(name string) bool { return configOf(log)[roster.ID(name)] == 0 })
+}
+
+func (c *cluster) voters(l *leader) (names []string) {
+	c.locked(func() { names = votersOf(l.own) })
+	return names
+}
+
 func lastTerm(log []entry) uint64 {
 	if len(log) == 0 {
 		return 0
@@ -88,30 +101,32 @@ func lastTerm(log []entry) uint64 {
 
 // holdElections starts one at random while faults last, and whenever the latest term has no leader.
 func (c *cluster) holdElections() {
-	var won bool
+	var latest *leader
 	ballots := fanout.New[string](fanout.Config{Options: waitlist.Options{Timeout: timeout / 4, Shards: 1}})
 	for number := uint64(1); c.sleep(c.upTo(timeout / 10)); number++ {
-		if won && (!c.faulty() || c.intN(10) > 0) {
-			continue
-		}
-		candidate := c.replicas[five[c.intN(5)]]
-		var members config
-		c.locked(func() { members = configOf(candidate.log) })
-		if members[roster.ID(candidate.name)] > 0 {
-			won = c.elect(ballots, candidate, number)
+		r := c.replicas[five[c.intN(5)]]
+		var led, stands bool
+		c.locked(func() {
+			led = latest != nil && !latest.ended
+			stands = slices.Contains(votersOf(r.log), r.name) || slices.Contains(votersOf(r.log[:r.lastApply]), r.name)
+		})
+		if stands && (!led || c.faulty() && c.intN(10) == 0) {
+			latest = c.elect(ballots, r, number)
 		}
 	}
 }
 
-// elect needs no record of votes, since each term has one candidate.
-func (c *cluster) elect(ballots *fanout.Group[string], candidate *replica, number uint64) bool {
+// elect returns nil if the candidate loses. It needs no record of votes, since each term has one candidate.
+func (c *cluster) elect(ballots *fanout.Group[string], candidate *replica, number uint64) *leader {
 	c.observe(candidate, number)
 	var log []entry
 	var committed uint64
 	c.locked(func() { log, committed = candidate.log, candidate.lastApply })
-	voters := slices.DeleteFunc(slices.Clone(five), func(name string) bool { return configOf(log)[roster.ID(name)] == 0 })
-	_, err := fanout.Call(c.ctx, ballots, voters, func(ctx context.Context, name string) (struct{}, error) {
+	_, err := fanout.Call(c.ctx, ballots, votersOf(log), func(ctx context.Context, name string) (struct{}, error) {
 		return call(ctx, c.world, name, func() (_ struct{}, err error) {
+			if !c.connected(candidate.name, name) {
+				return struct{}{}, errOutage
+			}
 			voter := c.replicas[name]
 			c.observe(voter, number)
 			c.locked(func() {
@@ -124,13 +139,13 @@ func (c *cluster) elect(ballots *fanout.Group[string], candidate *replica, numbe
 		})
 	}, fanout.Options[string, struct{}]{})
 	if err != nil {
-		return false
+		return nil
 	}
-	l := &leader{replica: candidate, number: number}
+	l := &leader{replica: candidate, number: number, own: log}
 	c.lead(c, l, committed, uint64(len(log)), configOf(log))
 	c.locked(func() { candidate.leader = l })
 	go c.sendHeartbeats(l)
-	return true
+	return l
 }
 
 // observe makes a replica step down if it leads an earlier term.
@@ -138,9 +153,13 @@ func (c *cluster) observe(r *replica, number uint64) {
 	var l *leader
 	c.locked(func() { r.term, l = max(r.term, number), r.leader })
 	if l != nil && l.number < number {
-		l.stepDown()
-		c.locked(func() { l.ended = true })
+		c.depose(l)
 	}
+}
+
+func (c *cluster) depose(l *leader) {
+	l.stepDown()
+	c.locked(func() { l.ended = true })
 }
 
 func (c *cluster) enqueue(l *leader, e entry) {
@@ -148,17 +167,18 @@ func (c *cluster) enqueue(l *leader, e entry) {
 		assert.False(c, l.ended, "enqueued after the step down")
 		assert.EqualValues(c, len(l.log)+1, e.index)
 		l.log = append(slices.Clip(l.log), e)
+		l.own = l.log
 	})
 }
 
 // sendHeartbeats sends each member, the leader included, the whole log or a prefix.
 func (c *cluster) sendHeartbeats(l *leader) {
-	defer l.stepDown()
+	defer c.depose(l)
 	for ended := false; !ended && c.sleep(timeout/20+c.upTo(timeout/10)); {
 		c.travel(l.name) // a paused leader starts no round, and may be deposed with its last one acked
-		round := l.startRound()
+		round, leading := l.startRound()
 		c.locked(func() {
-			if ended = l.term > l.number; ended {
+			if ended = !leading || l.term > l.number; ended {
 				return
 			}
 			for _, name := range five {
@@ -168,7 +188,7 @@ func (c *cluster) sendHeartbeats(l *leader) {
 						log = log[:c.intN(len(log)+1)]
 					}
 					committed := min(l.lastApply, uint64(len(log)))
-					c.send(func() { c.follow(c.replicas[name], l, log, committed, round) }, l.name, name)
+					c.sendBetween(l.name, name, func() { c.follow(c.replicas[name], l, log, committed, round) })
 					if stale := (ack{roster.ID(name), l.number - 1, uint64(len(log)), round}); c.fault() {
 						go l.acked(stale) // as if it had been in flight since an earlier term
 					}
@@ -195,11 +215,11 @@ func (c *cluster) follow(r *replica, from *leader, log []entry, committed, round
 	if c.fault() {
 		a.index, a.round = a.index+1000, a.round+1000 // a faulty peer
 	}
-	c.send(func() {
+	c.sendBetween(r.name, from.name, func() {
 		var l *leader
 		c.locked(func() { l = from.replica.leader }) // by now it may lead a later term
 		l.acked(a)
-	}, r.name, from.name)
+	})
 }
 
 // commit checks and applies what a leader says has committed.
@@ -207,11 +227,11 @@ func (c *cluster) commit(l *leader, index uint64) {
 	valid := true
 	c.locked(func() {
 		if index > uint64(len(c.committed)) {
-			valid = assert.LessOrEqual(c, index, uint64(len(l.log)), "committed beyond the log") &&
-				assert.Equal(c, l.number, l.log[index-1].term, "committed an earlier term's entry by counting") &&
-				assert.GreaterOrEqual(c, c.holdersLocked(l.log[index-1]), 2, "committed on one replica")
+			valid = assert.LessOrEqual(c, index, uint64(len(l.own)), "committed beyond the log") &&
+				assert.Equal(c, l.number, l.own[index-1].term, "committed an earlier term's entry by counting") &&
+				assert.True(c, c.majorityHoldsLocked(l.own, index), "committed on a minority")
 			if valid {
-				c.committed = append(c.committed, l.log[len(c.committed):index]...)
+				c.committed = append(c.committed, l.own[len(c.committed):index]...)
 			}
 		}
 		c.committedIn[l.number] = max(c.committedIn[l.number], index)
@@ -221,13 +241,20 @@ func (c *cluster) commit(l *leader, index uint64) {
 	}
 }
 
-func (c *cluster) holdersLocked(e entry) (holders int) {
-	for _, r := range c.replicas {
-		if uint64(len(r.log)) >= e.index && r.log[e.index-1].term == e.term {
-			holders++
+// majorityHoldsLocked reports whether an entry is on a majority of some config that the leader has used since appending it.
+func (c *cluster) majorityHoldsLocked(log []entry, index uint64) bool {
+	for end := int(index); end <= len(log); end++ {
+		voters, holders := votersOf(log[:end]), 0
+		for _, name := range voters {
+			if held := c.replicas[name].log; uint64(len(held)) >= index && held[index-1].term == log[index-1].term {
+				holders++
+			}
+		}
+		if 2*holders > len(voters) {
+			return true
 		}
 	}
-	return holders
+	return false
 }
 
 func (c *cluster) apply(r *replica, upTo uint64) {

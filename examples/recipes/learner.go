@@ -10,6 +10,8 @@ import (
 var (
 	errChangePending = errors.New("the last change of config, or the term's first entry, has not committed")
 	errMember        = errors.New("peer is a member already")
+	errNotMember     = errors.New("peer is not a member")
+	errLastVoter     = errors.New("peer is the last voter")
 	errNotCaughtUp   = errors.New("peer is not a learner that has caught up")
 )
 
@@ -20,6 +22,13 @@ var (
 // Roster: another node, or this one after a restart, may number the peers differently.
 type config map[waitlist.PeerID]uint64
 
+func (c config) voters() (n uint64) {
+	for _, votes := range c {
+		n += votes
+	}
+	return n
+}
+
 // addLearner adds a member that is sent the log, but counts toward no quorum. A peer that has lost its data must return
 // under a new id.
 func (t *term) addLearner(peer waitlist.PeerID) error {
@@ -28,7 +37,7 @@ func (t *term) addLearner(peer waitlist.PeerID) error {
 	if _, member := t.config[peer]; member {
 		return errMember
 	}
-	return t.changeLocked(peer, 0)
+	return t.changeLocked(func(c config) { c[peer] = 0 })
 }
 
 // promote gives a learner a vote, but only if it holds this term's first entry, and all committed entries except at most
@@ -42,23 +51,43 @@ func (t *term) promote(peer waitlist.PeerID, maxLag uint64) error {
 	if t.config[peer] > 0 {
 		return nil
 	}
-	// A new leader's watermark may be too low, until its first entry commits.
-	if match, _ := t.commits.Match(peer); match < t.first || match+maxLag < t.commits.Watermark() {
+	match, _ := t.commits.Match(peer)
+	lag := max(t.commits.Watermark(), match) - match
+	if match < t.first || lag > maxLag { // a new leader's watermark may be too low, until its first entry commits
 		return errNotCaughtUp
 	}
-	return t.changeLocked(peer, 1)
+	return t.changeLocked(func(c config) { c[peer] = 1 })
+}
+
+// remove takes a voter or a learner out. Its acks stop counting at once, so a majority of the other voters must be up.
+// To replace a voter, add and promote the new one first. Shut the removed node down once the change has committed, and
+// no sooner: until then the cluster may need it, and afterwards its elections would disturb the leader.
+//
+// A leader may remove itself. It rejects new proposals, and leads until the change has committed. If its term ends
+// sooner, it must still stand for election, without counting its own vote (Ongaro's dissertation, section 4.2.2).
+func (t *term) remove(peer waitlist.PeerID) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	votes, member := t.config[peer]
+	if !member {
+		return errNotMember
+	}
+	if votes == t.config.voters() {
+		return errLastVoter
+	}
+	return t.changeLocked(func(c config) { delete(c, peer) })
 }
 
 // changeLocked changes one member at a time, so that every old majority overlaps every new one.
-func (t *term) changeLocked(peer waitlist.PeerID, votes uint64) error {
-	if t.ended {
+func (t *term) changeLocked(change func(config)) error {
+	if t.ended || t.config[t.self] == 0 {
 		return errNotLeader
 	}
 	if t.commits.Watermark() < t.configIndex {
 		return errChangePending
 	}
 	c := maps.Clone(t.config)
-	c[peer] = votes
+	change(c)
 	if err := t.setConfigLocked(c); err != nil {
 		return err
 	}
@@ -68,11 +97,7 @@ func (t *term) changeLocked(peer waitlist.PeerID, votes uint64) error {
 }
 
 func (t *term) setConfigLocked(c config) error {
-	var voters uint64
-	for _, votes := range c {
-		voters += votes
-	}
-	majority := waitlist.Weighted(voters/2+1, c)
+	majority := waitlist.Weighted(c.voters()/2+1, c)
 	for _, l := range []*waitlist.WatermarkList[uint64]{t.commits, t.rounds} {
 		if _, err := l.SetQuorum(majority, nil); err != nil {
 			return err

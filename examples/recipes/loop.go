@@ -2,13 +2,14 @@ package recipes
 
 import (
 	"context"
+	"time"
 
 	"github.com/waitlist-go/waitlist"
 )
 
 // leaderLoop is a term whose state belongs to one goroutine. It reports an index as committed only when a quorum holds
-// it and an entry of this term. It parks no request, so the list has no callback or timer, and only computes the commit
-// index. It needs the same elections, log matching and acks as term.
+// it and an entry of this term. It parks no request, so its lists have no callback or timer. Its voters are fixed.
+// It needs the same elections, log matching and acks as term, and heartbeats that every voter acks, the leader included.
 type leaderLoop struct {
 	term      uint64
 	voters    waitlist.Quorum
@@ -18,13 +19,17 @@ type leaderLoop struct {
 	commit    func(index uint64) // applies the log up to index, and replies to those clients
 }
 
-// run leads until ctx ends. The log ends at last, and is known to be committed up to committed. To step down, cancel ctx
-// and wait for run to return.
+// run leads until ctx ends, or returns errSteppedDown within two quorumTimeouts of being cut off from the quorum. Once it
+// has returned, stop the heartbeats and fail the clients that still wait. The log ends at last, and is known to be
+// committed up to committed.
 func (l *leaderLoop) run(ctx context.Context, committed, last uint64) error {
 	commits := waitlist.NewWatermarkList(committed, waitlist.Options{})
 	commits.BeginTerm(last + 1)
-	if _, err := commits.SetQuorum(l.voters, nil); err != nil {
-		return err
+	heard := waitlist.NewWatermarkList(uint64(0), waitlist.Options{}) // the last period in which a quorum has responded
+	for _, list := range []*waitlist.WatermarkList[uint64]{commits, heard} {
+		if _, err := list.SetQuorum(l.voters, nil); err != nil {
+			return err
+		}
 	}
 	appendEntry := func(command string) {
 		last++
@@ -32,14 +37,24 @@ func (l *leaderLoop) run(ctx context.Context, committed, last uint64) error {
 		l.enqueue(entry{term: l.term, index: last, command: command})
 	}
 	appendEntry("") // the no-op
+	period, periodEnds := uint64(1), time.After(quorumTimeout)
 	for {
 		select {
 		case command := <-l.proposals:
 			appendEntry(command)
 		case a := <-l.acks:
-			if a.term == l.term && commits.Ack(a.index, a.peer) == waitlist.AckDecided {
+			if a.term != l.term {
+				continue
+			}
+			heard.Ack(period, a.peer)
+			if commits.Ack(a.index, a.peer) == waitlist.AckDecided {
 				l.commit(commits.Watermark())
 			}
+		case <-periodEnds:
+			if heard.Watermark() < period {
+				return errSteppedDown
+			}
+			period, periodEnds = period+1, time.After(quorumTimeout)
 		case <-ctx.Done():
 			return nil
 		}

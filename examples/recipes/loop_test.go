@@ -13,8 +13,12 @@ import (
 )
 
 // The loop stands in for the Raft library that propose needs.
-func TestLoopAndPropose_AreLinearizableWhileLeadersChange(t *testing.T) {
-	simulate(t, func(w *world) { startCluster(w, leadByLoop).checkLinearizable() })
+func TestLoopAndPropose_AreLinearizableWhileLeadersChangeOrAreCutOff(t *testing.T) {
+	simulate(t, func(w *world) {
+		c := startCluster(w, leadByLoop)
+		c.checkLinearizable()
+		c.checkFailover()
+	})
 }
 
 func leadByLoop(c *cluster, l *leader, committed, last uint64, _ config) {
@@ -25,20 +29,23 @@ func leadByLoop(c *cluster, l *leader, committed, last uint64, _ config) {
 	}
 	leading, resign := context.WithCancel(context.Background())
 	stopped := make(chan struct{})
-	go func() {
-		defer close(stopped)
-		assert.NoError(c, loop.run(leading, committed, last))
-	}()
-
 	var term waitlist.Session
 	var endedAt atomic.Int64
-	l.startRound = func() uint64 { return 0 }
+	go func() {
+		defer close(stopped)
+		if err := loop.run(leading, committed, last); err != nil {
+			assert.ErrorIs(c, err, errSteppedDown)
+		}
+		resign()
+		endedAt.Store(int64(c.now()))
+		term.End(errSteppedDown)
+	}()
+
+	l.startRound = func() (uint64, bool) { return 0, leading.Err() == nil }
 	l.acked = func(a ack) { _ = give(leading, acks, a) } // dropped after the step down
 	l.stepDown = func() {
 		resign()
 		<-stopped
-		endedAt.CompareAndSwap(0, int64(c.now()))
-		term.End(errSteppedDown)
 	}
 	run := func(ctx context.Context, value string) (string, error) {
 		id, called := c.lastID.Add(1), c.now()

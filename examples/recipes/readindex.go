@@ -7,6 +7,8 @@ import "context"
 //
 // It confirms that the node still leads by waiting for a majority to ack a heartbeat that started after the call. Reads
 // share these rounds, and a later round makes up for a lost one. A peer must not ack once it has seen a higher term.
+// For faster reads, send a heartbeat early when rounds.Len is above 0.
+//
 // After any error, such as waitlist.ErrClosed when the term has ended, the read may be retried on any node.
 func (t *term) readIndex(ctx context.Context) (uint64, error) {
 	index := max(t.commits.Watermark(), t.first) // a new leader does not know how much has committed
@@ -14,14 +16,4 @@ func (t *term) readIndex(ctx context.Context) (uint64, error) {
 		return 0, err
 	}
 	return index, nil
-}
-
-// startRound returns the number to send in the next heartbeat. Call it from one goroutine. For faster reads, send a
-// heartbeat early when rounds.Len is above 0.
-//
-// The leader is one of the majority, so also pass acked an ack of this round in the leader's own name.
-func (t *term) startRound() uint64 {
-	round := t.round.Add(1)
-	t.rounds.Appended(round)
-	return round
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/waitlist-go/waitlist"
 )
@@ -13,17 +14,24 @@ var (
 	errSteppedDown = errors.New("leader stepped down; the result is not known") // the next leader may commit it
 )
 
+// quorumTimeout is how long a leader goes on without hearing from a majority. Make it your election timeout, which must
+// span several heartbeats.
+const quorumTimeout = time.Second
+
 // term is one term of a leader that counts acks itself. A proposal succeeds only when a majority of the voters holds
 // its entry, so that every later leader has it. Each term has its own lists, so no ack counts in another term.
+// A leader that is cut off from the majority steps down after quorumTimeout, which ends every proposal and read.
 //
 // Elections and log matching are yours, and must follow Raft. A peer acks an index only when its log is durable and
 // equals the leader's up to there. The leader's own disk acks like any other peer.
 type term struct {
+	self    waitlist.PeerID
 	number  uint64
 	first   uint64                          // the index of this term's first entry
 	commits *waitlist.WatermarkList[uint64] // by log index
-	rounds  *waitlist.WatermarkList[uint64] // by heartbeat: see readIndex
+	rounds  *waitlist.WatermarkList[uint64] // by heartbeat: see startRound
 	round   atomic.Uint64                   // the last round that has started
+	cutOff  *time.Timer                     // steps down, unless a round is confirmed first
 	enqueue func(entry)                     // hands an entry to the log writer under mu, so it must not block
 
 	mu          sync.Mutex
@@ -47,11 +55,11 @@ type ack struct {
 
 // beginTerm starts a term for a leader whose log ends at last, and is known to be committed up to committed. c is the
 // latest config in that log.
-func beginTerm(number, committed, last uint64, c config, enqueue func(entry)) (*term, error) {
-	t := &term{number: number, first: last + 1, last: last, configIndex: last + 1, enqueue: enqueue}
+func beginTerm(self waitlist.PeerID, number, committed, last uint64, c config, enqueue func(entry)) (*term, error) {
+	t := &term{self: self, number: number, first: last + 1, last: last, configIndex: last + 1, enqueue: enqueue}
 	t.commits = waitlist.NewWatermarkList(committed, waitlist.Options{
 		Capacity: 10_000,             // with no timeout, this bounds the uncommitted proposals
-		Timeout:  waitlist.Forever,   // a leader that loses its majority must step down
+		Timeout:  waitlist.Forever,   // an entry in the log may still commit, so only stepDown gives up on it
 		Executor: waitlist.InOrder(), // no callback runs under mu
 	})
 	t.rounds = waitlist.NewWatermarkList(uint64(0), waitlist.Options{Capacity: 10_000})
@@ -61,6 +69,7 @@ func beginTerm(number, committed, last uint64, c config, enqueue func(entry)) (*
 		return nil, err
 	}
 	t.appendLocked(entry{}) // a no-op, with which the entries of earlier terms commit
+	t.cutOff = time.AfterFunc(quorumTimeout, t.stepDown)
 	return t, nil
 }
 
@@ -76,7 +85,7 @@ func (t *term) appendLocked(e entry) {
 func (t *term) propose(command string, reply func(index uint64, err error)) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.ended {
+	if t.ended || t.config[t.self] == 0 { // a leader that is removing itself takes no more
 		return errNotLeader
 	}
 	err := t.commits.Add(t.last+1, func(out waitlist.Outcome[uint64]) { reply(out.Key, out.Err) })
@@ -90,14 +99,34 @@ func (t *term) propose(command string, reply func(index uint64, err error)) erro
 func (t *term) acked(a ack) (committed uint64) {
 	if a.term == t.number {
 		t.commits.Ack(a.index, a.peer)
-		t.rounds.Ack(a.round, a.peer)
+		t.ackRound(a.round, a.peer)
 	}
 	return t.commits.Watermark()
 }
 
-// stepDown ends the term. Once it has returned, nothing more is enqueued, and every reply has returned. Call it, and
-// drain the log writer, before the node accepts another leader's entries. Do not call it from a reply, or under a lock
-// that a reply takes.
+func (t *term) ackRound(round uint64, peer waitlist.PeerID) {
+	if t.rounds.Ack(round, peer) == waitlist.AckDecided {
+		t.cutOff.Reset(quorumTimeout)
+	}
+}
+
+// startRound returns the number to send in the next heartbeat. Call it from one goroutine, even while there are no
+// requests. If it reports false, the term is over: stop the heartbeats, call stepDown, and become a follower.
+func (t *term) startRound() (round uint64, leading bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if removed := t.config[t.self] == 0 && t.commits.Watermark() >= t.configIndex; removed || t.ended {
+		return 0, false
+	}
+	round = t.round.Add(1)
+	t.rounds.Appended(round)
+	t.ackRound(round, t.self)
+	return round, true
+}
+
+// stepDown ends the term, and may be called repeatedly. Once it has returned, nothing more is enqueued, and every reply
+// has returned. Call it, and drain the log writer, before the node accepts another leader's entries. Do not call it
+// from a reply, or under a lock that a reply takes.
 func (t *term) stepDown() {
 	t.mu.Lock() // waits for a proposal that is between Add and enqueue
 	t.ended = true

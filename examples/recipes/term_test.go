@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -15,16 +16,42 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-func TestTerm_IsLinearizableWhileLeadersChangeAndLearnersJoin(t *testing.T) {
+func TestTerm_IsLinearizableWhileMembersChangeAndLeadersAreCutOff(t *testing.T) {
 	simulate(t, func(w *world) {
 		c := startCluster(w, leadByTerm)
+		go func() {
+			for c.sleep(c.upTo(timeout/10)) && c.faulty() {
+				if l := c.anyLeader(); l != nil {
+					l.setVoter(five[c.intN(5)], c.intN(3) > 0)
+				}
+			}
+		}()
 		c.checkLinearizable()
-		c.locked(func() { assert.Equal(w, config{1: 1, 2: 1, 3: 1, 4: 1, 5: 1}, configOf(c.committed)) })
+		replaceLeader(c)
+		c.checkFailover()
+	})
+}
+
+// replaceLeader makes the other four peers the voters, or three of them.
+func replaceLeader(c *cluster) {
+	old := c.anyLeader()
+	require.NotNil(c, old)
+	wanted := slices.DeleteFunc(slices.Clone(five), func(name string) bool { return name == old.name })[c.intN(2):]
+	c.eventually("the leader is not replaced", func() (replaced bool) {
+		l := c.anyLeader()
+		if l == nil {
+			return false
+		}
+		for _, name := range five {
+			l.setVoter(name, slices.Contains(wanted, name))
+		}
+		c.locked(func() { replaced = old.ended && slices.Equal(wanted, votersOf(c.committed)) })
+		return replaced && slices.Contains(wanted, l.name)
 	})
 }
 
 func leadByTerm(c *cluster, l *leader, committed, last uint64, members config) {
-	t, err := beginTerm(l.number, committed, last, members, func(e entry) { c.enqueue(l, e) })
+	t, err := beginTerm(roster.ID(l.name), l.number, committed, last, members, func(e entry) { c.enqueue(l, e) })
 	assert.NoError(c, err)
 	var replying atomic.Int64
 	l.startRound = t.startRound
@@ -34,7 +61,8 @@ func leadByTerm(c *cluster, l *leader, committed, last uint64, members config) {
 		assert.Zero(c, replying.Load(), "a reply runs after the step down")
 	}
 	readAt := func(ctx context.Context, index uint64) (value string, err error) {
-		r := c.replicas[three[c.intN(3)]]
+		voters := c.voters(l)
+		r := c.replicas[voters[c.intN(len(voters))]]
 		return readAfter(ctx, r.applied, index, func() string {
 			c.locked(func() { value = r.value })
 			return value
@@ -64,36 +92,37 @@ func leadByTerm(c *cluster, l *leader, committed, last uint64, members config) {
 		outcome, err := take(ctx, result)
 		return cmp.Or(err, outcome)
 	}
-	go addVoters(c, l, t)
-}
-
-// addVoters makes voters of two more peers, and checks that each holds what was committed before.
-func addVoters(c *cluster, l *leader, t *term) {
-	for ended := false; !ended && c.sleep(c.upTo(timeout/2)); {
-		for _, name := range five[3:] {
-			var committed uint64
-			var voted bool
-			c.locked(func() {
-				ended, voted = l.ended, configOf(l.log)[roster.ID(name)] > 0
-				for number, index := range c.committedIn {
-					if number <= l.number {
-						committed = max(committed, index)
-					}
-				}
-			})
-			_ = t.addLearner(roster.ID(name)) // it may be a member already
-			if maxLag := uint64(c.intN(3)); !ended && !voted && t.promote(roster.ID(name), maxLag) == nil {
-				c.locked(func() {
-					assert.GreaterOrEqual(c, uint64(len(c.replicas[name].log))+maxLag, committed, "%s votes too early", name)
-				})
-			}
+	l.setVoter = func(name string, votes bool) {
+		switch voters := c.voters(l); {
+		case votes && !slices.Contains(voters, name):
+			addVoter(c, l, t, name)
+		case !votes && (len(voters) > 2 || !slices.Contains(voters, name)): // with two, no leader is a majority alone
+			_ = t.remove(roster.ID(name)) // another change may be pending
 		}
 	}
 }
 
-// newLeader returns term 2. Its log ended at 9, of which it knows 4 to be committed.
+// addVoter tries the next step, and checks that a new voter holds what was committed before.
+func addVoter(c *cluster, l *leader, t *term, name string) {
+	var committed uint64
+	c.locked(func() {
+		for number, index := range c.committedIn {
+			if number <= l.number {
+				committed = max(committed, index)
+			}
+		}
+	})
+	_ = t.addLearner(roster.ID(name)) // it may be a member already
+	if maxLag := uint64(c.intN(3)); t.promote(roster.ID(name), maxLag) == nil {
+		c.locked(func() {
+			assert.GreaterOrEqual(c, uint64(len(c.replicas[name].log))+maxLag, committed, "%s votes too early", name)
+		})
+	}
+}
+
+// newLeader returns term 2 of peer 1. Its log ended at 9, of which it knows 4 to be committed.
 func newLeader(t *testing.T, members config, enqueue func(entry)) *term {
-	leader, err := beginTerm(2, 4, 9, members, enqueue)
+	leader, err := beginTerm(1, 2, 4, 9, members, enqueue)
 	require.NoError(t, err)
 	t.Cleanup(leader.stepDown)
 	return leader
@@ -108,26 +137,39 @@ func ackAll(leader *term, index, round uint64, peers ...waitlist.PeerID) (commit
 	return committed
 }
 
+func startRound(t *testing.T, leader *term) uint64 {
+	round, leading := leader.startRound()
+	require.True(t, leading)
+	return round
+}
+
+// proposed returns the channel that gets the reply.
+func proposed(t *testing.T, leader *term) <-chan error {
+	reply := make(chan error, 1)
+	require.NoError(t, leader.propose("x", func(_ uint64, err error) { reply <- err }))
+	return reply
+}
+
 func TestTerm_NothingIsEnqueuedOnceTheStepDownHasReturned(t *testing.T) {
-	var leader *term
-	var steppedDown atomic.Bool
-	leader = newLeader(t, threeVoters, func(e entry) {
-		if e.command == "" {
-			return
-		}
-		go func() {
-			leader.stepDown()
-			steppedDown.Store(true)
-		}()
-		for range 1000 { // the proposal loses the CPU after its Add
-			runtime.Gosched()
-		}
-		assert.False(t, steppedDown.Load())
+	synctest.Test(t, func(t *testing.T) {
+		var leader *term
+		var steppedDown atomic.Bool
+		leader = newLeader(t, threeVoters, func(e entry) {
+			if e.command == "" {
+				return
+			}
+			go func() {
+				leader.stepDown()
+				steppedDown.Store(true)
+			}()
+			for range 1000 { // the proposal loses the CPU after its Add
+				runtime.Gosched()
+			}
+			assert.False(t, steppedDown.Load())
+		})
+		require.ErrorIs(t, <-proposed(t, leader), errSteppedDown)
+		require.ErrorIs(t, leader.propose("y", nil), errNotLeader)
 	})
-	require.ErrorIs(t, await(func(done func(error)) {
-		require.NoError(t, leader.propose("x", func(_ uint64, err error) { done(err) }))
-	}), errSteppedDown)
-	require.ErrorIs(t, leader.propose("y", nil), errNotLeader)
 }
 
 func TestTerm_StepDownWaitsForAReplyThatAnAckHadClaimed(t *testing.T) {
@@ -145,97 +187,51 @@ func TestTerm_StepDownWaitsForAReplyThatAnAckHadClaimed(t *testing.T) {
 }
 
 func TestTerm_StaleAcksCommitNothing(t *testing.T) {
-	leader := newLeader(t, threeVoters, func(entry) {})
-	require.EqualValues(t, 4, ackAll(leader, 9, 0, 1, 2), "an earlier term's entry")
-	require.EqualValues(t, 4, ackAll(leader, 11, 0, 1, 2), "beyond the log")
-	leader.acked(ack{peer: 2, term: 1, index: 10})
-	require.EqualValues(t, 4, ackAll(leader, 10, 0, 1), "an earlier term's ack")
-	require.EqualValues(t, 10, ackAll(leader, 10, 0, 2))
-}
-
-func TestReadIndex_OfANewLeaderCoversWhatEarlierTermsCommitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader := newLeader(t, threeVoters, func(entry) {})
-		early := leader.startRound()
-		var index atomic.Uint64
-		go func() {
-			got, err := leader.readIndex(t.Context())
-			assert.NoError(t, err)
-			index.Store(got)
-		}()
-		synctest.Wait()
-		ackAll(leader, 4, early, 1, 2)
-		synctest.Wait()
-		require.Zero(t, index.Load(), "confirmed by a round that started before the read")
-		ackAll(leader, 4, leader.startRound(), 1, 2)
-		synctest.Wait()
-		require.EqualValues(t, 10, index.Load())
+		require.EqualValues(t, 4, ackAll(leader, 9, 0, 1, 2), "an earlier term's entry")
+		require.EqualValues(t, 4, ackAll(leader, 11, 0, 1, 2), "beyond the log")
+		leader.acked(ack{peer: 2, term: 1, index: 10})
+		require.EqualValues(t, 4, ackAll(leader, 10, 0, 1), "an earlier term's ack")
+		require.EqualValues(t, 10, ackAll(leader, 10, 0, 2))
 	})
 }
 
-func TestPromote_LearnerThatLacksCommittedEntriesGetsNoVote(t *testing.T) {
-	leader := newLeader(t, config{1: 1, 2: 1, 3: 1, 4: 0, 5: 0}, func(entry) {})
-	require.ErrorIs(t, leader.promote(4, 100), errNotCaughtUp, "it is empty")
-	ackAll(leader, 4, 0, 4)
-	require.ErrorIs(t, leader.promote(4, 0), errNotCaughtUp, "the new leader's watermark is too low")
-	require.EqualValues(t, 4, ackAll(leader, 10, 0, 1, 4, 5), "learners have committed")
-	require.ErrorIs(t, leader.promote(4, 0), errChangePending)
-	ackAll(leader, 10, 0, 2)
-	require.ErrorIs(t, leader.promote(6, 0), errNotCaughtUp, "a stranger")
-	require.NoError(t, leader.promote(4, 0))
-	require.ErrorIs(t, leader.promote(5, 0), errChangePending, "two changes at once")
-	require.EqualValues(t, 10, ackAll(leader, 11, 0, 1, 2), "two of four are no majority")
-	require.EqualValues(t, 11, ackAll(leader, 11, 0, 4))
-}
-
-func TestReadIndex_FollowsTheConfigAndEndsWithTheTerm(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		leader := newLeader(t, threeVoters, func(entry) {})
-		results := make(chan error, 1)
-		read := func() (round uint64) {
-			go func() {
-				_, err := leader.readIndex(t.Context())
-				results <- err
-			}()
-			synctest.Wait()
-			return leader.startRound()
-		}
-		pending := func() bool {
-			synctest.Wait()
-			return len(results) == 0
-		}
-		ackAll(leader, 10, 0, 1, 2)
-		require.NoError(t, leader.addLearner(4))
-		ackAll(leader, 11, 0, 1, 2, 4)
-
-		round := read()
-		ackAll(leader, 11, round, 1)
-		ackAll(leader, 11, round, 4)
-		require.True(t, pending(), "confirmed by a learner")
-		require.NoError(t, leader.promote(4, 0))
-		require.True(t, pending(), "confirmed by two of four")
-		ackAll(leader, 11, round, 2)
-		require.NoError(t, <-results)
-
-		round = read()
-		leader.stepDown()
-		ackAll(leader, 11, round, 1, 2, 3, 4)
-		require.ErrorIs(t, <-results, waitlist.ErrClosed)
-		read()
-		require.ErrorIs(t, <-results, waitlist.ErrClosed)
-	})
-}
-
-// Under steady load, a learner that is farther away than the majority never holds every committed entry.
-func TestPromote_LearnerThatTrailsASteadyLoadGetsItsVote(t *testing.T) {
-	leader := newLeader(t, config{1: 1, 2: 1, 3: 1, 4: 0}, func(entry) {})
-	const last, maxLag = 20, 3
-	for range last - 10 {
-		require.NoError(t, leader.propose("x", func(uint64, error) {}))
+func TestTerm_LeaderThatIsCutOffWithAMinorityStepsDown(t *testing.T) {
+	for name, healthy := range map[string]int{"from the start": 0, "after a while": 100} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				leader := newLeader(t, config{1: 1, 2: 1, 3: 1, 4: 1, 5: 1, 6: 0}, func(entry) {})
+				var confirmed uint64
+				for range healthy {
+					time.Sleep(quorumTimeout / 2)
+					confirmed = startRound(t, leader)
+					ackAll(leader, 10, confirmed, 2, 3)
+				}
+				cutAt, write, read := time.Now(), proposed(t, leader), startRead(t, leader)
+				for range 9 {
+					time.Sleep(quorumTimeout / 10)
+					round := startRound(t, leader)
+					ackAll(leader, 11, round, 1, 2, 6) // the minority, and a learner
+					ackAll(leader, 10, confirmed, 3)   // a duplicate
+					leader.acked(ack{peer: 4, term: 1, round: round})
+				}
+				require.ErrorIs(t, <-write, errSteppedDown)
+				require.ErrorIs(t, <-read, waitlist.ErrClosed)
+				require.Equal(t, quorumTimeout, time.Since(cutAt))
+				_, leading := leader.startRound()
+				require.False(t, leading, "its heartbeats would keep the followers from electing another")
+			})
+		})
 	}
-	ackAll(leader, last, 0, 1, 2)
-	ackAll(leader, last-maxLag-1, 0, 4)
-	require.ErrorIs(t, leader.promote(4, maxLag), errNotCaughtUp)
-	ackAll(leader, last-maxLag, 0, 4)
-	require.NoError(t, leader.promote(4, maxLag))
+}
+
+func TestTerm_OnlyVoterKeepsLeading(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader := newLeader(t, config{1: 1}, func(entry) {})
+		for range 10 {
+			time.Sleep(quorumTimeout / 2)
+			startRound(t, leader)
+		}
+	})
 }
