@@ -237,7 +237,8 @@ groups:
             says which.
 
       # ---- Peers: one warning for each peer of a list ----
-      # The first to fire keeps the others quiet.
+      # The first to fire keeps the others quiet. A last clause with "or" keeps it firing while the peer is down, silent or
+      # failing. Otherwise it would resolve when the fault changes, minutes before the next one fires.
 
       # A silent peer counts as failing if some of its RPCs return while many time out.
       - record: peer:waitlist_peer_state:failing
@@ -251,6 +252,8 @@ groups:
         expr: |
           max by (job, instance, list, peer) (waitlist_peer_state{state="down"}) == 1
             unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerDown", alertstate="firing"}
+          or max by (job, instance, list, peer) (ALERTS{alertname="WaitlistPeerDown", alertstate="firing"})
+            and on (job, instance, list, peer) max_over_time(waitlist_peer_state{state=~"down|silent|failing"}[1m15s]) == 1
         for: 2m
         labels:
           severity: warning
@@ -263,6 +266,8 @@ groups:
         expr: |
           max by (job, instance, list, peer) (changes(waitlist_peer_down[15m]) and waitlist_peer_down) >= 5
             unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerFlapping", alertstate="firing"}
+          or max by (job, instance, list, peer) (ALERTS{alertname="WaitlistPeerFlapping", alertstate="firing"})
+            and on (job, instance, list, peer) max_over_time(waitlist_peer_state{state=~"down|silent|failing"}[1m15s]) == 1
         labels:
           severity: warning
         annotations:
@@ -276,6 +281,8 @@ groups:
             unless peer:waitlist_peer_state:failing == 1
             unless on (job, instance, list) list:waitlist_parked:exempt
             unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerSilent", alertstate="firing"}
+          or max by (job, instance, list, peer) (ALERTS{alertname="WaitlistPeerSilent", alertstate="firing"})
+            and on (job, instance, list, peer) max_over_time(waitlist_peer_state{state=~"down|silent|failing"}[1m15s]) == 1
         for: 1m15s
         labels:
           severity: warning
@@ -294,6 +301,8 @@ groups:
             unless on (job, instance, list, peer) min_over_time(waitlist_peer_state{state="down"}[3m]) == 1
             unless on (job, instance, list) list:waitlist_parked:exempt
             unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerFailing", alertstate="firing"}
+          or max by (job, instance, list, peer) (ALERTS{alertname="WaitlistPeerFailing", alertstate="firing"})
+            and on (job, instance, list, peer) max_over_time(waitlist_peer_state{state=~"down|silent|failing"}[1m15s]) == 1
         for: 4m
         labels:
           severity: warning
@@ -307,6 +316,8 @@ groups:
             and on (job, instance, list, peer) max_over_time(waitlist_peer_slowed[3m]) == 1
             unless on (job, instance, list) list:waitlist_parked:exempt
             unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerSlow", alertstate="firing"}
+          or max by (job, instance, list, peer) (ALERTS{alertname="WaitlistPeerSlow", alertstate="firing"})
+            and on (job, instance, list, peer) max_over_time(waitlist_peer_state{state=~"down|silent|failing"}[1m15s]) == 1
         for: 5m
         labels:
           severity: warning

@@ -170,6 +170,75 @@ func TestOutage_PagesOnceAndClearsWithinThreeMinutes(t *testing.T) {
 	}
 }
 
+func TestOutage_AllDisksFullPagesLateUnlessTheErrorBlamesThePeer(t *testing.T) {
+	const critical = `count by (alertname) (ALERTS{alertstate="firing", severity="critical"})`
+	for page, s := range map[string]struct {
+		err          error
+		quiet, fires time.Duration
+	}{
+		"MostRequestsNacked": {errFull, 7 * time.Minute, 9 * time.Minute},
+		"Unreachable":        {errOutage, 0, 3 * time.Minute},
+	} {
+		t.Run(page, func(t *testing.T) {
+			t.Parallel()
+			in := incident{fault: responds("abc", ms, s.err)}.withDefaults()
+			expectAll(t, in.play(t), in.scrape, in.evaluation, query(in.start+s.quiet, critical, nil),
+				query(in.start+s.fires, critical, alerts(page)), query(in.repair()+3*time.Minute, critical, nil))
+		})
+	}
+}
+
+func TestPeerWarning_IsUnbrokenWhileTheFaultChangesAndEndsAfterTheRepair(t *testing.T) {
+	const warnings = `count by (alertname, peer) (ALERTS{alertstate="firing"})`
+	hung, killed, slowed := hangs("c"), responds("c", 0, errOutage), delays("c", 60*ms)
+	markedDown := func(r *read) { r.down = true }
+	const minute = time.Minute
+	for name, s := range map[string]struct {
+		first, second effect
+		change        time.Duration // from the start of the first fault; the warning fires by then
+		warning       string
+		clears        time.Duration // after the repair
+	}{
+		"hangs and is killed":           {hung, killed, 4 * minute, "PeerSilent:c", 3 * minute},
+		"hangs and is marked down":      {hung, markedDown, 5 * minute, "PeerSilent:c", 3 * minute},
+		"hangs and is killed in a loop": {hung, func(r *read) { []effect{killed, hung}[r.n/90%2](r) }, 5 * minute, "PeerSilent:c", 3 * minute},
+		"crashes and then hangs":        {killed, hung, 7 * minute, "PeerFailing:c", 7 * minute},
+		"crashes and is marked down":    {killed, markedDown, 7 * minute, "PeerFailing:c", 7 * minute},
+		"flaps and stays down":          {func(r *read) { r.down = r.n/30%2 == 0 }, markedDown, 4 * minute, "PeerFlapping:c", 3 * minute},
+		"slows down and hangs":          {slowed, hung, 8 * minute, "PeerSlow:c", 3 * minute},
+		"slows down and is killed":      {slowed, killed, 8 * minute, "PeerSlow:c", 3 * minute},
+		"is marked up while it hangs":   {markedDown, hung, 4 * minute, "PeerDown:c", 3 * minute},
+		"is marked up while it is dead": {markedDown, killed, 4 * minute, "PeerDown:c", 3 * minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			in := incident{length: s.change + 17*minute, evaluation: 30 * time.Second}.withDefaults()
+			var wasDown bool
+			in.fault, in.always = all(), func(r *read) {
+				if at := time.Duration(r.n) * in.gap; at >= in.start && at < in.start+s.change {
+					s.first(r)
+				} else if at >= in.start && at < in.repair() {
+					s.second(r)
+				}
+				if r.down {
+					r.group.PeerDown("c", errOutage)
+				} else if wasDown {
+					r.group.PeerUp("c")
+				}
+				wasDown = r.down
+			}
+			queries := []object{query(in.end(), everFired, alerts(s.warning))}
+			for at := in.start + s.change + minute; at <= in.repair(); at += in.evaluation {
+				queries = append(queries, query(at, warnings, alerts(s.warning)))
+			}
+			for at := in.repair() + s.clears; at <= in.end(); at += in.evaluation {
+				queries = append(queries, query(at, warnings, nil))
+			}
+			expectAll(t, in.play(t), in.scrape, in.evaluation, queries...)
+		})
+	}
+}
+
 func TestAlerts_BlameNoHealthyPeerAndIgnoreBlips(t *testing.T) {
 	slow, mostlyImpatient := delays("abc", 40*ms), all(impatient, every(5, func(r *read) { r.deadline = 0 }))
 	for name, s := range map[string]struct {

@@ -46,6 +46,7 @@ type read struct {
 	responses []response
 	opts      fanout.Options[string, int]
 	skip      bool
+	down      bool // a failure detector suspects c
 	deadline  time.Duration
 	itemErr   func(peer string, item int) error // makes it a Gather of 20 items
 }
