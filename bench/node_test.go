@@ -1,0 +1,138 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/bench/baselines"
+	"github.com/waitlist-go/waitlist/bench/wire"
+	"github.com/waitlist-go/waitlist/pipeline"
+)
+
+// nodeShape is a coordinator with three replicas on loopback TCP, all in this process. A frozen replica reads nothing.
+type nodeShape struct {
+	writers, frozen int
+	timeout         time.Duration
+}
+
+// backlog is the default of MaxBacklog, or room for twice what is in flight.
+func (s nodeShape) backlog() int { return max(4096, 2*s.writers) }
+
+type writeFunc func(context.Context, wire.Write) error
+
+// A startNode serves these connections until ctx ends.
+type startNode func(ctx context.Context, tasks *sync.WaitGroup, conns []*wire.Conn, s nodeShape) writeFunc
+
+var nodes = []struct {
+	name  string
+	start startNode
+}{{"waitlist", pipelineNode}, {"plain", handWrittenNode(false)}, {"yielding", handWrittenNode(true)}}
+
+func pipelineNode(ctx context.Context, tasks *sync.WaitGroup, conns []*wire.Conn, s nodeShape) writeFunc {
+	l := waitlist.New[uint64](waitlist.Options{Timeout: s.timeout, MaxBacklog: s.backlog()})
+	for i, conn := range conns {
+		peer := waitlist.PeerID(i)
+		dial := func(context.Context) (pipeline.Conn[wire.Write], error) {
+			return pipeline.Conn[wire.Write]{
+				Send: func(batch []wire.Write) error {
+					for _, w := range batch {
+						conn.Buffer(w)
+					}
+					return conn.Flush()
+				},
+				Recv: func() (int, error) {
+					ids, err := conn.Responses()
+					l.AckBatch(ids, peer)
+					return len(ids), err
+				},
+				Close: conn.Close,
+			}, nil
+		}
+		tasks.Go(func() { _ = pipeline.Run(ctx, l, peer, dial, pipeline.Options{Timeout: time.Hour}) })
+	}
+	majority := waitlist.Majority(0, 1, 2)
+	return func(ctx context.Context, w wire.Write) error {
+		_, err := l.Wait(ctx, w.ID, majority, nil, waitlist.SizedMessage(w, w.Size()))
+		return err
+	}
+}
+
+func handWrittenNode(yield bool) startNode {
+	return func(ctx context.Context, tasks *sync.WaitGroup, conns []*wire.Conn, s nodeShape) writeFunc {
+		return baselines.StartNode(ctx, tasks, conns, s.timeout, s.backlog(), yield).Write
+	}
+}
+
+// start connects a node to its replicas, until the test ends.
+func (s nodeShape) start(tb testing.TB, start startNode) writeFunc {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(tb, err)
+	defer listener.Close()
+	tasks := new(sync.WaitGroup)
+	tb.Cleanup(tasks.Wait)
+	var conns []*wire.Conn
+	for replica := range 3 {
+		near, err := net.Dial("tcp", listener.Addr().String())
+		require.NoError(tb, err)
+		far, err := listener.Accept()
+		require.NoError(tb, err)
+		tb.Cleanup(func() { far.Close() })
+		if conns = append(conns, wire.NewConn(near)); replica >= s.frozen {
+			tasks.Go(func() { wire.Serve(far) })
+		}
+	}
+	return start(tb.Context(), tasks, conns, s)
+}
+
+// measure times writers that each block on one write after another. Each has a context of its own, as a handler does.
+func (s nodeShape) measure(b *testing.B, start startNode) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+	write, value := s.start(b, start), make([]byte, 100)
+	var lastID atomic.Uint64
+	warmUp := uint64(min(b.N, 50_000)) // enough to fill a frozen replica's socket
+	var writers sync.WaitGroup
+	for range s.writers {
+		writers.Go(func() {
+			ctx, cancel := context.WithCancel(b.Context())
+			defer cancel()
+			for id := lastID.Add(1); id <= warmUp+uint64(b.N); id = lastID.Add(1) {
+				if id == warmUp {
+					b.ResetTimer()
+				}
+				must(write(ctx, wire.Write{ID: id, Value: value}))
+			}
+		})
+	}
+	writers.Wait()
+	b.StopTimer()
+}
+
+// BenchmarkNode runs on two processors. Give it many more writes than writers with -benchtime.
+func BenchmarkNode(b *testing.B) {
+	for _, s := range []nodeShape{{writers: 1}, {writers: 64}, {writers: 1024}, {writers: 10_240}, {writers: 64, frozen: 1}, {writers: 1024, frozen: 1}} {
+		s.timeout = time.Minute
+		for _, n := range nodes {
+			b.Run(fmt.Sprintf("writers=%d/frozen=%d/impl=%s", s.writers, s.frozen, n.name), func(b *testing.B) { s.measure(b, n.start) })
+		}
+	}
+}
+
+func TestNodes_NeedAMajority(t *testing.T) {
+	for _, n := range nodes {
+		t.Run(n.name, func(t *testing.T) {
+			write := nodeShape{frozen: 1, timeout: time.Hour}.start(t, n.start)
+			require.NoError(t, write(t.Context(), wire.Write{ID: 1, Value: []byte("v")}))
+			write = nodeShape{frozen: 2, timeout: 50 * time.Millisecond}.start(t, n.start)
+			require.ErrorContains(t, write(t.Context(), wire.Write{ID: 1, Value: []byte("v")}), "timed out")
+		})
+	}
+}
