@@ -29,8 +29,8 @@ var (
 	// ErrInvalidQuorum rejects a quorum that is malformed or can never be met.
 	ErrInvalidQuorum = errors.New(prefix + "invalid quorum")
 
-	// ErrInvalidOption rejects an option that the call does not take, or with a nil callback, or (except for [Timeout])
-	// with a duration that is not positive, or with a negative size, even if a later one would override it.
+	// ErrInvalidOption rejects an option that the call does not take. It also rejects one with a nil callback, a negative
+	// size, or (except for [Timeout]) a duration that is not positive. A later option of the same kind does not excuse it.
 	ErrInvalidOption = errors.New(prefix + "invalid option")
 
 	// ErrTooLarge rejects a request whose [SizedMessage] is larger than [Options].MaxBatchBytes.

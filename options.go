@@ -20,17 +20,17 @@ type Options struct {
 
 	// Timeout is how long an entry may stay parked by default. Zero means 10 seconds; see also [Forever].
 	//
-	// It does not limit a Wait whose ctx has a deadline: that replaces it, even if it is an hour away, unless the Wait
-	// has [OrJoin] or [Retain]. To cap such a Wait, pass it the [Timeout] option.
+	// If the ctx of a Wait has a deadline, that replaces Timeout, even if it is an hour away. To cap such a Wait, pass it
+	// the [Timeout] option. A Wait with [OrJoin] or [Retain] is always capped.
 	Timeout time.Duration
 
 	// SweepInterval is the least time between two sweeps, so an entry may expire that much late. On the system clock
 	// zero means 1 ms, and the maximum is a minute. On another, zero means no limit.
 	SweepInterval time.Duration
 
-	// PeerName names peers in errors, logs, the debug page and the metrics; pass [Roster.Label]. MarshalJSON keeps the
-	// ids, except in error texts, and so do a [Quorum]'s own String and Err. With it, the error of a timeout also says
-	// who has not responded or lacks the index, so match that with [errors.Is].
+	// PeerName names peers in errors, logs, the debug page and the metrics; pass [Roster.Label]. With it, the error of a
+	// timeout also names the peers that are missing, so match that error with [errors.Is]. Ids remain in a [Quorum]'s own
+	// String and Err, and in JSON outside of error texts.
 	//
 	// It is called only to print a peer, with no lock held. A name is cut at 256 bytes and escaped. If it is empty or
 	// PeerName panics, the id is used.
@@ -59,20 +59,21 @@ type Options struct {
 	// block, give each a goroutine with func(run func()) { go run() }: under InOrder, one that blocks delays all later
 	// replies.
 	//
-	// It is called with no lock held, for each callback, including those of OnSettled and Remind. It must call run
-	// once, on any goroutine; a second call does nothing. Its queue must be unbounded, and accept work until Done is
-	// closed. Only a FIFO queue on one goroutine keeps the order of a WatermarkList. If it panics or exits before
-	// calling run, the callback runs in place. That panic counts as the callback's. An Executor costs a reading of the
-	// clock.
+	// The Executor is called with no lock held, for each callback, including those of OnSettled and Remind. It must call
+	// run once, on any goroutine; a second call does nothing. Its queue must be unbounded, and accept work until Done is
+	// closed. Only a FIFO queue on one goroutine keeps the order of a WatermarkList.
+	//
+	// If the Executor panics or exits before it calls run, the callback runs in place, and the panic counts as the
+	// callback's. With an Executor, the list reads its clock when requests end.
 	Executor func(run func())
 
 	// OnPanic recovers panics in callbacks. Without it a panic propagates, which on a goroutine of the list ends the
 	// process.
 	OnPanic func(key, value any, stack []byte)
 
-	// OnEnd is the hook for metrics. It is called for each end that Stats counts, right before the callback, which runs
-	// even if OnEnd panics. For a Wait it is called after the wake-up, and never on the Executor. It costs a reading of
-	// the clock.
+	// OnEnd is the hook for metrics. It is called for each end that Stats counts, right before the callback. The callback
+	// runs even if OnEnd panics. For a Wait, OnEnd is called after the wake-up, and never on the Executor. With OnEnd, the
+	// list reads its clock when requests end.
 	OnEnd func(Ended)
 
 	// MaxBacklog is how many messages each [Outbox] loop holds for a peer that is slow. Zero means 4,096. These include
@@ -213,9 +214,9 @@ func SizedMessage(v any, bytes int) AddOption {
 // OnSettled calls f once with the final tally, when the entry has ended and its stragglers have responded. Use it for
 // hints and read repair. Check [Tally.End] first: after a failed send every member is missing.
 //
-// An entry that has ended is settling until every member has responded or is down, the list is closed, or the
-// time since the Add reaches within. Meanwhile it counts responses, uses capacity, and keeps its key. Under
-// [External] it settles at once. If you never sent to a member, nack on its behalf, as described at
+// An entry that has ended is settling until every member has responded or is down. within limits that, and counts from
+// the Add. Closing the list also settles the entry. Meanwhile it counts responses, uses capacity, and keeps its key.
+// Under [External] it settles at once. If you never sent to a member, nack on its behalf, as described at
 // [WaitingList.Peers].
 //
 // f runs like a callback, after those of the entry, but possibly before a Wait has returned.
@@ -236,14 +237,15 @@ func Remind(after time.Duration, f func(Tally) (again time.Duration)) AddOption 
 // every retry gets its result. Key by request id, never by the data being read. The list compares only keys, so see
 // examples/recipes in the repository for an idempotent receiver.
 //
-// The entry lives until its timeout, even if contexts and sessions have ended all its requests, so end it with
-// [WaitingList.FailAll] if it must not outlive a term. Without requests it counts as Retained in [Stats], and Len, the
-// end counters and [Options].OnEnd leave it out. A failed send still ends it.
-//
 // After a success, the outcome is retained until the entry has settled and d has passed since the end. A join gets it
 // at once, even if the list is full or peers are down, and does not extend d. Each such join counts as a request.
-// Meanwhile it uses capacity, Has is true, and Add gets [ErrDuplicateKey]. A failure is not retained, so peers must
-// still tolerate duplicates.
+// Meanwhile the outcome uses capacity, Has is true, and Add gets [ErrDuplicateKey]. A failure is not retained, so peers
+// must still tolerate duplicates.
+//
+// The entry stays parked until its timeout, even if contexts and sessions have ended all its requests. A failed send
+// still ends it. If it must not outlive a term, end it with [WaitingList.FailAll].
+//
+// An entry without requests counts as Retained in [Stats]. Len, the end counters and [Options].OnEnd leave it out.
 func Retain(d time.Duration) AddOption {
 	return AddOption{kind: retainOption, span: d, invalid: d <= 0}
 }

@@ -22,9 +22,11 @@ type Outcome[K comparable] struct {
 // Reason returns the error to act on: nil after a success, a peer's own error after [EndUnreachable], and otherwise
 // Err. Log Err, which names all the peers that failed.
 //
-// The peer's error is of the [Class] that alone defeats the quorum. If none does, it is the latest in the
-// lowest-numbered class, which may be [Inconclusive]. So two conflicts and an outage give a conflict, and an ack, a
-// conflict and an outage give the outage, in any order.
+// The peer's error is of the [Class] that alone defeats the quorum. If no class does, it is the latest error of the
+// lowest-numbered class, which may be [Inconclusive]. For a majority of three, in any order of responses:
+//
+//	conflict, conflict, outage   a conflict
+//	ack, conflict, outage        the outage
 //
 // A peer's error may be a context error although your client is still waiting, so take a status code from End, as
 // waitlistgrpc.StatusOf does.

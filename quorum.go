@@ -90,7 +90,8 @@ func AtLeastOf(n int, parts ...Quorum) Quorum {
 // is never [Unreachable]. Its commit index is that of q.
 func Answered(q Quorum) Quorum { return planned(threshold.Answered(q.tree())) }
 
-// External is the quorum of a request that no peer decides, but [WaitingList.Complete] or the like. It has no members.
+// External is the quorum of a request that no peer decides. End it yourself, as with [WaitingList.Complete]. It has no
+// members.
 func External() Quorum { return external }
 
 var external = built(threshold.External())
@@ -155,7 +156,7 @@ func enter(r *threshold.Rule, set []uint64, peers []PeerID) {
 }
 
 // CommittedIndex returns the largest index that a quorum of members holds, or 0 if the quorum is invalid or external.
-// It calls match once for each member, in ascending order, for the index up to which that holds everything.
+// match returns the index up to which a member holds everything. It is called once for each member, in ascending order.
 func (q Quorum) CommittedIndex(match func(PeerID) uint64) uint64 {
 	r, err := q.compiled()
 	if err != nil {

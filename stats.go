@@ -82,8 +82,8 @@ type PeerStatus struct {
 	Down error // the reason given to PeerDown, or nil
 
 	// Requests counts the entries that have named the peer, in Add, Wait or SetQuorum. Answers counts its acks and nacks,
-	// including late ones, but not AckDuplicate or AckNotMember; one that matches no counted request may be left out.
-	// Both are 0 without [Options].TrackPeers.
+	// including late ones. It leaves out those that get AckDuplicate or AckNotMember, and may leave out one that matches
+	// no counted request. Both are 0 without [Options].TrackPeers.
 	Requests, Answers uint64
 }
 

@@ -128,9 +128,10 @@ func (l *WaitingList[K]) Wait(ctx context.Context, key K, quorum Quorum, send fu
 // retained outcome (see [Retain]) before Join returns, unless there is an [Options].Executor.
 //
 // The request shares the entry's quorum, tally and deadline, and counts in Len and Capacity. done is called exactly
-// once: when the entry ends, after the callbacks of earlier requests, or when one of its own sessions ends. The entry
-// ends when its last request leaves, unless it has Retain. If its deadline was that of a Wait's ctx, those who stay get
-// Options.Timeout from when that Wait leaves.
+// once, when the entry or one of the request's own sessions ends. An entry's callbacks run in order of arrival.
+//
+// The entry ends when its last request leaves, unless it has Retain. If a Wait's ctx was the entry's deadline and that
+// Wait leaves, the entry gets a new deadline, Options.Timeout from then.
 //
 // An error matches [ErrNotParked] and the first of these that applies: [ErrNilCallback], [ErrInvalidOption],
 // [ErrClosed], [ErrSessionEnded], [ErrUnknownKey], [ErrDuplicateKey] (the entry is settling), [ErrFull].
@@ -212,10 +213,11 @@ func (l *WaitingList[K]) Nack(key K, peer PeerID, reason error) AckResult {
 
 // NackAs is [WaitingList.Nack] with an error class, by which [Outcome.Reason] picks the error to report.
 //
-// The entry ends as [EndUnreachable] when the nacks of one class alone defeat the quorum, or when every member with a
-// vote has responded or is down. So after nacks of mixed classes it waits for the other voters, and even an ack can end
-// it as unreachable. A peer's first nack stands, even against a [Fatal] one. Under [Answered], every class but Fatal
-// simply counts as a response.
+// The entry ends as [EndUnreachable] as soon as the nacks of one class alone defeat the quorum. If only mixed classes
+// do, it waits until every member with a vote has responded or is down. So even an ack can end it as unreachable.
+//
+// A peer's first nack stands, even against a [Fatal] one. Under [Answered], every class but Fatal simply counts as a
+// response.
 func (l *WaitingList[K]) NackAs(key K, peer PeerID, reason error, class Class) AckResult {
 	r := &response{value: orNoReason(reason), nack: true, class: class}
 	if class == Fatal {

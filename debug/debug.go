@@ -12,9 +12,14 @@ import (
 // Source is a list that the page can show. Both *[waitlist.WaitingList] and
 // *[waitlist.WatermarkList] implement it.
 //
-// A wrapper should embed its list. One that only forwards Done, PeerHealth (or else Peers), Quorum,
-// Watermark and Match has its peers judged by what changes between loads. Do not wrap the list of
-// a fanout group: that hides the group's names, latencies and hedges.
+// To wrap a list, embed it. A wrapper that only forwards methods loses detail:
+//
+//   - Peers are shown only if it has PeerHealth or Peers, or for a log Quorum, Watermark and Match.
+//   - They are judged by what changes from one load to the next.
+//   - With Peers but no PeerHealth, their failures are not counted.
+//   - Without Done, it is never shown as closed.
+//
+// Do not wrap the list of a fanout group, since that hides the group's names, latencies and hedges.
 type Source[K comparable] interface {
 	Name() string
 	Stats() waitlist.Stats

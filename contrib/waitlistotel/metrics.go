@@ -82,10 +82,15 @@ func (m *Metrics) Instrument(opts waitlist.Options) waitlist.Options {
 	return m.lists.Instrument(opts)
 }
 
-// List is what [Watch] reads. [*waitlist.WaitingList] and [*waitlist.WatermarkList] implement
-// it. A wrapper should embed its list. One that only forwards PeerHealth, or Quorum, Watermark and
-// Match, has its peers judged by what changes between readings, and with only Peers it has no
-// failures. Any wrapper hides a fanout group's names, hedges and RPCs.
+// List is what [Watch] reads. [*waitlist.WaitingList] and [*waitlist.WatermarkList] implement it.
+//
+// To wrap a list, embed it. A wrapper that only forwards methods loses detail:
+//
+//   - Peers are shown only if it has PeerHealth or Peers, or for a log Quorum, Watermark and Match.
+//   - They are judged by what changes from one collection to the next.
+//   - With Peers but no PeerHealth, their failures are not counted.
+//
+// Do not wrap the list of a fanout group, since that hides the group's names, hedges and RPCs.
 type List[K comparable] interface {
 	Name() string
 	Stats() waitlist.Stats
