@@ -21,7 +21,8 @@ import (
 //
 // A loop first yields the messages that peer has not responded to, and then each one that is added under a quorum that
 // names peer. It blocks while there is none. Messages come in the order in which they were added, and none comes twice in
-// one loop. The next loop repeats those without a response, so peers must tolerate duplicates.
+// one loop. The next loop repeats those without a response, so peers must tolerate duplicates. What was written
+// to an old connection may even reach the peer after what is written to the new one.
 //
 // A batch has 1 to 256 messages, whose sizes add up to at most [Options].MaxBatchBytes, and belongs to the caller. It
 // does not wait to fill, so flush once for each. No lock is held in the loop's body, so it may call any method, and a

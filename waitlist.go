@@ -471,8 +471,9 @@ func (l *WaitingList[K]) PeerDown(peer PeerID, reason error) (ended int) {
 //
 //  1. Leave it out of new quorums. Keep its connection, since requests in flight may need its ack.
 //  2. Let the longest timeout of those requests pass, so that all have ended.
-//  3. Close its connection, and call PeerDown, which settles any entry that still waits for it.
-//  4. Call PeerUp, which makes the list forget the peer, and then [Roster.Forget].
+//  3. Stop whatever dials or probes it, such as its pipeline.Run, and wait for that to return.
+//  4. Call PeerDown, which settles any entry that still waits for it.
+//  5. Call PeerUp, which makes the list forget the peer, and then [Roster.Forget].
 func (l *WaitingList[K]) PeerUp(peer PeerID) {
 	if l.group != nil && l.engine.down.Load().Reason(uint64(peer)) != nil {
 		l.group.Reset(uint64(peer)) // first, so that a call that finds the peer up does not find it busy

@@ -103,7 +103,7 @@ func (c *connection[M]) watch() error {
 		case <-listDone:
 			listDone, drainEnds = nil, time.After(c.timeout)
 		case <-drainEnds:
-			return fmt.Errorf("shutdown: the peer has not caught up within %v", c.timeout)
+			return fmt.Errorf("shutdown: after %v, the peer may still lack %d or more messages", c.timeout, c.debt.state().unanswered)
 		case <-c.ctx.Done():
 			return nil
 		}

@@ -98,7 +98,7 @@ func ExampleRun_failFast() {
 	dial := func(ctx context.Context) (pipeline.Conn[put], error) {
 		conn, err := connect(ctx)
 		if err != nil {
-			writes.PeerDown(peer, err)
+			writes.PeerDown(peer, fmt.Errorf("dial: %v", err)) // not %w: its status is not for clients
 		} else {
 			writes.PeerUp(peer)
 		}

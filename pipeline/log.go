@@ -38,10 +38,10 @@ func (r *reporter) failed(ctx context.Context, cause error) {
 	}
 }
 
-// working records that a connection has lasted, and has not left its first messages unanswered.
+// working records that a connection has lasted, and has either delivered a frame or been sent nothing.
 func (r *reporter) working(ctx context.Context) {
 	if r.failures > 0 {
-		r.log(ctx, slog.LevelInfo, "pipeline: connection restored")
+		r.log(ctx, slog.LevelInfo, "pipeline: reconnected")
 		r.failures = 0
 	}
 }

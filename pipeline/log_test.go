@@ -25,13 +25,13 @@ func TestLog_EachLossAndRecoveryHasALine(t *testing.T) {
 			sleep(2 * time.Second)
 			assert.Equal(b, []string{
 				`level=WARN msg="pipeline: connection failed" list=writes peer=fra failures=1 err="receive: connection reset"`,
-				`level=INFO msg="pipeline: connection restored" list=writes peer=fra failures=1`,
+				`level=INFO msg="pipeline: reconnected" list=writes peer=fra failures=1`,
 			}, b.log.take())
 		}
 	})
 }
 
-func TestLog_FrozenPeerThatAcceptsConnectionsIsNotRestored(t *testing.T) {
+func TestLog_FrozenPeerThatAcceptsConnectionsHasNotRecovered(t *testing.T) {
 	inBubble(t, waitlist.Options{}, func(b *bench) {
 		b.add(1)
 		b.start(pipeline.Options{Timeout: 2 * time.Second})

@@ -44,8 +44,8 @@ type Options struct {
 	// send heartbeats.
 	Timeout time.Duration
 
-	// Logger is told when a working connection is lost, and when the peer is back. Other failures get about one line in
-	// 10 seconds. Nil means [slog.Default].
+	// Logger is told when a working connection is lost, and when a new one has lasted. Other failures get about one
+	// line in 10 seconds. Nil means [slog.Default].
 	Logger *slog.Logger
 }
 
@@ -58,9 +58,9 @@ type Options struct {
 // that owes responses and delivers no frame for [Options].Timeout. An idle connection stays, and a pause of this process
 // is not held against the peer. Run never marks the peer as down, so an outage fails no request before its deadline.
 //
-// During a shutdown of the list, Run keeps dialing for the parked requests. Once the list is done, Run dials no more, and
-// waits up to Timeout for the peer to respond to all that is left. So to let a slower peer get the last writes, shut the
-// list down, and wait for Run to return before you cancel ctx.
+// During a shutdown of the list, Run keeps dialing for the parked requests. Once the list is done, Run dials no more. If it
+// is connected, it waits up to Timeout for the peer to respond to all that is left, and returns nil either way. So to let
+// a slower peer get the last writes, shut the list down, and wait for Run to return before you cancel ctx.
 //
 // Two Runs for one peer each send everything. Run panics if Timeout is negative, if dial or a function of a Conn is nil,
 // or if a message is not an M.

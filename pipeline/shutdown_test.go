@@ -85,7 +85,7 @@ func TestShutdown_IsBoundedDespiteHeartbeats(t *testing.T) {
 		}
 		c.requireStall(timeout / 4)
 		assert.NoError(b, <-b.result)
-		assert.Contains(b, b.log.take()[0], "has not caught up")
+		assert.Contains(b, b.log.take()[0], "after 10s, the peer may still lack 1 or more messages")
 	})
 }
 

@@ -12,8 +12,9 @@ import (
 // node replicates writes over connections. A write succeeds only when a quorum has stored it. Each connection carries
 // the writes in the order in which they were added, and one that breaks or stalls fails none of them before its deadline.
 //
-// Peers must tolerate duplicates, because the next connection repeats what they have not responded to. They must also
-// tolerate gaps: a write that has ended is not sent on a later connection.
+// Peers must tolerate duplicates, because the next connection repeats what they have not responded to. They must
+// compare versions, because what is left of an old connection can arrive after that. They must also tolerate gaps: a
+// write that has ended is not sent on a later connection.
 //
 // To stop, shut down writes, and wait for each connect to return. Every peer that is connected then has the last writes.
 type node struct {
