@@ -78,7 +78,7 @@ func (f *flight[P, T]) admitLocked(picks, spares set, now time.Duration) (admitt
 	admitted = picks.remove(refused)
 	if adaptive.Desperate(now, f.timeLeft(now)) {
 		f.eachLearned(func(c *adaptive.Candidate, learned *adaptive.Peer) {
-			if refused.has(c.Member) && learned.LastResort(c, now, f.since.Add(now)) {
+			if refused.has(c.Member) && learned.LastResort(now, f.since.Add(now)) {
 				admitted.put(c.Member)
 			}
 		})
@@ -109,7 +109,7 @@ func (f *flight[P, T]) learnLocked(served bool) {
 	}
 	f.blameLocked(now, (*adaptive.Peer).Unanswered)
 	f.eachLearned(func(c *adaptive.Candidate, learned *adaptive.Peer) {
-		learned.Settle(c, h.hedgedAt, max(0, now-h.hedgedAt), h.delay, served)
+		learned.Settle(c, max(0, now-h.hedgedAt), h.delay)
 	})
 }
 

@@ -32,7 +32,7 @@ func (m *itemized[P, T]) holdBack(delay time.Duration) (called set) {
 	for i := range m.peers {
 		p := &m.peers[i]
 		if p.member = int32(i); !p.spare && !p.skipped {
-			h.hedging.order = append(h.hedging.order, adaptive.Candidate{Peer: p.member, Member: p.member, Items: len(p.load.items)})
+			h.hedging.order = append(h.hedging.order, adaptive.Candidate{Peer: p.member, Member: p.member})
 			p.spare, h.lanes[i].Candidate = true, &h.hedging.order[len(h.hedging.order)-1]
 		}
 	}

@@ -40,23 +40,19 @@ func (p *Peer) Charge(ran, delay time.Duration) {
 
 // Book notes a hedge of a call that names the peer, whether it goes to this peer, and whether the budget pays for it.
 func (p *Peer) Book(as *Candidate, called, paid bool, now time.Time) {
-	p.earnRetests(now)
 	if as.paid = paid && p.Affords(); as.paid {
 		p.Spend()
-		p.paidAt = now
 	}
 	if called {
 		p.idle = 0 // it serves as a probe too [far-last]
+		p.retest.hedged(now)
 	}
 }
 
-// Settle takes in the end of a call whose last hedge, if any, was sent at hedgedAt and then ran for some time.
-func (p *Peer) Settle(as *Candidate, hedgedAt, ran, delay time.Duration, served bool) {
+// Settle takes in the end of a call whose last hedge, if any, ran for some time.
+func (p *Peer) Settle(as *Candidate, ran, delay time.Duration) {
 	if as.paid {
 		p.Charge(ran, delay)
-	}
-	if as.retest && p.retest.pending && served && ran <= hedgedAt/rescueAfter {
-		p.retest.used = p.retest.used.Add(-retestEvery) // another spare was faster, which shows nothing about this one
 	}
 }
 

@@ -34,8 +34,7 @@ type Peer struct {
 	debt      float64       // of its budget, in hedges
 	hedgeCost time.Duration // a moving average of the time that hedges to it take
 	lowest    time.Duration // of all its latencies; 0 if unknown
-	paidAt    time.Time     // its last hedge
-	retest    retests
+	retest    retest
 
 	Avoided bool // by the last call that named it
 	Serving bool // its last RPC succeeded
@@ -66,7 +65,7 @@ func (p *Peer) Responded(rpc RPC) {
 	}
 	p.lowest = min(latency, cmp.Or(p.lowest, latency))
 	p.latest, p.Serving = max(p.latest, rpc.Call), true
-	if p.retest.observe(rpc, true); rpc.Backup {
+	if p.retest.observe(rpc); rpc.Backup {
 		p.hedgeTook(latency)
 	}
 }
@@ -83,7 +82,7 @@ func (p *Peer) Failed(rpc RPC) { p.cost, p.Serving = min(2*max(p.cost, rpc.Typic
 // Denied takes in an RPC that is late, when its call is denied a hedge. Silence then counts as a failure, so that later
 // calls avoid the peer however much the others cost [hung-beside-far, after-outage].
 func (p *Peer) Denied(rpc RPC) {
-	p.retest.observe(rpc, false)
+	p.retest.observe(rpc)
 	if p.silentSince(rpc) {
 		p.Failed(rpc)
 	}
@@ -92,7 +91,7 @@ func (p *Peer) Denied(rpc RPC) {
 // Unanswered takes in an RPC that is still running when its call ends, or would hedge and has no spare left. Took is
 // only a lower bound of its latency.
 func (p *Peer) Unanswered(rpc RPC) {
-	p.retest.observe(rpc, false)
+	p.retest.observe(rpc)
 	p.lost, p.Serving = p.lost || !rpc.Backup, false
 	if cost := p.Cost(rpc.Typical); !p.silentSince(rpc) {
 		if rpc.Backup && rpc.Took > p.hedgeCost {
@@ -111,7 +110,6 @@ func (p *Peer) silentSince(rpc RPC) bool { return p.latest <= rpc.Call }
 // the number of calls and, unless now is always the same, also by time.
 func (p *Peer) Named(as Candidate, called bool, spares int, now time.Time) (probe bool) {
 	p.earn()
-	p.retest.calls++
 	p.idle++
 	if p.passedOver++; p.passedOver == 1 {
 		p.passedAt = now

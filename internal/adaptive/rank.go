@@ -14,14 +14,12 @@ const tolerance = 3
 // Candidate is a peer that a call may use.
 type Candidate struct {
 	Peer, Member int32 // its indexes among the peers of the call, and in the rule
-	Items        int   // of a Gather, that name it
 	Cost         time.Duration
 	Serving      bool // as in Peer
 	Avoided      bool // set by Rank
 
-	place  int32 // in the caller's order
-	paid   bool  // it has made a deposit for the call's last hedge
-	retest bool  // the call has used one of its retests
+	place int32 // in the caller's order
+	paid  bool  // it has made a deposit for the call's last hedge
 }
 
 // Rank moves the candidates to avoid to the end, the cheapest of them first. In a trial it only marks them.
