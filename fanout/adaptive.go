@@ -76,7 +76,7 @@ func (f *flight[P, T]) admitLocked(picks, spares set, now time.Duration) (admitt
 		refused = spares
 	}
 	admitted = picks.remove(refused)
-	if adaptive.Desperate(now, f.timeLeft(now)) {
+	if adaptive.Desperate(now, f.timeLeft(now), overdue) {
 		f.eachLearned(func(c *adaptive.Candidate, learned *adaptive.Peer) {
 			if refused.has(c.Member) && learned.LastResort(now, f.since.Add(now)) {
 				admitted.put(c.Member)

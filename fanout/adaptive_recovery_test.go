@@ -23,12 +23,13 @@ type outages struct {
 	need     int
 	keys     int // of a Gather; 0 for a Call
 	deadline time.Duration
+	cancels  bool // the caller has no deadline, and cancels after that time instead, as with net/http
 	gap      time.Duration
 	rotate   bool // each read prefers the next peer
 	turn     int
 
 	hung, failing string
-	paused        string // they respond after most of the deadline
+	paused        string // they respond late, but in time
 }
 
 func (o *outages) respond(ctx context.Context, peer string) (int, error) {
@@ -37,6 +38,8 @@ func (o *outages) respond(ctx context.Context, peer string) (int, error) {
 		return 0, hang(ctx, nil)
 	case strings.Contains(o.failing, peer):
 		return 0, errOutage
+	case strings.Contains(o.paused, peer) && o.cancels: // the promise is for callers that wait 10 times as long
+		return 1, sleep(ctx, o.deadline/10)
 	case strings.Contains(o.paused, peer):
 		return 1, sleep(ctx, o.deadline*7/10)
 	}
@@ -45,7 +48,13 @@ func (o *outages) respond(ctx context.Context, peer string) (int, error) {
 
 // read makes one read, and reports whether it succeeds.
 func (o *outages) read(turn int) bool {
-	ctx, cancel := context.WithTimeout(o.t.Context(), o.deadline)
+	ctx, cancel := context.WithCancel(o.t.Context())
+	if o.cancels {
+		defer time.AfterFunc(o.deadline, cancel).Stop()
+	} else {
+		defer cancel()
+		ctx, cancel = context.WithTimeout(ctx, o.deadline)
+	}
 	defer cancel()
 	order := func(item int) ([]string, int, error) {
 		return split(o.peers + o.peers)[(turn+item)%len(o.peers):][:len(o.peers)], o.need, nil
@@ -94,23 +103,29 @@ func (o *outages) afflict(r *rand.Rand, peers string) {
 }
 
 func TestAdaptive_CallsAPeerThatIsBackAfterAnOutage(t *testing.T) {
-	for _, keys := range []int{0, 1, 30} {
-		synctest.Test(t, func(t *testing.T) {
-			o := &outages{cluster: newCluster(t, fanout.Config{}), peers: "abc", need: 2, keys: keys, deadline: time.Second}
-			require.Zero(t, o.reads(20, 1))
-			o.hung = "bc"
-			require.Equal(t, 5, o.reads(5, 1))
-			time.Sleep(time.Hour)
-			o.hung = "b"
-			assert.Zero(t, o.reads(40, 1), "%d keys", keys)
-		})
+	for _, caller := range []outages{{deadline: time.Second}, {deadline: 2 * time.Second, cancels: true}} {
+		for _, keys := range []int{0, 1, 30} {
+			synctest.Test(t, func(t *testing.T) {
+				o := caller
+				o.cluster, o.peers, o.need, o.keys = newCluster(t, fanout.Config{}), "abc", 2, keys
+				require.Zero(t, o.reads(20, 1))
+				o.hung = "bc"
+				require.Equal(t, 5, o.reads(5, 1))
+				time.Sleep(time.Hour)
+				o.hung = "b"
+				assert.Zero(t, o.reads(40, 1), "%+v", o)
+			})
+		}
 	}
 }
 
 func TestAdaptive_EveryCallSucceedsOnceAQuorumHasBeenHealthyForAMinute(t *testing.T) {
-	eachSeed(t, 200, func(t *testing.T, c *cluster, r *rand.Rand) {
+	eachSeed(t, 300, func(t *testing.T, c *cluster, r *rand.Rand) {
 		o := &outages{cluster: c, peers: "abcdefg"[:pick(r, 2, 3, 3, 3, 5, 7)], keys: pick(r, 0, 0, 1, 20), rotate: pick(r, false, true)}
 		o.need, o.deadline = 1+r.IntN(len(o.peers)-1), pick(r, 100*time.Millisecond, time.Second, time.Minute)
+		if o.cancels = r.IntN(3) == 0; o.cancels {
+			o.deadline = pick(r, 2*time.Second, 2*time.Second, 5*time.Second)
+		}
 		o.reads(pick(r, 0, 15), 1)
 		for range 1 + r.IntN(5) {
 			o.afflict(r, shuffled(r, o.peers)[r.IntN(2):])

@@ -45,6 +45,7 @@ type Options[P comparable, T any] struct {
 	//
 	// After any history of hangs and failures, every call succeeds once a quorum has been healthy and idle for a minute.
 	// That takes a deadline with room for the hedges: about 10 times the usual latency, and more if several peers hang.
+	// A caller that has no deadline, and cancels instead, must wait as long, and at least 2 seconds.
 	//
 	// It follows the group's Clock, uses no randomness or background work, and forgets peers that calls no longer name.
 	// Until it has learned a delay it uses Hedge, if that is set. Hedge must then not be Forever.
