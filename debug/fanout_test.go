@@ -211,3 +211,28 @@ func TestFanout_ThePageSaysWhyAPeerStandsOut(t *testing.T) {
 		require.Contains(t, page, "lon is slow in writes: responds in 80 ms, other peers in 2.0 ms; not seen much faster")
 	})
 }
+
+func TestFanout_EachKindOfItemErrorKeepsItsOwnLast(t *testing.T) {
+	notFound, badDisk := fanout.Result[int]{Err: errors.New("not found")}, fanout.Result[int]{Err: errors.New("bad disk")}
+	opts := fanout.GatherOptions[string, int]{Classify: func(err error) waitlist.Class {
+		if err == notFound.Err {
+			return 1
+		}
+		return 0
+	}}
+	for _, results := range [][]fanout.Result[int]{{notFound, badDisk}, {badDisk, notFound}} {
+		synctest.Test(t, func(t *testing.T) {
+			g := fanout.New[string](fanout.Config{Options: waitlist.Options{TrackPeers: true}})
+			defer g.List().Close()
+			h := Handler(List("reads", g.List()))
+			for range 100 {
+				_, _ = fanout.Gather(t.Context(), g, 2, func(int) ([]string, int, error) { return []string{"lon"}, 0, nil },
+					func(context.Context, string, []int) ([]fanout.Result[int], error) { return results, nil }, opts)
+				time.Sleep(time.Second)
+			}
+			page := get(t, h, "?format=text").Body.String()
+			require.Contains(t, page, "blame the request: not found")
+			require.Contains(t, page, "last error: bad disk")
+		})
+	}
+}

@@ -22,7 +22,8 @@ type itemResults struct {
 	items       int
 	itemOutages int // items with an error that blames the peer
 	itemBlames  int // items with an error that blames the request
-	itemError   error
+
+	lastOutage, lastBlame error // of those items
 }
 
 type finding uint8
@@ -42,9 +43,9 @@ func findingOf(class waitlist.Class) finding {
 }
 
 func (o *itemResults) addItemError(err error, class waitlist.Class) {
-	if o.itemError = err; findingOf(class) == faulty {
-		o.itemOutages++
+	if findingOf(class) == faulty {
+		o.itemOutages, o.lastOutage = o.itemOutages+1, err
 	} else {
-		o.itemBlames++
+		o.itemBlames, o.lastBlame = o.itemBlames+1, err
 	}
 }

@@ -93,10 +93,10 @@ func (r *record) weighLocked(a *observation, first, probe bool) {
 			e.Succeeded(a.took, !probe || a.items == 0) // the probe of a Gather may have only one item
 		}
 		if a.itemOutages > 0 {
-			failed, e.LastFailure = float64(a.itemOutages)/float64(a.items), a.itemError
+			failed, e.LastFailure = float64(a.itemOutages)/float64(a.items), a.lastOutage
 		}
 		if a.itemBlames > 0 {
-			blamed, e.LastBlame = float64(a.itemBlames)/float64(a.items), a.itemError
+			blamed, e.LastBlame = float64(a.itemBlames)/float64(a.items), a.lastBlame
 		}
 	}
 	if e.Results++; !a.silent {
