@@ -98,7 +98,7 @@ func (f *flight[P, T]) assessError(err error, wasCanceled bool, a *rpcRun) {
 		return
 	}
 	a.overdue = !inTime && (f.rpcsExpired() || f.timedOut())
-	a.silent = a.overdue || errors.Is(err, context.DeadlineExceeded)
+	a.silent = a.overdue || !wasCanceled && errors.Is(err, context.DeadlineExceeded) // a canceled RPC may return any cause
 	counted := failed
 	switch {
 	case a.overdue:

@@ -2,7 +2,10 @@ package fanout_test
 
 import (
 	"context"
+	"fmt"
+	"net/url"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/assert"
 
@@ -39,4 +42,20 @@ func TestStats(t *testing.T) {
 		assert.Equal(t, fanout.PeerStats[string]{Peer: "a", RPCs: 1}, stats.Peers[0])
 		assert.Equal(t, fanout.Stats[string]{HedgesSent: 2, HedgesWon: 1, Peers: stats.Peers}, stats)
 	})
+}
+
+// An RPC on net/http returns the cause of its context.
+func TestStats_ACanceledRPCIsNoTimeoutWhateverItsCause(t *testing.T) {
+	for name, cause := range map[string]error{"bare": context.DeadlineExceeded, "wrapped": fmt.Errorf("other work: %w", context.DeadlineExceeded)} {
+		scenario(t, name, func(t *testing.T, c *cluster) {
+			ctx, cancel := context.WithCancelCause(t.Context())
+			p := c.callIn(ctx, "a", options{CancelUnused: true})
+			cancel(cause)
+			synctest.Wait()
+			p.fail("a", &url.Error{Op: "Get", Err: context.Cause(p.contexts["a"])})
+			peer := c.List().Peers()[0]
+			assert.EqualValues(t, 1, peer.Answers)
+			assert.Zero(t, c.Stats().Peers[0].Failures)
+		})
+	}
 }
