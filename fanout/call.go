@@ -33,22 +33,22 @@ type Options[P comparable, T any] struct {
 	// at a time, and none once it has succeeded. Equal cannot be combined with Answered.
 	Equal func(a, b T) bool
 
-	// Adaptive calls the fewest peers, hedges after a delay that the group has learned, and tries slow and failing peers
-	// last. It is for reads, usually with CancelUnused. Give each kind of read its own group, since a group learns one delay.
+	// Adaptive calls the fewest peers that can meet the quorum, and more only if one fails or is late. It is for reads,
+	// usually with CancelUnused. A group learns one hedge delay, so give each kind of read its own group.
 	//
-	// It changes who is called and when, never what counts as a quorum: an avoided peer is called if the quorum needs it.
-	// The order of the peers stands among those that are about equally good. Now and then a call also tries a peer that it
-	// could do without, so one that has recovered gets its traffic back. Errors of classes above 0 neither count against a
-	// peer nor make it look fast. A failed peer is always replaced at once. Timed hedges have a budget and pay for the time
-	// that they run, so they cannot sustain an overload of replicas that have some room to spare; a call that is overdue
-	// may exceed the budget for a peer with little or no queue, and now and then for any peer once half its time is gone.
+	// Peers are called in the order given, except that slow and failing ones go last. They are still called if the quorum
+	// needs them. Now and then a call probes a peer that it could do without, so one that has recovered gets its traffic
+	// back. An error of a class above 0 neither counts against a peer nor makes it look fast.
 	//
-	// After any history of hangs and failures, every call succeeds once a quorum has been healthy and idle for a minute.
-	// That takes a deadline with room for the hedges: about 10 times the usual latency, and more if several peers hang.
+	// A peer that fails is replaced at once. Hedges for late peers are limited, so they cannot sustain an overload of
+	// replicas that have some capacity to spare.
+	//
+	// After any hangs and failures, every call succeeds once a quorum has been healthy and idle for a minute. For that, the
+	// deadline must leave room for hedges: about 10 times the latency of recent calls, and more if several peers hang.
 	// A caller that has no deadline, and cancels instead, must wait as long, and at least 2 seconds.
 	//
-	// It follows the group's Clock, uses no randomness or background work, and forgets peers that calls no longer name.
-	// Until it has learned a delay it uses Hedge, if that is set. Hedge must then not be Forever.
+	// Until the group has learned a delay, Adaptive uses Hedge if that is set. Hedge must not be Forever. Adaptive follows
+	// the group's Clock, and uses no randomness or background work. It forgets peers that calls no longer name.
 	Adaptive bool
 
 	// Hedge, if positive, is a fixed delay after which more peers are called. Prefer Adaptive: once an overload makes calls

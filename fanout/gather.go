@@ -29,13 +29,14 @@ type GatherOptions[P comparable, T any] struct {
 	Zone    func(P) string
 	PerZone func(peers int) int
 
-	// Adaptive and Hedge are as in [Options], for each item. An item starts with the fewest of its peers. When one of them
-	// fails it, or the delay elapses, it goes to its next peers, in one RPC with the other items that wait for that peer.
-	// A peer never gets the same item twice, nor one that is decided. If it has several RPCs in flight, replacements wait
-	// for a response, but no longer than the delay. It gets at most 16 RPCs: the last has all its remaining items.
+	// Adaptive and Hedge are as in [Options], for each item. An item first goes to the fewest of its peers. If one of them
+	// fails it or is late, it goes to the next. Items that wait for the same peer share an RPC, and a replacement may wait
+	// briefly for that, at most the hedge delay.
 	//
-	// To Adaptive the Gather is one call with one delay, but a peer that is denied a hedge holds up only its own items.
-	// A probe carries one item or, if the peer's last RPC succeeded, as many as a usual RPC.
+	// A peer may get several RPCs, but never the same item twice, nor one that is decided. The number of its RPCs is
+	// bounded, so after many failures an item may go to more peers than it needs.
+	//
+	// Adaptive learns the latency of the whole Gather. If it holds back a hedge to one peer, only that peer's items wait.
 	Adaptive bool
 	Hedge    time.Duration
 

@@ -13,7 +13,7 @@ import (
 type Stats[P comparable] struct {
 	HedgesSent   uint64        // times that a call's delay elapsed and it called more peers
 	HedgesWon    uint64        // calls that succeeded with a reply from such a peer
-	HedgesDenied uint64        // times that the budget of Adaptive had no room for a hedge
+	HedgesDenied uint64        // times that Adaptive held back a hedge, to limit the load
 	Delay        time.Duration // the hedge delay that Adaptive has learned; 0 until it has
 
 	Peers []PeerStats[P] // in order of enrollment
