@@ -9,11 +9,11 @@ import (
 
 // BatchOptions configure a [Batch]. The zero value is ready to use.
 type BatchOptions[P comparable] struct {
-	// DecideAll makes the items independent, for a sender that drops its data on some errors, such as a 4xx. An item
-	// that fails or is rejected does not stop the others, and Batch returns the error that [Gather] would, at the same
-	// moment. Set Classify and [Config].PreferOutage with it, so that one peer's conflict does not hide another's
-	// outage. A peer's error counts for all its items, so if a peer can reject just some of them, use Gather. Unlike
-	// Gather, DecideAll builds no result or error for each item.
+	// DecideAll lets the other items go on when one fails or is rejected. Set it if the sender drops its data on some errors,
+	// such as a 4xx. Batch then returns the error that [Gather] would, at the same moment, but builds no result for each item.
+	//
+	// Set Classify and [Config].PreferOutage with it, so that one peer's conflict does not hide another's outage. A peer's
+	// error counts for all its items. If a peer can reject just some of them, use Gather.
 	DecideAll bool
 
 	// Classify is as in [Options]. The error of a peer counts for each of its items.
@@ -30,9 +30,9 @@ type BatchOptions[P comparable] struct {
 // batch with an [*Error]. Other items may still be written, or may have failed for another reason: a conflict on one item
 // can hide that another is stored nowhere. If the sender drops a batch on some errors, set [BatchOptions].DecideAll.
 //
-// replicas returns the peers of an item and how many must succeed; 0 means a majority. Batch calls it once for each item,
-// in order and on this goroutine, before it sends anything or starts the Timeout, and checks ctx at least every 1,000
-// items. replicas may reuse its slice. If it fails, its error is the cause and, without DecideAll, nothing is sent.
+// replicas returns the peers of an item and how many must succeed; 0 means a majority. It may reuse its slice. If it fails,
+// its error is the cause and, without DecideAll, nothing is sent. Batch calls it once for each item, in order and on this
+// goroutine, before it sends anything or starts the Timeout. Meanwhile Batch checks ctx at least every 1,000 items.
 //
 // rpc receives a peer's items in ascending order, and must not modify the slice.
 func Batch[P comparable](ctx context.Context, g *Group[P], n int, replicas func(item int) (peers []P, need int, err error),

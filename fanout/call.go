@@ -54,13 +54,15 @@ type Options[P comparable, T any] struct {
 	// Hedge, if positive, is a fixed delay after which more peers are called. Prefer Adaptive: once an overload makes calls
 	// slower than Hedge, all of them hedge, and that extra load can keep the cluster from recovering.
 	//
-	// The call starts with the shortest prefix of the peers that can meet the quorum or, with Zone, with only the peers
-	// that it needs from the zones first mentioned. Each time Hedge elapses, each part of the quorum that is still waiting
-	// gets another way to be met, from the next peers: one replica, or one whole zone. A called peer that fails is replaced
-	// in the same way. More are also called as soon as those called cannot meet the quorum, as after a disagreement. The
-	// rest of a failed zone is passed over unless the quorum is lost.
+	// The call starts with the shortest prefix of the peers that can meet the quorum. With Zone, it starts with only the
+	// peers that it needs from the zones first mentioned.
 	//
-	// With [waitlist.Forever], time alone calls nobody. Under Answered a failure is a response, and is not replaced.
+	// Each time Hedge elapses, the call adds the next replica, or the next whole zone, to each part of the quorum that is
+	// still waiting. It replaces a peer that fails in the same way, at once. It also adds peers as soon as those called
+	// cannot meet the quorum, as after a disagreement. It passes over the rest of a failed zone, unless the quorum is lost.
+	//
+	// With [waitlist.Forever], only a failure or a disagreement adds peers. Under Answered a failure counts as a response, and
+	// is not replaced.
 	Hedge time.Duration
 
 	// Linger, if positive, is how long a call that has met its quorum goes on waiting for the other peers. It is for locks,
@@ -72,28 +74,28 @@ type Options[P comparable, T any] struct {
 	// failed zone running. Linger may be [waitlist.Forever], and cannot be combined with Hedge or Adaptive.
 	Linger time.Duration
 
-	// CancelUnused cancels an RPC when the call ends, its zone fails or its peer goes down, and does not count the error
-	// that follows. RPCs also get the deadline of ctx, if that is earlier than their own, and its cause if it is canceled.
-	// Set it for reads.
+	// CancelUnused cancels an RPC when the call ends, its zone fails or its peer goes down. Set it for reads. The error that
+	// the RPC then returns is not counted. RPCs also get the deadline of ctx, if that is earlier than their own. If ctx is
+	// canceled, they get its cause.
 	//
-	// A zone is canceled once the errors of one class have failed it. What its other peers would have returned then has no
-	// part in choosing the call's error, so after errors of mixed classes the call may wait longer for the other zones.
+	// A zone is canceled once the errors of one class have failed it. Its remaining peers then cannot help to choose the
+	// call's error. So after errors of mixed classes, the call may wait longer for the other zones.
 	CancelUnused bool
 
-	// Classify sorts the errors of rpc into classes, such as 0 for outages and 1 for conflicts, so that the call's error
-	// is of the class that defeats the quorum, if one does. Nil puts all in class 0. Set [Config].PreferOutage with it.
+	// Classify sorts the errors of rpc into classes, such as 0 for outages and 1 for conflicts. If one class alone defeats
+	// the quorum, the call's error is of that class. Nil puts all in class 0. Set [Config].PreferOutage with it.
 	//
 	// Return "not found" from rpc as a value, not as an error: a replica that lacks a key has responded, and must count
 	// toward the quorum. Classify may run concurrently, and after the call has returned.
 	Classify func(error) waitlist.Class
 
-	// Settled is called exactly once, with the call's error, after the last RPC has returned. It is the place to write
-	// hints and repair replicas. all has what each rpc returned, and a reply for each peer that was down or busy and so
-	// not called, in the order of the peers. err is only what the caller was told: a write may reach its quorum after the
-	// caller has left, so count the replies.
+	// Settled is called exactly once, after the last RPC has returned. It is the place to write hints and repair replicas.
+	// all is in the order of the peers. It has what each rpc returned, and a reply for each peer that was not called because
+	// it was down or busy. err is the call's error. A write may reach its quorum after the caller has left, so count the
+	// replies rather than rely on err.
 	//
 	// Settled may block without delaying any call, but neither Capacity nor MaxStragglers bounds how many do. It may recycle
-	// the request's buffers once the transport is done with them too: net/http may read a request body until it closes it.
+	// the request's buffers once the transport is done with them too. net/http may read a request body until it closes it.
 	//
 	// Settled may run concurrently with the caller, and shares the values with it. If nothing was sent, it gets no replies
 	// and runs on the caller's goroutine before the call returns.
@@ -107,9 +109,9 @@ type Options[P comparable, T any] struct {
 // The call also ends with ctx, at the group's Timeout, at a [waitlist.Fatal] error, or when the quorum is lost. It then
 // returns an [*Error] and all replies so far, including failures.
 //
-// The quorum is lost as soon as the failures of one class defeat it, and the last of them is the cause. Otherwise Call
-// first hears all peers that have a vote. The cause is then [ErrDisagree] if only Equal stood in the way, and else the last
-// failure, or the one that [Config].PreferOutage picks.
+// The quorum is lost as soon as the failures of one class defeat it. The last of them is the cause. If no class does, Call
+// first waits for all peers that have a vote. If enough of them succeeded, but with unequal values, the cause is
+// [ErrDisagree]. Otherwise it is the last failure, or the one that [Config].PreferOutage picks.
 //
 // Nothing is sent if the input is invalid ([waitlist.ErrInvalidQuorum], [waitlist.ErrInvalidOption]), ctx has ended, the
 // group is closed or full, or skipped peers decide the quorum.

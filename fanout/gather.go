@@ -52,19 +52,23 @@ type GatherOptions[P comparable, T any] struct {
 	Settled func(all []Item[P, T], err error)
 }
 
-// Gather is n Calls that share their RPCs, one per peer unless it hedges: a multi-get, or a batch write that reports each
-// item. It returns n items as soon as all are decided, even with an error. An item that fails does not stop the others.
+// Gather reads or writes n items, each on its own replicas, and reports each one. Use it for a multi-get or a batch write.
+// It works like one [Call] for each item, except that the items share RPCs: one per peer, unless it hedges.
 //
-// replicas and items are as in [Batch]. An item is not sent, and its error has an End of 0, if replicas fails for it, its
-// peers or need are invalid, or skipped peers decide it. No peer gets an empty RPC.
+// Gather returns as soon as all items are decided. It returns n items even with an error, and one that fails does not stop
+// the others.
 //
-// rpc returns one result for each of items, in order, in a slice that Gather keeps. Its own error fails all these items
-// at that peer, and so does a wrong number of results, in class 0. A Result.Err fails one item at that peer or, if it is
-// [waitlist.Fatal], altogether. [PeerStats].Failures does not count it, but Adaptive and the debug page do.
+// replicas is as in [Batch]. rpc receives a peer's items in ascending order, at least one, and must not modify the slice. It
+// returns one result for each, in that order, in a slice that Gather keeps.
 //
-// The end of ctx, the Timeout, Close, FailAll or a Fatal error of rpc is the error of all items that are still undecided.
-// A rejection of the whole, such as [waitlist.ErrFull], is the error of every item. Decided items keep their results, even
-// if such an end races with the last response and is what the list's Stats count.
+// A Result.Err fails one item at that peer. If it is [waitlist.Fatal], it fails the item altogether. An error of rpc fails
+// all items of that RPC at that peer. So does a wrong number of results, in class 0.
+//
+// An item is not sent if replicas fails for it, its peers or need are invalid, or skipped peers decide it. Its error then has
+// an End of 0. If the whole call is rejected, as with [waitlist.ErrFull], every item has that error.
+//
+// The call ends early with ctx, the Timeout, Close, FailAll or a Fatal error of rpc. The items that are still undecided get
+// that error, and the others keep their results. So the list's Stats may count such an end although all items were decided.
 //
 // Gather's error is nil if every item succeeded. Otherwise it is the one most worth a retry, so that an item lost to
 // conflicts does not hide one lost to outages. That is the error of the first item that was
@@ -76,7 +80,8 @@ type GatherOptions[P comparable, T any] struct {
 //  5. lost to class 1, then 2 and so on,
 //  6. failed by a Fatal result.
 //
-// If that item was not sent but others were, End is EndUnreachable when skipped peers decided it, and otherwise EndFailed.
+// If that item was not sent but others were, the End of Gather's error is not 0. It is EndUnreachable if skipped peers decided
+// the item, and otherwise EndFailed.
 func Gather[P comparable, T any](ctx context.Context, g *Group[P], n int, replicas func(item int) (peers []P, need int, err error),
 	rpc func(ctx context.Context, peer P, items []int) ([]Result[T], error), opts GatherOptions[P, T]) ([]Item[P, T], error) {
 	c := &gather[P, T]{rpc: rpc}

@@ -23,10 +23,11 @@ type Config struct {
 	// or more it is busy, and new calls go on without it. Zero means 10,000.
 	MaxStragglers int
 
-	// PreferOutage chooses the cause of a lost quorum that no single class of errors defeats: the last failure of the
-	// lowest class, instead of the last of all. A success, a conflict and an outage then give the outage in every
-	// order, so the client retries. Set it whenever you use Classify. Inconclusive is lower than 0. It never replaces
-	// [ErrDisagree].
+	// PreferOutage reports an outage rather than a conflict when it took both to defeat a quorum, so that the client retries.
+	// Set it whenever you use Classify.
+	//
+	// It applies when no single class of errors defeats the quorum. The cause is then the last failure of the lowest class,
+	// instead of the last of all. Inconclusive is lower than 0. PreferOutage never replaces [ErrDisagree].
 	PreferOutage bool
 
 	// Go, if set, starts each RPC in place of the go statement, so that a worker pool can reuse stacks that have grown.

@@ -32,14 +32,16 @@ func (g *Group[P]) PeerUp(peer P) {
 	}
 }
 
-// Prune drops all that the group, its list and its roster hold for the peers that keep rejects, including that they are
-// down. Call it whenever the topology changes. Calls in flight are unaffected, and this group's next PeerDown does not reach
-// them: call that first if they should stop waiting for the peer.
+// Prune forgets the peers for which keep returns false. Call it whenever the topology changes. It drops all that the group,
+// its list and its roster hold for them, including that they are down.
 //
-// Prune moves no data. Copy a replica's data to its replacement before calls name that, or a read can miss an acked write.
+// Calls in flight are unaffected. If they should stop waiting for a peer, call PeerDown first: after Prune it does not reach them.
 //
-// A later call that still names such a peer works, unless its Quorum has the peer's old id, and the next Prune removes
-// what it left. Prune all groups that share a roster, with the same keep: a peer that one drops is new to the others.
+// Prune moves no data. Copy a replica's data to its replacement before any call names the replacement, or a read can miss an
+// acked write.
+//
+// A later call may still name a pruned peer, unless its Quorum has the peer's old id. The next Prune forgets the peer again.
+// If groups share a roster, prune all of them with the same keep: a peer that one drops is new to the others.
 func (g *Group[P]) Prune(keep func(P) bool) {
 	for _, name := range g.roster.All() {
 		if !keep(name) {

@@ -22,8 +22,8 @@ type Stats[P comparable] struct {
 // PeerStats is what a group knows about one peer. It starts afresh when the peer comes up after [Group.PeerDown].
 //
 // A failure is an error of rpc in class 0 or [waitlist.Inconclusive], a timeout or a panic, even after the quorum was met.
-// Other errors and those of single items are not counted, so Failures can be 0 for a peer that fails every item. An RPC
-// that was canceled as unused is neither a failure nor a sign of health.
+// Other errors are not counted. Nor is a Result.Err, although Adaptive and the debug page see it, so Failures can be 0 for a
+// peer that fails every item. An RPC that was canceled as unused is neither a failure nor a sign of health.
 type PeerStats[P comparable] struct {
 	Peer       P
 	Stragglers int
