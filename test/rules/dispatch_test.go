@@ -49,7 +49,7 @@ func TestPanic_HarmsNoOtherCallback(t *testing.T) {
 					if reported {
 						opts.OnPanic = func(key, value any, stack []byte) {
 							require.Equal(t, key, value)
-							require.Contains(t, string(stack), "dispatch_test.go", "where it began")
+							require.Contains(t, string(stack), "testPass", "where it began")
 							told = append(told, value)
 						}
 					}
