@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
@@ -18,7 +18,7 @@ import (
 type crowd struct {
 	t        *testing.T
 	rng      *rand.Rand
-	clock    *waitlist.FakeClock
+	clock    *FakeClock
 	list     List[int]
 	deadline map[int]time.Time // by key, of what is parked
 	next     int
@@ -29,8 +29,8 @@ type crowd struct {
 var errCrowd = errors.New("ended by the test")
 
 // done returns the callback of a key.
-func (c *crowd) done(key int) waitlist.Callback[int] {
-	return func(out waitlist.Outcome[int]) {
+func (c *crowd) done(key int) Callback[int] {
+	return func(out Outcome[int]) {
 		deadline, parked := c.deadline[key]
 		require.True(c.t, parked && out.Key == key && c.ending(key), "%v ended, parked %v until %v", out, parked, deadline)
 		delete(c.deadline, key)
@@ -45,9 +45,9 @@ func (c *crowd) timeout() time.Duration {
 }
 
 // park adds the next key, now and then with something that few entries have.
-func (c *crowd) park(add func(key int, done waitlist.Callback[int], opts ...waitlist.AddOption) error) {
+func (c *crowd) park(add func(key int, done Callback[int], opts ...AddOption) error) {
 	timeout := c.timeout()
-	opts := []waitlist.AddOption{waitlist.Timeout(timeout), waitlist.Note(c.next)}
+	opts := []AddOption{Timeout(timeout), Note(c.next)}
 	c.next++
 	c.deadline[c.next] = c.clock.Now().Add(timeout)
 	require.NoError(c.t, add(c.next, c.done(c.next), opts[:1+one(c.notes && c.rng.IntN(4) == 0)]...))
@@ -122,7 +122,7 @@ func (c *crowd) look() {
 	Poison(c.list)
 	CheckInvariants(c.t, c.list)
 	require.Equal(c.t, len(c.deadline), c.list.Len())
-	var parked []waitlist.Parked[int]
+	var parked []Parked[int]
 	if c.rng.IntN(2) == 0 {
 		parked = c.list.Oldest(math.MaxInt)
 	} else {
@@ -137,18 +137,18 @@ func (c *crowd) look() {
 
 func newCrowd(t *testing.T) *crowd {
 	return &crowd{
-		t: t, rng: rand.New(rand.NewPCG(Seed(t), 0)), clock: waitlist.NewFakeClock(FakeStart),
+		t: t, rng: rand.New(rand.NewPCG(Seed(t), 0)), clock: NewFakeClock(FakeStart),
 		deadline: map[int]time.Time{},
 	}
 }
 
 func TestWaitingList_FewAndMany(t *testing.T) {
 	c := newCrowd(t)
-	list := waitlist.New[int](waitlist.Options{Shards: 1, Clock: c.clock, ManualSweep: true})
+	list := New[int](Options{Shards: 1, Clock: c.clock, ManualSweep: true})
 	c.list = list
 	add := func() {
-		c.park(func(key int, done waitlist.Callback[int], opts ...waitlist.AddOption) error {
-			return list.Add(key, waitlist.All(1, 2), done, opts...)
+		c.park(func(key int, done Callback[int], opts ...AddOption) error {
+			return list.Add(key, All(1, 2), done, opts...)
 		})
 	}
 	few := func() {
@@ -163,7 +163,7 @@ func TestWaitingList_FewAndMany(t *testing.T) {
 				return one(list.Fail(key, nil))
 			}
 			list.Ack(key, 1)
-			return one(list.Ack(key, 2) == waitlist.AckDecided)
+			return one(list.Ack(key, 2) == AckDecided)
 		})
 		require.False(t, list.Has(key))
 	}
@@ -175,7 +175,7 @@ func TestWaitingList_FewAndMany(t *testing.T) {
 			return
 		}
 		for key := 0; key <= c.next; key += part {
-			_, err := list.SetQuorum(key, waitlist.All(1, 2, 3))
+			_, err := list.SetQuorum(key, All(1, 2, 3))
 			require.NoError(t, err)
 		}
 		c.end(match, func() int { return list.PeerDown(3, errCrowd) })
@@ -187,12 +187,12 @@ func TestWaitingList_FewAndMany(t *testing.T) {
 // Thousands leave while many more stay. The memory of those that have left is not kept for ever.
 func TestWaitingList_ThousandsLeaveOfMany(t *testing.T) {
 	n, leave := Sized(14_000, 1400), Sized(4_097, 410)
-	list := waitlist.New[int](waitlist.Options{Shards: 1, ManualSweep: true})
+	list := New[int](Options{Shards: 1, ManualSweep: true})
 	for key := range n {
-		require.NoError(t, list.Add(key, waitlist.All(1), Ignore))
+		require.NoError(t, list.Add(key, All(1), Ignore))
 	}
 	for key := range leave {
-		require.Equal(t, waitlist.AckDecided, list.Ack(key*7919%n, 1))
+		require.Equal(t, AckDecided, list.Ack(key*7919%n, 1))
 	}
 	CheckInvariants(t, list)
 	require.Equal(t, n-leave, list.Len())
@@ -205,7 +205,7 @@ func TestWaitingList_ThousandsLeaveOfMany(t *testing.T) {
 
 // Truncate ends what lies behind gaps that the watermark has left.
 func TestTruncate_AfterAnAdvance(t *testing.T) {
-	list := waitlist.NewWatermarkList(0, waitlist.Options{ManualSweep: true})
+	list := NewWatermarkList(0, Options{ManualSweep: true})
 	for index := range 20 {
 		require.NoError(t, list.Add(index+1, Ignore))
 	}
@@ -218,7 +218,7 @@ func TestTruncate_AfterAnAdvance(t *testing.T) {
 
 func TestWatermarkList_FewAndMany(t *testing.T) {
 	c := newCrowd(t)
-	list := waitlist.NewWatermarkList(0, waitlist.Options{Clock: c.clock, ManualSweep: true})
+	list := NewWatermarkList(0, Options{Clock: c.clock, ManualSweep: true})
 	c.list = list
 	add := func() { c.park(list.Add) }
 	few := func() {

@@ -8,7 +8,7 @@ import (
 	"weak"
 
 	"github.com/stretchr/testify/require"
-	"github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
@@ -29,11 +29,11 @@ func someEndings() []Ending {
 
 // The function of OnSettled may take long: it writes hints. What the callback has captured is free by then.
 func TestOnSettled_KeepsNoCallbackThatIsOver(t *testing.T) {
-	list := waitlist.New[int](waitlist.Options{Timeout: time.Hour})
+	list := New[int](Options{Timeout: time.Hour})
 	captured := new([1 << 16]byte)
 	held, settled := weak.Make(captured), false
-	require.NoError(t, list.Add(1, waitlist.All(1), func(waitlist.Outcome[int]) { captured[0]++ },
-		waitlist.OnSettled(time.Hour, func(waitlist.Tally) {
+	require.NoError(t, list.Add(1, All(1), func(Outcome[int]) { captured[0]++ },
+		OnSettled(time.Hour, func(Tally) {
 			settled = true
 			require.True(t, collected(func() bool { return held.Value() == nil }))
 		})))
@@ -43,19 +43,19 @@ func TestOnSettled_KeepsNoCallbackThatIsOver(t *testing.T) {
 
 // An outcome that is kept must not keep alive what else was in its session.
 func TestKeptTallyHoldsNothingOfItsSession(t *testing.T) {
-	list := waitlist.New[int](waitlist.Options{ManualSweep: true})
-	var session waitlist.Session
-	var kept []waitlist.Tally
+	list := New[int](Options{ManualSweep: true})
+	var session Session
+	var kept []Tally
 	var others []weak.Pointer[[64]byte]
 	for key := range 3 {
-		require.NoError(t, list.Add(key, waitlist.All(1, 2), func(out waitlist.Outcome[int]) {
+		require.NoError(t, list.Add(key, All(1, 2), func(out Outcome[int]) {
 			if out.Key == 1 {
 				kept = append(kept, out.Tally)
 			}
-		}, waitlist.InSession(&session)))
+		}, InSession(&session)))
 		payload := new([64]byte)
 		others = append(others, weak.Make(payload))
-		require.Equal(t, waitlist.AckCounted, list.AckWith(key, 1, payload))
+		require.Equal(t, AckCounted, list.AckWith(key, 1, payload))
 	}
 	for _, key := range []int{1, 0, 2} {
 		require.True(t, list.Fail(key, nil))
@@ -70,8 +70,8 @@ func TestKeptTallyHoldsNothingOfItsSession(t *testing.T) {
 // When an entry has ended and settled nothing of what it held is held any more: neither functions nor answers, notes
 // nor joiners, in a list and in sessions that live on.
 func TestSettledEntryHoldsNothing(t *testing.T) {
-	list, clock := manual(waitlist.Options{})
-	var sessions [2]waitlist.Session
+	list, clock := manual(Options{})
+	var sessions [2]Session
 	var held []weak.Pointer[[64]byte]
 	hold := func() *[64]byte {
 		p := new([64]byte)
@@ -80,11 +80,11 @@ func TestSettledEntryHoldsNothing(t *testing.T) {
 	}
 	for key := range 20 {
 		done, settled, reminder, joiner, note, answer := hold(), hold(), hold(), hold(), hold(), hold()
-		require.NoError(t, list.Add(key, OfThree, func(waitlist.Outcome[int]) { done[0]++ },
-			waitlist.InSession(&sessions[0]), waitlist.InSession(&sessions[1]), waitlist.Note(note),
-			waitlist.OnSettled(time.Minute, func(waitlist.Tally) { settled[0]++ }),
-			waitlist.Remind(time.Second, func(waitlist.Tally) time.Duration { reminder[0]++; return time.Second })))
-		require.NoError(t, list.Join(key, func(waitlist.Outcome[int]) { joiner[0]++ }, waitlist.InSession(&sessions[0])))
+		require.NoError(t, list.Add(key, OfThree, func(Outcome[int]) { done[0]++ },
+			InSession(&sessions[0]), InSession(&sessions[1]), Note(note),
+			OnSettled(time.Minute, func(Tally) { settled[0]++ }),
+			Remind(time.Second, func(Tally) time.Duration { reminder[0]++; return time.Second })))
+		require.NoError(t, list.Join(key, func(Outcome[int]) { joiner[0]++ }, InSession(&sessions[0])))
 		list.AckWith(key, 1, answer)
 	}
 	clock.Advance(time.Second)
@@ -110,12 +110,12 @@ func TestSettledEntryHoldsNothing(t *testing.T) {
 
 // Many end at once, and a callback takes long. What those before it held is free by then.
 func TestMassEndHoldsNobodyWhoWasCalled(t *testing.T) {
-	list := waitlist.New[int](waitlist.Options{ManualSweep: true, Shards: 1})
+	list := New[int](Options{ManualSweep: true, Shards: 1})
 	var last weak.Pointer[[64]byte]
 	called := 0
 	for key := range 20 {
 		payload := new([64]byte)
-		require.NoError(t, list.Add(key, OfThree, func(waitlist.Outcome[int]) {
+		require.NoError(t, list.Add(key, OfThree, func(Outcome[int]) {
 			if called++; called == 2 {
 				require.True(t, collected(func() bool { return last.Value() == nil }))
 			}
@@ -127,12 +127,12 @@ func TestMassEndHoldsNobodyWhoWasCalled(t *testing.T) {
 
 // A loop over All may take long. What has ended meanwhile is free, though its snapshot is still to come.
 func TestAll_HoldsNoCallbackOfWhatHasEnded(t *testing.T) {
-	onBothLists(t, func(t *testing.T, _ *waitlist.FakeClock, list List[int], park parker) {
+	onBothLists(t, func(t *testing.T, _ *FakeClock, list List[int], park parker) {
 		var held []weak.Pointer[[64]byte]
 		for key := range 20 {
 			payload := new([64]byte)
 			held = append(held, weak.Make(payload))
-			require.NoError(t, park(key+1, func(waitlist.Outcome[int]) { payload[0]++ }))
+			require.NoError(t, park(key+1, func(Outcome[int]) { payload[0]++ }))
 		}
 		for range list.All() {
 			if list.FailAll(nil) == 0 {

@@ -9,25 +9,25 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
 // parker parks an entry that nobody answers.
-type parker func(key int, done waitlist.Callback[int], opts ...waitlist.AddOption) error
+type parker func(key int, done Callback[int], opts ...AddOption) error
 
 // onBothLists runs a test on a list of each kind.
-func onBothLists(t *testing.T, test func(t *testing.T, clock *waitlist.FakeClock, list List[int], park parker)) {
+func onBothLists(t *testing.T, test func(t *testing.T, clock *FakeClock, list List[int], park parker)) {
 	t.Run("WaitingList", func(t *testing.T) {
-		clock := waitlist.NewFakeClock(FakeStart)
-		list := waitlist.New[int](waitlist.Options{Clock: clock, Shards: Sized(128, 8)})
-		test(t, clock, list, func(key int, done waitlist.Callback[int], opts ...waitlist.AddOption) error {
+		clock := NewFakeClock(FakeStart)
+		list := New[int](Options{Clock: clock, Shards: Sized(128, 8)})
+		test(t, clock, list, func(key int, done Callback[int], opts ...AddOption) error {
 			return list.Add(key, OfThree, done, opts...)
 		})
 	})
 	t.Run("WatermarkList", func(t *testing.T) {
-		clock := waitlist.NewFakeClock(FakeStart)
-		list := waitlist.NewWatermarkList(0, waitlist.Options{Clock: clock})
+		clock := NewFakeClock(FakeStart)
+		list := NewWatermarkList(0, Options{Clock: clock})
 		test(t, clock, list, list.Add)
 	})
 }
@@ -35,16 +35,16 @@ func onBothLists(t *testing.T, test func(t *testing.T, clock *waitlist.FakeClock
 // A sweep has entries to end. What is parked after it has looked, and before it arms the timer for the rest, must
 // not be forgotten: nobody else will arm the timer.
 func TestAddBesideASweepThatEndsOthersHasItsDeadline(t *testing.T) {
-	onBothLists(t, func(t *testing.T, clock *waitlist.FakeClock, list List[int], park parker) {
+	onBothLists(t, func(t *testing.T, clock *FakeClock, list List[int], park parker) {
 		var expired atomic.Int32
-		note := func(waitlist.Outcome[int]) { expired.Add(1) }
+		note := func(Outcome[int]) { expired.Add(1) }
 		var err error
 		first, second := closely(
-			func() { err = park(100, note, waitlist.Timeout(time.Millisecond)) }, func() { clock.Advance(time.Millisecond) })
+			func() { err = park(100, note, Timeout(time.Millisecond)) }, func() { clock.Advance(time.Millisecond) })
 		Collide(Rounds(40_000), func() {
 			expired.Store(0)
 			for key := range 8 {
-				require.NoError(t, park(1+key, note, waitlist.Timeout(time.Millisecond)))
+				require.NoError(t, park(1+key, note, Timeout(time.Millisecond)))
 			}
 		}, func() {
 			require.NoError(t, err)
@@ -58,14 +58,14 @@ func TestAddBesideASweepThatEndsOthersHasItsDeadline(t *testing.T) {
 
 // Both find that the timer has to be armed earlier. The later deadline must not have the last word.
 func TestTwoAddsAtOnceArmTheTimerForTheEarlier(t *testing.T) {
-	onBothLists(t, func(t *testing.T, clock *waitlist.FakeClock, list List[int], park parker) {
+	onBothLists(t, func(t *testing.T, clock *FakeClock, list List[int], park parker) {
 		var errs [2]error
 		var soon atomic.Int32
 		first, second := closely(
 			func() {
-				errs[0] = park(1, func(waitlist.Outcome[int]) { soon.Add(1) }, waitlist.Timeout(time.Millisecond))
+				errs[0] = park(1, func(Outcome[int]) { soon.Add(1) }, Timeout(time.Millisecond))
 			},
-			func() { errs[1] = park(2, Ignore[int], waitlist.Timeout(time.Second)) })
+			func() { errs[1] = park(2, Ignore[int], Timeout(time.Second)) })
 		Collide(Rounds(40_000), func() { soon.Store(0) }, func() {
 			require.Equal(t, [2]error{}, errs)
 			clock.Advance(time.Millisecond)
@@ -80,12 +80,12 @@ func TestTwoAddsAtOnceArmTheTimerForTheEarlier(t *testing.T) {
 // While an entry is parked another goroutine advances the clock. Wherever that falls, the entry expires at its
 // deadline, and not when the clock moves the next time.
 func TestDeadlineIsExactWhileTheClockIsAdvanced(t *testing.T) {
-	onBothLists(t, func(t *testing.T, clock *waitlist.FakeClock, list List[int], park parker) {
+	onBothLists(t, func(t *testing.T, clock *FakeClock, list List[int], park parker) {
 		var since, at time.Time
 		var err error
 		first, second := closely(
 			func() {
-				err = park(1, func(out waitlist.Outcome[int]) { since, at = out.Since, clock.Now() }, waitlist.Timeout(time.Second))
+				err = park(1, func(out Outcome[int]) { since, at = out.Since, clock.Now() }, Timeout(time.Second))
 			},
 			func() { clock.Advance(time.Millisecond) })
 		Collide(Rounds(40_000), func() {}, func() {
@@ -100,16 +100,16 @@ func TestDeadlineIsExactWhileTheClockIsAdvanced(t *testing.T) {
 // The clock has moved since the list was made. Its first readings, by two at once, agree on how far. The race
 // detector sees if they do not.
 func TestFirstReadingsOfAClockAgree(t *testing.T) {
-	var list *waitlist.WaitingList[int]
+	var list *WaitingList[int]
 	add := func(key int) func() {
-		return func() { _ = list.Add(key, OfThree, Ignore[int], waitlist.Timeout(time.Hour)) }
+		return func() { _ = list.Add(key, OfThree, Ignore[int], Timeout(time.Hour)) }
 	}
 	first, second := closely(add(1), add(2))
 	Collide(Rounds(40_000), func() {
 		clock := NewHandClock()
 		ahead := new(atomic.Int64) // each reading finds it a second later
 		clock.Bend = func(now time.Time) time.Time { return now.Add(time.Duration(ahead.Add(1)) * time.Second) }
-		list = waitlist.New[int](waitlist.Options{ManualSweep: true, Clock: clock, Shards: Sized(128, 8)})
+		list = New[int](Options{ManualSweep: true, Clock: clock, Shards: Sized(128, 8)})
 	}, func() {
 		one, _ := list.Get(1)
 		two, _ := list.Get(2)
@@ -132,7 +132,7 @@ func TestClockThatGoesBackStandsStillForTwoReaders(t *testing.T) {
 		n := readings.Add(1)
 		return now.Add(time.Duration(n - 2*(n%8))) // 8, 7, 6, ... 1, 16, 15
 	}
-	list := waitlist.New[int](waitlist.Options{ManualSweep: true, Clock: clock})
+	list := New[int](Options{ManualSweep: true, Clock: clock})
 	var readers sync.WaitGroup
 	for key := range 2 {
 		readers.Go(func() {
@@ -155,11 +155,11 @@ func TestClockThatGoesBackStandsStillForTwoReaders(t *testing.T) {
 
 // What tells how things stand may be asked while they change.
 func TestLookingOnWhileOthersWrite(t *testing.T) {
-	clock := waitlist.NewFakeClock(FakeStart)
-	list := waitlist.NewWatermarkList(0, waitlist.Options{Clock: clock})
+	clock := NewFakeClock(FakeStart)
+	list := NewWatermarkList(0, Options{Clock: clock})
 	_, err := list.SetQuorum(OfThree, nil)
 	require.NoError(t, err)
-	var session waitlist.Session
+	var session Session
 	index := 0
 	var match, mark, held, armed int
 	Collide(Rounds(20_000), func() { index++ }, func() {
@@ -170,7 +170,7 @@ func TestLookingOnWhileOthersWrite(t *testing.T) {
 		require.Zero(t, session.Len())
 	},
 		func() {
-			_ = list.Add(index, Ignore[int], waitlist.InSession(&session))
+			_ = list.Add(index, Ignore[int], InSession(&session))
 			list.Ack(index, 1)
 			list.Ack(index, 2)
 			clock.AfterFunc(time.Hour, func() {}).Stop()
@@ -186,8 +186,8 @@ func TestLookingOnWhileOthersWrite(t *testing.T) {
 // What the calls of these three tests share without a lock, if one were forgotten, the race detector sees.
 func TestTimerThatFiresTwiceAtOnce(t *testing.T) {
 	clock := NewHandClock()
-	list := waitlist.New[int](waitlist.Options{Clock: clock, Shards: 1})
-	require.NoError(t, list.Add(1, OfThree, Ignore, waitlist.Timeout(time.Hour)))
+	list := New[int](Options{Clock: clock, Shards: 1})
+	require.NoError(t, list.Add(1, OfThree, Ignore, Timeout(time.Hour)))
 	first, second := closely(clock.Finish, clock.Finish)
 	Collide(Rounds(10_000), func() {}, func() { require.Equal(t, 1, list.Len()) }, first, second)
 	clock.Advance(time.Hour)
@@ -195,13 +195,13 @@ func TestTimerThatFiresTwiceAtOnce(t *testing.T) {
 }
 
 func TestLastTwoOfAClosingListLetItBeDone(t *testing.T) {
-	var list *waitlist.WaitingList[int]
+	var list *WaitingList[int]
 	var down chan error
 	first, second := closely(func() { list.Ack(1, 1) }, func() { list.Ack(2, 1) })
 	Collide(Rounds(10_000), func() {
-		list, down = waitlist.New[int](waitlist.Options{ManualSweep: true, Shards: 1}), make(chan error, 1)
+		list, down = New[int](Options{ManualSweep: true, Shards: 1}), make(chan error, 1)
 		for key := range 2 {
-			require.NoError(t, list.Add(1+key, waitlist.All(1), Ignore))
+			require.NoError(t, list.Add(1+key, All(1), Ignore))
 		}
 		go func() { down <- list.Shutdown(t.Context()) }()
 		for list.Add(3, OfThree, Ignore) == nil {
@@ -215,7 +215,7 @@ func TestLastTwoOfAClosingListLetItBeDone(t *testing.T) {
 }
 
 func TestAllBesideAnAddYieldsWhatWasThere(t *testing.T) {
-	list := waitlist.New[int](waitlist.Options{ManualSweep: true, Shards: 1})
+	list := New[int](Options{ManualSweep: true, Shards: 1})
 	require.NoError(t, list.Add(1, OfThree, Ignore))
 	Collide(Rounds(10_000), func() {}, func() {}, func() {
 		for range 20 {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
@@ -21,38 +21,38 @@ func inPairs(prepare func(), calls ...func()) {
 }
 
 func TestEveryTwoCallsOfAWaitingListAtOnce(t *testing.T) {
-	list, _ := manual(waitlist.Options{Shards: 1})
-	var session *waitlist.Session
+	list, _ := manual(Options{Shards: 1})
+	var session *Session
 	inPairs(func() {
 		list.FailAll(nil)
-		session = new(waitlist.Session)
+		session = new(Session)
 		require.NoError(t, list.Add(1, OfThree, Ignore[int]))
-		require.NoError(t, list.Add(2, OfThree, Ignore[int], waitlist.InSession(session)))
+		require.NoError(t, list.Add(2, OfThree, Ignore[int], InSession(session)))
 	},
 		func() { list.Ack(1, 1) },
 		func() { list.AckBatch([]int{1, 2, 9}, 2) },
 		func() { list.Nack(9, 1, nil) },
 		func() { list.Extend(1, time.Hour) },
-		func() { _, _ = list.SetQuorum(1, waitlist.All(1)) },
+		func() { _, _ = list.SetQuorum(1, All(1)) },
 		func() { list.Complete(1, nil) },
-		func() { _ = list.Add(3, OfThree, Ignore[int], waitlist.InSession(session)) },
-		func() { _ = list.Join(1, Ignore[int], waitlist.InSession(session)) },
+		func() { _ = list.Add(3, OfThree, Ignore[int], InSession(session)) },
+		func() { _ = list.Join(1, Ignore[int], InSession(session)) },
 		func() { session.End(nil) },
 	)
 	Audit(t, list)
 }
 
 func TestEveryTwoCallsOfASessionAtOnce(t *testing.T) {
-	list, _ := manual(waitlist.Options{})
-	var session *waitlist.Session
+	list, _ := manual(Options{})
+	var session *Session
 	inPairs(func() {
 		list.FailAll(nil)
-		session = new(waitlist.Session)
+		session = new(Session)
 		require.NoError(t, list.Add(1, OfThree, Ignore[int]))
 	},
-		func() { _ = list.Add(2, OfThree, Ignore[int], waitlist.InSession(session)) },
-		func() { _ = list.Add(1, OfThree, Ignore[int], waitlist.InSession(session)) }, // is refused
-		func() { _ = list.Join(1, Ignore[int], waitlist.InSession(session)) },
+		func() { _ = list.Add(2, OfThree, Ignore[int], InSession(session)) },
+		func() { _ = list.Add(1, OfThree, Ignore[int], InSession(session)) }, // is refused
+		func() { _ = list.Join(1, Ignore[int], InSession(session)) },
 		func() { session.End(nil) },
 		func() { session.Len() },
 	)
@@ -60,9 +60,9 @@ func TestEveryTwoCallsOfASessionAtOnce(t *testing.T) {
 }
 
 func TestEveryTwoCallsOfAWatermarkListAtOnce(t *testing.T) {
-	var list *waitlist.WatermarkList[int]
+	var list *WatermarkList[int]
 	inPairs(func() {
-		list = waitlist.NewWatermarkList(0, waitlist.Options{ManualSweep: true})
+		list = NewWatermarkList(0, Options{ManualSweep: true})
 		SetRule(t, list, OfThree)
 		list.Ack(3, 1)
 		ParkAt(t, list, Ignore[int], 5, 6)
@@ -72,7 +72,7 @@ func TestEveryTwoCallsOfAWatermarkListAtOnce(t *testing.T) {
 		func() { _, _ = list.Wait(t.Context(), 0) },
 		func() { list.Ack(5, 2) },
 		func() { list.Advance(5) },
-		func() { _, _ = list.SetQuorum(waitlist.All(1), nil) },
+		func() { _, _ = list.SetQuorum(All(1), nil) },
 		func() { list.Appended(4) },
 		func() { list.BeginTerm(2) },
 		func() { _, _ = list.Truncate(6, nil) },
@@ -84,10 +84,10 @@ func TestEveryTwoCallsOfAWatermarkListAtOnce(t *testing.T) {
 func TestEveryTwoCallsOfAFakeClockAtOnce(t *testing.T) {
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
-	var clock *waitlist.FakeClock
-	var timer waitlist.Timer
+	var clock *FakeClock
+	var timer Timer
 	inPairs(func() {
-		clock = waitlist.NewFakeClock(FakeStart)
+		clock = NewFakeClock(FakeStart)
 		timer = clock.AfterFunc(1, func() {})
 	},
 		func() { clock.Now() },
@@ -104,10 +104,10 @@ func TestEveryTwoCallsOfAFakeClockAtOnce(t *testing.T) {
 // The verdict on many members takes long. If it still ends the entry because a peer was down, PeerUp waits for that: the
 // entry's place is free afterwards.
 func TestPeerUpWaitsForVerdictsThatKnowThePeerAsDown(t *testing.T) {
-	list := waitlist.New[int](waitlist.Options{ManualSweep: true, Capacity: 1})
+	list := New[int](Options{ManualSweep: true, Capacity: 1})
 	members := Sized(5000, 200)
-	rule := waitlist.AtLeast(members-1, Span(1, members)...)
-	var nacked waitlist.AckResult
+	rule := AtLeast(members-1, Span(1, members)...)
+	var nacked AckResult
 	var err error
 	first, second := closely(func() { nacked = list.Nack(1, 2, nil) }, func() {
 		list.PeerUp(1)
@@ -117,7 +117,7 @@ func TestPeerUpWaitsForVerdictsThatKnowThePeerAsDown(t *testing.T) {
 		require.NoError(t, list.Add(1, rule, Ignore[int]))
 		list.PeerDown(1, nil)
 	}, func() {
-		if nacked == waitlist.AckDecided {
+		if nacked == AckDecided {
 			require.NoError(t, err)
 		}
 		require.Equal(t, 1, list.FailAll(nil))
@@ -129,7 +129,7 @@ func TestPeerUpWaitsForVerdictsThatKnowThePeerAsDown(t *testing.T) {
 // another goroutine arms the timer, whose clock needs the list's lock, and then moves the mark as well.
 func TestMoverPassesOnBesideAnotherAndBesideTheTimer(t *testing.T) {
 	const own, patience, others = 1, 256, 300
-	var list *waitlist.WatermarkList[int]
+	var list *WatermarkList[int]
 	var arming, passed atomic.Bool
 	called := 0
 	Collide(Sized(5_000, 5), func() {
@@ -147,9 +147,9 @@ func TestMoverPassesOnBesideAnotherAndBesideTheTimer(t *testing.T) {
 			}
 			return do(d)
 		}
-		list = waitlist.NewWatermarkList(0, waitlist.Options{Clock: clock})
+		list = NewWatermarkList(0, Options{Clock: clock})
 		for index := range own + others {
-			require.NoError(t, list.Add(index+1, func(waitlist.Outcome[int]) {
+			require.NoError(t, list.Add(index+1, func(Outcome[int]) {
 				if called++; called == 1 {
 					list.Advance(own + others)
 				}
@@ -157,7 +157,7 @@ func TestMoverPassesOnBesideAnotherAndBesideTheTimer(t *testing.T) {
 					runtime.Gosched()
 				}
 				passed.Store(called > own+patience)
-			}, waitlist.Timeout(waitlist.Forever)))
+			}, Timeout(Forever)))
 		}
 	}, func() {
 		AwaitCalls(list)

@@ -9,27 +9,27 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
 // manual makes a list that only these tests sweep, on a clock that only they advance.
-func manual(o waitlist.Options) (*waitlist.WaitingList[int], *waitlist.FakeClock) {
-	clock := waitlist.NewFakeClock(FakeStart)
+func manual(o Options) (*WaitingList[int], *FakeClock) {
+	clock := NewFakeClock(FakeStart)
 	o.ManualSweep, o.Clock, o.Shards = true, clock, cmp.Or(o.Shards, Sized(0, 4))
-	return waitlist.New[int](o), clock
+	return New[int](o), clock
 }
 
 func TestSettlingIsClaimedByOneOfTheLastTwoAnswers(t *testing.T) {
-	list, _ := manual(waitlist.Options{})
+	list, _ := manual(Options{})
 	var done, settled atomic.Int32
 	var early atomic.Bool
 	first, second := closely(func() { list.Ack(1, 2) }, func() { list.Ack(1, 3) })
 	Collide(Rounds(20_000), func() {
 		done.Store(0)
 		settled.Store(0)
-		require.NoError(t, list.Add(1, OfThree, func(waitlist.Outcome[int]) { done.Add(1) },
-			waitlist.OnSettled(time.Hour, func(waitlist.Tally) {
+		require.NoError(t, list.Add(1, OfThree, func(Outcome[int]) { done.Add(1) },
+			OnSettled(time.Hour, func(Tally) {
 				early.Store(done.Load() == 0)
 				settled.Add(1)
 			})))
@@ -44,13 +44,13 @@ func TestSettlingIsClaimedByOneOfTheLastTwoAnswers(t *testing.T) {
 }
 
 func TestSettlingIsClaimedByItsSweepOrItsLastAnswer(t *testing.T) {
-	list, clock := manual(waitlist.Options{Capacity: 1})
+	list, clock := manual(Options{Capacity: 1})
 	var settled atomic.Int32
 	first, second := closely(func() { list.Ack(1, 3) }, func() { list.Sweep() })
 	Collide(Rounds(20_000), func() {
 		settled.Store(0)
-		require.NoError(t, list.Add(1, OfThree, Ignore[int], waitlist.Timeout(time.Hour),
-			waitlist.OnSettled(1, func(waitlist.Tally) { settled.Add(1) })))
+		require.NoError(t, list.Add(1, OfThree, Ignore[int], Timeout(time.Hour),
+			OnSettled(1, func(Tally) { settled.Add(1) })))
 		list.Ack(1, 1)
 		list.Ack(1, 2)
 		clock.Advance(1)
@@ -59,15 +59,15 @@ func TestSettlingIsClaimedByItsSweepOrItsLastAnswer(t *testing.T) {
 }
 
 func TestReminderBesideTheEndLeavesNothingBehind(t *testing.T) {
-	list, clock := manual(waitlist.Options{})
+	list, clock := manual(Options{})
 	var done, reminded atomic.Int32
 	first, second := closely(func() { list.Ack(1, 2) }, func() { list.Sweep() })
 	total := uint64(0)
 	Collide(Rounds(20_000), func() {
 		done.Store(0)
 		reminded.Store(0)
-		require.NoError(t, list.Add(1, OfThree, func(waitlist.Outcome[int]) { done.Add(1) },
-			waitlist.Remind(1, func(waitlist.Tally) time.Duration { reminded.Add(1); return 1 })))
+		require.NoError(t, list.Add(1, OfThree, func(Outcome[int]) { done.Add(1) },
+			Remind(1, func(Tally) time.Duration { reminded.Add(1); return 1 })))
 		list.Ack(1, 1)
 		clock.Advance(1)
 	}, func() {
@@ -84,13 +84,13 @@ func TestReminderBesideTheEndLeavesNothingBehind(t *testing.T) {
 }
 
 func TestExtendBesideASweepIsNeverLost(t *testing.T) {
-	list, clock := manual(waitlist.Options{})
+	list, clock := manual(Options{})
 	var extended bool
 	var expired int
 	var outs Outcomes[int]
 	first, second := closely(func() { extended = list.Extend(1, time.Hour) }, func() { expired = list.Sweep() })
 	Collide(Rounds(20_000), func() {
-		require.NoError(t, list.Add(1, OfThree, outs.Note, waitlist.Timeout(1)))
+		require.NoError(t, list.Add(1, OfThree, outs.Note, Timeout(1)))
 		clock.Advance(1)
 	}, func() {
 		require.Equal(t, extended, expired == 0, "extended: %v, expired: %d", extended, expired)
@@ -101,10 +101,10 @@ func TestExtendBesideASweepIsNeverLost(t *testing.T) {
 }
 
 func TestJoinBesideTheEndIsToldOrRefused(t *testing.T) {
-	list, _ := manual(waitlist.Options{})
+	list, _ := manual(Options{})
 	var told atomic.Int32
 	var err error
-	note := func(waitlist.Outcome[int]) { told.Add(1) }
+	note := func(Outcome[int]) { told.Add(1) }
 	first, second := closely(func() { list.Ack(1, 2) }, func() { err = list.Join(1, note) })
 	Collide(Rounds(20_000), func() {
 		told.Store(0)
@@ -112,7 +112,7 @@ func TestJoinBesideTheEndIsToldOrRefused(t *testing.T) {
 		list.Ack(1, 1)
 	}, func() {
 		if err != nil {
-			require.ErrorIs(t, err, waitlist.ErrUnknownKey)
+			require.ErrorIs(t, err, ErrUnknownKey)
 		}
 		require.Equal(t, err == nil, told.Load() == 2, "%d were told; the Join: %v", told.Load(), err)
 		require.Zero(t, list.Len())
@@ -121,7 +121,7 @@ func TestJoinBesideTheEndIsToldOrRefused(t *testing.T) {
 }
 
 func TestTwoWaitsWithOrJoinShareOneEnd(t *testing.T) {
-	list, _ := manual(waitlist.Options{})
+	list, _ := manual(Options{})
 	var sent atomic.Int32
 	var failed atomic.Bool
 	wait := func() {
@@ -132,8 +132,8 @@ func TestTwoWaitsWithOrJoinShareOneEnd(t *testing.T) {
 			list.AckBatch([]int{1}, 1)
 			list.AckBatch([]int{1}, 2)
 			return nil
-		}, waitlist.OrJoin())
-		if err != nil || out.End != waitlist.EndReached {
+		}, OrJoin())
+		if err != nil || out.End != EndReached {
 			failed.Store(true)
 		}
 	}
@@ -148,14 +148,14 @@ func TestTwoWaitsWithOrJoinShareOneEnd(t *testing.T) {
 }
 
 func TestLastPlaceIsTakenByAJoinOrAnAdd(t *testing.T) {
-	list, _ := manual(waitlist.Options{Capacity: 2})
+	list, _ := manual(Options{Capacity: 2})
 	var errs [2]error
 	first, second := closely(
 		func() { errs[0] = list.Join(1, Ignore[int]) },
 		func() { errs[1] = list.Add(2, OfThree, Ignore[int]) })
 	Collide(Rounds(20_000), func() { require.NoError(t, list.Add(1, OfThree, Ignore[int])) }, func() {
 		require.NotEqual(t, errs[0] == nil, errs[1] == nil, "%v", errs)
-		require.ErrorIs(t, errors.Join(errs[:]...), waitlist.ErrFull)
+		require.ErrorIs(t, errors.Join(errs[:]...), ErrFull)
 		require.Equal(t, 2, list.FailAll(nil))
 	}, first, second)
 	Audit(t, list)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
@@ -18,7 +18,7 @@ func TestClaim_NothingIsAllocatedOnAWatermarkListInUse(t *testing.T) {
 		t.Skip("measured without the race detector")
 	}
 	for _, parked := range []int{0, 1, 1000, 100_000} {
-		w := waitlist.NewWatermarkList[uint64](0, waitlist.Options{Timeout: time.Hour, Capacity: 1_000_000})
+		w := NewWatermarkList[uint64](0, Options{Timeout: time.Hour, Capacity: 1_000_000})
 		SetRule(t, w, OfThree)
 		done := Ignore[uint64]
 		next, mark := uint64(1), uint64(0)
@@ -27,7 +27,7 @@ func TestClaim_NothingIsAllocatedOnAWatermarkListInUse(t *testing.T) {
 			next++
 		}
 		w.Appended(1 << 60)
-		add := func(opts ...waitlist.AddOption) {
+		add := func(opts ...AddOption) {
 			if err := w.Add(next, done, opts...); err != nil {
 				t.Fatal(err)
 			}
@@ -36,7 +36,7 @@ func TestClaim_NothingIsAllocatedOnAWatermarkListInUse(t *testing.T) {
 		}
 		for name, f := range map[string]func(){
 			"Add, Advance":                func() { add(); w.Advance(mark) },
-			"Add with a timeout, Advance": func() { add(waitlist.Timeout(time.Hour/2), waitlist.InSession(nil)); w.Advance(mark) },
+			"Add with a timeout, Advance": func() { add(Timeout(time.Hour/2), InSession(nil)); w.Advance(mark) },
 			"Add, two acks and a third":   func() { add(); AckAt(w, mark, 1, 2, 3) },
 			"Add 12, Ack": func() {
 				for range 12 {
@@ -70,7 +70,7 @@ func TestClaim_NothingIsAllocatedOnAWatermarkListInUse(t *testing.T) {
 				w.Advance(mark)
 			},
 			"refused Add": func() {
-				if w.Add(next, nil) == nil || w.Add(next, done, waitlist.Timeout(-1)) == nil {
+				if w.Add(next, nil) == nil || w.Add(next, done, Timeout(-1)) == nil {
 					t.Fatal("not refused")
 				}
 			},
@@ -102,17 +102,17 @@ func TestGrowth_OfAWatermarkListFollowsWhatIsParked(t *testing.T) {
 		t.Skip("measured without the race detector")
 	}
 	const n = 50_000
-	type list = *waitlist.WatermarkList[uint64]
-	ends := map[string]func(w list, clock *waitlist.FakeClock){
-		"Advance": func(w list, _ *waitlist.FakeClock) { w.Advance(n) },
-		"Advance by one": func(w list, _ *waitlist.FakeClock) {
+	type list = *WatermarkList[uint64]
+	ends := map[string]func(w list, clock *FakeClock){
+		"Advance": func(w list, _ *FakeClock) { w.Advance(n) },
+		"Advance by one": func(w list, _ *FakeClock) {
 			for i := range uint64(n) {
 				w.Advance(i + 1)
 			}
 		},
-		"FailAll":  func(w list, _ *waitlist.FakeClock) { w.FailAll(nil) },
-		"deadline": func(_ list, clock *waitlist.FakeClock) { clock.Advance(time.Hour) },
-		"Truncate": func(w list, _ *waitlist.FakeClock) { _, _ = w.Truncate(1, nil) },
+		"FailAll":  func(w list, _ *FakeClock) { w.FailAll(nil) },
+		"deadline": func(_ list, clock *FakeClock) { clock.Advance(time.Hour) },
+		"Truncate": func(w list, _ *FakeClock) { _, _ = w.Truncate(1, nil) },
 	}
 	for name, index := range orders(n) {
 		for leave, end := range ends {
@@ -120,8 +120,8 @@ func TestGrowth_OfAWatermarkListFollowsWhatIsParked(t *testing.T) {
 				continue // the same numbers
 			}
 			t.Run(name+"/"+leave, func(t *testing.T) {
-				clock := waitlist.NewFakeClock(time.Unix(0, 0))
-				w := waitlist.NewWatermarkList[uint64](0, waitlist.Options{Clock: clock, Timeout: time.Hour})
+				clock := NewFakeClock(time.Unix(0, 0))
+				w := NewWatermarkList[uint64](0, Options{Clock: clock, Timeout: time.Hour})
 				before := HeapInUse()
 				for i := range n {
 					ParkAt(t, w, Ignore, index(i))
@@ -151,12 +151,12 @@ func TestGrowth_EntriesThatLeaveFromTheMiddleGiveTheirMemoryBack(t *testing.T) {
 		for _, leave := range []string{"deadline", "session"} {
 			t.Run(name+"/"+leave, func(t *testing.T) {
 				index := orders(n)[name]
-				clock, session := waitlist.NewFakeClock(time.Unix(0, 0)), new(waitlist.Session)
-				w := waitlist.NewWatermarkList[uint64](0, waitlist.Options{Clock: clock, Timeout: time.Hour})
+				clock, session := NewFakeClock(time.Unix(0, 0)), new(Session)
+				w := NewWatermarkList[uint64](0, Options{Clock: clock, Timeout: time.Hour})
 				before := HeapInUse()
 				var outs []uint64
-				done := func(out waitlist.Outcome[uint64]) { outs = append(outs, out.Key) }
-				leaving := map[string]waitlist.AddOption{"deadline": waitlist.Timeout(time.Second), "session": waitlist.InSession(session)}[leave]
+				done := func(out Outcome[uint64]) { outs = append(outs, out.Key) }
+				leaving := map[string]AddOption{"deadline": Timeout(time.Second), "session": InSession(session)}[leave]
 				for i := range n {
 					if at := index(i); at%(n/stay) == 0 {
 						ParkAt(t, w, done, at)
@@ -180,12 +180,12 @@ func TestGrowth_EntriesThatLeaveFromTheMiddleGiveTheirMemoryBack(t *testing.T) {
 }
 
 func TestGrowth_OneOfThreePeersIsDead(t *testing.T) {
-	w := waitlist.NewWatermarkList[uint64](0, waitlist.Options{Timeout: time.Hour})
+	w := NewWatermarkList[uint64](0, Options{Timeout: time.Hour})
 	SetRule(t, w, OfThree)
 	ParkAt(t, w, Ignore, 1<<60)
 	before := HeapInUse()
 	for i := range uint64(Sized(500_000, 500)) {
-		if w.Add(i+1, Ignore) != nil || w.Ack(i+1, 1) != waitlist.AckCounted || w.Ack(i+1, 2) != waitlist.AckDecided {
+		if w.Add(i+1, Ignore) != nil || w.Ack(i+1, 1) != AckCounted || w.Ack(i+1, 2) != AckDecided {
 			t.Fatal(i)
 		}
 	}
@@ -196,14 +196,14 @@ func TestGrowth_OneOfThreePeersIsDead(t *testing.T) {
 
 // What a callback has captured is free while those after it run, which may block.
 func TestMove_KeepsNoCallbackThatIsOver(t *testing.T) {
-	w := waitlist.NewWatermarkList[uint64](0, waitlist.Options{Timeout: time.Hour})
+	w := NewWatermarkList[uint64](0, Options{Timeout: time.Hour})
 	park := func(index uint64) weak.Pointer[[1 << 16]byte] {
 		captured := new([1 << 16]byte)
-		ParkAt(t, w, func(waitlist.Outcome[uint64]) { captured[0]++ }, index)
+		ParkAt(t, w, func(Outcome[uint64]) { captured[0]++ }, index)
 		return weak.Make(captured)
 	}
 	first, second := park(1), park(2)
-	ParkAt(t, w, func(waitlist.Outcome[uint64]) {
+	ParkAt(t, w, func(Outcome[uint64]) {
 		assert.True(t, collected(func() bool { return first.Value() == nil && second.Value() == nil }))
 	}, 3)
 	require.Equal(t, 3, w.Advance(3))

@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
@@ -23,7 +23,7 @@ func TestOrder_ByIndexThenByRegistration(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	for _, shuffled := range []int{0, 1, 10, 1000} { // how many are out of order
 		for range Sized(3, 1) {
-			w := waitlist.NewWatermarkList[int](0, Unswept)
+			w := NewWatermarkList[int](0, Unswept)
 			var got [][2]int
 			parked := make([][2]int, Sized(1000, 300))
 			for i := range parked {
@@ -35,7 +35,7 @@ func TestOrder_ByIndexThenByRegistration(t *testing.T) {
 			}
 			for i := range parked {
 				parked[i][1] = i
-				ParkAt(t, w, func(waitlist.Outcome[int]) { got = append(got, parked[i]) }, parked[i][0])
+				ParkAt(t, w, func(Outcome[int]) { got = append(got, parked[i]) }, parked[i][0])
 			}
 			want := slices.SortedFunc(slices.Values(parked), byIndexThenRegistration)
 			got = make([][2]int, 0, len(parked))
@@ -51,18 +51,18 @@ func TestOrder_ByIndexThenByRegistration(t *testing.T) {
 func TestOrder_IsKeptWhenEntriesLeaveFromTheMiddle(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	for range Sized(50, 3) {
-		w := waitlist.NewWatermarkList[int](0, Unswept)
-		var session waitlist.Session
+		w := NewWatermarkList[int](0, Unswept)
+		var session Session
 		var got, want [][2]int
 		left := 0
 		for i := range 300 {
 			index := 1 + rng.IntN(60)
 			if rng.IntN(3) > 0 {
 				want = append(want, [2]int{index, i})
-				ParkAt(t, w, func(waitlist.Outcome[int]) { got = append(got, [2]int{index, i}) }, index)
+				ParkAt(t, w, func(Outcome[int]) { got = append(got, [2]int{index, i}) }, index)
 			} else {
-				done := func(out waitlist.Outcome[int]) { assert.Equal(t, waitlist.EndSession, out.End); left++ }
-				require.NoError(t, w.Add(index, done, waitlist.InSession(&session)))
+				done := func(out Outcome[int]) { assert.Equal(t, EndSession, out.End); left++ }
+				require.NoError(t, w.Add(index, done, InSession(&session)))
 			}
 		}
 		require.Equal(t, session.Len(), session.End(nil))
@@ -79,8 +79,8 @@ func TestOrder_HoldsAcrossConcurrentAndReentrantMovers(t *testing.T) {
 	last := Sized(3000, 200)
 	rng := rand.New(rand.NewPCG(7, 8))
 	for range Rounds(60) {
-		w := waitlist.NewWatermarkList[int](0, Unswept)
-		SetRule(t, w, waitlist.All(1, 2))
+		w := NewWatermarkList[int](0, Unswept)
+		SetRule(t, w, All(1, 2))
 		indexes := make([]int, last+last/2)
 		for i := range indexes {
 			indexes[i] = 1 + i%last
@@ -90,8 +90,8 @@ func TestOrder_HoldsAcrossConcurrentAndReentrantMovers(t *testing.T) {
 		var running, completed atomic.Int64
 		var got [][2]int // guarded by the promise that callbacks run one after the other
 		for i, index := range indexes {
-			ParkAt(t, w, func(out waitlist.Outcome[int]) {
-				assert.Equal(t, waitlist.EndReached, out.End)
+			ParkAt(t, w, func(out Outcome[int]) {
+				assert.Equal(t, EndReached, out.End)
 				assert.EqualValues(t, 1, running.Add(1), "two callbacks at once")
 				got = append(got, [2]int{index, i})
 				if index%7 == 0 {
@@ -109,7 +109,7 @@ func TestOrder_HoldsAcrossConcurrentAndReentrantMovers(t *testing.T) {
 				}
 			})
 		}
-		for peer := waitlist.PeerID(1); peer <= 2; peer++ {
+		for peer := PeerID(1); peer <= 2; peer++ {
 			wg.Go(func() {
 				for to := 0; to < last; to += 3 {
 					w.Ack(to, peer)
@@ -118,7 +118,7 @@ func TestOrder_HoldsAcrossConcurrentAndReentrantMovers(t *testing.T) {
 		}
 		wg.Go(func() {
 			for i := range last / 15 {
-				n, err := w.SetQuorum([]waitlist.Quorum{waitlist.All(1, 2), waitlist.AtLeast(1, 1, 2)}[i%2], nil)
+				n, err := w.SetQuorum([]Quorum{All(1, 2), AtLeast(1, 1, 2)}[i%2], nil)
 				assert.NoError(t, err)
 				completed.Add(int64(n))
 			}
@@ -134,11 +134,11 @@ func TestOrder_HoldsAcrossConcurrentAndReentrantMovers(t *testing.T) {
 }
 
 func TestMovers_OfTwoListsThatMoveEachOther(t *testing.T) {
-	a, b := waitlist.NewWatermarkList[int](0, Unswept), waitlist.NewWatermarkList[int32](0, Unswept)
+	a, b := NewWatermarkList[int](0, Unswept), NewWatermarkList[int32](0, Unswept)
 	var calls atomic.Int32
 	for i := range 1000 {
-		ParkAt(t, a, func(out waitlist.Outcome[int]) { calls.Add(1); b.Advance(int32(out.Key)) }, i+1)
-		ParkAt(t, b, func(out waitlist.Outcome[int32]) { calls.Add(1); a.Advance(int(out.Key) + 1) }, int32(i+1))
+		ParkAt(t, a, func(out Outcome[int]) { calls.Add(1); b.Advance(int32(out.Key)) }, i+1)
+		ParkAt(t, b, func(out Outcome[int32]) { calls.Add(1); a.Advance(int(out.Key) + 1) }, int32(i+1))
 	}
 	a.Advance(1)
 	for calls.Load() < 2000 {
@@ -149,10 +149,10 @@ func TestMovers_OfTwoListsThatMoveEachOther(t *testing.T) {
 
 	// Two goroutines, A's callback moves B while B's moves A.
 	for range Rounds(2000) {
-		a, b := waitlist.NewWatermarkList[int](0, Unswept), waitlist.NewWatermarkList[int](0, Unswept)
+		a, b := NewWatermarkList[int](0, Unswept), NewWatermarkList[int](0, Unswept)
 		var called atomic.Int32
-		ParkAt(t, a, func(waitlist.Outcome[int]) { called.Add(1); b.Advance(2) }, 1, 2)
-		ParkAt(t, b, func(waitlist.Outcome[int]) { called.Add(1); a.Advance(2) }, 1, 2)
+		ParkAt(t, a, func(Outcome[int]) { called.Add(1); b.Advance(2) }, 1, 2)
+		ParkAt(t, b, func(Outcome[int]) { called.Add(1); a.Advance(2) }, 1, 2)
 		var wg sync.WaitGroup
 		wg.Go(func() { a.Advance(1) })
 		wg.Go(func() { b.Advance(1) })
@@ -162,14 +162,14 @@ func TestMovers_OfTwoListsThatMoveEachOther(t *testing.T) {
 }
 
 func TestAdvance_CountsWhatThisCallHasClaimed(t *testing.T) {
-	w := waitlist.NewWatermarkList[int](0, Unswept)
+	w := NewWatermarkList[int](0, Unswept)
 	each := Sized(20_000, 400)
 	var called, counted atomic.Int64
 	var add, move sync.WaitGroup
 	for g := range 2 {
 		add.Go(func() {
 			for i := range each {
-				_ = w.Add(2*i+g, func(waitlist.Outcome[int]) { called.Add(1) }, waitlist.Timeout(time.Hour))
+				_ = w.Add(2*i+g, func(Outcome[int]) { called.Add(1) }, Timeout(time.Hour))
 			}
 		})
 	}
@@ -207,24 +207,24 @@ func TestAdvance_CountsWhatThisCallHasClaimed(t *testing.T) {
 }
 
 func TestWait_ItsContextAgainstAdvanceHasOneWinner(t *testing.T) {
-	w := waitlist.NewWatermarkList(0, waitlist.Options{Timeout: time.Hour})
+	w := NewWatermarkList(0, Options{Timeout: time.Hour})
 	index, claimed := 0, 0
 	var ctx context.Context
 	var cancel context.CancelFunc
-	var out waitlist.Outcome[int]
-	seen := map[waitlist.End]int{}
+	var out Outcome[int]
+	seen := map[End]int{}
 	Collide(Rounds(20_000), func() {
 		index++
 		ctx, cancel = context.WithCancel(context.Background())
 	}, func() {
-		want := map[waitlist.End]int{waitlist.EndReached: 1}[out.End]
-		if st := w.Stats(); st.Reached-uint64(seen[waitlist.EndReached]) == 1 && claimed == 0 {
+		want := map[End]int{EndReached: 1}[out.End]
+		if st := w.Stats(); st.Reached-uint64(seen[EndReached]) == 1 && claimed == 0 {
 			want = 0 // it was reached before it was parked
 		}
 		require.Equal(t, want, claimed, "%v", out)
 		seen[out.End]++
 		require.Zero(t, w.Len())
-		if out.End == waitlist.EndReached {
+		if out.End == EndReached {
 			require.NoError(t, out.Err)
 		} else {
 			require.ErrorIs(t, out.Err, context.Canceled)
@@ -235,29 +235,29 @@ func TestWait_ItsContextAgainstAdvanceHasOneWinner(t *testing.T) {
 		func() { cancel() },
 	)
 	st := w.Stats()
-	assert.EqualValues(t, seen[waitlist.EndReached], st.Reached)
-	assert.EqualValues(t, seen[waitlist.EndCanceled], st.Canceled)
+	assert.EqualValues(t, seen[EndReached], st.Reached)
+	assert.EqualValues(t, seen[EndCanceled], st.Canceled)
 	assert.EqualValues(t, seen[0], st.Refused)
 	Audit(t, w)
 }
 
 func TestLostWakeup_AddAndWaitAgainstEveryMover(t *testing.T) {
-	for name, move := range map[string]func(w *waitlist.WatermarkList[int], to int){
-		"Advance":   func(w *waitlist.WatermarkList[int], to int) { w.Advance(to) },
-		"Ack":       func(w *waitlist.WatermarkList[int], to int) { w.Ack(to, 2) },
-		"SetQuorum": func(w *waitlist.WatermarkList[int], _ int) { _, _ = w.SetQuorum(waitlist.All(1), nil) },
-		"match": func(w *waitlist.WatermarkList[int], to int) {
-			_, _ = w.SetQuorum(waitlist.All(3), map[waitlist.PeerID]int{3: to})
+	for name, move := range map[string]func(w *WatermarkList[int], to int){
+		"Advance":   func(w *WatermarkList[int], to int) { w.Advance(to) },
+		"Ack":       func(w *WatermarkList[int], to int) { w.Ack(to, 2) },
+		"SetQuorum": func(w *WatermarkList[int], _ int) { _, _ = w.SetQuorum(All(1), nil) },
+		"match": func(w *WatermarkList[int], to int) {
+			_, _ = w.SetQuorum(All(3), map[PeerID]int{3: to})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := waitlist.NewWatermarkList(0, waitlist.Options{Timeout: time.Hour})
+			w := NewWatermarkList(0, Options{Timeout: time.Hour})
 			to, called, stray := 0, atomic.Int32{}, 0
-			done := func(waitlist.Outcome[int]) { called.Add(1) }
+			done := func(Outcome[int]) { called.Add(1) }
 			Collide(Rounds(map[string]int{"Advance": 100_000, "Ack": 20_000, "SetQuorum": 20_000, "match": 20_000}[name]), func() {
 				to++
 				called.Store(0)
-				_, _ = w.SetQuorum(waitlist.All(1, 2), nil)
+				_, _ = w.SetQuorum(All(1, 2), nil)
 				w.Ack(to, 1)
 			}, func() {
 				require.EqualValues(t, 1, called.Load())
@@ -267,7 +267,7 @@ func TestLostWakeup_AddAndWaitAgainstEveryMover(t *testing.T) {
 				func() { move(w, to) },
 				func() { _ = w.Add(to, done) },
 				func() {
-					if out, _ := w.Wait(context.Background(), to); out.End != waitlist.EndReached {
+					if out, _ := w.Wait(context.Background(), to); out.End != EndReached {
 						stray++
 					}
 				},
@@ -280,9 +280,9 @@ func TestLostWakeup_AddAndWaitAgainstEveryMover(t *testing.T) {
 
 // What one mover completes while another is just leaving is called by one of the two.
 func TestLostCompletion_OfMoversOneOfWhichIsLeaving(t *testing.T) {
-	w := waitlist.NewWatermarkList(0, waitlist.Options{Timeout: time.Hour})
+	w := NewWatermarkList(0, Options{Timeout: time.Hour})
 	to, called := 0, atomic.Int32{}
-	done := func(waitlist.Outcome[int]) { called.Add(1) }
+	done := func(Outcome[int]) { called.Add(1) }
 	Collide(Rounds(600_000), func() {
 		called.Store(0)
 		to += 2
