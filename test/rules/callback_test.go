@@ -2,70 +2,71 @@ package rules
 
 import (
 	"context"
+	"runtime"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
-// passes are the calls that end several entries. Each ends all that are parked under
-// the keys 0 to n-1, which have had an ack from 1.
-var passes = map[string]func(l *WaitingList[int], clock *FakeClock, s *Session, n int) int{
-	"FailAll": func(l *WaitingList[int], _ *FakeClock, _ *Session, _ int) int { return l.FailAll(ErrTest) },
-	"PeerDown": func(l *WaitingList[int], _ *FakeClock, _ *Session, _ int) int {
-		return l.PeerDown(3, ErrTest) + l.PeerDown(2, ErrTest)
-	},
-	"FailFunc": func(l *WaitingList[int], _ *FakeClock, _ *Session, n int) int {
-		return l.FailFunc(func(key int) bool { return key < n }, ErrTest)
-	},
-	"AckBatch": func(l *WaitingList[int], _ *FakeClock, _ *Session, n int) int {
-		keys := make([]int, n)
-		for i := range keys {
-			keys[i] = i
+// callable are calls that a callback may make.
+var callable = map[string]func(s *stand){
+	"Add of the same key": func(s *stand) { _ = s.add(20, Ignore) },
+	"what reaches":        func(s *stand) { s.reach(40) },
+	"FailAll":             func(s *stand) { s.FailAll(nil) },
+	"Sweep":               func(s *stand) { s.Sweep() },
+	"what only looks":     func(s *stand) { _, _, _, _ = s.Len(), s.Stats(), slices.Collect(s.All()), s.Oldest(2) },
+	"Session.End":         func(s *stand) { s.session.End(nil); s.session.Len(); s.clock.Advance(time.Hour) },
+	"Wait":                func(s *stand) { _, _ = s.wait(over(), 99); _ = s.add(99, Ignore) },
+	"a loop that ends all": func(s *stand) {
+		for range s.All() {
+			s.FailAll(nil)
 		}
-		return l.AckBatch(keys, 2)
 	},
-	"sweep": func(_ *WaitingList[int], clock *FakeClock, _ *Session, n int) int { clock.Advance(time.Hour); return n },
-	"End":   func(_ *WaitingList[int], _ *FakeClock, s *Session, _ int) int { return s.End(ErrTest) },
-	"Close": func(l *WaitingList[int], _ *FakeClock, _ *Session, n int) int { _ = l.Close(); return n },
+	"Ack, Truncate and the like": func(s *stand) {
+		if w, ok := s.subject.(orderedSubject); ok {
+			w.Ack(20, 2)
+			_, _ = w.Truncate(1001, nil)
+			_, _ = w.SetQuorum(OfThree, nil)
+			w.Appended(2000)
+			w.BeginTerm(12)
+			w.Match(1)
+			w.Watermark()
+		}
+	},
+	"Shutdown": func(s *stand) { _ = s.Shutdown(over()) },
+	"Close":    func(s *stand) { _ = s.Close() },
 }
 
-// The callbacks end the next entry, by every means, and add new ones.
-func TestBatch_SkipsNoneCallsNoneTwiceAndTouchesNothingNew(t *testing.T) {
-	n := Sized(300, 30)
-	for name, run := range passes {
-		t.Run(name, func(t *testing.T) {
-			clock := NewFakeClock(FakeStart)
-			l, s := New[int](Options{Clock: clock}), new(Session)
-			ended := map[int]int{}
-			for i := range n {
-				require.NoError(t, l.Add(i, OfThree, func(out Outcome[int]) {
-					ended[out.Key]++
-					next := (out.Key + 1) % n
-					require.Equal(t, AckUnknown, l.Ack(next, 2), "all are claimed before one is called")
-					require.False(t, l.Fail(next, nil))
-					require.Zero(t, l.AckBatch([]int{next, out.Key}, 3))
-					if name != "Close" {
-						require.NoError(t, l.Add(n+out.Key, OfOthers, func(Outcome[int]) { t.Error("a new one was touched") }))
-					}
-				}, InSession(s), Timeout(time.Hour)))
-				l.Ack(i, 1)
-			}
-			require.Equal(t, n, run(l, clock, s, n))
-			require.Len(t, ended, n)
-			for key, times := range ended {
-				require.Equal(t, 1, times, "key %d", key)
-			}
-			if name == "Close" {
-				return
-			}
-			require.Equal(t, n, l.Len())
-			Audit(t, l)
-		})
-	}
+func TestCallback_OfEveryEndOfBothListsMayCallEverything(t *testing.T) {
+	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
+		for name, call := range callable {
+			s := build(Options{})
+			var others Outcomes[int]
+			calls := 0
+			s.park(t, 20, func(out Outcome[int]) {
+				calls++
+				assert.Equal(t, w.end, out.End)
+				assert.Equal(t, 20, out.Key)
+				call(s)
+			})
+			s.park(t, 21, others.Note)
+			w.run(s)
+			require.Equal(t, 1, calls, name)
+			require.Equal(t, w.end, others.One(t).End, "it was claimed before the first was called")
+			closed := w.end == EndClosed || name == "Shutdown" || name == "Close"
+			require.Equal(t, closed, s.add(5000, Ignore) != nil, name)
+			require.NoError(t, s.Close())
+			<-s.Done()
+			s.audit(t)
+		}
+	})
 }
 
 // Everything that a callback may call, called from a callback of every end.
@@ -118,6 +119,77 @@ func TestCallback_OfEveryEndMayCallEverything(t *testing.T) {
 	}
 }
 
+func TestCallback_ThatEndsTheNextOnesSkipsNoneAndTouchesNothingNew(t *testing.T) {
+	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
+		s := build(Options{})
+		calls, added := map[int]int{}, 0
+		const n = 40
+		for i := range n {
+			key := 11 + (i*7)%n
+			s.park(t, key, func(out Outcome[int]) {
+				calls[out.Key]++
+				assert.Equal(t, w.end, out.End)
+				assert.Equal(t, added, s.Len(), "all are claimed before the first is called")
+				if i%10 == 0 {
+					s.FailAll(nil)
+					s.Sweep()
+					s.reach(1000)
+					added = 0
+					if s.add(2000+key, Ignore) == nil {
+						added = 1
+					}
+				}
+			})
+		}
+		if ended := w.run(s); ended >= 0 {
+			require.Equal(t, n, ended)
+		}
+		require.Len(t, calls, n)
+		for key, times := range calls {
+			require.Equal(t, 1, times, "calls of %d", key)
+		}
+		require.Equal(t, added, s.Len())
+		require.Zero(t, s.session.Len())
+		require.Equal(t, w.end != EndClosed, added == 1)
+		s.audit(t)
+	})
+}
+
+// The callbacks end the next entry, by every means, and add new ones.
+func TestBatch_SkipsNoneCallsNoneTwiceAndTouchesNothingNew(t *testing.T) {
+	n := Sized(300, 30)
+	for name, run := range passes {
+		t.Run(name, func(t *testing.T) {
+			clock := NewFakeClock(FakeStart)
+			l, s := New[int](Options{Clock: clock}), new(Session)
+			ended := map[int]int{}
+			for i := range n {
+				require.NoError(t, l.Add(i, OfThree, func(out Outcome[int]) {
+					ended[out.Key]++
+					next := (out.Key + 1) % n
+					require.Equal(t, AckUnknown, l.Ack(next, 2), "all are claimed before one is called")
+					require.False(t, l.Fail(next, nil))
+					require.Zero(t, l.AckBatch([]int{next, out.Key}, 3))
+					if name != "Close" {
+						require.NoError(t, l.Add(n+out.Key, OfOthers, func(Outcome[int]) { t.Error("a new one was touched") }))
+					}
+				}, InSession(s), Timeout(time.Hour)))
+				l.Ack(i, 1)
+			}
+			require.Equal(t, n, run(l, clock, s, n))
+			require.Len(t, ended, n)
+			for key, times := range ended {
+				require.Equal(t, 1, times, "key %d", key)
+			}
+			if name == "Close" {
+				return
+			}
+			require.Equal(t, n, l.Len())
+			Audit(t, l)
+		})
+	}
+}
+
 func TestCallback_ThatShutsDownWaitsForTheOthersOnly(t *testing.T) {
 	for _, ending := range Endings {
 		s := NewStage(Options{})
@@ -127,17 +199,6 @@ func TestCallback_ThatShutsDownWaitsForTheOthersOnly(t *testing.T) {
 		require.NoError(t, err, ending.Name)
 		<-s.Done()
 	}
-}
-
-func TestCallback_OfTwoListsThatAckEachOther(t *testing.T) {
-	a, b := New[int](Options{ManualSweep: true}), New[string](Options{ManualSweep: true})
-	var calls atomic.Int32
-	Collide(Rounds(10_000), func() {
-		calls.Store(0)
-		require.NoError(t, a.Add(1, Majority(1), func(Outcome[int]) { b.Ack("x", 1); calls.Add(1) }))
-		require.NoError(t, b.Add("x", Majority(1), func(Outcome[string]) { a.Ack(1, 1); calls.Add(1) }))
-	}, func() { require.EqualValues(t, 2, calls.Load()) },
-		func() { a.Ack(1, 1) }, func() { b.Ack("x", 1) })
 }
 
 // A chain of callbacks, each ending the next, is as deep as the caller makes it.
@@ -150,4 +211,34 @@ func TestCallback_LongChainOfEndsIsAsDeepAsItsCallerMakesIt(t *testing.T) {
 	}
 	l.Ack(0, 1)
 	require.Equal(t, n, called)
+}
+
+func TestCallback_ThatTakesTheCallersReadLockNeedsAnExecutor(t *testing.T) {
+	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
+		var mu sync.RWMutex
+		var wg sync.WaitGroup
+		s := build(Options{Executor: func(run func()) { wg.Go(run) }})
+		s.park(t, 11, func(Outcome[int]) { mu.RLock(); defer mu.RUnlock() })
+		mu.RLock()
+		wg.Go(func() { mu.Lock(); defer mu.Unlock() })
+		for mu.TryRLock() { // until the writer waits
+			mu.RUnlock()
+			runtime.Gosched()
+		}
+		w.run(s)
+		mu.RUnlock()
+		wg.Wait()
+		s.audit(t)
+	})
+}
+
+func TestCallback_OfTwoListsThatAckEachOther(t *testing.T) {
+	a, b := New[int](Options{ManualSweep: true}), New[string](Options{ManualSweep: true})
+	var calls atomic.Int32
+	Collide(Rounds(10_000), func() {
+		calls.Store(0)
+		require.NoError(t, a.Add(1, Majority(1), func(Outcome[int]) { b.Ack("x", 1); calls.Add(1) }))
+		require.NoError(t, b.Add("x", Majority(1), func(Outcome[string]) { a.Ack(1, 1); calls.Add(1) }))
+	}, func() { require.EqualValues(t, 2, calls.Load()) },
+		func() { a.Ack(1, 1) }, func() { b.Ack("x", 1) })
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
@@ -25,23 +26,6 @@ func TestCapacity_EveryEndGivesItBackBeforeTheCallback(t *testing.T) {
 		}
 		Audit(t, s.WaitingList)
 	}
-}
-
-func TestCapacity_IsExactUnderConcurrency(t *testing.T) {
-	l := New[int](Options{Capacity: 5, ManualSweep: true})
-	var key, added atomic.Int64
-	racer := func() {
-		for range 3 {
-			if l.Add(int(key.Add(1)), OfThree, Ignore) == nil {
-				added.Add(1)
-			}
-		}
-	}
-	Collide(Rounds(5_000), func() { added.Store(0) }, func() {
-		require.EqualValues(t, 5, added.Load(), "twelve tried, five fit, and none of the five was turned away")
-		require.Equal(t, 5, l.FailAll(nil))
-	}, racer, racer, racer, racer)
-	Audit(t, l)
 }
 
 func TestCapacity_IsFreeAgainBeforeTheFirstCallback(t *testing.T) {
@@ -72,6 +56,43 @@ func TestCapacity_IsFreeAgainBeforeTheFirstCallback(t *testing.T) {
 	})
 }
 
+func TestCapacity_BoundsParkedSettlingAndRetained(t *testing.T) {
+	s := NewStage(Options{Capacity: 4, Timeout: time.Hour})
+	s.Park(t, "parked", Ignore)
+	succeed(t, s, "settling", OnSettled(time.Hour, func(Tally) {}))
+	succeed(t, s, "retained")
+	abandon(t, s, "abandoned")
+	requireInUse(t, s, 1, 1, 2)
+	require.ErrorIs(t, s.Add("new", OfThree, Ignore), ErrFull)
+
+	for _, key := range []string{"settling", "retained", "abandoned"} {
+		require.NoError(t, s.Join(key, Ignore), "a retry needs no capacity: %s", key)
+	}
+	require.ErrorIs(t, s.Join("abandoned", Ignore), ErrFull, "a second waiter does")
+	requireInUse(t, s, 2, 1, 1)
+
+	s.Clock.Advance(retention)
+	require.NoError(t, s.Add("new", OfThree, Ignore))
+	require.ErrorIs(t, s.Add("newer", OfThree, Ignore), ErrFull)
+}
+
+func TestCapacity_IsExactUnderConcurrency(t *testing.T) {
+	l := New[int](Options{Capacity: 5, ManualSweep: true})
+	var key, added atomic.Int64
+	racer := func() {
+		for range 3 {
+			if l.Add(int(key.Add(1)), OfThree, Ignore) == nil {
+				added.Add(1)
+			}
+		}
+	}
+	Collide(Rounds(5_000), func() { added.Store(0) }, func() {
+		require.EqualValues(t, 5, added.Load(), "twelve tried, five fit, and none of the five was turned away")
+		require.Equal(t, 5, l.FailAll(nil))
+	}, racer, racer, racer, racer)
+	Audit(t, l)
+}
+
 func TestCapacity_IsExactForBothUnderConcurrency(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *stand) {
 		s := build(Options{Capacity: 100})
@@ -94,4 +115,63 @@ func TestCapacity_IsExactForBothUnderConcurrency(t *testing.T) {
 		require.Equal(t, 100, s.reach(1000))
 		s.audit(t)
 	})
+}
+
+func TestLastPlaceIsTakenByOneOfTwo(t *testing.T) {
+	list := New[int](Options{ManualSweep: true, Capacity: 1})
+	var accepted atomic.Int32
+	add := func(key int) func() {
+		return func() {
+			if list.Add(key, OfThree, Ignore[int]) == nil {
+				accepted.Add(1)
+			}
+		}
+	}
+	first, second := closely(add(1), add(2))
+	Collide(Rounds(40_000), func() { accepted.Store(0) }, func() {
+		require.EqualValues(t, 1, accepted.Load(), "accepted, with one place free")
+		require.Equal(t, 1, list.FailAll(nil))
+	}, first, second)
+	Audit(t, list)
+}
+
+func TestLastPlaceIsTakenByAJoinOrAnAdd(t *testing.T) {
+	list, _ := manual(Options{Capacity: 2})
+	var errs [2]error
+	first, second := closely(
+		func() { errs[0] = list.Join(1, Ignore[int]) },
+		func() { errs[1] = list.Add(2, OfThree, Ignore[int]) })
+	Collide(Rounds(20_000), func() { require.NoError(t, list.Add(1, OfThree, Ignore[int])) }, func() {
+		require.NotEqual(t, errs[0] == nil, errs[1] == nil, "%v", errs)
+		require.ErrorIs(t, errors.Join(errs[:]...), ErrFull)
+		require.Equal(t, 2, list.FailAll(nil))
+	}, first, second)
+	Audit(t, list)
+}
+
+// A list of one shard has a moment, and the capacity holds at each.
+func TestGauges_NeverAboveTheCapacity(t *testing.T) {
+	l := New[int](Options{Timeout: time.Hour, Shards: 1, Capacity: 2})
+	churn := func(key int) func() {
+		return func() {
+			for range 20 {
+				_ = l.Add(key, Majority(1), Ignore, OnSettled(time.Hour, func(Tally) {}))
+				_ = l.Join(1-key, Ignore)
+				l.Ack(key, 1)
+			}
+		}
+	}
+	Collide(Sized(2000, 10), func() {}, func() {
+		l.FailAll(ErrTest)
+		requireGauges(t, l, 0, 0, 0)
+		Audit(t, l)
+	}, churn(0), churn(1), func() {
+		for range 100 {
+			st := l.Stats()
+			if n := l.Len(); n > 2 || st.Parked+st.Settling > 2 || n < 0 || st.Running < 0 {
+				t.Errorf("%d parked, %+v", n, st)
+			}
+		}
+	})
+	require.NoError(t, l.Close())
 }

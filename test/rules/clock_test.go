@@ -2,154 +2,127 @@ package rules
 
 import (
 	"context"
-	"math"
-	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+	"unsafe"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestClock_StopsExactlyAtTheDeadline(t *testing.T) {
-	for _, timeout := range []time.Duration{1, 999, time.Microsecond, time.Millisecond, 10 * time.Second, time.Hour, 24 * 365 * 100 * time.Hour} {
-		for _, added := range []time.Duration{0, 1, time.Second, 1<<40 - 1} {
-			var outs Outcomes[int]
-			clock := NewHandClock()
-			l := New[int](Options{Clock: clock})
-			clock.Advance(added)
-			require.NoError(t, l.Add(1, OfThree, outs.Note, Timeout(timeout)))
-			clock.Advance(timeout - 1)
-			require.Empty(t, outs.Take(), "%v after %v", timeout, added)
-			require.Equal(t, 1, l.Len())
-
-			clock.Advance(1)
-
-			out := outs.One(t)
-			require.Equal(t, EndTimedOut, out.End)
-			require.ErrorIs(t, out.Err, ErrTimeout)
-			require.LessOrEqual(t, clock.Fired.Load(), int32(2), "sweeps")
-			require.Zero(t, clock.Armed(), "nothing is parked")
-			require.Equal(t, AckUnknown, l.Ack(1, 1))
-			require.EqualValues(t, 1, l.Stats().AcksUnknown)
-			_, ok := l.Get(1)
-			require.False(t, ok)
-			Audit(t, l)
-		}
-	}
+func TestClock_MaySetOutFromZeroAfterTheListIsMade(t *testing.T) {
+	clock := &HandClock{FakeClock: NewFakeClock(time.Time{})}
+	l := New[int](Options{Clock: clock, Timeout: time.Second, ManualSweep: true})
+	clock.Advance(1 << 62) // 146 years at a time: further than nanoseconds reach
+	clock.Advance(1 << 62)
+	clock.Advance(1 << 62)
+	added := clock.Now()
+	require.NoError(t, l.Add(1, Majority(1), Ignore))
+	parked, _ := l.Get(1)
+	require.Equal(t, added, parked.Since)
+	require.Equal(t, added.Add(time.Second), parked.Deadline)
+	clock.Advance(time.Second - 1)
+	require.Zero(t, l.Sweep())
+	clock.Advance(1)
+	require.Equal(t, 1, l.Sweep())
 }
 
-func TestClock_ShortTimeoutAmongLongOnesIsOnTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := New[int](Options{})
-		start, ended := time.Now(), time.Duration(0)
-		require.NoError(t, l.Add(-1, OfThree, func(Outcome[int]) { ended = time.Since(start) }, Timeout(50*time.Millisecond)))
-		for i := range 100 {
-			require.NoError(t, l.Add(i, OfThree, Ignore, Timeout(10*time.Second)))
-			time.Sleep(10 * time.Millisecond)
-		}
-		synctest.Wait()
-		require.Equal(t, 50*time.Millisecond, ended)
-		require.Equal(t, 100, l.Len())
-		require.NoError(t, l.Close())
-		<-l.Done()
-	})
-}
-
-func TestClock_EachDeadlineComesOnItsOwn(t *testing.T) {
-	orders := [][]time.Duration{
-		{10 * time.Second, 100 * time.Millisecond},
-		{math.MaxInt64, 10 * time.Second, 1, 100 * time.Millisecond, math.MaxInt64 - 1},
-		{1, 2, 3, 4, 5}, {5, 4, 3, 2, 1}, {time.Hour, time.Second, time.Hour, time.Second},
-	}
-	t.Run("fake clock", func(t *testing.T) {
-		for _, timeouts := range orders {
-			clock := NewFakeClock(FakeStart)
-			l := New[int](Options{Clock: clock})
-			var ended []time.Duration
-			for i, timeout := range timeouts {
-				require.NoError(t, l.Add(i, OfThree, func(Outcome[int]) {
-					ended = append(ended, clock.Now().Sub(FakeStart))
-				}, Timeout(timeout)))
-			}
-			clock.Advance(2 * time.Hour)
-			require.Equal(t, finite(timeouts), ended)
-			require.NoError(t, l.Close())
-		}
-	})
-	t.Run("system clock", func(t *testing.T) {
-		for _, timeouts := range orders {
-			synctest.Test(t, func(t *testing.T) {
-				l := New[int](Options{})
-				start := time.Now()
-				var ended Outcomes[int]
-				for i, timeout := range timeouts {
-					require.NoError(t, l.Add(i, OfThree, func(out Outcome[int]) {
-						if out.End == EndClosed {
-							return
-						}
-						late := time.Since(start) - timeout
-						assert.True(t, late >= 0 && late <= time.Millisecond, "%v was late by %v", timeout, late)
-						ended.Note(out)
-					}, Timeout(timeout)))
-				}
-				time.Sleep(2 * time.Hour)
-				require.Len(t, ended.Take(), len(finite(timeouts)))
-				require.NoError(t, l.Close())
-				<-l.Done()
-			})
-		}
-	})
-}
-
-// finite returns the timeouts that come to an end within hours, sorted.
-func finite(timeouts []time.Duration) []time.Duration {
-	return slices.Sorted(func(yield func(time.Duration) bool) {
-		for _, d := range timeouts {
-			if d < math.MaxInt64/2 && !yield(d) {
-				return
-			}
-		}
-	})
-}
-
-func TestClock_TimeoutsSaturate(t *testing.T) {
-	for _, never := range []time.Duration{math.MaxInt64, math.MaxInt64 - 1, math.MaxInt64 - 1e9} {
-		clock := NewHandClock()
-		l := New[int](Options{Clock: clock, Timeout: never})
-		for i := range 10 {
-			require.NoError(t, l.Add(2*i, OfThree, Ignore))
-			require.NoError(t, l.Add(2*i+1, OfThree, Ignore, Timeout(never)))
-			clock.Advance(24 * 365 * time.Hour)
-			require.Zero(t, l.Sweep(), "%v is over after %d years", never, i+1)
-		}
-		for p := range l.All() {
-			require.True(t, p.Deadline.After(p.Since.AddDate(200, 0, 0)), "%v", p.Deadline)
-			require.True(t, never != Forever || p.Deadline.Equal(p.Since.Add(Forever)), "%v: since plus timeout, whenever it was added", p.Deadline)
-		}
-		require.NoError(t, l.Close())
-		<-l.Done()
-		Audit(t, l)
-	}
-}
-
-func TestClock_EntriesForEverKeepNoTimer(t *testing.T) {
+// A clock may look at the list that reads it: no shard is locked then. Else the order of locks would be broken.
+func TestClock_IsReadWhileNoShardIsLocked(t *testing.T) {
 	clock := NewHandClock()
-	l := New[int](Options{Clock: clock})
-	require.NoError(t, l.Add(1, OfThree, Ignore, Timeout(math.MaxInt64)))
-	require.Zero(t, clock.Armed())
+	var l *WaitingList[int]
+	clock.Bend = func(now time.Time) time.Time {
+		if l != nil {
+			l.Len()
+		}
+		return now
+	}
+	l = New[int](Options{Clock: clock, Shards: 1, OnEnd: func(Ended) {}})
+	var s Session
+	reminded := 0
+	again := func(Tally) time.Duration { reminded++; return 1 }
+	require.NoError(t, l.Add(1, OfThree, Ignore, Remind(time.Second, again)))
+	require.NoError(t, l.Join(1, Ignore))
+	require.True(t, l.Extend(1, time.Hour))
+	require.NoError(t, l.Add(0, OfThree, Ignore))
+	require.True(t, l.Extend(0, time.Second/2), "this arms the timer")
+	require.True(t, l.Complete(0, nil))
+	clock.Advance(time.Second + 1)
+	require.Equal(t, 2, reminded)
+
+	// The first waiter, which only its ctx bounds, leaves another behind, who needs a deadline.
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	defer cancel()
+	out, _ := l.Wait(ctx, 2, OfThree, func() error {
+		defer s.End(nil)
+		return l.Join(2, Ignore)
+	}, InSession(&s))
+	require.Equal(t, EndSession, out.End)
+	require.Equal(t, 3, l.FailAll(nil))
 	require.NoError(t, l.Close())
 }
 
-func TestClock_NoTimeLeftIsRefused(t *testing.T) {
-	l := New[int](Options{Timeout: time.Hour})
-	for _, d := range []time.Duration{0, -1, math.MinInt64} {
-		require.ErrorIs(t, l.Add(1, OfThree, Ignore, Timeout(d)), ErrTimeout)
-	}
-	require.Zero(t, l.Len())
+func TestClock_ThatAlwaysMovesIsNotArmedForEver(t *testing.T) {
+	clock := NewHandClock()
+	clock.Restless()
+	l := New[int](Options{Clock: clock})
+	clock.Readings.Store(0)
+	require.NoError(t, l.Add(1, Majority(1), Ignore))
+	require.LessOrEqual(t, clock.Readings.Load(), int32(10))
+	clock.Readings.Store(0)
+	l.Sweep()
+	require.EqualValues(t, 1, clock.Readings.Load(), "a sweep reads the clock once")
+	require.NoError(t, l.Close())
+}
+
+func TestClock_ThatNeverStandsStillExpiresWhatIsDue(t *testing.T) {
+	var outs Outcomes[int]
+	clock := NewHandClock()
+	clock.Restless()
+	l := New[int](Options{Clock: clock})
+	require.NoError(t, l.Add(1, OfThree, outs.Note, Timeout(time.Second)))
+	require.NoError(t, l.Add(2, OfThree, outs.Note, Timeout(time.Millisecond)))
+	clock.Skew.Store(int64(time.Millisecond))
+	clock.Fire()
+	require.Equal(t, 2, outs.One(t).Key)
+	require.Equal(t, 1, l.Len())
+	require.NoError(t, l.Close())
+	outs.One(t)
+}
+
+// The wall clock of a time that has a monotonic reading may be set to another time, as the system's.
+func TestClock_OfBothListsWhoseWallClockStepsChangesNothing(t *testing.T) {
+	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+		for _, step := range []int64{-1000, 3600, -40_000_000, 40_000_000} {
+			base, clock := time.Now(), NewHandClock()
+			var seconds int64 // by which the wall clock has been set
+			clock.Bend = func(now time.Time) time.Time {
+				now = base.Add(now.Sub(FakeStart))
+				*(*uint64)(unsafe.Pointer(&now)) += uint64(seconds) << 30 // the layout of time.Time
+				return now
+			}
+			s := build(Options{Clock: clock, Timeout: 10 * time.Second})
+			var outs Outcomes[int]
+			before := clock.Now()
+			require.NoError(t, s.add(11, outs.Note))
+			seconds = step
+			require.EqualValues(t, step, clock.Now().Round(0).Sub(before.Round(0))/time.Second, "the wall clock has been set")
+			require.Zero(t, clock.Now().Sub(before), "the monotonic clock has not")
+			require.NoError(t, s.add(12, outs.Note, Timeout(5*time.Second)))
+			for _, key := range []int{12, 11} {
+				require.Zero(t, s.Sweep())
+				clock.Advance(5*time.Second - 1)
+				require.Zero(t, s.Sweep())
+				require.Empty(t, outs.Keys())
+				clock.Advance(1)
+				require.Equal(t, key, outs.One(t).Key)
+				seconds = -step
+			}
+		}
+	})
 }
 
 func TestClock_ThatStepsBackStandsStill(t *testing.T) {
@@ -184,6 +157,27 @@ func TestClock_ThatStepsBackStandsStill(t *testing.T) {
 		require.Zero(t, clock.Armed())
 		Audit(t, l)
 	}
+}
+
+func TestClock_OfBothListsThatGoesBackStandsStill(t *testing.T) {
+	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+		s := build(Options{Timeout: 10 * time.Second, ManualSweep: true})
+		var outs Outcomes[int]
+		set := func(to time.Duration) { s.clock.Skew.Store(int64(to)) }
+		require.NoError(t, s.add(11, outs.Note))
+		set(-1000 * time.Second)
+		require.Zero(t, s.Sweep())
+		require.NoError(t, s.add(12, outs.Note))
+		for p := range s.All() {
+			require.True(t, p.Since.Equal(FakeStart), "%v", p.Since)
+		}
+		set(10*time.Second - 1)
+		require.Zero(t, s.Sweep())
+		set(10 * time.Second)
+		require.Equal(t, 2, s.Sweep())
+		require.Len(t, outs.Take(), 2)
+		require.Zero(t, s.clock.Armings.Load())
+	})
 }
 
 func TestClock_ThatStepsForwardAndBackStandsStillInBetween(t *testing.T) {
@@ -236,104 +230,58 @@ func TestClock_TimerThatFiresEarlyIsArmedAgainAndNotInALoop(t *testing.T) {
 	require.LessOrEqual(t, clock.Fired.Load(), int32(4))
 }
 
-func TestClock_MaySetOutFromZeroAfterTheListIsMade(t *testing.T) {
-	clock := &HandClock{FakeClock: NewFakeClock(time.Time{})}
-	l := New[int](Options{Clock: clock, Timeout: time.Second, ManualSweep: true})
-	clock.Advance(1 << 62) // 146 years at a time: further than nanoseconds reach
-	clock.Advance(1 << 62)
-	clock.Advance(1 << 62)
-	added := clock.Now()
-	require.NoError(t, l.Add(1, Majority(1), Ignore))
-	parked, _ := l.Get(1)
-	require.Equal(t, added, parked.Since)
-	require.Equal(t, added.Add(time.Second), parked.Deadline)
-	clock.Advance(time.Second - 1)
-	require.Zero(t, l.Sweep())
-	clock.Advance(1)
-	require.Equal(t, 1, l.Sweep())
-}
-
-func TestClock_ThatAlwaysMovesIsNotArmedForEver(t *testing.T) {
-	clock := NewHandClock()
-	clock.Restless()
-	l := New[int](Options{Clock: clock})
-	clock.Readings.Store(0)
-	require.NoError(t, l.Add(1, Majority(1), Ignore))
-	require.LessOrEqual(t, clock.Readings.Load(), int32(10))
-	clock.Readings.Store(0)
-	l.Sweep()
-	require.EqualValues(t, 1, clock.Readings.Load(), "a sweep reads the clock once")
-	require.NoError(t, l.Close())
-}
-
-func TestClock_ThatNeverStandsStillExpiresWhatIsDue(t *testing.T) {
-	var outs Outcomes[int]
-	clock := NewHandClock()
-	clock.Restless()
-	l := New[int](Options{Clock: clock})
-	require.NoError(t, l.Add(1, OfThree, outs.Note, Timeout(time.Second)))
-	require.NoError(t, l.Add(2, OfThree, outs.Note, Timeout(time.Millisecond)))
-	clock.Skew.Store(int64(time.Millisecond))
-	clock.Fire()
-	require.Equal(t, 2, outs.One(t).Key)
-	require.Equal(t, 1, l.Len())
-	require.NoError(t, l.Close())
-	outs.One(t)
-}
-
-func TestDone_WaitsForTheTimerThatHasFired(t *testing.T) {
-	clock := NewHandClock()
-	l := New[int](Options{Clock: clock})
-	require.NoError(t, l.Add(1, OfThree, Ignore))
-	clock.Begin()
-	require.NoError(t, l.Close())
-	require.False(t, IsClosed(l.Done()))
-	clock.Finish()
-	require.True(t, IsClosed(l.Done()))
-}
-
-func TestDone_MeansThatTheListCallsNothingMore(t *testing.T) {
-	clock := NewHandClock()
-	l := New[int](Options{Clock: clock})
-	require.NoError(t, l.Add(1, Majority(1), Ignore, Timeout(time.Second)))
-	require.NoError(t, l.Close())
-	<-l.Done()
-	clock.Advance(time.Hour)
-	require.Zero(t, clock.Fired.Load())
-	require.Zero(t, clock.Armed())
-}
-
-// A clock may look at the list that reads it: no shard is locked then. Else the order of locks would be broken.
-func TestClock_IsReadWhileNoShardIsLocked(t *testing.T) {
-	clock := NewHandClock()
-	var l *WaitingList[int]
-	clock.Bend = func(now time.Time) time.Time {
-		if l != nil {
-			l.Len()
-		}
-		return now
+// The clock has moved since the list was made. Its first readings, by two at once, agree on how far. The race
+// detector sees if they do not.
+func TestFirstReadingsOfAClockAgree(t *testing.T) {
+	var list *WaitingList[int]
+	add := func(key int) func() {
+		return func() { _ = list.Add(key, OfThree, Ignore[int], Timeout(time.Hour)) }
 	}
-	l = New[int](Options{Clock: clock, Shards: 1, OnEnd: func(Ended) {}})
-	var s Session
-	reminded := 0
-	again := func(Tally) time.Duration { reminded++; return 1 }
-	require.NoError(t, l.Add(1, OfThree, Ignore, Remind(time.Second, again)))
-	require.NoError(t, l.Join(1, Ignore))
-	require.True(t, l.Extend(1, time.Hour))
-	require.NoError(t, l.Add(0, OfThree, Ignore))
-	require.True(t, l.Extend(0, time.Second/2), "this arms the timer")
-	require.True(t, l.Complete(0, nil))
-	clock.Advance(time.Second + 1)
-	require.Equal(t, 2, reminded)
+	first, second := closely(add(1), add(2))
+	Collide(Rounds(40_000), func() {
+		clock := NewHandClock()
+		ahead := new(atomic.Int64) // each reading finds it a second later
+		clock.Bend = func(now time.Time) time.Time { return now.Add(time.Duration(ahead.Add(1)) * time.Second) }
+		list = New[int](Options{ManualSweep: true, Clock: clock, Shards: Sized(128, 8)})
+	}, func() {
+		one, _ := list.Get(1)
+		two, _ := list.Get(2)
+		// New has made the first reading. The second reader may be held at what the first has read.
+		early, late := one.Since.Sub(FakeStart), two.Since.Sub(FakeStart)
+		if late < early {
+			early, late = late, early
+		}
+		require.Contains(t, []time.Duration{2 * time.Second, 3 * time.Second}, early)
+		require.Equal(t, 3*time.Second, late)
+		require.Equal(t, one.Since.Add(time.Hour), one.Deadline)
+	}, first, second)
+}
 
-	// The first waiter, which only its ctx bounds, leaves another behind, who needs a deadline.
-	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
-	defer cancel()
-	out, _ := l.Wait(ctx, 2, OfThree, func() error {
-		defer s.End(nil)
-		return l.Join(2, Ignore)
-	}, InSession(&s))
-	require.Equal(t, EndSession, out.End)
-	require.Equal(t, 3, l.FailAll(nil))
-	require.NoError(t, l.Close())
+// A clock steps back again and again, between the readings of two goroutines as well. For the list, time stands still.
+func TestClockThatGoesBackStandsStillForTwoReaders(t *testing.T) {
+	clock := NewHandClock()
+	var readings atomic.Int64
+	clock.Bend = func(now time.Time) time.Time {
+		n := readings.Add(1)
+		return now.Add(time.Duration(n - 2*(n%8))) // 8, 7, 6, ... 1, 16, 15
+	}
+	list := New[int](Options{ManualSweep: true, Clock: clock})
+	var readers sync.WaitGroup
+	for key := range 2 {
+		readers.Go(func() {
+			var last time.Time
+			for range Rounds(2_000_000) {
+				_ = list.Add(key, OfThree, Ignore[int])
+				p, _ := list.Get(key)
+				list.Fail(key, nil)
+				if p.Since.Before(last) {
+					t.Errorf("%v after %v", p.Since, last)
+					return
+				}
+				last = p.Since
+			}
+		})
+	}
+	readers.Wait()
+	Audit(t, list)
 }

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net"
 	"runtime"
-	"strings"
 	"testing"
 	"time"
 
@@ -15,103 +14,6 @@ import (
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
-
-func TestErrors_RefusedAndTimedOutAreToldApart(t *testing.T) {
-	var outs Outcomes[int]
-	clock := NewFakeClock(FakeStart)
-	l := New[int](Options{Clock: clock})
-	refused := l.Add(1, OfThree, outs.Note, Timeout(0))
-	require.NoError(t, l.Add(1, OfThree, outs.Note))
-	clock.Advance(time.Hour)
-	expired := outs.One(t)
-	require.NoError(t, l.Add(1, OfThree, outs.Note))
-	l.Nack(1, 1, fmt.Errorf("the peer's own: %w", ErrTimeout))
-	l.Nack(1, 2, refused) // a peer that answers with its own refusal
-	unreachable := outs.One(t)
-
-	require.ErrorIs(t, refused, ErrTimeout)
-	require.ErrorIs(t, expired.Err, ErrTimeout)
-	require.NotErrorIs(t, unreachable.Err, ErrTimeout, "the peer's time-out is not this request's")
-	require.NotErrorIs(t, unreachable.Err, ErrNotParked)
-
-	require.ErrorIs(t, refused, ErrNotParked)
-	require.NotErrorIs(t, expired.Err, ErrNotParked)
-	require.Equal(t, EndTimedOut, expired.End)
-	require.Equal(t, EndUnreachable, unreachable.End, "the end, not the error, says how it ended")
-
-	out, err := l.Wait(t.Context(), 1, OfThree, nil, Timeout(-time.Second))
-	require.ErrorIs(t, err, ErrTimeout)
-	require.ErrorIs(t, err, ErrNotParked)
-	require.Zero(t, out.End)
-	require.Equal(t, err, out.Err)
-
-	// ErrClosed, ErrSessionEnded and a context's error are as ambiguous.
-	var s Session
-	require.NoError(t, l.Add(1, OfThree, outs.Note, InSession(&s)))
-	s.End(ErrTest)
-	require.NotErrorIs(t, outs.One(t).Err, ErrNotParked)
-	err = l.Add(1, OfThree, outs.Note, InSession(&s))
-	require.ErrorIs(t, err, ErrNotParked)
-	require.ErrorIs(t, err, ErrTest)
-	require.NoError(t, l.Add(1, OfThree, outs.Note))
-	require.NoError(t, l.Close())
-	require.NotErrorIs(t, outs.One(t).Err, ErrNotParked)
-	require.ErrorIs(t, l.Add(1, OfThree, outs.Note), ErrNotParked)
-}
-
-// What a Wait sends may itself be refused, by another list. The Wait was parked all the same.
-func TestErrors_ARefusalInsideSendIsNotTheWaits(t *testing.T) {
-	l, other := New[int](Options{Timeout: time.Hour}), New[int](Options{Timeout: time.Hour})
-	require.NoError(t, other.Close())
-	out, err := l.Wait(t.Context(), 1, OfThree, func() error { return other.Add(1, OfThree, Ignore) })
-	require.Equal(t, EndSendFailed, out.End)
-	require.ErrorIs(t, err, ErrNotParked, "the error is the other's; End tells them apart")
-	require.ErrorIs(t, err, ErrClosed)
-	require.Equal(t, Stats{Added: 1, SendFailed: 1}, l.Stats())
-}
-
-func TestErrTimeout_IsATimeoutAsThoseOfPackageNet(t *testing.T) {
-	l := New[int](Options{Timeout: time.Hour})
-	refused := l.Add(1, OfThree, Ignore, Timeout(0))
-	for _, err := range []error{ErrTimeout, refused, fmt.Errorf("wrapped: %w", ErrTimeout)} {
-		var timeout interface{ Timeout() bool }
-		require.ErrorAs(t, err, &timeout)
-		require.True(t, timeout.Timeout())
-	}
-	var netError net.Error
-	require.NotErrorAs(t, ErrClosed, &netError)
-}
-
-// What a peer says is in the tally and in the text. It is never mistaken for what happened here.
-func TestErrUnreachable_MatchesNothingOfWhatPeersSay(t *testing.T) {
-	var outs Outcomes[int]
-	l := New[int](Options{Timeout: time.Hour})
-	foreign := []error{ErrTimeout, ErrClosed, ErrSessionEnded, ErrNotParked, ErrNoReason, context.Canceled, context.DeadlineExceeded, net.ErrClosed}
-	for _, sentinel := range foreign {
-		reason := fmt.Errorf("peer: %w", sentinel)
-		require.NoError(t, l.Add(1, OfThree, outs.Note))
-		l.Nack(1, 1, reason)
-		l.Nack(1, 2, reason)
-		out := outs.One(t)
-		require.Equal(t, EndUnreachable, out.End)
-		require.ErrorIs(t, out.Err, ErrUnreachable)
-		require.ErrorContains(t, out.Err, sentinel.Error())
-		require.Equal(t, []error{reason, reason}, reasons(out.Tally))
-		for _, other := range foreign {
-			require.NotErrorIs(t, out.Err, other)
-		}
-		var timeout interface{ Timeout() bool }
-		require.NotErrorAs(t, out.Err, &timeout)
-	}
-
-	for _, peer := range []PeerID{1, 2} {
-		l.PeerDown(peer, fmt.Errorf("dial: %w", context.DeadlineExceeded))
-	}
-	err := l.Add(1, OfThree, Ignore)
-	require.EqualError(t, err, "waitlist: not parked: quorum is unreachable; peer 1: dial: context deadline exceeded; peer 2: dial: context deadline exceeded")
-	require.NotErrorIs(t, err, context.DeadlineExceeded)
-	require.NoError(t, l.Close())
-}
 
 // Each text begins once with the name of the package, and says what and why.
 func TestErrors_Texts(t *testing.T) {
@@ -187,44 +89,48 @@ func TestErrors_Texts(t *testing.T) {
 	require.EqualError(t, l.Add(1, OfThree, Ignore), "waitlist: not parked: list is closed")
 }
 
-// The commonest mistake with errors: a nil pointer in an error that is not nil.
-func TestErrors_AReasonThatIsANilPointerBreaksNoText(t *testing.T) {
-	var reason *pointerError
-	var outs Outcomes[string]
-	s := NewStage(Options{})
-	for name, end := range map[string]func(){
-		"Nack":     func() { s.Nack("k", 1, reason) },
-		"PeerDown": func() { s.PeerDown(1, reason); s.PeerUp(1) },
-		"End":      func() { s.Session.End(reason) },
-	} {
-		s.Session = new(Session)
-		require.NoError(t, s.Add("k", All(1, 2), outs.Note, InSession(s.Session)))
-		end()
-		require.Contains(t, outs.One(t).Err.Error(), ": <nil>", name)
-	}
+func TestErrors_RefusedAndTimedOutAreToldApart(t *testing.T) {
+	var outs Outcomes[int]
+	clock := NewFakeClock(FakeStart)
+	l := New[int](Options{Clock: clock})
+	refused := l.Add(1, OfThree, outs.Note, Timeout(0))
+	require.NoError(t, l.Add(1, OfThree, outs.Note))
+	clock.Advance(time.Hour)
+	expired := outs.One(t)
+	require.NoError(t, l.Add(1, OfThree, outs.Note))
+	l.Nack(1, 1, fmt.Errorf("the peer's own: %w", ErrTimeout))
+	l.Nack(1, 2, refused) // a peer that answers with its own refusal
+	unreachable := outs.One(t)
+
+	require.ErrorIs(t, refused, ErrTimeout)
+	require.ErrorIs(t, expired.Err, ErrTimeout)
+	require.NotErrorIs(t, unreachable.Err, ErrTimeout, "the peer's time-out is not this request's")
+	require.NotErrorIs(t, unreachable.Err, ErrNotParked)
+
+	require.ErrorIs(t, refused, ErrNotParked)
+	require.NotErrorIs(t, expired.Err, ErrNotParked)
+	require.Equal(t, EndTimedOut, expired.End)
+	require.Equal(t, EndUnreachable, unreachable.End, "the end, not the error, says how it ended")
+
+	out, err := l.Wait(t.Context(), 1, OfThree, nil, Timeout(-time.Second))
+	require.ErrorIs(t, err, ErrTimeout)
+	require.ErrorIs(t, err, ErrNotParked)
+	require.Zero(t, out.End)
+	require.Equal(t, err, out.Err)
+
+	// ErrClosed, ErrSessionEnded and a context's error are as ambiguous.
+	var s Session
+	require.NoError(t, l.Add(1, OfThree, outs.Note, InSession(&s)))
+	s.End(ErrTest)
+	require.NotErrorIs(t, outs.One(t).Err, ErrNotParked)
+	err = l.Add(1, OfThree, outs.Note, InSession(&s))
+	require.ErrorIs(t, err, ErrNotParked)
+	require.ErrorIs(t, err, ErrTest)
+	require.NoError(t, l.Add(1, OfThree, outs.Note))
+	require.NoError(t, l.Close())
+	require.NotErrorIs(t, outs.One(t).Err, ErrNotParked)
+	require.ErrorIs(t, l.Add(1, OfThree, outs.Note), ErrNotParked)
 }
-
-// fmt recovers what an Error method panics with, prints it, and does not recover what comes then.
-func TestErrors_ACauseThatPanicsTwiceBreaksNoCall(t *testing.T) {
-	l := New[int](Options{Timeout: time.Hour})
-	ctx, cancel := context.WithCancelCause(t.Context())
-	cancel(selfish{})
-	_, err := l.Wait(ctx, 1, OfThree, nil)
-	require.ErrorIs(t, err, context.Canceled)
-	require.ErrorContains(t, err, "context canceled: rules.selfish(PANIC)")
-	require.NoError(t, l.Add(1, All(1), func(out Outcome[int]) {
-		require.Equal(t, "1 of {1}: acked [], 1 refused (rules.selfish(PANIC))", out.Tally.String())
-	}))
-	l.Nack(1, 1, selfish{})
-}
-
-type selfish struct{}
-
-func (e selfish) Error() string { panic(e) }
-
-type pointerError struct{ text string }
-
-func (e *pointerError) Error() string { return e.text }
 
 func TestErrors_NilIsNeverReportedAsSuccess(t *testing.T) {
 	for name, end := range map[string]func(s *Stage){
@@ -251,65 +157,58 @@ func TestErrors_NilIsNeverReportedAsSuccess(t *testing.T) {
 	}
 }
 
-// Refusals come in a fixed order: each case is wrong in its own way and in all the
-// ways of those below it.
-func TestRefusals_ComeInTheirOrder(t *testing.T) {
-	over, cancel := context.WithCancel(context.Background())
-	cancel()
-	var ended Session
-	ended.End(ErrTest)
-	full := New[int](Options{Timeout: time.Hour, Capacity: 1})
-	require.NoError(t, full.Add(1, OfThree, Ignore))
-	down := New[int](Options{Timeout: time.Hour, Capacity: 1})
-	require.NoError(t, down.Add(1, OfThree, Ignore))
-	down.PeerDown(1, nil)
-	down.PeerDown(2, nil)
-	closed := New[int](Options{Timeout: time.Hour, Capacity: 1})
-	require.NoError(t, closed.Close())
-	defer full.Close()
-
-	steps := []struct {
-		reason error
-		add    func() error
-	}{
-		{context.Canceled, func() error {
-			_, err := closed.Wait(over, 1, Quorum{}, nil, Remind(0, nil), Timeout(0), InSession(&ended))
-			return err
-		}},
-		{ErrNilCallback, func() error { return closed.Add(1, Quorum{}, nil, OrJoin(), Timeout(0), InSession(&ended)) }},
-		{ErrInvalidQuorum, func() error { return closed.Add(1, Quorum{}, Ignore, OrJoin(), Timeout(0), InSession(&ended)) }},
-		{ErrInvalidOption, func() error { return closed.Add(1, OfThree, Ignore, OrJoin(), Timeout(0), InSession(&ended)) }},
-		{ErrClosed, func() error { return closed.Add(1, OfThree, Ignore, Timeout(0), InSession(&ended)) }},
-		{ErrSessionEnded, func() error { return down.Add(1, OfThree, Ignore, Timeout(0), InSession(&ended)) }},
-		{ErrTimeout, func() error { return down.Add(1, OfThree, Ignore, Timeout(0)) }},
-		{ErrUnreachable, func() error { return down.Add(1, OfThree, Ignore) }},
-		{ErrDuplicateKey, func() error { return full.Add(1, OfThree, Ignore) }},
-		{ErrFull, func() error { return full.Add(2, OfThree, Ignore) }},
+func TestErrTimeout_IsATimeoutAsThoseOfPackageNet(t *testing.T) {
+	l := New[int](Options{Timeout: time.Hour})
+	refused := l.Add(1, OfThree, Ignore, Timeout(0))
+	for _, err := range []error{ErrTimeout, refused, fmt.Errorf("wrapped: %w", ErrTimeout)} {
+		var timeout interface{ Timeout() bool }
+		require.ErrorAs(t, err, &timeout)
+		require.True(t, timeout.Timeout())
 	}
-	for i, step := range steps {
-		err := step.add()
-		require.ErrorIs(t, err, ErrNotParked)
-		require.NotErrorIs(t, ErrNotParked, err)
-		require.ErrorContains(t, err, bare(step.reason))
-		require.Equal(t, 1, strings.Count(err.Error(), "waitlist: "), err.Error())
-		for j, other := range steps {
-			require.Equal(t, i == j, errors.Is(err, other.reason), "%v is %v", err, other.reason)
-		}
-	}
-	require.EqualValues(t, 2, full.Stats().Refused)
-	require.EqualValues(t, 3, down.Stats().Refused)
-	require.EqualValues(t, 5, closed.Stats().Refused)
+	var netError net.Error
+	require.NotErrorAs(t, ErrClosed, &netError)
 }
 
-func TestInvalidQuorum_SaysWhatIsWrong(t *testing.T) {
+// What a peer says is in the tally and in the text. It is never mistaken for what happened here.
+func TestErrUnreachable_MatchesNothingOfWhatPeersSay(t *testing.T) {
+	var outs Outcomes[int]
 	l := New[int](Options{Timeout: time.Hour})
-	for _, bad := range []Quorum{{}, Majority(), AtLeast(0, 1), AtLeast(3, 1, 2), All(1, 1), Weighted(9, map[PeerID]uint64{1: 1}), AllOf(External(), OfThree)} {
-		err := l.Add(1, bad, Ignore)
-		require.ErrorIs(t, err, ErrInvalidQuorum)
-		require.ErrorIs(t, err, ErrNotParked)
-		require.ErrorContains(t, err, bare(bad.Err()))
+	foreign := []error{ErrTimeout, ErrClosed, ErrSessionEnded, ErrNotParked, ErrNoReason, context.Canceled, context.DeadlineExceeded, net.ErrClosed}
+	for _, sentinel := range foreign {
+		reason := fmt.Errorf("peer: %w", sentinel)
+		require.NoError(t, l.Add(1, OfThree, outs.Note))
+		l.Nack(1, 1, reason)
+		l.Nack(1, 2, reason)
+		out := outs.One(t)
+		require.Equal(t, EndUnreachable, out.End)
+		require.ErrorIs(t, out.Err, ErrUnreachable)
+		require.ErrorContains(t, out.Err, sentinel.Error())
+		require.Equal(t, []error{reason, reason}, reasons(out.Tally))
+		for _, other := range foreign {
+			require.NotErrorIs(t, out.Err, other)
+		}
+		var timeout interface{ Timeout() bool }
+		require.NotErrorAs(t, out.Err, &timeout)
 	}
-	require.EqualValues(t, 7, l.Stats().Refused)
+
+	for _, peer := range []PeerID{1, 2} {
+		l.PeerDown(peer, fmt.Errorf("dial: %w", context.DeadlineExceeded))
+	}
+	err := l.Add(1, OfThree, Ignore)
+	require.EqualError(t, err, "waitlist: not parked: quorum is unreachable; peer 1: dial: context deadline exceeded; peer 2: dial: context deadline exceeded")
+	require.NotErrorIs(t, err, context.DeadlineExceeded)
+	require.NoError(t, l.Close())
+}
+
+func TestErrUnreachable_TextIsBounded(t *testing.T) {
+	l, peers := New[int](Options{Timeout: time.Hour, Shards: 1}), make([]PeerID, 1000)
+	for i := range peers {
+		peers[i] = PeerID(i)
+		l.PeerDown(peers[i], errors.New("connection refused"))
+	}
+	text := l.Add(1, Majority(peers...), Ignore).Error()
+	require.Less(t, len(text), 4096)
+	require.Regexp(t, `peer 0: connection refused; .*; and 9\d\d more$`, text)
 }
 
 func TestErrUnreachable_KeepsNoPayloads(t *testing.T) {
@@ -336,16 +235,41 @@ func TestErrReached_StillMatchesATruncateBelowTheWatermark(t *testing.T) {
 	require.Same(t, ErrReached, err)
 }
 
-func TestErrUnreachable_TextIsBounded(t *testing.T) {
-	l, peers := New[int](Options{Timeout: time.Hour, Shards: 1}), make([]PeerID, 1000)
-	for i := range peers {
-		peers[i] = PeerID(i)
-		l.PeerDown(peers[i], errors.New("connection refused"))
+type pointerError struct{ text string }
+
+func (e *pointerError) Error() string { return e.text }
+
+// The commonest mistake with errors: a nil pointer in an error that is not nil.
+func TestErrors_AReasonThatIsANilPointerBreaksNoText(t *testing.T) {
+	var reason *pointerError
+	var outs Outcomes[string]
+	s := NewStage(Options{})
+	for name, end := range map[string]func(){
+		"Nack":     func() { s.Nack("k", 1, reason) },
+		"PeerDown": func() { s.PeerDown(1, reason); s.PeerUp(1) },
+		"End":      func() { s.Session.End(reason) },
+	} {
+		s.Session = new(Session)
+		require.NoError(t, s.Add("k", All(1, 2), outs.Note, InSession(s.Session)))
+		end()
+		require.Contains(t, outs.One(t).Err.Error(), ": <nil>", name)
 	}
-	text := l.Add(1, Majority(peers...), Ignore).Error()
-	require.Less(t, len(text), 4096)
-	require.Regexp(t, `peer 0: connection refused; .*; and 9\d\d more$`, text)
 }
 
-// bare returns the text of an error as it reads inside another.
-func bare(err error) string { return strings.TrimPrefix(err.Error(), "waitlist: ") }
+type selfish struct{}
+
+func (e selfish) Error() string { panic(e) }
+
+// fmt recovers what an Error method panics with, prints it, and does not recover what comes then.
+func TestErrors_ACauseThatPanicsTwiceBreaksNoCall(t *testing.T) {
+	l := New[int](Options{Timeout: time.Hour})
+	ctx, cancel := context.WithCancelCause(t.Context())
+	cancel(selfish{})
+	_, err := l.Wait(ctx, 1, OfThree, nil)
+	require.ErrorIs(t, err, context.Canceled)
+	require.ErrorContains(t, err, "context canceled: rules.selfish(PANIC)")
+	require.NoError(t, l.Add(1, All(1), func(out Outcome[int]) {
+		require.Equal(t, "1 of {1}: acked [], 1 refused (rules.selfish(PANIC))", out.Tally.String())
+	}))
+	l.Nack(1, 1, selfish{})
+}

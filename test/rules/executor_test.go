@@ -1,298 +1,189 @@
 package rules
 
 import (
-	"fmt"
-	"os"
-	"os/exec"
+	"math/rand/v2"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
-	"weak"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
-	"go.uber.org/goleak"
 )
 
-func TestInOrder_CallsFirstInFirstOutAndOneAtATime(t *testing.T) {
-	const submitters = 8
-	each := Rounds(20_000)
-	execute := InOrder()
-	var running atomic.Int32
-	var called [submitters][]int // written by the runs without a lock: each happens before the next
-	var submitting, calling sync.WaitGroup
-	calling.Add(submitters * each)
-	for s := range submitters {
-		submitting.Go(func() {
-			for i := range each {
-				execute(func() {
-					defer calling.Done()
-					if running.Add(1) != 1 {
-						t.Error("two at once")
-					}
-					called[s] = append(called[s], i)
-					running.Add(-1)
-				})
+func TestExecutor_GetsOneRunPerCallbackWithNoLockHeld(t *testing.T) {
+	for _, ending := range Endings {
+		var queue []func()
+		var s *Stage
+		s = NewStage(Options{Executor: func(run func()) {
+			s.Len()
+			s.Ack("k", 1)
+			queue = append(queue, run)
+		}})
+		var outs Outcomes[string]
+		s.Park(t, "k", outs.Note)
+		ending.Run(s, "k")
+		require.Empty(t, outs.Take(), ending.Name)
+		require.Len(t, queue, 1)
+		require.Equal(t, 1, s.Stats().Running)
+		for range 3 {
+			queue[0]()
+		}
+		require.Equal(t, ending.End, outs.One(t).End)
+		require.Zero(t, s.Stats().Running)
+	}
+}
+
+func TestExecutor_OfBothListsGetsOneRunPerCallbackInOrder(t *testing.T) {
+	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+		synctest.Test(t, func(t *testing.T) {
+			var runs []func()
+			var s *stand
+			s = build(Options{Capacity: 4, Executor: func(run func()) {
+				s.Len() // no lock is held
+				runs = append(runs, run)
+			}})
+			var outs Outcomes[int]
+			for _, key := range []int{13, 11, 12} {
+				require.NoError(t, s.add(key, outs.Note))
 			}
+			go func() {
+				out, err := s.wait(t.Context(), 14)
+				assert.NoError(t, err)
+				assert.Equal(t, EndReached, out.End)
+			}()
+			synctest.Wait()
+			require.ErrorIs(t, s.add(19, outs.Note), ErrFull)
+			require.Equal(t, 4, s.reach(15))
+			synctest.Wait()
+			require.Len(t, runs, 3, "the Wait needs no executor")
+			require.Empty(t, outs.Keys())
+			require.Equal(t, 3, s.Stats().Running)
+			for key := range 4 {
+				require.NoError(t, s.add(20+key, Ignore), "free as soon as it is claimed")
+			}
+			require.NoError(t, s.Close())
+			require.Len(t, runs, 7)
+			for _, run := range runs {
+				require.False(t, IsClosed(s.Done()), "not all is called")
+				run()
+				run() // does nothing
+			}
+			<-s.Done()
+			require.Equal(t, []int{11, 12, 13}, outs.Keys())
+			s.audit(t)
 		})
-	}
-	submitting.Wait()
-	calling.Wait()
-	for s := range submitters {
-		require.Len(t, called[s], each, "submitter %d", s)
-		require.True(t, slices.IsSorted(called[s]), "submitter %d", s)
-	}
-}
-
-func TestInOrder_HasAGoroutineOnlyWhileSomethingIsQueued(t *testing.T) {
-	current := goleak.IgnoreCurrent()
-	execute := InOrder()
-	for range 3 { // it ends, and starts again
-		require.NoError(t, Leaks(current), "nothing is queued")
-		release, called := make(chan struct{}), make(chan struct{})
-		execute(func() { <-release })
-		execute(func() { close(called) })
-		close(release)
-		<-called
-	}
-	require.NoError(t, Leaks(current), "drained")
-}
-
-// The bubble would end in a deadlock if submitting waited for what is running.
-func TestInOrder_SubmittingNeitherBlocksNorCalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		execute := InOrder()
-		var log []string
-		release := make(chan struct{})
-		execute(func() {
-			log = append(log, "first begins")
-			<-release
-			execute(func() { log = append(log, "submitted by the first") })
-			log = append(log, "first ends")
-		})
-		execute(func() { log = append(log, "second") })
-		synctest.Wait()
-		require.Equal(t, []string{"first begins"}, log)
-		close(release)
-		synctest.Wait()
-		require.Equal(t, []string{"first begins", "first ends", "second", "submitted by the first"}, log)
 	})
 }
 
-func TestInOrder_GoesOnAfterGoexit(t *testing.T) {
-	for _, exits := range [][]int{{0}, {4}, {9}, {0, 1, 2, 3, 4, 5, 6, 7, 8, 9}} {
-		t.Run(fmt.Sprint("exits=", exits), func(t *testing.T) {
-			l := New[int](Options{Executor: InOrder(), ManualSweep: true})
-			var called []int
-			for i := range 10 {
-				require.NoError(t, l.Add(i, Majority(1), func(Outcome[int]) {
-					called = append(called, i)
-					if slices.Contains(exits, i) {
-						runtime.Goexit()
-					}
-				}))
-			}
-			for i := range 10 {
-				require.Equal(t, AckDecided, l.Ack(i, 1))
-			}
-			require.NoError(t, l.Close())
-			<-l.Done()
-			require.Equal(t, []int{0, 1, 2, 3, 4, 5, 6, 7, 8, 9}, called)
-			Audit(t, l)
-		})
-	}
-}
-
-func TestInOrder_StaysUsableAfterTheLastRunExits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		execute := InOrder()
-		execute(runtime.Goexit)
-		synctest.Wait()
-		called := false
-		execute(func() { called = true })
-		synctest.Wait()
-		require.True(t, called)
+func TestExecutor_OnOneGoroutineKeepsTheOrderOfCalls(t *testing.T) {
+	var wg sync.WaitGroup
+	runs := make(chan func(), 100)
+	wg.Go(func() {
+		for run := range runs {
+			run()
+		}
 	})
-}
-
-func TestInOrder_LeavesPanicsToTheList(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var panics []any
-		var called []int
-		l := New[int](Options{
-			Executor: InOrder(),
-			OnPanic:  func(key, value any, _ []byte) { panics = append(panics, key, value) },
-		})
-		for i := range 3 {
-			require.NoError(t, l.Add(i, External(), func(Outcome[int]) {
-				called = append(called, i)
-				if i == 1 {
-					panic("of the callback")
-				}
-			}))
-		}
-		for i := range 3 {
-			require.True(t, l.Complete(i, nil))
-		}
-		require.NoError(t, l.Close())
-		<-l.Done()
-		require.Equal(t, []any{1, "of the callback"}, panics)
-		require.Equal(t, []int{0, 1, 2}, called)
-	})
-}
-
-// A panic ends the process, and what is queued behind it has not run: a later step must
-// not take effect without the one before it.
-func TestInOrder_APanicEndsTheProcessAndRunsNothingMore(t *testing.T) {
-	if os.Getenv("WAITLIST_TEST_PANIC") != "" {
-		execute := InOrder()
-		submitted := make(chan struct{})
-		execute(func() { <-submitted; frameThatPanics() })
-		for range 1000 {
-			execute(func() { fmt.Println("ran after the panic") })
-		}
-		close(submitted)
-		select {} // the process ends without this goroutine
+	var outs Outcomes[int]
+	l := New[int](Options{Timeout: time.Hour, Executor: func(run func()) { runs <- run }})
+	var want []int
+	for i := range 100 {
+		require.NoError(t, l.Add(i, Majority(1), outs.Note))
 	}
-	command := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
-	command.Env = append(os.Environ(), "WAITLIST_TEST_PANIC=1")
-	output, err := command.CombinedOutput()
-	require.Error(t, err)
-	require.Contains(t, string(output), "panic: in a run")
-	require.Contains(t, string(output), "frameThatPanics", "the crash shows where it began")
-	require.NotContains(t, string(output), "ran after the panic")
-}
-
-func frameThatPanics() { panic("in a run") }
-
-func TestInOrder_RefusesANilRunInTheCaller(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		execute := InOrder()
-		require.PanicsWithValue(t, "waitlist: InOrder: nil run", func() { execute(nil) })
-		called := false
-		execute(func() { called = true })
-		synctest.Wait()
-		require.True(t, called, "it is usable after that")
-	})
-}
-
-// Ends that end the next entry, link after link, take constant stack.
-func TestInOrder_NestedEndsTakeConstantStack(t *testing.T) {
-	n := Sized(100_000, 100)
-	l := New[int](Options{Executor: InOrder(), ManualSweep: true})
-	frames := make([]uintptr, 256)
-	deepest, last := 0, -1
-	var done Callback[int]
-	done = func(out Outcome[int]) {
-		deepest = max(deepest, runtime.Callers(0, frames))
-		last = out.Key
-		if next := out.Key + 1; next < n {
-			if err := l.Add(next, External(), done); err != nil {
-				t.Error(err)
-			}
-			l.Complete(next, nil)
-		}
-	}
-	require.NoError(t, l.Add(0, External(), done))
-	require.True(t, l.Complete(0, nil))
-	for l.Stats().Completed < uint64(n) || l.Stats().Running > 0 {
-		runtime.Gosched()
+	for _, key := range rand.Perm(100) {
+		want = append(want, key)
+		l.Ack(key, 1)
 	}
 	require.NoError(t, l.Close())
 	<-l.Done()
-	require.Equal(t, n-1, last)
-	require.Less(t, deepest, 32)
+	close(runs)
+	wg.Wait()
+	require.Equal(t, want, outs.Keys())
 }
 
-func TestInOrder_LetsGoOfARunOnceItHasBeenCalled(t *testing.T) {
-	execute := InOrder()
-	called, release := make(chan struct{}), make(chan struct{})
-	defer close(release)
-	held := func() weak.Pointer[[1 << 16]byte] {
-		captured := new([1 << 16]byte)
-		execute(func() { captured[0]++ })
-		return weak.Make(captured)
+func TestMoments_AnExecutorGetsOneRunForEachCall(t *testing.T) {
+	var j journal
+	h := new(holder)
+	s := NewStage(Options{Executor: h.submit})
+	require.NoError(t, s.Add("k", OfThree, j.done("first"), OnSettled(time.Hour, j.settled), Remind(time.Second, func(Tally) time.Duration {
+		j.note("reminded")
+		return 0
+	})))
+	require.NoError(t, s.Join("k", j.done("leaves"), InSession(s.Session)))
+	s.Clock.Advance(time.Second)
+	h.next()
+	require.Equal(t, 1, s.Session.End(nil))
+	s.Ack("k", 1)
+	s.Ack("k", 2)
+	s.Ack("k", 3)
+	requireGauges(t, s.WaitingList, 0, 0, 3)
+	require.Len(t, h.runs, 2, "the second moment comes after both callbacks")
+	leaves, first := h.runs[0], h.runs[1]
+	h.runs = nil
+	first()
+	require.Empty(t, h.runs)
+	leaves()
+	require.Equal(t, []string{"reminded", "first: reached", "leaves: session ended"}, j.take())
+	require.Len(t, h.runs, 1, "it is handed over now")
+	requireGauges(t, s.WaitingList, 0, 0, 1)
+	h.next()
+	first()
+	leaves()
+	require.Equal(t, []string{"settled: acked [1 2 3] refused [] missing []"}, j.take())
+	require.Empty(t, h.runs)
+	requireGauges(t, s.WaitingList, 0, 0, 0)
+}
+
+func TestExecutor_GetsWhatIsReachedWhenItComesButNoWait(t *testing.T) {
+	var runs []func()
+	w := NewWatermarkList(10, Options{Timeout: time.Hour, Executor: func(run func()) { runs = append(runs, run) }})
+	var outs Outcomes[int]
+	ParkAt(t, w, outs.Note, 10)
+	require.Len(t, runs, 1, "handed over before Add returns")
+	require.Empty(t, outs.Keys())
+	out, err := w.Wait(t.Context(), 10)
+	require.NoError(t, err)
+	require.Equal(t, EndReached, out.End)
+	require.Len(t, runs, 1, "a Wait has no callback")
+	runs[0]()
+	require.Equal(t, 10, outs.One(t).Key)
+	AuditMarks(t, w)
+}
+
+func TestExecutor_ThatBlocksKeepsNothingOfACallbackThatIsOver(t *testing.T) {
+	freed, called, release := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	l := New[int](Options{Timeout: time.Hour, Executor: func(run func()) {
+		go func() { run(); close(called) }()
+		<-release
+	}})
+	func() {
+		payload := new([1 << 20]byte)
+		runtime.AddCleanup(payload, func(struct{}) { close(freed) }, struct{}{})
+		require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { payload[0] = 1 }))
 	}()
-	execute(func() { close(called); <-release }) // keeps the goroutine and the queue alive
-	for range 100 {
-		execute(func() {})
-	}
+	go l.FailAll(nil)
 	<-called
-	runtime.GC()
-	require.Nil(t, held.Value())
-	runtime.KeepAlive(execute)
-}
-
-func TestInOrder_GivesTheQueueBackAsItDrains(t *testing.T) {
-	if UnderRace() {
-		t.Skip("measured without the race detector")
+	for !IsClosed(freed) {
+		runtime.GC()
 	}
-	const n = 1_000_000
-	submit := InOrder()
-	release := make(chan struct{})
-	var half, all sync.WaitGroup
-	half.Add(1)
-	all.Add(1)
-	hold := make(chan struct{})
-	before := HeapInUse()
-	submit(func() { <-release })
-	for i := range n {
-		switch i {
-		case n / 2:
-			submit(func() { half.Done(); <-hold })
-		case n - 1:
-			submit(all.Done)
-		default:
-			submit(func() {})
-		}
-	}
-	full := HeapInUse() - before
-	require.Less(t, full, int64(n*9), "eight bytes a run")
 	close(release)
-	half.Wait()
-	require.Less(t, HeapInUse()-before, full*6/10, "half of it has been called")
-	close(hold)
-	all.Wait()
-	require.Less(t, HeapInUse()-before, full/20, "drained")
-	runtime.KeepAlive(submit)
 }
 
-func TestInOrder_WorksWithAListInABubble(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := New[int](Options{Executor: InOrder(), Timeout: time.Second})
-		var log []int
-		for i := range 5 {
-			require.NoError(t, l.Add(i, OfThree, func(out Outcome[int]) {
-				time.Sleep(time.Minute) // the sweeper does not wait for it
-				log = append(log, out.Key)
-			}, Timeout(time.Duration(i+1)*time.Millisecond)))
-		}
-		time.Sleep(time.Second)
-		require.Equal(t, 5, l.Stats().Running)
-		require.NoError(t, l.Close())
-		<-l.Done()
-		require.Equal(t, []int{0, 1, 2, 3, 4}, log)
-	})
-}
-
-func TestExecutor_ItsPanicIsReportedBeforeTheListIsDone(t *testing.T) {
-	var l *WaitingList[int]
-	reported := false
-	l = New[int](Options{
-		Timeout:  time.Hour,
-		Executor: func(func()) { panic("executor") },
-		OnPanic: func(any, any, []byte) {
-			reported = true
-			require.False(t, IsClosed(l.Done()))
-		},
-	})
-	require.NoError(t, l.Add(1, OfThree, Ignore))
-	require.NoError(t, l.Close())
-	require.True(t, reported)
-	require.True(t, IsClosed(l.Done()))
+func TestRunCalledByTwoGoroutinesCallsOnce(t *testing.T) {
+	var run func()
+	list := New[int](Options{ManualSweep: true, Executor: func(r func()) { run = r }})
+	var calls atomic.Int32
+	first, second := closely(func() { run() }, func() { run() })
+	Collide(Rounds(100_000), func() {
+		calls.Store(0)
+		require.NoError(t, list.Add(1, OfThree, func(Outcome[int]) { calls.Add(1) }))
+		require.True(t, list.Fail(1, nil))
+	}, func() {
+		require.EqualValues(t, 1, calls.Load())
+	}, first, second)
+	require.Zero(t, list.Stats().Running)
 }

@@ -3,7 +3,9 @@ package rules
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"runtime"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,6 +33,17 @@ func newClockLog() (*FakeClock, *clockLog) {
 	return clock, &clockLog{clock: clock}
 }
 
+func TestFakeClock_FiresAtTheDueTimeAndNotAfterIt(t *testing.T) {
+	clock, log := newClockLog()
+	clock.AfterFunc(time.Second, log.note("timer"))
+	clock.Advance(time.Second - 1)
+	assert.Empty(t, log.lines)
+	clock.Advance(1)
+	assert.Equal(t, []string{"timer@1s"}, log.lines)
+	clock.Advance(time.Hour)
+	assert.Len(t, log.lines, 1, "a timer fires once")
+}
+
 func TestFakeClock_FiresAtDueTimesAndInOrderOfArming(t *testing.T) {
 	clock, log := newClockLog()
 	first := clock.AfterFunc(2*time.Second, log.note("was first"))
@@ -48,15 +61,57 @@ func TestFakeClock_FiresAtDueTimesAndInOrderOfArming(t *testing.T) {
 	assert.Equal(t, 1, clock.Armed())
 }
 
-func TestFakeClock_FiresAtTheDueTimeAndNotAfterIt(t *testing.T) {
-	clock, log := newClockLog()
-	clock.AfterFunc(time.Second, log.note("timer"))
-	clock.Advance(time.Second - 1)
-	assert.Empty(t, log.lines)
-	clock.Advance(1)
-	assert.Equal(t, []string{"timer@1s"}, log.lines)
-	clock.Advance(time.Hour)
-	assert.Len(t, log.lines, 1, "a timer fires once")
+func TestFakeClock_ZeroValueStandsAtTheZeroTime(t *testing.T) {
+	var clock FakeClock
+	fired := false
+	clock.AfterFunc(time.Second, func() { fired = true })
+	clock.Advance(time.Second)
+	assert.True(t, fired)
+	assert.Equal(t, time.Time{}.Add(time.Second), clock.Now())
+}
+
+func TestFakeClock_NextIsUntilTheFirstTimerIsDue(t *testing.T) {
+	clock := NewFakeClock(FakeStart)
+	next := func() string {
+		d, armed := clock.Next()
+		return fmt.Sprint(d, " ", armed)
+	}
+	assert.Equal(t, "0s false", next(), "none is armed")
+	late := clock.AfterFunc(time.Minute, func() {})
+	early := clock.AfterFunc(time.Second, func() { assert.Equal(t, "59s true", next(), "from its due time on") })
+	assert.Equal(t, "1s true", next())
+	clock.Advance(300 * time.Millisecond)
+	assert.Equal(t, "700ms true", next())
+	clock.AfterFunc(-time.Hour, func() { assert.Equal(t, "700ms true", next()) })
+	assert.Equal(t, "0s true", next(), "due already")
+	clock.Advance(0)
+	assert.Equal(t, "700ms true", next())
+	early.Reset(5 * time.Minute)
+	assert.Equal(t, "59.7s true", next())
+	late.Stop()
+	assert.Equal(t, "5m0s true", next())
+	early.Stop()
+	assert.Equal(t, "0s false", next())
+}
+
+func TestFakeClock_WaitArmedSeesTheTimersOfALoopOnAnotherGoroutine(t *testing.T) {
+	clock := NewFakeClock(FakeStart)
+	ticks := make(chan struct{})
+	go func() {
+		defer close(ticks)
+		for range 100 {
+			fired := make(chan struct{})
+			clock.AfterFunc(time.Second, func() { close(fired) })
+			<-fired
+		}
+	}()
+	for range 100 {
+		require.NoError(t, clock.WaitArmed(t.Context(), 1))
+		clock.Advance(time.Second)
+	}
+	<-ticks
+	assert.Equal(t, FakeStart.Add(100*time.Second), clock.Now())
+	assert.Zero(t, clock.Armed())
 }
 
 func TestFakeClock_RunsWhatIsArmedMeanwhile(t *testing.T) {
@@ -266,15 +321,6 @@ func TestFakeClock_StackGrowsByOneLevelPerExit(t *testing.T) {
 	assert.Less(t, perExit, 10)
 }
 
-func TestFakeClock_ZeroValueStandsAtTheZeroTime(t *testing.T) {
-	var clock FakeClock
-	fired := false
-	clock.AfterFunc(time.Second, func() { fired = true })
-	clock.Advance(time.Second)
-	assert.True(t, fired)
-	assert.Equal(t, time.Time{}.Add(time.Second), clock.Now())
-}
-
 func TestFakeClock_AdvanceFromAnotherGoroutineDoesNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock, log := newClockLog()
@@ -291,50 +337,6 @@ func TestFakeClock_AdvanceFromAnotherGoroutineDoesNotWait(t *testing.T) {
 		assert.Equal(t, []string{"second@3s"}, log.lines)
 		assert.Equal(t, FakeStart.Add(3*time.Second), clock.Now())
 	})
-}
-
-func TestFakeClock_NextIsUntilTheFirstTimerIsDue(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
-	next := func() string {
-		d, armed := clock.Next()
-		return fmt.Sprint(d, " ", armed)
-	}
-	assert.Equal(t, "0s false", next(), "none is armed")
-	late := clock.AfterFunc(time.Minute, func() {})
-	early := clock.AfterFunc(time.Second, func() { assert.Equal(t, "59s true", next(), "from its due time on") })
-	assert.Equal(t, "1s true", next())
-	clock.Advance(300 * time.Millisecond)
-	assert.Equal(t, "700ms true", next())
-	clock.AfterFunc(-time.Hour, func() { assert.Equal(t, "700ms true", next()) })
-	assert.Equal(t, "0s true", next(), "due already")
-	clock.Advance(0)
-	assert.Equal(t, "700ms true", next())
-	early.Reset(5 * time.Minute)
-	assert.Equal(t, "59.7s true", next())
-	late.Stop()
-	assert.Equal(t, "5m0s true", next())
-	early.Stop()
-	assert.Equal(t, "0s false", next())
-}
-
-func TestFakeClock_WaitArmedSeesTheTimersOfALoopOnAnotherGoroutine(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
-	ticks := make(chan struct{})
-	go func() {
-		defer close(ticks)
-		for range 100 {
-			fired := make(chan struct{})
-			clock.AfterFunc(time.Second, func() { close(fired) })
-			<-fired
-		}
-	}()
-	for range 100 {
-		require.NoError(t, clock.WaitArmed(t.Context(), 1))
-		clock.Advance(time.Second)
-	}
-	<-ticks
-	assert.Equal(t, FakeStart.Add(100*time.Second), clock.Now())
-	assert.Zero(t, clock.Armed())
 }
 
 // What the comment of FakeClock says of contexts: a call that waits for a deadline on
@@ -385,5 +387,74 @@ func TestFakeClock_ACallbackThatWaitsForTheClockHoldsUpAdvance(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+func playClockScript(clock Clock, seed uint64, start time.Time, advance func(time.Duration)) (log []string) {
+	random := rand.New(rand.NewPCG(seed, 0))
+	var mu sync.Mutex // package time fires on goroutines of its own
+	note := func(format string, args ...any) {
+		mu.Lock()
+		defer mu.Unlock()
+		log = append(log, fmt.Sprintf("%v: ", clock.Now().Sub(start))+fmt.Sprintf(format, args...))
+	}
+	unique := time.Duration(0) // no two timers are due together: package time has no order for them
+	some := func() time.Duration {
+		unique++
+		return time.Duration(random.IntN(100))*time.Millisecond + unique
+	}
+	var timers []Timer
+	for range 200 {
+		name := len(timers)
+		pick := func() (int, Timer) { i := random.IntN(name); return i, timers[i] }
+		switch action := random.IntN(6); {
+		case name == 0 || action == 0:
+			timers = append(timers, clock.AfterFunc(some(), func() { note("%d fired", name) }))
+		case action == 1: // arms itself once more
+			d, more := some(), some()
+			left := 2
+			var self Timer
+			mu.Lock()
+			self = clock.AfterFunc(d, func() {
+				note("%d fired", name)
+				mu.Lock()
+				defer mu.Unlock()
+				if left--; left > 0 {
+					self.Reset(more)
+				}
+			})
+			mu.Unlock()
+			timers = append(timers, self)
+		case action == 2:
+			i, timer := pick()
+			note("stop %d: %v", i, timer.Stop())
+		case action == 3:
+			i, timer := pick()
+			note("reset %d: %v", i, timer.Reset(some()))
+		default:
+			advance(some() / 4)
+		}
+	}
+	advance(time.Second)
+	return log
+}
+
+// TestFakeClock_DoesWhatPackageTimeDoes plays the same random script on package
+// time, in a bubble, and on a FakeClock: the same timers have to fire at the
+// same times, and the same calls of Stop and Reset to find one waiting.
+func TestFakeClock_DoesWhatPackageTimeDoes(t *testing.T) {
+	for seed := range uint64(Sized(50, 5)) {
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			fake := NewFakeClock(start)
+			want := playClockScript(SystemClock(), seed, start, func(d time.Duration) {
+				time.Sleep(d)
+				synctest.Wait()
+			})
+			got := playClockScript(fake, seed, start, func(d time.Duration) {
+				fake.Advance(d)
+			})
+			require.Equal(t, want, got, "seed %d", seed)
+		})
 	}
 }

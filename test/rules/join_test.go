@@ -3,40 +3,37 @@ package rules
 import (
 	"context"
 	"fmt"
-	"maps"
 	"math/rand/v2"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
-// waitResult is what a Wait on a goroutine of its own has returned.
-type waitResult struct {
-	out  Outcome[string]
-	err  error
-	over chan struct{}
-}
-
-// goWait waits on a goroutine of its own, and returns once the Wait is parked or over.
-func goWait(s *Stage, ctx context.Context, key string, q Quorum, send func() error, opts ...AddOption) *waitResult {
-	r := &waitResult{over: make(chan struct{})}
-	before := s.Stats()
-	go func() {
-		defer close(r.over)
-		r.out, r.err = s.Wait(ctx, key, q, send, opts...)
-	}()
-	for st := s.Stats(); st.Added == before.Added && st.Refused == before.Refused; st = s.Stats() {
-		runtime.Gosched()
-	}
-	return r
+// The client retries on a new connection, and then the old one ends.
+func TestRetries_TheNewConnectionGetsTheResult(t *testing.T) {
+	var j journal
+	s := NewStage(Options{})
+	before, after := new(Session), new(Session)
+	require.NoError(t, s.Add("request", OfThree, j.done("before"), InSession(before)))
+	require.ErrorIs(t, s.Add("request", OfThree, Ignore, InSession(after)), ErrDuplicateKey)
+	require.NoError(t, s.Join("request", j.done("after"), InSession(after)))
+	require.NoError(t, s.Join("request", j.done("again"), InSession(after)))
+	s.Ack("request", 1)
+	require.Equal(t, 1, before.End(ErrTest))
+	require.Equal(t, AckDecided, s.Ack("request", 2), "its answers were kept")
+	require.Equal(t, []string{"before: session ended", "after: reached", "again: reached"}, j.take())
+	require.NoError(t, s.Add("request", OfThree, j.done("1"), InSession(after)))
+	require.ErrorIs(t, s.Join("request", Ignore, InSession(after), InSession(before)), ErrSessionEnded)
+	require.NoError(t, s.Join("request", j.done("2"), InSession(after), InSession(after)))
+	require.Equal(t, 2, after.End(ErrTest), "one session may hold several waiters of an entry")
+	require.False(t, s.Has("request"))
 }
 
 // Waits are woken first, wherever they stand, and then the callbacks are called in order of joining.
@@ -88,34 +85,80 @@ func TestJoin_WaitsFirstThenCallbacksInOrderOfJoining(t *testing.T) {
 	}
 }
 
-func TestJoin_OrderOutlastsThoseWhoLeave(t *testing.T) {
+func TestJoin_CountsWaitersAndShowsOneEntry(t *testing.T) {
 	s := NewStage(Options{})
-	var called []int
-	order, sessions := rand.New(rand.NewPCG(Seed(t), 0)).Perm(1000), make([]Session, 1000)
-	left := map[int]bool{}
-	require.NoError(t, s.Add("k", OfThree, Ignore))
-	for i := range sessions {
-		require.NoError(t, s.Join("k", func(Outcome[string]) { called = append(called, i) }, InSession(&sessions[i])))
-		if i%3 == 0 { // one of those that have joined so far
-			if who := order[i/3] % (i + 1); !left[who] {
-				left[who] = true
-				require.Equal(t, 1, sessions[who].End(nil))
-			}
+	since := map[string]time.Time{}
+	join := func(name string) {
+		done := func(out Outcome[string]) { since[name] = out.Since }
+		if s.Has("k") {
+			require.NoError(t, s.Join("k", done))
+		} else {
+			require.NoError(t, s.Add("k", OfThree, done, Note("note")))
 		}
+		s.Clock.Advance(time.Second)
 	}
-	Audit(t, s.WaitingList)
-	for _, who := range order[:900] {
-		require.Equal(t, left[who], sessions[who].End(nil) == 0)
-		left[who] = true
+	for _, end := range []func() int{
+		func() int { return s.FailAll(ErrTest) },
+		func() int {
+			asked := 0
+			return s.FailFunc(func(string) bool { asked++; require.Equal(t, 1, asked); return true }, ErrTest)
+		},
+		func() int { s.Clock.Advance(7 * time.Second); return 3 },
+		func() int { s.PeerDown(1, nil); n := s.PeerDown(2, nil); s.PeerUp(1); s.PeerUp(2); return n },
+		func() int { s.Ack("k", 1); return s.AckBatch([]string{"k", "k"}, 2) },
+		func() int { require.True(t, s.Complete("k", nil)); return 3 },
+		func() int { require.ErrorContains(t, s.Shutdown(over()), "gave back 3 parked"); return 3 },
+	} {
+		start := s.Clock.Now()
+		join("add")
+		join("first")
+		join("second")
+		p, _ := s.Get("k")
+		require.Equal(t, start, p.Since)
+		require.Equal(t, start.Add(10*time.Second), p.Deadline)
+		require.Equal(t, []Parked[string]{p}, slices.Collect(s.All()))
+		require.Equal(t, []Parked[string]{p}, s.Oldest(9))
+		requireGauges(t, s.WaitingList, 3, 0, 0)
+		require.Equal(t, 3, end())
+		require.Equal(t, map[string]time.Time{"add": start, "first": start.Add(time.Second), "second": start.Add(2 * time.Second)}, since)
+		clear(since)
+		Audit(t, s.WaitingList)
 	}
-	Audit(t, s.WaitingList)
-	require.Len(t, called, len(left))
-	called = nil
-	require.True(t, s.Complete("k", nil))
-	require.Len(t, called, 1000-len(left))
-	require.IsIncreasing(t, called)
-	require.EqualValues(t, len(left), s.Stats().SessionEnded)
-	Audit(t, s.WaitingList)
+	st := s.Stats()
+	require.Equal(t, [2]uint64{21, 14}, [2]uint64{st.Added, st.Joined})
+}
+
+func TestJoin_RefusalsInTheirOrder(t *testing.T) {
+	s := NewStage(Options{Capacity: 1})
+	ended := new(Session)
+	ended.End(ErrTest)
+	for name, option := range map[string]AddOption{"Timeout": Timeout(time.Second), "Note": Note(1), "OrJoin": OrJoin(),
+		"OnSettled": OnSettled(1, func(Tally) {}), "Remind": Remind(1, func(Tally) time.Duration { return 0 })} {
+		err := s.Join("k", Ignore, option, InSession(ended))
+		require.ErrorIs(t, err, ErrInvalidOption)
+		require.ErrorContains(t, err, name)
+		require.ErrorIs(t, s.Join("k", nil, option), ErrNilCallback)
+	}
+	check := func(want error, opts ...AddOption) {
+		t.Helper()
+		err := s.Join("k", func(Outcome[string]) { t.Error("called") }, opts...)
+		require.ErrorIs(t, err, want)
+		require.ErrorIs(t, err, ErrNotParked)
+		require.Zero(t, s.Session.Len())
+		Audit(t, s.WaitingList)
+	}
+	check(ErrSessionEnded, InSession(s.Session), InSession(ended))
+	check(ErrTest, InSession(ended))
+	check(ErrUnknownKey, InSession(s.Session))
+	require.NoError(t, s.Add("k", OfThree, Ignore, OnSettled(time.Hour, func(Tally) {})))
+	check(ErrSessionEnded, InSession(s.Session), InSession(ended))
+	check(ErrFull, InSession(s.Session))
+	s.Complete("k", nil)
+	check(ErrDuplicateKey, InSession(s.Session)) // it settles, and the list is full
+	require.NoError(t, s.Close())
+	check(ErrClosed, InSession(ended))
+	require.EqualValues(t, 10+7, s.Stats().Refused)
+	require.Zero(t, s.Stats().Joined)
 }
 
 // A waiter leaves early, and the others stay; the entry ends with the last.
@@ -163,6 +206,78 @@ func TestJoin_WhoLeavesEarlyEndsNothingForTheOthers(t *testing.T) {
 			require.Empty(t, j.take())
 		}
 	}
+}
+
+func TestJoin_ContextsEndTheirOwnWaiterOnly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New[int](Options{Timeout: time.Hour})
+		type result struct {
+			out Outcome[int]
+			err error
+		}
+		results := make([]result, 6)
+		var all sync.WaitGroup
+		sent := 0
+		for i := range results {
+			all.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i+1)*time.Second)
+				defer cancel()
+				results[i].out, results[i].err = l.Wait(ctx, 1, OfThree, func() error { sent++; return nil }, OrJoin())
+			})
+			synctest.Wait()
+		}
+		p, _ := l.Get(1)
+		require.Equal(t, p.Since.Add(time.Hour), p.Deadline, "with OrJoin no ctx is the entry's deadline")
+		require.Equal(t, 1, sent)
+		time.Sleep(3*time.Second + time.Millisecond)
+		synctest.Wait()
+		require.Equal(t, 3, l.Len())
+		require.True(t, l.Complete(1, "value"))
+		all.Wait()
+		for i, r := range results {
+			if i < 3 {
+				require.Equal(t, EndCanceled, r.out.End)
+				require.ErrorIs(t, r.err, context.DeadlineExceeded)
+				continue
+			}
+			require.NoError(t, r.err)
+			require.Equal(t, "value", r.out.Value)
+		}
+		require.EqualValues(t, 3, l.Stats().Canceled)
+		require.EqualValues(t, 5, l.Stats().Joined)
+		Audit(t, l)
+		require.NoError(t, l.Close())
+	})
+}
+
+func TestJoin_OrderOutlastsThoseWhoLeave(t *testing.T) {
+	s := NewStage(Options{})
+	var called []int
+	order, sessions := rand.New(rand.NewPCG(Seed(t), 0)).Perm(1000), make([]Session, 1000)
+	left := map[int]bool{}
+	require.NoError(t, s.Add("k", OfThree, Ignore))
+	for i := range sessions {
+		require.NoError(t, s.Join("k", func(Outcome[string]) { called = append(called, i) }, InSession(&sessions[i])))
+		if i%3 == 0 { // one of those that have joined so far
+			if who := order[i/3] % (i + 1); !left[who] {
+				left[who] = true
+				require.Equal(t, 1, sessions[who].End(nil))
+			}
+		}
+	}
+	Audit(t, s.WaitingList)
+	for _, who := range order[:900] {
+		require.Equal(t, left[who], sessions[who].End(nil) == 0)
+		left[who] = true
+	}
+	Audit(t, s.WaitingList)
+	require.Len(t, called, len(left))
+	called = nil
+	require.True(t, s.Complete("k", nil))
+	require.Len(t, called, 1000-len(left))
+	require.IsIncreasing(t, called)
+	require.EqualValues(t, len(left), s.Stats().SessionEnded)
+	Audit(t, s.WaitingList)
 }
 
 // The ctx of the first Wait was the entry's only deadline. When it leaves others behind they get another.
@@ -250,100 +365,24 @@ func TestJoin_FailingSendEndsItForAll(t *testing.T) {
 	}
 }
 
-func TestJoin_CountsWaitersAndShowsOneEntry(t *testing.T) {
-	s := NewStage(Options{})
-	since := map[string]time.Time{}
-	join := func(name string) {
-		done := func(out Outcome[string]) { since[name] = out.Since }
-		if s.Has("k") {
-			require.NoError(t, s.Join("k", done))
-		} else {
-			require.NoError(t, s.Add("k", OfThree, done, Note("note")))
+func TestJoinBesideTheEndIsToldOrRefused(t *testing.T) {
+	list, _ := manual(Options{})
+	var told atomic.Int32
+	var err error
+	note := func(Outcome[int]) { told.Add(1) }
+	first, second := closely(func() { list.Ack(1, 2) }, func() { err = list.Join(1, note) })
+	Collide(Rounds(20_000), func() {
+		told.Store(0)
+		require.NoError(t, list.Add(1, OfThree, note))
+		list.Ack(1, 1)
+	}, func() {
+		if err != nil {
+			require.ErrorIs(t, err, ErrUnknownKey)
 		}
-		s.Clock.Advance(time.Second)
-	}
-	for _, end := range []func() int{
-		func() int { return s.FailAll(ErrTest) },
-		func() int {
-			asked := 0
-			return s.FailFunc(func(string) bool { asked++; require.Equal(t, 1, asked); return true }, ErrTest)
-		},
-		func() int { s.Clock.Advance(7 * time.Second); return 3 },
-		func() int { s.PeerDown(1, nil); n := s.PeerDown(2, nil); s.PeerUp(1); s.PeerUp(2); return n },
-		func() int { s.Ack("k", 1); return s.AckBatch([]string{"k", "k"}, 2) },
-		func() int { require.True(t, s.Complete("k", nil)); return 3 },
-		func() int { require.ErrorContains(t, s.Shutdown(over()), "gave back 3 parked"); return 3 },
-	} {
-		start := s.Clock.Now()
-		join("add")
-		join("first")
-		join("second")
-		p, _ := s.Get("k")
-		require.Equal(t, start, p.Since)
-		require.Equal(t, start.Add(10*time.Second), p.Deadline)
-		require.Equal(t, []Parked[string]{p}, slices.Collect(s.All()))
-		require.Equal(t, []Parked[string]{p}, s.Oldest(9))
-		requireGauges(t, s.WaitingList, 3, 0, 0)
-		require.Equal(t, 3, end())
-		require.Equal(t, map[string]time.Time{"add": start, "first": start.Add(time.Second), "second": start.Add(2 * time.Second)}, since)
-		clear(since)
-		Audit(t, s.WaitingList)
-	}
-	st := s.Stats()
-	require.Equal(t, [2]uint64{21, 14}, [2]uint64{st.Added, st.Joined})
-}
-
-func TestJoin_RefusalsInTheirOrder(t *testing.T) {
-	s := NewStage(Options{Capacity: 1})
-	ended := new(Session)
-	ended.End(ErrTest)
-	for name, option := range map[string]AddOption{"Timeout": Timeout(time.Second), "Note": Note(1), "OrJoin": OrJoin(),
-		"OnSettled": OnSettled(1, func(Tally) {}), "Remind": Remind(1, func(Tally) time.Duration { return 0 })} {
-		err := s.Join("k", Ignore, option, InSession(ended))
-		require.ErrorIs(t, err, ErrInvalidOption)
-		require.ErrorContains(t, err, name)
-		require.ErrorIs(t, s.Join("k", nil, option), ErrNilCallback)
-	}
-	check := func(want error, opts ...AddOption) {
-		t.Helper()
-		err := s.Join("k", func(Outcome[string]) { t.Error("called") }, opts...)
-		require.ErrorIs(t, err, want)
-		require.ErrorIs(t, err, ErrNotParked)
-		require.Zero(t, s.Session.Len())
-		Audit(t, s.WaitingList)
-	}
-	check(ErrSessionEnded, InSession(s.Session), InSession(ended))
-	check(ErrTest, InSession(ended))
-	check(ErrUnknownKey, InSession(s.Session))
-	require.NoError(t, s.Add("k", OfThree, Ignore, OnSettled(time.Hour, func(Tally) {})))
-	check(ErrSessionEnded, InSession(s.Session), InSession(ended))
-	check(ErrFull, InSession(s.Session))
-	s.Complete("k", nil)
-	check(ErrDuplicateKey, InSession(s.Session)) // it settles, and the list is full
-	require.NoError(t, s.Close())
-	check(ErrClosed, InSession(ended))
-	require.EqualValues(t, 10+7, s.Stats().Refused)
-	require.Zero(t, s.Stats().Joined)
-}
-
-// The client retries on a new connection, and then the old one ends.
-func TestRetries_TheNewConnectionGetsTheResult(t *testing.T) {
-	var j journal
-	s := NewStage(Options{})
-	before, after := new(Session), new(Session)
-	require.NoError(t, s.Add("request", OfThree, j.done("before"), InSession(before)))
-	require.ErrorIs(t, s.Add("request", OfThree, Ignore, InSession(after)), ErrDuplicateKey)
-	require.NoError(t, s.Join("request", j.done("after"), InSession(after)))
-	require.NoError(t, s.Join("request", j.done("again"), InSession(after)))
-	s.Ack("request", 1)
-	require.Equal(t, 1, before.End(ErrTest))
-	require.Equal(t, AckDecided, s.Ack("request", 2), "its answers were kept")
-	require.Equal(t, []string{"before: session ended", "after: reached", "again: reached"}, j.take())
-	require.NoError(t, s.Add("request", OfThree, j.done("1"), InSession(after)))
-	require.ErrorIs(t, s.Join("request", Ignore, InSession(after), InSession(before)), ErrSessionEnded)
-	require.NoError(t, s.Join("request", j.done("2"), InSession(after), InSession(after)))
-	require.Equal(t, 2, after.End(ErrTest), "one session may hold several waiters of an entry")
-	require.False(t, s.Has("request"))
+		require.Equal(t, err == nil, told.Load() == 2, "%d were told; the Join: %v", told.Load(), err)
+		require.Zero(t, list.Len())
+	}, first, second)
+	Audit(t, list)
 }
 
 // The last ack, two sessions and a ctx meet, and one more joins or begins anew.
@@ -385,57 +424,4 @@ func TestJoin_EachWaiterOnceWhoeverEndsIt(t *testing.T) {
 		func() { wait, _ = l.Wait(ctx, 1, All(1, 2), nil, OrJoin()) },
 	)
 	require.NoError(t, l.Close())
-}
-
-func TestAddOrJoin_OnlyTheFirstSends(t *testing.T) {
-	s, got := NewStage(Options{}), new(Outcomes[string])
-	addOrJoin := func(opts ...AddOption) bool {
-		added, err := s.AddOrJoin("k", OfThree, got.Note, opts...)
-		require.NoError(t, err)
-		return added
-	}
-	first := new(Session)
-	require.True(t, addOrJoin(InSession(first), Message("first"), Retain(time.Hour)))
-	require.False(t, addOrJoin(Message("second"), Timeout(time.Nanosecond)))
-	first.End(ErrTest)
-	require.Equal(t, EndSession, got.One(t).End)
-
-	s.Clock.Advance(time.Millisecond)
-	require.Equal(t, map[string]any{"k": "first"}, maps.Collect(s.Outstanding(1)), "a join keeps the entry's options")
-	s.Complete("k", 7)
-	require.Equal(t, 7, got.One(t).Value)
-	require.False(t, addOrJoin(), "retained")
-	require.Equal(t, 7, got.One(t).Value)
-
-	s.Clock.Advance(time.Hour)
-	require.True(t, addOrJoin(OnSettled(time.Hour, func(Tally) {})))
-	s.Clock.Advance(time.Minute)
-	require.Equal(t, EndTimedOut, got.One(t).End)
-	added, err := s.AddOrJoin("k", OfThree, got.Note)
-	require.ErrorIs(t, err, ErrDuplicateKey, "settling")
-	require.False(t, added)
-}
-
-func TestAddOrJoin_NeverFailsBecauseTheEntryEndsInBetween(t *testing.T) {
-	workers, each := 4, Sized(2000, 100)
-	list := New[int](Options{Timeout: Forever})
-	var sent, completed, called atomic.Int64
-	var wg sync.WaitGroup
-	for range workers {
-		wg.Go(func() {
-			for range each {
-				added, err := list.AddOrJoin(1, External(), func(Outcome[int]) { called.Add(1) })
-				if assert.NoError(t, err) && added {
-					sent.Add(1)
-					runtime.Gosched()
-					if list.Complete(1, nil) {
-						completed.Add(1)
-					}
-				}
-			}
-		})
-	}
-	wg.Wait()
-	require.EqualValues(t, workers*each, called.Load())
-	require.Equal(t, sent.Load(), completed.Load())
 }

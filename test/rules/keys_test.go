@@ -3,7 +3,6 @@ package rules
 import (
 	"math"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,42 +11,19 @@ import (
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestAdd_OfAKeyThatIsParkedLeavesTheFirstIntact(t *testing.T) {
-	var outs Outcomes[int]
-	l := New[int](Options{Timeout: time.Hour})
+func parkAndAck[K comparable](t *testing.T, a, b K) {
+	t.Helper()
+	var outs Outcomes[K]
+	l := New[K](Options{Timeout: time.Hour})
 	defer l.Close()
-	require.NoError(t, l.Add(1, OfThree, outs.Note))
-	require.Equal(t, AckCounted, l.Ack(1, 2))
-	before, _ := l.Get(1)
-	require.ErrorIs(t, l.Add(1, All(7), func(Outcome[int]) { t.Error("called") }, Timeout(time.Nanosecond)), ErrDuplicateKey)
-	_, err := l.Wait(t.Context(), 1, All(7), func() error { t.Error("sent"); return nil })
-	require.ErrorIs(t, err, ErrDuplicateKey)
-	after, _ := l.Get(1)
-	require.Equal(t, before, after)
-	require.Equal(t, AckNotMember, l.Ack(1, 7))
-	require.Equal(t, AckDecided, l.Ack(1, 3))
-	require.Equal(t, []PeerID{2, 3}, slices.Collect(outs.One(t).Tally.Acked()))
-	require.EqualValues(t, 2, l.Stats().Refused)
-}
-
-func TestAdd_TwoOfOneKeyAtOnceHaveOneWinner(t *testing.T) {
-	l := New[int](Options{ManualSweep: true})
-	var errs [2]error
-	var called [2]atomic.Int32
-	add := func(i int) func() {
-		return func() { errs[i] = l.Add(1, OfThree, func(Outcome[int]) { called[i].Add(1) }) }
-	}
-	Collide(Rounds(20_000), func() { called[0].Store(0); called[1].Store(0) }, func() {
-		winner := 0
-		if errs[0] != nil {
-			winner = 1
-		}
-		require.NoError(t, errs[winner])
-		require.ErrorIs(t, errs[1-winner], ErrDuplicateKey)
-		require.True(t, l.Complete(1, nil))
-		require.EqualValues(t, 1, called[winner].Load())
-		require.Zero(t, called[1-winner].Load())
-	}, add(0), add(1))
+	require.NoError(t, l.Add(a, Majority(1), outs.Note))
+	require.Equal(t, AckUnknown, l.Ack(b, 1))
+	require.NoError(t, l.Add(b, Majority(1), outs.Note))
+	require.ErrorIs(t, l.Add(a, Majority(1), outs.Note), ErrDuplicateKey)
+	require.Equal(t, AckDecided, l.Ack(b, 1))
+	require.True(t, outs.One(t).Key == b)
+	require.Equal(t, AckDecided, l.Ack(a, 1))
+	require.True(t, outs.One(t).Key == a)
 	Audit(t, l)
 }
 
@@ -69,20 +45,32 @@ func TestKeys_WhateverComparableAdmits(t *testing.T) {
 	}
 }
 
-func parkAndAck[K comparable](t *testing.T, a, b K) {
-	t.Helper()
-	var outs Outcomes[K]
-	l := New[K](Options{Timeout: time.Hour})
-	defer l.Close()
-	require.NoError(t, l.Add(a, Majority(1), outs.Note))
-	require.Equal(t, AckUnknown, l.Ack(b, 1))
-	require.NoError(t, l.Add(b, Majority(1), outs.Note))
-	require.ErrorIs(t, l.Add(a, Majority(1), outs.Note), ErrDuplicateKey)
-	require.Equal(t, AckDecided, l.Ack(b, 1))
-	require.True(t, outs.One(t).Key == b)
-	require.Equal(t, AckDecided, l.Ack(a, 1))
-	require.True(t, outs.One(t).Key == a)
-	Audit(t, l)
+// The key is used again while references to its first use are still about.
+func TestSlots_TheSecondUseOfAKeyIsUntouched(t *testing.T) {
+	for _, ending := range Endings {
+		if ending.All && ending.End != EndTimedOut && ending.End != EndSession {
+			continue // these end the second one too, rightly
+		}
+		var outs Outcomes[string]
+		s := NewStage(Options{})
+		s.Park(t, "k", outs.Note)
+		for p := range s.All() { // somebody has seen the first and goes on later
+			ending.Run(s, p.Key)
+			require.Equal(t, ending.End, outs.One(t).End)
+			require.NoError(t, s.Add("k", OfThree, outs.Note, Timeout(2*time.Hour)))
+		}
+		s.Session.End(ErrTest)
+		s.Sweep()
+		s.Clock.Advance(time.Hour)
+		s.Session.End(ErrTest)
+		require.Empty(t, outs.Take(), ending.Name)
+		p, ok := s.Get("k")
+		require.True(t, ok)
+		require.Empty(t, slices.Collect(p.Tally.Acked()), "a new entry begins without answers")
+		require.Zero(t, s.Session.Len())
+		s.Clock.Advance(time.Hour)
+		require.Equal(t, EndTimedOut, outs.One(t).End)
+	}
 }
 
 func TestKeys_NegativeZeroIsZero(t *testing.T) {

@@ -3,22 +3,17 @@ package rules
 import (
 	"runtime"
 	"slices"
+	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 	"weak"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
-
-// collected waits for a collection that frees what nobody refers to.
-func collected(freed func() bool) bool {
-	for tries := 0; tries < 100 && !freed(); tries++ { // a collection may be in progress
-		runtime.GC()
-	}
-	return freed()
-}
 
 // someEndings is for tests that collect garbage after each ending. A quick run takes an ack, a deadline and Close.
 func someEndings() []Ending {
@@ -27,44 +22,188 @@ func someEndings() []Ending {
 	})
 }
 
-// The function of OnSettled may take long: it writes hints. What the callback has captured is free by then.
-func TestOnSettled_KeepsNoCallbackThatIsOver(t *testing.T) {
-	list := New[int](Options{Timeout: time.Hour})
-	captured := new([1 << 16]byte)
-	held, settled := weak.Make(captured), false
-	require.NoError(t, list.Add(1, All(1), func(Outcome[int]) { captured[0]++ },
-		OnSettled(time.Hour, func(Tally) {
-			settled = true
-			require.True(t, collected(func() bool { return held.Value() == nil }))
-		})))
-	list.Ack(1, 1)
-	require.True(t, settled)
+// Whatever an entry held is let go when it ends, not when its timeout would have
+// come: a MiB of payload in callbacks, responses, reasons, sessions and keys.
+func TestEnd_LetsGoOfEveryPayloadAtOnce(t *testing.T) {
+	n := Sized(500, 50)
+	type payload [1 << 10]byte
+	type reason struct {
+		error
+		data *payload
+	}
+	for _, ending := range someEndings() {
+		t.Run(ending.Name, func(t *testing.T) {
+			s := NewStage(Options{})
+			var weaks []weak.Pointer[payload]
+			watched := func() *payload {
+				p := new(payload)
+				weaks = append(weaks, weak.Make(p))
+				return p
+			}
+			func() {
+				// Neighbours in the shards outlive it, so that its slot is filled by another.
+				for i := range n {
+					require.NoError(t, s.Add(strconv.Itoa(i), External(), Ignore))
+				}
+				captured := watched()
+				s.Park(t, "k", func(Outcome[string]) { captured[0]++ })
+				s.Nack("k", 3, reason{ErrTest, watched()})
+				s.AckWith("k", 3, watched())
+				s.Nack("k", 2, reason{ErrTest, watched()})
+				s.Ack("k", 2)
+				require.Equal(t, n, s.Len(), "ended by 2 and 3")
+
+				captured = watched()
+				s.Park(t, "k", func(Outcome[string]) { captured[0]++ })
+				ending.Run(s, "k")
+
+				captured = watched()
+				session := new(Session)
+				if s.Add("session", OfThree, func(Outcome[string]) { captured[0]++ }, InSession(session)) == nil {
+					session.End(reason{ErrTest, watched()})
+				}
+				big := watched()
+				_, _ = s.Wait(t.Context(), "wait", OfThree, func() error {
+					big[0]++
+					s.AckWith("wait", 1, big)
+					s.Complete("wait", big)
+					return nil
+				})
+				_, _ = s.Wait(t.Context(), "wait", OfThree, func() error { big[0]++; return reason{ErrTest, big} })
+			}()
+			runtime.GC()
+			runtime.GC() // the first moves what a sync.Pool holds to its victims
+			for i, w := range weaks {
+				assert.Nil(t, w.Value(), "payload %d is still held", i)
+			}
+			Audit(t, s.WaitingList)
+			runtime.KeepAlive(s)
+			require.NoError(t, s.Close())
+		})
+	}
 }
 
-// An outcome that is kept must not keep alive what else was in its session.
-func TestKeptTallyHoldsNothingOfItsSession(t *testing.T) {
-	list := New[int](Options{ManualSweep: true})
-	var session Session
-	var kept []Tally
-	var others []weak.Pointer[[64]byte]
-	for key := range 3 {
-		require.NoError(t, list.Add(key, All(1, 2), func(out Outcome[int]) {
-			if out.Key == 1 {
-				kept = append(kept, out.Tally)
+func TestPayload_OfBothListsIsCollectableOnceItsEntryHasEnded(t *testing.T) {
+	type payload = [1 << 10]byte
+	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
+		if Quick() && w.name != "deadline" && w.name != "AckBatch" && w.name != "Advance" {
+			t.Skip("collecting garbage is slow")
+		}
+		s := build(Options{})
+		others := 0
+		if w.name != "FailFunc" && w.end != EndTruncated {
+			for i := range 40 {
+				require.NoError(t, s.add(2000+i, func(Outcome[int]) { others++ }, Timeout(100*time.Hour)))
 			}
-		}, InSession(&session)))
-		payload := new([64]byte)
-		others = append(others, weak.Make(payload))
-		require.Equal(t, AckCounted, list.AckWith(key, 1, payload))
+		}
+		var held []weak.Pointer[payload]
+		for _, key := range []int{30, 20, 11, 40} {
+			p := new(payload)
+			s.park(t, key, func(Outcome[int]) { p[0]++ })
+			held = append(held, weak.Make(p))
+		}
+		runtime.GC()
+		require.NotNil(t, held[0].Value(), "parked")
+		parked := s.Len() - 4
+		w.run(s)
+		runtime.GC()
+		for _, p := range held {
+			require.Nil(t, p.Value(), "the list, its pools, the session or the clock still hold it")
+		}
+		require.Zero(t, s.session.Len())
+		if w.end == EndFailed || w.end == EndClosed {
+			require.Zero(t, s.Len())
+		} else {
+			require.Equal(t, parked, s.Len(), "the others stay")
+		}
+		require.NoError(t, s.Close())
+		require.Equal(t, parked, others)
+		runtime.KeepAlive(s)
+	})
+}
+
+// hoard makes payloads, and knows which of them are still held.
+type hoard map[string]weak.Pointer[[1 << 16]byte]
+
+func (h hoard) payload(name string) *[1 << 16]byte {
+	p := new([1 << 16]byte)
+	h[name] = weak.Make(p)
+	return p
+}
+
+// done is a callback that holds a payload.
+func (h hoard) done(name string) Callback[string] {
+	p := h.payload(name)
+	return func(Outcome[string]) { p[0]++ }
+}
+
+// options are all those that hold something until the entry has settled.
+func (h hoard) options(prefix string) []AddOption {
+	settled, remind := h.payload(prefix+" settled"), h.payload(prefix+" remind")
+	return []AddOption{Note(h.payload(prefix + " note")), Timeout(time.Hour), OnSettled(2*time.Hour, func(Tally) { settled[0]++ }),
+		Remind(time.Minute, func(Tally) time.Duration { remind[0]++; return time.Minute })}
+}
+
+// reason is an error that holds a payload.
+type reason struct {
+	error
+	data *[1 << 16]byte
+}
+
+// held returns the payloads that the garbage collector finds in use.
+func (h hoard) held() (names []string) {
+	runtime.GC()
+	runtime.GC() // the first moves what a sync.Pool holds to its victims
+	for name, w := range h {
+		if w.Value() != nil {
+			names = append(names, name)
+		}
 	}
-	for _, key := range []int{1, 0, 2} {
-		require.True(t, list.Fail(key, nil))
+	return names
+}
+
+func TestMemory_NothingIsRememberedOnceItIsOver(t *testing.T) {
+	for _, ending := range someEndings() {
+		for _, wait := range []bool{true, false}[:Sized(2, 1)] {
+			h := hoard{}
+			s := NewStage(Options{OnEnd: func(Ended) {}})
+			other, leaver := new(Session), new(Session) // they outlive the entry
+			var waits []*waitResult
+			func() {
+				opts := append(h.options("first"), InSession(s.Session), InSession(other))
+				if wait {
+					waits = append(waits, goWait(s, t.Context(), "k", OfThree, nil, opts...))
+				} else {
+					require.NoError(t, s.Add("k", OfThree, h.done("add"), opts...))
+				}
+				in := InSession(s.Session)
+				require.NoError(t, s.Join("k", h.done("joined"), in, InSession(other)))
+				require.NoError(t, s.Join("k", h.done("left"), InSession(leaver)))
+				waits = append(waits, goWait(s, t.Context(), "k", OfThree, nil, append(h.options("ignored"), OrJoin(), in)...))
+				s.Nack("k", 3, reason{ErrTest, h.payload("reason")})
+				s.AckWith("k", 3, h.payload("answer"))
+				require.Equal(t, 1, leaver.End(nil))
+				s.Clock.Advance(10 * time.Minute)
+			}()
+			require.NotContains(t, h.held(), "left", "who left early")
+			ending.Run(s, "k")
+			for _, w := range waits {
+				<-w.over
+				w.out, w.err = Outcome[string]{}, nil
+			}
+			waits = nil
+			held := h.held()
+			for _, name := range []string{"add", "joined", "ignored settled", "ignored note", "first note"} {
+				assert.NotContains(t, held, name, "%s: while it settles", ending.Name)
+			}
+			s.Clock.Advance(3 * time.Hour)
+			require.Empty(t, h.held(), ending.Name)
+			Audit(t, s.WaitingList)
+			require.Zero(t, other.Len()+leaver.Len()+s.Session.Len())
+			require.NoError(t, s.Close())
+			runtime.KeepAlive(s)
+		}
 	}
-	for _, key := range []int{0, 2} {
-		require.True(t, collected(func() bool { return others[key].Value() == nil }), "the payload of key %d", key)
-	}
-	require.Len(t, kept, 1)
-	runtime.KeepAlive(kept)
 }
 
 // When an entry has ended and settled nothing of what it held is held any more: neither functions nor answers, notes
@@ -108,6 +247,49 @@ func TestSettledEntryHoldsNothing(t *testing.T) {
 	runtime.KeepAlive(&sessions)
 }
 
+func TestMemory_PeersThatAreUpAndMembersThatHaveLeftAreForgotten(t *testing.T) {
+	h := hoard{}
+	s := NewStage(Options{})
+	func() {
+		require.NoError(t, s.Add("k", All(1, 2, 3, 4), Ignore))
+		s.AckWith("k", 1, h.payload("payload"))
+		_, _ = s.SetQuorum("k", AtLeast(3, 2, 3, 4, 5))
+		s.PeerDown(2, reason{ErrTest, h.payload("down")})
+		s.PeerDown(2, reason{ErrTest, h.payload("last reason")})
+		require.Equal(t, []string{"last reason"}, h.held())
+		s.PeerUp(2)
+	}()
+	require.Equal(t, 1, s.Len())
+	require.Empty(t, h.held())
+	runtime.KeepAlive(s)
+}
+
+// An outcome that is kept must not keep alive what else was in its session.
+func TestKeptTallyHoldsNothingOfItsSession(t *testing.T) {
+	list := New[int](Options{ManualSweep: true})
+	var session Session
+	var kept []Tally
+	var others []weak.Pointer[[64]byte]
+	for key := range 3 {
+		require.NoError(t, list.Add(key, All(1, 2), func(out Outcome[int]) {
+			if out.Key == 1 {
+				kept = append(kept, out.Tally)
+			}
+		}, InSession(&session)))
+		payload := new([64]byte)
+		others = append(others, weak.Make(payload))
+		require.Equal(t, AckCounted, list.AckWith(key, 1, payload))
+	}
+	for _, key := range []int{1, 0, 2} {
+		require.True(t, list.Fail(key, nil))
+	}
+	for _, key := range []int{0, 2} {
+		require.True(t, collected(func() bool { return others[key].Value() == nil }), "the payload of key %d", key)
+	}
+	require.Len(t, kept, 1)
+	runtime.KeepAlive(kept)
+}
+
 // Many end at once, and a callback takes long. What those before it held is free by then.
 func TestMassEndHoldsNobodyWhoWasCalled(t *testing.T) {
 	list := New[int](Options{ManualSweep: true, Shards: 1})
@@ -125,22 +307,25 @@ func TestMassEndHoldsNobodyWhoWasCalled(t *testing.T) {
 	require.Equal(t, 20, list.FailAll(nil))
 }
 
-// A loop over All may take long. What has ended meanwhile is free, though its snapshot is still to come.
-func TestAll_HoldsNoCallbackOfWhatHasEnded(t *testing.T) {
-	onBothLists(t, func(t *testing.T, _ *FakeClock, list List[int], park parker) {
-		var held []weak.Pointer[[64]byte]
-		for key := range 20 {
-			payload := new([64]byte)
-			held = append(held, weak.Make(payload))
-			require.NoError(t, park(key+1, func(Outcome[int]) { payload[0]++ }))
+// The timer of an emptied list does not hold it for longer than a minute.
+func TestIdleList_IsCollectedWithinAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var lists []weak.Pointer[WaitingList[int]]
+		for range Sized(2000, 50) {
+			l := New[int](Options{Timeout: 24 * time.Hour, Shards: 1})
+			require.NoError(t, l.Add(1, OfThree, Ignore, Remind(12*time.Hour, func(Tally) time.Duration { return 0 }),
+				OnSettled(time.Hour, func(Tally) {})))
+			require.True(t, l.Complete(1, nil))
+			require.Equal(t, AckCounted, l.Ack(1, 1))
+			l.Ack(1, 2)
+			l.Ack(1, 3)
+			lists = append(lists, weak.Make(l))
 		}
-		for range list.All() {
-			if list.FailAll(nil) == 0 {
-				break
-			}
-			for i, p := range held {
-				require.True(t, collected(func() bool { return p.Value() == nil }), "callback %d", i)
-			}
+		time.Sleep(time.Minute + time.Second)
+		runtime.GC()
+		runtime.GC()
+		for i, l := range lists {
+			require.Nil(t, l.Value(), "list %d", i)
 		}
 	})
 }

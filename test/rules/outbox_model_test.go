@@ -45,31 +45,6 @@ type modelLoop struct {
 	overflowed bool
 }
 
-func TestOutbox_AgreesWithModel(t *testing.T) {
-	seed := Seed(t)
-	for history := range uint64(Sized(400, 20)) {
-		synctest.Test(t, func(t *testing.T) {
-			m := &outboxModel{T: t, random: rand.New(rand.NewPCG(seed, history)), clock: NewFakeClock(FakeStart), byKey: map[int]*modelMessage{}}
-			m.opts = Options{
-				Clock: m.clock, Shards: 1 << m.random.IntN(3), Timeout: 10 * time.Second,
-				MaxBacklog: 1 << m.random.IntN(7), MaxBacklogBytes: 1 << m.random.IntN(12), MaxBatchBytes: 8 << m.random.IntN(6),
-			}
-			m.list = New[int](m.opts)
-			for range 500 {
-				m.step()
-				Poison(m.list)
-			}
-			require.NoError(t, m.list.Close())
-			for _, loop := range m.loops {
-				for m.read(loop) {
-				}
-				require.True(t, loop.hasEnded())
-			}
-			Audit(t, m.list)
-		})
-	}
-}
-
 func (m *outboxModel) step() {
 	key, peer := m.random.IntN(24), PeerID(1+m.random.IntN(4))
 	switch n := m.random.IntN(100); {
@@ -175,4 +150,29 @@ func (m *outboxModel) read(loop *modelLoop) bool {
 	}
 	loop.overflowed = loop.overflowed && batch != nil
 	return batch != nil
+}
+
+func TestOutbox_AgreesWithModel(t *testing.T) {
+	seed := Seed(t)
+	for history := range uint64(Sized(400, 20)) {
+		synctest.Test(t, func(t *testing.T) {
+			m := &outboxModel{T: t, random: rand.New(rand.NewPCG(seed, history)), clock: NewFakeClock(FakeStart), byKey: map[int]*modelMessage{}}
+			m.opts = Options{
+				Clock: m.clock, Shards: 1 << m.random.IntN(3), Timeout: 10 * time.Second,
+				MaxBacklog: 1 << m.random.IntN(7), MaxBacklogBytes: 1 << m.random.IntN(12), MaxBatchBytes: 8 << m.random.IntN(6),
+			}
+			m.list = New[int](m.opts)
+			for range 500 {
+				m.step()
+				Poison(m.list)
+			}
+			require.NoError(t, m.list.Close())
+			for _, loop := range m.loops {
+				for m.read(loop) {
+				}
+				require.True(t, loop.hasEnded())
+			}
+			Audit(t, m.list)
+		})
+	}
 }

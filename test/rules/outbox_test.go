@@ -2,14 +2,12 @@ package rules
 
 import (
 	"context"
-	"iter"
 	"runtime"
 	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
-	"weak"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -24,23 +22,6 @@ type sender[M any] struct {
 	resume  chan struct{}
 	stalled bool
 	ended   chan struct{}
-}
-
-func startSender[M any, K comparable](t *testing.T, l *WaitingList[K], peer PeerID) *sender[M] {
-	ctx, cancel := context.WithCancel(t.Context())
-	s := &sender[M]{cancel: cancel, batches: make(chan []M, 1), resume: make(chan struct{}), ended: make(chan struct{})}
-	go func() {
-		defer close(s.ended)
-		for batch := range Outbox[M](ctx, l, peer) {
-			s.batches <- batch
-			select {
-			case <-s.resume:
-			case <-ctx.Done():
-			}
-		}
-	}()
-	synctest.Wait()
-	return s
 }
 
 // next returns the next batch, or nil if the loop blocks or has ended.
@@ -65,6 +46,23 @@ func (s *sender[M]) drain() (all []M) {
 func (s *sender[M]) hasEnded() bool {
 	synctest.Wait()
 	return IsClosed(s.ended)
+}
+
+func startSender[M any, K comparable](t *testing.T, l *WaitingList[K], peer PeerID) *sender[M] {
+	ctx, cancel := context.WithCancel(t.Context())
+	s := &sender[M]{cancel: cancel, batches: make(chan []M, 1), resume: make(chan struct{}), ended: make(chan struct{})}
+	go func() {
+		defer close(s.ended)
+		for batch := range Outbox[M](ctx, l, peer) {
+			s.batches <- batch
+			select {
+			case <-s.resume:
+			case <-ctx.Done():
+			}
+		}
+	}()
+	synctest.Wait()
+	return s
 }
 
 // stalledSender returns a loop for peer 3 that has caught up, and is stuck in its body.
@@ -202,114 +200,6 @@ func TestOutbox_SetQuorumDoesNotSaveADeadWrite(t *testing.T) {
 		assert.Equal(t, []int{2}, s.drain())
 		assert.Equal(t, []int{2}, startSender[int](t, l, 4).drain(), "the new member")
 	})
-}
-
-func TestOutbox_FullBacklogSkipsOnlyEntriesThatAreGone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const backlog = 10
-		l := New[int](Options{MaxBacklog: backlog})
-		defer l.Close()
-		s := stalledSender[int](t, l)
-		post(t, l, numbers(1, 100))
-		post(t, l, []int{101}, settlesLate)
-		ackByOthers(l, append(numbers(1, 50), 101)...)
-		l.Ack(60, 3) // over another connection
-		assert.Equal(t, numbers(51, 101), s.drain())
-
-		post(t, l, []int{200})
-		require.Len(t, s.next(), 1)
-		for _, key := range numbers(201, 300) { // failed messages take no room
-			if post(t, l, []int{key}); key <= 300-backlog {
-				l.Fail(key, ErrTest)
-			}
-			ackByOthers(l, key)
-		}
-		assert.Equal(t, numbers(301-backlog, 300), s.drain(), "a backlog that is just full")
-	})
-}
-
-func TestOutbox_BatchesAreBoundedAndBelongToTheCaller(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := New[int](Options{})
-		defer l.Close()
-		post(t, l, numbers(1, 600))
-		s := startSender[int](t, l, 3)
-		post(t, l, numbers(601, 1200))
-		var batches [][]int
-		for batch := s.next(); batch != nil; batch = s.next() {
-			assert.LessOrEqual(t, len(batch), 256)
-			batches = append(batches, batch)
-		}
-		assert.Equal(t, numbers(1, 1200), slices.Concat(batches...))
-	})
-}
-
-type bulky [64]byte
-
-// postBulky adds n requests that succeed at once or stay parked, and returns a count of their messages in memory.
-func postBulky(t *testing.T, l *WaitingList[int], n int, succeed bool) (inMemory func() int) {
-	var messages []weak.Pointer[bulky]
-	for key := range n {
-		m := new(bulky)
-		messages = append(messages, weak.Make(m))
-		require.NoError(t, l.Add(key+1, OfThree, Ignore[int], Message(m)))
-		if succeed {
-			ackByOthers(l, key+1)
-		}
-	}
-	return func() (n int) {
-		synctest.Wait()
-		runtime.GC()
-		for _, m := range messages {
-			if m.Value() != nil {
-				n++
-			}
-		}
-		return n
-	}
-}
-
-func TestOutbox_StalledPeerHoldsNoMoreThanTheBacklog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const backlog = 16
-		l := New[int](Options{MaxBacklog: backlog})
-		defer l.Close()
-		s := stalledSender[*bulky](t, l)
-		inMemory := postBulky(t, l, backlog, true)
-		require.Equal(t, backlog, inMemory())
-		s.cancel()
-		assert.Zero(t, inMemory(), "after the loop")
-
-		s = stalledSender[*bulky](t, l)
-		assert.LessOrEqual(t, postBulky(t, l, 1000, true)(), backlog)
-		s.cancel()
-
-		inMemory = postBulky(t, l, 1000, false)
-		startSender[*bulky](t, l, 3)
-		ackByOthers(l, numbers(1, 1000)...)
-		assert.LessOrEqual(t, inMemory(), backlog, "stalled in a catch-up")
-	})
-}
-
-func TestOutbox_AllocatesOnlyTheBatch(t *testing.T) {
-	if UnderRace() {
-		t.Skip("the race detector allocates")
-	}
-	l, m, keys := New[int](Options{Shards: 1}), Message("m"), numbers(1, 100)
-	defer l.Close()
-	next, stop := iter.Pull(Outbox[string](t.Context(), l, 3))
-	defer stop()
-	round := func() {
-		for _, key := range keys {
-			_ = l.Add(key, OfThree, Ignore[int], m)
-		}
-		if batch, _ := next(); len(batch) != len(keys) {
-			t.Fatalf("a batch of %d", len(batch))
-		}
-		ackByOthers(l, keys...)
-	}
-	round()
-	assert.Equal(t, 1.0, testing.AllocsPerRun(100, round))
 }
 
 func TestOutbox_LoopsAreIndependentAndOutlastPeerDown(t *testing.T) {

@@ -1,29 +1,18 @@
 package rules
 
 import (
-	"context"
-	"encoding/json"
-	"fmt"
 	"maps"
 	"runtime"
 	"slices"
 	"sync"
 	"testing"
 	"time"
-	"weak"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
-
-func owed[K comparable](list *WaitingList[K], peer PeerID) (keys []K) {
-	for key := range list.Outstanding(peer) {
-		keys = append(keys, key)
-	}
-	return keys
-}
 
 func TestOutstanding_YieldsWhatThePeerOwes(t *testing.T) {
 	s := NewStage(Options{})
@@ -87,32 +76,5 @@ func TestOutstanding_HasNoGapBesideConcurrentAdds(t *testing.T) {
 		if seen = len(keys); seen > 0 {
 			require.Equal(t, seen-1, keys[seen-1])
 		}
-	}
-}
-
-func TestMessage_IsNeverShownAndNotRetained(t *testing.T) {
-	s := NewStage(Options{})
-	secret := &[64]string{"secret"}
-	kept := weak.Make(secret)
-	require.NoError(t, s.Add("k", OfThree, Ignore[string], Message(secret), Retain(time.Hour)))
-	parked, _ := s.Get("k")
-	text, err := json.Marshal(parked)
-	require.NoError(t, err)
-	assert.NotContains(t, fmt.Sprint(string(text), parked, parked.LogValue()), "secret")
-
-	runtime.GC()
-	require.NotNil(t, kept.Value())
-	s.Complete("k", nil)
-	runtime.GC()
-	assert.Nil(t, kept.Value())
-	assert.True(t, s.Has("k"))
-}
-
-func TestMessage_JoinAndWatermarkListRejectIt(t *testing.T) {
-	log := NewWatermarkList(0, Options{Timeout: time.Hour})
-	_, err := log.Wait(context.Background(), 1, Message(1))
-	for _, err := range []error{err, log.Add(1, Ignore[int], Message(1)), New[int](Options{Timeout: time.Hour}).Join(1, Ignore[int], Message(1))} {
-		assert.ErrorIs(t, err, ErrInvalidOption)
-		assert.ErrorContains(t, err, "Message")
 	}
 }

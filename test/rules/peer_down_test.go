@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"runtime"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -15,7 +14,68 @@ import (
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
-var errOther = fmt.Errorf("another reason")
+func TestPeerDown_IsAStateUntilPeerUp(t *testing.T) {
+	var outs Outcomes[int]
+	l := New[int](Options{Timeout: time.Hour})
+	defer l.Close()
+	reasonBefore, down := errors.New("before"), errors.New("down")
+	require.NoError(t, l.Add(1, All(1, 2), outs.Note))        // names it: ended
+	require.NoError(t, l.Add(2, OfThree, outs.Note))          // goes on without it
+	require.NoError(t, l.Add(3, All(2, 3), outs.Note))        // does not name it
+	require.NoError(t, l.Add(4, All(1, 2), outs.Note))        // has an answer from it
+	require.NoError(t, l.Add(5, OfThree, outs.Note))          // has a refusal from it
+	require.NoError(t, l.Add(6, External(), outs.Note))       // asks nobody
+	require.NoError(t, l.Add(7, AtLeast(1, 1), outs.Note))    // nobody else: ended
+	require.NoError(t, l.Add(8, AtLeast(2, 1, 2), outs.Note)) // needs both: ended
+	l.Ack(4, 1)
+	l.Nack(5, 1, reasonBefore)
+	before := l.Stats()
+
+	require.Equal(t, 3, l.PeerDown(1, down))
+
+	after := l.Stats()
+	require.Equal(t, before.AcksDuplicate, after.AcksDuplicate)
+	require.Equal(t, before.AcksNotMember, after.AcksNotMember)
+	require.Equal(t, []int{1, 7, 8}, slices.Sorted(slices.Values(outs.Keys())))
+	for _, out := range outs.Take() {
+		require.Equal(t, EndUnreachable, out.End)
+		require.ErrorIs(t, out.Err, ErrUnreachable)
+		require.NotErrorIs(t, out.Err, down, "a peer's reason is not the list's")
+		require.Equal(t, down, maps.Collect(out.Tally.Refused())[1])
+		peer, ok := out.Tally.Decider()
+		require.True(t, ok)
+		require.Equal(t, PeerID(1), peer)
+	}
+	p, _ := l.Get(2)
+	require.Equal(t, []PeerID{2, 3}, slices.Collect(p.Tally.Missing()))
+	require.Equal(t, map[PeerID]error{1: down}, maps.Collect(p.Tally.Refused()))
+	p, _ = l.Get(4)
+	require.Equal(t, []PeerID{1}, slices.Collect(p.Tally.Acked()), "its ack stays")
+	require.Empty(t, maps.Collect(p.Tally.Refused()))
+
+	require.Zero(t, l.PeerDown(1, ErrTest), "told once")
+	p, _ = l.Get(2)
+	require.Equal(t, map[PeerID]error{1: ErrTest}, maps.Collect(p.Tally.Refused()), "the last reason stands")
+	err := l.Add(1, All(1, 2), outs.Note)
+	require.ErrorIs(t, err, ErrUnreachable, "later entries know of it")
+	require.ErrorIs(t, err, ErrNotParked)
+	require.NoError(t, l.Add(9, OfThree, outs.Note), "and go on without it")
+	require.Equal(t, AckCounted, l.Ack(2, 1), "its ack counts")
+	l.PeerUp(1)
+	require.NoError(t, l.Add(1, All(1, 2), outs.Note))
+	p, _ = l.Get(9)
+	require.Empty(t, maps.Collect(p.Tally.Refused()), "taken back for what is parked")
+
+	require.Equal(t, 2, l.PeerDown(3, nil), "3, and 5, whose own refusal outlasts PeerUp")
+	for _, out := range outs.Take() {
+		reasons := map[PeerID]error{3: ErrNoReason}
+		if out.Key == 5 {
+			reasons[1] = reasonBefore
+		}
+		require.Equal(t, reasons, maps.Collect(out.Tally.Refused()))
+	}
+	Audit(t, l)
+}
 
 func TestPeerDown_RefusesWhatIsParkedAndWhatIsAddedMeanwhile(t *testing.T) {
 	var outs Outcomes[string]
@@ -183,48 +243,19 @@ func TestPeerDown_ClaimsAllBeforeItCalls(t *testing.T) {
 	Audit(t, s.WaitingList)
 }
 
-func TestAnswered_IsMetByThoseWhoHaveAnsweredEitherWay(t *testing.T) {
-	var outs Outcomes[string]
-	s := NewStage(Options{})
-	scatter := func(q Quorum) { require.NoError(t, s.Add("k", Answered(q), outs.Note)) }
-	scatter(All(1, 2, 3))
-	require.Equal(t, AckCounted, s.AckWith("k", 1, "one"))
-	require.Equal(t, AckCounted, s.Nack("k", 2, ErrTest))
-	require.Equal(t, AckDuplicate, s.Nack("k", 2, ErrTest))
-	require.Equal(t, AckCounted, s.Ack("k", 2), "an ack after a nack counts, but answers nothing new")
-	require.Equal(t, AckDecided, s.Nack("k", 3, ErrTest))
-	out := outs.One(t)
-	require.Equal(t, EndReached, out.End)
-	require.NoError(t, out.Err)
-	require.Equal(t, map[PeerID]error{3: ErrTest}, maps.Collect(out.Tally.Refused()))
-
-	scatter(OfThree) // all refuse: it is never unreachable
-	s.Nack("k", 1, ErrTest)
-	require.Equal(t, AckDecided, s.Nack("k", 2, ErrTest))
-	require.Equal(t, EndReached, outs.One(t).End)
-
-	scatter(OfThree) // a peer that goes down has answered, and decides
-	s.Nack("k", 1, ErrTest)
-	require.Equal(t, 1, s.PeerDown(2, errOther))
-	out = outs.One(t)
-	peer, _ := out.Tally.Decider()
-	require.Equal(t, PeerID(2), peer)
-	require.Equal(t, EndReached, out.End)
-
-	scatter(OfThree) // and is looked at by every ack
-	require.Equal(t, AckDecided, s.Ack("k", 1))
-	out = outs.One(t)
-	require.Equal(t, map[PeerID]error{2: errOther}, maps.Collect(out.Tally.Refused()))
-	require.Equal(t, []PeerID{3}, slices.Collect(out.Tally.Missing()))
-
-	scatter(OfThree) // but not once it is up
-	s.PeerUp(2)
-	require.Equal(t, AckCounted, s.Ack("k", 1))
-	require.Equal(t, 1, s.AckBatch([]string{"k", "k"}, 3))
-	require.Equal(t, EndReached, outs.One(t).End)
-	require.ErrorIs(t, AllOf(Answered(OfThree), OfThree).Err(), ErrInvalidQuorum)
-	require.ErrorIs(t, Answered(External()).Err(), ErrInvalidQuorum)
-	Audit(t, s.WaitingList)
+// Neither do entries that settle, nor acks, whatever the number of members.
+func TestPeerDown_AllocatesNothingForRulesOfManyMembers(t *testing.T) {
+	l := New[int](Options{Shards: 1, Timeout: Forever})
+	for key := range Sized(1000, 300) {
+		require.NoError(t, l.Add(key, Majority(Span(1, 65)...), Ignore, OnSettled(Forever, func(Tally) {})))
+		require.True(t, l.Complete(key, nil))
+	}
+	require.Less(t, testing.AllocsPerRun(3, func() { l.PeerDown(2, nil); l.PeerUp(2) }), 20.0)
+	l.PeerDown(1000, nil) // no member
+	require.NoError(t, l.Add(-1, AtLeast(64, Span(1, 65)...), Ignore))
+	next := PeerID(0)
+	require.Zero(t, testing.AllocsPerRun(20, func() { next++; l.Ack(-1, next) }))
+	require.NoError(t, l.Close())
 }
 
 // No Add slips between the state and the pass: it is refused, or the pass ends it.
@@ -286,21 +317,6 @@ func TestPeerDown_VerdictAndTallyAgree(t *testing.T) {
 	Audit(t, l)
 }
 
-// Neither do entries that settle, nor acks, whatever the number of members.
-func TestPeerDown_AllocatesNothingForRulesOfManyMembers(t *testing.T) {
-	l := New[int](Options{Shards: 1, Timeout: Forever})
-	for key := range Sized(1000, 300) {
-		require.NoError(t, l.Add(key, Majority(Span(1, 65)...), Ignore, OnSettled(Forever, func(Tally) {})))
-		require.True(t, l.Complete(key, nil))
-	}
-	require.Less(t, testing.AllocsPerRun(3, func() { l.PeerDown(2, nil); l.PeerUp(2) }), 20.0)
-	l.PeerDown(1000, nil) // no member
-	require.NoError(t, l.Add(-1, AtLeast(64, Span(1, 65)...), Ignore))
-	next := PeerID(0)
-	require.Zero(t, testing.AllocsPerRun(20, func() { next++; l.Ack(-1, next) }))
-	require.NoError(t, l.Close())
-}
-
 // 5 alone decides. Peers that have answered, or are not members, go down at the same moment.
 func TestPeerDown_BlamesNobodyElse(t *testing.T) {
 	n := Sized(2_000, 100)
@@ -330,146 +346,16 @@ func TestPeerDown_BlamesNobodyElse(t *testing.T) {
 	}
 }
 
-func TestPeerUp_RemovesTheOnlyPeer(t *testing.T) {
-	l := New[int](Options{Timeout: time.Hour, TrackPeers: true})
-	require.NoError(t, l.Add(1, All(1), Ignore))
-	l.PeerDown(1, nil)
-	l.PeerUp(1)
-	require.Empty(t, l.Peers())
-}
-
-func TestPeerDown_IsAStateUntilPeerUp(t *testing.T) {
-	var outs Outcomes[int]
-	l := New[int](Options{Timeout: time.Hour})
-	defer l.Close()
-	reasonBefore, down := errors.New("before"), errors.New("down")
-	require.NoError(t, l.Add(1, All(1, 2), outs.Note))        // names it: ended
-	require.NoError(t, l.Add(2, OfThree, outs.Note))          // goes on without it
-	require.NoError(t, l.Add(3, All(2, 3), outs.Note))        // does not name it
-	require.NoError(t, l.Add(4, All(1, 2), outs.Note))        // has an answer from it
-	require.NoError(t, l.Add(5, OfThree, outs.Note))          // has a refusal from it
-	require.NoError(t, l.Add(6, External(), outs.Note))       // asks nobody
-	require.NoError(t, l.Add(7, AtLeast(1, 1), outs.Note))    // nobody else: ended
-	require.NoError(t, l.Add(8, AtLeast(2, 1, 2), outs.Note)) // needs both: ended
-	l.Ack(4, 1)
-	l.Nack(5, 1, reasonBefore)
-	before := l.Stats()
-
-	require.Equal(t, 3, l.PeerDown(1, down))
-
-	after := l.Stats()
-	require.Equal(t, before.AcksDuplicate, after.AcksDuplicate)
-	require.Equal(t, before.AcksNotMember, after.AcksNotMember)
-	require.Equal(t, []int{1, 7, 8}, slices.Sorted(slices.Values(outs.Keys())))
-	for _, out := range outs.Take() {
-		require.Equal(t, EndUnreachable, out.End)
-		require.ErrorIs(t, out.Err, ErrUnreachable)
-		require.NotErrorIs(t, out.Err, down, "a peer's reason is not the list's")
-		require.Equal(t, down, maps.Collect(out.Tally.Refused())[1])
-		peer, ok := out.Tally.Decider()
-		require.True(t, ok)
-		require.Equal(t, PeerID(1), peer)
+func TestTwoPeersThatGoDownAtOnceAreBothDown(t *testing.T) {
+	list, _ := manual(Options{Shards: 1})
+	for peer := range PeerID(Sized(500, 50)) { // the more are down, the longer it takes
+		list.PeerDown(1000+peer, ErrTest)
 	}
-	p, _ := l.Get(2)
-	require.Equal(t, []PeerID{2, 3}, slices.Collect(p.Tally.Missing()))
-	require.Equal(t, map[PeerID]error{1: down}, maps.Collect(p.Tally.Refused()))
-	p, _ = l.Get(4)
-	require.Equal(t, []PeerID{1}, slices.Collect(p.Tally.Acked()), "its ack stays")
-	require.Empty(t, maps.Collect(p.Tally.Refused()))
-
-	require.Zero(t, l.PeerDown(1, ErrTest), "told once")
-	p, _ = l.Get(2)
-	require.Equal(t, map[PeerID]error{1: ErrTest}, maps.Collect(p.Tally.Refused()), "the last reason stands")
-	err := l.Add(1, All(1, 2), outs.Note)
-	require.ErrorIs(t, err, ErrUnreachable, "later entries know of it")
-	require.ErrorIs(t, err, ErrNotParked)
-	require.NoError(t, l.Add(9, OfThree, outs.Note), "and go on without it")
-	require.Equal(t, AckCounted, l.Ack(2, 1), "its ack counts")
-	l.PeerUp(1)
-	require.NoError(t, l.Add(1, All(1, 2), outs.Note))
-	p, _ = l.Get(9)
-	require.Empty(t, maps.Collect(p.Tally.Refused()), "taken back for what is parked")
-
-	require.Equal(t, 2, l.PeerDown(3, nil), "3, and 5, whose own refusal outlasts PeerUp")
-	for _, out := range outs.Take() {
-		reasons := map[PeerID]error{3: ErrNoReason}
-		if out.Key == 5 {
-			reasons[1] = reasonBefore
-		}
-		require.Equal(t, reasons, maps.Collect(out.Tally.Refused()))
-	}
-	Audit(t, l)
-}
-
-func TestPeerUp_TakesItBack(t *testing.T) {
-	s := NewStage(Options{})
-	require.NoError(t, s.Add("k", OfThree, Ignore))
-	s.PeerDown(3, ErrTest)
-	s.PeerDown(2, ErrTest)
-	require.Zero(t, s.Len())
-	s.PeerUp(99) // which is not down
-	s.PeerUp(2)
-	require.NoError(t, s.Add("k", OfThree, Ignore))
-	held, _ := s.Get("k")
-	s.PeerUp(3)
-	s.PeerUp(3) // which is up
-	s.PeerUp(99)
-	require.Len(t, maps.Collect(held.Tally.Refused()), 1, "a tally of that time carries it forever")
-	p, _ := s.Get("k")
-	require.Empty(t, maps.Collect(p.Tally.Refused()))
-	require.Equal(t, AckCounted, s.Nack("k", 1, ErrTest), "3 may ack again")
-	require.Equal(t, AckCounted, s.Ack("k", 3))
-	require.Equal(t, AckDecided, s.Ack("k", 2))
-	require.Empty(t, s.Peers(), "nobody is remembered")
-	Audit(t, s.WaitingList)
-}
-
-// After PeerUp has returned nothing more ends in the peer's name.
-func TestPeerUp_IsABarrier(t *testing.T) {
-	l := New[int](Options{Timeout: time.Hour, Shards: 4})
-	var ended atomic.Int64
-	var counted, parked int
-	Collide(Sized(20_000, 20), func() {
-		ended.Store(0)
-		for key := range 80 {
-			require.NoError(t, l.Add(key, All(1, 2), func(Outcome[int]) { ended.Add(1) }))
-		}
-	}, func() {
-		require.EqualValues(t, ended.Load(), counted)
-		require.Equal(t, 80-counted, parked, "some have ended since PeerUp")
-		require.Equal(t, parked, l.FailAll(ErrTest))
-	},
-		func() { counted = l.PeerDown(2, ErrTest) },
-		func() {
-			for len(l.Peers()) == 0 { // PeerDown has begun
-				runtime.Gosched()
-			}
-			l.PeerUp(2)
-			parked = l.Len()
-		},
-	)
-	Audit(t, l)
-	require.NoError(t, l.Close())
-}
-
-// It follows the godoc of PeerUp.
-func TestPeerUp_RetiringAPeerWhileAnotherIsDownFailsNoRequest(t *testing.T) {
-	clock, peers := NewFakeClock(FakeStart), NewRoster("ams", "fra", "lon")
-	l := New[int](Options{Clock: clock, Timeout: time.Second, TrackPeers: true, PeerName: peers.Label})
-	ams, fra, lon := peers.ID("ams"), peers.ID("fra"), peers.ID("lon")
-	l.PeerDown(fra, ErrTest)
-	require.NoError(t, l.Add(1, Majority(ams, fra, lon), Ignore[int]))
-	require.NoError(t, l.Add(2, AtLeast(1, ams, lon), Ignore[int], OnSettled(Forever, func(Tally) {})))
-	l.AckBatch([]int{1, 2}, ams)
-
-	l.Ack(1, lon) // on the connection that it keeps for one timeout
-	clock.Advance(time.Second)
-	l.PeerDown(lon, ErrTest)
-	l.PeerUp(lon)
-	peers.Forget("lon")
-
-	require.Equal(t, Stats{Added: 2, Reached: 2}, l.Stats())
-	for _, p := range l.Peers() {
-		require.NotEqual(t, lon, p.Peer)
-	}
+	first, second := closely(func() { list.PeerDown(1, ErrTest) }, func() { list.PeerDown(2, ErrTest) })
+	Collide(Rounds(10_000), func() {}, func() {
+		require.ErrorIs(t, list.Add(1, OfThree, Ignore[int]), ErrUnreachable)
+		list.PeerUp(1)
+		list.PeerUp(2)
+	}, first, second)
+	Audit(t, list)
 }

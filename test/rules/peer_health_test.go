@@ -4,12 +4,10 @@ import (
 	"fmt"
 	"io"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func trackedWrite(t *testing.T, l *WaitingList[int], key int, acks ...PeerID) {
@@ -48,53 +46,4 @@ func TestPeerHealth_LastErrorIsTheLatestOfAllShardsUntilPeerUp(t *testing.T) {
 	l.PeerUp(3)
 	trackedWrite(t, l, 0)
 	require.Equal(t, PeerHealth{PeerStatus: PeerStatus{Peer: 3, Requests: 1}}, l.PeerHealth()[2])
-}
-
-func TestTrackPeers_AllocatesNothingEvenIfEachRequestOpensABucket(t *testing.T) {
-	clock := NewFakeClock(time.Unix(0, 0))
-	l, quorum := New[int](Options{TrackPeers: true, Clock: clock, ManualSweep: true, Shards: 1}), Majority(1, 2, 3)
-	request := func() {
-		clock.Advance(time.Minute)
-		_ = l.Add(0, quorum, func(Outcome[int]) {})
-		l.Ack(0, 1)
-		l.Ack(0, 2)
-		l.NackAs(0, 3, io.EOF, 1)
-	}
-	for range 20 { // fills the rings
-		request()
-	}
-	require.Zero(t, testing.AllocsPerRun(100, request))
-	require.EqualValues(t, 121, l.Stats().Reached)
-}
-
-func TestTrackPeers_MemoryPerPeerIsBounded(t *testing.T) {
-	if UnderRace() {
-		t.Skip("measured without the race detector")
-	}
-	const peers = 2000
-	clock, before := NewFakeClock(time.Unix(0, 0)), HeapInUse()
-	l := New[int](Options{TrackPeers: true, Clock: clock, ManualSweep: true, Shards: 1})
-	for range 40 {
-		clock.Advance(time.Minute)
-		for peer := range PeerID(peers) {
-			_ = l.Add(0, All(peer), func(Outcome[int]) {})
-			l.Nack(0, peer, io.EOF)
-		}
-	}
-	perPeer := (HeapInUse() - before) / peers
-	t.Log("bytes per peer:", perPeer)
-	require.Less(t, perPeer, int64(3<<10))
-	require.Len(t, l.Peers(), peers)
-}
-
-func TestTrackPeers_IdleListsNeedNoGoroutineOrTimer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // fails if a goroutine stays
-		clock := NewHandClock()
-		for range Sized(10_000, 100) {
-			l := New[int](Options{TrackPeers: true, Clock: clock, Shards: 1})
-			require.NoError(t, l.Add(0, All(1), func(Outcome[int]) {}, Timeout(Forever)))
-			l.Ack(0, 1)
-		}
-		require.Zero(t, clock.Armings.Load())
-	})
 }

@@ -1,14 +1,26 @@
 package rules
 
 import (
+	"io"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
+
+func TestPeers_WithoutTrackingListsThoseThatAreDown(t *testing.T) {
+	s := NewStage(Options{})
+	succeed(t, s, "k")
+	require.Empty(t, s.Peers())
+	s.PeerDown(9, ErrTest)
+	s.PeerDown(1, nil)
+	clear(s.Peers()) // a copy
+	require.Equal(t, []PeerStatus{{Peer: 1, Down: ErrNoReason}, {Peer: 9, Down: ErrTest}}, s.Peers())
+}
 
 // totals are Requests and Answers by peer.
 type totals map[PeerID][2]uint64
@@ -19,16 +31,6 @@ func totalsOf(s *Stage) totals {
 		all[p.Peer] = [2]uint64{p.Requests, p.Answers}
 	}
 	return all
-}
-
-func TestPeers_WithoutTrackingListsThoseThatAreDown(t *testing.T) {
-	s := NewStage(Options{})
-	succeed(t, s, "k")
-	require.Empty(t, s.Peers())
-	s.PeerDown(9, ErrTest)
-	s.PeerDown(1, nil)
-	clear(s.Peers()) // a copy
-	require.Equal(t, []PeerStatus{{Peer: 1, Down: ErrNoReason}, {Peer: 9, Down: ErrTest}}, s.Peers())
 }
 
 func TestPeers_RequestsCountEntries(t *testing.T) {
@@ -79,16 +81,51 @@ func TestPeers_PeerUpRemovesOnlyAPeerThatIsDown(t *testing.T) {
 	require.Equal(t, totals{2: {1, 0}, 3: {1, 0}}, totalsOf(s), "a response adds no peer")
 }
 
-func TestWatermarkList_QuorumIsTheOneInForce(t *testing.T) {
-	w := NewWatermarkList(10, Options{Timeout: time.Hour, TrackPeers: true})
-	require.Zero(t, w.Quorum())
-	SetRule(t, w, OfThree)
-	_, err := w.SetQuorum(Majority(), nil)
-	require.ErrorIs(t, err, ErrInvalidQuorum)
-	_, err = w.SetQuorum(OfOthers, map[PeerID]int{7: 0})
-	require.ErrorIs(t, err, ErrBehind)
-	w.BeginTerm(11)
-	require.Equal(t, OfThree.String(), w.Quorum().String())
-	SetRule(t, w, OfOthers)
-	require.Equal(t, OfOthers.String(), w.Quorum().String())
+func TestTrackPeers_AllocatesNothingEvenIfEachRequestOpensABucket(t *testing.T) {
+	clock := NewFakeClock(time.Unix(0, 0))
+	l, quorum := New[int](Options{TrackPeers: true, Clock: clock, ManualSweep: true, Shards: 1}), Majority(1, 2, 3)
+	request := func() {
+		clock.Advance(time.Minute)
+		_ = l.Add(0, quorum, func(Outcome[int]) {})
+		l.Ack(0, 1)
+		l.Ack(0, 2)
+		l.NackAs(0, 3, io.EOF, 1)
+	}
+	for range 20 { // fills the rings
+		request()
+	}
+	require.Zero(t, testing.AllocsPerRun(100, request))
+	require.EqualValues(t, 121, l.Stats().Reached)
+}
+
+func TestTrackPeers_MemoryPerPeerIsBounded(t *testing.T) {
+	if UnderRace() {
+		t.Skip("measured without the race detector")
+	}
+	const peers = 2000
+	clock, before := NewFakeClock(time.Unix(0, 0)), HeapInUse()
+	l := New[int](Options{TrackPeers: true, Clock: clock, ManualSweep: true, Shards: 1})
+	for range 40 {
+		clock.Advance(time.Minute)
+		for peer := range PeerID(peers) {
+			_ = l.Add(0, All(peer), func(Outcome[int]) {})
+			l.Nack(0, peer, io.EOF)
+		}
+	}
+	perPeer := (HeapInUse() - before) / peers
+	t.Log("bytes per peer:", perPeer)
+	require.Less(t, perPeer, int64(3<<10))
+	require.Len(t, l.Peers(), peers)
+}
+
+func TestTrackPeers_IdleListsNeedNoGoroutineOrTimer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // fails if a goroutine stays
+		clock := NewHandClock()
+		for range Sized(10_000, 100) {
+			l := New[int](Options{TrackPeers: true, Clock: clock, Shards: 1})
+			require.NoError(t, l.Add(0, All(1), func(Outcome[int]) {}, Timeout(Forever)))
+			l.Ack(0, 1)
+		}
+		require.Zero(t, clock.Armings.Load())
+	})
 }

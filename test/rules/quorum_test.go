@@ -14,17 +14,6 @@ import (
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestCommitIndexAsksEachMemberOnce(t *testing.T) {
-	t.Parallel()
-	for _, q := range []Quorum{
-		Majority(5, 1, 3), AllOf(Majority(1, 2, 3), Majority(3, 4, 1)), Weighted(2, map[PeerID]uint64{1: 0, 2: 2}),
-	} {
-		var asked []PeerID
-		q.CommittedIndex(func(p PeerID) uint64 { asked = append(asked, p); return uint64(len(asked)) })
-		assert.Equal(t, q.Members(), asked)
-	}
-}
-
 func TestAnswersOfStrangersAndRepeatsDecideNothing(t *testing.T) {
 	t.Parallel()
 	q := Majority(1, 2, 3)
@@ -117,27 +106,15 @@ func TestAnsweredIsMetByEveryOrderOfAnswersThatMeetsItsRule(t *testing.T) {
 	}
 }
 
-// A rule nested 4,000 deep, with the same peers at each level and with new ones.
-func TestDeepRuleIsBuiltAndAsked(t *testing.T) {
+func TestCommitIndexAsksEachMemberOnce(t *testing.T) {
 	t.Parallel()
-	n := PeerID(Sized(4000, 200))
-	same, fresh, any := Majority(1, 2, 3), Majority(1, 2, 3), Majority(1, 2, 3)
-	for level := range n {
-		same = AllOf(same, Majority(1, 2, 3))
-		fresh = AllOf(fresh, Majority(level, level+1, level+2))
-		any = AtLeastOf(1, any, Majority(3*level, 3*level+1, 3*level+2))
-		require.NoError(t, fresh.Err())
+	for _, q := range []Quorum{
+		Majority(5, 1, 3), AllOf(Majority(1, 2, 3), Majority(3, 4, 1)), Weighted(2, map[PeerID]uint64{1: 0, 2: 2}),
+	} {
+		var asked []PeerID
+		q.CommittedIndex(func(p PeerID) uint64 { asked = append(asked, p); return uint64(len(asked)) })
+		assert.Equal(t, q.Members(), asked)
 	}
-	assert.Equal(t, Reached, same.Verdict([]PeerID{1, 3}, []PeerID{2}))
-	assert.Equal(t, Unreachable, same.Verdict([]PeerID{1}, []PeerID{2, 3}))
-	assert.Equal(t, Reached, Answered(same).Verdict([]PeerID{1}, []PeerID{2}))
-	assert.Len(t, fresh.Members(), int(n)+2)
-	assert.Equal(t, Reached, fresh.Verdict(fresh.Members()[1:], nil))
-	assert.Equal(t, Unreachable, fresh.Verdict(nil, []PeerID{n/2 - 1, n/2 + 1}))
-	assert.Equal(t, uint64(4), fresh.CommittedIndex(func(p PeerID) uint64 { return 4 + uint64(p)%3%2 }))
-	assert.Equal(t, Reached, any.Verdict([]PeerID{3 * n / 2, 3*n/2 + 2}, nil))
-	assert.Equal(t, Undecided, any.Verdict([]PeerID{3 * n / 2}, any.Members()[:3*n/2-1]))
-	assert.Len(t, same.String(), int(n)*len("all of (, 2 of {1 2 3})")+len("2 of {1 2 3}"))
 }
 
 func TestBadRuleSaysWhatIsWrongAndItsNeighbourPasses(t *testing.T) {
@@ -255,11 +232,63 @@ func TestSharedRuleIsNotWrittenByItsUsers(t *testing.T) {
 	wg.Wait()
 }
 
-func TestUnknownVerdictHasAName(t *testing.T) {
+// A word has bits for 64 members.
+func TestRuleOfOneMemberMoreThanAWordHolds(t *testing.T) {
 	t.Parallel()
-	assert.Equal(t, "undecided reached unreachable", fmt.Sprint(Undecided, " ", Reached, " ", Unreachable))
-	assert.Equal(t, "Verdict(0)", Verdict(0).String(), "the zero value is no verdict")
-	assert.Equal(t, "Verdict(255)", Verdict(255).String())
+	var peers []PeerID
+	for p := range PeerID(65) {
+		peers = append(peers, p)
+	}
+	q := All(peers...)
+	assert.Equal(t, Undecided, q.Verdict(peers[:64], nil))
+	assert.Equal(t, Reached, q.Verdict(peers, nil))
+	assert.Equal(t, Unreachable, q.Verdict(nil, peers[64:]))
+	assert.Equal(t, uint64(7), q.CommittedIndex(func(PeerID) uint64 { return 7 }))
+}
+
+// A rule nested 4,000 deep, with the same peers at each level and with new ones.
+func TestDeepRuleIsBuiltAndAsked(t *testing.T) {
+	t.Parallel()
+	n := PeerID(Sized(4000, 200))
+	same, fresh, any := Majority(1, 2, 3), Majority(1, 2, 3), Majority(1, 2, 3)
+	for level := range n {
+		same = AllOf(same, Majority(1, 2, 3))
+		fresh = AllOf(fresh, Majority(level, level+1, level+2))
+		any = AtLeastOf(1, any, Majority(3*level, 3*level+1, 3*level+2))
+		require.NoError(t, fresh.Err())
+	}
+	assert.Equal(t, Reached, same.Verdict([]PeerID{1, 3}, []PeerID{2}))
+	assert.Equal(t, Unreachable, same.Verdict([]PeerID{1}, []PeerID{2, 3}))
+	assert.Equal(t, Reached, Answered(same).Verdict([]PeerID{1}, []PeerID{2}))
+	assert.Len(t, fresh.Members(), int(n)+2)
+	assert.Equal(t, Reached, fresh.Verdict(fresh.Members()[1:], nil))
+	assert.Equal(t, Unreachable, fresh.Verdict(nil, []PeerID{n/2 - 1, n/2 + 1}))
+	assert.Equal(t, uint64(4), fresh.CommittedIndex(func(p PeerID) uint64 { return 4 + uint64(p)%3%2 }))
+	assert.Equal(t, Reached, any.Verdict([]PeerID{3 * n / 2, 3*n/2 + 2}, nil))
+	assert.Equal(t, Undecided, any.Verdict([]PeerID{3 * n / 2}, any.Members()[:3*n/2-1]))
+	assert.Len(t, same.String(), int(n)*len("all of (, 2 of {1 2 3})")+len("2 of {1 2 3}"))
+}
+
+func TestQuorum_UsingOneAllocatesNothingUpTo64Members(t *testing.T) {
+	var peers []PeerID
+	votes := map[PeerID]uint64{}
+	for p := range PeerID(64) {
+		peers = append(peers, p)
+		votes[p] = uint64(p) % 5
+	}
+	match := func(p PeerID) uint64 { return uint64(p) * 3 % 17 }
+	for _, q := range []Quorum{
+		Majority(1, 2, 3), Majority(peers...), Weighted(60, votes), External(), {}, Majority(),
+		Answered(Majority(1, 2, 3)), Answered(AllOf(Majority(peers...), All(1, 2))),
+		AllOf(Majority(peers[:40]...), Majority(peers[20:]...)),
+		AtLeastOf(2, Majority(peers[:9]...), AllOf(All(1, 2), Weighted(60, votes)), AtLeast(3, peers[50:]...)),
+	} {
+		assert.Zero(t, testing.AllocsPerRun(50, func() {
+			q.Verdict(peers[:30], peers[10:])
+			q.CommittedIndex(match)
+			_ = q.Err()
+		}), q)
+	}
 }
 
 // How to read it: one verdict or commit index per op, of a rule built before. The cost of answers is
@@ -301,41 +330,5 @@ func BenchmarkQuorum(b *testing.B) {
 				c.q.CommittedIndex(match)
 			}
 		})
-	}
-}
-
-// A word has bits for 64 members.
-func TestRuleOfOneMemberMoreThanAWordHolds(t *testing.T) {
-	t.Parallel()
-	var peers []PeerID
-	for p := range PeerID(65) {
-		peers = append(peers, p)
-	}
-	q := All(peers...)
-	assert.Equal(t, Undecided, q.Verdict(peers[:64], nil))
-	assert.Equal(t, Reached, q.Verdict(peers, nil))
-	assert.Equal(t, Unreachable, q.Verdict(nil, peers[64:]))
-	assert.Equal(t, uint64(7), q.CommittedIndex(func(PeerID) uint64 { return 7 }))
-}
-
-func TestQuorum_UsingOneAllocatesNothingUpTo64Members(t *testing.T) {
-	var peers []PeerID
-	votes := map[PeerID]uint64{}
-	for p := range PeerID(64) {
-		peers = append(peers, p)
-		votes[p] = uint64(p) % 5
-	}
-	match := func(p PeerID) uint64 { return uint64(p) * 3 % 17 }
-	for _, q := range []Quorum{
-		Majority(1, 2, 3), Majority(peers...), Weighted(60, votes), External(), {}, Majority(),
-		Answered(Majority(1, 2, 3)), Answered(AllOf(Majority(peers...), All(1, 2))),
-		AllOf(Majority(peers[:40]...), Majority(peers[20:]...)),
-		AtLeastOf(2, Majority(peers[:9]...), AllOf(All(1, 2), Weighted(60, votes)), AtLeast(3, peers[50:]...)),
-	} {
-		assert.Zero(t, testing.AllocsPerRun(50, func() {
-			q.Verdict(peers[:30], peers[10:])
-			q.CommittedIndex(match)
-			_ = q.Err()
-		}), q)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"runtime"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 	"weak"
 
@@ -13,22 +12,6 @@ import (
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
-
-// sends notes when a reminder is called, on a clock, and asks for pauses one after the other.
-type sends struct {
-	clock  *FakeClock
-	at     []time.Duration
-	pauses []time.Duration
-}
-
-func (s *sends) remind(Tally) (again time.Duration) {
-	s.at = append(s.at, s.clock.Now().Sub(FakeStart))
-	if len(s.pauses) == 0 {
-		return 0
-	}
-	again, s.pauses = s.pauses[0], s.pauses[1:]
-	return again
-}
 
 func TestRemind_AgainAfterThePauseItAsksFor(t *testing.T) {
 	s := NewStage(Options{})
@@ -49,24 +32,41 @@ func TestRemind_AgainAfterThePauseItAsksFor(t *testing.T) {
 	Audit(t, s.WaitingList)
 }
 
-func TestRemind_CountsThePauseFromItsReturn(t *testing.T) {
-	s := NewStage(Options{ManualSweep: true})
-	called := 0
-	require.NoError(t, s.Add("k", OfThree, Ignore, Remind(time.Second, func(Tally) time.Duration {
-		called++
-		s.Clock.Advance(3 * time.Second) // it takes its time
-		return time.Second
-	}), Timeout(Forever)))
-	s.Clock.Advance(time.Second)
-	require.Zero(t, s.Sweep(), "a reminder is no expiry")
-	require.Zero(t, s.Sweep())
-	s.Clock.Advance(time.Second - 1)
-	require.Zero(t, s.Sweep())
-	require.Equal(t, 1, called)
-	s.Clock.Advance(1)
-	require.Zero(t, s.Sweep())
-	require.Equal(t, 2, called)
-	require.Zero(t, s.Clock.Armed(), "its owner sweeps")
+func TestRemind_CallsUntilItIsToldNotToOrTheEntryEnds(t *testing.T) {
+	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+		s := build(Options{Timeout: 30 * time.Second, OnPanic: func(any, any, []byte) {}})
+		var log []string
+		remind := func(name string, again ...time.Duration) AddOption {
+			return Remind(time.Second, func(Tally) (next time.Duration) {
+				log = append(log, fmt.Sprint(name, " at ", s.clock.Now().Sub(FakeStart)))
+				require.Equal(t, 1, s.Stats().Running, "it is a call like others")
+				if len(again) > 0 {
+					next, again = again[0], again[1:]
+				}
+				if next < 0 {
+					panic(name)
+				}
+				return next
+			})
+		}
+		require.NoError(t, s.add(11, Ignore, remind("twice", 2*time.Second, 0)))
+		s.clock.Advance(time.Minute)
+		require.NoError(t, s.add(11, Ignore, remind("panics", -1)))
+		s.clock.Advance(time.Minute)
+		require.NoError(t, s.add(11, Ignore, remind("ended", time.Second)))
+		s.clock.Advance(time.Second)
+		require.Equal(t, 1, s.reach(11))
+		s.clock.Advance(time.Minute)
+		require.NoError(t, s.add(12, Ignore, remind("never"), Timeout(time.Second)))
+		s.clock.Advance(time.Minute)
+		require.Equal(t, []string{"twice at 1s", "twice at 3s", "panics at 1m1s", "ended at 2m1s"}, log)
+		require.EqualValues(t, 4, s.Stats().Reminded)
+		require.EqualValues(t, 1, s.Stats().CallbackPanics)
+		for _, bad := range []AddOption{Remind(0, func(Tally) time.Duration { return 0 }), Remind(1, nil)} {
+			require.ErrorContains(t, s.add(13, Ignore, bad), "Remind")
+		}
+		s.audit(t)
+	})
 }
 
 func TestRemind_TellsTheTallySoFar(t *testing.T) {
@@ -93,53 +93,24 @@ func TestRemind_TellsTheTallySoFar(t *testing.T) {
 	require.Equal(t, []string{"settled: acked [1] refused [4] missing [2 3]", "settled: acked [1 2] refused [] missing [3 4]"}, j.take())
 }
 
-func TestRemind_NotAgainAfterAPanicOrExit(t *testing.T) {
-	for _, how := range []Fate{Panics, Exits} {
-		s := NewStage(Options{OnPanic: func(key, value any, _ []byte) { require.Equal(t, [2]any{"k", "fate"}, [2]any{key, value}) }})
-		called := 0
-		require.NoError(t, s.Add("k", OfThree, Ignore, Timeout(time.Hour), Remind(time.Second, func(Tally) time.Duration {
-			called++
-			how.Leave()
-			return time.Second
-		})))
-		other := sends{clock: s.Clock, pauses: []time.Duration{time.Second}}
-		require.NoError(t, s.Add("other", OfThree, Ignore, Timeout(time.Hour), Remind(time.Second, other.remind)))
-		OutcomeOf(func() { s.Clock.Advance(time.Minute) })
-		s.Clock.Advance(0)
-		require.Equal(t, 1, called)
-		require.Len(t, other.at, 2, "others are reminded of all the same")
-		require.EqualValues(t, map[Fate]int{Panics: 1, Exits: 0}[how], s.Stats().CallbackPanics)
-		requireGauges(t, s.WaitingList, 2, 0, 0)
-		require.EqualValues(t, 3, s.Stats().Reminded)
-		Audit(t, s.WaitingList)
-	}
-}
-
-func TestRemind_ThatStillRunsKeepsNothingOfItsEntryAlive(t *testing.T) {
-	type payload = [1 << 20]byte
+func TestRemind_CountsThePauseFromItsReturn(t *testing.T) {
 	s := NewStage(Options{ManualSweep: true})
-	begun, release := make(chan struct{}), make(chan struct{})
-	defer close(release)
-	var held []weak.Pointer[payload]
-	hold := func() *payload {
-		p := new(payload)
-		held = append(held, weak.Make(p))
-		return p
-	}
-	done, settled := hold(), hold()
-	require.NoError(t, s.Add("k", OfThree, func(Outcome[string]) { done[0]++ }, Note(hold()),
-		OnSettled(time.Hour, func(Tally) { settled[0]++ }),
-		Remind(time.Second, func(Tally) time.Duration { close(begun); <-release; return 0 })))
+	called := 0
+	require.NoError(t, s.Add("k", OfThree, Ignore, Remind(time.Second, func(Tally) time.Duration {
+		called++
+		s.Clock.Advance(3 * time.Second) // it takes its time
+		return time.Second
+	}), Timeout(Forever)))
 	s.Clock.Advance(time.Second)
-	go s.Sweep()
-	<-begun
-	for peer := range PeerID(3) {
-		s.AckWith("k", peer+1, hold())
-	}
-	runtime.GC()
-	for i, p := range held {
-		require.True(t, p.Value() == nil, "%d: the entry has ended and settled", i)
-	}
+	require.Zero(t, s.Sweep(), "a reminder is no expiry")
+	require.Zero(t, s.Sweep())
+	s.Clock.Advance(time.Second - 1)
+	require.Zero(t, s.Sweep())
+	require.Equal(t, 1, called)
+	s.Clock.Advance(1)
+	require.Zero(t, s.Sweep())
+	require.Equal(t, 2, called)
+	require.Zero(t, s.Clock.Armed(), "its owner sweeps")
 }
 
 func TestRemind_NotAfterTheEnd(t *testing.T) {
@@ -154,6 +125,65 @@ func TestRemind_NotAfterTheEnd(t *testing.T) {
 		require.Zero(t, s.Stats().Reminded)
 		Audit(t, s.WaitingList)
 	}
+}
+
+func TestRemind_ExtendDoesNotMoveIt(t *testing.T) {
+	s := NewStage(Options{})
+	r := sends{clock: s.Clock, pauses: []time.Duration{5 * time.Second}}
+	require.NoError(t, s.Add("k", OfThree, Ignore, Timeout(2*time.Second), Remind(3*time.Second, r.remind)))
+	require.True(t, s.Extend("k", time.Minute))
+	s.Clock.Advance(4 * time.Second)
+	require.True(t, s.Extend("k", 5*time.Second)) // before the next reminder, at 8
+	s.Clock.Advance(4 * time.Second)
+	require.Equal(t, []time.Duration{3e9, 8e9}, r.at)
+	s.Clock.Advance(time.Second)
+	require.Zero(t, s.Len())
+	Audit(t, s.WaitingList)
+}
+
+// The reminder belongs to the entry: it goes on when the waiter that asked for it has left.
+func TestRemind_GoesOnWhileOneWaiterIsLeft(t *testing.T) {
+	s := NewStage(Options{})
+	r := sends{clock: s.Clock, pauses: []time.Duration{1e9, 1e9, 1e9, 1e9, 1e9}}
+	require.NoError(t, s.Add("k", OfThree, Ignore, InSession(s.Session), Remind(time.Second, r.remind)))
+	require.NoError(t, s.Join("k", Ignore))
+	s.Clock.Advance(time.Second)
+	require.Equal(t, 1, s.Session.End(nil))
+	s.Clock.Advance(2 * time.Second)
+	require.Len(t, r.at, 3)
+	s.Complete("k", nil)
+	s.Clock.Advance(time.Minute)
+	require.Len(t, r.at, 3)
+}
+
+func TestRemind_MayOverlapAWaitsSend(t *testing.T) {
+	s := NewStage(Options{})
+	hedge := sends{clock: s.Clock, pauses: []time.Duration{time.Second}}
+	out, err := s.Wait(t.Context(), "k", OfThree, func() error {
+		s.Clock.Advance(5 * time.Second)
+		require.Len(t, hedge.at, 2)
+		s.Ack("k", 1)
+		s.Ack("k", 3)
+		return nil
+	}, Remind(time.Second, hedge.remind))
+	require.NoError(t, err)
+	require.Equal(t, EndReached, out.End)
+	s.Clock.Advance(time.Hour)
+	require.Len(t, hedge.at, 2)
+	Audit(t, s.WaitingList)
+}
+
+func TestRemind_DoneWaitsForIt(t *testing.T) {
+	s := NewStage(Options{})
+	require.NoError(t, s.Add("k", OfThree, Ignore, Remind(time.Second, func(Tally) time.Duration {
+		require.NoError(t, s.Close())
+		requireGauges(t, s.WaitingList, 0, 0, 1)
+		require.False(t, IsClosed(s.Done()))
+		return time.Second
+	})))
+	s.Clock.Advance(time.Minute)
+	require.True(t, IsClosed(s.Done()))
+	require.Zero(t, s.Clock.Armed())
 }
 
 // The function ends its entry, and asks to be called again.
@@ -176,6 +206,46 @@ func TestRemind_ThatEndsItsEntryIsNotCalledAgain(t *testing.T) {
 		s.Clock.Advance(2 * time.Minute)
 		require.Equal(t, []string{"begins", "k: " + ending.End.String(), "ends"}, j.take(), ending.Name)
 		requireGauges(t, s.WaitingList, s.Len(), 0, 0)
+		Audit(t, s.WaitingList)
+	}
+}
+
+func TestRemind_ThatOutlivesItsEntryDoesNotRescheduleAnother(t *testing.T) {
+	s, reminded := NewStage(Options{}), 0
+	require.NoError(t, s.Add("old", OfThree, Ignore, Remind(time.Second, func(tally Tally) time.Duration {
+		require.Zero(t, tally.End())
+		s.Complete("old", nil)
+		for key := range 100 { // one of them would get the old entry's memory
+			require.NoError(t, s.Add(fmt.Sprint(key), OfThree, Ignore, Remind(5*time.Second, func(Tally) time.Duration { reminded++; return 0 })))
+		}
+		return time.Second
+	})))
+	s.Clock.Advance(5 * time.Second)
+	require.Zero(t, reminded)
+	p, _ := s.Get("0")
+	require.Equal(t, FakeStart.Add(11*time.Second), p.Deadline)
+	s.Clock.Advance(time.Second)
+	require.Equal(t, 100, reminded)
+}
+
+func TestRemind_NotAgainAfterAPanicOrExit(t *testing.T) {
+	for _, how := range []Fate{Panics, Exits} {
+		s := NewStage(Options{OnPanic: func(key, value any, _ []byte) { require.Equal(t, [2]any{"k", "fate"}, [2]any{key, value}) }})
+		called := 0
+		require.NoError(t, s.Add("k", OfThree, Ignore, Timeout(time.Hour), Remind(time.Second, func(Tally) time.Duration {
+			called++
+			how.Leave()
+			return time.Second
+		})))
+		other := sends{clock: s.Clock, pauses: []time.Duration{time.Second}}
+		require.NoError(t, s.Add("other", OfThree, Ignore, Timeout(time.Hour), Remind(time.Second, other.remind)))
+		OutcomeOf(func() { s.Clock.Advance(time.Minute) })
+		s.Clock.Advance(0)
+		require.Equal(t, 1, called)
+		require.Len(t, other.at, 2, "others are reminded of all the same")
+		require.EqualValues(t, map[Fate]int{Panics: 1, Exits: 0}[how], s.Stats().CallbackPanics)
+		requireGauges(t, s.WaitingList, 2, 0, 0)
+		require.EqualValues(t, 3, s.Stats().Reminded)
 		Audit(t, s.WaitingList)
 	}
 }
@@ -212,63 +282,56 @@ func TestRemind_OneAtATimeAndTheEndOvertakesIt(t *testing.T) {
 	Audit(t, s.WaitingList)
 }
 
-func TestRemind_MayOverlapAWaitsSend(t *testing.T) {
-	s := NewStage(Options{})
-	hedge := sends{clock: s.Clock, pauses: []time.Duration{time.Second}}
-	out, err := s.Wait(t.Context(), "k", OfThree, func() error {
-		s.Clock.Advance(5 * time.Second)
-		require.Len(t, hedge.at, 2)
-		s.Ack("k", 1)
-		s.Ack("k", 3)
-		return nil
-	}, Remind(time.Second, hedge.remind))
-	require.NoError(t, err)
-	require.Equal(t, EndReached, out.End)
-	s.Clock.Advance(time.Hour)
-	require.Len(t, hedge.at, 2)
-	Audit(t, s.WaitingList)
-}
-
-func TestRemind_ExtendDoesNotMoveIt(t *testing.T) {
-	s := NewStage(Options{})
-	r := sends{clock: s.Clock, pauses: []time.Duration{5 * time.Second}}
-	require.NoError(t, s.Add("k", OfThree, Ignore, Timeout(2*time.Second), Remind(3*time.Second, r.remind)))
-	require.True(t, s.Extend("k", time.Minute))
-	s.Clock.Advance(4 * time.Second)
-	require.True(t, s.Extend("k", 5*time.Second)) // before the next reminder, at 8
-	s.Clock.Advance(4 * time.Second)
-	require.Equal(t, []time.Duration{3e9, 8e9}, r.at)
+func TestRemind_ThatStillRunsKeepsNothingOfItsEntryAlive(t *testing.T) {
+	type payload = [1 << 20]byte
+	s := NewStage(Options{ManualSweep: true})
+	begun, release := make(chan struct{}), make(chan struct{})
+	defer close(release)
+	var held []weak.Pointer[payload]
+	hold := func() *payload {
+		p := new(payload)
+		held = append(held, weak.Make(p))
+		return p
+	}
+	done, settled := hold(), hold()
+	require.NoError(t, s.Add("k", OfThree, func(Outcome[string]) { done[0]++ }, Note(hold()),
+		OnSettled(time.Hour, func(Tally) { settled[0]++ }),
+		Remind(time.Second, func(Tally) time.Duration { close(begun); <-release; return 0 })))
 	s.Clock.Advance(time.Second)
-	require.Zero(t, s.Len())
-	Audit(t, s.WaitingList)
+	go s.Sweep()
+	<-begun
+	for peer := range PeerID(3) {
+		s.AckWith("k", peer+1, hold())
+	}
+	runtime.GC()
+	for i, p := range held {
+		require.True(t, p.Value() == nil, "%d: the entry has ended and settled", i)
+	}
 }
 
-// The reminder belongs to the entry: it goes on when the waiter that asked for it has left.
-func TestRemind_GoesOnWhileOneWaiterIsLeft(t *testing.T) {
-	s := NewStage(Options{})
-	r := sends{clock: s.Clock, pauses: []time.Duration{1e9, 1e9, 1e9, 1e9, 1e9}}
-	require.NoError(t, s.Add("k", OfThree, Ignore, InSession(s.Session), Remind(time.Second, r.remind)))
-	require.NoError(t, s.Join("k", Ignore))
-	s.Clock.Advance(time.Second)
-	require.Equal(t, 1, s.Session.End(nil))
-	s.Clock.Advance(2 * time.Second)
-	require.Len(t, r.at, 3)
-	s.Complete("k", nil)
-	s.Clock.Advance(time.Minute)
-	require.Len(t, r.at, 3)
-}
-
-func TestRemind_DoneWaitsForIt(t *testing.T) {
-	s := NewStage(Options{})
-	require.NoError(t, s.Add("k", OfThree, Ignore, Remind(time.Second, func(Tally) time.Duration {
-		require.NoError(t, s.Close())
-		requireGauges(t, s.WaitingList, 0, 0, 1)
-		require.False(t, IsClosed(s.Done()))
-		return time.Second
-	})))
-	s.Clock.Advance(time.Minute)
-	require.True(t, IsClosed(s.Done()))
-	require.Zero(t, s.Clock.Armed())
+func TestReminderBesideTheEndLeavesNothingBehind(t *testing.T) {
+	list, clock := manual(Options{})
+	var done, reminded atomic.Int32
+	first, second := closely(func() { list.Ack(1, 2) }, func() { list.Sweep() })
+	total := uint64(0)
+	Collide(Rounds(20_000), func() {
+		done.Store(0)
+		reminded.Store(0)
+		require.NoError(t, list.Add(1, OfThree, func(Outcome[int]) { done.Add(1) },
+			Remind(1, func(Tally) time.Duration { reminded.Add(1); return 1 })))
+		list.Ack(1, 1)
+		clock.Advance(1)
+	}, func() {
+		total += uint64(reminded.Load())
+		require.EqualValues(t, 1, done.Load())
+		require.LessOrEqual(t, reminded.Load(), int32(1))
+		clock.Advance(time.Second)
+		list.Sweep()
+		st := list.Stats()
+		require.Equal(t, total, st.Reminded, "what has ended is not reminded of")
+		require.Zero(t, st.Running)
+	}, first, second)
+	Audit(t, list)
 }
 
 // Two sweeps, the end and an early deadline race a reminder that asks for the shortest pause.
@@ -299,45 +362,4 @@ func TestRemind_OneAtATimeWhoeverSweeps(t *testing.T) {
 		func() { l.Ack(1, 1) },
 	)
 	Audit(t, l)
-}
-
-// The timer of an emptied list does not hold it for longer than a minute.
-func TestIdleList_IsCollectedWithinAMinute(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var lists []weak.Pointer[WaitingList[int]]
-		for range Sized(2000, 50) {
-			l := New[int](Options{Timeout: 24 * time.Hour, Shards: 1})
-			require.NoError(t, l.Add(1, OfThree, Ignore, Remind(12*time.Hour, func(Tally) time.Duration { return 0 }),
-				OnSettled(time.Hour, func(Tally) {})))
-			require.True(t, l.Complete(1, nil))
-			require.Equal(t, AckCounted, l.Ack(1, 1))
-			l.Ack(1, 2)
-			l.Ack(1, 3)
-			lists = append(lists, weak.Make(l))
-		}
-		time.Sleep(time.Minute + time.Second)
-		runtime.GC()
-		runtime.GC()
-		for i, l := range lists {
-			require.Nil(t, l.Value(), "list %d", i)
-		}
-	})
-}
-
-func TestRemind_ThatOutlivesItsEntryDoesNotRescheduleAnother(t *testing.T) {
-	s, reminded := NewStage(Options{}), 0
-	require.NoError(t, s.Add("old", OfThree, Ignore, Remind(time.Second, func(tally Tally) time.Duration {
-		require.Zero(t, tally.End())
-		s.Complete("old", nil)
-		for key := range 100 { // one of them would get the old entry's memory
-			require.NoError(t, s.Add(fmt.Sprint(key), OfThree, Ignore, Remind(5*time.Second, func(Tally) time.Duration { reminded++; return 0 })))
-		}
-		return time.Second
-	})))
-	s.Clock.Advance(5 * time.Second)
-	require.Zero(t, reminded)
-	p, _ := s.Get("0")
-	require.Equal(t, FakeStart.Add(11*time.Second), p.Deadline)
-	s.Clock.Advance(time.Second)
-	require.Equal(t, 100, reminded)
 }

@@ -13,39 +13,6 @@ import (
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
-const retention = time.Minute
-
-// abandon parks an entry with Retain, and cancels its only waiter.
-func abandon(t *testing.T, s *Stage, key string, opts ...AddOption) {
-	t.Helper()
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	out, _ := s.Wait(ctx, key, OfThree, func() error { cancel(); return nil }, append(opts, Retain(retention))...)
-	require.Equal(t, EndCanceled, out.End)
-	require.Zero(t, out.Tally.End(), "the entry has not ended")
-}
-
-// succeed parks an entry with Retain, which peers 1 and 2 ack.
-func succeed(t *testing.T, s *Stage, key string, opts ...AddOption) {
-	t.Helper()
-	require.NoError(t, s.Add(key, OfThree, Ignore, append(opts, Retain(retention))...))
-	s.Ack(key, 1)
-	require.Equal(t, AckDecided, s.Ack(key, 2))
-}
-
-// retry is a Wait with OrJoin that ends as EndSendFailed if it sends.
-func retry(ctx context.Context, s *Stage, key string, opts ...AddOption) Outcome[string] {
-	out, _ := s.Wait(ctx, key, OfThree, func() error { return ErrTest }, append(opts, OrJoin())...)
-	return out
-}
-
-func requireInUse(t *testing.T, s *Stage, parked, settling, retained int) {
-	t.Helper()
-	st := s.Stats()
-	require.Equal(t, []int{parked, settling, retained}, []int{st.Parked, st.Settling, st.Retained}, "parked, settling, retained")
-	Audit(t, s.WaitingList)
-}
-
 func TestRetain_RetryAfterAClientTimeoutIsNotSentAgain(t *testing.T) {
 	for name, pause := range map[string]time.Duration{"before the acks": 0, "after the acks": 5 * time.Second} {
 		for kind, option := range map[string]AddOption{"plain": Note(nil), "settling": OnSettled(time.Hour, func(Tally) {})} {
@@ -73,146 +40,10 @@ func TestRetain_RetryAfterAClientTimeoutIsNotSentAgain(t *testing.T) {
 	}
 }
 
-func TestRetain_RetryRacingTheDecidingAckIsNotSentAgain(t *testing.T) {
-	s := NewStage(Options{Capacity: 2})
-	var reached atomic.Int32
-	retrier := func() {
-		if retry(t.Context(), s, "k").End == EndReached {
-			reached.Add(1)
-		}
-	}
-	Collide(Rounds(4000), func() { abandon(t, s, "k"); s.Ack("k", 1) }, func() {
-		require.EqualValues(t, 2, reached.Swap(0))
-		s.Clock.Advance(retention)
-		requireInUse(t, s, 0, 0, 0)
-	}, retrier, retrier, func() { s.Ack("k", 2) })
-}
-
-func TestRetain_InvalidUses(t *testing.T) {
-	s, w := NewStage(Options{}), NewWatermarkList(0, Unswept)
-	s.Park(t, "parked", Ignore)
-	_, waitErr := w.Wait(t.Context(), 1, Retain(retention))
-	for name, err := range map[string]error{
-		"zero":           s.Add("k", OfThree, Ignore, Retain(0)),
-		"negative":       retry(t.Context(), s, "k", Retain(-1)).Err,
-		"Join":           s.Join("parked", Ignore, Retain(retention)),
-		"watermark Add":  w.Add(1, Ignore, Retain(retention)),
-		"watermark Wait": waitErr,
-	} {
-		require.ErrorIs(t, err, ErrInvalidOption, name)
-		require.ErrorContains(t, err, "Retain", name)
-	}
-	requireInUse(t, s, 1, 0, 0)
-}
-
-func TestRetain_SessionEndsOnlyItsWaiter(t *testing.T) {
-	s, got := NewStage(Options{}), new(Outcomes[string])
-	require.NoError(t, s.Add("k", OfThree, got.Note, InSession(s.Session), Retain(retention)))
-	require.Equal(t, 1, s.Session.End(ErrTest))
-	require.Equal(t, EndSession, got.One(t).End)
-	requireInUse(t, s, 0, 0, 1)
-	require.Zero(t, s.FailAll(ErrTest))
-	requireInUse(t, s, 0, 0, 0)
-}
-
-func TestRetain_CtxDeadlineDoesNotReplaceTheTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := New[string](Options{Timeout: time.Second})
-		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
-		defer cancel()
-		for want, option := range map[time.Duration]AddOption{time.Second: Note(nil), time.Minute: Timeout(time.Minute)} {
-			out, _ := l.Wait(ctx, "k", OfThree, nil, Retain(retention), option)
-			require.Equal(t, EndTimedOut, out.End)
-			require.Equal(t, want, time.Since(out.Since))
-		}
-	})
-}
-
-func TestRetain_FailedSendEndsTheEntry(t *testing.T) {
-	s := NewStage(Options{})
-	require.Equal(t, EndSendFailed, retry(t.Context(), s, "k", Retain(retention)).End)
-	requireInUse(t, s, 0, 0, 0)
-
-	leaveAndFail := func() error { s.Session.End(nil); return ErrTest }
-	out, _ := s.Wait(t.Context(), "k", OfThree, leaveAndFail, InSession(s.Session), Retain(retention))
-	require.Equal(t, EndSession, out.End)
-	requireInUse(t, s, 0, 0, 0)
-}
-
-func TestRetain_IsIgnoredInAWaitThatJoins(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := NewStage(Options{})
-		s.Park(t, "k", Ignore)
-		time.AfterFunc(time.Second, func() { s.Complete("k", nil) })
-		require.Equal(t, EndCompleted, retry(t.Context(), s, "k", Retain(retention)).End)
-		require.False(t, s.Has("k"))
-	})
-}
-
-func TestRetain_EntryWithoutAWaiterIsParked(t *testing.T) {
-	s, reminded := NewStage(Options{}), 0
-	abandon(t, s, "k", Note("note"), Remind(time.Second, func(Tally) time.Duration { reminded++; return 0 }))
-	require.True(t, s.Has("k"))
-	p, _ := s.Get("k")
-	require.Equal(t, "note", p.Note)
-	require.Len(t, slices.Collect(s.All()), 1)
-	require.Len(t, s.Oldest(5), 1)
-	require.ErrorIs(t, s.Add("k", OfThree, Ignore), ErrDuplicateKey)
-	require.True(t, s.Extend("k", time.Hour))
-	s.Clock.Advance(time.Hour - 1)
-	require.Equal(t, 1, reminded)
-	require.True(t, s.Fail("k", ErrTest))
-}
-
-func TestRetain_EntryWithoutAWaiterSettlesButIsNoRequest(t *testing.T) {
-	for _, ending := range Endings {
-		if ending.End == EndSession {
-			continue
-		}
-		t.Run(ending.Name, func(t *testing.T) {
-			var observed, settled []End
-			s := NewStage(Options{OnEnd: func(e Ended) { observed = append(observed, e.End) }})
-			abandon(t, s, "k", OnSettled(time.Second, func(t Tally) { settled = append(settled, t.End()) }))
-			requireInUse(t, s, 0, 0, 1)
-			ending.Run(s, "k")
-			s.Clock.Advance(time.Second)
-			require.Equal(t, []End{ending.End}, settled)
-			require.Equal(t, []End{EndCanceled}, observed)
-			require.EqualValues(t, 1, SumOfEnds(s.Stats()))
-			require.Equal(t, ending.End == EndReached || ending.End == EndCompleted, s.Has("k"), "only a success is retained")
-			Audit(t, s.WaitingList)
-		})
-	}
-}
-
-func TestRetain_ReturnedCountsLeaveOutAnEntryWithoutAWaiter(t *testing.T) {
-	for name, end := range map[string]func(*Stage) int{
-		"AckBatch": func(s *Stage) int { s.Ack("k", 1); return s.AckBatch([]string{"k"}, 2) },
-		"PeerDown": func(s *Stage) int { s.Nack("k", 1, nil); return s.PeerDown(2, nil) },
-		"FailFunc": func(s *Stage) int { return s.FailFunc(func(string) bool { return true }, nil) },
-		"Sweep":    func(s *Stage) int { s.Clock.Advance(time.Hour); return s.Sweep() },
-	} {
-		s := NewStage(Unswept)
-		abandon(t, s, "k")
-		require.Zero(t, end(s), name)
-		require.Empty(t, s.Oldest(1), name)
-	}
-}
-
-func TestRetain_ShutdownWaitsForAnEntryWithoutAWaiter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, start := NewStage(Options{}), time.Now()
-		abandon(t, s, "k")
-		time.AfterFunc(time.Second, func() { s.Complete("k", nil) })
-		require.NoError(t, s.Shutdown(t.Context()))
-		require.Equal(t, time.Second, time.Since(start))
-		<-s.Done()
-
-		s = NewStage(Options{})
-		abandon(t, s, "k")
-		require.NoError(t, s.Shutdown(over()), "no request was aborted")
-		<-s.Done()
-	})
+// retry is a Wait with OrJoin that ends as EndSendFailed if it sends.
+func retry(ctx context.Context, s *Stage, key string, opts ...AddOption) Outcome[string] {
+	out, _ := s.Wait(ctx, key, OfThree, func() error { return ErrTest }, append(opts, OrJoin())...)
+	return out
 }
 
 func TestRetain_RetriesGetTheFirstOutcome(t *testing.T) {
@@ -261,6 +92,24 @@ func TestRetain_RetryRunsOnTheExecutor(t *testing.T) {
 	require.Equal(t, first.Tally, got.One(t).Tally)
 }
 
+func TestRetain_OutcomeKeepsItsKeyButIsNotParked(t *testing.T) {
+	s := NewStage(Options{})
+	succeed(t, s, "k")
+	require.ErrorIs(t, s.Add("k", OfThree, Ignore), ErrDuplicateKey)
+	require.True(t, s.Has("k"))
+	_, found := s.Get("k")
+	require.False(t, found)
+	found, _ = s.SetQuorum("k", OfOthers)
+	require.False(t, found)
+	require.Empty(t, slices.Collect(s.All()))
+	require.False(t, s.Complete("k", nil) || s.Extend("k", 0) || s.Fail("k", nil))
+	require.Zero(t, s.FailAll(nil))
+	s.FailFunc(func(string) bool { t.Error("FailFunc saw the outcome"); return true }, nil)
+	require.Equal(t, AckUnknown, s.Ack("k", 3))
+	require.Equal(t, AckUnknown, s.NackAs("k", 3, nil, Fatal))
+	require.Equal(t, EndReached, retry(t.Context(), s, "k").End)
+}
+
 func TestRetain_OutcomeStaysUntilASweep(t *testing.T) {
 	s := NewStage(Unswept)
 	succeed(t, s, "k")
@@ -283,6 +132,133 @@ func TestRetain_OutcomeStaysWhileTheEntrySettles(t *testing.T) {
 	requireInUse(t, s, 0, 0, 0)
 }
 
+func TestRetain_EntryWithoutAWaiterIsParked(t *testing.T) {
+	s, reminded := NewStage(Options{}), 0
+	abandon(t, s, "k", Note("note"), Remind(time.Second, func(Tally) time.Duration { reminded++; return 0 }))
+	require.True(t, s.Has("k"))
+	p, _ := s.Get("k")
+	require.Equal(t, "note", p.Note)
+	require.Len(t, slices.Collect(s.All()), 1)
+	require.Len(t, s.Oldest(5), 1)
+	require.ErrorIs(t, s.Add("k", OfThree, Ignore), ErrDuplicateKey)
+	require.True(t, s.Extend("k", time.Hour))
+	s.Clock.Advance(time.Hour - 1)
+	require.Equal(t, 1, reminded)
+	require.True(t, s.Fail("k", ErrTest))
+}
+
+func TestRetain_EntryWithoutAWaiterSettlesButIsNoRequest(t *testing.T) {
+	for _, ending := range Endings {
+		if ending.End == EndSession {
+			continue
+		}
+		t.Run(ending.Name, func(t *testing.T) {
+			var observed, settled []End
+			s := NewStage(Options{OnEnd: func(e Ended) { observed = append(observed, e.End) }})
+			abandon(t, s, "k", OnSettled(time.Second, func(t Tally) { settled = append(settled, t.End()) }))
+			requireInUse(t, s, 0, 0, 1)
+			ending.Run(s, "k")
+			s.Clock.Advance(time.Second)
+			require.Equal(t, []End{ending.End}, settled)
+			require.Equal(t, []End{EndCanceled}, observed)
+			require.EqualValues(t, 1, SumOfEnds(s.Stats()))
+			require.Equal(t, ending.End == EndReached || ending.End == EndCompleted, s.Has("k"), "only a success is retained")
+			Audit(t, s.WaitingList)
+		})
+	}
+}
+
+func TestRetain_SessionEndsOnlyItsWaiter(t *testing.T) {
+	s, got := NewStage(Options{}), new(Outcomes[string])
+	require.NoError(t, s.Add("k", OfThree, got.Note, InSession(s.Session), Retain(retention)))
+	require.Equal(t, 1, s.Session.End(ErrTest))
+	require.Equal(t, EndSession, got.One(t).End)
+	requireInUse(t, s, 0, 0, 1)
+	require.Zero(t, s.FailAll(ErrTest))
+	requireInUse(t, s, 0, 0, 0)
+}
+
+func TestRetain_InvalidUses(t *testing.T) {
+	s, w := NewStage(Options{}), NewWatermarkList(0, Unswept)
+	s.Park(t, "parked", Ignore)
+	_, waitErr := w.Wait(t.Context(), 1, Retain(retention))
+	for name, err := range map[string]error{
+		"zero":           s.Add("k", OfThree, Ignore, Retain(0)),
+		"negative":       retry(t.Context(), s, "k", Retain(-1)).Err,
+		"Join":           s.Join("parked", Ignore, Retain(retention)),
+		"watermark Add":  w.Add(1, Ignore, Retain(retention)),
+		"watermark Wait": waitErr,
+	} {
+		require.ErrorIs(t, err, ErrInvalidOption, name)
+		require.ErrorContains(t, err, "Retain", name)
+	}
+	requireInUse(t, s, 1, 0, 0)
+}
+
+func TestRetain_CtxDeadlineDoesNotReplaceTheTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New[string](Options{Timeout: time.Second})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		for want, option := range map[time.Duration]AddOption{time.Second: Note(nil), time.Minute: Timeout(time.Minute)} {
+			out, _ := l.Wait(ctx, "k", OfThree, nil, Retain(retention), option)
+			require.Equal(t, EndTimedOut, out.End)
+			require.Equal(t, want, time.Since(out.Since))
+		}
+	})
+}
+
+func TestRetain_FailedSendEndsTheEntry(t *testing.T) {
+	s := NewStage(Options{})
+	require.Equal(t, EndSendFailed, retry(t.Context(), s, "k", Retain(retention)).End)
+	requireInUse(t, s, 0, 0, 0)
+
+	leaveAndFail := func() error { s.Session.End(nil); return ErrTest }
+	out, _ := s.Wait(t.Context(), "k", OfThree, leaveAndFail, InSession(s.Session), Retain(retention))
+	require.Equal(t, EndSession, out.End)
+	requireInUse(t, s, 0, 0, 0)
+}
+
+func TestRetain_IsIgnoredInAWaitThatJoins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := NewStage(Options{})
+		s.Park(t, "k", Ignore)
+		time.AfterFunc(time.Second, func() { s.Complete("k", nil) })
+		require.Equal(t, EndCompleted, retry(t.Context(), s, "k", Retain(retention)).End)
+		require.False(t, s.Has("k"))
+	})
+}
+
+func TestRetain_ReturnedCountsLeaveOutAnEntryWithoutAWaiter(t *testing.T) {
+	for name, end := range map[string]func(*Stage) int{
+		"AckBatch": func(s *Stage) int { s.Ack("k", 1); return s.AckBatch([]string{"k"}, 2) },
+		"PeerDown": func(s *Stage) int { s.Nack("k", 1, nil); return s.PeerDown(2, nil) },
+		"FailFunc": func(s *Stage) int { return s.FailFunc(func(string) bool { return true }, nil) },
+		"Sweep":    func(s *Stage) int { s.Clock.Advance(time.Hour); return s.Sweep() },
+	} {
+		s := NewStage(Unswept)
+		abandon(t, s, "k")
+		require.Zero(t, end(s), name)
+		require.Empty(t, s.Oldest(1), name)
+	}
+}
+
+func TestRetain_ShutdownWaitsForAnEntryWithoutAWaiter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, start := NewStage(Options{}), time.Now()
+		abandon(t, s, "k")
+		time.AfterFunc(time.Second, func() { s.Complete("k", nil) })
+		require.NoError(t, s.Shutdown(t.Context()))
+		require.Equal(t, time.Second, time.Since(start))
+		<-s.Done()
+
+		s = NewStage(Options{})
+		abandon(t, s, "k")
+		require.NoError(t, s.Shutdown(over()), "no request was aborted")
+		<-s.Done()
+	})
+}
+
 func TestRetain_EndedCtxOrSessionOrClosingListRejectsARetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := NewStage(Options{})
@@ -296,24 +272,6 @@ func TestRetain_EndedCtxOrSessionOrClosingListRejectsARetry(t *testing.T) {
 		require.ErrorIs(t, s.Join("k", Ignore), ErrClosed)
 		require.EqualValues(t, 3, s.Stats().Refused)
 	})
-}
-
-func TestRetain_OutcomeKeepsItsKeyButIsNotParked(t *testing.T) {
-	s := NewStage(Options{})
-	succeed(t, s, "k")
-	require.ErrorIs(t, s.Add("k", OfThree, Ignore), ErrDuplicateKey)
-	require.True(t, s.Has("k"))
-	_, found := s.Get("k")
-	require.False(t, found)
-	found, _ = s.SetQuorum("k", OfOthers)
-	require.False(t, found)
-	require.Empty(t, slices.Collect(s.All()))
-	require.False(t, s.Complete("k", nil) || s.Extend("k", 0) || s.Fail("k", nil))
-	require.Zero(t, s.FailAll(nil))
-	s.FailFunc(func(string) bool { t.Error("FailFunc saw the outcome"); return true }, nil)
-	require.Equal(t, AckUnknown, s.Ack("k", 3))
-	require.Equal(t, AckUnknown, s.NackAs("k", 3, nil, Fatal))
-	require.Equal(t, EndReached, retry(t.Context(), s, "k").End)
 }
 
 func TestRetain_ShutdownAndCloseDropOutcomes(t *testing.T) {
@@ -340,38 +298,6 @@ func TestRetain_LateAcksDoNotRetainAFailure(t *testing.T) {
 	require.Equal(t, EndSendFailed, retry(t.Context(), s, "k").End, "it is sent again")
 }
 
-func TestRetain_OutcomeExpiresAfterTheClockHasPanicked(t *testing.T) {
-	clock := NewHandClock()
-	l, got := New[string](Options{Clock: clock}), new(Outcomes[string])
-	require.NoError(t, l.Add("k", All(1), got.Note, Retain(retention)))
-	clock.Bend = func(time.Time) time.Time { clock.Bend = nil; panic("clock") }
-	require.PanicsWithValue(t, "clock", func() { l.Ack("k", 1) })
-	require.Equal(t, EndReached, got.One(t).End)
-	require.True(t, l.Has("k"))
-	clock.Advance(retention)
-	require.False(t, l.Has("k"))
-}
-
-func TestCapacity_BoundsParkedSettlingAndRetained(t *testing.T) {
-	s := NewStage(Options{Capacity: 4, Timeout: time.Hour})
-	s.Park(t, "parked", Ignore)
-	succeed(t, s, "settling", OnSettled(time.Hour, func(Tally) {}))
-	succeed(t, s, "retained")
-	abandon(t, s, "abandoned")
-	requireInUse(t, s, 1, 1, 2)
-	require.ErrorIs(t, s.Add("new", OfThree, Ignore), ErrFull)
-
-	for _, key := range []string{"settling", "retained", "abandoned"} {
-		require.NoError(t, s.Join(key, Ignore), "a retry needs no capacity: %s", key)
-	}
-	require.ErrorIs(t, s.Join("abandoned", Ignore), ErrFull, "a second waiter does")
-	requireInUse(t, s, 2, 1, 1)
-
-	s.Clock.Advance(retention)
-	require.NoError(t, s.Add("new", OfThree, Ignore))
-	require.ErrorIs(t, s.Add("newer", OfThree, Ignore), ErrFull)
-}
-
 func TestRetain_CountsFromTheEndInABatchWithOthers(t *testing.T) {
 	s := NewStage(Options{})
 	require.NoError(t, s.Add("kept", All(1), Ignore, Retain(1)))
@@ -384,6 +310,18 @@ func TestRetain_CountsFromTheEndInABatchWithOthers(t *testing.T) {
 	require.False(t, s.Has("kept"))
 }
 
+func TestRetain_OutcomeExpiresAfterTheClockHasPanicked(t *testing.T) {
+	clock := NewHandClock()
+	l, got := New[string](Options{Clock: clock}), new(Outcomes[string])
+	require.NoError(t, l.Add("k", All(1), got.Note, Retain(retention)))
+	clock.Bend = func(time.Time) time.Time { clock.Bend = nil; panic("clock") }
+	require.PanicsWithValue(t, "clock", func() { l.Ack("k", 1) })
+	require.Equal(t, EndReached, got.One(t).End)
+	require.True(t, l.Has("k"))
+	clock.Advance(retention)
+	require.False(t, l.Has("k"))
+}
+
 func TestRetain_ExpiresEvenIfTheClockPanickedAtTheEnd(t *testing.T) {
 	clock := NewHandClock()
 	l := New[int](Options{Clock: clock})
@@ -393,4 +331,19 @@ func TestRetain_ExpiresEvenIfTheClockPanickedAtTheEnd(t *testing.T) {
 	require.True(t, l.Has(1))
 	clock.Advance(time.Second)
 	require.False(t, l.Has(1))
+}
+
+func TestRetain_RetryRacingTheDecidingAckIsNotSentAgain(t *testing.T) {
+	s := NewStage(Options{Capacity: 2})
+	var reached atomic.Int32
+	retrier := func() {
+		if retry(t.Context(), s, "k").End == EndReached {
+			reached.Add(1)
+		}
+	}
+	Collide(Rounds(4000), func() { abandon(t, s, "k"); s.Ack("k", 1) }, func() {
+		require.EqualValues(t, 2, reached.Swap(0))
+		s.Clock.Advance(retention)
+		requireInUse(t, s, 0, 0, 0)
+	}, retrier, retrier, func() { s.Ack("k", 2) })
 }

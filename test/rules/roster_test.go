@@ -52,6 +52,31 @@ func TestRosterNameIsTheInverseOfID(t *testing.T) {
 	}
 }
 
+func TestRosterForgetNeverReusesAnID(t *testing.T) {
+	var roster Roster[string]
+	roster.Forget("a")
+	require.Equal(t, []PeerID{1, 2}, roster.IDs("a", "b"))
+	roster.Forget("b")
+	roster.Forget("b")
+	id, known := roster.Lookup("b")
+	assert.False(t, known)
+	assert.Zero(t, id)
+	assert.Equal(t, []PeerID{1, 3, 4}, roster.IDs("a", "c", "b"))
+	name, known := roster.Name(2)
+	assert.False(t, known)
+	assert.Empty(t, name)
+}
+
+func TestRoster_AllAllowsForgetting(t *testing.T) {
+	r, seen := NewRoster("a", "b", "c"), map[PeerID]string{}
+	r.Forget("b")
+	for id, name := range r.All() {
+		seen[id] = name
+		r.Forget(name)
+	}
+	require.Equal(t, map[PeerID]string{1: "a", 3: "c"}, seen)
+}
+
 func TestRosterZeroValueIsEmpty(t *testing.T) {
 	var roster Roster[int]
 	_, known := roster.Lookup(7)
@@ -60,6 +85,12 @@ func TestRosterZeroValueIsEmpty(t *testing.T) {
 	assert.False(t, known)
 	assert.Empty(t, roster.IDs())
 	assert.Equal(t, PeerID(1), roster.ID(7))
+}
+
+func TestRosterAcceptsNilAsAName(t *testing.T) {
+	name, known := NewRoster[any](nil).Name(1)
+	assert.True(t, known)
+	assert.Nil(t, name)
 }
 
 func TestRosterEnrollsANameUnequalToItselfEachTime(t *testing.T) {
@@ -87,49 +118,6 @@ func TestRosterChangesAndLocksNothingWhenANameCannotBeHashed(t *testing.T) {
 	}
 }
 
-func TestRosterGivesOneIDPerNameUnderConcurrency(t *testing.T) {
-	const names = 100
-	var roster Roster[int]
-	var users sync.WaitGroup
-	got := make([][names]PeerID, 8)
-	for user := range got {
-		users.Go(func() {
-			for i := range names {
-				name := (i*(2*user+1) + user) % names // each in another order
-				if i%10 == 0 {
-					got[user][name] = roster.IDs(name, (name+1)%names)[0]
-				} else {
-					got[user][name] = roster.ID(name)
-				}
-				id, known := roster.Lookup(name)
-				if !known || id != got[user][name] {
-					t.Errorf("Lookup(%d) = %d, %v after ID gave %d", name, id, known, got[user][name])
-				}
-				if back, known := roster.Name(id); !known || back != name {
-					t.Errorf("Name(%d) = %d, %v, want %d", id, back, known, name)
-				}
-			}
-		})
-	}
-	users.Wait()
-	require.Equal(t, PeerID(names+1), roster.ID(-1), "no gaps, and no name twice")
-	for user := range got {
-		for name := range names {
-			if got[user][name] != 0 { // some orders leave names out
-				assert.Equal(t, roster.ID(name), got[user][name])
-			}
-		}
-	}
-}
-
-func TestRosterFindsKnownNamesWithoutAllocating(t *testing.T) {
-	assert.Zero(t, rosterLookupAllocs(strconv.Itoa))
-	assert.Zero(t, rosterLookupAllocs(func(i int) int { return i }))
-	assert.Zero(t, rosterLookupAllocs(func(i int) any { return i }))
-	assert.Zero(t, rosterLookupAllocs(func(i int) [16]byte { return [16]byte{byte(i), byte(i >> 8)} }))
-	assert.Zero(t, rosterLookupAllocs(func(i int) netip.AddrPort { return netip.AddrPortFrom(netip.IPv6Loopback(), uint16(i)) }))
-}
-
 func rosterLookupAllocs[P comparable](name func(int) P) float64 {
 	var roster Roster[P]
 	for i := range 300 { // Go boxes integers below 256 without allocating
@@ -142,61 +130,12 @@ func rosterLookupAllocs[P comparable](name func(int) P) float64 {
 	})
 }
 
-func TestRosterAcceptsNilAsAName(t *testing.T) {
-	name, known := NewRoster[any](nil).Name(1)
-	assert.True(t, known)
-	assert.Nil(t, name)
-}
-
-func TestRosterForgetNeverReusesAnID(t *testing.T) {
-	var roster Roster[string]
-	roster.Forget("a")
-	require.Equal(t, []PeerID{1, 2}, roster.IDs("a", "b"))
-	roster.Forget("b")
-	roster.Forget("b")
-	id, known := roster.Lookup("b")
-	assert.False(t, known)
-	assert.Zero(t, id)
-	assert.Equal(t, []PeerID{1, 3, 4}, roster.IDs("a", "c", "b"))
-	name, known := roster.Name(2)
-	assert.False(t, known)
-	assert.Empty(t, name)
-}
-
-func TestRosterConcurrentForgetLeavesNoStaleID(t *testing.T) {
-	var roster Roster[int]
-	var users sync.WaitGroup
-	for range 4 {
-		users.Go(func() {
-			for i := range Rounds(1000) {
-				if name, known := roster.Name(roster.ID(i % 3)); known {
-					assert.Equal(t, i%3, name)
-				}
-				roster.Forget(i % 3)
-			}
-		})
-	}
-	users.Wait()
-	for id := range roster.ID(-1) {
-		_, known := roster.Name(id)
-		require.False(t, known, id)
-	}
-}
-
-func TestRosterNeverShowsHalfOfAnEnrollment(t *testing.T) {
-	names := make([]int, Sized(20_000, 1000))
-	for i := range names {
-		names[i] = i
-	}
-	var roster Roster[int]
-	var writer sync.WaitGroup
-	defer writer.Wait()
-	writer.Go(func() { roster.IDs(names...) })
-	for known := false; !known; runtime.Gosched() {
-		_, known = roster.Lookup(0)
-	}
-	_, known := roster.Lookup(len(names) - 1)
-	assert.True(t, known)
+func TestRosterFindsKnownNamesWithoutAllocating(t *testing.T) {
+	assert.Zero(t, rosterLookupAllocs(strconv.Itoa))
+	assert.Zero(t, rosterLookupAllocs(func(i int) int { return i }))
+	assert.Zero(t, rosterLookupAllocs(func(i int) any { return i }))
+	assert.Zero(t, rosterLookupAllocs(func(i int) [16]byte { return [16]byte{byte(i), byte(i >> 8)} }))
+	assert.Zero(t, rosterLookupAllocs(func(i int) netip.AddrPort { return netip.AddrPortFrom(netip.IPv6Loopback(), uint16(i)) }))
 }
 
 // churnRoster enrolls n names from first on, then forgets them, with a lookup after each step.
@@ -242,53 +181,75 @@ func TestRosterDoesNotGrowUnderChurn(t *testing.T) {
 	assert.Equal(t, PeerID(1), roster.ID(-1))
 }
 
-func BenchmarkRosterChurn(b *testing.B) {
-	for _, n := range []int{1000, 10_000} {
-		b.Run(fmt.Sprint("names=", n), func(b *testing.B) {
-			for b.Loop() {
-				churnRoster(new(Roster[int]), 0, n)
+func TestRosterGivesOneIDPerNameUnderConcurrency(t *testing.T) {
+	const names = 100
+	var roster Roster[int]
+	var users sync.WaitGroup
+	got := make([][names]PeerID, 8)
+	for user := range got {
+		users.Go(func() {
+			for i := range names {
+				name := (i*(2*user+1) + user) % names // each in another order
+				if i%10 == 0 {
+					got[user][name] = roster.IDs(name, (name+1)%names)[0]
+				} else {
+					got[user][name] = roster.ID(name)
+				}
+				id, known := roster.Lookup(name)
+				if !known || id != got[user][name] {
+					t.Errorf("Lookup(%d) = %d, %v after ID gave %d", name, id, known, got[user][name])
+				}
+				if back, known := roster.Name(id); !known || back != name {
+					t.Errorf("Name(%d) = %d, %v, want %d", id, back, known, name)
+				}
 			}
 		})
 	}
+	users.Wait()
+	require.Equal(t, PeerID(names+1), roster.ID(-1), "no gaps, and no name twice")
+	for user := range got {
+		for name := range names {
+			if got[user][name] != 0 { // some orders leave names out
+				assert.Equal(t, roster.ID(name), got[user][name])
+			}
+		}
+	}
 }
 
-// Run with -cpu 1,2,4 to see how lookups scale.
-func BenchmarkRosterLookup(b *testing.B) {
-	var (
-		names  [64]string
-		roster Roster[string]
-		mu     sync.RWMutex
-		ids    = map[string]PeerID{}
-	)
-	for i := range names {
-		names[i] = fmt.Sprintf("ingester-%d:9095", i)
-		ids[names[i]] = roster.ID(names[i])
-	}
-	run := func(name string, lookup func(string) PeerID) {
-		b.Run(name, func(b *testing.B) {
-			b.RunParallel(func(pb *testing.PB) {
-				for i := 0; pb.Next(); i++ {
-					lookup(names[i%len(names)])
+func TestRosterConcurrentForgetLeavesNoStaleID(t *testing.T) {
+	var roster Roster[int]
+	var users sync.WaitGroup
+	for range 4 {
+		users.Go(func() {
+			for i := range Rounds(1000) {
+				if name, known := roster.Name(roster.ID(i % 3)); known {
+					assert.Equal(t, i%3, name)
 				}
-			})
+				roster.Forget(i % 3)
+			}
 		})
 	}
-	run("Roster", roster.ID)
-	run("RWMutex", func(name string) PeerID {
-		mu.RLock()
-		defer mu.RUnlock()
-		return ids[name]
-	})
+	users.Wait()
+	for id := range roster.ID(-1) {
+		_, known := roster.Name(id)
+		require.False(t, known, id)
+	}
 }
 
-func TestRoster_AllAllowsForgetting(t *testing.T) {
-	r, seen := NewRoster("a", "b", "c"), map[PeerID]string{}
-	r.Forget("b")
-	for id, name := range r.All() {
-		seen[id] = name
-		r.Forget(name)
+func TestRosterNeverShowsHalfOfAnEnrollment(t *testing.T) {
+	names := make([]int, Sized(20_000, 1000))
+	for i := range names {
+		names[i] = i
 	}
-	require.Equal(t, map[PeerID]string{1: "a", 3: "c"}, seen)
+	var roster Roster[int]
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	writer.Go(func() { roster.IDs(names...) })
+	for known := false; !known; runtime.Gosched() {
+		_, known = roster.Lookup(0)
+	}
+	_, known := roster.Lookup(len(names) - 1)
+	assert.True(t, known)
 }
 
 // Each byte enrolls or forgets one of eight names. The model is a slice of names by id.
@@ -328,5 +289,44 @@ func FuzzRoster(f *testing.F) {
 				}
 			}
 		}
+	})
+}
+
+func BenchmarkRosterChurn(b *testing.B) {
+	for _, n := range []int{1000, 10_000} {
+		b.Run(fmt.Sprint("names=", n), func(b *testing.B) {
+			for b.Loop() {
+				churnRoster(new(Roster[int]), 0, n)
+			}
+		})
+	}
+}
+
+// Run with -cpu 1,2,4 to see how lookups scale.
+func BenchmarkRosterLookup(b *testing.B) {
+	var (
+		names  [64]string
+		roster Roster[string]
+		mu     sync.RWMutex
+		ids    = map[string]PeerID{}
+	)
+	for i := range names {
+		names[i] = fmt.Sprintf("ingester-%d:9095", i)
+		ids[names[i]] = roster.ID(names[i])
+	}
+	run := func(name string, lookup func(string) PeerID) {
+		b.Run(name, func(b *testing.B) {
+			b.RunParallel(func(pb *testing.PB) {
+				for i := 0; pb.Next(); i++ {
+					lookup(names[i%len(names)])
+				}
+			})
+		})
+	}
+	run("Roster", roster.ID)
+	run("RWMutex", func(name string) PeerID {
+		mu.RLock()
+		defer mu.RUnlock()
+		return ids[name]
 	})
 }

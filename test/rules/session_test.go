@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"runtime"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -122,6 +120,71 @@ func TestSession_LateEndOfTheOldConnectionSparesTheNew(t *testing.T) {
 	Audit(t, l)
 }
 
+func TestSession_OfSeveralTheFirstThatEndsCounts(t *testing.T) {
+	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+		for first := range 2 {
+			s := build(Options{})
+			var outs Outcomes[int]
+			conn, term := new(Session), new(Session)
+			both := []AddOption{InSession(conn), InSession(nil), InSession(term), InSession(conn)}
+			require.NoError(t, s.add(11, outs.Note, both...))
+			require.NoError(t, s.add(12, outs.Note, both...))
+			require.Equal(t, []int{2, 2}, []int{conn.Len(), term.Len()}, "the same session twice is once")
+			require.Equal(t, 1, s.reach(11))
+			require.Equal(t, []int{1, 1}, []int{conn.Len(), term.Len()}, "what has ended otherwise leaves both at once")
+			outs.Take()
+			ending, other := []*Session{conn, term}[first], []*Session{term, conn}[first]
+			require.Equal(t, 1, ending.End(ErrTest))
+			require.Zero(t, other.Len(), "it leaves the other at once")
+			require.Zero(t, other.End(errors.New("later")))
+			out := outs.One(t)
+			require.Equal(t, EndSession, out.End)
+			require.ErrorIs(t, out.Err, ErrTest)
+
+			var alive Session
+			err := s.add(13, outs.Note, InSession(&alive), InSession(term), InSession(conn))
+			require.ErrorIs(t, err, ErrSessionEnded)
+			require.Equal(t, first == 1, errors.Is(err, ErrTest), "the error is that of the first given")
+			require.Zero(t, alive.Len())
+			s.audit(t)
+		}
+	})
+}
+
+// Two scopes, such as a connection and a term of leadership, in the order of the options and in the other.
+func TestSession_EntryOfTwoEndsWithTheFirstAndLeavesTheOther(t *testing.T) {
+	for first := range 2 {
+		var sessions [2]Session
+		var outs Outcomes[int]
+		l := New[int](Options{Timeout: time.Hour})
+		in := []AddOption{InSession(&sessions[0]), InSession(nil), InSession(&sessions[1]), InSession(&sessions[0])}
+		require.NoError(t, l.Add(1, OfThree, func(out Outcome[int]) {
+			require.Zero(t, sessions[0].Len()+sessions[1].Len())
+			outs.Note(out)
+		}, in...))
+		require.Equal(t, 1, sessions[0].Len(), "the same one twice is once")
+		require.Equal(t, 1, sessions[1].Len())
+
+		require.Equal(t, 1, sessions[first].End(ErrTest))
+		out := outs.One(t)
+		require.Equal(t, EndSession, out.End)
+		require.ErrorIs(t, out.Err, ErrTest)
+		require.ErrorIs(t, l.Add(1, OfThree, outs.Note, in...), ErrTest)
+		require.Zero(t, sessions[1-first].Len(), "a refused one has left it again")
+		require.Zero(t, sessions[1-first].End(io.EOF))
+		want := []error{ErrTest, io.EOF}
+		if first == 1 {
+			slices.Reverse(want)
+		}
+		err := l.Add(1, OfThree, outs.Note, in...)
+		require.ErrorIs(t, err, want[0], "that of the first given that has ended")
+		require.NotErrorIs(t, err, want[1])
+		require.Empty(t, outs.Take())
+		Audit(t, l)
+		require.NoError(t, l.Close())
+	}
+}
+
 func TestSession_HoldsEntriesOfSeveralLists(t *testing.T) {
 	var s Session
 	ints, names, marks := New[int](Options{Timeout: time.Hour}), New[string](Options{Timeout: time.Hour}), NewWatermarkList[int](0, Options{Timeout: time.Hour})
@@ -232,181 +295,4 @@ func TestSession_EndLetsTwoClosingListsBeDone(t *testing.T) {
 			<-l.Done()
 		}
 	})
-}
-
-// Two scopes, such as a connection and a term of leadership, in the order of the options and in the other.
-func TestSession_EntryOfTwoEndsWithTheFirstAndLeavesTheOther(t *testing.T) {
-	for first := range 2 {
-		var sessions [2]Session
-		var outs Outcomes[int]
-		l := New[int](Options{Timeout: time.Hour})
-		in := []AddOption{InSession(&sessions[0]), InSession(nil), InSession(&sessions[1]), InSession(&sessions[0])}
-		require.NoError(t, l.Add(1, OfThree, func(out Outcome[int]) {
-			require.Zero(t, sessions[0].Len()+sessions[1].Len())
-			outs.Note(out)
-		}, in...))
-		require.Equal(t, 1, sessions[0].Len(), "the same one twice is once")
-		require.Equal(t, 1, sessions[1].Len())
-
-		require.Equal(t, 1, sessions[first].End(ErrTest))
-		out := outs.One(t)
-		require.Equal(t, EndSession, out.End)
-		require.ErrorIs(t, out.Err, ErrTest)
-		require.ErrorIs(t, l.Add(1, OfThree, outs.Note, in...), ErrTest)
-		require.Zero(t, sessions[1-first].Len(), "a refused one has left it again")
-		require.Zero(t, sessions[1-first].End(io.EOF))
-		want := []error{ErrTest, io.EOF}
-		if first == 1 {
-			slices.Reverse(want)
-		}
-		err := l.Add(1, OfThree, outs.Note, in...)
-		require.ErrorIs(t, err, want[0], "that of the first given that has ended")
-		require.NotErrorIs(t, err, want[1])
-		require.Empty(t, outs.Take())
-		Audit(t, l)
-		require.NoError(t, l.Close())
-	}
-}
-
-func TestSession_EndsOfTwoThatShareAnEntryCallOnce(t *testing.T) {
-	l := New[int](Options{ManualSweep: true})
-	var a, b *Session
-	var called atomic.Int32
-	var byA, byB, held int
-	first, second := closely(func() { byA = a.End(nil) }, func() { byB = b.End(nil) })
-	Collide(Rounds(20_000), func() {
-		a, b = new(Session), new(Session)
-		called.Store(0)
-		require.NoError(t, l.Add(1, OfThree, func(Outcome[int]) { called.Add(1) }, InSession(a), InSession(b)))
-		require.NoError(t, l.Add(2, OfThree, func(Outcome[int]) { called.Add(1) }, InSession(b), InSession(a)))
-	}, func() {
-		require.EqualValues(t, 2, called.Load())
-		require.Equal(t, 2, byA+byB)
-		require.LessOrEqual(t, held, 4)
-		require.Zero(t, a.Len()+b.Len())
-		require.Zero(t, l.Len())
-		CheckInvariants(t, a)
-		CheckInvariants(t, b)
-	}, first, second, func() { held = a.Len() + b.Len() })
-	Audit(t, l)
-}
-
-func TestSession_AddRacingEndIsRefusedOrEnded(t *testing.T) {
-	l := New[int](Options{ManualSweep: true})
-	var s *Session
-	var errs [2]error
-	var called [2]atomic.Int32
-	var ended int
-	add := func(i int) func() {
-		return func() { errs[i] = l.Add(i, OfThree, func(Outcome[int]) { called[i].Add(1) }, InSession(s)) }
-	}
-	Collide(Rounds(50_000), func() {
-		s = new(Session)
-		called[0].Store(0)
-		called[1].Store(0)
-	}, func() {
-		parked := 0
-		for i, err := range errs {
-			if err == nil {
-				parked++
-				require.EqualValues(t, 1, called[i].Load())
-			} else {
-				require.ErrorIs(t, err, ErrSessionEnded)
-				require.Zero(t, called[i].Load())
-			}
-		}
-		require.Equal(t, parked, ended)
-		require.Zero(t, l.Len())
-		require.Zero(t, s.Len())
-	}, add(0), add(1), func() { ended = s.End(nil) })
-}
-
-func TestSession_EndRacingOtherEndsCallsOnce(t *testing.T) {
-	l := New[int](Options{ManualSweep: true})
-	var s *Session
-	var called atomic.Int32
-	var bySession int
-	var byAck AckResult
-	Collide(Rounds(50_000), func() {
-		s = new(Session)
-		called.Store(0)
-		for i := range 3 {
-			require.NoError(t, l.Add(i, Majority(1), func(Outcome[int]) { called.Add(1) }, InSession(s)))
-		}
-	}, func() {
-		require.EqualValues(t, 3, called.Load())
-		require.Equal(t, byAck == AckDecided, bySession == 2, "%d ended with the session, the ack was %v", bySession, byAck)
-		require.Zero(t, s.Len())
-		require.Zero(t, l.Len())
-	}, func() { bySession = s.End(nil) }, func() { byAck = l.Ack(1, 1) })
-	Audit(t, l)
-}
-
-// The last of many sessions ends while a request is on its way into them. Then it is in none of them, holds no place,
-// and nothing is called.
-func TestSession_ThatEndsWhileARequestEntersLeavesItNowhere(t *testing.T) {
-	type park func(l subject, done Callback[int], in []AddOption) error
-	add := func(l subject, done Callback[int], in []AddOption) error { return l.add(12, done, in...) }
-	join := func(l subject, done Callback[int], in []AddOption) error {
-		return l.(hashedSubject).Join(11, done, in...)
-	}
-	for name, c := range map[string]struct {
-		kind kind
-		park park
-	}{"Add": {kinds[0], add}, "Join": {kinds[0], join}, "Add to a WatermarkList": {kinds[1], add}} {
-		l := c.kind.make(Options{ManualSweep: true, Capacity: 2, Shards: Sized(128, 4)})
-		require.NoError(t, l.add(11, Ignore))
-		var sessions []Session
-		var in []AddOption
-		var err error
-		var called atomic.Int32
-		var over atomic.Bool
-		ended, refused := 0, 0
-		Collide(Rounds(10_000), func() {
-			sessions, in = make([]Session, Sized(500, 20)), in[:0]
-			for i := range sessions {
-				in = append(in, InSession(&sessions[i]))
-			}
-			called.Store(0)
-			over.Store(false)
-		}, func() {
-			if err != nil {
-				refused++
-				require.ErrorIs(t, err, ErrSessionEnded, name)
-			}
-			require.Equal(t, err == nil, ended == 1, name)
-			require.EqualValues(t, ended, called.Load(), name)
-			require.Zero(t, sessions[0].Len(), name)
-			require.Equal(t, 1, l.Len(), name)
-			Audit(t, l)
-		}, func() {
-			err = c.park(l, func(Outcome[int]) { called.Add(1) }, in)
-			over.Store(true)
-		}, func() {
-			for sessions[0].Len() == 0 && !over.Load() { // until it has entered the first
-				runtime.Gosched()
-			}
-			ended = sessions[len(sessions)-1].End(ErrTest)
-		})
-		t.Logf("%s: %d were refused on their way", name, refused)
-		require.NoError(t, l.Close())
-	}
-}
-
-// An ack ends a request that End has just taken out of its session. Its waiter must not serve the next request.
-func TestSession_EndSparesARequestThatReusesAWaiter(t *testing.T) {
-	l := New[int](Options{ManualSweep: true, Shards: 1})
-	var ending *Session
-	var other Session
-	Collide(Rounds(20_000), func() {
-		ending = new(Session)
-		require.NoError(t, l.Add(1, All(1), Ignore, InSession(ending)))
-	}, func() {
-		require.Equal(t, 1, other.Len())
-		require.True(t, l.Complete(2, nil))
-	},
-		func() { ending.End(nil) },
-		func() { l.Ack(1, 1); assert.NoError(t, l.Add(2, All(1), Ignore, InSession(&other))) },
-	)
-	Audit(t, l)
 }

@@ -3,7 +3,6 @@ package rules
 import (
 	"context"
 	"errors"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,6 +15,157 @@ import (
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
+
+func TestShutdown_OfAnEmptyListReturnsAtOnce(t *testing.T) {
+	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+		calls := map[string]func(s *stand) error{
+			"Shutdown":           func(s *stand) error { return s.Shutdown(t.Context()) },
+			"Shutdown, ctx over": func(s *stand) error { return s.Shutdown(over()) },
+			"Close":              (*stand).Close,
+		}
+		for name, first := range calls {
+			for _, used := range []bool{false, true} {
+				s := build(Options{})
+				if used {
+					require.NoError(t, s.add(11, Ignore))
+					s.reach(11)
+				}
+				early := s.Done()
+				require.False(t, IsClosed(early))
+				require.NoError(t, first(s), name)
+				require.True(t, IsClosed(early) && IsClosed(s.Done()), name)
+				require.Zero(t, s.clock.Armed(), "its timer is gone")
+				for again, call := range calls {
+					require.NoError(t, call(s), "%s, then %s", name, again)
+				}
+
+				require.ErrorIs(t, s.add(12, Ignore), ErrClosed)
+				require.ErrorIs(t, s.add(12, Ignore), ErrNotParked)
+				require.Zero(t, s.reach(13)+s.Sweep()+s.FailAll(nil))
+				if l, ok := s.subject.(hashedSubject); ok {
+					_, err := l.Wait(t.Context(), 1, OfThree, func() error { t.Error("sent"); return nil })
+					require.ErrorIs(t, err, ErrClosed)
+					require.Equal(t, AckUnknown, l.Ack(1, 1))
+					require.Zero(t, l.PeerDown(1, nil))
+				}
+			}
+		}
+	})
+}
+
+func TestShutdown_WaitsForWhatIsParkedAndRefusesWhatIsNew(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New[int](Options{})
+		var outs Outcomes[int]
+		for i := range 3 {
+			require.NoError(t, l.Add(i, Majority(1), outs.Note))
+		}
+		var errs [2]error
+		var wg sync.WaitGroup
+		for i := range errs {
+			wg.Go(func() { errs[i] = l.Shutdown(context.Background()) })
+		}
+		synctest.Wait()
+		require.ErrorIs(t, l.Add(9, OfThree, Ignore), ErrClosed)
+		require.Equal(t, AckDecided, l.Ack(0, 1))
+		require.Equal(t, EndReached, outs.One(t).End)
+		require.True(t, l.Fail(1, nil))
+		outs.One(t)
+		time.Sleep(10 * time.Second) // the last one times out
+		synctest.Wait()
+		require.Equal(t, EndTimedOut, outs.One(t).End)
+		wg.Wait()
+		require.NoError(t, errors.Join(errs[:]...))
+		<-l.Done()
+	})
+}
+
+func TestShutdown_OfBothListsGivesBackTheRest(t *testing.T) {
+	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+		synctest.Test(t, func(t *testing.T) {
+			s := build(Options{Timeout: 5 * time.Minute, Clock: SystemClock()})
+			var outs Outcomes[int]
+			begun, cause := time.Now(), errors.New("deploy")
+			for _, key := range []int{13, 11, 12, 14} {
+				require.NoError(t, s.add(key, func(out Outcome[int]) {
+					assert.Equal(t, out.End == EndClosed, time.Since(begun) == time.Second)
+					outs.Note(out)
+				}))
+			}
+			ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, cause)
+			defer cancel()
+			go func() {
+				time.Sleep(time.Second / 2)
+				assert.Equal(t, 1, s.reach(11))
+				assert.ErrorIs(t, s.add(19, outs.Note), ErrClosed)
+			}()
+			err := s.Shutdown(ctx)
+			require.Equal(t, time.Second, time.Since(begun))
+			require.ErrorIs(t, err, context.DeadlineExceeded)
+			require.ErrorIs(t, err, cause)
+			require.ErrorContains(t, err, "3")
+			list := outs.Take()
+			require.Equal(t, []End{EndReached, EndClosed, EndClosed, EndClosed}, ends(list))
+			for _, out := range list[1:] {
+				require.ErrorIs(t, out.Err, ErrClosed)
+				require.NotErrorIs(t, out.Err, ErrNotParked)
+			}
+			require.EqualValues(t, 3, s.Stats().Closed)
+			<-s.Done()
+			require.NoError(t, s.Shutdown(ctx), "this call gave nothing back")
+			s.audit(t)
+		})
+	})
+}
+
+func TestClose_DuringShutdownGivesBackInItsPlace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New[int](Options{})
+		var outs Outcomes[int]
+		require.NoError(t, l.Add(1, OfThree, outs.Note))
+		errs := make(chan error, 1)
+		go func() { errs <- l.Shutdown(context.Background()) }()
+		synctest.Wait()
+		require.NoError(t, l.Close())
+		require.NoError(t, <-errs, "Close has given it back, not this call")
+		require.Equal(t, EndClosed, outs.One(t).End)
+	})
+}
+
+// The list is closing, and the last callback wants to wait until it is closed.
+func TestShutdown_InTheLastCallbackOfAClosingListReturns(t *testing.T) {
+	for _, ending := range Endings {
+		for _, n := range []int{1, 3 * 8} {
+			synctest.Test(t, func(t *testing.T) {
+				s := NewStage(Options{Shards: 1})
+				called := 0
+				for i := range n {
+					opts := []AddOption{InSession(s.Session)}
+					if n > 1 && ending.End != EndSession { // ended wholesale, if all are
+						opts = nil
+					}
+					if i > 0 && !ending.All {
+						break
+					}
+					key := "k" + strings.Repeat("x", i)
+					require.NoError(t, s.Add(key, OfThree, func(Outcome[string]) {
+						called++
+						assert.NoError(t, s.Shutdown(context.Background()))
+					}, opts...))
+				}
+				parked := s.Len()
+				first := make(chan error)
+				go func() { first <- s.Shutdown(context.Background()) }()
+				synctest.Wait()
+				require.ErrorIs(t, s.Add("late", OfThree, Ignore), ErrClosed)
+				ending.Run(s, "k")
+				require.NoError(t, <-first, "this call has given nothing back")
+				require.Equal(t, parked, called, ending.Name)
+				<-s.Done()
+			})
+		}
+	}
+}
 
 func TestShutdown_RacingTheLastCompletionReturns(t *testing.T) {
 	for name, last := range map[string]func(l *WaitingList[int]){
@@ -48,44 +198,29 @@ func TestShutdown_RacingTheLastCompletionReturns(t *testing.T) {
 	}
 }
 
-func TestShutdown_WaitsForWhatIsParkedAndRefusesWhatIsNew(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := New[int](Options{})
-		var outs Outcomes[int]
-		for i := range 3 {
-			require.NoError(t, l.Add(i, Majority(1), outs.Note))
-		}
-		var errs [2]error
-		var wg sync.WaitGroup
-		for i := range errs {
-			wg.Go(func() { errs[i] = l.Shutdown(context.Background()) })
-		}
-		synctest.Wait()
-		require.ErrorIs(t, l.Add(9, OfThree, Ignore), ErrClosed)
-		require.Equal(t, AckDecided, l.Ack(0, 1))
-		require.Equal(t, EndReached, outs.One(t).End)
-		require.True(t, l.Fail(1, nil))
-		outs.One(t)
-		time.Sleep(10 * time.Second) // the last one times out
-		synctest.Wait()
-		require.Equal(t, EndTimedOut, outs.One(t).End)
-		wg.Wait()
-		require.NoError(t, errors.Join(errs[:]...))
-		<-l.Done()
-	})
-}
-
-func TestClose_DuringShutdownGivesBackInItsPlace(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := New[int](Options{})
-		var outs Outcomes[int]
-		require.NoError(t, l.Add(1, OfThree, outs.Note))
-		errs := make(chan error, 1)
-		go func() { errs <- l.Shutdown(context.Background()) }()
-		synctest.Wait()
-		require.NoError(t, l.Close())
-		require.NoError(t, <-errs, "Close has given it back, not this call")
-		require.Equal(t, EndClosed, outs.One(t).End)
+func TestShutdown_OfBothListsRacingTheLastEndNeverHangs(t *testing.T) {
+	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+		var s *stand
+		var called atomic.Int32
+		failed := 0
+		Collide(Rounds(50_000), func() {
+			s = build(Options{ManualSweep: true, Shards: 1})
+			called.Store(0)
+			for _, key := range []int{11, 12} {
+				_ = s.add(key, func(Outcome[int]) { called.Add(1) })
+			}
+		}, func() {
+			<-s.Done()
+			require.EqualValues(t, 2, called.Load())
+			require.Zero(t, failed)
+		},
+			func() { s.reach(11); s.reach(12) },
+			func() {
+				if s.Shutdown(context.Background()) != nil {
+					failed++
+				}
+			},
+		)
 	})
 }
 
@@ -132,6 +267,36 @@ func TestClose_AddRacingItIsRefusedOrEnded(t *testing.T) {
 	}
 }
 
+func TestClose_OfBothListsRefusesOrEndsWhatRacesIt(t *testing.T) {
+	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+		var s *stand
+		var called atomic.Int32
+		var end End
+		var err error
+		var out Outcome[int]
+		Collide(Rounds(50_000), func() {
+			s = build(Options{Timeout: time.Hour, Shards: 1})
+			called.Store(0)
+		}, func() {
+			<-s.Done()
+			if err == nil {
+				require.EqualValues(t, 1, called.Load())
+				require.Equal(t, EndClosed, end)
+			} else {
+				require.ErrorIs(t, err, ErrClosed)
+				require.Zero(t, called.Load())
+			}
+			require.ErrorIs(t, out.Err, ErrClosed)
+			require.Equal(t, out.End == 0, errors.Is(out.Err, ErrNotParked))
+			require.Zero(t, s.Len())
+		},
+			func() { err = s.add(11, func(out Outcome[int]) { end = out.End; called.Add(1) }) },
+			func() { out, _ = s.wait(context.Background(), 12) },
+			func() { _ = s.Close() },
+		)
+	})
+}
+
 // Once one call was refused because the list is closed, every later one is, under whatever key.
 func TestClose_RefusesEverybodyAfterTheFirst(t *testing.T) {
 	for name, closing := range map[string]func(l *WaitingList[int]){
@@ -167,281 +332,4 @@ func TestClose_RefusesEverybodyAfterTheFirst(t *testing.T) {
 				adder(0), adder(1<<20), func() { closing(l) })
 		})
 	}
-}
-
-// The list is closing, and the last callback wants to wait until it is closed.
-func TestShutdown_InTheLastCallbackOfAClosingListReturns(t *testing.T) {
-	for _, ending := range Endings {
-		for _, n := range []int{1, 3 * 8} {
-			synctest.Test(t, func(t *testing.T) {
-				s := NewStage(Options{Shards: 1})
-				called := 0
-				for i := range n {
-					opts := []AddOption{InSession(s.Session)}
-					if n > 1 && ending.End != EndSession { // ended wholesale, if all are
-						opts = nil
-					}
-					if i > 0 && !ending.All {
-						break
-					}
-					key := "k" + strings.Repeat("x", i)
-					require.NoError(t, s.Add(key, OfThree, func(Outcome[string]) {
-						called++
-						assert.NoError(t, s.Shutdown(context.Background()))
-					}, opts...))
-				}
-				parked := s.Len()
-				first := make(chan error)
-				go func() { first <- s.Shutdown(context.Background()) }()
-				synctest.Wait()
-				require.ErrorIs(t, s.Add("late", OfThree, Ignore), ErrClosed)
-				ending.Run(s, "k")
-				require.NoError(t, <-first, "this call has given nothing back")
-				require.Equal(t, parked, called, ending.Name)
-				<-s.Done()
-			})
-		}
-	}
-}
-
-func TestDone_WaitsForCallbacksThatHaveBegun(t *testing.T) {
-	for name, end := range map[string]func(l *WaitingList[int]){
-		"Ack":     func(l *WaitingList[int]) { l.Ack(1, 1) },
-		"FailAll": func(l *WaitingList[int]) { l.FailAll(nil) },
-	} {
-		for fate, leave := range map[string]func(){"returns": func() {}, "exits": runtime.Goexit, "panics": func() { panic("callback") }} {
-			synctest.Test(t, func(t *testing.T) {
-				l := New[int](Options{OnPanic: func(_, _ any, _ []byte) {}})
-				release := make(chan struct{})
-				require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { <-release; leave() }))
-				go end(l)
-				synctest.Wait()
-				require.NoError(t, l.Shutdown(context.Background()), "nothing is parked")
-				require.NoError(t, l.Close())
-				synctest.Wait()
-				require.False(t, IsClosed(l.Done()), "%s: %s", name, fate)
-				require.Equal(t, 1, l.Stats().Running)
-				close(release)
-				<-l.Done()
-				require.Zero(t, l.Stats().Running)
-			})
-		}
-	}
-}
-
-func TestDone_WaitsForTheSweepThatIsRunning(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		release := make(chan struct{})
-		l := New[int](Options{})
-		for i := range 2 {
-			require.NoError(t, l.Add(i, OfThree, func(Outcome[int]) { <-release }, Timeout(time.Second)))
-		}
-		time.Sleep(2 * time.Second)
-		require.NoError(t, l.Close())
-		require.False(t, IsClosed(l.Done()))
-		release <- struct{}{}
-		synctest.Wait()
-		require.False(t, IsClosed(l.Done()), "one more to call")
-		release <- struct{}{}
-		<-l.Done()
-	})
-}
-
-// The callback is back, but the sweep that handed it over is not.
-func TestDone_WaitsForTheSweepWhoseExecutorHasNotReturned(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		release := make(chan struct{})
-		l := New[int](Options{Executor: func(run func()) { run(); <-release }})
-		require.NoError(t, l.Add(1, OfThree, Ignore, Timeout(time.Second)))
-		time.Sleep(2 * time.Second)
-		require.NoError(t, l.Close())
-		require.Zero(t, l.Stats().Running)
-		require.False(t, IsClosed(l.Done()))
-		close(release)
-		<-l.Done()
-	})
-}
-
-func TestDone_NotInsideTheLastCallback(t *testing.T) {
-	l := New[int](Options{Timeout: time.Hour})
-	require.NoError(t, l.Add(1, OfThree, func(Outcome[int]) {
-		require.NoError(t, l.Close())
-		require.NoError(t, l.Shutdown(context.Background()))
-		require.False(t, IsClosed(l.Done()))
-	}))
-	require.NoError(t, l.Close())
-	require.True(t, IsClosed(l.Done()))
-}
-
-// The timer has begun to fire when the list is closed.
-func TestDone_WithTheTimerInFlight(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
-	var l *WaitingList[int]
-	var called atomic.Int32
-	Collide(Rounds(20_000), func() {
-		called.Store(0)
-		l = New[int](Options{Clock: clock, Shards: Sized(128, 4)})
-		require.NoError(t, l.Add(1, OfThree, func(Outcome[int]) { called.Add(1) }, Timeout(time.Second)))
-	}, func() {
-		require.EqualValues(t, 1, called.Load())
-		require.True(t, IsClosed(l.Done()))
-		require.Zero(t, clock.Armed())
-	},
-		func() { clock.Advance(time.Second) },
-		func() { _ = l.Close() },
-	)
-}
-
-func TestShutdown_OfAnEmptyListReturnsAtOnce(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		calls := map[string]func(s *stand) error{
-			"Shutdown":           func(s *stand) error { return s.Shutdown(t.Context()) },
-			"Shutdown, ctx over": func(s *stand) error { return s.Shutdown(over()) },
-			"Close":              (*stand).Close,
-		}
-		for name, first := range calls {
-			for _, used := range []bool{false, true} {
-				s := build(Options{})
-				if used {
-					require.NoError(t, s.add(11, Ignore))
-					s.reach(11)
-				}
-				early := s.Done()
-				require.False(t, IsClosed(early))
-				require.NoError(t, first(s), name)
-				require.True(t, IsClosed(early) && IsClosed(s.Done()), name)
-				require.Zero(t, s.clock.Armed(), "its timer is gone")
-				for again, call := range calls {
-					require.NoError(t, call(s), "%s, then %s", name, again)
-				}
-
-				require.ErrorIs(t, s.add(12, Ignore), ErrClosed)
-				require.ErrorIs(t, s.add(12, Ignore), ErrNotParked)
-				require.Zero(t, s.reach(13)+s.Sweep()+s.FailAll(nil))
-				if l, ok := s.subject.(hashedSubject); ok {
-					_, err := l.Wait(t.Context(), 1, OfThree, func() error { t.Error("sent"); return nil })
-					require.ErrorIs(t, err, ErrClosed)
-					require.Equal(t, AckUnknown, l.Ack(1, 1))
-					require.Zero(t, l.PeerDown(1, nil))
-				}
-			}
-		}
-	})
-}
-
-func TestShutdown_OfBothListsGivesBackTheRest(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		synctest.Test(t, func(t *testing.T) {
-			s := build(Options{Timeout: 5 * time.Minute, Clock: SystemClock()})
-			var outs Outcomes[int]
-			begun, cause := time.Now(), errors.New("deploy")
-			for _, key := range []int{13, 11, 12, 14} {
-				require.NoError(t, s.add(key, func(out Outcome[int]) {
-					assert.Equal(t, out.End == EndClosed, time.Since(begun) == time.Second)
-					outs.Note(out)
-				}))
-			}
-			ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, cause)
-			defer cancel()
-			go func() {
-				time.Sleep(time.Second / 2)
-				assert.Equal(t, 1, s.reach(11))
-				assert.ErrorIs(t, s.add(19, outs.Note), ErrClosed)
-			}()
-			err := s.Shutdown(ctx)
-			require.Equal(t, time.Second, time.Since(begun))
-			require.ErrorIs(t, err, context.DeadlineExceeded)
-			require.ErrorIs(t, err, cause)
-			require.ErrorContains(t, err, "3")
-			list := outs.Take()
-			require.Equal(t, []End{EndReached, EndClosed, EndClosed, EndClosed}, ends(list))
-			for _, out := range list[1:] {
-				require.ErrorIs(t, out.Err, ErrClosed)
-				require.NotErrorIs(t, out.Err, ErrNotParked)
-			}
-			require.EqualValues(t, 3, s.Stats().Closed)
-			<-s.Done()
-			require.NoError(t, s.Shutdown(ctx), "this call gave nothing back")
-			s.audit(t)
-		})
-	})
-}
-
-func TestShutdown_OfBothListsRacingTheLastEndNeverHangs(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		var s *stand
-		var called atomic.Int32
-		failed := 0
-		Collide(Rounds(50_000), func() {
-			s = build(Options{ManualSweep: true, Shards: 1})
-			called.Store(0)
-			for _, key := range []int{11, 12} {
-				_ = s.add(key, func(Outcome[int]) { called.Add(1) })
-			}
-		}, func() {
-			<-s.Done()
-			require.EqualValues(t, 2, called.Load())
-			require.Zero(t, failed)
-		},
-			func() { s.reach(11); s.reach(12) },
-			func() {
-				if s.Shutdown(context.Background()) != nil {
-					failed++
-				}
-			},
-		)
-	})
-}
-
-func TestClose_OfBothListsRefusesOrEndsWhatRacesIt(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		var s *stand
-		var called atomic.Int32
-		var end End
-		var err error
-		var out Outcome[int]
-		Collide(Rounds(50_000), func() {
-			s = build(Options{Timeout: time.Hour, Shards: 1})
-			called.Store(0)
-		}, func() {
-			<-s.Done()
-			if err == nil {
-				require.EqualValues(t, 1, called.Load())
-				require.Equal(t, EndClosed, end)
-			} else {
-				require.ErrorIs(t, err, ErrClosed)
-				require.Zero(t, called.Load())
-			}
-			require.ErrorIs(t, out.Err, ErrClosed)
-			require.Equal(t, out.End == 0, errors.Is(out.Err, ErrNotParked))
-			require.Zero(t, s.Len())
-		},
-			func() { err = s.add(11, func(out Outcome[int]) { end = out.End; called.Add(1) }) },
-			func() { out, _ = s.wait(context.Background(), 12) },
-			func() { _ = s.Close() },
-		)
-	})
-}
-
-func TestDone_OfBothListsWaitsForCallbacksInTheQueue(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		synctest.Test(t, func(t *testing.T) {
-			s := build(Options{})
-			gate := make(chan struct{})
-			var outs Outcomes[int]
-			for key := 11; key <= 13; key++ {
-				require.NoError(t, s.add(key, func(out Outcome[int]) { <-gate; outs.Note(out) }))
-			}
-			go s.reach(13)
-			synctest.Wait()
-			require.NoError(t, s.Shutdown(t.Context()), "nothing is parked, and it waits for nobody's callback")
-			for range 3 {
-				require.False(t, IsClosed(s.Done()))
-				gate <- struct{}{}
-			}
-			<-s.Done()
-			require.Equal(t, []int{11, 12, 13}, outs.Keys())
-			s.audit(t)
-		})
-	})
 }

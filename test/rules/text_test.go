@@ -72,28 +72,44 @@ func TestEnums_EveryValueHasItsName(t *testing.T) {
 	assert.Equal(t, `{"timed out":3}`, string(asKeys))
 }
 
-// parkedJSON is what a reader of [Parked.MarshalJSON] decodes.
-type parkedJSON struct {
-	Key, Since, Deadline, Quorum string
-	Note                         *string
-	Acked, Missing               []string
-	Refused                      []struct{ Peer, Reason string }
+func TestUnknownVerdictHasAName(t *testing.T) {
+	t.Parallel()
+	assert.Equal(t, "undecided reached unreachable", fmt.Sprint(Undecided, " ", Reached, " ", Unreachable))
+	assert.Equal(t, "Verdict(0)", Verdict(0).String(), "the zero value is no verdict")
+	assert.Equal(t, "Verdict(255)", Verdict(255).String())
 }
 
-// parkedText returns p as JSON shows it, and fails the test if that is not valid.
-func parkedText[K comparable](t *testing.T, p Parked[K]) (text string, got parkedJSON) {
+func marshaled[T any](t *testing.T, v T) string {
 	t.Helper()
-	direct, err := p.MarshalJSON()
+	data, err := json.Marshal(v)
 	require.NoError(t, err)
-	require.True(t, json.Valid(direct), "%s", direct)
-	require.True(t, utf8.Valid(direct), "%q", direct)
-	nested, err := json.Marshal([]*Parked[K]{&p})
-	require.NoError(t, err)
-	decoder := json.NewDecoder(bytes.NewReader(direct))
-	decoder.DisallowUnknownFields()
-	require.NoError(t, decoder.Decode(&got))
-	require.Equal(t, "["+string(direct)+"]", string(nested))
-	return string(direct), got
+	return string(data)
+}
+
+func unmarshaled[T any](t *testing.T, data string) (v T) {
+	t.Helper()
+	require.NoError(t, json.Unmarshal([]byte(data), &v), data)
+	return v
+}
+
+func testEnumUnmarshal[E ~uint8](t *testing.T) {
+	for n := 0; n < 256; n += Sized(1, 5) {
+		want := map[E][]E{E(n): {E(n)}}
+		require.Equal(t, want, unmarshaled[map[E][]E](t, marshaled(t, want)))
+		require.Equal(t, want, unmarshaled[map[E][]E](t, fmt.Sprintf(`{"%d":[%d]}`, n, n)))
+	}
+	value := E(2)
+	require.NoError(t, json.Unmarshal([]byte("null"), &value))
+	for _, bad := range []string{`""`, `"maybe"`, `"Other(77)"`, `"End(77"`, `"End(256)"`, `256`, `-1`, `1.5`, `true`, `{}`} {
+		assert.ErrorContains(t, json.Unmarshal([]byte(bad), &value), strings.Trim(bad, `"`))
+	}
+	assert.Equal(t, E(2), value, "neither null nor an error changes it")
+}
+
+func TestEnums_Unmarshal(t *testing.T) {
+	t.Run("End", testEnumUnmarshal[End])
+	t.Run("AckResult", testEnumUnmarshal[AckResult])
+	t.Run("Verdict", testEnumUnmarshal[Verdict])
 }
 
 // logged returns v as both handlers of slog print it.
@@ -128,6 +144,80 @@ func parkedOn[K comparable](t *testing.T, key K, note any) Parked[K] {
 	require.NoError(t, l.Close())
 	p.Note = note
 	return p
+}
+
+func TestLogValue_OfWhatIsParked(t *testing.T) {
+	inJSON, inText := logged(t, parkedOn(t, "a b", ErrTest))
+	assert.JSONEq(t, `{"v": {"key": "a b", "since": "2024-02-29T23:59:59Z", "deadline": "2024-03-01T00:00:09Z", "note": "test reason",
+		"quorum": "2 of {1 2 3}", "acked": ["1"], "missing": ["2"], "refused": [{"peer": "3", "reason": "disk <full>"}]}}`, inJSON)
+	assert.Equal(t, `v.key="a b" v.since=2024-02-29T23:59:59.000Z v.deadline=2024-03-01T00:00:09.000Z v.note="test reason" `+
+		`v.quorum="2 of {1 2 3}" v.acked=[1] v.missing=[2] v.refused="3: disk <full>"`, inText)
+	assert.NotContains(t, inJSON, "payload")
+}
+
+func TestLogValue_OfAnOutcome(t *testing.T) {
+	clock := NewFakeClock(FakeStart)
+	l := New[string](Options{Clock: clock, Timeout: time.Second})
+	var out Outcome[string]
+	done := func(o Outcome[string]) { out = o }
+
+	require.NoError(t, l.Add("a", OfThree, done))
+	l.Nack("a", 2, errors.New("disk full"))
+	l.Nack("a", 3, errors.New("no route"))
+	inJSON, inText := logged(t, out)
+	assert.JSONEq(t, `{"v": {"key": "a", "end": "unreachable", "error": "waitlist: quorum is unreachable; peer 2: disk full; peer 3: no route",
+		"since": "2024-02-29T23:59:59Z", "quorum": "2 of {1 2 3}", "acked": [], "missing": ["1"],
+		"refused": [{"peer": "2", "reason": "disk full"}, {"peer": "3", "reason": "no route"}], "decider": "3"}}`, inJSON)
+	assert.Contains(t, inText, `v.acked=[] v.missing=[1] v.refused="2: disk full, 3: no route" v.decider=3`)
+
+	require.NoError(t, l.Add("b", OfThree, done))
+	clock.Advance(time.Second)
+	_, inText = logged(t, out)
+	assert.Equal(t, `v.key=b v.end="timed out" v.error="waitlist: timed out" v.since=2024-02-29T23:59:59.000Z `+
+		`v.quorum="2 of {1 2 3}" v.acked=[] v.missing="[1 2 3]"`, inText)
+
+	require.NoError(t, l.Add("c", External(), done))
+	l.Complete("c", "a secret")
+	_, inText = logged(t, out)
+	assert.Equal(t, `v.key=c v.end=completed v.since=2024-03-01T00:00:00.000Z v.quorum=external v.acked=[] v.missing=[]`, inText)
+
+	out, err := l.Wait(t.Context(), "d", Quorum{}, nil)
+	require.Error(t, err)
+	_, inText = logged(t, out)
+	assert.Equal(t, `v.key=d v.end="never parked" v.error="`+err.Error()+`"`, inText)
+	require.NoError(t, l.Close())
+}
+
+func TestLogValue_OfATally(t *testing.T) {
+	_, inText := logged(t, parkedOn(t, 1, nil).Tally)
+	assert.Equal(t, `v.quorum="2 of {1 2 3}" v.acked=[1] v.missing=[2] v.refused="3: disk <full>"`, inText)
+	inJSON, inText := logged(t, Tally{})
+	assert.Equal(t, "{}", inJSON, "there is nothing to tell")
+	assert.Empty(t, inText)
+}
+
+// parkedJSON is what a reader of [Parked.MarshalJSON] decodes.
+type parkedJSON struct {
+	Key, Since, Deadline, Quorum string
+	Note                         *string
+	Acked, Missing               []string
+	Refused                      []struct{ Peer, Reason string }
+}
+
+// parkedText returns p as JSON shows it, and fails the test if that is not valid.
+func parkedText[K comparable](t *testing.T, p Parked[K]) (text string, got parkedJSON) {
+	t.Helper()
+	direct, err := p.MarshalJSON()
+	require.NoError(t, err)
+	require.True(t, json.Valid(direct), "%s", direct)
+	require.True(t, utf8.Valid(direct), "%q", direct)
+	nested, err := json.Marshal([]*Parked[K]{&p})
+	require.NoError(t, err)
+	decoder := json.NewDecoder(bytes.NewReader(direct))
+	decoder.DisallowUnknownFields()
+	require.NoError(t, decoder.Decode(&got))
+	require.Equal(t, "["+string(direct)+"]", string(nested))
+	return string(direct), got
 }
 
 func TestParked_AsJSON(t *testing.T) {
@@ -228,103 +318,6 @@ func TestParked_ADeadlineThatNeverComesIsNever(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-func TestLogValue_OfWhatIsParked(t *testing.T) {
-	inJSON, inText := logged(t, parkedOn(t, "a b", ErrTest))
-	assert.JSONEq(t, `{"v": {"key": "a b", "since": "2024-02-29T23:59:59Z", "deadline": "2024-03-01T00:00:09Z", "note": "test reason",
-		"quorum": "2 of {1 2 3}", "acked": ["1"], "missing": ["2"], "refused": [{"peer": "3", "reason": "disk <full>"}]}}`, inJSON)
-	assert.Equal(t, `v.key="a b" v.since=2024-02-29T23:59:59.000Z v.deadline=2024-03-01T00:00:09.000Z v.note="test reason" `+
-		`v.quorum="2 of {1 2 3}" v.acked=[1] v.missing=[2] v.refused="3: disk <full>"`, inText)
-	assert.NotContains(t, inJSON, "payload")
-}
-
-func TestLogValue_OfAnOutcome(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
-	l := New[string](Options{Clock: clock, Timeout: time.Second})
-	var out Outcome[string]
-	done := func(o Outcome[string]) { out = o }
-
-	require.NoError(t, l.Add("a", OfThree, done))
-	l.Nack("a", 2, errors.New("disk full"))
-	l.Nack("a", 3, errors.New("no route"))
-	inJSON, inText := logged(t, out)
-	assert.JSONEq(t, `{"v": {"key": "a", "end": "unreachable", "error": "waitlist: quorum is unreachable; peer 2: disk full; peer 3: no route",
-		"since": "2024-02-29T23:59:59Z", "quorum": "2 of {1 2 3}", "acked": [], "missing": ["1"],
-		"refused": [{"peer": "2", "reason": "disk full"}, {"peer": "3", "reason": "no route"}], "decider": "3"}}`, inJSON)
-	assert.Contains(t, inText, `v.acked=[] v.missing=[1] v.refused="2: disk full, 3: no route" v.decider=3`)
-
-	require.NoError(t, l.Add("b", OfThree, done))
-	clock.Advance(time.Second)
-	_, inText = logged(t, out)
-	assert.Equal(t, `v.key=b v.end="timed out" v.error="waitlist: timed out" v.since=2024-02-29T23:59:59.000Z `+
-		`v.quorum="2 of {1 2 3}" v.acked=[] v.missing="[1 2 3]"`, inText)
-
-	require.NoError(t, l.Add("c", External(), done))
-	l.Complete("c", "a secret")
-	_, inText = logged(t, out)
-	assert.Equal(t, `v.key=c v.end=completed v.since=2024-03-01T00:00:00.000Z v.quorum=external v.acked=[] v.missing=[]`, inText)
-
-	out, err := l.Wait(t.Context(), "d", Quorum{}, nil)
-	require.Error(t, err)
-	_, inText = logged(t, out)
-	assert.Equal(t, `v.key=d v.end="never parked" v.error="`+err.Error()+`"`, inText)
-	require.NoError(t, l.Close())
-}
-
-func TestLogValue_OfATally(t *testing.T) {
-	_, inText := logged(t, parkedOn(t, 1, nil).Tally)
-	assert.Equal(t, `v.quorum="2 of {1 2 3}" v.acked=[1] v.missing=[2] v.refused="3: disk <full>"`, inText)
-	inJSON, inText := logged(t, Tally{})
-	assert.Equal(t, "{}", inJSON, "there is nothing to tell")
-	assert.Empty(t, inText)
-}
-
-type panicsInError struct{}
-
-func (panicsInError) Error() string { panic("in Error") }
-
-// Package safetext tests many more values. These show that keys and notes go through it.
-func TestText_HostileKeysAndNotesAreAlwaysValid(t *testing.T) {
-	cycle := map[string]any{}
-	cycle["self"] = cycle
-	for _, value := range []any{&cycle, panicsInError{}, math.NaN(), make(chan int), "a\xff\x00\n", strings.Repeat("x", Sized(1<<20, 1<<12))}[Sized(0, 1):] {
-		p := parkedOn[any](t, "key", value)
-		p.Key = value
-		_, got := parkedText(t, p)
-		require.Equal(t, safetext.Of(value), got.Key)
-		require.Equal(t, safetext.Of(value), *got.Note)
-		logged(t, p)
-		logged(t, Outcome[any]{Key: value, End: EndFailed, Err: panicsInError{}, Tally: p.Tally})
-	}
-}
-
-func TestText_ReasonsThatPanicAreText(t *testing.T) {
-	l := New[string](Options{Timeout: time.Hour})
-	var out Outcome[string]
-	require.NoError(t, l.Add("a", OfThree, func(o Outcome[string]) { out = o }))
-	l.Nack("a", 1, panicsInError{})
-	p, _ := l.Get("a")
-	_, got := parkedText(t, p)
-	require.Equal(t, "%!v(PANIC=Error method: in Error)", got.Refused[0].Reason)
-	l.Nack("a", 2, panicsInError{})
-	inJSON, _ := logged(t, out)
-	require.Contains(t, inJSON, `"end":"unreachable"`)
-	require.Contains(t, inJSON, "PANIC=Error method")
-	require.NoError(t, l.Close())
-}
-
-func marshaled[T any](t *testing.T, v T) string {
-	t.Helper()
-	data, err := json.Marshal(v)
-	require.NoError(t, err)
-	return string(data)
-}
-
-func unmarshaled[T any](t *testing.T, data string) (v T) {
-	t.Helper()
-	require.NoError(t, json.Unmarshal([]byte(data), &v), data)
-	return v
-}
-
 func TestJSON_ErrorTallyAndQuorumAreNotEmptyObjects(t *testing.T) {
 	var out Outcome[int]
 	l := New[int](Options{Clock: NewFakeClock(FakeStart)})
@@ -354,6 +347,10 @@ func TestJSON_ErrorTallyAndQuorumAreNotEmptyObjects(t *testing.T) {
 		assert.JSONEq(t, `{"v":`+test.want+`}`, inJSON)
 	}
 }
+
+type panicsInError struct{}
+
+func (panicsInError) Error() string { panic("in Error") }
 
 type unencodableError struct{ Retry func() }
 
@@ -394,29 +391,39 @@ func TestJSON_ARecordWithATallyOrQuorumDecodes(t *testing.T) {
 	assert.Equal(t, record{Ended: Ended{End: EndTimedOut}, Node: "a"}, unmarshaled[record](t, data))
 }
 
-func TestEnums_Unmarshal(t *testing.T) {
-	t.Run("End", testEnumUnmarshal[End])
-	t.Run("AckResult", testEnumUnmarshal[AckResult])
-	t.Run("Verdict", testEnumUnmarshal[Verdict])
-}
-
-func testEnumUnmarshal[E ~uint8](t *testing.T) {
-	for n := 0; n < 256; n += Sized(1, 5) {
-		want := map[E][]E{E(n): {E(n)}}
-		require.Equal(t, want, unmarshaled[map[E][]E](t, marshaled(t, want)))
-		require.Equal(t, want, unmarshaled[map[E][]E](t, fmt.Sprintf(`{"%d":[%d]}`, n, n)))
-	}
-	value := E(2)
-	require.NoError(t, json.Unmarshal([]byte("null"), &value))
-	for _, bad := range []string{`""`, `"maybe"`, `"Other(77)"`, `"End(77"`, `"End(256)"`, `256`, `-1`, `1.5`, `true`, `{}`} {
-		assert.ErrorContains(t, json.Unmarshal([]byte(bad), &value), strings.Trim(bad, `"`))
-	}
-	assert.Equal(t, E(2), value, "neither null nor an error changes it")
-}
-
 func TestPeerStatus_JSONShowsWhyAPeerIsDown(t *testing.T) {
 	got, err := json.Marshal([]PeerStatus{{Peer: 1, Down: ErrTest, Requests: 3, Answers: 2}, {Peer: 2}})
 	require.NoError(t, err)
 	require.JSONEq(t, `[{"Peer":"1","Down":"test reason","Requests":3,"Answers":2},
 		{"Peer":"2","Down":null,"Requests":0,"Answers":0}]`, string(got))
+}
+
+// Package safetext tests many more values. These show that keys and notes go through it.
+func TestText_HostileKeysAndNotesAreAlwaysValid(t *testing.T) {
+	cycle := map[string]any{}
+	cycle["self"] = cycle
+	for _, value := range []any{&cycle, panicsInError{}, math.NaN(), make(chan int), "a\xff\x00\n", strings.Repeat("x", Sized(1<<20, 1<<12))}[Sized(0, 1):] {
+		p := parkedOn[any](t, "key", value)
+		p.Key = value
+		_, got := parkedText(t, p)
+		require.Equal(t, safetext.Of(value), got.Key)
+		require.Equal(t, safetext.Of(value), *got.Note)
+		logged(t, p)
+		logged(t, Outcome[any]{Key: value, End: EndFailed, Err: panicsInError{}, Tally: p.Tally})
+	}
+}
+
+func TestText_ReasonsThatPanicAreText(t *testing.T) {
+	l := New[string](Options{Timeout: time.Hour})
+	var out Outcome[string]
+	require.NoError(t, l.Add("a", OfThree, func(o Outcome[string]) { out = o }))
+	l.Nack("a", 1, panicsInError{})
+	p, _ := l.Get("a")
+	_, got := parkedText(t, p)
+	require.Equal(t, "%!v(PANIC=Error method: in Error)", got.Refused[0].Reason)
+	l.Nack("a", 2, panicsInError{})
+	inJSON, _ := logged(t, out)
+	require.Contains(t, inJSON, `"end":"unreachable"`)
+	require.Contains(t, inJSON, "PANIC=Error method")
+	require.NoError(t, l.Close())
 }

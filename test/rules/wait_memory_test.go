@@ -2,12 +2,14 @@ package rules
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"runtime"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -15,135 +17,37 @@ import (
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
-// What a Wait brings along is used again by others, inside and outside of bubbles. The runtime ends a process that
-// uses a bubble's channel outside it, and in a bubble time stands still for a goroutine that blocks on another's.
-func TestWait_MemoryCrossesTheBorderOfABubble(t *testing.T) {
-	blocks := func(t *testing.T, l *WaitingList[int]) {
-		out, err := l.Wait(t.Context(), 1, External(), func() error {
-			go func() {
-				for range 100 { // mostly the Wait has blocked by then
-					runtime.Gosched()
-				}
-				l.Complete(1, nil)
-			}()
-			return nil
-		})
-		require.NoError(t, err)
-		require.Equal(t, EndCompleted, out.End)
-	}
-	own := func(t *testing.T) {
-		l := New[int](Options{Timeout: time.Hour})
-		blocks(t, l)
-		require.NoError(t, l.Close())
-	}
-	shared := New[int](Options{Clock: NewFakeClock(time.Time{})})
-	for i := range Sized(10, 2) {
-		marks := NewWatermarkList[int](0, Options{})
-		made := New[int](Options{}) // outside, and used in one bubble
-		clocked := New[int](Options{Clock: struct{ Clock }{SystemClock()}})
-		for _, wait := range []func(*testing.T){
-			own,
-			func(t *testing.T) { blocks(t, shared) },
-			func(t *testing.T) { blocks(t, made) },
-			func(t *testing.T) { blocks(t, clocked) },
-			func(t *testing.T) {
-				l := New[int](Options{})
-				out, _ := l.Wait(t.Context(), 1, External(), nil, Timeout(time.Second))
-				require.Equal(t, EndTimedOut, out.End)
-				require.NoError(t, l.Close())
-			},
-			func(t *testing.T) {
-				go func() {
-					for range 100 {
-						runtime.Gosched()
-					}
-					marks.Advance(1)
-				}()
-				_, err := marks.Wait(t.Context(), 1)
-				require.NoError(t, err)
-			},
-		} {
-			if i%2 == 1 { // nothing is left: the bubble makes what is used outside
-				runtime.GC()
-				runtime.GC()
-			}
-			synctest.Test(t, wait)
-			own(t) // uses what the bubble has left, and leaves a channel for the next
-		}
-	}
-	require.NoError(t, shared.Close())
-}
+type payloadError struct{ kept *[1 << 20]byte }
 
-func TestClaim_WaitAllocatesNothing(t *testing.T) {
-	if UnderRace() {
-		t.Skip("the race detector allocates")
-	}
-	l, w := New[uint64](Options{Timeout: time.Hour}), NewWatermarkList[uint64](0, Options{Timeout: time.Hour})
-	sent := make(chan uint64)
-	go func() { // the peers
-		for key := range sent {
-			l.Ack(key, 1)
-			l.Ack(key, 2)
-			w.Advance(key)
-		}
-	}()
-	defer close(sent)
-	key := uint64(0)
-	send := func() error { sent <- key; return nil }
-	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
-	defer cancel()
-	for name, wait := range map[string]func() error{
-		"WaitingList": func() error {
-			key++
-			_, err := l.Wait(ctx, key, OfThree, send)
-			return err
+func (e payloadError) Error() string { return fmt.Sprintf("%d bytes", len(e.kept)) }
+
+// The entry stays, since it settles or others wait for it.
+func TestWait_LetsGoOfWhatItHasReturned(t *testing.T) {
+	type payload = [1 << 20]byte
+	for name, wait := range map[string]func(l *WaitingList[int], p *payload){
+		"settling": func(l *WaitingList[int], p *payload) {
+			_, _ = l.Wait(t.Context(), 1, OfThree, func() error { l.Complete(1, p); return nil }, OnSettled(time.Hour, func(Tally) {}))
 		},
-		"with a timeout": func() error {
-			key++
-			_, err := l.Wait(ctx, key, OfThree, send, Timeout(time.Hour/2))
-			return err
-		},
-		"WatermarkList": func() error {
-			key++
-			_ = send()
-			_, err := w.Wait(ctx, key, Timeout(time.Hour/2))
-			return err
+		"joined": func(l *WaitingList[int], p *payload) {
+			ctx, cancel := context.WithCancelCause(t.Context())
+			_, _ = l.Wait(ctx, 1, OfThree, func() error {
+				cancel(payloadError{p})
+				return l.Join(1, Ignore)
+			})
 		},
 	} {
-		require.NoError(t, wait()) // what is used again is made once
-		var err error
-		assert.Zero(t, testing.AllocsPerRun(1000, func() {
-			if e := wait(); e != nil {
-				err = e
-			}
-		}), name)
-		require.NoError(t, err)
+		l := New[int](Options{Timeout: time.Hour})
+		var held weak.Pointer[payload]
+		func() {
+			p := new(payload)
+			held = weak.Make(p)
+			wait(l, p)
+		}()
+		runtime.GC()
+		require.True(t, held.Value() == nil, name)
+		require.True(t, l.Stats().Parked+l.Stats().Settling == 1, name)
+		require.NoError(t, l.Close())
 	}
-	require.NoError(t, l.Close())
-	require.NoError(t, w.Close())
-}
-
-// An ack has claimed the Wait when its ctx ends. It must not return, and leave its memory to others, before it is woken.
-func TestWait_ThatIsClaimedStaysUntilItIsWoken(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithCancel(t.Context())
-		clock, acking := NewHandClock(), false
-		clock.Bend = func(now time.Time) time.Time {
-			if acking { // OnEnd needs the time, between the claim and the waking
-				cancel()
-				synctest.Wait()
-			}
-			return now
-		}
-		l := New[int](Options{Clock: clock, OnEnd: func(Ended) {}})
-		var out Outcome[int]
-		go func() { out, _ = l.Wait(ctx, 1, Majority(1), nil) }()
-		synctest.Wait()
-		acking = true
-		require.Equal(t, AckDecided, l.Ack(1, 1))
-		synctest.Wait()
-		require.Equal(t, EndReached, out.End)
-	})
 }
 
 // A Wait uses the memory of one that is over. These must not meet in it.
@@ -213,4 +117,108 @@ func TestWait_IsSparedByASessionThatHeldAnEarlierOne(t *testing.T) {
 			require.Equal(t, EndReached, <-ends)
 		}
 	})
+}
+
+// An ack has claimed the Wait when its ctx ends. It must not return, and leave its memory to others, before it is woken.
+func TestWait_ThatIsClaimedStaysUntilItIsWoken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		clock, acking := NewHandClock(), false
+		clock.Bend = func(now time.Time) time.Time {
+			if acking { // OnEnd needs the time, between the claim and the waking
+				cancel()
+				synctest.Wait()
+			}
+			return now
+		}
+		l := New[int](Options{Clock: clock, OnEnd: func(Ended) {}})
+		var out Outcome[int]
+		go func() { out, _ = l.Wait(ctx, 1, Majority(1), nil) }()
+		synctest.Wait()
+		acking = true
+		require.Equal(t, AckDecided, l.Ack(1, 1))
+		synctest.Wait()
+		require.Equal(t, EndReached, out.End)
+	})
+}
+
+// An ack has claimed the Wait when its send fails. It must not recycle its memory before the ack has woken it.
+func TestWait_WhoseSendFailsAfterTheClaimStaysUntilItIsWoken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock, claimed, returned := NewHandClock(), make(chan struct{}), make(chan struct{})
+		l := New[int](Options{Clock: clock, OnEnd: func(Ended) {}})
+		go func() {
+			defer close(returned)
+			_, err := l.Wait(t.Context(), 1, All(1), func() error { <-claimed; return ErrTest })
+			assert.NoError(t, err)
+		}()
+		synctest.Wait()
+		clock.Bend = func(now time.Time) time.Time { // between the claim and the waking
+			close(claimed)
+			synctest.Wait()
+			assert.False(t, IsClosed(returned))
+			return now
+		}
+		l.Ack(1, 1)
+		<-returned
+	})
+}
+
+// What a Wait brings along is used again by others, inside and outside of bubbles. The runtime ends a process that
+// uses a bubble's channel outside it, and in a bubble time stands still for a goroutine that blocks on another's.
+func TestWait_MemoryCrossesTheBorderOfABubble(t *testing.T) {
+	blocks := func(t *testing.T, l *WaitingList[int]) {
+		out, err := l.Wait(t.Context(), 1, External(), func() error {
+			go func() {
+				for range 100 { // mostly the Wait has blocked by then
+					runtime.Gosched()
+				}
+				l.Complete(1, nil)
+			}()
+			return nil
+		})
+		require.NoError(t, err)
+		require.Equal(t, EndCompleted, out.End)
+	}
+	own := func(t *testing.T) {
+		l := New[int](Options{Timeout: time.Hour})
+		blocks(t, l)
+		require.NoError(t, l.Close())
+	}
+	shared := New[int](Options{Clock: NewFakeClock(time.Time{})})
+	for i := range Sized(10, 2) {
+		marks := NewWatermarkList[int](0, Options{})
+		made := New[int](Options{}) // outside, and used in one bubble
+		clocked := New[int](Options{Clock: struct{ Clock }{SystemClock()}})
+		for _, wait := range []func(*testing.T){
+			own,
+			func(t *testing.T) { blocks(t, shared) },
+			func(t *testing.T) { blocks(t, made) },
+			func(t *testing.T) { blocks(t, clocked) },
+			func(t *testing.T) {
+				l := New[int](Options{})
+				out, _ := l.Wait(t.Context(), 1, External(), nil, Timeout(time.Second))
+				require.Equal(t, EndTimedOut, out.End)
+				require.NoError(t, l.Close())
+			},
+			func(t *testing.T) {
+				go func() {
+					for range 100 {
+						runtime.Gosched()
+					}
+					marks.Advance(1)
+				}()
+				_, err := marks.Wait(t.Context(), 1)
+				require.NoError(t, err)
+			},
+		} {
+			if i%2 == 1 { // nothing is left: the bubble makes what is used outside
+				runtime.GC()
+				runtime.GC()
+			}
+			synctest.Test(t, wait)
+			own(t) // uses what the bubble has left, and leaves a channel for the next
+		}
+	}
+	require.NoError(t, shared.Close())
 }

@@ -1,11 +1,9 @@
 package rules
 
 import (
-	"errors"
 	"math"
 	"math/rand/v2"
 	"slices"
-	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -13,6 +11,66 @@ import (
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
+
+func TestAck_TellsWhatItDid(t *testing.T) {
+	w := NewWatermarkList[uint64](100, Unswept)
+	assert.Equal(t, AckNotMember, w.Ack(200, 1), "there is no rule")
+	SetRule(t, w, External())
+	assert.Equal(t, AckNotMember, w.Ack(200, 1), "an external rule has no members")
+	SetRule(t, w, OfThree)
+	for _, s := range []struct {
+		index uint64
+		peer  PeerID
+		want  AckResult
+		mark  uint64
+		why   string
+	}{
+		{50, 1, AckCounted, 100, "a first ack below the mark is counted"},
+		{50, 1, AckDuplicate, 100, "known"},
+		{49, 1, AckDuplicate, 100, "known, since acks are cumulative"},
+		{0, 2, AckCounted, 100, "a first ack of 0 is an ack"},
+		{0, 2, AckDuplicate, 100, "the second ack of 0"},
+		{90, 1, AckCounted, 100, "more, though below the mark"},
+		{100, 2, AckCounted, 100, "the mark itself"},
+		{120, 1, AckCounted, 100, "the second highest is still the mark"},
+		{120, 4, AckNotMember, 100, "a learner"},
+		{math.MaxUint64, 0, AckNotMember, 100, "0 is a peer like others"},
+		{110, 2, AckDecided, 110, "it moved the mark, with nothing parked"},
+		{110, 2, AckDuplicate, 110, "again"},
+		{110, 3, AckCounted, 110, "a first ack at the mark moves nothing"},
+		{111, 3, AckDecided, 111, "two have 111"},
+		{111, 2, AckCounted, 111, "the third to have 111"},
+		{120, 2, AckDecided, 120, ""},
+		{119, 3, AckCounted, 120, ""},
+		{120, 1, AckDuplicate, 120, ""},
+	} {
+		assert.Equal(t, s.want, w.Ack(s.index, s.peer), "ack of %d by %d: %s", s.index, s.peer, s.why)
+		assert.Equal(t, s.mark, w.Watermark(), "after ack of %d by %d", s.index, s.peer)
+	}
+	st := w.Stats()
+	assert.Equal(t, []uint64{5, 4, 0, 0}, []uint64{st.AcksDuplicate, st.AcksNotMember, st.AcksUnknown, st.AcksBeyond})
+	requireMatches(t, w, map[PeerID]uint64{1: 120, 2: 120, 3: 119}, 0, 4, math.MaxUint64)
+}
+
+func TestJoint_NeitherHalfMovesTheMarkAlone(t *testing.T) {
+	w := NewWatermarkList[uint32](0, Unswept)
+	var outs Outcomes[uint32]
+	ParkAt(t, w, outs.Note, 1, 2)
+	SetRule(t, w, AllOf(OfThree, Majority(4)))
+	assert.Equal(t, AckCounted, AckAt(w, 2, 1, 2))
+	assert.Equal(t, AckCounted, w.Ack(2, 3))
+	assert.Empty(t, outs.Keys())
+	assert.Equal(t, AckDecided, w.Ack(1, 4))
+	assert.Equal(t, []uint32{1}, outs.Keys())
+	assert.Equal(t, 1, SetRule(t, w, All(1)), "with the new half gone")
+
+	w = NewWatermarkList[uint32](0, Unswept)
+	SetRule(t, w, AllOf(OfThree, Majority(3, 4, 5)))
+	assert.Equal(t, AckCounted, AckAt(w, 9, 4, 5))
+	assert.Equal(t, AckCounted, w.Ack(9, 1))
+	assert.Equal(t, AckDecided, w.Ack(8, 3), "one answer, counted in both halves")
+	assert.EqualValues(t, 8, w.Watermark())
+}
 
 // The mark must be the commit index of the rule, counted from start, for any history of acks.
 func TestAck_CountsInEveryKindOfRuleFromEveryStart(t *testing.T) {
@@ -49,34 +107,6 @@ func TestAck_CountsInEveryKindOfRuleFromEveryStart(t *testing.T) {
 	}
 }
 
-// Each of three peers acks 3, 2, 5, 4, in every interleaving.
-func TestAck_OfCumulativeIndexesInAnyInterleaving(t *testing.T) {
-	acks := []uint64{3, 2, 5, 4}
-	for _, q := range []Quorum{OfThree, All(1, 2, 3), AtLeast(1, 1, 2, 3), Weighted(3, map[PeerID]uint64{1: 2, 2: 1, 3: 1})} {
-		var order []PeerID
-		rng := rand.New(rand.NewPCG(1, 2))
-		var walk func(left [4]int)
-		walk = func(left [4]int) {
-			switch {
-			case len(order) == 12:
-				ackInterleaved(t, q, acks, order)
-			case len(order) >= 6 && len(order) <= 10 && Quick() && rng.IntN(4) > 0:
-				return // a sample of about one in 1,000
-			}
-			for peer := PeerID(1); peer <= 3; peer++ {
-				if left[peer] > 0 {
-					left[peer]--
-					order = append(order, peer)
-					walk(left)
-					order = order[:len(order)-1]
-					left[peer]++
-				}
-			}
-		}
-		walk([4]int{0, 4, 4, 4})
-	}
-}
-
 func ackInterleaved(t *testing.T, q Quorum, acks []uint64, order []PeerID) {
 	w := NewWatermarkList[uint64](0, Unswept)
 	_, _ = w.SetQuorum(q, nil)
@@ -109,224 +139,152 @@ func ackInterleaved(t *testing.T, q Quorum, acks []uint64, order []PeerID) {
 	}
 }
 
-func TestJoint_NeitherHalfMovesTheMarkAlone(t *testing.T) {
-	w := NewWatermarkList[uint32](0, Unswept)
-	var outs Outcomes[uint32]
-	ParkAt(t, w, outs.Note, 1, 2)
-	SetRule(t, w, AllOf(OfThree, Majority(4)))
-	assert.Equal(t, AckCounted, AckAt(w, 2, 1, 2))
-	assert.Equal(t, AckCounted, w.Ack(2, 3))
-	assert.Empty(t, outs.Keys())
-	assert.Equal(t, AckDecided, w.Ack(1, 4))
-	assert.Equal(t, []uint32{1}, outs.Keys())
-	assert.Equal(t, 1, SetRule(t, w, All(1)), "with the new half gone")
-
-	w = NewWatermarkList[uint32](0, Unswept)
-	SetRule(t, w, AllOf(OfThree, Majority(3, 4, 5)))
-	assert.Equal(t, AckCounted, AckAt(w, 9, 4, 5))
-	assert.Equal(t, AckCounted, w.Ack(9, 1))
-	assert.Equal(t, AckDecided, w.Ack(8, 3), "one answer, counted in both halves")
-	assert.EqualValues(t, 8, w.Watermark())
-}
-
-func TestTruncate_LeavesItsIndexesToTheNextLeader(t *testing.T) {
-	w := NewWatermarkList[uint64](0, Unswept)
-	var first, second Outcomes[uint64]
-	cause := errors.New("another leader")
-	ParkAt(t, w, first.Note, 7)
-	n, err := w.Truncate(7, cause)
-	require.NoError(t, err)
-	assert.Equal(t, 1, n)
-	out := first.One(t)
-	assert.Equal(t, EndTruncated, out.End)
-	require.ErrorIs(t, out.Err, ErrTruncated)
-	require.ErrorIs(t, out.Err, cause)
-	require.NotErrorIs(t, out.Err, ErrNotParked)
-	ParkAt(t, w, second.Note, 7)
-	assert.Equal(t, 1, w.Advance(7))
-	assert.Equal(t, EndReached, second.One(t).End)
-	assert.Empty(t, first.Take())
-	Audit(t, w)
-}
-
-func TestTally_OfAWatermarkListNamesWhoHoldsTheIndex(t *testing.T) {
-	for name, c := range map[string]struct {
-		q     Quorum
-		extra []PeerID // besides 1, 2 and 3; they ack 13
-	}{
-		"three":   {OfThree, nil},
-		"seventy": {AllOf(OfThree, AtLeast(1, Span(0, 70)...)), append([]PeerID{0}, Span(4, 66)...)},
-		"weights": {Weighted(2, map[PeerID]uint64{1: 1, 2: 1, 3: 1, 9: 0}), []PeerID{9}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			w := NewWatermarkList(10, Unswept)
-			var outs Outcomes[int]
-			ParkAt(t, w, outs.Note, 13, 12, 11)
-			SetRule(t, w, c.q)
-			acked := func(tally Tally) []PeerID {
-				require.Equal(t, c.q.Members(), slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(tally.Acked()), tally.Missing()))))
-				for range tally.Refused() {
-					t.Error("nobody refuses")
+// Each of three peers acks 3, 2, 5, 4, in every interleaving.
+func TestAck_OfCumulativeIndexesInAnyInterleaving(t *testing.T) {
+	acks := []uint64{3, 2, 5, 4}
+	for _, q := range []Quorum{OfThree, All(1, 2, 3), AtLeast(1, 1, 2, 3), Weighted(3, map[PeerID]uint64{1: 2, 2: 1, 3: 1})} {
+		var order []PeerID
+		rng := rand.New(rand.NewPCG(1, 2))
+		var walk func(left [4]int)
+		walk = func(left [4]int) {
+			switch {
+			case len(order) == 12:
+				ackInterleaved(t, q, acks, order)
+			case len(order) >= 6 && len(order) <= 10 && Quick() && rng.IntN(4) > 0:
+				return // a sample of about one in 1,000
+			}
+			for peer := PeerID(1); peer <= 3; peer++ {
+				if left[peer] > 0 {
+					left[peer]--
+					order = append(order, peer)
+					walk(left)
+					order = order[:len(order)-1]
+					left[peer]++
 				}
-				for range tally.Responses() {
-					t.Error("nobody sends anything")
-				}
-				return slices.DeleteFunc(slices.Collect(tally.Acked()), func(p PeerID) bool { return slices.Contains(c.extra, p) })
 			}
-			AckAt(w, 13, c.extra...)
-			w.Ack(13, 1)
-			w.Ack(11, 3)
-			require.Equal(t, []PeerID{1, 3}, acked(outs.One(t).Tally))
-			parked := map[int]Parked[int]{}
-			for p := range w.All() {
-				parked[p.Key] = p
-			}
-			require.Equal(t, []PeerID{1}, acked(parked[12].Tally))
-			w.Ack(12, 2)
-			first := outs.One(t)
-			require.Equal(t, 12, first.Key)
-			require.Equal(t, []PeerID{1, 2}, acked(first.Tally), "the one that decided is in it")
-			decider, ok := first.Tally.Decider()
-			require.True(t, ok)
-			require.EqualValues(t, 2, decider)
-			require.Equal(t, c.q.Members(), first.Tally.Quorum().Members())
-
-			w.Advance(13)
-			last := outs.One(t)
-			require.Equal(t, []PeerID{1}, acked(last.Tally))
-			_, ok = last.Tally.Decider()
-			require.False(t, ok, "Advance is nobody's ack")
-			AckAt(w, 99, 1, 2, 3)
-			w.BeginTerm(0)
-			require.Equal(t, []PeerID{1}, acked(last.Tally), "a tally never changes")
-			require.Equal(t, []PeerID{1}, acked(parked[12].Tally))
-
-			SetRule(t, w, AllOf(c.q, All(1, 2, 3)))
-			AckAt(w, 200, 1, 2)
-			ParkAt(t, w, outs.Note, 150, 120, 5)
-			require.Equal(t, []PeerID{1, 2}, slices.Collect(outs.One(t).Tally.Acked()), "inside Add")
-			AckAt(w, 200, c.extra...)
-			SetRule(t, w, c.q)
-			list := outs.Take()
-			require.Len(t, list, 2)
-			for _, out := range list {
-				_, ok = out.Tally.Decider()
-				require.False(t, ok, "SetQuorum is nobody's ack")
-				require.Equal(t, []PeerID{1, 2}, acked(out.Tally))
-			}
-			ParkAt(t, w, outs.Note, 300)
-			w.FailAll(errors.New("other"))
-			require.Empty(t, acked(outs.One(t).Tally))
-		})
+		}
+		walk([4]int{0, 4, 4, 4})
 	}
 }
 
-// integerEnds runs at the ends of the range of a type of index.
-func integerEnds[I Integer](t *testing.T, lowest, highest I) {
-	t.Run("from "+strconv.FormatInt(int64(lowest), 10), func(t *testing.T) {
-		var outs Outcomes[I]
-		w := NewWatermarkList(lowest, Unswept)
-		require.Equal(t, lowest, w.Watermark())
-		ParkAt(t, w, outs.Note, lowest)
-		require.Equal(t, EndReached, outs.One(t).End, "all up to start is reached")
-
-		middle := lowest/2 + highest/2
-		ParkAt(t, w, outs.Note, highest, middle, lowest+1, highest-1, middle+1, highest, lowest+2, 1)
-		require.Equal(t, 8, w.Len())
-		require.Equal(t, AckNotMember, w.Ack(highest, 0))
-		SetRule(t, w, All(0))
-		_, known := w.Match(0)
-		require.False(t, known)
-		ParkAt(t, w, outs.Note, lowest)
-		require.Empty(t, slices.Collect(outs.One(t).Tally.Acked()), "nobody has acked, not even the lowest index")
-		require.Equal(t, AckCounted, w.Ack(lowest, 0), "a first ack below the mark is counted")
-		match, known := w.Match(0)
-		require.True(t, known)
-		require.Equal(t, lowest, match)
-		require.Equal(t, AckDuplicate, w.Ack(lowest, 0))
-
-		_, err := w.Truncate(lowest, nil)
-		require.ErrorIs(t, err, ErrBelowWatermark)
-		w.Appended(lowest)
-		require.Equal(t, []AckResult{AckBeyond, AckBeyond}, []AckResult{w.Ack(lowest+1, 0), w.Ack(highest, 0)})
-		w.Appended(lowest + 1)
-		require.Equal(t, AckBeyond, w.Ack(highest, 0))
-		require.Equal(t, AckDecided, w.Ack(lowest+1, 0))
-		require.Equal(t, lowest+1, w.Watermark())
-		w.Appended(highest)
-		_, err = w.SetQuorum(All(0, 1), map[PeerID]I{1: lowest})
-		require.ErrorIs(t, err, ErrBehind)
-		cut := len(outs.Keys())
-		for _, key := range outs.Keys() {
-			require.LessOrEqual(t, key, lowest+1)
-		}
-		n, err := w.Truncate(highest, nil)
-		require.NoError(t, err)
-		require.Equal(t, 2, n)
-		require.Equal(t, AckBeyond, w.Ack(highest, 0))
-		_, err = w.SetQuorum(All(0, 1), map[PeerID]I{1: highest})
-		require.ErrorIs(t, err, ErrBehind)
-		w.Appended(highest)
-		_, err = w.SetQuorum(All(0, 1), map[PeerID]I{1: highest})
-		require.NoError(t, err)
-		SetRule(t, w, All(0))
-		ParkAt(t, w, outs.Note, highest)
-		outs.Take()
-
-		require.Equal(t, AckDecided, w.Ack(highest, 0))
-		require.True(t, slices.IsSorted(outs.Keys()), "%v", outs.Keys())
-		require.Len(t, outs.Keys(), 7-cut)
-		require.Equal(t, highest, w.Watermark())
-		match, _ = w.Match(0)
-		require.Equal(t, highest, match)
-		require.Zero(t, w.Advance(lowest))
-		require.Zero(t, w.Advance(highest))
-		_, err = w.Truncate(highest, nil)
-		require.ErrorIs(t, err, ErrBelowWatermark)
-		w.Appended(lowest)
-		w.BeginTerm(highest)
-		require.Equal(t, AckCounted, w.Ack(highest, 0))
-		outs.Take()
-		ParkAt(t, w, outs.Note, lowest, highest, middle)
-		require.Len(t, outs.Take(), 3)
-		Audit(t, w)
-
-		w = NewWatermarkList(highest, Unswept)
-		require.Equal(t, highest, w.Watermark())
-		ParkAt(t, w, outs.Note, highest, lowest)
-		require.Len(t, outs.Take(), 2)
-	})
-}
-
-type offset int32
-
-func TestInteger_EndsOfEachType(t *testing.T) {
-	integerEnds[int](t, math.MinInt, math.MaxInt)
-	integerEnds[int32](t, math.MinInt32, math.MaxInt32)
-	integerEnds[int64](t, math.MinInt64, math.MaxInt64)
-	integerEnds[uint](t, 0, math.MaxUint)
-	integerEnds[uint32](t, 0, math.MaxUint32)
-	integerEnds[uint64](t, 0, math.MaxUint64)
-	integerEnds[offset](t, math.MinInt32, math.MaxInt32)
-	integerEnds(t, -5, 300)
-	integerEnds[offset](t, -1, 100)
-}
-
-func TestInteger_NegativeStartIsReached(t *testing.T) {
-	w := NewWatermarkList[int32](-3, Unswept)
-	var outs Outcomes[int32]
-	ParkAt(t, w, outs.Note, -3, -4, math.MinInt32)
-	assert.Len(t, outs.Take(), 3)
-	ParkAt(t, w, outs.Note, 0, -2, 1, -1)
+func TestBeginTerm_OldAcksNeverAddUpWithNewOnes(t *testing.T) {
+	w := NewWatermarkList(10, Unswept)
+	var outs Outcomes[int]
+	ParkAt(t, w, outs.Note, 12, 15, 20)
+	SetRule(t, w, OfThree)
+	w.Ack(20, 1)
+	w.BeginTerm(15)
+	requireMatches(t, w, nil, 1)
+	assert.Equal(t, 3, w.Len(), "what is parked stays")
+	assert.Equal(t, AckCounted, w.Ack(20, 2))
+	assert.Equal(t, AckCounted, w.Ack(14, 1), "counted as a first ack; two hold 14, but that is of an older term")
+	assert.Equal(t, 10, w.Watermark())
 	assert.Empty(t, outs.Keys())
-	assert.Equal(t, 2, w.Advance(-1))
+	assert.Equal(t, AckDecided, w.Ack(15, 3), "two hold 15, which is of this term, and all below with it")
+	assert.Equal(t, []int{12, 15}, outs.Keys())
+
+	// SetQuorum does not bring back what was forgotten, nor does it commit below first.
+	w.BeginTerm(20)
+	assert.Zero(t, SetRule(t, w, All(2)))
+	assert.Equal(t, AckCounted, w.Ack(19, 2))
+	assert.Zero(t, SetRule(t, w, AtLeast(1, 1, 2)))
+	assert.Equal(t, 15, w.Watermark())
+
+	// The last call counts, also with a lower first.
+	w.BeginTerm(17)
+	assert.Equal(t, AckCounted, w.Ack(16, 2))
+	assert.Equal(t, AckDecided, w.Ack(17, 2))
+	w.BeginTerm(math.MinInt)
+	assert.Equal(t, AckDecided, w.Ack(18, 2))
+
+	// Advance is not restricted.
+	w.BeginTerm(1000)
+	assert.Equal(t, 1, w.Advance(20))
+	assert.Equal(t, []int{12, 15, 20}, outs.Keys())
+	AuditMarks(t, w)
+
+	w = NewWatermarkList(0, Unswept)
+	w.BeginTerm(5) // before the first rule
 	SetRule(t, w, All(1))
-	assert.Equal(t, AckCounted, w.Ack(-7, 1))
-	assert.Equal(t, AckDecided, w.Ack(0, 1))
-	_, err := w.SetQuorum(All(1, 2), map[PeerID]int32{2: -7})
-	require.ErrorIs(t, err, ErrBehind)
-	w.Appended(-100)
-	assert.Equal(t, AckBeyond, w.Ack(1, 1))
-	w.Advance(7)
-	assert.Equal(t, []int32{-2, -1, 0, 1}, outs.Keys())
+	assert.Equal(t, AckCounted, w.Ack(4, 1))
+	assert.Zero(t, w.Watermark())
+	assert.Equal(t, AckDecided, w.Ack(5, 1))
+	assert.Equal(t, 5, w.Watermark())
+}
+
+// A mark that has gone too far cannot come back, so what nobody can hold is not believed.
+func TestAppended_AnAckBeyondTheLogIsAMistake(t *testing.T) {
+	w := NewWatermarkList(0, Unswept)
+	var outs Outcomes[int]
+	SetRule(t, w, OfThree)
+	ParkAt(t, w, outs.Note, 5, 10)
+	w.Appended(10)
+	for range 2 {
+		require.Equal(t, AckBeyond, AckAt(w, 1<<30, 1, 2))
+		require.Equal(t, AckBeyond, w.Ack(11, 3))
+	}
+	require.Equal(t, AckNotMember, w.Ack(11, 4), "a stranger is that first")
+	requireMatches(t, w, nil, 1, 2, 3)
+	require.Zero(t, w.Watermark())
+	require.EqualValues(t, 6, w.Stats().AcksBeyond)
+	require.Empty(t, outs.Keys())
+	require.Equal(t, AckDecided, AckAt(w, 10, 1, 3), "the end of the log itself is none")
+	require.Len(t, outs.Take(), 2)
+	ParkAt(t, w, outs.Note, 11)
+	require.Equal(t, 1, w.Len(), "10 is the mark, 11 is parked")
+	AuditMarks(t, w)
+}
+
+func TestAppended_EndsTheLogWhereItIsCut(t *testing.T) {
+	w, outs := NewWatermarkList(0, Unswept), Outcomes[int]{}
+	SetRule(t, w, All(1, 2))
+	w.Ack(30, 1)
+	w.Appended(20) // the first call also forgets what is beyond
+	requireMatches(t, w, map[PeerID]int{1: 20}, 2)
+	w.Appended(40)
+	require.Equal(t, AckCounted, w.Ack(35, 1))
+	w.Appended(50)
+	requireMatches(t, w, map[PeerID]int{1: 35}, 2)
+	w.Appended(25)
+	requireMatches(t, w, map[PeerID]int{1: 25}, 2)
+	require.Equal(t, AckBeyond, w.Ack(26, 2))
+	require.Equal(t, AckDecided, w.Ack(25, 2))
+
+	// It never ends below the mark, wherever that goes.
+	w.Appended(3)
+	requireMatches(t, w, map[PeerID]int{1: 25, 2: 25})
+	require.Equal(t, AckBeyond, w.Ack(26, 1))
+	w.Advance(40)
+	require.Equal(t, []AckResult{AckCounted, AckBeyond}, []AckResult{w.Ack(40, 1), w.Ack(41, 1)})
+	requireBehind(t, w, All(1, 2, 3), map[PeerID]int{3: 41}, "3")
+	n, err := w.SetQuorum(All(1, 2, 3), map[PeerID]int{3: 40, 2: 99})
+	require.NoError(t, err)
+	require.Zero(t, n)
+
+	// Truncate moves the end, and only down.
+	w.Appended(60)
+	ParkAt(t, w, outs.Note, 45, 55)
+	_, err = w.Truncate(50, nil)
+	require.NoError(t, err)
+	require.Equal(t, 55, outs.One(t).Key)
+	require.Equal(t, []AckResult{AckCounted, AckBeyond}, []AckResult{w.Ack(49, 1), w.Ack(50, 1)})
+	_, err = w.Truncate(100, nil)
+	require.NoError(t, err)
+	require.Equal(t, AckBeyond, w.Ack(50, 1))
+
+	// Neither Add nor Advance is limited; BeginTerm lifts the limit until the next call.
+	ParkAt(t, w, outs.Note, 500)
+	w.BeginTerm(51)
+	require.Equal(t, AckCounted, w.Ack(1000, 1))
+	w.Appended(70)
+	require.Equal(t, AckBeyond, w.Ack(71, 2))
+	requireMatches(t, w, map[PeerID]int{1: 70}, 2, 3)
+	require.Equal(t, 2, w.Advance(500))
+	AuditMarks(t, w)
+
+	w = NewWatermarkList(0, Unswept) // one that was not told is not limited by Truncate
+	SetRule(t, w, All(1))
+	_, err = w.Truncate(5, nil)
+	require.NoError(t, err)
+	require.Equal(t, AckDecided, w.Ack(9, 1))
 }

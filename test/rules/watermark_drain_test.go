@@ -17,96 +17,60 @@ import (
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
+// A mover calls what it has completed itself and a few hundred more. What others have added beyond that goes to a
+// goroutine of the list, in order, also after callbacks that exit and panic there. Done waits for it.
+func TestMoverIsNotHeldByWhatOthersComplete(t *testing.T) {
+	const last = 2000
+	reported := 0
+	list := NewWatermarkList(0, Options{
+		Timeout:     time.Hour,
+		ManualSweep: true, OnPanic: func(any, any, []byte) { reported++ },
+	})
+	begun, others, back := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	var order []int
+	add := func(index int, then func()) {
+		require.NoError(t, list.Add(index, func(out Outcome[int]) {
+			order = append(order, out.Key) // one after the other: nobody else writes
+			then()
+		}))
+	}
+	add(1, func() { close(begun); <-others })
+	for i := 2; i <= last; i++ {
+		then := func() {}
+		switch {
+		case i == last/2:
+			then = func() { <-back } // the mover has to be back by then
+		case i > last/2 && i%100 == 0:
+			then = runtime.Goexit
+		case i > last/2 && i%100 == 1:
+			then = func() { panic(i) }
+		}
+		add(i, then)
+	}
+
+	completed := 0
+	go func() {
+		completed = list.Advance(1)
+		close(back)
+	}()
+	<-begun
+	require.Equal(t, last-1, list.Advance(last), "and it does not wait for the other")
+	close(others)
+	<-back
+	require.Equal(t, 1, completed)
+	require.NoError(t, list.Close())
+	<-list.Done()
+
+	require.Len(t, order, last)
+	for i, index := range order {
+		require.Equal(t, i+1, index)
+	}
+	require.Equal(t, 10, reported)
+	Audit(t, list)
+}
+
 // drainLimit is how many callbacks of others a mover runs before it passes the rest to a goroutine.
 const drainLimit = 256
-
-func TestOrder_LateEntryCompletesInsideItsAdd(t *testing.T) {
-	w := NewWatermarkList[int](2, Unswept)
-	var log []string
-	note := func(s string) Callback[int] { return func(Outcome[int]) { log = append(log, s) } }
-	ParkAt(t, w, func(Outcome[int]) {
-		log = append(log, "3")
-		assert.Equal(t, 5, w.Watermark())
-		assert.Zero(t, w.Len(), "all were claimed before the first is called")
-		ParkAt(t, w, note("late"), 5)
-		log = append(log, "added")
-		assert.Zero(t, w.Advance(5))
-		ParkAt(t, w, note("6"), 6)
-		assert.Equal(t, 1, w.Advance(7), "claimed by this call, called by the one that drains")
-		log = append(log, "3 ends")
-	}, 3)
-	ParkAt(t, w, note("4"), 4)
-	ParkAt(t, w, note("5"), 5)
-	assert.Equal(t, 3, w.Advance(5))
-	assert.Equal(t, []string{"3", "late", "added", "3 ends", "4", "5", "6"}, log)
-	AuditMarks(t, w)
-}
-
-// stackDepth returns how many frames the goroutine has on its stack, up to 200.
-func stackDepth() int {
-	var frames [200]uintptr
-	return runtime.Callers(0, frames[:])
-}
-
-func TestNestedEnds_ChainOfMoversDoesNotGrowTheStack(t *testing.T) {
-	for name, mover := range map[string]func(w *WatermarkList[int], to int) int{
-		"Advance": func(w *WatermarkList[int], to int) int { return w.Advance(to) },
-		"Ack": func(w *WatermarkList[int], to int) int {
-			return map[AckResult]int{AckDecided: 1}[w.Ack(to, 1)]
-		},
-		"SetQuorum": func(w *WatermarkList[int], to int) int {
-			_, _ = w.SetQuorum(All(1, 2), nil)
-			w.Ack(to, 1)
-			n, _ := w.SetQuorum(All(1), nil)
-			return n
-		},
-	} {
-		w := NewWatermarkList(0, Unswept)
-		SetRule(t, w, All(1))
-		links := Sized(map[string]int{"Advance": 1_000_000}[name]+50_000, 600)
-		calls, depths := 0, map[int]int{}
-		var link Callback[int]
-		link = func(out Outcome[int]) {
-			calls++
-			if out.Key%500 == 2 {
-				depths[stackDepth()]++
-			}
-			if out.Key == links {
-				return
-			}
-			_ = w.Add(out.Key+1, link)
-			before := calls
-			if n := mover(w, out.Key+1); n != 1 || calls != before {
-				t.Errorf("%s returned %d and called %d at link %d", name, n, calls-before, out.Key)
-			}
-		}
-		ParkAt(t, w, link, 1)
-		mover(w, 1)
-		AwaitCalls(w)
-		require.Equal(t, links, calls, name)
-		require.LessOrEqual(t, len(depths), 2, "frames of the mover and of the goroutine, and how often: %v", depths)
-	}
-}
-
-func TestNestedEnds_AddsAtAReachedIndexDoNotGrowTheStackOfInOrder(t *testing.T) {
-	w := NewWatermarkList[int](10, Options{Timeout: time.Hour, Executor: InOrder()})
-	left, depths := Sized(200_000, 200), map[int]int{}
-	var link Callback[int]
-	link = func(Outcome[int]) {
-		if left--; left%Sized(500, 50) == 0 {
-			depths[stackDepth()]++
-		}
-		if left > 0 {
-			_ = w.Add(left%10, link)
-		}
-	}
-	ParkAt(t, w, link, 10)
-	AwaitCalls(w)
-	require.Zero(t, left)
-	require.Len(t, depths, 1, "frames and how often")
-	require.NoError(t, w.Close())
-	<-w.Done()
-}
 
 // Nobody who moves the mark is held without bound by what others move meanwhile.
 func TestCaptiveMover_CallsItsOwnAndOneBatchMore(t *testing.T) {
@@ -150,24 +114,6 @@ func TestCaptiveMover_CallsItsOwnAndOneBatchMore(t *testing.T) {
 	}
 }
 
-// The goroutine of the list has been started, but cannot run yet.
-func TestCaptiveMover_MovesAgainBeforeOthersTakeWhatItHasPassedOn(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	w := NewWatermarkList[int](0, Unswept)
-	const many = 3 * drainLimit
-	var outs Outcomes[int]
-	ParkAt(t, w, func(out Outcome[int]) { outs.Note(out); w.Advance(many) }, 1)
-	for index := range many {
-		ParkAt(t, w, outs.Note, index+2)
-	}
-	w.Advance(1)
-	w.Advance(many + 1)
-	AwaitCalls(w)
-	require.Len(t, outs.Keys(), many+1)
-	require.True(t, slices.IsSorted(outs.Keys()))
-	AuditMarks(t, w)
-}
-
 func TestCaptiveMover_ThreeReadersWithSlowCallbacksAreHeldForOneBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const slow = 200 * time.Microsecond // of the bubble's clock
@@ -201,102 +147,25 @@ func TestCaptiveMover_ThreeReadersWithSlowCallbacksAreHeldForOneBatch(t *testing
 	})
 }
 
-// A callback exits the goroutine of the list while a mover claims many Waits. The mover then finds a long backlog of others,
-// and nobody who is calling it: whoever comes next is on its way.
-func TestCaptiveMover_IsNotHeldForABacklogWhenACallbackExits(t *testing.T) {
-	many, chain := Sized(2000, drainLimit+50), drainLimit+10
-	for range Rounds(5) {
-		w := NewWatermarkList[int](0, Unswept)
-		var moving atomic.Bool
-		var waits sync.WaitGroup
-		back, held := make(chan struct{}), 0 // held: how many completions of others the mover has called
-		other := func(Outcome[int]) {
-			if calledBy("moveWaits") {
-				held++
-			}
+func TestBacklog_KeepsTheTimeOfItsDecisionAndUsesTheExecutor(t *testing.T) {
+	clock, runs := NewFakeClock(FakeStart), 0
+	var waited []time.Duration
+	w := NewWatermarkList(0, Options{
+		Timeout:  time.Hour,
+		Clock:    clock,
+		Executor: func(run func()) { runs++; run() },
+		OnEnd:    func(e Ended) { waited = append(waited, e.Waited) },
+	})
+	ParkAt(t, w, func(Outcome[int]) {
+		for index := 2; index <= 4; index++ {
+			clock.Advance(time.Second)
+			w.Advance(index)
 		}
-		var link Callback[int]
-		link = func(out Outcome[int]) {
-			if out.Key < chain { // beyond the mover's patience, so that a goroutine of the list goes on
-				ParkAt(t, w, link, out.Key+1)
-				w.Advance(out.Key + 1)
-				return
-			}
-			w.Advance(chain + many)
-			go func() {
-				defer close(back)
-				moving.Store(true)
-				moveWaits(w, chain+many+1)
-			}()
-			for !moving.Load() {
-				runtime.Gosched()
-			}
-			runtime.Goexit()
-		}
-		ParkAt(t, w, link, 1)
-		for i := range many {
-			ParkAt(t, w, other, chain+1+i)
-			waits.Go(func() { _, _ = w.Wait(t.Context(), chain+many+1) })
-		}
-		for w.Len() < 2*many+1 {
-			runtime.Gosched()
-		}
-		w.Advance(1)
-		<-back
-		waits.Wait()
-		AwaitCalls(w)
-		require.LessOrEqual(t, held, drainLimit)
-		AuditMarks(t, w)
-	}
-}
-
-func moveWaits(w *WatermarkList[int], to int) { w.Advance(to) }
-
-// calledBy tells whether a function of this file is on the stack.
-func calledBy(name string) bool {
-	stack := make([]byte, 1<<14)
-	return bytes.Contains(stack[:runtime.Stack(stack, false)], []byte("."+name+"("))
-}
-
-func TestCaptiveMover_WhatIsPassedOnSurvivesPanicsAndExits(t *testing.T) {
-	for _, own := range []int{1, 10} {
-		synctest.Test(t, func(t *testing.T) {
-			var told []any
-			w := NewWatermarkList[int](0, Options{Timeout: Forever, OnPanic: func(key, _ any, _ []byte) { told = append(told, key) }})
-			var got Outcomes[int]
-			const last = 1000
-			var link Callback[int]
-			link = func(out Outcome[int]) {
-				got.Note(out)
-				if next := out.Key + own; next <= last {
-					ParkAt(t, w, link, next)
-					w.Advance(next)
-				}
-				switch out.Key {
-				case 450, 451, 850:
-					panic(out.Key)
-				case 453, 454, 550, 1000:
-					runtime.Goexit()
-				}
-			}
-			for index := range own {
-				ParkAt(t, w, link, index+1)
-			}
-			how, _ := OutcomeOf(func() { w.Advance(own) })
-			require.Equal(t, Returns, how, "nothing of it comes up at the mover")
-			synctest.Wait()
-			require.Len(t, got.Keys(), last)
-			require.True(t, slices.IsSorted(got.Keys()))
-			require.Equal(t, []any{450, 451, 850}, told)
-			require.EqualValues(t, 3, w.Stats().CallbackPanics)
-			AuditMarks(t, w)
-			ParkAt(t, w, got.Note, 2000)
-			require.Equal(t, 1, w.Advance(2000))
-			require.Len(t, got.Keys(), last+1, "movers drain again")
-			require.NoError(t, w.Close())
-			<-w.Done()
-		})
-	}
+	}, 1)
+	ParkAt(t, w, Ignore, 2, 3)
+	w.Advance(1)
+	require.Equal(t, []time.Duration{0, time.Second, 2 * time.Second}, waited)
+	require.Equal(t, 3, runs)
 }
 
 func TestBlockedCallback_HoldsUpNobodyElse(t *testing.T) {
@@ -367,6 +236,84 @@ func TestBlockedCallback_HoldsUpNobodyElse(t *testing.T) {
 		require.Len(t, ended.Take(), 7)
 		AuditMarks(t, w)
 	})
+}
+
+func TestNestedEnds_ChainOfMoversDoesNotGrowTheStack(t *testing.T) {
+	for name, mover := range map[string]func(w *WatermarkList[int], to int) int{
+		"Advance": func(w *WatermarkList[int], to int) int { return w.Advance(to) },
+		"Ack": func(w *WatermarkList[int], to int) int {
+			return map[AckResult]int{AckDecided: 1}[w.Ack(to, 1)]
+		},
+		"SetQuorum": func(w *WatermarkList[int], to int) int {
+			_, _ = w.SetQuorum(All(1, 2), nil)
+			w.Ack(to, 1)
+			n, _ := w.SetQuorum(All(1), nil)
+			return n
+		},
+	} {
+		w := NewWatermarkList(0, Unswept)
+		SetRule(t, w, All(1))
+		links := Sized(map[string]int{"Advance": 1_000_000}[name]+50_000, 600)
+		calls, depths := 0, map[int]int{}
+		var link Callback[int]
+		link = func(out Outcome[int]) {
+			calls++
+			if out.Key%500 == 2 {
+				depths[stackDepth()]++
+			}
+			if out.Key == links {
+				return
+			}
+			_ = w.Add(out.Key+1, link)
+			before := calls
+			if n := mover(w, out.Key+1); n != 1 || calls != before {
+				t.Errorf("%s returned %d and called %d at link %d", name, n, calls-before, out.Key)
+			}
+		}
+		ParkAt(t, w, link, 1)
+		mover(w, 1)
+		AwaitCalls(w)
+		require.Equal(t, links, calls, name)
+		require.LessOrEqual(t, len(depths), 2, "frames of the mover and of the goroutine, and how often: %v", depths)
+	}
+}
+
+func TestNestedEnds_AddsAtAReachedIndexDoNotGrowTheStackOfInOrder(t *testing.T) {
+	w := NewWatermarkList[int](10, Options{Timeout: time.Hour, Executor: InOrder()})
+	left, depths := Sized(200_000, 200), map[int]int{}
+	var link Callback[int]
+	link = func(Outcome[int]) {
+		if left--; left%Sized(500, 50) == 0 {
+			depths[stackDepth()]++
+		}
+		if left > 0 {
+			_ = w.Add(left%10, link)
+		}
+	}
+	ParkAt(t, w, link, 10)
+	AwaitCalls(w)
+	require.Zero(t, left)
+	require.Len(t, depths, 1, "frames and how often")
+	require.NoError(t, w.Close())
+	<-w.Done()
+}
+
+// The goroutine of the list has been started, but cannot run yet.
+func TestCaptiveMover_MovesAgainBeforeOthersTakeWhatItHasPassedOn(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	w := NewWatermarkList[int](0, Unswept)
+	const many = 3 * drainLimit
+	var outs Outcomes[int]
+	ParkAt(t, w, func(out Outcome[int]) { outs.Note(out); w.Advance(many) }, 1)
+	for index := range many {
+		ParkAt(t, w, outs.Note, index+2)
+	}
+	w.Advance(1)
+	w.Advance(many + 1)
+	AwaitCalls(w)
+	require.Len(t, outs.Keys(), many+1)
+	require.True(t, slices.IsSorted(outs.Keys()))
+	AuditMarks(t, w)
 }
 
 // Callbacks append to the queue, from the stack of the drain and from other goroutines, and then unwind:
@@ -456,124 +403,138 @@ func TestPanic_ManyInARowWithOnPanicDoNotGrowTheStack(t *testing.T) {
 	assert.LessOrEqual(t, len(depths), 2, "frames of the mover and of the goroutine: %v", depths)
 }
 
-func TestOrder_TwoGoroutinesThatAdvanceByOneNeverOvertake(t *testing.T) {
-	n := Sized(20_000, 600)
-	for range Rounds(60) {
-		w := NewWatermarkList(0, Unswept)
-		var next, last, misplaced atomic.Int64
-		done := func(out Outcome[int]) {
-			if last.Swap(int64(out.Key)) != int64(out.Key-1) {
-				misplaced.Add(1)
-			}
-			if out.Key%500 == 0 {
-				runtime.Gosched() // so that they also interleave on one core
-			}
-		}
-		for index := range n {
-			if err := w.Add(index+1, done); err != nil {
-				t.Fatal(err)
-			}
-		}
-		var movers sync.WaitGroup
-		for range 2 {
-			movers.Go(func() {
-				for to := next.Add(1); to <= int64(n); to = next.Add(1) {
-					w.Advance(int(to))
+func TestCaptiveMover_WhatIsPassedOnSurvivesPanicsAndExits(t *testing.T) {
+	for _, own := range []int{1, 10} {
+		synctest.Test(t, func(t *testing.T) {
+			var told []any
+			w := NewWatermarkList[int](0, Options{Timeout: Forever, OnPanic: func(key, _ any, _ []byte) { told = append(told, key) }})
+			var got Outcomes[int]
+			const last = 1000
+			var link Callback[int]
+			link = func(out Outcome[int]) {
+				got.Note(out)
+				if next := out.Key + own; next <= last {
+					ParkAt(t, w, link, next)
+					w.Advance(next)
 				}
-			})
+				switch out.Key {
+				case 450, 451, 850:
+					panic(out.Key)
+				case 453, 454, 550, 1000:
+					runtime.Goexit()
+				}
+			}
+			for index := range own {
+				ParkAt(t, w, link, index+1)
+			}
+			how, _ := OutcomeOf(func() { w.Advance(own) })
+			require.Equal(t, Returns, how, "nothing of it comes up at the mover")
+			synctest.Wait()
+			require.Len(t, got.Keys(), last)
+			require.True(t, slices.IsSorted(got.Keys()))
+			require.Equal(t, []any{450, 451, 850}, told)
+			require.EqualValues(t, 3, w.Stats().CallbackPanics)
+			AuditMarks(t, w)
+			ParkAt(t, w, got.Note, 2000)
+			require.Equal(t, 1, w.Advance(2000))
+			require.Len(t, got.Keys(), last+1, "movers drain again")
+			require.NoError(t, w.Close())
+			<-w.Done()
+		})
+	}
+}
+
+func moveWaits(w *WatermarkList[int], to int) { w.Advance(to) }
+
+// calledBy tells whether a function of this file is on the stack.
+func calledBy(name string) bool {
+	stack := make([]byte, 1<<14)
+	return bytes.Contains(stack[:runtime.Stack(stack, false)], []byte("."+name+"("))
+}
+
+// A callback exits the goroutine of the list while a mover claims many Waits. The mover then finds a long backlog of others,
+// and nobody who is calling it: whoever comes next is on its way.
+func TestCaptiveMover_IsNotHeldForABacklogWhenACallbackExits(t *testing.T) {
+	many, chain := Sized(2000, drainLimit+50), drainLimit+10
+	for range Rounds(5) {
+		w := NewWatermarkList[int](0, Unswept)
+		var moving atomic.Bool
+		var waits sync.WaitGroup
+		back, held := make(chan struct{}), 0 // held: how many completions of others the mover has called
+		other := func(Outcome[int]) {
+			if calledBy("moveWaits") {
+				held++
+			}
 		}
-		movers.Wait()
+		var link Callback[int]
+		link = func(out Outcome[int]) {
+			if out.Key < chain { // beyond the mover's patience, so that a goroutine of the list goes on
+				ParkAt(t, w, link, out.Key+1)
+				w.Advance(out.Key + 1)
+				return
+			}
+			w.Advance(chain + many)
+			go func() {
+				defer close(back)
+				moving.Store(true)
+				moveWaits(w, chain+many+1)
+			}()
+			for !moving.Load() {
+				runtime.Gosched()
+			}
+			runtime.Goexit()
+		}
+		ParkAt(t, w, link, 1)
+		for i := range many {
+			ParkAt(t, w, other, chain+1+i)
+			waits.Go(func() { _, _ = w.Wait(t.Context(), chain+many+1) })
+		}
+		for w.Len() < 2*many+1 {
+			runtime.Gosched()
+		}
+		w.Advance(1)
+		<-back
+		waits.Wait()
 		AwaitCalls(w)
-		require.Zero(t, misplaced.Load())
-		require.EqualValues(t, n, last.Load())
+		require.LessOrEqual(t, held, drainLimit)
+		AuditMarks(t, w)
 	}
 }
 
-func TestBacklog_KeepsTheTimeOfItsDecisionAndUsesTheExecutor(t *testing.T) {
-	clock, runs := NewFakeClock(FakeStart), 0
-	var waited []time.Duration
-	w := NewWatermarkList(0, Options{
-		Timeout:  time.Hour,
-		Clock:    clock,
-		Executor: func(run func()) { runs++; run() },
-		OnEnd:    func(e Ended) { waited = append(waited, e.Waited) },
-	})
-	ParkAt(t, w, func(Outcome[int]) {
-		for index := 2; index <= 4; index++ {
-			clock.Advance(time.Second)
-			w.Advance(index)
+// A mover that finds the queue being drained leaves its completions there: nobody must have looked for the last time.
+func TestCompletionIsNotLeftInTheQueue(t *testing.T) {
+	list := NewWatermarkList(0, Options{ManualSweep: true})
+	index := 0
+	var calls atomic.Int32
+	first, second := closely(func() { list.Advance(index + 1) }, func() { list.Advance(index + 2) })
+	Collide(Rounds(40_000), func() {
+		calls.Store(0)
+		for i := range 2 {
+			require.NoError(t, list.Add(index+1+i, func(Outcome[int]) { calls.Add(1) }))
 		}
-	}, 1)
-	ParkAt(t, w, Ignore, 2, 3)
-	w.Advance(1)
-	require.Equal(t, []time.Duration{0, time.Second, 2 * time.Second}, waited)
-	require.Equal(t, 3, runs)
+	}, func() {
+		require.EqualValues(t, 2, calls.Load())
+		index += 2
+	}, first, second)
+	require.Zero(t, list.Stats().Running)
 }
 
-func TestTally_OfAnIndexThatWasReachedOnArrival(t *testing.T) {
-	for _, members := range []int{64, 65} {
-		w := NewWatermarkList(0, Unswept)
-		SetRule(t, w, AtLeast(1, Span(1, members)...))
-		w.Ack(1, PeerID(members))
-		out, err := w.Wait(t.Context(), 1)
-		require.NoError(t, err)
-		require.Equal(t, []PeerID{PeerID(members)}, slices.Collect(out.Tally.Acked()))
-		require.Equal(t, EndReached, out.Tally.End())
-		_, decided := out.Tally.Decider()
-		require.False(t, decided)
-	}
-}
-
-// A mover calls what it has completed itself and a few hundred more. What others have added beyond that goes to a
-// goroutine of the list, in order, also after callbacks that exit and panic there. Done waits for it.
-func TestMoverIsNotHeldByWhatOthersComplete(t *testing.T) {
-	const last = 2000
-	reported := 0
-	list := NewWatermarkList(0, Options{
-		Timeout:     time.Hour,
-		ManualSweep: true, OnPanic: func(any, any, []byte) { reported++ },
-	})
-	begun, others, back := make(chan struct{}), make(chan struct{}), make(chan struct{})
-	var order []int
-	add := func(index int, then func()) {
-		require.NoError(t, list.Add(index, func(out Outcome[int]) {
-			order = append(order, out.Key) // one after the other: nobody else writes
-			then()
-		}))
-	}
-	add(1, func() { close(begun); <-others })
-	for i := 2; i <= last; i++ {
-		then := func() {}
-		switch {
-		case i == last/2:
-			then = func() { <-back } // the mover has to be back by then
-		case i > last/2 && i%100 == 0:
-			then = runtime.Goexit
-		case i > last/2 && i%100 == 1:
-			then = func() { panic(i) }
-		}
-		add(i, then)
-	}
-
-	completed := 0
-	go func() {
-		completed = list.Advance(1)
-		close(back)
-	}()
-	<-begun
-	require.Equal(t, last-1, list.Advance(last), "and it does not wait for the other")
-	close(others)
-	<-back
-	require.Equal(t, 1, completed)
-	require.NoError(t, list.Close())
-	<-list.Done()
-
-	require.Len(t, order, last)
-	for i, index := range order {
-		require.Equal(t, i+1, index)
-	}
-	require.Equal(t, 10, reported)
-	Audit(t, list)
+// What one mover completes while another is just leaving is called by one of the two.
+func TestLostCompletion_OfMoversOneOfWhichIsLeaving(t *testing.T) {
+	w := NewWatermarkList(0, Options{Timeout: time.Hour})
+	to, called := 0, atomic.Int32{}
+	done := func(Outcome[int]) { called.Add(1) }
+	Collide(Rounds(600_000), func() {
+		called.Store(0)
+		to += 2
+		ParkAt(t, w, done, to-1, to)
+	}, func() {
+		require.EqualValues(t, 2, called.Load())
+	},
+		func() { w.Advance(to - 1) },
+		func() { w.Advance(to) },
+	)
+	Audit(t, w)
 }
 
 // Several movers hand the queue to each other and to the list's goroutine all the time: nothing is lost, and
@@ -610,4 +571,50 @@ func TestManyMoversLoseNoCompletion(t *testing.T) {
 	require.EqualValues(t, 2*entries, called.Load())
 	require.False(t, wrong.Load(), "a completion came out of order, or beside another")
 	Audit(t, list)
+}
+
+// A mover has called as many completions of others as it may, and leaves the rest to the list's goroutine. Meanwhile
+// another goroutine arms the timer, whose clock needs the list's lock, and then moves the mark as well.
+func TestMoverPassesOnBesideAnotherAndBesideTheTimer(t *testing.T) {
+	const own, patience, others = 1, 256, 300
+	var list *WatermarkList[int]
+	var arming, passed atomic.Bool
+	called := 0
+	Collide(Sized(5_000, 5), func() {
+		called = 0
+		arming.Store(false)
+		passed.Store(false)
+		clock := NewHandClock()
+		clock.Meddle = func(call TimerCall, d time.Duration, do func(time.Duration) bool) bool {
+			if call == Arm {
+				arming.Store(true)
+				for range 5_000 {
+					arming.Load()
+				}
+				list.Len()
+			}
+			return do(d)
+		}
+		list = NewWatermarkList(0, Options{Clock: clock})
+		for index := range own + others {
+			require.NoError(t, list.Add(index+1, func(Outcome[int]) {
+				if called++; called == 1 {
+					list.Advance(own + others)
+				}
+				for called == own+patience && !arming.Load() {
+					runtime.Gosched()
+				}
+				passed.Store(called > own+patience)
+			}, Timeout(Forever)))
+		}
+	}, func() {
+		AwaitCalls(list)
+		require.Equal(t, own+others, called)
+		AuditMarks(t, list)
+	}, func() { list.Advance(own) }, func() {
+		for index := 1000; index < 10_000 && !passed.Load(); index++ {
+			_ = list.Add(index, Ignore[int])
+			list.Advance(index)
+		}
+	})
 }

@@ -1,14 +1,12 @@
 package rules
 
 import (
-	"context"
 	"math/rand/v2"
 	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -72,6 +70,61 @@ func TestOrder_IsKeptWhenEntriesLeaveFromTheMiddle(t *testing.T) {
 		slices.SortFunc(want, byIndexThenRegistration)
 		require.Equal(t, want, got)
 		require.Equal(t, 300, left+len(got))
+	}
+}
+
+func TestOrder_LateEntryCompletesInsideItsAdd(t *testing.T) {
+	w := NewWatermarkList[int](2, Unswept)
+	var log []string
+	note := func(s string) Callback[int] { return func(Outcome[int]) { log = append(log, s) } }
+	ParkAt(t, w, func(Outcome[int]) {
+		log = append(log, "3")
+		assert.Equal(t, 5, w.Watermark())
+		assert.Zero(t, w.Len(), "all were claimed before the first is called")
+		ParkAt(t, w, note("late"), 5)
+		log = append(log, "added")
+		assert.Zero(t, w.Advance(5))
+		ParkAt(t, w, note("6"), 6)
+		assert.Equal(t, 1, w.Advance(7), "claimed by this call, called by the one that drains")
+		log = append(log, "3 ends")
+	}, 3)
+	ParkAt(t, w, note("4"), 4)
+	ParkAt(t, w, note("5"), 5)
+	assert.Equal(t, 3, w.Advance(5))
+	assert.Equal(t, []string{"3", "late", "added", "3 ends", "4", "5", "6"}, log)
+	AuditMarks(t, w)
+}
+
+func TestOrder_TwoGoroutinesThatAdvanceByOneNeverOvertake(t *testing.T) {
+	n := Sized(20_000, 600)
+	for range Rounds(60) {
+		w := NewWatermarkList(0, Unswept)
+		var next, last, misplaced atomic.Int64
+		done := func(out Outcome[int]) {
+			if last.Swap(int64(out.Key)) != int64(out.Key-1) {
+				misplaced.Add(1)
+			}
+			if out.Key%500 == 0 {
+				runtime.Gosched() // so that they also interleave on one core
+			}
+		}
+		for index := range n {
+			if err := w.Add(index+1, done); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var movers sync.WaitGroup
+		for range 2 {
+			movers.Go(func() {
+				for to := next.Add(1); to <= int64(n); to = next.Add(1) {
+					w.Advance(int(to))
+				}
+			})
+		}
+		movers.Wait()
+		AwaitCalls(w)
+		require.Zero(t, misplaced.Load())
+		require.EqualValues(t, n, last.Load())
 	}
 }
 
@@ -159,139 +212,4 @@ func TestMovers_OfTwoListsThatMoveEachOther(t *testing.T) {
 		wg.Wait()
 		require.EqualValues(t, 4, called.Load())
 	}
-}
-
-func TestAdvance_CountsWhatThisCallHasClaimed(t *testing.T) {
-	w := NewWatermarkList[int](0, Unswept)
-	each := Sized(20_000, 400)
-	var called, counted atomic.Int64
-	var add, move sync.WaitGroup
-	for g := range 2 {
-		add.Go(func() {
-			for i := range each {
-				_ = w.Add(2*i+g, func(Outcome[int]) { called.Add(1) }, Timeout(time.Hour))
-			}
-		})
-	}
-	var added atomic.Bool
-	for range 2 {
-		move.Go(func() {
-			for to := 0; !added.Load() || to < 2*each; to = min(to+1, 2*each) {
-				counted.Add(int64(w.Advance(to)))
-			}
-		})
-	}
-	add.Wait()
-	added.Store(true)
-	move.Wait()
-	AwaitCalls(w)
-	require.EqualValues(t, 2*each, called.Load())
-	require.LessOrEqual(t, counted.Load(), called.Load(), "the others completed inside their Adds")
-	require.EqualValues(t, 2*each, w.Stats().Reached)
-	Audit(t, w)
-
-	counted.Store(0) // with all of them parked before, the counts are exact
-	for i := range each {
-		ParkAt(t, w, Ignore, 2*each+1+i)
-	}
-	for g := range 2 {
-		move.Go(func() {
-			for to := 2 * each; to <= 3*each; to += 1 + g {
-				counted.Add(int64(w.Advance(to)))
-			}
-		})
-	}
-	move.Wait()
-	require.EqualValues(t, each, counted.Load())
-	AwaitCalls(w)
-}
-
-func TestWait_ItsContextAgainstAdvanceHasOneWinner(t *testing.T) {
-	w := NewWatermarkList(0, Options{Timeout: time.Hour})
-	index, claimed := 0, 0
-	var ctx context.Context
-	var cancel context.CancelFunc
-	var out Outcome[int]
-	seen := map[End]int{}
-	Collide(Rounds(20_000), func() {
-		index++
-		ctx, cancel = context.WithCancel(context.Background())
-	}, func() {
-		want := map[End]int{EndReached: 1}[out.End]
-		if st := w.Stats(); st.Reached-uint64(seen[EndReached]) == 1 && claimed == 0 {
-			want = 0 // it was reached before it was parked
-		}
-		require.Equal(t, want, claimed, "%v", out)
-		seen[out.End]++
-		require.Zero(t, w.Len())
-		if out.End == EndReached {
-			require.NoError(t, out.Err)
-		} else {
-			require.ErrorIs(t, out.Err, context.Canceled)
-		}
-	},
-		func() { out, _ = w.Wait(ctx, index) },
-		func() { claimed = w.Advance(index) },
-		func() { cancel() },
-	)
-	st := w.Stats()
-	assert.EqualValues(t, seen[EndReached], st.Reached)
-	assert.EqualValues(t, seen[EndCanceled], st.Canceled)
-	assert.EqualValues(t, seen[0], st.Refused)
-	Audit(t, w)
-}
-
-func TestLostWakeup_AddAndWaitAgainstEveryMover(t *testing.T) {
-	for name, move := range map[string]func(w *WatermarkList[int], to int){
-		"Advance":   func(w *WatermarkList[int], to int) { w.Advance(to) },
-		"Ack":       func(w *WatermarkList[int], to int) { w.Ack(to, 2) },
-		"SetQuorum": func(w *WatermarkList[int], _ int) { _, _ = w.SetQuorum(All(1), nil) },
-		"match": func(w *WatermarkList[int], to int) {
-			_, _ = w.SetQuorum(All(3), map[PeerID]int{3: to})
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			w := NewWatermarkList(0, Options{Timeout: time.Hour})
-			to, called, stray := 0, atomic.Int32{}, 0
-			done := func(Outcome[int]) { called.Add(1) }
-			Collide(Rounds(map[string]int{"Advance": 100_000, "Ack": 20_000, "SetQuorum": 20_000, "match": 20_000}[name]), func() {
-				to++
-				called.Store(0)
-				_, _ = w.SetQuorum(All(1, 2), nil)
-				w.Ack(to, 1)
-			}, func() {
-				require.EqualValues(t, 1, called.Load())
-				require.Zero(t, w.Len())
-				require.Equal(t, to, w.Watermark())
-			},
-				func() { move(w, to) },
-				func() { _ = w.Add(to, done) },
-				func() {
-					if out, _ := w.Wait(context.Background(), to); out.End != EndReached {
-						stray++
-					}
-				},
-			)
-			assert.Zero(t, stray)
-			Audit(t, w)
-		})
-	}
-}
-
-// What one mover completes while another is just leaving is called by one of the two.
-func TestLostCompletion_OfMoversOneOfWhichIsLeaving(t *testing.T) {
-	w := NewWatermarkList(0, Options{Timeout: time.Hour})
-	to, called := 0, atomic.Int32{}
-	done := func(Outcome[int]) { called.Add(1) }
-	Collide(Rounds(600_000), func() {
-		called.Store(0)
-		to += 2
-		ParkAt(t, w, done, to-1, to)
-	}, func() {
-		require.EqualValues(t, 2, called.Load())
-	},
-		func() { w.Advance(to - 1) },
-		func() { w.Advance(to) },
-	)
-	Audit(t, w)
 }

@@ -7,6 +7,8 @@ import (
 	"math/bits"
 	"runtime"
 	"slices"
+	"strconv"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -17,6 +19,169 @@ import (
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
+
+func TestAdvance_CompletesAllUpToAndNothingBeyond(t *testing.T) {
+	w := NewWatermarkList(0, Unswept)
+	var outs Outcomes[int]
+	ParkAt(t, w, outs.Note, 1, 3, 3, 4, 5, 5, 9)
+	assert.Zero(t, w.Advance(0))
+	assert.Equal(t, 1, w.Advance(2))
+	assert.Equal(t, 3, w.Advance(4))
+	assert.Equal(t, []int{1, 3, 3, 4}, outs.Keys())
+	assert.Equal(t, 3, w.Len())
+	assert.Equal(t, 3, w.Advance(1000))
+	assert.Equal(t, []int{1, 3, 3, 4, 5, 5, 9}, outs.Keys())
+	AuditMarks(t, w)
+}
+
+func TestWatermark_NeverFalls(t *testing.T) {
+	w := NewWatermarkList(10, Unswept)
+	assert.Zero(t, w.Advance(10))
+	assert.Zero(t, w.Advance(-10))
+	assert.Equal(t, 10, w.Watermark())
+	w.Advance(20)
+	ParkAt(t, w, Ignore, 21)
+	for _, lower := range []int{20, 19, 10, 0, math.MinInt} {
+		assert.Zero(t, w.Advance(lower))
+		assert.Equal(t, 20, w.Watermark())
+	}
+	SetRule(t, w, OfThree)
+	AckAt(w, 30, 1, 2)
+	assert.Equal(t, 30, w.Watermark())
+	assert.NotEqual(t, AckDecided, w.Ack(25, 3))
+	assert.Zero(t, SetRule(t, w, All(1, 2, 3, 4)), "the commit index of a rule with laggards is lower")
+	assert.Equal(t, 30, w.Watermark())
+	assert.Equal(t, AckCounted, w.Ack(29, 4), "all hold 25, but 30 has been reached")
+	assert.Equal(t, 30, w.Watermark())
+	w.BeginTerm(5)
+	AckAt(w, 12, 1, 2, 3, 4)
+	w.Appended(15)
+	assert.Equal(t, 30, w.Watermark())
+	require.NoError(t, w.Close())
+	assert.Zero(t, w.Advance(40))
+	assert.Equal(t, 40, w.Watermark(), "a closed list can still be told")
+}
+
+func TestAdd_AtOrBelowTheMarkCompletesBeforeItReturns(t *testing.T) {
+	clock := NewFakeClock(FakeStart)
+	w := NewWatermarkList(10, Options{Clock: clock, Capacity: 1})
+	ParkAt(t, w, Ignore, 11) // full
+	var session Session
+	var outs Outcomes[int]
+	clock.Advance(time.Second)
+	for name, opts := range map[string][]AddOption{
+		"plain": nil, "in a session": {InSession(&session)}, "nil session": {InSession(nil)}, "noted": {Note(1)},
+		"with a timeout": {Timeout(1)}, "with no time left": {Timeout(0)}, "overdue": {Timeout(-1), InSession(&session)},
+		"reminded": {Remind(1, func(Tally) time.Duration { t.Error("it is not parked"); return 0 })},
+	} {
+		for _, index := range []int{10, 9, 0, -1, math.MinInt} {
+			require.NoError(t, w.Add(index, outs.Note, opts...), name)
+			out := outs.One(t)
+			assert.Equal(t, index, out.Key)
+			assert.Equal(t, EndReached, out.End)
+			require.NoError(t, out.Err)
+			assert.True(t, out.Since.Equal(FakeStart.Add(time.Second)))
+			out, err := w.Wait(t.Context(), index, opts...)
+			require.NoError(t, err, name)
+			assert.Equal(t, EndReached, out.End)
+			assert.Equal(t, index, out.Key)
+		}
+		assert.Zero(t, session.Len())
+	}
+	assert.Equal(t, 1, w.Len())
+	assert.EqualValues(t, 80, w.Stats().Reached)
+	assert.EqualValues(t, 81, w.Stats().Added)
+	assert.Equal(t, 1, clock.Armed(), "only for what is parked")
+	clock.Advance(1)
+
+	how, value := OutcomeOf(func() { _ = w.Add(5, PanicsWithKey, InSession(&session)) })
+	require.Equal(t, Panics, how)
+	require.Equal(t, "key 5", value)
+	how, _ = OutcomeOf(func() { _ = w.Add(10, func(Outcome[int]) { runtime.Goexit() }, InSession(&session)) })
+	require.Equal(t, Exits, how)
+	assert.Zero(t, session.Len())
+	assert.EqualValues(t, 1, w.Stats().CallbackPanics)
+	require.Equal(t, 1, w.Advance(11), "nothing is left locked")
+	AuditMarks(t, w)
+	require.NoError(t, w.Close())
+	<-w.Done()
+}
+
+func TestAdd_GivesTheFirstReasonThatApplies(t *testing.T) {
+	cause := errors.New("cause")
+	reasons := []error{ErrNilCallback, ErrInvalidOption, ErrClosed, ErrSessionEnded, ErrTimeout, ErrFull}
+	for set := range 1 << 7 { // each reason by a bit, in their order; bit 4: the index is reached
+		synctest.Test(t, func(t *testing.T) {
+			has := func(bit int) bool { return set>>bit&1 != 0 }
+			w := NewWatermarkList(10, Options{Capacity: 1, ManualSweep: true})
+			defer w.Close()
+			var outs Outcomes[int]
+			var session Session
+			done, index, opts := outs.Note, 60, []AddOption{InSession(&session)}
+			want := slices.Concat(reasons[:4], []error{nil}, reasons[4:], []error{nil})[min(7, bits.TrailingZeros(uint(set)))]
+			if has(6) {
+				ParkAt(t, w, Ignore, 50)
+			}
+			if has(5) {
+				opts = append(opts, Timeout(-1))
+			}
+			if has(4) {
+				index = 10
+			}
+			if has(3) {
+				session.End(cause)
+			}
+			if has(2) { // with patience, so that a full list stays full
+				go func() { _ = w.Shutdown(context.Background()) }()
+				synctest.Wait()
+			}
+			if has(1) {
+				opts = append(opts, []AddOption{OrJoin(), OnSettled(1, func(Tally) {}), Remind(0, nil)}[set%3])
+			}
+			before := w.Stats()
+			check := func(err error) {
+				t.Helper()
+				if want == nil {
+					require.NoError(t, err)
+					return
+				}
+				require.ErrorIs(t, err, ErrNotParked)
+				for _, reason := range reasons {
+					require.Equal(t, reason == want, errors.Is(err, reason), "%07b: %v", set, err)
+				}
+				require.Equal(t, want == ErrSessionEnded, errors.Is(err, cause))
+				require.Empty(t, outs.Keys())
+				before.Refused++
+				require.Equal(t, before, w.Stats())
+			}
+			if has(0) {
+				check(w.Add(index, nil, opts...))
+				w.FailAll(nil)
+				return
+			}
+			check(w.Add(index, done, opts...))
+			if want != nil || has(4) {
+				out, err := w.Wait(t.Context(), index, opts...)
+				require.Equal(t, want != nil, out.End == 0)
+				require.Equal(t, err, out.Err)
+				require.Equal(t, index, out.Key)
+				check(err)
+			}
+			ctx, cancel := context.WithCancelCause(t.Context()) // one that is over comes first of all
+			cancel(cause)
+			out, err := w.Wait(ctx, index, opts...)
+			require.Zero(t, out.End)
+			for _, target := range []error{ErrNotParked, context.Canceled, cause} {
+				require.ErrorIs(t, err, target)
+			}
+			require.NotErrorIs(t, err, ErrInvalidOption)
+			w.FailAll(nil)
+			require.Zero(t, session.Len())
+			synctest.Wait() // Shutdown has returned
+			AuditMarks(t, w)
+		})
+	}
+}
 
 type marks = *WatermarkList[int]
 
@@ -144,245 +309,194 @@ func TestLostWakeup_EveryWayToMoveTheMarkWakesAlone(t *testing.T) {
 	}
 }
 
-func TestWatermark_NeverFalls(t *testing.T) {
-	w := NewWatermarkList(10, Unswept)
-	assert.Zero(t, w.Advance(10))
-	assert.Zero(t, w.Advance(-10))
-	assert.Equal(t, 10, w.Watermark())
-	w.Advance(20)
-	ParkAt(t, w, Ignore, 21)
-	for _, lower := range []int{20, 19, 10, 0, math.MinInt} {
-		assert.Zero(t, w.Advance(lower))
-		assert.Equal(t, 20, w.Watermark())
-	}
-	SetRule(t, w, OfThree)
-	AckAt(w, 30, 1, 2)
-	assert.Equal(t, 30, w.Watermark())
-	assert.NotEqual(t, AckDecided, w.Ack(25, 3))
-	assert.Zero(t, SetRule(t, w, All(1, 2, 3, 4)), "the commit index of a rule with laggards is lower")
-	assert.Equal(t, 30, w.Watermark())
-	assert.Equal(t, AckCounted, w.Ack(29, 4), "all hold 25, but 30 has been reached")
-	assert.Equal(t, 30, w.Watermark())
-	w.BeginTerm(5)
-	AckAt(w, 12, 1, 2, 3, 4)
-	w.Appended(15)
-	assert.Equal(t, 30, w.Watermark())
-	require.NoError(t, w.Close())
-	assert.Zero(t, w.Advance(40))
-	assert.Equal(t, 40, w.Watermark(), "a closed list can still be told")
+func TestInteger_NegativeStartIsReached(t *testing.T) {
+	w := NewWatermarkList[int32](-3, Unswept)
+	var outs Outcomes[int32]
+	ParkAt(t, w, outs.Note, -3, -4, math.MinInt32)
+	assert.Len(t, outs.Take(), 3)
+	ParkAt(t, w, outs.Note, 0, -2, 1, -1)
+	assert.Empty(t, outs.Keys())
+	assert.Equal(t, 2, w.Advance(-1))
+	SetRule(t, w, All(1))
+	assert.Equal(t, AckCounted, w.Ack(-7, 1))
+	assert.Equal(t, AckDecided, w.Ack(0, 1))
+	_, err := w.SetQuorum(All(1, 2), map[PeerID]int32{2: -7})
+	require.ErrorIs(t, err, ErrBehind)
+	w.Appended(-100)
+	assert.Equal(t, AckBeyond, w.Ack(1, 1))
+	w.Advance(7)
+	assert.Equal(t, []int32{-2, -1, 0, 1}, outs.Keys())
 }
 
-func TestAdvance_CompletesAllUpToAndNothingBeyond(t *testing.T) {
-	w := NewWatermarkList(0, Unswept)
-	var outs Outcomes[int]
-	ParkAt(t, w, outs.Note, 1, 3, 3, 4, 5, 5, 9)
-	assert.Zero(t, w.Advance(0))
-	assert.Equal(t, 1, w.Advance(2))
-	assert.Equal(t, 3, w.Advance(4))
-	assert.Equal(t, []int{1, 3, 3, 4}, outs.Keys())
-	assert.Equal(t, 3, w.Len())
-	assert.Equal(t, 3, w.Advance(1000))
-	assert.Equal(t, []int{1, 3, 3, 4, 5, 5, 9}, outs.Keys())
-	AuditMarks(t, w)
-}
+// integerEnds runs at the ends of the range of a type of index.
+func integerEnds[I Integer](t *testing.T, lowest, highest I) {
+	t.Run("from "+strconv.FormatInt(int64(lowest), 10), func(t *testing.T) {
+		var outs Outcomes[I]
+		w := NewWatermarkList(lowest, Unswept)
+		require.Equal(t, lowest, w.Watermark())
+		ParkAt(t, w, outs.Note, lowest)
+		require.Equal(t, EndReached, outs.One(t).End, "all up to start is reached")
 
-func TestAdd_AtOrBelowTheMarkCompletesBeforeItReturns(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
-	w := NewWatermarkList(10, Options{Clock: clock, Capacity: 1})
-	ParkAt(t, w, Ignore, 11) // full
-	var session Session
-	var outs Outcomes[int]
-	clock.Advance(time.Second)
-	for name, opts := range map[string][]AddOption{
-		"plain": nil, "in a session": {InSession(&session)}, "nil session": {InSession(nil)}, "noted": {Note(1)},
-		"with a timeout": {Timeout(1)}, "with no time left": {Timeout(0)}, "overdue": {Timeout(-1), InSession(&session)},
-		"reminded": {Remind(1, func(Tally) time.Duration { t.Error("it is not parked"); return 0 })},
-	} {
-		for _, index := range []int{10, 9, 0, -1, math.MinInt} {
-			require.NoError(t, w.Add(index, outs.Note, opts...), name)
-			out := outs.One(t)
-			assert.Equal(t, index, out.Key)
-			assert.Equal(t, EndReached, out.End)
-			require.NoError(t, out.Err)
-			assert.True(t, out.Since.Equal(FakeStart.Add(time.Second)))
-			out, err := w.Wait(t.Context(), index, opts...)
-			require.NoError(t, err, name)
-			assert.Equal(t, EndReached, out.End)
-			assert.Equal(t, index, out.Key)
+		middle := lowest/2 + highest/2
+		ParkAt(t, w, outs.Note, highest, middle, lowest+1, highest-1, middle+1, highest, lowest+2, 1)
+		require.Equal(t, 8, w.Len())
+		require.Equal(t, AckNotMember, w.Ack(highest, 0))
+		SetRule(t, w, All(0))
+		_, known := w.Match(0)
+		require.False(t, known)
+		ParkAt(t, w, outs.Note, lowest)
+		require.Empty(t, slices.Collect(outs.One(t).Tally.Acked()), "nobody has acked, not even the lowest index")
+		require.Equal(t, AckCounted, w.Ack(lowest, 0), "a first ack below the mark is counted")
+		match, known := w.Match(0)
+		require.True(t, known)
+		require.Equal(t, lowest, match)
+		require.Equal(t, AckDuplicate, w.Ack(lowest, 0))
+
+		_, err := w.Truncate(lowest, nil)
+		require.ErrorIs(t, err, ErrBelowWatermark)
+		w.Appended(lowest)
+		require.Equal(t, []AckResult{AckBeyond, AckBeyond}, []AckResult{w.Ack(lowest+1, 0), w.Ack(highest, 0)})
+		w.Appended(lowest + 1)
+		require.Equal(t, AckBeyond, w.Ack(highest, 0))
+		require.Equal(t, AckDecided, w.Ack(lowest+1, 0))
+		require.Equal(t, lowest+1, w.Watermark())
+		w.Appended(highest)
+		_, err = w.SetQuorum(All(0, 1), map[PeerID]I{1: lowest})
+		require.ErrorIs(t, err, ErrBehind)
+		cut := len(outs.Keys())
+		for _, key := range outs.Keys() {
+			require.LessOrEqual(t, key, lowest+1)
 		}
-		assert.Zero(t, session.Len())
-	}
-	assert.Equal(t, 1, w.Len())
-	assert.EqualValues(t, 80, w.Stats().Reached)
-	assert.EqualValues(t, 81, w.Stats().Added)
-	assert.Equal(t, 1, clock.Armed(), "only for what is parked")
-	clock.Advance(1)
+		n, err := w.Truncate(highest, nil)
+		require.NoError(t, err)
+		require.Equal(t, 2, n)
+		require.Equal(t, AckBeyond, w.Ack(highest, 0))
+		_, err = w.SetQuorum(All(0, 1), map[PeerID]I{1: highest})
+		require.ErrorIs(t, err, ErrBehind)
+		w.Appended(highest)
+		_, err = w.SetQuorum(All(0, 1), map[PeerID]I{1: highest})
+		require.NoError(t, err)
+		SetRule(t, w, All(0))
+		ParkAt(t, w, outs.Note, highest)
+		outs.Take()
 
-	how, value := OutcomeOf(func() { _ = w.Add(5, PanicsWithKey, InSession(&session)) })
-	require.Equal(t, Panics, how)
-	require.Equal(t, "key 5", value)
-	how, _ = OutcomeOf(func() { _ = w.Add(10, func(Outcome[int]) { runtime.Goexit() }, InSession(&session)) })
-	require.Equal(t, Exits, how)
-	assert.Zero(t, session.Len())
-	assert.EqualValues(t, 1, w.Stats().CallbackPanics)
-	require.Equal(t, 1, w.Advance(11), "nothing is left locked")
-	AuditMarks(t, w)
-	require.NoError(t, w.Close())
-	<-w.Done()
+		require.Equal(t, AckDecided, w.Ack(highest, 0))
+		require.True(t, slices.IsSorted(outs.Keys()), "%v", outs.Keys())
+		require.Len(t, outs.Keys(), 7-cut)
+		require.Equal(t, highest, w.Watermark())
+		match, _ = w.Match(0)
+		require.Equal(t, highest, match)
+		require.Zero(t, w.Advance(lowest))
+		require.Zero(t, w.Advance(highest))
+		_, err = w.Truncate(highest, nil)
+		require.ErrorIs(t, err, ErrBelowWatermark)
+		w.Appended(lowest)
+		w.BeginTerm(highest)
+		require.Equal(t, AckCounted, w.Ack(highest, 0))
+		outs.Take()
+		ParkAt(t, w, outs.Note, lowest, highest, middle)
+		require.Len(t, outs.Take(), 3)
+		Audit(t, w)
+
+		w = NewWatermarkList(highest, Unswept)
+		require.Equal(t, highest, w.Watermark())
+		ParkAt(t, w, outs.Note, highest, lowest)
+		require.Len(t, outs.Take(), 2)
+	})
 }
 
-func TestAdd_GivesTheFirstReasonThatApplies(t *testing.T) {
-	cause := errors.New("cause")
-	reasons := []error{ErrNilCallback, ErrInvalidOption, ErrClosed, ErrSessionEnded, ErrTimeout, ErrFull}
-	for set := range 1 << 7 { // each reason by a bit, in their order; bit 4: the index is reached
-		synctest.Test(t, func(t *testing.T) {
-			has := func(bit int) bool { return set>>bit&1 != 0 }
-			w := NewWatermarkList(10, Options{Capacity: 1, ManualSweep: true})
-			defer w.Close()
-			var outs Outcomes[int]
-			var session Session
-			done, index, opts := outs.Note, 60, []AddOption{InSession(&session)}
-			want := slices.Concat(reasons[:4], []error{nil}, reasons[4:], []error{nil})[min(7, bits.TrailingZeros(uint(set)))]
-			if has(6) {
-				ParkAt(t, w, Ignore, 50)
+type offset int32
+
+func TestInteger_EndsOfEachType(t *testing.T) {
+	integerEnds[int](t, math.MinInt, math.MaxInt)
+	integerEnds[int32](t, math.MinInt32, math.MaxInt32)
+	integerEnds[int64](t, math.MinInt64, math.MaxInt64)
+	integerEnds[uint](t, 0, math.MaxUint)
+	integerEnds[uint32](t, 0, math.MaxUint32)
+	integerEnds[uint64](t, 0, math.MaxUint64)
+	integerEnds[offset](t, math.MinInt32, math.MaxInt32)
+	integerEnds(t, -5, 300)
+	integerEnds[offset](t, -1, 100)
+}
+
+func TestAdvance_CountsWhatThisCallHasClaimed(t *testing.T) {
+	w := NewWatermarkList[int](0, Unswept)
+	each := Sized(20_000, 400)
+	var called, counted atomic.Int64
+	var add, move sync.WaitGroup
+	for g := range 2 {
+		add.Go(func() {
+			for i := range each {
+				_ = w.Add(2*i+g, func(Outcome[int]) { called.Add(1) }, Timeout(time.Hour))
 			}
-			if has(5) {
-				opts = append(opts, Timeout(-1))
-			}
-			if has(4) {
-				index = 10
-			}
-			if has(3) {
-				session.End(cause)
-			}
-			if has(2) { // with patience, so that a full list stays full
-				go func() { _ = w.Shutdown(context.Background()) }()
-				synctest.Wait()
-			}
-			if has(1) {
-				opts = append(opts, []AddOption{OrJoin(), OnSettled(1, func(Tally) {}), Remind(0, nil)}[set%3])
-			}
-			before := w.Stats()
-			check := func(err error) {
-				t.Helper()
-				if want == nil {
-					require.NoError(t, err)
-					return
-				}
-				require.ErrorIs(t, err, ErrNotParked)
-				for _, reason := range reasons {
-					require.Equal(t, reason == want, errors.Is(err, reason), "%07b: %v", set, err)
-				}
-				require.Equal(t, want == ErrSessionEnded, errors.Is(err, cause))
-				require.Empty(t, outs.Keys())
-				before.Refused++
-				require.Equal(t, before, w.Stats())
-			}
-			if has(0) {
-				check(w.Add(index, nil, opts...))
-				w.FailAll(nil)
-				return
-			}
-			check(w.Add(index, done, opts...))
-			if want != nil || has(4) {
-				out, err := w.Wait(t.Context(), index, opts...)
-				require.Equal(t, want != nil, out.End == 0)
-				require.Equal(t, err, out.Err)
-				require.Equal(t, index, out.Key)
-				check(err)
-			}
-			ctx, cancel := context.WithCancelCause(t.Context()) // one that is over comes first of all
-			cancel(cause)
-			out, err := w.Wait(ctx, index, opts...)
-			require.Zero(t, out.End)
-			for _, target := range []error{ErrNotParked, context.Canceled, cause} {
-				require.ErrorIs(t, err, target)
-			}
-			require.NotErrorIs(t, err, ErrInvalidOption)
-			w.FailAll(nil)
-			require.Zero(t, session.Len())
-			synctest.Wait() // Shutdown has returned
-			AuditMarks(t, w)
 		})
 	}
+	var added atomic.Bool
+	for range 2 {
+		move.Go(func() {
+			for to := 0; !added.Load() || to < 2*each; to = min(to+1, 2*each) {
+				counted.Add(int64(w.Advance(to)))
+			}
+		})
+	}
+	add.Wait()
+	added.Store(true)
+	move.Wait()
+	AwaitCalls(w)
+	require.EqualValues(t, 2*each, called.Load())
+	require.LessOrEqual(t, counted.Load(), called.Load(), "the others completed inside their Adds")
+	require.EqualValues(t, 2*each, w.Stats().Reached)
+	Audit(t, w)
+
+	counted.Store(0) // with all of them parked before, the counts are exact
+	for i := range each {
+		ParkAt(t, w, Ignore, 2*each+1+i)
+	}
+	for g := range 2 {
+		move.Go(func() {
+			for to := 2 * each; to <= 3*each; to += 1 + g {
+				counted.Add(int64(w.Advance(to)))
+			}
+		})
+	}
+	move.Wait()
+	require.EqualValues(t, each, counted.Load())
+	AwaitCalls(w)
 }
 
-func TestWait_ThousandAtOneIndexAllWake(t *testing.T) {
-	n := Sized(1000, 50)
-	for name, move := range map[string]func(w *WatermarkList[int]){
-		"Advance": func(w *WatermarkList[int]) { assert.Equal(t, n, w.Advance(42)) },
-		"Ack":     func(w *WatermarkList[int]) { assert.Equal(t, AckDecided, w.Ack(43, 1)) },
+func TestLostWakeup_AddAndWaitAgainstEveryMover(t *testing.T) {
+	for name, move := range map[string]func(w *WatermarkList[int], to int){
+		"Advance":   func(w *WatermarkList[int], to int) { w.Advance(to) },
+		"Ack":       func(w *WatermarkList[int], to int) { w.Ack(to, 2) },
+		"SetQuorum": func(w *WatermarkList[int], _ int) { _, _ = w.SetQuorum(All(1), nil) },
+		"match": func(w *WatermarkList[int], to int) {
+			_, _ = w.SetQuorum(All(3), map[PeerID]int{3: to})
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				w := NewWatermarkList(0, Options{})
-				SetRule(t, w, All(1))
-				var woken atomic.Int32
-				for range n {
-					go func() {
-						if out, err := w.Wait(t.Context(), 42); err == nil && out.End == EndReached {
-							woken.Add(1)
-						}
-					}()
-				}
-				synctest.Wait()
-				require.Equal(t, n, w.Len())
-				move(w)
-				synctest.Wait()
-				assert.EqualValues(t, n, woken.Load())
-				AuditMarks(t, w)
-				require.NoError(t, w.Close())
-			})
+			w := NewWatermarkList(0, Options{Timeout: time.Hour})
+			to, called, stray := 0, atomic.Int32{}, 0
+			done := func(Outcome[int]) { called.Add(1) }
+			Collide(Rounds(map[string]int{"Advance": 100_000, "Ack": 20_000, "SetQuorum": 20_000, "match": 20_000}[name]), func() {
+				to++
+				called.Store(0)
+				_, _ = w.SetQuorum(All(1, 2), nil)
+				w.Ack(to, 1)
+			}, func() {
+				require.EqualValues(t, 1, called.Load())
+				require.Zero(t, w.Len())
+				require.Equal(t, to, w.Watermark())
+			},
+				func() { move(w, to) },
+				func() { _ = w.Add(to, done) },
+				func() {
+					if out, _ := w.Wait(context.Background(), to); out.End != EndReached {
+						stray++
+					}
+				},
+			)
+			assert.Zero(t, stray)
+			Audit(t, w)
 		})
-	}
-}
-
-// A Wait whose index was reached when it came parks nothing. It is a request all the same.
-func TestOnEnd_IsToldOfAWaitForWhatIsReached(t *testing.T) {
-	clock := NewHandClock()
-	clock.Bend = func(now time.Time) time.Time { return now.Add(time.Duration(clock.Readings.Load()) * time.Second) }
-	var told []Ended
-	w := NewWatermarkList(5, Options{Clock: clock, OnEnd: func(e Ended) { told = append(told, e) }})
-	out, err := w.Wait(t.Context(), 5)
-	require.NoError(t, err)
-	require.Equal(t, EndReached, out.End)
-	require.Equal(t, []Ended{{End: EndReached, Waited: time.Second}}, told)
-	require.NoError(t, w.Close())
-	require.True(t, IsClosed(w.Done()))
-}
-
-// Callbacks of FailAll may move what members hold. The outcomes tell who held the index when all was claimed.
-func TestFailAll_TellsWhoHadTheIndexThen(t *testing.T) {
-	for _, rule := range []Quorum{{}, OfThree} {
-		w := NewWatermarkList(0, Unswept)
-		_, err := w.SetQuorum(rule, nil)
-		require.Equal(t, rule.String() == OfThree.String(), err == nil)
-		w.Ack(10, 1)
-		const n = 40
-		for index := range n {
-			ParkAt(t, w, func(out Outcome[int]) {
-				w.Ack(n, 2)
-				var want []PeerID
-				if err == nil && out.Key <= 10 {
-					want = []PeerID{1}
-				}
-				require.Equal(t, want, slices.Collect(out.Tally.Acked()), out.Key)
-			}, index+1)
-		}
-		require.Equal(t, n, w.FailAll(ErrTest))
-	}
-}
-
-func TestDecider_IsNobodyIfNoAckMovedTheMark(t *testing.T) {
-	w := NewWatermarkList(0, Unswept)
-	SetRule(t, w, All(1, 2))
-	w.Ack(10, 1)
-	var outs Outcomes[int]
-	for _, move := range []func(){func() { w.Advance(1) }, func() { SetRule(t, w, All(1)) }} {
-		ParkAt(t, w, outs.Note, w.Watermark()+1)
-		move()
-		peer, decided := outs.One(t).Tally.Decider()
-		require.Zero(t, peer)
-		require.False(t, decided)
 	}
 }

@@ -1,0 +1,285 @@
+package rules
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+func TestAck_CountsOncePerPeer(t *testing.T) {
+	var outs Outcomes[int]
+	l := New[int](Options{Timeout: time.Hour})
+	defer l.Close()
+	require.NoError(t, l.Add(1, AtLeast(3, 1, 2, 3, 4, 5), outs.Note))
+	require.Equal(t, AckCounted, l.Ack(1, 4))
+	for range 4 {
+		require.Equal(t, AckDuplicate, l.Ack(1, 4))
+	}
+	require.Equal(t, AckDuplicate, l.AckWith(1, 4, "second thoughts"))
+	require.Equal(t, AckDuplicate, l.Nack(1, 4, ErrTest), "a nack after an ack is a duplicate and the ack stays")
+	require.Zero(t, l.AckBatch([]int{1, 1}, 4))
+	require.Zero(t, l.PeerDown(4, ErrTest), "it has answered")
+	require.Equal(t, 1, l.Len())
+
+	require.Equal(t, AckCounted, l.Nack(1, 5, ErrTest))
+	require.Equal(t, AckDuplicate, l.Nack(1, 5, errors.New("another reason")))
+	require.Equal(t, AckCounted, l.Ack(1, 5), "an ack after a nack counts")
+	require.Equal(t, AckDuplicate, l.Ack(1, 5))
+	require.Equal(t, AckDuplicate, l.Nack(1, 5, ErrTest))
+	require.EqualValues(t, 11, l.Stats().AcksDuplicate)
+
+	require.Empty(t, outs.Take())
+	require.Equal(t, AckDecided, l.Ack(1, 1))
+	out := outs.One(t)
+	require.Equal(t, []PeerID{1, 4, 5}, slices.Collect(out.Tally.Acked()))
+	require.Empty(t, maps.Collect(out.Tally.Responses()), "the payload of a duplicate is dropped")
+}
+
+func TestAck_OfANonMemberCountsForNothing(t *testing.T) {
+	rules := map[string]Quorum{
+		"count":    OfThree,
+		"weighted": Weighted(2, map[PeerID]uint64{1: 1, 2: 1, 3: 1}),
+		"joint":    AllOf(Majority(1, 2, 3), Majority(2, 3, 4)),
+		"external": External(),
+		"wide":     All(Span(1000, 130)...),
+	}
+	for name, rule := range rules {
+		t.Run(name, func(t *testing.T) {
+			l := New[int](Options{Timeout: time.Hour})
+			defer l.Close()
+			require.NoError(t, l.Add(1, rule, Ignore))
+			for _, stranger := range []PeerID{0, 5, 64, 65, 999, 1130, math.MaxUint64} {
+				require.Equal(t, AckNotMember, l.Ack(1, stranger))
+				require.Equal(t, AckNotMember, l.AckWith(1, stranger, "payload"))
+				require.Equal(t, AckNotMember, l.Nack(1, stranger, ErrTest))
+				require.Zero(t, l.AckBatch([]int{1}, stranger))
+				require.Zero(t, l.PeerDown(stranger, ErrTest))
+			}
+			st := l.Stats()
+			require.EqualValues(t, 4*7, st.AcksNotMember, "PeerDown is told to nobody who does not know the peer")
+			require.Zero(t, st.AcksDuplicate+st.AcksUnknown)
+			p, _ := l.Get(1)
+			require.Empty(t, slices.Collect(p.Tally.Acked()))
+			require.Equal(t, rule.Members(), slices.Collect(p.Tally.Missing()))
+			Audit(t, l)
+		})
+	}
+}
+
+func TestAck_CountsUnderTheRuleThatTheEntryWasAddedWith(t *testing.T) {
+	l := New[int](Options{Timeout: time.Hour})
+	defer l.Close()
+	require.NoError(t, l.Add(1, Majority(1, 2, 3), Ignore))
+	require.NoError(t, l.Add(2, Majority(1, 2, 4), Ignore))
+	require.Equal(t, AckCounted, l.Ack(1, 3))
+	require.Equal(t, AckNotMember, l.Ack(2, 3))
+	require.Equal(t, AckNotMember, l.Ack(1, 4))
+	require.Equal(t, AckCounted, l.Ack(2, 4))
+}
+
+func TestAck_AfterTheEndDoesNothing(t *testing.T) {
+	for _, ending := range Endings {
+		if ending.End == EndClosed {
+			continue // no bystanders on a closed list
+		}
+		t.Run(ending.Name, func(t *testing.T) {
+			var outs Outcomes[string]
+			s := NewStage(Options{})
+			s.Park(t, "ended", outs.Note)
+			ending.Run(s, "ended")
+			require.Equal(t, ending.End, outs.One(t).End)
+			require.NoError(t, s.Add("bystander", OfThree, outs.Note))
+			before := s.Stats()
+
+			for peer := range PeerID(5) {
+				require.Equal(t, AckUnknown, s.Nack("ended", peer, ErrTest))
+				require.Equal(t, AckUnknown, s.AckWith("ended", peer, "late"))
+			}
+			require.False(t, s.Complete("ended", 1))
+			require.False(t, s.Fail("ended", nil))
+			require.Zero(t, s.PeerDown(3, ErrTest))
+			require.Zero(t, s.AckBatch([]string{"ended", "ended"}, 1))
+
+			require.Empty(t, outs.Take())
+			after := s.Stats()
+			require.EqualValues(t, 12, after.AcksUnknown-before.AcksUnknown)
+			require.Equal(t, SumOfEnds(before), SumOfEnds(after))
+			require.Equal(t, AckCounted, s.Ack("bystander", 1))
+			require.Equal(t, AckDecided, s.Ack("bystander", 2))
+			require.Equal(t, EndReached, outs.One(t).End)
+			Audit(t, s.WaitingList)
+		})
+	}
+}
+
+// The ack that ends a lone Wait takes a way of its own. Whatever else there is to do for the entry must be done
+// all the same.
+func TestAck_ToAWaitDoesAllThatAnAckToAnAddDoes(t *testing.T) {
+	var joined int
+	for name, c := range map[string]struct {
+		opts   []AddOption
+		quorum []PeerID                            // also these
+		first  func(l *WaitingList[int]) AckResult // peer 1 answers
+	}{
+		"alone":     {},
+		"session":   {opts: []AddOption{InSession(new(Session))}},
+		"settling":  {opts: []AddOption{OnSettled(time.Hour, func(Tally) {})}},
+		"two rules": {quorum: []PeerID{1, 2}},
+		"response":  {first: func(l *WaitingList[int]) AckResult { return l.AckWith(1, 1, "one") }},
+		"joined": {first: func(l *WaitingList[int]) AckResult {
+			joined = 0
+			require.NoError(t, l.Join(1, func(Outcome[int]) { joined++ }))
+			return l.Ack(1, 1)
+		}},
+		"closing": {first: func(l *WaitingList[int]) AckResult {
+			go func() { _ = l.Shutdown(context.Background()) }()
+			synctest.Wait()
+			return l.Ack(1, 1)
+		}},
+	} {
+		for _, told := range []bool{false, true} {
+			t.Run(name, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					var s Session
+					var ends []Ended
+					opts := Options{}
+					if told {
+						opts.OnEnd = func(e Ended) { ends = append(ends, e) }
+					}
+					l, quorum, first := New[int](opts), OfThree, c.first
+					if c.quorum != nil {
+						quorum = AllOf(quorum, All(c.quorum...))
+					}
+					if first == nil {
+						first = func(l *WaitingList[int]) AckResult { return l.Ack(1, 1) }
+					}
+					if name == "session" {
+						c.opts = []AddOption{InSession(&s)}
+					}
+					out, err := l.Wait(t.Context(), 1, quorum, func() error {
+						require.Equal(t, AckNotMember, l.Ack(1, 9))
+						require.Equal(t, AckCounted, first(l))
+						require.Equal(t, AckDuplicate, l.Ack(1, 1))
+						require.Equal(t, AckDecided, l.Ack(1, 2))
+						return nil
+					}, c.opts...)
+					require.NoError(t, err)
+					require.Equal(t, EndReached, out.End)
+					decider, decided := out.Tally.Decider()
+					require.True(t, decided)
+					require.Equal(t, PeerID(2), decider)
+					require.Equal(t, []PeerID{1, 2}, slices.Collect(out.Tally.Acked()))
+					require.Zero(t, s.Len())
+					st := l.Stats()
+					require.EqualValues(t, 1, st.AcksNotMember)
+					require.EqualValues(t, 1, st.AcksDuplicate)
+					require.Zero(t, st.Parked+st.Running)
+					switch name {
+					case "response":
+						require.Equal(t, map[PeerID]any{1: "one"}, maps.Collect(out.Tally.Responses()))
+					case "joined":
+						require.Equal(t, 1, joined)
+					case "settling":
+						require.Equal(t, 1, st.Settling)
+					}
+					if told {
+						require.NotEmpty(t, ends)
+						require.Equal(t, out.Tally, ends[0].Tally)
+					}
+					if name != "closing" {
+						require.NoError(t, l.Close())
+					}
+					synctest.Wait()
+					require.True(t, IsClosed(l.Done()))
+				})
+			})
+		}
+	}
+}
+
+func TestAck_ReadsNoClockWhateverElseTheListTells(t *testing.T) {
+	clock := NewHandClock()
+	l := New[int](Options{Clock: clock, Name: "writes", OnPanic: func(_, _ any, _ []byte) {}})
+	require.NoError(t, l.Add(1, Majority(1), Ignore))
+	before := clock.Readings.Load()
+	require.Equal(t, AckDecided, l.Ack(1, 1))
+	require.Equal(t, before, clock.Readings.Load())
+}
+
+func TestAck_WhatPrecedesItHappensBeforeTheCallback(t *testing.T) {
+	l := New[int](Options{ManualSweep: true})
+	var first, second int // written without a lock: the race detector judges
+	sum := 0
+	Collide(Rounds(20_000), func() {
+		require.NoError(t, l.Add(1, All(1, 2), func(Outcome[int]) { sum = first + second }))
+	}, func() { require.Equal(t, first+second, sum) },
+		func() { first++; l.Ack(1, 1) },
+		func() { second++; l.Ack(1, 2) },
+	)
+}
+
+func TestAck_EightThroughOneBarrierLoseNoWakeup(t *testing.T) {
+	eight := []PeerID{0, 1, 2, 3, 4, 5, 6, math.MaxUint64}
+	for name, rule := range map[string]struct {
+		quorum Quorum
+		peers  []PeerID
+	}{
+		"all of eight":      {All(eight...), eight},
+		"majority of three": {OfThree, []PeerID{1, 2, 3}},
+		"joint":             {AllOf(Majority(0, 1, 2, 3), Majority(3, 4, 5, 6)), eight},
+		"weighted":          {Weighted(8, map[PeerID]uint64{0: 1, 1: 1, 2: 1, 3: 5}), eight[:4]},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := New[uint64](Options{ManualSweep: true})
+			var key uint64
+			var calls, decided atomic.Int64
+			var racers []func()
+			for _, peer := range rule.peers {
+				racers = append(racers, func() {
+					if l.Ack(key, peer) == AckDecided {
+						decided.Add(1)
+					}
+				})
+			}
+			n := int64(0)
+			Collide(Rounds(50_000), func() {
+				key++
+				n++
+				require.NoError(t, l.Add(key, rule.quorum, func(Outcome[uint64]) { calls.Add(1) }))
+			}, func() {
+				require.Zero(t, l.Len())
+				require.Equal(t, n, calls.Load())
+				require.Equal(t, n, decided.Load())
+			}, racers...)
+			Audit(t, l)
+		})
+	}
+}
+
+// When an entry ends, another moves into its slot: an answer on its way to the first must not reach the second.
+func TestAnswerToAnEntryThatEndsReachesNobodyElse(t *testing.T) {
+	list := New[int](Options{ManualSweep: true, Shards: 1})
+	one := AtLeast(1, 1, 2)
+	var acked AckResult
+	var failed bool
+	first, second := closely(func() { acked = list.Ack(1, 1) }, func() { failed = list.Fail(1, nil) })
+	Collide(Rounds(40_000), func() {
+		require.NoError(t, list.Add(1, one, Ignore[int]))
+		require.NoError(t, list.Add(2, one, Ignore[int]))
+	}, func() {
+		require.True(t, failed && acked == AckUnknown || !failed && acked == AckDecided, "%v, %v", failed, acked)
+		require.Equal(t, 1, list.Len())
+		require.True(t, list.Fail(2, nil), "the other is still parked")
+	}, first, second)
+	Audit(t, list)
+}

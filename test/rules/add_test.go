@@ -1,0 +1,187 @@
+package rules
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+func TestAdd_OfAKeyThatIsParkedLeavesTheFirstIntact(t *testing.T) {
+	var outs Outcomes[int]
+	l := New[int](Options{Timeout: time.Hour})
+	defer l.Close()
+	require.NoError(t, l.Add(1, OfThree, outs.Note))
+	require.Equal(t, AckCounted, l.Ack(1, 2))
+	before, _ := l.Get(1)
+	require.ErrorIs(t, l.Add(1, All(7), func(Outcome[int]) { t.Error("called") }, Timeout(time.Nanosecond)), ErrDuplicateKey)
+	_, err := l.Wait(t.Context(), 1, All(7), func() error { t.Error("sent"); return nil })
+	require.ErrorIs(t, err, ErrDuplicateKey)
+	after, _ := l.Get(1)
+	require.Equal(t, before, after)
+	require.Equal(t, AckNotMember, l.Ack(1, 7))
+	require.Equal(t, AckDecided, l.Ack(1, 3))
+	require.Equal(t, []PeerID{2, 3}, slices.Collect(outs.One(t).Tally.Acked()))
+	require.EqualValues(t, 2, l.Stats().Refused)
+}
+
+func TestAddOptions_TheLastOfAKindCountsAndSessionsAddUp(t *testing.T) {
+	var a, b Session
+	l := New[int](Options{Timeout: time.Minute, ManualSweep: true})
+	defer l.Close()
+	timeout := func(key int, opts ...AddOption) time.Duration {
+		require.NoError(t, l.Add(key, OfThree, Ignore, opts...))
+		p, _ := l.Get(key)
+		return p.Deadline.Sub(p.Since)
+	}
+	require.Equal(t, time.Minute, timeout(1, InSession(&a)))
+	require.Equal(t, time.Hour, timeout(2, Timeout(time.Second), InSession(&a), Timeout(time.Hour), InSession(&b)))
+	require.Equal(t, time.Second, timeout(3, Timeout(-1), InSession(&b), Timeout(time.Second), InSession(nil)))
+	require.Equal(t, 2, a.Len())
+	require.Equal(t, 2, b.Len())
+	require.Equal(t, time.Minute, timeout(4, InSession(&a), InSession(&a)))
+	require.Equal(t, 3, a.Len(), "the same one twice is once")
+	require.Equal(t, time.Minute, timeout(5, InSession(&a), InSession(&b), InSession(&b)))
+	require.Equal(t, 3, b.Len())
+}
+
+// Options given twice: the last counts, but sessions add up.
+func TestMoments_TheLastOptionOfAKindCounts(t *testing.T) {
+	var j journal
+	s := NewStage(Options{})
+	first := sends{clock: s.Clock}
+	require.NoError(t, s.Add("k", OfThree, Ignore, Note(1), Note(2), Timeout(0), Timeout(time.Hour),
+		OnSettled(time.Second, func(Tally) { t.Error("the first was called") }), OnSettled(2*time.Second, j.settled),
+		Remind(time.Second, func(Tally) time.Duration { t.Error("the first was called"); return 0 }), Remind(time.Second, first.remind)))
+	p, _ := s.Get("k")
+	require.Equal(t, 2, p.Note)
+	s.Clock.Advance(time.Second)
+	require.Len(t, first.at, 1)
+	s.Complete("k", nil)
+	require.Empty(t, j.take())
+	s.Clock.Advance(time.Second)
+	require.Len(t, j.take(), 1)
+}
+
+func TestInvalidQuorum_SaysWhatIsWrong(t *testing.T) {
+	l := New[int](Options{Timeout: time.Hour})
+	for _, bad := range []Quorum{{}, Majority(), AtLeast(0, 1), AtLeast(3, 1, 2), All(1, 1), Weighted(9, map[PeerID]uint64{1: 1}), AllOf(External(), OfThree)} {
+		err := l.Add(1, bad, Ignore)
+		require.ErrorIs(t, err, ErrInvalidQuorum)
+		require.ErrorIs(t, err, ErrNotParked)
+		require.ErrorContains(t, err, bare(bad.Err()))
+	}
+	require.EqualValues(t, 7, l.Stats().Refused)
+}
+
+func TestMoments_OptionsThatMakeNoSenseAreRefused(t *testing.T) {
+	s, w := NewStage(Options{Capacity: 1}), NewWatermarkList[int](0, Options{Timeout: time.Hour})
+	settled, remind := func(Tally) {}, func(Tally) time.Duration { return 0 }
+	for _, c := range []struct {
+		name   string
+		option AddOption
+	}{
+		{"OnSettled", OnSettled(0, settled)}, {"OnSettled", OnSettled(-1, settled)}, {"OnSettled", OnSettled(1, nil)},
+		{"Remind", Remind(0, remind)}, {"Remind", Remind(-1, remind)}, {"Remind", Remind(1, nil)},
+		{"OrJoin", OrJoin()},
+	} {
+		_, waited := s.Wait(t.Context(), "k", OfThree, nil, c.option, OnSettled(1, settled), Remind(1, remind), Timeout(0))
+		_, waitedIndex := w.Wait(t.Context(), 1, c.option, Timeout(0))
+		refusals := []error{s.Add("k", OfThree, Ignore, c.option, Timeout(0)), waited, w.Add(1, Ignore, c.option, Timeout(0)), waitedIndex}
+		if c.name == "OrJoin" { // a Wait may have it
+			require.ErrorIs(t, waited, ErrTimeout)
+			refusals[1] = refusals[0]
+		}
+		for _, err := range refusals {
+			require.ErrorIs(t, err, ErrInvalidOption, c.name)
+			require.ErrorIs(t, err, ErrNotParked)
+			require.NotErrorIs(t, err, ErrTimeout, "the option is looked at first")
+			require.ErrorContains(t, err, c.name)
+		}
+		require.ErrorIs(t, s.Add("k", Quorum{}, Ignore, c.option), ErrInvalidQuorum)
+		require.ErrorIs(t, s.Add("k", Quorum{}, nil, c.option), ErrNilCallback)
+	}
+	require.ErrorIs(t, w.Add(1, Ignore, OnSettled(1, settled)), ErrInvalidOption, "a watermark list has no settling")
+	require.NoError(t, w.Add(1, Ignore, Remind(1, remind)))
+	require.Zero(t, s.Stats().Added)
+	require.NoError(t, s.Add("k", OfThree, Ignore, OnSettled(1, settled), Remind(1, remind)))
+	Audit(t, s.WaitingList)
+}
+
+// Refusals come in a fixed order: each case is wrong in its own way and in all the
+// ways of those below it.
+func TestRefusals_ComeInTheirOrder(t *testing.T) {
+	over, cancel := context.WithCancel(context.Background())
+	cancel()
+	var ended Session
+	ended.End(ErrTest)
+	full := New[int](Options{Timeout: time.Hour, Capacity: 1})
+	require.NoError(t, full.Add(1, OfThree, Ignore))
+	down := New[int](Options{Timeout: time.Hour, Capacity: 1})
+	require.NoError(t, down.Add(1, OfThree, Ignore))
+	down.PeerDown(1, nil)
+	down.PeerDown(2, nil)
+	closed := New[int](Options{Timeout: time.Hour, Capacity: 1})
+	require.NoError(t, closed.Close())
+	defer full.Close()
+
+	steps := []struct {
+		reason error
+		add    func() error
+	}{
+		{context.Canceled, func() error {
+			_, err := closed.Wait(over, 1, Quorum{}, nil, Remind(0, nil), Timeout(0), InSession(&ended))
+			return err
+		}},
+		{ErrNilCallback, func() error { return closed.Add(1, Quorum{}, nil, OrJoin(), Timeout(0), InSession(&ended)) }},
+		{ErrInvalidQuorum, func() error { return closed.Add(1, Quorum{}, Ignore, OrJoin(), Timeout(0), InSession(&ended)) }},
+		{ErrInvalidOption, func() error { return closed.Add(1, OfThree, Ignore, OrJoin(), Timeout(0), InSession(&ended)) }},
+		{ErrClosed, func() error { return closed.Add(1, OfThree, Ignore, Timeout(0), InSession(&ended)) }},
+		{ErrSessionEnded, func() error { return down.Add(1, OfThree, Ignore, Timeout(0), InSession(&ended)) }},
+		{ErrTimeout, func() error { return down.Add(1, OfThree, Ignore, Timeout(0)) }},
+		{ErrUnreachable, func() error { return down.Add(1, OfThree, Ignore) }},
+		{ErrDuplicateKey, func() error { return full.Add(1, OfThree, Ignore) }},
+		{ErrFull, func() error { return full.Add(2, OfThree, Ignore) }},
+	}
+	for i, step := range steps {
+		err := step.add()
+		require.ErrorIs(t, err, ErrNotParked)
+		require.NotErrorIs(t, ErrNotParked, err)
+		require.ErrorContains(t, err, bare(step.reason))
+		require.Equal(t, 1, strings.Count(err.Error(), "waitlist: "), err.Error())
+		for j, other := range steps {
+			require.Equal(t, i == j, errors.Is(err, other.reason), "%v is %v", err, other.reason)
+		}
+	}
+	require.EqualValues(t, 2, full.Stats().Refused)
+	require.EqualValues(t, 3, down.Stats().Refused)
+	require.EqualValues(t, 5, closed.Stats().Refused)
+}
+
+func TestAdd_TwoOfOneKeyAtOnceHaveOneWinner(t *testing.T) {
+	l := New[int](Options{ManualSweep: true})
+	var errs [2]error
+	var called [2]atomic.Int32
+	add := func(i int) func() {
+		return func() { errs[i] = l.Add(1, OfThree, func(Outcome[int]) { called[i].Add(1) }) }
+	}
+	Collide(Rounds(20_000), func() { called[0].Store(0); called[1].Store(0) }, func() {
+		winner := 0
+		if errs[0] != nil {
+			winner = 1
+		}
+		require.NoError(t, errs[winner])
+		require.ErrorIs(t, errs[1-winner], ErrDuplicateKey)
+		require.True(t, l.Complete(1, nil))
+		require.EqualValues(t, 1, called[winner].Load())
+		require.Zero(t, called[1-winner].Load())
+	}, add(0), add(1))
+	Audit(t, l)
+}

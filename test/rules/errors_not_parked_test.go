@@ -1,0 +1,161 @@
+package rules
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+// anotherRejection returns the error of a request that some other list has rejected. It matches ErrUnknownKey.
+func anotherRejection() error { return New[int](Options{}).Join(0, func(Outcome[int]) {}) }
+
+// whileParked returns the outcome of a request that end ends.
+func whileParked(t *testing.T, end func(*WaitingList[int], *Session)) Outcome[int] {
+	var outs Outcomes[int]
+	l, session := New[int](Options{Timeout: Forever}), new(Session)
+	require.NoError(t, l.Add(1, Majority(1), outs.Note, InSession(session)))
+	end(l, session)
+	return outs.One(t)
+}
+
+// whileUncommitted is whileParked for a WatermarkList.
+func whileUncommitted(t *testing.T, end func(*WatermarkList[int], *Session)) Outcome[int] {
+	var outs Outcomes[int]
+	l, session := NewWatermarkList(0, Options{Timeout: Forever}), new(Session)
+	require.NoError(t, l.Add(1, outs.Note, InSession(session)))
+	end(l, session)
+	return outs.One(t)
+}
+
+// canceledOnceParked is a context that ends when a Wait starts to watch it.
+type canceledOnceParked struct {
+	context.Context
+	cancel func()
+}
+
+func (c canceledOnceParked) Done() <-chan struct{} {
+	c.cancel()
+	return c.Context.Done()
+}
+
+func canceledWith(cause error) context.Context {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	return canceledOnceParked{ctx, func() { cancel(cause) }}
+}
+
+// eachCause calls check with the outcome of every way in which cause can end a request that it was not chosen for. bare says
+// that the cause alone is the Reason.
+func eachCause(t *testing.T, cause error, check func(t *testing.T, out Outcome[int], bare bool)) {
+	run := func(name string, bare bool, out Outcome[int]) {
+		t.Run(name, func(t *testing.T) {
+			require.NotZero(t, out.End)
+			check(t, out, bare)
+		})
+	}
+	type list = *WaitingList[int]
+	run("FailAll", true, whileParked(t, func(l list, _ *Session) { l.FailAll(cause) }))
+	run("FailFunc", true, whileParked(t, func(l list, _ *Session) { l.FailFunc(func(int) bool { return true }, cause) }))
+	run("Nack", true, whileParked(t, func(l list, _ *Session) { l.Nack(1, 1, cause) }))
+	run("Fatal", true, whileParked(t, func(l list, _ *Session) { l.NackAs(1, 1, cause, Fatal) }))
+	run("PeerDown", true, whileParked(t, func(l list, _ *Session) { l.PeerDown(1, cause) }))
+	run("Session", false, whileParked(t, func(_ list, s *Session) { s.End(cause) }))
+
+	type log = *WatermarkList[int]
+	run("watermark/FailAll", true, whileUncommitted(t, func(l log, _ *Session) { l.FailAll(cause) }))
+	run("watermark/Truncate", false, whileUncommitted(t, func(l log, _ *Session) { _, _ = l.Truncate(1, cause) }))
+	run("watermark/Session", false, whileUncommitted(t, func(_ log, s *Session) { s.End(cause) }))
+	out, _ := NewWatermarkList(0, Options{Timeout: Forever}).Wait(canceledWith(cause), 1)
+	run("watermark/ctx", false, out)
+
+	l := New[int](Options{Timeout: Forever})
+	out, _ = l.Wait(canceledWith(cause), 1, OfThree, nil)
+	run("ctx", false, out)
+	var joined Outcomes[int]
+	_, _ = l.Wait(t.Context(), 1, OfThree, func() error {
+		require.NoError(t, l.Join(1, joined.Note))
+		return cause
+	})
+	run("another request's send", true, joined.One(t))
+}
+
+// errorList cannot be compared.
+type errorList []error
+
+func (errorList) Error() string     { return "several" }
+func (l errorList) Unwrap() []error { return l }
+
+func TestNotParked_ARequestThatWasParkedIsNoRejection(t *testing.T) {
+	detail := &fs.PathError{Op: "relay", Err: anotherRejection()}
+	for _, cause := range []error{detail, errorList{detail}} {
+		eachCause(t, cause, func(t *testing.T, out Outcome[int], _ bool) {
+			assert.NotErrorIs(t, out.Err, ErrNotParked)
+			reason := out.Reason()
+			assert.NotErrorIs(t, reason, ErrNotParked)
+			for _, rest := range []error{detail, ErrUnknownKey, reason} {
+				assert.ErrorIs(t, reason, rest)
+			}
+			var found *fs.PathError
+			assert.ErrorAs(t, reason, &found)
+			assert.ErrorContains(t, reason, cause.Error())
+		})
+	}
+	eachCause(t, detail, func(t *testing.T, out Outcome[int], _ bool) {
+		first := out.Reason()
+		assert.True(t, first == out.Reason())
+	})
+}
+
+type panicsInIs struct{}
+
+func (panicsInIs) Error() string { return "broken" }
+func (panicsInIs) Is(error) bool { panic("in Is") }
+
+func TestNotParked_OtherCausesArePassedOnUnchanged(t *testing.T) {
+	for _, cause := range []error{errors.New("cause"), ErrFull, panicsInIs{}} {
+		eachCause(t, cause, func(t *testing.T, out Outcome[int], bare bool) {
+			got := out.Reason()
+			if !bare {
+				got = got.(interface{ Unwrap() []error }).Unwrap()[1]
+			}
+			assert.True(t, got == cause, "%#v", got)
+		})
+	}
+}
+
+func TestNotParked_AnErrorChosenForTheRequestIsPassedOnUnchanged(t *testing.T) {
+	rejection := anotherRejection()
+	assert.Same(t, rejection, whileParked(t, func(l *WaitingList[int], _ *Session) { l.Fail(1, rejection) }).Err)
+	_, err := New[int](Options{Timeout: Forever}).Wait(t.Context(), 1, OfThree, func() error { return rejection })
+	assert.Same(t, rejection, err)
+}
+
+func TestNotParked_ARejectionStaysOneWhateverItsCause(t *testing.T) {
+	l, session := New[int](Options{}), new(Session)
+	session.End(anotherRejection())
+	ctx, cancel := context.WithCancelCause(t.Context())
+	cancel(anotherRejection())
+	_, canceled := l.Wait(ctx, 1, OfThree, nil)
+	_, ended := l.Wait(t.Context(), 1, OfThree, nil, InSession(session))
+	for _, err := range []error{canceled, ended} {
+		assert.ErrorIs(t, err, ErrNotParked)
+		assert.ErrorIs(t, err, ErrUnknownKey)
+	}
+}
+
+// What a Wait sends may itself be refused, by another list. The Wait was parked all the same.
+func TestErrors_ARefusalInsideSendIsNotTheWaits(t *testing.T) {
+	l, other := New[int](Options{Timeout: time.Hour}), New[int](Options{Timeout: time.Hour})
+	require.NoError(t, other.Close())
+	out, err := l.Wait(t.Context(), 1, OfThree, func() error { return other.Add(1, OfThree, Ignore) })
+	require.Equal(t, EndSendFailed, out.End)
+	require.ErrorIs(t, err, ErrNotParked, "the error is the other's; End tells them apart")
+	require.ErrorIs(t, err, ErrClosed)
+	require.Equal(t, Stats{Added: 1, SendFailed: 1}, l.Stats())
+}

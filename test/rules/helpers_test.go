@@ -1,0 +1,272 @@
+package rules
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+func TestMain(m *testing.M) { Main(m) }
+
+// over returns a context that has ended.
+func over() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}
+
+func ends(list []Outcome[int]) (all []End) {
+	for _, out := range list {
+		all = append(all, out.End)
+	}
+	return all
+}
+
+// reasons returns the reasons of those who refused, in order.
+func reasons(tally Tally) (all []error) {
+	for _, reason := range tally.Refused() {
+		all = append(all, reason)
+	}
+	return all
+}
+
+// bare returns the text of an error as it reads inside another.
+func bare(err error) string { return strings.TrimPrefix(err.Error(), "waitlist: ") }
+
+const outage, conflict Class = 0, 1
+
+var errOutage, errConflict = errors.New("outage"), errors.New("conflict")
+
+var errOther = fmt.Errorf("another reason")
+
+func cities() *Roster[string] { return NewRoster("ams", "fra", "lon") }
+
+// manual makes a list that only these tests sweep, on a clock that only they advance.
+func manual(o Options) (*WaitingList[int], *FakeClock) {
+	clock := NewFakeClock(FakeStart)
+	o.ManualSweep, o.Clock, o.Shards = true, clock, cmp.Or(o.Shards, Sized(0, 4))
+	return New[int](o), clock
+}
+
+// requireGauges checks what a list holds and has begun.
+func requireGauges[K comparable](t *testing.T, l *WaitingList[K], parked, settling, running int) {
+	t.Helper()
+	st := l.Stats()
+	require.Equal(t, [3]int{parked, settling, running}, [3]int{st.Parked, st.Settling, st.Running}, "parked, settling, running")
+	require.Equal(t, parked, l.Len())
+}
+
+// journal notes what happens, in order.
+type journal struct {
+	mu    sync.Mutex
+	lines []string
+}
+
+func (j *journal) note(format string, args ...any) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.lines = append(j.lines, fmt.Sprintf(format, args...))
+}
+
+// take returns what was noted since the last take.
+func (j *journal) take() []string {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	lines := j.lines
+	j.lines = nil
+	return lines
+}
+
+// done is a callback that notes how name ended.
+func (j *journal) done(name string) Callback[string] {
+	return func(out Outcome[string]) { j.note("%s: %v", name, out.End) }
+}
+
+// settled is a function for OnSettled.
+func (j *journal) settled(tally Tally) {
+	var refused []PeerID
+	for peer := range tally.Refused() {
+		refused = append(refused, peer)
+	}
+	j.note("settled: acked %d refused %d missing %d", slices.Collect(tally.Acked()), refused, slices.Collect(tally.Missing()))
+}
+
+// holder is an executor that calls nothing until it is told to.
+type holder struct{ runs []func() }
+
+func (h *holder) submit(run func()) { h.runs = append(h.runs, run) }
+
+// next calls what has waited longest.
+func (h *holder) next() {
+	run := h.runs[0]
+	h.runs = h.runs[1:]
+	run()
+}
+
+// sends notes when a reminder is called, on a clock, and asks for pauses one after the other.
+type sends struct {
+	clock  *FakeClock
+	at     []time.Duration
+	pauses []time.Duration
+}
+
+func (s *sends) remind(Tally) (again time.Duration) {
+	s.at = append(s.at, s.clock.Now().Sub(FakeStart))
+	if len(s.pauses) == 0 {
+		return 0
+	}
+	again, s.pauses = s.pauses[0], s.pauses[1:]
+	return again
+}
+
+// waitResult is what a Wait on a goroutine of its own has returned.
+type waitResult struct {
+	out  Outcome[string]
+	err  error
+	over chan struct{}
+}
+
+// goWait waits on a goroutine of its own, and returns once the Wait is parked or over.
+func goWait(s *Stage, ctx context.Context, key string, q Quorum, send func() error, opts ...AddOption) *waitResult {
+	r := &waitResult{over: make(chan struct{})}
+	before := s.Stats()
+	go func() {
+		defer close(r.over)
+		r.out, r.err = s.Wait(ctx, key, q, send, opts...)
+	}()
+	for st := s.Stats(); st.Added == before.Added && st.Refused == before.Refused; st = s.Stats() {
+		runtime.Gosched()
+	}
+	return r
+}
+
+const retention = time.Minute
+
+// abandon parks an entry with Retain, and cancels its only waiter.
+func abandon(t *testing.T, s *Stage, key string, opts ...AddOption) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	out, _ := s.Wait(ctx, key, OfThree, func() error { cancel(); return nil }, append(opts, Retain(retention))...)
+	require.Equal(t, EndCanceled, out.End)
+	require.Zero(t, out.Tally.End(), "the entry has not ended")
+}
+
+// succeed parks an entry with Retain, which peers 1 and 2 ack.
+func succeed(t *testing.T, s *Stage, key string, opts ...AddOption) {
+	t.Helper()
+	require.NoError(t, s.Add(key, OfThree, Ignore, append(opts, Retain(retention))...))
+	s.Ack(key, 1)
+	require.Equal(t, AckDecided, s.Ack(key, 2))
+}
+
+func requireInUse(t *testing.T, s *Stage, parked, settling, retained int) {
+	t.Helper()
+	st := s.Stats()
+	require.Equal(t, []int{parked, settling, retained}, []int{st.Parked, st.Settling, st.Retained}, "parked, settling, retained")
+	Audit(t, s.WaitingList)
+}
+
+func owed[K comparable](list *WaitingList[K], peer PeerID) (keys []K) {
+	for key := range list.Outstanding(peer) {
+		keys = append(keys, key)
+	}
+	return keys
+}
+
+// requireMatches checks what peers are known to hold, and of which nothing is known.
+func requireMatches[I Integer](t testing.TB, w *WatermarkList[I], want map[PeerID]I, strangers ...PeerID) {
+	t.Helper()
+	for peer, index := range want {
+		match, ok := w.Match(peer)
+		require.True(t, ok, "peer %d", peer)
+		require.Equal(t, index, match, "peer %d", peer)
+	}
+	for _, peer := range strangers {
+		match, ok := w.Match(peer)
+		require.False(t, ok, "peer %d", peer)
+		require.Zero(t, match)
+	}
+}
+
+// requireBehind checks that SetQuorum names a peer and has changed nothing.
+func requireBehind[I Integer](t testing.TB, w *WatermarkList[I], q Quorum, match map[PeerID]I, peer string) {
+	t.Helper()
+	before, mark := w.Stats(), w.Watermark()
+	completed, err := w.SetQuorum(q, match)
+	require.ErrorIs(t, err, ErrBehind)
+	require.ErrorContains(t, err, "peer "+peer+" ")
+	require.NotErrorIs(t, err, ErrNotParked)
+	require.Zero(t, completed)
+	require.Equal(t, before, w.Stats())
+	require.Equal(t, mark, w.Watermark())
+}
+
+// passes are the calls that end several entries. Each ends all that are parked under
+// the keys 0 to n-1, which have had an ack from 1.
+var passes = map[string]func(l *WaitingList[int], clock *FakeClock, s *Session, n int) int{
+	"FailAll": func(l *WaitingList[int], _ *FakeClock, _ *Session, _ int) int { return l.FailAll(ErrTest) },
+	"PeerDown": func(l *WaitingList[int], _ *FakeClock, _ *Session, _ int) int {
+		return l.PeerDown(3, ErrTest) + l.PeerDown(2, ErrTest)
+	},
+	"FailFunc": func(l *WaitingList[int], _ *FakeClock, _ *Session, n int) int {
+		return l.FailFunc(func(key int) bool { return key < n }, ErrTest)
+	},
+	"AckBatch": func(l *WaitingList[int], _ *FakeClock, _ *Session, n int) int {
+		keys := make([]int, n)
+		for i := range keys {
+			keys[i] = i
+		}
+		return l.AckBatch(keys, 2)
+	},
+	"sweep": func(_ *WaitingList[int], clock *FakeClock, _ *Session, n int) int { clock.Advance(time.Hour); return n },
+	"End":   func(_ *WaitingList[int], _ *FakeClock, s *Session, _ int) int { return s.End(ErrTest) },
+	"Close": func(l *WaitingList[int], _ *FakeClock, _ *Session, n int) int { _ = l.Close(); return n },
+}
+
+// stackDepth returns how many frames the goroutine has on its stack, up to 200.
+func stackDepth() int {
+	var frames [200]uintptr
+	return runtime.Callers(0, frames[:])
+}
+
+// These races have windows of a few nanoseconds, which random operations rarely meet: two calls at a time, again and
+// again.
+
+// closely makes two racers meet more closely than the barrier alone, each a little earlier or later every time.
+func closely(a, b func()) (func(), func()) {
+	var arrived, idle atomic.Int64
+	patience := Sized(10_000, 300)
+	meet := func(racer func(), early int64) func() {
+		return func() {
+			n := arrived.Add(1)
+			for spins := 0; arrived.Load() < n+n%2 && spins < patience; spins++ {
+			}
+			for range max(0, early*(n/2%128-64)) {
+				idle.Load()
+			}
+			racer()
+		}
+	}
+	return meet(a, 1), meet(b, -1)
+}
+
+// collected waits for a collection that frees what nobody refers to.
+func collected(freed func() bool) bool {
+	for tries := 0; tries < 100 && !freed(); tries++ { // a collection may be in progress
+		runtime.GC()
+	}
+	return freed()
+}

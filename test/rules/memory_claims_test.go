@@ -1,0 +1,336 @@
+package rules
+
+import (
+	"context"
+	"io"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"runtime"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+var jointForAllocs = AllOf(Weighted(2, map[PeerID]uint64{1: 1, 2: 1, 3: 2}), Majority(1, 2, 3))
+
+func TestClaim_RequestAllocatesNothing(t *testing.T) {
+	if UnderRace() {
+		t.Skip("the race detector allocates")
+	}
+	keys := make([]uint64, 128)
+	for i := range keys {
+		keys[i] = uint64(i)
+	}
+	wide := Majority(Span(1, 64)...)
+	l := New[uint64](Options{Timeout: time.Hour, Capacity: 1000})
+	defer l.Close()
+	require.NoError(t, l.Add(1<<40, OfThree, Ignore))
+	crowded := New[uint64](Options{Timeout: time.Hour, Shards: 1}) // so that it has an index
+	for key := range uint64(100) {
+		require.NoError(t, crowded.Add(1000+key, OfThree, Ignore))
+	}
+	claims := map[string]func(){
+		"Add, two acks, a late third": func() {
+			_ = l.Add(7, OfThree, Ignore)
+			l.Ack(7, 1)
+			l.Ack(7, 2)
+			l.Ack(7, 3)
+		},
+		"its own timeout": func() {
+			_ = l.Add(7, OfThree, Ignore, Timeout(time.Hour), InSession(nil))
+			l.Ack(7, 1)
+			l.Ack(7, 1)
+			l.Ack(7, 9)
+			l.Ack(7, 2)
+		},
+		"weights and parts": func() { _ = l.Add(7, jointForAllocs, Ignore); l.Ack(7, 1); l.Ack(7, 2); l.Ack(7, 3) },
+		"64 members":        func() { _ = l.Add(7, wide, Ignore); l.Ack(7, 64); l.Ack(7, 1); l.Complete(7, nil) },
+		"Fail":              func() { _ = l.Add(7, OfThree, Ignore); l.Fail(7, nil) },
+		"AckBatch of 128, the most": func() {
+			for _, key := range keys {
+				_ = l.Add(key, OfThree, Ignore)
+			}
+			l.AckBatch(keys, 1)
+			l.AckBatch(keys, 2)
+			l.AckBatch(keys, 3)
+		},
+		"AckBatch that ends nothing": func() { l.AckBatch(keys[:1], 1) },
+		"FailAll of 128": func() {
+			for _, key := range keys {
+				_ = l.Add(key, OfThree, Ignore)
+			}
+			l.FailAll(nil)
+			_ = l.Add(1<<40, OfThree, Ignore)
+		},
+		"among a hundred in one shard": func() {
+			for i, key := range keys[:8] {
+				_ = crowded.Add(key, OfThree, Ignore, Timeout(time.Hour-time.Duration(i)*time.Second))
+			}
+			for _, key := range keys[:8] {
+				crowded.Fail(key, nil)
+			}
+		},
+		"refusals": func() {
+			_ = l.Add(1<<40, OfThree, Ignore)
+			_ = l.Add(7, OfThree, nil)
+			_ = l.Add(7, OfThree, Ignore, Timeout(0))
+		},
+		"looks": func() { l.Len(); l.Stats(); l.Get(1 << 40); l.Has(1 << 40) },
+	}
+	for name, claim := range claims {
+		claim() // blocks and slabs are made once
+		assert.Zero(t, testing.AllocsPerRun(100, claim), name)
+	}
+}
+
+func TestClaim_WaitAllocatesNothing(t *testing.T) {
+	if UnderRace() {
+		t.Skip("the race detector allocates")
+	}
+	l, w := New[uint64](Options{Timeout: time.Hour}), NewWatermarkList[uint64](0, Options{Timeout: time.Hour})
+	sent := make(chan uint64)
+	go func() { // the peers
+		for key := range sent {
+			l.Ack(key, 1)
+			l.Ack(key, 2)
+			w.Advance(key)
+		}
+	}()
+	defer close(sent)
+	key := uint64(0)
+	send := func() error { sent <- key; return nil }
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	defer cancel()
+	for name, wait := range map[string]func() error{
+		"WaitingList": func() error {
+			key++
+			_, err := l.Wait(ctx, key, OfThree, send)
+			return err
+		},
+		"with a timeout": func() error {
+			key++
+			_, err := l.Wait(ctx, key, OfThree, send, Timeout(time.Hour/2))
+			return err
+		},
+		"WatermarkList": func() error {
+			key++
+			_ = send()
+			_, err := w.Wait(ctx, key, Timeout(time.Hour/2))
+			return err
+		},
+	} {
+		require.NoError(t, wait()) // what is used again is made once
+		var err error
+		assert.Zero(t, testing.AllocsPerRun(1000, func() {
+			if e := wait(); e != nil {
+				err = e
+			}
+		}), name)
+		require.NoError(t, err)
+	}
+	require.NoError(t, l.Close())
+	require.NoError(t, w.Close())
+}
+
+func TestClaim_WaitThatParksNothingAllocatesOneObject(t *testing.T) {
+	if UnderRace() {
+		t.Skip("the race detector allocates")
+	}
+	l, w := New[int](Options{Timeout: time.Hour, Capacity: 1}), NewWatermarkList(10, Options{Timeout: time.Hour})
+	require.NoError(t, l.Add(1, OfThree, Ignore))
+	for name, wait := range map[string]func(){
+		"refused by a WaitingList":   func() { _, _ = l.Wait(t.Context(), 2, OfThree, nil) },
+		"refused by a WatermarkList": func() { _, _ = w.Wait(t.Context(), 20, Timeout(0)) },
+		"reached":                    func() { _, _ = w.Wait(t.Context(), 5) },
+	} {
+		require.LessOrEqual(t, testing.AllocsPerRun(1000, wait), 1., name)
+	}
+	require.NoError(t, l.Close())
+}
+
+// heapOf returns what the heap holds for each of n lists, with its timer.
+func heapOf[L io.Closer](t *testing.T, n int, made func() L) int64 {
+	lists := make([]L, 0, n)
+	before := HeapInUse()
+	for range n {
+		lists = append(lists, made())
+	}
+	after := HeapInUse()
+	t.Cleanup(func() { // or these would be freed during the next measurement
+		for _, l := range lists {
+			_ = l.Close()
+		}
+	})
+	return (after - before) / int64(n)
+}
+
+// All structures counted. Lists that were used hold nothing any more.
+func TestClaim_HeapOfAnIdleList(t *testing.T) {
+	if UnderRace() || strconv.IntSize != 64 {
+		t.Skip("said of 64 bits, without the race detector")
+	}
+	if os.Getenv("WAITLIST_ALONE") == "" { // the timers of other tests free their lists at any time
+		alone := exec.Command(os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
+		// With more processors the runtime starts threads at any time, and each takes about 5 KiB of the heap.
+		alone.Env = append(os.Environ(), "WAITLIST_ALONE=1", "GOMAXPROCS=1")
+		out, err := alone.CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		t.Logf("%s", out)
+		return
+	}
+	list := func(opts Options, use func(l *WaitingList[uint64])) func() *WaitingList[uint64] {
+		return func() *WaitingList[uint64] {
+			l := New[uint64](opts)
+			use(l)
+			return l
+		}
+	}
+	unused := func(*WaitingList[uint64]) {}
+	oneAtATime := func(l *WaitingList[uint64]) {
+		for key := range uint64(2000) {
+			require.NoError(t, l.Add(key, OfThree, Ignore))
+			l.Ack(key, 1)
+			l.Ack(key, 2)
+			l.Ack(key, 3)
+		}
+	}
+	manyAtOnce := func(l *WaitingList[uint64]) { // at a size at which the tables are none too full
+		for key := range uint64(100_000) {
+			require.NoError(t, l.Add(key, OfThree, Ignore, Timeout(time.Hour+time.Duration(uint32(key)*2654435761))))
+		}
+		for key := range uint64(100_000) {
+			l.Fail(key, nil)
+		}
+	}
+	one := Options{Shards: 1}
+	for _, claim := range []struct {
+		name string
+		most int64
+		heap int64
+	}{
+		{"128 shards", 52 << 10, heapOf(t, 8, list(Options{}, unused))},
+		{"1 shard", 1 << 10, heapOf(t, 1000, list(one, unused))},
+		{"1 shard, after 2,000 one at a time", 2 << 10, heapOf(t, 300, list(one, oneAtATime))},
+		{"watermark", 1 << 10, heapOf(t, 1000, func() *WatermarkList[uint64] { return NewWatermarkList[uint64](0, Options{}) })},
+		{"128 shards, after 100,000 at once", 256 << 10, heapOf(t, 8, list(Options{}, manyAtOnce))},
+	} {
+		t.Logf("%d bytes: %s", claim.heap, claim.name)
+		assert.LessOrEqual(t, claim.heap, claim.most, claim.name)
+		assert.Positive(t, claim.heap, claim.name)
+	}
+}
+
+func TestClaim_HeapPerParkedEntry(t *testing.T) {
+	if UnderRace() {
+		t.Skip("measured without the race detector")
+	}
+	const n = 200_000
+	for name, timeout := range map[string]func(i int) time.Duration{
+		"equal timeouts":   func(int) time.Duration { return time.Hour },
+		"falling timeouts": func(i int) time.Duration { return time.Hour - time.Duration(i) },
+		"random timeouts":  func(i int) time.Duration { return time.Hour + time.Duration(uint32(i)*2654435761) },
+		"a long one first": func(i int) time.Duration { return time.Hour + 24*time.Hour*time.Duration(max(1-i, 0)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := New[uint64](Options{})
+			done := Callback[uint64](Ignore[uint64])
+			before := HeapInUse()
+			for i := range n {
+				if l.Add(uint64(i), OfThree, done, Timeout(timeout(i))) != nil {
+					t.Fatal("refused")
+				}
+			}
+			per := float64(HeapInUse()-before) / n
+			t.Logf("%.1f bytes", per)
+			assert.LessOrEqual(t, per, 112.0)
+			require.Equal(t, n, l.FailAll(nil))
+			assert.Less(t, HeapInUse()-before, int64(1<<20), "and it is given back")
+			runtime.KeepAlive(l)
+		})
+	}
+}
+
+// Three members, of which one is dead: a million requests complete on the others.
+func TestGrowth_MemoryFollowsWhatIsParked(t *testing.T) {
+	for name, request := range map[string]func(l *WaitingList[int], s *Session, key int){
+		"acks": func(l *WaitingList[int], _ *Session, key int) {
+			_ = l.Add(key, OfThree, Ignore, Timeout(time.Hour))
+			l.Ack(key-50, 1)
+			l.Ack(key-100, 2)
+		},
+		"responses, reasons and a session": func(l *WaitingList[int], s *Session, key int) {
+			_ = l.Add(key, OfThree, Ignore, InSession(s))
+			l.AckWith(key-50, 1, key)
+			l.Nack(key-60, 3, ErrTest)
+			l.AckWith(key-100, 2, key)
+		},
+		"random timeouts": func(l *WaitingList[int], _ *Session, key int) {
+			_ = l.Add(key, OfThree, Ignore, Timeout(time.Hour+time.Duration(rand.Int64N(1e12))))
+			l.Ack(key-50, 1)
+			l.Ack(key-100, 2)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l, s := New[int](Options{Timeout: time.Hour}), new(Session)
+			if Quick() {
+				t.Skip("growth shows only after many requests")
+			}
+			before := HeapInUse()
+			for key := range 1_000_000 {
+				request(l, s, key)
+			}
+			require.Equal(t, 100, l.Len())
+			assert.Less(t, HeapInUse()-before, int64(256<<10))
+			Audit(t, l)
+			require.NoError(t, l.Close())
+			runtime.KeepAlive(s)
+		})
+	}
+}
+
+func TestGrowth_MemoryIsGivenBackAsTheListDrains(t *testing.T) {
+	if UnderRace() {
+		t.Skip("measured without the race detector")
+	}
+	const n = 30_000
+	for name, survives := range map[string]func(i int) bool{
+		"none":                 func(int) bool { return false },
+		"one of ten, random":   func(int) bool { return rand.IntN(10) == 0 },
+		"the first tenth":      func(i int) bool { return i < n/10 },
+		"the last tenth":       func(i int) bool { return i >= n-n/10 },
+		"one of a thousand":    func(i int) bool { return i%1000 == 0 },
+		"every other":          func(i int) bool { return i%2 == 0 },
+		"all but one of seven": func(i int) bool { return i%7 != 0 },
+	} {
+		for _, random := range []bool{false, true} {
+			t.Run(name, func(t *testing.T) {
+				l := New[uint64](Options{Timeout: time.Hour})
+				before := HeapInUse()
+				for i := range n {
+					timeout := time.Hour
+					if random {
+						timeout += time.Duration(rand.Int64N(1e12))
+					}
+					require.NoError(t, l.Add(uint64(i), OfThree, Ignore, Timeout(timeout)))
+				}
+				left := int64(0)
+				for i := range n {
+					if survives(i) {
+						left++
+					} else {
+						l.Fail(uint64(i), nil)
+					}
+				}
+				assert.Less(t, HeapInUse()-before, 200*left+256<<10, "for %d of %d", left, n)
+				Audit(t, l)
+				require.NoError(t, l.Close())
+			})
+		}
+	}
+}

@@ -1,0 +1,81 @@
+package rules
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+func TestOnPanic_IsToldOfEachAndItEndsThere(t *testing.T) {
+	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
+		var told [][2]any
+		s := build(Options{OnPanic: func(key, value any, stack []byte) {
+			assert.Contains(t, string(stack), "PanicsWithKey")
+			told = append(told, [2]any{key, value})
+		}})
+		var outs Outcomes[int]
+		for i := range 10 {
+			if i == 0 || i == 7 {
+				s.park(t, 11+i, PanicsWithKey)
+			} else {
+				s.park(t, 11+i, outs.Note)
+			}
+		}
+		how, _ := OutcomeOf(func() { w.run(s) })
+		require.Equal(t, Returns, how)
+		require.ElementsMatch(t, [][2]any{{11, "key 11"}, {18, "key 18"}}, told)
+		require.Len(t, outs.Take(), 8)
+		require.EqualValues(t, 2, s.Stats().CallbackPanics)
+		s.audit(t)
+	})
+}
+
+func TestOnPanic_MayCallAnything(t *testing.T) {
+	var l *WaitingList[int]
+	told := 0
+	l = New[int](Options{Timeout: time.Hour, OnPanic: func(any, any, []byte) {
+		told++
+		require.NoError(t, l.Add(1, OfThree, Ignore))
+		require.True(t, l.Complete(1, nil))
+		require.Equal(t, 1, l.FailAll(nil))
+		require.NoError(t, l.Close())
+		require.False(t, IsClosed(l.Done()), "it belongs to the callback")
+	}})
+	require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { panic(1) }))
+	require.NoError(t, l.Add(2, Majority(1), Ignore))
+	require.Equal(t, AckDecided, l.Ack(1, 1))
+	require.Equal(t, 1, told)
+	require.True(t, IsClosed(l.Done()))
+}
+
+func TestOnPanic_ThatPanicsStopsNobody(t *testing.T) {
+	n := Sized(1000, 20)
+	l := New[int](Options{Timeout: time.Hour, OnPanic: func(_, value any, _ []byte) { panic(value) }})
+	called := 0
+	for i := range n {
+		require.NoError(t, l.Add(i, Majority(1), func(Outcome[int]) { called++; panic(called) }))
+	}
+	require.PanicsWithValue(t, 1, func() { l.FailAll(nil) })
+	require.Equal(t, n, called)
+	require.EqualValues(t, n, l.Stats().CallbackPanics)
+}
+
+func TestOnPanic_IsNotCalledForTheClockOrForItself(t *testing.T) {
+	clock := NewHandClock()
+	var reported []any
+	l := New[int](Options{Clock: clock, OnEnd: func(Ended) {}, OnPanic: func(_, value any, _ []byte) {
+		reported = append(reported, value)
+		panic("OnPanic")
+	}})
+	require.NoError(t, l.Add(1, All(1), PanicsWithKey))
+	require.NoError(t, l.Add(2, All(1), PanicsWithKey))
+	require.NoError(t, l.Add(3, All(1), Ignore))
+	require.PanicsWithValue(t, "OnPanic", func() { l.AckBatch([]int{1, 2}, 1) })
+	clock.Bend = func(time.Time) time.Time { panic("clock") }
+	require.PanicsWithValue(t, "clock", func() { l.Ack(3, 1) })
+	require.Equal(t, []any{"key 1", "key 2"}, reported)
+}

@@ -1,0 +1,234 @@
+package rules
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+func TestOutcome_TellsHowWhyAndSinceWhen(t *testing.T) {
+	for _, ending := range Endings {
+		t.Run(ending.Name, func(t *testing.T) {
+			var outs Outcomes[string]
+			s := NewStage(Options{})
+			s.Clock.Advance(42 * time.Second)
+			s.Park(t, "k", outs.Note)
+			p, ok := s.Get("k")
+			require.True(t, ok)
+			assert.Equal(t, "k", p.Key)
+			assert.True(t, p.Since.Equal(FakeStart.Add(42*time.Second)))
+			assert.True(t, p.Deadline.Equal(p.Since.Add(time.Hour)))
+
+			s.Clock.Advance(time.Minute)
+			ending.Run(s, "k")
+
+			out := outs.One(t)
+			assert.Equal(t, "k", out.Key)
+			assert.Equal(t, ending.End, out.End)
+			assert.Equal(t, out.End == EndReached || out.End == EndCompleted, out.Err == nil)
+			assert.True(t, p.Since.Equal(out.Since))
+			assert.Equal(t, OfThree.Members(), out.Tally.Quorum().Members())
+			want := map[End]error{EndTimedOut: ErrTimeout, EndUnreachable: ErrUnreachable, EndFailed: ErrTest, EndSession: ErrSessionEnded, EndClosed: ErrClosed}
+			assert.ErrorIs(t, out.Err, want[out.End])
+			_, ok = s.Get("k")
+			assert.False(t, ok)
+		})
+	}
+}
+
+func TestEnd_HasItsCounterAndItsError(t *testing.T) {
+	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
+		var ended []Ended
+		s := build(Options{OnEnd: func(e Ended) { ended = append(ended, e) }, Timeout: Forever})
+		var outs Outcomes[int]
+		s.clock.Advance(time.Second)
+		s.park(t, 11, outs.Note)
+		s.park(t, 12, outs.Note)
+		if n := w.run(s); n >= 0 {
+			require.Equal(t, 2, n)
+		}
+		for _, out := range outs.Take() {
+			require.Equal(t, w.end, out.End)
+			require.True(t, out.Since.Equal(FakeStart.Add(time.Second)))
+			require.NotErrorIs(t, out.Err, ErrNotParked)
+			for _, target := range map[End][]error{
+				EndReached: {nil}, EndFailed: {ErrTest}, EndTimedOut: {ErrTimeout}, EndUnreachable: {ErrUnreachable},
+				EndTruncated: {ErrTruncated, ErrTest}, EndSession: {ErrSessionEnded, ErrTest}, EndClosed: {ErrClosed},
+			}[w.end] {
+				require.ErrorIs(t, out.Err, target)
+			}
+		}
+		for end, n := range s.Stats().Ends() {
+			require.Equal(t, map[bool]uint64{true: 2}[end == w.end], n, "%v", end)
+		}
+		require.Len(t, ended, 2)
+		for _, e := range ended {
+			require.Equal(t, w.end, e.End)
+			require.Equal(t, map[bool]time.Duration{true: time.Hour}[w.end == EndTimedOut], e.Waited)
+		}
+		require.EqualValues(t, 2, s.Stats().Added)
+		require.Zero(t, s.session.Len())
+		s.audit(t)
+	})
+}
+
+func TestEnd_NilErrorIsNeverASuccess(t *testing.T) {
+	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+		s := build(Options{})
+		var outs Outcomes[int]
+		s.park(t, 11, outs.Note)
+		s.FailAll(nil)
+		require.ErrorIs(t, outs.One(t).Err, ErrNoReason)
+		s.park(t, 11, outs.Note)
+		require.Equal(t, 1, s.session.End(nil))
+		err := outs.One(t).Err
+		require.ErrorIs(t, err, ErrNoReason)
+		require.ErrorIs(t, err, ErrSessionEnded)
+	})
+}
+
+func TestReason_IsErrUnlessPeersFailedTheEntry(t *testing.T) {
+	s, got := NewStage(Options{}), new(Outcomes[string])
+	s.Park(t, "k", got.Note)
+	s.Nack("k", 1, errOutage)
+	s.Clock.Advance(time.Hour)
+	assert.Equal(t, ErrTimeout, got.One(t).Reason())
+
+	s.PeerDown(1, errOutage)
+	out, err := s.Wait(t.Context(), "k", All(1), nil)
+	assert.ErrorIs(t, err, ErrNotParked)
+	assert.Equal(t, err, out.Reason())
+}
+
+func TestReason_IsTheSameInEveryOrder(t *testing.T) {
+	errUnsure := errors.New("unsure")
+	classes := map[error]Class{errOutage: outage, errConflict: conflict, errUnsure: Inconclusive, ErrTest: Fatal}
+	for _, c := range []struct {
+		responses [3]error // nil is an ack
+		want      error
+	}{
+		{[3]error{nil, nil, errOutage}, nil},
+		{[3]error{nil, errConflict, errOutage}, errOutage},
+		{[3]error{errConflict, errConflict, errOutage}, errConflict},
+		{[3]error{errConflict, errOutage, errOutage}, errOutage},
+		{[3]error{nil, errOutage, errUnsure}, errUnsure},
+		{[3]error{nil, errOutage, ErrTest}, ErrTest},
+	} {
+		for _, order := range [][]PeerID{{1, 2, 3}, {1, 3, 2}, {2, 1, 3}, {2, 3, 1}, {3, 1, 2}, {3, 2, 1}} {
+			s, got := NewStage(Options{}), new(Outcomes[string])
+			s.Park(t, "k", got.Note)
+			for _, peer := range order {
+				if err := c.responses[peer-1]; err != nil {
+					s.NackAs("k", peer, err, classes[err])
+				} else {
+					s.Ack("k", peer)
+				}
+			}
+			require.Equal(t, c.want, got.One(t).Reason(), "%v in order %v", c.responses, order)
+		}
+	}
+}
+
+func TestEnd_LastAckAgainstEveryOtherHasOneWinner(t *testing.T) {
+	for name, rival := range map[string]struct {
+		end End
+		run func(l *WaitingList[int]) bool
+	}{
+		"FailAll":  {EndFailed, func(l *WaitingList[int]) bool { return l.FailAll(ErrTest) == 1 }},
+		"FailFunc": {EndFailed, func(l *WaitingList[int]) bool { return l.FailFunc(func(int) bool { return true }, nil) == 1 }},
+		"Fail":     {EndFailed, func(l *WaitingList[int]) bool { return l.Fail(7, ErrTest) }},
+		"Complete": {EndCompleted, func(l *WaitingList[int]) bool { return l.Complete(7, nil) }},
+		"PeerDown": {EndUnreachable, func(l *WaitingList[int]) bool { defer l.PeerUp(2); return l.PeerDown(2, nil) == 1 }},
+		"Nack":     {EndUnreachable, func(l *WaitingList[int]) bool { return l.Nack(7, 2, nil) == AckDecided }},
+		"AckBatch": {EndReached, func(l *WaitingList[int]) bool { return l.AckBatch([]int{7, 8, 7}, 2) == 1 }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := New[int](Options{ManualSweep: true})
+			var calls atomic.Int32
+			var end End
+			var acked, ended bool
+			both := All(1, 2)
+			n := 20_000
+			if name == "FailAll" {
+				n = 100_000
+			}
+			Collide(Rounds(n), func() {
+				calls.Store(0)
+				require.NoError(t, l.Add(7, both, func(out Outcome[int]) { end = out.End; calls.Add(1) }))
+				require.Equal(t, AckCounted, l.Ack(7, 1))
+			}, func() {
+				require.EqualValues(t, 1, calls.Load())
+				require.NotEqual(t, acked, ended, "one call has ended the entry, and knows it")
+				if acked {
+					require.Equal(t, EndReached, end)
+				} else {
+					require.Equal(t, rival.end, end)
+				}
+			}, func() { acked = l.Ack(7, 2) == AckDecided }, func() { ended = rival.run(l) })
+			Audit(t, l)
+		})
+	}
+}
+
+func TestEnd_FiveThroughOneBarrierCallOnce(t *testing.T) {
+	clock := NewFakeClock(FakeStart)
+	var (
+		l       *WaitingList[int]
+		session *Session
+		ended   atomic.Int32
+		calls   atomic.Int32
+		ctx     context.Context
+		cancel  context.CancelFunc
+	)
+	n := Rounds(5_000)
+	ready := make(chan *WaitingList[int])
+	results := make(chan Outcome[int])
+	go func() { // the waiter: parks one entry in each round
+		defer close(results)
+		for l := range ready {
+			out, err := l.Wait(ctx, 7, OfThree, func() error { ready <- nil; return nil }, InSession(session), Timeout(time.Second))
+			if err != out.Err {
+				panic(err)
+			}
+			results <- out
+		}
+	}()
+	seen := map[End]int{}
+	Collide(n, func() {
+		l = New[int](Options{Clock: clock, ManualSweep: true, Shards: Sized(128, 4)})
+		session = new(Session)
+		ctx, cancel = context.WithCancel(context.Background())
+		calls.Store(0)
+		ended.Store(0)
+		ready <- l
+		<-ready
+		require.NoError(t, l.Add(8, OfThree, func(Outcome[int]) { calls.Add(1) }, InSession(session), Timeout(time.Second)))
+		l.Ack(7, 1)
+		l.Ack(8, 1)
+		clock.Advance(time.Second)
+	}, func() {
+		out := <-results
+		seen[out.End]++
+		require.NotZero(t, out.End)
+		require.EqualValues(t, 1, calls.Load())
+		require.Zero(t, l.Len())
+		require.Zero(t, session.Len())
+		<-l.Done()
+		Audit(t, l)
+	},
+		func() { l.Ack(7, 2); l.Ack(8, 2) },
+		func() { l.Sweep() },
+		func() { session.End(ErrTest) },
+		func() { cancel() },
+		func() { _ = l.Close() },
+	)
+	close(ready)
+	t.Log("who was first:", seen)
+}

@@ -1,0 +1,267 @@
+package rules
+
+import (
+	"math/rand/v2"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+func TestPanic_OfASingleCallbackGoesOn(t *testing.T) {
+	for name, executor := range map[string]func(func()){"inline": nil, "executor": func(run func()) { run() }} {
+		for _, ending := range Endings {
+			s := NewStage(Options{Executor: executor})
+			s.Park(t, "k", func(Outcome[string]) { panic(ErrTest) })
+			how, value := OutcomeOf(func() { ending.Run(s, "k") })
+			require.Equal(t, Panics, how, ending.Name)
+			require.Equal(t, ErrTest, value)
+			require.EqualValues(t, 1, s.Stats().CallbackPanics, "%s, %s", name, ending.Name)
+			require.NoError(t, s.Close())
+			require.True(t, IsClosed(s.Done()), ending.Name)
+		}
+	}
+}
+
+func TestPanic_OfOneCallbackStopsNoOtherAndTheFirstGoesOn(t *testing.T) {
+	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
+		for bad := range 3 {
+			s := build(Options{Timeout: time.Hour})
+			var outs Outcomes[int]
+			for i := range 10 {
+				s.park(t, 11+i, func(out Outcome[int]) {
+					outs.Note(out)
+					if i%3 == bad {
+						panic(out.Key)
+					}
+				})
+			}
+			how, value := OutcomeOf(func() { w.run(s) })
+			require.Equal(t, Panics, how)
+			require.Contains(t, []int{11, 12, 13, 14, 15, 16, 17, 18, 19, 20}, value)
+			require.Equal(t, bad, (value.(int)-11)%3, "one of those that panicked")
+			if w.end == EndReached {
+				require.Equal(t, 11+bad, value, "the first in order")
+			}
+			require.Len(t, outs.Take(), 10)
+			require.EqualValues(t, []uint64{4, 3, 3}[bad], s.Stats().CallbackPanics)
+			s.audit(t)
+			if w.end == EndClosed {
+				<-s.Done()
+				continue
+			}
+			for i := range 10 { // the list and its sweeper go on
+				require.NoError(t, s.add(2000+i, outs.Note, Timeout(time.Minute)))
+			}
+			s.clock.Advance(time.Minute)
+			require.Len(t, outs.Take(), 10)
+		}
+	})
+}
+
+func TestGoexit_TakesEffectAfterTheOthersAndIsNotReported(t *testing.T) {
+	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
+		s := build(Options{Timeout: time.Hour, OnPanic: func(any, any, []byte) { t.Error("a Goexit is not reported") }})
+		var outs Outcomes[int]
+		for i := range 10 {
+			s.park(t, 11+i, func(out Outcome[int]) {
+				outs.Note(out)
+				if i%4 == 0 {
+					runtime.Goexit()
+				}
+			})
+		}
+		how, _ := OutcomeOf(func() { w.run(s) })
+		require.Equal(t, Exits, how)
+		require.Len(t, outs.Take(), 10)
+		require.Zero(t, s.Stats().CallbackPanics)
+		s.audit(t)
+		if w.end != EndClosed {
+			for key := range 3 {
+				require.NoError(t, s.add(5000+key, outs.Note))
+			}
+			s.reach(5001)
+			s.clock.Advance(time.Hour)
+			require.Len(t, outs.Take(), 3)
+			require.NoError(t, s.Close())
+		}
+		<-s.Done()
+	})
+}
+
+func count(fates []Fate, f Fate) (n int) {
+	for _, x := range fates {
+		if x == f {
+			n++
+		}
+	}
+	return n
+}
+
+func testPass(t *testing.T, opts Options, fates []Fate, run func(*WaitingList[int], *FakeClock, *Session, int) int, name string, elsewhere, reported bool) {
+	t.Helper()
+	clock := NewFakeClock(FakeStart)
+	opts.Clock = clock
+	l, s := New[int](opts), new(Session)
+	called := make([]int, len(fates))
+	var first any
+	for i, f := range fates {
+		require.NoError(t, l.Add(i, OfThree, func(out Outcome[int]) {
+			called[out.Key]++
+			switch f {
+			case Panics:
+				if first == nil {
+					first = out.Key
+				}
+				panic(out.Key)
+			case Exits:
+				runtime.Goexit()
+			}
+		}, InSession(s), Timeout(time.Hour)))
+		l.Ack(i, 1)
+	}
+
+	how, value := OutcomeOf(func() { run(l, clock, s, len(fates)) })
+
+	for key, n := range called {
+		require.Equal(t, 1, n, "%s: callback %d of %v", name, key, fates)
+	}
+	switch {
+	case elsewhere:
+		require.Equal(t, Returns, how, name)
+	case !reported && count(fates, Panics) > 0:
+		require.Equal(t, Panics, how, "%s: %v", name, fates)
+		require.Equal(t, first, value, "%s: the first goes on with its own value", name)
+	case count(fates, Exits) > 0:
+		require.Equal(t, Exits, how, "%s: %v", name, fates)
+	default:
+		require.Equal(t, Returns, how, "%s: %v", name, fates)
+	}
+	st := l.Stats()
+	require.EqualValues(t, count(fates, Panics), st.CallbackPanics, "%s: %v", name, fates)
+	require.Zero(t, st.Running, name)
+	if !strings.HasPrefix(name, "Close") {
+		l.PeerUp(2)
+		l.PeerUp(3)
+		require.NoError(t, l.Add(1, Majority(1), Ignore), "the list is sound")
+		require.Equal(t, AckDecided, l.Ack(1, 1))
+	}
+	Audit(t, l)
+	require.NoError(t, l.Close())
+	require.True(t, IsClosed(l.Done()), name)
+	require.Zero(t, clock.Armed())
+}
+
+// Callbacks that return, panic and exit, in random orders, in every kind of pass,
+// inline and by executors.
+func TestPanic_HarmsNoOtherCallback(t *testing.T) {
+	executors := map[string]func(run func()){
+		"inline":         nil,
+		"same goroutine": func(run func()) { run() },
+		"run twice":      func(run func()) { defer run(); run() },
+		"goroutine that recovers": func(run func()) {
+			done := make(chan struct{})
+			go func() {
+				defer close(done)
+				defer func() { _ = recover() }()
+				run()
+			}()
+			<-done
+		},
+	}
+	dice := rand.New(rand.NewPCG(Seed(t), 1))
+	for name, run := range passes {
+		for how, executor := range executors {
+			for try := range Sized(40, 3) {
+				fates := make([]Fate, Sized(12, 4))
+				for i := range fates {
+					fates[i] = Fate(dice.IntN(3))
+					if try%4 == 0 && fates[i] == Exits || try%4 == 1 && fates[i] == Panics {
+						fates[i] = Returns
+					}
+				}
+				for _, reported := range []bool{true, false} {
+					var told []any
+					opts := Options{Executor: executor, Shards: Sized(128, 2)}
+					if reported {
+						opts.OnPanic = func(key, value any, stack []byte) {
+							require.Equal(t, key, value)
+							require.Contains(t, string(stack), "testPass", "where it began")
+							told = append(told, value)
+						}
+					}
+					testPass(t, opts, fates, run, name+"/"+how, how == "goroutine that recovers", reported)
+					if reported {
+						require.Len(t, told, count(fates, Panics), "each is reported once")
+					}
+				}
+			}
+		}
+	}
+}
+
+func TestPanic_OfTheFirstOfTenDueLeavesTheSweeperAlive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var reports, called atomic.Int32
+		l := New[int](Options{OnPanic: func(any, any, []byte) { reports.Add(1) }})
+		for i := range 20 {
+			require.NoError(t, l.Add(i, OfThree, func(Outcome[int]) {
+				if called.Add(1) == 1 {
+					panic("first")
+				}
+			}, Timeout(time.Second*time.Duration(1+i/10))))
+		}
+		time.Sleep(1500 * time.Millisecond)
+		require.EqualValues(t, 10, called.Load())
+		time.Sleep(time.Second)
+		require.EqualValues(t, 20, called.Load())
+		require.EqualValues(t, 1, reports.Load())
+		require.NoError(t, l.Close())
+		<-l.Done()
+	})
+}
+
+// t.FailNow and the like exit the goroutine of the sweeper's timer.
+func TestGoexit_OnTheSweepersTimerHoldsUpNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var called atomic.Int32
+		l := New[int](Options{})
+		for i := range 20 {
+			require.NoError(t, l.Add(i, OfThree, func(Outcome[int]) { called.Add(1); runtime.Goexit() },
+				Timeout(time.Second*time.Duration(1+i/10))))
+		}
+		time.Sleep(3 * time.Second)
+		require.EqualValues(t, 20, called.Load())
+		require.Zero(t, l.Stats().CallbackPanics)
+		require.NoError(t, l.Close())
+		<-l.Done()
+	})
+}
+
+// What is called while the stack unwinds may exit. The panic still reaches the caller.
+func TestGoexit_DropsNoPanicThatIsOnItsWay(t *testing.T) {
+	clock := NewHandClock()
+	l := New[int](Options{Clock: clock, OnEnd: func(Ended) {}})
+	require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { runtime.Goexit() }))
+	clock.Bend = func(time.Time) time.Time {
+		clock.Bend = nil // once
+		panic("clock")
+	}
+	how, value := OutcomeOf(func() { l.Ack(1, 1) })
+	require.Equal(t, Panics, how)
+	require.Equal(t, "clock", value)
+
+	l = New[int](Options{ManualSweep: true, OnEnd: func(Ended) { panic("OnEnd") }})
+	how, value = OutcomeOf(func() {
+		_, _ = l.Wait(t.Context(), 1, Majority(1), func() error { l.Ack(1, 1); return nil },
+			OnSettled(time.Second, func(Tally) { runtime.Goexit() }))
+	})
+	require.Equal(t, Panics, how)
+	require.Equal(t, "OnEnd", value)
+}

@@ -1,0 +1,136 @@
+package rules
+
+import (
+	"maps"
+	"runtime"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+func TestPeerUp_TakesItBack(t *testing.T) {
+	s := NewStage(Options{})
+	require.NoError(t, s.Add("k", OfThree, Ignore))
+	s.PeerDown(3, ErrTest)
+	s.PeerDown(2, ErrTest)
+	require.Zero(t, s.Len())
+	s.PeerUp(99) // which is not down
+	s.PeerUp(2)
+	require.NoError(t, s.Add("k", OfThree, Ignore))
+	held, _ := s.Get("k")
+	s.PeerUp(3)
+	s.PeerUp(3) // which is up
+	s.PeerUp(99)
+	require.Len(t, maps.Collect(held.Tally.Refused()), 1, "a tally of that time carries it forever")
+	p, _ := s.Get("k")
+	require.Empty(t, maps.Collect(p.Tally.Refused()))
+	require.Equal(t, AckCounted, s.Nack("k", 1, ErrTest), "3 may ack again")
+	require.Equal(t, AckCounted, s.Ack("k", 3))
+	require.Equal(t, AckDecided, s.Ack("k", 2))
+	require.Empty(t, s.Peers(), "nobody is remembered")
+	Audit(t, s.WaitingList)
+}
+
+func TestPeerUp_RemovesTheOnlyPeer(t *testing.T) {
+	l := New[int](Options{Timeout: time.Hour, TrackPeers: true})
+	require.NoError(t, l.Add(1, All(1), Ignore))
+	l.PeerDown(1, nil)
+	l.PeerUp(1)
+	require.Empty(t, l.Peers())
+}
+
+// It follows the godoc of PeerUp.
+func TestPeerUp_RetiringAPeerWhileAnotherIsDownFailsNoRequest(t *testing.T) {
+	clock, peers := NewFakeClock(FakeStart), NewRoster("ams", "fra", "lon")
+	l := New[int](Options{Clock: clock, Timeout: time.Second, TrackPeers: true, PeerName: peers.Label})
+	ams, fra, lon := peers.ID("ams"), peers.ID("fra"), peers.ID("lon")
+	l.PeerDown(fra, ErrTest)
+	require.NoError(t, l.Add(1, Majority(ams, fra, lon), Ignore[int]))
+	require.NoError(t, l.Add(2, AtLeast(1, ams, lon), Ignore[int], OnSettled(Forever, func(Tally) {})))
+	l.AckBatch([]int{1, 2}, ams)
+
+	l.Ack(1, lon) // on the connection that it keeps for one timeout
+	clock.Advance(time.Second)
+	l.PeerDown(lon, ErrTest)
+	l.PeerUp(lon)
+	peers.Forget("lon")
+
+	require.Equal(t, Stats{Added: 2, Reached: 2}, l.Stats())
+	for _, p := range l.Peers() {
+		require.NotEqual(t, lon, p.Peer)
+	}
+}
+
+// After PeerUp has returned nothing more ends in the peer's name.
+func TestPeerUp_IsABarrier(t *testing.T) {
+	l := New[int](Options{Timeout: time.Hour, Shards: 4})
+	var ended atomic.Int64
+	var counted, parked int
+	Collide(Sized(20_000, 20), func() {
+		ended.Store(0)
+		for key := range 80 {
+			require.NoError(t, l.Add(key, All(1, 2), func(Outcome[int]) { ended.Add(1) }))
+		}
+	}, func() {
+		require.EqualValues(t, ended.Load(), counted)
+		require.Equal(t, 80-counted, parked, "some have ended since PeerUp")
+		require.Equal(t, parked, l.FailAll(ErrTest))
+	},
+		func() { counted = l.PeerDown(2, ErrTest) },
+		func() {
+			for len(l.Peers()) == 0 { // PeerDown has begun
+				runtime.Gosched()
+			}
+			l.PeerUp(2)
+			parked = l.Len()
+		},
+	)
+	Audit(t, l)
+	require.NoError(t, l.Close())
+}
+
+// After PeerUp has returned nothing ends in that peer's name any more, and what was not ended can still succeed.
+func TestNackBesidePeerUpEndsOnlyWhatWasUnreachable(t *testing.T) {
+	list := New[int](Options{ManualSweep: true})
+	var nacked AckResult
+	first, second := closely(func() { nacked = list.Nack(1, 2, nil) }, func() { list.PeerUp(1) })
+	Collide(Rounds(20_000), func() {
+		require.NoError(t, list.Add(1, OfThree, Ignore[int]))
+		list.PeerDown(1, nil)
+	}, func() {
+		require.Equal(t, nacked == AckCounted, list.Len() == 1)
+		if nacked == AckCounted {
+			require.Equal(t, AckCounted, list.Ack(1, 3))
+			require.Equal(t, AckDecided, list.Ack(1, 1))
+		}
+	}, first, second)
+	Audit(t, list)
+}
+
+// The verdict on many members takes long. If it still ends the entry because a peer was down, PeerUp waits for that: the
+// entry's place is free afterwards.
+func TestPeerUpWaitsForVerdictsThatKnowThePeerAsDown(t *testing.T) {
+	list := New[int](Options{ManualSweep: true, Capacity: 1})
+	members := Sized(5000, 200)
+	rule := AtLeast(members-1, Span(1, members)...)
+	var nacked AckResult
+	var err error
+	first, second := closely(func() { nacked = list.Nack(1, 2, nil) }, func() {
+		list.PeerUp(1)
+		err = list.Add(2, OfThree, Ignore[int])
+	})
+	Collide(Rounds(10_000), func() {
+		require.NoError(t, list.Add(1, rule, Ignore[int]))
+		list.PeerDown(1, nil)
+	}, func() {
+		if nacked == AckDecided {
+			require.NoError(t, err)
+		}
+		require.Equal(t, 1, list.FailAll(nil))
+	}, first, second)
+	Audit(t, list)
+}

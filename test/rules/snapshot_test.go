@@ -1,0 +1,318 @@
+package rules
+
+import (
+	"fmt"
+	"maps"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+	"unsafe"
+	"weak"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+func TestHas_TellsWhatIsParked(t *testing.T) {
+	for _, ending := range Endings {
+		s := NewStage(Options{})
+		require.False(t, s.Has("k"))
+		s.Park(t, "k", func(Outcome[string]) { require.False(t, s.Has("k"), "claimed before it is called") })
+		require.True(t, s.Has("k"))
+		require.False(t, s.Has("other"))
+		ending.Run(s, "k")
+		require.False(t, s.Has("k"), ending.Name)
+	}
+}
+
+func TestGet_IsASnapshot(t *testing.T) {
+	l := New[int](Options{Timeout: time.Hour})
+	defer l.Close()
+	require.NoError(t, l.Add(1, Majority(1, 2, 3, 4, 5), Ignore))
+	l.AckWith(1, 1, "one")
+	l.Nack(1, 2, ErrTest)
+	p, ok := l.Get(1)
+	require.True(t, ok)
+	l.AckWith(1, 3, "three")
+	l.Ack(1, 2)
+	l.Ack(1, 4)
+	require.Equal(t, []PeerID{1}, slices.Collect(p.Tally.Acked()))
+	require.Equal(t, []PeerID{3, 4, 5}, slices.Collect(p.Tally.Missing()))
+	require.Equal(t, map[PeerID]any{1: "one"}, maps.Collect(p.Tally.Responses()))
+	require.Equal(t, map[PeerID]error{2: ErrTest}, maps.Collect(p.Tally.Refused()))
+	_, decided := p.Tally.Decider()
+	require.False(t, decided)
+}
+
+func TestNote_IsShownWhileParked(t *testing.T) {
+	s := NewStage(Options{})
+	shown := func() (notes []any) {
+		p, _ := s.Get("k")
+		notes = append(notes, p.Note)
+		for p := range s.All() {
+			notes = append(notes, p.Note)
+		}
+		for _, p := range s.Oldest(1) {
+			notes = append(notes, p.Note)
+		}
+		return notes
+	}
+	for _, note := range []any{nil, "client 7", 42, []int{1}} { // also what cannot be compared
+		require.NoError(t, s.Add("k", OfThree, Ignore, Note(note)))
+		require.Equal(t, []any{note, note, note}, shown())
+		require.True(t, s.Complete("k", nil))
+		out, err := s.Wait(t.Context(), "k", OfThree, func() error {
+			require.Equal(t, []any{note, note, note}, shown())
+			s.Complete("k", 1)
+			return nil
+		}, Note(note))
+		require.NoError(t, err)
+		require.Equal(t, 1, out.Value)
+	}
+	require.NoError(t, s.Add("k", OfThree, Ignore))
+	require.Equal(t, []any{nil, nil, nil}, shown())
+	Audit(t, s.WaitingList)
+}
+
+func TestAll_AndOldestOfBothListsAreSnapshots(t *testing.T) {
+	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+		s := build(Options{Timeout: time.Minute})
+		for i, key := range []int{15, 14, 16} {
+			opts := []AddOption{Note(key), Note(fmt.Sprint("note ", key)), Timeout(time.Duration(3-i) * time.Hour)}
+			require.NoError(t, s.add(key, Ignore, opts[min(i, 1):]...))
+			s.clock.Advance(time.Second)
+		}
+		require.NoError(t, s.add(17, Ignore))
+		seen := map[int]Parked[int]{}
+		for p := range s.All() {
+			seen[p.Key] = p
+			s.Len() // no lock is held
+		}
+		for i, p := range s.Oldest(9) {
+			require.Equal(t, []int{15, 14, 16, 17}[i], p.Key)
+			require.Equal(t, seen[p.Key], p)
+			require.True(t, p.Since.Equal(FakeStart.Add(time.Duration(i)*time.Second)))
+			if i < 3 {
+				require.Equal(t, fmt.Sprint("note ", p.Key), p.Note, "of several the last counts")
+				require.Equal(t, time.Duration(3-i)*time.Hour, p.Deadline.Sub(p.Since))
+			} else {
+				require.Nil(t, p.Note)
+				require.Equal(t, time.Minute, p.Deadline.Sub(p.Since))
+			}
+		}
+		require.Len(t, s.Oldest(2), 2)
+		require.Empty(t, s.Oldest(0))
+		require.Empty(t, s.Oldest(-1))
+		for range s.All() {
+			require.Equal(t, 4, s.FailAll(nil))
+			break
+		}
+		require.Empty(t, s.Oldest(9))
+	})
+}
+
+func TestAll_BodyMayDoAnything(t *testing.T) {
+	n := Sized(1000, 200)
+	l := New[int](Options{ManualSweep: true})
+	defer l.Close()
+	for i := range n {
+		require.NoError(t, l.Add(i, OfThree, Ignore))
+		l.Ack(i, PeerID(i%3+1))
+	}
+	seen := map[int]bool{}
+	for p := range l.All() {
+		if p.Key >= 10_000 {
+			continue // the body has added it to a shard that came later
+		}
+		require.False(t, seen[p.Key], "twice")
+		seen[p.Key] = true
+		require.Equal(t, []PeerID{PeerID(p.Key%3 + 1)}, slices.Collect(p.Tally.Acked()))
+		require.Equal(t, 10*time.Second, p.Deadline.Sub(p.Since))
+		l.Fail(p.Key, nil)
+		require.NoError(t, l.Add(p.Key+10_000, OfThree, Ignore))
+	}
+	for i := range n {
+		require.True(t, seen[i], "skipped")
+	}
+	require.Equal(t, n, l.Len())
+	yielded := 0
+	for range l.All() {
+		if yielded++; yielded == 10 {
+			break
+		}
+	}
+	require.Equal(t, 10, yielded)
+	l.FailAll(nil)
+	for range l.All() {
+		t.Fatal("an empty list yields nothing")
+	}
+}
+
+func TestAll_ShowsWhoWasDownWhenItLooked(t *testing.T) {
+	list := New[int](Options{Timeout: time.Hour, Shards: 1})
+	for key := range 10 {
+		require.NoError(t, list.Add(key, OfThree, Ignore))
+	}
+	list.PeerDown(2, nil)
+	for p := range list.All() {
+		list.PeerUp(2)
+		require.Equal(t, []PeerID{1, 3}, slices.Collect(p.Tally.Missing()))
+	}
+}
+
+func TestAll_PanickingBodyLocksNothing(t *testing.T) {
+	l := New[int](Options{Timeout: time.Hour})
+	defer l.Close()
+	require.NoError(t, l.Add(1, OfThree, Ignore))
+	require.Panics(t, func() {
+		for range l.All() {
+			panic("body")
+		}
+	})
+	require.Equal(t, AckCounted, l.Ack(1, 1))
+}
+
+// A loop over All may take long. What has ended meanwhile is free, though its snapshot is still to come.
+func TestAll_HoldsNoCallbackOfWhatHasEnded(t *testing.T) {
+	onBothLists(t, func(t *testing.T, _ *FakeClock, list List[int], park parker) {
+		var held []weak.Pointer[[64]byte]
+		for key := range 20 {
+			payload := new([64]byte)
+			held = append(held, weak.Make(payload))
+			require.NoError(t, park(key+1, func(Outcome[int]) { payload[0]++ }))
+		}
+		for range list.All() {
+			if list.FailAll(nil) == 0 {
+				break
+			}
+			for i, p := range held {
+				require.True(t, collected(func() bool { return p.Value() == nil }), "callback %d", i)
+			}
+		}
+	})
+}
+
+func TestLongHold_AllGrowsOnceAndOldestCopiesWhatItReturns(t *testing.T) {
+	if UnderRace() {
+		t.Skip("measured without the race detector")
+	}
+	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+		const n = 50_000
+		s := build(Options{ManualSweep: true})
+		for key := range n {
+			require.NoError(t, s.add(2000+key, Ignore))
+		}
+		allocations := func(f func()) (calls, bytes float64) {
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			f()
+			runtime.ReadMemStats(&after)
+			return float64(after.Mallocs - before.Mallocs), float64(after.TotalAlloc - before.TotalAlloc)
+		}
+		each := float64(unsafe.Sizeof(Parked[int]{}))
+		calls, bytes := allocations(func() {
+			for range s.All() {
+				break
+			}
+		})
+		require.LessOrEqual(t, bytes, 1.2*n*each, "grown once, not by doubling")
+		require.LessOrEqual(t, calls, 20.)
+		calls, bytes = allocations(func() { require.Len(t, s.Oldest(100), 100) })
+		require.LessOrEqual(t, bytes, n*each/50)
+		require.LessOrEqual(t, calls, 128*10.)
+		require.True(t, slices.IsSortedFunc(s.Oldest(100), func(a, b Parked[int]) int { return a.Key - b.Key }))
+	})
+}
+
+func TestAllBesideAnAddYieldsWhatWasThere(t *testing.T) {
+	list := New[int](Options{ManualSweep: true, Shards: 1})
+	require.NoError(t, list.Add(1, OfThree, Ignore))
+	Collide(Rounds(10_000), func() {}, func() {}, func() {
+		for range 20 {
+			n := 0
+			for range list.All() {
+				n++
+			}
+			assert.Contains(t, []int{1, 2}, n)
+		}
+	}, func() {
+		for range 20 {
+			assert.NoError(t, list.Add(2, OfThree, Ignore))
+			assert.True(t, list.Fail(2, nil))
+		}
+	})
+}
+
+// showsUndecided checks that no entry is shown with answers that would have ended it. All makes its snapshots from
+// copies, while others go on.
+func showsUndecided[K comparable](t *testing.T, list List[K], inside func()) {
+	for p := range list.All() {
+		acked, refused := slices.Collect(p.Tally.Acked()), []PeerID(nil)
+		for peer := range p.Tally.Refused() {
+			refused = append(refused, peer)
+		}
+		if !assert.Equal(t, Undecided, p.Tally.Quorum().Verdict(acked, refused), "%v: %v", p.Key, p.Tally) {
+			return
+		}
+		inside()
+	}
+}
+
+// manyPeers returns peers from 1 on, more than an entry has bits for.
+func manyPeers() (peers []PeerID) {
+	for peer := range PeerID(70) {
+		peers = append(peers, peer+1)
+	}
+	return peers
+}
+
+func TestAll_OfAWaitingListShowsWhatWasParked(t *testing.T) {
+	list := New[int](Options{Timeout: Forever, Shards: 2})
+	rules := []Quorum{Majority(1, 2, 3), All(manyPeers()...), All(2, 3)}
+	var last atomic.Int64
+	write := func() {
+		for range 20 {
+			key := int(last.Add(1))
+			assert.NoError(t, list.Add(key, rules[key%3], Ignore))
+			list.Ack(key-key%7, PeerID(1+key%3))
+			list.Nack(key-key%5, 3, nil)
+			_, err := list.SetQuorum(key-key%11, rules[key%2])
+			assert.NoError(t, err)
+		}
+	}
+	look := func() {
+		showsUndecided(t, list, func() {
+			for p := range list.All() { // also inside its own loop, and broken off
+				list.Fail(p.Key, nil)
+				break
+			}
+		})
+	}
+	Collide(Sized(1000, 15), func() {}, func() {}, write, look)
+	Audit(t, list)
+}
+
+func TestAll_OfAWatermarkListShowsOneMoment(t *testing.T) {
+	list := NewWatermarkList(0, Options{Timeout: Forever})
+	rules := []Quorum{Majority(1, 2, 3), All(manyPeers()...), Majority(2, 3, 4, 5)}
+	_, err := list.SetQuorum(rules[0], nil)
+	require.NoError(t, err)
+	last := 0
+	write := func() {
+		for range 20 {
+			last++
+			assert.NoError(t, list.Add(last, Ignore, Note(last)))
+			assert.NoError(t, list.Add(last, Ignore))
+			list.Ack(last-last%7, PeerID(1+last%5))
+		}
+		_, err := list.SetQuorum(rules[last/20%3], nil)
+		assert.NoError(t, err)
+	}
+	look := func() { showsUndecided(t, list, func() {}) }
+	Collide(Sized(4000, 15), func() {}, func() {}, write, look)
+	Audit(t, list)
+}

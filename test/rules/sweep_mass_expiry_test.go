@@ -1,0 +1,149 @@
+package rules
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+// A sweep takes a shard as a whole if all of it is due and nothing in it is special. Each request ends as it would alone.
+func TestSweeper_AMassExpiryTellsEachRequestItsOwn(t *testing.T) {
+	const n = 600 // more than a sweep ends before it lets others have the shard
+	special := func(opt AddOption) func(key int) AddOption {
+		return func(key int) AddOption {
+			if key == 7 {
+				return opt
+			}
+			return AddOption{}
+		}
+	}
+	for name, option := range map[string]func(key int) AddOption{
+		"nothing special": special(AddOption{}),
+		"one has a note":  special(Note("seven")),
+		"all have notes":  func(key int) AddOption { return Note(key) },
+		"one is not due":  special(Timeout(time.Hour)),
+	} {
+		clock := NewHandClock()
+		var outs Outcomes[int]
+		told := 0
+		l := New[int](Options{Clock: clock, Shards: 1, Capacity: n, Timeout: time.Second, OnEnd: func(e Ended) {
+			if e.End == EndTimedOut && e.Waited == time.Second {
+				told++
+			}
+		}})
+		for key := range n {
+			require.NoError(t, l.Add(key, OfThree, outs.Note, option(key)))
+			require.Equal(t, AckCounted, l.Ack(key, 2))
+		}
+		clock.Advance(time.Second)
+		left := l.Len()
+		require.Equal(t, name == "one is not due", left == 1, name)
+		seen := map[int]bool{}
+		for _, out := range outs.Take() {
+			seen[out.Key] = true
+			require.Equal(t, EndTimedOut, out.End, name)
+			require.ErrorIs(t, out.Err, ErrTimeout, name)
+			require.True(t, out.Since.Equal(FakeStart), name)
+			require.Equal(t, []PeerID{2}, slices.Collect(out.Tally.Acked()), name)
+		}
+		require.Len(t, seen, n-left, name)
+		require.Equal(t, n-left, told, name)
+		require.EqualValues(t, n-left, l.Stats().TimedOut, name)
+		RequireRoom(t, l, n-left)
+	}
+}
+
+// A sweep sets aside what it ends in one shard beyond the first few hundred, and does not claim it one by one. That
+// changes nothing for anybody, whatever stays in between, and whatever an entry has to it.
+func TestSweep_OfManyAmongOthersEndsEachAsIfItWereAlone(t *testing.T) {
+	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+		all := Sized(3000, 1200)
+		told, called := map[any]int{}, map[int]int{}
+		s := build(Options{Shards: 1, Capacity: all, OnEnd: func(e Ended) {
+			require.Equal(t, time.Second, e.Waited)
+			told[e.End]++
+		}, OnPanic: func(key, value any, _ []byte) {
+			require.Equal(t, "late", value)
+			told["panics"]++
+		}})
+		_, ordered := s.subject.(orderedSubject) // peer 1 holds its log up to 1000
+		done := func(out Outcome[int]) {
+			called[out.Key]++
+			require.Equal(t, EndTimedOut, out.End)
+			require.ErrorIs(t, out.Err, ErrTimeout)
+			require.Equal(t, FakeStart, out.Since)
+			require.Equal(t, ordered && out.Key <= 1000, slices.Contains(slices.Collect(out.Tally.Acked()), 1))
+			if out.Key%100 == 0 {
+				panic("late")
+			}
+		}
+		for key := 11; key < 11+all; key++ {
+			switch {
+			case key%3 == 0:
+				require.NoError(t, s.add(key, Ignore, Timeout(time.Hour)))
+			case key%7 == 0:
+				require.NoError(t, s.add(key, done, Timeout(time.Second), Note(key)))
+			default:
+				require.NoError(t, s.add(key, done, Timeout(time.Second)))
+			}
+		}
+		require.ErrorIs(t, s.add(1<<20, Ignore), ErrFull)
+		s.clock.Advance(time.Second)
+		require.Len(t, called, all*2/3)
+		for key, n := range called {
+			require.Equal(t, 1, n, fmt.Sprint(key))
+		}
+		require.Equal(t, map[any]int{EndTimedOut: all * 2 / 3, "panics": all / 150}, told)
+		require.Equal(t, all/3, s.Len())
+		s.audit(t)
+		for key := 11 + all; key < 11+all+all*2/3; key++ {
+			require.NoError(t, s.add(key, Ignore))
+		}
+		require.ErrorIs(t, s.add(1<<20, Ignore), ErrFull, "as many places are free as requests have ended")
+	})
+}
+
+func TestMassExpiry_DrainsAListThatShutsDownDespitePanics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := Sized(2000, 700)
+		clock, called := NewFakeClock(FakeStart), 0
+		l := New[int](Options{Clock: clock, Shards: 2})
+		for key := range n {
+			require.NoError(t, l.Add(key, OfThree, func(out Outcome[int]) {
+				assert.Equal(t, Stats{Added: uint64(n), TimedOut: uint64(n), Running: n - called, CallbackPanics: uint64(called)}, l.Stats())
+				called++
+				panic(out.Err)
+			}))
+		}
+		go func() { assert.NoError(t, l.Shutdown(t.Context())) }()
+		synctest.Wait()
+		require.PanicsWithValue(t, ErrTimeout, func() { clock.Advance(time.Hour) })
+		require.Equal(t, n, called)
+		require.True(t, IsClosed(l.Done()))
+	})
+}
+
+func TestMassExpiry_UsesTheExecutorAndDoesNotDrainAShardWithSurvivors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock, runs := NewFakeClock(FakeStart), 0
+		l := New[int](Options{Clock: clock, Shards: 1, Executor: func(run func()) { runs++; run() }})
+		for key := range 1001 {
+			require.NoError(t, l.Add(key, OfThree, Ignore))
+		}
+		l.Extend(1000, Forever)
+		go func() { assert.NoError(t, l.Shutdown(context.Background())) }()
+		synctest.Wait()
+		clock.Advance(time.Hour)
+		require.Equal(t, 1000, runs)
+		require.False(t, IsClosed(l.Done()))
+		require.True(t, l.Complete(1000, nil))
+	})
+}

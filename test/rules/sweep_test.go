@@ -1,0 +1,198 @@
+package rules
+
+import (
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	. "github.com/waitlist-go/waitlist"
+	. "github.com/waitlist-go/waitlist/internal/kit"
+)
+
+func TestManualSweep_LeavesItToTheOwner(t *testing.T) {
+	clock := NewHandClock()
+	var outs Outcomes[int]
+	l := New[int](Options{Clock: clock, ManualSweep: true})
+	for i := range 3 {
+		require.NoError(t, l.Add(i, OfThree, outs.Note, Timeout(time.Duration(i+1)*time.Second)))
+	}
+	clock.Advance(time.Hour)
+	require.Zero(t, clock.Armings.Load())
+	require.Equal(t, 3, l.Len())
+
+	// Late, but before the sweep: it still counts.
+	require.Equal(t, AckCounted, l.Ack(0, 1))
+	require.Equal(t, AckDecided, l.Ack(0, 2))
+	require.Equal(t, EndReached, outs.One(t).End)
+	require.True(t, l.Complete(1, nil))
+	require.Equal(t, EndCompleted, outs.One(t).End)
+	require.Equal(t, AckCounted, l.Nack(2, 1, nil))
+	require.Equal(t, 1, l.Sweep())
+	require.Equal(t, EndTimedOut, outs.One(t).End)
+	require.Zero(t, l.Sweep())
+	require.NoError(t, l.Close())
+	require.Zero(t, l.Sweep(), "closed")
+}
+
+func TestDeadline_WhatComesBeforeTheSweepStillCounts(t *testing.T) {
+	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+		s := build(Options{ManualSweep: true, Timeout: time.Second})
+		var outs Outcomes[int]
+		for key := 11; key <= 13; key++ {
+			require.NoError(t, s.add(key, outs.Note))
+		}
+		s.clock.Advance(time.Hour)
+		require.Zero(t, s.clock.Armed())
+		readings := s.clock.Readings.Load()
+		require.Equal(t, 2, s.reach(12))
+		require.Equal(t, readings, s.clock.Readings.Load(), "acks and Advance read no clock")
+		require.Equal(t, 1, s.Sweep())
+		require.Equal(t, []End{EndReached, EndReached, EndTimedOut}, ends(outs.Take()))
+		require.Zero(t, s.Sweep())
+	})
+}
+
+func TestSweeper_ReadsTheClockOnceAndClaimsAllBeforeItCalls(t *testing.T) {
+	n := Sized(300, 30)
+	clock := NewHandClock()
+	l := New[int](Options{Clock: clock, ManualSweep: true})
+	called := map[int]int{}
+	for i := range n {
+		require.NoError(t, l.Add(i, Majority(1), func(out Outcome[int]) {
+			called[out.Key]++
+			require.Zero(t, l.Len())
+			for j := range n {
+				require.Equal(t, AckUnknown, l.Ack(j, 1))
+			}
+		}, Timeout(time.Second+time.Duration(i))))
+	}
+	clock.Advance(2 * time.Second)
+	before := clock.Readings.Load()
+	require.Equal(t, n, l.Sweep())
+	require.Equal(t, before+1, clock.Readings.Load())
+	require.Len(t, called, n)
+	require.Zero(t, l.Sweep())
+}
+
+func TestSweeper_DoesNotTouchWhatItsCallbacksAdd(t *testing.T) {
+	clock := NewFakeClock(FakeStart)
+	l := New[int](Options{Clock: clock})
+	var times []time.Duration
+	var again Callback[int]
+	again = func(out Outcome[int]) {
+		times = append(times, clock.Now().Sub(FakeStart))
+		if len(times) < 5 {
+			require.NoError(t, l.Add(out.Key, OfThree, again, Timeout(time.Second)))
+		}
+	}
+	require.NoError(t, l.Add(1, OfThree, again, Timeout(time.Second)))
+	clock.Advance(time.Hour)
+	require.Equal(t, []time.Duration{time.Second, 2 * time.Second, 3 * time.Second, 4 * time.Second, 5 * time.Second}, times)
+}
+
+func TestSweeper_BlockedCallbackDoesNotStopLaterSweeps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New[int](Options{})
+		release, ended := make(chan struct{}), make(chan int, 10)
+		require.NoError(t, l.Add(0, OfThree, func(Outcome[int]) { <-release }, Timeout(time.Second)))
+		for i := 1; i < 5; i++ {
+			require.NoError(t, l.Add(i, OfThree, func(out Outcome[int]) { ended <- out.Key }, Timeout(time.Duration(i+1)*time.Second)))
+		}
+		time.Sleep(10 * time.Second)
+		require.Len(t, ended, 4)
+		require.Equal(t, 1, l.Stats().Running)
+		close(release)
+		require.NoError(t, l.Close())
+		<-l.Done()
+	})
+}
+
+func TestSweeper_KeepsItsInterval(t *testing.T) {
+	clock := NewHandClock()
+	l := New[int](Options{Clock: clock, SweepInterval: time.Second})
+	latest := time.Duration(0)
+	for i := range 1000 {
+		timeout := 10*time.Second + time.Duration(i)*10*time.Millisecond // to 20 s
+		require.NoError(t, l.Add(i, OfThree, func(Outcome[int]) {
+			late := clock.Now().Sub(FakeStart) - timeout
+			require.GreaterOrEqual(t, late, time.Duration(0))
+			latest = max(latest, late)
+		}, Timeout(timeout)))
+	}
+	clock.Advance(time.Hour)
+	require.Zero(t, l.Len())
+	require.LessOrEqual(t, latest, time.Second)
+	require.LessOrEqual(t, clock.Fired.Load(), int32(12))
+
+	// After a pause the first one is exact again.
+	require.NoError(t, l.Add(1, OfThree, Ignore, Timeout(time.Millisecond)))
+	clock.Advance(time.Millisecond)
+	require.Zero(t, l.Len())
+}
+
+func TestSweeper_AnEntryDueWithinTheIntervalIsNotForgotten(t *testing.T) {
+	clock := NewHandClock()
+	l := New[int](Options{Clock: clock, SweepInterval: time.Second})
+	require.NoError(t, l.Add(1, OfThree, Ignore, Timeout(time.Millisecond)))
+	clock.Advance(time.Millisecond)
+	require.NoError(t, l.Add(2, OfThree, Ignore, Timeout(time.Millisecond)))
+	clock.Advance(time.Second - 1)
+	require.Equal(t, 1, l.Len())
+	clock.Advance(1)
+	require.Zero(t, l.Len())
+}
+
+func TestSweeper_OneMillisecondOnTheSystemClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New[int](Options{})
+		var mu sync.Mutex
+		sweeps := map[time.Time]int{}
+		for i := range 1000 {
+			require.NoError(t, l.Add(i, OfThree, func(Outcome[int]) {
+				mu.Lock()
+				defer mu.Unlock()
+				sweeps[time.Now()]++
+			}, Timeout(time.Second+time.Duration(i)*10*time.Microsecond))) // 10 ms of deadlines
+		}
+		time.Sleep(2 * time.Second)
+		synctest.Wait()
+		require.Zero(t, l.Len())
+		require.LessOrEqual(t, len(sweeps), 12)
+		require.NoError(t, l.Close())
+	})
+}
+
+func TestSweeper_AnIntervalIsAMinuteAtMostOnTheSystemClock(t *testing.T) {
+	for _, interval := range []time.Duration{time.Hour, Forever} {
+		synctest.Test(t, func(t *testing.T) {
+			l := New[int](Options{SweepInterval: interval})
+			for range 3 {
+				require.NoError(t, l.Add(1, OfThree, Ignore, Timeout(time.Second)))
+				time.Sleep(time.Minute + time.Second)
+				require.Zero(t, l.Len())
+			}
+			require.NoError(t, l.Close())
+		})
+	}
+}
+
+func TestSweeps_AtOnceCallEachEntryOnce(t *testing.T) {
+	clock := NewFakeClock(FakeStart)
+	l := New[int](Options{Clock: clock, ManualSweep: true})
+	var called, expired atomic.Int32
+	sweep := func() { expired.Add(int32(l.Sweep())) }
+	n := int32(0)
+	Collide(Rounds(5_000), func() {
+		for i := range 10 {
+			n++
+			require.NoError(t, l.Add(i, OfThree, func(Outcome[int]) { called.Add(1) }, Timeout(time.Second)))
+		}
+		clock.Advance(time.Second)
+	}, func() {
+		require.Equal(t, n, called.Load())
+		require.Equal(t, n, expired.Load())
+	}, sweep, sweep, sweep)
+}
