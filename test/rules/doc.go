@@ -1,3 +1,9 @@
-// Package rules tests the documented contract through the public API, in files by subject. The both_ files run
-// each test on both kinds of list, and the race_ files make calls collide.
+// Package rules tests the documented contract through the public API.
+//
+// The tests of a feature are in the file of its name, or in a few that start with it, such as executor_test.go and
+// executor_panic_test.go. A file starts with the basic case and ends with corner cases and races. What only a
+// WatermarkList does is in the watermark files. Has, Get, All and Oldest are in the snapshot files.
+//
+// A helper is in the file of the tests that use it, or in helpers_test.go if several subjects do.
+// helpers_lists_test.go runs one test on both kinds of list.
 package rules

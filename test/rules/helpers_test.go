@@ -53,7 +53,7 @@ var errOther = fmt.Errorf("another reason")
 
 func cities() *Roster[string] { return NewRoster("ams", "fra", "lon") }
 
-// manual makes a list that only these tests sweep, on a clock that only they advance.
+// manual makes a list that only the test sweeps, on a clock that only the test advances.
 func manual(o Options) (*WaitingList[int], *FakeClock) {
 	clock := NewFakeClock(FakeStart)
 	o.ManualSweep, o.Clock, o.Shards = true, clock, cmp.Or(o.Shards, Sized(0, 4))
@@ -242,10 +242,8 @@ func stackDepth() int {
 	return runtime.Callers(0, frames[:])
 }
 
-// These races have windows of a few nanoseconds, which random operations rarely meet: two calls at a time, again and
-// again.
-
-// closely makes two racers meet more closely than the barrier alone, each a little earlier or later every time.
+// closely makes two racers meet more closely than the barrier alone, each a little earlier or later every time. It is
+// for races with a window of a few nanoseconds, which random operations rarely hit.
 func closely(a, b func()) (func(), func()) {
 	var arrived, idle atomic.Int64
 	patience := Sized(10_000, 300)

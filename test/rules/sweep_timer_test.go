@@ -292,7 +292,7 @@ func TestTwoAddsAtOnceArmTheTimerForTheEarlier(t *testing.T) {
 	})
 }
 
-// What the calls of these three tests share without a lock, if one were forgotten, the race detector sees.
+// The race detector sees anything that the two calls share without a lock.
 func TestTimerThatFiresTwiceAtOnce(t *testing.T) {
 	clock := NewHandClock()
 	list := New[int](Options{Clock: clock, Shards: 1})
