@@ -470,7 +470,7 @@ func (l *WaitingList[K]) PeerDown(peer PeerID, reason error) (ended int) {
 // To retire a peer for good, without failing a request:
 //
 //  1. Leave it out of new quorums. Keep its connection, since requests in flight may need its ack.
-//  2. Let the longest timeout of those requests pass, so that all have ended.
+//  2. Let the longest timeout of those requests pass, so that all have ended. If they have none, wait for their callbacks.
 //  3. Stop whatever dials or probes it, such as its pipeline.Run, and wait for that to return.
 //  4. Call PeerDown, which settles any entry that still waits for it.
 //  5. Call PeerUp, which makes the list forget the peer, and then [Roster.Forget].

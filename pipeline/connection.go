@@ -10,8 +10,10 @@ import (
 	"time"
 )
 
-// errShutDown ends a connection or a dial that is no longer needed. It is not a failure.
-var errShutDown = errors.New("pipeline: the list has shut down")
+var (
+	errShutDown = errors.New("pipeline: the list has shut down") // ends a connection or a dial, and is not a failure
+	errStalled  = errors.New("no response")
+)
 
 // statusWait is how long Recv gets to find out why Send has met EOF.
 const statusWait = 250 * time.Millisecond
@@ -93,12 +95,8 @@ func (c *connection[M]) watch() error {
 	for listDone := c.listDone; ; {
 		select {
 		case <-ticker.C:
-			now := c.debt.state()
-			if stall.tick(now) {
-				return fmt.Errorf("no response for %v", c.timeout)
-			}
-			if time.Since(c.began) >= lasting && (now.frames > 0 || !now.owing()) {
-				c.log.working(c.ctx)
+			if c.reportIfLasted(); stall.tick(c.debt.state()) {
+				return fmt.Errorf("%w for %v", errStalled, c.timeout)
 			}
 		case <-listDone:
 			listDone, drainEnds = nil, time.After(c.timeout)
@@ -108,6 +106,15 @@ func (c *connection[M]) watch() error {
 			return nil
 		}
 	}
+}
+
+// reportIfLasted reports whether the connection has lasted, and if so tells the log.
+func (c *connection[M]) reportIfLasted() bool {
+	if time.Since(c.began) < lasting {
+		return false
+	}
+	c.log.lasted(c.ctx, c.debt.state().frames > 0)
+	return true
 }
 
 // await reports whether c delivers before ctx ends.

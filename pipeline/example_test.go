@@ -90,26 +90,26 @@ func ExampleRun() {
 // To fail fast during an outage, mark the peer in dial.
 func ExampleRun_failFast() {
 	const peer waitlist.PeerID = 1
+	ctx := context.Background()
 	writes := waitlist.New[uint64](waitlist.Options{})
 	connect := func(context.Context) (pipeline.Conn[put], error) {
 		return pipeline.Conn[put]{}, errors.New("connection refused")
 	}
 
-	dial := func(ctx context.Context) (pipeline.Conn[put], error) {
-		conn, err := connect(ctx)
-		if err != nil {
-			writes.PeerDown(peer, fmt.Errorf("dial: %v", err)) // not %w: its status is not for clients
-		} else {
+	dial := func(dialCtx context.Context) (pipeline.Conn[put], error) {
+		conn, err := connect(dialCtx)
+		if err == nil {
 			writes.PeerUp(peer)
+		} else if ctx.Err() == nil { // ctx is that of Run, and its end says nothing about the peer
+			cause := cmp.Or(context.Cause(dialCtx), err)
+			writes.PeerDown(peer, errors.New(cause.Error())) // only the text: its status is not for clients
 		}
 		return conn, err
 	}
 	var runs sync.WaitGroup
-	runs.Go(func() {
-		pipeline.Run(context.Background(), writes, peer, dial, pipeline.Options{Logger: slog.New(slog.DiscardHandler)})
-	})
+	runs.Go(func() { pipeline.Run(ctx, writes, peer, dial, pipeline.Options{Logger: slog.New(slog.DiscardHandler)}) })
 
-	out, _ := writes.Wait(context.Background(), 42, waitlist.All(peer), nil, waitlist.Message(put{id: 42}))
+	out, _ := writes.Wait(ctx, 42, waitlist.All(peer), nil, waitlist.Message(put{id: 42}))
 	fmt.Println(errors.Is(out.Err, waitlist.ErrUnreachable))
 	writes.Close()
 	runs.Wait()

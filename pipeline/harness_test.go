@@ -1,6 +1,7 @@
 package pipeline_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -39,6 +40,9 @@ type bench struct {
 	result  chan error
 	connect atomic.Pointer[func(context.Context) error] // decides each dial; nil accepts
 
+	closeTakes atomic.Int64 // how long Close goes on after it has interrupted Send and Recv
+	open       atomic.Int64 // connections whose Close has not returned
+
 	mu    sync.Mutex
 	dials []time.Time
 	conns []*conn
@@ -56,7 +60,7 @@ func inBubble(t *testing.T, opts waitlist.Options, test func(*bench)) {
 
 func (b *bench) start(opts pipeline.Options) {
 	ctx, cancel := context.WithCancelCause(b.Context())
-	b.cancel, opts.Logger = cancel, slog.New(slog.NewTextHandler(&b.log, nil))
+	b.cancel, opts.Logger = cancel, cmp.Or(opts.Logger, slog.New(slog.NewTextHandler(&b.log, nil)))
 	go func() { b.result <- pipeline.Run(ctx, b.list, peer, b.dial, opts) }()
 	synctest.Wait()
 }
@@ -74,15 +78,14 @@ func hang(ctx context.Context) error {
 func (b *bench) dial(ctx context.Context) (pipeline.Conn[int], error) {
 	b.mu.Lock()
 	b.dials = append(b.dials, time.Now())
-	for _, c := range b.conns {
-		assert.True(b, c.isClosed(), "dialed before the last connection was closed")
-	}
 	b.mu.Unlock()
+	assert.Zero(b, b.open.Load(), "dialed before the last connection was closed")
 	if connect := b.connect.Load(); connect != nil {
 		if err := (*connect)(ctx); err != nil {
 			return pipeline.Conn[int]{}, err
 		}
 	}
+	b.open.Add(1)
 	c := &conn{bench: b, ctx: ctx, frames: make(chan frame), sends: make(chan error), closed: make(chan struct{})}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -90,9 +93,13 @@ func (b *bench) dial(ctx context.Context) (pipeline.Conn[int], error) {
 	return pipeline.Conn[int]{Send: c.send, Recv: c.recv, Close: c.close}, nil
 }
 
-// conn returns the latest connection.
+// conn returns the latest connection, once Run has blocked.
 func (b *bench) conn() *conn {
 	synctest.Wait()
+	return b.latest()
+}
+
+func (b *bench) latest() *conn {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	require.NotEmpty(b, b.conns)
@@ -174,6 +181,8 @@ func (c *conn) recv() (int, error) {
 func (c *conn) close() error {
 	assert.Error(c.bench, c.ctx.Err(), "closed before the dial's context ended")
 	close(c.closed) // panics the second time
+	time.Sleep(time.Duration(c.bench.closeTakes.Load()))
+	c.bench.open.Add(-1)
 	return nil
 }
 

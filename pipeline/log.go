@@ -3,6 +3,7 @@ package pipeline
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"strconv"
 	"time"
@@ -19,8 +20,11 @@ type reporter struct {
 	logger   *slog.Logger
 	list     string
 	peer     func() string // a name may be registered after Run has started
-	failures int           // since a connection last worked
 	lastLine time.Time
+
+	// Of the current outage.
+	failures int
+	stalled  bool
 }
 
 func newReporter[K comparable](logger *slog.Logger, l *waitlist.WaitingList[K], peer waitlist.PeerID) *reporter {
@@ -31,18 +35,21 @@ func newReporter[K comparable](logger *slog.Logger, l *waitlist.WaitingList[K], 
 	return &reporter{logger: logger, list: l.Name(), peer: func() string { return name(uint64(peer)) }}
 }
 
-// failed records that a dial or a connection has failed.
-func (r *reporter) failed(ctx context.Context, cause error) {
-	if r.failures++; r.failures == 1 || time.Since(r.lastLine) >= logInterval {
+// failed records that a dial or a connection has failed. The last one of a Run may have lost messages, so it always gets a line.
+func (r *reporter) failed(ctx context.Context, cause error, last bool) {
+	r.failures++
+	r.stalled = r.stalled || errors.Is(cause, errStalled)
+	if r.failures == 1 || last || time.Since(r.lastLine) >= logInterval {
 		r.log(ctx, slog.LevelWarn, "pipeline: connection failed", slog.Any("err", cause))
 	}
 }
 
-// working records that a connection has lasted, and has either delivered a frame or been sent nothing.
-func (r *reporter) working(ctx context.Context) {
-	if r.failures > 0 {
+// lasted records that a connection has lasted, which ends the outage. After a stall the peer must also have responded,
+// since the host of a frozen process still accepts connections.
+func (r *reporter) lasted(ctx context.Context, responded bool) {
+	if r.failures > 0 && (responded || !r.stalled) {
 		r.log(ctx, slog.LevelInfo, "pipeline: reconnected")
-		r.failures = 0
+		r.failures, r.stalled = 0, false
 	}
 }
 

@@ -31,16 +31,49 @@ func TestLog_EachLossAndRecoveryHasALine(t *testing.T) {
 	})
 }
 
-func TestLog_FrozenPeerThatAcceptsConnectionsHasNotRecovered(t *testing.T) {
+func TestLog_ConnectionThatHasBarelyLastedHasBothLines(t *testing.T) {
 	inBubble(t, waitlist.Options{}, func(b *bench) {
-		b.add(1)
+		b.add(1) // so that each connection owes a response
+		b.start(pipeline.Options{})
+		for range 5 {
+			sleep(1100 * time.Millisecond)
+			b.conn().fail(errReset)
+		}
+		assert.Len(b, b.log.take(), 5+4)
+	})
+}
+
+func TestLog_FrozenPeerRecoversOnlyWithAResponse(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
 		b.start(pipeline.Options{Timeout: 2 * time.Second})
-		sleep(time.Minute)
+		for key := range 12 { // each new connection is idle at first
+			b.add(key)
+			b.list.Complete(key, nil)
+			sleep(5 * time.Second)
+		}
 		lines := b.log.take()
-		assert.Len(b, lines, 6)
+		assert.InDelta(b, 5, len(lines), 1)
 		for _, line := range lines {
 			assert.Regexp(b, `peer=7 .* err="no response for 2s"`, line)
 		}
+
+		b.add(100, 101)
+		b.conn().ack(100)
+		sleep(time.Second)
+		assert.Contains(b, b.log.take()[0], "reconnected")
+	})
+}
+
+func TestLog_FailedDrainIsNotLeftOut(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.start(pipeline.Options{})
+		b.conn().fail(errReset)
+		sleep(time.Second / 10)
+		b.add(1)
+		b.list.Complete(1, nil)
+		b.list.Close()
+		b.conn().fail(errReset)
+		assert.Len(b, b.log.take(), 2)
 	})
 }
 

@@ -27,8 +27,8 @@ type Conn[M any] struct {
 	// A nacked message is never sent again. So if the peer refuses only for now, as while it starts, return an error
 	// instead.
 	//
-	// A wrong count fails no request. One that is too low costs a reconnect when the connection falls idle. One that is too
-	// high hides a stall until the next message, and may cut the drain short.
+	// The count ends no request: it only says whether the peer still owes responses. One that is too low costs a reconnect
+	// when the connection falls idle. One that is too high hides a stall until the next message, and may cut the drain short.
 	Recv func() (answered int, err error)
 
 	// Close makes Send and Recv return. It is called once, after the dial's context has ended and before the next dial.
@@ -40,8 +40,9 @@ type Options struct {
 	// Timeout bounds a dial, the silence of a peer that owes responses, and the drain at shutdown. Zero means the list's
 	// Timeout, but at least 10 seconds; or a minute if that is [waitlist.Forever].
 	//
-	// If a peer may take longer to respond, as to a request with a deadline of its own, raise Timeout or have the peer
-	// send heartbeats.
+	// With that default, a request that needs a stalled peer times out before it is resent. To save such requests, set
+	// Timeout well below theirs. If a healthy peer may take longer to respond, as to a request with a deadline of its own,
+	// raise Timeout or have the peer send heartbeats. Callbacks that run inside Recv count as silence too.
 	Timeout time.Duration
 
 	// Logger is told when a working connection is lost, and when a new one has lasted. Other failures get about one
@@ -52,7 +53,8 @@ type Options struct {
 // Run keeps a connection to peer, and sends it the messages of l as [waitlist.Outbox] does. It returns nil once the list
 // has shut down, or the cause of ctx if that ends first. No call or goroutine outlives it.
 //
-// dial must return when its context ends. That context lives as long as the connection, as a gRPC stream needs.
+// dial must return when its context ends. That context lives as long as the connection, as a gRPC stream needs, and so
+// it has no deadline.
 //
 // If a dial or a connection fails, Run dials again, with a backoff of up to about a second. It also replaces a connection
 // that owes responses and delivers no frame for [Options].Timeout. An idle connection stays, and a pause of this process
@@ -110,12 +112,12 @@ type runner[M any] struct {
 // run makes one connection after another.
 func (r *runner[M]) run(ctx context.Context) error {
 	for backoff := minBackoff; ctx.Err() == nil && !isClosed(r.listDone); backoff = min(2*backoff, maxBackoff) {
-		lived, err := r.connect(ctx)
+		lasted, err := r.connect(ctx)
 		if err == errShutDown || ctx.Err() != nil {
 			break
 		}
-		r.log.failed(ctx, err)
-		if lived >= lasting {
+		r.log.failed(ctx, err, isClosed(r.listDone))
+		if lasted {
 			backoff = minBackoff
 		}
 		select {
@@ -127,21 +129,21 @@ func (r *runner[M]) run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// connect dials, and serves the connection. It returns how long that lived, and why it ended.
-func (r *runner[M]) connect(ctx context.Context) (lived time.Duration, cause error) {
+// connect dials, and serves the connection. It returns whether that lasted, and why it ended.
+func (r *runner[M]) connect(ctx context.Context) (lasted bool, cause error) {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	conn, err := r.dialInTime(ctx, end)
 	if err != nil {
 		end(fmt.Errorf("dial: %w", err)) // unless it was interrupted, which is the better reason
-		return 0, context.Cause(ctx)
+		return false, context.Cause(ctx)
 	}
 	if conn.Send == nil || conn.Recv == nil || conn.Close == nil {
 		panic("pipeline: dial returned a Conn with a nil function")
 	}
 	c := connection[M]{runner: r, conn: conn, ctx: ctx, end: end, began: time.Now(), debt: newDebt()}
 	c.serve()
-	return time.Since(c.began), context.Cause(ctx)
+	return c.reportIfLasted(), context.Cause(ctx)
 }
 
 // dialInTime dials, and calls end if the timeout passes or the list is done meanwhile.

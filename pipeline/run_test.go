@@ -89,19 +89,21 @@ func TestRun_ErrorFromSendOrRecvEndsTheConnection(t *testing.T) {
 }
 
 func TestRun_RedialsBackOffWithJitter(t *testing.T) {
+	const attempt = time.Second / 2
 	for name, fail := range map[string]func(*bench){
-		"refused": func(b *bench) { b.onDial(refuse) },
-		"dropped after a frame": func(b *bench) {
+		"refused slowly": func(b *bench) {
 			b.onDial(func(context.Context) error {
-				time.AfterFunc(time.Millisecond, func() {
-					b.mu.Lock()
-					c := b.conns[len(b.conns)-1]
-					b.mu.Unlock()
-					for _, f := range []frame{{}, {err: errReset}} {
-						select {
-						case c.frames <- f:
-						case <-c.closed:
-						}
+				time.Sleep(attempt)
+				return errRefused
+			})
+		},
+		"dropped after a frame": func(b *bench) {
+			b.onDial(func(ctx context.Context) error {
+				time.AfterFunc(attempt, func() {
+					if ctx.Err() == nil {
+						c := b.latest()
+						c.frames <- frame{}
+						c.frames <- frame{err: errReset}
 					}
 				})
 				return nil
@@ -113,14 +115,16 @@ func TestRun_RedialsBackOffWithJitter(t *testing.T) {
 				fail(b)
 				b.start(pipeline.Options{})
 				sleep(time.Minute)
-				var gaps []time.Duration
+				b.cancel(nil)
+				sleep(attempt)
+				var waits []time.Duration
 				for dials := b.dialTimes(); len(dials) > 1; dials = dials[1:] {
-					gaps = append(gaps, dials[1].Sub(dials[0]))
+					waits = append(waits, dials[1].Sub(dials[0])-attempt)
 				}
-				assert.Less(b, gaps[0], 50*time.Millisecond)
-				late := slices.Sorted(slices.Values(gaps[10:]))
+				assert.Less(b, waits[0], 50*time.Millisecond)
+				late := slices.Sorted(slices.Values(waits[10:]))
 				assert.Greater(b, late[0], time.Second/2)
-				assert.Less(b, late[len(late)-1], time.Second+10*time.Millisecond)
+				assert.LessOrEqual(b, late[len(late)-1], time.Second)
 				assert.Greater(b, len(slices.Compact(late)), 10, "no jitter")
 				assert.Len(b, b.log.take(), 6)
 			})
@@ -233,6 +237,38 @@ func TestRun_NoCallOutlivesIt(t *testing.T) {
 		require.False(b, b.hasReturned(), "Recv is still in the callback")
 		close(release)
 		assert.Equal(b, context.Canceled, <-b.result)
+	})
+}
+
+func TestRun_WaitsForASlowClose(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.closeTakes.Store(int64(time.Minute))
+		b.start(pipeline.Options{})
+		b.conn().fail(errReset)
+		sleep(time.Minute + time.Second)
+		require.Len(b, b.dialTimes(), 2)
+		b.cancel(nil)
+		<-b.result
+		assert.Zero(b, b.open.Load())
+	})
+}
+
+func TestRun_StopsReadingAConnectionThatItHasClosed(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		ctx, cancel := context.WithCancel(b.Context())
+		reads := 0
+		_ = pipeline.Run(ctx, b.list, peer, func(ctx context.Context) (pipeline.Conn[int], error) {
+			c, err := b.dial(ctx)
+			c.Recv = func() (int, error) { // it has frames in a buffer
+				cancel()
+				if reads++; reads == 100 {
+					return 0, errReset
+				}
+				return 0, nil
+			}
+			return c, err
+		}, pipeline.Options{})
+		assert.Equal(b, 1, reads)
 	})
 }
 

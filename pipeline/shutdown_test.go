@@ -97,3 +97,15 @@ func TestShutdown_DialsNoMoreOnceTheListIsDone(t *testing.T) {
 		assert.Len(b, b.dialTimes(), 1)
 	})
 }
+
+func TestShutdown_RunReturnsOnlyOnceTheListIsDone(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.start(pipeline.Options{})
+		release := make(chan struct{})
+		require.NoError(b, b.list.Add(1, waitlist.External(), func(waitlist.Outcome[int]) { <-release }))
+		go b.list.Close()
+		require.False(b, b.hasReturned())
+		close(release)
+		assert.NoError(b, <-b.result)
+	})
+}

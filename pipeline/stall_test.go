@@ -1,6 +1,8 @@
 package pipeline_test
 
 import (
+	"bytes"
+	"log/slog"
 	"math"
 	"testing"
 	"time"
@@ -101,4 +103,39 @@ func TestStall_ExtremeTimeoutsWork(t *testing.T) {
 			assert.Equal(b, closes, c.isClosed())
 		})
 	}
+}
+
+func TestStall_NegativeCountAddsNoDebt(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.start(pipeline.Options{})
+		b.conn().deliver(frame{answered: -1})
+		sleep(time.Minute)
+		assert.Len(b, b.dialTimes(), 1)
+	})
+}
+
+// pauser blocks at the line about a recovery.
+type pauser chan struct{}
+
+func (p pauser) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("level=INFO")) {
+		<-p
+	}
+	return len(line), nil
+}
+
+// A bubble cannot pause the process. But the goroutine that watches for stalls also logs a recovery, so a logger can pause that.
+func TestStall_PauseOfThisProcessIsNotHeldAgainstThePeer(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		resume := make(pauser)
+		b.add(1)
+		b.start(pipeline.Options{Logger: slog.New(slog.NewTextHandler(resume, nil))})
+		b.conn().fail(errReset)
+		sleep(time.Hour)
+		close(resume)
+		sleep(timeout * 3 / 4)
+		require.Len(b, b.dialTimes(), 2)
+		sleep(timeout / 2)
+		assert.Len(b, b.dialTimes(), 3)
+	})
 }

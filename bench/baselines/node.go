@@ -93,19 +93,19 @@ func (n *Node) receive(conn *wire.Conn, peer int) {
 		if err != nil {
 			return
 		}
-		for _, id := range ids {
-			n.ack(id, peer)
-		}
+		n.ack(ids, peer)
 	}
 }
 
-func (n *Node) ack(id uint64, peer int) {
+func (n *Node) ack(ids []uint64, peer int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if r := n.pending[id]; r != nil {
-		if r.acked |= 1 << peer; isMajority(r.acked) {
-			delete(n.pending, id)
-			close(r.done)
+	for _, id := range ids {
+		if r := n.pending[id]; r != nil {
+			if r.acked |= 1 << peer; isMajority(r.acked) {
+				delete(n.pending, id)
+				close(r.done)
+			}
 		}
 	}
 }
