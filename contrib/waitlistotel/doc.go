@@ -48,7 +48,7 @@
 //	waitlist.peer.slowed                 gauge         peer         1 if it has become slow (fanout, TrackPeers)
 //	waitlist.hedges.sent                 counter                    hedges sent (fanout)
 //	waitlist.hedges.won                  counter                    calls that used a hedge's response (fanout)
-//	waitlist.hedges.denied               counter                    hedges beyond the budget of Adaptive (fanout)
+//	waitlist.hedges.denied               counter                    hedges that Adaptive held back (fanout)
 //	waitlist.quorum.at_risk              up-down                    logs with a lagging member and none to spare
 //	waitlist.worst_list.oldest.age       gauge, s      name         ten worst lists: age of the oldest request
 //	waitlist.worst_list.unhealthy_peers  gauge         name         ten worst lists: unhealthy peers

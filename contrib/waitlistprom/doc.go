@@ -48,7 +48,7 @@
 //	waitlist_peer_slowed                    gauge      peer         1 if it has become slow (fanout, TrackPeers)
 //	waitlist_hedges_sent_total              counter                 hedges sent (fanout)
 //	waitlist_hedges_won_total               counter                 calls that used a hedge's response (fanout)
-//	waitlist_hedges_denied_total            counter                 hedges beyond the budget of Adaptive (fanout)
+//	waitlist_hedges_denied_total            counter                 hedges that Adaptive held back (fanout)
 //	waitlist_quorum_at_risk                 gauge                   logs with a lagging member and none to spare
 //	waitlist_worst_list_oldest_age_seconds  gauge      name         ten worst lists: age of the oldest request
 //	waitlist_worst_list_unhealthy_peers     gauge      name         ten worst lists: unhealthy peers
