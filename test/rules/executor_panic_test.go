@@ -2,6 +2,7 @@ package rules
 
 import (
 	"runtime"
+	"slices"
 	"testing"
 	"time"
 
@@ -11,61 +12,63 @@ import (
 )
 
 func TestExecutor_ThatPanicsOrExitsLosesNoCallback(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		for how, unwind := range map[Fate]func(){Panics: func() { panic("executor") }, Exits: runtime.Goexit} {
-			for _, before := range []bool{true, false} {
-				s := build(Options{Executor: func(run func()) {
-					if !before {
-						run()
+	for _, c := range []struct {
+		name     string
+		executor Fate
+		onPanic  bool
+		caller   Fate
+		value    any // of the panic that reaches the caller
+		reports  int
+	}{
+		{"panics", Panics, false, Panics, "fate", 0},
+		{"panics with OnPanic", Panics, true, Returns, nil, 3},
+		{"exits", Exits, false, Exits, nil, 0},
+		{"exits with OnPanic", Exits, true, Exits, nil, 0},
+	} {
+		for when, runs := range map[string]bool{"before run": false, "after run": true} {
+			t.Run(c.name+"/"+when, func(t *testing.T) {
+				onBoth(t, func(t *testing.T, build func(Options) *stand) {
+					for _, end := range []End{EndReached, EndFailed} {
+						var s *stand
+						reports := 0
+						opts := Options{Executor: func(run func()) {
+							if runs {
+								run()
+							}
+							c.executor.Leave()
+						}}
+						if c.onPanic {
+							opts.OnPanic = func(any, any, []byte) {
+								reports++
+								require.EqualValues(t, reports, s.Stats().CallbackPanics)
+							}
+						}
+						s = build(opts)
+						var outs Outcomes[int]
+						for _, key := range []int{12, 11, 13} {
+							require.NoError(t, s.add(key, outs.Note))
+						}
+						how, value := OutcomeOf(func() {
+							if end == EndReached {
+								s.reach(13)
+							} else {
+								s.FailAll(nil)
+							}
+						})
+						require.Equal(t, c.caller, how)
+						require.Equal(t, c.value, value)
+						require.Equal(t, c.reports, reports)
+						keys := outs.Keys()
+						if end == EndFailed {
+							slices.Sort(keys) // FailAll promises no order
+						}
+						require.Equal(t, []int{11, 12, 13}, keys)
+						s.audit(t)
+						require.NoError(t, s.Close())
+						require.True(t, IsClosed(s.Done()))
 					}
-					unwind()
-				}})
-				var outs Outcomes[int]
-				for _, key := range []int{12, 11, 13} {
-					require.NoError(t, s.add(key, outs.Note))
-				}
-				got, value := OutcomeOf(func() { s.reach(13) })
-				require.Equal(t, how, got)
-				require.Equal(t, map[Fate]any{Panics: "executor"}[how], value)
-				require.Equal(t, []int{11, 12, 13}, outs.Keys())
-				s.audit(t)
-			}
-		}
-	})
-}
-
-func TestExecutor_ThatUnwindsLosesNothing(t *testing.T) {
-	for name, leave := range map[string]func(){"panics": func() { panic("executor") }, "exits": runtime.Goexit} {
-		for _, before := range []bool{true, false} {
-			var told int
-			called := 0
-			var l *WaitingList[int]
-			l = New[int](Options{
-				Timeout: time.Hour,
-				Executor: func(run func()) {
-					if before {
-						run()
-					}
-					leave()
-				},
-				OnPanic: func(any, any, []byte) {
-					told++
-					require.EqualValues(t, told, l.Stats().CallbackPanics)
-				},
+				})
 			})
-			for i := range 3 {
-				require.NoError(t, l.Add(i, OfThree, func(Outcome[int]) { called++ }))
-			}
-			how, _ := OutcomeOf(func() { l.FailAll(nil) })
-			require.Equal(t, 3, called, name)
-			if name == "panics" {
-				require.Equal(t, Returns, how)
-				require.Equal(t, 3, told)
-			} else {
-				require.Equal(t, Exits, how)
-			}
-			require.NoError(t, l.Close())
-			require.True(t, IsClosed(l.Done()))
 		}
 	}
 }
