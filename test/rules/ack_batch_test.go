@@ -42,40 +42,29 @@ func TestAckBatch_RepeatedAndUnknownKeys(t *testing.T) {
 	require.EqualValues(t, 3, l.Stats().AcksUnknown)
 }
 
+// Each key comes twice, among unknown ones.
 func TestAckBatch_OfAnySize(t *testing.T) {
-	for _, n := range []int{1, 2, 63, 64, 65, 127, 128, 129, Sized(1000, 200), Sized(5000, 300)} {
-		l := New[int](Options{Timeout: time.Hour})
-		called, keys := map[int]int{}, make([]int, 0, 3*n)
+	for _, n := range []int{1, 2, 63, 64, 65, 127, 128, 129, Sized(1000, 200), Sized(5000, 300), Sized(20_000, 600)} {
+		var known, shuffled []int
 		for i := range n {
-			require.NoError(t, l.Add(i, Majority(1), func(out Outcome[int]) { called[out.Key]++ }))
-			keys = append(keys, i, i, n+i) // each repeated, and an unknown one
+			known, shuffled = append(known, i), append(shuffled, i, i, n+i)
 		}
-		rand.New(rand.NewPCG(Seed(t), 0)).Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
-		given := slices.Clone(keys)
-		require.Equal(t, n, l.AckBatch(keys, 1))
-		require.Equal(t, given, keys, "the slice is the caller's")
-		require.Len(t, called, n)
-		st := l.Stats()
-		require.EqualValues(t, n, st.AcksDuplicate)
-		require.EqualValues(t, n, st.AcksUnknown)
-		Audit(t, l)
-	}
-}
-
-func TestAckBatch_RepeatsAreFoundInLargeBatches(t *testing.T) {
-	for _, n := range []int{1, 63, 64, 65, 128, 129, Sized(1000, 200), Sized(20_000, 600)} {
-		l := New[int](Options{Timeout: time.Hour})
-		var keys []int
-		for i := range n {
-			require.NoError(t, l.Add(i, Majority(1), Ignore))
-			keys = append(keys, i)
+		rand.New(rand.NewPCG(Seed(t), 0)).Shuffle(len(shuffled), func(i, j int) { shuffled[i], shuffled[j] = shuffled[j], shuffled[i] })
+		farApart := slices.Concat(known, known, []int{-1, -1})
+		for _, keys := range [][]int{shuffled, farApart} {
+			l, called := New[int](Options{Timeout: time.Hour}), map[int]int{}
+			for _, key := range known {
+				require.NoError(t, l.Add(key, Majority(1), func(out Outcome[int]) { called[out.Key]++ }))
+			}
+			given := slices.Clone(keys)
+			require.Equal(t, n, l.AckBatch(keys, 1))
+			require.Equal(t, given, keys, "the slice is the caller's")
+			require.Len(t, called, n)
+			st := l.Stats()
+			require.EqualValues(t, n, st.AcksDuplicate)
+			require.EqualValues(t, len(keys)-2*n, st.AcksUnknown)
+			Audit(t, l)
 		}
-		keys = append(keys, keys...)
-		keys = append(keys, -1, -1)
-		require.Equal(t, n, l.AckBatch(keys, 1))
-		st := l.Stats()
-		require.EqualValues(t, n, st.AcksDuplicate)
-		require.EqualValues(t, 2, st.AcksUnknown)
 	}
 }
 

@@ -73,12 +73,14 @@ func TestMoments_TheLastOptionOfAKindCounts(t *testing.T) {
 func TestInvalidQuorum_SaysWhatIsWrong(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
 	for _, bad := range []Quorum{{}, Majority(), AtLeast(0, 1), AtLeast(3, 1, 2), All(1, 1), Weighted(9, map[PeerID]uint64{1: 1}), AllOf(External(), OfThree)} {
-		err := l.Add(1, bad, Ignore)
-		require.ErrorIs(t, err, ErrInvalidQuorum)
-		require.ErrorIs(t, err, ErrNotParked)
-		require.ErrorContains(t, err, bare(bad.Err()))
+		_, waitErr := l.Wait(t.Context(), 1, bad, nil)
+		for _, err := range []error{l.Add(1, bad, Ignore), waitErr} {
+			require.ErrorIs(t, err, ErrInvalidQuorum)
+			require.ErrorIs(t, err, ErrNotParked)
+			require.ErrorContains(t, err, bare(bad.Err()))
+		}
 	}
-	require.EqualValues(t, 7, l.Stats().Refused)
+	require.EqualValues(t, 2*7, l.Stats().Refused)
 }
 
 func TestMoments_OptionsThatMakeNoSenseAreRefused(t *testing.T) {

@@ -133,28 +133,48 @@ func TestErrors_RefusedAndTimedOutAreToldApart(t *testing.T) {
 }
 
 func TestErrors_NilIsNeverReportedAsSuccess(t *testing.T) {
-	for name, end := range map[string]func(s *Stage){
-		"Fail":        func(s *Stage) { s.Fail("k", nil) },
-		"FailAll":     func(s *Stage) { s.FailAll(nil) },
-		"FailFunc":    func(s *Stage) { s.FailFunc(func(string) bool { return true }, nil) },
-		"Nack":        func(s *Stage) { s.Nack("k", 1, nil); s.Nack("k", 2, nil) },
-		"PeerDown":    func(s *Stage) { s.PeerDown(1, nil); s.PeerDown(2, nil) },
-		"Session.End": func(s *Stage) { s.Session.End(nil) },
-	} {
-		var outs Outcomes[string]
-		s := NewStage(Options{})
-		s.Park(t, "k", outs.Note)
-		end(s)
-		out := outs.One(t)
-		require.Error(t, out.Err, name)
-		require.ErrorContains(t, out.Err, bare(ErrNoReason), name)
-		require.NotEqual(t, EndReached, out.End)
-		if out.End == EndUnreachable {
-			require.Equal(t, map[PeerID]error{1: ErrNoReason, 2: ErrNoReason}, maps.Collect(out.Tally.Refused()))
-		} else {
-			require.ErrorIs(t, out.Err, ErrNoReason, name)
+	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+		s := build(Options{})
+		var outs Outcomes[int]
+		check := func(name string, want End) Outcome[int] {
+			t.Helper()
+			out := outs.One(t)
+			require.Equal(t, want, out.End, name)
+			require.ErrorContains(t, out.Err, bare(ErrNoReason), name)
+			if want == EndUnreachable {
+				require.Equal(t, map[PeerID]error{1: ErrNoReason, 2: ErrNoReason}, maps.Collect(out.Tally.Refused()))
+			} else {
+				require.ErrorIs(t, out.Err, ErrNoReason, name)
+			}
+			return out
 		}
-	}
+		s.park(t, 11, outs.Note)
+		s.FailAll(nil)
+		check("FailAll", EndFailed)
+
+		s.park(t, 11, outs.Note)
+		require.Equal(t, 1, s.session.End(nil))
+		require.ErrorIs(t, check("Session.End", EndSession).Err, ErrSessionEnded)
+
+		l, ok := s.subject.(hashedSubject)
+		if !ok {
+			return
+		}
+		for _, c := range []struct {
+			name string
+			want End
+			run  func()
+		}{
+			{"Fail", EndFailed, func() { l.Fail(11, nil) }},
+			{"FailFunc", EndFailed, func() { l.FailFunc(func(int) bool { return true }, nil) }},
+			{"Nack", EndUnreachable, func() { l.Nack(11, 1, nil); l.Nack(11, 2, nil) }},
+			{"PeerDown", EndUnreachable, func() { l.PeerDown(1, nil); l.PeerDown(2, nil) }},
+		} {
+			require.NoError(t, l.Add(11, OfThree, outs.Note, InSession(new(Session)), Timeout(time.Hour)))
+			c.run()
+			check(c.name, c.want)
+		}
+	})
 }
 
 func TestErrTimeout_IsATimeoutAsThoseOfPackageNet(t *testing.T) {

@@ -79,21 +79,6 @@ func TestEnd_HasItsCounterAndItsError(t *testing.T) {
 	})
 }
 
-func TestEnd_NilErrorIsNeverASuccess(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		s := build(Options{})
-		var outs Outcomes[int]
-		s.park(t, 11, outs.Note)
-		s.FailAll(nil)
-		require.ErrorIs(t, outs.One(t).Err, ErrNoReason)
-		s.park(t, 11, outs.Note)
-		require.Equal(t, 1, s.session.End(nil))
-		err := outs.One(t).Err
-		require.ErrorIs(t, err, ErrNoReason)
-		require.ErrorIs(t, err, ErrSessionEnded)
-	})
-}
-
 func TestReason_IsErrUnlessPeersFailedTheEntry(t *testing.T) {
 	s, got := NewStage(Options{}), new(Outcomes[string])
 	s.Park(t, "k", got.Note)

@@ -311,26 +311,17 @@ func TestRetain_CountsFromTheEndInABatchWithOthers(t *testing.T) {
 }
 
 func TestRetain_OutcomeExpiresAfterTheClockHasPanicked(t *testing.T) {
-	clock := NewHandClock()
-	l, got := New[string](Options{Clock: clock}), new(Outcomes[string])
-	require.NoError(t, l.Add("k", All(1), got.Note, Retain(retention)))
-	clock.Bend = func(time.Time) time.Time { clock.Bend = nil; panic("clock") }
-	require.PanicsWithValue(t, "clock", func() { l.Ack("k", 1) })
-	require.Equal(t, EndReached, got.One(t).End)
-	require.True(t, l.Has("k"))
-	clock.Advance(retention)
-	require.False(t, l.Has("k"))
-}
-
-func TestRetain_ExpiresEvenIfTheClockPanickedAtTheEnd(t *testing.T) {
-	clock := NewHandClock()
-	l := New[int](Options{Clock: clock})
-	require.NoError(t, l.Add(1, All(1), Ignore, Retain(time.Second)))
-	clock.Bend = func(time.Time) time.Time { clock.Bend = nil; panic("clock") }
-	require.Panics(t, func() { l.Ack(1, 1) })
-	require.True(t, l.Has(1))
-	clock.Advance(time.Second)
-	require.False(t, l.Has(1))
+	for _, retain := range []time.Duration{time.Second, time.Minute} { // shorter and longer than the timeout
+		clock := NewHandClock()
+		l, got := New[string](Options{Clock: clock}), new(Outcomes[string])
+		require.NoError(t, l.Add("k", All(1), got.Note, Retain(retain)))
+		clock.Bend = func(time.Time) time.Time { clock.Bend = nil; panic("clock") }
+		require.PanicsWithValue(t, "clock", func() { l.Ack("k", 1) })
+		require.Equal(t, EndReached, got.One(t).End)
+		require.True(t, l.Has("k"))
+		clock.Advance(retain)
+		require.False(t, l.Has("k"), retain)
+	}
 }
 
 func TestRetain_RetryRacingTheDecidingAckIsNotSentAgain(t *testing.T) {

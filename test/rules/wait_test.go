@@ -97,12 +97,6 @@ func TestWait_IsWokenByEveryEndBeforeAnyCallback(t *testing.T) {
 	})
 }
 
-func TestWait_WithAnInvalidQuorumIsNotParked(t *testing.T) {
-	_, err := New[int](Options{Timeout: time.Hour}).Wait(t.Context(), 1, Majority(), nil)
-	require.ErrorIs(t, err, ErrNotParked)
-	require.ErrorIs(t, err, ErrInvalidQuorum)
-}
-
 func TestWait_FailingSendIsRolledBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		settled := 0
