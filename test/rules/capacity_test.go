@@ -2,11 +2,11 @@ package rules
 
 import (
 	"errors"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
@@ -77,43 +77,32 @@ func TestCapacity_BoundsParkedSettlingAndRetained(t *testing.T) {
 }
 
 func TestCapacity_IsExactUnderConcurrency(t *testing.T) {
-	l := New[int](Options{Capacity: 5, ManualSweep: true})
-	var key, added atomic.Int64
-	racer := func() {
-		for range 3 {
-			if l.Add(int(key.Add(1)), OfThree, Ignore) == nil {
-				added.Add(1)
-			}
-		}
-	}
-	Collide(Rounds(5_000), func() { added.Store(0) }, func() {
-		require.EqualValues(t, 5, added.Load(), "twelve tried, five fit, and none of the five was turned away")
-		require.Equal(t, 5, l.FailAll(nil))
-	}, racer, racer, racer, racer)
-	Audit(t, l)
-}
-
-func TestCapacity_IsExactForBothUnderConcurrency(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		s := build(Options{Capacity: 100})
-		var wg sync.WaitGroup
-		var accepted atomic.Int64
-		for g := range 4 {
-			wg.Go(func() {
-				for i := range 200 {
-					switch err := s.add(11+i*4+g, Ignore); {
-					case err == nil:
-						accepted.Add(1)
-					case !errors.Is(err, ErrFull):
-						t.Error(err)
+		for _, c := range []struct {
+			capacity, each, rounds int
+			manual                 bool
+			drain                  func(s *stand) int
+		}{
+			{5, 3, Rounds(5_000), true, func(s *stand) int { return s.FailAll(nil) }},
+			{100, 200, 1, false, func(s *stand) int { return s.reach(1000) }},
+		} {
+			s := build(Options{Capacity: c.capacity, ManualSweep: c.manual})
+			var key, added atomic.Int64
+			racer := func() {
+				for range c.each {
+					if err := s.add(10+int(key.Add(1)), Ignore); err == nil {
+						added.Add(1)
+					} else {
+						assert.ErrorIs(t, err, ErrFull)
 					}
 				}
-			})
+			}
+			Collide(c.rounds, func() { added.Store(0) }, func() {
+				require.EqualValues(t, c.capacity, added.Load(), "none too many, and none rejected while there was room")
+				require.Equal(t, c.capacity, c.drain(s))
+			}, racer, racer, racer, racer)
+			s.audit(t)
 		}
-		wg.Wait()
-		require.EqualValues(t, 100, accepted.Load())
-		require.Equal(t, 100, s.reach(1000))
-		s.audit(t)
 	})
 }
 

@@ -126,57 +126,52 @@ func TestClock_OfBothListsWhoseWallClockStepsChangesNothing(t *testing.T) {
 }
 
 func TestClock_ThatStepsBackStandsStill(t *testing.T) {
-	for _, c := range []struct{ manual, used bool }{{true, true}, {false, true}, {true, false}, {false, false}} {
-		var outs Outcomes[int]
-		clock := NewHandClock()
-		l := New[int](Options{Clock: clock, ManualSweep: c.manual})
-		sweep := func() int {
-			if c.manual {
-				l.Sweep()
-			}
-			return len(outs.Take())
-		}
-		if c.used { // the list has read the clock since it was made
-			require.NoError(t, l.Add(1, OfThree, outs.Note))
-		}
-		clock.Skew.Store(int64(-1000 * time.Second))
-		require.Zero(t, sweep())
-		if !c.used {
-			require.NoError(t, l.Add(1, OfThree, outs.Note))
-		}
-		require.NoError(t, l.Add(2, OfThree, outs.Note))
-		p, _ := l.Get(2)
-		require.True(t, p.Since.Equal(FakeStart), "time has not gone back")
-
-		clock.Advance(1000 * time.Second)
-		require.Zero(t, sweep(), "it has caught up: not a second has gone by")
-		clock.Advance(10*time.Second - 1)
-		require.Zero(t, sweep())
-		clock.Advance(1)
-		require.Equal(t, 2, sweep())
-		require.Zero(t, clock.Armed())
-		Audit(t, l)
-	}
-}
-
-func TestClock_OfBothListsThatGoesBackStandsStill(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		s := build(Options{Timeout: 10 * time.Second, ManualSweep: true})
-		var outs Outcomes[int]
-		set := func(to time.Duration) { s.clock.Skew.Store(int64(to)) }
-		require.NoError(t, s.add(11, outs.Note))
-		set(-1000 * time.Second)
-		require.Zero(t, s.Sweep())
-		require.NoError(t, s.add(12, outs.Note))
-		for p := range s.All() {
-			require.True(t, p.Since.Equal(FakeStart), "%v", p.Since)
+		for _, c := range []struct {
+			manual bool
+			used   bool // the list has read the clock since it was made
+			jumps  bool // the clock is set right again, and does not catch up by itself
+		}{{}, {used: true}, {manual: true}, {manual: true, used: true}, {manual: true, used: true, jumps: true}} {
+			var outs Outcomes[int]
+			s := build(Options{Timeout: 10 * time.Second, ManualSweep: c.manual})
+			sweep := func() int {
+				if c.manual {
+					n := s.Sweep()
+					require.Len(t, outs.Keys(), n)
+				}
+				return len(outs.Take())
+			}
+			if c.used {
+				require.NoError(t, s.add(11, outs.Note))
+			}
+			s.clock.Skew.Store(int64(-1000 * time.Second))
+			require.Zero(t, sweep())
+			if !c.used {
+				require.NoError(t, s.add(11, outs.Note))
+			}
+			require.NoError(t, s.add(12, outs.Note))
+			for p := range s.All() {
+				require.True(t, p.Since.Equal(FakeStart), "time has gone back to %v", p.Since)
+			}
+			if l, ok := s.subject.(hashedSubject); ok {
+				p, _ := l.Get(12)
+				require.True(t, p.Since.Equal(FakeStart), "time has gone back to %v", p.Since)
+			}
+
+			if c.jumps {
+				s.clock.Skew.Store(0)
+			} else {
+				s.clock.Advance(1000 * time.Second)
+				require.Zero(t, sweep(), "it has caught up: not a second has gone by")
+			}
+			s.clock.Advance(10*time.Second - 1)
+			require.Zero(t, sweep())
+			s.clock.Advance(1)
+			require.Equal(t, 2, sweep())
+			require.Zero(t, s.clock.Armed())
+			require.Equal(t, c.manual, s.clock.Armings.Load() == 0)
+			s.audit(t)
 		}
-		set(10*time.Second - 1)
-		require.Zero(t, s.Sweep())
-		set(10 * time.Second)
-		require.Equal(t, 2, s.Sweep())
-		require.Len(t, outs.Take(), 2)
-		require.Zero(t, s.clock.Armings.Load())
 	})
 }
 

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -120,6 +118,7 @@ func TestSession_LateEndOfTheOldConnectionSparesTheNew(t *testing.T) {
 	Audit(t, l)
 }
 
+// Two scopes, a connection and a term of leadership, end in the order of the options and in the other.
 func TestSession_OfSeveralTheFirstThatEndsCounts(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *stand) {
 		for first := range 2 {
@@ -127,62 +126,39 @@ func TestSession_OfSeveralTheFirstThatEndsCounts(t *testing.T) {
 			var outs Outcomes[int]
 			conn, term := new(Session), new(Session)
 			both := []AddOption{InSession(conn), InSession(nil), InSession(term), InSession(conn)}
-			require.NoError(t, s.add(11, outs.Note, both...))
-			require.NoError(t, s.add(12, outs.Note, both...))
+			require.NoError(t, s.add(11, Ignore, both...))
+			require.NoError(t, s.add(12, func(out Outcome[int]) {
+				require.Zero(t, conn.Len()+term.Len(), "it leaves both before its callback")
+				outs.Note(out)
+			}, both...))
 			require.Equal(t, []int{2, 2}, []int{conn.Len(), term.Len()}, "the same session twice is once")
 			require.Equal(t, 1, s.reach(11))
 			require.Equal(t, []int{1, 1}, []int{conn.Len(), term.Len()}, "what has ended otherwise leaves both at once")
-			outs.Take()
+
 			ending, other := []*Session{conn, term}[first], []*Session{term, conn}[first]
 			require.Equal(t, 1, ending.End(ErrTest))
 			require.Zero(t, other.Len(), "it leaves the other at once")
-			require.Zero(t, other.End(errors.New("later")))
 			out := outs.One(t)
 			require.Equal(t, EndSession, out.End)
 			require.ErrorIs(t, out.Err, ErrTest)
+			require.ErrorIs(t, s.add(12, outs.Note, both...), ErrTest)
+			require.Zero(t, other.Len(), "a rejected request leaves it again")
+			require.Zero(t, other.End(errOther))
 
+			// The error is that of the first session given that has ended.
 			var alive Session
-			err := s.add(13, outs.Note, InSession(&alive), InSession(term), InSession(conn))
-			require.ErrorIs(t, err, ErrSessionEnded)
-			require.Equal(t, first == 1, errors.Is(err, ErrTest), "the error is that of the first given")
+			for i, opts := range [][]AddOption{both, {InSession(&alive), InSession(term), InSession(conn)}} {
+				err := s.add(12, outs.Note, opts...)
+				require.ErrorIs(t, err, ErrSessionEnded)
+				require.Equal(t, i == first, errors.Is(err, ErrTest), err)
+				require.Equal(t, i != first, errors.Is(err, errOther), err)
+			}
 			require.Zero(t, alive.Len())
+			require.Empty(t, outs.Take())
 			s.audit(t)
+			require.NoError(t, s.Close())
 		}
 	})
-}
-
-// Two scopes, such as a connection and a term of leadership, in the order of the options and in the other.
-func TestSession_EntryOfTwoEndsWithTheFirstAndLeavesTheOther(t *testing.T) {
-	for first := range 2 {
-		var sessions [2]Session
-		var outs Outcomes[int]
-		l := New[int](Options{Timeout: time.Hour})
-		in := []AddOption{InSession(&sessions[0]), InSession(nil), InSession(&sessions[1]), InSession(&sessions[0])}
-		require.NoError(t, l.Add(1, OfThree, func(out Outcome[int]) {
-			require.Zero(t, sessions[0].Len()+sessions[1].Len())
-			outs.Note(out)
-		}, in...))
-		require.Equal(t, 1, sessions[0].Len(), "the same one twice is once")
-		require.Equal(t, 1, sessions[1].Len())
-
-		require.Equal(t, 1, sessions[first].End(ErrTest))
-		out := outs.One(t)
-		require.Equal(t, EndSession, out.End)
-		require.ErrorIs(t, out.Err, ErrTest)
-		require.ErrorIs(t, l.Add(1, OfThree, outs.Note, in...), ErrTest)
-		require.Zero(t, sessions[1-first].Len(), "a refused one has left it again")
-		require.Zero(t, sessions[1-first].End(io.EOF))
-		want := []error{ErrTest, io.EOF}
-		if first == 1 {
-			slices.Reverse(want)
-		}
-		err := l.Add(1, OfThree, outs.Note, in...)
-		require.ErrorIs(t, err, want[0], "that of the first given that has ended")
-		require.NotErrorIs(t, err, want[1])
-		require.Empty(t, outs.Take())
-		Audit(t, l)
-		require.NoError(t, l.Close())
-	}
 }
 
 func TestSession_HoldsEntriesOfSeveralLists(t *testing.T) {
