@@ -501,40 +501,33 @@ func TestCaptiveMover_IsNotHeldForABacklogWhenACallbackExits(t *testing.T) {
 	}
 }
 
-// A mover that finds the queue being drained leaves its completions there: nobody must have looked for the last time.
-func TestCompletionIsNotLeftInTheQueue(t *testing.T) {
-	list := NewWatermarkList(0, Options{ManualSweep: true})
-	index := 0
-	var calls atomic.Int32
-	first, second := closely(func() { list.Advance(index + 1) }, func() { list.Advance(index + 2) })
-	Collide(Rounds(40_000), func() {
-		calls.Store(0)
-		for i := range 2 {
-			require.NoError(t, list.Add(index+1+i, func(Outcome[int]) { calls.Add(1) }))
-		}
-	}, func() {
-		require.EqualValues(t, 2, calls.Load())
-		index += 2
-	}, first, second)
-	require.Zero(t, list.Stats().Running)
-}
-
-// What one mover completes while another is just leaving is called by one of the two.
+// What one mover completes while another is just leaving is called by one of the two, and not left in the queue.
 func TestLostCompletion_OfMoversOneOfWhichIsLeaving(t *testing.T) {
-	w := NewWatermarkList(0, Options{Timeout: time.Hour})
-	to, called := 0, atomic.Int32{}
-	done := func(Outcome[int]) { called.Add(1) }
-	Collide(Rounds(600_000), func() {
-		called.Store(0)
-		to += 2
-		ParkAt(t, w, done, to-1, to)
-	}, func() {
-		require.EqualValues(t, 2, called.Load())
-	},
-		func() { w.Advance(to - 1) },
-		func() { w.Advance(to) },
-	)
-	Audit(t, w)
+	for _, c := range []struct {
+		opts    Options
+		rounds  int
+		closely bool
+	}{
+		{Options{Timeout: time.Hour}, 600_000, false},
+		{Options{ManualSweep: true}, 40_000, true},
+	} {
+		w := NewWatermarkList(0, c.opts)
+		to, called := 0, atomic.Int32{}
+		done := func(Outcome[int]) { called.Add(1) }
+		first, second := func() { w.Advance(to - 1) }, func() { w.Advance(to) }
+		if c.closely {
+			first, second = closely(first, second)
+		}
+		Collide(Rounds(c.rounds), func() {
+			called.Store(0)
+			to += 2
+			ParkAt(t, w, done, to-1, to)
+		}, func() {
+			require.EqualValues(t, 2, called.Load())
+		}, first, second)
+		require.Zero(t, w.Stats().Running)
+		Audit(t, w)
+	}
 }
 
 // Several movers hand the queue to each other and to the list's goroutine all the time: nothing is lost, and
