@@ -226,15 +226,13 @@ func TestWait_LateEndOfItsContextSparesTheNextUseOfTheKey(t *testing.T) {
 	})
 }
 
-// detachedCtx reports a deadline and never ends.
-type detachedCtx struct {
+// detachedContext reports a deadline and never ends.
+type detachedContext struct {
 	context.Context
 	deadline time.Time
-	done     chan struct{}
 }
 
-func (c detachedCtx) Deadline() (time.Time, bool) { return c.deadline, true }
-func (c detachedCtx) Done() <-chan struct{}       { return c.done }
+func (c detachedContext) Deadline() (time.Time, bool) { return c.deadline, true }
 
 func TestWait_DetachedCtxDoesNotParkForever(t *testing.T) {
 	const timeout, year = 2 * time.Second, 365 * 24 * time.Hour
@@ -261,7 +259,7 @@ func TestWait_DetachedCtxDoesNotParkForever(t *testing.T) {
 				t.Run(name+"/"+done+"/"+k.name, func(t *testing.T) {
 					synctest.Test(t, func(t *testing.T) {
 						opts, advance := Options{Timeout: timeout}, time.Sleep
-						ctx := detachedCtx{Context: context.Background(), deadline: time.Now().Add(c.left)}
+						ctx := detachedContext{Context: context.Background(), deadline: time.Now().Add(c.left)}
 						if c.fake {
 							clock := NewFakeClock(time.Now().Add(c.skew))
 							opts.Clock, advance = clock, clock.Advance
@@ -270,7 +268,7 @@ func TestWait_DetachedCtxDoesNotParkForever(t *testing.T) {
 							ctx.deadline = ctx.deadline.Add(c.skew)
 						}
 						if done == "open" {
-							ctx.done = make(chan struct{})
+							ctx.Context = t.Context()
 						}
 						l, got := k.make(opts), new(Outcomes[int])
 						defer l.Close()
@@ -288,14 +286,6 @@ func TestWait_DetachedCtxDoesNotParkForever(t *testing.T) {
 		}
 	}
 }
-
-// detachedContext reports a deadline and never ends.
-type detachedContext struct {
-	context.Context
-	deadline time.Time
-}
-
-func (c detachedContext) Deadline() (time.Time, bool) { return c.deadline, true }
 
 func TestWait_WithADetachedContextEndsHoweverLongItsEntryLasts(t *testing.T) {
 	for name, c := range map[string]struct {
