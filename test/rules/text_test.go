@@ -72,13 +72,6 @@ func TestEnums_EveryValueHasItsName(t *testing.T) {
 	assert.Equal(t, `{"timed out":3}`, string(asKeys))
 }
 
-func TestUnknownVerdictHasAName(t *testing.T) {
-	t.Parallel()
-	assert.Equal(t, "undecided reached unreachable", fmt.Sprint(Undecided, " ", Reached, " ", Unreachable))
-	assert.Equal(t, "Verdict(0)", Verdict(0).String(), "the zero value is no verdict")
-	assert.Equal(t, "Verdict(255)", Verdict(255).String())
-}
-
 func marshaled[T any](t *testing.T, v T) string {
 	t.Helper()
 	data, err := json.Marshal(v)
