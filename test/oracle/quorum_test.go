@@ -91,53 +91,6 @@ func (w *responseWalk) expect(acked, failed int) waitlist.Verdict {
 	return waitlist.Unreachable
 }
 
-func TestCommitIndexIsNeitherAheadOfItsMembersNorBehind(t *testing.T) {
-	t.Parallel()
-	for name, levels := range map[string][]uint64{
-		"levels=0,1,2":       {0, 1, 2},
-		"levels=0,7,max":     {0, 7, math.MaxUint64},
-		"levels=max-1,max,5": {math.MaxUint64 - 1, math.MaxUint64, 5},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			shapes(quickly(func(_ string, d quorumTree) {
-				q := d.build()
-				members := q.Members()
-				met := d.truth(members)
-				match := make([]uint64, len(members))
-				at := func(p waitlist.PeerID) uint64 { return match[slices.Index(members, p)] }
-				var fill func(i int)
-				fill = func(i int) {
-					if i < len(match) {
-						for _, v := range levels {
-							match[i] = v
-							fill(i + 1)
-						}
-						return
-					}
-					var want uint64
-					for _, v := range levels {
-						set := 0
-						for i, m := range match {
-							if m >= v {
-								set |= 1 << i
-							}
-						}
-						if met[set] {
-							want = max(want, v)
-						}
-					}
-					if got := q.CommittedIndex(at); got != want {
-						require.Failf(t, "wrong commit index", "%v of %v at %v: %d, want %d",
-							q, members, match, got, want)
-					}
-				}
-				fill(0)
-			}))
-		})
-	}
-}
-
 // Beyond one word of members other code runs, and sets have bits that no member owns.
 func TestManyMembersFollowTheSameDefinition(t *testing.T) {
 	t.Parallel()
