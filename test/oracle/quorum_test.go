@@ -91,7 +91,8 @@ func (w *responseWalk) expect(acked, failed int) waitlist.Verdict {
 	return waitlist.Unreachable
 }
 
-// Beyond one word of members other code runs, and sets have bits that no member owns.
+// Beyond one word of members other code runs, and sets have bits that no member owns. The matching test in
+// internal/threshold does not reach how a Quorum passes on its votes, responses and indexes.
 func TestManyMembersFollowTheSameDefinition(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(7, 9))
@@ -110,9 +111,12 @@ func TestManyMembersFollowTheSameDefinition(t *testing.T) {
 		}
 		assert.Zero(t, q.CommittedIndex(func(waitlist.PeerID) uint64 { return 0 }))
 		assert.Equal(t, uint64(math.MaxUint64), q.CommittedIndex(func(waitlist.PeerID) uint64 { return math.MaxUint64 }))
+		var strangers []waitlist.PeerID
 		for _, p := range members {
 			require.Equal(t, q.Verdict([]waitlist.PeerID{p}, nil), q.Verdict([]waitlist.PeerID{p, p + 1<<40}, nil), "a stranger")
+			strangers = append(strangers, p+1<<40)
 		}
+		require.Equal(t, waitlist.Undecided, q.Verdict(strangers, nil), "only strangers have acked")
 	}
 }
 
