@@ -165,6 +165,26 @@ func TestSweeper_OneMillisecondOnTheSystemClock(t *testing.T) {
 	})
 }
 
+// Two deadlines a nanosecond apart: the second sweep comes when the interval is over, and no later.
+func TestSystemClock_SweepsAreAnIntervalApart(t *testing.T) {
+	for _, clock := range []Clock{nil, SystemClock()} {
+		for interval, want := range map[time.Duration]time.Duration{0: time.Millisecond, time.Second: time.Second} {
+			synctest.Test(t, func(t *testing.T) {
+				l := New[int](Options{Clock: clock, SweepInterval: interval})
+				start, ended := time.Now(), make(chan time.Duration, 2)
+				for key := range 2 {
+					require.NoError(t, l.Add(key, All(1), func(Outcome[int]) { ended <- time.Since(start) }, Timeout(time.Minute/2+time.Duration(key))))
+				}
+				p, _ := l.Get(1)
+				require.True(t, p.Since.Equal(start))
+				require.Equal(t, time.Minute/2, <-ended)
+				require.Equal(t, time.Minute/2+want, <-ended)
+				require.NoError(t, l.Close())
+			})
+		}
+	}
+}
+
 func TestSweeper_AnIntervalIsAMinuteAtMostOnTheSystemClock(t *testing.T) {
 	for _, interval := range []time.Duration{time.Hour, Forever} {
 		synctest.Test(t, func(t *testing.T) {
