@@ -33,8 +33,8 @@ type Options[P comparable, T any] struct {
 	// at a time, and none once it has succeeded. Equal cannot be combined with Answered.
 	Equal func(a, b T) bool
 
-	// Adaptive calls the fewest peers that can meet the quorum, and more only if one fails or is late. It is for reads,
-	// usually with CancelUnused. A group learns one hedge delay, so give each kind of read its own group.
+	// Adaptive calls the fewest peers that can meet the quorum, and more if one fails, disagrees or is late. It is for
+	// reads, usually with CancelUnused. A group learns one hedge delay, so give each kind of read its own group.
 	//
 	// Peers are called in the order given, except that slow and failing ones go last. They are still called if the quorum
 	// needs them. Now and then a call probes a peer that it could do without, so one that has recovered gets its traffic
@@ -44,8 +44,11 @@ type Options[P comparable, T any] struct {
 	// replicas that have some capacity to spare.
 	//
 	// After any hangs and failures, every call succeeds once a quorum has been healthy and idle for a minute. For that, the
-	// deadline must leave room for hedges: about 10 times the latency of recent calls, and more if several peers hang.
-	// A caller that has no deadline, and cancels instead, must wait as long, and at least 2 seconds.
+	// deadline must leave room for hedges: about 10 times the median latency of the latest calls that succeeded, and more
+	// if several peers hang.
+	//
+	// Give ctx a deadline if you can. A caller that cancels instead must wait as long, and at least 2 seconds. If peers were
+	// slow during the outage, it must also wait 10 times as long as they took.
 	//
 	// Until the group has learned a delay, Adaptive uses Hedge if that is set. Hedge must not be Forever. Adaptive follows
 	// the group's Clock, and uses no randomness or background work. It forgets peers that calls no longer name.
@@ -58,7 +61,7 @@ type Options[P comparable, T any] struct {
 	// peers that it needs from the zones first mentioned.
 	//
 	// Each time Hedge elapses, the call adds the next replica, or the next whole zone, to each part of the quorum that is
-	// still waiting. It replaces a peer that fails in the same way, at once. It also adds peers as soon as those called
+	// still waiting. When a peer fails, it does the same at once. It also adds peers as soon as those called
 	// cannot meet the quorum, as after a disagreement. It passes over the rest of a failed zone, unless the quorum is lost.
 	//
 	// With [waitlist.Forever], only a failure or a disagreement adds peers. Under Answered a failure counts as a response, and
@@ -78,8 +81,8 @@ type Options[P comparable, T any] struct {
 	// the RPC then returns is not counted. RPCs also get the deadline of ctx, if that is earlier than their own. If ctx is
 	// canceled, they get its cause.
 	//
-	// A zone is canceled once the errors of one class have failed it. Its remaining peers then cannot help to choose the
-	// call's error. So after errors of mixed classes, the call may wait longer for the other zones.
+	// A zone is canceled once the errors of one class have failed it. What its other RPCs return is ignored. So with
+	// errors of mixed classes, the call may wait for the other zones before it fails.
 	CancelUnused bool
 
 	// Classify sorts the errors of rpc into classes, such as 0 for outages and 1 for conflicts. If one class alone defeats

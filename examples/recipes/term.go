@@ -24,6 +24,9 @@ const quorumTimeout = time.Second
 //
 // Elections and log matching are yours, and must follow Raft. A peer acks an index only when its log is durable and
 // equals the leader's up to there. The leader's own disk acks like any other peer.
+//
+// Rounds show only that peers can be reached. If stalled disks stop the commits, proposals wait until those recover. So
+// stop a node whose disk has stalled, and bound each client's wait in its handler.
 type term struct {
 	self    waitlist.PeerID
 	number  uint64
