@@ -214,8 +214,8 @@ func SizedMessage(v any, bytes int) AddOption {
 // OnSettled calls f once with the final tally, when the entry has ended and its stragglers have responded. Use it for
 // hints and read repair. Check [Tally.End] first: after a failed send every member is missing.
 //
-// An entry that has ended is settling until every member has responded or is down. within limits that, and counts from
-// the Add. Closing the list also settles the entry. Meanwhile it counts responses, uses capacity, and keeps its key.
+// An entry that has ended is settling until every member has responded or is down. Meanwhile it counts responses, uses
+// capacity, and keeps its key. It also settles when the list is closed, or once the duration within has passed since the Add.
 // Under [External] it settles at once. If you never sent to a member, nack on its behalf, as described at
 // [WaitingList.Peers].
 //
@@ -242,8 +242,8 @@ func Remind(after time.Duration, f func(Tally) (again time.Duration)) AddOption 
 // Meanwhile the outcome uses capacity, Has is true, and Add gets [ErrDuplicateKey]. A failure is not retained, so peers
 // must still tolerate duplicates.
 //
-// The entry stays parked until its timeout, even if contexts and sessions have ended all its requests. A failed send
-// still ends it. If it must not outlive a term, end it with [WaitingList.FailAll].
+// An entry that is undecided stays parked until its timeout, even if contexts and sessions have ended all its requests.
+// A failed send still ends it. If it must not outlive a term, end it with [WaitingList.FailAll].
 //
 // An entry without requests counts as Retained in [Stats]. Len, the end counters and [Options].OnEnd leave it out.
 func Retain(d time.Duration) AddOption {

@@ -76,7 +76,8 @@ type Parked[K comparable] struct {
 
 // PeerStatus is what a list knows about one peer. See [WaitingList.Peers].
 //
-// A peer is silent if Requests grows and Answers does not. A healthy peer that always responds last keeps up.
+// A peer is silent if Requests grows and Answers does not. Late responses count, so a peer that always responds last
+// does not look silent.
 type PeerStatus struct {
 	Peer PeerID
 	Down error // the reason given to PeerDown, or nil

@@ -88,7 +88,8 @@ func (t Tally) Decider() (PeerID, bool) {
 // Cause returns the peer's error behind [EndUnreachable] or a [Fatal] nack, or nil. Late responses do not change it.
 //
 // Most callers want [Outcome.Reason]. The two differ when no [Class] alone defeats the quorum. Cause is then the error of
-// the [Tally.Decider]. If an ack or [WaitingList.SetQuorum] ended the entry, it is that of the last voter in [Tally.Refused].
+// the [Tally.Decider]. If it was an ack or [WaitingList.SetQuorum] that made the quorum unreachable, Cause is the error of
+// the last voter in [Tally.Refused].
 func (t Tally) Cause() error {
 	if t.details == nil || t.details.failure == nil {
 		return nil

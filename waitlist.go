@@ -128,7 +128,7 @@ func (l *WaitingList[K]) Wait(ctx context.Context, key K, quorum Quorum, send fu
 // retained outcome (see [Retain]) before Join returns, unless there is an [Options].Executor.
 //
 // The request shares the entry's quorum, tally and deadline, and counts in Len and Capacity. done is called exactly
-// once, when the entry or one of the request's own sessions ends. An entry's callbacks run in order of arrival.
+// once, when the entry or one of the request's own sessions ends. When an entry ends, its callbacks run in order of arrival.
 //
 // The entry ends when its last request leaves, unless it has Retain. If a Wait's ctx was the entry's deadline and that
 // Wait leaves, the entry gets a new deadline, Options.Timeout from then.

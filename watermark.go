@@ -125,9 +125,10 @@ func (w *WatermarkList[I]) Advance(to I) (completed int) {
 // watermark moved) and [AckCounted]. Call [WatermarkList.Appended] first, or a stale ack can commit beyond the log.
 //
 // A peer's index never falls, so give a peer that has lost data a new id, and swap the ids in one
-// [WatermarkList.SetQuorum]. Removing it first would let too few peers commit. A swap in one step is only for a member
-// that has lost its data, and so never votes under its old id again. Otherwise an old and a new majority may not overlap:
-// add the new member, and remove the old one after that change has committed.
+// [WatermarkList.SetQuorum]. Removing the old id first would shrink the quorum, so an entry could commit on too few peers.
+//
+// A swap in one step is only for a member that has lost its data, and so never votes under its old id again. Otherwise an
+// old and a new majority may not overlap: add the new member, and remove the old one after that change has committed.
 func (w *WatermarkList[I]) Ack(index I, peer PeerID) AckResult {
 	s := w.lock()
 	result, by := w.progress.ack(index, peer)

@@ -15,7 +15,8 @@
 // recent traffic, so it is the same in every load and in the metrics; docs/operating.md has the
 // rules. For a watermark list the page also says when one more failure would stop commits.
 //
-// The handler has no goroutine: rates compare with the load nearest to ten seconds ago.
+// The handler has no goroutine. It measures rates since an earlier request for the page: the one
+// nearest to ten seconds ago.
 //
 // # Query parameters
 //

@@ -31,7 +31,7 @@ type GatherOptions[P comparable, T any] struct {
 
 	// Adaptive and Hedge are as in [Options], for each item. An item first goes to the fewest of its peers. If one of them
 	// fails it or is late, it goes to the next. Items that wait for the same peer share an RPC, and a replacement may wait
-	// briefly for that, at most the hedge delay.
+	// for that, but no longer than the hedge delay or a small part of the time left.
 	//
 	// A peer may get several RPCs, but never the same item twice, nor one that is decided. The number of its RPCs is
 	// bounded, so after many failures an item may go to more peers than it needs.
@@ -67,8 +67,9 @@ type GatherOptions[P comparable, T any] struct {
 // An item is not sent if replicas fails for it, its peers or need are invalid, or skipped peers decide it. Its error then has
 // an End of 0. If the whole call is rejected, as with [waitlist.ErrFull], every item has that error.
 //
-// The call ends early with ctx, the Timeout, Close, FailAll or a Fatal error of rpc. The items that are still undecided get
-// that error, and the others keep their results. So the list's Stats may count such an end although all items were decided.
+// The end of ctx, the Timeout, Close, FailAll or a Fatal error of rpc ends the call early. The items that are still undecided
+// get that error, and the others keep their results. If such an end races with the last response, the list's Stats may count
+// it although all items were decided.
 //
 // Gather's error is nil if every item succeeded. Otherwise it is the one most worth a retry, so that an item lost to
 // conflicts does not hide one lost to outages. That is the error of the first item that was

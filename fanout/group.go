@@ -26,8 +26,8 @@ type Config struct {
 	// PreferOutage reports an outage rather than a conflict when it took both to defeat a quorum, so that the client retries.
 	// Set it whenever you use Classify.
 	//
-	// It applies when no single class of errors defeats the quorum. The cause is then the last failure of the lowest class,
-	// instead of the last of all. Inconclusive is lower than 0. PreferOutage never replaces [ErrDisagree].
+	// It applies when no single class of errors defeats the quorum. The cause is then the latest failure in the lowest-numbered
+	// class, where Inconclusive counts as -1. PreferOutage never replaces [ErrDisagree].
 	PreferOutage bool
 
 	// Go, if set, starts each RPC in place of the go statement, so that a worker pool can reuse stacks that have grown.

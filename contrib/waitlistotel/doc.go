@@ -63,9 +63,8 @@
 // "other". The worst_list metrics name up to ten unhealthy lists, even those in "other".
 // Their attribute name is the list's own Options.Name.
 //
-// A forgotten list frees its name in the gauges, where the next new name takes its place.
-// Counters and the histogram keep the first MaxLists names, so that no sum falls and no rate
-// jumps. So does waitlist.running, which alerts compare with them.
+// Once a list is forgotten, a new one can take its place in the gauges. Counters, the histogram
+// and waitlist.running keep their first MaxLists names, so that no sum falls and no rate jumps.
 //
 // The counters decided, missing, refused, requests and responses keep the first MaxPeers peers.
 // In the other peer metrics, a new peer takes the place of a retired one, and an unhealthy peer
