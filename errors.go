@@ -19,8 +19,8 @@ var (
 	//
 	// The Err and Reason of a request that was parked do not match it, even if their cause is the rejection of another
 	// request, as in an errgroup. Such a cause is wrapped, and still matches everything else. There are two exceptions,
-	// where you choose the error for that very request: [WaitingList.Fail], and a Wait's own send. Their errors are
-	// passed on unchanged, as are the peers' errors in a [Tally].
+	// where you choose the error for that very request: [WaitingList.Fail], and a Wait's own send unless it returns the
+	// cause of the Wait's ctx. Their errors are passed on unchanged, as are the peers' errors in a [Tally].
 	ErrNotParked = errors.New(prefix + "not parked")
 
 	// ErrDuplicateKey rejects an Add whose key is parked, settling or retained, and a join while it is settling.
@@ -100,6 +100,12 @@ func orNoReason(err error) error {
 // asCause makes an error fit to end requests that were parked: it is not nil, and does not match ErrNotParked. It runs
 // user code.
 func asCause(err error) error { return mask.Hide(orNoReason(err), ErrNotParked) }
+
+// relaysRejection reports whether err is a rejection that is the cause of ctx, and so is about another request. net/http,
+// for one, returns the cause of its context. It runs user code.
+func relaysRejection(ctx context.Context, err error) bool {
+	return guard.Is(err, ErrNotParked) && guard.Is(err, context.Cause(ctx))
+}
 
 // rejection is the error of an Add that parked nothing.
 type rejection struct{ reason error }

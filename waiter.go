@@ -201,8 +201,9 @@ func (l *engine[K]) await(ctx context.Context, r *request[K], send func() error)
 		err = send()
 	}
 	if err != nil {
+		own := !relaysRejection(ctx, err)
 		l.abort(r, end, asCause(err)) // for the requests that have joined
-		if w.block(nil); w.result.end == EndSendFailed {
+		if w.block(nil); w.result.end == EndSendFailed && own {
 			w.err = err
 		}
 	} else if end = EndCanceled; !w.block(w.watch(ctx)) {

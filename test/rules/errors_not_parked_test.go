@@ -3,6 +3,7 @@ package rules
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"testing"
 	"time"
@@ -158,4 +159,17 @@ func TestErrors_ARefusalInsideSendIsNotTheWaits(t *testing.T) {
 	require.ErrorIs(t, err, ErrNotParked, "the error is the other's; End tells them apart")
 	require.ErrorIs(t, err, ErrClosed)
 	require.Equal(t, Stats{Added: 1, SendFailed: 1}, l.Stats())
+}
+
+func TestNotParked_SendThatReturnsTheCauseOfItsContextDoesNotMatch(t *testing.T) {
+	l := New[int](Options{Capacity: 1})
+	ctx, cancel := context.WithCancelCause(t.Context())
+	out, err := l.Wait(ctx, 1, OfThree, func() error {
+		_, rejection := l.Wait(ctx, 2, OfThree, nil) // a sibling in an errgroup
+		cancel(rejection)
+		return fmt.Errorf("Post: %w", context.Cause(ctx))
+	})
+	require.Equal(t, EndSendFailed, out.End)
+	require.ErrorIs(t, err, ErrFull)
+	require.NotErrorIs(t, err, ErrNotParked)
 }
