@@ -34,14 +34,17 @@ func run(in io.Reader, out io.Writer, update string, quartile bool) error {
 	if update != "" && res.config["run"] == "" {
 		return errors.New(`the results are incomplete: they lack the "run:" line that bench/run writes last`)
 	}
-	titles, bodies := []string{headlinesTitle}, make([]string, 1+len(tables))
+	titles, bodies := []string{nodeTitle, headlinesTitle}, make([]string, 2+len(tables))
 	for i, t := range tables {
 		titles = append(titles, t.title)
-		if bodies[i+1], err = res.render(t); err != nil {
+		if bodies[i+2], err = res.render(t); err != nil {
 			return err
 		}
 	}
-	if bodies[0], err = res.renderRatios(headlines); err != nil {
+	if bodies[0], err = res.renderNode(nodeRows); err != nil {
+		return err
+	}
+	if bodies[1], err = res.renderRatios(headlines); err != nil {
 		return err
 	}
 	for i, title := range titles {
@@ -136,17 +139,45 @@ func (res results) renderRatios(headlines []headline) (string, error) {
 	fmt.Fprintf(&text, "Lower is faster. Measured on one core (%s); medians of %s.\n\n", res.config["cpu"], res.config["run"])
 	text.WriteString("| Task | Time | Compared with |\n|---|---:|---|\n")
 	for _, h := range headlines {
-		own, other := res.samples[series{h.benchmark, library, h.unit}], res.samples[series{h.benchmark, h.impl, h.unit}]
-		if own == nil || len(other) != len(own) {
-			return "", fmt.Errorf("no %s for %s beside %s", h.unit, h.benchmark, h.impl)
+		ratio, err := res.ratio(h.row, library, h.impl)
+		if err != nil {
+			return "", err
 		}
-		ratios := make([]float64, len(own)) // by round, since the host's speed changes between them
-		for i := range own {
-			ratios[i] = own[i] / other[i]
-		}
-		fmt.Fprintf(&text, "| %s | %s× | %s |\n", h.label, twoDigits(median(ratios)), h.baseline)
+		fmt.Fprintf(&text, "| %s | %s× | %s |\n", h.label, twoDigits(ratio), h.baseline)
 	}
 	return text.String(), nil
+}
+
+func (res results) renderNode(rows []row) (string, error) {
+	var text strings.Builder
+	fmt.Fprintf(&text, "Higher is faster. Measured on two cores (%s); medians of %s.\n\n", res.config["cpu"], res.config["run"])
+	text.WriteString("| Blocked writers | Writes per second | Against a hand-written node | Against one that also yields |\n|---|---:|---:|---:|\n")
+	for _, r := range rows {
+		var cells string
+		for _, impl := range nodeBaselines {
+			ratio, err := res.ratio(r, impl, library)
+			if err != nil {
+				return "", err
+			}
+			cells += fmt.Sprintf(" %s× |", twoDigits(ratio))
+		}
+		fmt.Fprintf(&text, "| %s | %s |%s\n", r.label, twoDigits(1e9/median(res.samples[series{r.benchmark, library, r.unit}])), cells)
+	}
+	return text.String(), nil
+}
+
+// ratio divides the figures of two implementations within each round, since the host's speed changes between rounds, and
+// returns the median.
+func (res results) ratio(r row, dividend, divisor string) (float64, error) {
+	above, below := res.samples[series{r.benchmark, dividend, r.unit}], res.samples[series{r.benchmark, divisor, r.unit}]
+	if above == nil || len(below) != len(above) {
+		return 0, fmt.Errorf("no %s for %s of both %s and %s", r.unit, r.benchmark, dividend, divisor)
+	}
+	ratios := make([]float64, len(above))
+	for i := range above {
+		ratios[i] = above[i] / below[i]
+	}
+	return median(ratios), nil
 }
 
 // figure returns the summary of a series with its unit and any allocations, or "" if it was not measured.

@@ -39,6 +39,16 @@ BenchmarkA/impl=btree 5 400 ns/op
 	require.Error(t, err)
 }
 
+func TestRenderNode_ShowsRatesSoThatHigherIsFaster(t *testing.T) {
+	text, err := parse(`
+BenchmarkA/impl=waitlist 5 2000 ns/op
+BenchmarkA/impl=plain 5 4000 ns/op
+BenchmarkA/impl=yielding 5 1000 ns/op
+`).renderNode([]row{{"a", "A", perOp}})
+	require.NoError(t, err)
+	require.Contains(t, text, "| a | 500,000 | 2× | 0.5× |\n")
+}
+
 func TestQuartile_IgnoresSlowRoundsAndALuckyOne(t *testing.T) {
 	var rounds strings.Builder
 	for _, ns := range []int{600, 310, 100, 640, 300, 620, 610, 320, 630} {

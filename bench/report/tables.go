@@ -20,7 +20,19 @@ type headline struct {
 	impl, baseline string
 }
 
-const headlinesTitle = "In short"
+const nodeTitle, headlinesTitle = "A whole node", "In short"
+
+// nodeRows are shown as rates, beside each of nodeBaselines.
+var nodeRows = []row{
+	{"1", "Node/writers=1/frozen=0", perOp},
+	{"64", "Node/writers=64/frozen=0", perOp},
+	{"1,024", "Node/writers=1024/frozen=0", perOp},
+	{"10,240", "Node/writers=10240/frozen=0", perOp},
+	{"64, one replica frozen", "Node/writers=64/frozen=1", perOp},
+	{"1,024, one replica frozen", "Node/writers=1024/frozen=1", perOp},
+}
+
+var nodeBaselines = []string{"plain", "yielding"}
 
 var headlines = []headline{
 	{row{"Add a request and ack it", "Bare/parked=1000/cores=1", perOp}, "etcd", "etcd's `wait` package"},
