@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/stretchr/testify v1.12.1
-	github.com/waitlist-go/waitlist v0.0.0-20261226115236-449bf168aa49
+	github.com/waitlist-go/waitlist v0.0.0-20261226214409-f855a948dbcc
 )
 
 require (
