@@ -104,11 +104,15 @@ func TestDocs_ShowTheFiguresThatWereMeasured(t *testing.T) {
 	if inModuleZip(repo) {
 		t.Skip("bench is a nested module")
 	}
-	measured := regexp.MustCompile("(?s)\n## In short\n\n(.*?)\n\n## ").FindStringSubmatch(read(t, "bench/RESULTS.md"))
-	require.NotNil(t, measured)
-	readme, shown := read(t, "README.md"), regexp.MustCompile("(?s)<!-- In short -->\n.*?<!-- end -->")
-	require.Regexp(t, shown, readme)
-	checkOrUpdate(t, "README.md", shown.ReplaceAllLiteralString(readme, "<!-- In short -->\n"+measured[1]+"\n<!-- end -->"))
+	readme := read(t, "README.md")
+	for _, title := range []string{"A whole node", "In short"} { // each begins with a caption and a table
+		measured := regexp.MustCompile("\n## " + title + `\n\n(.+\n\n(\|.*\n)+)`).FindStringSubmatch(read(t, "bench/RESULTS.md"))
+		require.NotNil(t, measured, title)
+		shown := regexp.MustCompile("(?s)<!-- " + title + " -->\n.*?<!-- end -->")
+		require.Regexp(t, shown, readme)
+		readme = shown.ReplaceAllLiteralString(readme, "<!-- "+title+" -->\n"+measured[1]+"<!-- end -->")
+	}
+	checkOrUpdate(t, "README.md", readme)
 }
 
 func TestDocs_ExplainEveryErrorAndEnd(t *testing.T) {
