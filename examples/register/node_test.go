@@ -189,6 +189,7 @@ func TestFailedWriteClosesItsConnection(t *testing.T) {
 		require.NoError(t, near.SetWriteDeadline(time.Now().Add(time.Second)))
 		replicateOn(t, n, "fra", near)
 		time.Sleep(time.Second)
+		synctest.Wait() // or the read could complete the write, at the instant of its deadline
 		_, err := far.Read(make([]byte, 1))
 		assert.Equal(t, io.EOF, err, "the leader's side")
 
