@@ -200,6 +200,7 @@ func (c *cluster) sendHeartbeats(l *leader) {
 
 // follow handles a heartbeat.
 func (c *cluster) follow(r *replica, from *leader, log []entry, committed, round uint64) {
+	c.serve(r.name)
 	c.observe(r, from.number)
 	var current bool
 	c.locked(func() {

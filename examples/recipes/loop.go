@@ -10,13 +10,16 @@ import (
 // leaderLoop is a term whose state belongs to one goroutine. It reports an index as committed only when a quorum holds
 // it and an entry of this term. It parks no request, so its lists have no callback or timer. Its voters are fixed.
 // It needs the same elections, log matching and acks as term, and heartbeats that every voter acks, the leader included.
+// Under overload it behaves as term does, and its capacity is chosen in the same way.
 type leaderLoop struct {
 	term      uint64
 	voters    waitlist.Quorum
+	capacity  uint64 // bounds the uncommitted entries
 	proposals <-chan string
 	acks      <-chan ack
-	enqueue   func(entry)        // hands an entry to the log writer; must not block, since that writer sends acks
-	commit    func(index uint64) // applies the log up to index, and replies to those clients
+	enqueue   func(entry)          // hands an entry to the log writer; must not block, since that writer sends acks
+	reject    func(command string) // tells its client that the command is not in the log, and to retry after a delay
+	commit    func(index uint64)   // applies the log up to index, and replies to those clients
 }
 
 // run leads until ctx ends, or returns errSteppedDown within two quorumTimeouts of being cut off from the quorum. Once it
@@ -41,7 +44,11 @@ func (l *leaderLoop) run(ctx context.Context, committed, last uint64) error {
 	for {
 		select {
 		case command := <-l.proposals:
-			appendEntry(command)
+			if last-commits.Watermark() < l.capacity {
+				appendEntry(command)
+			} else {
+				l.reject(command)
+			}
 		case a := <-l.acks:
 			if a.term != l.term {
 				continue

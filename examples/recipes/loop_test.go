@@ -3,6 +3,9 @@ package recipes
 import (
 	"context"
 	"fmt"
+	"math"
+	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -24,8 +27,10 @@ func TestLoopAndPropose_AreLinearizableWhileLeadersChangeOrAreCutOff(t *testing.
 func leadByLoop(c *cluster, l *leader, committed, last uint64, _ config) {
 	proposals, acks := make(chan string), make(chan ack)
 	loop := &leaderLoop{term: l.number, voters: waitlist.Majority(roster.IDs(three...)...), proposals: proposals, acks: acks,
-		enqueue: func(e entry) { c.enqueue(l, e) },
-		commit:  func(index uint64) { c.commit(l, index) },
+		enqueue:  func(e entry) { c.enqueue(l, e) },
+		commit:   func(index uint64) { c.commit(l, index) },
+		capacity: uint64(2 + c.intN(8)),
+		reject:   func(command string) { l.results.Fail(idOf(command), waitlist.ErrFull) },
 	}
 	leading, resign := context.WithCancel(context.Background())
 	stopped := make(chan struct{})
@@ -60,4 +65,48 @@ func leadByLoop(c *cluster, l *leader, committed, last uint64, _ config) {
 		_, err := run(ctx, value)
 		return err
 	}
+}
+
+// idOf returns the id of a command, or 0 for a no-op.
+func idOf(command string) uint64 {
+	id, _, _ := strings.Cut(command, "=")
+	n, _ := strconv.ParseUint(id, 10, 64)
+	return n
+}
+
+// proposeToLoop returns a proposal to a loop with that capacity, whose clients wait in a list with these options.
+func proposeToLoop(w *world, capacity uint64, opts waitlist.Options) func(context.Context) error {
+	results, proposals, acks := waitlist.New[uint64](opts), make(chan string), make(chan ack)
+	replicate := sendEntries(w, func(a ack) { _ = give(w.ctx, acks, a) }) // dropped after the scenario
+	var uncommitted []entry
+	loop := &leaderLoop{term: 1, voters: waitlist.Majority(roster.IDs(three...)...), capacity: capacity, proposals: proposals, acks: acks,
+		enqueue: func(e entry) {
+			uncommitted = append(uncommitted, e)
+			replicate(e)
+		},
+		reject: func(command string) { results.Fail(idOf(command), waitlist.ErrFull) },
+		commit: func(index uint64) {
+			for ; len(uncommitted) > 0 && uncommitted[0].index <= index; uncommitted = uncommitted[1:] {
+				results.Complete(idOf(uncommitted[0].command), "")
+			}
+		},
+	}
+	go func() { assert.NoError(w, loop.run(w.ctx, 0, 0)) }()
+	return func(ctx context.Context) error {
+		id := w.lastID.Add(1)
+		_, err := propose(ctx, results, nil, id, func() error { return give(ctx, proposals, fmt.Sprint(id, "=")) })
+		return err
+	}
+}
+
+func TestLoop_OverloadKeepsItsGoodput(t *testing.T) {
+	checkOverload(t, speed, nearlyAll, func(w *world) func(context.Context) error {
+		return proposeToLoop(w, tenth, waitlist.Options{})
+	})
+}
+
+func TestPropose_OverloadKeepsItsGoodputThoughTheLibraryTakesEverything(t *testing.T) {
+	checkOverload(t, speed, nearlyAll, func(w *world) func(context.Context) error {
+		return proposeToLoop(w, math.MaxUint64, waitlist.Options{Capacity: tenth})
+	})
 }

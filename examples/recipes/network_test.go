@@ -11,12 +11,15 @@ import (
 var errOutage = errors.New("outage")
 
 // travel takes as long as one message between these peers. It may be late, and waits while one of them is paused.
-func (w *world) travel(peers ...string) {
+func (w *world) travel(peers ...string) { w.travelSince(time.Now(), peers...) }
+
+// travelSince is the rest of travel, for a message that is already on its way.
+func (w *world) travelSince(sent time.Time, peers ...string) {
 	delay := w.upTo(5 * time.Millisecond)
 	if w.fault() {
 		delay = w.upTo(timeout * 3 / 2)
 	}
-	time.Sleep(delay)
+	time.Sleep(delay - time.Since(sent))
 	for _, peer := range peers {
 		for _, p := range w.pauses[peer] {
 			if now := w.now(); p.from <= now && now < p.to {
@@ -51,6 +54,7 @@ func call[T any](ctx context.Context, w *world, peer string, handle func() (T, e
 	}
 	results := make(chan result, 4)
 	w.send(func() {
+		w.serve(peer)
 		value, err := handle()
 		w.send(func() { results <- result{value, err} }, peer)
 	}, peer)
@@ -75,14 +79,21 @@ type sized interface{ size() int }
 type link[Request sized, Response any] struct {
 	ctx       context.Context
 	end       context.CancelCauseFunc
-	requests  chan Request
+	requests  chan *inTransit[Request]
 	responses chan Response
 }
 
+type inTransit[Request any] struct {
+	request Request
+	sent    time.Time
+}
+
+// The buffers of a link hold this many frames. A deep one holds many seconds of work, as a socket's does.
+const shallowBuffer, deepBuffer = 16, 4096
+
 func newLink[Request sized, Response any](ctx context.Context) *link[Request, Response] {
-	const buffered = 16
 	ctx, end := context.WithCancelCause(ctx)
-	return &link[Request, Response]{ctx, end, make(chan Request, buffered), make(chan Response, buffered)}
+	return &link[Request, Response]{ctx, end, make(chan *inTransit[Request], shallowBuffer), make(chan Response, shallowBuffer)}
 }
 
 // dial connects to a peer that handles each request. If report is not nil, the peer also sends its result at once, and
@@ -94,6 +105,7 @@ func dial[Request sized, Response any](ctx context.Context, w *world, peer strin
 		return nil, err
 	}
 	l := newLink[Request, Response](ctx)
+	l.requests = make(chan *inTransit[Request], w.buffered)
 	go func() { l.end(l.serve(w, peer, handle, report)) }()
 	return l, nil
 }
@@ -111,14 +123,14 @@ func (l *link[Request, Response]) serve(w *world, peer string, handle func(Reque
 		case <-idle:
 			w.travel(peer)
 			response = report()
-		case request := <-l.requests:
+		case next := <-l.requests:
 			if err := cmp.Or(l.ctx.Err(), w.connectionFault(l.ctx)); err != nil {
 				return err
 			}
-			if w.travel(peer); request.size() > maxFrame {
+			if w.travelSince(next.sent, peer); next.request.size() > maxFrame {
 				return errFrameTooLarge
 			}
-			response = handle(request)
+			response = handle(next.request)
 		}
 		if err := w.connectionFault(l.ctx); err != nil {
 			return err
@@ -141,7 +153,7 @@ func (w *world) connectionFault(ctx context.Context) error {
 }
 
 func (l *link[Request, Response]) Send(r Request) error {
-	if give(l.ctx, l.requests, r) != nil {
+	if give(l.ctx, l.requests, &inTransit[Request]{r, time.Now()}) != nil {
 		return io.EOF
 	}
 	return nil

@@ -32,7 +32,8 @@ func TestWriteOnce_RetriesShareOneAttempt(t *testing.T) {
 				assert.True(w, running.add(id), "two attempts at once")
 				defer running.remove(id)
 				assert.False(w, succeeded.has(id), "an attempt after a success")
-				if w.travel("a"); w.fault() {
+				w.travel("a")
+				if w.serve("a"); w.fault() {
 					return errorOf{r}
 				}
 				succeeded.add(id)

@@ -5,13 +5,22 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/waitlist-go/waitlist"
 )
 
+// errNoSlot matches what a full list returns: the write is not in the log, and may be retried after a delay.
+var errNoSlot = fmt.Errorf("too many uncommitted writes: %w: %w", waitlist.ErrNotParked, waitlist.ErrFull)
+
 // primary appends to a log with backpressure. A write succeeds only when a quorum holds it, and the log never has more
 // uncommitted entries than the limit. A write takes a slot before it is appended, and holds it until the entry commits,
-// even if the caller has left. No list counts the callers that wait for a slot.
+// even if the caller has left.
+//
+// Under overload, a write that gets no slot within maxWait is rejected, so that the log takes only writes whose callers
+// still have time. Make maxWait about a tenth of their deadline, and the limit about a tenth of what the slowest needed
+// backup stores within it. A backup that the quorum does not need may lag without bound. If it becomes needed, commits
+// pause until it has caught up.
 //
 // It is for a fixed primary whose backups start empty. With elections or restarts, use term. To stop, shut down commits,
 // then cancel the streams, and close appended last: pending writes need both to commit. A backup that the quorum did not
@@ -20,20 +29,22 @@ type primary struct {
 	commits  *waitlist.WatermarkList[uint64]
 	appended *waitlist.WatermarkList[uint64] // wakes the streams
 	slots    chan struct{}
-	maxSize  int // of a row; a larger one would break every stream, and could never leave the log
+	maxWait  time.Duration // for a slot; no list counts the callers that wait
+	maxSize  int           // of a row; a larger one would break every stream, and could never leave the log
 
 	mu  sync.Mutex
 	log []row // the first has index 1
 }
 
-func newPrimary(quorum waitlist.Quorum, limit, maxSize int) (*primary, error) {
-	if limit < 1 {
-		return nil, errors.New("limit must be at least 1")
+func newPrimary(quorum waitlist.Quorum, limit, maxSize int, maxWait time.Duration) (*primary, error) {
+	if limit < 1 || maxWait <= 0 {
+		return nil, errors.New("limit and maxWait must be positive")
 	}
 	p := &primary{
 		commits:  waitlist.NewWatermarkList(uint64(0), waitlist.Options{Name: "commits"}),
 		appended: waitlist.NewWatermarkList(uint64(0), waitlist.Options{Name: "longpoll"}), // the alerts ignore this name
 		slots:    make(chan struct{}, limit),
+		maxWait:  maxWait,
 		maxSize:  maxSize,
 	}
 	p.commits.Appended(0)
@@ -52,6 +63,8 @@ func (p *primary) write(ctx context.Context, r row) error {
 	}
 	select {
 	case p.slots <- struct{}{}:
+	case <-time.After(p.maxWait):
+		return errNoSlot
 	case <-ctx.Done():
 		return context.Cause(ctx) // not in the log
 	}

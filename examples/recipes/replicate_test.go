@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -29,12 +30,13 @@ func (s rowStream) Send(index uint64, r row) error { return s.link.Send(indexedR
 func TestPrimary_BoundsItsLogAndBackupsGetItWithoutGaps(t *testing.T) {
 	simulate(t, func(w *world) {
 		limit := 1 + w.intN(5)
-		p, err := newPrimary(waitlist.Majority(roster.IDs(three...)...), limit, maxFrame)
+		p, err := newPrimary(waitlist.Majority(roster.IDs(three...)...), limit, maxFrame, w.upTo(timeout))
 		require.NoError(w, err)
 		var stored set[at[row]]
 		backups := map[string]*locked[[]row]{"a": {}, "b": {}, "c": {}}
 		for name, backup := range backups {
 			store := func(e indexedRow) (last uint64) {
+				w.serve(name)
 				backup.with(func(log *[]row) {
 					if e.index > uint64(len(*log)) && assert.EqualValues(w, len(*log)+1, e.index, "a gap") {
 						*log = append(*log, e.row)
@@ -88,7 +90,7 @@ func reports(stored ...uint64) func(context.Context) (stream, error) {
 func TestReplicate_StopsAtABackupThatHasLostOrInventedEntries(t *testing.T) {
 	for _, stored := range []uint64{0, 2} {
 		synctest.Test(t, func(t *testing.T) {
-			p, err := newPrimary(waitlist.All(1, 2), 1, maxFrame)
+			p, err := newPrimary(waitlist.All(1, 2), 1, maxFrame, timeout)
 			require.NoError(t, err)
 			require.NoError(t, p.append(row{}, func(error) {}))
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -100,7 +102,7 @@ func TestReplicate_StopsAtABackupThatHasLostOrInventedEntries(t *testing.T) {
 
 func TestReplicate_AckBeforeSetQuorumIsNotLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, err := newPrimary(waitlist.All(1), 1, maxFrame)
+		p, err := newPrimary(waitlist.All(1), 1, maxFrame, timeout)
 		require.NoError(t, err)
 		l := newLink[indexedRow, uint64](t.Context())
 		l.responses <- 0
@@ -111,7 +113,7 @@ func TestReplicate_AckBeforeSetQuorumIsNotLost(t *testing.T) {
 
 func TestReplicate_GivesTheCauseOfAStreamWhoseSendSaysOnlyEOF(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, err := newPrimary(waitlist.All(1), 1, maxFrame)
+		p, err := newPrimary(waitlist.All(1), 1, maxFrame, timeout)
 		require.NoError(t, err)
 		require.NoError(t, p.append(row{}, func(error) {}))
 		err = streamLog(t.Context(), p, 1, func(ctx context.Context) (stream, error) {
@@ -129,6 +131,35 @@ type endedStream struct{ rowStream }
 func (endedStream) Send(uint64, row) error { return io.EOF }
 
 func TestPrimary_LimitThatAdmitsNoWriteIsRejected(t *testing.T) {
-	_, err := newPrimary(waitlist.All(1), 0, maxFrame)
+	_, err := newPrimary(waitlist.All(1), 0, maxFrame, timeout)
 	require.ErrorContains(t, err, "limit")
+	_, err = newPrimary(waitlist.All(1), 1, maxFrame, 0)
+	require.ErrorContains(t, err, "maxWait")
+}
+
+// startPrimary streams a log to three backups, and returns a write.
+func startPrimary(w *world) func(context.Context) error {
+	p, err := newPrimary(waitlist.Majority(roster.IDs(three...)...), tenth, maxFrame, timeout/10)
+	require.NoError(w, err)
+	for _, name := range three {
+		var last atomic.Uint64
+		store := func(e indexedRow) uint64 {
+			w.serve(name)
+			last.CompareAndSwap(e.index-1, e.index)
+			return last.Load()
+		}
+		go replicate(w.ctx, p, roster.ID(name), func(ctx context.Context) (stream, error) {
+			l, err := dial(ctx, w, name, store, last.Load)
+			return rowStream{l}, err
+		}, 2*timeout, quiet)
+	}
+	return func(ctx context.Context) error { return p.write(ctx, row{}) }
+}
+
+func TestPrimary_OverloadDoesNotFillTheLogForCallersThatHaveLeft(t *testing.T) {
+	checkOverload(t, speed, nearlyAll, startPrimary)
+}
+
+func TestPrimary_CommitsResumeOnceALaggingBackupHasCaughtUp(t *testing.T) {
+	withoutFaults(t, func(w *world) { checkCatchUp(&load{world: w, request: startPrimary(w)}) })
 }

@@ -2,8 +2,11 @@ package recipes
 
 import (
 	"context"
+	"fmt"
+	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -14,16 +17,17 @@ import (
 func TestResend_LostMessagesFailNoWrite(t *testing.T) {
 	simulate(t, func(w *world) {
 		writes := waitlist.New[uint64](waitlist.Options{Timeout: faultsLast + recovery})
+		losses := newLossDetector()
 		var stored set[at[uint64]]
 		w.clients(func(ctx context.Context, client int) error {
 			patient, id := client%2 == 0, w.lastID.Add(1)
 			if patient {
 				ctx = w.ctx
 			}
-			err := writeWithResend(ctx, writes, id, waitlist.Majority(roster.IDs(three...)...), func(to waitlist.PeerID) {
+			err := writeWithResend(ctx, writes, losses, id, waitlist.Majority(roster.IDs(three...)...), func(to waitlist.PeerID) {
 				peer := roster.Label(to)
 				w.send(func() {
-					if peer == "a" && w.fault() { // two nacks would end the write
+					if w.serve(peer); peer == "a" && w.fault() { // two nacks would end the write
 						w.send(func() { writes.Nack(id, to, errOutage) }, peer)
 						return
 					}
@@ -43,7 +47,7 @@ func TestResend_PeerThatReportedAnOutageIsAskedAgain(t *testing.T) {
 		const healthy, recovers, dead = 1, 2, 3
 		writes := waitlist.New[uint64](waitlist.Options{})
 		var sent locked[[dead + 1]int]
-		err := writeWithResend(t.Context(), writes, 7, waitlist.Majority(healthy, recovers, dead), func(peer waitlist.PeerID) {
+		err := writeWithResend(t.Context(), writes, newLossDetector(), 7, waitlist.Majority(healthy, recovers, dead), func(peer waitlist.PeerID) {
 			sent.with(func(sent *[dead + 1]int) {
 				if sent[peer]++; peer == recovers && sent[peer] == 1 {
 					writes.Nack(7, peer, errOutage)
@@ -61,5 +65,70 @@ func TestResend_PeerThatReportedAnOutageIsAskedAgain(t *testing.T) {
 func TestResend_RejectionIsAnError(t *testing.T) {
 	writes := waitlist.New[uint64](waitlist.Options{})
 	writes.Close()
-	require.ErrorIs(t, writeWithResend(t.Context(), writes, 7, waitlist.All(1), nil), waitlist.ErrClosed)
+	require.ErrorIs(t, writeWithResend(t.Context(), writes, newLossDetector(), 7, waitlist.All(1), nil), waitlist.ErrClosed)
+}
+
+// resendTo returns a write to three peers, on a network that loses the messages and responses for which lost says so.
+func resendTo(w *world, capacity int, lost func(peer string) bool) func(context.Context) error {
+	writes, losses := waitlist.New[uint64](waitlist.Options{Capacity: capacity}), newLossDetector()
+	majority := waitlist.Majority(roster.IDs(three...)...)
+	return func(ctx context.Context) error {
+		id := w.lastID.Add(1)
+		return writeWithResend(ctx, writes, losses, id, majority, func(to waitlist.PeerID) {
+			if peer := roster.Label(to); !lost(peer) {
+				w.send(func() {
+					if w.serve(peer); !lost(peer) {
+						writes.Ack(id, to)
+					}
+				})
+			}
+		})
+	}
+}
+
+func noLoss(string) bool { return false }
+
+func TestResend_OneStallDoesNotStartAStormOfResends(t *testing.T) {
+	for _, capacity := range []int{0, tenth} {
+		for _, stall := range []time.Duration{timeout / 10, 2 * timeout} {
+			t.Run(fmt.Sprint("capacity ", capacity, ", stall of ", stall), func(t *testing.T) {
+				withoutFaults(t, func(w *world) {
+					l := &load{world: w, request: resendTo(w, capacity, noLoss)}
+					l.checkAllSucceed(speed/2, timeout)
+					for _, peer := range three {
+						w.freeze(peer, stall)
+					}
+					l.offer(speed/2, 3*stall)
+					l.checkAllSucceed(speed/2, 3*timeout)
+				})
+			})
+		}
+	}
+}
+
+func TestResend_HeavyLossFailsNoWriteUnderLoadEvenWithADeadPeer(t *testing.T) {
+	withoutFaults(t, func(w *world) {
+		lost := func(peer string) bool { return peer == "c" || w.intN(10) == 0 }
+		write := resendTo(w, 0, lost)
+		l := &load{world: w, request: func(context.Context) error { return write(w.ctx) }} // the list's timeout is longer
+		l.checkAllSucceed(speed/2, 15*timeout)
+	})
+}
+
+func TestResend_BurstThatIsLostWholeIsResentThoughNoWriteFollows(t *testing.T) {
+	withoutFaults(t, func(w *world) {
+		write := resendTo(w, 0, func(string) bool { return w.now() < timeout/10 })
+		var writers sync.WaitGroup
+		for range tenth {
+			writers.Go(func() { assert.NoError(w, write(w.ctx)) })
+		}
+		writers.Wait()
+		assert.Less(w, w.now(), 2*timeout)
+	})
+}
+
+func TestResend_OverloadKeepsItsGoodput(t *testing.T) {
+	checkOverload(t, speed, shares{0.85, 0.85, 0.85}, func(w *world) func(context.Context) error { // probes take 10% of so slow a peer
+		return resendTo(w, tenth, noLoss)
+	})
 }

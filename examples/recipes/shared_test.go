@@ -20,6 +20,7 @@ func TestSharedRead_OneFetchAtATimeOutlivesItsCallers(t *testing.T) {
 				assert.True(w, fetching.add(key), "two fetches at once")
 				defer fetching.remove(key)
 				w.travel(key)
+				w.serve(key)
 				assert.NoError(w, ctx.Err(), "one caller has canceled the fetch of all")
 				if w.fault() {
 					return row{}, errOutage

@@ -25,6 +25,10 @@ const quorumTimeout = time.Second
 // Elections and log matching are yours, and must follow Raft. A peer acks an index only when its log is durable and
 // equals the leader's up to there. The leader's own disk acks like any other peer.
 //
+// Under overload, proposals beyond the capacity are rejected, and the others commit in time. A follower that the majority
+// does not need may lag without bound. If it becomes needed, commits pause until it has caught up. Do not let heartbeats
+// queue behind its entries, or the leader steps down meanwhile.
+//
 // Rounds show only that peers can be reached. If stalled disks stop the commits, proposals wait until those recover. So
 // stop a node whose disk has stalled, and bound each client's wait in its handler.
 type term struct {
@@ -58,10 +62,13 @@ type ack struct {
 
 // beginTerm starts a term for a leader whose log ends at last, and is known to be committed up to committed. c is the
 // latest config in that log.
-func beginTerm(self waitlist.PeerID, number, committed, last uint64, c config, enqueue func(entry)) (*term, error) {
+//
+// capacity bounds the uncommitted proposals. Make it about a tenth of what the slowest needed voter stores within a
+// client's deadline, and several times what commits in a round trip.
+func beginTerm(self waitlist.PeerID, number, committed, last uint64, c config, capacity int, enqueue func(entry)) (*term, error) {
 	t := &term{self: self, number: number, first: last + 1, last: last, configIndex: last + 1, enqueue: enqueue}
 	t.commits = waitlist.NewWatermarkList(committed, waitlist.Options{
-		Capacity: 10_000,             // with no timeout, this bounds the uncommitted proposals
+		Capacity: capacity,           // with no timeout, this bounds the uncommitted proposals
 		Timeout:  waitlist.Forever,   // an entry in the log may still commit, so only stepDown gives up on it
 		Executor: waitlist.InOrder(), // no callback runs under mu
 	})

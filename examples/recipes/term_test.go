@@ -51,7 +51,7 @@ func replaceLeader(c *cluster) {
 }
 
 func leadByTerm(c *cluster, l *leader, committed, last uint64, members config) {
-	t, err := beginTerm(roster.ID(l.name), l.number, committed, last, members, func(e entry) { c.enqueue(l, e) })
+	t, err := beginTerm(roster.ID(l.name), l.number, committed, last, members, 2+c.intN(8), func(e entry) { c.enqueue(l, e) })
 	assert.NoError(c, err)
 	var replying atomic.Int64
 	l.startRound = t.startRound
@@ -122,7 +122,7 @@ func addVoter(c *cluster, l *leader, t *term, name string) {
 
 // newLeader returns term 2 of peer 1. Its log ended at 9, of which it knows 4 to be committed.
 func newLeader(t *testing.T, members config, enqueue func(entry)) *term {
-	leader, err := beginTerm(1, 2, 4, 9, members, enqueue)
+	leader, err := beginTerm(1, 2, 4, 9, members, tenth, enqueue)
 	require.NoError(t, err)
 	t.Cleanup(leader.stepDown)
 	return leader
@@ -234,4 +234,83 @@ func TestTerm_OnlyVoterKeepsLeading(t *testing.T) {
 			startRound(t, leader)
 		}
 	})
+}
+
+// sendEntries returns an enqueue function for a leader of three voters. Each stores the entries in order, and acks them.
+func sendEntries(w *world, acked func(ack)) func(entry) {
+	var previous [3]chan struct{} // by voter, closed when it has stored the last entry
+	return func(e entry) {
+		for i, peer := range three {
+			before, stored := previous[i], make(chan struct{})
+			previous[i] = stored
+			go func() {
+				if w.travel(); before != nil {
+					<-before
+				}
+				w.serve(peer)
+				close(stored)
+				acked(ack{peer: roster.ID(peer), term: e.term, index: e.index})
+			}()
+		}
+	}
+}
+
+// startTerm leads three voters, and returns a proposal. Heartbeats do not queue behind entries.
+func startTerm(w *world) (*term, func(context.Context) error) {
+	var leader *term
+	begun := make(chan struct{})
+	defer close(begun)
+	leader, err := beginTerm(1, 1, 0, 0, threeVoters, tenth, sendEntries(w, func(a ack) {
+		<-begun
+		leader.acked(a)
+	}))
+	require.NoError(w, err)
+	go func() {
+		defer leader.stepDown()
+		for w.sleep(timeout / 20) {
+			round, _ := leader.startRound()
+			w.send(func() { ackAll(leader, 0, round, 2, 3) })
+		}
+	}()
+	return leader, func(ctx context.Context) error {
+		result := make(chan error, 1)
+		if err := leader.propose("x", func(_ uint64, err error) { result <- err }); err != nil {
+			return err
+		}
+		outcome, err := take(ctx, result)
+		return cmp.Or(err, outcome)
+	}
+}
+
+func TestTerm_OverloadKeepsItsGoodputAndHoldsUpNoRead(t *testing.T) {
+	checkOverload(t, speed, nearlyAll, func(w *world) func(context.Context) error {
+		leader, propose := startTerm(w)
+		go func() {
+			for w.sleep(timeout / 10) {
+				ctx, cancel := context.WithTimeout(w.ctx, timeout/10)
+				_, err := leader.readIndex(ctx)
+				cancel()
+				assert.True(w, err == nil || w.ctx.Err() != nil, "%v", err)
+			}
+		}()
+		return propose
+	})
+}
+
+func TestTerm_CommitsResumeOnceALaggingFollowerHasCaughtUp(t *testing.T) {
+	withoutFaults(t, func(w *world) {
+		_, propose := startTerm(w)
+		checkCatchUp(&load{world: w, request: propose})
+	})
+}
+
+// checkCatchUp lets a peer fall two seconds behind a log, and then makes it needed.
+func checkCatchUp(l *load) {
+	const rate, slow = 0.8 * speed, 0.4 * speed
+	l.setSpeed("c", slow)
+	l.checkAllSucceed(rate, 2*time.Second)
+	l.freeze("b", time.Minute)
+	assert.Less(l, l.offer(rate, 2*time.Second).succeeded, tenth, "commits pause")
+	l.offer(rate, timeout)
+	assert.Zero(l, l.checkGoodput(rate, 3*timeout, slow, 0.95).failed)
 }

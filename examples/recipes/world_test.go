@@ -42,6 +42,8 @@ type world struct {
 	start     time.Time
 	faultRate float64
 	pauses    map[string][]pause // by peer
+	servers   map[string]*server // by peer
+	buffered  int                // how many frames a connection holds for its peer
 	lastID    atomic.Uint64
 
 	mu  sync.Mutex
@@ -54,21 +56,25 @@ type pause struct{ from, to time.Duration }
 func simulate(t *testing.T, scenario func(*world)) {
 	t.Parallel()
 	for seed := 0; seed < *seeds && !t.Failed(); seed++ {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				ctx, cancel := context.WithCancel(t.Context())
-				defer time.Sleep(time.Hour) // for the messages in flight
-				defer cancel()
-				scenario(newWorld(ctx, t, uint64(seed)))
-			})
-		})
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { runWorld(t, uint64(seed), scenario) })
 	}
+}
+
+func runWorld(t *testing.T, seed uint64, scenario func(*world)) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer time.Sleep(time.Hour) // for the messages in flight
+		defer cancel()
+		scenario(newWorld(ctx, t, seed))
+	})
 }
 
 func newWorld(ctx context.Context, t *testing.T, seed uint64) *world {
 	w := &world{T: t, ctx: ctx, start: time.Now(), rng: rand.New(rand.NewPCG(seed, 0)), pauses: map[string][]pause{}}
 	w.faultRate = 0.2 * w.rng.Float64()
+	w.servers, w.buffered = map[string]*server{}, []int{shallowBuffer, deepBuffer}[w.intN(2)]
 	for _, peer := range five {
+		w.servers[peer] = &server{cost: w.upTo(10 * time.Millisecond)}
 		for range w.intN(3) {
 			from := w.upTo(faultsLast)
 			w.pauses[peer] = append(w.pauses[peer], pause{from, min(from+w.upTo(4*timeout), faultsLast)})

@@ -47,6 +47,7 @@ func startConnections(w *world, opts waitlist.Options, accept func(peer string) 
 				handle := accept(peer)
 				l, err := dial(ctx, w, peer, func(batch messages) (responses []response) {
 					for _, m := range batch {
+						w.serve(peer)
 						responses = append(responses, response{m.id, handle(m)})
 					}
 					return responses
