@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/waitlist-go/waitlist/internal/fifo"
+	"github.com/waitlist-go/waitlist/internal/link"
 	"github.com/waitlist-go/waitlist/internal/peermap"
 	"github.com/waitlist-go/waitlist/internal/sendq"
 	"github.com/waitlist-go/waitlist/internal/store"
@@ -27,8 +28,8 @@ import (
 //
 // The shard's lock decides who ends a request, so it ends exactly once. User code runs only after the unlock.
 //
-// Lock order: the timer, closing.mu or Session.claim, then a shard, then a session or the queues. Only rejectNew locks two
-// shards, and nothing locks two sessions.
+// Lock order: the timer, closing.mu, Session.claim or an outbox, then a shard, then a session, the queues or the links. Only
+// rejectNew locks two shards, and nothing locks two sessions.
 type engine[K comparable] struct {
 	// Immutable.
 	opts   Options // Timeout and the limits of Outbox have their defaults applied
@@ -43,6 +44,7 @@ type engine[K comparable] struct {
 	timer   timer.Timer
 	closing closing
 	queues  sendq.Queues // of the Outbox loops
+	links   link.Table   // of package pipeline
 
 	// holders is progress.holders on a WatermarkList, and is guarded by the lock of its one shard.
 	holders func(K) (*threshold.Rule, uint64, *details, bool)

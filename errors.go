@@ -36,7 +36,11 @@ var (
 	// ErrTooLarge rejects a request whose [SizedMessage] is larger than [Options].MaxBatchBytes.
 	ErrTooLarge = errors.New(prefix + "message is too large")
 
-	// ErrFull rejects a request beyond [Options].Capacity.
+	// ErrFull rejects a request because of overload: it is beyond [Options].Capacity, or its quorum needs peers that are
+	// behind by the MaxQueueTime of package pipeline. In that case the error's text names those peers instead.
+	//
+	// The request is safe to retry, but wait first. Many callers that retry at once can starve the goroutines that work off
+	// the load.
 	ErrFull = errors.New(prefix + "capacity is used up")
 
 	// ErrNilCallback rejects an Add without a callback.
@@ -155,6 +159,18 @@ func (e behindError) Error() string {
 }
 
 func (e behindError) Unwrap() error { return ErrBehind }
+
+// overloadError names the peers that a quorum needs, and that are behind.
+type overloadError struct {
+	peers []uint64
+	names *peerNames
+}
+
+func (e *overloadError) Error() string {
+	return prefix + "the quorum needs peers that are behind: " + safetext.List(e.peers, ", ", safetext.MaxText, e.names.of)
+}
+
+func (e *overloadError) Unwrap() error { return ErrFull }
 
 // peersError adds to an error which peers have failed, and which have not responded. It does not hold the tally, so
 // keeping it keeps no payloads.

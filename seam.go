@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/waitlist-go/waitlist/internal/link"
 	"github.com/waitlist-go/waitlist/internal/seam"
 	"github.com/waitlist-go/waitlist/internal/threshold"
 	"github.com/waitlist-go/waitlist/internal/window"
@@ -21,7 +22,12 @@ func init() {
 		}
 		return nil
 	}
-	seam.Timeout = func(list any) time.Duration { return list.(interface{ timeout() time.Duration }).timeout() }
+	seam.SenderOf = func(list any) seam.Sender {
+		if l, ok := list.(interface{ sender() seam.Sender }); ok {
+			return l.sender()
+		}
+		return nil
+	}
 	seam.Rule = func(quorum any) (*threshold.Rule, error) {
 		if q := quorum.(*Quorum); q.rule != nil || q.plan != nil {
 			return q.compiled()
@@ -59,7 +65,17 @@ func (t Tally) peerNames() *peerNames             { return t.names }
 func (l *WaitingList[K]) peerNames() *peerNames   { return l.engine.names }
 func (w *WatermarkList[I]) peerNames() *peerNames { return w.engine.names }
 
-func (l *WaitingList[K]) timeout() time.Duration { return l.engine.opts.Timeout }
+func (l *WaitingList[K]) sender() seam.Sender { return sender[K]{l.engine.checked()} }
+
+// sender implements [seam.Sender].
+type sender[K comparable] struct{ engine *engine[K] }
+
+func (s sender[K]) Timeout() time.Duration { return s.engine.opts.Timeout }
+func (s sender[K]) Links() *link.Table     { return &s.engine.links }
+
+func (s sender[K]) OpenOutbox(peer uint64, link *link.Link) seam.Outbox {
+	return s.engine.openOutbox(PeerID(peer), link)
+}
 
 func (o Outcome[K]) waited() (time.Duration, bool) {
 	return time.Duration(max(0, o.Tally.decidedAt-o.Since.UnixNano())), o.Tally.decidedAt != 0

@@ -181,7 +181,14 @@ func (l *WaitingList[K]) enter(r *request[K]) error {
 		}
 		if e != nil {
 			err = rejectedDuplicate
-		} else if err = s.parkLocked(r); err == nil && l.tracker != nil {
+			break
+		}
+		if r.has(messageOption) && l.engine.links.Overloaded() {
+			if err = l.engine.rejectIfBehind(r.rule); err != nil {
+				break
+			}
+		}
+		if err = s.parkLocked(r); err == nil && l.tracker != nil {
 			s.totals.Request(r.rule.Members...)
 		}
 	}

@@ -5,9 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"runtime"
 	"sync"
 	"time"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
 var (
@@ -15,65 +19,88 @@ var (
 	errStalled  = errors.New("no response")
 )
 
-// statusWait is how long Recv gets to find out why Send has met EOF.
-const statusWait = 250 * time.Millisecond
+// lastWords is how long Recv gets for each further response, once Send has found the connection broken.
+const lastWords = 250 * time.Millisecond
 
 // connection serves one Conn on three goroutines:
 //
-//	send     runs the Outbox loop, on the goroutine of Run
+//	send     moves messages from the outbox to Send as the window allows, on the goroutine of Run
 //	receive  calls Recv
-//	watch    enforces the timeouts, and calls Close, since the other two may be blocked
+//	watch    enforces the time limits, and calls Close, since the other two may be blocked
 //
-// Whichever finds a reason to stop calls end, and the first reason counts. They share only ctx and debt.
+// Whichever finds a reason to stop calls end, and the first reason counts. They share only ctx, outbox and window.
 type connection[M any] struct {
 	*runner[M]
-	conn  Conn[M]
-	ctx   context.Context
-	end   context.CancelCauseFunc
-	began time.Time
-	debt  *debt
+	conn   Conn[M]
+	ctx    context.Context
+	end    context.CancelCauseFunc
+	outbox seam.Outbox
+	window *window
 }
 
 // serve returns when ctx has ended, and all calls of the Conn have returned.
-func (c *connection[M]) serve() {
+func (c *connection[M]) serve() (how ending) {
+	observer := newObserver(c.status, c.log)
 	var others sync.WaitGroup
 	defer others.Wait()
 	defer c.end(nil) // in case of a panic
 	others.Go(func() { c.end(c.receive()) })
 	others.Go(func() {
 		defer c.conn.Close()
-		c.end(c.watch())
+		c.end(c.watch(observer))
+		how = observer.closed(c.window.traffic(), context.Cause(c.ctx)) // first, since Close may be slow
 	})
 	c.end(c.send())
+	others.Wait()
+	return how
 }
 
 // send, receive and watch return why the connection must end, or nil if it has.
 func (c *connection[M]) send() error {
-	for batch := range c.outbox(c.ctx) {
-		c.debt.beginSend(len(batch))
+	for {
+		room := c.window.awaitRoom(c.ctx)
+		if room == 0 {
+			return nil
+		}
+		batch := seam.NextBatch[M](c.ctx, c.outbox, room)
+		if batch == nil {
+			return c.drain()
+		}
+		c.window.beginSend(len(batch))
 		if err := c.conn.Send(batch); err != nil {
-			if errors.Is(err, io.EOF) { // a gRPC stream tells its status only to Recv, and only while ctx is live
-				await(c.ctx, time.After(statusWait))
+			if isBroken(err) {
+				c.awaitLastWords()
 			}
 			return fmt.Errorf("send: %w", err)
 		}
-		c.debt.endSend()
+		c.window.endSend()
 		runtime.Gosched() // callers that are ready fill the next batch, which saves writes and wake-ups
 	}
-	return c.drain()
+}
+
+// isBroken reports whether an error of Send comes from the transport, and not from a message.
+func isBroken(err error) bool {
+	var ofNetwork net.Error
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) || errors.As(err, &ofNetwork)
+}
+
+// awaitLastWords lets Recv read what the peer sent before it hung up: responses, and perhaps its reason. Closing a socket
+// would discard those, and a gRPC stream tells its status only to Recv, and only while ctx is live.
+func (c *connection[M]) awaitLastWords() {
+	for {
+		before := c.window.traffic().answered
+		if !await(c.ctx, time.After(lastWords)) || c.window.traffic().answered == before {
+			return
+		}
+	}
 }
 
 // drain waits until the peer has responded to all, and the list is done. Closing sooner would lose what is still buffered.
 func (c *connection[M]) drain() error {
-	for c.debt.state().unanswered > 0 {
-		if !await(c.ctx, c.debt.cleared) {
-			return nil
-		}
+	if c.window.awaitEmpty(c.ctx) && await(c.ctx, c.listDone) {
+		return errShutDown
 	}
-	if !await(c.ctx, c.listDone) {
-		return nil
-	}
-	return errShutDown
+	return nil
 }
 
 func (c *connection[M]) receive() error {
@@ -82,39 +109,43 @@ func (c *connection[M]) receive() error {
 		if err != nil {
 			return fmt.Errorf("receive: %w", err)
 		}
-		c.debt.received(answered)
+		c.window.received(answered)
 	}
 	return nil
 }
 
-func (c *connection[M]) watch() error {
-	stall := newStallDetector(c.timeout)
-	ticker := time.NewTicker(stall.interval)
-	defer ticker.Stop()
-	var drainEnds <-chan time.Time
+func (c *connection[M]) watch(observer *observer) error {
+	timeout := c.opts.Timeout
+	stall := newStallDetector(timeout)
+	stallTicks, checks := time.Tick(stall.interval), time.Tick(checkInterval)
+	var (
+		queue                 *queueTimer
+		queueTicks, drainEnds <-chan time.Time
+	)
+	if limit := c.opts.MaxQueueTime; limit != 0 && limit != waitlist.Forever {
+		queue = newQueueTimer(limit, c.outbox.Backlog().Last)
+		queueTicks = time.Tick(queue.interval)
+	}
 	for listDone := c.listDone; ; {
 		select {
-		case <-ticker.C:
-			if c.reportIfLasted(); stall.tick(c.debt.state()) {
-				return fmt.Errorf("%w for %v", errStalled, c.timeout)
+		case <-stallTicks:
+			if stall.tick(c.window.traffic()) {
+				return fmt.Errorf("%w for %v", errStalled, timeout)
 			}
+		case <-queueTicks:
+			if c.outbox.Shed(queue.tick(c.outbox.Backlog().Last)) {
+				observer.behind = true
+			}
+		case <-checks:
+			observer.check(c.ctx, c.window.traffic(), c.outbox.Backlog())
 		case <-listDone:
-			listDone, drainEnds = nil, time.After(c.timeout)
+			listDone, drainEnds = nil, time.After(timeout)
 		case <-drainEnds:
-			return fmt.Errorf("shutdown: after %v, the peer may still lack %d or more messages", c.timeout, c.debt.state().unanswered)
+			return fmt.Errorf("shutdown: after %v, the peer may still lack %d or more messages", timeout, c.window.traffic().inFlight())
 		case <-c.ctx.Done():
 			return nil
 		}
 	}
-}
-
-// reportIfLasted reports whether the connection has lasted, and if so tells the log.
-func (c *connection[M]) reportIfLasted() bool {
-	if time.Since(c.began) < lasting {
-		return false
-	}
-	c.log.lasted(c.ctx, c.debt.state().frames > 0)
-	return true
 }
 
 // await reports whether c delivers before ctx ends.

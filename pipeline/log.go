@@ -3,58 +3,79 @@ package pipeline
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"strconv"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/link"
 	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
-// logInterval is the least time between two lines about one outage.
+// logInterval is the least time between two lines about one outage, or about a peer that lags.
 const logInterval = 10 * time.Second
 
-// reporter logs the outages of a peer: the start and the end of each, and a few lines in between. Its calls do not overlap.
+// reporter logs the outages of a peer: the start and the end of each, and a few lines in between. It also logs a peer that
+// lags. Its calls do not overlap.
 type reporter struct {
-	logger   *slog.Logger
-	list     string
-	peer     func() string // a name may be registered after Run has started
-	lastLine time.Time
+	logger *slog.Logger
+	list   string
+	peer   func() string // a name may be registered after Run has started
 
-	// Of the current outage.
-	failures int
-	stalled  bool
+	failures            int // of the current outage
+	failedLine, lagLine time.Time
 }
 
 func newReporter[K comparable](logger *slog.Logger, l *waitlist.WaitingList[K], peer waitlist.PeerID) *reporter {
-	name := seam.PeerName(l)
-	if name == nil {
-		name = func(id uint64) string { return strconv.FormatUint(id, 10) }
-	}
-	return &reporter{logger: logger, list: l.Name(), peer: func() string { return name(uint64(peer)) }}
+	return &reporter{logger: logger, list: l.Name(), peer: func() string { return peerName(l, peer) }}
 }
 
-// failed records that a dial or a connection has failed. The last one of a Run may have lost messages, so it always gets a line.
-func (r *reporter) failed(ctx context.Context, cause error, last bool) {
-	r.failures++
-	r.stalled = r.stalled || errors.Is(cause, errStalled)
-	if r.failures == 1 || last || time.Since(r.lastLine) >= logInterval {
-		r.log(ctx, slog.LevelWarn, "pipeline: connection failed", slog.Any("err", cause))
+func peerName[K comparable](l *waitlist.WaitingList[K], peer waitlist.PeerID) string {
+	if name := seam.PeerName(l); name != nil {
+		return name(uint64(peer))
+	}
+	return strconv.FormatUint(uint64(peer), 10)
+}
+
+// ended records the end of a dial or a connection. The last failure of a Run may have lost messages, so it always gets a line.
+func (r *reporter) ended(ctx context.Context, end ending, last bool) {
+	if end.proven {
+		r.recovered(ctx)
+	}
+	if end.idle {
+		r.log(ctx, slog.LevelDebug, "pipeline: idle connection closed", slog.Any("err", end.cause))
+		return
+	}
+	if r.failures++; r.failures == 1 || last || time.Since(r.failedLine) >= logInterval {
+		r.failedLine = time.Now()
+		r.log(ctx, slog.LevelWarn, "pipeline: connection failed", slog.Int("failures", r.failures), slog.Any("err", end.cause))
 	}
 }
 
-// lasted records that a connection has lasted, which ends the outage. After a stall the peer must also have responded,
-// since the host of a frozen process still accepts connections.
-func (r *reporter) lasted(ctx context.Context, responded bool) {
-	if r.failures > 0 && (responded || !r.stalled) {
-		r.log(ctx, slog.LevelInfo, "pipeline: reconnected")
-		r.failures, r.stalled = 0, false
+// recovered ends the outage, if there is one.
+func (r *reporter) recovered(ctx context.Context) {
+	if r.failures > 0 {
+		r.log(ctx, slog.LevelInfo, "pipeline: reconnected", slog.Int("failures", r.failures))
+		r.failures = 0
 	}
+}
+
+// lagging logs a peer that is failing to keep up, unless it has not responded since the last such line, or that is too recent.
+func (r *reporter) lagging(ctx context.Context, s link.Status) (logged bool) {
+	now := time.Now()
+	if now.Sub(r.lagLine) < logInterval || !s.Responded.After(r.lagLine) {
+		return false
+	}
+	r.lagLine = now
+	if s.Misses(now) {
+		r.log(ctx, slog.LevelWarn, "pipeline: peer is lagging, and misses the writes that succeed without it")
+	} else {
+		r.log(ctx, slog.LevelWarn, "pipeline: peer is lagging, but is still sent every write")
+	}
+	return true
 }
 
 func (r *reporter) log(ctx context.Context, level slog.Level, msg string, more ...slog.Attr) {
-	r.lastLine = time.Now()
-	attrs := []slog.Attr{slog.String("list", r.list), slog.String("peer", r.peer()), slog.Int("failures", r.failures)}
+	attrs := []slog.Attr{slog.String("list", r.list), slog.String("peer", r.peer())}
 	cmp.Or(r.logger, slog.Default()).LogAttrs(ctx, level, msg, append(attrs, more...)...)
 }

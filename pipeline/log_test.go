@@ -33,10 +33,11 @@ func TestLog_EachLossAndRecoveryHasALine(t *testing.T) {
 
 func TestLog_ConnectionThatHasBarelyLastedHasBothLines(t *testing.T) {
 	inBubble(t, waitlist.Options{}, func(b *bench) {
-		b.add(1) // so that each connection owes a response
 		b.start(pipeline.Options{})
-		for range 5 {
+		for key := range 5 {
+			b.add(key)
 			sleep(1100 * time.Millisecond)
+			b.conn().ack(key)
 			b.conn().fail(errReset)
 		}
 		assert.Len(b, b.log.take(), 5+4)

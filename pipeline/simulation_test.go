@@ -26,11 +26,12 @@ const (
 )
 
 // simulation replicates numbered writes to three peers, whose connections break, freeze, hang and refuse for a while.
-// Half of the runs shut down amid the faults.
+// Half of the runs shut down amid the faults, and half have limits against overload.
 type simulation struct {
 	*testing.T
 	start time.Time
 	list  *waitlist.WaitingList[int]
+	opts  pipeline.Options
 	open  atomic.Int32 // connections
 	rate  float64      // of faults
 
@@ -47,6 +48,10 @@ func TestRun_KeepsOrderAndRecoversUnderRandomFaults(t *testing.T) {
 				s := &simulation{T: t, start: time.Now(), random: rand.New(rand.NewPCG(seed, history)), stored: map[int]map[waitlist.PeerID]bool{}}
 				s.rate = s.random.Float64() / 4
 				s.list = waitlist.New[int](waitlist.Options{Timeout: time.Minute, Shards: 2, MaxBatchBytes: 100})
+				s.opts = pipeline.Options{Timeout: simTimeout, Logger: slog.New(slog.DiscardHandler)}
+				if history%4 >= 2 { // the time is enough for a burst, but not for a frozen peer
+					s.opts.MaxInFlight, s.opts.MaxQueueTime = 1+s.random.IntN(8), simTimeout/2+s.upTo(simTimeout/4)
+				}
 				s.run(history%2 == 0)
 			})
 		})
@@ -59,7 +64,7 @@ func (s *simulation) run(outlastsFaults bool) {
 	for _, peer := range peers {
 		runs.Go(func() {
 			dial := func(ctx context.Context) (pipeline.Conn[int], error) { return s.dial(ctx, peer) }
-			assert.NoError(s, pipeline.Run(s.Context(), s.list, peer, dial, pipeline.Options{Timeout: simTimeout, Logger: slog.New(slog.DiscardHandler)}))
+			assert.NoError(s, pipeline.Run(s.Context(), s.list, peer, dial, s.opts))
 		})
 	}
 	end := recovered + time.Second
@@ -71,11 +76,15 @@ func (s *simulation) run(outlastsFaults bool) {
 		if time.Since(s.start) > recovered {
 			afterFaults = append(afterFaults, key)
 		}
-		assert.NoError(s, s.list.Add(key, waitlist.Majority(peers...), func(out waitlist.Outcome[int]) {
+		err := s.list.Add(key, waitlist.Majority(peers...), func(out waitlist.Outcome[int]) {
 			assert.NoError(s, out.Err, "an outage has failed a write")
 			assert.GreaterOrEqual(s, s.copies(key), 2)
 			assert.Less(s, time.Since(s.start), max(recovered, out.Since.Sub(s.start)+time.Second), "no progress")
-		}, waitlist.SizedMessage(key, int(s.upTo(60)))))
+		}, waitlist.SizedMessage(key, int(s.upTo(60))))
+		if err != nil {
+			assert.ErrorIs(s, err, waitlist.ErrFull)
+			assert.True(s, s.opts.MaxQueueTime > 0 && time.Since(s.start) < recovered, "rejected without a cause")
+		}
 		time.Sleep(s.upTo(100*time.Millisecond) * (s.upTo(2) - 1)) // half come in bursts
 	}
 	assert.NoError(s, s.list.Shutdown(s.Context()))
@@ -100,8 +109,12 @@ func (s *simulation) dial(ctx context.Context, peer waitlist.PeerID) (pipeline.C
 	stream, end := context.WithCancelCause(context.Background())
 	requests, responses := make(chan []int, 4), make(chan []int, 4)
 	go func() { end(s.serve(stream, peer, requests, responses)) }()
+	var inFlight atomic.Int64
 	return pipeline.Conn[int]{
 		Send: func(batch []int) error {
+			if n := int(inFlight.Add(int64(len(batch)))); s.opts.MaxInFlight > 0 {
+				assert.LessOrEqual(s, n, s.opts.MaxInFlight)
+			}
 			select {
 			case requests <- batch:
 				return nil
@@ -113,6 +126,7 @@ func (s *simulation) dial(ctx context.Context, peer waitlist.PeerID) (pipeline.C
 			select {
 			case keys := <-responses:
 				s.list.AckBatch(keys, peer)
+				inFlight.Add(-int64(len(keys)))
 				return len(keys), nil
 			case <-stream.Done():
 				return 0, context.Cause(stream)

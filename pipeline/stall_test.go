@@ -128,14 +128,16 @@ func (p pauser) Write(line []byte) (int, error) {
 func TestStall_PauseOfThisProcessIsNotHeldAgainstThePeer(t *testing.T) {
 	inBubble(t, waitlist.Options{}, func(b *bench) {
 		resume := make(pauser)
-		b.add(1)
 		b.start(pipeline.Options{Logger: slog.New(slog.NewTextHandler(resume, nil))})
 		b.conn().fail(errReset)
+		b.add(1, 2)
+		sleep(time.Second / 2)
+		b.conn().ack(1)
 		sleep(time.Hour)
 		close(resume)
 		sleep(timeout * 3 / 4)
-		require.Len(b, b.dialTimes(), 2)
+		require.Equal(b, 2, len(b.dialTimes()))
 		sleep(timeout / 2)
-		assert.Len(b, b.dialTimes(), 3)
+		assert.Equal(b, 3, len(b.dialTimes()))
 	})
 }

@@ -18,9 +18,6 @@ var (
 	// PeerName returns the Options.PeerName of a list or a waitlist.Tally, made safe to call and to print, or nil.
 	PeerName func(listOrTally any) func(id uint64) string
 
-	// Timeout returns the Options.Timeout of a WaitingList, or its default.
-	Timeout func(list any) time.Duration
-
 	// Rule returns the compiled form of a *waitlist.Quorum, or its error. The zero Quorum has neither.
 	Rule func(quorum any) (*threshold.Rule, error)
 

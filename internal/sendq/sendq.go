@@ -1,7 +1,8 @@
 // Package sendq numbers the messages of a list, and queues them for each reader of a peer.
 //
-// A queue is only a cache. The list has every message that must still be sent, so a full queue is dropped whole, and its
-// reader gets a [Gap] to look up in the list instead. A new queue begins with such a gap. test/spec/outbox.pml models this.
+// A queue is only a cache. The list has every message that must still be sent, so a queue that is full or too old is dropped
+// whole, and its reader gets a [Gap] to look up in the list instead. A new queue begins with such a gap.
+// test/spec/outbox.pml models this.
 package sendq
 
 import (
@@ -39,11 +40,12 @@ type Queue struct {
 
 	// Guarded by all.mu.
 	items   []item // sorted by seq
-	head    int    // the items before it have been taken
+	head    int    // the items before it are removed
 	held    Amount // the items that are not removed
 	taken   Seq    // the reader has all up to here, as messages or as a gap
 	dropped bool   // nothing is queued until the reader has taken the gap
 	waiting bool   // the reader found nothing, and needs a signal
+	unkept  uint64 // messages that were dropped, or not queued because of that
 }
 
 type item struct {
@@ -139,6 +141,48 @@ func (q *Queue) Take(batch []any, limit Amount) ([]any, Gap) {
 // Ready receives a signal when a message arrives after Take has found none.
 func (q *Queue) Ready() <-chan struct{} { return q.ready }
 
+// A Backlog describes what a reader has yet to take.
+type Backlog struct {
+	Oldest  Seq    // its first message, or 0 if it is empty
+	Last    Seq    // the latest message of the list, for any peer
+	Dropped uint64 // how many messages the queue has not kept, since it was opened
+}
+
+// Backlog describes the queue. A gap counts as messages, since only the reader finds out whether any are left in it.
+func (q *Queue) Backlog() Backlog {
+	q.all.mu.Lock()
+	defer q.all.mu.Unlock()
+	return Backlog{q.oldestLocked(), q.all.last, q.unkept}
+}
+
+// Drop replaces the messages in the queue, if there are any, by a gap.
+func (q *Queue) Drop() {
+	q.all.mu.Lock()
+	defer q.all.mu.Unlock()
+	if q.held.Messages > 0 {
+		q.dropLocked()
+	}
+}
+
+func (q *Queue) oldestLocked() Seq {
+	if q.dropped {
+		return q.taken + 1
+	}
+	for ; q.head < len(q.items); q.head++ {
+		if it := q.items[q.head]; it.size != removed {
+			return it.seq
+		}
+	}
+	return 0
+}
+
+// dropLocked drops a queue that has messages. The gap begins at the first, so that it is no older than they were.
+func (q *Queue) dropLocked() {
+	q.taken = q.oldestLocked() - 1
+	q.unkept += uint64(q.held.Messages)
+	q.items, q.head, q.held, q.dropped = nil, 0, Amount{}, true
+}
+
 func (q *Queue) resumeLocked() Gap {
 	gap := Gap{q.taken, q.all.last}
 	q.taken, q.dropped = gap.Last, false
@@ -148,8 +192,10 @@ func (q *Queue) resumeLocked() Gap {
 func (q *Queue) pushLocked(m Message, seq Seq) {
 	switch {
 	case q.dropped:
+		q.unkept++
 	case !q.held.Fits(m.Size, q.limit):
-		q.items, q.head, q.held, q.dropped = nil, 0, Amount{}, true
+		q.dropLocked()
+		q.unkept++
 	default:
 		if len(q.items) == cap(q.items) && len(q.items) > 2*q.held.Messages { // most are removed, so reuse their room
 			q.items, q.head = slices.DeleteFunc(q.items, func(it item) bool { return it.size == removed }), 0

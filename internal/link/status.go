@@ -1,0 +1,34 @@
+package link
+
+import "time"
+
+const (
+	// silentAfter is longer than one reconnect takes.
+	silentAfter = 4 * time.Second
+
+	// lately is how long a sign of lag counts. A peer that loses its backlog looks healthy until the next one has built up.
+	lately = 30 * time.Second
+)
+
+// Status is what a Run knows about its peer. Its times are real, whatever the list's clock, and zero for never.
+type Status struct {
+	Open  bool  // there is a connection, which need not work
+	Fault error // why there is no working connection, or nil; never nil unless Open
+
+	Worked    time.Time // when a connection last worked, or else the start of the Run
+	Responded time.Time // when the peer last responded to a message, or was found to have responded to all
+	Lagged    time.Time // when it last failed to keep up, although it was alive
+	Dropped   time.Time // when it last lost messages of its backlog
+}
+
+// Silent reports whether the peer has been without a working connection for long enough to matter.
+func (s Status) Silent(now time.Time) bool { return s.Fault != nil && now.Sub(s.Worked) >= silentAfter }
+
+// Responds reports whether the peer is responding to the messages that it is sent.
+func (s Status) Responds(now time.Time) bool { return now.Sub(s.Responded) < lately }
+
+// Lagging reports whether the peer has lately failed to keep up.
+func (s Status) Lagging(now time.Time) bool { return now.Sub(s.Lagged) < lately }
+
+// Misses reports whether the peer has lately lost a backlog, and with it the writes that had succeeded without it.
+func (s Status) Misses(now time.Time) bool { return now.Sub(s.Dropped) < lately }

@@ -1,0 +1,57 @@
+package seam
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"time"
+
+	"github.com/waitlist-go/waitlist/internal/link"
+	"github.com/waitlist-go/waitlist/internal/sendq"
+)
+
+// SenderOf returns the Sender of a WaitingList, or of a struct that embeds one. For any other list it returns nil.
+var SenderOf func(list any) Sender
+
+// Sender is a list as package pipeline sees it.
+type Sender interface {
+	// Timeout returns Options.Timeout, or its default.
+	Timeout() time.Duration
+	// Links returns the list's record of each Run.
+	Links() *link.Table
+	// OpenOutbox starts to queue the messages for a peer. The outbox tells the link whether it is behind.
+	OpenOutbox(peer uint64, link *link.Link) Outbox
+}
+
+// Outbox is the messages for one connection. One goroutine calls Next, while another may call Backlog and Shed.
+type Outbox interface {
+	// Next waits for messages, and returns up to room of them in an array that it reuses. It returns none if ctx ends, or
+	// if none will come.
+	Next(ctx context.Context, room int) []any
+	// Backlog describes what Next has yet to return.
+	Backlog() sendq.Backlog
+	// Shed reports whether Next has yet to return a message up to due. If so, it drops the backlog, and the outbox is behind
+	// until Next has returned all that is left.
+	Shed(due sendq.Seq) (late bool)
+	// Close stops queuing.
+	Close()
+}
+
+// NextBatch returns the next messages of o in a new slice, or nil if ctx has ended or none will come. It panics if one is
+// not an M.
+func NextBatch[M any](ctx context.Context, o Outbox, room int) []M {
+	values := o.Next(ctx, room)
+	if len(values) == 0 || ctx.Err() != nil {
+		return nil
+	}
+	batch := make([]M, len(values))
+	for i, value := range values {
+		m, ok := value.(M)
+		if !ok && (value != nil || any(m) != nil) { // nil is an M if that is an interface
+			panic(fmt.Sprintf("waitlist: Outbox: a message is %T, not %v", value, reflect.TypeFor[M]()))
+		}
+		batch[i] = m
+	}
+	clear(values)
+	return batch
+}

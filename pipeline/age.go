@@ -1,0 +1,41 @@
+package pipeline
+
+import (
+	"time"
+
+	"github.com/waitlist-go/waitlist/internal/sendq"
+)
+
+// history is the values of a counter at the latest ticks, newest first. Before the first tick the counter was 0.
+type history[N ~uint64] [9]N
+
+func (h *history[N]) push(now N) {
+	copy(h[1:], h[:])
+	h[0] = now
+}
+
+// queueTimer finds the messages that have been in the list for a limit. Messages are numbered in order, so it needs no
+// timestamp for each, only the latest number at each tick. Like stallDetector it counts ticks, so a pause of this process
+// counts as one interval.
+type queueTimer struct {
+	interval time.Duration
+	ticks    int // intervals that make up the limit
+	last     history[sendq.Seq]
+}
+
+// newQueueTimer returns a timer for which the messages up to last have only just been added. limit is positive.
+func newQueueTimer(limit time.Duration, last sendq.Seq) *queueTimer {
+	q := new(queueTimer)
+	q.interval = max(divideUp(limit, time.Duration(len(q.last)-1)), time.Millisecond)
+	q.ticks = int(divideUp(limit, q.interval))
+	q.last.push(last)
+	return q
+}
+
+// tick takes the number of the latest message, and returns that of the latest one that has reached the limit, or 0.
+func (q *queueTimer) tick(last sendq.Seq) (due sendq.Seq) {
+	q.last.push(last)
+	return q.last[q.ticks]
+}
+
+func divideUp(a, b time.Duration) time.Duration { return (a-1)/b + 1 }

@@ -1,0 +1,40 @@
+package pipeline
+
+import (
+	"time"
+
+	"github.com/waitlist-go/waitlist/internal/sendq"
+)
+
+const (
+	checkInterval = time.Second // between the ticks of a lagDetector
+	overdueTicks  = 7           // a message is overdue when it has waited this long to be sent, or for its response
+)
+
+// lagDetector finds the signs that a peer does not keep up. It assumes that responses come in order, so it overlooks a few
+// that are overtaken.
+type lagDetector struct {
+	sent    history[uint64]
+	added   history[sendq.Seq]
+	dropped uint64 // at the previous tick
+}
+
+// lagSigns is what a lagDetector has found at one tick.
+type lagSigns struct {
+	overdue bool // a message is overdue
+	dropped bool // the backlog has lost messages since the previous tick
+	queuing bool // a message has waited to be sent since the previous tick
+}
+
+func (d *lagDetector) tick(t traffic, b sendq.Backlog) lagSigns {
+	d.sent.push(t.sent)
+	d.added.push(b.Last)
+	unsentFor := func(ticks int) bool { return b.Oldest != 0 && b.Oldest <= d.added[ticks] }
+	signs := lagSigns{
+		overdue: t.answered < d.sent[overdueTicks] || unsentFor(overdueTicks),
+		dropped: b.Dropped > d.dropped,
+		queuing: unsentFor(1),
+	}
+	d.dropped = b.Dropped
+	return signs
+}

@@ -1,0 +1,96 @@
+package pipeline
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"sync"
+)
+
+// window counts the messages in flight on a connection, and bounds them. One goroutine sends and waits, while another
+// receives. No other lock is taken under its own.
+type window struct {
+	limit int
+	wake  chan struct{} // has room for one signal
+
+	mu     sync.Mutex
+	now    traffic
+	wakeAt int // the sender waits until fewer than this are in flight; 0 if it does not wait
+}
+
+// traffic is the counters of a connection.
+type traffic struct {
+	sent, answered uint64 // messages; never more are answered than sent
+	frames         uint64 // that show the peer to be working
+	sending        bool   // a Send is in progress, which owes a response whatever Recv has counted
+}
+
+func (t traffic) inFlight() int { return int(t.sent - t.answered) }
+func (t traffic) owing() bool   { return t.sent > t.answered || t.sending }
+
+// newWindow returns a window with that limit, or with none for 0.
+func newWindow(limit int) *window {
+	return &window{limit: cmp.Or(limit, math.MaxInt), wake: make(chan struct{}, 1)}
+}
+
+func (w *window) traffic() traffic {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.now
+}
+
+// awaitRoom waits until a message may be sent, and returns how many may. It returns 0 if ctx ends first.
+func (w *window) awaitRoom(ctx context.Context) int { return w.awaitBelow(ctx, w.limit) }
+
+// awaitEmpty reports whether every message gets its response before ctx ends.
+func (w *window) awaitEmpty(ctx context.Context) bool { return w.awaitBelow(ctx, 1) > 0 }
+
+// awaitBelow waits until fewer than n messages are in flight, and returns how many fewer. It returns 0 if ctx ends first.
+func (w *window) awaitBelow(ctx context.Context, n int) int {
+	for {
+		w.mu.Lock()
+		fewer := n - w.now.inFlight()
+		if fewer <= 0 {
+			w.wakeAt = n
+		}
+		w.mu.Unlock()
+		if fewer > 0 {
+			return fewer
+		}
+		if !await(ctx, w.wake) {
+			return 0
+		}
+	}
+}
+
+// beginSend comes before Send, since responses may arrive before that returns.
+func (w *window) beginSend(messages int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.now.sent += uint64(messages)
+	w.now.sending = true
+}
+
+func (w *window) endSend() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.now.sending = false
+}
+
+// received counts a frame. Too high a count earns no credit, which would hide a later stall. A heartbeat does not count
+// while the window is full, since a peer whose handler hangs may still send those.
+func (w *window) received(answered int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.now.answered += uint64(min(max(answered, 0), w.now.inFlight()))
+	if w.now.inFlight() < w.limit {
+		w.now.frames++
+	}
+	if w.now.inFlight() < w.wakeAt {
+		w.wakeAt = 0
+		select {
+		case w.wake <- struct{}{}:
+		default:
+		}
+	}
+}
