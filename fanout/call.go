@@ -319,7 +319,7 @@ func (c *call[P, T]) cancelFailedZonesLocked(class waitlist.Class) {
 	unused := c.ballot.unused(int8(class))
 	for i := range c.peers {
 		if p := &c.peers[i]; p.rpc == running && unused.has(p.member) {
-			p.cancel(context.Canceled)
+			p.cancelLocked(context.Canceled)
 		}
 	}
 }

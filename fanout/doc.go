@@ -24,9 +24,9 @@
 // # Skipped peers
 //
 // A peer that is down (see [Group.PeerDown]) or busy (see [Config]) at the start of a call is skipped: it
-// is not called, and has failed in class 0 with the reason given to PeerDown, or with [ErrBusy]. If skipped peers alone
-// decide a quorum, nothing is sent and the error matches [waitlist.ErrUnreachable]. A peer that goes down before it has
-// responded fails at that moment. Neither PeerUp nor its response changes that.
+// is not called, and has failed in class 0 with the reason given to PeerDown, or with an error that matches [ErrBusy].
+// If skipped peers alone decide a quorum, nothing is sent and the error matches [waitlist.ErrUnreachable]. A peer that goes
+// down before it has responded fails at that moment. Neither PeerUp nor its response changes that.
 //
 // # Panics
 //

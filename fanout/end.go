@@ -94,12 +94,15 @@ func (f *flight[P, T]) Settled() {
 // cancelAllLocked cancels the running RPCs. If their deadline has passed it leaves that to the timer, so that their
 // contexts report DeadlineExceeded rather than Canceled.
 func (f *flight[P, T]) cancelAllLocked(cause error) {
-	if f.running == 0 || f.rpcsExpired() {
+	if f.running == 0 {
 		return
 	}
+	expired := f.rpcsExpired()
 	for p := range f.all {
-		if p.rpc == running {
-			p.cancel(cause)
+		if expired {
+			p.releaseLocked()
+		} else if p.rpc == running {
+			p.cancelLocked(cause)
 		}
 	}
 }

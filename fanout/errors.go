@@ -15,9 +15,16 @@ var (
 	// ErrDisagree is the cause of a lost quorum if enough peers succeeded, but too few with equal values.
 	ErrDisagree = errors.New("fanout: replies disagree")
 
-	// ErrBusy is the failure of a peer that was skipped because of [Config].MaxStragglers.
+	// ErrBusy is matched by the failure of a peer that was skipped because of [Config].MaxInFlight or MaxStragglers. Test
+	// for it with [errors.Is]: the text of the failure says which limit the peer had reached.
 	ErrBusy = errors.New("fanout: peer has too many stragglers")
 )
+
+// inFlightError is the failure of a peer that has reached MaxInFlight, and may have no stragglers at all.
+type inFlightError struct{}
+
+func (inFlightError) Error() string        { return "fanout: peer has too many RPCs in flight" }
+func (inFlightError) Is(target error) bool { return target == ErrBusy }
 
 // Error is the type of every error of [Call], [Batch] and [Gather]. Its text names the peers that failed or did not respond.
 //

@@ -99,14 +99,15 @@ type peer[P comparable, T any] struct {
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
 
-	// Guarded by flight.mu. Only rpc changes once the flight has ended.
-	rpc     rpcState
-	spare   bool // not called at the start, nor since
-	status  status
-	class   waitlist.Class
-	used    bool
-	arrival int32 // how many responses were counted before this one
-	failure error // as counted, which may differ from err
+	// Guarded by flight.mu. Only rpc and inFlight change once the flight has ended.
+	rpc      rpcState
+	inFlight bool // the RPC counts in record.inFlight
+	spare    bool // not called at the start, nor since
+	status   status
+	class    waitlist.Class
+	used     bool
+	arrival  int32 // how many responses were counted before this one
+	failure  error // as counted, which may differ from err
 
 	// What the RPC returned. Written by its goroutine.
 	value T
@@ -228,7 +229,7 @@ func (f *flight[P, T]) countDown(id uint64, reason error) (done bool) {
 			continue
 		}
 		if f.cancelUnused && p.rpc == running {
-			p.cancel(context.Canceled)
+			p.cancelLocked(context.Canceled)
 		}
 		done = f.countLocked(p, unavailable, reason, 0) || done
 	}

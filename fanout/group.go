@@ -19,8 +19,24 @@ type Config struct {
 	// not ended, so stragglers do not use it up. Executor and PeerName are not used.
 	waitlist.Options
 
+	// MaxInFlight keeps an overloaded peer from collecting more RPCs than it can serve in time. While this many of the group's
+	// RPCs to a peer are running, stragglers included, the peer is busy. New calls go on without it, and those that cannot
+	// are rejected with [ErrBusy]. Zero means no limit.
+	//
+	// Under overload, a write may therefore go to only a quorum. Settled says which peers were skipped.
+	//
+	// The limit is checked only when a call starts, so hedges, replacements and concurrent calls can exceed it. An RPC of a
+	// Batch or Gather counts once, however many items it has. An RPC no longer counts once its context has ended, or after
+	// [Group.PeerUp], even if the peer is still working on it.
+	MaxInFlight int
+
 	// MaxStragglers bounds the goroutines and memory that a hung peer ties up. While a peer has this many stragglers
 	// or more it is busy, and new calls go on without it. Zero means 10,000.
+	//
+	// Set it above the calls per second to one peer times the seconds by which a healthy peer may trail the quorum, or such a
+	// peer is skipped. Set it below the number of requests that you can keep in memory for each hung peer. Without MaxInFlight,
+	// also keep it well below what the slowest peer serves within a call's deadline: when the quorum comes to need that peer,
+	// it works off its stragglers first. Only MaxInFlight protects a peer that calls are waiting for.
 	MaxStragglers int
 
 	// PreferOutage reports an outage rather than a conflict when it took both to defeat a quorum, so that the client retries.
@@ -52,6 +68,7 @@ type Group[P comparable] struct {
 	onPanic       func(key, value any, stack []byte)
 	spawn         func(func())
 	preferOutage  bool
+	maxInFlight   int64 // 0 means no limit
 	maxStragglers int64
 	roster        *waitlist.Roster[P]
 
@@ -61,11 +78,14 @@ type Group[P comparable] struct {
 	lastKey atomic.Uint64
 }
 
-// New returns a group with a roster of its own. It panics if MaxStragglers or an option is negative.
+// New returns a group with a roster of its own. It panics if a limit or an option is negative.
 func New[P comparable](cfg Config) *Group[P] { return NewWithRoster[P](cfg, nil) }
 
 // NewWithRoster is [New] for groups that share a roster, and so can share a [waitlist.Quorum]. A nil roster means a new one.
 func NewWithRoster[P comparable](cfg Config, roster *waitlist.Roster[P]) *Group[P] {
+	if cfg.MaxInFlight < 0 {
+		panic(fmt.Sprintf("fanout: Config.MaxInFlight is negative: %d", cfg.MaxInFlight))
+	}
 	if cfg.MaxStragglers < 0 {
 		panic(fmt.Sprintf("fanout: Config.MaxStragglers is negative: %d", cfg.MaxStragglers))
 	}
@@ -81,6 +101,7 @@ func NewWithRoster[P comparable](cfg Config, roster *waitlist.Roster[P]) *Group[
 		onPanic:       cfg.OnPanic,
 		spawn:         cfg.Go,
 		preferOutage:  cfg.PreferOutage,
+		maxInFlight:   int64(cfg.MaxInFlight),
 		maxStragglers: int64(cmp.Or(cfg.MaxStragglers, defaultMaxStragglers)),
 		roster:        cmp.Or(roster, new(waitlist.Roster[P])),
 	}

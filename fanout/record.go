@@ -11,11 +11,12 @@ import (
 	"github.com/waitlist-go/waitlist/internal/window"
 )
 
-// record is all that a group knows about one peer. MaxStragglers, Adaptive, Stats, the debug page and the metrics read it.
+// record is all that a group knows about one peer. Its limits, Adaptive, Stats, the debug page and the metrics read it.
 //
 // A call keeps the records that it started with. So once PeerUp has dropped a record, RPCs from before the peer's
 // restart no longer count against it.
 type record struct {
+	inFlight   atomic.Int64 // RPCs that have neither returned nor been canceled; zero without MaxInFlight
 	stragglers atomic.Int64
 	idle       atomic.Bool // no call has named the peer since the last sweep
 
@@ -134,7 +135,7 @@ func (rs *records) all(yield func(uint64, *record) bool) {
 // sweepEvery is the number of calls between two sweeps.
 const sweepEvery = 4096
 
-// sweep forgets the peers that no call has named since the last sweep, except for their totals and stragglers.
+// sweep forgets the peers that no call has named since the last sweep, except for their totals and running RPCs.
 func (rs *records) sweep() {
 	for id, r := range rs.all {
 		if !r.idle.Swap(true) {
@@ -142,7 +143,7 @@ func (rs *records) sweep() {
 		}
 		r.mu.Lock()
 		r.learned = adaptive.Peer{}
-		if r.totals.Requests == 0 && r.stragglers.Load() == 0 {
+		if r.totals.Requests == 0 && r.inFlight.Load() == 0 && r.stragglers.Load() == 0 {
 			rs.byID.CompareAndDelete(id, r)
 		}
 		r.mu.Unlock()

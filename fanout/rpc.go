@@ -22,10 +22,28 @@ func (f *flight[P, T]) enqueueLocked(p *peer[P, T], why Attempt) {
 	p.rpc, p.attempt = running, why
 	p.ctx, p.cancel = f.newContext(why)
 	f.running++
+	if f.group.maxInFlight > 0 {
+		p.inFlight = true
+		p.record.inFlight.Add(1)
+	}
 	if f.group.trackPeers {
 		p.record.countRequest(true)
 	}
 	f.queue = append(f.queue, p)
+}
+
+// releaseLocked stops counting an RPC toward MaxInFlight, if it still counts.
+func (p *peer[P, T]) releaseLocked() {
+	if p.inFlight {
+		p.inFlight = false
+		p.record.inFlight.Add(-1)
+	}
+}
+
+// cancelLocked cancels a running RPC.
+func (p *peer[P, T]) cancelLocked(cause error) {
+	p.releaseLocked()
+	p.cancel(cause)
 }
 
 // unlockAndSend unlocks before it starts the queued RPCs, because Config.Go is user code.
@@ -146,6 +164,7 @@ func (f *flight[P, T]) finish(p *peer[P, T], a *rpcRun) {
 	// One critical section, or the RPC that decides a call could be taken for its straggler.
 	f.mu.Lock()
 	p.rpc = returned
+	p.releaseLocked()
 	f.running--
 	f.lastReturn = max(f.lastReturn, p.calledAt+a.took)
 	done := a.status != pending && f.countLocked(p, a.status, failure, a.class)

@@ -34,8 +34,8 @@ func (f *flight[P, T]) skipUnavailable() (rejection *Error) {
 	for i := range f.peers {
 		p := &f.peers[i]
 		reason := f.group.engine.Down(p.id)
-		if p.record = f.group.records.get(p.id); reason == nil && p.record.stragglers.Load() >= f.group.maxStragglers {
-			reason = ErrBusy
+		if p.record = f.group.records.get(p.id); reason == nil {
+			reason = f.group.busy(p.record)
 		}
 		if reason == nil {
 			continue
@@ -53,6 +53,17 @@ func (f *flight[P, T]) skipUnavailable() (rejection *Error) {
 		rejection.peers = f.peerErrorsLocked()
 	}
 	return rejection
+}
+
+// busy returns the failure of a peer that has reached one of the group's limits, or nil.
+func (g *Group[P]) busy(r *record) error {
+	switch {
+	case r.stragglers.Load() >= g.maxStragglers:
+		return ErrBusy
+	case g.maxInFlight > 0 && r.inFlight.Load() >= g.maxInFlight:
+		return inFlightError{}
+	}
+	return nil
 }
 
 // start parks the entry and calls the peers that are neither skipped nor spare. spare has the latter as members of rule.

@@ -97,6 +97,7 @@ func newGroup(w *world, d dice, roster *waitlist.Roster[int]) *group {
 			OnPanic:    func(_, _ any, _ []byte) { g.caught.Add(1) },
 			OnEnd:      func(e waitlist.Ended) { g.heard[e.End].Add(1) },
 		},
+		MaxInFlight:   oneOf(d, 0, 0, 8),
 		MaxStragglers: oneOf(d, 0, 0, 8),
 		PreferOutage:  oneOf(d, false, true),
 		Go:            oneOf(d, nil, g.spawn),
