@@ -43,29 +43,33 @@ type Options[P comparable, T any] struct {
 	// A peer that fails is replaced at once. Hedges for late peers are limited, so they cannot sustain an overload of
 	// replicas that have some capacity to spare.
 	//
-	// After any hangs and failures, every call succeeds once a quorum has been healthy and idle for a minute. For that, the
-	// deadline must leave room for hedges: about 10 times the median latency of the latest calls that succeeded, and more
-	// if several peers hang.
+	// A group recovers from any hangs and failures: once a quorum of its peers has been healthy and idle for a minute, every
+	// call succeeds, provided that its caller waits long enough for the hedges. Long enough is about 10 times the median
+	// latency of the latest calls that succeeded, and more if several peers hang.
 	//
-	// Give ctx a deadline if you can. A caller that cancels instead must wait as long, and at least 2 seconds. If peers were
-	// slow during the outage, it must also wait 10 times as long as they took.
+	// Give ctx a deadline if you can, so that the call knows how much time it has for hedges. A caller that cancels ctx
+	// instead must wait just as long, and at least 2 seconds. If peers responded slowly during the outage, that caller must
+	// also wait 10 times as long as those responses took.
 	//
-	// Until the group has learned a delay, Adaptive uses Hedge if that is set. Hedge must not be Forever. Adaptive follows
-	// the group's Clock, and uses no randomness or background work. It forgets peers that calls no longer name.
+	// If Hedge is set too, it is the delay until the group has learned one, and it must not be Forever. Adaptive follows the
+	// group's Clock, and uses no randomness or background work. It forgets peers that calls no longer name.
 	Adaptive bool
 
-	// Hedge, if positive, is a fixed delay after which more peers are called. Prefer Adaptive: once an overload makes calls
-	// slower than Hedge, all of them hedge, and that extra load can keep the cluster from recovering.
+	// Hedge, if positive, makes the call start with only some of the peers, and call more of them each time this delay
+	// elapses. Prefer Adaptive: once an overload makes calls slower than Hedge, all of them hedge, and that extra load can
+	// keep the cluster from recovering.
 	//
-	// The call starts with the shortest prefix of the peers that can meet the quorum. With Zone, it starts with only the
-	// peers that it needs from the zones first mentioned.
+	// The call starts with the peers in the order given, up to the first with which they can meet the quorum. With Zone, it
+	// takes the zones in the order of their first peers, and calls only as many peers of each as it needs.
 	//
-	// Each time Hedge elapses, the call adds the next replica, or the next whole zone, to each part of the quorum that is
-	// still waiting. When a peer fails, it does the same at once. It also adds peers as soon as those called
-	// cannot meet the quorum, as after a disagreement. It passes over the rest of a failed zone, unless the quorum is lost.
+	// A hedge calls the next peer, or the next whole zone. If the quorum has several parts, as a joint quorum does, it does
+	// so for each part that is still waiting.
 	//
-	// With [waitlist.Forever], only a failure or a disagreement adds peers. Under Answered a failure counts as a response, and
-	// is not replaced.
+	// The call does not wait for the delay if a peer fails, or if the peers that it has called can no longer meet the quorum,
+	// as after a disagreement. Once a zone has failed, its other peers are called only if the quorum is lost.
+	//
+	// With [waitlist.Forever], only a failure or a disagreement adds peers. Under Answered a failure counts as a response, so
+	// no other peer is called in its place.
 	Hedge time.Duration
 
 	// Linger, if positive, is how long a call that has met its quorum goes on waiting for the other peers. It is for locks,

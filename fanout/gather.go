@@ -71,18 +71,18 @@ type GatherOptions[P comparable, T any] struct {
 // get that error, and the others keep their results. If such an end races with the last response, the list's Stats may count
 // it although all items were decided.
 //
-// Gather's error is nil if every item succeeded. Otherwise it is the one most worth a retry, so that an item lost to
-// conflicts does not hide one lost to outages. That is the error of the first item that was
+// Gather's error is nil if every item succeeded. Otherwise it is the error of the item that is most worth a retry, so that
+// a conflict on one item does not hide an outage on another. Items rank in this order, and by their index within a rank:
 //
-//  1. still undecided, as after a timeout or a Fatal error of rpc; or else
-//  2. lost to class 0,
-//  3. lost to no single class, or to [waitlist.Inconclusive] errors; see [Config].PreferOutage,
-//  4. rejected by replicas or as invalid,
-//  5. lost to class 1, then 2 and so on,
-//  6. failed by a Fatal result.
+//  1. An item that was still undecided when the call ended, as after a timeout or a Fatal error of rpc.
+//  2. An item that lost its quorum to errors of class 0.
+//  3. An item that lost its quorum to errors of mixed classes, or to [waitlist.Inconclusive] ones; see [Config].PreferOutage.
+//  4. An item for which replicas failed, or whose peers or need are invalid.
+//  5. An item that lost its quorum to errors of a class above 0, the lowest class first.
+//  6. An item with a Fatal result.
 //
-// If that item was not sent but others were, the End of Gather's error is not 0. It is EndUnreachable if skipped peers decided
-// the item, and otherwise EndFailed.
+// The End of Gather's error is 0 only if no item was sent. If the chosen item was not sent but others were, the End is
+// EndUnreachable if skipped peers decided that item, and EndFailed otherwise.
 func Gather[P comparable, T any](ctx context.Context, g *Group[P], n int, replicas func(item int) (peers []P, need int, err error),
 	rpc func(ctx context.Context, peer P, items []int) ([]Result[T], error), opts GatherOptions[P, T]) ([]Item[P, T], error) {
 	c := &gather[P, T]{rpc: rpc}

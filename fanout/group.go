@@ -39,11 +39,12 @@ type Config struct {
 	// it works off its stragglers first. Only MaxInFlight protects a peer that calls are waiting for.
 	MaxStragglers int
 
-	// PreferOutage reports an outage rather than a conflict when it took both to defeat a quorum, so that the client retries.
-	// Set it whenever you use Classify.
+	// PreferOutage chooses the error of a call that lost its quorum to a mix of failures, such as one outage and one conflict.
+	// The call then reports the outage, so that the client retries. Without PreferOutage it reports whichever failure came
+	// last. Set it whenever you use Classify.
 	//
-	// It applies when no single class of errors defeats the quorum. The cause is then the latest failure in the lowest-numbered
-	// class, where Inconclusive counts as -1. PreferOutage never replaces [ErrDisagree].
+	// In general, the cause is the latest failure in the lowest-numbered class, where Inconclusive counts as -1. PreferOutage
+	// has no effect if the failures of a single class defeat the quorum, or if the cause is [ErrDisagree].
 	PreferOutage bool
 
 	// Go, if set, starts each RPC in place of the go statement, so that a worker pool can reuse stacks that have grown.
