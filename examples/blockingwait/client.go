@@ -76,18 +76,23 @@ type result struct {
 	ends  []waitlist.End // how each wait ended; empty if the first read found the value
 }
 
+// lastRead is how long get may take beyond its timeout, to read the key once more.
+const lastRead = 500 * time.Millisecond
+
 // get waits until key has a value. After timeout it returns errNoValue, or errUnavailable if no server responds.
 //
 // It reads again however a wait ended: the value may be gone after a notification, or present after a timeout.
 func (s *slot) get(ctx context.Context, key string, timeout time.Duration) (r result, err error) {
 	deadline, timedOut := time.Now().Add(timeout), false
+	reads, cancel := context.WithDeadline(ctx, deadline.Add(lastRead))
+	defer cancel()
 	for {
 		left := time.Until(deadline)
-		cn, err := s.current(ctx, max(left, redisclient.CommandTimeout)) // leaves time for a last read
+		cn, err := s.current(ctx, left+lastRead)
 		if err != nil {
 			return r, fmt.Errorf("%w: %w", errUnavailable, err)
 		}
-		value, found, err := cn.Get(ctx, key)
+		value, found, err := cn.Get(reads, key)
 		switch {
 		case found:
 			if timedOut {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -15,6 +16,11 @@ import (
 type Discovery struct {
 	Addrs    []string
 	Password string
+
+	mu      sync.Mutex
+	err     error     // of the last search
+	since   time.Time // when searches began to fail
+	retryAt time.Time
 }
 
 // CommandTimeout is how long a server may take to respond before it counts as hung.
@@ -41,8 +47,32 @@ func (d *Discovery) Options(addr string) *redis.Options {
 
 var errNoPrimary = errors.New("no server is the primary")
 
-// primary returns the first server to report that role. It asks concurrently, since a server may hang.
+// maxBackoff is the longest pause between two searches for the primary.
+const maxBackoff = time.Second
+
+// primary returns the address of the primary. After a search has failed, all callers get its error for a while, without
+// a dial. That pause grows with the length of the outage.
 func (d *Discovery) primary(ctx context.Context) (string, error) {
+	d.mu.Lock()
+	err, retryAt := d.err, d.retryAt
+	d.mu.Unlock()
+	if err != nil && time.Now().Before(retryAt) {
+		return "", err
+	}
+	addr, err := d.search(ctx)
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	now := time.Now()
+	if d.err == nil {
+		d.since = now
+	}
+	d.err, d.retryAt = err, now.Add(min(now.Sub(d.since)/2, maxBackoff))
+	return addr, err
+}
+
+// search returns the first server to report that it is the primary. It asks concurrently, since a server may hang.
+func (d *Discovery) search(ctx context.Context) (string, error) {
 	type reply struct {
 		addr, role string
 		err        error

@@ -29,6 +29,7 @@ type Writer struct {
 
 	lock   *semaphore.Weighted // held while discovering the primary
 	client atomic.Pointer[redis.Client]
+	failed atomic.Bool // a command has failed since the primary was discovered
 
 	mu     sync.Mutex
 	writes []Write
@@ -83,27 +84,36 @@ func (w *Writer) onPrimary(ctx context.Context, command func(*redis.Client) erro
 	if err != nil {
 		return err
 	}
-	if err = command(c); err != nil && w.client.CompareAndSwap(c, nil) {
-		c.Close()
+	if err = command(c); err != nil {
+		w.failed.Store(true)
 	}
 	return err
 }
 
+// connect replaces the client only if the primary has moved, because closing it breaks the other writes in flight.
 func (w *Writer) connect(ctx context.Context) (*redis.Client, error) {
 	if err := w.lock.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
 	defer w.lock.Release(1)
-	if c := w.client.Load(); c != nil {
+	c := w.client.Load()
+	if c != nil && !w.failed.Load() {
 		return c, nil
 	}
 	addr, err := w.discovery.primary(ctx)
 	if err != nil {
 		return nil, err
 	}
+	w.failed.Store(false)
+	if c != nil {
+		if c.Options().Addr == addr {
+			return c, nil
+		}
+		c.Close()
+	}
 	options := w.discovery.Options(addr)
 	options.PoolSize, options.PipelinePoolSize = 100, -1 // each WAIT blocks a connection
-	c := redis.NewClient(options)
+	c = redis.NewClient(options)
 	w.client.Store(c)
 	return c, nil
 }

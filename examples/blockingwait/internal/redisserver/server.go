@@ -200,9 +200,14 @@ func (p *Pair) Discovery() *redisclient.Discovery {
 	return &redisclient.Discovery{Addrs: []string{p.Primary.Addr, p.Replica.Addr}, Password: p.password}
 }
 
-// CutReplication points the replica at a closed port. It keeps its data.
+// CutReplication points the replica at a port that it has just listened on and closed. The replica keeps its data.
 func (p *Pair) CutReplication(ctx context.Context) error {
-	return p.Replica.Admin.ReplicaOf(ctx, "127.0.0.1", "1").Err()
+	addr, err := freeAddr()
+	if err != nil {
+		return err
+	}
+	host, port, _ := net.SplitHostPort(addr)
+	return p.Replica.Admin.ReplicaOf(ctx, host, port).Err()
 }
 
 // Promote makes the replica a primary, whether or not the old one is dead.
