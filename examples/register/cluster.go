@@ -5,6 +5,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/waitlist-go/waitlist"
 )
@@ -13,7 +14,7 @@ import (
 type cluster struct {
 	nodes     map[string]*node
 	listeners map[string]net.Listener
-	pauses    map[string]*sync.RWMutex // locked while the node is paused
+	throttles map[string]*throttle
 	tasks     sync.WaitGroup
 	ctx       context.Context // ends the connections
 	cancel    context.CancelFunc
@@ -23,7 +24,7 @@ type cluster struct {
 }
 
 func startCluster(clock waitlist.Clock, names ...string) (*cluster, error) {
-	c := &cluster{nodes: map[string]*node{}, listeners: map[string]net.Listener{}, pauses: map[string]*sync.RWMutex{}}
+	c := &cluster{nodes: map[string]*node{}, listeners: map[string]net.Listener{}, throttles: map[string]*throttle{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	for _, name := range names {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -31,7 +32,7 @@ func startCluster(clock waitlist.Clock, names ...string) (*cluster, error) {
 			c.stop()
 			return nil, err
 		}
-		c.listeners[name], c.pauses[name] = listener, new(sync.RWMutex)
+		c.listeners[name], c.throttles[name] = listener, new(throttle)
 	}
 	for i, name := range names {
 		others := slices.Concat(names[:i], names[i+1:])
@@ -52,28 +53,41 @@ func (c *cluster) accept(n *node, name string) {
 		if err != nil {
 			return
 		}
-		c.tasks.Go(func() { n.Serve(pausable{conn, c.pauses[name]}) })
+		c.tasks.Go(func() { n.Serve(throttled{conn, c.throttles[name]}) })
 	}
 }
 
-// pausable is a connection that delivers nothing while its node is paused.
-type pausable struct {
+// A throttle holds the turns of a node that is paused or slow, and otherwise nil. Each response takes a turn.
+type throttle = atomic.Pointer[chan struct{}]
+
+type throttled struct {
 	net.Conn
-	pause *sync.RWMutex
+	turns *throttle
 }
 
-func (c pausable) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
-	c.pause.RLock()
-	defer c.pause.RUnlock()
-	return n, err
+func (c throttled) Write(response []byte) (int, error) {
+	if turns := c.turns.Load(); turns != nil {
+		<-*turns
+	}
+	return c.Conn.Write(response)
 }
 
-// whilePaused calls f while a node reads no message.
+// whileSlow calls f while a node sends only as many responses as f allows.
+func (c *cluster) whileSlow(name string, f func(allow func(responses int)) error) error {
+	turns := make(chan struct{}, 1<<20)
+	c.throttles[name].Store(&turns)
+	defer c.throttles[name].Store(nil)
+	defer close(turns)
+	return f(func(responses int) {
+		for range min(responses, cap(turns)-len(turns)) {
+			turns <- struct{}{}
+		}
+	})
+}
+
+// whilePaused calls f while a node sends no response.
 func (c *cluster) whilePaused(name string, f func() error) error {
-	c.pauses[name].Lock()
-	defer c.pauses[name].Unlock()
-	return f()
+	return c.whileSlow(name, func(func(int)) error { return f() })
 }
 
 func (c *cluster) dial(ctx context.Context, peer string) (net.Conn, error) {

@@ -1,5 +1,5 @@
-// Command register replicates a register to three nodes over loopback TCP, through a paused peer, a reconnect and a change of
-// leader. node.go is the node. This file is the scenario, and cluster.go its network.
+// Command register replicates a register to three nodes over loopback TCP, through a paused peer, a slow one, a reconnect and
+// a change of leader. node.go is the node. This file is the scenario, and cluster.go its network.
 package main
 
 import (
@@ -8,7 +8,9 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"math"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
@@ -46,6 +48,10 @@ func run(stdout io.Writer, clock waitlist.Clock, sleep func(time.Duration)) erro
 		return err
 	}
 	fmt.Fprintf(stdout, "ams leads: %d writes stored while lon was paused, and then %d while fra was\n", behind, writes)
+	if err := needSlowReplica(c); err != nil {
+		return err
+	}
+	fmt.Fprintln(stdout, "ams leads: lon serves half the load and fra stops; writes go on, some are rejected as safe to retry, and none times out")
 	if err := writeMany(ams, writes, c.breakConnections); err != nil {
 		return err
 	}
@@ -82,22 +88,80 @@ func write(n *node, value string) <-chan error {
 	return reply
 }
 
-// writeMany writes v1 to v<count>, 500 at a time. It calls halfway, which may be nil, with writes in flight.
+// offer is write, but reports false if the write was rejected for overload, which is known at once.
+func offer(n *node, value string) (reply <-chan error, accepted bool) {
+	result := make(chan error, 1)
+	var rejected atomic.Bool
+	n.Write(value, func(err error) {
+		rejected.Store(errors.Is(err, waitlist.ErrFull))
+		result <- err
+	})
+	return result, !rejected.Load()
+}
+
+func firstError(replies []<-chan error) error {
+	for _, reply := range replies {
+		if err := <-reply; err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// writeMany writes v1 to v<count>, 500 at a time, and retries those that are rejected. It calls halfway, which may be
+// nil, with writes in flight.
 func writeMany(n *node, count int, halfway func()) error {
 	var replies []<-chan error
 	for i := 1; i <= count; i++ {
-		replies = append(replies, write(n, fmt.Sprint("v", i)))
+		reply, accepted := offer(n, fmt.Sprint("v", i))
+		for ; !accepted; reply, accepted = offer(n, fmt.Sprint("v", i)) {
+			time.Sleep(tick)
+		}
+		replies = append(replies, reply)
 		if i == count/2 && halfway != nil {
 			halfway()
 		}
 		if len(replies) == 500 || i == count {
-			for _, reply := range replies {
-				if err := <-reply; err != nil {
-					return err
-				}
+			if err := firstError(replies); err != nil {
+				return err
 			}
 			replies = nil
 		}
 	}
 	return nil
+}
+
+// tick is the pace of a steady load, and the delay before a retry.
+const tick = 10 * time.Millisecond
+
+// outrun offers n 6,000 writes a second, and allows a slow replica half as many responses, until done reports true. It
+// returns the replies to the writes that n has accepted.
+func outrun(n *node, allow func(responses int), done func(accepted, rejected int) bool) (replies []<-chan error) {
+	const perTick = 60
+	for next, rejected := time.Now(), 0; !done(len(replies), rejected); next = next.Add(tick) {
+		time.Sleep(time.Until(next)) // late ticks are made up for, so that the replica keeps its speed
+		allow(perTick / 2)
+		for range perTick {
+			if reply, accepted := offer(n, "load"); accepted {
+				replies = append(replies, reply)
+			} else {
+				rejected++
+			}
+		}
+	}
+	return replies
+}
+
+// needSlowReplica lets lon fall behind a steady load, and then pauses fra, so that every write needs lon. The load goes on
+// until some writes have been rejected, and many accepted. It fails unless all that were accepted succeed.
+func needSlowReplica(c *cluster) error {
+	const writes = 3000
+	return c.whileSlow("lon", func(allow func(int)) error {
+		replies := outrun(c.nodes["ams"], allow, func(accepted, _ int) bool { return accepted >= writes })
+		return c.whilePaused("fra", func() error {
+			needLon := outrun(c.nodes["ams"], allow, func(accepted, rejected int) bool { return accepted >= writes && rejected > 0 })
+			allow(math.MaxInt) // the load has ended
+			return firstError(append(replies, needLon...))
+		})
+	})
 }

@@ -16,9 +16,13 @@ import (
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
-const timeout, maxInFlight = time.Second, 1024
-const maxBacklog = 32     // small, or a peer that resumes is busy with old writes while new ones time out
-const maxValue = 32 << 10 // keeps a message within bufio.Scanner's limit of 64 KiB
+const (
+	timeout      = time.Second
+	maxInFlight  = 256          // on a connection: about a tenth of what the slowest replica answers within timeout
+	maxQueueTime = timeout / 10 // while the needed replicas are further behind than this, new requests are rejected
+	maxRequests  = 1024         // bounds memory, and the wait of the last request in a burst
+	maxValue     = 32 << 10     // keeps a message within bufio.Scanner's limit of 64 KiB
+)
 
 var (
 	errTooLarge  = errors.New("value is over 32 KiB")
@@ -48,7 +52,8 @@ type leadership struct {
 }
 
 // A node is one replica of a register. While it leads, it also takes reads and writes. They are linearizable, and none
-// times out while the leader can reach a majority that keeps up. simulation_test.go checks both.
+// times out while the leader can reach a majority that keeps up. simulation_test.go checks both. If the majority cannot
+// keep up, it is kept busy with requests that still have time, and the others are rejected. overload_test.go checks that.
 type node struct {
 	self    waitlist.PeerID
 	peers   *waitlist.Roster[string]
@@ -66,7 +71,7 @@ func newNode(self string, others []string, clock waitlist.Clock) *node {
 	n := &node{peers: waitlist.NewRoster(self)}
 	n.self, n.quorum = n.peers.ID(self), waitlist.Majority(append(n.peers.IDs(others...), n.peers.ID(self))...)
 	n.list = waitlist.New[uint64](waitlist.Options{
-		Name: self, Timeout: timeout, Capacity: maxInFlight, MaxBacklog: maxBacklog, PeerName: n.peers.Label, Clock: clock,
+		Name: self, Timeout: timeout, Capacity: maxRequests, PeerName: n.peers.Label, Clock: clock,
 	})
 	n.leading.Store(new(leadership))
 	n.leading.Load().End(errNotLeader)
@@ -77,7 +82,8 @@ func newNode(self string, others []string, clock waitlist.Clock) *node {
 func (n *node) Lead(term uint64) { n.leading.Swap(&leadership{term: term}).End(errNotLeader) }
 
 // Write calls reply exactly once, and reply must not block. After errTooLarge, or an error that matches
-// waitlist.ErrNotParked, nothing was sent. After any other error the value may or may not be stored.
+// waitlist.ErrNotParked, nothing was sent. After any other error the value may or may not be stored. An error that
+// matches waitlist.ErrFull means overload: retry after a delay.
 func (n *node) Write(value string, reply func(error)) {
 	if l := n.leading.Load(); len(value) > maxValue {
 		reply(errTooLarge)
@@ -86,7 +92,9 @@ func (n *node) Write(value string, reply func(error)) {
 	}
 }
 
-// Read is like Write. It writes back a majority's newest row, so that no later read finds an older one.
+// Read calls reply as Write does. It asks a majority for its newest row, and then writes that back, so that no later read
+// finds an older one. Either request can be rejected, so waitlist.ErrNotParked does not mean that nothing was sent. A read
+// is safe to retry after any error.
 func (n *node) Read(reply func(string, error)) {
 	n.request(n.leading.Load(), row{}, func(newest row, err error) {
 		if err != nil {
@@ -179,7 +187,7 @@ func (n *node) Replicate(ctx context.Context, peer string, dial func(context.Con
 			return 1, nil
 		}
 		return pipeline.Conn[message]{Send: send, Recv: recv, Close: conn.Close}, nil
-	}, pipeline.Options{})
+	}, pipeline.Options{MaxInFlight: maxInFlight, MaxQueueTime: maxQueueTime})
 }
 
 // readMessage fails at a line that is too long or no message.

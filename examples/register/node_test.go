@@ -137,11 +137,11 @@ func requireReplies(t *testing.T, clients []client, want error) {
 func TestRetriesSucceedAfterBothPeersHavePaused(t *testing.T) {
 	withLeader(t, twoOthers, func(t *testing.T, n *node, clock *waitlist.FakeClock) {
 		fra, lon := connect(t, n, "fra"), connect(t, n, "lon")
-		first := startWrites(n, maxInFlight)
+		first := startWrites(n, maxRequests)
 		clock.Advance(timeout)
 		requireReplies(t, first, waitlist.ErrTimeout)
 
-		retries := startWrites(n, maxInFlight)
+		retries := startWrites(n, maxRequests)
 		fra.ackAll()
 		lon.ackAll()
 		requireReplies(t, retries, nil)
@@ -153,12 +153,12 @@ func TestPeerThatFellBehindTakesOverFromOneThatDies(t *testing.T) {
 		fra, lon := connect(t, n, "fra"), connect(t, n, "lon")
 		fra.ackAll()
 		for range 3 {
-			writes := startWrites(n, maxInFlight)
+			writes := startWrites(n, maxRequests)
 			synctest.Wait()
 			requireReplies(t, writes, nil)
 		}
 		fra.Close()
-		writes := startWrites(n, maxInFlight)
+		writes := startWrites(n, maxRequests)
 		lon.ackAll()
 		requireReplies(t, writes, nil)
 	})
@@ -172,12 +172,18 @@ func TestPeerThatResumesIsNotKeptBusyWithOldWrites(t *testing.T) {
 			startWrite(n, "old")
 			synctest.Wait()
 		}
+		time.Sleep(2 * maxQueueTime)
 		fra.Close()
-		startWrite(n, "new")
 		old := 0
-		for string(lon.receive().Row.Value) == "old" {
-			old++
-		}
+		go func() {
+			for m := new(message); lon.in.Decode(m) == nil && json.NewEncoder(lon).Encode(m) == nil; {
+				if string(m.Row.Value) == "old" {
+					old++
+				}
+			}
+		}()
+		synctest.Wait()
+		assert.NoError(t, <-startWrite(n, "new"))
 		assert.Less(t, old, 100)
 	})
 }
@@ -328,6 +334,7 @@ func TestScenarioOverTCP(t *testing.T) {
 	clock := waitlist.NewFakeClock(time.Unix(0, 0))
 	require.NoError(t, run(&out, clock, clock.Advance))
 	assert.Equal(t, `ams leads: 2000 writes stored while lon was paused, and then 500 while fra was
+ams leads: lon serves half the load and fra stops; writes go on, some are rejected as safe to retry, and none times out
 ams leads: 500 writes stored, although every connection broke halfway
 fra leads: it reads "v500"
 a write to ams: waitlist: not parked: session ended: not the leader

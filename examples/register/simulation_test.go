@@ -116,20 +116,13 @@ func (s *simulation) connect(t *testing.T, names []string) {
 	for i, from := range s.nodes {
 		for j, to := range s.nodes {
 			if i != j {
-				l := &link{latency: time.Duration(1+(i+2*j)%4) * time.Millisecond}
+				l := &link{to: to, latency: time.Duration(1+(i+2*j)%4) * time.Millisecond, speed: 3000 << ((s.seed + uint64(j)) % 3)}
 				s.links[i] = append(s.links[i], l)
-				dial := func(context.Context) (net.Conn, error) { return s.dial(l, to), nil }
+				dial := func(context.Context) (net.Conn, error) { return l.dial(&s.tasks), nil }
 				s.tasks.Go(func() { assert.NoError(t, from.Replicate(t.Context(), names[j], dial)) })
 			}
 		}
 	}
-}
-
-func (s *simulation) dial(l *link, to *node) net.Conn {
-	near, far := net.Pipe()
-	l.current.Store(&near)
-	s.tasks.Go(func() { to.Serve(faultyConn{far, l, l.latency}) })
-	return faultyConn{near, l, 0}
 }
 
 func (s *simulation) injectFaults(bug func(*simulation)) {
@@ -159,7 +152,7 @@ func (s *simulation) injectFaults(bug func(*simulation)) {
 			s.nodes[next].Lead(term)
 			s.leader.Store(next)
 		case 9:
-			for range maxInFlight - 16 {
+			for range maxRequests - 16 {
 				s.request(leader, access{write: true, flood: true}, func() {})
 			}
 		}
@@ -255,48 +248,4 @@ var registerModel = porcupine.Model{
 		a := input.(access)
 		return a.write || a.value == state, a.value
 	},
-}
-
-// link is the network from one node to another, over any number of connections.
-type link struct {
-	latency time.Duration
-	current atomic.Pointer[net.Conn]
-	resumes atomic.Int64 // when the latest stall ends, in Unix nanoseconds
-	swallow atomic.Bool  // every write is lost
-}
-
-// sever loses whatever is in flight.
-func (l *link) sever() {
-	if conn := l.current.Load(); conn != nil {
-		(*conn).Close()
-	}
-}
-
-func (l *link) stall(d time.Duration) {
-	l.resumes.Store(max(l.resumes.Load(), time.Now().Add(d).UnixNano()))
-}
-
-// stalledFor is negative once the latest stall has ended.
-func (l *link) stalledFor() time.Duration { return time.Until(time.Unix(0, l.resumes.Load())) }
-
-// faultyConn is one end of a connection on a link.
-type faultyConn struct {
-	net.Conn
-	link    *link
-	latency time.Duration
-}
-
-func (c faultyConn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
-	for wait := max(c.latency, c.link.stalledFor()); wait > 0; wait = c.link.stalledFor() {
-		time.Sleep(wait)
-	}
-	return n, err
-}
-
-func (c faultyConn) Write(p []byte) (int, error) {
-	if c.link.swallow.Load() {
-		return len(p), nil
-	}
-	return c.Conn.Write(p)
 }
