@@ -12,6 +12,9 @@ import (
 //
 // A hint may be replayed late and more than once. So a replica must keep the highest version of a key, and ack a lower
 // one without storing it.
+//
+// For overload, set the group's MaxInFlight. A replica that cannot keep up is then skipped and gets a hint, and a write
+// that needs it is rejected with fanout.ErrBusy. Let only a few workers replay hints, since that adds to its load.
 func writeWithHints(ctx context.Context, g *fanout.Group[string], replicas []string, r row, hints *hintQueue,
 	put func(ctx context.Context, replica string, r row) error) error {
 	settled := func(all []fanout.Reply[string, struct{}], _ error) { // the error says only what the client was told

@@ -75,3 +75,43 @@ func TestHints_WriteThatSucceedsAfterItsClientLeftGetsAHintByName(t *testing.T) 
 		})
 	}
 }
+
+// writeAndReplay returns a write to three monitored replicas, whose hints two workers replay.
+func writeAndReplay(w *world) func(context.Context) error {
+	g, hints := limitedGroup(), &hintQueue{pending: make(chan hint, 100)}
+	replay(w, hints)
+	for _, peer := range three {
+		go monitor(w.ctx, peer, w.probe(peer), g)
+	}
+	return func(ctx context.Context) error {
+		return writeWithHints(ctx, g, three, row{}, hints, func(ctx context.Context, replica string, _ row) error { return w.ping(ctx, replica) })
+	}
+}
+
+func replay(w *world, q *hintQueue) {
+	for range 2 {
+		go func() {
+			for h, err := take(w.ctx, q.pending); err == nil; h, err = take(w.ctx, q.pending) {
+				ctx, cancel := context.WithTimeout(w.ctx, timeout)
+				_ = w.ping(ctx, h.replica) // a hint that fails is dropped
+				cancel()
+			}
+		}()
+	}
+}
+
+func TestHints_OverloadKeepsItsGoodputAndMonitorsMarkNoReplicaDown(t *testing.T) {
+	checkOverload(t, speed, nearlyAll, writeAndReplay)
+}
+
+func TestHints_SlowReplicaThatBecomesNeededServesAllThatItCan(t *testing.T) {
+	withoutFaults(t, func(w *world) {
+		const rate = speed / 0.87
+		w.setSpeed("a", 2*speed)
+		w.setSpeed("b", 2*speed)
+		l := &load{world: w, request: writeAndReplay(w)}
+		l.checkAllSucceed(rate, 10*timeout)
+		w.freeze("b", time.Minute)
+		l.checkGoodput(rate, 10*timeout, speed, 0.95)
+	})
+}

@@ -136,3 +136,14 @@ func checkOverload(t *testing.T, capacity float64, want shares, start func(*worl
 		})
 	}
 }
+
+// limitedGroup returns a group with the options that the recipes advise for overload.
+func limitedGroup() *fanout.Group[string] {
+	return fanout.New[string](fanout.Config{Options: waitlist.Options{Timeout: timeout}, MaxInFlight: tenth, PreferOutage: true})
+}
+
+// ping is an RPC that takes one turn of the peer.
+func (w *world) ping(ctx context.Context, peer string) error {
+	_, err := call(ctx, w, peer, func() (struct{}, error) { return struct{}{}, nil })
+	return err
+}

@@ -15,6 +15,8 @@ import (
 // token. If an unlock is lost, or overtakes a lock call that has timed out, that node stays locked for the rest of ttl.
 // Clocks must run at the same rate, so let the nodes add a margin. An owner can be paused beyond its lease: whatever
 // the lock protects must reject its late writes.
+//
+// For overload, set the group's MaxInFlight. That bounds the unlocks too, since a node that is skipped gets none.
 type locker struct {
 	group  *fanout.Group[string]
 	nodes  []string

@@ -158,3 +158,20 @@ func TestLock_HungNodeDoesNotKeepLateGrantsLocked(t *testing.T) {
 		})
 	}
 }
+
+// Each attempt is for another lock, and takes two turns of a node.
+func TestLock_OverloadKeepsItsGoodput(t *testing.T) {
+	checkOverload(t, speed/2, nearlyAll, func(w *world) func(context.Context) error {
+		l := &locker{group: limitedGroup(), nodes: three, ttl: ttl,
+			lock:   func(ctx context.Context, node, _ string) error { return w.ping(ctx, node) },
+			unlock: func(ctx context.Context, node, _ string) { _ = w.ping(ctx, node) }, // the lease expires anyway
+		}
+		return func(ctx context.Context) error {
+			_, release, err := l.acquire(ctx)
+			if err == nil {
+				go release()
+			}
+			return err
+		}
+	})
+}

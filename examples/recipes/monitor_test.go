@@ -15,10 +15,7 @@ import (
 )
 
 func (w *world) probe(peer string) func(context.Context) error {
-	return func(ctx context.Context) error {
-		_, err := call(ctx, w, peer, func() (struct{}, error) { return struct{}{}, nil })
-		return err
-	}
+	return func(ctx context.Context) error { return w.ping(ctx, peer) }
 }
 
 func TestMonitor_PeerIsDownFromThreeFailuresUntilTwoSuccesses(t *testing.T) {

@@ -79,3 +79,12 @@ func TestWriteOnce_FullOrClosedListStartsNoAttempt(t *testing.T) {
 		require.Equal(t, 2, attempts)
 	})
 }
+
+func TestWriteOnce_PassesOnTheRejectionsOfAnOverloadedWrite(t *testing.T) {
+	checkOverload(t, speed, shares{0.95, 0.95, 0.85}, func(w *world) func(context.Context) error {
+		once, write := waitlist.New[uint64](waitlist.Options{}), writeToHealthyPeers(w)
+		return func(ctx context.Context) error {
+			return writeOnce(ctx, once, w.lastID.Add(1), row{}, func(row) error { return write(w.ctx) })
+		}
+	})
+}

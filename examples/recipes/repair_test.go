@@ -72,3 +72,17 @@ func TestReadWithRepair_SeesEverySuccessAndRepairsStaleReplicas(t *testing.T) {
 		})
 	})
 }
+
+// The capacity is that of the two nearest replicas. Under overload, the third adds to it.
+func TestReadWithRepair_OverloadKeepsItsGoodput(t *testing.T) {
+	checkOverload(t, speed, nearlyAll, func(w *world) func(context.Context) error {
+		g, repairs := limitedGroup(), &hintQueue{pending: make(chan hint, 100)}
+		replay(w, repairs)
+		return func(ctx context.Context) error {
+			_, err := readWithRepair(ctx, g, three, repairs, func(ctx context.Context, replica string) (row, error) {
+				return row{version: uint64(min(1, w.intN(100)))}, w.ping(ctx, replica) // now and then it is stale
+			})
+			return err
+		}
+	})
+}

@@ -16,7 +16,7 @@ import (
 
 func TestShutdown_RequestThatSpansTwoListsFinishes(t *testing.T) {
 	simulate(t, func(w *world) {
-		n := startNode(w, waitlist.Options{Timeout: timeout, Shards: 2}, func(string) func(message) error {
+		n, _ := startNode(w, waitlist.Options{Timeout: timeout, Shards: 2}, waitlist.Forever, func(string) func(message) error {
 			return func(message) error { return nil }
 		})
 		grace, cancel := context.WithTimeout(w.ctx, w.upTo(faultsLast)+w.upTo(timeout))

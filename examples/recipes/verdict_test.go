@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
 )
 
@@ -99,4 +100,17 @@ func TestWriteBatch_StatusOfAFailedProbeRejectsNoItem(t *testing.T) {
 	g.PeerDown("b", httpError(404))
 	status, _ := writeBatch(t.Context(), g, 1, ring, nil)
 	require.Equal(t, http.StatusServiceUnavailable, status)
+}
+
+func TestWriteBatch_OverloadKeepsItsGoodputAndDropsNoBatch(t *testing.T) {
+	checkOverload(t, speed, nearlyAll, func(w *world) func(context.Context) error {
+		g := fanout.New[string](fanout.Config{Options: waitlist.Options{Capacity: tenth}, MaxInFlight: 2 * tenth, PreferOutage: true})
+		return func(ctx context.Context) error {
+			status, err := writeBatch(ctx, g, 5, ring, func(ctx context.Context, replica string, items []int) ([]itemResult, error) {
+				return make([]itemResult, len(items)), w.ping(ctx, replica)
+			})
+			assert.True(w, err == nil || status == http.StatusServiceUnavailable, "status %d", status)
+			return err
+		}
+	})
 }

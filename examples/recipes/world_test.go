@@ -114,7 +114,7 @@ func (w *world) options() waitlist.Options {
 }
 
 func (w *world) group() *fanout.Group[string] {
-	return fanout.New[string](fanout.Config{Options: w.options(), MaxStragglers: 2 + w.intN(20), PreferOutage: true})
+	return fanout.New[string](fanout.Config{Options: w.options(), MaxStragglers: 2 + w.intN(20), MaxInFlight: w.intN(8), PreferOutage: true})
 }
 
 // newRow returns a row with a value and a version of its own.

@@ -3,7 +3,9 @@ package recipes
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"sync/atomic"
+	"time"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/pipeline"
@@ -16,12 +18,31 @@ import (
 // compare versions, because what is left of an old connection can arrive after that. They must also tolerate gaps: a
 // write that has ended is not sent on a later connection.
 //
+// If the peers that the quorum needs cannot keep up, they are kept busy with writes that still have time. The others are
+// rejected with an error that matches waitlist.ErrFull, and may be retried after a delay. That takes the options of newNode.
+//
 // To stop, shut down writes, and wait for each connect to return. Every peer that is connected then has the last writes.
 type node struct {
-	writes *waitlist.WaitingList[uint64] // set its Capacity, and keep MaxBatchBytes below the transport's limit
+	writes *waitlist.WaitingList[uint64] // keep MaxBatchBytes below the transport's limit
 	quorum waitlist.Quorum
-	lastID atomic.Uint64 // start at a random value, so that a restart reuses no id
+	lastID atomic.Uint64 // starts at a random value, so that a restart reuses no id
 	opts   pipeline.Options
+}
+
+// newNode returns a node whose writes time out after timeout. peerRate is how many writes a second the slowest needed
+// peer can answer, divided by the number of nodes that write to it.
+//
+// Check that the resulting MaxInFlight is below what a peer will queue, and several times the number of writes that you
+// make during one round trip to the farthest peer.
+func newNode(quorum waitlist.Quorum, timeout time.Duration, peerRate int) *node {
+	perTimeout := max(10, int(float64(peerRate)*timeout.Seconds()))
+	n := &node{
+		writes: waitlist.New[uint64](waitlist.Options{Timeout: timeout, Capacity: 2 * perTimeout}), // bounds memory in an outage
+		quorum: quorum,
+		opts:   pipeline.Options{MaxInFlight: perTimeout / 10, MaxQueueTime: timeout / 10},
+	}
+	n.lastID.Store(rand.Uint64() / 2)
+	return n
 }
 
 type message struct {
@@ -34,7 +55,8 @@ type response struct {
 	err error  // never a context error, which the client would take for its own
 }
 
-// conn is your transport, such as that of dialGRPC.
+// conn is your transport, such as that of dialGRPC. The peer responds exactly once to each message. A frame without
+// responses is a heartbeat, which the peer should send from the loop that serves the connection.
 type conn interface {
 	Send([]message) error
 	Recv() ([]response, error)

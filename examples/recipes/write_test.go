@@ -27,37 +27,40 @@ type messageConn struct{ *link[messages, []response] }
 
 func (c messageConn) Send(batch []message) error { return c.link.Send(batch) }
 
-// startNode connects a node to three peers. accept returns the handler of a new connection.
-func startNode(w *world, opts waitlist.Options, accept func(peer string) func(message) error) *node {
-	n, _ := startConnections(w, opts, accept)
-	return n
-}
-
-// startConnections is startNode, and also returns a group that waits for each connect.
-func startConnections(w *world, opts waitlist.Options, accept func(peer string) func(message) error) (*node, *sync.WaitGroup) {
+// startNode connects a node to three peers, and also returns a group that waits for each connect. accept returns the
+// handler of a new connection.
+func startNode(w *world, opts waitlist.Options, maxQueueTime time.Duration,
+	accept func(peer string) func(message) error) (*node, *sync.WaitGroup) {
 	opts.MaxBatchBytes = maxFrame / 2
 	n := &node{
 		writes: waitlist.New[uint64](opts), quorum: waitlist.Majority(roster.IDs(three...)...),
-		opts: pipeline.Options{Timeout: 2 * timeout, Logger: quiet},
+		opts: pipeline.Options{Timeout: 2 * timeout, MaxInFlight: w.intN(8), MaxQueueTime: maxQueueTime},
 	}
+	return n, connectAll(w, n, func(ctx context.Context, peer string) (conn, error) { return dialPeer(ctx, w, peer, accept(peer)) })
+}
+
+// connectAll connects a node to three peers, and returns a group that waits for each connect.
+func connectAll(w *world, n *node, dial func(ctx context.Context, peer string) (conn, error)) *sync.WaitGroup {
+	n.opts.Logger = quiet
 	connections := new(sync.WaitGroup)
 	for _, peer := range three {
 		connections.Go(func() {
-			err := n.connect(w.ctx, roster.ID(peer), func(ctx context.Context) (conn, error) {
-				handle := accept(peer)
-				l, err := dial(ctx, w, peer, func(batch messages) (responses []response) {
-					for _, m := range batch {
-						w.serve(peer)
-						responses = append(responses, response{m.id, handle(m)})
-					}
-					return responses
-				}, nil)
-				return messageConn{l}, err
-			})
+			err := n.connect(w.ctx, roster.ID(peer), func(ctx context.Context) (conn, error) { return dial(ctx, peer) })
 			assert.True(w, err == nil || w.ctx.Err() != nil, "%v", err)
 		})
 	}
-	return n, connections
+	return connections
+}
+
+func dialPeer(ctx context.Context, w *world, peer string, handle func(message) error) (messageConn, error) {
+	l, err := dial(ctx, w, peer, func(batch messages) (responses []response) {
+		for _, m := range batch {
+			w.serve(peer)
+			responses = append(responses, response{m.id, handle(m)})
+		}
+		return responses
+	}, nil)
+	return messageConn{l}, err
 }
 
 // newLargeRow returns a row of which a few fill a frame.
@@ -77,7 +80,7 @@ func await(start func(done func(error))) error {
 func TestWrite_SucceedsOnlyAtAMajorityAndIsSentInOrder(t *testing.T) {
 	simulate(t, func(w *world) {
 		var stored, conflicted set[at[row]]
-		n := startNode(w, w.options(), func(peer string) func(message) error {
+		n, _ := startNode(w, w.options(), w.upTo(timeout/5), func(peer string) func(message) error {
 			var last uint64
 			return func(m message) error {
 				assert.Greater(w, m.id, last, "out of order")
@@ -106,6 +109,9 @@ func TestWrite_SucceedsOnlyAtAMajorityAndIsSentInOrder(t *testing.T) {
 				})
 			})
 			assert.True(w, err != nil || count(&stored, r) >= 2, "succeeded without a majority")
+			if errors.Is(err, waitlist.ErrNotParked) {
+				time.AfterFunc(recovery, func() { assert.Zero(w, count(&stored, r), "a rejected write was sent") })
+			}
 			assert.True(w, !errors.Is(err, errConflict) || count(&conflicted, r) >= 2, "a conflict hides an outage")
 			return err
 		})
@@ -114,7 +120,7 @@ func TestWrite_SucceedsOnlyAtAMajorityAndIsSentInOrder(t *testing.T) {
 
 func TestWrite_BrokenConnectionsAndStartingPeersFailNoWrite(t *testing.T) {
 	simulate(t, func(w *world) {
-		n := startNode(w, waitlist.Options{Timeout: faultsLast + recovery, MaxBacklog: 1}, func(string) func(message) error {
+		n, _ := startNode(w, waitlist.Options{Timeout: faultsLast + recovery, MaxBacklog: 1}, waitlist.Forever, func(string) func(message) error {
 			return func(message) error {
 				if w.fault() {
 					return errStarting
@@ -136,7 +142,7 @@ func TestWrite_BrokenConnectionsAndStartingPeersFailNoWrite(t *testing.T) {
 func TestWrite_ShutdownLeavesNoAcknowledgedWriteInABuffer(t *testing.T) {
 	simulate(t, func(w *world) {
 		var stored set[at[row]]
-		n, connections := startConnections(w, waitlist.Options{}, func(peer string) func(message) error {
+		n, connections := startNode(w, waitlist.Options{}, waitlist.Forever, func(peer string) func(message) error {
 			return func(m message) error {
 				if peer == "c" {
 					time.Sleep(10 * time.Millisecond)
@@ -161,7 +167,7 @@ func TestWrite_ShutdownLeavesNoAcknowledgedWriteInABuffer(t *testing.T) {
 
 func TestWrite_ShutdownAmidFaultsIsBounded(t *testing.T) {
 	simulate(t, func(w *world) {
-		n, connections := startConnections(w, w.options(), func(string) func(message) error {
+		n, connections := startNode(w, w.options(), w.upTo(timeout/5), func(string) func(message) error {
 			return func(message) error { return nil }
 		})
 		for w.sleep(w.upTo(timeout/4)) && w.intN(20) > 0 {
