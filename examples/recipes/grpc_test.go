@@ -1,8 +1,11 @@
 package recipes
 
 import (
+	"bytes"
 	"context"
-	"log/slog"
+	"encoding/binary"
+	"fmt"
+	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -12,9 +15,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/status"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/examples/recipes/replicapb"
@@ -24,102 +24,40 @@ import (
 // These tests run node on grpc-go with its default limits, over loopback. They wait for events, and no request has a
 // deadline, so a busy machine only slows them down.
 
-// grpcReplica is a server behind a proxy.
+// grpcReplica is a server with gRPC's default options, behind a proxy.
 type grpcReplica struct {
-	replicapb.UnimplementedReplicaServer
+	rowStore
 	*proxy
-	streams  atomic.Int64
-	refusals atomic.Int64 // how many more streams get "starting"
-	stored   set[uint64]  // versions
+	address string // of the proxy
 }
 
 func startGRPCReplica(t *testing.T) *grpcReplica {
-	r, server, listener := new(grpcReplica), grpc.NewServer(grpc.WaitForHandlers(true)), listen(t)
-	replicapb.RegisterReplicaServer(server, r)
-	go server.Serve(listener)
+	front, back := listen(t), listen(t)
+	r := &grpcReplica{address: front.Addr().String()}
+	server := grpc.NewServer(grpc.WaitForHandlers(true), r.countStreams())
+	replicapb.RegisterReplicaServer(server, replicaServer{store: r.store})
+	go server.Serve(back)
 	t.Cleanup(server.Stop)
-	r.proxy = startProxy(t, listener.Addr().String())
+	r.proxy = startProxy(t, front, func() (net.Conn, error) { return net.Dial("tcp", back.Addr().String()) })
 	return r
 }
 
-func (r *grpcReplica) Replicate(stream replicapb.Replica_ReplicateServer) error {
-	if r.refusals.Add(-1) >= 0 {
-		return status.Error(codes.Unavailable, "starting")
-	}
-	r.streams.Add(1)
-	for {
-		batch, err := stream.Recv()
-		if err != nil {
-			return err
-		}
-		var frame replicapb.Responses
-		for _, w := range batch.Writes {
-			response := &replicapb.Response{Id: w.Id, Result: replicapb.Response_CONFLICT}
-			if w.Version > 0 {
-				r.stored.add(w.Version)
-				response.Result = replicapb.Response_STORED
-			}
-			frame.Responses = append(frame.Responses, response)
-		}
-		if err := stream.Send(&frame); err != nil {
-			return err
-		}
-	}
-}
-
-// grpcNode is a node that needs the ack of any one replica.
-type grpcNode struct {
-	node
-	t           *testing.T
-	lines       lineChannel
-	connections sync.WaitGroup
-}
-
+// startGRPCNode starts a node that needs the ack of any one replica.
 func startGRPCNode(t *testing.T, timeout time.Duration, replicas ...*grpcReplica) *grpcNode {
-	n := &grpcNode{t: t, lines: make(lineChannel, 1000)}
-	n.writes = waitlist.New[uint64](waitlist.Options{Timeout: waitlist.Forever})
-	n.opts = pipeline.Options{Timeout: timeout, Logger: slog.New(slog.NewTextHandler(n.lines, nil))}
-	peers := roster.IDs(five[:len(replicas)]...)
-	n.quorum = waitlist.AtLeast(1, peers...)
+	n := newGRPCNode(t, waitlist.Forever, pipeline.Options{Timeout: timeout}, 1, len(replicas))
 	for i, r := range replicas {
-		n.connections.Go(func() {
-			_ = n.connect(t.Context(), peers[i], func(ctx context.Context) (conn, error) {
-				return dialGRPC(ctx, r.address, grpc.WithTransportCredentials(insecure.NewCredentials()))
-			})
-		})
+		n.run(i, func(ctx context.Context) (conn, error) { return dialGRPC(ctx, r.address, plaintext) })
 	}
-	t.Cleanup(n.connections.Wait)
 	return n
-}
-
-// start writes the versions from 1 to count, and returns a function that waits for their success.
-func (n *grpcNode) start(count, size int) (wait func()) {
-	var replies sync.WaitGroup
-	replies.Add(count)
-	value := strings.Repeat("\xff", size)
-	for version := range uint64(count) {
-		n.write(row{"k", value, version + 1}, func(err error) {
-			assert.NoError(n.t, err)
-			replies.Done()
-		})
-	}
-	return replies.Wait
-}
-
-type lineChannel chan string
-
-func (c lineChannel) Write(line []byte) (int, error) {
-	c <- string(line)
-	return len(line), nil
 }
 
 func TestGRPC_WritesThatPileUpDuringAnOutageFitInTheStream(t *testing.T) {
 	r := startGRPCReplica(t)
-	r.refusals.Store(1 << 30)
+	r.refusing.Store(true)
 	n := startGRPCNode(t, time.Hour, r)
 	assert.Contains(t, <-n.lines, "code = Unavailable desc = starting")
 	wait := n.start(200, 64<<10)
-	r.refusals.Store(0)
+	r.refusing.Store(false)
 	wait()
 	assert.EqualValues(t, 1, r.streams.Load())
 }
@@ -127,9 +65,8 @@ func TestGRPC_WritesThatPileUpDuringAnOutageFitInTheStream(t *testing.T) {
 func TestGRPC_TooLargeWriteHarmsNoOther(t *testing.T) {
 	r := startGRPCReplica(t)
 	n := startGRPCNode(t, time.Hour, r)
-	write := func(r row) error { return await(func(done func(error)) { n.write(r, done) }) }
-	assert.ErrorIs(t, write(row{value: strings.Repeat("x", 5<<20), version: 1}), waitlist.ErrTooLarge)
-	assert.Equal(t, errConflict, write(row{}))
+	assert.ErrorIs(t, n.put(row{value: strings.Repeat("x", 5<<20), version: 1}), waitlist.ErrTooLarge)
+	assert.Equal(t, errConflict, n.put(row{}))
 	n.start(3, 2<<20-row{key: "k"}.size())()
 	assert.EqualValues(t, 1, r.streams.Load())
 }
@@ -162,7 +99,7 @@ func TestGRPC_ShutdownWaitsForASlowerPeer(t *testing.T) {
 	slow.thaw()
 	n.connections.Wait()
 	for version := range uint64(1000) {
-		require.True(t, slow.stored.has(version+1), version+1)
+		require.True(t, slow.has(version+1), version+1)
 	}
 }
 
@@ -176,4 +113,57 @@ func TestGRPC_ShutdownDoesNotWaitForAFrozenPeer(t *testing.T) {
 	}
 	require.NoError(t, n.writes.Close())
 	n.connections.Wait()
+}
+
+func TestGRPC_HangingTXTLookupDoesNotHoldUpTheDial(t *testing.T) {
+	_, port, err := net.SplitHostPort(startGRPCReplica(t).address)
+	require.NoError(t, err)
+	dns := startDNS(t)
+	for dials := range int64(2) {
+		c, err := dialGRPC(t.Context(), fmt.Sprintf("dns://%s/replica.test.:%s", dns.address, port), plaintext)
+		require.NoError(t, err)
+		require.NoError(t, c.Close())
+		assert.Greater(t, dns.aQueries.Load(), dials, "each dial needs DNS")
+		require.Zero(t, dns.txtQueries.Load())
+	}
+}
+
+// dnsServer resolves every name to 127.0.0.1, and never responds to a query for TXT.
+type dnsServer struct {
+	address              net.Addr
+	aQueries, txtQueries atomic.Int64
+}
+
+func startDNS(t *testing.T) *dnsServer {
+	const headerSize, typeA, typeTXT = 12, 1, 16
+	socket, err := net.ListenPacket("udp", "127.0.0.1:0")
+	require.NoError(t, err)
+	s := &dnsServer{address: socket.LocalAddr()}
+	var serving sync.WaitGroup
+	t.Cleanup(func() {
+		socket.Close()
+		serving.Wait()
+	})
+	serving.Go(func() {
+		for query := make([]byte, 512); ; {
+			_, client, err := socket.ReadFrom(query)
+			if err != nil {
+				return
+			}
+			afterName := headerSize + bytes.IndexByte(query[headerSize:], 0) + 1
+			reply := []byte{query[0], query[1], 0x85, 0x80, 0, 1, 0, 0, 0, 0, 0, 0} // one question and no answer
+			reply = append(reply, query[headerSize:afterName+4]...)
+			switch binary.BigEndian.Uint16(query[afterName:]) {
+			case typeTXT:
+				s.txtQueries.Add(1)
+				continue
+			case typeA:
+				s.aQueries.Add(1)
+				reply[7] = 1 // one answer, whose name points to the question
+				reply = append(reply, 0xc0, headerSize, 0, typeA, 0, 1, 0, 0, 0, 0, 0, 4, 127, 0, 0, 1)
+			}
+			_, _ = socket.WriteTo(reply, client) // the resolver asks again
+		}
+	})
+	return s
 }

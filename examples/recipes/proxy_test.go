@@ -7,14 +7,12 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
-// proxy forwards TCP connections, and can freeze them, as a stopped process or a lost route does.
+// proxy forwards connections, and can freeze them, as a stopped process or a lost route does.
 type proxy struct {
-	address string
-	heldUp  chan struct{} // gets a signal when a connection is accepted during a freeze
+	heldUp chan struct{} // gets a signal when a connection is accepted during a freeze
 
 	mu       sync.Mutex
 	changed  sync.Cond
@@ -28,9 +26,8 @@ func listen(t *testing.T) net.Listener {
 	return listener
 }
 
-func startProxy(t *testing.T, target string) *proxy {
-	listener := listen(t)
-	p := &proxy{address: listener.Addr().String(), heldUp: make(chan struct{}, 1000)}
+func startProxy(t *testing.T, listener net.Listener, dial func() (net.Conn, error)) *proxy {
+	p := &proxy{heldUp: make(chan struct{}, 1000)}
 	p.changed.L = &p.mu
 	var tasks sync.WaitGroup
 	t.Cleanup(func() {
@@ -44,9 +41,10 @@ func startProxy(t *testing.T, target string) *proxy {
 			if err != nil {
 				return
 			}
-			server, err := net.Dial("tcp", target)
-			if !assert.NoError(t, err) {
-				return
+			server, err := dial()
+			if err != nil {
+				client.Close()
+				continue
 			}
 			number := p.accept()
 			tasks.Go(func() { p.forward(number, client, server) })

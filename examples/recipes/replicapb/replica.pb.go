@@ -306,7 +306,9 @@ const file_replicapb_replica_proto_rawDesc = "" +
 	"\tResponses\x12/\n" +
 	"\tresponses\x18\x01 \x03(\v2\x11.recipes.ResponseR\tresponses2?\n" +
 	"\aReplica\x124\n" +
-	"\tReplicate\x12\x0f.recipes.Writes\x1a\x12.recipes.Responses(\x010\x01B<Z:github.com/waitlist-go/waitlist/examples/recipes/replicapbb\x06proto3"
+	"\tReplicate\x12\x0f.recipes.Writes\x1a\x12.recipes.Responses(\x010\x012;\n" +
+	"\x06Leader\x121\n" +
+	"\x06Follow\x12\x12.recipes.Responses\x1a\x0f.recipes.Writes(\x010\x01B<Z:github.com/waitlist-go/waitlist/examples/recipes/replicapbb\x06proto3"
 
 var (
 	file_replicapb_replica_proto_rawDescOnce sync.Once
@@ -334,9 +336,11 @@ var file_replicapb_replica_proto_depIdxs = []int32{
 	0, // 1: recipes.Response.result:type_name -> recipes.Response.Result
 	3, // 2: recipes.Responses.responses:type_name -> recipes.Response
 	2, // 3: recipes.Replica.Replicate:input_type -> recipes.Writes
-	4, // 4: recipes.Replica.Replicate:output_type -> recipes.Responses
-	4, // [4:5] is the sub-list for method output_type
-	3, // [3:4] is the sub-list for method input_type
+	4, // 4: recipes.Leader.Follow:input_type -> recipes.Responses
+	4, // 5: recipes.Replica.Replicate:output_type -> recipes.Responses
+	2, // 6: recipes.Leader.Follow:output_type -> recipes.Writes
+	5, // [5:7] is the sub-list for method output_type
+	3, // [3:5] is the sub-list for method input_type
 	3, // [3:3] is the sub-list for extension type_name
 	3, // [3:3] is the sub-list for extension extendee
 	0, // [0:3] is the sub-list for field type_name
@@ -355,7 +359,7 @@ func file_replicapb_replica_proto_init() {
 			NumEnums:      1,
 			NumMessages:   4,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_replicapb_replica_proto_goTypes,
 		DependencyIndexes: file_replicapb_replica_proto_depIdxs,

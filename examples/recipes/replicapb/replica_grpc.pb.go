@@ -119,3 +119,101 @@ var Replica_ServiceDesc = grpc.ServiceDesc{
 	},
 	Metadata: "replicapb/replica.proto",
 }
+
+const (
+	Leader_Follow_FullMethodName = "/recipes.Leader/Follow"
+)
+
+// LeaderClient is the client API for Leader service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+type LeaderClient interface {
+	// Follow is Replicate for a replica that dials. It replaces the replica's previous stream.
+	Follow(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Responses, Writes], error)
+}
+
+type leaderClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewLeaderClient(cc grpc.ClientConnInterface) LeaderClient {
+	return &leaderClient{cc}
+}
+
+func (c *leaderClient) Follow(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Responses, Writes], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Leader_ServiceDesc.Streams[0], Leader_Follow_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[Responses, Writes]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Leader_FollowClient = grpc.BidiStreamingClient[Responses, Writes]
+
+// LeaderServer is the server API for Leader service.
+// All implementations must embed UnimplementedLeaderServer
+// for forward compatibility.
+type LeaderServer interface {
+	// Follow is Replicate for a replica that dials. It replaces the replica's previous stream.
+	Follow(grpc.BidiStreamingServer[Responses, Writes]) error
+	mustEmbedUnimplementedLeaderServer()
+}
+
+// UnimplementedLeaderServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedLeaderServer struct{}
+
+func (UnimplementedLeaderServer) Follow(grpc.BidiStreamingServer[Responses, Writes]) error {
+	return status.Error(codes.Unimplemented, "method Follow not implemented")
+}
+func (UnimplementedLeaderServer) mustEmbedUnimplementedLeaderServer() {}
+func (UnimplementedLeaderServer) testEmbeddedByValue()                {}
+
+// UnsafeLeaderServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to LeaderServer will
+// result in compilation errors.
+type UnsafeLeaderServer interface {
+	mustEmbedUnimplementedLeaderServer()
+}
+
+func RegisterLeaderServer(s grpc.ServiceRegistrar, srv LeaderServer) {
+	// If the following call panics, it indicates UnimplementedLeaderServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Leader_ServiceDesc, srv)
+}
+
+func _Leader_Follow_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(LeaderServer).Follow(&grpc.GenericServerStream[Responses, Writes]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Leader_FollowServer = grpc.BidiStreamingServer[Responses, Writes]
+
+// Leader_ServiceDesc is the grpc.ServiceDesc for Leader service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Leader_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "recipes.Leader",
+	HandlerType: (*LeaderServer)(nil),
+	Methods:     []grpc.MethodDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Follow",
+			Handler:       _Leader_Follow_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+	},
+	Metadata: "replicapb/replica.proto",
+}
