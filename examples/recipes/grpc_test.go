@@ -44,7 +44,8 @@ func startGRPCReplica(t *testing.T) *grpcReplica {
 
 // startGRPCNode starts a node that needs the ack of any one replica.
 func startGRPCNode(t *testing.T, timeout time.Duration, replicas ...*grpcReplica) *grpcNode {
-	n := newGRPCNode(t, waitlist.Forever, pipeline.Options{Timeout: timeout}, 1, len(replicas))
+	opts := pipeline.Options{Timeout: timeout, MaxInFlight: 1000, MaxQueueTime: time.Hour}
+	n := newGRPCNode(t, waitlist.Forever, opts, 1, len(replicas))
 	for i, r := range replicas {
 		n.run(i, func(ctx context.Context) (conn, error) { return dialGRPC(ctx, r.address, plaintext) })
 	}

@@ -68,7 +68,7 @@ func whoeverDials(t *testing.T, config grpcConfig, test func(*testing.T, *grpcCl
 
 func startGRPCCluster(t *testing.T, config grpcConfig) *grpcCluster {
 	size, writeTimeout := max(config.replicas, 1), max(config.writeTimeout, time.Second)
-	opts := pipeline.Options{Timeout: config.stallTimeout}
+	opts := pipeline.Options{Timeout: config.stallTimeout, MaxInFlight: 20, MaxQueueTime: writeTimeout / 10}
 	c := &grpcCluster{grpcNode: newGRPCNode(t, writeTimeout, opts, size/2+1, size)}
 	for range size {
 		c.replicas = append(c.replicas, new(grpcMember))

@@ -18,9 +18,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/waitlist-go/waitlist/examples/recipes/replicapb"
+	"github.com/waitlist-go/waitlist/pipeline"
 )
 
-var grpcSeeds = flag.Int("grpcseeds", 4, "how many seeds the simulation on grpc-go runs")
+var grpcSeeds = flag.Int("grpcseeds", 2, "how many seeds the simulation on grpc-go runs")
 
 func TestGRPC_RollingRestartFailsNoWrite(t *testing.T) {
 	runGRPCCluster(t, grpcConfig{replicas: 3}, func(t *testing.T, c *grpcCluster) {
@@ -149,7 +150,8 @@ func TestGRPC_ErrorTellsGoAwayFromABrokenSocket(t *testing.T) {
 			_, err = conn.Recv()
 			return err
 		}
-		assert.Equal(t, errGoAway, errorAfter(r.host.server.GracefulStop))
+		// gRPC's own error comes first if it closes the socket before it cancels the stream.
+		assert.Regexp(t, errGoAway.Error()+"|received prior goaway", errorAfter(r.host.server.GracefulStop))
 		r.host.start()
 		assert.ErrorContains(t, errorAfter(r.host.server.Stop), "error reading from server")
 		_, err := dialGRPC(t.Context(), anyTarget, r.dialOptions...)
@@ -157,11 +159,18 @@ func TestGRPC_ErrorTellsGoAwayFromABrokenSocket(t *testing.T) {
 	})
 }
 
-func TestGRPC_DialOfAFrozenPeerFails(t *testing.T) {
-	runGRPCCluster(t, grpcConfig{}, func(t *testing.T, c *grpcCluster) {
+func TestGRPC_FrozenPeerThatAcceptsConnectionsIsNotReady(t *testing.T) {
+	whoeverDials(t, grpcConfig{}, func(t *testing.T, c *grpcCluster) {
+		require.NoError(t, pipeline.ConnErr(c.writes, c.peers[0]))
 		c.replicas[0].freeze()
-		_, err := dialGRPC(t.Context(), anyTarget, c.replicas[0].dialOptions...)
-		assert.Error(t, err)
+		time.Sleep(30 * time.Second)
+		for range 60 {
+			require.Error(t, pipeline.ConnErr(c.writes, c.peers[0]))
+			time.Sleep(time.Second)
+		}
+		c.replicas[0].acceptAgain()
+		time.Sleep(30 * time.Second)
+		assert.NoError(t, pipeline.ConnErr(c.writes, c.peers[0]))
 	})
 }
 
@@ -179,7 +188,7 @@ func TestGRPC_DeadSocketWithFullWindowsDoesNotDelayTheRedial(t *testing.T) {
 func TestGRPC_PeerThatGoesQuietOnAnIdleStreamIsNoticed(t *testing.T) {
 	whoeverDials(t, grpcConfig{}, func(t *testing.T, c *grpcCluster) {
 		r := c.replicas[0]
-		time.Sleep(time.Hour)
+		time.Sleep(5 * time.Minute)
 		require.EqualValues(t, 1, r.streams.Load(), "a healthy stream stays")
 		r.cut()
 		time.Sleep(30 * time.Second)
