@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 
 	"github.com/waitlist-go/waitlist/internal/fifo"
-	"github.com/waitlist-go/waitlist/internal/link"
 	"github.com/waitlist-go/waitlist/internal/peermap"
 	"github.com/waitlist-go/waitlist/internal/sendq"
 	"github.com/waitlist-go/waitlist/internal/store"
@@ -44,7 +43,6 @@ type engine[K comparable] struct {
 	timer   timer.Timer
 	closing closing
 	queues  sendq.Queues // of the Outbox loops
-	links   link.Table   // of package pipeline
 
 	// holders is progress.holders on a WatermarkList, and is guarded by the lock of its one shard.
 	holders func(K) (*threshold.Rule, uint64, *details, bool)

@@ -163,14 +163,6 @@ func (l *engine[K]) rejectIfDown(rule *threshold.Rule, down *peermap.Down) error
 	return &rejection{Tally{rule: rule, down: down, names: l.names}.unreachable()}
 }
 
-// rejectIfBehind sheds load when a quorum needs peers whose connections are behind.
-func (l *engine[K]) rejectIfBehind(rule *threshold.Rule) error {
-	if behind := l.links.Bottleneck(rule, l.down.Load()); behind != nil {
-		return &rejection{&overloadError{behind, l.names}}
-	}
-	return nil
-}
-
 // applyLocked ends or settles an entry if the verdict says so.
 func (s *shard[K]) applyLocked(b *batch[K], ref store.Ref, v verdict) {
 	if v.end != 0 {

@@ -65,16 +65,16 @@ func (t Tally) peerNames() *peerNames             { return t.names }
 func (l *WaitingList[K]) peerNames() *peerNames   { return l.engine.names }
 func (w *WatermarkList[I]) peerNames() *peerNames { return w.engine.names }
 
-func (l *WaitingList[K]) sender() seam.Sender { return sender[K]{l.engine.checked()} }
+func (l *WaitingList[K]) sender() seam.Sender { return sender[K]{l} }
 
 // sender implements [seam.Sender].
-type sender[K comparable] struct{ engine *engine[K] }
+type sender[K comparable] struct{ list *WaitingList[K] }
 
-func (s sender[K]) Timeout() time.Duration { return s.engine.opts.Timeout }
-func (s sender[K]) Links() *link.Table     { return &s.engine.links }
+func (s sender[K]) Timeout() time.Duration { return s.list.engine.checked().opts.Timeout }
+func (s sender[K]) Links() *link.Table     { return &s.list.links }
 
 func (s sender[K]) OpenOutbox(peer uint64, link *link.Link) seam.Outbox {
-	return s.engine.openOutbox(PeerID(peer), link)
+	return s.list.engine.openOutbox(PeerID(peer), link)
 }
 
 func (o Outcome[K]) waited() (time.Duration, bool) {

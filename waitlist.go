@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/waitlist-go/waitlist/internal/guard"
+	"github.com/waitlist-go/waitlist/internal/link"
 	"github.com/waitlist-go/waitlist/internal/seam"
 	"github.com/waitlist-go/waitlist/internal/store"
 	"github.com/waitlist-go/waitlist/internal/timer"
@@ -21,6 +22,7 @@ type WaitingList[K comparable] struct {
 	hash   func(K) uint64
 	engine engine[K]
 	group  seam.Group // the fanout group that owns the list, or nil
+	links  link.Table // of package pipeline
 
 	tracker *window.Tracker // nil without Options.TrackPeers
 }
@@ -183,8 +185,9 @@ func (l *WaitingList[K]) enter(r *request[K]) error {
 			err = rejectedDuplicate
 			break
 		}
-		if r.has(messageOption) && l.engine.links.Overloaded() {
-			if err = l.engine.rejectIfBehind(r.rule); err != nil {
+		if r.has(messageOption) && l.links.Overloaded() {
+			if behind := l.links.Bottleneck(r.rule, l.engine.down.Load()); behind != nil {
+				err = &rejection{&overloadError{behind, l.engine.names}}
 				break
 			}
 		}

@@ -13,18 +13,13 @@ import (
 
 // Table is the links of one list. The zero value has none. No other lock is taken under its own.
 type Table struct {
-	overload atomic.Pointer[peermap.Down] // unfit while a peer is behind, and otherwise nil
+	// Sets of peers, which are written under mu and read without it.
+	behind atomic.Pointer[peermap.Down] // those with connections, all of which are behind
+	away   atomic.Pointer[peermap.Down] // those with a Run, but no connection
 
 	mu     sync.Mutex
 	byPeer map[uint64][]*Link
-	unfit  *peermap.Down // the peers that a new request cannot count on, with errBehind or errAway
-	behind int           // how many of them are behind
 }
-
-var (
-	errBehind = errors.New("all its connections are behind")
-	errAway   = errors.New("it has no connection")
-)
 
 // A Link is the record of one Run.
 type Link struct {
@@ -71,35 +66,27 @@ func (l *Link) change(edit func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	edit()
-	was, is := t.unfit.Reason(l.peer), whyUnfit(t.byPeer[l.peer])
-	if was == is {
-		return
+	open, keepsUp := false, false
+	for _, each := range t.byPeer[l.peer] {
+		open = open || each.status.Open
+		keepsUp = keepsUp || each.status.Open && !each.behind
 	}
-	if was == errBehind {
-		t.behind--
-	} else if is == errBehind {
-		t.behind++
-	}
-	if t.unfit = t.unfit.With(l.peer, is); t.behind > 0 {
-		t.overload.Store(t.unfit)
-	} else {
-		t.overload.Store(nil)
-	}
+	include(&t.away, l.peer, !open && len(t.byPeer[l.peer]) > 0)
+	include(&t.behind, l.peer, open && !keepsUp)
 }
 
-// whyUnfit returns why a request cannot count on a peer with these links, or nil. One without links is reached in another way.
-func whyUnfit(links []*Link) (reason error) {
-	for _, l := range links {
-		switch {
-		case l.status.Open && !l.behind:
-			return nil
-		case l.status.Open:
-			reason = errBehind
-		case reason == nil:
-			reason = errAway
-		}
+// errMember stands for the reason in a [peermap.Down] that serves as an immutable set.
+var errMember = errors.New("in the set")
+
+// include puts a peer into a set, or takes it out.
+func include(set *atomic.Pointer[peermap.Down], peer uint64, member bool) {
+	var reason error
+	if member {
+		reason = errMember
 	}
-	return reason
+	if old := set.Load(); old.Reason(peer) != reason {
+		set.Store(old.With(peer, reason))
+	}
 }
 
 // Of returns the status of each link to peer.
