@@ -1,18 +1,21 @@
 /*
- * outbox.pml: the start, wake-up and catch-up of an Outbox loop, against requests and a shutdown.
+ * outbox.pml: the start, wake-up and catch-up of an Outbox loop, against requests, a shutdown, and a queue that is
+ * dropped for its age.
  *
- * Models outbox.next and take (outbox.go), postLocked, messagesIn and loadMessage (message.go), the recall in
+ * Models outbox.Next, take and Shed (outbox.go), postLocked, messagesIn and loadMessage (message.go), the recall in
  * endLocked (entry.go), and package sendq. Three requests are added to two shards, and one loop starts
  * at any time. MaxBacklog is 1, so a batch is one message, and sizes play no part. Each request fails, succeeds without this
  * peer, or waits until the loop has yielded it. One that has failed may settle for a while. The list is
- * drained when all three are gone.
+ * drained when all three are gone. Shed is called once, at any time, and finds any message too old. A loop holds its mutex
+ * from one batch to the next, and looks up the gap of its start before Shed can be called.
  *
  * Properties
  *   STUCK    The loop yields each request that waits for it, and ends after the shutdown.
  *   ORDER    Messages come in order, and none twice.
  *   KEPT     The loop never passes over a message that is parked.
- *   SLOWER   Unless the queue overflows, it yields each message of a success that was added after its start.
+ *   SLOWER   Unless the queue is dropped, it yields each message of a success that was added after its start.
  *   DEAD     No message enters a batch once its request has failed.
+ *   BEHIND   A loop that waits for a message is not behind, so that Add accepts one.
  *
  * Faults
  *   FAULT_1 STUCK    Post does not signal a loop that waits
@@ -23,10 +26,13 @@
  *   FAULT_6 SLOWER   the loop ends without a last Take
  *   FAULT_7 DEAD     a failure does not recall its message
  *   FAULT_8 DEAD     loadMessage does not check how a settling entry has ended
+ *   FAULT_9 KEPT     Shed drops the queue without a gap
+ *   FAULT_10 BEHIND  Shed releases the loop's mutex before it marks the loop as behind
+ *   FAULT_11 BEHIND  a loop that finds nothing stays behind
  */
 #include "spec.h"
 
-property ORDER, KEPT, SLOWER, DEAD;
+property ORDER, KEPT, SLOWER, DEAD, BEHIND;
 
 #define N 3
 
@@ -40,6 +46,10 @@ bool linked[N + 1], failed[N + 1];
 byte last, queued, taken;
 bool open, dropped, waiting;
 
+/* Guarded by the mutex of the loop. */
+bool loopMutex, behind, started;
+bool missed[N + 1];
+
 bool ready; /* the channel */
 byte gone;  /* the list is drained when this is N */
 
@@ -47,12 +57,14 @@ byte gone;  /* the list is drained when this is N */
 bool yielded[N + 1], succeeded[N + 1], overflowed;
 byte latest, start;
 
+inline drop(f) { taken = queued - 1; queued = 0; dropped = !fault(f); overflowed = true }
+
 inline Post() {
 	atomic {
 		last++; seq = last; home[seq] = s;
 		if
 		:: open && !dropped && queued == 0 -> queued = seq
-		:: open && !dropped && queued != 0 -> queued = 0; dropped = !fault(5); overflowed = true
+		:: open && !dropped && queued != 0 -> drop(5)
 		:: else
 		fi;
 		when(waiting && !fault(1), waiting = false; ready = true)
@@ -104,26 +116,44 @@ inline scan(k) {
 
 inline resume() { after = taken; upTo = last; taken = last; dropped = false }
 
+#define left (missed[1] || missed[2] || missed[3] || dropped || queued != 0)
+
+/* The end of a take that has made a batch. */
+inline unlockLoop() {
+	atomic { when(!left, behind = false); unlock(loopMutex) }
+}
+
 proctype Loop() {
 	byte i, n, after, upTo;
-	bool missed[N + 1], drained;
-	atomic { open = true; start = last; resume() }
+	bool drained, yields;
+	atomic { open = true; start = last; resume(); loopMutex = true }
 catchUp:
 	scan(0);
 	scan(1);
+	atomic { after = 0; upTo = 0 }
+	if
+	:: atomic { !started -> started = true; unlock(loopMutex) }; lock(loopMutex)
+	:: started
+	fi;
 	for (n : 1 .. N) {
 		atomic {
 			!missed[n] || !shard[home[n]] ->
-			when(missed[n] && linked[n] && (!failed[n] || fault(8)), yield(n));
+			yields = missed[n] && linked[n] && (!failed[n] || fault(8));
+			when(yields, yield(n));
 			missed[n] = false
 		}
+		when(yields, yields = false; unlockLoop(); lock(loopMutex))
 	}
+	n = 0;
+	goto locked;
 take:
+	lock(loopMutex);
+locked:
 	atomic {
 		if
 		:: dropped -> resume(); goto catchUp
-		:: !dropped && queued != 0 -> yield(queued); taken = queued; queued = 0; goto take
-		:: else -> waiting = !fault(2)
+		:: !dropped && queued != 0 -> yield(queued); taken = queued; queued = 0; goto batch
+		:: else -> waiting = !fault(2); when(!fault(11), behind = false); unlock(loopMutex)
 		fi
 	}
 #if fault(2)
@@ -131,7 +161,7 @@ take:
 #endif
 	if
 	:: atomic { !drained && ready -> ready = false }; goto take
-	:: !drained && gone == N -> drained = true; omit(6, goto take)
+	:: !drained && gone == N -> assert(BEHIND || ready || !behind); drained = true; omit(6, goto take)
 	:: drained
 	fi;
 	atomic {
@@ -139,8 +169,20 @@ take:
 			assert(SLOWER || yielded[i] || failed[i] || overflowed)
 		}
 	}
+	goto done;
+batch:
+	unlockLoop();
+	goto take;
+done:
+	skip
+}
+
+proctype Shed() {
+end:
+	atomic { started && !loopMutex && left -> loopMutex = !fault(10) }
+	atomic { (!fault(10) || !loopMutex) -> when(queued != 0, drop(9)); behind = true; unlock(loopMutex) }
 }
 
 init {
-	atomic { run Request(0); run Request(0); run Request(1); run Loop() }
+	atomic { run Request(0); run Request(0); run Request(1); run Loop(); run Shed() }
 }
