@@ -11,7 +11,8 @@
 // # Unhealthy peers
 //
 // The page opens with the peers that are down, silent, failing, slow or lagging, even if nothing
-// is parked. Silent, failing and slow need Options.TrackPeers. A state comes from the list's
+// is parked. A peer with a pipeline.Run is always listed, and its connection can make it silent or
+// lagging. Otherwise silent, failing and slow need Options.TrackPeers. A state comes from the list's
 // recent traffic, so it is the same in every load and in the metrics; docs/operating.md has the
 // rules. For a watermark list the page also says when one more failure would stop commits.
 //

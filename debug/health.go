@@ -146,12 +146,22 @@ func (r *reading) healthOf(p health.Peer) healthView {
 		if p.Behind > 0 {
 			v.Detail += "; no response to " + plural(p.Behind, "request")
 		}
+	case p.State == health.Silent && p.Conn != nil && p.Conn.State == health.Silent:
+		v.Unanswered, v.Detail = p.Behind, "no working connection: "+safetext.Of(p.Conn.Fault)
 	case p.State == health.Silent:
 		v.Unanswered, v.Detail = p.Behind, "no response to "+plural(p.Behind, "request")
 	case p.State == health.Failing:
 		v.Detail = failingDetail(p.Verdict) + "; last error: " + v.LastError
+	case p.State == health.Lagging && p.Conn.Misses:
+		v.Detail = "does not keep up, and misses the writes that succeed without it"
+	case p.State == health.Lagging:
+		v.Detail = "does not keep up, but is still sent every write"
 	case p.State == health.Slow:
 		v.Detail = slowDetail(p.Verdict)
+	case p.Conn != nil && p.Requests == 0 && p.Conn.Open:
+		v.Detail = "connected"
+	case p.Conn != nil && p.Requests == 0:
+		v.Detail = "connecting"
 	default:
 		v.Detail = plural(p.Answers-min(p.Answers, v.Canceled), "response") + " to " + plural(p.Requests, "request")
 		if v.Canceled > 0 {

@@ -67,7 +67,7 @@ func (r *reporter) lagging(ctx context.Context, s link.Status) (logged bool) {
 		return false
 	}
 	r.lagLine = now
-	if s.Misses(now) {
+	if s.Misses {
 		r.log(ctx, slog.LevelWarn, "pipeline: peer is lagging, and misses the writes that succeed without it")
 	} else {
 		r.log(ctx, slog.LevelWarn, "pipeline: peer is lagging, but is still sent every write")

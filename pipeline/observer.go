@@ -66,11 +66,12 @@ func (o *observer) check(ctx context.Context, t traffic, b sendq.Backlog) {
 
 // checkLag reports whether there is a sign of lag. Only a peer that then delivers a frame is lagging: others have stalled.
 func (o *observer) checkLag(now time.Time, t traffic, signs lagSigns) (lags bool) {
-	if signs.dropped {
-		o.status.Dropped, o.unlogged = now, true
-	}
+	lagging := o.status.Lagging(now)
+	o.status.Misses = signs.dropped || o.status.Misses && (lagging || o.suspect)
+	o.unlogged = o.unlogged || signs.dropped
+
 	// A peer that lost its backlog may take minutes to lose the next, but it has not caught up while messages queue.
-	lags = o.behind || signs.dropped || signs.overdue || signs.queuing && o.status.Lagging(now)
+	lags = o.behind || signs.dropped || signs.overdue || signs.queuing && lagging
 	o.behind, o.suspect = false, o.suspect || lags
 	if o.suspect && t.frames > o.last.frames {
 		o.status.Lagged, o.suspect = now, false

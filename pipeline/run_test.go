@@ -2,6 +2,9 @@ package pipeline_test
 
 import (
 	"context"
+	"errors"
+	"io"
+	"net"
 	"runtime"
 	"slices"
 	"sync/atomic"
@@ -300,5 +303,39 @@ func TestRun_YieldsSoThatReadyCallersFillTheNextBatch(t *testing.T) {
 		}, pipeline.Options{})
 		synctest.Wait()
 		assert.Greater(b, filled, batches/2)
+	})
+}
+
+func TestRun_ReadsThePeersLastWordsAfterANetworkError(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.start(pipeline.Options{})
+		b.add(1, 2, 3, 4, 5)
+		c := b.conn()
+		c.blocking.Store(true)
+		b.add(6)
+		c.sends <- &net.OpError{Op: "write", Net: "tcp", Err: errReset}
+		for key := 1; key <= 5; key++ {
+			sleep(200 * time.Millisecond) // as if callbacks were slow
+			require.False(b, c.isClosed())
+			c.ack(key)
+		}
+		c.fail(errors.New("disk full"))
+		assert.EqualValues(b, 5, b.list.Stats().Reached)
+		assert.Contains(b, b.log.take()[0], "disk full")
+	})
+}
+
+func TestRun_HeartbeatsDoNotKeepAConnectionThatCannotSend(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.start(pipeline.Options{})
+		c := b.conn()
+		c.blocking.Store(true)
+		b.add(1)
+		c.sends <- io.ErrClosedPipe
+		for beats := 0; !c.isClosed(); beats++ {
+			require.Less(b, beats, 10)
+			c.ack()
+			sleep(100 * time.Millisecond)
+		}
 	})
 }

@@ -6,8 +6,8 @@ groups:
   - name: waitlist
     rules:
       # Lists whose requests wait long and time out by design are exempt from the alerts on
-      # timeouts, ended sessions, age, and missing, silent, failing or slow peers. Put "longpoll"
-      # in the name of such a list, or add its name to this pattern.
+      # timeouts, ended sessions, age, missing, silent, failing or slow peers, and lagging connections.
+      # Put "longpoll" in the name of such a list, or add its name to this pattern.
       - record: list:waitlist_parked:exempt
         expr: max by (job, instance, list) (waitlist_parked{list=~"(?i).*long.?poll.*"})
 
@@ -167,8 +167,8 @@ groups:
         annotations:
           summary: Most requests for {{ $labels.list }} are rejected.
           description: >-
-            Too many peers are down to reach quorum, or the list is full or closed. The error from Add
-            says which.
+            Too many peers are down or behind to reach quorum, or the list is full or closed. The error
+            from Add says which.
 
       # ---- Lesser trouble of a list's clients ----
       # Each is quiet during an outage, and a warning also while another of these fires.
@@ -233,8 +233,8 @@ groups:
         annotations:
           summary: More than 1% of the requests for {{ $labels.list }} are rejected.
           description: >-
-            The list is full or closed, keys are duplicated, or peers are down. The error from Add
-            says which.
+            The list is full or closed, keys are duplicated, or peers are down or behind. The error from
+            Add says which.
 
       # ---- Peers: one warning for each peer of a list ----
       # The first to fire keeps the others quiet. A last clause with "or" keeps it firing while the peer is down, silent or
@@ -288,7 +288,9 @@ groups:
           severity: warning
         annotations:
           summary: Peer {{ $labels.peer }} of {{ $labels.list }} does not respond.
-          description: It sends neither acks nor nacks or, under CancelUnused, no longer keeps up with the other peers.
+          description: >-
+            It has no working connection, sends neither acks nor nacks or, under CancelUnused, no longer
+            keeps up with the other peers. The debug page says which.
 
       # It stays failing, or has one short outage after another, as in a crash loop. A single restart does not fire it.
       - alert: WaitlistPeerFailing
@@ -328,13 +330,16 @@ groups:
       - alert: WaitlistPeerLagging
         expr: |
           max by (job, instance, list, peer) (waitlist_peer_state{state="lagging"}) == 1
+            unless on (job, instance, list) (list:waitlist_parked:exempt unless on (job, instance, list) waitlist_quorum_at_risk)
             unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerLagging", alertstate="firing"}
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: Peer {{ $labels.peer }} lags in {{ $labels.list }}.
-          description: It stays several seconds behind the log. waitlist_peer_lag shows how far.
+          description: >-
+            It does not keep up. For a log, waitlist_peer_lag shows how far it is behind. For a
+            connection, the debug page says whether it misses writes.
 
       # It always comes with WaitlistPeerLagging, so it only informs.
       - alert: WaitlistQuorumAtRisk

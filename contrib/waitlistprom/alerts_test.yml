@@ -149,7 +149,7 @@ tests:
             exp_annotations:
               summary: Most requests for writes are rejected.
               description: >-
-                Too many peers are down to reach quorum, or the list is full or closed. The error from Add
+                Too many peers are down or behind to reach quorum, or the list is full or closed. The error from Add
                 says which.
 
   - name: a peer goes down again and again, and another twice
@@ -226,7 +226,7 @@ tests:
             exp_annotations:
               summary: Most requests for writes are rejected.
               description: >-
-                Too many peers are down to reach quorum, or the list is full or closed. The error from Add
+                Too many peers are down or behind to reach quorum, or the list is full or closed. The error from Add
                 says which.
       - eval_time: 20m
         alertname: WaitlistRefusesRequests
@@ -235,7 +235,7 @@ tests:
             exp_annotations:
               summary: More than 1% of the requests for writes are rejected.
               description: >-
-                The list is full or closed, keys are duplicated, or peers are down. The error from Add
+                The list is full or closed, keys are duplicated, or peers are down or behind. The error from Add
                 says which.
 
   - name: a node rejects requests while it shuts down, and is gone for a while
@@ -304,14 +304,18 @@ tests:
           - exp_labels: {severity: warning, job: node, instance: a, list: writes, peer: n2}
             exp_annotations:
               summary: Peer n2 of writes does not respond.
-              description: It sends neither acks nor nacks or, under CancelUnused, no longer keeps up with the other peers.
+              description: >-
+                It has no working connection, sends neither acks nor nacks or, under CancelUnused, no longer
+                keeps up with the other peers. The debug page says which.
       - eval_time: 15m
         alertname: WaitlistPeerLagging
         exp_alerts:
           - exp_labels: {severity: warning, job: node, instance: a, list: writes, peer: n3}
             exp_annotations:
               summary: Peer n3 lags in writes.
-              description: It stays several seconds behind the log. waitlist_peer_lag shows how far.
+              description: >-
+                It does not keep up. For a log, waitlist_peer_lag shows how far it is behind. For a
+                connection, the debug page says whether it misses writes.
       - eval_time: 15m
         alertname: WaitlistQuorumAtRisk
         exp_alerts:

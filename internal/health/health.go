@@ -1,5 +1,5 @@
 // Package health decides which peers of a list are unhealthy, and which lists are worst off. A state depends only on
-// the list's windows and the time, so the debug page and the metrics adapters agree, whoever reads them and when.
+// the list's windows, its links and the time, so the debug page and the metrics adapters agree, whoever reads them and when.
 package health
 
 import (
@@ -13,7 +13,7 @@ import (
 // State is the health of a peer. Higher is worse, and a peer has the worst that applies.
 type State int8
 
-// Lagging applies to watermark lists, Slow to fanout groups, and the rest to all waiting lists.
+// Lagging applies to watermark lists and to peers with a pipeline.Run, Slow to fanout groups, and the rest to all waiting lists.
 const (
 	OK State = iota
 	Slow

@@ -18,7 +18,8 @@ type Status struct {
 	Worked    time.Time // when a connection last worked, or else the start of the Run
 	Responded time.Time // when the peer last responded to a message, or was found to have responded to all
 	Lagged    time.Time // when it last failed to keep up, although it was alive
-	Dropped   time.Time // when it last lost messages of its backlog
+
+	Misses bool // it has lost a backlog since it began to lag, and with it the writes that had succeeded without it
 }
 
 // Silent reports whether the peer has been without a working connection for long enough to matter.
@@ -29,6 +30,3 @@ func (s Status) Responds(now time.Time) bool { return now.Sub(s.Responded) < lat
 
 // Lagging reports whether the peer has lately failed to keep up.
 func (s Status) Lagging(now time.Time) bool { return now.Sub(s.Lagged) < lately }
-
-// Misses reports whether the peer has lately lost a backlog, and with it the writes that had succeeded without it.
-func (s Status) Misses(now time.Time) bool { return now.Sub(s.Dropped) < lately }

@@ -72,7 +72,7 @@ var (
 
 	peerSuccesses = metric(Counter, "peer.successes", "{response}", "Acks of the peer, and errors that blame the request; needs TrackPeers.", "peer")
 	peerFailures  = metric(Counter, "peer.failures", "{failure}", "Nacks and RPC errors that blame the peer, including late ones; needs TrackPeers.", "peer")
-	peerSilent    = metric(Gauge, "peer.silent", "{peer}", "1 if the peer gets requests and does not respond, else 0; needs TrackPeers.", "peer")
+	peerSilent    = metric(Gauge, "peer.silent", "{peer}", "1 if the peer does not respond or has no working connection, else 0; needs TrackPeers or pipeline.", "peer")
 
 	// Of fanout groups.
 	peerCanceled   = metric(Counter, "peer.canceled", "{rpc}", "RPCs to the peer that were canceled as unused; needs TrackPeers.", "peer")

@@ -57,12 +57,19 @@ func (w *watched) read(clock waitlist.Clock) *reading {
 		r.severity.Oldest = w.age(now)
 	}
 	for _, p := range r.Peers {
-		name := validLabel(w.peerName.of(p.Peer))
-		r.names, r.labels = append(r.names, name), append(r.labels, w.group.series(name).label)
+		name, label := validLabel(w.peerName.of(p.Peer)), ""
+		if hasCounters(p) {
+			label = w.group.series(name).label
+		}
+		r.names, r.labels = append(r.names, name), append(r.labels, label)
 	}
 	r.atRisk = r.severity.Unhealthy > 0 && report.Risk() != health.Safe
 	return r
 }
+
+// hasCounters is false for a peer that is listed only for its pipeline.Run. Counters would outlast the Run, and the alerts
+// would take them for a sign of TrackPeers.
+func hasCounters(p health.Peer) bool { return p.Conn == nil || p.Record != nil || p.Down != nil }
 
 // addListLocked adds how much a list's counters have grown.
 func (g *group) addListLocked(last, next *reading) {
@@ -110,6 +117,9 @@ func (r *reading) totalsOf(p health.Peer) []float64 {
 // addPeersLocked adds how much each peer's totals have grown. If any fell, all were reset.
 func (g *group) addPeersLocked(before []health.Peer, r *reading, leases *peerLeases) {
 	for i, p := range r.Peers {
+		if !hasCounters(p) {
+			continue
+		}
 		var was [len(peerTotals)]float64
 		for ; len(before) > 0 && before[0].Peer <= p.Peer; before = before[1:] {
 			if before[0].Peer == p.Peer {

@@ -86,20 +86,21 @@ func (s Samples) addPeerGauges(list string, r *reading, leases *peerLeases) {
 	for i, p := range r.Peers {
 		peer := leases.label(r.names[i])
 		s.addState(list, peer, p.State)
-		if r.Log {
+		if r.Log || p.Conn != nil {
 			s.raise(peerLagging.of(list, peer), oneIf(p.State == health.Lagging))
-		} else {
+		}
+		if !r.Log {
 			s.raise(peerDown.of(list, peer), oneIf(p.State == health.Down))
 		}
 		if p.MatchKnown {
 			s.raise(peerLag.of(list, peer), float64(p.Behind))
 		}
-		if p.Record != nil {
+		if p.Record != nil || p.Conn != nil {
 			s.raise(peerSilent.of(list, peer), oneIf(p.State == health.Silent))
-			if r.Hedges != nil {
-				s.raise(peerSlowed.of(list, peer), oneIf(p.Slowed))
-				s[peerStragglers.of(list, peer)] += float64(p.Record.Stragglers)
-			}
+		}
+		if p.Record != nil && r.Hedges != nil {
+			s.raise(peerSlowed.of(list, peer), oneIf(p.Slowed))
+			s[peerStragglers.of(list, peer)] += float64(p.Record.Stragglers)
 		}
 	}
 }

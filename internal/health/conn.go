@@ -1,0 +1,62 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/link"
+)
+
+// Conn is the health of a peer's connection. If the peer has several, it is that of the best.
+type Conn struct {
+	State    State // OK, Lagging or Silent
+	Open     bool
+	Fault    error // why it is silent
+	Misses   bool  // it lags, and has lost a backlog
+	responds bool
+}
+
+func judgeLink(s link.Status, now time.Time) Conn {
+	c := Conn{Open: s.Open, Fault: s.Fault, Misses: s.Misses, responds: s.Responds(now)}
+	if s.Silent(now) {
+		c.State = Silent
+	} else if s.Lagging(now) {
+		c.State = Lagging
+	}
+	return c
+}
+
+// revise returns the state of a peer that has been judged by its totals. Those make a peer silent when it responds to
+// few of the requests, but its connection knows whether it responds to the messages that it is sent.
+func (c *Conn) revise(p *Peer) State {
+	if p.State == Silent && c.responds && p.Answers > 0 {
+		return c.State
+	}
+	return max(p.State, c.State)
+}
+
+// readLinks gives each peer that has a pipeline.Run its Conn, and adds the peers that the list knows only by that. now is
+// real time, whatever the list's clock.
+func (r *Report) readLinks(links map[uint64][]link.Status, now time.Time) {
+	byID := func(a, b Peer) int { return cmp.Compare(a.Peer, b.Peer) }
+	known := len(r.Peers)
+	for id, statuses := range links {
+		best := judgeLink(statuses[0], now)
+		for _, s := range statuses[1:] {
+			if c := judgeLink(s, now); c.State < best.State {
+				best = c
+			}
+		}
+		p := Peer{PeerStatus: waitlist.PeerStatus{Peer: waitlist.PeerID(id)}, Conn: &best}
+		if i, found := slices.BinarySearchFunc(r.Peers[:known], p, byID); found {
+			r.Peers[i].Conn = p.Conn
+		} else {
+			r.Peers = append(r.Peers, p)
+		}
+	}
+	if len(r.Peers) > known {
+		slices.SortFunc(r.Peers, byID)
+	}
+}

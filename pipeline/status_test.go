@@ -1,0 +1,289 @@
+package pipeline_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http/httptest"
+	"os"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/debug"
+	"github.com/waitlist-go/waitlist/pipeline"
+)
+
+// page returns the peers on the debug page of a list, each as "state: detail".
+func page(t *testing.T, list *waitlist.WaitingList[int]) map[waitlist.PeerID]string {
+	synctest.Wait()
+	w := httptest.NewRecorder()
+	debug.Handler(debug.List("", list)).ServeHTTP(w, httptest.NewRequest("GET", "/?format=json&n=1", nil))
+	var v struct {
+		Lists []struct {
+			Health []struct {
+				Peer          waitlist.PeerID `json:"peer,string"`
+				State, Detail string
+			}
+		}
+	}
+	require.NoError(t, json.Unmarshal(w.Body.Bytes(), &v))
+	peers := map[waitlist.PeerID]string{}
+	for _, p := range v.Lists[0].Health {
+		peers[p.Peer] = p.State + ": " + p.Detail
+	}
+	return peers
+}
+
+func (b *bench) state() string { return page(b.T, b.list)[peer] }
+
+// states calls step that often, and returns the distinct states of the peer that follow each other.
+func states(t *testing.T, list *waitlist.WaitingList[int], of waitlist.PeerID, times int, step func()) (seen []string) {
+	for range times {
+		step()
+		var state string
+		_, _ = fmt.Sscan(page(t, list)[of], &state)
+		seen = append(seen, state[:len(state)-1])
+	}
+	return slices.Compact(seen)
+}
+
+func (b *bench) statesFor(d time.Duration) []string {
+	return states(b.T, b.list, peer, int(4*d/time.Second), func() { sleep(time.Second / 4) })
+}
+
+func TestConnErr_FollowsTheConnection(t *testing.T) {
+	inBubble(t, waitlist.Options{PeerName: func(waitlist.PeerID) string { return "fra" }}, func(b *bench) {
+		require.EqualError(b, pipeline.ConnErr(b.list, peer), "pipeline: no connection to peer fra: it has no Run")
+		b.onDial(hang)
+		b.start(pipeline.Options{})
+		require.ErrorContains(b, pipeline.ConnErr(b.list, peer), "the first dial has not returned")
+		b.onDial(refuse)
+		sleep(timeout + time.Second)
+		require.ErrorIs(b, pipeline.ConnErr(b.list, peer), errRefused)
+		b.onDial(accept)
+		sleep(time.Second)
+		require.NoError(b, pipeline.ConnErr(b.list, peer))
+
+		b.closeTakes.Store(int64(time.Second))
+		b.onDial(hang)
+		b.conn().fail(errReset)
+		require.ErrorIs(b, pipeline.ConnErr(b.list, peer), errReset, "while Close runs")
+		sleep(2 * time.Second)
+		b.alsoRun(peer, hang, pipeline.Options{})
+		require.ErrorIs(b, pipeline.ConnErr(b.list, peer), errReset, "while both dial")
+		b.alsoRun(peer, accept, pipeline.Options{})
+		require.NoError(b, pipeline.ConnErr(b.list, peer))
+
+		b.list.Close()
+		synctest.Wait()
+		assert.ErrorContains(b, pipeline.ConnErr(b.list, peer), "no Run")
+	})
+}
+
+func TestPage_ListsThePeerOfAnIdleListWhileItHasARun(t *testing.T) {
+	inBubble(t, waitlist.Options{Clock: waitlist.NewFakeClock(time.Unix(0, 0))}, func(b *bench) {
+		b.start(pipeline.Options{})
+		sleep(time.Hour)
+		require.Equal(b, "ok: connected", b.state())
+		b.onDial(refuse)
+		b.conn().fail(io.EOF)
+		require.Equal(b, []string{"ok", "silent"}, b.statesFor(5*time.Second))
+		require.Equal(b, []string{"silent"}, b.statesFor(time.Minute))
+		require.Equal(b, "silent: no working connection: dial: connection refused", b.state())
+		b.onDial(accept)
+		sleep(2 * time.Second)
+		require.Equal(b, "ok: connected", b.state())
+		b.cancel(nil)
+		assert.Empty(b, page(b.T, b.list))
+	})
+}
+
+func TestPage_OneReconnectIsNoFault(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.start(pipeline.Options{})
+		sleep(time.Minute)
+		b.add(1)
+		b.conn().fail(errReset)
+		assert.Equal(b, []string{"ok"}, b.statesFor(6*time.Second), "although the response is slow")
+	})
+}
+
+func TestPage_FrozenPeerStaysSilentUntilItResponds(t *testing.T) {
+	for _, opts := range []pipeline.Options{{}, shedding, {Timeout: 2 * time.Second}, {Timeout: time.Hour}} {
+		inBubble(t, waitlist.Options{}, func(b *bench) {
+			b.start(opts)
+			b.add(1, 2, 3)
+			require.Equal(b, []string{"ok", "silent"}, b.statesFor(time.Minute))
+			require.Contains(b, b.state(), "no response for")
+			sleep(time.Second / 3)
+			for key := 1; key <= 3; key++ {
+				b.conn().ack(key)
+			}
+			sleep(time.Minute)
+			assert.Equal(b, "ok: connected", b.state())
+		})
+	}
+}
+
+func TestPage_PeerThatMissesItsReadDeadlinesIsSilent(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.start(pipeline.Options{})
+		seen := states(b.T, b.list, peer, 5, func() {
+			b.conn().fail(os.ErrDeadlineExceeded)
+			sleep(time.Minute)
+		})
+		assert.Equal(b, []string{"silent"}, seen)
+		assert.Len(b, b.log.take(), 5, "each is a warning, and no recovery")
+	})
+}
+
+func TestPage_HealthyConnectionOutweighsAnotherOfThePeer(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.alsoRun(peer, refuse, pipeline.Options{})
+		b.start(pipeline.Options{})
+		assert.Equal(b, []string{"ok"}, b.statesFor(10*time.Second))
+	})
+}
+
+func TestPage_PeerThatRespondsLateIsLagging(t *testing.T) {
+	for delay, want := range map[time.Duration][]string{5500 * time.Millisecond: {"ok"}, 8500 * time.Millisecond: {"ok", "lagging"}} {
+		inBubble(t, waitlist.Options{TrackPeers: true}, func(b *bench) {
+			b.start(pipeline.Options{})
+			var seen []string
+			for key := range 6 {
+				b.add(key)
+				seen = append(seen, b.statesFor(delay)...)
+				b.conn().ack(key)
+				seen = append(seen, b.statesFor(5*time.Second)...)
+			}
+			require.Equal(b, want, slices.Compact(seen))
+			if lines := b.log.take(); len(want) == 1 {
+				assert.Empty(b, lines)
+			} else {
+				assert.Contains(b, lines[0], `level=WARN msg="pipeline: peer is lagging, but is still sent every write"`)
+			}
+			sleep(time.Minute)
+			assert.Contains(b, b.state(), "ok")
+		})
+	}
+}
+
+func TestPage_HandlerThatHangsBehindHeartbeatsStaysSilent(t *testing.T) {
+	inBubble(t, waitlist.Options{TrackPeers: true}, func(b *bench) {
+		b.start(pipeline.Options{})
+		b.add(0)
+		b.conn().ack(0)
+		for key := 1; key < 60; key++ {
+			b.add(key)
+			b.conn().ack()
+			sleep(time.Second)
+		}
+		assert.Contains(b, b.state(), "silent")
+	})
+}
+
+func TestPage_SlowReplicaIsLaggingWithoutFlicker(t *testing.T) {
+	const load, slow = 100, 3
+	for _, speed := range []int{87, 40} {
+		for name, c := range map[string]struct {
+			list   waitlist.Options
+			opts   pipeline.Options
+			buffer int
+			says   string
+		}{
+			"deep buffers":    {waitlist.Options{TrackPeers: true}, pipeline.Options{}, socketBuffer, "still sent every write"},
+			"shallow buffers": {waitlist.Options{TrackPeers: true, MaxBacklog: 600}, pipeline.Options{}, 10, "misses the writes"},
+			"advised options": {waitlist.Options{}, advised(timeout, speed), socketBuffer, "misses the writes"},
+		} {
+			t.Run(fmt.Sprint(speed, " ", name), func(t *testing.T) {
+				replicas := func() []*replica {
+					return append(replicasOf(1000, 1000)(), &replica{speed: speed, queue: make(chan job, c.buffer)})
+				}
+				inCluster(t, c.list, c.opts, replicas, func(cl *cluster, _ []*replica) {
+					second := func() { cl.offer(load, time.Second) }
+					require.Equal(t, []string{"ok", "lagging"}, states(t, cl.list, slow, 70, second))
+					cl.log.take()
+					require.Equal(t, []string{"lagging"}, states(t, cl.list, slow, 60, second))
+					assert.Contains(t, page(t, cl.list)[slow], c.says)
+					lines := cl.log.take()
+					assert.InDelta(t, 6, len(lines), 1)
+					assert.Regexp(t, c.says+".* peer=3", lines[len(lines)-1])
+					assert.Equal(t, []string{"lagging", "ok"}, states(t, cl.list, slow, 60, func() { sleep(5 * time.Second) }))
+				})
+			})
+		}
+	}
+}
+
+func TestLog_BurstThatAPeerMissesHasOneLine(t *testing.T) {
+	inBubble(t, waitlist.Options{MaxBacklog: 2}, func(b *bench) {
+		b.start(pipeline.Options{MaxInFlight: 1})
+		for key := range 5 {
+			b.add(key)
+			b.list.Complete(key, nil)
+		}
+		sleep(2500 * time.Millisecond)
+		b.conn().ack(0)
+		assert.Equal(b, []string{"ok", "lagging", "ok"}, b.statesFor(time.Minute))
+		assert.Equal(b, []string{`level=WARN msg="pipeline: peer is lagging, and misses the writes that succeed without it" list="" peer=7`}, b.log.take())
+	})
+}
+
+func TestLog_DeadPeerBehindAProxyNeverRecovers(t *testing.T) {
+	for name, c := range map[string]struct{ lives, closeTakes time.Duration }{
+		"it hangs up late": {1500 * time.Millisecond, 0},
+		"Close is slow":    {time.Millisecond, time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, waitlist.Options{}, func(b *bench) {
+				if b.closeTakes.Store(int64(c.closeTakes)); c.closeTakes == 0 {
+					b.add(1)
+				}
+				b.onDial(func(ctx context.Context) error {
+					time.AfterFunc(c.lives, func() {
+						select {
+						case b.latest().frames <- frame{err: io.EOF}:
+						case <-ctx.Done():
+						}
+					})
+					return nil
+				})
+				b.start(pipeline.Options{})
+				assert.Equal(b, []string{"ok", "silent"}, b.statesFor(time.Minute))
+				lines := b.log.take()
+				assert.InDelta(b, 6, len(lines), 1)
+				for _, line := range lines {
+					assert.Contains(b, line, "connection failed")
+				}
+				b.cancel(nil)
+				sleep(2 * time.Second)
+			})
+		})
+	}
+}
+
+func TestLog_IdleCloseIsNoWarning(t *testing.T) {
+	for cause, idle := range map[error]time.Duration{io.EOF: 5 * time.Second, errReset: 5 * time.Minute} {
+		inBubble(t, waitlist.Options{}, func(b *bench) {
+			b.start(pipeline.Options{})
+			seen := states(b.T, b.list, peer, 5, func() {
+				sleep(idle)
+				b.conn().fail(cause)
+			})
+			require.Equal(b, []string{"ok"}, seen)
+			require.Empty(b, b.log.take())
+
+			sleep(idle)
+			b.add(1)
+			b.conn().fail(cause)
+			assert.Len(b, b.log.take(), 1, "it owed a response")
+		})
+	}
+}
