@@ -352,6 +352,9 @@ func (l *WaitingList[K]) Complete(key K, value any) bool { return l.end(key, End
 
 // Fail ends the entry under key as [EndFailed] with err. It reports whether one was parked.
 func (l *WaitingList[K]) Fail(key K, err error) bool {
+	if l.group != nil { // package fanout takes every error of its list for a cause
+		err = asCause(err)
+	}
 	return l.end(key, EndFailed, orNoReason(err), nil)
 }
 
@@ -501,8 +504,9 @@ func (l *WaitingList[K]) PeerUp(peer PeerID) {
 
 // setDown marks a peer as down, or as up if reason is nil. test/spec/peerdown.pml models how verdicts see the change.
 func (l *WaitingList[K]) setDown(peer PeerID, reason error) (wasDown bool) {
+	cause := asCause(reason)
 	for down := &l.engine.checked().down; ; {
-		if old := down.Load(); down.CompareAndSwap(old, old.With(uint64(peer), reason)) {
+		if old := down.Load(); down.CompareAndSwap(old, old.WithCause(uint64(peer), reason, cause)) {
 			return old.Reason(uint64(peer)) != nil
 		}
 	}

@@ -33,11 +33,13 @@ func (f *flight[P, T]) conclude(end waitlist.End, err error) (concluded, idle bo
 	}
 	if err != nil {
 		f.err = newError(end, err)
+		f.err.masked = true // by the list, once for all the calls that it ends
 	}
 	if f.err != nil && f.err.peers == nil {
 		f.err.peers = f.peerErrorsLocked()
 	}
 	for p := range f.all {
+		f.maskIfDownLocked(f.err, p)
 		if p.rpc == running {
 			p.record.stragglers.Add(1)
 		}

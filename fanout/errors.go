@@ -165,10 +165,22 @@ func (e *Error) clone() *Error {
 // maskRejection keeps the Cause from saying that nothing was sent, if something was. It runs user code, and writes to e
 // only the first time.
 func (e *Error) maskRejection() {
-	if e != nil && e.End != 0 && !e.masked {
+	if e.needsMask() {
 		e.Cause, e.masked = mask.Hide(e.Cause, waitlist.ErrNotParked), true
 	}
 }
+
+// maskRejections is maskRejection for the items of a Gather, whose causes may share an error as large as their number.
+func maskRejections(errs []*Error) {
+	memo := mask.Memo{Target: waitlist.ErrNotParked}
+	for _, e := range errs {
+		if e.needsMask() {
+			e.Cause, e.masked = memo.Hide(e.Cause), true
+		}
+	}
+}
+
+func (e *Error) needsMask() bool { return e != nil && e.End != 0 && !e.masked }
 
 // ofClass marks the Cause as a peer's failure.
 func (e *Error) ofClass(class waitlist.Class) *Error {

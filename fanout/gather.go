@@ -104,9 +104,7 @@ func Gather[P comparable, T any](ctx context.Context, g *Group[P], n int, replic
 	sent, rejection := c.send(n, replicas, &opts)
 	if sent {
 		err = c.wait()
-		for _, itemErr := range c.errs {
-			itemErr.maskRejection()
-		}
+		maskRejections(c.errs)
 	}
 	items := c.report()
 	if c.reporting.Done(); opts.Settled == nil {

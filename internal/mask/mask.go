@@ -11,10 +11,14 @@ import (
 // Hide returns an error that has the text of err, and matches all that err does except target. That is err itself unless
 // it matches target. Hide calls methods of err, so no lock may be held.
 func Hide(err, target error) error {
-	switch {
-	case !guard.Is(err, target):
+	if !guard.Is(err, target) {
 		return err
-	case reflect.ValueOf(err).Comparable():
+	}
+	return wrap(err, target)
+}
+
+func wrap(err, target error) error {
+	if reflect.ValueOf(err).Comparable() {
 		return masked{err, target} // a value, so that hiding twice gives equal errors
 	}
 	return &masked{err, target} // errors.Is would panic on comparing the value
