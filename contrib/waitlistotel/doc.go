@@ -71,6 +71,8 @@
 // that of a healthy one, whose series then end.
 //
 // The SDK also limits each instrument to 2,000 attribute sets; see its WithCardinalityLimit.
+// Beyond that limit, the oldest series keep their attributes and the SDK merges the rest. In
+// waitlist.peer.state, unhealthy peers come first.
 //
 // # Spans
 //

@@ -73,6 +73,9 @@ func New(opts Options) (*Metrics, error) {
 }
 
 // Close stops reading the watched lists. The hooks of [Metrics.Instrument] keep recording.
+//
+// Call it after the meter provider's Shutdown, which collects one last time. Otherwise, what
+// the lists have counted since the previous collection is lost.
 func (m *Metrics) Close() error { return m.registration.Unregister() }
 
 // Instrument returns opts with an OnEnd that feeds the histogram and the per-peer counters

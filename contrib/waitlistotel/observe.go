@@ -29,11 +29,12 @@ func observe(meter metric.Meter, lists *watch.Collector, ends *ends) (_ metric.R
 			return nil, err
 		}
 	}
+	var order order
 	return meter.RegisterCallback(func(_ context.Context, o metric.Observer) error {
 		samples, _ := lists.Scrape()
 		ends.startSeries()
-		for series, value := range samples {
-			attrs := attributes(series.Metric, series.Values())
+		for _, series := range order.of(samples) {
+			value, attrs := samples[series], attributes(series.Metric, series.Values())
 			switch instrument := instruments[series.Metric].(type) {
 			case metric.Int64Observable:
 				o.ObserveInt64(instrument, int64(value), attrs)

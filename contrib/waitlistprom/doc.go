@@ -57,6 +57,10 @@
 // The histogram is both classic and native. A server that scrapes native histograms drops
 // the classic buckets unless it is configured to keep them.
 //
+// If the durations of a series span too many native buckets, that series is reset, at most
+// once an hour. Its classic buckets, _count and _sum then start from 0 too, which rate and
+// increase treat as a counter reset. For a total that never falls, use waitlist_ended_total.
+//
 // # Cardinality
 //
 // [Options].MaxLists and MaxPeers bound the labels list and peer; further values share
@@ -65,7 +69,8 @@
 // Their label name is the list's own Options.Name.
 //
 // Once a list is forgotten, a new one can take its place in the gauges. Counters, the histogram
-// and waitlist_running keep their first MaxLists names, so that no sum falls and no rate jumps.
+// and waitlist_running keep their first MaxLists names, so that forgetting a list makes no sum
+// fall and no rate jump.
 //
 // The counters decided, missing, refused, requests and responses keep the first MaxPeers peers.
 // In the other peer metrics, a new peer takes the place of a retired one, and an unhealthy peer
