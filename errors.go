@@ -18,9 +18,13 @@ var (
 	// ErrNotParked is matched by every rejection: nothing was parked, and no callback will be called.
 	//
 	// The Err and Reason of a request that was parked do not match it, even if their cause is the rejection of another
-	// request, as in an errgroup. Such a cause is wrapped, and still matches everything else. There are two exceptions,
-	// where you choose the error for that very request: [WaitingList.Fail], and a Wait's own send unless it returns the
-	// cause of the Wait's ctx. Their errors are passed on unchanged, as are the peers' errors in a [Tally].
+	// request. That can be the cause of a ctx, as in an errgroup, a peer's error, or the error given to Session.End, FailAll,
+	// FailFunc or Truncate. Such a cause is wrapped. Its text is quoted and it still matches everything else, such as
+	// [ErrFull], so neither of those shows that a retry is safe.
+	//
+	// There are two exceptions, where you choose the error for that very request: [WaitingList.Fail], and a Wait's own send
+	// unless it returns the cause of the Wait's ctx, as net/http does. Their errors are passed on unchanged, as are the
+	// peers' errors in a [Tally] or a fanout.Reply.
 	ErrNotParked = errors.New(prefix + "not parked")
 
 	// ErrDuplicateKey rejects an Add whose key is parked, settling or retained, and a join while it is settling.
@@ -39,8 +43,8 @@ var (
 	// ErrFull rejects a request because of overload: it is beyond [Options].Capacity, or its quorum needs peers that are
 	// behind by the MaxQueueTime of package pipeline. In that case the error's text names those peers instead.
 	//
-	// The request is safe to retry, but wait first. Many callers that retry at once can starve the goroutines that work off
-	// the load.
+	// The rejected request is safe to retry, but wait first. Many callers that retry at once can starve the goroutines that
+	// work off the load.
 	ErrFull = errors.New(prefix + "capacity is used up")
 
 	// ErrNilCallback rejects an Add without a callback.

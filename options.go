@@ -50,6 +50,9 @@ type Options struct {
 
 	// Capacity bounds the sum of Parked, Settling and Retained in [Stats]. Further requests are rejected with
 	// [ErrFull]. Zero means no limit.
+	//
+	// Capacity bounds the list's memory, but not the work that waits for a slow peer, since a request that has ended may
+	// still be on its way there. docs/overload.md in the repository says how to size it, and what else to set.
 	Capacity int
 
 	// Clock tells the time and runs the sweeper's timer. Nil means the system clock.
@@ -76,9 +79,16 @@ type Options struct {
 	// list reads its clock when requests end.
 	OnEnd func(Ended)
 
-	// MaxBacklog is how many messages each [Outbox] loop holds for a peer that is slow. Zero means 4,096. These include
-	// messages of requests that have ended, which Capacity does not count. A peer that resumes gets them before any new
-	// one, so it should be able to work them off well within a timeout.
+	// MaxBacklog is how many unsent messages each [Outbox] loop, or each connection of package pipeline, holds for a peer that
+	// is slow. Zero means 4,096. Beyond it the backlog is dropped, so the peer misses the writes that have succeeded without
+	// it, but none that is parked or settling.
+	//
+	// A backlog includes messages of requests that have ended, which Capacity does not count. A peer that resumes gets them
+	// before any new one. So keep MaxBacklog above your largest burst but, unless you set the MaxQueueTime of package
+	// pipeline, well below what a peer can work off within a timeout.
+	//
+	// MaxBacklog rejects no request, and does not count messages in the transport's buffers. So it is no protection against
+	// overload by itself: see docs/overload.md in the repository.
 	MaxBacklog int
 
 	// MaxBatchBytes bounds the sum of the sizes in a batch of [Outbox]: see [SizedMessage]. A larger message is rejected
@@ -87,7 +97,7 @@ type Options struct {
 	MaxBatchBytes int
 
 	// MaxBacklogBytes is MaxBacklog for the sum of the messages' sizes, except that a loop always has room for one
-	// message. Zero means 256 MiB. Keep it above the bytes in flight, or the slowest healthy peer misses writes.
+	// message. Zero means 256 MiB. Keep it above the bytes of your largest burst, or the slowest healthy peer misses writes.
 	MaxBacklogBytes int
 }
 
@@ -218,6 +228,10 @@ func SizedMessage(v any, bytes int) AddOption {
 // capacity, and keeps its key. It also settles when the list is closed, or once the duration within has passed since the Add.
 // Under [External] it settles at once. If you never sent to a member, nack on its behalf, as described at
 // [WaitingList.Peers].
+//
+// Choose a finite duration, near the timeout of the requests. The [Message] of a request that has failed is no longer sent,
+// so its entry can wait the whole duration for a healthy peer that never got it, and that delays [WaitingList.Shutdown].
+// Also, a slow peer that the quorum comes to need first works off the messages of all that is settling.
 //
 // f runs like a callback, after those of the entry, but possibly before a Wait has returned.
 func OnSettled(within time.Duration, f func(Tally)) AddOption {

@@ -445,6 +445,10 @@ func (l *WaitingList[K]) SetQuorum(key K, q Quorum) (found bool, err error) {
 //
 // A concurrent Add is either rejected or ended. Each list has to be told separately. To ride out a short outage
 // instead, reconnect and let [Outbox] resend.
+//
+// Entries that were waiting only for this peer end and settle, which frees their keys. So if your keys are the stream ids
+// of a connection, never call PeerDown while that connection stays open: a late response would count for the next request
+// with the same id.
 func (l *WaitingList[K]) PeerDown(peer PeerID, reason error) (ended int) {
 	reason = orNoReason(reason)
 	l.setDown(peer, reason)

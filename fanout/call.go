@@ -49,7 +49,7 @@ type Options[P comparable, T any] struct {
 	//
 	// Give ctx a deadline if you can, so that the call knows how much time it has for hedges. A caller that cancels ctx
 	// instead must wait just as long, and at least 2 seconds. If peers responded slowly during the outage, that caller must
-	// also wait 10 times as long as those responses took.
+	// also wait 10 times as long as those responses took, however long ago that was.
 	//
 	// If Hedge is set too, it is the delay until the group has learned one, and it must not be Forever. Adaptive follows the
 	// group's Clock, and uses no randomness or background work. It forgets peers that calls no longer name.
@@ -63,7 +63,7 @@ type Options[P comparable, T any] struct {
 	// takes the zones in the order of their first peers, and calls only as many peers of each as it needs.
 	//
 	// A hedge calls the next peer, or the next whole zone. If the quorum has several parts, as a joint quorum does, it does
-	// so for each part that is still waiting.
+	// so for each part that is still waiting. Interleave the peers of those parts, so that the call starts with few.
 	//
 	// The call does not wait for the delay if a peer fails, or if the peers that it has called can no longer meet the quorum,
 	// as after a disagreement. Once a zone has failed, its other peers are called only if the quorum is lost.
@@ -79,6 +79,8 @@ type Options[P comparable, T any] struct {
 	// A call that lingers cannot fail: the end of ctx, the Timeout, Close or a [waitlist.Fatal] error only ends the wait. In
 	// the group's list it has ended already, and is Settling. A lost quorum still fails at once, and CancelUnused leaves a
 	// failed zone running. Linger may be [waitlist.Forever], and cannot be combined with Hedge or Adaptive.
+	//
+	// Keep Linger short, since neither Capacity nor MaxStragglers counts a call while it lingers.
 	Linger time.Duration
 
 	// CancelUnused cancels an RPC when the call ends, its zone fails or its peer goes down. Set it for reads. The error that
@@ -87,6 +89,8 @@ type Options[P comparable, T any] struct {
 	//
 	// A zone is canceled once the errors of one class have failed it. What its other RPCs return is ignored. So with
 	// errors of mixed classes, the call may wait for the other zones before it fails.
+	//
+	// On HTTP/1.1, canceling an RPC closes its connection. So use CancelUnused with Adaptive, or over HTTP/2.
 	CancelUnused bool
 
 	// Classify sorts the errors of rpc into classes, such as 0 for outages and 1 for conflicts. If one class alone defeats

@@ -49,7 +49,7 @@ type Config struct {
 
 	// Go, if set, starts each RPC in place of the go statement, so that a worker pool can reuse stacks that have grown.
 	// It must call run once, on another goroutine, and must not block or panic: start a new goroutine if no worker is
-	// idle. It is called concurrently, with no lock held.
+	// idle. It is called concurrently, with no lock held. Set it if runtime.newstack is high in your profile.
 	Go func(run func())
 }
 
@@ -116,6 +116,9 @@ func NewWithRoster[P comparable](cfg Config, roster *waitlist.Roster[P]) *Group[
 //
 // In Stats, an ended call is Settling while it lingers or has stragglers, up to its Timeout. It is then Running until the last rpc
 // and Settled have returned.
+//
+// The list shows the quorum of a [Batch] or [Gather] as all of its peers. For a hedged Gather it shows who is awaited and who
+// has failed. Successes appear when the call is decided, or shortly before its Timeout.
 //
 // Shutdown rejects new calls, and waits for calls and their stragglers, each until its Timeout. Close, or the end of
 // Shutdown's context, ends the calls as [waitlist.EndClosed] and cancels all RPCs. Done is closed once every rpc and
