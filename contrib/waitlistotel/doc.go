@@ -38,10 +38,10 @@
 //	waitlist.peer.state                  gauge         peer, state  1 for its state, 0 for the others
 //	waitlist.peer.down                   gauge         peer         1 between PeerDown and PeerUp
 //	waitlist.peer.lag                    gauge         peer         indexes behind; absent if unknown
-//	waitlist.peer.lagging                gauge         peer         1 if it stays seconds behind
+//	waitlist.peer.lagging                gauge         peer         1 if it does not keep up
 //	waitlist.peer.successes              counter       peer         acks, and errors that blame the request (TrackPeers)
 //	waitlist.peer.failures               counter       peer         errors that blame the peer (TrackPeers)
-//	waitlist.peer.silent                 gauge         peer         1 if it does not respond (TrackPeers)
+//	waitlist.peer.silent                 gauge         peer         1 if it does not respond (TrackPeers or pipeline)
 //	waitlist.peer.canceled               counter       peer         RPCs canceled as unused (fanout, TrackPeers)
 //	waitlist.peer.rpc.time               counter, s    peer         time that its successes took (fanout, TrackPeers)
 //	waitlist.peer.stragglers             up-down       peer         RPCs that outlive their call (fanout, TrackPeers)

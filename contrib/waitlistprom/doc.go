@@ -38,10 +38,10 @@
 //	waitlist_peer_state                     gauge      peer, state  1 for its state, 0 for the others
 //	waitlist_peer_down                      gauge      peer         1 between PeerDown and PeerUp
 //	waitlist_peer_lag                       gauge      peer         indexes behind; absent if unknown
-//	waitlist_peer_lagging                   gauge      peer         1 if it stays seconds behind
+//	waitlist_peer_lagging                   gauge      peer         1 if it does not keep up
 //	waitlist_peer_successes_total           counter    peer         acks, and errors that blame the request (TrackPeers)
 //	waitlist_peer_failures_total            counter    peer         errors that blame the peer (TrackPeers)
-//	waitlist_peer_silent                    gauge      peer         1 if it does not respond (TrackPeers)
+//	waitlist_peer_silent                    gauge      peer         1 if it does not respond (TrackPeers or pipeline)
 //	waitlist_peer_canceled_total            counter    peer         RPCs canceled as unused (fanout, TrackPeers)
 //	waitlist_peer_rpc_time_seconds_total    counter    peer         time that its successes took (fanout, TrackPeers)
 //	waitlist_peer_stragglers                gauge      peer         RPCs that outlive their call (fanout, TrackPeers)

@@ -123,7 +123,7 @@ func TestNames_FollowTheConventions(t *testing.T) {
 func exported(t *testing.T) []string { return scrapeText(t, registry(t, busy(t))).names() }
 
 func TestNames_DocumentationListsExactlyWhatIsExported(t *testing.T) {
-	for _, file := range []string{"doc.go", "../../docs/operating.md"} {
+	for _, file := range []string{"doc.go", "../../docs/metrics.md"} {
 		source, err := os.ReadFile(file)
 		require.NoError(t, err)
 		require.Equal(t, exported(t), metricsIn(string(source)), file)

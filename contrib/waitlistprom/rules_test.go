@@ -189,7 +189,7 @@ func queries(t *testing.T, page string) (exprs []string) {
 func TestQueries_PromtoolParsesThoseOfDashboardAndDocs(t *testing.T) {
 	var rules strings.Builder
 	rules.WriteString("groups:\n- name: queries\n  rules:\n")
-	for i, expr := range append(readDashboard(t).expressions(), queries(t, "../../docs/operating.md")...) {
+	for i, expr := range append(readDashboard(t).expressions(), queries(t, "../../docs/metrics.md")...) {
 		fmt.Fprintf(&rules, "  - record: query%d\n    expr: %q\n", i, expr)
 	}
 	file := filepath.Join(t.TempDir(), "queries.yml")
