@@ -158,7 +158,7 @@ func TestReadThatIsRejectedAtItsWriteBackIsSafeToRetry(t *testing.T) {
 		startWrites(c.leader, 2*maxInFlight)
 		first := read()
 		assert.Empty(c, first, "rejected at its first request")
-		startWrites(c.leader, maxInFlight)
+		startWrites(c.leader, 3*maxInFlight/2) // over a window, so that some are still unsent when the read has its responses
 		assert.ErrorIs(c, <-first, waitlist.ErrFull)
 		time.Sleep(timeout)
 		assert.NoError(c, <-read())
