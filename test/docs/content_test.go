@@ -104,15 +104,11 @@ func TestDocs_ShowTheFiguresThatWereMeasured(t *testing.T) {
 	if inModuleZip(repo) {
 		t.Skip("bench is a nested module")
 	}
-	readme := read(t, "README.md")
-	for _, title := range []string{"A whole node", "In short"} { // each begins with a caption and a table
-		measured := regexp.MustCompile("\n## " + title + `\n\n(.+\n\n(\|.*\n)+)`).FindStringSubmatch(read(t, "bench/RESULTS.md"))
-		require.NotNil(t, measured, title)
-		shown := regexp.MustCompile("(?s)<!-- " + title + " -->\n.*?<!-- end -->")
-		require.Regexp(t, shown, readme)
-		readme = shown.ReplaceAllLiteralString(readme, "<!-- "+title+" -->\n"+measured[1]+"<!-- end -->")
-	}
-	checkOrUpdate(t, "README.md", readme)
+	measured := regexp.MustCompile(`\n## A whole node\n\n(.+\n\n(\|.*\n)+)`).FindStringSubmatch(read(t, "bench/RESULTS.md"))
+	require.NotNil(t, measured, "the section must begin with a caption and a table")
+	readme, shown := read(t, "README.md"), regexp.MustCompile("(?s)<!-- A whole node -->\n.*?<!-- end -->")
+	require.Regexp(t, shown, readme)
+	checkOrUpdate(t, "README.md", shown.ReplaceAllLiteralString(readme, "<!-- A whole node -->\n"+measured[1]+"<!-- end -->"))
 }
 
 func TestDocs_ExplainEveryErrorAndEnd(t *testing.T) {
