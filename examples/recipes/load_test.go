@@ -12,6 +12,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 const (
@@ -126,6 +127,9 @@ func checkOverload(t *testing.T, capacity float64, want shares, start func(*worl
 	t.Parallel()
 	for i, times := range []float64{1.1, 2, 10} {
 		t.Run(fmt.Sprint(times, " times"), func(t *testing.T) {
+			if quick.Run() && times != 2 {
+				t.Skip("it takes too many requests")
+			}
 			withoutFaults(t, func(w *world) {
 				l := &load{world: w, request: start(w)}
 				l.offer(times*capacity, time.Duration(float64(timeout)/(times-1))) // until an unbounded queue would be too long
