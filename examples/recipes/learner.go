@@ -78,7 +78,8 @@ func (t *term) remove(peer waitlist.PeerID) error {
 	return t.changeLocked(func(c config) { delete(c, peer) })
 }
 
-// changeLocked changes one member at a time, so that every old majority overlaps every new one.
+// changeLocked changes one member at a time, and only after the previous change and the term's first entry have
+// committed, so that every old majority overlaps every new one.
 func (t *term) changeLocked(change func(config)) error {
 	if t.ended || t.config[t.self] == 0 {
 		return errNotLeader

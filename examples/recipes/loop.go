@@ -10,11 +10,13 @@ import (
 // leaderLoop is a term whose state belongs to one goroutine. It reports an index as committed only when a quorum holds
 // it and an entry of this term. It parks no request, so its lists have no callback or timer. Its voters are fixed.
 // It needs the same elections, log matching and acks as term, and heartbeats that every voter acks, the leader included.
+// Send those even when idle, or it steps down.
+//
 // Under overload it behaves as term does, and its capacity is chosen in the same way.
 type leaderLoop struct {
 	term      uint64
 	voters    waitlist.Quorum
-	capacity  uint64 // bounds the uncommitted entries
+	capacity  uint64 // bounds the uncommitted entries; a list's Capacity would count only parked requests
 	proposals <-chan string
 	acks      <-chan ack
 	enqueue   func(entry)          // hands an entry to the log writer; must not block, since that writer sends acks

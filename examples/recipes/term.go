@@ -64,7 +64,8 @@ type ack struct {
 // latest config in that log.
 //
 // capacity bounds the uncommitted proposals. Make it about a tenth of what the slowest needed voter stores within a
-// client's deadline, and several times what commits in a round trip.
+// client's deadline, and several times what commits in a round trip. An entry must commit even if its client has left,
+// so with too many of them the log commits at full speed while every client times out.
 func beginTerm(self waitlist.PeerID, number, committed, last uint64, c config, capacity int, enqueue func(entry)) (*term, error) {
 	t := &term{self: self, number: number, first: last + 1, last: last, configIndex: last + 1, enqueue: enqueue}
 	t.commits = waitlist.NewWatermarkList(committed, waitlist.Options{
@@ -91,7 +92,10 @@ func (t *term) appendLocked(e entry) {
 }
 
 // propose calls reply exactly once, unless it returns an error. Then the command is not in the log. Successes are
-// reported in the order of the log. reply must not block.
+// reported in the order of the log. An error that matches waitlist.ErrFull means overload: retry after a delay.
+//
+// reply must not block, since the capacity does not bound the executor's queue. It may propose again. Without the
+// executor that would deadlock, because SetQuorum would run it under mu.
 func (t *term) propose(command string, reply func(index uint64, err error)) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -137,6 +141,10 @@ func (t *term) startRound() (round uint64, leading bool) {
 // stepDown ends the term, and may be called repeatedly. Once it has returned, nothing more is enqueued, and every reply
 // has returned. Call it, and drain the log writer, before the node accepts another leader's entries. Do not call it
 // from a reply, or under a lock that a reply takes.
+//
+// If your list outlives the term, park the term's requests with InSession, and call Session.End instead. Done then stays
+// open, so wait for a sync.WaitGroup of the callbacks. Add to it in propose, under mu and after the check of ended. An
+// entry with OnSettled still settles after its session has ended, so put the term in each message.
 func (t *term) stepDown() {
 	t.mu.Lock() // waits for a proposal that is between Add and enqueue
 	t.ended = true
