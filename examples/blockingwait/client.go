@@ -22,7 +22,9 @@ var (
 	errUnavailable = errors.New("not known whether there is a value")
 )
 
-// A client lets many callers wait for Redis keys over a few Pub/Sub connections.
+// A client lets many callers wait for Redis keys over a few Pub/Sub connections. If one is lost, its callers read again
+// on another, and dials back off. A caller reads from the server that sends its notifications, or replication lag could
+// hide a value.
 type client struct {
 	discovery *redisclient.Discovery
 	heartbeat time.Duration

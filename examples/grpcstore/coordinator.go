@@ -11,6 +11,8 @@ import (
 )
 
 // A coordinator reads and writes each key in a majority of the zones.
+//
+// The store has only one. Several must never issue the same version, or the replicas of a key would disagree forever.
 type coordinator struct {
 	pb.UnimplementedStoreServer
 	groups
@@ -18,7 +20,7 @@ type coordinator struct {
 	versions versions
 }
 
-// Get reads two zones, and the third if one of them fails or is slow.
+// Get reads two zones, and the third if one of them fails or is slow. It returns their newest entry.
 func (c *coordinator) Get(ctx context.Context, req *pb.GetRequest) (*pb.Entry, error) {
 	ring, release := c.topology.acquire()
 	defer release()

@@ -10,7 +10,11 @@ import (
 	pb "github.com/waitlist-go/waitlist/examples/grpcstore/storepb"
 )
 
-// A node keeps the newest version of each key, so writes may arrive late or twice.
+// A node keeps the newest version of each key, so writes may arrive late or twice. To delete a key, you would
+// have to write a tombstone, or repair would bring it back.
+//
+// A node that restarts is empty, yet would count toward quorums, and nothing refills it but reads. Two such restarts hide
+// keys, however far apart they are. So replace a dead node by one at a new address, before the next one restarts.
 type node struct {
 	pb.UnimplementedReplicaServer
 

@@ -12,7 +12,8 @@ import (
 	pb "github.com/waitlist-go/waitlist/examples/grpcstore/storepb"
 )
 
-// A peer is the coordinator's client for one node, and the writes that the node has missed.
+// A peer is the coordinator's client for one node, and the writes that the node has missed. A node is known by its
+// *peer, so two of them for one server would count one copy twice.
 type peer struct {
 	pb.ReplicaClient
 	name  string

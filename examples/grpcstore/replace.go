@@ -12,6 +12,10 @@ import (
 
 // replace moves the keys of old, which may be dead, to a new node in its zone. If it fails, the ring is as before.
 // Requests continue meanwhile, and every acknowledged write stays in two zones.
+//
+// The new node first joins the old one as a replica of its keys. Once the requests that use the previous ring have ended,
+// those keys are copied to it, and then the old node leaves the ring. With several coordinators, the copy must wait for
+// those requests on all of them.
 func (c *coordinator) replace(ctx context.Context, old, fresh *peer) error {
 	c.topology.changing.Lock()
 	defer c.topology.changing.Unlock()

@@ -12,6 +12,9 @@ import (
 const zonesPerKey = 3
 
 // A ring is an immutable consistent hash ring, sorted by hash.
+//
+// A new node takes over its predecessor's tokens, so newRing of the current members gives another ring, in which some
+// keys are not found. To restart a coordinator, store each token's hash and owner, and load them.
 type ring []token
 
 type token struct {

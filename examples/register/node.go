@@ -94,7 +94,7 @@ func (n *node) Write(value string, reply func(error)) {
 
 // Read calls reply as Write does. It asks a majority for its newest row, and then writes that back, so that no later read
 // finds an older one. Either request can be rejected, so waitlist.ErrNotParked does not mean that nothing was sent. A read
-// is safe to retry after any error.
+// is safe to retry after any error. Under heavy overload, most of the work on reads is wasted by rejections of the second.
 func (n *node) Read(reply func(string, error)) {
 	n.request(n.leading.Load(), row{}, func(newest row, err error) {
 		if err != nil {
@@ -163,6 +163,9 @@ func (n *node) Serve(conn net.Conn) {
 
 // Replicate keeps a connection to a peer, and sends it the requests. It returns when ctx ends, or when the node has shut
 // down and the peer has caught up or timed out.
+//
+// A peer that comes back is dialed within about a second, and a connection that stalls is replaced after 10 seconds. Until
+// then, that peer counts as unreachable.
 func (n *node) Replicate(ctx context.Context, peer string, dial func(context.Context) (net.Conn, error)) error {
 	id := n.peers.ID(peer)
 	return pipeline.Run(ctx, n.list, id, func(ctx context.Context) (pipeline.Conn[message], error) {

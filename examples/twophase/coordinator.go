@@ -59,6 +59,9 @@ func newCoordinator(log *txlog.Log, banks []bank.Database, probe failpoint.Probe
 }
 
 // begin starts a transfer. done is called exactly once and must not block.
+//
+// Only a commit stores the idempotency key, so an attempt that arrives after a final abort is a new transfer. Here a pipe
+// keeps attempts in order. If your transport can reorder them, store final aborts too.
 func (c *coordinator) begin(t bank.Transfer, done func(bank.Result)) {
 	if err := t.Validate(len(c.participants)); err != nil {
 		done(bank.Abort(bank.ReasonBad, err))

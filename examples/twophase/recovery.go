@@ -63,6 +63,9 @@ func (c *coordinator) recover(ctx context.Context, keep string) error {
 
 // finishOrphans finishes this log's prepared transactions that are not in flight: it commits those with a commit
 // record and rolls back the rest. The first and last calls also fence all connections not named keep.
+//
+// If your participants ask for a decision, follow the same rule: reply "aborted" only for a transaction that is neither
+// in flight nor in the log, and not during shutdown.
 func (c *coordinator) finishOrphans(ctx context.Context, p *participant, lazy *bank.LazyConn, keep string, inFlight func(id string) bool) error {
 	conn, err := lazy.Get(ctx)
 	if err != nil {

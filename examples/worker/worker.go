@@ -33,6 +33,9 @@ func newTerm(w *worker, l *lease) *term {
 }
 
 // serve processes jobs until ctx ends or the lease is lost. Then it hands over the unfinished jobs and the lease.
+//
+// Shutdown aborts a job's entry, but does not stop its work. If that work must not overlap with the next holder's, cancel
+// it and wait for it before you release the lease.
 func (t *term) serve(ctx context.Context) {
 	pulling, stopPulling := context.WithCancel(ctx)
 	var puller sync.WaitGroup

@@ -10,6 +10,8 @@ import (
 )
 
 // Hints stores the writes that replicas have missed: only the newest per replica and key, which bounds its size.
+//
+// A replica is known here by its name alone, so its address and its position among the flags may change.
 type Hints struct {
 	Mu        sync.Mutex
 	Journal   *journal[hintRecord]       // guarded by mu

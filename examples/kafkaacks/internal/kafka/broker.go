@@ -86,6 +86,10 @@ func (b *Broker) Address() string { return b.listener.Addr().String() }
 
 // host opens a partition's log, if this broker is one of its replicas. A leader must have the offsets below
 // replicated, which a follower has, or it would reuse them for other records.
+//
+// Logs are compared only by length. After a restart of the whole cluster, a leader that has lost records does start if
+// all followers that have them are down. It then rejects their fetches, but only until its next restart. A restarted
+// leader detects that a follower has lost records only if that log ends below the checkpoint.
 func (b *Broker) host(name storage.TopicPartition, a Assignment, replicated int64) error {
 	if !slices.Contains(a.replicas, b.ID) {
 		return nil

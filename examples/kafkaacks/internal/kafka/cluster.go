@@ -46,7 +46,8 @@ type ISRChange struct {
 	Released      int // requests released by the change
 }
 
-// Assignment lists a partition's replicas. The first is its permanent leader.
+// Assignment lists a partition's replicas. The first is its permanent leader. Elections would need leader epochs, so
+// that followers can truncate what the new leader lacks.
 type Assignment struct {
 	replicas []int32
 	ISR      []int32 // sorted

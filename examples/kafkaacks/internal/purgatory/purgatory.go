@@ -99,7 +99,8 @@ func (p *Partition) ExpandISR(isr []int32, id int32, offset int64) error {
 }
 
 // ShrinkISR sets a smaller ISR and returns how many requests that released. Publish the new ISR first, or records
-// would be acknowledged without a replica that the cluster still considers in sync.
+// would be acknowledged without a replica that the cluster still considers in sync. With a real controller, wait until
+// it has recorded the smaller ISR, or an election may lose acknowledged records.
 func (p *Partition) ShrinkISR(isr []int32) (released int) {
 	released, _ = p.Committed.SetQuorum(all(isr), nil)
 	return released

@@ -19,6 +19,9 @@ var ErrTaken = errors.New("another worker holds the lease")
 // It is not safe for concurrent use.
 //
 // A paused process may act after its lease has expired, so correctness rests on Queue.Apply.
+//
+// The NATS server grants the lease and stores it, so it outlives the worker. A server of your own must not grant a lease
+// again after it shuts down or restarts, until the last one has expired.
 type Lease struct {
 	bucket   jetstream.KeyValue
 	TTL      time.Duration

@@ -17,6 +17,7 @@ import (
 )
 
 // Job is the payload of a message. Its effect is applied once per ID, however often it is delivered.
+// An ID is any non-empty UTF-8 string.
 type Job struct {
 	ID    string
 	Takes time.Duration
