@@ -38,4 +38,7 @@ func (q *queueTimer) tick(last sendq.Seq) (due sendq.Seq) {
 	return q.last[q.ticks]
 }
 
+// halfDue returns the number of the latest message that has reached half of the limit, or 0.
+func (q *queueTimer) halfDue() sendq.Seq { return q.last[(q.ticks+1)/2] }
+
 func divideUp(a, b time.Duration) time.Duration { return (a-1)/b + 1 }

@@ -48,7 +48,7 @@ func (c *connection[M]) serve() (how ending) {
 	others.Go(func() {
 		defer c.conn.Close()
 		c.end(c.watch(observer))
-		how = observer.closed(c.window.traffic(), context.Cause(c.ctx)) // first, since Close may be slow
+		how = observer.closed(c.window.traffic(), c.outbox.Backlog(), context.Cause(c.ctx)) // first, since Close may be slow
 	})
 	c.end(c.send())
 	others.Wait()
@@ -133,9 +133,9 @@ func (c *connection[M]) watch(observer *observer) error {
 				return fmt.Errorf("%w for %v", errStalled, timeout)
 			}
 		case <-queueTicks:
-			if c.outbox.Shed(queue.tick(c.outbox.Backlog().Last)) {
-				observer.behind = true
-			}
+			backlog := c.outbox.Backlog()
+			behind := c.outbox.Shed(queue.tick(backlog.Last))
+			observer.recent = observer.recent.or(lagSigns{behind: behind, queuing: backlog.Reaches(queue.halfDue())})
 		case <-checks:
 			observer.check(c.ctx, c.window.traffic(), c.outbox.Backlog())
 		case <-listDone:

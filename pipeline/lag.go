@@ -19,17 +19,22 @@ type lagDetector struct {
 	dropped uint64 // at the previous tick
 }
 
-// lagSigns is what a lagDetector has found at one tick.
+// lagSigns is what was found during one checkInterval.
 type lagSigns struct {
+	behind  bool // a message has waited for MaxQueueTime
 	overdue bool // a message is overdue
-	dropped bool // the backlog has lost messages since the previous tick
-	queuing bool // a message has waited to be sent since the previous tick
+	dropped bool // the backlog has lost messages
+	queuing bool // a message has waited to be sent for the whole interval, or for half of MaxQueueTime
+}
+
+func (s lagSigns) or(t lagSigns) lagSigns {
+	return lagSigns{s.behind || t.behind, s.overdue || t.overdue, s.dropped || t.dropped, s.queuing || t.queuing}
 }
 
 func (d *lagDetector) tick(t traffic, b sendq.Backlog) lagSigns {
 	d.sent.push(t.sent)
 	d.added.push(b.Last)
-	unsentFor := func(ticks int) bool { return b.Oldest != 0 && b.Oldest <= d.added[ticks] }
+	unsentFor := func(ticks int) bool { return b.Reaches(d.added[ticks]) }
 	signs := lagSigns{
 		overdue: t.answered < d.sent[overdueTicks] || unsentFor(overdueTicks),
 		dropped: b.Dropped > d.dropped,

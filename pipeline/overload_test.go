@@ -278,6 +278,21 @@ func TestBehind_RejectsOnlyWhatTheOthersCannotServe(t *testing.T) {
 	})
 }
 
+func TestBehind_PeerWhoseRunHasReturnedHelpsAgain(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		const other waitlist.PeerID = 2
+		ctx, cancel := context.WithCancel(b.Context())
+		dead := &bench{T: b.T, list: b.list}
+		dead.onDial(hang)
+		go func() { _ = pipeline.Run(ctx, b.list, other, dead.dial, shedding) }()
+		b.fallBehind()
+		require.Error(b, b.try(waitlist.Majority(1, other, peer)))
+		cancel()
+		synctest.Wait()
+		assert.NoError(b, b.try(waitlist.Majority(1, other, peer)))
+	})
+}
+
 func TestBehind_OnlyIfAllOfAPeersConnectionsAre(t *testing.T) {
 	inBubble(t, waitlist.Options{}, func(b *bench) {
 		b.fallBehind()

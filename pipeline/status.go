@@ -32,14 +32,21 @@ var (
 	errFirstDial = errors.New("the first dial has not returned")
 )
 
+// doubtLasts is how long a peer stays in doubt without new evidence, so that an idle list does not report it forever.
+const doubtLasts = 2 * time.Minute
+
 // status keeps the list's record of a Run up to date. Its calls do not overlap.
+//
+// A connection that lasts and owes nothing normally counts as working. But the host of a frozen peer still accepts
+// connections, and so does a proxy in front of a dead one. So a peer that has left messages unanswered is in doubt, and
+// must then deliver a frame. One connection that breaks at the wrong moment is not enough for that.
 type status struct {
 	link.Status
 	link *link.Link
 
-	// Since a connection last worked.
-	failures int
-	stalled  bool // so the next connection must deliver a frame, since the host of a frozen peer still accepts connections
+	failures  int       // since a connection last worked
+	fruitless int       // connections that owed responses and got none, since the peer was last heard
+	doubted   time.Time // when it last gave cause for doubt, since then
 }
 
 func newStatus(links *link.Table, peer waitlist.PeerID) *status {
@@ -49,22 +56,32 @@ func newStatus(links *link.Table, peer waitlist.PeerID) *status {
 
 func (s *status) publish() { s.link.SetStatus(s.Status) }
 
+func (s *status) inDoubt(now time.Time) bool { return now.Sub(s.doubted) < doubtLasts }
+
 // opened records a new connection. One reconnect is no fault, but after more the connection must first show that it works.
-func (s *status) opened() {
-	if s.Open = true; s.failures <= 1 && !s.stalled {
+func (s *status) opened(now time.Time) {
+	if s.Open = true; s.failures <= 1 && !s.inDoubt(now) {
 		s.Fault = nil
 	}
 	s.publish()
 }
 
-// worked records that the connection works. The caller publishes that.
-func (s *status) worked(now time.Time) {
-	s.Worked, s.Fault, s.failures, s.stalled = now, nil, 0, false
-}
+// heard records that the peer is alive.
+func (s *status) heard() { s.fruitless, s.doubted = 0, time.Time{} }
 
-// failed records the end of a dial or a connection.
-func (s *status) failed(cause error, stalled bool) {
-	s.Open, s.Fault = false, cause
-	s.failures, s.stalled = s.failures+1, s.stalled || stalled
+// worked records that the connection works. The caller publishes that.
+func (s *status) worked(now time.Time) { s.Worked, s.Fault, s.failures = now, nil, 0 }
+
+// failed records the end of a dial, or of a connection with that traffic.
+func (s *status) failed(now time.Time, cause error, t traffic, stalled bool) {
+	s.Open, s.Fault, s.Failed = false, cause, now
+	s.failures++
+	fruitless := t.owing() && t.answered == 0
+	if fruitless {
+		s.fruitless++
+	}
+	if stalled || fruitless && s.fruitless > 1 {
+		s.doubted = now
+	}
 	s.publish()
 }

@@ -132,6 +132,13 @@ func TestPage_FrozenPeerStaysSilentUntilItResponds(t *testing.T) {
 	}
 }
 
+func TestPage_FrozenPeerThatIsBehindIsSilentWithinSeconds(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.fallBehind()
+		assert.Equal(b, []string{"ok", "silent"}, b.statesFor(4*time.Second))
+	})
+}
+
 func TestPage_PeerThatMissesItsReadDeadlinesIsSilent(t *testing.T) {
 	inBubble(t, waitlist.Options{}, func(b *bench) {
 		b.start(pipeline.Options{})
@@ -189,6 +196,93 @@ func TestPage_HandlerThatHangsBehindHeartbeatsStaysSilent(t *testing.T) {
 	})
 }
 
+func TestPage_HandlerThatHangsWithAFullWindowStaysSilent(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.start(pipeline.Options{MaxInFlight: 5})
+		key := 0
+		second := func() {
+			key++
+			b.add(key)
+			b.list.Complete(key, nil)
+			select {
+			case b.conn().frames <- frame{}:
+			case <-b.conn().closed:
+			}
+			sleep(time.Second)
+		}
+		states(b.T, b.list, peer, 20, second)
+		assert.Equal(b, []string{"silent"}, states(b.T, b.list, peer, 200, second))
+	})
+}
+
+func TestPage_StallIsForgottenOnAnIdleList(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.start(pipeline.Options{})
+		b.add(1)
+		b.list.Complete(1, nil)
+		assert.Equal(b, []string{"ok", "silent"}, b.statesFor(time.Minute))
+		sleep(2 * time.Minute)
+		assert.Equal(b, "ok: connected", b.state())
+	})
+}
+
+func TestPage_ReplicaInACrashLoopIsSilent(t *testing.T) {
+	inCluster(t, waitlist.Options{TrackPeers: true}, pipeline.Options{}, replicasOf(1000, 1000, 1000), func(c *cluster, replicas []*replica) {
+		seconds := 0
+		second := func() {
+			seconds++
+			replicas[2].setDead(seconds%4 != 0)
+			c.offer(100, time.Second)
+		}
+		states(t, c.list, 3, 20, second)
+		assert.Contains(t, states(t, c.list, 3, 20, second), "silent")
+	})
+}
+
+func TestPage_EachSignOfLagCountsAlone(t *testing.T) {
+	const slow, misses = "lagging: does not keep up, but is still sent every write", "lagging: does not keep up, and misses the writes that succeed without it"
+	trickle := func(b *bench, opts pipeline.Options, messages int) {
+		for key := range messages {
+			b.add(key)
+		}
+		b.start(opts)
+		for key := range messages - 1 {
+			sleep(time.Second)
+			b.conn().ack(key)
+		}
+		sleep(time.Second)
+	}
+	for name, c := range map[string]struct {
+		play func(*bench)
+		want string
+	}{
+		"behind with nothing to drop": {func(b *bench) { trickle(b, shedding, 4) }, slow},
+		"a long wait for room":        {func(b *bench) { trickle(b, pipeline.Options{MaxInFlight: 1}, 12) }, slow},
+		"a long pause after that": {func(b *bench) {
+			trickle(b, pipeline.Options{MaxInFlight: 1, Timeout: time.Hour}, 12)
+			sleep(15 * time.Second)
+		}, slow},
+		"a reconnect after that": {func(b *bench) {
+			trickle(b, pipeline.Options{MaxInFlight: 1}, 12)
+			b.conn().fail(errReset)
+			sleep(2 * time.Second)
+		}, misses},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, waitlist.Options{}, func(b *bench) {
+				c.play(b)
+				assert.Equal(b, c.want, b.state())
+			})
+		})
+	}
+}
+
+func TestPage_ReplicaThatIsBarelyTooSlowDoesNotFlicker(t *testing.T) {
+	inCluster(t, waitlist.Options{}, pipeline.Options{MaxInFlight: 10, MaxQueueTime: time.Second}, replicasOf(1000, 1000, 98), func(c *cluster, _ []*replica) {
+		assert.Equal(t, []string{"ok", "lagging"}, states(t, c.list, 3, 160, func() { c.offer(100, time.Second) }))
+	})
+}
+
 func TestPage_SlowReplicaIsLaggingWithoutFlicker(t *testing.T) {
 	const load, slow = 100, 3
 	for _, speed := range []int{87, 40} {
@@ -233,7 +327,60 @@ func TestLog_BurstThatAPeerMissesHasOneLine(t *testing.T) {
 		b.conn().ack(0)
 		assert.Equal(b, []string{"ok", "lagging", "ok"}, b.statesFor(time.Minute))
 		assert.Equal(b, []string{`level=WARN msg="pipeline: peer is lagging, and misses the writes that succeed without it" list="" peer=7`}, b.log.take())
+
+		b.add(100)
+		sleep(9 * time.Second)
+		b.conn().ack(100)
+		sleep(time.Second)
+		assert.Contains(b, b.state(), "still sent every write", "that loss is long past")
 	})
+}
+
+func TestLog_BacklogThatIsLostAtShutdownHasALine(t *testing.T) {
+	inBubble(t, waitlist.Options{MaxBacklog: 2}, func(b *bench) {
+		b.start(pipeline.Options{MaxInFlight: 1})
+		for key := range 5 {
+			b.add(key)
+			b.list.Complete(key, nil)
+		}
+		b.list.Close()
+		b.conn().ack(0)
+		require.True(b, b.hasReturned())
+		assert.Regexp(b, "misses the writes", b.log.take())
+	})
+}
+
+func TestLog_DeadPeerBehindAProxyDoesNotRecoverBetweenWrites(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.onDial(hangsUpAfter(b, 1500*time.Millisecond))
+		b.start(pipeline.Options{})
+		key := 0
+		write := func() {
+			key++
+			b.add(key)
+			b.list.Complete(key, nil)
+			sleep(3 * time.Second)
+		}
+		states(b.T, b.list, peer, 10, write)
+		b.log.take()
+		assert.Equal(b, []string{"silent"}, states(b.T, b.list, peer, 20, write))
+		assert.InDelta(b, 6, len(b.log.take()), 1)
+		b.cancel(nil)
+		sleep(2 * time.Second)
+	})
+}
+
+// hangsUpAfter decides dials as a proxy does whose peer is dead.
+func hangsUpAfter(b *bench, d time.Duration) func(context.Context) error {
+	return func(ctx context.Context) error {
+		time.AfterFunc(d, func() {
+			select {
+			case b.latest().frames <- frame{err: io.EOF}:
+			case <-ctx.Done():
+			}
+		})
+		return nil
+	}
 }
 
 func TestLog_DeadPeerBehindAProxyNeverRecovers(t *testing.T) {
@@ -246,15 +393,7 @@ func TestLog_DeadPeerBehindAProxyNeverRecovers(t *testing.T) {
 				if b.closeTakes.Store(int64(c.closeTakes)); c.closeTakes == 0 {
 					b.add(1)
 				}
-				b.onDial(func(ctx context.Context) error {
-					time.AfterFunc(c.lives, func() {
-						select {
-						case b.latest().frames <- frame{err: io.EOF}:
-						case <-ctx.Done():
-						}
-					})
-					return nil
-				})
+				b.onDial(hangsUpAfter(b, c.lives))
 				b.start(pipeline.Options{})
 				assert.Equal(b, []string{"ok", "silent"}, b.statesFor(time.Minute))
 				lines := b.log.take()
@@ -286,4 +425,15 @@ func TestLog_IdleCloseIsNoWarning(t *testing.T) {
 			assert.Len(b, b.log.take(), 1, "it owed a response")
 		})
 	}
+}
+
+func TestLog_ResetOfABusyConnectionIsAWarning(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.start(pipeline.Options{})
+		sleep(time.Hour)
+		b.add(1)
+		b.conn().ack(1)
+		b.conn().fail(errReset)
+		assert.Regexp(b, "level=WARN", b.log.take())
+	})
 }

@@ -16,6 +16,7 @@ type Status struct {
 	Fault error // why there is no working connection, or nil; never nil unless Open
 
 	Worked    time.Time // when a connection last worked, or else the start of the Run
+	Failed    time.Time // when a dial or a connection last failed
 	Responded time.Time // when the peer last responded to a message, or was found to have responded to all
 	Lagged    time.Time // when it last failed to keep up, although it was alive
 
@@ -25,8 +26,11 @@ type Status struct {
 // Silent reports whether the peer has been without a working connection for long enough to matter.
 func (s Status) Silent(now time.Time) bool { return s.Fault != nil && now.Sub(s.Worked) >= silentAfter }
 
-// Responds reports whether the peer is responding to the messages that it is sent.
-func (s Status) Responds(now time.Time) bool { return now.Sub(s.Responded) < lately }
+// Responds reports whether the peer is responding to the messages that it is sent, and is sent all that it can take. One that
+// keeps losing its connection is not, unless it is lagging anyway.
+func (s Status) Responds(now time.Time) bool {
+	return now.Sub(s.Responded) < lately && (now.Sub(s.Failed) >= lately || s.Lagging(now))
+}
 
 // Lagging reports whether the peer has lately failed to keep up.
 func (s Status) Lagging(now time.Time) bool { return now.Sub(s.Lagged) < lately }

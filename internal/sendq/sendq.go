@@ -148,6 +148,9 @@ type Backlog struct {
 	Dropped uint64 // how many messages the queue has not kept, since it was opened
 }
 
+// Reaches reports whether the backlog goes back as far as seq.
+func (b Backlog) Reaches(seq Seq) bool { return b.Oldest != 0 && b.Oldest <= seq }
+
 // Backlog describes the queue. A gap counts as messages, since only the reader finds out whether any are left in it.
 func (q *Queue) Backlog() Backlog {
 	q.all.mu.Lock()
