@@ -89,7 +89,8 @@ func newGRPCServer(maxConnectionAge time.Duration, opts ...grpc.ServerOption) *g
 	}, opts...)...)
 }
 
-// stopGRPC returns when all handlers have. The clients of these recipes leave at once, and any other is cut off after grace.
+// stopGRPC returns when all handlers have. The clients of these recipes leave at once unless they are frozen. Any that
+// stays is cut off after grace.
 func stopGRPC(server *grpc.Server, grace time.Duration) {
 	cutOff := time.AfterFunc(grace, server.Stop)
 	defer cutOff.Stop()

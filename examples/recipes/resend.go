@@ -50,7 +50,8 @@ func writeWithResend(ctx context.Context, writes *waitlist.WaitingList[uint64], 
 }
 
 // lossDetector tells a message that is lost from one that waits at a slow peer, as TCP does: it is lost if the peer has
-// acked a later one. Without such an ack, a peer gets only an occasional resend, as a probe.
+// acked a later one. Without such an ack, a peer gets only one resend in each minResendDelay, as a probe. So a large burst
+// that suffers heavy loss, with no write after it, recovers slowly.
 type lossDetector struct {
 	mu     sync.Mutex
 	acked  map[waitlist.PeerID]time.Time // when the latest write that the peer has acked was first sent

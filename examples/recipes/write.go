@@ -33,7 +33,7 @@ type node struct {
 // peer can answer, divided by the number of nodes that write to it.
 //
 // Check that the resulting MaxInFlight is below what a peer will queue, and several times the number of writes that you
-// make during one round trip to the farthest peer.
+// make during one round trip to the farthest peer. Add a Name and a PeerName to the list's options, for errors and logs.
 func newNode(quorum waitlist.Quorum, timeout time.Duration, peerRate int) *node {
 	perTimeout := max(10, int(float64(peerRate)*timeout.Seconds()))
 	n := &node{
