@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"runtime"
 	"sync"
@@ -22,6 +23,7 @@ import (
 type nodeShape struct {
 	writers, frozen int
 	timeout         time.Duration
+	throttle        func(replica int, conn net.Conn) net.Conn // wraps a replica's end; may be nil
 }
 
 // backlog is the default of MaxBacklog, or room for twice what is in flight.
@@ -35,34 +37,52 @@ type startNode func(ctx context.Context, tasks *sync.WaitGroup, conns []*wire.Co
 var nodes = []struct {
 	name  string
 	start startNode
-}{{"waitlist", pipelineNode}, {"plain", handWrittenNode(false)}, {"yielding", handWrittenNode(true)}}
+}{
+	{"waitlist", pipelineNode(pipeline.Options{})},
+	{"window1024", pipelineNode(pipeline.Options{MaxInFlight: 1024, MaxQueueTime: time.Second})},
+	{"window256", pipelineNode(pipeline.Options{MaxInFlight: 256, MaxQueueTime: time.Second})},
+	{"plain", handWrittenNode(false)},
+	{"yielding", handWrittenNode(true)},
+}
 
-func pipelineNode(ctx context.Context, tasks *sync.WaitGroup, conns []*wire.Conn, s nodeShape) writeFunc {
-	l := waitlist.New[uint64](waitlist.Options{Timeout: s.timeout, MaxBacklog: s.backlog()})
-	for i, conn := range conns {
-		peer := waitlist.PeerID(i)
-		dial := func(context.Context) (pipeline.Conn[wire.Write], error) {
-			return pipeline.Conn[wire.Write]{
-				Send: func(batch []wire.Write) error {
-					for _, w := range batch {
-						conn.Buffer(w)
-					}
-					return conn.Flush()
-				},
-				Recv: func() (int, error) {
-					ids, err := conn.Responses()
-					l.AckBatch(ids, peer)
-					return len(ids), err
-				},
-				Close: conn.Close,
-			}, nil
+func pipelineNode(opts pipeline.Options) startNode {
+	opts.Timeout, opts.Logger = time.Hour, slog.New(slog.DiscardHandler)
+	return func(ctx context.Context, tasks *sync.WaitGroup, conns []*wire.Conn, s nodeShape) writeFunc {
+		l := waitlist.New[uint64](waitlist.Options{Timeout: s.timeout, MaxBacklog: s.backlog()})
+		for i, conn := range conns {
+			peer := waitlist.PeerID(i)
+			tasks.Go(func() { _ = pipeline.Run(ctx, l, peer, dialOnce(l, peer, conn), opts) })
 		}
-		tasks.Go(func() { _ = pipeline.Run(ctx, l, peer, dial, pipeline.Options{Timeout: time.Hour}) })
+		majority := waitlist.Majority(0, 1, 2)
+		return func(ctx context.Context, w wire.Write) error {
+			_, err := l.Wait(ctx, w.ID, majority, nil, waitlist.SizedMessage(w, w.Size()))
+			return err
+		}
 	}
-	majority := waitlist.Majority(0, 1, 2)
-	return func(ctx context.Context, w wire.Write) error {
-		_, err := l.Wait(ctx, w.ID, majority, nil, waitlist.SizedMessage(w, w.Size()))
-		return err
+}
+
+// dialOnce returns a dial that yields conn, and then fails.
+func dialOnce(l *waitlist.WaitingList[uint64], peer waitlist.PeerID, conn *wire.Conn) func(context.Context) (pipeline.Conn[wire.Write], error) {
+	dialed := false
+	return func(context.Context) (pipeline.Conn[wire.Write], error) {
+		if dialed {
+			return pipeline.Conn[wire.Write]{}, net.ErrClosed
+		}
+		dialed = true
+		return pipeline.Conn[wire.Write]{
+			Send: func(batch []wire.Write) error {
+				for _, w := range batch {
+					conn.Buffer(w)
+				}
+				return conn.Flush()
+			},
+			Recv: func() (int, error) {
+				ids, err := conn.Responses()
+				l.AckBatch(ids, peer)
+				return len(ids), err
+			},
+			Close: conn.Close,
+		}, nil
 	}
 }
 
@@ -86,8 +106,12 @@ func (s nodeShape) start(tb testing.TB, start startNode) writeFunc {
 		far, err := listener.Accept()
 		require.NoError(tb, err)
 		tb.Cleanup(func() { far.Close() })
+		served := far
+		if s.throttle != nil {
+			served = s.throttle(replica, far)
+		}
 		if conns = append(conns, wire.NewConn(near)); replica >= s.frozen {
-			tasks.Go(func() { wire.Serve(far) })
+			tasks.Go(func() { wire.Serve(served) })
 		}
 	}
 	return start(tb.Context(), tasks, conns, s)

@@ -151,13 +151,17 @@ func (res results) renderRatios(headlines []headline) (string, error) {
 func (res results) renderNode(rows []row) (string, error) {
 	var text strings.Builder
 	fmt.Fprintf(&text, "Higher is faster. Measured on two cores (%s); medians of %s.\n\n", res.config["cpu"], res.config["run"])
-	text.WriteString("| Blocked writers | Writes per second | Against a hand-written node | Against one that also yields |\n|---|---:|---:|---:|\n")
+	text.WriteString("| Blocked writers | Writes per second | Against a hand-written node | Against one that also yields |")
+	text.WriteString(" With `MaxInFlight` 1,024 | With 256 |\n|---|---:|---:|---:|---:|---:|\n")
 	for _, r := range rows {
 		var cells string
-		for _, impl := range nodeBaselines {
+		for _, impl := range slices.Concat(nodeBaselines, nodeWindows) {
 			ratio, err := res.ratio(r, impl, library)
 			if err != nil {
 				return "", err
+			}
+			if slices.Contains(nodeWindows, impl) { // its speed is compared with the library's, and not the reverse
+				ratio = 1 / ratio
 			}
 			cells += fmt.Sprintf(" %s× |", twoDigits(ratio))
 		}

@@ -44,9 +44,11 @@ func TestRenderNode_ShowsRatesSoThatHigherIsFaster(t *testing.T) {
 BenchmarkA/impl=waitlist 5 2000 ns/op
 BenchmarkA/impl=plain 5 4000 ns/op
 BenchmarkA/impl=yielding 5 1000 ns/op
+BenchmarkA/impl=window1024 5 2000 ns/op
+BenchmarkA/impl=window256 5 2500 ns/op
 `).renderNode([]row{{"a", "A", perOp}})
 	require.NoError(t, err)
-	require.Contains(t, text, "| a | 500,000 | 2× | 0.5× |\n")
+	require.Contains(t, text, "| a | 500,000 | 2× | 0.5× | 1× | 0.8× |\n")
 }
 
 func TestQuartile_IgnoresSlowRoundsAndALuckyOne(t *testing.T) {

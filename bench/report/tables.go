@@ -22,7 +22,7 @@ type headline struct {
 
 const nodeTitle, headlinesTitle = "A whole node", "In short"
 
-// nodeRows are shown as rates, beside each of nodeBaselines.
+// nodeRows are shown as rates, beside each of nodeBaselines, and with each of nodeWindows.
 var nodeRows = []row{
 	{"1", "Node/writers=1/frozen=0", perOp},
 	{"64", "Node/writers=64/frozen=0", perOp},
@@ -32,7 +32,7 @@ var nodeRows = []row{
 	{"1,024, one replica frozen", "Node/writers=1024/frozen=1", perOp},
 }
 
-var nodeBaselines = []string{"plain", "yielding"}
+var nodeBaselines, nodeWindows = []string{"plain", "yielding"}, []string{"window1024", "window256"}
 
 var headlines = []headline{
 	{row{"Add a request and ack it", "Bare/parked=1000/cores=1", perOp}, "etcd", "etcd's `wait` package"},
