@@ -17,14 +17,15 @@ import (
 func main() {
 	update := flag.String("update", "", "the `file` whose tables to replace")
 	quartile := flag.Bool("quartile", false, "show times as lower quartiles of the rounds instead of medians")
+	nodeOnly := flag.Bool("node", false, "make only the table of the whole node")
 	flag.Parse()
-	if err := run(os.Stdin, os.Stdout, *update, *quartile); err != nil {
+	if err := run(os.Stdin, os.Stdout, *update, *quartile, *nodeOnly); err != nil {
 		fmt.Fprintln(os.Stderr, "report:", err)
 		os.Exit(1)
 	}
 }
 
-func run(in io.Reader, out io.Writer, update string, quartile bool) error {
+func run(in io.Reader, out io.Writer, update string, quartile, nodeOnly bool) error {
 	text, err := io.ReadAll(in)
 	if err != nil {
 		return err
@@ -34,17 +35,20 @@ func run(in io.Reader, out io.Writer, update string, quartile bool) error {
 	if update != "" && res.config["run"] == "" {
 		return errors.New(`the results are incomplete: they lack the "run:" line that bench/run writes last`)
 	}
-	titles, bodies := []string{nodeTitle, headlinesTitle}, make([]string, 2+len(tables))
-	for i, t := range tables {
-		titles = append(titles, t.title)
-		if bodies[i+2], err = res.render(t); err != nil {
+	titles, bodies := []string{nodeTitle}, make([]string, 2+len(tables))
+	if !nodeOnly {
+		titles = append(titles, headlinesTitle)
+		for i, t := range tables {
+			titles = append(titles, t.title)
+			if bodies[i+2], err = res.render(t); err != nil {
+				return err
+			}
+		}
+		if bodies[1], err = res.renderRatios(headlines); err != nil {
 			return err
 		}
 	}
 	if bodies[0], err = res.renderNode(nodeRows); err != nil {
-		return err
-	}
-	if bodies[1], err = res.renderRatios(headlines); err != nil {
 		return err
 	}
 	for i, title := range titles {

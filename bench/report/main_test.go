@@ -62,12 +62,13 @@ func TestQuartile_IgnoresSlowRoundsAndALuckyOne(t *testing.T) {
 }
 
 func TestRun_DoesNotPublishAnInterruptedRun(t *testing.T) {
-	err := run(strings.NewReader("BenchmarkA/impl=waitlist 5 300 ns/op\n"), io.Discard, "RESULTS.md", false)
+	err := run(strings.NewReader("BenchmarkA/impl=waitlist 5 300 ns/op\n"), io.Discard, "RESULTS.md", false, false)
 	require.ErrorContains(t, err, "incomplete")
 }
 
 func TestRun_FailsIfABenchmarkIsMissing(t *testing.T) {
-	require.ErrorContains(t, run(strings.NewReader("PASS\n"), io.Discard, "", false), "no ns/op for Bare")
+	require.ErrorContains(t, run(strings.NewReader("PASS\n"), io.Discard, "", false, false), "no ns/op for Bare")
+	require.ErrorContains(t, run(strings.NewReader("PASS\n"), io.Discard, "", false, true), "no ns/op for Node")
 }
 
 func TestReplaceTable_KeepsTheProse(t *testing.T) {
