@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/waitlist-go/waitlist"
@@ -29,7 +30,7 @@ func (inFlightError) Is(target error) bool { return target == ErrBusy }
 // Error is the type of every error of [Call], [Batch] and [Gather]. Its text names the peers that failed or did not respond.
 //
 //	End             Cause                        also matches
-//	0               why nothing was sent         ErrNotParked; ctx.Err() or ErrUnreachable if that is why
+//	0               why nothing was sent         ErrNotParked; ctx.Err(), ErrUnreachable or ErrBusy if that is why
 //	EndUnreachable  a failure, or ErrDisagree    ErrUnreachable
 //	EndFailed       a Fatal error, or FailAll's
 //	EndCanceled     context.Cause(ctx)           ctx.Err()
@@ -57,6 +58,8 @@ type peerError struct {
 	name any
 	err  error
 }
+
+func (p peerError) busy() bool { return p.err == ErrBusy || p.err == inFlightError{} }
 
 func (p peerError) String() string {
 	if p.err == nil {
@@ -122,6 +125,7 @@ func (e *Error) Unwrap() error { return e.Cause }
 func (e *Error) Is(target error) bool {
 	return e.kind != nil && target == e.kind ||
 		e.End == 0 && target == waitlist.ErrNotParked ||
+		e.End == 0 && target == ErrBusy && slices.ContainsFunc(e.peers, peerError.busy) ||
 		e.End == waitlist.EndTimedOut && target == context.DeadlineExceeded
 }
 

@@ -59,6 +59,17 @@ func TestMaxInFlight_SkipsABusyPeer(t *testing.T) {
 		assert.ErrorIs(t, g.items[0].Err, waitlist.ErrNotParked)
 		assert.NoError(t, g.items[1].Err)
 	})
+	scenarioWith(t, "the rejection says so even if another peer is down", oneInFlight, func(t *testing.T, c *cluster) {
+		c.call("a", options{})
+		c.down("b")
+		for _, peers := range []string{"abc", "bac"} {
+			_, err := fanout.Call(t.Context(), c.Group, split(peers), succeed, options{})
+			assert.ErrorIs(t, err, fanout.ErrBusy, peers)
+		}
+		_, err := fanout.Call(t.Context(), c.Group, split("bc"), succeed, options{})
+		require.ErrorIs(t, err, waitlist.ErrNotParked)
+		assert.NotErrorIs(t, err, fanout.ErrBusy)
+	})
 	scenarioWith(t, "hedged calls start without it", oneInFlight, func(t *testing.T, c *cluster) {
 		c.call("a", options{})
 		for _, opts := range []options{{Hedge: hedge}, {Adaptive: true}} {
