@@ -24,6 +24,7 @@ type reporter struct {
 
 	failures            int // of the current outage
 	failedLine, lagLine time.Time
+	reassured           bool // the last line about lag said that the peer is sent every write
 }
 
 func newReporter[K comparable](logger *slog.Logger, l *waitlist.WaitingList[K], peer waitlist.PeerID) *reporter {
@@ -61,12 +62,14 @@ func (r *reporter) recovered(ctx context.Context) {
 }
 
 // lagging logs a peer that is failing to keep up, unless it has not responded since the last such line, or that is too recent.
+// A line that has become false is corrected at once, since the Run may end before the next is due.
 func (r *reporter) lagging(ctx context.Context, s link.Status) (logged bool) {
 	now := time.Now()
-	if now.Sub(r.lagLine) < logInterval || !s.Responded.After(r.lagLine) {
+	due := now.Sub(r.lagLine) >= logInterval && s.Responded.After(r.lagLine)
+	if !due && !(r.reassured && s.Misses) {
 		return false
 	}
-	r.lagLine = now
+	r.lagLine, r.reassured = now, !s.Misses
 	if s.Misses {
 		r.log(ctx, slog.LevelWarn, "pipeline: peer is lagging, and misses the writes that succeed without it")
 	} else {

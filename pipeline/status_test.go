@@ -339,12 +339,18 @@ func TestLog_BurstThatAPeerMissesHasOneLine(t *testing.T) {
 func TestLog_BacklogThatIsLostAtShutdownHasALine(t *testing.T) {
 	inBubble(t, waitlist.Options{MaxBacklog: 2}, func(b *bench) {
 		b.start(pipeline.Options{MaxInFlight: 1})
-		for key := range 5 {
+		b.add(-2)
+		b.add(-1, 0)
+		sleep(8500 * time.Millisecond)
+		b.conn().ack(-2)
+		sleep(time.Second)
+		require.Regexp(b, "still sent every write", b.log.take())
+		for key := 1; key < 5; key++ {
 			b.add(key)
 			b.list.Complete(key, nil)
 		}
 		b.list.Close()
-		b.conn().ack(0)
+		b.conn().ack(-1)
 		require.True(b, b.hasReturned())
 		assert.Regexp(b, "misses the writes", b.log.take())
 	})
