@@ -3,7 +3,7 @@ module github.com/waitlist-go/waitlist/test/raft
 go 1.25.0
 
 require (
-	github.com/waitlist-go/waitlist v0.0.0-20261226214409-f855a948dbcc
+	github.com/waitlist-go/waitlist v0.0.0-20261227062633-8f740ba7ae4e
 	go.etcd.io/raft/v3 v3.6.0
 )
 
