@@ -17,6 +17,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/debug"
+	"github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -285,7 +286,7 @@ func TestPage_ReplicaThatIsBarelyTooSlowDoesNotFlicker(t *testing.T) {
 
 func TestPage_SlowReplicaIsLaggingWithoutFlicker(t *testing.T) {
 	const load, slow = 100, 3
-	for _, speed := range []int{87, 40} {
+	for _, speed := range []int{87, 40}[:kit.Sized(2, 1)] {
 		for name, c := range map[string]struct {
 			list   waitlist.Options
 			opts   pipeline.Options
