@@ -19,13 +19,24 @@ type Conn struct {
 }
 
 func judgeLink(s link.Status, now time.Time) Conn {
-	c := Conn{Open: s.Open, Fault: s.Fault, Misses: s.Misses, responds: s.Responds(now)}
+	c := Conn{Open: s.Open, Fault: s.Fault, Misses: s.Misses, responds: responds(s, now)}
 	if s.Silent(now) {
 		c.State = Silent
 	} else if s.Lagging(now) {
 		c.State = Lagging
 	}
 	return c
+}
+
+// responds reports whether the peer is responding to the messages that it is sent. A response from
+// before the last failure does not count, unless the peer is lagging: a lagging peer may lose its
+// connection now and then.
+func responds(s link.Status, now time.Time) bool {
+	const recent = 30 * time.Second
+	if now.Sub(s.Responded) >= recent {
+		return false
+	}
+	return s.Responded.After(s.Failed) || s.Lagging(now)
 }
 
 // revise returns the state of a peer that has been judged by its totals. Those make a peer silent when it responds to

@@ -26,11 +26,5 @@ type Status struct {
 // Silent reports whether the peer has been without a working connection for long enough to matter.
 func (s Status) Silent(now time.Time) bool { return s.Fault != nil && now.Sub(s.Worked) >= silentAfter }
 
-// Responds reports whether the peer is responding to the messages that it is sent, and is sent all that it can take. One that
-// keeps losing its connection is not, unless it is lagging anyway.
-func (s Status) Responds(now time.Time) bool {
-	return now.Sub(s.Responded) < lately && (now.Sub(s.Failed) >= lately || s.Lagging(now))
-}
-
 // Lagging reports whether the peer has lately failed to keep up.
 func (s Status) Lagging(now time.Time) bool { return now.Sub(s.Lagged) < lately }
