@@ -5,6 +5,7 @@ import (
 	"math"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
@@ -55,6 +56,36 @@ func TestPage_LightAndDarkAreBothLegible(t *testing.T) {
 		require.Less(t, least.Ratio, 21.0)
 	}
 	require.NotEqual(t, grounds["light"], grounds["dark"])
+}
+
+func TestPage_SilentLooksWorseThanLagging(t *testing.T) {
+	b := open(t)
+	w := newWorld(t)
+	w.traffic(200)
+	for i := range 100 {
+		w.write(fmt.Sprint(i))
+		w.ack(fmt.Sprint(i), replicas[:4]...)
+	}
+	matches := map[waitlist.PeerID]uint64{1: 170_200, 2: 170_200, 3: 120_502}
+	_, err := w.raft.SetQuorum(waitlist.Majority(1, 2, 3), matches)
+	require.NoError(t, err)
+	w.clock.Advance(10 * time.Second)
+
+	// standsOut is the distance between the colors of a state's badge and of the card behind it.
+	standsOut := func(state string) float64 {
+		return eval[float64](b, fmt.Sprintf(`(() => {
+			const color = s => getComputedStyle(document.querySelector(s)).backgroundColor.match(/\d+/g);
+			const badge = color("#unhealthy .state.%s"), card = color("#unhealthy");
+			return Math.hypot(...[0, 1, 2].map(i => badge[i] - card[i]));
+		})()`, state))
+	}
+	for _, scheme := range []string{"light", "dark"} {
+		b.prefer(scheme)
+		b.do(chromedp.Navigate(w.url))
+		require.Greater(t, standsOut("silent"), 3*standsOut("lagging"), scheme)
+		require.GreaterOrEqual(t, eval[float64](b, contrast+".Ratio"), 4.5, scheme)
+		b.shoot("badges-" + scheme)
+	}
 }
 
 // crowded is a list with everything that takes room.
