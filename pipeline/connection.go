@@ -40,6 +40,7 @@ type connection[M any] struct {
 
 // serve returns when ctx has ended, and all calls of the Conn have returned.
 func (c *connection[M]) serve() (how ending) {
+	c.status.window = c.window
 	observer := newObserver(c.status, c.log)
 	var others sync.WaitGroup
 	defer others.Wait()

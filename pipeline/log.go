@@ -28,14 +28,18 @@ type reporter struct {
 }
 
 func newReporter[K comparable](logger *slog.Logger, l *waitlist.WaitingList[K], peer waitlist.PeerID) *reporter {
-	return &reporter{logger: logger, list: l.Name(), peer: func() string { return peerName(l, peer) }}
+	return &reporter{logger: logger, list: l.Name(), peer: func() string { return peerNames(l)(peer) }}
 }
 
-func peerName[K comparable](l *waitlist.WaitingList[K], peer waitlist.PeerID) string {
-	if name := seam.PeerName(l); name != nil {
+// peerNames returns the function that names the peers of a list in errors and in the log.
+func peerNames(list interface{ Name() string }) func(waitlist.PeerID) string {
+	name := seam.PeerName(list)
+	return func(peer waitlist.PeerID) string {
+		if name == nil {
+			return strconv.FormatUint(uint64(peer), 10)
+		}
 		return name(uint64(peer))
 	}
-	return strconv.FormatUint(uint64(peer), 10)
 }
 
 // ended records the end of a dial or a connection. The last failure of a Run may have lost messages, so it always gets a line.

@@ -26,14 +26,17 @@ const (
 )
 
 // simulation replicates numbered writes to three peers, whose connections break, freeze, hang and refuse for a while.
-// Half of the runs shut down amid the faults, and half have limits against overload.
+// Half of the runs shut down amid the faults, and half have limits against overload. Half use Peers, and
+// move, add and retire peers meanwhile.
 type simulation struct {
 	*testing.T
 	start time.Time
 	list  *waitlist.WaitingList[int]
 	opts  pipeline.Options
-	open  atomic.Int32 // connections
-	rate  float64      // of faults
+	rate  float64 // of faults
+
+	quorum atomic.Pointer[waitlist.Quorum]
+	open   [8]atomic.Int32 // connections, by peer
 
 	mu     sync.Mutex
 	random *rand.Rand
@@ -52,21 +55,68 @@ func TestRun_KeepsOrderAndRecoversUnderRandomFaults(t *testing.T) {
 				if history%4 >= 2 { // the time is enough for a burst, but not for a frozen peer
 					s.opts.MaxInFlight, s.opts.MaxQueueTime = 1+s.random.IntN(8), simTimeout/2+s.upTo(simTimeout/4)
 				}
-				s.run(history%2 == 0)
+				s.setQuorum(1, 2, 3)
+				start := s.startRuns
+				if history%8 >= 4 {
+					start = s.startPeers
+				}
+				s.run(history%2 == 0, start())
 			})
 		})
 	}
 }
 
-func (s *simulation) run(outlastsFaults bool) {
-	peers := []waitlist.PeerID{1, 2, 3}
+func (s *simulation) setQuorum(members ...waitlist.PeerID) {
+	q := waitlist.Majority(members...)
+	s.quorum.Store(&q)
+}
+
+func (s *simulation) dialer(peer waitlist.PeerID) func(context.Context) (pipeline.Conn[int], error) {
+	return func(ctx context.Context) (pipeline.Conn[int], error) { return s.dial(ctx, peer) }
+}
+
+// startRuns and startPeers return a function that waits for the Runs, once the list is done.
+func (s *simulation) startRuns() (wait func()) {
 	var runs sync.WaitGroup
-	for _, peer := range peers {
-		runs.Go(func() {
-			dial := func(ctx context.Context) (pipeline.Conn[int], error) { return s.dial(ctx, peer) }
-			assert.NoError(s, pipeline.Run(s.Context(), s.list, peer, dial, s.opts))
-		})
+	for _, peer := range s.quorum.Load().Members() {
+		runs.Go(func() { assert.NoError(s, pipeline.Run(s.Context(), s.list, peer, s.dialer(peer), s.opts)) })
 	}
+	return runs.Wait
+}
+
+func (s *simulation) startPeers() (wait func()) {
+	peers := pipeline.NewPeers[int](s.list, s.opts)
+	members := s.quorum.Load().Members()
+	for _, peer := range members {
+		peers.Start(peer, s.dialer(peer))
+	}
+	var changes sync.WaitGroup
+	changes.Go(func() {
+		for added := waitlist.PeerID(4); int(added) < len(s.open); added++ {
+			select {
+			case <-time.After(s.upTo(faultsEnd / 4)):
+			case <-s.list.Done():
+				return
+			}
+			moved := members[s.upTo(3)-1]
+			peers.Start(moved, s.dialer(moved))
+			peers.Start(added, s.dialer(added))
+			retired := members[0]
+			members = append(members[1:], added)
+			s.setQuorum(members...)
+			changes.Go(func() {
+				assert.NoError(s, peers.Retire(s.Context(), retired))
+				assert.Zero(s, s.open[retired].Load(), "a retired peer is connected")
+			})
+		}
+	})
+	return func() {
+		assert.NoError(s, peers.Shutdown(s.Context()))
+		changes.Wait()
+	}
+}
+
+func (s *simulation) run(outlastsFaults bool, waitForRuns func()) {
 	end := recovered + time.Second
 	if !outlastsFaults {
 		end = s.upTo(faultsEnd)
@@ -76,7 +126,7 @@ func (s *simulation) run(outlastsFaults bool) {
 		if time.Since(s.start) > recovered {
 			afterFaults = append(afterFaults, key)
 		}
-		err := s.list.Add(key, waitlist.Majority(peers...), func(out waitlist.Outcome[int]) {
+		err := s.list.Add(key, *s.quorum.Load(), func(out waitlist.Outcome[int]) {
 			assert.NoError(s, out.Err, "an outage has failed a write")
 			assert.GreaterOrEqual(s, s.copies(key), 2)
 			assert.Less(s, time.Since(s.start), max(recovered, out.Since.Sub(s.start)+time.Second), "no progress")
@@ -89,9 +139,11 @@ func (s *simulation) run(outlastsFaults bool) {
 	}
 	assert.NoError(s, s.list.Shutdown(s.Context()))
 	drained := time.Now()
-	runs.Wait()
+	waitForRuns()
 	assert.LessOrEqual(s, time.Since(drained), simTimeout)
-	assert.Zero(s, s.open.Load(), "connections left open")
+	for peer := range s.open {
+		assert.Zero(s, s.open[peer].Load(), "a connection is left open")
+	}
 	for _, key := range afterFaults {
 		assert.Equal(s, 3, s.copies(key), "a healthy peer lacks write %d", key)
 	}
@@ -105,7 +157,7 @@ func (s *simulation) dial(ctx context.Context, peer waitlist.PeerID) (pipeline.C
 	} else if s.fault() {
 		return pipeline.Conn[int]{}, hang(ctx)
 	}
-	s.open.Add(1)
+	assert.EqualValues(s, 1, s.open[peer].Add(1), "connections to one peer overlap")
 	stream, end := context.WithCancelCause(context.Background())
 	requests, responses := make(chan []int, 4), make(chan []int, 4)
 	go func() { end(s.serve(stream, peer, requests, responses)) }()
@@ -133,7 +185,7 @@ func (s *simulation) dial(ctx context.Context, peer waitlist.PeerID) (pipeline.C
 			}
 		},
 		Close: func() error {
-			s.open.Add(-1)
+			s.open[peer].Add(-1)
 			end(nil)
 			return nil
 		},
@@ -147,7 +199,7 @@ func (s *simulation) serve(stream context.Context, peer waitlist.PeerID, request
 		case batch = <-requests:
 		case <-stream.Done():
 		}
-		switch time.Sleep(s.upTo(time.Duration(peer) * 5 * time.Millisecond)); {
+		switch time.Sleep(s.upTo(time.Duration(1+peer%3) * 5 * time.Millisecond)); {
 		case stream.Err() != nil, s.fault():
 			return errReset
 		case s.fault():

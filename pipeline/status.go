@@ -11,20 +11,30 @@ import (
 )
 
 // ConnErr returns nil if a [Run] of l has an open connection to peer. Otherwise its error matches the cause of the last
-// failure, or says that no dial has returned yet, or that there is no Run. Use it for readiness checks. It fails no request.
+// failure, or says that no dial has returned yet, or that there is no Run. It fails no request.
+// For a readiness check of the whole node, use [Peers.Ready].
 //
 // The host of a frozen peer still accepts connections. For ConnErr to notice such a peer, dial must make a round trip.
 func ConnErr[K comparable](l *waitlist.WaitingList[K], peer waitlist.PeerID) error {
+	cause := linkFault(seam.SenderOf(l).Links(), peer, func(s link.Status) bool { return s.Open })
+	if cause == nil {
+		return nil
+	}
+	return fmt.Errorf("pipeline: no connection to peer %s: %w", peerNames(l)(peer), cause)
+}
+
+// linkFault returns nil if any link to peer is good enough, and otherwise the most telling cause.
+func linkFault(links *link.Table, peer waitlist.PeerID, good func(link.Status) bool) error {
 	cause := errNoRun
-	for _, s := range seam.SenderOf(l).Links().Of(uint64(peer)) {
-		if s.Open {
+	for _, s := range links.Of(uint64(peer)) {
+		if good(s) {
 			return nil
 		}
 		if cause == errNoRun || cause == errFirstDial {
 			cause = s.Fault
 		}
 	}
-	return fmt.Errorf("pipeline: no connection to peer %s: %w", peerName(l, peer), cause)
+	return cause
 }
 
 var (
@@ -42,7 +52,8 @@ const doubtLasts = 2 * time.Minute
 // must then deliver a frame. One connection that breaks at the wrong moment is not enough for that.
 type status struct {
 	link.Status
-	link *link.Link
+	link   *link.Link
+	window *window // of the latest connection
 
 	failures  int       // since a connection last worked
 	fruitless int       // connections that owed responses and got none, since the peer was last heard
@@ -54,7 +65,13 @@ func newStatus(links *link.Table, peer waitlist.PeerID) *status {
 	return &status{Status: first, link: links.Add(uint64(peer), first)}
 }
 
-func (s *status) publish() { s.link.SetStatus(s.Status) }
+func (s *status) publish() {
+	if w := s.window; w != nil {
+		answered := w.traffic().answered
+		s.Waiting = func() bool { now := w.traffic(); return now.owing() && now.answered == answered }
+	}
+	s.link.SetStatus(s.Status)
+}
 
 func (s *status) inDoubt(now time.Time) bool { return now.Sub(s.doubted) < doubtLasts }
 

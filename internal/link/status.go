@@ -15,6 +15,10 @@ type Status struct {
 	Open  bool  // there is a connection, which need not work
 	Fault error // why there is no working connection, or nil; never nil unless Open
 
+	// Waiting reports whether the connection owes a response, and has got none since this status
+	// was made. Unlike the fields, it is up to date. It may be called only if Open.
+	Waiting func() bool
+
 	Worked    time.Time // when a connection last worked, or else the start of the Run
 	Failed    time.Time // when a dial or a connection last failed
 	Responded time.Time // when the peer last responded to a message, or was found to have responded to all

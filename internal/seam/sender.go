@@ -21,6 +21,16 @@ type Sender interface {
 	Links() *link.Table
 	// OpenOutbox starts to queue the messages for a peer. The outbox tells the link whether it is behind.
 	OpenOutbox(peer uint64, link *link.Link) Outbox
+
+	// Closed reports whether the list has begun to shut down.
+	Closed() bool
+	// Down returns why a peer is down, or nil.
+	Down(peer uint64) error
+	// Names calls wait, and reports whether a message has named the peer meanwhile, or an entry that
+	// is parked or settling names it afterwards.
+	Names(peer uint64, wait func()) bool
+	// Forget drops what the list knows about a peer. It ends no entry, and runs no user code.
+	Forget(peer uint64)
 }
 
 // Outbox is the messages for one connection. One goroutine calls Next, while another may call Backlog and Shed.

@@ -100,6 +100,15 @@ func (qs *Queues) Open(peer uint64, limit Amount) (*Queue, Gap) {
 	return q, q.resumeLocked()
 }
 
+// OpenCounter returns a queue that keeps no message, and so counts each one for peer as dropped.
+func (qs *Queues) OpenCounter(peer uint64) *Queue {
+	q, _ := qs.Open(peer, Amount{})
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	q.dropped = true
+	return q
+}
+
 // Close stops queuing, and makes the list forget q.
 func (q *Queue) Close() {
 	qs := q.all

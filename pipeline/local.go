@@ -1,0 +1,151 @@
+package pipeline
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+)
+
+// Local returns a dial function for the node's own replica. Give it to [Peers.Start] or [Run], and
+// that replica has the same limits, log and health as the remote ones. A request then waits for
+// the local disk only if its quorum needs it.
+//
+// store is called with batches of messages, in order, and a Run never makes two calls at once.
+// Before store returns nil, it must call Ack, AckWith or Nack for every message of the batch. It
+// may sync once for the whole batch, and may keep the batch.
+//
+// Like any replica, the local one can get a successful write late or never. To read your writes
+// from the local store alone, write with the quorum AllOf(All(self), q).
+//
+// An error from store means that the replica does not work for now, and is handled as a broken
+// connection: Run logs it, backs off, and resends the requests that are still parked or settling.
+// If one message is at fault, nack that message instead, or it holds up all later ones. A panic in
+// store is not recovered.
+//
+// Each dial first calls store with an empty batch, and fails if that call does. A store can check
+// its disk there, so that [Peers.Ready] does not count a replica whose disk has failed.
+//
+// The context of store ends when the Run is canceled, or when the call has taken longer than
+// [Options].Timeout. store must then return, because Run waits for it. Batches start at one
+// message and grow only while calls are short, so a store that is slow but steady is not taken for
+// hung.
+//
+// Messages that wait for store count as in flight, like those in the buffers of a socket. Without
+// [Options].MaxInFlight, several thousand of them can wait, whatever their size.
+//
+// Local panics if store is nil.
+func Local[M any](store func(ctx context.Context, batch []M) error) func(context.Context) (Conn[M], error) {
+	if store == nil {
+		panic("pipeline: store is nil")
+	}
+	return func(ctx context.Context) (Conn[M], error) {
+		if err := store(ctx, nil); err != nil {
+			return Conn[M]{}, fmt.Errorf("store: %w", err)
+		}
+		c := newLocalConn(ctx, store)
+		return Conn[M]{Send: c.send, Recv: c.storeNext, Close: c.close}, nil
+	}
+}
+
+// optionsKey is the key under which the context of a dial has the Options of its Run.
+type optionsKey struct{}
+
+// localQueueSize is the room in the queue of a localConn whose Run has no MaxInFlight.
+const localQueueSize = 8192
+
+// localConn is a connection to the local replica. Send appends to a queue, which plays the part of
+// a socket's buffers, and Recv passes the next batch of that queue to store.
+type localConn[M any] struct {
+	// Immutable.
+	ctx      context.Context
+	cancel   context.CancelFunc
+	store    func(context.Context, []M) error
+	capacity int           // Send blocks while the queue has this many messages
+	short    time.Duration // a call of store is short if it takes less
+
+	batchSize int // the limit for the next batch; used only by Recv
+
+	mu      sync.Mutex
+	changed sync.Cond // the queue has changed, or ctx has ended
+	queue   []M
+}
+
+func newLocalConn[M any](ctx context.Context, store func(context.Context, []M) error) *localConn[M] {
+	opts, _ := ctx.Value(optionsKey{}).(Options)
+	c := &localConn[M]{store: store, capacity: cmp.Or(opts.MaxInFlight, localQueueSize), batchSize: 1}
+	c.short = min(cmp.Or(opts.Timeout, muteAfter), muteAfter) / 16
+	c.changed.L = &c.mu
+	c.ctx, c.cancel = context.WithCancel(ctx)
+	context.AfterFunc(c.ctx, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.changed.Broadcast()
+	})
+	return c
+}
+
+func (c *localConn[M]) close() error {
+	c.cancel()
+	return nil
+}
+
+func (c *localConn[M]) send(batch []M) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for len(c.queue) >= c.capacity && c.ctx.Err() == nil {
+		c.changed.Wait()
+	}
+	if c.ctx.Err() != nil {
+		return context.Cause(c.ctx)
+	}
+	if len(c.queue) == 0 {
+		c.queue = slices.Clip(batch) // Run does not reuse a batch, so it needs no copy
+	} else {
+		c.queue = append(c.queue, batch...)
+	}
+	c.changed.Broadcast()
+	return nil
+}
+
+// storeNext stores one batch, and sizes the next by the time that this one took.
+func (c *localConn[M]) storeNext() (stored int, err error) {
+	batch, err := c.take(c.batchSize)
+	if err != nil {
+		return 0, err
+	}
+	began := time.Now()
+	if err := c.store(c.ctx, batch); err != nil {
+		return 0, fmt.Errorf("store: %w", err)
+	}
+	c.batchSize = len(batch) / 2
+	if time.Since(began) < c.short {
+		// Half of the window stays free for new messages, which would otherwise wait in the list
+		// for the whole call, and could make the replica fall behind.
+		c.batchSize = min(2*len(batch), c.capacity/2)
+	}
+	c.batchSize = max(c.batchSize, 1)
+	return len(batch), nil
+}
+
+// take waits for messages, and removes up to limit of them from the queue.
+func (c *localConn[M]) take(limit int) ([]M, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for len(c.queue) == 0 && c.ctx.Err() == nil {
+		c.changed.Wait()
+	}
+	if c.ctx.Err() != nil {
+		return nil, context.Cause(c.ctx)
+	}
+	n := min(limit, len(c.queue))
+	batch := c.queue[:n:n]
+	c.queue = c.queue[n:]
+	if len(c.queue) == 0 {
+		c.queue = nil // frees the array
+	}
+	c.changed.Broadcast()
+	return batch, nil
+}

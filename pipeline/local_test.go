@@ -1,0 +1,236 @@
+package pipeline_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/pipeline"
+)
+
+var errDisk = errors.New("disk has failed")
+
+// A disk is the store of a local replica. It acks a batch at the end of the call.
+type disk struct {
+	node *node
+	id   waitlist.PeerID
+
+	perCall, perMessage time.Duration
+	fault               atomic.Pointer[func(ctx context.Context, batch []int) error] // runs first in each call
+	busy                atomic.Bool
+
+	mu      sync.Mutex
+	batches [][]int // that were stored, including empty ones
+}
+
+func (d *disk) store(ctx context.Context, batch []int) error {
+	assert.False(d.node, d.busy.Swap(true), "two calls at once")
+	defer d.busy.Store(false)
+	if fault := d.fault.Load(); fault != nil {
+		if err := (*fault)(ctx, batch); err != nil {
+			return err
+		}
+	}
+	if len(batch) > 0 {
+		select {
+		case <-time.After(d.perCall + time.Duration(len(batch))*d.perMessage):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	d.mu.Lock()
+	d.batches = append(d.batches, batch)
+	d.mu.Unlock()
+	d.node.list.AckBatch(batch, d.id)
+	return nil
+}
+
+func (d *disk) inject(fault func(ctx context.Context, batch []int) error) { d.fault.Store(&fault) }
+func (d *disk) repair()                                                   { d.fault.Store(nil) }
+
+func failAlways(context.Context, []int) error { return errDisk }
+
+// stallOnWrites passes the check of a dial.
+func stallOnWrites(ctx context.Context, batch []int) error {
+	if len(batch) == 0 {
+		return nil
+	}
+	return hang(ctx)
+}
+
+func (d *disk) calls() [][]int {
+	synctest.Wait()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Clone(d.batches)
+}
+
+func (d *disk) stored() []int { return slices.Concat(d.calls()...) }
+
+func upTo(n int) (keys []int) {
+	for key := 1; key <= n; key++ {
+		keys = append(keys, key)
+	}
+	return keys
+}
+
+func TestLocal_StoresInOrderInBatchesThatGrowFromOne(t *testing.T) {
+	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+		d := n.startDisk(1, time.Millisecond, 0)
+		n.write(waitlist.All(1), 100)
+		sleep(time.Second)
+		var sizes []int
+		for _, batch := range d.calls() {
+			sizes = append(sizes, len(batch))
+		}
+		assert.Equal(n, []int{0, 1, 2, 4, 8, 16, 32, 37}, sizes, "the dial checks the store with an empty batch")
+		assert.Equal(n, upTo(100), d.stored())
+	})
+}
+
+func TestLocal_SlowButSteadyStoreIsNotTakenForHung(t *testing.T) {
+	for _, limit := range []time.Duration{100 * time.Millisecond, timeout, time.Hour} {
+		for _, share := range []time.Duration{2, 10, 17, 100} {
+			perMessage := min(limit, timeout) / share
+			t.Run(fmt.Sprint(limit, perMessage), func(t *testing.T) {
+				inNode(t, waitlist.Options{Timeout: waitlist.Forever}, pipeline.Options{Timeout: limit}, func(n *node) {
+					d := n.startDisk(1, 0, perMessage)
+					for range 20 { // short calls of one message say nothing about a large batch
+						n.write(waitlist.All(1), 1)
+						sleep(2 * perMessage)
+					}
+					n.write(waitlist.All(1), 500)
+					for range 51 {
+						sleep(10 * perMessage)
+						require.NoError(n, n.peers.Ready(waitlist.All(1)))
+					}
+					assert.Equal(n, upTo(520), d.stored())
+					assert.NotContains(n, fmt.Sprint(n.log.take()), "connection failed")
+				})
+			})
+		}
+	}
+}
+
+func TestLocal_StoreThatSyncsOnceForABatchKeepsUp(t *testing.T) {
+	opts := pipeline.Options{MaxInFlight: 500, MaxQueueTime: 100 * time.Millisecond}
+	inNode(t, waitlist.Options{Timeout: time.Second}, opts, func(n *node) {
+		n.startDisk(1, 20*time.Millisecond, 0)
+		n.quorum = waitlist.All(1)
+		r := n.offer(2000, 3*time.Second)
+		assert.Zero(n, r.failed+r.rejected)
+		assert.InEpsilon(n, 2000, r.goodput, 0.02)
+	})
+}
+
+func TestLocal_SlowOrFailedDiskCostsNoWriteThatThePeersCanTake(t *testing.T) {
+	for name, fault := range map[string]func(context.Context, []int) error{"slow": nil, "failed": failAlways, "hung": stallOnWrites} {
+		t.Run(name, func(t *testing.T) {
+			opts := pipeline.Options{MaxInFlight: 125, MaxQueueTime: 100 * time.Millisecond}
+			inNode(t, waitlist.Options{Timeout: time.Second}, opts, func(n *node) {
+				local := n.startDisk(1, 0, 20*time.Millisecond)
+				if fault != nil {
+					local.inject(fault)
+				}
+				n.startDisk(2, 0, time.Millisecond)
+				n.startDisk(3, 0, time.Millisecond)
+				n.offer(500, 3*time.Second)
+				sleep(time.Second)
+				assert.EqualValues(n, 1500, n.succeeded.Load())
+			})
+		})
+	}
+}
+
+func TestLocal_OverloadedStoreServesAllThatItCan(t *testing.T) {
+	const speed = 500
+	for _, factor := range []int{2, 5} {
+		opts := pipeline.Options{MaxInFlight: speed / 4, MaxQueueTime: 100 * time.Millisecond}
+		inNode(t, waitlist.Options{Timeout: time.Second}, opts, func(n *node) {
+			n.startDisk(1, 0, time.Second/speed)
+			n.quorum = waitlist.All(1)
+			assert.GreaterOrEqual(n, n.offer(factor*speed, 6*time.Second).goodput, 0.95*speed)
+		})
+	}
+}
+
+func TestLocal_PauseCostsNoWriteThatFitsInFlight(t *testing.T) {
+	for _, window := range []int{0, 2500} {
+		inNode(t, waitlist.Options{}, pipeline.Options{MaxInFlight: window, MaxQueueTime: time.Second}, func(n *node) {
+			local := n.startDisk(1, 0, 0)
+			n.startDisk(2, 0, 0)
+			n.startDisk(3, 0, 0)
+			resumes := time.Now().Add(2 * time.Second)
+			local.inject(func(context.Context, []int) error {
+				time.Sleep(time.Until(resumes))
+				return nil
+			})
+			n.offer(1000, 3*time.Second)
+			assert.Equal(n, upTo(3000), local.stored())
+		})
+	}
+}
+
+func TestLocal_QueueIsBoundedWithoutAWindow(t *testing.T) {
+	inNode(t, waitlist.Options{MaxBacklog: 100}, pipeline.Options{}, func(n *node) {
+		local, resume := n.startDisk(1, 0, 0), make(chan struct{})
+		local.inject(func(context.Context, []int) error {
+			<-resume
+			return nil
+		})
+		for range 200 {
+			n.write(waitlist.All(1), 100)
+			for key := n.lastKey - 99; key <= n.lastKey; key++ {
+				n.list.Complete(key, nil)
+			}
+		}
+		close(resume)
+		assert.Greater(n, len(local.stored()), 2000)
+		assert.Less(n, len(local.stored()), 10_000)
+	})
+}
+
+func TestLocal_ErrorOfStoreIsABrokenConnection(t *testing.T) {
+	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+		d := n.startDisk(1, 0, 0)
+		d.inject(failAlways)
+		n.write(waitlist.All(1), 3)
+		assert.Contains(n, n.log.take()[0], "store: disk has failed")
+		sleep(3 * time.Second)
+		require.ErrorIs(n, pipeline.ConnErr(n.list, 1), errDisk, "the dial checks the store")
+		require.ErrorIs(n, n.peers.Ready(waitlist.All(1)), errDisk)
+
+		d.repair()
+		sleep(time.Second)
+		assert.Equal(n, upTo(3), d.stored())
+		assert.EqualValues(n, 3, n.succeeded.Load())
+	})
+}
+
+func TestLocal_TimeoutEndsTheContextOfACall(t *testing.T) {
+	inNode(t, waitlist.Options{Timeout: time.Minute}, pipeline.Options{Timeout: time.Second}, func(n *node) {
+		d := n.startDisk(1, 0, 0)
+		d.inject(stallOnWrites)
+		n.write(waitlist.All(1), 1)
+		d.repair()
+		sleep(time.Second - 1)
+		require.Empty(n, d.stored())
+		sleep(time.Second / 4)
+		assert.Equal(n, []int{1}, d.stored())
+		assert.Contains(n, n.log.take()[0], "no response for 1s")
+	})
+}
+
+func TestLocal_NilStorePanics(t *testing.T) {
+	assert.PanicsWithValue(t, "pipeline: store is nil", func() { pipeline.Local[int](nil) })
+}

@@ -1,0 +1,264 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/link"
+	"github.com/waitlist-go/waitlist/internal/safetext"
+	"github.com/waitlist-go/waitlist/internal/seam"
+)
+
+// Peers keeps a [Run] for each peer of a list. It starts, moves and retires peers, answers
+// readiness checks, and stops the Runs in an order that fails no request. The quorum of each request
+// is still your choice, and so is copying earlier writes to a new peer.
+//
+// Create a Peers with [NewPeers]. Its methods are safe for concurrent use. A callback of the list
+// may call Start and Ready. Retire and Shutdown wait for Runs, inside which callbacks run, so a
+// callback must call those two on a new goroutine.
+type Peers[M any] struct {
+	// Immutable.
+	list   anyWaitingList
+	sender seam.Sender
+	name   func(waitlist.PeerID) string
+	run    func(context.Context, waitlist.PeerID, func(context.Context) (Conn[M], error))
+
+	mu     sync.Mutex
+	latest map[waitlist.PeerID]*start
+}
+
+// anyWaitingList is a WaitingList with any type of key.
+type anyWaitingList interface {
+	Shutdown(context.Context) error
+	Done() <-chan struct{}
+}
+
+// A start is one call of Peers.Start.
+type start struct {
+	cancel context.CancelFunc
+	done   chan struct{} // closed when its Run, and every earlier Run of the peer, has returned
+}
+
+// NewPeers returns a Peers that sends the messages of l, which have the type M, and gives opts to
+// each Run. It has no peer until you call [Peers.Start]. NewPeers panics if an option is negative.
+func NewPeers[M any, K comparable](l *waitlist.WaitingList[K], opts Options) *Peers[M] {
+	opts.check()
+	return &Peers[M]{
+		list:   l,
+		sender: seam.SenderOf(l),
+		name:   peerNames(l),
+		run: func(ctx context.Context, peer waitlist.PeerID, dial func(context.Context) (Conn[M], error)) {
+			_ = Run(ctx, l, peer, dial, opts) // fails only if Peers has canceled ctx
+		},
+		latest: map[waitlist.PeerID]*start{},
+	}
+}
+
+// Start calls [Run] for peer on a new goroutine, and returns without waiting for a connection. For
+// the node's own replica, pass the dial function that [Local] returns.
+//
+// To move a peer to a new address, call Start again. That cancels the peer's Run, and begins the new
+// one when the old one has returned. The new connection resends the requests that are parked or
+// settling. A repeated Start always reconnects, and a reconnect can cost the peer writes that
+// succeed without it, so do not call Start for a peer that has not changed.
+//
+// Start works until the list is done, which includes the time that a shutdown waits for parked
+// requests. Afterwards it does nothing. Start panics if dial is nil.
+func (p *Peers[M]) Start(peer waitlist.PeerID, dial func(context.Context) (Conn[M], error)) {
+	if dial == nil {
+		panic("pipeline: dial is nil")
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if isClosed(p.list.Done()) {
+		return
+	}
+	earlier := p.latest[peer]
+	if earlier != nil {
+		earlier.cancel()
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	s := &start{cancel: cancel, done: make(chan struct{})}
+	p.latest[peer] = s
+	go func() {
+		defer close(s.done)
+		defer cancel()
+		if earlier != nil {
+			<-earlier.done
+		}
+		p.run(ctx, peer, dial)
+	}()
+}
+
+// unnamedFor is how long no message may name a peer before it is retired. A busy list is often empty
+// for a moment, and a caller that has just read the old quorum has yet to add its request.
+const unnamedFor = time.Second
+
+var errStartedAgain = errors.New("it was started again")
+
+// Retire removes peer for good, without failing a request. Call it once no new request will name
+// the peer in its quorum.
+//
+// Retire waits until no parked or settling request names the peer, and no new message has named it
+// for a moment. It then stops the peer's Run, and makes the list forget the peer, which disappears
+// from the debug page and the metrics. After that you may call [waitlist.Roster.Forget].
+//
+// Give ctx a few seconds more than the longest time that a request stays parked or settling. If the
+// peer is dead, [waitlist.WaitingList.PeerDown] shortens the wait.
+//
+// Retire returns an error if ctx ends first, or if Start is called for the peer meanwhile. The Run
+// goes on for as long as requests name the peer. Retire may be repeated, and may be called for a
+// peer that was never started.
+func (p *Peers[M]) Retire(ctx context.Context, peer waitlist.PeerID) error {
+	if err := p.retire(ctx, peer); err != nil {
+		return fmt.Errorf("pipeline: peer %s is not retired: %w", p.name(peer), err)
+	}
+	return nil
+}
+
+func (p *Peers[M]) retire(ctx context.Context, peer waitlist.PeerID) error {
+	p.mu.Lock()
+	s := p.latest[peer]
+	p.mu.Unlock()
+	for named := true; named; {
+		named = p.isNamed(ctx, peer)
+		if p.startedSince(peer, s) {
+			return errStartedAgain
+		}
+		if ctx.Err() != nil {
+			return fmt.Errorf("requests may still name it: %w", contextError(ctx))
+		}
+	}
+	if s != nil {
+		s.cancel()
+		if !awaitClosed(ctx, s.done) {
+			return fmt.Errorf("its Run has not returned: %w", contextError(ctx))
+		}
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.startedSinceLocked(peer, s) {
+		return errStartedAgain
+	}
+	delete(p.latest, peer)
+	p.sender.Forget(uint64(peer))
+	return nil
+}
+
+// isNamed watches the list for a moment, and reports whether any request has named peer meanwhile.
+func (p *Peers[M]) isNamed(ctx context.Context, peer waitlist.PeerID) bool {
+	return p.sender.Names(uint64(peer), func() {
+		select {
+		case <-time.After(unnamedFor):
+		case <-p.list.Done():
+		case <-ctx.Done():
+		}
+	})
+}
+
+func (p *Peers[M]) startedSince(peer waitlist.PeerID, s *start) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.startedSinceLocked(peer, s)
+}
+
+// startedSinceLocked reports whether peer has a start that is later than s. It has none at all if a
+// concurrent Retire has finished first.
+func (p *Peers[M]) startedSinceLocked(peer waitlist.PeerID, s *start) bool {
+	return p.latest[peer] != s && p.latest[peer] != nil
+}
+
+// Ready returns nil if the members of q that work can meet q. Use it for readiness checks. It does
+// not block, and fails no request.
+//
+// A member works if it has an open connection and is not marked as down. The exception is a member
+// that owes a response and is silent, as the debug page calls a peer that has stalled. A member that
+// lags does work, so that overload does not take every node out of service. Ready does not see
+// nacks, so a member that nacks everything works too. A member without a Run does not work. Under
+// [waitlist.Answered], members that are down count as having responded, if any member works.
+//
+// A node that is not ready gets no traffic, so a stalled member counts again as soon as its new
+// connection owes nothing. Readiness then flaps, unless the dial tests the member's storage.
+//
+// The error matches [waitlist.ErrUnreachable] and the cause for each member that does not work.
+// Once the list has begun to shut down, the error is [waitlist.ErrClosed] instead. If q is invalid,
+// the error is q.Err().
+func (p *Peers[M]) Ready(q waitlist.Quorum) error {
+	if p.sender.Closed() {
+		return waitlist.ErrClosed
+	}
+	if err := q.Err(); err != nil {
+		return err
+	}
+	var working, down []waitlist.PeerID
+	causes := []error{waitlist.ErrUnreachable}
+	for _, peer := range q.Members() {
+		if reason := p.sender.Down(uint64(peer)); reason != nil {
+			down = append(down, peer)
+			causes = append(causes, fmt.Errorf("pipeline: peer %s is down: %w", p.name(peer), reason))
+		} else if cause := linkFault(p.sender.Links(), peer, works); cause != nil {
+			causes = append(causes, fmt.Errorf("pipeline: peer %s has no working connection: %w", p.name(peer), cause))
+		} else {
+			working = append(working, peer)
+		}
+	}
+	if len(working) > 0 && q.Verdict(working, down) == waitlist.Reached {
+		return nil
+	}
+	return errors.Join(causes...)
+}
+
+// works reports whether a connection counts for readiness.
+func works(s link.Status) bool { return s.Open && !(s.Silent(time.Now()) && s.Waiting()) }
+
+// Shutdown shuts the list down, as [waitlist.WaitingList.Shutdown] does, and then waits for the
+// list's callbacks and for every Run. Only after it has returned nil may you close what they use,
+// such as the store of [Local].
+//
+// Each Run that is connected first sends what is still queued for its peer, and waits up to
+// [Options].Timeout for the responses. So nil does not mean that every peer has every write.
+//
+// If ctx ends first, the remaining requests are aborted, and Shutdown cancels the Runs without
+// waiting for them. Its error then matches the error of ctx, and names the peers of those Runs. A
+// frozen peer can cause that. To wait for the canceled Runs, call Shutdown again.
+func (p *Peers[M]) Shutdown(ctx context.Context) error {
+	err := p.list.Shutdown(ctx)
+	if !awaitClosed(ctx, p.list.Done()) && err == nil {
+		err = fmt.Errorf("pipeline: shutdown: callbacks are still running: %w", contextError(ctx))
+	}
+	p.mu.Lock()
+	starts := maps.Clone(p.latest)
+	p.mu.Unlock()
+
+	var canceled []waitlist.PeerID
+	for _, peer := range slices.Sorted(maps.Keys(starts)) {
+		if s := starts[peer]; !awaitClosed(ctx, s.done) {
+			s.cancel()
+			canceled = append(canceled, peer)
+		}
+	}
+	if len(canceled) == 0 {
+		return err
+	}
+	names := safetext.List(canceled, ", ", safetext.MaxText, p.name)
+	return errors.Join(err, fmt.Errorf("pipeline: shutdown canceled the Runs of %s: %w", names, contextError(ctx)))
+}
+
+// awaitClosed waits until c is closed or ctx ends, and reports whether c is closed.
+func awaitClosed(ctx context.Context, c <-chan struct{}) bool { return await(ctx, c) || isClosed(c) }
+
+// contextError returns an error that matches both the error and the cause of ctx.
+func contextError(ctx context.Context) error {
+	err, cause := ctx.Err(), context.Cause(ctx)
+	if errors.Is(cause, err) {
+		return cause
+	}
+	return fmt.Errorf("%w: %w", err, cause)
+}

@@ -1,0 +1,345 @@
+package pipeline_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/pipeline"
+)
+
+// A node is a cluster on Peers, whose replicas are disks. Its quorum is a majority of 1, 2 and 3.
+type node struct {
+	*cluster
+	peers *pipeline.Peers[int]
+}
+
+func inNode(t *testing.T, listOpts waitlist.Options, opts pipeline.Options, test func(*node)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		listOpts.PeerName = func(id waitlist.PeerID) string { return fmt.Sprint("n", uint64(id)) }
+		c := &cluster{T: t, list: waitlist.New[int](listOpts), quorum: waitlist.Majority(1, 2, 3)}
+		opts.Logger = slog.New(slog.NewTextHandler(&c.log, nil))
+		n := &node{c, pipeline.NewPeers[int](c.list, opts)}
+		defer func() {
+			_ = n.peers.Shutdown(within(0))
+			assert.NoError(t, n.peers.Shutdown(context.Background()))
+		}()
+		test(n)
+	})
+}
+
+func within(d time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), d)
+	context.AfterFunc(ctx, cancel)
+	return ctx
+}
+
+func (n *node) startDisk(id waitlist.PeerID, perCall, perMessage time.Duration) *disk {
+	d := &disk{node: n, id: id, perCall: perCall, perMessage: perMessage}
+	n.peers.Start(id, pipeline.Local(d.store))
+	synctest.Wait()
+	return d
+}
+
+func (n *node) write(quorum waitlist.Quorum, writes int, opts ...waitlist.AddOption) {
+	for range writes {
+		n.lastKey++
+		require.NoError(n, n.list.Add(n.lastKey, quorum, func(out waitlist.Outcome[int]) {
+			if out.Err == nil {
+				n.succeeded.Add(1)
+			}
+		}, append(opts, waitlist.Message(n.lastKey))...))
+	}
+	synctest.Wait()
+}
+
+// inBackground starts a call, and returns the channel for its result.
+func inBackground(call func() error) <-chan error {
+	result := make(chan error, 1)
+	go func() { result <- call() }()
+	synctest.Wait()
+	return result
+}
+
+func (n *node) retire(peer waitlist.PeerID) <-chan error {
+	return inBackground(func() error { return n.peers.Retire(n.Context(), peer) })
+}
+
+// ignoreContext stalls a store until release is closed.
+func ignoreContext(release <-chan struct{}) func(context.Context, []int) error {
+	return func(context.Context, []int) error {
+		<-release
+		return errDisk
+	}
+}
+
+func TestPeers_MisusePanics(t *testing.T) {
+	l := waitlist.New[int](waitlist.Options{})
+	assert.PanicsWithValue(t, "pipeline: Options.MaxInFlight is negative: -1", func() { pipeline.NewPeers[int](l, pipeline.Options{MaxInFlight: -1}) })
+	assert.PanicsWithValue(t, "pipeline: dial is nil", func() { pipeline.NewPeers[int](l, pipeline.Options{}).Start(1, nil) })
+}
+
+func TestStart_MovesAPeerOnceItsOldRunHasReturned(t *testing.T) {
+	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+		release := make(chan struct{})
+		n.startDisk(1, 0, 0).inject(ignoreContext(release))
+		n.write(waitlist.All(1), 3)
+		skipped, moved := n.startDisk(1, 0, 0), n.startDisk(1, 0, 0)
+		require.Empty(n, moved.calls())
+		close(release)
+		assert.Equal(n, upTo(3), moved.stored())
+		assert.Empty(n, skipped.calls())
+		assert.Empty(n, n.log.take())
+	})
+}
+
+func TestStart_WorksUntilTheListIsDone(t *testing.T) {
+	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+		n.write(waitlist.All(1), 1)
+		stopped := inBackground(func() error { return n.peers.Shutdown(n.Context()) })
+		n.startDisk(1, 0, 0)
+		require.NoError(n, <-stopped)
+		assert.EqualValues(n, 1, n.succeeded.Load())
+		assert.Empty(n, n.startDisk(2, 0, 0).calls())
+	})
+}
+
+func TestStart_DoesNotCutTheDrainShort(t *testing.T) {
+	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+		slow := n.startDisk(1, time.Second, 0)
+		n.write(waitlist.All(1), 1)
+		n.list.Complete(1, nil)
+		stopped := inBackground(func() error { return n.peers.Shutdown(n.Context()) })
+		n.startDisk(1, 0, 0)
+		require.NoError(n, <-stopped)
+		assert.Equal(n, []int{1}, slow.stored())
+	})
+}
+
+func TestPeers_CallbackMayCallStartAndReady(t *testing.T) {
+	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+		n.startDisk(1, 0, 0)
+		moved := &disk{node: n, id: 1}
+		require.NoError(n, n.list.Add(0, waitlist.All(1), func(waitlist.Outcome[int]) {
+			assert.NoError(n, n.peers.Ready(waitlist.All(1)))
+			n.peers.Start(1, pipeline.Local(moved.store))
+		}, waitlist.Message(0)))
+		synctest.Wait()
+		n.write(waitlist.All(1), 1)
+		assert.Equal(n, []int{1}, moved.stored())
+	})
+}
+
+func TestRetire_WaitsForEarlierRequestsAndThenForgetsThePeer(t *testing.T) {
+	inNode(t, waitlist.Options{TrackPeers: true, Timeout: time.Minute}, pipeline.Options{}, func(n *node) {
+		n.startDisk(1, 0, 5*time.Second)
+		n.write(waitlist.All(1), 3, waitlist.Retain(time.Hour))
+		retired := n.retire(1)
+		sleep(15*time.Second - 1)
+		require.Empty(n, retired)
+		require.NoError(n, <-retired)
+		assert.EqualValues(n, 3, n.succeeded.Load())
+		assert.Empty(n, page(n.T, n.list))
+		assert.NoError(n, n.peers.Retire(n.Context(), 1), "repeated")
+	})
+}
+
+func TestRetire_IsNotFooledByABusyListThatIsOftenEmpty(t *testing.T) {
+	for _, fails := range []bool{false, true} {
+		inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+			n.startDisk(1, time.Millisecond, 0)
+			ctx := within(5 * time.Second)
+			retired := inBackground(func() error { return n.peers.Retire(ctx, 1) })
+			for range 20 {
+				n.write(waitlist.All(1), 1)
+				if fails {
+					n.list.Fail(n.lastKey, nil)
+				}
+				sleep(310 * time.Millisecond)
+			}
+			err := <-retired
+			assert.ErrorIs(n, err, context.DeadlineExceeded)
+			assert.ErrorContains(n, err, "peer n1 is not retired")
+			assert.NoError(n, pipeline.ConnErr(n.list, 1), "its Run goes on")
+		})
+	}
+}
+
+func TestRetire_PeerDownShortensTheWaitForADeadPeer(t *testing.T) {
+	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+		n.startDisk(1, 0, 0)
+		n.startDisk(2, 0, 0)
+		n.startDisk(3, 0, 0).inject(failAlways)
+		n.write(n.quorum, 1, waitlist.OnSettled(time.Hour, func(waitlist.Tally) {}))
+		retired := n.retire(3)
+		sleep(time.Minute)
+		require.Empty(n, retired, "the write is settling")
+		n.list.PeerDown(3, errDisk)
+		sleep(3 * time.Second)
+		require.Len(n, retired, 1)
+		assert.NoError(n, <-retired)
+		assert.Empty(n, n.list.Peers())
+	})
+}
+
+func TestRetire_FailsIfThePeerIsStartedAgain(t *testing.T) {
+	for name, after := range map[string]time.Duration{"while it waits for requests": 0, "while it waits for the Run": time.Minute} {
+		t.Run(name, func(t *testing.T) {
+			inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+				release := make(chan struct{})
+				n.startDisk(1, 0, 0).inject(ignoreContext(release))
+				n.write(waitlist.All(1), 1)
+				retired := n.retire(1)
+				sleep(after)
+				n.startDisk(1, 0, 0)
+				close(release)
+				assert.ErrorContains(n, <-retired, "started again")
+				synctest.Wait()
+				assert.NoError(n, n.peers.Ready(waitlist.All(1)))
+			})
+		})
+	}
+}
+
+func TestRetire_ConcurrentCallsBothSucceed(t *testing.T) {
+	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+		n.startDisk(1, 0, 0)
+		first, second := n.retire(1), n.retire(1)
+		assert.NoError(n, errors.Join(<-first, <-second))
+	})
+}
+
+func TestReady_NeedsAQuorumOfMembersThatWork(t *testing.T) {
+	const working, failed, down, unstarted waitlist.PeerID = 1, 2, 3, 4
+	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+		n.startDisk(working, 0, 0)
+		n.startDisk(down, 0, 0)
+		n.list.PeerDown(down, errRefused)
+		n.peers.Start(failed, pipeline.Local(failAlways))
+		synctest.Wait()
+		assert.NoError(n, n.peers.Ready(waitlist.AtLeast(1, working, failed, down)))
+		assert.NoError(n, n.peers.Ready(waitlist.Answered(waitlist.All(working, down))))
+		assert.ErrorIs(n, n.peers.Ready(waitlist.Answered(waitlist.All(working, failed))), errDisk)
+		assert.ErrorIs(n, n.peers.Ready(waitlist.Answered(waitlist.All(down))), errRefused, "nobody works")
+
+		err := n.peers.Ready(waitlist.AtLeast(2, working, failed, down, unstarted))
+		for _, cause := range []error{waitlist.ErrUnreachable, errDisk, errRefused} {
+			assert.ErrorIs(n, err, cause)
+		}
+		assert.EqualError(n, err, `waitlist: quorum is unreachable
+pipeline: peer n2 has no working connection: dial: store: disk has failed
+pipeline: peer n3 is down: connection refused
+pipeline: peer n4 has no working connection: it has no Run`)
+		assert.ErrorIs(n, n.peers.Ready(waitlist.Majority()), waitlist.ErrInvalidQuorum)
+
+		n.write(waitlist.All(unstarted), 1)
+		inBackground(func() error { return n.peers.Shutdown(n.Context()) })
+		assert.ErrorIs(n, n.peers.Ready(waitlist.All(working)), waitlist.ErrClosed)
+	})
+}
+
+func TestReady_FailsWhileThePeersDisksStallBehindHandshakes(t *testing.T) {
+	opts := pipeline.Options{MaxInFlight: 10, MaxQueueTime: 100 * time.Millisecond}
+	inNode(t, waitlist.Options{Timeout: time.Second}, opts, func(n *node) {
+		n.startDisk(1, 0, 0)
+		stalled := []*disk{n.startDisk(2, 0, 0), n.startDisk(3, 0, 0)}
+		for _, d := range stalled {
+			d.inject(stallOnWrites)
+		}
+		n.offer(50, 12*time.Second)
+		for range 600 {
+			n.offer(50, 100*time.Millisecond)
+			_ = n.list.Add(-n.lastKey, n.quorum, func(waitlist.Outcome[int]) {}, waitlist.Message(0))
+			synctest.Wait()
+			require.ErrorIs(n, n.peers.Ready(n.quorum), waitlist.ErrUnreachable)
+		}
+		sleep(15 * time.Second)
+		require.NoError(n, n.peers.Ready(n.quorum), "without traffic, the stalled peers owe nothing")
+		require.NoError(n, pipeline.ConnErr(n.list, 2))
+	})
+}
+
+func TestReady_PeerThatHasReturnedWorksFromItsFirstResponse(t *testing.T) {
+	inNode(t, waitlist.Options{Timeout: time.Minute}, pipeline.Options{}, func(n *node) {
+		d := n.startDisk(1, 0, 10*time.Millisecond)
+		d.inject(failAlways)
+		n.write(waitlist.All(1), 1000)
+		sleep(20 * time.Second)
+		d.repair()
+		for n.succeeded.Load() == 0 {
+			sleep(5 * time.Millisecond)
+		}
+		assert.NoError(n, n.peers.Ready(waitlist.All(1)))
+	})
+}
+
+func TestReady_PeerThatLagsWorks(t *testing.T) {
+	opts := pipeline.Options{MaxInFlight: 10, MaxQueueTime: 100 * time.Millisecond}
+	inNode(t, waitlist.Options{}, opts, func(n *node) {
+		n.startDisk(1, 0, 20*time.Millisecond)
+		n.quorum = waitlist.All(1)
+		for range 30 {
+			require.Positive(n, n.offer(200, time.Second).rejected)
+			require.NoError(n, n.peers.Ready(n.quorum))
+		}
+	})
+}
+
+func TestPeersShutdown_WaitsForCallbacksAndASlowerPeer(t *testing.T) {
+	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+		n.startDisk(1, 0, 0)
+		slow := n.startDisk(2, 0, 100*time.Millisecond)
+		n.write(waitlist.AtLeast(1, 1, 2), 20)
+		release := make(chan struct{})
+		require.NoError(n, n.list.Add(0, waitlist.External(), func(waitlist.Outcome[int]) { <-release }))
+		go n.list.Complete(0, nil)
+		stopped := inBackground(func() error { return n.peers.Shutdown(n.Context()) })
+		sleep(time.Second)
+		close(release)
+		require.NoError(n, <-stopped)
+		assert.Equal(n, upTo(20), slow.stored())
+	})
+}
+
+func TestPeersShutdown_DeadlineCancelsTheRunsAndASecondCallWaitsForThem(t *testing.T) {
+	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+		release := make(chan struct{})
+		n.startDisk(1, 0, 0)
+		n.startDisk(2, 0, 0).inject(ignoreContext(release))
+		n.startDisk(3, 0, 0).inject(stallOnWrites)
+		n.write(waitlist.AtLeast(1, 1, 2, 3), 1)
+		ctx, cancel := context.WithTimeoutCause(n.Context(), time.Second, errReset)
+		defer cancel()
+		err := n.peers.Shutdown(ctx)
+		assert.ErrorIs(n, err, context.DeadlineExceeded)
+		assert.ErrorIs(n, err, errReset)
+		assert.ErrorContains(n, err, "the Runs of n2, n3:")
+
+		stopped := inBackground(func() error { return n.peers.Shutdown(n.Context()) })
+		require.Empty(n, stopped, "a store has not returned")
+		close(release)
+		synctest.Wait()
+		require.Len(n, stopped, 1)
+		assert.NoError(n, <-stopped)
+		assert.NoError(n, n.peers.Shutdown(ctx), "nothing is left to wait for")
+	})
+}
+
+func TestPeersShutdown_IsNotNilWhileACallbackRuns(t *testing.T) {
+	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+		release := make(chan struct{})
+		defer close(release)
+		require.NoError(n, n.list.Add(0, waitlist.External(), func(waitlist.Outcome[int]) { <-release }))
+		go n.list.Complete(0, nil)
+		assert.ErrorContains(n, n.peers.Shutdown(within(time.Second)), "callbacks are still running")
+	})
+}
