@@ -2,7 +2,10 @@ package recipes
 
 import (
 	"errors"
+	"fmt"
 	"maps"
+	"sync"
+	"time"
 
 	"github.com/waitlist-go/waitlist"
 )
@@ -13,6 +16,7 @@ var (
 	errNotMember     = errors.New("peer is not a member")
 	errLastVoter     = errors.New("peer is the last voter")
 	errNotCaughtUp   = errors.New("peer is not a learner that has caught up")
+	errStoppedAcking = fmt.Errorf("%w: it has stopped acking", errNotCaughtUp)
 )
 
 // config has the votes of each member: 1 for a voter, and 0 for a learner. It is never modified. A node uses the latest
@@ -40,8 +44,10 @@ func (t *term) addLearner(peer waitlist.PeerID) error {
 	return t.changeLocked(func(c config) { c[peer] = 0 })
 }
 
-// promote gives a learner a vote, but only if it holds this term's first entry, and all committed entries except at most
-// maxLag. Retry until it does. Like any entry, the change is lost if the term ends before it commits.
+// promote gives a learner a vote. The learner must hold this term's first entry, and all committed
+// entries except at most maxLag. It must also have acked within quorumTimeout, so send it the
+// heartbeats too. Retry until promote succeeds. Like any entry, the change is lost if the term ends
+// before it commits.
 //
 // Under steady load a distant learner always trails, so let maxLag be as many entries as commit in a few round trips.
 // That is safe, and only delays commits until the new voter has caught up.
@@ -56,12 +62,41 @@ func (t *term) promote(peer waitlist.PeerID, maxLag uint64) error {
 	if match < t.first || lag > maxLag { // a new leader's watermark may be too low, until its first entry commits
 		return errNotCaughtUp
 	}
+	if t.lastAck.since(peer) > quorumTimeout { // while the log is idle, a dead learner does not lag
+		return errStoppedAcking
+	}
 	return t.changeLocked(func(c config) { c[peer] = 1 })
 }
 
+// ackTimes holds the time of each member's latest ack. It has its own lock, so that an ack does not
+// wait for a proposal.
+type ackTimes struct {
+	mu     sync.Mutex
+	byPeer map[waitlist.PeerID]time.Time
+}
+
+func (a *ackTimes) record(peer waitlist.PeerID) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.byPeer == nil {
+		a.byPeer = map[waitlist.PeerID]time.Time{}
+	}
+	a.byPeer[peer] = time.Now()
+}
+
+func (a *ackTimes) since(peer waitlist.PeerID) time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return time.Since(a.byPeer[peer])
+}
+
 // remove takes a voter or a learner out. Its acks stop counting at once, so a majority of the other voters must be up.
-// To replace a voter, add and promote the new one first. Shut the removed node down once the change has committed, and
-// no sooner: until then the cluster may need it, and afterwards its elections would disturb the leader.
+// Shut the removed node down once the change has committed, and no sooner: until then the cluster
+// may need it, and afterwards its elections would disturb the leader.
+//
+// To replace a healthy voter, add and promote the new one first. Remove a dead voter before you
+// promote its replacement. Otherwise a cluster of three needs three of four votes, and loses its
+// quorum if the new voter fails too.
 //
 // A leader may remove itself. It rejects new proposals, and leads until the change has committed. If its term ends
 // sooner, it must still stand for election, without counting its own vote (Ongaro's dissertation, section 4.2.2).

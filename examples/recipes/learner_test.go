@@ -4,6 +4,7 @@ import (
 	"math"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -38,6 +39,37 @@ func TestPromote_LearnerThatTrailsASteadyLoadGetsItsVote(t *testing.T) {
 		require.ErrorIs(t, leader.promote(4, maxLag), errNotCaughtUp)
 		ackAll(leader, last-maxLag, 0, 4)
 		require.NoError(t, leader.promote(4, maxLag))
+	})
+}
+
+func TestPromote_LearnerThatDiedAfterCatchingUpGetsNoVote(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader := newLeader(t, config{1: 1, 2: 1, 3: 1, 4: 0}, func(entry) {})
+		ackAll(leader, 10, 0, 1, 2, 4)
+		for range 3 {
+			time.Sleep(quorumTimeout / 2)
+			round := startRound(t, leader)
+			ackAll(leader, 10, round, 2)
+			leader.acked(ack{peer: 4, term: 1, index: 10, round: round}) // of an earlier term
+		}
+		require.ErrorIs(t, leader.promote(4, 0), errStoppedAcking)
+		ackAll(leader, 10, startRound(t, leader), 4)
+		require.NoError(t, leader.promote(4, 0), "it is back")
+	})
+}
+
+func TestRemove_DeadVoterThatGoesFirstLetsItsReplacementDieToo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader := newLeader(t, threeVoters, func(entry) {}) // 3 is dead
+		ackAll(leader, 10, 0, 1, 2)
+		require.NoError(t, leader.remove(3))
+		ackAll(leader, 11, 0, 1, 2)
+		require.NoError(t, leader.addLearner(4))
+		ackAll(leader, 12, 0, 1, 2, 4)
+		require.NoError(t, leader.promote(4, 0))
+		write := proposed(t, leader)
+		require.EqualValues(t, 14, ackAll(leader, 14, 0, 1, 2))
+		require.NoError(t, <-write)
 	})
 }
 

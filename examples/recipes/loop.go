@@ -16,7 +16,7 @@ import (
 type leaderLoop struct {
 	term      uint64
 	voters    waitlist.Quorum
-	capacity  uint64 // bounds the uncommitted entries; a list's Capacity would count only parked requests
+	capacity  uint64 // bounds the uncommitted entries, including those of earlier terms
 	proposals <-chan string
 	acks      <-chan ack
 	enqueue   func(entry)          // hands an entry to the log writer; must not block, since that writer sends acks

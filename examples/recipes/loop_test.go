@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -99,14 +100,31 @@ func proposeToLoop(w *world, capacity uint64, opts waitlist.Options) func(contex
 	}
 }
 
+func TestLoop_TermsWithoutACommitDoNotMultiplyTheCapacity(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const capacity, terms = 100, 10
+		var last uint64
+		for number := uint64(1); number <= terms; number++ {
+			proposals := make(chan string, capacity)
+			for range capacity {
+				proposals <- "x"
+			}
+			loop := &leaderLoop{term: number, voters: waitlist.Majority(1, 2, 3), capacity: capacity, proposals: proposals,
+				enqueue: func(e entry) { last = e.index }, reject: func(string) {}}
+			assert.ErrorIs(t, loop.run(t.Context(), 0, last), errSteppedDown)
+		}
+		assert.EqualValues(t, capacity+terms-1, last, "each later term adds only its no-op")
+	})
+}
+
 func TestLoop_OverloadKeepsItsGoodput(t *testing.T) {
 	checkOverload(t, speed, nearlyAll, func(w *world) func(context.Context) error {
-		return proposeToLoop(w, tenth, waitlist.Options{})
+		return proposeToLoop(w, advisedCapacity, waitlist.Options{})
 	})
 }
 
 func TestPropose_OverloadKeepsItsGoodputThoughTheLibraryTakesEverything(t *testing.T) {
 	checkOverload(t, speed, nearlyAll, func(w *world) func(context.Context) error {
-		return proposeToLoop(w, math.MaxUint64, waitlist.Options{Capacity: tenth})
+		return proposeToLoop(w, math.MaxUint64, waitlist.Options{Capacity: advisedCapacity})
 	})
 }

@@ -2,6 +2,7 @@ package recipes
 
 import (
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,7 @@ import (
 var (
 	errNotLeader   = errors.New("not the leader")                               // the entry is not in the log
 	errSteppedDown = errors.New("leader stepped down; the result is not known") // the next leader may commit it
+	errInherited   = fmt.Errorf("too many uncommitted entries from earlier terms: %w: %w", waitlist.ErrNotParked, waitlist.ErrFull)
 )
 
 // quorumTimeout is how long a leader goes on without hearing from a majority. Make it your election timeout, which must
@@ -40,6 +42,8 @@ type term struct {
 	round   atomic.Uint64                   // the last round that has started
 	cutOff  *time.Timer                     // steps down, unless a round is confirmed first
 	enqueue func(entry)                     // hands an entry to the log writer under mu, so it must not block
+	limit   uint64                          // of uncommitted entries; 0 means none
+	lastAck ackTimes
 
 	mu          sync.Mutex
 	last        uint64 // the last index in the log
@@ -63,11 +67,12 @@ type ack struct {
 // beginTerm starts a term for a leader whose log ends at last, and is known to be committed up to committed. c is the
 // latest config in that log.
 //
-// capacity bounds the uncommitted proposals. Make it about a tenth of what the slowest needed voter stores within a
-// client's deadline, and several times what commits in a round trip. An entry must commit even if its client has left,
-// so with too many of them the log commits at full speed while every client times out.
+// capacity bounds the uncommitted entries, including those of earlier terms. Only the no-op and a
+// change of config can exceed it. Set it to your peak proposals a second × a client's deadline / 4.
+// An entry must commit even if its client has left, so with too many entries the log commits at
+// full speed while every client times out.
 func beginTerm(self waitlist.PeerID, number, committed, last uint64, c config, capacity int, enqueue func(entry)) (*term, error) {
-	t := &term{self: self, number: number, first: last + 1, last: last, configIndex: last + 1, enqueue: enqueue}
+	t := &term{self: self, number: number, first: last + 1, last: last, configIndex: last + 1, enqueue: enqueue, limit: uint64(capacity)}
 	t.commits = waitlist.NewWatermarkList(committed, waitlist.Options{
 		Capacity: capacity,           // with no timeout, this bounds the uncommitted proposals
 		Timeout:  waitlist.Forever,   // an entry in the log may still commit, so only stepDown gives up on it
@@ -102,6 +107,10 @@ func (t *term) propose(command string, reply func(index uint64, err error)) erro
 	if t.ended || t.config[t.self] == 0 { // a leader that is removing itself takes no more
 		return errNotLeader
 	}
+	committed := t.commits.Watermark()
+	if t.limit > 0 && committed < t.first && t.last-committed >= t.limit {
+		return errInherited // the list's Capacity counts only this term's proposals
+	}
 	err := t.commits.Add(t.last+1, func(out waitlist.Outcome[uint64]) { reply(out.Key, out.Err) })
 	if err == nil {
 		t.appendLocked(entry{command: command})
@@ -112,7 +121,9 @@ func (t *term) propose(command string, reply func(index uint64, err error)) erro
 // acked counts a response, and returns the commit index, up to which the node may apply its log.
 func (t *term) acked(a ack) (committed uint64) {
 	if a.term == t.number {
-		t.commits.Ack(a.index, a.peer)
+		if t.commits.Ack(a.index, a.peer) != waitlist.AckNotMember {
+			t.lastAck.record(a.peer)
+		}
 		t.ackRound(a.round, a.peer)
 	}
 	return t.commits.Watermark()

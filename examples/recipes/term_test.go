@@ -120,9 +120,12 @@ func addVoter(c *cluster, l *leader, t *term, name string) {
 	}
 }
 
+// advisedCapacity is the peak rate × timeout / 4, for a peak that the peers can just serve.
+const advisedCapacity = speed / 4
+
 // newLeader returns term 2 of peer 1. Its log ended at 9, of which it knows 4 to be committed.
 func newLeader(t *testing.T, members config, enqueue func(entry)) *term {
-	leader, err := beginTerm(1, 2, 4, 9, members, tenth, enqueue)
+	leader, err := beginTerm(1, 2, 4, 9, members, advisedCapacity, enqueue)
 	require.NoError(t, err)
 	t.Cleanup(leader.stepDown)
 	return leader
@@ -226,6 +229,31 @@ func TestTerm_LeaderThatIsCutOffWithAMinorityStepsDown(t *testing.T) {
 	}
 }
 
+func TestTerm_TermsWithoutACommitDoNotMultiplyTheCapacity(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const capacity, terms = 100, 10
+		var leader *term
+		var last uint64
+		for number := uint64(1); number <= terms; number++ {
+			var err error
+			leader, err = beginTerm(1, number, 0, last, threeVoters, capacity, func(e entry) { last = e.index })
+			require.NoError(t, err)
+			defer leader.stepDown()
+			for err == nil {
+				err = leader.propose("x", func(uint64, error) {})
+			}
+			require.ErrorIs(t, err, waitlist.ErrFull)
+			require.ErrorIs(t, err, waitlist.ErrNotParked)
+		}
+		require.EqualValues(t, capacity+terms-1, last, "each later term adds only its no-op")
+		ackAll(leader, last, 0, 1, 2)
+		for range capacity {
+			proposed(t, leader)
+		}
+		require.ErrorIs(t, leader.propose("x", func(uint64, error) {}), waitlist.ErrFull)
+	})
+}
+
 func TestTerm_OnlyVoterKeepsLeading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader := newLeader(t, config{1: 1}, func(entry) {})
@@ -260,7 +288,7 @@ func startTerm(w *world) (*term, func(context.Context) error) {
 	var leader *term
 	begun := make(chan struct{})
 	defer close(begun)
-	leader, err := beginTerm(1, 1, 0, 0, threeVoters, tenth, sendEntries(w, func(a ack) {
+	leader, err := beginTerm(1, 1, 0, 0, threeVoters, advisedCapacity, sendEntries(w, func(a ack) {
 		<-begun
 		leader.acked(a)
 	}))
@@ -310,7 +338,7 @@ func checkCatchUp(l *load) {
 	l.setSpeed("c", slow)
 	l.checkAllSucceed(rate, 2*time.Second)
 	l.freeze("b", time.Minute)
-	assert.Less(l, l.offer(rate, 2*time.Second).succeeded, tenth, "commits pause")
+	assert.Less(l, l.offer(rate, 2*time.Second).succeeded, speed/10, "commits pause")
 	l.offer(rate, timeout)
 	assert.Zero(l, l.checkGoodput(rate, 3*timeout, slow, 0.95).failed)
 }
