@@ -9,14 +9,21 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-const minResendDelay = 20 * time.Millisecond
+const (
+	minResendDelay = 20 * time.Millisecond
+
+	// quietTime must be above the usual gap between the acks of a busy peer. After each longer gap,
+	// the peer may get a duplicate of every message in its queue.
+	quietTime = 100 * time.Millisecond
+)
 
 // writeWithResend succeeds only when a quorum has acked, and until then resends with backoff to each member that has
 // not. It is for a transport that loses messages without breaking a connection, such as UDP.
 //
-// A peer that is only slow gets few duplicates, so writes recover from a stall. For overload, set the Capacity of writes
-// to about a tenth of what the slowest needed peer answers within a timeout. Nothing limits what a peer that is not
-// needed is sent, so writes pause while it works off its buffers once it is.
+// A peer that is only slow gets few duplicates, so writes recover from a stall. For overload, set
+// the Capacity of writes to your peak writes a second × their timeout / 4. Nothing limits what is
+// sent to a peer that the quorum does not need. If that peer becomes needed, writes pause while it
+// processes its backlog.
 //
 // id must be new for each call, and all calls must share losses. Peers must tolerate duplicates and reordering. Pass their
 // responses to Ack and Nack: a peer that has nacked is asked again, unless the nacks have defeated the quorum. send runs
@@ -49,17 +56,23 @@ func writeWithResend(ctx context.Context, writes *waitlist.WaitingList[uint64], 
 	return out.Reason()
 }
 
-// lossDetector tells a message that is lost from one that waits at a slow peer, as TCP does: it is lost if the peer has
-// acked a later one. Without such an ack, a peer gets only one resend in each minResendDelay, as a probe. So a large burst
-// that suffers heavy loss, with no write after it, recovers slowly.
+// lossDetector tells a message that is lost from one that waits at a slow peer. A message is lost
+// if the peer has acked a later one, as in TCP. It is also lost if the peer acked anything after it
+// was sent and then went quiet, because a peer with a queue would have gone on acking. Otherwise a
+// quiet peer may be frozen or cut off, so it gets only one resend per minResendDelay, as a probe.
 type lossDetector struct {
-	mu     sync.Mutex
-	acked  map[waitlist.PeerID]time.Time // when the latest write that the peer has acked was first sent
-	probed map[waitlist.PeerID]time.Time
+	mu    sync.Mutex
+	peers map[waitlist.PeerID]peerProgress
+}
+
+type peerProgress struct {
+	servedTo  time.Time // every message that was sent before this has been served or lost
+	lastAck   time.Time // when the latest write that the peer had acked ended
+	lastProbe time.Time
 }
 
 func newLossDetector() *lossDetector {
-	return &lossDetector{acked: map[waitlist.PeerID]time.Time{}, probed: map[waitlist.PeerID]time.Time{}}
+	return &lossDetector{peers: map[waitlist.PeerID]peerProgress{}}
 }
 
 // record notes the acks of a write that has ended.
@@ -67,9 +80,12 @@ func (d *lossDetector) record(t waitlist.Tally, firstSent time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for peer := range t.Acked() {
-		if firstSent.After(d.acked[peer]) {
-			d.acked[peer] = firstSent
+		p := d.peers[peer]
+		p.lastAck = time.Now()
+		if firstSent.After(p.servedTo) {
+			p.servedTo = firstSent
 		}
+		d.peers[peer] = p
 	}
 }
 
@@ -77,12 +93,16 @@ func (d *lossDetector) record(t waitlist.Tally, firstSent time.Time) {
 func (d *lossDetector) allowResend(peer waitlist.PeerID, lastSent time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.acked[peer].After(lastSent) {
-		return true
+	p := d.peers[peer]
+	quiet := time.Since(p.lastAck) >= quietTime
+	if quiet {
+		p.servedTo = p.lastAck
 	}
-	if time.Since(d.probed[peer]) < minResendDelay {
-		return false
+	lost := lastSent.Before(p.servedTo)
+	probe := !lost && quiet && time.Since(p.lastProbe) >= minResendDelay
+	if probe {
+		p.lastProbe = time.Now()
 	}
-	d.probed[peer] = time.Now()
-	return true
+	d.peers[peer] = p
+	return lost || probe
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestResend_LostMessagesFailNoWrite(t *testing.T) {
@@ -89,7 +91,7 @@ func resendTo(w *world, capacity int, lost func(peer string) bool) func(context.
 func noLoss(string) bool { return false }
 
 func TestResend_OneStallDoesNotStartAStormOfResends(t *testing.T) {
-	for _, capacity := range []int{0, tenth} {
+	for _, capacity := range []int{0, advisedCapacity} {
 		for _, stall := range []time.Duration{timeout / 10, 2 * timeout} {
 			t.Run(fmt.Sprint("capacity ", capacity, ", stall of ", stall), func(t *testing.T) {
 				withoutFaults(t, func(w *world) {
@@ -119,7 +121,7 @@ func TestResend_BurstThatIsLostWholeIsResentThoughNoWriteFollows(t *testing.T) {
 	withoutFaults(t, func(w *world) {
 		write := resendTo(w, 0, func(string) bool { return w.now() < timeout/10 })
 		var writers sync.WaitGroup
-		for range tenth {
+		for range 50 {
 			writers.Go(func() { assert.NoError(w, write(w.ctx)) })
 		}
 		writers.Wait()
@@ -127,8 +129,56 @@ func TestResend_BurstThatIsLostWholeIsResentThoughNoWriteFollows(t *testing.T) {
 	})
 }
 
+// The writes wait out an outage, and none follows them, so no later ack shows which of their resends were lost.
+func TestResend_WritesThatPileUpInAnOutageSurviveLossAfterIt(t *testing.T) {
+	const writes, outage = 1000, 3 * time.Second
+	for name, tc := range map[string]struct {
+		spread    time.Duration // over which the writes start
+		loseOneIn int
+		dead      string
+	}{
+		"steady":           {spread: outage, loseOneIn: 10},
+		"burst":            {loseOneIn: 10},
+		"with a dead peer": {spread: outage, loseOneIn: 50, dead: "c"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if quick.Run() && name != "steady" {
+				t.Skip("it takes too many reminders")
+			}
+			withoutFaults(t, func(w *world) {
+				for _, peer := range three {
+					w.setSpeed(peer, 10*speed)
+				}
+				write := resendTo(w, 0, func(peer string) bool {
+					return w.now() < outage || peer == tc.dead || w.intN(tc.loseOneIn) == 0
+				})
+				var writers sync.WaitGroup
+				var failed atomic.Int64
+				for range writes {
+					writers.Go(func() {
+						if write(w.ctx) != nil {
+							failed.Add(1)
+						}
+					})
+					time.Sleep(tc.spread / writes)
+				}
+				writers.Wait()
+				assert.Zero(w, failed.Load())
+			})
+		})
+	}
+}
+
+func TestResend_WriteThatAnotherRejectionCancelsIsNotTakenForRejected(t *testing.T) {
+	ctx, cancel := context.WithCancelCause(t.Context())
+	send := func(waitlist.PeerID) { cancel(waitlist.ErrNotParked) } // as an errgroup does
+	err := writeWithResend(ctx, waitlist.New[uint64](waitlist.Options{}), newLossDetector(), 7, waitlist.All(1), send)
+	require.Error(t, err)
+	require.NotErrorIs(t, err, waitlist.ErrNotParked)
+}
+
 func TestResend_OverloadKeepsItsGoodput(t *testing.T) {
-	checkOverload(t, speed, shares{0.85, 0.85, 0.85}, func(w *world) func(context.Context) error { // probes take 10% of so slow a peer
-		return resendTo(w, tenth, noLoss)
+	checkOverload(t, speed, nearlyAll, func(w *world) func(context.Context) error {
+		return resendTo(w, advisedCapacity, noLoss)
 	})
 }
