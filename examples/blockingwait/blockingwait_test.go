@@ -228,6 +228,21 @@ func TestPark_CanceledCallerDoesNotEndTheEntry(t *testing.T) {
 	w.requireIdle()
 }
 
+func TestGet_WaitThatAnotherRejectionCancelsIsNotTakenForRejected(t *testing.T) {
+	w := newTestEnv(t, 1, never)
+	ctx, cancel := context.WithCancelCause(w.ctx)
+	result := make(chan error, 1)
+	go func() {
+		_, err := w.client.slots[0].get(ctx, "k", never)
+		result <- err
+	}()
+	w.parked(1)
+	cancel(waitlist.ErrNotParked) // as an errgroup does
+	err := <-result
+	require.ErrorIs(t, err, context.Canceled)
+	require.NotErrorIs(t, err, waitlist.ErrNotParked)
+}
+
 func TestNobodyIsWokenByThoseWhoParkAgainAfterAFailover(t *testing.T) {
 	w := newTestEnv(t, numConnections, never)
 	c := w.startCallers(numCallers, never, spread)

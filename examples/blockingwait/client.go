@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,6 +85,9 @@ const lastRead = 500 * time.Millisecond
 // get waits until key has a value. After timeout it returns errNoValue, or errUnavailable if no server responds.
 //
 // It reads again however a wait ended: the value may be gone after a notification, or present after a timeout.
+//
+// If ctx ends, the error matches ctx.Err and not the cause. In an errgroup, the cause may be the
+// rejection of another caller, which would make this wait look rejected too.
 func (s *slot) get(ctx context.Context, key string, timeout time.Duration) (r result, err error) {
 	deadline, timedOut := time.Now().Add(timeout), false
 	reads, cancel := context.WithDeadline(ctx, deadline.Add(lastRead))
@@ -92,7 +96,7 @@ func (s *slot) get(ctx context.Context, key string, timeout time.Duration) (r re
 		left := time.Until(deadline)
 		cn, err := s.current(ctx, left+lastRead)
 		if err != nil {
-			return r, fmt.Errorf("%w: %w", errUnavailable, err)
+			return r, fmt.Errorf("%w: %w", errUnavailable, cmp.Or(ctx.Err(), err))
 		}
 		value, found, err := cn.Get(reads, key)
 		switch {
@@ -102,7 +106,7 @@ func (s *slot) get(ctx context.Context, key string, timeout time.Duration) (r re
 			}
 			return result{value, r.ends}, nil
 		case ctx.Err() != nil:
-			return r, context.Cause(ctx)
+			return r, ctx.Err()
 		case left <= 0 && err != nil:
 			return r, fmt.Errorf("%w: %w", errUnavailable, err)
 		case left <= 0:
