@@ -15,19 +15,26 @@ const defaultMaxStragglers = 10_000
 
 // Config configures a [Group]. The zero value is ready to use.
 type Config struct {
-	// Options configure the group's list. Timeout bounds each call and its RPCs. Capacity counts only calls that have
-	// not ended, so stragglers do not use it up. Executor and PeerName are not used.
+	// Options configure the group's list. Timeout bounds each call and its RPCs, even if the call's
+	// context has a later deadline, so set it to the longest deadline that a call may have.
+	// Capacity counts only calls that have not ended, so stragglers do not use it up. Executor and
+	// PeerName are not used.
 	waitlist.Options
 
 	// MaxInFlight keeps an overloaded peer from collecting more RPCs than it can serve in time. While this many of the group's
 	// RPCs to a peer are running, stragglers included, the peer is busy. New calls go on without it, and those that cannot
 	// are rejected with [ErrBusy]. Zero means no limit.
 	//
-	// Under overload, a write may therefore go to only a quorum. Settled says which peers were skipped.
+	// Start from the peak calls a second to one peer × a call's usual deadline / 4. For example,
+	// 2,000 calls a second with a deadline of 1 s give 500. docs/overload.md in the repository has
+	// the cases that need another value.
+	//
+	// Under overload, a write may go to only a quorum. Settled says which peers were skipped.
 	//
 	// The limit is checked only when a call starts, so hedges, replacements and concurrent calls can exceed it. An RPC of a
 	// Batch or Gather counts once, however many items it has. An RPC no longer counts once its context has ended, or after
-	// [Group.PeerUp], even if the peer is still working on it.
+	// [Group.PeerUp], even if the peer is still working on it. So with CancelUnused, the limit
+	// protects only a peer that drops canceled work.
 	MaxInFlight int
 
 	// MaxStragglers bounds the goroutines and memory that a hung peer ties up. While a peer has this many stragglers

@@ -26,14 +26,15 @@ const (
 	roundTrip = 2 * time.Millisecond
 )
 
-// bounded is the advised config: MaxInFlight is a tenth of what the slowest peer serves within the deadline.
-func bounded(slowest int) fanout.Config {
-	return fanout.Config{Options: waitlist.Options{Timeout: deadline}, MaxInFlight: slowest / 10}
+// bounded is the config that docs/overload.md gives for a peak of that many calls a second.
+func bounded(peak int) fanout.Config {
+	return fanout.Config{Options: waitlist.Options{Timeout: deadline}, MaxInFlight: peak / 4}
 }
 
 // server serves RPCs in order, behind a buffer that never fills. It cannot tell that the caller of one has left.
 type server struct {
 	speed int
+	far   time.Duration                               // adds to the round trip
 	death atomic.Pointer[func(context.Context) error] // what an RPC does once the server is dead
 
 	mu     sync.Mutex
@@ -49,7 +50,7 @@ func (s *server) serve(ctx context.Context) error {
 	s.idleAt = time.Now().Add(wait)
 	s.mu.Unlock()
 	select {
-	case <-time.After(wait + roundTrip):
+	case <-time.After(wait + roundTrip + s.far):
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
@@ -178,7 +179,7 @@ func TestOverload_SlowReplicaBecomesNeeded(t *testing.T) {
 		t.Run("another "+name, func(t *testing.T) {
 			long(t)
 			synctest.Test(t, func(t *testing.T) {
-				tr := newTraffic(t, fanout.New[*server](bounded(slow)), servers(2*speed, 2*speed, slow), plainWrite)
+				tr := newTraffic(t, fanout.New[*server](bounded(speed)), servers(2*speed, 2*speed, slow), plainWrite)
 				before := tr.offer(speed, time.Minute)
 				time.Sleep(20 * roundTrip) // the calls that count on it have their response
 				if tr.replicas[0].death.Store(&death); name == "is marked down" {
@@ -193,6 +194,83 @@ func TestOverload_SlowReplicaBecomesNeeded(t *testing.T) {
 					assert.Zero(t, after.timedOut.Load())
 				}
 			})
+		})
+	}
+}
+
+// peak is the rate for which the tests of the formula choose their limit.
+const peak = 400
+
+// steadyState returns what becomes of writes to three peers, once their queues have had time to build up.
+func steadyState(t *testing.T, cfg fanout.Config, peerSpeed int, far time.Duration, rate float64) (p *period) {
+	synctest.Test(t, func(t *testing.T) {
+		replicas := servers(peerSpeed, peerSpeed, peerSpeed)
+		for _, s := range replicas {
+			s.far = far
+		}
+		tr := newTraffic(t, fanout.New[*server](cfg), replicas, plainWrite)
+		tr.offer(rate, 2*time.Second)
+		p = tr.offer(rate, 4*time.Second)
+		tr.callers.Wait()
+	})
+	t.Logf("MaxInFlight %d: of %d calls, %d rejected and %d timed out", cfg.MaxInFlight, p.offered.Load(), p.rejected.Load(), p.timedOut.Load())
+	return p
+}
+
+func TestFormula_HealthyPeersLoseNothingAtThePeak(t *testing.T) {
+	assert.Zero(t, steadyState(t, bounded(peak), peak*5/4, deadline/20, peak).failed())
+
+	long(t)
+	const far = deadline / 5 // random arrivals now reach the limit at times
+	p := steadyState(t, bounded(peak), peak*5/4, far, peak)
+	assert.Less(t, p.failed(), p.offered.Load()/10)
+	raised := fanout.Config{MaxInFlight: int(1.5 * peak * far.Seconds())}
+	p = steadyState(t, raised, peak*5/4, far, peak)
+	assert.Less(t, p.failed(), p.offered.Load()/100)
+}
+
+func TestFormula_FarPeersAtHalfThePeakKeepTheirGoodput(t *testing.T) {
+	long(t)
+	for _, far := range []time.Duration{deadline / 20, deadline / 5} {
+		for _, rate := range []float64{peak, 2 * peak} {
+			p := steadyState(t, bounded(peak), peak/2, far, rate)
+			assert.GreaterOrEqual(t, p.goodput(peak/2), 0.95)
+			assert.Zero(t, p.timedOut.Load())
+		}
+	}
+}
+
+func TestFormula_PeersFarBelowThePeakNeedALowerLimit(t *testing.T) {
+	long(t)
+	const slow = peak / 5
+	assert.Less(t, steadyState(t, bounded(peak), slow, 0, peak).goodput(slow), 0.5)
+	assert.GreaterOrEqual(t, steadyState(t, fanout.Config{MaxInFlight: slow / 2}, slow, 0, peak).goodput(slow), 0.95)
+}
+
+func TestFormula_CancelUnusedHidesTheBacklogOfAPeerThatFinishesCanceledWork(t *testing.T) {
+	backlog := func(opts fanout.Options[*server, int]) (work time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			tr := newTraffic(t, fanout.New[*server](bounded(speed)), servers(2*speed, 2*speed, speed/2), callOf(opts))
+			tr.offer(speed, 5*time.Second)
+			tr.callers.Wait()
+			slow := tr.replicas[2]
+			slow.mu.Lock()
+			defer slow.mu.Unlock()
+			work = time.Until(slow.idleAt)
+		})
+		return work
+	}
+	assert.Greater(t, backlog(fanout.Options[*server, int]{CancelUnused: true}), 3*deadline)
+	assert.Less(t, backlog(fanout.Options[*server, int]{}), deadline)
+}
+
+func TestFormula_TimeoutOfTheGroupCutsALongerDeadlineShort(t *testing.T) {
+	for timeout, want := range map[time.Duration]error{deadline: waitlist.ErrTimeout, 5 * deadline: nil} {
+		synctest.Test(t, func(t *testing.T) {
+			g := fanout.New[*server](fanout.Config{Options: waitlist.Options{Timeout: timeout}})
+			ctx, cancel := context.WithTimeout(t.Context(), 5*deadline)
+			defer cancel()
+			assert.ErrorIs(t, plainWrite(ctx, g, []*server{{speed: speed, far: 2 * deadline}}), want)
 		})
 	}
 }

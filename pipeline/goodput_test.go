@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -25,9 +26,11 @@ var errBusy = errors.New("busy")
 
 // A replica serves in order at a fixed speed. Its queue outlives a connection, as the work in a server does.
 type replica struct {
-	speed int // messages a second
-	queue chan job
-	busy  bool // it hangs up when its queue is full, and does not block the sender
+	speed     int               // messages a second
+	roundTrip time.Duration     // delays each response, without occupying the replica
+	cost      func(key int) int // how many ordinary messages one is worth; nil means 1
+	queue     chan job
+	busy      bool // it hangs up when its queue is full, and does not block the sender
 
 	mu   sync.Mutex
 	dead bool
@@ -47,8 +50,12 @@ func (r *replica) serve(ctx context.Context) {
 	for {
 		select {
 		case j := <-r.queue:
-			time.Sleep(time.Second / time.Duration(r.speed))
-			j.responses <- j.key
+			work := time.Second / time.Duration(r.speed)
+			if r.cost != nil {
+				work *= time.Duration(r.cost(j.key))
+			}
+			time.Sleep(work)
+			time.AfterFunc(r.roundTrip, func() { j.responses <- j.key })
 		case <-ctx.Done():
 			return
 		}
@@ -172,32 +179,34 @@ func (c *cluster) offer(rate int, d time.Duration) (r results) {
 	return r
 }
 
-// advised returns the options that the docs advise for that timeout and the slowest peer's speed.
-func advised(timeout time.Duration, speed int) pipeline.Options {
-	return pipeline.Options{MaxInFlight: int(float64(speed) * timeout.Seconds() / 10), MaxQueueTime: timeout / 10}
+// advised returns the options that docs/overload.md gives for a deadline and a peak rate.
+func advised(timeout time.Duration, peak int) pipeline.Options {
+	return pipeline.Options{MaxInFlight: int(float64(peak) * timeout.Seconds() / 4), MaxQueueTime: timeout / 10}
 }
 
 func TestOverload_SlowReplicaThatBecomesNeededServesAllThatItCan(t *testing.T) {
 	const load, slow = 1000, 870
-	for _, opts := range []pipeline.Options{advised(time.Second, slow), {}} {
+	for _, opts := range []pipeline.Options{advised(time.Second, load), {}} {
 		inCluster(t, waitlist.Options{Timeout: time.Second}, opts, replicasOf(2*load, 2*load, slow), func(c *cluster, replicas []*replica) {
 			before := c.offer(load, time.Duration(kit.Sized(60, 10))*time.Second)
 			assert.Zero(c, before.failed+before.rejected)
 			replicas[0].setDead(true)
-			after := c.offer(load, 5*time.Second)
+			takeover := c.offer(load, time.Second) // its window holds writes that have succeeded
+			after := c.offer(load, 4*time.Second)
 			if opts.MaxInFlight == 0 {
 				assert.Less(c, after.goodput, 0.01*slow, "the replica is too fast to show the fault")
 				return
 			}
 			assert.GreaterOrEqual(c, after.goodput, 0.95*slow)
-			assert.Zero(c, after.failed)
+			assert.Greater(c, takeover.goodput, 0.5*slow)
+			assert.Zero(c, takeover.failed+after.failed)
 		})
 	}
 }
 
 func TestOverload_GoodputHoldsAndRecovers(t *testing.T) {
 	const speed = 500
-	for factor, want := range map[float64]float64{1.1: 0.95, 2: 0.95, 10: 0.85} {
+	for factor, want := range map[float64]float64{1.1: 0.95, 2: 0.95, 5: 0.95, 10: 0.7} {
 		t.Run(fmt.Sprint(factor), func(t *testing.T) {
 			inCluster(t, waitlist.Options{Timeout: time.Second}, advised(time.Second, speed), replicasOf(speed, speed, speed), func(c *cluster, _ []*replica) {
 				during := c.offer(int(factor*speed), time.Duration(kit.Sized(30, 6))*time.Second)
@@ -209,6 +218,156 @@ func TestOverload_GoodputHoldsAndRecovers(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The tests of the formula have a deadline of a second, and a peak of this many writes a second.
+const peak = 400
+
+var (
+	oneSecond = waitlist.Options{Timeout: time.Second}
+	formula   = advised(time.Second, peak)
+)
+
+// threeAlike returns three replicas like r.
+func threeAlike(r *replica) func() []*replica {
+	return func() []*replica {
+		all := replicasOf(r.speed, r.speed, r.speed)()
+		for _, each := range all {
+			each.roundTrip, each.cost = r.roundTrip, r.cost
+		}
+		return all
+	}
+}
+
+// steadyState returns the results of a load, once the queues have had time to build up.
+func steadyState(t *testing.T, opts pipeline.Options, replicas func() []*replica, rate int) (r results) {
+	inCluster(t, oneSecond, opts, replicas, func(c *cluster, _ []*replica) {
+		c.offer(rate, 2*time.Second)
+		r = c.offer(rate, time.Duration(kit.Sized(6, 3))*time.Second)
+	})
+	t.Logf("MaxInFlight %d, MaxQueueTime %v, %d a second: %+v", opts.MaxInFlight, opts.MaxQueueTime, rate, r)
+	return r
+}
+
+func TestFormula_FarReplicasLoseNothingAtThePeakAndKeepTheirGoodput(t *testing.T) {
+	for _, roundTrip := range []time.Duration{50 * time.Millisecond, 200 * time.Millisecond} {
+		for _, speed := range []int{peak * 5 / 4, peak / 2} {
+			t.Run(fmt.Sprintf("round trip %v, speed %d", roundTrip, speed), func(t *testing.T) {
+				for _, rate := range []int{peak, 2 * peak} {
+					got := steadyState(t, formula, threeAlike(&replica{speed: speed, roundTrip: roundTrip}), rate)
+					assert.GreaterOrEqual(t, got.goodput, 0.95*float64(min(rate, speed)))
+					assert.Zero(t, got.failed)
+					assert.Equal(t, rate > speed, got.rejected > 0)
+				}
+			})
+		}
+	}
+}
+
+func TestFormula_FarReplicaAtHalfThePeakTakesOverFromOneThatDies(t *testing.T) {
+	replicas := func() []*replica {
+		all := replicasOf(2*peak, 2*peak, peak/2)()
+		all[2].roundTrip = 200 * time.Millisecond
+		return all
+	}
+	inCluster(t, oneSecond, formula, replicas, func(c *cluster, replicas []*replica) {
+		before := c.offer(peak, 3*time.Second)
+		replicas[0].setDead(true)
+		takeover := c.offer(peak, time.Second)
+		after := c.offer(peak, 4*time.Second)
+		assert.Zero(c, before.rejected+before.failed+takeover.failed+after.failed)
+		assert.GreaterOrEqual(c, after.goodput, 0.95*peak/2)
+	})
+}
+
+// Each case is a row of the table in docs/overload.md.
+func TestFormula_CasesThatItDoesNotSuitHaveARemedy(t *testing.T) {
+	everyTenthIsLarge := func(key int) int {
+		if key%10 == 0 {
+			return 31
+		}
+		return 1
+	}
+	for name, tc := range map[string]struct {
+		replica  *replica
+		rate     int
+		capacity float64 // the goodput that the replicas allow
+		remedy   pipeline.Options
+	}{
+		"long round trip": {&replica{speed: 2 * peak, roundTrip: 400 * time.Millisecond}, peak, peak,
+			pipeline.Options{MaxInFlight: 1.5 * peak * 0.4, MaxQueueTime: formula.MaxQueueTime}},
+		"a quarter of the peak": {&replica{speed: peak / 4}, peak, peak / 4,
+			pipeline.Options{MaxInFlight: peak / 4 / 2, MaxQueueTime: formula.MaxQueueTime}},
+		"large values": {&replica{speed: peak * 5 / 4, cost: everyTenthIsLarge}, peak, peak * 5 / 16,
+			pipeline.Options{MaxInFlight: peak * 5 / 16 / 2, MaxQueueTime: formula.MaxQueueTime}},
+		"ten times the load": {&replica{speed: peak}, 10 * peak, peak,
+			pipeline.Options{MaxInFlight: formula.MaxInFlight, MaxQueueTime: formula.MaxQueueTime / 2}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			assert.Less(t, steadyState(t, formula, threeAlike(tc.replica), tc.rate).goodput, 0.85*tc.capacity)
+			got := steadyState(t, tc.remedy, threeAlike(tc.replica), tc.rate)
+			assert.GreaterOrEqual(t, got.goodput, 0.95*tc.capacity)
+			assert.Zero(t, got.failed)
+		})
+	}
+}
+
+func TestFormula_BurstOfTwoStepReadsNeedsALongerQueue(t *testing.T) {
+	const speed, reads = peak * 5 / 4, 240 // the replicas can serve both steps of all within a second
+	burst := func(opts pipeline.Options) (succeeded int) {
+		inCluster(t, oneSecond, opts, threeAlike(&replica{speed: speed}), func(c *cluster, _ []*replica) {
+			var readers sync.WaitGroup
+			for i := range reads {
+				readers.Go(func() {
+					for _, key := range []int{i, reads + i} {
+						if _, err := c.list.Wait(c.Context(), key, c.quorum, nil, waitlist.Message(key)); err != nil {
+							return
+						}
+					}
+					c.succeeded.Add(1)
+				})
+			}
+			readers.Wait()
+			succeeded = int(c.succeeded.Load())
+		})
+		t.Logf("MaxQueueTime %v: %d of %d succeed", opts.MaxQueueTime, succeeded, reads)
+		return succeeded
+	}
+	longer := pipeline.Options{MaxInFlight: formula.MaxInFlight, MaxQueueTime: time.Second / 2}
+	assert.Less(t, burst(formula), reads/2)
+	assert.Equal(t, reads, burst(longer))
+	assert.Less(t, steadyState(t, longer, threeAlike(&replica{speed: speed}), 5*speed).goodput, 0.85*speed, "the price")
+}
+
+func TestFormula_ReplicaThatStaysTooSlowIsReportedMissingFromWritesThatItStores(t *testing.T) {
+	const slowPeer, writes = 3, 5 * peak
+	var stored, reported atomic.Int64 // among the last writes
+	firstCounted := 10 * peak         // by then the replica trails by the duration of OnSettled
+	replicas := func() []*replica {
+		all := replicasOf(2*peak, 2*peak, peak*6/7)()
+		all[slowPeer-1].cost = func(key int) int {
+			if key >= firstCounted {
+				stored.Add(1)
+			}
+			return 1
+		}
+		return all
+	}
+	inCluster(t, oneSecond, formula, replicas, func(c *cluster, _ []*replica) {
+		for key := range firstCounted + writes {
+			settled := waitlist.OnSettled(time.Second, func(tally waitlist.Tally) {
+				if key >= firstCounted && slices.Contains(slices.Collect(tally.Missing()), slowPeer) {
+					reported.Add(1)
+				}
+			})
+			assert.NoError(c, c.list.Add(key, c.quorum, func(waitlist.Outcome[int]) {}, waitlist.Message(key), settled))
+			time.Sleep(time.Second / peak)
+		}
+		sleep(3 * time.Second)
+	})
+	t.Logf("of %d writes, it stored %d and was reported missing from %d", writes, stored.Load(), reported.Load())
+	assert.Greater(t, stored.Load(), int64(0.8*writes))
+	assert.Greater(t, reported.Load(), int64(0.95*writes))
 }
 
 func TestOverload_ResendAfterAnOutageFitsTheReplicasQueue(t *testing.T) {
