@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"bytes"
 	"fmt"
 	"net"
 	"sync"
@@ -16,8 +17,7 @@ const (
 	replicaSpeed  = 2000 // writes a second
 	writeDeadline = time.Second / 2
 
-	// The first phase lets a queue build up, and the second is measured.
-	goodputPhase = 12 * writeDeadline
+	measuredPhase = 12 * writeDeadline
 )
 
 var goodputValue = make([]byte, 100)
@@ -40,14 +40,49 @@ func (c *throttled) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// An overload offers writes at a multiple of replicaSpeed. With failover, the first two replicas are fast enough for that,
-// and the first dies before the measurement.
-type overload struct {
-	load     float64
-	failover bool
+// distant is a connection whose responses are delayed, without holding up the replica.
+type distant struct {
+	net.Conn
+	delay time.Duration
 }
 
-// measure reports the successes of the second phase, as a percentage of what a replica can serve.
+func (c distant) Write(responses []byte) (int, error) {
+	responses = bytes.Clone(responses)
+	time.AfterFunc(c.delay, func() { _, _ = c.Conn.Write(responses) }) // Read reports a broken connection
+	return len(responses), nil
+}
+
+// An overload offers writes to three replicas. Its rates are multiples of replicaSpeed.
+type overload struct {
+	load      float64
+	peak      float64 // the rate for which the limits were chosen
+	roundTrip time.Duration
+	failover  bool // two replicas are fast enough, and one of them dies before the measurement
+}
+
+var overloads = []overload{
+	{load: 1.1, peak: 1},
+	{load: 2, peak: 1},
+	{load: 10, peak: 1},
+	{load: 2, peak: 2, roundTrip: writeDeadline / 5},
+	{load: 1 / 0.87, peak: 1 / 0.87, failover: true},
+}
+
+func (o overload) String() string {
+	return fmt.Sprintf("load=%.3g,peak=%.3g,rtt=%v/failover=%v", o.load, o.peak, o.roundTrip, o.failover)
+}
+
+// maxInFlight is the formula of docs/overload.md.
+func (o overload) maxInFlight() int {
+	return int(o.peak * replicaSpeed * writeDeadline.Seconds() / 4)
+}
+
+// warmUp is long enough for an unbounded queue to outlast the deadline.
+func (o overload) warmUp() time.Duration {
+	return writeDeadline + time.Duration(1.2*float64(writeDeadline)/(o.load-1))
+}
+
+// measure reports the successes after the warm-up, as a percentage of what a replica can serve.
 func (o overload) measure(b *testing.B, start startNode) {
 	var first net.Conn
 	write := nodeShape{timeout: writeDeadline, throttle: func(replica int, conn net.Conn) net.Conn {
@@ -57,14 +92,17 @@ func (o overload) measure(b *testing.B, start startNode) {
 		if o.failover && replica < 2 {
 			return conn
 		}
+		if o.roundTrip > 0 {
+			conn = distant{conn, o.roundTrip}
+		}
 		return &throttled{Conn: conn, perByte: time.Second / time.Duration(replicaSpeed*wire.Write{Value: goodputValue}.Size())}
 	}}.start(b, start)
 
 	var writers sync.WaitGroup
 	defer writers.Wait()
 	var lastID, succeeded atomic.Uint64
-	phase := func() {
-		for began, offered := time.Now(), 0.; time.Since(began) < goodputPhase; time.Sleep(time.Millisecond) {
+	offer := func(d time.Duration) {
+		for began, offered := time.Now(), 0.; time.Since(began) < d; time.Sleep(time.Millisecond) {
 			for due := o.load * replicaSpeed * time.Since(began).Seconds(); offered < due; offered++ {
 				writers.Go(func() {
 					if write(b.Context(), wire.Write{ID: lastID.Add(1), Value: goodputValue}) == nil {
@@ -74,22 +112,30 @@ func (o overload) measure(b *testing.B, start startNode) {
 			}
 		}
 	}
-	if phase(); o.failover {
+	offer(o.warmUp())
+	if o.failover {
 		first.Close()
 	}
 	succeeded.Store(0)
-	phase()
-	b.ReportMetric(100*float64(succeeded.Load())/(replicaSpeed*goodputPhase.Seconds()), "%goodput")
+	offer(measuredPhase)
+	b.ReportMetric(100*float64(succeeded.Load())/(replicaSpeed*measuredPhase.Seconds()), "%goodput")
 	b.ReportMetric(0, "ns/op")
 }
 
 // BenchmarkGoodput takes a fixed time, whatever b.N is. The replicas slow down if the machine is busy.
 func BenchmarkGoodput(b *testing.B) {
-	advised := pipeline.Options{MaxInFlight: int(replicaSpeed * writeDeadline / time.Second / 10), MaxQueueTime: writeDeadline / 10}
-	for _, o := range []overload{{load: 1.1}, {load: 2}, {load: 10}, {load: 1 / 0.87, failover: true}} {
-		name := fmt.Sprintf("load=%.3g/failover=%v/impl=", o.load, o.failover)
-		b.Run(name+"options", func(b *testing.B) { o.measure(b, pipelineNode(advised)) })
-		b.Run(name+"default", func(b *testing.B) { o.measure(b, pipelineNode(pipeline.Options{})) })
-		b.Run(name+"plain", func(b *testing.B) { o.measure(b, handWrittenNode(false)) })
+	for _, o := range overloads {
+		advised := pipeline.Options{MaxInFlight: o.maxInFlight(), MaxQueueTime: writeDeadline / 10}
+		b.Run(o.String()+"/impl=options", func(b *testing.B) { o.measure(b, pipelineNode(advised)) })
+		b.Run(o.String()+"/impl=default", func(b *testing.B) { o.measure(b, pipelineNode(pipeline.Options{})) })
+		b.Run(o.String()+"/impl=plain", func(b *testing.B) { o.measure(b, handWrittenNode(false)) })
+	}
+}
+
+// BenchmarkGoodputFanout is BenchmarkGoodput for a node that makes an RPC to each replica.
+func BenchmarkGoodputFanout(b *testing.B) {
+	for _, o := range overloads {
+		b.Run(o.String()+"/impl=options", func(b *testing.B) { o.measure(b, fanoutNode(o.maxInFlight())) })
+		b.Run(o.String()+"/impl=default", func(b *testing.B) { o.measure(b, fanoutNode(0)) })
 	}
 }
