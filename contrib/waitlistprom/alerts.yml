@@ -78,6 +78,29 @@ groups:
             / on (job, instance, list) group_left () (sum by (job, instance, list) (
               list:waitlist_calls:rate1m{end="rejected"} or rate(waitlist_added_total[1m]) or rate(waitlist_added_total[2m])) > 0)
 
+      # ---- How many peers are lost ----
+
+      # The peers that are down, or silent in a list that is not exempt.
+      - record: peer:waitlist_peer_state:lost
+        expr: |
+          max by (job, instance, list, peer) (
+            waitlist_peer_state{state="down"}
+              or waitlist_peer_state{state="silent"} unless on (job, instance, list) list:waitlist_parked:exempt) == 1
+
+      # The number of a list's peers, if the metrics show all of them. A list without TrackPeers or connections shows only
+      # the peers that are down, and the label "other" stands for any number of peers.
+      - record: list:waitlist_peers:count
+        expr: |
+          count by (job, instance, list) (group by (job, instance, list, peer) (waitlist_peer_state))
+            and on (job, instance, list) (waitlist_peer_silent or waitlist_peer_state{state!="down"} == 1)
+            unless on (job, instance, list) waitlist_peer_state{peer="other"}
+
+      # 1 if more than half of a list's peers are lost, and otherwise 0.
+      - record: list:waitlist_peers:most_lost
+        expr: |
+          count by (job, instance, list) (peer:waitlist_peer_state:lost) > bool list:waitlist_peers:count / 2
+            or 0 * list:waitlist_peers:count
+
       # ---- Outages: one critical alert for each list ----
       # These alerts have no "for", because it would start again whenever the cause changes. The records do the waiting.
 
@@ -102,13 +125,18 @@ groups:
             or 0 * list:waitlist_failures:increase5m
 
       # The causes that deserve a page, with their shares. In the first clause, more than 60% of the calls have failed for
-      # a minute, which outlasts the burst of a leader change. In the others, one cause has been severe for 1, 2 or 5 minutes.
+      # a minute, which outlasts the burst of a leader change. In the second, more than 40% have been rejected for two minutes.
+      # Twice the capacity, where half are rejected, is then clearly an outage and does not begin as a warning. In the others,
+      # one cause has been severe for 1, 2 or 5 minutes.
       - record: list:waitlist_outage:causes
         expr: |
           list:waitlist_failures:ratio1m > 0.1 and on (job, instance, list) (
             list:waitlist_outage:ratio1m and list:waitlist_outage:ratio1m offset 1m > 0.6
               and min_over_time(list:waitlist_outage:ratio1m[1m]) > 0.6
               and sum by (job, instance, list) (list:waitlist_failures:increase5m) > 3)
+          or list:waitlist_failures:ratio1m{cause="rejected"}
+            and list:waitlist_failures:ratio1m offset 2m > 0.4 and min_over_time(list:waitlist_failures:ratio1m[2m]) > 0.4
+            and list:waitlist_failures:increase5m > 3
           or list:waitlist_failures:ratio5m{cause="unreachable"}
             and list:waitlist_outage:severe5m offset 1m == 1 and min_over_time(list:waitlist_outage:severe5m[1m]) == 1
           or list:waitlist_failures:ratio5m{cause=~"timeout|rejected"}
@@ -116,16 +144,37 @@ groups:
           or list:waitlist_failures:ratio5m
             and list:waitlist_outage:severe5m offset 5m == 1 and min_over_time(list:waitlist_outage:severe5m[5m]) == 1
 
-      # One cause for each list. An outage keeps the cause that it began with until it is over, so that it pages once.
-      # Only "nacked" gives way to another, since a list may always have such errors.
+      # The lists whose outage, if they have one, is not over: many calls still fail, or most peers are still lost.
+      - record: list:waitlist_outage:continues
+        expr: |
+          avg_over_time(list:waitlist_outage:ratio1m[1m15s]) > 0.3 or max_over_time(list:waitlist_peers:most_lost[1m15s]) == 1
+
+      # One cause for each list, so that an outage pages once. The first of these that applies is the cause:
+      #   1. The cause that the outage began with, until the outage is over.
+      #   2. The cause that fails the most calls.
+      #   3. "peers", if most peers have been lost for two minutes. This needs no traffic.
+      #   4. "nacked", which gives way to any other cause, since a list may always have such errors.
       - record: list:waitlist_outage
         expr: |
           list:waitlist_outage{cause!="nacked"} and on (job, instance, list) (
-            list:waitlist_outage:causes{cause!="nacked"} or avg_over_time(list:waitlist_outage:ratio1m[1m15s]) > 0.4)
+            list:waitlist_outage:causes{cause!="nacked"} or list:waitlist_outage:continues)
           or on (job, instance, list) topk by (job, instance, list) (1, list:waitlist_outage:causes{cause!="nacked"})
+          or on (job, instance, list) label_replace(
+            list:waitlist_peers:most_lost and list:waitlist_peers:most_lost offset 2m == 1
+              and min_over_time(list:waitlist_peers:most_lost[2m]) == 1, "cause", "peers", "", "")
           or on (job, instance, list) list:waitlist_outage:causes
-          or on (job, instance, list) list:waitlist_outage and on (job, instance, list)
-            avg_over_time(list:waitlist_outage:ratio1m[1m15s]) > 0.4
+          or on (job, instance, list) list:waitlist_outage and on (job, instance, list) list:waitlist_outage:continues
+
+      - alert: WaitlistMostPeersLost
+        expr: max by (job, instance, list) (list:waitlist_outage{cause="peers"})
+        labels:
+          severity: critical
+        annotations:
+          summary: More than half of the peers of {{ $labels.list }} are silent or down.
+          description: >-
+            A request that needs a majority of them cannot succeed. The debug page shows the cause for each peer.
+            {{- range printf "peer:waitlist_peer_state:lost{job=%q, instance=%q, list=%q}" $labels.job $labels.instance $labels.list
+              | query | sortByLabel "peer" }} Check peer {{ .Labels.peer }}.{{ end }}
 
       - alert: WaitlistRequestsTimeOut
         expr: max by (job, instance, list) (list:waitlist_outage{cause="timeout"})
@@ -133,7 +182,7 @@ groups:
           severity: critical
         annotations:
           summary: Most requests in {{ $labels.list }} time out or are canceled.
-          description: Too few peers respond in time. The debug page and the alerts on peers name them.
+          description: Too few peers respond in time. The debug page names them. If they are lagging, the cause is overload.
 
       - alert: WaitlistUnreachable
         expr: max by (job, instance, list) (list:waitlist_outage{cause="unreachable"})
@@ -165,10 +214,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: Most requests for {{ $labels.list }} are rejected.
+          summary: More than 40% of the requests for {{ $labels.list }} are rejected, because of overload or an outage.
           description: >-
-            Too many peers are down or behind to reach quorum, or the list is full or closed. The error
-            from Add says which.
+            If peers are lagging or busy, or the list is full, the cause is overload: lower the load or add
+            capacity. Otherwise too many peers are down, or the list is closed. The error from Add says which.
 
       # ---- Lesser trouble of a list's clients ----
       # Each is quiet during an outage, and a warning also while another of these fires.
@@ -233,12 +282,26 @@ groups:
         annotations:
           summary: More than 1% of the requests for {{ $labels.list }} are rejected.
           description: >-
-            The list is full or closed, keys are duplicated, or peers are down or behind. The error from
-            Add says which.
+            If peers are lagging or busy, or the list is full, the cause is overload. Otherwise peers are down,
+            keys are duplicated, or the list is closed. The error from Add says which.
 
       # ---- Peers: one warning for each peer of a list ----
       # The first to fire keeps the others quiet. A last clause with "or" keeps it firing while the peer is down, silent or
       # failing. Otherwise it would resolve when the fault changes, minutes before the next one fires.
+
+      # The lists whose silent, failing or slow peers raise no warning: they are exempt, or WaitlistMostPeersLost names the peers.
+      - record: list:waitlist_peers:muted
+        expr: list:waitlist_parked:exempt or max by (job, instance, list) (list:waitlist_outage{cause="peers"})
+
+      # The lists whose lagging peers raise no warning: exempt lists other than logs, those with WaitlistMostPeersLost, and
+      # overloaded lists. Under overload most peers lag, so no single peer is at fault, and the calls that fail raise an alert.
+      - record: list:waitlist_lag:muted
+        expr: |
+          group by (job, instance, list) (
+            list:waitlist_parked:exempt unless on (job, instance, list) waitlist_quorum_at_risk
+              or list:waitlist_outage{cause="peers"}
+              or list:waitlist_failures:ratio5m{cause=~"rejected|timeout"} > 0.01 and on (job, instance, list)
+                sum by (job, instance, list) (waitlist_peer_state{state=~"lagging|silent|down"}) > list:waitlist_peers:count / 2)
 
       # A silent peer counts as failing if some of its RPCs return while many time out.
       - record: peer:waitlist_peer_state:failing
@@ -251,6 +314,7 @@ groups:
       - alert: WaitlistPeerDown
         expr: |
           max by (job, instance, list, peer) (waitlist_peer_state{state="down"}) == 1
+            unless on (job, instance, list) list:waitlist_outage{cause="peers"}
             unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerDown", alertstate="firing"}
           or max by (job, instance, list, peer) (ALERTS{alertname="WaitlistPeerDown", alertstate="firing"})
             and on (job, instance, list, peer) max_over_time(waitlist_peer_state{state=~"down|silent|failing"}[1m15s]) == 1
@@ -262,9 +326,13 @@ groups:
           description: The debug page shows the reason. If the peer has left for good, call PeerUp to retire it.
 
       # A failure detector hides a crash loop from the other rules: the peer is skipped, and is never down for long.
+      # So does a connection, whose peer is ok each time that it responds. Such a peer exports waitlist_peer_lagging.
       - alert: WaitlistPeerFlapping
         expr: |
-          max by (job, instance, list, peer) (changes(waitlist_peer_down[15m]) and waitlist_peer_down) >= 5
+          max by (job, instance, list, peer) (
+            changes(waitlist_peer_down[15m]) >= 5 and waitlist_peer_down
+              or changes(waitlist_peer_silent[15m]) >= 5 and waitlist_peer_lagging
+                unless on (job, instance, list) list:waitlist_peers:muted)
             unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerFlapping", alertstate="firing"}
           or max by (job, instance, list, peer) (ALERTS{alertname="WaitlistPeerFlapping", alertstate="firing"})
             and on (job, instance, list, peer) max_over_time(waitlist_peer_state{state=~"down|silent|failing"}[1m15s]) == 1
@@ -272,14 +340,14 @@ groups:
           severity: warning
         annotations:
           summary: Peer {{ $labels.peer }} of {{ $labels.list }} keeps going down.
-          description: It has been marked down at least three times in 15 minutes. Look for a crash loop or a bad link.
+          description: It has been marked down, or has fallen silent, at least three times in 15 minutes. Look for a crash loop or a bad link.
 
       - alert: WaitlistPeerSilent
         expr: |
           max by (job, instance, list, peer) (
             min_over_time(waitlist_peer_state{state="silent"}[2m15s]) and waitlist_peer_state{state="silent"}) == 1
             unless peer:waitlist_peer_state:failing == 1
-            unless on (job, instance, list) list:waitlist_parked:exempt
+            unless on (job, instance, list) list:waitlist_peers:muted
             unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerSilent", alertstate="firing"}
           or max by (job, instance, list, peer) (ALERTS{alertname="WaitlistPeerSilent", alertstate="firing"})
             and on (job, instance, list, peer) max_over_time(waitlist_peer_state{state=~"down|silent|failing"}[1m15s]) == 1
@@ -301,7 +369,7 @@ groups:
               and on (job, instance, list, peer) rate(waitlist_peer_failures_total[10m]) > 0.05 * rate(waitlist_peer_successes_total[10m])
               unless on (job, instance, list, peer) max_over_time(ALERTS{alertname="WaitlistPeerSilent", alertstate="firing"}[6m]))
             unless on (job, instance, list, peer) min_over_time(waitlist_peer_state{state="down"}[3m]) == 1
-            unless on (job, instance, list) list:waitlist_parked:exempt
+            unless on (job, instance, list) list:waitlist_peers:muted
             unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerFailing", alertstate="firing"}
           or max by (job, instance, list, peer) (ALERTS{alertname="WaitlistPeerFailing", alertstate="firing"})
             and on (job, instance, list, peer) max_over_time(waitlist_peer_state{state=~"down|silent|failing"}[1m15s]) == 1
@@ -316,7 +384,7 @@ groups:
         expr: |
           max by (job, instance, list, peer) (avg_over_time(waitlist_peer_state{state="slow"}[3m])) > 0.5
             and on (job, instance, list, peer) max_over_time(waitlist_peer_slowed[3m]) == 1
-            unless on (job, instance, list) list:waitlist_parked:exempt
+            unless on (job, instance, list) list:waitlist_peers:muted
             unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerSlow", alertstate="firing"}
           or max by (job, instance, list, peer) (ALERTS{alertname="WaitlistPeerSlow", alertstate="firing"})
             and on (job, instance, list, peer) max_over_time(waitlist_peer_state{state=~"down|silent|failing"}[1m15s]) == 1
@@ -330,7 +398,7 @@ groups:
       - alert: WaitlistPeerLagging
         expr: |
           max by (job, instance, list, peer) (waitlist_peer_state{state="lagging"}) == 1
-            unless on (job, instance, list) (list:waitlist_parked:exempt unless on (job, instance, list) waitlist_quorum_at_risk)
+            unless on (job, instance, list) list:waitlist_lag:muted
             unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerLagging", alertstate="firing"}
         for: 5m
         labels:
@@ -341,16 +409,16 @@ groups:
             It does not keep up. For a log, waitlist_peer_lag shows how far it is behind. For a
             connection, the debug page says whether it misses writes.
 
-      # It always comes with WaitlistPeerLagging, so it only informs.
+      # It always comes with a warning about the member, so it only informs.
       - alert: WaitlistQuorumAtRisk
         expr: |
-          sum by (job, instance, list) (waitlist_quorum_at_risk) > 0
+          sum by (job, instance, list) (waitlist_quorum_at_risk) > 0 unless list:waitlist_lag:muted
         for: 5m
         labels:
           severity: info
         annotations:
           summary: One more failure would stop commits in {{ $labels.list }}.
-          description: A member lags and no other can be spared. Do not restart another until it has caught up.
+          description: A member lags or is silent, and no other can be spared. Do not restart another until it has caught up.
 
       # For exempt lists, since elsewhere WaitlistPeerFailing comes first. Counts only nacks that arrive before the request ends.
       - alert: WaitlistPeerNacks
@@ -389,7 +457,8 @@ groups:
                       > on (job, instance, list) group_left () max by (job, instance, list) (peer:waitlist_peer_missing:ratio5m)) == 1)
             unless on (job, instance, list, peer)
               rate(waitlist_peer_responses_total[5m]) - rate(waitlist_peer_failures_total[5m]) > 0.99 * rate(waitlist_peer_requests_total[5m])
-            unless on (job, instance, list) (max_over_time(list:waitlist_outage[5m]) unless list:waitlist_outage) # what an outage left behind
+            unless on (job, instance, list) ( # what an outage left behind, and what WaitlistMostPeersLost has named
+              max_over_time(list:waitlist_outage[5m]) unless list:waitlist_outage{cause!="peers"})
             unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerMissing"}
         for: 5m
         labels:

@@ -29,6 +29,7 @@ tests:
       - {series: 'waitlist_ended_total{job="node", instance="a", list="writes", end="failed"}', values: '0x26 5000x13'}
     alert_rule_test:
       - {eval_time: 30m, alertname: WaitlistRequestsTimeOut, exp_alerts: []}
+      - {eval_time: 30m, alertname: WaitlistMostPeersLost, exp_alerts: []}
       - {eval_time: 30m, alertname: WaitlistPeerDown, exp_alerts: []}
       - {eval_time: 30m, alertname: WaitlistPeerSilent, exp_alerts: []}
       - {eval_time: 30m, alertname: WaitlistPeerLagging, exp_alerts: []}
@@ -147,10 +148,42 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: node, instance: a, list: writes}
             exp_annotations:
-              summary: Most requests for writes are rejected.
+              summary: More than 40% of the requests for writes are rejected, because of overload or an outage.
               description: >-
-                Too many peers are down or behind to reach quorum, or the list is full or closed. The error from Add
-                says which.
+                If peers are lagging or busy, or the list is full, the cause is overload: lower the load or add
+                capacity. Otherwise too many peers are down, or the list is closed. The error from Add says which.
+
+  - name: both followers of an idle log are silent, and one scrape fails
+    interval: 1m
+    input_series:
+      - {series: 'waitlist_peer_state{job="node", instance="a", list="log", peer="n1", state="ok"}', values: '1x9 stale 1x29'}
+      - {series: 'waitlist_peer_state{job="node", instance="a", list="log", peer="n2", state="silent"}', values: '1x9 stale 1x9 0x19'}
+      - {series: 'waitlist_peer_state{job="node", instance="a", list="log", peer="n3", state="silent"}', values: '1x9 stale 1x9 0x19'}
+      - {series: 'waitlist_quorum_at_risk{job="node", instance="a", list="log"}', values: '1x9 stale 1x9 0x19'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: WaitlistMostPeersLost
+        exp_alerts:
+          - exp_labels: {severity: critical, job: node, instance: a, list: log}
+            exp_annotations:
+              summary: More than half of the peers of log are silent or down.
+              description: >-
+                A request that needs a majority of them cannot succeed. The debug page shows the cause for each peer.
+                Check peer n2. Check peer n3.
+    promql_expr_test:
+      - eval_time: 40m
+        expr: sum by (alertname) (count_over_time(ALERTS{alertstate="firing"}[1h]))
+        exp_samples:
+          - {labels: '{alertname="WaitlistMostPeersLost"}', value: 20} # each of the minutes 2 to 21
+
+  - name: most peers that have a label are silent, but others have none
+    interval: 1m
+    input_series:
+      - {series: 'waitlist_peer_state{job="node", instance="a", list="reads", peer="n1", state="silent"}', values: '1x20'}
+      - {series: 'waitlist_peer_state{job="node", instance="a", list="reads", peer="n2", state="silent"}', values: '1x20'}
+      - {series: 'waitlist_peer_state{job="node", instance="a", list="reads", peer="other", state="ok"}', values: '1x20'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: WaitlistMostPeersLost, exp_alerts: []}
 
   - name: a peer goes down again and again, and another twice
     interval: 1m
@@ -164,7 +197,7 @@ tests:
           - exp_labels: {severity: warning, job: node, instance: a, list: writes, peer: n3}
             exp_annotations:
               summary: Peer n3 of writes keeps going down.
-              description: It has been marked down at least three times in 15 minutes. Look for a crash loop or a bad link.
+              description: It has been marked down, or has fallen silent, at least three times in 15 minutes. Look for a crash loop or a bad link.
       - {eval_time: 25m, alertname: WaitlistPeerFlapping, exp_alerts: []}
 
   - name: a request that nothing ends
@@ -224,10 +257,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: node, instance: b, list: writes}
             exp_annotations:
-              summary: Most requests for writes are rejected.
+              summary: More than 40% of the requests for writes are rejected, because of overload or an outage.
               description: >-
-                Too many peers are down or behind to reach quorum, or the list is full or closed. The error from Add
-                says which.
+                If peers are lagging or busy, or the list is full, the cause is overload: lower the load or add
+                capacity. Otherwise too many peers are down, or the list is closed. The error from Add says which.
       - eval_time: 20m
         alertname: WaitlistRefusesRequests
         exp_alerts:
@@ -235,8 +268,8 @@ tests:
             exp_annotations:
               summary: More than 1% of the requests for writes are rejected.
               description: >-
-                The list is full or closed, keys are duplicated, or peers are down or behind. The error from Add
-                says which.
+                If peers are lagging or busy, or the list is full, the cause is overload. Otherwise peers are down,
+                keys are duplicated, or the list is closed. The error from Add says which.
 
   - name: a node rejects requests while it shuts down, and is gone for a while
     interval: 1m
@@ -322,7 +355,7 @@ tests:
           - exp_labels: {severity: info, job: node, instance: a, list: writes}
             exp_annotations:
               summary: One more failure would stop commits in writes.
-              description: A member lags and no other can be spared. Do not restart another until it has caught up.
+              description: A member lags or is silent, and no other can be spared. Do not restart another until it has caught up.
       - eval_time: 15m
         alertname: WaitlistRequestsFail
         exp_alerts:
