@@ -36,25 +36,31 @@ type connection[M any] struct {
 	end    context.CancelCauseFunc
 	outbox seam.Outbox
 	window *window
+	lag    lagDetector // used only by watch
 }
 
 // serve returns when ctx has ended, and all calls of the Conn have returned.
 func (c *connection[M]) serve() (how ending) {
-	c.status.window = c.window
-	observer := newObserver(c.status, c.log)
+	c.status.health.opened(time.Now())
+	c.status.publishOpen(c.window.traffic)
+	var lines []line
 	var others sync.WaitGroup
 	defer others.Wait()
 	defer c.end(nil) // in case of a panic
 	others.Go(func() { c.end(c.receive()) })
 	others.Go(func() {
 		defer c.conn.Close()
-		c.end(c.watch(observer))
-		how = observer.closed(c.window.traffic(), c.outbox.Backlog(), context.Cause(c.ctx)) // first, since Close may be slow
+		c.end(c.watch())
+		how, lines = c.status.health.closed(time.Now(), c.sample(), context.Cause(c.ctx))
+		c.status.publish() // before Close, which may be slow
 	})
 	c.end(c.send())
 	others.Wait()
+	c.status.log(c.ctx, lines...)
 	return how
 }
+
+func (c *connection[M]) sample() sample { return c.lag.tick(c.window.traffic(), c.outbox.Backlog()) }
 
 // send, receive and watch return why the connection must end, or nil if it has.
 func (c *connection[M]) send() error {
@@ -115,7 +121,7 @@ func (c *connection[M]) receive() error {
 	return nil
 }
 
-func (c *connection[M]) watch(observer *observer) error {
+func (c *connection[M]) watch() error {
 	timeout := c.opts.Timeout
 	stall := newStallDetector(timeout)
 	stallTicks, checks := time.Tick(stall.interval), time.Tick(checkInterval)
@@ -135,10 +141,15 @@ func (c *connection[M]) watch(observer *observer) error {
 			}
 		case <-queueTicks:
 			backlog := c.outbox.Backlog()
-			behind := c.outbox.Shed(queue.tick(backlog.Last))
-			observer.recent = observer.recent.or(lagSigns{behind: behind, queuing: backlog.Reaches(queue.halfDue())})
+			if c.outbox.Shed(queue.tick(backlog.Last)) {
+				c.lag.note(late)
+			} else if backlog.Reaches(queue.halfDue()) {
+				c.lag.note(queuing)
+			}
 		case <-checks:
-			observer.check(c.ctx, c.window.traffic(), c.outbox.Backlog())
+			lines := c.status.health.check(time.Now(), c.sample())
+			c.status.publishOpen(c.window.traffic)
+			c.status.log(c.ctx, lines...)
 		case <-listDone:
 			listDone, drainEnds = nil, time.After(timeout)
 		case <-drainEnds:

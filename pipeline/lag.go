@@ -7,39 +7,60 @@ import (
 )
 
 const (
-	checkInterval = time.Second // between the ticks of a lagDetector
-	overdueTicks  = 7           // a message is overdue when it has waited this long to be sent, or for its response
+	checkInterval = time.Second // between two samples of a connection
+
+	// overdueTicks is how many samples a message may wait to be sent, or for its response.
+	overdueTicks = 7
 )
 
-// lagDetector finds the signs that a peer does not keep up. It assumes that responses come in order, so it overlooks a few
-// that are overtaken.
+// A sample is what a connection has done up to one moment.
+type sample struct {
+	traffic
+	lag    lagSign // the worst since the previous sample
+	missed bool    // since the previous sample, a message was dropped or skipped instead of sent
+	atRisk bool    // a message has no response yet, and the next connection may not repeat it
+}
+
+// A lagSign shows that a peer does not keep up. Higher is worse.
+type lagSign uint8
+
+const (
+	keepsUp lagSign = iota
+	queuing         // a message has waited to be sent for a checkInterval, or half of MaxQueueTime
+	late            // a message has reached MaxQueueTime or is overdue, or the backlog was dropped
+)
+
+// lagDetector makes the samples of a connection. It assumes that responses come in order, so it
+// overlooks a few late ones that are overtaken.
 type lagDetector struct {
 	sent    history[uint64]
 	added   history[sendq.Seq]
-	dropped uint64 // at the previous tick
+	backlog sendq.Backlog // at the previous tick
+	worst   lagSign       // since the previous tick
 }
 
-// lagSigns is what was found during one checkInterval.
-type lagSigns struct {
-	behind  bool // a message has waited for MaxQueueTime
-	overdue bool // a message is overdue
-	dropped bool // the backlog has lost messages
-	queuing bool // a message has waited to be sent for the whole interval, or for half of MaxQueueTime
-}
+// note records a sign of lag for the next sample.
+func (d *lagDetector) note(sign lagSign) { d.worst = max(d.worst, sign) }
 
-func (s lagSigns) or(t lagSigns) lagSigns {
-	return lagSigns{s.behind || t.behind, s.overdue || t.overdue, s.dropped || t.dropped, s.queuing || t.queuing}
-}
-
-func (d *lagDetector) tick(t traffic, b sendq.Backlog) lagSigns {
+func (d *lagDetector) tick(t traffic, b sendq.Backlog) sample {
 	d.sent.push(t.sent)
 	d.added.push(b.Last)
-	unsentFor := func(ticks int) bool { return b.Reaches(d.added[ticks]) }
-	signs := lagSigns{
-		overdue: t.answered < d.sent[overdueTicks] || unsentFor(overdueTicks),
-		dropped: b.Dropped > d.dropped,
-		queuing: unsentFor(1),
+	dropped := b.Dropped > d.backlog.Dropped
+	overdue := t.answered < d.sent[overdueTicks] || b.Reaches(d.added[overdueTicks])
+	if dropped || overdue {
+		d.note(late)
 	}
-	d.dropped = b.Dropped
-	return signs
+	if b.Reaches(d.added[1]) {
+		d.note(queuing)
+	}
+
+	// Skipping is no sign of lag, because it also happens to a healthy peer that has just connected.
+	s := sample{
+		traffic: t,
+		lag:     d.worst,
+		missed:  dropped || b.Skipped > d.backlog.Skipped,
+		atRisk:  t.owing() || b.Oldest != 0,
+	}
+	d.backlog, d.worst = b, keepsUp
+	return s
 }

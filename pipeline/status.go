@@ -1,9 +1,12 @@
 package pipeline
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
-	"time"
+	"log/slog"
+	"strconv"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/link"
@@ -42,63 +45,62 @@ var (
 	errFirstDial = errors.New("the first dial has not returned")
 )
 
-// doubtLasts is how long a peer stays in doubt without new evidence, so that an idle list does not report it forever.
-const doubtLasts = 2 * time.Minute
-
-// status keeps the list's record of a Run up to date. Its calls do not overlap.
-//
-// A connection that lasts and owes nothing normally counts as working. But the host of a frozen peer still accepts
-// connections, and so does a proxy in front of a dead one. So a peer that has left messages unanswered is in doubt, and
-// must then deliver a frame. One connection that breaks at the wrong moment is not enough for that.
+// status publishes the health of a Run in the list's record of it, and in the log. Its calls do not
+// overlap.
 type status struct {
-	link.Status
+	health health
 	link   *link.Link
-	window *window // of the latest connection
-
-	failures  int       // since a connection last worked
-	fruitless int       // connections that owed responses and got none, since the peer was last heard
-	doubted   time.Time // when it last gave cause for doubt, since then
+	logger *slog.Logger // may be nil
+	list   string
+	peer   func() string // a name may be registered after Run has started
 }
 
-func newStatus(links *link.Table, peer waitlist.PeerID) *status {
-	first := link.Status{Fault: errFirstDial, Worked: time.Now()}
-	return &status{Status: first, link: links.Add(uint64(peer), first)}
+// namedList is a list of either kind.
+type namedList interface{ Name() string }
+
+func newStatus(l namedList, links *link.Table, peer waitlist.PeerID, h health, logger *slog.Logger) *status {
+	return &status{
+		health: h,
+		link:   links.Add(uint64(peer), h.Status),
+		logger: logger,
+		list:   l.Name(),
+		peer:   func() string { return peerNames(l)(peer) },
+	}
 }
 
-func (s *status) publish() {
-	if w := s.window; w != nil {
-		answered := w.traffic().answered
-		s.Waiting = func() bool { now := w.traffic(); return now.owing() && now.answered == answered }
+// publish publishes the status of a Run that has no connection.
+func (s *status) publish() { s.link.SetStatus(s.health.Status) }
+
+// publishOpen publishes the status of an open connection, whose present traffic read returns.
+func (s *status) publishOpen(read func() traffic) {
+	published, answered := s.health.Status, s.health.conn.last.answered
+	published.Waiting = func() bool {
+		t := read()
+		return t.owing() && t.answered == answered
 	}
-	s.link.SetStatus(s.Status)
+	s.link.SetStatus(published)
 }
 
-func (s *status) inDoubt(now time.Time) bool { return now.Sub(s.doubted) < doubtLasts }
-
-// opened records a new connection. One reconnect is no fault, but after more the connection must first show that it works.
-func (s *status) opened(now time.Time) {
-	if s.Open = true; s.failures <= 1 && !s.inDoubt(now) {
-		s.Fault = nil
+func (s *status) log(ctx context.Context, lines ...line) {
+	for _, l := range lines {
+		attrs := []slog.Attr{slog.String("list", s.list), slog.String("peer", s.peer())}
+		if l.failures > 0 {
+			attrs = append(attrs, slog.Int("failures", l.failures))
+		}
+		if l.err != nil {
+			attrs = append(attrs, slog.Any("err", l.err))
+		}
+		cmp.Or(s.logger, slog.Default()).LogAttrs(ctx, l.level, "pipeline: "+l.msg, attrs...)
 	}
-	s.publish()
 }
 
-// heard records that the peer is alive.
-func (s *status) heard() { s.fruitless, s.doubted = 0, time.Time{} }
-
-// worked records that the connection works. The caller publishes that.
-func (s *status) worked(now time.Time) { s.Worked, s.Fault, s.failures = now, nil, 0 }
-
-// failed records the end of a dial, or of a connection with that traffic.
-func (s *status) failed(now time.Time, cause error, t traffic, stalled bool) {
-	s.Open, s.Fault, s.Failed = false, cause, now
-	s.failures++
-	fruitless := t.owing() && t.answered == 0
-	if fruitless {
-		s.fruitless++
+// peerNames returns the function that names the peers of a list in errors and in the log.
+func peerNames(l namedList) func(waitlist.PeerID) string {
+	name := seam.PeerName(l)
+	return func(peer waitlist.PeerID) string {
+		if name == nil {
+			return strconv.FormatUint(uint64(peer), 10)
+		}
+		return name(uint64(peer))
 	}
-	if stalled || fruitless && s.fruitless > 1 {
-		s.doubted = now
-	}
-	s.publish()
 }

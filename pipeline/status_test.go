@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -133,10 +134,66 @@ func TestPage_FrozenPeerStaysSilentUntilItResponds(t *testing.T) {
 	}
 }
 
-func TestPage_FrozenPeerThatIsBehindIsSilentWithinSeconds(t *testing.T) {
+func TestPage_LaggingPeerThatFreezesIsSilent(t *testing.T) {
 	inBubble(t, waitlist.Options{}, func(b *bench) {
-		b.fallBehind()
-		assert.Equal(b, []string{"ok", "silent"}, b.statesFor(4*time.Second))
+		b.lagBehind(pipeline.Options{Timeout: time.Minute})
+		assert.Equal(b, []string{"lagging", "silent"}, b.statesFor(15*time.Second))
+	})
+}
+
+// lagBehind leaves a peer that is lagging, and owes the response to a write that has succeeded.
+func (b *bench) lagBehind(opts pipeline.Options) {
+	b.start(opts)
+	b.add(1, 2)
+	b.list.Complete(2, nil)
+	sleep(8500 * time.Millisecond)
+	b.conn().ack(1)
+	sleep(time.Second)
+	require.Regexp(b, "still sent every write", b.log.take())
+}
+
+func TestLog_LaggingPeerThatLosesItsConnectionMissesWrites(t *testing.T) {
+	for name, lose := range map[string]func(*bench){
+		"reset":        func(b *bench) { b.conn().fail(errReset) },
+		"reset, gone":  func(b *bench) { b.onDial(refuse); b.conn().fail(errReset) },
+		"stalled":      func(*bench) { sleep(timeout + time.Second) },
+		"Run canceled": func(b *bench) { b.cancel(nil) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, waitlist.Options{}, func(b *bench) {
+				b.lagBehind(pipeline.Options{})
+				lose(b)
+				assert.Regexp(b, "misses the writes", b.log.take())
+			})
+		})
+	}
+}
+
+func TestLog_SlowerPeerMissesWritesThatWereParkedBeforeItConnected(t *testing.T) {
+	for _, queueTime := range []time.Duration{0, time.Second} {
+		inNode(t, waitlist.Options{}, pipeline.Options{MaxInFlight: 1000, MaxQueueTime: queueTime}, func(n *node) {
+			n.write(n.quorum, 3000)
+			slow := n.startDisk(3, 0, 10*time.Millisecond)
+			n.startDisk(1, 0, time.Millisecond)
+			n.startDisk(2, 0, time.Millisecond)
+			sleep(20 * time.Second)
+			require.Less(n, len(slow.stored()), 3000)
+			assert.Contains(n, page(n.T, n.list)[3], "misses the writes")
+			lines := slices.DeleteFunc(n.log.take(), func(line string) bool { return !strings.Contains(line, "peer=n3") })
+			require.NotEmpty(n, lines)
+			assert.Contains(n, lines[len(lines)-1], "misses the writes")
+		})
+	}
+}
+
+func TestPage_HealthyPeerThatSkipsAWriteAfterAnOutageIsOK(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.add(1, 2)
+		b.start(pipeline.Options{MaxInFlight: 1})
+		b.list.Fail(2, nil)
+		b.conn().ack(1)
+		assert.Equal(b, []string{"ok"}, b.statesFor(10*time.Second))
+		assert.Empty(b, b.log.take())
 	})
 }
 
@@ -259,10 +316,6 @@ func TestPage_EachSignOfLagCountsAlone(t *testing.T) {
 	}{
 		"behind with nothing to drop": {func(b *bench) { trickle(b, shedding, 4) }, slow},
 		"a long wait for room":        {func(b *bench) { trickle(b, pipeline.Options{MaxInFlight: 1}, 12) }, slow},
-		"a long pause after that": {func(b *bench) {
-			trickle(b, pipeline.Options{MaxInFlight: 1, Timeout: time.Hour}, 12)
-			sleep(15 * time.Second)
-		}, slow},
 		"a reconnect after that": {func(b *bench) {
 			trickle(b, pipeline.Options{MaxInFlight: 1}, 12)
 			b.conn().fail(errReset)

@@ -24,7 +24,7 @@ type Status struct {
 	Responded time.Time // when the peer last responded to a message, or was found to have responded to all
 	Lagged    time.Time // when it last failed to keep up, although it was alive
 
-	Misses bool // it has lost a backlog since it began to lag, and with it the writes that had succeeded without it
+	Misses bool // it has not been sent every write since shortly before it began to lag
 }
 
 // Silent reports whether the peer has been without a working connection for long enough to matter.

@@ -155,6 +155,7 @@ type Backlog struct {
 	Oldest  Seq    // its first message, or 0 if it is empty
 	Last    Seq    // the latest message of the list, for any peer
 	Dropped uint64 // how many messages the queue has not kept, since it was opened
+	Skipped uint64 // how many the reader has found in a gap, and then not sent; the reader sets it
 }
 
 // Reaches reports whether the backlog goes back as far as seq.
@@ -164,7 +165,7 @@ func (b Backlog) Reaches(seq Seq) bool { return b.Oldest != 0 && b.Oldest <= seq
 func (q *Queue) Backlog() Backlog {
 	q.all.mu.Lock()
 	defer q.all.mu.Unlock()
-	return Backlog{q.oldestLocked(), q.all.last, q.unkept}
+	return Backlog{Oldest: q.oldestLocked(), Last: q.all.last, Dropped: q.unkept}
 }
 
 // Drop replaces the messages in the queue, if there are any, by a gap.

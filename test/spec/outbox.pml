@@ -2,7 +2,7 @@
  * outbox.pml: the start, wake-up and catch-up of an Outbox loop, against requests, a shutdown, and a queue that is
  * dropped for its age.
  *
- * Models outbox.Next, take and Shed (outbox.go), postLocked, messagesIn and loadMessage (message.go), the recall in
+ * Models outbox.Next, take, firstMissedLocked and Shed (outbox.go), postLocked, messagesIn and loadMessage (message.go), the recall in
  * endLocked (entry.go), and package sendq. Three requests are added to two shards, and one loop starts
  * at any time. MaxBacklog is 1, so a batch is one message, and sizes play no part. Each request fails, succeeds without this
  * peer, or waits until the loop has yielded it. One that has failed may settle for a while. The list is
@@ -14,6 +14,7 @@
  *   ORDER    Messages come in order, and none twice.
  *   KEPT     The loop never passes over a message that is parked.
  *   SLOWER   Unless the queue is dropped, it yields each message of a success that was added after its start.
+ *   COUNTED  A message that the loop finds in a gap is either yielded or counted as skipped.
  *   DEAD     No message enters a batch once its request has failed.
  *   BEHIND   A loop that waits for a message is not behind, so that Add accepts one.
  *
@@ -29,10 +30,11 @@
  *   FAULT_9 KEPT     Shed drops the queue without a gap
  *   FAULT_10 BEHIND  Shed releases the loop's mutex before it marks the loop as behind
  *   FAULT_11 BEHIND  a loop that finds nothing stays behind
+ *   FAULT_12 COUNTED Shed passes over a message of the gap without counting it
  */
 #include "spec.h"
 
-property ORDER, KEPT, SLOWER, DEAD, BEHIND;
+property ORDER, KEPT, SLOWER, COUNTED, DEAD, BEHIND;
 
 #define N 3
 
@@ -47,14 +49,14 @@ byte last, queued, taken;
 bool open, dropped, waiting;
 
 /* Guarded by the mutex of the loop. */
-bool loopMutex, behind, started;
+bool loopMutex, behind, started, skipped;
 bool missed[N + 1];
 
 bool ready; /* the channel */
 byte gone;  /* the list is drained when this is N */
 
 /* For the properties only. */
-bool yielded[N + 1], succeeded[N + 1], overflowed;
+bool yielded[N + 1], succeeded[N + 1], found[N + 1], overflowed;
 byte latest, start;
 
 inline drop(f) { taken = queued - 1; queued = 0; dropped = !fault(f); overflowed = true }
@@ -108,7 +110,7 @@ inline scan(k) {
 	atomic {
 		!shard[k] ->
 		for (i : after + 1 .. N) {
-			when(linked[i] && home[i] == k && (i <= upTo || fault(3)), missed[i] = true)
+			when(linked[i] && home[i] == k && (i <= upTo || fault(3)), missed[i] = true; found[i] = true)
 		}
 		i = 0
 	}
@@ -140,6 +142,7 @@ catchUp:
 			!missed[n] || !shard[home[n]] ->
 			yields = missed[n] && linked[n] && (!failed[n] || fault(8));
 			when(yields, yield(n));
+			when(missed[n] && !yields, skipped = true);
 			missed[n] = false
 		}
 		when(yields, yields = false; unlockLoop(); lock(loopMutex))
@@ -168,6 +171,9 @@ locked:
 		for (i : start + 1 .. N) {
 			assert(SLOWER || yielded[i] || failed[i] || overflowed)
 		}
+		for (i : 1 .. N) {
+			assert(COUNTED || !found[i] || yielded[i] || skipped)
+		}
 	}
 	goto done;
 batch:
@@ -180,6 +186,8 @@ done:
 proctype Shed() {
 end:
 	atomic { started && !loopMutex && left -> loopMutex = !fault(10) }
+	/* firstMissedLocked, for the first message only */
+	atomic { when(!fault(10) && missed[1] && !linked[1], missed[1] = false; omit(12, skipped = true)) }
 	atomic { (!fault(10) || !loopMutex) -> when(queued != 0, drop(9)); behind = true; unlock(loopMutex) }
 }
 
