@@ -10,8 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/seam"
+	"github.com/waitlist-go/waitlist/internal/sendq"
 )
 
 var (
@@ -22,34 +21,53 @@ var (
 // lastWords is how long Recv gets for each further response, once Send has found the connection broken.
 const lastWords = 250 * time.Millisecond
 
-// connection serves one Conn on three goroutines:
+// A stream is the part of a connection that knows what it carries: messages for Run, or a log for
+// RunLog. One goroutine calls send, another calls receive, and a third calls the rest.
+type stream interface {
+	// send waits for something to send, and sends it. It reports false if ctx has ended. It also
+	// reports false once nothing more will come and the peer has responded to everything, since
+	// closing sooner would lose what is still buffered.
+	send(ctx context.Context) (more bool, err error)
+	// receive reads one frame.
+	receive() error
+	// close makes send and receive return.
+	close()
+
+	traffic() traffic
+	backlog() sendq.Backlog
+	// shedder returns nil if the stream has no MaxQueueTime.
+	shedder() *shedder
+	// unconfirmed describes what the peer has not responded to.
+	unconfirmed() string
+}
+
+// connection serves one stream on three goroutines:
 //
-//	send     moves messages from the outbox to Send as the window allows, on the goroutine of Run
-//	receive  calls Recv
-//	watch    enforces the time limits, and calls Close, since the other two may be blocked
+//	send     sends, on the goroutine of Run
+//	receive  receives
+//	watch    enforces the time limits, and closes the stream, since the other two may be blocked
 //
-// Whichever finds a reason to stop calls end, and the first reason counts. They share only ctx, outbox and window.
-type connection[M any] struct {
-	*runner[M]
-	conn   Conn[M]
+// Whichever finds a reason to stop calls end, and the first reason counts. They share only ctx and
+// the stream.
+type connection struct {
+	*runner
+	stream stream
 	ctx    context.Context
 	end    context.CancelCauseFunc
-	outbox seam.Outbox
-	window *window
 	lag    lagDetector // used only by watch
 }
 
-// serve returns when ctx has ended, and all calls of the Conn have returned.
-func (c *connection[M]) serve() (how ending) {
+// serve returns when ctx has ended, and all calls of the stream have returned.
+func (c *connection) serve() (how ending) {
 	c.status.health.opened(time.Now())
-	c.status.publishOpen(c.window.traffic)
+	c.status.publishOpen(c.stream.traffic)
 	var lines []line
 	var others sync.WaitGroup
 	defer others.Wait()
 	defer c.end(nil) // in case of a panic
 	others.Go(func() { c.end(c.receive()) })
 	others.Go(func() {
-		defer c.conn.Close()
+		defer c.stream.close()
 		c.end(c.watch())
 		how, lines = c.status.health.closed(time.Now(), c.sample(), context.Cause(c.ctx))
 		c.status.publish() // before Close, which may be slow
@@ -60,29 +78,27 @@ func (c *connection[M]) serve() (how ending) {
 	return how
 }
 
-func (c *connection[M]) sample() sample { return c.lag.tick(c.window.traffic(), c.outbox.Backlog()) }
+func (c *connection) sample() sample { return c.lag.tick(c.stream.traffic(), c.stream.backlog()) }
 
 // send, receive and watch return why the connection must end, or nil if it has.
-func (c *connection[M]) send() error {
+func (c *connection) send() error {
 	for {
-		room := c.window.awaitRoom(c.ctx)
-		if room == 0 {
-			return nil
-		}
-		batch := seam.NextBatch[M](c.ctx, c.outbox, room)
-		if batch == nil {
-			return c.drain()
-		}
-		c.window.beginSend(len(batch))
-		if err := c.conn.Send(batch); err != nil {
+		more, err := c.stream.send(c.ctx)
+		if err != nil {
 			if isBroken(err) {
 				c.awaitLastWords()
 			}
-			return fmt.Errorf("send: %w", err)
+			return err
 		}
-		c.window.endSend()
+		if !more {
+			break
+		}
 		runtime.Gosched() // callers that are ready fill the next batch, which saves writes and wake-ups
 	}
+	if c.ctx.Err() == nil && await(c.ctx, c.listDone) {
+		return errShutDown
+	}
+	return nil
 }
 
 // isBroken reports whether an error of Send comes from the transport, and not from a message.
@@ -93,67 +109,48 @@ func isBroken(err error) bool {
 
 // awaitLastWords lets Recv read what the peer sent before it hung up: responses, and perhaps its reason. Closing a socket
 // would discard those, and a gRPC stream tells its status only to Recv, and only while ctx is live.
-func (c *connection[M]) awaitLastWords() {
+func (c *connection) awaitLastWords() {
 	for {
-		before := c.window.traffic().answered
-		if !await(c.ctx, time.After(lastWords)) || c.window.traffic().answered == before {
+		before := c.stream.traffic().answered
+		if !await(c.ctx, time.After(lastWords)) || c.stream.traffic().answered == before {
 			return
 		}
 	}
 }
 
-// drain waits until the peer has responded to all, and the list is done. Closing sooner would lose what is still buffered.
-func (c *connection[M]) drain() error {
-	if c.window.awaitEmpty(c.ctx) && await(c.ctx, c.listDone) {
-		return errShutDown
-	}
-	return nil
-}
-
-func (c *connection[M]) receive() error {
+func (c *connection) receive() error {
 	for c.ctx.Err() == nil {
-		answered, err := c.conn.Recv()
-		if err != nil {
+		if err := c.stream.receive(); err != nil {
 			return fmt.Errorf("receive: %w", err)
 		}
-		c.window.received(answered)
 	}
 	return nil
 }
 
-func (c *connection[M]) watch() error {
-	timeout := c.opts.Timeout
-	stall := newStallDetector(timeout)
+func (c *connection) watch() error {
+	stall := newStallDetector(c.timeout)
 	stallTicks, checks := time.Tick(stall.interval), time.Tick(checkInterval)
-	var (
-		queue                 *queueTimer
-		queueTicks, drainEnds <-chan time.Time
-	)
-	if limit := c.opts.MaxQueueTime; limit != 0 && limit != waitlist.Forever {
-		queue = newQueueTimer(limit, c.outbox.Backlog().Last)
-		queueTicks = time.Tick(queue.interval)
+	var queueTicks, drainEnds <-chan time.Time
+	shedder := c.stream.shedder()
+	if shedder != nil {
+		queueTicks = time.Tick(shedder.queue.interval)
 	}
 	for listDone := c.listDone; ; {
 		select {
 		case <-stallTicks:
-			if stall.tick(c.window.traffic()) {
-				return fmt.Errorf("%w for %v", errStalled, timeout)
+			if stall.tick(c.stream.traffic()) {
+				return fmt.Errorf("%w for %v", errStalled, c.timeout)
 			}
 		case <-queueTicks:
-			backlog := c.outbox.Backlog()
-			if c.outbox.Shed(queue.tick(backlog.Last)) {
-				c.lag.note(late)
-			} else if backlog.Reaches(queue.halfDue()) {
-				c.lag.note(queuing)
-			}
+			c.lag.note(shedder.tick())
 		case <-checks:
 			lines := c.status.health.check(time.Now(), c.sample())
-			c.status.publishOpen(c.window.traffic)
+			c.status.publishOpen(c.stream.traffic)
 			c.status.log(c.ctx, lines...)
 		case <-listDone:
-			listDone, drainEnds = nil, time.After(timeout)
+			listDone, drainEnds = nil, time.After(c.timeout)
 		case <-drainEnds:
-			return fmt.Errorf("shutdown: after %v, the peer may still lack %d or more messages", timeout, c.window.traffic().inFlight())
+			return fmt.Errorf("shutdown: after %v, the peer may still lack %s", c.timeout, c.stream.unconfirmed())
 		case <-c.ctx.Done():
 			return nil
 		}

@@ -39,6 +39,7 @@ const (
 // happened, and return the lines to log. The caller then publishes Status.
 type health struct {
 	link.Status
+	grace      time.Duration // for a reconnect, during which Add still counts on the peer
 	trust      trust
 	unanswered time.Time // of the latest event ignored or stalled
 	missed     time.Time // when the peer was last found to miss a write
@@ -62,8 +63,9 @@ type ending struct {
 	idle   bool // the peer closed it because it was not in use, which is no failure
 }
 
-func newHealth(now time.Time) health {
-	return health{Status: link.Status{Fault: errFirstDial, Worked: now}}
+func newHealth(now time.Time, grace time.Duration) health {
+	first := link.Status{Fault: errFirstDial, Worked: now, Expected: now.Add(grace)}
+	return health{Status: first, grace: grace}
 }
 
 // apply makes the transition for an event.
@@ -118,6 +120,9 @@ func (h *health) closed(now time.Time, s sample, cause error) (ending, []line) {
 	h.Open, h.Fault, h.Failed = false, cause, now
 
 	end := ending{cause: cause, worked: s.answered > 0 || h.conn.proven}
+	if end.worked { // or a peer that drops every connection would always be expected back
+		h.Expected = now.Add(h.grace)
+	}
 	closedByPeer := errors.Is(cause, io.EOF) || now.Sub(h.conn.used) >= unusedAfter
 	switch {
 	case timedOut:

@@ -1,34 +1,35 @@
-// Package link is a list's record of each pipeline.Run: whether it has a connection, and how that is doing. The Run writes
-// the record. Add reads it to reject requests under overload, and so do readiness checks, the debug page and the metrics.
+// Package link is a list's record of each pipeline.Run: whether it has a connection, and how that
+// is doing. The Run writes the record. Add reads it to reject requests under overload, and so do
+// readiness checks, the debug page and the metrics.
 package link
 
 import (
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
-
-	"github.com/waitlist-go/waitlist/internal/peermap"
 )
 
 // Table is the links of one list. The zero value has none. No other lock is taken under its own.
 type Table struct {
-	// Sets of peers, which are written under mu and read without it.
-	behind atomic.Pointer[peermap.Down] // those with connections, all of which are behind
-	away   atomic.Pointer[peermap.Down] // those with a Run, but no connection
+	// Written under mu and read without it.
+	linked     atomic.Bool // byPeer is not empty
+	overloaded atomic.Bool // behind is not empty
 
 	mu     sync.Mutex
 	byPeer map[uint64][]*Link
+	behind map[uint64]struct{} // the peers with connections, all of which are behind
 }
 
 // A Link is the record of one Run.
 type Link struct {
 	table *Table
 	peer  uint64
+	nacks atomic.Uint64
 
 	// Guarded by table.mu.
-	status Status
-	behind bool
+	status  Status
+	behind  bool
+	nacking bool
 }
 
 // Add returns a new link to peer.
@@ -36,7 +37,7 @@ func (t *Table) Add(peer uint64, status Status) *Link {
 	l := &Link{table: t, peer: peer, status: status}
 	l.change(func() {
 		if t.byPeer == nil {
-			t.byPeer = map[uint64][]*Link{}
+			t.byPeer, t.behind = map[uint64][]*Link{}, map[uint64]struct{}{}
 		}
 		t.byPeer[peer] = append(t.byPeer[peer], l)
 	})
@@ -60,7 +61,11 @@ func (l *Link) SetStatus(s Status) { l.change(func() { l.status = s }) }
 // SetBehind records whether the connection is behind, which counts only while it is open.
 func (l *Link) SetBehind(behind bool) { l.change(func() { l.behind = behind }) }
 
-// change calls edit under the lock, and then updates what Add reads.
+// SetNacking records whether the peer nacks most messages, which counts only while the connection
+// is open.
+func (l *Link) SetNacking(nacking bool) { l.change(func() { l.nacking = nacking }) }
+
+// change calls edit under the lock, and then updates what is derived from the links.
 func (l *Link) change(edit func()) {
 	t := l.table
 	t.mu.Lock()
@@ -71,23 +76,29 @@ func (l *Link) change(edit func()) {
 		open = open || each.status.Open
 		keepsUp = keepsUp || each.status.Open && !each.behind
 	}
-	include(&t.away, l.peer, !open && len(t.byPeer[l.peer]) > 0)
-	include(&t.behind, l.peer, open && !keepsUp)
+	if open && !keepsUp {
+		t.behind[l.peer] = struct{}{}
+	} else {
+		delete(t.behind, l.peer)
+	}
+	t.linked.Store(len(t.byPeer) > 0)
+	t.overloaded.Store(len(t.behind) > 0)
 }
 
-// errMember stands for the reason in a [peermap.Down] that serves as an immutable set.
-var errMember = errors.New("in the set")
-
-// include puts a peer into a set, or takes it out.
-func include(set *atomic.Pointer[peermap.Down], peer uint64, member bool) {
-	var reason error
-	if member {
-		reason = errMember
+// CountNack counts a nack on each link to peer. Acks are not counted, so that they cost nothing.
+func (t *Table) CountNack(peer uint64) {
+	if !t.linked.Load() {
+		return
 	}
-	if old := set.Load(); old.Reason(peer) != reason {
-		set.Store(old.With(peer, reason))
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, l := range t.byPeer[peer] {
+		l.nacks.Add(1)
 	}
 }
+
+// Nacks returns how many nacks have been counted on l.
+func (l *Link) Nacks() uint64 { return l.nacks.Load() }
 
 // Of returns the status of each link to peer.
 func (t *Table) Of(peer uint64) []Status {

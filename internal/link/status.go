@@ -23,6 +23,7 @@ type Status struct {
 	Failed    time.Time // when a dial or a connection last failed
 	Responded time.Time // when the peer last responded to a message, or was found to have responded to all
 	Lagged    time.Time // when it last failed to keep up, although it was alive
+	Expected  time.Time // until then, a peer without a connection counts as reconnecting
 
 	Misses bool // it has not been sent every write since shortly before it began to lag
 }

@@ -1,0 +1,166 @@
+package pipeline_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/pipeline"
+)
+
+const replicaSpeed = 500 // writes a second
+
+// inLimitedNode runs a test on a node with a timeout of a second, and both limits against overload.
+func inLimitedNode(t *testing.T, test func(*node)) {
+	opts := pipeline.Options{MaxInFlight: replicaSpeed / 4, MaxQueueTime: 100 * time.Millisecond}
+	inNode(t, waitlist.Options{Timeout: time.Second}, opts, test)
+}
+
+// startNacking starts a replica that nacks the writes that match, and acks the others.
+func (n *node) startNacking(id waitlist.PeerID, class waitlist.Class, matches func(key int) bool) {
+	n.peers.Start(id, pipeline.Local(func(_ context.Context, batch []int) error {
+		for _, key := range batch {
+			if matches(key) {
+				n.list.NackAs(key, id, errDisk, class)
+			} else {
+				n.list.Ack(key, id)
+			}
+		}
+		return nil
+	}))
+}
+
+func share(t testing.TB, of float64) func(int) bool {
+	random := rand.New(rand.NewPCG(kit.Seed(t), 0))
+	return func(int) bool { return random.Float64() < of }
+}
+
+func TestShedding_FullDiskDoesNotSwitchTheLimitsOff(t *testing.T) {
+	for _, c := range []struct {
+		load, nacked, want float64
+		class              waitlist.Class
+	}{{1.2, 1, 0.95, 0}, {2, 1, 0.95, 1}, {5, 1, 0.95, 0}, {2, 0.95, 0.95, 0}} {
+		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
+			inLimitedNode(t, func(n *node) {
+				n.startDisk(1, 0, 0)
+				n.startNacking(2, c.class, share(n, c.nacked))
+				n.startDisk(3, 0, time.Second/replicaSpeed)
+				n.offer(int(c.load*replicaSpeed), 5*time.Second)
+				r := n.offer(int(c.load*replicaSpeed), 3*time.Second)
+				assert.GreaterOrEqual(n, r.goodput, c.want*replicaSpeed)
+			})
+		})
+	}
+}
+
+func TestShedding_SomeNacksCauseNoRejection(t *testing.T) {
+	for name, conflicts := range map[string]func(int) bool{
+		"a tenth":   share(t, 0.1),
+		"half":      func(key int) bool { return key%2 == 0 },
+		"in bursts": func(key int) bool { return key%200 < 25 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLimitedNode(t, func(n *node) {
+				n.startDisk(1, 0, 0)
+				n.startNacking(2, 1, conflicts)
+				n.startDisk(3, 0, 0).inject(stallOnWrites)
+				assert.Zero(n, n.offer(replicaSpeed, 3*time.Second).rejected)
+			})
+		})
+	}
+}
+
+func TestShedding_NackIsAResponseUnderAnswered(t *testing.T) {
+	inLimitedNode(t, func(n *node) {
+		n.startDisk(1, 0, 0)
+		n.startNacking(2, 0, share(n, 1))
+		n.startDisk(3, 0, 0).inject(stallOnWrites)
+		n.quorum = waitlist.Answered(n.quorum)
+		r := n.offer(replicaSpeed, 2*time.Second)
+		assert.Zero(n, r.rejected+r.failed)
+	})
+}
+
+func TestShedding_RepairedDiskIsTriedAlthoughEveryRequestIsRejected(t *testing.T) {
+	opts := pipeline.Options{MaxInFlight: 10, MaxQueueTime: 100 * time.Millisecond, Timeout: time.Hour}
+	inNode(t, waitlist.Options{Timeout: time.Second}, opts, func(n *node) {
+		var repaired atomic.Bool
+		n.startDisk(1, 0, 0)
+		n.startNacking(2, 0, func(int) bool { return !repaired.Load() })
+		n.startDisk(3, 0, 0).inject(stallOnWrites)
+		require.Greater(n, n.offer(replicaSpeed, 2*time.Second).rejected, replicaSpeed)
+		repaired.Store(true)
+		n.offer(replicaSpeed, time.Second)
+		assert.Zero(n, n.offer(replicaSpeed, time.Second).rejected)
+	})
+}
+
+func TestShedding_FrozenSpareRejectsNothingWhileANeededPeerReconnects(t *testing.T) {
+	for name, reconnect := range map[string]func(*node, *disk){
+		"its connection breaks": func(_ *node, d *disk) {
+			d.inject(func(context.Context, []int) error {
+				d.repair()
+				return errReset
+			})
+		},
+		"it moves": func(n *node, d *disk) {
+			n.peers.Start(2, func(ctx context.Context) (pipeline.Conn[int], error) {
+				time.Sleep(50 * time.Millisecond)
+				return pipeline.Local(d.store)(ctx)
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLimitedNode(t, func(n *node) {
+				n.startDisk(1, 0, 0)
+				needed := n.startDisk(2, 0, 0)
+				n.startDisk(3, 0, 0).inject(stallOnWrites)
+				for range 10 {
+					reconnect(n, needed)
+					r := n.offer(replicaSpeed, 300*time.Millisecond)
+					require.Zero(n, r.rejected+r.failed)
+				}
+			})
+		})
+	}
+}
+
+func TestShedding_PeerThatDropsEveryConnectionIsNotExpectedBack(t *testing.T) {
+	opts := pipeline.Options{MaxInFlight: 100, MaxQueueTime: 2 * time.Second} // above the longest backoff
+	inNode(t, waitlist.Options{Timeout: 20 * time.Second}, opts, func(n *node) {
+		n.startDisk(1, 0, 0)
+		n.startDisk(2, 0, 0).inject(func(_ context.Context, batch []int) error {
+			if len(batch) > 0 {
+				return errReset
+			}
+			return nil
+		})
+		n.startDisk(3, 0, 20*time.Millisecond)
+		assert.Positive(n, n.offer(100, 10*time.Second).rejected)
+	})
+}
+
+func TestShedding_RejectsOnlyIfThePeersThatAreBehindCouldCompleteTheQuorum(t *testing.T) {
+	const local, away, alsoAway, learner waitlist.PeerID = 1, 2, 3, 4
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.alsoRun(away, refuse, shedding)
+		b.alsoRun(alsoAway, refuse, shedding)
+		b.alsoRun(learner, accept, shedding)
+		for key := 11; key <= 13; key++ {
+			require.NoError(b, b.list.Add(key, waitlist.All(learner), b.ends.Note, waitlist.Message(key)))
+		}
+		b.fallBehind()
+		assert.NoError(b, b.try(waitlist.Majority(away, alsoAway, peer)))
+		assert.NoError(b, b.try(waitlist.Weighted(2, map[waitlist.PeerID]uint64{local: 1, away: 1, alsoAway: 1, learner: 0})))
+		err := b.try(waitlist.Weighted(2, map[waitlist.PeerID]uint64{local: 1, away: 1, peer: 1, learner: 0}))
+		assert.EqualError(b, err, "waitlist: not parked: the quorum needs peers that are behind: 7")
+	})
+}
