@@ -18,7 +18,7 @@ import (
 // serves 4 writes a second.
 type cluster struct {
 	replicas int
-	inline   bool // node 1 acks for its own replica, which has no Run
+	inline   bool // node 1 acks for its own replica, instead of using pipeline.Local
 	tracked  bool
 
 	dead      int           // how many replicas are dead during the fault
@@ -32,6 +32,7 @@ const (
 	faultEnds   = faultStarts + 10*time.Minute
 	sceneEnds   = 19 * time.Minute
 	scrapeEvery = 15 * time.Second
+	perWrite    = 250 * ms // at each replica
 )
 
 func faulty(at time.Duration) bool { return at >= faultStarts && at < faultEnds }
@@ -68,7 +69,7 @@ func dialReplica(ack func(key int), dead func() bool) func(context.Context) (pip
 			for !dead() {
 				select {
 				case key := <-socket:
-					time.Sleep(250 * ms)
+					time.Sleep(perWrite)
 					ack(key)
 					return 1, nil
 				case <-seconds:
@@ -80,6 +81,16 @@ func dialReplica(ack func(key int), dead func() bool) func(context.Context) (pip
 		}
 		return pipeline.Conn[int]{Send: send, Recv: recv, Close: func() error { return nil }}, nil
 	}
+}
+
+func dialLocal(ack func(key int)) func(context.Context) (pipeline.Conn[int], error) {
+	return pipeline.Local(func(_ context.Context, batch []int) error {
+		for _, key := range batch {
+			time.Sleep(perWrite)
+			ack(key)
+		}
+		return nil
+	})
 }
 
 // play returns the scrapes of node 1.
@@ -98,7 +109,11 @@ func (c cluster) play(t *testing.T) (input []object) {
 			if c.inline && peer == 1 {
 				continue
 			}
-			dial := dialReplica(func(key int) { list.Ack(key, peer) }, func() bool { return c.isDead(peer, time.Since(began)) })
+			ack := func(key int) { list.Ack(key, peer) }
+			dial := dialReplica(ack, func() bool { return c.isDead(peer, time.Since(began)) })
+			if peer == 1 {
+				dial = dialLocal(ack)
+			}
 			running.Go(func() { _ = pipeline.Run(t.Context(), list, peer, dial, opts) })
 		}
 		running.Go(func() {
