@@ -31,10 +31,10 @@ const (
 // transport credentials. They are applied after Dial's own options, so they can replace its
 // keepalive parameters, and they can add interceptors.
 //
-// ctx carries any metadata, and must live as long as the stream. Call hangUp when you are done with
-// the stream, even if the stream has failed. hangUp suits the Close of a pipeline.Conn: it
+// ctx carries any metadata, and must live as long as the stream. To release the connection, call
+// hangUp or end ctx, even if the stream has failed. hangUp suits the Close of a pipeline.Conn: it
 // interrupts Send and Recv, does not block, may be repeated, and returns nil. If Dial returns an
-// error, there is nothing to hang up.
+// error, there is nothing to release.
 //
 // When the stream ends, Send returns [io.EOF] as usual in gRPC, and Recv returns the reason:
 //

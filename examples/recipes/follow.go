@@ -1,40 +1,47 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"io"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/waitlist-go/waitlist/examples/recipes/replicapb"
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
+	pb "github.com/waitlist-go/waitlist/examples/recipes/replicapb"
 )
 
-// leaderServer runs node for followers that dial it, with the same guarantees as if node had dialed. A follower's new
-// stream ends its old one at once, even if that is half-open, and gets the writes that still wait for its response.
+// leaderServer runs the node of grpcnode.go for followers that dial it, with the same guarantees as
+// if the node had dialed. A follower's new stream ends its old one at once, even if that is
+// half-open, and gets the requests that still wait for its response.
 //
-// Register it with a server from newGRPCServer, and run node.connect with the dial of each follower. To stop, first stop
-// node, and then the server.
+// Register it with a server that has waitlistgrpc.ServerOptions. For each follower, pass the open
+// method of its followerStreams to node.start.
 type leaderServer struct {
-	replicapb.UnimplementedLeaderServer
+	pb.UnimplementedLeaderServer
 	identify func(context.Context) (*followerStreams, error) // must authenticate the caller, as by its TLS certificate
-	done     <-chan struct{}                                 // the Done of node.writes
+	done     <-chan struct{}                                 // the Done of node.list
 }
 
-// followerStreams passes the streams of one follower from their handlers to node.connect.
+// followerStreams passes the streams of one follower from their handlers to the node.
 type followerStreams struct {
-	streams chan conn
+	streams chan acceptedStream
 	newest  atomic.Pointer[context.CancelCauseFunc]
 }
 
-func newFollowerStreams() *followerStreams { return &followerStreams{streams: make(chan conn)} }
+func newFollowerStreams() *followerStreams {
+	return &followerStreams{streams: make(chan acceptedStream)}
+}
 
 var errNewStream = errors.New("follower has opened a new stream")
 
 // Follow calls neither Send nor Recv, since only its return can interrupt them.
-func (s leaderServer) Follow(stream replicapb.Leader_FollowServer) error {
+func (s leaderServer) Follow(stream pb.Leader_FollowServer) error {
 	f, err := s.identify(stream.Context())
 	if err != nil {
 		return err
@@ -45,7 +52,7 @@ func (s leaderServer) Follow(stream replicapb.Leader_FollowServer) error {
 		(*endOld)(errNewStream)
 	}
 	select {
-	case f.streams <- acceptedConn{grpcConn{stream, ctx, end}}:
+	case f.streams <- acceptedStream{stream, ctx, end}:
 		<-ctx.Done()
 	case <-ctx.Done():
 	case <-s.done:
@@ -54,46 +61,82 @@ func (s leaderServer) Follow(stream replicapb.Leader_FollowServer) error {
 	return status.Error(codes.Unavailable, context.Cause(ctx).Error())
 }
 
-// dial waits until the follower has dialed.
-func (f *followerStreams) dial(ctx context.Context) (conn, error) {
+// open waits until the follower has dialed.
+func (f *followerStreams) open(ctx context.Context) (stream nodeStream, hangUp func() error, err error) {
 	select {
-	case c := <-f.streams:
-		return c, nil
+	case s := <-f.streams:
+		hangUp = func() error {
+			s.end(context.Cause(ctx))
+			return nil
+		}
+		context.AfterFunc(ctx, func() { hangUp() }) // also ends the wait for a greeting
+		return s, hangUp, nil
 	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+		return nil, nil, context.Cause(ctx)
 	}
 }
 
-// acceptedConn makes no further call on a stream whose handler has been told to return. gRPC fails those in progress.
-type acceptedConn struct{ grpcConn }
-
-func (c acceptedConn) Send(batch []message) error {
-	if err := context.Cause(c.ctx); err != nil {
-		return err
-	}
-	return c.grpcConn.Send(batch)
+// acceptedStream makes no further call on a stream whose handler has been told to return. gRPC
+// fails the calls in progress, and acceptedStream reports the cause in place of gRPC's error.
+type acceptedStream struct {
+	stream nodeStream
+	ctx    context.Context
+	end    context.CancelCauseFunc
 }
 
-func (c acceptedConn) Recv() ([]response, error) {
-	if err := context.Cause(c.ctx); err != nil {
-		return nil, err
+func (s acceptedStream) Send(frame *pb.Requests) (err error) {
+	if s.ctx.Err() == nil {
+		err = s.stream.Send(frame)
 	}
-	return c.grpcConn.Recv()
+	return cmp.Or(context.Cause(s.ctx), err)
 }
 
-// followLeader is the follower's side. It stores the writes of one stream, and returns why that ended. Call it in a loop, with
-// a pause that is well below the timeout of a write.
-func followLeader(ctx context.Context, leader string, store storeFunc, opts ...grpc.DialOption) error {
+func (s acceptedStream) Recv() (response *pb.Response, err error) {
+	if s.ctx.Err() == nil {
+		response, err = s.stream.Recv()
+	}
+	return response, cmp.Or(context.Cause(s.ctx), err)
+}
+
+var errFollowerStalled = errors.New("follower has made no progress within its timeout")
+
+// followLeader is the follower's side. It serves the requests of one stream, and returns why that
+// stream ended. Call it in a loop, with a pause that is well below the timeout of a request.
+//
+// timeout bounds the dial, and the time that store may take for one request. Use the leader's
+// pipeline Timeout, which is at least 10 seconds by default. The follower needs a limit of its own:
+// a gRPC client learns only from Recv or Send that the leader has given up on its stream.
+func followLeader(ctx context.Context, leader string, store storage, timeout time.Duration, opts ...grpc.DialOption) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	client, err := newStreamClient(ctx, leader, opts)
+	watchdog := time.AfterFunc(timeout, func() { end(errFollowerStalled) })
+	defer watchdog.Stop()
+	stream, hangUp, err := waitlistgrpc.Dial(ctx, leader, pb.NewLeaderClient, pb.LeaderClient.Follow, opts...)
 	if err != nil {
 		return err
 	}
-	stream, err := replicapb.NewLeaderClient(client).Follow(ctx, grpc.MaxCallRecvMsgSize(maxFrameSize))
-	if err != nil {
+	defer hangUp()
+
+	recv := func() (*pb.Requests, error) {
+		watchdog.Stop() // an idle stream stays
+		defer watchdog.Reset(timeout)
+		return stream.Recv()
+	}
+	send := func(response *pb.Response) error {
+		watchdog.Reset(timeout)
+		err := stream.Send(response)
+		if err == io.EOF { // the stream has ended, and Recv says why after any unread frames
+			for {
+				if _, err := stream.Recv(); err != nil {
+					return err
+				}
+			}
+		}
 		return err
 	}
-	go leaveAtGoAway(ctx, client, end)
-	return withCause(ctx, serveWrites(stream, store))
+	err = serveStream(stream.Context(), store, recv, send)
+	if context.Cause(ctx) == errFollowerStalled {
+		return errFollowerStalled
+	}
+	return err
 }

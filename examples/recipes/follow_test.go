@@ -12,10 +12,23 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/waitlist-go/waitlist/examples/recipes/replicapb"
+	pb "github.com/waitlist-go/waitlist/examples/recipes/replicapb"
 )
 
-// The tests in grpcserver_test.go that call whoeverDials cover this recipe too.
+// The tests in grpcnode_test.go that call whoeverDials cover this recipe too.
+
+func TestFollow_RecoversFromACallOfTheStorageThatHangsUntilItsContextEnds(t *testing.T) {
+	whoeverDials(t, grpcConfig{writeTimeout: time.Minute, stallTimeout: 10 * time.Second}, func(t *testing.T, c *grpcCluster) {
+		r := c.replicas[0]
+		r.latency.Store(int64(time.Hour))
+		start := time.Now()
+		wait := c.burst(5, 256<<10) // the follower's flow control holds up the leader's status too
+		r.latency.Store(0)
+		wait()
+		assert.Less(t, time.Since(start), 15*time.Second)
+		assert.EqualValues(t, 2, r.streams.Load())
+	})
+}
 
 func TestFollow_NewStreamReplacesAHalfOpenOneAtOnce(t *testing.T) {
 	for name, size := range map[string]int{"blocked in Recv": 1, "blocked in Send": 1 << 20} {
@@ -23,9 +36,8 @@ func TestFollow_NewStreamReplacesAHalfOpenOneAtOnce(t *testing.T) {
 			runGRPCCluster(t, grpcConfig{followersDial: true, stallTimeout: time.Hour}, func(t *testing.T, c *grpcCluster) {
 				r := c.replicas[0]
 				r.cut()
-				wait := c.start(5, size)
-				synctest.Wait()
-				go r.follow(t.Context(), "0") // the follower has restarted
+				wait := c.burst(5, size)
+				go r.follow(t.Context(), "a", time.Hour) // the follower has restarted
 				wait()
 				assert.EqualValues(t, 1, r.handlers.Load())
 				assert.Contains(t, <-c.lines, errNewStream.Error())
@@ -38,60 +50,76 @@ func TestFollow_StallMakesTheHandlerReturn(t *testing.T) {
 	runGRPCCluster(t, grpcConfig{followersDial: true, writeTimeout: time.Minute, stallTimeout: time.Second}, func(t *testing.T, c *grpcCluster) {
 		r := c.replicas[0]
 		r.cut()
-		wait := c.start(5, 1<<20)
+		wait := c.burst(5, 1<<20)
 		time.Sleep(2 * time.Second)
 		assert.Zero(t, r.handlers.Load())
 		wait() // the follower's keepalive makes it dial again
 	})
 }
 
+// startLeaderOfOne starts a leaderServer without a node, and returns its only follower.
+func startLeaderOfOne(t *testing.T) (*followerStreams, *grpcMember) {
+	f, r := newFollowerStreams(), &grpcMember{slowStorage: newSlowStorage()}
+	r.link(t, startGRPCHost(t, func() *grpc.Server {
+		server := grpcConfig{}.newServer()
+		pb.RegisterLeaderServer(server, leaderServer{identify: func(context.Context) (*followerStreams, error) { return f, nil }})
+		return server
+	}))
+	return f, r
+}
+
 func TestFollow_StreamThatWasNeverTakenIsReplacedToo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, r := newFollowerStreams(), new(grpcMember)
-		r.link(t, startGRPCHost(t, func() *grpc.Server {
-			server := newGRPCServer(0)
-			replicapb.RegisterLeaderServer(server, leaderServer{identify: func(context.Context) (*followerStreams, error) { return f, nil }})
-			return server
-		}))
+		f, r := startLeaderOfOne(t)
 		ended := make(chan error, 2)
 		for range 2 {
-			go func() { ended <- r.follow(t.Context(), "") }()
+			go func() { ended <- r.follow(t.Context(), "", time.Hour) }()
 			synctest.Wait()
 		}
 		assert.ErrorContains(t, <-ended, errNewStream.Error())
 
-		c, err := f.dial(t.Context())
+		stream, hangUp, err := f.open(t.Context())
 		require.NoError(t, err)
-		require.NoError(t, c.Send([]message{{id: 7, row: row{version: 1}}}))
-		responses, err := c.Recv()
-		require.NoError(t, err)
-		assert.Equal(t, []response{{id: 7}}, responses)
-
-		require.NoError(t, c.Close())
-		assert.Equal(t, context.Canceled, c.Send([]message{{id: 8, row: row{version: 2}}}))
+		_, err = stream.Recv()
+		require.NoError(t, err, "the greeting")
+		require.NoError(t, hangUp())
+		assert.Equal(t, context.Canceled, stream.Send(&pb.Requests{Requests: []*pb.Request{{Row: &pb.Row{Version: 1}}}}))
 		assert.Equal(t, codes.Unavailable, status.Code(<-ended))
-		assert.False(t, r.has(2))
+		assert.False(t, r.versions.has(1))
 	})
 }
 
-func TestFollow_ShutdownDeliversTheLastWritesAndLeavesNoHandler(t *testing.T) {
+func TestFollow_FollowerWhoseCheckHangsHoldsUpNeitherSide(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, r := startLeaderOfOne(t)
+		r.latency.Store(int64(time.Hour))
+		ended := make(chan error, 1)
+		go func() { ended <- r.follow(t.Context(), "", time.Minute) }()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		stream, _, err := f.open(ctx)
+		require.NoError(t, err)
+		_, err = stream.Recv()
+		assert.Equal(t, context.DeadlineExceeded, err)
+		assert.Equal(t, errFollowerStalled, <-ended)
+	})
+}
+
+func TestFollow_FollowersThatDialAfterTheShutdownDoNotHoldUpTheServer(t *testing.T) {
 	runGRPCCluster(t, grpcConfig{followersDial: true, replicas: 3}, func(t *testing.T, c *grpcCluster) {
-		slow := c.replicas[2]
-		slow.latency.Store(int64(time.Millisecond))
-		c.start(50, 1)
-		require.NoError(t, c.writes.Shutdown(t.Context()))
-		c.connections.Wait()
-		assert.True(t, slow.has(50))
-		assert.ErrorContains(t, slow.follow(t.Context(), "2"), "leader has shut down")
-		assert.True(t, slow.host.stopsWithin(time.Second))
+		require.NoError(t, c.peers.Shutdown(t.Context()))
+		r := c.replicas[2]
+		assert.ErrorContains(t, r.follow(t.Context(), "c", time.Hour), "leader has shut down")
+		assert.True(t, r.host.stopsWithin(time.Second))
 	})
 }
 
-func TestFollow_StrangerReplacesNoStream(t *testing.T) {
+func TestFollow_StrangerIsToldWhyAndReplacesNoStream(t *testing.T) {
 	runGRPCCluster(t, grpcConfig{followersDial: true}, func(t *testing.T, c *grpcCluster) {
 		r := c.replicas[0]
-		assert.Equal(t, codes.PermissionDenied, status.Code(r.follow(t.Context(), "stranger")))
-		assert.NoError(t, c.put(row{version: 1}))
+		r.latency.Store(int64(time.Millisecond)) // the stream has ended before the greeting is sent
+		assert.Equal(t, codes.PermissionDenied, status.Code(r.follow(t.Context(), "stranger", time.Hour)))
+		assert.NoError(t, c.put("k", 1))
 		assert.EqualValues(t, 1, r.streams.Load())
 	})
 }

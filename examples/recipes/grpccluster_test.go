@@ -1,9 +1,13 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"log/slog"
 	"net"
-	"strconv"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -13,11 +17,15 @@ import (
 	"github.com/stretchr/testify/assert"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
-	"github.com/waitlist-go/waitlist/examples/recipes/replicapb"
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
+	pb "github.com/waitlist-go/waitlist/examples/recipes/replicapb"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -26,25 +34,86 @@ const (
 	anyTarget    = "passthrough:///memory"
 )
 
+var plaintext = grpc.WithTransportCredentials(insecure.NewCredentials())
+
 // grpcCluster is a node that needs a majority of its replicas. It runs on grpc-go, in memory and in virtual time.
 type grpcCluster struct {
-	*grpcNode
-	replicas []*grpcMember
+	*node
+	t        *testing.T
+	lines    lineChannel // of the node's log
+	local    *slowStorage
+	replicas []*grpcMember // the remote ones, which are named as in five
 }
 
 type grpcConfig struct {
 	followersDial bool
-	replicas      int           // 0 means 1
+	local         bool          // the node is a replica too
+	replicas      int           // remote ones; 0 means 1
 	writeTimeout  time.Duration // 0 means a second
 	stallTimeout  time.Duration // 0 means the pipeline's default
 	maxAge        time.Duration
-	serverOptions []grpc.ServerOption
+}
+
+func (c grpcConfig) newServer(opts ...grpc.ServerOption) *grpc.Server {
+	if c.maxAge > 0 {
+		const limit = 10 * time.Second
+		opts = append(opts, grpc.KeepaliveParams(keepalive.ServerParameters{
+			Time: limit, Timeout: limit, MaxConnectionAge: c.maxAge, MaxConnectionAgeGrace: limit,
+		}))
+	}
+	return grpc.NewServer(append(waitlistgrpc.ServerOptions(), opts...)...)
+}
+
+type lineChannel chan string
+
+func (c lineChannel) Write(line []byte) (int, error) {
+	c <- string(line)
+	return len(line), nil
+}
+
+// slowStorage takes a while for each request and each check. It has a conflict with every write of
+// the key "taken", and cannot store the key "bad".
+type slowStorage struct {
+	*memoryStorage
+	latency  atomic.Int64 // as a time.Duration
+	broken   atomic.Bool
+	versions set[uint64] // of all writes that it has applied
+}
+
+func newSlowStorage() *slowStorage { return &slowStorage{memoryStorage: newMemoryStorage()} }
+
+func (s *slowStorage) check(ctx context.Context) error {
+	select {
+	case <-time.After(time.Duration(s.latency.Load())):
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if s.broken.Load() {
+		return errOutage
+	}
+	return nil
+}
+
+func (s *slowStorage) apply(ctx context.Context, r *pb.Request) (*pb.Row, error) {
+	if err := s.check(ctx); err != nil {
+		return nil, err
+	}
+	switch string(r.Key) {
+	case "taken":
+		return nil, errConflict
+	case "bad":
+		return nil, errors.New("invalid key \xff")
+	}
+	s.versions.add(r.Row.GetVersion())
+	return s.memoryStorage.apply(ctx, r)
 }
 
 // grpcMember is a replica and its link to the node.
 type grpcMember struct {
-	rowStore
+	*slowStorage
 	*proxy
+	streams     atomic.Int64      // in total
+	handlers    atomic.Int64      // that have not returned
 	host        *grpcHost         // the replica's, or the node's if followers dial
 	dialOptions []grpc.DialOption // lead to host, through proxy
 }
@@ -59,7 +128,7 @@ func runGRPCCluster(t *testing.T, config grpcConfig, test func(*testing.T, *grpc
 	})
 }
 
-// whoeverDials runs a test with dialGRPC and replicaServer, and again with followLeader and leaderServer.
+// whoeverDials runs a test with node.connect and replicaServer, and again with followLeader and leaderServer.
 func whoeverDials(t *testing.T, config grpcConfig, test func(*testing.T, *grpcCluster)) {
 	t.Run("node dials", func(t *testing.T) { runGRPCCluster(t, config, test) })
 	config.followersDial = true
@@ -69,9 +138,18 @@ func whoeverDials(t *testing.T, config grpcConfig, test func(*testing.T, *grpcCl
 func startGRPCCluster(t *testing.T, config grpcConfig) *grpcCluster {
 	size, writeTimeout := max(config.replicas, 1), max(config.writeTimeout, time.Second)
 	opts := pipeline.Options{Timeout: config.stallTimeout, MaxInFlight: 20, MaxQueueTime: writeTimeout / 10}
-	c := &grpcCluster{grpcNode: newGRPCNode(t, writeTimeout, opts, size/2+1, size)}
+	c := &grpcCluster{t: t, lines: make(lineChannel, 1000), local: newSlowStorage()}
+	opts.Logger = slog.New(slog.NewTextHandler(c.lines, nil))
+	members := slices.Clone(five[:size])
+	if config.local {
+		members = append(members, "self")
+	}
+	c.node = newNodeWith(t.Context(), members, waitlist.Options{Timeout: writeTimeout}, opts)
+	if config.local {
+		c.connectLocal("self", c.local)
+	}
 	for range size {
-		c.replicas = append(c.replicas, new(grpcMember))
+		c.replicas = append(c.replicas, &grpcMember{slowStorage: newSlowStorage()})
 	}
 	if config.followersDial {
 		c.startFollowers(config)
@@ -84,20 +162,20 @@ func startGRPCCluster(t *testing.T, config grpcConfig) *grpcCluster {
 func (c *grpcCluster) startReplicas(config grpcConfig) {
 	for i, r := range c.replicas {
 		r.link(c.t, startGRPCHost(c.t, func() *grpc.Server {
-			server := newGRPCServer(config.maxAge, append(config.serverOptions, r.countStreams())...)
-			replicapb.RegisterReplicaServer(server, replicaServer{store: r.store})
+			server := config.newServer(countStreams(func(context.Context) *grpcMember { return r }))
+			pb.RegisterReplicaServer(server, replicaServer{store: r})
 			return server
 		}))
-		c.run(i, func(ctx context.Context) (conn, error) { return dialGRPC(ctx, anyTarget, r.dialOptions...) })
+		c.connect(five[i], anyTarget, r.dialOptions...)
 	}
 }
 
 func (c *grpcCluster) startFollowers(config grpcConfig) {
 	members, streams := map[string]*grpcMember{}, map[string]*followerStreams{}
 	for i, r := range c.replicas {
-		name := strconv.Itoa(i)
+		name := five[i]
 		members[name], streams[name] = r, newFollowerStreams()
-		c.run(i, streams[name].dial)
+		c.start(name, streams[name].open)
 	}
 	caller := func(ctx context.Context) string { return metadata.ValueFromIncomingContext(ctx, "name")[0] }
 	identify := func(ctx context.Context) (*followerStreams, error) {
@@ -106,30 +184,36 @@ func (c *grpcCluster) startFollowers(config grpcConfig) {
 		}
 		return nil, status.Error(codes.PermissionDenied, "not a follower")
 	}
-	count := grpc.StreamInterceptor(func(server any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
-		if r := members[caller(stream.Context())]; r != nil {
-			return r.handle(func() error { return handle(server, stream) })
-		}
-		return handle(server, stream)
-	})
 	leader := startGRPCHost(c.t, func() *grpc.Server {
-		server := newGRPCServer(config.maxAge, append(config.serverOptions, count)...)
-		replicapb.RegisterLeaderServer(server, leaderServer{identify: identify, done: c.writes.Done()})
+		server := config.newServer(countStreams(func(ctx context.Context) *grpcMember { return members[caller(ctx)] }))
+		pb.RegisterLeaderServer(server, leaderServer{identify: identify, done: c.list.Done()})
 		return server
 	})
 	for name, r := range members {
 		r.link(c.t, leader)
 		go func() {
 			for c.t.Context().Err() == nil {
-				_ = r.follow(c.t.Context(), name) // the tests look at the node's side
+				_ = r.follow(c.t.Context(), name, cmp.Or(config.stallTimeout, 10*time.Second)) // the tests look at the node's side
 				time.Sleep(50 * time.Millisecond)
 			}
 		}()
 	}
 }
 
-func (r *grpcMember) follow(ctx context.Context, name string) error {
-	return followLeader(metadata.AppendToOutgoingContext(ctx, "name", name), anyTarget, r.store, r.dialOptions...)
+// countStreams counts each stream for the member that memberOf returns, if any.
+func countStreams(memberOf func(context.Context) *grpcMember) grpc.ServerOption {
+	return grpc.StreamInterceptor(func(server any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+		if r := memberOf(stream.Context()); r != nil {
+			r.streams.Add(1)
+			r.handlers.Add(1)
+			defer r.handlers.Add(-1)
+		}
+		return handle(server, stream)
+	})
+}
+
+func (r *grpcMember) follow(ctx context.Context, name string, timeout time.Duration) error {
+	return followLeader(metadata.AppendToOutgoingContext(ctx, "name", name), anyTarget, r, timeout, r.dialOptions...)
 }
 
 func (r *grpcMember) link(t *testing.T, host *grpcHost) {
@@ -167,40 +251,61 @@ func (h *grpcHost) start() {
 	go h.server.Serve(h.listener.Load())
 }
 
-// stopsWithin reports whether GracefulStop returns in time.
+// stopsWithin reports whether the server stops gracefully in time.
 func (h *grpcHost) stopsWithin(limit time.Duration) bool {
-	start := time.Now()
-	stopGRPC(h.server, limit)
-	return time.Since(start) < limit
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	return waitlistgrpc.Shutdown(ctx, h.server) == nil
+}
+
+func (c *grpcCluster) put(key string, version uint64) error {
+	return c.write(c.t.Context(), key, "v", version)
+}
+
+// burst writes the versions from 1 to count, and returns a function that waits for their success.
+func (c *grpcCluster) burst(count, size int) (wait func()) {
+	var writes sync.WaitGroup
+	value := strings.Repeat("\xff", size)
+	for version := range uint64(count) {
+		writes.Go(func() { assert.NoError(c.t, c.write(c.t.Context(), "k", value, version+1)) })
+	}
+	synctest.Wait()
+	return writes.Wait
 }
 
 // underLoad writes at a steady rate while during runs. Every write must succeed, and only once a majority has stored it.
-func (c *grpcCluster) underLoad(interval time.Duration, during func()) {
+// It returns the number of writes.
+func (c *grpcCluster) underLoad(interval time.Duration, during func()) (written uint64) {
 	for _, r := range c.replicas {
 		r.latency.Store(int64(interval / 2))
 	}
 	var writes sync.WaitGroup
-	defer writes.Wait()
 	ctx, stop := context.WithCancel(c.t.Context())
 	defer stop()
 	writes.Go(func() {
-		for version := uint64(1); ctx.Err() == nil && !c.t.Failed(); version++ {
-			writes.Add(1)
-			c.write(row{"k", "v", version}, func(err error) {
-				defer writes.Done()
-				if assert.NoError(c.t, err) {
-					assert.Greater(c.t, c.copies(version), len(c.replicas)/2)
+		for ctx.Err() == nil && !c.t.Failed() {
+			written++
+			version := written
+			writes.Go(func() {
+				if assert.NoError(c.t, c.put("k", version)) {
+					assert.Greater(c.t, c.copies(version), len(c.quorum.Load().Members())/2)
 				}
 			})
 			time.Sleep(interval)
 		}
 	})
 	during()
+	stop()
+	writes.Wait()
+	return written
 }
 
 func (c *grpcCluster) copies(version uint64) (n int) {
+	if c.local.versions.has(version) {
+		n++
+	}
 	for _, r := range c.replicas {
-		if r.has(version) {
+		if r.versions.has(version) {
 			n++
 		}
 	}

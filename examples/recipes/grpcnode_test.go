@@ -2,126 +2,262 @@ package recipes
 
 import (
 	"context"
-	"errors"
-	"log/slog"
+	"flag"
+	"fmt"
+	"math/rand/v2"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/pipeline"
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
+	pb "github.com/waitlist-go/waitlist/examples/recipes/replicapb"
 )
 
-var plaintext = grpc.WithTransportCredentials(insecure.NewCredentials())
+// These tests run node on grpc-go. Those of Dial, ServerOptions and Shutdown are in waitlistgrpc.
 
-// grpcNode is the node of the tests on gRPC.
-type grpcNode struct {
-	node
-	t           *testing.T
-	peers       []waitlist.PeerID
-	lines       lineChannel
-	connections sync.WaitGroup
-}
+var grpcSeeds = flag.Int("grpcseeds", 2, "how many seeds the simulation on grpc-go runs")
 
-func newGRPCNode(t *testing.T, writeTimeout time.Duration, opts pipeline.Options, needed, replicas int) *grpcNode {
-	n := &grpcNode{t: t, lines: make(lineChannel, 1000)}
-	n.writes = waitlist.New[uint64](waitlist.Options{Timeout: writeTimeout})
-	n.opts = opts
-	n.opts.Logger = slog.New(slog.NewTextHandler(n.lines, nil))
-	for i := range replicas {
-		n.peers = append(n.peers, waitlist.PeerID(i+1))
-	}
-	n.quorum = waitlist.AtLeast(needed, n.peers...)
-	t.Cleanup(n.connections.Wait)
-	return n
-}
-
-func (n *grpcNode) run(replica int, dial func(context.Context) (conn, error)) {
-	n.connections.Go(func() { _ = n.connect(n.t.Context(), n.peers[replica], dial) })
-}
-
-// put writes a row, and waits for the reply.
-func (n *grpcNode) put(r row) error {
-	reply := make(chan error, 1)
-	n.write(r, func(err error) { reply <- err })
-	return <-reply
-}
-
-// start writes the versions from 1 to count, and returns a function that waits for their success.
-func (n *grpcNode) start(count, size int) (wait func()) {
-	var replies sync.WaitGroup
-	replies.Add(count)
-	value := strings.Repeat("\xff", size)
-	for version := range uint64(count) {
-		n.write(row{"k", value, version + 1}, func(err error) {
-			assert.NoError(n.t, err)
-			replies.Done()
+// One replica at a time has a fault. A write outlasts a restart of the node's own server, which all followers notice.
+func TestGRPC_SimulatedFaultsFailNoWrite(t *testing.T) {
+	for seed := range uint64(*grpcSeeds) {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			config := grpcConfig{replicas: 3, writeTimeout: 5 * time.Second, stallTimeout: time.Second, maxAge: time.Minute}
+			whoeverDials(t, config, func(t *testing.T, c *grpcCluster) {
+				rng := rand.New(rand.NewPCG(seed, 0))
+				c.underLoad(250*time.Millisecond, func() {
+					for range 5 {
+						r, lasts := c.replicas[rng.IntN(3)], time.Duration(rng.Int64N(int64(2*time.Second)))
+						begin, end := r.randomFault(rng)
+						begin()
+						time.Sleep(lasts)
+						end()
+						time.Sleep(25 * time.Second) // a follower learns of a cut from its keepalive
+					}
+				})
+			})
 		})
 	}
-	return replies.Wait
 }
 
-type lineChannel chan string
-
-func (c lineChannel) Write(line []byte) (int, error) {
-	c <- string(line)
-	return len(line), nil
-}
-
-// rowStore is the state of a replica. It has a conflict with version 0, and cannot store the key "bad".
-type rowStore struct {
-	latency  atomic.Int64 // of each write, as a time.Duration
-	starting atomic.Bool
-	versions sync.Map
-
-	refusing atomic.Bool  // new streams
-	streams  atomic.Int64 // that were not refused
-	handlers atomic.Int64 // that have not returned
-}
-
-func (s *rowStore) store(ctx context.Context, r row) error {
-	select {
-	case <-time.After(time.Duration(s.latency.Load())):
-	case <-ctx.Done():
-		return ctx.Err()
+func (r *grpcMember) randomFault(rng *rand.Rand) (begin, end func()) {
+	latency := r.latency.Load()
+	faults := [][2]func(){
+		{r.freeze, r.thaw},
+		{r.freeze, r.acceptAgain},
+		{r.host.server.Stop, r.host.start},
+		{func() { r.host.stopsWithin(time.Second) }, r.host.start},
+		{func() { r.broken.Store(true) }, func() { r.broken.Store(false) }},
+		{func() { r.latency.Store(int64(5 * time.Second)) }, func() { r.latency.Store(latency) }},
 	}
-	switch {
-	case s.starting.Load():
-		return errStarting
-	case r.key == "bad":
-		return errors.New("invalid key")
-	case r.version == 0:
-		return errConflict
-	}
-	s.versions.Store(r.version, nil)
-	return nil
+	fault := faults[rng.IntN(len(faults))]
+	return fault[0], fault[1]
 }
 
-func (s *rowStore) has(version uint64) bool {
-	_, ok := s.versions.Load(version)
-	return ok
-}
-
-func (s *rowStore) countStreams() grpc.ServerOption {
-	return grpc.StreamInterceptor(func(server any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
-		return s.handle(func() error { return handle(server, stream) })
+func TestGRPC_ReconnectsFailNoWriteButCostAHealthyPeerSome(t *testing.T) {
+	whoeverDials(t, grpcConfig{local: true, replicas: 2, maxAge: 2 * time.Second}, func(t *testing.T, c *grpcCluster) {
+		written := c.underLoad(10*time.Millisecond, func() { time.Sleep(9 * time.Second) })
+		time.Sleep(time.Second)
+		fewest := 3
+		for version := range written {
+			fewest = min(fewest, c.copies(version+1))
+		}
+		assert.Equal(t, 2, fewest)
 	})
 }
 
-func (s *rowStore) handle(handler func() error) error {
-	if s.refusing.Load() {
-		return status.Error(codes.Unavailable, "starting")
+func TestGRPC_StopDrainsASlowerPeerButDoesNotRestoreWritesThatItHasMissed(t *testing.T) {
+	for writes, complete := range map[int]bool{25: true, 200: false} {
+		t.Run(fmt.Sprint(writes, " writes"), func(t *testing.T) {
+			whoeverDials(t, grpcConfig{local: true, replicas: 2}, func(t *testing.T, c *grpcCluster) {
+				slower := c.replicas[1]
+				slower.latency.Store(int64(5 * time.Millisecond)) // 20 writes in one MaxQueueTime
+				c.burst(writes, 1)()
+				require.NoError(t, c.stop(c.replicas[0].host.server, time.Second))
+				stored := 0
+				for version := range uint64(writes) {
+					assert.GreaterOrEqual(t, c.copies(version+1), 2)
+					if slower.versions.has(version + 1) {
+						stored++
+					}
+				}
+				assert.Equal(t, complete, stored == writes, "the slower peer has %d writes", stored)
+			})
+		})
 	}
-	s.streams.Add(1)
-	s.handlers.Add(1)
-	defer s.handlers.Add(-1)
-	return handler()
+}
+
+func TestGRPC_FrozenPeerDoesNotUseUpTheGraceOfTheServer(t *testing.T) {
+	runGRPCCluster(t, grpcConfig{replicas: 3}, func(t *testing.T, c *grpcCluster) {
+		c.replicas[2].freeze()
+		c.burst(10, 1)()
+		start := time.Now()
+		err := c.stop(c.replicas[0].host.server, time.Second)
+		assert.ErrorIs(t, err, context.DeadlineExceeded)
+		assert.NotContains(t, err.Error(), "waitlistgrpc")
+		assert.Less(t, time.Since(start), 2*time.Second)
+	})
+}
+
+func TestGRPC_ServerStopsAlthoughTheStorageHangs(t *testing.T) {
+	whoeverDials(t, grpcConfig{}, func(t *testing.T, c *grpcCluster) {
+		c.replicas[0].latency.Store(int64(time.Hour))
+		require.ErrorIs(t, c.put("k", 1), waitlist.ErrTimeout)
+		assert.True(t, c.replicas[0].host.stopsWithin(time.Second))
+	})
+}
+
+func TestGRPC_NodeWhosePeersDisksStallIsNotReady(t *testing.T) {
+	whoeverDials(t, grpcConfig{local: true, replicas: 2}, func(t *testing.T, c *grpcCluster) {
+		setLatency := func(d time.Duration) {
+			for _, r := range c.replicas {
+				r.latency.Store(int64(d))
+			}
+		}
+		require.NoError(t, c.ready())
+		setLatency(time.Hour)
+		for range 12 { // a peer is silent after about 10 seconds
+			require.Error(t, c.put("k", 1))
+		}
+		for probe := range 120 { // it gets no traffic now, and still must not flap
+			require.ErrorIs(t, c.ready(), waitlist.ErrUnreachable, "probe %d", probe)
+			time.Sleep(time.Second / 2)
+		}
+		setLatency(0)
+		time.Sleep(15 * time.Second)
+		assert.NoError(t, c.ready())
+		assert.NoError(t, c.put("k", 2))
+	})
+}
+
+func TestGRPC_LocalReplicaWhoseCheckFailsDoesNotCountAsReady(t *testing.T) {
+	runGRPCCluster(t, grpcConfig{local: true}, func(t *testing.T, c *grpcCluster) {
+		c.local.broken.Store(true)
+		require.Error(t, c.put("k", 1))
+		for range 20 {
+			require.ErrorIs(t, c.ready(), errOutage)
+			time.Sleep(time.Second / 2)
+		}
+	})
+}
+
+func TestGRPC_FrozenPeerThatAcceptsConnectionsIsNotReady(t *testing.T) {
+	whoeverDials(t, grpcConfig{}, func(t *testing.T, c *grpcCluster) {
+		r := c.replicas[0]
+		time.Sleep(5 * time.Minute)
+		require.EqualValues(t, 1, r.streams.Load(), "an idle stream stays")
+		require.NoError(t, c.ready())
+		r.freeze()
+		time.Sleep(30 * time.Second)
+		for range 60 {
+			require.Error(t, c.ready())
+			time.Sleep(time.Second)
+		}
+		r.acceptAgain()
+		time.Sleep(30 * time.Second)
+		assert.NoError(t, c.ready())
+		assert.EqualValues(t, 1, r.handlers.Load())
+	})
+}
+
+func TestGRPC_BadWriteIsNackedAndHarmsNeitherOthersNorReadiness(t *testing.T) {
+	whoeverDials(t, grpcConfig{}, func(t *testing.T, c *grpcCluster) {
+		err := c.put("bad", 1)
+		assert.ErrorContains(t, err, "invalid key")
+		assert.Equal(t, codes.Unavailable, status.Code(waitlistgrpc.Status(err)))
+		assert.ErrorIs(t, waitlistgrpc.Status(c.put("taken", 1)), errConflict)
+		assert.NoError(t, c.ready())
+		c.burst(10, 1)()
+		assert.NoError(t, c.put("\xff", 1))
+		assert.NoError(t, c.put("\xff", 1), "a duplicate gets a response too")
+		time.Sleep(time.Minute)
+		assert.EqualValues(t, 1, c.replicas[0].streams.Load())
+	})
+}
+
+func TestGRPC_WritesThatPileUpWhileTheStorageIsBrokenAreSentAgain(t *testing.T) {
+	whoeverDials(t, grpcConfig{writeTimeout: time.Minute}, func(t *testing.T, c *grpcCluster) {
+		c.replicas[0].broken.Store(true)
+		wait := c.burst(20, 256<<10) // more than gRPC accepts in one frame
+		time.Sleep(200 * time.Millisecond)
+		c.replicas[0].broken.Store(false)
+		wait()
+	})
+}
+
+func TestGRPC_LargestWriteCanBeReadAndALargerOneHarmsNoOther(t *testing.T) {
+	whoeverDials(t, grpcConfig{}, func(t *testing.T, c *grpcCluster) {
+		const largest = 2<<20 - 32
+		assert.ErrorIs(t, c.write(t.Context(), "k", strings.Repeat("x", 5<<20), 1), waitlist.ErrTooLarge)
+		c.burst(3, largest)()
+		row, err := c.read(t.Context(), "k")
+		require.NoError(t, err)
+		assert.Equal(t, largest, len(row.Value))
+		assert.EqualValues(t, 1, c.replicas[0].streams.Load())
+	})
+}
+
+func TestGRPC_LongBatchIsNoStall(t *testing.T) {
+	whoeverDials(t, grpcConfig{writeTimeout: time.Hour, stallTimeout: time.Second}, func(t *testing.T, c *grpcCluster) {
+		c.replicas[0].latency.Store(int64(time.Second / 2))
+		c.burst(50, 1)()
+		assert.EqualValues(t, 1, c.replicas[0].streams.Load())
+	})
+}
+
+func TestGRPC_ServerLimitsAFrame(t *testing.T) {
+	runGRPCCluster(t, grpcConfig{}, func(t *testing.T, c *grpcCluster) {
+		client, err := grpc.NewClient(anyTarget, c.replicas[0].dialOptions...)
+		require.NoError(t, err)
+		defer client.Close()
+		stream, err := pb.NewReplicaClient(client).Replicate(t.Context())
+		require.NoError(t, err)
+		_, err = stream.Recv()
+		require.NoError(t, err, "the greeting")
+		require.NoError(t, stream.Send(&pb.Requests{Requests: []*pb.Request{{Key: make([]byte, 4<<20)}}}))
+		_, err = stream.Recv()
+		assert.Equal(t, codes.ResourceExhausted, status.Code(err))
+	})
+}
+
+// In an errgroup, the rejection of one write becomes the cause of the others' context.
+func TestGRPC_SentWriteDoesNotPassForRejectedBecauseOfItsContextsCause(t *testing.T) {
+	runGRPCCluster(t, grpcConfig{}, func(t *testing.T, c *grpcCluster) {
+		c.replicas[0].latency.Store(int64(time.Second / 2))
+		ctx, cancel := context.WithCancelCause(t.Context())
+		var group sync.WaitGroup
+		group.Go(func() {
+			err := c.write(ctx, "k", "v", 1)
+			assert.ErrorIs(t, err, context.Canceled)
+			assert.NotErrorIs(t, err, waitlist.ErrNotParked)
+		})
+		synctest.Wait()
+		rejection := c.write(ctx, "k", strings.Repeat("x", 3<<20), 2)
+		require.ErrorIs(t, rejection, waitlist.ErrNotParked)
+		cancel(rejection)
+		group.Wait()
+		time.Sleep(time.Second)
+		assert.Equal(t, 1, c.copies(1))
+	})
+}
+
+func TestServeBatch_RequestThatTheEndOfItsStreamInterruptsIsNotNacked(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	store := hookedStorage{newMemoryStorage(), func(ctx context.Context, _ *pb.Request) error {
+		cancel()
+		return ctx.Err()
+	}}
+	err := serveBatch(ctx, store, []*pb.Request{{Id: 1}}, func(r *pb.Response) error {
+		t.Error("it responded", r)
+		return nil
+	})
+	assert.ErrorIs(t, err, context.Canceled)
 }

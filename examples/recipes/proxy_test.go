@@ -6,28 +6,18 @@ import (
 	"net"
 	"sync"
 	"testing"
-
-	"github.com/stretchr/testify/require"
 )
 
 // proxy forwards connections, and can freeze them, as a stopped process or a lost route does.
 type proxy struct {
-	heldUp chan struct{} // gets a signal when a connection is accepted during a freeze
-
 	mu       sync.Mutex
 	changed  sync.Cond
 	accepted int
 	frozen   int // the connections up to this number forward nothing
 }
 
-func listen(t *testing.T) net.Listener {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	return listener
-}
-
 func startProxy(t *testing.T, listener net.Listener, dial func() (net.Conn, error)) *proxy {
-	p := &proxy{heldUp: make(chan struct{}, 1000)}
+	p := new(proxy)
 	p.changed.L = &p.mu
 	var tasks sync.WaitGroup
 	t.Cleanup(func() {
@@ -57,9 +47,7 @@ func startProxy(t *testing.T, listener net.Listener, dial func() (net.Conn, erro
 func (p *proxy) accept() (number int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.accepted++; p.accepted <= p.frozen {
-		p.heldUp <- struct{}{}
-	}
+	p.accepted++
 	return p.accepted
 }
 

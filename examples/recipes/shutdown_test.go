@@ -16,9 +16,7 @@ import (
 
 func TestShutdown_RequestThatSpansTwoListsFinishes(t *testing.T) {
 	simulate(t, func(w *world) {
-		n, _ := startNode(w, waitlist.Options{Timeout: timeout, Shards: 2}, waitlist.Forever, func(string) func(message) error {
-			return func(message) error { return nil }
-		})
+		n := startSimulatedNode(w, "a", waitlist.Options{Timeout: timeout, Shards: 2}, waitlist.Forever, newDisks(w, nil))
 		grace, cancel := context.WithTimeout(w.ctx, w.upTo(faultsLast)+w.upTo(timeout))
 		defer cancel()
 		admissions := waitlist.New[uint64](w.options())
@@ -31,13 +29,13 @@ func TestShutdown_RequestThatSpansTwoListsFinishes(t *testing.T) {
 				time.Sleep(w.upTo(timeout / 10))
 				unanswered.Add(-1)
 			}
-			err := admissions.Add(id, waitlist.External(), func(waitlist.Outcome[uint64]) { n.write(w.newRow(), reply) })
+			err := admissions.Add(id, waitlist.External(), func(waitlist.Outcome[uint64]) { n.add(w.newRow(), reply) })
 			if err == nil {
 				unanswered.Add(1)
 				w.send(func() { admissions.Complete(id, nil) }, "d")
 			}
 		}
-		err := shutdown(grace, admissions, n.writes)
+		err := shutdown(grace, admissions, n.list)
 		assert.True(w, err == nil || grace.Err() != nil, "%v", err)
 		assert.Zero(w, unanswered.Load())
 	})

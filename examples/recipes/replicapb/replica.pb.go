@@ -25,79 +25,28 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-type Response_Result int32
-
-const (
-	Response_FAILED   Response_Result = 0
-	Response_STORED   Response_Result = 1
-	Response_CONFLICT Response_Result = 2
-)
-
-// Enum value maps for Response_Result.
-var (
-	Response_Result_name = map[int32]string{
-		0: "FAILED",
-		1: "STORED",
-		2: "CONFLICT",
-	}
-	Response_Result_value = map[string]int32{
-		"FAILED":   0,
-		"STORED":   1,
-		"CONFLICT": 2,
-	}
-)
-
-func (x Response_Result) Enum() *Response_Result {
-	p := new(Response_Result)
-	*p = x
-	return p
-}
-
-func (x Response_Result) String() string {
-	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
-}
-
-func (Response_Result) Descriptor() protoreflect.EnumDescriptor {
-	return file_replicapb_replica_proto_enumTypes[0].Descriptor()
-}
-
-func (Response_Result) Type() protoreflect.EnumType {
-	return &file_replicapb_replica_proto_enumTypes[0]
-}
-
-func (x Response_Result) Number() protoreflect.EnumNumber {
-	return protoreflect.EnumNumber(x)
-}
-
-// Deprecated: Use Response_Result.Descriptor instead.
-func (Response_Result) EnumDescriptor() ([]byte, []int) {
-	return file_replicapb_replica_proto_rawDescGZIP(), []int{2, 0}
-}
-
-type Write struct {
+type Row struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // not a string, which cannot be encoded unless it is UTF-8
-	Value         []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
-	Version       uint64                 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
+	Value         []byte                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
+	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *Write) Reset() {
-	*x = Write{}
+func (x *Row) Reset() {
+	*x = Row{}
 	mi := &file_replicapb_replica_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *Write) String() string {
+func (x *Row) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*Write) ProtoMessage() {}
+func (*Row) ProtoMessage() {}
 
-func (x *Write) ProtoReflect() protoreflect.Message {
+func (x *Row) ProtoReflect() protoreflect.Message {
 	mi := &file_replicapb_replica_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -109,60 +58,48 @@ func (x *Write) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use Write.ProtoReflect.Descriptor instead.
-func (*Write) Descriptor() ([]byte, []int) {
+// Deprecated: Use Row.ProtoReflect.Descriptor instead.
+func (*Row) Descriptor() ([]byte, []int) {
 	return file_replicapb_replica_proto_rawDescGZIP(), []int{0}
 }
 
-func (x *Write) GetId() uint64 {
-	if x != nil {
-		return x.Id
-	}
-	return 0
-}
-
-func (x *Write) GetKey() []byte {
-	if x != nil {
-		return x.Key
-	}
-	return nil
-}
-
-func (x *Write) GetValue() []byte {
+func (x *Row) GetValue() []byte {
 	if x != nil {
 		return x.Value
 	}
 	return nil
 }
 
-func (x *Write) GetVersion() uint64 {
+func (x *Row) GetVersion() uint64 {
 	if x != nil {
 		return x.Version
 	}
 	return 0
 }
 
-type Writes struct {
+type Request struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Writes        []*Write               `protobuf:"bytes,1,rep,name=writes,proto3" json:"writes,omitempty"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // not a string, which cannot be encoded unless it is UTF-8
+	Row           *Row                   `protobuf:"bytes,3,opt,name=row,proto3" json:"row,omitempty"` // absent in a read
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *Writes) Reset() {
-	*x = Writes{}
+func (x *Request) Reset() {
+	*x = Request{}
 	mi := &file_replicapb_replica_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *Writes) String() string {
+func (x *Request) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*Writes) ProtoMessage() {}
+func (*Request) ProtoMessage() {}
 
-func (x *Writes) ProtoReflect() protoreflect.Message {
+func (x *Request) ProtoReflect() protoreflect.Message {
 	mi := &file_replicapb_replica_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -174,29 +111,89 @@ func (x *Writes) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use Writes.ProtoReflect.Descriptor instead.
-func (*Writes) Descriptor() ([]byte, []int) {
+// Deprecated: Use Request.ProtoReflect.Descriptor instead.
+func (*Request) Descriptor() ([]byte, []int) {
 	return file_replicapb_replica_proto_rawDescGZIP(), []int{1}
 }
 
-func (x *Writes) GetWrites() []*Write {
+func (x *Request) GetId() uint64 {
 	if x != nil {
-		return x.Writes
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Request) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Request) GetRow() *Row {
+	if x != nil {
+		return x.Row
+	}
+	return nil
+}
+
+type Requests struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Requests      []*Request             `protobuf:"bytes,1,rep,name=requests,proto3" json:"requests,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Requests) Reset() {
+	*x = Requests{}
+	mi := &file_replicapb_replica_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Requests) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Requests) ProtoMessage() {}
+
+func (x *Requests) ProtoReflect() protoreflect.Message {
+	mi := &file_replicapb_replica_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Requests.ProtoReflect.Descriptor instead.
+func (*Requests) Descriptor() ([]byte, []int) {
+	return file_replicapb_replica_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Requests) GetRequests() []*Request {
+	if x != nil {
+		return x.Requests
 	}
 	return nil
 }
 
 type Response struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // of the write
-	Result        Response_Result        `protobuf:"varint,2,opt,name=result,proto3,enum=recipes.Response_Result" json:"result,omitempty"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`     // of the request
+	Row           *Row                   `protobuf:"bytes,2,opt,name=row,proto3" json:"row,omitempty"`    // what a read has found, if anything
+	Code          uint32                 `protobuf:"varint,3,opt,name=code,proto3" json:"code,omitempty"` // a gRPC status code: OK for an ack, and any other for a nack
+	Reason        []byte                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_replicapb_replica_proto_msgTypes[2]
+	mi := &file_replicapb_replica_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -208,7 +205,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_replicapb_replica_proto_msgTypes[2]
+	mi := &file_replicapb_replica_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -221,7 +218,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_replicapb_replica_proto_rawDescGZIP(), []int{2}
+	return file_replicapb_replica_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Response) GetId() uint64 {
@@ -231,53 +228,23 @@ func (x *Response) GetId() uint64 {
 	return 0
 }
 
-func (x *Response) GetResult() Response_Result {
+func (x *Response) GetRow() *Row {
 	if x != nil {
-		return x.Result
+		return x.Row
 	}
-	return Response_FAILED
+	return nil
 }
 
-type Responses struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Responses     []*Response            `protobuf:"bytes,1,rep,name=responses,proto3" json:"responses,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *Responses) Reset() {
-	*x = Responses{}
-	mi := &file_replicapb_replica_proto_msgTypes[3]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Responses) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Responses) ProtoMessage() {}
-
-func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_replicapb_replica_proto_msgTypes[3]
+func (x *Response) GetCode() uint32 {
 	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
+		return x.Code
 	}
-	return mi.MessageOf(x)
+	return 0
 }
 
-// Deprecated: Use Responses.ProtoReflect.Descriptor instead.
-func (*Responses) Descriptor() ([]byte, []int) {
-	return file_replicapb_replica_proto_rawDescGZIP(), []int{3}
-}
-
-func (x *Responses) GetResponses() []*Response {
+func (x *Response) GetReason() []byte {
 	if x != nil {
-		return x.Responses
+		return x.Reason
 	}
 	return nil
 }
@@ -286,29 +253,25 @@ var File_replicapb_replica_proto protoreflect.FileDescriptor
 
 const file_replicapb_replica_proto_rawDesc = "" +
 	"\n" +
-	"\x17replicapb/replica.proto\x12\arecipes\"Y\n" +
-	"\x05Write\x12\x0e\n" +
+	"\x17replicapb/replica.proto\x12\arecipes\"5\n" +
+	"\x03Row\x12\x14\n" +
+	"\x05value\x18\x01 \x01(\fR\x05value\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"K\n" +
+	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
-	"\x05value\x18\x03 \x01(\fR\x05value\x12\x18\n" +
-	"\aversion\x18\x04 \x01(\x04R\aversion\"0\n" +
-	"\x06Writes\x12&\n" +
-	"\x06writes\x18\x01 \x03(\v2\x0e.recipes.WriteR\x06writes\"|\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1e\n" +
+	"\x03row\x18\x03 \x01(\v2\f.recipes.RowR\x03row\"8\n" +
+	"\bRequests\x12,\n" +
+	"\brequests\x18\x01 \x03(\v2\x10.recipes.RequestR\brequests\"f\n" +
 	"\bResponse\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\x04R\x02id\x120\n" +
-	"\x06result\x18\x02 \x01(\x0e2\x18.recipes.Response.ResultR\x06result\".\n" +
-	"\x06Result\x12\n" +
-	"\n" +
-	"\x06FAILED\x10\x00\x12\n" +
-	"\n" +
-	"\x06STORED\x10\x01\x12\f\n" +
-	"\bCONFLICT\x10\x02\"<\n" +
-	"\tResponses\x12/\n" +
-	"\tresponses\x18\x01 \x03(\v2\x11.recipes.ResponseR\tresponses2?\n" +
-	"\aReplica\x124\n" +
-	"\tReplicate\x12\x0f.recipes.Writes\x1a\x12.recipes.Responses(\x010\x012;\n" +
-	"\x06Leader\x121\n" +
-	"\x06Follow\x12\x12.recipes.Responses\x1a\x0f.recipes.Writes(\x010\x01B<Z:github.com/waitlist-go/waitlist/examples/recipes/replicapbb\x06proto3"
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
+	"\x03row\x18\x02 \x01(\v2\f.recipes.RowR\x03row\x12\x12\n" +
+	"\x04code\x18\x03 \x01(\rR\x04code\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\fR\x06reason2@\n" +
+	"\aReplica\x125\n" +
+	"\tReplicate\x12\x11.recipes.Requests\x1a\x11.recipes.Response(\x010\x012<\n" +
+	"\x06Leader\x122\n" +
+	"\x06Follow\x12\x11.recipes.Response\x1a\x11.recipes.Requests(\x010\x01B<Z:github.com/waitlist-go/waitlist/examples/recipes/replicapbb\x06proto3"
 
 var (
 	file_replicapb_replica_proto_rawDescOnce sync.Once
@@ -322,23 +285,21 @@ func file_replicapb_replica_proto_rawDescGZIP() []byte {
 	return file_replicapb_replica_proto_rawDescData
 }
 
-var file_replicapb_replica_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_replicapb_replica_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_replicapb_replica_proto_goTypes = []any{
-	(Response_Result)(0), // 0: recipes.Response.Result
-	(*Write)(nil),        // 1: recipes.Write
-	(*Writes)(nil),       // 2: recipes.Writes
-	(*Response)(nil),     // 3: recipes.Response
-	(*Responses)(nil),    // 4: recipes.Responses
+	(*Row)(nil),      // 0: recipes.Row
+	(*Request)(nil),  // 1: recipes.Request
+	(*Requests)(nil), // 2: recipes.Requests
+	(*Response)(nil), // 3: recipes.Response
 }
 var file_replicapb_replica_proto_depIdxs = []int32{
-	1, // 0: recipes.Writes.writes:type_name -> recipes.Write
-	0, // 1: recipes.Response.result:type_name -> recipes.Response.Result
-	3, // 2: recipes.Responses.responses:type_name -> recipes.Response
-	2, // 3: recipes.Replica.Replicate:input_type -> recipes.Writes
-	4, // 4: recipes.Leader.Follow:input_type -> recipes.Responses
-	4, // 5: recipes.Replica.Replicate:output_type -> recipes.Responses
-	2, // 6: recipes.Leader.Follow:output_type -> recipes.Writes
+	0, // 0: recipes.Request.row:type_name -> recipes.Row
+	1, // 1: recipes.Requests.requests:type_name -> recipes.Request
+	0, // 2: recipes.Response.row:type_name -> recipes.Row
+	2, // 3: recipes.Replica.Replicate:input_type -> recipes.Requests
+	3, // 4: recipes.Leader.Follow:input_type -> recipes.Response
+	3, // 5: recipes.Replica.Replicate:output_type -> recipes.Response
+	2, // 6: recipes.Leader.Follow:output_type -> recipes.Requests
 	5, // [5:7] is the sub-list for method output_type
 	3, // [3:5] is the sub-list for method input_type
 	3, // [3:3] is the sub-list for extension type_name
@@ -356,14 +317,13 @@ func file_replicapb_replica_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_replicapb_replica_proto_rawDesc), len(file_replicapb_replica_proto_rawDesc)),
-			NumEnums:      1,
+			NumEnums:      0,
 			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
 		GoTypes:           file_replicapb_replica_proto_goTypes,
 		DependencyIndexes: file_replicapb_replica_proto_depIdxs,
-		EnumInfos:         file_replicapb_replica_proto_enumTypes,
 		MessageInfos:      file_replicapb_replica_proto_msgTypes,
 	}.Build()
 	File_replicapb_replica_proto = out.File

@@ -30,8 +30,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type ReplicaClient interface {
-	// Replicate responds once to each write. A replica that is not ready ends the stream with UNAVAILABLE.
-	Replicate(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Writes, Responses], error)
+	// Replicate sends an empty response once its storage works, and then one response to each request.
+	Replicate(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Response], error)
 }
 
 type replicaClient struct {
@@ -42,25 +42,25 @@ func NewReplicaClient(cc grpc.ClientConnInterface) ReplicaClient {
 	return &replicaClient{cc}
 }
 
-func (c *replicaClient) Replicate(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Writes, Responses], error) {
+func (c *replicaClient) Replicate(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Response], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Replica_ServiceDesc.Streams[0], Replica_Replicate_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
-	x := &grpc.GenericClientStream[Writes, Responses]{ClientStream: stream}
+	x := &grpc.GenericClientStream[Requests, Response]{ClientStream: stream}
 	return x, nil
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Replica_ReplicateClient = grpc.BidiStreamingClient[Writes, Responses]
+type Replica_ReplicateClient = grpc.BidiStreamingClient[Requests, Response]
 
 // ReplicaServer is the server API for Replica service.
 // All implementations must embed UnimplementedReplicaServer
 // for forward compatibility.
 type ReplicaServer interface {
-	// Replicate responds once to each write. A replica that is not ready ends the stream with UNAVAILABLE.
-	Replicate(grpc.BidiStreamingServer[Writes, Responses]) error
+	// Replicate sends an empty response once its storage works, and then one response to each request.
+	Replicate(grpc.BidiStreamingServer[Requests, Response]) error
 	mustEmbedUnimplementedReplicaServer()
 }
 
@@ -71,7 +71,7 @@ type ReplicaServer interface {
 // pointer dereference when methods are called.
 type UnimplementedReplicaServer struct{}
 
-func (UnimplementedReplicaServer) Replicate(grpc.BidiStreamingServer[Writes, Responses]) error {
+func (UnimplementedReplicaServer) Replicate(grpc.BidiStreamingServer[Requests, Response]) error {
 	return status.Error(codes.Unimplemented, "method Replicate not implemented")
 }
 func (UnimplementedReplicaServer) mustEmbedUnimplementedReplicaServer() {}
@@ -96,11 +96,11 @@ func RegisterReplicaServer(s grpc.ServiceRegistrar, srv ReplicaServer) {
 }
 
 func _Replica_Replicate_Handler(srv interface{}, stream grpc.ServerStream) error {
-	return srv.(ReplicaServer).Replicate(&grpc.GenericServerStream[Writes, Responses]{ServerStream: stream})
+	return srv.(ReplicaServer).Replicate(&grpc.GenericServerStream[Requests, Response]{ServerStream: stream})
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Replica_ReplicateServer = grpc.BidiStreamingServer[Writes, Responses]
+type Replica_ReplicateServer = grpc.BidiStreamingServer[Requests, Response]
 
 // Replica_ServiceDesc is the grpc.ServiceDesc for Replica service.
 // It's only intended for direct use with grpc.RegisterService,
@@ -129,7 +129,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type LeaderClient interface {
 	// Follow is Replicate for a replica that dials. It replaces the replica's previous stream.
-	Follow(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Responses, Writes], error)
+	Follow(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Response, Requests], error)
 }
 
 type leaderClient struct {
@@ -140,25 +140,25 @@ func NewLeaderClient(cc grpc.ClientConnInterface) LeaderClient {
 	return &leaderClient{cc}
 }
 
-func (c *leaderClient) Follow(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Responses, Writes], error) {
+func (c *leaderClient) Follow(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Response, Requests], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Leader_ServiceDesc.Streams[0], Leader_Follow_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
-	x := &grpc.GenericClientStream[Responses, Writes]{ClientStream: stream}
+	x := &grpc.GenericClientStream[Response, Requests]{ClientStream: stream}
 	return x, nil
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Leader_FollowClient = grpc.BidiStreamingClient[Responses, Writes]
+type Leader_FollowClient = grpc.BidiStreamingClient[Response, Requests]
 
 // LeaderServer is the server API for Leader service.
 // All implementations must embed UnimplementedLeaderServer
 // for forward compatibility.
 type LeaderServer interface {
 	// Follow is Replicate for a replica that dials. It replaces the replica's previous stream.
-	Follow(grpc.BidiStreamingServer[Responses, Writes]) error
+	Follow(grpc.BidiStreamingServer[Response, Requests]) error
 	mustEmbedUnimplementedLeaderServer()
 }
 
@@ -169,7 +169,7 @@ type LeaderServer interface {
 // pointer dereference when methods are called.
 type UnimplementedLeaderServer struct{}
 
-func (UnimplementedLeaderServer) Follow(grpc.BidiStreamingServer[Responses, Writes]) error {
+func (UnimplementedLeaderServer) Follow(grpc.BidiStreamingServer[Response, Requests]) error {
 	return status.Error(codes.Unimplemented, "method Follow not implemented")
 }
 func (UnimplementedLeaderServer) mustEmbedUnimplementedLeaderServer() {}
@@ -194,11 +194,11 @@ func RegisterLeaderServer(s grpc.ServiceRegistrar, srv LeaderServer) {
 }
 
 func _Leader_Follow_Handler(srv interface{}, stream grpc.ServerStream) error {
-	return srv.(LeaderServer).Follow(&grpc.GenericServerStream[Responses, Writes]{ServerStream: stream})
+	return srv.(LeaderServer).Follow(&grpc.GenericServerStream[Response, Requests]{ServerStream: stream})
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Leader_FollowServer = grpc.BidiStreamingServer[Responses, Writes]
+type Leader_FollowServer = grpc.BidiStreamingServer[Response, Requests]
 
 // Leader_ServiceDesc is the grpc.ServiceDesc for Leader service.
 // It's only intended for direct use with grpc.RegisterService,
