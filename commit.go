@@ -142,6 +142,14 @@ func (p *progress[I]) cut(last I) {
 	p.recount()
 }
 
+// withdraw forgets a peer's acks beyond an index. The watermark stays.
+func (p *progress[I]) withdraw(peer PeerID, last I) {
+	if i := p.member(peer); i >= 0 && p.match[i].known {
+		p.match[i].index = min(p.match[i].index, last)
+		p.recount()
+	}
+}
+
 // recount rebuilds marks from match.
 func (p *progress[I]) recount() {
 	if p.rule == nil {

@@ -28,6 +28,7 @@ type WatermarkList[I Integer] struct {
 	progress    progress[I]
 	completions completions[I]
 	heads       *window.Heads // nil until the debug page or an adapter watches the list
+	feeds       *feeds[I]     // nil until then, or until package pipeline uses the list
 }
 
 // NewWatermarkList returns an empty list whose watermark is start. It panics if an option is negative.
@@ -117,6 +118,7 @@ func (w *WatermarkList[I]) enter(r *request[I]) error {
 func (w *WatermarkList[I]) Advance(to I) (completed int) {
 	s, p := w.lock(), &w.progress
 	p.mark = max(p.mark, p.distance(to))
+	w.feeds.committedLocked()
 	return w.completions.completeAndUnlock(s, p.watermark(), 0)
 }
 
@@ -124,19 +126,23 @@ func (w *WatermarkList[I]) Advance(to I) (completed int) {
 // follows. The result is the first that applies of [AckNotMember], [AckBeyond], [AckDuplicate], [AckDecided] (the
 // watermark moved) and [AckCounted]. Call [WatermarkList.Appended] first, or a stale ack can commit beyond the log.
 //
-// A peer's index never falls, so give a peer that has lost data a new id, and swap the ids in one
+// Ack never lowers a peer's index, so give a peer that has lost data a new id, and swap the ids in one
 // [WatermarkList.SetQuorum]. Removing the old id first would shrink the quorum, so an entry could commit on too few peers.
 //
 // A swap in one step is only for a member that has lost its data, and so never votes under its old id again. Otherwise an
 // old and a new majority may not overlap: add the new member, and remove the old one after that change has committed.
 func (w *WatermarkList[I]) Ack(index I, peer PeerID) AckResult {
-	s := w.lock()
+	return w.ackAndUnlock(w.lock(), index, peer)
+}
+
+func (w *WatermarkList[I]) ackAndUnlock(s *shard[I], index I, peer PeerID) AckResult {
 	result, by := w.progress.ack(index, peer)
 	if p := &w.progress; w.heads != nil && (result == AckCounted || result == AckDecided) && w.heads.Lacks(max(p.mark, p.distance(index))) {
 		defer w.date(peer) // after the unlock, since it reads the clock
 	}
 	switch result {
 	case AckDecided:
+		w.feeds.committedLocked()
 		w.completions.completeAndUnlock(s, w.progress.watermark(), by)
 		return result
 	case AckNotMember:
@@ -169,6 +175,7 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 		s.mu.Unlock()
 		return 0, err
 	}
+	w.feeds.quorumChangedLocked()
 	if w.heads != nil {
 		defer w.date(q.Members()...)
 	}
@@ -188,10 +195,12 @@ func (w *WatermarkList[I]) Appended(last I) {
 	if last = max(last, p.watermark()); !p.bounded || last < p.last {
 		if p.bounded {
 			w.heads.Clear()
+			w.feeds.cutLocked()
 		}
 		p.cut(last)
 	}
 	p.last, p.bounded = last, true
+	w.feeds.appendedLocked()
 }
 
 // BeginTerm forgets all acks and the end of the log. From now on acks move the watermark only to first or beyond,
@@ -203,6 +212,9 @@ func (w *WatermarkList[I]) Appended(last I) {
 // Advance is not restricted. The last call counts, even with a lower first.
 func (w *WatermarkList[I]) BeginTerm(first I) {
 	defer w.lock().mu.Unlock()
+	if w.progress.bounded {
+		w.feeds.cutLocked()
+	}
 	w.progress.beginTerm(first)
 	w.heads.Clear()
 }
@@ -220,6 +232,9 @@ func (w *WatermarkList[I]) Truncate(from I, cause error) (ended int, err error) 
 	b := batch[I]{engine: &w.engine, err: cause}
 	if s.entries.Len() > 0 {
 		s.entries.From(p.distance(from), func(ref store.Ref) { s.endLocked(&b, ref, verdict{end: EndTruncated}) })
+	}
+	if p.bounded && from <= p.last {
+		w.feeds.cutLocked()
 	}
 	p.cut(from - 1)
 	w.heads.Clear()

@@ -138,6 +138,8 @@ func (r *reading) healthOf(p health.Peer) healthView {
 	case p.MatchKnown:
 		v.Match, v.Lag = r.match(p.Peer), &p.Behind
 		v.Detail = fmt.Sprintf("%s behind, at index %s", grouped(p.Behind), cmp.Or(v.Match, "unknown"))
+	case p.Outsider:
+		v.Detail = "not in the quorum"
 	case r.report.Log:
 		v.Detail = "match unknown: no ack in this term"
 	case p.State == health.Down:
@@ -167,6 +169,9 @@ func (r *reading) healthOf(p health.Peer) healthView {
 		if v.Canceled > 0 {
 			v.Detail += ", " + grouped(v.Canceled) + " canceled"
 		}
+	}
+	if r.report.Log && p.State == health.Silent {
+		v.Detail += "; no working connection: " + safetext.Of(p.Conn.Fault)
 	}
 	v.Detail += blameDetail(p.Verdict)
 	return v

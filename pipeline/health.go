@@ -39,6 +39,7 @@ const (
 // happened, and return the lines to log. The caller then publishes Status.
 type health struct {
 	link.Status
+	resumes    bool          // each connection resumes where the peer has got to, so no write is ever missed
 	grace      time.Duration // for a reconnect, during which Add still counts on the peer
 	trust      trust
 	unanswered time.Time // of the latest event ignored or stalled
@@ -77,6 +78,7 @@ func (h *health) apply(now time.Time, e event) {
 		e = heard
 	}
 	h.trust = transitions[h.trust][e]
+	h.Stalled = e == stalled || h.Stalled && h.trust == doubted
 }
 
 // dialFailed records a dial that gave no connection.
@@ -114,7 +116,7 @@ func (h *health) closed(now time.Time, s sample, cause error) (ending, []line) {
 		alive = h.recordProgress(now, s.traffic)
 	}
 	h.recordLag(now, s, alive)
-	if h.Lagging(now) && s.atRisk {
+	if h.Lagging(now) && s.atRisk && !h.resumes {
 		h.recordMiss(now)
 	}
 	h.Open, h.Fault, h.Failed = false, cause, now

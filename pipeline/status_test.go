@@ -24,9 +24,13 @@ import (
 
 // page returns the peers on the debug page of a list, each as "state: detail".
 func page(t *testing.T, list *waitlist.WaitingList[int]) map[waitlist.PeerID]string {
+	return pageOf(t, debug.List("", list))
+}
+
+func pageOf(t *testing.T, source debug.Option) map[waitlist.PeerID]string {
 	synctest.Wait()
 	w := httptest.NewRecorder()
-	debug.Handler(debug.List("", list)).ServeHTTP(w, httptest.NewRequest("GET", "/?format=json&n=1", nil))
+	debug.Handler(source).ServeHTTP(w, httptest.NewRequest("GET", "/?format=json&n=1", nil))
 	var v struct {
 		Lists []struct {
 			Health []struct {

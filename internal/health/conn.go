@@ -60,7 +60,7 @@ func (r *Report) readLinks(links map[uint64][]link.Status, now time.Time) {
 				best = c
 			}
 		}
-		p := Peer{PeerStatus: waitlist.PeerStatus{Peer: waitlist.PeerID(id)}, Conn: &best}
+		p := Peer{PeerStatus: waitlist.PeerStatus{Peer: waitlist.PeerID(id)}, Conn: &best, Outsider: r.Log}
 		if i, found := slices.BinarySearchFunc(r.Peers[:known], p, byID); found {
 			r.Peers[i].Conn = p.Conn
 		} else {

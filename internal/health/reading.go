@@ -16,8 +16,9 @@ type Peer struct {
 	waitlist.PeerStatus
 	Verdict
 	Record     *seam.Peer // outside a group: only Requests, Successes, Failures and LastError; nil if untracked
-	Conn       *Conn      // nil unless it has a pipeline.Run
+	Conn       *Conn      // nil unless it has a pipeline.Run or RunLog
 	MatchKnown bool
+	Outsider   bool   // it is sent a log, but is not in that log's quorum
 	Behind     uint64 // the lag in a log, if MatchKnown; Unanswered if it is silent or down
 }
 
@@ -35,7 +36,7 @@ type Report struct {
 type Monitor struct {
 	read    func(r *Report, now time.Time)
 	tracker *window.Tracker // the list's; may be nil
-	sender  seam.Sender     // nil unless it is a WaitingList
+	linked  seam.Linked     // nil behind a wrapper that does not embed its list
 
 	// What a list does not keep itself is fed by each reading instead, so it is only as fine as readings are frequent.
 	// That is the calls of a log or a list without TrackPeers, and everything behind a wrapper that does not embed its list.
@@ -54,7 +55,7 @@ type replicatedLog[K comparable] interface {
 // NewMonitor returns a monitor for a list with keys of type K. It reports no peers unless the list has the PeerHealth or
 // Peers method of a WaitingList, or the Quorum, Watermark and Match methods of a WatermarkList.
 func NewMonitor[K comparable](list any) *Monitor {
-	m := &Monitor{read: func(*Report, time.Time) {}, tracker: seam.Tracker(list), sender: seam.SenderOf(list)}
+	m := &Monitor{read: func(*Report, time.Time) {}, tracker: seam.Tracker(list), linked: seam.SenderOf(list)}
 	switch list := list.(type) {
 	case interface{ PeerHealth() []waitlist.PeerHealth }:
 		m.read = func(r *Report, _ time.Time) { r.readPeers(list.PeerHealth(), seam.GroupOf(list)) }
@@ -68,6 +69,7 @@ func NewMonitor[K comparable](list any) *Monitor {
 		}
 	case replicatedLog[K]:
 		due := seam.Due(list)
+		m.linked = seam.LogOf(list)
 		m.read = func(r *Report, now time.Time) { readLog(m, r, list, due, now) }
 	}
 	return m
@@ -76,8 +78,9 @@ func NewMonitor[K comparable](list any) *Monitor {
 // Check reads and judges the peers. now matters only for what the list does not keep itself.
 func (m *Monitor) Check(now time.Time, stats waitlist.Stats) *Report {
 	r := new(Report)
-	if m.read(r, now); m.sender != nil {
-		r.readLinks(m.sender.Links().All(), time.Now())
+	m.read(r, now)
+	if m.linked != nil {
+		r.readLinks(m.linked.Links().All(), time.Now())
 	}
 	if m.tracker != nil {
 		r.judge(m.tracker.Read())
@@ -114,13 +117,14 @@ func (r *Report) judge(h *window.History, now time.Time) {
 		if w := h.Peers[uint64(p.Peer)]; w != nil {
 			p.Verdict = judge(w, list, now)
 		}
-		if p.Conn != nil {
+		// The list knows the lag of a log's members exactly, so their connections add only silence.
+		if p.Conn != nil && (!r.Log || p.Outsider || p.Conn.State == Silent) {
 			p.State = p.Conn.revise(p)
 		}
 		if p.Down != nil {
 			p.State = Down
 		}
-		if p.State >= Silent {
+		if p.State >= Silent && !r.Log {
 			p.Behind = uint64(p.Unanswered)
 		}
 	}

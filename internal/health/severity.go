@@ -25,9 +25,9 @@ func (r Risk) Sentence() string {
 	return "One more failure would stop commits."
 }
 
-// Risk counts lagging members as failed. It evaluates the quorum once for each other member.
+// Risk counts lagging and silent members as failed. It evaluates the quorum once for each other member.
 func (r *Report) Risk() Risk {
-	if !r.Log || len(r.Peers) == 0 {
+	if !r.Log || len(r.quorum.Members()) == 0 {
 		return Safe
 	}
 	healthy := make([]waitlist.PeerID, 0, len(r.Peers))

@@ -1,6 +1,6 @@
-// Package link is a list's record of each pipeline.Run: whether it has a connection, and how that
-// is doing. The Run writes the record. Add reads it to reject requests under overload, and so do
-// readiness checks, the debug page and the metrics.
+// Package link is a list's record of each pipeline.Run or RunLog: whether it has a connection, and
+// how that is doing. The Run writes the record. Add reads it to reject requests under overload,
+// and so do readiness checks, the debug page and the metrics.
 package link
 
 import (

@@ -12,8 +12,9 @@ const (
 
 // Status is what a Run knows about its peer. Its times are real, whatever the list's clock, and zero for never.
 type Status struct {
-	Open  bool  // there is a connection, which need not work
-	Fault error // why there is no working connection, or nil; never nil unless Open
+	Open    bool  // there is a connection, which need not work
+	Fault   error // why there is no working connection, or nil; never nil unless Open
+	Stalled bool  // a connection has stalled, and the peer has not been heard since
 
 	// Waiting reports whether the connection owes a response, and has got none since this status
 	// was made. Unlike the fields, it is up to date. It may be called only if Open.

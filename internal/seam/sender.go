@@ -15,10 +15,9 @@ var SenderOf func(list any) Sender
 
 // Sender is a list as package pipeline sees it.
 type Sender interface {
+	Linked
 	// Timeout returns Options.Timeout, or its default.
 	Timeout() time.Duration
-	// Links returns the list's record of each Run.
-	Links() *link.Table
 	// OpenOutbox starts to queue the messages for a peer. The outbox tells the link whether it is behind.
 	OpenOutbox(peer uint64, link *link.Link) Outbox
 

@@ -1,0 +1,628 @@
+package pipeline_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"math"
+	"net"
+	"net/http/httptest"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/debug"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/pipeline"
+)
+
+const leader waitlist.PeerID = 1
+
+// logBench is one RunLog in a synctest bubble, whose follower the test plays. The log starts at 100,
+// and its quorum is the leader and peer.
+type logBench struct {
+	*testing.T
+	list   *waitlist.WatermarkList[int]
+	log    logBuffer
+	cancel context.CancelCauseFunc
+	result chan error
+
+	batch   int  // the most that a Send takes; set it before start
+	commits bool // likewise, whether there is a Commit
+	faults  sync.Map
+
+	mu    sync.Mutex
+	conns []*logConn
+}
+
+func inLogBubble(t *testing.T, test func(*logBench)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		b := &logBench{T: t, list: waitlist.NewWatermarkList(100, waitlist.Options{Name: "log"}), batch: math.MaxInt32}
+		defer b.list.Close()
+		kit.SetRule(t, b.list, waitlist.All(leader, peer))
+		test(b)
+	})
+}
+
+func (b *logBench) start() {
+	ctx, cancel := context.WithCancelCause(b.Context())
+	result, opts := make(chan error, 1), pipeline.LogOptions{Logger: slog.New(slog.NewTextHandler(&b.log, nil))}
+	b.cancel, b.result = cancel, result
+	go func() { result <- pipeline.RunLog(ctx, b.list, peer, b.dial, opts) }()
+	synctest.Wait()
+}
+
+// connect starts a RunLog on a log that ends at end, and returns its connection after a first report.
+func (b *logBench) connect(end, first int) *logConn {
+	b.append(end)
+	b.start()
+	b.conn().report(first)
+	return b.conn()
+}
+
+func (b *logBench) append(last int) {
+	b.list.Appended(last)
+	b.list.Ack(last, leader)
+	synctest.Wait()
+}
+
+// failOn makes every later call of dial, Send or Commit fail. With nil it works again.
+func (b *logBench) failOn(call string, err error) { b.faults.Store(call, err) }
+
+func (b *logBench) fault(call string) error {
+	stored, _ := b.faults.Load(call)
+	err, _ := stored.(error)
+	return err
+}
+
+func (b *logBench) dial(context.Context) (pipeline.LogConn[int], error) {
+	if err := b.fault("dial"); err != nil {
+		return pipeline.LogConn[int]{}, err
+	}
+	c := &logConn{bench: b, reports: make(chan func() (int, error)), closed: make(chan struct{})}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.conns) > 0 {
+		assert.True(b, kit.IsClosed(b.conns[len(b.conns)-1].closed), "dialed before the last connection was closed")
+	}
+	b.conns = append(b.conns, c)
+	conn := pipeline.LogConn[int]{Send: c.send, Recv: c.recv, Close: func() error { close(c.closed); return nil }}
+	if b.commits {
+		conn.Commit = func(committed int) error { return c.record("Commit", fmt.Sprint("commit ", committed)) }
+	}
+	return conn, nil
+}
+
+func (b *logBench) dials() int {
+	synctest.Wait()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.conns)
+}
+
+func (b *logBench) conn() *logConn {
+	require.Positive(b, b.dials())
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.conns[len(b.conns)-1]
+}
+
+// reconnect breaks the connection, and sends a first report on the next.
+func (b *logBench) reconnect(first int) *logConn {
+	b.conn().fail(errReset)
+	sleep(time.Second)
+	b.conn().report(first)
+	return b.conn()
+}
+
+func (b *logBench) returned() error {
+	synctest.Wait()
+	require.Len(b, b.result, 1, "RunLog has not returned")
+	return <-b.result
+}
+
+func (b *logBench) match() int {
+	index, _ := b.list.Match(peer)
+	return index
+}
+
+func (b *logBench) connErr() error {
+	synctest.Wait()
+	return pipeline.LogConnErr(b.list, peer)
+}
+
+func (b *logBench) state() string { return pageOf(b.T, debug.List("", b.list))[peer] }
+
+type logConn struct {
+	bench    *logBench
+	reports  chan func() (int, error)
+	closed   chan struct{}
+	blocking atomic.Bool // Send waits for Close
+
+	mu    sync.Mutex
+	calls []string
+}
+
+func (c *logConn) record(call, text string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.calls = append(c.calls, text)
+	return c.bench.fault(call)
+}
+
+func (c *logConn) send(after, last int) (int, error) {
+	if c.blocking.Load() {
+		<-c.closed
+		return 0, net.ErrClosed
+	}
+	return min(last, after+c.bench.batch), c.record("Send", fmt.Sprint(after, "-", last))
+}
+
+func (c *logConn) recv() (int, error) {
+	select {
+	case report := <-c.reports:
+		return report()
+	case <-c.closed:
+		return 0, net.ErrClosed
+	}
+}
+
+func (c *logConn) report(stored int) {
+	c.reports <- func() (int, error) { return stored, nil }
+	synctest.Wait()
+}
+
+func (c *logConn) fail(err error) {
+	c.reports <- func() (int, error) { return 0, err }
+	synctest.Wait()
+}
+
+// take returns the calls of Send and Commit since the last take.
+func (c *logConn) take() (calls []string) {
+	synctest.Wait()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	calls, c.calls = c.calls, nil
+	return calls
+}
+
+func (c *logConn) isClosed() bool {
+	synctest.Wait()
+	return kit.IsClosed(c.closed)
+}
+
+func TestRunLog_EachConnectionResumesFromItsFirstReport(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.batch = 50
+		c := b.connect(110, 7)
+		require.Equal(b, []string{"7-110", "57-110", "107-110"}, c.take(), "from below the list's start, without waiting")
+		b.append(120)
+		require.Equal(b, []string{"110-120"}, c.take())
+		c.report(105)
+		require.Equal(b, 105, b.list.Watermark())
+		assert.Equal(b, []string{"112-120"}, b.reconnect(112).take())
+		assert.Equal(b, 112, b.list.Watermark())
+	})
+}
+
+func TestRunLog_WaitsForAppended(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.start()
+		sleep(time.Second)
+		require.Empty(b, b.log.take())
+		sleep(time.Minute)
+		require.Zero(b, b.dials())
+		require.ErrorContains(b, b.connErr(), "Appended has not been called")
+		b.append(101)
+		sleep(time.Second)
+		b.conn().report(100)
+		assert.Equal(b, []string{"100-101"}, b.conn().take())
+	})
+}
+
+func TestRunLog_SendThatReturnsAnIndexOutOfRangeFailsTheConnection(t *testing.T) {
+	for _, sent := range []int{0, 100, 111} {
+		inLogBubble(t, func(b *logBench) {
+			b.append(110)
+			opts := pipeline.LogOptions{Logger: slog.New(slog.DiscardHandler)}
+			go pipeline.RunLog(b.Context(), b.list, peer, func(ctx context.Context) (pipeline.LogConn[int], error) {
+				conn, err := b.dial(ctx)
+				conn.Send = func(int, int) (int, error) { return sent, nil }
+				return conn, err
+			}, opts)
+			b.conn().report(100)
+			assert.True(b, b.conn().isClosed())
+			assert.ErrorContains(b, b.connErr(), fmt.Sprint("Send(100, 110) returned ", sent))
+		})
+	}
+}
+
+func TestRunLog_LaterReportCountsOnlyIfItRises(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		c := b.connect(100, 100)
+		c.blocking.Store(true)
+		b.append(110)
+		c.report(108) // ahead of what this connection has sent
+		c.report(103) // a heartbeat that was overtaken
+		c.report(108)
+		assert.Equal(b, 108, b.match())
+		assert.NoError(b, b.connErr())
+		assert.Zero(b, b.list.Stats().AcksDuplicate)
+	})
+}
+
+func TestRunLog_ReportOfAPeerOutsideTheQuorumCountsWhenItJoins(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		kit.SetRule(b, b.list, waitlist.All(leader, 2))
+		var ends kit.Outcomes[int]
+		kit.ParkAt(b, b.list, ends.Note, 105)
+		c := b.connect(110, 100)
+		require.Equal(b, []string{"100-110"}, c.take())
+		c.report(110)
+		sleep(5 * time.Second)
+		require.Equal(b, "ok: not in the quorum", b.state())
+		require.Empty(b, b.log.take())
+
+		assert.Equal(b, 1, kit.SetRule(b, b.list, waitlist.All(leader, peer)))
+		assert.NoError(b, ends.One(b).Err)
+		kit.SetRule(b, b.list, waitlist.All(leader))
+		kit.SetRule(b, b.list, waitlist.All(leader, peer))
+		assert.Equal(b, 110, b.match(), "after it has left and joined again")
+	})
+}
+
+func TestRunLog_CommitFollowsTheWatermarkButNotBeyondWhatWasSent(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.batch, b.commits = 4, true
+		b.list.Advance(106)
+		c := b.connect(110, 100)
+		require.Equal(b, []string{"commit 100", "100-110", "commit 104", "104-110", "commit 106", "108-110"}, c.take())
+		b.list.Advance(107)
+		require.Equal(b, []string{"commit 107"}, c.take())
+		c.report(108)
+		require.Equal(b, []string{"commit 108"}, c.take())
+		kit.SetRule(b, b.list, waitlist.All(leader))
+		require.Equal(b, []string{"commit 110"}, c.take())
+		c.report(110)
+		sleep(time.Hour)
+		require.False(b, c.isClosed(), "a commit needs no response")
+		assert.Equal(b, []string{"commit 110"}, b.reconnect(110).take())
+	})
+}
+
+func TestRunLog_OrdinaryErrorEndsOnlyTheConnection(t *testing.T) {
+	for _, call := range []string{"Send", "Commit"} {
+		inLogBubble(t, func(b *logBench) {
+			b.commits = true
+			b.failOn(call, errReset)
+			require.True(b, b.connect(110, 100).isClosed())
+			require.ErrorIs(b, b.connErr(), errReset)
+			require.Regexp(b, `level=WARN msg="pipeline: connection failed" list=log peer=7`, b.log.take())
+			b.failOn(call, nil)
+			sleep(time.Second)
+			require.ErrorIs(b, b.connErr(), errReset, "before the first report")
+			b.conn().report(100)
+			assert.Contains(b, b.conn().take(), "100-110")
+			assert.NoError(b, b.connErr())
+		})
+	}
+}
+
+func TestRunLog_TimeoutBoundsTheDialWithItsFirstReport(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.append(100)
+		b.start()
+		first := b.conn()
+		sleep(timeout - 1)
+		require.False(b, first.isClosed())
+		sleep(time.Second)
+		assert.True(b, first.isClosed())
+		assert.ErrorContains(b, b.connErr(), "dial: timed out after 10s")
+	})
+}
+
+func TestRunLog_FollowerThatHangsBehindHeartbeatsIsDialedAgain(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		c := b.connect(110, 100)
+		for stored := 101; stored <= 105; stored++ {
+			sleep(timeout - time.Second)
+			c.report(stored)
+		}
+		for range 4 {
+			sleep(timeout / 5)
+			c.report(105)
+		}
+		sleep(timeout / 2)
+		require.True(b, c.isClosed())
+
+		for range 3 { // it accepts each new connection
+			b.conn().report(105)
+			require.ErrorContains(b, b.connErr(), "no response for 10s")
+			sleep(timeout / 2)
+			b.conn().report(105)
+			require.Error(b, b.connErr())
+			require.Regexp(b, "silent: 5 behind, at index 105; no working connection: no response", b.state())
+			sleep(timeout * 3 / 4)
+		}
+		b.conn().report(105)
+		b.conn().report(106)
+		assert.NoError(b, b.connErr())
+	})
+}
+
+func TestRunLog_StalledFollowerWorksOnceItsFirstReportHasRisen(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.connect(110, 100)
+		sleep(timeout + 2*time.Second)
+		b.conn().report(103)
+		assert.NoError(b, b.connErr())
+	})
+}
+
+func TestRunLog_BlockedSendIsAStall(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		c := b.connect(100, 100)
+		c.blocking.Store(true)
+		b.append(101)
+		sleep(timeout + 2*time.Second)
+		assert.True(b, c.isClosed())
+	})
+}
+
+func TestRunLog_DeadFollowerOfAnIdleLogIsSilent(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		c := b.connect(100, 100)
+		sleep(time.Hour)
+		require.False(b, c.isClosed())
+		require.Equal(b, "ok: 0 behind, at index 100", b.state())
+		b.failOn("dial", errRefused)
+		c.fail(io.EOF)
+		sleep(10 * time.Second)
+		require.Equal(b, "silent: 0 behind, at index 100; no working connection: dial: connection refused", b.state())
+		require.Regexp(b, "level=WARN", b.log.take())
+
+		b.failOn("dial", nil)
+		sleep(time.Second)
+		b.conn().report(100)
+		sleep(2 * time.Second)
+		assert.Equal(b, "ok: 0 behind, at index 100", b.state())
+	})
+}
+
+func TestRunLog_LaggingFollowerMissesNothing(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		c := b.connect(200, 100)
+		for stored := 101; stored < 120; stored++ {
+			sleep(time.Second)
+			c.report(stored)
+		}
+		b.reconnect(120)
+		lines := fmt.Sprint(b.log.take())
+		assert.Contains(b, lines, "still sent every write")
+		assert.NotContains(b, lines, "misses")
+	})
+}
+
+func TestRunLog_LostEntriesStopCounting(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.append(105)
+		b.list.Appended(110) // the leader has not acked the rest
+		b.start()
+		b.conn().report(110)
+		require.True(b, b.reconnect(102).isClosed())
+		require.ErrorIs(b, b.returned(), pipeline.ErrMissingEntries)
+		require.Equal(b, 102, b.match())
+		b.list.Ack(110, leader)
+		require.Equal(b, 105, b.list.Watermark(), "it neither falls, nor rises by the lost acks")
+
+		b.start()
+		b.conn().report(102)
+		require.Equal(b, []string{"102-110"}, b.conn().take())
+		b.conn().report(110)
+		assert.Equal(b, 110, b.list.Watermark())
+	})
+}
+
+func TestRunLog_FindsALossByTheMatchOrByAnEarlierReport(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.append(110)
+		b.list.Ack(108, peer)
+		b.connect(110, 107)
+		assert.ErrorIs(b, b.returned(), pipeline.ErrMissingEntries)
+	})
+	inLogBubble(t, func(b *logBench) {
+		kit.SetRule(b, b.list, waitlist.All(leader))
+		b.connect(110, 108)
+		b.reconnect(107)
+		require.ErrorIs(b, b.returned(), pipeline.ErrMissingEntries)
+		assert.ErrorContains(b, b.connErr(), "it has no RunLog", "only a member's error is kept")
+		kit.SetRule(b, b.list, waitlist.All(leader, peer))
+		assert.Zero(b, b.match())
+	})
+}
+
+func TestRunLog_StopsWhenTheLogsMayHaveDiverged(t *testing.T) {
+	for name, diverge := range map[string]func(*logBench){
+		"a later report beyond the end": func(b *logBench) { b.conn().report(111) },
+		"a first report beyond the end": func(b *logBench) { b.reconnect(111) },
+		"Truncate":                      func(b *logBench) { _, _ = b.list.Truncate(110, nil) },
+		"a lower Appended":              func(b *logBench) { b.list.Appended(109) },
+		"BeginTerm":                     func(b *logBench) { b.list.BeginTerm(111) },
+		"Truncate during a backoff":     func(b *logBench) { b.conn().fail(errReset); _, _ = b.list.Truncate(110, nil) },
+		"Truncate, and then Close":      func(b *logBench) { _, _ = b.list.Truncate(110, nil); b.list.Close() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLogBubble(t, func(b *logBench) {
+				b.connect(110, 102)
+				diverge(b)
+				assert.ErrorIs(b, b.returned(), pipeline.ErrDiverged)
+				assert.Equal(b, 102, b.list.Watermark())
+			})
+		})
+	}
+}
+
+func TestRunLog_ReportInFlightDuringACutDoesNotCount(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.connect(110, 102).reports <- func() (int, error) {
+			_, _ = b.list.Truncate(105, nil)
+			b.list.Appended(110) // other entries
+			return 110, nil
+		}
+		assert.ErrorIs(b, b.returned(), pipeline.ErrDiverged)
+		assert.Equal(b, 102, b.match())
+	})
+}
+
+func TestRunLog_GoesOnIfTheEndHasNotFallen(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.start()
+		b.list.BeginTerm(101)
+		b.append(110)
+		b.conn().report(100)
+		_, err := b.list.Truncate(111, nil)
+		require.NoError(b, err)
+		b.append(110)
+		assert.NoError(b, b.connErr())
+	})
+}
+
+func TestRunLog_FinalErrorOfTheUserEndsItAndStaysVisible(t *testing.T) {
+	for _, final := range []error{pipeline.ErrMissingEntries, pipeline.ErrDiverged} {
+		cause := fmt.Errorf("needs a snapshot: %w", final)
+		for name, fail := range map[string]func(*logBench){
+			"dial":       func(b *logBench) { b.failOn("dial", cause); b.start() },
+			"Send":       func(b *logBench) { b.failOn("Send", cause); b.connect(110, 100) },
+			"Commit":     func(b *logBench) { b.failOn("Commit", cause); b.connect(110, 100) },
+			"first Recv": func(b *logBench) { b.start(); b.conn().fail(cause) },
+			"later Recv": func(b *logBench) { b.connect(110, 100).fail(cause) },
+		} {
+			t.Run(name, func(t *testing.T) {
+				inLogBubble(t, func(b *logBench) {
+					b.commits = true
+					b.append(110)
+					fail(b)
+					require.ErrorIs(b, b.returned(), cause)
+					lines := b.log.take()
+					require.Len(b, lines, 1)
+					require.Regexp(b, `level=ERROR msg="pipeline: follower cannot resume" .*needs a snapshot`, lines[0])
+					sleep(time.Hour)
+					require.ErrorIs(b, b.connErr(), cause)
+					require.Regexp(b, "silent: .*needs a snapshot", b.state())
+				})
+			})
+		}
+	}
+}
+
+func TestRunLog_FinalErrorIsForgottenWhenThePeerLeavesOrGetsANewRunLog(t *testing.T) {
+	for name, forget := range map[string]func(*logBench){
+		"leaves":     func(b *logBench) { kit.SetRule(b, b.list, waitlist.All(leader)) },
+		"new RunLog": func(b *logBench) { b.start(); b.cancel(nil) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLogBubble(t, func(b *logBench) {
+				b.connect(110, 111)
+				kit.SetRule(b, b.list, waitlist.Majority(leader, 2, peer))
+				require.ErrorIs(b, b.connErr(), pipeline.ErrDiverged)
+				forget(b)
+				assert.ErrorContains(b, b.connErr(), "it has no RunLog")
+			})
+		})
+	}
+}
+
+func TestRunLog_CauseOfItsContextIsNeverFinal(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.append(100)
+		ctx, cancel := context.WithCancelCause(b.Context())
+		cause := fmt.Errorf("of another follower: %w", pipeline.ErrDiverged)
+		err := pipeline.RunLog(ctx, b.list, peer, func(ctx context.Context) (pipeline.LogConn[int], error) {
+			cancel(cause)
+			return pipeline.LogConn[int]{}, context.Cause(ctx)
+		}, pipeline.LogOptions{Logger: slog.New(slog.NewTextHandler(&b.log, nil))})
+		assert.Equal(b, cause, err)
+		assert.Empty(b, b.log.take())
+		assert.False(b, errors.Is(b.connErr(), pipeline.ErrDiverged))
+	})
+}
+
+func TestRunLog_ShutdownDialsForParkedRequestsAndDrains(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.commits = true
+		var ends kit.Outcomes[int]
+		kit.ParkAt(b, b.list, ends.Note, 105)
+		b.connect(110, 100)
+		go b.list.Shutdown(b.Context())
+		c := b.reconnect(100)
+		c.report(105)
+		require.NoError(b, ends.One(b).Err)
+		require.False(b, c.isClosed(), "the rest may still be in a buffer")
+		c.report(110)
+		assert.NoError(b, b.returned())
+		assert.Equal(b, "commit 110", slices.Max(c.take()))
+	})
+}
+
+func TestRunLog_DrainIsBounded(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		c := b.connect(110, 100)
+		b.list.Close()
+		sleep(timeout / 2)
+		c.report(101)
+		sleep(timeout / 2)
+		assert.NoError(b, b.returned())
+		assert.Regexp(b, "may still lack the log after index 101", b.log.take())
+	})
+}
+
+func TestRunLog_LogWithoutAQuorumIsNotAtRisk(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.list = waitlist.NewWatermarkList(100, waitlist.Options{})
+		b.failOn("dial", errRefused)
+		b.append(100)
+		b.start()
+		sleep(time.Minute)
+		assert.Contains(b, b.state(), "silent: not in the quorum")
+		assert.NotContains(b, pageText(debug.List("", b.list)), "Commits are held up")
+	})
+}
+
+func TestRunLog_MisusePanics(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.append(100)
+		run := func(dial func(context.Context) (pipeline.LogConn[int], error), timeout time.Duration) func() {
+			return func() { _ = pipeline.RunLog(b.Context(), b.list, peer, dial, pipeline.LogOptions{Timeout: timeout}) }
+		}
+		assert.PanicsWithValue(b, "pipeline: dial is nil", run(nil, 0))
+		assert.PanicsWithValue(b, "pipeline: LogOptions.Timeout is negative: -1ns", run(b.dial, -1))
+		for _, omit := range []func(*pipeline.LogConn[int]){
+			func(c *pipeline.LogConn[int]) { c.Send = nil },
+			func(c *pipeline.LogConn[int]) { c.Recv = nil },
+			func(c *pipeline.LogConn[int]) { c.Close = nil },
+		} {
+			assert.PanicsWithValue(b, "pipeline: dial returned a LogConn with a nil function", run(func(ctx context.Context) (pipeline.LogConn[int], error) {
+				c, err := (&logBench{T: b.T}).dial(ctx)
+				omit(&c)
+				return c, err
+			}, 0))
+		}
+		assert.ErrorContains(b, b.connErr(), "it has no RunLog")
+	})
+}
+
+func pageText(source debug.Option) string {
+	w := httptest.NewRecorder()
+	debug.Handler(source).ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
+	return w.Body.String()
+}
