@@ -39,6 +39,7 @@ var nodes = []struct {
 	start startNode
 }{
 	{"waitlist", pipelineNode(pipeline.Options{})},
+	{"Peers", peersNode},
 	{"window1024", pipelineNode(pipeline.Options{MaxInFlight: 1024, MaxQueueTime: time.Second})},
 	{"window256", pipelineNode(pipeline.Options{MaxInFlight: 256, MaxQueueTime: time.Second})},
 	{"plain", handWrittenNode(false)},
@@ -53,11 +54,29 @@ func pipelineNode(opts pipeline.Options) startNode {
 			peer := waitlist.PeerID(i)
 			tasks.Go(func() { _ = pipeline.Run(ctx, l, peer, dialOnce(l, peer, conn), opts) })
 		}
-		majority := waitlist.Majority(0, 1, 2)
-		return func(ctx context.Context, w wire.Write) error {
-			_, err := l.Wait(ctx, w.ID, majority, nil, waitlist.SizedMessage(w, w.Size()))
-			return err
-		}
+		return writeToMajority(l)
+	}
+}
+
+func peersNode(ctx context.Context, tasks *sync.WaitGroup, conns []*wire.Conn, s nodeShape) writeFunc {
+	l := waitlist.New[uint64](waitlist.Options{Timeout: s.timeout, MaxBacklog: s.backlog()})
+	peers := pipeline.NewPeers[wire.Write](l, pipeline.Options{Timeout: time.Hour, Logger: slog.New(slog.DiscardHandler)})
+	for i, conn := range conns {
+		peers.Start(waitlist.PeerID(i), dialOnce(l, waitlist.PeerID(i), conn))
+	}
+	tasks.Go(func() {
+		<-ctx.Done()
+		_ = peers.Shutdown(ctx) // cancels the Runs
+		must(peers.Shutdown(context.Background()))
+	})
+	return writeToMajority(l)
+}
+
+func writeToMajority(l *waitlist.WaitingList[uint64]) writeFunc {
+	majority := waitlist.Majority(0, 1, 2)
+	return func(ctx context.Context, w wire.Write) error {
+		_, err := l.Wait(ctx, w.ID, majority, nil, waitlist.SizedMessage(w, w.Size()))
+		return err
 	}
 }
 
