@@ -131,18 +131,19 @@ func TestResend_BurstThatIsLostWholeIsResentThoughNoWriteFollows(t *testing.T) {
 
 // The writes wait out an outage, and none follows them, so no later ack shows which of their resends were lost.
 func TestResend_WritesThatPileUpInAnOutageSurviveLossAfterIt(t *testing.T) {
-	const writes, outage = 1000, 3 * time.Second
+	const outage = 3 * time.Second
 	for name, tc := range map[string]struct {
+		writes    int
 		spread    time.Duration // over which the writes start
 		loseOneIn int
 		dead      string
 	}{
-		"steady":           {spread: outage, loseOneIn: 10},
-		"burst":            {loseOneIn: 10},
-		"with a dead peer": {spread: outage, loseOneIn: 50, dead: "c"},
+		"steady":           {writes: 3000, spread: outage, loseOneIn: 10},
+		"burst":            {writes: 500, loseOneIn: 10},
+		"with a dead peer": {writes: 1000, spread: outage, loseOneIn: 50, dead: "c"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if quick.Run() && name != "steady" {
+			if quick.Run() && name != "burst" {
 				t.Skip("it takes too many reminders")
 			}
 			withoutFaults(t, func(w *world) {
@@ -154,13 +155,13 @@ func TestResend_WritesThatPileUpInAnOutageSurviveLossAfterIt(t *testing.T) {
 				})
 				var writers sync.WaitGroup
 				var failed atomic.Int64
-				for range writes {
+				for range tc.writes {
 					writers.Go(func() {
 						if write(w.ctx) != nil {
 							failed.Add(1)
 						}
 					})
-					time.Sleep(tc.spread / writes)
+					time.Sleep(tc.spread / time.Duration(tc.writes))
 				}
 				writers.Wait()
 				assert.Zero(w, failed.Load())
