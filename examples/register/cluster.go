@@ -2,10 +2,12 @@ package main
 
 import (
 	"context"
+	"errors"
 	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/waitlist-go/waitlist"
 )
@@ -16,21 +18,19 @@ type cluster struct {
 	listeners map[string]net.Listener
 	throttles map[string]*throttle
 	tasks     sync.WaitGroup
-	ctx       context.Context // ends the connections
-	cancel    context.CancelFunc
 
-	mu    sync.Mutex
-	conns []net.Conn // dialed since the last break
+	mu     sync.Mutex
+	conns  map[string][]net.Conn // by the node that has dialed them, since their last break
+	cutOff string                // the node whose dials fail
 }
 
 func startCluster(clock waitlist.Clock, names ...string) (*cluster, error) {
 	c := &cluster{nodes: map[string]*node{}, listeners: map[string]net.Listener{}, throttles: map[string]*throttle{}}
-	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.conns = map[string][]net.Conn{}
 	for _, name := range names {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
-			c.stop()
-			return nil, err
+			return nil, errors.Join(err, c.stop())
 		}
 		c.listeners[name], c.throttles[name] = listener, new(throttle)
 	}
@@ -40,8 +40,7 @@ func startCluster(clock waitlist.Clock, names ...string) (*cluster, error) {
 		c.nodes[name] = n
 		c.tasks.Go(func() { c.accept(n, name) })
 		for _, peer := range others {
-			dial := func(ctx context.Context) (net.Conn, error) { return c.dial(ctx, peer) }
-			c.tasks.Go(func() { _ = n.Replicate(c.ctx, peer, dial) }) // fails only when c.ctx ends
+			n.Connect(peer, func(ctx context.Context) (net.Conn, error) { return c.dial(ctx, name, peer) })
 		}
 	}
 	return c, nil
@@ -90,36 +89,47 @@ func (c *cluster) whilePaused(name string, f func() error) error {
 	return c.whileSlow(name, func(func(int)) error { return f() })
 }
 
-func (c *cluster) dial(ctx context.Context, peer string) (net.Conn, error) {
+func (c *cluster) dial(ctx context.Context, from, to string) (net.Conn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", c.listeners[peer].Addr().String())
+	if from == c.cutOff {
+		return nil, errors.New("network is unreachable")
+	}
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", c.listeners[to].Addr().String())
 	if err == nil {
-		c.conns = append(c.conns, conn)
+		c.conns[from] = append(c.conns[from], conn)
 	}
 	return conn, err
 }
 
-// breakConnections loses whatever is in flight. The nodes reconnect.
-func (c *cluster) breakConnections() {
+// breakConnections closes those that a node has dialed, which loses whatever is in flight.
+func (c *cluster) breakConnections(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, conn := range c.conns {
+	for _, conn := range c.conns[name] {
 		conn.Close()
 	}
-	c.conns = nil
+	c.conns[name] = nil
 }
 
-// isolate breaks all connections for good.
-func (c *cluster) isolate() {
-	c.cancel()
-	c.breakConnections() // at once
+// isolate breaks a node's connections, and keeps it from making new ones.
+func (c *cluster) isolate(name string) {
+	c.mu.Lock()
+	c.cutOff = name
+	c.mu.Unlock()
+	c.breakConnections(name)
 }
 
-func (c *cluster) stop() {
-	c.isolate()
+// stop shuts the nodes down, which closes their connections.
+func (c *cluster) stop() (err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	for _, n := range c.nodes {
+		err = errors.Join(err, n.Shutdown(ctx))
+	}
 	for _, listener := range c.listeners {
 		listener.Close()
 	}
 	c.tasks.Wait()
+	return err
 }

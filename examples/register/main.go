@@ -3,11 +3,11 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
+	"log"
 	"math"
 	"os"
 	"sync/atomic"
@@ -24,62 +24,78 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
+	log.SetFlags(0) // the library logs through slog's default logger, which writes here
+	log.SetPrefix("      log | ")
 	if err := run(os.Stdout, waitlist.SystemClock(), time.Sleep); err != nil {
 		fmt.Fprintln(os.Stderr, "register:", err)
 		os.Exit(1)
 	}
 }
 
+const introduction = `Three nodes replicate one value over loopback TCP. They are ams, fra and lon, and ams leads.
+Each fault below is injected on purpose. Lines marked "log |" are what the library logs about it, on stderr.
+`
+
 // run plays the scenario. sleep lets time pass on clock.
-func run(stdout io.Writer, clock waitlist.Clock, sleep func(time.Duration)) error {
+func run(stdout io.Writer, clock waitlist.Clock, sleep func(time.Duration)) (err error) {
 	c, err := startCluster(clock, "ams", "fra", "lon")
 	if err != nil {
 		return err
 	}
-	defer c.stop()
+	defer func() { err = errors.Join(err, c.stop()) }()
 	ams, fra := c.nodes["ams"], c.nodes["fra"]
-
-	const behind, writes = 2000, 500
 	ams.Lead(1)
-	if err := c.whilePaused("lon", func() error { return writeMany(ams, behind, nil) }); err != nil {
-		return err
-	}
-	if err := c.whilePaused("fra", func() error { return writeMany(ams, writes, nil) }); err != nil {
-		return err
-	}
-	fmt.Fprintf(stdout, "ams leads: %d writes stored while lon was paused, and then %d while fra was\n", behind, writes)
-	if err := needSlowReplica(c); err != nil {
-		return err
-	}
-	fmt.Fprintln(stdout, "ams leads: lon serves half the load and fra stops; writes go on, some are rejected as safe to retry, and none times out")
-	if err := writeMany(ams, writes, c.breakConnections); err != nil {
-		return err
-	}
-	fmt.Fprintf(stdout, "ams leads: %d writes stored, although every connection broke halfway\n", writes)
 
+	steps := []struct {
+		fault string
+		play  func() (result string, err error)
+	}{
+		{"lon pauses.", func() (string, error) {
+			return "2,000 writes succeed without lon.", c.whilePaused("lon", func() error { return writeMany(ams, 2000, nil) })
+		}},
+		{"lon resumes, and fra pauses.", func() (string, error) {
+			return "500 writes succeed without fra.", c.whilePaused("fra", func() error { return writeMany(ams, 500, nil) })
+		}},
+		{"lon slows to half of the load. Then fra pauses again, so every write needs lon.", func() (string, error) {
+			return "Some writes are rejected as safe to retry. All others succeed, and none times out.", needSlowReplica(c)
+		}},
+		{"Both connections of ams break, halfway through the writes v1 to v500.", func() (string, error) {
+			return "ams reconnects, and all 500 succeed.", writeMany(ams, 500, func() { c.breakConnections("ams") })
+		}},
+		{"fra becomes the leader, and nobody tells ams.", func() (string, error) { return changeLeader(ams, fra) }},
+		{"fra can no longer reach the others.", func() (string, error) {
+			c.isolate("fra")
+			lost := write(fra, "w2")
+			sleep(timeout)
+			return fmt.Sprint("A write to fra fails: ", <-lost), nil
+		}},
+	}
+	fmt.Fprint(stdout, introduction)
+	for _, step := range steps {
+		fmt.Fprintln(stdout, "\nFault: ", step.fault)
+		result, err := step.play()
+		if err != nil {
+			return err
+		}
+		fmt.Fprintln(stdout, "Result:", result)
+	}
+	return nil
+}
+
+// changeLeader lets fra read and write in a new term, and then tries a write at ams.
+func changeLeader(ams, fra *node) (result string, err error) {
 	fra.Lead(2)
+	var value string
 	read := make(chan error, 1)
-	fra.Read(func(value string, err error) {
-		fmt.Fprintf(stdout, "fra leads: it reads %q\n", value)
+	fra.Read(func(v string, err error) {
+		value = v
 		read <- err
 	})
 	if err := errors.Join(<-read, <-write(fra, "w1")); err != nil {
-		return err
+		return "", err
 	}
 	<-write(ams, "stale") // from the responses to this, if not before, ams learns of the new term
-	fmt.Fprintln(stdout, "a write to ams:", <-write(ams, "stale"))
-
-	c.isolate()
-	lost := write(fra, "w2")
-	sleep(timeout)
-	fmt.Fprintln(stdout, "a write to fra, cut off from the others:", <-lost)
-
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	for _, n := range c.nodes {
-		err = errors.Join(err, n.Shutdown(ctx))
-	}
-	return err
+	return fmt.Sprintf("fra reads %q. A write to ams is rejected: %v", value, <-write(ams, "stale")), nil
 }
 
 func write(n *node, value string) <-chan error {

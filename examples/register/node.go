@@ -18,11 +18,14 @@ import (
 
 const (
 	timeout      = time.Second
-	maxInFlight  = 256          // on a connection: about a tenth of what the slowest replica answers within timeout
+	peakRate     = 1000         // messages a second to one replica; a read takes two
+	maxInFlight  = peakRate / 4 // on a connection: the messages of a quarter of timeout, at the peak
 	maxQueueTime = timeout / 10 // while the needed replicas are further behind than this, new requests are rejected
 	maxRequests  = 1024         // bounds memory, and the wait of the last request in a burst
 	maxValue     = 32 << 10     // keeps a message within bufio.Scanner's limit of 64 KiB
 )
+
+var linkOptions = pipeline.Options{MaxInFlight: maxInFlight, MaxQueueTime: maxQueueTime}
 
 var (
 	errTooLarge  = errors.New("value is over 32 KiB")
@@ -59,6 +62,7 @@ type node struct {
 	peers   *waitlist.Roster[string]
 	quorum  waitlist.Quorum
 	list    *waitlist.WaitingList[uint64]
+	links   *pipeline.Peers[message]
 	lastID  atomic.Uint64
 	leading atomic.Pointer[leadership]
 
@@ -73,6 +77,7 @@ func newNode(self string, others []string, clock waitlist.Clock) *node {
 	n.list = waitlist.New[uint64](waitlist.Options{
 		Name: self, Timeout: timeout, Capacity: maxRequests, PeerName: n.peers.Label, Clock: clock,
 	})
+	n.links = pipeline.NewPeers[message](n.list, linkOptions)
 	n.leading.Store(new(leadership))
 	n.leading.Load().End(errNotLeader)
 	return n
@@ -123,7 +128,9 @@ func (n *node) request(l *leadership, r row, reply func(newest row, err error)) 
 		reply(row{}, err) // rejected, so the callback will not run
 		return
 	}
-	n.receive(n.self, n.store(m)) // Replicate sends it to the others
+	// The links send m to the others. This replica is in memory, so it cannot block or fail, and is
+	// stored inline. Start a replica on a disk with pipeline.Local, so that the limits cover it too.
+	n.receive(n.self, n.store(m))
 }
 
 // receive counts a response. The list ignores one that is late or a duplicate.
@@ -161,14 +168,25 @@ func (n *node) Serve(conn net.Conn) {
 	}
 }
 
-// Replicate keeps a connection to a peer, and sends it the requests. It returns when ctx ends, or when the node has shut
-// down and the peer has caught up or timed out.
+// Connect keeps a connection to a peer until Shutdown, and sends it the requests. Connect does not
+// block. Call it again if the peer has moved.
 //
-// A peer that comes back is dialed within about a second, and a connection that stalls is replaced after 10 seconds. Until
-// then, that peer counts as unreachable.
+// A peer that comes back is dialed within about a second, and a connection that stalls is replaced
+// after 10 seconds. Until then, that peer counts as unreachable.
+func (n *node) Connect(peer string, dial func(context.Context) (net.Conn, error)) {
+	n.links.Start(n.peers.ID(peer), n.link(peer, dial))
+}
+
+// Replicate is Connect for a caller that manages the goroutine itself. It returns when ctx ends, or
+// when the node has shut down and the peer has caught up or timed out. Shutdown does not wait for it.
 func (n *node) Replicate(ctx context.Context, peer string, dial func(context.Context) (net.Conn, error)) error {
+	return pipeline.Run(ctx, n.list, n.peers.ID(peer), n.link(peer, dial), linkOptions)
+}
+
+// link returns a dial function whose connections carry one message in each line of JSON.
+func (n *node) link(peer string, dial func(context.Context) (net.Conn, error)) func(context.Context) (pipeline.Conn[message], error) {
 	id := n.peers.ID(peer)
-	return pipeline.Run(ctx, n.list, id, func(ctx context.Context) (pipeline.Conn[message], error) {
+	return func(ctx context.Context) (pipeline.Conn[message], error) {
 		conn, err := dial(ctx)
 		if err != nil {
 			return pipeline.Conn[message]{}, err
@@ -190,7 +208,7 @@ func (n *node) Replicate(ctx context.Context, peer string, dial func(context.Con
 			return 1, nil
 		}
 		return pipeline.Conn[message]{Send: send, Recv: recv, Close: conn.Close}, nil
-	}, pipeline.Options{MaxInFlight: maxInFlight, MaxQueueTime: maxQueueTime})
+	}
 }
 
 // readMessage fails at a line that is too long or no message.
@@ -202,9 +220,10 @@ func readMessage(in *bufio.Scanner) (m message, err error) {
 	return m, err
 }
 
-// Shutdown lets writes finish until ctx ends. It rejects new requests, so a read that has not begun its write-back
-// fails with waitlist.ErrClosed. To let a slower peer get the last writes, then wait for each Replicate to return.
+// Shutdown lets writes finish until ctx ends, and lets the peers of Connect get what is still queued
+// for them. It rejects new requests, so a read that has not begun its write-back fails with
+// waitlist.ErrClosed.
 func (n *node) Shutdown(ctx context.Context) error {
 	defer func() { <-n.list.Done() }() // every client has its reply
-	return n.list.Shutdown(ctx)
+	return n.links.Shutdown(ctx)
 }

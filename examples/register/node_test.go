@@ -316,6 +316,23 @@ func TestShutdownFailsAReadBeforeItsWriteBackAndEndsTheConnections(t *testing.T)
 	})
 }
 
+func TestShutdownWaitsUntilASlowerPeerHasTheLastWrite(t *testing.T) {
+	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
+		near, far := net.Pipe()
+		n.Connect("lon", func(context.Context) (net.Conn, error) { return near, nil })
+		lon := peer{far, t, json.NewDecoder(far)}
+		connect(t, n, "fra").ackAll()
+		require.NoError(t, <-startWrite(n, "v"))
+
+		done := make(chan error, 1)
+		go func() { done <- n.Shutdown(t.Context()) }()
+		synctest.Wait()
+		require.Empty(t, done)
+		lon.respond(lon.receive())
+		assert.NoError(t, <-done)
+	})
+}
+
 func TestOversizedInputIsRejected(t *testing.T) {
 	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
 		fra := connect(t, n, "fra")
@@ -333,11 +350,23 @@ func TestScenarioOverTCP(t *testing.T) {
 	var out strings.Builder
 	clock := waitlist.NewFakeClock(time.Unix(0, 0))
 	require.NoError(t, run(&out, clock, clock.Advance))
-	assert.Equal(t, `ams leads: 2000 writes stored while lon was paused, and then 500 while fra was
-ams leads: lon serves half the load and fra stops; writes go on, some are rejected as safe to retry, and none times out
-ams leads: 500 writes stored, although every connection broke halfway
-fra leads: it reads "v500"
-a write to ams: waitlist: not parked: session ended: not the leader
-a write to fra, cut off from the others: waitlist: timed out; no response from ams, lon
+	assert.Equal(t, introduction+`
+Fault:  lon pauses.
+Result: 2,000 writes succeed without lon.
+
+Fault:  lon resumes, and fra pauses.
+Result: 500 writes succeed without fra.
+
+Fault:  lon slows to half of the load. Then fra pauses again, so every write needs lon.
+Result: Some writes are rejected as safe to retry. All others succeed, and none times out.
+
+Fault:  Both connections of ams break, halfway through the writes v1 to v500.
+Result: ams reconnects, and all 500 succeed.
+
+Fault:  fra becomes the leader, and nobody tells ams.
+Result: fra reads "v500". A write to ams is rejected: waitlist: not parked: session ended: not the leader
+
+Fault:  fra can no longer reach the others.
+Result: A write to fra fails: waitlist: timed out; no response from ams, lon
 `, out.String())
 }

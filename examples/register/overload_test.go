@@ -16,8 +16,8 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// speed is how many messages a second a replica serves, for maxInFlight to be a tenth of what it answers within timeout.
-const speed = 10 * maxInFlight
+// speed is how many messages a second a replica serves, which leaves room above the peak.
+const speed = 2.5 * peakRate
 
 // loaded is a leader of two replicas, whose writes arrive at their own pace, whatever becomes of them.
 type loaded struct {
@@ -118,6 +118,15 @@ func TestOverloadKeepsItsGoodputAndEndsWithTheLoad(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestReplicasThatSlowToHalfOfThePeakServeAllThatTheyCan(t *testing.T) {
+	underLoad(t, &link{speed: peakRate / 2}, &link{speed: peakRate / 2}, func(c *loaded) {
+		c.offer(peakRate, 2*timeout)
+		got := c.offer(peakRate, 4*timeout)
+		assert.GreaterOrEqual(c, got.goodput, 0.95*peakRate/2)
+		assert.Zero(c, got.failed)
+	})
 }
 
 // The outage and the backoff after it must fit within the timeout, and what piles up is more than the replicas queue.
