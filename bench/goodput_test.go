@@ -127,6 +127,10 @@ func BenchmarkGoodput(b *testing.B) {
 	for _, o := range overloads {
 		advised := pipeline.Options{MaxInFlight: o.maxInFlight(), MaxQueueTime: writeDeadline / 10}
 		b.Run(o.String()+"/impl=options", func(b *testing.B) { o.measure(b, pipelineNode(advised)) })
+		if o.load > 5 {
+			lowered := pipeline.Options{MaxInFlight: o.maxInFlight(), MaxQueueTime: writeDeadline / time.Duration(2*o.load)}
+			b.Run(o.String()+"/impl=lowered", func(b *testing.B) { o.measure(b, pipelineNode(lowered)) })
+		}
 		b.Run(o.String()+"/impl=default", func(b *testing.B) { o.measure(b, pipelineNode(pipeline.Options{})) })
 		b.Run(o.String()+"/impl=plain", func(b *testing.B) { o.measure(b, handWrittenNode(false)) })
 	}
