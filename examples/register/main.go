@@ -60,7 +60,9 @@ func run(stdout io.Writer, clock waitlist.Clock, sleep func(time.Duration)) (err
 			return "Some writes are rejected as safe to retry. All others succeed, and none times out.", needSlowReplica(c)
 		}},
 		{"Both connections of ams break, halfway through the writes v1 to v500.", func() (string, error) {
-			return "ams reconnects, and all 500 succeed.", writeMany(ams, 500, func() { c.breakConnections("ams") })
+			err := writeMany(ams, 500, func() { c.breakConnections("ams") })
+			sleep(1200 * time.Millisecond) // the library logs a reconnect once the connection has lasted
+			return "ams reconnects, and all 500 succeed.", err
 		}},
 		{"fra becomes the leader, and nobody tells ams.", func() (string, error) { return changeLeader(ams, fra) }},
 		{"fra can no longer reach the others.", func() (string, error) {
