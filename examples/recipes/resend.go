@@ -11,6 +11,7 @@ import (
 
 const (
 	minResendDelay = 20 * time.Millisecond
+	maxReordering  = 10 * time.Millisecond // a message that is overtaken by more is taken for lost
 
 	// quietTime must be above the usual gap between the acks of a busy peer. After each longer gap,
 	// the peer may get a duplicate of every message in its queue.
@@ -82,8 +83,8 @@ func (d *lossDetector) record(t waitlist.Tally, firstSent time.Time) {
 	for peer := range t.Acked() {
 		p := d.peers[peer]
 		p.lastAck = time.Now()
-		if firstSent.After(p.servedTo) {
-			p.servedTo = firstSent
+		if overtaken := firstSent.Add(-maxReordering); overtaken.After(p.servedTo) {
+			p.servedTo = overtaken
 		}
 		d.peers[peer] = p
 	}

@@ -108,6 +108,19 @@ func TestResend_OneStallDoesNotStartAStormOfResends(t *testing.T) {
 	}
 }
 
+// Each pause is longer than quietTime, so the peers' queues look lost.
+func TestResend_RepeatedPausesDoNotStartAStormOfResends(t *testing.T) {
+	withoutFaults(t, func(w *world) {
+		l := &load{world: w, request: resendTo(w, 0, noLoss)}
+		for range 5 {
+			for _, peer := range three {
+				w.freeze(peer, 2*quietTime)
+			}
+			l.checkAllSucceed(0.7*speed, 2*timeout)
+		}
+	})
+}
+
 func TestResend_HeavyLossFailsNoWriteUnderLoadEvenWithADeadPeer(t *testing.T) {
 	withoutFaults(t, func(w *world) {
 		lost := func(peer string) bool { return peer == "c" || w.intN(10) == 0 }
