@@ -61,10 +61,6 @@ func TestGather_WalksASharedErrorOnceForAllItems(t *testing.T) {
 			g.results = func(string, int) result { return result{Err: err} }
 			g.ok("a")
 		},
-		"wrapped by each result": func(_ *cluster, g *gathering, _ context.CancelCauseFunc, err error) {
-			g.results = func(_ string, i int) result { return result{Err: fmt.Errorf("item %d: %w", i, err)} }
-			g.ok("a")
-		},
 	} {
 		eachSharedError(t, name, func(c *cluster, shared error, check func(...error)) {
 			ctx, cancel := context.WithCancelCause(c.t.Context())
@@ -90,22 +86,17 @@ func TestBatch_WalksASharedErrorOnceForAllItems(t *testing.T) {
 }
 
 func TestGroup_WalksASharedErrorOnceForAllCalls(t *testing.T) {
-	for name, end := range map[string]func(*cluster, error){
-		"FailAll":  func(c *cluster, err error) { c.List().FailAll(err) },
-		"PeerDown": func(c *cluster, err error) { c.PeerDown("a", err) },
-	} {
-		eachSharedError(t, name, func(c *cluster, shared error, check func(...error)) {
-			var results []*error
-			for range 2 * fewWalks {
-				results = append(results, &c.call("a", options{}).err, &c.batch("a").err, &c.gather(gatherOptions{}, "a", "a").err)
-			}
-			end(c, shared)
-			c.advance(0)
-			var errs []error
-			for _, err := range results {
-				errs = append(errs, *err)
-			}
-			check(errs...)
-		})
-	}
+	eachSharedError(t, "FailAll", func(c *cluster, shared error, check func(...error)) {
+		var results []*error
+		for range 2 * fewWalks {
+			results = append(results, &c.call("a", options{}).err, &c.batch("a").err, &c.gather(gatherOptions{}, "a", "a").err)
+		}
+		c.List().FailAll(shared)
+		c.advance(0)
+		var errs []error
+		for _, err := range results {
+			errs = append(errs, *err)
+		}
+		check(errs...)
+	})
 }

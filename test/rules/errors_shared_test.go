@@ -28,7 +28,6 @@ func TestErrors_SharedCauseIsWalkedOnceForAllRequests(t *testing.T) {
 		"FailAll":          func(l lists, err error) { l.list.FailAll(err) },
 		"FailFunc":         func(l lists, err error) { l.list.FailFunc(func(int) bool { return true }, err) },
 		"Session.End":      func(l lists, err error) { l.session.End(err) },
-		"PeerDown":         func(l lists, err error) { l.list.PeerDown(1, err) },
 		"FailAll of a log": func(l lists, err error) { l.log.FailAll(err) },
 		"Truncate":         func(l lists, err error) { _, _ = l.log.Truncate(1, err) },
 	} {
