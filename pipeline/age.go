@@ -14,9 +14,9 @@ func (h *history[N]) push(now N) {
 	h[0] = now
 }
 
-// queueTimer finds the messages that have been in the list for a limit. Messages are numbered in order, so it needs no
-// timestamp for each, only the latest number at each tick. Like stallDetector it counts ticks, so a pause of this process
-// counts as one interval.
+// queueTimer finds the messages that have been in the list for longer than a limit. Messages are
+// numbered in order, so it needs no timestamp for each message: it remembers the latest number at
+// each tick. Like stallDetector it counts ticks, so a pause of this process counts as one interval.
 type queueTimer struct {
 	interval time.Duration
 	ticks    int // intervals that make up the limit
@@ -32,7 +32,8 @@ func newQueueTimer(limit time.Duration, last sendq.Seq) *queueTimer {
 	return q
 }
 
-// tick takes the number of the latest message, and returns that of the latest one that has reached the limit, or 0.
+// tick records the number of the latest message. It returns the number of the latest message that
+// has reached the limit, or 0.
 func (q *queueTimer) tick(last sendq.Seq) (due sendq.Seq) {
 	q.last.push(last)
 	return q.last[q.ticks]

@@ -14,8 +14,10 @@ import (
 )
 
 var (
-	errShutDown = errors.New("pipeline: the list has shut down") // ends a connection or a dial, and is not a failure
-	errStalled  = errors.New("no response")
+	// errShutDown ends a connection or a dial, and is not a failure.
+	errShutDown = errors.New("pipeline: the list has shut down")
+
+	errStalled = errors.New("no response")
 )
 
 // lastWords is how long Recv gets for each further response, once Send has found the connection broken.
@@ -93,7 +95,8 @@ func (c *connection) send() error {
 		if !more {
 			break
 		}
-		runtime.Gosched() // callers that are ready fill the next batch, which saves writes and wake-ups
+		// Callers that are ready fill the next batch, which saves writes and wake-ups.
+		runtime.Gosched()
 	}
 	if c.ctx.Err() == nil && await(c.ctx, c.listDone) {
 		return errShutDown

@@ -39,7 +39,7 @@ const (
 // happened, and return the lines to log. The caller then publishes Status.
 type health struct {
 	link.Status
-	resumes    bool          // each connection resumes where the peer has got to, so no write is ever missed
+	resumes    bool          // a new connection resends all that the peer lacks, as for a log
 	grace      time.Duration // for a reconnect, during which Add still counts on the peer
 	trust      trust
 	unanswered time.Time // of the latest event ignored or stalled

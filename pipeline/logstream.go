@@ -18,7 +18,7 @@ type logStream[I waitlist.Integer] struct {
 	*follower[I]
 	conn    LogConn[I]
 	base    I
-	drained chan struct{} // gets a signal when the follower has stored all that was sent, if draining
+	drained chan struct{} // signals, if draining, that the follower has all that was sent
 
 	// Used only by send.
 	committed  I // what Commit was last given
@@ -45,8 +45,9 @@ func newLogStream[I waitlist.Integer](f *follower[I], conn LogConn[I], base, fir
 
 func (s *logStream[I]) send(ctx context.Context) (more bool, err error) {
 	for {
-		done := isClosed(s.listDone)       // before Position, so that the drain includes the last entry
-		caughtUp := done && s.beginDrain() // likewise, so that it includes the last commit
+		// These are read before the position, so that the drain includes the last entry and commit.
+		done := isClosed(s.listDone)
+		caughtUp := done && s.beginDrain()
 		at := s.feed.Position()
 		if !at.Known {
 			<-ctx.Done() // the log was cut, so the RunLog is stopping

@@ -15,8 +15,9 @@ func newStallDetector(timeout time.Duration) *stallDetector {
 	return &stallDetector{timeout: timeout, interval: min(max(timeout/16, time.Millisecond), time.Second)}
 }
 
-// tick reports whether the connection has stalled. Only a frame reduces what is owed, so if there was none, a debt at the
-// last tick has lasted until this one.
+// tick reports whether the connection has stalled. Only a frame reduces the responses that are
+// owed. If no frame has arrived, a response that was owed at the previous tick has therefore been
+// owed for the whole interval.
 func (s *stallDetector) tick(now traffic) bool {
 	if s.last.owing() && now.owing() && now.frames == s.last.frames {
 		s.silent += s.interval

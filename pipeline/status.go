@@ -13,11 +13,13 @@ import (
 	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
-// ConnErr returns nil if a [Run] of l has an open connection to peer. Otherwise its error matches the cause of the last
-// failure, or says that no dial has returned yet, or that there is no Run. It fails no request.
-// For a readiness check of the whole node, use [Peers.Ready].
+// ConnErr returns nil if a [Run] of l has an open connection to peer. Otherwise its error matches
+// the cause of the last failure, or says that no dial has returned yet, or that there is no Run.
+// ConnErr fails no request. For the readiness check of a whole node, use [Peers.Ready], which also
+// notices a peer that has stalled.
 //
-// The host of a frozen peer still accepts connections. For ConnErr to notice such a peer, dial must make a round trip.
+// The host of a frozen peer still accepts connections. For ConnErr to notice such a peer, dial must
+// make a round trip.
 func ConnErr[K comparable](l *waitlist.WaitingList[K], peer waitlist.PeerID) error {
 	cause := linkFault(seam.SenderOf(l).Links(), peer, func(s link.Status) bool { return s.Open })
 	if cause == nil {

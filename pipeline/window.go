@@ -20,9 +20,9 @@ type window struct {
 
 // traffic is the counters of a connection.
 type traffic struct {
-	sent, answered uint64 // messages; never more are answered than sent
+	sent, answered uint64 // messages; answered is never above sent
 	frames         uint64 // that show the peer to be working
-	sending        bool   // a Send is in progress, which owes a response whatever Recv has counted
+	sending        bool   // a Send is in progress, so a response is owed whatever the counts
 }
 
 func (t traffic) inFlight() int { return int(t.sent - t.answered) }
@@ -63,7 +63,7 @@ func (w *window) awaitBelow(ctx context.Context, n int) int {
 	}
 }
 
-// beginSend comes before Send, since responses may arrive before that returns.
+// beginSend is called before Send, because responses may arrive before Send returns.
 func (w *window) beginSend(messages int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -77,8 +77,9 @@ func (w *window) endSend() {
 	w.now.sending = false
 }
 
-// received counts a frame. Too high a count earns no credit, which would hide a later stall. A heartbeat does not count
-// while the window is full, since a peer whose handler hangs may still send those.
+// received counts a frame with that many responses. Responses beyond the messages in flight are
+// ignored, because they would hide a later stall. A heartbeat does not count while the window is
+// full, because a peer whose handler hangs may still send heartbeats.
 func (w *window) received(answered int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -22,7 +22,7 @@ type Status struct {
 
 	Worked    time.Time // when a connection last worked, or else the start of the Run
 	Failed    time.Time // when a dial or a connection last failed
-	Responded time.Time // when the peer last responded to a message, or was found to have responded to all
+	Responded time.Time // when the peer last responded, or was found to have responded to all
 	Lagged    time.Time // when it last failed to keep up, although it was alive
 	Expected  time.Time // until then, a peer without a connection counts as reconnecting
 

@@ -47,7 +47,8 @@ func (ls *leases) acquire(name string) *lease {
 
 func (ls *leases) release(l *lease) {
 	ls.releases++
-	if l.lists--; l.lists == 0 {
+	l.lists--
+	if l.lists == 0 {
 		l.idleSince = ls.releases
 	}
 }

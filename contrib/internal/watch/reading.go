@@ -107,7 +107,8 @@ const leasedFrom = 2
 func (r *reading) totalsOf(p health.Peer) []float64 {
 	totals := []float64{float64(p.Requests), float64(p.Answers)}
 	if t := p.Record; t != nil {
-		if totals = append(totals, float64(t.Successes), float64(t.Failures)); r.Hedges != nil {
+		totals = append(totals, float64(t.Successes), float64(t.Failures))
+		if r.Hedges != nil {
 			totals = append(totals, float64(t.Canceled), t.SuccessTime)
 		}
 	}

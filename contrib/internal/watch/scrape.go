@@ -49,7 +49,8 @@ func (c *Collector) Scrape() (Samples, []Sink) {
 	for _, g := range c.groups {
 		sinks = append(sinks, g.sink)
 		for series, n := range g.counters {
-			if samples[series] = n; series.Metric == peerRequests && c.leases.byLabel[g.label] != nil {
+			samples[series] = n
+			if series.Metric == peerRequests && c.leases.byLabel[g.label] != nil {
 				samples.raise(peerDown.of(g.label, c.peerLeases.label(series.Labels[0])), 0) // PeerUp removes a peer from its list
 			}
 		}
@@ -122,7 +123,8 @@ func (s Samples) addWorst(lists []*watched) {
 	})
 	names := map[string]bool{}
 	for _, w := range lists {
-		if names[w.name] = true; len(names) > worstLists {
+		names[w.name] = true
+		if len(names) > worstLists {
 			return
 		}
 		s.raise(worstAge.of(w.lease.label, w.name), w.last.severity.Oldest.Seconds())
