@@ -8,12 +8,12 @@ import (
 // Attempt says why an RPC was started. Use it to label traces and logs, or to send hedges at a lower priority.
 type Attempt uint8
 
-// The reasons for an RPC. Zero is none of them.
+// The reasons for starting an RPC. The zero Attempt is none of them.
 const (
 	AttemptFirst       Attempt = 1 + iota // the call started with this peer
 	AttemptHedge                          // the hedge delay elapsed
 	AttemptReplacement                    // another peer failed or disagreed
-	AttemptProbe                          // Adaptive is checking on a peer that the call could do without
+	AttemptProbe                          // Adaptive is testing a peer that the call does not need
 )
 
 var attemptNames = [...]string{AttemptFirst: "first", AttemptHedge: "hedge", AttemptReplacement: "replacement", AttemptProbe: "probe"}
@@ -28,7 +28,8 @@ func (a Attempt) String() string {
 
 type attemptKey struct{}
 
-// AttemptOf returns why the RPC that was given ctx, or a parent of ctx, was started. For any other context it returns 0.
+// AttemptOf returns the reason why an RPC was started. ctx is the context that the rpc function was
+// given, or a context derived from it. For any other context, AttemptOf returns 0.
 func AttemptOf(ctx context.Context) Attempt {
 	a, _ := ctx.Value(attemptKey{}).(Attempt)
 	return a

@@ -9,32 +9,48 @@ import (
 
 // BatchOptions configure a [Batch]. The zero value is ready to use.
 type BatchOptions[P comparable] struct {
-	// DecideAll lets the other items go on when one fails or is rejected. Set it if the sender drops its data on some errors,
-	// such as a 4xx. Batch then returns the error that [Gather] would, at the same moment, but builds no result for each item.
+	// DecideAll lets the remaining items continue when one item fails or is rejected. Batch then
+	// returns the same error as [Gather] would, at the same moment, but does not build a result for
+	// each item. Set DecideAll if the sender drops its data on some errors, such as an HTTP 4xx
+	// status.
 	//
-	// Set Classify and [Config].PreferOutage with it, so that one peer's conflict does not hide another's outage. A peer's
-	// error counts for all its items. If a peer can reject just some of them, use Gather.
+	// With DecideAll, also set Classify and [Config].PreferOutage, so that a conflict at one peer
+	// does not hide an outage at another.
+	//
+	// A peer's error counts for all the items that were sent to that peer. If a peer can fail just
+	// some of its items, use Gather instead.
 	DecideAll bool
 
 	// Classify is as in [Options]. The error of a peer counts for each of its items.
 	Classify func(error) waitlist.Class
 
-	// Settled is as in [Options]. The replies are in the order in which replicas first named the peers. Each Value is
-	// the peer's items among those sent, even if it failed or was skipped. Used marks the peers that had succeeded when
-	// the batch did.
+	// Settled is as in [Options]. The replies are in the order in which the replicas function first
+	// named the peers.
+	//
+	// The Value of a reply lists the items that have this peer as a replica, leaving out items that
+	// were not sent at all. Value is set even if the peer failed or was skipped. Used is true if
+	// the batch succeeded, and the peer had succeeded by then.
 	Settled func(all []Reply[P, []int], err error)
 }
 
-// Batch writes n items, each to its own replicas under its own quorum, with one RPC per peer. It returns nil when every
-// item has its quorum, at once if there are no items. The first item to lose its quorum, as described at [Call], ends the
-// batch with an [*Error]. Other items may still be written, or may have failed for another reason: a conflict on one item
-// can hide that another is stored nowhere. If the sender drops a batch on some errors, set [BatchOptions].DecideAll.
+// Batch writes n items, each to its own replicas and under its own quorum, with one RPC per peer.
+// It returns nil when every item has met its quorum. If n is 0, it returns nil immediately.
 //
-// replicas returns the peers of an item and how many must succeed; 0 means a majority. It may reuse its slice. If it fails,
-// its error is the cause and, without DecideAll, nothing is sent. Batch calls it once for each item, in order and on this
-// goroutine, before it sends anything or starts the Timeout. Meanwhile Batch checks ctx at least every 1,000 items.
+// The replicas function returns the peers of an item, and how many of them must succeed. A need of
+// 0 means a majority. The function may reuse the slice that it returns. If replicas returns an
+// error, that error is the Cause of the item's failure. Without DecideAll, nothing is then sent.
 //
-// rpc receives a peer's items in ascending order, and must not modify the slice.
+// The rpc function is called with a peer and that peer's items, in ascending order. It must not
+// modify the slice.
+//
+// The first item that loses its quorum, as described at [Call], ends the batch with an [*Error].
+// The other items may still be written, or may have failed for another reason. For example, a
+// conflict on one item can hide that another item is stored nowhere. If the sender drops a batch on
+// some errors, set [BatchOptions].DecideAll.
+//
+// Batch calls replicas once for each item, in order, on the caller's goroutine. It makes these
+// calls before it sends anything, and before the Timeout starts. During that time, Batch checks ctx
+// at least every 1,000 items.
 func Batch[P comparable](ctx context.Context, g *Group[P], n int, replicas func(item int) (peers []P, need int, err error),
 	rpc func(ctx context.Context, peer P, items []int) error, opts BatchOptions[P]) error {
 	b := &batch[P]{rpc: rpc}

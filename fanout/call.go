@@ -14,118 +14,183 @@ import (
 
 // Options configure a [Call]. The zero value calls all peers and waits for a majority.
 type Options[P comparable, T any] struct {
-	// Need is the number of successes to wait for or, with Zone, of zones. Zero means a majority.
+	// Need is the number of peers that must succeed. If Zone is set, Need is the number of zones
+	// that must succeed. Zero means a majority.
 	Need int
 
-	// Zone, if set, groups the peers by a label, such as their zone, data center or partition. Need then counts the zones
-	// among the peers of the call. Peers with the empty label form one zone.
+	// Zone, if set, returns the label by which a peer is grouped, such as its zone, data center or
+	// partition. Peers with the same label form one zone, even if the label is empty. Need then
+	// counts zones, out of those that the peers of the call belong to.
 	Zone func(P) string
 
-	// PerZone returns how many successes a zone with that many peers needs, from 1 to all. Nil means all. It requires Zone.
+	// PerZone is given the number of peers in a zone, and returns how many of them must succeed for
+	// the zone to succeed. The result must be from 1 to peers. If PerZone is nil, all peers of the
+	// zone must succeed. PerZone requires Zone.
 	PerZone func(peers int) int
 
-	// Quorum replaces Need and Zone, for weights, joint quorums and [waitlist.Answered]. Its members must be exactly the
-	// peers of the call, by their ids in this group's [Group.Roster]. Ids from another roster may silently stand for the
-	// wrong peers, so groups that share a quorum must come from [NewWithRoster].
+	// Quorum, if set, is used in place of Need and Zone. Use it for weighted quorums, joint quorums
+	// and [waitlist.Answered].
+	//
+	// The members of the quorum must be exactly the peers of the call, identified by their ids in
+	// this group's [Group.Roster]. An id from another roster may stand for the wrong peer without
+	// causing an error. Groups that share a quorum must therefore share a roster; create them with
+	// [NewWithRoster].
 	Quorum waitlist.Quorum
 
-	// Equal, if set, requires a quorum of equal values. It must be an equivalence relation. A call makes one comparison
-	// at a time, and none once it has succeeded. Equal cannot be combined with Answered.
+	// Equal, if set, reports whether two values are equal. The call then succeeds only when peers
+	// that returned equal values form a quorum. Equal must be an equivalence relation.
+	//
+	// A call makes one comparison at a time, and makes no more comparisons once it has succeeded.
+	// Equal cannot be combined with an Answered quorum.
 	Equal func(a, b T) bool
 
-	// Adaptive calls the fewest peers that can meet the quorum, and more if one fails, disagrees or is late. It is for
-	// reads, usually with CancelUnused. A group learns one hedge delay, so give each kind of read its own group.
+	// Adaptive makes the call start with the fewest peers that can meet the quorum. More peers are
+	// called if a peer fails, disagrees or is late. Adaptive is meant for reads, usually together
+	// with CancelUnused.
 	//
-	// Peers are called in the order given, except that slow and failing ones go last. They are still called if the quorum
-	// needs them. Now and then a call probes a peer that it could do without, so one that has recovered gets its traffic
-	// back. An error of a class above 0 neither counts against a peer nor makes it look fast.
+	// A peer that fails is replaced immediately. If a peer is late, the call sends a hedge, which
+	// is an extra RPC to another peer. The number of hedges is limited, so that hedges cannot
+	// sustain an overload of replicas that have some capacity to spare. A group learns a single
+	// hedge delay for all its calls, so give each kind of read its own group.
 	//
-	// A peer that fails is replaced at once. Hedges for late peers are limited, so they cannot sustain an overload of
-	// replicas that have some capacity to spare.
+	// Peers are called in the order given, except that slow and failing peers go last. Those peers
+	// are still called if the quorum needs them. Occasionally a call also probes a peer that it
+	// does not need, so that a peer that has recovered gets its traffic back. An error of a class
+	// above 0 does not count against a peer, and does not make the peer look fast either.
 	//
-	// A group recovers from any hangs and failures: once a quorum of its peers has been healthy and idle for a minute, every
-	// call succeeds, provided that its caller waits long enough for the hedges. Long enough is about 10 times the median
-	// latency of the latest calls that succeeded, and more if several peers hang.
+	// Give ctx a deadline if you can, so that the call knows how much time it has for hedges.
 	//
-	// Give ctx a deadline if you can, so that the call knows how much time it has for hedges. A caller that cancels ctx
-	// instead must wait just as long, and at least 2 seconds. If peers responded slowly during the outage, that caller must
-	// also wait 10 times as long as those responses took, however long ago that was.
+	// A group recovers from any hangs and failures. Once a quorum of its peers has been healthy and
+	// idle for a minute, every call succeeds, provided that the caller waits long enough for the
+	// hedges:
 	//
-	// If Hedge is set too, it is the delay until the group has learned one, and it must not be Forever. Adaptive follows the
-	// group's Clock, and uses no randomness or background work. It forgets peers that calls no longer name.
+	//   - The caller must wait about 10 times the median latency of the latest successful calls. It
+	//     must wait longer if several peers hang.
+	//   - A caller that cancels ctx, instead of giving it a deadline, must wait just as long, and
+	//     for at least 2 seconds.
+	//   - If peers responded slowly during the outage, a caller that cancels ctx must also wait 10
+	//     times as long as those responses took. This holds however long ago the outage was.
+	//
+	// If Hedge is also set, Hedge is used as the delay until the group has learned a delay. Hedge
+	// must then not be Forever.
+	//
+	// Adaptive measures time on the group's Clock, and uses no randomness or background work. The
+	// group forgets what it has learned about peers that calls no longer name.
 	Adaptive bool
 
-	// Hedge, if positive, makes the call start with only some of the peers, and call more of them each time this delay
-	// elapses. Prefer Adaptive: once an overload makes calls slower than Hedge, all of them hedge, and that extra load can
-	// keep the cluster from recovering.
+	// Hedge, if positive, makes the call start with only some of the peers, and call more of them
+	// each time this delay elapses.
 	//
-	// The call starts with the peers in the order given, up to the first with which they can meet the quorum. With Zone, it
-	// takes the zones in the order of their first peers, and calls only as many peers of each as it needs.
+	// Prefer Adaptive to a fixed delay. When an overload makes calls slower than Hedge, every call
+	// hedges, and the extra load can keep the cluster from recovering.
 	//
-	// A hedge calls the next peer, or the next whole zone. If the quorum has several parts, as a joint quorum does, it does
-	// so for each part that is still waiting. Interleave the peers of those parts, so that the call starts with few.
+	// The call starts by taking peers in the order given, until the peers that it has taken can
+	// meet the quorum. With Zone, the call takes zones in the order in which they first appear
+	// among the peers, and calls only as many peers of each zone as it needs.
 	//
-	// The call does not wait for the delay if a peer fails, or if the peers that it has called can no longer meet the quorum,
-	// as after a disagreement. Once a zone has failed, its other peers are called only if the quorum is lost.
+	// Each hedge calls the next peer or, with Zone, the next whole zone. If the quorum has several
+	// parts, as a joint quorum does, the hedge does so for each part that is still waiting.
+	// Interleave the peers of the parts, so that the call starts with few peers.
 	//
-	// With [waitlist.Forever], only a failure or a disagreement adds peers. Under Answered a failure counts as a response, so
-	// no other peer is called in its place.
+	// If a peer fails, the call adds peers without waiting for the delay. The same happens if the
+	// peers called so far can no longer meet the quorum, for example after a disagreement. Once a
+	// zone has failed, the remaining peers of that zone are called only if the quorum is lost.
+	//
+	// If Hedge is [waitlist.Forever], only a failure or a disagreement adds peers. Under an
+	// Answered quorum a failure counts as a response, so no other peer is called in place of the
+	// one that failed.
 	Hedge time.Duration
 
-	// Linger, if positive, is how long a call that has met its quorum goes on waiting for the other peers. It is for locks,
-	// and for reads that want every replica but can do with a quorum. The call then returns every success or, with Equal,
-	// those that agree with the quorum. All are Used. Under [waitlist.Answered] they include failures.
+	// Linger, if positive, is how long the call keeps waiting for the remaining peers after it has
+	// met its quorum. Use Linger for locks, and for reads that want every replica but can do with a
+	// quorum.
 	//
-	// A call that lingers cannot fail: the end of ctx, the Timeout, Close or a [waitlist.Fatal] error only ends the wait. In
-	// the group's list it has ended already, and is Settling. A lost quorum still fails at once, and CancelUnused leaves a
-	// failed zone running. Linger may be [waitlist.Forever], and cannot be combined with Hedge or Adaptive.
+	// The call then returns the reply of every peer that has succeeded. With Equal, it returns only
+	// the replies that agree with the quorum. Under [waitlist.Answered], it also returns failures.
+	// Every returned reply is marked as Used.
 	//
-	// Keep Linger short, since neither Capacity nor MaxStragglers counts a call while it lingers.
+	// A call that is lingering cannot fail. The end of ctx, the Timeout, Close or a
+	// [waitlist.Fatal] error only ends the wait. The group's list regards such a call as ended, and
+	// counts it as Settling. Neither Capacity nor MaxStragglers counts a call while it lingers, so
+	// keep Linger short.
+	//
+	// A call that loses its quorum still fails immediately. If Linger is set, CancelUnused does not
+	// cancel the other RPCs of a zone when that zone fails. Linger may be [waitlist.Forever]. It
+	// cannot be combined with Hedge or Adaptive.
 	Linger time.Duration
 
-	// CancelUnused cancels an RPC when the call ends, its zone fails or its peer goes down. Set it for reads. The error that
-	// the RPC then returns is not counted. RPCs also get the deadline of ctx, if that is earlier than their own. If ctx is
-	// canceled, they get its cause.
+	// CancelUnused cancels the RPCs that the call no longer needs. Set it for reads. An RPC is
+	// canceled when the call ends, when the RPC's zone fails, or when its peer goes down. The error
+	// that a canceled RPC returns is not counted.
 	//
-	// A zone is canceled once the errors of one class have failed it. What its other RPCs return is ignored. So with
-	// errors of mixed classes, the call may wait for the other zones before it fails.
+	// With CancelUnused, an RPC also gets the deadline of ctx, if that deadline is earlier than its
+	// own. If ctx is canceled, the RPCs are canceled with the cause of ctx.
 	//
-	// On HTTP/1.1, canceling an RPC closes its connection. So use CancelUnused with Adaptive, or over HTTP/2.
+	// On HTTP/1.1, canceling an RPC closes its connection. Therefore use CancelUnused together with
+	// Adaptive, or over HTTP/2.
+	//
+	// The RPCs of a zone are canceled once the errors of a single class have made the zone fail.
+	// What the canceled RPCs return is ignored. As a result, a call with errors of mixed classes
+	// may wait for the other zones before it fails.
 	CancelUnused bool
 
-	// Classify sorts the errors of rpc into classes, such as 0 for outages and 1 for conflicts. If one class alone defeats
-	// the quorum, the call's error is of that class. Nil puts all in class 0. Set [Config].PreferOutage with it.
+	// Classify returns the class of an error that rpc returned, such as 0 for an outage and 1 for a
+	// conflict. If the errors of one class are enough to make the quorum unreachable, the call's
+	// error is of that class. If Classify is nil, all errors are in class 0. When you set Classify,
+	// also set [Config].PreferOutage.
 	//
-	// Return "not found" from rpc as a value, not as an error: a replica that lacks a key has responded, and must count
-	// toward the quorum. Classify may run concurrently, and after the call has returned.
+	// Return "not found" from rpc as a value, not as an error. A replica that lacks a key has
+	// responded, and must count toward the quorum.
+	//
+	// Classify may be called concurrently, and after the call has returned.
 	Classify func(error) waitlist.Class
 
-	// Settled is called exactly once, after the last RPC has returned. It is the place to write hints and repair replicas.
-	// all is in the order of the peers. It has what each rpc returned, and a reply for each peer that was not called because
-	// it was down or busy. err is the call's error. A write may reach its quorum after the caller has left, so count the
-	// replies rather than rely on err.
+	// Settled, if set, is called exactly once, after the last RPC has returned. Use it to write
+	// hints and to repair replicas.
 	//
-	// Settled may block without delaying any call, but neither Capacity nor MaxStragglers bounds how many do. It may recycle
-	// the request's buffers once the transport is done with them too. net/http may read a request body until it closes it.
+	// The argument all has a reply for each RPC, with what rpc returned. It also has a reply for
+	// each peer that was not called because it was down or busy. The replies are in the order of
+	// the peers. The argument err is the call's error. A write may reach its quorum after the
+	// caller has given up, so count the replies rather than rely on err.
 	//
-	// Settled may run concurrently with the caller, and shares the values with it. If nothing was sent, it gets no replies
-	// and runs on the caller's goroutine before the call returns.
+	// Settled may block without delaying any call. However, neither Capacity nor MaxStragglers
+	// limits the number of Settled callbacks that are blocked.
+	//
+	// Settled may run concurrently with the caller, and the two share the values in the replies.
+	// Settled may recycle the request's buffers, provided that the transport has also finished with
+	// them. For example, net/http may read a request body until it closes that body.
+	//
+	// If nothing was sent, Settled is called with no replies. In that case it runs on the caller's
+	// goroutine, before the call returns.
 	Settled func(all []Reply[P, T], err error)
 }
 
-// Call calls rpc at most once for each peer, each on its own goroutine, and returns when a quorum has succeeded. The
-// replies are those that make the quorum (but see Linger), in order of arrival. Under [waitlist.Answered] they include
-// failures. Call keeps neither peers nor the slice that it returns.
+// Call sends one request to peers, and returns when a quorum of them has succeeded. It calls rpc at
+// most once for each peer, each time on a separate goroutine. By default, all peers are called and
+// the quorum is a majority.
 //
-// The call also ends with ctx, at the group's Timeout, at a [waitlist.Fatal] error, or when the quorum is lost. It then
-// returns an [*Error] and all replies so far, including failures.
+// On success, Call returns the replies that form the quorum, in order of arrival. [Options].Linger
+// can add further replies. Under [waitlist.Answered], the replies include failures. Call does not
+// retain peers, or the slice that it returns.
 //
-// The quorum is lost as soon as the failures of one class defeat it. The last of them is the cause. If no class does, Call
-// first waits for all peers that have a vote. If enough of them succeeded, but with unequal values, the cause is
-// [ErrDisagree]. Otherwise it is the last failure, or the one that [Config].PreferOutage picks.
+// The call fails if ctx ends, the group's Timeout elapses, a peer returns a [waitlist.Fatal] error,
+// or the quorum is lost. Call then returns an [*Error], together with all replies so far, including
+// failures.
 //
-// Nothing is sent if the input is invalid ([waitlist.ErrInvalidQuorum], [waitlist.ErrInvalidOption]), ctx has ended, the
-// group is closed or full, or skipped peers decide the quorum.
+// The quorum is lost as soon as the failures of a single class (see [Options].Classify) make it
+// unreachable. The last of those failures is the Cause of the error. If no single class makes the
+// quorum unreachable, Call waits for all peers that have a vote before it reports the loss. In that
+// case:
+//
+//   - If enough peers succeeded, but their values are not equal, the Cause is [ErrDisagree].
+//   - Otherwise the Cause is the last failure, or the failure that [Config].PreferOutage picks.
+//
+// Call returns an error without sending anything if:
+//
+//   - the input is invalid ([waitlist.ErrInvalidQuorum], [waitlist.ErrInvalidOption]);
+//   - ctx has already ended;
+//   - the group is closed or full; or
+//   - the peers that are skipped, because they are down or busy, decide the quorum.
 func Call[P comparable, T any](ctx context.Context, g *Group[P], peers []P,
 	rpc func(context.Context, P) (T, error), opts Options[P, T]) ([]Reply[P, T], error) {
 	c := newCall[P, T](len(peers))

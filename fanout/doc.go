@@ -1,42 +1,63 @@
-// Package fanout makes typed quorum calls over ordinary RPCs, such as unary gRPC or HTTP. It starts the RPCs, hedges,
-// picks the error to report, and cleans up after stragglers: the RPCs that are still running when their call has ended.
+// Package fanout makes typed quorum calls over ordinary RPCs, such as unary gRPC or HTTP. A call
+// sends a request to several peers, and returns when enough of them have succeeded. The package
+// starts the RPCs, sends hedges, and picks the error to report. It also cleans up after stragglers,
+// which are the RPCs that are still running when their call has ended.
 //
 //	reads := fanout.New[string](fanout.Config{})
-//	replies, err := fanout.Call(ctx, reads, replicas, get, fanout.Options[string, Row]{Adaptive: true, CancelUnused: true})
+//	opts := fanout.Options[string, Row]{Adaptive: true, CancelUnused: true}
+//	replies, err := fanout.Call(ctx, reads, replicas, get, opts)
 //
-// [Call] sends one request to a set of replicas. [Gather] reads or writes many items, each on its own replicas, with shared
-// RPCs and a result per item. [Batch] is its cheaper form for writes that need only one verdict. Each is one entry
-// in the [waitlist.WaitingList] of a [Group], so it shows on the debug page and in the metrics. The rest of this overview
-// applies to all three.
+// [Call] sends one request to a set of replicas. [Gather] reads or writes many items, each on its
+// own replicas. The items share RPCs, and each item gets its own result. [Batch] is a cheaper form
+// of Gather, for writes that need only one result for all items.
+//
+// Each call is one entry in the [waitlist.WaitingList] of a [Group], so calls appear on the debug
+// page and in the metrics. The rest of this overview applies to all three functions.
 //
 // # The context of an RPC
 //
-// An RPC's context has the values of the caller's, but not its cancellation or deadline, so the write to the third
-// replica continues after the handler has returned. Its deadline is the start of the call plus the group's Timeout. For
-// reads, see [Options].CancelUnused.
+// The context of an RPC has the values of the caller's context, but not its cancellation or
+// deadline. For example, a write to the third replica continues after the handler that made the
+// call has returned. The deadline of an RPC is the start of the call plus the group's Timeout. To
+// cancel the RPCs that a read no longer needs, set [Options].CancelUnused.
 //
-// Stragglers read those values, so ctx must stay valid until Settled. Some frameworks reuse theirs for the next request:
-// with gin, pass c.Request.Context(); with fasthttp, copy the values that you need into a new context.
+// Stragglers read the values of the caller's context after the call has returned, so that context
+// must stay valid until the Settled callback is called. Some frameworks reuse their context for the
+// next request. With gin, pass c.Request.Context(). With fasthttp, copy the values that you need
+// into a new context.
 //
-// The context always ends when the rpc function returns. Read an HTTP body before returning, and give a stream a context
-// of its own, as the stream example does.
+// The context of an RPC always ends when the rpc function returns. Read an HTTP response body
+// before returning from rpc. Give a stream a context of its own, as the stream example does.
 //
 // # Skipped peers
 //
-// A peer that is down (see [Group.PeerDown]) or busy (see [Config]) at the start of a call is skipped: it
-// is not called, and has failed in class 0 with the reason given to PeerDown, or with an error that matches [ErrBusy].
-// If skipped peers alone decide a quorum, nothing is sent and the error matches [waitlist.ErrUnreachable]. A peer that goes
-// down before it has responded fails at that moment. Neither PeerUp nor its response changes that.
+// A call skips each peer that is down (see [Group.PeerDown]) or busy (see [Config]) when the call
+// starts. A skipped peer is not called, and counts as having failed in class 0. The error of a peer
+// that is down is the reason that was given to PeerDown. The error of a busy peer matches
+// [ErrBusy].
+//
+// If the skipped peers alone decide the quorum, nothing is sent, and the call's error matches
+// [waitlist.ErrUnreachable].
+//
+// If a peer goes down during a call, before it has responded, the peer counts as having failed at
+// that moment. Neither PeerUp nor a later response from the peer undoes that failure.
 //
 // # Panics
 //
-// A panic in rpc, Classify, Equal or Settled goes to the group's OnPanic, or ends the process if there is none. Except in
-// Settled, a recovered panic or a [runtime.Goexit] is a failure of that peer, in class 0. Zone, PerZone and replicas run on
-// the caller's goroutine before anything is sent, and their panics propagate to it; Settled is then not called.
+// If rpc, Classify, Equal or Settled panics, the panic is recovered and passed to the group's
+// OnPanic. If the group has no OnPanic, the panic ends the process. In rpc, Classify and Equal, a
+// recovered panic or a call of [runtime.Goexit] counts as a failure of the peer concerned, in class
+// 0.
+//
+// Zone, PerZone and replicas run on the caller's goroutine, before anything is sent. A panic in one
+// of these functions propagates to the caller, and Settled is then not called.
 //
 // # Testing
 //
-// Hedging and Timeout follow the group's Clock. On any clock but the system's, Timeout puts no deadline on an RPC's context,
-// and instead cancels it with the cause [context.DeadlineExceeded]. [waitlist.FakeClock.Advance] starts the hedges that
-// fall due, but does not wait for their RPCs; [testing/synctest.Wait] does.
+// Hedge delays and the Timeout are measured on the group's Clock. If that is not the system clock,
+// the Timeout puts no deadline on the context of an RPC. Instead, the context is canceled at the
+// Timeout, with the cause [context.DeadlineExceeded].
+//
+// [waitlist.FakeClock.Advance] starts the hedges that become due, but does not wait for their RPCs.
+// Use [testing/synctest.Wait] to wait for the RPCs.
 package fanout

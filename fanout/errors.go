@@ -13,11 +13,13 @@ import (
 )
 
 var (
-	// ErrDisagree is the cause of a lost quorum if enough peers succeeded, but too few with equal values.
+	// ErrDisagree is the Cause of a lost quorum when enough peers succeeded, but too few of them
+	// returned equal values.
 	ErrDisagree = errors.New("fanout: replies disagree")
 
-	// ErrBusy is matched by the failure of a peer that was skipped because of [Config].MaxInFlight or MaxStragglers. Test
-	// for it with [errors.Is]: the text of the failure says which limit the peer had reached.
+	// ErrBusy means that a peer was skipped because it had reached [Config].MaxInFlight or
+	// MaxStragglers. The error of such a peer matches ErrBusy, but its text says which of the two
+	// limits was reached. Test for ErrBusy with [errors.Is].
 	ErrBusy = errors.New("fanout: peer has too many stragglers")
 )
 
@@ -27,22 +29,32 @@ type inFlightError struct{}
 func (inFlightError) Error() string        { return "fanout: peer has too many RPCs in flight" }
 func (inFlightError) Is(target error) bool { return target == ErrBusy }
 
-// Error is the type of every error of [Call], [Batch] and [Gather]. Its text names the peers that failed or did not respond.
+// Error is the type of every error that [Call], [Batch] and [Gather] return. Its text names the
+// peers that failed or did not respond. End determines what the Cause is, and which other errors
+// the Error matches:
 //
 //	End             Cause                        also matches
-//	0               why nothing was sent         ErrNotParked; ctx.Err(), ErrUnreachable or ErrBusy if that is why
+//	0               why nothing was sent         ErrNotParked; also ctx.Err(), ErrUnreachable
+//	                                             or ErrBusy, if that is the reason
 //	EndUnreachable  a failure, or ErrDisagree    ErrUnreachable
 //	EndFailed       a Fatal error, or FailAll's
 //	EndCanceled     context.Cause(ctx)           ctx.Err()
 //	EndTimedOut     ErrTimeout                   context.DeadlineExceeded
 //	EndClosed       ErrClosed
 //
-// Switch on End to learn how the call ended, since a peer's error may itself match most of these. Only
-// [waitlist.ErrNotParked] is reliable: unless End is 0, neither the error nor its Cause matches it.
+// To learn how the call ended, switch on End. [errors.Is] can mislead, because the Cause may be a
+// peer's error, which may itself match most of the errors in the table. Only a test for
+// [waitlist.ErrNotParked] is reliable: unless End is 0, neither the Error nor its Cause matches
+// ErrNotParked.
 type Error struct {
-	End   waitlist.End // as the list counts it; 0 if nothing was sent
-	Cause error        // what Unwrap returns, so that a gRPC status passes through
-	Item  int          // the item of a Gather, or the one of a Batch that lost its quorum or was rejected; otherwise -1
+	// End says how the call ended, as the group's list counts it. End is 0 if nothing was sent.
+	End waitlist.End
+	// Cause is the underlying error. Unwrap returns it, so that a gRPC status passes through.
+	Cause error
+	// Item is the index of the item that the error is about. For a Batch, that is the item that
+	// lost its quorum or was rejected. Item is -1 if the error is not about an item of a Gather or
+	// Batch.
+	Item int
 
 	kind  error // a sentinel that the error matches besides Cause, or nil
 	peers []peerError
@@ -68,8 +80,9 @@ func (p peerError) String() string {
 	return safetext.Name(p.name) + ": " + safetext.Of(p.err)
 }
 
-// Error describes the cause, and what became of the peers that did not succeed. Peers that returned the cause come first.
-// The text stays under 4 KiB: of many peers it names some and counts the rest.
+// Error describes the cause, and what happened to the peers that did not succeed. The peers that
+// returned the cause are listed first. The text is shorter than 4 KiB. If there are many peers, the
+// text names some of them and counts the rest.
 func (e *Error) Error() string {
 	var decisive, failed, silent []peerError
 	cause := safetext.Of(e.Cause)
@@ -114,8 +127,8 @@ func (e *Error) Error() string {
 	return "fanout: " + prefix + strings.Join(parts, "; ")
 }
 
-// Class returns the class of the peer's error that is the Cause, and false if the Cause is no peer's error. A peer that
-// was down or busy has failed in class 0.
+// Class returns the class of the Cause, if the Cause is the error of a peer. Otherwise ok is false.
+// A peer that was down or busy counts as having failed in class 0.
 func (e *Error) Class() (class waitlist.Class, ok bool) { return e.class, e.fromPeer }
 
 // Unwrap returns Cause.

@@ -25,64 +25,84 @@ type Item[P comparable, T any] struct {
 
 // GatherOptions configure a [Gather]. The zero value is ready to use.
 type GatherOptions[P comparable, T any] struct {
-	// Zone and PerZone are as in [Options]. With Zone, the need of an item counts the zones among its peers.
+	// Zone and PerZone are as in [Options]. With Zone, the need that replicas returns for an item
+	// counts zones, out of those that the item's peers belong to.
 	Zone    func(P) string
 	PerZone func(peers int) int
 
-	// Adaptive and Hedge are as in [Options], for each item. An item first goes to the fewest of its peers. If one of them
-	// fails it or is late, it goes to the next. Items that wait for the same peer share an RPC, and a replacement may wait
-	// for that, but no longer than the hedge delay or a small part of the time left.
+	// Adaptive and Hedge are as in [Options], and apply to each item. An item is first sent to the
+	// fewest of its peers that can meet its quorum. If one of those peers fails the item or is
+	// late, the item is sent to its next peer.
 	//
-	// A peer may get several RPCs, but never the same item twice, nor one that is decided. The number of its RPCs is
-	// bounded, so after many failures an item may go to more peers than it needs.
+	// Items that are waiting for the same peer share an RPC. The replacement for a failed peer may
+	// be delayed, so that more items can share its RPC. That wait is no longer than the hedge
+	// delay, and no longer than a small part of the time that the call has left.
 	//
-	// Adaptive learns the latency of the whole Gather. If it holds back a hedge to one peer, only that peer's items wait.
+	// A peer may receive several RPCs. It never receives the same item twice, or an item that is
+	// already decided. The number of RPCs to one peer is bounded, so after many failures an item
+	// may be sent to more peers than it needs.
+	//
+	// Adaptive learns the latency of the whole Gather. If Adaptive holds back a hedge to one peer,
+	// only the items for that peer wait.
 	Adaptive bool
 	Hedge    time.Duration
 
-	// CancelUnused is as in [Options], except that a failed zone cancels nothing, since other items may need its peers.
+	// CancelUnused is as in [Options], except that the failure of a zone cancels no RPC, because
+	// other items may need the peers of that zone.
 	CancelUnused bool
 
 	// Classify is as in [Options]. It is called for the error of rpc and for each Result.Err.
 	Classify func(error) waitlist.Class
 
-	// Settled is as in [Options]. It gets all n items, in slices of its own, each with its Err and the replies of all
-	// its peers that were called or skipped. An item that was not sent has no replies. The caller's items are complete
-	// before it runs, so it may recycle the slices that rpc returned.
+	// Settled is as in [Options]. It is called with all n items, in slices that are separate from
+	// the caller's. Each item has its Err, and the replies of all its peers that were called or
+	// skipped. An item that was not sent has no replies.
+	//
+	// The items that Gather returns are complete before Settled runs, so Settled may recycle the
+	// slices that rpc returned.
 	Settled func(all []Item[P, T], err error)
 }
 
-// Gather reads or writes n items, each on its own replicas, and reports each one. Use it for a multi-get or a batch write.
-// It works like one [Call] for each item, except that the items share RPCs: one per peer, unless it hedges.
+// Gather reads or writes n items, each on its own replicas, and returns a result for each item. Use
+// it for a multi-get or a batch write. Gather works like one [Call] for each item, except that the
+// items share RPCs. Unless Gather hedges, there is one RPC per peer.
 //
-// Gather returns as soon as all items are decided. It returns n items even with an error, and one that fails does not stop
-// the others.
+// Gather returns as soon as all items are decided. An item that fails does not stop the other
+// items. Gather returns n items even when it returns an error.
 //
-// replicas is as in [Batch]. rpc receives a peer's items in ascending order, at least one, and must not modify the slice. It
-// returns one result for each, in that order, in a slice that Gather keeps.
+// The replicas function is as in [Batch]. The rpc function is called with a peer and that peer's
+// items, in ascending order. There is always at least one item, and rpc must not modify the slice.
+// It returns one result for each item, in the same order. Gather retains the slice of results.
 //
-// A Result.Err fails one item at that peer. If it is [waitlist.Fatal], it fails the item altogether. An error of rpc fails
-// all items of that RPC at that peer. So does a wrong number of results, in class 0.
+// An error in a [Result] fails that one item at that peer. If that error is [waitlist.Fatal], the
+// item fails altogether. An error that rpc itself returns fails all items of that RPC at that peer.
+// A wrong number of results does the same, and counts as an error of class 0.
 //
-// An item is not sent if replicas fails for it, its peers or need are invalid, or skipped peers decide it. Its error then has
-// an End of 0. If the whole call is rejected, as with [waitlist.ErrFull], every item has that error.
+// An item is not sent if replicas returns an error for it, if its peers or need are invalid, or if
+// skipped peers decide its quorum. The error of such an item has an End of 0. If the whole call is
+// rejected, for example with [waitlist.ErrFull], every item has that error.
 //
-// The end of ctx, the Timeout, Close, FailAll or a Fatal error of rpc ends the call early. The items that are still undecided
-// get that error, and the others keep their results. If such an end races with the last response, the list's Stats may count
-// it although all items were decided.
+// The call ends early if ctx ends, the Timeout elapses, Close or FailAll is called, or rpc returns
+// a Fatal error. The items that are still undecided then get that error, and the other items keep
+// their results. If an early end races with the last response, the list's Stats may count the early
+// end even though all items were decided.
 //
-// Gather's error is nil if every item succeeded. Otherwise it is the error of the item that is most worth a retry, so that
-// a conflict on one item does not hide an outage on another. Items rank in this order, and by their index within a rank:
+// Gather returns a nil error if every item succeeded. Otherwise it returns the error of the item
+// that is most worth a retry, so that a conflict on one item does not hide an outage on another.
+// Items are ranked in the following order, and by their index within a rank:
 //
-//  1. An item that was still undecided when the call ended, as after a timeout or a Fatal error of rpc.
+//  1. An item that was still undecided when the call ended, for example after a timeout or a Fatal
+//     error of rpc.
 //  2. An item that lost its quorum to errors of class 0.
-//  3. An item that lost its quorum to errors of mixed classes, or to [waitlist.Inconclusive] ones; see [Config].PreferOutage.
+//  3. An item that lost its quorum to errors of mixed classes, or to [waitlist.Inconclusive]
+//     errors; see [Config].PreferOutage.
 //  4. An item for which replicas failed, or whose peers or need are invalid.
 //  5. An item that lost its quorum to errors of a class above 0, the lowest class first.
 //  6. An item with a Fatal result.
 //
-// The End of Gather's error is 0 only if no item was sent. If the chosen item was not sent but others were, the End is
-// EndUnreachable if skipped peers decided that item, and EndFailed otherwise.
+// The End of Gather's error is 0 only if no item was sent. The chosen item may not have been sent
+// although other items were. In that case the End is EndUnreachable if skipped peers decided the
+// chosen item, and EndFailed otherwise.
 func Gather[P comparable, T any](ctx context.Context, g *Group[P], n int, replicas func(item int) (peers []P, need int, err error),
 	rpc func(ctx context.Context, peer P, items []int) ([]Result[T], error), opts GatherOptions[P, T]) ([]Item[P, T], error) {
 	c := &gather[P, T]{rpc: rpc}

@@ -15,54 +15,78 @@ const defaultMaxStragglers = 10_000
 
 // Config configures a [Group]. The zero value is ready to use.
 type Config struct {
-	// Options configure the group's list. Timeout bounds each call and its RPCs, even if the call's
-	// context has a later deadline, so set it to the longest deadline that a call may have.
+	// Options configure the group's list.
+	//
+	// Timeout bounds each call and its RPCs, even if the call's context has a later deadline. Set
+	// Timeout to the longest deadline that a call may have.
+	//
 	// Capacity counts only calls that have not ended, so stragglers do not use it up. Executor and
 	// PeerName are not used.
 	waitlist.Options
 
-	// MaxInFlight keeps an overloaded peer from collecting more RPCs than it can serve in time. While this many of the group's
-	// RPCs to a peer are running, stragglers included, the peer is busy. New calls go on without it, and those that cannot
-	// are rejected with [ErrBusy]. Zero means no limit.
+	// MaxInFlight limits the number of the group's RPCs that are running to one peer, including
+	// stragglers. The limit keeps an overloaded peer from collecting more RPCs than it can serve in
+	// time. A peer that has reached the limit is busy, and new calls skip it. A call that cannot do
+	// without the busy peer is rejected with [ErrBusy]. Zero means no limit.
 	//
-	// Start from the peak calls a second to one peer × a call's usual deadline / 4. For example,
-	// 2,000 calls a second with a deadline of 1 s give 500. docs/overload.md in the repository has
-	// the cases that need another value.
+	// Start from rate × deadline / 4, where rate is the peak number of calls per second to one
+	// peer, and deadline is the usual deadline of a call. For example, 2,000 calls a second with a
+	// deadline of 1 s give 500. docs/overload.md in the repository describes the cases that need
+	// another value.
 	//
-	// Under overload, a write may go to only a quorum. Settled says which peers were skipped.
+	// Under overload, a write may be sent to only a quorum of its peers. The replies that are
+	// passed to Settled show which peers were skipped.
 	//
-	// The limit is checked only when a call starts, so hedges, replacements and concurrent calls can exceed it. An RPC of a
-	// Batch or Gather counts once, however many items it has. An RPC no longer counts once its context has ended, or after
-	// [Group.PeerUp], even if the peer is still working on it. So with CancelUnused, the limit
-	// protects only a peer that drops canceled work.
+	// The limit is checked only when a call starts, so hedges, replacements and concurrent calls
+	// can exceed it. An RPC of a Batch or Gather counts once, however many items it has.
+	//
+	// An RPC stops counting once its context has ended, or after [Group.PeerUp], even if the peer
+	// is still working on it. With CancelUnused, the limit therefore protects only a peer that
+	// drops canceled work.
 	MaxInFlight int
 
-	// MaxStragglers bounds the goroutines and memory that a hung peer ties up. While a peer has this many stragglers
-	// or more it is busy, and new calls go on without it. Zero means 10,000.
+	// MaxStragglers limits the number of stragglers to one peer, and with it the goroutines and
+	// memory that a hung peer ties up. A peer that has this many stragglers or more is busy, and
+	// new calls skip it. Zero means 10,000.
 	//
-	// Set it above the calls per second to one peer times the seconds by which a healthy peer may trail the quorum, or such a
-	// peer is skipped. Set it below the number of requests that you can keep in memory for each hung peer. Without MaxInFlight,
-	// also keep it well below what the slowest peer serves within a call's deadline: when the quorum comes to need that peer,
-	// it works off its stragglers first. Only MaxInFlight protects a peer that calls are waiting for.
+	// If the limit is too low, healthy peers are skipped. Set it above rate × lag, where rate is
+	// the number of calls per second to one peer, and lag is the time by which a healthy peer may
+	// trail the quorum. For example, at 2,000 calls a second, a peer that responds 0.5 s after the
+	// quorum has 1,000 stragglers. Set the limit below the number of requests that you can keep in
+	// memory for each hung peer.
+	//
+	// When the quorum comes to need a slow peer, that peer processes its stragglers first. Without
+	// MaxInFlight, therefore also keep MaxStragglers well below the number of requests that the
+	// slowest peer serves within a call's deadline. Only MaxInFlight protects a peer that calls are
+	// waiting for.
 	MaxStragglers int
 
-	// PreferOutage chooses the error of a call that lost its quorum to a mix of failures, such as one outage and one conflict.
-	// The call then reports the outage, so that the client retries. Without PreferOutage it reports whichever failure came
-	// last. Set it whenever you use Classify.
+	// PreferOutage chooses the error of a call that lost its quorum to a mix of failures, such as
+	// one outage and one conflict. With PreferOutage, the call reports the outage, so that the
+	// client retries. Without PreferOutage, the call reports whichever failure came last. Set
+	// PreferOutage whenever you use Classify.
 	//
-	// In general, the cause is the latest failure in the lowest-numbered class, where Inconclusive counts as -1. PreferOutage
-	// has no effect if the failures of a single class defeat the quorum, or if the cause is [ErrDisagree].
+	// In general, PreferOutage makes the Cause the latest failure in the lowest-numbered class,
+	// where Inconclusive counts as -1. PreferOutage has no effect if the failures of a single class
+	// make the quorum unreachable, or if the Cause is [ErrDisagree].
 	PreferOutage bool
 
-	// Go, if set, starts each RPC in place of the go statement, so that a worker pool can reuse stacks that have grown.
-	// It must call run once, on another goroutine, and must not block or panic: start a new goroutine if no worker is
-	// idle. It is called concurrently, with no lock held. Set it if runtime.newstack is high in your profile.
+	// Go, if set, is used in place of the go statement to start each RPC, so that a worker pool can
+	// reuse stacks that have already grown. Set Go if runtime.newstack is high in your profile.
+	//
+	// The function must call run once, on another goroutine. It must not block or panic, so start a
+	// new goroutine if no worker is idle. Go is called concurrently, with no lock held.
 	Go func(run func())
 }
 
-// Group tracks the calls of one kind, such as the reads of a store. P is a stable name for a peer, such as its node ID.
-// Use an address only if it never moves: a replica that a call reaches under two names counts twice toward the quorum.
-// Errors, labels and the debug page print the name, or the type and address of a pointer without a String method.
+// Group tracks the calls of one kind, such as the reads of a store.
+//
+// P is the type of a peer's name. The name must be stable, such as a node ID. If a call reaches one
+// replica under two names, that replica counts twice toward the quorum. Therefore use an address as
+// the name only if the address never moves.
+//
+// Errors, metric labels and the debug page print the name. If the name is a pointer without a
+// String method, they print its type and address.
 //
 // A Group is safe for concurrent use, and holds no goroutine while it is idle. Create one with [New].
 type Group[P comparable] struct {
@@ -86,10 +110,12 @@ type Group[P comparable] struct {
 	lastKey atomic.Uint64
 }
 
-// New returns a group with a roster of its own. It panics if a limit or an option is negative.
+// New returns a group with a roster of its own. It panics if a limit or an option in cfg is
+// negative.
 func New[P comparable](cfg Config) *Group[P] { return NewWithRoster[P](cfg, nil) }
 
-// NewWithRoster is [New] for groups that share a roster, and so can share a [waitlist.Quorum]. A nil roster means a new one.
+// NewWithRoster is like [New], but the group takes the ids of its peers from roster. Groups that
+// share a roster can share a [waitlist.Quorum]. If roster is nil, the group gets a new roster.
 func NewWithRoster[P comparable](cfg Config, roster *waitlist.Roster[P]) *Group[P] {
 	if cfg.MaxInFlight < 0 {
 		panic(fmt.Sprintf("fanout: Config.MaxInFlight is negative: %d", cfg.MaxInFlight))
@@ -118,20 +144,27 @@ func NewWithRoster[P comparable](cfg Config, roster *waitlist.Roster[P]) *Group[
 	return g
 }
 
-// List returns the list that has an entry for each call. Use it for the debug page, metrics, FailAll and
-// Shutdown. Its keys belong to the group: do not add entries, respond to them, or change them.
+// List returns the group's waiting list, which has an entry for each call. Use the list for the
+// debug page, metrics, FailAll and Shutdown. The keys of the list belong to the group. Do not add
+// entries, respond to entries, or change them.
 //
-// In Stats, an ended call is Settling while it lingers or has stragglers, up to its Timeout. It is then Running until the last rpc
-// and Settled have returned.
-//
-// The list shows the quorum of a [Batch] or [Gather] as all of its peers. For a hedged Gather it shows who is awaited and who
-// has failed. Successes appear when the call is decided, or shortly before its Timeout.
-//
-// Shutdown rejects new calls, and waits for calls and their stragglers, each until its Timeout. Close, or the end of
-// Shutdown's context, ends the calls as [waitlist.EndClosed] and cancels all RPCs. Done is closed once every rpc and
+// The list's Shutdown rejects new calls, and waits for the calls in flight and their stragglers,
+// each until its Timeout. Close ends the calls as [waitlist.EndClosed], and cancels all RPCs. The
+// same happens when the context of Shutdown ends. The Done channel is closed once every rpc and
 // Settled function has returned.
+//
+// In the list's Stats, a call that has ended counts as Settling while it lingers or has stragglers,
+// up to its Timeout. After that, the call counts as Running until its last rpc function and its
+// Settled callback have returned.
+//
+// The list shows the quorum of a [Batch] or [Gather] as all the peers of that call. For a hedged
+// Gather, the list shows which peers are awaited and which have failed. The successes of a hedged
+// Gather appear only when the call is decided, or shortly before its Timeout.
 func (g *Group[P]) List() *waitlist.WaitingList[uint64] { return g.list }
 
-// Roster returns the ids of the peers, for building an [Options].Quorum. Calls enroll their peers, and [Group.Prune]
-// removes them. Never mix the ids of two rosters: the same id names different peers in each, and no error shows it.
+// Roster returns the roster that holds the ids of the group's peers. Use it to build an
+// [Options].Quorum. Each call adds its peers to the roster, and [Group.Prune] removes peers.
+//
+// The same id names different peers in different rosters, and no error reveals a mix-up. Never mix
+// the ids of two rosters.
 func (g *Group[P]) Roster() *waitlist.Roster[P] { return g.roster }

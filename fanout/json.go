@@ -6,7 +6,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/safetext"
 )
 
-// MarshalJSON encodes the reply as an object keyed by its field names, with Err as null or its text.
+// MarshalJSON encodes the reply as a JSON object whose keys are the field names. Err is encoded as
+// its text, or as null if it is nil.
 func (r Reply[P, T]) MarshalJSON() ([]byte, error) {
 	return json.Marshal(&struct {
 		Peer  P

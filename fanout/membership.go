@@ -11,8 +11,11 @@ func (g *Group[P]) enroll(peer P) uint64 {
 	return uint64(id)
 }
 
-// PeerDown marks a peer as down until [Group.PeerUp]. New calls skip it, and calls that are waiting for it count it as
-// failed with reason. It returns the number of calls that this ends. Each group has to be told separately.
+// PeerDown marks peer as down until [Group.PeerUp] is called. New calls skip the peer. Calls that
+// are waiting for the peer count it as having failed, with reason as its error. PeerDown returns
+// the number of calls that end as a result.
+//
+// PeerDown affects only this group. Call it on each group that uses the peer.
 func (g *Group[P]) PeerDown(peer P, reason error) (ended int) {
 	current := g.roster.ID(peer)
 	ended = g.list.PeerDown(current, reason)
@@ -24,24 +27,29 @@ func (g *Group[P]) PeerDown(peer P, reason error) (ended int) {
 	return ended
 }
 
-// PeerUp undoes [Group.PeerDown]. The peer starts afresh: its earlier failures, latency and stragglers no longer count.
-// PeerUp does nothing for a peer that is not down.
+// PeerUp undoes [Group.PeerDown]. The peer's earlier failures, latency and stragglers no longer
+// count. If the peer is not down, PeerUp does nothing.
 func (g *Group[P]) PeerUp(peer P) {
 	if id, ok := g.roster.Lookup(peer); ok {
 		g.list.PeerUp(id)
 	}
 }
 
-// Prune forgets the peers for which keep returns false. Call it whenever the topology changes. It drops all that the group,
-// its list and its roster hold for them, including that they are down.
+// Prune forgets the peers for which keep returns false. It drops everything that the group, its
+// list and its roster hold for those peers, including that they are down. Call Prune whenever the
+// topology changes.
 //
-// Calls in flight are unaffected. If they should stop waiting for a peer, call PeerDown first: after Prune it does not reach them.
+// Prune does not affect calls in flight, and a PeerDown after Prune does not reach those calls. If
+// they should stop waiting for a peer, call PeerDown before Prune.
 //
-// Prune moves no data. Copy a replica's data to its replacement before any call names the replacement, or a read can miss an
-// acked write.
+// Prune moves no data, so a read from a replacement replica can miss an acked write. Copy the data
+// of a replica to its replacement before any call names the replacement.
 //
-// A later call may still name a pruned peer, unless its Quorum has the peer's old id. The next Prune forgets the peer again.
-// If groups share a roster, prune all of them with the same keep: a peer that one drops is new to the others.
+// A later call may still name a pruned peer, unless the call's Quorum contains the peer's old id.
+// The next Prune forgets that peer again.
+//
+// If groups share a roster, a peer that one group prunes becomes a new peer to the other groups.
+// Prune all of those groups with the same keep function.
 func (g *Group[P]) Prune(keep func(P) bool) {
 	for _, name := range g.roster.All() {
 		if !keep(name) {

@@ -2,7 +2,8 @@ package fanout
 
 import "slices"
 
-// Reply is what one peer returned, or why it was not heard.
+// Reply is what the RPC to one peer returned, or the reason why there is no response from that
+// peer.
 type Reply[P comparable, T any] struct {
 	Peer  P
 	Value T

@@ -9,25 +9,31 @@ import (
 	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
-// Stats is a snapshot of a group's hedges and peers. The Stats of [Group.List] count its calls.
+// Stats is a snapshot of a group's hedges and peers. For counts of the group's calls, use the Stats
+// method of [Group.List].
 type Stats[P comparable] struct {
 	HedgesSent   uint64        // times that a call's delay elapsed and it called more peers
-	HedgesWon    uint64        // calls that succeeded with a reply from such a peer
+	HedgesWon    uint64        // calls that succeeded with a reply from a peer that a hedge called
 	HedgesDenied uint64        // times that Adaptive held back a hedge, to limit the load
-	Delay        time.Duration // the hedge delay that Adaptive has learned; 0 until it has
+	Delay        time.Duration // the hedge delay that Adaptive has learned; 0 if none yet
 
-	Peers []PeerStats[P] // in order of enrollment
+	Peers []PeerStats[P] // in the order in which they were added to the roster
 }
 
-// PeerStats is what a group knows about one peer. It starts afresh when the peer comes up after [Group.PeerDown].
+// PeerStats is what a group knows about one peer. The figures are reset when the peer comes up
+// after [Group.PeerDown].
 //
-// A failure is an error of rpc in class 0 or [waitlist.Inconclusive], a timeout or a panic, even after the quorum was met.
-// Other errors are not counted. Nor is a Result.Err, although Adaptive and the debug page see it, so Failures can be 0 for a
-// peer that fails every item. An RPC that was canceled as unused is neither a failure nor a sign of health.
+// An RPC counts as a failure if it times out, panics, or returns an error of class 0 or
+// [waitlist.Inconclusive]. Such an RPC counts even if its call had already met the quorum. Other
+// errors are not counted as failures. An RPC that was canceled as unused is neither a failure nor a
+// sign of health.
+//
+// An error in a [Result] is not counted either, although Adaptive and the debug page take it into
+// account. Failures can therefore be 0 for a peer that fails every item of a Gather.
 type PeerStats[P comparable] struct {
 	Peer       P
 	Stragglers int
-	Avoided    bool // Adaptive calls it last, because it is slow or failing
+	Avoided    bool // Adaptive calls this peer last, because the peer is slow or failing
 
 	// These are zero without TrackPeers.
 	RPCs      uint64 // started
