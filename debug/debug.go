@@ -12,14 +12,17 @@ import (
 // Source is a list that the page can show. Both *[waitlist.WaitingList] and
 // *[waitlist.WatermarkList] implement it.
 //
-// To wrap a list, embed it. A wrapper that only forwards methods loses detail:
+// To wrap a list, embed the list in the wrapper. If a wrapper only forwards methods, the page shows
+// less detail:
 //
-//   - Peers are shown only if it has PeerHealth or Peers, or for a log Quorum, Watermark and Match.
-//   - They are judged by what changes from one load to the next.
-//   - With Peers but no PeerHealth, their failures are not counted.
-//   - Without Done, it is never shown as closed.
+//   - Peers are shown only if the wrapper has a PeerHealth or Peers method. The wrapper of a log
+//     needs the methods Quorum, Watermark and Match instead.
+//   - The health of a peer is judged by what changes from one load of the page to the next.
+//   - If the wrapper has Peers but not PeerHealth, the failures of peers are not counted.
+//   - If the wrapper has no Done method, the list is never shown as closed.
 //
-// Do not wrap the list of a fanout group, since that hides the group's names, latencies and hedges.
+// Do not wrap the list of a fanout group, because a wrapper hides the group's peer names, latencies
+// and hedges.
 type Source[K comparable] interface {
 	Name() string
 	Stats() waitlist.Stats
@@ -29,20 +32,24 @@ type Source[K comparable] interface {
 // Option is an argument of [Handler] or [Registry.Add]: a [List] or a [Setting].
 type Option interface{ apply(*page) }
 
-// Setting changes how lists are shown; see [Names] and [Clock]. Passed to [Handler] or
-// [Registry.Add], it applies to all lists. Passed to [List], it overrides that for one list.
+// Setting changes how lists are shown; see [Names] and [Clock]. A setting that is passed to
+// [Handler] or [Registry.Add] applies to all lists. A setting that is passed to [List] applies to
+// that list only, and takes precedence there.
 type Setting struct {
 	set func(*settings)
 }
 
 func (s Setting) apply(p *page) { p.settings = append(p.settings, s) }
 
-// Names sets how peers are named, in place of the list's [waitlist.Options].PeerName:
+// Names returns a setting that makes the page call name for the names of peers, in place of the
+// list's [waitlist.Options].PeerName. For example:
 //
 //	debug.Names(roster.Name)
 //
-// name must be safe for concurrent use. Peers without a name are shown by id. A fanout group
-// assigns its own ids, so its list keeps the group's names unless Names is passed to its [List].
+// The name function must be safe for concurrent use. A peer that has no name is shown by its id.
+//
+// A fanout group assigns its own ids. The list of a group therefore keeps the group's names, unless
+// Names is passed to the [List] call for that list.
 func Names[P any](name func(waitlist.PeerID) (P, bool)) Setting {
 	return Setting{func(s *settings) {
 		s.peerName = func(id waitlist.PeerID) (string, bool) {
@@ -54,9 +61,9 @@ func Names[P any](name func(waitlist.PeerID) (P, bool)) Setting {
 	}}
 }
 
-// Clock sets the clock that measures ages and time left.
-// Pass the list's own clock. Nil, the default, means the system clock. Rates always use the
-// system clock.
+// Clock returns a setting that makes the page use c to measure the age of a request and the time
+// that it has left. Pass the clock that the list itself uses. Nil, the default, means the system
+// clock. Rates are always measured on the system clock.
 func Clock(c waitlist.Clock) Setting {
 	now := time.Now
 	if c != nil {
@@ -65,8 +72,8 @@ func Clock(c waitlist.Clock) Setting {
 	return Setting{func(s *settings) { s.now = now }}
 }
 
-// List shows a list under the given name, or under its own if name is empty. It panics if
-// list is nil.
+// List returns an option that shows list on the page under the given name. If name is empty, the
+// list's own name is used. List panics if list is nil.
 func List[K comparable](name string, list Source[K], settings ...Setting) Option {
 	if list == nil {
 		panic("debug: List was given no list")
@@ -77,11 +84,12 @@ func List[K comparable](name string, list Source[K], settings ...Setting) Option
 	return &listOption[K]{name, list, settings}
 }
 
-// Handler returns the page for a fixed set of lists. It is safe for concurrent use and
-// needs no closing.
+// Handler returns an HTTP handler that serves the page for a fixed set of lists. The handler is
+// safe for concurrent use, and does not need to be closed.
 //
-// Lists appear in the order given. With more than 20, HTML and text are paged, worst first.
-// JSON always has every list, in order, unless the query asks for a page.
+// Lists appear in the order given. If there are more than 20 lists, the HTML and text formats are
+// paged, with the worst lists first. The JSON format always has every list, in the order given,
+// unless the query asks for a page.
 func Handler(options ...Option) http.Handler {
 	p := &page{}
 	for _, o := range options {

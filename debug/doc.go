@@ -5,19 +5,24 @@
 //
 // Use a [Registry] for lists that are added and removed at run time.
 //
-// The page shows keys, notes, peer names and peers' errors, and has no authentication.
-// Protect it as you would net/http/pprof. It uses no JavaScript and no external resources.
+// The page shows keys, notes, peer names and the errors of peers, and has no authentication.
+// Protect the page as you would protect net/http/pprof. The page uses no JavaScript and no external
+// resources.
 //
 // # Unhealthy peers
 //
-// The page opens with the peers that are down, silent, failing, slow or lagging, even if nothing
-// is parked. A peer with a pipeline.Run is always listed, and its connection can make it silent or
-// lagging. Otherwise silent, failing and slow need Options.TrackPeers. A state comes from the list's
-// recent traffic, so it is the same in every load and in the metrics; docs/operating.md has the
-// rules. For a watermark list the page also says when one more failure would stop commits.
+// The page opens with the peers that are down, silent, failing, slow or lagging, even if no request
+// is parked. For a watermark list, the page also says when one more failure would stop commits.
 //
-// The handler has no goroutine. It measures rates since an earlier request for the page: the one
-// nearest to ten seconds ago.
+// A peer that has a pipeline.Run is always listed, and the state of its connection can make the
+// peer silent or lagging. Apart from that, the states silent, failing and slow require
+// Options.TrackPeers.
+//
+// The state of a peer is computed from the list's recent traffic, so every load of the page and the
+// metrics show the same state. docs/operating.md in the repository defines the states.
+//
+// The handler runs no goroutine of its own. It computes rates by comparing a list's counters with
+// those of an earlier load of the page. It uses the load that is nearest to ten seconds ago.
 //
 // # Query parameters
 //
@@ -29,51 +34,68 @@
 //	page=1                   which page of 20 lists, worst first
 //	refresh=5                reload every 5 seconds: 1 to 3600; 0: never
 //
-// Filters apply to the n oldest requests only. An invalid value gets status 400, an unknown
-// list 404, a method other than GET or HEAD 405, and a query longer than 8 KiB 414.
+// The filters apply only to the n oldest requests of each list.
 //
-// Without format, the Accept header chooses among text/html, application/json and
-// text/plain. If it names none of them, curl, Wget and HTTPie get text and other clients HTML.
+// The handler responds with status 400 to an invalid value, 404 to an unknown list, 405 to a method
+// other than GET or HEAD, and 414 to a query longer than 8 KiB.
+//
+// If the query has no format, the Accept header chooses among text/html, application/json and
+// text/plain. If the header names none of these types, curl, Wget and HTTPie get text, and other
+// clients get HTML.
 //
 // # Paging
 //
-// Paged output ranks the lists worst first: those with failing or slow requests, then those
-// with unhealthy peers. Filters drop a list unless it has a matching request, or matches
-// itself: text by its name, peer by being unhealthy in it. If there are several pages, each
-// list shows three requests; select it with list=NAME for more. A page number past the end
-// gives the last page.
+// Paged output ranks the lists worst first. Lists with failing or slow requests come first,
+// followed by lists with unhealthy peers.
+//
+// In paged output, a filter also hides lists. A list is shown if it has a matching request, or if
+// the list itself matches. A list matches the text filter if its name contains the text. It matches
+// the peer filter if that peer is unhealthy in the list.
+//
+// If there are several pages, each list shows three requests. To see more, select the list with
+// list=NAME. A page number past the end gives the last page.
 //
 // # JSON
 //
-//	unhealthy_peers  peer, name, state, detail, the list where it is worst off, and a count of lists
+// The JSON object has these fields:
+//
+//	unhealthy_peers  peer, name, state, detail, the list where the peer is worst off,
+//	                 and a count of lists
 //	at_risk          list and risk ("at risk" or "stalled"), for logs with a lagging member
-//	page, pages      which page this is, of how many
-//	total_lists      lists on all pages
+//	page, pages      the number of this page, and the number of pages
+//	total_lists      the number of lists on all pages
 //	lists            name, closed, watermark, risk, stats (a waitlist.Stats), ends, rejected,
 //	                 health (every peer), peers (counts over the oldest requests), oldest
 //
-// The first two cover all pages and hold the worst 100 at most; total_unhealthy_peers and
-// total_at_risk are their full counts. In a list, looked_at is how many of the oldest requests
-// were examined, before filtering, and rates_over_seconds is the interval that per_second and
-// recent_share cover, or 0 if there are no rates yet. Shares include rejected calls.
+// The fields unhealthy_peers and at_risk cover the lists of all pages. Each holds at most the 100
+// worst elements. Their full counts are in total_unhealthy_peers and total_at_risk.
 //
-// A peer in health or unhealthy_peers may have failures, last_error and, given recent
-// traffic, error_rate. In a fanout group it may also have canceled, latency_seconds, stragglers
-// and avoided, and its list has hedges: sent, won, denied and delay_seconds.
+// In a list, looked_at is the number of oldest requests that were examined, before filtering. The
+// field rates_over_seconds is the interval that per_second and recent_share cover, or 0 if there
+// are no rates yet. Shares are of a total that includes rejected calls.
 //
-// The fields peer, key, watermark and match are strings even if they hold a number, because
-// many parsers round integers above 2^53. Counts, lag, rates, shares and durations are numbers.
-// Times are in RFC 3339 and durations in seconds. Requests appear as
-// [waitlist.Parked.MarshalJSON] writes them, plus their age and peer names. An unknown match
-// has no lag field. The text format may change.
+// A peer in health or unhealthy_peers may have the fields failures and last_error. If the peer has
+// had recent traffic, it may have error_rate. A peer of a fanout group may also have canceled,
+// latency_seconds, stragglers and avoided. The list of a fanout group has the field hedges, which
+// holds sent, won, denied and delay_seconds.
+//
+// The fields peer, key, watermark and match are strings even if they hold a number, because many
+// parsers round integers above 2^53. Counts, lag, rates, shares and durations are numbers. Times
+// are in RFC 3339 format, and durations are in seconds. Requests appear as
+// [waitlist.Parked.MarshalJSON] writes them, with their age and peer names added. A peer whose
+// match is unknown has no lag field.
+//
+// The text format may change.
 //
 // # Cost
 //
-// A load reads Stats and the peers of every list, and calls Oldest(n) on each list that it
-// shows or filters. Paged output also calls Oldest(1) on each list with parked requests.
-// Oldest scans everything that is parked. The page keeps about a dozen copies of a list's
-// Stats. Its only effect on a list is that a watermark list reads the clock as its log grows.
+// Each load of the page reads the Stats and the peers of every list. It calls Oldest(n) on each
+// list that it shows or filters. For paged output, it also calls Oldest(1) on each list that has
+// parked requests. Oldest scans all parked requests of its list.
 //
-// Keys and notes are printed while their requests are in flight, so anything they point to
-// must not change while the entry is parked.
+// The page keeps about a dozen copies of each list's Stats. The only effect of the page on a list
+// is that a watermark list reads the clock as its log grows.
+//
+// The page prints keys and notes while their requests are in flight. Anything that a key or note
+// points to must therefore not change while the entry is parked.
 package debug

@@ -6,8 +6,9 @@ import (
 	"sync"
 )
 
-// Registry is a page whose lists are added and removed at run time, such as one for each
-// partition of a broker. It serves what [Handler] does, but always paged, worst first.
+// Registry serves a page whose lists are added and removed at run time, such as one list for each
+// partition of a broker. The page is the same as that of [Handler], except that it is always paged,
+// with the worst lists first.
 //
 // The zero value is ready to use. A Registry is safe for concurrent use and must not be copied.
 type Registry struct {
@@ -16,11 +17,13 @@ type Registry struct {
 	settings list.List // of Setting, likewise
 }
 
-// Add puts a [List] on the page, or applies a [Setting] to all lists, until remove is called.
-// Add a [Clock] before the lists that use it. Lists may share a name.
+// Add puts a [List] on the page, or applies a [Setting] to all lists. The list or setting stays
+// until the returned function remove is called. Calling remove again does nothing.
 //
-// The registry keeps a list alive until it is removed, even if it is closed. Calling remove
-// again does nothing. Add panics if list is nil.
+// Add a [Clock] before the lists that use it. Several lists may have the same name. The registry
+// keeps a list alive until the list is removed, even if the list is closed.
+//
+// Add panics if list is nil.
 func (r *Registry) Add(list Option) (remove func()) {
 	if list == nil {
 		panic("debug: Registry.Add was given no list")
