@@ -14,21 +14,26 @@ import (
 )
 
 func Example() {
-	peers := waitlist.NewRoster[string]()
-	majority := waitlist.Majority(peers.IDs("ams", "fra", "lon")...)
-	writes := waitlist.New[uint64](waitlist.Options{PeerName: peers.Label})
+	names := waitlist.NewRoster("ams", "fra", "lon")
+	majority := waitlist.Majority(names.IDs("ams", "fra", "lon")...)
+	writes := waitlist.New[uint64](waitlist.Options{Timeout: 2 * time.Second, PeerName: names.Label})
 
-	err := writes.Add(42, majority, func(out waitlist.Outcome[uint64]) {
-		fmt.Println(out.Key, out.End, out.Err) // runs exactly once: reply to the client
-	})
-	if err != nil {
-		log.Fatal(err) // rejected: the callback will not run
+	reply := func(out waitlist.Outcome[uint64]) { // runs exactly once
+		if out.Err != nil {
+			fmt.Println("write", out.Key, "failed:", out.Err)
+			return
+		}
+		fmt.Println("write", out.Key, "is stored on a majority")
 	}
-	// Now send request 42, and report each peer's response:
-	writes.Ack(42, peers.ID("ams")) // the local replica acks like any other
-	writes.Ack(42, peers.ID("lon")) // a majority: the callback runs here
-	writes.Ack(42, peers.ID("fra")) // late: ignored
-	// Output: 42 reached <nil>
+	if err := writes.Add(42, majority, reply); err != nil {
+		log.Fatal(err) // rejected, so reply will not run
+	}
+
+	// Now send write 42 to the replicas, and pass on each response.
+	writes.Ack(42, names.ID("ams"))
+	writes.Ack(42, names.ID("lon")) // the second of three: reply runs here
+	writes.Ack(42, names.ID("fra")) // late, and ignored
+	// Output: write 42 is stored on a majority
 }
 
 // If each peer responds by returning from an RPC, package fanout drives the list for you.

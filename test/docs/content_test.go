@@ -5,6 +5,7 @@ import (
 	"go/parser"
 	"go/token"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -104,11 +105,20 @@ func TestDocs_ShowTheFiguresThatWereMeasured(t *testing.T) {
 	if inModuleZip(repo) {
 		t.Skip("bench is a nested module")
 	}
-	measured := regexp.MustCompile(`\n## A whole node\n\n(.+\n\n(\|.*\n)+)`).FindStringSubmatch(read(t, "bench/RESULTS.md"))
-	require.NotNil(t, measured, "the section must begin with a caption and a table")
-	readme, shown := read(t, "README.md"), regexp.MustCompile("(?s)<!-- A whole node -->\n.*?<!-- end -->")
-	require.Regexp(t, shown, readme)
-	checkOrUpdate(t, "README.md", shown.ReplaceAllLiteralString(readme, "<!-- A whole node -->\n"+measured[1]+"<!-- end -->"))
+	// Each line of the README's list links to a section, and shows figures of that section in bold.
+	results := strings.Split(read(t, "bench/RESULTS.md"), "\n## ")
+	headlines := regexp.MustCompile(`(?m)^- \[.+?\]\(bench/RESULTS\.md#([\w-]+)\).*(\n  .*)*`).FindAllStringSubmatch(read(t, "README.md"), -1)
+	require.NotEmpty(t, headlines)
+	for _, headline := range headlines {
+		title := strings.ReplaceAll(headline[1], "-", " ") + "\n"
+		section := slices.IndexFunc(results, func(s string) bool { return strings.HasPrefix(strings.ToLower(s), title) })
+		require.Positive(t, section, headline[1])
+		figures := regexp.MustCompile(`\*\*(.+?)\*\*`).FindAllStringSubmatch(headline[0], -1)
+		require.NotEmpty(t, figures, headline[0])
+		for _, figure := range figures {
+			assert.Contains(t, results[section], "| "+figure[1]+" |", headline[0])
+		}
+	}
 }
 
 func TestDocs_ExplainEveryErrorAndEnd(t *testing.T) {

@@ -1,8 +1,7 @@
 // Package docs tests the documentation: its code blocks, figures and links.
 //
 // A Go block that follows a comment such as <!-- beginTerm term.propose --> is a copy of those functions from
-// examples/recipes, without their doc comments, or of the body of that Example. To refresh the copies, and the README's
-// figures from bench/RESULTS.md, run
+// examples/recipes, without their doc comments, or of the body of that Example. To refresh the copies, run
 //
 //	go test ./test/docs -update
 package docs
