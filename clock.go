@@ -14,14 +14,17 @@ import (
 
 // Clock gives a list the time and runs its timer. The default is [SystemClock], and [FakeClock] is for tests.
 //
-// A list calls its clock from any goroutine, and under a lock of its own. So the methods of a Clock and its Timers must
-// be safe for concurrent use, and must not block, call the list or end a [Session], which would deadlock. None of them
-// may call f itself, and f must run with no lock held that they need.
+// A list calls its clock from any goroutine, and while it holds one of its own locks. The methods
+// of a Clock and of its Timers must therefore be safe for concurrent use. They must not block, call
+// the list or end a [Session], which would deadlock. The methods must not call a timer's function f
+// themselves, and f must not run under a lock that the methods need.
 //
-// If Now goes back, the list treats time as stopped until it has caught up. If it moves in steps, an entry may expire
-// one step late. Entries added over 292 years after the first reading do not expire.
+// If Now goes backward, the list treats time as stopped until Now has caught up. If Now moves in
+// steps, an entry may expire one step late. Entries that are added more than 292 years after the
+// list's first reading of the clock do not expire.
 //
-// Under testing/synctest, create a list inside the bubble and use it only there, unless it is on a FakeClock.
+// Under testing/synctest, create the list inside the bubble and use it only there. A list on a
+// FakeClock does not have this restriction.
 type Clock interface {
 	// Now returns the current time.
 	Now() time.Time
@@ -30,18 +33,20 @@ type Clock interface {
 	AfterFunc(d time.Duration, f func()) Timer
 }
 
-// Timer is a call that [Clock].AfterFunc has arranged. It behaves like the result of [time.AfterFunc].
+// Timer is a pending call that [Clock].AfterFunc has arranged. A Timer behaves like the result of
+// [time.AfterFunc].
 type Timer interface {
-	// Stop cancels the call, and reports whether it was still pending. If Stop reports false and f is never called, the
-	// list's Done is never closed.
+	// Stop cancels the call, and reports whether the call was still pending. If Stop reports false,
+	// f must have been called or be called later. Otherwise the list's Done channel is never
+	// closed.
 	Stop() bool
 
-	// Reset is Stop, followed by arranging a call d from now.
+	// Reset acts like Stop, and then arranges a new call for d from now.
 	Reset(d time.Duration) bool
 }
 
-// SystemClock returns the clock of package time. A list's times, such as [Parked].Since, do not follow if the system's
-// time is set.
+// SystemClock returns the clock of package time. If the system's time is changed, the times that a
+// list reports, such as [Parked].Since, do not follow the change.
 func SystemClock() Clock { return systemClock{} }
 
 // systemClock is package time. The zero value is the only one.
@@ -63,16 +68,19 @@ type clockSource struct{ Clock }
 
 func (c clockSource) AfterFunc(d time.Duration, f func()) timer.Alarm { return c.Clock.AfterFunc(d, f) }
 
-// FakeClock is a [Clock] whose time changes only through [FakeClock.Advance], so a test of an hour of timeouts takes no
-// time.
+// FakeClock is a [Clock] whose time changes only through [FakeClock.Advance]. A test can use a
+// FakeClock to run through an hour of timeouts without waiting.
 //
-// Entries expire in deadline order. In the callback of a timeout, Now is the entry's deadline, and Advance waits for
-// the callback. None of this holds with an [Options].Executor, SweepInterval or ManualSweep.
+// On a FakeClock, entries expire in order of deadline. In the callback of a timeout, Now returns
+// the entry's deadline, and Advance waits for the callback to return. These guarantees do not hold
+// if the list has an [Options].Executor, SweepInterval or ManualSweep.
 //
-// Contexts do not follow a FakeClock. A Wait or Shutdown that needs it to move blocks until another goroutine calls
-// Advance, so do not call them from a callback that Advance runs.
+// Contexts do not follow a FakeClock. A Wait or Shutdown that needs the clock to move blocks until
+// another goroutine calls Advance. Do not call such a Wait or Shutdown from a callback that Advance
+// runs.
 //
-// It is safe for concurrent use, and must not be copied. The zero value is set to the zero time.
+// A FakeClock is safe for concurrent use, and must not be copied. The zero value is a clock set to
+// the zero time.
 type FakeClock struct {
 	mu sync.Mutex // never held while a timer's function runs or WaitArmed blocks
 
@@ -107,14 +115,16 @@ func NewFakeClock(start time.Time) *FakeClock {
 	return &FakeClock{now: start, target: start}
 }
 
-// Now returns the current time. While a timer function runs, that is when it was due.
+// Now returns the current time. While a timer's function runs, Now returns the time at which that
+// timer was due.
 func (c *FakeClock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.now
 }
 
-// AfterFunc arranges for [FakeClock.Advance] to call f once the clock has moved by d. If d <= 0, even Advance(0) does.
+// AfterFunc arranges for [FakeClock.Advance] to call f once the clock has moved by d. If d <= 0,
+// the next Advance calls f, even Advance(0).
 func (c *FakeClock) AfterFunc(d time.Duration, f func()) Timer {
 	t := &fakeTimer{clock: c, f: f}
 	c.mu.Lock()
@@ -123,14 +133,17 @@ func (c *FakeClock) AfterFunc(d time.Duration, f func()) Timer {
 	return t
 }
 
-// Advance moves the clock forward by d, and runs every timer that falls due on the caller's goroutine, in order. It
-// panics if d is negative. If another Advance is in progress, it adds d to that call's target and returns at once.
+// Advance moves the clock forward by d, and runs the function of every timer that becomes due. The
+// functions run on the caller's goroutine, in order of due time. Timers that are due at the same
+// time run in the order in which they were armed. Advance panics if d is negative.
 //
-// If a timer function panics or exits its goroutine, as t.FailNow does, the clock first reaches its target. Then the
-// first panic propagates, or the goroutine exits.
+// If another Advance is in progress, Advance adds d to the target of that call and returns
+// immediately.
 //
-// Timers that are due together run in the order in which they were armed. The clock stops at the last second that
-// [time.Time] can represent.
+// If a timer's function panics or exits its goroutine, as t.FailNow does, the clock still reaches
+// its target. Then the first panic propagates, or the goroutine exits.
+//
+// The clock stops at the last second that [time.Time] can represent.
 func (c *FakeClock) Advance(d time.Duration) {
 	if d < 0 {
 		panic("waitlist: FakeClock.Advance: negative duration " + d.String())
@@ -140,14 +153,16 @@ func (c *FakeClock) Advance(d time.Duration) {
 	}
 }
 
-// Armed returns the number of pending timers. A list has at most one, which it may keep for a while after it empties.
+// Armed returns the number of pending timers. A list has at most one timer, which may stay pending
+// for a while after the list becomes empty.
 func (c *FakeClock) Armed() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.waiting)
 }
 
-// Next returns the time until the earliest timer is due, and false if none ever will be.
+// Next returns the time until the earliest timer is due. It reports false if no pending timer will
+// ever be due.
 func (c *FakeClock) Next() (time.Duration, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -161,9 +176,11 @@ func (c *FakeClock) Next() (time.Duration, bool) {
 	return first.due.Sub(c.now), true
 }
 
-// WaitArmed blocks until [FakeClock.Armed] is at least n, or returns the error of ctx if that ends first. Call it
-// before Advance when other goroutines arm timers. It counts timers, not requests: for those, check the list's Len. In
-// a synctest bubble it is durably blocking.
+// WaitArmed blocks until [FakeClock.Armed] is at least n. If ctx ends first, WaitArmed returns the
+// error of ctx. Call WaitArmed before Advance when other goroutines arm the timers.
+//
+// WaitArmed counts timers, not requests. To count requests, check the list's Len. In a synctest
+// bubble, WaitArmed is durably blocking.
 func (c *FakeClock) WaitArmed(ctx context.Context, n int) error {
 	ready := c.whenArmed(n)
 	if ready == nil {

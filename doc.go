@@ -1,18 +1,25 @@
 // Package waitlist parks the requests of a cluster node until its peers have responded.
 //
-// A node accepts a request at once, but can reply only after a majority has stored the write, the log has committed, or
-// every participant has voted. A list holds the request meanwhile, with a quorum, a deadline and a callback. The callback
-// is called exactly once. No goroutine is blocked per request, and an idle list holds none.
+// A node accepts a request immediately, but can reply only after a majority has stored the write,
+// the log has committed, or every participant has voted. Until then a list holds the request,
+// together with a quorum, a deadline and a callback. The list calls the callback exactly once. No
+// goroutine is blocked per request, and an idle list holds no goroutine.
 //
-// A [WaitingList] is keyed by anything comparable, such as a request id, and each entry has its own [Quorum]. A
-// [WatermarkList] is keyed by log index, and its high watermark completes requests in order.
+// There are two kinds of list. A [WaitingList] is keyed by any comparable value, such as a request
+// id, and each entry has its own [Quorum]. A [WatermarkList] is keyed by log index, and completes
+// requests in order as its high watermark rises.
 //
-// Two packages also do the sending: [github.com/waitlist-go/waitlist/pipeline] on gRPC streams or TCP, and
-// [github.com/waitlist-go/waitlist/fanout] by unary gRPC or HTTP calls.
+// A list does not send anything. You can send the requests yourself, or use one of two packages:
+//
+//   - [github.com/waitlist-go/waitlist/pipeline] sends on gRPC streams or TCP. A pipeline.Peers
+//     keeps the connections to the peers of a WaitingList, and pipeline.RunLog streams the log of a
+//     WatermarkList to a follower.
+//   - [github.com/waitlist-go/waitlist/fanout] sends by unary gRPC or HTTP calls.
 //
 // # Lifecycle
 //
-// A request is one Add, Wait or Join. An entry is what is parked under a key; several requests may wait for it.
+// A request is one call of Add, Wait or Join. An entry is what the list stores under a key. Several
+// requests may wait for the same entry.
 //
 //	Add ──error──▶ rejected: nothing was parked, no callback
 //	 │
@@ -33,25 +40,36 @@
 //	 ▼
 //	retained (only with Retain, after a success): retries get the same outcome
 //
-// The first event to claim a request ends it, and later ones change nothing.
+// Events can race to end a request, for example an ack and a timeout. The first event claims the
+// request and ends it. Later events do not change the outcome.
 //
 // # Errors and retries
 //
-// An error that matches [ErrNotParked] is a rejection: nothing was parked, so you have sent nothing. After any other
-// failure peers may have stored the request, so retry only what is idempotent. They may also have it if the rejected
-// request was a retry, or if you appended it to the log before a WatermarkList rejected it.
+// An error that matches [ErrNotParked] is a rejection: the request was never parked. If you add
+// before you send, the rejected call has sent nothing. After any other failure, peers may have
+// stored the request. Retry such a request only if it is idempotent.
 //
-// To learn how a request ended, switch on Outcome.End: Outcome.Err may wrap unrelated errors. [Outcome.Reason] is the
-// error to act on.
+// Peers may have stored even a rejected request, if the request was a retry, or if you appended it
+// to the log before a WatermarkList rejected it.
+//
+// To learn how a request ended, switch on Outcome.End. Do not rely on Outcome.Err for this, because
+// Err may wrap unrelated errors. [Outcome.Reason] returns the error to act on.
 //
 // # Concurrency
 //
-// All methods are safe for concurrent use, and callbacks may call them. A callback runs inside the call that ended its
-// request: in Ack, in Close, or on the sweeper's timer. Set [Options].Executor if callbacks take locks or block.
+// All methods are safe for concurrent use, and callbacks may call them.
 //
-// Whatever happened before an Ack, Complete or Advance that counted happens before the callback. An operation that ends
-// several requests claims all of them before it runs the first callback. If a callback panics or exits its goroutine, the
-// others still run, and then the panic or exit propagates. [Options].OnPanic recovers panics.
+// By default, a callback runs inside the call that ended its request, such as Ack or Close. The
+// callback of a timeout runs on the list's timer. A [WatermarkList] may instead leave a callback to
+// another goroutine, to keep its completions in order. Set [Options].Executor if callbacks block,
+// or if they take a lock that you hold around a call such as Ack.
+//
+// If an Ack, Complete or Advance counts for a request, everything that happened before that call
+// happens before the request's callback.
+//
+// An operation that ends several requests claims all of them before it runs the first callback. If
+// one callback panics or exits its goroutine, the other callbacks still run, and then the panic or
+// exit propagates. Set [Options].OnPanic to recover panics.
 //
 // docs/limits.md in the repository says what each call costs, and examples/register is a whole node.
 package waitlist

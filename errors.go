@@ -15,36 +15,54 @@ import (
 
 // The errors of this package. Match them with [errors.Is].
 var (
-	// ErrNotParked is matched by every rejection: nothing was parked, and no callback will be called.
+	// ErrNotParked is matched by every rejection. A rejected request was never parked, and its
+	// callback will not be called.
 	//
-	// The Err and Reason of a request that was parked do not match it, even if their cause is the rejection of another
-	// request. That can be the cause of a ctx, as in an errgroup, a peer's error, or the error given to Session.End, FailAll,
-	// FailFunc or Truncate. Such a cause is wrapped. Its text is quoted and it still matches everything else, such as
-	// [ErrFull], so neither of those shows that a retry is safe.
+	// The Err and Reason of a request that was parked do not match ErrNotParked, even if the
+	// rejection of another request caused the failure. For example, in an errgroup the rejection of
+	// one request becomes the cause of the ctx that cancels the others. A rejection can also arrive
+	// as a peer's error, or as the error given to Session.End, FailAll, FailFunc or Truncate.
 	//
-	// There are two exceptions, where you choose the error for that very request: [WaitingList.Fail], and a Wait's own send
-	// unless it returns the cause of the Wait's ctx, as net/http does. Their errors are passed on unchanged, as are the
-	// peers' errors in a [Tally] or a fanout.Reply.
+	// The list wraps such a cause so that it no longer matches ErrNotParked. The wrapped error
+	// still quotes the text of the rejection, and still matches its other errors, such as
+	// [ErrFull]. Neither the text nor a match with ErrFull therefore shows that a retry is safe.
+	//
+	// There are two exceptions, in which you choose the error for that particular request and the
+	// list passes it on unchanged:
+	//
+	//  - The error given to [WaitingList.Fail].
+	//  - The error that a Wait's own send function returns. If that error is the cause of the
+	//    Wait's ctx, which net/http for example returns, it is wrapped as above.
+	//
+	// The peers' errors in a [Tally] or a fanout.Reply are also unchanged.
 	ErrNotParked = errors.New(prefix + "not parked")
 
-	// ErrDuplicateKey rejects an Add whose key is parked, settling or retained, and a join while it is settling.
+	// ErrDuplicateKey rejects an Add whose key is parked, settling or retained. It also rejects a
+	// join while the entry is settling.
 	ErrDuplicateKey = errors.New(prefix + "key is already parked or settling")
 
 	// ErrInvalidQuorum rejects a quorum that is malformed or can never be met.
 	ErrInvalidQuorum = errors.New(prefix + "invalid quorum")
 
-	// ErrInvalidOption rejects an option that the call does not take. It also rejects one with a nil callback, a negative
-	// size, or (except for [Timeout]) a duration that is not positive. A later option of the same kind does not excuse it.
+	// ErrInvalidOption rejects a request with an option that the call does not accept. It also
+	// rejects an option with a nil callback, a negative size, or (except for [Timeout]) a duration
+	// that is not positive. An invalid option rejects the request even if a valid option of the
+	// same kind follows.
 	ErrInvalidOption = errors.New(prefix + "invalid option")
 
 	// ErrTooLarge rejects a request whose [SizedMessage] is larger than [Options].MaxBatchBytes.
 	ErrTooLarge = errors.New(prefix + "message is too large")
 
-	// ErrFull rejects a request because of overload: it is beyond [Options].Capacity, or its quorum needs peers that are
-	// behind by the MaxQueueTime of package pipeline. In that case the error's text names those peers instead.
+	// ErrFull rejects a request because of overload. Either the request would exceed
+	// [Options].Capacity, or its quorum needs peers that are behind by the MaxQueueTime of package
+	// pipeline. In the second case, the error's text names those peers instead of the capacity.
 	//
-	// The rejected request is safe to retry, but wait first. Many callers that retry at once can starve the goroutines that
-	// work off the load.
+	// A match with ErrFull does not show that a retry is safe, because the rejection of one request
+	// can be the cause that ends another. Test for [ErrNotParked], and see "Errors and retries" in
+	// the package documentation for when peers may have even a rejected request.
+	//
+	// Wait before you retry. Many callers that retry immediately can starve the goroutines that
+	// process the load.
 	ErrFull = errors.New(prefix + "capacity is used up")
 
 	// ErrNilCallback rejects an Add without a callback.
@@ -56,18 +74,22 @@ var (
 	// ErrClosed rejects or ends a request because of Shutdown or Close.
 	ErrClosed = errors.New(prefix + "list is closed")
 
-	// ErrTimeout ends a request at its deadline, or rejects one that has no time left. Its Timeout method returns true.
-	// It is not a net.Error.
+	// ErrTimeout ends a request at its deadline, or rejects a request that has no time left.
+	// ErrTimeout has a Timeout method that returns true, but is not a net.Error.
 	ErrTimeout error = timeoutError{}
 
-	// ErrSessionEnded rejects or ends a request whose [Session] has ended. The error matches the cause too.
+	// ErrSessionEnded rejects or ends a request whose [Session] has ended. The request's error also
+	// matches the cause given to [Session.End].
 	ErrSessionEnded = errors.New(prefix + "session ended")
 
-	// ErrUnreachable rejects or ends a request whose quorum cannot be met. It quotes the peers' errors but matches
-	// none, since a peer's timeout is not yours: see [Outcome.Reason]. Its text stays under 4 KiB.
+	// ErrUnreachable rejects or ends a request whose quorum cannot be met. The request's error
+	// quotes the peers' errors in its text, which stays under 4 KiB. The error matches none of the
+	// peers' errors, so that a peer's timeout is not mistaken for your own. To get a peer's error,
+	// use [Outcome.Reason].
 	ErrUnreachable = errors.New(prefix + "quorum is unreachable")
 
-	// ErrTruncated ends a request that [WatermarkList.Truncate] cuts off. The error matches its cause too.
+	// ErrTruncated ends a request that [WatermarkList.Truncate] cuts off. The request's error also
+	// matches the cause given to Truncate.
 	ErrTruncated = errors.New(prefix + "truncated")
 
 	// ErrNoReason replaces a nil error in any call, so that a failure never looks like a success.

@@ -18,86 +18,111 @@ type Options struct {
 	// Name identifies the list in panics, in metrics and on the page of package debug.
 	Name string
 
-	// Timeout is how long an entry may stay parked by default. Zero means 10 seconds; see also [Forever].
+	// Timeout is how long an entry may stay parked by default. Zero means 10 seconds. For no
+	// timeout, use [Forever].
 	//
-	// If the ctx of a Wait has a deadline, that replaces Timeout, even if it is an hour away. To cap such a Wait, pass it
-	// the [Timeout] option. A Wait with [OrJoin] or [Retain] is always capped.
+	// If the ctx of a Wait has a deadline, that deadline replaces Timeout, even if it is an hour
+	// away. To cap such a Wait, pass it the [Timeout] option. A Wait with [OrJoin] or [Retain] is
+	// always capped.
 	Timeout time.Duration
 
-	// SweepInterval is the least time between two sweeps, so an entry may expire that much late. On the system clock
-	// zero means 1 ms, and the maximum is a minute. On another, zero means no limit.
+	// SweepInterval is the minimum time between two sweeps. An entry may therefore expire up to
+	// SweepInterval late. On the system clock, zero means 1 ms, and the maximum is a minute. On any
+	// other clock, zero means no limit.
 	SweepInterval time.Duration
 
-	// PeerName names peers in errors, logs, the debug page and the metrics; pass [Roster.Label]. With it, the error of a
-	// timeout also names the peers that are missing, so match that error with [errors.Is]. Ids remain in a [Quorum]'s own
-	// String and Err, and in JSON outside of error texts.
+	// PeerName returns the name to show for a peer in errors, logs, the debug page and the metrics.
+	// If you use a [Roster], pass [Roster.Label]. Peers are still shown by id in the String and Err
+	// of a [Quorum], and in JSON outside of error texts.
 	//
-	// It is called only to print a peer, with no lock held. A name is cut at 256 bytes and escaped. If it is empty or
-	// PeerName panics, the id is used.
+	// If PeerName is set, the error of a timeout also names the peers that are missing. Match that
+	// error with [errors.Is], not with ==.
+	//
+	// PeerName is called only to print a peer, and with no lock held. The name is cut at 256 bytes
+	// and escaped. If PeerName returns an empty name or panics, the id is shown.
 	PeerName func(PeerID) string
 
-	// ManualSweep disables the timer, so nothing falls due until you call Sweep.
+	// ManualSweep disables the list's timer. Timeouts and reminders are then processed only when
+	// you call Sweep.
 	ManualSweep bool
 
-	// TrackPeers counts requests, responses and failures for each peer, so that [WaitingList.PeerHealth],
-	// the debug page and the metrics can show a silent or failing peer while the quorum is still met.
-	// A [WatermarkList] ignores it.
+	// TrackPeers makes the list count requests, responses and failures for each peer.
+	// [WaitingList.PeerHealth], the debug page and the metrics can then show a silent or failing
+	// peer, even while the quorum is still met. A [WatermarkList] ignores TrackPeers.
 	TrackPeers bool
 
-	// Shards is the number of independently locked parts of a [WaitingList], rounded up to a power of two, at most
-	// 65,536. Zero means 128. Use 1 if you have many small lists.
+	// Shards is the number of independently locked parts of a [WaitingList]. The number is rounded
+	// up to a power of two, and limited to 65,536. Zero means 128. Use 1 if you have many small
+	// lists.
 	Shards int
 
 	// Capacity bounds the sum of Parked, Settling and Retained in [Stats]. Further requests are rejected with
 	// [ErrFull]. Zero means no limit.
 	//
-	// Capacity bounds the list's memory, but not the work that waits for a slow peer, since a request that has ended may
-	// still be on its way there. docs/overload.md in the repository says how to size it, and what else to set.
+	// Capacity bounds the list's memory. It does not bound the work that waits for a slow peer,
+	// because a request that has ended may still be on its way to that peer. docs/overload.md in
+	// the repository says how to choose Capacity, and what else to set.
 	Capacity int
 
 	// Clock tells the time and runs the sweeper's timer. Nil means the system clock.
 	Clock Clock
 
-	// Executor runs callbacks elsewhere. If they take locks that the caller of Ack may hold, set it to [InOrder]. If they
-	// block, give each a goroutine with func(run func()) { go run() }: under InOrder, one that blocks delays all later
-	// replies.
+	// Executor, if set, runs the list's callbacks, typically on another goroutine. Set an Executor
+	// in either of these cases:
 	//
-	// The Executor is called with no lock held, for each callback, including those of OnSettled and Remind. It must call
-	// run once, on any goroutine; a second call does nothing. Its queue must be unbounded, and accept work until Done is
-	// closed. Only a FIFO queue on one goroutine keeps the order of a WatermarkList.
+	//  - If callbacks take a lock that the caller of Ack may hold, use [InOrder].
+	//  - If callbacks block, give each its own goroutine with func(run func()) { go run() }. Under
+	//    InOrder, one callback that blocks would delay all later replies.
 	//
-	// If the Executor panics or exits before it calls run, the callback runs in place, and the panic counts as the
-	// callback's. With an Executor, the list reads its clock when requests end.
+	// The list calls the Executor for each callback, including those of OnSettled and Remind, with
+	// no lock held. The Executor must call run once, on any goroutine. A second call of run does
+	// nothing. If the Executor has a queue, the queue must be unbounded, and must accept work until
+	// the list's Done channel is closed. The callbacks of a WatermarkList stay in order only if the
+	// Executor is a FIFO queue on one goroutine.
+	//
+	// With an Executor, the list reads its clock when requests end.
+	//
+	// If the Executor panics or exits its goroutine before it calls run, the list runs the callback
+	// in place. The panic counts as a panic of the callback.
 	Executor func(run func())
 
-	// OnPanic recovers panics in callbacks. Without it a panic propagates, which on a goroutine of the list ends the
-	// process.
+	// OnPanic, if set, makes the list recover panics in callbacks, and is called with each panic.
+	// Without OnPanic the panic propagates. A panic that propagates on one of the list's own
+	// goroutines ends the process.
 	OnPanic func(key, value any, stack []byte)
 
-	// OnEnd is the hook for metrics. It is called for each end that Stats counts, right before the callback. The callback
-	// runs even if OnEnd panics. For a Wait, OnEnd is called after the wake-up, and never on the Executor. With OnEnd, the
-	// list reads its clock when requests end.
+	// OnEnd is the hook for metrics. It is called for each request whose end Stats counts,
+	// immediately before the request's callback. The callback runs even if OnEnd panics. For a
+	// Wait, OnEnd is called after the Wait has been woken, and never on the Executor.
+	//
+	// With OnEnd, the list reads its clock when requests end.
 	OnEnd func(Ended)
 
-	// MaxBacklog is how many unsent messages each [Outbox] loop, or each connection of package pipeline, holds for a peer that
-	// is slow. Zero means 4,096. Beyond it the backlog is dropped, so the peer misses the writes that have succeeded without
-	// it, but none that is parked or settling.
+	// MaxBacklog is the number of unsent messages that each [Outbox] loop, or each connection of
+	// package pipeline, holds for a slow peer. Zero means 4,096. A backlog that grows beyond
+	// MaxBacklog is dropped. The peer then misses the writes that have succeeded without it. The
+	// peer does not miss a write that is still parked or settling.
 	//
-	// A backlog includes messages of requests that have ended, which Capacity does not count. A peer that resumes gets them
-	// before any new one. So keep MaxBacklog above your largest burst but, unless you set the MaxQueueTime of package
-	// pipeline, well below what a peer can work off within a timeout.
+	// A backlog includes the messages of requests that have ended, which Capacity does not count. A
+	// peer that resumes receives those messages before any new one, so a long backlog delays new
+	// requests. Keep MaxBacklog above your largest burst. Unless you set the MaxQueueTime of
+	// package pipeline, also keep MaxBacklog well below the number of messages that a peer can
+	// process within a timeout.
 	//
-	// MaxBacklog rejects no request, and does not count messages in the transport's buffers. So it is no protection against
-	// overload by itself: see docs/overload.md in the repository.
+	// MaxBacklog alone does not protect against overload, because it rejects no request and does
+	// not count the messages in the transport's buffers. See docs/overload.md in the repository.
 	MaxBacklog int
 
-	// MaxBatchBytes bounds the sum of the sizes in a batch of [Outbox]: see [SizedMessage]. A larger message is rejected
-	// with [ErrTooLarge]. Keep it below your transport's limit, with room for framing. Zero means 2 MiB, which is half of
-	// gRPC's default limit.
+	// MaxBatchBytes limits the total size of the messages in one batch of [Outbox]. The sizes are
+	// those given to [SizedMessage]. Zero means 2 MiB, which is half of gRPC's default limit. Keep
+	// MaxBatchBytes below the limit of your transport, with room for framing.
+	//
+	// A request whose message is larger than MaxBatchBytes is rejected with [ErrTooLarge].
 	MaxBatchBytes int
 
-	// MaxBacklogBytes is MaxBacklog for the sum of the messages' sizes, except that a loop always has room for one
-	// message. Zero means 256 MiB. Keep it above the bytes of your largest burst, or the slowest healthy peer misses writes.
+	// MaxBacklogBytes is like MaxBacklog, but limits the total size of the messages in a backlog. A
+	// backlog always has room for one message. Zero means 256 MiB. Keep MaxBacklogBytes above the
+	// size of your largest burst, or the slowest healthy peer will miss writes.
 	MaxBacklogBytes int
 }
 
@@ -145,20 +170,30 @@ func (o *Options) complaint(format string, args ...any) string {
 	return list + ": " + fmt.Sprintf(format, args...)
 }
 
-// InOrder returns an [Options].Executor that runs callbacks one at a time, first in first out, on a goroutine that
-// exists only while there is work. Use it for callbacks that take locks, not for ones that block: a slow callback delays
-// all later ones, and one that waits for a later one deadlocks. Its queue is unbounded. A panic that [Options].OnPanic
-// does not recover ends the process.
+// InOrder returns an [Options].Executor that runs callbacks one at a time, in the order in which
+// they were submitted. The callbacks run on a goroutine that exists only while there is work. The
+// queue is unbounded, and submitting to it never blocks.
 //
-// Each call returns a new queue, and lists that share one share its order. Submitting never blocks. A run that exits
-// its goroutine ends only itself.
+// Use InOrder if callbacks take a lock that you hold around a call such as Ack. Do not use it for
+// callbacks that block. A slow callback delays all later callbacks, and a callback that waits for a
+// later one deadlocks.
+//
+// Each call of InOrder returns a new queue. If several lists share a queue, their callbacks run in
+// one common order.
+//
+// A panic that [Options].OnPanic does not recover ends the process. If a callback exits its
+// goroutine, the later callbacks still run.
 func InOrder() func(run func()) {
 	return new(inorder.Queue).Submit
 }
 
-// AddOption configures one Add, Wait or Join. The last option of a kind counts, except that those of [InSession] add
-// up. The zero value does nothing. Join takes only InSession, and a [WatermarkList] only that, [Timeout], [Note] and
-// [Remind]. See [ErrInvalidOption].
+// AddOption configures one call of Add, Wait or Join. The zero value does nothing.
+//
+// If a call has several options of the same kind, the last one applies. The exception is
+// [InSession]: the request belongs to all the sessions given.
+//
+// Join accepts only InSession. A [WatermarkList] accepts only InSession, [Timeout], [Note] and
+// [Remind]. Any other option rejects the request with [ErrInvalidOption].
 type AddOption struct {
 	kind    optionKind
 	invalid bool
@@ -197,80 +232,116 @@ var optionNames = map[optionKind]string{
 	settledOption: "OnSettled", remindOption: "Remind", retainOption: "Retain", joinOption: "OrJoin",
 }
 
-// Timeout gives an entry its own timeout. If d is not positive, the call is rejected with [ErrTimeout].
+// Timeout sets the entry's timeout to d, in place of [Options].Timeout. If d is not positive, the
+// request is rejected with [ErrTimeout].
 func Timeout(d time.Duration) AddOption { return AddOption{kind: timeoutOption, span: d} }
 
-// InSession makes the request end when s ends. Nil means no session.
+// InSession puts the request in session s, so that the request ends when s ends. A nil s means no
+// session.
 func InSession(s *Session) AddOption { return AddOption{kind: sessionOption, session: s} }
 
-// Note attaches a description, which [Parked] and the debug page show. Any goroutine may print it, so it must not
-// change while the entry is parked. That includes what v points to, unless its String method synchronizes.
+// Note attaches v to the entry as a description, which [Parked] and the debug page show.
+//
+// Any goroutine may print v, so v must not change while the entry is parked. Nor may the data that
+// v points to, unless the String method of v synchronizes access to that data.
 func Note(v any) AddOption { return AddOption{kind: noteOption, value: v} }
 
-// Message stores v, the message to send to the quorum's members, for [Outbox] and [WaitingList.Outstanding]. Unlike a
-// [Note], it is never shown. Its size counts as 0, so prefer [SizedMessage] unless all messages are small.
+// Message stores v in the entry as the message to send to the quorum's members. [Outbox] and
+// [WaitingList.Outstanding] yield the message. Unlike a [Note], a message is never shown. The size
+// of v counts as 0, so prefer [SizedMessage] unless all messages are small.
 //
-// Neither v nor anything that it points to may change once it is added, even after the callback has run: a slower
-// peer's connection may still be about to send it. So do not return its buffer to a pool.
+// Once the request is added, neither v nor anything that v points to may change. This holds even
+// after the callback has run, because the connection of a slower peer may still be about to send v.
+// In particular, do not return the message's buffer to a pool.
 func Message(v any) AddOption { return AddOption{kind: messageOption, value: v} }
 
-// SizedMessage is [Message] with the size of v on the wire, or an estimate of it. Sizes keep a batch within
-// [Options].MaxBatchBytes, and a slow peer's backlog within MaxBacklogBytes. A size above MaxBatchBytes is rejected with
-// [ErrTooLarge], and a negative one with [ErrInvalidOption].
+// SizedMessage is like [Message], but also gives the size of v on the wire, or an estimate of that
+// size. The list uses the sizes to keep a batch within [Options].MaxBatchBytes, and the backlog of
+// a slow peer within MaxBacklogBytes.
+//
+// A size above MaxBatchBytes rejects the request with [ErrTooLarge]. A negative size rejects the
+// request with [ErrInvalidOption].
 func SizedMessage(v any, bytes int) AddOption {
 	return AddOption{kind: messageOption, value: v, size: bytes, invalid: bytes < 0}
 }
 
-// OnSettled calls f once with the final tally, when the entry has ended and its stragglers have responded. Use it for
-// hints and read repair. Check [Tally.End] first: after a failed send every member is missing.
+// OnSettled makes the list call f once with the entry's final tally, after the entry has ended and
+// the remaining members have responded. Use OnSettled for hints and read repair. In f, check
+// [Tally.End] first, because after a failed send every member is missing.
 //
-// An entry that has ended is settling until every member has responded or is down. Meanwhile it counts responses, uses
-// capacity, and keeps its key. It also settles when the list is closed, or once the duration within has passed since the Add.
-// Under [External] it settles at once. If you never sent to a member, nack on its behalf, as described at
+// From its end until its tally is final, the entry is settling. A settling entry still records
+// responses, uses capacity, and keeps its key in use. The entry settles as soon as one of these
+// holds:
+//
+//   - Every member has responded or is down. An entry with an [External] quorum has no members, and
+//     settles immediately.
+//   - The duration within has passed since the Add.
+//   - The list is closed.
+//
+// If you never sent the request to a member, nack on that member's behalf, as described at
 // [WaitingList.Peers].
 //
-// Choose a finite duration, near the timeout of the requests. The [Message] of a request that has failed is no longer sent,
-// so its entry can wait the whole duration for a healthy peer that never got it, and that delays [WaitingList.Shutdown].
-// Also, a slow peer that the quorum comes to need first works off the messages of all that is settling.
+// Choose a finite value for within, close to the timeout of the requests. A long duration has two
+// costs. First, the [Message] of a failed request is no longer sent. The entry can therefore wait
+// the whole duration for a healthy peer that never received the message, which delays
+// [WaitingList.Shutdown]. Second, if the quorum comes to need a slow peer, that peer must first
+// process the messages of all settling entries.
 //
-// f runs like a callback, after those of the entry, but possibly before a Wait has returned.
+// The function f runs like any other callback. It runs after the callbacks of the entry's requests,
+// but possibly before a Wait on the entry has returned.
 func OnSettled(within time.Duration, f func(Tally)) AddOption {
 	return AddOption{kind: settledOption, span: within, settled: f, invalid: within <= 0 || f == nil}
 }
 
-// Remind calls f with the tally so far once the entry has been parked for that long. Use it to hedge, resend or log. f
-// returns the time from its return to the next call; 0 or less, or a panic, means none.
+// Remind makes the list call f with the current tally, once the entry has been parked for the given
+// duration. Use Remind to hedge, resend or log. An entry has at most one reminder.
 //
-// f must not block: it runs on the sweeper or the [Options].Executor. It may overlap the entry's callback or a Wait's
-// send, but never itself. If the deadline is due too, the entry just ends. An entry has one reminder.
+// The result of f is the time from its return until the next call. If f returns 0 or less, or
+// panics, it is not called again.
+//
+// The function f must not block, because it runs as part of a sweep or on the [Options].Executor. A
+// call of f may overlap the entry's callback or the send function of a Wait, but never another call
+// of f for the entry. If the reminder and the entry's deadline are both due, the entry ends and f
+// is not called.
 func Remind(after time.Duration, f func(Tally) (again time.Duration)) AddOption {
 	return AddOption{kind: remindOption, span: after, remind: f, invalid: after <= 0 || f == nil}
 }
 
-// Retain lets a retry find its first attempt. With [OrJoin] or [WaitingList.AddOrJoin], the request is sent once and
-// every retry gets its result. Key by request id, never by the data being read. The list compares only keys, so see
-// examples/recipes in the repository for an idempotent receiver.
-//
-// After a success, the outcome is retained until the entry has settled and d has passed since the end. A join gets it
-// at once, even if the list is full or peers are down, and does not extend d. Each such join counts as a request.
-// Meanwhile the outcome uses capacity, Has is true, and Add gets [ErrDuplicateKey]. A failure is not retained, so peers
+// Retain keeps a successful outcome for at least d after the entry ends. A retry that joins the
+// same key in that time receives the stored outcome. With [OrJoin] or [WaitingList.AddOrJoin], the
+// request is thus sent once, and every retry gets its result. A failure is not retained, so peers
 // must still tolerate duplicates.
 //
-// An entry that is undecided stays parked until its timeout, even if contexts and sessions have ended all its requests.
-// A failed send still ends it. If it must not outlive a term, end it with [WaitingList.FailAll].
+// Use a request id as the key, never the name of the data being read. The list compares only keys,
+// not the requests themselves. See examples/recipes in the repository for an idempotent receiver.
 //
-// An entry without requests counts as Retained in [Stats]. Len, the end counters and [Options].OnEnd leave it out.
+// The outcome is retained until d has passed and the entry has settled. During that time the
+// outcome uses capacity, Has reports true, and Add is rejected with [ErrDuplicateKey]. A join
+// receives the outcome immediately, even if the list is full or peers are down. Each such join
+// counts as a request, and does not extend d.
+//
+// Retain also keeps an undecided entry parked until its timeout, even if contexts and sessions have
+// ended all of its requests. A failed send still ends the entry. If the entry must not outlive a
+// term of leadership, end it with [WaitingList.FailAll].
+//
+// An entry without requests counts as Retained in [Stats]. Such an entry is left out of Len, the
+// end counters and [Options].OnEnd.
 func Retain(d time.Duration) AddOption {
 	return AddOption{kind: retainOption, span: d, invalid: d <= 0}
 }
 
-// OrJoin makes a [WaitingList.Wait] join the entry under its key, as singleflight does; see [WaitingList.Join]. A Wait
-// that joins does not call send, and ignores its quorum and all options but [InSession].
+// OrJoin makes a [WaitingList.Wait] join the entry under its key if there is one, as singleflight
+// does. See [WaitingList.Join].
 //
-// Each ctx bounds only its own Wait, including the first. A failed send ends the entry for everyone, so send should not
+// A Wait that joins does not call send. It does not use its quorum, or any option other than
+// [InSession]. The quorum and the options must still be valid, or the Wait is rejected.
+//
+// The ctx of each Wait bounds only that Wait, even for the Wait that created the entry. A failed
+// send, however, ends the entry for all of its requests. The send function should therefore not
 // depend on the first caller's ctx.
 //
-// A joined read can be stale: it may have been sent before a write that the caller has seen.
+// A read that joins can return stale data, because the shared request may have been sent before a
+// write that the caller has already seen.
 func OrJoin() AddOption { return AddOption{kind: joinOption} }
 
 // addOptions are the options of one call.

@@ -10,10 +10,13 @@ import (
 	"github.com/waitlist-go/waitlist/internal/window"
 )
 
-// Peers returns the peers that are down and, with [Options].TrackPeers, those that any entry has named, sorted by id.
+// Peers returns the status of each peer that is down, sorted by id. With [Options].TrackPeers, the
+// result also includes each peer that the quorum of any entry has named.
 //
-// The list assumes that every member of a quorum is sent the request. If you skip one, nack on its behalf once the entry
-// has ended, or it will look silent. Use a nil reason and a [Class] above 0, so that this is not held against it.
+// The list assumes that you send each request to every member of its quorum. A member that you skip
+// will therefore look silent. To prevent that, nack on the member's behalf once the entry has
+// ended. Use a nil reason and a [Class] above 0, so that the nack does not count as a failure of
+// the peer.
 func (l *WaitingList[K]) Peers() []PeerStatus {
 	health := l.PeerHealth()
 	peers := slices.Grow([]PeerStatus(nil), len(health))
@@ -23,7 +26,8 @@ func (l *WaitingList[K]) Peers() []PeerStatus {
 	return peers
 }
 
-// PeerHealth is [WaitingList.Peers] with each peer's failures, which need [Options].TrackPeers.
+// PeerHealth is like [WaitingList.Peers], but also returns each peer's failures. Failures are
+// counted only with [Options].TrackPeers.
 func (l *WaitingList[K]) PeerHealth() []PeerHealth {
 	totals := map[uint64]peermap.Total{}
 	if l.group == nil {

@@ -8,18 +8,27 @@ import (
 	"github.com/waitlist-go/waitlist/internal/threshold"
 )
 
-// PeerID names a peer: a replica, a shard, a worker. Any value serves, 0 included.
-// [Roster] gives ids to peers that have names of another type. Each roster counts from 1, so do not mix the ids of two.
+// PeerID identifies a peer, such as a replica, a shard or a worker. Any value is valid, including
+// 0.
+//
+// A [Roster] assigns ids to peers whose names are of another type. Each roster counts from 1, so do
+// not mix ids from different rosters.
 type PeerID uint64
 
-// Quorum says which peers are enough. Build one with [Majority], [All], [AtLeast] or [Weighted], and nest them with
-// [AllOf] or [AtLeastOf]. A peer may be in several parts, and counts in each.
+// Quorum says which peers must respond for a request to succeed. Build a Quorum with [Majority],
+// [All], [AtLeast] or [Weighted], and combine quorums with [AllOf] or [AtLeastOf]. A peer may be in
+// several parts of a combined quorum, and counts in each part.
 //
-// A quorum is invalid if it is the zero value, names nobody, repeats a peer, needs nothing, can never be met, or has a
-// part that is invalid, [External] or [Answered]. Lists reject it, and [Quorum.Err] says why.
+// A Quorum is immutable, so you can build it once and share it. It does not keep the slices or maps
+// from which it was built. Quorums cannot be compared with ==.
 //
-// A Quorum is immutable, so build it once and share it. It keeps none of its caller's slices or maps, and cannot be
-// compared with ==.
+// Lists reject an invalid quorum, and [Quorum.Err] says what is wrong with it. A quorum is invalid
+// if it:
+//
+//   - is the zero value, or names no peer;
+//   - repeats a peer;
+//   - needs no response, or can never be met;
+//   - has a part that is invalid, [External] or [Answered].
 type Quorum struct {
 	// A threshold tree: each leaf is a peer, and each node needs some number or weight of its children. That covers
 	// weighted voting (Gifford 1979), joint consensus (Ongaro 2014) and hierarchical quorums (Kumar 1991).
@@ -33,17 +42,17 @@ type Verdict uint8
 
 const (
 	Undecided   Verdict = 1 + iota // more responses may still decide either way
-	Reached                        // those that acked are enough
-	Unreachable                    // not enough, even if all that have not nacked ack
+	Reached                        // the peers that have acked meet the quorum
+	Unreachable                    // not met even if every peer that has not nacked acks
 )
 
-// Majority is met by more than half of the peers.
+// Majority returns a quorum that is met when more than half of the peers have acked.
 func Majority(peers ...PeerID) Quorum { return AtLeast(len(peers)/2+1, peers...) }
 
-// All is met when every one of the peers has acked.
+// All returns a quorum that is met when every one of the peers has acked.
 func All(peers ...PeerID) Quorum { return AtLeast(len(peers), peers...) }
 
-// AtLeast is met by any n of the peers.
+// AtLeast returns a quorum that is met when any n of the peers have acked.
 func AtLeast(n int, peers ...PeerID) Quorum {
 	if rule := threshold.SmallCount(n, peers); rule != nil {
 		return Quorum{rule: rule}
@@ -55,8 +64,9 @@ func AtLeast(n int, peers ...PeerID) Quorum {
 	return built(threshold.Count(n, members))
 }
 
-// Weighted is met by peers that have at least need votes together. A peer without votes decides nothing, but is in the
-// tally. The sum of all votes must fit a uint64.
+// Weighted returns a quorum that is met when the peers that have acked hold at least need votes in
+// total. A peer with 0 votes does not affect the result, but appears in the tally. The sum of all
+// votes must fit in a uint64.
 func Weighted(need uint64, votes map[PeerID]uint64) Quorum {
 	members, weights := make([]uint64, len(votes)), make([]uint64, len(votes))
 	for i, p := range slices.Sorted(maps.Keys(votes)) {
@@ -65,10 +75,12 @@ func Weighted(need uint64, votes map[PeerID]uint64) Quorum {
 	return built(threshold.Weigh(need, members, weights))
 }
 
-// AllOf is met when every part is, as in Raft's joint consensus or Cassandra's EACH_QUORUM.
+// AllOf returns a quorum that is met when every part is met, as in Raft's joint consensus or
+// Cassandra's EACH_QUORUM.
 func AllOf(parts ...Quorum) Quorum { return AtLeastOf(len(parts), parts...) }
 
-// AtLeastOf is met when any n of the parts are, such as two of three zones.
+// AtLeastOf returns a quorum that is met when any n of the parts are met, such as two of three
+// zones.
 func AtLeastOf(n int, parts ...Quorum) Quorum {
 	if len(parts) <= threshold.FewParts {
 		var rules [threshold.FewParts]*threshold.Rule
@@ -86,12 +98,13 @@ func AtLeastOf(n int, parts ...Quorum) Quorum {
 	return planned(threshold.Join(n, trees))
 }
 
-// Answered is met when the peers that have responded, with an ack or a nack, meet q. Use it to scatter and gather. It
-// is never [Unreachable]. Its commit index is that of q.
+// Answered returns a quorum that is met when the peers that have responded meet q, whether they
+// acked or nacked. Use Answered to scatter a request and gather the responses. The quorum is never
+// [Unreachable], and its commit index is the same as that of q.
 func Answered(q Quorum) Quorum { return planned(threshold.Answered(q.tree())) }
 
-// External is the quorum of a request that no peer decides. End it yourself, as with [WaitingList.Complete]. It has no
-// members.
+// External returns a quorum without members, for a request that no peer decides. End such a request
+// yourself, for example with [WaitingList.Complete].
 func External() Quorum { return external }
 
 var external = built(threshold.External())
@@ -120,8 +133,11 @@ func (q Quorum) Members() []PeerID {
 	return members
 }
 
-// Verdict tells what these acks and nacks mean. A peer in both lists has acked, and other peers are ignored. An invalid
-// quorum is [Unreachable], an external one [Undecided].
+// Verdict returns the state of the quorum, given the peers that have acked and the peers that have
+// nacked. A peer that is in both slices counts as having acked. Peers that are not members are
+// ignored.
+//
+// An invalid quorum is always [Unreachable], and an [External] quorum is always [Undecided].
 func (q Quorum) Verdict(acked, refused []PeerID) Verdict {
 	r, err := q.compiled()
 	if err != nil {
@@ -155,8 +171,11 @@ func enter(r *threshold.Rule, set []uint64, peers []PeerID) {
 	}
 }
 
-// CommittedIndex returns the largest index that a quorum of members holds, or 0 if the quorum is invalid or external.
-// match returns the index up to which a member holds everything. It is called once for each member, in ascending order.
+// CommittedIndex returns the largest index that a quorum of the members holds. It returns 0 if the
+// quorum is invalid or [External].
+//
+// The match function returns the index up to which a member holds every entry. CommittedIndex calls
+// match once for each member, in ascending order of id.
 func (q Quorum) CommittedIndex(match func(PeerID) uint64) uint64 {
 	r, err := q.compiled()
 	if err != nil {
@@ -173,7 +192,8 @@ func (q Quorum) CommittedIndex(match func(PeerID) uint64) uint64 {
 	return r.Committed(held[:len(r.Members)])
 }
 
-// String returns one line of at most about a megabyte, such as "2 of {1 2 3}" or "all of (2 of {1 2 3}, 1 of {4})".
+// String describes the quorum on one line, such as "2 of {1 2 3}" or "all of (2 of {1 2 3}, 1 of
+// {4})". The line is at most about a megabyte long.
 func (q Quorum) String() string { return q.tree().String() }
 
 // plan is a rule that is built when it is first used. A rule that is only a part of others is never built

@@ -13,18 +13,20 @@ import (
 	"github.com/waitlist-go/waitlist/internal/safetext"
 )
 
-// Roster assigns a [PeerID] to each peer whose name is of another type, such as a string. Enroll the peers of your
-// configuration with [Roster.ID]. For names from the network use [Roster.Lookup], so that strangers cannot fill the
-// roster.
+// Roster assigns a [PeerID] to each peer whose name is of another type, such as a string. Enroll
+// the peers of your configuration with [Roster.ID]. For a name that arrives from the network, use
+// [Roster.Lookup], so that unknown senders cannot fill the roster.
 //
-// A name must stand for one copy of the data, so prefer a node id to an address. A peer that moves to another address
-// would get a second id, and could count twice in a quorum. Names are compared like map keys.
+// A name must stand for one copy of the data, so prefer a node id to an address. If peers are named
+// by address, a peer that moves gets a second id, and could count twice in a quorum. Names are
+// compared like map keys.
 //
-// Ids count from 1 in every roster, and are never reused. So take all the ids of a list from one roster. Do not store or
-// send them: another process may number the peers differently.
+// Every roster counts its ids from 1, and never reuses an id. Take all the ids for one list from
+// the same roster. Do not store ids or send them to another process, which may number the peers
+// differently.
 //
-// The zero value is empty. A Roster is safe for concurrent use, and must not be copied. Looking up a known name takes
-// no lock and does not allocate.
+// The zero value is an empty roster. A Roster is safe for concurrent use, and must not be copied.
+// Looking up a known name takes no lock and does not allocate.
 type Roster[P comparable] struct {
 	mu sync.Mutex // serializes writers
 
@@ -50,7 +52,7 @@ func NewRoster[P comparable](names ...P) *Roster[P] {
 	return r
 }
 
-// ID returns the id of name, enrolling it if it is new.
+// ID returns the id of name. If name is new, ID enrolls it first.
 func (r *Roster[P]) ID(name P) PeerID {
 	if id, known := r.Lookup(name); known {
 		return id
@@ -105,8 +107,10 @@ func (r *Roster[P]) Name(id PeerID) (name P, known bool) {
 	return name, known
 }
 
-// Label returns the name that has id as text, or the number if id is not enrolled. Use it as [Options].PeerName.
-// A pointer without a String method is printed as its type and address.
+// Label returns the name of the peer with this id, as text. If id is not enrolled, Label returns
+// the id as a number. Use Label as [Options].PeerName.
+//
+// A name that is a pointer without a String method is printed as its type and address.
 func (r *Roster[P]) Label(id PeerID) string {
 	if name, known := r.Name(id); known {
 		return safetext.Name(name)
@@ -114,7 +118,8 @@ func (r *Roster[P]) Label(id PeerID) string {
 	return peerText(id)
 }
 
-// All yields the enrolled names and their ids, in no particular order. The roster may change meanwhile.
+// All yields the enrolled names and their ids, in no particular order. The roster may be changed
+// during the loop.
 func (r *Roster[P]) All() iter.Seq2[PeerID, P] {
 	return func(yield func(PeerID, P) bool) {
 		r.maps().names.Range(func(id, _ any) bool {
@@ -124,10 +129,12 @@ func (r *Roster[P]) All() iter.Seq2[PeerID, P] {
 	}
 }
 
-// Forget removes name. If it is enrolled again, it gets a new id. Lists and quorums keep the old one.
+// Forget removes name from the roster. If name is enrolled again, it gets a new id. Lists and
+// quorums keep the old id.
 //
-// From then on [Responses] leaves out that peer's payloads, although its acks have counted, so a quorum read could miss
-// the newest value. Forget a peer only as the last step of retiring it: see [WaitingList.PeerUp].
+// After Forget, [Responses] leaves out the peer's payloads, even though the peer's acks have
+// counted. A quorum read could then miss the newest value. Call Forget only as the last step of
+// retiring a peer: see [WaitingList.PeerUp].
 func (r *Roster[P]) Forget(name P) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -146,15 +153,18 @@ func (r *Roster[P]) maps() *rosterMaps {
 	return r.lazyMaps.Load()
 }
 
-// Responses is [Tally.Responses] with the peers' names and the payloads' type:
+// Responses is like [Tally.Responses], but yields each peer by its name in r, and each payload as a
+// T:
 //
 //	rows := maps.Collect(waitlist.Responses[row](out.Tally, roster))
 //
-// r must be the roster that the quorum's ids came from. It panics if a payload is not a T.
+// The roster r must be the one from which the quorum's ids came. Responses panics if a payload is
+// not a T.
 //
-// It leaves out an ack that has no payload, and a peer that is not in the roster, although both have counted. A quorum
-// read could then miss the newest value. So ack with [WaitingList.AckWith] for the local replica too, and forget a peer
-// only when no request names it.
+// Responses leaves out an ack that has no payload, and an ack from a peer that is not in the
+// roster. Both acks have counted toward the quorum, so a quorum read could miss the newest value.
+// To prevent that, ack with [WaitingList.AckWith] for the local replica too, and forget a peer only
+// when no request names it.
 func Responses[T any, P comparable](t Tally, r *Roster[P]) iter.Seq2[P, T] {
 	return func(yield func(P, T) bool) {
 		for id, payload := range t.Responses() {

@@ -7,9 +7,12 @@ import (
 	"github.com/waitlist-go/waitlist/internal/guard"
 )
 
-// Session is a set of requests that end together, in any number of lists: see [InSession]. Create one for each client
-// connection or term of leadership. A leader calls [Session.End] when it steps down, before it applies or commits
-// another leader's entries.
+// Session is a set of requests that end together. The requests may be in any number of lists.
+// [InSession] puts a request in a session.
+//
+// Create a Session for each client connection, or for each term of leadership if a list outlives
+// the term. A leader calls [Session.End] when it steps down, before it applies or commits another
+// leader's entries.
 //
 // The zero value is ready to use. A Session must not be copied.
 type Session struct {
@@ -47,16 +50,18 @@ type anyBatch interface {
 	finish() int
 }
 
-// End ends every request in the session as [EndSession], in no particular order, and returns how many. Their error
-// matches [ErrSessionEnded] and cause, and the session rejects later requests with it. It wakes the Waits before it
+// End ends every request in the session as [EndSession], in no particular order, and returns the
+// number of requests that it ended. The error of those requests matches [ErrSessionEnded] and
+// cause. Later requests in the session are rejected with that error. End wakes the Waits before it
 // runs any callback.
 //
-// Any goroutine or callback may call End, repeatedly. The first cause stands, and no call returns while a request is
-// still parked in the session.
+// End may be called more than once, from any goroutine or callback. The cause of the first call
+// applies. No call returns while a request is still parked in the session.
 //
-// End does not wait for callbacks on other goroutines. A request that an Ack claimed just before is no longer in the
-// session, and its callback may run after End returns. So before you drop what the callbacks use, wait for them: give
-// each term its own list, close it, and wait for its Done, or count the callbacks with a [sync.WaitGroup].
+// End does not wait for callbacks that run on other goroutines. A request that an Ack has just
+// claimed is no longer in the session, and its callback may run after End returns. Wait for such
+// callbacks before you release anything that they use. Either give each term its own list, close
+// the list and wait for its Done channel, or count the callbacks with a [sync.WaitGroup].
 func (s *Session) End(cause error) (ended int) {
 	end := &sessionEnd{err: caused(ErrSessionEnded, cause)}
 	woken, finished := 0, 0

@@ -10,10 +10,12 @@ type Stats struct {
 	Parked   int // requests parked now
 	Running  int // callbacks that have not returned, including those that an Executor still holds
 	Settling int // entries that have ended and still count responses: see OnSettled
-	Retained int // entries whose requests have all left, and outcomes that are kept after settling: see Retain
+	// Retained counts the entries whose requests have all left, and the outcomes that are kept
+	// after settling: see Retain.
+	Retained int
 
 	Added  uint64 // Adds, Waits and Joins that were not rejected
-	Joined uint64 // those of them that joined an entry or got a retained outcome
+	Joined uint64 // the requests in Added that joined an entry or got a retained outcome
 
 	// One counter for each End.
 	Reached      uint64
@@ -32,8 +34,10 @@ type Stats struct {
 	// Responses that were ignored, by AckResult.
 	AcksDuplicate uint64 // from peers that had responded
 	AcksNotMember uint64 // from peers outside the quorum
-	AcksUnknown   uint64 // for unknown keys. Without OnSettled, the third ack of a majority of three is one
-	AcksBeyond    uint64 // beyond the end of the log
+	// AcksUnknown counts the responses for unknown keys. For example, without OnSettled, the third
+	// ack under a majority of three finds its key gone.
+	AcksUnknown uint64
+	AcksBeyond  uint64 // beyond the end of the log
 
 	Reminded       uint64 // calls of Remind callbacks
 	CallbackPanics uint64 // panics in callbacks, Executor and OnEnd, whether recovered or not
@@ -67,24 +71,29 @@ func (st *Stats) ends() [numEnds - 1]*uint64 {
 
 // Parked is a snapshot of one parked entry.
 type Parked[K comparable] struct {
-	Key      K
-	Since    time.Time // when it was added
-	Deadline time.Time // when it expires; centuries away without a timeout, and for a Wait that its ctx bounds
-	Note     any       // the value of the Note option
-	Tally    Tally     // the responses so far
+	Key   K
+	Since time.Time // when the entry was added
+	// Deadline is when the entry expires. It is centuries away if the entry has no timeout, or if
+	// the ctx of a Wait bounds the entry in place of a timeout.
+	Deadline time.Time
+	Note     any   // the value of the Note option
+	Tally    Tally // the responses so far
 }
 
 // PeerStatus is what a list knows about one peer. See [WaitingList.Peers].
 //
-// A peer is silent if Requests grows and Answers does not. Late responses count, so a peer that always responds last
-// does not look silent.
+// A peer is silent if Requests grows and Answers does not. Answers includes late responses, so a
+// peer that always responds last does not look silent.
 type PeerStatus struct {
 	Peer PeerID
 	Down error // the reason given to PeerDown, or nil
 
-	// Requests counts the entries that have named the peer, in Add, Wait or SetQuorum. Answers counts its acks and nacks,
-	// including late ones. It leaves out those that get AckDuplicate or AckNotMember, and may leave out one that matches
-	// no counted request. Both are 0 without [Options].TrackPeers.
+	// Requests counts the entries whose quorum has named the peer, in Add, Wait or SetQuorum.
+	// Answers counts the peer's acks and nacks, including late ones. Both are 0 without
+	// [Options].TrackPeers.
+	//
+	// Answers leaves out the responses whose result is AckDuplicate or AckNotMember. It may also
+	// leave out a response that matches no counted request.
 	Requests, Answers uint64
 }
 
@@ -92,8 +101,10 @@ type PeerStatus struct {
 type PeerHealth struct {
 	PeerStatus
 
-	// Failures counts the nacks among Answers that are of class 0 or [Inconclusive], even if the entry had ended. Other
-	// classes blame the request. On the list of a fanout group it counts RPCs with such errors, and those that time out.
+	// Failures counts the peer's nacks of class 0 or [Inconclusive] among Answers, even if the
+	// entry had already ended. Nacks of other classes blame the request, not the peer. On the list
+	// of a fanout group, Failures counts the RPCs that fail with such an error, and the RPCs that
+	// time out.
 	Failures  uint64
 	LastError error // of the last failure, however old
 }

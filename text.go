@@ -86,8 +86,8 @@ func parseEnumJSON[E enum](v *E, data []byte) error {
 	return parseEnum(v, text)
 }
 
-// String returns a name such as "timed out", or "never parked" for 0. An undefined value has the form "End(77)", here
-// and for the other enums.
+// String returns a name such as "timed out", or "never parked" for 0. An undefined value has the
+// form "End(77)". The other enums of this package print undefined values in the same form.
 func (e End) String() string { return enumName("End", endNames[:], uint8(e)) }
 
 // MarshalText returns the name.
@@ -123,8 +123,8 @@ func (v *Verdict) UnmarshalText(text []byte) error { return parseEnum(v, string(
 // UnmarshalJSON accepts a name or a number.
 func (v *Verdict) UnmarshalJSON(data []byte) error { return parseEnumJSON(v, data) }
 
-// LogValue returns a group with quorum, acked, missing and, if there are any, refused and decider. Payloads are
-// omitted.
+// LogValue returns a group with the attributes quorum, acked and missing. The group also has
+// refused and decider, if the tally has any. Payloads are omitted.
 func (t Tally) LogValue() slog.Value { return slog.GroupValue(t.attrs()...) }
 
 // LogValue returns a group with the keys of [Parked.MarshalJSON].
@@ -144,8 +144,8 @@ func (p Parked[K]) LogValue() slog.Value {
 	return slog.GroupValue(append(attrs, p.Tally.attrs()...)...)
 }
 
-// LogValue returns a group with key, end, error, since, and those of [Tally.LogValue]. Value is omitted, since it may
-// be secret.
+// LogValue returns a group with the attributes key, end, error and since, and the attributes of
+// [Tally.LogValue]. The outcome's Value is omitted, because it may be secret.
 func (o Outcome[K]) LogValue() slog.Value {
 	attrs := []slog.Attr{
 		slog.String("key", safetext.Of(o.Key)),
@@ -161,13 +161,16 @@ func (o Outcome[K]) LogValue() slog.Value {
 	return slog.GroupValue(attrs...)
 }
 
-// MarshalJSON returns an object with key, since, deadline, note, acked, missing, refused (each a peer and a reason) and
-// quorum. Peers are strings, since JavaScript rounds large numbers. The key, note and reasons are text, cut at 1,024
-// bytes.
+// MarshalJSON returns an object with the fields key, since, deadline, note, acked, missing, refused
+// and quorum. Each element of refused has a peer and a reason. The arrays are never null. The note
+// and the quorum are omitted if the entry has none.
 //
-// Times use [time.RFC3339Nano], and the deadline is "never" if it is a century or more after since. The arrays are
-// never null. The note and the quorum are omitted if there is none. It never fails: a huge or cyclic value is shown by
-// its type, invalid UTF-8 is escaped, and a String method that panics is reported in the text.
+// Peers are encoded as strings, because JavaScript rounds large numbers. The key, the note and the
+// reasons are encoded as text, cut at 1,024 bytes. Times use [time.RFC3339Nano]. The deadline is
+// "never" if it is a century or more after since.
+//
+// MarshalJSON never fails. A huge or cyclic value is shown by its type, invalid UTF-8 is escaped,
+// and a panic in a String method is reported in the text.
 func (p Parked[K]) MarshalJSON() ([]byte, error) {
 	out := struct {
 		Key      string  `json:"key"`
@@ -191,11 +194,15 @@ func (p Parked[K]) MarshalJSON() ([]byte, error) {
 	return json.Marshal(out)
 }
 
-// MarshalJSON encodes the fields by name, including Value. Err is null or its text. An error with JSON of its own is
-// encoded as that, and its text follows as ErrText. A struct that embeds an Outcome inherits this method, so use a
-// named field.
+// MarshalJSON encodes the outcome's fields by name, including Value. Err is encoded as null or as
+// the error's text. If the error has a JSON encoding of its own, Err holds that encoding, and an
+// additional field ErrText holds the text.
 //
-// Key, Value and Since can fail to encode as in [json.Marshal]. Only an outcome without an error can be unmarshaled.
+// Key, Value and Since can fail to encode, as in [json.Marshal]. The result can be unmarshaled only
+// if the outcome has no error.
+//
+// A struct that embeds an Outcome inherits this method, which encodes only the Outcome. Use a named
+// field instead.
 func (o Outcome[K]) MarshalJSON() ([]byte, error) {
 	out := struct {
 		Key     K
@@ -216,7 +223,8 @@ func (o Outcome[K]) MarshalJSON() ([]byte, error) {
 	return encodeJSON(&out)
 }
 
-// MarshalJSON returns, for display only, the keys of [Tally.LogValue] with the peers' ids.
+// MarshalJSON returns an object with the keys of [Tally.LogValue], in which peers are shown by id.
+// The encoding is for display only.
 func (t Tally) MarshalJSON() ([]byte, error) {
 	out := struct {
 		tallyText
@@ -231,7 +239,8 @@ func (t Tally) MarshalJSON() ([]byte, error) {
 	return encodeJSON(out)
 }
 
-// MarshalJSON returns, for display only, an object such as {"quorum": "1 of {1 2}", "members": ["1", "2"]}.
+// MarshalJSON returns an object such as {"quorum": "1 of {1 2}", "members": ["1", "2"]}. The
+// encoding is for display only.
 func (q Quorum) MarshalJSON() ([]byte, error) {
 	return encodeJSON(struct {
 		Quorum  string   `json:"quorum"`
@@ -239,7 +248,8 @@ func (q Quorum) MarshalJSON() ([]byte, error) {
 	}{q.String(), byID.all(slices.Values(q.Members()))})
 }
 
-// MarshalJSON encodes the fields by name. Peer is a string, and Down is null or its text.
+// MarshalJSON encodes the fields by name. Peer is encoded as a string, and Down as null or as the
+// error's text.
 func (p PeerStatus) MarshalJSON() ([]byte, error) {
 	return encodeJSON(struct {
 		Peer              string

@@ -8,19 +8,25 @@ import (
 	"github.com/waitlist-go/waitlist/internal/window"
 )
 
-// WatermarkList parks requests by log index, any number per index, until the high watermark reaches them.
-// [WatermarkList.Advance] moves the watermark directly, and [WatermarkList.Ack] moves it to the commit index of a
-// quorum. The list does not know whose entry is at an index, so a leader parks its proposals in the [Session] of its
-// term.
+// WatermarkList parks requests by log index, until the high watermark reaches their index. Any
+// number of requests may wait for the same index. [WatermarkList.Advance] moves the watermark
+// directly, and [WatermarkList.Ack] moves it to the commit index of a quorum.
 //
-// A list that counts acks must also be told where the log ends, with [WatermarkList.Appended]. docs/logs.md in the
-// repository follows a leader from its start to its step down.
+// The list does not know which leader's entry is at an index, or to which term an ack belongs. A
+// leader should therefore create a new list for each term, and close the list when it steps down.
 //
-// Requests complete in order of index, and then of arrival, even if several goroutines move the watermark. One of them
-// at a time runs the callbacks. After running 256 for other callers, it hands the rest to a temporary goroutine. A
-// callback that blocks delays all later ones. Other ends, such as timeouts, have no order.
+// If the list counts acks, you must also tell it where the log ends, with [WatermarkList.Appended].
+// To stream the log to a follower and count that follower's acks, use RunLog of
+// [github.com/waitlist-go/waitlist/pipeline]. docs/logs.md in the repository follows a leader from
+// the start of its term until it steps down.
 //
-// Create one with [NewWatermarkList], and do not copy it.
+// Requests complete in order of index, and requests at the same index in order of arrival. This
+// holds even if several goroutines move the watermark, because only one of them at a time runs the
+// callbacks. A callback that blocks therefore delays all later callbacks. After a goroutine has run
+// 256 callbacks for other callers, it hands the rest to a temporary goroutine. Requests that end in
+// other ways, such as by a timeout, end in no particular order.
+//
+// Create a WatermarkList with [NewWatermarkList], and do not copy it.
 type WatermarkList[I Integer] struct {
 	engine engine[I]
 
@@ -45,12 +51,16 @@ func (w *WatermarkList[I]) lock() *shard[I] {
 	return s
 }
 
-// Add parks a request until the watermark reaches index or something else ends it, and then calls done exactly once. If
-// the index has been reached, it does so at once, in no order with other callbacks. Otherwise Add runs no callback, so
-// a leader can assign the index, Add and append under one lock.
+// Add parks a request until the watermark reaches index, or until another event such as a timeout
+// ends the request. The list then calls done exactly once with the outcome.
 //
-// Errors are as for [WaitingList.Add], except that a reached index succeeds even if the timeout is not positive. If the
-// entry is already in the log, it may commit even though Add failed.
+// If the watermark has already reached index, done is called immediately, in no particular order
+// relative to other callbacks. Otherwise Add runs no callback. A leader can therefore assign the
+// index, call Add and append to its log under one lock.
+//
+// Add returns the same errors as [WaitingList.Add], except that a request for an index that has
+// been reached succeeds even if its timeout is not positive. If you have already appended the entry
+// to the log, the entry may commit even though Add failed.
 func (w *WatermarkList[I]) Add(index I, done Callback[I], opts ...AddOption) error {
 	l := w.engine.checked()
 	if done == nil {
@@ -71,8 +81,9 @@ func (w *WatermarkList[I]) Add(index I, done Callback[I], opts ...AddOption) err
 	return nil
 }
 
-// Wait blocks until the watermark reaches index, and returns the outcome and its Err. Rejections and ctx work as in
-// [WaitingList.Wait]. Waits are woken before any callback runs.
+// Wait blocks until the watermark reaches index, and returns the outcome and the outcome's Err.
+// Rejections and ctx work as in [WaitingList.Wait]. An operation that ends several requests wakes
+// the Waits before it runs any callback.
 func (w *WatermarkList[I]) Wait(ctx context.Context, index I, opts ...AddOption) (out Outcome[I], err error) {
 	l := w.engine.checked()
 	var r request[I]
@@ -112,9 +123,11 @@ func (w *WatermarkList[I]) enter(r *request[I]) error {
 	return err
 }
 
-// Advance raises the watermark, and returns the number of requests that this ends as [EndReached]. A lower index does
-// nothing. The callbacks run before Advance returns, unless there is an [Options].Executor or another call is already
-// running completions.
+// Advance raises the watermark to the given index, and returns the number of requests that end as
+// [EndReached] as a result. If the index is below the watermark, Advance does nothing.
+//
+// The callbacks run before Advance returns, unless the list has an [Options].Executor or another
+// call is already running the callbacks of completed requests.
 func (w *WatermarkList[I]) Advance(to I) (completed int) {
 	s, p := w.lock(), &w.progress
 	p.mark = max(p.mark, p.distance(to))
@@ -122,15 +135,20 @@ func (w *WatermarkList[I]) Advance(to I) (completed int) {
 	return w.completions.completeAndUnlock(s, p.watermark(), 0)
 }
 
-// Ack records that peer holds everything up to index. If that raises the commit index of the quorum, the watermark
-// follows. The result is the first that applies of [AckNotMember], [AckBeyond], [AckDuplicate], [AckDecided] (the
-// watermark moved) and [AckCounted]. Call [WatermarkList.Appended] first, or a stale ack can commit beyond the log.
+// Ack records that peer holds every entry up to index. If this raises the commit index of the
+// quorum, the watermark rises with it. The result is the first of these that applies:
+// [AckNotMember], [AckBeyond], [AckDuplicate], [AckDecided] (the watermark moved), [AckCounted].
 //
-// Ack never lowers a peer's index, so give a peer that has lost data a new id, and swap the ids in one
-// [WatermarkList.SetQuorum]. Removing the old id first would shrink the quorum, so an entry could commit on too few peers.
+// Call [WatermarkList.Appended] before the first Ack. Otherwise a stale ack can commit an index
+// beyond the end of the log.
 //
-// A swap in one step is only for a member that has lost its data, and so never votes under its old id again. Otherwise an
-// old and a new majority may not overlap: add the new member, and remove the old one after that change has committed.
+// Ack never lowers a peer's index. If a peer has lost data, give the peer a new id, and replace the
+// old id with the new one in a single [WatermarkList.SetQuorum]. Do not remove the old id first:
+// that would shrink the quorum, and an entry could commit on too few peers.
+//
+// Replacing a member in a single step is safe only if the member has lost its data, and so never
+// votes under its old id again. In any other case, an old and a new majority might not overlap. Add
+// the new member first, and remove the old member after that change has committed.
 func (w *WatermarkList[I]) Ack(index I, peer PeerID) AckResult {
 	return w.ackAndUnlock(w.lock(), index, peer)
 }
@@ -156,15 +174,18 @@ func (w *WatermarkList[I]) ackAndUnlock(s *shard[I], index I, peer PeerID) AckRe
 	return result
 }
 
-// SetQuorum sets the quorum under which acks move the watermark, and returns the number of requests that this
-// completes. Members that stay keep their acks. Without a quorum, or under [External], only Advance moves the
-// watermark.
+// SetQuorum makes q the quorum whose acks move the watermark, and returns the number of requests
+// that complete as a result. Members of both the old and the new quorum keep their acks. The list
+// forgets the peers that leave. If the list has no quorum, or the quorum is [External], only
+// Advance moves the watermark.
 //
-// match gives the indexes that new members hold. If one is below the watermark or beyond the end of the log, the error
-// matches [ErrBehind], and nothing has changed. Peers that leave are forgotten, and other peers in match are ignored.
+// The match argument gives the index that each new member holds. Other peers in match are ignored.
+// If the index of a new member is below the watermark or beyond the end of the log, nothing changes
+// and the error matches [ErrBehind].
 //
-// A new member that is not in match may hold nothing yet. In Raft that is safe, since such a member cannot win an
-// election. Where any member may become the leader, as in Kafka's in-sync set, put every new member in match.
+// A new member that is not in match may hold no entries yet. In Raft that is safe, because such a
+// member cannot win an election. If any member may become the leader, as in Kafka's in-sync set,
+// put every new member in match.
 func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed int, err error) {
 	rule, err := q.compiled()
 	s := w.lock()
@@ -182,13 +203,20 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 	return w.completions.completeAndUnlock(s, w.progress.watermark(), 0), nil
 }
 
-// Appended records where the log ends, so that a stale or faulty ack cannot commit entries that do not exist. Call it
-// before the first ack, and again after [WatermarkList.BeginTerm]: until then any ack counts. Then call it after each
-// append, before you send. If you miss one of those calls, acks of the new entries get [AckBeyond], and their requests
-// time out.
+// Appended records that the log ends at index last, so that a stale or faulty ack cannot commit
+// entries that do not exist. The end limits only acks, not Advance or Add.
 //
-// Earlier acks are cut back to the end, which is never below the watermark. Advance and Add are not limited.
-// [WatermarkList.Truncate] lowers the end.
+// Call Appended before the first ack, and again after [WatermarkList.BeginTerm]. Until you do, an
+// ack of any index counts. From then on, call Appended after each append, before you send the new
+// entries. If you miss a call, acks of the new entries get [AckBeyond], and their requests time
+// out.
+//
+// A call with a lower index than the previous call cuts the log back. Calls from different
+// goroutines must therefore be made in order: call Appended under the lock that assigns the
+// indexes.
+//
+// Earlier acks beyond the end are lowered to the end. The end is never below the watermark.
+// [WatermarkList.Truncate] also lowers the end.
 func (w *WatermarkList[I]) Appended(last I) {
 	defer w.lock().mu.Unlock()
 	p := &w.progress
@@ -203,13 +231,16 @@ func (w *WatermarkList[I]) Appended(last I) {
 	w.feeds.appendedLocked()
 }
 
-// BeginTerm forgets all acks and the end of the log. From now on acks move the watermark only to first or beyond,
-// because a new leader counts replicas only for its own entries (Raft, section 5.4.2).
+// BeginTerm starts a term whose first entry has index first. The list forgets all acks, and where
+// the log ends. From then on, acks move the watermark only to first or beyond, because a new leader
+// counts replicas only for its own entries (Raft, section 5.4.2). Advance is not restricted. If
+// BeginTerm is called again, the latest call applies, even if its first is lower.
 //
-// The list cannot tell the acks of different terms apart, so give each term a new list. To keep one instead, check a
-// message's term and call Ack under the same lock as BeginTerm. Callbacks then run under that lock too.
+// The list cannot tell the acks of different terms apart, so create a new list for each term.
 //
-// Advance is not restricted. The last call counts, even with a lower first.
+// If you must keep one list across terms, check the term of a message and call Ack under one lock,
+// and hold the same lock around BeginTerm. Callbacks then run under that lock too. Also park each
+// proposal in the [Session] of its term.
 func (w *WatermarkList[I]) BeginTerm(first I) {
 	defer w.lock().mu.Unlock()
 	if w.progress.bounded {
@@ -219,9 +250,12 @@ func (w *WatermarkList[I]) BeginTerm(first I) {
 	w.heads.Clear()
 }
 
-// Truncate ends every request at from and above as [EndTruncated], forgets the acks for those indexes, and returns how
-// many it ended. Call it when another leader's entries replace that part of the log. If from is not above the
-// watermark, it returns [ErrBelowWatermark]. The outcomes have the tallies from before the cut.
+// Truncate ends every request at index from and above as [EndTruncated], and returns the number of
+// requests that it ended. The list also forgets the acks for those indexes, although the outcomes
+// have the tallies from before the truncation. Call Truncate when another leader's entries replace
+// that part of the log.
+//
+// If from is at or below the watermark, Truncate returns [ErrBelowWatermark].
 func (w *WatermarkList[I]) Truncate(from I, cause error) (ended int, err error) {
 	cause = caused(ErrTruncated, cause)
 	s, p := w.lock(), &w.progress
@@ -242,8 +276,11 @@ func (w *WatermarkList[I]) Truncate(from I, cause error) (ended int, err error) 
 	return b.finish(), nil
 }
 
-// FailAll ends every parked request as [EndFailed] with err, and returns how many. The callbacks of requests that have
-// already been reached may still run after it returns: see [Session.End].
+// FailAll ends every parked request as [EndFailed] with err, and returns the number of requests
+// that it ended.
+//
+// The callbacks of requests that the watermark has already reached may still run after FailAll
+// returns. To wait for them, see [Session.End].
 func (w *WatermarkList[I]) FailAll(err error) (ended int) {
 	return w.engine.checked().endAll(EndFailed, asCause(err))
 }
@@ -254,7 +291,8 @@ func (w *WatermarkList[I]) Watermark() I {
 	return w.progress.watermark()
 }
 
-// Match returns the index up to which peer is known to hold everything, in this term.
+// Match returns the index up to which peer is known to hold every entry in this term, and reports
+// whether such an index is known.
 func (w *WatermarkList[I]) Match(peer PeerID) (I, bool) {
 	defer w.lock().mu.Unlock()
 	if i := w.progress.member(peer); i >= 0 {
@@ -263,7 +301,7 @@ func (w *WatermarkList[I]) Match(peer PeerID) (I, bool) {
 	return 0, false
 }
 
-// Quorum returns the quorum in force, or the zero Quorum.
+// Quorum returns the current quorum, or the zero Quorum if none has been set.
 func (w *WatermarkList[I]) Quorum() Quorum {
 	defer w.lock().mu.Unlock()
 	return Quorum{rule: w.progress.rule}
