@@ -50,14 +50,16 @@ func (p *progress[I]) member(peer PeerID) int {
 	return p.rule.Index(uint64(peer))
 }
 
-// watermarkTallyLocked fills in a zero Tally for an index. Without a quorum it stays zero, which programs compare with.
+// watermarkTallyLocked fills in a zero Tally for an index. If the list has no quorum, the Tally
+// stays zero, because programs compare it with the zero Tally.
 func (s *shard[I]) watermarkTallyLocked(t *Tally, index I, v verdict) {
 	if t.rule, t.acked, t.details, t.lagging = s.engine.holders(index); t.rule != nil {
 		t.names, t.end, t.decider = s.engine.names, v.end, v.decider
 	}
 }
 
-// holders returns the members that are known to hold an index, as fields of a Tally. A whole one is slow to return.
+// holders returns the members that are known to hold an index. It returns separate fields of a
+// Tally, because returning a whole Tally is slow.
 func (p *progress[I]) holders(index I) (rule *threshold.Rule, acked uint64, wide *details, lagging bool) {
 	var word [1]uint64
 	set := word[:]
@@ -164,14 +166,16 @@ func (p *progress[I]) recount() {
 	p.marks = threshold.NewMarks(p.rule, held)
 }
 
-// completions keeps the callbacks of what the watermark reaches in order. One goroutine at a time is the drainer; the
-// others append to its backlog. It is guarded by the shard's lock, and test/spec/drain.pml models it.
+// completions runs the callbacks of the requests that the watermark reaches, in order. One
+// goroutine at a time, the drainer, runs the callbacks. Other goroutines append their calls to the
+// backlog. completions is guarded by the shard's lock, and test/spec/drain.pml models it.
 type completions[I Integer] struct {
 	draining bool // true if backlog is not empty
 	backlog  fifo.Queue[queuedCall[I]]
 }
 
-// queuedCall is a call that has left its batch, with the time of that batch once it is known.
+// queuedCall is a call that has moved from its batch to the backlog. Once the batch has read the
+// clock, now holds that reading and timed is true.
 type queuedCall[K comparable] struct {
 	call  call[K]
 	now   int64
@@ -206,7 +210,8 @@ func (c *completions[I]) completeAndUnlock(s *shard[I], watermark I, by decider)
 	return b.claimed
 }
 
-// enqueueAndUnlock leaves the calls of a batch to the drainer, and wakes its Waits.
+// enqueueAndUnlock moves the calls of a batch to the drainer's backlog, and wakes the batch's
+// Waits.
 func (c *completions[I]) enqueueAndUnlock(s *shard[I], b *batch[I]) {
 	for ; b.next(); b.stage = noCall {
 		c.backlog.Push(&s.engine.pools.backlogs).call = b.call

@@ -9,7 +9,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/guard"
 )
 
-// result is how one request ended. With the error and the value of its batch it makes an Outcome.
+// result is how one request ended. An Outcome consists of a result, and the error and the value of
+// the result's batch.
 type result[K comparable] struct {
 	key   K
 	since int64
@@ -17,12 +18,15 @@ type result[K comparable] struct {
 	end   End
 }
 
-// call is user code that was claimed under a shard's lock, and must run exactly once without it.
+// call is a call of user code that was claimed under a shard's lock. The call must run exactly
+// once, after that lock is released.
 type call[K comparable] struct {
 	result[K]
-	shard      *shard[K]   // counts the call until it has returned
-	done       Callback[K] // nil for a Wait, and for a settledCall
-	settlement *settlement // waits for this call, or is what a settledCall calls
+	shard *shard[K]   // counts the call until it has returned
+	done  Callback[K] // nil for a Wait, and for a settledCall
+	// In a settledCall, settlement is the OnSettled callback to run. In any other call, it is the
+	// OnSettled callback that waits for this call to return, if there is one.
+	settlement *settlement
 	kind       callKind
 }
 
@@ -45,12 +49,16 @@ const (
 	toCount
 )
 
-// batch collects what one operation claims under locks, and delivers it afterwards. Everything is claimed before the
-// first callback runs, so a callback cannot change what the operation ends.
+// batch collects the requests and calls that one operation claims under locks, and delivers them
+// after the locks are released. Everything is claimed before the first callback runs, so a callback
+// cannot change which requests the operation ends.
 //
-// Delivery runs under [guard.Finish]. Each step is marked as taken before it enters user code, so that after a panic or
-// an exit run resumes with the next one. Each exit keeps about 2 KB of stack until the operation returns, so hundreds of
-// thousands in one overflow it. So does a very long chain of callbacks that each end the next entry.
+// Delivery runs under [guard.Finish]. Each step is marked as taken before it enters user code. If
+// that code panics or exits its goroutine, run therefore resumes with the next step.
+//
+// Each exit keeps about 2 KB of stack until the operation returns, so hundreds of thousands of
+// exits in one operation overflow the stack. A very long chain of callbacks, each of which ends the
+// next entry, also overflows it.
 type batch[K comparable] struct {
 	engine *engine[K]
 	err    error // Outcome.Err, unless the entry has lost its quorum
@@ -58,10 +66,10 @@ type batch[K comparable] struct {
 
 	claimed   int           // requests ended
 	now       int64         // when they were claimed, if anything needs to know
-	needsTime bool          // now is still to be read
+	needsTime bool          // the clock has yet to be read into now
 	stage     stage         // of call
 	drained   int32         // closed shards that have become empty
-	due       int64         // for which to arm the timer; 0: nothing, since it follows a positive duration
+	due       int64         // when the timer must fire, or 0; a real due time is positive
 	retained  *retention[K] // outcomes whose retention starts now
 	waits     *wait[K]      // the last in a ring of Waits to wake
 
@@ -107,7 +115,8 @@ func (b *batch[K]) next() bool {
 	return b.stage != noCall
 }
 
-// dismiss disposes of a waiter whose request has ended: a Wait is queued for waking, and any other is recycled.
+// dismiss disposes of a waiter whose request has ended. A Wait is queued to be woken. Any other
+// waiter is recycled, unless it is pinned.
 func (b *batch[K]) dismiss(w *waiter[K], res *result[K]) {
 	if wait := w.wait; wait != nil {
 		if wait.err, wait.value = b.err, b.value; res != &wait.result {
@@ -151,7 +160,8 @@ func (b *batch[K]) usesClock() bool {
 	return b.needsTime || b.retained != nil || b.drained > 0 || b.due != 0
 }
 
-// wake takes the steps that no callback may delay. The only user code in them is the clock.
+// wake takes the steps that must not wait for a callback: it starts retentions, reports drained
+// shards, arms the timer and wakes the Waits. The only user code that wake runs is the clock.
 func (b *batch[K]) wake() {
 	l := b.engine
 	if b.needsTime {
@@ -239,7 +249,8 @@ func (b *batch[K]) invokeSettled() {
 	f(tally)
 }
 
-// countReturned completes the current call. If an OnSettled callback was waiting only for that, it comes next.
+// countReturned records that the current call has returned. If an OnSettled callback was waiting
+// only for that call, the OnSettled callback becomes the current call.
 func (b *batch[K]) countReturned() {
 	c, s := &b.call, b.call.shard
 	b.stage = noCall
@@ -252,7 +263,8 @@ func (b *batch[K]) countReturned() {
 	}
 }
 
-// caught decides what becomes of a panic in run, or of an exit if value is nil. See [guard.Finish].
+// caught is called after a panic in run, or with a nil value after an exit. It reports whether the
+// panic has been handled, and so does not propagate. See [guard.Finish].
 func (b *batch[K]) caught(value any) (handled bool) {
 	l, h := b.engine, b.handoff
 	b.handoff = nil
@@ -263,7 +275,8 @@ func (b *batch[K]) caught(value any) (handled bool) {
 		return false
 	case h == nil && b.stage < toInvoke: // from the clock
 		return false
-	case runByExecutor && h.propagated.Load(): // from a callback inside the executor, and counted there
+	// The panic is from a callback that ran inside the executor, and was counted there.
+	case runByExecutor && h.propagated.Load():
 		return false
 	case value == nil:
 		return false
@@ -311,7 +324,8 @@ func (l *engine[K]) stamp(t *Tally, now int64) {
 	}
 }
 
-// take makes the call the current one of b, unless it has been taken.
+// take makes the call of h the current call of b. It reports false if the call has already been
+// taken.
 func (h *handoff[K]) take(b *batch[K]) bool {
 	if h.taken.Swap(true) {
 		return false

@@ -14,7 +14,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/timer"
 )
 
-// engine is what both lists share: everything but how an entry is found and what decides it.
+// engine is the part that both kinds of list share. A list adds only how an entry is found, and
+// what decides the entry.
 //
 // Every operation that can end a request has the same shape:
 //
@@ -25,7 +26,8 @@ import (
 //	unlock the shard
 //	b.finish()                          wakes Waits and runs callbacks
 //
-// The shard's lock decides who ends a request, so it ends exactly once. User code runs only after the unlock.
+// The shard's lock decides which operation ends a request, so the request ends exactly once. User
+// code runs only after the unlock.
 //
 // Lock order: the timer, closing.mu, Session.claim or an outbox, then a shard, then a session, the queues or the links. Only
 // rejectNew locks two shards, and nothing locks two sessions.
@@ -36,8 +38,8 @@ type engine[K comparable] struct {
 	pools  *pools[K]
 	names  *peerNames // nil without Options.PeerName
 
-	// down is read under a shard's lock. So a verdict either sees a change, or is over by the time PeerDown or PeerUp
-	// has locked that shard.
+	// down is read under a shard's lock. A verdict therefore either sees a change to down, or is
+	// complete by the time PeerDown or PeerUp has locked that shard.
 	down atomic.Pointer[peermap.Down]
 
 	timer   timer.Timer
@@ -138,7 +140,8 @@ func (l *engine[K]) eachShard(visit func(*shard[K])) {
 	}
 }
 
-// reserve takes one unit of capacity. It never overshoots, since that would reject others while there is room.
+// reserve takes one unit of capacity, and reports false if none is left. It never raises inUse
+// above the limit, even briefly, because that could reject other requests while there is room.
 func (l *engine[K]) reserve() bool {
 	for l.opts.Capacity > 0 {
 		n := l.inUse.Load()
@@ -158,7 +161,7 @@ func (l *engine[K]) unreserve(n int) {
 	}
 }
 
-// reject counts a call that parked nothing.
+// reject counts a rejected request, and returns err.
 func (l *engine[K]) reject(err error) error {
 	l.rejected.Add(1)
 	return err

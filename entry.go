@@ -41,7 +41,8 @@ const (
 	retained               // ended and settled; the outcome is kept for retries
 )
 
-// extra is the part of an entry that only options and responses with content need. It is recycled.
+// extra is the part of an entry that is needed only for options, nacks and payloads. Extras are
+// recycled.
 type extra[K comparable] struct {
 	ref      store.Ref // of the entry
 	state    state
@@ -66,14 +67,16 @@ type extra[K comparable] struct {
 	retention *retention[K] // set when an entry with Retain succeeds
 }
 
-// settlement is a pending OnSettled callback. It outlives its entry, because it also waits for the entry's callbacks.
+// settlement is a pending OnSettled callback. A settlement can outlive its entry, because the
+// OnSettled callback also waits for the entry's other callbacks to return.
 type settlement struct {
 	f       func(Tally)
 	pending atomic.Int32 // calls that have not returned; settling subtracts 1 more
 	tally   Tally        // set when the entry settles, like f
 }
 
-// release counts the return of a call, or the settling of the entry. It reports whether that was the last, and f is due.
+// release records that a call has returned, or that the entry has settled. It reports whether that
+// was the last such event, in which case f must now be called.
 func (st *settlement) release() bool { return st.pending.Add(-1) < 0 }
 
 // request is an Add, Wait or Join on its way into a shard. It lives on the caller's stack.
@@ -88,9 +91,9 @@ type request[K comparable] struct {
 	deadline int64
 
 	// Set by the shard.
-	created bool     // it has a new entry
+	created bool     // the request has created a new entry
 	id      store.ID // of that entry
-	due     int64    // for which the caller arms the timer
+	due     int64    // the time for which the caller must arm the timer
 }
 
 func (e *entry[K]) state() state {
@@ -103,7 +106,8 @@ func (e *entry[K]) state() state {
 // parked reports whether there is an entry that has not ended.
 func (e *entry[K]) parked() bool { return e != nil && e.state() < settling }
 
-// hasOutcome reports whether there is an entry that has ended and serves retries.
+// hasOutcome reports whether there is an entry that has ended, and whose outcome is retained for
+// retries.
 func (e *entry[K]) hasOutcome() bool { return e != nil && e.extra != nil && e.extra.retention != nil }
 
 // moved updates the references to an entry.
@@ -140,7 +144,8 @@ func (s *shard[K]) extraLocked(ref store.Ref, e *entry[K]) *extra[K] {
 	return e.extra
 }
 
-// settlementLocked returns the settlement of an entry with OnSettled, which has none until a request ends.
+// settlementLocked returns the settlement of an entry with OnSettled, and creates the settlement on
+// first use.
 func (s *shard[K]) settlementLocked(x *extra[K]) *settlement {
 	if x.settlement == nil {
 		x.settlement = s.engine.pools.settlements.get()
@@ -155,7 +160,8 @@ func (s *shard[K]) setStateLocked(x *extra[K], to state) {
 	x.state = to
 }
 
-// prepare does what a request needs before the shard is locked.
+// prepare parses the options of a request, reads the clock, and gets a waiter if the request needs
+// one. It runs before the shard is locked.
 func (l *engine[K]) prepare(r *request[K], opts []AddOption, allowed optionKind) error {
 	if r.timeout = l.opts.Timeout; len(opts) > 0 {
 		if err := r.parse(opts, allowed); err != nil {
@@ -318,7 +324,8 @@ func (s *shard[K]) endLocked(b *batch[K], ref store.Ref, v verdict) {
 	}
 }
 
-// endWaiterLocked ends the request of one waiter. v is about its entry, which may stay parked.
+// endWaiterLocked ends the request of one waiter. v is the verdict on the waiter's entry, which may
+// stay parked.
 func (s *shard[K]) endWaiterLocked(b *batch[K], w *waiter[K], end End, v verdict) {
 	key, e := s.entries.At(w.ref)
 	res := s.claimLocked(b, end, w.done, w, e.extra)
@@ -328,8 +335,8 @@ func (s *shard[K]) endWaiterLocked(b *batch[K], w *waiter[K], end End, v verdict
 	b.dismiss(w, res)
 }
 
-// claimLocked counts the end of one request and adds its call to b. It returns the result for the caller to fill in, in
-// place. w and x may be nil.
+// claimLocked counts the end of one request, and adds the request's call to b. It returns a pointer
+// to the request's result, which the caller fills in. w and x may be nil.
 func (s *shard[K]) claimLocked(b *batch[K], end End, done Callback[K], w *waiter[K], x *extra[K]) *result[K] {
 	s.countEndsLocked(b, end, 1)
 	if done == nil && s.engine.opts.OnEnd == nil { // a Wait, with nothing to call
@@ -378,7 +385,8 @@ func (s *shard[K]) lingerLocked(b *batch[K], ref store.Ref, e *entry[K], v verdi
 	}
 }
 
-// settleLocked stops counting the responses to a settling entry.
+// settleLocked settles an entry: it makes the tally final for the OnSettled callback, and then
+// removes or retains the entry.
 func (s *shard[K]) settleLocked(b *batch[K], ref store.Ref, down *peermap.Down) {
 	key, e := s.entries.At(ref)
 	x := e.extra

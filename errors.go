@@ -111,7 +111,7 @@ var (
 // prefix begins the text of every error of this package, once.
 const prefix = "waitlist: "
 
-// bare is the text of an error that becomes part of another one.
+// bare returns the text of err without the prefix, for use inside the text of another error.
 func bare(err error) string { return strings.TrimPrefix(safetext.Sprint(err), prefix) }
 
 type timeoutError struct{}
@@ -127,12 +127,13 @@ func orNoReason(err error) error {
 	return err
 }
 
-// asCause makes an error fit to end requests that were parked: it is not nil, and does not match ErrNotParked. It runs
-// user code.
+// asCause prepares err for ending requests that were parked. It replaces nil by ErrNoReason, and
+// wraps a rejection so that it does not match ErrNotParked. It runs user code.
 func asCause(err error) error { return mask.Hide(orNoReason(err), ErrNotParked) }
 
-// relaysRejection reports whether err is a rejection that is the cause of ctx, and so is about another request. net/http,
-// for one, returns the cause of its context. It runs user code.
+// relaysRejection reports whether err is both a rejection and the cause of ctx. Such an error is
+// about another request, and send has only passed it on. For example, net/http returns the cause of
+// its context. relaysRejection runs user code.
 func relaysRejection(ctx context.Context, err error) bool {
 	return guard.Is(err, ErrNotParked) && guard.Is(err, context.Cause(ctx))
 }
@@ -164,16 +165,16 @@ type causedError struct{ kind, cause error }
 func (e *causedError) Error() string   { return safetext.Sprint(e.kind) + ": " + bare(e.cause) }
 func (e *causedError) Unwrap() []error { return []error{e.kind, e.cause} }
 
-// caused runs user code.
+// caused returns an error that matches both kind and cause. It runs user code.
 func caused(kind, cause error) error { return &causedError{kind, asCause(cause)} }
 
-// optionError says which option a call cannot have, and why.
+// optionError says which option of a call is invalid, and why.
 type optionError struct{ option, why string }
 
 func (e optionError) Error() string { return ErrInvalidOption.Error() + ": " + e.option + ": " + e.why }
 func (e optionError) Unwrap() error { return ErrInvalidOption }
 
-// behindError names the peer that joins and does not hold what is committed.
+// behindError names a new member of a quorum that does not hold the committed entries.
 type behindError struct {
 	peer  PeerID
 	names *peerNames
@@ -198,8 +199,8 @@ func (e *overloadError) Error() string {
 
 func (e *overloadError) Unwrap() error { return ErrFull }
 
-// peersError adds to an error which peers have failed, and which have not responded. It does not hold the tally, so
-// keeping it keeps no payloads.
+// peersError wraps an error with the peers that have failed and the peers that have not responded.
+// It does not refer to the tally, so a caller that keeps the error does not keep the payloads.
 type peersError struct {
 	kind     error
 	names    *peerNames
@@ -228,7 +229,7 @@ func (e *peersError) Error() string {
 
 func (e *peersError) Unwrap() error { return e.kind }
 
-// peersTimeout keeps the method that os.IsTimeout looks for.
+// peersTimeout is a peersError with the Timeout method that os.IsTimeout looks for.
 type peersTimeout struct{ peersError }
 
 func (*peersTimeout) Timeout() bool { return true }
@@ -246,8 +247,8 @@ func (t *Tally) errOr(end End, err error) error {
 	return t.explain(end, err)
 }
 
-// explain is errOr for a request that has failed. With names, it adds the peers to the error of a deadline, be that the
-// entry's or that of a Wait's ctx.
+// explain is errOr for a request that has failed. If the list has a PeerName, explain adds the
+// peers to the error of a deadline. That deadline may be the entry's, or that of a Wait's ctx.
 func (t *Tally) explain(end End, err error) error {
 	switch d := t.details; {
 	case d != nil && d.failure != nil && d.failure.err != nil:
@@ -259,7 +260,7 @@ func (t *Tally) explain(end End, err error) error {
 	return err
 }
 
-// contextError matches a finished context's error and its cause.
+// contextError returns an error that matches both the error and the cause of a ctx that has ended.
 func contextError(ctx context.Context) error {
 	err, cause := orNoReason(ctx.Err()), context.Cause(ctx)
 	if cause == nil || guard.Is(err, cause) {

@@ -11,15 +11,17 @@ import (
 // sweepQuantum is how many entries a sweep looks at before it lets others lock the shard.
 const sweepQuantum = 256
 
-// expectLocked makes sweeps look at the shard from a time on. The caller arms the timer after unlocking.
+// expectLocked makes sure that a sweep at time due or later visits the shard. The caller must arm
+// the timer after unlocking.
 func (s *shard[K]) expectLocked(due int64) {
 	if due < s.soonest.Load() {
 		s.soonest.Store(due)
 	}
 }
 
-// deadlineLocked returns when the current state of an entry ends. An entry without an extra stores only one time: its
-// deadline or, if a ctx stands in for that, the earliest backstop.
+// deadlineLocked returns when the current state of an entry ends. An entry without an extra stores
+// only one time. That time is the entry's deadline, unless a ctx serves as the deadline, in which
+// case it is the earliest backstop.
 func (s *shard[K]) deadlineLocked(ref store.Ref, e *entry[K]) int64 {
 	switch {
 	case e.extra != nil:
@@ -30,7 +32,8 @@ func (s *shard[K]) deadlineLocked(ref store.Ref, e *entry[K]) int64 {
 	return s.entries.Due(ref)
 }
 
-// expectBackstopLocked makes the entry of w due no later than its backstop. It returns the time for which to arm the timer.
+// expectBackstopLocked makes the entry of w due no later than the backstop of w. It returns the
+// time for which to arm the timer.
 func (s *shard[K]) expectBackstopLocked(w *waiter[K]) (due int64) {
 	if w.backstop == timer.Never {
 		return timer.Never
@@ -90,7 +93,7 @@ func (l *engine[K]) sweepNow() (expired int) {
 	return b.finish()
 }
 
-// sweep claims everything that is due, and returns when the next entry is.
+// sweep claims everything that is due, and returns the time at which the next entry is due.
 func (l *engine[K]) sweep(b *batch[K], now int64) (next int64) {
 	next = timer.Never
 	for _, s := range l.shards {
@@ -118,8 +121,9 @@ func (s *shard[K]) sweep(b *batch[K], now int64) int64 {
 	}
 }
 
-// detached holds entries that have expired in bulk. Their calls are built one by one as they are made.
-// Queuing them all first would double the list's memory in the middle of an outage.
+// detached holds entries that have expired in bulk. The call for each entry is built only when it
+// is about to run. Queuing all the calls first would double the list's memory in the middle of an
+// outage.
 type detached[K comparable] struct {
 	shard   *shard[K]
 	entries store.Detached[K, entry[K]]
@@ -127,8 +131,8 @@ type detached[K comparable] struct {
 	next    *detached[K]
 }
 
-// detachLocked is endLocked for a mass expiry. It takes the entries that nothing else refers to, if they are a large part
-// of the shard.
+// detachLocked does the work of endLocked for a mass expiry. It detaches the expired entries that
+// have no extra and no waiters, provided that they are a large part of the shard.
 func (s *shard[K]) detachLocked(b *batch[K], now int64) {
 	entries := s.entries.Detach(now, func(e *entry[K]) bool { return e.extra == nil && e.waiters == nil }, (*entry[K]).moved)
 	if entries.Len == 0 {
@@ -171,7 +175,7 @@ func (s *shard[K]) expireLocked(b *batch[K], ref store.Ref, now int64) {
 	}
 }
 
-// expireWaitersLocked ends the Waits whose backstop has come.
+// expireWaitersLocked ends the Waits whose backstop has passed.
 func (s *shard[K]) expireWaitersLocked(b *batch[K], ref store.Ref, e *entry[K], now int64) {
 	x := s.extraLocked(ref, e)
 	x.backstop = timer.Never

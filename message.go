@@ -10,9 +10,10 @@ import (
 
 // message is the value of an entry's Message option. It is guarded by the shard's lock.
 //
-// A message is numbered and queued under that lock. So whoever knows a number and then locks each shard finds every
-// message up to it, unless its entry is gone. A shard chains its messages by number, so that finding the recent ones does
-// not visit the others.
+// A message is numbered and queued under that lock. A goroutine that reads a number and then locks
+// each shard therefore finds every message up to that number, except those whose entries are gone.
+// Each shard links its messages in order of number, so that a search for recent messages does not
+// visit the older ones.
 type message[K comparable] struct {
 	sendq.Message
 	seq          sendq.Seq // 0 if the entry has no message
@@ -30,7 +31,8 @@ func (s *shard[K]) postLocked(x *extra[K], m sendq.Message, members []uint64) {
 	s.newestMessage = x
 }
 
-// dropMessageLocked takes the message, if there is one, from an entry. Queues that have it keep it.
+// dropMessageLocked removes an entry's message, if it has one. The message stays in the queues that
+// already hold it.
 func (s *shard[K]) dropMessageLocked(x *extra[K]) {
 	m := &x.message
 	if m.seq == 0 {
@@ -65,8 +67,9 @@ type keyedMessage[K comparable] struct {
 	seq   sendq.Seq
 }
 
-// outstanding returns the messages that a peer has not responded to, in order. It leaves out all that are added meanwhile,
-// since it could find a later one and miss an earlier.
+// outstanding returns the messages that a peer has not responded to, in order. It leaves out the
+// messages that are added while it visits the shards, because it could find a later one of those
+// and miss an earlier one.
 func (l *engine[K]) outstanding(peer PeerID) (found []keyedMessage[K]) {
 	all := sendq.Gap{Last: l.queues.Last()}
 	var ofShard []keyedMessage[K]
@@ -76,13 +79,15 @@ func (l *engine[K]) outstanding(peer PeerID) (found []keyedMessage[K]) {
 				ofShard = append(ofShard, keyedMessage[K]{key, x.message.Value, x.message.seq})
 			}
 		})
-		found, ofShard = append(found, ofShard...), ofShard[:0] // not under the lock: it may copy all
+		// Append outside the lock, because growing found may copy all of it.
+		found, ofShard = append(found, ofShard...), ofShard[:0]
 	}
 	slices.SortFunc(found, func(a, b keyedMessage[K]) int { return cmp.Compare(a.seq, b.seq) })
 	return found
 }
 
-// messageRef finds a message again without keeping it in memory.
+// messageRef identifies a message, so that it can be loaded later. A messageRef does not keep the
+// message in memory.
 type messageRef struct {
 	seq   sendq.Seq
 	shard int

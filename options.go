@@ -218,7 +218,8 @@ const (
 	joinOption
 	messageOption
 
-	entryOptions = noteOption | messageOption | settledOption | remindOption | retainOption // stored in an extra
+	// entryOptions are the options that are stored in an extra.
+	entryOptions = noteOption | messageOption | settledOption | remindOption | retainOption
 
 	// The options that each call takes.
 	forJoin      = sessionOption

@@ -80,7 +80,8 @@ func (l *WaitingList[K]) newTracker() *window.Tracker {
 
 func (l *WaitingList[K]) peerTracker() *window.Tracker { return l.tracker }
 
-// dateIndexes implements seam.Due. A log that nobody watches has no dates, and its acks read no clock.
+// dateIndexes implements seam.Due. It makes the list record when the log reaches each index. Until
+// dateIndexes is called, the list records no such times, and its acks do not read the clock.
 func (w *WatermarkList[I]) dateIndexes() (due func() any) {
 	s := w.lock()
 	w.heads = cmp.Or(w.heads, new(window.Heads))
@@ -96,8 +97,9 @@ func (w *WatermarkList[I]) dateIndexes() (due func() any) {
 	}
 }
 
-// date dates the head of the log, which is the watermark or the highest match of these members. Until one of them has
-// a match, nothing is due. No lock may be held.
+// date records the current time for the head of the log. The head is the watermark or the highest
+// match of these members, whichever is higher. If none of the members has a match, date records
+// nothing, so no index becomes due. No lock may be held.
 func (w *WatermarkList[I]) date(members ...PeerID) {
 	now, p := w.now(), &w.progress
 	defer w.lock().mu.Unlock()

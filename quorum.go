@@ -32,7 +32,7 @@ type PeerID uint64
 type Quorum struct {
 	// A threshold tree: each leaf is a peer, and each node needs some number or weight of its children. That covers
 	// weighted voting (Gifford 1979), joint consensus (Ongaro 2014) and hierarchical quorums (Kumar 1991).
-	_    [0]func()       // two equal rules may be built apart, so == does not compile
+	_    [0]func()       // forbids ==, since equal quorums may have different pointers
 	rule *threshold.Rule // nil: the rule is invalid, or plan builds it at the first use
 	plan *plan           // nil if there is a rule; both are nil in the zero value
 }
@@ -162,7 +162,7 @@ func (q Quorum) Verdict(acked, refused []PeerID) Verdict {
 	return Undecided
 }
 
-// enter adds those of the peers that are members to set.
+// enter adds to set each of the peers that is a member of r.
 func enter(r *threshold.Rule, set []uint64, peers []PeerID) {
 	for _, p := range peers {
 		if i := r.Index(uint64(p)); i >= 0 {
@@ -196,12 +196,12 @@ func (q Quorum) CommittedIndex(match func(PeerID) uint64) uint64 {
 // {4})". The line is at most about a megabyte long.
 func (q Quorum) String() string { return q.tree().String() }
 
-// plan is a rule that is built when it is first used. A rule that is only a part of others is never built
-// itself, so deep nesting costs no more than the members.
+// plan is a rule that is built when it is first used. A rule that is only used as a part of other
+// rules is never built, so the cost of a deeply nested quorum depends only on its members.
 type plan struct {
 	tree *threshold.Tree // valid or not
 	once sync.Once
-	rule *threshold.Rule // written by once, which a valid tree passes
+	rule *threshold.Rule // set through once, if the tree is valid
 }
 
 func planned(t *threshold.Tree) Quorum { return Quorum{plan: &plan{tree: t}} }

@@ -179,7 +179,8 @@ func Responses[T any, P comparable](t Tally, r *Roster[P]) iter.Seq2[P, T] {
 	}
 }
 
-// peerNames is Options.PeerName behind a pointer, which keeps a Tally comparable. Nil prints ids.
+// peerNames holds Options.PeerName. A Tally refers to it by pointer, because a func field would
+// make Tally incomparable. A nil *peerNames prints ids.
 type peerNames struct{ user func(PeerID) string }
 
 var byID *peerNames

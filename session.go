@@ -16,7 +16,7 @@ import (
 //
 // The zero value is ready to use. A Session must not be copied.
 type Session struct {
-	claim sync.Once // of all requests, by the first End
+	claim sync.Once // the first End claims all requests
 
 	mu    sync.Mutex
 	first *membership // a doubly linked list
@@ -77,12 +77,14 @@ func (s *Session) End(cause error) (ended int) {
 	return ended
 }
 
-// claimAll closes the session and claims its requests. The only user code in it is a list's clock.
+// claimAll closes the session and claims its requests. The only user code that claimAll runs is a
+// list's clock.
 //
-// Shards are locked before sessions, so the session is unlocked between take and endSession. If the request ends in
-// between, its waiter is pinned and endSession does nothing. test/spec/session.pml models this.
+// Shards are locked before sessions, so the session must be unlocked between take and endSession.
+// If the request ends in that interval, its waiter is pinned, and endSession does nothing.
+// test/spec/session.pml models this.
 func (s *Session) claimAll(end *sessionEnd) {
-	err := end.err // on its own, or the session would keep the batches alive
+	err := end.err // a copy, so that the session does not keep the batches alive
 	s.mu.Lock()
 	s.ended.Store(&err)
 	s.mu.Unlock()
@@ -143,7 +145,8 @@ func (m *membership) rejection() error {
 	return nil
 }
 
-// enter puts a request into its sessions. It stops, and reports false, at one that has ended.
+// enter puts a request into its sessions. If one of the sessions has ended, enter stops there and
+// reports false.
 func (m *membership) enter(who member) bool {
 	for ; m != nil; m = m.also {
 		s := m.session

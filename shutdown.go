@@ -8,14 +8,17 @@ import (
 	"sync/atomic"
 )
 
-// closing tracks a shutdown. First all shards reject new requests. The list is drained when all of them are empty, and
-// done when also every call has returned and nobody holds it. test/spec/closing.pml models it.
+// closing tracks a shutdown, which has three stages. First, all shards reject new requests. The
+// list is drained once all shards are empty. The list is done once, in addition, every call has
+// returned and every hold has been released. test/spec/closing.pml models the stages.
 type closing struct {
 	undrained atomic.Int32 // shards that are open or not empty
 	holds     atomic.Int64 // see hold; negative once the list is done
 
-	mu            sync.Mutex
-	idleShards    int // this many shards were found idle after the list was drained, so they still are
+	mu sync.Mutex
+	// idleShards is the number of shards that were found idle after the list was drained. Those
+	// shards stay idle, so checkDone does not visit them again.
+	idleShards    int
 	drained, done latch
 }
 
@@ -102,7 +105,8 @@ func (l *engine[K]) shardsDrained(n int32) {
 	l.timer.Stop()
 }
 
-// hold keeps Done open until release is called. It reports false, and needs no release, if the list is done.
+// hold keeps Done open until release is called. If the list is already done, hold reports false,
+// and the caller need not call release.
 func (l *engine[K]) hold() bool { return l.closing.holds.Add(1) > 0 }
 
 func (l *engine[K]) release() {
@@ -110,7 +114,8 @@ func (l *engine[K]) release() {
 	l.checkDone()
 }
 
-// checkDone closes Done if nothing is left. It is called after each step that may have been the last.
+// checkDone closes Done if the shutdown is complete. It is called after each step that may have
+// been the last one.
 func (l *engine[K]) checkDone() {
 	c := &l.closing
 	if c.undrained.Load() > 0 {

@@ -77,7 +77,8 @@ func (l *engine[K]) all(yield func(Parked[K]) bool) {
 	}
 }
 
-// oldest collects candidates, and drops the younger half whenever it has twice as many as needed.
+// oldest returns the n oldest entries. It collects candidates from each shard, and keeps only the
+// oldest n whenever it has at least twice as many.
 func (l *engine[K]) oldest(n int) []Parked[K] {
 	if n <= 0 {
 		return nil
@@ -99,7 +100,8 @@ func (l *engine[K]) oldest(n int) []Parked[K] {
 	return found
 }
 
-// appendOldest appends the n oldest entries of those parked before limit, and takes snapshots of no others.
+// appendOldest appends snapshots of the shard's n oldest entries among those parked before limit.
+// It takes no snapshot of any other entry.
 func (s *shard[K]) appendOldest(found []Parked[K], n int, limit int64) []Parked[K] {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -10,7 +10,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/timer"
 )
 
-// waiter is a request that has joined an entry, or can leave it early: a Wait, or a request in a session. It is recycled.
+// waiter is a request that has joined an entry, or that can leave its entry early. A Wait and a
+// request in a session can leave early. Waiters are recycled.
 type waiter[K comparable] struct {
 	// Immutable once the request is parked.
 	shard    *shard[K]
@@ -18,10 +19,10 @@ type waiter[K comparable] struct {
 	done     Callback[K] // nil for a Wait
 	wait     *wait[K]    // nil for a callback
 	sessions membership
-	ctxBound bool // its ctx stands in for the entry's deadline
+	ctxBound bool // the deadline of the Wait's ctx replaces that of the entry
 
 	// Guarded by the shard's lock.
-	extended   bool       // Extend has given the entry a deadline all the same
+	extended   bool       // Extend has given the entry a deadline despite ctxBound
 	backstop   int64      // when a Wait times out because its ctx should have ended; else Never
 	pinned     bool       // a running Session.End points here, so this waiter must not be recycled
 	ref        store.Ref  // of the entry
@@ -55,10 +56,10 @@ func (e *entry[K]) unlink(w *waiter[K]) {
 
 func (w *waiter[K]) leaveSessions() { w.pinned = !w.sessions.leave() }
 
-// boundsEntry reports whether the ctx of w, which may be nil, is the deadline of its entry.
+// boundsEntry reports whether the ctx of w serves as the deadline of its entry. w may be nil.
 func (w *waiter[K]) boundsEntry() bool { return w != nil && w.ctxBound && !w.extended }
 
-// leave ends one request with the error of b, unless it has ended already.
+// leave ends the request of w with the error of b, unless the request has already ended.
 func (w *waiter[K]) leave(b *batch[K], end End) {
 	s := w.shard
 	var now int64
@@ -88,7 +89,8 @@ func (s *shard[K]) leave(b *batch[K], w *waiter[K], end End, now int64) {
 	}
 }
 
-// leaveLocked ends one parked request, and its entry if nothing else keeps that.
+// leaveLocked ends one parked request. It also ends the entry, unless the entry has other requests
+// or Retain.
 func (s *shard[K]) leaveLocked(b *batch[K], w *waiter[K], end End, now int64) {
 	e := s.entries.Value(w.ref)
 	switch {
@@ -106,8 +108,9 @@ func (s *shard[K]) leaveLocked(b *batch[K], w *waiter[K], end End, now int64) {
 	s.endWaiterLocked(b, w, end, s.verdictLocked(0))
 }
 
-// wait is a request whose caller blocks. Whoever claims it writes result under the shard's lock, and calls wake after
-// unlocking. The caller recycles it only after that. test/spec/wait.pml models the handshake.
+// wait is a request whose caller blocks. The goroutine that claims the request writes result under
+// the shard's lock, and calls wake after unlocking. The caller recycles the wait only after wake
+// has been called. test/spec/wait.pml models this handshake.
 type wait[K comparable] struct {
 	waiter[K]
 	result     result[K]
@@ -117,8 +120,9 @@ type wait[K comparable] struct {
 	state      atomic.Uint32
 	signal     chan struct{} // made when first needed, with room for the one signal
 
-	// The runtime ends a process that uses a channel of a testing/synctest bubble outside that bubble. So a Wait that
-	// may be in one does not share its channel through the pool.
+	// private is set if the Wait may be running in a testing/synctest bubble. Its channel is then
+	// not shared through the pool, because the runtime ends a process that uses a bubble's channel
+	// outside that bubble.
 	private bool
 }
 
@@ -135,7 +139,8 @@ func (w *wait[K]) wake() {
 	}
 }
 
-// block waits until w is woken or done is closed. In the second case it returns false, and the signal is still to come.
+// block waits until w is woken or done is closed. If done is closed first, block returns false, and
+// the caller must still receive the signal.
 func (w *wait[K]) block(done <-chan struct{}) bool {
 	if w.state.Load() == woken {
 		return true
@@ -179,13 +184,14 @@ func (l *engine[K]) prepareWait(ctx context.Context, r *request[K], opts []AddOp
 	return nil
 }
 
-// backstop returns when to end a Wait whose ctx has that much time left. A ctx can report a deadline and never end.
+// backstop returns the time at which the list ends a Wait whose ctx has the duration left until its
+// deadline. The backstop is needed because a ctx can report a deadline and yet never end.
 func (l *engine[K]) backstop(now int64, left time.Duration) int64 {
 	return timer.Add(timer.Add(now, left), l.opts.Timeout+min(left, 0))
 }
 
-// await sends, and blocks until the request has ended or ctx has. If the clock, send or ctx panics or exits, the request
-// ends while the stack unwinds.
+// await calls send, and blocks until the request or ctx has ended. If the clock, send or ctx panics
+// or exits the goroutine, await ends the request while the stack unwinds.
 func (l *engine[K]) await(ctx context.Context, r *request[K], send func() error) {
 	w, end := r.waiter.wait, EndSendFailed
 	var frame guard.Frame
@@ -213,8 +219,9 @@ func (l *engine[K]) await(ctx context.Context, r *request[K], send func() error)
 	frame.Returned = true
 }
 
-// watch returns ctx.Done. A ctx without one certainly needs its backstop, so that is then also counted from the system's
-// time, in case the list's clock runs behind.
+// watch returns ctx.Done(). If that is nil, ctx will never end, and the Wait depends on its
+// backstop. watch then also computes the backstop from the system's time, in case the list's clock
+// runs behind, and keeps the earlier one.
 func (w *wait[K]) watch(ctx context.Context) <-chan struct{} {
 	done := ctx.Done()
 	if s := w.shard; done == nil && w.backstop != timer.Never && s != nil {
@@ -239,8 +246,8 @@ func (e *entry[K]) eachWaiter(yield func(*waiter[K]) bool) {
 	}
 }
 
-// abort ends a Wait, unless something else has. A failed send ends the entry for all its requests, even if this one has
-// left, since no response will come.
+// abort ends a Wait, unless the Wait has already ended. After a failed send no response will come,
+// so abort then ends the entry for all of its requests, even if this Wait has left the entry.
 func (l *engine[K]) abort(r *request[K], end End, err error) {
 	s := r.waiter.shard
 	if s == nil { // completed on arrival

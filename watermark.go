@@ -34,7 +34,7 @@ type WatermarkList[I Integer] struct {
 	progress    progress[I]
 	completions completions[I]
 	heads       *window.Heads // nil until the debug page or an adapter watches the list
-	feeds       *feeds[I]     // nil until then, or until package pipeline uses the list
+	feeds       *feeds[I]     // like heads, but also set when package pipeline uses the list
 }
 
 // NewWatermarkList returns an empty list whose watermark is start. It panics if an option is negative.
