@@ -34,11 +34,12 @@ type healthView struct {
 	trafficView
 }
 
-// unhealthyView is a peer in one state, in the list where it is furthest behind.
+// unhealthyView is a peer in one unhealthy state. If the peer has that state in several lists, the
+// view shows the list where the peer is furthest behind.
 type unhealthyView struct {
 	healthView
 	List  string `json:"list"`
-	Lists int    `json:"lists"` // in how many it has that state
+	Lists int    `json:"lists"` // the number of lists in which the peer has that state
 }
 
 // riskView is a log that a lagging member has left without redundancy.
@@ -111,7 +112,8 @@ func (u unhealthyView) Elsewhere() string {
 	return " and " + plural(u.Lists-1, "other list")
 }
 
-// OtherError is the last error of a peer that has failed recently, unless Detail has it.
+// OtherError returns the last error of a peer that has failed recently, for appending to Detail. It
+// returns "" if Detail already has that error.
 func (v healthView) OtherError() string {
 	if v.ErrorRate == nil || *v.ErrorRate == 0 || v.State == health.Failing.String() {
 		return ""

@@ -19,7 +19,8 @@ import (
 //go:embed page.css
 var styleFile string
 
-// style has the line endings that a browser hashes for contentPolicy, whatever the checkout has.
+// style is the style sheet with LF line endings, even if the checkout has CRLF. A browser hashes
+// that form when it checks contentPolicy.
 var style = strings.ReplaceAll(styleFile, "\r\n", "\n")
 
 //go:embed page.html
@@ -46,7 +47,7 @@ var contentPolicy = func() string {
 		"'; img-src data:; form-action 'self'; base-uri 'none'; frame-ancestors 'self'"
 }()
 
-// Sizes and Refreshes are the choices of the form, the current one among them.
+// Sizes and Refreshes return the choices that the form offers, including the current value.
 func (q query) Sizes() []int     { return sortedSet(20, 50, 200, maxOldest, q.N) }
 func (q query) Refreshes() []int { return sortedSet(0, 2, 5, 30, q.Refresh) }
 
@@ -71,7 +72,7 @@ func (l listView) Rows() int {
 	return 24
 }
 
-// Clock is when the page was made, for people.
+// Clock returns the time at which the page was made, formatted for people.
 func (v *view) Clock() string {
 	return strings.Replace(v.Time[:len(time.DateTime)], "T", " ", 1) + " UTC"
 }
@@ -84,7 +85,7 @@ func (l listView) Settles() string {
 	return "Settling: " + plural(l.Stats.Settling, "request") + " ended before all peers had responded."
 }
 
-// Headline says in words what is stuck, since when, and who has not answered.
+// Headline says in words what is stuck, since when, and which peers have not responded.
 func (l listView) Headline() string {
 	switch {
 	case l.LookedAt == 0 && l.Closed:
@@ -106,7 +107,7 @@ func (l listView) Headline() string {
 	return said
 }
 
-// blame names the peers that are missing most often, and the one that refused most.
+// blame names the peers that are missing most often, and the peer that has nacked most often.
 func (l listView) blame() (said string) {
 	if len(l.Peers) == 0 {
 		return ""
@@ -131,7 +132,7 @@ func (l listView) blame() (said string) {
 	return said
 }
 
-// called is what a sentence calls a peer.
+// called returns the name of a peer for use in a sentence.
 func (p peer) called() string {
 	if p.Name == "" {
 		return "Peer " + p.Label()
@@ -139,13 +140,14 @@ func (p peer) called() string {
 	return p.Label()
 }
 
-// few returns the first of many: fifty members do not fit a line.
+// few returns the first elements of the slice all, up to most, so that a long list of members fits
+// on a line.
 func few(all any, most int) any {
 	v := reflect.ValueOf(all)
 	return v.Slice(0, min(v.Len(), most)).Interface()
 }
 
-// Window says over which time the rates are taken, "" if there are none.
+// Window returns the interval over which the rates are measured, or "" if there are no rates.
 func (l listView) Window() string {
 	if l.Over == 0 {
 		return ""
@@ -181,7 +183,7 @@ func (e endView) Kind() string {
 	return "other"
 }
 
-// Of writes a number out of the requests shown.
+// Of formats n as a part of the requests shown, such as "3 of 50 requests".
 func (p peerView) Of(n int) string {
 	return fmt.Sprintf("%s of %s", grouped(n), plural(p.shown, "request"))
 }
@@ -196,7 +198,7 @@ func (e entryView) Waited() string { return duration(e.age) }
 // Expires reports whether a request has a deadline.
 func (e entryView) Expires() bool { return e.timeout > 0 }
 
-// Spent is which part of its timeout a request has used up, from 0 to 1.
+// Spent returns the fraction of its timeout that a request has used up, from 0 to 1.
 func (e entryView) Spent() float64 { return share(e.age, e.timeout) }
 
 // Left says how long a request has before its deadline.

@@ -9,7 +9,7 @@ import (
 	"strconv"
 )
 
-// page serves a fixed set of lists. Once it has started, only their history changes.
+// page serves a fixed set of lists. After start, only the history of the lists changes.
 type page struct {
 	sources     []*source
 	settings    []Setting // for all sources
@@ -23,8 +23,8 @@ func (p *page) start() {
 	}
 }
 
-// ServeHTTP writes the page. Nothing is sent before all of it has been made, so an error
-// has a status of its own.
+// ServeHTTP writes the page. It renders the whole page before it sends anything, so that a
+// rendering error can still set the status code.
 func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header := w.Header()
 	header.Set("Cache-Control", "no-store")
@@ -62,7 +62,7 @@ func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header.Set("Content-Length", strconv.Itoa(body.Len()))
 	w.WriteHeader(http.StatusOK)
 	if r.Method == http.MethodGet {
-		_, _ = w.Write(body.Bytes()) // the reader has gone: there is nobody to tell
+		_, _ = w.Write(body.Bytes()) // an error means that the client has gone
 	}
 }
 

@@ -17,13 +17,14 @@ const (
 	briefRows = 3  // rows in each table of a list, if there are several pages
 )
 
-// paged reports whether that many lists are ranked, filtered and paged. Scripts that read a
-// Handler's JSON rely on getting every list, in order.
+// paged reports whether the output for this query and number of lists is ranked, filtered and
+// paged. A Handler's JSON is not paged by default, because scripts rely on getting every list, in
+// order.
 func (p *page) paged(q query, lists int) bool {
 	return p.alwaysPaged || q.Page > 0 || lists > pageSize && q.Format != formatJSON
 }
 
-// worstFirst orders lists. Equals keep their order.
+// worstFirst orders lists by severity. Lists of equal severity keep their order.
 func worstFirst(a, b *reading) int {
 	return cmp.Or(health.WorstFirst(a.severity, b.severity), a.position-b.position)
 }
@@ -38,7 +39,7 @@ func (v *view) selectPage(lists []*reading) []*reading {
 	return first(lists[(v.Page-1)*pageSize:], pageSize)
 }
 
-// Turn returns a link to the page that many pages on, or "" if there is none.
+// Turn returns a link to the page whose number is v.Page + pages, or "" if there is no such page.
 func (v *view) Turn(pages int) string {
 	if to := v.Page + pages; to >= 1 && to <= v.Pages {
 		return v.Query.With("page", strconv.Itoa(to))
@@ -46,8 +47,8 @@ func (v *view) Turn(pages int) string {
 	return ""
 }
 
-// within returns the query for the requests of one list of paged output: a text that the
-// list's name satisfies does not filter them.
+// within returns the query that filters the requests of one list in paged output. If the list's
+// name matches the text filter, that filter is not applied to the list's requests.
 func (q query) within(r *reading) query {
 	if q.Text != "" && contains(r.name, q.Text) {
 		q.Text = ""

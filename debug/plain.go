@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// writeText writes a view for a terminal. What users of the lists made is written by
-// visible: a key cannot move the cursor.
+// writeText writes a view for a terminal. All text that comes from users of the lists is escaped by
+// visible, so that a key cannot move the cursor.
 func writeText(w io.Writer, v *view) {
 	v.summary.writeText(w)
 	if len(v.Lists) == 0 {
@@ -143,8 +143,8 @@ func (l listView) oldestTable() *table {
 	return t
 }
 
-// table is text in columns. A head that begins with < is that of a column of numbers,
-// which stand at the right.
+// table is text in columns. A heading that begins with < marks a column of numbers, which is
+// right-aligned.
 type table struct {
 	head []string
 	rows [][]string
@@ -154,7 +154,7 @@ type table struct {
 // push everything else off the screen. The last column is written whole.
 const maxCell = 48
 
-// write writes a table that has rows, after an empty line.
+// write writes an empty line and then the table. It writes nothing if the table has no rows.
 func (t *table) write(w io.Writer) {
 	if len(t.rows) == 0 {
 		return

@@ -39,10 +39,12 @@ type query struct {
 	Refresh int
 	Page    int // 0: not given
 
-	asked url.Values // the known parameters in canonical form, for links; without page, which a new filter resets
+	// asked has the known parameters in canonical form, for building links. It omits page, because
+	// a new filter resets the page.
+	asked url.Values
 }
 
-// parseQuery reads the query of a request. Its errors are for the reader.
+// parseQuery parses the query of a request. Its errors are shown to the client.
 func parseQuery(r *http.Request) (query, error) {
 	values, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
@@ -77,8 +79,8 @@ func parseQuery(r *http.Request) (query, error) {
 	return q, nil
 }
 
-// number reads a whole number; missing and empty, as an empty field of the form sends
-// it, mean the default.
+// number parses the named parameter as an integer from least to most. If the parameter is missing
+// or empty, number returns otherwise. A form sends an empty value for a blank field.
 func number(values url.Values, name string, otherwise, least, most int) (int, error) {
 	given := values.Get(name)
 	if given == "" {
@@ -137,7 +139,8 @@ func negotiate(h http.Header) format {
 	}
 	for part := range strings.SplitSeq(strings.Join(h.Values("Accept"), ","), ",") {
 		media, params, _ := mime.ParseMediaType(part)
-		if q, _ := strconv.ParseFloat(cmp.Or(params["q"], "1"), 64); formatOfMedia[media] != "" && q > quality { // of equals the first
+		// Among media types of equal quality, the first one wins.
+		if q, _ := strconv.ParseFloat(cmp.Or(params["q"], "1"), 64); formatOfMedia[media] != "" && q > quality {
 			best, quality = formatOfMedia[media], q
 		}
 	}

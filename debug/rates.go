@@ -7,14 +7,15 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// Rates compare with the load nearest to window ago, which is at least spacing ago.
-// Loads are kept only if they are spacing apart.
+// A rate compares the current load of the page with an earlier load. That is the load whose age is
+// nearest to window, among those that are at least spacing old. A load is kept only if it comes at
+// least spacing after the previous one that was kept.
 const (
 	window  = 10 * time.Second
 	spacing = time.Second
 )
 
-// load is what the counters of a list said at one moment.
+// load is the counters of a list at one load of the page.
 type load struct {
 	at    time.Time
 	stats waitlist.Stats
@@ -30,8 +31,8 @@ type loads struct {
 	earlier []load
 }
 
-// take records the counters and returns them with the earlier load to compare them with.
-// The zero load says that there is none yet.
+// take records stats as the load now, and returns it with the earlier load to compare it with.
+// before is the zero load if there is no such load yet.
 func (l *loads) take(stats waitlist.Stats) (now, before load) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 type source struct {
 	name      string
 	defaults  settings
-	overrides []Setting // of the page's settings; the last wins
+	overrides []Setting // these override the page's settings; the last one wins
 	stats     func() waitlist.Stats
 	oldest    func(n int) (count int, entry func(i int) waitlist.Parked[any])
 	done      func() <-chan struct{}
@@ -78,7 +78,8 @@ func (o *listOption[K]) apply(p *page) {
 	p.sources = append(p.sources, s)
 }
 
-// oldest converts requests one at a time, to spare a search of all lists a copy of each.
+// oldest returns the number of oldest requests, up to n, and a function that converts one of them.
+// Converting on demand saves a search of all lists from copying every request.
 func (o *listOption[K]) oldest(n int) (int, func(int) waitlist.Parked[any]) {
 	oldest := o.list.Oldest(n)
 	return len(oldest), func(i int) waitlist.Parked[any] {
@@ -125,7 +126,7 @@ func (s *source) read(shared []Setting) *reading {
 	return r
 }
 
-// peer returns a peer with its name. If the name function panics, it has none.
+// peer returns a peer with its name. If the name function panics, the peer has no name.
 func (s settings) peer(id waitlist.PeerID) (p peer) {
 	p.ID = id
 	if s.peerName != nil {

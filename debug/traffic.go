@@ -9,7 +9,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/safetext"
 )
 
-// trafficView is how the requests to a peer came out.
+// trafficView is the results of the requests to a peer.
 type trafficView struct {
 	Failures  uint64   `json:"failures,omitempty"`
 	ErrorRate *float64 `json:"error_rate,omitempty"` // nil without recent results

@@ -48,7 +48,7 @@ func grouped[N int | uint64](n N) string {
 	return digits
 }
 
-// rate writes how many per second with three digits or so.
+// rate formats a rate per second, with about three significant digits.
 func rate(r float64) string {
 	switch {
 	case r == 0:

@@ -50,9 +50,10 @@ type listView struct {
 
 // endView is how many requests ended in one way, or were rejected.
 type endView struct {
-	End         string  `json:"end"`
-	Rate        float64 `json:"per_second"`
-	RecentShare float64 `json:"recent_share"` // of the calls since the load that the rate compares with
+	End  string  `json:"end"`
+	Rate float64 `json:"per_second"`
+	// RecentShare is the share among the calls since the earlier load that Rate is based on.
+	RecentShare float64 `json:"recent_share"`
 	Total       uint64  `json:"total"`
 	Share       float64 `json:"share"` // of all calls that ended or were rejected
 
@@ -64,7 +65,7 @@ type peerView struct {
 	peer
 	Missing int    `json:"missing"`
 	Refused int    `json:"refused"`
-	Asked   int    `json:"member_of"` // how many of the requests need its answer
+	Asked   int    `json:"member_of"` // how many of the requests have it as a member
 	Match   string `json:"match,omitempty"`
 
 	shown int // how many requests there are
@@ -97,7 +98,7 @@ type entryView struct {
 	age, timeout time.Duration // timeout 0: it never expires
 }
 
-// view takes what the page shows.
+// view reads the lists, and returns what the page shows for q.
 func (p *page) view(q query) *view {
 	v := &view{Time: stamp(time.Now()), N: q.N, Page: 1, Pages: 1, Lists: []listView{}, Query: q}
 	sources := p.sources
@@ -251,7 +252,8 @@ func (s *source) countPeers(entries []entryView) []peerView {
 	return all
 }
 
-// countEnds compares the counters of two loads. What has never occurred is left out.
+// countEnds fills in the ends and their rates, by comparing the counters of two loads. An end that
+// has never occurred is left out.
 func (l *listView) countEnds(now, before load) {
 	if !before.at.IsZero() {
 		l.Over = now.at.Sub(before.at).Seconds()
@@ -288,5 +290,5 @@ func (l listView) Results() []endView {
 	return append(slices.Clip(l.Ends), *l.Rejected)
 }
 
-// stamp writes a time for machines. Unlike time.Time's own, it never fails.
+// stamp formats a time for machines. Unlike time.Time.MarshalJSON, it never fails.
 func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }

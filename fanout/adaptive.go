@@ -9,9 +9,9 @@ import (
 	"github.com/waitlist-go/waitlist/internal/adaptive"
 )
 
-// This file connects a Call or Gather to package adaptive, which has the rules.
+// This file connects a Call or Gather to package adaptive, which makes the decisions.
 
-// hedges is what the hedged calls of a group share.
+// hedges is the state that the hedged calls of a group share.
 type hedges struct {
 	sent, won, denied atomic.Uint64
 
@@ -19,7 +19,8 @@ type hedges struct {
 	pacer adaptive.Pacer
 }
 
-// rank sets the delay of an adaptive call, and moves the peers that it avoids to the end of its order.
+// rank sets the hedge delay of an adaptive call, and moves the peers to avoid to the end of the
+// call's order.
 func (f *flight[P, T]) rank() {
 	h, group := f.hedging, &f.group.hedges
 	group.mu.Lock()
@@ -40,11 +41,12 @@ func (f *flight[P, T]) reorder(trial bool) {
 	f.hedging.planner.rankQuorums(trial)
 }
 
-// addProbes notes in each peer's record how the call treats it, and adds the spares that have been idle too long to called.
+// addProbes records in each peer's record whether the call starts with that peer. If a spare is due
+// for a probe, addProbes adds the spare to called.
 func (f *flight[P, T]) addProbes(called set) {
 	spares := len(f.hedging.order) - called.len()
 	var now time.Time
-	if f.group.trackPeers { // which cannot judge a peer that is hardly called
+	if f.group.trackPeers { // TrackPeers cannot judge a peer that is rarely called
 		now = f.group.clock.Now()
 	}
 	f.eachLearned(func(c *adaptive.Candidate, learned *adaptive.Peer) {
@@ -55,7 +57,9 @@ func (f *flight[P, T]) addProbes(called set) {
 	})
 }
 
-// admitLocked returns the peers that an adaptive call may hedge to now, given the results of planHedgeLocked.
+// admitLocked returns the peers that an adaptive call may hedge to now. picks and spares are the
+// results of planHedgeLocked. A hedge is admitted if the budget pays for it, as a rescue, or as a
+// last resort; see package adaptive.
 func (f *flight[P, T]) admitLocked(picks, spares set, now time.Duration) (admitted set) {
 	solvent, noRescue, overdue := make(set, len(picks)), slices.Clone(picks), true
 	f.eachUnheard(func(p *peer[P, T], learned *adaptive.Peer) {
@@ -70,7 +74,7 @@ func (f *flight[P, T]) admitLocked(picks, spares set, now time.Duration) (admitt
 		}
 	})
 	refused, paid := make(set, len(picks)), solvent.len() == len(f.hedging.order)
-	if spares == nil { // each pick decides for itself
+	if spares == nil { // a Gather, whose picks are admitted one by one
 		refused, paid = noRescue.remove(solvent), slices.Clone(picks).keep(solvent).len() > 0
 	} else if !paid && noRescue.len() > 0 {
 		refused = spares
@@ -96,8 +100,11 @@ func (f *flight[P, T]) admitLocked(picks, spares set, now time.Duration) (admitt
 	return admitted
 }
 
-// learnLocked takes in the end of an adaptive call, which was served if it or any of its items succeeded. RPCs that are
-// still running count now, since without CancelUnused those to a hung peer would not return before the Timeout.
+// learnLocked records the end of an adaptive call. served reports whether the call, or any of its
+// items, succeeded.
+//
+// RPCs that are still running are recorded now, and not when they return. Without CancelUnused, an
+// RPC to a hung peer would not return before the Timeout.
 func (f *flight[P, T]) learnLocked(served bool) {
 	h, group, now := f.hedging, &f.group.hedges, f.lastReturn
 	if f.decider == 0 {
@@ -113,7 +120,7 @@ func (f *flight[P, T]) learnLocked(served bool) {
 	})
 }
 
-// eachLearned visits each peer that the call may use, under the lock of its record.
+// eachLearned visits each peer that the call may use, while holding the lock of the peer's record.
 func (f *flight[P, T]) eachLearned(visit func(*adaptive.Candidate, *adaptive.Peer)) {
 	for i, c := range f.hedging.order {
 		r := f.peers[c.Peer].record
@@ -123,13 +130,14 @@ func (f *flight[P, T]) eachLearned(visit func(*adaptive.Candidate, *adaptive.Pee
 	}
 }
 
-// blameLocked holds the RPCs that the call has not heard against their peers. That includes those that have returned
-// since the verdict, as an RPC does that shares the call's deadline.
+// blameLocked calls blame for each RPC whose response the call has not counted. That includes an
+// RPC that returned after the verdict, which happens when the RPC shares the call's deadline.
 func (f *flight[P, T]) blameLocked(now time.Duration, blame func(*adaptive.Peer, adaptive.RPC)) {
 	f.eachUnheard(func(p *peer[P, T], learned *adaptive.Peer) { blame(learned, f.describe(p, now-p.calledAt)) })
 }
 
-// eachUnheard visits each RPC that the call has not heard, under the lock of its peer's record.
+// eachUnheard visits each RPC whose response the call has not counted, while holding the lock of
+// the peer's record.
 func (f *flight[P, T]) eachUnheard(visit func(*peer[P, T], *adaptive.Peer)) {
 	for p := range f.all {
 		if p.unheard() {
@@ -140,15 +148,17 @@ func (f *flight[P, T]) eachUnheard(visit func(*peer[P, T], *adaptive.Peer)) {
 	}
 }
 
-// learn takes in an RPC that has returned. One of a Gather has failed if all its items have. learnLocked covers those that
-// are overdue or canceled.
+// learn records the result of an RPC that has returned. An RPC of a Gather counts as failed if all
+// its items have failed. learn ignores RPCs that were overdue or canceled, because learnLocked
+// records those.
 func (f *flight[P, T]) learn(p *peer[P, T], o *observation) {
 	r, rpc := p.record, f.describe(p, o.took)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
 	case o.overdue || o.finding == noEvidence:
-	case o.items > 0 && o.itemOutages == o.items && p.attempt != AttemptFirst && !p.probe: // they may fail everywhere
+	case o.items > 0 && o.itemOutages == o.items && p.attempt != AttemptFirst && !p.probe:
+		// A hedge or replacement carries items that may fail on every peer. Do not blame this one.
 	case o.finding == faulty || o.items > 0 && o.itemOutages == o.items:
 		r.learned.Failed(rpc)
 	case o.failure != nil || o.items > 0 && o.itemOutages+o.itemBlames == o.items:

@@ -2,19 +2,23 @@ package fanout
 
 import "slices"
 
-// agreement sorts values into factions of equal ones. Successes take turns from comparing to being counted, so Equal
-// never reads a value that a successful call has returned. Failures and deadlines do not wait for a turn.
+// agreement sorts the values of a call into factions, which are groups of equal values.
+//
+// Successful RPCs take turns. An RPC holds the turn from before its value is compared until its
+// vote has been counted. As a result, Equal never reads a value that a successful call has already
+// returned. Failures and deadlines do not wait for a turn.
 type agreement[T any] struct {
 	equal   func(a, b T) bool
 	turn    chan struct{}
-	values  []T // one of each faction
-	faction int // of the value whose turn it is
+	values  []T // one value from each faction
+	faction int // the faction of the value whose turn it is
 }
 
 func (a *agreement[T]) takeTurn() { a.turn <- struct{}{} }
 func (a *agreement[T]) endTurn()  { <-a.turn }
 
-// forget frees the values of a call that has ended, unless it is someone's turn. That RPC calls it again.
+// forget frees the values of a call that has ended. If an RPC holds the turn, forget does nothing,
+// and that RPC calls forget again when it finishes.
 func (a *agreement[T]) forget() {
 	select {
 	case a.turn <- struct{}{}:

@@ -14,8 +14,10 @@ type ballot struct {
 	failures []threshold.Failure // in order of arrival; none under Answered
 	excused  set                 // the members that will never respond, and have not failed
 	factions []set               // with Equal: votes, split by value
-	winners  set                 // votes, or the first faction to meet the quorum; nil until it is met
-	leaders  []int               // the largest factions, at most maxLeaders
+	// winners is nil until the quorum is met. It is then votes or, with Equal, the first faction
+	// that met the quorum.
+	winners set
+	leaders []int // the largest factions, at most maxLeaders
 }
 
 // testHookVisit, if set, is called by the steps that visit all members of a ballot, so that tests can bound the work.
@@ -27,18 +29,21 @@ func visit(members int) {
 	}
 }
 
-// reset starts a ballot without factions or excuses anew, and keeps its memory.
+// reset prepares the ballot for reuse with rule, and keeps its memory. The ballot must have no
+// factions and no excused members.
 func (b *ballot) reset(rule *threshold.Rule) {
 	b.rule, b.failures, b.votes = rule, b.failures[:0], zeros(b.votes, rule.Words())
 }
 
-// newSet returns an empty set. Up to 256 members, the compiler keeps one that does not escape on the stack.
+// newSet returns an empty set of members. If the set does not escape and has at most 256 members,
+// the compiler keeps it on the stack.
 func (b *ballot) newSet() set { return make(set, b.rule.Words()) }
 
 // noFaction is the faction of every vote in a call without Equal.
 const noFaction = -1
 
-// vote counts a member toward the quorum, and reports whether its vote, and those equal to it, meet that.
+// vote counts the vote of a member, and reports whether the quorum is met. With Equal, only the
+// votes of the member's faction count toward the quorum.
 func (b *ballot) vote(member int32, faction int) (met bool) {
 	b.votes.put(member)
 	votes := b.votes
@@ -56,10 +61,12 @@ func (b *ballot) vote(member int32, faction int) (met bool) {
 	return met
 }
 
-// maxLeaders bounds the factions for which a hedged call looks for spares, since each search visits all peers.
+// maxLeaders bounds the number of factions for which a hedged call looks for spares, because each
+// search visits all peers.
 const maxLeaders = 4
 
-// promote makes a faction that has grown a leader, if there is room or it has outgrown one.
+// promote is called when a faction has grown. It adds the faction to the leaders if there is room.
+// Otherwise the faction replaces the smallest leader, if it is now larger than that leader.
 func (b *ballot) promote(faction int) {
 	if slices.Contains(b.leaders, faction) {
 		return
@@ -88,7 +95,7 @@ func (b *ballot) excuse(member int32) {
 	b.excused.put(member)
 }
 
-// lost reports whether a ballot whose quorum is not met has nothing left to wait for, and why.
+// lost reports whether the quorum is lost, and why. Call it only while the quorum is not met.
 func (b *ballot) lost() (threshold.Loss, bool) {
 	return b.rule.Judge(b.newSet().add(b.votes).add(b.excused), b.failures)
 }
@@ -107,7 +114,8 @@ func (b *ballot) errorOf(loss threshold.Loss, preferOutage bool) *Error {
 	return err
 }
 
-// viable fills members with those that can contribute to the quorum despite these failures, and returns it.
+// viable returns the members that can still contribute to the quorum despite these failures. It
+// stores the result in members.
 func (b *ballot) viable(members set, failures []threshold.Failure) set {
 	b.rule.Voters(members)
 	for _, f := range failures {
@@ -117,7 +125,8 @@ func (b *ballot) viable(members set, failures []threshold.Failure) set {
 	return members
 }
 
-// doomed returns the members that could contribute but for these failures: those that failed, and the rest of their zones.
+// doomed returns the members that can no longer contribute to the quorum because of these failures.
+// They are the members that failed, and the other members of each zone that has failed.
 func (b *ballot) doomed(failures []threshold.Failure) set {
 	if len(failures) == 0 {
 		return nil
@@ -125,8 +134,11 @@ func (b *ballot) doomed(failures []threshold.Failure) set {
 	return b.viable(b.newSet(), nil).remove(b.viable(b.newSet(), failures))
 }
 
-// unused returns the members whose RPCs may be canceled after a failure of this class. Those that may still settle which
-// error to report are left out: the rest of a zone with mixed failures, and all once the quorum is out of reach.
+// unused returns the members whose RPCs may be canceled after a failure of this class.
+//
+// It leaves out the members whose responses may still decide which error to report. That applies to
+// the rest of a zone whose failures are of mixed classes. It applies to all members once the quorum
+// is unreachable.
 func (b *ballot) unused(class int8) set {
 	if !b.rule.Met(b.viable(b.newSet(), b.failures), nil) {
 		return nil

@@ -208,7 +208,8 @@ func Call[P comparable, T any](ctx context.Context, g *Group[P], peers []P,
 		return nil, c.settleUnsent(err)
 	}
 	err := c.wait()
-	if c.linger.begun && c.agreement != nil { // Equal may still be reading a value that the caller is about to get
+	// Equal may still be reading a value that the caller is about to get. Wait for it to return.
+	if c.linger.begun && c.agreement != nil {
 		c.agreement.takeTurn()
 		c.agreement.endTurn()
 	}
@@ -231,7 +232,8 @@ type call[P comparable, T any] struct {
 
 const usualReplicas = 3
 
-// newCall returns a call to n peers, in one allocation for the usual replication factor.
+// newCall returns a call to n peers. For the usual replication factor, it makes only one
+// allocation.
 func newCall[P comparable, T any](n int) *call[P, T] {
 	if n != usualReplicas {
 		return &call[P, T]{flight: flight[P, T]{peers: make([]peer[P, T], n)}}
@@ -255,7 +257,9 @@ func (c *call[P, T]) send(peers []P, opts *Options[P, T]) *Error {
 		ids = append(ids, c.group.enroll(name))
 		c.peers[i].name, c.peers[i].id = name, ids[i]
 	}
-	for i, name := range peers { // the rule finds repeated ids, but a name that Prune has just forgotten may have two
+	// The rule detects a repeated peer by its repeated id. But if Prune has just forgotten a name,
+	// the repeated name may have been given two different ids.
+	for i, name := range peers {
 		if id, _ := c.group.roster.Lookup(name); uint64(id) != ids[i] && slices.Contains(peers[i+1:], name) {
 			return repeatedPeer(name)
 		}
@@ -280,7 +284,7 @@ func (c *call[P, T]) send(peers []P, opts *Options[P, T]) *Error {
 	return c.start(rule, spare)
 }
 
-// validate checks the options, and returns the rule of Quorum if that is set.
+// validate checks the options. If Options.Quorum is set, validate returns its compiled rule.
 func (c *call[P, T]) validate(opts *Options[P, T]) (*threshold.Rule, *Error) {
 	rule, ruleErr := seam.Rule(&c.quorum)
 	switch {
@@ -365,8 +369,9 @@ func (c *call[P, T]) judgeLocked(p *peer[P, T]) (done bool, err *Error) {
 	return err != nil, err
 }
 
-// handleSetbackLocked takes in a response once a peer has failed or disagreed. It returns an error if the quorum is
-// lost, and otherwise cancels and starts RPCs as needed.
+// handleSetbackLocked processes the response of p in a call in which some peer has failed or
+// disagreed. If the quorum is lost, it returns the call's error. Otherwise it cancels and starts
+// RPCs as needed.
 func (c *call[P, T]) handleSetbackLocked(p *peer[P, T]) *Error {
 	if p.status == excused {
 		c.ballot.excuse(p.member)

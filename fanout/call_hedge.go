@@ -7,7 +7,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/adaptive"
 )
 
-// holdBack marks as spare the peers that the call starts without, and returns them. zoneOf is empty without Zone.
+// holdBack chooses the peers that the call starts with. It marks the other peers as spares, and
+// returns those spares. zoneOf is empty if Options.Zone is not set.
 func (c *call[P, T]) holdBack(delay time.Duration, zoneOf []int32) (uncalled set) {
 	block := new(struct { // one allocation for the usual sizes
 		hedging
@@ -53,7 +54,9 @@ func (c *call[P, T]) planHedgeLocked() (picks, spares set) {
 func (c *call[P, T]) replaceLocked(p *peer[P, T]) {
 	s := c.spares
 	c.sendLocked(s.replacements(p.member, p.failure != nil && !p.spare && !p.probe), AttemptReplacement)
-	if !c.hedging.ticking && len(s.factions) > 1 && s.spare.len() > 0 { // spares of no use to one faction may help another
+	// Restart the hedge timer after a disagreement. A spare that was of no use to one faction may
+	// help another.
+	if !c.hedging.ticking && len(s.factions) > 1 && s.spare.len() > 0 {
 		c.armHedgeLocked(c.elapsed())
 	}
 }

@@ -7,12 +7,14 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// openContext sets the parent of the RPCs' contexts, which has the caller's values, and their deadline with one timer.
+// openContext creates the parent of the RPCs' contexts. The parent has the caller's values. It also
+// has the RPCs' deadline, so that all RPCs share one timer.
 func (f *flight[P, T]) openContext() {
 	if g := f.group; g.realTime && g.timeout != waitlist.Forever {
 		f.rpcDeadline = f.since.Add(g.timeout)
 	}
-	// A deadline that has passed while ctx lives on is not on the system clock, or not honored.
+	// Ignore a caller's deadline that has already passed. Since ctx has not ended, that deadline is
+	// either not on the system clock, or not honored by ctx.
 	if at := f.callerDeadline; f.cancelUnused && time.Until(at) > 0 && (f.rpcDeadline.IsZero() || at.Before(f.rpcDeadline)) {
 		f.rpcDeadline = at
 	}

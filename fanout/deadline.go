@@ -16,19 +16,23 @@ func (f *flight[P, T]) elapsed() time.Duration {
 
 func (f *flight[P, T]) timedOut() bool { return f.elapsed() >= f.group.timeout }
 
-// timeLeft returns the time until the Timeout or the deadline of ctx, now after the start.
+// timeLeft returns the time until the Timeout or the deadline of ctx, whichever is earlier. now is
+// the time since the start of the call.
 func (f *flight[P, T]) timeLeft(now time.Duration) time.Duration {
 	left := f.group.timeout - now
 	if !f.callerDeadline.IsZero() && f.group.realTime {
-		if until := time.Until(f.callerDeadline); until > 0 { // see callerExpired for the others
+		if until := time.Until(f.callerDeadline); until > 0 { // otherwise see callerExpired
 			left = min(left, until)
 		}
 	}
 	return left
 }
 
-// checkDeadlines reports whether ctx or the Timeout is over, and ends the call by whichever was first. It reads the
-// clocks, because an RPC may notice a deadline before the timer of ctx or of the list has fired.
+// checkDeadlines reports whether ctx has ended or the Timeout has elapsed. If so, it ends the call
+// with the error of whichever happened first.
+//
+// It reads the clocks itself, because an RPC may notice a deadline before the timer of ctx or of
+// the list has fired.
 func (f *flight[P, T]) checkDeadlines() (over bool) {
 	expired := f.callerExpired()
 	expiredFirst := expired && f.group.realTime && f.callerDeadline.Sub(f.since) <= f.group.timeout
@@ -42,8 +46,10 @@ func (f *flight[P, T]) checkDeadlines() (over bool) {
 	return err != nil
 }
 
-// callerExpired reports whether ctx has passed its deadline and ended. If the deadline has just passed, it waits briefly
-// for the end, to learn the cause. A deadline that ctx does not honor, as some detached contexts report, is ignored.
+// callerExpired reports whether the caller's context has passed its deadline and has ended. If the
+// deadline has only just passed, callerExpired waits briefly for the context to end, so that its
+// cause is known. Some detached contexts report a deadline that they do not honor. Such a deadline
+// is ignored.
 func (f *flight[P, T]) callerExpired() bool {
 	const recent, timerLag = time.Second, 100 * time.Millisecond
 	if f.callerDeadline.IsZero() {

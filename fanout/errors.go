@@ -60,7 +60,7 @@ type Error struct {
 	peers []peerError
 
 	fromPeer      bool           // Cause is the failure of a peer
-	class         waitlist.Class // of that failure
+	class         waitlist.Class // the class of that failure
 	blamesRequest bool           // the quorum was lost, and not to an outage
 	masked        bool           // see maskRejection
 }
@@ -179,15 +179,16 @@ func (e *Error) clone() *Error {
 	return &c
 }
 
-// maskRejection keeps the Cause from saying that nothing was sent, if something was. It runs user code, and writes to e
-// only the first time.
+// maskRejection wraps the Cause so that it does not match ErrNotParked, if the call has sent
+// something. It calls methods of the Cause, which are user code. Only the first call writes to e.
 func (e *Error) maskRejection() {
 	if e.needsMask() {
 		e.Cause, e.masked = mask.Hide(e.Cause, waitlist.ErrNotParked), true
 	}
 }
 
-// maskRejections is maskRejection for the items of a Gather, whose causes may share an error as large as their number.
+// maskRejections is maskRejection for the errors of all items of a Gather. The items may share one
+// error whose size grows with their number, so a shared error is walked only once.
 func maskRejections(errs []*Error) {
 	memo := mask.Memo{Target: waitlist.ErrNotParked}
 	for _, e := range errs {
@@ -210,7 +211,7 @@ func (e *Error) at(item int) *Error {
 	return e
 }
 
-// orNil converts e without making a non-nil error of a nil pointer.
+// orNil returns e as an error. If e is a nil pointer, it returns a nil error.
 func (e *Error) orNil() error {
 	if e == nil {
 		return nil

@@ -112,7 +112,9 @@ func Gather[P comparable, T any](ctx context.Context, g *Group[P], n int, replic
 	c.classify, c.cancelUnused, c.adaptive, c.hedge = opts.Classify, opts.CancelUnused, opts.Adaptive, opts.Hedge
 	if settled := opts.Settled; settled != nil {
 		c.settled = func(err error) {
-			c.reporting.Wait() // Settled may recycle the results that the caller's items are made from
+			// Wait until the caller's items are built. They are made from the results, which
+			// Settled may recycle.
+			c.reporting.Wait()
 			all := c.reportAll()
 			c.release()
 			settled(all, err)
@@ -177,7 +179,7 @@ func (g *gather[P, T]) inspect(got *results[T]) {
 			continue
 		}
 		if got.classes == nil {
-			if g.checkDeadlines() { // the error may be no more than that
+			if g.checkDeadlines() { // the deadline may have caused the error
 				return
 			}
 			got.classes = make([]waitlist.Class, len(got.items))

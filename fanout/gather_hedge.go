@@ -7,17 +7,21 @@ import (
 	"github.com/waitlist-go/waitlist/internal/adaptive"
 )
 
-// hedgedItems chooses the peers of a Gather with Hedge or Adaptive. Each item chooses as a Call does, through spares: at the
-// start, when a peer fails it, and at the first tick after each choice. A choice puts the item on a queue of that peer, and
-// gather_queue.go turns queues into RPCs. So an item is visited a few times for each replica, however long the call takes.
+// hedgedItems chooses the peers of a Gather that has Hedge or Adaptive.
 //
-// Every RPC is an element of flight.later. An element of flight.peers is never called: it stands for the peer itself, whose
-// index is its member, and its load is all the items that name it.
+// Each item chooses its peers as a Call does, using the type spares. An item makes a choice at the
+// start, when a peer fails the item, and at the first hedge tick after each choice. An item is
+// therefore visited only a few times for each replica, however long the call takes. A choice puts
+// the item on a queue of the chosen peer, and gather_queue.go turns the queues into RPCs.
+//
+// Every RPC is an element of flight.later. An element of flight.peers is never called, and stands
+// for the peer itself. Its member field is its index in flight.peers, and its load is all the items
+// that name the peer.
 type hedgedItems[P comparable, T any] struct {
 	*itemized[P, T]
 	hedging   hedging
 	lanes     []lane  // by peer
-	due       []int32 // the items that the next tick gives another peer
+	due       []int32 // the items that get another peer at the next tick
 	usual     int     // the mean number of items in the first RPCs
 	trial     bool    // see adaptive.Rank
 	spares    spares  // of one item at a time
@@ -58,7 +62,8 @@ func (m *itemized[P, T]) holdBack(delay time.Duration) (called set) {
 	return called
 }
 
-// startLocked sends the first RPCs. A probe has one item or, if the peer is serving, enough to show how fast it is.
+// startLocked sends the first RPCs. A probe normally carries one item. If the peer's last RPC
+// succeeded, the probe carries enough items to show how fast the peer is.
 func (h *hedgedItems[P, T]) startLocked() {
 	for _, c := range h.hedging.order {
 		if p, items := &h.peers[c.Peer], 1; p.probe {
@@ -75,10 +80,14 @@ func (h *hedgedItems[P, T]) startLocked() {
 	}
 }
 
-func (h *hedgedItems[P, T]) rankQuorums(trial bool) { h.trial = trial } // each item ranks its own peers
+// rankQuorums only stores trial, because each item ranks its own peers in sparesOf.
+func (h *hedgedItems[P, T]) rankQuorums(trial bool) { h.trial = trial }
 
-// sparesOf returns the choices of an item for a kind of queue. They are valid until the next call. A peer counts as called
-// once the item is on its queue, except that a replacement cannot rely on a hedge that may be refused.
+// sparesOf returns the state from which an item chooses peers for a queue of the given kind. The
+// result is valid until the next call of sparesOf.
+//
+// A peer counts as called once the item is on one of the peer's queues. The exception is a hedge
+// queue when the item is choosing a replacement, because the hedge may be denied.
 func (h *hedgedItems[P, T]) sparesOf(it *item, kind queueKind) *spares {
 	s := &h.spares
 	s.ballot, s.order = h.ballotOf(it), s.order[:0]
@@ -100,7 +109,8 @@ func (h *hedgedItems[P, T]) sparesOf(it *item, kind queueKind) *spares {
 	return s
 }
 
-// choose puts an item on the queues of some of its members. If that leaves a spare, the next tick looks at it again.
+// choose puts an item on the queues of the given members. If the item still has a spare afterwards,
+// the next tick visits the item again.
 func (h *hedgedItems[P, T]) choose(index int, members set, kind queueKind) {
 	it := &h.items[index]
 	for member := range it.size {
@@ -114,8 +124,9 @@ func (h *hedgedItems[P, T]) choose(index int, members set, kind queueKind) {
 	}
 }
 
-// planHedgeLocked queues a hedge for each item that is due. A hedge that was refused stays on its queue, and is late like
-// any other, so the item goes on to its next peer.
+// planHedgeLocked queues a hedge for each item that is due. A hedge that was denied stays on its
+// queue. At the next tick it counts as late, like a hedge that was sent, so the item moves on to
+// its next peer.
 func (h *hedgedItems[P, T]) planHedgeLocked() (picks, spares set) {
 	due := h.due
 	h.due = h.due[:0] // each item adds at most itself
@@ -129,7 +140,8 @@ func (h *hedgedItems[P, T]) planHedgeLocked() (picks, spares set) {
 	return h.waiting(hedged), nil
 }
 
-// heardLocked takes in a response, or that a peer is down, once its items have been counted.
+// heardLocked records that a peer has responded or gone down. It is called after the peer's items
+// have been counted.
 func (h *hedgedItems[P, T]) heardLocked(p *peer[P, results[T]]) {
 	l := &h.lanes[p.member]
 	if l.down = l.down || p.status == unavailable; p.spare {
@@ -147,7 +159,8 @@ func (h *hedgedItems[P, T]) heardLocked(p *peer[P, results[T]]) {
 	}
 }
 
-// replaceLocked follows a response that has not decided the call. It sends the open items that failed to their next peers.
+// replaceLocked is called after a response that has not decided the call. Each open item that
+// failed in that response is sent to its next peers.
 func (h *hedgedItems[P, T]) replaceLocked(p *peer[P, results[T]]) {
 	for nth, index := range p.load.items {
 		it, at := &h.items[index], p.load.replicas[nth]
@@ -159,8 +172,12 @@ func (h *hedgedItems[P, T]) replaceLocked(p *peer[P, results[T]]) {
 	h.sendReplacementsLocked()
 }
 
-// recordLocked shows the list the successes; heardLocked shows it each peer's first failure. The list takes no failure
-// after a success, so this waits for the verdict, or until the list is about to time the call out.
+// recordLocked records the successes of peers in the list's tally. The first failure of each peer
+// is recorded by heardLocked.
+//
+// A peer may get several RPCs, and the list does not accept a failure from a peer after a success.
+// Successes are therefore recorded only at the verdict, or when the list is about to time the call
+// out.
 func (h *hedgedItems[P, T]) recordLocked() {
 	h.recording = true
 	for i := range h.lanes {

@@ -5,9 +5,11 @@ import "github.com/waitlist-go/waitlist/internal/adaptive"
 // This file turns the items that wait for a peer of a hedged Gather into RPCs.
 
 const (
-	// maxUnheard is the number of RPCs in flight to a peer beyond which its replacements wait, and so share an RPC.
+	// maxUnheard is the number of RPCs in flight to a peer at which further replacements for that
+	// peer wait. Replacements that wait share one RPC.
 	maxUnheard = 5
-	// maxRPCs bounds the RPCs to a peer, also when they fail too fast to overlap. The last takes every item that may need it.
+	// maxRPCs bounds the number of RPCs to a peer, even if they fail too fast to overlap. The last
+	// RPC carries every item that may still need the peer.
 	maxRPCs = 16
 )
 
@@ -20,13 +22,19 @@ const (
 	needed                   // a first choice or a replacement
 )
 
-// queue is the items among the first end of a peer's load whose replicas are marked with its kind, so they stay in order.
-// len is an upper bound of their number, since those that are decided drop out unnoticed.
+// queue describes the items that wait for a peer. It does not store them. The items are those among
+// the first end items of the peer's load whose replicas are marked with the queue's kind, so they
+// stay in ascending order.
+//
+// len is only an upper bound of their number, because an item that is decided leaves the queue
+// without updating len.
 type queue struct{ end, len int }
 
 // lane is the state of one peer in a hedged Gather.
 type lane struct {
-	*adaptive.Candidate // in hedging.order; Avoided if any item avoids it. Nil if the peer is of no use
+	// Candidate points into hedging.order, or is nil if the call cannot use the peer. Its Avoided
+	// is set if any item avoids the peer.
+	*adaptive.Candidate
 
 	queues        [needed + 1]queue // by kind
 	rpcs, unheard int
@@ -34,7 +42,9 @@ type lane struct {
 	recorded      bool
 }
 
-// sendable reports whether the nth item of a peer is open, at least that urgent, and has not been sent to it.
+// sendable reports whether the nth item of peer i can be sent from a queue of that kind. The item
+// must be open, queued with at least that urgency, and not yet sent to the peer. The peer must not
+// be down.
 func (h *hedgedItems[P, T]) sendable(i, nth int, kind queueKind) bool {
 	r := &h.replicas[h.loads[i].replicas[nth]]
 	return r.queued >= kind && int(r.rpc) == i && h.items[h.loads[i].items[nth]].state == itemOpen && !h.lanes[i].down
@@ -57,7 +67,8 @@ func (h *hedgedItems[P, T]) waiting(kind queueKind) (peers set) {
 	return peers
 }
 
-// sendReplacementsLocked sends those that need not wait. The others go at a response of their peer, or after a short time.
+// sendReplacementsLocked sends the queued replacements to each peer that has fewer than maxUnheard
+// RPCs in flight. The other replacements are sent when their peer responds, or after a short time.
 func (h *hedgedItems[P, T]) sendReplacementsLocked() {
 	ready, held := h.waiting(needed), false
 	for i := range int32(len(h.lanes)) {
@@ -72,7 +83,7 @@ func (h *hedgedItems[P, T]) sendReplacementsLocked() {
 	h.sendLocked(ready, AttemptReplacement)
 }
 
-// sendLocked empties a queue of each of these peers into one RPC.
+// sendLocked sends one RPC to each of these peers, with the items on the peer's queue.
 func (h *hedgedItems[P, T]) sendLocked(peers set, why Attempt) {
 	kind := needed
 	if why == AttemptHedge {
@@ -88,7 +99,8 @@ func (h *hedgedItems[P, T]) sendLocked(peers set, why Attempt) {
 	}
 }
 
-// callLocked makes one RPC of the sendable items of a queue. There must be some.
+// callLocked makes one RPC to peer i with the sendable items of a queue. There must be at least one
+// such item.
 func (h *hedgedItems[P, T]) callLocked(i int, q queue, kind queueKind, why Attempt) {
 	of, l := &h.peers[i], &h.lanes[i]
 	p := &peer[P, results[T]]{name: of.name, id: of.id, record: of.record, member: of.member, probe: why == AttemptProbe}

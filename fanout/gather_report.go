@@ -40,7 +40,8 @@ func (g *gather[P, T]) reportAll() []Item[P, T] {
 	})
 }
 
-// buildItems returns all items with their errors. The replies of those that were sent, at most size, share one array.
+// buildItems returns all items with their errors. The replies of the items that were sent share one
+// array. size is an upper bound of the number of replies.
 func (g *gather[P, T]) buildItems(size int, appendReplies func([]Reply[P, T], *item) []Reply[P, T]) []Item[P, T] {
 	if g.n == 0 {
 		return nil

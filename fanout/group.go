@@ -104,7 +104,9 @@ type Group[P comparable] struct {
 	maxStragglers int64
 	roster        *waitlist.Roster[P]
 
-	names   sync.Map // by id, of the peers that calls have named since Prune; a shared roster may have forgotten them
+	// names maps ids to names, for the peers that calls have named since the last Prune. The group
+	// needs its own copy, because another group may make a shared roster forget a peer.
+	names   sync.Map
 	records records
 	hedges  hedges
 	lastKey atomic.Uint64

@@ -7,28 +7,31 @@ import (
 	"github.com/waitlist-go/waitlist/internal/adaptive"
 )
 
-// hedging is the state of a Call or Gather that holds peers back. It decides when to hedge, and leaves whom to its planner.
-// It is guarded by flight.mu.
+// hedging is the state of a Call or Gather that holds some peers back. It decides when to hedge,
+// and its planner decides which peers to hedge to. It is guarded by flight.mu.
 type hedging struct {
 	planner planner
 	order   []adaptive.Candidate // the peers that the call may use
 	delay   time.Duration
 	timers  []waitlist.Timer // see after
-	ticking bool             // unless no hedge would help
+	ticking bool             // false once a tick has found that no hedge would help
 
-	hedgedAt time.Duration // of the last hedge, since the start of the call
+	hedgedAt time.Duration // the time of the last hedge, since the start of the call
 }
 
-// planner is the part of a hedged call that knows its quorums. Sets are of peer.member.
+// planner is the part of a hedged call that knows the call's quorums. The elements of its sets are
+// values of peer.member.
 type planner interface {
-	// rankQuorums takes in the costs in hedging.order, and moves the peers to avoid to the end of each quorum's order.
+	// rankQuorums reads the costs in hedging.order, and moves the peers to avoid to the end of each
+	// quorum's order.
 	rankQuorums(trial bool)
-	// planHedgeLocked returns the peers that a hedge would call now, or nil if none would help. A Call needs all of them
-	// or none, and also returns the spares to fall back on. A Gather returns no spares, and can use each pick on its own.
+	// planHedgeLocked returns the peers that a hedge would call now, or nil if no hedge would help.
+	// A Call needs either all of the picks or none, and also returns the spares that it can fall
+	// back on. A Gather can use each pick separately, and returns no spares.
 	planHedgeLocked() (picks, spares set)
 	// sendLocked calls peers.
 	sendLocked(picks set, why Attempt)
-	// recordLocked shows the list the responses that it has not been shown.
+	// recordLocked records in the list's tally the responses that are not yet recorded there.
 	recordLocked()
 }
 
@@ -42,7 +45,8 @@ func validateHedge(hedge time.Duration, adaptive bool) *Error {
 	return nil
 }
 
-// after runs a step of the call later, under its lock, unless the call is decided or out of time by then.
+// after calls stepLocked after the delay d, with f.mu held. It skips the step if the call is
+// decided or out of time by then.
 func (f *flight[P, T]) after(d time.Duration, stepLocked func()) {
 	f.hedging.timers = append(f.hedging.timers, f.group.clock.AfterFunc(d, func() {
 		if !f.undecided() || f.checkDeadlines() {
@@ -56,7 +60,8 @@ func (f *flight[P, T]) after(d time.Duration, stepLocked func()) {
 	}))
 }
 
-// armHedgeLocked sets the time of the next tick, now after the start of the call.
+// armHedgeLocked schedules the next tick of the hedge timer. now is the time since the start of the
+// call.
 func (f *flight[P, T]) armHedgeLocked(now time.Duration) {
 	h := f.hedging
 	if h.ticking = true; f.adaptive {
@@ -66,7 +71,8 @@ func (f *flight[P, T]) armHedgeLocked(now time.Duration) {
 	}
 }
 
-// hedgeLocked is one tick.
+// hedgeLocked handles one tick of the hedge timer. It sends a hedge if one would help and is
+// admitted.
 func (f *flight[P, T]) hedgeLocked() {
 	h, now := f.hedging, f.elapsed()
 	if f.adaptive {
@@ -77,7 +83,9 @@ func (f *flight[P, T]) hedgeLocked() {
 	case picks == nil && !f.adaptive:
 		h.ticking = false
 		return
-	case picks == nil: // other calls must learn that these peers are late, or they would all be rescued by them
+	case picks == nil:
+		// No spare is left. Record that the awaited peers are late, or other calls would all
+		// choose them for a rescue.
 		f.blameLocked(now, (*adaptive.Peer).Unanswered)
 	case f.adaptive:
 		picks = f.admitLocked(picks, spares, now)
@@ -89,7 +97,8 @@ func (f *flight[P, T]) hedgeLocked() {
 	f.armHedgeLocked(now)
 }
 
-// endHedgingLocked stops the timers, and tells the group how the call went. The RPCs that were used are marked.
+// endHedgingLocked stops the timers, and records in the group how the call went. The RPCs that were
+// used must already be marked.
 func (f *flight[P, T]) endHedgingLocked() {
 	for _, timer := range f.hedging.timers {
 		timer.Stop()

@@ -7,7 +7,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/threshold"
 )
 
-// itemErrors keeps the error that is most worth a retry and, for a Gather, that of each item.
+// itemErrors keeps the error that is most worth a retry. For a Gather, it also keeps the error of
+// each item.
 type itemErrors struct {
 	reported  int      // the number of items of a Gather; 0 for a Batch
 	errs      []*Error // by item; nil until one is kept
@@ -15,7 +16,8 @@ type itemErrors struct {
 	worstRank int
 }
 
-// The ranks of item errors, the one most worth a retry first. A loss to a class above 0 has that class as its rank.
+// The ranks of item errors. The lower the rank, the more the item is worth a retry. If an item lost
+// its quorum to a class above 0, its rank is that class.
 const (
 	rankUndecided = iota - 3
 	rankOutage
@@ -38,7 +40,7 @@ func (e *itemErrors) outranks(item, rank int) bool {
 	return e.worst == nil || rank < e.worstRank || rank == e.worstRank && item < e.worst.Item
 }
 
-// wants reports whether keep would have a use for such an error.
+// wants reports whether keep would store an error for this item with this rank.
 func (e *itemErrors) wants(item, rank int) bool { return e.reported > 0 || e.outranks(item, rank) }
 
 func (e *itemErrors) keep(err *Error, rank int) {

@@ -6,8 +6,9 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// lingering is the state of Options.Linger. The entry ends at the quorum, so that the list can no longer fail the call, and
-// counts it as a success. The flight concludes when both that has happened and the wait is over, in either order.
+// lingering is the state of Options.Linger. The entry ends as soon as the quorum is met, so the
+// list counts the call as a success and can no longer fail it. The flight concludes when the entry
+// has ended and the wait is over. Those two events can happen in either order.
 type lingering struct {
 	period time.Duration // immutable
 

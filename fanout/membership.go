@@ -56,7 +56,8 @@ func (g *Group[P]) Prune(keep func(P) bool) {
 			g.roster.Forget(name)
 		}
 	}
-	// Ids are not reused, so one without a name is dead, whichever group made the roster forget it.
+	// Ids are not reused. An id without a name is therefore obsolete, whichever group made the
+	// roster forget it.
 	for _, p := range g.list.Peers() {
 		if _, named := g.roster.Name(p.Peer); !named && p.Down != nil {
 			g.list.PeerUp(p.Peer)

@@ -18,15 +18,15 @@ type panicError struct {
 
 func (e *panicError) Error() string { return "fanout: panic: " + safetext.Of(e.value) }
 
-// abort says why user code did not return. It is zero if it did.
+// abort says why user code did not return. It is the zero value if the code returned.
 type abort struct {
 	err      error // errGoexit or a *panicError
 	crashing bool  // a panic is propagating
 	reported bool  // OnPanic has been called
 }
 
-// protect runs user code, and passes a panic to OnPanic. Since it does not return after a Goexit, it reports through a,
-// for the caller to read in a deferred call.
+// protect runs user code, and passes a panic to OnPanic. protect does not return after a Goexit, so
+// it stores the outcome in a, which the caller reads in a deferred call.
 func (g *Group[P]) protect(key uint64, a *abort, user func()) {
 	var frame guard.Frame
 	defer frame.Catch(func() { g.report(key, a) }, func(value any) bool { return g.caught(a, value) })

@@ -9,8 +9,9 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// placement is the items of a Batch or Gather, and what is known of each. Its flat slices make the number of allocations
-// independent of the number of items, and are reused by a later call.
+// placement holds the items of a Batch or Gather, and the state of each item. Its slices are flat,
+// so the number of allocations does not depend on the number of items. A later call reuses the
+// slices.
 type placement struct {
 	items    []item
 	replicas []replica // those of item 0, then of item 1, and so on
@@ -19,7 +20,7 @@ type placement struct {
 
 	// A row of counters for each item; see shape.
 	successes []int32
-	failures  [][]int32 // by class; empty until that occurs
+	failures  [][]int32 // by class; empty until the first failure of that class
 
 	pool *sync.Pool
 }
@@ -68,7 +69,7 @@ type item struct {
 	first, size int32 // its part of replicas
 	shape       int32 // an index into shapes
 	row         int32 // where its counters start
-	heard       int32 // responses that count; later ones than the deciding one do not
+	heard       int32 // responses counted; none is counted once the item is decided
 	state       itemState
 	due         bool // in hedgedItems.due
 }
@@ -84,7 +85,7 @@ const (
 
 // replica is one item at one peer.
 type replica struct {
-	rpc     int32     // the RPC that carries it, for flight.at; its peer's entry until it is sent
+	rpc     int32     // its RPC, as an index for flight.at; its peer's index until it is sent
 	nth     int32     // its position among the items of that RPC
 	arrival int32     // 1 for the item's first response, and so on; 0 if none was counted
 	queued  queueKind // the last queue that it was put on; only if hedged
@@ -106,7 +107,8 @@ func (l *load) add(item int, replica int32) {
 
 func (pl *placement) replicasOf(it *item) []replica { return pl.replicas[it.first:][:it.size] }
 
-// assign fills the loads of the peers, each of which has room for all that name it, with the open items.
+// assign fills the loads of the peers with the open items. Each load must have room for all the
+// items that name its peer.
 func (pl *placement) assign(loads []load) {
 	for i := range loads {
 		loads[i] = load{items: loads[i].items[:0], replicas: loads[i].replicas[:0]}
@@ -155,7 +157,7 @@ type placedPeer[P comparable] struct {
 	name   P
 	zone   string
 	latest int32 // the last item that named it
-	named  int32 // how many did
+	named  int32 // the number of items that named it
 }
 
 func newPlacer[P comparable](into *placement, n int, zones zoning[P]) *placer[P] {
@@ -171,7 +173,8 @@ func newPlacer[P comparable](into *placement, n int, zones zoning[P]) *placer[P]
 func (pl *placer[P]) add(names []P, need int) *Error {
 	index, first := int32(len(pl.items)), len(pl.replicas)
 	if first+len(names) > cap(pl.replicas) {
-		pl.replicas = slices.Grow(pl.replicas, first+len(names)) // twice the size, which append stops doing
+		// Double the capacity. append would grow a large slice by less.
+		pl.replicas = slices.Grow(pl.replicas, first+len(names))
 	}
 	replicas := pl.replicas[first:][:len(names)]
 	for i, name := range names {

@@ -11,12 +11,15 @@ import (
 	"github.com/waitlist-go/waitlist/internal/window"
 )
 
-// record is all that a group knows about one peer. Its limits, Adaptive, Stats, the debug page and the metrics read it.
+// record is everything that a group knows about one peer. It is read by the group's limits,
+// Adaptive, Stats, the debug page and the metrics.
 //
-// A call keeps the records that it started with. So once PeerUp has dropped a record, RPCs from before the peer's
-// restart no longer count against it.
+// A call keeps the records that it started with. Once PeerUp has dropped a record, the RPCs from
+// before the peer's restart therefore no longer count against the peer.
 type record struct {
-	inFlight   atomic.Int64 // RPCs that have neither returned nor been canceled; zero without MaxInFlight
+	// inFlight counts the RPCs that have neither returned nor been canceled. It stays zero without
+	// MaxInFlight.
+	inFlight   atomic.Int64
 	stragglers atomic.Int64
 	idle       atomic.Bool // no call has named the peer since the last sweep
 
@@ -24,7 +27,9 @@ type record struct {
 	totals  seam.Totals // zero without TrackPeers
 	learned adaptive.Peer
 
-	canceledAfter time.Duration // a moving average. A far peer has no other sign of its latency
+	// canceledAfter is a moving average of the time after which RPCs to the peer were canceled. For
+	// a distant peer that never responds in time, it is the only sign of the peer's latency.
+	canceledAfter time.Duration
 }
 
 // countRequest counts an RPC that starts, or that was skipped.
@@ -56,7 +61,9 @@ func (f *flight[P, T]) track(p *peer[P, T], a *observation) {
 		t.Failures++
 		t.LastError = a.failure
 	}
-	// A healthy peer often takes up to this many times its mean, the more so since a tight deadline lowers that mean.
+	// A healthy peer often takes up to tail times its mean latency, especially since a tight
+	// deadline lowers the measured mean. If the caller's deadline ended the RPC sooner than that,
+	// the timeout is no evidence against the peer.
 	const tail = 3
 	if byCaller := a.overdue && p.calledAt+a.took < f.group.timeout; byCaller && a.took < max(tail*t.Latency, r.canceledAfter) {
 		t.Evidence.Answers++ // the caller was impatient
@@ -68,7 +75,8 @@ func (f *flight[P, T]) track(p *peer[P, T], a *observation) {
 // averageOver is the weight of a record's moving averages.
 const averageOver = 16
 
-// weighLocked adds an RPC to the evidence that its peer is judged by. first says that the call started with it.
+// weighLocked adds an RPC to the evidence by which its peer's health is judged. first reports
+// whether the call started with this RPC.
 func (r *record) weighLocked(a *observation, first, probe bool) {
 	e := &r.totals.Evidence
 	if a.silent && a.finding == faulty {
@@ -91,7 +99,8 @@ func (r *record) weighLocked(a *observation, first, probe bool) {
 		blamed, e.LastBlame = 1, a.failure
 	default:
 		if first { // a spare finishes only the expensive requests
-			e.Succeeded(a.took, !probe || a.items == 0) // the probe of a Gather may have only one item
+			// The probe of a Gather may have only one item, so its latency is not typical.
+			e.Succeeded(a.took, !probe || a.items == 0)
 		}
 		if a.itemOutages > 0 {
 			failed, e.LastFailure = float64(a.itemOutages)/float64(a.items), a.lastOutage
@@ -135,7 +144,8 @@ func (rs *records) all(yield func(uint64, *record) bool) {
 // sweepEvery is the number of calls between two sweeps.
 const sweepEvery = 4096
 
-// sweep forgets the peers that no call has named since the last sweep, except for their totals and running RPCs.
+// sweep forgets what Adaptive has learned about each peer that no call has named since the last
+// sweep. It also drops the peer's record, unless the record has totals or running RPCs.
 func (rs *records) sweep() {
 	for id, r := range rs.all {
 		if !r.idle.Swap(true) {

@@ -46,7 +46,8 @@ func (p *peer[P, T]) cancelLocked(cause error) {
 	p.cancel(cause)
 }
 
-// unlockAndSend unlocks before it starts the queued RPCs, because Config.Go is user code.
+// unlockAndSend unlocks f.mu, and then starts the queued RPCs. It unlocks first because Config.Go
+// is user code.
 func (f *flight[P, T]) unlockAndSend() {
 	queue := f.queue
 	f.queue = nil
@@ -60,8 +61,8 @@ func (f *flight[P, T]) unlockAndSend() {
 	}
 }
 
-// run is the goroutine of one RPC. Keep the frames on the path of a success small: growing a new goroutine's stack
-// costs more than all the rest.
+// run is the goroutine of one RPC. Keep the stack frames on the path of a success small, because
+// growing the stack of a new goroutine costs more than all the other work.
 func (f *flight[P, T]) run(p *peer[P, T]) {
 	a := &p.run
 	defer f.finish(p, a)
@@ -72,7 +73,7 @@ func (f *flight[P, T]) run(p *peer[P, T]) {
 	frame.Returned = true
 }
 
-// assess works out what an RPC that has returned counts as. It runs user code.
+// assess determines how an RPC that has returned is counted. It runs user code.
 func (f *flight[P, T]) assess(p *peer[P, T], a *rpcRun) {
 	a.returned = true
 	wasCanceled := p.ctx.Err() == context.Canceled
@@ -93,7 +94,7 @@ func (f *flight[P, T]) assess(p *peer[P, T], a *rpcRun) {
 // observed reports whether the results of RPCs go into the peers' records.
 func (f *flight[P, T]) observed() bool { return f.adaptive || f.group.trackPeers }
 
-// assessValue works out what a successful RPC counts as. It runs user code.
+// assessValue determines how a successful RPC is counted. It runs user code.
 func (f *flight[P, T]) assessValue(value *T, a *rpcRun) {
 	a.finding = responsive
 	if !f.undecided() || f.caller.Err() != nil && f.checkDeadlines() {
@@ -109,14 +110,15 @@ func (f *flight[P, T]) assessValue(value *T, a *rpcRun) {
 	}
 }
 
-// assessError works out what the error of an RPC counts as. It runs user code.
+// assessError determines how an RPC that returned an error is counted. It runs user code.
 func (f *flight[P, T]) assessError(err error, wasCanceled bool, a *rpcRun) {
 	inTime := f.undecided() && !f.checkDeadlines()
 	if !inTime && !f.observed() {
 		return
 	}
 	a.overdue = !inTime && (f.rpcsExpired() || f.timedOut())
-	a.silent = a.overdue || !wasCanceled && errors.Is(err, context.DeadlineExceeded) // a canceled RPC may return any cause
+	// A canceled RPC may return any cause, so its DeadlineExceeded does not show a timeout.
+	a.silent = a.overdue || !wasCanceled && errors.Is(err, context.DeadlineExceeded)
 	counted := failed
 	switch {
 	case a.overdue:
@@ -161,7 +163,8 @@ func (f *flight[P, T]) finish(p *peer[P, T], a *rpcRun) {
 		f.learn(p, &a.observation)
 	}
 
-	// One critical section, or the RPC that decides a call could be taken for its straggler.
+	// Mark the RPC as returned and count its response in one critical section. Otherwise the RPC
+	// that decides a call could be mistaken for a straggler of that call.
 	f.mu.Lock()
 	p.rpc = returned
 	p.releaseLocked()

@@ -4,8 +4,10 @@ import "github.com/waitlist-go/waitlist/internal/threshold"
 
 // shape is the quorum of the items that have the same need, number of replicas and pattern of zones.
 //
-// An item counts its successes, and its failures of each class, in rows of counters: one counter for the whole quorum,
-// and then one for each zone. They say in constant time when the item is met, and when its ballot is worth judging.
+// An item has one row of counters for its successes, and one row for its failures of each class. A
+// row has a counter for the whole quorum, followed by a counter for each zone. The counters show in
+// constant time when the item has met its quorum, and when the quorum may be lost, so that the
+// item's ballot must be judged.
 type shape struct {
 	rule     *threshold.Rule // its members are positions among an item's replicas
 	zoneOf   []int32         // by member; empty without zones
@@ -22,7 +24,8 @@ func newShape(rule *threshold.Rule, zoneOf []int32) *shape {
 	return s
 }
 
-// count adds a member to a row, and reports whether that makes enough for the whole quorum.
+// count adds a member to a row of counters, and reports whether the counter of the whole quorum has
+// just reached its threshold. enough holds the thresholds, and is s.toMeet or s.toDefeat.
 func (s *shape) count(row []int32, member int32, enough []int32) bool {
 	if len(s.zoneOf) > 0 {
 		zone := 1 + s.zoneOf[member]
@@ -34,7 +37,8 @@ func (s *shape) count(row []int32, member int32, enough []int32) bool {
 	return row[0] == enough[0]
 }
 
-// contributes reports whether the success of a member is part of the quorum, which it is unless its zone is incomplete.
+// contributes reports whether the success of a member is part of the quorum. A success is part of
+// the quorum unless the member's zone has too few successes.
 func (s *shape) contributes(successes []int32, member int32) bool {
 	return len(s.zoneOf) == 0 || successes[1+s.zoneOf[member]] >= s.toMeet[1+s.zoneOf[member]]
 }

@@ -22,8 +22,11 @@ func (s *spares) groupZones(zoneOf []int32, index func(adaptive.Candidate) int32
 	}
 }
 
-// first returns the members to start with: a prefix of the order or, if fewest, only those of it that the quorum needs.
-// Nobody has been called yet, and the result is s.awaited.
+// first returns the members that the call starts with. They are the shortest prefix of the order
+// that can meet the quorum. If fewest is set, the members of that prefix that the quorum does not
+// need are left out.
+//
+// No member may have been called yet. The result shares its memory with s.awaited.
 func (s *spares) first(fewest bool) set {
 	if s.extend(s.awaited.add(s.votes)); fewest {
 		s.trim(s.awaited)
@@ -31,14 +34,18 @@ func (s *spares) first(fewest bool) set {
 	return s.awaited.remove(s.votes)
 }
 
-// take notes that members are called.
+// take records that members have been called.
 func (s *spares) take(members set) {
 	s.spare.remove(members)
 	s.awaited.add(members)
 }
 
-// replacements takes the spares that the response of a member makes necessary. A member that was relied on and has failed
-// is replaced even if the awaited ones are enough, since a hedge may have been sent because they are late.
+// replacements returns the spares that must be called after the response of a member, and records
+// them as called.
+//
+// letDown means that the call relied on the member, and the member has failed. Such a member is
+// replaced even if the awaited members could meet the quorum, because the member may have been
+// called as a hedge for awaited members that are late.
 func (s *spares) replacements(member int32, letDown bool) set {
 	var backups set
 	if letDown {
@@ -52,7 +59,8 @@ func (s *spares) replacements(member int32, letDown bool) set {
 	return needed.add(backups)
 }
 
-// extend adds spares to hoped, in order, until it meets the quorum, and reports whether it does. It passes over failed zones.
+// extend adds spares to hoped, in order of preference, until hoped meets the quorum. It skips the
+// members of failed zones, and reports whether hoped meets the quorum.
 func (s *spares) extend(hoped set) (met bool) {
 	visit(len(s.order))
 	doomed := s.doomed(s.failures)
@@ -66,7 +74,8 @@ func (s *spares) extend(hoped set) (met bool) {
 	return met
 }
 
-// trim removes the spares that hoped can do without, the least preferred first.
+// trim removes from hoped the spares that it does not need to meet the quorum, the least preferred
+// first.
 func (s *spares) trim(hoped set) {
 	for _, c := range slices.Backward(s.order) {
 		if s.spare.has(c.Member) && hoped.has(c.Member) {
@@ -77,8 +86,9 @@ func (s *spares) trim(hoped set) {
 	}
 }
 
-// needed returns the spares without which the awaited peers cannot meet the quorum. If it is out of reach, that is all
-// that have a vote, since the call has to hear them to pick its error.
+// needed returns the spares that must be added to the awaited peers to meet the quorum. If the
+// quorum is unreachable, needed returns all spares that have a vote, because the call needs their
+// responses to pick its error.
 func (s *spares) needed() set {
 	picks := s.fewest(func(votes set) set {
 		hoped := slices.Clone(votes).add(s.awaited)
@@ -94,8 +104,9 @@ func (s *spares) needed() set {
 	return picks
 }
 
-// backups returns the spares that give each part of the quorum that waits for a late peer another way to be met, or nil if
-// there are none. A late peer is either awaited or has just failed.
+// backups returns the spares to call because the peers in late have not succeeded. Each part of the
+// quorum that waits for a late peer gets one more way to be met. A late peer is either awaited, or
+// has just failed. If no spares would help, backups returns nil.
 func (s *spares) backups(late set) set {
 	return s.fewest(func(votes set) set {
 		hoped := s.newSet().add(votes).add(s.awaited)
@@ -116,7 +127,9 @@ func (s *spares) backups(late set) set {
 	})
 }
 
-// fewest returns the smallest set that pick finds for the votes of a leading faction. Nil means that it found none.
+// fewest calls pick with the votes of each leading faction, and returns the smallest set that pick
+// finds. If there are no factions, it calls pick with all votes. A nil result means that no set was
+// found.
 func (s *spares) fewest(pick func(votes set) set) (best set) {
 	if s.factions == nil {
 		return pick(s.votes)

@@ -28,8 +28,9 @@ func (f *flight[P, T]) admit() *Error {
 	return nil
 }
 
-// skipUnavailable looks up the peers' records, and fails those that are down or busy. It returns an error if they alone
-// decide the call. The flight is not shared yet, so it needs no lock.
+// skipUnavailable looks up the peers' records, and fails the peers that are down or busy. It
+// returns an error if those failures alone decide the call. The flight is not shared yet, so no
+// lock is needed.
 func (f *flight[P, T]) skipUnavailable() (rejection *Error) {
 	for i := range f.peers {
 		p := &f.peers[i]
@@ -46,7 +47,8 @@ func (f *flight[P, T]) skipUnavailable() (rejection *Error) {
 			continue
 		}
 		if done, err := f.policy.judgeLocked(p); done {
-			rejection = cmp.Or(err, unreachable(reason).ofClass(0)) // under Answered, failures meet the quorum
+			// err is nil under Answered, where failures meet the quorum. Reject that call too.
+			rejection = cmp.Or(err, unreachable(reason).ofClass(0))
 		}
 	}
 	if rejection != nil {
@@ -66,7 +68,8 @@ func (g *Group[P]) busy(r *record) error {
 	return nil
 }
 
-// start parks the entry and calls the peers that are neither skipped nor spare. spare has the latter as members of rule.
+// start parks the entry, and calls the peers that are neither skipped nor spare. spare is the set
+// of the spare peers, as members of rule.
 func (f *flight[P, T]) start(rule *threshold.Rule, spare set) *Error {
 	if err := f.admit(); err != nil { // setting up a large call takes time
 		return err

@@ -80,7 +80,8 @@ func (v groupView[P]) Hedges() seam.Hedges {
 	h := &v.g.hedges
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	stats := seam.Hedges{Won: h.won.Load(), Sent: h.sent.Load(), Denied: h.denied.Load()} // in this order, Won is at most Sent
+	// Load won before sent, so that Won is at most Sent.
+	stats := seam.Hedges{Won: h.won.Load(), Sent: h.sent.Load(), Denied: h.denied.Load()}
 	if delay, learned := h.pacer.Delay(); learned {
 		stats.Delay = delay
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/threshold"
 )
 
-// zoning is the options Zone and PerZone.
+// zoning holds the options Zone and PerZone.
 type zoning[P comparable] struct {
 	zone    func(P) string
 	perZone func(peers int) int
@@ -41,7 +41,8 @@ func numberZone(labels map[string]int32, label string) int32 {
 	return zone
 }
 
-// rule returns the quorum for need of the peers or, if zoneOf is not empty, of their zones. ids are to be its members.
+// rule returns the quorum that is met by need of the peers. If zoneOf is not empty, need counts
+// zones instead. ids are the members of the quorum, one for each peer.
 func (z zoning[P]) rule(need int, peers []P, ids []uint64, zoneOf []int32) (*threshold.Rule, *Error) {
 	zones, err := z.measure(make([]threshold.Zone, 0, 8), peers, zoneOf)
 	most, unit := len(peers), "peers"
@@ -94,7 +95,8 @@ func (z zoning[P]) measure(zones []threshold.Zone, peers []P, zoneOf []int32) ([
 	return zones, nil
 }
 
-// countRule returns the rule that any need of the peers meet, or nil if one is repeated.
+// countRule returns the quorum that is met by any need of the ids. It returns nil if an id is
+// repeated.
 func countRule(need int, ids []uint64) *threshold.Rule {
 	if rule := threshold.SmallCount(need, ids); rule != nil {
 		return rule
