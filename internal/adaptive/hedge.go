@@ -2,21 +2,26 @@ package adaptive
 
 import "time"
 
-// This file decides whether a call may hedge. A hedge is paid from a budget or, for a call that is overdue, is a rescue.
-// Both are kept by peer, so that an overloaded shard cannot live on what the healthy ones have saved [one-shard].
+// This file decides whether a call may hedge. Normally a hedge is paid for from a budget. A call
+// that is overdue may also send a rescue, which is a hedge outside the budget. Budgets and rescues
+// are tracked for each peer, so that an overloaded shard cannot spend what the healthy shards have
+// saved [one-shard].
 const (
 	hedgeBurst = 20 // the size of the budget
 	hedgeEvery = 8  // calls that earn one hedge
 
-	minPrice = 0.5 // in hedges; even one that is canceled at once may be served [tight-and-busy]
+	// The bounds of the price of a hedge, in hedges. The minimum is not zero, because a peer may
+	// serve even a hedge that is canceled immediately [tight-and-busy].
+	minPrice = 0.5
 	maxPrice = 10
 	maxUnit  = 10 // times the peer's lowest latency; see Charge
 
 	overdueAfter = 2 // times the delay
 	noQueue      = 3 // a latency of up to so many times the peer's lowest shows no queue
 
-	// A rescue takes a wait of so many times the spare's queue. With less, callers that herd onto the shortest queue and
-	// then onto the next can have every request served twice, forever.
+	// A call may send a rescue once it has waited rescueAfter times the spare's estimated queueing
+	// time. With a smaller factor, callers can herd onto the shortest queue and then onto the next,
+	// so that every request is served twice, forever.
 	rescueAfter = 6
 )
 
@@ -26,11 +31,14 @@ func (p *Peer) Affords() bool { return p.debt < hedgeBurst }
 // Spend takes one hedge from the budget, as a deposit until [Peer.Charge].
 func (p *Peer) Spend() { p.debt++ }
 
-// Charge replaces the deposit with a price for the time that the hedge ran: one hedge for each delay. So hedges that end
-// promptly are cheap, and those of expensive requests soon exhaust the budget [heavy-queries].
+// Charge replaces the deposit with the real price of a hedge. The price is ran / delay hedges,
+// within minPrice and maxPrice. Hedges that end promptly are therefore cheap, and the hedges of
+// expensive requests soon exhaust the budget [heavy-queries].
 //
-// The unit is bounded by the peer's own speed, since an overload inflates the delay [herding], and a far peer is not a
-// busy one. A peer that has never responded keeps the deposit.
+// The delay in that formula is first clamped to between 1 and maxUnit times the peer's lowest
+// latency. The upper bound is needed because an overload inflates the delay [herding]. The lower
+// bound keeps a distant peer from being priced like a busy one. If the peer has never responded,
+// the deposit remains the price.
 func (p *Peer) Charge(ran, delay time.Duration) {
 	if p.lowest > 0 {
 		unit := min(max(delay, p.lowest), maxUnit*p.lowest)
@@ -38,7 +46,8 @@ func (p *Peer) Charge(ran, delay time.Duration) {
 	}
 }
 
-// Book notes a hedge of a call that names the peer, whether it goes to this peer, and whether the budget pays for it.
+// Book records a hedge of a call that names the peer. called reports whether the hedge goes to this
+// peer, and paid whether the budget pays for the hedge.
 func (p *Peer) Book(as *Candidate, called, paid bool, now time.Time) {
 	if as.paid = paid && p.Affords(); as.paid {
 		p.Spend()
@@ -49,7 +58,8 @@ func (p *Peer) Book(as *Candidate, called, paid bool, now time.Time) {
 	}
 }
 
-// Settle takes in the end of a call whose last hedge, if any, ran for some time.
+// Settle records the end of a call. If the peer made a deposit for the call's last hedge, Settle
+// charges it for ran, the time for which that hedge ran.
 func (p *Peer) Settle(as *Candidate, ran, delay time.Duration) {
 	if as.paid {
 		p.Charge(ran, delay)
@@ -59,18 +69,21 @@ func (p *Peer) Settle(as *Candidate, ran, delay time.Duration) {
 // earn credits the budget for a call.
 func (p *Peer) earn() { p.debt = max(0, p.debt-1.0/hedgeEvery) }
 
-// hedgeTook takes in the time that a hedge to the peer took. Other RPCs say little about the next hedge, since they are
-// mostly the cheap ones [heavy-queries, cache-hits].
+// hedgeTook records the time that a hedge to the peer took. Other RPCs are not averaged in. They
+// are mostly the cheap requests, and so say little about the next hedge [heavy-queries,
+// cache-hits].
 func (p *Peer) hedgeTook(took time.Duration) { p.hedgeCost += (took - p.hedgeCost) / 4 }
 
-// Overdue reports whether a call has waited long enough for this peer to ask a spare for a [Peer.Rescue]: well beyond both
-// the delay and what the peer takes at best [far-shard].
+// Overdue reports whether a call has waited long enough for this peer to ask a spare for a
+// [Peer.Rescue]. The wait must be well beyond both the hedge delay and the peer's lowest latency
+// [far-shard].
 func (p *Peer) Overdue(delay, waited time.Duration) bool {
 	return waited/overdueAfter >= max(delay, p.lowest)
 }
 
-// Rescue reports whether the peer takes a hedge outside the budget. It does if its queue is short beside the time that the
-// call has waited, so at once if it has none, however far away it is [hung-beside-far].
+// Rescue reports whether the peer accepts a hedge outside the budget. The peer accepts if its
+// estimated queueing time is short compared with the time that the call has waited. A peer without
+// a queue therefore accepts immediately, however distant it is [hung-beside-far].
 func (p *Peer) Rescue(waited, typical time.Duration) bool {
 	queue := max(p.Cost(typical), p.hedgeCost) - noQueue*p.lowest
 	return waited >= rescueAfter*queue

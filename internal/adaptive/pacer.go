@@ -21,14 +21,18 @@ type Pacer struct {
 	calls     uint64
 }
 
-// Begin counts a call, and reports whether it is a trial, which keeps the caller's order. Probes alone would never clear
-// a peer that has recovered and is slightly slower than the rest, since they are canceled when the quorum is met.
+// Begin counts a call, and reports whether the call is a trial. A trial keeps the caller's order of
+// peers, even if some of them are avoided.
+//
+// Trials are needed because a probe is canceled when the quorum is met. Probes alone would never
+// clear a peer that has recovered but is slightly slower than the others.
 func (p *Pacer) Begin() (trial bool) {
 	p.calls++
 	return p.calls%trialEvery == 0
 }
 
-// Succeeded takes in the latency of a call. Failures are left out, so that the delay is still right after an outage.
+// Succeeded records the latency of a successful call. Failed calls are not recorded, so that the
+// delay is still right after an outage.
 func (p *Pacer) Succeeded(latency time.Duration) {
 	latency = min(max(latency, resolution), maxCost)
 	oldest := &p.latencies[p.successes%window]
@@ -46,16 +50,21 @@ func (p *Pacer) Typical() time.Duration { return cmp.Or(p.slowest(2), firstDelay
 // slowest returns the latency that one in n recent calls exceeds, or 0 if there are none.
 func (p *Pacer) slowest(n uint64) time.Duration { return p.sorted[window-1-min(p.successes, window)/n] }
 
-// Delay returns how long a call waits before it hedges, and whether that has been learned. It is a little above the 90th
-// percentile, which follows the spread of the latencies [narrow, bursts]. The median bounds it, since a sick peer or
-// expensive requests can slow more than 10% of the calls [lossy].
+// Delay returns how long a call waits before it hedges, and whether that delay has been learned.
+//
+// The delay is a little above the 90th percentile of recent latencies, so it follows their spread
+// [narrow, bursts]. It is capped at a multiple of the median, because an unhealthy peer or
+// expensive requests can slow down more than 10% of the calls [lossy].
 func (p *Pacer) Delay() (delay time.Duration, learned bool) {
 	const tail = 10 // one call in so many; with fewer calls there is no such percentile yet
 	return min(cmp.Or(p.slowest(tail)*11/10, firstDelay), p.Typical()*5/2), p.successes >= tail
 }
 
-// Wait returns the time until a call next tries to hedge, when it has waited for some time and has some left. It leaves
-// most of that to the hedge. It grows with the wait, which bounds the work for a call that keeps being denied.
+// Wait returns the time until a call next tries to hedge. waited is the time since the call
+// started, and left is the time until its deadline.
+//
+// The result leaves most of the remaining time to the hedge. It grows with waited, which bounds the
+// work for a call whose hedges keep being denied.
 func Wait(delay, waited, left time.Duration) time.Duration {
 	return min(max(delay, waited/8), max(left/3, resolution))
 }

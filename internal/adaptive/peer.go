@@ -1,8 +1,11 @@
-// Package adaptive is the policy behind fanout's Options.Adaptive: whom to call first, and when to hedge. It is plain data,
-// with no locks, clocks, randomness or user code.
+// Package adaptive is the policy behind fanout's Options.Adaptive. It decides which peers to call
+// first, and when to hedge. It is plain data, with no locks, clocks, randomness or user code.
 //
-// A [Pacer] learns the hedge delay of a group. A [Peer] learns the cost by which [Rank] orders it, and keeps a budget for
-// hedges. Comments name in brackets the scenes of test/sim that fail without a rule.
+// A [Pacer] learns the hedge delay of a group. A [Peer] learns the cost of one peer, by which
+// [Rank] orders the peers, and keeps that peer's budget for hedges.
+//
+// A name in brackets in a comment, such as [herding], is a scenario of test/sim that fails without
+// the behavior that the comment describes.
 package adaptive
 
 import (
@@ -11,29 +14,38 @@ import (
 )
 
 const (
-	resolution = 80 * time.Microsecond // shorter latencies count as this, since they differ by scheduling noise
-	maxCost    = 24 * time.Hour        // keeps doubling from overflowing
-	costRise   = 128                   // a response raises the cost by at most 1/costRise
-	probeEvery = 16                    // times one more than the spares of a call, which bounds these probes together
+	// Latencies below resolution are rounded up to it, because they differ only by scheduling
+	// noise.
+	resolution = 80 * time.Microsecond
+	maxCost    = 24 * time.Hour // keeps doubling from overflowing
+	costRise   = 128            // a response raises the cost by at most 1/costRise
+	// A spare is probed after about probeEvery × (spares + 1) calls, where spares is the number of
+	// spares of a call. That bounds the rate of such probes to all spares together.
+	probeEvery = 16
 
-	// Probes by time. It takes about ten lost probes in a row to tell a hung spare from an unlucky one.
+	// A spare is also probed after probeInterval, or after retryInterval if its last RPC got no
+	// response. It takes about ten lost probes in a row to tell a hung spare from an unlucky one.
 	probeInterval, retryInterval = 30 * time.Second, 3 * time.Second
 )
 
 // Peer is what a group has learned about one peer. The zero value knows nothing.
 type Peer struct {
-	cost   time.Duration // its lowest latency of late, inflated by failures and silence; 0 if unknown
-	latest uint64        // the latest call that it has responded to
-	idle   int           // calls since the last that started with it or hedged to it, counted twice while it is avoided
+	// cost is the peer's lowest recent latency, inflated by failures and silence. It is 0 if
+	// unknown.
+	cost   time.Duration
+	latest uint64 // the latest call that it has responded to
+	// idle counts the calls since the last call that started with the peer or hedged to it. Each
+	// call counts twice while the peer is avoided.
+	idle int
 
 	passedOver int       // calls since the last that started with it, as a probe or not
-	passedAt   time.Time // the first of those
-	lost       bool      // that RPC was unanswered
+	passedAt   time.Time // the time of the first of those calls
+	lost       bool      // the last RPC that a call started with got no response
 
 	// See hedge.go.
-	debt      float64       // of its budget, in hedges
+	debt      float64       // the part of its budget that is spent, in hedges
 	hedgeCost time.Duration // a moving average of the time that hedges to it take
-	lowest    time.Duration // of all its latencies; 0 if unknown
+	lowest    time.Duration // the lowest of all its latencies; 0 if unknown
 	retest    retest
 
 	Avoided bool // by the last call that named it
@@ -46,16 +58,20 @@ type RPC struct {
 	Typical time.Duration // the [Pacer.Typical] at the start of the call
 	Took    time.Duration // so far, if it has not returned
 	Backup  bool          // it is a hedge or a replacement
-	Smaller int           // by what factor it has fewer items than a usual RPC; below 2 it is of the usual size
+	// Smaller is the number of items in a usual RPC, divided by the number in this RPC. A value
+	// below 2 means that this RPC is of the usual size.
+	Smaller int
 }
 
 // Cost returns the time that an RPC to the peer is expected to take. The typical latency stands in if that is unknown.
 func (p *Peer) Cost(typical time.Duration) time.Duration { return cmp.Or(p.cost, typical) }
 
-// Responded takes in a success. The cost falls at once and rises slowly, so it reflects neither an expensive request nor
-// the queue at the end of a burst, which would send the whole next burst elsewhere [bursts-1of3].
+// Responded records a successful RPC. The cost falls immediately, but rises slowly. It therefore
+// reflects neither one expensive request nor the queue at the end of a burst. A cost that reflected
+// that queue would send the whole next burst to other peers [bursts-1of3].
 //
-// A small RPC gives only an upper bound of the cost, since all of its time may have gone into its items.
+// An RPC with unusually few items gives only an upper bound of the cost. Its latency is scaled up
+// to the usual size, as if all its time had been spent on its items.
 func (p *Peer) Responded(rpc RPC) {
 	latency := min(max(rpc.Took, resolution), maxCost)
 	if rpc.Smaller < 2 {
@@ -70,17 +86,19 @@ func (p *Peer) Responded(rpc RPC) {
 	}
 }
 
-// Rejected takes in an error that blames the request. That clears the peer of earlier failures. But it may not have done
-// the work, so it must not come to look faster than the others [fast-rejections].
+// Rejected records an application error, such as a conflict. Such an error clears the peer of
+// earlier failures. However, the peer may not have done the work, so the error must not make the
+// peer look faster than the others [fast-rejections].
 func (p *Peer) Rejected(rpc RPC) {
 	p.cost, p.latest = min(p.cost, max(rpc.Took, rpc.Typical)), max(p.latest, rpc.Call)
 }
 
-// Failed takes in an error that blames the peer.
+// Failed records an error that blames the peer.
 func (p *Peer) Failed(rpc RPC) { p.cost, p.Serving = min(2*max(p.cost, rpc.Typical), maxCost), false }
 
-// Denied takes in an RPC that is late, when its call is denied a hedge. Silence then counts as a failure, so that later
-// calls avoid the peer however much the others cost [hung-beside-far, after-outage].
+// Denied records an RPC that is late, when its call has been denied a hedge. The peer's silence
+// then counts as a failure, so that later calls avoid the peer however much the other peers cost
+// [hung-beside-far, after-outage].
 func (p *Peer) Denied(rpc RPC) {
 	p.retest.observe(rpc)
 	if p.silentSince(rpc) {
@@ -88,8 +106,8 @@ func (p *Peer) Denied(rpc RPC) {
 	}
 }
 
-// Unanswered takes in an RPC that is still running when its call ends, or would hedge and has no spare left. Took is
-// only a lower bound of its latency.
+// Unanswered records an RPC that is still running when its call ends, or when its call would hedge
+// but has no spare left. rpc.Took is only a lower bound of the RPC's latency.
 func (p *Peer) Unanswered(rpc RPC) {
 	p.retest.observe(rpc)
 	p.lost, p.Serving = p.lost || !rpc.Backup, false
@@ -102,12 +120,17 @@ func (p *Peer) Unanswered(rpc RPC) {
 	}
 }
 
-// silentSince reports whether the peer has responded to no later call. If it has, the request is slow and the peer is not
-// [bursts-1of3, mixed-costs].
+// silentSince reports whether the peer has not responded to any call later than that of rpc. If the
+// peer has responded to a later call, the request is slow and the peer is not [bursts-1of3,
+// mixed-costs].
 func (p *Peer) silentSince(rpc RPC) bool { return p.latest <= rpc.Call }
 
-// Named notes how a call with so many spares starts. It reports whether to probe this one with an extra RPC. Probes go by
-// the number of calls and, unless now is always the same, also by time.
+// Named records the start of a call that names the peer. called reports whether the call starts
+// with this peer, and spares is the number of the call's spares. Named reports whether to probe
+// this peer with an extra RPC.
+//
+// A probe becomes due after a number of calls, or after some time. To disable probes by time,
+// always pass the same value for now.
 func (p *Peer) Named(as Candidate, called bool, spares int, now time.Time) (probe bool) {
 	p.earn()
 	p.idle++
@@ -122,7 +145,7 @@ func (p *Peer) Named(as Candidate, called bool, spares int, now time.Time) (prob
 		interval = retryInterval
 	}
 	due := p.idle > probeEvery*(spares+1) || // an odd period, unlike most workloads
-		p.passedOver > spares+1 && now.Sub(p.passedAt) >= interval // on average less than one such probe for a call
+		p.passedOver > spares+1 && now.Sub(p.passedAt) >= interval // under one such probe per call
 	if probe = due && !called; probe || called {
 		p.idle, p.passedOver, p.lost = 0, 0, false
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/threshold"
 )
 
-// tolerance is how many times the cost of the fastest quorum a peer may have and keep its place.
+// A peer is avoided if its cost is more than tolerance times the cost of the fastest quorum.
 const tolerance = 3
 
 // Candidate is a peer that a call may use.
@@ -22,7 +22,8 @@ type Candidate struct {
 	paid  bool  // it has made a deposit for the call's last hedge
 }
 
-// Rank moves the candidates to avoid to the end, the cheapest of them first. In a trial it only marks them.
+// Rank marks the candidates to avoid, and moves them to the end, the cheapest of them first. In a
+// trial, Rank marks them but keeps the order.
 func Rank(candidates []Candidate, rule *threshold.Rule, trial bool) {
 	lowest, highest := maxCost, time.Duration(0)
 	for i, c := range candidates {

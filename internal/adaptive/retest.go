@@ -2,13 +2,19 @@ package adaptive
 
 import "time"
 
-// This file is the last resort of a call that is denied a hedge. Budgets and costs change only with calls, so under thin
-// traffic they could long keep a peer that has recovered from showing it. A retest is a peer's first hedge after a pause.
-// Busy traffic leaves no such pause, so retests cannot prolong an overload [herding].
+// This file is the last resort of a call that is denied a hedge. Budgets and costs change only when
+// calls are made. Under light traffic, they could therefore deny hedges to a recovered peer for a
+// long time.
+//
+// A retest is the first hedge to a peer after a pause of retestAfter, and is allowed regardless of
+// budget and cost. Heavy traffic leaves no such pause, so retests cannot prolong an overload
+// [herding].
 const (
 	retestAfter = 5 * time.Second
 
-	// A caller may cancel without having given a deadline, as net/http's do, so an overdue call cannot wait for half of that.
+	// An overdue call becomes desperate after desperateAfter. It cannot always wait until half its
+	// time is used, because a caller may cancel without having set a deadline, as callers from
+	// net/http do.
 	desperateAfter = 500 * time.Millisecond
 )
 
@@ -17,17 +23,20 @@ type retest struct {
 	slowest  time.Duration // its slowest RPC since its last retest
 }
 
-// Desperate reports whether a call may ask for a [Peer.LastResort]: once it has used half its time, or has waited long.
+// Desperate reports whether a call may ask for a [Peer.LastResort]. A call may do so once it has
+// used half its time, or has waited for a long time.
 func Desperate(waited, left time.Duration, overdue bool) bool {
 	return waited >= min(left, retestAfter) || overdue && waited >= desperateAfter
 }
 
-// LastResort reports whether the peer takes a hedge that was denied: as a retest, or because it has been prompt since one.
+// LastResort reports whether the peer accepts a hedge that was denied. The peer accepts if a retest
+// is due, or if all its RPCs since the last retest were short compared with waited.
 func (p *Peer) LastResort(waited time.Duration, now time.Time) bool {
 	return p.retest.due(now) || waited/rescueAfter >= p.retest.slowest
 }
 
-func (r *retest) due(now time.Time) bool { return now.Sub(r.hedgedAt).Abs() >= retestAfter } // a clock may be set back
+// due reports whether a retest is due. It uses Abs because a clock may be set back.
+func (r *retest) due(now time.Time) bool { return now.Sub(r.hedgedAt).Abs() >= retestAfter }
 
 // hedged notes that the peer gets a hedge.
 func (r *retest) hedged(now time.Time) {
@@ -37,5 +46,5 @@ func (r *retest) hedged(now time.Time) {
 	r.hedgedAt = now
 }
 
-// observe takes in an RPC that was served, or else has taken at least so long.
+// observe records the duration of an RPC. If the RPC is still running, that is its duration so far.
 func (r *retest) observe(rpc RPC) { r.slowest = max(r.slowest, rpc.Took) }

@@ -4,14 +4,16 @@ package guard
 
 import "errors"
 
-// Finish calls work until it returns. If user code inside work panics or exits the goroutine, Finish calls caught and
-// then work again. So work must record its progress before each call of user code, and do nothing once it is complete.
+// Finish calls work repeatedly until one call returns normally. If user code inside work panics or
+// exits the goroutine, Finish calls caught, and then calls work again. work must therefore record
+// its progress before each call of user code, and must do nothing once it is complete.
 //
 // caught receives the panic's value, or nil for an exit, while the frames of the user code are still on the stack. It
 // must not run user code. It reports whether the panic is handled; a nil caught handles none.
 //
-// The first unhandled panic propagates, with its original stack, when the work is complete. Later ones are dropped.
-// An exit also continues only then; each adds a few frames meanwhile.
+// The first unhandled panic propagates, with its original stack, when the work is complete. Later
+// unhandled panics are dropped. A Goexit also continues only when the work is complete. Until then,
+// each Goexit adds a few frames to the stack.
 func Finish(work func(), caught func(value any) (handled bool)) { finish(work, caught, false) }
 
 func finish(work func(), caught func(any) bool, propagating bool) {
@@ -47,8 +49,8 @@ type Frame struct {
 	propagating bool // an unhandled panic is unwinding the stack
 }
 
-// Catch must be deferred directly. Unless the work has returned, it deals with the panic or the exit and runs rest, both
-// as [Finish] does.
+// Catch must be deferred directly. If f.Returned is not set, Catch handles the panic or Goexit as
+// [Finish] does, and then runs rest as Finish runs work.
 func (f *Frame) Catch(rest func(), caught func(value any) (handled bool)) {
 	if !f.Returned {
 		f.interrupted(recover(), rest, caught)
@@ -79,7 +81,8 @@ func Each(caught func(value any) (handled bool), steps ...func()) {
 // Ignore handles every panic by dropping it.
 func Ignore(any) bool { return true }
 
-// Is is [errors.Is], but reports false where that panics: in a method of err, or on an error that cannot be compared.
+// Is is like [errors.Is], but reports false where errors.Is would panic. That happens if a method
+// of err panics, or if an error cannot be compared.
 func Is(err, target error) (is bool) {
 	Each(Ignore, func() { is = errors.Is(err, target) })
 	return is

@@ -9,7 +9,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/link"
 )
 
-// Conn is the health of a peer's connection. If the peer has several, it is that of the best.
+// Conn is the health of a peer's connection. If the peer has several connections, Conn describes
+// the healthiest.
 type Conn struct {
 	State    State // OK, Lagging or Silent
 	Open     bool
@@ -39,8 +40,10 @@ func responds(s link.Status, now time.Time) bool {
 	return s.Responded.After(s.Failed) || s.Lagging(now)
 }
 
-// revise returns the state of a peer that has been judged by its totals. Those make a peer silent when it responds to
-// few of the requests, but its connection knows whether it responds to the messages that it is sent.
+// revise combines the state of the connection with p.State, which was judged from the peer's
+// totals. The totals make a peer silent if it responds to few of the requests that name it. But the
+// peer may not have been sent all those requests. If the connection shows that the peer responds to
+// the messages that it is sent, the connection's state wins.
 func (c *Conn) revise(p *Peer) State {
 	if p.State == Silent && c.responds && p.Answers > 0 {
 		return c.State
@@ -48,8 +51,8 @@ func (c *Conn) revise(p *Peer) State {
 	return max(p.State, c.State)
 }
 
-// readLinks gives each peer that has a pipeline.Run its Conn, and adds the peers that the list knows only by that. now is
-// real time, whatever the list's clock.
+// readLinks sets the Conn of each peer that has a pipeline.Run or RunLog. It adds the peers that
+// the list knows only by their connection. now is real time, whatever clock the list uses.
 func (r *Report) readLinks(links map[uint64][]link.Status, now time.Time) {
 	byID := func(a, b Peer) int { return cmp.Compare(a.Peer, b.Peer) }
 	known := len(r.Peers)

@@ -1,5 +1,6 @@
-// Package health decides which peers of a list are unhealthy, and which lists are worst off. A state depends only on
-// the list's windows, its links and the time, so the debug page and the metrics adapters agree, whoever reads them and when.
+// Package health decides which peers of a list are unhealthy, and which lists are worst off. A
+// state depends only on the list's windows, its links and the time. The debug page and the metrics
+// adapters therefore agree, regardless of who reads them and when.
 package health
 
 import (
@@ -10,7 +11,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/window"
 )
 
-// State is the health of a peer. Higher is worse, and a peer has the worst that applies.
+// State is the health of a peer. A higher value is worse. If several states apply, the peer has the
+// worst of them.
 type State int8
 
 // Lagging applies to watermark lists and to peers with a pipeline.Run, Slow to fanout groups, and the rest to all waiting lists.
@@ -31,9 +33,10 @@ const (
 	minResults  = window.MinResults
 	failingRate = 0.03
 
-	overdueAfter = 2 * window.Width // the requests of a bucket this old have had at least Width
+	// Every request in a bucket of this age has had at least Width to get a response.
+	overdueAfter = 2 * window.Width
 	beatenFor    = 20 * time.Second
-	fairWait     = 0.75  // share of its best latency in which a live peer responds now and then
+	fairWait     = 0.75  // a live peer sometimes responds within this share of its best latency
 	badLuck      = 0.001 // the chance that a live peer is beaten so often in a row
 
 	slowFactor   = 10                   // times the latency of the other peers
@@ -43,13 +46,15 @@ const (
 
 // Verdict is the state of a peer with a window, and the figures behind it.
 type Verdict struct {
-	State        State
-	Recent       window.Counts
-	Unanswered   float64       // recent requests without a response
-	Blamed       bool          // it is failing by errors that blame the request
-	LastError    error         // the last of those; otherwise the last that blames the peer
-	LastBlame    error         // the last that blames the request, whatever its State
-	Slowed       bool          // it is slow and used to be fast, so it is not merely far away; whatever its State
+	State      State
+	Recent     window.Counts
+	Unanswered float64 // recent requests without a response
+	Blamed     bool    // it is failing by errors that blame the request
+	LastError  error   // the last such error if Blamed; else the last that blames the peer
+	LastBlame  error   // the last error that blames the request, in any State
+	// Slowed reports that the peer is slow and used to be fast, so it is not merely distant. It may
+	// be set even if the peer has a worse State than Slow.
+	Slowed       bool
 	Best, Others time.Duration // the latencies that it was compared with
 }
 
@@ -63,19 +68,24 @@ func (v Verdict) ErrorRate() float64 {
 
 // baseline is what a peer is compared with: the recent results of all peers of its list.
 type baseline struct {
-	blames    float64         // the highest share of a peer's requests that it may blame
+	// blames is the highest share of a peer's responses that may blame the request before the peer
+	// counts as failing.
+	blames    float64
 	latencies []time.Duration // sorted
 }
 
 func baselineOf(h *window.History, now time.Time) baseline {
-	const doubt = 3 // errors added to each peer, so that a few lucky results do not set the standard
+	// Each peer is given doubt extra errors, so that a few lucky results do not set the standard.
+	const doubt = 3
 	var b baseline
-	seen, possible := 1.0, h.Calls.Recent(now).ErrorRate() // error rates of the best peer, in any class
+	// seen and possible are two estimates of the best peer's error rate, in any class.
+	seen, possible := 1.0, h.Calls.Recent(now).ErrorRate()
 	for _, w := range h.Peers {
 		c := w.Recent(now)
 		seen = min(seen, (c.FailedShare+c.Blamed+doubt)/(c.Results+doubt))
 
-		// A peer may only look better because the calls that fail cancel it, or never get to it.
+		// A peer may look better than it is, because the calls that fail cancel their RPC to the
+		// peer, or never call it.
 		possible = min(possible, 1-c.Successes.N/max(c.Returned(), 1))
 		if c.Successes.N >= minResults {
 			b.latencies = append(b.latencies, c.Successes.Mean())
@@ -108,30 +118,39 @@ func judge(w *window.Window, list baseline, now time.Time) Verdict {
 	return v
 }
 
-// overdue finds the newest bucket of requests that the peer has had time for, and reports whether all its responses
-// since then are too few even for those.
+// overdue reports whether the peer leaves requests without a response. It finds the newest bucket
+// whose requests the peer has had enough time for. The peer is overdue only if all its responses
+// since that bucket began are fewer than the requests of that bucket alone.
 func overdue(w *window.Window, now time.Time) bool {
 	var fresh float64
 	for age, c := range w.Spans(now) {
 		if age < overdueAfter {
 			fresh = c.Requests
 		} else if due := c.Requests - fresh; due > 0 {
-			return c.Answers < due && c.Answers <= 0.75*c.Requests // if the traffic has stopped, all are due
+			// The second test matters if the traffic has stopped, since all requests are then due.
+			return c.Answers < due && c.Answers <= 0.75*c.Requests
 		}
 	}
 	return false
 }
 
-// beaten returns how many RPCs were canceled before the peer responded, if that shows it to be hung, or else 0. It
-// happens to a far or unlucky peer too, so they must have had enough time, and be far more than is usual for it.
+// beaten detects a hung peer whose RPCs never time out, because they are canceled when other peers
+// meet the quorum. Such an RPC is called beaten. The function returns the number of beaten RPCs if
+// they show that the peer is hung, and 0 otherwise.
+//
+// The RPCs of a distant or unlucky peer are beaten too. The RPCs must therefore have had enough
+// time, and there must be far more of them than is usual for the peer.
 func beaten(w *window.Window, list baseline, now time.Time) (n float64) {
 	var enough time.Duration
 	var unlikely float64
 	switch seen := w.Wins; {
-	case seen > 0: // the fewer successes its odds come from, the longer a run they leave room for
+	case seen > 0:
+		// The fewer successes the odds are based on, the longer a run of beaten RPCs is plausible.
 		enough = time.Duration(fairWait * float64(w.Best()))
 		unlikely = (w.Odds + 1) * seen * (math.Pow(badLuck, -1/seen) - 1)
-	case len(list.latencies) > 0: // the others stand in, and only a hedge delay gives an RPC that much time
+	case len(list.latencies) > 0:
+		// The peer has never won, so use the latencies of the other peers. An RPC gets this much
+		// time only if its call waits for a hedge delay.
 		enough, unlikely = slowedFactor*slices.Max(list.latencies), 2*minResults
 	default:
 		return 0
@@ -156,8 +175,9 @@ func compareLatency(own window.Durations, best time.Duration, all []time.Duratio
 	exceeds := func(other, factor time.Duration) bool {
 		return own.Mean()/factor >= other && own.Mean()-other > latencyNoise
 	}
-	// For a peer above the median, these are the two medians of the others. With the upper one, a local replica does
-	// not make two remote ones slow. With the lower one, a far replica does not hide one that has slowed down.
+	// For a peer above the median, lower and upper are the two medians of the other peers.
+	// Comparing with upper keeps a local replica from making two remote replicas look slow.
+	// Comparing with lower keeps a distant replica from hiding a replica that has slowed down.
 	lower, upper := all[(len(all)-2)/2], all[(len(all)-1)/2]
 	if exceeds(max(lower, best), slowedFactor) {
 		return true, true, lower

@@ -15,8 +15,10 @@ import (
 type Peer struct {
 	waitlist.PeerStatus
 	Verdict
-	Record     *seam.Peer // outside a group: only Requests, Successes, Failures and LastError; nil if untracked
-	Conn       *Conn      // nil unless it has a pipeline.Run or RunLog
+	// Record is nil if the peer is not tracked. Outside a fanout group, only its Requests,
+	// Successes, Failures and LastError are set.
+	Record     *seam.Peer
+	Conn       *Conn // nil unless it has a pipeline.Run or RunLog
 	MatchKnown bool
 	Outsider   bool   // it is sent a log, but is not in that log's quorum
 	Behind     uint64 // the lag in a log, if MatchKnown; Unanswered if it is silent or down
@@ -38,8 +40,10 @@ type Monitor struct {
 	tracker *window.Tracker // the list's; may be nil
 	linked  seam.Linked     // nil behind a wrapper that does not embed its list
 
-	// What a list does not keep itself is fed by each reading instead, so it is only as fine as readings are frequent.
-	// That is the calls of a log or a list without TrackPeers, and everything behind a wrapper that does not embed its list.
+	// The monitor keeps the history that the list does not keep itself. Each reading updates that
+	// history, so its resolution depends on how often the list is read. This applies to the calls
+	// of a log, to the calls of a list without TrackPeers, and to everything behind a wrapper that
+	// does not embed its list.
 	mu    sync.Mutex
 	own   window.History
 	heads window.Heads
@@ -75,7 +79,8 @@ func NewMonitor[K comparable](list any) *Monitor {
 	return m
 }
 
-// Check reads and judges the peers. now matters only for what the list does not keep itself.
+// Check reads and judges the peers. now is used only for the history that the monitor keeps in
+// place of the list.
 func (m *Monitor) Check(now time.Time, stats waitlist.Stats) *Report {
 	r := new(Report)
 	m.read(r, now)
@@ -130,7 +135,8 @@ func (r *Report) judge(h *window.History, now time.Time) {
 	}
 }
 
-// readPeers prefers the records of the group, if any, since its list counts canceled RPCs as responses.
+// readPeers fills in r.Peers. If the list belongs to a group, readPeers prefers the group's
+// records, because the list counts canceled RPCs as responses.
 func (r *Report) readPeers(peers []waitlist.PeerHealth, group seam.Group) {
 	records := map[uint64]seam.Peer{}
 	if group != nil {
@@ -152,11 +158,13 @@ func (r *Report) readPeers(peers []waitlist.PeerHealth, group seam.Group) {
 	}
 }
 
-// readLog finds the members that lack an index which is due. listDue is nil if the log does not date its indexes.
+// readLog fills in r.Peers for a log. A member is lagging if it lacks an index that is due, which
+// is an index that the log reached window.MaxLag ago. listDue returns the highest such index. It is
+// nil if the log does not record when it reached its indexes.
 func readLog[K comparable](m *Monitor, r *Report, log replicatedLog[K], listDue func() any, now time.Time) {
 	var due uint64
 	var anyDue, anyMatch bool
-	if listDue != nil { // before the matches, so that they are no older
+	if listDue != nil { // read this first, so that the matches are no older than it
 		index, ok := listDue().(K)
 		due, anyDue = position(index), ok
 	}

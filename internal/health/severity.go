@@ -25,7 +25,8 @@ func (r Risk) Sentence() string {
 	return "One more failure would stop commits."
 }
 
-// Risk counts lagging and silent members as failed. It evaluates the quorum once for each other member.
+// Risk returns how close the log is to losing its quorum. It counts lagging and silent members as
+// failed, and evaluates the quorum once for each remaining member.
 func (r *Report) Risk() Risk {
 	if !r.Log || len(r.quorum.Members()) == 0 {
 		return Safe
@@ -69,8 +70,9 @@ func (r *Report) Severity(oldest time.Duration) Severity {
 	return s
 }
 
-// level puts what clients feel above what a quorum still hides: one dead broker lags in
-// thousands of lists, and must not bury the one that is stuck.
+// level ranks problems that clients notice above problems that a quorum still hides. For example,
+// one dead broker lags in thousands of lists, and those lists must not bury the one list that is
+// stuck.
 func (s Severity) level() int {
 	switch stuck := s.Oldest >= time.Second; {
 	case s.Failures >= 0.5:

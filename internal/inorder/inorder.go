@@ -39,8 +39,9 @@ func (q *Queue) next() (run func()) {
 	return run
 }
 
-// serve runs the queue until it is empty. After an exit another goroutine continues. After a panic none does: a later
-// run must not take effect if an earlier one did not.
+// serve runs the queued functions until the queue is empty. If a function calls Goexit, a new
+// goroutine continues with the queue. If a function panics, no goroutine continues, because a later
+// function must not take effect if an earlier one did not.
 func (q *Queue) serve() {
 	guard.Each(func(value any) bool {
 		if value == nil {

@@ -8,8 +8,9 @@ import (
 	"github.com/waitlist-go/waitlist/internal/guard"
 )
 
-// Hide returns an error that has the text of err, and matches all that err does except target. That is err itself unless
-// it matches target. Hide calls methods of err, so no lock may be held.
+// Hide returns an error that has the text of err, and matches everything that err matches except
+// target. If err does not match target, Hide returns err itself. Hide calls methods of err, so the
+// caller must hold no lock.
 func Hide(err, target error) error {
 	if !guard.Is(err, target) {
 		return err

@@ -4,8 +4,8 @@ import "sync/atomic"
 
 // Totals counts requests, responses and nacks by peer. It is not safe for concurrent use. The zero value is empty.
 //
-// It is a hash table with linear probing, so that a count touches one cache line. Each shard has its own, and Go's map
-// would add half again to the time of a request on a ring of 100 peers.
+// Totals is a hash table with linear probing, so that a count touches one cache line. Each shard
+// has its own Totals. Go's map would add 50% to the time of a request on a ring of 100 peers.
 type Totals struct {
 	cells []cell // its length is 0 or a power of two
 	used  int
@@ -28,7 +28,8 @@ func (e *Errors) add(other Errors) {
 	}
 }
 
-// errorSeq orders the errors of different Totals. A clock would not: it may stand still or go back.
+// errorSeq orders the errors of different Totals. A clock could not do that, because it may stand
+// still or go back.
 var errorSeq atomic.Uint64
 
 // cell is empty if requests is 0.
@@ -114,7 +115,7 @@ func (t *Totals) Remove(peer uint64) {
 // Total is one peer's sum over several Totals.
 type Total struct {
 	Requests, Responses uint64
-	Failures, Blames    Errors // those that blame the peer, and the request
+	Failures, Blames    Errors // errors that blame the peer, and errors that blame the request
 }
 
 // AddTo adds the counts of every peer to sums.

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// Check is for tests. It returns what is wrong with a queue that holds the slots below n, but not those in free,
-// and looks at all of them.
+// Check returns an error if an invariant of the queue does not hold. The queue should hold exactly
+// the slots below n that are not in free. Check visits every slot, and is for tests.
 func (a *Queue) Check(src Source, n uint32, free ...uint32) error {
 	seen := make([]bool, n)
 	for _, slot := range free {

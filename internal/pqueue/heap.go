@@ -4,9 +4,9 @@ package pqueue
 // each pair has four children. Pair k is at the indexes 2k and 2k+1. It holds the least and the
 // greatest slot of its subtree. The last pair may have only one slot, which is both.
 //
-// So the first slot is at index 0. A search from a position on skips every pair whose greatest
-// lies before that position. The children of a pair are next to each other, so going down reads
-// few cache lines.
+// The first slot is therefore at index 0. A search for the slots at or beyond a position skips
+// every pair whose greatest slot is before that position. The children of a pair are adjacent, so
+// going down reads few cache lines.
 
 // position is what a [Source] says of a slot.
 type position struct{ at, rank uint64 }
@@ -29,7 +29,7 @@ func (a *Queue) push(src Source, slot uint32) {
 	a.fill(src, uint32(len(a.heap)-1), slot)
 }
 
-// pull takes the slot at a place out of the heap.
+// pull removes the slot at index i from the heap.
 func (a *Queue) pull(src Source, i uint32) {
 	heap := a.heap
 	last := uint32(len(heap) - 1)
@@ -40,13 +40,14 @@ func (a *Queue) pull(src Source, i uint32) {
 	}
 }
 
-// set puts a slot into a place of the heap.
+// set stores a slot at index i of the heap.
 func (a *Queue) set(i, slot uint32) {
 	a.heap[i] = slot
 	*a.link(slot) = link{prev: i, next: heaped}
 }
 
-// fill puts a slot into a free place without children, and restores the order above it.
+// fill puts a slot into the hole at index i, which has no children, and restores the order above
+// it.
 func (a *Queue) fill(src Source, i, slot uint32) {
 	p := positionOf(src, slot)
 	if other := i ^ 1; other < uint32(len(a.heap)) {
@@ -67,7 +68,8 @@ func (a *Queue) fill(src Source, i, slot uint32) {
 	a.set(i, slot)
 }
 
-// upLeast moves a free place up, past every pair whose least comes after p.
+// upLeast moves the hole at index i up, past every pair whose least slot comes after p. It returns
+// the new index of the hole.
 func (a *Queue) upLeast(src Source, i uint32, p position) uint32 {
 	for i > 1 {
 		parent := (i/2 - 1) / 4 * 2
@@ -80,7 +82,8 @@ func (a *Queue) upLeast(src Source, i uint32, p position) uint32 {
 	return i
 }
 
-// upGreatest moves a free place up, past every pair whose greatest is before p.
+// upGreatest moves the hole at index i up, past every pair whose greatest slot comes before p. It
+// returns the new index of the hole.
 func (a *Queue) upGreatest(src Source, i uint32, p position) uint32 {
 	for i > 1 {
 		parent := (i/2-1)/4*2 + 1
@@ -93,9 +96,12 @@ func (a *Queue) upGreatest(src Source, i uint32, p position) uint32 {
 	return i
 }
 
-// dig moves a free place down until it has no children. In its stead the least of the children moves
-// up, or the greatest if the place is that of a greatest. The slot that will fill the place is not
-// compared: it comes from the end of the heap, so it mostly belongs far down.
+// dig moves the hole at index i down until it has no children, and returns its new index. At each
+// level, the least of the children moves up into the hole. If the hole is on the greatest side of
+// its pair, the greatest of the children moves up instead.
+//
+// dig does not compare the slot that will fill the hole. That slot comes from the end of the heap,
+// so it usually belongs far down.
 func (a *Queue) dig(src Source, i uint32) uint32 {
 	n, side := uint32(len(a.heap)), i%2
 	for first := 8*(i/2) + 2; first < n; first = 8*(i/2) + 2 {
@@ -104,8 +110,8 @@ func (a *Queue) dig(src Source, i uint32) uint32 {
 	return i
 }
 
-// child moves the least of the children (side 0) or the greatest (side 1) into a free place. It
-// returns where that slot was. first is the place of the first child.
+// child moves the least of the children (side 0) or the greatest (side 1) into the hole at index i.
+// It returns the index that this child had. first is the index of the first child.
 func (a *Queue) child(src Source, i, first, side uint32) uint32 {
 	n := uint32(len(a.heap))
 	best := min(first+side, n-1)
@@ -120,8 +126,8 @@ func (a *Queue) child(src Source, i, first, side uint32) uint32 {
 	return best
 }
 
-// appendFrom appends the slots at or beyond a position that lie in the pair at a place or below
-// it.
+// appendFrom appends the slots whose position is at or beyond at. It searches the pair at index i,
+// and the pairs below it.
 func (a *Queue) appendFrom(src Source, slots []uint32, i uint32, at uint64) []uint32 {
 	n := uint32(len(a.heap))
 	greatest := min(i+1, n-1)

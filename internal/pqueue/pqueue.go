@@ -54,9 +54,12 @@ func (a *Queue) Insert(src Source, slot uint32, at uint64) {
 	a.tail = slot + 1
 }
 
-// heapInstead puts a slot into the heap if it does not belong at the end of the list, and reports
-// whether it did. If only the last slot of the list lies beyond it, that one goes into the heap
-// instead. Otherwise, after one distant index, all nearer ones would go into the heap.
+// heapInstead puts a slot into the heap if the slot does not belong at the end of the list, and
+// reports whether it did.
+//
+// If only the last slot of the list is beyond the new slot, that last slot moves to the heap
+// instead, and heapInstead reports false. Without this exception, one distant index would send all
+// nearer indexes to the heap.
 func (a *Queue) heapInstead(src Source, slot uint32, at uint64) bool {
 	last := a.tail - 1
 	if lastAt, _ := src.Position(last); lastAt <= at {
@@ -125,8 +128,8 @@ func (a *Queue) First(src Source) (slot uint32) {
 	return a.heap[0]
 }
 
-// From returns the slots at or beyond a position, in no particular order. It costs what it
-// returns.
+// From returns the slots at or beyond a position, in no particular order. Its cost is proportional
+// to the number of slots that it returns.
 func (a *Queue) From(src Source, at uint64) (slots []uint32) {
 	for next := a.tail; next != 0; next = a.link(next - 1).prev {
 		if here, _ := src.Position(next - 1); here < at {
@@ -140,5 +143,5 @@ func (a *Queue) From(src Source, at uint64) (slots []uint32) {
 	return slots
 }
 
-// Resize makes room for the slots below n. No other may be in the queue.
+// Resize makes room for the slots below n. The queue must hold no slot from n up.
 func (a *Queue) Resize(n int) { a.links = linkPool.Resize(a.links, n) }

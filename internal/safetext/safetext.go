@@ -10,14 +10,14 @@ import (
 	"github.com/waitlist-go/waitlist/internal/guard"
 )
 
-// What Of shows at most.
+// Limits on what Of prints.
 const (
 	MaxText      = 1024    // bytes of text, without what escaping adds
 	MaxPrintCost = 1 << 14 // elements, fields and bytes of strings that fmt would visit
 )
 
-// Of returns a key, a note or an error as [fmt.Sprint] prints it: valid UTF-8, and
-// not too long. It never panics.
+// Of returns a key, a note or an error as [fmt.Sprint] prints it, but cut to a limited length and
+// escaped to valid UTF-8. It never panics.
 func Of(v any) string {
 	value := reflect.ValueOf(v)
 	if inner, ok := v.(reflect.Value); ok {
@@ -41,8 +41,9 @@ func OfError(err error) *string {
 	return &text
 }
 
-// Sprint is [fmt.Sprint] for a value whose methods may panic, as those of a nil pointer do. fmt recovers that, but
-// not a second panic, which comes while it prints the value of the first.
+// Sprint is [fmt.Sprint] for a value whose methods may panic, as those of a nil pointer do. fmt
+// recovers from such a panic, and prints the panic's value. But fmt does not recover if printing
+// that value panics too. Sprint does.
 func Sprint(v any) (text string) {
 	guard.Each(func(any) bool {
 		text = fmt.Sprintf("%T(PANIC)", v)
@@ -80,8 +81,8 @@ func printsItself(t reflect.Type) bool {
 		t.Implements(reflect.TypeFor[error]())
 }
 
-// printCost adds up what fmt would visit if it printed a value. A slice or a map that
-// holds itself would keep fmt busy until the stack is full, which nothing can recover.
+// printCost adds up what fmt would visit if it printed a value. A slice or map that contains itself
+// would make fmt overflow the stack, and a stack overflow cannot be recovered.
 type printCost struct{ visited int }
 
 // fits reports whether fmt can print the value within the limit. It follows the value as

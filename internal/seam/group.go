@@ -29,10 +29,12 @@ type Peer struct {
 
 // Totals are what a group counts for a peer, with TrackPeers.
 type Totals struct {
-	// As in waitlist.PeerStatus. A skipped peer has a request, and every RPC that returns but for a timeout is an answer.
+	// Requests and Answers are as in waitlist.PeerStatus. A call that skips the peer counts as a
+	// request. Every RPC that returns counts as an answer, unless it timed out.
 	Requests, Answers uint64
 
-	// Each RPC that has returned is one of the other three. Successes include errors that blame the request.
+	// RPCs counts the RPCs that were started. Each RPC that has returned also counts in one of
+	// Successes, Failures and Canceled. Successes includes errors that blame the request.
 	RPCs, Successes, Failures, Canceled uint64
 
 	SuccessTime float64       // a sum, in seconds

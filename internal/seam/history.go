@@ -7,7 +7,8 @@ var (
 	// Tracker returns the tracker of a WaitingList with TrackPeers, and nil for any other list.
 	Tracker func(list any) *window.Tracker
 
-	// Due makes a WatermarkList date its indexes from now on. The function that it returns gives the highest index that
-	// every member should have, or nil. For any other list Due returns nil.
+	// Due makes a WatermarkList record, from now on, when it reaches each index. The function that
+	// Due returns gives the highest index that every member should have by now, or nil if there is
+	// none. For any other list, Due returns nil.
 	Due func(list any) func() (index any)
 )

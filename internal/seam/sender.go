@@ -34,20 +34,21 @@ type Sender interface {
 
 // Outbox is the messages for one connection. One goroutine calls Next, while another may call Backlog and Shed.
 type Outbox interface {
-	// Next waits for messages, and returns up to room of them in an array that it reuses. It returns none if ctx ends, or
-	// if none will come.
+	// Next waits for messages, and returns up to room of them in an array that it reuses. It
+	// returns no messages if ctx ends, or if no more messages will come.
 	Next(ctx context.Context, room int) []any
 	// Backlog describes what Next has yet to return.
 	Backlog() sendq.Backlog
-	// Shed reports whether Next has yet to return a message up to due. If so, it drops the backlog, and the outbox is behind
-	// until Next has returned all that is left.
+	// Shed reports whether the backlog contains a message whose Seq is at most due. If so, Shed
+	// drops the backlog. The outbox is then behind, until Next has returned all the messages that
+	// remain.
 	Shed(due sendq.Seq) (late bool)
 	// Close stops queuing.
 	Close()
 }
 
-// NextBatch returns the next messages of o in a new slice, or nil if ctx has ended or none will come. It panics if one is
-// not an M.
+// NextBatch returns the next messages of o in a new slice. It returns nil if ctx has ended, or if
+// no more messages will come. It panics if a message is not an M.
 func NextBatch[M any](ctx context.Context, o Outbox, room int) []M {
 	values := o.Next(ctx, room)
 	if len(values) == 0 || ctx.Err() != nil {

@@ -1,8 +1,9 @@
 // Package sendq numbers the messages of a list, and queues them for each reader of a peer.
 //
-// A queue is only a cache. The list has every message that must still be sent, so a queue that is full or too old is dropped
-// whole, and its reader gets a [Gap] to look up in the list instead. A new queue begins with such a gap.
-// test/spec/outbox.pml models this.
+// A queue is only a cache, because the list has every message that must still be sent. A queue that
+// is full or too old is therefore dropped whole. Its reader then gets a [Gap], and looks up the
+// messages of that gap in the list. A new queue begins with such a gap. test/spec/outbox.pml models
+// this.
 package sendq
 
 import (
@@ -23,7 +24,8 @@ type Message struct {
 // A Gap is the messages in (After, Last], which a queue did not keep. The zero value is empty.
 type Gap struct{ After, Last Seq }
 
-// Queues is the send queues of one list. The zero value has none. No other lock is taken under its own.
+// Queues holds the send queues of one list. The zero value has no queues. No other lock is taken
+// while mu is held.
 type Queues struct {
 	mu     sync.Mutex
 	last   Seq
@@ -42,7 +44,7 @@ type Queue struct {
 	items   []item // sorted by seq
 	head    int    // the items before it are removed
 	held    Amount // the items that are not removed
-	taken   Seq    // the reader has all up to here, as messages or as a gap
+	taken   Seq    // the reader has taken everything up to here, as messages or as a gap
 	dropped bool   // nothing is queued until the reader has taken the gap
 	waiting bool   // the reader found nothing, and needs a signal
 	unkept  uint64 // messages that were dropped, or not queued because of that
@@ -123,8 +125,9 @@ func (q *Queue) Close() {
 	}
 }
 
-// Take moves the values of the oldest messages to batch, up to limit. If the queue was dropped, it returns a gap instead,
-// which the reader must send before it calls Take again. If it returns neither, wait for [Queue.Ready].
+// Take removes the oldest messages, up to limit, and appends their values to batch. If the queue
+// was dropped, Take returns a gap instead. The reader must send the messages of the gap before it
+// calls Take again. If Take returns neither messages nor a gap, wait for [Queue.Ready].
 func (q *Queue) Take(batch []any, limit Amount) ([]any, Gap) {
 	q.all.mu.Lock()
 	defer q.all.mu.Unlock()
@@ -161,7 +164,8 @@ type Backlog struct {
 // Reaches reports whether the backlog goes back as far as seq.
 func (b Backlog) Reaches(seq Seq) bool { return b.Oldest != 0 && b.Oldest <= seq }
 
-// Backlog describes the queue. A gap counts as messages, since only the reader finds out whether any are left in it.
+// Backlog describes the queue. A gap counts as if it held messages, because only the reader can
+// find out whether any of its messages are still in the list.
 func (q *Queue) Backlog() Backlog {
 	q.all.mu.Lock()
 	defer q.all.mu.Unlock()
@@ -189,7 +193,8 @@ func (q *Queue) oldestLocked() Seq {
 	return 0
 }
 
-// dropLocked drops a queue that has messages. The gap begins at the first, so that it is no older than they were.
+// dropLocked drops a queue that has messages. The gap begins at the first of those messages, so
+// that dropping does not make the backlog look older than it was.
 func (q *Queue) dropLocked() {
 	q.taken = q.oldestLocked() - 1
 	q.unkept += uint64(q.held.Messages)
@@ -210,7 +215,8 @@ func (q *Queue) pushLocked(m Message, seq Seq) {
 		q.dropLocked()
 		q.unkept++
 	default:
-		if len(q.items) == cap(q.items) && len(q.items) > 2*q.held.Messages { // most are removed, so reuse their room
+		// If the array is full but most of its items are removed, compact it instead of growing it.
+		if len(q.items) == cap(q.items) && len(q.items) > 2*q.held.Messages {
 			q.items, q.head = slices.DeleteFunc(q.items, func(it item) bool { return it.size == removed }), 0
 		}
 		q.items = append(q.items, item{value: m.Value, size: m.Size, seq: seq})

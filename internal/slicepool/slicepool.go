@@ -1,5 +1,5 @@
-// Package slicepool recycles the arrays of slices that grow and shrink. What nobody takes again is freed within two
-// garbage collections.
+// Package slicepool recycles the arrays of slices that grow and shrink. An array that is not reused
+// is freed within two garbage collections.
 package slicepool
 
 import (

@@ -7,8 +7,9 @@ import "math"
 //
 // Invariant: no value is due before the leaf of its group, and each inner node is the least of its two children.
 //
-// An insertion usually only reads its leaf, and a removal does nothing, which may leave the leaf too early. Sweep
-// corrects such a leaf when it becomes the earliest, so at most once for each removal.
+// An insertion usually only reads its leaf. A removal does not touch the tree, so the leaf may then
+// be earlier than any value of its group. Sweep corrects such a leaf when it becomes the earliest
+// leaf, which happens at most once for each removal.
 
 const (
 	groupSize     = 16
@@ -33,8 +34,10 @@ func (s *Store[K, V]) lowerBounds(r Ref, due int64) {
 	}
 }
 
-// Sweep calls expire for each value that is due by now, until expire has removed it or set a later time. It stops after
-// looking at about limit values. If it reports done, nothing is due any more and next is exactly the earliest time.
+// Sweep calls expire for each value that is due by now. It repeats the call until expire has
+// removed the value or given it a later time. Sweep stops after it has looked at about limit
+// values. If done is true, no value is due any more, and next is exactly the time at which the next
+// value is due.
 func (s *Store[K, V]) Sweep(now int64, limit int, expire func(Ref)) (next int64, done bool) {
 	for leaves := len(s.bounds) / 2; limit > 0; limit -= groupSize {
 		if s.len == 0 || s.bounds[1] == Never {

@@ -10,8 +10,11 @@ type Detached[K comparable, V any] struct {
 	pages []page[K, V]
 }
 
-// Detach removes all eligible values that are due by now, by moving the others to new memory as [Store.Compact] would.
-// That pays only if it removes many: unless a sample finds a third of a hashed store to qualify, it does nothing.
+// Detach removes and returns all eligible values that are due by now. It leaves those values in
+// place, and moves the other values to new memory, calling moved as [Store.Compact] does.
+//
+// That is worthwhile only if many values are removed. Detach therefore does nothing unless a sample
+// shows that a third of the values qualify. It also does nothing in an ordered store.
 func (s *Store[K, V]) Detach(now int64, eligible func(*V) bool, moved func(*V, Ref)) Detached[K, V] {
 	const samples = 32
 	if s.order != nil || s.len == 0 {

@@ -7,8 +7,9 @@ import (
 	"github.com/waitlist-go/waitlist/internal/slicepool"
 )
 
-// A store grows and shrinks by one page at a time, at its end, so that no call moves many values. The pages that have
-// a free slot form a ring. The first pages are short, to keep a list of many shards small, and leave some Refs unused.
+// A store grows and shrinks by one page at a time, at its end, so that no call moves many values.
+// The pages that have a free slot form a ring. The first pages are short, so that a list with many
+// shards stays small. As a result, some Refs are never used.
 
 const (
 	pageSize   = 64
@@ -33,8 +34,9 @@ func members(set uint64) iter.Seq[uint32] {
 	}
 }
 
-// Pool recycles the memory of any number of stores, so that a load that comes in bursts does not allocate. What no store
-// takes again is freed within two garbage collections. The zero value is ready to use.
+// Pool recycles the memory of any number of stores, so that a burst reuses the previous burst's
+// memory. Memory that no store reuses is freed within two garbage collections. The zero value is
+// ready to use.
 type Pool[K comparable, V any] struct {
 	slots  slicepool.Pool[slot[K, V]]
 	pages  slicepool.Pool[page[K, V]]
@@ -68,8 +70,8 @@ func (s *Store[K, V]) freeSlot(r Ref) *slot[K, V] {
 	return &p.slots[r%pageSize]
 }
 
-// joinRing makes a page the last to be filled. While a peak drains in order, values then move to the first pages, where
-// they can stay.
+// joinRing adds a page to the end of the ring, so that it is the last to be filled. While a peak
+// drains in order, values then move to the first pages, and do not have to move again.
 func (s *Store[K, V]) joinRing(i uint32) {
 	p := &s.pages[i]
 	if s.ringLen++; s.ringLen == 1 {
@@ -105,12 +107,12 @@ func (s *Store[K, V]) setLowWater() {
 	s.lowWater = min(s.capacity/2, max(withoutLast, spareSlots)-spareSlots)
 }
 
-// Sparse reports whether it is time for [Store.Compact]: the store is under half full, and would have spareSlots
-// without its last page.
+// Sparse reports whether it is time to call [Store.Compact]. That is so if the store is less than
+// half full, and would still have spareSlots free slots without its last page.
 func (s *Store[K, V]) Sparse() bool { return s.len < s.lowWater }
 
-// Compact frees pages until the store is no longer sparse, which after one removal takes one page. It calls moved with
-// each value whose Ref changes.
+// Compact frees pages until the store is no longer sparse. After a single removal, it frees one
+// page. It calls moved with each value whose Ref changes.
 func (s *Store[K, V]) Compact(moved func(*V, Ref)) {
 	before := len(s.pages)
 	for s.Sparse() {

@@ -1,8 +1,9 @@
 // Package store holds the entries of one shard: their memory, their lookup by key or in key order, and their
 // deadlines. It takes no lock and reads no clock.
 //
-// Values lie in pages, and all indexes are free of pointers. So a million values are cheap for the garbage
-// collector, and inserting one allocates only if the store grows and its pool is empty.
+// Values are stored in pages, and no index contains pointers. A million values are therefore cheap
+// for the garbage collector. Inserting a value allocates only if the store grows and its pool is
+// empty.
 package store
 
 import (
@@ -13,7 +14,8 @@ import (
 // Ref refers to a value until it is removed, or moved by [Store.Compact] or [Store.Detach].
 type Ref uint32
 
-// ID tells a value of a hashed store from later values with the same key. It outlasts [Store.Compact].
+// ID distinguishes a value of a hashed store from later values with the same key. Unlike a Ref, an
+// ID stays valid after [Store.Compact].
 type ID uint64
 
 // Store holds values, each with a key and a time at which it is due. With only Pool set it is an empty hashed store,
@@ -89,8 +91,8 @@ func (s *Store[K, V]) Remove(r Ref) {
 
 // All yields every value. The loop may remove the value that it is given.
 //
-// It takes runs of pages in scattered order. Values often lie sorted by age, in either direction, and a search for the
-// oldest would otherwise find a better one at each step.
+// All visits runs of pages in scattered order. Values are often stored sorted by age, in either
+// direction. In page order, a search for the oldest values could find an older one at each step.
 func (s *Store[K, V]) All() iter.Seq2[Ref, *V] {
 	const run = 16 // pages
 	return func(yield func(Ref, *V) bool) {

@@ -1,10 +1,11 @@
 package store
 
-// table uses open addressing with linear probing, and is at most half full. A cell holds a hash above a Ref plus one;
-// 0 is empty. Go's map would hash each key a second time, store it twice, and never shrink.
+// table is a hash table that uses open addressing with linear probing, and is at most half full. A
+// cell has the hash in its upper 32 bits, and the Ref plus one in its lower 32 bits. An empty cell
+// is 0. Go's map would hash each key a second time, store the key twice, and never shrink.
 //
-// A large table is resized in steps. Meanwhile the values in the first Store.unmigrated pages are in Store.oldTable,
-// whose cells for other pages are stale.
+// A large table is resized in steps. During a resize, the values in the first Store.unmigrated
+// pages are indexed by Store.oldTable. The cells of oldTable that refer to other pages are stale.
 type table []uint64
 
 const (
@@ -19,7 +20,7 @@ func (s *Store[K, V]) Find(key K, hash uint32) (Ref, *V) {
 	if s.len == 0 {
 		return 0, nil
 	}
-	for i := int(hash); ; i++ { // search, without its indirect call
+	for i := int(hash); ; i++ { // the same as s.search, but without its indirect call
 		c := s.table[i&(len(s.table)-1)]
 		if c == 0 {
 			break

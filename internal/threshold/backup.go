@@ -2,12 +2,23 @@ package threshold
 
 import "slices"
 
-// Backups sets wanted to the members that a hedge may add, so that each part which waits for a late member gets one more
-// way to be met. acked are the members that have responded, called those and the ones in flight, and hedged those and the
-// ones that the hedge has added so far.
+// Backups sets wanted to the members that a hedge may add. The aim is to give one more way to be
+// met to each part of the quorum that waits for a late member. The other arguments are sets of
+// members:
 //
-// A part is waiting if called meets it and acked does not, a child of it is late or waiting, and the hedge has not given
-// it another child. A member is wanted if every part on some path from the root to it is waiting, or not met by hedged.
+//   - acked has the members that have responded.
+//   - late has the members that the hedge is meant to make up for.
+//   - called has acked, and the members with an RPC in flight.
+//   - hedged has called, and the members that the hedge has added so far.
+//
+// A part is waiting if all of these hold:
+//
+//   - called meets the part, but acked does not.
+//   - A child of the part is late or waiting.
+//   - The hedge has not yet given the part another child.
+//
+// A member is wanted if there is a path from the root to the member on which every part is either
+// waiting, or not met by hedged.
 func (r *Rule) Backups(wanted, acked, late, called, hedged []uint64) {
 	if len(r.nodes) == 0 {
 		if wanted[0] = 0; hedged[0] == called[0] || !r.Met(hedged, nil) {

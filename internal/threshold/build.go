@@ -2,8 +2,8 @@ package threshold
 
 import "slices"
 
-// Build returns the rule of a sound tree. A part that is in the tree several times is built once. Cost:
-// sorting the peers of all distinct parts.
+// Build compiles a valid tree into a rule. A part that appears in the tree several times is built
+// once. The cost is that of sorting the peers of all distinct parts.
 func Build(t *Tree) *Rule {
 	switch {
 	case t.external:
@@ -33,8 +33,8 @@ func compile(t *Tree) *Rule {
 	return r
 }
 
-// addNode adds a node whose children have their bits at the places at, in ascending order. votes are the
-// children's votes. If votes is nil, a child has one vote for each time that it is in the list.
+// addNode adds a node. at has the bit positions of the node's children, in ascending order, and
+// votes has their votes. If votes is nil, a child has one vote for each time that it appears in at.
 func (r *Rule) addNode(need uint64, at []int, votes []uint64) {
 	from := len(r.counts)
 	for i := 0; i < len(at); {

@@ -2,8 +2,9 @@ package threshold
 
 import "slices"
 
-// KeepContributors removes from set the members whose votes do not reach the root of the rule: those without a vote, and
-// those that are only in parts which set does not meet, such as an incomplete zone. The root itself need not be met.
+// KeepContributors removes from set the members whose votes do not reach the root of the rule. It
+// removes a member that has no vote. It also removes a member that belongs only to parts that set
+// does not meet, such as an incomplete zone. The root itself need not be met.
 func (r *Rule) KeepContributors(set []uint64) {
 	if len(r.nodes) > 0 {
 		r.keepContributors(set)

@@ -2,7 +2,8 @@ package threshold
 
 import "math/bits"
 
-// Words of a set that is on the stack: few for the rules that are in use, many for deep and wide ones.
+// The sizes, in words, of the sets that are kept on the stack. fewWords is enough for usual rules,
+// and manyWords for deep and wide ones.
 const (
 	fewWords  = 4
 	manyWords = 1024
@@ -11,9 +12,12 @@ const (
 // small tells whether the members and the nodes fit one word.
 func (r *Rule) small() bool { return len(r.Members)+len(r.nodes) <= wordBits }
 
-// evaluate reports whether a set of members meets the tree: those in a, or under Answered those in a or b. If
-// flip is all ones, it is the set of all other members. b may be nil. evaluate does not recurse. Up to 65,536
-// members and nodes together it does not allocate. A rule without nodes is never met.
+// evaluate reports whether a set of members meets the tree. The set is a or, under Answered, the
+// union of a and b. b may be nil. If flip is all ones, the complement of that set is evaluated
+// instead. A rule without nodes is never met.
+//
+// evaluate does not recurse. It does not allocate if there are at most 65,536 members and nodes
+// together.
 func (r *Rule) evaluate(a, b []uint64, flip uint64) bool {
 	if !r.Answered {
 		b = nil
@@ -111,7 +115,8 @@ func (r *Rule) walk(set, a, b []uint64, flip uint64) (met bool) {
 	return met
 }
 
-// eachUse calls visit for each node and each of its children: members, and after them the nodes before it.
+// eachUse calls visit for each child of each node. A child is identified by its bit position, so
+// the members come first, and the nodes follow them.
 func (r *Rule) eachUse(visit func(node, child int, votes uint64)) {
 	c, w := 0, 0
 	for i, n := range r.nodes {

@@ -20,9 +20,11 @@ type Loss struct {
 
 // Judge reports whether a quorum that has not been met is lost, and why. The lists and package fanout all decide it here.
 //
-// It is lost when the failures of one class alone defeat it, or when no member with a vote is left to hear. Members without
-// a vote have no part in the result. failures are in order of arrival, at most one for each member. heard is the set of the
-// other members that will not respond any more, and may be nil.
+// The quorum is lost when the failures of one class alone make it unreachable, or when no member
+// with a vote has yet to respond. Members without a vote do not affect the result.
+//
+// failures are in order of arrival, with at most one for each member. heard is the set of the other
+// members from which no further response will come. It may be nil.
 func (r *Rule) Judge(heard []uint64, failures []Failure) (loss Loss, lost bool) {
 	var space [2 * fewWords]uint64
 	both := slices.Grow(space[:0], 2*r.Words())[:2*r.Words()]
@@ -68,7 +70,7 @@ func (r *Rule) Judge(heard []uint64, failures []Failure) (loss Loss, lost bool) 
 	return loss, true
 }
 
-// Voters makes set, of [Rule.Words] words, the members that have a vote.
+// Voters fills set with the members that have a vote. set must have [Rule.Words] words.
 func (r *Rule) Voters(set []uint64) {
 	for i := range set {
 		set[i] = ^uint64(0)

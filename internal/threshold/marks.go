@@ -2,9 +2,9 @@ package threshold
 
 import "math/bits"
 
-// Marks keeps the index up to which each member of a rule holds everything, and the commit index: the largest
-// index that is held by enough members for the rule. What a member holds never falls. To lower it, make new
-// Marks.
+// Marks tracks the match index of each member of a rule, which is the index up to which the member
+// holds everything. It also tracks the commit index, which is the largest index that enough members
+// hold to meet the rule. A match index never falls. To lower one, make new Marks.
 //
 // On average a raise costs a few steps for each node of the tree that advances, however many members there
 // are.

@@ -1,5 +1,5 @@
-// Package threshold decides whether the peers that have answered are enough, and up to which index they
-// hold everything. It is plain data and functions of it: no locks, no clock, no list.
+// Package threshold decides whether the peers that have responded form a quorum, and up to which
+// index a quorum holds a log. It is plain data and pure functions, with no locks, clock or list.
 //
 // A rule is described by a [Tree], built once into a [Rule], and then shared. [Rule.Met] and [Rule.Lost]
 // evaluate sets of members. [Marks] keeps the commit index up to date as members acknowledge more.
@@ -15,7 +15,7 @@ const (
 	wordBits = 64 // members whose bits fit one word
 )
 
-// Rule says which members are enough. It never changes once it is built.
+// Rule is the compiled form of a quorum. It never changes once it is built.
 type Rule struct {
 	// Members are sorted and unique. A member's place here is its bit in a set.
 	Members []uint64
@@ -31,8 +31,8 @@ type Rule struct {
 var noProgram = new(program)
 
 type program struct {
-	Answered bool // those who refused count as those who acked
-	External bool // there are no members, and answers decide nothing
+	Answered bool // a nack counts like an ack
+	External bool // there are no members, and responses decide nothing
 
 	tree *Tree // what the rule was built from; nil for SmallCount and SmallJoin
 
@@ -94,8 +94,9 @@ func (r *Rule) Words() int { return words(len(r.Members)) }
 
 func words(bits int) int { return int(uint(bits+wordBits-1) / wordBits) }
 
-// Met reports whether the members that have acked are enough. Under Answered, those that have refused count
-// as well. The sets have Words words, and no bits but the members'. refused may be nil.
+// Met reports whether the members that have acked meet the quorum. Under Answered, the members in
+// refused count as well. Each set must have Words words, and no bits except those of members.
+// refused may be nil.
 func (r *Rule) Met(acked, refused []uint64) bool {
 	if r.Need > 0 {
 		return bits.OnesCount64(acked[0]) >= r.Need
@@ -103,8 +104,9 @@ func (r *Rule) Met(acked, refused []uint64) bool {
 	return r.evaluate(acked, refused, 0)
 }
 
-// Lost reports whether the rule can no longer be met after these members have refused. None of them has
-// acked. More acks never undo a rule, so it is enough to ask whether all other members together meet it.
+// Lost reports whether the quorum can no longer be met, given that the members in refused have
+// nacked or are down. None of those members may have acked. More acks never undo a quorum, so Lost
+// only has to check whether all other members together meet it.
 func (r *Rule) Lost(refused []uint64) bool {
 	if r.Need > 0 {
 		return refused != nil && len(r.Members)-bits.OnesCount64(refused[0]) < r.Need
@@ -156,5 +158,5 @@ func (r *Rule) committedMany(held []uint64) uint64 {
 		}
 		return !r.Met(set, nil)
 	})
-	return sorted[n-1] // n > 0: all members together meet any sound rule
+	return sorted[n-1] // n > 0: all members together meet any valid rule
 }

@@ -6,9 +6,12 @@ import (
 	"slices"
 )
 
-// Tree describes a rule: it is met if the votes of its children come to a need. The children are either
-// peers, with one vote each or with votes of their own, or parts, with one vote each. A tree never changes, so
-// it may be a part of any number of trees, and several times of one.
+// Tree describes a quorum. A tree is met if the votes of its children that are met add up to at
+// least its need. The children are either all peers or all parts. A peer has one vote, or a given
+// number of votes. A part is another tree, and has one vote.
+//
+// A tree never changes. It may therefore be a part of any number of trees, and may appear several
+// times in one tree.
 //
 // An invalid tree has only a fault.
 type Tree struct {
@@ -19,11 +22,11 @@ type Tree struct {
 	votes []uint64 // of the peers; nil: one each
 	parts []*Tree  // instead of peers
 
-	answered bool // refusals count as well; not in a part
-	external bool // it has no children; not in a part
+	answered bool // nacks count as well; never set in a part
+	external bool // it has no children; never set in a part
 }
 
-// Fault is why a tree makes no sense, and in which part of it.
+// Fault says why a tree is invalid, and in which of its parts.
 type Fault struct {
 	text string
 	in   *Fault // what is wrong in the part that text names
@@ -49,7 +52,7 @@ func (f *Fault) within(format string, args ...any) *Tree {
 
 var missing = Fault{text: "the zero value is not a rule"}
 
-// Fault returns nil if the tree is sound. There is no rule in a nil tree.
+// Fault returns nil if the tree is valid. A nil tree is invalid.
 func (t *Tree) Fault() *Fault {
 	if t == nil {
 		return &missing
@@ -76,8 +79,8 @@ func Count(need int, members []uint64) *Tree {
 	return &Tree{need: uint64(need), peers: members}
 }
 
-// Weigh returns the tree that members with need votes together meet. votes[i] is of members[i]. The
-// members are sorted and unique. It keeps both slices.
+// Weigh returns the tree that is met by any members whose votes add up to at least need. votes[i]
+// is the votes of members[i]. The members must be sorted and unique. Weigh retains both slices.
 func Weigh(need uint64, members, votes []uint64) *Tree {
 	if len(members) == 0 {
 		return invalid("no peers")
@@ -128,7 +131,7 @@ func Join(need int, parts []*Tree) *Tree {
 	return &Tree{need: uint64(need), parts: parts}
 }
 
-// Answered returns the tree that is met when those who answered, either way, meet t.
+// Answered returns the tree that is met when the members that have acked or nacked meet t.
 func Answered(t *Tree) *Tree {
 	switch f := t.Fault(); {
 	case f != nil:
@@ -145,5 +148,5 @@ func Answered(t *Tree) *Tree {
 
 var external = &Tree{external: true}
 
-// External returns the tree of a rule that no answers decide.
+// External returns the tree of a quorum that responses never decide.
 func External() *Tree { return external }

@@ -88,8 +88,11 @@ func (c *clock) Time(at int64) time.Time { return c.epoch.Add(time.Duration(at))
 // Offset is the inverse of Time. The clock must have been read.
 func (c *clock) Offset(t time.Time) int64 { return int64(t.Sub(c.epoch)) }
 
-// MayBeSynthetic reports whether the goroutine that read now may be in a testing/synctest bubble. In a bubble times have
-// no monotonic reading and start in the year 2000, before the epoch of a clock that was created outside.
+// MayBeSynthetic reports whether the goroutine that read now may be in a testing/synctest bubble.
+//
+// Times in a bubble have no monotonic reading, which reveals a clock that was created inside a
+// bubble. They also start in the year 2000, so now is negative for a clock that was created
+// outside.
 func (c *clock) MayBeSynthetic(now int64) bool {
 	return c.source != nil || now < 0 || c.epoch == c.epoch.Round(0)
 }

@@ -14,8 +14,10 @@ const (
 	disabled = math.MinInt64 // Timer.armed after Stop
 
 	systemInterval = time.Millisecond // default time between sweeps on the system clock
-	longestWait    = time.Minute      // on the system clock: an armed timer keeps an abandoned list alive
-	armRounds      = 8                // attempts to arm while a Source moves
+	// longestWait bounds each wait on the system clock, because an armed timer keeps an abandoned
+	// list alive.
+	longestWait = time.Minute
+	armRounds   = 8 // attempts to arm while a Source moves
 
 	// After idleFirings early firings in a row the timer backs off: 1 ns, doubling up to 1<<maxBackoff ns.
 	idleFirings = 16
@@ -33,16 +35,18 @@ type Timer struct {
 	interval time.Duration
 	fire     func()
 
-	// Written under mu. An Arm whose deadline is not the earliest only loads the first two.
+	// These are written under mu. If the deadline given to Arm is not the earliest, Arm only loads
+	// armed and floor, and does not lock.
 	armed  atomic.Int64 // when the timer fires next; Never; or disabled
 	floor  atomic.Int64 // the earliest time for the next sweep
 	firing atomic.Bool  // Stop came too late for a call of fire that has not reached BeginSweep
 
-	mu     sync.Mutex // held while the Source is called
-	alarm  Alarm      // nil until first armed
-	missed int64      // the earliest deadline for which the Source panicked instead of arming, or Never
-	swept  int64      // the time of the latest firing
-	idle   int        // early firings at that same time that found nothing
+	mu    sync.Mutex // held while the Source is called
+	alarm Alarm      // nil until first armed
+	// missed is the earliest deadline for which the Source panicked instead of arming, or Never.
+	missed int64
+	swept  int64 // the time of the latest firing
+	idle   int   // early firings at that same time that found nothing
 }
 
 // Init prepares a timer. A nil source is the system clock. interval is the least time between two firings; 0 selects
@@ -103,8 +107,9 @@ func (t *Timer) setLocked(at int64) {
 		if t.source == nil || wait <= 0 {
 			return
 		}
-		// A fake clock may have advanced between the reading and the arming, which makes the alarm late.
-		// A running clock always has, and its alarm is late by no more than one round.
+		// A fake clock may have advanced between the reading and the arming, which makes the alarm
+		// late. If the clock has moved, arm again. A running clock always moves, so the loop is
+		// bounded, and its alarm is late by no more than the duration of one round.
 		last := now
 		if now = t.Now(); now == last {
 			return
@@ -112,7 +117,8 @@ func (t *Timer) setLocked(at int64) {
 	}
 }
 
-// BeginSweep records a sweep. fired says whether the timer triggered it, and the result whether it did so early.
+// BeginSweep records the start of a sweep. fired says whether the timer triggered the sweep.
+// BeginSweep reports whether the timer fired before the time for which it was armed.
 func (t *Timer) BeginSweep(now int64, fired bool) (early bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -130,9 +136,12 @@ func (t *Timer) BeginSweep(now int64, fired bool) (early bool) {
 	return fired && now < armed
 }
 
-// Backoff returns the earliest time for which a sweep that the timer triggered should arm it again, normally now. While
-// a Source is set back, time stands still and the timer would fire early in a loop. now and behind come from Read; idle
-// says that the firing was early and found nothing.
+// Backoff returns the earliest time for which the timer should be armed again, after a sweep that
+// the timer triggered. That time is normally now. But while a Source is set back, time stands
+// still, and without a backoff the timer would fire early in a loop.
+//
+// now and behind come from Read. idle says that the firing was early, and that the sweep found
+// nothing.
 func (t *Timer) Backoff(now, behind int64, idle bool) (until int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -5,13 +5,15 @@ import (
 	"time"
 )
 
-// MaxLag is how long a member of a log may lack an index. Indexes are dated to the second.
+// MaxLag is how long a member of a log may lack an index before the member is lagging. The time at
+// which the log reached an index is recorded to the second.
 const MaxLag = 7 * time.Second
 
-// Heads dates the indexes of a log. It has the highest index of each of the last seconds in which the log grew.
+// Heads records when a log reached its indexes. For each of the most recent seconds in which the
+// log grew, it keeps the highest index of that second.
 type Heads struct{ marks []mark[uint64] }
 
-// Lacks reports whether head has no date yet.
+// Lacks reports whether head is beyond all the indexes that have been recorded.
 func (h *Heads) Lacks(head uint64) bool {
 	return len(h.marks) == 0 || head > h.marks[len(h.marks)-1].value
 }
@@ -27,7 +29,7 @@ func (h *Heads) Reach(now time.Time, head uint64) {
 	}
 }
 
-// Due returns the highest index that is MaxLag old, if any is.
+// Due returns the highest index that the log reached at least MaxLag ago, if there is one.
 func (h *Heads) Due(now time.Time) (index uint64, ok bool) {
 	for _, m := range slices.Backward(h.marks) {
 		if now.Sub(m.at) >= MaxLag {
@@ -37,7 +39,7 @@ func (h *Heads) Due(now time.Time) (index uint64, ok bool) {
 	return 0, false
 }
 
-// Clear forgets all dates. h may be nil.
+// Clear forgets all recorded indexes. h may be nil.
 func (h *Heads) Clear() {
 	if h != nil {
 		h.marks = h.marks[:0]

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Counts says how the requests to a peer came out. In the fields marked as shares, an RPC of a Gather counts with the
-// share of its items that have such an error.
+// Counts holds the results of the requests to a peer. In the fields that are shares, an RPC of a
+// Gather counts as the fraction of its items that have such an error.
 type Counts struct {
 	Requests, Answers float64 // as in waitlist.PeerStatus, so canceled RPCs are answers
 
@@ -15,11 +15,13 @@ type Counts struct {
 	Failures    float64 // results with an error that blames the peer, including timeouts
 	FailedShare float64
 
-	// Shares with an error that blames the request. A spare is called because of such errors, and then returns the same
-	// one, so BlamedFirst has only the RPCs that a call started with.
+	// Blamed and BlamedFirst are the shares with an error that blames the request. BlamedFirst
+	// counts only the RPCs that a call started with. It leaves out spares, because a spare is
+	// called after such an error and then returns the same error.
 	Blamed, BlamedFirst float64
 
-	// The RPCs that a call started with: those that succeeded, and those that it canceled.
+	// Successes and Beaten cover only the RPCs that a call started with. Successes has the RPCs
+	// that succeeded. Beaten has the RPCs that the call canceled.
 	Successes, Beaten Durations
 }
 
@@ -49,7 +51,8 @@ func (c Counts) since(b Counts) Counts {
 	}
 }
 
-// Durations has a geometric mean, which a stall or a few expensive requests hardly move.
+// Durations accumulates the geometric mean of durations. A stall or a few expensive requests hardly
+// move a geometric mean.
 type Durations struct{ N, logs float64 }
 
 // Add counts a duration.
@@ -69,18 +72,20 @@ type Totals struct {
 	Counts
 	LastFailure, LastBlame error
 
-	// Wins counts the RPCs that a call started with and that succeeded. Odds is how many are usually beaten for each prompt
-	// win. An outage has none, so it teaches nothing.
+	// Wins counts the RPCs that a call started with and that succeeded. Odds is the usual number of
+	// beaten RPCs for each prompt win. An outage has no prompt wins, so it does not change Odds.
 	Wins, Odds float64
 
-	// Streak is the part of Beaten since the peer's last response. A spare's lost hedges push its probes out of the ring.
+	// Streak is the part of Beaten since the peer's last response. It is kept apart from the ring
+	// of buckets, because the hedges that a spare loses can push its probes out of the ring.
 	Streak Durations
 
 	latency, best float64 // logarithms: a moving average of the successes, and its minimum
 	beaten        float64 // Beaten.N at the last prompt win
 }
 
-// Succeeded counts an RPC that a call started with. typical says whether its latency compares with that of other RPCs.
+// Succeeded counts a successful RPC that a call started with. typical says whether the RPC's
+// latency is comparable with that of other RPCs.
 func (t *Totals) Succeeded(took time.Duration, typical bool) {
 	const latencyWeight, oddsWeight = 16, 256 // of the moving averages
 	const prompt = 1.6                        // as a logarithm: up to 5 times its best

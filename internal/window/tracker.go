@@ -9,10 +9,12 @@ import (
 	"github.com/waitlist-go/waitlist/internal/timer"
 )
 
-// Tracker keeps the [History] of a list. Requests and responses only count in the totals of their shard or record, so
-// that they share no memory. The first request after each [Width] closes a bucket, by summing those.
+// Tracker keeps the [History] of a list. Requests and responses are counted only in the totals of
+// their own shard or record, so that they do not contend for shared memory. The first request after
+// each [Width] closes a bucket, by summing those totals.
 //
-// Its lock comes before those that sum takes, so no method may be called under one of them.
+// The tracker's lock is taken before the locks that sum takes. No method of Tracker may be called
+// while one of those locks is held.
 type Tracker struct {
 	timer *timer.Timer
 	now   func() time.Time // for readers, which must not move the timer's latest reading
@@ -38,7 +40,8 @@ func (t *Tracker) Advance(now int64) {
 	}
 }
 
-// closeBucket does not make concurrent requests wait. Each of them counts in one bucket or the other.
+// closeBucket closes the open bucket and opens a new one. Concurrent requests do not wait for it.
+// Each of them is counted in one of the two buckets.
 func (t *Tracker) closeBucket(now int64) {
 	if next := t.next.Load(); now < next || !t.next.CompareAndSwap(next, timer.Add(now, Width)) {
 		return

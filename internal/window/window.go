@@ -1,5 +1,6 @@
-// Package window is the recent past of a list: how the requests to each peer came out, and when a log reached each
-// index. All but the [Tracker] is plain data. The list feeds it, and package health judges it.
+// Package window keeps the recent history of a list: the results of the requests to each peer, and
+// when a log reached each index. Everything except the [Tracker] is plain data. The list updates
+// the history, and package health judges it.
 package window
 
 import (
@@ -17,17 +18,19 @@ const (
 	maxBuckets = 16
 	maxGap     = 2 * time.Minute // what came before a pause this long is no longer recent
 
-	// The usual sample covers sampleAge. Under thin traffic it goes back to thinAge for sampleSize RPCs, or cleanSize if
-	// none has an error, so that a past outage is soon forgotten. It goes as far as the ring for MinResults.
+	// The sample that Recent returns normally covers sampleAge. Under light traffic, the sample
+	// extends back as far as thinAge, until it has sampleSize RPCs. If none of its RPCs has an
+	// error, cleanSize RPCs are enough, so that a past outage is soon forgotten. To reach
+	// MinResults, the sample extends over the whole ring if necessary.
 	sampleAge, thinAge    = 30 * time.Second, 5 * time.Minute
 	sampleSize, cleanSize = 50, 15
 
-	// MinResults is the fewest errors or latencies that show anything.
+	// MinResults is the smallest number of errors or latencies from which a conclusion is drawn.
 	MinResults = 5
 )
 
-// Window cuts running totals into a short ring of buckets. Time without traffic has no bucket, so the thinner the
-// traffic, the further back the ring reaches.
+// Window divides running totals into a short ring of buckets. A period without traffic has no
+// bucket, so the lighter the traffic, the further back the ring reaches.
 type Window struct {
 	Totals
 	buckets []mark[Counts] // each has the counts at which it began
@@ -57,7 +60,8 @@ func (w *Window) Update(at time.Time, totals Totals) {
 	w.Totals = totals
 }
 
-// Spans yields the sum of the newest bucket, of the newest two, and so on, each with the time since it began.
+// Spans yields the sum of the newest bucket, then of the newest two buckets, and so on. With each
+// sum, it yields the time since the oldest of those buckets began.
 func (w *Window) Spans(now time.Time) iter.Seq2[time.Duration, Counts] {
 	return func(yield func(time.Duration, Counts) bool) {
 		next := now
@@ -70,7 +74,8 @@ func (w *Window) Spans(now time.Time) iter.Seq2[time.Duration, Counts] {
 	}
 }
 
-// Recent returns the usual sample.
+// Recent returns the counts of the recent traffic. The comment on sampleAge says how far back they
+// reach.
 func (w *Window) Recent(now time.Time) (sample Counts) {
 	for age, span := range w.Spans(now) {
 		enough := sample.Returned() >= sampleSize || sample.Results >= cleanSize && sample.Failures+sample.Blamed == 0
