@@ -53,7 +53,8 @@ func (p *progress[I]) member(peer PeerID) int {
 // watermarkTallyLocked fills in a zero Tally for an index. If the list has no quorum, the Tally
 // stays zero, because programs compare it with the zero Tally.
 func (s *shard[I]) watermarkTallyLocked(t *Tally, index I, v verdict) {
-	if t.rule, t.acked, t.details, t.lagging = s.engine.holders(index); t.rule != nil {
+	t.rule, t.acked, t.details, t.lagging = s.engine.holders(index)
+	if t.rule != nil {
 		t.names, t.end, t.decider = s.engine.names, v.end, v.decider
 	}
 }
@@ -217,7 +218,8 @@ func (c *completions[I]) enqueueAndUnlock(s *shard[I], b *batch[I]) {
 		c.backlog.Push(&s.engine.pools.backlogs).call = b.call
 	}
 	s.unlock()
-	if b.finish(); !s.engine.needsTime() {
+	b.finish()
+	if !s.engine.needsTime() {
 		return
 	}
 	s.mu.Lock()

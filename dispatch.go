@@ -119,10 +119,12 @@ func (b *batch[K]) next() bool {
 // waiter is recycled, unless it is pinned.
 func (b *batch[K]) dismiss(w *waiter[K], res *result[K]) {
 	if wait := w.wait; wait != nil {
-		if wait.err, wait.value = b.err, b.value; res != &wait.result {
+		wait.err, wait.value = b.err, b.value
+		if res != &wait.result {
 			wait.result = *res
 		}
-		if wait.nextToWake = wait; b.waits != nil {
+		wait.nextToWake = wait
+		if b.waits != nil {
 			wait.nextToWake, b.waits.nextToWake = b.waits.nextToWake, wait
 		}
 		b.waits = wait
@@ -187,7 +189,8 @@ func (b *batch[K]) wake() {
 func (b *batch[K]) wakeWaits() {
 	for last := b.waits; last != nil; last = b.waits {
 		first := last.nextToWake
-		if last.nextToWake = first.nextToWake; first == last {
+		last.nextToWake = first.nextToWake
+		if first == last {
 			b.waits = nil
 		}
 		first.wake()
@@ -215,12 +218,14 @@ func (b *batch[K]) run() {
 			}
 			fallthrough
 		case toObserve:
-			if b.stage = toInvoke; opts.OnEnd != nil && c.kind == endCall {
+			b.stage = toInvoke
+			if opts.OnEnd != nil && c.kind == endCall {
 				b.observe()
 			}
 			fallthrough
 		case toInvoke:
-			if b.stage = toCount; c.done != nil {
+			b.stage = toCount
+			if c.done != nil {
 				var out Outcome[K]
 				out.Key, out.End, out.Err, out.Value, out.Tally = c.key, c.end, c.tally.errOr(c.end, b.err), b.value, c.tally
 				out.Since = b.engine.timer.Time(c.since)

@@ -205,7 +205,8 @@ func (l *engine[K]) endAll(end End, err error) int {
 	b := batch[K]{engine: l, err: err}
 	l.eachShard(func(s *shard[K]) {
 		for ref, e := range s.entries.All() {
-			if v := s.verdictLocked(end); e.parked() {
+			v := s.verdictLocked(end)
+			if e.parked() {
 				s.endLocked(&b, ref, v)
 			} else if end == EndClosed {
 				s.settleLocked(&b, ref, v.down)

@@ -163,7 +163,8 @@ func (s *shard[K]) setStateLocked(x *extra[K], to state) {
 // prepare parses the options of a request, reads the clock, and gets a waiter if the request needs
 // one. It runs before the shard is locked.
 func (l *engine[K]) prepare(r *request[K], opts []AddOption, allowed optionKind) error {
-	if r.timeout = l.opts.Timeout; len(opts) > 0 {
+	r.timeout = l.opts.Timeout
+	if len(opts) > 0 {
 		if err := r.parse(opts, allowed); err != nil {
 			return err
 		}
@@ -200,7 +201,8 @@ func (s *shard[K]) enrollLocked(r *request[K], needsCapacity bool) error {
 		return rejectedFull
 	}
 	if w := r.waiter; w != nil {
-		if w.shard = s; r.session != nil && !w.sessions.enter(w) {
+		w.shard = s
+		if r.session != nil && !w.sessions.enter(w) {
 			w.leaveSessions()
 			if needsCapacity {
 				s.engine.unreserve(1)
@@ -419,7 +421,8 @@ func (s *shard[K]) removeLocked(b *batch[K], ref store.Ref, e *entry[K]) {
 		s.countState(x.state, -1)
 		s.dropMessageLocked(x)
 		recycle := !x.reminding
-		if *x = (extra[K]{}); recycle {
+		*x = extra[K]{}
+		if recycle {
 			s.engine.pools.extras.put(x)
 		}
 	}

@@ -245,7 +245,8 @@ func (r *retention[K]) start(now int64) (due int64) {
 	if ref, e := s.entries.FindID(r.id); e != nil {
 		x := e.extra
 		s.engine.stamp(&r.tally, now)
-		if r.until = timer.Add(now, x.retain); x.state == retained {
+		r.until = timer.Add(now, x.retain)
+		if x.state == retained {
 			return s.setDeadlineLocked(ref, r.until)
 		}
 	}

@@ -75,7 +75,8 @@ func (l *engine[K]) outstanding(peer PeerID) (found []keyedMessage[K]) {
 	var ofShard []keyedMessage[K]
 	for _, s := range l.shards {
 		s.eachMessage(peer, all, func(x *extra[K], responded bool) {
-			if key, _ := s.entries.At(x.ref); !responded {
+			key, _ := s.entries.At(x.ref)
+			if !responded {
 				ofShard = append(ofShard, keyedMessage[K]{key, x.message.Value, x.message.seq})
 			}
 		})

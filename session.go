@@ -155,7 +155,8 @@ func (m *membership) enter(who member) bool {
 			s.mu.Unlock()
 			return false
 		}
-		if m.member, m.next = who, s.first; m.next != nil {
+		m.member, m.next = who, s.first
+		if m.next != nil {
 			m.next.prev = m
 		}
 		s.first = m

@@ -29,7 +29,8 @@ type latch struct {
 }
 
 func (e *latch) setLocked() {
-	if e.set = true; e.ch != nil {
+	e.set = true
+	if e.ch != nil {
 		close(e.ch)
 	}
 }
@@ -38,7 +39,8 @@ func (c *closing) channel(e *latch) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e.ch == nil {
-		if e.ch = make(chan struct{}); e.set {
+		e.ch = make(chan struct{})
+		if e.set {
 			close(e.ch)
 		}
 	}

@@ -59,7 +59,8 @@ func (l *engine[K]) all(yield func(Parked[K]) bool) {
 		s.mu.Lock()
 		n := s.entries.Len()
 		s.mu.Unlock()
-		if snapshots = snapshots[:0]; cap(snapshots) < n {
+		snapshots = snapshots[:0]
+		if cap(snapshots) < n {
 			snapshots = make([]Parked[K], 0, n+n/16) // not under the lock: it may be large
 		}
 		s.mu.Lock()
@@ -92,7 +93,8 @@ func (l *engine[K]) oldest(n int) []Parked[K] {
 		}
 	}
 	for _, s := range l.shards {
-		if found = s.appendOldest(found, n, limit); len(found)/2 >= n {
+		found = s.appendOldest(found, n, limit)
+		if len(found)/2 >= n {
 			trim()
 		}
 	}
@@ -115,7 +117,8 @@ func (s *shard[K]) appendOldest(found []Parked[K], n int, limit int64) []Parked[
 	}
 	for ref, e := range s.entries.All() {
 		if e.since < limit && e.parked() {
-			if refs = append(refs, ref); len(refs)/2 >= n {
+			refs = append(refs, ref)
+			if len(refs)/2 >= n {
 				trim()
 			}
 		}

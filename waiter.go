@@ -177,7 +177,8 @@ func (l *engine[K]) prepareWait(ctx context.Context, r *request[K], opts []AddOp
 			left = time.Until(deadline)
 		}
 		w.backstop = l.backstop(r.now, left)
-		if w.ctxBound = !r.has(timeoutOption | joinOption | retainOption); w.ctxBound {
+		w.ctxBound = !r.has(timeoutOption | joinOption | retainOption)
+		if w.ctxBound {
 			r.deadline = timer.Never
 		}
 	}
@@ -203,18 +204,23 @@ func (l *engine[K]) await(ctx context.Context, r *request[K], send func() error)
 	}, nil)
 
 	var err error
-	if l.timer.Arm(r.due); r.created && send != nil {
+	l.timer.Arm(r.due)
+	if r.created && send != nil {
 		err = send()
 	}
 	if err != nil {
 		own := !relaysRejection(ctx, err)
 		l.abort(r, end, asCause(err)) // for the requests that have joined
-		if w.block(nil); w.result.end == EndSendFailed && own {
+		w.block(nil)
+		if w.result.end == EndSendFailed && own {
 			w.err = err
 		}
-	} else if end = EndCanceled; !w.block(w.watch(ctx)) {
-		l.abort(r, end, contextError(ctx))
-		<-w.signal
+	} else {
+		end = EndCanceled
+		if !w.block(w.watch(ctx)) {
+			l.abort(r, end, contextError(ctx))
+			<-w.signal
+		}
 	}
 	frame.Returned = true
 }

@@ -91,7 +91,8 @@ func (w *WatermarkList[I]) Wait(ctx context.Context, index I, opts ...AddOption)
 	if ctx.Err() != nil {
 		err = &rejection{contextError(ctx)}
 	} else if err = l.prepareWait(ctx, &r, opts, forWatermark); err == nil {
-		if err = w.enter(&r); r.created {
+		err = w.enter(&r)
+		if r.created {
 			l.await(ctx, &r, nil)
 		}
 	}
@@ -220,7 +221,8 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 func (w *WatermarkList[I]) Appended(last I) {
 	defer w.lock().mu.Unlock()
 	p := &w.progress
-	if last = max(last, p.watermark()); !p.bounded || last < p.last {
+	last = max(last, p.watermark())
+	if !p.bounded || last < p.last {
 		if p.bounded {
 			w.heads.Clear()
 			w.feeds.cutLocked()
