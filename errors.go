@@ -58,8 +58,8 @@ var (
 	// pipeline. In the second case, the error's text names those peers instead of the capacity.
 	//
 	// A match with ErrFull does not show that a retry is safe, because the rejection of one request
-	// can be the cause that ends another. Test for [ErrNotParked], and see "Errors and retries" in
-	// the package documentation for when peers may have even a rejected request.
+	// can be the cause that ends another. Test for [ErrNotParked] instead. "Errors and retries" in
+	// the package documentation says when peers may have stored even a rejected request.
 	//
 	// Wait before you retry. Many callers that retry immediately can starve the goroutines that
 	// process the load.

@@ -42,8 +42,8 @@ type Options struct {
 	// and escaped. If PeerName returns an empty name or panics, the id is shown.
 	PeerName func(PeerID) string
 
-	// ManualSweep disables the list's timer. Timeouts and reminders are then processed only when
-	// you call Sweep.
+	// ManualSweep disables the list's timer. Everything that is due, such as a timeout, a reminder
+	// or the end of a [Retain] period, is then processed only when you call Sweep.
 	ManualSweep bool
 
 	// TrackPeers makes the list count requests, responses and failures for each peer.
@@ -277,7 +277,7 @@ func SizedMessage(v any, bytes int) AddOption {
 //   - Every member has responded or is down. An entry with an [External] quorum has no members, and
 //     settles immediately.
 //   - The duration within has passed since the Add.
-//   - The list is closed.
+//   - The list is closed, by Close or by a Shutdown whose ctx ends.
 //
 // If you never sent the request to a member, nack on that member's behalf, as described at
 // [WaitingList.Peers].

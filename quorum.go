@@ -15,9 +15,9 @@ import (
 // not mix ids from different rosters.
 type PeerID uint64
 
-// Quorum says which peers must respond for a request to succeed. Build a Quorum with [Majority],
-// [All], [AtLeast] or [Weighted], and combine quorums with [AllOf] or [AtLeastOf]. A peer may be in
-// several parts of a combined quorum, and counts in each part.
+// Quorum says which sets of peers are enough for a request to succeed. Build a Quorum with
+// [Majority], [All], [AtLeast] or [Weighted], and combine quorums with [AllOf] or [AtLeastOf]. A
+// peer may be in several parts of a combined quorum, and counts in each part.
 //
 // A Quorum is immutable, so you can build it once and share it. It does not keep the slices or maps
 // from which it was built. Quorums cannot be compared with ==.

@@ -103,8 +103,8 @@ type PeerHealth struct {
 
 	// Failures counts the peer's nacks of class 0 or [Inconclusive] among Answers, even if the
 	// entry had already ended. Nacks of other classes blame the request, not the peer. On the list
-	// of a fanout group, Failures counts the RPCs that fail with such an error, and the RPCs that
-	// time out.
+	// of a fanout group, Failures counts the RPCs whose error is of class 0 or Inconclusive, and
+	// the RPCs that time out.
 	Failures  uint64
 	LastError error // of the last failure, however old
 }

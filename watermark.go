@@ -143,13 +143,18 @@ func (w *WatermarkList[I]) Advance(to I) (completed int) {
 // Call [WatermarkList.Appended] before the first Ack. Otherwise a stale ack can commit an index
 // beyond the end of the log.
 //
-// Ack never lowers a peer's index. If a peer has lost data, give the peer a new id, and replace the
-// old id with the new one in a single [WatermarkList.SetQuorum]. Do not remove the old id first:
-// that would shrink the quorum, and an entry could commit on too few peers.
+// Ack never lowers a peer's index, so if a peer loses data, its earlier acks still count. Give such
+// a peer a new id, and replace the old id with the new one in a single [WatermarkList.SetQuorum].
+// Do not remove the old id first: that would shrink the quorum, and an entry could commit on too
+// few peers.
 //
 // Replacing a member in a single step is safe only if the member has lost its data, and so never
 // votes under its old id again. In any other case, an old and a new majority might not overlap. Add
 // the new member first, and remove the old member after that change has committed.
+//
+// If pipeline.RunLog streams the log to the peer, RunLog detects the loss when it reconnects, and
+// withdraws the acks of the lost entries. The peer then needs a new id only if it votes in
+// elections: see [github.com/waitlist-go/waitlist/pipeline.ErrMissingEntries].
 func (w *WatermarkList[I]) Ack(index I, peer PeerID) AckResult {
 	return w.ackAndUnlock(w.lock(), index, peer)
 }
@@ -176,8 +181,8 @@ func (w *WatermarkList[I]) ackAndUnlock(s *shard[I], index I, peer PeerID) AckRe
 }
 
 // SetQuorum makes q the quorum whose acks move the watermark, and returns the number of requests
-// that complete as a result. Members of both the old and the new quorum keep their acks. The list
-// forgets the peers that leave. If the list has no quorum, or the quorum is [External], only
+// that complete as a result. A peer that is in both the old and the new quorum keeps its acks. The
+// list forgets the peers that leave. If the list has no quorum, or the quorum is [External], only
 // Advance moves the watermark.
 //
 // The match argument gives the index that each new member holds. Other peers in match are ignored.
@@ -212,9 +217,9 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 // entries. If you miss a call, acks of the new entries get [AckBeyond], and their requests time
 // out.
 //
-// A call with a lower index than the previous call cuts the log back. Calls from different
-// goroutines must therefore be made in order: call Appended under the lock that assigns the
-// indexes.
+// A call with a lower index than the previous call lowers the end, and makes each pipeline.RunLog
+// of the list return ErrDiverged. Calls from different goroutines must therefore be made in order:
+// call Appended under the lock that assigns the indexes.
 //
 // Earlier acks beyond the end are lowered to the end. The end is never below the watermark.
 // [WatermarkList.Truncate] also lowers the end.
