@@ -5,6 +5,7 @@ package waitlist
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/waitlist-go/waitlist/internal/store"
 )
@@ -24,11 +25,48 @@ func (l *WaitingList[K]) CheckInvariants() error {
 func (w *WatermarkList[I]) CheckInvariants() error {
 	s := w.lock()
 	stuck := !w.completions.draining && !w.completions.backlog.Empty()
+	err := errors.Join(w.progress.check(), w.feeds.checkLocked())
 	s.mu.Unlock()
 	if stuck {
 		return errors.New("a backlog without a drainer")
 	}
+	if err != nil {
+		return err
+	}
 	return w.engine.check(func(_ *shard[I], index I, _ *entry[I]) bool { return index > w.progress.watermark() })
+}
+
+func (p *progress[I]) check() error {
+	if p.rule == nil {
+		return nil
+	}
+	for i, m := range p.match {
+		if m.known && p.beyondLog(m.index) {
+			return fmt.Errorf("peer %d holds %v, beyond the end of the log", p.rule.Members[i], m.index)
+		}
+	}
+	recounted := *p
+	recounted.recount()
+	if got, want := p.marks.Committed(), recounted.marks.Committed(); got != want {
+		return fmt.Errorf("the commit index is at distance %d, but the matches give %d", got, want)
+	}
+	if recounted.commit(p.marks.Committed()) {
+		return errors.New("the watermark is below the commit index")
+	}
+	return nil
+}
+
+func (fs *feeds[I]) checkLocked() error {
+	if fs == nil {
+		return nil
+	}
+	for _, f := range fs.failed {
+		samePeer := func(other *feed[I]) bool { return other.peer == f.peer }
+		if !f.isMemberLocked() || slices.ContainsFunc(fs.open, samePeer) {
+			return fmt.Errorf("the failed feed of peer %d is kept, although the peer has left or has a new one", f.peer)
+		}
+	}
+	return nil
 }
 
 func (l *engine[K]) check(belongs func(*shard[K], K, *entry[K]) bool) (err error) {

@@ -1,5 +1,6 @@
-// Package oracle tests both lists against a second, naive implementation of their documented behavior. It uses only the
-// public API, and the terms of docs/glossary.md.
+// Package oracle tests both lists against a second, naive implementation of their documented behavior. It uses the
+// terms of docs/glossary.md, and the public API. The exception is the feeds of a WatermarkList, which it reaches as
+// pipeline.RunLog does, to report and withdraw for a peer (the files that end in _feed).
 //
 // # How it works
 //
@@ -21,8 +22,9 @@
 // Search for opExtend to see a small example of steps 1 to 4.
 //
 //  1. In plan.go, add a kind before numOps, and its name to kindNames.
-//  2. In generate.go, give it a weight in waitingKinds or watermarkKinds. Every op has a key and a peer; draw other
-//     arguments in generator.arguments. They are indexes into tables, with the simplest value first, so that they shrink.
+//  2. In generate.go, give it a weight in waitingKinds, watermarkKinds or feedKinds. Every op has a key and a peer; draw
+//     other arguments in generator.arguments. They are indexes into tables, with the simplest value first, so that they
+//     shrink.
 //  3. Call the list in driver_waiting.go or driver_watermark.go, or in driver.perform if both lists have the method.
 //  4. Predict the result in model_waiting.go or model_watermark.go, or in model.predict. Work from the godoc, not from the
 //     code. End entries with oracle.end, which handles counters and callbacks. If a method of WaitingList takes no key,

@@ -5,6 +5,7 @@ import (
 	"reflect"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
 // nearIndexes is how many keys name an index near the watermark.
@@ -36,10 +37,11 @@ func matchOf[I waitlist.Integer](o op, watermark I) map[waitlist.PeerID]I {
 	return held
 }
 
-// watermarkList makes the list of a driver.
-func watermarkList[I waitlist.Integer](d *driver[I], start I) *waitlist.WatermarkList[I] {
+// watermarkList makes the list of a driver, and returns it with its feeds.
+func watermarkList[I waitlist.Integer](d *driver[I], start I) (*waitlist.WatermarkList[I], *feedDriver[I]) {
 	l := waitlist.NewWatermarkList(start, d.options())
 	d.list = l
+	feeds := &feedDriver[I]{list: l, open: map[waitlist.PeerID]seam.Feed[I]{}}
 	d.performSpecific = func(o op, r *request[I]) (res result[I]) {
 		watermark := l.Watermark()
 		at := indexOf(o, watermark)
@@ -64,8 +66,14 @@ func watermarkList[I waitlist.Integer](d *driver[I], start I) *waitlist.Watermar
 			l.BeginTerm(at)
 		case opTruncate:
 			res.n, res.err = l.Truncate(at, reasons[o.err])
+		case opReport:
+			res.ok = feeds.report(peers[o.peer], at)
+		case opWithdraw:
+			feeds.of(peers[o.peer]).Withdraw(at)
+		case opCloseFeed:
+			feeds.close(peers[o.peer], o.n == 1)
 		}
 		return res
 	}
-	return l
+	return l, feeds
 }

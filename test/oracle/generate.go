@@ -64,6 +64,11 @@ var (
 		opFailAll: 2, opAll: 4, opOldest: 2, opSweep: 6, opTick: 18, opJump: 4, opEndSession: 8, opRenewSession: 5, opRun: 8,
 		opShutdown: 1, opClose: 1,
 	})
+	// feedKinds uses a WatermarkList as a leader with pipeline.RunLog does.
+	feedKinds = kinds(map[kind]int{
+		opAdd: 30, opWait: 6, opAdvance: 2, opAck: 12, opSetQuorum: 24, opAppended: 24, opBeginTerm: 1, opTruncate: 2,
+		opReport: 70, opWithdraw: 16, opCloseFeed: 16, opTick: 4, opEndSession: 2, opRun: 6, opShutdown: 1, opClose: 1,
+	})
 )
 
 func kinds(weights map[kind]int) (all []kind) {
@@ -145,8 +150,11 @@ func (g *generator) op(from []kind, total, depth int) op {
 		}
 	}
 	o.key = g.key(o.kind)
-	if g.calm && g.watermark && (o.kind == opAdvance || o.kind == opAck) && 32*len(g.data) > total {
+	if g.calm && g.watermark && (o.kind == opAdvance || o.kind == opAck || o.kind == opReport) && 32*len(g.data) > total {
 		o.key %= nearIndexes // beyond the greatest index nothing is parked any more
+	}
+	if o.kind == opAppended && slices.Contains(from, opReport) && g.draw(8) > 0 {
+		o.key = nearIndexes - 1 // the end rises with the watermark, or most feeds would be cut
 	}
 	o.peer = g.draw([]int{3, 4, len(peers)}[g.draw(3)])
 	g.arguments(&o)
@@ -212,6 +220,8 @@ func (g *generator) arguments(o *op) {
 		o.quorum = g.draw(len(quorums))
 	case opSetQuorum:
 		o.quorum, o.n = g.draw([]int{6, len(quorums)}[g.draw(2)]), g.draw(8)*g.draw(2)
+	case opCloseFeed:
+		o.n = g.draw(2) // 1: its RunLog has failed
 	case opExtend:
 		o.time = g.draw([]int{ordinaryTimeouts, len(timeouts)}[g.draw(2)])
 	case opTick:

@@ -19,7 +19,7 @@ func checkPlans(t *testing.T, target Target, n uint64) (met Met) {
 			report(t, err)
 		}
 	}
-	t.Logf("%d operations", met.Steps)
+	t.Logf("%d operations, and these events: %v", met.Steps, met.seen)
 	return met
 }
 
@@ -47,7 +47,7 @@ func TestWaitingListMatchesTheOracle(t *testing.T) {
 	met := checkPlans(t, Targets[0], trials(1000))
 	met.Truncated, met.AcksBeyond = 1, 1 // of the other list
 	requireAll(t, met, waitlist.ErrInvalidQuorum, waitlist.ErrUnreachable, waitlist.ErrDuplicateKey, waitlist.ErrUnknownKey)
-	if trials(1000) == 1000 && slices.Contains(met.seen[:], 0) {
+	if trials(1000) == 1000 && slices.Contains(met.seen[:seenWithdrawal], 0) {
 		t.Errorf("no plan covered one of the events: %v", met.seen)
 	}
 }
@@ -62,12 +62,20 @@ func TestWatermarkListMatchesTheOracle(t *testing.T) {
 	requireAll(t, met)
 }
 
+func TestFeedsOfAWatermarkListMatchTheOracle(t *testing.T) {
+	t.Parallel()
+	met := checkPlans(t, Targets[2], trials(500))
+	if trials(500) == 500 && slices.Contains(met.seen[seenWithdrawal:], 0) {
+		t.Errorf("no plan covered one of the events: %v", met.seen)
+	}
+}
+
 func TestNoOperationIsLeftOutOfPlans(t *testing.T) {
 	for k := range numOps {
 		if kindNames[k] == "" {
 			t.Errorf("operation %d is not in kindNames", k)
 		}
-		if !slices.Contains(waitingKinds, k) && !slices.Contains(watermarkKinds, k) {
+		if !slices.Contains(slices.Concat(waitingKinds, watermarkKinds, feedKinds), k) {
 			t.Errorf("operation %d (%s) has no weight in generate.go", k, kindNames[k])
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
 // watermarkModel is the model of a WatermarkList.
@@ -15,15 +16,18 @@ type watermarkModel[I waitlist.Integer] struct {
 	model[I]
 	watermarkOracle[I]
 	real              *waitlist.WatermarkList[I]
-	nestedCompletions int           // completions that were claimed by calls inside others
-	callbackOrder     []*request[I] // completions in the order in which they have to be called
+	realFeeds         *feedDriver[I]
+	positions         map[seam.Feed[I]]seam.Position[I] // at the last comparison
+	nestedCompletions int                               // completions that were claimed by calls inside others
+	callbackOrder     []*request[I]                     // completions in the order in which they have to be called
 }
 
 func newWatermarkModel[I waitlist.Integer](p plan, start I) *watermarkModel[I] {
 	m := &watermarkModel[I]{watermarkOracle: watermarkOracle[I]{watermark: start, match: map[waitlist.PeerID]I{}}}
+	m.feeds, m.positions = map[waitlist.PeerID]*feedOracle[I]{}, map[seam.Feed[I]]seam.Position[I]{}
 	m.setup = p.setup
 	m.observer, m.rejections = m, map[error]int{}
-	m.real = watermarkList(&m.driver, start)
+	m.real, m.realFeeds = watermarkList(&m.driver, start)
 	m.oracle = newOracle(p.setup, m.driver.clockTime, m.watermarkView)
 	m.predictSpecific = m.predictOp
 	m.skips = m.mayStartGoroutine
@@ -38,7 +42,7 @@ func (m *watermarkModel[I]) mayStartGoroutine(o op) bool {
 		m.nestedCompletions = 0
 		return false
 	}
-	if o.kind == opAdvance || o.kind == opAck || o.kind == opSetQuorum {
+	if o.kind == opAdvance || o.kind == opAck || o.kind == opReport || o.kind == opSetQuorum {
 		m.nestedCompletions += m.numRequests()
 	}
 	return m.nestedCompletions > 250
@@ -92,7 +96,10 @@ func (m *watermarkModel[I]) predictOp(o op, r *request[I]) (want scalars, compar
 				return errors.Join(rejectedWith(got, rejection), namesPeer(got.err, behind))
 			}
 		}
-		m.setQuorum(quorums[o.quorum], held)
+		reported := m.setQuorum(quorums[o.quorum], held)
+		if reported && m.committed() > m.watermark {
+			m.seen[seenJoinCommits]++
+		}
 		want.n = m.raise(m.committed(), nil)
 	case opAppended:
 		m.appended(at)
@@ -105,6 +112,14 @@ func (m *watermarkModel[I]) predictOp(o op, r *request[I]) (want scalars, compar
 		how := endReason{end: waitlist.EndTruncated, match: []error{waitlist.ErrTruncated, orNoReason(reasons[o.err])}}
 		want.n = m.endAll(how, func(e *entry[I]) bool { return e.key >= at })
 		m.truncated(at)
+	case opReport:
+		want.ok = m.predictReport(at, peers[o.peer])
+	case opWithdraw:
+		if m.withdraw(peers[o.peer], at) {
+			m.seen[seenWithdrawal]++
+		}
+	case opCloseFeed:
+		delete(m.feeds, peers[o.peer])
 	}
 	return want, nil
 }
@@ -183,7 +198,7 @@ func (m *watermarkModel[I]) callbackBegins(r *request[I], out waitlist.Outcome[I
 	m.model.callbackBegins(r, out)
 }
 
-// compareWatermark compares the watermark and what the peers hold.
+// compareWatermark compares the watermark, what the peers hold, and their feeds.
 func (m *watermarkModel[I]) compareWatermark() error {
 	if watermark := m.real.Watermark(); watermark != m.watermark {
 		return fmt.Errorf("the watermark is %v, want %v", watermark, m.watermark)
@@ -197,5 +212,5 @@ func (m *watermarkModel[I]) compareWatermark() error {
 			return fmt.Errorf("peer %d holds %v (%v), want %v (%v)", p, match, known, want, ok)
 		}
 	}
-	return nil
+	return m.compareFeeds()
 }

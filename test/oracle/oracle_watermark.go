@@ -14,6 +14,7 @@ type watermarkOracle[I waitlist.Integer] struct {
 	last      *I                    // where the log ends, if that is known; the watermark if that is higher
 	quorum    *quorumCase           // nil: none yet
 	match     map[waitlist.PeerID]I // of the members that have acked in this term
+	feeds     map[waitlist.PeerID]*feedOracle[I]
 }
 
 // reachedOf returns the entries at or below the watermark, in order of index and registration.
@@ -82,8 +83,10 @@ func (o *watermarkOracle[I]) isMember(p waitlist.PeerID) bool {
 	return o.quorum != nil && o.quorum.has(p)
 }
 
-// setQuorum drops the matches of peers that leave, and records those of new members. It does not move the watermark.
-func (o *watermarkOracle[I]) setQuorum(quorum *quorumCase, held map[waitlist.PeerID]I) {
+// setQuorum drops the matches of peers that leave, and records those of new members, which
+// come from held or from their feeds. It returns whether a feed gave one above the watermark, which
+// it does not move.
+func (o *watermarkOracle[I]) setQuorum(quorum *quorumCase, held map[waitlist.PeerID]I) (reported bool) {
 	match := map[waitlist.PeerID]I{}
 	for _, p := range quorum.peers {
 		from := held
@@ -93,13 +96,23 @@ func (o *watermarkOracle[I]) setQuorum(quorum *quorumCase, held map[waitlist.Pee
 		if at, known := from[p]; known {
 			match[p] = at
 		}
+		if o.isMember(p) {
+			continue
+		}
+		named, isNamed := match[p]
+		if report, known := o.stored(p); known && (!isNamed || report > named) {
+			match[p] = report
+			reported = reported || report > o.watermark
+		}
 	}
 	o.quorum, o.match = quorum, match
+	return reported
 }
 
 // appended records where the log ends.
 func (o *watermarkOracle[I]) appended(last I) {
 	last = max(last, o.watermark)
+	o.cutFeedsBelow(last)
 	o.last = &last
 	o.forgetAbove(last)
 }
@@ -111,6 +124,9 @@ func (o *watermarkOracle[I]) forgetAbove(last I) {
 }
 
 func (o *watermarkOracle[I]) beginTerm(first I) {
+	if o.last != nil {
+		o.cutFeeds()
+	}
 	o.first, o.last = &first, nil
 	clear(o.match)
 }
@@ -118,6 +134,7 @@ func (o *watermarkOracle[I]) beginTerm(first I) {
 // truncated records that the log ends below an index, which is above the watermark.
 func (o *watermarkOracle[I]) truncated(from I) {
 	last := from - 1
+	o.cutFeedsBelow(last)
 	o.forgetAbove(last)
 	if o.last != nil {
 		last = min(last, *o.last)

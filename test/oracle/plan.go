@@ -48,6 +48,9 @@ const (
 	opAppended
 	opBeginTerm
 	opTruncate
+	opReport // to the feed of a peer, as RunLog does
+	opWithdraw
+	opCloseFeed
 	numOps
 )
 
@@ -76,6 +79,7 @@ var kindNames = [...]string{
 	opTick: "tick", opJump: "jump", opEndSession: "End", opRenewSession: "renew",
 	opRun: "run", opShutdown: "Shutdown", opClose: "Close", opAdvance: "Advance",
 	opSetQuorum: "SetQuorum", opAppended: "Appended", opBeginTerm: "BeginTerm", opTruncate: "Truncate",
+	opReport: "Report", opWithdraw: "Withdraw", opCloseFeed: "close feed",
 	withTimeout: "+Timeout", withSession: "+InSession", withNote: "+Note", withSettled: "+OnSettled",
 	withRemind: "+Remind", withOrJoin: "+OrJoin", withRetain: "+Retain", hookOnEnd: "OnEnd",
 	hookOnPanic: "OnPanic", hookExecutor: "Executor",

@@ -27,12 +27,20 @@ const (
 	seenMixed          // nacks of mixed classes leave an entry parked
 	seenAckFail        // an ack ends an entry as unreachable
 	seenOwed           // Outstanding yields an entry
+
+	// Those of a WatermarkList.
+	seenWithdrawal  // of an ack above the watermark
+	seenJoinCommits // the watermark rises as a peer joins whose report is above it
+	seenReportAfterCut
 	numEvents
 )
 
 // add adds the counts of one list.
-func (m *Met) add(steps int, rejections map[error]int, st waitlist.Stats) {
+func (m *Met) add(steps int, rejections map[error]int, st waitlist.Stats, seen [numEvents]int) {
 	m.Steps += steps
+	for event, n := range seen {
+		m.seen[event] += n
+	}
 	if m.Rejections == nil {
 		m.Rejections = map[error]int{}
 	}
@@ -58,6 +66,7 @@ type Target struct {
 var Targets = []Target{
 	{"WaitingList", waitingKinds, checkWaiting},
 	{"WatermarkList", watermarkKinds, checkWatermark},
+	{"WatermarkList, fed", feedKinds, checkWatermark},
 }
 
 // Try decodes a plan, compares a list with the oracle on it, and adds its coverage to met. It returns the first
@@ -102,10 +111,7 @@ func checkWaiting(p plan, met *Met) error {
 	return withWatchdog(func() error {
 		m := newWaitingModel(p)
 		err := m.run(p)
-		met.add(m.steps, m.rejections, m.stats())
-		for event, n := range m.seen {
-			met.seen[event] += n
-		}
+		met.add(m.steps, m.rejections, m.stats(), m.seen)
 		return err
 	})
 }
@@ -115,12 +121,12 @@ func checkWatermark(p plan, met *Met) error {
 	return withWatchdog(func() error {
 		signed := newWatermarkModel[int32](p, -2)
 		err := signed.run(p)
-		if met.add(signed.steps, signed.rejections, signed.stats()); err != nil {
+		if met.add(signed.steps, signed.rejections, signed.stats(), signed.seen); err != nil {
 			return fmt.Errorf("int32: %w", err)
 		}
 		unsigned := newWatermarkModel[uint64](p, 3)
 		err = unsigned.run(p)
-		if met.add(unsigned.steps, unsigned.rejections, unsigned.stats()); err != nil {
+		if met.add(unsigned.steps, unsigned.rejections, unsigned.stats(), unsigned.seen); err != nil {
 			return fmt.Errorf("uint64: %w", err)
 		}
 		return nil
@@ -139,6 +145,7 @@ var Races = []Race{
 	{"WaitingList", waitingKinds, func(plans []plan) error { return raceWaiting(plans, true) }},
 	{"WaitingList, counted", plainKinds, func(plans []plan) error { return raceWaiting(plans, false) }},
 	{"WatermarkList", watermarkKinds, raceWatermark},
+	{"WatermarkList, fed", feedKinds, raceWatermark},
 }
 
 // Try runs one plan on each goroutine. An error includes the plans.

@@ -17,7 +17,7 @@ import (
 // progress is how far a run against the oracle has come. It is all that is needed to go on.
 type progress struct {
 	Seed       uint64
-	Rounds     uint64 // done, each with a plan for each kind of list
+	Rounds     uint64 // done, each with plans for each target
 	Operations uint64
 	Seconds    float64
 }
@@ -113,7 +113,7 @@ func tryRounds(seed, from uint64) (operations uint64, err error) {
 	return done.Load(), err
 }
 
-// tryRound tries a hostile plan and a calm one on each kind of list.
+// tryRound tries a hostile plan and a calm one on each target of the oracle.
 func tryRound(seed, round uint64, met *oracle.Met) error {
 	for i := range oracle.Targets {
 		t := &oracle.Targets[i]
