@@ -51,7 +51,8 @@ func (f *flight[P, T]) addProbes(called set) {
 	}
 	f.eachLearned(func(c *adaptive.Candidate, learned *adaptive.Peer) {
 		p := &f.peers[c.Peer]
-		if p.probe = learned.Named(*c, called.has(p.member), spares, now); p.probe {
+		p.probe = learned.Named(*c, called.has(p.member), spares, now)
+		if p.probe {
 			called.put(p.member)
 		}
 	})

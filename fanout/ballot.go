@@ -55,7 +55,8 @@ func (b *ballot) vote(member int32, faction int) (met bool) {
 		votes.put(member)
 		b.promote(faction)
 	}
-	if met = b.rule.Met(votes, nil); met && b.winners == nil {
+	met = b.rule.Met(votes, nil)
+	if met && b.winners == nil {
 		b.winners = votes
 	}
 	return met

@@ -411,7 +411,8 @@ func (c *call[P, T]) startedLocked() {
 
 func (c *call[P, T]) endedLocked() {
 	if b := &c.ballot; c.err == nil {
-		if b.votes = b.winners; c.linger.period == 0 {
+		b.votes = b.winners
+		if c.linger.period == 0 {
 			b.rule.KeepContributors(b.votes)
 		}
 		for i := range c.peers {

@@ -28,7 +28,8 @@ func (c *call[P, T]) holdBack(delay time.Duration, zoneOf []int32) (uncalled set
 	}
 	s.groupZones(zoneOf, func(c adaptive.Candidate) int32 { return c.Peer })
 	block.hedging = hedging{planner: c, order: s.order, delay: delay}
-	if c.spares, c.hedging = s, &block.hedging; c.adaptive {
+	c.spares, c.hedging = s, &block.hedging
+	if c.adaptive {
 		c.rank()
 	}
 	called := s.first(c.adaptive || len(zoneOf) > 0)

@@ -129,7 +129,8 @@ func Gather[P comparable, T any](ctx context.Context, g *Group[P], n int, replic
 		maskRejections(c.errs)
 	}
 	items := c.report()
-	if c.reporting.Done(); opts.Settled == nil {
+	c.reporting.Done()
+	if opts.Settled == nil {
 		c.release()
 		c.dropValues()
 	}

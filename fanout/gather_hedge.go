@@ -35,7 +35,8 @@ func (m *itemized[P, T]) holdBack(delay time.Duration) (called set) {
 	m.hedged, m.flight.hedging = h, &h.hedging
 	for i := range m.peers {
 		p := &m.peers[i]
-		if p.member = int32(i); !p.spare && !p.skipped {
+		p.member = int32(i)
+		if !p.spare && !p.skipped {
 			h.hedging.order = append(h.hedging.order, adaptive.Candidate{Peer: p.member, Member: p.member})
 			p.spare, h.lanes[i].Candidate = true, &h.hedging.order[len(h.hedging.order)-1]
 		}
@@ -56,7 +57,8 @@ func (m *itemized[P, T]) holdBack(delay time.Duration) (called set) {
 	for i := range h.lanes {
 		h.usual += h.lanes[i].queues[needed].len
 	}
-	if h.usual /= called.len(); m.adaptive {
+	h.usual /= called.len()
+	if m.adaptive {
 		m.addProbes(called)
 	}
 	return called
@@ -103,7 +105,8 @@ func (h *hedgedItems[P, T]) sparesOf(it *item, kind queueKind) *spares {
 			s.awaited.put(int32(member))
 		}
 	}
-	if s.groupZones(h.shapes[it.shape].zoneOf, func(c adaptive.Candidate) int32 { return c.Member }); h.adaptive && s.spare.len() > 1 {
+	s.groupZones(h.shapes[it.shape].zoneOf, func(c adaptive.Candidate) int32 { return c.Member })
+	if h.adaptive && s.spare.len() > 1 {
 		adaptive.Rank(s.order, s.rule, h.trial)
 	}
 	return s
@@ -132,7 +135,8 @@ func (h *hedgedItems[P, T]) planHedgeLocked() (picks, spares set) {
 	h.due = h.due[:0] // each item adds at most itself
 	for _, index := range due {
 		it := &h.items[index]
-		if it.due = false; it.state == itemOpen {
+		it.due = false
+		if it.state == itemOpen {
 			s := h.sparesOf(it, hedged)
 			h.choose(int(index), s.backups(s.awaited), hedged)
 		}
@@ -144,10 +148,12 @@ func (h *hedgedItems[P, T]) planHedgeLocked() (picks, spares set) {
 // have been counted.
 func (h *hedgedItems[P, T]) heardLocked(p *peer[P, results[T]]) {
 	l := &h.lanes[p.member]
-	if l.down = l.down || p.status == unavailable; p.spare {
+	l.down = l.down || p.status == unavailable
+	if p.spare {
 		return
 	}
-	if l.unheard--; l.unheard == 0 {
+	l.unheard--
+	if l.unheard == 0 {
 		h.group.engine.Await(h.key, p.id, false)
 	}
 	if p.failure != nil && !l.recorded {

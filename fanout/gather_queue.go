@@ -114,7 +114,8 @@ func (h *hedgedItems[P, T]) callLocked(i int, q queue, kind queueKind, why Attem
 	p.smaller = int32(min(h.usual, len(of.load.items)) / len(p.load.items))
 	h.later = append(h.later, p)
 	l.rpcs++
-	if l.unheard++; why == AttemptHedge || why == AttemptReplacement {
+	l.unheard++
+	if why == AttemptHedge || why == AttemptReplacement {
 		p.calledAt = h.elapsed()
 		h.group.engine.Await(h.key, p.id, true)
 	}

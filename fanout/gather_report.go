@@ -49,12 +49,14 @@ func (g *gather[P, T]) buildItems(size int, appendReplies func([]Reply[P, T], *i
 	items, replies := make([]Item[P, T], g.n), make([]Reply[P, T], 0, size)
 	for i := range items {
 		if g.errs != nil && g.errs[i] != nil {
-			if items[i].Err = g.errs[i]; g.errs[i].End == 0 {
+			items[i].Err = g.errs[i]
+			if g.errs[i].End == 0 {
 				continue
 			}
 		}
 		start := len(replies)
-		if replies = appendReplies(replies, &g.items[i]); len(replies) > start {
+		replies = appendReplies(replies, &g.items[i])
+		if len(replies) > start {
 			items[i].Replies = replies[start:len(replies):len(replies)]
 		}
 	}

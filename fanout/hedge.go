@@ -64,7 +64,8 @@ func (f *flight[P, T]) after(d time.Duration, stepLocked func()) {
 // call.
 func (f *flight[P, T]) armHedgeLocked(now time.Duration) {
 	h := f.hedging
-	if h.ticking = true; f.adaptive {
+	h.ticking = true
+	if f.adaptive {
 		f.after(adaptive.Wait(h.delay, now, f.timeLeft(now)), f.hedgeLocked)
 	} else if h.delay != waitlist.Forever {
 		f.after(h.delay, f.hedgeLocked)

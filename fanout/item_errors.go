@@ -61,7 +61,8 @@ func (e *itemErrors) summary() *Error {
 		return e.worst
 	}
 	err := e.worst.clone()
-	if err.End = waitlist.EndUnreachable; e.worstRank == rankRejected {
+	err.End = waitlist.EndUnreachable
+	if e.worstRank == rankRejected {
 		err.End = waitlist.EndFailed
 	}
 	return err

@@ -20,7 +20,8 @@ type lingering struct {
 func (f *flight[P, T]) heardAll() bool { return int(f.counted) == len(f.peers) }
 
 func (f *flight[P, T]) beginLingerLocked() {
-	if f.linger.begun = true; f.linger.period != waitlist.Forever {
+	f.linger.begun = true
+	if f.linger.period != waitlist.Forever {
 		f.linger.timer = f.group.clock.AfterFunc(f.linger.period, f.stopLingering)
 	}
 }

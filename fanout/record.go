@@ -36,7 +36,8 @@ type record struct {
 func (r *record) countRequest(sent bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.totals.Requests++; sent {
+	r.totals.Requests++
+	if sent {
 		r.totals.RPCs++
 	}
 }
@@ -109,12 +110,14 @@ func (r *record) weighLocked(a *observation, first, probe bool) {
 			blamed, e.LastBlame = float64(a.itemBlames)/float64(a.items), a.lastBlame
 		}
 	}
-	if e.Results++; !a.silent {
+	e.Results++
+	if !a.silent {
 		e.Streak = window.Durations{}
 	}
 	e.Failures += math.Ceil(failed)
 	e.FailedShare += failed
-	if e.Blamed += blamed; first {
+	e.Blamed += blamed
+	if first {
 		e.BlamedFirst += blamed
 	}
 }

@@ -148,7 +148,8 @@ func (f *flight[P, T]) finish(p *peer[P, T], a *rpcRun) {
 	}
 	failure := p.err
 	if a.err != nil {
-		if failure, a.finding = a.err, faulty; !a.returned {
+		failure, a.finding = a.err, faulty
+		if !a.returned {
 			p.err, a.silent = a.err, true
 			p.cancel(context.Canceled)
 		}
@@ -156,7 +157,8 @@ func (f *flight[P, T]) finish(p *peer[P, T], a *rpcRun) {
 			a.status = failed
 		}
 	}
-	if a.failure = failure; f.group.trackPeers {
+	a.failure = failure
+	if f.group.trackPeers {
 		f.track(p, &a.observation)
 	}
 	if f.adaptive {

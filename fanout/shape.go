@@ -29,7 +29,8 @@ func newShape(rule *threshold.Rule, zoneOf []int32) *shape {
 func (s *shape) count(row []int32, member int32, enough []int32) bool {
 	if len(s.zoneOf) > 0 {
 		zone := 1 + s.zoneOf[member]
-		if row[zone]++; row[zone] != enough[zone] {
+		row[zone]++
+		if row[zone] != enough[zone] {
 			return false
 		}
 	}

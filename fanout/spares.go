@@ -28,7 +28,8 @@ func (s *spares) groupZones(zoneOf []int32, index func(adaptive.Candidate) int32
 //
 // No member may have been called yet. The result shares its memory with s.awaited.
 func (s *spares) first(fewest bool) set {
-	if s.extend(s.awaited.add(s.votes)); fewest {
+	s.extend(s.awaited.add(s.votes))
+	if fewest {
 		s.trim(s.awaited)
 	}
 	return s.awaited.remove(s.votes)
@@ -79,7 +80,8 @@ func (s *spares) extend(hoped set) (met bool) {
 func (s *spares) trim(hoped set) {
 	for _, c := range slices.Backward(s.order) {
 		if s.spare.has(c.Member) && hoped.has(c.Member) {
-			if hoped.drop(c.Member); !s.rule.Met(hoped, nil) {
+			hoped.drop(c.Member)
+			if !s.rule.Met(hoped, nil) {
 				hoped.put(c.Member)
 			}
 		}
@@ -120,7 +122,8 @@ func (s *spares) backups(late set) set {
 				s.rule.Backups(wanted, votes, late, called, hedged)
 			}
 		}
-		if s.rule.KeepContributors(hoped); !s.rule.Met(hoped, nil) || hoped.keep(s.spare).len() == 0 {
+		s.rule.KeepContributors(hoped)
+		if !s.rule.Met(hoped, nil) || hoped.keep(s.spare).len() == 0 {
 			return nil
 		}
 		return hoped

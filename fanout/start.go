@@ -35,7 +35,8 @@ func (f *flight[P, T]) skipUnavailable() (rejection *Error) {
 	for i := range f.peers {
 		p := &f.peers[i]
 		reason := f.group.engine.Down(p.id)
-		if p.record = f.group.records.get(p.id); reason == nil {
+		p.record = f.group.records.get(p.id)
+		if reason == nil {
 			reason = f.group.busy(p.record)
 		}
 		if reason == nil {

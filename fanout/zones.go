@@ -84,7 +84,8 @@ func (z zoning[P]) measure(zones []threshold.Zone, peers []P, zoneOf []int32) ([
 	}
 	for n := range zones {
 		zone := &zones[n]
-		if zone.Need = zone.Size; z.perZone != nil {
+		zone.Need = zone.Size
+		if z.perZone != nil {
 			zone.Need = z.perZone(zone.Size)
 		}
 		if zone.Need < 1 || zone.Need > zone.Size {

@@ -49,7 +49,8 @@ func (p *Peer) Charge(ran, delay time.Duration) {
 // Book records a hedge of a call that names the peer. called reports whether the hedge goes to this
 // peer, and paid whether the budget pays for the hedge.
 func (p *Peer) Book(as *Candidate, called, paid bool, now time.Time) {
-	if as.paid = paid && p.Affords(); as.paid {
+	as.paid = paid && p.Affords()
+	if as.paid {
 		p.Spend()
 	}
 	if called {

@@ -81,7 +81,8 @@ func (p *Peer) Responded(rpc RPC) {
 	}
 	p.lowest = min(latency, cmp.Or(p.lowest, latency))
 	p.latest, p.Serving = max(p.latest, rpc.Call), true
-	if p.retest.observe(rpc); rpc.Backup {
+	p.retest.observe(rpc)
+	if rpc.Backup {
 		p.hedgeTook(latency)
 	}
 }
@@ -134,10 +135,12 @@ func (p *Peer) silentSince(rpc RPC) bool { return p.latest <= rpc.Call }
 func (p *Peer) Named(as Candidate, called bool, spares int, now time.Time) (probe bool) {
 	p.earn()
 	p.idle++
-	if p.passedOver++; p.passedOver == 1 {
+	p.passedOver++
+	if p.passedOver == 1 {
 		p.passedAt = now
 	}
-	if p.Avoided = as.Avoided; p.Avoided {
+	p.Avoided = as.Avoided
+	if p.Avoided {
 		p.idle++
 	}
 	interval := probeInterval
@@ -146,7 +149,8 @@ func (p *Peer) Named(as Candidate, called bool, spares int, now time.Time) (prob
 	}
 	due := p.idle > probeEvery*(spares+1) || // an odd period, unlike most workloads
 		p.passedOver > spares+1 && now.Sub(p.passedAt) >= interval // under one such probe per call
-	if probe = due && !called; probe || called {
+	probe = due && !called
+	if probe || called {
 		p.idle, p.passedOver, p.lost = 0, 0, false
 	}
 	return probe

@@ -43,10 +43,12 @@ func (q *Queue[T]) Pop(pool *Pool[T], into *T) {
 	var zero T
 	*into = b.items[b.start]
 	b.items[b.start] = zero
-	if b.start++; b.start < b.end {
+	b.start++
+	if b.start < b.end {
 		return
 	}
-	if q.head = b.next; q.head == nil {
+	q.head = b.next
+	if q.head == nil {
 		q.tail = nil
 	} else {
 		q.head.prev = nil

@@ -152,7 +152,8 @@ func (r *Report) readPeers(peers []waitlist.PeerHealth, group seam.Group) {
 		if !ok {
 			record.Totals = seam.Totals{Requests: p.Requests, Successes: p.Answers - min(p.Answers, p.Failures), Failures: p.Failures, LastError: p.LastError}
 		}
-		if r.Peers[i].PeerStatus = p.PeerStatus; p.Requests > 0 {
+		r.Peers[i].PeerStatus = p.PeerStatus
+		if p.Requests > 0 {
 			r.Peers[i].Record = &record
 		}
 	}
@@ -174,14 +175,16 @@ func readLog[K comparable](m *Monitor, r *Report, log replicatedLog[K], listDue 
 	matches := make([]uint64, len(members))
 	for i, id := range members {
 		index, known := log.Match(id)
-		if r.Peers[i].Peer, r.Peers[i].MatchKnown = id, known; known {
+		r.Peers[i].Peer, r.Peers[i].MatchKnown = id, known
+		if known {
 			matches[i] = position(index)
 			head, anyMatch = max(head, matches[i]), true
 		}
 	}
 	if listDue == nil {
 		m.mu.Lock()
-		if m.heads.Reach(now, head); !anyMatch { // a term has begun
+		m.heads.Reach(now, head)
+		if !anyMatch { // a term has begun
 			m.heads.Clear()
 		}
 		due, anyDue = m.heads.Due(now)

@@ -24,7 +24,8 @@ func (q *Queue) Submit(run func()) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if *q.runs.Push(&runPool) = run; !q.serving {
+	*q.runs.Push(&runPool) = run
+	if !q.serving {
 		q.serving = true
 		go q.serve()
 	}
@@ -33,7 +34,8 @@ func (q *Queue) Submit(run func()) {
 func (q *Queue) next() (run func()) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.serving = !q.runs.Empty(); q.serving {
+	q.serving = !q.runs.Empty()
+	if q.serving {
 		q.runs.Pop(&runPool, &run)
 	}
 	return run

@@ -23,7 +23,8 @@ type Errors struct {
 }
 
 func (e *Errors) add(other Errors) {
-	if e.Count += other.Count; other.seq > e.seq {
+	e.Count += other.Count
+	if other.seq > e.seq {
 		e.Last, e.seq = other.Last, other.seq
 	}
 }
@@ -52,7 +53,8 @@ func (t *Totals) Request(peers ...uint64) {
 			t.grow()
 		}
 		c := &t.cells[t.find(peer)]
-		if c.requests++; c.requests == 1 {
+		c.requests++
+		if c.requests == 1 {
 			c.peer = peer
 			t.used++
 		}
@@ -104,7 +106,8 @@ func (t *Totals) Remove(peer uint64) {
 	// The cells that follow may have probed past it, so they are inserted again.
 	for i := t.find(peer); t.cells[i].requests != 0; i = (i + 1) & (len(t.cells) - 1) {
 		c := t.cells[i]
-		if t.cells[i] = (cell{}); c.peer == peer {
+		t.cells[i] = cell{}
+		if c.peer == peer {
 			t.used--
 		} else {
 			t.cells[t.find(c.peer)] = c

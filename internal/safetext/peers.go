@@ -35,7 +35,8 @@ func List[T any](items []T, sep string, limit int, text func(T) string) string {
 	for i, item := range items {
 		next := Cut(text(item), limit)
 		if i > 0 {
-			if list.WriteString(sep); list.Len()+len(next) > limit {
+			list.WriteString(sep)
+			if list.Len()+len(next) > limit {
 				fmt.Fprintf(&list, "and %d more", len(items)-i)
 				break
 			}

@@ -45,7 +45,8 @@ func (s *Store[K, V]) Sweep(now int64, limit int, expire func(Ref)) (next int64,
 		}
 		leaf := 1
 		for leaf < leaves {
-			if leaf *= 2; s.bounds[leaf+1] < s.bounds[leaf] {
+			leaf *= 2
+			if s.bounds[leaf+1] < s.bounds[leaf] {
 				leaf++
 			}
 		}

@@ -54,7 +54,8 @@ func (s *Store[K, V]) takeSlot() (Ref, *slot[K, V]) {
 	i := s.ring
 	p := &s.pages[i]
 	j := uint32(bits.TrailingZeros64(p.free))
-	if p.free &= p.free - 1; p.free == 0 {
+	p.free &= p.free - 1
+	if p.free == 0 {
 		s.leaveRing(i)
 	}
 	return Ref(i*pageSize + j), &p.slots[j]
@@ -74,7 +75,8 @@ func (s *Store[K, V]) freeSlot(r Ref) *slot[K, V] {
 // drains in order, values then move to the first pages, and do not have to move again.
 func (s *Store[K, V]) joinRing(i uint32) {
 	p := &s.pages[i]
-	if s.ringLen++; s.ringLen == 1 {
+	s.ringLen++
+	if s.ringLen == 1 {
 		s.ring, p.prev = i, i
 	}
 	p.prev, p.next = s.pages[s.ring].prev, s.ring
@@ -84,7 +86,8 @@ func (s *Store[K, V]) joinRing(i uint32) {
 func (s *Store[K, V]) leaveRing(i uint32) {
 	p := &s.pages[i]
 	s.pages[p.prev].next, s.pages[p.next].prev = p.next, p.prev
-	if s.ringLen--; s.ring == i {
+	s.ringLen--
+	if s.ring == i {
 		s.ring = p.next
 	}
 }

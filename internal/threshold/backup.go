@@ -21,7 +21,8 @@ import "slices"
 // waiting, or not met by hedged.
 func (r *Rule) Backups(wanted, acked, late, called, hedged []uint64) {
 	if len(r.nodes) == 0 {
-		if wanted[0] = 0; hedged[0] == called[0] || !r.Met(hedged, nil) {
+		wanted[0] = 0
+		if hedged[0] == called[0] || !r.Met(hedged, nil) {
 			wanted[0] = ^hedged[0]
 		}
 		return

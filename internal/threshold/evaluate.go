@@ -61,7 +61,8 @@ func (r *Rule) walkWord(set uint64) (met bool) {
 			of := &r.weighs[w]
 			got += of.votes * (set >> of.at & 1)
 		}
-		if met = got >= n.need; met {
+		met = got >= n.need
+		if met {
 			set |= at
 		}
 		at <<= 1
@@ -107,7 +108,8 @@ func (r *Rule) walk(set, a, b []uint64, flip uint64) (met bool) {
 			of := &r.weighs[w]
 			got += of.votes * (set[of.at/wordBits] >> (of.at % wordBits) & 1)
 		}
-		if met = got >= n.need; met {
+		met = got >= n.need
+		if met {
 			Put(set, at)
 		}
 		at++

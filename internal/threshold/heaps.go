@@ -68,7 +68,8 @@ func (h *heaps) raise(child int, was, to uint64) {
 		default:
 			n.ahead = append(n.ahead, ahead{})
 			h.up(n.ahead, len(n.ahead)-1, ahead{index: to, use: u})
-			if n.above += use.votes; n.above >= n.need {
+			n.above += use.votes
+			if n.above >= n.need {
 				h.due[use.node/wordBits] |= 1 << (use.node % wordBits)
 			}
 		}
@@ -97,7 +98,8 @@ func (h *heaps) advance(n *mark) {
 		n.index = top.index
 		n.above -= h.uses[top.use].votes
 		n.ahead[0] = n.ahead[last]
-		if n.ahead = n.ahead[:last]; last > 0 {
+		n.ahead = n.ahead[:last]
+		if last > 0 {
 			h.down(n.ahead, 0)
 		}
 	}

@@ -54,7 +54,8 @@ func (r *Rule) Judge(heard []uint64, failures []Failure) (loss Loss, lost bool) 
 		if f.Class < 0 || Has(tried[:], int(f.Class)) {
 			continue
 		}
-		if Put(tried[:], int(f.Class)); defeats(func(class int8) bool { return class == f.Class }) {
+		Put(tried[:], int(f.Class))
+		if defeats(func(class int8) bool { return class == f.Class }) {
 			return Loss{Defeated: true, Last: f, Cause: f, BlamesRequest: f.Class > 0}, true
 		}
 	}

@@ -11,7 +11,8 @@ func Zoned(need int, zones []Zone, peers []uint64, zoneOf []int32) *Rule {
 	ids := make([]uint64, 2*len(peers))
 	members, byZone := ids[:len(peers):len(peers)], ids[len(peers):]
 	copy(members, peers)
-	if slices.Sort(members); len(slices.Compact(members)) < len(peers) {
+	slices.Sort(members)
+	if len(slices.Compact(members)) < len(peers) {
 		return nil
 	}
 

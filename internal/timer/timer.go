@@ -149,7 +149,8 @@ func (t *Timer) Backoff(now, behind int64, idle bool) (until int64) {
 		t.swept, t.idle = now, 0
 		return now
 	}
-	if t.idle = min(t.idle+1, idleFirings+maxBackoff); t.idle < idleFirings {
+	t.idle = min(t.idle+1, idleFirings+maxBackoff)
+	if t.idle < idleFirings {
 		return now
 	}
 	pause := time.Duration(1) << (t.idle - idleFirings)

@@ -91,11 +91,13 @@ func (t *Totals) Succeeded(took time.Duration, typical bool) {
 	const prompt = 1.6                        // as a logarithm: up to 5 times its best
 	if s := &t.Successes; typical {
 		s.Add(took)
-		if t.latency += (logOf(took) - t.latency) / min(s.N, latencyWeight); s.N == 1 || t.latency < t.best {
+		t.latency += (logOf(took) - t.latency) / min(s.N, latencyWeight)
+		if s.N == 1 || t.latency < t.best {
 			t.best = t.latency
 		}
 	}
-	if t.Wins++; !typical || logOf(took) <= t.best+prompt {
+	t.Wins++
+	if !typical || logOf(took) <= t.best+prompt {
 		t.Odds += (t.Beaten.N - t.beaten - t.Odds) / min(t.Wins, oddsWeight)
 		t.beaten = t.Beaten.N
 	}
