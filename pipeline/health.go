@@ -94,6 +94,8 @@ func (h *health) opened(now time.Time) {
 	h.Open = true
 	if h.trust <= retrying {
 		h.Fault = nil
+	} else {
+		h.Fault = fmt.Errorf("the peer has connected, but has not been heard since this failure: %w", h.Fault)
 	}
 }
 

@@ -351,7 +351,7 @@ func TestRunLog_FollowerThatHangsBehindHeartbeatsIsDialedAgain(t *testing.T) {
 			sleep(timeout / 2)
 			b.conn().report(105)
 			require.Error(b, b.connErr())
-			require.Regexp(b, "silent: 5 behind, at index 105; no working connection: no response", b.state())
+			require.Regexp(b, "silent: 5 behind, at index 105; no working connection: .*no response", b.state())
 			sleep(timeout * 3 / 4)
 		}
 		b.conn().report(105)

@@ -8,16 +8,23 @@ import (
 	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
-// shedder enforces MaxQueueTime on one connection. It tells the link what Add needs to know in order
-// to reject requests: whether the connection is behind, and whether the peer nacks most messages.
+// shedder enforces MaxQueueTime on one connection. It also tells the link what Add needs to know
+// when one peer's nacks leave another peer with more requests than that one can serve.
+//
+// A connection that falls behind drops the messages of requests that have succeeded, and normally
+// catches up at once. If it stays late although its peer responds, it is swamped: the other members
+// leave it more than it can serve. If a member nacks much, for example because its disk is full, it
+// is the likely cause. Neither sign is enough alone, since nacks may be a few conflicts, and a
+// connection may be swamped by settling writes that no request waits for.
 type shedder struct {
 	outbox seam.Outbox
 	link   *link.Link
 
 	// Used only by tick.
-	queue   *queueTimer
-	nacks   nackDetector
-	nacking bool // as the link was last told
+	queue     *queueTimer
+	lateTicks int       // in a row
+	last      responses // at the previous tick
+	nackShare float64   // of about the latest nackMemory responses
 
 	mu        sync.Mutex
 	responses responses // as of the latest frame
@@ -26,12 +33,15 @@ type shedder struct {
 // responses is the running totals of a connection's responses, and of the nacks on its link.
 type responses struct{ all, nacks uint64 }
 
+const (
+	nackMemory = 64
+	manyNacks  = 1. / 4
+)
+
 func newShedder(limit time.Duration, outbox seam.Outbox, link *link.Link) *shedder {
 	link.SetNacking(false)
-	s := &shedder{outbox: outbox, link: link, responses: responses{nacks: link.Nacks()}}
-	s.queue = newQueueTimer(limit, outbox.Backlog().Last)
-	s.nacks = nackDetector{patience: s.queue.ticks, last: s.responses}
-	return s
+	first := responses{nacks: link.Nacks()}
+	return &shedder{outbox: outbox, link: link, queue: newQueueTimer(limit, outbox.Backlog().Last), last: first, responses: first}
 }
 
 // received counts a frame whose responses have been passed to the list.
@@ -43,46 +53,37 @@ func (s *shedder) received(answered int) {
 
 // tick is called once in each interval of the queueTimer. It returns any sign of lag.
 func (s *shedder) tick() lagSign {
-	s.mu.Lock()
-	responses := s.responses
-	s.mu.Unlock()
-	if nacking := s.nacks.tick(responses); nacking != s.nacking {
-		s.nacking = nacking
-		s.link.SetNacking(nacking)
-	}
-
+	responded := s.countResponses()
 	backlog := s.outbox.Backlog()
-	switch {
-	case s.outbox.Shed(s.queue.tick(backlog.Last)):
+	if s.outbox.Shed(s.queue.tick(backlog.Last)) {
+		s.lateTicks++
+		if responded && s.lateTicks > s.queue.ticks/2 {
+			s.link.MarkSwamped()
+		}
 		return late
-	case backlog.Reaches(s.queue.halfDue()):
+	}
+	s.lateTicks = 0
+	if backlog.Reaches(s.queue.halfDue()) {
 		return queuing
 	}
 	return keepsUp
 }
 
-// nackDetector finds a peer that keeps nacking most of its messages, as one with a full disk does.
-// A few conflicts, or one burst of them, are not enough.
-type nackDetector struct {
-	patience int // ticks
-
-	last    responses // at the previous tick
-	nacking int       // the latest ticks in a row, of those with responses, that had mostly nacks
-	idle    int       // ticks since the latest response
-}
-
-// tick reports whether the peer is nacking. The verdict expires if the peer is sent nothing.
-// Otherwise the rejections that it causes would keep the peer from showing that it has recovered.
-func (d *nackDetector) tick(now responses) bool {
-	all, nacks := now.all-d.last.all, now.nacks-d.last.nacks
-	d.last = now
-	switch {
-	case all == 0:
-		d.idle++
-	case 3*nacks > 2*all:
-		d.nacking, d.idle = d.nacking+1, 0
-	default:
-		d.nacking, d.idle = 0, 0
+// countResponses updates the share of nacks, and reports whether the peer has responded since the
+// previous call.
+func (s *shedder) countResponses() (responded bool) {
+	s.mu.Lock()
+	now := s.responses
+	s.mu.Unlock()
+	all, nacks := float64(now.all-s.last.all), float64(now.nacks-s.last.nacks)
+	s.last = now
+	if all == 0 {
+		return false
 	}
-	return d.nacking >= d.patience && d.idle < 4*d.patience
+	wasNacking := s.nackShare > manyNacks
+	s.nackShare += (min(nacks/all, 1) - s.nackShare) * min(all/nackMemory, 1)
+	if nacking := s.nackShare > manyNacks; nacking != wasNacking {
+		s.link.SetNacking(nacking)
+	}
+	return true
 }

@@ -38,6 +38,33 @@ func (n *node) startNacking(id waitlist.PeerID, class waitlist.Class, matches fu
 	}))
 }
 
+// startSteady starts a replica that responds to each write as soon as it has stored that one.
+func (n *node) startSteady(id waitlist.PeerID, perWrite time.Duration) {
+	n.peers.Start(id, func(ctx context.Context) (pipeline.Conn[int], error) {
+		socket := make(chan int, replicaSpeed) // more than the window
+		send := func(batch []int) error {
+			for _, key := range batch {
+				socket <- key
+			}
+			return nil
+		}
+		recv := func() (int, error) {
+			select {
+			case key := <-socket:
+				select {
+				case <-time.After(perWrite):
+					n.list.Ack(key, id)
+					return 1, nil
+				case <-ctx.Done():
+				}
+			case <-ctx.Done():
+			}
+			return 0, ctx.Err()
+		}
+		return pipeline.Conn[int]{Send: send, Recv: recv, Close: func() error { return nil }}, nil
+	})
+}
+
 func share(t testing.TB, of float64) func(int) bool {
 	random := rand.New(rand.NewPCG(kit.Seed(t), 0))
 	return func(int) bool { return random.Float64() < of }
@@ -45,34 +72,41 @@ func share(t testing.TB, of float64) func(int) bool {
 
 func TestShedding_FullDiskDoesNotSwitchTheLimitsOff(t *testing.T) {
 	for _, c := range []struct {
-		load, nacked, want float64
-		class              waitlist.Class
-	}{{1.2, 1, 0.95, 0}, {2, 1, 0.95, 1}, {5, 1, 0.95, 0}, {2, 0.95, 0.95, 0}} {
+		load, nacked float64 // a disk that is full still serves reads
+		class        waitlist.Class
+	}{{1.2, 1, 0}, {2, 1, 1}, {5, 1, 0}, {2, 0.7, 0}, {4, 0.4, 0}} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			inLimitedNode(t, func(n *node) {
 				n.startDisk(1, 0, 0)
 				n.startNacking(2, c.class, share(n, c.nacked))
-				n.startDisk(3, 0, time.Second/replicaSpeed)
-				n.offer(int(c.load*replicaSpeed), 5*time.Second)
-				r := n.offer(int(c.load*replicaSpeed), 3*time.Second)
-				assert.GreaterOrEqual(n, r.goodput, c.want*replicaSpeed)
+				n.startSteady(3, time.Second/replicaSpeed)
+				n.offer(int(c.load*replicaSpeed), 4*time.Second)
+				r := n.offer(int(c.load*replicaSpeed), 4*time.Second)
+				assert.GreaterOrEqual(n, r.goodput, 0.95*replicaSpeed, "as if the peer were dead")
+				assert.Less(n, float64(r.failed), 0.05*4*replicaSpeed)
 			})
 		})
 	}
 }
 
 func TestShedding_SomeNacksCauseNoRejection(t *testing.T) {
-	for name, conflicts := range map[string]func(int) bool{
-		"a tenth":   share(t, 0.1),
-		"half":      func(key int) bool { return key%2 == 0 },
-		"in bursts": func(key int) bool { return key%200 < 25 },
+	const frozen, spare, thrashing = time.Hour, 1200 * time.Millisecond / replicaSpeed, 100 * time.Millisecond
+	half := func(key int) bool { return key%2 == 0 }
+	for name, c := range map[string]struct {
+		conflicts func(int) bool
+		third     time.Duration // for each write
+	}{
+		"half, with a frozen spare":         {half, frozen},
+		"half, with a spare that is slower": {half, spare},
+		"in bursts, likewise":               {func(key int) bool { return key%200 < 25 }, spare},
+		"a tenth, with a thrashing spare":   {share(t, 0.1), thrashing},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inLimitedNode(t, func(n *node) {
 				n.startDisk(1, 0, 0)
-				n.startNacking(2, 1, conflicts)
-				n.startDisk(3, 0, 0).inject(stallOnWrites)
-				assert.Zero(n, n.offer(replicaSpeed, 3*time.Second).rejected)
+				n.startNacking(2, 1, c.conflicts)
+				n.startSteady(3, c.third)
+				assert.Zero(n, n.offer(replicaSpeed, 5*time.Second).rejected)
 			})
 		})
 	}
@@ -82,24 +116,24 @@ func TestShedding_NackIsAResponseUnderAnswered(t *testing.T) {
 	inLimitedNode(t, func(n *node) {
 		n.startDisk(1, 0, 0)
 		n.startNacking(2, 0, share(n, 1))
-		n.startDisk(3, 0, 0).inject(stallOnWrites)
+		n.startSteady(3, 2*time.Second/replicaSpeed)
+		n.write(waitlist.All(3), 2*replicaSpeed, waitlist.Timeout(time.Minute)) // these swamp it
 		n.quorum = waitlist.Answered(n.quorum)
 		r := n.offer(replicaSpeed, 2*time.Second)
 		assert.Zero(n, r.rejected+r.failed)
 	})
 }
 
-func TestShedding_RepairedDiskIsTriedAlthoughEveryRequestIsRejected(t *testing.T) {
-	opts := pipeline.Options{MaxInFlight: 10, MaxQueueTime: 100 * time.Millisecond, Timeout: time.Hour}
-	inNode(t, waitlist.Options{Timeout: time.Second}, opts, func(n *node) {
+func TestShedding_EndsOnceTheDiskIsRepaired(t *testing.T) {
+	inLimitedNode(t, func(n *node) {
 		var repaired atomic.Bool
 		n.startDisk(1, 0, 0)
 		n.startNacking(2, 0, func(int) bool { return !repaired.Load() })
-		n.startDisk(3, 0, 0).inject(stallOnWrites)
-		require.Greater(n, n.offer(replicaSpeed, 2*time.Second).rejected, replicaSpeed)
+		n.startSteady(3, time.Second/replicaSpeed)
+		require.Positive(n, n.offer(2*replicaSpeed, 2*time.Second).rejected)
 		repaired.Store(true)
-		n.offer(replicaSpeed, time.Second)
-		assert.Zero(n, n.offer(replicaSpeed, time.Second).rejected)
+		n.offer(2*replicaSpeed, time.Second)
+		assert.Zero(n, n.offer(2*replicaSpeed, time.Second).rejected)
 	})
 }
 

@@ -283,6 +283,7 @@ func TestPage_StallIsForgottenOnAnIdleList(t *testing.T) {
 		b.add(1)
 		b.list.Complete(1, nil)
 		assert.Equal(b, []string{"ok", "silent"}, b.statesFor(time.Minute))
+		assert.Contains(b, b.state(), "the peer has connected, but has not been heard since")
 		sleep(2 * time.Minute)
 		assert.Equal(b, "ok: connected", b.state())
 	})

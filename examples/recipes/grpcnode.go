@@ -23,8 +23,8 @@ import (
 // as high as that of every write that succeeded before the read began. Reads are not linearizable:
 // one may see a write that is in flight or has failed, and the next may not.
 //
-// Any one replica, even the local one, can miss a successful write. Up to five times the load
-// that the replicas can serve, the excess is rejected with an error that matches waitlist.ErrFull.
+// Any one replica, even the local one, can miss a successful write. If the replicas serve at least
+// half of peakRate, up to five times their load is survived: the excess is rejected with ErrFull.
 type node struct {
 	names  *waitlist.Roster[string]
 	list   *waitlist.WaitingList[uint64]
@@ -37,7 +37,7 @@ type node struct {
 func newNode(members []string, timeout time.Duration, peakRate int) *node {
 	perTimeout := max(4, int(float64(peakRate)*timeout.Seconds()))
 	n := &node{names: waitlist.NewRoster(members...)}
-	n.list = waitlist.New[uint64](waitlist.Options{Name: "requests", Timeout: timeout, Capacity: 2 * perTimeout, PeerName: n.names.Label})
+	n.list = waitlist.New[uint64](waitlist.Options{Name: "requests", Timeout: timeout, Capacity: 2 * perTimeout, PeerName: n.names.Label, TrackPeers: true})
 	n.peers = pipeline.NewPeers[*pb.Request](n.list, pipeline.Options{MaxInFlight: perTimeout / 4, MaxQueueTime: timeout / 10})
 	n.quorum.Store(new(waitlist.Majority(n.names.IDs(members...)...)))
 	return n

@@ -29,6 +29,7 @@ type Link struct {
 	// Guarded by table.mu.
 	status  Status
 	behind  bool
+	swamped bool // never unless behind
 	nacking bool
 }
 
@@ -59,9 +60,13 @@ func (l *Link) Remove() {
 func (l *Link) SetStatus(s Status) { l.change(func() { l.status = s }) }
 
 // SetBehind records whether the connection is behind, which counts only while it is open.
-func (l *Link) SetBehind(behind bool) { l.change(func() { l.behind = behind }) }
+func (l *Link) SetBehind(behind bool) { l.change(func() { l.behind, l.swamped = behind, false }) }
 
-// SetNacking records whether the peer nacks most messages, which counts only while the connection
+// MarkSwamped records that the connection stays behind although its peer responds. The mark lasts
+// until the connection has caught up.
+func (l *Link) MarkSwamped() { l.change(func() { l.swamped = l.behind }) }
+
+// SetNacking records whether the peer nacks many messages, which counts only while the connection
 // is open.
 func (l *Link) SetNacking(nacking bool) { l.change(func() { l.nacking = nacking }) }
 

@@ -36,6 +36,7 @@ func (t *Table) Bottleneck(rule *threshold.Rule, down *peermap.Down) (needed []u
 func (t *Table) sort(rule *threshold.Rule, down *peermap.Down, available, reachable []uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	avoidNacking := !rule.Answered && slices.ContainsFunc(rule.Members, t.swampedLocked)
 	for i, peer := range rule.Members {
 		_, isBehind := t.behind[peer]
 		isDown := down.Reason(peer) != nil
@@ -43,20 +44,24 @@ func (t *Table) sort(rule *threshold.Rule, down *peermap.Down, available, reacha
 		case isDown && !rule.Answered:
 		case isBehind && !isDown:
 			threshold.Put(reachable, i)
-		case isDown || t.availableLocked(peer, rule.Answered):
+		case isDown || t.availableLocked(peer, avoidNacking):
 			threshold.Put(available, i)
 			threshold.Put(reachable, i)
 		}
 	}
 }
 
+func (t *Table) swampedLocked(peer uint64) bool {
+	return slices.ContainsFunc(t.byPeer[peer], func(l *Link) bool { return l.swamped })
+}
+
 // availableLocked reports whether a peer that is neither down nor behind can be expected to help a
 // new request. A peer without a link is reached in another way, and can.
-func (t *Table) availableLocked(peer uint64, nacksHelp bool) bool {
+func (t *Table) availableLocked(peer uint64, avoidNacking bool) bool {
 	links := t.byPeer[peer]
 	return len(links) == 0 || slices.ContainsFunc(links, func(l *Link) bool {
 		if l.status.Open {
-			return nacksHelp || !l.nacking
+			return !(avoidNacking && l.nacking)
 		}
 		return time.Now().Before(l.status.Expected)
 	})
