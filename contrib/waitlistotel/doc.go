@@ -39,6 +39,7 @@
 //	waitlist.peer.down                   gauge         peer         1 between PeerDown and PeerUp
 //	waitlist.peer.lag                    gauge         peer         indexes behind; absent if unknown
 //	waitlist.peer.lagging                gauge         peer         1 if it does not keep up
+//	waitlist.peer.in_quorum              gauge         peer         1 for a member of a log, 0 for a learner
 //	waitlist.peer.successes              counter       peer         acks, and errors that blame the request (TrackPeers)
 //	waitlist.peer.failures               counter       peer         errors that blame the peer (TrackPeers)
 //	waitlist.peer.silent                 gauge         peer         1 if it does not respond (TrackPeers or pipeline)
@@ -49,7 +50,7 @@
 //	waitlist.hedges.sent                 counter                    hedges sent (fanout)
 //	waitlist.hedges.won                  counter                    calls that used a hedge's response (fanout)
 //	waitlist.hedges.denied               counter                    hedges that Adaptive held back (fanout)
-//	waitlist.quorum.at_risk              up-down                    logs with a lagging member and none to spare
+//	waitlist.quorum.at_risk              up-down                    logs with an unhealthy member and none to spare
 //	waitlist.worst_list.oldest.age       gauge, s      name         ten worst lists: age of the oldest request
 //	waitlist.worst_list.unhealthy_peers  gauge         name         ten worst lists: unhealthy peers
 //	waitlist.worst_list.failure          gauge         name         ten worst lists: share of calls that fail

@@ -91,7 +91,7 @@ func TestCollect_InstrumentsHaveUnitsDescriptionsAndTheRightKind(t *testing.T) {
 		case "waitlist.oldest.age", "waitlist.wait.duration", "waitlist.worst_list.oldest.age":
 			require.Equal(t, "s", m.Unit)
 		case "waitlist.peer.state", "waitlist.peer.down", "waitlist.peer.lag", "waitlist.peer.lagging", "waitlist.peer.silent", "waitlist.peer.slowed",
-			"waitlist.worst_list.unhealthy_peers", "waitlist.worst_list.failure":
+			"waitlist.peer.in_quorum", "waitlist.worst_list.unhealthy_peers", "waitlist.worst_list.failure":
 			require.IsType(t, metricdata.Gauge[float64]{}, m.Data, m.Name)
 		case "waitlist.peer.rpc.time":
 			require.True(t, m.Data.(metricdata.Sum[float64]).IsMonotonic)

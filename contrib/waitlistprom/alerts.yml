@@ -80,18 +80,20 @@ groups:
 
       # ---- How many peers are lost ----
 
-      # The peers that are down, or silent in a list that is not exempt.
+      # The peers that are down, or silent in a list that is not exempt. A log's learners count neither here nor below.
       - record: peer:waitlist_peer_state:lost
         expr: |
           max by (job, instance, list, peer) (
             waitlist_peer_state{state="down"}
               or waitlist_peer_state{state="silent"} unless on (job, instance, list) list:waitlist_parked:exempt) == 1
+            unless on (job, instance, list, peer) waitlist_peer_in_quorum == 0
 
       # The number of a list's peers, if the metrics show all of them. A list without TrackPeers or connections shows only
       # the peers that are down, and the label "other" stands for any number of peers.
       - record: list:waitlist_peers:count
         expr: |
-          count by (job, instance, list) (group by (job, instance, list, peer) (waitlist_peer_state))
+          count by (job, instance, list) (
+            group by (job, instance, list, peer) (waitlist_peer_state) unless on (job, instance, list, peer) waitlist_peer_in_quorum == 0)
             and on (job, instance, list) (waitlist_peer_silent or waitlist_peer_state{state!="down"} == 1)
             unless on (job, instance, list) waitlist_peer_state{peer="other"}
 
@@ -151,13 +153,17 @@ groups:
 
       # One cause for each list, so that an outage pages once. The first of these that applies is the cause:
       #   1. The cause that the outage began with, until the outage is over.
-      #   2. The cause that fails the most calls.
-      #   3. "peers", if most peers have been lost for two minutes. This needs no traffic.
-      #   4. "nacked", which gives way to any other cause, since a list may always have such errors.
+      #   2. "peers", if the calls of a log fail while most of its members are lost. A log knows its quorum, so that is why.
+      #   3. The cause that fails the most calls.
+      #   4. "peers", if most peers have been lost for two minutes. This needs no traffic.
+      #   5. "nacked", which gives way to any other cause, since a list may always have such errors.
       - record: list:waitlist_outage
         expr: |
           list:waitlist_outage{cause!="nacked"} and on (job, instance, list) (
             list:waitlist_outage:causes{cause!="nacked"} or list:waitlist_outage:continues)
+          or on (job, instance, list) label_replace(
+            list:waitlist_peers:most_lost == 1 and on (job, instance, list) waitlist_peer_in_quorum
+              and on (job, instance, list) list:waitlist_outage:causes, "cause", "peers", "", "")
           or on (job, instance, list) topk by (job, instance, list) (1, list:waitlist_outage:causes{cause!="nacked"})
           or on (job, instance, list) label_replace(
             list:waitlist_peers:most_lost and list:waitlist_peers:most_lost offset 2m == 1
@@ -301,7 +307,9 @@ groups:
             list:waitlist_parked:exempt unless on (job, instance, list) waitlist_quorum_at_risk
               or list:waitlist_outage{cause="peers"}
               or list:waitlist_failures:ratio5m{cause=~"rejected|timeout"} > 0.01 and on (job, instance, list)
-                sum by (job, instance, list) (waitlist_peer_state{state=~"lagging|silent|down"}) > list:waitlist_peers:count / 2)
+                sum by (job, instance, list) (
+                  waitlist_peer_state{state=~"lagging|silent|down"} unless on (job, instance, list, peer) waitlist_peer_in_quorum == 0)
+                  > list:waitlist_peers:count / 2)
 
       # A silent peer counts as failing if some of its RPCs return while many time out.
       - record: peer:waitlist_peer_state:failing

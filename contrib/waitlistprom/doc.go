@@ -39,6 +39,7 @@
 //	waitlist_peer_down                      gauge      peer         1 between PeerDown and PeerUp
 //	waitlist_peer_lag                       gauge      peer         indexes behind; absent if unknown
 //	waitlist_peer_lagging                   gauge      peer         1 if it does not keep up
+//	waitlist_peer_in_quorum                 gauge      peer         1 for a member of a log, 0 for a learner
 //	waitlist_peer_successes_total           counter    peer         acks, and errors that blame the request (TrackPeers)
 //	waitlist_peer_failures_total            counter    peer         errors that blame the peer (TrackPeers)
 //	waitlist_peer_silent                    gauge      peer         1 if it does not respond (TrackPeers or pipeline)
@@ -49,7 +50,7 @@
 //	waitlist_hedges_sent_total              counter                 hedges sent (fanout)
 //	waitlist_hedges_won_total               counter                 calls that used a hedge's response (fanout)
 //	waitlist_hedges_denied_total            counter                 hedges that Adaptive held back (fanout)
-//	waitlist_quorum_at_risk                 gauge                   logs with a lagging member and none to spare
+//	waitlist_quorum_at_risk                 gauge                   logs with an unhealthy member and none to spare
 //	waitlist_worst_list_oldest_age_seconds  gauge      name         ten worst lists: age of the oldest request
 //	waitlist_worst_list_unhealthy_peers     gauge      name         ten worst lists: unhealthy peers
 //	waitlist_worst_list_failure_ratio       gauge      name         ten worst lists: share of calls that fail

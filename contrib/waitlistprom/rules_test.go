@@ -66,7 +66,7 @@ func TestDashboard_EveryExpressionUsesMetricsThatAreExported(t *testing.T) {
 	})
 	require.Equal(t, []string{
 		"waitlist_added_total", "waitlist_joined_total",
-		"waitlist_peer_down", "waitlist_peer_lagging", "waitlist_peer_requests_total", "waitlist_peer_responses_total", // the state stands in
+		"waitlist_peer_down", "waitlist_peer_in_quorum", "waitlist_peer_lagging", "waitlist_peer_requests_total", "waitlist_peer_responses_total", // the state stands in
 		"waitlist_peer_silent", "waitlist_peer_slowed", "waitlist_settling",
 	}, unseen)
 }

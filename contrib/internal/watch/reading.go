@@ -3,6 +3,7 @@ package watch
 import (
 	"cmp"
 	"maps"
+	"slices"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/health"
@@ -63,9 +64,11 @@ func (w *watched) read(clock waitlist.Clock) *reading {
 		}
 		r.names, r.labels = append(r.names, name), append(r.labels, label)
 	}
-	r.atRisk = r.severity.Unhealthy > 0 && report.Risk() != health.Safe
+	r.atRisk = slices.ContainsFunc(r.Peers, isUnhealthyMember) && report.Risk() != health.Safe
 	return r
 }
+
+func isUnhealthyMember(p health.Peer) bool { return p.State != health.OK && !p.Outsider }
 
 // hasCounters is false for a peer that is listed only for its pipeline.Run. Counters would outlast the Run, and the alerts
 // would take them for a sign of TrackPeers.

@@ -90,7 +90,9 @@ func (s Samples) addPeerGauges(list string, r *reading, leases *peerLeases) {
 		if r.Log || p.Conn != nil {
 			s.raise(peerLagging.of(list, peer), oneIf(p.State == health.Lagging))
 		}
-		if !r.Log {
+		if r.Log {
+			s.raise(peerInQuorum.of(list, peer), oneIf(!p.Outsider))
+		} else {
 			s.raise(peerDown.of(list, peer), oneIf(p.State == health.Down))
 		}
 		if p.MatchKnown {
