@@ -164,7 +164,11 @@ func (f *feed[I]) Report(stored I) (beyond bool) {
 
 func (f *feed[I]) Withdraw(stored I) {
 	defer f.list.lock().mu.Unlock()
-	f.report = matchIndex[I]{}
+	for _, each := range f.list.feeds.open {
+		if each.peer == f.peer { // an earlier RunLog of the peer may not have returned yet
+			each.report = matchIndex[I]{}
+		}
+	}
 	if !f.isCut {
 		f.list.progress.withdraw(f.peer, stored)
 	}

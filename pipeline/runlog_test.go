@@ -626,3 +626,23 @@ func pageText(source debug.Option) string {
 	debug.Handler(source).ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
 	return w.Body.String()
 }
+
+func TestRunLog_SetQuorumDoesNotRestoreAcksThatAnotherRunLogHasWithdrawn(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		kit.SetRule(b, b.list, waitlist.All(leader, peer, 9))
+		b.connect(110, 110) // this RunLog has not returned yet when the next one starts
+
+		dial := func(context.Context) (pipeline.LogConn[int], error) {
+			return pipeline.LogConn[int]{
+				Send:  func(_, last int) (int, error) { return last, nil },
+				Recv:  func() (int, error) { return 105, nil },
+				Close: func() error { return nil },
+			}, nil
+		}
+		err := pipeline.RunLog(b.Context(), b.list, peer, dial, pipeline.LogOptions{Logger: slog.New(slog.DiscardHandler)})
+		require.ErrorIs(b, err, pipeline.ErrMissingEntries)
+
+		kit.SetRule(b, b.list, waitlist.All(leader, peer))
+		require.Equal(b, 105, b.list.Watermark())
+	})
+}
