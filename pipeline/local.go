@@ -29,9 +29,10 @@ import (
 // its disk there, so that [Peers.Ready] does not count a replica whose disk has failed.
 //
 // The context of store ends when the Run is canceled, or when the call has taken longer than
-// [Options].Timeout. store must then return, because Run waits for it. Batches start at one
-// message and grow only while calls are short, so a store that is slow but steady is not taken for
-// hung.
+// [Options].Timeout, even if it has acked messages along the way. store must then return, because
+// Run waits for it. Batches start at one message and grow only while calls are short compared with
+// Timeout, so a store that is slow but steady is not taken for hung. The list's MaxBatchBytes does
+// not limit a batch.
 //
 // Messages that wait for store count as in flight, like those in the buffers of a socket. Without
 // [Options].MaxInFlight, several thousand of them can wait, whatever their size.
@@ -53,8 +54,11 @@ func Local[M any](store func(ctx context.Context, batch []M) error) func(context
 // optionsKey is the key under which the context of a dial has the Options of its Run.
 type optionsKey struct{}
 
-// localQueueSize is the room in the queue of a localConn whose Run has no MaxInFlight.
-const localQueueSize = 8192
+const (
+	localQueueSize = 8192 // the room in the queue of a localConn whose Run has no MaxInFlight
+	maxLocalBatch  = 1024
+	maxGrowth      = 4 // from one batch to the next, since its messages may cost more
+)
 
 // localConn is a connection to the local replica. Send appends to a queue, which plays the part of
 // a socket's buffers, and Recv passes the next batch of that queue to store.
@@ -64,7 +68,7 @@ type localConn[M any] struct {
 	cancel   context.CancelFunc
 	store    func(context.Context, []M) error
 	capacity int           // Send blocks while the queue has this many messages
-	short    time.Duration // a call of store is short if it takes less
+	budget   time.Duration // for one call of store
 
 	batchSize int // the limit for the next batch; used only by Recv
 
@@ -76,7 +80,7 @@ type localConn[M any] struct {
 func newLocalConn[M any](ctx context.Context, store func(context.Context, []M) error) *localConn[M] {
 	opts, _ := ctx.Value(optionsKey{}).(Options)
 	c := &localConn[M]{store: store, capacity: cmp.Or(opts.MaxInFlight, localQueueSize), batchSize: 1}
-	c.short = min(cmp.Or(opts.Timeout, muteAfter), muteAfter) / 16
+	c.budget = min(cmp.Or(opts.Timeout, muteAfter), muteAfter) / 4
 	c.changed.L = &c.mu
 	c.ctx, c.cancel = context.WithCancel(ctx)
 	context.AfterFunc(c.ctx, func() {
@@ -120,14 +124,17 @@ func (c *localConn[M]) storeNext() (stored int, err error) {
 	if err := c.store(c.ctx, batch); err != nil {
 		return 0, fmt.Errorf("store: %w", err)
 	}
-	c.batchSize = len(batch) / 2
-	if time.Since(began) < c.short {
-		// Half of the window stays free for new messages, which would otherwise wait in the list
-		// for the whole call, and could make the replica fall behind.
-		c.batchSize = min(2*len(batch), c.capacity/2)
-	}
-	c.batchSize = max(c.batchSize, 1)
+	c.batchSize = c.nextBatchSize(len(batch), time.Since(began))
 	return len(batch), nil
+}
+
+// nextBatchSize returns how many messages fit in the budget, judging by one batch and its time.
+func (c *localConn[M]) nextBatchSize(size int, took time.Duration) int {
+	growth := min(float64(c.budget)/float64(max(took, 1)), maxGrowth)
+	// Half of the window stays free for new messages. Otherwise those would wait in the list for one
+	// whole call, and then for their own.
+	limit := min(c.capacity/2, maxLocalBatch)
+	return max(min(int(growth*float64(size)), limit), 1)
 }
 
 // take waits for messages, and removes up to limit of them from the queue.

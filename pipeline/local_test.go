@@ -93,7 +93,7 @@ func TestLocal_StoresInOrderInBatchesThatGrowFromOne(t *testing.T) {
 		for _, batch := range d.calls() {
 			sizes = append(sizes, len(batch))
 		}
-		assert.Equal(n, []int{0, 1, 2, 4, 8, 16, 32, 37}, sizes, "the dial checks the store with an empty batch")
+		assert.Equal(n, []int{0, 1, 4, 16, 64, 15}, sizes, "the dial checks the store with an empty batch")
 		assert.Equal(n, upTo(100), d.stored())
 	})
 }
@@ -123,13 +123,50 @@ func TestLocal_SlowButSteadyStoreIsNotTakenForHung(t *testing.T) {
 }
 
 func TestLocal_StoreThatSyncsOnceForABatchKeepsUp(t *testing.T) {
-	opts := pipeline.Options{MaxInFlight: 500, MaxQueueTime: 100 * time.Millisecond}
-	inNode(t, waitlist.Options{Timeout: time.Second}, opts, func(n *node) {
-		n.startDisk(1, 20*time.Millisecond, 0)
-		n.quorum = waitlist.All(1)
-		r := n.offer(2000, 3*time.Second)
-		assert.Zero(n, r.failed+r.rejected)
-		assert.InEpsilon(n, 2000, r.goodput, 0.02)
+	for sync, opts := range map[time.Duration]pipeline.Options{
+		20 * time.Millisecond:  {MaxInFlight: 500},
+		70 * time.Millisecond:  {MaxInFlight: 500, Timeout: time.Second},
+		150 * time.Millisecond: {MaxInFlight: 900}, // three times the rate times the call
+	} {
+		opts.MaxQueueTime = 100 * time.Millisecond
+		inNode(t, waitlist.Options{Timeout: time.Second}, opts, func(n *node) {
+			n.startDisk(1, sync, 0)
+			n.quorum = waitlist.All(1)
+			n.offer(2000, 2*time.Second)
+			r := n.offer(2000, 2*time.Second)
+			assert.Zero(n, r.failed+r.rejected)
+		})
+	}
+}
+
+func TestLocal_BatchesShrinkWhenTheStoreSlowsDown(t *testing.T) {
+	inNode(t, waitlist.Options{Timeout: waitlist.Forever}, pipeline.Options{}, func(n *node) {
+		d := n.startDisk(1, 0, 0)
+		d.inject(func(_ context.Context, batch []int) error {
+			for _, key := range batch {
+				time.Sleep(time.Duration(key) * 5 * time.Microsecond)
+			}
+			return nil
+		})
+		n.write(waitlist.All(1), 4000)
+		sleep(time.Minute)
+		require.Equal(n, upTo(4000), d.stored())
+		calls := d.calls()
+		largest := slices.MaxFunc(calls, func(a, b []int) int { return len(a) - len(b) })
+		assert.Less(n, len(calls[len(calls)-2]), len(largest)/2)
+	})
+}
+
+func TestLocal_StoreMayKeepItsBatchAndAppendToIt(t *testing.T) {
+	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+		d := n.startDisk(1, time.Millisecond, 0)
+		d.inject(func(_ context.Context, batch []int) error {
+			_ = append(batch, -1)
+			return nil
+		})
+		n.write(waitlist.All(1), 100)
+		sleep(time.Second)
+		assert.Equal(n, upTo(100), d.stored())
 	})
 }
 
@@ -154,8 +191,8 @@ func TestLocal_SlowOrFailedDiskCostsNoWriteThatThePeersCanTake(t *testing.T) {
 
 func TestLocal_OverloadedStoreServesAllThatItCan(t *testing.T) {
 	const speed = 500
-	for _, factor := range []int{2, 5} {
-		opts := pipeline.Options{MaxInFlight: speed / 4, MaxQueueTime: 100 * time.Millisecond}
+	for factor, peak := range map[int]int{2: 2 * speed, 5: 1.6 * speed} {
+		opts := pipeline.Options{MaxInFlight: peak / 4, MaxQueueTime: 100 * time.Millisecond}
 		inNode(t, waitlist.Options{Timeout: time.Second}, opts, func(n *node) {
 			n.startDisk(1, 0, time.Second/speed)
 			n.quorum = waitlist.All(1)

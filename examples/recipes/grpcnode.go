@@ -144,7 +144,7 @@ type storage interface {
 	check(ctx context.Context) error
 }
 
-// serveBatch responds to each request as soon as it is done, so that a long batch is no stall.
+// serveBatch responds to each request as soon as it is done, so that none waits for later ones.
 func serveBatch(ctx context.Context, store storage, batch []*pb.Request, respond func(*pb.Response) error) error {
 	if len(batch) == 0 {
 		return store.check(ctx)
