@@ -33,13 +33,10 @@ type shedder struct {
 // responses is the running totals of a connection's responses, and of the nacks on its link.
 type responses struct{ all, nacks uint64 }
 
-const (
-	nackMemory = 64
-	manyNacks  = 1. / 4
-)
+const nackMemory = 64
 
 func newShedder(limit time.Duration, outbox seam.Outbox, link *link.Link) *shedder {
-	link.SetNacking(false)
+	link.SetNackShare(0)
 	first := responses{nacks: link.Nacks()}
 	return &shedder{outbox: outbox, link: link, queue: newQueueTimer(limit, outbox.Backlog().Last), last: first, responses: first}
 }
@@ -80,10 +77,8 @@ func (s *shedder) countResponses() (responded bool) {
 	if all == 0 {
 		return false
 	}
-	wasNacking := s.nackShare > manyNacks
-	s.nackShare += (min(nacks/all, 1) - s.nackShare) * min(all/nackMemory, 1)
-	if nacking := s.nackShare > manyNacks; nacking != wasNacking {
-		s.link.SetNacking(nacking)
-	}
+	s.nackShare += (nacks/all - s.nackShare) * min(all/nackMemory, 1)
+	s.nackShare = min(s.nackShare, 1) // the link also counts the nacks of the peer's other Runs
+	s.link.SetNackShare(s.nackShare)
 	return true
 }

@@ -40,6 +40,10 @@ func (n *node) startNacking(id waitlist.PeerID, class waitlist.Class, matches fu
 
 // startSteady starts a replica that responds to each write as soon as it has stored that one.
 func (n *node) startSteady(id waitlist.PeerID, perWrite time.Duration) {
+	n.startResponding(id, perWrite, func(key int) { n.list.Ack(key, id) })
+}
+
+func (n *node) startResponding(id waitlist.PeerID, perWrite time.Duration, respond func(key int)) {
 	n.peers.Start(id, func(ctx context.Context) (pipeline.Conn[int], error) {
 		socket := make(chan int, replicaSpeed) // more than the window
 		send := func(batch []int) error {
@@ -53,7 +57,7 @@ func (n *node) startSteady(id waitlist.PeerID, perWrite time.Duration) {
 			case key := <-socket:
 				select {
 				case <-time.After(perWrite):
-					n.list.Ack(key, id)
+					respond(key)
 					return 1, nil
 				case <-ctx.Done():
 				}
@@ -110,6 +114,29 @@ func TestShedding_SomeNacksCauseNoRejection(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestShedding_NacksThatAllReplicasGiveCountAgainstNone(t *testing.T) {
+	notFound := func(key int) bool { return key%10 != 0 }
+	inLimitedNode(t, func(n *node) {
+		n.startNacking(1, 1, notFound)
+		n.startNacking(2, 1, notFound)
+		n.startDisk(3, 0, 0).inject(stallOnWrites)
+		assert.Zero(n, n.offer(4*replicaSpeed, 2*time.Second).rejected, "with a frozen spare")
+	})
+	inLimitedNode(t, func(n *node) {
+		n.startNacking(1, 1, notFound)
+		n.peers.Start(2, pipeline.Local(failAlways))
+		n.startResponding(3, time.Second/replicaSpeed, func(key int) {
+			if notFound(key) {
+				n.list.NackAs(key, 3, errDisk, 1)
+			} else {
+				n.list.Ack(key, 3)
+			}
+		})
+		assert.Positive(n, n.offer(2*replicaSpeed, 4*time.Second).rejected)
+		assert.Zero(n, n.list.Stats().TimedOut, "with a dead peer and a slow one")
+	})
 }
 
 func TestShedding_NackIsAResponseUnderAnswered(t *testing.T) {

@@ -27,10 +27,10 @@ type Link struct {
 	nacks atomic.Uint64
 
 	// Guarded by table.mu.
-	status  Status
-	behind  bool
-	swamped bool // never unless behind
-	nacking bool
+	status    Status
+	behind    bool
+	swamped   bool // never unless behind
+	nackShare float64
 }
 
 // Add returns a new link to peer.
@@ -66,9 +66,8 @@ func (l *Link) SetBehind(behind bool) { l.change(func() { l.behind, l.swamped = 
 // until the connection has caught up.
 func (l *Link) MarkSwamped() { l.change(func() { l.swamped = l.behind }) }
 
-// SetNacking records whether the peer nacks many messages, which counts only while the connection
-// is open.
-func (l *Link) SetNacking(nacking bool) { l.change(func() { l.nacking = nacking }) }
+// SetNackShare records the share of nacks among the peer's latest responses.
+func (l *Link) SetNackShare(share float64) { l.change(func() { l.nackShare = share }) }
 
 // change calls edit under the lock, and then updates what is derived from the links.
 func (l *Link) change(edit func()) {

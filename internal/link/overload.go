@@ -36,7 +36,7 @@ func (t *Table) Bottleneck(rule *threshold.Rule, down *peermap.Down) (needed []u
 func (t *Table) sort(rule *threshold.Rule, down *peermap.Down, available, reachable []uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	avoidNacking := !rule.Answered && slices.ContainsFunc(rule.Members, t.swampedLocked)
+	maxNackShare := t.maxNackShareLocked(rule)
 	for i, peer := range rule.Members {
 		_, isBehind := t.behind[peer]
 		isDown := down.Reason(peer) != nil
@@ -44,24 +44,36 @@ func (t *Table) sort(rule *threshold.Rule, down *peermap.Down, available, reacha
 		case isDown && !rule.Answered:
 		case isBehind && !isDown:
 			threshold.Put(reachable, i)
-		case isDown || t.availableLocked(peer, avoidNacking):
+		case isDown || t.availableLocked(peer, maxNackShare):
 			threshold.Put(available, i)
 			threshold.Put(reachable, i)
 		}
 	}
 }
 
-func (t *Table) swampedLocked(peer uint64) bool {
-	return slices.ContainsFunc(t.byPeer[peer], func(l *Link) bool { return l.swamped })
+// maxNackShareLocked returns the share of nacks above which a member is unavailable. Nacks count
+// against a member only if a swamped member has to make up for them, and gives far fewer itself.
+// Nacks that all members give, such as conflicts, are the fault of the requests.
+func (t *Table) maxNackShareLocked(rule *threshold.Rule) float64 {
+	const margin = 0.25
+	limit := 1.0
+	for _, peer := range rule.Members {
+		for _, l := range t.byPeer[peer] {
+			if l.swamped && !rule.Answered {
+				limit = min(limit, l.nackShare+margin)
+			}
+		}
+	}
+	return limit
 }
 
 // availableLocked reports whether a peer that is neither down nor behind can be expected to help a
 // new request. A peer without a link is reached in another way, and can.
-func (t *Table) availableLocked(peer uint64, avoidNacking bool) bool {
+func (t *Table) availableLocked(peer uint64, maxNackShare float64) bool {
 	links := t.byPeer[peer]
 	return len(links) == 0 || slices.ContainsFunc(links, func(l *Link) bool {
 		if l.status.Open {
-			return !(avoidNacking && l.nacking)
+			return l.nackShare <= maxNackShare
 		}
 		return time.Now().Before(l.status.Expected)
 	})
