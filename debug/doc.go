@@ -14,12 +14,13 @@
 // The page opens with the peers that are down, silent, failing, slow or lagging, even if no request
 // is parked. For a watermark list, the page also says when one more failure would stop commits.
 //
-// A peer that has a pipeline.Run is always listed, and the state of its connection can make the
-// peer silent or lagging. Apart from that, the states silent, failing and slow require
-// Options.TrackPeers.
+// A peer that has a pipeline.Run or pipeline.RunLog is always listed, and the state of its
+// connection can make the peer silent or lagging. Apart from that, the states silent, failing and
+// slow require Options.TrackPeers.
 //
-// The state of a peer is computed from the list's recent traffic, so every load of the page and the
-// metrics show the same state. docs/operating.md in the repository defines the states.
+// The state of a peer is computed from the list's recent traffic, so the state does not depend on
+// when the page was last loaded, and the metrics show the same state. docs/operating.md in the
+// repository defines the states.
 //
 // The handler runs no goroutine of its own. It computes rates by comparing a list's counters with
 // those of an earlier load of the page. It uses the load that is nearest to ten seconds ago.
@@ -49,11 +50,11 @@
 // followed by lists with unhealthy peers.
 //
 // In paged output, a filter also hides lists. A list is shown if it has a matching request, or if
-// the list itself matches. A list matches the text filter if its name contains the text. It matches
-// the peer filter if that peer is unhealthy in the list.
+// the list itself matches every filter in the query. A list matches the text filter if its name
+// contains the text. It matches the peer filter if that peer is unhealthy in the list.
 //
-// If there are several pages, each list shows three requests. To see more, select the list with
-// list=NAME. A page number past the end gives the last page.
+// If there are several pages, each list shows at most three requests. To see more, select the list
+// with list=NAME. A page number past the end gives the last page.
 //
 // # JSON
 //
@@ -72,7 +73,7 @@
 //
 // In a list, looked_at is the number of oldest requests that were examined, before filtering. The
 // field rates_over_seconds is the interval that per_second and recent_share cover, or 0 if there
-// are no rates yet. Shares are of a total that includes rejected calls.
+// are no rates yet. A share is a fraction of all the calls that ended or were rejected.
 //
 // A peer in health or unhealthy_peers may have the fields failures and last_error. If the peer has
 // had recent traffic, it may have error_rate. A peer of a fanout group may also have canceled,

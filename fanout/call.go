@@ -28,8 +28,8 @@ type Options[P comparable, T any] struct {
 	// zone must succeed. PerZone requires Zone.
 	PerZone func(peers int) int
 
-	// Quorum, if set, is used in place of Need and Zone. Use it for weighted quorums, joint quorums
-	// and [waitlist.Answered].
+	// Quorum, if set, is the quorum that the call waits for. It cannot be combined with Need or
+	// Zone. Use Quorum for weighted quorums, joint quorums and [waitlist.Answered].
 	//
 	// The members of the quorum must be exactly the peers of the call, identified by their ids in
 	// this group's [Group.Roster]. An id from another roster may stand for the wrong peer without
@@ -71,8 +71,8 @@ type Options[P comparable, T any] struct {
 	//   - If peers responded slowly during the outage, a caller that cancels ctx must also wait 10
 	//     times as long as those responses took. This holds however long ago the outage was.
 	//
-	// If Hedge is also set, Hedge is used as the delay until the group has learned a delay. Hedge
-	// must then not be Forever.
+	// If Hedge is also set, Hedge is used as the delay until the group has learned a delay. With
+	// Adaptive, Hedge must not be Forever.
 	//
 	// Adaptive measures time on the group's Clock, and uses no randomness or background work. The
 	// group forgets what it has learned about peers that calls no longer name.
@@ -94,7 +94,8 @@ type Options[P comparable, T any] struct {
 	//
 	// If a peer fails, the call adds peers without waiting for the delay. The same happens if the
 	// peers called so far can no longer meet the quorum, for example after a disagreement. Once a
-	// zone has failed, the remaining peers of that zone are called only if the quorum is lost.
+	// zone has failed, the remaining peers of that zone are called only if the quorum is lost,
+	// because their responses then help to pick the call's error.
 	//
 	// If Hedge is [waitlist.Forever], only a failure or a disagreement adds peers. Under an
 	// Answered quorum a failure counts as a response, so no other peer is called in place of the
@@ -105,9 +106,9 @@ type Options[P comparable, T any] struct {
 	// met its quorum. Use Linger for locks, and for reads that want every replica but can do with a
 	// quorum.
 	//
-	// The call then returns the reply of every peer that has succeeded. With Equal, it returns only
-	// the replies that agree with the quorum. Under [waitlist.Answered], it also returns failures.
-	// Every returned reply is marked as Used.
+	// When that wait ends, the call returns the reply of every peer that has succeeded. With Equal,
+	// it returns only the replies that agree with the quorum. Under [waitlist.Answered], it also
+	// returns failures. Every returned reply is marked as Used.
 	//
 	// A call that is lingering cannot fail. The end of ctx, the Timeout, Close or a
 	// [waitlist.Fatal] error only ends the wait. The group's list regards such a call as ended, and
@@ -173,9 +174,10 @@ type Options[P comparable, T any] struct {
 // can add further replies. Under [waitlist.Answered], the replies include failures. Call does not
 // retain peers, or the slice that it returns.
 //
-// The call fails if ctx ends, the group's Timeout elapses, a peer returns a [waitlist.Fatal] error,
-// or the quorum is lost. Call then returns an [*Error], together with all replies so far, including
-// failures.
+// The call fails if the quorum is lost, or if a peer returns a [waitlist.Fatal] error before the
+// quorum is met. It also fails if ctx ends, the group's Timeout elapses, or Close or FailAll is
+// called before the quorum is met. Call then returns an [*Error], together with all replies so far,
+// including failures.
 //
 // The quorum is lost as soon as the failures of a single class (see [Options].Classify) make it
 // unreachable. The last of those failures is the Cause of the error. If no single class makes the

@@ -22,9 +22,9 @@
 // cancel the RPCs that a read no longer needs, set [Options].CancelUnused.
 //
 // Stragglers read the values of the caller's context after the call has returned, so that context
-// must stay valid until the Settled callback is called. Some frameworks reuse their context for the
-// next request. With gin, pass c.Request.Context(). With fasthttp, copy the values that you need
-// into a new context.
+// must stay valid until the last RPC has returned and the Settled callback, if any, is called. Some
+// frameworks reuse their context for the next request. With gin, pass c.Request.Context(). With
+// fasthttp, copy the values that you need into a new context.
 //
 // The context of an RPC always ends when the rpc function returns. Read an HTTP response body
 // before returning from rpc. Give a stream a context of its own, as the stream example does.
@@ -45,9 +45,9 @@
 // # Panics
 //
 // If rpc, Classify, Equal or Settled panics, the panic is recovered and passed to the group's
-// OnPanic. If the group has no OnPanic, the panic ends the process. In rpc, Classify and Equal, a
-// recovered panic or a call of [runtime.Goexit] counts as a failure of the peer concerned, in class
-// 0.
+// OnPanic. If the group has no OnPanic, the panic is not recovered, and ends the process. A
+// recovered panic in rpc, Classify or Equal counts as a class 0 failure of the peer concerned. So
+// does a call of [runtime.Goexit] in one of those three functions.
 //
 // Zone, PerZone and replicas run on the caller's goroutine, before anything is sent. A panic in one
 // of these functions propagates to the caller, and Settled is then not called.

@@ -65,7 +65,7 @@ type GatherOptions[P comparable, T any] struct {
 
 // Gather reads or writes n items, each on its own replicas, and returns a result for each item. Use
 // it for a multi-get or a batch write. Gather works like one [Call] for each item, except that the
-// items share RPCs. Unless Gather hedges, there is one RPC per peer.
+// items share RPCs. Unless Adaptive or Hedge is set, there is one RPC per peer.
 //
 // Gather returns as soon as all items are decided. An item that fails does not stop the other
 // items. Gather returns n items even when it returns an error.

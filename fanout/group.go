@@ -30,9 +30,9 @@ type Config struct {
 	// without the busy peer is rejected with [ErrBusy]. Zero means no limit.
 	//
 	// Start from rate × deadline / 4, where rate is the peak number of calls per second to one
-	// peer, and deadline is the usual deadline of a call. For example, 2,000 calls a second with a
-	// deadline of 1 s give 500. docs/overload.md in the repository describes the cases that need
-	// another value.
+	// peer, and deadline is the shortest deadline that calls usually have. For example, 2,000 calls
+	// a second with a deadline of 1 s give 500. docs/overload.md in the repository describes the
+	// cases that need another value.
 	//
 	// Under overload, a write may be sent to only a quorum of its peers. The replies that are
 	// passed to Settled show which peers were skipped.
@@ -45,9 +45,8 @@ type Config struct {
 	// drops canceled work.
 	MaxInFlight int
 
-	// MaxStragglers limits the number of stragglers to one peer, and with it the goroutines and
-	// memory that a hung peer ties up. A peer that has this many stragglers or more is busy, and
-	// new calls skip it. Zero means 10,000.
+	// MaxStragglers bounds the goroutines and memory that a hung peer ties up. A peer that has this
+	// many stragglers or more is busy, and new calls skip it. Zero means 10,000.
 	//
 	// If the limit is too low, healthy peers are skipped. Set it above rate × lag, where rate is
 	// the number of calls per second to one peer, and lag is the time by which a healthy peer may
@@ -55,10 +54,10 @@ type Config struct {
 	// quorum has 1,000 stragglers. Set the limit below the number of requests that you can keep in
 	// memory for each hung peer.
 	//
-	// When the quorum comes to need a slow peer, that peer processes its stragglers first. Without
-	// MaxInFlight, therefore also keep MaxStragglers well below the number of requests that the
-	// slowest peer serves within a call's deadline. Only MaxInFlight protects a peer that calls are
-	// waiting for.
+	// When the quorum comes to need a slow peer, that peer processes its stragglers first. If
+	// MaxInFlight is not set, MaxStragglers should therefore also be well below the number of
+	// requests that the slowest peer serves within a call's deadline. Only MaxInFlight protects a
+	// peer that calls are waiting for.
 	MaxStragglers int
 
 	// PreferOutage chooses the error of a call that lost its quorum to a mix of failures, such as
@@ -152,8 +151,8 @@ func NewWithRoster[P comparable](cfg Config, roster *waitlist.Roster[P]) *Group[
 //
 // The list's Shutdown rejects new calls, and waits for the calls in flight and their stragglers,
 // each until its Timeout. Close ends the calls as [waitlist.EndClosed], and cancels all RPCs. The
-// same happens when the context of Shutdown ends. The Done channel is closed once every rpc and
-// Settled function has returned.
+// same happens when the context of Shutdown ends. After Shutdown or Close, the Done channel is
+// closed once every rpc and Settled function has returned.
 //
 // In the list's Stats, a call that has ended counts as Settling while it lingers or has stragglers,
 // up to its Timeout. After that, the call counts as Running until its last rpc function and its
