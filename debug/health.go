@@ -88,8 +88,10 @@ func summarize(lists []*reading) summary {
 				f.worst, f.in = p, r
 			}
 		}
-		risk := r.risk()
-		byRisk[risk] = append(byRisk[risk], r)
+		if r.report.HasUnhealthyMember() {
+			risk := r.risk()
+			byRisk[risk] = append(byRisk[risk], r)
+		}
 	}
 	for _, risk := range []health.Risk{health.Stalled, health.AtRisk} {
 		for _, r := range slices.SortedFunc(slices.Values(byRisk[risk]), worstFirst) {

@@ -586,16 +586,23 @@ func TestRunLog_DrainIsBounded(t *testing.T) {
 	})
 }
 
-func TestRunLog_LogWithoutAQuorumIsNotAtRisk(t *testing.T) {
-	inLogBubble(t, func(b *logBench) {
-		b.list = waitlist.NewWatermarkList(100, waitlist.Options{})
-		b.failOn("dial", errRefused)
-		b.append(100)
-		b.start()
-		sleep(time.Minute)
-		assert.Contains(b, b.state(), "silent: not in the quorum")
-		assert.NotContains(b, pageText(debug.List("", b.list)), "Commits are held up")
-	})
+func TestRunLog_DeadLearnerPutsNoQuorumAtRisk(t *testing.T) {
+	for _, hasQuorum := range []bool{false, true} {
+		inLogBubble(t, func(b *logBench) {
+			b.list = waitlist.NewWatermarkList(100, waitlist.Options{})
+			if hasQuorum {
+				kit.SetRule(b, b.list, waitlist.All(leader))
+			}
+			b.failOn("dial", errRefused)
+			b.append(100)
+			b.start()
+			sleep(time.Minute)
+			assert.Contains(b, b.state(), "silent: not in the quorum")
+			page := pageJSON(debug.List("", b.list))
+			assert.NotContains(b, page, "stalled")
+			assert.Regexp(b, `"total_at_risk":\s*0`, page)
+		})
+	}
 }
 
 func TestRunLog_MisusePanics(t *testing.T) {
@@ -621,9 +628,9 @@ func TestRunLog_MisusePanics(t *testing.T) {
 	})
 }
 
-func pageText(source debug.Option) string {
+func pageJSON(source debug.Option) string {
 	w := httptest.NewRecorder()
-	debug.Handler(source).ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
+	debug.Handler(source).ServeHTTP(w, httptest.NewRequest("GET", "/?format=json", nil))
 	return w.Body.String()
 }
 

@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
@@ -47,6 +48,12 @@ func (r *Report) Risk() Risk {
 		}
 	}
 	return Safe
+}
+
+// HasUnhealthyMember reports whether any peer other than a learner is not OK. Until then, the Risk
+// of a log is only a property of its quorum, and no news.
+func (r *Report) HasUnhealthyMember() bool {
+	return slices.ContainsFunc(r.Peers, func(p Peer) bool { return p.State != OK && !p.Outsider })
 }
 
 // Severity is what lists are ranked by.

@@ -3,7 +3,6 @@ package watch
 import (
 	"cmp"
 	"maps"
-	"slices"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/health"
@@ -64,11 +63,9 @@ func (w *watched) read(clock waitlist.Clock) *reading {
 		}
 		r.names, r.labels = append(r.names, name), append(r.labels, label)
 	}
-	r.atRisk = slices.ContainsFunc(r.Peers, isUnhealthyMember) && report.Risk() != health.Safe
+	r.atRisk = report.HasUnhealthyMember() && report.Risk() != health.Safe
 	return r
 }
-
-func isUnhealthyMember(p health.Peer) bool { return p.State != health.OK && !p.Outsider }
 
 // hasCounters is false for a peer that is listed only for its pipeline.Run. Counters would outlast the Run, and the alerts
 // would take them for a sign of TrackPeers.
