@@ -119,7 +119,7 @@ func openSimulated(ctx context.Context, w *world, peer string, store storage) (n
 			s.responses = []*pb.Response{{}}
 		}
 		return s
-	}, nil)
+	})
 	if err != nil {
 		return nil, nil, err
 	}

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	speed = 500        // messages a second, of each peer in a test of overload
-	tenth = speed / 10 // of what a peer answers within a timeout, which is the limit that the recipes advise
+	speed        = 500       // messages a second, of each peer in a test of overload
+	advisedLimit = speed / 4 // the peak rate times a quarter of the timeout
 )
 
 // server is the part of a peer that does the work: one message at a time, in the order of their arrival.
@@ -143,7 +143,7 @@ func checkOverload(t *testing.T, capacity float64, want shares, start func(*worl
 
 // limitedGroup returns a group with the options that the recipes advise for overload.
 func limitedGroup() *fanout.Group[string] {
-	return fanout.New[string](fanout.Config{Options: waitlist.Options{Timeout: timeout}, MaxInFlight: tenth, PreferOutage: true})
+	return fanout.New[string](fanout.Config{Options: waitlist.Options{Timeout: timeout}, MaxInFlight: advisedLimit, PreferOutage: true})
 }
 
 // ping is an RPC that takes one turn of the peer.

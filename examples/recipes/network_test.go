@@ -96,33 +96,24 @@ func newLink[Request sized, Response any](ctx context.Context) *link[Request, Re
 	return &link[Request, Response]{ctx, end, make(chan *inTransit[Request], shallowBuffer), make(chan Response, shallowBuffer)}
 }
 
-// dial connects to a peer that handles each request. If report is not nil, the peer also sends its result at once, and
-// whenever it has been idle for a while. A dial may fail or hang. A connection may break or freeze for good, before a
-// request or before its response.
-func dial[Request sized, Response any](ctx context.Context, w *world, peer string, handle func(Request) Response,
-	report func() Response) (*link[Request, Response], error) {
+// dial connects to a peer that handles each request. A dial may fail or hang. A connection may
+// break or freeze for good, before a request or before its response.
+func dial[Request sized, Response any](ctx context.Context, w *world, peer string, handle func(Request) Response) (*link[Request, Response], error) {
 	if err := w.connectionFault(ctx); err != nil {
 		return nil, err
 	}
 	l := newLink[Request, Response](ctx)
 	l.requests = make(chan *inTransit[Request], w.buffered)
-	go func() { l.end(l.serve(w, peer, handle, report)) }()
+	go func() { l.end(l.serve(w, peer, handle)) }()
 	return l, nil
 }
 
-func (l *link[Request, Response]) serve(w *world, peer string, handle func(Request) Response, report func() Response) error {
-	var idle <-chan time.Time
-	for wait := time.Duration(0); ; wait = timeout / 2 {
-		if report != nil {
-			idle = time.After(wait)
-		}
+func (l *link[Request, Response]) serve(w *world, peer string, handle func(Request) Response) error {
+	for {
 		var response Response
 		select {
 		case <-l.ctx.Done():
 			return nil
-		case <-idle:
-			w.travel(peer)
-			response = report()
 		case next := <-l.requests:
 			if err := cmp.Or(l.ctx.Err(), w.connectionFault(l.ctx)); err != nil {
 				return err

@@ -14,8 +14,8 @@ import (
 // fetch needs a timeout of its own. Only the fetch may end the entry, or its late result would complete a later read,
 // so do not call FailAll on readers.
 //
-// The Capacity of readers bounds the fetches. For overload, set it to about a tenth of what the store answers within a
-// caller's deadline.
+// The Capacity of readers bounds the fetches. For overload, set it to the peak rate of reads times
+// a quarter of a caller's deadline.
 func sharedRead(ctx context.Context, readers *waitlist.WaitingList[string], key string,
 	fetch func(ctx context.Context, key string) (row, error)) (row, error) {
 	out, err := readers.Wait(ctx, key, waitlist.External(), func() error {

@@ -38,7 +38,7 @@ func TestSharedRead_OneFetchAtATimeOutlivesItsCallers(t *testing.T) {
 
 func TestSharedRead_OverloadOfDistinctKeysKeepsItsGoodput(t *testing.T) {
 	checkOverload(t, speed, nearlyAll, func(w *world) func(context.Context) error {
-		readers := waitlist.New[string](waitlist.Options{Capacity: tenth})
+		readers := waitlist.New[string](waitlist.Options{Capacity: advisedLimit})
 		return func(ctx context.Context) error {
 			_, err := sharedRead(ctx, readers, w.newRow().value, func(ctx context.Context, _ string) (row, error) {
 				ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -104,7 +104,7 @@ func TestWriteBatch_StatusOfAFailedProbeRejectsNoItem(t *testing.T) {
 
 func TestWriteBatch_OverloadKeepsItsGoodputAndDropsNoBatch(t *testing.T) {
 	checkOverload(t, speed, nearlyAll, func(w *world) func(context.Context) error {
-		g := fanout.New[string](fanout.Config{Options: waitlist.Options{Capacity: tenth}, MaxInFlight: 2 * tenth, PreferOutage: true})
+		g := fanout.New[string](fanout.Config{Options: waitlist.Options{Capacity: advisedLimit}, MaxInFlight: 2 * advisedLimit, PreferOutage: true})
 		return func(ctx context.Context) error {
 			status, err := writeBatch(ctx, g, 5, ring, func(ctx context.Context, replica string, items []int) ([]itemResult, error) {
 				return make([]itemResult, len(items)), w.ping(ctx, replica)
