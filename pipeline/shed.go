@@ -6,6 +6,7 @@ import (
 
 	"github.com/waitlist-go/waitlist/internal/link"
 	"github.com/waitlist-go/waitlist/internal/seam"
+	"github.com/waitlist-go/waitlist/internal/sendq"
 )
 
 // shedder enforces MaxQueueTime on one connection. It also tells the link what Add needs to know
@@ -22,7 +23,7 @@ type shedder struct {
 
 	// Used only by tick.
 	queue     *queueTimer
-	lateTicks int       // in a row
+	late      lateness
 	last      responses // at the previous tick
 	nackShare float64   // of about the latest nackMemory responses
 
@@ -32,6 +33,15 @@ type shedder struct {
 
 // responses is the running totals of a connection's responses, and of the nacks on its link.
 type responses struct{ all, nacks uint64 }
+
+// lateness describes the latest ticks in a row at which a message was late.
+type lateness struct {
+	ticks int
+
+	// At the last tick before those.
+	added    sendq.Seq
+	answered uint64
+}
 
 const nackMemory = 64
 
@@ -53,13 +63,14 @@ func (s *shedder) tick() lagSign {
 	responded := s.countResponses()
 	backlog := s.outbox.Backlog()
 	if s.outbox.Shed(s.queue.tick(backlog.Last)) {
-		s.lateTicks++
-		if responded && s.lateTicks > s.queue.ticks/2 {
-			s.link.MarkSwamped()
+		s.late.ticks++
+		if responded && s.late.ticks > s.queue.ticks/2 {
+			answered, added := s.last.all-s.late.answered, max(backlog.Last-s.late.added, 1)
+			s.link.MarkSwamped(float64(answered) / float64(added))
 		}
 		return late
 	}
-	s.lateTicks = 0
+	s.late = lateness{added: backlog.Last, answered: s.last.all}
 	if backlog.Reaches(s.queue.halfDue()) {
 		return queuing
 	}

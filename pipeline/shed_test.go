@@ -78,7 +78,7 @@ func TestShedding_FullDiskDoesNotSwitchTheLimitsOff(t *testing.T) {
 	for _, c := range []struct {
 		load, nacked float64 // a disk that is full still serves reads
 		class        waitlist.Class
-	}{{1.2, 1, 0}, {2, 1, 1}, {5, 1, 0}, {2, 0.7, 0}, {4, 0.4, 0}} {
+	}{{1.2, 1, 0}, {2, 1, 1}, {5, 1, 0}, {2, 0.7, 0}, {3, 0.5, 0}} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			inLimitedNode(t, func(n *node) {
 				n.startDisk(1, 0, 0)
@@ -103,6 +103,7 @@ func TestShedding_SomeNacksCauseNoRejection(t *testing.T) {
 		"half, with a frozen spare":         {half, frozen},
 		"half, with a spare that is slower": {half, spare},
 		"in bursts, likewise":               {func(key int) bool { return key%200 < 25 }, spare},
+		"a third, with a thrashing spare":   {share(t, 0.35), thrashing},
 		"a tenth, with a thrashing spare":   {share(t, 0.1), thrashing},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -136,6 +137,27 @@ func TestShedding_NacksThatAllReplicasGiveCountAgainstNone(t *testing.T) {
 		})
 		assert.Positive(n, n.offer(2*replicaSpeed, 4*time.Second).rejected)
 		assert.Zero(n, n.list.Stats().TimedOut, "with a dead peer and a slow one")
+	})
+}
+
+func TestShedding_NacksOfANeededMemberLeaveTheLimitsOn(t *testing.T) {
+	inLimitedNode(t, func(n *node) {
+		n.peers.Start(1, pipeline.Local(failAlways))
+		n.startNacking(2, 0, share(n, 0.4))
+		n.startSteady(3, time.Second/replicaSpeed)
+		n.offer(2*replicaSpeed, 3*time.Second)
+		assert.InEpsilon(n, 0.6*replicaSpeed, n.offer(2*replicaSpeed, 3*time.Second).goodput, 0.1)
+	})
+}
+
+func TestShedding_SlowMemberWithoutAVoteCausesNoRejection(t *testing.T) {
+	inLimitedNode(t, func(n *node) {
+		n.startDisk(1, 0, 0)
+		n.startNacking(2, 0, share(n, 0.7))
+		n.startDisk(3, 0, 0).inject(stallOnWrites)
+		n.startSteady(4, 2*time.Second/replicaSpeed)
+		n.quorum = waitlist.Weighted(2, map[waitlist.PeerID]uint64{1: 1, 2: 1, 3: 1, 4: 0})
+		assert.Zero(n, n.offer(replicaSpeed, 4*time.Second).rejected)
 	})
 }
 

@@ -29,7 +29,7 @@ type Link struct {
 	// Guarded by table.mu.
 	status    Status
 	behind    bool
-	swamped   bool // never unless behind
+	served    float64 // see MarkSwamped; 0 unless the connection is swamped
 	nackShare float64
 }
 
@@ -60,11 +60,17 @@ func (l *Link) Remove() {
 func (l *Link) SetStatus(s Status) { l.change(func() { l.status = s }) }
 
 // SetBehind records whether the connection is behind, which counts only while it is open.
-func (l *Link) SetBehind(behind bool) { l.change(func() { l.behind, l.swamped = behind, false }) }
+func (l *Link) SetBehind(behind bool) { l.change(func() { l.behind, l.served = behind, 0 }) }
 
-// MarkSwamped records that the connection stays behind although its peer responds. The mark lasts
-// until the connection has caught up.
-func (l *Link) MarkSwamped() { l.change(func() { l.swamped = l.behind }) }
+// MarkSwamped records that the connection stays behind although its peer responds, and the share of
+// the load that the peer serves. The mark lasts until the connection has caught up.
+func (l *Link) MarkSwamped(served float64) {
+	l.change(func() {
+		if l.behind {
+			l.served = served
+		}
+	})
+}
 
 // SetNackShare records the share of nacks among the peer's latest responses.
 func (l *Link) SetNackShare(share float64) { l.change(func() { l.nackShare = share }) }

@@ -15,66 +15,85 @@ func (t *Table) Overloaded() bool { return t.overloaded.Load() }
 // available members can meet the quorum. It also returns nil if the quorum cannot be met even with
 // the members that are behind, so an outage alone rejects nothing.
 func (t *Table) Bottleneck(rule *threshold.Rule, down *peermap.Down) (needed []uint64) {
-	var space [32]uint64 // allocates above 1,024 members
-	sets := slices.Grow(space[:0], 2*rule.Words())[:2*rule.Words()]
-	available, reachable := sets[:rule.Words()], sets[rule.Words():]
-	t.sort(rule, down, available, reachable)
-	if rule.Met(available, nil) || !rule.Met(reachable, nil) {
+	var space [48]uint64 // allocates above 1,024 members
+	n := rule.Words()
+	sets := slices.Grow(space[:0], 3*n)[:3*n]
+	available, behind, reachable := sets[:n], sets[n:2*n], sets[2*n:]
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.sortLocked(rule, down, available, behind)
+	for i := range reachable {
+		reachable[i] = available[i] | behind[i]
+	}
+	if !rule.Met(reachable, nil) {
 		return nil
 	}
 	rule.KeepContributors(reachable)
+	for i := range behind {
+		behind[i] &= reachable[i] // a member without a vote is never needed
+	}
+	if !rule.Answered {
+		t.dropNackingLocked(rule.Members, available, behind)
+	}
+	if rule.Met(available, nil) {
+		return nil
+	}
 	for i, peer := range rule.Members {
-		if threshold.Has(reachable, i) && !threshold.Has(available, i) {
+		if threshold.Has(behind, i) {
 			needed = append(needed, peer)
 		}
 	}
 	return needed
 }
 
-// sort fills in the set of members that are available, and the set of those that are available or
-// behind. Under Answered, a member that is down is available, since that counts as its response.
-func (t *Table) sort(rule *threshold.Rule, down *peermap.Down, available, reachable []uint64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	maxNackShare := t.maxNackShareLocked(rule)
+// sortLocked fills in the set of members that are available, and the set of those that are behind.
+// Under Answered, a member that is down is available, since that counts as its response.
+func (t *Table) sortLocked(rule *threshold.Rule, down *peermap.Down, available, behind []uint64) {
 	for i, peer := range rule.Members {
 		_, isBehind := t.behind[peer]
-		isDown := down.Reason(peer) != nil
+		links := t.byPeer[peer]
 		switch {
-		case isDown && !rule.Answered:
-		case isBehind && !isDown:
-			threshold.Put(reachable, i)
-		case isDown || t.availableLocked(peer, maxNackShare):
+		case down.Reason(peer) != nil:
+			if rule.Answered {
+				threshold.Put(available, i)
+			}
+		case isBehind:
+			threshold.Put(behind, i)
+		case len(links) == 0: // it is reached in another way
 			threshold.Put(available, i)
-			threshold.Put(reachable, i)
+		case slices.ContainsFunc(links, (*Link).isOpenOrExpected):
+			threshold.Put(available, i)
 		}
 	}
 }
 
-// maxNackShareLocked returns the share of nacks above which a member is unavailable. Nacks count
-// against a member only if a swamped member has to make up for them, and gives far fewer itself.
-// Nacks that all members give, such as conflicts, are the fault of the requests.
-func (t *Table) maxNackShareLocked(rule *threshold.Rule) float64 {
-	const margin = 0.25
-	limit := 1.0
-	for _, peer := range rule.Members {
-		for _, l := range t.byPeer[peer] {
-			if l.swamped && !rule.Answered {
-				limit = min(limit, l.nackShare+margin)
+func (l *Link) isOpenOrExpected() bool { return l.status.Open || time.Now().Before(l.status.Expected) }
+
+// dropNackingLocked takes out of available each member whose nacks swamp a member that is behind.
+func (t *Table) dropNackingLocked(members, available, behind []uint64) {
+	for i, peer := range members {
+		for _, swamped := range t.byPeer[peer] {
+			if swamped.served == 0 || !threshold.Has(behind, i) {
+				continue
+			}
+			for j, other := range members {
+				if slices.ContainsFunc(t.byPeer[other], swamped.isSwampedBy) {
+					threshold.Drop(available, j)
+				}
 			}
 		}
 	}
-	return limit
 }
 
-// availableLocked reports whether a peer that is neither down nor behind can be expected to help a
-// new request. A peer without a link is reached in another way, and can.
-func (t *Table) availableLocked(peer uint64, maxNackShare float64) bool {
-	links := t.byPeer[peer]
-	return len(links) == 0 || slices.ContainsFunc(links, func(l *Link) bool {
-		if l.status.Open {
-			return l.nackShare <= maxNackShare
-		}
-		return time.Now().Before(l.status.Expected)
-	})
+// isSwampedBy reports whether the nacks of other are what swamps l, and whether rejecting requests
+// would help.
+//
+// Nacks that both peers give, such as conflicts, are the fault of the requests. The rest is the
+// share of requests that need l. If no request is rejected, all of those time out, and 1-needed of
+// the load succeeds. If the load is cut to what l can take, served/needed of it succeeds.
+func (l *Link) isSwampedBy(other *Link) bool {
+	const noise = 0.25
+	needed := other.nackShare - l.nackShare
+	return needed > noise && l.served/needed >= 1-needed
 }
