@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -134,7 +135,7 @@ func (c *localConn[M]) nextBatchSize(size int, took time.Duration) int {
 	// Half of the window stays free for new messages. Otherwise those would wait in the list for one
 	// whole call, and then for their own.
 	limit := min(c.capacity/2, maxLocalBatch)
-	return max(min(int(growth*float64(size)), limit), 1)
+	return max(min(int(math.Ceil(growth*float64(size))), limit), 1)
 }
 
 // take waits for messages, and removes up to limit of them from the queue.

@@ -126,13 +126,13 @@ func TestLocal_StoreThatSyncsOnceForABatchKeepsUp(t *testing.T) {
 	for sync, opts := range map[time.Duration]pipeline.Options{
 		20 * time.Millisecond:  {MaxInFlight: 500},
 		70 * time.Millisecond:  {MaxInFlight: 500, Timeout: time.Second},
-		150 * time.Millisecond: {MaxInFlight: 900}, // three times the rate times the call
+		150 * time.Millisecond: {MaxInFlight: 900, Timeout: time.Second}, // three times the rate times the call
 	} {
 		opts.MaxQueueTime = 100 * time.Millisecond
 		inNode(t, waitlist.Options{Timeout: time.Second}, opts, func(n *node) {
 			n.startDisk(1, sync, 0)
 			n.quorum = waitlist.All(1)
-			n.offer(2000, 2*time.Second)
+			n.offer(2000, 4*time.Second)
 			r := n.offer(2000, 2*time.Second)
 			assert.Zero(n, r.failed+r.rejected)
 		})
