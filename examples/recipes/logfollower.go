@@ -70,25 +70,33 @@ func receiveBatches(ctx context.Context, conn leaderConn, queue chan<- logBatch)
 
 // store appends the rows that the log lacks, and returns the index up to which it is synced.
 func (f *logFollower) store(ctx context.Context, batches []logBatch) (stored uint64, err error) {
+	err = f.exclusively(ctx, func() error {
+		stored = f.storage.Last()
+		var fresh []row
+		for _, batch := range batches {
+			if batch.after > stored {
+				return fmt.Errorf("gap: got entries after %d, but the log ends at %d", batch.after, stored)
+			}
+			known := min(stored-batch.after, uint64(len(batch.rows)))
+			fresh = append(fresh, batch.rows[known:]...)
+			stored += uint64(len(batch.rows)) - known
+		}
+		f.failed = appendAndSync(f.storage, fresh)
+		return f.failed
+	})
+	return stored, err
+}
+
+// exclusively calls change while no connection uses the storage. Install a snapshot inside it.
+func (f *logFollower) exclusively(ctx context.Context, change func() error) error {
 	select {
 	case f.turn <- struct{}{}:
 		defer func() { <-f.turn }()
 	case <-ctx.Done():
-		return 0, context.Cause(ctx)
+		return context.Cause(ctx)
 	}
 	if f.failed != nil {
-		return 0, f.failed
+		return f.failed
 	}
-	last := f.storage.Last()
-	var fresh []row
-	for _, batch := range batches {
-		if batch.after > last {
-			return 0, fmt.Errorf("gap: got entries after %d, but the log ends at %d", batch.after, last)
-		}
-		known := min(last-batch.after, uint64(len(batch.rows)))
-		fresh = append(fresh, batch.rows[known:]...)
-		last += uint64(len(batch.rows)) - known
-	}
-	f.failed = appendAndSync(f.storage, fresh)
-	return last, f.failed
+	return change()
 }

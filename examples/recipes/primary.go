@@ -180,20 +180,21 @@ type followerConn interface {
 	Close() error                     // makes Send and Recv return
 }
 
-// addFollower sends the log to a peer until the primary stops or the peer has diverged. A peer
-// outside the quorum is a learner.
+// addFollower sends the log to a peer until the primary stops, remove is called, or the peer has
+// diverged. A peer outside the quorum is a learner.
 //
 // restore is called if the peer has lost entries, or needs some that the storage has compacted. It
 // should send a snapshot if the peer needs one, and log its own errors. The stream is then retried.
 func (p *primary) addFollower(peer waitlist.PeerID, dial func(context.Context) (followerConn, error),
-	restore func(context.Context)) {
+	restore func(context.Context)) (remove func()) {
+	ctx, cancel := context.WithCancel(p.ctx)
 	p.tasks.Go(func() {
 		for {
-			err := p.sendLog(peer, dial)
+			err := p.sendLog(ctx, peer, dial)
 			if !errors.Is(err, pipeline.ErrMissingEntries) {
-				return // the primary has stopped, or err is ErrDiverged, which RunLog has logged
+				return // it was stopped, or err is ErrDiverged, which RunLog has logged
 			}
-			restore(p.ctx)
+			restore(ctx)
 			select {
 			case <-time.After(time.Second):
 			case <-p.commits.Done():
@@ -201,10 +202,11 @@ func (p *primary) addFollower(peer waitlist.PeerID, dial func(context.Context) (
 			}
 		}
 	})
+	return cancel
 }
 
-func (p *primary) sendLog(peer waitlist.PeerID, dial func(context.Context) (followerConn, error)) error {
-	return pipeline.RunLog(p.ctx, p.commits, peer, func(ctx context.Context) (pipeline.LogConn[uint64], error) {
+func (p *primary) sendLog(ctx context.Context, peer waitlist.PeerID, dial func(context.Context) (followerConn, error)) error {
+	return pipeline.RunLog(ctx, p.commits, peer, func(ctx context.Context) (pipeline.LogConn[uint64], error) {
 		conn, err := dial(ctx)
 		if err != nil {
 			return pipeline.LogConn[uint64]{}, err

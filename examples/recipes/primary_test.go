@@ -278,9 +278,13 @@ func TestPrimary_DoesNotCountADivergedFollowerUntilItIsRebuilt(t *testing.T) {
 		assert.ErrorIs(c, p.ready(), pipeline.ErrDiverged)
 
 		c.disks["c"].replace(nil)
-		p.addFollower(roster.ID("c"), c.hosts["c"].dial, func(context.Context) {})
+		remove := p.addFollower(roster.ID("c"), c.hosts["c"].dial, func(context.Context) {})
 		c.mustWrite(p, 1)
 		assert.Equal(c, c.disks["a"].durable(), c.disks["c"].durable())
+
+		remove()
+		time.Sleep(recovery)
+		assert.ErrorContains(c, pipeline.LogConnErr(p.commits, roster.ID("c")), "it has no RunLog")
 	})
 }
 

@@ -18,7 +18,7 @@ import (
 
 type logTransport interface {
 	dial(ctx context.Context, follower string) (followerConn, error)
-	sendSnapshot(ctx context.Context, follower string) error
+	sendSnapshot(ctx context.Context, follower string) error // unless the follower needs none
 }
 
 func startLog(storage logStorage, transport logTransport) (*primary, error) {
