@@ -19,6 +19,7 @@ type progress[I Integer] struct {
 	mark    uint64 // the watermark as a distance; it never falls
 	first   uint64 // acks commit only from this distance on
 	last    I      // the end of the log, if bounded
+	given   I      // the same as the caller gave it, which may be below the watermark
 	bounded bool   // Appended has been called in this term
 
 	rule  *threshold.Rule  // nil before SetQuorum
@@ -136,7 +137,7 @@ func (p *progress[I]) beginTerm(first I) {
 
 // cut forgets the log, and the acks, beyond an index.
 func (p *progress[I]) cut(last I) {
-	p.last = min(p.last, last)
+	p.last, p.given = min(p.last, last), min(p.given, last)
 	for i, m := range p.match {
 		if m.known {
 			p.match[i].index = min(m.index, last)

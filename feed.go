@@ -134,7 +134,7 @@ func (f *feed[I]) WatchCommits(watch bool) {
 func (f *feed[I]) Position() seam.Position[I] {
 	defer f.list.lock().mu.Unlock()
 	p := &f.list.progress
-	return seam.Position[I]{End: p.last, Watermark: p.watermark(), Known: p.bounded && !f.isCut}
+	return seam.Position[I]{End: p.given, Watermark: p.watermark(), Known: p.bounded && !f.isCut, Member: f.isMemberLocked()}
 }
 
 func (f *feed[I]) Stored() (stored I, known bool) {

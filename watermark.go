@@ -226,6 +226,7 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 func (w *WatermarkList[I]) Appended(last I) {
 	defer w.lock().mu.Unlock()
 	p := &w.progress
+	given := last
 	last = max(last, p.watermark())
 	if !p.bounded || last < p.last {
 		if p.bounded {
@@ -234,7 +235,7 @@ func (w *WatermarkList[I]) Appended(last I) {
 		}
 		p.cut(last)
 	}
-	p.last, p.bounded = last, true
+	p.last, p.given, p.bounded = last, given, true
 	w.feeds.appendedLocked()
 }
 

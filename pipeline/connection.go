@@ -39,6 +39,8 @@ type stream interface {
 	backlog() sendq.Backlog
 	// shedder returns nil if the stream has no MaxQueueTime.
 	shedder() *shedder
+	// learner reports whether the peer is sent a log without being in its quorum.
+	learner() bool
 	// unconfirmed describes what the peer has not responded to.
 	unconfirmed() string
 }
@@ -80,7 +82,11 @@ func (c *connection) serve() (how ending) {
 	return how
 }
 
-func (c *connection) sample() sample { return c.lag.tick(c.stream.traffic(), c.stream.backlog()) }
+func (c *connection) sample() sample {
+	s := c.lag.tick(c.stream.traffic(), c.stream.backlog())
+	s.learner = c.stream.learner()
+	return s
+}
 
 // send, receive and watch return why the connection must end, or nil if it has.
 func (c *connection) send() error {

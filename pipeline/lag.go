@@ -16,9 +16,10 @@ const (
 // A sample is what a connection has done up to one moment.
 type sample struct {
 	traffic
-	lag    lagSign // the worst since the previous sample
-	missed bool    // since the previous sample, a message was dropped or skipped instead of sent
-	atRisk bool    // a message has no response yet, and the next connection may not repeat it
+	lag     lagSign // the worst since the previous sample
+	missed  bool    // since the previous sample, a message was dropped or skipped instead of sent
+	atRisk  bool    // a message has no response yet, and the next connection may not repeat it
+	learner bool    // the peer is expected to lag while it catches up
 }
 
 // A lagSign shows that a peer does not keep up. Higher is worse.

@@ -43,7 +43,11 @@ func (h *health) report(now time.Time, s sample) (lines []line) {
 	if h.Misses {
 		msg = "peer is lagging, and misses the writes that succeed without it"
 	}
-	return append(lines, line{level: slog.LevelWarn, msg: msg})
+	level := slog.LevelWarn
+	if s.learner {
+		level = slog.LevelDebug
+	}
+	return append(lines, line{level: level, msg: msg})
 }
 
 // reportEnd returns the line for the end of a dial or a connection, if one is due. The last failure

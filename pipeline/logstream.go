@@ -174,6 +174,7 @@ func (s *logStream[I]) backlog() sendq.Backlog {
 }
 
 func (s *logStream[I]) shedder() *shedder { return nil }
+func (s *logStream[I]) learner() bool     { return !s.feed.Position().Member }
 
 func (s *logStream[I]) unconfirmed() string {
 	s.mu.Lock()

@@ -56,6 +56,9 @@ type LogOptions struct {
 	// Timeout is how long RunLog waits for a dial together with the first report, for a follower to
 	// store any more of the entries that it has been sent, and for the last reports at shutdown.
 	// Heartbeats do not extend it. Zero means the same default as in [Options].
+	//
+	// The time includes the reading of your storage in Send, and the callbacks of the requests that
+	// a report completes. Those run on a goroutine of RunLog, unless the list has an Executor.
 	Timeout time.Duration
 
 	// Logger gets the same lines as in [Options], and an error if RunLog gives up on the follower.
@@ -140,7 +143,9 @@ func RunLog[I waitlist.Integer](ctx context.Context, l *waitlist.WatermarkList[I
 // no dial has returned yet, or that there is no RunLog. Use it for readiness checks.
 //
 // For a follower that has stalled, LogConnErr returns an error until that follower stores more,
-// even if it accepts new connections.
+// even if it accepts new connections. A follower has stalled if it lacks entries and stores none for
+// Timeout, or sooner if the debug page shows it as silent for that reason. An idle log cannot show
+// a stall. To notice a frozen follower there, have it send heartbeats, and set a read deadline.
 func LogConnErr[I waitlist.Integer](l *waitlist.WatermarkList[I], peer waitlist.PeerID) error {
 	cause := linkFault(seam.LogOf(l).Links(), peer, func(s link.Status) bool {
 		return s.Open && !(s.Stalled && s.Waiting())

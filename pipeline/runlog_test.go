@@ -653,3 +653,36 @@ func TestRunLog_SetQuorumDoesNotRestoreAcksThatAnotherRunLogHasWithdrawn(t *test
 		require.Equal(b, 105, b.list.Watermark())
 	})
 }
+
+func TestRunLog_FollowerThatDropsEveryConnectionHasStalled(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.connect(110, 100)
+		for range 6 {
+			b.reconnect(100)
+		}
+		require.ErrorIs(b, b.connErr(), errReset)
+		b.conn().report(101)
+		assert.NoError(b, b.connErr())
+	})
+}
+
+func TestRunLog_LearnerCatchesUpWithoutWarnings(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		kit.SetRule(b, b.list, waitlist.All(leader))
+		c := b.connect(200, 100)
+		for stored := 101; stored < 130; stored++ {
+			sleep(time.Second)
+			c.report(stored)
+		}
+		assert.Empty(b, b.log.take())
+	})
+}
+
+func TestRunLog_SendsNoFurtherThanAppendedAlthoughTheWatermarkIsBeyond(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		c := b.connect(110, 110)
+		b.list.Advance(200)
+		b.list.Appended(120)
+		assert.Equal(b, []string{"110-120"}, c.take())
+	})
+}

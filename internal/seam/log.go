@@ -51,4 +51,5 @@ type Feed[I any] interface {
 type Position[I any] struct {
 	End, Watermark I
 	Known          bool // false before Appended is called, and after a cut
+	Member         bool // the feed's peer is in the quorum
 }

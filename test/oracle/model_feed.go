@@ -33,7 +33,7 @@ func (m *watermarkModel[I]) compareFeeds() error {
 			return fmt.Errorf("the feed of peer %d is cut: %v, want %v", peer, cut, want.cut)
 		}
 		at := feed.Position()
-		if known := m.last != nil && !want.cut; at.Known != known || known && (at.End != *m.last || at.Watermark != m.watermark) {
+		if known := m.last != nil && !want.cut; at.Known != known || known && (at.End != m.given || at.Watermark != m.watermark) {
 			return fmt.Errorf("the feed of peer %d is at %+v, want known: %v", peer, at, known)
 		}
 		if want.cut {

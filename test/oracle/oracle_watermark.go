@@ -12,6 +12,7 @@ type watermarkOracle[I waitlist.Integer] struct {
 	watermark I
 	first     *I                    // of the term
 	last      *I                    // where the log ends, if that is known; the watermark if that is higher
+	given     I                     // the same as the caller gave it, which is how far a feed may send
 	quorum    *quorumCase           // nil: none yet
 	match     map[waitlist.PeerID]I // of the members that have acked in this term
 	feeds     map[waitlist.PeerID]*feedOracle[I]
@@ -111,6 +112,7 @@ func (o *watermarkOracle[I]) setQuorum(quorum *quorumCase, held map[waitlist.Pee
 
 // appended records where the log ends.
 func (o *watermarkOracle[I]) appended(last I) {
+	o.given = last
 	last = max(last, o.watermark)
 	o.cutFeedsBelow(last)
 	o.last = &last
@@ -138,6 +140,6 @@ func (o *watermarkOracle[I]) truncated(from I) {
 	o.forgetAbove(last)
 	if o.last != nil {
 		last = min(last, *o.last)
-		o.last = &last
+		o.last, o.given = &last, min(o.given, last)
 	}
 }
