@@ -340,5 +340,5 @@ func checkCatchUp(l *load) {
 	l.freeze("b", time.Minute)
 	assert.Less(l, l.offer(rate, 2*time.Second).succeeded, speed/10, "commits pause")
 	l.offer(rate, timeout)
-	assert.Zero(l, l.checkGoodput(rate, 3*timeout, slow, 0.95).failed)
+	assert.Zero(l, l.checkGoodput(rate, 15*timeout, slow, 0.95).failed) // long, since writes commit in groups
 }
