@@ -67,14 +67,13 @@ func (s *logStream[I]) send(ctx context.Context) (more bool, err error) {
 			return false, nil
 		}
 
-		listDone := s.listDone
+		nextPhase := s.listDone
 		if done {
-			listDone = nil
+			nextPhase = s.drained
 		}
 		select {
 		case <-s.feed.Changed():
-		case <-s.drained:
-		case <-listDone:
+		case <-nextPhase:
 		case <-ctx.Done():
 		}
 	}
