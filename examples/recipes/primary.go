@@ -44,7 +44,7 @@ type primary struct {
 type primaryConfig struct {
 	self    waitlist.PeerID
 	quorum  waitlist.Quorum // of self and the followers
-	limit   int             // on uncommitted entries; the peak rate times a quarter of the deadline
+	limit   int             // on uncommitted entries; the peak rate times an eighth of the deadline
 	maxWait time.Duration   // for a slot; a tenth of a caller's deadline
 	maxSize int             // of a row; a row that the transport refuses would block the log
 	list    waitlist.Options

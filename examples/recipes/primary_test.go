@@ -328,7 +328,7 @@ func TestLogFollower_ReportsNothingAfterItsDiskHasFailed(t *testing.T) {
 
 // startPrimary starts a cluster with the limit that the recipe advises, and returns a write.
 func startPrimary(w *world) func(context.Context) error {
-	c := newLogCluster(w, advisedLimit)
+	c := newLogCluster(w, advisedLimit/2)
 	p := c.startLeader(c.disks["a"])
 	return func(ctx context.Context) error {
 		_, err := p.write(ctx, row{})

@@ -26,7 +26,7 @@ func startLog(storage logStorage, transport logTransport) (*primary, error) {
 	p, err := newPrimary(storage, primaryConfig{
 		self:    names.ID("a"),
 		quorum:  waitlist.Majority(names.IDs("a", "b", "c")...),
-		limit:   2500,                   // for 10,000 writes a second,
+		limit:   1250,                   // for 10,000 writes a second,
 		maxWait: 100 * time.Millisecond, // with a deadline of one second
 		maxSize: 1 << 20,
 		list:    waitlist.Options{Name: "log", PeerName: names.Label},
