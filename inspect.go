@@ -116,7 +116,8 @@ func (l *engine[K]) check(belongs func(*shard[K], K, *entry[K]) bool) (err error
 func (s *shard[K]) checkMessagesLocked(want int) error {
 	n := 0
 	for newer, x := (*extra[K])(nil), s.newestMessage; x != nil; newer, x = x, x.message.older {
-		if n++; x.message.newer != newer || newer != nil && x.message.seq >= newer.message.seq || s.entries.Value(x.ref).extra != x {
+		n++
+		if x.message.newer != newer || newer != nil && x.message.seq >= newer.message.seq || s.entries.Value(x.ref).extra != x {
 			return fmt.Errorf("message %d is badly linked", x.message.seq)
 		}
 	}
@@ -134,7 +135,8 @@ func (s *shard[K]) checkEntryLocked(ref store.Ref, e *entry[K]) (requests int, p
 		if w.backstop < s.entries.Due(ref) {
 			return 0, "is due after a backstop"
 		}
-		if requests++; w.ref != ref || w.shard != s || w.next.prev != w {
+		requests++
+		if w.ref != ref || w.shard != s || w.next.prev != w {
 			return 0, "has a badly linked waiter"
 		}
 		for m := &w.sessions; m != nil && m.session != nil; m = m.also {
@@ -158,7 +160,8 @@ func (s *shard[K]) checkEntryLocked(ref store.Ref, e *entry[K]) (requests int, p
 func (s *Session) CheckInvariants() error {
 	n := 0
 	for last, m := (*membership)(nil), s.first; m != nil; last, m = m, m.next {
-		if n++; m.prev != last || m.session != s || m.member == nil {
+		n++
+		if m.prev != last || m.session != s || m.member == nil {
 			return fmt.Errorf("session: member %d is badly linked", n)
 		}
 	}

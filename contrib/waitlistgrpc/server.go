@@ -52,7 +52,8 @@ func Shutdown(ctx context.Context, server *grpc.Server) error {
 	case <-stopped:
 		return nil
 	case <-ctx.Done():
-		go server.Stop() // even Stop waits for handshakes, and with grpc.WaitForHandlers for handlers
+		// Even Stop waits for handshakes, and with grpc.WaitForHandlers for handlers.
+		go server.Stop()
 		return fmt.Errorf("waitlistgrpc: shutdown is cutting off the remaining clients: %w", ctx.Err())
 	}
 }

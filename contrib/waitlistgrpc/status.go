@@ -167,7 +167,8 @@ func ofEnd(err *fanout.Error) *status.Status {
 		return deadlineExceeded
 	case err.End == waitlist.EndUnreachable && !fromPeer && err.Cause == fanout.ErrDisagree:
 		return disagree
-	case err.End == 0 && err.Is(waitlist.ErrUnreachable): // skipped peers never saw the request, so they cannot blame it
+	case err.End == 0 && err.Is(waitlist.ErrUnreachable):
+		// Skipped peers never saw the request, so they cannot blame it.
 		return unreachable
 	}
 	return nil

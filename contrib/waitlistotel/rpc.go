@@ -53,7 +53,8 @@ func canceled(ctx context.Context) bool {
 	switch context.Cause(ctx) {
 	case waitlist.ErrClosed:
 		return false
-	case context.DeadlineExceeded: // with time left, that is the error of some other work of the caller
+	case context.DeadlineExceeded:
+		// With time left, that is the error of some other work of the caller.
 		deadline, ok := ctx.Deadline()
 		return ok && time.Until(deadline) > 0
 	}

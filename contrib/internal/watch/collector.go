@@ -48,10 +48,11 @@ type group struct {
 	label string
 
 	// Guarded by the collector's lock.
-	clock    waitlist.Clock
-	lists    int
-	fanouts  int     // how many of the lists belong to fanout groups
-	counters Samples // the growth of every list that it ever had; unlike a list's totals, they survive PeerUp
+	clock   waitlist.Clock
+	lists   int
+	fanouts int // how many of the lists belong to fanout groups
+	// counters is the growth of every list that the group ever had. Unlike a list's totals, the counters survive PeerUp.
+	counters Samples
 }
 
 // watched is one list, with the type of its keys erased.

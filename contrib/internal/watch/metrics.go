@@ -91,8 +91,9 @@ var (
 
 // The metrics that go to a [Sink] as requests end.
 var (
-	Waited       = metric(Histogram, "wait.duration", "s", "How long requests were parked, by end.", "end")
-	PeerCounters = []*Metric{decided, missing, nacked, requestErrors} // all of its counters; released adapters use the name
+	Waited = metric(Histogram, "wait.duration", "s", "How long requests were parked, by end.", "end")
+	// PeerCounters is all of a Sink's counters. Released adapters use the name.
+	PeerCounters = []*Metric{decided, missing, nacked, requestErrors}
 
 	decided = metric(Counter, "peer.decided", "{request}", "Responses that ended a request, by peer and end.", "peer", "end")
 	missing = metric(Counter, "peer.missing", "{request}", "Requests that failed without a response from the peer, by peer and end.", "peer", "end")

@@ -74,7 +74,8 @@ func hasCounters(p health.Peer) bool { return p.Conn == nil || p.Record != nil |
 // addListLocked adds how much a list's counters have grown.
 func (g *group) addListLocked(last, next *reading) {
 	from, to := &last.stats, &next.stats
-	g.counters[running.of(g.label)] += float64(to.Running - from.Running) // a gauge, but alerts join it with ended
+	// Running is a gauge, but the alerts join it with the counter of ended requests.
+	g.counters[running.of(g.label)] += float64(to.Running - from.Running)
 	add := func(m *Metric, from, to uint64, label ...string) {
 		g.counters[m.of(g.label, label...)] += float64(to) - float64(from)
 	}

@@ -51,7 +51,8 @@ func (c *Collector) Scrape() (Samples, []Sink) {
 		for series, n := range g.counters {
 			samples[series] = n
 			if series.Metric == peerRequests && c.leases.byLabel[g.label] != nil {
-				samples.raise(peerDown.of(g.label, c.peerLeases.label(series.Labels[0])), 0) // PeerUp removes a peer from its list
+				// PeerUp removes a peer from its list.
+				samples.raise(peerDown.of(g.label, c.peerLeases.label(series.Labels[0])), 0)
 			}
 		}
 	}
