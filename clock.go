@@ -12,7 +12,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/timer"
 )
 
-// Clock gives a list the time and runs its timer. The default is [SystemClock], and [FakeClock] is for tests.
+// Clock gives a list the time and runs its timer. The default is [SystemClock], and [FakeClock] is
+// for tests.
 //
 // A list calls its clock from any goroutine, and while it holds one of its own locks. The methods
 // of a Clock and of its Timers must therefore be safe for concurrent use. They must not block, call

@@ -13,7 +13,8 @@ type Integer interface {
 
 // progress computes the watermark of a WatermarkList from its members' acks.
 //
-// Indexes of any integer type become unsigned distances from start. An index at or below start has distance 0.
+// Indexes of any integer type become unsigned distances from start. An index at or below start has
+// distance 0.
 type progress[I Integer] struct {
 	start   I
 	mark    uint64 // the watermark as a distance; it never falls
@@ -184,7 +185,8 @@ type queuedCall[K comparable] struct {
 	timed bool
 }
 
-// drainLimit is how many calls a drainer takes from the backlog before it starts a goroutine for the rest.
+// drainLimit is how many calls a drainer takes from the backlog before it starts a goroutine for
+// the rest.
 const drainLimit = 256
 
 // completeAndUnlock ends the entries up to the watermark, and returns how many.
@@ -244,7 +246,8 @@ func (c *completions[I]) drain(s *shard[I], b *batch[I]) {
 	}, func(value any) bool { return b.caught(value) })
 }
 
-// take moves the next call of the backlog into b. If it reports false, the caller is no longer the drainer.
+// take moves the next call of the backlog into b. If it reports false, the caller is no longer the
+// drainer.
 func (c *completions[I]) take(s *shard[I], b *batch[I], willing bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -302,7 +302,8 @@ func (b *batch[K]) reportPanic() {
 	b.reporting = false
 }
 
-// handoff is a call that was given to the executor. It runs exactly once, even if the executor panics or calls run twice.
+// handoff is a call that was given to the executor. It runs exactly once, even if the executor
+// panics or calls run twice.
 type handoff[K comparable] struct {
 	call       call[K]
 	err        error

@@ -71,5 +71,6 @@
 // one callback panics or exits its goroutine, the other callbacks still run, and then the panic or
 // exit propagates. Set [Options].OnPanic to recover panics.
 //
-// docs/limits.md in the repository says what each call costs, and examples/register is a whole node.
+// docs/limits.md in the repository says what each call costs, and examples/register is a whole
+// node.
 package waitlist

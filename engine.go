@@ -29,8 +29,8 @@ import (
 // The shard's lock decides which operation ends a request, so the request ends exactly once. User
 // code runs only after the unlock.
 //
-// Lock order: the timer, closing.mu, Session.claim or an outbox, then a shard, then a session, the queues or the links. Only
-// rejectNew locks two shards, and nothing locks two sessions.
+// Lock order: the timer, closing.mu, Session.claim or an outbox, then a shard, then a session, the
+// queues or the links. Only rejectNew locks two shards, and nothing locks two sessions.
 type engine[K comparable] struct {
 	// Immutable.
 	opts   Options // Timeout and the limits of Outbox have their defaults applied
@@ -122,8 +122,8 @@ func (l *engine[K]) checked() *engine[K] {
 	return l
 }
 
-// unlock unlocks a shard from which entries may have been removed. Entries move only here and in detachLocked, so a
-// store.Ref is valid for as long as the lock is held.
+// unlock unlocks a shard from which entries may have been removed. Entries move only here and in
+// detachLocked, so a store.Ref is valid for as long as the lock is held.
 func (s *shard[K]) unlock() {
 	if s.entries.Sparse() {
 		s.entries.Compact((*entry[K]).moved)
@@ -167,7 +167,8 @@ func (l *engine[K]) reject(err error) error {
 	return err
 }
 
-// pools recycle per-request state. All lists of one key type share them, since a broker may have thousands of lists.
+// pools recycle per-request state. All lists of one key type share them, since a broker may have
+// thousands of lists.
 type pools[K comparable] struct {
 	entries     store.Pool[K, entry[K]]
 	calls       fifo.Pool[call[K]]

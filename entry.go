@@ -11,8 +11,9 @@ import (
 	"github.com/waitlist-go/waitlist/internal/timer"
 )
 
-// entry is what a shard stores under a key. Any number of requests (Adds, Waits and Joins) wait for it. The entry and
-// all that it points to are guarded by the shard's lock. test/spec/claim.pml models its life:
+// entry is what a shard stores under a key. Any number of requests (Adds, Waits and Joins) wait for
+// it. The entry and all that it points to are guarded by the shard's lock. test/spec/claim.pml
+// models its life:
 //
 //	parkLocked ─▶ waiting ◀─▶ abandoned
 //	                 │ endLocked  │
@@ -195,7 +196,8 @@ func (s *shard[K]) admitLocked(r *request[K]) error {
 	return nil
 }
 
-// enrollLocked takes the last steps that can reject a request: it reserves capacity and enters the sessions.
+// enrollLocked takes the last steps that can reject a request: it reserves capacity and enters the
+// sessions.
 func (s *shard[K]) enrollLocked(r *request[K], needsCapacity bool) error {
 	if needsCapacity && !s.engine.reserve() {
 		return rejectedFull
@@ -272,7 +274,8 @@ func (s *shard[K]) joinLocked(r *request[K], ref store.Ref, e *entry[K]) error {
 	return nil
 }
 
-// completeAndUnlock ends a request whose outcome is known on arrival: a retry, or an index that has been reached.
+// completeAndUnlock ends a request whose outcome is known on arrival: a retry, or an index that has
+// been reached.
 func (s *shard[K]) completeAndUnlock(r *request[K], end End, value any, tally *Tally) {
 	b := batch[K]{engine: s.engine, value: value}
 	s.parked++
@@ -298,8 +301,8 @@ func (s *shard[K]) verdictLocked(end End) verdict {
 	return verdict{end: end, down: s.engine.down.Load()}
 }
 
-// endLocked ends a parked entry and claims all of its requests. Every entry ends here, except in a mass expiry:
-// see detachLocked.
+// endLocked ends a parked entry and claims all of its requests. Every entry ends here, except in a
+// mass expiry: see detachLocked.
 func (s *shard[K]) endLocked(b *batch[K], ref store.Ref, v verdict) {
 	key, e := s.entries.At(ref)
 	x, before := e.extra, b.claimed
@@ -411,7 +414,8 @@ func (s *shard[K]) settleLocked(b *batch[K], ref store.Ref, down *peermap.Down) 
 	b.armBy(s.setDeadlineLocked(ref, x.retention.until))
 }
 
-// removeLocked frees the key and the memory of an entry that has ended. Keep detachLocked in step with it.
+// removeLocked frees the key and the memory of an entry that has ended. Keep detachLocked in step
+// with it.
 func (s *shard[K]) removeLocked(b *batch[K], ref store.Ref, e *entry[K]) {
 	x := e.extra
 	if x == nil || x.owner == nil {

@@ -103,8 +103,8 @@ var (
 	// Deprecated: Use ErrBelowWatermark.
 	ErrReached = ErrBelowWatermark
 
-	// ErrBehind is returned by [WatermarkList.SetQuorum] if a new member is below the watermark or beyond the end of
-	// the log.
+	// ErrBehind is returned by [WatermarkList.SetQuorum] if a new member is below the watermark or
+	// beyond the end of the log.
 	ErrBehind = errors.New(prefix + "a joining peer does not hold what is committed")
 )
 
@@ -159,7 +159,8 @@ func rejectedTooLarge(size, limit int) error {
 	return &rejection{fmt.Errorf("%w: %d bytes, and MaxBatchBytes is %d", ErrTooLarge, size, limit)}
 }
 
-// causedError is a sentinel of this package, or the error of a context, together with its cause. It matches both.
+// causedError is a sentinel of this package, or the error of a context, together with its cause. It
+// matches both.
 type causedError struct{ kind, cause error }
 
 func (e *causedError) Error() string   { return safetext.Sprint(e.kind) + ": " + bare(e.cause) }
@@ -239,7 +240,8 @@ func (t Tally) unreachable() error {
 	return &peersError{ErrUnreachable, t.names, t.members(), t.appendFailures(nil), nil, false}
 }
 
-// errOr returns Outcome.Err for a request with this tally, given the error of the operation that ended it.
+// errOr returns Outcome.Err for a request with this tally, given the error of the operation that
+// ended it.
 func (t *Tally) errOr(end End, err error) error {
 	if !end.failed() {
 		return nil

@@ -50,8 +50,8 @@ func (s *shard[K]) expectBackstopLocked(w *waiter[K]) (due int64) {
 	return w.backstop
 }
 
-// setDeadlineLocked sets when the current state of an entry ends. It returns the time for which to arm the timer, which
-// is earlier if a reminder or a backstop comes first.
+// setDeadlineLocked sets when the current state of an entry ends. It returns the time for which to
+// arm the timer, which is earlier if a reminder or a backstop comes first.
 func (s *shard[K]) setDeadlineLocked(ref store.Ref, deadline int64) (due int64) {
 	due = deadline
 	if e := s.entries.Value(ref); e.extra != nil || e.waiters != nil {
@@ -64,7 +64,8 @@ func (s *shard[K]) setDeadlineLocked(ref store.Ref, deadline int64) (due int64) 
 	return due
 }
 
-// fire is called by the timer. If the clock panics, the sweep uses its latest reading and arms the timer again.
+// fire is called by the timer. If the clock panics, the sweep uses its latest reading and arms the
+// timer again.
 func (l *engine[K]) fire() {
 	if !l.hold() {
 		return
@@ -231,7 +232,8 @@ type retention[K comparable] struct {
 	tally Tally
 	until int64
 
-	// The clock cannot be read under the shard's lock, so the batch that ended the entry sets until afterwards.
+	// The clock cannot be read under the shard's lock, so the batch that ended the entry sets until
+	// afterwards.
 	shard *shard[K]
 	id    store.ID
 	next  *retention[K] // in that batch

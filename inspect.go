@@ -156,7 +156,8 @@ func (s *shard[K]) checkEntryLocked(ref store.Ref, e *entry[K]) (requests int, p
 	return requests, problem
 }
 
-// CheckInvariants returns the first invariant that does not hold. The session's lists must not be in use.
+// CheckInvariants returns the first invariant that does not hold. The session's lists must not be
+// in use.
 func (s *Session) CheckInvariants() error {
 	n := 0
 	for last, m := (*membership)(nil), s.first; m != nil; last, m = m, m.next {
@@ -171,10 +172,12 @@ func (s *Session) CheckInvariants() error {
 	return nil
 }
 
-// Poison moves entries and wipes their old memory, so that a stale reference fails. The list may be in use.
+// Poison moves entries and wipes their old memory, so that a stale reference fails. The list may be
+// in use.
 func (l *WaitingList[K]) Poison() { l.engine.poison() }
 
-// Poison moves entries and wipes their old memory, so that a stale reference fails. The list may be in use.
+// Poison moves entries and wipes their old memory, so that a stale reference fails. The list may be
+// in use.
 func (w *WatermarkList[I]) Poison() { w.engine.poison() }
 
 func (l *engine[K]) poison() {

@@ -49,7 +49,8 @@ func (s *shard[K]) dropMessageLocked(x *extra[K]) {
 	*m = message[K]{}
 }
 
-// eachMessage calls visit, under the shard's lock, for each entry that names peer and has a message in gap.
+// eachMessage calls visit, under the shard's lock, for each entry that names peer and has a message
+// in gap.
 func (s *shard[K]) eachMessage(peer PeerID, gap sendq.Gap, visit func(x *extra[K], responded bool)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,8 +96,8 @@ type messageRef struct {
 	id    store.ID
 }
 
-// messagesIn returns the messages for a peer in gap, in order. With onlyOwed it leaves out those that the peer has
-// responded to.
+// messagesIn returns the messages for a peer in gap, in order. With onlyOwed it leaves out those
+// that the peer has responded to.
 func (l *engine[K]) messagesIn(gap sendq.Gap, peer PeerID, onlyOwed bool) []messageRef {
 	byShard := make([][]messageRef, len(l.shards))
 	for i, s := range l.shards {

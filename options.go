@@ -56,8 +56,8 @@ type Options struct {
 	// lists.
 	Shards int
 
-	// Capacity bounds the sum of Parked, Settling and Retained in [Stats]. Further requests are rejected with
-	// [ErrFull]. Zero means no limit.
+	// Capacity bounds the sum of Parked, Settling and Retained in [Stats]. Further requests are
+	// rejected with [ErrFull]. Zero means no limit.
 	//
 	// Capacity bounds the list's memory. It does not bound the work that waits for a slow peer,
 	// because a request that has ended may still be on its way to that peer. docs/overload.md in

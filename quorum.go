@@ -30,8 +30,9 @@ type PeerID uint64
 //   - needs no response, or can never be met;
 //   - has a part that is invalid, [External] or [Answered].
 type Quorum struct {
-	// A threshold tree: each leaf is a peer, and each node needs some number or weight of its children. That covers
-	// weighted voting (Gifford 1979), joint consensus (Ongaro 2014) and hierarchical quorums (Kumar 1991).
+	// A threshold tree: each leaf is a peer, and each node needs some number or weight of its
+	// children. That covers weighted voting (Gifford 1979), joint consensus (Ongaro 2014) and
+	// hierarchical quorums (Kumar 1991).
 	_    [0]func()       // forbids ==, since equal quorums may have different pointers
 	rule *threshold.Rule // nil: the rule is invalid, or plan builds it at the first use
 	plan *plan           // nil if there is a rule; both are nil in the zero value
@@ -109,7 +110,8 @@ func External() Quorum { return external }
 
 var external = built(threshold.External())
 
-// Err returns nil if the quorum is valid, or else an error that matches [ErrInvalidQuorum] and says what is wrong.
+// Err returns nil if the quorum is valid, or else an error that matches [ErrInvalidQuorum] and says
+// what is wrong.
 func (q Quorum) Err() error {
 	if q.rule != nil {
 		return nil
@@ -120,7 +122,8 @@ func (q Quorum) Err() error {
 	return nil
 }
 
-// Members returns the peers that the quorum names, sorted, in a new slice. An invalid quorum has none.
+// Members returns the peers that the quorum names, sorted, in a new slice. An invalid quorum has
+// none.
 func (q Quorum) Members() []PeerID {
 	r, err := q.compiled()
 	if err != nil || r.External {

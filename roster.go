@@ -45,7 +45,8 @@ type rosterMaps struct {
 	names sync.Map // PeerID to name
 }
 
-// NewRoster returns a roster in which names have the ids 1, 2, 3 and so on. A repeated name keeps its first id.
+// NewRoster returns a roster in which names have the ids 1, 2, 3 and so on. A repeated name keeps
+// its first id.
 func NewRoster[P comparable](names ...P) *Roster[P] {
 	r := new(Roster[P])
 	r.IDs(names...)

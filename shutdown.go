@@ -68,8 +68,8 @@ func (l *engine[K]) close() error {
 	return nil
 }
 
-// rejectNew closes all shards and drops retained outcomes. It locks all shards at once, so that no request is admitted
-// after another was rejected.
+// rejectNew closes all shards and drops retained outcomes. It locks all shards at once, so that no
+// request is admitted after another was rejected.
 func (l *engine[K]) rejectNew() {
 	b := batch[K]{engine: l}
 	for _, s := range l.shards {

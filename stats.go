@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// Stats is a snapshot of a list's counters. Added always equals Parked plus the counters from Reached to Closed.
+// Stats is a snapshot of a list's counters. Added always equals Parked plus the counters from
+// Reached to Closed.
 type Stats struct {
 	Parked   int // requests parked now
 	Running  int // callbacks that have not returned, including those that an Executor still holds

@@ -72,7 +72,8 @@ func parseEnum[E enum](v *E, text string) error {
 	return fmt.Errorf("waitlist: cannot parse %.64q as %T", text, *v)
 }
 
-// parseEnumJSON exists because encoding/json rejects numbers for a type that has only UnmarshalText.
+// parseEnumJSON exists because encoding/json rejects numbers for a type that has only
+// UnmarshalText.
 func parseEnumJSON[E enum](v *E, data []byte) error {
 	text := string(data)
 	if text == "null" {

@@ -277,7 +277,8 @@ func (s *shard[K]) endByID(b *batch[K], id store.ID, end End) {
 	}
 }
 
-// finishWait stores the outcome of a Wait that was woken, or rejected with err, and recycles its memory.
+// finishWait stores the outcome of a Wait that was woken, or rejected with err, and recycles its
+// memory.
 func (l *engine[K]) finishWait(out *Outcome[K], r *request[K], err error) {
 	if err != nil {
 		out.Key, out.Err = r.key, l.reject(err)

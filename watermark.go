@@ -37,7 +37,8 @@ type WatermarkList[I Integer] struct {
 	feeds       *feeds[I]     // like heads, but also set when package pipeline uses the list
 }
 
-// NewWatermarkList returns an empty list whose watermark is start. It panics if an option is negative.
+// NewWatermarkList returns an empty list whose watermark is start. It panics if an option is
+// negative.
 func NewWatermarkList[I Integer](start I, opts Options) *WatermarkList[I] {
 	opts.check()
 	w := &WatermarkList[I]{progress: progress[I]{start: start}}

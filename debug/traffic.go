@@ -64,7 +64,8 @@ func failingDetail(v health.Verdict) string {
 	return fmt.Sprintf("%s of %s failed", grouped(uint64(v.Recent.Failures)), plural(uint64(v.Recent.Results), "recent request"))
 }
 
-// blameDetail describes recent errors that blame the request, unless they are why the peer is failing.
+// blameDetail describes recent errors that blame the request, unless they are why the peer is
+// failing.
 func blameDetail(v health.Verdict) string {
 	if v.Blamed || v.Recent.Blamed <= 0 {
 		return ""

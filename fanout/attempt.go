@@ -5,7 +5,8 @@ import (
 	"strconv"
 )
 
-// Attempt says why an RPC was started. Use it to label traces and logs, or to send hedges at a lower priority.
+// Attempt says why an RPC was started. Use it to label traces and logs, or to send hedges at a
+// lower priority.
 type Attempt uint8
 
 // The reasons for starting an RPC. The zero Attempt is none of them.

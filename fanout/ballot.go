@@ -7,7 +7,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/threshold"
 )
 
-// ballot judges the responses to a Call, or to one item of a Batch or Gather. It is plain data: no locks, clocks or user code.
+// ballot judges the responses to a Call, or to one item of a Batch or Gather. It is plain data: no
+// locks, clocks or user code.
 type ballot struct {
 	rule     *threshold.Rule
 	votes    set                 // the members that have succeeded or, under Answered, responded
@@ -20,7 +21,8 @@ type ballot struct {
 	leaders []int // the largest factions, at most maxLeaders
 }
 
-// testHookVisit, if set, is called by the steps that visit all members of a ballot, so that tests can bound the work.
+// testHookVisit, if set, is called by the steps that visit all members of a ballot, so that tests
+// can bound the work.
 var testHookVisit func(members int)
 
 func visit(members int) {

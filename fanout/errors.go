@@ -23,7 +23,8 @@ var (
 	ErrBusy = errors.New("fanout: peer has too many stragglers")
 )
 
-// inFlightError is the failure of a peer that has reached MaxInFlight, and may have no stragglers at all.
+// inFlightError is the failure of a peer that has reached MaxInFlight, and may have no stragglers
+// at all.
 type inFlightError struct{}
 
 func (inFlightError) Error() string        { return "fanout: peer has too many RPCs in flight" }

@@ -22,7 +22,8 @@ func (g *gather[P, T]) report() []Item[P, T] {
 	})
 }
 
-// reportAll returns the items for Settled, as flight.allReplies does for a Call. All RPCs have returned.
+// reportAll returns the items for Settled, as flight.allReplies does for a Call. All RPCs have
+// returned.
 func (g *gather[P, T]) reportAll() []Item[P, T] {
 	return g.buildItems(len(g.replicas), func(replies []Reply[P, T], it *item) []Reply[P, T] {
 		for member, r := range g.replicasOf(it) {

@@ -87,7 +87,8 @@ type Config struct {
 // Errors, metric labels and the debug page print the name. If the name is a pointer without a
 // String method, they print its type and address.
 //
-// A Group is safe for concurrent use, and holds no goroutine while it is idle. Create one with [New].
+// A Group is safe for concurrent use, and holds no goroutine while it is idle. Create one with
+// [New].
 type Group[P comparable] struct {
 	// Immutable.
 	list          *waitlist.WaitingList[uint64]

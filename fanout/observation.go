@@ -6,7 +6,8 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// observation is what an RPC that has returned shows about its peer. TrackPeers and Adaptive read it.
+// observation is what an RPC that has returned shows about its peer. TrackPeers and Adaptive read
+// it.
 type observation struct {
 	finding finding
 	failure error // nil after a success

@@ -25,7 +25,8 @@ type placement struct {
 	pool *sync.Pool
 }
 
-// placements are pooled by the logarithm of the number of items, so that small calls do not keep large arrays alive.
+// placements are pooled by the logarithm of the number of items, so that small calls do not keep
+// large arrays alive.
 var placements [bits.UintSize]sync.Pool
 
 func newPlacement(n int) *placement {

@@ -45,7 +45,8 @@ func (f *flight[P, T]) allReplies() []Reply[P, T] {
 	return all
 }
 
-// peerErrorsLocked returns the peers that have failed, and those that were called and have not responded.
+// peerErrorsLocked returns the peers that have failed, and those that were called and have not
+// responded.
 func (f *flight[P, T]) peerErrorsLocked() (errs []peerError) {
 	for i := range f.peers {
 		if p := &f.peers[i]; p.failure != nil || p.unheard() {

@@ -2,7 +2,8 @@ package fanout
 
 import "github.com/waitlist-go/waitlist/internal/threshold"
 
-// shape is the quorum of the items that have the same need, number of replicas and pattern of zones.
+// shape is the quorum of the items that have the same need, number of replicas and pattern of
+// zones.
 //
 // An item has one row of counters for its successes, and one row for its failures of each class. A
 // row has a counter for the whole quorum, followed by a counter for each zone. The counters show in

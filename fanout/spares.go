@@ -7,7 +7,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/adaptive"
 )
 
-// spares chooses the peers that a hedged Call, or an item of a hedged Gather, uses next. Like ballot it is plain data.
+// spares chooses the peers that a hedged Call, or an item of a hedged Gather, uses next. Like
+// ballot it is plain data.
 type spares struct {
 	*ballot
 	order   []adaptive.Candidate // by preference
@@ -15,7 +16,8 @@ type spares struct {
 	awaited set                  // called, and yet to respond
 }
 
-// groupZones sorts the order by zone, if there are zones. index returns a candidate's place in zoneOf.
+// groupZones sorts the order by zone, if there are zones. index returns a candidate's place in
+// zoneOf.
 func (s *spares) groupZones(zoneOf []int32, index func(adaptive.Candidate) int32) {
 	if len(zoneOf) > 0 {
 		slices.SortStableFunc(s.order, func(a, b adaptive.Candidate) int { return cmp.Compare(zoneOf[index(a)], zoneOf[index(b)]) })

@@ -42,7 +42,8 @@ type PeerStats[P comparable] struct {
 	Latency   time.Duration // a moving average of the RPCs that neither failed nor were canceled
 }
 
-// Stats returns a snapshot of the group. Without TrackPeers, it may leave out peers that calls no longer name.
+// Stats returns a snapshot of the group. Without TrackPeers, it may leave out peers that calls no
+// longer name.
 func (g *Group[P]) Stats() Stats[P] {
 	view := groupView[P]{g}
 	h := view.Hedges()

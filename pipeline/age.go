@@ -6,7 +6,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/sendq"
 )
 
-// history is the values of a counter at the latest ticks, newest first. Before the first tick the counter was 0.
+// history is the values of a counter at the latest ticks, newest first. Before the first tick the
+// counter was 0.
 type history[N ~uint64] [9]N
 
 func (h *history[N]) push(now N) {
@@ -23,7 +24,8 @@ type queueTimer struct {
 	last     history[sendq.Seq]
 }
 
-// newQueueTimer returns a timer for which the messages up to last have only just been added. limit is positive.
+// newQueueTimer returns a timer for which the messages up to last have only just been added. limit
+// is positive.
 func newQueueTimer(limit time.Duration, last sendq.Seq) *queueTimer {
 	q := new(queueTimer)
 	q.interval = max(divideUp(limit, time.Duration(len(q.last)-1)), time.Millisecond)

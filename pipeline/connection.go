@@ -20,7 +20,8 @@ var (
 	errStalled = errors.New("no response")
 )
 
-// lastWords is how long Recv gets for each further response, once Send has found the connection broken.
+// lastWords is how long Recv gets for each further response, once Send has found the connection
+// broken.
 const lastWords = 250 * time.Millisecond
 
 // A stream is the part of a connection that knows what it carries: messages for Run, or a log for
@@ -116,8 +117,9 @@ func isBroken(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) || errors.As(err, &ofNetwork)
 }
 
-// awaitLastWords lets Recv read what the peer sent before it hung up: responses, and perhaps its reason. Closing a socket
-// would discard those, and a gRPC stream tells its status only to Recv, and only while ctx is live.
+// awaitLastWords lets Recv read what the peer sent before it hung up: responses, and perhaps its
+// reason. Closing a socket would discard those, and a gRPC stream tells its status only to Recv,
+// and only while ctx is live.
 func (c *connection) awaitLastWords() {
 	for {
 		before := c.stream.traffic().answered

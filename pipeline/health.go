@@ -78,7 +78,8 @@ func (h *health) apply(now time.Time, e event) {
 		e = heard
 	}
 	h.trust = transitions[h.trust][e]
-	// A peer that has ignored one connection after another for a while is no better than a stalled one.
+	// A peer that has ignored one connection after another for a while is no better than a stalled
+	// one.
 	h.Stalled = h.trust == doubted && (h.Stalled || e == stalled || h.Silent(now))
 }
 

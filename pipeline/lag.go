@@ -55,7 +55,8 @@ func (d *lagDetector) tick(t traffic, b sendq.Backlog) sample {
 		d.note(queuing)
 	}
 
-	// Skipping is no sign of lag, because it also happens to a healthy peer that has just connected.
+	// Skipping is no sign of lag, because it also happens to a healthy peer that has just
+	// connected.
 	s := sample{
 		traffic: t,
 		lag:     d.worst,

@@ -132,8 +132,8 @@ func (c *localConn[M]) storeNext() (stored int, err error) {
 // nextBatchSize returns how many messages fit in the budget, judging by one batch and its time.
 func (c *localConn[M]) nextBatchSize(size int, took time.Duration) int {
 	growth := min(float64(c.budget)/float64(max(took, 1)), maxGrowth)
-	// Half of the window stays free for new messages. Otherwise those would wait in the list for one
-	// whole call, and then for their own.
+	// Half of the window stays free for new messages. Otherwise those would wait in the list for
+	// one whole call, and then for their own.
 	limit := min(c.capacity/2, maxLocalBatch)
 	return max(min(int(math.Ceil(growth*float64(size))), limit), 1)
 }

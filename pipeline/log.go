@@ -30,8 +30,8 @@ func (h *health) report(now time.Time, s sample) (lines []line) {
 		h.log.failures = 0
 	}
 
-	// That the peer has begun to miss writes is logged at once, since the Run may end before the next
-	// line is due. Otherwise a line needs a new sign of lag and a new response.
+	// That the peer has begun to miss writes is logged at once, since the Run may end before the
+	// next line is due. Otherwise a line needs a new sign of lag and a new response.
 	news := h.Misses && !h.log.saidMisses && !h.Responded.IsZero()
 	due := now.Sub(h.log.lagLine) >= logInterval && h.showsLag(now, s) && h.Responded.After(h.log.lagLine)
 	h.log.saidMisses = h.log.saidMisses && h.Misses

@@ -16,8 +16,8 @@ import (
 )
 
 // Peers keeps a [Run] for each peer of a list. It starts, moves and retires peers, answers
-// readiness checks, and stops the Runs in an order that fails no request. The quorum of each request
-// is still your choice, and so is copying earlier writes to a new peer.
+// readiness checks, and stops the Runs in an order that fails no request. The quorum of each
+// request is still your choice, and so is copying earlier writes to a new peer.
 //
 // Create a Peers with [NewPeers]. Its methods are safe for concurrent use. A callback of the list
 // may call Start and Ready. Retire and Shutdown wait for Runs, inside which callbacks run, so a
@@ -63,8 +63,8 @@ func NewPeers[M any, K comparable](l *waitlist.WaitingList[K], opts Options) *Pe
 // Start calls [Run] for peer on a new goroutine, and returns without waiting for a connection. For
 // the node's own replica, pass the dial function that [Local] returns.
 //
-// To move a peer to a new address, call Start again. That cancels the peer's Run, and begins the new
-// one when the old one has returned. The new connection resends the requests that are parked or
+// To move a peer to a new address, call Start again. That cancels the peer's Run, and begins the
+// new one when the old one has returned. The new connection resends the requests that are parked or
 // settling. A repeated Start always reconnects, and a reconnect can cost the peer writes that
 // succeed without it, so do not call Start for a peer that has not changed.
 //
@@ -96,8 +96,8 @@ func (p *Peers[M]) Start(peer waitlist.PeerID, dial func(context.Context) (Conn[
 	}()
 }
 
-// unnamedFor is how long no message may name a peer before it is retired. A busy list is often empty
-// for a moment, and a caller that has just read the old quorum has yet to add its request.
+// unnamedFor is how long no message may name a peer before it is retired. A busy list is often
+// empty for a moment, and a caller that has just read the old quorum has yet to add its request.
 const unnamedFor = time.Second
 
 var errStartedAgain = errors.New("it was started again")
@@ -179,8 +179,8 @@ func (p *Peers[M]) startedSinceLocked(peer waitlist.PeerID, s *start) bool {
 // not block, and fails no request.
 //
 // A member works if it has an open connection and is not marked as down. The exception is a member
-// that owes a response and is silent, as the debug page calls a peer that has stalled. A member that
-// lags does work, so that overload does not take every node out of service. Ready does not see
+// that owes a response and is silent, as the debug page calls a peer that has stalled. A member
+// that lags does work, so that overload does not take every node out of service. Ready does not see
 // nacks, so a member that nacks everything works too. A member without a Run does not work. Under
 // [waitlist.Answered], members that are down count as having responded, if any member works.
 //

@@ -25,8 +25,8 @@ type LogConn[I waitlist.Integer] struct {
 	// follower, and flushes. after is the follower's first report or the previous result of Send,
 	// and last is the end of the log, which is above after.
 	//
-	// The range can be the whole log, so Send should stop once its batch is large enough. It returns
-	// the index up to which it has sent, which must be above after and at most last.
+	// The range can be the whole log, so Send should stop once its batch is large enough. It
+	// returns the index up to which it has sent, which must be above after and at most last.
 	//
 	// RunLog does not wait for a report before it calls Send again. Send must therefore block while
 	// the follower takes no more, as a write to TCP or gRPC does.
@@ -67,9 +67,9 @@ type LogOptions struct {
 }
 
 var (
-	// ErrMissingEntries means that a follower has lost entries that it had reported, or needs entries
-	// that the leader no longer has. In the second case, return it from Send, and call [RunLog]
-	// again after you have given the follower a snapshot.
+	// ErrMissingEntries means that a follower has lost entries that it had reported, or needs
+	// entries that the leader no longer has. In the second case, return it from Send, and call
+	// [RunLog] again after you have given the follower a snapshot.
 	//
 	// In the first case, the follower's acks of the lost entries stop counting, although what has
 	// committed stays committed. A new RunLog sends those entries again. If followers vote in
@@ -77,8 +77,8 @@ var (
 	ErrMissingEntries = errors.New("the follower is missing entries")
 
 	// ErrDiverged means that a follower may have entries that the leader lacks. Cut those off, or
-	// rebuild the follower, before you call [RunLog] again. Otherwise RunLog would count them as the
-	// leader's own, once the leader's log has grown as long.
+	// rebuild the follower, before you call [RunLog] again. Otherwise RunLog would count them as
+	// the leader's own, once the leader's log has grown as long.
 	ErrDiverged = errors.New("the follower's log has diverged")
 )
 
@@ -98,8 +98,8 @@ var (
 //     end, or if BeginTerm is called while the end is known.
 //   - Either, if dial or a function of the LogConn returns it.
 //
-// RunLog logs such an error. If peer is a member of the quorum, [LogConnErr] and the debug page show
-// the error until the peer leaves the quorum or gets a new RunLog.
+// RunLog logs such an error. If peer is a member of the quorum, [LogConnErr] and the debug page
+// show the error until the peer leaves the quorum or gets a new RunLog.
 //
 // RunLog compares logs only by their length. The leader must therefore call Appended only for
 // entries that its own disk has synced, or after a restart it could write other entries at indexes
@@ -143,9 +143,10 @@ func RunLog[I waitlist.Integer](ctx context.Context, l *waitlist.WatermarkList[I
 // no dial has returned yet, or that there is no RunLog. Use it for readiness checks.
 //
 // For a follower that has stalled, LogConnErr returns an error until that follower stores more,
-// even if it accepts new connections. A follower has stalled if it lacks entries and stores none for
-// Timeout, or sooner if the debug page shows it as silent for that reason. An idle log cannot show
-// a stall. To notice a frozen follower there, have it send heartbeats, and set a read deadline.
+// even if it accepts new connections. A follower has stalled if it lacks entries and stores none
+// for Timeout, or sooner if the debug page shows it as silent for that reason. An idle log cannot
+// show a stall. To notice a frozen follower there, have it send heartbeats, and set a read
+// deadline.
 func LogConnErr[I waitlist.Integer](l *waitlist.WatermarkList[I], peer waitlist.PeerID) error {
 	cause := linkFault(seam.LogOf(l).Links(), peer, func(s link.Status) bool {
 		return s.Open && !(s.Stalled && s.Waiting())

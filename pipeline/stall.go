@@ -2,8 +2,9 @@ package pipeline
 
 import "time"
 
-// stallDetector finds a connection that owes responses and delivers no frame for a timeout. It counts the ticks of a
-// time.Ticker, and reads no clock. A ticker drops the ticks that this process misses, so a pause counts as one interval.
+// stallDetector finds a connection that owes responses and delivers no frame for a timeout. It
+// counts the ticks of a time.Ticker, and reads no clock. A ticker drops the ticks that this process
+// misses, so a pause counts as one interval.
 type stallDetector struct {
 	timeout, interval time.Duration
 

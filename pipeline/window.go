@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// window counts the messages in flight on a connection, and bounds them. One goroutine sends and waits, while another
-// receives. No other lock is taken under its own.
+// window counts the messages in flight on a connection, and bounds them. One goroutine sends and
+// waits, while another receives. No other lock is taken under its own.
 type window struct {
 	limit int
 	wake  chan struct{} // has room for one signal
@@ -39,13 +39,15 @@ func (w *window) traffic() traffic {
 	return w.now
 }
 
-// awaitRoom waits until a message may be sent, and returns how many may. It returns 0 if ctx ends first.
+// awaitRoom waits until a message may be sent, and returns how many may. It returns 0 if ctx ends
+// first.
 func (w *window) awaitRoom(ctx context.Context) int { return w.awaitBelow(ctx, w.limit) }
 
 // awaitEmpty reports whether every message gets its response before ctx ends.
 func (w *window) awaitEmpty(ctx context.Context) bool { return w.awaitBelow(ctx, 1) > 0 }
 
-// awaitBelow waits until fewer than n messages are in flight, and returns how many fewer. It returns 0 if ctx ends first.
+// awaitBelow waits until fewer than n messages are in flight, and returns how many fewer. It
+// returns 0 if ctx ends first.
 func (w *window) awaitBelow(ctx context.Context, n int) int {
 	for {
 		w.mu.Lock()

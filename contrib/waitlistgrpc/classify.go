@@ -9,16 +9,18 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// Classify returns 1 if err has or wraps a status that blames the request, and otherwise 0, the class of outages. Use it
-// as the Classify option of package fanout, or with [waitlist.WaitingList.NackAs].
+// Classify returns 1 if err has or wraps a status that blames the request, and otherwise 0, the
+// class of outages. Use it as the Classify option of package fanout, or with
+// [waitlist.WaitingList.NackAs].
 //
-// The codes that blame the request are InvalidArgument, NotFound, AlreadyExists, PermissionDenied, ResourceExhausted,
-// FailedPrecondition, Aborted and OutOfRange. Unauthenticated is an outage: it concerns this node's credentials.
+// The codes that blame the request are InvalidArgument, NotFound, AlreadyExists, PermissionDenied,
+// ResourceExhausted, FailedPrecondition, Aborted and OutOfRange. Unauthenticated is an outage: it
+// concerns this node's credentials.
 //
-// Set PreferOutage in the group's config too. Without it, if one replica has a key, one is out and the third returns
-// NotFound, the cause is whichever failure came last, and the client may be told that a stored key does not exist.
-// Better still, return absence as a value: it then counts toward the quorum, and that read succeeds. A list needs no
-// such option: see [StatusOf].
+// Set PreferOutage in the group's config too. Without it, if one replica has a key, one is out and
+// the third returns NotFound, the cause is whichever failure came last, and the client may be told
+// that a stored key does not exist. Better still, return absence as a value: it then counts toward
+// the quorum, and that read succeeds. A list needs no such option: see [StatusOf].
 func Classify(err error) waitlist.Class {
 	if requestFault(err) != nil {
 		return 1
@@ -31,8 +33,9 @@ type statusError interface {
 	GRPCStatus() *status.Status
 }
 
-// requestFault returns the status in err if it blames the request, or nil. It avoids status.FromError, which replaces
-// the message with the text of the wrapping errors, and those may name peers.
+// requestFault returns the status in err if it blames the request, or nil. It avoids
+// status.FromError, which replaces the message with the text of the wrapping errors, and those may
+// name peers.
 func requestFault(err error) *status.Status {
 	carrier, ok := errors.AsType[statusError](err)
 	if !ok {

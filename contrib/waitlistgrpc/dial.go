@@ -66,7 +66,8 @@ func Dial[CC grpc.ClientConnInterface, C any, S grpc.ClientStream](ctx context.C
 	if err != nil {
 		return none, nil, err
 	}
-	// Close takes seconds on a dead socket. It runs in the background, so the next dial need not wait.
+	// Close takes seconds on a dead socket. It runs in the background, so the next dial need not
+	// wait.
 	context.AfterFunc(ctx, func() { conn.Close() })
 
 	cc, ok := any(conn).(CC)
@@ -97,7 +98,8 @@ func dialOptions(ctx context.Context) []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithDisableServiceConfig(), // a TXT lookup that hangs would use up every dial
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: pingTimeout}),
-		// Chained interceptors add up, whereas the caller's WithStreamInterceptor would replace ours.
+		// Chained interceptors add up, whereas the caller's WithStreamInterceptor would replace
+		// ours.
 		grpc.WithChainStreamInterceptor(reportCause),
 	}
 }
@@ -108,8 +110,8 @@ const goAwayDelay = 100 * time.Millisecond
 
 var errGoAway = status.Error(codes.Unavailable, "server is closing the connection")
 
-// leaveAtGoAway ends the stream when the server sends GOAWAY, which a client sees only as the end of
-// the state Ready. gRPC itself would wait for the stream to finish, and ours never does.
+// leaveAtGoAway ends the stream when the server sends GOAWAY, which a client sees only as the end
+// of the state Ready. gRPC itself would wait for the stream to finish, and ours never does.
 func leaveAtGoAway(ctx context.Context, conn *grpc.ClientConn, end context.CancelCauseFunc) {
 	conn.WaitForStateChange(ctx, connectivity.Connecting) // a stream can open just before Ready
 	conn.WaitForStateChange(ctx, connectivity.Ready)

@@ -11,12 +11,13 @@ import (
 	"github.com/waitlist-go/waitlist/fanout"
 )
 
-// Status converts an error of a list or of package fanout, wrapped or not, to the status error that a handler should
-// return. It returns nil for nil.
+// Status converts an error of a list or of package fanout, wrapped or not, to the status error that
+// a handler should return. It returns nil for nil.
 //
-// A peer's status that blames the request is passed on with its message and details. That goes by the codes of [Classify],
-// whatever class the call gave it. A status that is only the cause of a cancellation, or of a session's end, is not passed on.
-// Every other result has a fixed text that names no peer, so log err if you need it:
+// A peer's status that blames the request is passed on with its message and details. That goes by
+// the codes of [Classify], whatever class the call gave it. A status that is only the cause of a
+// cancellation, or of a session's end, is not passed on. Every other result has a fixed text that
+// names no peer, so log err if you need it:
 //
 //	Canceled            the caller's context was canceled
 //	DeadlineExceeded    the caller's deadline passed; ErrTimeout
@@ -27,8 +28,8 @@ import (
 //	Internal            ErrInvalidQuorum, ErrInvalidOption, ErrNilCallback
 //	Unavailable         everything else, including a peer's Canceled or DeadlineExceeded
 //
-// For a request that was parked in a list, use [StatusOf]. Status would take a peer's error of package context for the
-// caller's own.
+// For a request that was parked in a list, use [StatusOf]. Status would take a peer's error of
+// package context for the caller's own.
 func Status(err error) error {
 	if err == nil {
 		return nil
@@ -36,8 +37,9 @@ func Status(err error) error {
 	return ofError(err).Err()
 }
 
-// StatusOf is [Status] for the outcome of a request in a list. It passes on the status in [waitlist.Outcome.Reason] if that
-// blames the request. A context error from Nack, Fail or send is Unavailable, since the client is still waiting.
+// StatusOf is [Status] for the outcome of a request in a list. It passes on the status in
+// [waitlist.Outcome.Reason] if that blames the request. A context error from Nack, Fail or send is
+// Unavailable, since the client is still waiting.
 func StatusOf[K comparable](out waitlist.Outcome[K]) error {
 	switch out.End {
 	case waitlist.EndUnreachable:
@@ -57,14 +59,16 @@ var (
 	disagree         = status.New(codes.Aborted, "replicas disagree")
 )
 
-// masked is a cause whose rejection the library has hidden, because the request that it ended had been sent.
+// masked is a cause whose rejection the library has hidden, because the request that it ended had
+// been sent.
 type masked interface {
 	error
 	Unmask() error
 }
 
-// outermost returns the first error in err's tree that says what happened, or nil. errors.Is and errors.As would not do: that
-// error may wrap any cause, as when a session ends with context.Canceled.
+// outermost returns the first error in err's tree that says what happened, or nil. errors.Is and
+// errors.As would not do: that error may wrap any cause, as when a session ends with
+// context.Canceled.
 func outermost(err error) error {
 	if ofSentinel(err) != nil {
 		return err
@@ -99,8 +103,8 @@ func ofError(err error) *status.Status {
 	return cmp.Or(ofSentinel(err), blame(err), unavailable)
 }
 
-// blame returns the status with which err blames the request, or nil. The errors of the library give none: in a cause they
-// are about some other request.
+// blame returns the status with which err blames the request, or nil. The errors of the library
+// give none: in a cause they are about some other request.
 func blame(err error) *status.Status {
 	switch err := outermost(err).(type) {
 	case statusError:
@@ -157,8 +161,8 @@ func ofCall(err *fanout.Error) *status.Status {
 	return ofError(err.Cause)
 }
 
-// ofEnd returns the status of a call whose cause has no say in it, or nil. It relies on Error.Is, which unlike errors.Is
-// ignores the cause.
+// ofEnd returns the status of a call whose cause has no say in it, or nil. It relies on Error.Is,
+// which unlike errors.Is ignores the cause.
 func ofEnd(err *fanout.Error) *status.Status {
 	switch _, fromPeer := err.Class(); {
 	case err.Is(context.Canceled):

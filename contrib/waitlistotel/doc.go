@@ -13,8 +13,9 @@
 //
 // # Metrics
 //
-// Every metric has the attribute list, which is [waitlist.Options].Name. Lists of the same name
-// are summed; ages, lag and unhealthy states take the maximum. The third column has the other attributes.
+// Every metric has the attribute list, which is [waitlist.Options].Name. Lists of the same name are
+// summed; ages, lag and unhealthy states take the maximum. The third column has the other
+// attributes.
 //
 //	waitlist.parked                      up-down                    requests parked now
 //	waitlist.running                     up-down                    callbacks that have not returned

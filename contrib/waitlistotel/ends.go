@@ -32,8 +32,8 @@ func newEnds(meter metric.Meter, buckets []float64) (e *ends, err error) {
 	return e, err
 }
 
-// startSeries adds 0 again to the series that are new since the last collection. The global provider drops what is added
-// before a real one is set.
+// startSeries adds 0 again to the series that are new since the last collection. The global
+// provider drops what is added before a real one is set.
 func (e *ends) startSeries() {
 	e.mu.Lock()
 	unstarted := e.unstarted

@@ -9,9 +9,9 @@ import (
 	"github.com/waitlist-go/waitlist/contrib/internal/watch"
 )
 
-// order decides which series stay within the SDK's cardinality limit. In each collection the SDK keeps those that are
-// observed first, and merges the rest. A sum that moves into the merged series is counted again as a delta, so older
-// series come first.
+// order decides which series stay within the SDK's cardinality limit. In each collection the SDK
+// keeps those that are observed first, and merges the rest. A sum that moves into the merged series
+// is counted again as a delta, so older series come first.
 type order struct {
 	mu     sync.Mutex     // readers may collect concurrently
 	series []watch.Series // of the last collection, oldest first

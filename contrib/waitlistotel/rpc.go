@@ -13,12 +13,13 @@ import (
 	"github.com/waitlist-go/waitlist/internal/safetext"
 )
 
-// TraceRPC wraps the rpc of a [fanout.Call], so that each RPC runs in a child span with that name. The span comes from
-// the provider of the span in the call's context, and has the attributes waitlist.peer and waitlist.attempt; see
-// [fanout.AttemptOf].
+// TraceRPC wraps the rpc of a [fanout.Call], so that each RPC runs in a child span with that name.
+// The span comes from the provider of the span in the call's context, and has the attributes
+// waitlist.peer and waitlist.attempt; see [fanout.AttemptOf].
 //
-// An error or a panic of rpc sets the span's status. An RPC that was canceled, as unused or by the caller, is no error: its
-// span has waitlist.canceled instead. The exception is a cause equal to [waitlist.ErrClosed], which stands for the group's Close.
+// An error or a panic of rpc sets the span's status. An RPC that was canceled, as unused or by the
+// caller, is no error: its span has waitlist.canceled instead. The exception is a cause equal to
+// [waitlist.ErrClosed], which stands for the group's Close.
 func TraceRPC[P comparable, T any](name string, rpc func(context.Context, P) (T, error)) func(context.Context, P) (T, error) {
 	return func(ctx context.Context, peer P) (value T, err error) {
 		ctx, span := trace.SpanFromContext(ctx).TracerProvider().Tracer(scope).Start(ctx, name)
@@ -48,7 +49,8 @@ func TraceRPC[P comparable, T any](name string, rpc func(context.Context, P) (T,
 	}
 }
 
-// canceled reports whether an RPC's context was canceled, other than by the group's Close or Timeout.
+// canceled reports whether an RPC's context was canceled, other than by the group's Close or
+// Timeout.
 func canceled(ctx context.Context) bool {
 	switch context.Cause(ctx) {
 	case waitlist.ErrClosed:

@@ -17,7 +17,8 @@ import (
 // SpanOption changes what [Traced] and [Record] report.
 type SpanOption func(*span)
 
-// WithPeerName makes events name peers by f, instead of by the list's own PeerName or their decimal ids.
+// WithPeerName makes events name peers by f, instead of by the list's own PeerName or their decimal
+// ids.
 func WithPeerName(f func(waitlist.PeerID) string) SpanOption {
 	return func(s *span) { s.peerName = f }
 }

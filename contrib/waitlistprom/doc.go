@@ -13,8 +13,8 @@
 //
 // # Metrics
 //
-// Every metric has the label list, which is [waitlist.Options].Name. Lists of the same name
-// are summed; ages, lag and unhealthy states take the maximum. The third column has the other labels.
+// Every metric has the label list, which is [waitlist.Options].Name. Lists of the same name are
+// summed; ages, lag and unhealthy states take the maximum. The third column has the other labels.
 //
 //	waitlist_parked                         gauge                   requests parked now
 //	waitlist_running                        gauge                   callbacks that have not returned

@@ -25,7 +25,8 @@ const (
 	rescueAfter = 6
 )
 
-// Affords reports whether the peer's budget has room for a hedge. All peers of a call pay for its hedges.
+// Affords reports whether the peer's budget has room for a hedge. All peers of a call pay for its
+// hedges.
 func (p *Peer) Affords() bool { return p.debt < hedgeBurst }
 
 // Spend takes one hedge from the budget, as a deposit until [Peer.Charge].

@@ -63,7 +63,8 @@ type RPC struct {
 	Smaller int
 }
 
-// Cost returns the time that an RPC to the peer is expected to take. The typical latency stands in if that is unknown.
+// Cost returns the time that an RPC to the peer is expected to take. The typical latency stands in
+// if that is unknown.
 func (p *Peer) Cost(typical time.Duration) time.Duration { return cmp.Or(p.cost, typical) }
 
 // Responded records a successful RPC. The cost falls immediately, but rises slowly. It therefore

@@ -1,5 +1,5 @@
-// Package fifo is a first-in first-out queue in pooled blocks. It never copies its elements to grow, and an empty queue
-// holds no memory.
+// Package fifo is a first-in first-out queue in pooled blocks. It never copies its elements to
+// grow, and an empty queue holds no memory.
 package fifo
 
 import "sync"

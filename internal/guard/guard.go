@@ -1,5 +1,5 @@
-// Package guard is where the library recovers from user code (callbacks, hooks, clocks, contexts, String methods) that
-// panics or calls [runtime.Goexit].
+// Package guard is where the library recovers from user code (callbacks, hooks, clocks, contexts,
+// String methods) that panics or calls [runtime.Goexit].
 package guard
 
 import "errors"
@@ -8,8 +8,9 @@ import "errors"
 // exits the goroutine, Finish calls caught, and then calls work again. work must therefore record
 // its progress before each call of user code, and must do nothing once it is complete.
 //
-// caught receives the panic's value, or nil for an exit, while the frames of the user code are still on the stack. It
-// must not run user code. It reports whether the panic is handled; a nil caught handles none.
+// caught receives the panic's value, or nil for an exit, while the frames of the user code are
+// still on the stack. It must not run user code. It reports whether the panic is handled; a nil
+// caught handles none.
 //
 // The first unhandled panic propagates, with its original stack, when the work is complete. Later
 // unhandled panics are dropped. A Goexit also continues only when the work is complete. Until then,

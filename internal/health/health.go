@@ -15,7 +15,8 @@ import (
 // worst of them.
 type State int8
 
-// Lagging applies to watermark lists and to peers with a pipeline.Run, Slow to fanout groups, and the rest to all waiting lists.
+// Lagging applies to watermark lists and to peers with a pipeline.Run, Slow to fanout groups, and
+// the rest to all waiting lists.
 const (
 	OK State = iota
 	Slow
@@ -167,7 +168,8 @@ func beaten(w *window.Window, list baseline, now time.Time) (n float64) {
 	return n
 }
 
-// compareLatency compares a peer's successes with the sorted latencies of its list, which include its own.
+// compareLatency compares a peer's successes with the sorted latencies of its list, which include
+// its own.
 func compareLatency(own window.Durations, best time.Duration, all []time.Duration) (slow, slowed bool, others time.Duration) {
 	if own.N < minResults || len(all) < 2 {
 		return false, false, 0

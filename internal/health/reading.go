@@ -56,8 +56,9 @@ type replicatedLog[K comparable] interface {
 	Match(waitlist.PeerID) (K, bool)
 }
 
-// NewMonitor returns a monitor for a list with keys of type K. It reports no peers unless the list has the PeerHealth or
-// Peers method of a WaitingList, or the Quorum, Watermark and Match methods of a WatermarkList.
+// NewMonitor returns a monitor for a list with keys of type K. It reports no peers unless the list
+// has the PeerHealth or Peers method of a WaitingList, or the Quorum, Watermark and Match methods
+// of a WatermarkList.
 func NewMonitor[K comparable](list any) *Monitor {
 	m := &Monitor{read: func(*Report, time.Time) {}, tracker: seam.Tracker(list), linked: seam.SenderOf(list)}
 	switch list := list.(type) {

@@ -1,4 +1,5 @@
-// Package inorder runs functions one at a time, first in first out, on a goroutine that exists only while there is work.
+// Package inorder runs functions one at a time, first in first out, on a goroutine that exists only
+// while there is work.
 package inorder
 
 import (

@@ -6,11 +6,13 @@ const (
 	// silentAfter is longer than one reconnect takes.
 	silentAfter = 4 * time.Second
 
-	// lately is how long a sign of lag counts. A peer that loses its backlog looks healthy until the next one has built up.
+	// lately is how long a sign of lag counts. A peer that loses its backlog looks healthy until
+	// the next one has built up.
 	lately = 30 * time.Second
 )
 
-// Status is what a Run knows about its peer. Its times are real, whatever the list's clock, and zero for never.
+// Status is what a Run knows about its peer. Its times are real, whatever the list's clock, and
+// zero for never.
 type Status struct {
 	Open    bool  // there is a connection, which need not work
 	Fault   error // why there is no working connection, or nil; never nil unless Open

@@ -32,5 +32,6 @@ func (m masked) Error() string        { return m.err.Error() }
 func (m masked) Is(target error) bool { return target != m.target && errors.Is(m.err, target) }
 func (m masked) As(target any) bool   { return errors.As(m.err, target) }
 
-// Unmask returns the original error. It is for waitlistgrpc, which walks an error from the outside in.
+// Unmask returns the original error. It is for waitlistgrpc, which walks an error from the outside
+// in.
 func (m masked) Unmask() error { return m.err }

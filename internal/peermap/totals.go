@@ -2,7 +2,8 @@ package peermap
 
 import "sync/atomic"
 
-// Totals counts requests, responses and nacks by peer. It is not safe for concurrent use. The zero value is empty.
+// Totals counts requests, responses and nacks by peer. It is not safe for concurrent use. The zero
+// value is empty.
 //
 // Totals is a hash table with linear probing, so that a count touches one cache line. Each shard
 // has its own Totals. Go's map would add 50% to the time of a request on a ring of 100 peers.

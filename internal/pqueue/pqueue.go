@@ -13,10 +13,11 @@ type Source interface {
 	Position(slot uint32) (at, rank uint64)
 }
 
-// Queue is a priority queue of slots, ordered by position and then by rank. The zero value is empty.
+// Queue is a priority queue of slots, ordered by position and then by rank. The zero value is
+// empty.
 //
-// Log indexes nearly always arrive in order. Those slots form a linked list, where every operation is O(1).
-// A slot that arrives out of order goes into a heap, at O(log n).
+// Log indexes nearly always arrive in order. Those slots form a linked list, where every operation
+// is O(1). A slot that arrives out of order goes into a heap, at O(log n).
 type Queue struct {
 	head, tail uint32   // first and last of the list, as slot+1; 0: empty
 	bound      uint64   // no slot of the list lies beyond it; saves most calls of Position

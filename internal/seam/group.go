@@ -6,8 +6,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/window"
 )
 
-// Group is a fanout group as its list, the debug page and the metrics see it. The group keeps the totals of its peers in
-// place of the list.
+// Group is a fanout group as its list, the debug page and the metrics see it. The group keeps the
+// totals of its peers in place of the list.
 type Group interface {
 	// Name returns the user's name for a peer.
 	Name(id uint64) (name any, ok bool)

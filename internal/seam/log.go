@@ -34,10 +34,11 @@ type Feed[I any] interface {
 	// Withdraw have no effect on the list.
 	Cut() <-chan struct{}
 
-	// Stored returns the most that the peer is known to have stored: its match, or its latest report.
+	// Stored returns the most that the peer is known to have stored: its match, or its latest
+	// report.
 	Stored() (stored I, known bool)
-	// Report acks an index, at once or when the peer joins the quorum. It may run callbacks. It does
-	// nothing if the index is beyond the end of the log, and reports whether it is.
+	// Report acks an index, at once or when the peer joins the quorum. It may run callbacks. It
+	// does nothing if the index is beyond the end of the log, and reports whether it is.
 	Report(stored I) (beyond bool)
 	// Withdraw takes back the peer's acks beyond stored.
 	Withdraw(stored I)

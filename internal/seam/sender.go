@@ -10,7 +10,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/sendq"
 )
 
-// SenderOf returns the Sender of a WaitingList, or of a struct that embeds one. For any other list it returns nil.
+// SenderOf returns the Sender of a WaitingList, or of a struct that embeds one. For any other list
+// it returns nil.
 var SenderOf func(list any) Sender
 
 // Sender is a list as package pipeline sees it.
@@ -18,21 +19,23 @@ type Sender interface {
 	Linked
 	// Timeout returns Options.Timeout, or its default.
 	Timeout() time.Duration
-	// OpenOutbox starts to queue the messages for a peer. The outbox tells the link whether it is behind.
+	// OpenOutbox starts to queue the messages for a peer. The outbox tells the link whether it is
+	// behind.
 	OpenOutbox(peer uint64, link *link.Link) Outbox
 
 	// Closed reports whether the list has begun to shut down.
 	Closed() bool
 	// Down returns why a peer is down, or nil.
 	Down(peer uint64) error
-	// Names calls wait, and reports whether a message has named the peer meanwhile, or an entry that
-	// is parked or settling names it afterwards.
+	// Names calls wait, and reports whether a message has named the peer meanwhile, or an entry
+	// that is parked or settling names it afterwards.
 	Names(peer uint64, wait func()) bool
 	// Forget drops what the list knows about a peer. It ends no entry, and runs no user code.
 	Forget(peer uint64)
 }
 
-// Outbox is the messages for one connection. One goroutine calls Next, while another may call Backlog and Shed.
+// Outbox is the messages for one connection. One goroutine calls Next, while another may call
+// Backlog and Shed.
 type Outbox interface {
 	// Next waits for messages, and returns up to room of them in an array that it reuses. It
 	// returns no messages if ctx ends, or if no more messages will come.

@@ -90,7 +90,8 @@ func (qs *Queues) Recall(peers []uint64, seq Seq) {
 	}
 }
 
-// Open returns a queue that holds messages for peer up to limit, and the gap of all messages so far.
+// Open returns a queue that holds messages for peer up to limit, and the gap of all messages so
+// far.
 func (qs *Queues) Open(peer uint64, limit Amount) (*Queue, Gap) {
 	q := &Queue{all: qs, peer: peer, limit: limit, ready: make(chan struct{}, 1)}
 	qs.mu.Lock()

@@ -8,9 +8,11 @@ import (
 	"unsafe"
 )
 
-// Pool holds arrays whose lengths are powers of two. It is safe for concurrent use. The zero value is ready to use.
+// Pool holds arrays whose lengths are powers of two. It is safe for concurrent use. The zero value
+// is ready to use.
 type Pool[T any] struct {
-	// By the logarithm of the length. Each holds pointers to first elements, since boxing a slice would allocate.
+	// By the logarithm of the length. Each holds pointers to first elements, since boxing a slice
+	// would allocate.
 	arrays [bits.UintSize]sync.Pool
 }
 

@@ -2,10 +2,11 @@ package store
 
 import "math"
 
-// Most requests end long before their deadline, so deadlines are not kept sorted. Store.bounds is a binary tree in an
-// array, with its root at 1 and a leaf for each group of slots.
+// Most requests end long before their deadline, so deadlines are not kept sorted. Store.bounds is a
+// binary tree in an array, with its root at 1 and a leaf for each group of slots.
 //
-// Invariant: no value is due before the leaf of its group, and each inner node is the least of its two children.
+// Invariant: no value is due before the leaf of its group, and each inner node is the least of its
+// two children.
 //
 // An insertion usually only reads its leaf. A removal does not touch the tree, so the leaf may then
 // be earlier than any value of its group. Sweep corrects such a leaf when it becomes the earliest

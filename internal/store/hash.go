@@ -10,9 +10,9 @@ import (
 // Hasher returns a hash function for keys. It has random seeds, so that a client who chooses keys
 // cannot make them collide.
 //
-// Integers are hashed here, as wyhash does it: multiplied twice, each time with the two halves of the
-// product folded into one. [maphash.Comparable] takes several calls, and each Add and Ack has to wait for
-// the hash before it can lock a shard.
+// Integers are hashed here, as wyhash does it: multiplied twice, each time with the two halves of
+// the product folded into one. [maphash.Comparable] takes several calls, and each Add and Ack has
+// to wait for the hash before it can lock a shard.
 func Hasher[K comparable]() func(K) uint64 {
 	seed := maphash.MakeSeed()
 	x, y := maphash.Comparable(seed, 0), maphash.Comparable(seed, 1)

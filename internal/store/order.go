@@ -2,7 +2,8 @@ package store
 
 import "github.com/waitlist-go/waitlist/internal/pqueue"
 
-// order sorts the values of an ordered store by the position of their keys, and equal ones by insertion.
+// order sorts the values of an ordered store by the position of their keys, and equal ones by
+// insertion.
 type order[K comparable, V any] struct {
 	store    *Store[K, V]
 	position func(K) uint64
@@ -15,8 +16,8 @@ func (o *order[K, V]) Position(r uint32) (at, rank uint64) {
 	return o.position(slot.key), uint64(slot.id)
 }
 
-// OrderBy makes an unused store an ordered one, which supports [Store.First] and [Store.From] and allows repeated keys.
-// The store must not be copied afterwards.
+// OrderBy makes an unused store an ordered one, which supports [Store.First] and [Store.From] and
+// allows repeated keys. The store must not be copied afterwards.
 func (s *Store[K, V]) OrderBy(position func(K) uint64) {
 	s.order = &order[K, V]{store: s, position: position}
 }
@@ -27,7 +28,8 @@ func (s *Store[K, V]) First() (Ref, K) {
 	return r, s.slot(r).key
 }
 
-// From calls visit for each value at or beyond a position, in no particular order. visit may remove its value.
+// From calls visit for each value at or beyond a position, in no particular order. visit may remove
+// its value.
 func (s *Store[K, V]) From(position uint64, visit func(Ref)) {
 	for _, r := range s.order.queue.From(s.order, position) {
 		visit(Ref(r))

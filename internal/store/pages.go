@@ -157,7 +157,8 @@ func (s *Store[K, V]) relocate(from Ref) (*V, Ref) {
 	return &at.value, to
 }
 
-// resizeIndexes gives all indexes but the table room for that many pages, rounded up to a power of two.
+// resizeIndexes gives all indexes but the table room for that many pages, rounded up to a power of
+// two.
 func (s *Store[K, V]) resizeIndexes(pages int) {
 	old := s.pages
 	s.pages = append(s.Pool.pages.Get(pages)[:0], old...)

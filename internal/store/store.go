@@ -1,5 +1,5 @@
-// Package store holds the entries of one shard: their memory, their lookup by key or in key order, and their
-// deadlines. It takes no lock and reads no clock.
+// Package store holds the entries of one shard: their memory, their lookup by key or in key order,
+// and their deadlines. It takes no lock and reads no clock.
 //
 // Values are stored in pages, and no index contains pointers. A million values are therefore cheap
 // for the garbage collector. Inserting a value allocates only if the store grows and its pool is
@@ -18,8 +18,8 @@ type Ref uint32
 // ID stays valid after [Store.Compact].
 type ID uint64
 
-// Store holds values, each with a key and a time at which it is due. With only Pool set it is an empty hashed store,
-// which supports [Store.Find]. [Store.OrderBy] makes it an ordered store.
+// Store holds values, each with a key and a time at which it is due. With only Pool set it is an
+// empty hashed store, which supports [Store.Find]. [Store.OrderBy] makes it an ordered store.
 type Store[K comparable, V any] struct {
 	len, capacity uint32
 	lowWater      uint32       // see Sparse

@@ -112,8 +112,8 @@ func (t table) add(c uint64) {
 	t[i] = c
 }
 
-// remove shifts later cells back into the hole, so there are no tombstones (Knuth, The Art of Computer Programming
-// vol. 3, 6.4, algorithm R).
+// remove shifts later cells back into the hole, so there are no tombstones (Knuth, The Art of
+// Computer Programming vol. 3, 6.4, algorithm R).
 func (t table) remove(c uint64) {
 	mask := uint32(len(t) - 1)
 	hole := uint32(c>>32) & mask

@@ -57,7 +57,8 @@ func (r *Rule) Backups(wanted, acked, late, called, hedged []uint64) {
 	}
 }
 
-// eachChildWord calls visit with the children of a node that have a vote, as bits in words of a set.
+// eachChildWord calls visit with the children of a node that have a vote, as bits in words of a
+// set.
 func (r *Rule) eachChildWord(i int, visit func(word int, bits uint64)) {
 	var previous node
 	if i > 0 {

@@ -14,7 +14,8 @@ func Build(t *Tree) *Rule {
 	return compile(t)
 }
 
-// compile returns the rule with all of its nodes, even if a plain count of the members would be enough.
+// compile returns the rule with all of its nodes, even if a plain count of the members would be
+// enough.
 func compile(t *Tree) *Rule {
 	trees, place := t.postorder()
 	r := &Rule{Members: peersOf(trees), program: &program{Answered: t.answered, tree: t, nodes: make([]node, 0, len(trees))}}
@@ -61,8 +62,8 @@ func (r *Rule) addNode(need uint64, at []int, votes []uint64) {
 	r.nodes = append(r.nodes, node{need: need, counts: len(r.counts), weighs: len(r.weighs)})
 }
 
-// postorder returns the distinct trees that t consists of, and the place of each in that order. A part comes
-// before the trees that contain it, and t comes last.
+// postorder returns the distinct trees that t consists of, and the place of each in that order. A
+// part comes before the trees that contain it, and t comes last.
 func (t *Tree) postorder() (trees []*Tree, place map[*Tree]int) {
 	place = map[*Tree]int{}
 	for path := []step{{tree: t}}; len(path) > 0; {

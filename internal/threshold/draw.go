@@ -5,9 +5,9 @@ import "strconv"
 // maxText bounds the drawing: a tree can have the same part many times over.
 const maxText = 1 << 20
 
-// String draws the tree on one line: "2 of {1 2 3}", "5 of {1:3 2:2}" with votes,
-// "all of (2 of {1 2 3}, 1 of {4})", "answered (2 of {1 2 3})", "external", "invalid: no peers". A drawing
-// beyond a megabyte is cut short.
+// String draws the tree on one line: "2 of {1 2 3}", "5 of {1:3 2:2}" with votes, "all of (2 of {1
+// 2 3}, 1 of {4})", "answered (2 of {1 2 3})", "external", "invalid: no peers". A drawing beyond a
+// megabyte is cut short.
 func (t *Tree) String() string {
 	return t.Draw(func(peer uint64) string { return strconv.FormatUint(peer, 10) })
 }

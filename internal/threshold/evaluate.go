@@ -88,8 +88,8 @@ func (r *Rule) evaluateMany(a, b []uint64, flip uint64) bool {
 	return r.walk(set[:], a, b, flip)
 }
 
-// walk copies the members into set, which is empty, and adds each node that is met. The root, which is
-// the last, decides.
+// walk copies the members into set, which is empty, and adds each node that is met. The root, which
+// is the last, decides.
 func (r *Rule) walk(set, a, b []uint64, flip uint64) (met bool) {
 	at := len(r.Members)
 	for i := range words(at) {

@@ -5,17 +5,17 @@ import (
 	"slices"
 )
 
-// heaps keeps the index of each node of a tree while the members' indexes rise. Each node has a heap of the
-// children that are above the node's index. When a child rises, its place in the heap of each parent changes.
-// When a node advances, the children that it has reached leave its heap.
+// heaps keeps the index of each node of a tree while the members' indexes rise. Each node has a
+// heap of the children that are above the node's index. When a child rises, its place in the heap
+// of each parent changes. When a node advances, the children that it has reached leave its heap.
 type heaps struct {
 	members int
 	marks   []mark  // by node of the rule, the root last
 	uses    []use   // by child: of the members, then of the nodes
 	first   []int32 // the uses of child i are uses[first[i]:first[i+1]]
 
-	// One bit for each node that has to advance: enough of its children are above its index. Invariant:
-	// empty between calls.
+	// One bit for each node that has to advance: enough of its children are above its index.
+	// Invariant: empty between calls.
 	due []uint64
 }
 
@@ -55,7 +55,8 @@ func newHeaps(r *Rule, held []uint64) *heaps {
 
 func (h *heaps) committed() uint64 { return h.marks[len(h.marks)-1].index }
 
-// raise updates the heaps of a child's parents after the child has risen. The caller then calls settle.
+// raise updates the heaps of a child's parents after the child has risen. The caller then calls
+// settle.
 func (h *heaps) raise(child int, was, to uint64) {
 	for u := h.first[child]; u < h.first[child+1]; u++ {
 		use := &h.uses[u]
@@ -76,8 +77,8 @@ func (h *heaps) raise(child int, was, to uint64) {
 	}
 }
 
-// settle advances all nodes that have to, and then those whose children have risen by that. A node's parents
-// come after it, so each node advances once.
+// settle advances all nodes that have to, and then those whose children have risen by that. A
+// node's parents come after it, so each node advances once.
 func (h *heaps) settle() {
 	for w := range h.due {
 		for h.due[w] != 0 {
@@ -90,8 +91,8 @@ func (h *heaps) settle() {
 	}
 }
 
-// advance raises a node's index to the largest that enough of its children have reached. Children that are no
-// longer above the index leave the heap.
+// advance raises a node's index to the largest that enough of its children have reached. Children
+// that are no longer above the index leave the heap.
 func (h *heaps) advance(n *mark) {
 	for len(n.ahead) > 0 && (n.above >= n.need || n.ahead[0].index == n.index) {
 		top, last := n.ahead[0], len(n.ahead)-1
@@ -118,7 +119,8 @@ func (h *heaps) up(heap []ahead, i int, child ahead) {
 	h.put(heap, i, child)
 }
 
-// down moves the child at a place of the heap, whose index may be too large there, to where it belongs.
+// down moves the child at a place of the heap, whose index may be too large there, to where it
+// belongs.
 func (h *heaps) down(heap []ahead, i int) {
 	child := heap[i]
 	for {

@@ -2,7 +2,8 @@ package threshold
 
 import "slices"
 
-// Failure is the failure of one member. Classes from 0 up are families of errors; negative ones are inconclusive.
+// Failure is the failure of one member. Classes from 0 up are families of errors; negative ones are
+// inconclusive.
 type Failure struct {
 	Member int
 	Class  int8
@@ -18,7 +19,8 @@ type Loss struct {
 	BlamesRequest bool // the quorum would be lost even if no member had an outage
 }
 
-// Judge reports whether a quorum that has not been met is lost, and why. The lists and package fanout all decide it here.
+// Judge reports whether a quorum that has not been met is lost, and why. The lists and package
+// fanout all decide it here.
 //
 // The quorum is lost when the failures of one class alone make it unreachable, or when no member
 // with a vote has yet to respond. Members without a vote do not affect the result.

@@ -6,22 +6,22 @@ import "math/bits"
 // holds everything. It also tracks the commit index, which is the largest index that enough members
 // hold to meet the rule. A match index never falls. To lower one, make new Marks.
 //
-// On average a raise costs a few steps for each node of the tree that advances, however many members there
-// are.
+// On average a raise costs a few steps for each node of the tree that advances, however many
+// members there are.
 type Marks struct {
 	rule      *Rule
 	held      []uint64 // by member
 	committed uint64
 
-	// The members that are above the commit index, if rule is small. Invariant: they do not meet the rule
-	// between calls.
+	// The members that are above the commit index, if rule is small. Invariant: they do not meet
+	// the rule between calls.
 	above uint64
 
 	heaps *heaps // instead of above, if rule is not small
 }
 
-// NewMarks returns the marks of a rule. held[i] is what the i-th member holds, and is copied; nil means
-// that nobody holds anything. Cost: about that of building the rule.
+// NewMarks returns the marks of a rule. held[i] is what the i-th member holds, and is copied; nil
+// means that nobody holds anything. Cost: about that of building the rule.
 func NewMarks(r *Rule, held []uint64) *Marks {
 	m := &Marks{rule: r, held: make([]uint64, len(r.Members))}
 	copy(m.held, held)
@@ -38,8 +38,9 @@ func NewMarks(r *Rule, held []uint64) *Marks {
 // Committed returns the commit index.
 func (m *Marks) Committed() uint64 { return m.committed }
 
-// Raise notes that a member holds everything up to an index, and returns the commit index. An index below
-// what the member is known to hold changes nothing. It allocates only while heaps grow, for rules of many members.
+// Raise notes that a member holds everything up to an index, and returns the commit index. An index
+// below what the member is known to hold changes nothing. It allocates only while heaps grow, for
+// rules of many members.
 func (m *Marks) Raise(member int, to uint64) (committed uint64) {
 	was := m.held[member]
 	if to <= was {
@@ -58,8 +59,8 @@ func (m *Marks) Raise(member int, to uint64) (committed uint64) {
 	return m.committed
 }
 
-// advance raises the commit index of a small rule. As long as the members above it meet the rule, the least
-// index that one of them holds is committed.
+// advance raises the commit index of a small rule. As long as the members above it meet the rule,
+// the least index that one of them holds is committed.
 func (m *Marks) advance() {
 	for {
 		set := [1]uint64{m.above}

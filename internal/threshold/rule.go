@@ -1,8 +1,9 @@
 // Package threshold decides whether the peers that have responded form a quorum, and up to which
 // index a quorum holds a log. It is plain data and pure functions, with no locks, clock or list.
 //
-// A rule is described by a [Tree], built once into a [Rule], and then shared. [Rule.Met] and [Rule.Lost]
-// evaluate sets of members. [Marks] keeps the commit index up to date as members acknowledge more.
+// A rule is described by a [Tree], built once into a [Rule], and then shared. [Rule.Met] and
+// [Rule.Lost] evaluate sets of members. [Marks] keeps the commit index up to date as members
+// acknowledge more.
 package threshold
 
 import (
@@ -20,8 +21,8 @@ type Rule struct {
 	// Members are sorted and unique. A member's place here is its bit in a set.
 	Members []uint64
 
-	// Need is how many acks are enough, if the rule is a plain count of at most 64 members. Then one
-	// popcount decides. Other rules have 0 here.
+	// Need is how many acks are enough, if the rule is a plain count of at most 64 members. Then
+	// one popcount decides. Other rules have 0 here.
 	Need int
 
 	*program // apart, so that a plain count is small
@@ -36,18 +37,18 @@ type program struct {
 
 	tree *Tree // what the rule was built from; nil for SmallCount and SmallJoin
 
-	// The nodes of the tree, each after its parts, the root last. While Met walks them, a node that is met
-	// sets a bit as a member does: the nodes' bits follow the members' bits in this order.
+	// The nodes of the tree, each after its parts, the root last. While Met walks them, a node that
+	// is met sets a bit as a member does: the nodes' bits follow the members' bits in this order.
 	nodes  []node
 	counts []count // of each node, one after the other
 	weighs []weigh // of each node, one after the other
 }
 
-// node is met if the votes of its children that are met come to need. Its counts and weighs begin where those
-// of the node before it end.
+// node is met if the votes of its children that are met come to need. Its counts and weighs begin
+// where those of the node before it end.
 //
-// Invariant: need is at least 1, so an empty set meets no node. All votes together are at least need, and do
-// not overflow.
+// Invariant: need is at least 1, so an empty set meets no node. All votes together are at least
+// need, and do not overflow.
 type node struct {
 	need   uint64
 	counts int // where its counts end
@@ -114,8 +115,9 @@ func (r *Rule) Lost(refused []uint64) bool {
 	return refused != nil && !r.Answered && !r.External && !r.evaluate(refused, nil, ^uint64(0))
 }
 
-// Committed returns the largest index that is held by enough members for the rule, or 0. held[i] is the index
-// up to which the i-th member holds everything. [Marks] is cheaper if indexes rise one by one.
+// Committed returns the largest index that is held by enough members for the rule, or 0. held[i] is
+// the index up to which the i-th member holds everything. [Marks] is cheaper if indexes rise one by
+// one.
 //
 // It adds members to a set, those with the highest index first, until the set meets the rule.
 func (r *Rule) Committed(held []uint64) uint64 {
@@ -143,8 +145,8 @@ func (r *Rule) Committed(held []uint64) uint64 {
 	return 0
 }
 
-// committedMany is Committed for many members. It sorts the indexes and bisects: every index below a committed
-// one is committed too.
+// committedMany is Committed for many members. It sorts the indexes and bisects: every index below
+// a committed one is committed too.
 func (r *Rule) committedMany(held []uint64) uint64 {
 	sorted := slices.Clone(held)
 	slices.Sort(sorted)

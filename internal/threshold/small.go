@@ -12,8 +12,9 @@ const (
 	FewParts = 5
 )
 
-// SmallCount is Build(Count(need, peers)) in one allocation, for the replica sets that a hash ring builds for each
-// request. It returns nil if there are too many peers for that, or the rule is invalid.
+// SmallCount is Build(Count(need, peers)) in one allocation, for the replica sets that a hash ring
+// builds for each request. It returns nil if there are too many peers for that, or the rule is
+// invalid.
 func SmallCount[P ~uint64](need int, peers []P) *Rule {
 	if len(peers) > FewMembers || need < 1 || need > len(peers) {
 		return nil
@@ -49,8 +50,8 @@ type ruleWith[A any] struct {
 	members A
 }
 
-// SmallJoin is Build(Join(need, parts)) for a few results of [SmallCount], such as a joint quorum or zones. It returns nil
-// for other parts, including nil ones, or if the rule is invalid.
+// SmallJoin is Build(Join(need, parts)) for a few results of [SmallCount], such as a joint quorum
+// or zones. It returns nil for other parts, including nil ones, or if the rule is invalid.
 func SmallJoin(need int, parts []*Rule) *Rule {
 	if len(parts) < 2 || len(parts) > FewParts || need < 1 || need > len(parts) {
 		return nil

@@ -104,8 +104,8 @@ func Weigh(need uint64, members, votes []uint64) *Tree {
 	return &Tree{need: need, peers: members, votes: votes}
 }
 
-// Join returns the tree that need of the parts meet. If there is only one part, that is the tree. Join keeps
-// the slice. It costs the same however large the parts are.
+// Join returns the tree that need of the parts meet. If there is only one part, that is the tree.
+// Join keeps the slice. It costs the same however large the parts are.
 func Join(need int, parts []*Tree) *Tree {
 	switch n := len(parts); {
 	case n == 0:

@@ -5,8 +5,8 @@ import "slices"
 // Zone is one part of a rule made by [Zoned].
 type Zone struct{ Size, Need int }
 
-// Zoned returns the rule that need of the zones meet, in a fixed number of allocations, or nil if a peer is repeated.
-// peers[i] is in zones[zoneOf[i]]. All needs and sizes must be valid.
+// Zoned returns the rule that need of the zones meet, in a fixed number of allocations, or nil if a
+// peer is repeated. peers[i] is in zones[zoneOf[i]]. All needs and sizes must be valid.
 func Zoned(need int, zones []Zone, peers []uint64, zoneOf []int32) *Rule {
 	ids := make([]uint64, 2*len(peers))
 	members, byZone := ids[:len(peers):len(peers)], ids[len(peers):]
@@ -49,7 +49,8 @@ func Zoned(need int, zones []Zone, peers []uint64, zoneOf []int32) *Rule {
 	return r
 }
 
-// Counts returns the size and need of the root of a tree made by [Count] or [Zoned], and then those of each zone.
+// Counts returns the size and need of the root of a tree made by [Count] or [Zoned], and then those
+// of each zone.
 func (t *Tree) Counts() []Zone {
 	counts := make([]Zone, 0, 1+len(t.parts))
 	counts = append(counts, Zone{Size: len(t.peers) + len(t.parts), Need: int(t.need)})

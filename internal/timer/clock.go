@@ -36,8 +36,8 @@ type clock struct {
 	epoch  time.Time
 	latest atomic.Int64 // the latest reading of source
 
-	// The first reading of source moves the epoch forward. A test may create a list at the zero time and then set
-	// its clock to today, and an int64 cannot hold that many nanoseconds.
+	// The first reading of source moves the epoch forward. A test may create a list at the zero
+	// time and then set its clock to today, and an int64 cannot hold that many nanoseconds.
 	first sync.Once
 }
 

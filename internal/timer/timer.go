@@ -1,5 +1,5 @@
-// Package timer is a list's clock, and the one timer that triggers its sweeps. It is a timer rather than a loop, so an
-// idle list holds no goroutine.
+// Package timer is a list's clock, and the one timer that triggers its sweeps. It is a timer rather
+// than a loop, so an idle list holds no goroutine.
 package timer
 
 import (
@@ -19,17 +19,19 @@ const (
 	longestWait = time.Minute
 	armRounds   = 8 // attempts to arm while a Source moves
 
-	// After idleFirings early firings in a row the timer backs off: 1 ns, doubling up to 1<<maxBackoff ns.
+	// After idleFirings early firings in a row the timer backs off: 1 ns, doubling up to
+	// 1<<maxBackoff ns.
 	idleFirings = 16
 	maxBackoff  = 30
 )
 
-// Timer calls a function no later than the earliest deadline given to Arm. That function must call BeginSweep, find the
-// earliest remaining deadline, and call Arm with it.
+// Timer calls a function no later than the earliest deadline given to Arm. That function must call
+// BeginSweep, find the earliest remaining deadline, and call Arm with it.
 //
-// No deadline is lost between a sweep and a concurrent Add. The sweep resets armed and then reads the deadlines; the Add
-// publishes its deadline and then reads armed. So either the sweep sees the deadline, or the Add arms the timer. This
-// holds however often a Source fires and whatever its alarms report. test/spec/arming.pml models it.
+// No deadline is lost between a sweep and a concurrent Add. The sweep resets armed and then reads
+// the deadlines; the Add publishes its deadline and then reads armed. So either the sweep sees the
+// deadline, or the Add arms the timer. This holds however often a Source fires and whatever its
+// alarms report. test/spec/arming.pml models it.
 type Timer struct {
 	clock
 	interval time.Duration
@@ -49,8 +51,8 @@ type Timer struct {
 	idle   int   // early firings at that same time that found nothing
 }
 
-// Init prepares a timer. A nil source is the system clock. interval is the least time between two firings; 0 selects
-// the default.
+// Init prepares a timer. A nil source is the system clock. interval is the least time between two
+// firings; 0 selects the default.
 func (t *Timer) Init(source Source, interval time.Duration, fire func()) {
 	t.source, t.fire, t.missed = source, fire, Never
 	t.armed.Store(Never)
@@ -61,8 +63,8 @@ func (t *Timer) Init(source Source, interval time.Duration, fire func()) {
 	}
 }
 
-// Arm makes the timer fire no later than the deadline, or one interval after the last sweep if that is later. If the
-// Source panics, the next call arms the timer for this deadline as well.
+// Arm makes the timer fire no later than the deadline, or one interval after the last sweep if that
+// is later. If the Source panics, the next call arms the timer for this deadline as well.
 func (t *Timer) Arm(deadline int64) {
 	if max(deadline, t.floor.Load()) < t.armed.Load() {
 		t.armEarlier(deadline)

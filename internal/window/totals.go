@@ -25,7 +25,8 @@ type Counts struct {
 	Successes, Beaten Durations
 }
 
-// Responses returns the counts of a peer that has no RPCs. failures and blames are among the answers.
+// Responses returns the counts of a peer that has no RPCs. failures and blames are among the
+// answers.
 func Responses(requests, answers, failures, blames uint64) Counts {
 	a, f, b := float64(answers), float64(failures), float64(blames)
 	return Counts{

@@ -26,14 +26,16 @@ type Tracker struct {
 	history History                               // without that bucket
 }
 
-// NewTracker returns a tracker for the list with that timer and clock. sum returns the arguments of [History.Update].
+// NewTracker returns a tracker for the list with that timer and clock. sum returns the arguments of
+// [History.Update].
 func NewTracker(t *timer.Timer, now func() time.Time, sum func() (calls Counts, peers []Totals)) *Tracker {
 	tracker := &Tracker{timer: t, now: now, sum: sum}
 	tracker.next.Store(math.MinInt64)
 	return tracker
 }
 
-// Advance opens a new bucket if the open one has ended. Call it before a request is counted. t may be nil.
+// Advance opens a new bucket if the open one has ended. Call it before a request is counted. t may
+// be nil.
 func (t *Tracker) Advance(now int64) {
 	if t != nil && now >= t.next.Load() {
 		t.closeBucket(now)

@@ -49,7 +49,8 @@ func push[T any](ring []T, newest T) []T {
 	return append(ring, newest)
 }
 
-// Update puts the growth of the totals into the bucket for that time. Totals that have fallen start a new window.
+// Update puts the growth of the totals into the bucket for that time. Totals that have fallen start
+// a new window.
 func (w *Window) Update(at time.Time, totals Totals) {
 	if totals.Requests < w.Requests || totals.Answers < w.Answers {
 		*w = Window{}

@@ -51,7 +51,8 @@ type group struct {
 	clock   waitlist.Clock
 	lists   int
 	fanouts int // how many of the lists belong to fanout groups
-	// counters is the growth of every list that the group ever had. Unlike a list's totals, the counters survive PeerUp.
+	// counters is the growth of every list that the group ever had. Unlike a list's totals, the
+	// counters survive PeerUp.
 	counters Samples
 }
 

@@ -69,7 +69,8 @@ func newRecorder(sink Sink, peerLabels *Names, names namer) *recorder {
 	return r
 }
 
-// record counts an end. It names peers by the list's cache, which may be nil, unless the recorder has names of its own.
+// record counts an end. It names peers by the list's cache, which may be nil, unless the recorder
+// has names of its own.
 func (r *recorder) record(e waitlist.Ended, cache *peerCache) {
 	if cache == nil || r.cache.Load().names != nil {
 		cache = &r.cache

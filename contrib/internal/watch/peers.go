@@ -8,9 +8,10 @@ import (
 	"github.com/waitlist-go/waitlist/internal/health"
 )
 
-// peerLeases bounds the label peer of the gauges and of the counters of results. Unlike [Names] it reassigns labels, so
-// that a peer in trouble is named however many came before it. The counters that [Names] bounds cannot follow: their
-// sums must not fall, and OpenTelemetry cannot delete those of a [Sink].
+// peerLeases bounds the label peer of the gauges and of the counters of results. Unlike [Names] it
+// reassigns labels, so that a peer in trouble is named however many came before it. The counters
+// that [Names] bounds cannot follow: their sums must not fall, and OpenTelemetry cannot delete
+// those of a [Sink].
 type peerLeases struct {
 	max  int
 	held map[string]bool
@@ -46,7 +47,8 @@ func claimOf(p health.Peer) claim {
 	return present
 }
 
-// reassign gives the labels to the strongest claims, and returns the names that lose theirs. In a tie the holder stays.
+// reassign gives the labels to the strongest claims, and returns the names that lose theirs. In a
+// tie the holder stays.
 func (ls *peerLeases) reassign(claims map[string]claim) (evicted []string) {
 	var waiting []string
 	for name := range claims {
@@ -67,7 +69,8 @@ func (ls *peerLeases) reassign(claims map[string]claim) (evicted []string) {
 	return evicted
 }
 
-// reassignPeersLocked updates the leases by the latest readings, and ends the series of the peers that lose theirs.
+// reassignPeersLocked updates the leases by the latest readings, and ends the series of the peers
+// that lose theirs.
 func (c *Collector) reassignPeersLocked() {
 	claims := map[string]claim{}
 	for _, w := range c.lists {

@@ -67,8 +67,8 @@ func (w *watched) read(clock waitlist.Clock) *reading {
 	return r
 }
 
-// hasCounters is false for a peer that is listed only for its pipeline.Run. Counters would outlast the Run, and the alerts
-// would take them for a sign of TrackPeers.
+// hasCounters is false for a peer that is listed only for its pipeline.Run. Counters would outlast
+// the Run, and the alerts would take them for a sign of TrackPeers.
 func hasCounters(p health.Peer) bool { return p.Conn == nil || p.Record != nil || p.Down != nil }
 
 // addListLocked adds how much a list's counters have grown.
@@ -99,7 +99,8 @@ func (g *group) addListLocked(last, next *reading) {
 	}
 }
 
-// peerTotals are the counters that come from a peer's totals. From leasedFrom on, peerLeases labels them.
+// peerTotals are the counters that come from a peer's totals. From leasedFrom on, peerLeases labels
+// them.
 var peerTotals = [...]*Metric{peerRequests, peerResponses, peerSuccesses, peerFailures, peerCanceled, peerTime}
 
 const leasedFrom = 2

@@ -109,7 +109,8 @@ func (s Samples) addPeerGauges(list string, r *reading, leases *peerLeases) {
 	}
 }
 
-// addState merges a state into a label, which lists and peers may share. It is ok only if all of them are.
+// addState merges a state into a label, which lists and peers may share. It is ok only if all of
+// them are.
 func (s Samples) addState(list, peer string, state health.State) {
 	ok := 1.0
 	for each := health.OK + 1; each <= health.Down; each++ {
