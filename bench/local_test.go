@@ -49,7 +49,7 @@ func storeByLocal(b *testing.B, l *waitlist.WaitingList[uint64]) localWrite {
 func BenchmarkLocal(b *testing.B) {
 	for _, writers := range []int{1, 64, 640} {
 		b.Run(fmt.Sprintf("writers=%d/impl=inline", writers), func(b *testing.B) { measureLocal(b, writers, storeInline) })
-		b.Run(fmt.Sprintf("writers=%d/impl=Local", writers), func(b *testing.B) { measureLocal(b, writers, storeByLocal) })
+		b.Run(fmt.Sprintf("writers=%d/impl=waitlist", writers), func(b *testing.B) { measureLocal(b, writers, storeByLocal) })
 	}
 }
 

@@ -25,9 +25,9 @@ var logs = []struct {
 	name  string
 	start startFunc
 }{
-	{"RunLog", startRunLog},
-	{"hashicorp", startHashicorp(false)},
-	{"hashicorp-batching", startHashicorp(true)},
+	{"waitlist", startRunLog},
+	{"raft", startHashicorp(false)},
+	{"batching", startHashicorp(true)},
 }
 
 // writeFor has writers block on one write after another for a time, and returns how many they made.
@@ -53,7 +53,7 @@ func writeFor(tb testing.TB, write writeFunc, writers int, d time.Duration) int6
 	return writes.Load()
 }
 
-// BenchmarkLog takes a fixed time, whatever b.N is, since each cluster must first elect a leader.
+// BenchmarkLog takes a fixed time, whatever b.N is, so run it with -benchtime 1x.
 func BenchmarkLog(b *testing.B) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
 	for _, shape := range []struct {
@@ -63,11 +63,10 @@ func BenchmarkLog(b *testing.B) {
 		for _, l := range logs {
 			b.Run(fmt.Sprintf("writers=%d/frozen=%v/impl=%s", shape.writers, shape.frozen, l.name), func(b *testing.B) {
 				write := l.start(b, shape.frozen)
-				writeFor(b, write, shape.writers, time.Second/4)
+				writeFor(b, write, shape.writers, time.Second/10)
 				began := time.Now()
-				writes := writeFor(b, write, shape.writers, time.Second)
-				b.ReportMetric(float64(writes)/time.Since(began).Seconds(), "writes/s")
-				b.ReportMetric(0, "ns/op")
+				writes := writeFor(b, write, shape.writers, time.Second/2)
+				b.ReportMetric(float64(time.Since(began))/float64(writes), "ns/op")
 			})
 		}
 	}
@@ -95,8 +94,8 @@ func catchUp(tb testing.TB, entries int) (took time.Duration, allocated uint64) 
 }
 
 func BenchmarkCatchUp(b *testing.B) {
-	for _, entries := range []int{100_000, 1_000_000, 10_000_000} {
-		b.Run(fmt.Sprint("entries=", entries), func(b *testing.B) {
+	for _, entries := range []int{100_000, 1_000_000} {
+		b.Run(fmt.Sprintf("entries=%d/impl=waitlist", entries), func(b *testing.B) {
 			var took time.Duration
 			var allocated uint64
 			for b.Loop() {

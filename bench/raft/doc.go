@@ -2,5 +2,5 @@
 // module of its own, so that the other benchmarks do not depend on that library. bench/RESULTS.md
 // has the results.
 //
-//	go test -run '^$' -bench . -count 10
+//	go test -run '^$' -bench . -benchtime 1x -count 10
 package raft

@@ -35,24 +35,12 @@ func run(in io.Reader, out io.Writer, update string, quartile, nodeOnly bool) er
 	if update != "" && res.config["run"] == "" {
 		return errors.New(`the results are incomplete: they lack the "run:" line that bench/run writes last`)
 	}
-	titles, bodies := []string{nodeTitle}, make([]string, 2+len(tables))
-	if !nodeOnly {
-		titles = append(titles, headlinesTitle)
-		for i, t := range tables {
-			titles = append(titles, t.title)
-			if bodies[i+2], err = res.render(t); err != nil {
-				return err
-			}
-		}
-		if bodies[1], err = res.renderRatios(headlines); err != nil {
-			return err
-		}
-	}
-	if bodies[0], err = res.renderNode(nodeRows); err != nil {
+	sections, err := res.sections(nodeOnly)
+	if err != nil {
 		return err
 	}
-	for i, title := range titles {
-		fmt.Fprintf(out, "## %s\n\n%s\n", title, bodies[i])
+	for _, s := range sections {
+		fmt.Fprintf(out, "## %s\n\n%s\n", s.title, s.body)
 	}
 	if update == "" {
 		return nil
@@ -61,12 +49,40 @@ func run(in io.Reader, out io.Writer, update string, quartile, nodeOnly bool) er
 	if err != nil {
 		return err
 	}
-	for i, title := range titles {
-		if page, err = replaceTable(page, title, bodies[i]); err != nil {
+	for _, s := range sections {
+		if !s.published {
+			continue
+		}
+		if page, err = replaceTable(page, s.title, s.body); err != nil {
 			return err
 		}
 	}
 	return os.WriteFile(update, page, 0o644)
+}
+
+// A section is a rendered table.
+type section struct {
+	title, body string
+	published   bool
+}
+
+func (res results) sections(nodeOnly bool) ([]section, error) {
+	var all []section
+	var errs []error
+	for _, t := range []rateTable{nodeTable, localTable, logTable} {
+		body, err := res.renderRates(t)
+		all, errs = append(all, section{t.title, body, true}), append(errs, err)
+	}
+	if nodeOnly {
+		return all[:1], errs[0]
+	}
+	body, err := res.renderRatios(headlines)
+	all, errs = append(all, section{headlinesTitle, body, true}), append(errs, err)
+	for _, t := range tables {
+		body, err := res.render(t)
+		all, errs = append(all, section{t.title, body, t.published}), append(errs, err)
+	}
+	return all, errors.Join(errs...)
 }
 
 // replaceTable replaces the table with which a section begins, and its caption if it has one.
@@ -152,20 +168,20 @@ func (res results) renderRatios(headlines []headline) (string, error) {
 	return text.String(), nil
 }
 
-func (res results) renderNode(rows []row) (string, error) {
+func (res results) renderRates(t rateTable) (string, error) {
 	var text strings.Builder
 	fmt.Fprintf(&text, "Higher is faster. Measured on two cores (%s); medians of %s.\n\n", res.config["cpu"], res.config["run"])
-	text.WriteString("| Blocked writers | Writes per second | Against a hand-written node | Against one that also yields |")
-	text.WriteString(" With `MaxInFlight` 1,024 | With 256 |\n|---|---:|---:|---:|---:|---:|\n")
-	for _, r := range rows {
+	text.WriteString("| Blocked writers | Writes per second |")
+	for _, c := range t.columns {
+		fmt.Fprintf(&text, " %s |", c.heading)
+	}
+	text.WriteString("\n|---|---:|" + strings.Repeat("---:|", len(t.columns)) + "\n")
+	for _, r := range t.rows {
 		var cells string
-		for _, impl := range slices.Concat(nodeBaselines, nodeWindows) {
-			ratio, err := res.ratio(r, impl, library)
+		for _, c := range t.columns {
+			ratio, err := res.ratio(r, c.divisor, c.dividend) // of times, which are the inverse of speeds
 			if err != nil {
 				return "", err
-			}
-			if slices.Contains(nodeWindows, impl) { // its speed is compared with the library's, and not the reverse
-				ratio = 1 / ratio
 			}
 			cells += fmt.Sprintf(" %s× |", twoDigits(ratio))
 		}

@@ -39,16 +39,17 @@ BenchmarkA/impl=btree 5 400 ns/op
 	require.Error(t, err)
 }
 
-func TestRenderNode_ShowsRatesSoThatHigherIsFaster(t *testing.T) {
+func TestRenderRates_ShowsRatesSoThatHigherIsFaster(t *testing.T) {
 	text, err := parse(`
 BenchmarkA/impl=waitlist 5 2000 ns/op
 BenchmarkA/impl=plain 5 4000 ns/op
 BenchmarkA/impl=yielding 5 1000 ns/op
+BenchmarkA/impl=Peers 5 1600 ns/op
 BenchmarkA/impl=window1024 5 2000 ns/op
 BenchmarkA/impl=window256 5 2500 ns/op
-`).renderNode([]row{{"a", "A", perOp}})
+`).renderRates(rateTable{rows: []row{{"a", "A", perOp}}, columns: nodeTable.columns})
 	require.NoError(t, err)
-	require.Contains(t, text, "| a | 500,000 | 2× | 0.5× | 1× | 0.8× |\n")
+	require.Contains(t, text, "| a | 500,000 | 2× | 0.5× | 1.2× | 1× | 0.8× |\n")
 }
 
 func TestQuartile_IgnoresSlowRoundsAndALuckyOne(t *testing.T) {
@@ -85,7 +86,7 @@ func TestTables_HaveASectionAndShowEachFigureOnce(t *testing.T) {
 	seen := map[string]bool{}
 	for _, table := range tables {
 		_, err := replaceTable(page, table.title, "")
-		require.NoError(t, err)
+		require.Equal(t, table.published, err == nil, table.title)
 		for _, r := range table.rows {
 			require.False(t, seen[r.benchmark+r.unit], r.label)
 			seen[r.benchmark+r.unit] = true

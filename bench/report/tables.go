@@ -5,11 +5,23 @@ const (
 	perOp   = "ns/op"
 )
 
-// A table begins the section of RESULTS.md with its title.
+// A table shows the figures of the library and its baselines. If it is published, it begins the
+// section of RESULTS.md with its title. The others are only printed.
 type table struct {
-	title string
-	rows  []row
+	title     string
+	published bool
+	rows      []row
 }
+
+// A rateTable shows the library's writes per second, and a ratio of speeds in each column.
+type rateTable struct {
+	title   string
+	rows    []row
+	columns []column
+}
+
+// A column divides the speed of one implementation by that of another.
+type column struct{ heading, dividend, divisor string }
 
 // A row shows one figure for each implementation that the benchmark has.
 type row struct{ label, benchmark, unit string }
@@ -20,19 +32,44 @@ type headline struct {
 	impl, baseline string
 }
 
-const nodeTitle, headlinesTitle = "A whole node", "In short"
+const headlinesTitle = "In short"
 
-// nodeRows are shown as rates, beside each of nodeBaselines, and with each of nodeWindows.
-var nodeRows = []row{
-	{"1", "Node/writers=1/frozen=0", perOp},
-	{"64", "Node/writers=64/frozen=0", perOp},
-	{"1,024", "Node/writers=1024/frozen=0", perOp},
-	{"10,240", "Node/writers=10240/frozen=0", perOp},
-	{"64, one replica frozen", "Node/writers=64/frozen=1", perOp},
-	{"1,024, one replica frozen", "Node/writers=1024/frozen=1", perOp},
+var nodeTable = rateTable{
+	"A whole node",
+	[]row{
+		{"1", "Node/writers=1/frozen=0", perOp},
+		{"64", "Node/writers=64/frozen=0", perOp},
+		{"1,024", "Node/writers=1024/frozen=0", perOp},
+		{"10,240", "Node/writers=10240/frozen=0", perOp},
+		{"64, one replica frozen", "Node/writers=64/frozen=1", perOp},
+		{"1,024, one replica frozen", "Node/writers=1024/frozen=1", perOp},
+	},
+	[]column{
+		{"Against a hand-written node", library, "plain"},
+		{"Against one that also yields", library, "yielding"},
+		{"On `Peers`", "Peers", library},
+		{"With `MaxInFlight` 1,024", "window1024", library},
+		{"With 256", "window256", library},
+	},
 }
 
-var nodeBaselines, nodeWindows = []string{"plain", "yielding"}, []string{"window1024", "window256"}
+var localTable = rateTable{
+	"The local replica",
+	[]row{{"1", "Local/writers=1", perOp}, {"64", "Local/writers=64", perOp}, {"640", "Local/writers=640", perOp}},
+	[]column{{"Against storing inline", library, "inline"}},
+}
+
+var logTable = rateTable{
+	"A whole log",
+	[]row{
+		{"1", "Log/writers=1/frozen=false", perOp},
+		{"64", "Log/writers=64/frozen=false", perOp},
+		{"1,024", "Log/writers=1024/frozen=false", perOp},
+		{"10,240", "Log/writers=10240/frozen=false", perOp},
+		{"64, one follower frozen", "Log/writers=64/frozen=true", perOp},
+	},
+	[]column{{"Against hashicorp/raft", library, "raft"}, {"Against it with large batches", library, "batching"}},
+}
 
 var headlines = []headline{
 	{row{"Add a request and ack it", "Bare/parked=1000/cores=1", perOp}, "etcd", "etcd's `wait` package"},
@@ -44,7 +81,7 @@ var headlines = []headline{
 }
 
 var tables = []table{
-	{"Bare requests", []row{
+	{"Bare requests", true, []row{
 		{"`Bare`, 0 parked", "Bare/parked=0/cores=1", perOp},
 		{"`Bare`, 1,000 parked", "Bare/parked=1000/cores=1", perOp},
 		{"`Bare`, 1,000,000 parked", "Bare/parked=1000000/cores=1", perOp},
@@ -54,7 +91,7 @@ var tables = []table{
 		{"`OldestFirst`", "OldestFirst/inflight=20000", perOp},
 		{"`Burst`", "Burst/size=5000", perOp},
 	}},
-	{"Features", []row{
+	{"Features", false, []row{
 		{"none", "Features/request=none", perOp},
 		{"OnEnd", "Features/request=OnEnd", perOp},
 		{"session", "Features/request=session", perOp},
@@ -66,7 +103,7 @@ var tables = []table{
 		{"own-quorum", "Features/request=own-quorum", perOp},
 		{"production", "Features/request=production", perOp},
 	}},
-	{"Members", []row{
+	{"Members", false, []row{
 		{"a majority of 3", "Members/members=3", perOp},
 		{"a majority of 5", "Members/members=5", perOp},
 		{"a majority of 7", "Members/members=7", perOp},
@@ -74,13 +111,13 @@ var tables = []table{
 		{"two majorities of 3", "Members/members=3+3", perOp},
 		{"two majorities of 5", "Members/members=5+5", perOp},
 	}},
-	{"Blocking", []row{
+	{"Blocking", false, []row{
 		{"`Wait`, bare", "Wait/request=bare", perOp},
 		{"`Wait`, full", "Wait/request=full", perOp},
 		{"`WaitInline`, bare", "WaitInline/request=bare", perOp},
 		{"`WaitInline`, full", "WaitInline/request=full", perOp},
 	}},
-	{"Sending", []row{
+	{"Sending", false, []row{
 		{"2 peers, healthy, 512 in flight", "Send/peers=2/stalled=0/inflight=512", perOp},
 		{"2 peers, healthy, 100,000 in flight", "Send/peers=2/stalled=0/inflight=100000", perOp},
 		{"2 peers, one stalled, 512 in flight", "Send/peers=2/stalled=1/inflight=512", perOp},
@@ -90,7 +127,7 @@ var tables = []table{
 		{"30 peers, one stalled, 512 in flight", "Send/peers=30/stalled=1/inflight=512", perOp},
 		{"30 peers, one stalled, 100,000 in flight", "Send/peers=30/stalled=1/inflight=100000", perOp},
 	}},
-	{"Watermarks", []row{
+	{"Watermarks", true, []row{
 		{"`Watermark`, 0 parked", "Watermark/parked=0", perOp},
 		{"`Watermark`, 1,000 parked", "Watermark/parked=1000", perOp},
 		{"`Watermark`, 1,000,000 parked", "Watermark/parked=1000000", perOp},
@@ -98,7 +135,7 @@ var tables = []table{
 		{"`GroupCommit` of 50", "GroupCommit/group=50", perOp},
 		{"`GroupCommit` of 10,000", "GroupCommit/group=10000", perOp},
 	}},
-	{"A million parked", []row{
+	{"A million parked", false, []row{
 		{"`Expiry` of all, each", "Expiry/due=1000000", "ns/entry"},
 		{"`Expiry` of half, each", "Expiry/due=500000", "ns/entry"},
 		{"`Drain` of one shard, longest request", "Drain/list=one-shard", "ms/longest"},
@@ -106,12 +143,12 @@ var tables = []table{
 		{"`Oldest(1)`", "Oldest/n=1", "ms/call"},
 		{"`Oldest(50)`", "Oldest/n=50", "ms/call"},
 	}},
-	{"Memory", []row{
+	{"Memory", true, []row{
 		{"Heap per bare request, a million parked", "Memory", "B/entry"},
 		{"Garbage collection, a million parked", "Memory", "ms/GC"},
 		{"Heap left after that peak", "Memory", "KiB/after-peak"},
 	}},
-	{"Without a baseline", []row{
+	{"Without a baseline", false, []row{
 		{"production", "root/Features/request=production", perOp},
 		{"production with `TrackPeers`", "root/Features/request=production+TrackPeers", perOp},
 		{"bare with an `Executor`", "root/Features/request=Executor", perOp},
@@ -120,5 +157,11 @@ var tables = []table{
 		{"production, likewise", "root/Features/request=production+goroutines", perOp},
 		{"`PeerDown` of 1,000 peers, in all", "root/PeerDown/peers=1000", perOp},
 		{"`PeerDown` of 10,000 peers, in all", "root/PeerDown/peers=10000", perOp},
+	}},
+	{"Catching up", false, []row{
+		{"100,000 entries, each", "CatchUp/entries=100000", "ns/entry"},
+		{"1,000,000 entries, each", "CatchUp/entries=1000000", "ns/entry"},
+		{"Allocated for 100,000 entries", "CatchUp/entries=100000", "B/catch-up"},
+		{"Allocated for 1,000,000 entries", "CatchUp/entries=1000000", "B/catch-up"},
 	}},
 }
