@@ -4,7 +4,7 @@ go 1.26.0
 
 replace github.com/waitlist-go/waitlist => ../../
 
-require github.com/waitlist-go/waitlist v0.0.0-20261227062633-8f740ba7ae4e
+require github.com/waitlist-go/waitlist v0.0.0-20261227110613-6e7898b82ccc
 
 require golang.org/x/sync v0.24.0 // indirect
 
