@@ -55,7 +55,11 @@ func (r *replica) serve(ctx context.Context) {
 				work *= time.Duration(r.cost(j.key))
 			}
 			time.Sleep(work)
-			time.AfterFunc(r.roundTrip, func() { j.responses <- j.key })
+			if r.roundTrip > 0 {
+				time.AfterFunc(r.roundTrip, func() { j.responses <- j.key })
+			} else {
+				j.responses <- j.key
+			}
 		case <-ctx.Done():
 			return
 		}

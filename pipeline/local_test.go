@@ -41,9 +41,9 @@ func (d *disk) store(ctx context.Context, batch []int) error {
 			return err
 		}
 	}
-	if len(batch) > 0 {
+	if takes := d.perCall + time.Duration(len(batch))*d.perMessage; len(batch) > 0 && takes > 0 {
 		select {
-		case <-time.After(d.perCall + time.Duration(len(batch))*d.perMessage):
+		case <-time.After(takes):
 		case <-ctx.Done():
 			return ctx.Err()
 		}

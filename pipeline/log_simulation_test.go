@@ -420,7 +420,7 @@ func (s *logSim) disturbConn(c *simConn, lasts time.Duration) {
 		c.reset()
 	case 1: // the buffer fills and the connection breaks; the follower reads the rest beside the next one
 		c.readsAt = time.Now().Add(lasts/4 + s.upTo(50*time.Millisecond))
-		time.AfterFunc(lasts/4, func() { s.locked(c.reset) })
+		time.AfterFunc(1+lasts/4, func() { s.locked(c.reset) })
 	case 2: // frozen in both directions
 		c.readsAt, c.reportsAt = time.Now().Add(lasts), time.Now().Add(lasts)
 	case 3: // only the reports are held up
@@ -520,7 +520,7 @@ type simFrame struct {
 // simWait sleeps, and reports false if either channel is closed first.
 func simWait(d time.Duration, a, b <-chan struct{}) bool {
 	select {
-	case <-time.After(d):
+	case <-time.After(max(d, 1)): // a timer of 0 can crash a bubble under -race
 		return true
 	case <-a:
 	case <-b:
