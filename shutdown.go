@@ -12,13 +12,13 @@ import (
 // list is drained once all shards are empty. The list is done once, in addition, every call has
 // returned and every hold has been released. test/spec/closing.pml models the stages.
 type closing struct {
-	undrained atomic.Int32 // shards that are open or not empty
 	holds     atomic.Int64 // see hold; negative once the list is done
+	undrained atomic.Int32 // shards that are open or not empty
 
 	mu sync.Mutex
 	// idleShards is the number of shards that were found idle after the list was drained. Those
 	// shards stay idle, so checkDone does not visit them again.
-	idleShards    int
+	idleShards    int32
 	drained, done latch
 }
 
@@ -128,10 +128,10 @@ func (l *engine[K]) checkDone() {
 	if !c.drained.set || l.timer.Firing() {
 		return
 	}
-	for c.idleShards < len(l.shards) && l.shards[c.idleShards].idle() {
+	for int(c.idleShards) < len(l.shards) && l.shards[c.idleShards].idle() {
 		c.idleShards++
 	}
-	if c.idleShards == len(l.shards) && c.holds.CompareAndSwap(0, math.MinInt64) {
+	if int(c.idleShards) == len(l.shards) && c.holds.CompareAndSwap(0, math.MinInt64) {
 		c.done.setLocked()
 	}
 }
