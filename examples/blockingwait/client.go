@@ -82,12 +82,19 @@ type result struct {
 // lastRead is how long get may take beyond its timeout, to read the key once more.
 const lastRead = 500 * time.Millisecond
 
+// whyGone returns the cause of ctx, or nil if ctx is live. In an errgroup, the cause may be the
+// rejection of another caller. That would make this wait look rejected too, so ctx.Err replaces it.
+func whyGone(ctx context.Context) error {
+	cause := context.Cause(ctx)
+	if errors.Is(cause, waitlist.ErrNotParked) {
+		return ctx.Err()
+	}
+	return cause
+}
+
 // get waits until key has a value. After timeout it returns errNoValue, or errUnavailable if no server responds.
 //
 // It reads again however a wait ended: the value may be gone after a notification, or present after a timeout.
-//
-// If ctx ends, the error matches ctx.Err and not the cause. In an errgroup, the cause may be the
-// rejection of another caller, which would make this wait look rejected too.
 func (s *slot) get(ctx context.Context, key string, timeout time.Duration) (r result, err error) {
 	deadline, timedOut := time.Now().Add(timeout), false
 	reads, cancel := context.WithDeadline(ctx, deadline.Add(lastRead))
@@ -96,7 +103,7 @@ func (s *slot) get(ctx context.Context, key string, timeout time.Duration) (r re
 		left := time.Until(deadline)
 		cn, err := s.current(ctx, left+lastRead)
 		if err != nil {
-			return r, fmt.Errorf("%w: %w", errUnavailable, cmp.Or(ctx.Err(), err))
+			return r, fmt.Errorf("%w: %w", errUnavailable, cmp.Or(whyGone(ctx), err))
 		}
 		value, found, err := cn.Get(reads, key)
 		switch {
@@ -106,7 +113,7 @@ func (s *slot) get(ctx context.Context, key string, timeout time.Duration) (r re
 			}
 			return result{value, r.ends}, nil
 		case ctx.Err() != nil:
-			return r, ctx.Err()
+			return r, whyGone(ctx)
 		case left <= 0 && err != nil:
 			return r, fmt.Errorf("%w: %w", errUnavailable, err)
 		case left <= 0:
