@@ -21,7 +21,7 @@ type messageStream[M any] struct {
 func newMessageStream[M any](conn Conn[M], outbox seam.Outbox, link *link.Link, opts Options) *messageStream[M] {
 	s := &messageStream[M]{conn: conn, outbox: outbox, window: newWindow(opts.MaxInFlight)}
 	if opts.MaxQueueTime > 0 {
-		s.shed = newShedder(opts.MaxQueueTime, outbox, link)
+		s.shed = newShedder(opts.MaxQueueTime, outbox, s.window, link)
 	}
 	return s
 }
@@ -50,9 +50,6 @@ func (s *messageStream[M]) receive() error {
 		return err
 	}
 	s.window.received(answered)
-	if s.shed != nil {
-		s.shed.received(answered)
-	}
 	return nil
 }
 

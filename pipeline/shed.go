@@ -1,7 +1,6 @@
 package pipeline
 
 import (
-	"sync"
 	"time"
 
 	"github.com/waitlist-go/waitlist/internal/link"
@@ -19,16 +18,14 @@ import (
 // connection may be swamped by settling writes that no request waits for.
 type shedder struct {
 	outbox seam.Outbox
+	window *window
 	link   *link.Link
 
 	// Used only by tick.
 	queue     *queueTimer
 	late      lateness
-	last      responses // at the previous tick
+	last      responses // at the latest tick that had responses
 	nackShare float64   // of about the latest nackMemory responses
-
-	mu        sync.Mutex
-	responses responses // as of the latest frame
 }
 
 // responses is the running totals of a connection's responses, and of the nacks on its link.
@@ -45,17 +42,10 @@ type lateness struct {
 
 const nackMemory = 64
 
-func newShedder(limit time.Duration, outbox seam.Outbox, link *link.Link) *shedder {
+func newShedder(limit time.Duration, outbox seam.Outbox, window *window, link *link.Link) *shedder {
 	link.SetNackShare(0)
-	first := responses{nacks: link.Nacks()}
-	return &shedder{outbox: outbox, link: link, queue: newQueueTimer(limit, outbox.Backlog().Last), last: first, responses: first}
-}
-
-// received counts a frame whose responses have been passed to the list.
-func (s *shedder) received(answered int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.responses = responses{all: s.responses.all + uint64(max(answered, 0)), nacks: s.link.Nacks()}
+	queue := newQueueTimer(limit, outbox.Backlog().Last)
+	return &shedder{outbox: outbox, window: window, link: link, queue: queue, last: responses{nacks: link.Nacks()}}
 }
 
 // tick is called once in each interval of the queueTimer. It returns any sign of lag.
@@ -80,16 +70,16 @@ func (s *shedder) tick() lagSign {
 // countResponses updates the share of nacks, and reports whether the peer has responded since the
 // previous call.
 func (s *shedder) countResponses() (responded bool) {
-	s.mu.Lock()
-	now := s.responses
-	s.mu.Unlock()
+	now := responses{all: s.window.traffic().answered, nacks: s.link.Nacks()}
 	all, nacks := float64(now.all-s.last.all), float64(now.nacks-s.last.nacks)
-	s.last = now
 	if all == 0 {
 		return false
 	}
+	s.last = now
 	s.nackShare += (nacks/all - s.nackShare) * min(all/nackMemory, 1)
-	s.nackShare = min(s.nackShare, 1) // the link also counts the nacks of the peer's other Runs
+	// The link may have counted more: the nacks of a frame that Recv has not returned yet, and
+	// those of the peer's other Runs.
+	s.nackShare = min(s.nackShare, 1)
 	s.link.SetNackShare(s.nackShare)
 	return true
 }
