@@ -248,8 +248,8 @@ func (w *WatermarkList[I]) Appended(last I) {
 // The list cannot tell the acks of different terms apart, so create a new list for each term.
 //
 // If you must keep one list across terms, check the term of a message and call Ack under one lock,
-// and hold the same lock around BeginTerm. Callbacks then run under that lock too. Also park each
-// proposal in the [Session] of its term.
+// and hold the same lock around BeginTerm. Callbacks may then run under that lock too. Also park
+// each proposal in the [Session] of its term.
 func (w *WatermarkList[I]) BeginTerm(first I) {
 	defer w.lock().mu.Unlock()
 	if w.progress.bounded {

@@ -58,7 +58,8 @@ type LogOptions struct {
 	// Heartbeats do not extend it. Zero means the same default as in [Options].
 	//
 	// The time includes the reading of your storage in Send, and the callbacks of the requests that
-	// a report completes. Those run on a goroutine of RunLog, unless the list has an Executor.
+	// a report completes. Unless the list has an Executor, those callbacks usually run on a
+	// goroutine of RunLog.
 	Timeout time.Duration
 
 	// Logger gets the same lines as in [Options], and an error if RunLog gives up on the follower.
