@@ -25,7 +25,7 @@ var (
 	//
 	// The list wraps such a cause so that it no longer matches ErrNotParked. The wrapped error
 	// still quotes the text of the rejection, and still matches its other errors, such as
-	// [ErrFull]. Neither the text nor a match with ErrFull therefore shows that a retry is safe.
+	// [ErrFull]. So neither the text nor a match with ErrFull shows that a retry is safe.
 	//
 	// There are two exceptions, in which you choose the error for that particular request and the
 	// list passes it on unchanged:

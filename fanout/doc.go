@@ -44,10 +44,10 @@
 //
 // # Panics
 //
-// If rpc, Classify, Equal or Settled panics, the panic is recovered and passed to the group's
-// OnPanic. If the group has no OnPanic, the panic is not recovered, and ends the process. A
-// recovered panic in rpc, Classify or Equal counts as a class 0 failure of the peer concerned. So
-// does a call of [runtime.Goexit] in one of those three functions.
+// If the group has an OnPanic, a panic in rpc, Classify, Equal or Settled is recovered and passed
+// to OnPanic. Otherwise the panic ends the process. A recovered panic in rpc, Classify or Equal
+// counts as a class 0 failure of the peer concerned. So does a call of [runtime.Goexit] in one of
+// those three functions.
 //
 // Zone, PerZone and replicas run on the caller's goroutine, before anything is sent. A panic in one
 // of these functions propagates to the caller, and Settled is then not called.

@@ -112,9 +112,9 @@ var errStartedAgain = errors.New("it was started again")
 // Give ctx a few seconds more than the longest time that a request stays parked or settling. If the
 // peer is dead, [waitlist.WaitingList.PeerDown] shortens the wait.
 //
-// Retire returns an error if ctx ends first, or if Start is called for the peer meanwhile. The Run
-// goes on for as long as requests name the peer. Retire may be repeated, and may be called for a
-// peer that was never started.
+// Retire returns an error if ctx ends first, or if Start is called for the peer meanwhile. If ctx
+// ends while requests still name the peer, the peer's Run is not stopped. Retire may be repeated,
+// and may be called for a peer that was never started.
 func (p *Peers[M]) Retire(ctx context.Context, peer waitlist.PeerID) error {
 	if err := p.retire(ctx, peer); err != nil {
 		return fmt.Errorf("pipeline: peer %s is not retired: %w", p.name(peer), err)

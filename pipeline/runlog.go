@@ -145,9 +145,11 @@ func RunLog[I waitlist.Integer](ctx context.Context, l *waitlist.WatermarkList[I
 //
 // For a follower that has stalled, LogConnErr returns an error until that follower stores more,
 // even if it accepts new connections. A follower has stalled if it lacks entries and stores none
-// for Timeout, or sooner if the debug page shows it as silent for that reason. An idle log cannot
-// show a stall. To notice a frozen follower there, have it send heartbeats, and set a read
-// deadline.
+// for Timeout. If Timeout is long, the follower counts as stalled sooner, once the debug page shows
+// it as silent for storing nothing.
+//
+// While the log is idle, a follower has nothing to store, and so cannot stall. To notice a frozen
+// follower then, have followers send heartbeats, and set a read deadline in Recv.
 func LogConnErr[I waitlist.Integer](l *waitlist.WatermarkList[I], peer waitlist.PeerID) error {
 	cause := linkFault(seam.LogOf(l).Links(), peer, func(s link.Status) bool {
 		return s.Open && !(s.Stalled && s.Waiting())
