@@ -13,11 +13,11 @@ import (
 type Table struct {
 	// Written under mu and read without it.
 	linked     atomic.Bool // byPeer is not empty
-	overloaded atomic.Bool // behind is not empty
+	overloaded atomic.Bool // behind is not 0
 
 	mu     sync.Mutex
 	byPeer map[uint64][]*Link
-	behind map[uint64]struct{} // the peers with connections, all of which are behind
+	behind int // how many peers are behind; see isBehind
 }
 
 // A Link is the record of one Run.
@@ -38,7 +38,7 @@ func (t *Table) Add(peer uint64, status Status) *Link {
 	l := &Link{table: t, peer: peer, status: status}
 	l.change(func() {
 		if t.byPeer == nil {
-			t.byPeer, t.behind = map[uint64][]*Link{}, map[uint64]struct{}{}
+			t.byPeer = map[uint64][]*Link{}
 		}
 		t.byPeer[peer] = append(t.byPeer[peer], l)
 	})
@@ -80,19 +80,25 @@ func (l *Link) change(edit func()) {
 	t := l.table
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	edit()
-	open, keepsUp := false, false
-	for _, each := range t.byPeer[l.peer] {
-		open = open || each.status.Open
-		keepsUp = keepsUp || each.status.Open && !each.behind
+	if isBehind(t.byPeer[l.peer]) {
+		t.behind--
 	}
-	if open && !keepsUp {
-		t.behind[l.peer] = struct{}{}
-	} else {
-		delete(t.behind, l.peer)
+	edit()
+	if isBehind(t.byPeer[l.peer]) {
+		t.behind++
 	}
 	t.linked.Store(len(t.byPeer) > 0)
-	t.overloaded.Store(len(t.behind) > 0)
+	t.overloaded.Store(t.behind > 0)
+}
+
+// isBehind reports whether the peer with these links has connections, all of which are behind.
+func isBehind(links []*Link) bool {
+	open, keepsUp := false, false
+	for _, l := range links {
+		open = open || l.status.Open
+		keepsUp = keepsUp || l.status.Open && !l.behind
+	}
+	return open && !keepsUp
 }
 
 // CountNack counts a nack on each link to peer. Acks are not counted, so that they cost nothing.

@@ -51,14 +51,13 @@ func (t *Table) Bottleneck(rule *threshold.Rule, down *peermap.Down) (needed []u
 // Under Answered, a member that is down is available, since that counts as its response.
 func (t *Table) sortLocked(rule *threshold.Rule, down *peermap.Down, available, behind []uint64) {
 	for i, peer := range rule.Members {
-		_, isBehind := t.behind[peer]
 		links := t.byPeer[peer]
 		switch {
 		case down.Reason(peer) != nil:
 			if rule.Answered {
 				threshold.Put(available, i)
 			}
-		case isBehind:
+		case isBehind(links):
 			threshold.Put(behind, i)
 		case len(links) == 0: // it is reached in another way
 			threshold.Put(available, i)
@@ -73,8 +72,11 @@ func (l *Link) isOpenOrExpected() bool { return l.status.Open || time.Now().Befo
 // dropNackingLocked takes out of available each member whose nacks swamp a member that is behind.
 func (t *Table) dropNackingLocked(members, available, behind []uint64) {
 	for i, peer := range members {
+		if !threshold.Has(behind, i) {
+			continue
+		}
 		for _, swamped := range t.byPeer[peer] {
-			if swamped.served == 0 || !threshold.Has(behind, i) {
+			if swamped.served == 0 {
 				continue
 			}
 			for j, other := range members {
