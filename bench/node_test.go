@@ -51,7 +51,12 @@ func pipelineNode(opts pipeline.Options) startNode {
 	return func(ctx context.Context, tasks *sync.WaitGroup, conns []*wire.Conn, s nodeShape) writeFunc {
 		l := waitlist.New[uint64](waitlist.Options{Timeout: s.timeout, MaxBacklog: s.backlog()})
 		for i, conn := range conns {
-			peer := waitlist.PeerID(i)
+			peer, opts := waitlist.PeerID(i), opts
+			if i < s.frozen && opts.MaxQueueTime > 0 {
+				// In a long outage the replica is behind, and so each Add checks whether the quorum
+				// needs it. With the others' limit, the benchmark would end before that.
+				opts.MaxQueueTime = 20 * time.Millisecond
+			}
 			tasks.Go(func() { _ = pipeline.Run(ctx, l, peer, dialOnce(l, peer, conn), opts) })
 		}
 		return writeToMajority(l)
