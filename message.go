@@ -112,8 +112,14 @@ func (l *engine[K]) messagesIn(gap sendq.Gap, peer PeerID, onlyOwed bool) []mess
 	return found
 }
 
+// A loadedMessage is a message, and whether its entry was parked when the message was looked up.
+type loadedMessage struct {
+	sendq.Message
+	parked bool
+}
+
 // loadMessage returns a message, unless its entry has failed or is gone.
-func (l *engine[K]) loadMessage(r messageRef) (m sendq.Message, ok bool) {
+func (l *engine[K]) loadMessage(r messageRef) (m loadedMessage, ok bool) {
 	s := l.shards[r.shard]
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -121,5 +127,5 @@ func (l *engine[K]) loadMessage(r messageRef) (m sendq.Message, ok bool) {
 	if e == nil || e.extra == nil || e.extra.message.seq != r.seq || e.extra.end.failed() {
 		return m, false
 	}
-	return e.extra.message.Message, true
+	return loadedMessage{e.extra.message.Message, e.parked()}, true
 }

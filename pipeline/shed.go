@@ -12,10 +12,10 @@ import (
 // when one peer's nacks leave another peer with more requests than that one can serve.
 //
 // A connection that falls behind drops the messages of requests that have succeeded, and normally
-// catches up at once. If it stays late although its peer responds, it is swamped: the other members
-// leave it more than it can serve. If a member nacks much, for example because its disk is full, it
-// is the likely cause. Neither sign is enough alone, since nacks may be a few conflicts, and a
-// connection may be swamped by settling writes that no request waits for.
+// catches up at once. If the messages of parked requests stay late although its peer responds, the
+// connection is swamped: the other members leave it more than it can serve. If a member nacks much,
+// for example because its disk is full, that member is the likely cause. Neither sign is enough
+// alone, since nacks may be a few conflicts, and the other members may be merely slow.
 type shedder struct {
 	outbox seam.Outbox
 	window *window
@@ -24,6 +24,7 @@ type shedder struct {
 	// Used only by tick.
 	queue     *queueTimer
 	late      lateness
+	swamped   int       // for how many more ticks the connection counts as swamped
 	last      responses // at the latest tick that had responses
 	nackShare float64   // of about the latest nackMemory responses
 }
@@ -40,10 +41,18 @@ type lateness struct {
 	answered uint64
 }
 
-const nackMemory = 64
+const (
+	nackMemory = 64 // responses
+
+	// swampMemory is how many times MaxQueueTime a connection counts as swamped after the last sign
+	// of that. The mark has to outlast catching up, or the connection would be swamped anew after
+	// each time. It also has to lapse, or a peer that freezes would keep it.
+	swampMemory = 5
+)
 
 func newShedder(limit time.Duration, outbox seam.Outbox, window *window, link *link.Link) *shedder {
 	link.SetNackShare(0)
+	link.SetServed(0)
 	queue := newQueueTimer(limit, outbox.Backlog().Last)
 	return &shedder{outbox: outbox, window: window, link: link, queue: queue, last: responses{nacks: link.Nacks()}}
 }
@@ -51,12 +60,12 @@ func newShedder(limit time.Duration, outbox seam.Outbox, window *window, link *l
 // tick is called once in each interval of the queueTimer. It returns any sign of lag.
 func (s *shedder) tick() lagSign {
 	responded := s.countResponses()
+	s.forgetSwamping()
 	backlog := s.outbox.Backlog()
 	if s.outbox.Shed(s.queue.tick(backlog.Last)) {
 		s.late.ticks++
-		if responded && s.late.ticks > s.queue.ticks/2 {
-			answered, added := s.last.all-s.late.answered, max(backlog.Last-s.late.added, 1)
-			s.link.MarkSwamped(float64(answered) / float64(added))
+		if responded && backlog.Parked && s.late.ticks > s.queue.ticks/2 {
+			s.markSwamped(backlog.Last)
 		}
 		return late
 	}
@@ -65,6 +74,22 @@ func (s *shedder) tick() lagSign {
 		return queuing
 	}
 	return keepsUp
+}
+
+// markSwamped tells the link which share of the messages up to last the peer has served since the
+// connection became late.
+func (s *shedder) markSwamped(last sendq.Seq) {
+	answered, added := s.last.all-s.late.answered, max(last-s.late.added, 1)
+	s.link.SetServed(float64(answered) / float64(added))
+	s.swamped = swampMemory * s.queue.ticks
+}
+
+// forgetSwamping counts one tick toward the lapse of the mark.
+func (s *shedder) forgetSwamping() {
+	if s.swamped == 1 {
+		s.link.SetServed(0)
+	}
+	s.swamped = max(s.swamped-1, 0)
 }
 
 // countResponses updates the share of nacks, and reports whether the peer has responded since the

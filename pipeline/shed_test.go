@@ -140,6 +140,93 @@ func TestShedding_NacksThatAllReplicasGiveCountAgainstNone(t *testing.T) {
 	})
 }
 
+// offerSettling offers writes that keep settling for a while, and returns how many were rejected.
+func (n *node) offerSettling(d, within time.Duration) (rejected int) {
+	settles := waitlist.OnSettled(within, func(waitlist.Tally) {})
+	for range int(d.Seconds() * replicaSpeed) {
+		n.lastKey++
+		err := n.list.Add(n.lastKey, n.quorum, func(waitlist.Outcome[int]) {}, waitlist.Message(n.lastKey), settles)
+		if err != nil {
+			rejected++
+		}
+		time.Sleep(time.Second / replicaSpeed)
+	}
+	return rejected
+}
+
+func TestShedding_SpareThatIsBusyWithSettlingWritesIsNotSwamped(t *testing.T) {
+	t.Run("by conflicts, most of which it never sees", func(t *testing.T) {
+		inLimitedNode(t, func(n *node) {
+			conflict := func(key int) bool { return key%10 < 3 }
+			n.startNacking(1, 1, conflict)
+			n.startNacking(2, 1, conflict)
+			n.startResponding(3, 5*time.Second/2/replicaSpeed, func(key int) {
+				if conflict(key) {
+					n.list.NackAs(key, 3, errDisk, 1)
+				} else {
+					n.list.Ack(key, 3)
+				}
+			})
+			assert.Zero(n, n.offerSettling(4*time.Second, time.Second))
+		})
+	})
+	t.Run("by a short burst of nacks", func(t *testing.T) {
+		inLimitedNode(t, func(n *node) {
+			const burst = 4 * replicaSpeed // its first key
+			n.startDisk(1, 0, 0)
+			n.startNacking(2, 0, func(key int) bool { return burst <= key && key < burst+replicaSpeed/10 })
+			n.startSteady(3, 2*time.Second/replicaSpeed)
+			assert.Zero(n, n.offerSettling(6*time.Second, 30*time.Second))
+		})
+	})
+}
+
+func TestShedding_FullDiskIsShedWithSettlingWritesToo(t *testing.T) {
+	inLimitedNode(t, func(n *node) {
+		n.startDisk(1, 0, 0)
+		n.startNacking(2, 0, share(n, 1))
+		n.startSteady(3, 3*time.Second/2/replicaSpeed)
+		assert.Positive(n, n.offerSettling(5*time.Second, 5*time.Second))
+		assert.Zero(n, n.list.Stats().TimedOut)
+	})
+}
+
+func TestShedding_PeerThatRespondsInBatchesIsNotSwampedAnewAfterEachCatchUp(t *testing.T) {
+	inLimitedNode(t, func(n *node) {
+		n.startDisk(1, 0, 2*time.Second/replicaSpeed)
+		n.startNacking(2, 0, share(n, 1))
+		n.startDisk(3, 0, 0)
+		n.offer(replicaSpeed, 4*time.Second)
+		r := n.offer(replicaSpeed, 6*time.Second)
+		assert.Greater(n, r.goodput, 0.95*replicaSpeed/2)
+		assert.Less(n, float64(r.failed), 0.01*6*r.goodput, "at half the peak, the slowest writes are near the deadline")
+	})
+}
+
+func TestShedding_RepairedPeerIsNotBlamedWhileTheSwampedOneIsFrozen(t *testing.T) {
+	for phase := time.Duration(0); phase < 400*time.Millisecond; phase += 100 * time.Millisecond {
+		inLimitedNode(t, func(n *node) {
+			var repaired, frozen atomic.Bool
+			thaw := make(chan struct{})
+			defer close(thaw)
+			n.startDisk(1, 0, 0)
+			n.startNacking(2, 0, func(int) bool { return !repaired.Load() })
+			n.startResponding(3, time.Second/replicaSpeed, func(key int) {
+				if frozen.Load() {
+					<-thaw
+				}
+				n.list.Ack(key, 3)
+			})
+			require.Positive(n, n.offer(2*replicaSpeed, time.Second+phase).rejected)
+			frozen.Store(true)
+			n.offer(2*replicaSpeed, 500*time.Millisecond)
+			repaired.Store(true)
+			n.offer(replicaSpeed, 500*time.Millisecond)
+			assert.Zero(n, n.offer(replicaSpeed, time.Second).rejected)
+		})
+	}
+}
+
 func TestShedding_NacksOfANeededMemberLeaveTheLimitsOn(t *testing.T) {
 	inLimitedNode(t, func(n *node) {
 		n.peers.Start(1, pipeline.Local(failAlways))

@@ -29,7 +29,7 @@ type Link struct {
 	// Guarded by table.mu.
 	status    Status
 	behind    bool
-	served    float64 // see MarkSwamped; 0 unless the connection is swamped
+	served    float64 // see SetServed; 0 unless the connection is swamped
 	nackShare float64
 }
 
@@ -60,17 +60,11 @@ func (l *Link) Remove() {
 func (l *Link) SetStatus(s Status) { l.change(func() { l.status = s }) }
 
 // SetBehind records whether the connection is behind, which counts only while it is open.
-func (l *Link) SetBehind(behind bool) { l.change(func() { l.behind, l.served = behind, 0 }) }
+func (l *Link) SetBehind(behind bool) { l.change(func() { l.behind = behind }) }
 
-// MarkSwamped records that the connection stays behind although its peer responds, and the share of
-// the load that the peer serves. The mark lasts until the connection has caught up.
-func (l *Link) MarkSwamped(served float64) {
-	l.change(func() {
-		if l.behind {
-			l.served = served
-		}
-	})
-}
+// SetServed records the share of the load that the peer serves, if the connection is swamped: the
+// peer responds, but requests keep waiting for it. Zero means that the connection is not swamped.
+func (l *Link) SetServed(share float64) { l.change(func() { l.served = share }) }
 
 // SetNackShare records the share of nacks among the peer's latest responses.
 func (l *Link) SetNackShare(share float64) { l.change(func() { l.nackShare = share }) }
