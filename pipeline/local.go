@@ -23,17 +23,22 @@ import (
 //
 // An error from store means that the replica does not work for now, and is handled as a broken
 // connection: Run logs it, backs off, and resends the requests that are still parked or settling.
-// If one message is at fault, nack that message instead, or it holds up all later ones. A panic in
-// store is not recovered.
+// If one message is at fault, nack that message instead of returning an error. After an error the
+// message would be resent, and would block all later ones. A panic in store is not recovered.
 //
 // Each dial first calls store with an empty batch, and fails if that call does. A store can check
 // its disk there, so that [Peers.Ready] does not count a replica whose disk has failed.
 //
 // The context of store ends when the Run is canceled, or when the call has taken longer than
 // [Options].Timeout, even if it has acked messages along the way. store must then return, because
-// Run waits for it. Batches start at one message and grow only while calls are short compared with
-// Timeout, so a store that is slow but steady is not taken for hung. The list's MaxBatchBytes does
-// not limit a batch.
+// Run waits for it.
+//
+// Batches start at one message, and grow only while calls are short compared with Timeout. A store
+// that is slow but steady is therefore not taken for hung. If you lower Timeout, keep it at ten
+// times the time of a sync or more, or batches may not grow. Each batch is sized by the time of the
+// previous one. If some messages cost far more than others, set MaxInFlight to a number of the
+// costly ones that store can process within Timeout. The list's MaxBatchBytes does not limit a
+// batch.
 //
 // Messages that wait for store count as in flight, like those in the buffers of a socket. Without
 // [Options].MaxInFlight, several thousand of them can wait, whatever their size.
@@ -56,9 +61,11 @@ func Local[M any](store func(ctx context.Context, batch []M) error) func(context
 type optionsKey struct{}
 
 const (
-	localQueueSize = 8192 // the room in the queue of a localConn whose Run has no MaxInFlight
-	maxLocalBatch  = 1024
-	maxGrowth      = 4 // from one batch to the next, since its messages may cost more
+	maxGrowth = 4 // from one batch to the next, since its messages may cost more
+
+	// The limits of a localConn whose Run has no MaxInFlight.
+	defaultLocalQueue = 8192
+	defaultLocalBatch = 1024
 )
 
 // localConn is a connection to the local replica. Send appends to a queue, which plays the part of
@@ -68,7 +75,8 @@ type localConn[M any] struct {
 	ctx      context.Context
 	cancel   context.CancelFunc
 	store    func(context.Context, []M) error
-	capacity int           // Send blocks while the queue has this many messages
+	capacity int // Send blocks while the queue has this many messages
+	maxBatch int
 	budget   time.Duration // for one call of store
 
 	batchSize int // the limit for the next batch; used only by Recv
@@ -80,7 +88,12 @@ type localConn[M any] struct {
 
 func newLocalConn[M any](ctx context.Context, store func(context.Context, []M) error) *localConn[M] {
 	opts, _ := ctx.Value(optionsKey{}).(Options)
-	c := &localConn[M]{store: store, capacity: cmp.Or(opts.MaxInFlight, localQueueSize), batchSize: 1}
+	c := &localConn[M]{store: store, capacity: defaultLocalQueue, maxBatch: defaultLocalBatch, batchSize: 1}
+	if opts.MaxInFlight > 0 {
+		// Half of the window stays free for new messages. Otherwise those would wait in the list
+		// for one whole call, and then for their own.
+		c.capacity, c.maxBatch = opts.MaxInFlight, opts.MaxInFlight/2
+	}
 	c.budget = min(cmp.Or(opts.Timeout, muteAfter), muteAfter) / 4
 	c.changed.L = &c.mu
 	c.ctx, c.cancel = context.WithCancel(ctx)
@@ -132,10 +145,7 @@ func (c *localConn[M]) storeNext() (stored int, err error) {
 // nextBatchSize returns how many messages fit in the budget, judging by one batch and its time.
 func (c *localConn[M]) nextBatchSize(size int, took time.Duration) int {
 	growth := min(float64(c.budget)/float64(max(took, 1)), maxGrowth)
-	// Half of the window stays free for new messages. Otherwise those would wait in the list for
-	// one whole call, and then for their own.
-	limit := min(c.capacity/2, maxLocalBatch)
-	return max(min(int(math.Ceil(growth*float64(size))), limit), 1)
+	return max(min(int(math.Ceil(growth*float64(size))), c.maxBatch), 1)
 }
 
 // take waits for messages, and removes up to limit of them from the queue.

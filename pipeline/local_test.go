@@ -139,6 +139,16 @@ func TestLocal_StoreThatSyncsOnceForABatchKeepsUp(t *testing.T) {
 	}
 }
 
+func TestLocal_LargeWindowAllowsLargeBatches(t *testing.T) {
+	const rate, sync = 30_000, 50 * time.Millisecond // 1,500 messages arrive during a call
+	inNode(t, waitlist.Options{Timeout: time.Second}, advised(time.Second, rate), func(n *node) {
+		n.startDisk(1, sync, 0)
+		n.quorum = waitlist.All(1)
+		r := n.offer(rate, 2*time.Second)
+		assert.Zero(n, r.failed+r.rejected)
+	})
+}
+
 func TestLocal_BatchesShrinkWhenTheStoreSlowsDown(t *testing.T) {
 	inNode(t, waitlist.Options{Timeout: waitlist.Forever}, pipeline.Options{}, func(n *node) {
 		d := n.startDisk(1, 0, 0)
