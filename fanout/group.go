@@ -34,6 +34,9 @@ type Config struct {
 	// a second with a deadline of 1 s give 500. docs/overload.md in the repository describes the
 	// cases that need another value.
 	//
+	// Mark a dead or hung peer with [Group.PeerDown]. Otherwise calls that skip a busy peer count
+	// on the dead one, and take up room on the healthy peers although they cannot succeed.
+	//
 	// Under overload, a write may be sent to only a quorum of its peers. The replies that are
 	// passed to Settled show which peers were skipped.
 	//

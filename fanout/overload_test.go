@@ -198,6 +198,28 @@ func TestOverload_SlowReplicaBecomesNeeded(t *testing.T) {
 	}
 }
 
+func TestOverload_PeerThatFailsAtOnceNeedsPeerDown(t *testing.T) {
+	goodput := func(marked bool) (share float64) {
+		synctest.Test(t, func(t *testing.T) {
+			// Peers of exactly one speed would have room at the same moments, and hide the loss.
+			tr := newTraffic(t, fanout.New[*server](bounded(speed)), servers(speed, speed, speed*11/10), plainWrite)
+			refuse := func(context.Context) error { return errOutage }
+			tr.replicas[0].death.Store(&refuse)
+			if marked {
+				tr.group.PeerDown(tr.replicas[0], errDown)
+			}
+			tr.offer(4*speed, deadline)
+			p := tr.offer(4*speed, 3*time.Second)
+			tr.callers.Wait()
+			share = p.goodput(speed)
+		})
+		t.Logf("marked as down: %v, goodput %.3f", marked, share)
+		return share
+	}
+	assert.GreaterOrEqual(t, goodput(true), 0.95)
+	assert.Less(t, goodput(false), 0.9, "docs/overload.md says that the limit is then not enough")
+}
+
 // peak is the rate for which the tests of the formula choose their limit.
 const peak = 400
 
