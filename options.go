@@ -80,7 +80,7 @@ type Options struct {
 	// the list's Done channel is closed. The callbacks of a WatermarkList stay in order only if the
 	// Executor is a FIFO queue on one goroutine.
 	//
-	// With an Executor, the list reads its clock when requests end.
+	// With an Executor, the list reads its clock whenever requests end, which adds to their cost.
 	//
 	// If the Executor panics or exits its goroutine before it calls run, the list runs the callback
 	// in place. The panic counts as a panic of the callback.
@@ -95,7 +95,7 @@ type Options struct {
 	// immediately before the request's callback. The callback runs even if OnEnd panics. For a
 	// Wait, OnEnd is called after the Wait has been woken, and never on the Executor.
 	//
-	// With OnEnd, the list reads its clock when requests end.
+	// With OnEnd, the list reads its clock whenever requests end, which adds to their cost.
 	OnEnd func(Ended)
 
 	// MaxBacklog is the number of unsent messages that each [Outbox] loop, or each connection of
@@ -276,7 +276,8 @@ func SizedMessage(v any, bytes int) AddOption {
 //
 //   - Every member has responded or is down. An entry with an [External] quorum has no members, and
 //     settles immediately.
-//   - The duration within has passed since the Add.
+//   - The duration within has passed since the Add. An entry that is still parked at that time
+//     does not end early. It settles when it ends.
 //   - The list is closed, by Close or by a Shutdown whose ctx ends.
 //
 // If you never sent the request to a member, nack on that member's behalf, as described at

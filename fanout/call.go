@@ -49,9 +49,9 @@ type Options[P comparable, T any] struct {
 	// with CancelUnused.
 	//
 	// A peer that fails is replaced immediately. If a peer is late, the call sends a hedge, which
-	// is an extra RPC to another peer. The number of hedges is limited, so that hedges cannot
-	// sustain an overload of replicas that have some capacity to spare. A group learns a single
-	// hedge delay for all its calls, so give each kind of read its own group.
+	// is an extra RPC to another peer. The number of hedges is limited. Once the calls alone leave
+	// the replicas some spare capacity, hedges therefore do not keep them overloaded. A group
+	// learns a single hedge delay for all its calls, so give each kind of read its own group.
 	//
 	// Peers are called in the order given, except that slow and failing peers go last. Those peers
 	// are still called if the quorum needs them. Occasionally a call also probes a peer that it

@@ -179,10 +179,10 @@ func (p *Peers[M]) startedSinceLocked(peer waitlist.PeerID, s *start) bool {
 // not block, and fails no request.
 //
 // A member works if it has an open connection and is not marked as down. The exception is a member
-// that owes a response and is silent, as the debug page calls a peer that has stalled. A member
-// that lags does work, so that overload does not take every node out of service. Ready does not see
-// nacks, so a member that nacks everything works too. A member without a Run does not work. Under
-// [waitlist.Answered], members that are down count as having responded, if any member works.
+// that has stalled and still owes a response. The debug page shows such a member as silent. A
+// member that lags does work, so that overload does not take every node out of service. Ready does
+// not see nacks, so a member that nacks everything works too. A member without a Run does not work.
+// Under [waitlist.Answered], members that are down count as having responded, if any member works.
 //
 // A node that is not ready gets no traffic, so a stalled member counts again as soon as its new
 // connection owes nothing. Readiness then flaps, unless the dial tests the member's storage.
@@ -226,8 +226,9 @@ func works(s link.Status) bool { return s.Open && !(s.Silent(time.Now()) && s.Wa
 // [Options].Timeout for the responses. So nil does not mean that every peer has every write.
 //
 // If ctx ends first, the remaining requests are aborted, and Shutdown cancels the Runs without
-// waiting for them. Its error then matches the error of ctx, and names the peers of those Runs. A
-// frozen peer can cause that. To wait for the canceled Runs, call Shutdown again.
+// waiting for them. Its error then matches the error of ctx, and names the peers of those Runs. One
+// frozen peer is enough to cause that, if ctx allows less time than Timeout. To wait for the
+// canceled Runs, call Shutdown again.
 func (p *Peers[M]) Shutdown(ctx context.Context) error {
 	err := p.list.Shutdown(ctx)
 	if !awaitClosed(ctx, p.list.Done()) && err == nil {

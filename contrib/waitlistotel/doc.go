@@ -40,7 +40,7 @@
 //	waitlist.peer.down                   gauge         peer         1 between PeerDown and PeerUp
 //	waitlist.peer.lag                    gauge         peer         indexes behind; absent if unknown
 //	waitlist.peer.lagging                gauge         peer         1 if it does not keep up
-//	waitlist.peer.in_quorum              gauge         peer         1 for a member of a log, 0 for a learner
+//	waitlist.peer.in_quorum              gauge         peer         1 for a member of a log's quorum, else 0
 //	waitlist.peer.successes              counter       peer         acks, and errors that blame the request (TrackPeers)
 //	waitlist.peer.failures               counter       peer         errors that blame the peer (TrackPeers)
 //	waitlist.peer.silent                 gauge         peer         1 if it does not respond (TrackPeers or pipeline)

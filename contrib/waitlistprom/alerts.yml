@@ -80,7 +80,7 @@ groups:
 
       # ---- How many peers are lost ----
 
-      # The peers that are down, or silent in a list that is not exempt. A log's learners count neither here nor below.
+      # The peers that are down, or silent in a list that is not exempt. A learner outside a log's quorum counts neither here nor below.
       - record: peer:waitlist_peer_state:lost
         expr: |
           max by (job, instance, list, peer) (

@@ -39,7 +39,7 @@
 //	waitlist_peer_down                      gauge      peer         1 between PeerDown and PeerUp
 //	waitlist_peer_lag                       gauge      peer         indexes behind; absent if unknown
 //	waitlist_peer_lagging                   gauge      peer         1 if it does not keep up
-//	waitlist_peer_in_quorum                 gauge      peer         1 for a member of a log, 0 for a learner
+//	waitlist_peer_in_quorum                 gauge      peer         1 for a member of a log's quorum, else 0
 //	waitlist_peer_successes_total           counter    peer         acks, and errors that blame the request (TrackPeers)
 //	waitlist_peer_failures_total            counter    peer         errors that blame the peer (TrackPeers)
 //	waitlist_peer_silent                    gauge      peer         1 if it does not respond (TrackPeers or pipeline)

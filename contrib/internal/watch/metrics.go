@@ -68,7 +68,7 @@ var (
 	peerDown      = metric(Gauge, "peer.down", "{peer}", "1 between PeerDown and PeerUp, else 0.", "peer")
 	peerLag       = metric(Gauge, "peer.lag", "{index}", "Distance from the peer's match to the head of the log; absent if the match is unknown.", "peer")
 	peerLagging   = metric(Gauge, "peer.lagging", "{peer}", "1 if the peer is lagging, else 0.", "peer")
-	peerInQuorum  = metric(Gauge, "peer.in_quorum", "{peer}", "1 for a member of the quorum of a log, and 0 for a learner.", "peer")
+	peerInQuorum  = metric(Gauge, "peer.in_quorum", "{peer}", "1 for a member of the quorum of a log, and 0 for a learner outside it.", "peer")
 	atRisk        = metric(UpDown, "quorum.at_risk", "{list}", "Logs that have a lagging or silent member and would not survive one more failure.")
 
 	peerSuccesses = metric(Counter, "peer.successes", "{response}", "Acks of the peer, and errors that blame the request; needs TrackPeers.", "peer")
