@@ -1,6 +1,7 @@
 package waitlist
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -10,6 +11,9 @@ import (
 
 // feeds connects a WatermarkList to each of its pipeline.RunLog calls. It implements [seam.Log].
 // test/spec/feed.pml models it.
+//
+// A peer has at most one feed here, open or failed. OpenFeed drops the previous one, which from
+// then on has no effect on the list, however long its RunLog takes to return.
 //
 // The list calls the methods whose names end in Locked. Those accept a nil receiver, which is what
 // a list has until something asks for its feeds.
@@ -28,13 +32,13 @@ type feed[I Integer] struct {
 	list    *WatermarkList[I]
 	peer    PeerID
 	link    *link.Link
-	changed chan struct{} // has room for one signal
-	cut     chan struct{} // closed when isCut is set
+	changed chan struct{}           // has room for one signal
+	ctx     context.Context         // has no parent, so that stop runs no user code
+	stop    context.CancelCauseFunc // called under the list's lock
 
 	// Guarded by the list's lock.
 	report  matchIndex[I] // the latest, which counts once the peer is a member
 	commits bool          // a new watermark is a change
-	isCut   bool
 }
 
 func (w *WatermarkList[I]) asLog() seam.Linked {
@@ -48,21 +52,29 @@ func (w *WatermarkList[I]) asLog() seam.Linked {
 func (fs *feeds[I]) Timeout() time.Duration { return fs.list.engine.opts.Timeout }
 func (fs *feeds[I]) Links() *link.Table     { return &fs.links }
 
-func (fs *feeds[I]) OpenFeed(peer uint64, link *link.Link) seam.Feed[I] {
-	f := &feed[I]{list: fs.list, peer: PeerID(peer), link: link, changed: make(chan struct{}, 1), cut: make(chan struct{})}
+func (fs *feeds[I]) OpenFeed(peer uint64, link *link.Link, canceled <-chan struct{}) seam.Feed[I] {
+	f := &feed[I]{list: fs.list, peer: PeerID(peer), link: link, changed: make(chan struct{}, 1)}
+	f.ctx, f.stop = context.WithCancelCause(context.Background())
 	defer fs.list.lock().mu.Unlock()
-	fs.forgetFailedLocked(func(old *feed[I]) bool { return old.peer == f.peer })
-	fs.open = append(fs.open, f)
+	select {
+	case <-canceled: // read under the lock, or f could replace the feed of its own successor
+		f.dropLocked()
+	default:
+		samePeer := func(old *feed[I]) bool { return old.peer == f.peer }
+		fs.failed = dropFeedsLocked(fs.failed, samePeer)
+		fs.open = append(dropFeedsLocked(fs.open, samePeer), f)
+	}
 	return f
 }
 
-func (fs *feeds[I]) forgetFailedLocked(match func(*feed[I]) bool) {
-	for _, f := range fs.failed {
+// dropFeedsLocked drops the feeds that match, and returns the others.
+func dropFeedsLocked[I Integer](all []*feed[I], match func(*feed[I]) bool) []*feed[I] {
+	for _, f := range all {
 		if match(f) {
-			f.link.Remove()
+			f.dropLocked()
 		}
 	}
-	fs.failed = slices.DeleteFunc(fs.failed, match)
+	return slices.DeleteFunc(all, match)
 }
 
 // appendedLocked wakes the senders, since the log may have grown.
@@ -94,12 +106,12 @@ func (fs *feeds[I]) quorumChangedLocked() {
 		return
 	}
 	for _, f := range fs.open {
-		if f.report.known && !f.isCut {
+		if f.report.known && !f.stopped() {
 			fs.list.progress.ack(f.report.index, f.peer) // changes nothing for a member that stays
 		}
 	}
 	fs.committedLocked()
-	fs.forgetFailedLocked(func(f *feed[I]) bool { return !f.isMemberLocked() })
+	fs.failed = dropFeedsLocked(fs.failed, func(f *feed[I]) bool { return !f.isMemberLocked() })
 }
 
 // cutLocked stops all feeds, because indexes that they have sent may get other entries.
@@ -108,11 +120,13 @@ func (fs *feeds[I]) cutLocked() {
 		return
 	}
 	for _, f := range fs.open {
-		if !f.isCut {
-			f.isCut = true
-			close(f.cut)
-		}
+		f.stop(seam.ErrCut)
 	}
+}
+
+func (f *feed[I]) dropLocked() {
+	f.stop(seam.ErrDropped)
+	f.link.Remove()
 }
 
 func (f *feed[I]) wake() {
@@ -124,7 +138,8 @@ func (f *feed[I]) wake() {
 
 func (f *feed[I]) isMemberLocked() bool     { return f.list.progress.member(f.peer) >= 0 }
 func (f *feed[I]) Changed() <-chan struct{} { return f.changed }
-func (f *feed[I]) Cut() <-chan struct{}     { return f.cut }
+func (f *feed[I]) Context() context.Context { return f.ctx }
+func (f *feed[I]) stopped() bool            { return f.ctx.Err() != nil }
 
 func (f *feed[I]) WatchCommits(watch bool) {
 	defer f.list.lock().mu.Unlock()
@@ -134,7 +149,7 @@ func (f *feed[I]) WatchCommits(watch bool) {
 func (f *feed[I]) Position() seam.Position[I] {
 	defer f.list.lock().mu.Unlock()
 	p := &f.list.progress
-	return seam.Position[I]{End: p.given, Watermark: p.watermark(), Known: p.bounded && !f.isCut, Member: f.isMemberLocked()}
+	return seam.Position[I]{End: p.given, Watermark: p.watermark(), Known: p.bounded && !f.stopped(), Member: f.isMemberLocked()}
 }
 
 func (f *feed[I]) Stored() (stored I, known bool) {
@@ -149,7 +164,7 @@ func (f *feed[I]) Stored() (stored I, known bool) {
 func (f *feed[I]) Report(stored I) (beyond bool) {
 	s := f.list.lock()
 	beyond = f.list.progress.beyondLog(stored)
-	if beyond || f.isCut {
+	if beyond || f.stopped() {
 		s.mu.Unlock()
 		return beyond
 	}
@@ -164,12 +179,8 @@ func (f *feed[I]) Report(stored I) (beyond bool) {
 
 func (f *feed[I]) Withdraw(stored I) {
 	defer f.list.lock().mu.Unlock()
-	for _, each := range f.list.feeds.open {
-		if each.peer == f.peer { // an earlier RunLog of the peer may not have returned yet
-			each.report = matchIndex[I]{}
-		}
-	}
-	if !f.isCut {
+	f.report = matchIndex[I]{}
+	if !f.stopped() {
 		f.list.progress.withdraw(f.peer, stored)
 	}
 }
@@ -177,11 +188,14 @@ func (f *feed[I]) Withdraw(stored I) {
 func (f *feed[I]) Close(failed bool) {
 	defer f.list.lock().mu.Unlock()
 	fs := f.list.feeds
-	fs.open = slices.DeleteFunc(fs.open, func(other *feed[I]) bool { return other == f })
-	replaced := slices.ContainsFunc(fs.open, func(other *feed[I]) bool { return other.peer == f.peer })
-	if failed && f.isMemberLocked() && !replaced {
+	i := slices.Index(fs.open, f)
+	if i < 0 {
+		return // OpenFeed has dropped f
+	}
+	fs.open = slices.Delete(fs.open, i, i+1)
+	if failed && f.isMemberLocked() {
 		fs.failed = append(fs.failed, f)
 	} else {
-		f.link.Remove()
+		f.dropLocked()
 	}
 }

@@ -14,6 +14,8 @@ import (
 var (
 	errNoEnd = errors.New("the end of the log is not known, because Appended has not been called")
 	errCut   = fmt.Errorf("%w: the leader has cut its log or begun a term", ErrDiverged)
+
+	errReplaced = errors.New("pipeline: another RunLog has been started for the same peer")
 )
 
 // follower is what a RunLog keeps from one connection to the next.
@@ -38,19 +40,27 @@ func (f *follower[I]) run(ctx context.Context, status *status) (final, err error
 	defer watcher.Wait()
 	defer f.stop(nil)
 	watcher.Go(func() {
-		if await(f.running, f.feed.Cut()) {
-			f.check(errCut)
+		if await(f.running, f.feed.Context().Done()) {
+			f.checkFeed()
 		}
 	})
 
 	r := runner{timeout: f.timeout, dial: f.connect, listDone: f.listDone, status: status}
 	err = r.run(f.running)
-	if isClosed(f.feed.Cut()) { // the list may have shut down before the watcher ran
-		f.check(errCut)
-	}
+	f.checkFeed() // the list may have shut down before the watcher ran
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.final, err
+}
+
+// checkFeed stops the RunLog if its feed has stopped.
+func (f *follower[I]) checkFeed() {
+	switch context.Cause(f.feed.Context()) {
+	case seam.ErrCut:
+		f.check(errCut)
+	case seam.ErrDropped:
+		f.stop(errReplaced)
+	}
 }
 
 // check stops the RunLog if err is final, even if the connection has already ended for another

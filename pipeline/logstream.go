@@ -50,7 +50,7 @@ func (s *logStream[I]) send(ctx context.Context) (more bool, err error) {
 		caughtUp := done && s.beginDrain()
 		at := s.feed.Position()
 		if !at.Known {
-			<-ctx.Done() // the log was cut, so the RunLog is stopping
+			<-ctx.Done() // the feed has stopped, so the RunLog is stopping
 		}
 		if ctx.Err() != nil {
 			return false, nil

@@ -102,6 +102,12 @@ var (
 // RunLog logs such an error. If peer is a member of the quorum, [LogConnErr] and the debug page
 // show the error until the peer leaves the quorum or gets a new RunLog.
 //
+// A new RunLog replaces any earlier RunLog of the same list and peer, without waiting for it to
+// return. From then on, only the new RunLog's reports count, and LogConnErr and the debug page show
+// only its state. A member keeps the acks that have already counted. Unless the earlier RunLog was
+// already stopping, it closes its connection and returns an error that matches neither of the
+// above. A RunLog whose ctx has already ended replaces nothing.
+//
 // RunLog compares logs only by their length. The leader must therefore call Appended only for
 // entries that its own disk has synced, or after a restart it could write other entries at indexes
 // that a follower already has. For the same reason, RunLog does not do Raft's log matching. It does
@@ -121,7 +127,7 @@ func RunLog[I waitlist.Integer](ctx context.Context, l *waitlist.WatermarkList[I
 	health.resumes = true
 	status := newStatus(l, list.Links(), peer, health, opts.Logger)
 	f := &follower[I]{
-		feed:     list.OpenFeed(uint64(peer), status.link),
+		feed:     list.OpenFeed(uint64(peer), status.link, ctx.Done()),
 		dial:     dial,
 		timeout:  timeoutFor(opts.Timeout, list.Timeout()),
 		listDone: l.Done(),

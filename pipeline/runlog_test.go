@@ -35,8 +35,9 @@ type logBench struct {
 	cancel context.CancelCauseFunc
 	result chan error
 
-	batch   int  // the most that a Send takes; set it before start
-	commits bool // likewise, whether there is a Commit
+	batch   int           // the most that a Send takes; set it before start
+	commits bool          // likewise, whether there is a Commit
+	closing chan struct{} // likewise; if not nil, Close waits for it
 	faults  sync.Map
 
 	mu    sync.Mutex
@@ -69,6 +70,17 @@ func (b *logBench) connect(end, first int) *logConn {
 	return b.conn()
 }
 
+// startEarlier starts another RunLog of the same peer, with a bench of its own. That RunLog cannot
+// return until release is called, because its Close is slow.
+func (b *logBench) startEarlier() (earlier *logBench, release func()) {
+	closing := make(chan struct{})
+	earlier = &logBench{T: b.T, list: b.list, batch: b.batch, closing: closing}
+	earlier.start()
+	release = sync.OnceFunc(func() { close(closing) })
+	b.Cleanup(release)
+	return earlier, release
+}
+
 func (b *logBench) append(last int) {
 	b.list.Appended(last)
 	b.list.Ack(last, leader)
@@ -95,7 +107,7 @@ func (b *logBench) dial(context.Context) (pipeline.LogConn[int], error) {
 		assert.True(b, kit.IsClosed(b.conns[len(b.conns)-1].closed), "dialed before the last connection was closed")
 	}
 	b.conns = append(b.conns, c)
-	conn := pipeline.LogConn[int]{Send: c.send, Recv: c.recv, Close: func() error { close(c.closed); return nil }}
+	conn := pipeline.LogConn[int]{Send: c.send, Recv: c.recv, Close: c.close}
 	if b.commits {
 		conn.Commit = func(committed int) error { return c.record("Commit", fmt.Sprint("commit ", committed)) }
 	}
@@ -174,6 +186,14 @@ func (c *logConn) recv() (int, error) {
 	case <-c.closed:
 		return 0, net.ErrClosed
 	}
+}
+
+func (c *logConn) close() error {
+	close(c.closed)
+	if c.bench.closing != nil {
+		<-c.bench.closing
+	}
+	return nil
 }
 
 func (c *logConn) report(stored int) {
@@ -650,6 +670,84 @@ func TestRunLog_SetQuorumDoesNotRestoreAcksThatAnotherRunLogHasWithdrawn(t *test
 
 		kit.SetRule(b, b.list, waitlist.All(leader, peer))
 		require.Equal(b, 105, b.list.Watermark())
+	})
+}
+
+func TestRunLog_PromotionDoesNotCountWhatALearnerReportedToAnEarlierRunLog(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		kit.SetRule(b, b.list, waitlist.All(leader, 2))
+		b.append(110)
+		earlier, _ := b.startEarlier()
+		earlier.conn().report(110)
+		earlier.cancel(nil)
+		b.connect(110, 103) // the learner has been rebuilt
+		kit.SetRule(b, b.list, waitlist.Majority(leader, 2, peer))
+		assert.Equal(b, 103, b.list.Watermark())
+	})
+}
+
+func TestRunLog_EarlierRunLogDoesNotHideAFinalError(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.append(110)
+		earlier, release := b.startEarlier()
+		earlier.conn().report(110)
+		earlier.cancel(nil)
+		b.connect(110, 111)
+		require.ErrorIs(b, b.returned(), pipeline.ErrDiverged)
+		assert.ErrorIs(b, b.connErr(), pipeline.ErrDiverged, "while the earlier RunLog closes")
+		release()
+		require.Equal(b, context.Canceled, earlier.returned())
+		assert.ErrorIs(b, b.connErr(), pipeline.ErrDiverged)
+	})
+}
+
+func TestRunLog_ReplacedRunLogReturnsAndItsLateReportDoesNotCount(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.append(110)
+		earlier, release := b.startEarlier()
+		earlier.conn().report(102)
+		arrives := make(chan int)
+		earlier.conn().reports <- func() (int, error) { return <-arrives, nil }
+		b.start()
+		assert.Equal(b, 102, b.match(), "a member keeps its acks")
+		b.conn().report(103)
+		arrives <- 110
+		release()
+
+		err := earlier.returned()
+		assert.ErrorContains(b, err, "another RunLog has been started")
+		assert.NotErrorIs(b, err, pipeline.ErrDiverged)
+		assert.NotErrorIs(b, err, pipeline.ErrMissingEntries)
+		assert.Empty(b, earlier.log.take())
+		assert.Equal(b, 103, b.match())
+		assert.NoError(b, b.connErr())
+	})
+}
+
+func TestRunLog_ErrorOfAReplacedRunLogIsNotShown(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.append(110)
+		earlier, release := b.startEarlier()
+		earlier.conn().report(100)
+		earlier.conn().report(111)
+		b.start()
+		release()
+		require.ErrorIs(b, earlier.returned(), pipeline.ErrDiverged)
+		assert.ErrorContains(b, b.connErr(), "the first dial has not returned")
+	})
+}
+
+func TestRunLog_CanceledRunLogDoesNotReplaceItsSuccessor(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		canceled, cancel := context.WithCancel(b.Context())
+		cancel()
+		startLate := func() error { return pipeline.RunLog(canceled, b.list, peer, b.dial, pipeline.LogOptions{}) }
+		c := b.connect(110, 100)
+		require.Equal(b, context.Canceled, startLate())
+		require.NoError(b, b.connErr())
+		c.report(111)
+		require.Equal(b, context.Canceled, startLate())
+		assert.ErrorIs(b, b.connErr(), pipeline.ErrDiverged)
 	})
 }
 

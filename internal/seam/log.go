@@ -1,6 +1,8 @@
 package seam
 
 import (
+	"context"
+	"errors"
 	"time"
 
 	"github.com/waitlist-go/waitlist/internal/link"
@@ -18,9 +20,17 @@ type Log[I any] interface {
 	Linked
 	// Timeout returns Options.Timeout, or its default.
 	Timeout() time.Duration
-	// OpenFeed starts to follow the log for a peer. The feed takes over the link.
-	OpenFeed(peer uint64, link *link.Link) Feed[I]
+	// OpenFeed starts to follow the log for a peer, and drops the peer's previous feed with its
+	// link. The new feed takes over the given link. If canceled is already closed, OpenFeed drops
+	// the new feed instead.
+	OpenFeed(peer uint64, link *link.Link, canceled <-chan struct{}) Feed[I]
 }
+
+// The causes of a feed's context.
+var (
+	ErrCut     = errors.New("indexes that were sent may get other entries")
+	ErrDropped = errors.New("the feed is not its peer's current one")
+)
 
 // Feed is the log as one RunLog sees it.
 type Feed[I any] interface {
@@ -30,9 +40,9 @@ type Feed[I any] interface {
 	// WatchCommits has asked for that.
 	Changed() <-chan struct{}
 	WatchCommits(watch bool)
-	// Cut is closed when indexes that were sent may get other entries. From then on, Report and
-	// Withdraw have no effect on the list.
-	Cut() <-chan struct{}
+	// Context ends when the feed stops, with [ErrCut] or [ErrDropped] as its cause. From then on,
+	// Report and Withdraw have no effect on the list.
+	Context() context.Context
 
 	// Stored returns the most that the peer is known to have stored: its match, or its latest
 	// report.
@@ -51,6 +61,6 @@ type Feed[I any] interface {
 // Position is where a log is.
 type Position[I any] struct {
 	End, Watermark I
-	Known          bool // false before Appended is called, and after a cut
+	Known          bool // false before Appended is called, and once the feed has stopped
 	Member         bool // the feed's peer is in the quorum
 }

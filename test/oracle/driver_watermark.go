@@ -41,7 +41,7 @@ func matchOf[I waitlist.Integer](o op, watermark I) map[waitlist.PeerID]I {
 func watermarkList[I waitlist.Integer](d *driver[I], start I) (*waitlist.WatermarkList[I], *feedDriver[I]) {
 	l := waitlist.NewWatermarkList(start, d.options())
 	d.list = l
-	feeds := &feedDriver[I]{list: l, open: map[waitlist.PeerID]seam.Feed[I]{}}
+	feeds := &feedDriver[I]{list: l, open: map[waitlist.PeerID]seam.Feed[I]{}, replaced: map[waitlist.PeerID]seam.Feed[I]{}}
 	d.performSpecific = func(o op, r *request[I]) (res result[I]) {
 		watermark := l.Watermark()
 		at := indexOf(o, watermark)
@@ -72,6 +72,10 @@ func watermarkList[I waitlist.Integer](d *driver[I], start I) (*waitlist.Waterma
 			feeds.of(peers[o.peer]).Withdraw(at)
 		case opCloseFeed:
 			feeds.close(peers[o.peer], o.n == 1)
+		case opReplaceFeed:
+			feeds.replace(peers[o.peer], o.n == 1)
+		case opFinishReplaced:
+			feeds.finishReplaced(peers[o.peer], at, o.n == 1)
 		}
 		return res
 	}

@@ -68,6 +68,7 @@ var (
 	feedKinds = kinds(map[kind]int{
 		opAdd: 30, opWait: 6, opAdvance: 2, opAck: 12, opSetQuorum: 24, opAppended: 24, opBeginTerm: 1, opTruncate: 2,
 		opReport: 70, opWithdraw: 16, opCloseFeed: 16, opTick: 4, opEndSession: 2, opRun: 6, opShutdown: 1, opClose: 1,
+		opReplaceFeed: 12, opFinishReplaced: 12,
 	})
 )
 
@@ -220,8 +221,10 @@ func (g *generator) arguments(o *op) {
 		o.quorum = g.draw(len(quorums))
 	case opSetQuorum:
 		o.quorum, o.n = g.draw([]int{6, len(quorums)}[g.draw(2)]), g.draw(8)*g.draw(2)
-	case opCloseFeed:
+	case opCloseFeed, opFinishReplaced:
 		o.n = g.draw(2) // 1: its RunLog has failed
+	case opReplaceFeed:
+		o.n = g.draw(2) // 1: the new RunLog has been canceled
 	case opExtend:
 		o.time = g.draw([]int{ordinaryTimeouts, len(timeouts)}[g.draw(2)])
 	case opTick:

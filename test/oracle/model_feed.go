@@ -1,10 +1,10 @@
 package oracle
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
@@ -29,8 +29,11 @@ func (m *watermarkModel[I]) predictReport(at I, peer waitlist.PeerID) (beyond bo
 func (m *watermarkModel[I]) compareFeeds() error {
 	for peer, want := range m.feeds {
 		feed := m.realFeeds.of(peer)
-		if cut := kit.IsClosed(feed.Cut()); cut != want.cut {
+		if cut := context.Cause(feed.Context()) == seam.ErrCut; cut != want.cut {
 			return fmt.Errorf("the feed of peer %d is cut: %v, want %v", peer, cut, want.cut)
+		}
+		if links := seam.LogOf(m.real).Links().Of(uint64(peer)); len(links) != 1 {
+			return fmt.Errorf("peer %d has %d links, want only that of its current feed", peer, len(links))
 		}
 		at := feed.Position()
 		if known := m.last != nil && !want.cut; at.Known != known || known && (at.End != m.given || at.Watermark != m.watermark) {

@@ -120,6 +120,10 @@ func (m *watermarkModel[I]) predictOp(o op, r *request[I]) (want scalars, compar
 		}
 	case opCloseFeed:
 		delete(m.feeds, peers[o.peer])
+	case opReplaceFeed:
+		if o.n == 0 && m.replaceFeed(peers[o.peer]) {
+			m.seen[seenReportReplaced]++
+		}
 	}
 	return want, nil
 }

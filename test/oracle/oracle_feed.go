@@ -16,6 +16,13 @@ func (o *watermarkOracle[I]) feedOf(peer waitlist.PeerID) *feedOracle[I] {
 	return o.feeds[peer]
 }
 
+// replaceFeed gives a peer a new feed. It reports whether that forgets a learner's report.
+func (o *watermarkOracle[I]) replaceFeed(peer waitlist.PeerID) (forgot bool) {
+	_, known := o.stored(peer)
+	o.feeds[peer] = &feedOracle[I]{}
+	return known && !o.isMember(peer)
+}
+
 // cutFeedsBelow cuts every feed if the end of the log is known, and is above its new end.
 func (o *watermarkOracle[I]) cutFeedsBelow(newEnd I) {
 	if o.last != nil && newEnd < *o.last {

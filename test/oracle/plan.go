@@ -51,6 +51,8 @@ const (
 	opReport // to the feed of a peer, as RunLog does
 	opWithdraw
 	opCloseFeed
+	opReplaceFeed    // another RunLog starts for the peer
+	opFinishReplaced // the RunLog that it replaced reports, withdraws and returns
 	numOps
 )
 
@@ -80,6 +82,7 @@ var kindNames = [...]string{
 	opRun: "run", opShutdown: "Shutdown", opClose: "Close", opAdvance: "Advance",
 	opSetQuorum: "SetQuorum", opAppended: "Appended", opBeginTerm: "BeginTerm", opTruncate: "Truncate",
 	opReport: "Report", opWithdraw: "Withdraw", opCloseFeed: "close feed",
+	opReplaceFeed: "replace feed", opFinishReplaced: "finish replaced feed",
 	withTimeout: "+Timeout", withSession: "+InSession", withNote: "+Note", withSettled: "+OnSettled",
 	withRemind: "+Remind", withOrJoin: "+OrJoin", withRetain: "+Retain", hookOnEnd: "OnEnd",
 	hookOnPanic: "OnPanic", hookExecutor: "Executor",

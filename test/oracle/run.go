@@ -32,6 +32,7 @@ const (
 	seenWithdrawal  // of an ack above the watermark
 	seenJoinCommits // the watermark rises as a peer joins whose report is above it
 	seenReportAfterCut
+	seenReportReplaced // a feed is replaced whose report would have counted at a promotion
 	numEvents
 )
 
