@@ -219,24 +219,26 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 // out.
 //
 // A call with a lower index than the previous call lowers the end, and makes each pipeline.RunLog
-// of the list return ErrDiverged. Calls from different goroutines must therefore be made in order:
-// call Appended under the lock that assigns the indexes.
+// of the list return ErrDiverged, even if the entries above that index have committed. Calls from
+// different goroutines must therefore be made in order: call Appended under the lock that assigns
+// the indexes.
 //
-// Earlier acks beyond the end are lowered to the end. The end is never below the watermark.
-// [WatermarkList.Truncate] also lowers the end.
+// Earlier acks beyond the end are lowered to the end. For acks, the end is never below the
+// watermark. [WatermarkList.Truncate] also lowers the end.
 func (w *WatermarkList[I]) Appended(last I) {
 	defer w.lock().mu.Unlock()
 	p := &w.progress
-	given := last
-	last = max(last, p.watermark())
-	if !p.bounded || last < p.last {
+	if p.bounded && last < p.given {
+		w.feeds.cutLocked()
+	}
+	end := max(last, p.watermark())
+	if !p.bounded || end < p.last {
 		if p.bounded {
 			w.heads.Clear()
-			w.feeds.cutLocked()
 		}
-		p.cut(last)
+		p.cut(end)
 	}
-	p.last, p.given, p.bounded = last, given, true
+	p.last, p.given, p.bounded = end, last, true
 	w.feeds.appendedLocked()
 }
 

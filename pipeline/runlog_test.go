@@ -491,6 +491,16 @@ func TestRunLog_StopsWhenTheLogsMayHaveDiverged(t *testing.T) {
 	}
 }
 
+func TestRunLog_LowerAppendedDoesNotSilentlyHideCommittedEntries(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.connect(110, 100)
+		b.list.Advance(110)
+		b.list.Appended(105)
+		assert.ErrorIs(b, b.returned(), pipeline.ErrDiverged)
+		assert.Equal(b, waitlist.AckCounted, b.list.Ack(110, peer), "the end for acks stays at the watermark")
+	})
+}
+
 func TestRunLog_ReportInFlightDuringACutDoesNotCount(t *testing.T) {
 	inLogBubble(t, func(b *logBench) {
 		b.connect(110, 102).reports <- func() (int, error) {

@@ -23,9 +23,9 @@ func (o *watermarkOracle[I]) replaceFeed(peer waitlist.PeerID) (forgot bool) {
 	return known && !o.isMember(peer)
 }
 
-// cutFeedsBelow cuts every feed if the end of the log is known, and is above its new end.
+// cutFeedsBelow cuts every feed if the end that the caller gave is known, and is above the new end.
 func (o *watermarkOracle[I]) cutFeedsBelow(newEnd I) {
-	if o.last != nil && newEnd < *o.last {
+	if o.last != nil && newEnd < o.given {
 		o.cutFeeds()
 	}
 }

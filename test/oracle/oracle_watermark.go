@@ -112,9 +112,9 @@ func (o *watermarkOracle[I]) setQuorum(quorum *quorumCase, held map[waitlist.Pee
 
 // appended records where the log ends.
 func (o *watermarkOracle[I]) appended(last I) {
+	o.cutFeedsBelow(last)
 	o.given = last
 	last = max(last, o.watermark)
-	o.cutFeedsBelow(last)
 	o.last = &last
 	o.forgetAbove(last)
 }
