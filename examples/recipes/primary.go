@@ -192,11 +192,13 @@ func (p *primary) addFollower(peer waitlist.PeerID, dial func(context.Context) (
 		for {
 			err := p.sendLog(ctx, peer, dial)
 			if !errors.Is(err, pipeline.ErrMissingEntries) {
-				return // it was stopped, or err is ErrDiverged, which RunLog has logged
+				return // it was stopped or replaced, or err is ErrDiverged, which RunLog has logged
 			}
 			restore(ctx)
 			select {
 			case <-time.After(time.Second):
+			case <-ctx.Done():
+				return
 			case <-p.commits.Done():
 				return
 			}

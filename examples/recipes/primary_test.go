@@ -288,6 +288,26 @@ func TestPrimary_DoesNotCountADivergedFollowerUntilItIsRebuilt(t *testing.T) {
 	})
 }
 
+func TestPrimary_RemovedFollowerDoesNotEraseTheErrorOfItsSuccessor(t *testing.T) {
+	withoutFaults(t, func(w *world) {
+		c, peer := newLogCluster(w, 10), roster.ID("c")
+		c.disks["a"].replace([]row{w.newRow(), w.newRow()})
+		c.disks["a"].compacted = 2
+		p, err := newPrimary(c.disks["a"], c.config)
+		require.NoError(c, err)
+		defer stopWithin(p, recovery)
+		remove := p.addFollower(peer, c.hosts["c"].dial, func(ctx context.Context) { <-ctx.Done() })
+		time.Sleep(recovery)
+		require.ErrorIs(c, pipeline.LogConnErr(p.commits, peer), pipeline.ErrMissingEntries)
+		remove() // during restore
+
+		c.disks["c"].replace([]row{w.newRow(), w.newRow(), w.newRow()})
+		p.addFollower(peer, c.hosts["c"].dial, func(context.Context) {})
+		time.Sleep(recovery)
+		assert.ErrorIs(c, pipeline.LogConnErr(p.commits, peer), pipeline.ErrDiverged)
+	})
+}
+
 func TestPrimary_BadConfigIsRejected(t *testing.T) {
 	for want, spoil := range map[string]func(*primaryConfig){
 		"limit":   func(c *primaryConfig) { c.limit = 0 },
