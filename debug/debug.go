@@ -17,7 +17,7 @@ import (
 //
 //   - Peers are shown only if the wrapper has a PeerHealth or Peers method. The wrapper of a log
 //     needs the methods Quorum, Watermark and Match instead.
-//   - The health of a peer is judged by what changes from one load of the page to the next.
+//   - The health of a peer is judged by what changes from one page view to the next.
 //   - If the wrapper has Peers but not PeerHealth, the failures of peers are not counted.
 //   - If the wrapper has no Done method, the list is never shown as closed.
 //

@@ -124,7 +124,7 @@ func TestHandler_CostsOneStatsAndOneOldestPerLoad(t *testing.T) {
 	read := 0
 	f := &fake[int]{stats: func() waitlist.Stats { read++; return waitlist.Stats{Parked: 1 << 30} }}
 	h := Handler(List("fake", f))
-	require.Equal(t, 1, read, "the load that the first rates compare with")
+	require.Equal(t, 1, read, "the page view that the first rates compare with")
 	get(t, h, "?peer=7&text=x")
 	require.Equal(t, []int{50}, f.asked)
 	require.Equal(t, 2, read)

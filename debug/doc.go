@@ -19,11 +19,11 @@
 // slow require Options.TrackPeers.
 //
 // The state of a peer is computed from the list's recent traffic, so the state does not depend on
-// when the page was last loaded, and the metrics show the same state. docs/operating.md in the
+// when the page was last viewed, and the metrics show the same state. docs/operating.md in the
 // repository defines the states.
 //
 // The handler runs no goroutine of its own. It computes rates by comparing a list's counters with
-// those of an earlier load of the page. It uses the load that is nearest to ten seconds ago.
+// those of an earlier page view. It uses the page view that is nearest to ten seconds ago.
 //
 // # Query parameters
 //
@@ -90,9 +90,9 @@
 //
 // # Cost
 //
-// Each load of the page reads the Stats and the peers of every list. It calls Oldest(n) on each
-// list that it shows or filters. For paged output, it also calls Oldest(1) on each list that has
-// parked requests. Oldest scans all parked requests of its list.
+// Each page view reads the Stats and the peers of every list. It calls Oldest(n) on each list that it
+// shows or filters. For paged output, it also calls Oldest(1) on each list that has parked
+// requests. Oldest scans all parked requests of its list.
 //
 // The page keeps about a dozen copies of each list's Stats. The only effect of the page on a list
 // is that a watermark list reads the clock as its log grows.

@@ -16,10 +16,10 @@ type page struct {
 	alwaysPaged bool
 }
 
-// start takes the readings that the first load compares with.
+// start takes the readings that the first page view compares with.
 func (p *page) start() {
 	for _, s := range p.sources {
-		s.loads.take(s.read(p.settings).current)
+		s.pageViews.take(s.read(p.settings).current)
 	}
 }
 

@@ -25,7 +25,7 @@ func TestRates_CompareWithTheLoadNearestToTenSecondsAgo(t *testing.T) {
 		require.Zero(t, look().Over)
 		wait(time.Hour-500*time.Millisecond, 7100)
 		l := look()
-		require.InDelta(t, 3600, l.Over, 0, "the first load compares with Handler")
+		require.InDelta(t, 3600, l.Over, 0, "the first page view compares with Handler")
 		require.Equal(t, []string{"reached", "timed out"}, []string{l.Ends[0].End, l.Ends[1].End})
 		require.InDelta(t, 2, l.Ends[0].Rate, 0)
 		require.InDelta(t, 0.8, l.Ends[0].RecentShare, 0)
@@ -50,7 +50,7 @@ func TestRates_CompareWithTheLoadNearestToTenSecondsAgo(t *testing.T) {
 
 func TestRates_KeepADozenLoadsHoweverOftenSomebodyLooks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var l loads
+		var l pageViews
 		for range 1000 {
 			time.Sleep(10 * time.Millisecond)
 			l.take(waitlist.Stats{})

@@ -23,8 +23,8 @@ type source struct {
 	match     func(waitlist.PeerID) string // "": unknown
 
 	// History, each with its own lock.
-	loads   loads
-	monitor *health.Monitor
+	pageViews pageViews
+	monitor   *health.Monitor
 }
 
 type settings struct {
@@ -98,7 +98,7 @@ func (s *source) closed() bool {
 	}
 }
 
-// reading is a source as one load of the page sees it. It is cheap enough to take of every list.
+// reading is a source as one page view sees it. It is cheap enough to take of every list.
 type reading struct {
 	*source
 	settings

@@ -52,7 +52,7 @@ type listView struct {
 type endView struct {
 	End  string  `json:"end"`
 	Rate float64 `json:"per_second"`
-	// RecentShare is the share among the calls since the earlier load that Rate is based on.
+	// RecentShare is the share among the calls since the earlier page view that Rate is based on.
 	RecentShare float64 `json:"recent_share"`
 	Total       uint64  `json:"total"`
 	Share       float64 `json:"share"` // of all calls that ended or were rejected
@@ -145,7 +145,7 @@ func (l *listView) fill(r *reading, choices map[string]bool) {
 	l.Name, l.Closed, l.Stats = r.name, r.closed(), r.current
 	l.Watermark, l.Risk, l.Health = r.watermark(), r.risk(), r.health()
 	l.Hedges = newHedgesView(r.report)
-	l.countEnds(r.loads.take(r.current))
+	l.countEnds(r.pageViews.take(r.current))
 
 	names := map[waitlist.PeerID]peer{}
 	count, entry := r.oldest(l.Query.N)
@@ -252,9 +252,9 @@ func (s *source) countPeers(entries []entryView) []peerView {
 	return all
 }
 
-// countEnds fills in the ends and their rates, by comparing the counters of two loads. An end that
-// has never occurred is left out.
-func (l *listView) countEnds(now, before load) {
+// countEnds fills in the ends and their rates, by comparing the counters of two page views. An end
+// that has never occurred is left out.
+func (l *listView) countEnds(now, before pageView) {
 	if !before.at.IsZero() {
 		l.Over = now.at.Sub(before.at).Seconds()
 	}
