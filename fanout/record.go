@@ -39,6 +39,8 @@ func (r *record) countRequest(sent bool) {
 	r.totals.Requests++
 	if sent {
 		r.totals.RPCs++
+	} else {
+		r.totals.Evidence.Skipped++
 	}
 }
 

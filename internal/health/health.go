@@ -122,14 +122,24 @@ func judge(w *window.Window, list baseline, now time.Time) Verdict {
 // overdue reports whether the peer leaves requests without a response. It finds the newest bucket
 // whose requests the peer has had enough time for. The peer is overdue only if all its responses
 // since that bucket began are fewer than the requests of that bucket alone.
+//
+// An overload makes calls skip healthy peers, so a peer that responds is judged only by the
+// requests that it was sent. Skipped requests do count against a peer that has sent no response,
+// because a hung peer that stays busy gets no other requests.
 func overdue(w *window.Window, now time.Time) bool {
-	var fresh float64
+	var fresh window.Counts
 	for age, c := range w.Spans(now) {
 		if age < overdueAfter {
-			fresh = c.Requests
-		} else if due := c.Requests - fresh; due > 0 {
+			fresh = c
+			continue
+		}
+		requests, due := c.Requests, c.Requests-fresh.Requests
+		if responds := c.Results > c.Timeouts; responds {
+			requests, due = c.Sent(), c.Sent()-fresh.Sent()
+		}
+		if due > 0 {
 			// The second test matters if the traffic has stopped, since all requests are then due.
-			return c.Answers < due && c.Answers <= 0.75*c.Requests
+			return c.Answers < due && c.Answers <= 0.75*requests
 		}
 	}
 	return false

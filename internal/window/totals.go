@@ -9,6 +9,7 @@ import (
 // Gather counts as the fraction of its items that have such an error.
 type Counts struct {
 	Requests, Answers float64 // as in waitlist.PeerStatus, so canceled RPCs are answers
+	Skipped           float64 // requests that were not sent, because the peer was busy or down
 
 	Results     float64 // responses and timeouts, but not canceled RPCs
 	Timeouts    float64
@@ -38,6 +39,9 @@ func Responses(requests, answers, failures, blames uint64) Counts {
 // Calls returns the counts of a list as its clients see it.
 func Calls(succeeded, all uint64) Counts { return Responses(all, all, all-succeeded, 0) }
 
+// Sent counts the requests that the peer can respond to.
+func (c Counts) Sent() float64 { return c.Requests - c.Skipped }
+
 // Returned counts the results and the canceled RPCs.
 func (c Counts) Returned() float64 { return c.Answers + c.Timeouts }
 
@@ -46,7 +50,7 @@ func (c Counts) ErrorRate() float64 { return c.FailedShare / max(c.Results, 1) }
 
 func (c Counts) since(b Counts) Counts {
 	return Counts{
-		c.Requests - b.Requests, c.Answers - b.Answers, c.Results - b.Results, c.Timeouts - b.Timeouts,
+		c.Requests - b.Requests, c.Answers - b.Answers, c.Skipped - b.Skipped, c.Results - b.Results, c.Timeouts - b.Timeouts,
 		c.Failures - b.Failures, c.FailedShare - b.FailedShare, c.Blamed - b.Blamed, c.BlamedFirst - b.BlamedFirst,
 		c.Successes.since(b.Successes), c.Beaten.since(b.Beaten),
 	}
