@@ -12,10 +12,11 @@ import (
 // when one peer's nacks leave another peer with more requests than that one can serve.
 //
 // A connection that falls behind drops the messages of requests that have succeeded, and normally
-// catches up at once. If the messages of parked requests stay late although its peer responds, the
-// connection is swamped: the other members leave it more than it can serve. If a member nacks much,
-// for example because its disk is full, that member is the likely cause. Neither sign is enough
-// alone, since nacks may be a few conflicts, and the other members may be merely slow.
+// catches up at once. The connection is swamped if it stays late although its peer responds, and
+// requests are still parked when their messages are finally sent. The other members then leave it
+// more than it can serve. If a member nacks much, for example because its disk is full, that member
+// is the likely cause. Neither sign is enough alone, since nacks may be a few conflicts, and the
+// other members may be merely slow.
 type shedder struct {
 	outbox seam.Outbox
 	window *window
@@ -24,6 +25,7 @@ type shedder struct {
 	// Used only by tick.
 	queue     *queueTimer
 	late      lateness
+	awaited   uint64    // the backlog's count at the previous tick
 	swamped   int       // for how many more ticks the connection counts as swamped
 	last      responses // at the latest tick that had responses
 	nackShare float64   // of about the latest nackMemory responses
@@ -62,9 +64,11 @@ func (s *shedder) tick() lagSign {
 	responded := s.countResponses()
 	s.forgetSwamping()
 	backlog := s.outbox.Backlog()
+	awaited := backlog.Awaited > s.awaited // since the previous tick
+	s.awaited = backlog.Awaited
 	if s.outbox.Shed(s.queue.tick(backlog.Last)) {
 		s.late.ticks++
-		if responded && backlog.Parked && s.late.ticks > s.queue.ticks/2 {
+		if responded && awaited && s.late.ticks > s.queue.ticks/2 {
 			s.markSwamped(backlog.Last)
 		}
 		return late

@@ -182,13 +182,18 @@ func TestShedding_SpareThatIsBusyWithSettlingWritesIsNotSwamped(t *testing.T) {
 }
 
 func TestShedding_FullDiskIsShedWithSettlingWritesToo(t *testing.T) {
-	inLimitedNode(t, func(n *node) {
-		n.startDisk(1, 0, 0)
-		n.startNacking(2, 0, share(n, 1))
-		n.startSteady(3, 3*time.Second/2/replicaSpeed)
-		assert.Positive(n, n.offerSettling(5*time.Second, 5*time.Second))
-		assert.Zero(n, n.list.Stats().TimedOut)
-	})
+	// If only some writes are nacked, most of the slow replica's backlog is settling.
+	for _, nacked := range []float64{1, 0.4} {
+		inLimitedNode(t, func(n *node) {
+			n.startDisk(1, 0, 0)
+			n.startNacking(2, 0, share(n, nacked))
+			n.startDisk(3, 0, 9*time.Second/5/replicaSpeed)
+			n.offerSettling(4*time.Second, 5*time.Second)
+			before := n.list.Stats().TimedOut
+			assert.Positive(n, n.offerSettling(8*time.Second, 5*time.Second))
+			assert.Equal(n, before, n.list.Stats().TimedOut)
+		})
+	}
 }
 
 func TestShedding_PeerThatRespondsInBatchesIsNotSwampedAnewAfterEachCatchUp(t *testing.T) {
