@@ -223,8 +223,8 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 // different goroutines must therefore be made in order: call Appended under the lock that assigns
 // the indexes.
 //
-// Earlier acks beyond the end are lowered to the end. For acks, the end is never below the
-// watermark. [WatermarkList.Truncate] also lowers the end.
+// Earlier acks beyond the end are lowered to the end. For acks and for the reports of followers,
+// the end is never below the watermark. [WatermarkList.Truncate] also lowers the end.
 func (w *WatermarkList[I]) Appended(last I) {
 	defer w.lock().mu.Unlock()
 	p := &w.progress

@@ -65,9 +65,11 @@ func (f *follower[I]) checkFeed() {
 
 // check stops the RunLog if err is final, even if the connection has already ended for another
 // reason. Once the RunLog is stopping, no error is final, since it may be the cause of the context.
+// A RunLog that has been replaced counts as stopping, even before its watcher has noticed.
 func (f *follower[I]) check(err error) {
 	final := errors.Is(err, ErrMissingEntries) || errors.Is(err, ErrDiverged)
-	if !final || f.running.Err() != nil {
+	replaced := context.Cause(f.feed.Context()) == seam.ErrDropped
+	if !final || replaced || f.running.Err() != nil {
 		return
 	}
 	f.mu.Lock()

@@ -106,7 +106,8 @@ var (
 // return. From then on, only the new RunLog's reports count, and LogConnErr and the debug page show
 // only its state. A member keeps the acks that have already counted. Unless the earlier RunLog was
 // already stopping, it closes its connection and returns an error that matches neither of the
-// above. A RunLog whose ctx has already ended replaces nothing.
+// above. A RunLog whose ctx has already ended replaces nothing. If a loop of yours restarts the
+// earlier RunLog, cancel that loop's ctx first, or the loop will replace the new RunLog in turn.
 //
 // RunLog compares logs only by their length. The leader must therefore call Appended only for
 // entries that its own disk has synced, or after a restart it could write other entries at indexes

@@ -747,6 +747,29 @@ func TestRunLog_ErrorOfAReplacedRunLogIsNotShown(t *testing.T) {
 	})
 }
 
+func TestRunLog_ReplacedRunLogReturnsNoFinalError(t *testing.T) {
+	for range 20 { // the error races with the replaced RunLog's own stopping
+		inLogBubble(t, func(b *logBench) {
+			b.append(110)
+			quiet := pipeline.LogOptions{Logger: slog.New(slog.DiscardHandler)}
+			replaced := make(chan struct{})
+			earlier := inBackground(func() error {
+				return pipeline.RunLog(b.Context(), b.list, peer, func(context.Context) (pipeline.LogConn[int], error) {
+					<-replaced
+					return pipeline.LogConn[int]{}, pipeline.ErrMissingEntries
+				}, quiet)
+			})
+			go func() {
+				_ = pipeline.RunLog(b.Context(), b.list, peer, func(ctx context.Context) (pipeline.LogConn[int], error) {
+					close(replaced)
+					return b.dial(ctx)
+				}, quiet)
+			}()
+			assert.ErrorContains(b, <-earlier, "another RunLog has been started")
+		})
+	}
+}
+
 func TestRunLog_CanceledRunLogDoesNotReplaceItsSuccessor(t *testing.T) {
 	inLogBubble(t, func(b *logBench) {
 		canceled, cancel := context.WithCancel(b.Context())

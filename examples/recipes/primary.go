@@ -181,7 +181,8 @@ type followerConn interface {
 }
 
 // addFollower sends the log to a peer until the primary stops, remove is called, or the peer has
-// diverged. A peer outside the quorum is a learner.
+// diverged. A peer outside the quorum is a learner. To move a peer to another address, first call
+// remove, and then addFollower again. Without remove, the old address could take over again.
 //
 // restore is called if the peer has lost entries, or needs some that the storage has compacted. It
 // should send a snapshot if the peer needs one, and log its own errors. The stream is then retried.
