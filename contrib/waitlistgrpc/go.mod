@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/stretchr/testify v1.12.1
-	github.com/waitlist-go/waitlist v0.0.0-20261227110613-6e7898b82ccc
+	github.com/waitlist-go/waitlist v0.0.0-20261227135349-fbd150a25ac6
 	google.golang.org/grpc v1.86.0
 	google.golang.org/protobuf v1.36.12
 )

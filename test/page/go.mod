@@ -6,7 +6,7 @@ require (
 	github.com/chromedp/cdproto v0.160.1
 	github.com/chromedp/chromedp v0.23.1
 	github.com/stretchr/testify v1.12.1
-	github.com/waitlist-go/waitlist v0.0.0-20261227110613-6e7898b82ccc
+	github.com/waitlist-go/waitlist v0.0.0-20261227135349-fbd150a25ac6
 )
 
 require (
