@@ -11,7 +11,12 @@ const MaxLag = 7 * time.Second
 
 // Heads records when a log reached its indexes. For each of the most recent seconds in which the
 // log grew, it keeps the highest index of that second.
-type Heads struct{ marks []mark[uint64] }
+type Heads struct{ marks []mark }
+
+type mark struct {
+	at    time.Time
+	value uint64
+}
 
 // Lacks reports whether head is beyond all the indexes that have been recorded.
 func (h *Heads) Lacks(head uint64) bool {
@@ -25,7 +30,7 @@ func (h *Heads) Reach(now time.Time, head uint64) {
 	case n > 0 && now.Sub(h.marks[n-1].at) < time.Second:
 		h.marks[n-1].value = head
 	default:
-		h.marks = push(h.marks, mark[uint64]{now, head})
+		h.marks = push(h.marks, mark{now, head})
 	}
 }
 

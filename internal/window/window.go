@@ -33,12 +33,15 @@ const (
 // bucket, so the lighter the traffic, the further back the ring reaches.
 type Window struct {
 	Totals
-	buckets []mark[Counts] // each has the counts at which it began
+	origin  time.Time // when the first bucket began
+	buckets []bucket
 }
 
-type mark[T any] struct {
-	at    time.Time
-	value T
+// A bucket records when it began, and the counts at that time. The buckets are most of the memory
+// that a peer takes, so the time is an offset from the window's origin.
+type bucket struct {
+	began  time.Duration
+	counts Counts
 }
 
 // push appends to a ring that has its oldest element first.
@@ -55,8 +58,13 @@ func (w *Window) Update(at time.Time, totals Totals) {
 	if totals.Requests < w.Requests || totals.Answers < w.Answers {
 		*w = Window{}
 	}
-	if n := len(w.buckets); totals.Counts != w.Counts && (n == 0 || at.Sub(w.buckets[n-1].at) >= Width) {
-		w.buckets = push(w.buckets, mark[Counts]{at, w.Counts})
+	n := len(w.buckets)
+	if n == 0 {
+		w.origin = at
+	}
+	offset := at.Sub(w.origin)
+	if totals.Counts != w.Counts && (n == 0 || offset-w.buckets[n-1].began >= Width) {
+		w.buckets = push(w.buckets, bucket{offset, w.Counts})
 	}
 	w.Totals = totals
 }
@@ -67,10 +75,11 @@ func (w *Window) Spans(now time.Time) iter.Seq2[time.Duration, Counts] {
 	return func(yield func(time.Duration, Counts) bool) {
 		next := now
 		for _, b := range slices.Backward(w.buckets) {
-			if next.Sub(b.at) >= maxGap || !yield(now.Sub(b.at), w.since(b.value)) {
+			began := w.origin.Add(b.began)
+			if next.Sub(began) >= maxGap || !yield(now.Sub(began), w.since(b.counts)) {
 				return
 			}
-			next = b.at
+			next = began
 		}
 	}
 }
@@ -121,4 +130,4 @@ func (h *History) Clone() *History {
 	return c
 }
 
-func (w *Window) clone() *Window { return &Window{w.Totals, slices.Clone(w.buckets)} }
+func (w *Window) clone() *Window { return &Window{w.Totals, w.origin, slices.Clone(w.buckets)} }
