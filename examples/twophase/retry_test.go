@@ -160,5 +160,6 @@ func TestTransferDoesNotCommitAfterAFinalReplyToItsRetry(t *testing.T) {
 		}
 	}
 	require.NoError(t, w.Submit(ctx, local{c}, pay), "the name is still busy")
+	nothingIsParked(t, stopped(t, c)) // the reply comes before the participants have committed
 	require.NoError(t, w.Audit(ctx))
 }
