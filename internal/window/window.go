@@ -33,15 +33,14 @@ const (
 // bucket, so the lighter the traffic, the further back the ring reaches.
 type Window struct {
 	Totals
-	origin  time.Time // when the first bucket began
+	newest  time.Time // when the newest bucket began
 	buckets []bucket
 }
 
-// A bucket records when it began, and the counts at that time. The buckets are most of the memory
-// that a peer takes, so the time is an offset from the window's origin.
+// The buckets are most of the memory that a peer takes, so they hold no time.Time.
 type bucket struct {
-	began  time.Duration
-	counts Counts
+	gap    time.Duration // from when the previous bucket began until this one began
+	counts Counts        // when this one began
 }
 
 // push appends to a ring that has its oldest element first.
@@ -58,13 +57,9 @@ func (w *Window) Update(at time.Time, totals Totals) {
 	if totals.Requests < w.Requests || totals.Answers < w.Answers {
 		*w = Window{}
 	}
-	n := len(w.buckets)
-	if n == 0 {
-		w.origin = at
-	}
-	offset := at.Sub(w.origin)
-	if totals.Counts != w.Counts && (n == 0 || offset-w.buckets[n-1].began >= Width) {
-		w.buckets = push(w.buckets, bucket{offset, w.Counts})
+	gap := at.Sub(w.newest)
+	if totals.Counts != w.Counts && (len(w.buckets) == 0 || gap >= Width) {
+		w.buckets, w.newest = push(w.buckets, bucket{gap, w.Counts}), at
 	}
 	w.Totals = totals
 }
@@ -73,13 +68,12 @@ func (w *Window) Update(at time.Time, totals Totals) {
 // sum, it yields the time since the oldest of those buckets began.
 func (w *Window) Spans(now time.Time) iter.Seq2[time.Duration, Counts] {
 	return func(yield func(time.Duration, Counts) bool) {
-		next := now
+		began, next := w.newest, now
 		for _, b := range slices.Backward(w.buckets) {
-			began := w.origin.Add(b.began)
 			if next.Sub(began) >= maxGap || !yield(now.Sub(began), w.since(b.counts)) {
 				return
 			}
-			next = began
+			began, next = began.Add(-b.gap), began
 		}
 	}
 }
@@ -130,4 +124,4 @@ func (h *History) Clone() *History {
 	return c
 }
 
-func (w *Window) clone() *Window { return &Window{w.Totals, w.origin, slices.Clone(w.buckets)} }
+func (w *Window) clone() *Window { return &Window{w.Totals, w.newest, slices.Clone(w.buckets)} }

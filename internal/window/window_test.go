@@ -45,6 +45,15 @@ func TestRecent_ReachesFurtherBackUnderThinTraffic(t *testing.T) {
 	assert.Zero(t, f.Recent(f.now.Add(maxGap)), "after a pause")
 }
 
+// A Tracker passes the zero time for requests that were counted before its first bucket opened.
+func TestUpdate_WorksOnAfterABucketAtTheZeroTime(t *testing.T) {
+	var f feed
+	f.run(1, Width, 1, 0)
+	f.now = start
+	f.run(3, Width, 100, 100)
+	assert.Equal(t, Responses(300, 300, 300, 0), f.Recent(f.now))
+}
+
 func TestUpdate_StartsAgainWhenTotalsFall(t *testing.T) {
 	f := feed{now: start}
 	f.run(2, Width, 100, 100)
