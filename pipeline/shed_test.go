@@ -93,6 +93,16 @@ func TestShedding_FullDiskDoesNotSwitchTheLimitsOff(t *testing.T) {
 	}
 }
 
+func TestShedding_FullDiskIsShedWithNoOtherMemberToCompare(t *testing.T) {
+	inLimitedNode(t, func(n *node) {
+		n.quorum = waitlist.AtLeast(1, 2, 3)
+		n.startNacking(2, 0, share(n, 1))
+		n.startSteady(3, time.Second/replicaSpeed)
+		n.offer(2*replicaSpeed, 4*time.Second)
+		assert.GreaterOrEqual(n, n.offer(2*replicaSpeed, 4*time.Second).goodput, 0.95*replicaSpeed)
+	})
+}
+
 func TestShedding_SomeNacksCauseNoRejection(t *testing.T) {
 	const frozen, spare, thrashing = time.Hour, 1200 * time.Millisecond / replicaSpeed, 100 * time.Millisecond
 	half := func(key int) bool { return key%2 == 0 }
@@ -155,21 +165,26 @@ func (n *node) offerSettling(d, within time.Duration) (rejected int) {
 }
 
 func TestShedding_SpareThatIsBusyWithSettlingWritesIsNotSwamped(t *testing.T) {
-	t.Run("by conflicts, most of which it never sees", func(t *testing.T) {
-		inLimitedNode(t, func(n *node) {
-			conflict := func(key int) bool { return key%10 < 3 }
-			n.startNacking(1, 1, conflict)
-			n.startNacking(2, 1, conflict)
-			n.startResponding(3, 5*time.Second/2/replicaSpeed, func(key int) {
-				if conflict(key) {
-					n.list.NackAs(key, 3, errDisk, 1)
-				} else {
-					n.list.Ack(key, 3)
-				}
+	conflict := func(key int) bool { return key%10 < 3 }
+	for name, nacksOfFirst := range map[string]func(int) bool{
+		"by conflicts, most of which it never sees": conflict,
+		"by those and rare errors of one replica":   func(key int) bool { return conflict(key) || key%100 == 55 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLimitedNode(t, func(n *node) {
+				n.startNacking(1, 1, nacksOfFirst)
+				n.startNacking(2, 1, conflict)
+				n.startResponding(3, 5*time.Second/2/replicaSpeed, func(key int) {
+					if conflict(key) {
+						n.list.NackAs(key, 3, errDisk, 1)
+					} else {
+						n.list.Ack(key, 3)
+					}
+				})
+				assert.Zero(n, n.offerSettling(4*time.Second, time.Second))
 			})
-			assert.Zero(n, n.offerSettling(4*time.Second, time.Second))
 		})
-	})
+	}
 	t.Run("by a short burst of nacks", func(t *testing.T) {
 		inLimitedNode(t, func(n *node) {
 			const burst = 4 * replicaSpeed // its first key

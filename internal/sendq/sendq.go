@@ -160,7 +160,7 @@ type Backlog struct {
 	Last    Seq    // the latest message of the list, for any peer
 	Dropped uint64 // how many messages the queue has not kept, since it was opened
 	Skipped uint64 // how many the reader has found in a gap, and then not sent; the reader sets it
-	Awaited uint64 // how many it has found in a gap, and sent while parked; the reader sets it
+	Awaited uint64 // how many the reader took from a gap for parked requests; the reader sets it
 }
 
 // Reaches reports whether the backlog goes back as far as seq.
