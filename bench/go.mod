@@ -10,7 +10,7 @@ require (
 	go.etcd.io/etcd/pkg/v3 v3.6.14
 )
 
-require github.com/waitlist-go/waitlist v0.0.0-20261227135349-fbd150a25ac6
+require github.com/waitlist-go/waitlist v0.0.0-20261227205347-9af9244d9974
 
 require (
 	github.com/tidwall/btree v1.8.2
