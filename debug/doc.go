@@ -90,8 +90,8 @@
 //
 // # Cost
 //
-// Each page view reads the Stats and the peers of every list. It calls Oldest(n) on each list that it
-// shows or filters. For paged output, it also calls Oldest(1) on each list that has parked
+// Each page view reads the Stats and the peers of every list. It calls Oldest(n) on each list that
+// it shows or filters. For paged output, it also calls Oldest(1) on each list that has parked
 // requests. Oldest scans all parked requests of its list.
 //
 // The page keeps about a dozen copies of each list's Stats. The only effect of the page on a list
