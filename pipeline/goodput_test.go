@@ -116,6 +116,7 @@ type cluster struct {
 	quorum  waitlist.Quorum
 	log     logBuffer
 	lastKey int
+	inline  func(key int) // if set, a member without a Run that responds to each offered write
 
 	succeeded, failed atomic.Int64
 }
@@ -173,7 +174,7 @@ func (c *cluster) offer(rate int, d time.Duration) (r results) {
 	}
 	for offered, passed := 0, step; passed <= d; passed += step {
 		for ; offered < int(float64(rate)*passed.Seconds()); offered++ {
-			if c.lastKey++; c.list.Add(c.lastKey, c.quorum, done, waitlist.Message(c.lastKey)) != nil {
+			if c.offerOne(done) != nil {
 				r.rejected++
 			}
 		}
@@ -181,6 +182,15 @@ func (c *cluster) offer(rate int, d time.Duration) (r results) {
 	}
 	r.goodput, r.failed = float64(c.succeeded.Load()-succeeded)/d.Seconds(), int(c.failed.Load()-failed)
 	return r
+}
+
+func (c *cluster) offerOne(done func(waitlist.Outcome[int]), opts ...waitlist.AddOption) error {
+	c.lastKey++
+	err := c.list.Add(c.lastKey, c.quorum, done, append(opts, waitlist.Message(c.lastKey))...)
+	if err == nil && c.inline != nil {
+		c.inline(c.lastKey)
+	}
+	return err
 }
 
 // advised returns the options that docs/overload.md gives for a deadline and a peak rate.

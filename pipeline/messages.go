@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/link"
 	"github.com/waitlist-go/waitlist/internal/seam"
 	"github.com/waitlist-go/waitlist/internal/sendq"
@@ -18,10 +19,11 @@ type messageStream[M any] struct {
 	shed   *shedder // nil without MaxQueueTime
 }
 
-func newMessageStream[M any](conn Conn[M], outbox seam.Outbox, link *link.Link, opts Options) *messageStream[M] {
+func newMessageStream[M any](conn Conn[M], outbox seam.Outbox, link *link.Link,
+	stats func() waitlist.Stats, opts Options) *messageStream[M] {
 	s := &messageStream[M]{conn: conn, outbox: outbox, window: newWindow(opts.MaxInFlight)}
 	if opts.MaxQueueTime > 0 {
-		s.shed = newShedder(opts.MaxQueueTime, outbox, s.window, link)
+		s.shed = newShedder(opts.MaxQueueTime, outbox, s.window, link, stats)
 	}
 	return s
 }

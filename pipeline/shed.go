@@ -3,6 +3,7 @@ package pipeline
 import (
 	"time"
 
+	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/link"
 	"github.com/waitlist-go/waitlist/internal/seam"
 	"github.com/waitlist-go/waitlist/internal/sendq"
@@ -21,18 +22,36 @@ type shedder struct {
 	outbox seam.Outbox
 	window *window
 	link   *link.Link
+	stats  func() waitlist.Stats // of the list
 
 	// Used only by tick.
-	queue     *queueTimer
-	late      lateness
-	awaited   uint64    // the backlog's count at the previous tick
-	swamped   int       // for how many more ticks the connection counts as swamped
-	last      responses // at the latest tick that had responses
-	nackShare float64   // of about the latest nackMemory responses
+	queue       *queueTimer
+	late        lateness
+	awaited     uint64      // the backlog's count at the previous tick
+	swamped     int         // for how many more ticks the connection counts as swamped
+	nacked      recentShare // of the connection's responses
+	unreachable recentShare // of the list's requests; updated only while the connection is late
 }
 
-// responses is the running totals of a connection's responses, and of the nacks on its link.
-type responses struct{ all, nacks uint64 }
+// recentShare is the share of about the latest shareMemory events that were of one kind.
+type recentShare struct {
+	share     float64
+	some, all uint64 // the running totals at the latest update that had events
+}
+
+// update takes the running totals, and reports whether there were new events.
+func (r *recentShare) update(some, all uint64) bool {
+	if all == r.all {
+		return false
+	}
+	newSome, newAll := float64(some-r.some), float64(all-r.all)
+	r.some, r.all = some, all
+	r.share += (newSome/newAll - r.share) * min(newAll/shareMemory, 1)
+	// The first total may run ahead. For example, a link counts the nacks of a frame that Recv has
+	// not returned yet, and those of the peer's other Runs.
+	r.share = min(r.share, 1)
+	return true
+}
 
 // lateness describes the latest ticks in a row at which a message was late.
 type lateness struct {
@@ -44,7 +63,7 @@ type lateness struct {
 }
 
 const (
-	nackMemory = 64 // responses
+	shareMemory = 64 // events
 
 	// swampMemory is how many times MaxQueueTime a connection counts as swamped after the last sign
 	// of that. The mark has to outlast catching up, or the connection would be swamped anew after
@@ -52,11 +71,18 @@ const (
 	swampMemory = 5
 )
 
-func newShedder(limit time.Duration, outbox seam.Outbox, window *window, link *link.Link) *shedder {
-	link.SetNackShare(0)
-	link.SetServed(0)
-	queue := newQueueTimer(limit, outbox.Backlog().Last)
-	return &shedder{outbox: outbox, window: window, link: link, queue: queue, last: responses{nacks: link.Nacks()}}
+func newShedder(limit time.Duration, outbox seam.Outbox, window *window, l *link.Link,
+	stats func() waitlist.Stats) *shedder {
+	l.SetNackShare(0)
+	l.SetSwamping(link.Swamping{})
+	return &shedder{
+		outbox: outbox,
+		window: window,
+		link:   l,
+		stats:  stats,
+		queue:  newQueueTimer(limit, outbox.Backlog().Last),
+		nacked: recentShare{some: l.Nacks()},
+	}
 }
 
 // tick is called once in each interval of the queueTimer. It returns any sign of lag.
@@ -68,12 +94,14 @@ func (s *shedder) tick() lagSign {
 	s.awaited = backlog.Awaited
 	if s.outbox.Shed(s.queue.tick(backlog.Last)) {
 		s.late.ticks++
+		stats := s.stats()
+		s.unreachable.update(stats.Unreachable, stats.Added)
 		if responded && awaited && s.late.ticks > s.queue.ticks/2 {
 			s.markSwamped(backlog.Last)
 		}
 		return late
 	}
-	s.late = lateness{added: backlog.Last, answered: s.last.all}
+	s.late = lateness{added: backlog.Last, answered: s.nacked.all}
 	if backlog.Reaches(s.queue.halfDue()) {
 		return queuing
 	}
@@ -81,17 +109,24 @@ func (s *shedder) tick() lagSign {
 }
 
 // markSwamped tells the link which share of the messages up to last the peer has served since the
-// connection became late.
+// connection became late, and which share of the requests are conflicts.
+//
+// A conflict shows in one of two ways. If the nacks of the other members are enough to end the
+// request, it ends as unreachable, and this peer may never be sent it. Otherwise this peer is sent
+// the request, and nacks it too.
 func (s *shedder) markSwamped(last sendq.Seq) {
-	answered, added := s.last.all-s.late.answered, max(last-s.late.added, 1)
-	s.link.SetServed(float64(answered) / float64(added))
+	answered, added := s.nacked.all-s.late.answered, max(last-s.late.added, 1)
+	s.link.SetSwamping(link.Swamping{
+		Served:    float64(answered) / float64(added),
+		Conflicts: max(s.unreachable.share, s.nacked.share),
+	})
 	s.swamped = swampMemory * s.queue.ticks
 }
 
 // forgetSwamping counts one tick toward the lapse of the mark.
 func (s *shedder) forgetSwamping() {
 	if s.swamped == 1 {
-		s.link.SetServed(0)
+		s.link.SetSwamping(link.Swamping{})
 	}
 	s.swamped = max(s.swamped-1, 0)
 }
@@ -99,16 +134,10 @@ func (s *shedder) forgetSwamping() {
 // countResponses updates the share of nacks, and reports whether the peer has responded since the
 // previous call.
 func (s *shedder) countResponses() (responded bool) {
-	now := responses{all: s.window.traffic().answered, nacks: s.link.Nacks()}
-	all, nacks := float64(now.all-s.last.all), float64(now.nacks-s.last.nacks)
-	if all == 0 {
-		return false
+	answered := s.window.traffic().answered
+	responded = s.nacked.update(s.link.Nacks(), answered)
+	if responded {
+		s.link.SetNackShare(s.nacked.share)
 	}
-	s.last = now
-	s.nackShare += (nacks/all - s.nackShare) * min(all/nackMemory, 1)
-	// The link may have counted more: the nacks of a frame that Recv has not returned yet, and
-	// those of the peer's other Runs.
-	s.nackShare = min(s.nackShare, 1)
-	s.link.SetNackShare(s.nackShare)
-	return true
+	return responded
 }

@@ -93,13 +93,56 @@ func TestShedding_FullDiskDoesNotSwitchTheLimitsOff(t *testing.T) {
 	}
 }
 
-func TestShedding_FullDiskIsShedWithNoOtherMemberToCompare(t *testing.T) {
+func TestShedding_FullDisksAreNotTakenForConflicts(t *testing.T) {
+	type ids = []waitlist.PeerID
+	for name, c := range map[string]struct {
+		quorum     waitlist.Quorum
+		full, slow ids
+		inline     bool // peer 1 is a healthy member without a Run
+	}{
+		"1 of 2": {waitlist.AtLeast(1, 2, 3), ids{2}, ids{3}, false},
+		"1 of 3": {waitlist.AtLeast(1, 2, 3, 4), ids{2, 3}, ids{4}, false},
+		"2 of 4": {waitlist.AtLeast(2, 2, 3, 4, 5), ids{2, 3}, ids{4, 5}, false},
+		"3 of 5": {waitlist.Majority(1, 2, 3, 4, 5), ids{2, 3}, ids{4, 5}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLimitedNode(t, func(n *node) {
+				n.quorum = c.quorum
+				if c.inline {
+					n.inline = func(key int) { n.list.Ack(key, 1) }
+				}
+				for _, id := range c.full {
+					n.startNacking(id, 0, share(n, 1))
+				}
+				for _, id := range c.slow {
+					n.startSteady(id, time.Second/replicaSpeed)
+				}
+				n.offer(2*replicaSpeed, 4*time.Second)
+				assert.GreaterOrEqual(n, n.offer(2*replicaSpeed, 4*time.Second).goodput, 0.95*replicaSpeed)
+			})
+		})
+	}
+}
+
+// ackUnless returns a function that responds for a peer: it nacks conflicts, and acks the rest.
+func (n *node) ackUnless(id waitlist.PeerID, conflict func(key int) bool) func(key int) {
+	return func(key int) {
+		if conflict(key) {
+			n.list.NackAs(key, id, errDisk, 1)
+		} else {
+			n.list.Ack(key, id)
+		}
+	}
+}
+
+func TestShedding_ConflictsDoNotHideAFullDisk(t *testing.T) {
+	conflict := func(key int) bool { return key%10 < 3 }
 	inLimitedNode(t, func(n *node) {
-		n.quorum = waitlist.AtLeast(1, 2, 3)
-		n.startNacking(2, 0, share(n, 1))
-		n.startSteady(3, time.Second/replicaSpeed)
-		n.offer(2*replicaSpeed, 4*time.Second)
-		assert.GreaterOrEqual(n, n.offer(2*replicaSpeed, 4*time.Second).goodput, 0.95*replicaSpeed)
+		n.startNacking(1, 1, conflict)
+		n.startNacking(2, 1, share(n, 1))
+		n.startResponding(3, time.Second/replicaSpeed, n.ackUnless(3, conflict))
+		n.offer(5*replicaSpeed, 4*time.Second)
+		assert.GreaterOrEqual(n, n.offer(5*replicaSpeed, 4*time.Second).goodput, 0.95*replicaSpeed)
 	})
 }
 
@@ -138,13 +181,7 @@ func TestShedding_NacksThatAllReplicasGiveCountAgainstNone(t *testing.T) {
 	inLimitedNode(t, func(n *node) {
 		n.startNacking(1, 1, notFound)
 		n.peers.Start(2, pipeline.Local(failAlways))
-		n.startResponding(3, time.Second/replicaSpeed, func(key int) {
-			if notFound(key) {
-				n.list.NackAs(key, 3, errDisk, 1)
-			} else {
-				n.list.Ack(key, 3)
-			}
-		})
+		n.startResponding(3, time.Second/replicaSpeed, n.ackUnless(3, notFound))
 		assert.Positive(n, n.offer(2*replicaSpeed, 4*time.Second).rejected)
 		assert.Zero(n, n.list.Stats().TimedOut, "with a dead peer and a slow one")
 	})
@@ -154,9 +191,7 @@ func TestShedding_NacksThatAllReplicasGiveCountAgainstNone(t *testing.T) {
 func (n *node) offerSettling(d, within time.Duration) (rejected int) {
 	settles := waitlist.OnSettled(within, func(waitlist.Tally) {})
 	for range int(d.Seconds() * replicaSpeed) {
-		n.lastKey++
-		err := n.list.Add(n.lastKey, n.quorum, func(waitlist.Outcome[int]) {}, waitlist.Message(n.lastKey), settles)
-		if err != nil {
+		if n.offerOne(func(waitlist.Outcome[int]) {}, settles) != nil {
 			rejected++
 		}
 		time.Sleep(time.Second / replicaSpeed)
@@ -166,21 +201,24 @@ func (n *node) offerSettling(d, within time.Duration) (rejected int) {
 
 func TestShedding_SpareThatIsBusyWithSettlingWritesIsNotSwamped(t *testing.T) {
 	conflict := func(key int) bool { return key%10 < 3 }
-	for name, nacksOfFirst := range map[string]func(int) bool{
-		"by conflicts, most of which it never sees": conflict,
-		"by those and rare errors of one replica":   func(key int) bool { return conflict(key) || key%100 == 55 },
+	orRareError := func(key int) bool { return conflict(key) || key%100 == 55 }
+	for name, c := range map[string]struct {
+		nacksOfFirst   func(int) bool
+		secondIsInline bool
+	}{
+		"by conflicts, most of which it never sees": {conflict, false},
+		"by those and rare errors of one replica":   {orRareError, false},
+		"likewise, beside an inline replica":        {orRareError, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inLimitedNode(t, func(n *node) {
-				n.startNacking(1, 1, nacksOfFirst)
-				n.startNacking(2, 1, conflict)
-				n.startResponding(3, 5*time.Second/2/replicaSpeed, func(key int) {
-					if conflict(key) {
-						n.list.NackAs(key, 3, errDisk, 1)
-					} else {
-						n.list.Ack(key, 3)
-					}
-				})
+				n.startNacking(1, 1, c.nacksOfFirst)
+				if c.secondIsInline {
+					n.inline = n.ackUnless(2, conflict)
+				} else {
+					n.startNacking(2, 1, conflict)
+				}
+				n.startResponding(3, 5*time.Second/2/replicaSpeed, n.ackUnless(3, conflict))
 				assert.Zero(n, n.offerSettling(4*time.Second, time.Second))
 			})
 		})

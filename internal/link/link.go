@@ -29,8 +29,15 @@ type Link struct {
 	// Guarded by table.mu.
 	status    Status
 	behind    bool
-	served    float64 // see SetServed; 0 unless the connection is swamped
+	swamping  Swamping
 	nackShare float64
+}
+
+// Swamping describes a connection that is swamped: the peer responds, but requests keep waiting for
+// it. The zero value means that the connection is not swamped.
+type Swamping struct {
+	Served    float64 // the share of the load that the peer serves
+	Conflicts float64 // the share of the load that would fail even if the peer kept up
 }
 
 // Add returns a new link to peer.
@@ -62,9 +69,8 @@ func (l *Link) SetStatus(s Status) { l.change(func() { l.status = s }) }
 // SetBehind records whether the connection is behind, which counts only while it is open.
 func (l *Link) SetBehind(behind bool) { l.change(func() { l.behind = behind }) }
 
-// SetServed records the share of the load that the peer serves, if the connection is swamped: the
-// peer responds, but requests keep waiting for it. Zero means that the connection is not swamped.
-func (l *Link) SetServed(share float64) { l.change(func() { l.served = share }) }
+// SetSwamping records whether the connection is swamped, and how.
+func (l *Link) SetSwamping(s Swamping) { l.change(func() { l.swamping = s }) }
 
 // SetNackShare records the share of nacks among the peer's latest responses.
 func (l *Link) SetNackShare(share float64) { l.change(func() { l.nackShare = share }) }

@@ -71,60 +71,35 @@ func (l *Link) isOpenOrExpected() bool { return l.status.Open || time.Now().Befo
 
 // dropNackingLocked takes out of available each member whose nacks swamp a member that is behind.
 func (t *Table) dropNackingLocked(members, available, behind []uint64) {
-	var swamped []*Link
 	for i, peer := range members {
 		if !threshold.Has(behind, i) {
 			continue
 		}
-		for _, l := range t.byPeer[peer] {
-			if l.served > 0 {
-				swamped = append(swamped, l)
+		for _, swamped := range t.byPeer[peer] {
+			if swamped.swamping.Served == 0 {
+				continue
 			}
-		}
-	}
-	if len(swamped) == 0 {
-		return
-	}
-	common := t.commonNackShareLocked(members, available)
-	for i, peer := range members {
-		for _, nacking := range t.byPeer[peer] {
-			if slices.ContainsFunc(swamped, func(l *Link) bool { return nacking.swamps(l, common) }) {
-				threshold.Drop(available, i)
+			for j, other := range members {
+				if slices.ContainsFunc(t.byPeer[other], swamped.isSwampedBy) {
+					threshold.Drop(available, j)
+				}
 			}
 		}
 	}
 }
 
-// commonNackShareLocked returns the share of nacks that all available members give, or zero if
-// there are no two members to compare.
-func (t *Table) commonNackShareLocked(members, available []uint64) float64 {
-	compared, lowest := 0, 1.0
-	for i, peer := range members {
-		links := t.byPeer[peer]
-		if !threshold.Has(available, i) || len(links) == 0 {
-			continue
-		}
-		compared++
-		for _, l := range links {
-			lowest = min(lowest, l.nackShare)
-		}
-	}
-	if compared < 2 {
-		return 0
-	}
-	return lowest
-}
-
-// swamps reports whether the nacks of l are what swamps other, and whether rejecting requests would
-// help. common is the share of nacks that all available members give.
+// isSwampedBy reports whether the nacks of other are what swamps l, and whether rejecting requests
+// would help.
 //
-// Nacks that the other members give too, such as conflicts, are the fault of the requests. The
-// swamped peer's own share can understate those, because it is not sent the requests that have
-// already failed. The rest is the share of requests that need the swamped peer. If no request is
-// rejected, all of those time out, and 1-needed of the load succeeds. If the load is cut to what
-// that peer can take, served/needed of it succeeds.
-func (l *Link) swamps(other *Link, common float64) bool {
+// Conflicts are the fault of the requests. The rest of other's nacks is the share of requests that
+// need l. If no request is rejected, only those that other acks succeed. If the load is cut to what
+// l can take, served/needed of the load is accepted, and all of that but the conflicts succeeds.
+func (l *Link) isSwampedBy(other *Link) bool {
 	const noise = 0.25
-	needed := l.nackShare - max(other.nackShare, common)
-	return needed > noise && other.served/needed >= 1-needed
+	needed := other.nackShare - l.swamping.Conflicts
+	if needed <= noise {
+		return false
+	}
+	accepted := l.swamping.Served / needed
+	return accepted*(1-l.swamping.Conflicts) >= 1-other.nackShare
 }
