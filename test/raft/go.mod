@@ -3,7 +3,7 @@ module github.com/waitlist-go/waitlist/test/raft
 go 1.25.0
 
 require (
-	github.com/waitlist-go/waitlist v0.0.0-20261227205347-9af9244d9974
+	github.com/waitlist-go/waitlist v0.0.0-20261228033946-23eaa1f1b553
 	go.etcd.io/raft/v3 v3.6.0
 )
 
