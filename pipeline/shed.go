@@ -13,11 +13,11 @@ import (
 // when one peer's nacks leave another peer with more requests than that one can serve.
 //
 // A connection that falls behind drops the messages of requests that have succeeded, and normally
-// catches up at once. The connection is swamped if it stays late although its peer responds, and
-// requests are still parked when their messages are finally sent. The other members then leave it
-// more than it can serve. If a member nacks much, for example because its disk is full, that member
-// is the likely cause. Neither sign is enough alone, since nacks may be a few conflicts, and the
-// other members may be merely slow.
+// catches up at once. The connection is swamped if it stays late, and requests are still parked
+// when their messages are finally sent. The other members then leave it more than it can serve. If
+// a member nacks much, for example because its disk is full, that member is the likely cause.
+// Neither sign is enough alone, since nacks may be a few conflicts, and the other members may be
+// merely slow.
 type shedder struct {
 	outbox seam.Outbox
 	window *window
@@ -47,7 +47,7 @@ func (r *recentShare) update(some, all uint64) bool {
 	newSome, newAll := float64(some-r.some), float64(all-r.all)
 	r.some, r.all = some, all
 	r.share += (newSome/newAll - r.share) * min(newAll/shareMemory, 1)
-	// The first total may run ahead. For example, a link counts the nacks of a frame that Recv has
+	// some may run ahead of all. For example, a link counts the nacks of a frame that Recv has
 	// not returned yet, and those of the peer's other Runs.
 	r.share = min(r.share, 1)
 	return true
@@ -60,10 +60,15 @@ type lateness struct {
 	// At the last tick before those.
 	added    sendq.Seq
 	answered uint64
+	awaited  uint64
 }
 
 const (
 	shareMemory = 64 // events
+
+	// mostOfCapacity is a share of a peer's responses. Requests that are rejected cannot count
+	// toward it, so a swamped peer may stay well below 100%.
+	mostOfCapacity = 0.6
 
 	// swampMemory is how many times MaxQueueTime a connection counts as swamped after the last sign
 	// of that. The mark has to outlast catching up, or the connection would be swamped anew after
@@ -87,29 +92,48 @@ func newShedder(limit time.Duration, outbox seam.Outbox, window *window, l *link
 
 // tick is called once in each interval of the queueTimer. It returns any sign of lag.
 func (s *shedder) tick() lagSign {
-	responded := s.countResponses()
+	s.countResponses()
 	s.forgetSwamping()
 	backlog := s.outbox.Backlog()
-	awaited := backlog.Awaited > s.awaited // since the previous tick
-	s.awaited = backlog.Awaited
-	if s.outbox.Shed(s.queue.tick(backlog.Last)) {
+	isLate := s.outbox.Shed(s.queue.tick(backlog.Last))
+	if isLate {
 		s.late.ticks++
 		stats := s.stats()
 		s.unreachable.update(stats.Unreachable, stats.Added)
-		if responded && awaited && s.late.ticks > s.queue.ticks/2 {
-			s.markSwamped(backlog.Last)
-		}
+	}
+	if s.showsSwamping(backlog, isLate) {
+		s.markSwamped(backlog.Last)
+	}
+	s.awaited = backlog.Awaited
+	if isLate {
 		return late
 	}
-	s.late = lateness{added: backlog.Last, answered: s.nacked.all}
+	s.late = lateness{added: backlog.Last, answered: s.nacked.all, awaited: backlog.Awaited}
 	if backlog.Reaches(s.queue.halfDue()) {
 		return queuing
 	}
 	return keepsUp
 }
 
+// showsSwamping reports whether the time since the previous tick shows the connection to be
+// swamped.
+func (s *shedder) showsSwamping(backlog sendq.Backlog, isLate bool) bool {
+	if s.late.ticks <= s.queue.ticks/2 || backlog.Awaited == s.awaited {
+		return false
+	}
+	if isLate {
+		return true
+	}
+	// The connection has just caught up. While Add rejects the excess, a peer that responds in
+	// batches does so with almost every batch. That peer is still swamped if parked requests take
+	// most of what it serves. Otherwise the peer has room to spare, and the mark must lapse.
+	awaited, answered := backlog.Awaited-s.late.awaited, s.nacked.all-s.late.answered
+	return s.swamped > 0 && float64(awaited) > mostOfCapacity*float64(answered)
+}
+
 // markSwamped tells the link which share of the messages up to last the peer has served since the
-// connection became late, and which share of the requests are conflicts.
+// connection became late, and which share of the requests are conflicts. If the peer has served
+// none, it may be frozen, and the link does not count it as swamped.
 //
 // A conflict shows in one of two ways. If the nacks of the other members are enough to end the
 // request, it ends as unreachable, and this peer may never be sent it. Otherwise this peer is sent
@@ -131,13 +155,10 @@ func (s *shedder) forgetSwamping() {
 	s.swamped = max(s.swamped-1, 0)
 }
 
-// countResponses updates the share of nacks, and reports whether the peer has responded since the
-// previous call.
-func (s *shedder) countResponses() (responded bool) {
+// countResponses updates the share of nacks.
+func (s *shedder) countResponses() {
 	answered := s.window.traffic().answered
-	responded = s.nacked.update(s.link.Nacks(), answered)
-	if responded {
+	if s.nacked.update(s.link.Nacks(), answered) {
 		s.link.SetNackShare(s.nacked.share)
 	}
-	return responded
 }

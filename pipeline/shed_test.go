@@ -250,15 +250,40 @@ func TestShedding_FullDiskIsShedWithSettlingWritesToo(t *testing.T) {
 }
 
 func TestShedding_PeerThatRespondsInBatchesIsNotSwampedAnewAfterEachCatchUp(t *testing.T) {
-	inLimitedNode(t, func(n *node) {
-		n.startDisk(1, 0, 2*time.Second/replicaSpeed)
-		n.startNacking(2, 0, share(n, 1))
-		n.startDisk(3, 0, 0)
-		n.offer(replicaSpeed, 4*time.Second)
-		r := n.offer(replicaSpeed, 6*time.Second)
-		assert.Greater(n, r.goodput, 0.95*replicaSpeed/2)
-		assert.Less(n, float64(r.failed), 0.01*6*r.goodput, "at half the peak, the slowest writes are near the deadline")
-	})
+	// One call of store takes 2.5 to 3 times MaxQueueTime, so the slowest writes are near the
+	// deadline.
+	for _, speed := range []int{replicaSpeed / 2, replicaSpeed * 2 / 5} {
+		t.Run(fmt.Sprint(speed, " writes a second"), func(t *testing.T) {
+			inLimitedNode(t, func(n *node) {
+				n.startDisk(1, 0, time.Second/time.Duration(speed))
+				n.startNacking(2, 0, share(n, 1))
+				n.startDisk(3, 0, 0)
+				n.offer(2*speed, 4*time.Second)
+				r := n.offer(2*speed, 6*time.Second)
+				assert.Greater(n, r.goodput, 0.95*float64(speed))
+				assert.Less(n, float64(r.failed), 0.01*6*r.goodput)
+			})
+		})
+	}
+}
+
+func TestShedding_PeerThatCatchesUpWithEachBatchUnaidedCausesNoRejection(t *testing.T) {
+	// The spare serves half of the load, and is needed for less than that.
+	for name, takes := range map[string]struct{ perCall, perMessage time.Duration }{
+		"slow for each write": {perMessage: 2 * time.Second / replicaSpeed},
+		"slow for each call":  {perCall: 250 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLimitedNode(t, func(n *node) {
+				n.startDisk(1, 0, 0)
+				n.startNacking(2, 0, func(key int) bool { return key%10 < 3 })
+				n.startDisk(3, takes.perCall, takes.perMessage)
+				n.offer(replicaSpeed, 2*time.Second)
+				r := n.offer(replicaSpeed, 4*time.Second)
+				assert.Zero(n, r.rejected+r.failed)
+			})
+		})
+	}
 }
 
 func TestShedding_RepairedPeerIsNotBlamedWhileTheSwampedOneIsFrozen(t *testing.T) {

@@ -93,7 +93,7 @@ func (t *Table) dropNackingLocked(members, available, behind []uint64) {
 //
 // Conflicts are the fault of the requests. The rest of other's nacks is the share of requests that
 // need l. If no request is rejected, only those that other acks succeed. If the load is cut to what
-// l can take, served/needed of the load is accepted, and all of that but the conflicts succeeds.
+// l can take, Served/needed of the load is accepted, and all of that but the conflicts succeeds.
 func (l *Link) isSwampedBy(other *Link) bool {
 	const noise = 0.25
 	needed := other.nackShare - l.swamping.Conflicts
