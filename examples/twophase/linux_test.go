@@ -9,11 +9,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
+	"regexp"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist/examples/twophase/internal/bank"
@@ -125,10 +127,40 @@ func TestPrivateTMPDIR_OfRootIsExplained(t *testing.T) {
 	require.Empty(t, left)
 }
 
+func TestKill_RemovesTheServersSystemVSegment(t *testing.T) {
+	testCluster(t) // or skip
+	c, err := postgres.StartCluster(testContext(t), "north")
+	require.NoError(t, err)
+	defer c.Stop()
+	lock, err := os.ReadFile(filepath.Join(c.Scratch.Path, "north", "postmaster.pid"))
+	require.NoError(t, err)
+	segment := strings.Fields(strings.Split(string(lock), "\n")[6])[1]
+	listed := func() bool {
+		table, err := os.ReadFile("/proc/sysvipc/shm")
+		require.NoError(t, err)
+		return regexp.MustCompile(`(?m)^ *\S+ +` + segment + ` `).Match(table)
+	}
+	require.True(t, listed())
+	require.NoError(t, c.Servers[0].Kill())
+	require.False(t, listed())
+}
+
 // sharedMemory lists what PostgreSQL has in /dev/shm.
 func sharedMemory() []string {
 	names, _ := filepath.Glob("/dev/shm/PostgreSQL.*")
 	return names
+}
+
+// processesIn lists the command lines that name a file in dir, as that of a server does.
+func processesIn(dir string) (found []string) {
+	names, _ := filepath.Glob("/proc/[0-9]*/cmdline")
+	for _, name := range names {
+		line, _ := os.ReadFile(name) // the process may have exited
+		if bytes.Contains(line, []byte(dir+"/")) {
+			found = append(found, string(line))
+		}
+	}
+	return found
 }
 
 func TestKilledAnywhere_NothingStaysInFoldersAndSharedMemory(t *testing.T) {
@@ -140,7 +172,8 @@ func TestKilledAnywhere_NothingStaysInFoldersAndSharedMemory(t *testing.T) {
 	require.NoError(t, os.Chmod(dir, 0o755)) // the servers' owner may enter it, and remove nothing in it
 	self, err := os.Executable()
 	require.NoError(t, err)
-	// These appear when initdb starts, while it runs, when a server starts, and when the coordinator does.
+	// These files are first written when initdb starts, while it runs, when a server starts, and
+	// when the coordinator does.
 	milestones := []string{"north.initdb", "north/global/pg_control", "north.log", "coordinator/decisions"}
 	for i, s := range []syscall.Signal{syscall.SIGKILL, syscall.SIGINT, syscall.SIGTERM, syscall.SIGKILL} {
 		var out bytes.Buffer
@@ -151,14 +184,23 @@ func TestKilledAnywhere_NothingStaysInFoldersAndSharedMemory(t *testing.T) {
 		require.NoError(t, cmd.Start())
 		require.Eventually(t, func() bool {
 			found, _ := filepath.Glob(filepath.Join(dir, "*", milestones[i]))
-			return len(found) > 0
+			if len(found) == 0 {
+				return false
+			}
+			info, err := os.Stat(found[0])
+			return err == nil && info.Size() > 0
 		}, time.Minute, time.Millisecond)
 		require.NoError(t, syscall.Kill(-cmd.Process.Pid, s)) // as a terminal does, to all of the group
 		_ = cmd.Wait()
-		require.Eventually(t, func() bool {
+		require.EventuallyWithT(t, func(t *assert.CollectT) {
 			left, err := os.ReadDir(dir)
-			more := slices.DeleteFunc(sharedMemory(), func(name string) bool { return slices.Contains(before, name) })
-			return err == nil && len(left) == 0 && len(more) == 0
+			require.NoError(t, err)
+			assert.Empty(t, left)
+			assert.Subset(t, before, sharedMemory())
 		}, 20*time.Second, 50*time.Millisecond, "after %v, %d: %s", s, i, &out)
+		// A server that has lost its files exits by itself after a while, so this wait is shorter.
+		require.EventuallyWithT(t, func(t *assert.CollectT) {
+			assert.Empty(t, processesIn(dir))
+		}, 10*time.Second, 50*time.Millisecond, "after %v, %d: %s", s, i, &out)
 	}
 }

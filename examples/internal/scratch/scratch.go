@@ -32,7 +32,10 @@ const guardScript = `
 	echo "$folder"
 	[ "$made" = 0 ] || exit
 	read -r nothing
-	cd / && rm -rf "$folder" && sleep 0.1 && rm -rf "$folder"`
+	cd / || exit
+	rm -rf "$folder"
+	sleep 0.1
+	rm -rf "$folder"`
 
 // New creates a directory whose name starts with prefix.
 func New(prefix string) (*Dir, error) {

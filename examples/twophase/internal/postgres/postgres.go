@@ -4,7 +4,6 @@
 package postgres
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -99,29 +98,42 @@ func serverOwner() (*syscall.Credential, error) {
 	return nil, errors.New("PostgreSQL does not run as root, and there is no user postgres or nobody to run it as")
 }
 
-// command prepares a PostgreSQL program to run as the servers' owner.
-func (c *Cluster) command(ctx context.Context, program string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, filepath.Join(c.bin, program), args...)
+// run runs a PostgreSQL program as the servers' owner, and appends its output to the file log.
+//
+// The program always runs to its end, even if ctx ends or this process is killed, and the guard
+// waits for it. An interrupted initdb would leak shared memory in /dev/shm. An interrupted pg_ctl
+// would leave a server that is still starting, which the guard cannot find. If the program
+// succeeds, run returns ctx.Err().
+func (c *Cluster) run(ctx context.Context, log, program string, args ...string) error {
+	out, err := os.OpenFile(log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		return err
+	}
+	defer out.Close()
+	// The shell holds the guard's pipe as descriptor 3. The program must not inherit the pipe,
+	// because a server would then hold it forever.
+	const script = `("$0" "$@" 3>&-); exit`
+	shellArgs := append([]string{"-c", script, filepath.Join(c.bin, program)}, args...)
+	cmd := exec.Command("/bin/sh", shellArgs...)
 	cmd.Dir = c.Scratch.Path // the owner may not be able to enter ours
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "LC_ALL=C", "TZ=UTC"}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: c.owner}
-	return cmd
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: c.owner}
+	cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = out, out, []*os.File{c.keepAlive}
+	if err := cmd.Run(); err != nil {
+		output, _ := os.ReadFile(log)
+		return fmt.Errorf("%w\n%s", err, output[max(0, len(output)-1000):])
+	}
+	return ctx.Err()
 }
 
 // startGuard starts a process that stops the servers when its input ends, as it does even if this process is
 // killed.
 func (c *Cluster) startGuard() error {
-	// If this process was killed, a server may still be starting, so the guard makes several passes.
 	const script = `
 		trap '' INT TERM HUP
-		rounds=3
-		read -r word && rounds=1
-		while [ "$rounds" -gt 0 ]; do
-			for data in */; do
-				[ -f "$data/postmaster.pid" ] && "$1" -D "$data" -m immediate -w -t 20 stop
-			done
-			rounds=$((rounds - 1))
-			[ "$rounds" = 0 ] || sleep 1
+		read -r nothing
+		for data in */; do
+			[ -f "$data/postmaster.pid" ] && "$1" -D "$data" -m immediate -w -t 20 stop
 		done >/dev/null 2>&1`
 	if c.owner != nil {
 		if err := os.Chown(c.Scratch.Path, int(c.owner.Uid), int(c.owner.Gid)); err != nil {
@@ -149,27 +161,16 @@ func (c *Cluster) startGuard() error {
 
 // Stop stops the servers and removes all that they have left.
 func (c *Cluster) Stop() {
-	c.keepAlive.WriteString("done\n") // no server is starting
 	c.keepAlive.Close()
 	c.guard.Wait()
 	c.Scratch.Remove()
 }
 
 func (s *Server) create(ctx context.Context) error {
-	// An interrupted initdb leaks shared memory in /dev/shm. So it ignores ctx and the terminal, and holds the guard's
-	// pipe open until it exits.
-	out, err := os.Create(s.data + ".initdb")
-	if err != nil {
-		return err
-	}
-	defer out.Close()
-	initdb := s.command(context.WithoutCancel(ctx), "initdb", "-D", s.data, "-U", "twophase",
+	err := s.run(ctx, s.data+".initdb", "initdb", "-D", s.data, "-U", "twophase",
 		"-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync")
-	initdb.SysProcAttr.Setsid = true
-	initdb.Stdout, initdb.Stderr, initdb.ExtraFiles = out, out, []*os.File{s.keepAlive}
-	if err := cmp.Or(initdb.Run(), ctx.Err()); err != nil {
-		output, _ := os.ReadFile(out.Name())
-		return fmt.Errorf("initdb of %s: %w\n%s", s.Name, err, output)
+	if err != nil {
+		return fmt.Errorf("initdb of %s: %w", s.Name, err)
 	}
 	return s.Start(ctx)
 }
@@ -181,10 +182,9 @@ const settings = "-k . -c listen_addresses= -c max_prepared_transactions=384 -c 
 
 // Start starts the server and returns when it takes connections.
 func (s *Server) Start(ctx context.Context) error {
-	log := s.data + ".log"
-	if err := s.command(ctx, "pg_ctl", "-D", s.data, "-l", log, "-o", settings, "-w", "-t", "30", "start").Run(); err != nil {
-		output, _ := os.ReadFile(log)
-		return fmt.Errorf("start of %s: %w\n%s", s.Name, err, output[max(0, len(output)-1000):])
+	err := s.run(ctx, s.data+".log", "pg_ctl", "-D", s.data, "-o", settings, "-w", "-t", "30", "start")
+	if err != nil {
+		return fmt.Errorf("start of %s: %w", s.Name, err)
 	}
 	return nil
 }
@@ -193,16 +193,23 @@ func (s *Server) Start(ctx context.Context) error {
 func (s *Server) Kill() error {
 	// Stop the postmaster first, so that it forks no child that would keep the shared memory. Remove the lock files,
 	// since in a container that does not reap zombies the postmaster would still seem alive.
+	// Also remove the small System V segment that every server has, whatever its settings.
 	const script = `
 		postmaster=$(head -n 1 postmaster.pid) || exit
+		segment=$(awk 'NR == 7 { print $2 }' postmaster.pid)
 		kill -STOP "$postmaster" || exit
 		while ps -o stat= -p "$postmaster" | grep -q '^[^TZ]'; do sleep 0.01; done
 		all="$postmaster $(pgrep -P "$postmaster" | tr '\n' ' ')"
 		kill -KILL $all
 		while ps -o stat= -p "$all" | grep -q '^[^Z]'; do sleep 0.01; done
+		ipcrm -m "$segment"
 		rm postmaster.pid .s.PGSQL.5432.lock`
 	cmd := exec.Command("/bin/sh", "-c", script)
 	cmd.Dir = s.data
+	// As in run, the script runs to its end, and the guard waits for it. An interrupted script
+	// would leave a postmaster that is stopped but not killed.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd.ExtraFiles = []*os.File{s.keepAlive}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("kill of %s: %w\n%s", s.Name, err, out)
 	}
