@@ -5,7 +5,7 @@ go 1.25.0
 require (
 	github.com/prometheus/client_golang v1.24.1
 	github.com/stretchr/testify v1.12.1
-	github.com/waitlist-go/waitlist v0.0.0-20261228033946-23eaa1f1b553
+	github.com/waitlist-go/waitlist v0.0.0-20261228044918-3af82bfd1f13
 	go.opentelemetry.io/otel v1.46.0
 	go.opentelemetry.io/otel/exporters/prometheus v0.68.0
 	go.opentelemetry.io/otel/metric v1.46.0
