@@ -193,7 +193,7 @@ func TestAdaptiveGather_WorkDoesNotGrowWithTheWait(t *testing.T) {
 			visits := func(k *keyspace) int { return fanout.CountVisits(t, func() { k.gather(adaptiveKeys) }) }
 			for call := range 4 { // the later ones are denied their hedges
 				assert.Less(t, visits(sick), 3*visits(prompt), "%s, call %d", h.name, call)
-				if !quick.Run() { // the race detector empties pools at random
+				if !quick.Run() && !quick.UnderRace() { // the race detector empties pools at random
 					assert.Less(t, sick.allocated(), 3*prompt.allocated(), "%s, call %d", h.name, call)
 				}
 			}

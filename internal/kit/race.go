@@ -14,7 +14,7 @@ import (
 // allocates, and a sync.Pool forgets at random.
 func UnderRace() bool { return quick.UnderRace() }
 
-// Quick reports whether tests run at reduced length: under the race detector, and with -short.
+// Quick reports whether tests run at reduced length. See [quick.Run].
 func Quick() bool { return quick.Run() }
 
 // Sized returns small in a [Quick] run, and otherwise full.

@@ -1,8 +1,9 @@
-// Package quick shortens tests under the race detector and with -short. It is apart from kit, which imports the
-// library, so that the library's internal packages can use it.
+// Package quick keeps tests short unless WAITLIST_FULL=1 is set. It is apart from kit, which
+// imports the library, so that the library's internal packages can use it.
 package quick
 
 import (
+	"os"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -15,8 +16,18 @@ var UnderRace = sync.OnceValue(func() bool {
 	return info != nil && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 })
 
-// Run reports whether this is a quick run.
-func Run() bool { return UnderRace() || testing.Short() }
+// Run reports whether this is a quick run, which is the default. WAITLIST_FULL=1 selects the full
+// length, and -short overrides that.
+func Run() bool {
+	switch full := os.Getenv("WAITLIST_FULL"); full {
+	case "", "0":
+		return true
+	case "1":
+		return testing.Short()
+	default:
+		panic("WAITLIST_FULL is neither 0 nor 1: " + full)
+	}
+}
 
 // Sized returns small in a quick run, and otherwise full.
 func Sized(full, small int) int {
