@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 
@@ -20,37 +19,15 @@ const (
 	advisedLimit = speed / 4 // the peak rate times a quarter of the timeout
 )
 
-// server is the part of a peer that does the work: one message at a time, in the order of their arrival.
-type server struct {
-	mu   sync.Mutex
-	cost time.Duration // of a message
-	free time.Time     // when it will have served all that has arrived
-}
-
-// serve waits until the peer has served one more message. Like a real peer, it does so even if the sender has given up.
+// serve waits until the peer has served one more message, even if the sender has given up.
 func (w *world) serve(peer string) {
-	s := w.servers[peer]
-	s.mu.Lock()
-	wait := max(time.Until(s.free), 0) + s.cost
-	s.free = time.Now().Add(wait)
-	s.mu.Unlock()
-	time.Sleep(wait)
+	_ = w.servers[peer].Serve(context.Background(), 1) // fails only if its context ends
 }
 
-func (w *world) setSpeed(peer string, perSecond float64) {
-	s := w.servers[peer]
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.cost = time.Duration(float64(time.Second) / perSecond)
-}
+func (w *world) setSpeed(peer string, perSecond float64) { w.servers[peer].SetSpeed(perSecond) }
 
 // freeze stops a peer for a while.
-func (w *world) freeze(peer string, d time.Duration) {
-	s := w.servers[peer]
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.free = time.Now().Add(max(time.Until(s.free), 0) + d)
-}
+func (w *world) freeze(peer string, d time.Duration) { w.servers[peer].Freeze(d) }
 
 // withoutFaults runs a scenario once, with peers of one speed behind deep buffers.
 func withoutFaults(t *testing.T, scenario func(*world)) {

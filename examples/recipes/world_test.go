@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -16,9 +17,11 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
+	"github.com/waitlist-go/waitlist/internal/kit/finite"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-var seeds = flag.Int("seeds", 200, "how many seeds each simulation runs")
+var seeds = flag.Int("seeds", 0, "how many seeds each simulation runs (default 20, or 200 with WAITLIST_FULL=1)")
 
 // All times are virtual.
 const (
@@ -41,9 +44,9 @@ type world struct {
 	ctx       context.Context // ends with the scenario
 	start     time.Time
 	faultRate float64
-	pauses    map[string][]pause // by peer
-	servers   map[string]*server // by peer
-	buffered  int                // how many frames a connection holds for its peer
+	pauses    map[string][]pause        // by peer
+	servers   map[string]*finite.Server // by peer
+	buffered  int                       // how many frames a connection holds for its peer
 	lastID    atomic.Uint64
 
 	mu  sync.Mutex
@@ -55,7 +58,7 @@ type pause struct{ from, to time.Duration }
 // simulate runs a scenario once for each seed. A goroutine that it leaves blocked fails the test.
 func simulate(t *testing.T, scenario func(*world)) {
 	t.Parallel()
-	for seed := 0; seed < *seeds && !t.Failed(); seed++ {
+	for seed := 0; seed < cmp.Or(*seeds, quick.Sized(200, 20)) && !t.Failed(); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { runWorld(t, uint64(seed), scenario) })
 	}
 }
@@ -72,9 +75,9 @@ func runWorld(t *testing.T, seed uint64, scenario func(*world)) {
 func newWorld(ctx context.Context, t *testing.T, seed uint64) *world {
 	w := &world{T: t, ctx: ctx, start: time.Now(), rng: rand.New(rand.NewPCG(seed, 0)), pauses: map[string][]pause{}}
 	w.faultRate = 0.2 * w.rng.Float64()
-	w.servers, w.buffered = map[string]*server{}, []int{shallowBuffer, deepBuffer}[w.intN(2)]
+	w.servers, w.buffered = map[string]*finite.Server{}, []int{shallowBuffer, deepBuffer}[w.intN(2)]
 	for _, peer := range five {
-		w.servers[peer] = &server{cost: w.upTo(10 * time.Millisecond)}
+		w.servers[peer] = finite.NewServer(1 / w.upTo(10*time.Millisecond).Seconds())
 		for range w.intN(3) {
 			from := w.upTo(faultsLast)
 			w.pauses[peer] = append(w.pauses[peer], pause{from, min(from+w.upTo(4*timeout), faultsLast)})
