@@ -25,7 +25,7 @@ const (
 	stalled              // a connection owes a response, and has delivered nothing for too long
 )
 
-// transitions gives the trust after each event. docs/design.md shows this table.
+// transitions gives the trust after each event.
 var transitions = [...][stalled + 1]trust{
 	//        heard    quiet    broke     ignored   stalled
 	working:  {working, working, retrying, retrying, doubted},
