@@ -1,16 +1,11 @@
 package pipeline_test
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"log/slog"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -20,179 +15,6 @@ import (
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
-const socketBuffer = 30_000 // messages
-
-var errBusy = errors.New("busy")
-
-// A replica serves in order at a fixed speed. Its queue outlives a connection, as the work in a server does.
-type replica struct {
-	speed     int               // messages a second
-	roundTrip time.Duration     // delays each response, without occupying the replica
-	cost      func(key int) int // how many ordinary messages one is worth; nil means 1
-	queue     chan job
-	busy      bool // it hangs up when its queue is full, and does not block the sender
-
-	mu   sync.Mutex
-	dead bool
-	end  context.CancelCauseFunc // of the latest connection
-}
-
-type job struct {
-	key       int
-	responses chan<- int
-}
-
-func newReplica(speed int) *replica {
-	return &replica{speed: speed, queue: make(chan job, socketBuffer)}
-}
-
-func (r *replica) serve(ctx context.Context) {
-	for {
-		select {
-		case j := <-r.queue:
-			work := time.Second / time.Duration(r.speed)
-			if r.cost != nil {
-				work *= time.Duration(r.cost(j.key))
-			}
-			time.Sleep(work)
-			if r.roundTrip > 0 {
-				time.AfterFunc(r.roundTrip, func() { j.responses <- j.key })
-			} else {
-				j.responses <- j.key
-			}
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-func (r *replica) setDead(dead bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.dead = dead; dead && r.end != nil {
-		r.end(errReset)
-	}
-}
-
-func (r *replica) dial(ctx context.Context, ack func(key int)) (pipeline.Conn[int], error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.dead {
-		return pipeline.Conn[int]{}, errRefused
-	}
-	ctx, r.end = context.WithCancelCause(ctx)
-	responses := make(chan int, cap(r.queue)+2)
-	return pipeline.Conn[int]{
-		Send: func(batch []int) error {
-			for _, key := range batch {
-				if r.busy && len(r.queue) == cap(r.queue) {
-					return errBusy
-				}
-				select {
-				case r.queue <- job{key, responses}:
-				case <-ctx.Done():
-					return net.ErrClosed
-				}
-			}
-			return nil
-		},
-		Recv: func() (int, error) {
-			select {
-			case key := <-responses:
-				ack(key)
-				return 1, nil
-			case <-ctx.Done():
-				return 0, context.Cause(ctx)
-			}
-		},
-		Close: func() error { return nil },
-	}, nil
-}
-
-// A cluster is a list whose writes need a majority of its replicas.
-type cluster struct {
-	*testing.T
-	list    *waitlist.WaitingList[int]
-	quorum  waitlist.Quorum
-	log     logBuffer
-	lastKey int
-	inline  func(key int) // if set, a member without a Run that responds to each offered write
-
-	succeeded, failed atomic.Int64
-}
-
-func inCluster(t *testing.T, listOpts waitlist.Options, opts pipeline.Options, replicas func() []*replica, test func(*cluster, []*replica)) {
-	synctest.Test(t, func(t *testing.T) {
-		c, all := &cluster{T: t, list: waitlist.New[int](listOpts)}, replicas()
-		opts.Logger = slog.New(slog.NewTextHandler(&c.log, nil))
-		ctx, cancel := context.WithCancel(t.Context())
-		var tasks sync.WaitGroup
-		var ids []waitlist.PeerID
-		for i, r := range all {
-			id := waitlist.PeerID(i + 1)
-			ids = append(ids, id)
-			dial := func(ctx context.Context) (pipeline.Conn[int], error) {
-				return r.dial(ctx, func(key int) { c.list.Ack(key, id) })
-			}
-			tasks.Go(func() { r.serve(ctx) })
-			tasks.Go(func() { _ = pipeline.Run(ctx, c.list, id, dial, opts) })
-		}
-		c.quorum = waitlist.Majority(ids...)
-		defer tasks.Wait()
-		defer c.list.Close()
-		defer cancel()
-		synctest.Wait()
-		test(c, all)
-	})
-}
-
-func replicasOf(speeds ...int) func() []*replica {
-	return func() (all []*replica) {
-		for _, speed := range speeds {
-			all = append(all, newReplica(speed))
-		}
-		return all
-	}
-}
-
-// results are those of the writes that ended or were rejected during a load.
-type results struct {
-	goodput          float64 // successes a second
-	failed, rejected int
-}
-
-// offer adds writes at a fixed rate, whatever becomes of them.
-func (c *cluster) offer(rate int, d time.Duration) (r results) {
-	const step = 2 * time.Millisecond
-	succeeded, failed := c.succeeded.Load(), c.failed.Load()
-	done := func(out waitlist.Outcome[int]) {
-		if out.Err == nil {
-			c.succeeded.Add(1)
-		} else {
-			c.failed.Add(1)
-		}
-	}
-	for offered, passed := 0, step; passed <= d; passed += step {
-		for ; offered < int(float64(rate)*passed.Seconds()); offered++ {
-			if c.offerOne(done) != nil {
-				r.rejected++
-			}
-		}
-		time.Sleep(step)
-	}
-	r.goodput, r.failed = float64(c.succeeded.Load()-succeeded)/d.Seconds(), int(c.failed.Load()-failed)
-	return r
-}
-
-func (c *cluster) offerOne(done func(waitlist.Outcome[int]), opts ...waitlist.AddOption) error {
-	c.lastKey++
-	err := c.list.Add(c.lastKey, c.quorum, done, append(opts, waitlist.Message(c.lastKey))...)
-	if err == nil && c.inline != nil {
-		c.inline(c.lastKey)
-	}
-	return err
-}
-
 // advised returns the options that docs/overload.md gives for a deadline and a peak rate.
 func advised(timeout time.Duration, peak int) pipeline.Options {
 	return pipeline.Options{MaxInFlight: int(float64(peak) * timeout.Seconds() / 4), MaxQueueTime: timeout / 10}
@@ -201,7 +23,7 @@ func advised(timeout time.Duration, peak int) pipeline.Options {
 func TestOverload_SlowReplicaThatBecomesNeededServesAllThatItCan(t *testing.T) {
 	const load, slow = 1000, 870
 	for _, opts := range []pipeline.Options{advised(time.Second, load), {}} {
-		inCluster(t, waitlist.Options{Timeout: time.Second}, opts, replicasOf(2*load, 2*load, slow), func(c *cluster, replicas []*replica) {
+		inCluster(t, waitlist.Options{Timeout: time.Second}, opts, replicasOf(2*load, 2*load, slow), func(c *node, replicas []*replica) {
 			before := c.offer(load, time.Duration(kit.Sized(60, 10))*time.Second)
 			assert.Zero(c, before.failed+before.rejected)
 			replicas[0].setDead(true)
@@ -222,7 +44,7 @@ func TestOverload_GoodputHoldsAndRecovers(t *testing.T) {
 	const speed = 500
 	for factor, want := range map[float64]float64{1.1: 0.95, 2: 0.95, 5: 0.95, 10: 0.7} {
 		t.Run(fmt.Sprint(factor), func(t *testing.T) {
-			inCluster(t, waitlist.Options{Timeout: time.Second}, advised(time.Second, speed), replicasOf(speed, speed, speed), func(c *cluster, _ []*replica) {
+			inCluster(t, waitlist.Options{Timeout: time.Second}, advised(time.Second, speed), replicasOf(speed, speed, speed), func(c *node, _ []*replica) {
 				during := c.offer(int(factor*speed), time.Duration(kit.Sized(30, 6))*time.Second)
 				c.Logf("%+v", during)
 				assert.GreaterOrEqual(c, during.goodput, want*speed)
@@ -242,20 +64,9 @@ var (
 	formula   = advised(time.Second, peak)
 )
 
-// threeAlike returns three replicas like r.
-func threeAlike(r *replica) func() []*replica {
-	return func() []*replica {
-		all := replicasOf(r.speed, r.speed, r.speed)()
-		for _, each := range all {
-			each.roundTrip, each.cost = r.roundTrip, r.cost
-		}
-		return all
-	}
-}
-
 // steadyState returns the results of a load, once the queues have had time to build up.
-func steadyState(t *testing.T, opts pipeline.Options, replicas func() []*replica, rate int) (r results) {
-	inCluster(t, oneSecond, opts, replicas, func(c *cluster, _ []*replica) {
+func steadyState(t *testing.T, opts pipeline.Options, replicas []profile, rate int) (r results) {
+	inCluster(t, oneSecond, opts, replicas, func(c *node, _ []*replica) {
 		c.offer(rate, 2*time.Second)
 		r = c.offer(rate, time.Duration(kit.Sized(6, 3))*time.Second)
 	})
@@ -268,7 +79,7 @@ func TestFormula_FarReplicasLoseNothingAtThePeakAndKeepTheirGoodput(t *testing.T
 		for _, speed := range []int{peak * 5 / 4, peak / 2} {
 			t.Run(fmt.Sprintf("round trip %v, speed %d", roundTrip, speed), func(t *testing.T) {
 				for _, rate := range []int{peak, 2 * peak} {
-					got := steadyState(t, formula, threeAlike(&replica{speed: speed, roundTrip: roundTrip}), rate)
+					got := steadyState(t, formula, threeAlike(profile{speed: float64(speed), roundTrip: roundTrip}), rate)
 					assert.GreaterOrEqual(t, got.goodput, 0.95*float64(min(rate, speed)))
 					assert.Zero(t, got.failed)
 					assert.Equal(t, rate > speed, got.rejected > 0)
@@ -279,12 +90,8 @@ func TestFormula_FarReplicasLoseNothingAtThePeakAndKeepTheirGoodput(t *testing.T
 }
 
 func TestFormula_FarReplicaAtHalfThePeakTakesOverFromOneThatDies(t *testing.T) {
-	replicas := func() []*replica {
-		all := replicasOf(2*peak, 2*peak, peak/2)()
-		all[2].roundTrip = 200 * time.Millisecond
-		return all
-	}
-	inCluster(t, oneSecond, formula, replicas, func(c *cluster, replicas []*replica) {
+	replicas := append(replicasOf(2*peak, 2*peak), profile{speed: peak / 2, roundTrip: 200 * time.Millisecond})
+	inCluster(t, oneSecond, formula, replicas, func(c *node, replicas []*replica) {
 		before := c.offer(peak, 3*time.Second)
 		replicas[0].setDead(true)
 		takeover := c.offer(peak, time.Second)
@@ -296,25 +103,25 @@ func TestFormula_FarReplicaAtHalfThePeakTakesOverFromOneThatDies(t *testing.T) {
 
 // Each case is a row of the table in docs/overload.md.
 func TestFormula_CasesThatItDoesNotSuitHaveARemedy(t *testing.T) {
-	everyTenthIsLarge := func(key int) int {
+	everyTenthIsLarge := func(key int) float64 {
 		if key%10 == 0 {
 			return 31
 		}
 		return 1
 	}
 	for name, tc := range map[string]struct {
-		replica  *replica
+		replica  profile
 		rate     int
 		capacity float64 // the goodput that the replicas allow
 		remedy   pipeline.Options
 	}{
-		"long round trip": {&replica{speed: 2 * peak, roundTrip: 400 * time.Millisecond}, peak, peak,
+		"long round trip": {profile{speed: 2 * peak, roundTrip: 400 * time.Millisecond}, peak, peak,
 			pipeline.Options{MaxInFlight: 1.5 * peak * 0.4, MaxQueueTime: formula.MaxQueueTime}},
-		"a quarter of the peak": {&replica{speed: peak / 4}, peak, peak / 4,
+		"a quarter of the peak": {profile{speed: peak / 4}, peak, peak / 4,
 			pipeline.Options{MaxInFlight: peak / 4 / 2, MaxQueueTime: formula.MaxQueueTime}},
-		"large values": {&replica{speed: peak * 5 / 4, cost: everyTenthIsLarge}, peak, peak * 5 / 16,
+		"large values": {profile{speed: peak * 5 / 4, cost: everyTenthIsLarge}, peak, peak * 5 / 16,
 			pipeline.Options{MaxInFlight: peak * 5 / 16 / 2, MaxQueueTime: formula.MaxQueueTime}},
-		"ten times the load": {&replica{speed: peak}, 10 * peak, peak,
+		"ten times the load": {profile{speed: peak}, 10 * peak, peak,
 			pipeline.Options{MaxInFlight: formula.MaxInFlight, MaxQueueTime: formula.MaxQueueTime / 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -329,7 +136,7 @@ func TestFormula_CasesThatItDoesNotSuitHaveARemedy(t *testing.T) {
 func TestFormula_BurstOfTwoStepReadsNeedsALongerQueue(t *testing.T) {
 	const speed, reads = peak * 5 / 4, 240 // the replicas can serve both steps of all within a second
 	burst := func(opts pipeline.Options) (succeeded int) {
-		inCluster(t, oneSecond, opts, threeAlike(&replica{speed: speed}), func(c *cluster, _ []*replica) {
+		inCluster(t, oneSecond, opts, threeAlike(profile{speed: speed}), func(c *node, _ []*replica) {
 			var readers sync.WaitGroup
 			for i := range reads {
 				readers.Go(func() {
@@ -350,24 +157,21 @@ func TestFormula_BurstOfTwoStepReadsNeedsALongerQueue(t *testing.T) {
 	longer := pipeline.Options{MaxInFlight: formula.MaxInFlight, MaxQueueTime: time.Second / 2}
 	assert.Less(t, burst(formula), reads/2)
 	assert.Equal(t, reads, burst(longer))
-	assert.Less(t, steadyState(t, longer, threeAlike(&replica{speed: speed}), 5*speed).goodput, 0.85*speed, "the price")
+	assert.Less(t, steadyState(t, longer, threeAlike(profile{speed: speed}), 5*speed).goodput, 0.85*speed, "the price")
 }
 
 func TestFormula_ReplicaThatStaysTooSlowIsReportedMissingFromWritesThatItStores(t *testing.T) {
 	const slowPeer, writes = 3, 5 * peak
 	var stored, reported atomic.Int64 // among the last writes
 	firstCounted := 10 * peak         // by then the replica trails by the duration of OnSettled
-	replicas := func() []*replica {
-		all := replicasOf(2*peak, 2*peak, peak*6/7)()
-		all[slowPeer-1].cost = func(key int) int {
-			if key >= firstCounted {
-				stored.Add(1)
-			}
-			return 1
+	replicas := replicasOf(2*peak, 2*peak, peak*6/7)
+	replicas[slowPeer-1].cost = func(key int) float64 {
+		if key >= firstCounted {
+			stored.Add(1)
 		}
-		return all
+		return 1
 	}
-	inCluster(t, oneSecond, formula, replicas, func(c *cluster, _ []*replica) {
+	inCluster(t, oneSecond, formula, replicas, func(c *node, _ []*replica) {
 		for key := range firstCounted + writes {
 			settled := waitlist.OnSettled(time.Second, func(tally waitlist.Tally) {
 				if key >= firstCounted && slices.Contains(slices.Collect(tally.Missing()), slowPeer) {
@@ -385,13 +189,8 @@ func TestFormula_ReplicaThatStaysTooSlowIsReportedMissingFromWritesThatItStores(
 }
 
 func TestOverload_ResendAfterAnOutageFitsTheReplicasQueue(t *testing.T) {
-	replicas := func() (all []*replica) {
-		for range 3 {
-			all = append(all, &replica{speed: 10_000, queue: make(chan job, 1024), busy: true})
-		}
-		return all
-	}
-	inCluster(t, waitlist.Options{}, pipeline.Options{MaxInFlight: 512, MaxQueueTime: time.Second}, replicas, func(c *cluster, replicas []*replica) {
+	replicas := threeAlike(profile{speed: 10_000, buffer: 1024, busy: true})
+	inCluster(t, waitlist.Options{}, pipeline.Options{MaxInFlight: 512, MaxQueueTime: time.Second}, replicas, func(c *node, replicas []*replica) {
 		for _, dead := range []bool{true, false} {
 			for _, r := range replicas {
 				r.setDead(dead)

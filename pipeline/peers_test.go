@@ -3,8 +3,6 @@ package pipeline_test
 import (
 	"context"
 	"errors"
-	"fmt"
-	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,27 +13,6 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
-
-// A node is a cluster on Peers, whose replicas are disks. Its quorum is a majority of 1, 2 and 3.
-type node struct {
-	*cluster
-	peers *pipeline.Peers[int]
-}
-
-func inNode(t *testing.T, listOpts waitlist.Options, opts pipeline.Options, test func(*node)) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		listOpts.PeerName = func(id waitlist.PeerID) string { return fmt.Sprint("n", uint64(id)) }
-		c := &cluster{T: t, list: waitlist.New[int](listOpts), quorum: waitlist.Majority(1, 2, 3)}
-		opts.Logger = slog.New(slog.NewTextHandler(&c.log, nil))
-		n := &node{c, pipeline.NewPeers[int](c.list, opts)}
-		defer func() {
-			_ = n.peers.Shutdown(within(0))
-			assert.NoError(t, n.peers.Shutdown(context.Background()))
-		}()
-		test(n)
-	})
-}
 
 func within(d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), d)

@@ -44,29 +44,7 @@ func (n *node) startSteady(id waitlist.PeerID, perWrite time.Duration) {
 }
 
 func (n *node) startResponding(id waitlist.PeerID, perWrite time.Duration, respond func(key int)) {
-	n.peers.Start(id, func(ctx context.Context) (pipeline.Conn[int], error) {
-		socket := make(chan int, replicaSpeed) // more than the window
-		send := func(batch []int) error {
-			for _, key := range batch {
-				socket <- key
-			}
-			return nil
-		}
-		recv := func() (int, error) {
-			select {
-			case key := <-socket:
-				select {
-				case <-time.After(perWrite):
-					respond(key)
-					return 1, nil
-				case <-ctx.Done():
-				}
-			case <-ctx.Done():
-			}
-			return 0, ctx.Err()
-		}
-		return pipeline.Conn[int]{Send: send, Recv: recv, Close: func() error { return nil }}, nil
-	})
+	n.peers.Start(id, newReplicas(replicasOf(1 / perWrite.Seconds()))[0].remote(respond))
 }
 
 func share(t testing.TB, of float64) func(int) bool {
