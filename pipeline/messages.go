@@ -20,8 +20,8 @@ type messageStream[M any] struct {
 }
 
 func newMessageStream[M any](conn Conn[M], outbox seam.Outbox, link *link.Link,
-	stats func() waitlist.Stats, opts Options) *messageStream[M] {
-	s := &messageStream[M]{conn: conn, outbox: outbox, window: newWindow(opts.MaxInFlight)}
+	stats func() waitlist.Stats, opts Options, pace *pace) *messageStream[M] {
+	s := &messageStream[M]{conn: conn, outbox: outbox, window: newWindow(opts.MaxInFlight, pace)}
 	if opts.MaxQueueTime > 0 {
 		s.shed = newShedder(opts.MaxQueueTime, outbox, s.window, link, stats)
 	}

@@ -95,8 +95,9 @@ func (s *shedder) tick() lagSign {
 	s.countResponses()
 	s.forgetSwamping()
 	backlog := s.outbox.Backlog()
-	isLate := s.outbox.Shed(s.queue.tick(backlog.Last))
+	isLate := s.outbox.Shed(s.due(backlog.Last))
 	if isLate {
+		s.window.late()
 		s.late.ticks++
 		stats := s.stats()
 		s.unreachable.update(stats.Unreachable, stats.Added)
@@ -113,6 +114,24 @@ func (s *shedder) tick() lagSign {
 		return queuing
 	}
 	return keepsUp
+}
+
+// due records the number of the latest message, and returns the number up to which a message that
+// still waits is late.
+//
+// A queue absorbs a burst, but in a lasting overload it only delays requests: at k times the load,
+// what arrives within MaxQueueTime takes k times as long to send. A message for an overloaded peer
+// is therefore late as soon as it is found to wait.
+func (s *shedder) due(last sendq.Seq) sendq.Seq {
+	due := s.queue.tick(last)
+	switch overloaded, full := s.window.pressure(); {
+	case !overloaded:
+		return due
+	case full:
+		return last
+	default: // a message that has only just been added does not show that Send blocks
+		return s.queue.last[1]
+	}
 }
 
 // showsSwamping reports whether the time since the previous tick shows the connection to be

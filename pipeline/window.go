@@ -5,17 +5,19 @@ import (
 	"context"
 	"math"
 	"sync"
+	"time"
 )
 
 // window counts the messages in flight on a connection, and bounds them. One goroutine sends and
 // waits, while another receives. No other lock is taken under its own.
 type window struct {
-	limit int
-	wake  chan struct{} // has room for one signal
+	maxInFlight int
+	wake        chan struct{} // has room for one signal
 
 	mu     sync.Mutex
 	now    traffic
-	wakeAt int // the sender waits until fewer than this are in flight; 0 if it does not wait
+	pace   *pace // nil without Deadline
+	wakeAt int   // the sender waits until fewer than this are in flight; 0 if it does not wait
 }
 
 // traffic is the counters of a connection.
@@ -28,9 +30,38 @@ type traffic struct {
 func (t traffic) inFlight() int { return int(t.sent - t.answered) }
 func (t traffic) owing() bool   { return t.sent > t.answered || t.sending }
 
-// newWindow returns a window with that limit, or with none for 0.
-func newWindow(limit int) *window {
-	return &window{limit: cmp.Or(limit, math.MaxInt), wake: make(chan struct{}, 1)}
+// newWindow returns the window of a new connection. Its limit is the lower of maxInFlight, unless
+// that is 0, and the limit of p, unless p is nil.
+func newWindow(maxInFlight int, p *pace) *window {
+	if p != nil {
+		p.connected()
+	}
+	return &window{maxInFlight: cmp.Or(maxInFlight, math.MaxInt), wake: make(chan struct{}, 1), pace: p}
+}
+
+func (w *window) limitLocked() int {
+	if w.pace == nil {
+		return w.maxInFlight
+	}
+	return min(w.pace.limit, w.maxInFlight)
+}
+
+func (w *window) isFullLocked() bool { return w.now.inFlight() >= w.limitLocked() }
+
+// pressure reports whether the pace counts the peer as overloaded, and whether the window is full.
+func (w *window) pressure() (overloaded, full bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.pace != nil && w.pace.overloaded(time.Now()), w.isFullLocked()
+}
+
+// late records that a message has waited too long to be sent.
+func (w *window) late() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.pace != nil {
+		w.pace.late(time.Now())
+	}
 }
 
 func (w *window) traffic() traffic {
@@ -41,17 +72,17 @@ func (w *window) traffic() traffic {
 
 // awaitRoom waits until a message may be sent, and returns how many may. It returns 0 if ctx ends
 // first.
-func (w *window) awaitRoom(ctx context.Context) int { return w.awaitBelow(ctx, w.limit) }
+func (w *window) awaitRoom(ctx context.Context) int { return w.awaitBelow(ctx, math.MaxInt) }
 
 // awaitEmpty reports whether every message gets its response before ctx ends.
 func (w *window) awaitEmpty(ctx context.Context) bool { return w.awaitBelow(ctx, 1) > 0 }
 
-// awaitBelow waits until fewer than n messages are in flight, and returns how many fewer. It
-// returns 0 if ctx ends first.
+// awaitBelow waits until fewer messages are in flight than both n and the limit, and returns how
+// many fewer. It returns 0 if ctx ends first.
 func (w *window) awaitBelow(ctx context.Context, n int) int {
 	for {
 		w.mu.Lock()
-		fewer := n - w.now.inFlight()
+		fewer := min(n, w.limitLocked()) - w.now.inFlight()
 		if fewer <= 0 {
 			w.wakeAt = n
 		}
@@ -71,6 +102,9 @@ func (w *window) beginSend(messages int) {
 	defer w.mu.Unlock()
 	w.now.sent += uint64(messages)
 	w.now.sending = true
+	if w.pace != nil {
+		w.pace.sent(time.Now(), w.now)
+	}
 }
 
 func (w *window) endSend() {
@@ -85,11 +119,15 @@ func (w *window) endSend() {
 func (w *window) received(answered int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.now.answered += uint64(min(max(answered, 0), w.now.inFlight()))
-	if w.now.inFlight() < w.limit {
+	answered = min(max(answered, 0), w.now.inFlight())
+	w.now.answered += uint64(answered)
+	if w.pace != nil && answered > 0 {
+		w.pace.answered(time.Now(), w.now)
+	}
+	if answered > 0 || !w.isFullLocked() {
 		w.now.frames++
 	}
-	if w.now.inFlight() < w.wakeAt {
+	if w.now.inFlight() < w.wakeAt && !w.isFullLocked() {
 		w.wakeAt = 0
 		select {
 		case w.wake <- struct{}{}:

@@ -12,7 +12,7 @@ import (
 func TestWindow_HasTheRoomThatResponsesFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		w, room := newWindow(3), make(chan int, 1)
+		w, room := newWindow(3, nil), make(chan int, 1)
 		require.Equal(t, 3, w.awaitRoom(ctx))
 		w.beginSend(3)
 		go func() { room <- w.awaitRoom(ctx) }()

@@ -1,0 +1,131 @@
+package pipeline_test
+
+import (
+	"cmp"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/pipeline"
+)
+
+const ms = time.Millisecond
+
+var paced = pipeline.Options{Deadline: time.Second}
+
+// A scene is three replicas, and nodes whose only limit is a Deadline of a second.
+type scene struct {
+	profile                  // of each replica; a speed of 0 means peak
+	nodes   int              // 0 means one
+	local   bool             // each node reaches one of the replicas through Local
+	fault   func([]*replica) // strikes after a second at 0.9 of the capacity
+	left    float64          // the share of the capacity that the fault leaves; 0 means all
+}
+
+// A stage is a scene in progress.
+type stage struct {
+	nodes    []*node
+	capacity float64 // writes a second
+}
+
+func (s scene) play(t *testing.T, test func(*stage)) {
+	synctest.Test(t, func(t *testing.T) {
+		s.speed = cmp.Or(s.speed, peak)
+		st, replicas := &stage{capacity: s.speed}, newReplicas(threeAlike(s.profile))
+		if s.cost != nil {
+			st.capacity /= meanCost(s.cost)
+		}
+		for i := range cmp.Or(s.nodes, 1) {
+			var self waitlist.PeerID
+			if s.local {
+				self = waitlist.PeerID(i + 1)
+			}
+			st.nodes = append(st.nodes, newNode(t, oneSecond, paced))
+			st.nodes[i].connect(replicas, self)
+		}
+		if s.fault != nil {
+			st.offer(0.9, 1)
+			s.fault(replicas)
+			st.capacity *= cmp.Or(s.left, 1)
+		}
+		test(st)
+	})
+}
+
+func meanCost(cost func(int) float64) (mean float64) {
+	for key := range 100 {
+		mean += cost(key) / 100
+	}
+	return mean
+}
+
+// offer spreads a load over the nodes. Both the load and the goodput are shares of the capacity.
+func (st *stage) offer(load float64, seconds int) (total results) {
+	each := make([]results, len(st.nodes))
+	var clients sync.WaitGroup
+	for i, n := range st.nodes {
+		clients.Go(func() { each[i] = n.offer(int(load*st.capacity)/len(each), time.Duration(seconds)*time.Second) })
+	}
+	clients.Wait()
+	for _, r := range each {
+		total.goodput += r.goodput / st.capacity
+		total.failed += r.failed
+		total.rejected += r.rejected
+	}
+	return total
+}
+
+func slowedTo(share float64) scene {
+	return scene{left: share, fault: func(replicas []*replica) {
+		for _, r := range replicas {
+			r.SetSpeed(share * r.speed)
+		}
+	}}
+}
+
+// oneInHundredIsCostly returns costs by the order in which each of three replicas is asked.
+func oneInHundredIsCostly(key int) float64 {
+	if key%100 == 0 {
+		return 100
+	}
+	return 1
+}
+
+func freezeSpare(replicas []*replica) { replicas[2].Freeze(time.Hour) }
+func killSpare(replicas []*replica)   { replicas[2].setDead(true) }
+
+func pauseAll(replicas []*replica) {
+	for _, r := range replicas {
+		r.Freeze(200 * ms)
+	}
+}
+
+func reconnectEvery3s(replicas []*replica) {
+	for _, r := range replicas {
+		r.setDead(true)
+		r.setDead(false)
+	}
+	time.AfterFunc(3*time.Second, func() { reconnectEvery3s(replicas) })
+}
+
+func TestDeadline_NothingIsRejectedBelowTheCapacity(t *testing.T) {
+	for name, s := range map[string]scene{
+		"plain":        {},
+		"far":          {profile: profile{roundTrip: 250 * ms}},
+		"pause":        {fault: pauseAll},
+		"frozen spare": {fault: freezeSpare},
+		"shared":       {nodes: 3, local: true, profile: profile{commit: 20 * ms}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s.play(t, func(st *stage) {
+				r := st.offer(0.9, kit.Sized(15, 3))
+				assert.Zero(t, r.rejected+r.failed)
+			})
+		})
+	}
+}

@@ -1,0 +1,112 @@
+package pipeline
+
+import (
+	"math"
+	"time"
+)
+
+const (
+	firstLimit = 256 // for a peer that has not responded yet
+
+	// The shares of Deadline that a message may spend in flight.
+	usualShare    = 0.7
+	overloadShare = 0.4
+
+	// overloadMemory is how many times Deadline an overload lasts after the latest late message.
+	overloadMemory = 1.25
+)
+
+// pace makes the decisions of Options.Deadline: how many messages may be in flight, and whether the
+// peer is overloaded. It reads no clock and takes no lock. A Run keeps one pace for all its
+// connections, or each reconnect would flood a slow peer anew.
+//
+// The limit is the number of responses that the peer gives within a target time. Each response
+// measures that number. If the peer gave n responses while one message made its round trip, then
+//
+//	limit = n × target / round trip
+//
+// For example, with a target of 700 ms, 50 responses in a round trip of 100 ms give a limit of 350.
+// Recv only counts responses, so the k-th response is taken to belong to the k-th message. That is
+// right on average even if responses overtake each other.
+//
+// The target is usually most of the deadline, so that a burst or a pause costs nothing. Once a
+// message has waited too long to be sent, the peer counts as overloaded for a while. The target is
+// then lower, which leaves a request time to wait for room as well.
+type pace struct {
+	deadline time.Duration
+	limit    int
+	fastest  time.Duration // of all round trips
+	lastLate time.Time     // when a message had last waited too long to be sent
+	batches  []sentBatch   // those with messages in flight, oldest first
+}
+
+// sentBatch is the counters of a connection just after it sent a batch.
+type sentBatch struct {
+	sent, answered uint64
+	at             time.Time
+}
+
+func newPace(deadline time.Duration) *pace {
+	return &pace{deadline: deadline, limit: firstLimit, fastest: deadline}
+}
+
+// maxQueueTime returns the default for that option.
+func (p *pace) maxQueueTime() time.Duration { return divideUp(p.deadline, 4) }
+
+// connected records a new connection, whose counters start at 0.
+func (p *pace) connected() { p.batches = nil }
+
+// late records that a message has waited too long to be sent.
+func (p *pace) late(now time.Time) { p.lastLate = now }
+
+func (p *pace) overloaded(now time.Time) bool {
+	return !p.lastLate.IsZero() && p.share(now.Sub(p.lastLate)) < overloadMemory
+}
+
+// sent records a batch, which t includes.
+func (p *pace) sent(now time.Time, t traffic) {
+	p.batches = append(p.batches, sentBatch{t.sent, t.answered, now})
+	// A peer that hangs gives no response that could lower the limit.
+	if p.share(now.Sub(p.batches[0].at)) > usualShare {
+		p.limit = min(p.limit, t.inFlight())
+	}
+}
+
+// answered records one or more responses, which t includes.
+func (p *pace) answered(now time.Time, t traffic) {
+	batch := p.batchOf(t.answered)
+	roundTrip := max(now.Sub(batch.at), time.Microsecond)
+	p.fastest = min(p.fastest, roundTrip)
+	target := usualShare
+	if p.overloaded(now) {
+		target = overloadShare
+	}
+	fits := min(float64(t.answered-batch.answered)*target/p.share(roundTrip), math.MaxInt32/2)
+	// The margin favors a small limit, so the nodes that share a peer tend toward equal shares.
+	limit := int(fits+math.Sqrt(fits)) + 1
+
+	// If the message has hardly queued, the peer had too little work to show what it can do.
+	queued := roundTrip > 2*p.fastest || p.share(roundTrip) > target
+	if queued || limit > p.limit {
+		p.limit = limit
+	}
+}
+
+// batchOf returns the batch of the n-th message, and forgets the batches that have no later one.
+func (p *pace) batchOf(n uint64) sentBatch {
+	for p.batches[0].sent < n {
+		p.batches = p.batches[1:]
+	}
+	batch := p.batches[0]
+	switch {
+	case batch.sent > n:
+	case len(p.batches) == 1:
+		p.batches = p.batches[:0] // keeps the array
+	default:
+		p.batches = p.batches[1:]
+	}
+	return batch
+}
+
+// share returns d as a share of the deadline.
+func (p *pace) share(d time.Duration) float64 { return float64(d) / float64(p.deadline) }
