@@ -174,7 +174,7 @@ func TestDial_CallersKeepaliveWins(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		h := startHost(t, echo)
 		stream := h.open(t, grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: time.Hour, Timeout: time.Second}))
-		h.cut()
+		h.Cut()
 		took, err := awaitEnd(stream)
 		assert.ErrorContains(t, err, "keepalive")
 		assert.GreaterOrEqual(t, took, time.Hour)
@@ -184,7 +184,7 @@ func TestDial_CallersKeepaliveWins(t *testing.T) {
 func TestDial_FrozenPeerFailsTheDialWithTheCause(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		h := startHost(t, echo)
-		h.freeze()
+		h.Freeze()
 		canceled, cancel := context.WithCancelCause(t.Context())
 		time.AfterFunc(time.Second, func() { cancel(errCause) })
 		_, _, err := h.dial(canceled)
@@ -214,7 +214,7 @@ func TestDial_HangUpOnADeadSocketDoesNotBlock(t *testing.T) {
 		stream, hangUp, err := h.dial(t.Context())
 		require.NoError(t, err)
 		requireEcho(t, stream)
-		h.cut()
+		h.Cut()
 		sent, received := make(chan error), make(chan error)
 		go func() {
 			var err error
@@ -243,7 +243,7 @@ func TestDial_PeerThatGoesQuietOnAnIdleStreamIsNoticed(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		h := startHost(t, echo)
 		stream := h.open(t)
-		h.freeze()
+		h.Freeze()
 		took, err := awaitEnd(stream)
 		assert.Equal(t, codes.Unavailable, status.Code(err))
 		assert.ErrorContains(t, err, "keepalive")
@@ -316,7 +316,7 @@ func TestDial_GRPCProxyRespondsToPingsForAFrozenServer(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		backend := startHost(t, echo)
 		stream := startGRPCProxy(t, backend).open(t)
-		backend.freeze()
+		backend.Freeze()
 		var ended atomic.Bool
 		go func() {
 			_, err := stream.Recv()

@@ -269,14 +269,14 @@ func TestRunLog_FrozenFollowerFailsNoWriteAndCatchesUp(t *testing.T) {
 				l := startLogLeader(t, 0, followers)
 				l.underLoad(size, func() {
 					require.NoError(t, pipeline.LogConnErr(l.list, 0))
-					followers[0].freeze()
+					followers[0].Freeze()
 					time.Sleep(3 * stallTimeout / 2)
 					assert.ErrorContains(t, pipeline.LogConnErr(l.list, 0), "no response")
 					time.Sleep(2 * stallTimeout)
 					assert.ErrorContains(t, pipeline.LogConnErr(l.list, 0), "timed out")
 					assert.NoError(t, pipeline.LogConnErr(l.list, 1))
 
-					followers[0].thaw()
+					followers[0].Thaw()
 					time.Sleep(3 * time.Second)
 					assert.NoError(t, pipeline.LogConnErr(l.list, 0))
 				})

@@ -2,10 +2,7 @@ package waitlistgrpc_test
 
 import (
 	"context"
-	"io"
-	"math"
 	"net"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -18,6 +15,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
+	"github.com/waitlist-go/waitlist/internal/kit/relay"
 )
 
 // The tests of streams run grpc-go on connections in memory, in virtual time.
@@ -66,7 +64,7 @@ func echo(stream serverStream) error {
 
 // host runs one server after another, behind a TCP proxy that can freeze.
 type host struct {
-	relay
+	*relay.Relay
 	handle   func(serverStream) error
 	options  []grpc.ServerOption
 	server   *grpc.Server
@@ -83,14 +81,9 @@ func startHost(t *testing.T, handle func(serverStream) error, opts ...grpc.Serve
 
 func startPlainHost(t *testing.T, handle func(serverStream) error, opts ...grpc.ServerOption) *host {
 	h := &host{handle: handle, options: opts, front: bufconn.Listen(socketBuffer)}
-	h.changed.L = &h.mu
 	h.start()
-	go h.serve(h.front, func() (net.Conn, error) { return h.back.Load().Dial() })
-	t.Cleanup(func() {
-		h.front.Close()
-		h.thaw()
-		h.server.Stop()
-	})
+	t.Cleanup(func() { h.server.Stop() })
+	h.Relay = relay.Start(t, h.front, func() (net.Conn, error) { return h.back.Load().Dial() })
 	return h
 }
 
@@ -149,63 +142,4 @@ func awaitEnd(stream clientStream) (time.Duration, error) {
 	start := time.Now()
 	_, err := stream.Recv()
 	return time.Since(start), err
-}
-
-// relay forwards connections, and can freeze them, as a stopped process or a lost route does.
-type relay struct {
-	mu       sync.Mutex
-	changed  sync.Cond
-	accepted int
-	frozen   int // the connections up to this number forward nothing
-}
-
-func (r *relay) serve(listener net.Listener, dial func() (net.Conn, error)) {
-	for {
-		client, err := listener.Accept()
-		if err != nil {
-			return
-		}
-		server, err := dial()
-		if err != nil {
-			client.Close()
-			continue
-		}
-		r.change(func() {
-			r.accepted++
-			go r.forward(r.accepted, client, server)
-			go r.forward(r.accepted, server, client)
-		})
-	}
-}
-
-func (r *relay) forward(number int, from io.Reader, to io.WriteCloser) {
-	defer to.Close()
-	buffer := make([]byte, 32<<10)
-	for {
-		n, err := from.Read(buffer)
-		r.mu.Lock()
-		for number <= r.frozen {
-			r.changed.Wait()
-		}
-		r.mu.Unlock()
-		if err == nil {
-			_, err = to.Write(buffer[:n])
-		}
-		if err != nil {
-			return
-		}
-	}
-}
-
-// freeze stops all connections, even new ones. cut stops only those that are open, and tells
-// neither side. thaw lets all connections work again.
-func (r *relay) freeze() { r.change(func() { r.frozen = math.MaxInt }) }
-func (r *relay) cut()    { r.change(func() { r.frozen = r.accepted }) }
-func (r *relay) thaw()   { r.change(func() { r.frozen = 0 }) }
-
-func (r *relay) change(f func()) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	f()
-	r.changed.Broadcast()
 }

@@ -147,7 +147,7 @@ func TestPipeline_DeadSocketIsReplacedAfterOneTimeout(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
 				h := startHost(t, echo, c.opts...)
 				w := startWriter(t, time.Minute, h)
-				h.cut()
+				h.Cut()
 				start := time.Now()
 				var writes sync.WaitGroup
 				for range 8 {
@@ -165,13 +165,13 @@ func TestPipeline_FrozenPeerThatAcceptsConnectionsIsNotConnected(t *testing.T) {
 		h := startHost(t, echo)
 		w := startWriter(t, time.Second, h)
 		require.NoError(t, pipeline.ConnErr(w.list, 1))
-		h.freeze()
+		h.Freeze()
 		time.Sleep(30 * time.Second)
 		for range 30 {
 			require.ErrorContains(t, pipeline.ConnErr(w.list, 1), "timed out")
 			time.Sleep(time.Second)
 		}
-		h.thaw()
+		h.Thaw()
 		time.Sleep(3 * time.Second)
 		assert.NoError(t, pipeline.ConnErr(w.list, 1))
 	})

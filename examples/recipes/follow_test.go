@@ -35,7 +35,7 @@ func TestFollow_NewStreamReplacesAHalfOpenOneAtOnce(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runGRPCCluster(t, grpcConfig{followersDial: true, stallTimeout: time.Hour}, func(t *testing.T, c *grpcCluster) {
 				r := c.replicas[0]
-				r.cut()
+				r.Cut()
 				wait := c.burst(5, size)
 				go r.follow(t.Context(), "a", time.Hour) // the follower has restarted
 				wait()
@@ -49,7 +49,7 @@ func TestFollow_NewStreamReplacesAHalfOpenOneAtOnce(t *testing.T) {
 func TestFollow_StallMakesTheHandlerReturn(t *testing.T) {
 	runGRPCCluster(t, grpcConfig{followersDial: true, writeTimeout: time.Minute, stallTimeout: time.Second}, func(t *testing.T, c *grpcCluster) {
 		r := c.replicas[0]
-		r.cut()
+		r.Cut()
 		wait := c.burst(5, 1<<20)
 		time.Sleep(2 * time.Second)
 		assert.Zero(t, r.handlers.Load())

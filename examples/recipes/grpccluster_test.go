@@ -26,6 +26,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
 	pb "github.com/waitlist-go/waitlist/examples/recipes/replicapb"
+	"github.com/waitlist-go/waitlist/internal/kit/relay"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -111,11 +112,11 @@ func (s *slowStorage) apply(ctx context.Context, r *pb.Request) (*pb.Row, error)
 // grpcMember is a replica and its link to the node.
 type grpcMember struct {
 	*slowStorage
-	*proxy
+	*relay.Relay
 	streams     atomic.Int64      // in total
 	handlers    atomic.Int64      // that have not returned
 	host        *grpcHost         // the replica's, or the node's if followers dial
-	dialOptions []grpc.DialOption // lead to host, through proxy
+	dialOptions []grpc.DialOption // lead to host, through the relay
 }
 
 // runGRPCCluster runs a test once the cluster has connected.
@@ -219,16 +220,10 @@ func (r *grpcMember) follow(ctx context.Context, name string, timeout time.Durat
 func (r *grpcMember) link(t *testing.T, host *grpcHost) {
 	front := bufconn.Listen(socketBuffer)
 	r.host = host
-	r.proxy = startProxy(t, front, func() (net.Conn, error) { return host.listener.Load().Dial() })
+	r.Relay = relay.Start(t, front, func() (net.Conn, error) { return host.listener.Load().Dial() })
 	r.dialOptions = []grpc.DialOption{plaintext, grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 		return front.DialContext(ctx)
 	})}
-}
-
-// cut makes the open connections half-open: they carry nothing more, and neither side is told.
-func (r *grpcMember) cut() {
-	r.freeze()
-	r.acceptAgain()
 }
 
 // grpcHost runs one server after another at one address.

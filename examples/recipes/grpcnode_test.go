@@ -51,8 +51,8 @@ func TestGRPC_SimulatedFaultsFailNoWrite(t *testing.T) {
 func (r *grpcMember) randomFault(rng *rand.Rand) (begin, end func()) {
 	latency := r.latency.Load()
 	faults := [][2]func(){
-		{r.freeze, r.thaw},
-		{r.freeze, r.acceptAgain},
+		{r.Freeze, r.Thaw},
+		{r.Freeze, r.Cut},
 		{r.host.server.Stop, r.host.start},
 		{func() { r.host.stopsWithin(time.Second) }, r.host.start},
 		{func() { r.broken.Store(true) }, func() { r.broken.Store(false) }},
@@ -97,7 +97,7 @@ func TestGRPC_StopDrainsASlowerPeerButDoesNotRestoreWritesThatItHasMissed(t *tes
 
 func TestGRPC_FrozenPeerDoesNotUseUpTheGraceOfTheServer(t *testing.T) {
 	runGRPCCluster(t, grpcConfig{replicas: 3}, func(t *testing.T, c *grpcCluster) {
-		c.replicas[2].freeze()
+		c.replicas[2].Freeze()
 		c.burst(10, 1)()
 		start := time.Now()
 		err := c.stop(c.replicas[0].host.server, time.Second)
@@ -155,13 +155,13 @@ func TestGRPC_FrozenPeerThatAcceptsConnectionsIsNotReady(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		require.EqualValues(t, 1, r.streams.Load(), "an idle stream stays")
 		require.NoError(t, c.ready())
-		r.freeze()
+		r.Freeze()
 		time.Sleep(30 * time.Second)
 		for range 60 {
 			require.Error(t, c.ready())
 			time.Sleep(time.Second)
 		}
-		r.acceptAgain()
+		r.Cut()
 		time.Sleep(30 * time.Second)
 		assert.NoError(t, c.ready())
 		assert.EqualValues(t, 1, r.handlers.Load())
