@@ -77,6 +77,19 @@ func dropFeedsLocked[I Integer](all []*feed[I], match func(*feed[I]) bool) []*fe
 	return slices.DeleteFunc(all, match)
 }
 
+// reportLocked returns the report that would count if peer joined the quorum now.
+func (fs *feeds[I]) reportLocked(peer PeerID) (stored I, known bool) {
+	if fs == nil {
+		return 0, false
+	}
+	for _, f := range fs.open {
+		if f.peer == peer && !f.stopped() {
+			return f.report.index, f.report.known
+		}
+	}
+	return 0, false
+}
+
 // appendedLocked wakes the senders, since the log may have grown.
 func (fs *feeds[I]) appendedLocked() {
 	if fs == nil {
@@ -182,6 +195,14 @@ func (f *feed[I]) Withdraw(stored I) {
 	f.report = matchIndex[I]{}
 	if !f.stopped() {
 		f.list.progress.withdraw(f.peer, stored)
+	}
+}
+
+func (f *feed[I]) CountDivergence() {
+	s := f.list.lock()
+	defer s.mu.Unlock()
+	if !f.stopped() { // after a cut, the leader's log has changed, and not the follower's
+		s.beyond++
 	}
 }
 

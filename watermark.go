@@ -304,12 +304,15 @@ func (w *WatermarkList[I]) Watermark() I {
 
 // Match returns the index up to which peer is known to hold every entry in this term, and reports
 // whether such an index is known.
+//
+// For a peer outside the quorum, Match returns the latest report to the peer's pipeline.RunLog, for
+// as long as that RunLog runs. Compare that index with the watermark before you promote a learner.
 func (w *WatermarkList[I]) Match(peer PeerID) (I, bool) {
 	defer w.lock().mu.Unlock()
 	if i := w.progress.member(peer); i >= 0 {
 		return w.progress.match[i].index, w.progress.match[i].known
 	}
-	return 0, false
+	return w.feeds.reportLocked(peer)
 }
 
 // Quorum returns the current quorum, or the zero Quorum if none has been set.

@@ -32,6 +32,16 @@ type healthView struct {
 	Match      string  `json:"match,omitempty"`
 	Lag        *uint64 `json:"lag,omitempty"`
 	trafficView
+
+	learnerProgress string // Match and Lag in words, for a peer outside the quorum
+}
+
+// Description is the text for a peer in the table of its list.
+func (v healthView) Description() string {
+	if v.learnerProgress != "" {
+		return v.learnerProgress + "; " + v.Detail
+	}
+	return v.Detail + v.OtherError()
 }
 
 // unhealthyView is a peer in one unhealthy state. If the peer has that state in several lists, the
@@ -138,12 +148,16 @@ func (r *reading) health() []healthView {
 
 func (r *reading) healthOf(p health.Peer) healthView {
 	v := healthView{peer: r.peer(p.Peer), State: p.State.String(), Requests: p.Requests, Answers: p.Answers, trafficView: newTrafficView(p)}
-	switch {
-	case p.MatchKnown:
+	var progress string
+	if p.MatchKnown {
 		v.Match, v.Lag = r.match(p.Peer), &p.Behind
-		v.Detail = fmt.Sprintf("%s behind, at index %s", grouped(p.Behind), cmp.Or(v.Match, "unknown"))
+		progress = fmt.Sprintf("%s behind, at index %s", grouped(p.Behind), cmp.Or(v.Match, "unknown"))
+	}
+	switch {
 	case p.Outsider:
-		v.Detail = "not in the quorum"
+		v.Detail, v.learnerProgress = "not in the quorum", progress
+	case p.MatchKnown:
+		v.Detail = progress
 	case r.report.Log:
 		v.Detail = "match unknown: no ack in this term"
 	case p.State == health.Down:

@@ -90,7 +90,7 @@ func (l listView) healthTable() *table {
 				head, row = append(head, "<"+f.Name), append(row, f.Value)
 			}
 		}
-		t.head, t.rows = append(head, ""), append(t.rows, append(row, visible(p.Detail+p.OtherError())))
+		t.head, t.rows = append(head, ""), append(t.rows, append(row, visible(p.Description())))
 	}
 	return t
 }

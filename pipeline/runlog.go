@@ -28,6 +28,9 @@ type LogConn[I waitlist.Integer] struct {
 	// The range can be the whole log, so Send should stop once its batch is large enough. It
 	// returns the index up to which it has sent, which must be above after and at most last.
 	//
+	// Keep a batch small enough to arrive and be stored well within [LogOptions].Timeout. Otherwise
+	// every connection times out on the same batch, and the follower never catches up.
+	//
 	// RunLog does not wait for a report before it calls Send again. Send must therefore block while
 	// the follower takes no more, as a write to TCP or gRPC does.
 	Send func(after, last I) (sent I, err error)
@@ -88,7 +91,8 @@ var (
 // first report. Nothing is sent or counted before Appended has been called.
 //
 // The follower's reports count as its acks. A peer outside the list's quorum is sent the log too,
-// and its latest report counts as soon as it joins the quorum.
+// and its latest report counts as soon as it joins the quorum. Until then,
+// [waitlist.WatermarkList.Match] and the debug page show how far that peer is.
 //
 // RunLog dials, backs off, detects stalls, logs and drains at shutdown as [Run] does. It returns
 // nil once the list has shut down, or the cause of ctx if that ends first. It also returns if the
@@ -100,7 +104,8 @@ var (
 //   - Either, if dial or a function of the LogConn returns it.
 //
 // RunLog logs such an error. If peer is a member of the quorum, [LogConnErr] and the debug page
-// show the error until the peer leaves the quorum or gets a new RunLog.
+// show the error until the peer leaves the quorum or gets a new RunLog. ErrDiverged also adds one
+// to [waitlist.Stats].AcksBeyond, unless Truncate, Appended or BeginTerm has caused the error.
 //
 // A new RunLog replaces any earlier RunLog of the same list and peer, without waiting for it to
 // return. From then on, only the new RunLog's reports count, and LogConnErr and the debug page show
@@ -141,6 +146,9 @@ func RunLog[I waitlist.Integer](ctx context.Context, l *waitlist.WatermarkList[I
 		return err
 	}
 	failed = true
+	if errors.Is(final, ErrDiverged) {
+		f.feed.CountDivergence()
+	}
 	status.link.SetStatus(link.Status{Fault: final, Failed: time.Now()})
 	status.log(ctx, line{level: slog.LevelError, msg: "follower cannot resume", err: final})
 	return fmt.Errorf("pipeline: peer %s: %w", status.peer(), final)

@@ -491,6 +491,30 @@ func TestRunLog_StopsWhenTheLogsMayHaveDiverged(t *testing.T) {
 	}
 }
 
+func TestRunLog_DivergedFollowerCountsOnceInAcksBeyond(t *testing.T) {
+	for name, c := range map[string]struct {
+		end  func(*logBench)
+		want uint64
+	}{
+		"a first report beyond the end": {func(b *logBench) { b.reconnect(140) }, 1},
+		"a later report beyond the end": {func(b *logBench) { b.conn().report(140) }, 1},
+		"ErrDiverged from Recv":         {func(b *logBench) { b.conn().fail(pipeline.ErrDiverged) }, 1},
+		"ErrDiverged from Send":         {func(b *logBench) { b.failOn("Send", pipeline.ErrDiverged); b.append(121) }, 1},
+		"lost entries":                  {func(b *logBench) { b.reconnect(101) }, 0},
+		"the leader cuts its log":       {func(b *logBench) { b.list.Appended(119) }, 0},
+	} {
+		for _, quorum := range []waitlist.Quorum{waitlist.All(leader, peer), waitlist.All(leader)} {
+			inLogBubble(t, func(b *logBench) {
+				kit.SetRule(b, b.list, quorum)
+				b.connect(120, 102)
+				c.end(b)
+				require.Error(b, b.returned())
+				assert.Equal(b, c.want, b.list.Stats().AcksBeyond, "%s, under %v", name, quorum)
+			})
+		}
+	}
+}
+
 func TestRunLog_LowerAppendedDoesNotSilentlyHideCommittedEntries(t *testing.T) {
 	inLogBubble(t, func(b *logBench) {
 		b.connect(110, 100)
@@ -793,6 +817,27 @@ func TestRunLog_FollowerThatDropsEveryConnectionHasStalled(t *testing.T) {
 		require.ErrorIs(b, b.connErr(), errReset)
 		b.conn().report(101)
 		assert.NoError(b, b.connErr())
+	})
+}
+
+func TestRunLog_MatchAndThePageShowHowFarALearnerIs(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		kit.SetRule(b, b.list, waitlist.All(leader))
+		b.connect(200, 100).report(170)
+		assert.Equal(b, 170, b.match())
+		for format, want := range map[string]string{
+			"json": `"match":\s*"170",\s*"lag":\s*30`,
+			"text": "30 behind, at index 170; not in the quorum",
+			"html": "30 behind, at index 170; not in the quorum",
+		} {
+			page := httptest.NewRecorder()
+			debug.Handler(debug.List("", b.list)).ServeHTTP(page, httptest.NewRequest("GET", "/?format="+format, nil))
+			assert.Regexp(b, want, page.Body.String())
+		}
+
+		b.reconnect(150)
+		_, known := b.list.Match(peer)
+		assert.False(b, known, "the learner has lost entries")
 	})
 }
 

@@ -104,8 +104,13 @@ func (s logScene) start(t *testing.T, m *waitlistprom.Metrics) (stop func()) {
 }
 
 // expect checks that only those alerts ever fire, that they fire at the end of the fault, and that
-// they resolve within 3 minutes.
+// they resolve within 3 minutes. A divergence also raises an alert of its own, which lasts for a
+// fixed time.
 func (s logScene) expect(t *testing.T, fired string) {
+	ever := fired
+	if s.final == pipeline.ErrDiverged {
+		ever += " AcksBeyondTheLog"
+	}
 	t.Run(fmt.Sprintf("%+v", s), func(t *testing.T) {
 		t.Parallel()
 		var input []object
@@ -117,9 +122,9 @@ func (s logScene) expect(t *testing.T, fired string) {
 				synctest.Wait()
 			})
 		})
-		const firing = `count by (alertname, peer) (ALERTS{alertstate="firing"})`
+		const firing = `count by (alertname, peer) (ALERTS{alertstate="firing", alertname!="WaitlistAcksBeyondTheLog"})`
 		for _, evaluation := range []time.Duration{scrapeEvery, time.Minute} {
-			expectAll(t, input, scrapeEvery, evaluation, query(sceneEnds, everFired, alerts(fired)),
+			expectAll(t, input, scrapeEvery, evaluation, query(sceneEnds, everFired, alerts(ever)),
 				query(faultEnds, firing, alerts(fired)), query(faultEnds+3*time.Minute, firing, nil))
 		}
 	})

@@ -32,6 +32,7 @@ type Report struct {
 	Failures float64      // share of recent calls that failed or were rejected
 
 	quorum waitlist.Quorum
+	head   uint64 // the position of the watermark, or of the highest match of a member
 }
 
 // Monitor reads one list. It is safe for concurrent use.
@@ -39,6 +40,8 @@ type Monitor struct {
 	read    func(r *Report, now time.Time)
 	tracker *window.Tracker // the list's; may be nil
 	linked  seam.Linked     // nil behind a wrapper that does not embed its list
+
+	match func(waitlist.PeerID) (position uint64, known bool) // nil unless the list is a log
 
 	// The monitor keeps the history that the list does not keep itself. Each reading updates that
 	// history, so its resolution depends on how often the list is read. This applies to the calls
@@ -76,6 +79,10 @@ func NewMonitor[K comparable](list any) *Monitor {
 		due := seam.Due(list)
 		m.linked = seam.LogOf(list)
 		m.read = func(r *Report, now time.Time) { readLog(m, r, list, due, now) }
+		m.match = func(peer waitlist.PeerID) (uint64, bool) {
+			index, known := list.Match(peer)
+			return position(index), known
+		}
 	}
 	return m
 }
@@ -87,6 +94,7 @@ func (m *Monitor) Check(now time.Time, stats waitlist.Stats) *Report {
 	m.read(r, now)
 	if m.linked != nil {
 		r.readLinks(m.linked.Links().All(), time.Now())
+		m.readLearners(r)
 	}
 	if m.tracker != nil {
 		r.judge(m.tracker.Read())
@@ -182,6 +190,7 @@ func readLog[K comparable](m *Monitor, r *Report, log replicatedLog[K], listDue 
 			head, anyMatch = max(head, matches[i]), true
 		}
 	}
+	r.head = head
 	if listDue == nil {
 		m.mu.Lock()
 		m.heads.Reach(now, head)
@@ -198,6 +207,19 @@ func readLog[K comparable](m *Monitor, r *Report, log replicatedLog[K], listDue 
 		}
 		if anyDue && anyMatch && (!p.MatchKnown || matches[i] < min(due, head)) {
 			p.State = Lagging
+		}
+	}
+}
+
+// readLearners sets the lag of the peers that are sent a log without being in its quorum.
+func (m *Monitor) readLearners(r *Report) {
+	for i := range r.Peers {
+		p := &r.Peers[i]
+		if !p.Outsider {
+			continue
+		}
+		if match, known := m.match(p.Peer); known {
+			p.MatchKnown, p.Behind = true, r.head-min(match, r.head)
 		}
 	}
 }

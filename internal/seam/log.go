@@ -41,7 +41,7 @@ type Feed[I any] interface {
 	Changed() <-chan struct{}
 	WatchCommits(watch bool)
 	// Context ends when the feed stops, with [ErrCut] or [ErrDropped] as its cause. From then on,
-	// Report and Withdraw have no effect on the list.
+	// Report, Withdraw and CountDivergence have no effect on the list.
 	Context() context.Context
 
 	// Stored returns the most that the peer is known to have stored: its match, or its latest
@@ -52,6 +52,8 @@ type Feed[I any] interface {
 	Report(stored I) (beyond bool)
 	// Withdraw takes back the peer's acks beyond stored.
 	Withdraw(stored I)
+	// CountDivergence adds one to Stats.AcksBeyond.
+	CountDivergence()
 
 	// Close removes the link. If the RunLog has failed, the link of a member stays until that peer
 	// leaves the quorum or gets a new feed.

@@ -61,6 +61,7 @@ func (d *feedDriver[I]) finishReplaced(peer waitlist.PeerID, stored I, failed bo
 	if feed != nil {
 		feed.Report(stored)
 		feed.Withdraw(stored)
+		feed.CountDivergence()
 		feed.Close(failed)
 	}
 }
@@ -74,11 +75,14 @@ func (d *feedDriver[I]) report(peer waitlist.PeerID, stored I) (beyond bool) {
 	return feed.Report(stored)
 }
 
-func (d *feedDriver[I]) close(peer waitlist.PeerID, failed bool) {
+func (d *feedDriver[I]) close(peer waitlist.PeerID, diverged bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if feed := d.open[peer]; feed != nil {
-		feed.Close(failed)
+		if diverged {
+			feed.CountDivergence()
+		}
+		feed.Close(diverged)
 		delete(d.open, peer)
 	}
 }

@@ -119,6 +119,9 @@ func (m *watermarkModel[I]) predictOp(o op, r *request[I]) (want scalars, compar
 			m.seen[seenWithdrawal]++
 		}
 	case opCloseFeed:
+		if f := m.feeds[peers[o.peer]]; f != nil && !f.cut && o.n == 1 {
+			m.counters.AcksBeyond++
+		}
 		delete(m.feeds, peers[o.peer])
 	case opReplaceFeed:
 		if o.n == 0 && m.replaceFeed(peers[o.peer]) {
@@ -212,6 +215,9 @@ func (m *watermarkModel[I]) compareWatermark() error {
 	}
 	for _, p := range peers {
 		want, ok := m.match[p]
+		if !m.isMember(p) {
+			want, ok = m.stored(p)
+		}
 		if match, known := m.real.Match(p); match != want || known != ok {
 			return fmt.Errorf("peer %d holds %v (%v), want %v (%v)", p, match, known, want, ok)
 		}

@@ -6,7 +6,7 @@
  * The log grows to two entries. The quorum is all of the leader, one other member and, once it has joined, the feeds'
  * peer. The earlier RunLog has one connection, and the peer may then report a lost tail on the next. A later RunLog may
  * start at any time before a cut, whether or not the earlier one has been canceled, and reads one report. To keep the
- * search small, the runs with a later RunLog have no sender: each entry is sent as it is appended. Timeouts are left out.
+ * search small, the runs with a later RunLog have no sender: each entry is sent as it is appended. Timeouts and counters are left out.
  *
  * Properties
  *   WAKE     The sender never sleeps for good while it has an entry or a commit index to send.
@@ -15,6 +15,7 @@
  *            A report to the later RunLog overrides all reports to the earlier one.
  *   RISE     The watermark never falls.
  *   JOIN     A member's match is its latest report, even if it reported before it joined.
+ *   LEARN    Outside the quorum, Match gives no more than the peer has reported and not withdrawn, and nothing after a cut.
  *   LATEST   Only a cut stops the later RunLog. Only its link is shown, and a member's final error stays.
  *   DRAIN    When the sender ends at shutdown, the peer has reported the last entry, and was sent the last commit index.
  *   STUCK    The sender ends after a shutdown or a cut.
@@ -40,10 +41,11 @@
  *   FAULT_18 LATEST OpenFeed leaves the earlier link
  *   FAULT_19 LATEST OpenFeed reads canceled before it takes the lock
  *   FAULT_20 LATEST Close drops the peer's current feed, and not its own
+ *   FAULT_21 LEARN  reportLocked ignores that the feed has stopped
  */
 #include "spec.h"
 
-property WAKE, CUT, HELD, RISE, JOIN, LATEST, DRAIN;
+property WAKE, CUT, HELD, RISE, JOIN, LEARN, LATEST, DRAIN;
 
 #define entries 2
 #define earlier 0
@@ -86,6 +88,7 @@ bool resumed;  /* its report has counted */
 bool shown;    /* its link must be in the table */
 
 #define quorum (member -> min(match, other) : other)
+#define reported(f) (open[f] && (!stopped[f] || fault(21)) -> report[f] : 0) /* reportLocked */
 
 inline wake() { when(!fault(4) || asleep, changed = true) }
 
@@ -105,6 +108,7 @@ inline check() {
 	assert(CUT || !isCut || match <= atCut);
 	assert(JOIN || !member || isCut || canceled || replaced || match == report[earlier]);
 	assert(JOIN || !member || isCut || !resumed || match == report[later]);
+	assert(LEARN || member || reported(earlier) + reported(later) <= (isCut -> 0 : holds));
 	assert(LATEST || !replaced || !linked[earlier] && linked[later] == shown);
 	assert(LATEST || !resumed || isCut || !stopped[later])
 }
