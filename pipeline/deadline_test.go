@@ -88,7 +88,6 @@ func slowedTo(share float64) scene {
 	}}
 }
 
-// oneInHundredIsCostly returns costs by the order in which each of three replicas is asked.
 func oneInHundredIsCostly(key int) float64 {
 	if key%100 == 0 {
 		return 100
@@ -111,6 +110,72 @@ func reconnectEvery3s(replicas []*replica) {
 		r.setDead(false)
 	}
 	time.AfterFunc(3*time.Second, func() { reconnectEvery3s(replicas) })
+}
+
+func TestDeadline_OverloadKeepsItsGoodputAndEndsWithTheLoad(t *testing.T) {
+	for name, c := range map[string]struct {
+		scene
+		load float64
+	}{
+		"twice":               {scene{}, 2},
+		"5 times":             {scene{}, 5},
+		"10 times":            {scene{}, 10},
+		"30 times":            {scene{profile: profile{speed: 100}}, 30},
+		"slowed to a quarter": {slowedTo(0.25), 0.9 / 0.25},
+		"slowed to 5%":        {slowedTo(0.05), 0.9 / 0.05},
+		"shared":              {scene{nodes: 3, local: true, profile: profile{speed: 200}}, 3},
+		"shared, one dead":    {scene{nodes: 2, local: true, fault: killSpare}, 3},
+		"commits of 5 ms":     {scene{profile: profile{commit: 5 * ms}}, 3},
+		"commits of 20 ms":    {scene{profile: profile{commit: 20 * ms}}, 3},
+		"out of order":        {scene{profile: profile{jitter: 100 * ms}}, 3},
+		"far":                 {scene{profile: profile{roundTrip: 250 * ms}}, 3},
+		"costly values":       {scene{profile: profile{speed: 1000, cost: oneInHundredIsCostly}}, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c.play(t, func(st *stage) {
+				st.offer(c.load, 4)
+				assert.GreaterOrEqual(t, st.offer(c.load, kit.Sized(20, 4)).goodput, 0.95)
+				st.offer(0.5, 2)
+				after := st.offer(0.9, 1)
+				assert.Zero(t, after.rejected+after.failed)
+			})
+		})
+	}
+}
+
+// The replicas serve the messages in flight twice, which is the loss that docs/overload.md states.
+func TestDeadline_ReconnectDoesNotFloodASlowPeerAnew(t *testing.T) {
+	scene{profile: profile{speed: 100}, fault: reconnectEvery3s}.play(t, func(st *stage) {
+		st.offer(5, 4)
+		assert.GreaterOrEqual(t, st.offer(5, 9).goodput, 0.8)
+	})
+}
+
+func TestDeadline_CombinesWithTheOtherLimits(t *testing.T) {
+	const all = 1000
+	for name, c := range map[string]struct {
+		opts            pipeline.Options
+		atLeast, atMost int // messages in flight
+		behind          bool
+	}{
+		"alone":              {paced, 4, all - 1, true},
+		"Forever":            {pipeline.Options{Deadline: waitlist.Forever}, all, all, false},
+		"MaxInFlight":        {pipeline.Options{Deadline: time.Second, MaxInFlight: 3}, 3, 3, true},
+		"a longer queue":     {pipeline.Options{Deadline: time.Second, MaxQueueTime: time.Minute}, 4, all - 1, false},
+		"an unbounded queue": {pipeline.Options{Deadline: time.Second, MaxQueueTime: waitlist.Forever}, 4, all - 1, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, waitlist.Options{}, func(b *bench) {
+				b.start(c.opts)
+				b.add(upTo(all)...)
+				sleep(2 * time.Second)
+				assert.GreaterOrEqual(b, len(b.conn().messages()), c.atLeast)
+				assert.LessOrEqual(b, len(b.conn().messages()), c.atMost)
+				assert.Equal(b, c.behind, b.isBehind())
+				assert.Equal(b, all, b.list.Len(), "Deadline ends no request")
+			})
+		})
+	}
 }
 
 func TestDeadline_NothingIsRejectedBelowTheCapacity(t *testing.T) {

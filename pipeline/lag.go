@@ -66,3 +66,12 @@ func (d *lagDetector) tick(t traffic, b sendq.Backlog) sample {
 	d.backlog, d.worst = b, keepsUp
 	return s
 }
+
+// history is the values of a counter at the latest ticks, newest first. Before the first tick the
+// counter was 0.
+type history[N ~uint64] [overdueTicks + 1]N
+
+func (h *history[N]) push(now N) {
+	copy(h[1:], h[:])
+	h[0] = now
+}

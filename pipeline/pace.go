@@ -16,8 +16,8 @@ const (
 	overloadMemory = 1.25
 )
 
-// pace makes the decisions of Options.Deadline: how many messages may be in flight, and whether the
-// peer is overloaded. It reads no clock and takes no lock. A Run keeps one pace for all its
+// pace makes the decisions of Options.Deadline: how many messages may be in flight, and how long the
+// others may wait. It reads no clock and takes no lock. A Run keeps one pace for all its
 // connections, or each reconnect would flood a slow peer anew.
 //
 // The limit is the number of responses that the peer gives within a target time. Each response
@@ -31,7 +31,8 @@ const (
 //
 // The target is usually most of the deadline, so that a burst or a pause costs nothing. Once a
 // message has waited too long to be sent, the peer counts as overloaded for a while. The target is
-// then lower, which leaves a request time to wait for room as well.
+// then lower, which leaves a request time to wait for room as well. The limit then also grows by
+// only 25% in a round trip, because a run of cheap messages makes the peer look faster than it is.
 type pace struct {
 	deadline time.Duration
 	limit    int
@@ -40,9 +41,10 @@ type pace struct {
 	batches  []sentBatch   // those with messages in flight, oldest first
 }
 
-// sentBatch is the counters of a connection just after it sent a batch.
+// sentBatch is the state of a connection just after it sent a batch.
 type sentBatch struct {
 	sent, answered uint64
+	limit          int
 	at             time.Time
 }
 
@@ -63,9 +65,25 @@ func (p *pace) overloaded(now time.Time) bool {
 	return !p.lastLate.IsZero() && p.share(now.Sub(p.lastLate)) < overloadMemory
 }
 
+// patience returns the share of MaxQueueTime that a message may wait to be sent.
+//
+// A queue absorbs a burst, but in a lasting overload it only delays requests: at k times the load,
+// what arrives within MaxQueueTime takes k times as long to send. A message for an overloaded peer
+// is therefore late as soon as it is found to wait.
+func (p *pace) patience(now time.Time, windowIsFull bool) float64 {
+	switch {
+	case !p.overloaded(now):
+		return 1
+	case windowIsFull:
+		return 0
+	default: // long enough to show that Send blocks
+		return 1.0 / 8
+	}
+}
+
 // sent records a batch, which t includes.
 func (p *pace) sent(now time.Time, t traffic) {
-	p.batches = append(p.batches, sentBatch{t.sent, t.answered, now})
+	p.batches = append(p.batches, sentBatch{t.sent, t.answered, p.limit, now})
 	// A peer that hangs gives no response that could lower the limit.
 	if p.share(now.Sub(p.batches[0].at)) > usualShare {
 		p.limit = min(p.limit, t.inFlight())
@@ -77,13 +95,13 @@ func (p *pace) answered(now time.Time, t traffic) {
 	batch := p.batchOf(t.answered)
 	roundTrip := max(now.Sub(batch.at), time.Microsecond)
 	p.fastest = min(p.fastest, roundTrip)
-	target := usualShare
+	target, ceiling := usualShare, math.MaxInt
 	if p.overloaded(now) {
-		target = overloadShare
+		target, ceiling = overloadShare, batch.limit+batch.limit/4+1
 	}
 	fits := min(float64(t.answered-batch.answered)*target/p.share(roundTrip), math.MaxInt32/2)
 	// The margin favors a small limit, so the nodes that share a peer tend toward equal shares.
-	limit := int(fits+math.Sqrt(fits)) + 1
+	limit := min(int(fits+math.Sqrt(fits))+1, ceiling)
 
 	// If the message has hardly queued, the peer had too little work to show what it can do.
 	queued := roundTrip > 2*p.fastest || p.share(roundTrip) > target

@@ -64,6 +64,11 @@ type lateness struct {
 }
 
 const (
+	// The ticks in one MaxQueueTime. With a pace, the requests that arrive between two ticks are all
+	// that an overload can queue, so more ticks withstand a heavier overload.
+	usualTicks = 8
+	pacedTicks = 32
+
 	shareMemory = 64 // events
 
 	// mostOfCapacity is a share of a peer's responses. Requests that are rejected cannot count
@@ -80,12 +85,16 @@ func newShedder(limit time.Duration, outbox seam.Outbox, window *window, l *link
 	stats func() waitlist.Stats) *shedder {
 	l.SetNackShare(0)
 	l.SetSwamping(link.Swamping{})
+	ticks := usualTicks
+	if window.pace != nil {
+		ticks = pacedTicks
+	}
 	return &shedder{
 		outbox: outbox,
 		window: window,
 		link:   l,
 		stats:  stats,
-		queue:  newQueueTimer(limit, outbox.Backlog().Last),
+		queue:  newQueueTimer(limit, ticks, outbox.Backlog().Last),
 		nacked: recentShare{some: l.Nacks()},
 	}
 }
@@ -95,7 +104,8 @@ func (s *shedder) tick() lagSign {
 	s.countResponses()
 	s.forgetSwamping()
 	backlog := s.outbox.Backlog()
-	isLate := s.outbox.Shed(s.due(backlog.Last))
+	s.queue.tick(backlog.Last)
+	isLate := s.outbox.Shed(s.queue.reached(s.window.patience()))
 	if isLate {
 		s.window.late()
 		s.late.ticks++
@@ -110,28 +120,10 @@ func (s *shedder) tick() lagSign {
 		return late
 	}
 	s.late = lateness{added: backlog.Last, answered: s.nacked.all, awaited: backlog.Awaited}
-	if backlog.Reaches(s.queue.halfDue()) {
+	if backlog.Reaches(s.queue.reached(0.5)) {
 		return queuing
 	}
 	return keepsUp
-}
-
-// due records the number of the latest message, and returns the number up to which a message that
-// still waits is late.
-//
-// A queue absorbs a burst, but in a lasting overload it only delays requests: at k times the load,
-// what arrives within MaxQueueTime takes k times as long to send. A message for an overloaded peer
-// is therefore late as soon as it is found to wait.
-func (s *shedder) due(last sendq.Seq) sendq.Seq {
-	due := s.queue.tick(last)
-	switch overloaded, full := s.window.pressure(); {
-	case !overloaded:
-		return due
-	case full:
-		return last
-	default: // a message that has only just been added does not show that Send blocks
-		return s.queue.last[1]
-	}
 }
 
 // showsSwamping reports whether the time since the previous tick shows the connection to be

@@ -48,11 +48,14 @@ func (w *window) limitLocked() int {
 
 func (w *window) isFullLocked() bool { return w.now.inFlight() >= w.limitLocked() }
 
-// pressure reports whether the pace counts the peer as overloaded, and whether the window is full.
-func (w *window) pressure() (overloaded, full bool) {
+// patience returns the share of MaxQueueTime that a message may now wait to be sent.
+func (w *window) patience() float64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.pace != nil && w.pace.overloaded(time.Now()), w.isFullLocked()
+	if w.pace == nil {
+		return 1
+	}
+	return w.pace.patience(time.Now(), w.isFullLocked())
 }
 
 // late records that a message has waited too long to be sent.

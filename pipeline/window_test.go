@@ -2,11 +2,16 @@ package pipeline
 
 import (
 	"context"
+	"math"
+	"math/rand/v2"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestWindow_HasTheRoomThatResponsesFree(t *testing.T) {
@@ -33,4 +38,30 @@ func TestWindow_HasTheRoomThatResponsesFree(t *testing.T) {
 		assert.True(t, w.awaitEmpty(ctx))
 		assert.Equal(t, 3, w.awaitRoom(ctx))
 	})
+}
+
+func TestWindow_PaceStaysBoundedWhateverRecvCounts(t *testing.T) {
+	random := rand.New(rand.NewPCG(kit.Seed(t), 0))
+	counts := []int{math.MinInt, -1, 0, 1, 1, 2, 7, math.MaxInt}
+	for _, deadline := range []time.Duration{1, time.Second, math.MaxInt64 - 1} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newPace(deadline)
+			w := newWindow(0, p)
+			for range kit.Sized(100_000, 3000) {
+				switch step := random.IntN(100); {
+				case step == 0:
+					w = newWindow(0, p)
+				case step == 1:
+					w.late()
+				case step < 50:
+					w.beginSend(1 + random.IntN(4))
+				default:
+					w.received(counts[random.IntN(len(counts))])
+				}
+				time.Sleep(1 << random.IntN(32) >> 1)
+				require.Positive(t, p.limit)
+				require.LessOrEqual(t, len(p.batches), w.traffic().inFlight())
+			}
+		})
+	}
 }
