@@ -435,3 +435,12 @@ func (s *shard[K]) removeLocked(b *batch[K], ref store.Ref, e *entry[K]) {
 		b.drained++
 	}
 }
+
+// decidedByAckCount reports whether, after an ack, the number of acks is all that judgeLocked would
+// check. That holds if the quorum is a plain count, and the entry is parked, has no nack with a
+// class, and has no owner that judges it.
+func (e *entry[K]) decidedByAckCount() bool {
+	x := e.extra
+	special := x != nil && (x.state == settling || x.classified || x.owner != nil)
+	return e.rule.Need != 0 && !special
+}
