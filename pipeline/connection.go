@@ -142,6 +142,7 @@ func (c *connection) watch() error {
 	stall := newStallDetector(c.timeout)
 	stallTicks, checks := time.Tick(stall.interval), time.Tick(checkInterval)
 	var queueTicks, drainEnds <-chan time.Time
+	var resumed <-chan struct{} // takes the place of queueTicks while the connection is idle
 	shedder := c.stream.shedder()
 	if shedder != nil {
 		queueTicks = time.Tick(shedder.queue.interval)
@@ -154,6 +155,11 @@ func (c *connection) watch() error {
 			}
 		case <-queueTicks:
 			c.lag.note(shedder.tick())
+			if shedder.idle() {
+				queueTicks, resumed = nil, shedder.resumed
+			}
+		case <-resumed:
+			queueTicks, resumed = time.Tick(shedder.queue.interval), nil
 		case <-checks:
 			lines := c.status.health.check(time.Now(), c.sample())
 			c.status.publishOpen(c.stream.traffic)
@@ -175,5 +181,13 @@ func await[T any](ctx context.Context, c <-chan T) bool {
 		return true
 	case <-ctx.Done():
 		return false
+	}
+}
+
+// signal puts a signal into c, unless c has one already.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
 }

@@ -39,6 +39,9 @@ func (s *messageStream[M]) send(ctx context.Context) (more bool, err error) {
 		return false, nil
 	}
 	s.window.beginSend(len(batch))
+	if s.shed != nil {
+		signal(s.shed.resumed)
+	}
 	if err := s.conn.Send(batch); err != nil {
 		return false, fmt.Errorf("send: %w", err)
 	}

@@ -320,3 +320,21 @@ func TestBehind_EndsWithTheConnection(t *testing.T) {
 		assert.False(b, b.isBehind())
 	})
 }
+
+func TestBehind_IsNoticedAfterEachIdlePeriod(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.start(shedding)
+		for key := 0; key < 9; key += 3 {
+			sleep(time.Minute)
+			b.add(key, key+1)
+			sleep(2 * queueTime) // nothing moves, but the window is full
+			b.add(key + 2)
+			sleep(queueTime - 1)
+			require.False(b, b.isBehind())
+			sleep(queueTime / 4)
+			require.True(b, b.isBehind())
+			b.conn().ack(key, key+1)
+			b.conn().ack(key + 2)
+		}
+	})
+}

@@ -24,9 +24,12 @@ type shedder struct {
 	link   *link.Link
 	stats  func() waitlist.Stats // of the list
 
-	// Used only by tick.
+	resumed chan struct{} // has room for one signal, which each send gives
+
+	// Used only by tick and idle.
 	queue       *queueTimer
 	late        lateness
+	quiet       bool        // no response has arrived between the last two ticks
 	awaited     uint64      // the backlog's count at the previous tick
 	swamped     int         // for how many more ticks the connection counts as swamped
 	nacked      recentShare // of the connection's responses
@@ -90,12 +93,13 @@ func newShedder(limit time.Duration, outbox seam.Outbox, window *window, l *link
 		ticks = pacedTicks
 	}
 	return &shedder{
-		outbox: outbox,
-		window: window,
-		link:   l,
-		stats:  stats,
-		queue:  newQueueTimer(limit, ticks, outbox.Backlog().Last),
-		nacked: recentShare{some: l.Nacks()},
+		outbox:  outbox,
+		window:  window,
+		link:    l,
+		stats:   stats,
+		resumed: make(chan struct{}, 1),
+		queue:   newQueueTimer(limit, ticks, outbox.Backlog().Last),
+		nacked:  recentShare{some: l.Nacks()},
 	}
 }
 
@@ -124,6 +128,12 @@ func (s *shedder) tick() lagSign {
 		return queuing
 	}
 	return keepsUp
+}
+
+// idle reports whether the shedder needs no tick until resumed has a signal. While the peer owes
+// nothing, the next message is sent at once, so no message can wait before that signal.
+func (s *shedder) idle() bool {
+	return s.quiet && s.swamped == 0 && s.late.ticks == 0 && !s.window.traffic().owing()
 }
 
 // showsSwamping reports whether the time since the previous tick shows the connection to be
@@ -169,7 +179,8 @@ func (s *shedder) forgetSwamping() {
 // countResponses updates the share of nacks.
 func (s *shedder) countResponses() {
 	answered := s.window.traffic().answered
-	if s.nacked.update(s.link.Nacks(), answered) {
+	s.quiet = !s.nacked.update(s.link.Nacks(), answered)
+	if !s.quiet {
 		s.link.SetNackShare(s.nacked.share)
 	}
 }

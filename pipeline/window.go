@@ -132,9 +132,6 @@ func (w *window) received(answered int) {
 	}
 	if w.now.inFlight() < w.wakeAt && !w.isFullLocked() {
 		w.wakeAt = 0
-		select {
-		case w.wake <- struct{}{}:
-		default:
-		}
+		signal(w.wake)
 	}
 }
