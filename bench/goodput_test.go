@@ -25,17 +25,18 @@ var goodputValue = make([]byte, 100)
 // throttled is a connection that delivers writes at a fixed speed. What it has not read waits in the socket's buffers.
 type throttled struct {
 	net.Conn
-	perByte time.Duration
-	busyTo  time.Time
+	perByte  time.Duration
+	slowdown *atomic.Int64 // multiplies perByte
+	busyTo   time.Time
 }
 
 func (c *throttled) Read(p []byte) (int, error) {
 	const credit = 5 * time.Millisecond // makes up for oversleeping, but not for being idle
-	n, err := c.Conn.Read(p[:min(len(p), 512)])
+	n, err := c.Conn.Read(p[:min(len(p), 512/int(c.slowdown.Load()))])
 	if earliest := time.Now().Add(-credit); c.busyTo.Before(earliest) {
 		c.busyTo = earliest
 	}
-	c.busyTo = c.busyTo.Add(time.Duration(n) * c.perByte)
+	c.busyTo = c.busyTo.Add(time.Duration(int64(n)*c.slowdown.Load()) * c.perByte)
 	time.Sleep(time.Until(c.busyTo))
 	return n, err
 }
@@ -57,19 +58,23 @@ type overload struct {
 	load      float64
 	peak      float64 // the rate for which the limits were chosen
 	roundTrip time.Duration
-	failover  bool // two replicas are fast enough, and one of them dies before the measurement
+	slowdown  int64 // if set, the replicas become this many times slower after a second
+	failover  bool  // two replicas are fast enough, and one of them dies before the measurement
 }
 
 var overloads = []overload{
 	{load: 1.1, peak: 1},
 	{load: 2, peak: 1},
 	{load: 10, peak: 1},
+	{load: 30, peak: 1},
+	{load: 0.9, peak: 1, slowdown: 4},
+	{load: 0.9, peak: 1, slowdown: 20},
 	{load: 2, peak: 2, roundTrip: writeDeadline / 5},
 	{load: 1 / 0.87, peak: 1 / 0.87, failover: true},
 }
 
 func (o overload) String() string {
-	return fmt.Sprintf("load=%.3g,peak=%.3g,rtt=%v/failover=%v", o.load, o.peak, o.roundTrip, o.failover)
+	return fmt.Sprintf("load=%.3g,peak=%.3g,rtt=%v,slowdown=%d/failover=%v", o.load, o.peak, o.roundTrip, o.slowdown, o.failover)
 }
 
 // maxInFlight is the formula of docs/overload.md.
@@ -77,14 +82,20 @@ func (o overload) maxInFlight() int {
 	return int(o.peak * replicaSpeed * writeDeadline.Seconds() / 4)
 }
 
-// warmUp is long enough for an unbounded queue to outlast the deadline.
+// capacity is what a needed replica serves during the measurement.
+func (o overload) capacity() float64 { return 1 / float64(max(o.slowdown, 1)) }
+
+// warmUp is long enough for an unbounded queue to outlast the deadline, and for the writes that
+// were accepted before the first rejection to end.
 func (o overload) warmUp() time.Duration {
-	return writeDeadline + time.Duration(1.2*float64(writeDeadline)/(o.load-1))
+	return 3*writeDeadline + time.Duration(1.2*float64(writeDeadline)/(o.load/o.capacity()-1))
 }
 
 // measure reports the successes after the warm-up, as a percentage of what a replica can serve.
 func (o overload) measure(b *testing.B, start startNode) {
 	var first net.Conn
+	var slowdown atomic.Int64
+	slowdown.Store(1)
 	write := nodeShape{timeout: writeDeadline, throttle: func(replica int, conn net.Conn) net.Conn {
 		if replica == 0 {
 			first = conn
@@ -95,7 +106,7 @@ func (o overload) measure(b *testing.B, start startNode) {
 		if o.roundTrip > 0 {
 			conn = distant{conn, o.roundTrip}
 		}
-		return &throttled{Conn: conn, perByte: time.Second / time.Duration(replicaSpeed*wire.Write{Value: goodputValue}.Size())}
+		return &throttled{Conn: conn, slowdown: &slowdown, perByte: time.Second / time.Duration(replicaSpeed*wire.Write{Value: goodputValue}.Size())}
 	}}.start(b, start)
 
 	var writers sync.WaitGroup
@@ -112,25 +123,28 @@ func (o overload) measure(b *testing.B, start startNode) {
 			}
 		}
 	}
+	if o.slowdown > 0 {
+		offer(time.Second)
+		slowdown.Store(o.slowdown)
+		defer slowdown.Store(1)
+	}
 	offer(o.warmUp())
 	if o.failover {
 		first.Close()
 	}
 	succeeded.Store(0)
 	offer(measuredPhase)
-	b.ReportMetric(100*float64(succeeded.Load())/(replicaSpeed*measuredPhase.Seconds()), "%goodput")
+	b.ReportMetric(100*float64(succeeded.Load())/(o.capacity()*replicaSpeed*measuredPhase.Seconds()), "%goodput")
 	b.ReportMetric(0, "ns/op")
 }
 
 // BenchmarkGoodput takes a fixed time, whatever b.N is. The replicas slow down if the machine is busy.
 func BenchmarkGoodput(b *testing.B) {
 	for _, o := range overloads {
+		paced := pipeline.Options{Deadline: writeDeadline}
+		b.Run(o.String()+"/impl=Deadline", func(b *testing.B) { o.measure(b, pipelineNode(paced)) })
 		advised := pipeline.Options{MaxInFlight: o.maxInFlight(), MaxQueueTime: writeDeadline / 10}
 		b.Run(o.String()+"/impl=options", func(b *testing.B) { o.measure(b, pipelineNode(advised)) })
-		if o.load > 5 {
-			lowered := pipeline.Options{MaxInFlight: o.maxInFlight(), MaxQueueTime: writeDeadline / time.Duration(2*o.load)}
-			b.Run(o.String()+"/impl=lowered", func(b *testing.B) { o.measure(b, pipelineNode(lowered)) })
-		}
 		b.Run(o.String()+"/impl=default", func(b *testing.B) { o.measure(b, pipelineNode(pipeline.Options{})) })
 		b.Run(o.String()+"/impl=plain", func(b *testing.B) { o.measure(b, handWrittenNode(false)) })
 	}

@@ -40,7 +40,7 @@ var nodes = []struct {
 }{
 	{"waitlist", pipelineNode(pipeline.Options{})},
 	{"Peers", peersNode},
-	{"window1024", pipelineNode(pipeline.Options{MaxInFlight: 1024, MaxQueueTime: time.Second})},
+	{"Deadline", pipelineNode(pipeline.Options{Deadline: time.Second})},
 	{"window256", pipelineNode(pipeline.Options{MaxInFlight: 256, MaxQueueTime: time.Second})},
 	{"plain", handWrittenNode(false)},
 	{"yielding", handWrittenNode(true)},
@@ -52,7 +52,7 @@ func pipelineNode(opts pipeline.Options) startNode {
 		l := waitlist.New[uint64](waitlist.Options{Timeout: s.timeout, MaxBacklog: s.backlog()})
 		for i, conn := range conns {
 			peer, opts := waitlist.PeerID(i), opts
-			if i < s.frozen && opts.MaxQueueTime > 0 {
+			if i < s.frozen && (opts.MaxQueueTime > 0 || opts.Deadline > 0) {
 				// In a long outage the replica is behind, and so each Add checks whether the quorum
 				// needs it. With the others' limit, the benchmark would end before that.
 				opts.MaxQueueTime = 20 * time.Millisecond

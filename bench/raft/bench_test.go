@@ -59,7 +59,7 @@ func BenchmarkLog(b *testing.B) {
 	for _, shape := range []struct {
 		writers int
 		frozen  bool
-	}{{1, false}, {64, false}, {1024, false}, {10_240, false}, {64, true}} {
+	}{{1, false}, {64, false}, {1024, false}, {64, true}} {
 		for _, l := range logs {
 			b.Run(fmt.Sprintf("writers=%d/frozen=%v/impl=%s", shape.writers, shape.frozen, l.name), func(b *testing.B) {
 				write := l.start(b, shape.frozen)

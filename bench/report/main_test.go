@@ -45,7 +45,7 @@ BenchmarkA/impl=waitlist 5 2000 ns/op
 BenchmarkA/impl=plain 5 4000 ns/op
 BenchmarkA/impl=yielding 5 1000 ns/op
 BenchmarkA/impl=Peers 5 1600 ns/op
-BenchmarkA/impl=window1024 5 2000 ns/op
+BenchmarkA/impl=Deadline 5 2000 ns/op
 BenchmarkA/impl=window256 5 2500 ns/op
 `).renderRates(rateTable{rows: []row{{"a", "A", perOp}}, columns: nodeTable.columns})
 	require.NoError(t, err)

@@ -48,8 +48,8 @@ var nodeTable = rateTable{
 		{"Against a hand-written node", library, "plain"},
 		{"Against one that also yields", library, "yielding"},
 		{"On `Peers`", "Peers", library},
-		{"With `MaxInFlight` 1,024", "window1024", library},
-		{"With 256", "window256", library},
+		{"With `Deadline`", "Deadline", library},
+		{"With `MaxInFlight` 256", "window256", library},
 	},
 }
 
@@ -65,7 +65,6 @@ var logTable = rateTable{
 		{"1", "Log/writers=1/frozen=false", perOp},
 		{"64", "Log/writers=64/frozen=false", perOp},
 		{"1,024", "Log/writers=1024/frozen=false", perOp},
-		{"10,240", "Log/writers=10240/frozen=false", perOp},
 		{"64, one follower frozen", "Log/writers=64/frozen=true", perOp},
 	},
 	[]column{{"Against hashicorp/raft", library, "raft"}, {"Against it with large batches", library, "batching"}},
