@@ -10,15 +10,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/waitlist-go/waitlist/internal/link"
 	"github.com/waitlist-go/waitlist/internal/sendq"
 )
 
-var (
-	// errShutDown ends a connection or a dial, and is not a failure.
-	errShutDown = errors.New("pipeline: the list has shut down")
-
-	errStalled = errors.New("no response")
-)
+// errShutDown ends a connection or a dial, and is not a failure.
+var errShutDown = errors.New("pipeline: the list has shut down")
 
 // lastWords is how long Recv gets for each further response, once Send has found the connection
 // broken.
@@ -36,7 +33,7 @@ type stream interface {
 	// close makes send and receive return.
 	close()
 
-	traffic() traffic
+	traffic() link.Traffic
 	backlog() sendq.Backlog
 	// shedder returns nil if the stream has no MaxQueueTime.
 	shedder() *shedder
@@ -59,14 +56,14 @@ type connection struct {
 	stream stream
 	ctx    context.Context
 	end    context.CancelCauseFunc
-	lag    lagDetector // used only by watch
+	lag    link.LagDetector // used only by watch
 }
 
 // serve returns when ctx has ended, and all calls of the stream have returned.
-func (c *connection) serve() (how ending) {
-	c.status.health.opened(time.Now())
+func (c *connection) serve() (how link.Ending) {
+	c.status.health.Opened(time.Now())
 	c.status.publishOpen(c.stream.traffic)
-	var lines []line
+	var lines []link.Line
 	var others sync.WaitGroup
 	defer others.Wait()
 	defer c.end(nil) // in case of a panic
@@ -74,7 +71,7 @@ func (c *connection) serve() (how ending) {
 	others.Go(func() {
 		defer c.stream.close()
 		c.end(c.watch())
-		how, lines = c.status.health.closed(time.Now(), c.sample(), context.Cause(c.ctx))
+		how, lines = c.status.health.Closed(time.Now(), c.sample(), context.Cause(c.ctx))
 		c.status.publish() // before Close, which may be slow
 	})
 	c.end(c.send())
@@ -83,9 +80,9 @@ func (c *connection) serve() (how ending) {
 	return how
 }
 
-func (c *connection) sample() sample {
-	s := c.lag.tick(c.stream.traffic(), c.stream.backlog())
-	s.learner = c.stream.learner()
+func (c *connection) sample() link.Sample {
+	s := c.lag.Tick(c.stream.traffic(), c.stream.backlog())
+	s.Learner = c.stream.learner()
 	return s
 }
 
@@ -122,8 +119,8 @@ func isBroken(err error) bool {
 // and only while ctx is live.
 func (c *connection) awaitLastWords() {
 	for {
-		before := c.stream.traffic().answered
-		if !await(c.ctx, time.After(lastWords)) || c.stream.traffic().answered == before {
+		before := c.stream.traffic().Answered
+		if !await(c.ctx, time.After(lastWords)) || c.stream.traffic().Answered == before {
 			return
 		}
 	}
@@ -139,8 +136,8 @@ func (c *connection) receive() error {
 }
 
 func (c *connection) watch() error {
-	stall := newStallDetector(c.timeout)
-	stallTicks, checks := time.Tick(stall.interval), time.Tick(checkInterval)
+	stall := link.NewStallDetector(c.timeout)
+	stallTicks, checks := time.Tick(stall.Interval), time.Tick(link.CheckInterval)
 	var queueTicks, drainEnds <-chan time.Time
 	var resumed <-chan struct{} // takes the place of queueTicks while the connection is idle
 	shedder := c.stream.shedder()
@@ -150,18 +147,18 @@ func (c *connection) watch() error {
 	for listDone := c.listDone; ; {
 		select {
 		case <-stallTicks:
-			if stall.tick(c.stream.traffic()) {
-				return fmt.Errorf("%w for %v", errStalled, c.timeout)
+			if stall.Tick(c.stream.traffic()) {
+				return fmt.Errorf("%w for %v", link.ErrStalled, c.timeout)
 			}
 		case <-queueTicks:
-			c.lag.note(shedder.tick())
+			c.lag.Note(shedder.tick())
 			if shedder.idle() {
 				queueTicks, resumed = nil, shedder.resumed
 			}
 		case <-resumed:
 			queueTicks, resumed = time.Tick(shedder.queue.interval), nil
 		case <-checks:
-			lines := c.status.health.check(time.Now(), c.sample())
+			lines := c.status.health.Check(time.Now(), c.sample())
 			c.status.publishOpen(c.stream.traffic)
 			c.status.log(c.ctx, lines...)
 		case <-listDone:

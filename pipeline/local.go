@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/waitlist-go/waitlist/internal/link"
 )
 
 // Local returns a dial function for the node's own replica. Give it to [Peers.Start] or [Run], and
@@ -94,7 +96,7 @@ func newLocalConn[M any](ctx context.Context, store func(context.Context, []M) e
 		// for one whole call, and then for their own.
 		c.capacity, c.maxBatch = opts.MaxInFlight, opts.MaxInFlight/2
 	}
-	c.budget = min(cmp.Or(opts.Timeout, muteAfter), muteAfter) / 4
+	c.budget = min(cmp.Or(opts.Timeout, link.MuteAfter), link.MuteAfter) / 4
 	c.changed.L = &c.mu
 	c.ctx, c.cancel = context.WithCancel(ctx)
 	context.AfterFunc(c.ctx, func() {

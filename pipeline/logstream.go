@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/link"
 	"github.com/waitlist-go/waitlist/internal/sendq"
 )
 
@@ -135,7 +136,7 @@ func (s *logStream[I]) receive() error {
 	defer s.mu.Unlock()
 	// A heartbeat counts only while nothing is owed, since a follower whose disk hangs may still
 	// send heartbeats.
-	if stored > s.stored || !s.trafficLocked().owing() {
+	if stored > s.stored || !s.trafficLocked().Owing() {
 		s.frames++
 	}
 	s.stored = max(s.stored, stored)
@@ -153,18 +154,18 @@ func (s *logStream[I]) close() { _ = s.conn.Close() }
 // count returns the number of indexes from base up to index.
 func (s *logStream[I]) count(index I) uint64 { return uint64(max(index, s.base)) - uint64(s.base) }
 
-func (s *logStream[I]) traffic() traffic {
+func (s *logStream[I]) traffic() link.Traffic {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.trafficLocked()
 }
 
-func (s *logStream[I]) trafficLocked() traffic {
-	return traffic{sent: s.count(max(s.sent, s.stored)), answered: s.count(s.stored), frames: s.frames, sending: s.sending}
+func (s *logStream[I]) trafficLocked() link.Traffic {
+	return link.Traffic{Sent: s.count(max(s.sent, s.stored)), Answered: s.count(s.stored), Frames: s.frames, Sending: s.sending}
 }
 
 func (s *logStream[I]) backlog() sendq.Backlog {
-	sent := sendq.Seq(s.traffic().sent)
+	sent := sendq.Seq(s.traffic().Sent)
 	b := sendq.Backlog{Last: sendq.Seq(s.count(s.feed.Position().End))}
 	if b.Last > sent {
 		b.Oldest = sent + 1

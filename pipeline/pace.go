@@ -3,6 +3,8 @@ package pipeline
 import (
 	"math"
 	"time"
+
+	"github.com/waitlist-go/waitlist/internal/link"
 )
 
 const (
@@ -82,24 +84,24 @@ func (p *pace) patience(now time.Time, windowIsFull bool) float64 {
 }
 
 // sent records a batch, which t includes.
-func (p *pace) sent(now time.Time, t traffic) {
-	p.batches = append(p.batches, sentBatch{t.sent, t.answered, p.limit, now})
+func (p *pace) sent(now time.Time, t link.Traffic) {
+	p.batches = append(p.batches, sentBatch{t.Sent, t.Answered, p.limit, now})
 	// A peer that hangs gives no response that could lower the limit.
 	if p.share(now.Sub(p.batches[0].at)) > usualShare {
-		p.limit = min(p.limit, t.inFlight())
+		p.limit = min(p.limit, t.InFlight())
 	}
 }
 
 // answered records one or more responses, which t includes.
-func (p *pace) answered(now time.Time, t traffic) {
-	batch := p.batchOf(t.answered)
+func (p *pace) answered(now time.Time, t link.Traffic) {
+	batch := p.batchOf(t.Answered)
 	roundTrip := max(now.Sub(batch.at), time.Microsecond)
 	p.fastest = min(p.fastest, roundTrip)
 	target, ceiling := usualShare, math.MaxInt
 	if p.overloaded(now) {
 		target, ceiling = overloadShare, batch.limit+batch.limit/4+1
 	}
-	fits := min(float64(t.answered-batch.answered)*target/p.share(roundTrip), math.MaxInt32/2)
+	fits := min(float64(t.Answered-batch.answered)*target/p.share(roundTrip), math.MaxInt32/2)
 	// The margin favors a small limit, so the nodes that share a peer tend toward equal shares.
 	limit := min(int(fits+math.Sqrt(fits))+1, ceiling)
 

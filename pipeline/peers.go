@@ -197,6 +197,7 @@ func (p *Peers[M]) Ready(q waitlist.Quorum) error {
 	if err := q.Err(); err != nil {
 		return err
 	}
+	works := func(s link.Status) bool { return s.Ready(time.Now()) }
 	var working, down []waitlist.PeerID
 	causes := []error{waitlist.ErrUnreachable}
 	for _, peer := range q.Members() {
@@ -214,9 +215,6 @@ func (p *Peers[M]) Ready(q waitlist.Quorum) error {
 	}
 	return errors.Join(causes...)
 }
-
-// works reports whether a connection counts for readiness.
-func works(s link.Status) bool { return s.Open && !(s.Silent(time.Now()) && s.Waiting()) }
 
 // Shutdown shuts the list down, as [waitlist.WaitingList.Shutdown] does, and then waits for the
 // list's callbacks and for every Run. Only after it has returned nil may you close what they use,

@@ -129,8 +129,8 @@ func RunLog[I waitlist.Integer](ctx context.Context, l *waitlist.WatermarkList[I
 		panic(fmt.Sprint("pipeline: LogOptions.Timeout is negative: ", opts.Timeout))
 	}
 	list := seam.LogOf(l).(seam.Log[I])
-	health := newHealth(time.Now(), 0)
-	health.resumes = true
+	health := link.NewHealth(time.Now(), 0)
+	health.Resumes = true
 	status := newStatus(l, list.Links(), peer, health, opts.Logger)
 	f := &follower[I]{
 		feed:     list.OpenFeed(uint64(peer), status.link, ctx.Done()),
@@ -150,7 +150,7 @@ func RunLog[I waitlist.Integer](ctx context.Context, l *waitlist.WatermarkList[I
 		f.feed.CountDivergence()
 	}
 	status.link.SetStatus(link.Status{Fault: final, Failed: time.Now()})
-	status.log(ctx, line{level: slog.LevelError, msg: "follower cannot resume", err: final})
+	status.log(ctx, link.Line{Level: slog.LevelError, Msg: "follower cannot resume", Err: final})
 	return fmt.Errorf("pipeline: peer %s: %w", status.peer(), final)
 }
 
@@ -166,9 +166,7 @@ func RunLog[I waitlist.Integer](ctx context.Context, l *waitlist.WatermarkList[I
 // While the log is idle, a follower has nothing to store, and so cannot stall. To notice a frozen
 // follower then, have followers send heartbeats, and set a read deadline in Recv.
 func LogConnErr[I waitlist.Integer](l *waitlist.WatermarkList[I], peer waitlist.PeerID) error {
-	cause := linkFault(seam.LogOf(l).Links(), peer, func(s link.Status) bool {
-		return s.Open && !(s.Stalled && s.Waiting())
-	})
+	cause := linkFault(seam.LogOf(l).Links(), peer, link.Status.Storing)
 	switch cause {
 	case nil:
 		return nil

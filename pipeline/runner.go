@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/link"
 )
 
 const (
@@ -36,11 +37,11 @@ func timeoutFor(option, ofList time.Duration) time.Duration {
 func (r *runner) run(ctx context.Context) error {
 	for backoff := minBackoff; ctx.Err() == nil && !isClosed(r.listDone); backoff = min(2*backoff, maxBackoff) {
 		end := r.connect(ctx)
-		if end.cause == errShutDown || ctx.Err() != nil {
+		if end.Cause == errShutDown || ctx.Err() != nil {
 			break
 		}
-		r.status.log(ctx, r.status.health.reportEnd(time.Now(), end, isClosed(r.listDone))...)
-		if end.worked {
+		r.status.log(ctx, r.status.health.ReportEnd(time.Now(), end, isClosed(r.listDone))...)
+		if end.Worked {
 			backoff = minBackoff
 		}
 		select {
@@ -53,13 +54,13 @@ func (r *runner) run(ctx context.Context) error {
 }
 
 // connect dials, and serves the connection.
-func (r *runner) connect(ctx context.Context) ending {
+func (r *runner) connect(ctx context.Context) link.Ending {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	s, err := r.dialInTime(ctx, end)
 	if err != nil {
 		end(fmt.Errorf("dial: %w", err)) // unless it was interrupted, which is the better reason
-		how := r.status.health.dialFailed(time.Now(), context.Cause(ctx))
+		how := r.status.health.DialFailed(time.Now(), context.Cause(ctx))
 		r.status.publish()
 		return how
 	}

@@ -104,7 +104,7 @@ func newShedder(limit time.Duration, outbox seam.Outbox, window *window, l *link
 }
 
 // tick is called once in each interval of the queueTimer. It returns any sign of lag.
-func (s *shedder) tick() lagSign {
+func (s *shedder) tick() link.LagSign {
 	s.countResponses()
 	s.forgetSwamping()
 	backlog := s.outbox.Backlog()
@@ -121,19 +121,19 @@ func (s *shedder) tick() lagSign {
 	}
 	s.awaited = backlog.Awaited
 	if isLate {
-		return late
+		return link.Late
 	}
 	s.late = lateness{added: backlog.Last, answered: s.nacked.all, awaited: backlog.Awaited}
 	if backlog.Reaches(s.queue.reached(0.5)) {
-		return queuing
+		return link.Queuing
 	}
-	return keepsUp
+	return link.KeepsUp
 }
 
 // idle reports whether the shedder needs no tick until resumed has a signal. While the peer owes
 // nothing, the next message is sent at once, so no message can wait before that signal.
 func (s *shedder) idle() bool {
-	return s.quiet && s.swamped == 0 && s.late.ticks == 0 && !s.window.traffic().owing()
+	return s.quiet && s.swamped == 0 && s.late.ticks == 0 && !s.window.traffic().Owing()
 }
 
 // showsSwamping reports whether the time since the previous tick shows the connection to be
@@ -178,7 +178,7 @@ func (s *shedder) forgetSwamping() {
 
 // countResponses updates the share of nacks.
 func (s *shedder) countResponses() {
-	answered := s.window.traffic().answered
+	answered := s.window.traffic().Answered
 	s.quiet = !s.nacked.update(s.link.Nacks(), answered)
 	if !s.quiet {
 		s.link.SetNackShare(s.nacked.share)

@@ -21,7 +21,7 @@ import (
 // The host of a frozen peer still accepts connections. For ConnErr to notice such a peer, dial must
 // make a round trip.
 func ConnErr[K comparable](l *waitlist.WaitingList[K], peer waitlist.PeerID) error {
-	cause := linkFault(seam.SenderOf(l).Links(), peer, func(s link.Status) bool { return s.Open })
+	cause := linkFault(seam.SenderOf(l).Links(), peer, link.Status.Connected)
 	if cause == nil {
 		return nil
 	}
@@ -35,22 +35,19 @@ func linkFault(links *link.Table, peer waitlist.PeerID, good func(link.Status) b
 		if good(s) {
 			return nil
 		}
-		if cause == errNoRun || cause == errFirstDial {
+		if cause == errNoRun || cause == link.ErrFirstDial {
 			cause = s.Fault
 		}
 	}
 	return cause
 }
 
-var (
-	errNoRun     = errors.New("it has no Run")
-	errFirstDial = errors.New("the first dial has not returned")
-)
+var errNoRun = errors.New("it has no Run")
 
 // status publishes the health of a Run in the list's record of it, and in the log. Its calls do not
 // overlap.
 type status struct {
-	health health
+	health link.Health
 	link   *link.Link
 	logger *slog.Logger // may be nil
 	list   string
@@ -60,7 +57,7 @@ type status struct {
 // namedList is a list of either kind.
 type namedList interface{ Name() string }
 
-func newStatus(l namedList, links *link.Table, peer waitlist.PeerID, h health, logger *slog.Logger) *status {
+func newStatus(l namedList, links *link.Table, peer waitlist.PeerID, h link.Health, logger *slog.Logger) *status {
 	return &status{
 		health: h,
 		link:   links.Add(uint64(peer), h.Status),
@@ -74,25 +71,20 @@ func newStatus(l namedList, links *link.Table, peer waitlist.PeerID, h health, l
 func (s *status) publish() { s.link.SetStatus(s.health.Status) }
 
 // publishOpen publishes the status of an open connection, whose present traffic read returns.
-func (s *status) publishOpen(read func() traffic) {
-	published, answered := s.health.Status, s.health.conn.last.answered
-	published.Waiting = func() bool {
-		t := read()
-		return t.owing() && t.answered == answered
-	}
-	s.link.SetStatus(published)
+func (s *status) publishOpen(read func() link.Traffic) {
+	s.link.SetStatus(s.health.OpenStatus(read))
 }
 
-func (s *status) log(ctx context.Context, lines ...line) {
+func (s *status) log(ctx context.Context, lines ...link.Line) {
 	for _, l := range lines {
 		attrs := []slog.Attr{slog.String("list", s.list), slog.String("peer", s.peer())}
-		if l.failures > 0 {
-			attrs = append(attrs, slog.Int("failures", l.failures))
+		if l.Failures > 0 {
+			attrs = append(attrs, slog.Int("failures", l.Failures))
 		}
-		if l.err != nil {
-			attrs = append(attrs, slog.Any("err", l.err))
+		if l.Err != nil {
+			attrs = append(attrs, slog.Any("err", l.Err))
 		}
-		cmp.Or(s.logger, slog.Default()).LogAttrs(ctx, l.level, "pipeline: "+l.msg, attrs...)
+		cmp.Or(s.logger, slog.Default()).LogAttrs(ctx, l.Level, "pipeline: "+l.Msg, attrs...)
 	}
 }
 

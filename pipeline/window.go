@@ -6,6 +6,8 @@ import (
 	"math"
 	"sync"
 	"time"
+
+	"github.com/waitlist-go/waitlist/internal/link"
 )
 
 // window counts the messages in flight on a connection, and bounds them. One goroutine sends and
@@ -15,20 +17,10 @@ type window struct {
 	wake        chan struct{} // has room for one signal
 
 	mu     sync.Mutex
-	now    traffic
+	now    link.Traffic
 	pace   *pace // nil without Deadline
 	wakeAt int   // the sender waits until fewer than this are in flight; 0 if it does not wait
 }
-
-// traffic is the counters of a connection.
-type traffic struct {
-	sent, answered uint64 // messages; answered is never above sent
-	frames         uint64 // that show the peer to be working
-	sending        bool   // a Send is in progress, so a response is owed whatever the counts
-}
-
-func (t traffic) inFlight() int { return int(t.sent - t.answered) }
-func (t traffic) owing() bool   { return t.sent > t.answered || t.sending }
 
 // newWindow returns the window of a new connection. Its limit is the lower of maxInFlight, unless
 // that is 0, and the limit of p, unless p is nil.
@@ -46,7 +38,7 @@ func (w *window) limitLocked() int {
 	return min(w.pace.limit, w.maxInFlight)
 }
 
-func (w *window) isFullLocked() bool { return w.now.inFlight() >= w.limitLocked() }
+func (w *window) isFullLocked() bool { return w.now.InFlight() >= w.limitLocked() }
 
 // patience returns the share of MaxQueueTime that a message may now wait to be sent.
 func (w *window) patience() float64 {
@@ -67,7 +59,7 @@ func (w *window) late() {
 	}
 }
 
-func (w *window) traffic() traffic {
+func (w *window) traffic() link.Traffic {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.now
@@ -85,7 +77,7 @@ func (w *window) awaitEmpty(ctx context.Context) bool { return w.awaitBelow(ctx,
 func (w *window) awaitBelow(ctx context.Context, n int) int {
 	for {
 		w.mu.Lock()
-		fewer := min(n, w.limitLocked()) - w.now.inFlight()
+		fewer := min(n, w.limitLocked()) - w.now.InFlight()
 		if fewer <= 0 {
 			w.wakeAt = n
 		}
@@ -103,8 +95,8 @@ func (w *window) awaitBelow(ctx context.Context, n int) int {
 func (w *window) beginSend(messages int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.now.sent += uint64(messages)
-	w.now.sending = true
+	w.now.Sent += uint64(messages)
+	w.now.Sending = true
 	if w.pace != nil {
 		w.pace.sent(time.Now(), w.now)
 	}
@@ -113,7 +105,7 @@ func (w *window) beginSend(messages int) {
 func (w *window) endSend() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.now.sending = false
+	w.now.Sending = false
 }
 
 // received counts a frame with that many responses. Responses beyond the messages in flight are
@@ -122,15 +114,15 @@ func (w *window) endSend() {
 func (w *window) received(answered int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	answered = min(max(answered, 0), w.now.inFlight())
-	w.now.answered += uint64(answered)
+	answered = min(max(answered, 0), w.now.InFlight())
+	w.now.Answered += uint64(answered)
 	if w.pace != nil && answered > 0 {
 		w.pace.answered(time.Now(), w.now)
 	}
 	if answered > 0 || !w.isFullLocked() {
-		w.now.frames++
+		w.now.Frames++
 	}
-	if w.now.inFlight() < w.wakeAt && !w.isFullLocked() {
+	if w.now.InFlight() < w.wakeAt && !w.isFullLocked() {
 		w.wakeAt = 0
 		signal(w.wake)
 	}

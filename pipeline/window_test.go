@@ -25,12 +25,12 @@ func TestWindow_HasTheRoomThatResponsesFree(t *testing.T) {
 		w.received(-1)
 		synctest.Wait()
 		require.Empty(t, room)
-		require.Zero(t, w.traffic().frames, "heartbeats count although it is full")
+		require.Zero(t, w.traffic().Frames, "heartbeats count although it is full")
 
 		w.received(2)
 		require.Equal(t, 2, <-room)
 		w.received(0)
-		assert.EqualValues(t, 2, w.traffic().frames)
+		assert.EqualValues(t, 2, w.traffic().Frames)
 
 		cancel()
 		assert.False(t, w.awaitEmpty(ctx))
@@ -60,7 +60,7 @@ func TestWindow_PaceStaysBoundedWhateverRecvCounts(t *testing.T) {
 				}
 				time.Sleep(1 << random.IntN(32) >> 1)
 				require.Positive(t, p.limit)
-				require.LessOrEqual(t, len(p.batches), w.traffic().inFlight())
+				require.LessOrEqual(t, len(p.batches), w.traffic().InFlight())
 			}
 		})
 	}

@@ -20,24 +20,13 @@ type Conn struct {
 }
 
 func judgeLink(s link.Status, now time.Time) Conn {
-	c := Conn{Open: s.Open, Fault: s.Fault, Misses: s.Misses, responds: responds(s, now)}
+	c := Conn{Open: s.Open, Fault: s.Fault, Misses: s.Misses, responds: s.Responding(now)}
 	if s.Silent(now) {
 		c.State = Silent
 	} else if s.Lagging(now) {
 		c.State = Lagging
 	}
 	return c
-}
-
-// responds reports whether the peer is responding to the messages that it is sent. A response from
-// before the last failure does not count, unless the peer is lagging: a lagging peer may lose its
-// connection now and then.
-func responds(s link.Status, now time.Time) bool {
-	const recent = 30 * time.Second
-	if now.Sub(s.Responded) >= recent {
-		return false
-	}
-	return s.Responded.After(s.Failed) || s.Lagging(now)
 }
 
 // revise combines the state of the connection with p.State, which was judged from the peer's

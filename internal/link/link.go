@@ -1,6 +1,7 @@
 // Package link is a list's record of each pipeline.Run or RunLog: whether it has a connection, and
-// how that is doing. The Run writes the record. Add reads it to reject requests under overload,
-// and so do readiness checks, the debug page and the metrics.
+// how that is doing. The Run reports each event to a [Health], and writes the resulting [Status]
+// to the record. Add reads the record to reject requests under overload, and so do readiness
+// checks, the debug page and the metrics.
 package link
 
 import (

@@ -61,13 +61,13 @@ func (t *Table) sortLocked(rule *threshold.Rule, down *peermap.Down, available, 
 			threshold.Put(behind, i)
 		case len(links) == 0: // it is reached in another way
 			threshold.Put(available, i)
-		case slices.ContainsFunc(links, (*Link).isOpenOrExpected):
+		case slices.ContainsFunc(links, (*Link).isAvailable):
 			threshold.Put(available, i)
 		}
 	}
 }
 
-func (l *Link) isOpenOrExpected() bool { return l.status.Open || time.Now().Before(l.status.Expected) }
+func (l *Link) isAvailable() bool { return l.status.Available(time.Now) }
 
 // dropNackingLocked takes out of available each member whose nacks swamp a member that is behind.
 func (t *Table) dropNackingLocked(members, available, behind []uint64) {

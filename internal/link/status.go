@@ -9,6 +9,9 @@ const (
 	// lately is how long a sign of lag counts. A peer that loses its backlog looks healthy until
 	// the next one has built up.
 	lately = 30 * time.Second
+
+	// responseLasts is how long a response shows that the peer responds.
+	responseLasts = 30 * time.Second
 )
 
 // Status is what a Run knows about its peer. Its times are real, whatever the list's clock, and
@@ -18,10 +21,6 @@ type Status struct {
 	Fault   error // why there is no working connection, or nil; never nil unless Open
 	Stalled bool  // a connection has stalled, and the peer has not been heard since
 
-	// Waiting reports whether the connection owes a response, and has got none since this status
-	// was made. Unlike the fields, it is up to date. It may be called only if Open.
-	Waiting func() bool
-
 	Worked    time.Time // when a connection last worked, or else the start of the Run
 	Failed    time.Time // when a dial or a connection last failed
 	Responded time.Time // when the peer last responded, or was found to have responded to all
@@ -29,6 +28,10 @@ type Status struct {
 	Expected  time.Time // until then, a peer without a connection counts as reconnecting
 
 	Misses bool // it has not been sent every write since shortly before it began to lag
+
+	// Set only if Open.
+	traffic  func() Traffic // unlike the other fields, it is up to date
+	answered uint64         // when this status was made
 }
 
 // Silent reports whether the peer has been without a working connection for long enough to matter.
@@ -36,3 +39,33 @@ func (s Status) Silent(now time.Time) bool { return s.Fault != nil && now.Sub(s.
 
 // Lagging reports whether the peer has lately failed to keep up.
 func (s Status) Lagging(now time.Time) bool { return now.Sub(s.Lagged) < lately }
+
+// waiting reports whether an open connection owes a response, and has got none since s was made.
+func (s Status) waiting() bool {
+	t := s.traffic()
+	return t.Owing() && t.Answered == s.answered
+}
+
+// The next five methods each say whether the peer is usable. They differ because a wrong verdict
+// has a different cost for each of their callers. status_test.go shows them side by side.
+
+// Available is the test of Add under overload. A peer that is reconnecting passes, or each
+// reconnect would reject requests. Add is a hot path, so the clock is read only if needed.
+func (s Status) Available(now func() time.Time) bool { return s.Open || now().Before(s.Expected) }
+
+// Connected is the test of ConnErr, which promises only that a connection is open.
+func (s Status) Connected() bool { return s.Open }
+
+// Storing is the test of LogConnErr. A follower that has stalled fails until it stores more.
+func (s Status) Storing() bool { return s.Open && !(s.Stalled && s.waiting()) }
+
+// Ready is the test of Peers.Ready. A silent peer passes while it owes nothing, because a node that
+// is not ready gets no requests with which the peer could prove itself.
+func (s Status) Ready(now time.Time) bool { return s.Open && !(s.Silent(now) && s.waiting()) }
+
+// Responding is the test of the debug page, and the only one that needs a response. A response from
+// before the last failure does not count, unless the peer is lagging: a lagging peer may lose its
+// connection now and then.
+func (s Status) Responding(now time.Time) bool {
+	return now.Sub(s.Responded) < responseLasts && (s.Responded.After(s.Failed) || s.Lagging(now))
+}

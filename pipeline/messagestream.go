@@ -63,11 +63,11 @@ func (s *messageStream[M]) close() {
 	_ = s.conn.Close()
 }
 
-func (s *messageStream[M]) traffic() traffic       { return s.window.traffic() }
+func (s *messageStream[M]) traffic() link.Traffic  { return s.window.traffic() }
 func (s *messageStream[M]) backlog() sendq.Backlog { return s.outbox.Backlog() }
 func (s *messageStream[M]) shedder() *shedder      { return s.shed }
 func (s *messageStream[M]) learner() bool          { return false }
 
 func (s *messageStream[M]) unconfirmed() string {
-	return fmt.Sprint(s.traffic().inFlight(), " or more messages")
+	return fmt.Sprint(s.traffic().InFlight(), " or more messages")
 }

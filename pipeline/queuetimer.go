@@ -9,7 +9,7 @@ import (
 
 // queueTimer finds the messages that have been in the list for longer than a limit. Messages are
 // numbered in order, so it needs no timestamp for each message: it remembers the latest number at
-// each tick. Like stallDetector it counts ticks, so a pause of this process counts as one interval.
+// each tick. It counts ticks and reads no clock, so a pause of this process counts as one interval.
 type queueTimer struct {
 	interval time.Duration
 	ticks    int         // intervals that make up the limit

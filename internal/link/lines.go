@@ -1,4 +1,4 @@
-package pipeline
+package link
 
 import (
 	"log/slog"
@@ -8,15 +8,15 @@ import (
 // logInterval is the least time between two warnings about one outage, or about a peer that lags.
 const logInterval = 10 * time.Second
 
-// A line is one line of the log.
-type line struct {
-	level    slog.Level
-	msg      string
-	failures int   // left out if 0
-	err      error // left out if nil
+// A Line is one line for the Logger of a Run.
+type Line struct {
+	Level    slog.Level
+	Msg      string
+	Failures int   // left out if 0
+	Err      error // left out if nil
 }
 
-// logState is the part of health that remembers what has been logged.
+// logState is the part of Health that remembers what has been logged.
 type logState struct {
 	failures            int // of the current outage
 	failedLine, lagLine time.Time
@@ -24,9 +24,9 @@ type logState struct {
 }
 
 // report returns the lines that are due after a sample.
-func (h *health) report(now time.Time, s sample) (lines []line) {
+func (h *Health) report(now time.Time, s Sample) (lines []Line) {
 	if h.conn.proven && h.log.failures > 0 {
-		lines = append(lines, line{level: slog.LevelInfo, msg: "reconnected", failures: h.log.failures})
+		lines = append(lines, Line{Level: slog.LevelInfo, Msg: "reconnected", Failures: h.log.failures})
 		h.log.failures = 0
 	}
 
@@ -44,22 +44,22 @@ func (h *health) report(now time.Time, s sample) (lines []line) {
 		msg = "peer is lagging, and misses the writes that succeed without it"
 	}
 	level := slog.LevelWarn
-	if s.learner {
+	if s.Learner {
 		level = slog.LevelDebug
 	}
-	return append(lines, line{level: level, msg: msg})
+	return append(lines, Line{Level: level, Msg: msg})
 }
 
-// reportEnd returns the line for the end of a dial or a connection, if one is due. The last failure
+// ReportEnd returns the line for the end of a dial or a connection, if one is due. The last failure
 // of a Run may have lost messages, so it always gets a line.
-func (h *health) reportEnd(now time.Time, end ending, last bool) []line {
+func (h *Health) ReportEnd(now time.Time, end Ending, last bool) []Line {
 	if end.idle {
-		return []line{{level: slog.LevelDebug, msg: "idle connection closed", err: end.cause}}
+		return []Line{{Level: slog.LevelDebug, Msg: "idle connection closed", Err: end.Cause}}
 	}
 	h.log.failures++
 	if h.log.failures > 1 && !last && now.Sub(h.log.failedLine) < logInterval {
 		return nil
 	}
 	h.log.failedLine = now
-	return []line{{level: slog.LevelWarn, msg: "connection failed", failures: h.log.failures, err: end.cause}}
+	return []Line{{Level: slog.LevelWarn, Msg: "connection failed", Failures: h.log.failures, Err: end.Cause}}
 }

@@ -1,4 +1,4 @@
-package pipeline
+package link
 
 import (
 	"errors"
@@ -6,8 +6,6 @@ import (
 	"io"
 	"os"
 	"time"
-
-	"github.com/waitlist-go/waitlist/internal/link"
 )
 
 const (
@@ -15,9 +13,9 @@ const (
 	// only to drop them is therefore treated like one that refuses them.
 	lasting = time.Second
 
-	// muteAfter is when a connection that owes responses and delivers no frame counts as stalled,
+	// MuteAfter is when a connection that owes responses and delivers no frame counts as stalled,
 	// even if Timeout is longer and the connection stays open.
-	muteAfter = 10 * time.Second
+	MuteAfter = 10 * time.Second
 
 	// unusedAfter is how long a connection must carry no message for a reset to count as an idle
 	// close. Load balancers close in that way.
@@ -32,14 +30,23 @@ const (
 	missLasts = 30 * time.Second
 )
 
-// health is the state of a Run's connections, as the debug page, the metrics and the log show it.
-// It decides nothing about the connections themselves.
+var (
+	// ErrFirstDial is the Fault of a Run that has only just started.
+	ErrFirstDial = errors.New("the first dial has not returned")
+
+	// ErrStalled is the cause for a connection that owes responses and delivers no frame.
+	ErrStalled = errors.New("no response")
+)
+
+// Health is the state of a Run's connections, as the debug page, the metrics and the log show it.
+// Health also decides whether a connection has worked, which resets the backoff, and for how long
+// Add counts on a peer that reconnects.
 //
-// It is a plain value, which reads no clock and takes no lock. Its methods record what has
+// Health is a plain value, which reads no clock and takes no lock. Its methods record what has
 // happened, and return the lines to log. The caller then publishes Status.
-type health struct {
-	link.Status
-	resumes    bool          // a new connection resends all that the peer lacks, as for a log
+type Health struct {
+	Status
+	Resumes    bool          // a new connection resends all that the peer lacks, as for a log
 	grace      time.Duration // for a reconnect, during which Add still counts on the peer
 	trust      trust
 	unanswered time.Time // of the latest event ignored or stalled
@@ -48,29 +55,37 @@ type health struct {
 	log        logState
 }
 
-// connHealth is the part of health that starts afresh with each connection.
+// connHealth is the part of Health that starts afresh with each connection.
 type connHealth struct {
 	began, used time.Time
-	last        traffic // at the previous check
-	mute        stallDetector
+	last        Traffic // at the previous check
+	mute        StallDetector
 	lags        bool // there has been a sign of lag since the peer was last heard
 	proven      bool // the connection has lasted and worked, which ends an outage
 }
 
-// An ending is how a dial or a connection has ended.
-type ending struct {
-	cause  error
-	worked bool // the connection got a response, or lasted and owed none
+// An Ending is how a dial or a connection has ended.
+type Ending struct {
+	Cause  error
+	Worked bool // the connection got a response, or lasted and owed none
 	idle   bool // the peer closed it because it was not in use, which is no failure
 }
 
-func newHealth(now time.Time, grace time.Duration) health {
-	first := link.Status{Fault: errFirstDial, Worked: now, Expected: now.Add(grace)}
-	return health{Status: first, grace: grace}
+// NewHealth returns the health of a Run that has not dialed yet.
+func NewHealth(now time.Time, grace time.Duration) Health {
+	first := Status{Fault: ErrFirstDial, Worked: now, Expected: now.Add(grace)}
+	return Health{Status: first, grace: grace}
+}
+
+// OpenStatus returns the Status of an open connection, whose present traffic read returns.
+func (h *Health) OpenStatus(read func() Traffic) Status {
+	s := h.Status
+	s.traffic, s.answered = read, h.conn.last.Answered
+	return s
 }
 
 // apply makes the transition for an event.
-func (h *health) apply(now time.Time, e event) {
+func (h *Health) apply(now time.Time, e event) {
 	if e == ignored || e == stalled {
 		h.unanswered = now
 	}
@@ -83,16 +98,16 @@ func (h *health) apply(now time.Time, e event) {
 	h.Stalled = h.trust == doubted && (h.Stalled || e == stalled || h.Silent(now))
 }
 
-// dialFailed records a dial that gave no connection.
-func (h *health) dialFailed(now time.Time, cause error) ending {
+// DialFailed records a dial that gave no connection.
+func (h *Health) DialFailed(now time.Time, cause error) Ending {
 	h.apply(now, broke)
 	h.Fault, h.Failed = cause, now
-	return ending{cause: cause}
+	return Ending{Cause: cause}
 }
 
-// opened records a new connection.
-func (h *health) opened(now time.Time) {
-	h.conn = connHealth{began: now, used: now, mute: stallDetector{timeout: muteAfter, interval: checkInterval}}
+// Opened records a new connection.
+func (h *Health) Opened(now time.Time) {
+	h.conn = connHealth{began: now, used: now, mute: StallDetector{timeout: MuteAfter, Interval: CheckInterval}}
 	h.Open = true
 	if h.trust <= retrying {
 		h.Fault = nil
@@ -101,41 +116,41 @@ func (h *health) opened(now time.Time) {
 	}
 }
 
-// check records a sample of an open connection. It is called once in each checkInterval.
-func (h *health) check(now time.Time, s sample) []line {
-	if h.conn.mute.tick(s.traffic) {
+// Check records a sample of an open connection. It is called once in each CheckInterval.
+func (h *Health) Check(now time.Time, s Sample) []Line {
+	if h.conn.mute.Tick(s.Traffic) {
 		h.apply(now, stalled)
-		h.Fault = fmt.Errorf("%w for %v", errStalled, h.conn.mute.silent)
+		h.Fault = fmt.Errorf("%w for %v", ErrStalled, h.conn.mute.silent)
 	}
-	alive := h.recordProgress(now, s.traffic)
+	alive := h.recordProgress(now, s.Traffic)
 	h.recordLag(now, s, alive)
 	return h.report(now, s)
 }
 
-// closed records the end of a connection, with its last sample.
-func (h *health) closed(now time.Time, s sample, cause error) (ending, []line) {
-	timedOut := errors.Is(cause, errStalled) || errors.Is(cause, os.ErrDeadlineExceeded)
+// Closed records the end of a connection, with its last sample.
+func (h *Health) Closed(now time.Time, s Sample, cause error) (Ending, []Line) {
+	timedOut := errors.Is(cause, ErrStalled) || errors.Is(cause, os.ErrDeadlineExceeded)
 	alive := false
 	if !timedOut {
-		alive = h.recordProgress(now, s.traffic)
+		alive = h.recordProgress(now, s.Traffic)
 	}
 	h.recordLag(now, s, alive)
-	if h.Lagging(now) && s.atRisk && !h.resumes {
+	if h.Lagging(now) && s.atRisk && !h.Resumes {
 		h.recordMiss(now)
 	}
 	h.Open, h.Fault, h.Failed = false, cause, now
 
-	end := ending{cause: cause, worked: s.answered > 0 || h.conn.proven}
-	if end.worked { // or a peer that drops every connection would always be expected back
+	end := Ending{Cause: cause, Worked: s.Answered > 0 || h.conn.proven}
+	if end.Worked { // or a peer that drops every connection would always be expected back
 		h.Expected = now.Add(h.grace)
 	}
 	closedByPeer := errors.Is(cause, io.EOF) || now.Sub(h.conn.used) >= unusedAfter
 	switch {
 	case timedOut:
 		h.apply(now, stalled)
-	case s.owing() && s.answered == 0:
+	case s.Owing() && s.Answered == 0:
 		h.apply(now, ignored)
-	case !s.owing() && h.conn.proven && closedByPeer:
+	case !s.Owing() && h.conn.proven && closedByPeer:
 		end.idle = true
 	default:
 		h.apply(now, broke)
@@ -145,21 +160,21 @@ func (h *health) closed(now time.Time, s sample, cause error) (ending, []line) {
 
 // recordProgress records whether the connection has worked since the previous sample, and reports
 // whether the peer was heard.
-func (h *health) recordProgress(now time.Time, t traffic) (alive bool) {
+func (h *Health) recordProgress(now time.Time, t Traffic) (alive bool) {
 	c := &h.conn
 	lasted := now.Sub(c.began) >= lasting
-	responded := t.answered > c.last.answered
-	heartbeat := lasted && t.frames > c.last.frames
-	if h.trust == doubted && t.owing() {
+	responded := t.Answered > c.last.Answered
+	heartbeat := lasted && t.Frames > c.last.Frames
+	if h.trust == doubted && t.Owing() {
 		heartbeat = false // a peer whose handler hangs may still send heartbeats
 	}
-	idle := lasted && !t.owing()
+	idle := lasted && !t.Owing()
 	c.last = t
 
 	if responded {
 		c.used = now
 	}
-	if responded || t.answered > 0 && !t.owing() {
+	if responded || t.Answered > 0 && !t.Owing() {
 		h.Responded = now
 	}
 	switch {
@@ -172,14 +187,14 @@ func (h *health) recordProgress(now time.Time, t traffic) (alive bool) {
 	}
 	if h.trust != doubted {
 		h.Worked, h.Fault = now, nil
-		c.proven = c.proven || idle || lasted && t.answered > 0
+		c.proven = c.proven || idle || lasted && t.Answered > 0
 	}
 	return responded || heartbeat
 }
 
 // recordLag records the signs of lag in a sample. A sign counts only once the peer is heard,
 // because a peer that stays silent has stalled instead.
-func (h *health) recordLag(now time.Time, s sample, alive bool) {
+func (h *Health) recordLag(now time.Time, s Sample, alive bool) {
 	c := &h.conn
 	c.lags = c.lags || h.showsLag(now, s)
 	if s.missed {
@@ -195,9 +210,9 @@ func (h *health) recordLag(now time.Time, s sample, alive bool) {
 
 // showsLag reports whether a sample begins or prolongs a lag. A peer that has lost its backlog may
 // take minutes to lose the next one, but it has not caught up while messages queue.
-func (h *health) showsLag(now time.Time, s sample) bool {
-	return s.lag == late || s.lag == queuing && h.Lagging(now)
+func (h *Health) showsLag(now time.Time, s Sample) bool {
+	return s.lag == Late || s.lag == Queuing && h.Lagging(now)
 }
 
 // recordMiss records that the peer has missed a write, or may have.
-func (h *health) recordMiss(now time.Time) { h.Misses, h.missed = true, now }
+func (h *Health) recordMiss(now time.Time) { h.Misses, h.missed = true, now }

@@ -1,4 +1,4 @@
-package pipeline
+package link
 
 // trust is what a Run believes about its peer. It outlives each connection.
 //
