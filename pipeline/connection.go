@@ -59,11 +59,11 @@ type connection struct {
 	lag    link.LagDetector // used only by watch
 }
 
-// serve returns when ctx has ended, and all calls of the stream have returned.
-func (c *connection) serve() (how link.Ending) {
+// serve returns when ctx has ended, and all calls of the stream have returned. running is the
+// context of the whole Run.
+func (c *connection) serve(running context.Context) (how link.Ending) {
 	c.status.health.Opened(time.Now())
 	c.status.publishOpen(c.stream.traffic)
-	var lines []link.Line
 	var others sync.WaitGroup
 	defer others.Wait()
 	defer c.end(nil) // in case of a panic
@@ -71,12 +71,12 @@ func (c *connection) serve() (how link.Ending) {
 	others.Go(func() {
 		defer c.stream.close()
 		c.end(c.watch())
+		var lines []link.Line
 		how, lines = c.status.health.Closed(time.Now(), c.sample(), context.Cause(c.ctx))
-		c.status.publish() // before Close, which may be slow
+		c.report(running, how, lines) // before Close, which may be slow
 	})
 	c.end(c.send())
 	others.Wait()
-	c.status.log(c.ctx, lines...)
 	return how
 }
 

@@ -20,8 +20,9 @@ import (
 // Before store returns nil, it must call Ack, AckWith or Nack for every message of the batch. It
 // may sync once for the whole batch, and may keep the batch.
 //
-// Like any replica, the local one can get a successful write late or never. To read your writes
-// from the local store alone, write with the quorum AllOf(All(self), q).
+// Like any replica, the local one can get a successful write late or never. A pause of the
+// disk or a burst can cost it writes that a remote replica gets. To read your writes from the local
+// store alone, write with the quorum AllOf(All(self), q).
 //
 // An error from store means that the replica does not work for now, and is handled as a broken
 // connection: Run logs it, backs off, and resends the requests that are still parked or settling.
@@ -33,7 +34,8 @@ import (
 //
 // The context of store ends when the Run is canceled, or when the call has taken longer than
 // [Options].Timeout, even if it has acked messages along the way. store must then return, because
-// Run waits for it.
+// Run waits for it. If store cannot return, for example from File.Sync, Run logs one warning, and
+// the replica does not work until store has returned.
 //
 // Batches start at one message, and grow only while calls are short compared with Timeout. A store
 // that is slow but steady is therefore not taken for hung. If you lower Timeout, keep it at ten

@@ -281,3 +281,29 @@ func TestLocal_TimeoutEndsTheContextOfACall(t *testing.T) {
 func TestLocal_NilStorePanics(t *testing.T) {
 	assert.PanicsWithValue(t, "pipeline: store is nil", func() { pipeline.Local[int](nil) })
 }
+
+func TestLocal_StoreThatIgnoresItsContextIsLoggedAfterTimeout(t *testing.T) {
+	for want, inDial := range map[string]bool{"no response for 10s": false, "dial: timed out after 10s": true} {
+		inNode(t, waitlist.Options{Timeout: time.Hour}, pipeline.Options{Timeout: timeout}, func(n *node) {
+			release := make(chan struct{})
+			n.peers.Start(1, pipeline.Local(func(_ context.Context, batch []int) error {
+				if inDial || len(batch) > 0 {
+					<-release
+				}
+				n.list.AckBatch(batch, 1)
+				return nil
+			}))
+			n.write(waitlist.All(1), 1)
+			sleep(timeout * 5 / 4)
+			assert.Regexp(n, "WARN.*"+want, n.log.take())
+			assert.ErrorContains(n, n.peers.Ready(waitlist.All(1)), want)
+
+			close(release)
+			sleep(time.Second)
+			n.write(waitlist.All(1), 1)
+			sleep(2 * time.Second)
+			assert.Equal(n, []string{`level=INFO msg="pipeline: reconnected" list="" peer=n1 failures=1`}, n.log.take())
+			assert.EqualValues(n, 2, n.succeeded.Load())
+		})
+	}
+}

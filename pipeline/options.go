@@ -14,10 +14,11 @@ type Options struct {
 	// for the last responses at shutdown. Zero means the list's Timeout, but at least 10 seconds.
 	// If the list's Timeout is [waitlist.Forever], zero means a minute.
 	//
-	// Keep the default, unless your slowest dial and your slowest response are far below the new
-	// value. If Timeout is well below the timeout of the requests, Run replaces a stalled
-	// connection and resends the requests before they time out, which it does not with the default.
-	// The cost is that each new connection gives a frozen peer more stale work for when it resumes.
+	// Set a lower Timeout only if it is still many times as long as your slowest dial and your
+	// slowest response. If Timeout is well below the timeout of the requests, Run replaces a
+	// stalled connection and resends the requests before they time out, which it does not with the
+	// default. The cost is that each new connection gives a frozen peer more stale work for when it
+	// resumes.
 	//
 	// If a healthy peer can be silent for longer than Timeout, raise Timeout or have the peer send
 	// heartbeats. Allow for the time that the network needs to carry a whole batch, and for
@@ -71,6 +72,9 @@ type Options struct {
 	// The warning is repeated about every 10 seconds while the outage lasts. A peer that responds
 	// but does not keep up causes a warning at the same interval. A peer that closes an idle
 	// connection is logged only at the debug level. Nil means [slog.Default].
+	//
+	// Run waits for the handler. A handler that blocks, for example on a full pipe, therefore stops
+	// reconnects, and freezes the result of [Peers.Ready].
 	Logger *slog.Logger
 
 	// Deadline is the shortest time that a request usually has. With Deadline, Run limits the

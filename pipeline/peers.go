@@ -24,10 +24,10 @@ import (
 // callback must call those two on a new goroutine.
 type Peers[M any] struct {
 	// Immutable.
-	list   anyWaitingList
-	sender seam.Sender
-	name   func(waitlist.PeerID) string
-	run    func(context.Context, waitlist.PeerID, func(context.Context) (Conn[M], error))
+	list      anyWaitingList
+	sender    seam.Sender
+	name      func(waitlist.PeerID) string
+	newRunner func(waitlist.PeerID, func(context.Context) (Conn[M], error)) *runner
 
 	mu     sync.Mutex
 	latest map[waitlist.PeerID]*start
@@ -41,9 +41,21 @@ type anyWaitingList interface {
 
 // A start is one call of Peers.Start.
 type start struct {
-	cancel context.CancelFunc
+	link   *link.Link
+	cancel context.CancelCauseFunc
 	done   chan struct{} // closed when its Run, and every earlier Run of the peer, has returned
 }
+
+// unanswered reports whether the peer owes a response, or has had no connection to give one on.
+func (s *start) unanswered() bool {
+	status := s.link.Status()
+	if status.Open {
+		return status.Traffic().Owing()
+	}
+	return status.Fault != errShutDown
+}
+
+var errMoving = fmt.Errorf("it was started again, and its earlier Run has yet to return: %w", context.Canceled)
 
 // NewPeers returns a Peers that sends the messages of l, which have the type M, and gives opts to
 // each Run. It has no peer until you call [Peers.Start]. NewPeers panics if an option is negative.
@@ -53,8 +65,8 @@ func NewPeers[M any, K comparable](l *waitlist.WaitingList[K], opts Options) *Pe
 		list:   l,
 		sender: seam.SenderOf(l),
 		name:   peerNames(l),
-		run: func(ctx context.Context, peer waitlist.PeerID, dial func(context.Context) (Conn[M], error)) {
-			_ = Run(ctx, l, peer, dial, opts) // fails only if Peers has canceled ctx
+		newRunner: func(peer waitlist.PeerID, dial func(context.Context) (Conn[M], error)) *runner {
+			return newMessageRunner(l, peer, dial, opts)
 		},
 		latest: map[waitlist.PeerID]*start{},
 	}
@@ -81,18 +93,20 @@ func (p *Peers[M]) Start(peer waitlist.PeerID, dial func(context.Context) (Conn[
 	}
 	earlier := p.latest[peer]
 	if earlier != nil {
-		earlier.cancel()
+		earlier.cancel(errMoving)
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	s := &start{cancel: cancel, done: make(chan struct{})}
+	ctx, cancel := context.WithCancelCause(context.Background())
+	r := p.newRunner(peer, dial) // before Start returns, so that Ready finds the Run
+	s := &start{link: r.status.link, cancel: cancel, done: make(chan struct{})}
 	p.latest[peer] = s
 	go func() {
 		defer close(s.done)
-		defer cancel()
+		defer cancel(nil)
+		defer s.link.Remove()
 		if earlier != nil {
 			<-earlier.done
 		}
-		p.run(ctx, peer, dial)
+		_ = r.run(ctx) // fails only if Peers has canceled ctx
 	}()
 }
 
@@ -107,7 +121,8 @@ var errStartedAgain = errors.New("it was started again")
 //
 // Retire waits until no parked or settling request names the peer, and no new message has named it
 // for a moment. It then stops the peer's Run, and makes the list forget the peer, which disappears
-// from the debug page and the metrics. After that you may call [waitlist.Roster.Forget].
+// from the debug page and from the gauges. Counters that a metrics adapter has for the peer keep
+// their last values. After that you may call [waitlist.Roster.Forget].
 //
 // Give ctx a few seconds more than the longest time that a request stays parked or settling. If the
 // peer is dead, [waitlist.WaitingList.PeerDown] shortens the wait.
@@ -136,7 +151,7 @@ func (p *Peers[M]) retire(ctx context.Context, peer waitlist.PeerID) error {
 		}
 	}
 	if s != nil {
-		s.cancel()
+		s.cancel(nil)
 		if !awaitClosed(ctx, s.done) {
 			return fmt.Errorf("its Run has not returned: %w", contextError(ctx))
 		}
@@ -179,10 +194,13 @@ func (p *Peers[M]) startedSinceLocked(peer waitlist.PeerID, s *start) bool {
 // not block, and fails no request.
 //
 // A member works if it has an open connection and is not marked as down. The exception is a member
-// that has stalled and still owes a response. The debug page shows such a member as silent. A
-// member that lags does work, so that overload does not take every node out of service. Ready does
-// not see nacks, so a member that nacks everything works too. A member without a Run does not work.
-// Under [waitlist.Answered], members that are down count as having responded, if any member works.
+// that has stalled and still owes a response. Ready notices a stall after about 10 seconds without
+// a response, however long [Options].Timeout is. The debug page shows such a member as silent.
+//
+// A member that lags does work, so that overload does not take every node out of service. Ready
+// does not see nacks, so a member that nacks everything works too. A member without a Run does not
+// work. Under [waitlist.Answered], members that are down count as having responded, if any member
+// works.
 //
 // A node that is not ready gets no traffic, so a stalled member counts again as soon as its new
 // connection owes nothing. Readiness then flaps, unless the dial tests the member's storage.
@@ -224,9 +242,9 @@ func (p *Peers[M]) Ready(q waitlist.Quorum) error {
 // [Options].Timeout for the responses. So nil does not mean that every peer has every write.
 //
 // If ctx ends first, the remaining requests are aborted, and Shutdown cancels the Runs without
-// waiting for them. Its error then matches the error of ctx, and names the peers of those Runs. One
-// frozen peer is enough to cause that, if ctx allows less time than Timeout. To wait for the
-// canceled Runs, call Shutdown again.
+// waiting for them. Its error then matches the error of ctx, and names the peers that Shutdown was
+// still waiting for. One frozen peer is enough to cause that, if ctx allows less time than Timeout.
+// To wait for the canceled Runs, call Shutdown again.
 func (p *Peers[M]) Shutdown(ctx context.Context) error {
 	err := p.list.Shutdown(ctx)
 	if !awaitClosed(ctx, p.list.Done()) && err == nil {
@@ -236,12 +254,25 @@ func (p *Peers[M]) Shutdown(ctx context.Context) error {
 	starts := maps.Clone(p.latest)
 	p.mu.Unlock()
 
-	var canceled []waitlist.PeerID
+	// If the list has used up the time, even the Runs of healthy peers have had none to return in.
+	// The peers to name are then those that have kept the list waiting.
+	listWasLate := ctx.Err() != nil
+	var canceled, unanswered []waitlist.PeerID
 	for _, peer := range slices.Sorted(maps.Keys(starts)) {
-		if s := starts[peer]; !awaitClosed(ctx, s.done) {
-			s.cancel()
+		s := starts[peer]
+		if listWasLate && s.unanswered() {
+			unanswered = append(unanswered, peer)
+		}
+		if !awaitClosed(ctx, s.done) {
+			s.cancel(nil)
 			canceled = append(canceled, peer)
 		}
+	}
+	if err == nil && len(canceled) == 0 {
+		return nil
+	}
+	if err != nil || len(unanswered) > 0 {
+		canceled = unanswered
 	}
 	if len(canceled) == 0 {
 		return err

@@ -72,6 +72,7 @@ func TestStart_MovesAPeerOnceItsOldRunHasReturned(t *testing.T) {
 		n.write(waitlist.All(1), 3)
 		skipped, moved := n.startDisk(1, 0, 0), n.startDisk(1, 0, 0)
 		require.Empty(n, moved.calls())
+		assert.ErrorContains(n, n.peers.Ready(waitlist.All(1)), "its earlier Run has yet to return")
 		close(release)
 		assert.Equal(n, upTo(3), moved.stored())
 		assert.Empty(n, skipped.calls())
@@ -319,4 +320,33 @@ func TestPeersShutdown_IsNotNilWhileACallbackRuns(t *testing.T) {
 		go n.list.Complete(0, nil)
 		assert.ErrorContains(n, n.peers.Shutdown(within(time.Second)), "callbacks are still running")
 	})
+}
+
+func TestReady_DirectlyAfterStartBlamesTheFirstDial(t *testing.T) {
+	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+		n.peers.Start(1, pipeline.Local(func(ctx context.Context, _ []int) error { return hang(ctx) }))
+		assert.ErrorContains(n, n.peers.Ready(waitlist.All(1)), "the first dial has not returned")
+		assert.ErrorContains(n, pipeline.ConnErr(n.list, 1), "the first dial has not returned")
+	})
+}
+
+func TestPeersShutdown_DoesNotNameHealthyPeersWhenTheListRunsOutOfTime(t *testing.T) {
+	for name, store := range map[string]func(context.Context, []int) error{
+		"dead":        failAlways,
+		"frozen":      stallOnWrites,
+		"unreachable": func(ctx context.Context, _ []int) error { return hang(ctx) },
+	} {
+		for _, quorum := range []waitlist.Quorum{waitlist.All(1, 2, 3), waitlist.Majority(1, 2, 3)} {
+			inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+				n.startDisk(1, 0, 0)
+				n.peers.Start(2, pipeline.Local(store))
+				n.startDisk(3, 0, 0)
+				n.write(quorum, 1, waitlist.OnSettled(time.Minute, func(waitlist.Tally) {}))
+				// If the write has succeeded, all Runs may happen to return before Shutdown looks.
+				if err := n.peers.Shutdown(within(time.Second)); err != nil || n.succeeded.Load() == 0 {
+					assert.ErrorContains(n, err, "the Runs of n2:", name)
+				}
+			})
+		}
+	}
 }

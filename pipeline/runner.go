@@ -36,12 +36,7 @@ func timeoutFor(option, ofList time.Duration) time.Duration {
 // run returns nil once the list is done, or the cause of ctx.
 func (r *runner) run(ctx context.Context) error {
 	for backoff := minBackoff; ctx.Err() == nil && !isClosed(r.listDone); backoff = min(2*backoff, maxBackoff) {
-		end := r.connect(ctx)
-		if end.Cause == errShutDown || ctx.Err() != nil {
-			break
-		}
-		r.status.log(ctx, r.status.health.ReportEnd(time.Now(), end, isClosed(r.listDone))...)
-		if end.Worked {
+		if r.connect(ctx).Worked {
 			backoff = minBackoff
 		}
 		select {
@@ -53,23 +48,35 @@ func (r *runner) run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// connect dials, and serves the connection.
-func (r *runner) connect(ctx context.Context) link.Ending {
-	ctx, end := context.WithCancelCause(ctx)
+// connect dials, and serves the connection. A failure is reported as soon as it is known, because
+// a call of the user's code that hangs, such as the sync of a disk, keeps connect from returning.
+func (r *runner) connect(running context.Context) link.Ending {
+	ctx, end := context.WithCancelCause(running)
 	defer end(nil)
-	s, err := r.dialInTime(ctx, end)
-	if err != nil {
-		end(fmt.Errorf("dial: %w", err)) // unless it was interrupted, which is the better reason
-		how := r.status.health.DialFailed(time.Now(), context.Cause(ctx))
-		r.status.publish()
-		return how
+	var once sync.Once
+	failDial := func(cause error) {
+		once.Do(func() {
+			end(cause) // unless the Run was canceled, which is the better reason
+			if cause := context.Cause(ctx); cause != errShutDown {
+				r.report(running, r.status.health.DialFailed(time.Now(), cause), nil)
+			}
+		})
 	}
-	c := connection{runner: r, stream: s, ctx: ctx, end: end}
-	return c.serve()
+	s, err := r.dialInTime(ctx, failDial)
+	switch {
+	case err != nil:
+		failDial(fmt.Errorf("dial: %w", err))
+	case ctx.Err() != nil: // the dial has succeeded too late
+		s.close()
+	default:
+		c := connection{runner: r, stream: s, ctx: ctx, end: end}
+		return c.serve(running)
+	}
+	return link.Ending{}
 }
 
-// dialInTime dials, and calls end if the timeout passes or the list is done meanwhile.
-func (r *runner) dialInTime(ctx context.Context, end context.CancelCauseFunc) (stream, error) {
+// dialInTime dials, and calls fail if the timeout passes or the list is done meanwhile.
+func (r *runner) dialInTime(ctx context.Context, fail func(error)) (stream, error) {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	returned := make(chan struct{})
@@ -77,13 +84,23 @@ func (r *runner) dialInTime(ctx context.Context, end context.CancelCauseFunc) (s
 	watcher.Go(func() {
 		select {
 		case <-time.After(r.timeout):
-			end(fmt.Errorf("dial: timed out after %v", r.timeout))
+			fail(fmt.Errorf("dial: timed out after %v", r.timeout))
 		case <-r.listDone:
-			end(errShutDown)
+			fail(errShutDown)
 		case <-returned:
 		}
 	})
 	return r.dial(ctx)
+}
+
+// report publishes that a dial or a connection has ended. It logs lines, and then the end itself,
+// unless that end only means that the Run is stopping.
+func (r *runner) report(running context.Context, end link.Ending, lines []link.Line) {
+	r.status.publish()
+	if end.Cause != errShutDown && running.Err() == nil {
+		lines = append(lines, r.status.health.ReportEnd(time.Now(), end, isClosed(r.listDone))...)
+	}
+	r.status.log(running, lines...)
 }
 
 func isClosed(c <-chan struct{}) bool {

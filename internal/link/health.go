@@ -80,7 +80,7 @@ func NewHealth(now time.Time, grace time.Duration) Health {
 // OpenStatus returns the Status of an open connection, whose present traffic read returns.
 func (h *Health) OpenStatus(read func() Traffic) Status {
 	s := h.Status
-	s.traffic, s.answered = read, h.conn.last.Answered
+	s.Traffic, s.answered = read, h.conn.last.Answered
 	return s
 }
 

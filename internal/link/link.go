@@ -64,6 +64,13 @@ func (l *Link) Remove() {
 	})
 }
 
+// Status returns the latest status, even after Remove.
+func (l *Link) Status() Status {
+	l.table.mu.Lock()
+	defer l.table.mu.Unlock()
+	return l.status
+}
+
 // SetStatus replaces the status.
 func (l *Link) SetStatus(s Status) { l.change(func() { l.status = s }) }
 

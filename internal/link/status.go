@@ -30,7 +30,7 @@ type Status struct {
 	Misses bool // it has not been sent every write since shortly before it began to lag
 
 	// Set only if Open.
-	traffic  func() Traffic // unlike the other fields, it is up to date
+	Traffic  func() Traffic // unlike the other fields, it is up to date
 	answered uint64         // when this status was made
 }
 
@@ -42,7 +42,7 @@ func (s Status) Lagging(now time.Time) bool { return now.Sub(s.Lagged) < lately 
 
 // waiting reports whether an open connection owes a response, and has got none since s was made.
 func (s Status) waiting() bool {
-	t := s.traffic()
+	t := s.Traffic()
 	return t.Owing() && t.Answered == s.answered
 }
 
