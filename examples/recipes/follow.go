@@ -103,9 +103,9 @@ var errFollowerStalled = errors.New("follower has made no progress within its ti
 // followLeader is the follower's side. It serves the requests of one stream, and returns why that
 // stream ended. Call it in a loop, with a pause that is well below the timeout of a request.
 //
-// timeout bounds the dial, and the time that store may take for one request. Use the leader's
-// pipeline Timeout, which is at least 10 seconds by default. The follower needs a limit of its own:
-// a gRPC client learns only from Recv or Send that the leader has given up on its stream.
+// timeout bounds the dial, each call of store, and each Send. Use the leader's pipeline Timeout,
+// which is at least 10 seconds by default. The follower needs a limit of its own: a gRPC client
+// learns only from Recv or Send that the leader has given up on its stream.
 func followLeader(ctx context.Context, leader string, store storage, timeout time.Duration, opts ...grpc.DialOption) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
@@ -117,26 +117,18 @@ func followLeader(ctx context.Context, leader string, store storage, timeout tim
 	}
 	defer hangUp()
 
-	recv := func() (*pb.Requests, error) {
-		watchdog.Stop() // an idle stream stays
-		defer watchdog.Reset(timeout)
-		return stream.Recv()
-	}
-	send := func(response *pb.Response) error {
+	err = serveStream(ctx, store, timeout, stream.Recv, func(frame *pb.Response) error {
 		watchdog.Reset(timeout)
-		err := stream.Send(response)
-		if err == io.EOF { // the stream has ended, and Recv says why after any unread frames
-			for {
-				if _, err := stream.Recv(); err != nil {
-					return err
-				}
-			}
+		defer watchdog.Stop() // an idle stream stays
+		if err := stream.Send(frame); err != io.EOF {
+			return err
 		}
-		return err
-	}
-	err = serveStream(stream.Context(), store, recv, send)
-	if context.Cause(ctx) == errFollowerStalled {
-		return errFollowerStalled
-	}
+		return nil // the stream has ended, and Recv returns the reason
+	})
+
+	// Let the leader end the stream. Hanging up would discard the frame that reports err.
+	watchdog.Reset(timeout)
+	_ = stream.CloseSend() // always nil
+	<-stream.Context().Done()
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/waitlist-go/waitlist"
 	pb "github.com/waitlist-go/waitlist/examples/recipes/replicapb"
 )
 
@@ -59,7 +60,7 @@ func TestFollow_StallMakesTheHandlerReturn(t *testing.T) {
 
 // startLeaderOfOne starts a leaderServer without a node, and returns its only follower.
 func startLeaderOfOne(t *testing.T) (*followerStreams, *grpcMember) {
-	f, r := newFollowerStreams(), &grpcMember{slowStorage: newSlowStorage()}
+	f, r := newFollowerStreams(), &grpcMember{slowStorage: newSlowStorage("a")}
 	r.link(t, startGRPCHost(t, func() *grpc.Server {
 		server := grpcConfig{}.newServer()
 		pb.RegisterLeaderServer(server, leaderServer{identify: func(context.Context) (*followerStreams, error) { return f, nil }})
@@ -101,7 +102,10 @@ func TestFollow_FollowerWhoseCheckHangsHoldsUpNeitherSide(t *testing.T) {
 		require.NoError(t, err)
 		_, err = stream.Recv()
 		assert.Equal(t, context.DeadlineExceeded, err)
-		assert.Equal(t, errFollowerStalled, <-ended)
+		assert.Equal(t, codes.Unavailable, status.Code(<-ended))
+
+		// Now no node takes the stream, so only the follower can end it.
+		assert.Equal(t, errFollowerStalled, r.follow(t.Context(), "", time.Minute))
 	})
 }
 
@@ -121,5 +125,15 @@ func TestFollow_StrangerIsToldWhyAndReplacesNoStream(t *testing.T) {
 		assert.Equal(t, codes.PermissionDenied, status.Code(r.follow(t.Context(), "stranger", time.Hour)))
 		assert.NoError(t, c.put("k", 1))
 		assert.EqualValues(t, 1, r.streams.Load())
+	})
+}
+
+func TestFollow_FollowerOnTheStorageOfAnotherIsToldBothNames(t *testing.T) {
+	runGRPCCluster(t, grpcConfig{followersDial: true, replicas: 2}, func(t *testing.T, c *grpcCluster) {
+		c.replicas[1].Freeze()
+		assert.ErrorContains(t, c.replicas[0].follow(t.Context(), "b", time.Hour), foundAForB)
+		synctest.Wait()
+		assert.ErrorContains(t, c.ready(), foundAForB)
+		assert.ErrorIs(t, c.put("k", 1), waitlist.ErrTimeout)
 	})
 }

@@ -33,9 +33,13 @@ import (
 const (
 	socketBuffer = 128 << 10
 	anyTarget    = "passthrough:///memory"
+	testCluster  = "test"
 )
 
-var plaintext = grpc.WithTransportCredentials(insecure.NewCredentials())
+var (
+	plaintext       = grpc.WithTransportCredentials(insecure.NewCredentials())
+	plaintextServer = grpc.Creds(insecure.NewCredentials())
+)
 
 // grpcCluster is a node that needs a majority of its replicas. It runs on grpc-go, in memory and in virtual time.
 type grpcCluster struct {
@@ -72,8 +76,37 @@ func (c lineChannel) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
+func identityOf(name string) *pb.Identity { return &pb.Identity{Cluster: testCluster, Replica: name} }
+
+type memoryStorage struct {
+	name string
+	mu   sync.Mutex
+	rows map[string]*pb.Row
+}
+
+func newMemoryStorage(name string) *memoryStorage {
+	return &memoryStorage{name: name, rows: map[string]*pb.Row{}}
+}
+
+func (s *memoryStorage) identity() *pb.Identity { return identityOf(s.name) }
+
+func (s *memoryStorage) check(context.Context) error { return nil }
+
+func (s *memoryStorage) apply(_ context.Context, r *pb.Request) (*pb.Row, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	held := s.rows[string(r.Key)]
+	if r.Row == nil { // a read
+		return held, nil
+	}
+	if held == nil || r.Row.Version > held.Version {
+		s.rows[string(r.Key)] = r.Row
+	}
+	return nil, nil
+}
+
 // slowStorage takes a while for each request and each check. It has a conflict with every write of
-// the key "taken", and cannot store the key "bad".
+// the key "taken", cannot store the key "bad", and hangs on the key "hung".
 type slowStorage struct {
 	*memoryStorage
 	latency  atomic.Int64 // as a time.Duration
@@ -81,7 +114,9 @@ type slowStorage struct {
 	versions set[uint64] // of all writes that it has applied
 }
 
-func newSlowStorage() *slowStorage { return &slowStorage{memoryStorage: newMemoryStorage()} }
+func newSlowStorage(name string) *slowStorage {
+	return &slowStorage{memoryStorage: newMemoryStorage(name)}
+}
 
 func (s *slowStorage) check(ctx context.Context) error {
 	select {
@@ -102,6 +137,9 @@ func (s *slowStorage) apply(ctx context.Context, r *pb.Request) (*pb.Row, error)
 	switch string(r.Key) {
 	case "taken":
 		return nil, errConflict
+	case "hung":
+		<-ctx.Done()
+		return nil, ctx.Err()
 	case "bad":
 		return nil, errors.New("invalid key \xff")
 	}
@@ -139,7 +177,7 @@ func whoeverDials(t *testing.T, config grpcConfig, test func(*testing.T, *grpcCl
 func startGRPCCluster(t *testing.T, config grpcConfig) *grpcCluster {
 	size, writeTimeout := max(config.replicas, 1), max(config.writeTimeout, time.Second)
 	opts := pipeline.Options{Timeout: config.stallTimeout, MaxInFlight: 20, MaxQueueTime: writeTimeout / 10}
-	c := &grpcCluster{t: t, lines: make(lineChannel, 1000), local: newSlowStorage()}
+	c := &grpcCluster{t: t, lines: make(lineChannel, 1000), local: newSlowStorage("self")}
 	opts.Logger = slog.New(slog.NewTextHandler(c.lines, nil))
 	members := slices.Clone(five[:size])
 	if config.local {
@@ -149,8 +187,8 @@ func startGRPCCluster(t *testing.T, config grpcConfig) *grpcCluster {
 	if config.local {
 		c.connectLocal("self", c.local)
 	}
-	for range size {
-		c.replicas = append(c.replicas, &grpcMember{slowStorage: newSlowStorage()})
+	for _, name := range five[:size] {
+		c.replicas = append(c.replicas, &grpcMember{slowStorage: newSlowStorage(name)})
 	}
 	if config.followersDial {
 		c.startFollowers(config)
@@ -221,8 +259,12 @@ func (r *grpcMember) link(t *testing.T, host *grpcHost) {
 	front := bufconn.Listen(socketBuffer)
 	r.host = host
 	r.Relay = relay.Start(t, front, func() (net.Conn, error) { return host.listener.Load().Dial() })
-	r.dialOptions = []grpc.DialOption{plaintext, grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-		return front.DialContext(ctx)
+	r.dialOptions = dialOptionsOf(front)
+}
+
+func dialOptionsOf(listener *bufconn.Listener) []grpc.DialOption {
+	return []grpc.DialOption{plaintext, grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+		return listener.DialContext(ctx)
 	})}
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -18,29 +19,51 @@ import (
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
-// node reads and writes rows on a majority of replicas. A write succeeds only once a majority has
-// stored it or a higher version. While the members stay the same, a read returns a version at least
-// as high as that of every write that succeeded before the read began. Reads are not linearizable:
-// one may see a write that is in flight or has failed, and the next may not.
+// node reads and writes rows on a majority of replicas, which grpcreplica.go serves. A write
+// succeeds only once a majority has stored that row or a higher version. A read returns a version at
+// least as high as that of every write that succeeded before the read began. Reads are not
+// linearizable: one read may see a write that is in flight or has failed, and the next may not.
 //
-// Any one replica, even the local one, can miss a successful write. If the replicas serve at least
-// half of peakRate, up to five times their load is survived: the excess is rejected with ErrFull.
+// These guarantees require that each name stands for one storage, which loses nothing that it has
+// acked, and that members change as setMembers describes. Any one replica, even the local one, can
+// miss a successful write. Load that the replicas cannot serve is rejected with ErrFull.
 type node struct {
-	names  *waitlist.Roster[string]
-	list   *waitlist.WaitingList[uint64]
-	peers  *pipeline.Peers[*pb.Request]
-	quorum atomic.Pointer[waitlist.Quorum]
-	lastID atomic.Uint64
+	cluster string
+	names   *waitlist.Roster[string]
+	list    *waitlist.WaitingList[uint64]
+	peers   *pipeline.Peers[*pb.Request]
+	quorum  atomic.Pointer[waitlist.Quorum]
+	lastID  atomic.Uint64
 }
 
-// newNode returns a node for up to peakRate requests a second, whose usual deadline is timeout.
-func newNode(members []string, timeout time.Duration, peakRate int) *node {
-	perTimeout := max(4, int(float64(peakRate)*timeout.Seconds()))
-	n := &node{names: waitlist.NewRoster(members...)}
-	n.list = waitlist.New[uint64](waitlist.Options{Name: "requests", Timeout: timeout, Capacity: 2 * perTimeout, PeerName: n.names.Label, TrackPeers: true})
-	n.peers = pipeline.NewPeers[*pb.Request](n.list, pipeline.Options{MaxInFlight: perTimeout / 4, MaxQueueTime: timeout / 10})
-	n.quorum.Store(new(waitlist.Majority(n.names.IDs(members...)...)))
+// newNode returns a node that has no connections yet. memberSets are as for setMembers.
+//
+// opts.Timeout must be the shortest time that a request usually has, because it also becomes the
+// Deadline of package pipeline. Zero means a second. newNode sets PeerName and TrackPeers itself.
+func newNode(cluster string, opts waitlist.Options, memberSets ...[]string) *node {
+	n := &node{cluster: cluster, names: waitlist.NewRoster[string]()}
+	opts.Timeout = cmp.Or(opts.Timeout, time.Second)
+	opts.PeerName, opts.TrackPeers = n.names.Label, true
+	n.list = waitlist.New[uint64](opts)
+	n.peers = pipeline.NewPeers[*pb.Request](n.list, pipeline.Options{
+		Deadline:     opts.Timeout,
+		MaxQueueTime: opts.Timeout / 10, // rejects early, so fewer requests time out as overload begins
+	})
+	n.setMembers(memberSets...)
 	return n
+}
+
+// setMembers makes new requests wait for a majority of each set of names. Usually there is one set.
+//
+// To change the members, first give every node both the old set and the new set. Once the earlier
+// requests have ended, call rewrite for every key. Only then give any node the new set alone.
+func (n *node) setMembers(sets ...[]string) {
+	var majorities []waitlist.Quorum
+	for _, names := range sets {
+		majorities = append(majorities, waitlist.Majority(n.names.IDs(names...)...))
+	}
+	joint := waitlist.AllOf(majorities...)
+	n.quorum.Store(&joint)
 }
 
 // write stores a value. Give each write of a key a version of its own: the highest one wins.
@@ -62,29 +85,27 @@ func (n *node) read(ctx context.Context, key string) (newest *pb.Row, err error)
 	return newest, nil
 }
 
+// rewrite reads a key and writes its row back, so that a majority of each member set has the row.
+func (n *node) rewrite(ctx context.Context, key string) error {
+	row, err := n.read(ctx, key)
+	if err != nil || row == nil {
+		return err
+	}
+	return n.wait(ctx, key, row).Reason()
+}
+
 func (n *node) wait(ctx context.Context, key string, row *pb.Row) waitlist.Outcome[uint64] {
 	r := &pb.Request{Id: n.lastID.Add(1), Key: []byte(key), Row: row}
 	out, _ := n.list.Wait(ctx, r.Id, *n.quorum.Load(), nil, waitlist.SizedMessage(r, proto.Size(r)))
 	return out
 }
 
-func (n *node) record(peer waitlist.PeerID, r *pb.Response) {
-	if err := status.Error(codes.Code(r.Code), string(r.Reason)); err != nil {
-		n.list.NackAs(r.Id, peer, err, waitlistgrpc.Classify(err))
-	} else {
-		n.list.AckWith(r.Id, peer, r.Row)
-	}
-}
-
 // connectLocal starts sending to the node's own replica.
 func (n *node) connectLocal(name string, store storage) {
-	peer := n.names.ID(name)
-	n.peers.Start(peer, pipeline.Local(func(ctx context.Context, batch []*pb.Request) error {
-		return serveBatch(ctx, store, batch, func(r *pb.Response) error {
-			n.record(peer, r)
-			return nil
-		})
-	}))
+	n.start(name, func(ctx context.Context) (nodeStream, func() error, error) {
+		stream := newStorageStream(ctx, store, applyTimeout)
+		return stream, stream.close, nil
+	})
 }
 
 // connect starts sending to a remote replica, or moves that replica to a new address.
@@ -105,21 +126,54 @@ func (n *node) start(name string, open func(context.Context) (nodeStream, func()
 	n.peers.Start(peer, func(ctx context.Context) (pipeline.Conn[*pb.Request], error) {
 		stream, hangUp, err := open(ctx)
 		if err == nil {
-			_, err = stream.Recv() // the greeting, which shows that the replica's storage works
+			err = n.awaitGreeting(stream, name)
 		}
 		return pipeline.Conn[*pb.Request]{
-			Send: func(batch []*pb.Request) error { return stream.Send(&pb.Requests{Requests: batch}) },
+			Send: func(batch []*pb.Request) error {
+				return stream.Send(&pb.Requests{Requests: batch, AcceptsMore: true})
+			},
 			Recv: func() (answered int, err error) {
-				response, err := stream.Recv()
+				frame, err := receiveFrame(stream)
 				if err != nil {
 					return 0, err
 				}
-				n.record(peer, response)
-				return 1, nil
+				n.record(peer, frame)
+				for _, response := range frame.More {
+					n.record(peer, response)
+				}
+				return 1 + len(frame.More), nil
 			},
 			Close: hangUp,
 		}, err
 	})
+}
+
+// awaitGreeting returns nil if the stream leads to the storage of that name, and the storage works.
+// Without this check, a replica that two addresses lead to would count twice.
+func (n *node) awaitGreeting(stream nodeStream, name string) error {
+	frame, err := receiveFrame(stream)
+	if err != nil {
+		return err
+	}
+	return checkIdentity(frame.Greeting, &pb.Identity{Cluster: n.cluster, Replica: name})
+}
+
+func receiveFrame(stream nodeStream) (*pb.Response, error) {
+	frame, err := stream.Recv()
+	if failure := frame.GetFailure(); len(failure) > 0 {
+		return nil, fmt.Errorf("replica has ended the stream: %q", failure)
+	}
+	return frame, err
+}
+
+func (n *node) record(peer waitlist.PeerID, r *pb.Response) {
+	if codes.Code(r.Code) == codes.OK {
+		n.list.AckWith(r.Id, peer, r.Row)
+		return
+	}
+	reason := status.Error(codes.Code(r.Code), string(r.Reason))
+	err := fmt.Errorf("replica %s: %w", n.names.Label(peer), reason)
+	n.list.NackAs(r.Id, peer, err, waitlistgrpc.Classify(err))
 }
 
 func (n *node) ready() error { return n.peers.Ready(*n.quorum.Load()) }
@@ -133,59 +187,4 @@ func (n *node) stop(server *grpc.Server, grace time.Duration) error {
 	serverCtx, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()
 	return errors.Join(err, waitlistgrpc.Shutdown(serverCtx, server))
-}
-
-// storage is your replica. Calls overlap, and must return when ctx ends. Never change a Row.
-type storage interface {
-	// apply returns the key's row or nil for a read. For a write, it returns once that row or a
-	// higher version is durable. An error nacks the request, unless check then fails too.
-	apply(ctx context.Context, r *pb.Request) (*pb.Row, error)
-	// check returns an error while the storage does not work. Requests then wait for it to recover.
-	check(ctx context.Context) error
-}
-
-// serveBatch responds to each request as soon as it is done, so that none waits for later ones.
-func serveBatch(ctx context.Context, store storage, batch []*pb.Request, respond func(*pb.Response) error) error {
-	if len(batch) == 0 {
-		return store.check(ctx)
-	}
-	for _, r := range batch {
-		row, err := store.apply(ctx, r)
-		if err != nil && cmp.Or(ctx.Err(), store.check(ctx)) != nil {
-			return err // a nack would be final, whereas the next connection repeats the request
-		}
-		s := status.Convert(err)
-		if err := respond(&pb.Response{Id: r.Id, Row: row, Code: uint32(s.Code()), Reason: []byte(s.Message())}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// replicaServer serves the other nodes. Register it with a server that has ServerOptions.
-type replicaServer struct {
-	pb.UnimplementedReplicaServer
-	store storage
-}
-
-func (s replicaServer) Replicate(stream pb.Replica_ReplicateServer) error {
-	return serveStream(stream.Context(), s.store, stream.Recv, stream.Send)
-}
-
-func serveStream(ctx context.Context, store storage, recv func() (*pb.Requests, error), send func(*pb.Response) error) error {
-	if err := store.check(ctx); err != nil {
-		return err
-	}
-	if err := send(&pb.Response{}); err != nil { // the greeting
-		return err
-	}
-	for {
-		frame, err := recv()
-		if err != nil {
-			return err
-		}
-		if err := serveBatch(ctx, store, frame.Requests, send); err != nil {
-			return err
-		}
-	}
 }

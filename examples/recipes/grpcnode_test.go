@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
@@ -79,7 +80,7 @@ func TestGRPC_StopDrainsASlowerPeerButDoesNotRestoreWritesThatItHasMissed(t *tes
 		t.Run(fmt.Sprint(writes, " writes"), func(t *testing.T) {
 			whoeverDials(t, grpcConfig{local: true, replicas: 2}, func(t *testing.T, c *grpcCluster) {
 				slower := c.replicas[1]
-				slower.latency.Store(int64(5 * time.Millisecond)) // 20 writes in one MaxQueueTime
+				slower.latency.Store(int64(50 * time.Millisecond)) // 40 writes in one MaxQueueTime
 				c.burst(writes, 1)()
 				require.NoError(t, c.stop(c.replicas[0].host.server, time.Second))
 				stored := 0
@@ -171,7 +172,7 @@ func TestGRPC_FrozenPeerThatAcceptsConnectionsIsNotReady(t *testing.T) {
 func TestGRPC_BadWriteIsNackedAndHarmsNeitherOthersNorReadiness(t *testing.T) {
 	whoeverDials(t, grpcConfig{}, func(t *testing.T, c *grpcCluster) {
 		err := c.put("bad", 1)
-		assert.ErrorContains(t, err, "invalid key")
+		assert.ErrorContains(t, err, "replica a: rpc error: code = Unknown desc = invalid key")
 		assert.Equal(t, codes.Unavailable, status.Code(waitlistgrpc.Status(err)))
 		assert.ErrorIs(t, waitlistgrpc.Status(c.put("taken", 1)), errConflict)
 		assert.NoError(t, c.ready())
@@ -213,17 +214,23 @@ func TestGRPC_LongBatchIsNoStall(t *testing.T) {
 	})
 }
 
+// openPlainStream opens a stream without waitlistgrpc, and receives the greeting.
+func openPlainStream(t *testing.T, opts []grpc.DialOption) nodeStream {
+	client, err := grpc.NewClient(anyTarget, opts...)
+	require.NoError(t, err)
+	t.Cleanup(func() { client.Close() })
+	stream, err := pb.NewReplicaClient(client).Replicate(t.Context())
+	require.NoError(t, err)
+	_, err = stream.Recv()
+	require.NoError(t, err)
+	return stream
+}
+
 func TestGRPC_ServerLimitsAFrame(t *testing.T) {
 	runGRPCCluster(t, grpcConfig{}, func(t *testing.T, c *grpcCluster) {
-		client, err := grpc.NewClient(anyTarget, c.replicas[0].dialOptions...)
-		require.NoError(t, err)
-		defer client.Close()
-		stream, err := pb.NewReplicaClient(client).Replicate(t.Context())
-		require.NoError(t, err)
-		_, err = stream.Recv()
-		require.NoError(t, err, "the greeting")
+		stream := openPlainStream(t, c.replicas[0].dialOptions)
 		require.NoError(t, stream.Send(&pb.Requests{Requests: []*pb.Request{{Key: make([]byte, 4<<20)}}}))
-		_, err = stream.Recv()
+		_, err := stream.Recv()
 		assert.Equal(t, codes.ResourceExhausted, status.Code(err))
 	})
 }
@@ -249,15 +256,82 @@ func TestGRPC_SentWriteDoesNotPassForRejectedBecauseOfItsContextsCause(t *testin
 	})
 }
 
-func TestServeBatch_RequestThatTheEndOfItsStreamInterruptsIsNotNacked(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	store := hookedStorage{newMemoryStorage(), func(ctx context.Context, _ *pb.Request) error {
-		cancel()
-		return ctx.Err()
-	}}
-	err := serveBatch(ctx, store, []*pb.Request{{Id: 1}}, func(r *pb.Response) error {
-		t.Error("it responded", r)
-		return nil
+const foundAForB = `expected replica "b" of cluster "test", but found replica "a" of cluster "test"`
+
+func TestGRPC_ReplicaDoesNotCountUnderAnotherName(t *testing.T) {
+	runGRPCCluster(t, grpcConfig{replicas: 2}, func(t *testing.T, c *grpcCluster) {
+		a, b := c.replicas[0], c.replicas[1]
+		for _, misdirect := range []func(){
+			func() { c.connect("b", anyTarget, a.dialOptions...) },
+			func() { c.connectLocal("b", a) },
+		} {
+			misdirect()
+			synctest.Wait()
+			assert.ErrorIs(t, c.put("k", 1), waitlist.ErrTimeout)
+			assert.ErrorContains(t, c.ready(), foundAForB)
+		}
+		c.connect("b", anyTarget, b.dialOptions...)
+		assert.NoError(t, c.put("k", 2))
 	})
-	assert.ErrorIs(t, err, context.Canceled)
+}
+
+func TestGRPC_ReplicaDoesNotCountInAnotherCluster(t *testing.T) {
+	runGRPCCluster(t, grpcConfig{}, func(t *testing.T, c *grpcCluster) {
+		n := newNode("staging", waitlist.Options{}, []string{"a"})
+		n.endWith(t.Context())
+		n.connect("a", anyTarget, c.replicas[0].dialOptions...)
+		assert.ErrorIs(t, n.write(t.Context(), "k", "v", 1), waitlist.ErrTimeout)
+		assert.ErrorContains(t, n.ready(), `"staging", but found replica "a" of cluster "test"`)
+		assert.Zero(t, c.copies(1))
+	})
+}
+
+func TestGRPC_NodeLearnsWhyTheStorageOfAReplicaHasFailed(t *testing.T) {
+	whoeverDials(t, grpcConfig{}, func(t *testing.T, c *grpcCluster) {
+		c.replicas[0].broken.Store(true)
+		require.Error(t, c.put("k", 1))
+		assert.Contains(t, <-c.lines, errOutage.Error(), "from a request")
+		time.Sleep(5 * time.Second)
+		assert.ErrorContains(t, c.ready(), errOutage.Error(), "from a dial")
+	})
+}
+
+func TestGRPC_RequestsOverlapInLocalAndRemoteStorage(t *testing.T) {
+	whoeverDials(t, grpcConfig{local: true}, func(t *testing.T, c *grpcCluster) {
+		const latency = 5 * time.Millisecond
+		c.local.latency.Store(int64(latency))
+		c.replicas[0].latency.Store(int64(latency))
+		start := time.Now()
+		c.burst(20, 1)()
+		assert.Equal(t, latency, time.Since(start))
+	})
+}
+
+func TestGRPC_WriteThatHangsEndsItsStreamsAlthoughReadsSucceed(t *testing.T) {
+	whoeverDials(t, grpcConfig{local: true}, func(t *testing.T, c *grpcCluster) {
+		require.ErrorIs(t, c.put("hung", 1), waitlist.ErrTimeout)
+		for range applyTimeout / time.Second {
+			_, err := c.read(t.Context(), "k")
+			require.NoError(t, err)
+			time.Sleep(time.Second)
+		}
+		require.GreaterOrEqual(t, len(c.lines), 2)
+		for range 2 { // the local replica and the remote one
+			assert.Contains(t, <-c.lines, errApplyTimeout.Error())
+		}
+		assert.NoError(t, c.put("k", 2))
+	})
+}
+
+// A plain client ignores GOAWAY while it has a stream, as a proxy does.
+func TestGRPC_NodeStopsAlthoughAProxyKeepsItsStreamOpen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		listener := bufconn.Listen(socketBuffer)
+		config := nodeConfig{id: identityOf("a"), memberSets: [][]string{{"a"}}, serverCreds: plaintextServer}
+		n, server := startNode(config, newMemoryStorage("a"), listener)
+		stream := openPlainStream(t, dialOptionsOf(listener))
+		require.NoError(t, n.stop(server, time.Second))
+		_, err := receiveFrame(stream)
+		assert.ErrorContains(t, err, errReplicaStopped.Error())
+	})
 }

@@ -7,64 +7,76 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"github.com/waitlist-go/waitlist"
 	pb "github.com/waitlist-go/waitlist/examples/recipes/replicapb"
 )
 
-// unbatchedStream sends each request in a frame of its own. The simulated peer then responds to each
-// request as soon as it has served it, as serveStream does.
-type unbatchedStream struct{ nodeStream }
-
-func (s unbatchedStream) Send(frame *pb.Requests) error {
-	for i := range frame.Requests {
-		if err := s.nodeStream.Send(&pb.Requests{Requests: frame.Requests[i : i+1]}); err != nil {
-			return err
+// loadedNodes starts nodes with the limits of newNode, and returns a function that makes a write
+// through each in turn. Reads take the same path.
+func loadedNodes(w *world, disks map[string]storage, names ...string) func(context.Context) error {
+	var nodes []*node
+	for _, self := range names {
+		n := newNode(testCluster, waitlist.Options{Timeout: timeout}, three)
+		n.endWith(w.ctx)
+		for _, peer := range three {
+			n.connectSimulated(w, self, peer, disks[peer])
 		}
+		nodes = append(nodes, n)
 	}
-	return nil
+	return func(ctx context.Context) error {
+		version := w.lastID.Add(1)
+		return nodes[int(version)%len(nodes)].write(ctx, "k", "v", version)
+	}
 }
 
-// loadedNode starts the node "a" with the limits of newNode, and returns a function that makes a
-// write. Reads take the same path.
-func loadedNode(w *world, peakRate int, disks map[string]storage) func(context.Context) error {
-	n := newNode(three, timeout, peakRate)
-	n.endWith(w.ctx)
-	n.connectLocal("a", disks["a"])
-	for _, peer := range three[1:] {
-		n.start(peer, func(ctx context.Context) (nodeStream, func() error, error) {
-			stream, hangUp, err := openSimulated(ctx, w, peer, disks[peer])
-			return unbatchedStream{stream}, hangUp, err
-		})
-	}
-	return func(ctx context.Context) error { return n.write(ctx, "k", "v", w.lastID.Add(1)) }
-}
-
-// nodeAtPeak is a node whose peers can just serve its peak rate.
-func nodeAtPeak(w *world) func(context.Context) error { return loadedNode(w, speed, newDisks(w, nil)) }
-
-// writeToHealthyPeers is a node whose peers can serve 2.5 times its peak rate.
 func writeToHealthyPeers(w *world) func(context.Context) error {
-	return loadedNode(w, speed/2.5, newDisks(w, nil))
+	return loadedNodes(w, newDisks(w, nil), "a")
 }
 
-// At ten times the load, an accepted write can wait ten times MaxQueueTime, so some time out.
-func TestNode_OverloadKeepsItsGoodputAndEndsWithTheLoad(t *testing.T) {
-	checkOverload(t, speed, shares{0.95, 0.95, 0.75}, nodeAtPeak)
-}
-
-func TestNode_FiveTimesTheLoadIsRejectedAndDoesNotTimeOut(t *testing.T) {
+func TestNode_NodesThatShareReplicasSurviveThreeTimesTheirCapacity(t *testing.T) {
 	withoutFaults(t, func(w *world) {
-		l := &load{world: w, request: nodeAtPeak(w)}
-		l.offer(5*speed, timeout)
+		const capacity = 200
+		for _, peer := range three {
+			w.setSpeed(peer, capacity)
+		}
+		l := &load{world: w, request: loadedNodes(w, newDisks(w, nil), three...)}
+		l.offer(3*capacity, 5*timeout)
+		l.checkGoodput(3*capacity, 5*timeout, capacity, 0.95)
+		l.offer(0.7*capacity, 2*timeout)
+		l.checkAllSucceed(0.7*capacity, 2*timeout)
+	})
+}
+
+func TestNode_CommitsThatSlowDownFailNoWriteSinceWritesShareThem(t *testing.T) {
+	withoutFaults(t, func(w *world) {
+		l := &load{world: w, request: loadedNodes(w, newDisks(w, nil), three...)}
+		for _, commit := range []time.Duration{5 * time.Millisecond, 50 * time.Millisecond} {
+			for _, peer := range three {
+				w.servers[peer].SetCommitTime(commit)
+			}
+			l.checkAllSucceed(120, 3*timeout)
+		}
+	})
+}
+
+func TestNode_OverloadKeepsItsGoodputAndEndsWithTheLoad(t *testing.T) {
+	checkOverload(t, speed, shares{0.95, 0.95, 0.75}, writeToHealthyPeers)
+}
+
+func TestNode_LastingFivefoldLoadIsRejectedAndDoesNotTimeOut(t *testing.T) {
+	withoutFaults(t, func(w *world) {
+		l := &load{world: w, request: writeToHealthyPeers(w)}
+		l.offer(5*speed, 2*timeout) // some writes time out until the node has found its limit
 		assert.Zero(w, l.checkGoodput(5*speed, 3*timeout, speed, 0.95).failed)
 	})
 }
 
-func TestNode_PeersThatSlowToHalfOfThePeakRateServeAllThatTheyCan(t *testing.T) {
+func TestNode_PeersThatSlowToHalfOfTheLoadServeAllThatTheyCan(t *testing.T) {
 	withoutFaults(t, func(w *world) {
 		for _, peer := range three {
 			w.setSpeed(peer, speed/2)
 		}
-		l := &load{world: w, request: nodeAtPeak(w)}
+		l := &load{world: w, request: writeToHealthyPeers(w)}
 		l.offer(speed, 2*timeout)
 		l.checkGoodput(speed, 5*timeout, speed/2, 0.95)
 	})
@@ -79,7 +91,7 @@ func TestNode_SlowReplicaThatBecomesNeededServesAllThatItCan(t *testing.T) {
 					w.setSpeed(peer, 2*speed)
 				}
 				w.setSpeed(slow, speed)
-				l := &load{world: w, request: nodeAtPeak(w)}
+				l := &load{world: w, request: writeToHealthyPeers(w)}
 				l.checkAllSucceed(rate, 10*timeout) // by then an unbounded queue is longer than a timeout
 				w.freeze("b", time.Minute)
 				assert.Zero(w, l.checkGoodput(rate, 10*timeout, speed, 0.95).failed)
@@ -93,12 +105,12 @@ func TestNode_SlowOrFailingLocalDiskFailsNoWriteThatThePeersCanServe(t *testing.
 		t.Run(name, func(t *testing.T) {
 			withoutFaults(t, func(w *world) {
 				w.setSpeed("a", speed/10)
-				l := &load{world: w, request: loadedNode(w, speed, newDisks(w, func(peer string, _ *pb.Request) error {
+				l := &load{world: w, request: loadedNodes(w, newDisks(w, func(peer string, _ *pb.Request) error {
 					if peer == "a" {
 						return failure
 					}
 					return nil
-				}))}
+				}), "a")}
 				l.checkAllSucceed(0.6*speed, 5*timeout)
 			})
 		})

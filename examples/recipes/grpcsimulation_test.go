@@ -28,9 +28,9 @@ var errConflict = status.Error(codes.Aborted, "version conflict")
 
 // newNodeWith is newNode with other options. The node ends with ctx.
 func newNodeWith(ctx context.Context, members []string, ofList waitlist.Options, ofPeers pipeline.Options) *node {
-	n := &node{names: waitlist.NewRoster(members...), list: waitlist.New[uint64](ofList)}
+	n := &node{cluster: testCluster, names: waitlist.NewRoster(members...), list: waitlist.New[uint64](ofList)}
 	n.peers = pipeline.NewPeers[*pb.Request](n.list, ofPeers)
-	n.setMembers(members...)
+	n.setMembers(members)
 	n.endWith(ctx)
 	return n
 }
@@ -66,13 +66,8 @@ func (s hookedStorage) apply(ctx context.Context, r *pb.Request) (*pb.Row, error
 func newDisks(w *world, fail func(peer string, r *pb.Request) error) map[string]storage {
 	disks := map[string]storage{}
 	for _, peer := range three {
-		disks[peer] = hookedStorage{newMemoryStorage(), func(ctx context.Context, r *pb.Request) error {
-			served := make(chan struct{})
-			go func() {
-				w.serve(peer)
-				close(served)
-			}()
-			if _, err := take(ctx, served); err != nil || fail == nil {
+		disks[peer] = hookedStorage{newMemoryStorage(peer), func(ctx context.Context, r *pb.Request) error {
+			if err := w.servers[peer].Serve(ctx, 1); err != nil || fail == nil {
 				return err
 			}
 			return fail(peer, r)
@@ -92,54 +87,45 @@ func holders(disks map[string]storage, version uint64) (n int) {
 	return n
 }
 
-type requestFrame []*pb.Request
+type requestFrame struct{ *pb.Requests }
 
-func (f requestFrame) size() int { return proto.Size(&pb.Requests{Requests: f}) }
+func (f requestFrame) size() int { return proto.Size(f.Requests) }
 
-// served is what a peer has made of a requestFrame. After an error, its stream ends.
-type served struct {
-	responses []*pb.Response
-	err       error
-}
-
-// simulatedStream is a nodeStream on a link.
+// simulatedStream is a nodeStream on a link, with serveStream at the other end.
 type simulatedStream struct {
-	link *link[requestFrame, served]
-	served
+	link *link[requestFrame, *pb.Response]
 }
 
 func openSimulated(ctx context.Context, w *world, peer string, store storage) (nodeStream, func() error, error) {
-	l, err := dial(ctx, w, peer, func(frame requestFrame) (s served) {
-		// The peer does not learn at once that the node has hung up.
-		s.err = serveBatch(w.ctx, store, frame, func(r *pb.Response) error {
-			s.responses = append(s.responses, r)
-			return nil
-		})
-		if len(frame) == 0 && s.err == nil {
-			s.responses = []*pb.Response{{}}
-		}
-		return s
+	peerCtx, endPeer := context.WithCancel(w.ctx)
+	// The peer does not learn at once that the node has hung up.
+	context.AfterFunc(ctx, func() { time.AfterFunc(w.upTo(timeout), endPeer) })
+	arrived := make(chan *pb.Requests)
+	l, err := dial(ctx, w, peer, func(frame requestFrame) *pb.Response {
+		_ = give(peerCtx, arrived, frame.Requests) // fails only after the link has ended
+		return nil                                 // the responses come later
 	})
 	if err != nil {
 		return nil, nil, err
 	}
-	return &simulatedStream{link: l}, l.Close, l.Send(nil) // an empty frame asks for the greeting
+	recv := func() (*pb.Requests, error) { return take(peerCtx, arrived) }
+	send := func(frame *pb.Response) error {
+		if err := w.connectionFault(l.ctx); err != nil {
+			return err
+		}
+		return give(l.ctx, l.responses, frame)
+	}
+	go func() { l.end(serveStream(peerCtx, store, applyTimeout, recv, send)) }()
+	return simulatedStream{l}, l.Close, nil
 }
 
-func (s *simulatedStream) Send(frame *pb.Requests) error { return s.link.Send(frame.Requests) }
+func (s simulatedStream) Send(frame *pb.Requests) error { return s.link.Send(requestFrame{frame}) }
 
-func (s *simulatedStream) Recv() (response *pb.Response, err error) {
-	for len(s.responses) == 0 {
-		if s.err != nil {
-			return nil, s.err
-		}
-		s.served, err = s.link.Recv()
-		if err != nil {
-			return nil, err
-		}
+func (s simulatedStream) Recv() (frame *pb.Response, err error) {
+	for frame == nil && err == nil {
+		frame, err = s.link.Recv()
 	}
-	response, s.responses = s.responses[0], s.responses[1:]
-	return response, nil
+	return frame, err
 }
 
 const simulatedStallTimeout = 2 * timeout
@@ -217,7 +203,9 @@ func TestNode_WriteIsOnAMajorityAndEveryLaterReadSeesIt(t *testing.T) {
 		w.clients(func(ctx context.Context, _ int) error {
 			i := w.intN(2)
 			if peer := three[w.intN(3)]; w.fault() {
-				nodes[i].connectSimulated(w, three[i], peer, disks[peer]) // as in a move
+				// The peer moves, at first to an address that may be another's.
+				nodes[i].connectSimulated(w, three[i], peer, disks[three[w.intN(3)]])
+				defer nodes[i].connectSimulated(w, three[i], peer, disks[peer])
 			}
 			return errors.Join(write(ctx, nodes[i]), read(ctx, nodes[w.intN(2)]))
 		})

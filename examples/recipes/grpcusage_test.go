@@ -1,13 +1,12 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -15,8 +14,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/waitlist-go/waitlist"
@@ -26,41 +25,25 @@ import (
 
 // docs/sending.md shows the declarations of this file, up to the first test.
 
-type memoryStorage struct {
-	mu   sync.Mutex
-	rows map[string]*pb.Row
+type nodeConfig struct {
+	id          *pb.Identity      // of this node's storage
+	addresses   map[string]string // host:port of the other members, by name
+	memberSets  [][]string        // such as {{"a", "b", "c"}}; two sets while the members change
+	list        waitlist.Options  // such as {Name: "requests", Timeout: time.Second}
+	serverCreds grpc.ServerOption
+	dialOpts    []grpc.DialOption
 }
 
-func newMemoryStorage() *memoryStorage { return &memoryStorage{rows: map[string]*pb.Row{}} }
-
-func (s *memoryStorage) check(context.Context) error { return nil }
-
-func (s *memoryStorage) apply(_ context.Context, r *pb.Request) (*pb.Row, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	held := s.rows[string(r.Key)]
-	if r.Row == nil { // a read
-		return held, nil
-	}
-	if held == nil || r.Row.Version > held.Version {
-		s.rows[string(r.Key)] = r.Row
-	}
-	return nil, nil
-}
-
-func startNode(self string, addresses map[string]string, store storage, listener net.Listener,
-	serverCreds grpc.ServerOption, dialOpts ...grpc.DialOption) (*node, *grpc.Server) {
-	server := grpc.NewServer(append(waitlistgrpc.ServerOptions(), serverCreds)...)
-	pb.RegisterReplicaServer(server, replicaServer{store: store})
+func startNode(c nodeConfig, store storage, listener net.Listener) (*node, *grpc.Server) {
+	n := newNode(c.id.Cluster, c.list, c.memberSets...)
+	server := grpc.NewServer(append(waitlistgrpc.ServerOptions(), c.serverCreds)...)
+	pb.RegisterReplicaServer(server, replicaServer{store: store, done: n.list.Done()})
 	go server.Serve(listener)
 
-	const timeout, peakRate = time.Second, 2000
-	n := newNode(slices.Sorted(maps.Keys(addresses)), timeout, peakRate)
-	for name, address := range addresses {
-		if name == self {
-			n.connectLocal(name, store)
-		} else {
-			n.connect(name, address, dialOpts...)
+	n.connectLocal(c.id.Replica, store)
+	for name, address := range c.addresses {
+		if name != c.id.Replica {
+			n.connect(name, address, c.dialOpts...)
 		}
 	}
 	return n, server
@@ -72,9 +55,14 @@ func (n *node) serveReady(w http.ResponseWriter, _ *http.Request) {
 	}
 }
 
-func (n *node) setMembers(names ...string) {
-	majority := waitlist.Majority(n.names.IDs(names...)...)
-	n.quorum.Store(&majority)
+func rewriteAll(ctx context.Context, n *node, store *pebbleStorage) error {
+	rewrites, ctx := errgroup.WithContext(ctx)
+	rewrites.SetLimit(32)
+	err := store.eachKey(func(key string) error {
+		rewrites.Go(func() error { return n.rewrite(ctx, key) })
+		return ctx.Err()
+	})
+	return cmp.Or(rewrites.Wait(), err)
 }
 
 func TestNode_ThreeNodesServeThroughAMoveAReplacementAndAStop(t *testing.T) {
@@ -89,8 +77,10 @@ func TestNode_ThreeNodesServeThroughAMoveAReplacementAndAStop(t *testing.T) {
 		})}
 		at := func(host string) string { return "passthrough:///" + host }
 		addresses := map[string]string{"a": at("a"), "b": at("b"), "c": at("c")}
+		memberSets := [][]string{three}
 		start := func(name, host string, store storage) (n *node, stop func()) {
-			n, server := startNode(name, addresses, store, listeners[host], grpc.Creds(insecure.NewCredentials()), dialOpts...)
+			config := nodeConfig{identityOf(name), addresses, memberSets, waitlist.Options{}, plaintextServer, dialOpts}
+			n, server := startNode(config, store, listeners[host])
 			return n, func() { assert.NoError(t, n.stop(server, 5*time.Second)) }
 		}
 		readiness := func(n *node) int {
@@ -99,11 +89,11 @@ func TestNode_ThreeNodesServeThroughAMoveAReplacementAndAStop(t *testing.T) {
 			return w.Code
 		}
 
-		a, stopA := start("a", "a", newMemoryStorage())
+		a, stopA := start("a", "a", newMemoryStorage("a"))
 		synctest.Wait()
 		assert.Equal(t, http.StatusServiceUnavailable, readiness(a), "alone")
-		b, stopB := start("b", "b", newMemoryStorage())
-		storeC := newMemoryStorage()
+		b, stopB := start("b", "b", newMemoryStorage("b"))
+		storeC := newMemoryStorage("c")
 		_, stopC := start("c", "c", storeC)
 		synctest.Wait()
 		assert.Equal(t, http.StatusOK, readiness(a))
@@ -136,11 +126,16 @@ func TestNode_ThreeNodesServeThroughAMoveAReplacementAndAStop(t *testing.T) {
 		stopB() // from here on, a needs c at its new address
 		time.Sleep(time.Second)
 
-		delete(addresses, "b")
+		replaced := []string{"a", "c", "d"}
+		memberSets = append(memberSets, replaced)
 		addresses["d"] = at("d")
-		d, stopD := start("d", "d", newMemoryStorage())
+		d, stopD := start("d", "d", newMemoryStorage("d"))
 		a.connect("d", addresses["d"], dialOpts...)
-		a.setMembers("a", "c", "d")
+		a.setMembers(memberSets...)
+		time.Sleep(time.Second)
+		assert.NoError(t, a.rewrite(t.Context(), "k"))
+		a.setMembers(replaced)
+		d.setMembers(replaced)
 		assert.NoError(t, a.peers.Retire(t.Context(), a.names.ID("b")))
 		stopC() // from here on, a needs d
 		time.Sleep(time.Second)

@@ -25,6 +25,59 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Identity names a storage for as long as the storage exists.
+type Identity struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Replica       string                 `protobuf:"bytes,2,opt,name=replica,proto3" json:"replica,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Identity) Reset() {
+	*x = Identity{}
+	mi := &file_replicapb_replica_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Identity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Identity) ProtoMessage() {}
+
+func (x *Identity) ProtoReflect() protoreflect.Message {
+	mi := &file_replicapb_replica_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Identity.ProtoReflect.Descriptor instead.
+func (*Identity) Descriptor() ([]byte, []int) {
+	return file_replicapb_replica_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *Identity) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *Identity) GetReplica() string {
+	if x != nil {
+		return x.Replica
+	}
+	return ""
+}
+
 type Row struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Value         []byte                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
@@ -35,7 +88,7 @@ type Row struct {
 
 func (x *Row) Reset() {
 	*x = Row{}
-	mi := &file_replicapb_replica_proto_msgTypes[0]
+	mi := &file_replicapb_replica_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -47,7 +100,7 @@ func (x *Row) String() string {
 func (*Row) ProtoMessage() {}
 
 func (x *Row) ProtoReflect() protoreflect.Message {
-	mi := &file_replicapb_replica_proto_msgTypes[0]
+	mi := &file_replicapb_replica_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -60,7 +113,7 @@ func (x *Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Row.ProtoReflect.Descriptor instead.
 func (*Row) Descriptor() ([]byte, []int) {
-	return file_replicapb_replica_proto_rawDescGZIP(), []int{0}
+	return file_replicapb_replica_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *Row) GetValue() []byte {
@@ -88,7 +141,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_replicapb_replica_proto_msgTypes[1]
+	mi := &file_replicapb_replica_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -100,7 +153,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_replicapb_replica_proto_msgTypes[1]
+	mi := &file_replicapb_replica_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -113,7 +166,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_replicapb_replica_proto_rawDescGZIP(), []int{1}
+	return file_replicapb_replica_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Request) GetId() uint64 {
@@ -140,13 +193,14 @@ func (x *Request) GetRow() *Row {
 type Requests struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Requests      []*Request             `protobuf:"bytes,1,rep,name=requests,proto3" json:"requests,omitempty"`
+	AcceptsMore   bool                   `protobuf:"varint,2,opt,name=accepts_more,json=acceptsMore,proto3" json:"accepts_more,omitempty"` // the sender reads Response.more
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_replicapb_replica_proto_msgTypes[2]
+	mi := &file_replicapb_replica_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -158,7 +212,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_replicapb_replica_proto_msgTypes[2]
+	mi := &file_replicapb_replica_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -171,7 +225,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_replicapb_replica_proto_rawDescGZIP(), []int{2}
+	return file_replicapb_replica_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -181,19 +235,30 @@ func (x *Requests) GetRequests() []*Request {
 	return nil
 }
 
+func (x *Requests) GetAcceptsMore() bool {
+	if x != nil {
+		return x.AcceptsMore
+	}
+	return false
+}
+
 type Response struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`     // of the request
-	Row           *Row                   `protobuf:"bytes,2,opt,name=row,proto3" json:"row,omitempty"`    // what a read has found, if anything
-	Code          uint32                 `protobuf:"varint,3,opt,name=code,proto3" json:"code,omitempty"` // a gRPC status code: OK for an ack, and any other for a nack
-	Reason        []byte                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Id     uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`     // of the request
+	Row    *Row                   `protobuf:"bytes,2,opt,name=row,proto3" json:"row,omitempty"`    // what a read has found, if anything
+	Code   uint32                 `protobuf:"varint,3,opt,name=code,proto3" json:"code,omitempty"` // a gRPC status code: OK for an ack, and any other for a nack
+	Reason []byte                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	More   []*Response            `protobuf:"bytes,5,rep,name=more,proto3" json:"more,omitempty"` // further responses that share this frame
+	// A frame with one of these fields responds to no request.
+	Greeting      *Identity `protobuf:"bytes,6,opt,name=greeting,proto3" json:"greeting,omitempty"` // the first frame
+	Failure       []byte    `protobuf:"bytes,7,opt,name=failure,proto3" json:"failure,omitempty"`   // the last frame: why the replica ends the stream
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_replicapb_replica_proto_msgTypes[3]
+	mi := &file_replicapb_replica_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -205,7 +270,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_replicapb_replica_proto_msgTypes[3]
+	mi := &file_replicapb_replica_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -218,7 +283,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_replicapb_replica_proto_rawDescGZIP(), []int{3}
+	return file_replicapb_replica_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Response) GetId() uint64 {
@@ -249,25 +314,53 @@ func (x *Response) GetReason() []byte {
 	return nil
 }
 
+func (x *Response) GetMore() []*Response {
+	if x != nil {
+		return x.More
+	}
+	return nil
+}
+
+func (x *Response) GetGreeting() *Identity {
+	if x != nil {
+		return x.Greeting
+	}
+	return nil
+}
+
+func (x *Response) GetFailure() []byte {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
 var File_replicapb_replica_proto protoreflect.FileDescriptor
 
 const file_replicapb_replica_proto_rawDesc = "" +
 	"\n" +
-	"\x17replicapb/replica.proto\x12\arecipes\"5\n" +
+	"\x17replicapb/replica.proto\x12\arecipes\">\n" +
+	"\bIdentity\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x12\x18\n" +
+	"\areplica\x18\x02 \x01(\tR\areplica\"5\n" +
 	"\x03Row\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\"K\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1e\n" +
-	"\x03row\x18\x03 \x01(\v2\f.recipes.RowR\x03row\"8\n" +
+	"\x03row\x18\x03 \x01(\v2\f.recipes.RowR\x03row\"[\n" +
 	"\bRequests\x12,\n" +
-	"\brequests\x18\x01 \x03(\v2\x10.recipes.RequestR\brequests\"f\n" +
+	"\brequests\x18\x01 \x03(\v2\x10.recipes.RequestR\brequests\x12!\n" +
+	"\faccepts_more\x18\x02 \x01(\bR\vacceptsMore\"\xd6\x01\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
 	"\x03row\x18\x02 \x01(\v2\f.recipes.RowR\x03row\x12\x12\n" +
 	"\x04code\x18\x03 \x01(\rR\x04code\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\fR\x06reason2@\n" +
+	"\x06reason\x18\x04 \x01(\fR\x06reason\x12%\n" +
+	"\x04more\x18\x05 \x03(\v2\x11.recipes.ResponseR\x04more\x12-\n" +
+	"\bgreeting\x18\x06 \x01(\v2\x11.recipes.IdentityR\bgreeting\x12\x18\n" +
+	"\afailure\x18\a \x01(\fR\afailure2@\n" +
 	"\aReplica\x125\n" +
 	"\tReplicate\x12\x11.recipes.Requests\x1a\x11.recipes.Response(\x010\x012<\n" +
 	"\x06Leader\x122\n" +
@@ -285,26 +378,29 @@ func file_replicapb_replica_proto_rawDescGZIP() []byte {
 	return file_replicapb_replica_proto_rawDescData
 }
 
-var file_replicapb_replica_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_replicapb_replica_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_replicapb_replica_proto_goTypes = []any{
-	(*Row)(nil),      // 0: recipes.Row
-	(*Request)(nil),  // 1: recipes.Request
-	(*Requests)(nil), // 2: recipes.Requests
-	(*Response)(nil), // 3: recipes.Response
+	(*Identity)(nil), // 0: recipes.Identity
+	(*Row)(nil),      // 1: recipes.Row
+	(*Request)(nil),  // 2: recipes.Request
+	(*Requests)(nil), // 3: recipes.Requests
+	(*Response)(nil), // 4: recipes.Response
 }
 var file_replicapb_replica_proto_depIdxs = []int32{
-	0, // 0: recipes.Request.row:type_name -> recipes.Row
-	1, // 1: recipes.Requests.requests:type_name -> recipes.Request
-	0, // 2: recipes.Response.row:type_name -> recipes.Row
-	2, // 3: recipes.Replica.Replicate:input_type -> recipes.Requests
-	3, // 4: recipes.Leader.Follow:input_type -> recipes.Response
-	3, // 5: recipes.Replica.Replicate:output_type -> recipes.Response
-	2, // 6: recipes.Leader.Follow:output_type -> recipes.Requests
-	5, // [5:7] is the sub-list for method output_type
-	3, // [3:5] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	1, // 0: recipes.Request.row:type_name -> recipes.Row
+	2, // 1: recipes.Requests.requests:type_name -> recipes.Request
+	1, // 2: recipes.Response.row:type_name -> recipes.Row
+	4, // 3: recipes.Response.more:type_name -> recipes.Response
+	0, // 4: recipes.Response.greeting:type_name -> recipes.Identity
+	3, // 5: recipes.Replica.Replicate:input_type -> recipes.Requests
+	4, // 6: recipes.Leader.Follow:input_type -> recipes.Response
+	4, // 7: recipes.Replica.Replicate:output_type -> recipes.Response
+	3, // 8: recipes.Leader.Follow:output_type -> recipes.Requests
+	7, // [7:9] is the sub-list for method output_type
+	5, // [5:7] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_replicapb_replica_proto_init() }
@@ -318,7 +414,7 @@ func file_replicapb_replica_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_replicapb_replica_proto_rawDesc), len(file_replicapb_replica_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -30,7 +30,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type ReplicaClient interface {
-	// Replicate sends an empty response once its storage works, and then one response to each request.
+	// Replicate sends a greeting once its storage works, and then one response to each request, in
+	// any order.
 	Replicate(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Response], error)
 }
 
@@ -59,7 +60,8 @@ type Replica_ReplicateClient = grpc.BidiStreamingClient[Requests, Response]
 // All implementations must embed UnimplementedReplicaServer
 // for forward compatibility.
 type ReplicaServer interface {
-	// Replicate sends an empty response once its storage works, and then one response to each request.
+	// Replicate sends a greeting once its storage works, and then one response to each request, in
+	// any order.
 	Replicate(grpc.BidiStreamingServer[Requests, Response]) error
 	mustEmbedUnimplementedReplicaServer()
 }
