@@ -17,18 +17,23 @@ var (
 	// returned equal values.
 	ErrDisagree = errors.New("fanout: replies disagree")
 
-	// ErrBusy means that a peer was skipped because it had reached [Config].MaxInFlight or
-	// MaxStragglers. The error of such a peer matches ErrBusy, but its text says which of the two
-	// limits was reached. Test for ErrBusy with [errors.Is].
+	// ErrBusy means that a peer was skipped because of [Config].MaxInFlight or MaxStragglers. The
+	// error of such a peer matches ErrBusy, but its text gives the exact reason. Test for ErrBusy
+	// with [errors.Is].
 	ErrBusy = errors.New("fanout: peer has too many stragglers")
 )
 
-// inFlightError is the failure of a peer that has reached MaxInFlight, and may have no stragglers
-// at all.
-type inFlightError struct{}
+// busyError is the failure of a peer that is skipped because of MaxInFlight, and may have no
+// stragglers at all.
+type busyError string
 
-func (inFlightError) Error() string        { return "fanout: peer has too many RPCs in flight" }
-func (inFlightError) Is(target error) bool { return target == ErrBusy }
+const (
+	errInFlight     busyError = "fanout: peer has too many RPCs in flight"
+	errUnresponsive busyError = "fanout: peer is unresponsive, and skipped during an overload"
+)
+
+func (e busyError) Error() string      { return string(e) }
+func (busyError) Is(target error) bool { return target == ErrBusy }
 
 // Error is the type of every error that [Call], [Batch] and [Gather] return. Its text names the
 // peers that failed or did not respond. End determines what the Cause is, and which other errors
@@ -72,7 +77,9 @@ type peerError struct {
 	err  error
 }
 
-func (p peerError) busy() bool { return p.err == ErrBusy || p.err == inFlightError{} }
+func (p peerError) busy() bool {
+	return p.err == ErrBusy || p.err == errInFlight || p.err == errUnresponsive
+}
 
 func (p peerError) String() string {
 	if p.err == nil {

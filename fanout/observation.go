@@ -6,8 +6,8 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// observation is what an RPC that has returned shows about its peer. TrackPeers and Adaptive read
-// it.
+// observation is what an RPC that has returned shows about its peer. TrackPeers, Adaptive and
+// MaxInFlight read it.
 type observation struct {
 	finding finding
 	failure error // nil after a success
@@ -16,6 +16,11 @@ type observation struct {
 	silent  bool // it timed out, by that deadline or its own
 	took    time.Duration
 	itemResults
+}
+
+// served reports whether the RPC, or one of its items, had a result other than an outage.
+func (o *observation) served() bool {
+	return o.finding == responsive && (o.items == 0 || o.itemOutages < o.items)
 }
 
 // itemResults counts the results of a Gather's RPC that succeeded.

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,6 +18,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/finite"
 )
 
 // In these tests the load arrives at its own pace, whatever becomes of it, and peers have a finite speed.
@@ -31,26 +34,31 @@ func bounded(peak int) fanout.Config {
 	return fanout.Config{Options: waitlist.Options{Timeout: deadline}, MaxInFlight: peak / 4}
 }
 
-// server serves RPCs in order, behind a buffer that never fills. It cannot tell that the caller of one has left.
+// server is a replica and the network that leads to it.
 type server struct {
-	speed int
-	far   time.Duration                               // adds to the round trip
-	death atomic.Pointer[func(context.Context) error] // what an RPC does once the server is dead
-
-	mu     sync.Mutex
-	idleAt time.Time
+	*finite.Server
+	far   time.Duration         // adds to the round trip
+	death atomic.Pointer[death] // nil while the server is alive
 }
+
+// death is what an RPC to a dead server does.
+type death func(context.Context) error
+
+func refuse(context.Context) error           { return errOutage }
+func neverRespond(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
+
+func (s *server) die(how death) { s.death.Store(&how) }
+func (s *server) revive()       { s.death.Store(nil) }
 
 func (s *server) serve(ctx context.Context) error {
 	if dead := s.death.Load(); dead != nil {
 		return (*dead)(ctx)
 	}
-	s.mu.Lock()
-	wait := max(0, time.Until(s.idleAt)) + time.Second/time.Duration(s.speed)
-	s.idleAt = time.Now().Add(wait)
-	s.mu.Unlock()
+	if err := s.Serve(ctx, 1); err != nil {
+		return err
+	}
 	select {
-	case <-time.After(wait + roundTrip + s.far):
+	case <-time.After(roundTrip + s.far):
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
@@ -59,7 +67,7 @@ func (s *server) serve(ctx context.Context) error {
 
 func servers(speeds ...int) (all []*server) {
 	for _, speed := range speeds {
-		all = append(all, &server{speed: speed})
+		all = append(all, &server{Server: finite.NewServer(float64(speed))})
 	}
 	return all
 }
@@ -90,6 +98,25 @@ func batchWrite(ctx context.Context, g *fanout.Group[*server], replicas []*serve
 }
 
 var plainWrite = callOf(fanout.Options[*server, int]{})
+
+// gatherItemErrors is a Gather whose peers report an outage in the result of the item.
+func gatherItemErrors(ctx context.Context, g *fanout.Group[*server], replicas []*server) error {
+	_, err := fanout.Gather(ctx, g, 1, func(int) ([]*server, int, error) { return replicas, 0, nil },
+		func(ctx context.Context, s *server, _ []int) ([]result, error) {
+			return []result{{Err: s.serve(ctx)}}, ctx.Err()
+		}, fanout.GatherOptions[*server, int]{})
+	return err
+}
+
+var operations = map[string]operation{
+	"Call":            plainWrite,
+	"Batch":           batchWrite,
+	"Gather":          gatherOf(fanout.GatherOptions[*server, int]{}),
+	"item errors":     gatherItemErrors,
+	"hedged Call":     callOf(fanout.Options[*server, int]{Hedge: hedge}),
+	"adaptive Call":   callOf(fanout.Options[*server, int]{Adaptive: true, CancelUnused: true}),
+	"adaptive Gather": gatherOf(fanout.GatherOptions[*server, int]{Adaptive: true, CancelUnused: true}),
+}
 
 // traffic is the callers of one set of replicas.
 type traffic struct {
@@ -141,17 +168,10 @@ func (tr *traffic) offer(rate float64, length time.Duration) *period {
 }
 
 func TestOverload_PeersServeWhatTheyCan(t *testing.T) {
-	for name, r := range map[string]operation{
-		"Call":            plainWrite,
-		"Batch":           batchWrite,
-		"Gather":          gatherOf(fanout.GatherOptions[*server, int]{}),
-		"hedged Call":     callOf(fanout.Options[*server, int]{Hedge: hedge}),
-		"adaptive Call":   callOf(fanout.Options[*server, int]{Adaptive: true, CancelUnused: true}),
-		"adaptive Gather": gatherOf(fanout.GatherOptions[*server, int]{Adaptive: true, CancelUnused: true}),
-	} {
+	for name, r := range operations {
 		for _, load := range []float64{1.1, 2, 10} {
 			t.Run(fmt.Sprint(name, "/", load), func(t *testing.T) {
-				if name != "Call" {
+				if name != "Call" || load != 2 {
 					long(t)
 				}
 				synctest.Test(t, func(t *testing.T) {
@@ -173,16 +193,14 @@ func TestOverload_PeersServeWhatTheyCan(t *testing.T) {
 
 func TestOverload_SlowReplicaBecomesNeeded(t *testing.T) {
 	const slow = speed * 87 / 100
-	refuse := func(context.Context) error { return errOutage }
-	hang := func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
-	for name, death := range map[string]func(context.Context) error{"is marked down": hang, "refuses": refuse, "hangs": hang} {
+	for name, how := range map[string]death{"is marked down": neverRespond, "refuses": refuse, "hangs": neverRespond} {
 		t.Run("another "+name, func(t *testing.T) {
 			long(t)
 			synctest.Test(t, func(t *testing.T) {
 				tr := newTraffic(t, fanout.New[*server](bounded(speed)), servers(2*speed, 2*speed, slow), plainWrite)
 				before := tr.offer(speed, time.Minute)
 				time.Sleep(20 * roundTrip) // the calls that count on it have their response
-				if tr.replicas[0].death.Store(&death); name == "is marked down" {
+				if tr.replicas[0].die(how); name == "is marked down" {
 					tr.group.PeerDown(tr.replicas[0], errDown)
 				}
 				after := tr.offer(speed, 10*time.Second)
@@ -198,26 +216,127 @@ func TestOverload_SlowReplicaBecomesNeeded(t *testing.T) {
 	}
 }
 
-func TestOverload_PeerThatFailsAtOnceNeedsPeerDown(t *testing.T) {
-	goodput := func(marked bool) (share float64) {
-		synctest.Test(t, func(t *testing.T) {
-			// Peers of exactly one speed would have room at the same moments, and hide the loss.
-			tr := newTraffic(t, fanout.New[*server](bounded(speed)), servers(speed, speed, speed*11/10), plainWrite)
-			refuse := func(context.Context) error { return errOutage }
-			tr.replicas[0].death.Store(&refuse)
+// uneven returns n servers. Servers of exactly one speed would have room at the same moments, which
+// hides the cost of a dead one.
+func uneven(n int) []*server {
+	return servers(speed, speed*11/10, speed*12/10, speed*13/10, speed*14/10)[:n]
+}
+
+// deaths says which of a call's peers die.
+type deaths struct {
+	peers  int
+	dead   []int
+	midway bool // they die during the overload, and not before it
+}
+
+// goodput offers five times the capacity. marked says whether the group learns of the deaths.
+func (d deaths) goodput(t *testing.T, r operation, how death, marked bool) (share float64) {
+	synctest.Test(t, func(t *testing.T) {
+		tr := newTraffic(t, fanout.New[*server](bounded(speed)), uneven(d.peers), r)
+		if d.midway {
+			tr.offer(5*speed, deadline)
+		}
+		for _, i := range d.dead {
+			tr.replicas[i].die(how)
 			if marked {
-				tr.group.PeerDown(tr.replicas[0], errDown)
+				tr.group.PeerDown(tr.replicas[i], errDown)
 			}
-			tr.offer(4*speed, deadline)
-			p := tr.offer(4*speed, 3*time.Second)
-			tr.callers.Wait()
-			share = p.goodput(speed)
-		})
-		t.Logf("marked as down: %v, goodput %.3f", marked, share)
-		return share
+		}
+		tr.offer(5*speed, 2*deadline)
+		p := tr.offer(5*speed, 2*deadline)
+		tr.callers.Wait()
+		share = p.goodput(speed)
+	})
+	return share
+}
+
+func TestOverload_DeadPeersNeedNoPeerDown(t *testing.T) {
+	inQuickRun := []string{"Call/two of five/refuse", "adaptive Call/the first/refuse", "item errors/the last/refuse", "Batch/two of five/hang"}
+	for op, r := range operations {
+		for who, d := range map[string]deaths{
+			"the first":   {peers: 3, dead: []int{0}},
+			"the last":    {peers: 3, dead: []int{2}},
+			"one midway":  {peers: 3, dead: []int{1}, midway: true},
+			"one of five": {peers: 5, dead: []int{1}},
+			"two of five": {peers: 5, dead: []int{1, 3}},
+		} {
+			for verb, how := range map[string]death{"refuse": refuse, "hang": neverRespond} {
+				name := op + "/" + who + "/" + verb
+				t.Run(name, func(t *testing.T) {
+					if !slices.Contains(inQuickRun, name) {
+						long(t)
+					}
+					marked, unmarked := d.goodput(t, r, how, true), d.goodput(t, r, how, false)
+					t.Logf("goodput %.3f, and %.3f with PeerDown", unmarked, marked)
+					assert.GreaterOrEqual(t, marked, 0.95)
+					assert.GreaterOrEqual(t, unmarked, marked-0.05)
+				})
+			}
+		}
 	}
-	assert.GreaterOrEqual(t, goodput(true), 0.95)
-	assert.Less(t, goodput(false), 0.9, "docs/overload.md says that the limit is then not enough")
+}
+
+// A read that counts on the dead peer is canceled at once, so the limit does not see its work.
+func TestOverload_PauseBesideADeadPeerCausesNoLastingCollapse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tr := newTraffic(t, fanout.New[*server](bounded(speed)), uneven(3), operations["adaptive Call"])
+		tr.replicas[2].die(refuse)
+		tr.offer(5*speed, deadline)
+		tr.replicas[0].Freeze(3 * deadline)
+		tr.offer(5*speed, 5*deadline)
+		after := tr.offer(5*speed, deadline)
+		tr.callers.Wait()
+		assert.GreaterOrEqual(t, after.goodput(speed), 0.95)
+	})
+}
+
+// The first peer stays overloaded. The load can be served only by the other two together.
+func TestOverload_RecoveredPeerIsUsedAgain(t *testing.T) {
+	ops := maps.Clone(operations)
+	ops["no hedges"] = callOf(fanout.Options[*server, int]{Hedge: waitlist.Forever}) // only a probe reaches the last peer
+	for op, r := range ops {
+		for verb, how := range map[string]death{"refuse": refuse, "hang": neverRespond} {
+			t.Run(op+"/"+verb, func(t *testing.T) {
+				if op != "no hedges" {
+					long(t)
+				}
+				synctest.Test(t, func(t *testing.T) {
+					tr := newTraffic(t, fanout.New[*server](bounded(speed)), servers(speed, 5*speed, 5*speed), r)
+					tr.replicas[2].die(how)
+					before := tr.offer(3*speed, 2*deadline)
+					tr.replicas[2].revive()
+					tr.offer(3*speed, 2*deadline)
+					after := tr.offer(3*speed, deadline)
+					tr.callers.Wait()
+					assert.Positive(t, before.rejected.Load())
+					assert.Zero(t, after.failed())
+				})
+			})
+		}
+	}
+}
+
+func TestOverload_HungPeerDoesNotKeepARecoveredOneOut(t *testing.T) {
+	for name, rate := range map[string]float64{"never overloaded": speed / 2, "overloaded until it hung": 2 * speed} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				cfg := bounded(speed)
+				cfg.Timeout = waitlist.Forever // so the hung peer stays full
+				tr := newTraffic(t, fanout.New[*server](cfg), servers(speed, 5*speed, 5*speed), plainWrite)
+				tr.replicas[2].die(refuse)
+				tr.offer(rate, deadline)
+				tr.replicas[0].die(neverRespond)
+				if rate > speed {
+					tr.offer(speed/10, 15*time.Second)
+				}
+				tr.offer(speed, deadline/2)
+				tr.replicas[2].revive()
+				after := tr.offer(speed, deadline/2)
+				tr.callers.Wait()
+				assert.Zero(t, after.failed())
+			})
+		})
+	}
 }
 
 // peak is the rate for which the tests of the formula choose their limit.
@@ -275,10 +394,7 @@ func TestFormula_CancelUnusedHidesTheBacklogOfAPeerThatFinishesCanceledWork(t *t
 			tr := newTraffic(t, fanout.New[*server](bounded(speed)), servers(2*speed, 2*speed, speed/2), callOf(opts))
 			tr.offer(speed, 5*time.Second)
 			tr.callers.Wait()
-			slow := tr.replicas[2]
-			slow.mu.Lock()
-			defer slow.mu.Unlock()
-			work = time.Until(slow.idleAt)
+			work = time.Duration(tr.replicas[2].Len()) * time.Second / (speed / 2)
 		})
 		return work
 	}
@@ -292,7 +408,7 @@ func TestFormula_TimeoutOfTheGroupCutsALongerDeadlineShort(t *testing.T) {
 			g := fanout.New[*server](fanout.Config{Options: waitlist.Options{Timeout: timeout}})
 			ctx, cancel := context.WithTimeout(t.Context(), 5*deadline)
 			defer cancel()
-			assert.ErrorIs(t, plainWrite(ctx, g, []*server{{speed: speed, far: 2 * deadline}}), want)
+			assert.ErrorIs(t, plainWrite(ctx, g, []*server{{Server: finite.NewServer(speed), far: 2 * deadline}}), want)
 		})
 	}
 }

@@ -22,6 +22,7 @@ type record struct {
 	inFlight   atomic.Int64
 	stragglers atomic.Int64
 	idle       atomic.Bool // no call has named the peer since the last sweep
+	progress
 
 	mu      sync.Mutex
 	totals  seam.Totals // zero without TrackPeers

@@ -25,6 +25,7 @@ func (f *flight[P, T]) enqueueLocked(p *peer[P, T], why Attempt) {
 	if f.group.maxInFlight > 0 {
 		p.inFlight = true
 		p.record.inFlight.Add(1)
+		p.record.unserved.Add(1)
 	}
 	if f.group.trackPeers {
 		p.record.countRequest(true)
@@ -83,7 +84,9 @@ func (f *flight[P, T]) assess(p *peer[P, T], a *rpcRun) {
 	}
 	if p.err == nil {
 		f.assessValue(&p.value, a)
-		if f.observed() && !wasCanceled {
+		// MaxInFlight reads only the items that assessValue has classified, and so adds no call of
+		// Classify.
+		if !wasCanceled && (f.observed() || f.group.maxInFlight > 0 && f.undecided()) {
 			a.itemResults = f.policy.observeItems(&p.value)
 		}
 	} else {
@@ -158,6 +161,9 @@ func (f *flight[P, T]) finish(p *peer[P, T], a *rpcRun) {
 		}
 	}
 	a.failure = failure
+	if f.group.maxInFlight > 0 && a.served() {
+		f.group.recordServed(p.record)
+	}
 	if f.group.trackPeers {
 		f.track(p, &a.observation)
 	}

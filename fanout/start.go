@@ -32,12 +32,17 @@ func (f *flight[P, T]) admit() *Error {
 // returns an error if those failures alone decide the call. The flight is not shared yet, so no
 // lock is needed.
 func (f *flight[P, T]) skipUnavailable() (rejection *Error) {
+	overload := false
+	for i := range f.peers {
+		p := &f.peers[i]
+		p.record = f.group.records.get(p.id)
+		overload = overload || f.group.overloaded(p.record)
+	}
 	for i := range f.peers {
 		p := &f.peers[i]
 		reason := f.group.engine.Down(p.id)
-		p.record = f.group.records.get(p.id)
 		if reason == nil {
-			reason = f.group.busy(p.record)
+			reason = f.group.busy(p.record, overload)
 		}
 		if reason == nil {
 			continue
@@ -56,17 +61,6 @@ func (f *flight[P, T]) skipUnavailable() (rejection *Error) {
 		rejection.peers = f.peerErrorsLocked()
 	}
 	return rejection
-}
-
-// busy returns the failure of a peer that has reached one of the group's limits, or nil.
-func (g *Group[P]) busy(r *record) error {
-	switch {
-	case r.stragglers.Load() >= g.maxStragglers:
-		return ErrBusy
-	case g.maxInFlight > 0 && r.inFlight.Load() >= g.maxInFlight:
-		return inFlightError{}
-	}
-	return nil
 }
 
 // start parks the entry, and calls the peers that are neither skipped nor spare. spare is the set
