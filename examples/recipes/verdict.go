@@ -17,10 +17,9 @@ import (
 // g needs Config.PreferOutage, and writes must be idempotent. put returns a result for each item, because one status
 // for a whole RPC cannot say which items it blames: with Batch, one item's conflict would hide another's outage.
 //
-// For overload, set the group's Capacity to the peak rate of batches times a quarter of their
-// deadline, and MaxInFlight to twice that. Capacity rejects whole batches. MaxInFlight alone would
-// let a few items of almost every batch fail, and the replicas would be busy with batches that are
-// sent again anyway.
+// For overload, set both the group's Capacity and its MaxInFlight, by the formula for Gather in
+// docs/overload.md. Capacity rejects whole batches. MaxInFlight alone would let a few items of
+// almost every batch fail, and the replicas would be busy with batches that are sent again anyway.
 //
 // Reject a batch that is too large for put before you call this, or each retry of it gets another 503.
 func writeBatch(ctx context.Context, g *fanout.Group[string], n int, replicas func(item int) []string,
