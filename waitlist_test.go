@@ -3,28 +3,45 @@ package waitlist_test
 // The contract in short. Package test/rules has the rest.
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
+// TestMain fails the run if goleak finds a goroutine that a test has left behind.
 func TestMain(m *testing.M) { kit.Main(m) }
 
-var twoOfThree = waitlist.Majority(1, 2, 3)
+var (
+	twoOfThree  = waitlist.Majority(1, 2, 3)
+	errDiskFull = errors.New("disk full")
+)
 
 // outcomes records the calls of a callback.
 type outcomes []waitlist.Outcome[int]
 
 func (o *outcomes) record(out waitlist.Outcome[int]) { *o = append(*o, out) }
+
+// one requires that exactly one outcome is recorded, and removes and returns that outcome.
+func (o *outcomes) one(t *testing.T) waitlist.Outcome[int] {
+	t.Helper()
+	require.Len(t, *o, 1)
+	out := (*o)[0]
+	*o = nil
+	return out
+}
 
 func TestQuorumEndsARequestOnceAndTellsWhoAcked(t *testing.T) {
 	list := waitlist.New[int](waitlist.Options{Timeout: waitlist.Forever})
@@ -44,20 +61,183 @@ func TestQuorumEndsARequestOnceAndTellsWhoAcked(t *testing.T) {
 	assert.Equal(t, []waitlist.PeerID{1, 3}, slices.Collect(got[0].Tally.Acked()))
 }
 
+func TestAnAckThatRacesTheTimeoutCausesOneReply(t *testing.T) {
+	clock := waitlist.NewFakeClock(time.Now())
+	list := waitlist.New[int](waitlist.Options{Clock: clock, Timeout: time.Second})
+	defer list.Close()
+	var got outcomes
+	var result waitlist.AckResult
+
+	park := func() {
+		require.NoError(t, list.Add(42, twoOfThree, got.record))
+		list.Ack(42, 1)
+	}
+	lastAck := func() { result = list.Ack(42, 2) }
+	timeOut := func() { clock.Advance(time.Second) }
+	check := func() {
+		if out := got.one(t); result == waitlist.AckDecided {
+			require.NoError(t, out.Err)
+		} else {
+			require.Equal(t, waitlist.AckUnknown, result)
+			require.ErrorIs(t, out.Err, waitlist.ErrTimeout)
+		}
+	}
+	// Each round calls park, then lastAck and timeOut on two goroutines at once, and then check.
+	kit.Collide(kit.Sized(100_000, 1000), park, check, lastAck, timeOut)
+}
+
+func TestADuplicateKeyLeavesTheFirstRequestIntact(t *testing.T) {
+	var got outcomes
+	list := waitlist.New[int](waitlist.Options{Timeout: time.Hour})
+	defer list.Close()
+	require.NoError(t, list.Add(1, twoOfThree, got.record))
+	require.Equal(t, waitlist.AckCounted, list.Ack(1, 2))
+	before, _ := list.Get(1)
+	require.ErrorIs(t, list.Add(1, waitlist.All(7), func(waitlist.Outcome[int]) { t.Error("called") }, waitlist.Timeout(time.Nanosecond)), waitlist.ErrDuplicateKey)
+	_, err := list.Wait(t.Context(), 1, waitlist.All(7), func() error { t.Error("sent"); return nil })
+	require.ErrorIs(t, err, waitlist.ErrDuplicateKey)
+	after, _ := list.Get(1)
+	require.Equal(t, before, after)
+	require.Equal(t, waitlist.AckNotMember, list.Ack(1, 7))
+	require.Equal(t, waitlist.AckDecided, list.Ack(1, 3))
+	require.Equal(t, []waitlist.PeerID{2, 3}, slices.Collect(got.one(t).Tally.Acked()))
+	require.EqualValues(t, 2, list.Stats().Refused)
+}
+
+func TestARejectedRequestGetsAnErrorAndNoCallback(t *testing.T) {
+	list := waitlist.New[int](waitlist.Options{Timeout: waitlist.Forever, Capacity: 1})
+	require.NoError(t, list.Add(1, twoOfThree, func(waitlist.Outcome[int]) {}))
+	list.PeerDown(9, errDiskFull)
+	var got outcomes
+
+	for want, err := range map[error]error{
+		waitlist.ErrFull:          list.Add(2, twoOfThree, got.record),
+		waitlist.ErrNilCallback:   list.Add(2, twoOfThree, nil),
+		waitlist.ErrInvalidQuorum: list.Add(2, waitlist.AtLeast(3, 1, 2), got.record),
+		waitlist.ErrInvalidOption: list.Add(2, twoOfThree, got.record, waitlist.Remind(time.Second, nil)),
+		waitlist.ErrTimeout:       list.Add(2, twoOfThree, got.record, waitlist.Timeout(0)),
+		waitlist.ErrUnreachable:   list.Add(2, waitlist.All(1, 9), got.record),
+	} {
+		assert.ErrorIs(t, err, want)
+		assert.ErrorIs(t, err, waitlist.ErrNotParked)
+	}
+	require.NoError(t, list.Close())
+	assert.Empty(t, got)
+}
+
+func TestEachPeerCountsOnce(t *testing.T) {
+	var got outcomes
+	list := waitlist.New[int](waitlist.Options{Timeout: time.Hour})
+	defer list.Close()
+	require.NoError(t, list.Add(1, waitlist.AtLeast(3, 1, 2, 3, 4, 5), got.record))
+	require.Equal(t, waitlist.AckCounted, list.Ack(1, 4))
+	for range 4 {
+		require.Equal(t, waitlist.AckDuplicate, list.Ack(1, 4))
+	}
+	require.Equal(t, waitlist.AckDuplicate, list.AckWith(1, 4, "second thoughts"))
+	require.Equal(t, waitlist.AckDuplicate, list.Nack(1, 4, errDiskFull), "a nack after an ack is a duplicate and the ack stays")
+	require.Zero(t, list.AckBatch([]int{1, 1}, 4))
+	require.Zero(t, list.PeerDown(4, errDiskFull), "it has answered")
+	require.Equal(t, 1, list.Len())
+
+	require.Equal(t, waitlist.AckCounted, list.Nack(1, 5, errDiskFull))
+	require.Equal(t, waitlist.AckDuplicate, list.Nack(1, 5, errors.New("another reason")))
+	require.Equal(t, waitlist.AckCounted, list.Ack(1, 5), "an ack after a nack counts")
+	require.Equal(t, waitlist.AckDuplicate, list.Ack(1, 5))
+	require.Equal(t, waitlist.AckDuplicate, list.Nack(1, 5, errDiskFull))
+	require.EqualValues(t, 11, list.Stats().AcksDuplicate)
+
+	require.Empty(t, got)
+	require.Equal(t, waitlist.AckDecided, list.Ack(1, 1))
+	out := got.one(t)
+	require.Equal(t, []waitlist.PeerID{1, 4, 5}, slices.Collect(out.Tally.Acked()))
+	require.Empty(t, maps.Collect(out.Tally.Responses()), "the payload of a duplicate is dropped")
+}
+
 func TestNacksEndARequestOnceItsQuorumIsOutOfReach(t *testing.T) {
 	list := waitlist.New[int](waitlist.Options{Timeout: waitlist.Forever})
 	defer list.Close()
 	var got outcomes
 	require.NoError(t, list.Add(42, twoOfThree, got.record))
 
-	diskFull := errors.New("disk full")
-	list.Nack(42, 1, diskFull)
+	list.Nack(42, 1, errDiskFull)
 	require.Empty(t, got)
 
-	list.Nack(42, 2, diskFull)
+	list.Nack(42, 2, errDiskFull)
 	require.Len(t, got, 1)
 	assert.ErrorIs(t, got[0].Err, waitlist.ErrUnreachable)
-	assert.Equal(t, map[waitlist.PeerID]error{1: diskFull, 2: diskFull}, maps.Collect(got[0].Tally.Refused()))
+	assert.Equal(t, map[waitlist.PeerID]error{1: errDiskFull, 2: errDiskFull}, maps.Collect(got[0].Tally.Refused()))
+}
+
+func TestAFatalNackEndsARequestAtOnce(t *testing.T) {
+	for given, want := range map[error]error{errDiskFull: errDiskFull, nil: waitlist.ErrNoReason} {
+		list := waitlist.New[int](waitlist.Options{Timeout: waitlist.Forever})
+		var got outcomes
+		require.NoError(t, list.Add(42, twoOfThree, got.record))
+
+		require.Equal(t, waitlist.AckDecided, list.NackAs(42, 2, given, waitlist.Fatal))
+		out := got.one(t)
+		assert.Equal(t, waitlist.EndFailed, out.End)
+		assert.Equal(t, want, out.Err)
+		assert.Equal(t, want, out.Tally.Cause())
+		assert.Equal(t, map[waitlist.PeerID]error{2: want}, maps.Collect(out.Tally.Refused()))
+		decider, _ := out.Tally.Decider()
+		assert.EqualValues(t, 2, decider)
+		assert.EqualValues(t, 1, list.Stats().Failed)
+	}
+}
+
+func TestCompleteDeliversItsValueWithoutAQuorum(t *testing.T) {
+	var got outcomes
+	list := waitlist.New[int](waitlist.Options{Timeout: time.Hour})
+	defer list.Close()
+	for _, value := range []any{nil, 1, "text", errDiskFull, []byte("x")} {
+		require.NoError(t, list.Add(1, twoOfThree, got.record))
+		require.Equal(t, waitlist.AckCounted, list.Nack(1, 1, errDiskFull))
+		require.True(t, list.Complete(1, value))
+		require.False(t, list.Complete(1, value))
+		out := got.one(t)
+		require.Equal(t, value, out.Value)
+		require.NoError(t, out.Err, "also if the value is an error")
+		_, decided := out.Tally.Decider()
+		require.False(t, decided)
+	}
+}
+
+func TestWaitCountsAcksThatArriveBeforeSendReturns(t *testing.T) {
+	list := waitlist.New[int](waitlist.Options{Timeout: time.Hour, Capacity: 1})
+	defer list.Close()
+	for range 3 {
+		out, err := list.Wait(t.Context(), 1, twoOfThree, func() error {
+			require.Equal(t, 1, list.Len(), "it is parked while it is sent")
+			require.Equal(t, waitlist.AckCounted, list.Ack(1, 1))
+			require.Equal(t, waitlist.AckDecided, list.AckWith(1, 2, "two"))
+			require.Zero(t, list.Len())
+			return nil
+		})
+		require.NoError(t, err)
+		require.Equal(t, waitlist.EndReached, out.End)
+		require.Equal(t, 1, out.Key)
+		peer, _ := out.Tally.Decider()
+		require.Equal(t, waitlist.PeerID(2), peer)
+	}
+	kit.Audit(t, list)
+}
+
+func TestWaitEndsAtTheDeadlineOfItsContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		list := waitlist.New[int](waitlist.Options{Timeout: time.Second})
+		defer list.Close()
+		start, impatient := time.Now(), errors.New("the client has given up")
+		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Minute, impatient)
+		defer cancel()
+
+		_, err := list.Wait(ctx, 42, twoOfThree, nil)
+		assert.Equal(t, time.Minute, time.Since(start), "the deadline replaces the list's Timeout")
+		assert.ErrorIs(t, err, context.DeadlineExceeded)
+		assert.ErrorIs(t, err, impatient)
+		assert.Zero(t, list.Len())
+	})
 }
 
 func TestARequestIsRemovedBeforeItsCallbackRuns(t *testing.T) {
@@ -93,6 +273,139 @@ func TestARequestExpiresAtItsDeadline(t *testing.T) {
 	assert.Zero(t, list.Len())
 }
 
+func TestALoggedTimeoutTellsWhatEachPeerDid(t *testing.T) {
+	clock := waitlist.NewFakeClock(time.Now())
+	names := waitlist.NewRoster("ams", "fra", "lon")
+	list := waitlist.New[int](waitlist.Options{Clock: clock, Timeout: time.Second, PeerName: names.Label})
+	defer list.Close()
+	var got outcomes
+	require.NoError(t, list.Add(42, waitlist.Majority(names.IDs("ams", "fra", "lon")...), got.record))
+	list.Ack(42, names.ID("ams"))
+	list.Nack(42, names.ID("fra"), errDiskFull)
+	clock.Advance(time.Second)
+
+	var line bytes.Buffer
+	slog.New(slog.NewTextHandler(&line, nil)).Error("failed", "write", got.one(t))
+	assert.Contains(t, line.String(), `write.key=42 write.end="timed out"`)
+	assert.Contains(t, line.String(), `write.acked=[ams] write.missing=[lon] write.refused="fra: disk full"`)
+}
+
+func TestASweepEndsEveryDueRequestEvenIfACallbackPanics(t *testing.T) {
+	const due = 1000
+	clock := waitlist.NewFakeClock(time.Now())
+	panics := map[any]any{}
+	list := waitlist.New[int](waitlist.Options{
+		Clock: clock, Timeout: time.Second, Shards: 1,
+		OnPanic: func(key, value any, _ []byte) { panics[key] = value },
+	})
+	defer list.Close()
+	var got outcomes
+	require.NoError(t, list.Add(-1, twoOfThree, func(waitlist.Outcome[int]) { panic("bug") }))
+	require.NoError(t, list.Add(-2, twoOfThree, got.record, waitlist.Timeout(time.Hour)))
+	for key := range due {
+		require.NoError(t, list.Add(key, twoOfThree, got.record))
+	}
+
+	clock.Advance(time.Second)
+	assert.Equal(t, map[any]any{-1: "bug"}, panics)
+	assert.Len(t, got, due)
+	assert.True(t, list.Has(-2), "not due yet")
+}
+
+func TestAPanicReachesTheCallerAfterTheOtherCallbacksHaveRun(t *testing.T) {
+	list := waitlist.New[int](waitlist.Options{Timeout: waitlist.Forever})
+	defer list.Close()
+	var joined outcomes
+	require.NoError(t, list.Add(42, twoOfThree, func(waitlist.Outcome[int]) { panic("bug") }))
+	require.NoError(t, list.Join(42, joined.record))
+	list.Ack(42, 1)
+
+	assert.PanicsWithValue(t, "bug", func() { list.Ack(42, 2) })
+	assert.NoError(t, joined.one(t).Err)
+	assert.Zero(t, list.Len())
+}
+
+func TestWaitTimesOutEvenIfItsContextOutlivesItsDeadline(t *testing.T) {
+	clock := waitlist.NewFakeClock(time.Now())
+	list := waitlist.New[int](waitlist.Options{Clock: clock, Timeout: time.Second})
+	defer list.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour) // does not follow the fake clock
+	defer cancel()
+
+	send := func() error { clock.Advance(2 * time.Hour); return nil }
+	_, err := list.Wait(ctx, 42, twoOfThree, send)
+	assert.ErrorIs(t, err, waitlist.ErrTimeout)
+	assert.NoError(t, ctx.Err())
+}
+
+func TestARetryFromACallbackGetsItsOwnDeadline(t *testing.T) {
+	start := time.Now()
+	clock := waitlist.NewFakeClock(start)
+	list := waitlist.New[int](waitlist.Options{Clock: clock})
+	var times []time.Duration
+	var again waitlist.Callback[int]
+	again = func(out waitlist.Outcome[int]) {
+		times = append(times, clock.Now().Sub(start))
+		if len(times) < 5 {
+			require.NoError(t, list.Add(out.Key, twoOfThree, again, waitlist.Timeout(time.Second)))
+		}
+	}
+	require.NoError(t, list.Add(1, twoOfThree, again, waitlist.Timeout(time.Second)))
+	clock.Advance(time.Hour)
+	require.Equal(t, []time.Duration{time.Second, 2 * time.Second, 3 * time.Second, 4 * time.Second, 5 * time.Second}, times)
+}
+
+func TestABlockedCallbackDoesNotStopTheSweeper(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		list := waitlist.New[int](waitlist.Options{})
+		release, ended := make(chan struct{}), make(chan int, 10)
+		require.NoError(t, list.Add(0, twoOfThree, func(waitlist.Outcome[int]) { <-release }, waitlist.Timeout(time.Second)))
+		for i := 1; i < 5; i++ {
+			require.NoError(t, list.Add(i, twoOfThree, func(out waitlist.Outcome[int]) { ended <- out.Key }, waitlist.Timeout(time.Duration(i+1)*time.Second)))
+		}
+		time.Sleep(10 * time.Second)
+		require.Len(t, ended, 4)
+		require.Equal(t, 1, list.Stats().Running)
+		close(release)
+		require.NoError(t, list.Close())
+		<-list.Done()
+	})
+}
+
+func TestWithManualSweepOnlySweepExpiresRequests(t *testing.T) {
+	clock := waitlist.NewFakeClock(time.Now())
+	var got outcomes
+	list := waitlist.New[int](waitlist.Options{Clock: clock, ManualSweep: true})
+	for i := range 3 {
+		require.NoError(t, list.Add(i, twoOfThree, got.record, waitlist.Timeout(time.Duration(i+1)*time.Second)))
+	}
+	require.Zero(t, clock.Armed())
+	clock.Advance(time.Hour)
+	require.Equal(t, 3, list.Len())
+
+	// Late, but before the sweep: it still counts.
+	require.Equal(t, waitlist.AckCounted, list.Ack(0, 1))
+	require.Equal(t, waitlist.AckDecided, list.Ack(0, 2))
+	require.Equal(t, waitlist.EndReached, got.one(t).End)
+	require.True(t, list.Complete(1, nil))
+	require.Equal(t, waitlist.EndCompleted, got.one(t).End)
+	require.Equal(t, waitlist.AckCounted, list.Nack(2, 1, nil))
+	require.Equal(t, 1, list.Sweep())
+	require.Equal(t, waitlist.EndTimedOut, got.one(t).End)
+	require.Zero(t, list.Sweep())
+	require.NoError(t, list.Close())
+	require.Zero(t, list.Sweep(), "closed")
+}
+
+func TestParkedRequestsHoldNoGoroutine(t *testing.T) {
+	before := goleak.IgnoreCurrent()
+	list := waitlist.New[int](waitlist.Options{Timeout: time.Hour})
+	defer list.Close()
+	var got outcomes
+	require.NoError(t, list.Add(42, twoOfThree, got.record))
+	goleak.VerifyNone(t, before)
+}
+
 func TestAWatermarkCompletesRequestsInIndexOrder(t *testing.T) {
 	log := waitlist.NewWatermarkList(0, waitlist.Options{Timeout: waitlist.Forever})
 	defer log.Close()
@@ -104,6 +417,21 @@ func TestAWatermarkCompletesRequestsInIndexOrder(t *testing.T) {
 	log.Advance(2)
 	require.Len(t, got, 2)
 	assert.Equal(t, []int{1, 2}, []int{got[0].Key, got[1].Key})
+}
+
+func TestACallbackThatAdvancesTheWatermarkKeepsTheOrder(t *testing.T) {
+	log := waitlist.NewWatermarkList(0, waitlist.Options{Timeout: waitlist.Forever})
+	defer log.Close()
+	var order []int
+	for index := 1; index <= 3; index++ {
+		require.NoError(t, log.Add(index, func(out waitlist.Outcome[int]) {
+			log.Advance(3)
+			order = append(order, out.Key)
+		}))
+	}
+
+	log.Advance(2)
+	assert.Equal(t, []int{1, 2, 3}, order)
 }
 
 func TestCloseEndsEveryRequestAndLeaksNothing(t *testing.T) {

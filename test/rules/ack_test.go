@@ -2,7 +2,6 @@ package rules
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"math"
 	"slices"
@@ -15,35 +14,6 @@ import (
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
-
-func TestAck_CountsOncePerPeer(t *testing.T) {
-	var outs Outcomes[int]
-	l := New[int](Options{Timeout: time.Hour})
-	defer l.Close()
-	require.NoError(t, l.Add(1, AtLeast(3, 1, 2, 3, 4, 5), outs.Note))
-	require.Equal(t, AckCounted, l.Ack(1, 4))
-	for range 4 {
-		require.Equal(t, AckDuplicate, l.Ack(1, 4))
-	}
-	require.Equal(t, AckDuplicate, l.AckWith(1, 4, "second thoughts"))
-	require.Equal(t, AckDuplicate, l.Nack(1, 4, ErrTest), "a nack after an ack is a duplicate and the ack stays")
-	require.Zero(t, l.AckBatch([]int{1, 1}, 4))
-	require.Zero(t, l.PeerDown(4, ErrTest), "it has answered")
-	require.Equal(t, 1, l.Len())
-
-	require.Equal(t, AckCounted, l.Nack(1, 5, ErrTest))
-	require.Equal(t, AckDuplicate, l.Nack(1, 5, errors.New("another reason")))
-	require.Equal(t, AckCounted, l.Ack(1, 5), "an ack after a nack counts")
-	require.Equal(t, AckDuplicate, l.Ack(1, 5))
-	require.Equal(t, AckDuplicate, l.Nack(1, 5, ErrTest))
-	require.EqualValues(t, 11, l.Stats().AcksDuplicate)
-
-	require.Empty(t, outs.Take())
-	require.Equal(t, AckDecided, l.Ack(1, 1))
-	out := outs.One(t)
-	require.Equal(t, []PeerID{1, 4, 5}, slices.Collect(out.Tally.Acked()))
-	require.Empty(t, maps.Collect(out.Tally.Responses()), "the payload of a duplicate is dropped")
-}
 
 func TestAck_OfANonMemberCountsForNothing(t *testing.T) {
 	rules := map[string]Quorum{

@@ -3,7 +3,6 @@ package rules
 import (
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -13,24 +12,6 @@ import (
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
-
-func TestAdd_OfAKeyThatIsParkedLeavesTheFirstIntact(t *testing.T) {
-	var outs Outcomes[int]
-	l := New[int](Options{Timeout: time.Hour})
-	defer l.Close()
-	require.NoError(t, l.Add(1, OfThree, outs.Note))
-	require.Equal(t, AckCounted, l.Ack(1, 2))
-	before, _ := l.Get(1)
-	require.ErrorIs(t, l.Add(1, All(7), func(Outcome[int]) { t.Error("called") }, Timeout(time.Nanosecond)), ErrDuplicateKey)
-	_, err := l.Wait(t.Context(), 1, All(7), func() error { t.Error("sent"); return nil })
-	require.ErrorIs(t, err, ErrDuplicateKey)
-	after, _ := l.Get(1)
-	require.Equal(t, before, after)
-	require.Equal(t, AckNotMember, l.Ack(1, 7))
-	require.Equal(t, AckDecided, l.Ack(1, 3))
-	require.Equal(t, []PeerID{2, 3}, slices.Collect(outs.One(t).Tally.Acked()))
-	require.EqualValues(t, 2, l.Stats().Refused)
-}
 
 func TestAddOptions_TheLastOfAKindCountsAndSessionsAddUp(t *testing.T) {
 	var a, b Session

@@ -1,4 +1,5 @@
-// Package rules tests the documented contract through the public API.
+// Package rules tests the documented contract through the public API. The core of the contract is
+// in waitlist_test.go, beside the library.
 //
 // The tests of a feature are in the file of its name, or in a few that start with it, such as executor_test.go and
 // executor_panic_test.go. A file starts with the basic case and ends with corner cases and races. What only a

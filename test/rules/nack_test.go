@@ -121,22 +121,6 @@ func TestNackAs_DoesNotWaitForAMemberWithoutAVote(t *testing.T) {
 	}
 }
 
-func TestFatal_IsFailByAMember(t *testing.T) {
-	for given, want := range map[error]error{ErrTest: ErrTest, nil: ErrNoReason} {
-		s, got := NewStage(Options{}), new(Outcomes[string])
-		s.Park(t, "k", got.Note)
-		require.Equal(t, AckDecided, s.NackAs("k", 2, given, Fatal))
-		out := got.One(t)
-		require.Equal(t, EndFailed, out.End)
-		require.Equal(t, want, out.Err)
-		require.Equal(t, want, out.Tally.Cause())
-		require.Equal(t, map[PeerID]error{2: want}, maps.Collect(out.Tally.Refused()))
-		decider, _ := out.Tally.Decider()
-		require.EqualValues(t, 2, decider)
-		require.EqualValues(t, 1, s.Stats().Failed)
-	}
-}
-
 func TestFatal_IsIgnoredWhereANackIs(t *testing.T) {
 	s := NewStage(Options{})
 	s.Park(t, "k", Ignore)

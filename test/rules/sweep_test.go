@@ -12,31 +12,6 @@ import (
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestManualSweep_LeavesItToTheOwner(t *testing.T) {
-	clock := NewHandClock()
-	var outs Outcomes[int]
-	l := New[int](Options{Clock: clock, ManualSweep: true})
-	for i := range 3 {
-		require.NoError(t, l.Add(i, OfThree, outs.Note, Timeout(time.Duration(i+1)*time.Second)))
-	}
-	clock.Advance(time.Hour)
-	require.Zero(t, clock.Armings.Load())
-	require.Equal(t, 3, l.Len())
-
-	// Late, but before the sweep: it still counts.
-	require.Equal(t, AckCounted, l.Ack(0, 1))
-	require.Equal(t, AckDecided, l.Ack(0, 2))
-	require.Equal(t, EndReached, outs.One(t).End)
-	require.True(t, l.Complete(1, nil))
-	require.Equal(t, EndCompleted, outs.One(t).End)
-	require.Equal(t, AckCounted, l.Nack(2, 1, nil))
-	require.Equal(t, 1, l.Sweep())
-	require.Equal(t, EndTimedOut, outs.One(t).End)
-	require.Zero(t, l.Sweep())
-	require.NoError(t, l.Close())
-	require.Zero(t, l.Sweep(), "closed")
-}
-
 func TestDeadline_WhatComesBeforeTheSweepStillCounts(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *stand) {
 		s := build(Options{ManualSweep: true, Timeout: time.Second})
@@ -75,39 +50,6 @@ func TestSweeper_ReadsTheClockOnceAndClaimsAllBeforeItCalls(t *testing.T) {
 	require.Equal(t, before+1, clock.Readings.Load())
 	require.Len(t, called, n)
 	require.Zero(t, l.Sweep())
-}
-
-func TestSweeper_DoesNotTouchWhatItsCallbacksAdd(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
-	l := New[int](Options{Clock: clock})
-	var times []time.Duration
-	var again Callback[int]
-	again = func(out Outcome[int]) {
-		times = append(times, clock.Now().Sub(FakeStart))
-		if len(times) < 5 {
-			require.NoError(t, l.Add(out.Key, OfThree, again, Timeout(time.Second)))
-		}
-	}
-	require.NoError(t, l.Add(1, OfThree, again, Timeout(time.Second)))
-	clock.Advance(time.Hour)
-	require.Equal(t, []time.Duration{time.Second, 2 * time.Second, 3 * time.Second, 4 * time.Second, 5 * time.Second}, times)
-}
-
-func TestSweeper_BlockedCallbackDoesNotStopLaterSweeps(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := New[int](Options{})
-		release, ended := make(chan struct{}), make(chan int, 10)
-		require.NoError(t, l.Add(0, OfThree, func(Outcome[int]) { <-release }, Timeout(time.Second)))
-		for i := 1; i < 5; i++ {
-			require.NoError(t, l.Add(i, OfThree, func(out Outcome[int]) { ended <- out.Key }, Timeout(time.Duration(i+1)*time.Second)))
-		}
-		time.Sleep(10 * time.Second)
-		require.Len(t, ended, 4)
-		require.Equal(t, 1, l.Stats().Running)
-		close(release)
-		require.NoError(t, l.Close())
-		<-l.Done()
-	})
 }
 
 func TestSweeper_KeepsItsInterval(t *testing.T) {

@@ -12,26 +12,6 @@ import (
 	. "github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestWait_SendMayAckBeforeItReturns(t *testing.T) {
-	l := New[int](Options{Timeout: time.Hour, Capacity: 1})
-	defer l.Close()
-	for range 3 {
-		out, err := l.Wait(t.Context(), 1, OfThree, func() error {
-			require.Equal(t, 1, l.Len(), "it is parked while it is sent")
-			require.Equal(t, AckCounted, l.Ack(1, 1))
-			require.Equal(t, AckDecided, l.AckWith(1, 2, "two"))
-			require.Zero(t, l.Len())
-			return nil
-		})
-		require.NoError(t, err)
-		require.Equal(t, EndReached, out.End)
-		require.Equal(t, 1, out.Key)
-		peer, _ := out.Tally.Decider()
-		require.Equal(t, PeerID(2), peer)
-	}
-	Audit(t, l)
-}
-
 func TestWait_MayHaveNothingToSend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{})
