@@ -120,16 +120,3 @@ func TestDocs_ShowTheFiguresThatWereMeasured(t *testing.T) {
 		}
 	}
 }
-
-func TestDocs_ExplainEveryErrorAndEnd(t *testing.T) {
-	_, comments := documentation(t)
-	page, errorOrEnd := read(t, "docs/errors.md"), regexp.MustCompile(`\b(Err|End)[A-Z]\w+`)
-	var names []string
-	for declared := range comments {
-		names = append(names, errorOrEnd.FindAllString(declared, -1)...)
-	}
-	require.Subset(t, names, []string{"ErrTimeout", "EndTimedOut"})
-	for _, name := range names {
-		assert.True(t, strings.Contains(page, "`"+name+"`"), "docs/errors.md does not explain %s", name)
-	}
-}

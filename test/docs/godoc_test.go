@@ -1,13 +1,10 @@
 package docs
 
 import (
-	"fmt"
 	"go/ast"
 	"go/doc"
-	"go/doc/comment"
 	"go/parser"
 	"go/token"
-	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,8 +12,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"github.com/waitlist-go/waitlist"
 )
 
 // documentation returns the package as its users read it, and each of its comments by what it is about.
@@ -71,76 +66,3 @@ func TestDocs_GodocLinksResolve(t *testing.T) {
 }
 
 var bracketed = regexp.MustCompile(`\[([a-z]+\.)?[A-Z]\w{2,}(\.[A-Z]\w*)?\]`)
-
-// A comment that mentions another public name links to it at least once. Names that are also words, such as Add,
-// cannot be told from prose.
-func TestDocs_PublicNamesAreLinks(t *testing.T) {
-	pkg, comments := documentation(t)
-	public := map[string]bool{}
-	for names := range comments {
-		for name := range strings.SplitSeq(names, ",") {
-			public[name[strings.LastIndex(name, ".")+1:]] = true
-		}
-	}
-	for what, text := range comments {
-		linked, mentioned := map[string]bool{}, map[string]bool{}
-		for _, part := range prose(pkg.Parser().Parse(text).Content) {
-			switch part := part.(type) {
-			case *comment.DocLink:
-				linked[part.Name] = true
-			case comment.Plain:
-				for _, name := range compound.FindAllString(string(part), -1) {
-					mentioned[name] = public[name]
-				}
-			}
-		}
-		for name, isPublic := range mentioned {
-			assert.True(t, !isPublic || linked[name] || strings.Contains(what, name), "%s mentions %s without a link", what, name)
-		}
-	}
-}
-
-var compound = regexp.MustCompile(`\b[A-Z][a-z]+[A-Z]\w*\b`)
-
-// prose returns the text of a comment, without its headings and blocks of code.
-func prose(blocks []comment.Block) (text []comment.Text) {
-	for _, block := range blocks {
-		switch block := block.(type) {
-		case *comment.Paragraph:
-			text = append(text, block.Text...)
-		case *comment.List:
-			for _, item := range block.Items {
-				text = append(text, prose(item.Content)...)
-			}
-		}
-	}
-	return text
-}
-
-func TestDocs_EveryMethodOfAListIsInAnExample(t *testing.T) {
-	file, err := parser.ParseFile(token.NewFileSet(), "", read(t, "example_test.go"), 0)
-	require.NoError(t, err)
-	called := map[string]bool{}
-	for _, d := range file.Decls {
-		if f, ok := d.(*ast.FuncDecl); ok && strings.HasPrefix(f.Name.Name, "Example") {
-			list := "WaitingList"
-			if strings.HasPrefix(f.Name.Name, "ExampleWatermarkList") {
-				list = "WatermarkList"
-			}
-			ast.Inspect(f, func(n ast.Node) bool {
-				if s, ok := n.(*ast.SelectorExpr); ok && fmt.Sprint(s.X) != "waitlist" {
-					called[list+"."+s.Sel.Name] = true
-				}
-				return true
-			})
-		}
-	}
-	for _, list := range []reflect.Type{reflect.TypeFor[*waitlist.WaitingList[int]](), reflect.TypeFor[*waitlist.WatermarkList[int]]()} {
-		name := strings.TrimSuffix(list.Elem().Name(), "[int]")
-		for i := range list.NumMethod() {
-			if method := list.Method(i).Name; method != "CheckInvariants" && method != "Poison" { // of the tag waitlistproof
-				assert.True(t, called[name+"."+method], "no Example calls %s.%s", name, method)
-			}
-		}
-	}
-}

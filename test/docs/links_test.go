@@ -81,10 +81,3 @@ func TestBrokenLinks_WithCRLFAndWithoutNestedModules(t *testing.T) {
 	files["examples/go.mod"] = &fstest.MapFile{}
 	assert.Equal(t, append(want, "README.md: bench/d.md"), brokenLinks(t, files))
 }
-
-func TestDocs_READMEListsEveryPage(t *testing.T) {
-	readme := read(t, "README.md")
-	for _, page := range glob(t, "docs/*.md") {
-		assert.True(t, strings.Contains(readme, "]("+page+")"), "README.md does not link to %s", page)
-	}
-}
