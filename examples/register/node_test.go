@@ -17,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 // The tests play the peers of one node. A FakeClock decides when a request times out, and synctest.Wait returns once the
@@ -29,7 +30,7 @@ func TestMain(m *testing.M) {
 
 // withLeader runs test on ams, which leads term 1 of a cluster with these other members.
 func withLeader(t *testing.T, others []string, test func(*testing.T, *node, *waitlist.FakeClock)) {
-	synctest.Test(t, func(t *testing.T) {
+	kit.Bubble(t, func(t *testing.T) {
 		clock := waitlist.NewFakeClock(time.Unix(0, 0))
 		n := newNode("ams", others, clock)
 		n.Lead(1)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 // speed is how many messages a second a replica serves, which leaves room above the peak.
@@ -31,7 +32,7 @@ type loaded struct {
 
 func underLoad(t *testing.T, fra, lon *link, scenario func(*loaded)) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	kit.Bubble(t, func(t *testing.T) {
 		var tasks sync.WaitGroup
 		defer tasks.Wait()
 		ctx, cancel := context.WithCancel(t.Context())

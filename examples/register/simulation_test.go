@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -12,16 +13,17 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/anishathalye/porcupine"
 	"github.com/stretchr/testify/assert"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-var seeds = flag.Uint64("seeds", 20, "how many histories to simulate")
+var seeds = flag.Uint64("seeds", 0, "how many histories to simulate (default 4, or 20 with WAITLIST_FULL=1)")
 
 const (
 	faultsEnd = 8 * time.Second
@@ -38,7 +40,7 @@ var (
 )
 
 func TestLinearizableAndLiveUnderFaults(t *testing.T) {
-	for seed := range *seeds {
+	for seed := range cmp.Or(*seeds, uint64(quick.Sized(20, 4))) {
 		assert.NoError(t, simulate(t, seed, func(*simulation) {}), "seed %d", seed)
 	}
 }
@@ -84,7 +86,7 @@ type simulation struct {
 // simulate calls bug after each fault, and returns the guarantees that were broken.
 func simulate(t *testing.T, seed uint64, bug func(*simulation)) (err error) {
 	s := &simulation{seed: seed, problems: map[error]bool{}}
-	synctest.Test(t, func(t *testing.T) {
+	kit.Bubble(t, func(t *testing.T) {
 		s.start = time.Now()
 		s.connect(t, []string{"a", "b", "c", "d", "e"}[:3+2*(seed%2)])
 		s.nodes[0].Lead(1)
