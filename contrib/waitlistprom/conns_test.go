@@ -46,6 +46,7 @@ func connect(ctx context.Context, list *waitlist.WaitingList[int], peer waitlist
 }
 
 func TestAlerts_OneWarningForAPeersConnection(t *testing.T) {
+	long(t)
 	limits := pipeline.Options{MaxInFlight: 4, MaxQueueTime: time.Second}
 	for _, scene := range []struct {
 		name  string

@@ -114,6 +114,7 @@ func detected(peers string, after int, fault effect) incident {
 }
 
 func TestOutage_PagesOnceAndClearsWithinThreeMinutes(t *testing.T) {
+	long(t)
 	const promptly = 3 * time.Minute
 	const critical = `count by (alertname) (ALERTS{alertstate="firing", severity="critical"})`
 	crashes := func(peers string) effect { return responds(peers, 0, errOutage) }
@@ -171,6 +172,7 @@ func TestOutage_PagesOnceAndClearsWithinThreeMinutes(t *testing.T) {
 }
 
 func TestOutage_AllDisksFullPagesLateUnlessTheErrorBlamesThePeer(t *testing.T) {
+	long(t)
 	const critical = `count by (alertname) (ALERTS{alertstate="firing", severity="critical"})`
 	for page, s := range map[string]struct {
 		err          error
@@ -189,6 +191,7 @@ func TestOutage_AllDisksFullPagesLateUnlessTheErrorBlamesThePeer(t *testing.T) {
 }
 
 func TestPeerWarning_IsUnbrokenWhileTheFaultChangesAndEndsAfterTheRepair(t *testing.T) {
+	long(t)
 	const warnings = `count by (alertname, peer) (ALERTS{alertstate="firing"})`
 	hung, killed, slowed := hangs("c"), responds("c", 0, errOutage), delays("c", 60*ms)
 	markedDown := func(r *read) { r.down = true }
@@ -240,6 +243,7 @@ func TestPeerWarning_IsUnbrokenWhileTheFaultChangesAndEndsAfterTheRepair(t *test
 }
 
 func TestAlerts_BlameNoHealthyPeerAndIgnoreBlips(t *testing.T) {
+	long(t)
 	slow, mostlyImpatient := delays("abc", 40*ms), all(impatient, every(5, func(r *read) { r.deadline = 0 }))
 	for name, s := range map[string]struct {
 		incident
@@ -281,6 +285,7 @@ func TestAlerts_BlameNoHealthyPeerAndIgnoreBlips(t *testing.T) {
 
 // The old leader fails what is parked, and then gets no more requests.
 func TestAlerts_IgnoreAChangeOfLeader(t *testing.T) {
+	long(t)
 	for _, parked := range []int{5, 5000} {
 		for _, interval := range []time.Duration{15 * time.Second, time.Minute} {
 			t.Run(fmt.Sprint(parked, " parked, every ", interval), func(t *testing.T) {

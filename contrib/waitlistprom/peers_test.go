@@ -243,6 +243,7 @@ func gauged(t *testing.T, r *prometheus.Registry) (found []string) {
 
 // A scene has 4 calls a second for 21 virtual minutes, with its fault in minutes 3 to 13.
 func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
+	long(t)
 	none, far, costly := all(), delays("c", 40*ms), every(20, delays("abc", 100*ms))
 	notFound := every(20, responds("abc", ms, errNotFound))
 	for _, scene := range []struct {
