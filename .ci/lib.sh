@@ -28,7 +28,7 @@ find_files() { find . \( -name '.?*' -o -name testdata \) -prune -o -name "$1" -
 find_modules() { find_files go.mod | xargs -n 1 dirname | sort; }
 
 # find_published lists the modules that users install: the root and those in contrib.
-find_published() { find_modules | grep -E '^\.($|/contrib/)'; }
+find_published() { find_modules | grep -E '^\.(/contrib/[^/]+)?$'; }
 
 # public_packages lists the directories of the packages that users import.
 public_packages() {
@@ -45,6 +45,9 @@ tool() {
 	go -C internal/tools build -o "$tmp/bin/" "$package"
 	echo "$tmp/bin/$1"
 }
+
+# oldest_go prints the GOROOT of the oldest Go release that the published modules support.
+oldest_go() { GOTOOLCHAIN=go1.25.4 go env GOROOT; }
 
 require_history() {
 	[ -e .git ] || die "$PWD is not a git clone; the API and install checks need the history"

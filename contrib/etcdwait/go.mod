@@ -7,9 +7,6 @@ require (
 	github.com/waitlist-go/waitlist v0.0.0-20261228044918-3af82bfd1f13
 )
 
-require (
-	go.etcd.io/etcd/pkg/v3 v3.6.14
-	go.yaml.in/yaml/v3 v3.0.5 // indirect
-)
+require go.yaml.in/yaml/v3 v3.0.5 // indirect
 
 replace github.com/waitlist-go/waitlist => ../..

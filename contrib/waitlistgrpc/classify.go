@@ -37,8 +37,8 @@ type statusError interface {
 // status.FromError, which replaces the message with the text of the wrapping errors, and those may
 // name peers.
 func requestFault(err error) *status.Status {
-	carrier, ok := errors.AsType[statusError](err)
-	if !ok {
+	var carrier statusError
+	if !errors.As(err, &carrier) {
 		return nil
 	}
 	switch s := carrier.GRPCStatus(); s.Code() {

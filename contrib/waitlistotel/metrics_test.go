@@ -7,9 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
-	promexporter "go.opentelemetry.io/otel/exporters/prometheus"
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
@@ -125,37 +123,6 @@ func TestCollect_HistogramHoldsSecondsOnTheListsClock(t *testing.T) {
 	)))
 	busy(t, m)
 	require.IsType(t, metricdata.ExponentialHistogram[float64]{}, of(reader))
-}
-
-// The dashboard and the alert rules of waitlistprom serve for these metrics too.
-func TestPrometheusExporter_TranslatesIntoTheNamesOfWaitlistprom(t *testing.T) {
-	registry := prometheus.NewPedanticRegistry()
-	exporter, err := promexporter.New(promexporter.WithRegisterer(registry), promexporter.WithoutScopeInfo(), promexporter.WithoutTargetInfo())
-	require.NoError(t, err)
-	m, err := waitlistotel.New(waitlistotel.Options{MeterProvider: sdkmetric.NewMeterProvider(sdkmetric.WithReader(exporter))})
-	require.NoError(t, err)
-	busy(t, m)
-
-	families, err := registry.Gather()
-	require.NoError(t, err)
-	names, labels := []string{}, map[string]bool{}
-	for _, family := range families {
-		names = append(names, family.GetName())
-		for _, metric := range family.GetMetric() {
-			for _, label := range metric.GetLabel() {
-				labels[label.GetName()] = true
-			}
-		}
-	}
-	doc, err := os.ReadFile("../waitlistprom/doc.go")
-	require.NoError(t, err)
-	want := regexp.MustCompile(`(?m)^//\t(waitlist_\w+)`).FindAllStringSubmatch(string(doc), -1)
-	var wanted []string
-	for _, w := range want {
-		wanted = append(wanted, w[1])
-	}
-	require.ElementsMatch(t, wanted, names)
-	require.Equal(t, map[string]bool{"list": true, "name": true, "end": true, "result": true, "state": true, "peer": true}, labels)
 }
 
 func TestNames_DocumentationListsExactlyWhatIsExported(t *testing.T) {

@@ -1,4 +1,4 @@
-package etcdwait_test
+package interop
 
 import (
 	"io"

@@ -21,6 +21,15 @@ func heapInUse() int64 {
 	return int64(m.HeapAlloc)
 }
 
+func isClosed(ch <-chan struct{}) bool {
+	select {
+	case <-ch:
+		return true
+	default:
+		return false
+	}
+}
+
 const manyAbandoned = 100_000
 
 func TestTimeList_AbandonedWaitsForOneIndexAreOneEntry(t *testing.T) {
@@ -97,8 +106,8 @@ func TestLists_NothingExpires(t *testing.T) {
 
 		ids.Trigger(1, "v")
 		ids.Trigger(2, "w")
-		received(t, "v", first)
-		received(t, "w", second)
+		require.Equal(t, "v", <-first)
+		require.Equal(t, "w", <-second)
 		times.Trigger(2)
 		require.True(t, isClosed(ch))
 		require.True(t, isClosed(later))
