@@ -9,10 +9,10 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-var all = flag.Bool("all", false, "run every scene, with three seeds")
+var all = flag.Bool("all", false, "run every scene, with three seeds, as WAITLIST_FULL=1 does")
 
 func selected() (_ []scene, seeds uint64) {
-	if *all {
+	if *all || !kit.Quick() {
 		return scenes, 3
 	}
 	names := []string{"quiet-hung", "after-outage", "lossy"}
