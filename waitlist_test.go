@@ -5,6 +5,7 @@ package waitlist_test
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"log/slog"
 	"maps"
@@ -284,10 +285,15 @@ func TestALoggedTimeoutTellsWhatEachPeerDid(t *testing.T) {
 	list.Nack(42, names.ID("fra"), errDiskFull)
 	clock.Advance(time.Second)
 
+	out := got.one(t)
 	var line bytes.Buffer
-	slog.New(slog.NewTextHandler(&line, nil)).Error("failed", "write", got.one(t))
+	slog.New(slog.NewTextHandler(&line, nil)).Error("failed", "write", out)
 	assert.Contains(t, line.String(), `write.key=42 write.end="timed out"`)
 	assert.Contains(t, line.String(), `write.acked=[ams] write.missing=[lon] write.refused="fra: disk full"`)
+
+	encoded, err := json.Marshal(out)
+	require.NoError(t, err)
+	assert.Contains(t, string(encoded), `"acked":["1"],"missing":["3"]`, "JSON has the ids")
 }
 
 func TestASweepEndsEveryDueRequestEvenIfACallbackPanics(t *testing.T) {
@@ -432,6 +438,20 @@ func TestACallbackThatAdvancesTheWatermarkKeepsTheOrder(t *testing.T) {
 
 	log.Advance(2)
 	assert.Equal(t, []int{1, 2, 3}, order)
+}
+
+func TestANegativeOptionPanicsAndNamesItsField(t *testing.T) {
+	for complaint, opts := range map[string]waitlist.Options{
+		"Timeout is negative: -1s":       {Timeout: -time.Second},
+		"SweepInterval is negative: -1s": {SweepInterval: -time.Second},
+		"Capacity is negative: -1":       {Capacity: -1},
+		"MaxBacklog is negative: -1":     {MaxBacklog: -1},
+		"Shards is negative: -1":         {Shards: -1},
+	} {
+		assert.PanicsWithValue(t, "waitlist: Options."+complaint, func() { waitlist.New[int](opts) })
+		opts.Name = "log"
+		assert.PanicsWithValue(t, `waitlist "log": Options.`+complaint, func() { waitlist.NewWatermarkList(0, opts) })
+	}
 }
 
 func TestCloseEndsEveryRequestAndLeaksNothing(t *testing.T) {

@@ -30,31 +30,6 @@ func TestName_IsThatOfTheOptions(t *testing.T) {
 	}
 }
 
-func TestOptions_ThatMakeNoSenseNameTheirField(t *testing.T) {
-	for field, opts := range map[string]Options{
-		"Timeout":       {Timeout: -1},
-		"SweepInterval": {SweepInterval: -time.Hour},
-		"Capacity":      {Capacity: -1},
-		"MaxBacklog":    {MaxBacklog: -1},
-		"Shards":        {Shards: -1, Name: "orders"},
-	} {
-		for name, build := range map[string]func(){
-			"New":              func() { New[int](opts) },
-			"NewWatermarkList": func() { NewWatermarkList[int](0, opts) },
-		} {
-			func() {
-				defer func() {
-					complaint := recover()
-					require.Contains(t, complaint, "Options."+field+" is negative", name)
-					require.Contains(t, complaint, opts.Name)
-				}()
-				build()
-				t.Errorf("%s took a negative %s", name, field)
-			}()
-		}
-	}
-}
-
 // Every method of a list that is the zero value, twice, so that no lock was left held.
 func TestZeroList_PanicsInEveryMethodAndHangsInNone(t *testing.T) {
 	context := reflect.ValueOf(t.Context())
