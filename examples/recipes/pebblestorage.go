@@ -41,7 +41,8 @@ const (
 const maxKeyBytes = 4 << 10
 
 func pebbleOptions(fs vfs.FS) *pebble.Options {
-	opts := &pebble.Options{FS: fs, CacheSize: 64 << 20}
+	// With the default memtable, every large row would cause a flush. Memtables use up the cache.
+	opts := &pebble.Options{FS: fs, MemTableSize: 32 << 20, CacheSize: 128 << 20}
 	opts.Levels[0].FilterPolicy = bloom.FilterPolicy(10) // each write looks its key up
 	return opts
 }
