@@ -132,6 +132,7 @@ func TestDeadline_OverloadKeepsItsGoodputAndEndsWithTheLoad(t *testing.T) {
 		"costly values":       {scene{profile: profile{speed: 1000, cost: oneInHundredIsCostly}}, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
+			long(t, "slowed_to_a_quarter", "shared")
 			c.play(t, func(st *stage) {
 				st.offer(c.load, 4)
 				assert.GreaterOrEqual(t, st.offer(c.load, kit.Sized(20, 4)).goodput, 0.95)
@@ -145,6 +146,7 @@ func TestDeadline_OverloadKeepsItsGoodputAndEndsWithTheLoad(t *testing.T) {
 
 // The replicas serve the messages in flight twice, which is the loss that docs/overload.md states.
 func TestDeadline_ReconnectDoesNotFloodASlowPeerAnew(t *testing.T) {
+	long(t)
 	scene{profile: profile{speed: 100}, fault: reconnectEvery3s}.play(t, func(st *stage) {
 		st.offer(5, 4)
 		assert.GreaterOrEqual(t, st.offer(5, 9).goodput, 0.8)
@@ -187,6 +189,7 @@ func TestDeadline_NothingIsRejectedBelowTheCapacity(t *testing.T) {
 		"shared":       {nodes: 3, local: true, profile: profile{commit: 20 * ms}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			long(t, "far", "pause")
 			s.play(t, func(st *stage) {
 				r := st.offer(0.9, kit.Sized(15, 3))
 				assert.Zero(t, r.rejected+r.failed)

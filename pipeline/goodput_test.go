@@ -21,10 +21,11 @@ func advised(timeout time.Duration, peak int) pipeline.Options {
 }
 
 func TestOverload_SlowReplicaThatBecomesNeededServesAllThatItCan(t *testing.T) {
+	long(t)
 	const load, slow = 1000, 870
 	for _, opts := range []pipeline.Options{advised(time.Second, load), {}} {
 		inCluster(t, waitlist.Options{Timeout: time.Second}, opts, replicasOf(2*load, 2*load, slow), func(c *node, replicas []*replica) {
-			before := c.offer(load, time.Duration(kit.Sized(60, 10))*time.Second)
+			before := c.offer(load, time.Minute)
 			assert.Zero(c, before.failed+before.rejected)
 			replicas[0].setDead(true)
 			takeover := c.offer(load, time.Second) // its window holds writes that have succeeded
@@ -44,6 +45,7 @@ func TestOverload_GoodputHoldsAndRecovers(t *testing.T) {
 	const speed = 500
 	for factor, want := range map[float64]float64{1.1: 0.95, 2: 0.95, 5: 0.95, 10: 0.7} {
 		t.Run(fmt.Sprint(factor), func(t *testing.T) {
+			long(t, "2")
 			inCluster(t, waitlist.Options{Timeout: time.Second}, advised(time.Second, speed), replicasOf(speed, speed, speed), func(c *node, _ []*replica) {
 				during := c.offer(int(factor*speed), time.Duration(kit.Sized(30, 6))*time.Second)
 				c.Logf("%+v", during)
@@ -68,13 +70,14 @@ var (
 func steadyState(t *testing.T, opts pipeline.Options, replicas []profile, rate int) (r results) {
 	inCluster(t, oneSecond, opts, replicas, func(c *node, _ []*replica) {
 		c.offer(rate, 2*time.Second)
-		r = c.offer(rate, time.Duration(kit.Sized(6, 3))*time.Second)
+		r = c.offer(rate, 6*time.Second)
 	})
 	t.Logf("MaxInFlight %d, MaxQueueTime %v, %d a second: %+v", opts.MaxInFlight, opts.MaxQueueTime, rate, r)
 	return r
 }
 
 func TestFormula_FarReplicasLoseNothingAtThePeakAndKeepTheirGoodput(t *testing.T) {
+	long(t)
 	for _, roundTrip := range []time.Duration{50 * time.Millisecond, 200 * time.Millisecond} {
 		for _, speed := range []int{peak * 5 / 4, peak / 2} {
 			t.Run(fmt.Sprintf("round trip %v, speed %d", roundTrip, speed), func(t *testing.T) {
@@ -103,6 +106,7 @@ func TestFormula_FarReplicaAtHalfThePeakTakesOverFromOneThatDies(t *testing.T) {
 
 // Each case is a row of the table in docs/overload.md.
 func TestFormula_CasesThatItDoesNotSuitHaveARemedy(t *testing.T) {
+	long(t)
 	everyTenthIsLarge := func(key int) float64 {
 		if key%10 == 0 {
 			return 31
@@ -134,6 +138,7 @@ func TestFormula_CasesThatItDoesNotSuitHaveARemedy(t *testing.T) {
 }
 
 func TestFormula_BurstOfTwoStepReadsNeedsALongerQueue(t *testing.T) {
+	long(t)
 	const speed, reads = peak * 5 / 4, 240 // the replicas can serve both steps of all within a second
 	burst := func(opts pipeline.Options) (succeeded int) {
 		inCluster(t, oneSecond, opts, threeAlike(profile{speed: speed}), func(c *node, _ []*replica) {
@@ -161,6 +166,7 @@ func TestFormula_BurstOfTwoStepReadsNeedsALongerQueue(t *testing.T) {
 }
 
 func TestFormula_ReplicaThatStaysTooSlowIsReportedMissingFromWritesThatItStores(t *testing.T) {
+	long(t)
 	const slowPeer, writes = 3, 5 * peak
 	var stored, reported atomic.Int64 // among the last writes
 	firstCounted := 10 * peak         // by then the replica trails by the duration of OnSettled

@@ -123,6 +123,7 @@ func TestLocal_SlowButSteadyStoreIsNotTakenForHung(t *testing.T) {
 }
 
 func TestLocal_StoreThatSyncsOnceForABatchKeepsUp(t *testing.T) {
+	long(t)
 	for sync, opts := range map[time.Duration]pipeline.Options{
 		20 * time.Millisecond:  {MaxInFlight: 500},
 		70 * time.Millisecond:  {MaxInFlight: 500, Timeout: time.Second},
@@ -140,6 +141,7 @@ func TestLocal_StoreThatSyncsOnceForABatchKeepsUp(t *testing.T) {
 }
 
 func TestLocal_LargeWindowAllowsLargeBatches(t *testing.T) {
+	long(t)
 	const rate, sync = 30_000, 50 * time.Millisecond // 1,500 messages arrive during a call
 	inNode(t, waitlist.Options{Timeout: time.Second}, advised(time.Second, rate), func(n *node) {
 		n.startDisk(1, sync, 0)

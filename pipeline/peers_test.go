@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -234,7 +235,7 @@ func TestReady_FailsWhileThePeersDisksStallBehindHandshakes(t *testing.T) {
 			d.inject(stallOnWrites)
 		}
 		n.offer(50, 12*time.Second)
-		for range 600 {
+		for range kit.Sized(600, 150) {
 			n.offer(50, 100*time.Millisecond)
 			_ = n.list.Add(-n.lastKey, n.quorum, func(waitlist.Outcome[int]) {}, waitlist.Message(0))
 			synctest.Wait()
@@ -253,7 +254,8 @@ func TestReady_PeerThatHasReturnedWorksFromItsFirstResponse(t *testing.T) {
 		n.write(waitlist.All(1), 1000)
 		sleep(20 * time.Second)
 		d.repair()
-		for n.succeeded.Load() == 0 {
+		for start := time.Now(); n.succeeded.Load() == 0; {
+			require.Less(n, time.Since(start), time.Minute)
 			sleep(5 * time.Millisecond)
 		}
 		assert.NoError(n, n.peers.Ready(waitlist.All(1)))

@@ -58,6 +58,7 @@ func TestShedding_FullDiskDoesNotSwitchTheLimitsOff(t *testing.T) {
 		class        waitlist.Class
 	}{{1.2, 1, 0}, {2, 1, 1}, {5, 1, 0}, {2, 0.7, 0}, {3, 0.5, 0}} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
+			long(t, "{load:2_nacked:1_class:1}")
 			inLimitedNode(t, func(n *node) {
 				n.startDisk(1, 0, 0)
 				n.startNacking(2, c.class, share(n, c.nacked))
@@ -72,6 +73,7 @@ func TestShedding_FullDiskDoesNotSwitchTheLimitsOff(t *testing.T) {
 }
 
 func TestShedding_FullDisksAreNotTakenForConflicts(t *testing.T) {
+	long(t)
 	type ids = []waitlist.PeerID
 	for name, c := range map[string]struct {
 		quorum     waitlist.Quorum
@@ -138,6 +140,7 @@ func TestShedding_SomeNacksCauseNoRejection(t *testing.T) {
 		"a tenth, with a thrashing spare":   {share(t, 0.1), thrashing},
 	} {
 		t.Run(name, func(t *testing.T) {
+			long(t, "half,_with_a_frozen_spare")
 			inLimitedNode(t, func(n *node) {
 				n.startDisk(1, 0, 0)
 				n.startNacking(2, 1, c.conflicts)
@@ -178,6 +181,7 @@ func (n *node) offerSettling(d, within time.Duration) (rejected int) {
 }
 
 func TestShedding_SpareThatIsBusyWithSettlingWritesIsNotSwamped(t *testing.T) {
+	long(t)
 	conflict := func(key int) bool { return key%10 < 3 }
 	orRareError := func(key int) bool { return conflict(key) || key%100 == 55 }
 	for name, c := range map[string]struct {
@@ -213,6 +217,7 @@ func TestShedding_SpareThatIsBusyWithSettlingWritesIsNotSwamped(t *testing.T) {
 }
 
 func TestShedding_FullDiskIsShedWithSettlingWritesToo(t *testing.T) {
+	long(t)
 	// If only some writes are nacked, most of the slow replica's backlog is settling.
 	for _, nacked := range []float64{1, 0.4} {
 		inLimitedNode(t, func(n *node) {
@@ -228,6 +233,7 @@ func TestShedding_FullDiskIsShedWithSettlingWritesToo(t *testing.T) {
 }
 
 func TestShedding_PeerThatRespondsInBatchesIsNotSwampedAnewAfterEachCatchUp(t *testing.T) {
+	long(t)
 	// One call of store takes 2.5 to 3 times MaxQueueTime, so the slowest writes are near the
 	// deadline.
 	for _, speed := range []int{replicaSpeed / 2, replicaSpeed * 2 / 5} {
@@ -265,6 +271,7 @@ func TestShedding_PeerThatCatchesUpWithEachBatchUnaidedCausesNoRejection(t *test
 }
 
 func TestShedding_RepairedPeerIsNotBlamedWhileTheSwampedOneIsFrozen(t *testing.T) {
+	long(t)
 	for phase := time.Duration(0); phase < 400*time.Millisecond; phase += 100 * time.Millisecond {
 		inLimitedNode(t, func(n *node) {
 			var repaired, frozen atomic.Bool
