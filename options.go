@@ -105,9 +105,9 @@ type Options struct {
 	//
 	// A backlog includes the messages of requests that have ended, which Capacity does not count. A
 	// peer that resumes receives those messages before any new one, so a long backlog delays new
-	// requests. Keep MaxBacklog above your largest burst. Unless you set the MaxQueueTime of
-	// package pipeline, also keep MaxBacklog well below the number of messages that a peer can
-	// process within a timeout.
+	// requests. Keep MaxBacklog above your largest burst. Unless you set the Deadline or the
+	// MaxQueueTime of package pipeline, also keep MaxBacklog well below the number of messages that
+	// a peer can process within a timeout.
 	//
 	// MaxBacklog alone does not protect against overload, because it rejects no request and does
 	// not count the messages in the transport's buffers. See docs/overload.md in the repository.

@@ -25,7 +25,7 @@ type PeerID uint64
 // Lists reject an invalid quorum, and [Quorum.Err] says what is wrong with it. A quorum is invalid
 // if it:
 //
-//   - is the zero value, or names no peer;
+//   - is the zero value, or names no peer and is not [External];
 //   - repeats a peer;
 //   - needs no response, or can never be met;
 //   - has a part that is invalid, [External] or [Answered].
@@ -47,7 +47,8 @@ const (
 	Unreachable                    // not met even if every peer that has not nacked acks
 )
 
-// Majority returns a quorum that is met when more than half of the peers have acked.
+// Majority returns a quorum that is met when more than half of the peers have acked. Its arguments
+// are the peers themselves, not their number: Majority(3) needs the ack of peer 3 alone.
 func Majority(peers ...PeerID) Quorum { return AtLeast(len(peers)/2+1, peers...) }
 
 // All returns a quorum that is met when every one of the peers has acked.

@@ -3,8 +3,8 @@
 // to the leader. The leader parks each write and sends it to its peers. The callback
 // replies to the client once a majority holds the write, or the time is up.
 //
-// The node to copy is examples/register, not this one. The demo sends through a
-// queue of its own, in which new writes overtake resent ones.
+// Do not copy this node. It sends through a queue of its own, in which new writes overtake resent
+// ones.
 //
 //	go run ./demo
 //	go run ./demo -drop 0.01 -duplicate 0.05 -delay 5ms

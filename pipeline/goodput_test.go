@@ -104,7 +104,7 @@ func TestFormula_FarReplicaAtHalfThePeakTakesOverFromOneThatDies(t *testing.T) {
 	})
 }
 
-// Each case is a row of the table in docs/overload.md.
+// Each case is in the table in docs/overload.md.
 func TestFormula_CasesThatItDoesNotSuitHaveARemedy(t *testing.T) {
 	long(t)
 	everyTenthIsLarge := func(key int) float64 {

@@ -13,7 +13,7 @@ import (
 
 func TestWriteTimesOut(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
-	clock := waitlist.NewFakeClock(time.Unix(0, 0))
+	clock := waitlist.NewFakeClock(time.Now())
 	writes := waitlist.New[uint64](waitlist.Options{Timeout: time.Hour, Clock: clock})
 	var replies []error
 	require.NoError(t, writes.Add(42, waitlist.All(1, 2), func(out waitlist.Outcome[uint64]) {
