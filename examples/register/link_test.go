@@ -20,7 +20,6 @@ type link struct {
 	to      *node
 	latency time.Duration
 	speed   int // how many messages the replica serves in a second
-	queue   int // how many may wait for it; it hangs up on a leader that sends more. Zero means that Send blocks at deepBuffer.
 
 	current atomic.Pointer[net.Conn]
 	resumes atomic.Int64 // when the latest stall ends, in Unix nanoseconds
@@ -53,7 +52,7 @@ func (l *link) receive(conn net.Conn, buffer chan<- *packet) {
 	defer conn.Close()
 	for in := bufio.NewReader(conn); ; {
 		line, err := in.ReadBytes('\n')
-		if err != nil || l.queue > 0 && len(buffer) == l.queue {
+		if err != nil {
 			return
 		}
 		buffer <- &packet{line, time.Now().Add(l.latency)}

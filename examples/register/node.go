@@ -17,15 +17,12 @@ import (
 )
 
 const (
-	timeout      = time.Second
-	peakRate     = 1000         // messages a second to one replica; a read takes two
-	maxInFlight  = peakRate / 4 // on a connection: the messages of a quarter of timeout, at the peak
-	maxQueueTime = timeout / 10 // while the needed replicas are further behind than this, new requests are rejected
-	maxRequests  = 1024         // bounds memory, and the wait of the last request in a burst
-	maxValue     = 32 << 10     // keeps a message within bufio.Scanner's limit of 64 KiB
+	timeout     = time.Second
+	maxRequests = 1024     // bounds memory, and the wait of the last request in a burst
+	maxValue    = 32 << 10 // keeps a message within bufio.Scanner's limit of 64 KiB
 )
 
-var linkOptions = pipeline.Options{MaxInFlight: maxInFlight, MaxQueueTime: maxQueueTime}
+var linkOptions = pipeline.Options{Deadline: timeout}
 
 var (
 	errTooLarge  = errors.New("value is over 32 KiB")

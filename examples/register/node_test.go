@@ -173,7 +173,7 @@ func TestPeerThatResumesIsNotKeptBusyWithOldWrites(t *testing.T) {
 			startWrite(n, "old")
 			synctest.Wait()
 		}
-		time.Sleep(2 * maxQueueTime)
+		time.Sleep(timeout / 2)
 		fra.Close()
 		old := 0
 		go func() {

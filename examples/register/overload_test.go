@@ -17,8 +17,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-// speed is how many messages a second a replica serves, which leaves room above the peak.
-const speed = 2.5 * peakRate
+// speed is how many messages a second a replica serves.
+const speed = 2500.0
 
 // loaded is a leader of two replicas, whose writes arrive at their own pace, whatever becomes of them.
 type loaded struct {
@@ -102,6 +102,7 @@ func TestSlowReplicaThatBecomesNeededServesAllThatItCan(t *testing.T) {
 	underLoad(t, &link{speed: 2 * speed}, &link{speed: speed}, func(c *loaded) {
 		c.checkAllSucceed(rate, 10*timeout) // by then an unbounded queue is longer than a timeout
 		c.cut(c.fra)
+		assert.Zero(c, c.offer(rate, timeout/2).failed) // its window holds writes that have succeeded
 		got := c.offer(rate, 4*timeout)
 		assert.GreaterOrEqual(c, got.goodput, 0.95*speed)
 		assert.Zero(c, got.failed)
@@ -109,7 +110,7 @@ func TestSlowReplicaThatBecomesNeededServesAllThatItCan(t *testing.T) {
 }
 
 func TestOverloadKeepsItsGoodputAndEndsWithTheLoad(t *testing.T) {
-	for times, share := range map[float64]float64{1.1: 0.95, 2: 0.95, 10: 0.85} {
+	for times, share := range map[float64]float64{1.1: 0.95, 2: 0.95, 10: 0.95} {
 		t.Run(fmt.Sprint(times, " times"), func(t *testing.T) {
 			underLoad(t, &link{speed: speed}, &link{speed: speed}, func(c *loaded) {
 				c.offer(times*speed, time.Duration(float64(timeout)/(times-1))) // until an unbounded queue would be too long
@@ -121,19 +122,20 @@ func TestOverloadKeepsItsGoodputAndEndsWithTheLoad(t *testing.T) {
 	}
 }
 
-func TestReplicasThatSlowToHalfOfThePeakServeAllThatTheyCan(t *testing.T) {
-	underLoad(t, &link{speed: peakRate / 2}, &link{speed: peakRate / 2}, func(c *loaded) {
-		c.offer(peakRate, 2*timeout)
-		got := c.offer(peakRate, 4*timeout)
-		assert.GreaterOrEqual(c, got.goodput, 0.95*peakRate/2)
+func TestReplicasThatAreFarSlowerServeAllThatTheyCan(t *testing.T) {
+	const slow = speed / 20
+	underLoad(t, &link{speed: slow}, &link{speed: slow}, func(c *loaded) {
+		c.offer(speed, 3*timeout)
+		got := c.offer(speed, 4*timeout)
+		assert.GreaterOrEqual(c, got.goodput, 0.95*slow)
 		assert.Zero(c, got.failed)
 	})
 }
 
-// The outage and the backoff after it must fit within the timeout, and what piles up is more than the replicas queue.
-func TestWritesThatPileUpInAnOutageDoNotOverflowTheReplicasQueues(t *testing.T) {
+// The outage and the backoff after it must fit within the timeout.
+func TestWritesThatPileUpInAnOutageSucceed(t *testing.T) {
 	const rate = 1500
-	underLoad(t, &link{speed: 10 * rate, queue: 2 * maxInFlight}, &link{speed: 10 * rate, queue: 2 * maxInFlight}, func(c *loaded) {
+	underLoad(t, &link{speed: 10 * rate}, &link{speed: 10 * rate}, func(c *loaded) {
 		c.checkAllSucceed(rate, timeout)
 		c.cut(c.fra)
 		c.cut(c.lon)
@@ -156,7 +158,7 @@ func TestConnectionThatHangsWithAFullWindowIsReplaced(t *testing.T) {
 }
 
 func TestReadThatIsRejectedAtItsWriteBackIsSafeToRetry(t *testing.T) {
-	underLoad(t, &link{speed: speed}, &link{speed: speed}, func(c *loaded) {
+	underLoad(t, &link{speed: 500}, &link{speed: 500}, func(c *loaded) {
 		read := func() client {
 			reply := make(client, 10)
 			c.leader.Read(func(value string, err error) {
@@ -165,12 +167,12 @@ func TestReadThatIsRejectedAtItsWriteBackIsSafeToRetry(t *testing.T) {
 			})
 			return reply
 		}
-		startWrites(c.leader, 2*maxInFlight)
+		startWrites(c.leader, 300)
 		first := read()
 		assert.Empty(c, first, "rejected at its first request")
-		startWrites(c.leader, 3*maxInFlight/2) // over a window, so that some are still unsent when the read has its responses
+		startWrites(c.leader, 500) // over a window, so that some are still unsent when the read has its responses
 		assert.ErrorIs(c, <-first, waitlist.ErrFull)
-		time.Sleep(timeout)
+		time.Sleep(2 * timeout)
 		assert.NoError(c, <-read())
 	})
 }
