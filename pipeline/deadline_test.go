@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -34,7 +33,7 @@ type stage struct {
 }
 
 func (s scene) play(t *testing.T, test func(*stage)) {
-	synctest.Test(t, func(t *testing.T) {
+	kit.Bubble(t, func(t *testing.T) {
 		s.speed = cmp.Or(s.speed, peak)
 		st, replicas := &stage{capacity: s.speed}, newReplicas(threeAlike(s.profile))
 		if s.cost != nil {

@@ -93,7 +93,7 @@ func TestRunLog_ReplicatesSafelyAndRecoversUnderRandomFaults(t *testing.T) {
 	for history := range uint64(histories) {
 		t.Run(fmt.Sprint(history), func(t *testing.T) {
 			ran++
-			synctest.Test(t, func(t *testing.T) { newLogSim(t, seed, history, events).run() })
+			kit.Bubble(t, func(t *testing.T) { newLogSim(t, seed, history, events).run() })
 		})
 	}
 	t.Log(events)

@@ -46,7 +46,7 @@ type logBench struct {
 
 func inLogBubble(t *testing.T, test func(*logBench)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	kit.Bubble(t, func(t *testing.T) {
 		b := &logBench{T: t, list: waitlist.NewWatermarkList(100, waitlist.Options{Name: "log"}), batch: 1000}
 		defer b.list.Close()
 		kit.SetRule(t, b.list, waitlist.All(leader, peer))

@@ -9,7 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -47,7 +46,7 @@ func TestRun_KeepsOrderAndRecoversUnderRandomFaults(t *testing.T) {
 	seed := kit.Seed(t)
 	for history := range uint64(kit.Sized(400, 20)) {
 		t.Run(fmt.Sprint(history), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			kit.Bubble(t, func(t *testing.T) {
 				s := &simulation{T: t, start: time.Now(), random: rand.New(rand.NewPCG(seed, history)), stored: map[int]map[waitlist.PeerID]bool{}}
 				s.rate = s.random.Float64() / 4
 				s.list = waitlist.New[int](waitlist.Options{Timeout: time.Minute, Shards: 2, MaxBatchBytes: 100})

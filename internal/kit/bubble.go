@@ -9,13 +9,13 @@ import (
 
 // Bubble is [synctest.Test] for code that has a ticker, such as pipeline.Run. A ticker keeps
 // synctest from detecting a deadlock, so a stuck test would spin and grow until go test times out.
-// Bubble instead panics with the stacks of all goroutines after an hour of virtual time.
+// Bubble instead panics with the stacks of all goroutines after six hours of virtual time.
 func Bubble(t *testing.T, test func(*testing.T)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		watchdog := time.AfterFunc(time.Hour, func() {
+		watchdog := time.AfterFunc(6*time.Hour, func() {
 			debug.SetTraceback("all")
-			panic(t.Name() + " is still running after an hour of virtual time")
+			panic(t.Name() + " is still running after six hours of virtual time")
 		})
 		t.Cleanup(func() { watchdog.Stop() })
 		test(t)
