@@ -1,9 +1,12 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -13,237 +16,133 @@ import (
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
-// primary is the fixed leader of a replicated log. A write succeeds only once the leader and a
-// quorum have synced it, and keeps its index through any restart. Each follower's log is a prefix
-// of the leader's, because an entry is synced before it is sent. Both guarantees need the leader's
-// storage to keep what it has synced. If leaders are elected, use term instead.
+// primary is the leader of a replicated log, chosen by an operator. If leaders are elected, use
+// term instead. This file starts and stops the leader, primarywrite.go stores the writes, and
+// primarysend.go sends them to the followers.
 //
-// No write is admitted while the log has limit uncommitted entries, including inherited ones. A
-// write takes a slot before it is appended, and holds that slot until the entry commits, even if
-// the caller has left.
+// A write succeeds only once the leader and a quorum have synced it, and the same entries before
+// it. The write then keeps its index through any restart or failover. Stamps and names ensure that
+// a wrong leader, a second leader or a wrong address can stop writes, but cannot undo one.
 //
-// If an Append or Sync fails, the end of the log is unknown. The primary then fails the waiting
-// writes and rejects all later ones, so restart it once the disk is repaired.
+// The guarantee needs any two quorums to share a disk that keeps what it has synced. Stamps cannot
+// catch these three mistakes, each of which can lose acknowledged writes:
+//
+//   - Two disks run under one name.
+//   - Two leaders have different members, so that their quorums need not overlap.
+//   - A disk is emptied or rolled back after it has acked, and counts toward a quorum again before
+//     a write has succeeded without it.
 type primary struct {
 	primaryConfig
-	storage  logStorage
-	commits  *waitlist.WatermarkList[uint64]
-	slots    chan struct{}
-	unsynced chan row         // in the order of their indexes
-	writes   waitlist.Session // ends when the storage fails
+	storage   logStorage
+	self      logName
+	inherited uint64                          // where the log ended at the start
+	stamp     uint64                          // of all later entries
+	commits   *waitlist.WatermarkList[uint64] // its Stats count each write once
 
+	turn chan struct{} // a lock on last, for which writes queue in order
+	last uint64        // the latest index that was given to a write
+
+	acked    chan struct{}             // wakes the write that has the turn, and waits for room
+	unsynced chan logEntry             // in the order of their indexes
+	syncing  atomic.Pointer[time.Time] // when the sync in progress began, or nil
+	writes   waitlist.Session          // ends when the storage fails
+	admitted sync.WaitGroup            // the writes that have an index, and have not returned
+
+	active context.Context // its cause is why the primary takes no more writes
+	halt   context.CancelCauseFunc
 	ctx    context.Context // ends when stop runs out of time
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup
-	halted atomic.Pointer[error] // why the primary takes no more writes
-
-	mu   sync.Mutex
-	last uint64 // the latest index that was given to a write
 }
 
 type primaryConfig struct {
-	self    waitlist.PeerID
-	quorum  waitlist.Quorum // of self and the followers
-	limit   int             // on uncommitted entries; the peak rate times an eighth of the deadline
-	maxWait time.Duration   // for a slot; a tenth of a caller's deadline
-	maxSize int             // of a row; a row that the transport refuses would block the log
-	list    waitlist.Options
-	streams pipeline.LogOptions
+	quorum     waitlist.Quorum     // of the leader and the followers
+	limit      int                 // on uncommitted entries: peak rate × a caller's deadline / 8
+	maxWait    time.Duration       // for room in the log: a caller's deadline / 10
+	maxSize    int                 // of a row; a row that the transport refuses would block the log
+	maxRestore time.Duration       // for sending your largest snapshot
+	list       waitlist.Options    // Capacity is ignored, since limit takes its place
+	streams    pipeline.LogOptions // its Logger also gets the primary's own lines
 }
 
-// newPrimary continues the log that is in storage, which may be empty.
+// newPrimary continues the log that is in storage, which may be empty, or may be a follower's.
 //
 // The watermark starts at 0, since the last entries may be on this disk alone. It recovers as soon
 // as a quorum has reported, so no commit index has to be stored.
 func newPrimary(storage logStorage, c primaryConfig) (*primary, error) {
-	if c.limit < 1 || c.maxWait <= 0 || c.maxSize < 1 {
-		return nil, errors.New("limit, maxWait and maxSize must be positive")
+	if c.limit < 1 || c.maxWait <= 0 || c.maxSize < 1 || c.maxRestore <= 0 {
+		return nil, errors.New("limit, maxWait, maxSize and maxRestore must be positive")
 	}
-	if !slices.Contains(c.quorum.Members(), c.self) {
-		return nil, errors.New("the quorum must be valid, and have the leader as a member")
+	self, last := storage.Name(), storage.Last()
+	if !slices.Contains(c.quorum.Members(), self.peer) {
+		return nil, fmt.Errorf("the quorum must be valid, and have the leader (%v) as a member", self)
 	}
-	if err := storage.Sync(); err != nil { // the previous process may have died before its sync
-		return nil, err
-	}
-	last := storage.Last()
+	c.list.Capacity = 0
+	c.streams.Logger = cmp.Or(c.streams.Logger, slog.Default())
 	p := &primary{
-		primaryConfig: c, storage: storage, last: last,
+		primaryConfig: c, storage: storage, self: self, inherited: last, last: last,
+		stamp:    max(rand.Uint64(), 1),
 		commits:  waitlist.NewWatermarkList(uint64(0), c.list),
-		slots:    make(chan struct{}, c.limit),
-		unsynced: make(chan row, c.limit),
+		turn:     make(chan struct{}, 1),
+		acked:    make(chan struct{}, 1),
+		unsynced: make(chan logEntry, c.limit),
 	}
-	p.commits.Appended(last)
 	if _, err := p.commits.SetQuorum(c.quorum, nil); err != nil {
 		return nil, err
 	}
-	// The newest entries take the slots, so a slot is freed once fewer than limit are uncommitted.
-	for age := range min(last, uint64(c.limit)) {
-		p.slots <- struct{}{}
-		if err := p.park(last-age, func(error) {}); err != nil {
-			return nil, err
-		}
+	if err := p.store(nil); err != nil { // the previous process may have died before its sync
+		return nil, err
 	}
-	p.commits.Ack(last, c.self)
+	p.active, p.halt = context.WithCancelCause(context.Background())
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.tasks.Go(p.syncLoop)
 	return p, nil
 }
 
-// write appends a row, and returns its index once it has committed. If the error matches
-// waitlist.ErrNotParked, the row is not in the log. After any other error, it may still commit.
-func (p *primary) write(ctx context.Context, r row) (index uint64, err error) {
-	if err := p.takeSlot(ctx, r); err != nil {
-		return 0, fmt.Errorf("%w: %w", waitlist.ErrNotParked, err)
-	}
-	result := make(chan error, 1)
-	index, err = p.enqueue(r, func(err error) { result <- err })
-	if err != nil {
-		return 0, err
-	}
-	select {
-	case err := <-result:
-		return index, err
-	case <-ctx.Done():
-		// Not context.Cause, which in an errgroup may be the rejection of another write.
-		return index, ctx.Err()
-	}
-}
+var errNotAccepted = errors.New("no quorum has the log that this leader inherited")
 
-// takeSlot waits only for maxWait, so that an overloaded log takes only writes whose callers still
-// have time.
-func (p *primary) takeSlot(ctx context.Context, r row) error {
-	if r.size() > p.maxSize {
-		return fmt.Errorf("row of %d bytes, with a limit of %d: %w", r.size(), p.maxSize, waitlist.ErrTooLarge)
-	}
-	if ctx.Err() != nil { // select would choose at random
-		return ctx.Err()
-	}
-	select {
-	case p.slots <- struct{}{}:
-		return nil
-	case <-time.After(p.maxWait):
-		return fmt.Errorf("too many uncommitted writes: %w", waitlist.ErrFull)
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-// enqueue gives the next index to a row that has a slot.
-func (p *primary) enqueue(r row, done func(error)) (index uint64, err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if err := p.park(p.last+1, done); err != nil {
-		return 0, err
-	}
-	p.last++
-	p.unsynced <- r // has room for every slot
-	return p.last, nil
-}
-
-// park frees a slot when the entry at index ends, or at once if the list rejects it.
-func (p *primary) park(index uint64, done func(error)) error {
-	end := func(out waitlist.Outcome[uint64]) {
-		<-p.slots
-		done(out.Err)
-	}
-	err := p.commits.Add(index, end, waitlist.Timeout(waitlist.Forever), waitlist.InSession(&p.writes))
-	if err != nil {
-		<-p.slots
-	}
-	return err
-}
-
-// syncLoop stores the rows in groups, so the writes that arrive during one sync share the next. A
-// group takes at most a third of the slots, so that the leader and the followers work in parallel.
-func (p *primary) syncLoop() {
-	for {
-		select {
-		case <-p.commits.Done():
-			return
-		case first := <-p.unsynced:
-			if err := appendAndSync(p.storage, withQueued(first, p.unsynced, p.limit/3)); err != nil {
-				p.halted.Store(&err)
-				p.writes.End(err)
-				return
-			}
-			last := p.storage.Last()
-			p.commits.Appended(last) // only now may the followers get these rows
-			p.commits.Ack(last, p.self)
-		}
-	}
-}
-
-// followerConn is the leader's end of a connection, such as a gRPC stream.
-type followerConn interface {
-	Send(logBatch) error              // blocks while the follower takes no more
-	Recv() (stored uint64, err error) // the follower's next report
-	Close() error                     // makes Send and Recv return
-}
-
-// addFollower sends the log to a peer until the primary stops, remove is called, or the peer has
-// diverged. A peer outside the quorum is a learner. To move a peer to another address, first call
-// remove, and then addFollower again. Without remove, the old address could take over again.
-//
-// restore is called if the peer has lost entries, or needs some that the storage has compacted. It
-// should send a snapshot if the peer needs one, and log its own errors. The stream is then retried.
-func (p *primary) addFollower(peer waitlist.PeerID, dial func(context.Context) (followerConn, error),
-	restore func(context.Context)) (remove func()) {
-	ctx, cancel := context.WithCancel(p.ctx)
-	p.tasks.Go(func() {
-		for {
-			err := p.sendLog(ctx, peer, dial)
-			if !errors.Is(err, pipeline.ErrMissingEntries) {
-				return // it was stopped or replaced, or err is ErrDiverged, which RunLog has logged
-			}
-			restore(ctx)
-			select {
-			case <-time.After(time.Second):
-			case <-ctx.Done():
-				return
-			case <-p.commits.Done():
-				return
-			}
-		}
+// accepted reports whether a quorum has the inherited log. Until then the leader appends nothing,
+// so a node that was promoted by mistake can still follow the right leader.
+func (p *primary) accepted() bool {
+	// The watermark alone would accept an empty log before any follower has reported.
+	return p.commits.Watermark() > p.inherited || p.hasQuorum(func(peer waitlist.PeerID) bool {
+		match, known := p.commits.Match(peer)
+		return known && match >= p.inherited
 	})
-	return cancel
 }
 
-func (p *primary) sendLog(ctx context.Context, peer waitlist.PeerID, dial func(context.Context) (followerConn, error)) error {
-	return pipeline.RunLog(ctx, p.commits, peer, func(ctx context.Context) (pipeline.LogConn[uint64], error) {
-		conn, err := dial(ctx)
-		if err != nil {
-			return pipeline.LogConn[uint64]{}, err
-		}
-		send := func(after, last uint64) (sent uint64, err error) {
-			rows, err := p.storage.Read(after, last)
-			if err != nil {
-				return 0, err
-			}
-			return after + uint64(len(rows)), conn.Send(logBatch{after, rows})
-		}
-		return pipeline.LogConn[uint64]{Send: send, Recv: conn.Recv, Close: conn.Close}, nil
-	}, p.streams)
-}
-
-// ready returns nil if the primary takes writes, and has working connections to a quorum. It does
-// not notice that the leader's own disk hangs.
-func (p *primary) ready() error {
-	if err := p.halted.Load(); err != nil {
-		return *err
-	}
+// hasQuorum reports whether the leader and the followers that pass a test form a quorum.
+func (p *primary) hasQuorum(passes func(follower waitlist.PeerID) bool) bool {
 	quorum := p.commits.Quorum()
-	var working []waitlist.PeerID
-	var causes []error
+	var passed []waitlist.PeerID
 	for _, peer := range quorum.Members() {
-		err := pipeline.LogConnErr(p.commits, peer)
-		if err == nil || peer == p.self {
-			working = append(working, peer)
-		} else {
-			causes = append(causes, err)
+		if peer == p.self.peer || passes(peer) {
+			passed = append(passed, peer)
 		}
 	}
-	if quorum.Verdict(working, nil) != waitlist.Reached {
-		return errors.Join(causes...)
+	return quorum.Verdict(passed, nil) == waitlist.Reached
+}
+
+// ready returns nil if the leader's disk works, the leader has working connections to a quorum, and
+// a quorum has accepted its log.
+func (p *primary) ready() error {
+	if err := context.Cause(p.active); err != nil {
+		return err
+	}
+	if began := p.syncing.Load(); began != nil && time.Since(*began) >= maxSync {
+		return fmt.Errorf("the leader's disk has hung for %v", time.Since(*began).Round(time.Second))
+	}
+	var causes error
+	connected := p.hasQuorum(func(peer waitlist.PeerID) bool {
+		err := pipeline.LogConnErr(p.commits, peer)
+		causes = errors.Join(causes, err)
+		return err == nil
+	})
+	if !p.accepted() {
+		return errors.Join(errNotAccepted, causes)
+	}
+	if !connected {
+		return causes
 	}
 	return nil
 }
@@ -252,11 +151,23 @@ func (p *primary) ready() error {
 // always waits for the storage calls in progress, so the caller may then close the storage. A
 // follower that the quorum did not need may lack the last entries until the next start.
 func (p *primary) stop(ctx context.Context) error {
-	stopped := waitlist.ErrClosed
-	p.halted.Store(&stopped)
+	p.halt(waitlist.ErrClosed)
 	defer p.cancel()
 	defer context.AfterFunc(ctx, p.cancel)()
+	p.awaitWrites(ctx) // or the list could reject a write that has just got its index
 	err := p.commits.Shutdown(ctx)
 	p.tasks.Wait()
 	return err
+}
+
+// awaitWrites waits until the admitted writes of a halted primary have returned, or ctx ends.
+func (p *primary) awaitWrites(ctx context.Context) {
+	p.turn <- struct{}{} // any write that gets the turn after this sees the halt
+	<-p.turn
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		p.admitted.Wait()
+		cancel()
+	}()
+	<-ctx.Done()
 }

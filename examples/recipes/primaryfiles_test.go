@@ -13,20 +13,21 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"github.com/waitlist-go/waitlist"
 )
 
-const rowFormat = "%q %q %d\n"
+const (
+	entryFormat     = "%016x " + unstampedFormat
+	unstampedFormat = "%q %q %d\n"
+)
 
-// fileLog is a log in a real file, with one line for each row.
+// fileLog is a log in a real file, with one line for each entry. The file is named for its node.
 type fileLog struct {
 	file       *os.File
 	beforeSync func() error // may be nil
 
-	mu     sync.Mutex
-	rows   []row
-	synced int64 // the size of the file at the last sync
+	mu      sync.Mutex
+	entries []logEntry
+	synced  int64 // the size of the file at the last sync
 }
 
 // openFileLog reads the file, and cuts off a torn last line.
@@ -40,28 +41,33 @@ func openFileLog(t *testing.T, path string) *fileLog {
 	require.NoError(t, file.Truncate(int64(len(content))))
 	l := &fileLog{file: file}
 	for line := range bytes.Lines(content) {
-		var r row
-		_, err := fmt.Sscanf(string(line), rowFormat, &r.key, &r.value, &r.version)
+		if line[0] == '"' {
+			line = append([]byte("0 "), line...) // it was stored without a stamp
+		}
+		var e logEntry
+		_, err := fmt.Sscanf(string(line), entryFormat, &e.stamp, &e.row.key, &e.row.value, &e.row.version)
 		require.NoError(t, err)
-		l.rows = append(l.rows, r)
+		l.entries = append(l.entries, e)
 	}
 	return l
 }
 
+func (l *fileLog) Name() logName { return nameOf(filepath.Base(l.file.Name())) }
+
 func (l *fileLog) Last() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return uint64(len(l.rows))
+	return uint64(len(l.entries))
 }
 
-func (l *fileLog) Append(rows []row) error {
+func (l *fileLog) Append(entries []logEntry) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, r := range rows {
-		if _, err := fmt.Fprintf(l.file, rowFormat, r.key, r.value, r.version); err != nil {
+	for _, e := range entries {
+		if _, err := fmt.Fprintf(l.file, entryFormat, e.stamp, e.row.key, e.row.value, e.row.version); err != nil {
 			return err
 		}
-		l.rows = append(l.rows, r)
+		l.entries = append(l.entries, e)
 	}
 	return nil
 }
@@ -80,10 +86,103 @@ func (l *fileLog) Sync() error {
 	return l.file.Sync()
 }
 
-func (l *fileLog) Read(after, last uint64) ([]row, error) {
+func (l *fileLog) Read(after, last uint64) ([]logEntry, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Clone(l.rows[after:min(last, after+rowsPerRead)]), nil
+	return slices.Clone(l.entries[after:min(last, after+rowsPerRead)]), nil
+}
+
+func (l *fileLog) Stamp(index uint64) (uint64, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if index == 0 {
+		return 0, nil
+	}
+	return l.entries[index-1].stamp, nil
+}
+
+// fileCluster is a logCluster on real files. No node runs at first.
+type fileCluster struct {
+	*logCluster
+	dir string
+}
+
+func withFiles(t *testing.T, scenario func(fileCluster)) {
+	dir := t.TempDir()
+	withoutFaults(t, func(w *world) {
+		c := fileCluster{newLogCluster(w, three, 30), dir}
+		c.killFollowers()
+		scenario(c)
+	})
+}
+
+func (c fileCluster) path(node string) string   { return filepath.Join(c.dir, node) }
+func (c fileCluster) open(node string) *fileLog { return openFileLog(c.T, c.path(node)) }
+
+func (c fileCluster) follow(nodes ...string) {
+	for _, node := range nodes {
+		c.hosts[node].start(c.open(node))
+	}
+}
+
+// stopAndCheck stops all nodes, each of whose files must then have exactly these entries.
+func (c fileCluster) stopAndCheck(p *primary, want ...[]logEntry) {
+	time.Sleep(recovery)
+	require.NoError(c, stopWithin(p, recovery))
+	c.killFollowers()
+	for _, node := range three {
+		assert.Equal(c, slices.Concat(want...), c.open(node).entries, "the file of %s", node)
+	}
+}
+
+func TestPrimary_FailsOverOnFiles(t *testing.T) {
+	withFiles(t, func(c fileCluster) {
+		c.follow("b", "c")
+		old := c.startLeader(c.open("a"))
+		onAll := c.mustWrite(old, 3)
+		c.hosts["c"].kill()
+		onTwo := c.mustWrite(old, 2)
+		c.hosts["b"].kill()
+		require.ErrorIs(c, writeInTime(old, c.newRow()), context.DeadlineExceeded) // only a has this row
+		require.NoError(c, stopWithin(old, 0))
+
+		c.follow("c")
+		p := c.startLeader(c.open("b"))
+		afterFailover := c.mustWrite(p, 1) // now all three logs are equally long
+
+		old = c.startLeader(c.open("a"))
+		assert.ErrorIs(c, writeInTime(old, c.newRow()), errNotAccepted, "back as a leader")
+		require.NoError(c, stopWithin(old, 0))
+		c.follow("a")
+		time.Sleep(recovery)
+		require.True(c, hasDiverged(p, "a"), "back as a follower")
+		assert.EqualValues(c, 1, p.commits.Stats().AcksBeyond)
+
+		c.hosts["a"].kill()
+		withoutA := c.mustWrite(p, 1)
+		require.NoError(c, os.Truncate(c.path("a"), 0))
+		c.follow("a")
+		c.connect(p, "a")
+		c.stopAndCheck(p, onAll, onTwo, afterFailover, withoutA)
+	})
+}
+
+func TestPrimary_ContinuesALogWithoutStamps(t *testing.T) {
+	withFiles(t, func(c fileCluster) {
+		var old []logEntry
+		var lines [][]byte
+		for range 20 {
+			r := c.newRow()
+			old = append(old, logEntry{row: r})
+			lines = append(lines, fmt.Appendf(nil, unstampedFormat, r.key, r.value, r.version))
+		}
+		for node, length := range map[string]int{"a": 20, "b": 20, "c": 7} {
+			require.NoError(c, os.WriteFile(c.path(node), slices.Concat(lines[:length]...), 0o600))
+		}
+		c.follow("b", "c")
+		p := c.startLeader(c.open("a"))
+		c.stopAndCheck(p, old, c.mustWrite(p, 3))
+	})
 }
 
 func TestPrimary_RestartsFromFiles(t *testing.T) {
@@ -106,53 +205,39 @@ func TestPrimary_RestartsFromFiles(t *testing.T) {
 		"graceful":             {func(c *logCluster, p *primary, _ *fileLog) { require.NoError(c, stopWithin(p, recovery)) }, 0},
 		"the tail is lost":     {crash(0), 0},
 		"the tail is torn":     {crash(7), 0},
-		"the tail is unsynced": {crash(int64(len(`"k" "unsynced" 1` + "\n"))), 1},
+		"the tail is unsynced": {crash(int64(len(fmt.Sprintf(entryFormat, 0, "k", "unsynced", 1)))), 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir := t.TempDir()
-			withoutFaults(t, func(w *world) {
-				open := func(name string) *fileLog { return openFileLog(w.T, filepath.Join(dir, name)) }
-				c := newLogCluster(w, 30)
-				startFollowers := func() {
-					for name, host := range c.hosts {
-						host.start(open(name))
-					}
-				}
-				c.killFollowers()
-				startFollowers()
-				log := open("a")
+			withFiles(t, func(c fileCluster) {
+				c.follow("b", "c")
+				log := c.open("a")
 				p := c.startLeader(log)
-				acknowledged := make([]row, 100)
+				acknowledged := make([]logEntry, 100)
 				var writers sync.WaitGroup
 				for range acknowledged {
 					writers.Go(func() {
 						r := c.newRow()
 						index, err := p.write(context.Background(), r)
 						if assert.NoError(c, err) {
-							acknowledged[index-1] = r
+							acknowledged[index-1] = logEntry{p.stamp, r}
 						}
 					})
 				}
 				writers.Wait()
-				s.end(c, p, log)
+				s.end(c.logCluster, p, log)
 				c.killFollowers()
 
-				log = open("a")
-				require.Len(c, log.rows, 100+s.tail)
-				require.Equal(c, acknowledged, log.rows[:100], "the leader's disk has every acknowledged write")
+				log = c.open("a")
+				require.Len(c, log.entries, 100+s.tail)
+				require.Equal(c, acknowledged, log.entries[:100], "the leader's disk has every acknowledged write")
 				p = c.startLeader(log)
-				assert.ErrorIs(c, writeInTime(p, c.newRow()), waitlist.ErrFull, "no follower has reported")
+				assert.ErrorIs(c, writeInTime(p, c.newRow()), errNotAccepted, "no follower has reported")
 				assert.Zero(c, p.commits.Watermark())
 
-				startFollowers()
+				c.follow("b", "c")
 				time.Sleep(recovery)
 				written := c.mustWrite(p, 3)
-				require.NoError(c, stopWithin(p, recovery))
-				c.killFollowers()
-				want := slices.Concat(log.rows[:100+s.tail], written)
-				for _, name := range three {
-					assert.Equal(c, want, open(name).rows, "the file of %s", name)
-				}
+				c.stopAndCheck(p, log.entries[:100+s.tail], written)
 			})
 		})
 	}

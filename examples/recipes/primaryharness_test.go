@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit/finite"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -23,36 +24,50 @@ const rowsPerRead = 8
 // logDisk is a log on a simulated disk, of a finite speed. As on Linux, a sync that fails drops the
 // unsynced entries, and the next sync succeeds without them.
 type logDisk struct {
-	w     *world
-	name  string
-	fails func(call string) bool // may be nil
+	name    logName
+	server  *finite.Server
+	perRead uint64                 // entries
+	fails   func(call string) bool // may be nil
 
-	mu        sync.Mutex
-	rows      []row
-	synced    int
-	syncs     int
+	mu sync.Mutex
+	diskImage
+	synced int
+	syncs  int
+}
+
+// diskImage also has the compacted entries, which stand for the state that they have led to.
+type diskImage struct {
+	entries   []logEntry
 	compacted uint64
 }
+
+func nameOf(node string) logName { return logName{"orders", roster.ID(node)} }
+
+func newLogDisk(w *world, node string) *logDisk {
+	return &logDisk{name: nameOf(node), server: w.servers[node], perRead: rowsPerRead}
+}
+
+func (d *logDisk) Name() logName { return d.name }
 
 func (d *logDisk) Last() uint64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return uint64(len(d.rows))
+	return uint64(len(d.entries))
 }
 
-func (d *logDisk) Append(rows []row) (err error) {
+func (d *logDisk) Append(entries []logEntry) (err error) {
 	if d.fails != nil && d.fails("Append") {
-		rows, err = rows[:len(rows)/2], errDisk
+		entries, err = entries[:len(entries)/2], errDisk
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.rows = append(d.rows, rows...)
+	d.entries = append(d.entries, entries...)
 	return err
 }
 
 func (d *logDisk) Sync() error {
-	for range int(d.Last()) - len(d.durable()) {
-		d.w.serve(d.name)
+	if unsynced := int(d.Last()) - len(d.durable()); unsynced > 0 {
+		_ = d.server.Serve(context.Background(), float64(unsynced)) // fails only if its context ends
 	}
 	if d.fails != nil && d.fails("Sync") {
 		d.losePower()
@@ -60,33 +75,67 @@ func (d *logDisk) Sync() error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.synced = len(d.rows)
+	d.synced = len(d.entries)
 	d.syncs++
 	return nil
 }
 
-func (d *logDisk) Read(after, last uint64) ([]row, error) {
+func (d *logDisk) Read(after, last uint64) ([]logEntry, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if after < d.compacted {
 		return nil, fmt.Errorf("the log is compacted up to %d: %w", d.compacted, pipeline.ErrMissingEntries)
 	}
-	return slices.Clone(d.rows[after:min(last, after+rowsPerRead)]), nil
+	return slices.Clone(d.entries[after:min(last, after+d.perRead)]), nil
 }
 
-// durable returns the rows that would survive a loss of power.
-func (d *logDisk) durable() []row {
+func (d *logDisk) Stamp(index uint64) (uint64, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.rows[:d.synced:d.synced]
+	switch {
+	case index == 0:
+		return 0, nil
+	case index < d.compacted:
+		return 0, pipeline.ErrMissingEntries
+	}
+	return d.entries[index-1].stamp, nil
 }
 
-func (d *logDisk) losePower() { d.replace(d.durable()) }
-
-func (d *logDisk) replace(rows []row) {
+// backup returns what would survive a loss of power.
+func (d *logDisk) backup() diskImage {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.rows, d.synced = slices.Clip(rows), len(rows)
+	return diskImage{d.entries[:d.synced], d.compacted}
+}
+
+func (d *logDisk) snapshot() diskImage {
+	all := d.backup()
+	return diskImage{all.entries[:all.compacted], all.compacted}
+}
+
+func (d *logDisk) load(image diskImage) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.entries, d.compacted, d.synced = slices.Clip(image.entries), image.compacted, len(image.entries)
+}
+
+func (d *logDisk) compact(upTo uint64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.compacted = max(d.compacted, upTo)
+}
+
+func (d *logDisk) durable() []logEntry        { return d.backup().entries }
+func (d *logDisk) losePower()                 { d.load(d.backup()) }
+func (d *logDisk) replace(entries []logEntry) { d.load(diskImage{entries: entries}) }
+
+// newEntries returns n entries of a leader that has written no others.
+func (w *world) newEntries(n int) (entries []logEntry) {
+	stamp := w.lastID.Add(1)
+	for range n {
+		entries = append(entries, logEntry{stamp, w.newRow()})
+	}
+	return entries
 }
 
 // logWire is a connection with bounded buffers. When the leader closes it, the follower still reads
@@ -98,7 +147,7 @@ type logWire struct {
 	open     context.Context
 	hangUp   context.CancelCauseFunc
 	batches  chan batchInTransit
-	reported chan uint64
+	reported chan logReport
 }
 
 type batchInTransit struct {
@@ -114,7 +163,7 @@ type (
 func (e leaderEnd) Send(b logBatch) error {
 	return give(e.open, e.batches, batchInTransit{b, time.Now()})
 }
-func (e leaderEnd) Recv() (uint64, error) { return take(e.open, e.reported) }
+func (e leaderEnd) Recv() (logReport, error) { return take(e.open, e.reported) }
 
 func (e leaderEnd) Close() error {
 	e.hangUp(io.EOF)
@@ -131,17 +180,17 @@ func (e followerEnd) Recv() (logBatch, error) {
 		return logBatch{}, err
 	}
 	e.w.travelSince(next.sent, e.peer)
-	if slices.ContainsFunc(next.rows, func(r row) bool { return r.size() > maxRow }) {
+	if slices.ContainsFunc(next.entries, func(e logEntry) bool { return e.row.size() > maxRow }) {
 		return logBatch{}, errors.New("message too large")
 	}
 	return next.logBatch, e.w.connectionFault(e.open)
 }
 
-func (e followerEnd) Send(stored uint64) error {
+func (e followerEnd) Send(report logReport) error {
 	if err := e.w.connectionFault(e.open); err != nil {
 		return err
 	}
-	_ = give(e.open, e.reported, stored) // as on TCP, a write to a closed peer succeeds at first
+	_ = give(e.open, e.reported, report) // as on TCP, a write to a closed peer succeeds at first
 	return nil
 }
 
@@ -181,64 +230,111 @@ func (h *followerHost) dial(ctx context.Context) (followerConn, error) {
 	if err != nil || h.follower == nil {
 		return nil, cmp.Or(err, errOutage)
 	}
-	wire := &logWire{w: h.w, peer: h.name, up: h.up, batches: make(chan batchInTransit, h.w.buffered), reported: make(chan uint64, 16)}
+	wire := &logWire{w: h.w, peer: h.name, up: h.up, batches: make(chan batchInTransit, h.w.buffered), reported: make(chan logReport, 16)}
 	wire.open, wire.hangUp = context.WithCancelCause(h.up)
 	follower := h.follower
 	h.serving.Go(func() { wire.hangUp(follower.serve(wire.up, followerEnd{wire})) })
 	return leaderEnd{wire}, nil
 }
 
-// logCluster is the leader "a" and the followers "b" and "c", under a majority.
+// install passes a snapshot to the follower, if that is running.
+func (h *followerHost) install(to logName, snapshot diskImage, load func(diskImage)) error {
+	h.mu.Lock()
+	follower, up := h.follower, h.up
+	if follower == nil {
+		h.mu.Unlock()
+		return errOutage
+	}
+	h.serving.Add(1)
+	defer h.serving.Done()
+	h.mu.Unlock()
+	return follower.install(up, to, snapshot.compacted, func() error {
+		load(snapshot)
+		return nil
+	})
+}
+
+// logCluster is nodes under a majority, any of which can be started as a leader.
 type logCluster struct {
 	*world
+	members []string
 	config  primaryConfig
 	disks   map[string]*logDisk
 	hosts   map[string]*followerHost
-	restore func(peer string)
+	routes  sync.Map // the node that a member's address leads to, if that is another
+	restore func(ctx context.Context, leader logStorage, peer string) error
 }
 
-// newLogCluster starts the followers.
-func newLogCluster(w *world, limit int) *logCluster {
-	c := &logCluster{world: w, disks: map[string]*logDisk{}, hosts: map[string]*followerHost{}}
+// newLogCluster starts all members as followers.
+func newLogCluster(w *world, members []string, limit int) *logCluster {
+	c := &logCluster{world: w, members: members, disks: map[string]*logDisk{}, hosts: map[string]*followerHost{}}
 	c.config = primaryConfig{
-		self: roster.ID("a"), quorum: waitlist.Majority(roster.IDs(three...)...),
-		limit: limit, maxWait: timeout / 10, maxSize: maxRow,
+		quorum: waitlist.Majority(roster.IDs(members...)...),
+		limit:  limit, maxWait: timeout / 10, maxSize: maxRow, maxRestore: time.Minute,
 		streams: pipeline.LogOptions{Timeout: 2 * timeout, Logger: quiet},
 	}
-	c.restore = func(peer string) { w.Errorf("%s is missing entries", peer) }
-	for _, name := range three {
-		c.disks[name] = &logDisk{w: w, name: name}
+	c.restore = func(_ context.Context, _ logStorage, peer string) error {
+		w.Errorf("%s is missing entries", peer)
+		return nil
 	}
-	for _, name := range three[1:] {
-		c.hosts[name] = &followerHost{w: w, name: name}
-		c.hosts[name].start(c.disks[name])
+	for _, name := range members {
+		c.addNode(name, newLogDisk(w, name))
 	}
+	foreign := newLogDisk(w, "b")
+	foreign.name.cluster = "invoices"
+	c.addNode(foreignNode, foreign)
 	return c
 }
 
-// startLeader starts a primary, which is stopped at the end of the scenario at the latest.
+const foreignNode = "b of another cluster"
+
+func (c *logCluster) addNode(name string, disk *logDisk) {
+	c.disks[name], c.hosts[name] = disk, &followerHost{w: c.world, name: name}
+	c.hosts[name].start(disk)
+}
+
+// route returns the node that a peer's address leads to.
+func (c *logCluster) route(peer string) string {
+	node, _ := c.routes.LoadOrStore(peer, peer)
+	return node.(string)
+}
+
+// startLeader starts a primary in place of the follower of the same name. The primary is stopped at
+// the end of the scenario at the latest.
 func (c *logCluster) startLeader(storage logStorage) *primary {
+	self := roster.Label(storage.Name().peer)
+	c.hosts[self].kill()
 	p, err := newPrimary(storage, c.config)
+	for errors.Is(err, errDisk) {
+		p, err = newPrimary(storage, c.config)
+	}
 	require.NoError(c, err)
-	c.connect(p)
+	for _, peer := range c.members {
+		if peer != self {
+			c.connect(p, peer)
+		}
+	}
+	context.AfterFunc(c.ctx, func() { _ = p.stop(c.ctx) })
 	return p
 }
 
-func (c *logCluster) connect(p *primary) {
-	for name, host := range c.hosts {
-		p.addFollower(roster.ID(name), host.dial, func(context.Context) { c.restore(name) })
-	}
-	context.AfterFunc(c.ctx, func() { _ = p.stop(c.ctx) })
+func (c *logCluster) connect(p *primary, peer string) (remove func()) {
+	dial := func(ctx context.Context) (followerConn, error) { return c.hosts[c.route(peer)].dial(ctx) }
+	return p.addFollower(roster.ID(peer), dial, func(ctx context.Context) error { return c.restore(ctx, p.storage, peer) })
 }
 
-// mustWrite makes n writes, one after another, and returns their rows.
-func (c *logCluster) mustWrite(p *primary, n int) (rows []row) {
+// mustWrite makes n writes, one after another, and returns their entries.
+func (c *logCluster) mustWrite(p *primary, n int) (entries []logEntry) {
 	for range n {
 		r := c.newRow()
 		require.NoError(c, writeInTime(p, r))
-		rows = append(rows, r)
+		entries = append(entries, logEntry{p.stamp, r})
 	}
-	return rows
+	return entries
+}
+
+func hasDiverged(p *primary, peer string) bool {
+	return errors.Is(pipeline.LogConnErr(p.commits, roster.ID(peer)), pipeline.ErrDiverged)
 }
 
 func writeInTime(p *primary, r row) error {
@@ -254,6 +350,6 @@ func stopWithin(p *primary, d time.Duration) error {
 	return p.stop(ctx)
 }
 
-func isPrefix(prefix, of []row) bool {
+func isPrefix(prefix, of []logEntry) bool {
 	return len(prefix) <= len(of) && slices.Equal(prefix, of[:len(prefix)])
 }

@@ -3,7 +3,7 @@ package recipes
 import (
 	"context"
 	"errors"
-	"log/slog"
+	"fmt"
 	"net/http"
 	"testing"
 	"time"
@@ -12,36 +12,35 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/pipeline"
 )
 
 // The functions of this file are shown in docs/logs.md.
 
 type logTransport interface {
-	dial(ctx context.Context, follower string) (followerConn, error)
-	sendSnapshot(ctx context.Context, follower string) error // unless the follower needs none
+	dial(ctx context.Context, follower waitlist.PeerID) (followerConn, error)
+	sendSnapshot(ctx context.Context, to logName) error // unless the follower needs none
 }
 
-func startLog(storage logStorage, transport logTransport) (*primary, error) {
-	names := waitlist.NewRoster("a", "b", "c")
+func startLog(storage logStorage, members []waitlist.PeerID, transport logTransport) (*primary, error) {
 	p, err := newPrimary(storage, primaryConfig{
-		self:    names.ID("a"),
-		quorum:  waitlist.Majority(names.IDs("a", "b", "c")...),
-		limit:   1250,                   // for 10,000 writes a second,
-		maxWait: 100 * time.Millisecond, // with a deadline of one second
-		maxSize: 1 << 20,
-		list:    waitlist.Options{Name: "log", PeerName: names.Label},
+		quorum:     waitlist.Majority(members...),
+		limit:      1250,                   // for 10,000 writes a second,
+		maxWait:    100 * time.Millisecond, // with a deadline of one second
+		maxSize:    1 << 20,
+		maxRestore: 10 * time.Minute,
+		list:       waitlist.Options{Name: "log"},
 	})
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range []string{"b", "c"} {
-		dial := func(ctx context.Context) (followerConn, error) { return transport.dial(ctx, name) }
-		restore := func(ctx context.Context) {
-			if err := transport.sendSnapshot(ctx, name); err != nil {
-				slog.Error("snapshot failed", "follower", name, "err", err)
-			}
+	for _, peer := range members {
+		if peer == p.self.peer {
+			continue
 		}
-		p.addFollower(names.ID(name), dial, restore)
+		dial := func(ctx context.Context) (followerConn, error) { return transport.dial(ctx, peer) }
+		restore := func(ctx context.Context) error { return transport.sendSnapshot(ctx, logName{p.self.cluster, peer}) }
+		p.addFollower(peer, dial, restore)
 	}
 	return p, nil
 }
@@ -60,33 +59,33 @@ func appendRow(ctx context.Context, p *primary, r row) (httpStatus int) {
 	}
 }
 
-func restartLog(ctx context.Context, storage logStorage, transport logTransport) (*primary, error) {
-	inherited := storage.Last()
-	p, err := startLog(storage, transport)
-	if err != nil {
-		return nil, err
+func checkLearner(p *primary, learner waitlist.PeerID) error {
+	if err := errors.Join(p.ready(), pipeline.LogConnErr(p.commits, learner)); err != nil {
+		return err
 	}
-	if _, err := p.commits.Wait(ctx, inherited, waitlist.Timeout(waitlist.Forever)); err != nil {
-		return nil, errors.Join(err, p.stop(ctx))
+	committed := p.commits.Watermark()
+	match, known := p.commits.Match(learner)
+	if !known || match+uint64(p.limit) < committed { // under load, a learner always trails a little
+		return fmt.Errorf("the learner has %d of %d entries", match, committed)
 	}
-	return p, nil
+	return nil
 }
 
 type clusterTransport struct{ *logCluster }
 
-func (c clusterTransport) dial(ctx context.Context, follower string) (followerConn, error) {
-	return c.hosts[follower].dial(ctx)
+func (c clusterTransport) dial(ctx context.Context, follower waitlist.PeerID) (followerConn, error) {
+	return c.hosts[roster.Label(follower)].dial(ctx)
 }
 
-func (c clusterTransport) sendSnapshot(_ context.Context, follower string) error {
-	c.disks[follower].replace(c.disks["a"].durable()[:c.disks["a"].compacted])
-	return nil
+func (c clusterTransport) sendSnapshot(_ context.Context, to logName) error {
+	node := roster.Label(to.peer)
+	return c.hosts[node].install(to, c.disks["a"].snapshot(), c.disks[node].load)
 }
 
 func TestPrimary_AsTheDocsUseIt(t *testing.T) {
 	withoutFaults(t, func(w *world) {
-		c := newLogCluster(w, 0)
-		p, err := startLog(c.disks["a"], clusterTransport{c})
+		c := newLogCluster(w, three, 0)
+		p, err := startLog(c.disks["a"], roster.IDs(three...), clusterTransport{c})
 		require.NoError(c, err)
 		assert.Equal(c, http.StatusOK, appendRow(c.ctx, p, c.newRow()))
 		assert.Equal(c, http.StatusRequestEntityTooLarge, appendRow(c.ctx, p, row{value: string(make([]byte, 1<<20))}))
@@ -94,22 +93,35 @@ func TestPrimary_AsTheDocsUseIt(t *testing.T) {
 		assert.Equal(c, http.StatusServiceUnavailable, appendRow(c.ctx, p, c.newRow()))
 
 		c.killFollowers()
-		c.disks["a"].compacted = 1
+		c.disks["a"].compact(1)
 		c.disks["c"].replace(nil)
-		ctx, cancel := context.WithTimeout(c.ctx, timeout)
-		defer cancel()
-		_, err = restartLog(ctx, c.disks["a"], clusterTransport{c})
-		require.ErrorIs(c, err, context.DeadlineExceeded)
+		p, err = startLog(c.disks["a"], roster.IDs(three...), clusterTransport{c})
+		require.NoError(c, err)
+		assert.ErrorIs(c, p.ready(), errNotAccepted)
 
 		c.hosts["c"].start(c.disks["c"])
-		p, err = restartLog(c.ctx, c.disks["a"], clusterTransport{c})
-		require.NoError(c, err)
+		time.Sleep(recovery)
+		require.NoError(c, p.ready())
 		assert.EqualValues(c, 1, p.commits.Watermark())
 
 		c.hosts["c"].kill()
-		ctx, cancel = context.WithTimeout(c.ctx, timeout)
-		defer cancel()
-		assert.Equal(c, http.StatusInternalServerError, appendRow(ctx, p, c.newRow()))
-		assert.Error(c, stopWithin(p, timeout))
+		time.AfterFunc(timeout, func() { assert.Error(c, stopWithin(p, timeout), "a write is aborted") })
+		assert.Equal(c, http.StatusInternalServerError, appendRow(c.ctx, p, c.newRow()))
+	})
+}
+
+func TestPrimary_LearnerPassesTheCheckOnceItHasCaughtUp(t *testing.T) {
+	withLog(t, 10, func(c *logCluster, p *primary) {
+		c.mustWrite(p, 20)
+		c.addNode("d", newLogDisk(c.world, "d"))
+		c.freeze("d", timeout)
+		c.connect(p, "d")
+		time.Sleep(timeout / 2)
+		assert.EqualError(c, checkLearner(p, roster.ID("d")), "the learner has 0 of 20 entries")
+		time.Sleep(timeout)
+		assert.NoError(c, checkLearner(p, roster.ID("d")))
+		c.hosts["d"].kill()
+		time.Sleep(timeout)
+		assert.ErrorIs(c, checkLearner(p, roster.ID("d")), errOutage)
 	})
 }
