@@ -131,9 +131,28 @@ func TestFollow_StrangerIsToldWhyAndReplacesNoStream(t *testing.T) {
 func TestFollow_FollowerOnTheStorageOfAnotherIsToldBothNames(t *testing.T) {
 	runGRPCCluster(t, grpcConfig{followersDial: true, replicas: 2}, func(t *testing.T, c *grpcCluster) {
 		c.replicas[1].Freeze()
-		assert.ErrorContains(t, c.replicas[0].follow(t.Context(), "b", time.Hour), foundAForB)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		assert.ErrorContains(t, c.replicas[0].follow(ctx, "b", time.Hour), foundAForB)
 		synctest.Wait()
 		assert.ErrorContains(t, c.ready(), foundAForB)
 		assert.ErrorIs(t, c.put("k", 1), waitlist.ErrTimeout)
+	})
+}
+
+func TestFollow_LeaderThatTakesAStreamLateStillLearnsThatTheDiskHasFailed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, r := startLeaderOfOne(t)
+		r.broken.Store(true)
+		ended := make(chan error, 1)
+		go func() { ended <- r.follow(t.Context(), "", time.Minute) }()
+		time.Sleep(time.Second) // the leader's backoff
+		require.Empty(t, ended)
+		stream, hangUp, err := f.open(t.Context())
+		require.NoError(t, err)
+		_, err = receiveFrame(stream)
+		assert.ErrorContains(t, err, errOutage.Error())
+		require.NoError(t, hangUp())
+		assert.Equal(t, errOutage, <-ended)
 	})
 }

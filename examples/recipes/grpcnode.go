@@ -20,8 +20,8 @@ import (
 )
 
 // node reads and writes rows on a majority of replicas, which grpcreplica.go serves. A write
-// succeeds only once a majority has stored that row or a higher version. A read returns a version at
-// least as high as that of every write that succeeded before the read began. Reads are not
+// succeeds only once a majority has stored that row or a higher version. A read returns a version
+// at least as high as that of every write that succeeded before the read began. Reads are not
 // linearizable: one read may see a write that is in flight or has failed, and the next may not.
 //
 // These guarantees require that each name stands for one storage, which loses nothing that it has

@@ -290,6 +290,7 @@ func TestGRPC_NodeLearnsWhyTheStorageOfAReplicaHasFailed(t *testing.T) {
 	whoeverDials(t, grpcConfig{}, func(t *testing.T, c *grpcCluster) {
 		c.replicas[0].broken.Store(true)
 		require.Error(t, c.put("k", 1))
+		require.NotEmpty(t, c.lines)
 		assert.Contains(t, <-c.lines, errOutage.Error(), "from a request")
 		time.Sleep(5 * time.Second)
 		assert.ErrorContains(t, c.ready(), errOutage.Error(), "from a dial")

@@ -23,9 +23,9 @@ import (
 //
 // Calls should return when ctx ends. A call that does not return keeps node.stop from succeeding.
 type storage interface {
-	// identity returns the names under which the storage was created. Store the names with the rows,
-	// and create a storage only at an operator's request. If the names came from the configuration,
-	// an empty disk would count as the replica whose rows were lost.
+	// identity returns the names under which the storage was created. Store the names with the
+	// rows, and create a storage only at an operator's request. If the names came from the
+	// configuration, an empty disk would count as the replica whose rows were lost.
 	identity() *pb.Identity
 
 	// check returns an error while the storage does not work. Requests then wait for the storage to
@@ -50,8 +50,8 @@ func checkIdentity(got, want *pb.Identity) error {
 	return nil
 }
 
-// applyTimeout is how long one request may take before its stream ends. Keep it above the timeout of
-// the requests. A node cannot notice by itself that writes hang, as long as reads get responses.
+// applyTimeout is how long one request may take before its stream ends. Keep it above the timeout
+// of the requests. A node cannot notice by itself that writes hang, as long as reads get responses.
 const applyTimeout = 10 * time.Second
 
 var (
@@ -67,7 +67,8 @@ type replicaServer struct {
 	done  <-chan struct{} // the Done of node.list
 }
 
-// Replicate returns once the node has shut down, because a proxy does not leave a server that stops.
+// Replicate returns once the node has shut down, because a proxy does not leave a server that
+// stops.
 func (s replicaServer) Replicate(stream pb.Replica_ReplicateServer) error {
 	ctx, end := context.WithCancelCause(stream.Context())
 	defer end(nil)
@@ -111,7 +112,8 @@ func serveStream(ctx context.Context, store storage, timeout time.Duration,
 	}
 }
 
-// The limits of a stream, which holds at most requestBytes + maxReads × maxRowBytes + responseBytes.
+// The limits of a stream, which holds at most requestBytes + maxReads × maxRowBytes +
+// responseBytes.
 const (
 	requestBytes   = 32 << 20 // of the requests in progress
 	responseBytes  = 8 << 20  // of the responses that wait to be sent

@@ -7,6 +7,7 @@ import (
 	"hash/maphash"
 	"log/slog"
 	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -44,6 +45,15 @@ func pebbleOptions(fs vfs.FS) *pebble.Options {
 	// With the default memtable, every large row would cause a flush. Memtables use up the cache.
 	opts := &pebble.Options{FS: fs, MemTableSize: 32 << 20, CacheSize: 128 << 20}
 	opts.Levels[0].FilterPolicy = bloom.FilterPolicy(10) // each write looks its key up
+
+	// Keep large rows in files of their own. Otherwise the lookup of a nearby key would read them.
+	opts.FormatMajorVersion = pebble.FormatValueSeparation
+	opts.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
+		return pebble.ValueSeparationPolicy{
+			Enabled: true, MinimumSize: 4 << 10, MaxBlobReferenceDepth: 10,
+			RewriteMinimumAge: 5 * time.Minute, TargetGarbageRatio: 0.2,
+		}
+	}
 	return opts
 }
 

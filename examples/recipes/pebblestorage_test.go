@@ -109,6 +109,23 @@ func TestPebble_WriteIsNotAckedBecauseOfARowThatIsNotSynced(t *testing.T) {
 	}
 }
 
+func TestPebble_SmallWriteDoesNotLoadTheLargeRowOfANearbyKey(t *testing.T) {
+	s := newPebble(t, vfs.NewMem(), "a")
+	write := func(key string, row *pb.Row) {
+		_, err := s.apply(t.Context(), &pb.Request{Key: []byte(key), Row: row})
+		require.NoError(t, err)
+	}
+	write("k", &pb.Row{Version: 1})
+	write("large", largeRow)
+	require.NoError(t, s.db.Flush())
+	write("k", &pb.Row{Version: 2})
+	assert.Less(t, int(s.db.Metrics().BlockCache.Size), len(largeRow.Value))
+
+	row, err := s.apply(t.Context(), largeRead)
+	require.NoError(t, err)
+	assert.Equal(t, len(largeRow.Value), len(row.GetValue()))
+}
+
 func TestPebble_NeitherAnEmptyDiskNorAnothersOpensUnderAName(t *testing.T) {
 	fs := vfs.NewMem()
 	_, err := openPebbleStorage(fs, "a", identityOf("a"))
