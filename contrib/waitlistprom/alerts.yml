@@ -187,7 +187,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: Most requests in {{ $labels.list }} time out or are canceled.
+          summary: Most requests in the list {{ $labels.list }} time out or are canceled.
           description: Too few peers respond in time. The debug page names them. If they are lagging, the cause is overload.
 
       - alert: WaitlistUnreachable
@@ -195,7 +195,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: More than 1% of the requests in {{ $labels.list }} lose their quorum.
+          summary: More than 1% of the requests in the list {{ $labels.list }} lose their quorum.
           description: >-
             Too many peers nack or are down to reach quorum. waitlist_peer_refused_total shows which.
 
@@ -204,7 +204,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: Most requests in {{ $labels.list }} fail with errors that blame the request.
+          summary: Most requests in the list {{ $labels.list }} fail with errors that blame the request.
           description: With TrackPeers, the debug page shows the errors. Look for full disks, expired credentials or a bad client.
 
       - alert: WaitlistRequestsFail
@@ -212,7 +212,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: Most requests in {{ $labels.list }} fail on this node.
+          summary: Most requests in the list {{ $labels.list }} fail on this node.
           description: Sends fail, peers return fatal errors, or the application aborts requests. See waitlist_ended_total by end.
 
       - alert: WaitlistRefusesMostRequests
@@ -220,7 +220,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: More than 40% of the requests for {{ $labels.list }} are rejected, because of overload or an outage.
+          summary: More than 40% of the requests in the list {{ $labels.list }} are rejected, because of overload or an outage.
           description: >-
             If peers are lagging or busy, or the list is full, the cause is overload: lower the load or add
             capacity. Otherwise too many peers are down, or the list is closed. The error from Add says which.
@@ -236,7 +236,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: A request in {{ $labels.list }} has waited for {{ $value | humanizeDuration }}.
+          summary: A request in the list {{ $labels.list }} has waited for {{ $value | humanizeDuration }}.
           description: >-
             No response or timeout has ended it. The debug page shows its key and the missing peers.
             If long waits are expected, exempt the list. With ManualSweep, check that the list is
@@ -253,7 +253,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: More than 1% of the requests in {{ $labels.list }} time out or are canceled.
+          summary: More than 1% of the requests in the list {{ $labels.list }} time out or are canceled.
           description: >-
             Peers do not respond in time. A Wait whose context expires counts as canceled.
             If no alert names a peer, check the callers' deadlines, the network and the load on all peers.
@@ -271,7 +271,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: More than 5% of the requests in {{ $labels.list }} fail on this node.
+          summary: More than 5% of the requests in the list {{ $labels.list }} fail on this node.
           description: Sends fail, sessions end, or the application aborts requests. See waitlist_ended_total by end.
 
       - alert: WaitlistRefusesRequests
@@ -286,7 +286,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: More than 1% of the requests for {{ $labels.list }} are rejected.
+          summary: More than 1% of the requests in the list {{ $labels.list }} are rejected.
           description: >-
             If peers are lagging or busy, or the list is full, the cause is overload. Otherwise peers are down,
             keys are duplicated, or the list is closed. The error from Add says which.
@@ -331,7 +331,7 @@ groups:
           severity: warning
         annotations:
           summary: Peer {{ $labels.peer }} of {{ $labels.list }} is down.
-          description: The debug page shows the reason. If the peer has left for good, call PeerUp to retire it.
+          description: The debug page shows the reason. If the peer has left for good, retire it with Peers.Retire, Group.Prune or the steps in the godoc of PeerUp.
 
       # A failure detector hides a crash loop from the other rules: the peer is skipped, and is never down for long.
       # So does a connection, whose peer is ok each time that it responds. Such a peer exports waitlist_peer_lagging.
@@ -440,7 +440,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Peer {{ $labels.peer }} nacks most requests in {{ $labels.list }}.
+          summary: Peer {{ $labels.peer }} nacks most requests in the list {{ $labels.list }}.
           description: It fails fast, as with a refused connection or a full disk. The quorum may still hide this from clients.
 
       # The share of a list's timeouts that had no response from the peer, if more than 1% of its calls time out.
@@ -504,13 +504,19 @@ groups:
           description: The program has a bug. Options.OnPanic is called with the value and the stack.
 
       - alert: WaitlistAcksBeyondTheLog
-        expr: sum by (job, instance, list) (increase(waitlist_ignored_acks_total{result="beyond"}[10m])) > 0
+        # A new leader finds a diverged follower before its first scrape, which increase does not see.
+        expr: |
+          sum by (job, instance, list) (
+            increase(waitlist_ignored_acks_total{result="beyond"}[10m]) > 0
+            or
+            waitlist_ignored_acks_total{result="beyond"} > 0 unless waitlist_ignored_acks_total{result="beyond"} offset 10m
+          )
         labels:
           severity: critical
         annotations:
-          summary: A peer of {{ $labels.list }} acknowledges what was never appended.
+          summary: A peer of {{ $labels.list }} has entries that the leader never appended.
           description: >-
-            An ack beyond the end of the log was ignored. The peer's log has diverged, or the ack is
+            An ack that does not fit the log was ignored. The peer's log has diverged, or the ack is
             from another term.
 
       - alert: WaitlistAcksOfStrangers
@@ -519,6 +525,6 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Peers outside the quorum acknowledge requests in {{ $labels.list }}.
+          summary: Peers outside the quorum acknowledge requests in the list {{ $labels.list }}.
           description: >-
             This is normal for learners. Otherwise the nodes disagree about membership.

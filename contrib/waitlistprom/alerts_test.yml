@@ -68,7 +68,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: node, instance: a, list: writes}
             exp_annotations: &timeouts
-              summary: More than 1% of the requests in writes time out or are canceled.
+              summary: More than 1% of the requests in the list writes time out or are canceled.
               description: >-
                 Peers do not respond in time. A Wait whose context expires counts as canceled.
                 If no alert names a peer, check the callers' deadlines, the network and the load on all peers.
@@ -95,7 +95,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: node, instance: a, list: writes}
             exp_annotations:
-              summary: More than 1% of the requests in writes lose their quorum.
+              summary: More than 1% of the requests in the list writes lose their quorum.
               description: >-
                 Too many peers nack or are down to reach quorum. waitlist_peer_refused_total shows which.
 
@@ -111,7 +111,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: node, instance: a, list: reads}
             exp_annotations:
-              summary: Most requests in reads fail with errors that blame the request.
+              summary: Most requests in the list reads fail with errors that blame the request.
               description: With TrackPeers, the debug page shows the errors. Look for full disks, expired credentials or a bad client.
       - {eval_time: 30m, alertname: WaitlistMostRequestsNacked, exp_alerts: []}
       - eval_time: 30m
@@ -119,7 +119,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: node, instance: a, list: reads}
             exp_annotations:
-              summary: More than 1% of the requests in reads lose their quorum.
+              summary: More than 1% of the requests in the list reads lose their quorum.
               description: >-
                 Too many peers nack or are down to reach quorum. waitlist_peer_refused_total shows which.
 
@@ -148,7 +148,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: node, instance: a, list: writes}
             exp_annotations:
-              summary: More than 40% of the requests for writes are rejected, because of overload or an outage.
+              summary: More than 40% of the requests in the list writes are rejected, because of overload or an outage.
               description: >-
                 If peers are lagging or busy, or the list is full, the cause is overload: lower the load or add
                 capacity. Otherwise too many peers are down, or the list is closed. The error from Add says which.
@@ -211,7 +211,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: node, instance: a, list: writes}
             exp_annotations:
-              summary: A request in writes has waited for 11m 0s.
+              summary: A request in the list writes has waited for 11m 0s.
               description: >-
                 No response or timeout has ended it. The debug page shows its key and the missing peers.
                 If long waits are expected, exempt the list. With ManualSweep, check that the list is
@@ -257,7 +257,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: node, instance: b, list: writes}
             exp_annotations:
-              summary: More than 40% of the requests for writes are rejected, because of overload or an outage.
+              summary: More than 40% of the requests in the list writes are rejected, because of overload or an outage.
               description: >-
                 If peers are lagging or busy, or the list is full, the cause is overload: lower the load or add
                 capacity. Otherwise too many peers are down, or the list is closed. The error from Add says which.
@@ -266,7 +266,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: node, instance: a, list: writes}
             exp_annotations:
-              summary: More than 1% of the requests for writes are rejected.
+              summary: More than 1% of the requests in the list writes are rejected.
               description: >-
                 If peers are lagging or busy, or the list is full, the cause is overload. Otherwise peers are down,
                 keys are duplicated, or the list is closed. The error from Add says which.
@@ -299,9 +299,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: node, instance: a, list: log}
             exp_annotations:
-              summary: A peer of log acknowledges what was never appended.
+              summary: A peer of log has entries that the leader never appended.
               description: >-
-                An ack beyond the end of the log was ignored. The peer's log has diverged, or the ack is
+                An ack that does not fit the log was ignored. The peer's log has diverged, or the ack is
                 from another term.
       - {eval_time: 10m, alertname: WaitlistAcksOfStrangers, exp_alerts: []}
       - eval_time: 30m
@@ -309,9 +309,17 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: node, instance: a, list: log}
             exp_annotations:
-              summary: Peers outside the quorum acknowledge requests in log.
+              summary: Peers outside the quorum acknowledge requests in the list log.
               description: >-
                 This is normal for learners. Otherwise the nodes disagree about membership.
+
+  - name: a divergence before the first scrape
+    interval: 1m
+    input_series:
+      - {series: 'waitlist_ignored_acks_total{job="node", instance="a", list="log", result="beyond"}', values: '_x15 1x30'}
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'count(ALERTS{alertname="WaitlistAcksBeyondTheLog"})', exp_samples: [{labels: '{}', value: 1}]}
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
 
   - name: unhealthy peers and failing sends
     interval: 1m
@@ -330,7 +338,7 @@ tests:
           - exp_labels: {severity: warning, job: node, instance: a, list: writes, peer: n1}
             exp_annotations:
               summary: Peer n1 of writes is down.
-              description: The debug page shows the reason. If the peer has left for good, call PeerUp to retire it.
+              description: The debug page shows the reason. If the peer has left for good, retire it with Peers.Retire, Group.Prune or the steps in the godoc of PeerUp.
       - eval_time: 15m
         alertname: WaitlistPeerSilent
         exp_alerts:
@@ -361,11 +369,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: node, instance: b, list: writes}
             exp_annotations:
-              summary: More than 5% of the requests in writes fail on this node.
+              summary: More than 5% of the requests in the list writes fail on this node.
               description: Sends fail, sessions end, or the application aborts requests. See waitlist_ended_total by end.
           - exp_labels: {severity: critical, job: node, instance: a, list: writes}
             exp_annotations:
-              summary: Most requests in writes fail on this node.
+              summary: Most requests in the list writes fail on this node.
               description: Sends fail, peers return fatal errors, or the application aborts requests. See waitlist_ended_total by end.
 
   - name: a new instance that is busy in its first scrape
@@ -389,7 +397,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: node, instance: a, list: longpoll, peer: n3}
             exp_annotations:
-              summary: Peer n3 nacks most requests in longpoll.
+              summary: Peer n3 nacks most requests in the list longpoll.
               description: It fails fast, as with a refused connection or a full disk. The quorum may still hide this from clients.
 
   - name: a peer that keeps failing or stays slow fires, and a restart does not
