@@ -126,18 +126,28 @@ func TestShutdown_CutsOffAClientThatIgnoresGoAway(t *testing.T) {
 func TestShutdown_ReturnsNilOnlyAfterAHandlerThatIgnoresItsContext(t *testing.T) {
 	for _, wait := range []bool{false, true} {
 		inBubble(t, func(t *testing.T) {
-			h := startHost(t, func(serverStream) error {
-				time.Sleep(time.Minute)
-				return nil
-			}, grpc.WaitForHandlers(wait))
+			release := make(chan struct{})
+			finish := func() { release <- struct{}{} }
+			stubborn := func(serverStream) error { <-release; return nil }
+
+			h := startHost(t, stubborn, grpc.WaitForHandlers(wait))
 			h.open(t)
-			took, err := h.shutdown(time.Second)
+			time.AfterFunc(time.Minute, finish)
+			took, err := h.shutdown(time.Hour)
+			assert.NoError(t, err)
+			assert.Equal(t, time.Minute, took)
+
+			h = startHost(t, stubborn, grpc.WaitForHandlers(wait))
+			h.open(t)
+			took, err = h.shutdown(time.Second)
 			assert.ErrorIs(t, err, context.DeadlineExceeded)
 			assert.Equal(t, time.Second, took)
 
-			took, err = h.shutdown(time.Hour)
+			// grpc-go 1.84 now blocks on a mutex until the handler returns, which stops virtual time.
+			go finish()
+			_, err = h.shutdown(time.Hour)
 			assert.NoError(t, err)
-			assert.Equal(t, time.Minute-time.Second, took)
+			assert.Zero(t, h.handlers.Load())
 		})
 	}
 }
