@@ -33,7 +33,9 @@ func (f *logFollower) serve(ctx context.Context, conn leaderConn) error {
 	go func() { cancel(receiveBatches(ctx, conn, received)) }()
 	go groupBatches(ctx, received, groups)
 
-	var batches []logBatch // none at first, which syncs what an earlier process left unsynced
+	// The first round has no batches. It still syncs, since an earlier process may have died between
+	// an append and its sync.
+	var batches []logBatch
 	for {
 		report, err := f.store(ctx, batches)
 		if err != nil {
@@ -154,7 +156,8 @@ func (f *logFollower) install(ctx context.Context, to logName, index uint64, rep
 	})
 }
 
-// exclusively calls change while no connection uses the storage. Compact the log inside it.
+// exclusively calls change while no connection uses the storage. To compact a follower's log, do so
+// in change.
 func (f *logFollower) exclusively(ctx context.Context, change func() error) error {
 	select {
 	case f.turn <- struct{}{}:

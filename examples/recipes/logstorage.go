@@ -25,6 +25,7 @@ type logStorage interface {
 	Sync() error
 
 	// Read returns the entries from after+1 up to last, or as many of them as fit into one message.
+	// It must return at least one entry, so a message must have room for a row of maxSize.
 	// If entry after+1 has been compacted, the error matches pipeline.ErrMissingEntries.
 	Read(after, last uint64) ([]logEntry, error)
 

@@ -20,9 +20,10 @@ import (
 // term instead. This file starts and stops the leader, primarywrite.go stores the writes, and
 // primarysend.go sends them to the followers.
 //
-// A write succeeds only once the leader and a quorum have synced it, and the same entries before
-// it. The write then keeps its index through any restart or failover. Stamps and names ensure that
-// a wrong leader, a second leader or a wrong address can stop writes, but cannot undo one.
+// A write succeeds only once the leader and a quorum have synced the same log up to that write. The
+// write then keeps its index through any restart or failover. A wrong leader, a second leader or a
+// wrong address can stop writes, but cannot undo one, because every report of a follower is checked
+// by its name (see logName) and its stamp (see logEntry).
 //
 // The guarantee needs any two quorums to share a disk that keeps what it has synced. Stamps cannot
 // catch these three mistakes, each of which can lose acknowledged writes:
@@ -36,7 +37,7 @@ type primary struct {
 	storage   logStorage
 	self      logName
 	inherited uint64                          // where the log ended at the start
-	stamp     uint64                          // of all later entries
+	stamp     uint64                          // of the entries that this leader appends
 	commits   *waitlist.WatermarkList[uint64] // its Stats count each write once
 
 	turn chan struct{} // a lock on last, for which writes queue in order
@@ -101,13 +102,25 @@ func newPrimary(storage logStorage, c primaryConfig) (*primary, error) {
 
 var errNotAccepted = errors.New("no quorum has the log that this leader inherited")
 
+// supported reports whether a quorum can follow this leader, because their reports have not
+// diverged. Until then the leader sends no entries. Otherwise a node that was promoted by mistake
+// could pass its diverged entries to a lagging follower, which the right leader may need.
+func (p *primary) supported() bool {
+	return p.commits.Watermark() > 0 || p.replicated(0)
+}
+
 // accepted reports whether a quorum has the inherited log. Until then the leader appends nothing,
 // so a node that was promoted by mistake can still follow the right leader.
 func (p *primary) accepted() bool {
 	// The watermark alone would accept an empty log before any follower has reported.
-	return p.commits.Watermark() > p.inherited || p.hasQuorum(func(peer waitlist.PeerID) bool {
+	return p.commits.Watermark() > p.inherited || p.replicated(p.inherited)
+}
+
+// replicated reports whether a quorum is known to have this leader's log up to index.
+func (p *primary) replicated(index uint64) bool {
+	return p.hasQuorum(func(peer waitlist.PeerID) bool {
 		match, known := p.commits.Match(peer)
-		return known && match >= p.inherited
+		return known && match >= index
 	})
 }
 
@@ -154,7 +167,7 @@ func (p *primary) stop(ctx context.Context) error {
 	p.halt(waitlist.ErrClosed)
 	defer p.cancel()
 	defer context.AfterFunc(ctx, p.cancel)()
-	p.awaitWrites(ctx) // or the list could reject a write that has just got its index
+	p.awaitWrites(ctx) // first, or Shutdown could fail a write between its admit and its Wait
 	err := p.commits.Shutdown(ctx)
 	p.tasks.Wait()
 	return err

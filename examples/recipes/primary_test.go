@@ -43,8 +43,7 @@ func TestPrimary_RowInTheLogIsNotReportedAsRejected(t *testing.T) {
 		_, err := p.write(ctx, r)
 		require.ErrorIs(c, context.Cause(ctx), waitlist.ErrNotParked)
 		require.Equal(c, []logEntry{{p.stamp, r}}, c.disks["a"].durable())
-		assert.ErrorIs(c, err, context.Canceled)
-		assert.NotErrorIs(c, err, waitlist.ErrNotParked)
+		assert.Equal(c, context.Canceled, err, "must match nothing of the other write's rejection")
 	})
 }
 
@@ -308,6 +307,47 @@ func TestPrimary_WrongPromotionDoesNotBlockTheRightOne(t *testing.T) {
 			c.hosts["c"].start(c.disks["c"])
 			written := c.mustWrite(c.startLeader(c.disks["b"]), 1)
 			assert.Equal(c, slices.Concat(log, written), c.disks["c"].durable())
+		})
+	}
+}
+
+// An earlier failover has left a with the longest log, which has diverged. Now the leader b has
+// died, and the next leader needs e, which lags so far that it could follow either log.
+func TestPrimary_WrongPromotionDoesNotMakeALaggingFollowerDiverge(t *testing.T) {
+	withoutFaults(t, func(w *world) {
+		c, common := newLogCluster(w, five, 10), w.newEntries(2)
+		committed := slices.Concat(common, w.newEntries(1))
+		c.disks["a"].replace(slices.Concat(common, w.newEntries(3)))
+		c.hosts["b"].kill()
+		c.disks["c"].replace(committed)
+		c.disks["d"].replace(committed)
+		c.disks["e"].replace(common)
+		wrong := c.startLeader(c.disks["a"])
+		time.Sleep(recovery)
+		assert.ErrorIs(c, wrong.ready(), pipeline.ErrDiverged)
+		require.NoError(c, stopWithin(wrong, recovery))
+
+		c.hosts["a"].start(c.disks["a"])
+		written := c.mustWrite(c.startLeader(c.disks["c"]), 1)
+		assert.Equal(c, slices.Concat(committed, written), c.disks["e"].durable())
+	})
+}
+
+func TestPrimary_StartsOnAFullyCompactedLogWithFollowersThatNeedSnapshots(t *testing.T) {
+	for _, size := range []int{1, 2, 5} {
+		withoutFaults(t, func(w *world) {
+			c, log := newLogCluster(w, five[:size], 1), w.newEntries(3)
+			c.restore = func(ctx context.Context, _ logStorage, peer string) error {
+				return clusterTransport{c}.sendSnapshot(ctx, nameOf(peer))
+			}
+			c.disks["a"].load(diskImage{log, 3})
+			p := c.startLeader(c.disks["a"])
+			time.Sleep(recovery)
+			log = append(log, c.mustWrite(p, 2)...)
+			require.NoError(c, stopWithin(p, recovery))
+			for _, node := range c.members {
+				assert.Equal(c, log, c.disks[node].durable())
+			}
 		})
 	}
 }

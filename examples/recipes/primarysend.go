@@ -69,6 +69,9 @@ func (p *primary) runRestore(ctx context.Context, peer waitlist.PeerID, restore 
 	}
 }
 
+var errNoSupport = errors.New("waiting until a quorum can follow this leader")
+
+// send sends one batch of the entries above after, and returns the index of the batch's last entry.
 func (p *primary) send(conn followerConn, after, last uint64) (sent uint64, err error) {
 	stamp, err := p.stampAt(after)
 	if err != nil {
@@ -78,13 +81,16 @@ func (p *primary) send(conn followerConn, after, last uint64) (sent uint64, err 
 	if err != nil {
 		return 0, err
 	}
+	if !p.supported() {
+		return 0, errNoSupport // RunLog dials again, and the follower's report still counts
+	}
 	return after + uint64(len(entries)), conn.Send(logBatch{entryID{after, stamp}, entries})
 }
 
 // receive reads a report, and returns how much of this leader's log the peer is proven to have.
 // RunLog itself compares logs only by their length.
 func (p *primary) receive(conn followerConn, peer waitlist.PeerID) (stored uint64, err error) {
-	p.wakeWriter() // RunLog has counted the previous report
+	p.wakeWriter() // RunLog has counted the previous report, which may have made room in the log
 	report, err := conn.Recv()
 	if err != nil {
 		return 0, err

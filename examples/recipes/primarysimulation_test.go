@@ -23,7 +23,8 @@ import (
 // finally follows the docs to fail over.
 func TestPrimary_KeepsAcknowledgedWritesThroughFaultsAndFailovers(t *testing.T) {
 	simulate(t, func(w *world) {
-		o := newOperator(w, five[:3+w.intN(3)])
+		sizes := []int{1, 2, 3, 3, 3, 4, 4, 5, 5, 5}
+		o := newOperator(w, five[:sizes[w.intN(len(sizes))]])
 		steps, careless := []func(node string){o.restart}, w.intN(4) > 0
 		if w.intN(2) == 0 {
 			steps = append(steps, o.misroute)

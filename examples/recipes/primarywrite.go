@@ -20,8 +20,10 @@ func (p *primary) write(ctx context.Context, r row) (index uint64, err error) {
 		return 0, fmt.Errorf("%w: %w", waitlist.ErrNotParked, err)
 	}
 	defer p.admitted.Done()
-	_, err = p.commits.Wait(ctx, index, waitlist.InSession(&p.writes))
-	if errors.Is(err, waitlist.ErrNotParked) { // only the Wait was rejected, and not the row
+	out, err := p.commits.Wait(ctx, index, waitlist.InSession(&p.writes))
+	// The row has an index, so the error must not look like a rejection. But the Wait itself may have
+	// been rejected, and in an errgroup the cause of ctx may be the rejection of another write.
+	if errors.Is(err, waitlist.ErrNotParked) || out.End == waitlist.EndCanceled {
 		err = cmp.Or(ctx.Err(), context.Cause(p.active), waitlist.ErrClosed)
 	}
 	return index, err
