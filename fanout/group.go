@@ -34,12 +34,14 @@ type Config struct {
 	// a second with a deadline of 1 s give 500. docs/overload.md in the repository describes the
 	// cases that need another value.
 	//
-	// While a peer is busy but still responds, its calls also treat a dead or hung peer as busy,
-	// even without [Group.PeerDown]. Calls that count on the dead peer would otherwise take up the
-	// room on the healthy peers. A peer is taken for dead after a long run of RPCs without a
-	// success, so a peer that fails only some RPCs is not skipped. A few calls still try the dead
-	// peer. After a recovery, the peer is skipped until one of those calls has its response. That
-	// can take several seconds if the busy peer hangs just then.
+	// While a peer is busy but still responds, a call that names it also treats a dead or hung peer
+	// as busy, even without [Group.PeerDown]. Calls that count on the dead peer would otherwise
+	// take up the room on the healthy peers.
+	//
+	// A peer is taken for dead after a long run of RPCs without a success, so a peer that fails
+	// only some RPCs is not skipped. A few calls still try the dead peer. After a recovery, the
+	// peer is skipped until one of those calls has its response. That can take several seconds if
+	// the busy peer hangs just then.
 	//
 	// Under overload, a write may be sent to only a quorum of its peers. The replies that are
 	// passed to Settled show which peers were skipped.

@@ -184,6 +184,7 @@ func TestDeadline_NothingIsRejectedBelowTheCapacity(t *testing.T) {
 		"plain":        {},
 		"far":          {profile: profile{roundTrip: 250 * ms}},
 		"pause":        {fault: pauseAll},
+		"far and fast": {profile: profile{speed: 4000, roundTrip: 250 * ms}},
 		"frozen spare": {fault: freezeSpare},
 		"shared":       {nodes: 3, local: true, profile: profile{commit: 20 * ms}},
 	} {
@@ -195,4 +196,27 @@ func TestDeadline_NothingIsRejectedBelowTheCapacity(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDeadline_LightLoadWithSlowerCommitsDoesNotShrinkTheLimit(t *testing.T) {
+	inCluster(t, oneSecond, paced, threeAlike(profile{speed: 10_000}), func(n *node, replicas []*replica) {
+		n.offer(5, time.Second)
+		for _, r := range replicas {
+			r.SetCommitTime(150 * ms)
+		}
+		n.offer(5, 2*time.Second)
+		assert.Zero(n, n.offer(1000, time.Second).rejected)
+	})
+}
+
+func TestDeadline_LocalWithASlowSyncRecoversFromAPause(t *testing.T) {
+	inNode(t, oneSecond, paced, func(n *node) {
+		disks := newReplicas([]profile{{speed: 2000, commit: 120 * ms}})
+		n.connect(disks, 1)
+		n.quorum = waitlist.All(1)
+		assert.Zero(n, n.offer(300, 2*time.Second).rejected)
+		disks[0].Freeze(time.Second)
+		n.offer(300, 6*time.Second)
+		assert.Zero(n, n.offer(300, time.Second).rejected)
+	})
 }

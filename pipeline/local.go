@@ -45,7 +45,9 @@ import (
 // batch.
 //
 // Messages that wait for store count as in flight, like those in the buffers of a socket. Without
-// [Options].MaxInFlight, several thousand of them can wait, whatever their size.
+// [Options].MaxInFlight or Deadline, several thousand of them can wait, whatever their size. A
+// message can wait for one call of store before its own, so keep a sync well below a sixth of
+// Deadline.
 //
 // Local panics if store is nil.
 func Local[M any](store func(ctx context.Context, batch []M) error) func(context.Context) (Conn[M], error) {
@@ -82,6 +84,7 @@ type localConn[M any] struct {
 	capacity int // Send blocks while the queue has this many messages
 	maxBatch int
 	budget   time.Duration // for one call of store
+	paced    bool          // the Run has a Deadline
 
 	batchSize int // the limit for the next batch; used only by Recv
 
@@ -99,6 +102,7 @@ func newLocalConn[M any](ctx context.Context, store func(context.Context, []M) e
 		c.capacity, c.maxBatch = opts.MaxInFlight, opts.MaxInFlight/2
 	}
 	c.budget = min(cmp.Or(opts.Timeout, link.MuteAfter), link.MuteAfter) / 4
+	c.paced = opts.paced()
 	c.changed.L = &c.mu
 	c.ctx, c.cancel = context.WithCancel(ctx)
 	context.AfterFunc(c.ctx, func() {
@@ -148,8 +152,16 @@ func (c *localConn[M]) storeNext() (stored int, err error) {
 
 // nextBatchSize returns how many messages fit in the budget, judging by one batch and its time.
 func (c *localConn[M]) nextBatchSize(size int, took time.Duration) int {
-	growth := min(float64(c.budget)/float64(max(took, 1)), maxGrowth)
-	return max(min(int(math.Ceil(growth*float64(size))), c.maxBatch), 1)
+	fits := float64(size) * float64(c.budget) / float64(max(took, 1))
+	switch {
+	case !c.paced:
+		fits = min(fits, maxGrowth*float64(size))
+	case took < c.budget:
+		// The pace already bounds the queue. If batches had to grow again after each small one, a
+		// message would wait for several syncs, which the pace would take for an overload.
+		fits = max(fits, float64(c.batchSize))
+	}
+	return max(int(min(math.Ceil(fits), float64(c.maxBatch))), 1)
 }
 
 // take waits for messages, and removes up to limit of them from the queue.

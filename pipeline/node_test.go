@@ -171,20 +171,18 @@ func (r *replica) setDead(dead bool) {
 
 type dialFunc = func(context.Context) (pipeline.Conn[int], error)
 
-// local returns a dial function whose store waits for each whole batch.
+// local returns a dial function whose store commits each batch as one request.
 func (r *replica) local(respond func(key int)) dialFunc {
 	return pipeline.Local(func(ctx context.Context, batch []int) error {
-		committed := make(chan int, len(batch))
+		cost := 0.0
 		for _, key := range batch {
-			r.Submit(r.cost(key), func() { committed <- key })
+			cost += r.cost(key)
 		}
-		for range batch {
-			select {
-			case key := <-committed:
-				respond(key)
-			case <-ctx.Done():
-				return ctx.Err()
-			}
+		if err := r.Serve(ctx, cost); err != nil {
+			return err
+		}
+		for _, key := range batch {
+			respond(key)
 		}
 		return nil
 	})

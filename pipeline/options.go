@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"log/slog"
 	"time"
+
+	"github.com/waitlist-go/waitlist"
 )
 
 // Options configure [Run] and [Peers]. The zero value is ready to use, but does not survive
@@ -73,8 +75,8 @@ type Options struct {
 	// but does not keep up causes a warning at the same interval. A peer that closes an idle
 	// connection is logged only at the debug level. Nil means [slog.Default].
 	//
-	// Run waits for the handler. A handler that blocks, for example on a full pipe, therefore stops
-	// reconnects, and freezes the result of [Peers.Ready].
+	// Run waits for the handler. A handler that blocks, for example on a full pipe, therefore keeps
+	// Run from closing and replacing a connection, and freezes the result of [Peers.Ready].
 	Logger *slog.Logger
 
 	// Deadline is the shortest time that a request usually has. With Deadline, Run limits the
@@ -93,6 +95,8 @@ type Options struct {
 	// MaxQueueTime has passed. If MaxQueueTime is Forever, no request is rejected.
 	Deadline time.Duration
 }
+
+func (o Options) paced() bool { return o.Deadline != 0 && o.Deadline != waitlist.Forever }
 
 // check panics on invalid options, which are programming errors.
 func (o Options) check() {

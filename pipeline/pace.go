@@ -14,8 +14,8 @@ const (
 	usualShare    = 0.7
 	overloadShare = 0.4
 
-	// overloadMemory is how many times Deadline an overload lasts after the latest late message.
-	overloadMemory = 1.25
+	// overloadMemory is the share of Deadline that an overload lasts after a late message.
+	overloadMemory = 0.75
 )
 
 // pace makes the decisions of Options.Deadline: how many messages may be in flight, and how long the
@@ -33,8 +33,9 @@ const (
 //
 // The target is usually most of the deadline, so that a burst or a pause costs nothing. Once a
 // message has waited too long to be sent, the peer counts as overloaded for a while. The target is
-// then lower, which leaves a request time to wait for room as well. The limit then also grows by
-// only 25% in a round trip, because a run of cheap messages makes the peer look faster than it is.
+// then lower, which leaves a request time to wait for room as well. The limit then also rises only
+// part of the way in each round trip, because a run of cheap messages makes the peer look faster
+// than it is.
 type pace struct {
 	deadline time.Duration
 	limit    int
@@ -96,18 +97,23 @@ func (p *pace) sent(now time.Time, t link.Traffic) {
 func (p *pace) answered(now time.Time, t link.Traffic) {
 	batch := p.batchOf(t.Answered)
 	roundTrip := max(now.Sub(batch.at), time.Microsecond)
-	p.fastest = min(p.fastest, roundTrip)
-	target, ceiling := usualShare, math.MaxInt
-	if p.overloaded(now) {
-		target, ceiling = overloadShare, batch.limit+batch.limit/4+1
+	overloaded, target := p.overloaded(now), usualShare
+	if overloaded {
+		target = overloadShare
 	}
 	fits := min(float64(t.Answered-batch.answered)*target/p.share(roundTrip), math.MaxInt32/2)
-	// The margin favors a small limit, so the nodes that share a peer tend toward equal shares.
-	limit := min(int(fits+math.Sqrt(fits))+1, ceiling)
+	// The square root adds proportionally more to a small limit than to a large one, so the nodes
+	// that share a peer tend toward equal shares.
+	limit := int(fits+math.Sqrt(fits)) + 1
+	if overloaded && limit > batch.limit {
+		limit = batch.limit + (limit-batch.limit)/4 + 1
+	}
 
-	// If the message has hardly queued, the peer had too little work to show what it can do.
-	queued := roundTrip > 2*p.fastest || p.share(roundTrip) > target
-	if queued || limit > p.limit {
+	// A peer that has had too little work has not shown what it can do, so its limit does not fall.
+	p.fastest = min(p.fastest, roundTrip)
+	hardlyQueued, roomToSpare := roundTrip <= 2*p.fastest, t.InFlight() < limit/2
+	underused := p.share(roundTrip) <= target && (hardlyQueued || roomToSpare)
+	if limit > p.limit || !underused {
 		p.limit = limit
 	}
 }

@@ -271,13 +271,14 @@ func (p *Peers[M]) Shutdown(ctx context.Context) error {
 	if err == nil && len(canceled) == 0 {
 		return nil
 	}
+	named := canceled
 	if err != nil || len(unanswered) > 0 {
-		canceled = unanswered
+		named = unanswered
 	}
-	if len(canceled) == 0 {
+	if len(named) == 0 {
 		return err
 	}
-	names := safetext.List(canceled, ", ", safetext.MaxText, p.name)
+	names := safetext.List(named, ", ", safetext.MaxText, p.name)
 	return errors.Join(err, fmt.Errorf("pipeline: shutdown canceled the Runs of %s: %w", names, contextError(ctx)))
 }
 
