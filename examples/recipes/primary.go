@@ -56,9 +56,11 @@ type primary struct {
 	tasks  sync.WaitGroup
 }
 
+// primaryConfig configures a primary. For limit, take the entries a second that your slowest member
+// can store, and not the load. If limit is too high, every admitted write times out under overload.
 type primaryConfig struct {
 	quorum     waitlist.Quorum     // of the leader and the followers
-	limit      int                 // on uncommitted entries: peak rate × a caller's deadline / 8
+	limit      int                 // on uncommitted entries: that rate × a caller's deadline / 8
 	maxWait    time.Duration       // for room in the log: a caller's deadline / 10
 	maxSize    int                 // of a row; a row that the transport refuses would block the log
 	maxRestore time.Duration       // for sending your largest snapshot
