@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -126,10 +128,12 @@ func (n *node) start(name string, open func(context.Context) (nodeStream, func()
 	n.peers.Start(peer, func(ctx context.Context) (pipeline.Conn[*pb.Request], error) {
 		stream, hangUp, err := open(ctx)
 		if err == nil {
-			err = n.awaitGreeting(stream, name)
+			err = n.awaitGreeting(stream, name) // a failed dial ends ctx, and thus the stream
 		}
+		order := &sendOrder{pending: map[uint64]bool{}}
 		return pipeline.Conn[*pb.Request]{
 			Send: func(batch []*pb.Request) error {
+				order.sent(batch)
 				return stream.Send(&pb.Requests{Requests: batch, AcceptsMore: true})
 			},
 			Recv: func() (answered int, err error) {
@@ -141,11 +145,50 @@ func (n *node) start(name string, open func(context.Context) (nodeStream, func()
 				for _, response := range frame.More {
 					n.record(peer, response)
 				}
-				return 1 + len(frame.More), nil
+				return order.answered(frame), nil
 			},
 			Close: hangUp,
 		}, err
 	})
+}
+
+// sendOrder counts the responses of a stream in the order of their requests. Only the count waits
+// for earlier requests: the list gets each response at once.
+//
+// Package pipeline derives a replica's round trip from that count. If fast reads were counted as
+// they overtake a queue of writes, the round trip would look short while every write timed out.
+type sendOrder struct {
+	mu        sync.Mutex
+	uncounted []uint64        // ids of requests, oldest first
+	pending   map[uint64]bool // those that have no response
+}
+
+func (o *sendOrder) sent(batch []*pb.Request) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, r := range batch {
+		o.uncounted = append(o.uncounted, r.Id)
+		o.pending[r.Id] = true
+	}
+}
+
+// answered records the responses of a frame, and returns how many more responses now count.
+func (o *sendOrder) answered(frame *pb.Response) int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	delete(o.pending, frame.Id)
+	for _, response := range frame.More {
+		delete(o.pending, response.Id)
+	}
+	before := len(o.uncounted)
+	hasResponse := func(id uint64) bool { return !o.pending[id] }
+	if len(o.pending) <= 1 { // a single slow request is not a queue, and must not hold up others
+		o.uncounted = slices.DeleteFunc(o.uncounted, hasResponse)
+	}
+	for len(o.uncounted) > 0 && hasResponse(o.uncounted[0]) {
+		o.uncounted = o.uncounted[1:]
+	}
+	return before - len(o.uncounted)
 }
 
 // awaitGreeting returns nil if the stream leads to the storage of that name, and the storage works.

@@ -116,3 +116,80 @@ func TestNode_SlowOrFailingLocalDiskFailsNoWriteThatThePeersCanServe(t *testing.
 		})
 	}
 }
+
+// slowWriters returns three disks that serve that many writes a second, and reads at once.
+func slowWriters(w *world, perSecond float64) (disks []storage) {
+	for _, peer := range three {
+		w.setSpeed(peer, perSecond)
+		disks = append(disks, hookedStorage{newMemoryStorage(peer), func(ctx context.Context, r *pb.Request) error {
+			if r.Row == nil {
+				return nil
+			}
+			return w.servers[peer].Serve(ctx, 1)
+		}})
+	}
+	return disks
+}
+
+// nodeOnDisks returns a node that reaches the disks without a link, whose frames are small.
+func nodeOnDisks(w *world, capacity int, disks []storage) *node {
+	n := newNode(testCluster, waitlist.Options{Timeout: timeout, Capacity: capacity}, three)
+	n.endWith(w.ctx)
+	for _, disk := range disks {
+		n.connectLocal(disk.identity().Replica, disk)
+	}
+	return n
+}
+
+func TestNode_FastReadsDoNotHideAnOverloadOfWrites(t *testing.T) {
+	withoutFaults(t, func(w *world) {
+		const capacity, readsPerWrite = 50, 4
+		n := nodeOnDisks(w, 0, slowWriters(w, capacity))
+		l := &load{world: w, request: func(ctx context.Context) error {
+			for range readsPerWrite {
+				go n.read(w.ctx, "k")
+			}
+			return n.write(ctx, "k", "v", 1)
+		}}
+		l.offer(2*capacity, 4*timeout)
+		assert.Zero(w, l.checkGoodput(2*capacity, 4*timeout, capacity, 0.95).failed)
+		l.offer(0.7*capacity, 2*timeout)
+		l.checkAllSucceed(0.7*capacity, 2*timeout)
+	})
+}
+
+// These are the two cases of "Large values" in docs/sending.md.
+func TestNode_OverloadWithLargeRowsKeepsItsGoodput(t *testing.T) {
+	for name, c := range map[string]struct {
+		speed    float64
+		capacity int
+		onset    time.Duration
+	}{
+		"ten writes in a timeout for each node": {30, 0, 4 * timeout},
+		"fewer, with a Capacity":                {12, 2, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withoutFaults(t, func(w *world) {
+				disks := slowWriters(w, c.speed)
+				var nodes []*node
+				for range three {
+					nodes = append(nodes, nodeOnDisks(w, c.capacity, disks))
+				}
+				l := &load{world: w, request: func(ctx context.Context) error {
+					return nodes[w.lastID.Add(1)%3].wait(ctx, "k", largeRow).Reason()
+				}}
+				l.offer(3*c.speed, c.onset)
+				assert.Zero(w, l.checkGoodput(3*c.speed, 4*timeout, c.speed, 0.95).failed)
+			})
+		})
+	}
+}
+
+func TestNode_OneWriteThatHangsEverywhereFailsNoOther(t *testing.T) {
+	withoutFaults(t, func(w *world) {
+		n := nodeOnDisks(w, 0, []storage{newSlowStorage("a"), newSlowStorage("b")})
+		assert.ErrorIs(w, n.write(w.ctx, "hung", "v", 1), waitlist.ErrTimeout)
+		l := &load{world: w, request: func(ctx context.Context) error { return n.write(ctx, "k", "v", 1) }}
+		l.checkAllSucceed(50, 2*timeout)
+	})
+}
