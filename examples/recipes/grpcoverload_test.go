@@ -2,6 +2,7 @@ package recipes
 
 import (
 	"context"
+	"strconv"
 	"testing"
 	"time"
 
@@ -191,5 +192,30 @@ func TestNode_OneWriteThatHangsEverywhereFailsNoOther(t *testing.T) {
 		assert.ErrorIs(w, n.write(w.ctx, "hung", "v", 1), waitlist.ErrTimeout)
 		l := &load{world: w, request: func(ctx context.Context) error { return n.write(ctx, "k", "v", 1) }}
 		l.checkAllSucceed(50, 2*timeout)
+	})
+}
+
+func TestNode_RewriteAllOutlastsAPauseOfTheReplicas(t *testing.T) {
+	withoutFaults(t, func(w *world) {
+		const keys = 50
+		disks := slowWriters(w, 10)[:2]
+		for i := range keys {
+			disks[0].(hookedStorage).rows[strconv.Itoa(i)] = largeRow
+		}
+		eachKey := func(f func(string) error) (err error) {
+			for i := 0; i < keys && err == nil; i++ {
+				err = f(strconv.Itoa(i))
+			}
+			return err
+		}
+		n := nodeOnDisks(w, 0, disks)
+		w.freeze("b", 4*timeout)
+		ctx, cancel := context.WithTimeout(w.ctx, 2*timeout)
+		defer cancel()
+		assert.Error(w, rewriteAll(ctx, n, eachKey))
+
+		assert.NoError(w, rewriteAll(w.ctx, n, eachKey))
+		assert.NoError(w, n.peers.Shutdown(w.ctx))
+		assert.Equal(w, keys, len(disks[1].(hookedStorage).rows))
 	})
 }

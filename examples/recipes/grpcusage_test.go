@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -55,11 +56,20 @@ func (n *node) serveReady(w http.ResponseWriter, _ *http.Request) {
 	}
 }
 
-func rewriteAll(ctx context.Context, n *node, store *pebbleStorage) error {
+func rewriteAll(ctx context.Context, n *node, eachKey func(func(key string) error) error) error {
 	rewrites, ctx := errgroup.WithContext(ctx)
 	rewrites.SetLimit(32)
-	err := store.eachKey(func(key string) error {
-		rewrites.Go(func() error { return n.rewrite(ctx, key) })
+	err := eachKey(func(key string) error {
+		rewrites.Go(func() error {
+			for {
+				err := n.rewrite(ctx, key)
+				busy := errors.Is(err, waitlist.ErrFull) || errors.Is(err, waitlist.ErrTimeout)
+				if !busy || ctx.Err() != nil {
+					return err
+				}
+				time.Sleep(rand.N(time.Second))
+			}
+		})
 		return ctx.Err()
 	})
 	return cmp.Or(rewrites.Wait(), err)

@@ -172,8 +172,8 @@ func TestPebble_ReplacingALostMemberHidesNoAckedWrite(t *testing.T) {
 	for _, tooFew := range [][]string{{"a", "c"}, {"a", "d"}} {
 		assert.NotEqual(t, waitlist.Reached, joint.quorum.Load().Verdict(joint.names.IDs(tooFew...), nil))
 	}
-	require.NoError(t, rewriteAll(t.Context(), joint, a))
-	require.NoError(t, rewriteAll(t.Context(), joint, b))
+	require.NoError(t, rewriteAll(t.Context(), joint, a.eachKey))
+	require.NoError(t, rewriteAll(t.Context(), joint, b.eachKey))
 
 	for key, old := range map[string]*pebbleStorage{"a missed": a, "b missed": b} {
 		n := nodeOver(t, old, d)
