@@ -68,7 +68,8 @@ func (n *node) setMembers(sets ...[]string) {
 	n.quorum.Store(&joint)
 }
 
-// write stores a value. Give each write of a key a version of its own: the highest one wins.
+// write stores a value. Give each write of a key a version of its own: the highest one wins. A
+// replica that already has the version acks the write, but keeps the value that it has.
 func (n *node) write(ctx context.Context, key, value string, version uint64) error {
 	return n.wait(ctx, key, &pb.Row{Value: []byte(value), Version: version}).Reason()
 }

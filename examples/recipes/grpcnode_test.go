@@ -270,6 +270,7 @@ func TestGRPC_ReplicaDoesNotCountUnderAnotherName(t *testing.T) {
 			assert.ErrorIs(t, c.put("k", 1), waitlist.ErrTimeout)
 			assert.ErrorContains(t, c.ready(), foundAForB)
 		}
+		assert.EqualValues(t, 1, a.handlers.Load(), "the streams of the failed dials have ended")
 		c.connect("b", anyTarget, b.dialOptions...)
 		assert.NoError(t, c.put("k", 2))
 	})

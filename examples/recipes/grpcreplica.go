@@ -37,8 +37,10 @@ type storage interface {
 	//
 	// If the request is at fault, return a status with codes.InvalidArgument, or with another code
 	// that waitlistgrpc.Classify lists. Any other error counts against the replica in the metrics
-	// and alerts. Both kinds nack the request, except that the second kind ends the stream if check
-	// fails too. Nodes do not log nacks, so apply must log its own failures, such as a full disk.
+	// and alerts. An error normally nacks the request. But if the request is not at fault and check
+	// fails too, the stream ends, and the node sends the request again later.
+	//
+	// Nodes do not log nacks, so apply must log its own failures, such as a full disk.
 	apply(ctx context.Context, r *pb.Request) (*pb.Row, error)
 }
 
@@ -67,8 +69,8 @@ type replicaServer struct {
 	done  <-chan struct{} // the Done of node.list
 }
 
-// Replicate returns once the node has shut down, because a proxy does not leave a server that
-// stops.
+// Replicate serves the stream of another node, and ends that stream when this node has shut down.
+// Otherwise a proxy would keep the stream open, and the server could not stop gracefully.
 func (s replicaServer) Replicate(stream pb.Replica_ReplicateServer) error {
 	ctx, end := context.WithCancelCause(stream.Context())
 	defer end(nil)
@@ -102,7 +104,8 @@ func serveStream(ctx context.Context, store storage, timeout time.Duration,
 	for {
 		frame, err := s.Recv()
 		if err != nil {
-			// A status would have to wait for calls that hang, and a follower cannot send one.
+			// Report the cause in a frame. A gRPC status is sent only when the handler returns, which
+			// a hung storage prevents. A replica that has dialed cannot send a status at all.
 			_ = send(&pb.Response{Failure: truncateReason(err.Error())})
 			return err
 		}
@@ -112,14 +115,14 @@ func serveStream(ctx context.Context, store storage, timeout time.Duration,
 	}
 }
 
-// The limits of a stream, which holds at most requestBytes + maxReads × maxRowBytes +
-// responseBytes.
+// These constants limit the memory of one stream. Besides gRPC's buffers and the storage's own
+// copies, a stream holds at most requestBytes + maxReads × maxRowBytes + responseBytes.
 const (
-	requestBytes   = 32 << 20 // of the requests in progress
-	responseBytes  = 8 << 20  // of the responses that wait to be sent
-	overheadBytes  = 16 << 10 // added to each message, for the stack of a goroutine
-	maxReads       = 16       // in the storage at once, since each may find a large row
-	maxRowBytes    = 2 << 20  // at least the list's MaxBatchBytes
+	requestBytes   = 16 * maxRowBytes // of the requests in progress
+	responseBytes  = 4 * maxRowBytes  // of the responses that wait to be sent
+	overheadBytes  = 16 << 10         // added to each message, for the stack of a goroutine
+	maxReads       = 16               // in the storage at once, since each may find a large row
+	maxRowBytes    = 2 << 20          // at least the list's MaxBatchBytes
 	maxReasonBytes = 1 << 10
 
 	// A frame of this size takes no further response. frameBytes + maxRowBytes must stay below the
@@ -142,14 +145,15 @@ type storageStream struct {
 	store   storage
 	timeout time.Duration
 
-	// Only the semaphores make a message wait. The channels take all that the semaphores admit.
+	// The semaphores count bytes. reads and responses have room for all the messages that the
+	// semaphores admit. writes has no buffer, so that a write never waits for a busy worker.
 	requestRoom, responseRoom *semaphore.Weighted
 	reads, writes             chan *pb.Request
 	responses                 chan *pb.Response
 
 	inProgress  atomic.Int64 // requests that have no response yet
-	acceptsMore atomic.Bool
-	greeted     bool // used only by Recv
+	acceptsMore atomic.Bool  // the node can read several responses from one frame
+	greeted     bool         // used only by Recv
 
 	sending     sync.Mutex // keeps Send from starting a request during close
 	readWorkers int
@@ -213,7 +217,9 @@ func (s *storageStream) work(requests <-chan *pb.Request) {
 		response := s.serve(r)
 		watchdog.Stop()
 		if s.ctx.Err() != nil || s.responseRoom.Acquire(s.ctx, footprint(response)) != nil {
-			return // a nack would be final, whereas the next stream repeats the request
+			// The stream has ended, which may be why the request failed. Send no nack, so that the
+			// node repeats the request on its next stream.
+			return
 		}
 		s.inProgress.Add(-1)
 		s.responses <- response
@@ -227,7 +233,8 @@ func (s *storageStream) serve(r *pb.Request) *pb.Response {
 	if err == nil {
 		return &pb.Response{Id: r.Id, Row: row}
 	}
-	if s.ctx.Err() == nil && waitlistgrpc.Classify(err) == 0 && s.store.check(s.ctx) != nil {
+	blamesRequest := waitlistgrpc.Classify(err) != 0
+	if s.ctx.Err() == nil && !blamesRequest && s.store.check(s.ctx) != nil {
 		s.end(err)
 	}
 	reason := status.Convert(err)

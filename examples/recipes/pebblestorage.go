@@ -42,11 +42,14 @@ const (
 const maxKeyBytes = 4 << 10
 
 func pebbleOptions(fs vfs.FS) *pebble.Options {
-	// With the default memtable, every large row would cause a flush. Memtables use up the cache.
+	// With the default memtable, every large row would cause a flush. Pebble counts its memtables
+	// toward CacheSize, so the cache has to grow with them.
 	opts := &pebble.Options{FS: fs, MemTableSize: 32 << 20, CacheSize: 128 << 20}
 	opts.Levels[0].FilterPolicy = bloom.FilterPolicy(10) // each write looks its key up
 
 	// Keep large rows in files of their own. Otherwise the lookup of a nearby key would read them.
+	// Pebble may change an experimental option in any release. If your rows are small, delete the
+	// policy: a database that was written with the policy also opens without it.
 	opts.FormatMajorVersion = pebble.FormatValueSeparation
 	opts.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 		return pebble.ValueSeparationPolicy{
@@ -147,7 +150,8 @@ func (s *pebbleStorage) setIfNewer(key []byte, row *pb.Row) error {
 }
 
 // sync makes all visible rows durable. Pebble appends a row to its log before the row becomes
-// visible, so it is enough to sync an empty record at the end of the log.
+// visible, so it is enough to sync an empty record at the end of the log. Earlier log files
+// are already durable, because Pebble syncs each one before it starts the next.
 func (s *pebbleStorage) sync() error { return s.db.LogData(nil, pebble.Sync) }
 
 // eachKey calls f for each key that had a row when eachKey was called, until f returns an error.

@@ -56,7 +56,8 @@ func TestPebble_LossOfPowerLeavesEveryAckedWriteOnAMajority(t *testing.T) {
 	for seed := range uint64(quick.Sized(100, 4)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			fs := vfs.NewCrashableMem()
-			n := nodeOver(t, newPebble(t, fs, "a"), newPebble(t, fs, "b"), newPebble(t, fs, "c"))
+			stores := []*pebbleStorage{newPebble(t, fs, "a"), newPebble(t, fs, "b"), newPebble(t, fs, "c")}
+			n := nodeOver(t, stores...)
 			rng := rand.New(rand.NewPCG(seed, 0))
 			acked := locked[map[string]uint64]{v: map[string]uint64{}}
 			var writes sync.WaitGroup
@@ -65,6 +66,10 @@ func TestPebble_LossOfPowerLeavesEveryAckedWriteOnAMajority(t *testing.T) {
 			for i := range 50 + rng.Uint64N(200) { // enough for Pebble to start a new log
 				key, version := fmt.Sprint(rng.IntN(8)), 1+i+rng.Uint64N(30)
 				value := strings.Repeat("v", rng.IntN(8<<10))
+				if rng.IntN(20) == 0 { // moves rows from the log to tables and blob files
+					_, err := stores[rng.IntN(3)].db.AsyncFlush()
+					require.NoError(t, err)
+				}
 				inFlight <- struct{}{}
 				writes.Go(func() {
 					assert.NoError(t, n.write(t.Context(), key, value, version))
@@ -124,6 +129,24 @@ func TestPebble_SmallWriteDoesNotLoadTheLargeRowOfANearbyKey(t *testing.T) {
 	row, err := s.apply(t.Context(), largeRead)
 	require.NoError(t, err)
 	assert.Equal(t, len(largeRow.Value), len(row.GetValue()))
+}
+
+func TestPebble_LargeRowCanBeReadWithoutTheExperimentalOption(t *testing.T) {
+	fs := vfs.NewCrashableMem()
+	s := newPebble(t, fs, "a")
+	require.NoError(t, s.setIfNewer(largeRead.Key, largeRow))
+	require.NoError(t, s.db.Flush())
+	require.NotZero(t, s.db.Metrics().BlobFiles.LiveCount)
+
+	opts := pebbleOptions(fs.CrashClone(vfs.CrashCloneCfg{}))
+	opts.Experimental.ValueSeparationPolicy = nil
+	db, err := pebble.Open("a", opts)
+	require.NoError(t, err)
+	defer db.Close()
+	require.NoError(t, db.Compact(t.Context(), []byte("a"), []byte("z"), false))
+	row := new(pb.Row)
+	require.NoError(t, getMessage(db, largeRead.Key, row))
+	assert.Equal(t, len(largeRow.Value), len(row.Value))
 }
 
 func TestPebble_NeitherAnEmptyDiskNorAnothersOpensUnderAName(t *testing.T) {
