@@ -89,6 +89,11 @@ type Options struct {
 	// Deadline, because Run takes slower responses for overload. Do not raise Deadline above the
 	// time that requests really have: too large a value protects nothing.
 	//
+	// Run sees only how many responses arrive, and so measures their average time. If one kind of
+	// message keeps overtaking another, as reads may overtake writes, Run can miss an overload of
+	// the slower kind. In that case, pass each response to the list at once, but have Recv count a
+	// response only when the earlier messages have theirs too.
+	//
 	// MaxInFlight remains an upper bound. As with that option, Recv must count exactly, and
 	// heartbeats do not keep a connection open while it is at its limit. A zero MaxQueueTime is
 	// derived from Deadline. A peer that was behind recently can be behind again before

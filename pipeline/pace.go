@@ -28,8 +28,8 @@ const (
 //	limit = n × target / round trip
 //
 // For example, with a target of 700 ms, 50 responses in a round trip of 100 ms give a limit of 350.
-// Recv only counts responses, so the k-th response is taken to belong to the k-th message. That is
-// right on average even if responses overtake each other.
+// Recv only counts responses, so the k-th response is taken to belong to the k-th message. If
+// responses overtake each other, that gives their average round trip, and not the slowest.
 //
 // The target is usually most of the deadline, so that a burst or a pause costs nothing. Once a
 // message has waited too long to be sent, the peer counts as overloaded for a while. The target is

@@ -114,7 +114,8 @@ func startLoopbackNodes(b *testing.B, fs vfs.FS, running int) (nodes []*node) {
 	}
 	for _, name := range three[:running] {
 		config.id = identityOf(name)
-		n, server := startNode(config, newPebble(b, fs, filepath.Join(b.TempDir(), name)), listeners[name])
+		n, server, err := startNode(config, newPebble(b, fs, filepath.Join(b.TempDir(), name)), listeners[name])
+		require.NoError(b, err)
 		b.Cleanup(func() { assert.NoError(b, n.stop(server, time.Minute)) })
 		nodes = append(nodes, n)
 	}

@@ -330,7 +330,8 @@ func TestGRPC_NodeStopsAlthoughAProxyKeepsItsStreamOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		listener := bufconn.Listen(socketBuffer)
 		config := nodeConfig{id: identityOf("a"), memberSets: [][]string{{"a"}}, serverCreds: plaintextServer}
-		n, server := startNode(config, newMemoryStorage("a"), listener)
+		n, server, err := startNode(config, newMemoryStorage("a"), listener)
+		require.NoError(t, err)
 		stream := openPlainStream(t, dialOptionsOf(listener))
 		require.NoError(t, n.stop(server, time.Second))
 		_, err := receiveFrame(stream)

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -35,7 +37,17 @@ type nodeConfig struct {
 	dialOpts    []grpc.DialOption
 }
 
-func startNode(c nodeConfig, store storage, listener net.Listener) (*node, *grpc.Server) {
+func startNode(c nodeConfig, store storage, listener net.Listener) (*node, *grpc.Server, error) {
+	for _, members := range c.memberSets {
+		for i, name := range members {
+			if slices.Contains(members[:i], name) {
+				return nil, nil, fmt.Errorf("member %q is repeated", name)
+			}
+			if name != c.id.Replica && c.addresses[name] == "" {
+				return nil, nil, fmt.Errorf("member %q has no address", name)
+			}
+		}
+	}
 	n := newNode(c.id.Cluster, c.list, c.memberSets...)
 	server := grpc.NewServer(append(waitlistgrpc.ServerOptions(), c.serverCreds)...)
 	pb.RegisterReplicaServer(server, replicaServer{store: store, done: n.list.Done()})
@@ -47,7 +59,7 @@ func startNode(c nodeConfig, store storage, listener net.Listener) (*node, *grpc
 			n.connect(name, address, c.dialOpts...)
 		}
 	}
-	return n, server
+	return n, server, nil
 }
 
 func (n *node) serveReady(w http.ResponseWriter, _ *http.Request) {
@@ -90,7 +102,8 @@ func TestNode_ThreeNodesServeThroughAMoveAReplacementAndAStop(t *testing.T) {
 		memberSets := [][]string{three}
 		start := func(name, host string, store storage) (n *node, stop func()) {
 			config := nodeConfig{identityOf(name), addresses, memberSets, waitlist.Options{}, plaintextServer, dialOpts}
-			n, server := startNode(config, store, listeners[host])
+			n, server, err := startNode(config, store, listeners[host])
+			require.NoError(t, err)
 			return n, func() { assert.NoError(t, n.stop(server, 5*time.Second)) }
 		}
 		readiness := func(n *node) int {
@@ -159,4 +172,15 @@ func TestNode_ThreeNodesServeThroughAMoveAReplacementAndAStop(t *testing.T) {
 		assert.GreaterOrEqual(t, succeeded, 60)
 		stopD()
 	})
+}
+
+func TestNode_MistakeInTheMembersFailsTheStart(t *testing.T) {
+	for want, members := range map[string][]string{
+		`member "b" is repeated`:    {"a", "b", "b"},
+		`member "c" has no address`: three,
+	} {
+		config := nodeConfig{id: identityOf("a"), addresses: map[string]string{"b": "b:1"}, memberSets: [][]string{members}}
+		_, _, err := startNode(config, newMemoryStorage("a"), nil)
+		assert.EqualError(t, err, want)
+	}
 }

@@ -22,8 +22,9 @@ import (
 // pebbleStorage is the storage of grpcreplica.go on Pebble. A write that it has acked survives a
 // loss of power. Concurrent writes share a sync, even if they have the same key.
 //
-// Pebble ends the process if it cannot write its log, as on a full disk. Pebble's calls take no
-// context, so they hang for as long as the disk does. The other replicas serve in both cases.
+// Pebble ends the process if it cannot write its log, as on a full disk. Free some space before the
+// restart, or opening the storage blocks. Pebble's calls take no context, so they hang for as long
+// as the disk does. The other replicas serve in all these cases.
 type pebbleStorage struct {
 	db       *pebble.DB
 	id       *pb.Identity
@@ -83,6 +84,9 @@ func openPebbleStorage(fs vfs.FS, dir string, id *pb.Identity) (*pebbleStorage, 
 	opts := pebbleOptions(fs)
 	opts.ErrorIfNotExists = true
 	db, err := pebble.Open(dir, opts)
+	if errors.Is(err, pebble.ErrDBDoesNotExist) {
+		err = fmt.Errorf("%w; if its disk was lost, replace the member under a new name", err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("open storage in %q: %w", dir, err)
 	}
