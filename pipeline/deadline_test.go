@@ -10,6 +10,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -33,7 +34,7 @@ type stage struct {
 }
 
 func (s scene) play(t *testing.T, test func(*stage)) {
-	kit.Bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s.speed = cmp.Or(s.speed, peak)
 		st, replicas := &stage{capacity: s.speed}, newReplicas(threeAlike(s.profile))
 		if s.cost != nil {

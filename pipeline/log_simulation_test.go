@@ -18,6 +18,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -93,7 +94,7 @@ func TestRunLog_ReplicatesSafelyAndRecoversUnderRandomFaults(t *testing.T) {
 	for history := range uint64(histories) {
 		t.Run(fmt.Sprint(history), func(t *testing.T) {
 			ran++
-			kit.Bubble(t, func(t *testing.T) { newLogSim(t, seed, history, events).run() })
+			bubble.Test(t, func(t *testing.T) { newLogSim(t, seed, history, events).run() })
 		})
 	}
 	t.Log(events)

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 	"github.com/waitlist-go/waitlist/internal/kit/finite"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
@@ -49,7 +49,7 @@ func newNode(t *testing.T, listOpts waitlist.Options, opts pipeline.Options) *no
 // inNode runs a test in a bubble, on a node that has no peers yet.
 func inNode(t *testing.T, listOpts waitlist.Options, opts pipeline.Options, test func(*node)) {
 	t.Helper()
-	kit.Bubble(t, func(t *testing.T) { test(newNode(t, listOpts, opts)) })
+	bubble.Test(t, func(t *testing.T) { test(newNode(t, listOpts, opts)) })
 }
 
 // inCluster is like inNode, but starts a replica for each profile.

@@ -21,6 +21,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/debug"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -46,7 +47,7 @@ type logBench struct {
 
 func inLogBubble(t *testing.T, test func(*logBench)) {
 	t.Helper()
-	kit.Bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		b := &logBench{T: t, list: waitlist.NewWatermarkList(100, waitlist.Options{Name: "log"}), batch: 1000}
 		defer b.list.Close()
 		kit.SetRule(t, b.list, waitlist.All(leader, peer))

@@ -15,6 +15,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -46,7 +47,7 @@ func TestRun_KeepsOrderAndRecoversUnderRandomFaults(t *testing.T) {
 	seed := kit.Seed(t)
 	for history := range uint64(kit.Sized(400, 20)) {
 		t.Run(fmt.Sprint(history), func(t *testing.T) {
-			kit.Bubble(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := &simulation{T: t, start: time.Now(), random: rand.New(rand.NewPCG(seed, history)), stored: map[int]map[waitlist.PeerID]bool{}}
 				s.rate = s.random.Float64() / 4
 				s.list = waitlist.New[int](waitlist.Options{Timeout: time.Minute, Shards: 2, MaxBatchBytes: 100})

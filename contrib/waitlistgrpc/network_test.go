@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
+	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 	"github.com/waitlist-go/waitlist/internal/kit/relay"
 )
 
@@ -35,7 +36,7 @@ type (
 
 // inBubble runs a test in virtual time. A goroutine or connection that it leaves behind fails it.
 func inBubble(t *testing.T, test func(*testing.T)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // for the clients that close in the background
 		test(t)
 	})

@@ -14,11 +14,12 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistotel"
+	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
 func TestCollect_HasTheDeadPeerOfAnIdleListWhileItHasARun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m, reader := meter(t, waitlistotel.Options{})
 		list := waitlist.New[int](m.Instrument(waitlist.Options{Name: "writes"}))
 		waitlistotel.Watch(m, list)
@@ -38,7 +39,7 @@ func TestCollect_HasTheDeadPeerOfAnIdleListWhileItHasARun(t *testing.T) {
 }
 
 func TestCollect_HasTheFollowersOfAnIdleLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m, reader := meter(t, waitlistotel.Options{})
 		log := waitlist.NewWatermarkList(0, m.Instrument(waitlist.Options{Name: "log"}))
 		defer log.Close()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistprom"
+	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -65,7 +66,7 @@ func TestAlerts_OneWarningForAPeersConnection(t *testing.T) {
 	} {
 		t.Run(scene.name, func(t *testing.T) {
 			var input []object
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				m := waitlistprom.New(waitlistprom.Options{})
 				list := watched[int](m, waitlist.Options{Name: scene.name, TrackPeers: scene.track, Shards: 1})
 				var runs sync.WaitGroup
@@ -91,7 +92,7 @@ func TestAlerts_OneWarningForAPeersConnection(t *testing.T) {
 }
 
 func TestScrape_HasAPeerOnlyWhileItHasARun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m := waitlistprom.New(waitlistprom.Options{})
 		list, r := watched[int](m, waitlist.Options{Name: "writes"}), registry(t, m)
 		ofPeers := func() (names []string) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistprom"
+	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -114,7 +115,7 @@ func (s logScene) expect(t *testing.T, fired string) {
 	t.Run(fmt.Sprintf("%+v", s), func(t *testing.T) {
 		t.Parallel()
 		var input []object
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			m, began := waitlistprom.New(waitlistprom.Options{}), time.Now()
 			defer s.start(t, m)()
 			input = recordScrapes(t, m, int(sceneEnds/scrapeEvery)+1, func(i int) {
@@ -164,7 +165,7 @@ func TestLog_LearnersDoNotCountTowardAMajority(t *testing.T) {
 }
 
 func TestScrape_HasTheDeadFollowersOfAnIdleLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m := waitlistprom.New(waitlistprom.Options{})
 		r := registry(t, m)
 		defer logScene{voters: 3, learners: 1, dead: ids(3, 4)}.start(t, m)()

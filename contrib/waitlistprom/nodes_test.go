@@ -11,6 +11,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistprom"
+	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -95,7 +96,7 @@ func dialLocal(ack func(key int)) func(context.Context) (pipeline.Conn[int], err
 
 // play returns the scrapes of node 1.
 func (c cluster) play(t *testing.T) (input []object) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m, began := waitlistprom.New(waitlistprom.Options{}), time.Now()
 		list := watched[int](m, waitlist.Options{Name: "writes", Timeout: 10 * time.Second, TrackPeers: c.tracked, Shards: 1})
 		var running sync.WaitGroup

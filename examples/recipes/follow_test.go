@@ -14,6 +14,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	pb "github.com/waitlist-go/waitlist/examples/recipes/replicapb"
+	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 )
 
 // The tests in grpcnode_test.go that call whoeverDials cover this recipe too.
@@ -70,7 +71,7 @@ func startLeaderOfOne(t *testing.T) (*followerStreams, *grpcMember) {
 }
 
 func TestFollow_StreamThatWasNeverTakenIsReplacedToo(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f, r := startLeaderOfOne(t)
 		ended := make(chan error, 2)
 		for range 2 {
@@ -91,7 +92,7 @@ func TestFollow_StreamThatWasNeverTakenIsReplacedToo(t *testing.T) {
 }
 
 func TestFollow_FollowerWhoseCheckHangsHoldsUpNeitherSide(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f, r := startLeaderOfOne(t)
 		r.latency.Store(int64(time.Hour))
 		ended := make(chan error, 1)
@@ -141,7 +142,7 @@ func TestFollow_FollowerOnTheStorageOfAnotherIsToldBothNames(t *testing.T) {
 }
 
 func TestFollow_LeaderThatTakesAStreamLateStillLearnsThatTheDiskHasFailed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f, r := startLeaderOfOne(t)
 		r.broken.Store(true)
 		ended := make(chan error, 1)

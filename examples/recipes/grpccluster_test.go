@@ -26,6 +26,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
 	pb "github.com/waitlist-go/waitlist/examples/recipes/replicapb"
+	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 	"github.com/waitlist-go/waitlist/internal/kit/relay"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
@@ -159,7 +160,7 @@ type grpcMember struct {
 
 // runGRPCCluster runs a test once the cluster has connected.
 func runGRPCCluster(t *testing.T, config grpcConfig, test func(*testing.T, *grpcCluster)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // for the clients that close in the background
 		c := startGRPCCluster(t, config)
 		synctest.Wait()

@@ -21,6 +21,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
 	pb "github.com/waitlist-go/waitlist/examples/recipes/replicapb"
+	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 )
 
 // These tests run node on grpc-go. Those of Dial, ServerOptions and Shutdown are in waitlistgrpc.
@@ -327,14 +328,14 @@ func TestGRPC_WriteThatHangsEndsItsStreamsAlthoughReadsSucceed(t *testing.T) {
 
 // A plain client ignores GOAWAY while it has a stream, as a proxy does.
 func TestGRPC_NodeStopsAlthoughAProxyKeepsItsStreamOpen(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		listener := bufconn.Listen(socketBuffer)
 		config := nodeConfig{id: identityOf("a"), memberSets: [][]string{{"a"}}, serverCreds: plaintextServer}
 		n, server, err := startNode(config, newMemoryStorage("a"), listener)
 		require.NoError(t, err)
 		stream := openPlainStream(t, dialOptionsOf(listener))
 		require.NoError(t, n.stop(server, time.Second))
-		_, err := receiveFrame(stream)
+		_, err = receiveFrame(stream)
 		assert.ErrorContains(t, err, errReplicaStopped.Error())
 	})
 }

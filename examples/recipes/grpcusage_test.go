@@ -24,6 +24,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
 	pb "github.com/waitlist-go/waitlist/examples/recipes/replicapb"
+	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 )
 
 // docs/sending.md shows the declarations of this file, up to the first test.
@@ -88,7 +89,7 @@ func rewriteAll(ctx context.Context, n *node, eachKey func(func(key string) erro
 }
 
 func TestNode_ThreeNodesServeThroughAMoveAReplacementAndAStop(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // for the clients that close in the background
 		listeners := map[string]*bufconn.Listener{}
 		for _, host := range []string{"a", "b", "c", "c2", "d"} {

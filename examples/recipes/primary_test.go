@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
@@ -471,7 +472,7 @@ func TestLogFollower_BoundsAGroupByBytesAndByEntries(t *testing.T) {
 		8:              make([]logEntry, entriesPerSync/8),
 		entriesPerSync: nil,
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			received, groups := make(chan logBatch, 3*want), make(chan []logBatch)
 			for range cap(received) {
 				received <- logBatch{entries: entries}

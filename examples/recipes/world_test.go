@@ -10,13 +10,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
+	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 	"github.com/waitlist-go/waitlist/internal/kit/finite"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
@@ -64,7 +64,7 @@ func simulate(t *testing.T, scenario func(*world)) {
 }
 
 func runWorld(t *testing.T, seed uint64, scenario func(*world)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer time.Sleep(time.Hour) // for the messages in flight
 		defer cancel()

@@ -17,7 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 )
 
 // The tests play the peers of one node. A FakeClock decides when a request times out, and synctest.Wait returns once the
@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 
 // withLeader runs test on ams, which leads term 1 of a cluster with these other members.
 func withLeader(t *testing.T, others []string, test func(*testing.T, *node, *waitlist.FakeClock)) {
-	kit.Bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		clock := waitlist.NewFakeClock(time.Unix(0, 0))
 		n := newNode("ams", others, clock)
 		n.Lead(1)

@@ -19,7 +19,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
@@ -86,7 +86,7 @@ type simulation struct {
 // simulate calls bug after each fault, and returns the guarantees that were broken.
 func simulate(t *testing.T, seed uint64, bug func(*simulation)) (err error) {
 	s := &simulation{seed: seed, problems: map[error]bool{}}
-	kit.Bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s.start = time.Now()
 		s.connect(t, []string{"a", "b", "c", "d", "e"}[:3+2*(seed%2)])
 		s.nodes[0].Lead(1)

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -57,7 +57,7 @@ func TestRestartedPeer_IsOKOnceItResponds(t *testing.T) {
 	const gap = 100 * time.Millisecond // between writes
 	for _, track := range []bool{false, true} {
 		for _, outage := range []time.Duration{12 * time.Second, 21 * time.Second, time.Minute} {
-			kit.Bubble(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				list := waitlist.New[int](waitlist.Options{TrackPeers: track, Shards: 1})
 				peer, monitor := &restartable{list: list}, NewMonitor[int](list)
 				var run sync.WaitGroup
