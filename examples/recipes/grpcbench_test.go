@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -27,7 +28,8 @@ var benchValue = strings.Repeat("v", 100)
 // benchKey returns the key of the i-th request. Consecutive requests have keys that are far apart.
 func benchKey(i uint64) string { return strconv.FormatUint(i*7919%benchKeys, 10) }
 
-// BenchmarkPebbleWrites compares three nodes on loopback gRPC with one of their stores alone.
+// BenchmarkPebbleWrites compares three nodes on loopback gRPC with Pebble alone, and with one
+// pebbleStorage alone.
 func BenchmarkPebbleWrites(b *testing.B) {
 	for _, disk := range []struct {
 		name string
@@ -35,6 +37,12 @@ func BenchmarkPebbleWrites(b *testing.B) {
 	}{{"5ms", fixedSyncFS{vfs.Default}}, {"disk", vfs.Default}} {
 		for _, writers := range []int{1, 48, 512} {
 			name := fmt.Sprintf("sync=%s/writers=%d/via=", disk.name, writers)
+			b.Run(name+"pebble", func(b *testing.B) {
+				db := newPebble(b, disk.fs, filepath.Join(b.TempDir(), "a")).db
+				runCallers(b, writers, func(_ int, i uint64) error {
+					return db.Set([]byte(benchKey(i)), []byte(benchValue), pebble.Sync)
+				})
+			})
 			b.Run(name+"store", func(b *testing.B) {
 				s := newPebble(b, disk.fs, filepath.Join(b.TempDir(), "a"))
 				runCallers(b, writers, func(_ int, i uint64) error {

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"hash/maphash"
 	"log/slog"
+	"runtime"
 	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"golang.org/x/sync/singleflight"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -29,6 +31,9 @@ type pebbleStorage struct {
 	db       *pebble.DB
 	id       *pb.Identity
 	checking chan struct{} // held during a check, so that dials do not pile up on a hung disk
+
+	syncing  sync.Mutex         // held during a sync
+	nextSync singleflight.Group // the callers that wait for a sync which has not begun
 
 	seed     maphash.Seed
 	keyLocks [256]sync.Mutex // by the hash of a key; held to compare and set, but not to sync
@@ -156,7 +161,19 @@ func (s *pebbleStorage) setIfNewer(key []byte, row *pb.Row) error {
 // sync makes all visible rows durable. Pebble appends a row to its log before the row becomes
 // visible, so it is enough to sync an empty record at the end of the log. Earlier log files
 // are already durable, because Pebble syncs each one before it starts the next.
-func (s *pebbleStorage) sync() error { return s.db.LogData(nil, pebble.Sync) }
+//
+// Callers share the next sync. Pebble groups syncs too, but starts one for the first write of a
+// frame. With few processors, that system call holds up the other writes, and groups stay tiny.
+func (s *pebbleStorage) sync() error {
+	_, err, _ := s.nextSync.Do("", func() (any, error) {
+		s.syncing.Lock()
+		defer s.syncing.Unlock()
+		runtime.Gosched()     // lets the writes that are ready join
+		s.nextSync.Forget("") // a later caller needs a later sync
+		return nil, s.db.LogData(nil, pebble.Sync)
+	})
+	return err
+}
 
 // eachKey calls f for each key that had a row when eachKey was called, until f returns an error.
 func (s *pebbleStorage) eachKey(f func(key string) error) error {
