@@ -69,7 +69,7 @@ func BenchmarkPebbleWrites(b *testing.B) {
 // BenchmarkPebbleReads makes quorum reads through one of three nodes.
 func BenchmarkPebbleReads(b *testing.B) {
 	n := startLoopbackNodes(b, vfs.Default, 3)[0]
-	callConcurrently(b, 512, benchKeys, func(_ int, i uint64) error {
+	callConcurrently(b, 48, benchKeys, func(_ int, i uint64) error {
 		return n.write(b.Context(), benchKey(i), benchValue, i)
 	})
 	for _, readers := range []int{1, 48, 512} {
