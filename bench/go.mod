@@ -10,7 +10,7 @@ require (
 	go.etcd.io/etcd/pkg/v3 v3.6.14
 )
 
-require github.com/waitlist-go/waitlist v0.0.0-20261228044918-3af82bfd1f13
+require github.com/waitlist-go/waitlist v0.0.0-20261228112626-39197a00cd6d
 
 require (
 	github.com/tidwall/btree v1.8.2

@@ -4,7 +4,7 @@ go 1.26.0
 
 replace github.com/waitlist-go/waitlist => ../../
 
-require github.com/waitlist-go/waitlist v0.0.0-20261228044918-3af82bfd1f13
+require github.com/waitlist-go/waitlist v0.0.0-20261228112626-39197a00cd6d
 
 require golang.org/x/sync v0.24.0 // indirect
 

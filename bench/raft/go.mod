@@ -8,7 +8,7 @@ require (
 	github.com/hashicorp/go-hclog v1.6.2
 	github.com/hashicorp/raft v1.7.3
 	github.com/stretchr/testify v1.12.1
-	github.com/waitlist-go/waitlist v0.0.0-20261228044918-3af82bfd1f13
+	github.com/waitlist-go/waitlist v0.0.0-20261228112626-39197a00cd6d
 )
 
 require (
