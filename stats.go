@@ -38,8 +38,8 @@ type Stats struct {
 	// AcksUnknown counts the responses for unknown keys. For example, without OnSettled, the third
 	// ack under a majority of three finds its key gone.
 	AcksUnknown uint64
-	// AcksBeyond counts the acks beyond the end of the log. It also counts each pipeline.RunLog that
-	// finds that its follower has diverged.
+	// AcksBeyond counts the acks beyond the end of the log. It also counts each pipeline.RunLog
+	// that finds that its follower has diverged.
 	AcksBeyond uint64
 
 	Reminded       uint64 // calls of Remind callbacks

@@ -18,8 +18,8 @@ const (
 	overloadMemory = 0.75
 )
 
-// pace makes the decisions of Options.Deadline: how many messages may be in flight, and how long the
-// others may wait. It reads no clock and takes no lock. A Run keeps one pace for all its
+// pace makes the decisions of Options.Deadline: how many messages may be in flight, and how long
+// the others may wait. It reads no clock and takes no lock. A Run keeps one pace for all its
 // connections, or each reconnect would flood a slow peer anew.
 //
 // The limit is the number of responses that the peer gives within a target time. Each response

@@ -67,8 +67,8 @@ type lateness struct {
 }
 
 const (
-	// The ticks in one MaxQueueTime. With a pace, the requests that arrive between two ticks are all
-	// that an overload can queue, so more ticks withstand a heavier overload.
+	// The ticks in one MaxQueueTime. With a pace, the requests that arrive between two ticks are
+	// all that an overload can queue, so more ticks withstand a heavier overload.
 	usualTicks = 8
 	pacedTicks = 32
 

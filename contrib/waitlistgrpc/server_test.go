@@ -143,7 +143,8 @@ func TestShutdown_ReturnsNilOnlyAfterAHandlerThatIgnoresItsContext(t *testing.T)
 			assert.ErrorIs(t, err, context.DeadlineExceeded)
 			assert.Equal(t, time.Second, took)
 
-			// grpc-go 1.84 now blocks on a mutex until the handler returns, which stops virtual time.
+			// grpc-go 1.84 now blocks on a mutex until the handler returns, which stops virtual
+			// time.
 			go finish()
 			_, err = h.shutdown(time.Hour)
 			assert.NoError(t, err)

@@ -104,8 +104,8 @@ func serveStream(ctx context.Context, store storage, timeout time.Duration,
 	for {
 		frame, err := s.Recv()
 		if err != nil {
-			// Report the cause in a frame. A gRPC status is sent only when the handler returns, which
-			// a hung storage prevents. A replica that has dialed cannot send a status at all.
+			// Report the cause in a frame. A gRPC status is sent only when the handler returns,
+			// which a hung storage prevents. A replica that has dialed cannot send a status at all.
 			_ = send(&pb.Response{Failure: truncateReason(err.Error())})
 			return err
 		}

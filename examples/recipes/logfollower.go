@@ -7,7 +7,8 @@ import (
 
 // logFollower stores the log of a primary. It appends only entries that continue its own log, and
 // reports only what it has synced. After a change to the storage has failed, the follower fails
-// every connection until it is restarted, since a later Sync could succeed without the lost entries.
+// every connection until it is restarted, since a later Sync could succeed without the lost
+// entries.
 type logFollower struct {
 	turn    chan struct{} // a lock on the fields below, since an old connection may overlap a new one
 	storage logStorage
@@ -33,8 +34,8 @@ func (f *logFollower) serve(ctx context.Context, conn leaderConn) error {
 	go func() { cancel(receiveBatches(ctx, conn, received)) }()
 	go groupBatches(ctx, received, groups)
 
-	// The first round has no batches. It still syncs, since an earlier process may have died between
-	// an append and its sync.
+	// The first round has no batches. It still syncs, since an earlier process may have died
+	// between an append and its sync.
 	var batches []logBatch
 	for {
 		report, err := f.store(ctx, batches)

@@ -53,7 +53,8 @@ type logEntry struct {
 	row   row
 }
 
-// entryID identifies an entry, and with it all earlier entries. An empty log ends at the zero value.
+// entryID identifies an entry, and with it all earlier entries. An empty log ends at the zero
+// value.
 type entryID struct{ index, stamp uint64 }
 
 // logBatch is a message from the leader.

@@ -21,8 +21,9 @@ func (p *primary) write(ctx context.Context, r row) (index uint64, err error) {
 	}
 	defer p.admitted.Done()
 	out, err := p.commits.Wait(ctx, index, waitlist.InSession(&p.writes))
-	// The row has an index, so the error must not look like a rejection. But the Wait itself may have
-	// been rejected, and in an errgroup the cause of ctx may be the rejection of another write.
+	// The row has an index, so the error must not look like a rejection. But the Wait itself may
+	// have been rejected, and in an errgroup the cause of ctx may be the rejection of another
+	// write.
 	if errors.Is(err, waitlist.ErrNotParked) || out.End == waitlist.EndCanceled {
 		err = cmp.Or(ctx.Err(), context.Cause(p.active), waitlist.ErrClosed)
 	}
