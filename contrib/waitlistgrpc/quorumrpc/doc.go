@@ -1,0 +1,79 @@
+// Package quorumrpc calls a function on a quorum of replicas, over gRPC. You write the handlers. The
+// package batches requests on streams, counts the responses, reconnects, resends, and rejects the
+// load that the replicas cannot serve. It needs no protoc plugin: any protobuf message will do.
+//
+// Each process creates a [Node], and gives [Handle] the same methods. [Method.Do] then calls a
+// method on every member, and returns once a majority has responded. This program runs three nodes:
+//
+//	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+//	defer cancel()
+//	members := []string{"a", "b", "c"}
+//	listeners, addresses := map[string]net.Listener{}, map[string]string{}
+//	for _, name := range members {
+//		listener, err := net.Listen("tcp", "127.0.0.1:0")
+//		if err != nil {
+//			log.Fatal(err)
+//		}
+//		listeners[name], addresses[name] = listener, listener.Addr().String()
+//	}
+//	save := func(ctx context.Context, row *wrapperspb.StringValue) (*emptypb.Empty, error) {
+//		return nil, nil // a real handler returns once the row is durable
+//	}
+//	var write *quorumrpc.Method[*wrapperspb.StringValue, *emptypb.Empty]
+//	for _, name := range members { // usually each node is a process of its own
+//		server := grpc.NewServer(waitlistgrpc.ServerOptions()...)
+//		node, err := quorumrpc.New(server, quorumrpc.Config{
+//			Cluster: "orders", Name: name, Addresses: addresses, Members: [][]string{members},
+//			DialOptions: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())},
+//		})
+//		if err != nil {
+//			log.Fatal(err)
+//		}
+//		write = quorumrpc.Handle(node, quorumrpc.MethodConfig{Name: "write"}, save)
+//		go server.Serve(listeners[name])
+//		defer waitlistgrpc.Shutdown(ctx, server)
+//		defer node.Shutdown(ctx) // runs first
+//	}
+//	responses, err := write.Do(ctx, wrapperspb.String("hello")) // any node can call
+//	fmt.Println(len(responses), "replicas have the row; error:", err)
+//	// Output: 2 replicas have the row; error: <nil>
+//
+// The package stores nothing, and does not order calls. [Method.Do] says what handlers must
+// tolerate. The other examples show a quorum for each key, a caller that is no replica, and a test.
+// In the repository, examples/pebblestore is a whole durable store.
+//
+// # Security
+//
+// A server runs the handlers for any client that its credentials admit. The names that a stream
+// opens with prevent mistakes, but authenticate nobody. Between hosts, use mutual TLS: pass
+// grpc.Creds to the server, and grpc.WithTransportCredentials in [Config].DialOptions.
+//
+// Unary interceptors do not run, since calls travel on streams. A stream interceptor runs once for
+// each stream, which carries one method from one node. Its FullMethod is
+// "/waitlist.quorumrpc.v1.Replica/Serve". The interceptor finds the method's name in the incoming
+// metadata under "waitlist-method-bin", and the name that the caller claims under
+// "waitlist-caller-bin". The node refuses a stream unless each of these keys has exactly one value.
+//
+// For a call from another node, a handler's context is derived from that of the stream, so it has
+// the gRPC peer. A call from the handler's own node passes no interceptor, and has no gRPC peer.
+//
+// # Overload
+//
+// Each method measures how fast each replica responds, and sends only what that replica can serve
+// within the method's timeout. A call whose quorum needs a replica that is behind is rejected with
+// [waitlist.ErrFull]. Some accepted calls time out when an overload begins. These limits apply:
+//
+//   - A healthy replica must respond within a third of the timeout, because slower responses look
+//     like a queue. Calls that hang now and then do no harm. But if slow calls keep coming, even 5%
+//     of all, most of the fast calls can be rejected. Give slow calls a method of their own, with a
+//     longer timeout.
+//   - Accepted calls take about half of the timeout during an overload. If your callers' deadlines
+//     are shorter than that, none of their calls succeeds.
+//   - A method limits the number of calls in flight, not their size. If a replica serves fewer than
+//     about ten of a node's calls within the timeout, set the list's Capacity to half that number.
+//
+// # Testing
+//
+// Streams use real time, whatever the list's Clock. Test with [testing/synctest], and connect the
+// nodes with package google.golang.org/grpc/test/bufconn.
+package quorumrpc

@@ -1,0 +1,99 @@
+package quorumrpc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
+)
+
+// peerError is an error whose text a peer may have chosen. That text is shown on one line, without
+// control characters. The wrapped error, and thus its status, is unchanged.
+type peerError struct{ err error }
+
+func (e peerError) Unwrap() error { return e.err }
+
+func (e peerError) Error() string {
+	var text strings.Builder
+	for _, r := range shorten(e.err.Error()) {
+		if strconv.IsPrint(r) {
+			text.WriteRune(r)
+		} else {
+			text.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
+		}
+	}
+	return text.String()
+}
+
+// nackError is the reason of a nack in a list. It names the replica, because Outcome.Reason does not.
+type nackError struct {
+	replica string
+	reason  peerError
+}
+
+func (e nackError) Error() string { return "replica " + e.replica + ": " + e.reason.Error() }
+func (e nackError) Unwrap() error { return e.reason }
+
+// callError is the error of a call that was parked. waitlistgrpc.Status goes by the first of the
+// causes that it recognizes.
+type callError struct {
+	text   string
+	causes []error
+}
+
+func (e *callError) Error() string   { return e.text }
+func (e *callError) Unwrap() []error { return e.causes }
+
+// errorOf returns the error for an outcome that is no success. The error keeps no response alive.
+func errorOf(out waitlist.Outcome[uint64], names *waitlist.Roster[string]) error {
+	if out.End == 0 {
+		return out.Err
+	}
+	return &callError{describe(out, names), causesOf(out)}
+}
+
+// causesOf returns the reason of out, preceded by whatever makes Status agree with StatusOf.
+func causesOf(out waitlist.Outcome[uint64]) []error {
+	reason, want := out.Reason(), waitlistgrpc.StatusOf(out)
+	isOutage := status.Code(want) == codes.Unavailable
+	switch {
+	case out.End == waitlist.EndUnreachable && isOutage:
+		return []error{waitlist.ErrUnreachable, reason}
+	case out.End == waitlist.EndUnreachable:
+		return []error{reason, waitlist.ErrUnreachable}
+	case !errors.Is(waitlistgrpc.Status(reason), want): // as when FailAll is given a context's error
+		return []error{want, reason}
+	}
+	return []error{reason}
+}
+
+// describe returns the text of a failure, with the replicas that have nacked or not responded.
+func describe(out waitlist.Outcome[uint64], names *waitlist.Roster[string]) string {
+	if nack, ok := out.Reason().(nackError); ok {
+		return waitlist.ErrUnreachable.Error() + "; " + nack.Error()
+	}
+	text := out.Err.Error()
+	atDeadline := out.End == waitlist.EndTimedOut || out.End == waitlist.EndCanceled && errors.Is(out.Err, context.DeadlineExceeded)
+	if atDeadline || out.End == waitlist.EndUnreachable {
+		return text // the list has named the replicas
+	}
+	for peer, reason := range out.Tally.Refused() {
+		text += fmt.Sprintf("; peer %s: %v", names.Label(peer), reason)
+	}
+	separator := "; no response from "
+	for peer := range out.Tally.Missing() {
+		text += separator + names.Label(peer)
+		separator = ", "
+	}
+	return text
+}
+
+// notParked returns the error of a call that is rejected before it reaches the list.
+func notParked(reason error) error { return fmt.Errorf("%w: %w", waitlist.ErrNotParked, reason) }

@@ -1,0 +1,109 @@
+package quorumrpc
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc/quorumrpc/internal/wire"
+)
+
+type (
+	clientStream = grpc.GenericClientStream[wire.Requests, wire.Responses]
+	serverStream = grpc.GenericServerStream[wire.Requests, wire.Responses]
+)
+
+// remote is a stream to another node.
+type remote struct {
+	stream *clientStream
+	hangUp func() error
+}
+
+// dial opens a stream to address, and returns it once the intended replica has greeted.
+func dial(ctx context.Context, address string, o opening, opts []grpc.DialOption) (stream, error) {
+	itself := func(conn *grpc.ClientConn) *grpc.ClientConn { return conn }
+	open := func(conn *grpc.ClientConn, ctx context.Context, opts ...grpc.CallOption) (*clientStream, error) {
+		desc := grpc.StreamDesc{StreamName: streamName, ClientStreams: true, ServerStreams: true}
+		s, err := conn.NewStream(ctx, &desc, "/"+serviceName+"/"+streamName, opts...)
+		return &clientStream{ClientStream: s}, err
+	}
+	s, hangUp, err := waitlistgrpc.Dial(o.attach(ctx), address, itself, open, opts...)
+	if err != nil {
+		return nil, peerError{err}
+	}
+	r := remote{s, hangUp}
+	frame, err := r.Recv()
+	if err == nil {
+		greeting := frame.GetGreeting()
+		err = o.replica.expect(identity{string(greeting.GetCluster()), string(greeting.GetReplica())})
+	}
+	if err != nil {
+		r.close()
+		return nil, err
+	}
+	return r, nil
+}
+
+func (r remote) Send(frame *wire.Requests) error { return r.stream.Send(frame) }
+
+func (r remote) Recv() (*wire.Responses, error) {
+	frame, err := r.stream.Recv()
+	if err != nil {
+		return nil, peerError{err}
+	}
+	return frame, nil
+}
+
+func (r remote) close() { _ = r.hangUp() } // always nil
+
+// register makes server pass the streams of other nodes to r.
+func register(server *grpc.Server, r *replica) {
+	server.RegisterService(&grpc.ServiceDesc{
+		ServiceName: serviceName,
+		Metadata:    wire.File_quorumrpc_internal_wire_wire_proto.Path(),
+		Streams: []grpc.StreamDesc{{
+			StreamName: streamName, ClientStreams: true, ServerStreams: true,
+			Handler: func(_ any, s grpc.ServerStream) error { return serve(r, &serverStream{ServerStream: s}) },
+		}},
+	}, nil)
+}
+
+// serve connects the stream of another node to r, and returns a status that says why it has ended.
+func serve(r *replica, caller *serverStream) error {
+	o, err := readOpening(caller.Context())
+	if err != nil {
+		return status.Error(codes.InvalidArgument, err.Error())
+	}
+	if err := o.replica.expect(r.identity); err != nil {
+		return status.Error(codes.FailedPrecondition, err.Error())
+	}
+	s, err := r.open(caller.Context(), o)
+	if err != nil {
+		return status.Error(codes.Unavailable, shorten(err.Error()))
+	}
+	defer s.close()
+	greeting := &wire.Greeting{Cluster: []byte(r.identity.cluster), Replica: []byte(r.identity.name)}
+	if err := caller.Send(&wire.Responses{Greeting: greeting}); err != nil {
+		return err
+	}
+	// A frozen caller blocks both Recv and Send, and only the return of serve interrupts them.
+	s.goroutines.Go(func() { s.end(forward(caller.Recv, s.Send)) })
+	s.goroutines.Go(func() { s.end(forward(s.Recv, caller.Send)) })
+	<-s.ctx.Done()
+	return status.Error(codes.Unavailable, shorten(context.Cause(s.ctx).Error()))
+}
+
+func forward[Frame any](receive func() (Frame, error), send func(Frame) error) error {
+	for {
+		frame, err := receive()
+		if err != nil {
+			return err
+		}
+		if err := send(frame); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,210 @@
+package quorumrpc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc/quorumrpc/internal/wire"
+)
+
+// MethodConfig configures a [Method].
+type MethodConfig struct {
+	// Name identifies the method between nodes, and has 1 to 256 bytes.
+	Name string
+
+	// List configures the list in which the method's calls wait. Handle sets PeerName and
+	// TrackPeers. These fields matter most:
+	//
+	//   - Timeout ends a call whose context has no deadline, and zero means a second. It is also the
+	//     time within which the node tries to keep its calls during an overload. Set it to the
+	//     shortest time that a call usually has. See "Overload" in the package documentation.
+	//   - Capacity limits the calls in flight. Without it, a node whose peers are away holds every
+	//     call in memory until that call times out.
+	//   - Name labels the list in logs and metrics. An empty Name means the method's. For metrics,
+	//     set Name, pass the options through the adapter's Instrument, and give [Method.List] to the
+	//     adapter's Watch.
+	//   - MaxBatchBytes limits the size of a request. It cannot exceed its default of 2 MiB.
+	List waitlist.Options
+
+	// MaxHandlers limits the handlers of this method that run at once for one calling node. Further
+	// requests wait. A handler counts until it returns, even if its stream has ended. Zero leaves
+	// only a limit on the bytes of the requests, which lets about 2,000 small ones run at once.
+	//
+	// Set MaxHandlers if responses can be large. For each method and calling node, a replica holds
+	// at most about
+	//
+	//	60 MiB + handlers × the size of a response
+	//
+	// For example, with responses of 2 MiB that is 188 MiB for 64 handlers, but 4 GiB for 2,000.
+	// Decoded messages, what the handlers allocate, gRPC's buffers and garbage come on top. So do up
+	// to 30 MiB for each stream whose loss the replica has yet to notice. These numbers may change.
+	//
+	// Keep MaxHandlers above rate × latency, with room for handlers that hang. For example, 4,000
+	// calls a second that wait 100 ms for a commit need 400. Methods that share a store need equal
+	// values, because they share an overloaded store in proportion to their running handlers.
+	MaxHandlers int
+}
+
+func (c MethodConfig) check(serves, hasHandler bool) error {
+	switch err := checkName(c.Name); {
+	case err != nil:
+		return fmt.Errorf("Name: %w", err)
+	case c.MaxHandlers < 0:
+		return fmt.Errorf("MaxHandlers is negative: %d", c.MaxHandlers)
+	case c.List.OnEnd != nil && c.List.Name == "":
+		return errors.New("List has an OnEnd but no Name; set List.Name before you pass List to a metrics adapter")
+	case c.List.MaxBatchBytes > maxPayloadBytes:
+		return fmt.Errorf("List.MaxBatchBytes is %d, but a stream carries at most %d", c.List.MaxBatchBytes, maxPayloadBytes)
+	case serves && !hasHandler:
+		return errors.New("the handler is nil, but the node has a server")
+	case !serves && hasHandler:
+		return errors.New("the node has no server, so the handler must be nil")
+	}
+	return nil
+}
+
+// Method calls one handler on the replicas. Its methods are safe for concurrent use.
+//
+// Each Method has its own list, connections and limits, so an overload or a hang of one Method
+// rejects no call of another. That costs a connection to each peer, so a node suits a few methods,
+// and not one for each shard.
+type Method[Req, Resp proto.Message] struct {
+	sender *sender
+	lastID atomic.Uint64
+}
+
+// Handle makes n serve a method with handler, and returns the means to call that method on the
+// replicas. Req and Resp are pointers to generated message types. On a node without a server,
+// handler must be nil. Handle panics if the name is taken, or if c or handler is invalid.
+//
+// Call Handle before the server begins to serve. A replica that lacks a method nacks its calls with
+// codes.Unimplemented. In a rolling upgrade, calls of a new method thus succeed once a quorum has it.
+//
+// Handlers run concurrently, so that writes can share a commit. Each gets its own copy of the
+// request. A nil response arrives as an empty message, and a response of over 2 MiB as a nack with
+// codes.ResourceExhausted.
+//
+// The caller's metadata, deadline and cancellation do not reach a handler, because a slow replica
+// must finish a write that has already succeeded. A handler's context ends with its stream, and the
+// handler should then return. If a request has no response after both 10 seconds and twice the
+// method's timeout, its stream ends. That cancels all handlers of the stream, and the calls that are
+// still waiting are sent again. A slow method therefore needs a long timeout.
+//
+// An error or a panic nacks the request. The nack carries the error's gRPC status, with up to 1 KiB
+// of its message, and with its details if the whole fits in 8 KiB. If the request is at fault,
+// return a code that the Classify of package waitlistgrpc lists, such as codes.InvalidArgument. Any
+// other error counts against the replica in the metrics, and makes the node call [Config].Check. If
+// Check fails too, the stream ends, and the request is not nacked but sent again later.
+//
+// The node logs panics, but not errors. A quorum can hide the errors of one replica from the
+// callers, so a handler should log its own failures, such as a full disk.
+func Handle[Req, Resp proto.Message](n *Node, c MethodConfig, handler func(context.Context, Req) (Resp, error)) *Method[Req, Resp] {
+	if err := c.check(n.replica != nil, handler != nil); err != nil {
+		panic(fmt.Sprintf("quorumrpc: method %q: %v", c.Name, err))
+	}
+	s := newSender(n, c, decoder[Resp]())
+	n.add(s, newHandler(handler, c.MaxHandlers))
+	return &Method[Req, Resp]{sender: s}
+}
+
+func newHandler[Req, Resp proto.Message](f func(context.Context, Req) (Resp, error), maxHandlers int) handler {
+	decode := decoder[Req]()
+	return handler{max: maxHandlers, serve: func(ctx context.Context, payload []byte) ([]byte, error) {
+		request, err := decode(payload)
+		if err != nil {
+			return nil, status.Errorf(codes.InvalidArgument, "decode request: %v", err)
+		}
+		response, err := f(ctx, request.(Req))
+		if err != nil {
+			return nil, err
+		}
+		if payload, err = proto.Marshal(response); err != nil {
+			return nil, status.Errorf(codes.Internal, "encode response: %v", err)
+		}
+		return payload, nil
+	}}
+}
+
+// decoder returns a function that decodes a new M.
+func decoder[M proto.Message]() func([]byte) (proto.Message, error) {
+	var zero M
+	messageType := zero.ProtoReflect().Type()
+	return func(payload []byte) (proto.Message, error) {
+		m := messageType.New().Interface()
+		return m, proto.Unmarshal(payload, m)
+	}
+}
+
+// Do calls the method on all members, including this node if it is one. Once a majority of each set
+// has acked, Do returns the responses that have arrived, by the name of the replica. The slower
+// replicas usually still get the request. You may change request as soon as Do has returned.
+//
+// Calls have no order, even from one goroutine. A handler can run twice for one call, or after the
+// call has failed. A replica can miss a successful call, even the local replica, and even just after
+// [Node.Ready]. So make handlers idempotent, let them refuse what is stale, and read from a quorum.
+//
+// The deadline of ctx replaces the method's timeout. After a failure the map is nil. The call may
+// still take effect, unless its error matches [waitlist.ErrNotParked]. That is the case for
+// [waitlist.ErrFull] during an overload, for [waitlist.ErrTooLarge] if the request has over 2 MiB,
+// and for [waitlist.ErrInvalidQuorum] if the node has no members. Any other error wraps
+// [waitlist.Outcome.Reason], and names a replica that has nacked or those that have not responded.
+// After nacks it matches [waitlist.ErrUnreachable], and status.Code gives the handler's code. To
+// make the error for your own client, use the Status of package waitlistgrpc.
+//
+// These options make sense:
+//
+//   - [waitlist.Timeout] limits the call, whatever the deadline of ctx.
+//   - [waitlist.OnSettled] reports the late responses, and the replicas that have missed the call.
+//     Its tally shares the responses with the map, so change none of them if you use it.
+//   - [waitlist.InSession], [waitlist.Note] and [waitlist.Remind] work as in any list.
+//
+// Each call has its own key and message, so OrJoin and Retain gain nothing, and a Message is ignored.
+func (m *Method[Req, Resp]) Do(ctx context.Context, request Req, opts ...waitlist.AddOption) (map[string]Resp, error) {
+	return m.DoQuorum(ctx, nil, request, opts...)
+}
+
+// DoQuorum is like [Method.Do], but waits for the quorum that choose returns, and calls only the
+// peers that this quorum names. Each of them must have an address or be this node's replica, or the
+// call is rejected with [waitlist.ErrInvalidQuorum].
+//
+// DoQuorum calls choose once, with the quorum that Do would use. If the node has no members, that
+// is the zero Quorum. A nil choose keeps the quorum of Do.
+//
+// Take ids only from [Node.Roster]. If the quorum comes from state of your own, such as a hash ring,
+// read that state inside choose. [Node.SetMembers] then waits for each call that has read the
+// earlier state.
+func (m *Method[Req, Resp]) DoQuorum(ctx context.Context, choose func(members waitlist.Quorum) waitlist.Quorum,
+	request Req, opts ...waitlist.AddOption) (map[string]Resp, error) {
+	node := m.sender.node
+	payload, err := proto.Marshal(request)
+	if err != nil {
+		return nil, notParked(status.Errorf(codes.InvalidArgument, "encode request: %v", err))
+	}
+	members := node.useMembership()
+	defer members.release()
+	quorum, err := members.choose(choose, node.names)
+	if err != nil {
+		return nil, notParked(err)
+	}
+	r := &wire.Request{Id: m.lastID.Add(1), Payload: payload}
+	opts = append(slices.Clip(opts), waitlist.SizedMessage(r, len(payload)))
+	out, err := m.sender.list.Wait(ctx, r.Id, quorum, nil, opts...)
+	if err != nil {
+		return nil, errorOf(out, node.names)
+	}
+	return maps.Collect(waitlist.Responses[Resp](out.Tally, node.names)), nil
+}
+
+// List returns the list in which the method's calls wait, for the debug page and the metrics. You
+// may also call its PeerDown and PeerUp, so that calls fail at once during an outage. Do not add or
+// ack requests yourself, and leave closing the list to [Node.Shutdown].
+func (m *Method[Req, Resp]) List() *waitlist.WaitingList[uint64] { return m.sender.list }

@@ -1,0 +1,164 @@
+package quorumrpc
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc/quorumrpc/internal/wire"
+	"github.com/waitlist-go/waitlist/pipeline"
+)
+
+// stream leads to a replica that has passed its checks, either over gRPC or within this process.
+type stream interface {
+	Send(*wire.Requests) error
+	Recv() (*wire.Responses, error)
+	close() // makes Send and Recv return
+}
+
+// hangTime returns how long a request may lack a response before its stream ends.
+func hangTime(timeout time.Duration) time.Duration {
+	return max(10*time.Second, 2*min(timeout, waitlist.Forever/2))
+}
+
+var errHung = errors.New("replica has not responded to a request in time")
+
+// outbound is the caller's end of a stream. It turns the stream into a pipeline.Conn, whose Recv
+// returns the counts of an order. A goroutine of its own reads the stream, because Recv must also
+// return when a request is written off or hangs, and no frame arrives then.
+type outbound struct {
+	stream stream
+	record func(*wire.Response)
+	reader sync.WaitGroup
+	news   chan struct{} // has room for one signal, that Recv has something to return
+
+	mu       sync.Mutex
+	order    *order
+	counted  int         // since Recv last returned
+	watchdog *time.Timer // nil while no request has been pending lately
+	err      error       // why the stream has ended
+}
+
+// newConn returns the connection for s. It calls record for each response, with no lock held.
+func newConn(s stream, timeout time.Duration, record func(*wire.Response)) pipeline.Conn[*wire.Request] {
+	o := &outbound{stream: s, record: record, news: make(chan struct{}, 1), order: newOrder(timeout)}
+	o.reader.Go(func() { o.end(o.read()) })
+	return pipeline.Conn[*wire.Request]{Send: o.send, Recv: o.awaitCount, Close: o.close}
+}
+
+// send needs only one frame, because a batch has at most 256 requests and MaxBatchBytes.
+func (o *outbound) send(batch []*wire.Request) error {
+	now := time.Now()
+	o.mu.Lock()
+	for _, r := range batch {
+		o.order.sent(now, r.Id)
+	}
+	if o.watchdog == nil {
+		o.armLocked()
+	}
+	o.mu.Unlock()
+	return o.stream.Send(&wire.Requests{Requests: batch})
+}
+
+// read records the responses of the stream, and returns why the stream has ended.
+func (o *outbound) read() error {
+	for {
+		frame, err := o.stream.Recv()
+		if err = cmp.Or(err, checkFrame(len(frame.GetResponses()))); err != nil {
+			return err
+		}
+		if err := o.accept(frame.Responses); err != nil {
+			return err
+		}
+		for _, response := range frame.Responses {
+			o.record(response)
+		}
+	}
+}
+
+// accept counts the responses of a frame. It refuses the frame if a response is not awaited, since
+// the list would take that response for the ack of a request that the replica has never seen.
+func (o *outbound) accept(responses []*wire.Response) error {
+	now := time.Now()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, r := range responses {
+		if !o.order.received(now, r.Id) {
+			return fmt.Errorf("replica has responded to request %d, which awaits no response", r.Id)
+		}
+	}
+	o.counted += o.order.count(now)
+	if len(responses) > 0 { // even a count of 0 tells pipeline that the replica is not silent
+		signal(o.news)
+	}
+	return nil
+}
+
+func (o *outbound) armLocked() {
+	if o.err == nil {
+		o.watchdog = time.AfterFunc(max(o.order.slow()/4, time.Millisecond), o.watch)
+	}
+}
+
+// watch writes off stuck requests, and ends the stream if a request hangs. That needs a timer,
+// because no response arrives while stuck requests keep pipeline from sending others.
+func (o *outbound) watch() {
+	now := time.Now()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.order.longestWait(now) >= hangTime(o.order.deadline) {
+		o.endLocked(errHung)
+	}
+	if o.counted += o.order.count(now); o.counted > 0 {
+		signal(o.news)
+	}
+	if o.watchdog = nil; len(o.order.pending) > 0 {
+		o.armLocked()
+	}
+}
+
+func (o *outbound) end(err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.endLocked(err)
+}
+
+func (o *outbound) endLocked(err error) {
+	if o.err == nil {
+		o.err = err
+	}
+	if o.watchdog != nil {
+		o.watchdog.Stop()
+	}
+	signal(o.news)
+}
+
+// awaitCount waits for a frame, a write-off or the end, and returns how many more requests count.
+func (o *outbound) awaitCount() (counted int, err error) {
+	<-o.news
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	counted, o.counted = o.counted, 0
+	if counted > 0 && o.err != nil { // pipeline would ignore a count that comes with an error
+		signal(o.news)
+		return counted, nil
+	}
+	return counted, o.err
+}
+
+func (o *outbound) close() error {
+	o.stream.close()
+	o.reader.Wait()
+	return nil
+}
+
+// signal puts a signal into c, unless c has one already.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

@@ -1,0 +1,84 @@
+package quorumrpc
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc/quorumrpc/internal/wire"
+	"github.com/waitlist-go/waitlist/pipeline"
+)
+
+// sender parks the calls of one method, and keeps a stream to each replica. Package pipeline limits
+// and rejects by connection, so on a shared stream an overload of writes would reject reads too.
+// Its fields are immutable.
+type sender struct {
+	node    *Node
+	method  string
+	timeout time.Duration
+	list    *waitlist.WaitingList[uint64]
+	peers   *pipeline.Peers[*wire.Request]
+	decode  func(response []byte) (proto.Message, error)
+}
+
+func newSender(n *Node, c MethodConfig, decode func([]byte) (proto.Message, error)) *sender {
+	opts := c.List
+	opts.Name, opts.Timeout = cmp.Or(opts.Name, c.Name), cmp.Or(opts.Timeout, time.Second)
+	opts.PeerName, opts.TrackPeers = n.names.Label, true
+	list := waitlist.New[uint64](opts)
+
+	sending := pipeline.Options{Timeout: hangTime(opts.Timeout), Deadline: opts.Timeout, Logger: n.logger}
+	if opts.Timeout != waitlist.Forever {
+		sending.MaxQueueTime = opts.Timeout / 10 // rejects early, so fewer calls time out as overload begins
+	}
+	return &sender{n, c.Name, opts.Timeout, list, pipeline.NewPeers[*wire.Request](list, sending), decode}
+}
+
+// connect starts sending to a replica, or moves it to a new address. The node's own replica has no
+// address, and is otherwise a peer like any other.
+func (s *sender) connect(name, address string) {
+	n := s.node
+	peer := n.names.ID(name)
+	o := opening{method: s.method, caller: n.self.name, replica: identity{n.self.cluster, name}}
+	open := func(ctx context.Context) (stream, error) {
+		if name == n.self.name {
+			return n.replica.open(ctx, o)
+		}
+		return dial(ctx, address, o, n.dialOptions)
+	}
+	s.peers.Start(peer, func(ctx context.Context) (pipeline.Conn[*wire.Request], error) {
+		stream, err := open(ctx)
+		if err != nil {
+			return pipeline.Conn[*wire.Request]{}, err
+		}
+		return newConn(stream, s.timeout, func(r *wire.Response) { s.record(peer, r) }), nil
+	})
+}
+
+// record passes a response to the list.
+func (s *sender) record(peer waitlist.PeerID, r *wire.Response) {
+	response, err := s.unpack(r)
+	if err != nil {
+		s.list.NackAs(r.Id, peer, nackError{s.node.names.Label(peer), peerError{err}}, waitlistgrpc.Classify(err))
+		return
+	}
+	s.list.AckWith(r.Id, peer, response)
+}
+
+func (s *sender) unpack(r *wire.Response) (proto.Message, error) {
+	payload, err := readResponse(r)
+	if err != nil {
+		return nil, err
+	}
+	response, err := s.decode(payload)
+	if err != nil {
+		return nil, status.Errorf(codes.Internal, "decode response: %v", err)
+	}
+	return response, nil
+}
