@@ -192,8 +192,9 @@ func getMessage(db *pebble.DB, key []byte, m proto.Message) error {
 	if err != nil {
 		return err
 	}
-	defer closer.Close()
-	return proto.Unmarshal(value, m)
+	// If Pebble cannot read a value from its blob file, Get returns an empty value and no error.
+	// Only Close reports that failure.
+	return errors.Join(proto.Unmarshal(value, m), closer.Close())
 }
 
 func setMessage(db *pebble.DB, key []byte, m proto.Message, opts *pebble.WriteOptions) error {

@@ -7,10 +7,12 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
@@ -112,6 +114,29 @@ func TestPebble_WriteIsNotAckedBecauseOfARowThatIsNotSynced(t *testing.T) {
 		require.NoError(t, err)
 		assert.Equal(t, visible, durable())
 	}
+}
+
+// Pebble reports a failed read of a blob file only when the value is released.
+func TestPebble_FailedReadOfALargeRowDoesNotPassForVersionZero(t *testing.T) {
+	var broken atomic.Bool
+	s := newPebble(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if broken.Load() && strings.HasSuffix(op.Path, ".blob") {
+			return errOutage
+		}
+		return nil
+	})), "a")
+	request := func(row *pb.Row) error {
+		_, err := s.apply(t.Context(), &pb.Request{Key: []byte("k"), Row: row})
+		return err
+	}
+	require.NoError(t, request(&pb.Row{Value: make([]byte, 5000), Version: 9}))
+	require.NoError(t, s.db.Flush())
+
+	broken.Store(true)
+	assert.ErrorIs(t, request(nil), errOutage, "a read")
+	assert.ErrorIs(t, request(&pb.Row{Version: 2}), errOutage, "an older write")
+	broken.Store(false)
+	assert.EqualValues(t, 9, storedVersion(t, s, "k"))
 }
 
 func TestPebble_SmallWriteDoesNotLoadTheLargeRowOfANearbyKey(t *testing.T) {
