@@ -69,6 +69,10 @@ type optionsKey struct{}
 const (
 	maxGrowth = 4 // from one batch to the next, since its messages may cost more
 
+	// maxBudgets is how many times its budget a call of store may be expected to take. A budget is
+	// at most a quarter of Timeout.
+	maxBudgets = 3
+
 	// The limits of a localConn whose Run has no MaxInFlight.
 	defaultLocalQueue = 8192
 	defaultLocalBatch = 1024
@@ -158,8 +162,10 @@ func (c *localConn[M]) nextBatchSize(size int, took time.Duration) int {
 		fits = min(fits, maxGrowth*float64(size))
 	case took < c.budget:
 		// The pace already bounds the queue. If batches had to grow again after each small one, a
-		// message would wait for several syncs, which the pace would take for an overload.
-		fits = max(fits, float64(c.batchSize))
+		// message would wait for several syncs, which the pace would take for an overload. The time
+		// of a small batch may also be the cost of its messages, so the limit stays only as far as
+		// the next call would then still end before Timeout.
+		fits = max(fits, min(float64(c.batchSize), math.Floor(maxBudgets*fits)))
 	}
 	return max(int(min(math.Ceil(fits), float64(c.maxBatch))), 1)
 }

@@ -122,6 +122,44 @@ func TestLocal_SlowButSteadyStoreIsNotTakenForHung(t *testing.T) {
 	}
 }
 
+func TestLocal_StoreThatHasSlowedDownIsNotTakenForHungAtTheNextBurst(t *testing.T) {
+	for _, limit := range []time.Duration{time.Second, timeout} {
+		for _, share := range []time.Duration{2, 5, 17, 200} {
+			perMessage := limit / share
+			t.Run(fmt.Sprint(limit, perMessage), func(t *testing.T) {
+				opts := pipeline.Options{Timeout: limit, Deadline: time.Second, MaxQueueTime: waitlist.Forever}
+				inNode(t, waitlist.Options{Timeout: waitlist.Forever}, opts, func(n *node) {
+					d := n.startDisk(1, 0, ms)
+					n.write(waitlist.All(1), 1)
+					sleep(time.Second)
+					d.inject(func(ctx context.Context, batch []int) error {
+						time.Sleep(time.Duration(len(batch)) * (perMessage - ms))
+						assert.NoError(n, ctx.Err(), "a call with %d messages", len(batch))
+						return nil
+					})
+					n.write(waitlist.All(1), 1)
+					n.write(waitlist.All(1), 300) // they queue during that call
+					sleep(302 * perMessage)
+					assert.Equal(n, upTo(302), d.stored())
+				})
+			})
+		}
+	}
+}
+
+func TestLocal_SmallBatchDoesNotMakeTheNextWaitForSeveralSyncs(t *testing.T) {
+	const sync = 150 * ms // of which a quarter of Timeout holds only 16
+	inNode(t, oneSecond, paced, func(n *node) {
+		d := n.startDisk(1, sync, 0)
+		n.write(waitlist.All(1), 100)
+		sleep(time.Second)
+		n.write(waitlist.All(1), 1)
+		n.write(waitlist.All(1), 45)
+		sleep(2 * sync)
+		assert.Equal(n, upTo(146), d.stored())
+	})
+}
+
 func TestLocal_StoreThatSyncsOnceForABatchKeepsUp(t *testing.T) {
 	long(t)
 	for sync, opts := range map[time.Duration]pipeline.Options{
