@@ -210,6 +210,44 @@ func TestDeadline_LightLoadWithSlowerCommitsDoesNotShrinkTheLimit(t *testing.T) 
 	})
 }
 
+func TestDeadline_StallAtAQuietTimeDoesNotThrottleALaterLoad(t *testing.T) {
+	for name, c := range map[string]struct {
+		roundTrip, stall time.Duration
+		quiet, load      int // writes a second
+	}{
+		"far":              {300 * ms, 2 * time.Second, 2, 800},
+		"never idle":       {300 * ms, 2 * time.Second, 20, 800},
+		"short stall":      {300 * ms, 400 * ms, 20, 800},
+		"with a reconnect": {300 * ms, 15 * time.Second, 2, 800},
+		"less far":         {150 * ms, 2 * time.Second, 2, 4000},
+		"near":             {90 * ms, 2 * time.Second, 2, 4000},
+	} {
+		t.Run(name, func(t *testing.T) {
+			long(t, "far", "never_idle")
+			inCluster(t, oneSecond, paced, threeAlike(profile{speed: 10_000, roundTrip: c.roundTrip}), func(n *node, replicas []*replica) {
+				n.offer(c.quiet, time.Second)
+				for _, r := range replicas {
+					r.Freeze(c.stall)
+				}
+				n.offer(c.quiet, c.stall+time.Duration(kit.Sized(60, 4))*time.Second)
+				r := n.offer(c.load, time.Duration(kit.Sized(8, 1))*time.Second)
+				assert.Zero(n, r.rejected+r.failed)
+			})
+		})
+	}
+}
+
+func TestDeadline_LullDoesNotLetTheNextOverloadFloodASlowPeer(t *testing.T) {
+	long(t)
+	for _, roundTrip := range []time.Duration{0, 150 * ms, 300 * ms} {
+		scene{profile: profile{speed: 50, roundTrip: roundTrip}}.play(t, func(st *stage) {
+			st.offer(10, 8)
+			st.offer(0.04, 15)
+			assert.Greater(t, st.offer(10, 5).goodput, 0.7, "round trip %v", roundTrip)
+		})
+	}
+}
+
 func TestDeadline_LocalWithASlowSyncRecoversFromAPause(t *testing.T) {
 	inNode(t, oneSecond, paced, func(n *node) {
 		disks := newReplicas([]profile{{speed: 2000, commit: 120 * ms}})

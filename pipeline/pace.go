@@ -16,6 +16,14 @@ const (
 
 	// overloadMemory is the share of Deadline that an overload lasts after a late message.
 	overloadMemory = 0.75
+
+	// distantShare is the share of Deadline above which a round trip is too long for a low limit to
+	// grow back before the waiting messages are late.
+	distantShare = 0.1
+
+	// maxStallResponses is the most slow responses that are attributed to a stall. More of them show
+	// what the peer can serve.
+	maxStallResponses = firstLimit / 2
 )
 
 // pace makes the decisions of Options.Deadline: how many messages may be in flight, and how long
@@ -36,12 +44,21 @@ const (
 // then lower, which leaves a request time to wait for room as well. The limit then also rises only
 // part of the way in each round trip, because a run of cheap messages makes the peer look faster
 // than it is.
+//
+// A stall lowers the limit too, and light traffic cannot raise it again, because n stays small. A
+// nearby peer makes up for that within a few round trips once the load returns, but a distant peer
+// takes seconds. So when a distant peer keeps up again after only a few slow responses, it gets its
+// earlier limit back. A limit that was measured under load stays, or every lull would let the next
+// burst flood a slow peer.
 type pace struct {
 	deadline time.Duration
 	limit    int
 	fastest  time.Duration // of all round trips
 	lastLate time.Time     // when a message had last waited too long to be sent
 	batches  []sentBatch   // those with messages in flight, oldest first
+
+	limitBeforeStall int // the limit, without the decreases that a stall may have caused
+	slowResponses    int // since the peer last kept up; at most maxStallResponses + 1
 }
 
 // sentBatch is the state of a connection just after it sent a batch.
@@ -52,7 +69,7 @@ type sentBatch struct {
 }
 
 func newPace(deadline time.Duration) *pace {
-	return &pace{deadline: deadline, limit: firstLimit, fastest: deadline}
+	return &pace{deadline: deadline, limit: firstLimit, limitBeforeStall: firstLimit, fastest: deadline}
 }
 
 // maxQueueTime returns the default for that option.
@@ -88,15 +105,16 @@ func (p *pace) patience(now time.Time, windowIsFull bool) float64 {
 func (p *pace) sent(now time.Time, t link.Traffic) {
 	p.batches = append(p.batches, sentBatch{t.Sent, t.Answered, p.limit, now})
 	// A peer that hangs gives no response that could lower the limit.
-	if p.share(now.Sub(p.batches[0].at)) > usualShare {
+	if oldestIsOverdue := p.share(now.Sub(p.batches[0].at)) > usualShare; oldestIsOverdue {
 		p.limit = min(p.limit, t.InFlight())
 	}
 }
 
 // answered records one or more responses, which t includes.
-func (p *pace) answered(now time.Time, t link.Traffic) {
+func (p *pace) answered(now time.Time, responses int, t link.Traffic) {
 	batch := p.batchOf(t.Answered)
 	roundTrip := max(now.Sub(batch.at), time.Microsecond)
+	p.fastest = min(p.fastest, roundTrip)
 	overloaded, target := p.overloaded(now), usualShare
 	if overloaded {
 		target = overloadShare
@@ -104,17 +122,36 @@ func (p *pace) answered(now time.Time, t link.Traffic) {
 	fits := min(float64(t.Answered-batch.answered)*target/p.share(roundTrip), math.MaxInt32/2)
 	// The square root adds proportionally more to a small limit than to a large one, so the nodes
 	// that share a peer tend toward equal shares.
-	limit := int(fits+math.Sqrt(fits)) + 1
-	if overloaded && limit > batch.limit {
-		limit = batch.limit + (limit-batch.limit)/4 + 1
+	measured := int(fits+math.Sqrt(fits)) + 1
+	if overloaded && measured > batch.limit {
+		measured = batch.limit + (measured-batch.limit)/4 + 1
 	}
 
-	// A peer that has had too little work has not shown what it can do, so its limit does not fall.
-	p.fastest = min(p.fastest, roundTrip)
-	hardlyQueued, roomToSpare := roundTrip <= 2*p.fastest, t.InFlight() < limit/2
-	underused := p.share(roundTrip) <= target && (hardlyQueued || roomToSpare)
-	if limit > p.limit || !underused {
-		p.limit = limit
+	var (
+		withinTarget    = p.share(roundTrip) <= target
+		nearFastest     = roundTrip <= 2*p.fastest
+		windowHalfEmpty = t.InFlight() < measured/2
+		distant         = p.share(roundTrip) > distantShare
+
+		// A peer that has had too little work has not shown what it can serve.
+		underused = withinTarget && (nearFastest || windowHalfEmpty)
+		keepsUp   = withinTarget && windowHalfEmpty && !overloaded
+	)
+	if underused {
+		p.limit = max(p.limit, measured)
+	} else {
+		p.limit = measured
+		p.slowResponses = min(p.slowResponses+responses, maxStallResponses+1)
+	}
+	if tooManyForAStall := p.slowResponses > maxStallResponses; tooManyForAStall {
+		p.limitBeforeStall = p.limit
+	}
+	p.limitBeforeStall = max(p.limitBeforeStall, p.limit)
+	if keepsUp {
+		p.slowResponses = 0
+		if distant {
+			p.limit = p.limitBeforeStall
+		}
 	}
 }
 

@@ -117,7 +117,7 @@ func (w *window) received(answered int) {
 	answered = min(max(answered, 0), w.now.InFlight())
 	w.now.Answered += uint64(answered)
 	if w.pace != nil && answered > 0 {
-		w.pace.answered(time.Now(), w.now)
+		w.pace.answered(time.Now(), answered, w.now)
 	}
 	if answered > 0 || !w.isFullLocked() {
 		w.now.Frames++
