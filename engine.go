@@ -99,7 +99,7 @@ func (l *engine[K]) init(opts Options, shards int) {
 	opts.MaxBatchBytes = cmp.Or(opts.MaxBatchBytes, defaultBatchBytes)
 	l.opts, l.pools, l.shards = opts, poolsFor[K](), make([]*shard[K], shards)
 	if opts.PeerName != nil {
-		l.names = &peerNames{opts.PeerName}
+		l.names = &peerNames{user: opts.PeerName}
 	}
 	for i := range l.shards {
 		l.shards[i] = &shard[K]{engine: l}

@@ -81,6 +81,8 @@ func (m *Metrics) Close() error { return m.registration.Unregister() }
 // Instrument returns opts with an OnEnd that feeds the histogram and the per-peer counters
 // under opts.Name, and then calls the OnEnd that opts had. Create one or more lists with the
 // result and pass each to [Watch]. Set opts.TrackPeers to detect unhealthy peers.
+//
+// Set Name and Clock before the call. PeerName may be set afterwards, and may differ for each list.
 func (m *Metrics) Instrument(opts waitlist.Options) waitlist.Options {
 	return m.lists.Instrument(opts)
 }

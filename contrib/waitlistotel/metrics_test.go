@@ -138,6 +138,18 @@ func TestNames_DocumentationListsExactlyWhatIsExported(t *testing.T) {
 	require.ElementsMatch(t, collect(t, reader).names(), names)
 }
 
+func TestNames_UseAPeerNameThatIsSetAfterInstrument(t *testing.T) {
+	m, reader := meter(t, waitlistotel.Options{})
+	opts := m.Instrument(waitlist.Options{Name: "writes"})
+	for _, name := range []string{"fra", "lon"} { // both have the id 1
+		opts.PeerName = waitlist.NewRoster(name).Label
+		list := waitlist.New[int](opts)
+		require.NoError(t, list.Add(1, waitlist.All(1), drop))
+		require.NoError(t, list.Close())
+		require.EqualValues(t, 1, collect(t, reader)["waitlist.peer.missing end=closed list=writes peer="+name])
+	}
+}
+
 func TestForget_CountersStayAndGaugesGo(t *testing.T) {
 	m, reader := meter(t, waitlistotel.Options{})
 	list := waitlist.New[int](m.Instrument(waitlist.Options{Name: "connection"}))

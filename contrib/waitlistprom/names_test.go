@@ -36,3 +36,37 @@ func TestLabels_UseEachListsNamesUnlessTheAdapterHasItsOwn(t *testing.T) {
 	require.Equal(t, map[string]bool{"fra": true, "lon": true}, peers(waitlistprom.Options{}))
 	require.Equal(t, map[string]bool{"ams": true}, peers(waitlistprom.Options{PeerName: waitlist.NewRoster("ams").Label}))
 }
+
+func TestLabels_UseAPeerNameThatIsSetAfterInstrument(t *testing.T) {
+	first, second := waitlistprom.New(waitlistprom.Options{}), waitlistprom.New(waitlistprom.Options{})
+	for _, before := range []func(waitlist.PeerID) string{nil, waitlist.NewRoster("replaced").Label} {
+		opts := second.Instrument(first.Instrument(waitlist.Options{Name: "writes", PeerName: before}))
+
+		opts.PeerName = waitlist.NewRoster("fra").Label
+		list := waitlist.New[int](opts)
+		require.NoError(t, list.Add(1, waitlist.All(1), func(waitlist.Outcome[int]) {}))
+		require.NoError(t, list.Close())
+
+		opts.PeerName = waitlist.NewRoster("lon").Label // has the same id
+		log := waitlist.NewWatermarkList(0, opts)
+		_, err := log.SetQuorum(waitlist.All(1), nil)
+		require.NoError(t, err)
+		require.NoError(t, log.Add(1, func(waitlist.Outcome[int]) {}))
+		require.NoError(t, log.Close())
+	}
+	for _, m := range []*waitlistprom.Metrics{first, second} {
+		families, err := registry(t, m).Gather()
+		require.NoError(t, err)
+		missing := map[string]float64{}
+		for _, family := range families {
+			for _, metric := range family.GetMetric() {
+				for _, label := range metric.GetLabel() {
+					if family.GetName() == "waitlist_peer_missing_total" && label.GetName() == "peer" {
+						missing[label.GetValue()] += metric.GetCounter().GetValue()
+					}
+				}
+			}
+		}
+		require.Equal(t, map[string]float64{"fra": 2, "lon": 2}, missing)
+	}
+}

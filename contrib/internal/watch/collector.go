@@ -3,15 +3,12 @@
 package watch
 
 import (
-	"cmp"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/health"
-	"github.com/waitlist-go/waitlist/internal/safetext"
-	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
 // List is what an adapter reads of a list.
@@ -91,17 +88,12 @@ func (c *Collector) Instrument(opts waitlist.Options) waitlist.Options {
 		g.clock = opts.Clock
 	}
 	c.mu.Unlock()
-	g.blamed()         // starts at 0, like the ends that the alert deducts it from
-	var own *peerCache // lists of one name may number their peers differently
-	if name := opts.PeerName; name != nil {
-		own = new(peerCache)
-		own.setNames(func(id waitlist.PeerID) string { return cmp.Or(safetext.Line(name(id)), decimal(id)) })
-	}
+	g.blamed() // starts at 0, like the ends that the alert deducts it from
 	opts.OnEnd = func(e waitlist.Ended) {
 		if next != nil {
 			defer next(e)
 		}
-		g.record(e, own)
+		g.record(e)
 	}
 	return opts
 }
@@ -122,8 +114,8 @@ func Watch[K comparable](c *Collector, list List[K]) (forget func()) {
 		w.fanout, w.peerName = true, orDecimal(names)
 	}
 	shared := w.peerName
-	if name := seam.PeerName(list); shared == nil && name != nil {
-		w.peerName = func(id waitlist.PeerID) string { return name(uint64(id)) }
+	if shared == nil {
+		w.peerName = listNames(list)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

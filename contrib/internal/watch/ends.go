@@ -69,12 +69,28 @@ func newRecorder(sink Sink, peerLabels *Names, names namer) *recorder {
 	return r
 }
 
-// record counts an end. It names peers by the list's cache, which may be nil, unless the recorder
-// has names of its own.
-func (r *recorder) record(e waitlist.Ended, cache *peerCache) {
-	if cache == nil || r.cache.Load().names != nil {
-		cache = &r.cache
+var peerCachesOf = seam.PeerCaches.(func(waitlist.Tally) *sync.Map)
+
+// cacheFor returns the cache that names the peers of a tally. That is the recorder's, if the
+// recorder has names or the tally's list has none. Otherwise it is a cache for that list alone,
+// because the lists of one recorder may number their peers differently.
+func (r *recorder) cacheFor(t waitlist.Tally) *peerCache {
+	caches := peerCachesOf(t)
+	if caches == nil || r.cache.Load().names != nil {
+		return &r.cache
 	}
+	cache, ok := caches.Load(r)
+	if !ok {
+		fresh := new(peerCache)
+		fresh.setNames(listNames(t))
+		cache, _ = caches.LoadOrStore(r, fresh)
+	}
+	return cache.(*peerCache)
+}
+
+// record counts an end.
+func (r *recorder) record(e waitlist.Ended) {
+	cache := r.cacheFor(e.Tally)
 	r.waited.get(e.End)(e.Waited.Seconds())
 	if e.End == waitlist.EndUnreachable && seam.BlamesRequest(e.Tally) {
 		r.blamed()()

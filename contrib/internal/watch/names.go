@@ -8,6 +8,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/guard"
 	"github.com/waitlist-go/waitlist/internal/safetext"
+	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
 // Other is the label value of everything beyond a bound.
@@ -55,6 +56,15 @@ func (n namer) of(id waitlist.PeerID) (name string) {
 		guard.Each(guard.Ignore, func() { name = n(id) })
 	}
 	return name
+}
+
+// listNames returns the PeerName of a list, or of the list of a tally, or nil if there is none.
+func listNames(listOrTally any) namer {
+	name := seam.PeerName(listOrTally)
+	if name == nil {
+		return nil
+	}
+	return func(id waitlist.PeerID) string { return name(uint64(id)) }
 }
 
 // RosterNames names peers as a roster does, and others by their decimal id.

@@ -223,6 +223,23 @@ func TestRecorder_ManyPeersMayShareANameAndTheCacheIsBounded(t *testing.T) {
 	require.Len(t, r.cache.Load().byID, maxCached)
 }
 
+func TestRecorder_NamedPeersCostNoAllocationOnceTheyAreCached(t *testing.T) {
+	var ends []waitlist.Ended
+	opts := newCollector(1, nil).Instrument(waitlist.Options{})
+	for _, name := range []string{"fra", "lon"} {
+		list := waitlist.New[int](waitlist.Options{
+			PeerName: waitlist.NewRoster(name).Label,
+			OnEnd:    func(e waitlist.Ended) { ends = append(ends, e) },
+		})
+		require.NoError(t, list.Add(0, waitlist.All(1), drop))
+		list.Ack(0, 1)
+	}
+	require.Zero(t, testing.AllocsPerRun(10, func() {
+		opts.OnEnd(ends[0])
+		opts.OnEnd(ends[1])
+	}))
+}
+
 func TestRosterNames_FallBackToTheID(t *testing.T) {
 	name := RosterNames(waitlist.NewRoster("ann", "bob"))
 	require.Equal(t, []string{"bob", "99"}, []string{name(2), name(99)})
