@@ -1,19 +1,22 @@
-// Command register replicates a register to three nodes over loopback TCP, through a paused peer, a slow one, a reconnect and
-// a change of leader. node.go is the node. This file is the scenario, and cluster.go its network.
+// Command register replicates a register to three nodes over loopback TCP, through a paused peer, a slow one, a reconnect,
+// a change of leader and a wrong address. node.go is the node. This file is the scenario, and cluster.go its network.
 package main
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"log"
 	"math"
+	"net"
 	"os"
 	"sync/atomic"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/pipeline"
 )
 
 func main() {
@@ -71,6 +74,7 @@ func run(stdout io.Writer, clock waitlist.Clock, sleep func(time.Duration)) (err
 			sleep(timeout)
 			return fmt.Sprint("A write to fra fails: ", <-lost), nil
 		}},
+		{"ams is given the address of fra for lon too.", func() (string, error) { return misdirect(c) }},
 	}
 	fmt.Fprint(stdout, introduction)
 	for _, step := range steps {
@@ -98,6 +102,18 @@ func changeLeader(ams, fra *node) (result string, err error) {
 	}
 	<-write(ams, "stale") // from the responses to this, if not before, ams learns of the new term
 	return fmt.Sprintf("fra reads %q. A write to ams is rejected: %v", value, <-write(ams, "stale")), nil
+}
+
+// misdirect makes ams dial fra in place of lon, and waits until that dial has failed.
+func misdirect(c *cluster) (result string, err error) {
+	ams := c.nodes["ams"]
+	ams.Connect("lon", func(ctx context.Context) (net.Conn, error) { return c.dial(ctx, "ams", "fra") })
+	for start := time.Now(); time.Since(start) < time.Minute; time.Sleep(tick) {
+		if err := pipeline.ConnErr(ams.list, ams.peers.ID("lon")); errors.Is(err, errWrongPeer) {
+			return fmt.Sprint("fra does not count twice: ", err), nil
+		}
+	}
+	return "", errors.New("ams has not noticed the wrong address")
 }
 
 func write(n *node, value string) <-chan error {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"sync"
@@ -15,6 +16,9 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
+
+// clusterName must differ between clusters whose nodes can reach each other.
+const clusterName = "register"
 
 const (
 	timeout     = time.Second
@@ -28,6 +32,7 @@ var (
 	errTooLarge  = errors.New("value is over 32 KiB")
 	errNotLeader = errors.New("not the leader") // rejects a request, so nothing was sent
 	errDeposed   = errors.New("lost leadership while the request was in flight; a write may or may not be stored")
+	errWrongPeer = errors.New("the address leads to the wrong node")
 )
 
 // A row is one version of the register.
@@ -55,6 +60,7 @@ type leadership struct {
 // times out while the leader can reach a majority that keeps up. simulation_test.go checks both. If the majority cannot
 // keep up, it is kept busy with requests that still have time, and the others are rejected. overload_test.go checks that.
 type node struct {
+	name    string
 	self    waitlist.PeerID
 	peers   *waitlist.Roster[string]
 	quorum  waitlist.Quorum
@@ -69,7 +75,7 @@ type node struct {
 }
 
 func newNode(self string, others []string, clock waitlist.Clock) *node {
-	n := &node{peers: waitlist.NewRoster(self)}
+	n := &node{name: self, peers: waitlist.NewRoster(self)}
 	n.self, n.quorum = n.peers.ID(self), waitlist.Majority(append(n.peers.IDs(others...), n.peers.ID(self))...)
 	n.list = waitlist.New[uint64](waitlist.Options{
 		Name: self, Timeout: timeout, Capacity: maxRequests, PeerName: n.peers.Label, Clock: clock,
@@ -155,9 +161,15 @@ func (n *node) store(m message) message {
 	return message{ID: m.ID, Term: n.term, Row: n.row, Rejected: m.Term < n.term}
 }
 
-// Serve responds to another node's messages until conn breaks, and closes it.
+// Serve greets another node, responds to its messages until conn breaks, and closes conn.
 func (n *node) Serve(conn net.Conn) {
 	defer conn.Close()
+	if _, err := fmt.Fprintln(conn, greeting(n.name)); err == nil {
+		n.respond(conn)
+	}
+}
+
+func (n *node) respond(conn net.Conn) {
 	for in, out := bufio.NewScanner(conn), json.NewEncoder(conn); ; {
 		if m, err := readMessage(in); err != nil || out.Encode(n.store(m)) != nil {
 			return
@@ -166,7 +178,7 @@ func (n *node) Serve(conn net.Conn) {
 }
 
 // Connect keeps a connection to a peer until Shutdown, and sends it the requests. Connect does not
-// block. Call it again if the peer has moved.
+// block. Call it again if the peer has moved. A dial fails unless it leads to the node of that name.
 //
 // A peer that comes back is dialed within about a second, and a connection that stalls is replaced
 // after 10 seconds. Until then, that peer counts as unreachable.
@@ -189,6 +201,10 @@ func (n *node) link(peer string, dial func(context.Context) (net.Conn, error)) f
 			return pipeline.Conn[message]{}, err
 		}
 		in, out := bufio.NewScanner(conn), bufio.NewWriter(conn)
+		if err := checkGreeting(ctx, conn, in, greeting(peer)); err != nil {
+			conn.Close()
+			return pipeline.Conn[message]{}, err
+		}
 		encoder := json.NewEncoder(out)
 		send := func(batch []message) error {
 			for _, m := range batch {
@@ -206,6 +222,23 @@ func (n *node) link(peer string, dial func(context.Context) (net.Conn, error)) f
 		}
 		return pipeline.Conn[message]{Send: send, Recv: recv, Close: conn.Close}, nil
 	}
+}
+
+// greeting returns the first line that the node of that name sends on a connection.
+func greeting(name string) string { return clusterName + "/" + name }
+
+// checkGreeting reads the first line of a connection. The list counts a response for the peer that
+// was dialed, so without this check, a node that two addresses lead to would count twice.
+func checkGreeting(ctx context.Context, conn net.Conn, in *bufio.Scanner, want string) error {
+	stop := context.AfterFunc(ctx, func() { conn.Close() }) // a read ignores ctx
+	defer stop()
+	if !in.Scan() {
+		return fmt.Errorf("no greeting: %w", cmp.Or(context.Cause(ctx), in.Err(), io.EOF))
+	}
+	if in.Text() != want {
+		return fmt.Errorf("%w: got greeting %.100q, want %q", errWrongPeer, in.Text(), want)
+	}
+	return nil
 }
 
 // readMessage fails at a line that is too long or no message.

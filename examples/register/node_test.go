@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit/bubble"
+	"github.com/waitlist-go/waitlist/pipeline"
 )
 
 // The tests play the peers of one node. A FakeClock decides when a request times out, and synctest.Wait returns once the
@@ -47,8 +49,15 @@ type peer struct {
 	in *json.Decoder
 }
 
+// pipeTo returns a connection whose far end has greeted as the node of that name.
+func pipeTo(name string) (near, far net.Conn) {
+	near, far = net.Pipe()
+	go fmt.Fprintln(far, greeting(name))
+	return near, far
+}
+
 func connect(t *testing.T, n *node, name string) peer {
-	near, far := net.Pipe()
+	near, far := pipeTo(name)
 	t.Cleanup(func() { far.Close() })
 	replicateOn(t, n, name, near)
 	return peer{far, t, json.NewDecoder(far)}
@@ -117,7 +126,7 @@ func TestLostConnectionLosesNoWrite(t *testing.T) {
 
 // ackAll makes the peer a healthy replica from now on.
 func (p peer) ackAll() {
-	go newNode("peer", nil, nil).Serve(p.Conn)
+	go newNode("peer", nil, nil).respond(p.Conn)
 	synctest.Wait()
 }
 
@@ -192,7 +201,7 @@ func TestPeerThatResumesIsNotKeptBusyWithOldWrites(t *testing.T) {
 func TestFailedWriteClosesItsConnection(t *testing.T) {
 	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
 		startWrite(n, "v")
-		near, far := net.Pipe()
+		near, far := pipeTo("fra")
 		require.NoError(t, near.SetWriteDeadline(time.Now().Add(time.Second)))
 		replicateOn(t, n, "fra", near)
 		time.Sleep(time.Second)
@@ -202,7 +211,10 @@ func TestFailedWriteClosesItsConnection(t *testing.T) {
 
 		near, far = net.Pipe()
 		require.NoError(t, near.SetWriteDeadline(time.Now().Add(time.Second)))
-		go func() { assert.NoError(t, json.NewEncoder(far).Encode(message{Term: 1})) }()
+		go func() {
+			_, _ = fmt.Fscanln(far, new(string)) // the greeting
+			assert.NoError(t, json.NewEncoder(far).Encode(message{Term: 1}))
+		}()
 		n.Serve(near)
 		_, err = far.Read(make([]byte, 1))
 		assert.Equal(t, io.EOF, err, "the replica's side")
@@ -211,12 +223,47 @@ func TestFailedWriteClosesItsConnection(t *testing.T) {
 
 func TestFrozenPeerIsDialedAgain(t *testing.T) {
 	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
-		frozen, _ := net.Pipe()
-		near, far := net.Pipe()
-		replicateOn(t, n, "fra", frozen, near)
+		frozenAtOnce, _ := net.Pipe()
+		frozenAfterGreeting, _ := pipeTo("fra")
+		near, far := pipeTo("fra")
+		replicateOn(t, n, "fra", frozenAtOnce, frozenAfterGreeting, near)
 		peer{Conn: far}.ackAll()
 		assert.NoError(t, <-startWrite(n, "v"))
 	})
+}
+
+func TestNodeWithTwoAddressesCountsOnce(t *testing.T) {
+	withLeader(t, fourOthers, func(t *testing.T, n *node, clock *waitlist.FakeClock) {
+		fra := newNode("fra", nil, nil)
+		for _, name := range twoOthers {
+			near, far := net.Pipe()
+			go fra.Serve(far)
+			replicateOn(t, n, name, near)
+		}
+		c := startWrite(n, "v")
+		synctest.Wait()
+		clock.Advance(timeout)
+		assert.EqualError(t, c.onlyReply(t), "waitlist: timed out; no response from lon, nyc, sfo")
+	})
+}
+
+func TestBadGreetingFailsTheDialAndClosesTheConnection(t *testing.T) {
+	for sent, want := range map[string]string{
+		"register/lon\n":                 `got greeting "register/lon", want "register/fra"`,
+		"staging/fra\n":                  `got greeting "staging/fra", want "register/fra"`,
+		"\x1b[2J\xff\n":                  `got greeting "\x1b[2J\xff", want`,
+		strings.Repeat("x", 5000) + "\n": `got greeting "` + strings.Repeat("x", 100) + `", want`,
+		strings.Repeat("x", 1<<20):       "no greeting: bufio.Scanner: token too long",
+	} {
+		withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
+			near, far := net.Pipe()
+			go io.WriteString(far, sent)
+			replicateOn(t, n, "fra", near)
+			assert.ErrorContains(t, pipeline.ConnErr(n.list, n.peers.ID("fra")), want)
+			_, err := far.Read(make([]byte, 1))
+			assert.Equal(t, io.EOF, err)
+		})
+	}
 }
 
 func TestDuplicateAckCountsOnce(t *testing.T) {
@@ -319,7 +366,7 @@ func TestShutdownFailsAReadBeforeItsWriteBackAndEndsTheConnections(t *testing.T)
 
 func TestShutdownWaitsUntilASlowerPeerHasTheLastWrite(t *testing.T) {
 	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
-		near, far := net.Pipe()
+		near, far := pipeTo("lon")
 		n.Connect("lon", func(context.Context) (net.Conn, error) { return near, nil })
 		lon := peer{far, t, json.NewDecoder(far)}
 		connect(t, n, "fra").ackAll()
@@ -369,5 +416,8 @@ Result: fra reads "v500". A write to ams is rejected: waitlist: not parked: sess
 
 Fault:  fra can no longer reach the others.
 Result: A write to fra fails: waitlist: timed out; no response from ams, lon
+
+Fault:  ams is given the address of fra for lon too.
+Result: fra does not count twice: pipeline: no connection to peer lon: dial: the address leads to the wrong node: got greeting "register/fra", want "register/lon"
 `, out.String())
 }
