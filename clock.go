@@ -76,6 +76,10 @@ func (c clockSource) AfterFunc(d time.Duration, f func()) timer.Alarm { return c
 // the entry's deadline, and Advance waits for the callback to return. These guarantees do not hold
 // if the list has an [Options].Executor, SweepInterval or ManualSweep.
 //
+// To make a seeded simulation repeat exactly, also set [Options].Shards to 1. A [WaitingList]
+// spreads its keys over its shards by a random hash. With several shards, requests that end
+// together, as by one deadline, PeerDown or FailAll, therefore end in a different order in each run.
+//
 // Contexts do not follow a FakeClock. A Wait or Shutdown that needs the clock to move blocks until
 // another goroutine calls Advance. Do not call such a Wait or Shutdown from a callback that Advance
 // runs.

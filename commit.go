@@ -6,7 +6,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/threshold"
 )
 
-// Integer is the constraint for log indexes and offsets.
+// Integer is the constraint for log indexes and offsets. An index must never wrap around. If a
+// protocol's sequence number can wrap, widen it to 64 bits before you use it as an index.
 type Integer interface {
 	~int | ~int32 | ~int64 | ~uint | ~uint32 | ~uint64
 }

@@ -12,6 +12,10 @@ import (
 // number of requests may wait for the same index. [WatermarkList.Advance] moves the watermark
 // directly, and [WatermarkList.Ack] moves it to the commit index of a quorum.
 //
+// An index must never wrap around. After a wrap, every new index is below the watermark, so every
+// request succeeds without an ack. If a protocol's sequence number can wrap, as one of 32 bits can,
+// widen it to 64 bits by counting its wraps.
+//
 // The list does not know which leader's entry is at an index, or to which term an ack belongs. A
 // leader should therefore create a new list for each term, and close the list when it steps down.
 //
@@ -38,7 +42,7 @@ type WatermarkList[I Integer] struct {
 }
 
 // NewWatermarkList returns an empty list whose watermark is start. It panics if an option is
-// negative.
+// negative. Close a short-lived list, for the reason given at [New].
 func NewWatermarkList[I Integer](start I, opts Options) *WatermarkList[I] {
 	opts.check()
 	w := &WatermarkList[I]{progress: progress[I]{start: start}}

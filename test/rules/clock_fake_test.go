@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -59,6 +60,38 @@ func TestFakeClock_FiresAtDueTimesAndInOrderOfArming(t *testing.T) {
 	assert.Equal(t, []string{"early@1s", "second@2s", "was first@2s", "late@3s"}, log.lines)
 	assert.Equal(t, FakeStart.Add(4*time.Second-1), clock.Now())
 	assert.Equal(t, 1, clock.Armed())
+}
+
+func TestFakeClock_RunRepeatsWithOneShard(t *testing.T) {
+	for name, endTogether := range map[string]func(*WaitingList[string], *FakeClock){
+		"timeout":  func(_ *WaitingList[string], clock *FakeClock) { clock.Advance(time.Second) },
+		"PeerDown": func(l *WaitingList[string], _ *FakeClock) { l.PeerDown(1, ErrTest); l.PeerUp(1) },
+		"FailAll":  func(l *WaitingList[string], _ *FakeClock) { l.FailAll(ErrTest) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			seed := Seed(t)
+			simulate := func() (order []string) {
+				random, clock := rand.New(rand.NewPCG(seed, 0)), new(FakeClock)
+				l := New[string](Options{Timeout: time.Second, Clock: clock, Shards: 1})
+				note := func(out Outcome[string]) { order = append(order, out.Key) }
+				for _, requests := range []int{5, Sized(5000, 500), 50} {
+					for i := range requests {
+						require.NoError(t, l.Add(fmt.Sprint(i), All(1), note))
+						if random.IntN(3) == 0 { // leaves a free slot for a later request
+							l.Ack(fmt.Sprint(random.IntN(i+1)), 1)
+						}
+					}
+					endTogether(l, clock)
+					require.Zero(t, l.Len())
+				}
+				return order
+			}
+			first := simulate()
+			for range 20 {
+				require.True(t, slices.Equal(first, simulate()), "the requests ended in another order")
+			}
+		})
+	}
 }
 
 func TestFakeClock_ZeroValueStandsAtTheZeroTime(t *testing.T) {

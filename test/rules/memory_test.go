@@ -329,3 +329,18 @@ func TestIdleList_IsCollectedWithinAMinute(t *testing.T) {
 		}
 	})
 }
+
+func TestIdleList_IsNotHeldByItsTimerAfterClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, w := New[int](Options{Timeout: time.Hour}), NewWatermarkList(0, Options{Timeout: time.Hour})
+		require.NoError(t, l.Add(1, All(1), Ignore))
+		require.NoError(t, w.Add(1, Ignore))
+		l.Ack(1, 1)
+		w.Advance(1)
+		require.NoError(t, l.Close())
+		require.NoError(t, w.Close())
+		list, log := weak.Make(l), weak.Make(w)
+		time.Sleep(time.Second) // the runtime discards a stopped timer when it looks for the next one
+		require.True(t, collected(func() bool { return list.Value() == nil && log.Value() == nil }))
+	})
+}

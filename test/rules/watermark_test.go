@@ -500,3 +500,14 @@ func TestLostWakeup_AddAndWaitAgainstEveryMover(t *testing.T) {
 		})
 	}
 }
+
+func TestWatermark_IndexThatWouldWrapNeedsAnAckOnceItIsWidened(t *testing.T) {
+	last := uint32(math.MaxUint32)
+	narrow, wide := NewWatermarkList(last, Options{}), NewWatermarkList(uint64(last), Options{})
+	defer narrow.Close()
+	defer wide.Close()
+	require.NoError(t, narrow.Add(last+1, Ignore))
+	require.NoError(t, wide.Add(uint64(last)+1, Ignore))
+	assert.Zero(t, narrow.Len(), "the wrapped index is below the watermark")
+	assert.Equal(t, 1, wide.Len())
+}
