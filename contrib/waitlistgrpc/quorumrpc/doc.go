@@ -53,9 +53,14 @@
 // "/waitlist.quorumrpc.v1.Replica/Serve". The interceptor finds the method's name in the incoming
 // metadata under "waitlist-method-bin", and the name that the caller claims under
 // "waitlist-caller-bin". The node refuses a stream unless each of these keys has exactly one value.
+// If an interceptor wraps the stream, its RecvMsg and SendMsg can still be running, on other
+// goroutines, when the stream's handler returns.
 //
 // For a call from another node, a handler's context is derived from that of the stream, so it has
 // the gRPC peer. A call from the handler's own node passes no interceptor, and has no gRPC peer.
+//
+// A faulty peer ends at most its own stream. Its text is escaped in errors and logs. While a frame
+// of its is decoded, that frame can take about 40 times its limit of 4 MiB.
 //
 // # Overload
 //
@@ -64,9 +69,11 @@
 // [waitlist.ErrFull]. Some accepted calls time out when an overload begins. These limits apply:
 //
 //   - A healthy replica must respond within a third of the timeout, because slower responses look
-//     like a queue. Calls that hang now and then do no harm. But if slow calls keep coming, even 5%
-//     of all, most of the fast calls can be rejected. Give slow calls a method of their own, with a
-//     longer timeout.
+//     like a queue. If slow calls keep coming, even 5% of all, most of the fast calls can be
+//     rejected. Give slow calls a method of their own, with a longer timeout.
+//   - Calls that hang fail no other call, as long as later calls overtake them. If hundreds hang at
+//     once, and fill all the room for calls in flight, the replica looks frozen. The method then
+//     rejects calls until those streams have ended: see [Handle].
 //   - Accepted calls take about half of the timeout during an overload. If your callers' deadlines
 //     are shorter than that, none of their calls succeeds.
 //   - A method limits the number of calls in flight, not their size. If a replica serves fewer than

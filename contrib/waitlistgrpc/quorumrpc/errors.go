@@ -32,14 +32,11 @@ func (e peerError) Error() string {
 	return text.String()
 }
 
-// nackError is the reason of a nack in a list. It names the replica, because Outcome.Reason does not.
+// nackError is the reason of a nack in a list. It keeps the peer, which Outcome.Reason does not tell.
 type nackError struct {
-	replica string
-	reason  peerError
+	peerError
+	peer waitlist.PeerID
 }
-
-func (e nackError) Error() string { return "replica " + e.replica + ": " + e.reason.Error() }
-func (e nackError) Unwrap() error { return e.reason }
 
 // callError is the error of a call that was parked. waitlistgrpc.Status goes by the first of the
 // causes that it recognizes.
@@ -77,7 +74,7 @@ func causesOf(out waitlist.Outcome[uint64]) []error {
 // describe returns the text of a failure, with the replicas that have nacked or not responded.
 func describe(out waitlist.Outcome[uint64], names *waitlist.Roster[string]) string {
 	if nack, ok := out.Reason().(nackError); ok {
-		return waitlist.ErrUnreachable.Error() + "; " + nack.Error()
+		return fmt.Sprintf("%v; replica %s: %v", waitlist.ErrUnreachable, names.Label(nack.peer), nack)
 	}
 	text := out.Err.Error()
 	atDeadline := out.End == waitlist.EndTimedOut || out.End == waitlist.EndCanceled && errors.Is(out.Err, context.DeadlineExceeded)

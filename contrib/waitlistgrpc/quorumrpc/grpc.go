@@ -27,6 +27,7 @@ func dial(ctx context.Context, address string, o opening, opts []grpc.DialOption
 	itself := func(conn *grpc.ClientConn) *grpc.ClientConn { return conn }
 	open := func(conn *grpc.ClientConn, ctx context.Context, opts ...grpc.CallOption) (*clientStream, error) {
 		desc := grpc.StreamDesc{StreamName: streamName, ClientStreams: true, ServerStreams: true}
+		opts = append(opts, grpc.MaxCallRecvMsgSize(maxFrameBytes), grpc.MaxCallSendMsgSize(maxFrameBytes))
 		s, err := conn.NewStream(ctx, &desc, "/"+serviceName+"/"+streamName, opts...)
 		return &clientStream{ClientStream: s}, err
 	}
@@ -89,8 +90,15 @@ func serve(r *replica, caller *serverStream) error {
 	if err := caller.Send(&wire.Responses{Greeting: greeting}); err != nil {
 		return err
 	}
+	receive := func() (*wire.Requests, error) {
+		frame, err := caller.Recv()
+		for _, r := range frame.GetRequests() {
+			r.ProtoReflect().SetUnknown(nil) // such fields would escape the limits on memory
+		}
+		return frame, err
+	}
 	// A frozen caller blocks both Recv and Send, and only the return of serve interrupts them.
-	s.goroutines.Go(func() { s.end(forward(caller.Recv, s.Send)) })
+	s.goroutines.Go(func() { s.end(forward(receive, s.Send)) })
 	s.goroutines.Go(func() { s.end(forward(s.Recv, caller.Send)) })
 	<-s.ctx.Done()
 	return status.Error(codes.Unavailable, shorten(context.Cause(s.ctx).Error()))

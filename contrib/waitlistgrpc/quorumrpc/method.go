@@ -45,8 +45,9 @@ type MethodConfig struct {
 	//	60 MiB + handlers × the size of a response
 	//
 	// For example, with responses of 2 MiB that is 188 MiB for 64 handlers, but 4 GiB for 2,000.
-	// Decoded messages, what the handlers allocate, gRPC's buffers and garbage come on top. So do up
-	// to 30 MiB for each stream whose loss the replica has yet to notice. These numbers may change.
+	// Decoded messages, what the handlers allocate, gRPC's buffers and garbage come on top. After a
+	// network fault, the caller's lost stream can hold as much again until the server's keepalive
+	// ends it. These numbers may change.
 	//
 	// Keep MaxHandlers above rate × latency, with room for handlers that hang. For example, 4,000
 	// calls a second that wait 100 ms for a commit need 400. Methods that share a store need equal
@@ -96,8 +97,9 @@ type Method[Req, Resp proto.Message] struct {
 // The caller's metadata, deadline and cancellation do not reach a handler, because a slow replica
 // must finish a write that has already succeeded. A handler's context ends with its stream, and the
 // handler should then return. If a request has no response after both 10 seconds and twice the
-// method's timeout, its stream ends. That cancels all handlers of the stream, and the calls that are
-// still waiting are sent again. A slow method therefore needs a long timeout.
+// method's timeout on the calling node, its stream ends. That cancels all handlers of the stream, and
+// the calls that are still waiting are sent again. A slow method therefore needs a long timeout. A
+// long deadline on the call does not help.
 //
 // An error or a panic nacks the request. The nack carries the error's gRPC status, with up to 1 KiB
 // of its message, and with its details if the whole fits in 8 KiB. If the request is at fault,
@@ -152,13 +154,17 @@ func decoder[M proto.Message]() func([]byte) (proto.Message, error) {
 // call has failed. A replica can miss a successful call, even the local replica, and even just after
 // [Node.Ready]. So make handlers idempotent, let them refuse what is stale, and read from a quorum.
 //
-// The deadline of ctx replaces the method's timeout. After a failure the map is nil. The call may
-// still take effect, unless its error matches [waitlist.ErrNotParked]. That is the case for
-// [waitlist.ErrFull] during an overload, for [waitlist.ErrTooLarge] if the request has over 2 MiB,
-// and for [waitlist.ErrInvalidQuorum] if the node has no members. Any other error wraps
-// [waitlist.Outcome.Reason], and names a replica that has nacked or those that have not responded.
-// After nacks it matches [waitlist.ErrUnreachable], and status.Code gives the handler's code. To
-// make the error for your own client, use the Status of package waitlistgrpc.
+// The call waits until the deadline of ctx or, if ctx has none, for the method's timeout. After a
+// failure the map is nil, and the call may still take effect, unless it was rejected:
+//
+//   - A rejection matches [waitlist.ErrNotParked]. It also matches its cause, such as
+//     [waitlist.ErrFull] during an overload, [waitlist.ErrTooLarge] for a request of over 2 MiB, or
+//     [waitlist.ErrInvalidQuorum] on a node without members.
+//   - Any other error wraps [waitlist.Outcome.Reason], and names a replica that has nacked, or those
+//     that have not responded. If nacks have made the quorum unreachable, the error matches
+//     [waitlist.ErrUnreachable], and status.Code gives the code of that replica's handler.
+//
+// To make the error for your own client, use the Status of package waitlistgrpc.
 //
 // These options make sense:
 //
@@ -167,7 +173,8 @@ func decoder[M proto.Message]() func([]byte) (proto.Message, error) {
 //     Its tally shares the responses with the map, so change none of them if you use it.
 //   - [waitlist.InSession], [waitlist.Note] and [waitlist.Remind] work as in any list.
 //
-// Each call has its own key and message, so OrJoin and Retain gain nothing, and a Message is ignored.
+// Unless the list has an Executor, each callback gets a goroutine, so it may block or make further
+// calls. Do not pass OrJoin, Retain or a Message: each call has a key and a message of its own.
 func (m *Method[Req, Resp]) Do(ctx context.Context, request Req, opts ...waitlist.AddOption) (map[string]Resp, error) {
 	return m.DoQuorum(ctx, nil, request, opts...)
 }

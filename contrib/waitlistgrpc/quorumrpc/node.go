@@ -149,9 +149,9 @@ func (n *Node) Roster() *waitlist.Roster[string] { return n.names }
 // while it owes a response. A replica that is overloaded, nacks or lacks the method still works.
 // Without calls, Ready notices neither a disk that hangs nor a frozen peer behind a proxy.
 //
-// A node without members reports only on its own replica, and is ready if it has none. Any other
-// node is not ready before its first [Handle]. Once Shutdown has been called, the error is
-// [waitlist.ErrClosed].
+// A node without members reports only on its own replica, and is ready if it has none. A node that
+// has members or a replica is not ready before its first [Handle]. Once Shutdown has been called,
+// the error is [waitlist.ErrClosed].
 func (n *Node) Ready() error {
 	n.mu.RLock()
 	closing, m, senders := n.closing, n.membership, n.senders

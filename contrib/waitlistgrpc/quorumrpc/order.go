@@ -1,8 +1,6 @@
 package quorumrpc
 
-import (
-	"time"
-)
+import "time"
 
 // order decides, for the caller's end of one stream, when a request no longer counts as in flight.
 // Only that count ever waits: the list gets each response at once. order reads no clock, and takes
@@ -80,6 +78,17 @@ func (o *order) count(now time.Time) (n int) {
 
 func (o *order) isStuck(now time.Time, s sending) bool {
 	return now.Sub(s.at) >= o.slow() && s.turn < o.lastServed && !o.hasQueue(now)
+}
+
+// untilNextCheck returns how soon count must be called again, even if no response arrives.
+func (o *order) untilNextCheck(now time.Time) time.Duration {
+	wait := o.slow() / 4
+	if len(o.uncounted) > 0 {
+		if untilSlow := o.slow() - now.Sub(o.pending[o.uncounted[0]].at); untilSlow > 0 {
+			wait = min(wait, untilSlow)
+		}
+	}
+	return max(wait, time.Millisecond)
 }
 
 // longestWait returns the age of the oldest request without a response, even if it is written off.

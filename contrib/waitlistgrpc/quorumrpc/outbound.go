@@ -57,7 +57,7 @@ func (o *outbound) send(batch []*wire.Request) error {
 		o.order.sent(now, r.Id)
 	}
 	if o.watchdog == nil {
-		o.armLocked()
+		o.armLocked(now)
 	}
 	o.mu.Unlock()
 	return o.stream.Send(&wire.Requests{Requests: batch})
@@ -97,9 +97,9 @@ func (o *outbound) accept(responses []*wire.Response) error {
 	return nil
 }
 
-func (o *outbound) armLocked() {
+func (o *outbound) armLocked(now time.Time) {
 	if o.err == nil {
-		o.watchdog = time.AfterFunc(max(o.order.slow()/4, time.Millisecond), o.watch)
+		o.watchdog = time.AfterFunc(o.order.untilNextCheck(now), o.watch)
 	}
 }
 
@@ -116,7 +116,7 @@ func (o *outbound) watch() {
 		signal(o.news)
 	}
 	if o.watchdog = nil; len(o.order.pending) > 0 {
-		o.armLocked()
+		o.armLocked(now)
 	}
 }
 

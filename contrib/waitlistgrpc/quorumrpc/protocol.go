@@ -26,6 +26,7 @@ const (
 	maxNameBytes    = 256
 	maxPayloadBytes = 2 << 20
 	maxNackBytes    = 8 << 10
+	maxFrameBytes   = 4 << 20
 	maxFrameItems   = 4096
 )
 

@@ -31,6 +31,9 @@ func newSender(n *Node, c MethodConfig, decode func([]byte) (proto.Message, erro
 	opts := c.List
 	opts.Name, opts.Timeout = cmp.Or(opts.Name, c.Name), cmp.Or(opts.Timeout, time.Second)
 	opts.PeerName, opts.TrackPeers = n.names.Label, true
+	if opts.Executor == nil { // otherwise a callback that blocks would hold up a replica's responses
+		opts.Executor = func(run func()) { go run() }
+	}
 	list := waitlist.New[uint64](opts)
 
 	sending := pipeline.Options{Timeout: hangTime(opts.Timeout), Deadline: opts.Timeout, Logger: n.logger}
@@ -65,7 +68,7 @@ func (s *sender) connect(name, address string) {
 func (s *sender) record(peer waitlist.PeerID, r *wire.Response) {
 	response, err := s.unpack(r)
 	if err != nil {
-		s.list.NackAs(r.Id, peer, nackError{s.node.names.Label(peer), peerError{err}}, waitlistgrpc.Classify(err))
+		s.list.NackAs(r.Id, peer, nackError{peerError{err}, peer}, waitlistgrpc.Classify(err))
 		return
 	}
 	s.list.AckWith(r.Id, peer, response)

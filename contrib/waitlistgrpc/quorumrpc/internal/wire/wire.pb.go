@@ -1,5 +1,6 @@
-// The protocol of package quorumrpc. Nodes of different releases speak it to each other, so it may
-// gain fields and metadata keys, but nothing here may change. Each end ignores what it does not know.
+// The protocol of package quorumrpc. Nodes of different releases speak it to each other, so it may only
+// gain fields and metadata keys. Each end ignores those that it does not know. A rule or a limit may
+// change only on a stream whose ends have agreed to that, in the metadata and in the greeting.
 //
 // To generate the Go code, run this in contrib/waitlistgrpc:
 //
@@ -75,8 +76,7 @@ func (x *Requests) GetRequests() []*Request {
 
 type Request struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unique within the stream. A request that is sent again on a later stream keeps its id, but a
-	// caller that restarts uses the same ids for other requests.
+	// Unique within the stream, and without meaning outside it.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The method's request message. A replica nacks one of over 2 MiB.
 	Payload       []byte `protobuf:"bytes,2,opt,name=payload,proto3" json:"payload,omitempty"`

@@ -1,0 +1,362 @@
+package quorumrpc_test
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"os"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc/quorumrpc"
+)
+
+func TestExampleOfATestPasses(t *testing.T) { testWriteTimesOut(t) }
+
+func TestPackageCommentShowsTheExampleThatRuns(t *testing.T) {
+	doc, err := os.ReadFile("doc.go")
+	require.NoError(t, err)
+	examples, err := os.ReadFile("example_test.go")
+	require.NoError(t, err)
+	body := regexp.MustCompile(`(?s)func Example\(\) \{(\n.*?)\n\}\n`).FindSubmatch(examples)[1]
+	assert.Contains(t, string(doc), strings.ReplaceAll(string(body), "\n", "\n//"))
+}
+
+func TestEachCallCanChooseItsQuorum(t *testing.T) {
+	run(t, func(c *cluster) {
+		a := c.start("a", "b", "c", "d")[0]
+		for i, name := range []string{"a", "b", "c", "d"} {
+			c.setLatency(time.Duration(i)*time.Millisecond, name)
+		}
+		ids := a.Roster()
+		one := func(q waitlist.Quorum) waitlist.Quorum { return waitlist.AtLeast(1, q.Members()...) }
+		andD := func(q waitlist.Quorum) waitlist.Quorum { return waitlist.AllOf(q, waitlist.All(ids.ID("d"))) }
+		ring := func(waitlist.Quorum) waitlist.Quorum { return waitlist.Majority(ids.IDs("b", "c", "d")...) }
+
+		_, err := a.write.DoQuorum(c.Context(), andD, say("row"))
+		assert.ErrorIs(c, err, waitlist.ErrNotParked)
+		assert.ErrorContains(c, err, `peer "d" has no address`)
+		require.NoError(c, a.SetMembers(c.Context(), addressesOf("a", "b", "c", "d"), [][]string{abc}))
+		time.Sleep(timeout)
+		for want, choose := range map[string]func(waitlist.Quorum) waitlist.Quorum{"a": one, "ab": nil, "abc": all, "abcd": andD, "bc": ring} {
+			got, err := a.write.DoQuorum(c.Context(), choose, say(want))
+			require.NoError(c, err)
+			assert.Equal(c, want, strings.Join(slices.Sorted(maps.Keys(got)), ""))
+			assert.Equal(c, want[:1], got[want[:1]].Value)
+		}
+		time.Sleep(timeout)
+		assert.Equal(c, 3, c.copies("a"), "the slower members get the call too, but other peers do not")
+	})
+}
+
+func TestErrorNamesTheReplicasAndHasTheStatusOfItsOutcome(t *testing.T) {
+	type call struct {
+		*node
+		cancel  context.CancelCauseFunc
+		session *waitlist.Session
+	}
+	const silent = "no response from b, c"
+	for name, row := range map[string]struct {
+		request  string
+		deadline time.Duration
+		end      func(call) // runs while the call is parked
+		is       error
+		text     string
+		status   string
+	}{
+		"timeout":  {"stall", 0, nil, waitlist.ErrTimeout, silent, "DeadlineExceeded: deadline exceeded"},
+		"deadline": {"stall", timeout / 2, nil, context.DeadlineExceeded, silent, "DeadlineExceeded: deadline exceeded"},
+		"canceled": {"stall", 0, func(c call) { c.cancel(nil) }, context.Canceled, silent, "Canceled: request canceled"},
+		"canceled by another call's rejection": {"stall", 0, func(c call) { c.cancel(c.put("\xff")) },
+			context.Canceled, silent, "Canceled: request canceled"},
+		"session": {"stall", 0, func(c call) { c.session.End(errConflict) }, waitlist.ErrSessionEnded, silent, "Unavailable: service unavailable"},
+		"closed":  {"stall", 0, call.kill, waitlist.ErrClosed, silent, "Unavailable: shutting down"},
+		"failed by a context that is not the caller's": {"stall", 0, func(c call) { c.write.List().FailAll(context.Canceled) },
+			context.Canceled, silent, "Unavailable: service unavailable"},
+		"peers are down": {"stall", 0, func(c call) {
+			c.write.List().PeerDown(c.Roster().ID("b"), errBroken)
+			c.write.List().PeerDown(c.Roster().ID("c"), errBroken)
+		}, errBroken, "peer c: disk is broken", "Unavailable: quorum is unreachable"},
+		"one nack, then canceled": {"b nacks", 0, func(c call) { c.cancel(nil) }, context.Canceled,
+			"peer b: rpc error: code = Aborted desc = version conflict; no response from c", "Canceled: request canceled"},
+		"request is at fault": {"conflict", 0, nil, errConflict, "replica .: rpc error: code = Aborted", "Aborted: version conflict"},
+		"replicas are at fault": {"full", 0, nil, waitlist.ErrUnreachable,
+			"replica .: rpc error: code = Unknown desc = disk is full", "Unavailable: quorum is unreachable"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(c *cluster) {
+				c.serve = func(ctx context.Context, h *host, _, request string) error {
+					switch {
+					case request == "full":
+						return errors.New("disk is full")
+					case request == "b nacks" && h.name == "b":
+						return errConflict
+					case request != "conflict" && h.name != "a":
+						return sleep(ctx, time.Hour)
+					}
+					return nil
+				}
+				a, session := c.start(abc...)[0], new(waitlist.Session)
+				ctx, cancel := context.WithCancelCause(c.Context())
+				defer cancel(nil)
+				if row.deadline > 0 {
+					var stop context.CancelFunc
+					ctx, stop = context.WithTimeout(ctx, row.deadline)
+					defer stop()
+				}
+				if row.end != nil {
+					time.AfterFunc(timeout/2, func() { row.end(call{a, cancel, session}) })
+				}
+				responses, err := a.write.Do(ctx, say(row.request), waitlist.InSession(session))
+				assert.Nil(c, responses)
+				require.ErrorIs(c, err, row.is)
+				assert.NotErrorIs(c, err, waitlist.ErrNotParked)
+				assert.Len(c, regexp.MustCompile(row.text).FindAllString(err.Error(), -1), 1, "%v", err)
+				got := status.Convert(waitlistgrpc.Status(err))
+				assert.Equal(c, row.status, got.Code().String()+": "+got.Message())
+			})
+		})
+	}
+}
+
+// okError claims that it is none.
+type okError struct{ error }
+
+func (okError) GRPCStatus() *status.Status { return status.New(codes.OK, "fine") }
+
+func withDetails(t *testing.T, detail string) error {
+	s, err := status.New(codes.FailedPrecondition, "lease is held").WithDetails(say(detail))
+	require.NoError(t, err)
+	return s.Err()
+}
+
+func TestBadCallFailsOnlyItself(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.serve = func(_ context.Context, _ *host, _, request string) error {
+			switch request {
+			case "panic":
+				panic("as\nasked")
+			case "exit":
+				runtime.Goexit()
+			case "wordy":
+				return errors.New("line\n\x1b\xff" + strings.Repeat("é", 3<<20))
+			case "ok":
+				return okError{errBroken}
+			case "large details":
+				return withDetails(t, strings.Repeat("x", 8<<10))
+			}
+			return nil
+		}
+		c.config.MaxHandlers = 1
+		a := c.start(abc...)[0]
+		for request, want := range map[string]string{
+			"panic":                        "Internal desc = handler has panicked",
+			"exit":                         "Internal desc = handler has exited its goroutine",
+			"wordy":                        `Unknown desc = line\n\x1b?ééé`,
+			"ok":                           "Unknown desc = fine",
+			"large details":                "FailedPrecondition desc = lease is held",
+			"too large":                    "ResourceExhausted desc = response has 2097153 bytes",
+			"invalid":                      "Internal desc = encode response",
+			"\xff":                         "not parked: rpc error: code = InvalidArgument desc = encode request",
+			strings.Repeat("x", largest+1): "not parked: message is too large",
+		} {
+			err := a.put(request)
+			require.ErrorContains(c, err, want)
+			assert.Less(c, len(err.Error()), 2<<10)
+			assert.Empty(c, status.Convert(err).Details())
+			assert.Equal(c, strings.HasPrefix(want, "not parked"), errors.Is(err, waitlist.ErrNotParked))
+			assert.NoError(c, a.putAll("row"))
+			assert.NoError(c, a.Ready())
+		}
+		assert.EqualValues(c, 4, a.streams.Load(), "one for each method and peer")
+		assert.Contains(c, c.log.String(), `handler has panicked" method=write caller=a panic="as\nasked" stack=`)
+	})
+}
+
+func TestNackCarriesItsDetails(t *testing.T) {
+	run(t, func(c *cluster) {
+		nack := withDetails(t, strings.Repeat("x", 8000))
+		c.serve = func(context.Context, *host, string, string) error { return nack }
+		c.start(abc...)
+		assert.ErrorIs(c, waitlistgrpc.Status(c.startCaller().put("row")), nack)
+	})
+}
+
+func TestLargestMessagesPassEvenIfTheyPileUp(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.members, c.config.List.Timeout = abc[:1], time.Minute
+		c.hosts["a"].broken.Store(true)
+		c.start("a")
+		config := c.nodeConfig("caller")
+		config.DialOptions = append(config.DialOptions, grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<10)))
+		caller := c.startWith(config)
+		defer c.burst(caller, 3, strings.Repeat("x", largest))() // more than fits in one frame
+		defer c.burst(caller, 3, "largest")()
+		defer c.burst(caller, 500, "")()
+		time.Sleep(timeout)
+		c.hosts["a"].broken.Store(false)
+	})
+}
+
+func TestCallbackMayBlockAndLearnsWhichReplicaHasMissedACall(t *testing.T) {
+	run(t, func(c *cluster) {
+		a := c.start(abc...)[0]
+		c.hosts["c"].Freeze()
+		missed := make(chan string, 3)
+		require.NoError(c, a.put("row", waitlist.OnSettled(timeout, func(tally waitlist.Tally) {
+			for peer := range tally.Missing() {
+				missed <- a.Roster().Label(peer)
+			}
+		})))
+		assert.Equal(c, "c", <-missed)
+
+		c.hosts["c"].Thaw()
+		repaired := make(chan error)
+		require.NoError(c, a.put("row", waitlist.OnSettled(timeout, func(waitlist.Tally) { repaired <- a.putAll("repair") })))
+		assert.NoError(c, <-repaired)
+	})
+}
+
+func TestHandlerAndInterceptorSeeWhatThePackageCommentSays(t *testing.T) {
+	run(t, func(c *cluster) {
+		refuseReads := func(server any, s grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+			md, _ := metadata.FromIncomingContext(s.Context())
+			assert.Equal(c, "/waitlist.quorumrpc.v1.Replica/Serve", info.FullMethod)
+			if md.Get("waitlist-method-bin")[0] == "read" {
+				return status.Errorf(codes.PermissionDenied, "%s\nmay not read", md.Get("waitlist-caller-bin")[0])
+			}
+			return handler(server, s)
+		}
+		c.serverOptions = []grpc.ServerOption{grpc.StreamInterceptor(refuseReads)}
+		c.serve = func(ctx context.Context, h *host, _, _ string) error {
+			_, hasPeer := peer.FromContext(ctx)
+			assert.Equal(c, h.name != "a", hasPeer)
+			assert.Empty(c, metadata.ValueFromIncomingContext(ctx, "token"))
+			return sleep(ctx, timeout)
+		}
+		a := c.start(abc...)[0]
+		assert.ErrorContains(c, a.Ready(), `a\nmay not read`)
+
+		ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(c.Context(), "token", "secret"), timeout/2)
+		defer cancel()
+		_, err := a.write.Do(ctx, say("row"))
+		require.ErrorIs(c, err, context.DeadlineExceeded)
+		time.Sleep(timeout)
+		assert.Equal(c, 3, c.copies("row"), "the caller's deadline does not reach the handlers")
+	})
+}
+
+func TestRollingUpgradeAddsAMethodWhileTheServersServe(t *testing.T) {
+	run(t, func(c *cluster) {
+		nodes := c.start(abc...)
+		method := c.handle(nodes[0], "new")
+		synctest.Wait()
+		assert.NoError(c, nodes[0].Ready())
+		_, err := method.Do(c.Context(), say("row"))
+		assert.Equal(c, codes.Unimplemented, status.Code(err))
+		assert.ErrorContains(c, err, `no method "new"`)
+		c.handle(nodes[1], "new")
+		_, err = method.Do(c.Context(), say("row"))
+		assert.NoError(c, err)
+	})
+}
+
+func TestHandlePanicsAndNamesTheMistake(t *testing.T) {
+	run(t, func(c *cluster) {
+		a, caller := c.start("a")[0], c.startCaller()
+		handler := func(context.Context, text) (text, error) { return nil, nil }
+		type config = quorumrpc.MethodConfig
+		for want, row := range map[string]struct {
+			node    *node
+			config  config
+			handler func(context.Context, text) (text, error)
+		}{
+			"Name: a name must have":  {a, config{}, handler},
+			"but has 257":             {a, config{Name: strings.Repeat("x", 257)}, handler},
+			"already has this method": {a, config{Name: "write"}, handler},
+			"MaxHandlers is negative": {a, config{Name: "m", MaxHandlers: -1}, handler},
+			"OnEnd but no Name":       {a, config{Name: "m", List: waitlist.Options{OnEnd: func(waitlist.Ended) {}}}, handler},
+			"List.MaxBatchBytes":      {a, config{Name: "m", List: waitlist.Options{MaxBatchBytes: 2<<20 + 1}}, handler},
+			"Timeout is negative":     {a, config{Name: "m", List: waitlist.Options{Timeout: -1}}, handler},
+			"the handler is nil":      {a, config{Name: "m"}, nil},
+			"handler must be nil":     {caller, config{Name: "m"}, handler},
+		} {
+			func() {
+				defer func() { assert.Contains(c, recover(), want) }()
+				quorumrpc.Handle(row.node.Node, row.config, row.handler)
+			}()
+		}
+		assert.NotPanics(c, func() { c.handle(a, "m") }, "a mistake leaves no trace")
+	})
+}
+
+func TestStreamEndsAfterBothTenSecondsAndTwiceTheTimeout(t *testing.T) {
+	for methodTimeout, want := range map[time.Duration]time.Duration{
+		time.Millisecond: 10 * time.Second, timeout: 10 * time.Second, time.Minute: 2 * time.Minute, waitlist.Forever: time.Hour,
+	} {
+		run(t, func(c *cluster) {
+			c.members, c.config.List.Timeout = abc[:2], methodTimeout
+			var attempts atomic.Int64
+			c.serve = func(ctx context.Context, _ *host, _, request string) error {
+				if request == "slow" && attempts.Add(1) <= 2 { // the first attempt of each replica
+					return sleep(ctx, time.Hour)
+				}
+				return nil
+			}
+			a, start := c.start(abc[:2]...)[0], time.Now()
+			time.AfterFunc(want*9/10, func() { assert.NoError(c, a.put("row"), "does not keep the stream alive") })
+			require.NoError(c, a.put("slow", waitlist.Timeout(2*time.Hour)))
+			assert.GreaterOrEqual(c, time.Since(start), want)
+			assert.Less(c, time.Since(start), want*11/10)
+			if methodTimeout != waitlist.Forever {
+				assert.Equal(c, 2, strings.Count(c.log.String(), "has not responded to a request in time"))
+			}
+		})
+	}
+}
+
+func TestMaxHandlersIsForEachCallerAndCountsHandlersOfEarlierStreams(t *testing.T) {
+	for _, local := range []bool{true, false} {
+		run(t, func(c *cluster) {
+			c.members, c.config.MaxHandlers = abc[:1], 3
+			release := make(chan struct{})
+			c.serve = func(_ context.Context, _ *host, _, request string) error {
+				if request == "deaf" {
+					<-release
+				}
+				return nil
+			}
+			a := c.start("a")[0]
+			caller, other := a, c.startCaller()
+			if !local {
+				caller, other = other, caller
+			}
+			go caller.put("deaf")
+			time.Sleep(time.Minute)
+			assert.NoError(c, caller.put("row"), "one handler that ignores its context holds up no new stream")
+
+			go caller.put("deaf", waitlist.Timeout(time.Hour)) // is sent again on each new stream
+			time.Sleep(time.Minute)
+			assert.EqualValues(c, 3, a.running.Load())
+			assert.NoError(c, other.put("row"))
+			time.AfterFunc(timeout/2, func() { close(release) })
+			assert.NoError(c, caller.put("row"))
+		})
+	}
+}

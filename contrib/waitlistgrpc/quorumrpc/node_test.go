@@ -1,0 +1,293 @@
+package quorumrpc_test
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/keepalive"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc/quorumrpc"
+)
+
+func TestWrongConfigGetsAnErrorThatNamesTheField(t *testing.T) {
+	run(t, func(c *cluster) {
+		server := grpc.NewServer()
+		for want, spoil := range map[string]func(*quorumrpc.Config){
+			"Cluster: a name must have":          func(c *quorumrpc.Config) { c.Cluster = "" },
+			"Name: a name must have":             func(c *quorumrpc.Config) { c.Name = strings.Repeat("x", 257) },
+			"Addresses: a name must have":        func(c *quorumrpc.Config) { c.Addresses[""] = "host:1" },
+			`Addresses: peer "d" has no address`: func(c *quorumrpc.Config) { c.Addresses["d"] = "" },
+			`Addresses: peer "b": `:              func(c *quorumrpc.Config) { c.Addresses["b"] = "%\n" },
+			`Members: member "b" has no address`: func(c *quorumrpc.Config) { delete(c.Addresses, "b") },
+			`Members: member "a" is repeated`:    func(c *quorumrpc.Config) { c.Members = [][]string{{"a", "a"}} },
+			"Members: a set is empty":            func(c *quorumrpc.Config) { c.Members = [][]string{abc, {}} },
+			"DialOptions: grpc: no transport":    func(c *quorumrpc.Config) { c.DialOptions = nil },
+		} {
+			config := c.nodeConfig("a")
+			spoil(&config)
+			_, err := quorumrpc.New(server, config)
+			assert.ErrorContains(c, err, want)
+		}
+		_, err := quorumrpc.New(nil, c.nodeConfig("a"))
+		assert.ErrorContains(c, err, `Members: member "a" is this node, which has no server`)
+
+		n, err := quorumrpc.New(server, c.nodeConfig("a"))
+		require.NoError(c, err, "the failures have left the server as it was")
+		assert.ErrorContains(c, n.Ready(), "no method")
+		_, err = quorumrpc.New(server, c.nodeConfig("b"))
+		assert.ErrorContains(c, err, "already has a node")
+	})
+}
+
+func TestNodeWithoutMembersCallsOnlyChosenQuorums(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.members = nil
+		a, caller := c.start("a")[0], c.startCaller()
+		for _, n := range []*node{a, caller} {
+			require.NoError(c, n.SetMembers(c.Context(), addressesOf(abc...), nil))
+			assert.NoError(c, n.Ready(), "although b and c are away")
+			err := n.put("row")
+			assert.ErrorIs(c, err, waitlist.ErrInvalidQuorum)
+			assert.ErrorIs(c, err, waitlist.ErrNotParked)
+			for name, works := range map[string]bool{"a": true, "caller": false} {
+				_, err = n.write.DoQuorum(c.Context(), func(members waitlist.Quorum) waitlist.Quorum {
+					assert.Zero(c, members)
+					return waitlist.All(n.Roster().ID(name))
+				}, say("row"))
+				assert.Equal(c, works, err == nil)
+				assert.Equal(c, !works, strings.Contains(errorText(err), "not parked"))
+			}
+		}
+		a.broken.Store(true)
+		go a.write.DoQuorum(c.Context(), func(waitlist.Quorum) waitlist.Quorum { return waitlist.All(a.Roster().ID("a")) }, nil)
+		time.Sleep(timeout)
+		assert.ErrorIs(c, a.Ready(), errBroken)
+		assert.NoError(c, caller.Ready())
+	})
+}
+
+func errorText(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
+}
+
+func TestSetMembersWaitsForEarlierCallsAndRetiresPeers(t *testing.T) {
+	run(t, func(c *cluster) {
+		a, abd := c.start("a", "b", "c", "d")[0], []string{"a", "b", "d"}
+		within := func(d time.Duration, members ...[]string) error {
+			ctx, cancel := context.WithTimeout(c.Context(), d)
+			defer cancel()
+			return a.SetMembers(ctx, addressesOf(members[len(members)-1]...), members)
+		}
+		isConnected := func(name string) bool {
+			for _, peer := range a.write.List().PeerHealth() {
+				if peer.Peer == a.Roster().ID(name) {
+					return true
+				}
+			}
+			return false
+		}
+		var ended atomic.Bool
+		go func() {
+			_, err := a.write.DoQuorum(c.Context(), func(q waitlist.Quorum) waitlist.Quorum {
+				time.Sleep(5 * time.Second) // has read the old members, but is not parked yet
+				return all(q)
+			}, say("early"))
+			ended.Store(assert.NoError(c, err))
+		}()
+		synctest.Wait()
+
+		assert.ErrorContains(c, within(timeout, abc, abd), `member "c" has no address`)
+		assert.ErrorContains(c, within(timeout, abd), "members have changed, but earlier calls have not ended")
+		require.NoError(c, a.putAll("late"))
+		assert.False(c, ended.Load())
+		time.AfterFunc(timeout, func() { assert.ErrorContains(c, within(timeout, abc), "members are unchanged") })
+		require.NoError(c, within(time.Minute, abd))
+		assert.True(c, ended.Load())
+		assert.False(c, isConnected("c"))
+		_, hasLate := c.hosts["c"].stored.Load("late")
+		assert.False(c, hasLate)
+
+		// A peer can return, even while its retirement is unfinished.
+		assert.ErrorContains(c, within(timeout/2, abc), "former peers are still connected")
+		require.NoError(c, within(time.Minute, abd))
+		assert.NoError(c, a.putAll("row"))
+		assert.True(c, isConnected("d"))
+		assert.False(c, isConnected("c"))
+		assert.EqualValues(c, 2+2+2, c.hosts["b"].streams.Load(), "a peer that stays keeps its streams from a, c and d")
+	})
+}
+
+func TestJointMembersNeedAMajorityOfEachSet(t *testing.T) {
+	run(t, func(c *cluster) {
+		a := c.start("a", "b", "d")[0]
+		require.NoError(c, a.SetMembers(c.Context(), addressesOf("b", "c", "d", "e"), [][]string{abc, {"c", "d", "e"}}))
+		assert.ErrorContains(c, a.put("row"), "no response from c, e")
+		assert.Error(c, a.Ready())
+		c.start("e")
+		assert.NoError(c, a.put("row"))
+		assert.NoError(c, a.Ready())
+	})
+}
+
+func TestReplicaCountsOnlyUnderItsOwnNames(t *testing.T) {
+	run(t, func(c *cluster) {
+		a := c.start("a", "b")[0]
+		addresses := addressesOf(abc...)
+		addresses["c"] = addresses["b"]
+		require.NoError(c, a.SetMembers(c.Context(), addresses, [][]string{{"b", "c"}}))
+		assert.ErrorIs(c, a.put("row"), waitlist.ErrTimeout)
+		assert.ErrorContains(c, a.Ready(), `expected replica "c" of cluster "test", but found replica "b" of cluster "test"`)
+
+		c.start("c")
+		time.AfterFunc(timeout/2, func() { assert.NoError(c, a.SetMembers(c.Context(), addressesOf(abc...), [][]string{abc})) })
+		assert.NoError(c, a.put("row"), "the parked call follows c to its new address")
+
+		config := c.nodeConfig("caller")
+		config.Cluster = "staging"
+		stranger := c.startWith(config)
+		assert.ErrorIs(c, stranger.put("foreign"), waitlist.ErrTimeout)
+		assert.ErrorContains(c, stranger.Ready(), `"staging", but found replica "a" of cluster "test"`)
+		assert.Zero(c, c.copies("foreign"))
+	})
+}
+
+func TestCallWaitsForABrokenStorageToRecover(t *testing.T) {
+	for _, broken := range []string{"a", "b"} {
+		run(t, func(c *cluster) {
+			a := c.start("a", "b")[0]
+			c.hosts[broken].broken.Store(true)
+			go func() {
+				for range 20 {
+					time.Sleep(timeout / 2)
+					assert.ErrorContains(c, a.Ready(), "disk is broken")
+				}
+				c.hosts[broken].broken.Store(false)
+			}()
+			assert.NoError(c, a.put("row", waitlist.Timeout(time.Minute)))
+			assert.Contains(c, c.log.String(), "storage does not work: disk is broken")
+		})
+	}
+}
+
+func TestCheckThatPanicsCountsAsFailed(t *testing.T) {
+	run(t, func(c *cluster) {
+		config := c.nodeConfig("a")
+		config.Members, config.Check = nil, func(context.Context) error { panic("as asked") }
+		n, err := quorumrpc.New(grpc.NewServer(), config)
+		require.NoError(c, err)
+		quorumrpc.Handle(n, quorumrpc.MethodConfig{Name: "m"}, func(context.Context, text) (text, error) { return nil, nil })
+		synctest.Wait()
+		assert.ErrorContains(c, n.Ready(), "Check has panicked")
+		assert.NoError(c, n.Shutdown(c.Context()))
+	})
+}
+
+func TestReadinessDoesNotFlapDuringAFault(t *testing.T) {
+	for name, fault := range map[string]struct{ begin, end func(*host) }{
+		"disk hangs":     {func(h *host) { h.latency.Store(int64(time.Hour)) }, func(h *host) { h.latency.Store(0) }},
+		"peer is frozen": {func(h *host) { h.Freeze() }, func(h *host) { h.Cut() }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(c *cluster) {
+				c.members = abc[:2]
+				a, b := c.start("a", "b")[0], c.hosts["b"]
+				time.Sleep(5 * time.Minute)
+				require.NoError(c, a.Ready())
+				require.EqualValues(c, 2, b.streams.Load(), "idle streams stay")
+				fault.begin(b)
+				require.Zero(c, c.load("row", a.write).offer(1, 12*time.Second).succeeded)
+				for probe := range 120 { // the node gets no traffic now
+					require.ErrorIs(c, a.Ready(), waitlist.ErrUnreachable, "probe %d", probe)
+					time.Sleep(time.Second / 2)
+				}
+				fault.end(b)
+				time.Sleep(30 * time.Second)
+				assert.NoError(c, a.Ready())
+				assert.NoError(c, a.put("row"))
+			})
+		})
+	}
+}
+
+func TestRotationOfConnectionsFailsNoCall(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.serverOptions = []grpc.ServerOption{grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionAge: 2 * time.Second})}
+		a := c.start(abc...)[0]
+		c.load("row", a.write).checkAllSucceed(20, 9*timeout)
+		assert.Greater(c, a.streams.Load(), int64(12))
+	})
+}
+
+func TestLongQueueIsNoHangWhileEachRequestIsServedInTime(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.members, c.config = abc[:1], quorumrpc.MethodConfig{List: waitlist.Options{Timeout: time.Hour}, MaxHandlers: 1}
+		a, caller := c.start("a")[0], c.startCaller()
+		c.setLatency(time.Second, "a")
+		c.burst(caller, 50, "row")()
+		assert.EqualValues(c, 2, a.streams.Load())
+	})
+}
+
+func TestShutdownLetsCallsFinishAndDrainsASlowerReplica(t *testing.T) {
+	run(t, func(c *cluster) {
+		a := c.start(abc...)[0]
+		c.setLatency(timeout/4, "a", "b")
+		c.setLatency(3*timeout, "c")
+		defer c.burst(a, 10, "row")()
+		synctest.Wait()
+		require.NoError(c, a.Shutdown(c.Context()))
+		assert.Equal(c, 3, c.copies("row"))
+
+		assert.ErrorIs(c, a.Ready(), waitlist.ErrClosed)
+		assert.ErrorIs(c, a.put("row"), waitlist.ErrClosed)
+		assert.ErrorIs(c, a.SetMembers(c.Context(), nil, nil), waitlist.ErrClosed)
+		_, err := c.handle(a, "late").Do(c.Context(), nil)
+		assert.ErrorIs(c, err, waitlist.ErrClosed)
+	})
+}
+
+func TestShutdownWaitsForHandlersThatIgnoreTheirContext(t *testing.T) {
+	for _, caller := range []int{0, 1} {
+		run(t, func(c *cluster) {
+			c.serve = func(_ context.Context, h *host, _, _ string) error {
+				if h.name == "b" {
+					time.Sleep(30 * time.Second)
+				}
+				return nil
+			}
+			nodes := c.start(abc...)
+			b := nodes[1]
+			require.NoError(c, nodes[caller].put("row"))
+			synctest.Wait()
+			assert.ErrorIs(c, b.shutdownWithin(15*time.Second), context.DeadlineExceeded)
+
+			ctx, cancel := context.WithTimeout(c.Context(), timeout)
+			defer cancel()
+			assert.NoError(c, waitlistgrpc.Shutdown(ctx, b.server), "the server stops all the same")
+			assert.NoError(c, b.Shutdown(c.Context()))
+			assert.Zero(c, b.running.Load())
+		})
+	}
+}
+
+func TestSecondShutdownSucceedsAlthoughAPeerIsFrozen(t *testing.T) {
+	run(t, func(c *cluster) {
+		a := c.start(abc...)[0]
+		c.hosts["c"].Freeze()
+		require.NoError(c, a.put("row"))
+		assert.ErrorContains(c, a.shutdownWithin(timeout), `method "write": pipeline: shutdown canceled the Runs of c`)
+		assert.NoError(c, a.shutdownWithin(timeout))
+	})
+}

@@ -1,0 +1,323 @@
+package quorumrpc_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
+)
+
+// load is a flow of calls that arrive at their own pace, whatever becomes of them.
+type load struct {
+	*cluster
+	request text
+	methods []*method // take turns
+
+	succeeded, rejected, failed atomic.Int64
+}
+
+func (c *cluster) load(request string, methods ...*method) *load {
+	return &load{cluster: c, request: say(request), methods: methods}
+}
+
+type replies struct{ succeeded, rejected, failed int64 }
+
+// offer makes calls at a rate for a while, and returns the replies that came meanwhile.
+func (l *load) offer(perSecond float64, d time.Duration) replies {
+	for turn, end := 0, time.Now().Add(d); time.Now().Before(end); turn++ {
+		go func() {
+			switch _, err := l.methods[turn%len(l.methods)].Do(context.Background(), l.request); {
+			case err == nil:
+				l.succeeded.Add(1)
+			case errors.Is(err, waitlist.ErrFull):
+				l.rejected.Add(1)
+			default:
+				l.failed.Add(1)
+			}
+		}()
+		time.Sleep(time.Duration(float64(time.Second) / perSecond))
+	}
+	return replies{l.succeeded.Swap(0), l.rejected.Swap(0), l.failed.Swap(0)}
+}
+
+// checkGoodput offers more than the capacity, nearly all of which must be used.
+func (l *load) checkGoodput(perSecond float64, d time.Duration, capacity float64) replies {
+	l.Helper()
+	got := l.offer(perSecond, d)
+	goodput := float64(got.succeeded) / (capacity * d.Seconds())
+	l.Logf("goodput %.1f%%: %+v", 100*goodput, got)
+	assert.GreaterOrEqual(l, goodput, 0.95, "goodput")
+	return got
+}
+
+// checkAllSucceed offers a load that the replicas can serve.
+func (l *load) checkAllSucceed(perSecond float64, d time.Duration) {
+	l.Helper()
+	got := l.offer(perSecond, d)
+	assert.Zero(l, got.rejected+got.failed, "%+v", got)
+	assert.Greater(l, float64(got.succeeded), 0.9*perSecond*d.Seconds()) // the rest is in flight
+}
+
+// checkRecovery checks that all calls succeed again soon after an overload.
+func (l *load) checkRecovery(capacity float64) {
+	l.Helper()
+	l.offer(0.7*capacity, 2*timeout)
+	l.checkAllSucceed(0.7*capacity, 2*timeout)
+}
+
+func together(flows ...func()) {
+	var group sync.WaitGroup
+	for _, flow := range flows {
+		group.Go(flow)
+	}
+	group.Wait()
+}
+
+// scene runs a test with thousands of calls. A quick run has only those that are marked as short.
+func scene(t *testing.T, name string, short bool, test func(*cluster)) {
+	t.Run(name, func(t *testing.T) {
+		if quick.UnderRace() || quick.Run() && !short {
+			t.Skip("it takes too many calls")
+		}
+		t.Parallel()
+		run(t, test)
+	})
+}
+
+// limitDisks makes each disk serve that many calls a second. The other calls cost nothing.
+func (c *cluster) limitDisks(perSecond float64, usesDisk func(method, request string) bool) {
+	for _, h := range c.hosts {
+		h.disk.SetSpeed(perSecond)
+	}
+	c.serve = func(ctx context.Context, h *host, method, request string) error {
+		if usesDisk(method, request) {
+			return h.disk.Serve(ctx, 1)
+		}
+		return nil
+	}
+}
+
+func everyCall(string, string) bool    { return true }
+func onlyWrites(method, _ string) bool { return method == "write" }
+
+func writesOf(nodes []*node) (methods []*method) {
+	for _, n := range nodes {
+		methods = append(methods, n.write)
+	}
+	return methods
+}
+
+func TestHungWritesFailNoOtherWrite(t *testing.T) {
+	for _, s := range []struct {
+		hung int
+		rate float64
+	}{{1, 50}, {2, 500}, {20, 500}, {300, 500}, {2, 20}, {20, 20}} {
+		scene(t, fmt.Sprintf("%d hang at %v a second", s.hung, s.rate), s.rate < 100, func(c *cluster) {
+			c.setLatency(5*time.Millisecond, abc...)
+			a := c.start(abc...)[0]
+			l := c.load("row", a.write)
+			l.checkAllSucceed(s.rate, timeout)
+			for range s.hung {
+				go a.put("hang")
+			}
+			l.checkAllSucceed(s.rate, 14*timeout) // the streams end after 10 seconds
+			assert.Less(c, a.running.Load(), int64(10), "the hung handlers are canceled")
+		})
+	}
+}
+
+func TestHangOfAllWritesFailsNoRead(t *testing.T) {
+	scene(t, "for 25 seconds", true, func(c *cluster) {
+		c.setLatency(5*time.Millisecond, abc...)
+		a := c.start(abc...)[0]
+		together(
+			func() { assert.Zero(c, c.load("hang", a.write).offer(100, 25*timeout).succeeded) },
+			func() { c.load("row", a.read).checkAllSucceed(100, 25*timeout) },
+		)
+		writes := c.load("row", a.write)
+		writes.offer(100, 11*timeout)
+		writes.checkAllSucceed(100, 2*timeout)
+	})
+}
+
+func TestOverloadOfWritesKeepsItsGoodputAndFailsNoRead(t *testing.T) {
+	const capacity = 200
+	for _, times := range []float64{1.1, 3, 10} {
+		scene(t, fmt.Sprint(times, " times"), times == 3, func(c *cluster) {
+			c.limitDisks(capacity, onlyWrites)
+			a := c.start(abc...)[0]
+			onset := max(3*timeout, time.Duration(float64(timeout)/(times-1))) // an unbounded queue is then too long
+			writes := c.load("row", a.write)
+			together(func() {
+				writes.offer(times*capacity, onset)
+				assert.Zero(c, writes.checkGoodput(times*capacity, 4*timeout, capacity).failed)
+			}, func() {
+				c.load("row", a.read).checkAllSucceed(capacity, onset+4*timeout)
+			})
+			writes.checkRecovery(capacity)
+		})
+	}
+}
+
+func TestCheapCallsHideNoOverloadOfCostlyOnes(t *testing.T) {
+	const capacity = 50
+	for _, times := range []float64{1.2, 3, 10} {
+		scene(t, fmt.Sprint(times, " times"), times == 3, func(c *cluster) {
+			c.limitDisks(capacity, func(_, request string) bool { return request == "costly" })
+			a := c.start(abc...)[0]
+			costly := c.load("costly", a.write)
+			together(func() {
+				costly.offer(times*capacity, 6*timeout)
+				costly.checkGoodput(times*capacity, 8*timeout, capacity)
+			}, func() {
+				c.load("cheap", a.write).offer(4*times*capacity, 14*timeout)
+			})
+			costly.checkRecovery(capacity)
+		})
+	}
+}
+
+func TestMethodsShareASaturatedStoreEqually(t *testing.T) {
+	const capacity = 200
+	for _, s := range []struct {
+		rate        float64
+		maxHandlers int
+	}{{300, 0}, {1000, 0}, {300, 16}} {
+		scene(t, fmt.Sprintf("%+v", s), false, func(c *cluster) {
+			c.config.MaxHandlers = s.maxHandlers
+			c.limitDisks(capacity, everyCall)
+			a := c.start(abc...)[0]
+			var writes, reads float64
+			measure := func(m *method, perSecond *float64) func() {
+				return func() {
+					l := c.load("row", m)
+					l.offer(s.rate, 8*timeout)
+					*perSecond = float64(l.offer(s.rate, 5*timeout).succeeded) / 5
+				}
+			}
+			together(measure(a.write, &writes), measure(a.read, &reads))
+			c.Logf("%v writes and %v reads a second", writes, reads)
+			assert.InDelta(c, 0.5, reads/(reads+writes), 0.1)
+			assert.Greater(c, reads+writes, 0.95*capacity)
+		})
+	}
+}
+
+// The package documentation states this limit and its remedy.
+func TestSlowTailNeedsAMethodOfItsOwn(t *testing.T) {
+	for _, ownMethod := range []bool{false, true} {
+		scene(t, fmt.Sprint("own method: ", ownMethod), false, func(c *cluster) {
+			var mu sync.Mutex
+			rng := rand.New(rand.NewPCG(1, 0))
+			c.serve = func(ctx context.Context, _ *host, _, request string) error {
+				mu.Lock()
+				took := time.Duration(rng.Int64N(int64(3 * timeout)))
+				mu.Unlock()
+				if request != "slow" {
+					took = 5 * time.Millisecond
+				}
+				return sleep(ctx, took)
+			}
+			nodes := c.start(abc...)
+			slow := nodes[0].write
+			if ownMethod {
+				c.config.List.Timeout = 10 * timeout
+				c.handle(nodes[1], "slow")
+				c.handle(nodes[2], "slow")
+				slow = c.handle(nodes[0], "slow")
+			}
+			var ofFast, ofSlow replies
+			together(
+				func() { ofSlow = c.load("slow", slow).offer(25, 16*timeout) },
+				func() { ofFast = c.load("fast", nodes[0].write).offer(500, 16*timeout) },
+			)
+			c.Logf("fast: %+v, slow: %+v", ofFast, ofSlow)
+			if ownMethod {
+				assert.Zero(c, ofFast.rejected+ofFast.failed+ofSlow.rejected+ofSlow.failed)
+			} else {
+				assert.Greater(c, ofFast.rejected, int64(800), "over 10%% are rejected")
+			}
+		})
+	}
+}
+
+func TestNodesThatShareReplicasSurviveAnOverload(t *testing.T) {
+	scene(t, "3 times", false, func(c *cluster) {
+		const capacity = 200
+		c.limitDisks(capacity, everyCall)
+		l := c.load("row", writesOf(c.start(abc...))...)
+		l.offer(3*capacity, 5*timeout)
+		l.checkGoodput(3*capacity, 5*timeout, capacity)
+		l.checkRecovery(capacity)
+	})
+}
+
+func TestSlowCommitsFailNoWriteSinceWritesShareThem(t *testing.T) {
+	scene(t, "4,000 a second", false, func(c *cluster) {
+		c.limitDisks(1e6, everyCall)
+		l := c.load("row", c.start(abc...)[0].write)
+		for _, commit := range []time.Duration{5 * time.Millisecond, 50 * time.Millisecond} {
+			for _, h := range c.hosts {
+				h.disk.SetCommitTime(commit)
+			}
+			l.checkAllSucceed(4000, 2*timeout)
+		}
+	})
+}
+
+func TestSlowReplicaThatBecomesNeededServesAllThatItCan(t *testing.T) {
+	const capacity, rate = 500, 575
+	for name, slow := range map[string]string{"local": "a", "remote": "c"} {
+		scene(t, name, false, func(c *cluster) {
+			c.limitDisks(2*capacity, everyCall)
+			c.hosts[slow].disk.SetSpeed(capacity)
+			l := c.load("row", c.start(abc...)[0].write)
+			l.checkAllSucceed(rate, 10*timeout) // by then an unbounded queue is longer than a timeout
+			c.hosts["b"].Freeze()
+			assert.Zero(c, l.checkGoodput(rate, 10*timeout, capacity).failed)
+		})
+	}
+}
+
+func TestSlowOrFailingLocalDiskFailsNoWriteThatThePeersCanServe(t *testing.T) {
+	for name, failure := range map[string]error{"slow": nil, "slow and failing": errors.New("disk is full")} {
+		scene(t, name, false, func(c *cluster) {
+			c.limitDisks(500, everyCall)
+			c.hosts["a"].disk.SetSpeed(50)
+			c.start("b", "c")
+			c.serve = func(ctx context.Context, h *host, _, _ string) error {
+				return errors.Join(h.disk.Serve(ctx, 1), failure)
+			}
+			c.load("row", c.start("a")[0].write).checkAllSucceed(300, 5*timeout)
+		})
+	}
+}
+
+func TestOverloadWithFewLargeRequestsKeepsItsGoodput(t *testing.T) {
+	for name, s := range map[string]struct {
+		speed    float64
+		capacity int
+		onset    time.Duration
+	}{
+		"ten calls in a timeout for each node": {30, 0, 4 * timeout},
+		"fewer, with a Capacity":               {12, 2, 0},
+	} {
+		scene(t, name, false, func(c *cluster) {
+			c.config.List.Capacity = s.capacity
+			c.limitDisks(s.speed, everyCall)
+			l := c.load(strings.Repeat("x", largest), writesOf(c.start(abc...))...)
+			l.offer(3*s.speed, s.onset)
+			assert.Zero(c, l.checkGoodput(3*s.speed, 4*timeout, s.speed).failed)
+		})
+	}
+}
