@@ -1,7 +1,10 @@
 // Package waitlistgrpc connects gRPC to packages waitlist, pipeline and fanout.
 //
-// For streams, [Dial] opens a long-lived stream to a peer, whose server uses [ServerOptions] and
-// stops with [Shutdown].
+// To call a handler on a quorum of replicas, use its subpackage
+// [github.com/waitlist-go/waitlist/contrib/waitlistgrpc/quorumrpc].
+//
+// For streams of your own, [Dial] opens a long-lived stream to a peer, whose server uses
+// [ServerOptions] and stops with [Shutdown].
 //
 // For errors, [Classify] sorts those that peers return, and [Status] makes the error that a handler
 // returns to its client.

@@ -70,7 +70,7 @@ func TestDocs_OtherBlocksAreExcerptsOfExamples(t *testing.T) {
 	}
 	words := func(code string) string { return strings.Join(strings.Fields(code), " ") }
 	var examples strings.Builder
-	for _, name := range glob(t, "example_test.go", "*/example_test.go", "contrib/*/example_test.go") {
+	for _, name := range glob(t, "example_test.go", "*/example_test.go", "contrib/*/example_test.go", "contrib/*/*/example_test.go") {
 		examples.WriteString(words(read(t, name)))
 	}
 	for _, page := range glob(t, "README.md", "docs/*.md", "contrib/*/README.md") {
