@@ -66,7 +66,7 @@ func ExampleWatermarkList() {
 }
 
 // Acks are cumulative. The watermark is the highest index that a quorum holds. A leader makes a new list for each term,
-// and passes it only the acks of that term. docs/terms.md has the whole procedure.
+// and passes it only the acks of that term. docs/logs.md has the whole procedure.
 func ExampleWatermarkList_Ack() {
 	const committed, last = 100, 102 // the log, when the term begins
 	commits := waitlist.NewWatermarkList(uint64(committed), waitlist.Options{})

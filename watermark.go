@@ -22,7 +22,7 @@ import (
 // If the list counts acks, you must also tell it where the log ends, with [WatermarkList.Appended].
 // To stream the log to a follower and count that follower's acks, use RunLog of
 // [github.com/waitlist-go/waitlist/pipeline]. docs/logs.md in the repository builds such a leader,
-// and docs/terms.md follows an elected leader from the start of its term until it steps down.
+// and also follows an elected leader from the start of its term until it steps down.
 //
 // Requests complete in order of index, and requests at the same index in order of arrival. This
 // holds even if several goroutines move the watermark, because only one of them at a time runs the
