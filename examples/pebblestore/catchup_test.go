@@ -1,0 +1,119 @@
+package main
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/examples/pebblestore/kvpb"
+)
+
+func TestCatchUp_SlowNewMemberMissesNoRowThoughPagesEndAtDifferentKeys(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *cluster) {
+		a, b := c.only("a", "b")
+		for i := range 40 { // the pages of a are short, and those of b long
+			plant(t, a.storage, fmt.Sprintf("%02d-a", i), rowOf(1, strings.Repeat("a", pageBytes/4)))
+			plant(t, b.storage, fmt.Sprintf("%02d-b", i), rowOf(1, strings.Repeat("b", pageBytes/16)))
+		}
+		plant(t, a.storage, "deleted", rowOf(1, "v"))
+		plant(t, b.storage, "deleted", &kvpb.Row{Version: 2, Deleted: true})
+		plant(t, a.storage, "newer", rowOf(1, "old"))
+
+		c.members = [][]string{three, {"a", "b", "d"}}
+		d := c.start("d")
+		plant(t, d.storage, "newer", rowOf(2, "new"))
+		d.syncTime.Store(int64(3 * time.Second))
+		require.NoError(t, d.catchUp(t.Context(), new(pass)))
+		rows := syncedRows(t, c.disks["d"], "d")
+		assert.Equal(t, 82, len(rows))
+		assert.True(t, rows["deleted"].GetDeleted())
+		assert.Equal(t, "new", string(rows["newer"].GetValue()))
+	})
+}
+
+func TestCatchUp_WithoutAQuorumNamesThePeersAndRetriesInTheBackground(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *cluster) {
+		b, _ := c.only("b", "c")
+		b.mustPut(t, "missed", "v")
+		c.crash("b", "c")
+		a := c.start("a")
+		assert.Regexp(t, `\bb\b.*\bc\b`, a.catchUp(t.Context(), new(pass)))
+
+		var background sync.WaitGroup
+		background.Go(func() { a.catchUpWithRetries(a.alive) })
+		time.Sleep(time.Minute)
+		c.start("b")
+		background.Wait()
+		assert.Contains(t, syncedRows(t, c.disks["a"], "a"), "missed")
+	})
+}
+
+func TestCatchUp_ManyPassesTogetherLeaveTheDiskIdleMostOfTheTime(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *cluster) {
+		const pages, passes, syncTime = 10, 4, 100 * time.Millisecond
+		a, b := c.only("a", "b")
+		for i := range pages {
+			plant(t, b.storage, fmt.Sprint(i), rowOf(1, strings.Repeat("v", pageBytes)))
+		}
+		a.syncTime.Store(int64(syncTime))
+		start := time.Now()
+		var all sync.WaitGroup
+		for range passes {
+			all.Go(func() { assert.NoError(t, a.catchUp(t.Context(), new(pass))) })
+		}
+		all.Wait()
+		assert.Greater(t, time.Since(start), 2*pages*passes*syncTime)
+	})
+}
+
+func TestCatchUp_ShutdownWaitsForThePageThatUsesTheStorage(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *cluster) {
+		a, _ := c.only("a", "b")
+		a.syncTime.Store(int64(3 * time.Second))
+		start := time.Now()
+		go func() { assert.NoError(t, a.catchUp(t.Context(), new(pass))) }()
+		synctest.Wait()
+		require.NoError(t, a.shutdown(t.Context()))
+		assert.GreaterOrEqual(t, time.Since(start), 3*time.Second)
+	})
+}
+
+// The recipe pebbleStorage of commit 3313c0d wrote testdata/v1, for replica a. Never regenerate it.
+func TestFormat_EveryRowOfVersion1IsReadWrittenBackAndCaughtUp(t *testing.T) {
+	want := map[string]*kvpb.Row{
+		"L":            rowOf(1, strings.Repeat("x", 2_097_137)), // the largest that its node could write
+		"blob":         rowOf(9, strings.Repeat("b", 5000)),
+		"table":        rowOf(2, "in a table"),
+		"empty":        rowOf(0, ""),
+		"overwritten":  rowOf(2, "new"), // this row and the next ones are only in the log
+		"log":          rowOf(1798506607000000001, "in the log"),
+		"\xff\x00/":    rowOf(1, "odd key"),
+		"last version": rowOf(math.MaxUint64, "final"),
+	}
+	runCluster(t, func(t *testing.T, c *cluster) {
+		c.disks["a"] = vfs.NewCrashableMem()
+		_, err := vfs.Clone(vfs.Default, c.disks["a"], "testdata/v1", "db", vfs.CloneSync)
+		require.NoError(t, err)
+		_, b := c.only("a", "b")
+		for key, row := range want {
+			assert.True(t, string(row.Value) == b.mustGet(t, key), "key %q", key)
+		}
+		third, _ := c.only("c", "b")
+		require.NoError(t, third.catchUp(t.Context(), new(pass)))
+		for _, name := range []string{"b", "c"} {
+			rows := syncedRows(t, c.disks[name], name)
+			assert.Equal(t, len(want), len(rows))
+			for key, row := range want {
+				assert.Zero(t, compareRows(row, rows[key]), "key %q at %s", key, name)
+			}
+		}
+	})
+}

@@ -1,0 +1,101 @@
+package main
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+
+	"google.golang.org/grpc/credentials"
+)
+
+// config is the file that the nodes of a cluster share.
+type config struct {
+	Cluster   string            `json:"cluster"`
+	Members   [][]string        `json:"members"`   // one set of names; two while the members change
+	Addresses map[string]string `json:"addresses"` // the host:port at which each node serves its peers
+}
+
+const maxNameBytes = 256 // as in package quorumrpc
+
+func readConfig(path string) (c config, err error) {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return c, fmt.Errorf("config: %w", err)
+	}
+	decoder := json.NewDecoder(bytes.NewReader(content))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(&c); err != nil {
+		return c, fmt.Errorf("config %s: cannot parse the JSON: %w", path, err)
+	}
+	if _, err := decoder.Token(); err != io.EOF {
+		return c, fmt.Errorf("config %s: text follows the JSON object", path)
+	}
+	if err := c.check(); err != nil {
+		return c, fmt.Errorf("config %s: %w", path, err)
+	}
+	return c, nil
+}
+
+func (c config) check() error {
+	if c.Cluster == "" || len(c.Cluster) > maxNameBytes {
+		return fmt.Errorf(`"cluster" must have 1 to %d bytes`, maxNameBytes)
+	}
+	if len(c.Members) < 1 || len(c.Members) > 2 {
+		return errors.New(`"members" must have one set of names, or two while the members change`)
+	}
+	for _, set := range c.Members {
+		if len(set) == 0 {
+			return errors.New(`"members" has an empty set`)
+		}
+		for i, name := range set {
+			if slices.Contains(set[:i], name) {
+				return fmt.Errorf("member %q is repeated", name)
+			}
+			if c.Addresses[name] == "" {
+				return fmt.Errorf("member %q has no address", name)
+			}
+		}
+	}
+	for name, address := range c.Addresses {
+		if name == "" || len(name) > maxNameBytes {
+			return fmt.Errorf("the name %q must have 1 to %d bytes", name, maxNameBytes)
+		}
+		host, port, _ := net.SplitHostPort(address) // both are empty after an error
+		if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 || host == "" {
+			return fmt.Errorf("the address of %q must be HOST:PORT, but is %q", name, address)
+		}
+	}
+	return nil
+}
+
+// mutualTLS returns credentials for both ends of a connection. They admit every peer whose
+// certificate the CA has signed.
+func mutualTLS(certFile, keyFile, caFile string) (credentials.TransportCredentials, error) {
+	cert, err := tls.LoadX509KeyPair(certFile, keyFile)
+	if err != nil {
+		return nil, fmt.Errorf("-cert and -key: %w", err)
+	}
+	pem, err := os.ReadFile(caFile)
+	if err != nil {
+		return nil, fmt.Errorf("-ca: %w", err)
+	}
+	ca := x509.NewCertPool()
+	if !ca.AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("-ca: %s has no PEM certificate", caFile)
+	}
+	return credentials.NewTLS(&tls.Config{
+		Certificates: []tls.Certificate{cert},
+		RootCAs:      ca,
+		ClientCAs:    ca,
+		ClientAuth:   tls.RequireAndVerifyClientCert,
+		MinVersion:   tls.VersionTLS13,
+	}), nil
+}

@@ -1,0 +1,104 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/waitlist-go/waitlist/examples/pebblestore/kvpb"
+)
+
+// The keys of the database. Their values are messages of kv.proto. Rows sort last.
+const (
+	identityKey = "identity"
+	rowPrefix   = "row/"
+)
+
+func rowKey(key []byte) []byte { return append([]byte(rowPrefix), key...) }
+
+func pebbleOptions(fs vfs.FS) *pebble.Options {
+	// With the default memtable, every large row would cause a flush. Pebble counts its memtables
+	// toward CacheSize, so the cache has to grow with them.
+	opts := &pebble.Options{FS: fs, MemTableSize: 32 << 20, CacheSize: 128 << 20}
+	opts.Levels[0].FilterPolicy = bloom.FilterPolicy(10) // each write looks its key up
+
+	// Keep large rows in files of their own. Otherwise the lookup of a nearby key would read them.
+	// Pebble may change an experimental option in any release. If your rows are small, delete the
+	// policy: a database that was written with the policy also opens without it.
+	opts.FormatMajorVersion = pebble.FormatValueSeparation
+	opts.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
+		return pebble.ValueSeparationPolicy{
+			Enabled: true, MinimumSize: 4 << 10, MaxBlobReferenceDepth: 10,
+			RewriteMinimumAge: 5 * time.Minute, TargetGarbageRatio: 0.2,
+		}
+	}
+	return opts
+}
+
+// createStorage creates an empty storage in dir, and fails if dir already has one. For the real
+// disk, fs is vfs.Default.
+//
+// Only an operator may call it, once for each new name. Never call it because openStorage has
+// failed: an empty storage under an old name makes reads miss writes that have succeeded.
+func createStorage(fs vfs.FS, dir string, id *kvpb.Identity) error {
+	opts := pebbleOptions(fs)
+	opts.ErrorIfNotPristine = true
+	db, err := pebble.Open(dir, opts)
+	if err != nil {
+		return fmt.Errorf("create storage in %q: %w", dir, err)
+	}
+	return errors.Join(setMessage(db, []byte(identityKey), id, pebble.Sync), db.Close())
+}
+
+// openStorage opens the storage in dir, which must have been created with the same id. All its rows
+// are then durable, because Pebble flushes those that it finds in its log.
+func openStorage(fs vfs.FS, dir string, id *kvpb.Identity) (*storage, error) {
+	opts := pebbleOptions(fs)
+	opts.ErrorIfNotExists = true
+	db, err := pebble.Open(dir, opts)
+	if errors.Is(err, pebble.ErrDBDoesNotExist) {
+		err = fmt.Errorf("%w; if its disk was lost, replace the member under a new name", err)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("open storage in %q: %w", dir, err)
+	}
+	stored := new(kvpb.Identity)
+	if err = getMessage(db, []byte(identityKey), stored); err == nil && !proto.Equal(stored, id) {
+		err = fmt.Errorf("expected replica %q of cluster %q, but found replica %q of cluster %q",
+			id.Replica, id.Cluster, stored.Replica, stored.Cluster)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("identity of the storage in %q: %w", dir, err), db.Close())
+	}
+	return &storage{
+		db: db, id: stored, seed: maphash.MakeSeed(),
+		syncing: make(chan struct{}, 1), checking: make(chan struct{}, 1),
+		// Pebble appends a row to its log before the row becomes visible, and syncs each log file
+		// before it starts the next. So it is enough to sync an empty record at the end of the log.
+		syncLog: func() error { return db.LogData(nil, pebble.Sync) },
+	}, nil
+}
+
+func getMessage(db *pebble.DB, key []byte, m proto.Message) error {
+	value, closer, err := db.Get(key)
+	if err != nil {
+		return err
+	}
+	// If Pebble cannot read a value from its blob file, Get returns an empty value and no error.
+	// Only Close reports that failure.
+	return errors.Join(proto.Unmarshal(value, m), closer.Close())
+}
+
+func setMessage(db *pebble.DB, key []byte, m proto.Message, opts *pebble.WriteOptions) error {
+	value, err := proto.Marshal(m)
+	if err != nil {
+		return err
+	}
+	return db.Set(key, value, opts)
+}

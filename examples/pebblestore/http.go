@@ -1,0 +1,159 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+)
+
+// These limits bound the memory that clients can make a node use. A request for a key takes
+// requestBytes of the room, plus the size of the value that it sends or receives.
+const (
+	roomBytes      = 64 << 20
+	requestBytes   = 64 << 10
+	maxHeaderBytes = 16 << 10 // enough for a key whose every byte is escaped
+	maxConnections = 4096
+)
+
+var (
+	errNoRoom    = errors.New("the node has too many requests in flight")
+	errShortBody = errors.New("cannot read the value")
+)
+
+// api serves a store to HTTP clients, without authentication.
+type api struct {
+	*http.ServeMux // the routes other than /kv/
+	store          *store
+	running        context.Context // ends when the node begins to stop
+	room           *semaphore.Weighted
+}
+
+func newAPI(running context.Context, s *store) *api {
+	a := &api{http.NewServeMux(), s, running, semaphore.NewWeighted(roomBytes)}
+	a.HandleFunc("GET /ready", a.serveReady)
+	a.HandleFunc("POST /catch-up", a.serveCatchUp)
+	return a
+}
+
+func newHTTPServer(a *api) *http.Server {
+	return &http.Server{
+		Handler: a, MaxHeaderBytes: maxHeaderBytes,
+		ReadTimeout: 10 * time.Second, WriteTimeout: 20 * time.Second, IdleTimeout: time.Minute,
+	}
+}
+
+func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	// A ServeMux would redirect a key such as "a//b" or "a/../b" to another key.
+	key, isKey := strings.CutPrefix(r.URL.Path, "/kv/")
+	if !isKey {
+		a.ServeMux.ServeHTTP(w, r)
+		return
+	}
+	switch r.Method {
+	case http.MethodGet:
+		if err := a.get(w, r, []byte(key)); err != nil {
+			replyError(w, "the read has failed: ", err)
+		}
+	case http.MethodPut, http.MethodDelete:
+		if err := a.write(r, []byte(key)); err == nil {
+			w.WriteHeader(http.StatusNoContent)
+		} else if errors.Is(err, errUndecided) {
+			replyError(w, "", err)
+		} else {
+			replyError(w, "the write has no effect: ", err)
+		}
+	default:
+		w.Header().Set("Allow", "GET, PUT, DELETE")
+		http.Error(w, "the method must be GET, PUT or DELETE", http.StatusMethodNotAllowed)
+	}
+}
+
+func (a *api) get(w http.ResponseWriter, r *http.Request, key []byte) error {
+	return a.withRoom(requestBytes, func() error {
+		value, found, err := a.store.get(r.Context(), key)
+		if err != nil {
+			return err
+		}
+		if !found {
+			http.Error(w, "the key has no value", http.StatusNotFound)
+			return nil
+		}
+		return a.withRoom(int64(len(value)), func() error {
+			w.Header().Set("Content-Type", "application/octet-stream")
+			w.Header().Set("X-Content-Type-Options", "nosniff")
+			w.Header().Set("Content-Length", strconv.Itoa(len(value)))
+			_, _ = w.Write(value) // fails only if the client has left
+			return nil
+		})
+	})
+}
+
+func (a *api) write(r *http.Request, key []byte) error {
+	if r.Method == http.MethodDelete {
+		return a.withRoom(requestBytes, func() error { return a.store.delete(r.Context(), key) })
+	}
+	size := r.ContentLength
+	if size > maxValueBytes {
+		return errBadValue
+	} else if size < 0 { // unknown; one byte too many makes put fail
+		size = maxValueBytes + 1
+	}
+	return a.withRoom(requestBytes+size, func() error {
+		value, err := io.ReadAll(io.LimitReader(r.Body, size))
+		if err != nil {
+			return fmt.Errorf("%w: %w", errShortBody, err)
+		}
+		return a.store.put(r.Context(), key, value)
+	})
+}
+
+// withRoom calls f, unless the requests in flight leave less room than size.
+func (a *api) withRoom(size int64, f func() error) error {
+	if !a.room.TryAcquire(size) {
+		return errNoRoom
+	}
+	defer a.room.Release(size)
+	return f()
+}
+
+func replyError(w http.ResponseWriter, prefix string, err error) {
+	code := http.StatusServiceUnavailable
+	switch {
+	case errors.Is(err, errBadKey), errors.Is(err, errShortBody):
+		code = http.StatusBadRequest
+	case errors.Is(err, errBadValue):
+		code = http.StatusRequestEntityTooLarge
+	case errors.Is(err, errLastVersion):
+		code = http.StatusConflict
+	}
+	http.Error(w, prefix+err.Error(), code)
+}
+
+func (a *api) serveReady(w http.ResponseWriter, _ *http.Request) {
+	if err := a.store.node.Ready(); err != nil {
+		replyError(w, "not ready: ", err)
+		return
+	}
+	fmt.Fprintln(w, "ready")
+}
+
+func (a *api) serveCatchUp(w http.ResponseWriter, r *http.Request) {
+	// A pass can outlast the server's WriteTimeout, but must not hold up a shutdown.
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // fails if the client has left
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	defer context.AfterFunc(a.running, cancel)()
+	var p pass
+	if err := a.store.catchUp(ctx, &p); err != nil {
+		replyError(w, "not caught up: ", err)
+		return
+	}
+	fmt.Fprintf(w, "caught up; rows copied: %d\n", p.copied)
+}

@@ -1,0 +1,159 @@
+//go:build unix
+
+package main
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"flag"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/examples/internal/cli"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
+)
+
+func TestMain(m *testing.M) {
+	if len(os.Args) > 1 && (os.Args[1] == "create" || os.Args[1] == "serve") {
+		main()
+	}
+	// Each dial of bufconn creates timers that are already due. Under the race detector, Go 1.26.8
+	// can crash if two processors run such timers in one bubble.
+	if quick.UnderRace() {
+		runtime.GOMAXPROCS(1)
+	}
+	if flag.Parse(); !testing.Verbose() {
+		log.SetOutput(io.Discard) // of Pebble and of slog
+	}
+	m.Run()
+}
+
+func TestProgram_ScenarioLosesNoWrite(t *testing.T) {
+	var out strings.Builder
+	require.NoError(t, run(t.Context(), nil, &out, &out), "%s", &out)
+	assert.Contains(t, out.String(), "serve all 900 keys")
+}
+
+func TestProgram_BadFlagOrConfigIsNamed(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const flags = " -config cluster.json -name a -dir a"
+	const create, serve = "create" + flags, "serve" + flags + " -http 127.0.0.1:0"
+	p, err := newProcesses(".", "a")
+	require.NoError(t, err)
+	good := fmt.Sprintf(`{"cluster": "c", "members": [["a"]], "addresses": {"a": %q}}`, p.config.Addresses["a"])
+	for _, c := range []struct{ args, old, new, want string }{
+		{"start", "", "", `2 unexpected arguments: ["start"]`},
+		{"create -name a", "", "", "2 create needs -config, -name and -dir"},
+		{"serve" + flags, "", "", "2 serve needs -http"},
+		{serve + " -cert a.pem", "", "", "2 give all of -cert, -key and -ca"},
+		{serve + " -cert a.pem -key a.pem -ca a.pem", "", "", "1 listen to peers: -cert and -key: open a.pem"},
+		{serve + " -http 8001", "", "", "1 -http: listen tcp: address 8001"},
+		{serve, "127.0.0.1", "0.0.0.0", "is not a loopback address, so it needs -cert"},
+		{serve, "", "", "replace the member under a new name"},
+		{create + " -config none", "", "", "1 config: open none"},
+		{create + " -name z", "", "", `the name "z" has no address`},
+		{create, "}}", "}", "1 config cluster.json: cannot parse the JSON"},
+		{create, "}}", "}}}", "text follows the JSON object"},
+		{create, "members", "member", `unknown field "member"`},
+		{create, `"c"`, `""`, `"cluster" must have 1 to 256 bytes`},
+		{create, `[["a"]]`, `[]`, `"members" must have one set`},
+		{create, `["a"]`, `["a"], []`, `"members" has an empty set`},
+		{create, `["a"]`, `["a", "a"]`, `member "a" is repeated`},
+		{create, `["a"]`, `["a", "b"]`, `member "b" has no address`},
+		{create, "127.0.0.1:", "", `the address of "a" must be HOST:PORT`},
+	} {
+		require.NoError(t, os.WriteFile("cluster.json", []byte(strings.Replace(good, c.old, c.new, 1)), 0o600))
+		var out strings.Builder
+		status := cli.Report(t.Context(), "", run(t.Context(), strings.Fields(c.args), &out, &out), &out)
+		assert.Contains(t, fmt.Sprint(status, strings.TrimPrefix(out.String(), ":")), c.want)
+	}
+}
+
+func startProcesses(t *testing.T, members []string, flags ...string) *processes {
+	p, err := newProcesses(t.TempDir(), three...)
+	require.NoError(t, err)
+	t.Cleanup(func() { assert.NoError(t, p.stop()) })
+	require.NoError(t, p.setMembers(t.Context(), members))
+	for _, name := range members {
+		require.NoError(t, p.create(t.Context(), name, flags...))
+	}
+	return p
+}
+
+func (p *processes) must(t *testing.T, name, method, path, body string) string {
+	_, reply, err := p.insist(t.Context(), name, method, path, body)
+	require.NoError(t, err)
+	return reply
+}
+
+func TestProgram_BadFileOnSIGHUPChangesNothing(t *testing.T) {
+	p := startProcesses(t, []string{"a"})
+	good, err := os.ReadFile(p.configFile())
+	require.NoError(t, err)
+	withoutQuorum := strings.Replace(string(good), `[["a"]]`, `[["b"]]`, 1)
+	for want, file := range map[string]string{
+		"cannot parse the JSON": withoutQuorum[1:],
+		"but this node is in":   strings.Replace(withoutQuorum, "orders", "other", 1),
+		"needs a restart":       strings.Replace(withoutQuorum, p.config.Addresses["a"], "127.0.0.1:1", 1),
+	} {
+		require.NoError(t, os.WriteFile(p.configFile(), []byte(file), 0o600))
+		require.NoError(t, p.running["a"].Signal(syscall.SIGHUP))
+		_, err := p.awaitLog(t.Context(), "a", want)
+		require.NoError(t, err)
+		p.must(t, "a", "PUT", "/kv/k", want)
+	}
+	assert.Contains(t, p.must(t, "a", "GET", "/metrics", ""), `list="scan"`)
+	assert.Contains(t, p.must(t, "a", "GET", "/debug/waitlist", ""), "write")
+}
+
+func TestProgram_SurvivorOfTwoLostDisksServesAloneAndStopsCleanly(t *testing.T) {
+	p := startProcesses(t, three)
+	p.must(t, "b", "PUT", "/kv/k", "v")
+	p.must(t, "a", "POST", "/catch-up", "")
+	require.NoError(t, p.kill("b"))
+	require.NoError(t, p.kill("c"))
+	require.NoError(t, p.setMembers(t.Context(), []string{"a"}))
+	assert.Equal(t, "v", p.must(t, "a", "GET", "/kv/k", ""))
+	require.NoError(t, p.stop())
+	require.NoError(t, p.start(t.Context(), "a"))
+	assert.Equal(t, "v", p.must(t, "a", "GET", "/kv/k", ""))
+}
+
+func TestProgram_MutualTLSAdmitsOnlyPeersWithACertificate(t *testing.T) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	require.NoError(t, err)
+	template := &x509.Certificate{NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
+	certDER, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	require.NoError(t, err)
+	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
+	require.NoError(t, err)
+	both := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certDER}),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})...)
+	file := filepath.Join(t.TempDir(), "node.pem")
+	require.NoError(t, os.WriteFile(file, both, 0o600))
+
+	p := startProcesses(t, []string{"a", "b"}, "-cert", file, "-key", file, "-ca", file)
+	p.must(t, "a", "PUT", "/kv/k", "v")
+
+	stranger, err := tls.Dial("tcp", p.config.Addresses["a"], &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}})
+	require.NoError(t, err)
+	defer stranger.Close()
+	_, err = stranger.Read(make([]byte, 1))
+	assert.ErrorContains(t, err, "certificate required")
+}

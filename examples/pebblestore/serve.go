@@ -1,0 +1,176 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"golang.org/x/net/netutil"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc/quorumrpc"
+	"github.com/waitlist-go/waitlist/contrib/waitlistprom"
+	"github.com/waitlist-go/waitlist/debug"
+	"github.com/waitlist-go/waitlist/examples/pebblestore/kvpb"
+)
+
+// nodeFlags are the flags of the commands create and serve.
+type nodeFlags struct {
+	config, name, dir string
+	http              string
+	cert, key, ca     string // all or none
+}
+
+// load reads the config file, which must know this node.
+func (f nodeFlags) load() (config, *kvpb.Identity, error) {
+	c, err := readConfig(f.config)
+	if err == nil && c.Addresses[f.name] == "" {
+		err = fmt.Errorf("config %s: the name %q has no address", f.config, f.name)
+	}
+	return c, &kvpb.Identity{Cluster: c.Cluster, Replica: f.name}, err
+}
+
+// listenToPeers also returns the credentials for the connections between the nodes.
+func (f nodeFlags) listenToPeers(address string) (net.Listener, credentials.TransportCredentials, error) {
+	resolved, err := net.ResolveTCPAddr("tcp", address)
+	if err != nil {
+		return nil, nil, err
+	}
+	creds := insecure.NewCredentials()
+	if f.cert != "" {
+		creds, err = mutualTLS(f.cert, f.key, f.ca)
+	} else if !resolved.IP.IsLoopback() {
+		err = fmt.Errorf("%s is not a loopback address, so it needs -cert, -key and -ca", address)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	listener, err := net.ListenTCP("tcp", resolved)
+	return listener, creds, err
+}
+
+// serve runs a node until ctx ends.
+func serve(ctx context.Context, f nodeFlags) error {
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP) // first, or an early SIGHUP would end the process
+
+	c, id, err := f.load()
+	if err != nil {
+		return err
+	}
+	peers, creds, err := f.listenToPeers(c.Addresses[f.name])
+	if err != nil {
+		return fmt.Errorf("listen to peers: %w", err)
+	}
+	defer peers.Close()
+	clients, err := net.Listen("tcp", f.http)
+	if err != nil {
+		return fmt.Errorf("-http: %w", err)
+	}
+	defer clients.Close()
+	storage, err := openStorage(vfs.Default, f.dir, id)
+	if err != nil {
+		return err
+	}
+
+	metrics := waitlistprom.New(waitlistprom.Options{})
+	grpcServer := grpc.NewServer(append(waitlistgrpc.ServerOptions(), grpc.Creds(creds))...)
+	s, err := newStore(grpcServer, storage, quorumrpc.Config{
+		Addresses: c.Addresses, Members: c.Members,
+		DialOptions: []grpc.DialOption{grpc.WithTransportCredentials(creds)},
+	}, metrics.Instrument)
+	if err != nil {
+		return errors.Join(err, storage.db.Close())
+	}
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	routes := newAPI(running, s)
+	addDiagnostics(routes.ServeMux, metrics, s.write.List(), s.read.List(), s.scan.List())
+	httpServer := newHTTPServer(routes)
+
+	failed := make(chan error, 2)
+	go func() { failed <- grpcServer.Serve(peers) }()
+	go func() { failed <- httpServer.Serve(netutil.LimitListener(clients, maxConnections)) }()
+	go s.catchUpWithRetries(running)
+	slog.Info("serving", "name", f.name, "http", clients.Addr(), "members", c.Members)
+
+	for running.Err() == nil {
+		select {
+		case <-hangups:
+			if err := reload(running, s, f.config, c.Addresses[f.name]); err != nil {
+				slog.Error("reload has failed", "err", err)
+			}
+		case err = <-failed:
+			stop()
+		case <-running.Done():
+		}
+	}
+	return errors.Join(err, shutdown(httpServer, s, grpcServer))
+}
+
+func addDiagnostics(mux *http.ServeMux, metrics *waitlistprom.Metrics, lists ...*waitlist.WaitingList[uint64]) {
+	registry, page := prometheus.NewRegistry(), new(debug.Registry)
+	registry.MustRegister(metrics, collectors.NewGoCollector())
+	for _, list := range lists {
+		waitlistprom.Watch(metrics, list)
+		page.Add(debug.List("", list))
+	}
+	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+	mux.Handle("GET /debug/waitlist", page)
+}
+
+// reload applies the members and addresses of the config file. A bad file changes nothing.
+func reload(ctx context.Context, s *store, path, ownAddress string) error {
+	c, err := readConfig(path)
+	if err != nil {
+		return err
+	}
+	id := s.storage.id
+	if c.Cluster != id.Cluster {
+		return fmt.Errorf("config %s: the cluster is %q, but this node is in %q", path, c.Cluster, id.Cluster)
+	}
+	if address, named := c.Addresses[id.Replica]; named && address != ownAddress {
+		return fmt.Errorf("config %s: moving this node to %s needs a restart", path, address)
+	}
+	if err := s.node.SetMembers(ctx, c.Addresses, c.Members); err != nil {
+		return err
+	}
+	slog.Info("reloaded, and the earlier calls have ended", "members", c.Members)
+	return nil
+}
+
+// shutdown gives each step its own time, since a frozen client or peer can use it up. After an
+// error the storage may be in use, and stays open. That loses nothing that was acked.
+func shutdown(httpServer *http.Server, s *store, grpcServer *grpc.Server) error {
+	step := func(what string, stop func(context.Context) error) error {
+		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		defer cancel()
+		if err := stop(ctx); err != nil {
+			return fmt.Errorf("stop %s: %w", what, err)
+		}
+		return nil
+	}
+	if err := errors.Join(
+		step("serving clients", httpServer.Shutdown),
+		step("the store", s.shutdown),
+		step("serving peers", func(ctx context.Context) error { return waitlistgrpc.Shutdown(ctx, grpcServer) }),
+	); err != nil {
+		return err
+	}
+	return s.storage.db.Close()
+}
