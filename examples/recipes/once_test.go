@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/pipeline"
 )
 
 type errorOf struct{ row row }
@@ -51,6 +52,7 @@ func TestWriteOnce_RetriesShareOneAttempt(t *testing.T) {
 func TestWriteOnce_AnotherBodyDoesNotGetTheFirstOnesError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		once := waitlist.New[uint64](waitlist.Options{})
+		errConflict := errors.New("conflict")
 		conflict := func(row) error {
 			time.Sleep(time.Second)
 			return errConflict
@@ -82,9 +84,14 @@ func TestWriteOnce_FullOrClosedListStartsNoAttempt(t *testing.T) {
 
 func TestWriteOnce_PassesOnTheRejectionsOfAnOverloadedWrite(t *testing.T) {
 	checkOverload(t, speed, shares{0.95, 0.95, 0.85}, func(w *world) func(context.Context) error {
-		once, write := waitlist.New[uint64](waitlist.Options{}), writeToHealthyPeers(w)
+		once := waitlist.New[uint64](waitlist.Options{})
+		writes := startReplicas(w, pipeline.Options{Deadline: timeout, MaxQueueTime: timeout / 10})
 		return func(ctx context.Context) error {
-			return writeOnce(ctx, once, w.lastID.Add(1), row{}, func(row) error { return write(w.ctx) })
+			id := w.lastID.Add(1)
+			return writeOnce(ctx, once, id, row{}, func(row) error {
+				_, err := writes.Wait(w.ctx, id, majorityOfThree, nil, waitlist.Message(writeID(id)))
+				return err
+			})
 		}
 	})
 }

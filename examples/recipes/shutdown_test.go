@@ -12,11 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/pipeline"
 )
 
 func TestShutdown_RequestThatSpansTwoListsFinishes(t *testing.T) {
 	simulate(t, func(w *world) {
-		n := startSimulatedNode(w, "a", waitlist.Options{Timeout: timeout, Shards: 2}, waitlist.Forever, newDisks(w, nil))
+		writes := startReplicas(w, pipeline.Options{Timeout: 2 * timeout})
 		grace, cancel := context.WithTimeout(w.ctx, w.upTo(faultsLast)+w.upTo(timeout))
 		defer cancel()
 		admissions := waitlist.New[uint64](w.options())
@@ -29,13 +30,18 @@ func TestShutdown_RequestThatSpansTwoListsFinishes(t *testing.T) {
 				time.Sleep(w.upTo(timeout / 10))
 				unanswered.Add(-1)
 			}
-			err := admissions.Add(id, waitlist.External(), func(waitlist.Outcome[uint64]) { n.add(w.newRow(), reply) })
+			err := admissions.Add(id, waitlist.External(), func(waitlist.Outcome[uint64]) {
+				done := func(out waitlist.Outcome[uint64]) { reply(out.Reason()) }
+				if err := writes.Add(id, majorityOfThree, done, waitlist.Message(writeID(id))); err != nil {
+					reply(err)
+				}
+			})
 			if err == nil {
 				unanswered.Add(1)
 				w.send(func() { admissions.Complete(id, nil) }, "d")
 			}
 		}
-		err := shutdown(grace, admissions, n.list)
+		err := shutdown(grace, admissions, writes)
 		assert.True(w, err == nil || grace.Err() != nil, "%v", err)
 		assert.Zero(w, unanswered.Load())
 	})
