@@ -40,19 +40,26 @@
 //
 // The package stores nothing, and does not order calls. [Method.Do] says what handlers must
 // tolerate. The other examples show a quorum for each key, a caller that is no replica, and a test.
-// In the repository, examples/pebblestore is a whole durable store.
+// In the repository, examples/pebblestore is a whole durable store, and docs/sending.md has the
+// settings that a proxy such as nginx needs for the streams.
 //
 // # Security
 //
 // A server runs the handlers for any client that its credentials admit. The names that a stream
 // opens with prevent mistakes, but authenticate nobody. Between hosts, use mutual TLS: pass
-// grpc.Creds to the server, and grpc.WithTransportCredentials in [Config].DialOptions.
+// grpc.Creds to the server, and grpc.WithTransportCredentials in [Config].DialOptions. A caller
+// checks a replica's certificate against the host in the replica's address, and not against the
+// replica's name. So give each replica a host name that only its own certificate has.
 //
 // Unary interceptors do not run, since calls travel on streams. A stream interceptor runs once for
 // each stream, which carries one method from one node. Its FullMethod is
 // "/waitlist.quorumrpc.v1.Replica/Serve". The interceptor finds the method's name in the incoming
 // metadata under "waitlist-method-bin", and the name that the caller claims under
 // "waitlist-caller-bin". The node refuses a stream unless each of these keys has exactly one value.
+//
+// If an interceptor refuses a stream, the caller keeps dialing, and the calls that need that replica
+// time out. The interceptor's error is in the caller's log and in its [Node.Ready], and not in the
+// error of Do. So give a node that only calls just the methods that it may call.
 // If an interceptor wraps the stream, its RecvMsg and SendMsg can still be running, on other
 // goroutines, when the stream's handler returns.
 //

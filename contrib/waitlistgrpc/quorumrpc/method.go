@@ -29,9 +29,10 @@ type MethodConfig struct {
 	//     shortest time that a call usually has. See "Overload" in the package documentation.
 	//   - Capacity limits the calls in flight. Without it, a node whose peers are away holds every
 	//     call in memory until that call times out.
-	//   - Name labels the list in logs and metrics. An empty Name means the method's. For metrics,
-	//     set Name, pass the options through the adapter's Instrument, and give [Method.List] to the
-	//     adapter's Watch.
+	//   - Name labels the list in logs and metrics. An empty Name means the method's. For
+	//     Prometheus, set Name, pass the options through the Instrument of package waitlistprom, and
+	//     give [Method.List] to its Watch. Package waitlistotel works the same way. A dead peer then
+	//     raises an alert in each method: docs/metrics.md in the repository says how to group them.
 	//   - MaxBatchBytes limits the size of a request. It cannot exceed its default of 2 MiB.
 	List waitlist.Options
 
