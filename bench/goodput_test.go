@@ -17,7 +17,8 @@ const (
 	replicaSpeed  = 2000 // writes a second
 	writeDeadline = time.Second / 2
 
-	measuredPhase = 12 * writeDeadline
+	onsetPhase   = 3 * time.Second    // from the moment the overload begins
+	lastingPhase = 12 * writeDeadline // after the warm-up
 )
 
 var goodputValue = make([]byte, 100)
@@ -91,7 +92,9 @@ func (o overload) warmUp() time.Duration {
 	return 3*writeDeadline + time.Duration(1.2*float64(writeDeadline)/(o.load/o.capacity()-1))
 }
 
-// measure reports the successes after the warm-up, as a percentage of what a replica can serve.
+// measure reports successes as a percentage of what a replica can serve. "%goodput" covers the
+// lastingPhase. "%goodput-first-3s" covers the onsetPhase, which begins when the load starts, the
+// replicas slow down or a replica dies. The two phases may overlap.
 func (o overload) measure(b *testing.B, start startNode) {
 	var first net.Conn
 	var slowdown atomic.Int64
@@ -123,18 +126,32 @@ func (o overload) measure(b *testing.B, start startNode) {
 			}
 		}
 	}
+	// goodput counts the successes from now until d has passed, and then sends the percentage.
+	goodput := func(d time.Duration) <-chan float64 {
+		before, percent := succeeded.Load(), make(chan float64, 1)
+		time.AfterFunc(d, func() {
+			percent <- 100 * float64(succeeded.Load()-before) / (o.capacity() * replicaSpeed * d.Seconds())
+		})
+		return percent
+	}
 	if o.slowdown > 0 {
 		offer(time.Second)
 		slowdown.Store(o.slowdown)
 		defer slowdown.Store(1)
 	}
-	offer(o.warmUp())
+	var onset <-chan float64
 	if o.failover {
+		offer(o.warmUp())
 		first.Close()
+		onset = goodput(onsetPhase)
+	} else {
+		onset = goodput(onsetPhase)
+		offer(o.warmUp())
 	}
-	succeeded.Store(0)
-	offer(measuredPhase)
-	b.ReportMetric(100*float64(succeeded.Load())/(o.capacity()*replicaSpeed*measuredPhase.Seconds()), "%goodput")
+	lasting := goodput(lastingPhase)
+	offer(lastingPhase)
+	b.ReportMetric(<-lasting, "%goodput")
+	b.ReportMetric(<-onset, "%goodput-first-3s")
 	b.ReportMetric(0, "ns/op")
 }
 
