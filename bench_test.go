@@ -1,13 +1,11 @@
 package waitlist_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"iter"
 	"runtime"
 	"runtime/debug"
-	"sync"
 	"testing"
 	"time"
 
@@ -21,13 +19,10 @@ import (
 //
 //	go test -run '^$' -bench . -count 5 .
 //
-// Names are key=value, for benchstat. A request is an Add, two deciding acks of three
-// and a late third. bench/run interleaves repetitions, and compares with baselines.
+// These benchmarks show how costs grow. Their names are key=value, for benchstat. The comparisons
+// with baselines are in the module bench.
 
-var (
-	ignore      = func(waitlist.Outcome[uint64]) {}
-	parkedSizes = []int{0, 1000, 1_000_000}
-)
+var ignore = func(waitlist.Outcome[uint64]) {}
 
 // parkedList returns a list with n entries under keys that requests do not use.
 func parkedList(b testing.TB, n int, opts waitlist.Options) *waitlist.WaitingList[uint64] {
@@ -42,8 +37,7 @@ func parkedList(b testing.TB, n int, opts waitlist.Options) *waitlist.WaitingLis
 	return l
 }
 
-// A workload is one kind of request. BenchmarkFeatures times it, and TestAllocs_PerRequest
-// holds it to maxAllocs.
+// A workload is one kind of request. TestAllocs_PerRequest holds it to maxAllocs.
 type workload struct {
 	name      string
 	maxAllocs float64
@@ -276,19 +270,6 @@ func commitBursts(tb testing.TB, size uint64) func() {
 	}
 }
 
-func BenchmarkBursts(b *testing.B) {
-	for _, shape := range bursts {
-		b.Run(fmt.Sprintf("end=%s/size=%d", shape.name, shape.size), func(b *testing.B) {
-			burst := shape.start(b, shape.size)
-			b.ReportAllocs()
-			for b.Loop() {
-				burst()
-			}
-			b.ReportMetric(float64(b.Elapsed())/float64(b.N)/float64(shape.size), "ns/request")
-		})
-	}
-}
-
 // waitRequests waits for one peer, which responds before send returns.
 func waitRequests(f featureSet) func(testing.TB) func() {
 	return func(tb testing.TB) func() {
@@ -300,31 +281,6 @@ func waitRequests(f featureSet) func(testing.TB) func() {
 			if _, err := l.Wait(ctx, key, q, send, opts...); err != nil {
 				tb.Fatal(err)
 			}
-		}
-	}
-}
-
-// BenchmarkFeatures shows what each feature adds to the bare request.
-func BenchmarkFeatures(b *testing.B) {
-	for _, w := range workloads {
-		b.Run("request="+w.name, func(b *testing.B) {
-			request := w.warmUp(b)
-			b.ReportAllocs()
-			for b.Loop() {
-				request()
-			}
-		})
-	}
-}
-
-// BenchmarkGoroutines is the part of the "+goroutines" workloads that is not the list's.
-func BenchmarkGoroutines(b *testing.B) {
-	responded := make(chan struct{})
-	b.ReportAllocs()
-	for b.Loop() {
-		for range 3 {
-			go func() { responded <- struct{}{} }()
-			<-responded
 		}
 	}
 }
@@ -349,45 +305,6 @@ func BenchmarkPeerDown(b *testing.B) {
 	}
 }
 
-func BenchmarkRequest(b *testing.B) {
-	for _, parked := range parkedSizes {
-		for _, cores := range []int{1, 2} {
-			b.Run(fmt.Sprintf("parked=%d/cores=%d", parked, cores), func(b *testing.B) {
-				l := parkedList(b, parked, waitlist.Options{})
-				b.ReportAllocs()
-				b.ResetTimer()
-				var workers sync.WaitGroup
-				for c := range cores {
-					workers.Go(func() {
-						for i := range b.N / cores {
-							key := uint64(c)<<40 | uint64(i)
-							_ = l.Add(key, OfThree, ignore)
-							l.Ack(key, 1)
-							l.Ack(key, 2)
-							l.Ack(key, 3)
-						}
-					})
-				}
-				workers.Wait()
-			})
-		}
-	}
-}
-
-func BenchmarkAdd(b *testing.B) {
-	l := parkedList(b, 0, waitlist.Options{})
-	b.ReportAllocs()
-	key := uint64(0)
-	for b.Loop() {
-		_ = l.Add(key, OfThree, ignore)
-		if key++; key%1024 == 0 {
-			b.StopTimer()
-			l.FailAll(nil)
-			b.StartTimer()
-		}
-	}
-}
-
 // BenchmarkAddPeersDown is an Add and its end while peers are down that are no members.
 func BenchmarkAddPeersDown(b *testing.B) {
 	for _, down := range []int{0, 10, 4000} {
@@ -404,62 +321,10 @@ func BenchmarkAddPeersDown(b *testing.B) {
 	}
 }
 
-func BenchmarkAck(b *testing.B) {
-	for _, result := range []struct {
-		name string
-		peer waitlist.PeerID
-		key  uint64
-	}{{"duplicate", 1, 0}, {"stranger", 9, 0}, {"late", 1, 1}} {
-		b.Run("result="+result.name, func(b *testing.B) {
-			l := parkedList(b, 0, waitlist.Options{})
-			_ = l.Add(0, OfThree, ignore)
-			l.Ack(0, 1)
-			b.ReportAllocs()
-			for b.Loop() {
-				l.Ack(result.key, result.peer)
-			}
-		})
-	}
-}
-
-// BenchmarkNack is a request that two refusals end.
-func BenchmarkNack(b *testing.B) {
-	l := parkedList(b, 0, waitlist.Options{})
-	reason := errors.New("disk full")
-	b.ReportAllocs()
-	key := uint64(0)
-	for b.Loop() {
-		key++
-		_ = l.Add(key, OfThree, ignore)
-		l.Nack(key, 1, reason)
-		l.Nack(key, 2, reason)
-	}
-}
-
-// BenchmarkAckBatch is 64 requests whose acks come in three frames; the time is that
-// of one request.
-func BenchmarkAckBatch(b *testing.B) {
-	l := parkedList(b, 0, waitlist.Options{})
-	keys := make([]uint64, 64)
-	next := uint64(0)
-	b.ReportAllocs()
-	for b.Loop() {
-		for i := range keys {
-			next++
-			keys[i] = next
-			_ = l.Add(next, OfThree, ignore)
-		}
-		for peer := range waitlist.PeerID(3) {
-			l.AckBatch(keys, peer+1)
-		}
-	}
-	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/64, "ns/request")
-}
-
 // BenchmarkSweepNoneDue walks the clock one millisecond a sweep and reports the worst
 // sweep too.
 func BenchmarkSweepNoneDue(b *testing.B) {
-	for _, parked := range parkedSizes {
+	for _, parked := range []int{0, 1000, 1_000_000} {
 		b.Run(fmt.Sprintf("parked=%d", parked), func(b *testing.B) {
 			clock := waitlist.NewFakeClock(time.Unix(0, 0))
 			l := waitlist.New[uint64](waitlist.Options{Clock: clock, ManualSweep: true})
@@ -479,124 +344,6 @@ func BenchmarkSweepNoneDue(b *testing.B) {
 			l.Close()
 		})
 	}
-}
-
-// BenchmarkSweepAllDue expires everything in one sweep; the time is that of one entry.
-func BenchmarkSweepAllDue(b *testing.B) {
-	for _, parked := range parkedSizes[1:] {
-		b.Run(fmt.Sprintf("parked=%d", parked), func(b *testing.B) {
-			clock := waitlist.NewFakeClock(time.Unix(0, 0))
-			l := waitlist.New[uint64](waitlist.Options{Clock: clock, ManualSweep: true})
-			var spent time.Duration
-			for b.Loop() {
-				for i := range parked {
-					_ = l.Add(uint64(i), OfThree, ignore, waitlist.Timeout(time.Second))
-				}
-				clock.Advance(time.Second)
-				begin := time.Now()
-				if l.Sweep() != parked {
-					b.Fatal("not all were due")
-				}
-				spent += time.Since(begin)
-			}
-			b.ReportMetric(0, "ns/op")
-			b.ReportMetric(float64(spent.Nanoseconds())/float64(b.N)/float64(parked), "ns/entry")
-		})
-	}
-}
-
-// BenchmarkParked reports what a parked entry takes, and how long a garbage
-// collection lasts with all of them parked.
-func BenchmarkParked(b *testing.B) {
-	const parked = 1_000_000
-	for b.Loop() {
-		before := HeapInUse()
-		l := parkedList(b, parked, waitlist.Options{})
-		b.ReportMetric(float64(HeapInUse()-before)/parked, "B/entry")
-		begin := time.Now()
-		runtime.GC()
-		b.ReportMetric(float64(time.Since(begin).Microseconds())/1000, "ms/GC")
-		l.Close()
-	}
-	b.ReportMetric(0, "ns/op")
-}
-
-// BenchmarkAdvance raises the mark by one and parks one more at the end.
-func BenchmarkAdvance(b *testing.B) {
-	for _, parked := range parkedSizes {
-		b.Run(fmt.Sprintf("parked=%d", parked), func(b *testing.B) {
-			w := waitlist.NewWatermarkList(uint64(0), waitlist.Options{Timeout: time.Hour})
-			last, mark := uint64(0), uint64(0)
-			for ; last < uint64(parked); last++ {
-				_ = w.Add(last+1, ignore)
-			}
-			b.ReportAllocs()
-			for b.Loop() {
-				last++
-				_ = w.Add(last, ignore)
-				mark++
-				w.Advance(mark)
-			}
-			w.Close()
-		})
-	}
-}
-
-// BenchmarkWatermarkRequest is an Add and three cumulative acks, of which the second
-// commits.
-func BenchmarkWatermarkRequest(b *testing.B) {
-	for _, parked := range parkedSizes {
-		b.Run(fmt.Sprintf("parked=%d", parked), func(b *testing.B) {
-			w := waitlist.NewWatermarkList(uint64(0), waitlist.Options{Timeout: time.Hour})
-			_, _ = w.SetQuorum(OfThree, nil)
-			last, mark := uint64(0), uint64(0)
-			for ; last < uint64(parked); last++ {
-				_ = w.Add(last+1, ignore)
-			}
-			b.ReportAllocs()
-			for b.Loop() {
-				last++
-				_ = w.Add(last, ignore)
-				mark++
-				w.Ack(mark, 1)
-				w.Ack(mark, 2)
-				w.Ack(mark, 3)
-			}
-			w.Close()
-		})
-	}
-}
-
-// BenchmarkWaitBlocked has 16 callers block while one goroutine acks for all peers.
-func BenchmarkWaitBlocked(b *testing.B) {
-	const callers = 16
-	l, sent := parkedList(b, 0, waitlist.Options{}), make(chan uint64, callers)
-	b.ReportAllocs()
-	b.ResetTimer()
-	var peers, clients sync.WaitGroup
-	peers.Go(func() {
-		for key := range sent {
-			l.Ack(key, 1)
-			l.Ack(key, 2)
-			l.Ack(key, 3)
-		}
-	})
-	for key := range uint64(callers) {
-		clients.Go(func() {
-			ctx, cancel := context.WithCancel(b.Context())
-			defer cancel()
-			send := func() error { sent <- key; return nil }
-			for ; key < uint64(b.N); key += callers {
-				if _, err := l.Wait(ctx, key, OfThree, send); err != nil {
-					b.Error(err)
-					return
-				}
-			}
-		})
-	}
-	clients.Wait()
-	close(sent)
-	peers.Wait()
 }
 
 // BenchmarkDrain ends a million requests one by one, the oldest first, and reports the longest that one took.

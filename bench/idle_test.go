@@ -13,6 +13,7 @@ import (
 )
 
 // BenchmarkIdle reports the share of a core that 300 idle connections use. It takes a fixed time.
+// It guards against a tick that keeps running while a connection has nothing to send.
 func BenchmarkIdle(b *testing.B) {
 	const period = 10 * time.Second
 	for name, opts := range map[string]pipeline.Options{

@@ -67,11 +67,7 @@ func (c *manualClock) options() waitlist.Options {
 }
 
 func openWaitlist(clock *manualClock, done baselines.Done) table {
-	return waitlistTable(clock.options(), done)
-}
-
-func waitlistTable(opts waitlist.Options, done baselines.Done) table {
-	l := waitlist.New[uint64](opts)
+	l := waitlist.New[uint64](clock.options())
 	callback := func(out waitlist.Outcome[uint64]) { done(out.Key, out.Err == nil) }
 	return table{
 		add:   func(key uint64) <-chan any { must(l.Add(key, majority, callback)); return nil },

@@ -15,7 +15,6 @@ import (
 
 type watermark struct {
 	add, advance func(index uint64)
-	oldest       func(n int) (indexes []uint64)
 	sweep, close func()
 }
 
@@ -29,14 +28,8 @@ var watermarks = []struct {
 		return watermark{
 			add:     func(index uint64) { must(w.Add(index, callback)) },
 			advance: func(index uint64) { w.Advance(index) },
-			oldest: func(n int) (indexes []uint64) {
-				for _, p := range w.Oldest(n) {
-					indexes = append(indexes, p.Key)
-				}
-				return indexes
-			},
-			sweep: func() { w.Sweep() },
-			close: func() { must(w.Close()) },
+			sweep:   func() { w.Sweep() },
+			close:   func() { must(w.Close()) },
 		}
 	}},
 	{"heap", func(clock *manualClock, done baselines.Done) watermark {
@@ -48,7 +41,7 @@ var watermarks = []struct {
 }
 
 func baselineWatermark(w *baselines.Watermark, done baselines.Done) watermark {
-	return watermark{func(index uint64) { w.Add(index, done) }, w.Advance, w.Oldest, w.Sweep, func() {}}
+	return watermark{func(index uint64) { w.Add(index, done) }, w.Advance, w.Sweep, func() {}}
 }
 
 func TestWatermarksCompleteInOrder(t *testing.T) {
@@ -84,7 +77,6 @@ func TestWatermarksExpireTheOldest(t *testing.T) {
 			clock.elapsed++
 			w.add(index)
 		}
-		require.Equal(t, []uint64{3, 1, 4}, w.oldest(3), impl.name)
 		clock.elapsed = timeout + 2
 		w.sweep()
 		w.advance(4)

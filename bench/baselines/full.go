@@ -1,7 +1,6 @@
 package baselines
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"sync"
@@ -20,13 +19,12 @@ var (
 )
 
 // Full is a hand-written table with the duties of a production request: any three peers, responses
-// and nacks, a metrics hook, sessions, notes, reminders and a final tally. It also rejects duplicate
+// and nacks, a metrics hook, sessions, reminders and a final tally. It also rejects duplicate
 // keys, keeps counters, survives panics and can be closed. Callbacks run with no lock held.
 type Full struct {
-	cfg     FullConfig
-	panics  atomic.Uint64
-	waiters sync.Pool
-	shards  [numShards]fullShard
+	cfg    FullConfig
+	panics atomic.Uint64
+	shards [numShards]fullShard
 }
 
 // FullConfig configures a [Full]. Since all requests share the durations, its queues need no sorting.
@@ -42,7 +40,6 @@ type Request struct {
 	Peers     [3]uint64
 	Done      func(Outcome)
 	Session   *Session
-	Note      any
 	Remind    func(Tally)
 	OnSettled func(Tally) // after Done has returned, once all peers have responded or at the timeout
 }
@@ -98,17 +95,12 @@ type fullEntry struct {
 	done                              func(Outcome)
 	remind, onSettled                 func(Tally)
 	session                           *Session
-	note                              any
 	byDeadline, byReminder, bySession link
 }
 
 // NewFull returns an empty table. Its owner calls Sweep.
 func NewFull(cfg FullConfig) *Full {
 	f := &Full{cfg: cfg}
-	f.waiters.New = func() any {
-		result := make(chan Outcome, 1)
-		return &fullWaiter{result, func(out Outcome) { result <- out }}
-	}
 	for i := range f.shards {
 		f.shards[i].pending = make(map[uint64]*fullEntry)
 	}
@@ -136,7 +128,7 @@ func (f *Full) Add(key uint64, r *Request) error {
 		e = new(fullEntry)
 	}
 	e.key, e.since, e.tally.Peers, e.done = key, now, r.Peers, r.Done
-	e.remind, e.onSettled, e.session, e.note = r.Remind, r.OnSettled, r.Session, r.Note
+	e.remind, e.onSettled, e.session = r.Remind, r.OnSettled, r.Session
 	if e.session != nil {
 		e.session.mu.Lock()
 		defer e.session.mu.Unlock()
@@ -153,31 +145,6 @@ func (f *Full) Add(key uint64, r *Request) error {
 	s.pending[key] = e
 	s.stats.Added++
 	return nil
-}
-
-type fullWaiter struct {
-	result chan Outcome
-	done   func(Outcome)
-}
-
-// Wait parks a request, calls send, and blocks until the request or ctx ends. It ignores r.Done.
-func (f *Full) Wait(ctx context.Context, key uint64, r Request, send func() error) Outcome {
-	w := f.waiters.Get().(*fullWaiter)
-	r.Done = w.done
-	if err := f.Add(key, &r); err != nil {
-		return Outcome{Key: key, Err: err}
-	}
-	if err := send(); err != nil {
-		f.fail(key, r.Session, err)
-	}
-	select {
-	case out := <-w.result:
-		f.waiters.Put(w)
-		return out
-	case <-ctx.Done():
-		f.fail(key, r.Session, ctx.Err())
-		return <-w.result
-	}
 }
 
 // Respond counts a peer's first response: a nack if err is not nil, else an ack with payload.
@@ -339,17 +306,6 @@ func (f *Full) expireAndUnlock(s *fullShard, e *fullEntry, err error) {
 	} else {
 		f.settleAndUnlock(s, e)
 	}
-}
-
-// Note returns the note of the request under key, or nil.
-func (f *Full) Note(key uint64) any {
-	s := &f.shards[shardOf(key)]
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if e := s.pending[key]; e != nil {
-		return e.note
-	}
-	return nil
 }
 
 // Stats sums the counters of all shards.

@@ -99,10 +99,9 @@ func TestFullAgreesWithWaitlist(t *testing.T) {
 
 func TestFullRejectsCountsAndRecovers(t *testing.T) {
 	f := NewFull(FullConfig{Now: SystemClock, Timeout: time.Hour})
-	r := &Request{Peers: testPeers, Note: "put", Session: new(Session), Done: func(Outcome) { panic("callback") }}
+	r := &Request{Peers: testPeers, Session: new(Session), Done: func(Outcome) { panic("callback") }}
 	require.ErrorIs(t, f.Add(1, &Request{Peers: [3]uint64{1, 2, 1}}), ErrPeers)
 	require.NoError(t, f.Add(1, r))
-	require.Equal(t, "put", f.Note(1))
 	f.EndSession(r.Session)
 	f.Respond(1, 1, nil, nil)
 	require.ErrorIs(t, f.Add(2, r), ErrSession)

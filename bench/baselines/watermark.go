@@ -1,9 +1,7 @@
 package baselines
 
 import (
-	"cmp"
 	"math"
-	"slices"
 	"sync"
 	"time"
 
@@ -99,23 +97,6 @@ func (w *Watermark) Sweep() {
 	for _, r := range due {
 		r.done(r.index, false)
 	}
-}
-
-// Oldest returns the indexes of the n requests that have waited longest. n must be positive.
-func (w *Watermark) Oldest(n int) (indexes []uint64) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	var oldest []indexed
-	w.pending.each(func(r indexed) {
-		if len(oldest) < n || r.deadline < oldest[n-1].deadline {
-			i, _ := slices.BinarySearchFunc(oldest, r, func(a, b indexed) int { return cmp.Compare(a.deadline, b.deadline) })
-			oldest = slices.Insert(oldest[:min(len(oldest), n-1)], i, r)
-		}
-	})
-	for _, r := range oldest {
-		indexes = append(indexes, r.index)
-	}
-	return indexes
 }
 
 type treeQueue struct{ tree btree.Map[uint64, indexed] }

@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/grafana/dskit/concurrency"
 	"github.com/grafana/dskit/ring"
 
 	"github.com/waitlist-go/waitlist/fanout"
@@ -41,20 +40,11 @@ func (t *table) Get(key uint32, _ ring.Operation, _ []ring.InstanceDesc, _, _ []
 
 func (t *table) replicas(item int) ([]string, int, error) { return t.addrs[t.keys[item]:][:3], 0, nil }
 
-func nothing() {}
-
-func batch(ctx context.Context, name string, t *table, pool func(func()), work func()) contender {
-	g := fanout.New[string](fanout.Config{Go: pool})
-	push := func(context.Context, string, []int) error { work(); return nil }
+func batch(ctx context.Context, name string, t *table) contender {
+	g := fanout.New[string](fanout.Config{})
+	push := func(context.Context, string, []int) error { return nil }
 	return contender{name, func() error {
 		return fanout.Batch(ctx, g, len(t.keys), t.replicas, push, fanout.BatchOptions[string]{})
-	}}
-}
-
-func doBatch(ctx context.Context, t *table, pool func(func()), work func()) contender {
-	push := func(ring.InstanceDesc, []int) error { work(); return nil }
-	return contender{"dskit", func() error {
-		return ring.DoBatchWithOptions(ctx, ring.Write, t, t.keys, push, ring.DoBatchOptions{Go: pool})
 	}}
 }
 
@@ -76,36 +66,9 @@ func gather(ctx context.Context, name string, t *table, failure error) contender
 	}}
 }
 
-func BenchmarkBatch(b *testing.B) {
-	t := newTable(1_000, 100)
-	compare(b, batch(b.Context(), "fanout", t, nil, nothing), doBatch(b.Context(), t, nil, nothing))
-}
-
-// useStack needs about kb kilobytes of stack, as encoding and sending a request does.
-//
-//go:noinline
-func useStack(kb int) byte {
-	var frame [1000]byte
-	if kb > 1 {
-		frame[kb] = useStack(kb - 1)
-	}
-	return frame[kb/2]
-}
-
-func BenchmarkBatchOnPool(b *testing.B) {
-	t, pool, work := newTable(1_000, 100), concurrency.NewReusableGoroutinesPool(500), func() { useStack(10) }
-	defer pool.Close()
-	compare(b, batch(b.Context(), "fanout", t, pool.Go, work), doBatch(b.Context(), t, pool.Go, work))
-}
-
-func BenchmarkGather(b *testing.B) {
-	t := newTable(1_000, 100)
-	compare(b, gather(b.Context(), "fanout", t, nil), doBatch(b.Context(), t, nil, nothing))
-}
-
 // BenchmarkBatchGrowth and BenchmarkGatherGrowth have ratios of 10 if the cost is linear in the items.
 func BenchmarkBatchGrowth(b *testing.B) {
-	compare(b, batch(b.Context(), "100k", newTable(100_000, 100), nil, nothing), batch(b.Context(), "10k", newTable(10_000, 100), nil, nothing))
+	compare(b, batch(b.Context(), "100k", newTable(100_000, 100)), batch(b.Context(), "10k", newTable(10_000, 100)))
 }
 
 func BenchmarkGatherGrowth(b *testing.B) {

@@ -4,10 +4,7 @@ package dskit
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"runtime"
-	"sync"
 	"testing"
 	"time"
 
@@ -70,12 +67,9 @@ func BenchmarkCall3(b *testing.B) {
 	})
 }
 
-func BenchmarkCall3InZones(b *testing.B)  { benchmarkZones(b, 3) }
-func BenchmarkCall30InZones(b *testing.B) { benchmarkZones(b, 30) }
-
-func benchmarkZones(b *testing.B, n int) {
+func BenchmarkCall30InZones(b *testing.B) {
 	eachRPC(b, func(b *testing.B, get rpc) {
-		peers, instances := cluster(n)
+		peers, instances := cluster(30)
 		zones := map[string]string{}
 		for _, instance := range instances {
 			zones[instance.Addr] = instance.Zone
@@ -130,33 +124,4 @@ func plainMajority(ctx context.Context, peers []string, get rpc) ([]int, error) 
 		}
 	}
 	return values, nil
-}
-
-// BenchmarkAdaptive compares an adaptive call with a hedged one. In the parallel case, an operation is 64 calls on each
-// core, all on one group.
-func BenchmarkAdaptive(b *testing.B) {
-	eachRPC(b, func(b *testing.B, get rpc) {
-		peers, _ := cluster(3)
-		adaptive := call(b.Context(), fanout.New[string](fanout.Config{}), peers, get, fanout.Options[string, int]{Adaptive: true, CancelUnused: true})
-		hedged := call(b.Context(), fanout.New[string](fanout.Config{}), peers, get, fanout.Options[string, int]{Hedge: 10 * time.Millisecond, CancelUnused: true})
-		adaptive.name, hedged.name = "adaptive", "hedged"
-		b.Run("serial", func(b *testing.B) { compare(b, adaptive, hedged) })
-		b.Run("parallel", func(b *testing.B) { compare(b, onEachCore(adaptive), onEachCore(hedged)) })
-	})
-}
-
-func onEachCore(c contender) contender {
-	return contender{c.name, func() error {
-		var wg sync.WaitGroup
-		errs := make([]error, runtime.GOMAXPROCS(0))
-		for core := range errs {
-			wg.Go(func() {
-				for i := 0; i < 64 && errs[core] == nil; i++ {
-					errs[core] = c.op()
-				}
-			})
-		}
-		wg.Wait()
-		return errors.Join(errs...)
-	}}
 }

@@ -6,8 +6,6 @@ replace github.com/waitlist-go/waitlist => ../../
 
 require github.com/waitlist-go/waitlist v0.0.0-20261228112626-39197a00cd6d
 
-require golang.org/x/sync v0.24.0 // indirect
-
 require (
 	github.com/alecthomas/units v0.0.0-20240927000941-0f3dac36c52b // indirect
 	github.com/armon/go-metrics v0.4.1 // indirect

@@ -117,17 +117,16 @@ func (s scene) plain() contender {
 	})
 }
 
-// BenchmarkWrite writes 1,000 items to three replicas each. Its ratios compare DecideAll with a Batch to healthy peers.
+// BenchmarkWrite writes 1,000 items to three replicas each on 30 peers. Its ratios compare
+// DecideAll with a Batch to healthy peers.
 func BenchmarkWrite(b *testing.B) {
-	for _, peers := range []int{3, 30} {
-		healthy := scene{ctx: b.Context(), table: newTable(1_000, peers)}
-		failing, conflict := healthy, healthy
-		failing.broken, conflict.conflict = healthy.addrs[0], errConflict
-		for i, s := range []scene{healthy, failing, conflict} {
-			b.Run(fmt.Sprintf("peers=%d/%s", peers, []string{"healthy", "failing", "conflict"}[i]), func(b *testing.B) {
-				compare(b, s.batch("DecideAll", true), healthy.batch("healthyBatch", false), s.batch("Batch", false), s.gather("Gather", nil),
-					s.gather("GatherSettled", func([]fanout.Item[string, struct{}], error) {}), s.dskit(), s.plain())
-			})
-		}
+	healthy := scene{ctx: b.Context(), table: newTable(1_000, 30)}
+	failing, conflict := healthy, healthy
+	failing.broken, conflict.conflict = healthy.addrs[0], errConflict
+	for i, s := range []scene{healthy, failing, conflict} {
+		b.Run([]string{"healthy", "failing", "conflict"}[i], func(b *testing.B) {
+			compare(b, s.batch("DecideAll", true), healthy.batch("healthyBatch", false), s.batch("Batch", false), s.gather("Gather", nil),
+				s.gather("GatherSettled", func([]fanout.Item[string, struct{}], error) {}), s.dskit(), s.plain())
+		})
 	}
 }

@@ -106,8 +106,8 @@ type results struct {
 
 var implPart = regexp.MustCompile(`/impl=(\w+)`)
 
-// parse reads the output of benchmarks that ran with GOMAXPROCS=1. A name without /impl= is the library's, and gets the
-// prefix "root/".
+// parse reads the output of benchmarks that ran with GOMAXPROCS=1. A name without /impl= is the
+// library's.
 func parse(text string) results {
 	res := results{config: map[string]string{}, samples: map[series][]float64{}}
 	for line := range strings.Lines(text) {
@@ -118,7 +118,7 @@ func parse(text string) results {
 			res.config[key] = strings.TrimSpace(value)
 			continue
 		}
-		name, impl := "root/"+fields[0], library
+		name, impl := fields[0], library
 		if m := implPart.FindStringSubmatch(name); m != nil {
 			name, impl = implPart.ReplaceAllString(fields[0], ""), m[1]
 		}

@@ -6,7 +6,7 @@ const (
 )
 
 // A table shows the figures of the library and its baselines. If it is published, it begins the
-// section of RESULTS.md with its title. The others are only printed.
+// section of RESULTS.md with its title. The others are only printed, and its prose summarizes them.
 type table struct {
 	title     string
 	published bool
@@ -73,9 +73,9 @@ var logTable = rateTable{
 var headlines = []headline{
 	{row{"Add a request and ack it", "Bare/parked=1000/cores=1", perOp}, "etcd", "etcd's `wait` package"},
 	{row{"The same", "Bare/parked=1000/cores=1", perOp}, "Minimal", "a hand-written map without nacks, counters or shutdown"},
-	{row{"The same with its own quorum, a session, payloads, metrics and a resend timer", "Features/request=production", perOp}, "Full", "hand-written code with those features"},
+	{row{"The same with its own quorum, a session, payloads, metrics and a resend timer", "Production", perOp}, "Full", "hand-written code with those features"},
 	{row{"Add a request, and send it to two peers, with 512 in flight", "Send/peers=2/stalled=0/inflight=512", perOp}, "channels", "a channel for each peer in place of `Outbox`"},
-	{row{"Expire a million requests without options at once", "Expiry/due=1000000", "ns/entry"}, "Minimal", "the map without nacks, counters or shutdown"},
+	{row{"Expire a million requests without options at once", "Expiry", "ns/entry"}, "Minimal", "the map without nacks, counters or shutdown"},
 	{row{"Collect garbage with a million parked", "Memory", "ms/GC"}, "etcd", "etcd's `wait` package"},
 }
 
@@ -90,18 +90,6 @@ var tables = []table{
 		{"`OldestFirst`", "OldestFirst/inflight=20000", perOp},
 		{"`Burst`", "Burst/size=5000", perOp},
 	}},
-	{"Features", false, []row{
-		{"none", "Features/request=none", perOp},
-		{"OnEnd", "Features/request=OnEnd", perOp},
-		{"session", "Features/request=session", perOp},
-		{"Note", "Features/request=Note", perOp},
-		{"Remind", "Features/request=Remind", perOp},
-		{"OnSettled", "Features/request=OnSettled", perOp},
-		{"responses", "Features/request=responses", perOp},
-		{"nack", "Features/request=nack", perOp},
-		{"own-quorum", "Features/request=own-quorum", perOp},
-		{"production", "Features/request=production", perOp},
-	}},
 	{"Members", false, []row{
 		{"a majority of 3", "Members/members=3", perOp},
 		{"a majority of 5", "Members/members=5", perOp},
@@ -111,10 +99,7 @@ var tables = []table{
 		{"two majorities of 5", "Members/members=5+5", perOp},
 	}},
 	{"Blocking", false, []row{
-		{"`Wait`, bare", "Wait/request=bare", perOp},
-		{"`Wait`, full", "Wait/request=full", perOp},
-		{"`WaitInline`, bare", "WaitInline/request=bare", perOp},
-		{"`WaitInline`, full", "WaitInline/request=full", perOp},
+		{"`Wait`", "Wait", perOp},
 	}},
 	{"Sending", false, []row{
 		{"2 peers, healthy, 512 in flight", "Send/peers=2/stalled=0/inflight=512", perOp},
@@ -134,28 +119,10 @@ var tables = []table{
 		{"`GroupCommit` of 50", "GroupCommit/group=50", perOp},
 		{"`GroupCommit` of 10,000", "GroupCommit/group=10000", perOp},
 	}},
-	{"A million parked", false, []row{
-		{"`Expiry` of all, each", "Expiry/due=1000000", "ns/entry"},
-		{"`Expiry` of half, each", "Expiry/due=500000", "ns/entry"},
-		{"`Drain` of one shard, longest request", "Drain/list=one-shard", "ms/longest"},
-		{"`Drain` of a watermark, longest request", "Drain/list=watermark", "ms/longest"},
-		{"`Oldest(1)`", "Oldest/n=1", "ms/call"},
-		{"`Oldest(50)`", "Oldest/n=50", "ms/call"},
-	}},
 	{"Memory", true, []row{
 		{"Heap per bare request, a million parked", "Memory", "B/entry"},
 		{"Garbage collection, a million parked", "Memory", "ms/GC"},
 		{"Heap left after that peak", "Memory", "KiB/after-peak"},
-	}},
-	{"Without a baseline", false, []row{
-		{"production", "root/Features/request=production", perOp},
-		{"production with `TrackPeers`", "root/Features/request=production+TrackPeers", perOp},
-		{"bare with an `Executor`", "root/Features/request=Executor", perOp},
-		{"three goroutines that do nothing", "root/Goroutines", perOp},
-		{"bare, each ack on a new goroutine", "root/Features/request=bare+goroutines", perOp},
-		{"production, likewise", "root/Features/request=production+goroutines", perOp},
-		{"`PeerDown` of 1,000 peers, in all", "root/PeerDown/peers=1000", perOp},
-		{"`PeerDown` of 10,000 peers, in all", "root/PeerDown/peers=10000", perOp},
 	}},
 	{"Catching up", false, []row{
 		{"100,000 entries, each", "CatchUp/entries=100000", "ns/entry"},

@@ -301,32 +301,3 @@ func BenchmarkRosterChurn(b *testing.B) {
 		})
 	}
 }
-
-// Run with -cpu 1,2,4 to see how lookups scale.
-func BenchmarkRosterLookup(b *testing.B) {
-	var (
-		names  [64]string
-		roster Roster[string]
-		mu     sync.RWMutex
-		ids    = map[string]PeerID{}
-	)
-	for i := range names {
-		names[i] = fmt.Sprintf("ingester-%d:9095", i)
-		ids[names[i]] = roster.ID(names[i])
-	}
-	run := func(name string, lookup func(string) PeerID) {
-		b.Run(name, func(b *testing.B) {
-			b.RunParallel(func(pb *testing.PB) {
-				for i := 0; pb.Next(); i++ {
-					lookup(names[i%len(names)])
-				}
-			})
-		})
-	}
-	run("Roster", roster.ID)
-	run("RWMutex", func(name string) PeerID {
-		mu.RLock()
-		defer mu.RUnlock()
-		return ids[name]
-	})
-}
