@@ -6,7 +6,25 @@ on:
 permissions:
   contents: read
 jobs:
+  list:
+    runs-on: ubuntu-latest
+    timeout-minutes: 5
+    outputs:
+      jobs: ${{ steps.list.outputs.jobs }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        shell: bash # with pipefail
+        run: |
+          jobs=$(grep '^[^#]' .ci/jobs | jq -Rnc '[inputs]')
+          echo "jobs=$jobs" >>"$GITHUB_OUTPUT"
   check:
+    needs: list
+    name: ${{ matrix.job }}
+    strategy:
+      fail-fast: false
+      matrix:
+        job: ${{ fromJSON(needs.list.outputs.jobs) }}
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
@@ -14,7 +32,24 @@ jobs:
         with:
           fetch-depth: 0 # the API and install checks need the history
       - uses: actions/setup-go@v5
+        id: go
         with:
           go-version: 1.26.x
           check-latest: true
-      - run: bash .ci/run
+          cache: false # all jobs would share the build cache of the first to finish
+      - name: Cache the modules
+        uses: actions/cache@v4
+        with:
+          path: ~/go/pkg/mod
+          key: modules-${{ hashFiles('**/go.sum') }}
+      - name: Cache what this job builds
+        uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cache/go-build
+            ~/.cache/staticcheck
+          key: build-${{ matrix.job }}-${{ steps.go.outputs.go-version }}-${{ hashFiles('**/go.sum') }}
+      - run: bash .ci/setup
+      - run: bash ".ci/$JOB"
+        env:
+          JOB: ${{ matrix.job }}
