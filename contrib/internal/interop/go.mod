@@ -9,6 +9,7 @@ require (
 	github.com/waitlist-go/waitlist/contrib/etcdwait v0.0.0-20261228112626-39197a00cd6d
 	github.com/waitlist-go/waitlist/contrib/waitlistotel v0.0.0-20261228112626-39197a00cd6d
 	go.etcd.io/etcd/pkg/v3 v3.6.14
+	go.etcd.io/raft/v3 v3.6.0
 	go.opentelemetry.io/otel/exporters/prometheus v0.68.0
 	go.opentelemetry.io/otel/sdk/metric v1.46.0
 )

@@ -1,6 +1,5 @@
 // Package raft compares the rules of package waitlist with those of etcd's Raft:
 // the same verdicts and the same commit indexes, for single and joint configurations.
-// It has tests only, and a module of its own so that the root imports nothing for it.
 //
 // There is one difference, and it is intended. To etcd a configuration without members is
 // won and commits everything. So a joint configuration with an empty half is the other
