@@ -69,9 +69,9 @@ type optionsKey struct{}
 const (
 	maxGrowth = 4 // from one batch to the next, since its messages may cost more
 
-	// maxBudgets is how many times its budget a call of store may be expected to take. A budget is
-	// at most a quarter of Timeout.
-	maxBudgets = 3
+	// maxExtraBudgets is how far a call of store may be expected to exceed its budget, if messages
+	// have become more costly. A budget is at most a quarter of Timeout.
+	maxExtraBudgets = 2.5
 
 	// The limits of a localConn whose Run has no MaxInFlight.
 	defaultLocalQueue = 8192
@@ -90,7 +90,9 @@ type localConn[M any] struct {
 	budget   time.Duration // for one call of store
 	paced    bool          // the Run has a Deadline
 
-	batchSize int // the limit for the next batch; used only by Recv
+	// Used only by Recv.
+	batchSize int           // the limit for the next batch
+	quickest  time.Duration // of all calls of store
 
 	mu      sync.Mutex
 	changed sync.Cond // the queue has changed, or ctx has ended
@@ -99,7 +101,7 @@ type localConn[M any] struct {
 
 func newLocalConn[M any](ctx context.Context, store func(context.Context, []M) error) *localConn[M] {
 	opts, _ := ctx.Value(optionsKey{}).(Options)
-	c := &localConn[M]{store: store, capacity: defaultLocalQueue, maxBatch: defaultLocalBatch, batchSize: 1}
+	c := &localConn[M]{store: store, capacity: defaultLocalQueue, maxBatch: defaultLocalBatch, batchSize: 1, quickest: math.MaxInt64}
 	if opts.MaxInFlight > 0 {
 		// Half of the window stays free for new messages. Otherwise those would wait in the list
 		// for one whole call, and then for their own.
@@ -150,7 +152,9 @@ func (c *localConn[M]) storeNext() (stored int, err error) {
 	if err := c.store(c.ctx, batch); err != nil {
 		return 0, fmt.Errorf("store: %w", err)
 	}
-	c.batchSize = c.nextBatchSize(len(batch), time.Since(began))
+	took := time.Since(began)
+	c.quickest = min(c.quickest, took)
+	c.batchSize = c.nextBatchSize(len(batch), took)
 	return len(batch), nil
 }
 
@@ -162,10 +166,11 @@ func (c *localConn[M]) nextBatchSize(size int, took time.Duration) int {
 		fits = min(fits, maxGrowth*float64(size))
 	case took < c.budget:
 		// The pace already bounds the queue. If batches had to grow again after each small one, a
-		// message would wait for several syncs, which the pace would take for an overload. The time
-		// of a small batch may also be the cost of its messages, so the limit stays only as far as
-		// the next call would then still end before Timeout.
-		fits = max(fits, min(float64(c.batchSize), math.Floor(maxBudgets*fits)))
+		// message would wait for several syncs, which the pace would take for an overload. So the
+		// limit stays. But what a call takes beyond the quickest one may be a new cost of each
+		// message, so the limit stays only as far as the next call would still end before Timeout.
+		safe := maxExtraBudgets * float64(size) * float64(c.budget) / float64(max(took-c.quickest, 1))
+		fits = max(fits, min(float64(c.batchSize), math.Floor(safe)))
 	}
 	return max(int(min(math.Ceil(fits), float64(c.maxBatch))), 1)
 }
