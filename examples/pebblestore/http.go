@@ -14,7 +14,7 @@ import (
 )
 
 // These limits bound the memory that clients can make a node use. A request for a key takes
-// requestBytes of the room, plus the size of the value that it sends or receives.
+// room for the value that it sends or receives, but at least requestBytes.
 const (
 	roomBytes      = 64 << 20
 	requestBytes   = 64 << 10
@@ -85,7 +85,7 @@ func (a *api) get(w http.ResponseWriter, r *http.Request, key []byte) error {
 			http.Error(w, "the key has no value", http.StatusNotFound)
 			return nil
 		}
-		return a.withRoom(int64(len(value)), func() error {
+		return a.withRoom(max(0, int64(len(value))-requestBytes), func() error {
 			w.Header().Set("Content-Type", "application/octet-stream")
 			w.Header().Set("X-Content-Type-Options", "nosniff")
 			w.Header().Set("Content-Length", strconv.Itoa(len(value)))
@@ -105,7 +105,7 @@ func (a *api) write(r *http.Request, key []byte) error {
 	} else if size < 0 { // unknown; one byte too many makes put fail
 		size = maxValueBytes + 1
 	}
-	return a.withRoom(requestBytes+size, func() error {
+	return a.withRoom(max(requestBytes, size), func() error {
 		value, err := io.ReadAll(io.LimitReader(r.Body, size))
 		if err != nil {
 			return fmt.Errorf("%w: %w", errShortBody, err)

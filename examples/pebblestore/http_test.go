@@ -100,14 +100,18 @@ func TestHTTP_RequestsInFlightAreBoundedInBytes(t *testing.T) {
 		n.mustPut(t, "large", string(largeRow.Value))
 		stalled, client := io.Pipe()
 		var uploads sync.WaitGroup
-		for range roomBytes / (requestBytes + maxValueBytes) {
+		for range roomBytes / (maxValueBytes + 1) {
 			uploads.Go(func() { ask(a, "PUT", "/kv/k", stalled) })
 		}
 		synctest.Wait()
 		full := ": " + errNoRoom.Error() + "\n"
 		assert.Equal(t, "503 the write has no effect"+full, ask(a, "PUT", "/kv/k", strings.NewReader(string(largeRow.Value))))
 		assert.True(t, ask(a, "GET", "/kv/large", nil) == "503 the read has failed"+full)
+
+		// A small read that has got the last room must not be rejected after its work is done.
+		assert.True(t, a.room.TryAcquire(roomBytes%(maxValueBytes+1)-requestBytes))
 		assert.Equal(t, "204 ", ask(a, "PUT", "/kv/k", strings.NewReader("small")))
+		assert.Equal(t, "200 small", ask(a, "GET", "/kv/k", nil))
 
 		client.CloseWithError(http.ErrAbortHandler)
 		uploads.Wait()

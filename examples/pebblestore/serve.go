@@ -157,18 +157,20 @@ func reload(ctx context.Context, s *store, path, ownAddress string) error {
 // shutdown gives each step its own time, since a frozen client or peer can use it up. After an
 // error the storage may be in use, and stays open. That loses nothing that was acked.
 func shutdown(httpServer *http.Server, s *store, grpcServer *grpc.Server) error {
-	step := func(what string, stop func(context.Context) error) error {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	step := func(what string, limit time.Duration, stop func(context.Context) error) error {
+		ctx, cancel := context.WithTimeout(context.Background(), limit)
 		defer cancel()
 		if err := stop(ctx); err != nil {
 			return fmt.Errorf("stop %s: %w", what, err)
 		}
 		return nil
 	}
+	stopServing := func(ctx context.Context) error { return waitlistgrpc.Shutdown(ctx, grpcServer) }
 	if err := errors.Join(
-		step("serving clients", httpServer.Shutdown),
-		step("the store", s.shutdown),
-		step("serving peers", func(ctx context.Context) error { return waitlistgrpc.Shutdown(ctx, grpcServer) }),
+		// Package http waits over 5 seconds for a connection that has sent no request yet.
+		step("serving clients", 10*time.Second, httpServer.Shutdown),
+		step("the store", 5*time.Second, s.shutdown),
+		step("serving peers", 5*time.Second, stopServing),
 	); err != nil {
 		return err
 	}
