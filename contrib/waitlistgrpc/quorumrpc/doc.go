@@ -78,9 +78,10 @@
 //   - A healthy replica must respond within a third of the timeout, because slower responses look
 //     like a queue. If slow calls keep coming, even 5% of all, most of the fast calls can be
 //     rejected. Give slow calls a method of their own, with a longer timeout.
-//   - Calls that hang fail no other call, as long as later calls overtake them. If hundreds hang at
-//     once, and fill all the room for calls in flight, the replica looks frozen. The method then
-//     rejects calls until those streams have ended: see [Handle].
+//   - Calls that hang fail no other call, as long as later calls soon overtake them. Otherwise the
+//     replica looks frozen. If a call hangs at a quiet time, part of the next burst can thus be
+//     rejected. If hundreds hang at once, or they take up all of [MethodConfig].MaxHandlers or its
+//     limit on bytes, the method serves nothing until those streams have ended: see [Handle].
 //   - Accepted calls take about half of the timeout during an overload. If your callers' deadlines
 //     are shorter than that, none of their calls succeeds.
 //   - A method limits the number of calls in flight, not their size. If a replica serves fewer than

@@ -105,6 +105,7 @@ type node struct {
 	server      *grpc.Server
 	write, read *method
 	running     atomic.Int64 // handlers and Checks
+	checks      atomic.Int64 // in total
 }
 
 // run runs a test in virtual time. A goroutine or connection that it leaves behind fails it.
@@ -166,7 +167,10 @@ func (c *cluster) startWith(config quorumrpc.Config) *node {
 		}
 		options := append(waitlistgrpc.ServerOptions(), grpc.ChainStreamInterceptor(count))
 		n.server = grpc.NewServer(append(options, c.serverOptions...)...)
-		config.Check = n.useDisk
+		config.Check = func(ctx context.Context) error {
+			n.checks.Add(1)
+			return n.useDisk(ctx)
+		}
 	}
 	var err error
 	n.Node, err = quorumrpc.New(n.server, config)

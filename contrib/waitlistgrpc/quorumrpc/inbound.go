@@ -27,6 +27,9 @@ const (
 	fullFrame = maxFrameItems * itemOverhead
 )
 
+// maxIdleWorkers keeps a burst from leaving thousands of goroutines behind in each stream.
+const maxIdleWorkers = 128
+
 func requestSize(r *wire.Request) int   { return len(r.Payload) + itemOverhead }
 func handlerSize(r *wire.Request) int   { return len(r.Payload) + handlerOverhead }
 func responseSize(r *wire.Response) int { return len(r.GetAck()) + len(r.GetNack()) + itemOverhead }
@@ -50,7 +53,7 @@ func (q *quota) hasRoomLocked() bool {
 //
 //	Send -> requests -> a worker for each running handler -> responses -> Recv
 //
-// Workers live as long as the stream, because a new goroutine would have to grow a new stack.
+// A worker stays for later requests, because a new goroutine would have to grow a new stack.
 type inbound struct {
 	// Immutable.
 	replica    *replica
@@ -133,19 +136,19 @@ func (s *inbound) work() {
 	}
 }
 
-// dequeue waits until a handler may start, and returns its request. It returns nil once the stream
-// is closed.
+// dequeue waits until a handler may start, and returns its request. It returns nil if the worker
+// should exit, because the stream is closed or has enough idle workers.
 func (s *inbound) dequeue() (*wire.Request, handler) {
 	q := s.quota
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for s.ctx.Err() == nil && !s.canStartLocked() {
+	for s.ctx.Err() == nil && !s.canStartLocked() && s.idle < maxIdleWorkers {
 		s.idle++
 		s.mayStart.Wait()
 		s.idle--
 		s.waking = false
 	}
-	if s.ctx.Err() != nil {
+	if s.ctx.Err() != nil || !s.canStartLocked() {
 		return nil, handler{}
 	}
 	r := s.requests[0]

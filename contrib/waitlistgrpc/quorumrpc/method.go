@@ -37,8 +37,9 @@ type MethodConfig struct {
 	List waitlist.Options
 
 	// MaxHandlers limits the handlers of this method that run at once for one calling node. Further
-	// requests wait. A handler counts until it returns, even if its stream has ended. Zero leaves
-	// only a limit on the bytes of the requests, which lets about 2,000 small ones run at once.
+	// requests wait. A handler counts until it returns, even if its stream has ended. There is also
+	// a limit on the bytes of the running requests, which admits about 2,000 small ones, or 16 of the
+	// largest. Zero leaves only that limit.
 	//
 	// Set MaxHandlers if responses can be large. For each method and calling node, a replica holds
 	// at most about

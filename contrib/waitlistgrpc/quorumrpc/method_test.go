@@ -7,6 +7,7 @@ import (
 	"os"
 	"regexp"
 	"runtime"
+	"runtime/pprof"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -356,7 +357,43 @@ func TestMaxHandlersIsForEachCallerAndCountsHandlersOfEarlierStreams(t *testing.
 			assert.EqualValues(c, 3, a.running.Load())
 			assert.NoError(c, other.put("row"))
 			time.AfterFunc(timeout/2, func() { close(release) })
-			assert.NoError(c, caller.put("row"))
+			assert.NoError(c, caller.put("row", waitlist.Timeout(3*timeout)), "outlasts the backoff of a dial")
 		})
 	}
+}
+
+func TestBurstLeavesFewGoroutinesBehind(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.members = abc[:1]
+		a := c.start("a")[0]
+		require.NoError(c, a.put("row")) // is fast, and so widens the window
+		c.setLatency(timeout/10, "a")
+		wait := c.burst(a, 1000, "row")
+		synctest.Wait()
+		assert.EqualValues(c, 2*1000, a.running.Load(), "each handler counts again while it uses the disk")
+		wait()
+		synctest.Wait()
+		var stacks strings.Builder
+		require.NoError(c, pprof.Lookup("goroutine").WriteTo(&stacks, 2))
+		assert.Less(c, strings.Count(stacks.String(), "(*inbound).work("), 200)
+	})
+}
+
+func TestCheckRunsOnlyAfterFailuresThatTheStorageMayHaveCaused(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.members = abc[:1]
+		c.serve = func(_ context.Context, _ *host, _, request string) error {
+			return map[string]error{"full": errors.New("disk is full")}[request]
+		}
+		a := c.start("a")[0]
+		for request, want := range map[string]int64{"row": 0, "conflict": 0, "full": 1} {
+			a.checks.Store(0)
+			_ = a.put(request) // other tests check the errors
+			assert.Equal(c, want, a.checks.Load(), request)
+		}
+		a.checks.Store(0)
+		require.Error(c, a.put("hang"))
+		require.NoError(c, a.Shutdown(c.Context()))
+		assert.Zero(c, a.checks.Load(), "the end of the stream has failed that handler")
+	})
 }

@@ -145,8 +145,9 @@ func (n *Node) Roster() *waitlist.Roster[string] { return n.names }
 // checks: it does not block. Let the nodes reach each other while they are not ready, or a cluster
 // can never start.
 //
-// A replica works if this node has a stream to it, and it has not been silent for about 10 seconds
-// while it owes a response. A replica that is overloaded, nacks or lacks the method still works.
+// A replica works if this node has a stream to it. The exception is a replica that owes a response,
+// and has been silent for about 10 seconds beyond the method's timeout. A replica that is
+// overloaded, nacks or lacks the method still works.
 // Without calls, Ready notices neither a disk that hangs nor a frozen peer behind a proxy.
 //
 // A node without members reports only on its own replica, and is ready if it has none. A node that
@@ -177,9 +178,10 @@ func (n *Node) Ready() error {
 }
 
 // Shutdown stops the node. It rejects new calls with [waitlist.ErrClosed], lets the calls in flight
-// finish, and waits for slower replicas to respond to what they were sent. It then ends the streams
-// of other nodes, which cancels their handlers, and waits for those handlers. If one of your
-// operations makes several calls in turn, let such operations finish before you call Shutdown.
+// finish, and gives slower replicas time to respond to what they were sent. It does not wait for a
+// slow request that later ones have overtaken. It then ends all streams, which cancels their
+// handlers, and waits for the handlers on this node. If one of your operations makes several calls
+// in turn, let such operations finish before you call Shutdown.
 //
 // After a nil result no handler or Check runs, so you may close the storage. A nil result does not
 // mean that every replica has served every call. The connections close in the background. Shutdown

@@ -221,6 +221,20 @@ func TestReadinessDoesNotFlapDuringAFault(t *testing.T) {
 	}
 }
 
+func TestSlowMethodLeavesTheNodeReadyWithinItsTimeout(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.config.List.Timeout = time.Minute
+		a := c.start(abc...)[0]
+		go a.put("hang")
+		for second := range 65 {
+			require.NoError(c, a.Ready(), "after %d seconds", second)
+			time.Sleep(time.Second)
+		}
+		time.Sleep(10 * time.Second)
+		assert.ErrorIs(c, a.Ready(), waitlist.ErrUnreachable)
+	})
+}
+
 func TestRotationOfConnectionsFailsNoCall(t *testing.T) {
 	run(t, func(c *cluster) {
 		c.serverOptions = []grpc.ServerOption{grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionAge: 2 * time.Second})}

@@ -82,7 +82,7 @@ func (o *order) isStuck(now time.Time, s sending) bool {
 
 // untilNextCheck returns how soon count must be called again, even if no response arrives.
 func (o *order) untilNextCheck(now time.Time) time.Duration {
-	wait := o.slow() / 4
+	wait := min(o.slow()/4, 2*time.Second) // often enough to serve as a heartbeat
 	if len(o.uncounted) > 0 {
 		if untilSlow := o.slow() - now.Sub(o.pending[o.uncounted[0]].at); untilSlow > 0 {
 			wait = min(wait, untilSlow)

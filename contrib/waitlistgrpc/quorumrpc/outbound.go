@@ -90,8 +90,7 @@ func (o *outbound) accept(responses []*wire.Response) error {
 			return fmt.Errorf("replica has responded to request %d, which awaits no response", r.Id)
 		}
 	}
-	o.counted += o.order.count(now)
-	if len(responses) > 0 { // even a count of 0 tells pipeline that the replica is not silent
+	if o.counted += o.order.count(now); o.counted > 0 {
 		signal(o.news)
 	}
 	return nil
@@ -109,10 +108,14 @@ func (o *outbound) watch() {
 	now := time.Now()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.order.longestWait(now) >= hangTime(o.order.deadline) {
+	longestWait := o.order.longestWait(now)
+	if longestWait >= hangTime(o.order.deadline) {
 		o.endLocked(errHung)
 	}
-	if o.counted += o.order.count(now); o.counted > 0 {
+	// Pipeline takes a count of 0 for a heartbeat. Without it, a replica would count as silent, and
+	// the node as unready, while a slow method is still within its timeout.
+	inTime := longestWait < o.order.deadline
+	if o.counted += o.order.count(now); o.counted > 0 || inTime {
 		signal(o.news)
 	}
 	if o.watchdog = nil; len(o.order.pending) > 0 {
@@ -136,7 +139,7 @@ func (o *outbound) endLocked(err error) {
 	signal(o.news)
 }
 
-// awaitCount waits for a frame, a write-off or the end, and returns how many more requests count.
+// awaitCount waits for news, and returns how many more requests count.
 func (o *outbound) awaitCount() (counted int, err error) {
 	<-o.news
 	o.mu.Lock()

@@ -177,7 +177,8 @@ func TestCheapCallsHideNoOverloadOfCostlyOnes(t *testing.T) {
 			a := c.start(abc...)[0]
 			costly := c.load("costly", a.write)
 			together(func() {
-				costly.offer(times*capacity, 6*timeout)
+				onset := costly.offer(times*capacity, 6*timeout)
+				assert.Less(c, float64(onset.failed), times*capacity/8, "few time out as the overload begins")
 				costly.checkGoodput(times*capacity, 8*timeout, capacity)
 			}, func() {
 				c.load("cheap", a.write).offer(4*times*capacity, 14*timeout)

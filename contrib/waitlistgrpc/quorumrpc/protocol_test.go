@@ -317,6 +317,22 @@ func TestBadFrameOfAReplicaEndsAtMostItsStream(t *testing.T) {
 	}
 }
 
+func TestStreamThatEndsRightAfterItsLastResponseIsNoFailure(t *testing.T) {
+	run(t, func(c *cluster) {
+		caller := c.startRawReplica(func(s grpc.ServerStream) error {
+			_ = s.SendMsg(version1(t, "greeting")) // the next receive fails too
+			if _, err := receive(s); err != nil {
+				return err
+			}
+			return s.SendMsg(version1(t, "ack"))
+		})
+		time.Sleep(time.Minute)
+		require.NoError(c, caller.put("row"))
+		time.Sleep(timeout)
+		assert.Empty(c, c.log.String())
+	})
+}
+
 // The callers of these rows read no response, and send until the replica stops them.
 func TestCallerTakesUpBoundedMemory(t *testing.T) {
 	padded := &wire.Request{Payload: encode(say("hang"))}

@@ -142,7 +142,7 @@ func (r *replica) call(ctx context.Context, o opening, h handler, request []byte
 // checkAfter checks the storage if it may be the cause of a failure.
 func (r *replica) checkAfter(ctx context.Context, o opening, failure *status.Status) error {
 	blamesRequest := waitlistgrpc.Classify(failure.Err()) != 0
-	if blamesRequest || failure.Code() == codes.Unimplemented || ctx.Err() != nil {
+	if blamesRequest || ctx.Err() != nil {
 		return nil
 	}
 	return r.check(ctx, o)
