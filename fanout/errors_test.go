@@ -14,6 +14,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
 	"github.com/waitlist-go/waitlist/internal/health"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestPeerName_DoesNotReadThroughAPointer(t *testing.T) {
@@ -42,7 +43,7 @@ func TestError_TextIsBounded(t *testing.T) {
 	for name, text := range map[string]string{"short": "connection refused", "huge": strings.Repeat("\xff", 1<<16)} {
 		scenario(t, name, func(t *testing.T, c *cluster) {
 			if name == "huge" {
-				long(t)
+				quick.Long(t)
 			}
 			peers, cause := manyPeers(400), errors.New(text)
 			err := c.call(string(peers), options{}).fail(string(peers[:200]), cause).wantLost(cause)

@@ -243,7 +243,7 @@ func TestHedgedGather_ReplacementsShareRPCsAndWaitBriefly(t *testing.T) {
 }
 
 func TestAdaptiveGather_ASmallRPCDoesNotClearASlowPeer(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	for _, c := range []struct {
 		keys, peers, need int
 		cancel            bool

@@ -16,6 +16,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // request is an RPC of a hedged Gather that waits for the test.
@@ -150,7 +151,7 @@ func TestHedgedGather_ReadsOneCopy(t *testing.T) {
 }
 
 func TestAdaptiveGather_AvoidsASickPeerUntilItRecovers(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	for name, sick := range map[string]func(context.Context, []result) error{
 		"hangs": hang,
 		"fails": func(context.Context, []result) error { return errOutage },

@@ -19,7 +19,6 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
 	"github.com/waitlist-go/waitlist/internal/kit"
-	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // In these tests a peer's name is one letter, and a string is a list of peers.
@@ -38,14 +37,6 @@ const (
 
 // untimed is for groups outside a synctest bubble, whose calls must not time out on a busy machine.
 var untimed = fanout.Config{Options: waitlist.Options{Timeout: waitlist.Forever}}
-
-// long skips, in a quick run, a test whose verdict takes many calls.
-func long(t *testing.T) {
-	t.Helper()
-	if quick.Run() {
-		t.Skip("too long for a quick run")
-	}
-}
 
 // failure is an error of a peer. Each is distinct.
 type failure struct{ class waitlist.Class }

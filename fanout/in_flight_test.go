@@ -11,6 +11,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 var oneInFlight = fanout.Config{MaxInFlight: 1}
@@ -86,7 +87,7 @@ func TestMaxInFlight_SkipsABusyPeer(t *testing.T) {
 }
 
 func TestMaxInFlight_PeerStaysBusyWhileCallsNameOnlyOthers(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{Group: fanout.New[string](oneInFlight), t: t} // without TrackPeers, idle peers are forgotten
 		c.call("a", options{})

@@ -19,6 +19,7 @@ import (
 	"github.com/waitlist-go/waitlist/fanout"
 	"github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/internal/kit/finite"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // In these tests the load arrives at its own pace, whatever becomes of it, and peers have a finite speed.
@@ -172,7 +173,7 @@ func TestOverload_PeersServeWhatTheyCan(t *testing.T) {
 		for _, load := range []float64{1.1, 2, 10} {
 			t.Run(fmt.Sprint(name, "/", load), func(t *testing.T) {
 				if name != "Call" || load != 2 {
-					long(t)
+					quick.Long(t)
 				}
 				synctest.Test(t, func(t *testing.T) {
 					tr := newTraffic(t, fanout.New[*server](bounded(speed)), servers(speed, speed, speed), r)
@@ -195,7 +196,7 @@ func TestOverload_SlowReplicaBecomesNeeded(t *testing.T) {
 	const slow = speed * 87 / 100
 	for name, how := range map[string]death{"is marked down": neverRespond, "refuses": refuse, "hangs": neverRespond} {
 		t.Run("another "+name, func(t *testing.T) {
-			long(t)
+			quick.Long(t)
 			synctest.Test(t, func(t *testing.T) {
 				tr := newTraffic(t, fanout.New[*server](bounded(speed)), servers(2*speed, 2*speed, slow), plainWrite)
 				before := tr.offer(speed, time.Minute)
@@ -264,7 +265,7 @@ func TestOverload_DeadPeersNeedNoPeerDown(t *testing.T) {
 				name := op + "/" + who + "/" + verb
 				t.Run(name, func(t *testing.T) {
 					if !slices.Contains(inQuickRun, name) {
-						long(t)
+						quick.Long(t)
 					}
 					marked, unmarked := d.goodput(t, r, how, true), d.goodput(t, r, how, false)
 					t.Logf("goodput %.3f, and %.3f with PeerDown", unmarked, marked)
@@ -298,7 +299,7 @@ func TestOverload_RecoveredPeerIsUsedAgain(t *testing.T) {
 		for verb, how := range map[string]death{"refuse": refuse, "hang": neverRespond} {
 			t.Run(op+"/"+verb, func(t *testing.T) {
 				if op != "no hedges" {
-					long(t)
+					quick.Long(t)
 				}
 				synctest.Test(t, func(t *testing.T) {
 					tr := newTraffic(t, fanout.New[*server](bounded(speed)), servers(speed, 5*speed, 5*speed), r)
@@ -361,7 +362,7 @@ func steadyState(t *testing.T, cfg fanout.Config, peerSpeed int, far time.Durati
 func TestFormula_HealthyPeersLoseNothingAtThePeak(t *testing.T) {
 	assert.Zero(t, steadyState(t, bounded(peak), peak*5/4, deadline/20, peak).failed())
 
-	long(t)
+	quick.Long(t)
 	const far = deadline / 5 // random arrivals now reach the limit at times
 	p := steadyState(t, bounded(peak), peak*5/4, far, peak)
 	assert.Less(t, p.failed(), p.offered.Load()/10)
@@ -371,7 +372,7 @@ func TestFormula_HealthyPeersLoseNothingAtThePeak(t *testing.T) {
 }
 
 func TestFormula_FarPeersAtHalfThePeakKeepTheirGoodput(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	for _, far := range []time.Duration{deadline / 20, deadline / 5} {
 		for _, rate := range []float64{peak, 2 * peak} {
 			p := steadyState(t, bounded(peak), peak/2, far, rate)
@@ -382,7 +383,7 @@ func TestFormula_FarPeersAtHalfThePeakKeepTheirGoodput(t *testing.T) {
 }
 
 func TestFormula_PeersFarBelowThePeakNeedALowerLimit(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	const slow = peak / 5
 	assert.Less(t, steadyState(t, bounded(peak), slow, 0, peak).goodput(slow), 0.5)
 	assert.GreaterOrEqual(t, steadyState(t, fanout.Config{MaxInFlight: slow / 2}, slow, 0, peak).goodput(slow), 0.95)

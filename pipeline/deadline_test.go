@@ -11,6 +11,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/internal/kit/bubble"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -132,7 +133,7 @@ func TestDeadline_OverloadKeepsItsGoodputAndEndsWithTheLoad(t *testing.T) {
 		"costly values":       {scene{profile: profile{speed: 1000, cost: oneInHundredIsCostly}}, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			long(t, "slowed_to_a_quarter", "shared")
+			quick.Long(t, "slowed_to_a_quarter", "shared")
 			c.play(t, func(st *stage) {
 				st.offer(c.load, 4)
 				assert.GreaterOrEqual(t, st.offer(c.load, kit.Sized(20, 4)).goodput, 0.95)
@@ -146,7 +147,7 @@ func TestDeadline_OverloadKeepsItsGoodputAndEndsWithTheLoad(t *testing.T) {
 
 // The replicas serve the messages in flight twice, which is the loss that docs/overload.md states.
 func TestDeadline_ReconnectDoesNotFloodASlowPeerAnew(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	scene{profile: profile{speed: 100}, fault: reconnectEvery3s}.play(t, func(st *stage) {
 		st.offer(5, 4)
 		assert.GreaterOrEqual(t, st.offer(5, 9).goodput, 0.8)
@@ -190,7 +191,7 @@ func TestDeadline_NothingIsRejectedBelowTheCapacity(t *testing.T) {
 		"shared":       {nodes: 3, local: true, profile: profile{commit: 20 * ms}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			long(t, "far", "pause")
+			quick.Long(t, "far", "pause")
 			s.play(t, func(st *stage) {
 				r := st.offer(0.9, kit.Sized(15, 3))
 				assert.Zero(t, r.rejected+r.failed)
@@ -223,7 +224,7 @@ func TestDeadline_StallAtAQuietTimeDoesNotThrottleALaterLoad(t *testing.T) {
 		"near":             {90 * ms, 2 * time.Second, 2, 4000},
 	} {
 		t.Run(name, func(t *testing.T) {
-			long(t, "far", "never_idle")
+			quick.Long(t, "far", "never_idle")
 			inCluster(t, oneSecond, paced, threeAlike(profile{speed: 10_000, roundTrip: c.roundTrip}), func(n *node, replicas []*replica) {
 				n.offer(c.quiet, time.Second)
 				for _, r := range replicas {
@@ -238,7 +239,7 @@ func TestDeadline_StallAtAQuietTimeDoesNotThrottleALaterLoad(t *testing.T) {
 }
 
 func TestDeadline_LullDoesNotLetTheNextOverloadFloodASlowPeer(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	for _, roundTrip := range []time.Duration{0, 150 * ms, 300 * ms} {
 		scene{profile: profile{speed: 50, roundTrip: roundTrip}}.play(t, func(st *stage) {
 			st.offer(10, 8)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -21,7 +22,7 @@ func advised(timeout time.Duration, peak int) pipeline.Options {
 }
 
 func TestOverload_SlowReplicaThatBecomesNeededServesAllThatItCan(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	const load, slow = 1000, 870
 	for _, opts := range []pipeline.Options{advised(time.Second, load), {}} {
 		inCluster(t, waitlist.Options{Timeout: time.Second}, opts, replicasOf(2*load, 2*load, slow), func(c *node, replicas []*replica) {
@@ -45,7 +46,7 @@ func TestOverload_GoodputHoldsAndRecovers(t *testing.T) {
 	const speed = 500
 	for factor, want := range map[float64]float64{1.1: 0.95, 2: 0.95, 5: 0.95, 10: 0.7} {
 		t.Run(fmt.Sprint(factor), func(t *testing.T) {
-			long(t, "2")
+			quick.Long(t, "2")
 			inCluster(t, waitlist.Options{Timeout: time.Second}, advised(time.Second, speed), replicasOf(speed, speed, speed), func(c *node, _ []*replica) {
 				during := c.offer(int(factor*speed), time.Duration(kit.Sized(30, 6))*time.Second)
 				c.Logf("%+v", during)
@@ -77,7 +78,7 @@ func steadyState(t *testing.T, opts pipeline.Options, replicas []profile, rate i
 }
 
 func TestFormula_FarReplicasLoseNothingAtThePeakAndKeepTheirGoodput(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	for _, roundTrip := range []time.Duration{50 * time.Millisecond, 200 * time.Millisecond} {
 		for _, speed := range []int{peak * 5 / 4, peak / 2} {
 			t.Run(fmt.Sprintf("round trip %v, speed %d", roundTrip, speed), func(t *testing.T) {
@@ -106,7 +107,7 @@ func TestFormula_FarReplicaAtHalfThePeakTakesOverFromOneThatDies(t *testing.T) {
 
 // Each case is in the table in docs/overload.md.
 func TestFormula_CasesThatItDoesNotSuitHaveARemedy(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	everyTenthIsLarge := func(key int) float64 {
 		if key%10 == 0 {
 			return 31
@@ -138,7 +139,7 @@ func TestFormula_CasesThatItDoesNotSuitHaveARemedy(t *testing.T) {
 }
 
 func TestFormula_BurstOfTwoStepReadsNeedsALongerQueue(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	const speed, reads = peak * 5 / 4, 240 // the replicas can serve both steps of all within a second
 	burst := func(opts pipeline.Options) (succeeded int) {
 		inCluster(t, oneSecond, opts, threeAlike(profile{speed: speed}), func(c *node, _ []*replica) {
@@ -166,7 +167,7 @@ func TestFormula_BurstOfTwoStepReadsNeedsALongerQueue(t *testing.T) {
 }
 
 func TestFormula_ReplicaThatStaysTooSlowIsReportedMissingFromWritesThatItStores(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	const slowPeer, writes = 3, 5 * peak
 	var stored, reported atomic.Int64 // among the last writes
 	firstCounted := 10 * peak         // by then the replica trails by the duration of OnSettled

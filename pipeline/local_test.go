@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -154,14 +155,14 @@ func TestLocal_SmallBatchDoesNotMakeTheNextWaitForSeveralSyncs(t *testing.T) {
 		n.write(waitlist.All(1), 100)
 		sleep(time.Second)
 		n.write(waitlist.All(1), 1)
-		n.write(waitlist.All(1), 45)
+		n.write(waitlist.All(1), 200)
 		sleep(2 * sync)
-		assert.Equal(n, upTo(146), d.stored())
+		assert.Equal(n, upTo(301), d.stored())
 	})
 }
 
 func TestLocal_StoreThatSyncsOnceForABatchKeepsUp(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	for sync, opts := range map[time.Duration]pipeline.Options{
 		20 * time.Millisecond:  {MaxInFlight: 500},
 		70 * time.Millisecond:  {MaxInFlight: 500, Timeout: time.Second},
@@ -179,7 +180,7 @@ func TestLocal_StoreThatSyncsOnceForABatchKeepsUp(t *testing.T) {
 }
 
 func TestLocal_LargeWindowAllowsLargeBatches(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	const rate, sync = 30_000, 50 * time.Millisecond // 1,500 messages arrive during a call
 	inNode(t, waitlist.Options{Timeout: time.Second}, advised(time.Second, rate), func(n *node) {
 		n.startDisk(1, sync, 0)

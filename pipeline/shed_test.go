@@ -13,6 +13,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -58,7 +59,7 @@ func TestShedding_FullDiskDoesNotSwitchTheLimitsOff(t *testing.T) {
 		class        waitlist.Class
 	}{{1.2, 1, 0}, {2, 1, 1}, {5, 1, 0}, {2, 0.7, 0}, {3, 0.5, 0}} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
-			long(t, "{load:2_nacked:1_class:1}")
+			quick.Long(t, "{load:2_nacked:1_class:1}")
 			inLimitedNode(t, func(n *node) {
 				n.startDisk(1, 0, 0)
 				n.startNacking(2, c.class, share(n, c.nacked))
@@ -73,7 +74,7 @@ func TestShedding_FullDiskDoesNotSwitchTheLimitsOff(t *testing.T) {
 }
 
 func TestShedding_FullDisksAreNotTakenForConflicts(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	type ids = []waitlist.PeerID
 	for name, c := range map[string]struct {
 		quorum     waitlist.Quorum
@@ -140,7 +141,7 @@ func TestShedding_SomeNacksCauseNoRejection(t *testing.T) {
 		"a tenth, with a thrashing spare":   {share(t, 0.1), thrashing},
 	} {
 		t.Run(name, func(t *testing.T) {
-			long(t, "half,_with_a_frozen_spare")
+			quick.Long(t, "half,_with_a_frozen_spare")
 			inLimitedNode(t, func(n *node) {
 				n.startDisk(1, 0, 0)
 				n.startNacking(2, 1, c.conflicts)
@@ -181,7 +182,7 @@ func (n *node) offerSettling(d, within time.Duration) (rejected int) {
 }
 
 func TestShedding_SpareThatIsBusyWithSettlingWritesIsNotSwamped(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	conflict := func(key int) bool { return key%10 < 3 }
 	orRareError := func(key int) bool { return conflict(key) || key%100 == 55 }
 	for name, c := range map[string]struct {
@@ -217,7 +218,7 @@ func TestShedding_SpareThatIsBusyWithSettlingWritesIsNotSwamped(t *testing.T) {
 }
 
 func TestShedding_FullDiskIsShedWithSettlingWritesToo(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	// If only some writes are nacked, most of the slow replica's backlog is settling.
 	for _, nacked := range []float64{1, 0.4} {
 		inLimitedNode(t, func(n *node) {
@@ -233,7 +234,7 @@ func TestShedding_FullDiskIsShedWithSettlingWritesToo(t *testing.T) {
 }
 
 func TestShedding_PeerThatRespondsInBatchesIsNotSwampedAnewAfterEachCatchUp(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	// One call of store takes 2.5 to 3 times MaxQueueTime, so the slowest writes are near the
 	// deadline.
 	for _, speed := range []int{replicaSpeed / 2, replicaSpeed * 2 / 5} {
@@ -271,7 +272,7 @@ func TestShedding_PeerThatCatchesUpWithEachBatchUnaidedCausesNoRejection(t *test
 }
 
 func TestShedding_RepairedPeerIsNotBlamedWhileTheSwampedOneIsFrozen(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	for phase := time.Duration(0); phase < 400*time.Millisecond; phase += 100 * time.Millisecond {
 		inLimitedNode(t, func(n *node) {
 			var repaired, frozen atomic.Bool

@@ -15,6 +15,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistprom"
 	"github.com/waitlist-go/waitlist/internal/kit/bubble"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -47,7 +48,7 @@ func connect(ctx context.Context, list *waitlist.WaitingList[int], peer waitlist
 }
 
 func TestAlerts_OneWarningForAPeersConnection(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	limits := pipeline.Options{MaxInFlight: 4, MaxQueueTime: time.Second}
 	for _, scene := range []struct {
 		name  string

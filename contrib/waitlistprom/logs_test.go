@@ -16,6 +16,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistprom"
 	"github.com/waitlist-go/waitlist/internal/kit/bubble"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -134,7 +135,7 @@ func (s logScene) expect(t *testing.T, fired string) {
 func ids(peers ...waitlist.PeerID) []waitlist.PeerID { return peers }
 
 func TestLog_OneLostFollowerWarnsOnce(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	for _, s := range []logScene{{}, {busy: true}, {final: pipeline.ErrDiverged}, {busy: true, final: pipeline.ErrMissingEntries}} {
 		s.voters, s.dead = 3, ids(3)
 		s.expect(t, "PeerSilent:3 QuorumAtRisk")
@@ -142,7 +143,7 @@ func TestLog_OneLostFollowerWarnsOnce(t *testing.T) {
 }
 
 func TestLog_LostMajorityRaisesOneAlert(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	for _, s := range []logScene{
 		{},
 		{busy: true, timeout: waitlist.Forever},
@@ -156,7 +157,7 @@ func TestLog_LostMajorityRaisesOneAlert(t *testing.T) {
 }
 
 func TestLog_LearnersDoNotCountTowardAMajority(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	logScene{voters: 3, learners: 1, busy: true, dead: ids(4)}.expect(t, "PeerSilent:4")
 	logScene{voters: 2, learners: 1, dead: ids(3)}.expect(t, "PeerSilent:3")
 	logScene{voters: 1, learners: 2, dead: ids(2, 3)}.expect(t, "PeerSilent:2 PeerSilent:3")

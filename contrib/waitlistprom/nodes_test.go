@@ -12,6 +12,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistprom"
 	"github.com/waitlist-go/waitlist/internal/kit/bubble"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -156,7 +157,7 @@ func (c cluster) expect(t *testing.T, page, warnings string) {
 }
 
 func TestLostMajority_PagesWithoutTraffic(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	for _, c := range []cluster{
 		{replicas: 3, dead: 2},
 		{replicas: 3, dead: 2, inline: true},
@@ -174,7 +175,7 @@ func TestLostMajority_PageOutlastsTheTraffic(t *testing.T) {
 }
 
 func TestLostMinority_OnlyWarns(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	cluster{replicas: 3, dead: 1, inline: true}.expect(t, "", "PeerSilent:3")
 	cluster{replicas: 5, dead: 2, inline: true}.expect(t, "", "PeerSilent:4 PeerSilent:5")
 	cluster{replicas: 3, dead: 1, tracked: true, rate: 1, crashLoop: true}.expect(t, "", "PeerFlapping:3")
@@ -212,7 +213,7 @@ func TestLostMajority_OfAGroupPagesUntilThePeersAreUp(t *testing.T) {
 }
 
 func TestOverload_RaisesOneAlert(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	cluster{replicas: 3, rate: 8, tracked: true}.expect(t, "RefusesMostRequests", "")
 	cluster{replicas: 3, rate: 8, inline: true}.expect(t, "RefusesMostRequests", "")
 	cluster{replicas: 5, rate: 20, tracked: true}.expect(t, "RefusesMostRequests", "")
@@ -220,6 +221,6 @@ func TestOverload_RaisesOneAlert(t *testing.T) {
 }
 
 func TestOverload_DoesNotHideADeadPeer(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	cluster{replicas: 3, rate: 8, dead: 1}.expect(t, "RefusesMostRequests", "PeerSilent:3")
 }

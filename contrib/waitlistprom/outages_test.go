@@ -15,6 +15,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistprom"
 	"github.com/waitlist-go/waitlist/fanout"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // An incident is a fault in the traffic of a group. Its zero fields get the values of withDefaults.
@@ -114,7 +115,7 @@ func detected(peers string, after int, fault effect) incident {
 }
 
 func TestOutage_PagesOnceAndClearsWithinThreeMinutes(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	const promptly = 3 * time.Minute
 	const critical = `count by (alertname) (ALERTS{alertstate="firing", severity="critical"})`
 	crashes := func(peers string) effect { return responds(peers, 0, errOutage) }
@@ -172,7 +173,7 @@ func TestOutage_PagesOnceAndClearsWithinThreeMinutes(t *testing.T) {
 }
 
 func TestOutage_AllDisksFullPagesLateUnlessTheErrorBlamesThePeer(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	const critical = `count by (alertname) (ALERTS{alertstate="firing", severity="critical"})`
 	for page, s := range map[string]struct {
 		err          error
@@ -191,7 +192,7 @@ func TestOutage_AllDisksFullPagesLateUnlessTheErrorBlamesThePeer(t *testing.T) {
 }
 
 func TestPeerWarning_IsUnbrokenWhileTheFaultChangesAndEndsAfterTheRepair(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	const warnings = `count by (alertname, peer) (ALERTS{alertstate="firing"})`
 	hung, killed, slowed := hangs("c"), responds("c", 0, errOutage), delays("c", 60*ms)
 	markedDown := func(r *read) { r.down = true }
@@ -243,7 +244,7 @@ func TestPeerWarning_IsUnbrokenWhileTheFaultChangesAndEndsAfterTheRepair(t *test
 }
 
 func TestAlerts_BlameNoHealthyPeerAndIgnoreBlips(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	slow, mostlyImpatient := delays("abc", 40*ms), all(impatient, every(5, func(r *read) { r.deadline = 0 }))
 	for name, s := range map[string]struct {
 		incident
@@ -285,7 +286,7 @@ func TestAlerts_BlameNoHealthyPeerAndIgnoreBlips(t *testing.T) {
 
 // The old leader fails what is parked, and then gets no more requests.
 func TestAlerts_IgnoreAChangeOfLeader(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	for _, parked := range []int{5, 5000} {
 		for _, interval := range []time.Duration{15 * time.Second, time.Minute} {
 			t.Run(fmt.Sprint(parked, " parked, every ", interval), func(t *testing.T) {

@@ -23,6 +23,7 @@ import (
 	"github.com/waitlist-go/waitlist/contrib/waitlistprom"
 	"github.com/waitlist-go/waitlist/debug"
 	"github.com/waitlist-go/waitlist/fanout"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 const ms = time.Millisecond
@@ -243,7 +244,7 @@ func gauged(t *testing.T, r *prometheus.Registry) (found []string) {
 
 // A scene has 4 calls a second for 21 virtual minutes, with its fault in minutes 3 to 13.
 func TestScenes_FromCallsToThePageAndTheAlerts(t *testing.T) {
-	long(t)
+	quick.Long(t)
 	none, far, costly := all(), delays("c", 40*ms), every(20, delays("abc", 100*ms))
 	notFound := every(20, responds("abc", ms, errNotFound))
 	for _, scene := range []struct {

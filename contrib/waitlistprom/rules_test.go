@@ -12,8 +12,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // dashboard is what the tests read of dashboard.json.
@@ -166,15 +164,6 @@ func promtool(t *testing.T, args ...string) string {
 	out, err := exec.CommandContext(t.Context(), tool, args...).CombinedOutput()
 	require.NoError(t, err, string(out))
 	return string(out)
-}
-
-// long skips, in a quick run, a test that runs promtool on many scenes. alerts_test.yml still has a
-// scene for each alert.
-func long(t *testing.T) {
-	t.Helper()
-	if quick.Run() {
-		t.Skip("needs WAITLIST_FULL=1")
-	}
 }
 
 func TestAlerts_PromtoolAcceptsTheRules(t *testing.T) {

@@ -4,6 +4,7 @@ package quick
 
 import (
 	"os"
+	"path"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -26,6 +27,14 @@ func Run() bool {
 		return testing.Short()
 	default:
 		panic("WAITLIST_FULL is neither 0 nor 1: " + full)
+	}
+}
+
+// Long skips a test in a quick run, unless it is a subtest whose name is in except.
+func Long(t *testing.T, except ...string) {
+	t.Helper()
+	if Run() && !slices.Contains(except, path.Base(t.Name())) {
+		t.Skip("needs WAITLIST_FULL=1")
 	}
 }
 
