@@ -302,7 +302,9 @@ func (s *shard[K]) verdictLocked(end End) verdict {
 }
 
 // endLocked ends a parked entry and claims all of its requests. Every entry ends here, except in a
-// mass expiry: see detachLocked.
+// mass expiry, where detachLocked and detached.pop repeat these duties for entries without an extra
+// or waiters. A new duty for such entries must be added there too.
+// TestMassExpiry_EndsRequestsAsSmallSweepsDo compares the two paths.
 func (s *shard[K]) endLocked(b *batch[K], ref store.Ref, v verdict) {
 	key, e := s.entries.At(ref)
 	x, before := e.extra, b.claimed

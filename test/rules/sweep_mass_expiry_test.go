@@ -3,6 +3,7 @@ package rules
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -146,4 +147,62 @@ func TestMassExpiry_UsesTheExecutorAndDoesNotDrainAShardWithSurvivors(t *testing
 		require.False(t, IsClosed(l.Done()))
 		require.True(t, l.Complete(1000, nil))
 	})
+}
+
+// A sweep detaches the expired entries of a large shard together, and ends those of a small shard
+// one by one. The same requests must end alike in one large shard and in many small ones.
+func TestMassExpiry_EndsRequestsAsSmallSweepsDo(t *testing.T) {
+	const n, down = 1000, PeerID(3)
+	type observed struct {
+		Outcomes map[int]string
+		Ends     map[string]int
+		Stats    Stats
+		Room     int
+		Done     bool
+	}
+	expire := func(t *testing.T, shards, survivors int, shutdown bool) observed {
+		got := observed{Outcomes: map[int]string{}, Ends: map[string]int{}}
+		clock := NewFakeClock(FakeStart)
+		l := New[int](Options{
+			Clock: clock, ManualSweep: true, Shards: shards, Capacity: n, TrackPeers: true,
+			PeerName: func(peer PeerID) string { return fmt.Sprint("node-", uint64(peer)) },
+			OnEnd:    func(e Ended) { got.Ends[fmt.Sprintf("%+v", e)]++ },
+		})
+		defer l.Close()
+		done := func(out Outcome[int]) { got.Outcomes[out.Key] += fmt.Sprintf("%+v", out) }
+		for key := range n {
+			timeout := time.Minute
+			if key < survivors {
+				timeout = Forever
+			}
+			require.NoError(t, l.Add(key, OfThree, done, Timeout(timeout)))
+			l.Ack(key, PeerID(key%3)) // 0 is not a member
+			clock.Advance(time.Millisecond)
+		}
+		l.PeerDown(down, ErrTest)
+		if shutdown {
+			go func() { assert.NoError(t, l.Shutdown(context.Background())) }()
+			synctest.Wait()
+		}
+		clock.Advance(time.Minute)
+		require.Equal(t, n-survivors, l.Sweep())
+		Audit(t, l)
+		got.Stats, got.Done = l.Stats(), IsClosed(l.Done())
+		for got.Room <= n && l.Add(n+got.Room, OfThree, Ignore) == nil {
+			got.Room++
+		}
+		return observed{maps.Clone(got.Outcomes), maps.Clone(got.Ends), got.Stats, got.Room, got.Done} // before Close
+	}
+	for _, survivors := range []int{0, 10} {
+		for _, shutdown := range []bool{false, true} {
+			t.Run(fmt.Sprintf("survivors=%d/shutdown=%v", survivors, shutdown), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					want := expire(t, 64, survivors, shutdown)
+					require.Len(t, want.Outcomes, n-survivors)
+					require.Equal(t, shutdown && survivors == 0, want.Done)
+					require.Equal(t, want, expire(t, 1, survivors, shutdown))
+				})
+			})
+		}
+	}
 }
