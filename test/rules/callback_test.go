@@ -40,82 +40,61 @@ var callable = map[string]func(s *stand){
 			w.Watermark()
 		}
 	},
+	"responses and ends by key": func(s *stand) {
+		if l, ok := s.subject.(hashedSubject); ok {
+			l.Get(20)
+			l.Ack(20, 1)
+			l.AckBatch([]int{20, 21}, 1)
+			l.Nack(21, 1, nil)
+			l.Complete(21, 1)
+			l.Fail(21, nil)
+			l.FailFunc(func(int) bool { return l.Len() >= 0 }, nil)
+			_, _ = l.Wait(context.Background(), 99, OfThree, func() error { l.Fail(99, nil); return nil })
+			l.PeerDown(1, nil)
+			l.PeerUp(1)
+		}
+	},
 	"Shutdown": func(s *stand) { _ = s.Shutdown(over()) },
-	"Close":    func(s *stand) { _ = s.Close() },
+	"Close":    func(s *stand) { _ = s.Close(); s.Done() },
 }
+
+// waysByKey end only the entry 20 of a WaitingList.
+var waysByKey = []way{
+	{"Ack", EndReached, func(s *stand) int { hashed(s).Ack(20, 1); hashed(s).Ack(20, 9); return -1 }},
+	{"AckWith", EndReached, func(s *stand) int { hashed(s).AckWith(20, 1, "a"); hashed(s).AckWith(20, 9, "b"); return -1 }},
+	{"Nack", EndUnreachable, func(s *stand) int { hashed(s).Nack(20, 1, ErrTest); return -1 }},
+	{"Complete", EndCompleted, func(s *stand) int { hashed(s).Complete(20, "value"); return -1 }},
+	{"Fail", EndFailed, func(s *stand) int { hashed(s).Fail(20, ErrTest); return -1 }},
+}
+
+func hashed(s *stand) hashedSubject { return s.subject.(hashedSubject) }
 
 func TestCallback_OfEveryEndOfBothListsMayCallEverything(t *testing.T) {
-	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
+	test := func(t *testing.T, build func(Options) *stand, w way, endsBoth bool) {
 		for name, call := range callable {
-			s := build(Options{})
-			var others Outcomes[int]
-			calls := 0
-			s.park(t, 20, func(out Outcome[int]) {
-				calls++
-				assert.Equal(t, w.end, out.End)
-				assert.Equal(t, 20, out.Key)
-				call(s)
-			})
-			s.park(t, 21, others.Note)
-			w.run(s)
-			require.Equal(t, 1, calls, name)
-			require.Equal(t, w.end, others.One(t).End, "it was claimed before the first was called")
-			closed := w.end == EndClosed || name == "Shutdown" || name == "Close"
-			require.Equal(t, closed, s.add(5000, Ignore) != nil, name)
-			require.NoError(t, s.Close())
-			<-s.Done()
-			s.audit(t)
-		}
-	})
-}
-
-// Everything that a callback may call, called from a callback of every end.
-func TestCallback_OfEveryEndMayCallEverything(t *testing.T) {
-	canceled, cancel := context.WithCancel(context.Background())
-	cancel()
-	calls := map[string]func(s *Stage){
-		"Add same key": func(s *Stage) { _ = s.Add("k", OfThree, Ignore) },
-		"Ack":          func(s *Stage) { s.Ack("k", 1); s.Ack("other", 1); s.Ack("other", 2) },
-		"AckBatch":     func(s *Stage) { s.AckBatch([]string{"k", "other"}, 1) },
-		"Nack":         func(s *Stage) { s.Nack("other", 1, nil); s.Nack("other", 2, nil) },
-		"PeerDown":     func(s *Stage) { s.PeerDown(1, nil); s.PeerDown(2, nil) },
-		"Complete":     func(s *Stage) { s.Complete("other", 1) },
-		"Fail":         func(s *Stage) { s.Fail("other", nil) },
-		"FailFunc":     func(s *Stage) { s.FailFunc(func(string) bool { return s.Len() >= 0 }, nil) },
-		"FailAll":      func(s *Stage) { s.FailAll(nil) },
-		"Sweep":        func(s *Stage) { s.Sweep() },
-		"Advance":      func(s *Stage) { s.Clock.Advance(2 * time.Hour) },
-		"Session.End":  func(s *Stage) { s.Session.End(nil); s.Session.Len() },
-		"looks": func(s *Stage) {
-			for p := range s.All() {
-				s.Get(p.Key)
-				s.Fail(p.Key, nil)
-			}
-			s.Len()
-			s.Stats()
-		},
-		"Wait": func(s *Stage) { _, _ = s.Wait(canceled, "w", OfThree, nil) },
-		"Wait with a send": func(s *Stage) {
-			_, _ = s.Wait(context.Background(), "w", OfThree, func() error { s.Fail("w", nil); return nil })
-		},
-		"Shutdown": func(s *Stage) { _ = s.Shutdown(canceled) },
-		"Close":    func(s *Stage) { _ = s.Close(); s.Done() },
-	}
-	for _, ending := range Endings {
-		for name, call := range calls {
 			for _, executor := range []func(func()){nil, func(run func()) { run() }}[:Sized(2, 1)] {
-				called := map[string]int{}
-				s := NewStage(Options{Executor: executor})
-				s.Park(t, "k", func(Outcome[string]) { called["k"]++; call(s); call(s) })
-				require.NoError(t, s.Add("other", OfThree, func(Outcome[string]) { called["other"]++; call(s) }))
-				ending.Run(s, "k")
-				require.Equal(t, 1, called["k"], "%s, then %s", ending.Name, name)
+				s := build(Options{Executor: executor})
+				var first, second Outcomes[int]
+				s.park(t, 20, func(out Outcome[int]) { first.Note(out); call(s); call(s) })
+				s.park(t, 21, func(out Outcome[int]) { second.Note(out); call(s) })
+				w.run(s)
+				closed := w.end == EndClosed || name == "Shutdown" || name == "Close"
+				require.Equal(t, closed, s.add(5000, Ignore) != nil, name)
 				require.NoError(t, s.Close())
-				require.Equal(t, 1, called["other"], "%s, then %s", ending.Name, name)
 				<-s.Done()
-				Audit(t, s.WaitingList)
+				out, other := first.One(t), second.One(t)
+				require.Equal(t, 20, out.Key, name)
+				require.Equal(t, w.end, out.End, name)
+				if endsBoth {
+					require.Equal(t, w.end, other.End, "%s: it was claimed before the first was called", name)
+				}
+				s.audit(t)
 			}
 		}
+	}
+	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) { test(t, build, w, true) })
+	for _, w := range waysByKey {
+		t.Run("WaitingList/"+w.name, func(t *testing.T) { test(t, kinds[0].stand, w, false) })
 	}
 }
 
@@ -123,13 +102,19 @@ func TestCallback_ThatEndsTheNextOnesSkipsNoneAndTouchesNothingNew(t *testing.T)
 	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
 		s := build(Options{})
 		calls, added := map[int]int{}, 0
-		const n = 40
+		n := Sized(300, 40)
 		for i := range n {
 			key := 11 + (i*7)%n
 			s.park(t, key, func(out Outcome[int]) {
 				calls[out.Key]++
 				assert.Equal(t, w.end, out.End)
 				assert.Equal(t, added, s.Len(), "all are claimed before the first is called")
+				if l, ok := s.subject.(hashedSubject); ok {
+					next := 11 + (out.Key-10)%n
+					assert.Equal(t, AckUnknown, l.Ack(next, 1))
+					assert.False(t, l.Fail(next, nil))
+					assert.Zero(t, l.AckBatch([]int{next, out.Key}, 9))
+				}
 				if i%10 == 0 {
 					s.FailAll(nil)
 					s.Sweep()
@@ -153,41 +138,6 @@ func TestCallback_ThatEndsTheNextOnesSkipsNoneAndTouchesNothingNew(t *testing.T)
 		require.Equal(t, w.end != EndClosed, added == 1)
 		s.audit(t)
 	})
-}
-
-// The callbacks end the next entry, by every means, and add new ones.
-func TestBatch_SkipsNoneCallsNoneTwiceAndTouchesNothingNew(t *testing.T) {
-	n := Sized(300, 30)
-	for name, run := range passes {
-		t.Run(name, func(t *testing.T) {
-			clock := NewFakeClock(FakeStart)
-			l, s := New[int](Options{Clock: clock}), new(Session)
-			ended := map[int]int{}
-			for i := range n {
-				require.NoError(t, l.Add(i, OfThree, func(out Outcome[int]) {
-					ended[out.Key]++
-					next := (out.Key + 1) % n
-					require.Equal(t, AckUnknown, l.Ack(next, 2), "all are claimed before one is called")
-					require.False(t, l.Fail(next, nil))
-					require.Zero(t, l.AckBatch([]int{next, out.Key}, 3))
-					if name != "Close" {
-						require.NoError(t, l.Add(n+out.Key, OfOthers, func(Outcome[int]) { t.Error("a new one was touched") }))
-					}
-				}, InSession(s), Timeout(time.Hour)))
-				l.Ack(i, 1)
-			}
-			require.Equal(t, n, run(l, clock, s, n))
-			require.Len(t, ended, n)
-			for key, times := range ended {
-				require.Equal(t, 1, times, "key %d", key)
-			}
-			if name == "Close" {
-				return
-			}
-			require.Equal(t, n, l.Len())
-			Audit(t, l)
-		})
-	}
 }
 
 func TestCallback_ThatShutsDownWaitsForTheOthersOnly(t *testing.T) {
