@@ -39,13 +39,13 @@ func newWorld(t *testing.T) *world {
 		require.NoError(t, w.writes.Close())
 		require.NoError(t, w.raft.Close())
 	})
-	w.serve()
+	w.url, w.loads = serveHandler(t, w.page())
 	return w
 }
 
-// serve serves a page of the world; another call serves a second one.
-func (w *world) serve() {
-	w.url, w.loads = serve(w.t,
+// page returns a new page of the world.
+func (w *world) page() http.Handler {
+	return debug.Handler(
 		debug.List("writes", w.writes),
 		debug.List("raft log", w.raft),
 		debug.Names(w.roster.Name),
