@@ -38,7 +38,7 @@ func (n *Node) newMembership(addresses map[string]string, sets [][]string) (*mem
 	remotes := slices.Sorted(maps.Keys(m.addresses))
 	for _, name := range remotes {
 		if err := n.checkAddress(name, m.addresses[name]); err != nil {
-			return nil, fmt.Errorf("quorumrpc: %w", err)
+			return nil, err
 		}
 	}
 	for _, set := range sets {
@@ -73,16 +73,16 @@ func (n *Node) checkAddress(name, address string) error {
 		return conn.Close()
 	}
 	if err := checkName(name); err != nil {
-		return fmt.Errorf("Addresses: %w", err)
+		return fmt.Errorf("quorumrpc: Addresses: %w", err)
 	}
 	if address == "" {
-		return fmt.Errorf("Addresses: peer %q has no address", name)
+		return fmt.Errorf("quorumrpc: Addresses: peer %q has no address", name)
 	}
 	if err := try(grpc.WithTransportCredentials(insecure.NewCredentials())); err != nil {
-		return fmt.Errorf("Addresses: peer %q: %w", name, err)
+		return fmt.Errorf("quorumrpc: Addresses: peer %q: %w", name, err)
 	}
 	if err := try(n.dialOptions...); err != nil {
-		return fmt.Errorf("DialOptions: %w", err)
+		return fmt.Errorf("quorumrpc: DialOptions: %w", err)
 	}
 	return nil
 }

@@ -60,7 +60,7 @@ type MethodConfig struct {
 func (c MethodConfig) check(serves, hasHandler bool) error {
 	switch err := checkName(c.Name); {
 	case err != nil:
-		return fmt.Errorf("Name: %w", err)
+		return fmt.Errorf("invalid Name: %w", err)
 	case c.MaxHandlers < 0:
 		return fmt.Errorf("MaxHandlers is negative: %d", c.MaxHandlers)
 	case c.List.OnEnd != nil && c.List.Name == "":
