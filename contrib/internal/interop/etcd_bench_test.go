@@ -2,7 +2,6 @@ package interop
 
 import (
 	"fmt"
-	"sync/atomic"
 	"testing"
 
 	etcd "go.etcd.io/etcd/pkg/v3/wait"
@@ -50,27 +49,10 @@ func BenchmarkRegisterTrigger(b *testing.B) {
 	}
 }
 
-// BenchmarkRegisterTriggerParallel is the same from all cores.
-func BenchmarkRegisterTriggerParallel(b *testing.B) {
-	for _, of := range waits {
-		b.Run("list="+of.name, func(b *testing.B) {
-			w := of.make()
-			var cores atomic.Uint64
-			b.RunParallel(func(pb *testing.PB) {
-				for id := cores.Add(1) << 40; pb.Next(); id++ {
-					ch := w.Register(id)
-					w.Trigger(id, nil)
-					<-ch
-				}
-			})
-		})
-	}
-}
-
 // BenchmarkWaitTime is one wait for an applied index that is released at once, while
 // others wait for higher ones.
 func BenchmarkWaitTime(b *testing.B) {
-	for _, parked := range []uint64{0, 10, 1000} {
+	for _, parked := range []uint64{0, 1000} {
 		for _, of := range times {
 			b.Run(fmt.Sprintf("parked=%d/list=%s", parked, of.name), func(b *testing.B) {
 				w := of.make()
@@ -85,17 +67,5 @@ func BenchmarkWaitTime(b *testing.B) {
 				}
 			})
 		}
-	}
-}
-
-// BenchmarkWaitTimeShared is one more wait for an index that is waited for already.
-func BenchmarkWaitTimeShared(b *testing.B) {
-	for _, of := range times {
-		b.Run("list="+of.name, func(b *testing.B) {
-			w := of.make()
-			for b.Loop() {
-				w.Wait(1)
-			}
-		})
 	}
 }
