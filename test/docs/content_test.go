@@ -4,6 +4,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -82,20 +83,21 @@ func TestDocs_OtherBlocksAreExcerptsOfExamples(t *testing.T) {
 	}
 }
 
-var recipeLink = regexp.MustCompile("\\[`([\\w.]+)`\\]\\(\\.\\./([\\w/]+\\.go)\\)")
+var recipeLink = regexp.MustCompile("\\[`([\\w.]+)`\\]\\(([\\w/.]+\\.go)\\)")
 
 func TestDocs_LinksToCodeNameADeclarationOfThatFile(t *testing.T) {
 	if inModuleZip(repo) {
 		t.Skip("the recipes are in a nested module")
 	}
 	links, declared := 0, map[string]map[string]string{}
-	for _, page := range glob(t, "docs/*.md") {
+	for _, page := range glob(t, "docs/*.md", "examples/recipes/README.md") {
 		for _, link := range recipeLink.FindAllStringSubmatch(read(t, page), -1) {
 			links++
-			if declared[link[2]] == nil {
-				declared[link[2]] = declarations(t, link[2])
+			file := path.Join(path.Dir(page), link[2])
+			if declared[file] == nil {
+				declared[file] = declarations(t, file)
 			}
-			assert.NotEmpty(t, declared[link[2]][link[1]], "%s: %s", page, link[0])
+			assert.NotEmpty(t, declared[file][link[1]], "%s: %s", page, link[0])
 		}
 	}
 	assert.Greater(t, links, 20)
