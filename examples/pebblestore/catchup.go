@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	pausePerWork     = 3 // so that catch-ups are at work for at most 25% of the time
-	retryInterval    = 2 * time.Second
+	pausePerWork     = 3               // so that catch-ups are at work for at most 25% of the time
+	maxPause         = 5 * time.Second // since a page can take as long as a disk hangs
+	redialTime       = 2 * time.Second // for the peers to dial a node that has started
 	progressInterval = 5 * time.Second
 )
 
@@ -40,16 +41,17 @@ func (s *store) catchUp(ctx context.Context, p *pass) error {
 	return nil
 }
 
-// catchUpWithRetries makes one pass, however many attempts that takes, unless ctx ends.
+// catchUpWithRetries makes one pass, however many attempts that takes, unless ctx ends. It
+// waits before each attempt, because the node misses writes until its peers have dialed it.
 func (s *store) catchUpWithRetries(ctx context.Context) {
 	var p pass
 	for {
+		sleep(ctx, redialTime)
 		err := s.catchUp(ctx, &p)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
 		slog.Warn("catch-up has failed, and will continue", "err", err)
-		sleep(ctx, retryInterval)
 	}
 }
 
@@ -65,7 +67,7 @@ func (s *store) copyPageAndPause(ctx context.Context, p *pass) error {
 	start := time.Now()
 	err := s.copyPage(ctx, p)
 	if err == nil && !p.done {
-		sleep(ctx, pausePerWork*time.Since(start))
+		sleep(ctx, min(pausePerWork*time.Since(start), maxPause))
 	}
 	return err
 }

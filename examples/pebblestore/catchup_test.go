@@ -56,6 +56,36 @@ func TestCatchUp_WithoutAQuorumNamesThePeersAndRetriesInTheBackground(t *testing
 	})
 }
 
+func TestCatchUp_AtStartCoversTheWritesUntilThePeersHaveDialed(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *cluster) {
+		a, _ := c.only("a", "b")
+		restarted := c.start("c")
+		var background sync.WaitGroup
+		background.Go(func() { restarted.catchUpWithRetries(restarted.alive) })
+		const writes = 20
+		for i := range writes {
+			a.mustPut(t, fmt.Sprint(i), "v")
+			time.Sleep(50 * time.Millisecond)
+		}
+		background.Wait()
+		assert.Len(t, syncedRows(t, c.disks["c"], "c"), writes)
+	})
+}
+
+func TestCatchUp_HangOfTheDiskDoesNotDelayLaterPages(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *cluster) {
+		a, b := c.only("a", "b")
+		for i := range 3 {
+			plant(t, b.storage, fmt.Sprint(i), rowOf(1, strings.Repeat("v", pageBytes)))
+		}
+		a.syncTime.Store(int64(time.Minute))
+		time.AfterFunc(time.Second, func() { a.syncTime.Store(0) })
+		start := time.Now()
+		require.NoError(t, a.catchUp(t.Context(), new(pass)))
+		assert.Less(t, time.Since(start), time.Minute+10*time.Second)
+	})
+}
+
 func TestCatchUp_ManyPassesTogetherLeaveTheDiskIdleMostOfTheTime(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *cluster) {
 		const pages, passes, syncTime = 10, 4, 100 * time.Millisecond

@@ -30,6 +30,7 @@ func readConfig(path string) (c config, err error) {
 	if err != nil {
 		return c, fmt.Errorf("config: %w", err)
 	}
+	content = bytes.TrimPrefix(content, []byte("\ufeff")) // which some editors on Windows write
 	decoder := json.NewDecoder(bytes.NewReader(content))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&c); err != nil {
@@ -62,6 +63,12 @@ func (c config) check() error {
 			if c.Addresses[name] == "" {
 				return fmt.Errorf("member %q has no address", name)
 			}
+			// Across the two sets that is fine: a new member may take over the address of a lost one.
+			for _, other := range set[:i] {
+				if c.Addresses[other] == c.Addresses[name] {
+					return fmt.Errorf("the members %q and %q have the same address", other, name)
+				}
+			}
 		}
 	}
 	for name, address := range c.Addresses {
@@ -77,11 +84,15 @@ func (c config) check() error {
 }
 
 // mutualTLS returns credentials for both ends of a connection. They admit every peer whose
-// certificate the CA has signed.
-func mutualTLS(certFile, keyFile, caFile string) (credentials.TransportCredentials, error) {
+// certificate the CA has signed. host is that of this node's address.
+func mutualTLS(certFile, keyFile, caFile, host string) (credentials.TransportCredentials, error) {
 	cert, err := tls.LoadX509KeyPair(certFile, keyFile)
 	if err != nil {
 		return nil, fmt.Errorf("-cert and -key: %w", err)
+	}
+	// Otherwise the node would be ready, although no peer can reach it.
+	if err := cert.Leaf.VerifyHostname(host); err != nil && !net.ParseIP(host).IsUnspecified() {
+		return nil, fmt.Errorf("-cert does not fit this node's address: %w", err)
 	}
 	pem, err := os.ReadFile(caFile)
 	if err != nil {

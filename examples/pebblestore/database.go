@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -64,6 +65,8 @@ func openStorage(fs vfs.FS, dir string, id *kvpb.Identity) (*storage, error) {
 	db, err := pebble.Open(dir, opts)
 	if errors.Is(err, pebble.ErrDBDoesNotExist) {
 		err = fmt.Errorf("%w; if its disk was lost, replace the member under a new name", err)
+	} else if errors.Is(err, syscall.EAGAIN) {
+		err = fmt.Errorf("another process uses it: %w", err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open storage in %q: %w", dir, err)

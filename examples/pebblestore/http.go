@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -105,12 +106,27 @@ func (a *api) write(r *http.Request, key []byte) error {
 	} else if size < 0 { // unknown; one byte too many makes put fail
 		size = maxValueBytes + 1
 	}
-	return a.withRoom(max(requestBytes, size), func() error {
-		value, err := io.ReadAll(io.LimitReader(r.Body, size))
-		if err != nil {
+	var value bytes.Buffer
+	readUpTo := func(limit int64) error {
+		if _, err := value.ReadFrom(io.LimitReader(r.Body, limit)); err != nil {
 			return fmt.Errorf("%w: %w", errShortBody, err)
 		}
-		return a.store.put(r.Context(), key, value)
+		return nil
+	}
+	return a.withRoom(requestBytes, func() error {
+		if err := readUpTo(requestBytes); err != nil {
+			return err
+		}
+		var rest int64 // a value of unknown size takes more room only if it turns out to be large
+		if value.Len() == requestBytes {
+			rest = size - requestBytes
+		}
+		return a.withRoom(rest, func() error {
+			if err := readUpTo(rest); err != nil {
+				return err
+			}
+			return a.store.put(r.Context(), key, value.Bytes())
+		})
 	})
 }
 

@@ -99,9 +99,10 @@ func TestHTTP_RequestsInFlightAreBoundedInBytes(t *testing.T) {
 		a := newAPI(n.alive, n.store)
 		n.mustPut(t, "large", string(largeRow.Value))
 		stalled, client := io.Pipe()
+		start := strings.Repeat("v", requestBytes)
 		var uploads sync.WaitGroup
 		for range roomBytes / (maxValueBytes + 1) {
-			uploads.Go(func() { ask(a, "PUT", "/kv/k", stalled) })
+			uploads.Go(func() { ask(a, "PUT", "/kv/k", io.MultiReader(strings.NewReader(start), stalled)) })
 		}
 		synctest.Wait()
 		full := ": " + errNoRoom.Error() + "\n"
@@ -110,7 +111,7 @@ func TestHTTP_RequestsInFlightAreBoundedInBytes(t *testing.T) {
 
 		// A small read that has got the last room must not be rejected after its work is done.
 		assert.True(t, a.room.TryAcquire(roomBytes%(maxValueBytes+1)-requestBytes))
-		assert.Equal(t, "204 ", ask(a, "PUT", "/kv/k", strings.NewReader("small")))
+		assert.Equal(t, "204 ", ask(a, "PUT", "/kv/k", io.MultiReader(strings.NewReader("small"))), "of unknown size")
 		assert.Equal(t, "200 small", ask(a, "GET", "/kv/k", nil))
 
 		client.CloseWithError(http.ErrAbortHandler)

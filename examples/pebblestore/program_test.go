@@ -22,6 +22,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -76,6 +77,8 @@ func TestProgram_BadFlagOrConfigIsNamed(t *testing.T) {
 		{create, `["a"]`, `["a"], []`, `"members" has an empty set`},
 		{create, `["a"]`, `["a", "a"]`, `member "a" is repeated`},
 		{create, `["a"]`, `["a", "b"]`, `member "b" has no address`},
+		{create, `"]], "addresses": {`, fmt.Sprintf(`", "b"]], "addresses": {"b": %q, `, p.config.Addresses["a"]), "have the same address"},
+		{create, `{"cluster": "c"`, "\ufeff{\r\n\"cluster\": \"\"", `"cluster" must have`},
 		{create, "127.0.0.1:", "", `the address of "a" must be HOST:PORT`},
 	} {
 		require.NoError(t, os.WriteFile("cluster.json", []byte(strings.Replace(good, c.old, c.new, 1)), 0o600))
@@ -130,7 +133,15 @@ func TestProgram_SurvivorOfTwoLostDisksServesAloneAndStopsCleanly(t *testing.T) 
 	require.NoError(t, p.kill("c"))
 	require.NoError(t, p.setMembers(t.Context(), []string{"a"}))
 	assert.Equal(t, "v", p.must(t, "a", "GET", "/kv/k", ""))
+	_, err := openStorage(vfs.Default, filepath.Join(p.dir, "a"), nil)
+	assert.ErrorContains(t, err, "another process uses it")
+
 	require.NoError(t, p.stop())
+	logs, _ := filepath.Glob(filepath.Join(p.dir, "a", "*.log")) // the pattern is valid
+	require.NotEmpty(t, logs)
+	for _, log := range logs {
+		require.NoError(t, os.Truncate(log, 0), "after a clean stop, no row depends on the log")
+	}
 	require.NoError(t, p.start(t.Context(), "a"))
 	assert.Equal(t, "v", p.must(t, "a", "GET", "/kv/k", ""))
 }
@@ -147,6 +158,9 @@ func TestProgram_MutualTLSAdmitsOnlyPeersWithACertificate(t *testing.T) {
 		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})...)
 	file := filepath.Join(t.TempDir(), "node.pem")
 	require.NoError(t, os.WriteFile(file, both, 0o600))
+
+	_, err = mutualTLS(file, file, file, "localhost")
+	assert.ErrorContains(t, err, "-cert does not fit this node's address")
 
 	p := startProcesses(t, []string{"a", "b"}, "-cert", file, "-key", file, "-ca", file)
 	p.must(t, "a", "PUT", "/kv/k", "v")

@@ -53,7 +53,8 @@ func (f nodeFlags) listenToPeers(address string) (net.Listener, credentials.Tran
 	}
 	creds := insecure.NewCredentials()
 	if f.cert != "" {
-		creds, err = mutualTLS(f.cert, f.key, f.ca)
+		host, _, _ := net.SplitHostPort(address) // which has just been resolved
+		creds, err = mutualTLS(f.cert, f.key, f.ca, host)
 	} else if !resolved.IP.IsLoopback() {
 		err = fmt.Errorf("%s is not a loopback address, so it needs -cert, -key and -ca", address)
 	}
@@ -174,5 +175,6 @@ func shutdown(httpServer *http.Server, s *store, grpcServer *grpc.Server) error 
 	); err != nil {
 		return err
 	}
-	return s.storage.db.Close()
+	// Pebble takes damage near the end of its log for a torn write, so leave no row only there.
+	return errors.Join(s.storage.db.Flush(), s.storage.db.Close())
 }
