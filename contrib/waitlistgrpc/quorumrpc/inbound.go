@@ -27,8 +27,9 @@ const (
 	fullFrame = maxFrameItems * itemOverhead
 )
 
-// maxIdleWorkers keeps a burst from leaving thousands of goroutines behind in each stream.
-const maxIdleWorkers = 128
+// maxIdleWorkers keeps a burst from leaving thousands of goroutines behind in each stream. It is
+// enough for the handlers that share one commit under a heavy load.
+const maxIdleWorkers = 512
 
 func requestSize(r *wire.Request) int   { return len(r.Payload) + itemOverhead }
 func handlerSize(r *wire.Request) int   { return len(r.Payload) + handlerOverhead }

@@ -375,7 +375,7 @@ func TestBurstLeavesFewGoroutinesBehind(t *testing.T) {
 		synctest.Wait()
 		var stacks strings.Builder
 		require.NoError(c, pprof.Lookup("goroutine").WriteTo(&stacks, 2))
-		assert.Less(c, strings.Count(stacks.String(), "(*inbound).work("), 200)
+		assert.Less(c, strings.Count(stacks.String(), "(*inbound).work("), 600)
 	})
 }
 
