@@ -118,7 +118,7 @@ func TestDocs_ShowTheFiguresThatWereMeasured(t *testing.T) {
 		figures := regexp.MustCompile(`\*\*(.+?)\*\*`).FindAllStringSubmatch(headline[0], -1)
 		require.NotEmpty(t, figures, headline[0])
 		for _, figure := range figures {
-			assert.Contains(t, results[section], "| "+figure[1]+" |", headline[0])
+			assert.Regexp(t, `\| `+regexp.QuoteMeta(figure[1])+` [|(]`, results[section], headline[0])
 		}
 	}
 }
