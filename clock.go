@@ -78,7 +78,8 @@ func (c clockSource) AfterFunc(d time.Duration, f func()) timer.Alarm { return c
 //
 // To make a seeded simulation repeat exactly, also set [Options].Shards to 1. A [WaitingList]
 // spreads its keys over its shards by a random hash. With several shards, requests that end
-// together, as by one deadline, PeerDown or FailAll, therefore end in a different order in each run.
+// together, as by one deadline, PeerDown or FailAll, therefore end in a different order in each
+// run.
 //
 // Contexts do not follow a FakeClock. A Wait or Shutdown that needs the clock to move blocks until
 // another goroutine calls Advance. Do not call such a Wait or Shutdown from a callback that Advance

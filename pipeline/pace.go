@@ -21,8 +21,8 @@ const (
 	// grow back before the waiting messages are late.
 	distantShare = 0.1
 
-	// maxStallResponses is the most slow responses that are attributed to a stall. More of them show
-	// what the peer can serve.
+	// maxStallResponses is the most slow responses that are attributed to a stall. More of them
+	// show what the peer can serve.
 	maxStallResponses = firstLimit / 2
 )
 

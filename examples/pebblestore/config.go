@@ -63,7 +63,8 @@ func (c config) check() error {
 			if c.Addresses[name] == "" {
 				return fmt.Errorf("member %q has no address", name)
 			}
-			// Across the two sets that is fine: a new member may take over the address of a lost one.
+			// Across the two sets that is fine: a new member may take over the address of a lost
+			// one.
 			for _, other := range set[:i] {
 				if c.Addresses[other] == c.Addresses[name] {
 					return fmt.Errorf("the members %q and %q have the same address", other, name)

@@ -39,8 +39,8 @@ const (
 	callTimeout = time.Second // of a read or a write on a quorum
 	scanTimeout = 5 * time.Second
 
-	// maxHandlers bounds the memory of responses. It is the same for all methods, because they share
-	// an overloaded storage in proportion to their handlers.
+	// maxHandlers bounds the memory of responses. It is the same for all methods, because they
+	// share an overloaded storage in proportion to their handlers.
 	maxHandlers = 512
 )
 

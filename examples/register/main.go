@@ -1,5 +1,6 @@
-// Command register replicates a register to three nodes over loopback TCP, through a paused peer, a slow one, a reconnect,
-// a change of leader and a wrong address. node.go is the node. This file is the scenario, and cluster.go its network.
+// Command register replicates a register to three nodes over loopback TCP, through a paused peer, a
+// slow one, a reconnect, a change of leader and a wrong address. node.go is the node. This file is
+// the scenario, and cluster.go its network.
 package main
 
 import (

@@ -178,7 +178,8 @@ func (n *node) respond(conn net.Conn) {
 }
 
 // Connect keeps a connection to a peer until Shutdown, and sends it the requests. Connect does not
-// block. Call it again if the peer has moved. A dial fails unless it leads to the node of that name.
+// block. Call it again if the peer has moved. A dial fails unless it leads to the node of that
+// name.
 //
 // A peer that comes back is dialed within about a second, and a connection that stalls is replaced
 // after 10 seconds. Until then, that peer counts as unreachable.

@@ -37,8 +37,8 @@ func discard(context.Context, value) (nothing, error) { return &emptypb.Empty{},
 // startFunc starts replicas, and returns a write through the first one.
 type startFunc func(b *testing.B, names []string, listeners map[string]net.Listener, addresses map[string]string) func(value) error
 
-// startByHand is the baseline: a goroutine and a unary RPC for each replica. Like quorumrpc, it lets
-// a slower replica finish a write that has succeeded.
+// startByHand is the baseline: a goroutine and a unary RPC for each replica. Like quorumrpc, it
+// lets a slower replica finish a write that has succeeded.
 func startByHand(b *testing.B, names []string, listeners map[string]net.Listener, addresses map[string]string) func(value) error {
 	service := grpc.ServiceDesc{ServiceName: "Store", Methods: []grpc.MethodDesc{{
 		MethodName: "Write",
@@ -85,7 +85,8 @@ func startByHand(b *testing.B, names []string, listeners map[string]net.Listener
 	}
 }
 
-// startNodes returns a startFunc whose write uses that many methods in turn. Only the first node calls.
+// startNodes returns a startFunc whose write uses that many methods in turn. Only the first node
+// calls.
 func startNodes(methods int) startFunc {
 	return func(b *testing.B, names []string, listeners map[string]net.Listener, addresses map[string]string) func(value) error {
 		var writes []*quorumrpc.Method[value, nothing]
@@ -170,8 +171,8 @@ func BenchmarkCalls(b *testing.B) {
 	}
 }
 
-// BenchmarkSize shows how the cost grows with the cluster. Each method has 16 writers. The memory is
-// what both ends allocate to open a stream.
+// BenchmarkSize shows how the cost grows with the cluster. Each method has 16 writers. The memory
+// is what both ends allocate to open a stream.
 func BenchmarkSize(b *testing.B) {
 	for _, s := range []struct{ replicas, methods int }{{3, 1}, {30, 1}, {3, 10}, {30, 10}} {
 		b.Run(fmt.Sprintf("replicas=%d/methods=%d", s.replicas, s.methods), func(b *testing.B) {

@@ -1,6 +1,6 @@
-// Package quorumrpc calls a function on a quorum of replicas, over gRPC. You write the handlers. The
-// package batches requests on streams, counts the responses, reconnects, resends, and rejects the
-// load that the replicas cannot serve. It needs no protoc plugin: any protobuf message will do.
+// Package quorumrpc calls a function on a quorum of replicas, over gRPC. You write the handlers.
+// The package batches requests on streams, counts the responses, reconnects, resends, and rejects
+// the load that the replicas cannot serve. It needs no protoc plugin: any protobuf message will do.
 //
 // Each process creates a [Node], and gives [Handle] the same methods. [Method.Do] then calls a
 // method on every member, and returns once a majority has responded. This program runs three nodes:
@@ -57,17 +57,17 @@
 // metadata under "waitlist-method-bin", and the name that the caller claims under
 // "waitlist-caller-bin". The node refuses a stream unless each of these keys has exactly one value.
 //
-// If an interceptor refuses a stream, the caller keeps dialing, and the calls that need that replica
-// time out. The interceptor's error is in the caller's log and in its [Node.Ready], and not in the
-// error of Do. So give a node that only calls just the methods that it may call.
-// If an interceptor wraps the stream, its RecvMsg and SendMsg can still be running, on other
-// goroutines, when the stream's handler returns.
+// If an interceptor refuses a stream, the caller keeps dialing, and the calls that need that
+// replica time out. The interceptor's error is in the caller's log and in its [Node.Ready], and not
+// in the error of Do. So give a node that only calls just the methods that it may call. If an
+// interceptor wraps the stream, its RecvMsg and SendMsg can still be running, on other goroutines,
+// when the stream's handler returns.
 //
 // For a call from another node, a handler's context is derived from that of the stream, so it has
 // the gRPC peer. A call from the handler's own node passes no interceptor, and has no gRPC peer.
 //
-// A faulty peer ends at most its own stream. Its text is escaped in errors and logs. While a frame
-// of its is decoded, that frame can take about 40 times its limit of 4 MiB.
+// A faulty peer ends at most its own stream. Its text is escaped in errors and logs. Decoding a
+// malformed frame can briefly take about 40 times the frame's limit of 4 MiB.
 //
 // # Overload
 //

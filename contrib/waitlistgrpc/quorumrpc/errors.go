@@ -32,7 +32,8 @@ func (e peerError) Error() string {
 	return text.String()
 }
 
-// nackError is the reason of a nack in a list. It keeps the peer, which Outcome.Reason does not tell.
+// nackError is the reason of a nack in a list. It keeps the peer, which Outcome.Reason does not
+// tell.
 type nackError struct {
 	peerError
 	peer waitlist.PeerID

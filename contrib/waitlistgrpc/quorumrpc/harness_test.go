@@ -271,7 +271,8 @@ func (n *node) putAll(request string, opts ...waitlist.AddOption) error {
 	return err
 }
 
-// burst makes that many writes at once, which must succeed. It returns a function that waits for them.
+// burst makes that many writes at once, which must succeed. It returns a function that waits for
+// them.
 func (c *cluster) burst(n *node, writes int, request string) (wait func()) {
 	var calls sync.WaitGroup
 	for range writes {

@@ -24,22 +24,23 @@ type MethodConfig struct {
 	// List configures the list in which the method's calls wait. Handle sets PeerName and
 	// TrackPeers. These fields matter most:
 	//
-	//   - Timeout ends a call whose context has no deadline, and zero means a second. It is also the
-	//     time within which the node tries to keep its calls during an overload. Set it to the
+	//   - Timeout ends a call whose context has no deadline, and zero means a second. It is also
+	//     the time within which the node tries to keep its calls during an overload. Set it to the
 	//     shortest time that a call usually has. See "Overload" in the package documentation.
 	//   - Capacity limits the calls in flight. Without it, a node whose peers are away holds every
 	//     call in memory until that call times out.
 	//   - Name labels the list in logs and metrics. An empty Name means the method's. For
-	//     Prometheus, set Name, pass the options through the Instrument of package waitlistprom, and
-	//     give [Method.List] to its Watch. Package waitlistotel works the same way. A dead peer then
-	//     raises an alert in each method: docs/metrics.md in the repository says how to group them.
+	//     Prometheus, set Name, pass the options through the Instrument of package waitlistprom,
+	//     and give [Method.List] to its Watch. Package waitlistotel works the same way. A dead peer
+	//     then raises an alert in each method: docs/metrics.md in the repository says how to group
+	//     them.
 	//   - MaxBatchBytes limits the size of a request. It cannot exceed its default of 2 MiB.
 	List waitlist.Options
 
 	// MaxHandlers limits the handlers of this method that run at once for one calling node. Further
 	// requests wait. A handler counts until it returns, even if its stream has ended. There is also
-	// a limit on the bytes of the running requests, which admits about 2,000 small ones, or 16 of the
-	// largest. Zero leaves only that limit.
+	// a limit on the bytes of the running requests, which admits about 2,000 small ones, or 16 of
+	// the largest. Zero leaves only that limit.
 	//
 	// Set MaxHandlers if responses can be large. For each method and calling node, a replica holds
 	// at most about
@@ -90,7 +91,8 @@ type Method[Req, Resp proto.Message] struct {
 // handler must be nil. Handle panics if the name is taken, or if c or handler is invalid.
 //
 // Call Handle before the server begins to serve. A replica that lacks a method nacks its calls with
-// codes.Unimplemented. In a rolling upgrade, calls of a new method thus succeed once a quorum has it.
+// codes.Unimplemented. In a rolling upgrade, calls of a new method thus succeed once a quorum has
+// it.
 //
 // Handlers run concurrently, so that writes can share a commit. Each gets its own copy of the
 // request. A nil response arrives as an empty message, and a response of over 2 MiB as a nack with
@@ -99,9 +101,9 @@ type Method[Req, Resp proto.Message] struct {
 // The caller's metadata, deadline and cancellation do not reach a handler, because a slow replica
 // must finish a write that has already succeeded. A handler's context ends with its stream, and the
 // handler should then return. If a request has no response after both 10 seconds and twice the
-// method's timeout on the calling node, its stream ends. That cancels all handlers of the stream, and
-// the calls that are still waiting are sent again. A slow method therefore needs a long timeout. A
-// long deadline on the call does not help.
+// method's timeout on the calling node, its stream ends. That cancels all handlers of the stream,
+// and the calls that are still waiting are sent again. A slow method therefore needs a long
+// timeout. A long deadline on the call does not help.
 //
 // An error or a panic nacks the request. The nack carries the error's gRPC status, with up to 1 KiB
 // of its message, and with its details if the whole fits in 8 KiB. If the request is at fault,
@@ -153,8 +155,9 @@ func decoder[M proto.Message]() func([]byte) (proto.Message, error) {
 // replicas usually still get the request. You may change request as soon as Do has returned.
 //
 // Calls have no order, even from one goroutine. A handler can run twice for one call, or after the
-// call has failed. A replica can miss a successful call, even the local replica, and even just after
-// [Node.Ready]. So make handlers idempotent, let them refuse what is stale, and read from a quorum.
+// call has failed. A replica can miss a successful call, even the local replica, and even just
+// after [Node.Ready]. So make handlers idempotent, let them refuse what is stale, and read from a
+// quorum.
 //
 // The call waits until the deadline of ctx or, if ctx has none, for the method's timeout. After a
 // failure the map is nil, and the call may still take effect, unless it was rejected:
@@ -162,8 +165,8 @@ func decoder[M proto.Message]() func([]byte) (proto.Message, error) {
 //   - A rejection matches [waitlist.ErrNotParked]. It also matches its cause, such as
 //     [waitlist.ErrFull] during an overload, [waitlist.ErrTooLarge] for a request of over 2 MiB, or
 //     [waitlist.ErrInvalidQuorum] on a node without members.
-//   - Any other error wraps [waitlist.Outcome.Reason], and names a replica that has nacked, or those
-//     that have not responded. If nacks have made the quorum unreachable, the error matches
+//   - Any other error wraps [waitlist.Outcome.Reason], and names a replica that has nacked, or
+//     those that have not responded. If nacks have made the quorum unreachable, the error matches
 //     [waitlist.ErrUnreachable], and status.Code gives the code of that replica's handler.
 //
 // To make the error for your own client, use the Status of package waitlistgrpc.
@@ -188,8 +191,8 @@ func (m *Method[Req, Resp]) Do(ctx context.Context, request Req, opts ...waitlis
 // DoQuorum calls choose once, with the quorum that Do would use. If the node has no members, that
 // is the zero Quorum. A nil choose keeps the quorum of Do.
 //
-// Take ids only from [Node.Roster]. If the quorum comes from state of your own, such as a hash ring,
-// read that state inside choose. [Node.SetMembers] then waits for each call that has read the
+// Take ids only from [Node.Roster]. If the quorum comes from state of your own, such as a hash
+// ring, read that state inside choose. [Node.SetMembers] then waits for each call that has read the
 // earlier state.
 func (m *Method[Req, Resp]) DoQuorum(ctx context.Context, choose func(members waitlist.Quorum) waitlist.Quorum,
 	request Req, opts ...waitlist.AddOption) (map[string]Resp, error) {

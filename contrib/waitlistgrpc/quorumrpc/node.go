@@ -16,9 +16,9 @@ import (
 
 // Config configures a [Node]. Each name in it has 1 to 256 bytes.
 type Config struct {
-	// Cluster and Name identify this node. A stream opens only if both ends are in the same cluster,
-	// and the replica has the name that the caller intends to reach. A wrong address therefore
-	// cannot make one replica count twice. Give each process a name of its own.
+	// Cluster and Name identify this node. A stream opens only if both ends are in the same
+	// cluster, and the replica has the name that the caller intends to reach. A wrong address
+	// therefore cannot make one replica count twice. Give each process a name of its own.
 	//
 	// If the node has storage, store both names with the data, and take them from there. Otherwise
 	// an empty disk would count as the replica whose data was lost.
@@ -30,10 +30,10 @@ type Config struct {
 	// load balancer.
 	Addresses map[string]string
 
-	// Members has the sets of names of which [Method.Do] needs a majority each. Usually there is one
-	// set, such as {{"a", "b", "c"}}. There are two while the members change: see [Node.SetMembers].
-	// There is none if each call chooses its own quorum, as on a hash ring. The node itself need not
-	// be a member.
+	// Members has the sets of names of which [Method.Do] needs a majority each. Usually there is
+	// one set, such as {{"a", "b", "c"}}. There are two while the members change: see
+	// [Node.SetMembers]. There is none if each call chooses its own quorum, as on a hash ring. The
+	// node itself need not be a member.
 	Members [][]string
 
 	// Check returns an error while the node's storage does not work. The replica then serves no new
@@ -79,12 +79,12 @@ type Node struct {
 // New returns a node without methods, and registers its service with server. The nodes of a cluster
 // may start in any order. If c is invalid, the error names the field.
 //
-// Create server with the ServerOptions of package waitlistgrpc. It must accept messages of 4 MiB, as
-// it does by default. It can have other services, but only one node. Call New before you call
+// Create server with the ServerOptions of package waitlistgrpc. It must accept messages of 4 MiB,
+// as it does by default. It can have other services, but only one node. Call New before you call
 // Serve, or gRPC ends the process.
 //
-// If server is nil, the node only calls, as the coordinator of a two-phase commit does. Its handlers
-// must then be nil, and no quorum may include its name.
+// If server is nil, the node only calls, as the coordinator of a two-phase commit does. Its
+// handlers must then be nil, and no quorum may include its name.
 func New(server *grpc.Server, c Config) (*Node, error) {
 	if err := checkName(c.Cluster); err != nil {
 		return nil, fmt.Errorf("quorumrpc: Cluster: %w", err)
@@ -187,9 +187,9 @@ func (n *Node) Ready() error {
 // mean that every replica has served every call. The connections close in the background. Shutdown
 // does not stop the server, so call the Shutdown of package waitlistgrpc next.
 //
-// If ctx ends first, the remaining calls fail, and the error matches that of ctx. One frozen peer is
-// enough to cause that. Handlers may then still be running. To wait for them, call Shutdown again
-// with a new context.
+// If ctx ends first, the remaining calls fail, and the error matches that of ctx. One frozen peer
+// is enough to cause that. Handlers may then still be running. To wait for them, call Shutdown
+// again with a new context.
 func (n *Node) Shutdown(ctx context.Context) error {
 	n.mu.Lock()
 	n.closing = true

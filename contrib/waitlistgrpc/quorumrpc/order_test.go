@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/assert"
 )
 
-// In each row, requests 1 to 4 are sent at time 0, with a deadline of 900 ms. A request is thus slow
-// after 300 ms.
+// In each row, requests 1 to 4 are sent at time 0, with a deadline of 900 ms. A request is thus
+// slow after 300 ms.
 func TestOrder(t *testing.T) {
 	type step struct {
 		ms       int

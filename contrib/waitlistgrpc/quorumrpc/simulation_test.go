@@ -54,7 +54,8 @@ func TestSimulation(t *testing.T) {
 }
 
 func (s *simulation) run() {
-	// A call outlasts the backoff of a dial, so that it also succeeds on a node that has just started.
+	// A call outlasts the backoff of a dial, so that it also succeeds on a node that has just
+	// started.
 	s.config.List = waitlist.Options{Name: "calls", Timeout: 3 * timeout, OnEnd: func(waitlist.Ended) { s.ends.Add(1) }}
 	s.config.MaxHandlers = s.rng.IntN(2) * 4
 	for _, name := range s.members {

@@ -1,6 +1,7 @@
-// The protocol of package quorumrpc. Nodes of different releases speak it to each other, so it may only
-// gain fields and metadata keys. Each end ignores those that it does not know. A rule or a limit may
-// change only on a stream whose ends have agreed to that, in the metadata and in the greeting.
+// The protocol of package quorumrpc. Nodes of different releases speak it to each other, so it may
+// only gain fields and metadata keys. Each end ignores those that it does not know. A rule or a
+// limit may change only on a stream whose ends have agreed to that, in the metadata and in the
+// greeting.
 //
 // To generate the Go code, run this in contrib/waitlistgrpc:
 //
