@@ -113,14 +113,15 @@ func (c *cluster) startRawCaller() (*node, grpc.ClientStream) {
 
 // startRawReplica lets serve play the method write of a, the only member, and returns a caller.
 func (c *cluster) startRawReplica(serve func(grpc.ServerStream) error) *node {
-	server := grpc.NewServer(grpc.ForceServerCodec(rawCodec{}), grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error {
+	handler := grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error {
 		if metadata.ValueFromIncomingContext(s.Context(), "waitlist-method-bin")[0] == "write" {
 			return serve(s)
 		}
 		_ = s.SendMsg(version1(c, "greeting"))
 		<-s.Context().Done()
 		return nil
-	}))
+	})
+	server := grpc.NewServer(append(waitlistgrpc.ServerOptions(), grpc.ForceServerCodec(rawCodec{}), handler)...)
 	c.hosts["a"].back.Store(bufconn.Listen(socketBuffer))
 	go server.Serve(c.hosts["a"].back.Load())
 	c.Cleanup(server.Stop)
