@@ -22,7 +22,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-var seeds = flag.Int("seeds", 3, "how many seeds the simulation runs; WAITLIST_FULL=1 multiplies that by 10")
+var seeds = flag.Int("seeds", 3, "how many seeds the simulation runs; WAITLIST_FULL=1 multiplies that by 10, except under -race")
 
 // simulation runs three members, each of which calls the others all the time. One member at a time
 // has a fault, so a quorum is always healthy, and no call may fail.
@@ -40,7 +40,11 @@ type simulation struct {
 }
 
 func TestSimulation(t *testing.T) {
-	for seed := range uint64(*seeds * quick.Sized(10, 1)) {
+	count := *seeds
+	if !quick.Run() && !quick.UnderRace() { // the race detector makes a seed several times slower
+		count *= 10
+	}
+	for seed := range uint64(count) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			run(t, func(c *cluster) {
 				s := &simulation{
