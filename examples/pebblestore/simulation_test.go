@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -22,11 +23,11 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-var seeds = flag.Int("seeds", quick.Sized(60, 3), "how many seeds the simulation runs")
+var seeds = flag.Int("seeds", 0, "how many seeds the simulation runs; 0 means a few, or 60 at full length")
 
 // A seed chooses the faults, but the scheduler also decides, so a failure may need several runs.
 func TestSimulation_EachKeyIsLinearizableThroughCrashesCatchUpsAndAReplacement(t *testing.T) {
-	for seed := range uint64(*seeds) {
+	for seed := range uint64(cmp.Or(*seeds, quick.Sized(60, 3))) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			s := &simulation{history: map[string][]porcupine.Operation{}}
 			runCluster(t, func(_ *testing.T, c *cluster) {
