@@ -92,6 +92,3 @@ func describe(out waitlist.Outcome[uint64], names *waitlist.Roster[string]) stri
 	}
 	return text
 }
-
-// notParked returns the error of a call that is rejected before it reaches the list.
-func notParked(reason error) error { return fmt.Errorf("%w: %w", waitlist.ErrNotParked, reason) }

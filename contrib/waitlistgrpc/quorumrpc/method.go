@@ -199,13 +199,13 @@ func (m *Method[Req, Resp]) DoQuorum(ctx context.Context, choose func(members wa
 	node := m.sender.node
 	payload, err := proto.Marshal(request)
 	if err != nil {
-		return nil, notParked(status.Errorf(codes.InvalidArgument, "encode request: %v", err))
+		return nil, m.sender.reject(status.Errorf(codes.InvalidArgument, "encode request: %v", err))
 	}
 	members := node.useMembership()
 	defer members.release()
 	quorum, err := members.choose(choose, node.names)
 	if err != nil {
-		return nil, notParked(err)
+		return nil, m.sender.reject(err)
 	}
 	r := &wire.Request{Id: m.lastID.Add(1), Payload: payload}
 	opts = append(slices.Clip(opts), waitlist.SizedMessage(r, len(payload)))

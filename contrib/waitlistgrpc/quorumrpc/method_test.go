@@ -185,6 +185,7 @@ func TestBadCallFailsOnlyItself(t *testing.T) {
 			assert.NoError(c, a.putAll("row"))
 			assert.NoError(c, a.Ready())
 		}
+		assert.EqualValues(c, 2, a.write.List().Stats().Refused)
 		assert.EqualValues(c, 4, a.streams.Load(), "one for each method and peer")
 		assert.Contains(c, c.log.String(), `handler has panicked" method=write caller=a panic="as\nasked" stack=`)
 	})

@@ -3,6 +3,7 @@ package quorumrpc
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -62,6 +63,13 @@ func (s *sender) connect(name, address string) {
 		}
 		return newConn(stream, s.timeout, func(r *wire.Response) { s.record(peer, r) }), nil
 	})
+}
+
+// reject returns the error of a call that is rejected before it reaches the list. So that the call
+// shows in the metrics, reject makes the list reject an invalid Add in its place.
+func (s *sender) reject(reason error) error {
+	_ = s.list.Add(0, waitlist.Quorum{}, nil)
+	return fmt.Errorf("%w: %w", waitlist.ErrNotParked, reason)
 }
 
 // record passes a response to the list.
