@@ -42,7 +42,7 @@ type Config struct {
 	//
 	// Check runs for each new stream, and after a handler has failed: see [Handle]. Its calls can
 	// overlap, and should return when their context ends. Check should touch the disk. Otherwise a
-	// replica whose disk hangs counts as ready again each time that its callers reconnect.
+	// replica whose disk hangs counts as ready after each reconnect, until it is sent a request.
 	Check func(context.Context) error
 
 	// DialOptions are used for the connections to all peers, and must include the transport

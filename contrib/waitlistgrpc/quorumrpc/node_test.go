@@ -2,6 +2,8 @@ package quorumrpc_test
 
 import (
 	"context"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -16,6 +18,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
 	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc/quorumrpc"
+	"github.com/waitlist-go/waitlist/debug"
 )
 
 func TestWrongConfigGetsAnErrorThatNamesTheField(t *testing.T) {
@@ -66,6 +69,7 @@ func TestNodeWithoutMembersCallsOnlyChosenQuorums(t *testing.T) {
 				assert.Equal(c, works, err == nil)
 				assert.Equal(c, !works, strings.Contains(errorText(err), "not parked"))
 			}
+			assert.EqualValues(c, 2, n.write.List().Stats().Refused, "the metrics count both")
 		}
 		a.broken.Store(true)
 		go a.write.DoQuorum(c.Context(), func(waitlist.Quorum) waitlist.Quorum { return waitlist.All(a.Roster().ID("a")) }, nil)
@@ -219,6 +223,62 @@ func TestReadinessDoesNotFlapDuringAFault(t *testing.T) {
 			})
 		})
 	}
+}
+
+// debugPage returns a function that loads the debug page of a method, as text.
+func debugPage(m *method) func() string {
+	handler := debug.Handler(debug.List("", m.List()))
+	return func() string {
+		page := httptest.NewRecorder()
+		handler.ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/?format=text", nil))
+		return page.Body.String()
+	}
+}
+
+// Check passes here, so the replica accepts each new stream.
+func TestReplicaWhoseHandlersHangStaysSilentAndUnready(t *testing.T) {
+	for _, methodTimeout := range []time.Duration{timeout / 5, timeout, 8 * timeout} {
+		t.Run(methodTimeout.String(), func(t *testing.T) {
+			run(t, func(c *cluster) {
+				c.members, c.config.List.Timeout = abc[:2], methodTimeout
+				c.serve = func(ctx context.Context, h *host, _, request string) error {
+					if h.name == "b" && request == "hangs on b" {
+						return sleep(ctx, time.Hour)
+					}
+					return nil
+				}
+				a := c.start("a", "b")[0]
+				page, hanging := debugPage(a.write), c.load("hangs on b", a.write)
+				require.NoError(c, a.put("row"))
+				hanging.offer(20, 15*time.Second+methodTimeout)
+				ready := 0
+				for range 40 {
+					hanging.offer(20, time.Second)
+					require.Contains(c, page(), "silent")
+					if a.Ready() == nil {
+						ready++
+					}
+				}
+				assert.LessOrEqual(c, ready, 4, "a new stream counts only until its first request")
+
+				c.load("row", a.write).offer(20, 40*time.Second)
+				assert.NoError(c, a.Ready())
+				assert.NotContains(c, page(), "silent")
+			})
+		})
+	}
+}
+
+func TestHungCallThatOthersOvertakeMakesNoReplicaSilent(t *testing.T) {
+	run(t, func(c *cluster) {
+		a := c.start(abc...)[0]
+		page := debugPage(a.write)
+		require.Error(c, a.put("hang"))
+		c.load("row", a.write).checkAllSucceed(20, timeout)
+		time.Sleep(30 * time.Second)
+		require.Contains(c, c.log.String(), "has not responded to a request in time")
+		assert.NotContains(c, page(), "silent")
+	})
 }
 
 func TestSlowMethodLeavesTheNodeReadyWithinItsTimeout(t *testing.T) {

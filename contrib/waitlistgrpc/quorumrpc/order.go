@@ -80,6 +80,17 @@ func (o *order) isStuck(now time.Time, s sending) bool {
 	return now.Sub(s.at) >= o.slow() && s.turn < o.lastServed && !o.hasQueue(now)
 }
 
+// isStalled reports whether a request has waited for the whole deadline, and no later request has
+// overtaken it.
+func (o *order) isStalled(now time.Time) bool {
+	for _, s := range o.pending {
+		if s.turn > o.lastServed && now.Sub(s.at) >= o.deadline {
+			return true
+		}
+	}
+	return false
+}
+
 // untilNextCheck returns how soon count must be called again, even if no response arrives.
 func (o *order) untilNextCheck(now time.Time) time.Duration {
 	wait := min(o.slow()/4, 2*time.Second) // often enough to serve as a heartbeat

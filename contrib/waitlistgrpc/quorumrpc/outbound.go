@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"sync"
 	"time"
 
@@ -24,7 +25,13 @@ func hangTime(timeout time.Duration) time.Duration {
 	return max(10*time.Second, 2*min(timeout, waitlist.Forever/2))
 }
 
-var errHung = errors.New("replica has not responded to a request in time")
+var (
+	errHung = errors.New("replica has not responded to a request in time")
+
+	// errStalled matches os.ErrDeadlineExceeded, which pipeline takes for a stall. The replica then
+	// stays silent until it responds, even if it accepts a new stream.
+	errStalled = fmt.Errorf("%w, nor to any later one: %w", errHung, os.ErrDeadlineExceeded)
+)
 
 // outbound is the caller's end of a stream. It turns the stream into a pipeline.Conn, whose Recv
 // returns the counts of an order. A goroutine of its own reads the stream, because Recv must also
@@ -110,7 +117,11 @@ func (o *outbound) watch() {
 	defer o.mu.Unlock()
 	longestWait := o.order.longestWait(now)
 	if longestWait >= hangTime(o.order.deadline) {
-		o.endLocked(errHung)
+		cause := errHung
+		if o.order.isStalled(now) {
+			cause = errStalled
+		}
+		o.endLocked(cause)
 	}
 	// Pipeline takes a count of 0 for a heartbeat. Without it, a replica would count as silent, and
 	// the node as unready, while a slow method is still within its timeout.
