@@ -40,61 +40,84 @@ var callable = map[string]func(s *stand){
 			w.Watermark()
 		}
 	},
-	"responses and ends by key": func(s *stand) {
+	"Wait with a send": func(s *stand) {
 		if l, ok := s.subject.(hashedSubject); ok {
-			l.Get(20)
-			l.Ack(20, 1)
-			l.AckBatch([]int{20, 21}, 1)
-			l.Nack(21, 1, nil)
-			l.Complete(21, 1)
-			l.Fail(21, nil)
-			l.FailFunc(func(int) bool { return l.Len() >= 0 }, nil)
 			_, _ = l.Wait(context.Background(), 99, OfThree, func() error { l.Fail(99, nil); return nil })
-			l.PeerDown(1, nil)
-			l.PeerUp(1)
 		}
 	},
 	"Shutdown": func(s *stand) { _ = s.Shutdown(over()) },
 	"Close":    func(s *stand) { _ = s.Close(); s.Done() },
 }
 
-// waysByKey end only the entry 20 of a WaitingList.
-var waysByKey = []way{
-	{"Ack", EndReached, func(s *stand) int { hashed(s).Ack(20, 1); hashed(s).Ack(20, 9); return -1 }},
-	{"AckWith", EndReached, func(s *stand) int { hashed(s).AckWith(20, 1, "a"); hashed(s).AckWith(20, 9, "b"); return -1 }},
-	{"Nack", EndUnreachable, func(s *stand) int { hashed(s).Nack(20, 1, ErrTest); return -1 }},
-	{"Complete", EndCompleted, func(s *stand) int { hashed(s).Complete(20, "value"); return -1 }},
-	{"Fail", EndFailed, func(s *stand) int { hashed(s).Fail(20, ErrTest); return -1 }},
+// waysByKey end one entry of a WaitingList. Those marked with endsAll end the other entries too.
+var waysByKey = []struct {
+	name    string
+	end     End
+	endsAll bool
+	run     func(l hashedSubject, key int)
+}{
+	{"Ack", EndReached, false, func(l hashedSubject, key int) { l.Ack(key, 1); l.Ack(key, 9) }},
+	{"AckWith", EndReached, false, func(l hashedSubject, key int) { l.AckWith(key, 1, "a"); l.AckWith(key, 9, "b") }},
+	{"AckBatch", EndReached, false, func(l hashedSubject, key int) { l.Ack(key, 1); l.AckBatch([]int{key}, 9) }},
+	{"Nack", EndUnreachable, false, func(l hashedSubject, key int) { l.Nack(key, 1, ErrTest) }},
+	{"Complete", EndCompleted, false, func(l hashedSubject, key int) { l.Complete(key, "value") }},
+	{"Fail", EndFailed, false, func(l hashedSubject, key int) { l.Fail(key, ErrTest) }},
+	{"FailFunc", EndFailed, false, func(l hashedSubject, key int) {
+		l.FailFunc(func(k int) bool { return l.Len() > 0 && k == key }, ErrTest)
+	}},
+	{"Fail in a loop", EndFailed, false, func(l hashedSubject, key int) {
+		for p := range l.All() {
+			l.Get(p.Key)
+			l.Fail(key, ErrTest)
+		}
+	}},
+	{"PeerDown", EndUnreachable, true, func(l hashedSubject, _ int) { l.PeerDown(1, nil); l.PeerUp(1) }},
 }
 
-func hashed(s *stand) hashedSubject { return s.subject.(hashedSubject) }
-
+// Each case parks the entries 20 and 21, and ends either 20 or both. Their callbacks make one call.
 func TestCallback_OfEveryEndOfBothListsMayCallEverything(t *testing.T) {
 	test := func(t *testing.T, build func(Options) *stand, w way, endsBoth bool) {
-		for name, call := range callable {
+		// otherEnd is how the call ends entry 21, or 0 if that is not checked.
+		try := func(name string, call func(*stand), otherEnd End) {
+			if endsBoth { // entry 21 is claimed before the first callback runs
+				otherEnd = w.end
+			}
 			for _, executor := range []func(func()){nil, func(run func()) { run() }}[:Sized(2, 1)] {
 				s := build(Options{Executor: executor})
 				var first, second Outcomes[int]
 				s.park(t, 20, func(out Outcome[int]) { first.Note(out); call(s); call(s) })
 				s.park(t, 21, func(out Outcome[int]) { second.Note(out); call(s) })
 				w.run(s)
+				require.Equal(t, []int{20}, first.Keys(), name)
 				closed := w.end == EndClosed || name == "Shutdown" || name == "Close"
 				require.Equal(t, closed, s.add(5000, Ignore) != nil, name)
 				require.NoError(t, s.Close())
 				<-s.Done()
 				out, other := first.One(t), second.One(t)
-				require.Equal(t, 20, out.Key, name)
 				require.Equal(t, w.end, out.End, name)
-				if endsBoth {
-					require.Equal(t, w.end, other.End, "%s: it was claimed before the first was called", name)
+				if otherEnd != 0 {
+					require.Equal(t, otherEnd, other.End, name)
 				}
 				s.audit(t)
 			}
 		}
+		for name, call := range callable {
+			try(name, call, 0)
+		}
+		for _, inner := range waysByKey {
+			try(inner.name, func(s *stand) {
+				if l, ok := s.subject.(hashedSubject); ok {
+					inner.run(l, 21)
+				}
+			}, inner.end)
+		}
 	}
 	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) { test(t, build, w, true) })
 	for _, w := range waysByKey {
-		t.Run("WaitingList/"+w.name, func(t *testing.T) { test(t, kinds[0].stand, w, false) })
+		t.Run("by key/"+w.name, func(t *testing.T) {
+			run := func(s *stand) int { w.run(s.subject.(hashedSubject), 20); return -1 }
+			test(t, kinds[0].stand, way{w.name, w.end, run}, w.endsAll)
+		})
 	}
 }
 
