@@ -472,7 +472,7 @@ func TestCapacity_EveryRefusalLeavesItAsItWas(t *testing.T) {
 
 // A mass expiry moves the entries that stay to new memory. They keep their responses, sessions, reminders and deadlines.
 func TestMassExpiry_EndsEachOnceAndSparesTheRest(t *testing.T) {
-	n := Sized(4000, 1503)
+	const n = 4000 // a much smaller shard would end its entries one by one
 	clock, observed, reminded, settled := NewFakeClock(FakeStart), 0, 0, 0
 	l := New[int](Options{Clock: clock, Shards: 1, Capacity: n, Timeout: time.Hour, OnEnd: func(e Ended) {
 		require.Equal(t, clock.Now().Sub(FakeStart), e.Waited)

@@ -150,9 +150,9 @@ func TestMassExpiry_UsesTheExecutorAndDoesNotDrainAShardWithSurvivors(t *testing
 }
 
 // A sweep detaches the expired entries of a large shard together, and ends those of a small shard
-// one by one. The same requests must end alike in one large shard and in many small ones.
+// one by one. The same requests must end alike in large shards and in many small ones.
 func TestMassExpiry_EndsRequestsAsSmallSweepsDo(t *testing.T) {
-	const n, down = 1000, PeerID(3)
+	const n, down = 2000, PeerID(3)
 	type observed struct {
 		Outcomes map[int]string
 		Ends     map[string]int
@@ -169,13 +169,21 @@ func TestMassExpiry_EndsRequestsAsSmallSweepsDo(t *testing.T) {
 			OnEnd:    func(e Ended) { got.Ends[fmt.Sprintf("%+v", e)]++ },
 		})
 		defer l.Close()
-		done := func(out Outcome[int]) { got.Outcomes[out.Key] += fmt.Sprintf("%+v", out) }
+		done := func(out Outcome[int]) { got.Outcomes[out.Key] += fmt.Sprintf("%+v %v", out, out.Tally.End()) }
 		for key := range n {
 			timeout := time.Minute
 			if key < survivors {
 				timeout = Forever
 			}
-			require.NoError(t, l.Add(key, OfThree, done, Timeout(timeout)))
+			var option AddOption // an entry with a waiter or an extra is moved, not detached
+			switch {
+			case survivors == 0: // so that detaching empties the shard
+			case key%10 == 1:
+				option = InSession(new(Session))
+			case key%10 == 2:
+				option = OnSettled(time.Nanosecond, func(Tally) { got.Ends["settled"]++ })
+			}
+			require.NoError(t, l.Add(key, OfThree, done, Timeout(timeout), option))
 			l.Ack(key, PeerID(key%3)) // 0 is not a member
 			clock.Advance(time.Millisecond)
 		}
@@ -186,6 +194,8 @@ func TestMassExpiry_EndsRequestsAsSmallSweepsDo(t *testing.T) {
 		}
 		clock.Advance(time.Minute)
 		require.Equal(t, n-survivors, l.Sweep())
+		clock.Advance(time.Second)
+		l.Sweep() // settles
 		Audit(t, l)
 		got.Stats, got.Done = l.Stats(), IsClosed(l.Done())
 		for got.Room <= n && l.Add(n+got.Room, OfThree, Ignore) == nil {
@@ -201,6 +211,7 @@ func TestMassExpiry_EndsRequestsAsSmallSweepsDo(t *testing.T) {
 					require.Len(t, want.Outcomes, n-survivors)
 					require.Equal(t, shutdown && survivors == 0, want.Done)
 					require.Equal(t, want, expire(t, 1, survivors, shutdown))
+					require.Equal(t, want, expire(t, 2, survivors, shutdown))
 				})
 			})
 		}
