@@ -19,8 +19,8 @@ import (
 //
 //	go test -run '^$' -bench . -count 5 .
 //
-// These benchmarks show how costs grow. Their names are key=value, for benchstat. The comparisons
-// with baselines are in the module bench.
+// These benchmarks show what a request costs, and how costs grow. Their names are key=value, for
+// benchstat. The comparisons with other implementations are in the module bench.
 
 var ignore = func(waitlist.Outcome[uint64]) {}
 
@@ -285,6 +285,20 @@ func waitRequests(f featureSet) func(testing.TB) func() {
 	}
 }
 
+// BenchmarkAddAck times a request from its Add to its last ack. The bare request is the baseline
+// for what each feature adds.
+func BenchmarkAddAck(b *testing.B) {
+	for _, w := range workloads {
+		b.Run("request="+w.name, func(b *testing.B) {
+			request := w.warmUp(b)
+			b.ReportAllocs()
+			for b.Loop() {
+				request()
+			}
+		})
+	}
+}
+
 func markPeersDown(peers int) {
 	l := waitlist.New[uint64](waitlist.Options{})
 	defer l.Close()
@@ -342,6 +356,30 @@ func BenchmarkSweepNoneDue(b *testing.B) {
 			}
 			b.ReportMetric(float64(worst.Microseconds()), "worst-µs")
 			l.Close()
+		})
+	}
+}
+
+// BenchmarkSweepAllDue expires everything in one sweep; the time is that of one entry.
+func BenchmarkSweepAllDue(b *testing.B) {
+	for _, parked := range []int{1000, 1_000_000} {
+		b.Run(fmt.Sprintf("parked=%d", parked), func(b *testing.B) {
+			clock := waitlist.NewFakeClock(time.Unix(0, 0))
+			l := waitlist.New[uint64](waitlist.Options{Clock: clock, ManualSweep: true})
+			var spent time.Duration
+			for b.Loop() {
+				for i := range parked {
+					_ = l.Add(uint64(i), OfThree, ignore, waitlist.Timeout(time.Second))
+				}
+				clock.Advance(time.Second)
+				begin := time.Now()
+				if l.Sweep() != parked {
+					b.Fatal("not all were due")
+				}
+				spent += time.Since(begin)
+			}
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(float64(spent.Nanoseconds())/float64(b.N)/float64(parked), "ns/entry")
 		})
 	}
 }

@@ -290,3 +290,44 @@ func TestQuorum_UsingOneAllocatesNothingUpTo64Members(t *testing.T) {
 		}), q)
 	}
 }
+
+// BenchmarkQuorum shows how the cost of a verdict and of a commit index grows with the members.
+func BenchmarkQuorum(b *testing.B) {
+	var peers []PeerID
+	votes := map[PeerID]uint64{}
+	for p := range PeerID(130) {
+		peers = append(peers, p)
+		votes[p] = 1 + uint64(p)%3
+	}
+	for _, c := range []struct {
+		name string
+		q    Quorum
+	}{
+		{"rule=majority/members=3", Majority(peers[:3]...)},
+		{"rule=majority/members=7", Majority(peers[:7]...)},
+		{"rule=majority/members=64", Majority(peers[:64]...)},
+		{"rule=majority/members=130", Majority(peers...)},
+		{"rule=weighted/members=130", Weighted(130, votes)},
+		{"rule=joint/members=5", AllOf(Majority(peers[:3]...), Majority(peers[2:5]...))},
+		{
+			"rule=2-of-3-majorities/members=9",
+			AtLeastOf(2, Majority(peers[:3]...), Majority(peers[3:6]...), Majority(peers[6:9]...)),
+		},
+	} {
+		members := c.q.Members()
+		acked, refused := members[:len(members)/2], members[len(members)-1:]
+		b.Run("op=verdict/"+c.name, func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				c.q.Verdict(acked, refused)
+			}
+		})
+		b.Run("op=commit/"+c.name, func(b *testing.B) {
+			b.ReportAllocs()
+			match := func(p PeerID) uint64 { return 1000 + uint64(p)*7%13 }
+			for b.Loop() {
+				c.q.CommittedIndex(match)
+			}
+		})
+	}
+}
