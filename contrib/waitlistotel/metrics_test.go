@@ -211,3 +211,16 @@ func TestCollect_RacingEndsAndNewLists(t *testing.T) {
 	}
 	require.EqualValues(t, 1200, ended)
 }
+
+func TestInstrument_RecordsAnEndWithoutAllocating(t *testing.T) {
+	provider := sdkmetric.NewMeterProvider(sdkmetric.WithReader(sdkmetric.NewManualReader()))
+	m, err := waitlistotel.New(waitlistotel.Options{MeterProvider: provider})
+	require.NoError(t, err)
+	var ended waitlist.Ended
+	list := waitlist.New[int](waitlist.Options{Name: "writes", OnEnd: func(e waitlist.Ended) { ended = e }})
+	defer list.Close()
+	require.NoError(t, list.Add(1, waitlist.All(1), drop[int]))
+	require.Equal(t, waitlist.AckDecided, list.Ack(1, 1))
+	record := m.Instrument(waitlist.Options{Name: "writes"}).OnEnd
+	require.Zero(t, testing.AllocsPerRun(100, func() { record(ended) }))
+}

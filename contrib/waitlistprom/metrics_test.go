@@ -226,3 +226,14 @@ func TestScrape_RacingEndsAndNewLists(t *testing.T) {
 	}
 	require.Equal(t, 2000.0, sum)
 }
+
+func TestInstrument_RecordsAnEndWithoutAllocating(t *testing.T) {
+	m := waitlistprom.New(waitlistprom.Options{})
+	var ended waitlist.Ended
+	list := waitlist.New[int](waitlist.Options{Name: "writes", OnEnd: func(e waitlist.Ended) { ended = e }})
+	defer list.Close()
+	require.NoError(t, list.Add(1, waitlist.All(1), drop))
+	require.Equal(t, waitlist.AckDecided, list.Ack(1, 1))
+	record := m.Instrument(waitlist.Options{Name: "writes"}).OnEnd
+	require.Zero(t, testing.AllocsPerRun(100, func() { record(ended) }))
+}
