@@ -17,6 +17,7 @@ import (
 	"github.com/waitlist-go/waitlist/demo/internal/scenario"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // A peer that is slower than the quorum is not silent. Only who has not acked when
@@ -195,9 +196,7 @@ func heapInUse() uint64 {
 // A peer that is gone acks nothing. What the leader keeps for it must not be all
 // that the others have long acked, and what it does not keep must be counted.
 func TestDeadPeer_WhatWaitsForItIsBoundedInBytes(t *testing.T) {
-	if kit.Quick() {
-		t.Skip("too long for a quick run")
-	}
+	quick.Long(t)
 	const size, writes = wire.MaxOp, 1000 // 62 MiB
 	const limit, buffers = 8 << 20, wire.OutboxBytes
 	c, lead, _ := started(t, scenario.Config{Timeout: patience, HintBytes: limit})

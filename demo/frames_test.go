@@ -11,6 +11,7 @@ import (
 	"github.com/waitlist-go/waitlist/demo/internal/scenario"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // largest returns a write whose frame, with the id 1, is so many bytes long
@@ -59,8 +60,8 @@ func TestFrames_WhatAClientMaySendNeverStopsReplication(t *testing.T) {
 		{"more writes than a list has room for", writesOf(2*capacity, wire.Op{}), 2 * capacity, 0},
 	} {
 		t.Run(try.name, func(t *testing.T) {
-			if kit.Quick() && (len(try.frame) > 2*wire.MaxOp || strings.HasPrefix(try.name, "one byte less")) {
-				t.Skip("too long for a quick run")
+			if len(try.frame) > 2*wire.MaxOp || strings.HasPrefix(try.name, "one byte less") {
+				quick.Long(t)
 			}
 			bothLists(t, func(t *testing.T, cfg scenario.Config) {
 				cfg.Capacity = capacity

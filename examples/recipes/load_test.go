@@ -104,9 +104,7 @@ func checkOverload(t *testing.T, capacity float64, want shares, start func(*worl
 	t.Parallel()
 	for i, times := range []float64{1.1, 2, 10} {
 		t.Run(fmt.Sprint(times, " times"), func(t *testing.T) {
-			if quick.Run() && times != 2 {
-				t.Skip("it takes too many requests")
-			}
+			quick.Long(t, "2_times")
 			withoutFaults(t, func(w *world) {
 				l := &load{world: w, request: start(w)}
 				l.offer(times*capacity, time.Duration(float64(timeout)/(times-1))) // until an unbounded queue would be too long

@@ -156,9 +156,7 @@ func TestResend_WritesThatPileUpInAnOutageSurviveLossAfterIt(t *testing.T) {
 		"with a dead peer": {writes: 1000, spread: outage, loseOneIn: 50, dead: "c"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if quick.Run() && name != "burst" {
-				t.Skip("it takes too many reminders")
-			}
+			quick.Long(t, "burst")
 			withoutFaults(t, func(w *world) {
 				for _, peer := range three {
 					w.setSpeed(peer, 10*speed)

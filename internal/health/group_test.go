@@ -15,6 +15,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 const ms = time.Millisecond
@@ -35,8 +36,8 @@ func call(t *testing.T, g *fanout.Group[int], peers [3]behavior, opts fanout.Opt
 
 // statesDuring makes n calls to a new group, and returns the states after every tenth.
 func statesDuring(t *testing.T, n int, pause time.Duration, opts fanout.Options[int, int], peers func(i int) [3]behavior) (seen [][]State) {
-	if n > 100 && kit.Quick() {
-		t.Skip("a long scene")
+	if n > 100 {
+		quick.Long(t)
 	}
 	synctest.Test(t, func(t *testing.T) {
 		g := fanout.New[int](fanout.Config{Options: waitlist.Options{Timeout: time.Second, TrackPeers: true, Shards: 1}})
@@ -161,9 +162,7 @@ func gatherFor(t *testing.T, g *fanout.Group[int], seconds, hung int) {
 }
 
 func TestSlow_TheSmallProbesOfAGatherDoNotMakeItsOtherRPCsSlow(t *testing.T) {
-	if kit.Quick() {
-		t.Skip("a long scene")
-	}
+	quick.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		g := fanout.New[int](fanout.Config{Options: waitlist.Options{Timeout: time.Second, TrackPeers: true, Shards: 1}})
 		defer g.List().Close()

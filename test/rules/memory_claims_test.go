@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 var jointForAllocs = AllOf(Weighted(2, map[PeerID]uint64{1: 1, 2: 1, 3: 2}), Majority(1, 2, 3))
@@ -278,9 +279,7 @@ func TestGrowth_MemoryFollowsWhatIsParked(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l, s := New[int](Options{Timeout: time.Hour}), new(Session)
-			if Quick() {
-				t.Skip("growth shows only after many requests")
-			}
+			quick.Long(t) // growth shows only after many requests
 			before := HeapInUse()
 			for key := range 1_000_000 {
 				request(l, s, key)

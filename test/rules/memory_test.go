@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // someEndings is for tests that collect garbage after each ending. A quick run takes an ack, a deadline and Close.
@@ -86,9 +87,7 @@ func TestEnd_LetsGoOfEveryPayloadAtOnce(t *testing.T) {
 func TestPayload_OfBothListsIsCollectableOnceItsEntryHasEnded(t *testing.T) {
 	type payload = [1 << 10]byte
 	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
-		if Quick() && w.name != "deadline" && w.name != "AckBatch" && w.name != "Advance" {
-			t.Skip("collecting garbage is slow")
-		}
+		quick.Long(t, "deadline", "AckBatch", "Advance") // collecting garbage is slow
 		s := build(Options{})
 		others := 0
 		if w.name != "FailFunc" && w.end != EndTruncated {
