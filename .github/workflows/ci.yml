@@ -27,6 +27,8 @@ jobs:
         job: ${{ fromJSON(needs.list.outputs.jobs) }}
     runs-on: ubuntu-latest
     timeout-minutes: 60
+    env:
+      JOB: ${{ matrix.job }}
     steps:
       - uses: actions/checkout@v4
         with:
@@ -49,7 +51,5 @@ jobs:
             ~/.cache/go-build
             ~/.cache/staticcheck
           key: build-${{ matrix.job }}-${{ steps.go.outputs.go-version }}-${{ hashFiles('**/go.sum') }}
-      - run: bash .ci/setup
+      - run: bash .ci/setup "$JOB"
       - run: bash ".ci/$JOB"
-        env:
-          JOB: ${{ matrix.job }}
