@@ -52,10 +52,14 @@ func TestBaselines(t *testing.T) {
 	if !*all || !testing.Verbose() {
 		t.Skip("only prints a table; use -all -v")
 	}
+	scenes, seeds := selected()
 	for _, s := range scenes {
 		t.Run(s.name, func(t *testing.T) {
-			for _, policy := range []string{"all", "never", "tuned", "oracle"} {
-				t.Logf("%-12s %-6s %v", s.name, policy, simulate(t, s, policy, 1).result())
+			for _, policy := range []string{"all", "never", "oracle"} {
+				t.Logf("%-12s %-6s seed1  %v", s.name, policy, simulate(t, s, policy, 1).result())
+			}
+			for seed := uint64(1); seed <= seeds; seed++ { // the fixed hedge of bench/RESULTS.md
+				t.Logf("%-12s tuned  seed%d  %v", s.name, seed, simulate(t, s, "tuned", seed).result())
 			}
 		})
 	}
