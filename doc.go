@@ -9,8 +9,10 @@
 // id, and each entry has its own [Quorum]. A [WatermarkList] is keyed by log index, and completes
 // requests in order as its high watermark rises.
 //
-// A list does not send anything. You can send the requests yourself, or use one of two packages:
+// A list does not send anything. You can send the requests yourself, or use one of these packages:
 //
+//   - [github.com/waitlist-go/waitlist/contrib/waitlistgrpc/quorumrpc] calls your handler on a
+//     quorum of replicas, over gRPC. It is in a separate module.
 //   - [github.com/waitlist-go/waitlist/pipeline] sends on gRPC streams or TCP. A pipeline.Peers
 //     keeps the connections to the peers of a WaitingList, and pipeline.RunLog streams the log of a
 //     WatermarkList to a follower.

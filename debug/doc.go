@@ -62,7 +62,8 @@
 //
 //	unhealthy_peers  peer, name, state, detail, the list where the peer is worst off,
 //	                 and a count of lists
-//	at_risk          list and risk ("at risk" or "stalled"), for logs with a lagging member
+//	at_risk          list and risk ("at risk" or "stalled"), for logs with a lagging or silent
+//	                 member
 //	page, pages      the number of this page, and the number of pages
 //	total_lists      the number of lists on all pages
 //	lists            name, closed, watermark, risk, stats (a waitlist.Stats), ends, rejected,

@@ -79,7 +79,7 @@ type Options struct {
 	// Run from closing and replacing a connection, and freezes the result of [Peers.Ready].
 	Logger *slog.Logger
 
-	// Deadline is the shortest time that a request usually has. With Deadline, Run limits the
+	// Deadline is the shortest deadline that requests usually have. With Deadline, Run limits the
 	// messages in flight by how fast the peer responds, and the requests that the peers cannot
 	// serve are rejected as described at MaxQueueTime. How Run finds the limit may change. Deadline
 	// ends no request, and an accepted request can still time out. Zero or [waitlist.Forever] turns

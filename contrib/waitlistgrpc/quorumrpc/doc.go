@@ -3,7 +3,7 @@
 // the load that the replicas cannot serve. It needs no protoc plugin: any protobuf message will do.
 //
 // Each process creates a [Node], and gives [Handle] the same methods. [Method.Do] then calls a
-// method on every member, and returns once a majority has responded. This program runs three nodes:
+// method on every member, and returns once a majority has acked. This program runs three nodes:
 //
 //	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 //	defer cancel()
@@ -59,9 +59,9 @@
 //
 // If an interceptor refuses a stream, the caller keeps dialing, and the calls that need that
 // replica time out. The interceptor's error is in the caller's log and in its [Node.Ready], and not
-// in the error of Do. So give a node that only calls just the methods that it may call. If an
-// interceptor wraps the stream, its RecvMsg and SendMsg can still be running, on other goroutines,
-// when the stream's handler returns.
+// in the error of Do. On a node without a server, therefore, call Handle only for the methods that
+// the interceptors allow that node. If an interceptor wraps the stream, its RecvMsg and SendMsg can
+// still be running, on other goroutines, when the stream's handler returns.
 //
 // For a call from another node, a handler's context is derived from that of the stream, so it has
 // the gRPC peer. A call from the handler's own node passes no interceptor, and has no gRPC peer.
@@ -85,7 +85,8 @@
 //   - Accepted calls take about half of the timeout during an overload. If your callers' deadlines
 //     are shorter than that, none of their calls succeeds.
 //   - A method limits the number of calls in flight, not their size. If a replica serves fewer than
-//     about ten of a node's calls within the timeout, set the list's Capacity to half that number.
+//     about ten of a node's calls within the timeout, set the list's Capacity to half of the calls
+//     that the replica serves for this node in that time.
 //
 // # Testing
 //

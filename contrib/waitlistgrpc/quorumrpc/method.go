@@ -26,7 +26,7 @@ type MethodConfig struct {
 	//
 	//   - Timeout ends a call whose context has no deadline, and zero means a second. It is also
 	//     the time within which the node tries to keep its calls during an overload. Set it to the
-	//     shortest time that a call usually has. See "Overload" in the package documentation.
+	//     shortest deadline that calls usually have. See "Overload" in the package documentation.
 	//   - Capacity limits the calls in flight. Without it, a node whose peers are away holds every
 	//     call in memory until that call times out.
 	//   - Name labels the list in logs and metrics. An empty Name means the method's. For
