@@ -42,7 +42,7 @@ type Config struct {
 	//
 	// Check runs for each new stream, and after a handler has failed: see [Handle]. Its calls can
 	// overlap, and should return when their context ends. Check should touch the disk. Otherwise a
-	// replica whose disk hangs counts as ready after each reconnect, until it is sent a request.
+	// replica whose disk hangs can count as ready again after a reconnect, if calls are rare.
 	Check func(context.Context) error
 
 	// DialOptions are used for the connections to all peers, and must include the transport
@@ -146,8 +146,8 @@ func (n *Node) Roster() *waitlist.Roster[string] { return n.names }
 // can never start.
 //
 // A replica works if this node has a stream to it. The exception is a replica that owes a response,
-// and has been silent for about 10 seconds beyond the method's timeout. A replica that is
-// overloaded, nacks or lacks the method still works.
+// and has been silent for too long: at most about 10 seconds beyond the method's timeout. A replica
+// that is overloaded, nacks or lacks the method still works.
 // Without calls, Ready notices neither a disk that hangs nor a frozen peer behind a proxy.
 //
 // A node without members reports only on its own replica, and is ready if it has none. A node that

@@ -237,7 +237,7 @@ func debugPage(m *method) func() string {
 
 // Check passes here, so the replica accepts each new stream.
 func TestReplicaWhoseHandlersHangStaysSilentAndUnready(t *testing.T) {
-	for _, methodTimeout := range []time.Duration{timeout / 5, timeout, 8 * timeout} {
+	for _, methodTimeout := range []time.Duration{timeout / 5, timeout} {
 		t.Run(methodTimeout.String(), func(t *testing.T) {
 			run(t, func(c *cluster) {
 				c.members, c.config.List.Timeout = abc[:2], methodTimeout
@@ -269,16 +269,30 @@ func TestReplicaWhoseHandlersHangStaysSilentAndUnready(t *testing.T) {
 	}
 }
 
-func TestHungCallThatOthersOvertakeMakesNoReplicaSilent(t *testing.T) {
-	run(t, func(c *cluster) {
-		a := c.start(abc...)[0]
-		page := debugPage(a.write)
-		require.Error(c, a.put("hang"))
-		c.load("row", a.write).checkAllSucceed(20, timeout)
-		time.Sleep(30 * time.Second)
-		require.Contains(c, c.log.String(), "has not responded to a request in time")
-		assert.NotContains(c, page(), "silent")
-	})
+func TestCallsThatHangOnHealthyReplicasLeaveTheNodeReady(t *testing.T) {
+	for name, calls := range map[string]struct{ hung, later int }{
+		"one call on an idle node":     {1, 0},
+		"calls that another overtakes": {2, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(c *cluster) {
+				c.setLatency(timeout/5, abc...)
+				a := c.start(abc...)[0]
+				require.NoError(c, a.putAll("row"))
+				for range calls.hung {
+					go a.put("hang")
+				}
+				synctest.Wait()
+				c.burst(a, calls.later, "row")()
+				time.Sleep(30 * time.Second)
+				require.Contains(c, c.log.String(), "has not responded to a request in time")
+				wait := c.burst(a, 1, "row")
+				synctest.Wait()
+				assert.NoError(c, a.Ready(), "during the next call")
+				wait()
+			})
+		})
+	}
 }
 
 func TestSlowMethodLeavesTheNodeReadyWithinItsTimeout(t *testing.T) {

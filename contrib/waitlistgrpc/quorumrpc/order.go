@@ -80,15 +80,17 @@ func (o *order) isStuck(now time.Time, s sending) bool {
 	return now.Sub(s.at) >= o.slow() && s.turn < o.lastServed && !o.hasQueue(now)
 }
 
-// isStalled reports whether a request has waited for the whole deadline, and no later request has
-// overtaken it.
+// isStalled reports whether several requests have waited for the whole deadline, and no later
+// request has overtaken them. One such request says nothing about the replica, since the request
+// itself may be at fault.
 func (o *order) isStalled(now time.Time) bool {
+	overdue := 0
 	for _, s := range o.pending {
 		if s.turn > o.lastServed && now.Sub(s.at) >= o.deadline {
-			return true
+			overdue++
 		}
 	}
-	return false
+	return overdue > 1
 }
 
 // untilNextCheck returns how soon count must be called again, even if no response arrives.

@@ -2,7 +2,6 @@ package quorumrpc
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"os"
 	"sync"
@@ -25,13 +24,15 @@ func hangTime(timeout time.Duration) time.Duration {
 	return max(10*time.Second, 2*min(timeout, waitlist.Forever/2))
 }
 
-var (
-	errHung = errors.New("replica has not responded to a request in time")
+// hungError ends a stream on which a request hangs.
+type hungError struct {
+	stalled bool // the replica has stopped responding altogether
+}
 
-	// errStalled matches os.ErrDeadlineExceeded, which pipeline takes for a stall. The replica then
-	// stays silent until it responds, even if it accepts a new stream.
-	errStalled = fmt.Errorf("%w, nor to any later one: %w", errHung, os.ErrDeadlineExceeded)
-)
+func (hungError) Error() string { return "replica has not responded to a request in time" }
+
+// Is reports a stall to pipeline, which then does not take a new stream for a recovery.
+func (e hungError) Is(target error) bool { return e.stalled && target == os.ErrDeadlineExceeded }
 
 // outbound is the caller's end of a stream. It turns the stream into a pipeline.Conn, whose Recv
 // returns the counts of an order. A goroutine of its own reads the stream, because Recv must also
@@ -117,11 +118,7 @@ func (o *outbound) watch() {
 	defer o.mu.Unlock()
 	longestWait := o.order.longestWait(now)
 	if longestWait >= hangTime(o.order.deadline) {
-		cause := errHung
-		if o.order.isStalled(now) {
-			cause = errStalled
-		}
-		o.endLocked(cause)
+		o.endLocked(hungError{stalled: o.order.isStalled(now)})
 	}
 	// Pipeline takes a count of 0 for a heartbeat. Without it, a replica would count as silent, and
 	// the node as unready, while a slow method is still within its timeout.
