@@ -38,6 +38,18 @@ func (d *doubt) raise(now, worked time.Time) {
 	d.unanswered, d.away = now, false
 }
 
+// dialFailed records that the peer is unreachable. A restart may have ended its hang, so it can be
+// pardoned again.
+func (d *doubt) dialFailed() { d.away, d.strict = true, false }
+
+// connected records a new connection, which has come so long after the previous one failed. A dial
+// that had to wait shows that the peer was unreachable.
+func (d *doubt) connected(after time.Duration) { d.away = d.away || after >= awayAfter }
+
+// missedHeartbeat records that a heartbeat was overdue. A peer that sends heartbeats needs no
+// pardon, because it can clear itself on an idle connection.
+func (d *doubt) missedHeartbeat() { d.strict = true }
+
 // expired reports whether the unanswered messages are too old to count at all.
 func (d *doubt) expired(now time.Time) bool { return now.Sub(d.unanswered) >= doubtLasts }
 

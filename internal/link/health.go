@@ -102,7 +102,7 @@ func (h *Health) apply(now time.Time, e event) {
 // DialFailed records a dial that gave no connection.
 func (h *Health) DialFailed(now time.Time, cause error) Ending {
 	h.apply(now, broke)
-	h.doubt.away, h.doubt.strict = true, false // a restart may have ended a hang
+	h.doubt.dialFailed()
 	h.Fault, h.Failed, h.LastFailure = cause, now, Failure{cause, now}
 	return Ending{Cause: cause}
 }
@@ -111,7 +111,7 @@ func (h *Health) DialFailed(now time.Time, cause error) Ending {
 func (h *Health) Opened(now time.Time) {
 	h.conn = connHealth{began: now, used: now, mute: StallDetector{timeout: MuteAfter, Interval: CheckInterval}}
 	h.Open = true
-	h.doubt.away = h.doubt.away || now.Sub(h.Failed) >= awayAfter // the dial has waited for the peer
+	h.doubt.connected(now.Sub(h.Failed))
 	if h.trust <= retrying {
 		h.Fault = nil
 	} else {
@@ -151,7 +151,9 @@ func (h *Health) Closed(now time.Time, s Sample, cause error) (Ending, []Line) {
 	switch {
 	case timedOut:
 		h.apply(now, stalled)
-		h.doubt.strict = h.doubt.strict || !s.Owing() // then a heartbeat was overdue
+		if !s.Owing() {
+			h.doubt.missedHeartbeat()
+		}
 	case s.Owing() && s.Answered == 0:
 		h.apply(now, ignored)
 	case !s.Owing() && h.conn.proven && closedByPeer:
