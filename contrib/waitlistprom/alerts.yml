@@ -79,23 +79,46 @@ groups:
               list:waitlist_calls:rate1m{end="rejected"} or rate(waitlist_added_total[1m]) or rate(waitlist_added_total[2m])) > 0)
 
       # ---- What still happens ----
-      # A window remembers a fault for minutes after its repair. So an alert that rests on calls begins only while they go on.
+      # A window remembers a fault for minutes after its repair, and so does a peer's state under
+      # light traffic. An alert that rests on either therefore begins only while a counter shows
+      # that the fault goes on.
 
-      # All calls so far under the cause "any", and the failed ones under their causes. "nacked" includes "unreachable".
+      # The calls that have failed so far, by cause. "nacked" includes "unreachable".
       - record: list:waitlist_calls:total
         expr: |
           sum by (job, instance, list, cause) (
-            label_replace(waitlist_ended_total or waitlist_refused_total, "cause", "any", "", "")
-            or label_replace(waitlist_ended_total{end=~"timed_out|canceled"}, "cause", "timeout", "", "")
+            label_replace(waitlist_ended_total{end=~"timed_out|canceled"}, "cause", "timeout", "", "")
             or label_replace(waitlist_ended_total{end=~"failed|send_failed|truncated|closed"}, "cause", "failed", "", "")
+            or label_replace(waitlist_ended_total{end="session_ended"}, "cause", "session_ended", "", "")
             or label_replace(waitlist_refused_total, "cause", "rejected", "", "")
             or label_replace(waitlist_ended_total{end="unreachable"}, "cause", "nacked", "", "")
             or label_replace(waitlist_ended_total{end="unreachable"} or -waitlist_request_errors_total, "cause", "unreachable", "", ""))
 
-      # The causes that calls have had since the latest evaluation that is at least 30 seconds old. The window of a rate would
-      # be too long for frequent evaluations, or too short for rare ones.
+      # The causes that calls have had since the latest evaluation that is at least 30 seconds old.
+      # The window of a rate would be too long for frequent evaluations, or too short for rare ones.
       - record: list:waitlist_calls:recent
         expr: list:waitlist_calls:total > list:waitlist_calls:total offset 30s
+
+      # The next two rules do the same for each peer. "unanswered" rises if over a quarter of its
+      # requests do not succeed, and "failing" if over 3% of them fail.
+      - record: peer:waitlist_peer_counters:total
+        expr: |
+          sum by (job, instance, list, peer, counter) (
+            label_replace(0.75 * waitlist_peer_requests_total - waitlist_peer_successes_total, "counter", "unanswered", "", "")
+            or label_replace(waitlist_peer_successes_total, "counter", "successes", "", "")
+            or label_replace(waitlist_peer_rpc_time_seconds_total, "counter", "seconds", "", "")
+            or label_replace(waitlist_peer_failures_total - 0.03 * waitlist_peer_successes_total, "counter", "failing", "", "")
+            or label_replace(waitlist_peer_refused_total, "counter", "nacks", "", "")
+            or label_replace(waitlist_peer_missing_total{end=~"timed_out|canceled"}, "counter", "missing", "", ""))
+
+      - record: peer:waitlist_peer_counters:recent
+        expr: peer:waitlist_peer_counters:total - peer:waitlist_peer_counters:total offset 30s
+
+      # When each symptom began. A warning that rests on a window records its condition as a
+      # symptom, and waits by this rule. With "for", it would either begin after the repair, or
+      # start its wait again in each pause between two calls.
+      - record: alert:waitlist_symptom:since
+        expr: alert:waitlist_symptom:since and alert:waitlist_symptom or floor(timestamp(alert:waitlist_symptom))
 
       # ---- How many peers are lost ----
 
@@ -106,6 +129,15 @@ groups:
             waitlist_peer_state{state="down"}
               or waitlist_peer_state{state="silent"} unless on (job, instance, list) list:waitlist_parked:exempt) == 1
             unless on (job, instance, list, peer) waitlist_peer_in_quorum == 0
+
+      # The lost peers that are known to be lost now. The state of a peer with a connection, which
+      # exports waitlist_peer_lagging, follows a repair even without traffic. TrackPeers keeps any
+      # other peer silent until enough calls have succeeded.
+      - record: peer:waitlist_peer_state:still_lost
+        expr: |
+          peer:waitlist_peer_state:lost unless on (job, instance, list, peer) (
+            peer:waitlist_peer_counters:recent{counter="unanswered"} <= 0
+              unless on (job, instance, list, peer) (waitlist_peer_lagging or waitlist_peer_state{state="down"} == 1))
 
       # The number of a list's peers, if the metrics show all of them. A list without TrackPeers or connections shows only
       # the peers that are down, and the label "other" stands for any number of peers.
@@ -122,18 +154,16 @@ groups:
           count by (job, instance, list) (peer:waitlist_peer_state:lost) > bool list:waitlist_peers:count / 2
             or 0 * list:waitlist_peers:count
 
-      # The lists that have lost most peers for long enough. Peers with a connection, which export waitlist_peer_lagging, get
-      # one minute, since their state follows a repair even without traffic. Other peers get two minutes. TrackPeers
-      # keeps them silent for want of calls, so their silence counts only while calls go on.
+      # The lists that have lost most peers for one minute, or for two if the peers have no
+      # connections.
       - record: list:waitlist_peers:most_lost_for_long
         expr: |
-          list:waitlist_peers:most_lost == 1 and (
-            list:waitlist_peers:most_lost offset 1m == 1 and min_over_time(list:waitlist_peers:most_lost[1m]) == 1
-              and on (job, instance, list) waitlist_peer_lagging
-            or list:waitlist_peers:most_lost offset 2m == 1 and min_over_time(list:waitlist_peers:most_lost[2m]) == 1
-              unless on (job, instance, list) (
-                waitlist_peer_requests_total
-                  unless on (job, instance, list) (list:waitlist_calls:recent or waitlist_peer_state{state="down"} == 1)))
+          list:waitlist_peers:most_lost == 1
+            and count by (job, instance, list) (peer:waitlist_peer_state:still_lost) > list:waitlist_peers:count / 2
+            and (
+              list:waitlist_peers:most_lost offset 1m == 1 and min_over_time(list:waitlist_peers:most_lost[1m]) == 1
+                and on (job, instance, list) waitlist_peer_lagging
+              or list:waitlist_peers:most_lost offset 2m == 1 and min_over_time(list:waitlist_peers:most_lost[2m]) == 1)
 
       # ---- Outages: one critical alert for each list ----
       # These alerts have no "for", because it would start again whenever the cause changes. The records do the waiting.
@@ -158,11 +188,13 @@ groups:
               unless avg_over_time(list:waitlist_failures:ratio1m[1m15s]) < list:waitlist_failures:ratio5m / 4)
             or 0 * list:waitlist_failures:increase5m
 
-      # The causes that deserve a page, with their shares. In the first clause, more than 60% of the calls have failed for
-      # a minute, which outlasts the burst of a leader change, or they fail while most peers are lost. In the second, more than
-      # 40% have been rejected for two minutes. Twice the capacity, where half are rejected, is then clearly an outage and does
-      # not begin as a warning. In the last, one cause has been severe for 1, 2 or 5 minutes, or calls lose their quorum in one
-      # burst after another. That clause ends about two minutes after the last call, so that a page does not outlast a repair.
+      # The causes that deserve a page, with their shares. In the first clause, more than 60% of the
+      # calls have failed for a minute, which outlasts the burst of a leader change, or they fail
+      # while most peers are lost. In the second, more than 40% have been rejected for two minutes.
+      # Twice the capacity, where half are rejected, is then clearly an outage and does not begin as
+      # a warning. In the last, one cause has been severe for 1, 2 or 5 minutes, or calls lose their
+      # quorum in one burst after another. That clause ends about two minutes after the last call,
+      # so that a page does not outlast a repair.
       - record: list:waitlist_outage:causes
         expr: |
           list:waitlist_failures:ratio1m > 0.1 and on (job, instance, list) (
@@ -181,10 +213,15 @@ groups:
               and avg_over_time(list:waitlist_failures:ratio1m[1m15s]) > 0.01)
             unless on (job, instance, list) sum by (job, instance, list) (max_over_time(list:waitlist_calls:rate1m[1m15s])) == 0
 
-      # The lists whose outage, if they have one, is not over: many calls still fail, or most peers are still lost.
+      # The lists whose outage, if they have one, is not over: many calls still fail, or most peers
+      # are still lost. Rare calls show that only now and then, so the peers count for two minutes
+      # after each such call.
       - record: list:waitlist_outage:continues
         expr: |
-          avg_over_time(list:waitlist_outage:ratio1m[1m15s]) > 0.3 or max_over_time(list:waitlist_peers:most_lost[1m15s]) == 1
+          avg_over_time(list:waitlist_outage:ratio1m[1m15s]) > 0.3
+          or max_over_time(list:waitlist_peers:most_lost[1m15s]) == 1
+            and count by (job, instance, list) (max_over_time(peer:waitlist_peer_state:still_lost[2m]))
+              > last_over_time(list:waitlist_peers:count[1m15s]) / 2
 
       # One cause for each list, so that an outage pages once. The first of these that applies is the cause:
       #   1. The cause that the outage began with, until the outage is over.
@@ -260,7 +297,8 @@ groups:
             If peers are lagging or busy, or the list is full, the cause is overload: lower the load or add
             capacity. Otherwise too many peers are down, or the list is closed. The error from Add says which.
 
-      # A dead node exports nothing, so only its peers can report it. The last clause keeps the alert firing after the hour.
+      # A dead node exports nothing, so only its peers can report it. The last clause keeps the
+      # alert firing after the hour.
       - alert: WaitlistAllNodesDown
         expr: |
           max by (job) (up) == 0 and on (job) (last_over_time(waitlist_parked[1h]) or ALERTS{alertname="WaitlistAllNodesDown"})
@@ -288,21 +326,16 @@ groups:
             If long waits are expected, exempt the list. With ManualSweep, check that the list is
             still swept.
 
-      # 1 if more than 1% of the calls time out or are rejected, without an outage, and otherwise 0. It does the waiting for
-      # two warnings, because "for" would let them begin five minutes after a short fault.
-      - record: list:waitlist_failures:excessive5m
+      - record: alert:waitlist_symptom
+        labels: {symptom: timeouts}
         expr: |
-          group by (job, instance, list, cause) (
-            list:waitlist_failures:ratio5m{cause=~"timeout|rejected"} > 0.01 unless on (job, instance, list) list:waitlist_outage)
-            or 0 * list:waitlist_failures:increase5m{cause=~"timeout|rejected"}
+          max by (job, instance, list) (list:waitlist_failures:ratio5m{cause="timeout"}) > 0.01
+            unless on (job, instance, list) list:waitlist_outage
 
       - alert: WaitlistRequestsTimeOut
         expr: |
-          max by (job, instance, list) (
-            list:waitlist_failures:excessive5m{cause="timeout"}
-              and list:waitlist_failures:excessive5m offset 5m == 1 and min_over_time(list:waitlist_failures:excessive5m[5m]) == 1)
-            and on (job, instance, list) (
-              list:waitlist_calls:recent{cause="timeout"} or ALERTS{alertname="WaitlistRequestsTimeOut"})
+          max by (job, instance, list) (alert:waitlist_symptom{symptom="timeouts"} and time() - alert:waitlist_symptom:since >= 5 * 60)
+            and on (job, instance, list) (list:waitlist_calls:recent{cause="timeout"} or ALERTS{alertname="WaitlistRequestsTimeOut"})
             unless on (job, instance, list) ALERTS{alertname=~"Waitlist(RequestsFail|RefusesRequests|OldestTooOld)", alertstate="firing"}
         labels:
           severity: warning
@@ -312,7 +345,8 @@ groups:
             Peers do not respond in time. A Wait whose context expires counts as canceled.
             If no alert names a peer, check the callers' deadlines, the network and the load on all peers.
 
-      - alert: WaitlistRequestsFail
+      - record: alert:waitlist_symptom
+        labels: {symptom: failures}
         expr: |
           sum by (job, instance, list) (
             rate(waitlist_ended_total{end=~"failed|send_failed|truncated|closed"}[5m])
@@ -320,19 +354,28 @@ groups:
                 unless on (job, instance, list) list:waitlist_parked:exempt)
           ) > 0.05 * sum by (job, instance, list) (rate(waitlist_ended_total[5m]))
             unless on (job, instance, list) list:waitlist_outage
+
+      # The wait outlasts the burst of one leader change.
+      - alert: WaitlistRequestsFail
+        expr: |
+          max by (job, instance, list) (alert:waitlist_symptom{symptom="failures"} and time() - alert:waitlist_symptom:since >= 10 * 60)
+            and on (job, instance, list) (list:waitlist_calls:recent{cause=~"failed|session_ended"} or ALERTS{alertname="WaitlistRequestsFail"})
             unless on (job, instance, list) ALERTS{alertname=~"Waitlist(RequestsTimeOut|RefusesRequests|OldestTooOld)", alertstate="firing"}
-        for: 10m # outlasts the burst of one leader change
         labels:
           severity: warning
         annotations:
           summary: More than 5% of the requests in the list {{ $labels.list }} fail on this node.
           description: Sends fail, sessions end, or the application aborts requests. See waitlist_ended_total by end.
 
+      - record: alert:waitlist_symptom
+        labels: {symptom: rejections}
+        expr: |
+          max by (job, instance, list) (list:waitlist_failures:ratio5m{cause="rejected"}) > 0.01
+            unless on (job, instance, list) list:waitlist_outage
+
       - alert: WaitlistRefusesRequests
         expr: |
-          max by (job, instance, list) (
-            list:waitlist_failures:excessive5m{cause="rejected"}
-              and list:waitlist_failures:excessive5m offset 5m == 1 and min_over_time(list:waitlist_failures:excessive5m[5m]) == 1)
+          max by (job, instance, list) (alert:waitlist_symptom{symptom="rejections"} and time() - alert:waitlist_symptom:since >= 5 * 60)
             and on (job, instance, list) (list:waitlist_calls:recent{cause="rejected"} or ALERTS{alertname="WaitlistRefusesRequests"})
             unless on (job, instance, list) ALERTS{alertname=~"Waitlist(RequestsTimeOut|RequestsFail|OldestTooOld)", alertstate="firing"}
         labels:
@@ -393,6 +436,8 @@ groups:
             changes(waitlist_peer_down[15m]) >= 5 and waitlist_peer_down
               or changes(waitlist_peer_silent[15m]) >= 5 and waitlist_peer_lagging
                 unless on (job, instance, list) list:waitlist_peers:muted)
+            and on (job, instance, list, peer) (
+              waitlist_peer_down == 1 or waitlist_peer_silent == 1 or ALERTS{alertname="WaitlistPeerFlapping"})
             unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerFlapping", alertstate="firing"}
           or max by (job, instance, list, peer) (ALERTS{alertname="WaitlistPeerFlapping", alertstate="firing"})
             and on (job, instance, list, peer) max_over_time(waitlist_peer_state{state=~"down|silent|failing"}[1m15s]) == 1
@@ -402,7 +447,8 @@ groups:
           summary: Peer {{ $labels.peer }} of {{ $labels.list }} keeps going down.
           description: It has been marked down, or has fallen silent, at least three times in 15 minutes. Look for a crash loop or a bad link.
 
-      # 1 if a peer has been silent for over two minutes and does not count as failing, and otherwise 0.
+      # 1 if a peer has been silent for over two minutes and does not count as failing, and
+      # otherwise 0.
       - record: peer:waitlist_peer_state:silent2m
         expr: |
           max by (job, instance, list, peer) (
@@ -410,8 +456,8 @@ groups:
             unless peer:waitlist_peer_state:failing == 1
             or 0 * peer:waitlist_peer_state:failing
 
-      # As with a lost majority, a peer with a connection gets one minute, and the silence of another counts only while calls
-      # go on. The clause on most_lost waits for the page that is about to begin, which may name the peer.
+      # As with a lost majority, a peer with a connection gets one minute. The clause on most_lost
+      # waits for the page that is about to begin, which may name the peer.
       - alert: WaitlistPeerSilent
         expr: |
           (max by (job, instance, list, peer) (
@@ -419,7 +465,7 @@ groups:
               and ignoring (state) waitlist_peer_lagging)
             or peer:waitlist_peer_state:silent2m
               and peer:waitlist_peer_state:silent2m offset 1m15s == 1 and min_over_time(peer:waitlist_peer_state:silent2m[1m15s]) == 1
-              and on (job, instance, list) list:waitlist_calls:recent)
+              and peer:waitlist_peer_state:still_lost)
             unless peer:waitlist_peer_state:failing == 1
             unless on (job, instance, list) (list:waitlist_peers:most_lost == 1 unless on (job, instance, list) list:waitlist_outage)
             unless on (job, instance, list) list:waitlist_peers:muted
@@ -434,35 +480,70 @@ groups:
             It has no working connection, sends neither acks nor nacks or, under CancelUnused, no longer
             keeps up with the other peers. The debug page says which.
 
-      # It stays failing, or has one short outage after another, as in a crash loop. A single restart does not fire it.
-      - alert: WaitlistPeerFailing
+      # The peer stays failing, or it also failed six minutes ago, as in a crash loop. A single
+      # restart is neither.
+      - record: alert:waitlist_symptom
         expr: |
-          (avg_over_time(peer:waitlist_peer_state:failing[3m]) > 0.4
-            or max by (job, instance, list, peer) (max_over_time(waitlist_peer_state{state=~"failing|silent"}[5m])) == 1
-              and max by (job, instance, list, peer) (max_over_time(waitlist_peer_state{state=~"failing|silent"}[6m] offset 6m)) == 1
-              and on (job, instance, list, peer) rate(waitlist_peer_failures_total[10m]) > 0.05 * rate(waitlist_peer_successes_total[10m])
-              unless on (job, instance, list, peer) max_over_time(ALERTS{alertname="WaitlistPeerSilent", alertstate="firing"}[6m]))
+          (label_replace(avg_over_time(peer:waitlist_peer_state:failing[3m]) > 0.4, "symptom", "failing", "", "")
+            or label_replace(
+              max by (job, instance, list, peer) (max_over_time(waitlist_peer_state{state=~"failing|silent"}[5m])) == 1
+                and on (job, instance, list, peer)
+                  rate(waitlist_peer_failures_total[6m] offset 6m) > 0.05 * rate(waitlist_peer_successes_total[6m] offset 6m)
+                and on (job, instance, list, peer) rate(waitlist_peer_failures_total[10m]) > 0.05 * rate(waitlist_peer_successes_total[10m])
+                unless on (job, instance, list, peer) max_over_time(ALERTS{alertname="WaitlistPeerSilent", alertstate="firing"}[6m]),
+              "symptom", "recurs", "", ""))
             unless on (job, instance, list, peer) min_over_time(waitlist_peer_state{state="down"}[3m]) == 1
             unless on (job, instance, list) list:waitlist_peers:muted
             unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerFailing", alertstate="firing"}
+
+      # The peers that still fail. Errors that blame the request count as successes, so the last
+      # clause is for a peer that is failing without failures. It still fails unless its nacks or
+      # its requests have stopped. A rate misses the failures before a peer's first scrape.
+      - record: peer:waitlist_peer_state:still_failing
+        expr: |
+          group by (job, instance, list, peer) (
+            peer:waitlist_peer_counters:recent{counter="failing"} > 0
+            or peer:waitlist_peer_state:still_lost
+            or waitlist_peer_state{state="failing"} == 1 unless on (job, instance, list, peer) (
+              rate(waitlist_peer_failures_total[6m]) > 0.03 * rate(waitlist_peer_successes_total[6m])
+                or waitlist_peer_failures_total > 0.03 * waitlist_peer_successes_total unless waitlist_peer_failures_total offset 6m
+                or peer:waitlist_peer_counters:recent{counter="nacks"} <= 0 and on (job, instance, list, peer) rate(waitlist_peer_refused_total[5m]) > 0
+                or peer:waitlist_peer_counters:recent{counter="successes"} <= 0))
+
+      - alert: WaitlistPeerFailing
+        expr: |
+          max by (job, instance, list, peer) (
+            alert:waitlist_symptom{symptom="failing"} and time() - alert:waitlist_symptom:since >= 4 * 60
+              or alert:waitlist_symptom{symptom="recurs"})
+            and on (job, instance, list, peer) (peer:waitlist_peer_state:still_failing or ALERTS{alertname="WaitlistPeerFailing"})
           or max by (job, instance, list, peer) (ALERTS{alertname="WaitlistPeerFailing", alertstate="firing"})
             and on (job, instance, list, peer) max_over_time(waitlist_peer_state{state=~"down|silent|failing"}[1m15s]) == 1
-        for: 4m
         labels:
           severity: warning
         annotations:
           summary: Peer {{ $labels.peer }} is failing in {{ $labels.list }}.
           description: The debug page shows its last error. The quorum may still hide this from clients.
 
-      - alert: WaitlistPeerSlow
+      - record: alert:waitlist_symptom
+        labels: {symptom: slow}
         expr: |
           max by (job, instance, list, peer) (avg_over_time(waitlist_peer_state{state="slow"}[3m])) > 0.5
             and on (job, instance, list, peer) max_over_time(waitlist_peer_slowed[3m]) == 1
             unless on (job, instance, list) list:waitlist_peers:muted
             unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerSlow", alertstate="firing"}
+
+      # The peer is no longer slow if it has had no RPCs lately, or if those were much faster than
+      # its mean of 15 minutes.
+      - alert: WaitlistPeerSlow
+        expr: |
+          max by (job, instance, list, peer) (alert:waitlist_symptom{symptom="slow"} and time() - alert:waitlist_symptom:since >= 5 * 60)
+            unless on (job, instance, list, peer) (
+              peer:waitlist_peer_counters:recent{counter="seconds"}
+                <= ignoring (counter) 0.75 * peer:waitlist_peer_counters:recent{counter="successes"} * on (job, instance, list, peer)
+                  max by (job, instance, list, peer) (rate(waitlist_peer_rpc_time_seconds_total[15m]) / rate(waitlist_peer_successes_total[15m]))
+                unless on (job, instance, list, peer) ALERTS{alertname="WaitlistPeerSlow"})
           or max by (job, instance, list, peer) (ALERTS{alertname="WaitlistPeerSlow", alertstate="firing"})
             and on (job, instance, list, peer) max_over_time(waitlist_peer_state{state=~"down|silent|failing"}[1m15s]) == 1
-        for: 5m
         labels:
           severity: warning
         annotations:
@@ -495,14 +576,19 @@ groups:
           description: A member lags or is silent, and no other can be spared. Do not restart another until it has caught up.
 
       # For exempt lists, since elsewhere WaitlistPeerFailing comes first. Counts only nacks that arrive before the request ends.
-      - alert: WaitlistPeerNacks
+      - record: alert:waitlist_symptom
+        labels: {symptom: nacks}
         expr: |
           sum by (job, instance, list, peer) (rate(waitlist_peer_refused_total[5m]))
             > 0.5 * (sum by (job, instance, list, peer) (rate(waitlist_peer_requests_total[5m])) > 0)
             and on (job, instance, list, peer) waitlist_peer_state{state="failing"} == 1
             unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerNacks", alertstate="firing"}
-            unless on (job, instance, list, peer) ALERTS{alertname="WaitlistPeerFailing"}
-        for: 5m
+            unless on (job, instance, list, peer) alert:waitlist_symptom{symptom=~"failing|recurs"}
+
+      - alert: WaitlistPeerNacks
+        expr: |
+          max by (job, instance, list, peer) (alert:waitlist_symptom{symptom="nacks"} and time() - alert:waitlist_symptom:since >= 5 * 60)
+            and on (job, instance, list, peer) (peer:waitlist_peer_counters:recent{counter="nacks"} > 0 or ALERTS{alertname="WaitlistPeerNacks"})
         labels:
           severity: warning
         annotations:
@@ -519,10 +605,10 @@ groups:
       # A caller that gives up early misses healthy peers too. So the peer must be missing far more often than any other,
       # unless most calls time out in a list without TrackPeers. With TrackPeers, which exports waitlist_peer_requests_total,
       # the peer must also fail RPCs or never respond to some requests.
-      - alert: WaitlistPeerMissing
+      - record: alert:waitlist_symptom
+        labels: {symptom: missing}
         expr: |
           peer:waitlist_peer_missing:ratio5m > 0.5
-            and on (job, instance, list) max_over_time(list:waitlist_calls:recent{cause="timeout"}[2m])
             and (
               peer:waitlist_peer_missing:ratio5m and on (job, instance, list) list:waitlist_failures:ratio5m{cause="timeout"} > 0.5
                   unless on (job, instance, list, peer) waitlist_peer_requests_total
@@ -534,8 +620,13 @@ groups:
               rate(waitlist_peer_responses_total[5m]) - rate(waitlist_peer_failures_total[5m]) > 0.99 * rate(waitlist_peer_requests_total[5m])
             unless on (job, instance, list) ( # what an outage left behind, and what WaitlistMostPeersLost has named
               max_over_time(list:waitlist_outage[5m]) unless list:waitlist_outage{cause!="peers"})
-            unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerMissing"}
-        for: 5m
+            unless on (job, instance, list, peer) (
+              ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerMissing"} or alert:waitlist_symptom{symptom!="missing"})
+
+      - alert: WaitlistPeerMissing
+        expr: |
+          max by (job, instance, list, peer) (alert:waitlist_symptom{symptom="missing"} and time() - alert:waitlist_symptom:since >= 5 * 60)
+            and on (job, instance, list, peer) (peer:waitlist_peer_counters:recent{counter="missing"} > 0 or ALERTS{alertname="WaitlistPeerMissing"})
         labels:
           severity: warning
         annotations:
@@ -586,9 +677,15 @@ groups:
             An ack that does not fit the log was ignored. The peer's log has diverged, or the ack is
             from another term.
 
-      - alert: WaitlistAcksOfStrangers
+      - record: alert:waitlist_symptom
+        labels: {symptom: strangers}
         expr: sum by (job, instance, list) (rate(waitlist_ignored_acks_total{result="not_member"}[5m])) > 0
-        for: 15m
+
+      - alert: WaitlistAcksOfStrangers
+        expr: |
+          max by (job, instance, list) (alert:waitlist_symptom{symptom="strangers"} and time() - alert:waitlist_symptom:since >= 15 * 60)
+            and on (job, instance, list) (
+              waitlist_ignored_acks_total{result="not_member"} > waitlist_ignored_acks_total offset 30s or ALERTS{alertname="WaitlistAcksOfStrangers"})
         labels:
           severity: warning
         annotations:

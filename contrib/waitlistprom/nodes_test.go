@@ -31,7 +31,7 @@ type cluster struct {
 	fault     fault         // what they do
 	length    time.Duration // by default from faultStarts on
 	earlier   time.Duration // moves the fault and the end of the scene
-	crashLoop bool          // the dead replicas work for 10 seconds in every 40
+	crashLoop time.Duration // if set, the dead replicas work for the first quarter of each such period
 
 	rate    int           // writes a second during the fault; otherwise 1
 	gaps    [3]int        // if set, the milliseconds between writes before, during and after it
@@ -44,9 +44,10 @@ const (
 	killed  fault = iota // its connections break within a second, and it refuses new ones
 	frozen               // it neither responds nor greets
 	hanging              // it greets, but does not respond
+	nacking              // it nacks each write
 )
 
-func (f fault) String() string { return [...]string{"killed", "frozen", "hanging"}[f] }
+func (f fault) String() string { return [...]string{"killed", "frozen", "hanging", "nacking"}[f] }
 
 const (
 	faultStarts = 2*time.Minute + 7*time.Second
@@ -69,7 +70,7 @@ func (c cluster) perWrite() time.Duration {
 }
 
 func (c cluster) isDead(peer waitlist.PeerID, at time.Duration) bool {
-	restarted := c.crashLoop && at%(40*time.Second) < 10*time.Second
+	restarted := c.crashLoop > 0 && at%c.crashLoop < c.crashLoop/4
 	return at >= c.start() && at < c.repair() && int(peer) > c.replicas-c.dead && !restarted
 }
 
@@ -93,7 +94,7 @@ func (c cluster) gapAt(at time.Duration) time.Duration {
 }
 
 // dialReplica returns the dial of a replica that has the cluster's fault while dead reports true.
-func (c cluster) dialReplica(ack func(key int), dead func() bool) func(context.Context) (pipeline.Conn[int], error) {
+func (c cluster) dialReplica(respond func(key int), dead func() bool) func(context.Context) (pipeline.Conn[int], error) {
 	// outlast returns nil once the replica no longer has one of those faults.
 	outlast := func(ctx context.Context, faults ...fault) error {
 		for slices.Contains(faults, c.fault) && dead() && ctx.Err() == nil {
@@ -126,7 +127,7 @@ func (c cluster) dialReplica(ack func(key int), dead func() bool) func(context.C
 						return 0, err
 					}
 					time.Sleep(c.perWrite())
-					ack(key)
+					respond(key)
 					return 1, nil
 				case <-seconds:
 				case <-ctx.Done():
@@ -167,10 +168,17 @@ func (c cluster) play(t *testing.T) (input []object) {
 			if c.inline && peer == 1 {
 				continue
 			}
-			ack := func(key int) { list.Ack(key, peer) }
-			dial := c.dialReplica(ack, func() bool { return c.isDead(peer, time.Since(began)) })
+			dead := func() bool { return c.isDead(peer, time.Since(began)) }
+			respond := func(key int) {
+				if c.fault == nacking && dead() {
+					list.Nack(key, peer, errOutage)
+				} else {
+					list.Ack(key, peer)
+				}
+			}
+			dial := c.dialReplica(respond, dead)
 			if peer == 1 {
-				dial = c.dialLocal(ack)
+				dial = c.dialLocal(respond)
 			}
 			running.Go(func() { _ = pipeline.Run(t.Context(), list, peer, dial, opts) })
 		}
@@ -234,7 +242,7 @@ func TestLostMinority_OnlyWarns(t *testing.T) {
 	quick.Long(t)
 	cluster{replicas: 3, dead: 1, inline: true}.expect(t, "", "PeerSilent:3")
 	cluster{replicas: 5, dead: 2, inline: true}.expect(t, "", "PeerSilent:4 PeerSilent:5")
-	cluster{replicas: 3, dead: 1, tracked: true, rate: 1, crashLoop: true}.expect(t, "", "PeerFlapping:3")
+	cluster{replicas: 3, dead: 1, tracked: true, rate: 1, crashLoop: 40 * time.Second}.expect(t, "", "PeerFlapping:3")
 }
 
 func TestLostMajority_OfAGroupPagesUntilThePeersAreUp(t *testing.T) {

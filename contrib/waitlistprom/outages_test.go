@@ -1,6 +1,7 @@
 package waitlistprom_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -20,11 +21,13 @@ import (
 
 // An incident is a fault in the traffic of a group. Its zero fields get the values of withDefaults.
 type incident struct {
+	list               string // its name, by default "writes"
 	always, fault      effect
 	start, length      time.Duration // of the fault
 	gap, timeout       time.Duration // between calls, and of each
 	scrape, evaluation time.Duration
 	oneCaller          bool // who waits for each reply, so that timeouts thin the traffic
+	stops              bool // no call follows the repair
 	untracked          bool
 }
 
@@ -53,7 +56,7 @@ func (in incident) play(t *testing.T) (input []object) {
 	synctest.Test(t, func(t *testing.T) {
 		m, rng, began := waitlistprom.New(waitlistprom.Options{}), rand.New(rand.NewPCG(1, 1)), time.Now()
 		g := fanout.New[string](fanout.Config{Options: m.Instrument(waitlist.Options{
-			Name: "writes", Timeout: in.timeout, TrackPeers: !in.untracked, Shards: 1,
+			Name: cmp.Or(in.list, "writes"), Timeout: in.timeout, TrackPeers: !in.untracked, Shards: 1,
 		})})
 		defer g.List().Close()
 		waitlistprom.Watch(m, g.List())
@@ -63,14 +66,22 @@ func (in incident) play(t *testing.T) (input []object) {
 		defer stop()
 		callers.Go(func() {
 			time.Sleep(100 * ms) // so that no call coincides with a scrape
+			down := false
 			for n := 0; ctx.Err() == nil; n++ {
-				r := &read{n: n, group: g, peers: []string{"a", "b", "c"}}
+				r := &read{n: n, at: time.Since(began), group: g, peers: []string{"a", "b", "c"}}
 				for range r.peers {
 					r.responses = append(r.responses, response{after: ms + time.Duration(rng.IntN(500_000))})
 				}
-				if in.always(r); time.Since(began) >= in.start && time.Since(began) < in.repair() {
+				r.skip = in.stops && r.at >= in.repair()
+				if in.always(r); r.at >= in.start && r.at < in.repair() {
 					in.fault(r)
 				}
+				if r.down {
+					g.PeerDown("c", errOutage)
+				} else if down {
+					g.PeerUp("c")
+				}
+				down = r.down
 				if in.oneCaller {
 					r.call(ctx)
 				} else {
@@ -217,19 +228,12 @@ func TestPeerWarning_IsUnbrokenWhileTheFaultChangesAndEndsAfterTheRepair(t *test
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			in := incident{length: s.change + 17*minute, evaluation: 30 * time.Second}.withDefaults()
-			var wasDown bool
-			in.fault, in.always = all(), func(r *read) {
-				if at := time.Duration(r.n) * in.gap; at >= in.start && at < in.start+s.change {
+			in.fault = func(r *read) {
+				if r.at < in.start+s.change {
 					s.first(r)
-				} else if at >= in.start && at < in.repair() {
+				} else {
 					s.second(r)
 				}
-				if r.down {
-					r.group.PeerDown("c", errOutage)
-				} else if wasDown {
-					r.group.PeerUp("c")
-				}
-				wasDown = r.down
 			}
 			queries := []object{query(in.end(), everFired, alerts(s.warning))}
 			for at := in.start + s.change + minute; at <= in.repair(); at += in.evaluation {

@@ -31,6 +31,7 @@ const ms = time.Millisecond
 var (
 	errOutage            = errors.New("connection refused")
 	errNotFound, errFull = errors.New("not found"), errors.New("disk full") // in class 1
+	errFatal             = errors.New("not the leader")
 )
 
 // response is what a peer does with one RPC.
@@ -42,6 +43,7 @@ type response struct {
 // read is one call, before it is made. Peers a, b and c respond in 1 to 1.5 ms unless an effect changes that.
 type read struct {
 	n         int
+	at        time.Duration // since an incident's first call
 	group     *fanout.Group[string]
 	peers     []string
 	responses []response
@@ -167,8 +169,11 @@ func replacing(period, total int, prune bool) effect {
 }
 
 func classify(err error) waitlist.Class {
-	if err == errNotFound || err == errFull {
+	switch err {
+	case errNotFound, errFull:
 		return 1
+	case errFatal:
+		return waitlist.Fatal
 	}
 	return 0
 }

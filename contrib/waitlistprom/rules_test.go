@@ -167,7 +167,7 @@ func promtool(t *testing.T, args ...string) string {
 }
 
 func TestAlerts_PromtoolAcceptsTheRules(t *testing.T) {
-	require.Contains(t, promtool(t, "check", "rules", "alerts.yml"), "49 rules found")
+	require.Contains(t, promtool(t, "check", "rules", "alerts.yml"), "61 rules found")
 }
 
 func TestAlerts_FireWhenTheyShould(t *testing.T) {

@@ -1,6 +1,7 @@
 package waitlistprom_test
 
 import (
+	"cmp"
 	"fmt"
 	"testing"
 	"time"
@@ -19,17 +20,17 @@ func TestRepair_EndsTheSilenceAndThePage_AndNoAlertBeginsLate(t *testing.T) {
 		{list: "steady", gaps: [3]int{1000, 1000, 1000}},
 		{list: "high", gaps: [3]int{1000, 20, 100}},
 	}
-	lengths := []time.Duration{15, 10, 30, 45, 70, 160} // in seconds
+	lengths := []time.Duration{15, 10, 30, 45, 70, 160, 250, 330} // in seconds
 	traffic, lengths = traffic[:quick.Sized(len(traffic), 2)], lengths[:quick.Sized(len(lengths), 1)]
 	for i, seconds := range lengths {
 		t.Run(fmt.Sprintf("%d s", seconds), func(t *testing.T) {
 			t.Parallel()
 			length := seconds * time.Second
-			start := time.Minute + time.Duration(5*i/2+1)*time.Second // in each phase of the scrapes
+			start := time.Minute + time.Duration(2*i+1)*time.Second // in each phase of the scrapes
 			var c cluster
 			var input []object
 			for j, calls := range traffic {
-				for _, f := range []fault{killed, frozen, hanging} {
+				for _, f := range []fault{killed, frozen, hanging, nacking} {
 					c = calls
 					c.fault, c.length, c.earlier = f, length, faultEnds-start-length
 					c.replicas, c.fast = 3, true
@@ -41,31 +42,104 @@ func TestRepair_EndsTheSilenceAndThePage_AndNoAlertBeginsLate(t *testing.T) {
 					case 3:
 						c.dead, c.tracked, c.timeout = 1, true, 10*time.Second
 					}
+					if length > 4*time.Minute && (i+j)%2 == 0 {
+						c.crashLoop = 100 * time.Second
+					}
 					c.list = fmt.Sprintf("%v, %d peers, calls: %s, TrackPeers: %v", f, c.dead, c.list, c.tracked)
 					input = append(input, c.play(t)...)
 				}
 			}
-			// since selects the series that are 1 at any time from so long after the repair.
-			since := func(d time.Duration, series string) string {
-				return fmt.Sprintf("max_over_time(%s[%.0fs]) == 1", series, (c.end() - c.repair() - d).Seconds())
-			}
-			const firing, soon = `ALERTS{alertstate="firing"}`, 45 * time.Second
+			r := repair{c.repair(), c.end()}
 			faults := []string{
-				since(soon, firing) + fmt.Sprintf(" unless %s offset %.0fs", firing, (c.end()-c.repair()-soon).Seconds()),
-				since(3*time.Minute, `ALERTS{alertstate="firing", severity="critical"}`),
-				since(soon, `waitlist_peer_state{state="silent", list!~"hanging.*"}`),
-				since(time.Minute, `waitlist_peer_state{state="silent"}`), // only a call could show that a hang is over
+				r.since(soon, `waitlist_peer_state{state="silent", list!~"hanging.*"}`),
+				r.since(time.Minute, `waitlist_peer_state{state="silent"}`), // only a call could show that a hang is over
 			}
 			if length <= 30*time.Second {
-				faults = append(faults, since(-length, firing))
+				faults = append(faults, r.since(-length, firing))
 			}
-			var queries []object
-			for _, expr := range faults {
-				queries = append(queries, query(c.end(), expr, nil))
-			}
-			expectAll(t, input, scrapeEvery, scrapeEvery, queries...)
+			r.expectTimelyAlerts(t, input, faults...)
 		})
 	}
+}
+
+// The peers of a group have no connections, so their states outlast a repair until enough calls
+// have followed. The lengths end a fault shortly before each alert would begin.
+func TestRepair_OfAGroupEndsThePage_AndNoAlertBeginsLate(t *testing.T) {
+	crashes := func(peers string) effect { return responds(peers, 0, errOutage) }
+	kinds := []incident{
+		{list: "two hang", fault: hangs("bc")},
+		{list: "one crashes", fault: crashes("c")},
+		{list: "one hangs", fault: hangs("c")},
+		{list: "two hang, and one is enough", always: needs(1), fault: hangs("bc")},
+		{list: "c stays hung, and b returns", always: hangs("c"), fault: hangs("b")},
+		{list: "one hangs and is canceled", always: canceling, fault: hangs("c")},
+		{list: "two crash", fault: crashes("bc")},
+		{list: "one fails a third", fault: every(3, crashes("c"))},
+		{list: "one is full", fault: responds("c", 0, errFull)},
+		// No counter shows these errors, and only steady calls soon end the peer's state.
+		{list: "one is full, and responds last", fault: responds("c", 5*ms, errFull), gap: time.Second},
+		{list: "two are full", fault: responds("bc", 0, errFull)},
+		{list: "one is slow", fault: delays("c", 60*ms)},
+		{list: "a needed one drops a third", always: needs(3), fault: every(3, hangs("c")), untracked: true},
+		{list: "a third are aborted", fault: every(3, responds("c", 0, errFatal))},
+		{list: "a third are rejected", fault: every(3, needs(4))},
+		{list: "one crashes in a longpoll", fault: crashes("c")},
+		{list: "one flaps", fault: func(r *read) { r.down = r.at/(25*time.Second)%2 == 0 }},
+	}
+	traffic := []struct {
+		name  string
+		gap   time.Duration
+		stops bool // at the repair
+	}{
+		{"none afterwards", time.Second, true},
+		{"steady", time.Second, false},
+		{"thin", 11 * time.Second, false},
+		{"rare", 41 * time.Second, false},
+		{"very rare", 97 * time.Second, false},
+	}
+	lengths := []time.Duration{200, 20, 70, 110, 160, 270, 330, 400, 520} // in seconds
+	kinds, lengths = kinds[:quick.Sized(len(kinds), 3)], lengths[:quick.Sized(len(lengths), 1)]
+	for i, seconds := range lengths {
+		t.Run(fmt.Sprintf("%d s", seconds), func(t *testing.T) {
+			t.Parallel()
+			start := 3*time.Minute + time.Duration(5*i%15+1)*time.Second // in each phase of the scrapes
+			var in incident
+			var input []object
+			for j, kind := range kinds {
+				calls := traffic[(i+j)%len(traffic)] // these take turns, since all pairs would take minutes
+				in = kind
+				in.list += ", calls: " + calls.name
+				in.start, in.length, in.gap, in.stops = start, seconds*time.Second, cmp.Or(in.gap, calls.gap), calls.stops
+				in = in.withDefaults()
+				input = append(input, in.play(t)...)
+			}
+			repair{in.repair(), in.end()}.expectTimelyAlerts(t, input)
+		})
+	}
+}
+
+const (
+	firing = `ALERTS{alertstate="firing"}`
+	soon   = 45 * time.Second
+)
+
+// A repair is when the faults of some scenes have ended, and when those scenes end.
+type repair struct{ at, sceneEnds time.Duration }
+
+// since selects the series that are 1 at any time from so long after the repair.
+func (r repair) since(d time.Duration, expr string) string {
+	return fmt.Sprintf("max_over_time((%s)[%.0fs:%v]) == 1", expr, (r.sceneEnds - r.at - d).Seconds(), scrapeEvery)
+}
+
+// expectTimelyAlerts checks that no alert begins late, that each page ends, and that the further
+// queries select nothing.
+func (r repair) expectTimelyAlerts(t *testing.T, input []object, further ...string) {
+	begins := fmt.Sprintf(`%s unless %[1]s offset %v unless ALERTS{list=~"c stays.*", peer="c"}`, firing, scrapeEvery)
+	var queries []object
+	for _, expr := range append(further, r.since(soon, begins), r.since(3*time.Minute, `ALERTS{alertstate="firing", severity="critical"}`)) {
+		queries = append(queries, query(r.sceneEnds, expr, nil))
+	}
+	expectAll(t, input, scrapeEvery, scrapeEvery, queries...)
 }
 
 // A peer is silent about 4 seconds after its death, and 11 seconds after it has left a request
@@ -73,7 +147,7 @@ func TestRepair_EndsTheSilenceAndThePage_AndNoAlertBeginsLate(t *testing.T) {
 // seconds into the fault.
 func TestLostPeers_AlertWithin75Seconds_AndPageOnce(t *testing.T) {
 	quick.Long(t)
-	const firing = `count by (alertname, peer) (ALERTS{alertstate="firing"})`
+	const named = `count by (alertname, peer) (` + firing + `)`
 	const timeouts = "RequestsTimeOut PeerSilent:2 PeerSilent:3"
 	for name, s := range map[string]struct {
 		cluster
@@ -96,7 +170,7 @@ func TestLostPeers_AlertWithin75Seconds_AndPageOnce(t *testing.T) {
 			c.replicas, c.tracked, c.length, c.earlier = 3, true, 3*time.Minute, 8*time.Minute+6*time.Second
 			queries := []object{query(c.end(), everFired, alerts(s.fired))}
 			for at := c.start() + 75*time.Second; at <= c.repair(); at += scrapeEvery {
-				queries = append(queries, query(at, firing, alerts(s.fired)))
+				queries = append(queries, query(at, named, alerts(s.fired)))
 			}
 			expectAll(t, c.play(t), scrapeEvery, scrapeEvery, queries...)
 		})
