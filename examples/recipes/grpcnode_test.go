@@ -2,11 +2,16 @@ package recipes
 
 import (
 	"context"
+	"errors"
 	"net"
+	"net/http"
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
@@ -19,15 +24,18 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
 	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc/quorumrpc"
+	"github.com/waitlist-go/waitlist/contrib/waitlistprom"
+	"github.com/waitlist-go/waitlist/debug"
 )
 
-// This file has the node of docs/grpc.md, its test, and the network of that test.
+// This file has the node of docs/grpc.md, its tests, and the network of those tests.
 // It needs no other file.
 
 type storeNode struct {
 	*quorumrpc.Node
-	server *grpc.Server
-	write  *quorumrpc.Method[*wrapperspb.StringValue, *emptypb.Empty]
+	server  *grpc.Server
+	metrics *waitlistprom.Metrics
+	write   *quorumrpc.Method[*wrapperspb.StringValue, *emptypb.Empty]
 }
 
 func startNode(name string, addresses map[string]string, listener net.Listener,
@@ -40,13 +48,39 @@ func startNode(name string, addresses map[string]string, listener net.Listener,
 	if err != nil {
 		return nil, err
 	}
-	write := quorumrpc.Handle(node, quorumrpc.MethodConfig{Name: "write"}, save)
+	metrics := waitlistprom.New(waitlistprom.Options{})
+	list := metrics.Instrument(waitlist.Options{Name: "write", Timeout: time.Second})
+	write := quorumrpc.Handle(node, quorumrpc.MethodConfig{Name: "write", List: list}, save)
 	go server.Serve(listener)
-	return &storeNode{node, server, write}, nil
+	return &storeNode{node, server, metrics, write}, nil
 }
 
 func save(ctx context.Context, row *wrapperspb.StringValue) (*emptypb.Empty, error) {
 	return nil, nil // a real handler returns once the row is durable
+}
+
+func (n *storeNode) diagnostics() http.Handler {
+	waitlistprom.Watch(n.metrics, n.write.List())
+	registry, mux := prometheus.NewRegistry(), http.NewServeMux()
+	registry.MustRegister(n.metrics)
+	mux.Handle("/metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+	mux.Handle("/debug/waitlist", debug.Handler(debug.List("write", n.write.List())))
+	mux.HandleFunc("/ready", func(w http.ResponseWriter, _ *http.Request) {
+		if err := n.Ready(); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		}
+	})
+	return mux
+}
+
+func (n *storeNode) stop() error {
+	// A frozen peer can use up the time of either step, so each has its own.
+	first, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	err := n.Shutdown(first) // lets the calls in flight finish
+	second, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	return errors.Join(err, waitlistgrpc.Shutdown(second, n.server))
 }
 
 func TestWriteNeedsAMajority(t *testing.T) {
@@ -62,6 +96,23 @@ func TestWriteNeedsAMajority(t *testing.T) {
 		require.ErrorIs(t, write(), waitlist.ErrTimeout)
 		heal()
 		require.NoError(t, write())
+	})
+}
+
+func TestDiagnosticsShowALostMajority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := startTestCluster(t, "a", "b", "c")
+		routes := nodes["a"].diagnostics().ServeHTTP
+		assert.HTTPSuccess(t, routes, "GET", "/ready", nil)
+		require.NoError(t, nodes["b"].stop())
+		nodes["c"].crash()
+		_, err := nodes["a"].write.Do(t.Context(), wrapperspb.String("hello"))
+		require.ErrorIs(t, err, waitlist.ErrTimeout)
+		time.Sleep(10 * time.Second)
+		assert.HTTPStatusCode(t, routes, "GET", "/ready", nil, http.StatusServiceUnavailable)
+		assert.HTTPBodyContains(t, routes, "GET", "/debug/waitlist", nil, "silent")
+		assert.HTTPBodyContains(t, routes, "GET", "/metrics", nil, `waitlist_peer_silent{list="write",peer="b"} 1`)
+		assert.HTTPBodyContains(t, routes, "GET", "/metrics", nil, `waitlist_wait_duration_seconds_count{end="timed_out",list="write"} 1`)
 	})
 }
 
