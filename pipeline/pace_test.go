@@ -196,6 +196,7 @@ func TestPlateau(t *testing.T) {
 		{"a long queue must first have had time to drain", then(queue, phase{9, 40, 9, false}, phase{2, 40, 9, true}), 0},
 		{"a queue within the target brings no trial", then(queue, phase{999, 40, 0.29, true}), 0},
 		{"the own time is at most the overload's lowest", phases{{1, 10, 0.3, true}, {2, 10, 0.6, true}}, 0.34},
+		{"even if it was found before", then(slow, phase{3, 40, 0.3, true}), 0.325},
 	} {
 		t.Run(c.rule, func(t *testing.T) {
 			var p plateau
@@ -287,6 +288,7 @@ func TestStallMemory(t *testing.T) {
 		{"but not while messages are in flight", []response{slow(0.1), busy}, 10, 0},
 		{"slow responses that are spread out stay", []response{slow(0.3), slow(0.3), slow(0.3), slow(0.3), idle}, 10, 0},
 		{"even if each looks like a stall", []response{stall, stall, stall, asBefore}, 10, 0},
+		{"a silence in a lasting overload is no stall", []response{stall, stall, stall, overloaded, slow(3), asBefore}, 10, 0},
 		{"each stall counts anew", []response{stall, stall, asBefore, stall, stall, asBefore}, 100, 0.5},
 	} {
 		t.Run(c.rule, func(t *testing.T) {

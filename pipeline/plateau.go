@@ -80,12 +80,13 @@ func (p *plateau) record(m measurement) {
 	case known && slope > minQueueSlope:
 		p.own, p.queued = 0, true
 	case known && minFlatSlope <= slope && slope < maxFlatSlope:
-		p.own, p.queued = min(p.recent.roundTrip, p.lowest), false
+		p.own, p.queued = p.recent.roundTrip, false
 	case p.toTrial > 1 && p.own > 0:
 		p.own, p.toTrial = 0, 0
 	case p.toTrial > 1:
-		p.own, p.toTrial = min(p.recent.roundTrip, p.lowest), 0
+		p.own, p.toTrial = p.recent.roundTrip, 0
 	}
+	p.own = min(p.own, p.lowest)
 	if m.wary {
 		p.own = min(p.own, maxWaryOwn)
 	}

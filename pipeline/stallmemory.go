@@ -22,8 +22,12 @@ type estimates struct {
 // After a stall, the slow responses arrive together, and then the round trip is as before. A peer
 // that serves few messages spreads its slow responses out. Its limit stays low, or every lull would
 // let the next burst flood that peer.
+//
+// Estimates from an overload are not brought back after a silence. A peer that responds in batches
+// is silent before each batch, so the estimates of one moment would keep returning.
 type stallMemory struct {
-	before estimates
+	before     estimates
+	overloaded bool // before was measured in an overload
 
 	// Since before was taken.
 	stalled bool
@@ -34,13 +38,15 @@ type stallMemory struct {
 func (s *stallMemory) revise(m measurement, keepsUp bool, e *estimates) {
 	usual := s.before.plateau.recent.roundTrip
 	asBefore := m.roundTrip <= nearUsual*usual
-	if !s.stalled && !asBefore && m.silence >= stallSilence {
+	if !s.stalled && !s.overloaded && !asBefore && m.silence >= stallSilence {
 		s.stalled, s.drain = true, 0
 	}
 	switch {
 	case s.stalled && asBefore:
 		e.plateau = s.before.plateau
 		e.limit.messages = max(e.limit.messages, s.before.limit.messages)
+		*s = stallMemory{before: *e}
+		return
 	case !keepsUp || m.overloaded:
 		if s.drain += min(m.silence, stallSilence); s.drain <= maxStallDrain {
 			return
@@ -48,5 +54,5 @@ func (s *stallMemory) revise(m measurement, keepsUp bool, e *estimates) {
 	case s.stalled || m.inFlight == 0: // otherwise it may be a lucky moment as an overload begins
 		e.limit.messages = max(e.limit.messages, s.before.limit.messages)
 	}
-	*s = stallMemory{before: *e}
+	*s = stallMemory{before: *e, overloaded: m.overloaded}
 }
