@@ -132,13 +132,14 @@ func (p *pace) sent(now time.Time, t link.Traffic) {
 	}
 }
 
-// answered records one or more responses, which t includes.
-func (p *pace) answered(now time.Time, responses int, t link.Traffic) {
+// answered records one or more responses, which t includes. It reports whether the last of them
+// took longer than the deadline.
+func (p *pace) answered(now time.Time, responses int, t link.Traffic) (overdue bool) {
 	p.noticePause(now)
 	batch := p.batchOf(t.Answered)
 	if batch.paused {
 		p.lastResponse = now
-		return
+		return false
 	}
 	roundTrip := max(now.Sub(batch.at), time.Microsecond)
 	m := measurement{
@@ -152,6 +153,7 @@ func (p *pace) answered(now time.Time, responses int, t link.Traffic) {
 	p.plateau.record(m)
 	keepsUp := p.limit.adjust(m, p.plateau.own)
 	p.stall.revise(m, keepsUp, &p.estimates)
+	return roundTrip > p.deadline
 }
 
 // batchOf returns the batch of the n-th message, and forgets the batches that have no later one.

@@ -133,7 +133,9 @@ func (w *window) received(answered int) {
 	answered = min(max(answered, 0), w.now.InFlight())
 	w.now.Answered += uint64(answered)
 	if w.pace != nil && answered > 0 {
-		w.pace.answered(time.Now(), answered, w.now)
+		now := time.Now()
+		overdue := w.pace.answered(now, answered, w.now)
+		w.now.Overdue.Record(now, overdue)
 	}
 	if answered > 0 || !w.isFullLocked() {
 		w.now.Frames++

@@ -25,11 +25,17 @@ type Conn struct {
 
 	responds  bool
 	recovered bool
+	timely    bool // it responds, and has lately always done so within the Deadline
+	overdue   bool // it has lately never done so
 }
 
 func judgeLink(s link.Status, now time.Time) Conn {
 	c := Conn{Open: s.Open, Fault: s.Fault, Misses: s.Misses, responds: s.Responding(now)}
 	c.recovered = s.Recovered(now, totalsLast)
+	if s.Open {
+		responses := s.Traffic().Overdue
+		c.timely, c.overdue = c.responds && !responses.Lately(now), responses.Always(now)
+	}
 	c.LastFailure, c.FailedAgo = s.LastFailure.Cause, max(now.Sub(s.LastFailure.At), 0)
 	if s.Silent(now) {
 		c.State = Silent
@@ -72,5 +78,20 @@ func (r *Report) readLinks(links map[uint64][]link.Status, now time.Time) {
 	}
 	if len(r.Peers) > known {
 		slices.SortFunc(r.Peers, byID)
+	}
+	r.markOverdue()
+}
+
+// markOverdue makes a peer lag if it responds only after the Deadline, while another peer responds
+// in time. The quorum hides that the first peer could not stand in for the second. If all peers are
+// that slow, none is at fault, and the callers may be patient.
+func (r *Report) markOverdue() {
+	if !slices.ContainsFunc(r.Peers, func(p Peer) bool { return p.Conn != nil && p.Conn.timely }) {
+		return
+	}
+	for _, p := range r.Peers {
+		if p.Conn != nil && p.Conn.overdue {
+			p.Conn.State = max(p.Conn.State, Lagging)
+		}
 	}
 }
