@@ -83,31 +83,35 @@ groups:
       # light traffic. An alert that rests on either therefore begins only while a counter shows
       # that the fault goes on.
 
-      # The calls that have failed so far, by cause. "nacked" includes "unreachable".
+      # All calls so far under the cause "any", and the failed ones under their causes. "nacked"
+      # includes "unreachable".
       - record: list:waitlist_calls:total
         expr: |
           sum by (job, instance, list, cause) (
-            label_replace(waitlist_ended_total{end=~"timed_out|canceled"}, "cause", "timeout", "", "")
+            label_replace(waitlist_ended_total or waitlist_refused_total, "cause", "any", "", "")
+            or label_replace(waitlist_ended_total{end=~"timed_out|canceled"}, "cause", "timeout", "", "")
             or label_replace(waitlist_ended_total{end=~"failed|send_failed|truncated|closed"}, "cause", "failed", "", "")
             or label_replace(waitlist_ended_total{end="session_ended"}, "cause", "session_ended", "", "")
             or label_replace(waitlist_refused_total, "cause", "rejected", "", "")
             or label_replace(waitlist_ended_total{end="unreachable"}, "cause", "nacked", "", "")
             or label_replace(waitlist_ended_total{end="unreachable"} or -waitlist_request_errors_total, "cause", "unreachable", "", ""))
 
-      # The causes that calls have had since the latest evaluation that is at least 30 seconds old.
-      # The window of a rate would be too long for frequent evaluations, or too short for rare ones.
+      # The causes of over 1% of the calls since the latest evaluation that is at least 30 seconds
+      # old. The window of a rate would be too long for frequent evaluations, or too short for rare
+      # ones.
       - record: list:waitlist_calls:recent
-        expr: list:waitlist_calls:total > list:waitlist_calls:total offset 30s
+        expr: |
+          (list:waitlist_calls:total - list:waitlist_calls:total offset 30s > 0)
+            > ignoring (cause) group_left () 0.01 * (list:waitlist_calls:total{cause="any"} - list:waitlist_calls:total offset 30s)
 
-      # The next two rules do the same for each peer. "unanswered" rises if over a quarter of its
-      # requests do not succeed, and "failing" if over 3% of them fail.
+      # Each peer's counters, and how much they have risen in that same time.
       - record: peer:waitlist_peer_counters:total
         expr: |
           sum by (job, instance, list, peer, counter) (
-            label_replace(0.75 * waitlist_peer_requests_total - waitlist_peer_successes_total, "counter", "unanswered", "", "")
+            label_replace(waitlist_peer_requests_total, "counter", "requests", "", "")
             or label_replace(waitlist_peer_successes_total, "counter", "successes", "", "")
             or label_replace(waitlist_peer_rpc_time_seconds_total, "counter", "seconds", "", "")
-            or label_replace(waitlist_peer_failures_total - 0.03 * waitlist_peer_successes_total, "counter", "failing", "", "")
+            or label_replace(waitlist_peer_failures_total, "counter", "failures", "", "")
             or label_replace(waitlist_peer_refused_total, "counter", "nacks", "", "")
             or label_replace(waitlist_peer_missing_total{end=~"timed_out|canceled"}, "counter", "missing", "", ""))
 
@@ -136,7 +140,7 @@ groups:
       - record: peer:waitlist_peer_state:still_lost
         expr: |
           peer:waitlist_peer_state:lost unless on (job, instance, list, peer) (
-            peer:waitlist_peer_counters:recent{counter="unanswered"} <= 0
+            peer:waitlist_peer_counters:recent{counter="successes"} >= ignoring (counter) 0.75 * peer:waitlist_peer_counters:recent{counter="requests"}
               unless on (job, instance, list, peer) (waitlist_peer_lagging or waitlist_peer_state{state="down"} == 1))
 
       # The number of a list's peers, if the metrics show all of them. A list without TrackPeers or connections shows only
@@ -189,16 +193,16 @@ groups:
             or 0 * list:waitlist_failures:increase5m
 
       # The causes that deserve a page, with their shares. In the first clause, more than 60% of the
-      # calls have failed for a minute, which outlasts the burst of a leader change, or they fail
-      # while most peers are lost. In the second, more than 40% have been rejected for two minutes.
-      # Twice the capacity, where half are rejected, is then clearly an outage and does not begin as
-      # a warning. In the last, one cause has been severe for 1, 2 or 5 minutes, or calls lose their
-      # quorum in one burst after another. That clause ends about two minutes after the last call,
-      # so that a page does not outlast a repair.
+      # calls have failed for a minute, which outlasts the burst of a leader change and may span a
+      # pause in the calls, or they fail while most peers are lost. In the second, more than 40%
+      # have been rejected for two minutes. Twice the capacity, where half are rejected, is then
+      # clearly an outage and does not begin as a warning. In the last, one cause has been severe
+      # for 1, 2 or 5 minutes, or calls lose their quorum in one burst after another. That clause
+      # ends about two minutes after the last call, so that a page does not outlast a repair.
       - record: list:waitlist_outage:causes
         expr: |
           list:waitlist_failures:ratio1m > 0.1 and on (job, instance, list) (
-            (list:waitlist_outage:ratio1m and list:waitlist_outage:ratio1m offset 1m > 0.6
+            (list:waitlist_outage:ratio1m and last_over_time(list:waitlist_outage:ratio1m[1h] offset 1m) > 0.6
                 and min_over_time(list:waitlist_outage:ratio1m[1m]) > 0.6
               or list:waitlist_outage:ratio1m > 0.6 and list:waitlist_peers:most_lost_for_long)
               and sum by (job, instance, list) (list:waitlist_failures:increase5m) > 3)
@@ -218,7 +222,7 @@ groups:
       # after each such call.
       - record: list:waitlist_outage:continues
         expr: |
-          avg_over_time(list:waitlist_outage:ratio1m[1m15s]) > 0.3
+          avg_over_time(list:waitlist_outage:ratio1m[1m30s]) > 0.3
           or max_over_time(list:waitlist_peers:most_lost[1m15s]) == 1
             and count by (job, instance, list) (max_over_time(peer:waitlist_peer_state:still_lost[2m]))
               > last_over_time(list:waitlist_peers:count[1m15s]) / 2
@@ -437,7 +441,8 @@ groups:
               or changes(waitlist_peer_silent[15m]) >= 5 and waitlist_peer_lagging
                 unless on (job, instance, list) list:waitlist_peers:muted)
             and on (job, instance, list, peer) (
-              waitlist_peer_down == 1 or waitlist_peer_silent == 1 or ALERTS{alertname="WaitlistPeerFlapping"})
+              max_over_time(waitlist_peer_down[45s]) == 1 or max_over_time(waitlist_peer_silent[45s]) == 1
+                or waitlist_peer_down == 1 or waitlist_peer_silent == 1 or ALERTS{alertname="WaitlistPeerFlapping"})
             unless on (job, instance, list, peer) ALERTS{alertname=~"WaitlistPeer.*", alertname!="WaitlistPeerFlapping", alertstate="firing"}
           or max by (job, instance, list, peer) (ALERTS{alertname="WaitlistPeerFlapping", alertstate="firing"})
             and on (job, instance, list, peer) max_over_time(waitlist_peer_state{state=~"down|silent|failing"}[1m15s]) == 1
@@ -502,7 +507,8 @@ groups:
       - record: peer:waitlist_peer_state:still_failing
         expr: |
           group by (job, instance, list, peer) (
-            peer:waitlist_peer_counters:recent{counter="failing"} > 0
+            peer:waitlist_peer_counters:recent{counter="failures"} > ignoring (counter) 0.03 * peer:waitlist_peer_counters:recent{counter="successes"}
+              and on (job, instance, list, peer) waitlist_peer_state{state=~"failing|silent"} == 1
             or peer:waitlist_peer_state:still_lost
             or waitlist_peer_state{state="failing"} == 1 unless on (job, instance, list, peer) (
               rate(waitlist_peer_failures_total[6m]) > 0.03 * rate(waitlist_peer_successes_total[6m])
@@ -514,7 +520,7 @@ groups:
         expr: |
           max by (job, instance, list, peer) (
             alert:waitlist_symptom{symptom="failing"} and time() - alert:waitlist_symptom:since >= 4 * 60
-              or alert:waitlist_symptom{symptom="recurs"})
+              or alert:waitlist_symptom{symptom="recurs"} and time() - alert:waitlist_symptom:since >= 2 * 60)
             and on (job, instance, list, peer) (peer:waitlist_peer_state:still_failing or ALERTS{alertname="WaitlistPeerFailing"})
           or max by (job, instance, list, peer) (ALERTS{alertname="WaitlistPeerFailing", alertstate="firing"})
             and on (job, instance, list, peer) max_over_time(waitlist_peer_state{state=~"down|silent|failing"}[1m15s]) == 1

@@ -313,6 +313,20 @@ tests:
               description: >-
                 This is normal for learners. Otherwise the nodes disagree about membership.
 
+  - name: sessions end and strangers ack, which lasts on one node, and ends shortly before the alerts on the other
+    interval: 1m
+    input_series:
+      - {series: 'waitlist_ended_total{job="node", instance="a", list="writes", end="session_ended"}', values: '0+60x30'}
+      - {series: 'waitlist_ignored_acks_total{job="node", instance="a", list="log", result="not_member"}', values: '0+60x17 1020 1020 1080x10'}
+      - {series: 'waitlist_ended_total{job="node", instance="b", list="writes", end="session_ended"}', values: '0+60x9 540x20'}
+      - {series: 'waitlist_ignored_acks_total{job="node", instance="b", list="log", result="not_member"}', values: '0+60x14 840x15'}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: sum by (alertname, instance) (count_over_time(ALERTS{alertstate="firing"}[1h]))
+        exp_samples:
+          - {labels: '{alertname="WaitlistRequestsFail", instance="a"}', value: 10} # each of the minutes 11 to 20
+          - {labels: '{alertname="WaitlistAcksOfStrangers", instance="a"}', value: 5} # 16 to 20
+
   - name: a divergence before the first scrape
     interval: 1m
     input_series:

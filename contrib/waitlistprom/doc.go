@@ -62,6 +62,25 @@
 // once an hour. Its classic buckets, _count and _sum then start from 0 too, which rate and
 // increase treat as a counter reset. For a total that never falls, use waitlist_ended_total.
 //
+// # Limits of the alerts
+//
+// The guide to alerts.yml is docs/metrics.md in the repository. These cases are rare:
+//
+//   - A pause in the calls looks like a repair. If calls come in batches that are more than about
+//     two minutes apart, the first batch of an outage fires nothing, and each later batch pages
+//     anew. If the calls stop altogether, only peers that are down or have lost their connection
+//     keep an alert firing.
+//   - No metric counts the errors that blame the request and arrive after the quorum. If a peer
+//     fails only in that way, and gets less than about a call a second, WaitlistPeerFailing can
+//     begin minutes after the repair.
+//   - WaitlistCallbackPanics and WaitlistAcksBeyondTheLog report an event, and last ten minutes.
+//   - WaitlistAllNodesDown misses nodes that leave service discovery, or that push their metrics.
+//     It ends when the first node is back. If that node has no majority, it pages a minute later.
+//   - The rule for a lost majority counts a node's own replica if that has a pipeline.Run, or if
+//     the list has TrackPeers. Either way, two dead nodes of three fire it, and so do three of
+//     five. Exactly half of the peers do not. The rule skips a list whose peers it cannot count:
+//     one that has neither TrackPeers nor connections, or has peers beyond MaxPeers.
+//
 // # Cardinality
 //
 // [Options].MaxLists and MaxPeers bound the labels list and peer; further values share

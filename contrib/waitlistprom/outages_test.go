@@ -269,7 +269,13 @@ func TestAlerts_BlameNoHealthyPeerAndIgnoreBlips(t *testing.T) {
 		"those of 0.5%":                           {incident{fault: every(200, responds("bc", 0, errOutage)), gap: 100 * ms}, ""},
 		"two hang for 30 s, and no call follows":  {incident{always: idle, fault: all(calling, hangs("bc")), length: 30 * time.Second, evaluation: 15 * time.Second}, ""},
 		"two crash for 10 s, and no call follows": {incident{always: idle, fault: all(calling, responds("bc", 0, errOutage)), length: 10 * time.Second, evaluation: 15 * time.Second}, ""},
-		"a burst of not found during a restart":   {incident{fault: all(responds("ab", ms, errNotFound), responds("c", 0, errOutage)), length: 2 * time.Minute}, ""},
+		"a deploy and its rollback": {incident{fault: func(r *read) {
+			if r.n%540 >= 480 && r.n%540 < 510 {
+				responds("c", 0, errOutage)(r)
+			}
+		}, length: 12 * time.Minute, evaluation: 15 * time.Second}, ""},
+		"a peer is down between the evaluations": {incident{fault: func(r *read) { r.down = r.n%120 >= 20 && r.n%120 < 40 }}, "PeerFlapping:c"},
+		"a burst of not found during a restart":  {incident{fault: all(responds("ab", ms, errNotFound), responds("c", 0, errOutage)), length: 2 * time.Minute}, ""},
 
 		"an impatient caller":                      {incident{always: slow, fault: every(10, impatient)}, "RequestsTimeOut"},
 		"an impatient caller, without TrackPeers":  {incident{always: slow, fault: every(10, impatient), untracked: true}, "RequestsTimeOut"},

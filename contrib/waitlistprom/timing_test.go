@@ -3,6 +3,7 @@ package waitlistprom_test
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -120,6 +121,7 @@ func TestRepair_OfAGroupEndsThePage_AndNoAlertBeginsLate(t *testing.T) {
 
 const (
 	firing = `ALERTS{alertstate="firing"}`
+	begins = firing + " unless " + firing + " offset 15s"
 	soon   = 45 * time.Second
 )
 
@@ -134,9 +136,10 @@ func (r repair) since(d time.Duration, expr string) string {
 // expectTimelyAlerts checks that no alert begins late, that each page ends, and that the further
 // queries select nothing.
 func (r repair) expectTimelyAlerts(t *testing.T, input []object, further ...string) {
-	begins := fmt.Sprintf(`%s unless %[1]s offset %v unless ALERTS{list=~"c stays.*", peer="c"}`, firing, scrapeEvery)
 	var queries []object
-	for _, expr := range append(further, r.since(soon, begins), r.since(3*time.Minute, `ALERTS{alertstate="firing", severity="critical"}`)) {
+	for _, expr := range append(further,
+		r.since(soon, begins+` unless ALERTS{list=~"c stays.*", peer="c"}`), // that peer is not repaired
+		r.since(3*time.Minute, `ALERTS{alertstate="firing", severity="critical"}`)) {
 		queries = append(queries, query(r.sceneEnds, expr, nil))
 	}
 	expectAll(t, input, scrapeEvery, scrapeEvery, queries...)
@@ -190,6 +193,7 @@ func TestOutage_PagesIfItComesInBursts(t *testing.T) {
 	}{
 		"two crash, with a batch every 3 minutes": {incident{always: batch(180), fault: crash}, "Unreachable"},
 		"two hang, with a batch every 4 minutes":  {incident{always: batch(240), fault: hangs("bc")}, "RequestsTimeOut"},
+		"two crash, with a batch every 6 minutes": {incident{always: batch(360), fault: crash, length: 11 * time.Minute}, "Unreachable"},
 		"two crash for 15 s in every 150": {incident{fault: func(r *read) {
 			if r.n%150 < 15 {
 				crash(r)
@@ -199,7 +203,7 @@ func TestOutage_PagesIfItComesInBursts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			in := s.incident
-			in.start, in.length, in.evaluation = 2*time.Minute, 7*time.Minute, 15*time.Second
+			in.start, in.length, in.evaluation = 2*time.Minute, cmp.Or(in.length, 7*time.Minute), 15*time.Second
 			in = in.withDefaults()
 			expectAll(t, in.play(t), in.scrape, in.evaluation,
 				query(in.repair(), "count by (alertname) (max_over_time("+critical+"[1d]))", alerts(s.page)),
@@ -208,18 +212,52 @@ func TestOutage_PagesIfItComesInBursts(t *testing.T) {
 	}
 }
 
-func TestOutage_ThatIsOverDoesNotPageForUnrelatedErrors(t *testing.T) {
-	for name, always := range map[string]effect{
-		"some keys are not found": every(10, responds("abc", ms, errNotFound)),
-		"some callers give up":    all(delays("abc", 40*ms), every(10, impatient)),
+func TestOutage_ThatIsOverDoesNotAlertForOtherErrors(t *testing.T) {
+	crash, slow := responds("bc", 0, errOutage), delays("abc", 40*ms)
+	for name, in := range map[string]incident{
+		"some keys are not found":  {always: every(10, responds("abc", ms, errNotFound)), fault: crash},
+		"a few calls are nacked":   {always: every(300, crash), fault: crash},
+		"a few callers give up":    {always: all(slow, every(300, impatient)), fault: hangs("bc")},
+		"a few calls are rejected": {always: every(300, needs(4)), fault: needs(4)},
+		"a peer fails a few calls": {always: every(100, responds("c", 0, errOutage)), fault: responds("c", 0, errOutage), gap: time.Second, length: 200 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
+			quick.Long(t, "a_few_calls_are_nacked")
 			t.Parallel()
-			in := incident{always: always, fault: responds("bc", 0, errOutage)}
-			in.start, in.length, in.evaluation = 2*time.Minute, 15*time.Second, 15*time.Second
+			in.start, in.length, in.gap = 2*time.Minute+7*time.Second, cmp.Or(in.length, 20*time.Second), cmp.Or(in.gap, 100*ms)
 			in = in.withDefaults()
-			expectAll(t, in.play(t), in.scrape, in.evaluation,
-				query(in.start+5*time.Minute, `max_over_time(ALERTS{alertstate="firing", severity="critical"}[1d])`, nil))
+			expectAll(t, in.play(t), scrapeEvery, scrapeEvery, query(in.end(), everFired, nil))
 		})
 	}
+}
+
+// An alert begins only just after a failed call, but must not end in the pause before the next.
+func TestLastingFault_AlertsOnceUnderRareCalls(t *testing.T) {
+	quick.Long(t)
+	crash := responds("c", 0, errOutage)
+	var input, want []object
+	var in incident
+	for _, s := range []struct {
+		incident
+		fired string
+	}{
+		{incident{list: "one hangs", fault: hangs("c")}, "PeerSilent"},
+		{incident{list: "two hang", fault: hangs("bc"), always: needs(1)}, "MostPeersLost"},
+		{incident{list: "one crashes", fault: crash}, "PeerFailing"},
+		{incident{list: "one crashes in a longpoll", fault: crash}, "PeerNacks"},
+		{incident{list: "one is slow", fault: delays("c", 60*ms)}, "PeerSlow"},
+		{incident{list: "drops", always: needs(3), fault: every(3, hangs("c")), untracked: true}, "PeerMissing RequestsTimeOut"},
+		{incident{list: "aborts", fault: every(3, responds("c", 0, errFatal))}, "RequestsFail"},
+		{incident{list: "rejections", fault: every(3, needs(4))}, "RefusesRequests"},
+	} {
+		in = s.incident
+		in.start, in.length, in.gap = 4*time.Minute, 16*time.Minute, 41*time.Second
+		in = in.withDefaults()
+		input = append(input, in.play(t)...)
+		for name := range strings.FieldsSeq(s.fired) {
+			want = append(want, object{"labels": fmt.Sprintf(`{alertname="Waitlist%s", list=%q}`, name, in.list), "value": 1})
+		}
+	}
+	beginnings := fmt.Sprintf("sum by (alertname, list) (count_over_time((%s)[1h:%v]))", begins, scrapeEvery)
+	expectAll(t, input, scrapeEvery, scrapeEvery, query(in.repair(), beginnings, want))
 }
