@@ -73,11 +73,14 @@ func (n *storeNode) diagnostics() http.Handler {
 	return mux
 }
 
-func (n *storeNode) stop() error {
+func (n *storeNode) stop(closeStorage func() error) error {
 	// A frozen peer can use up the time of either step, so each has its own.
 	first, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	err := n.Shutdown(first) // lets the calls in flight finish
+	if err == nil {
+		err = closeStorage() // after an error, handlers may still be using it
+	}
 	second, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	return errors.Join(err, waitlistgrpc.Shutdown(second, n.server))
@@ -104,7 +107,9 @@ func TestDiagnosticsShowALostMajority(t *testing.T) {
 		nodes := startTestCluster(t, "a", "b", "c")
 		routes := nodes["a"].diagnostics().ServeHTTP
 		assert.HTTPSuccess(t, routes, "GET", "/ready", nil)
-		require.NoError(t, nodes["b"].stop())
+		closed := false
+		require.NoError(t, nodes["b"].stop(func() error { closed = true; return nil }))
+		assert.True(t, closed)
 		nodes["c"].crash()
 		_, err := nodes["a"].write.Do(t.Context(), wrapperspb.String("hello"))
 		require.ErrorIs(t, err, waitlist.ErrTimeout)
