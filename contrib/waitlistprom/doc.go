@@ -68,8 +68,12 @@
 //
 //   - A pause in the calls looks like a repair. If calls come in batches that are more than about
 //     two minutes apart, the first batch of an outage fires nothing, and each later batch pages
-//     anew. If the calls stop altogether, only peers that are down or have lost their connection
-//     keep an alert firing.
+//     anew. Batches that are over an hour apart may fire nothing. If the calls stop altogether,
+//     only peers that are down or have lost their connection keep an alert firing.
+//   - A peer with a connection that responds after the requests' deadline, but within a few
+//     seconds, raises WaitlistPeerLagging only if all its responses are that late, and calls are
+//     less than 30 seconds apart. That needs the Deadline of package pipeline, which quorumrpc sets
+//     for each method that has no MaxInFlight.
 //   - No metric counts the errors that blame the request and arrive after the quorum. If a peer
 //     fails only in that way, and gets less than about a call a second, WaitlistPeerFailing can
 //     begin minutes after the repair.
@@ -77,9 +81,10 @@
 //   - WaitlistAllNodesDown misses nodes that leave service discovery, or that push their metrics.
 //     It ends when the first node is back. If that node has no majority, it pages a minute later.
 //   - The rule for a lost majority counts a node's own replica if that has a pipeline.Run, or if
-//     the list has TrackPeers. Either way, two dead nodes of three fire it, and so do three of
-//     five. Exactly half of the peers do not. The rule skips a list whose peers it cannot count:
-//     one that has neither TrackPeers nor connections, or has peers beyond MaxPeers.
+//     the list has TrackPeers. With or without that replica, two dead nodes of three fire the rule,
+//     and so do three of five. Exactly half of the peers do not. The rule skips a list whose peers
+//     it cannot count: one that has neither TrackPeers nor connections, or has peers beyond
+//     MaxPeers.
 //
 // # Cardinality
 //

@@ -65,7 +65,7 @@ func (r *Report) readLinks(links map[uint64][]link.Status, now time.Time) {
 	for id, statuses := range links {
 		best := judgeLink(statuses[0], now)
 		for _, s := range statuses[1:] {
-			if c := judgeLink(s, now); c.State < best.State {
+			if c := judgeLink(s, now); c.State < best.State || c.State == best.State && best.overdue {
 				best = c
 			}
 		}
@@ -82,11 +82,21 @@ func (r *Report) readLinks(links map[uint64][]link.Status, now time.Time) {
 	r.markOverdue()
 }
 
-// markOverdue makes a peer lag if it responds only after the Deadline, while another peer responds
-// in time. The quorum hides that the first peer could not stand in for the second. If all peers are
-// that slow, none is at fault, and the callers may be patient.
+// markOverdue makes a peer lag if it responds only after the Deadline. The quorum hides that such a
+// peer could not stand in for another. If more peers are overdue than timely, none is marked: the
+// calls then either time out, which shows by itself, or have patient callers.
 func (r *Report) markOverdue() {
-	if !slices.ContainsFunc(r.Peers, func(p Peer) bool { return p.Conn != nil && p.Conn.timely }) {
+	var timely, overdue int
+	for _, p := range r.Peers {
+		switch {
+		case p.Conn == nil:
+		case p.Conn.timely:
+			timely++
+		case p.Conn.overdue:
+			overdue++
+		}
+	}
+	if overdue > timely {
 		return
 	}
 	for _, p := range r.Peers {
