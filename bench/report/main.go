@@ -177,15 +177,15 @@ func (res results) renderRates(t rateTable) (string, error) {
 	}
 	text.WriteString("\n|---|---:|" + strings.Repeat("---:|", len(t.columns)) + "\n")
 	for _, r := range t.rows {
-		var cells string
+		var cells strings.Builder
 		for _, c := range t.columns {
 			ratio, err := res.ratio(r, c.divisor, c.dividend) // of times, which are the inverse of speeds
 			if err != nil {
 				return "", err
 			}
-			cells += fmt.Sprintf(" %s× |", twoDigits(ratio))
+			fmt.Fprintf(&cells, " %s× |", twoDigits(ratio))
 		}
-		fmt.Fprintf(&text, "| %s | %s |%s\n", r.label, twoDigits(1e9/median(res.samples[series{r.benchmark, library, r.unit}])), cells)
+		fmt.Fprintf(&text, "| %s | %s |%s\n", r.label, twoDigits(1e9/median(res.samples[series{r.benchmark, library, r.unit}])), cells.String())
 	}
 	return text.String(), nil
 }
