@@ -68,6 +68,31 @@ func (d *LagDetector) Tick(t Traffic, b sendq.Backlog) Sample {
 	return s
 }
 
+// Overdue is the latest run of responses that each took longer than the Deadline of their Run.
+type Overdue struct {
+	first, last time.Time // first is zero once a timely response has ended the run
+}
+
+// Record records a response, and whether it was overdue.
+func (o *Overdue) Record(now time.Time, overdue bool) {
+	switch {
+	case !overdue:
+		o.first = time.Time{}
+	case o.first.IsZero():
+		o.first, o.last = now, now
+	default:
+		o.last = now
+	}
+}
+
+// Lately reports whether any recent response was overdue.
+func (o Overdue) Lately(now time.Time) bool { return now.Sub(o.last) < lately }
+
+// Always reports whether every recent response was overdue, for longer than a stall explains.
+func (o Overdue) Always(now time.Time) bool {
+	return o.Lately(now) && !o.first.IsZero() && o.last.Sub(o.first) >= overdueTicks*CheckInterval
+}
+
 // history is the values of a counter at the latest ticks, newest first. Before the first tick the
 // counter was 0.
 type history[N ~uint64] [overdueTicks + 1]N
