@@ -129,7 +129,6 @@ func TestOutage_PagesOnceAndClearsWithinThreeMinutes(t *testing.T) {
 	quick.Long(t)
 	const promptly = 3 * time.Minute
 	const critical = `count by (alertname) (ALERTS{alertstate="firing", severity="critical"})`
-	crashes := func(peers string) effect { return responds(peers, 0, errOutage) }
 	fills := func(peers string) effect { return responds(peers, ms, errFull) }
 	type scene struct {
 		incident
@@ -278,6 +277,7 @@ func TestAlerts_BlameNoHealthyPeerAndIgnoreBlips(t *testing.T) {
 		"a burst of not found during a restart":  {incident{fault: all(responds("ab", ms, errNotFound), responds("c", 0, errOutage)), length: 2 * time.Minute}, ""},
 
 		"an impatient caller":                      {incident{always: slow, fault: every(10, impatient)}, "RequestsTimeOut"},
+		"an impatient caller, and a short crash":   {incident{always: all(slow, every(10, impatient)), fault: crashes("bc"), length: 15 * time.Second, evaluation: 15 * time.Second}, "RequestsTimeOut"},
 		"an impatient caller, without TrackPeers":  {incident{always: slow, fault: every(10, impatient), untracked: true}, "RequestsTimeOut"},
 		"an impatient caller and two far peers":    {incident{always: delays("bc", 40*ms), fault: every(10, impatient)}, "RequestsTimeOut"},
 		"the same without TrackPeers":              {incident{always: delays("bc", 40*ms), fault: every(10, impatient), untracked: true}, "RequestsTimeOut"},

@@ -121,10 +121,11 @@ func delays(peers string, by time.Duration) effect {
 	}
 }
 
-func hangs(peers string) effect { return responds(peers, time.Hour, nil) }
-func canceling(r *read)         { r.opts.CancelUnused = true }
-func hedged(r *read)            { r.opts.CancelUnused, r.opts.Hedge = true, 10*ms }
-func adaptive(r *read)          { r.opts.CancelUnused, r.opts.Adaptive = true, true }
+func crashes(peers string) effect { return responds(peers, 0, errOutage) }
+func hangs(peers string) effect   { return responds(peers, time.Hour, nil) }
+func canceling(r *read)           { r.opts.CancelUnused = true }
+func hedged(r *read)              { r.opts.CancelUnused, r.opts.Hedge = true, 10*ms }
+func adaptive(r *read)            { r.opts.CancelUnused, r.opts.Adaptive = true, true }
 
 func needs(n int) effect { return func(r *read) { r.opts.Need = n } }
 func impatient(r *read)  { r.deadline = 10 * ms }

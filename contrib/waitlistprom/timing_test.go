@@ -66,7 +66,6 @@ func TestRepair_EndsTheSilenceAndThePage_AndNoAlertBeginsLate(t *testing.T) {
 // The peers of a group have no connections, so their states outlast a repair until enough calls
 // have followed. The lengths end a fault shortly before each alert would begin.
 func TestRepair_OfAGroupEndsThePage_AndNoAlertBeginsLate(t *testing.T) {
-	crashes := func(peers string) effect { return responds(peers, 0, errOutage) }
 	kinds := []incident{
 		{list: "two hang", fault: hangs("bc")},
 		{list: "one crashes", fault: crashes("c")},
