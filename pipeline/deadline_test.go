@@ -347,6 +347,23 @@ func TestDeadline_StallAtAQuietTimeDoesNotThrottleALaterLoad(t *testing.T) {
 	}
 }
 
+// Unlike a stall, slow responses look like a low capacity, and a light load cannot disprove that.
+func TestDeadline_LimitGrowsBackWithinSecondsOfLoadAfterSlowResponses(t *testing.T) {
+	slowSpell := func(_ int, since time.Duration) time.Duration {
+		if since > 5*time.Second && since < 15*time.Second {
+			return 1500 * ms
+		}
+		return 0
+	}
+	far := profile{speed: 10_000, roundTrip: 300 * ms, delay: slowSpell}
+	inCluster(t, oneSecond, paced, threeAlike(far), func(n *node, _ []*replica) {
+		n.offer(2, time.Duration(kit.Sized(75, 20))*time.Second)
+		n.offer(800, 3*time.Second)
+		r := n.offer(800, time.Duration(kit.Sized(5, 1))*time.Second)
+		assert.Zero(n, r.rejected+r.failed)
+	})
+}
+
 func TestDeadline_LullDoesNotLetTheNextOverloadFloodASlowPeer(t *testing.T) {
 	quick.Long(t)
 	for _, roundTrip := range []time.Duration{0, 150 * ms, 300 * ms} {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -149,25 +150,29 @@ func (c *cluster) startUnary() quorumCall {
 	}
 }
 
+// useStores gives each host a store, whose time counts from began. A request is its own kind.
+func (c *cluster) useStores(newStore storeModel, began time.Time) {
+	var mu sync.Mutex
+	stores, rng := map[*host]func(storeCall) float64{}, rand.New(rand.NewPCG(1, 0))
+	c.serve = func(ctx context.Context, h *host, _, request string) error {
+		kind, err := strconv.ParseFloat(request, 64)
+		mu.Lock()
+		if stores[h] == nil {
+			stores[h] = newStore()
+		}
+		took := stores[h](storeCall{time.Since(began).Seconds(), kind, rng})
+		mu.Unlock()
+		return cmp.Or(err, sleep(ctx, seconds(took).Round(time.Millisecond)))
+	}
+}
+
 // play returns the successes of all calls or, in an overload, those from the onset to the end.
 func (s script) play(t *testing.T, start func(*cluster) quorumCall) (successes float64) {
 	run(t, func(c *cluster) {
-		var began time.Time
-		var mu sync.Mutex
-		stores, rng := map[*host]func(storeCall) float64{}, rand.New(rand.NewPCG(1, 0))
 		c.config.MaxInFlight = s.maxInFlight
-		c.serve = func(ctx context.Context, h *host, _, request string) error {
-			kind, err := strconv.ParseFloat(request, 64)
-			mu.Lock()
-			if stores[h] == nil {
-				stores[h] = s.store()
-			}
-			took := stores[h](storeCall{time.Since(began).Seconds(), kind, rng})
-			mu.Unlock()
-			return cmp.Or(err, sleep(ctx, seconds(took).Round(time.Millisecond)))
-		}
+		began := time.Now().Add(time.Second) // when the nodes have connected
+		c.useStores(s.store, began)
 		call := start(c)
-		began = time.Now()
 		l := &load{cluster: c, call: func(turn int) error {
 			ctx, node, kind := context.Background(), 0, rand.New(rand.NewPCG(2, uint64(turn))).Float64()
 			if s.deadline > 0 {
@@ -248,6 +253,30 @@ func TestGoodputOfHealthyReplicas(t *testing.T) {
 		{name: "slows down to the timeout", store: slowsDown, rate: 400, atLeast: 60},
 		{name: "sudden load on very slow replicas", store: fixed(0.8), rate: 2000, atLeast: 75},
 	}, "some are late", "patient with MaxInFlight")
+}
+
+// Two of the nodes just fit into the capacity, so they could keep the queue full by themselves.
+func TestNoNodeStarvesInAMildOverloadOfSlowReplicas(t *testing.T) {
+	const capacity, times = 20.0, 1.35
+	scene(t, "three nodes", false, func(c *cluster) {
+		c.useStores(pool(2, func(storeCall) float64 { return 2 / capacity }), time.Now())
+		nodes := c.start(abc...)
+		successes := make([]atomic.Int64, len(nodes))
+		l := &load{cluster: c, call: func(turn int) error {
+			err := nodes[turn%len(nodes)].put("0")
+			if err == nil {
+				successes[turn%len(nodes)].Add(1)
+			}
+			return err
+		}}
+		for minute := range 4 {
+			l.offer(times*capacity, time.Minute)
+			for i, n := range nodes {
+				share := float64(successes[i].Swap(0)) / (60 * capacity / 3)
+				assert.Greater(c, share, 0.5, "node %s in minute %d", n.name, minute)
+			}
+		}
+	})
 }
 
 func TestGoodputOfOverloadedReplicas(t *testing.T) {
