@@ -125,7 +125,7 @@ func (p *Peer) Unanswered(rpc RPC) {
 // silentSince reports whether the peer has not responded to any call later than that of rpc. If the
 // peer has responded to a later call, the request is slow and the peer is not [bursts-1of3,
 // mixed-costs].
-func (p *Peer) silentSince(rpc RPC) bool { return p.latest <= rpc.Call }
+func (p *Peer) silentSince(rpc RPC) bool { return !p.Overtook(rpc.Call) }
 
 // Named records the start of a call that names the peer. called reports whether the call starts
 // with this peer, and spares is the number of the call's spares. Named reports whether to probe

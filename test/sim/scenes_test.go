@@ -169,6 +169,8 @@ var scenes = []scene{
 	{name: "bursts", burst: 100, workers: 16, rate: 0.5, to: 15_000, want: bounds{p99: 9, rpcs: 2.15}},
 	{name: "bursts-1of3", burst: 100, need: 1, groups: 1, workers: 8, rate: 0.5, to: 15_000, want: bounds{p99: 9, rpcs: 1.15}},
 	{name: "narrow", spread: 0.1, tunedHedge: 1.8, workers: 16, want: bounds{p99: 3.8, rpcs: 2.12}},
+	{name: "wide-tail", tick: 80 * time.Millisecond, spread: 1.1, deadline: 12.5, groups: 1, workers: 1000, rate: 8, from: 50, to: 800,
+		fault: during(0, math.Inf(1), health{far: -roundTrip}), want: bounds{failures: 0.01, rpcs: 2.25}},
 	{name: "heavy-queries", costly: 0.05, weight: 40, workers: 32, want: bounds{work: 1.15}},
 	{name: "several-hung", replicas: 7, width: 7, need: 1, ordered: true, groups: 1, workers: 64, rate: 20, from: 50, to: 250,
 		fault: during(100, 250, health{drop: 1}, 0, 1, 2), want: bounds{p99: 20, p999: 40, rpcs: 1.25}},
