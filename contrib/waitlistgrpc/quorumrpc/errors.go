@@ -49,8 +49,8 @@ type refusalError struct{ error }
 
 func (e refusalError) Unwrap() error { return e.error }
 
-// callError is the error of a call that was parked. waitlistgrpc.Status goes by the first of the
-// causes that it recognizes.
+// callError is the error of a failed call. waitlistgrpc.Status goes by the first of the
+// causes, which Primary returns.
 type callError struct {
 	text   string
 	causes []error
@@ -58,6 +58,7 @@ type callError struct {
 
 func (e *callError) Error() string   { return e.text }
 func (e *callError) Unwrap() []error { return e.causes }
+func (e *callError) Primary() error  { return e.causes[0] }
 
 // errorOf returns the error for an outcome that is no success. The error keeps no response alive.
 func (s *sender) errorOf(out waitlist.Outcome[uint64]) error {

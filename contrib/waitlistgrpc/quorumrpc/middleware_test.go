@@ -169,7 +169,7 @@ func TestMetadataRunsOnceAndIsCopiedAlthoughTheCallIsResent(t *testing.T) {
 		result, config := metadata.MD{}, c.nodeConfig("a")
 		config.Metadata = func(ctx context.Context) metadata.MD {
 			runs.Add(1)
-			result.Set("tenant", ctx.Value(tenantKey{}).(string))
+			result["Tenant"] = []string{ctx.Value(tenantKey{}).(string)} // Set would lower the case
 			return result
 		}
 		a := c.startWith(config)
@@ -178,7 +178,7 @@ func TestMetadataRunsOnceAndIsCopiedAlthoughTheCallIsResent(t *testing.T) {
 		time.AfterFunc(timeout, func() { c.hosts["b"].broken.Store(false) })
 		ctx := metadata.AppendToOutgoingContext(context.WithValue(c.Context(), tenantKey{}, "ours"), "tenant", "outgoing")
 		spoil := func(q waitlist.Quorum) waitlist.Quorum {
-			result["tenant"][0] = "changed"
+			result["Tenant"][0] = "changed"
 			return q
 		}
 		_, err := a.write.DoQuorum(ctx, spoil, say("row"), waitlist.Timeout(time.Minute))
@@ -205,6 +205,8 @@ func TestBadMetadataRejectsOnlyItsCall(t *testing.T) {
 			"2 MiB together":    {metadata.Pairs("k", "v"), long(room), fits},
 			"over 2 MiB":        {metadata.Pairs("k", "v"), long(room + 1), "too large"},
 			"line break":        {metadata.Pairs("k", "secret\n"), "row", `key "k" has a value that is not printable`},
+			"DEL":               {metadata.Pairs("k", "secret\x7f"), "row", "not printable"},
+			"space and tilde":   {metadata.Pairs("k", " ~"), "row", fits},
 			"not ASCII":         {metadata.Pairs("k", "secret é"), "row", "not printable"},
 			"not UTF-8":         {metadata.Pairs("k", "secret\xff"), "row", "not printable"},
 		} {
@@ -217,6 +219,7 @@ func TestBadMetadataRejectsOnlyItsCall(t *testing.T) {
 			require.ErrorIs(c, err, waitlist.ErrNotParked, name)
 			assert.ErrorContains(c, err, row.want)
 			assert.NotContains(c, err.Error(), "secret")
+			assert.Equal(c, 1, strings.Count(err.Error(), "waitlist:"), err)
 			if strings.HasPrefix(row.want, "too large") {
 				assert.ErrorIs(c, err, waitlist.ErrTooLarge)
 			} else {
@@ -344,6 +347,12 @@ func TestInterceptorsRunInOrderAndMayReplaceTheMessages(t *testing.T) {
 		for _, name := range abc {
 			assert.Equal(c, name+"21", got[name].Value)
 		}
+
+		c.interceptors[0] = mark("3") // the node has a copy, even for a later method
+		self := func(waitlist.Quorum) waitlist.Quorum { return waitlist.All(a.Roster().ID("a")) }
+		got, err = c.handle(a, "later").DoQuorum(c.Context(), self, say("row"))
+		require.NoError(c, err)
+		assert.Equal(c, "a21", got["a"].Value)
 	})
 }
 

@@ -71,6 +71,7 @@ func TestNodeWithoutMembersCallsOnlyChosenQuorums(t *testing.T) {
 			assert.NoError(c, n.Ready(), "although b and c are away")
 			err := n.put("row")
 			assert.ErrorIs(c, err, waitlist.ErrInvalidQuorum)
+			assert.ErrorContains(c, err, "waitlist: not parked: invalid quorum: ")
 			assert.ErrorIs(c, err, waitlist.ErrNotParked)
 			for name, works := range map[string]bool{"a": true, "caller": false} {
 				_, err = n.write.DoQuorum(c.Context(), func(members waitlist.Quorum) waitlist.Quorum {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -80,7 +81,8 @@ func (s *sender) connect(name, address string) {
 // shows in the metrics, reject makes the list reject an invalid Add in its place.
 func (s *sender) reject(reason error) error {
 	_ = s.list.Add(0, waitlist.Quorum{}, nil)
-	return fmt.Errorf("%w: %w", waitlist.ErrNotParked, reason)
+	text := fmt.Sprintf("%v: %s", waitlist.ErrNotParked, strings.TrimPrefix(reason.Error(), "waitlist: "))
+	return &callError{text, []error{reason, waitlist.ErrNotParked}}
 }
 
 // record passes a response to the list.
