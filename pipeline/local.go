@@ -165,8 +165,8 @@ func (c *localConn[M]) nextBatchSize(size int, took time.Duration) int {
 	case !c.paced:
 		fits = min(fits, maxGrowth*float64(size))
 	case took < c.budget:
-		// The pace already bounds the queue. If batches had to grow again after each small one, a
-		// message would wait for several syncs, which the pace would take for an overload. So the
+		// Deadline already bounds the queue. If batches had to grow again after each small one, a
+		// message would wait for several syncs, which would be mistaken for an overload. So the
 		// limit stays. But what a call takes beyond the quickest one may be a new cost of each
 		// message, so the limit stays only as far as the next call would still end before Timeout.
 		safe := maxExtraBudgets * float64(size) * float64(c.budget) / float64(max(took-c.quickest, 1))

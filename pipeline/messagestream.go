@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/congestion"
 	"github.com/waitlist-go/waitlist/internal/link"
 	"github.com/waitlist-go/waitlist/internal/seam"
 	"github.com/waitlist-go/waitlist/internal/sendq"
@@ -20,8 +21,8 @@ type messageStream[M any] struct {
 }
 
 func newMessageStream[M any](conn Conn[M], outbox seam.Outbox, link *link.Link,
-	stats func() waitlist.Stats, opts Options, pace *pace) *messageStream[M] {
-	s := &messageStream[M]{conn: conn, outbox: outbox, window: newWindow(opts.MaxInFlight, pace)}
+	stats func() waitlist.Stats, opts Options, control *congestion.Controller) *messageStream[M] {
+	s := &messageStream[M]{conn: conn, outbox: outbox, window: newWindow(opts.MaxInFlight, control)}
 	if opts.MaxQueueTime > 0 {
 		s.shed = newShedder(opts.MaxQueueTime, outbox, s.window, link, stats)
 	}

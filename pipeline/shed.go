@@ -67,10 +67,10 @@ type lateness struct {
 }
 
 const (
-	// The ticks in one MaxQueueTime. With a pace, the requests that arrive between two ticks are
+	// The ticks in one MaxQueueTime. With Deadline, the requests that arrive between two ticks are
 	// all that an overload can queue, so more ticks withstand a heavier overload.
-	usualTicks = 8
-	pacedTicks = 32
+	usualTicks    = 8
+	deadlineTicks = 32
 
 	shareMemory = 64 // events
 
@@ -89,12 +89,12 @@ func newShedder(limit time.Duration, outbox seam.Outbox, window *window, l *link
 	l.SetNackShare(0)
 	l.SetSwamping(link.Swamping{})
 	ticks := usualTicks
-	if window.pace != nil {
-		ticks = pacedTicks
+	if window.control != nil {
+		ticks = deadlineTicks
 	}
 	queue := newQueueTimer(limit, ticks, outbox.Backlog().Last)
-	if window.pace != nil { // the connection's goroutines have not started
-		window.pace.tickInterval = queue.interval
+	if window.control != nil { // the connection's goroutines have not started
+		window.control.SetTickInterval(queue.interval)
 	}
 	return &shedder{
 		outbox:  outbox,
@@ -111,12 +111,12 @@ func newShedder(limit time.Duration, outbox seam.Outbox, window *window, l *link
 func (s *shedder) tick() link.LagSign {
 	s.countResponses()
 	s.forgetSwamping()
-	s.window.watchTimeouts(s.stats)
+	s.window.tick(s.stats)
 	backlog := s.outbox.Backlog()
 	s.queue.tick(backlog.Last)
-	isLate := s.outbox.Shed(s.queue.reached(s.window.patience()))
+	isLate := s.outbox.Shed(s.queue.reached(s.window.queueTimeFactor()))
 	if isLate {
-		s.window.late()
+		s.window.queueTimedOut()
 		s.late.ticks++
 		stats := s.stats()
 		s.unreachable.update(stats.Unreachable, stats.Added)

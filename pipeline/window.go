@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/congestion"
 	"github.com/waitlist-go/waitlist/internal/link"
 )
 
@@ -17,53 +18,53 @@ type window struct {
 	maxInFlight int
 	wake        chan struct{} // has room for one signal
 
-	mu     sync.Mutex
-	now    link.Traffic
-	pace   *pace // nil without Deadline
-	wakeAt int   // the sender waits until fewer than this are in flight; 0 if it does not wait
+	mu      sync.Mutex
+	now     link.Traffic
+	control *congestion.Controller // nil without Deadline
+	wakeAt  int                    // the sender waits until fewer than this are in flight; 0 if it does not wait
 }
 
 // newWindow returns the window of a new connection. Its limit is the lower of maxInFlight, unless
-// that is 0, and the limit of p, unless p is nil.
-func newWindow(maxInFlight int, p *pace) *window {
-	if p != nil {
-		p.connected()
+// that is 0, and the limit of control, unless control is nil.
+func newWindow(maxInFlight int, control *congestion.Controller) *window {
+	if control != nil {
+		control.OnConnect()
 	}
-	return &window{maxInFlight: cmp.Or(maxInFlight, math.MaxInt), wake: make(chan struct{}, 1), pace: p}
+	return &window{maxInFlight: cmp.Or(maxInFlight, math.MaxInt), wake: make(chan struct{}, 1), control: control}
 }
 
 func (w *window) limitLocked() int {
-	if w.pace == nil {
+	if w.control == nil {
 		return w.maxInFlight
 	}
-	return min(w.pace.limit.messages, w.maxInFlight)
+	return min(w.control.Limit(), w.maxInFlight)
 }
 
 func (w *window) isFullLocked() bool { return w.now.InFlight() >= w.limitLocked() }
 
-// patience returns the share of MaxQueueTime that a message may now wait to be sent.
-func (w *window) patience() float64 {
+// queueTimeFactor returns the share of MaxQueueTime that a message may now wait to be sent.
+func (w *window) queueTimeFactor() float64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.pace == nil {
+	if w.control == nil {
 		return 1
 	}
-	return w.pace.patience(time.Now(), w.isFullLocked())
+	return w.control.QueueTimeFactor(time.Now(), w.isFullLocked())
 }
 
-// late records that a message has waited too long to be sent.
-func (w *window) late() {
+// queueTimedOut records that a message has waited too long to be sent.
+func (w *window) queueTimedOut() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.pace != nil {
-		w.pace.late(time.Now())
+	if w.control != nil {
+		w.control.OnQueueTimeout(time.Now())
 	}
 }
 
-// watchTimeouts gives the pace the list's totals, if it asks for them.
-func (w *window) watchTimeouts(stats func() waitlist.Stats) {
+// tick passes a tick to the overload control, and then the list's totals if it asks for them.
+func (w *window) tick(stats func() waitlist.Stats) {
 	w.mu.Lock()
-	wanted := w.pace != nil && w.pace.wantsOutcomes(time.Now())
+	wanted := w.control != nil && w.control.OnTick(time.Now())
 	w.mu.Unlock()
 	if !wanted {
 		return
@@ -72,7 +73,7 @@ func (w *window) watchTimeouts(stats func() waitlist.Stats) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	// A request whose context has reached its deadline may count as canceled.
-	w.pace.timeouts.record(time.Now(), outcomes{succeeded: totals.Reached, late: totals.TimedOut + totals.Canceled})
+	w.control.OnOutcomes(time.Now(), totals.Reached, totals.TimedOut+totals.Canceled)
 }
 
 func (w *window) traffic() link.Traffic {
@@ -113,8 +114,8 @@ func (w *window) beginSend(messages int) {
 	defer w.mu.Unlock()
 	w.now.Sent += uint64(messages)
 	w.now.Sending = true
-	if w.pace != nil {
-		w.pace.sent(time.Now(), w.now)
+	if w.control != nil {
+		w.control.OnSend(time.Now(), messages)
 	}
 }
 
@@ -132,9 +133,9 @@ func (w *window) received(answered int) {
 	defer w.mu.Unlock()
 	answered = min(max(answered, 0), w.now.InFlight())
 	w.now.Answered += uint64(answered)
-	if w.pace != nil && answered > 0 {
+	if w.control != nil && answered > 0 {
 		now := time.Now()
-		overdue := w.pace.answered(now, answered, w.now)
+		overdue := w.control.OnResponses(now, answered)
 		w.now.Overdue.Record(now, overdue)
 	}
 	if answered > 0 || !w.isFullLocked() {

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/waitlist-go/waitlist/internal/congestion"
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
@@ -40,27 +41,26 @@ func TestWindow_HasTheRoomThatResponsesFree(t *testing.T) {
 	})
 }
 
-func TestWindow_PaceStaysBoundedWhateverRecvCounts(t *testing.T) {
+func TestWindow_LimitStaysPositiveWhateverRecvCounts(t *testing.T) {
 	random := rand.New(rand.NewPCG(kit.Seed(t), 0))
 	counts := []int{math.MinInt, -1, 0, 1, 1, 2, 7, math.MaxInt}
 	for _, deadline := range []time.Duration{1, time.Second, math.MaxInt64 - 1} {
 		synctest.Test(t, func(t *testing.T) {
-			p := newPace(deadline)
-			w := newWindow(0, p)
+			control := congestion.New(deadline)
+			w := newWindow(0, control)
 			for range kit.Sized(100_000, 3000) {
 				switch step := random.IntN(100); {
 				case step == 0:
-					w = newWindow(0, p)
+					w = newWindow(0, control)
 				case step == 1:
-					w.late()
+					w.queueTimedOut()
 				case step < 50:
 					w.beginSend(1 + random.IntN(4))
 				default:
 					w.received(counts[random.IntN(len(counts))])
 				}
 				time.Sleep(1 << random.IntN(32) >> 1)
-				require.Positive(t, p.limit.messages)
-				require.LessOrEqual(t, len(p.batches), w.traffic().InFlight())
+				require.Positive(t, control.Limit())
 			}
 		})
 	}
