@@ -215,7 +215,7 @@ func (p *Peers[M]) Ready(q waitlist.Quorum) error {
 	if err := q.Err(); err != nil {
 		return err
 	}
-	works := func(s link.Status) bool { return s.Ready(time.Now()) }
+	works := func(s link.Status) bool { return s.CountsForReadiness(time.Now()) }
 	var working, down []waitlist.PeerID
 	causes := []error{waitlist.ErrUnreachable}
 	for _, peer := range q.Members() {

@@ -166,7 +166,7 @@ func RunLog[I waitlist.Integer](ctx context.Context, l *waitlist.WatermarkList[I
 // While the log is idle, a follower has nothing to store, and so cannot stall. To notice a frozen
 // follower then, have followers send heartbeats, and set a read deadline in Recv.
 func LogConnErr[I waitlist.Integer](l *waitlist.WatermarkList[I], peer waitlist.PeerID) error {
-	cause := linkFault(seam.LogOf(l).Links(), peer, link.Status.Storing)
+	cause := linkFault(seam.LogOf(l).Links(), peer, link.Status.FollowsLog)
 	switch cause {
 	case nil:
 		return nil

@@ -21,7 +21,7 @@ import (
 // The host of a frozen peer still accepts connections. For ConnErr to notice such a peer, dial must
 // make a round trip.
 func ConnErr[K comparable](l *waitlist.WaitingList[K], peer waitlist.PeerID) error {
-	cause := linkFault(seam.SenderOf(l).Links(), peer, link.Status.Connected)
+	cause := linkFault(seam.SenderOf(l).Links(), peer, func(s link.Status) bool { return s.Open })
 	if cause == nil {
 		return nil
 	}

@@ -30,7 +30,7 @@ type Conn struct {
 }
 
 func judgeLink(s link.Status, now time.Time) Conn {
-	c := Conn{Open: s.Open, Fault: s.Fault, Misses: s.Misses, responds: s.Responding(now)}
+	c := Conn{Open: s.Open, Fault: s.Fault, Misses: s.Misses, responds: s.RespondedRecently(now)}
 	c.recovered = s.Recovered(now, totalsLast)
 	if s.Open {
 		responses := s.Traffic().Overdue

@@ -67,7 +67,7 @@ func (t *Table) sortLocked(rule *threshold.Rule, down *peermap.Down, available, 
 	}
 }
 
-func (l *Link) isAvailable() bool { return l.status.Available(time.Now) }
+func (l *Link) isAvailable() bool { return l.status.CountsForAdmission(time.Now) }
 
 // dropNackingLocked takes out of available each member whose nacks swamp a member that is behind.
 func (t *Table) dropNackingLocked(members, available, behind []uint64) {

@@ -1,0 +1,65 @@
+package link
+
+import "time"
+
+const (
+	// maxSuspicion is the longest that lost messages count against a peer with an idle connection.
+	// Without that limit, an idle list would report the peer forever.
+	maxSuspicion = 2 * time.Minute
+
+	// A first suspicion ends sooner: firstSuspicion after the latest loss, but no sooner than
+	// minOutage after the peer last worked. A stall takes MuteAfter to notice, so one stall keeps
+	// a peer silent for less than the minute after which the alerts fire.
+	firstSuspicion = 30 * time.Second
+	minOutage      = time.Minute
+
+	// slowReconnect is longer than a Run takes to replace a connection to a peer that is up.
+	slowReconnect = 2 * time.Second
+)
+
+// suspicion is the timer of the state machine. It decides which event an idle connection is, after
+// messages were lost: sent, and given up without a response.
+//
+// If no message follows, a peer that has recovered looks like one whose handlers still hang. So a
+// suspicion ends early, but only once. The zero value means that the peer has responded since.
+type suspicion struct {
+	active      bool
+	lastWorked  time.Time // before the first loss
+	lastLoss    time.Time
+	unreachable bool // at some time since lastLoss, so the peer was frozen or dead, and not hung
+	noEarlyEnd  bool // a suspicion has ended early before, or a heartbeat could end this one
+}
+
+// onLoss records lost messages.
+func (s *suspicion) onLoss(now, lastWorked time.Time) {
+	if !s.active {
+		s.active, s.lastWorked = true, lastWorked
+	}
+	s.lastLoss, s.unreachable = now, false
+}
+
+// onDialFailed allows another early end, because a restart of the peer may have ended its hang.
+func (s *suspicion) onDialFailed() { s.unreachable, s.noEarlyEnd = true, false }
+
+// onConnect records a new connection, which has come that long after the previous one failed.
+func (s *suspicion) onConnect(after time.Duration) {
+	s.unreachable = s.unreachable || after >= slowReconnect
+}
+
+// onMissedHeartbeat records that the peer sends heartbeats, with which it can show its recovery.
+func (s *suspicion) onMissedHeartbeat() { s.noEarlyEnd = true }
+
+// onIdle returns the event for a connection that has lasted, and has no responses outstanding.
+func (s *suspicion) onIdle(now time.Time) event {
+	waited := now.Sub(s.lastLoss) >= firstSuspicion && now.Sub(s.lastWorked) > minOutage
+	switch {
+	case now.Sub(s.lastLoss) >= maxSuspicion: // also if there was no loss
+		*s = suspicion{}
+		return alive
+	case s.active && !s.noEarlyEnd && (waited || s.unreachable):
+		s.active, s.noEarlyEnd = false, true
+		return cleared
+	default:
+		return idle
+	}
+}
