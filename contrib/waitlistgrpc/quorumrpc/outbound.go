@@ -40,8 +40,8 @@ func (hungError) Error() string { return "replica has not responded to a request
 func (e hungError) Is(target error) bool { return e.stalled && target == os.ErrDeadlineExceeded }
 
 // outbound is the caller's end of a stream. It turns the stream into a pipeline.Conn, whose Recv
-// returns the counts of an order. A goroutine of its own reads the stream, because Recv must also
-// return when a request is written off or hangs, and no frame arrives then.
+// returns the number of requests that inFlight has released. A goroutine of its own reads the
+// stream, because Recv must also return when a request is stuck or hangs, without any frame.
 type outbound struct {
 	stream stream
 	record func(*wire.Response)
@@ -50,8 +50,8 @@ type outbound struct {
 	news   chan struct{} // has room for one signal, that Recv has something to return
 
 	mu       sync.Mutex
-	order    *order
-	counted  int           // since Recv last returned
+	inFlight *inFlight
+	released int           // since Recv last returned
 	usual    time.Duration // how long responses have lately taken
 	watchdog *time.Timer   // nil while no request has been pending lately
 	due      time.Time     // when the watchdog should run
@@ -61,8 +61,8 @@ type outbound struct {
 // newConn returns the connection for s. It calls record for each response. While responses usually
 // take most of the timeout, it also calls onSlow after each frame, with how long the last response
 // took. No lock is held during those calls.
-func newConn(s stream, order *order, record func(*wire.Response), onSlow func(time.Duration)) pipeline.Conn[*wire.Request] {
-	o := &outbound{stream: s, record: record, onSlow: onSlow, news: make(chan struct{}, 1), order: order}
+func newConn(s stream, inFlight *inFlight, record func(*wire.Response), onSlow func(time.Duration)) pipeline.Conn[*wire.Request] {
+	o := &outbound{stream: s, record: record, onSlow: onSlow, news: make(chan struct{}, 1), inFlight: inFlight}
 	o.reader.Go(func() { o.end(o.read()) })
 	return pipeline.Conn[*wire.Request]{Send: o.send, Recv: o.awaitCount, Close: o.close}
 }
@@ -72,7 +72,7 @@ func (o *outbound) send(batch []*wire.Request) error {
 	now := time.Now()
 	o.mu.Lock()
 	for _, r := range batch {
-		o.order.sent(now, r.Id)
+		o.inFlight.sent(now, r.Id)
 	}
 	if o.watchdog == nil {
 		o.armLocked(now)
@@ -108,46 +108,46 @@ func (o *outbound) accept(responses []*wire.Response) (last time.Duration, slow 
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, r := range responses {
-		took, awaited := o.order.received(now, r.Id)
+		took, awaited := o.inFlight.received(now, r.Id)
 		if !awaited {
 			return 0, false, fmt.Errorf("replica has responded to request %d, which awaits no response", r.Id)
 		}
 		o.usual += (took - o.usual) / usualResponses
 		last = took
 	}
-	if o.counted += o.order.count(now); o.counted > 0 {
+	if o.released += o.inFlight.release(now); o.released > 0 {
 		signal(o.news)
 	}
-	return last, min(last, o.usual) > o.order.deadline/2, nil
+	return last, min(last, o.usual) > o.inFlight.deadline/2, nil
 }
 
 func (o *outbound) armLocked(now time.Time) {
 	if o.err == nil {
-		wait := o.order.untilNextCheck(now)
+		wait := o.inFlight.untilNextCheck(now)
 		o.due, o.watchdog = now.Add(wait), time.AfterFunc(wait, o.watch)
 	}
 }
 
-// watch writes off stuck requests, and ends the stream if a request hangs. That needs a timer,
+// watch releases stuck requests, and ends the stream if a request hangs. That needs a timer,
 // because no response arrives while stuck requests keep pipeline from sending others.
 func (o *outbound) watch() {
 	now := time.Now()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if late := now.Sub(o.due); late > minPause {
-		o.order.paused(now, late)
+		o.inFlight.paused(now, late)
 	}
-	longestWait := o.order.longestWait(now)
-	if longestWait >= hangTime(o.order.deadline) {
-		o.endLocked(hungError{stalled: o.order.isStalled(now)})
+	longestWait := o.inFlight.longestWait(now)
+	if longestWait >= hangTime(o.inFlight.deadline) {
+		o.endLocked(hungError{stalled: o.inFlight.isStalled(now)})
 	}
 	// Pipeline takes a count of 0 for a heartbeat. Without it, a replica would count as silent, and
 	// the node as unready, while a slow method is still within its timeout.
-	inTime := longestWait < o.order.deadline
-	if o.counted += o.order.count(now); o.counted > 0 || inTime {
+	inTime := longestWait < o.inFlight.deadline
+	if o.released += o.inFlight.release(now); o.released > 0 || inTime {
 		signal(o.news)
 	}
-	if o.watchdog = nil; len(o.order.pending) > 0 {
+	if o.watchdog = nil; len(o.inFlight.pending) > 0 {
 		o.armLocked(now)
 	}
 }
@@ -169,16 +169,16 @@ func (o *outbound) endLocked(err error) {
 }
 
 // awaitCount waits for news, and returns how many more requests count.
-func (o *outbound) awaitCount() (counted int, err error) {
+func (o *outbound) awaitCount() (released int, err error) {
 	<-o.news
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	counted, o.counted = o.counted, 0
-	if counted > 0 && o.err != nil { // pipeline would ignore a count that comes with an error
+	released, o.released = o.released, 0
+	if released > 0 && o.err != nil { // pipeline would ignore a count that comes with an error
 		signal(o.news)
-		return counted, nil
+		return released, nil
 	}
-	return counted, o.err
+	return released, o.err
 }
 
 func (o *outbound) close() error {

@@ -73,7 +73,7 @@ func (s *sender) connect(name, address string) {
 		}
 		record := func(r *wire.Response) { s.record(peer, r) }
 		onSlow := func(took time.Duration) { s.warnOfSlow(ctx, name, took) }
-		return newConn(stream, newOrder(s.timeout, s.maxInFlight > 0), record, onSlow), nil
+		return newConn(stream, newInFlight(s.timeout, s.maxInFlight > 0), record, onSlow), nil
 	})
 }
 
