@@ -10,7 +10,7 @@
 //     An operation's callback may perform nested operations, and may panic or exit. In a calm plan, none does.
 //   - The driver performs operations on a real list, and reports each callback to an observer.
 //   - The oracle is the second implementation. It runs no callbacks, but records which ones are due, with their outcomes.
-//     It evaluates quorums by brute force (quorum.go).
+//     It evaluates quorums by their definition (quorum.go).
 //   - The model is the observer that compares the two. For each operation, model.step updates the oracle, calls the
 //     driver, and compares results and state. Each callback must be due when it runs, and none may stay due. A failing
 //     plan is shrunk (shrink.go) and printed.

@@ -107,39 +107,6 @@ func (d quorumTree) valid() bool {
 	return children > 0 && d.need > 0 && total.IsUint64() && d.need <= total.Uint64()
 }
 
-// reversed returns the same quorum with its children in reverse order.
-func (d quorumTree) reversed() quorumTree {
-	r := quorumTree{need: d.need, peers: slices.Clone(d.peers), votes: slices.Clone(d.votes)}
-	slices.Reverse(r.peers)
-	slices.Reverse(r.votes)
-	for _, part := range slices.Backward(d.parts) {
-		r.parts = append(r.parts, part.reversed())
-	}
-	return r
-}
-
-// verdict tries every combination of the missing responses.
-func (d quorumTree) verdict(acked, failed map[waitlist.PeerID]bool) waitlist.Verdict {
-	if d.met(func(p waitlist.PeerID) bool { return acked[p] }) {
-		return waitlist.Reached
-	}
-	var open []waitlist.PeerID
-	for _, p := range d.members() {
-		if !acked[p] && !failed[p] {
-			open = append(open, p)
-		}
-	}
-	for later := range 1 << len(open) {
-		if d.met(func(p waitlist.PeerID) bool {
-			i := slices.Index(open, p)
-			return acked[p] || i >= 0 && later>>i&1 == 1
-		}) {
-			return waitlist.Undecided
-		}
-	}
-	return waitlist.Unreachable
-}
-
 // commit tries every index that somebody holds.
 func (d quorumTree) commit(match func(waitlist.PeerID) uint64) (best uint64) {
 	for _, p := range d.members() {

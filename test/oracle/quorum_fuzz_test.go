@@ -1,6 +1,7 @@
 package oracle
 
 import (
+	"math"
 	"math/rand/v2"
 	"testing"
 
@@ -8,6 +9,9 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
+
+// ids are out of order, and have both extremes.
+var ids = []waitlist.PeerID{3, 0, math.MaxUint64, 8, 1, 5}
 
 // tree makes a quorum of at most six peers, valid more often than not.
 func (g *generator) tree(depth int) quorumTree {

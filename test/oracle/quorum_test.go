@@ -4,7 +4,6 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
-	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -12,84 +11,6 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
-
-// A response too early, or one too late, or lost because a nack came before it.
-func TestVerdictIsNeverOneResponseOffInAnyOrder(t *testing.T) {
-	t.Parallel()
-	families := map[string]int{}
-	responses := 0
-	shapes(quickly(func(family string, d quorumTree) {
-		families[family]++
-		q := d.build()
-		if q.Err() != nil || !slices.Equal(q.Members(), d.members()) {
-			require.Failf(t, "not built", "%+v: %v, members %v", d, q.Err(), q.Members())
-		}
-		w := &responseWalk{t: t, q: q, members: q.Members(), met: d.truth(q.Members())}
-		w.seen = make([]bool, 1<<(2*len(w.members)))
-		w.walk(0, 0)
-		responses += w.responses
-	}))
-	least := 20
-	if kit.UnderRace() {
-		least = 5 // quickly leaves some out
-	}
-	for _, family := range []string{"flat", "weighted", "joint", "hierarchical", "deep"} {
-		assert.Greater(t, families[family], least, family)
-	}
-	t.Logf("%v quorums, %d responses", families, responses)
-}
-
-// responseWalk goes through every state that responses lead to, along every response. Orders that lead to one state share
-// what follows; the lists keep the order and the nacks of the path on which it was first met.
-type responseWalk struct {
-	t         *testing.T
-	q         waitlist.Quorum
-	members   []waitlist.PeerID
-	met       []bool // which sets of members meet the quorum
-	seen      []bool
-	yes, no   []waitlist.PeerID
-	responses int
-}
-
-func (w *responseWalk) walk(acked, failed int) {
-	w.responses++
-	want, got := w.expect(acked, failed), w.q.Verdict(w.yes, w.no)
-	if got != want {
-		require.Failf(w.t, "wrong verdict", "%v after acks %v and nacks %v: %v, want %v", w.q, w.yes, w.no, got, want)
-	}
-	state := acked<<len(w.members) | failed
-	if w.seen[state] {
-		return
-	}
-	w.seen[state] = true
-	for i, p := range w.members {
-		bit := 1 << i
-		if acked&bit != 0 {
-			continue
-		}
-		w.yes = append(w.yes, p)
-		w.walk(acked|bit, failed&^bit) // p may be in both lists now
-		w.yes = w.yes[:len(w.yes)-1]
-		if failed&bit == 0 {
-			w.no = append(w.no, p)
-			w.walk(acked, failed|bit)
-			w.no = w.no[:len(w.no)-1]
-		}
-	}
-}
-
-// expect looks at every set of acks that the open members may still give.
-func (w *responseWalk) expect(acked, failed int) waitlist.Verdict {
-	if w.met[acked] {
-		return waitlist.Reached
-	}
-	for set := acked; set < len(w.met); set++ {
-		if set&acked == acked && set&failed == 0 && w.met[set] {
-			return waitlist.Undecided
-		}
-	}
-	return waitlist.Unreachable
-}
 
 // Beyond one word of members other code runs, and sets have bits that no member owns. The matching test in
 // internal/threshold does not reach how a Quorum passes on its votes, responses and indexes.
@@ -158,14 +79,8 @@ func checkManyMembers(t *testing.T, d quorumTree, q waitlist.Quorum, rng *rand.R
 			acked[p] = rng.IntN(60) > round
 		}
 	}
-	want := waitlist.Unreachable
-	if d.met(func(p waitlist.PeerID) bool { return acked[p] }) {
-		want = waitlist.Reached
-	} else if d.met(func(p waitlist.PeerID) bool { return !failed[p] }) { // all completions: too many to list
-		want = waitlist.Undecided
-	}
 	yes, no := peersIn(acked), peersIn(failed)
-	require.Equal(t, want, q.Verdict(yes, no), "%v\nacks %v\nnacks %v", q, yes, no)
+	require.Equal(t, d.verdict(acked, failed), q.Verdict(yes, no), "%v\nacks %v\nnacks %v", q, yes, no)
 
 	match := map[waitlist.PeerID]uint64{}
 	for _, p := range q.Members() {
@@ -175,6 +90,11 @@ func checkManyMembers(t *testing.T, d quorumTree, q waitlist.Quorum, rng *rand.R
 	at := func(p waitlist.PeerID) uint64 { return match[p] }
 	require.Equal(t, d.commit(at), q.CommittedIndex(at), "%v at %v", q, match)
 	require.Equal(t, before, match)
+}
+
+func (d quorumTree) verdict(acked, failed map[waitlist.PeerID]bool) waitlist.Verdict {
+	c := quorumCase{tree: d}
+	return c.verdict(func(p waitlist.PeerID) bool { return acked[p] }, func(p waitlist.PeerID) bool { return failed[p] })
 }
 
 func peersIn(set map[waitlist.PeerID]bool) (list []waitlist.PeerID) {
