@@ -36,6 +36,36 @@ func Example() {
 	// Output: write 42 is stored on a majority
 }
 
+func ExampleNew() {
+	writes := waitlist.New[uint64](waitlist.Options{Timeout: 2 * time.Second})
+	err := writes.Add(42, waitlist.Majority(1, 2, 3), func(out waitlist.Outcome[uint64]) {
+		fmt.Println("write", out.Key, "ended with", out.Err) // reply to the client here
+	})
+	if err != nil {
+		log.Fatal(err) // rejected, so the callback will not run
+	}
+	// Now send write 42 to peers 1, 2 and 3, and pass on each response.
+	writes.Ack(42, 1)
+	writes.Ack(42, 3) // a majority: the callback runs here
+	// Output: write 42 ended with <nil>
+}
+
+func ExampleOutcome_Reason() {
+	errDiskFull := errors.New("disk full")
+	writes := waitlist.New[uint64](waitlist.Options{})
+	reply := func(out waitlist.Outcome[uint64]) {
+		fmt.Println(out.Err)                              // for your log
+		fmt.Println(errors.Is(out.Reason(), errDiskFull)) // to choose your reply
+	}
+	if err := writes.Add(43, waitlist.All(1, 2), reply); err != nil {
+		log.Fatal(err)
+	}
+	writes.Nack(43, 2, errDiskFull)
+	// Output:
+	// waitlist: quorum is unreachable; peer 2: disk full
+	// true
+}
+
 // If each peer responds by returning from an RPC, package fanout drives the list for you.
 func Example_fanout() {
 	reads := fanout.New[string](fanout.Config{})

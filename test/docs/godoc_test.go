@@ -3,6 +3,7 @@ package docs
 import (
 	"go/ast"
 	"go/doc"
+	"go/doc/comment"
 	"go/parser"
 	"go/token"
 	"regexp"
@@ -42,6 +43,13 @@ func documentation(t *testing.T) (pkg *doc.Package, comments map[string]string) 
 		assert.Zero(t, f.Level, "%s.%s is promoted from a type that nobody sees", f.Recv, f.Name)
 	}
 	return pkg, comments
+}
+
+func TestDocs_OverviewOpensWithATestedExample(t *testing.T) {
+	pkg, _ := documentation(t)
+	code, isCode := pkg.Parser().Parse(pkg.Doc).Content[1].(*comment.Code)
+	require.True(t, isCode)
+	assert.Contains(t, declarations(t, "example_test.go")["ExampleNew"], code.Text)
 }
 
 // Every name in brackets in the documentation is a link that leads somewhere.

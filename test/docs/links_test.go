@@ -18,15 +18,17 @@ var (
 	fencedCode  = regexp.MustCompile("(?s)```.*?```")
 	inlineCode  = regexp.MustCompile("`[^`]*`")
 	link        = regexp.MustCompile(`(?m)(?:\]\(|^\[[^\]^]+\]: +)([^)\s]+)`)
+	godocLink   = regexp.MustCompile(`https://github\.com/waitlist-go/waitlist/(?:blob|tree)/main/([\w/.-]*\w)#?([\w-]*)`)
 	heading     = regexp.MustCompile(`(?m)^#+ (.*)`)
 	punctuation = regexp.MustCompile(`[^\pL\pN _-]`)
 )
 
-// brokenLinks returns the relative links in Markdown files that lead to no file or heading.
+// brokenLinks returns the relative links in Markdown files, and the links from Go files into the
+// repository, that lead to no file or heading.
 func brokenLinks(t *testing.T, fsys fs.FS) (broken []string) {
 	pages := map[string]string{}
 	require.NoError(t, fs.WalkDir(fsys, ".", func(name string, _ fs.DirEntry, err error) error {
-		if err != nil || path.Ext(name) != ".md" {
+		if err != nil || path.Ext(name) != ".md" && path.Ext(name) != ".go" {
 			return err
 		}
 		text, err := fs.ReadFile(fsys, name)
@@ -34,6 +36,14 @@ func brokenLinks(t *testing.T, fsys fs.FS) (broken []string) {
 		return err
 	}))
 	for name, text := range pages {
+		if path.Ext(name) == ".go" {
+			for _, match := range godocLink.FindAllStringSubmatch(text, -1) {
+				if !resolves(fsys, pages, match[1], match[2]) {
+					broken = append(broken, name+": "+match[1])
+				}
+			}
+			continue
+		}
 		for _, match := range link.FindAllStringSubmatch(inlineCode.ReplaceAllString(text, ""), -1) {
 			to, err := url.Parse(match[1])
 			require.NoError(t, err, name)
@@ -80,4 +90,7 @@ func TestBrokenLinks_WithCRLFAndWithoutNestedModules(t *testing.T) {
 
 	files["examples/go.mod"] = &fstest.MapFile{}
 	assert.Equal(t, append(want, "README.md: bench/d.md"), brokenLinks(t, files))
+
+	files["doc.go"] = &fstest.MapFile{Data: []byte("// See https://github.com/waitlist-go/waitlist/blob/main/" + "docs/b.md.")}
+	assert.Contains(t, brokenLinks(t, files), "doc.go: docs/b.md")
 }
