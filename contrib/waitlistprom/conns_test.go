@@ -15,7 +15,6 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistprom"
 	"github.com/waitlist-go/waitlist/internal/kit/bubble"
-	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -47,48 +46,29 @@ func connect(ctx context.Context, list *waitlist.WaitingList[int], peer waitlist
 	}, opts)
 }
 
-func TestAlerts_OneWarningForAPeersConnection(t *testing.T) {
-	quick.Long(t)
-	limits := pipeline.Options{MaxInFlight: 4, MaxQueueTime: time.Second}
-	for _, scene := range []struct {
-		name  string
-		track bool
-		rate  int           // writes a second
-		third time.Duration // for each message
-		opts  pipeline.Options
-		fired string
-	}{
-		{"idle", false, 0, ms, limits, ""},
-		{"idle and dead", false, 0, 0, limits, "PeerSilent:3"},
-		{"dead", true, 4, 0, limits, "PeerSilent:3"},
-		{"at 87%", false, 4, 287 * ms, limits, "PeerLagging:3"},
-		{"at 40%", true, 4, 625 * ms, pipeline.Options{}, "PeerLagging:3"},
-		{"longpoll", false, 4, 625 * ms, pipeline.Options{}, ""},
-	} {
-		t.Run(scene.name, func(t *testing.T) {
-			var input []object
-			bubble.Test(t, func(t *testing.T) {
-				m := waitlistprom.New(waitlistprom.Options{})
-				list := watched[int](m, waitlist.Options{Name: scene.name, TrackPeers: scene.track, Shards: 1})
-				var runs sync.WaitGroup
-				for i, each := range []time.Duration{ms, ms, scene.third} {
-					runs.Go(func() { connect(t.Context(), list, waitlist.PeerID(i+1), each, scene.opts) })
-				}
-				key := 0
-				input = record(t, m, func(int) {
-					for range 60 {
-						for range scene.rate {
-							key++
-							require.NoError(t, list.Add(key, waitlist.Majority(1, 2, 3), drop, waitlist.Message(key)))
-						}
-						time.Sleep(time.Second)
-					}
-				})
-				list.Close()
-				runs.Wait()
-			})
-			expectAlerts(t, input, scene.fired)
-		})
+// A slowPeer is a list with 4 writes a second, whose third peer never keeps up with them.
+type slowPeer struct {
+	list    string
+	tracked bool
+	each    time.Duration // that the peer needs for a message
+	opts    pipeline.Options
+}
+
+func (s slowPeer) start(t *testing.T, m *waitlistprom.Metrics) (stop func()) {
+	list := watched[int](m, waitlist.Options{Name: s.list, TrackPeers: s.tracked, Shards: 1})
+	var running sync.WaitGroup
+	for i, each := range []time.Duration{ms, ms, s.each} {
+		running.Go(func() { connect(t.Context(), list, waitlist.PeerID(i+1), each, s.opts) })
+	}
+	running.Go(func() {
+		for key := range int(sceneEnds / (250 * ms)) {
+			assert.NoError(t, list.Add(key, waitlist.Majority(1, 2, 3), drop, waitlist.Message(key)))
+			time.Sleep(250 * ms)
+		}
+	})
+	return func() {
+		list.Close()
+		running.Wait()
 	}
 }
 

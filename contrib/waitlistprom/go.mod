@@ -5,12 +5,10 @@ go 1.25.0
 require (
 	github.com/stretchr/testify v1.12.1
 	github.com/waitlist-go/waitlist v0.0.0-20261230005438-e00ec7b7b09b
+	go.yaml.in/yaml/v3 v3.0.5
 )
 
-require (
-	github.com/kylelemons/godebug v1.1.0 // indirect
-	go.yaml.in/yaml/v3 v3.0.5 // indirect
-)
+require github.com/kylelemons/godebug v1.1.0 // indirect
 
 require (
 	github.com/beorn7/perks v1.0.1 // indirect

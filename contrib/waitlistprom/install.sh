@@ -1,9 +1,11 @@
 #!/bin/sh
-# Installs promtool, which checks the alert rules, if it is missing. Without it those tests are skipped, unless CI=true.
+# Installs promtool and Alertmanager if they are missing. Without them, the tests of alerts.yml and
+# alertmanager.yml are skipped, unless CI=true.
 set -eu
-if command -v promtool >/dev/null; then exit; fi
-if ! command -v apt-get >/dev/null; then
-	echo "waitlistprom: promtool is missing, and there is no apt-get; install it from a Prometheus release" >&2
+has() { command -v "$1" >/dev/null; }
+if has promtool && has alertmanager; then exit; fi
+if ! has apt-get; then
+	echo "waitlistprom: there is no apt-get; install promtool and alertmanager from their releases" >&2
 	exit 1
 fi
 sudo=
@@ -12,9 +14,19 @@ tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 cd "$tmp"
 
-# Debian 12 has promtool only in the server's package. Installing that would start a service, so unpack it instead.
+# unpack extracts a package into the current directory. Installing it would start a service.
+unpack() { apt-get download -qq "$1" && dpkg-deb -x "$1"_*.deb .; }
+
 $sudo apt-get update -qq
-apt-get download -qq promtool 2>/dev/null || apt-get download -qq prometheus
-dpkg-deb -x ./*.deb .
-$sudo install usr/bin/promtool /usr/local/bin/
+if ! has promtool; then
+	unpack promtool 2>/dev/null || unpack prometheus # Debian 12 has it only in the server's package
+	$sudo install usr/bin/promtool /usr/local/bin/
+fi
+if ! has alertmanager; then
+	unpack prometheus-alertmanager
+	templates=usr/share/prometheus/alertmanager # Debian's build does not start without them
+	$sudo install -D -m 644 -t "/$templates" "$templates"/*.tmpl
+	$sudo install usr/bin/prometheus-alertmanager /usr/local/bin/alertmanager
+fi
 promtool --version
+alertmanager --version
