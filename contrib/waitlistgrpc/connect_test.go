@@ -167,6 +167,24 @@ func TestDial_DoesNotFloodABusyServerWithHandshakes(t *testing.T) {
 	}
 }
 
+// The first attempt has lost a packet, so it reaches the server after the second.
+func TestDial_OvertakenAttemptNeitherRepeatsTheHandshakeNorFails(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		var attempts, handshakes atomic.Int64
+		h, secure := startTLSHost(t, func() {
+			handshakes.Add(1)
+			time.Sleep(3 * time.Second)
+		})
+		requireEcho(t, h.open(t, secure, grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			if attempts.Add(1) == 1 {
+				time.Sleep(2 * time.Second)
+			}
+			return h.front.DialContext(ctx)
+		})))
+		assert.EqualValues(t, 1, handshakes.Load())
+	})
+}
+
 func TestDial_LeavesTheRedialOfADrainingServerToItsCaller(t *testing.T) {
 	const settings, goAway = "\x00\x00\x00\x04\x00\x00\x00\x00\x00", "\x00\x00\x08\x07\x00\x00\x00\x00\x00"
 	inBubble(t, func(t *testing.T) {

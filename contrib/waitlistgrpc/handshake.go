@@ -2,7 +2,6 @@ package waitlistgrpc
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -14,19 +13,14 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 )
 
-// clientFactory returns a function that creates the client for each attempt of one dial.
-func clientFactory(target string, opts []grpc.DialOption) func() (*grpc.ClientConn, error) {
+// guardHandshakes returns the options for all attempts of one dial: opts, with a handshakeGuard.
+func guardHandshakes(opts []grpc.DialOption) []grpc.DialOption {
 	creds := credentialsIn(opts)
 	_, fromXDS := creds.(interface{ UsesXDS() bool }) // a wrapper would hide that method from gRPC
 	if creds == nil || fromXDS || creds.Info().SecurityProtocol == "insecure" {
-		return func() (*grpc.ClientConn, error) { return grpc.NewClient(target, opts...) }
+		return opts
 	}
-	guard := handshakeGuard{TransportCredentials: creds, pending: new(sync.Map), first: true}
-	return func() (*grpc.ClientConn, error) {
-		guarded := append(slices.Clip(opts), grpc.WithTransportCredentials(guard))
-		guard.first = false
-		return grpc.NewClient(target, guarded...)
-	}
+	return append(opts, grpc.WithTransportCredentials(&handshakeGuard{TransportCredentials: creds}))
 }
 
 // credentialsIn returns the transport credentials in opts, or nil. Options are opaque, and gRPC
@@ -43,22 +37,23 @@ func credentialsIn(opts []grpc.DialOption) (creds credentials.TransportCredentia
 	return creds
 }
 
-// handshakeGuard wraps the credentials of one attempt. It fails a further attempt that reaches an
-// address where the same dial already has a handshake pending.
+// handshakeGuard wraps the credentials of one dial, and allows one pending handshake per address.
 //
 // A server that accepts connections has not moved, but is busy or frozen. Each further handshake
 // would cost it CPU time, even after the caller has left. With many callers, the server would then
 // never complete a handshake in time.
 type handshakeGuard struct {
 	credentials.TransportCredentials
-	pending *sync.Map // a set of addresses, which the attempts share
-	first   bool      // the first attempt always proceeds, because its failure would fail the dial
+	pending sync.Map // a set of addresses
 }
 
-func (g handshakeGuard) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (g *handshakeGuard) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	address := fmt.Sprint(raw.RemoteAddr())
-	if _, taken := g.pending.LoadOrStore(address, nil); taken && !g.first {
-		return nil, nil, errors.New("an earlier attempt has a handshake pending at this address")
+	if _, taken := g.pending.LoadOrStore(address, nil); taken {
+		// Hang instead of failing. This may be the first attempt, whose failure fails the dial.
+		raw.Close()
+		<-ctx.Done()
+		return nil, nil, ctx.Err()
 	}
 	// gRPC ends ctx once the connection has failed, or has completed its HTTP/2 handshake too.
 	context.AfterFunc(ctx, func() { g.pending.Delete(address) })
