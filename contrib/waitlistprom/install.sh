@@ -25,7 +25,7 @@ fi
 if ! has alertmanager; then
 	unpack prometheus-alertmanager
 	templates=usr/share/prometheus/alertmanager # Debian's build does not start without them
-	$sudo install -D -m 644 -t "/$templates" "$templates"/*.tmpl
+	[ ! -d "$templates" ] || $sudo install -D -m 644 -t "/$templates" "$templates"/*.tmpl
 	$sudo install usr/bin/prometheus-alertmanager /usr/local/bin/alertmanager
 fi
 promtool --version
