@@ -133,7 +133,7 @@ func TestDeadline_OverloadKeepsItsGoodputAndEndsWithTheLoad(t *testing.T) {
 		"costly values":       {scene{profile: profile{speed: 1000, cost: oneInHundredIsCostly}}, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			quick.Long(t, "slowed_to_a_quarter", "shared")
+			quick.Long(t, "slowed_to_a_quarter")
 			c.play(t, func(st *stage) {
 				st.offer(c.load, 4)
 				assert.GreaterOrEqual(t, st.offer(c.load, kit.Sized(20, 4)).goodput, 0.95)
@@ -200,7 +200,7 @@ func TestDeadline_NothingIsRejectedBelowTheCapacity(t *testing.T) {
 		"shared":       {nodes: 3, local: true, profile: profile{commit: 20 * ms}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			quick.Long(t, "far", "pause")
+			quick.Long(t, "pause")
 			s.play(t, func(st *stage) {
 				r := st.offer(0.9, kit.Sized(15, 3))
 				assert.Zero(t, r.rejected+r.failed)
@@ -211,7 +211,8 @@ func TestDeadline_NothingIsRejectedBelowTheCapacity(t *testing.T) {
 
 // Each row is judged against the same writes without a limit.
 func TestDeadline_SlowPeerIsNotTakenForAnOverloadedOne(t *testing.T) {
-	const rate, fast = 1500, 10_000
+	const fast = 10_000
+	rate := kit.Sized(1500, 300)
 	delayed := func(delay func(key int, since time.Duration) time.Duration) profile {
 		return profile{speed: fast, delay: delay}
 	}
@@ -256,7 +257,7 @@ func TestDeadline_SlowPeerIsNotTakenForAnOverloadedOne(t *testing.T) {
 func TestDeadline_PeerThatStaysSlowAfterAnOverloadGetsItsFullLoad(t *testing.T) {
 	for _, roundTrip := range []time.Duration{250 * ms, 350 * ms, 450 * ms, 600 * ms} {
 		t.Run(roundTrip.String(), func(t *testing.T) {
-			quick.Long(t, "450ms")
+			quick.Long(t)
 			inCluster(t, oneSecond, paced, threeAlike(profile{speed: 10, roundTrip: roundTrip}), func(n *node, replicas []*replica) {
 				n.offer(30, 15*time.Second)
 				for _, r := range replicas {
@@ -273,7 +274,7 @@ func TestDeadline_PeerThatStaysSlowAfterAnOverloadGetsItsFullLoad(t *testing.T) 
 func TestDeadline_SlowPeerGetsItsFullLoadSoonAfterAStall(t *testing.T) {
 	for _, roundTrip := range []time.Duration{250 * ms, 500 * ms, 800 * ms} {
 		t.Run(roundTrip.String(), func(t *testing.T) {
-			quick.Long(t, "800ms")
+			quick.Long(t)
 			inCluster(t, oneSecond, paced, threeAlike(profile{speed: 10_000, roundTrip: roundTrip}), func(n *node, replicas []*replica) {
 				n.offer(200, 3*time.Second)
 				for _, r := range replicas {
@@ -287,6 +288,7 @@ func TestDeadline_SlowPeerGetsItsFullLoadSoonAfterAStall(t *testing.T) {
 }
 
 func TestDeadline_BurstsDoNotFloodAVerySlowPeerAgainAndAgain(t *testing.T) {
+	quick.Long(t)
 	for _, c := range []struct {
 		service time.Duration
 		burst   int
@@ -330,7 +332,7 @@ func TestDeadline_StallAtAQuietTimeDoesNotThrottleALaterLoad(t *testing.T) {
 		"near":             {90 * ms, 2 * time.Second, 2, 4000, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			quick.Long(t, "far", "with_a_burst", "never_idle")
+			quick.Long(t, "far")
 			inCluster(t, oneSecond, paced, threeAlike(profile{speed: 10_000, roundTrip: c.roundTrip}), func(n *node, replicas []*replica) {
 				n.offer(c.quiet, time.Second)
 				for _, r := range replicas {
@@ -349,6 +351,7 @@ func TestDeadline_StallAtAQuietTimeDoesNotThrottleALaterLoad(t *testing.T) {
 
 // Unlike a stall, slow responses look like a low capacity, and a light load cannot disprove that.
 func TestDeadline_LimitGrowsBackWithinSecondsOfLoadAfterSlowResponses(t *testing.T) {
+	quick.Long(t)
 	slowSpell := func(_ int, since time.Duration) time.Duration {
 		if since > 5*time.Second && since < 15*time.Second {
 			return 1500 * ms
@@ -357,9 +360,9 @@ func TestDeadline_LimitGrowsBackWithinSecondsOfLoadAfterSlowResponses(t *testing
 	}
 	far := profile{speed: 10_000, roundTrip: 300 * ms, delay: slowSpell}
 	inCluster(t, oneSecond, paced, threeAlike(far), func(n *node, _ []*replica) {
-		n.offer(2, time.Duration(kit.Sized(75, 20))*time.Second)
+		n.offer(2, 75*time.Second)
 		n.offer(800, 3*time.Second)
-		r := n.offer(800, time.Duration(kit.Sized(5, 1))*time.Second)
+		r := n.offer(800, 5*time.Second)
 		assert.Zero(n, r.rejected+r.failed)
 	})
 }

@@ -48,7 +48,7 @@ func TestOverload_GoodputHoldsAndRecovers(t *testing.T) {
 		t.Run(fmt.Sprint(factor), func(t *testing.T) {
 			quick.Long(t, "2")
 			inCluster(t, waitlist.Options{Timeout: time.Second}, advised(time.Second, speed), replicasOf(speed, speed, speed), func(c *node, _ []*replica) {
-				during := c.offer(int(factor*speed), time.Duration(kit.Sized(30, 6))*time.Second)
+				during := c.offer(int(factor*speed), time.Duration(kit.Sized(30, 3))*time.Second)
 				c.Logf("%+v", during)
 				assert.GreaterOrEqual(c, during.goodput, want*speed)
 				c.offer(0.7*speed, 1200*time.Millisecond)
@@ -94,6 +94,7 @@ func TestFormula_FarReplicasLoseNothingAtThePeakAndKeepTheirGoodput(t *testing.T
 }
 
 func TestFormula_FarReplicaAtHalfThePeakTakesOverFromOneThatDies(t *testing.T) {
+	quick.Long(t)
 	replicas := append(replicasOf(2*peak, 2*peak), profile{speed: peak / 2, roundTrip: 200 * time.Millisecond})
 	inCluster(t, oneSecond, formula, replicas, func(c *node, replicas []*replica) {
 		before := c.offer(peak, 3*time.Second)
@@ -196,6 +197,7 @@ func TestFormula_ReplicaThatStaysTooSlowIsReportedMissingFromWritesThatItStores(
 }
 
 func TestOverload_ResendAfterAnOutageFitsTheReplicasQueue(t *testing.T) {
+	quick.Long(t)
 	replicas := threeAlike(profile{speed: 10_000, buffer: 1024, busy: true})
 	inCluster(t, waitlist.Options{}, pipeline.Options{MaxInFlight: 512, MaxQueueTime: time.Second}, replicas, func(c *node, replicas []*replica) {
 		for _, dead := range []bool{true, false} {

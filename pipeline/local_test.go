@@ -224,6 +224,7 @@ func TestLocal_StoreMayKeepItsBatchAndAppendToIt(t *testing.T) {
 func TestLocal_SlowOrFailedDiskCostsNoWriteThatThePeersCanTake(t *testing.T) {
 	for name, fault := range map[string]func(context.Context, []int) error{"slow": nil, "failed": failAlways, "hung": stallOnWrites} {
 		t.Run(name, func(t *testing.T) {
+			quick.Long(t, "hung")
 			opts := pipeline.Options{MaxInFlight: 125, MaxQueueTime: 100 * time.Millisecond}
 			inNode(t, waitlist.Options{Timeout: time.Second}, opts, func(n *node) {
 				local := n.startDisk(1, 0, 20*time.Millisecond)

@@ -93,14 +93,20 @@ func (n *node) offer(rate int, d time.Duration) (r results) {
 			n.failed.Add(1)
 		}
 	}
+	var slept time.Duration
+	sleepUntil := func(passed time.Duration) {
+		time.Sleep(passed - slept)
+		slept = passed
+	}
 	for offered, passed := 0, step; passed <= d; passed += step {
 		for ; offered < int(float64(rate)*passed.Seconds()); offered++ {
+			sleepUntil(passed - step)
 			if n.offerOne(done) != nil {
 				r.rejected++
 			}
 		}
-		time.Sleep(step)
 	}
+	sleepUntil(d.Truncate(step))
 	r.goodput, r.failed = float64(n.succeeded.Load()-succeeded)/d.Seconds(), int(n.failed.Load()-failed)
 	return r
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -235,7 +236,7 @@ func TestReady_FailsWhileThePeersDisksStallBehindHandshakes(t *testing.T) {
 			d.inject(stallOnWrites)
 		}
 		n.offer(50, 12*time.Second)
-		for range kit.Sized(600, 150) {
+		for range kit.Sized(600, 10) {
 			n.offer(50, 100*time.Millisecond)
 			_ = n.list.Add(-n.lastKey, n.quorum, func(waitlist.Outcome[int]) {}, waitlist.Message(0))
 			synctest.Wait()
@@ -263,6 +264,7 @@ func TestReady_PeerThatHasReturnedWorksFromItsFirstResponse(t *testing.T) {
 }
 
 func TestReady_PeerThatLagsWorks(t *testing.T) {
+	quick.Long(t)
 	opts := pipeline.Options{MaxInFlight: 10, MaxQueueTime: 100 * time.Millisecond}
 	inNode(t, waitlist.Options{}, opts, func(n *node) {
 		n.startDisk(1, 0, 20*time.Millisecond)

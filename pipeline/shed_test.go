@@ -117,6 +117,7 @@ func (n *node) ackUnless(id waitlist.PeerID, conflict func(key int) bool) func(k
 }
 
 func TestShedding_ConflictsDoNotHideAFullDisk(t *testing.T) {
+	quick.Long(t)
 	conflict := func(key int) bool { return key%10 < 3 }
 	inLimitedNode(t, func(n *node) {
 		n.startNacking(1, 1, conflict)
@@ -153,6 +154,7 @@ func TestShedding_SomeNacksCauseNoRejection(t *testing.T) {
 }
 
 func TestShedding_NacksThatAllReplicasGiveCountAgainstNone(t *testing.T) {
+	quick.Long(t)
 	notFound := func(key int) bool { return key%10 != 0 }
 	inLimitedNode(t, func(n *node) {
 		n.startNacking(1, 1, notFound)
@@ -253,6 +255,7 @@ func TestShedding_PeerThatRespondsInBatchesIsNotSwampedAnewAfterEachCatchUp(t *t
 }
 
 func TestShedding_PeerThatCatchesUpWithEachBatchUnaidedCausesNoRejection(t *testing.T) {
+	quick.Long(t)
 	// The spare serves half of the load, and is needed for less than that.
 	for name, takes := range map[string]struct{ perCall, perMessage time.Duration }{
 		"slow for each write": {perMessage: 2 * time.Second / replicaSpeed},
@@ -297,6 +300,7 @@ func TestShedding_RepairedPeerIsNotBlamedWhileTheSwampedOneIsFrozen(t *testing.T
 }
 
 func TestShedding_NacksOfANeededMemberLeaveTheLimitsOn(t *testing.T) {
+	quick.Long(t)
 	inLimitedNode(t, func(n *node) {
 		n.peers.Start(1, pipeline.Local(failAlways))
 		n.startNacking(2, 0, share(n, 0.4))
@@ -307,6 +311,7 @@ func TestShedding_NacksOfANeededMemberLeaveTheLimitsOn(t *testing.T) {
 }
 
 func TestShedding_SlowMemberWithoutAVoteCausesNoRejection(t *testing.T) {
+	quick.Long(t)
 	inLimitedNode(t, func(n *node) {
 		n.startDisk(1, 0, 0)
 		n.startNacking(2, 0, share(n, 0.7))
@@ -362,7 +367,7 @@ func TestShedding_FrozenSpareRejectsNothingWhileANeededPeerReconnects(t *testing
 				n.startDisk(1, 0, 0)
 				needed := n.startDisk(2, 0, 0)
 				n.startDisk(3, 0, 0).inject(stallOnWrites)
-				for range 10 {
+				for range kit.Sized(10, 3) {
 					reconnect(n, needed)
 					r := n.offer(replicaSpeed, 300*time.Millisecond)
 					require.Zero(n, r.rejected+r.failed)

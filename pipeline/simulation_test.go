@@ -45,7 +45,7 @@ type simulation struct {
 
 func TestRun_KeepsOrderAndRecoversUnderRandomFaults(t *testing.T) {
 	seed := kit.Seed(t)
-	for history := range uint64(kit.Sized(400, 20)) {
+	for history := range uint64(kit.Sized(400, 8)) {
 		t.Run(fmt.Sprint(history), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				s := &simulation{T: t, start: time.Now(), random: rand.New(rand.NewPCG(seed, history)), stored: map[int]map[waitlist.PeerID]bool{}}

@@ -87,7 +87,7 @@ func TestFakeClock_RunRepeatsWithOneShard(t *testing.T) {
 				return order
 			}
 			first := simulate()
-			for range 20 {
+			for range Sized(20, 4) {
 				require.True(t, slices.Equal(first, simulate()), "the requests ended in another order")
 			}
 		})

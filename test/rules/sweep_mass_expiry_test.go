@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // A sweep takes a shard as a whole if all of it is due and nothing in it is special. Each request ends as it would alone.
@@ -205,7 +206,8 @@ func TestMassExpiry_EndsRequestsAsSmallSweepsDo(t *testing.T) {
 	}
 	for _, survivors := range []int{0, 10} {
 		for _, shutdown := range []bool{false, true} {
-			t.Run(fmt.Sprintf("survivors=%d/shutdown=%v", survivors, shutdown), func(t *testing.T) {
+			t.Run(fmt.Sprintf("survivors=%d,shutdown=%v", survivors, shutdown), func(t *testing.T) {
+				quick.Long(t, "survivors=10,shutdown=false")
 				synctest.Test(t, func(t *testing.T) {
 					want := expire(t, 64, survivors, shutdown)
 					require.Len(t, want.Outcomes, n-survivors)
