@@ -137,16 +137,8 @@ func startTestCluster(t *testing.T, names ...string) map[string]*testNode {
 		nodes[name], addresses[name] = &testNode{listener: bufconn.Listen(1 << 20)}, "passthrough:///"+name
 	}
 	for name, n := range nodes {
-		dial := func(ctx context.Context, peer string) (net.Conn, error) {
-			conn, err := nodes[peer].listener.DialContext(ctx)
-			if err != nil {
-				return nil, err
-			}
-			open, hangUp := context.WithCancel(context.Background())
-			return &testConn{conn, []*testNode{n, nodes[peer]}, open, hangUp}, nil
-		}
 		var err error
-		n.storeNode, err = startNode(name, addresses, n.listener, insecure.NewCredentials(), grpc.WithContextDialer(dial))
+		n.storeNode, err = startNode(name, addresses, n.listener, insecure.NewCredentials(), n.dialer(nodes))
 		require.NoError(t, err)
 		t.Cleanup(func() {
 			n.crash()
@@ -155,6 +147,18 @@ func startTestCluster(t *testing.T, names ...string) map[string]*testNode {
 	}
 	synctest.Wait() // for the nodes to connect
 	return nodes
+}
+
+// dialer connects the node to its peers.
+func (n *testNode) dialer(peers map[string]*testNode) grpc.DialOption {
+	return grpc.WithContextDialer(func(ctx context.Context, peer string) (net.Conn, error) {
+		conn, err := peers[peer].listener.DialContext(ctx)
+		if err != nil {
+			return nil, err
+		}
+		open, hangUp := context.WithCancel(context.Background())
+		return &testConn{conn, []*testNode{n, peers[peer]}, open, hangUp}, nil
+	})
 }
 
 // crash closes the node's connections and refuses new ones, without waiting for any call.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -22,6 +23,15 @@ import (
 )
 
 var seeds = flag.Int("seeds", 0, "how many seeds each simulation runs (default 20, or 200 with WAITLIST_FULL=1)")
+
+// TestMain uses one processor under the race detector. Each dial of bufconn creates timers that are
+// already due, and Go 1.26.8 can crash there if two processors run such timers in one bubble.
+func TestMain(m *testing.M) {
+	if quick.UnderRace() {
+		runtime.GOMAXPROCS(1)
+	}
+	m.Run()
+}
 
 // All times are virtual.
 const (
@@ -56,9 +66,11 @@ type world struct {
 type pause struct{ from, to time.Duration }
 
 // simulate runs a scenario once for each seed. A goroutine that it leaves blocked fails the test.
-func simulate(t *testing.T, scenario func(*world)) {
+func simulate(t *testing.T, scenario func(*world)) { simulateSeeds(t, quick.Sized(200, 20), scenario) }
+
+func simulateSeeds(t *testing.T, byDefault int, scenario func(*world)) {
 	t.Parallel()
-	for seed := 0; seed < cmp.Or(*seeds, quick.Sized(200, 20)) && !t.Failed(); seed++ {
+	for seed := 0; seed < cmp.Or(*seeds, byDefault) && !t.Failed(); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { runWorld(t, uint64(seed), scenario) })
 	}
 }
