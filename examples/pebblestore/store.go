@@ -36,7 +36,9 @@ type store struct {
 }
 
 const (
-	callTimeout = time.Second // of a read or a write on a quorum
+	// callTimeout is for one read or one write on a quorum. An operation can take both in turn, so
+	// keep callTimeout at half of the clients' deadline.
+	callTimeout = time.Second
 	scanTimeout = 5 * time.Second
 
 	// maxHandlers bounds the memory of responses. It is the same for all methods, because they
