@@ -29,10 +29,11 @@ type Config struct {
 	// time. A peer that has reached the limit is busy, and new calls skip it. A call that cannot do
 	// without the busy peer is rejected with [ErrBusy]. Zero means no limit.
 	//
-	// Start from rate × deadline / 4, where rate is the peak number of calls per second to one
-	// peer, and deadline is the shortest deadline that calls usually have. For example, 2,000 calls
-	// a second with a deadline of 1 s give 500. docs/overload.md in the repository describes the
-	// cases that need another value.
+	// Set it to max(R × T / 4, 1.5 × R × L + 10). R is the peak number of calls per second to one
+	// peer, T is the shortest deadline that calls usually have, and L is the round trip of the
+	// slowest healthy peer. For example, 2,000 calls a second with a deadline of 1 s give 500 if L
+	// is 10 ms. The peer must be able to serve that many RPCs within T: see docs/overload.md in the
+	// repository.
 	//
 	// While a peer is busy but still responds, a call that names it also treats a dead or hung peer
 	// as busy, even without [Group.PeerDown]. Calls that count on the dead peer would otherwise
@@ -57,11 +58,11 @@ type Config struct {
 	// MaxStragglers bounds the goroutines and memory that a hung peer ties up. A peer that has this
 	// many stragglers or more is busy, and new calls skip it. Zero means 10,000.
 	//
-	// If the limit is too low, healthy peers are skipped. Set it above rate × lag, where rate is
+	// If the limit is too low, healthy peers are skipped. Set it to 2 × rate × lag, where rate is
 	// the number of calls per second to one peer, and lag is the time by which a healthy peer may
 	// trail the quorum. For example, at 2,000 calls a second, a peer that responds 0.5 s after the
-	// quorum has 1,000 stragglers. Set the limit below the number of requests that you can keep in
-	// memory for each hung peer.
+	// quorum has 1,000 stragglers on average. Keep the limit below the number of requests that you
+	// can keep in memory for each hung peer.
 	//
 	// When the quorum comes to need a slow peer, that peer processes its stragglers first. If
 	// MaxInFlight is not set, MaxStragglers should therefore also be well below the number of

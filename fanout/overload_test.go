@@ -30,9 +30,9 @@ const (
 	roundTrip = 2 * time.Millisecond
 )
 
-// bounded is the config that docs/overload.md gives for a peak of that many calls a second.
+// bounded is the config that docs/overload.md gives for that many calls a second to nearby peers.
 func bounded(peak int) fanout.Config {
-	return fanout.Config{Options: waitlist.Options{Timeout: deadline}, MaxInFlight: peak / 4}
+	return fanout.Config{Options: waitlist.Options{Timeout: deadline}, MaxInFlight: finite.Limit(float64(peak), deadline, roundTrip)}
 }
 
 // server is a replica and the network that leads to it.
@@ -340,53 +340,90 @@ func TestOverload_HungPeerDoesNotKeepARecoveredOneOut(t *testing.T) {
 	}
 }
 
-// peak is the rate for which the tests of the formula choose their limit.
-const peak = 400
-
-// steadyState returns what becomes of writes to three peers, once their queues have had time to build up.
-func steadyState(t *testing.T, cfg fanout.Config, peerSpeed int, far time.Duration, rate float64) (p *period) {
-	synctest.Test(t, func(t *testing.T) {
-		replicas := servers(peerSpeed, peerSpeed, peerSpeed)
-		for _, s := range replicas {
-			s.far = far
+// writeCounting counts the writes that any replica has missed.
+func writeCounting(missed *atomic.Int64) operation {
+	return callOf(fanout.Options[*server, int]{Settled: func(all []fanout.Reply[*server, int], _ error) {
+		if slices.ContainsFunc(all, func(r fanout.Reply[*server, int]) bool { return r.Err != nil }) {
+			missed.Add(1)
 		}
-		tr := newTraffic(t, fanout.New[*server](cfg), replicas, plainWrite)
-		tr.offer(rate, 2*time.Second)
-		p = tr.offer(rate, 4*time.Second)
-		tr.callers.Wait()
-	})
-	t.Logf("MaxInFlight %d: of %d calls, %d rejected and %d timed out", cfg.MaxInFlight, p.offered.Load(), p.rejected.Load(), p.timedOut.Load())
-	return p
+	}})
 }
 
-func TestFormula_HealthyPeersLoseNothingAtThePeak(t *testing.T) {
-	assert.Zero(t, steadyState(t, bounded(peak), peak*5/4, deadline/20, peak).failed())
+func TestFormula_LosesNothingAtThePeakAndKeepsItsGoodputBeyond(t *testing.T) {
+	const ms = time.Millisecond
+	for name, tc := range map[string]struct {
+		peak  float64
+		speed int
+		far   [3]time.Duration
+	}{
+		"near":             {400, 500, [3]time.Duration{}},
+		"all are distant":  {400, 500, [3]time.Duration{200 * ms, 200 * ms, 200 * ms}},
+		"half of deadline": {400, 500, [3]time.Duration{500 * ms, 500 * ms, 500 * ms}},
+		"one is distant":   {1000, 1250, [3]time.Duration{2: 300 * ms}},
+		"rare calls":       {8, 20, [3]time.Duration{}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			quick.Long(t, "one_is_distant", "rare_calls")
+			synctest.Test(t, func(t *testing.T) {
+				replicas := servers(tc.speed, tc.speed, tc.speed)
+				for i, s := range replicas {
+					s.far = tc.far[i]
+				}
+				var missed atomic.Int64
+				slowest := roundTrip + tc.far[2] + time.Second/time.Duration(tc.speed)
+				cfg := fanout.Config{MaxInFlight: finite.Limit(tc.peak, deadline, slowest)}
+				tr := newTraffic(t, fanout.New[*server](cfg), replicas, writeCounting(&missed))
+				length := max(2*deadline, 100*time.Second/time.Duration(tc.peak))
+				healthy := tr.offer(tc.peak, length)
+				time.Sleep(deadline)
+				assert.Zero(t, healthy.failed())
+				assert.Zero(t, missed.Load(), "writes that a replica has missed")
 
-	quick.Long(t)
-	const far = deadline / 5 // random arrivals now reach the limit at times
-	p := steadyState(t, bounded(peak), peak*5/4, far, peak)
-	assert.Less(t, p.failed(), p.offered.Load()/10)
-	raised := fanout.Config{MaxInFlight: int(1.5 * peak * far.Seconds())}
-	p = steadyState(t, raised, peak*5/4, far, peak)
-	assert.Less(t, p.failed(), p.offered.Load()/100)
-}
-
-func TestFormula_FarPeersAtHalfThePeakKeepTheirGoodput(t *testing.T) {
-	quick.Long(t)
-	for _, far := range []time.Duration{deadline / 20, deadline / 5} {
-		for _, rate := range []float64{peak, 2 * peak} {
-			p := steadyState(t, bounded(peak), peak/2, far, rate)
-			assert.GreaterOrEqual(t, p.goodput(peak/2), 0.95)
-			assert.Zero(t, p.timedOut.Load())
-		}
+				overload := tr.offer(3*float64(tc.speed), length)
+				tr.callers.Wait()
+				assert.GreaterOrEqual(t, overload.goodput(tc.speed), 0.95)
+				assert.Zero(t, overload.timedOut.Load())
+			})
+		})
 	}
 }
 
-func TestFormula_PeersFarBelowThePeakNeedALowerLimit(t *testing.T) {
+func TestFormula_PeersThatCannotServeTheLimitInTimeNeedALowerOne(t *testing.T) {
 	quick.Long(t)
-	const slow = peak / 5
-	assert.Less(t, steadyState(t, bounded(peak), slow, 0, peak).goodput(slow), 0.5)
-	assert.GreaterOrEqual(t, steadyState(t, fanout.Config{MaxInFlight: slow / 2}, slow, 0, peak).goodput(slow), 0.95)
+	goodput := func(limit, speed int, load float64) (share float64) {
+		synctest.Test(t, func(t *testing.T) {
+			tr := newTraffic(t, fanout.New[*server](fanout.Config{MaxInFlight: limit}), servers(speed, speed, speed), plainWrite)
+			tr.offer(load*float64(speed), 2*time.Second)
+			p := tr.offer(load*float64(speed), 20*time.Second)
+			tr.callers.Wait()
+			share = max(p.goodput(speed), float64(p.succeeded.Load())/float64(p.offered.Load()))
+		})
+		return share
+	}
+	assert.GreaterOrEqual(t, goodput(bounded(400).MaxInFlight, 200, 4), 0.95, "half of the peak needs no lower limit")
+	for peak, slow := range map[int]int{400: 80, 8: 8} {
+		assert.Less(t, goodput(bounded(peak).MaxInFlight, slow, 5), 0.5)
+		assert.GreaterOrEqual(t, goodput(slow/2, slow, 5), 0.95)
+	}
+	assert.EqualValues(t, 1, goodput(80/2, 80, 0.7), "a healthy load")
+}
+
+func TestFormula_MaxStragglersSkipsADistantPeerOnlyBeyondThePeak(t *testing.T) {
+	quick.Long(t)
+	const lag = deadline / 2
+	synctest.Test(t, func(t *testing.T) {
+		replicas := servers(5*speed, 5*speed, 5*speed)
+		replicas[2].far = lag
+		var missed atomic.Int64
+		g := fanout.New[*server](fanout.Config{MaxStragglers: int(2 * speed * lag.Seconds())})
+		tr := newTraffic(t, g, replicas, writeCounting(&missed))
+		tr.offer(speed, 3*deadline)
+		assert.Zero(t, missed.Load())
+		beyond := tr.offer(3*speed, 3*deadline)
+		tr.callers.Wait()
+		assert.Positive(t, missed.Load())
+		assert.Zero(t, beyond.failed())
+	})
 }
 
 func TestFormula_CancelUnusedHidesTheBacklogOfAPeerThatFinishesCanceledWork(t *testing.T) {

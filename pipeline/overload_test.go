@@ -12,6 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit/finite"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -104,6 +106,28 @@ func TestWindow_ShutdownSendsWhatWaitsForRoom(t *testing.T) {
 		}
 		assert.True(b, b.hasReturned())
 	})
+}
+
+func TestFormula_LosesNothingAtThePeakAndKeepsItsGoodputBeyond(t *testing.T) {
+	for name, tc := range map[string]struct {
+		peak    int
+		replica profile
+	}{
+		"near":       {400, profile{speed: 500}},
+		"distant":    {400, profile{speed: 500, roundTrip: 300 * time.Millisecond}},
+		"farther":    {400, profile{speed: 500, roundTrip: 500 * time.Millisecond}},
+		"rare calls": {8, profile{speed: 20}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			quick.Long(t, "rare_calls")
+			slowest := tc.replica.roundTrip + time.Second/time.Duration(tc.replica.speed)
+			opts := pipeline.Options{MaxInFlight: finite.Limit(float64(tc.peak), time.Second, slowest), MaxQueueTime: time.Second / 10}
+			healthy := steadyState(t, opts, threeAlike(tc.replica), tc.peak)
+			assert.Zero(t, healthy.rejected+healthy.failed)
+			overload := steadyState(t, opts, threeAlike(tc.replica), 3*int(tc.replica.speed))
+			assert.GreaterOrEqual(t, overload.goodput, 0.95*tc.replica.speed)
+		})
+	}
 }
 
 func TestOptions_NegativeLimitsPanic(t *testing.T) {

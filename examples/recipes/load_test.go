@@ -11,13 +11,14 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
+	"github.com/waitlist-go/waitlist/internal/kit/finite"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-const (
-	speed        = 500       // messages a second, of each peer in a test of overload
-	advisedLimit = speed / 4 // the peak rate times a quarter of the timeout
-)
+const speed = 500 // messages a second, of each peer in a test of overload
+
+// advisedLimit is for a peak that the peers can just serve.
+var advisedLimit = finite.Limit(speed, timeout, 12*time.Millisecond)
 
 // serve waits until the peer has served one more message, even if the sender has given up.
 func (w *world) serve(peer string) {
@@ -125,4 +126,20 @@ func limitedGroup() *fanout.Group[string] {
 func (w *world) ping(ctx context.Context, peer string) error {
 	_, err := call(ctx, w, peer, func() (struct{}, error) { return struct{}{}, nil })
 	return err
+}
+
+func TestCapacity_AdvisedValueHoldsThePeakWithItsRetainedOutcomes(t *testing.T) {
+	const peak, retention = 20, 5 * time.Second
+	withoutFaults(t, func(w *world) {
+		list := waitlist.New[uint64](waitlist.Options{Capacity: int(peak*(timeout+retention).Seconds()) + 1})
+		defer list.Close()
+		l := &load{world: w, request: func(ctx context.Context) error {
+			id := w.lastID.Add(1)
+			time.AfterFunc(timeout*9/10, func() { list.Ack(id, 1) })
+			_, err := list.Wait(ctx, id, waitlist.All(1), nil, waitlist.Retain(retention))
+			return err
+		}}
+		l.checkAllSucceed(peak, 3*retention)
+		assert.Positive(w, l.checkGoodput(3*peak, 3*retention, peak, 0.95).rejected)
+	})
 }

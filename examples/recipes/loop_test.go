@@ -119,12 +119,12 @@ func TestLoop_TermsWithoutACommitDoNotMultiplyTheCapacity(t *testing.T) {
 
 func TestLoop_OverloadKeepsItsGoodput(t *testing.T) {
 	checkOverload(t, speed, nearlyAll, func(w *world) func(context.Context) error {
-		return proposeToLoop(w, advisedCapacity, waitlist.Options{})
+		return proposeToLoop(w, uint64(advisedLimit), waitlist.Options{})
 	})
 }
 
 func TestPropose_OverloadKeepsItsGoodputThoughTheLibraryTakesEverything(t *testing.T) {
 	checkOverload(t, speed, nearlyAll, func(w *world) func(context.Context) error {
-		return proposeToLoop(w, math.MaxUint64, waitlist.Options{Capacity: advisedCapacity})
+		return proposeToLoop(w, math.MaxUint64, waitlist.Options{Capacity: advisedLimit})
 	})
 }

@@ -28,6 +28,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
+	grpcpeer "google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -206,4 +207,40 @@ func TestQuorumCalls_InterceptorsOfGoGRPCMiddlewareWorkUnchanged(t *testing.T) {
 	_, err = write(ctx, "row")
 	require.NoError(t, err)
 	assert.EqualValues(t, 3, succeeded.Load(), "each replica logs the call")
+}
+
+// rotatingToken is a credential whose earlier values have expired.
+type rotatingToken struct{ atomic.Int64 }
+
+func (*rotatingToken) RequireTransportSecurity() bool { return false }
+
+func (r *rotatingToken) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	return map[string]string{"of-stream": fmt.Sprint(r.Load())}, nil
+}
+
+func TestQuorumCalls_OnlyMetadataRenewsATokenAndOnlyStreamsAlwaysHaveAPeer(t *testing.T) {
+	var token rotatingToken
+	report := func(ctx context.Context, _ any, _ *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
+		md, _ := metadata.FromIncomingContext(ctx)
+		_, hasPeer := grpcpeer.FromContext(ctx)
+		return wrapperspb.String(fmt.Sprintf("call %v, stream %v, peer %v", md["of-call"], md["of-stream"], hasPeer)), nil
+	}
+	needPeer := func(server any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+		_, hasPeer := grpcpeer.FromContext(stream.Context())
+		assert.True(t, hasPeer)
+		return next(server, stream)
+	}
+	write := startNodes(t, quorumrpc.Config{
+		DialOptions:  []grpc.DialOption{grpc.WithPerRPCCredentials(&token)},
+		MetadataKeys: []string{"of-call"},
+		Metadata:     func(context.Context) metadata.MD { return metadata.Pairs("of-call", fmt.Sprint(token.Load())) },
+		Interceptors: []grpc.UnaryServerInterceptor{report},
+	}, grpc.StreamInterceptor(needPeer))
+	_, err := write(t.Context(), "row")
+	require.NoError(t, err)
+	token.Store(1)
+	seen, err := write(t.Context(), "row")
+	require.NoError(t, err)
+	assert.Equal(t, "call [1], stream [0], peer true", seen["a"].Value)
+	assert.Equal(t, "call [1], stream [], peer false", seen["c"].Value, "the caller's own replica")
 }

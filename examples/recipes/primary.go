@@ -56,11 +56,12 @@ type primary struct {
 	tasks  sync.WaitGroup
 }
 
-// primaryConfig configures a primary. For limit, take the entries a second that your slowest member
-// can store, and not the load. If limit is too high, every admitted write times out under overload.
+// primaryConfig configures a primary. Choose limit by the formula in docs/overload.md, but with
+// R × T / 8 as its first term, because a write also waits for the sync of the group before its own.
+// If limit is too high, every admitted write times out under overload.
 type primaryConfig struct {
 	quorum     waitlist.Quorum     // of the leader and the followers
-	limit      int                 // on uncommitted entries: that rate × a caller's deadline / 8
+	limit      int                 // on uncommitted entries
 	maxWait    time.Duration       // for room in the log: a caller's deadline / 10
 	maxSize    int                 // of a row; a row that the transport refuses would block the log
 	maxRestore time.Duration       // for sending your largest snapshot

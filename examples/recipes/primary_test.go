@@ -15,6 +15,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit/bubble"
+	"github.com/waitlist-go/waitlist/internal/kit/finite"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
@@ -499,8 +500,10 @@ func TestLogFollower_ReportsNothingAfterItsDiskHasFailed(t *testing.T) {
 }
 
 // startPrimary starts a cluster with the limit that the recipe advises, and returns a write.
-func startPrimary(w *world) func(context.Context) error {
-	c := newLogCluster(w, three, advisedLimit/2)
+func startPrimary(w *world) func(context.Context) error { return startPrimaryWith(w, advisedLimit/2) }
+
+func startPrimaryWith(w *world, limit int) func(context.Context) error {
+	c := newLogCluster(w, three, limit)
 	p := c.startLeader(c.disks["a"])
 	return func(ctx context.Context) error {
 		_, err := p.write(ctx, row{})
@@ -510,6 +513,20 @@ func startPrimary(w *world) func(context.Context) error {
 
 func TestPrimary_OverloadDoesNotFillTheLogForCallersThatHaveLeft(t *testing.T) {
 	checkOverload(t, speed, nearlyAll, startPrimary)
+}
+
+func TestPrimary_SlowCommitsLoseNothingAtThePeakAndKeepTheirGoodputBeyond(t *testing.T) {
+	const peak, commit = 1000, 150 * time.Millisecond
+	withoutFaults(t, func(w *world) {
+		for _, peer := range three {
+			w.setSpeed(peer, 10*peak)
+			w.servers[peer].SetCommitTime(40 * time.Millisecond) // a commit takes nearly four syncs
+		}
+		l := &load{world: w, request: startPrimaryWith(w, finite.Limit(peak, timeout/2, commit))}
+		time.Sleep(timeout) // for the followers to connect
+		l.checkAllSucceed(peak, 3*timeout)
+		assert.Zero(w, l.checkGoodput(3*peak, 2*timeout, peak, 1).failed)
+	})
 }
 
 func TestPrimary_CommitsResumeOnceALaggingFollowerHasCaughtUp(t *testing.T) {

@@ -25,7 +25,7 @@ type logTransport interface {
 func startLog(storage logStorage, members []waitlist.PeerID, transport logTransport) (*primary, error) {
 	p, err := newPrimary(storage, primaryConfig{
 		quorum:     waitlist.Majority(members...),
-		limit:      1250,                   // if each member can store 10,000 writes a second,
+		limit:      1250,                   // for 10,000 writes a second that commit within 80 ms,
 		maxWait:    100 * time.Millisecond, // with a deadline of one second
 		maxSize:    1 << 20,
 		maxRestore: 10 * time.Minute,

@@ -22,9 +22,9 @@ const (
 // not. It is for a transport that loses messages without breaking a connection, such as UDP.
 //
 // A peer that is only slow gets few duplicates, so writes recover from a stall. For overload, set
-// the Capacity of writes to your peak writes a second × their timeout / 4. Nothing limits what is
-// sent to a peer that the quorum does not need. If that peer becomes needed, writes pause while it
-// processes its backlog.
+// the Capacity of writes by the formula in docs/overload.md. Nothing limits what is sent to a peer
+// that the quorum does not need. If that peer becomes needed, writes pause while it processes its
+// backlog.
 //
 // id must be new for each call, and all calls must share losses. Peers must tolerate duplicates and reordering. Pass their
 // responses to Ack and Nack: a peer that has nacked is asked again, unless the nacks have defeated the quorum. send runs

@@ -91,7 +91,7 @@ func resendTo(w *world, capacity int, lost func(peer string) bool) func(context.
 func noLoss(string) bool { return false }
 
 func TestResend_OneStallDoesNotStartAStormOfResends(t *testing.T) {
-	for _, capacity := range []int{0, advisedCapacity} {
+	for _, capacity := range []int{0, advisedLimit} {
 		for _, stall := range []time.Duration{timeout / 10, 2 * timeout} {
 			t.Run(fmt.Sprint("capacity ", capacity, ", stall of ", stall), func(t *testing.T) {
 				withoutFaults(t, func(w *world) {
@@ -191,6 +191,6 @@ func TestResend_WriteThatAnotherRejectionCancelsIsNotTakenForRejected(t *testing
 
 func TestResend_OverloadKeepsItsGoodput(t *testing.T) {
 	checkOverload(t, speed, nearlyAll, func(w *world) func(context.Context) error {
-		return resendTo(w, advisedCapacity, noLoss)
+		return resendTo(w, advisedLimit, noLoss)
 	})
 }

@@ -68,7 +68,7 @@ type ack struct {
 // latest config in that log.
 //
 // capacity bounds the uncommitted entries, including those of earlier terms. Only the no-op and a
-// change of config can exceed it. Set it to your peak proposals a second × a client's deadline / 4.
+// change of config can exceed it. Choose it by the formula in docs/overload.md.
 // An entry must commit even if its client has left, so with too many entries the log commits at
 // full speed while every client times out.
 func beginTerm(self waitlist.PeerID, number, committed, last uint64, c config, capacity int, enqueue func(entry)) (*term, error) {

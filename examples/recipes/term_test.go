@@ -120,12 +120,9 @@ func addVoter(c *cluster, l *leader, t *term, name string) {
 	}
 }
 
-// advisedCapacity is the peak rate × timeout / 4, for a peak that the peers can just serve.
-const advisedCapacity = speed / 4
-
 // newLeader returns term 2 of peer 1. Its log ended at 9, of which it knows 4 to be committed.
 func newLeader(t *testing.T, members config, enqueue func(entry)) *term {
-	leader, err := beginTerm(1, 2, 4, 9, members, advisedCapacity, enqueue)
+	leader, err := beginTerm(1, 2, 4, 9, members, advisedLimit, enqueue)
 	require.NoError(t, err)
 	t.Cleanup(leader.stepDown)
 	return leader
@@ -288,7 +285,7 @@ func startTerm(w *world) (*term, func(context.Context) error) {
 	var leader *term
 	begun := make(chan struct{})
 	defer close(begun)
-	leader, err := beginTerm(1, 1, 0, 0, threeVoters, advisedCapacity, sendEntries(w, func(a ack) {
+	leader, err := beginTerm(1, 1, 0, 0, threeVoters, advisedLimit, sendEntries(w, func(a ack) {
 		<-begun
 		leader.acked(a)
 	}))

@@ -20,6 +20,7 @@ import (
 // For overload, set both the group's Capacity and its MaxInFlight, by the formula for Gather in
 // docs/overload.md. Capacity rejects whole batches. MaxInFlight alone would let a few items of
 // almost every batch fail, and the replicas would be busy with batches that are sent again anyway.
+// The price is that batches which wait for a lost shard can use up the Capacity.
 //
 // Reject a batch that is too large for put before you call this, or each retry of it gets another 503.
 func writeBatch(ctx context.Context, g *fanout.Group[string], n int, replicas func(item int) []string,

@@ -26,10 +26,13 @@ type MethodConfig struct {
 	//
 	//   - Timeout ends a call whose context has no deadline, and zero means a second. It is also
 	//     the time within which the node tries to keep its calls during an overload. Set it to the
-	//     shortest deadline that calls usually have. See "Overload" in the package documentation.
+	//     shortest deadline that calls usually have. If several calls in turn share that deadline,
+	//     give each method its share. See "Overload" in the package documentation.
 	//   - Capacity limits the calls in flight. Without it, a node whose peers are away holds every
-	//     call in memory until that call times out. Small and large calls count alike, so if large
-	//     calls need a low Capacity, give the small ones a method of their own.
+	//     call in memory until that call times out. Set it above the peak rate × the longest
+	//     deadline, or the calls that wait for lost replicas crowd out the others. Small and large
+	//     calls count alike, so if large calls need a low Capacity, give the small ones a method of
+	//     their own.
 	//   - Name labels the list in logs and metrics. An empty Name means the method's. For
 	//     Prometheus, set Name, pass the options through the Instrument of package waitlistprom,
 	//     and give [Method.List] to its Watch. Package waitlistotel works the same way. A dead peer
@@ -54,8 +57,8 @@ type MethodConfig struct {
 	// network fault, the caller's lost stream can hold as much again until the server's keepalive
 	// ends it. These numbers may change.
 	//
-	// Keep MaxHandlers above rate × latency, with room for handlers that hang. For example, 4,000
-	// calls a second that wait 100 ms for a commit need 400. Methods that share a store need equal
+	// Set MaxHandlers to 2 × rate × latency, or higher if handlers may hang. For example, 4,000
+	// calls a second that wait 100 ms for a commit give 800. Methods that share a store need equal
 	// values, because they share an overloaded store in proportion to their running handlers.
 	MaxHandlers int
 
@@ -65,9 +68,9 @@ type MethodConfig struct {
 	// documentation. Either way, a call that needs a replica that is behind is rejected, unless the
 	// timeout is [waitlist.Forever].
 	//
-	// Choose a number above rate × the worst usual latency, with room for bursts and for handlers
-	// that hang. For example, 50 calls a second that take 2 s need more than 100. Also keep it below
-	// what a replica serves for this node within the calls' deadline, or an overload fails them all.
+	// Choose it by the formula in docs/overload.md in the repository, and add room for handlers
+	// that hang. Keep it below what a replica serves for this node within the calls' deadline, or
+	// an overload fails them all.
 	MaxInFlight int
 }
 
@@ -236,8 +239,15 @@ func (m *Method[Req, Resp]) Do(ctx context.Context, request Req, opts ...waitlis
 // is the zero Quorum. A nil choose keeps the quorum of Do.
 //
 // Take ids only from [Node.Roster]. If the quorum comes from state of your own, such as a hash
-// ring, read that state inside choose. [Node.SetMembers] then waits for each call that has read the
-// earlier state.
+// ring, read that state inside choose. No call then fails if you change the ring in this order:
+//
+//  1. Call [Node.SetMembers] with the addresses of both the old and the new ring.
+//  2. Swap the ring.
+//  3. Call SetMembers with the addresses of the new ring. It waits for each call that has read the
+//     old ring.
+//
+// Moving the data is up to you. To send each replica its own part of a batch, see "Shard" in
+// docs/grpc.md in the repository.
 func (m *Method[Req, Resp]) DoQuorum(ctx context.Context, choose func(members waitlist.Quorum) waitlist.Quorum,
 	request Req, opts ...waitlist.AddOption) (map[string]Resp, error) {
 	node := m.sender.node

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"regexp"
 	"strings"
 	"sync"
@@ -19,6 +20,8 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc/quorumrpc"
+	"github.com/waitlist-go/waitlist/internal/kit/finite"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
@@ -260,6 +263,87 @@ func TestMaxInFlightLimitsWhatAReplicaOwes(t *testing.T) {
 	})
 }
 
+func TestAdvisedLimitsLoseNothingAtThePeakAndKeepTheirGoodputBeyond(t *testing.T) {
+	const peak, capacity, latency = 100, 125, 100 * time.Millisecond
+	for name, config := range map[string]quorumrpc.MethodConfig{
+		"MaxInFlight": {MaxInFlight: finite.Limit(peak, timeout, latency)},
+		"MaxHandlers": {MaxHandlers: int(2 * peak * latency.Seconds())},
+		"Capacity":    {List: waitlist.Options{Capacity: int(peak * timeout.Seconds())}},
+	} {
+		scene(t, name, false, func(c *cluster) {
+			c.config = config
+			c.limitDisks(capacity, everyCall)
+			c.setLatency(latency-time.Second/capacity, abc...)
+			l := c.load("row", c.start(abc...)[0].write)
+			l.checkAllSucceed(peak, 3*timeout)
+			l.offer(3*capacity, 3*timeout)
+			l.checkGoodput(3*capacity, 5*timeout, capacity)
+		})
+	}
+}
+
+func TestPatientCallsToALostShardLeaveCapacityForTheOthers(t *testing.T) {
+	const rate, longest = 50, 30 * timeout
+	for name, s := range map[string]struct {
+		wait time.Duration // by which Capacity is chosen
+		opts []waitlist.AddOption
+	}{
+		"the longest deadline": {longest, nil},
+		"a cap on each call":   {timeout, []waitlist.AddOption{waitlist.Timeout(timeout)}},
+	} {
+		scene(t, name, true, func(c *cluster) {
+			c.config.List.Capacity = int(rate * s.wait.Seconds())
+			a := c.start("a", "b")[0]
+			lost := &load{cluster: c, call: func(turn int) error {
+				ctx, cancel := context.WithTimeout(context.Background(), []time.Duration{timeout, longest}[turn%2])
+				defer cancel()
+				_, err := a.write.DoQuorum(ctx, all, say("row"), s.opts...)
+				return err
+			}}
+			together(
+				func() { assert.Zero(c, lost.offer(0.2*rate, longest/2).succeeded) },
+				func() { c.load("row", a.write).checkAllSucceed(0.8*rate, longest/2) },
+			)
+		})
+	}
+}
+
+func TestTwoStepOperationsThatShareADeadlineKeepTheirGoodput(t *testing.T) {
+	const capacity = 100 // operations a second
+	for name, s := range map[string]struct {
+		inProgress int
+		atLeast    float64
+	}{
+		"each method has half of the deadline": {math.MaxInt, 0.75}, // about 0.7 with the whole deadline
+		"operations are limited too":           {finite.Limit(capacity, timeout, 2*time.Second/capacity), 0.95},
+	} {
+		scene(t, name, false, func(c *cluster) {
+			c.config.List.Timeout = timeout / 2
+			c.limitDisks(2*capacity, everyCall)
+			a, room := c.start(abc...)[0], make(chan struct{}, s.inProgress)
+			l := &load{cluster: c, call: func(int) error {
+				select {
+				case room <- struct{}{}:
+					defer func() { <-room }()
+				default:
+					return waitlist.ErrFull
+				}
+				ctx, cancel := context.WithTimeout(context.Background(), timeout)
+				defer cancel()
+				if _, err := a.read.Do(ctx, say("row")); err != nil {
+					return err
+				}
+				_, err := a.write.Do(ctx, say("row"))
+				return err
+			}}
+			l.checkAllSucceed(0.9*capacity, 2*timeout)
+			goodput := float64(l.offer(3*capacity, time.Minute).succeeded) / (60 * capacity)
+			c.Logf("goodput %.0f%%", 100*goodput)
+			assert.GreaterOrEqual(c, goodput, s.atLeast)
+		})
+	}
+}
+
 func TestRejectionForOverloadExplainsItself(t *testing.T) {
 	const advice = "raise List.Timeout or MaxInFlight"
 	for latency, warnings := range map[time.Duration]int{timeout / 10: 0, 800 * time.Millisecond: 1} {
@@ -357,6 +441,7 @@ func TestOverloadWithFewLargeRequestsKeepsItsGoodput(t *testing.T) {
 			c.config.List.Capacity = s.capacity
 			c.limitDisks(s.speed, everyCall)
 			l := c.load(strings.Repeat("x", largest), writesOf(c.start(abc...))...)
+			l.checkAllSucceed(0.7*s.speed, 2*timeout)
 			l.offer(3*s.speed, s.onset)
 			assert.Zero(c, l.checkGoodput(3*s.speed, 4*timeout, s.speed).failed)
 		})
