@@ -61,12 +61,14 @@ func TestQueueDetector(t *testing.T) {
 		{"even if cheap responses overtake", func(i int) int { return 5 + i%2*(100+15*i) }, true},
 		{"even with several workers", func(i int) int { return 100 + 15*i + i%4*30 }, true},
 		{"even beside a tail, once it is long", func(i int) int { return max(130, min((i+1)%4, 1)*(300+15*i)) }, true},
+		{"but not sooner", func(i int) int { return max(110, (i+1)%2*(300+5*i)) }, false},
 		{"a latency that was always long is no queue", func(int) int { return 800 }, false},
 		{"scattered responses are no queue", func(i int) int { return 110 + i*7%10*200 }, false},
 		{"the signal ends", func(i int) int { return (100 + 15*i) * min(1, max(20-i, 0)) }, false},
 	} {
 		t.Run(c.rule, func(t *testing.T) {
 			q, now := newQueueDetector(time.Second), time.Now()
+			q.record(now.Add(-time.Minute), 5*time.Second) // an old outlier must not matter
 			q.record(now, 5*time.Millisecond)
 			for i := range 40 {
 				now = now.Add(20 * time.Millisecond)
@@ -75,6 +77,14 @@ func TestQueueDetector(t *testing.T) {
 			assert.Equal(t, c.want, q.signalsQueue(now))
 		})
 	}
+}
+
+func TestQueueDetector_SignalsNoQueueThatNoResponseBypasses(t *testing.T) {
+	q, start := newQueueDetector(time.Second), time.Now()
+	for took := 250 * time.Millisecond; took < time.Second; took += 10 * time.Millisecond {
+		q.record(start.Add(took), took)
+	}
+	assert.False(t, q.signalsQueue(start.Add(time.Second)))
 }
 
 // silentStream takes requests. Nothing reads its responses.
