@@ -168,20 +168,26 @@ func TestDial_DoesNotFloodABusyServerWithHandshakes(t *testing.T) {
 }
 
 // The first attempt has lost a packet, so it reaches the server after the second.
-func TestDial_OvertakenAttemptNeitherRepeatsTheHandshakeNorFails(t *testing.T) {
+func TestDial_OvertakenAttemptSharesTheResultOfThePendingHandshake(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		var attempts, handshakes atomic.Int64
 		h, secure := startTLSHost(t, func() {
 			handshakes.Add(1)
 			time.Sleep(3 * time.Second)
 		})
-		requireEcho(t, h.open(t, secure, grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+		lossy := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			if attempts.Add(1) == 1 {
 				time.Sleep(2 * time.Second)
 			}
 			return h.front.DialContext(ctx)
-		})))
+		})
+		requireEcho(t, h.open(t, secure, lossy))
 		assert.EqualValues(t, 1, handshakes.Load())
+
+		attempts.Store(0)
+		_, others := newCertificate(t)
+		_, _, err := h.dial(t.Context(), lossy, grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{RootCAs: others})))
+		assert.ErrorContains(t, err, "certificate signed by unknown authority")
 	})
 }
 

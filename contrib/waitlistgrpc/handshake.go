@@ -44,18 +44,36 @@ func credentialsIn(opts []grpc.DialOption) (creds credentials.TransportCredentia
 // never complete a handshake in time.
 type handshakeGuard struct {
 	credentials.TransportCredentials
-	pending sync.Map // a set of addresses
+	pending sync.Map // from an address to its *handshake
+}
+
+type handshake struct {
+	failed chan struct{} // is closed after err is set
+	err    error
 }
 
 func (g *handshakeGuard) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	address := fmt.Sprint(raw.RemoteAddr())
-	if _, taken := g.pending.LoadOrStore(address, nil); taken {
-		// Hang instead of failing. This may be the first attempt, whose failure fails the dial.
+	address, own := fmt.Sprint(raw.RemoteAddr()), &handshake{failed: make(chan struct{})}
+	if other, taken := g.pending.LoadOrStore(address, own); taken {
+		// Do not fail yet. This may be the first attempt, whose failure fails the dial.
 		raw.Close()
-		<-ctx.Done()
-		return nil, nil, ctx.Err()
+		return nil, nil, other.(*handshake).awaitFailure(ctx)
 	}
 	// gRPC ends ctx once the connection has failed, or has completed its HTTP/2 handshake too.
 	context.AfterFunc(ctx, func() { g.pending.Delete(address) })
-	return g.TransportCredentials.ClientHandshake(ctx, authority, raw)
+	conn, info, err := g.TransportCredentials.ClientHandshake(ctx, authority, raw)
+	if err != nil {
+		own.err = err
+		close(own.failed)
+	}
+	return conn, info, err
+}
+
+func (h *handshake) awaitFailure(ctx context.Context) error {
+	select {
+	case <-h.failed:
+		return h.err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
