@@ -15,14 +15,17 @@ import (
 //
 // The codes that blame the request are InvalidArgument, NotFound, AlreadyExists, PermissionDenied,
 // ResourceExhausted, FailedPrecondition, Aborted and OutOfRange. Unauthenticated is an outage: it
-// concerns this node's credentials. An error that joins several is an outage if one of them is.
+// concerns this node's credentials. Among joined errors, the one that wins in [Status] counts.
 //
 // Set PreferOutage in the group's config too. Without it, if one replica has a key, one is out and
 // the third returns NotFound, the cause is whichever failure came last, and the client may be told
 // that a stored key does not exist. Better still, return absence as a value: it then counts toward
 // the quorum, and that read succeeds. A list needs no such option: see [StatusOf].
 func Classify(err error) waitlist.Class {
-	if requestFault(err) != nil && !joinsOutage(err) {
+	if len(outermost(err)) > 1 {
+		err = decisive(err)
+	}
+	if requestFault(err) != nil {
 		return 1
 	}
 	return 0
