@@ -172,7 +172,7 @@ func (c *Controller) detectPause(now time.Time) {
 	c.lastEvent = now
 }
 
-// batchOf returns the batch of the n-th message, and forgets the batches that have no later one.
+// batchOf returns the batch of the n-th message, and forgets the batches that end at or before it.
 func (c *Controller) batchOf(n uint64) sentBatch {
 	for c.batches[0].sent < n {
 		c.batches = c.batches[1:]

@@ -27,18 +27,22 @@
 //	    if the load has risen or fallen by a factor of 1.6:            (baselatency.go)
 //	        if the RTT has changed with it:  base = 0       // a queue
 //	        if the RTT has not:              base = rtt     // a slow peer
-//	    else if base is 0 and an overload has lasted:
+//	    if base is 0, and an overload has lasted without such a change of the load:
 //	        base = rtt                               // a probe, which raises the load
-//	    in an overload:                         base = min(base, the overload's lowest RTT)
-//	    in conservative mode, unless starved:   base = min(base, 0.35)
+//	    in an overload:  base = min(base, the overload's lowest RTT, which drifts up)
+//	    in conservative mode, if load > 2:           base = min(base, 0.35)
 //	    if the RTT is above 0.7 and far above base:  base = 0
 //
 //	    target   = max(2 × base, 0.7), or in an overload max(2 × base, 0.3)   (limit.go)
 //	    n        = load × target / rtt
 //	    estimate = n + √n / 2 + 1                    // in an overload, half of a rise counts
-//	    if the peer has shown no queue:   limit = max(limit, estimate)
-//	    else if the load is still rising: limit = estimate, but each response frees one message
-//	    else:                             limit = estimate
+//	    if rtt ≤ target, and either rtt is near the lowest RTT, or under estimate / 2 is in flight,
+//	    or target > 1 without an overload:
+//	        limit = max(limit, estimate)             // the sample is application-limited
+//	    else if the load is rising without an overload:
+//	        limit = max(estimate, min(limit, messages in flight before these responses))
+//	    else:
+//	        limit = estimate
 //
 //	    if a stall or a short burst is over:                           (undo.go)
 //	        restore the limit from before it, and after a stall the base latency too

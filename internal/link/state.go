@@ -11,7 +11,7 @@ const (
 	working  state = iota
 	retrying       // after one failure; a new connection counts at once
 	failing        // after more failures; a new connection must last
-	suspect        // after lost messages; the peer must respond, or the suspicion must end
+	suspect        // after a stall or repeated losses; the peer must respond, or be cleared
 )
 
 // An event is evidence about the peer.

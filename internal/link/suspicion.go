@@ -21,13 +21,17 @@ const (
 // messages were lost: sent, and given up without a response.
 //
 // If no message follows, a peer that has recovered looks like one whose handlers still hang. So a
-// suspicion ends early, but only once. The zero value means that the peer has responded since.
+// suspicion ends early, but only once. A response resets the suspicion to its zero value.
 type suspicion struct {
-	active      bool
-	lastWorked  time.Time // before the first loss
-	lastLoss    time.Time
-	unreachable bool // at some time since lastLoss, so the peer was frozen or dead, and not hung
-	noEarlyEnd  bool // a suspicion has ended early before, or a heartbeat could end this one
+	active     bool
+	lastWorked time.Time // before the first loss
+	lastLoss   time.Time
+
+	// unreachable is set if a dial has failed or waited since lastLoss. The peer was then dead or
+	// frozen, so a new connection shows that it has recovered.
+	unreachable bool
+	// noEarlyEnd is set after one early end. It is also set for a peer that sends heartbeats.
+	noEarlyEnd bool
 }
 
 // onLoss records lost messages.

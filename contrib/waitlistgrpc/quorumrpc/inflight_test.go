@@ -63,7 +63,7 @@ func TestQueueDetector(t *testing.T) {
 		{"even beside a tail, once it is long", func(i int) int { return max(130, min((i+1)%4, 1)*(300+15*i)) }, true},
 		{"but not sooner", func(i int) int { return max(110, (i+1)%2*(300+5*i)) }, false},
 		{"a latency that was always long is no queue", func(int) int { return 800 }, false},
-		{"scattered responses are no queue", func(i int) int { return 110 + i*7%10*200 }, false},
+		{"reordered responses are no queue", func(i int) int { return 110 + i*7%10*200 }, false},
 		{"the signal ends", func(i int) int { return (100 + 15*i) * min(1, max(20-i, 0)) }, false},
 	} {
 		t.Run(c.rule, func(t *testing.T) {

@@ -168,7 +168,7 @@ func (o *outbound) endLocked(err error) {
 	signal(o.news)
 }
 
-// awaitCount waits for news, and returns how many more requests count.
+// awaitCount waits until Recv has something to return: the number of newly released requests.
 func (o *outbound) awaitCount() (released int, err error) {
 	<-o.news
 	o.mu.Lock()

@@ -10,7 +10,7 @@ type deadlines float64
 
 const (
 	costlyExcess deadlines = 0.1 // a costly response takes this much longer than the fastest
-	maxBypass    deadlines = 0.2 // if even the fastest response takes longer, none bypasses a queue
+	maxBypass    deadlines = 0.2 // a response that takes longer has not bypassed a queue
 
 	queueGrowth = 1.5 // behind a queue, a response takes this multiple of the fastest costly one
 )
@@ -45,7 +45,7 @@ type queueDetector struct {
 	deadline time.Duration
 	fastest  deadlines // of all responses
 
-	// Of the costly responses, since they last had a gap of a whole deadline.
+	// Of the costly responses. These start over after a whole deadline without one.
 	lastCostly       time.Time
 	lowest, highest  deadlines // latencies; the highest decays
 	ofAll, ofSlowest reordering
