@@ -46,6 +46,7 @@ type Peer struct {
 	debt      float64       // the part of its budget that is spent, in hedges
 	hedgeCost time.Duration // a moving average of the time that hedges to it take
 	lowest    time.Duration // the lowest of all its latencies; 0 if unknown
+	wasted    float64       // the share of the recent hedges to it that responded too late
 	retest    retest
 
 	Avoided bool // by the last call that named it

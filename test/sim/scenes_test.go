@@ -171,6 +171,8 @@ var scenes = []scene{
 	{name: "narrow", spread: 0.1, tunedHedge: 1.8, workers: 16, want: bounds{p99: 3.8, rpcs: 2.12}},
 	{name: "wide-tail", tick: 80 * time.Millisecond, spread: 1.1, deadline: 12.5, groups: 1, workers: 1000, rate: 8, from: 50, to: 800,
 		fault: during(0, math.Inf(1), health{far: -roundTrip}), want: bounds{failures: 0.01, rpcs: 2.25}},
+	{name: "busy-with-cache", tick: 80 * time.Millisecond, cached: 0.5, deadline: 25, groups: 1, workers: 2, rate: 4.3, from: 200, to: 900,
+		want: bounds{failures: 0.25, rpcs: 2.13}},
 	{name: "heavy-queries", costly: 0.05, weight: 40, workers: 32, want: bounds{work: 1.15}},
 	{name: "several-hung", replicas: 7, width: 7, need: 1, ordered: true, groups: 1, workers: 64, rate: 20, from: 50, to: 250,
 		fault: during(100, 250, health{drop: 1}, 0, 1, 2), want: bounds{p99: 20, p999: 40, rpcs: 1.25}},

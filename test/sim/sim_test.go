@@ -15,7 +15,7 @@ func selected() (_ []scene, seeds uint64) {
 	if *all || !kit.Quick() {
 		return scenes, 3
 	}
-	names := []string{"quiet-hung", "after-outage", "lossy"}
+	names := []string{"quiet-hung", "after-outage", "lossy", "wide-tail"}
 	return slices.DeleteFunc(slices.Clone(scenes), func(s scene) bool { return !slices.Contains(names, s.name) }), 1
 }
 
