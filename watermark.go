@@ -21,8 +21,8 @@ import (
 //
 // If the list counts acks, you must also tell it where the log ends, with [WatermarkList.Appended].
 // To stream the log to a follower and count that follower's acks, use RunLog of
-// [github.com/waitlist-go/waitlist/pipeline]. docs/logs.md in the repository builds such a leader,
-// and also follows an elected leader from the start of its term until it steps down.
+// [github.com/waitlist-go/waitlist/pipeline]. The [guide to logs] builds such a leader, and also
+// follows an elected leader from the start of its term until it steps down.
 //
 // Requests complete in order of index, and requests at the same index in order of arrival. This
 // holds even if several goroutines move the watermark, because only one of them at a time runs the
@@ -31,6 +31,8 @@ import (
 // other ways, such as by a timeout, end in no particular order.
 //
 // Create a WatermarkList with [NewWatermarkList], and do not copy it.
+//
+// [guide to logs]: https://github.com/waitlist-go/waitlist/blob/main/docs/logs.md
 type WatermarkList[I Integer] struct {
 	engine engine[I]
 

@@ -19,8 +19,8 @@
 // slow require Options.TrackPeers.
 //
 // The state of a peer is computed from the list's recent traffic, so the state does not depend on
-// when the page was last viewed, and the metrics show the same state. docs/operating.md in the
-// repository defines the states.
+// when the page was last viewed, and the metrics show the same state. The [manual] defines the
+// states.
 //
 // The handler runs no goroutine of its own. It computes rates by comparing a list's counters with
 // those of an earlier page view. It uses the page view that is nearest to ten seconds ago.
@@ -101,4 +101,6 @@
 //
 // The page prints keys and notes while their requests are in flight. Anything that a key or note
 // points to must therefore not change while the entry is parked.
+//
+// [manual]: https://github.com/waitlist-go/waitlist/blob/main/docs/operating.md#unhealthy-peers
 package debug

@@ -32,8 +32,8 @@ type Config struct {
 	// Set it to max(R × T / 4, 1.5 × R × L + 10). R is the peak number of calls per second to one
 	// peer, T is the shortest deadline that calls usually have, and L is the round trip of the
 	// slowest healthy peer. For example, 2,000 calls a second with a deadline of 1 s give 500 if L
-	// is 10 ms. The peer must be able to serve that many RPCs within T: see docs/overload.md in the
-	// repository.
+	// is 10 ms. The peer must be able to serve that many RPCs within T: see
+	// https://github.com/waitlist-go/waitlist/blob/main/docs/overload.md.
 	//
 	// While a peer is busy but still responds, a call that names it also treats a dead or hung peer
 	// as busy, even without [Group.PeerDown]. Calls that count on the dead peer would otherwise

@@ -36,8 +36,7 @@ type MethodConfig struct {
 	//   - Name labels the list in logs and metrics. An empty Name means the method's. For
 	//     Prometheus, set Name, pass the options through the Instrument of package waitlistprom,
 	//     and give [Method.List] to its Watch. Package waitlistotel works the same way. A dead peer
-	//     then raises an alert in each method: docs/metrics.md in the repository says how to group
-	//     them.
+	//     then raises an alert in each method, which the alertmanager.yml of waitlistprom combines.
 	//   - MaxBatchBytes limits the size of a request, including its metadata. It cannot exceed its
 	//     default of 2 MiB.
 	List waitlist.Options
@@ -68,7 +67,8 @@ type MethodConfig struct {
 	// documentation. Either way, a call that needs a replica that is behind is rejected, unless the
 	// timeout is [waitlist.Forever].
 	//
-	// Choose it by the formula in docs/overload.md in the repository, and add room for handlers
+	// Choose it by the formula in
+	// https://github.com/waitlist-go/waitlist/blob/main/docs/overload.md, and add room for handlers
 	// that hang. Keep it below what a replica serves for this node within the calls' deadline, or
 	// an overload fails them all.
 	MaxInFlight int
@@ -246,8 +246,9 @@ func (m *Method[Req, Resp]) Do(ctx context.Context, request Req, opts ...waitlis
 //  3. Call SetMembers with the addresses of the new ring. It waits for each call that has read the
 //     old ring.
 //
-// Moving the data is up to you. To send each replica its own part of a batch, see "Shard" in
-// docs/grpc.md in the repository.
+// Moving the data is up to you. To send each replica its own part of a batch, see [sharding].
+//
+// [sharding]: https://github.com/waitlist-go/waitlist/blob/main/docs/grpc.md#shard
 func (m *Method[Req, Resp]) DoQuorum(ctx context.Context, choose func(members waitlist.Quorum) waitlist.Quorum,
 	request Req, opts ...waitlist.AddOption) (map[string]Resp, error) {
 	node := m.sender.node
