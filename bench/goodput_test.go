@@ -78,7 +78,7 @@ func (o overload) String() string {
 	return fmt.Sprintf("load=%.3g,peak=%.3g,rtt=%v,slowdown=%d/failover=%v", o.load, o.peak, o.roundTrip, o.slowdown, o.failover)
 }
 
-// maxInFlight is the formula of docs/overload.md.
+// maxInFlight is the first term of the formula of docs/overload.md.
 func (o overload) maxInFlight() int {
 	return int(o.peak * replicaSpeed * writeDeadline.Seconds() / 4)
 }

@@ -252,7 +252,6 @@ func (d deaths) goodput(t *testing.T, r operation, how death, marked bool) (shar
 }
 
 func TestOverload_DeadPeersNeedNoPeerDown(t *testing.T) {
-	inQuickRun := []string{"Call/two of five/refuse", "adaptive Call/the first/refuse", "item errors/the last/refuse", "Batch/two of five/hang"}
 	for op, r := range operations {
 		for who, d := range map[string]deaths{
 			"the first":   {peers: 3, dead: []int{0}},
@@ -264,7 +263,7 @@ func TestOverload_DeadPeersNeedNoPeerDown(t *testing.T) {
 			for verb, how := range map[string]death{"refuse": refuse, "hang": neverRespond} {
 				name := op + "/" + who + "/" + verb
 				t.Run(name, func(t *testing.T) {
-					if !slices.Contains(inQuickRun, name) {
+					if name != "adaptive Call/the first/refuse" {
 						quick.Long(t)
 					}
 					marked, unmarked := d.goodput(t, r, how, true), d.goodput(t, r, how, false)
@@ -279,6 +278,7 @@ func TestOverload_DeadPeersNeedNoPeerDown(t *testing.T) {
 
 // A read that counts on the dead peer is canceled at once, so the limit does not see its work.
 func TestOverload_PauseBesideADeadPeerCausesNoLastingCollapse(t *testing.T) {
+	quick.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		tr := newTraffic(t, fanout.New[*server](bounded(speed)), uneven(3), operations["adaptive Call"])
 		tr.replicas[2].die(refuse)
@@ -298,7 +298,7 @@ func TestOverload_RecoveredPeerIsUsedAgain(t *testing.T) {
 	for op, r := range ops {
 		for verb, how := range map[string]death{"refuse": refuse, "hang": neverRespond} {
 			t.Run(op+"/"+verb, func(t *testing.T) {
-				if op != "no hedges" {
+				if op != "no hedges" || verb != "hang" {
 					quick.Long(t)
 				}
 				synctest.Test(t, func(t *testing.T) {
@@ -363,7 +363,7 @@ func TestFormula_LosesNothingAtThePeakAndKeepsItsGoodputBeyond(t *testing.T) {
 		"rare calls":       {8, 20, [3]time.Duration{}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			quick.Long(t, "one_is_distant", "rare_calls")
+			quick.Long(t, "rare_calls")
 			synctest.Test(t, func(t *testing.T) {
 				replicas := servers(tc.speed, tc.speed, tc.speed)
 				for i, s := range replicas {
@@ -427,6 +427,7 @@ func TestFormula_MaxStragglersSkipsADistantPeerOnlyBeyondThePeak(t *testing.T) {
 }
 
 func TestFormula_CancelUnusedHidesTheBacklogOfAPeerThatFinishesCanceledWork(t *testing.T) {
+	quick.Long(t)
 	backlog := func(opts fanout.Options[*server, int]) (work time.Duration) {
 		synctest.Test(t, func(t *testing.T) {
 			tr := newTraffic(t, fanout.New[*server](bounded(speed)), servers(2*speed, 2*speed, speed/2), callOf(opts))

@@ -154,7 +154,7 @@ func TestDeadline_ManyNodesDoNotOutbidEachOtherInALongOverload(t *testing.T) {
 	})
 }
 
-// The replicas serve the messages in flight twice, which is the loss that docs/overload.md states.
+// The replicas serve the messages in flight twice, which is a loss that the godoc states.
 func TestDeadline_ReconnectDoesNotFloodASlowPeerAnew(t *testing.T) {
 	quick.Long(t)
 	scene{profile: profile{speed: 100}, fault: reconnectEvery3s}.play(t, func(st *stage) {
