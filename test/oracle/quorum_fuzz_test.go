@@ -3,6 +3,7 @@ package oracle
 import (
 	"math"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -71,16 +72,18 @@ func FuzzQuorum(f *testing.F) {
 		}
 		require.Equal(t, d.members(), q.Members())
 		sayers := append([]waitlist.PeerID{77}, ids...)
-		acked, failed := map[waitlist.PeerID]bool{}, map[waitlist.PeerID]bool{}
 		var yes, no []waitlist.PeerID
+		acked := func(p waitlist.PeerID) bool { return slices.Contains(yes, p) }
+		failed := func(p waitlist.PeerID) bool { return slices.Contains(no, p) }
+		model := quorumCase{tree: d}
 		for len(in.data) > 0 && len(yes)+len(no) < 20 {
 			p := sayers[in.draw(len(sayers))]
 			if in.draw(2) == 0 {
-				yes, acked[p] = append(yes, p), true
+				yes = append(yes, p)
 			} else {
-				no, failed[p] = append(no, p), true
+				no = append(no, p)
 			}
-			require.Equal(t, d.verdict(acked, failed), q.Verdict(yes, no), "%v: acks %v, nacks %v", q, yes, no)
+			require.Equal(t, model.verdict(acked, failed), q.Verdict(yes, no), "%v: acks %v, nacks %v", q, yes, no)
 		}
 		held := map[waitlist.PeerID]uint64{}
 		for _, p := range ids {

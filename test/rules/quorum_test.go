@@ -331,3 +331,19 @@ func BenchmarkQuorum(b *testing.B) {
 		})
 	}
 }
+
+// Package threshold checks the arithmetic. This checks what a Quorum passes to it.
+func TestQuorum_CountsEveryMemberBeyondTheFirst64(t *testing.T) {
+	for _, n := range []int{64, 65, 130} {
+		peers, votes := Span(1, n), map[PeerID]uint64{}
+		for _, p := range peers {
+			votes[p] = uint64(p)
+		}
+		for _, all := range []Quorum{All(peers...), Weighted(uint64(n*(n+1)/2), votes)} {
+			assert.Equal(t, Reached, all.Verdict(peers, nil))
+			assert.Equal(t, Unreachable, all.Verdict(nil, peers[n-1:]))
+			assert.Equal(t, Undecided, all.Verdict(Span(2, n), peers[n-1:]), "a stranger, and a nack before an ack")
+			assert.EqualValues(t, 1000-n, all.CommittedIndex(func(p PeerID) uint64 { return 1000 - uint64(p) }))
+		}
+	}
+}
