@@ -175,9 +175,10 @@ func (a alerts) queries(namespace string, r ruler) []object {
 	return append(queries, query(faultEnds+2*time.Minute+r.delay, critical))
 }
 
-// everFired expects the selector to have matched those alerts, and no other.
+// everFired expects the selector to have matched those alerts, and no other. An alert with a stray
+// label, such as end or state, fails the check.
 func everFired(selector, names string) object {
-	expr := "group by (alertname, peer) (max_over_time(" + selector + "[1h]))"
+	expr := "group without (alertstate, severity, namespace, list) (max_over_time(" + selector + "[1h]))"
 	var want []string
 	for alert := range strings.FieldsSeq(names) {
 		alert, optional := strings.CutSuffix(alert, "?")
