@@ -25,7 +25,6 @@ import (
 	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc/quorumrpc"
 	"github.com/waitlist-go/waitlist/examples/pebblestore/kvpb"
 	"github.com/waitlist-go/waitlist/internal/kit/bubble"
-	"github.com/waitlist-go/waitlist/internal/kit/finite"
 )
 
 var (
@@ -53,7 +52,6 @@ type cluster struct {
 	t       *testing.T
 	members [][]string
 	disks   map[string]*vfs.MemFS
-	speed   float64 // the reads and writes that a node serves in a second; 0 means no limit
 
 	mu     sync.Mutex
 	rng    *rand.Rand
@@ -133,19 +131,9 @@ func (c *cluster) start(name string) *testNode {
 		conn, err := to.listener.DialContext(ctx)
 		return link{conn, c, n, to}, err
 	})
-	var interceptors []grpc.UnaryServerInterceptor
-	if c.speed > 0 {
-		cpu := finite.NewServer(c.speed)
-		interceptors = append(interceptors, func(ctx context.Context, r any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-			if err := cpu.Serve(ctx, 1); err != nil {
-				return nil, err
-			}
-			return next(ctx, r)
-		})
-	}
 	n.store, err = newStore(n.server, storage, quorumrpc.Config{
 		Addresses: testAddresses, Members: c.members, DialOptions: []grpc.DialOption{plaintext, dial},
-		Logger: slog.New(slog.DiscardHandler), Interceptors: interceptors,
+		Logger: slog.New(slog.DiscardHandler),
 	}, withoutMetrics)
 	require.NoError(c.t, err)
 	go n.server.Serve(n.listener)

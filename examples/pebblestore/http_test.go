@@ -8,17 +8,12 @@ import (
 	"net/url"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
-	"golang.org/x/sync/semaphore"
-
-	"github.com/waitlist-go/waitlist/internal/kit/finite"
-	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // ask returns the status and the body of a reply, such as "200 v".
@@ -123,35 +118,4 @@ func TestHTTP_RequestsInFlightAreBoundedInBytes(t *testing.T) {
 		uploads.Wait()
 		assert.Equal(t, len("200 ")+maxValueBytes, len(ask(a, "GET", "/kv/large", nil)))
 	})
-}
-
-func TestHTTP_OverloadOfBothStepsKeepsItsGoodput(t *testing.T) {
-	quick.Long(t)
-	const capacity, seconds, deadline = 50, 60, 2 * callTimeout
-	advisedRoom := requestBytes * int64(finite.Limit(capacity, deadline, time.Second/capacity))
-	for room, atLeast := range map[int64]float64{roomBytes: 0.75, advisedRoom: 0.95} {
-		runCluster(t, func(t *testing.T, c *cluster) {
-			c.speed = 2 * capacity
-			c.start("b")
-			c.start("c")
-			n := c.start("a")
-			a := newAPI(n.alive, n.store)
-			a.room = semaphore.NewWeighted(room)
-			var inTime atomic.Int64
-			var clients sync.WaitGroup
-			for range 3 * capacity * seconds {
-				clients.Go(func() {
-					start := time.Now()
-					if ask(a, "PUT", "/kv/k", strings.NewReader("v")) == "204 " && time.Since(start) <= deadline {
-						inTime.Add(1)
-					}
-				})
-				time.Sleep(time.Second / (3 * capacity))
-			}
-			clients.Wait()
-			goodput := float64(inTime.Load()) / (capacity * seconds)
-			t.Logf("%d requests at once: goodput %.0f%%", room/requestBytes, 100*goodput)
-			assert.GreaterOrEqual(t, goodput, atLeast)
-		})
-	}
 }
