@@ -157,17 +157,30 @@ func (s *shardedStore) newRows(keys []string) (rows []*storepb.Entry) {
 	return rows
 }
 
-// putAndGet checks that a get finds the rows of a put, unless one of them fails.
+// acked is a name in versions, under which the tests record the puts that have succeeded.
+const acked = "acked"
+
 func (s *shardedStore) putAndGet(ctx context.Context, keys []string) error {
 	rows := s.newRows(keys)
-	err := s.put(ctx, rows)
-	if err != nil {
+	if err := s.put(ctx, rows); err != nil {
 		return err
+	}
+	for _, row := range rows {
+		s.store(acked, row.Key, row.Version)
+	}
+	return s.checkedGet(ctx, keys)
+}
+
+// checkedGet checks that a get misses no earlier put of putAndGet.
+func (s *shardedStore) checkedGet(ctx context.Context, keys []string) (err error) {
+	var atLeast []int64
+	for _, key := range keys {
+		atLeast = append(atLeast, s.version(acked, key))
 	}
 	for i, got := range s.get(ctx, keys) {
 		if got.Err == nil {
 			assert.Equal(s, keys[i], got.Value.Key)
-			assert.GreaterOrEqual(s, got.Value.Version, rows[i].Version)
+			assert.GreaterOrEqual(s, got.Value.Version, atLeast[i])
 		}
 		err = cmp.Or(err, got.Err)
 	}
@@ -201,14 +214,16 @@ func (s *shardedStore) replace(keys []string) {
 func TestGateway_GetMissesNoPutThatHasSucceeded(t *testing.T) {
 	simulateSeeds(t, quick.Sized(40, 2), func(w *world) {
 		withShardedStore(w, 6, func(s *shardedStore) {
-			keys := s.randomKeys(12)
+			keys := s.randomKeys(60)
 			var operator sync.WaitGroup
 			defer operator.Wait()
 			operator.Go(func() {
-				time.Sleep(w.upTo(faultsLast / 2))
+				time.Sleep(w.upTo(faultsLast))
 				s.replace(keys)
 			})
-			w.clients(func(ctx context.Context, client int) error { return s.putAndGet(ctx, keys[3*client:][:3]) })
+			w.clients(func(ctx context.Context, _ int) error {
+				return cmp.Or(s.putAndGet(ctx, keys[3*w.intN(20):][:3]), s.checkedGet(ctx, keys))
+			})
 		})
 	})
 }
@@ -253,7 +268,7 @@ func TestGateway_OneLostReplicaFailsNoBatchAndShowsOnlyAsAPeer(t *testing.T) {
 	})
 }
 
-func TestGateway_LostShardFailsOnlyItsOwnKeys(t *testing.T) {
+func TestGateway_LostShardFailsOnlyItsOwnKeysAndLosingHalfEndsReadiness(t *testing.T) {
 	forEachLoss(t, func(s *shardedStore, lose func(string)) {
 		lose("a")
 		lose("b")
@@ -278,18 +293,18 @@ func TestGateway_LostShardFailsOnlyItsOwnKeys(t *testing.T) {
 		assert.Positive(s, got.failed+got.rejected)
 		assert.Regexp(s, `waitlist_ended_total{end="unreachable",list="write"} [1-9]`, s.scrape())
 		assert.HTTPSuccess(s, s.serveReady, "GET", "/ready", nil)
-	})
-}
 
-func TestGateway_IsNotReadyWithoutItsReplicas(t *testing.T) {
-	forEachLoss(t, func(s *shardedStore, lose func(string)) {
-		assert.HTTPSuccess(s, s.serveReady, "GET", "/ready", nil)
-		for _, name := range s.names {
+		for _, name := range s.names[2 : len(s.names)/2] {
 			lose(name)
 		}
 		time.Sleep(30 * time.Second)
 		assert.HTTPStatusCode(s, s.serveReady, "GET", "/ready", nil, http.StatusServiceUnavailable)
 	})
+}
+
+func TestGateway_RejectsAConfigWithoutLimits(t *testing.T) {
+	_, err := newGateway(gatewayConfig{timeout: timeout}, ringOf(three))
+	assert.ErrorContains(t, err, "must be positive")
 }
 
 func TestGateway_BadRowFailsOnlyItsBatch(t *testing.T) {
@@ -326,6 +341,7 @@ func TestGateway_NoCallFailsWhileTheRingChanges(t *testing.T) {
 			for _, ring := range []hashRing{first, grown, first, grown, first} {
 				time.Sleep(timeout / 2)
 				assert.NoError(s, s.setRing(s.ctx, ring))
+				assert.Error(s, s.setRing(s.ctx, hashRing{owners: func(string) []string { return nil }}), "an empty ring")
 			}
 		})
 		l := &load{world: s.world, request: func(ctx context.Context) error {

@@ -57,7 +57,7 @@ func startBenchGateway(b *testing.B, replicas int) (g *gateway, baseline putFunc
 	g, err := newGateway(gatewayConfig{
 		node:    quorumrpc.Config{Cluster: "bench", Name: "gateway", DialOptions: []grpc.DialOption{plaintext}},
 		metrics: waitlistprom.New(waitlistprom.Options{}),
-		timeout: time.Minute, maxWrites: 10_000, // so that neither side skips a replica
+		timeout: time.Minute, maxReads: 1, maxWrites: 10_000, // so that neither side skips a replica
 	}, ringOf(names))
 	require.NoError(b, err)
 	b.Cleanup(func() { assert.NoError(b, g.shutdown(context.Background())) })

@@ -218,24 +218,19 @@ func (r *rotatingToken) GetRequestMetadata(context.Context, ...string) (map[stri
 	return map[string]string{"of-stream": fmt.Sprint(r.Load())}, nil
 }
 
-func TestQuorumCalls_OnlyMetadataRenewsATokenAndOnlyStreamsAlwaysHaveAPeer(t *testing.T) {
+func TestQuorumCalls_OnlyMetadataRenewsATokenAndALocalCallHasNoPeer(t *testing.T) {
 	var token rotatingToken
 	report := func(ctx context.Context, _ any, _ *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
 		md, _ := metadata.FromIncomingContext(ctx)
 		_, hasPeer := grpcpeer.FromContext(ctx)
 		return wrapperspb.String(fmt.Sprintf("call %v, stream %v, peer %v", md["of-call"], md["of-stream"], hasPeer)), nil
 	}
-	needPeer := func(server any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-		_, hasPeer := grpcpeer.FromContext(stream.Context())
-		assert.True(t, hasPeer)
-		return next(server, stream)
-	}
 	write := startNodes(t, quorumrpc.Config{
 		DialOptions:  []grpc.DialOption{grpc.WithPerRPCCredentials(&token)},
 		MetadataKeys: []string{"of-call"},
 		Metadata:     func(context.Context) metadata.MD { return metadata.Pairs("of-call", fmt.Sprint(token.Load())) },
 		Interceptors: []grpc.UnaryServerInterceptor{report},
-	}, grpc.StreamInterceptor(needPeer))
+	})
 	_, err := write(t.Context(), "row")
 	require.NoError(t, err)
 	token.Store(1)

@@ -519,13 +519,13 @@ func TestPrimary_SlowCommitsLoseNothingAtThePeakAndKeepTheirGoodputBeyond(t *tes
 	const peak, commit = 1000, 150 * time.Millisecond
 	withoutFaults(t, func(w *world) {
 		for _, peer := range three {
-			w.setSpeed(peer, 10*peak)
+			w.setSpeed(peer, 4*peak)
 			w.servers[peer].SetCommitTime(40 * time.Millisecond) // a commit takes nearly four syncs
 		}
 		l := &load{world: w, request: startPrimaryWith(w, finite.Limit(peak, timeout/2, commit))}
 		time.Sleep(timeout) // for the followers to connect
 		l.checkAllSucceed(peak, 3*timeout)
-		assert.Zero(w, l.checkGoodput(3*peak, 2*timeout, peak, 1).failed)
+		assert.Zero(w, l.checkGoodput(5*peak, 2*timeout, peak, 1).failed)
 	})
 }
 
