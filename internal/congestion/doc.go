@@ -8,44 +8,45 @@
 // is to tell a peer with a queue, which needs a lower limit, from a peer that is merely slow. The
 // round-trip time (RTT) that a peer has without a queue is its base latency.
 //
-// All times below are shares of the deadline, so 0.7 is 700 ms if the deadline is a second.
+// Below, T is the deadline. The limit starts at 512, and base is 0 while it is unknown.
 //
-//	when a message has waited too long to be sent:                     (controller.go)
-//	    the peer is overloaded for the next 0.75
-//	    while it is, no message may wait for room in the window
+//	when a message has waited to be sent for MaxQueueTime, usually T/4:      (controller.go)
+//	    the peer is overloaded for the next 0.75T
+//	    meanwhile, a message that the limit holds back has waited too long at once
 //
-//	when a batch is sent, and two earlier batches are older than 1 + base:
-//	    limit = min(limit, messages in flight)       // the peer hangs
+//	when messages are sent, and those of two earlier sends are older than T + base:
+//	    limit = min(limit, inFlight)                  // the peer hangs
 //
-//	when the RTT has been above 0.7 for a time of 2:                   (timeouts.go)
-//	    if most requests timed out, enter conservative mode for the next 20
+//	when the RTT has stayed above 0.7T for 2T, and most requests timed out:  (timeouts.go)
+//	    enter conservative mode for the next 20T      // other nodes may share the queue
 //
 //	when responses arrive, unless this process was paused meanwhile:
 //	    rtt  = the age of the last message that they respond to
 //	    load = the messages in flight when that message was sent
 //
-//	    if the load has risen or fallen by a factor of 1.6:            (baselatency.go)
-//	        if the RTT has changed with it:  base = 0       // a queue
-//	        if the RTT has not:              base = rtt     // a slow peer
-//	    if base is 0, and an overload has lasted without such a change of the load:
-//	        base = rtt                               // a probe, which raises the load
-//	    in an overload:  base = min(base, the overload's lowest RTT, which drifts up)
-//	    in conservative mode, if load > 2:           base = min(base, 0.35)
-//	    if the RTT is above 0.7 and far above base:  base = 0
+//	    if the load differs 1.6-fold from that of the last comparison:       (baselatency.go)
+//	        if the RTT has changed with it:  base = 0      // a queue
+//	        if the RTT has not:              base = rtt    // a slow peer
+//	    if base is 0, and an overload has had no comparison for a few T:
+//	        base = rtt                       // a probe: the limit rises, and so does the load
+//	    if overloaded:                       base = min(base, the overload's lowest RTT)
+//	    if conservative and load > 2:        base = min(base, 0.35T)
+//	    if rtt > max(0.7T, 1.8 × base):      base = 0      // 1.2 × base if overloaded
 //
-//	    target   = max(2 × base, 0.7), or in an overload max(2 × base, 0.3)   (limit.go)
+//	    target   = max(2 × base, 0.7T)       // 0.3T if overloaded           (limit.go)
 //	    n        = load × target / rtt
-//	    estimate = n + √n / 2 + 1                    // in an overload, half of a rise counts
-//	    if rtt ≤ target, and either rtt is near the lowest RTT, or under estimate / 2 is in flight,
-//	    or target > 1 without an overload:
-//	        limit = max(limit, estimate)             // the sample is application-limited
-//	    else if the load is rising without an overload:
-//	        limit = max(estimate, min(limit, messages in flight before these responses))
+//	    estimate = n + √n/2 + 1              // the root favors nodes with a small share
+//	    if overloaded and estimate > limit:  estimate = halfway between the two
+//	    harmless = rtt is near the lowest, or inFlight < estimate/2, or (target > T, not overloaded)
+//	    if rtt ≤ target and harmless:        // application-limited: the peer could serve more
+//	        limit = max(limit, estimate)
+//	    else if the load is rising and not overloaded:
+//	        limit = max(estimate, min(limit, inFlight before these responses))
 //	    else:
 //	        limit = estimate
 //
-//	    if a stall or a short burst is over:                           (undo.go)
-//	        restore the limit from before it, and after a stall the base latency too
+//	    if slow responses have ended within T, as after a stall or a burst:  (undo.go)
+//	        restore the earlier limit, and after a stall the earlier base too
 //
 // # Relatives
 //
