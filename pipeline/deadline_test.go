@@ -274,7 +274,7 @@ func TestDeadline_PeerThatStaysSlowAfterAnOverloadGetsItsFullLoad(t *testing.T) 
 func TestDeadline_SlowPeerGetsItsFullLoadSoonAfterAStall(t *testing.T) {
 	for _, roundTrip := range []time.Duration{250 * ms, 500 * ms, 800 * ms} {
 		t.Run(roundTrip.String(), func(t *testing.T) {
-			quick.Long(t)
+			quick.Long(t, "800ms")
 			inCluster(t, oneSecond, paced, threeAlike(profile{speed: 10_000, roundTrip: roundTrip}), func(n *node, replicas []*replica) {
 				n.offer(200, 3*time.Second)
 				for _, r := range replicas {

@@ -79,7 +79,6 @@ func steadyState(t *testing.T, opts pipeline.Options, replicas []profile, rate i
 }
 
 func TestFormula_FarReplicaAtHalfThePeakTakesOverFromOneThatDies(t *testing.T) {
-	quick.Long(t)
 	replicas := append(replicasOf(2*peak, 2*peak), profile{speed: peak / 2, roundTrip: 200 * time.Millisecond})
 	inCluster(t, oneSecond, formula, replicas, func(c *node, replicas []*replica) {
 		before := c.offer(peak, 3*time.Second)
@@ -180,7 +179,6 @@ func TestFormula_ReplicaThatStaysTooSlowIsReportedMissingFromWritesThatItStores(
 }
 
 func TestOverload_ResendAfterAnOutageFitsTheReplicasQueue(t *testing.T) {
-	quick.Long(t)
 	replicas := threeAlike(profile{speed: 10_000, buffer: 1024, busy: true})
 	inCluster(t, waitlist.Options{}, pipeline.Options{MaxInFlight: 512, MaxQueueTime: time.Second}, replicas, func(c *node, replicas []*replica) {
 		for _, dead := range []bool{true, false} {

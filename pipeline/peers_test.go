@@ -12,7 +12,6 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
-	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -264,7 +263,6 @@ func TestReady_PeerThatHasReturnedWorksFromItsFirstResponse(t *testing.T) {
 }
 
 func TestReady_PeerThatLagsWorks(t *testing.T) {
-	quick.Long(t)
 	opts := pipeline.Options{MaxInFlight: 10, MaxQueueTime: 100 * time.Millisecond}
 	inNode(t, waitlist.Options{}, opts, func(n *node) {
 		n.startDisk(1, 0, 20*time.Millisecond)

@@ -154,7 +154,6 @@ func TestShedding_SomeNacksCauseNoRejection(t *testing.T) {
 }
 
 func TestShedding_NacksThatAllReplicasGiveCountAgainstNone(t *testing.T) {
-	quick.Long(t)
 	notFound := func(key int) bool { return key%10 != 0 }
 	inLimitedNode(t, func(n *node) {
 		n.startNacking(1, 1, notFound)
