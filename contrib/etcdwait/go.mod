@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/stretchr/testify v1.12.1
-	github.com/waitlist-go/waitlist v0.0.0-20261230005438-e00ec7b7b09b
+	github.com/waitlist-go/waitlist v0.0.0-20261230114404-75455653b61a
 )
 
 require go.yaml.in/yaml/v3 v3.0.5 // indirect

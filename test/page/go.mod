@@ -6,7 +6,7 @@ require (
 	github.com/chromedp/cdproto v0.160.1
 	github.com/chromedp/chromedp v0.23.1
 	github.com/stretchr/testify v1.12.1
-	github.com/waitlist-go/waitlist v0.0.0-20261230005438-e00ec7b7b09b
+	github.com/waitlist-go/waitlist v0.0.0-20261230114404-75455653b61a
 )
 
 require (
