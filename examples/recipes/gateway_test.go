@@ -294,6 +294,7 @@ func TestGateway_LostShardFailsOnlyItsOwnKeysAndLosingHalfEndsReadiness(t *testi
 		assert.Regexp(s, `waitlist_ended_total{end="unreachable",list="write"} [1-9]`, s.scrape())
 		assert.HTTPSuccess(s, s.serveReady, "GET", "/ready", nil)
 
+		time.Sleep(timeout) // the last calls still need the other replicas
 		for _, name := range s.names[2 : len(s.names)/2] {
 			lose(name)
 		}
