@@ -2,14 +2,11 @@ package main
 
 import (
 	"bufio"
-	"context"
 	"io"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/waitlist-go/waitlist/internal/kit/finite"
 )
 
 // deepBuffer is how many messages a socket holds, which is seconds of work.
@@ -62,12 +59,11 @@ func (l *link) receive(conn net.Conn, buffer chan<- *packet) {
 // deliver passes messages to the replica in order, at its speed.
 func (l *link) deliver(buffer <-chan *packet, replica io.WriteCloser) {
 	defer replica.Close()
-	server := finite.NewServer(float64(l.speed))
 	var err error
 	for p := range buffer {
 		if err == nil { // otherwise the replica has closed the connection, and the rest is lost
 			time.Sleep(time.Until(p.arrives))
-			_ = server.Serve(context.Background(), 1) // fails only if its context ends
+			time.Sleep(time.Second / time.Duration(l.speed))
 			_, err = replica.Write(p.line)
 		}
 	}

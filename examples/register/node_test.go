@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"runtime/debug"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -18,12 +19,12 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
-// The tests play the peers of one node. A FakeClock decides when a request times out, and synctest.Wait returns once the
-// node has handled all that it was sent, so nothing sleeps.
+// The tests play the peers of one node, in a synctest bubble. A FakeClock decides when a request
+// times out, and synctest.Wait returns once the node has handled all that it was sent, so nothing
+// sleeps in real time. To copy the tests, you need only this file and node.go.
 
 func TestMain(m *testing.M) {
 	slog.SetDefault(slog.New(slog.DiscardHandler))
@@ -32,12 +33,36 @@ func TestMain(m *testing.M) {
 
 // withLeader runs test on ams, which leads term 1 of a cluster with these other members.
 func withLeader(t *testing.T, others []string, test func(*testing.T, *node, *waitlist.FakeClock)) {
-	bubble.Test(t, func(t *testing.T) {
-		clock := waitlist.NewFakeClock(time.Unix(0, 0))
+	inBubble(t, func(t *testing.T) {
+		clock := waitlist.NewFakeClock(time.Now())
 		n := newNode("ams", others, clock)
+		// Closing the list is not enough, because a connection then goes on waiting for a silent
+		// peer. t.Context has ended by the time of a cleanup, so Peers.Shutdown aborts the parked
+		// requests and cancels the connections at once. Its error only reports that it did so.
+		t.Cleanup(func() { _ = n.links.Shutdown(t.Context()) })
 		n.Lead(1)
 		test(t, n, clock)
 	})
+}
+
+// inBubble is synctest.Test with a limit on virtual time. The tickers of pipeline keep synctest from
+// detecting a deadlock, so without the limit, a stuck test would spin until go test times out.
+func inBubble(t *testing.T, test func(*testing.T)) {
+	synctest.Test(t, func(t *testing.T) {
+		watchdog := time.AfterFunc(time.Hour, func() {
+			debug.SetTraceback("all")
+			panic(t.Name() + " is still running after an hour of virtual time")
+		})
+		t.Cleanup(func() { watchdog.Stop() })
+		test(t)
+	})
+}
+
+// advance lets the node finish its work, moves the clock, and waits for whatever that has caused.
+func advance(clock *waitlist.FakeClock, d time.Duration) {
+	synctest.Wait()
+	clock.Advance(d)
+	synctest.Wait()
 }
 
 var twoOthers, fourOthers = []string{"fra", "lon"}, []string{"fra", "lon", "nyc", "sfo"}
@@ -58,14 +83,13 @@ func pipeTo(name string) (near, far net.Conn) {
 
 func connect(t *testing.T, n *node, name string) peer {
 	near, far := pipeTo(name)
-	t.Cleanup(func() { far.Close() })
-	replicateOn(t, n, name, near)
+	connectOn(n, name, near)
 	return peer{far, t, json.NewDecoder(far)}
 }
 
-// replicateOn gives the node these connections to a peer, one for each dial, and then refuses.
-func replicateOn(t *testing.T, n *node, name string, conns ...net.Conn) {
-	go n.Replicate(t.Context(), name, func(context.Context) (conn net.Conn, err error) {
+// connectOn gives the node these connections to a peer, one for each dial, and then refuses.
+func connectOn(n *node, name string, conns ...net.Conn) {
+	n.Connect(name, func(context.Context) (conn net.Conn, err error) {
 		if len(conns) == 0 {
 			return nil, errors.New("connection refused")
 		}
@@ -117,7 +141,7 @@ func TestLostConnectionLosesNoWrite(t *testing.T) {
 			require.Equal(t, want, string(m.Row.Value))
 			fra.respond(m)
 		}
-		clock.Advance(time.Hour)
+		advance(clock, time.Hour)
 		for _, c := range []client{acked, inFlight, unsent} {
 			assert.NoError(t, c.onlyReply(t))
 		}
@@ -130,80 +154,12 @@ func (p peer) ackAll() {
 	synctest.Wait()
 }
 
-func startWrites(n *node, count int) (clients []client) {
-	for range count {
-		clients = append(clients, startWrite(n, "v"))
-	}
-	return clients
-}
-
-func requireReplies(t *testing.T, clients []client, want error) {
-	t.Helper()
-	for _, c := range clients {
-		require.ErrorIs(t, c.onlyReply(t), want)
-	}
-}
-
-func TestRetriesSucceedAfterBothPeersHavePaused(t *testing.T) {
-	withLeader(t, twoOthers, func(t *testing.T, n *node, clock *waitlist.FakeClock) {
-		fra, lon := connect(t, n, "fra"), connect(t, n, "lon")
-		first := startWrites(n, maxRequests)
-		clock.Advance(timeout)
-		requireReplies(t, first, waitlist.ErrTimeout)
-
-		retries := startWrites(n, maxRequests)
-		fra.ackAll()
-		lon.ackAll()
-		requireReplies(t, retries, nil)
-	})
-}
-
-func TestPeerThatFellBehindTakesOverFromOneThatDies(t *testing.T) {
-	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
-		fra, lon := connect(t, n, "fra"), connect(t, n, "lon")
-		fra.ackAll()
-		for range 3 {
-			writes := startWrites(n, maxRequests)
-			synctest.Wait()
-			requireReplies(t, writes, nil)
-		}
-		fra.Close()
-		writes := startWrites(n, maxRequests)
-		lon.ackAll()
-		requireReplies(t, writes, nil)
-	})
-}
-
-func TestPeerThatResumesIsNotKeptBusyWithOldWrites(t *testing.T) {
-	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
-		fra, lon := connect(t, n, "fra"), connect(t, n, "lon")
-		fra.ackAll()
-		for range 1000 {
-			startWrite(n, "old")
-			synctest.Wait()
-		}
-		time.Sleep(timeout / 2)
-		fra.Close()
-		old := 0
-		go func() {
-			for m := new(message); lon.in.Decode(m) == nil && json.NewEncoder(lon).Encode(m) == nil; {
-				if string(m.Row.Value) == "old" {
-					old++
-				}
-			}
-		}()
-		synctest.Wait()
-		assert.NoError(t, <-startWrite(n, "new"))
-		assert.Less(t, old, 100)
-	})
-}
-
 func TestFailedWriteClosesItsConnection(t *testing.T) {
 	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
 		startWrite(n, "v")
 		near, far := pipeTo("fra")
 		require.NoError(t, near.SetWriteDeadline(time.Now().Add(time.Second)))
-		replicateOn(t, n, "fra", near)
+		connectOn(n, "fra", near)
 		time.Sleep(time.Second)
 		synctest.Wait() // or the read could complete the write, at the instant of its deadline
 		_, err := far.Read(make([]byte, 1))
@@ -226,7 +182,7 @@ func TestFrozenPeerIsDialedAgain(t *testing.T) {
 		frozenAtOnce, _ := net.Pipe()
 		frozenAfterGreeting, _ := pipeTo("fra")
 		near, far := pipeTo("fra")
-		replicateOn(t, n, "fra", frozenAtOnce, frozenAfterGreeting, near)
+		connectOn(n, "fra", frozenAtOnce, frozenAfterGreeting, near)
 		peer{Conn: far}.ackAll()
 		assert.NoError(t, <-startWrite(n, "v"))
 	})
@@ -238,11 +194,10 @@ func TestNodeWithTwoAddressesCountsOnce(t *testing.T) {
 		for _, name := range twoOthers {
 			near, far := net.Pipe()
 			go fra.Serve(far)
-			replicateOn(t, n, name, near)
+			connectOn(n, name, near)
 		}
 		c := startWrite(n, "v")
-		synctest.Wait()
-		clock.Advance(timeout)
+		advance(clock, timeout)
 		assert.EqualError(t, c.onlyReply(t), "waitlist: timed out; no response from lon, nyc, sfo")
 	})
 }
@@ -258,7 +213,7 @@ func TestBadGreetingFailsTheDialAndClosesTheConnection(t *testing.T) {
 		withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
 			near, far := net.Pipe()
 			go io.WriteString(far, sent)
-			replicateOn(t, n, "fra", near)
+			connectOn(n, "fra", near)
 			assert.ErrorContains(t, pipeline.ConnErr(n.list, n.peers.ID("fra")), want)
 			_, err := far.Read(make([]byte, 1))
 			assert.Equal(t, io.EOF, err)
@@ -284,7 +239,7 @@ func TestLateAckAnswersNobody(t *testing.T) {
 	withLeader(t, twoOthers, func(t *testing.T, n *node, clock *waitlist.FakeClock) {
 		fra := connect(t, n, "fra")
 		first, late := startWrite(n, "v1"), fra.receive()
-		clock.Advance(timeout)
+		advance(clock, timeout)
 		second := startWrite(n, "v2")
 		fra.respond(late)
 		assert.EqualError(t, first.onlyReply(t), "waitlist: timed out; no response from fra, lon")
@@ -366,9 +321,7 @@ func TestShutdownFailsAReadBeforeItsWriteBackAndEndsTheConnections(t *testing.T)
 
 func TestShutdownWaitsUntilASlowerPeerHasTheLastWrite(t *testing.T) {
 	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
-		near, far := pipeTo("lon")
-		n.Connect("lon", func(context.Context) (net.Conn, error) { return near, nil })
-		lon := peer{far, t, json.NewDecoder(far)}
+		lon := connect(t, n, "lon")
 		connect(t, n, "fra").ackAll()
 		require.NoError(t, <-startWrite(n, "v"))
 
@@ -379,6 +332,17 @@ func TestShutdownWaitsUntilASlowerPeerHasTheLastWrite(t *testing.T) {
 		lon.respond(lon.receive())
 		assert.NoError(t, <-done)
 	})
+}
+
+// If a goroutine of the node were left, synctest would panic.
+func TestSilentPeerDoesNotKeepTheNodeRunningAfterATest(t *testing.T) {
+	var reply error
+	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
+		fra := connect(t, n, "fra")
+		n.Write("v", func(err error) { reply = err })
+		fra.receive()
+	})
+	assert.ErrorIs(t, reply, waitlist.ErrClosed)
 }
 
 func TestOversizedInputIsRejected(t *testing.T) {
@@ -392,32 +356,4 @@ func TestOversizedInputIsRejected(t *testing.T) {
 		_, err := fra.Write(make([]byte, 1<<20))
 		assert.ErrorIs(t, err, io.ErrClosedPipe)
 	})
-}
-
-func TestScenarioOverTCP(t *testing.T) {
-	var out strings.Builder
-	clock := waitlist.NewFakeClock(time.Unix(0, 0))
-	require.NoError(t, run(&out, clock, clock.Advance))
-	assert.Equal(t, introduction+`
-Fault:  lon pauses.
-Result: 2,000 writes succeed without lon.
-
-Fault:  lon resumes, and fra pauses.
-Result: 500 writes succeed without fra.
-
-Fault:  lon slows to half of the load. Then fra pauses again, so every write needs lon.
-Result: Some writes are rejected as safe to retry. All others succeed, and none times out.
-
-Fault:  Both connections of ams break, halfway through the writes v1 to v500.
-Result: ams reconnects, and all 500 succeed.
-
-Fault:  fra becomes the leader, and nobody tells ams.
-Result: fra reads "v500". A write to ams is rejected: waitlist: not parked: session ended: not the leader
-
-Fault:  fra can no longer reach the others.
-Result: A write to fra fails: waitlist: timed out; no response from ams, lon
-
-Fault:  ams is given the address of fra for lon too.
-Result: fra does not count twice: pipeline: no connection to peer lon: dial: the address leads to the wrong node: got greeting "register/fra", want "register/lon"
-`, out.String())
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 )
 
 // speed is how many messages a second a replica serves.
@@ -32,7 +31,7 @@ type loaded struct {
 
 func underLoad(t *testing.T, fra, lon *link, scenario func(*loaded)) {
 	t.Parallel()
-	bubble.Test(t, func(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
 		var tasks sync.WaitGroup
 		defer tasks.Wait()
 		ctx, cancel := context.WithCancel(t.Context())

@@ -9,6 +9,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"net"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -19,8 +20,6 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/kit/bubble"
-	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 var seeds = flag.Uint64("seeds", 0, "how many histories to simulate (default 4, or 20 with WAITLIST_FULL=1)")
@@ -40,7 +39,11 @@ var (
 )
 
 func TestLinearizableAndLiveUnderFaults(t *testing.T) {
-	for seed := range cmp.Or(*seeds, uint64(quick.Sized(20, 4))) {
+	byDefault := uint64(4)
+	if os.Getenv("WAITLIST_FULL") == "1" && !testing.Short() {
+		byDefault = 20
+	}
+	for seed := range cmp.Or(*seeds, byDefault) {
 		assert.NoError(t, simulate(t, seed, func(*simulation) {}), "seed %d", seed)
 	}
 }
@@ -86,7 +89,7 @@ type simulation struct {
 // simulate calls bug after each fault, and returns the guarantees that were broken.
 func simulate(t *testing.T, seed uint64, bug func(*simulation)) (err error) {
 	s := &simulation{seed: seed, problems: map[error]bool{}}
-	bubble.Test(t, func(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
 		s.start = time.Now()
 		s.connect(t, []string{"a", "b", "c", "d", "e"}[:3+2*(seed%2)])
 		s.nodes[0].Lead(1)
