@@ -10,8 +10,8 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// Clockwork is a clock of github.com/jonboulle/clockwork. Its fake clock runs what falls due on goroutines of
-// its own: a test has to wait for the callback.
+// Clockwork is a clock of github.com/jonboulle/clockwork. Its fake clock fires each timer on a new
+// goroutine, so test in a synctest bubble, and call synctest.Wait before and after each Advance.
 func Clockwork(c clockwork.Clock) waitlist.Clock { return ofClockwork{c} }
 
 type ofClockwork struct{ clock clockwork.Clock }
@@ -22,8 +22,9 @@ func (c ofClockwork) AfterFunc(d time.Duration, f func()) waitlist.Timer {
 	return c.clock.AfterFunc(d, f)
 }
 
-// Quartz is a clock of github.com/coder/quartz. What Advance returns tells when everything that fell due has
-// run, callbacks included.
+// Quartz is a clock of github.com/coder/quartz. Its mock fails the test if one Advance passes a
+// timer, and a list may keep its timer set for a request that has already ended. So move the mock
+// from timer to timer, with a copy of advanceQuartz in clocks_test.go.
 func Quartz(c quartz.Clock) waitlist.Clock { return ofQuartz{c} }
 
 type ofQuartz struct{ clock quartz.Clock }

@@ -3,6 +3,7 @@ package clocks
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/coder/quartz"
@@ -10,6 +11,20 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/waitlist-go/waitlist"
 )
+
+// advanceQuartz moves the clock forward by d. It stops at each timer on the way, and waits for the
+// callbacks that the timer runs.
+func advanceQuartz(t *testing.T, clock *quartz.Mock, d time.Duration) {
+	t.Helper()
+	for d > 0 {
+		step := d
+		if untilTimer, ok := clock.Peek(); ok {
+			step = min(step, untilTimer)
+		}
+		clock.Advance(step).MustWait(t.Context())
+		d -= step
+	}
+}
 
 // writes parks a request that needs two of three acks, on a clock, and returns where its outcome will come.
 func writes(t *testing.T, clock waitlist.Clock) <-chan waitlist.Outcome[int] {
@@ -23,25 +38,49 @@ func writes(t *testing.T, clock waitlist.Clock) <-chan waitlist.Outcome[int] {
 }
 
 func TestClockwork_TimesOutAfterFiveSecondsPeer3Missing(t *testing.T) {
-	clock := clockwork.NewFakeClock()
-	ended := writes(t, Clockwork(clock))
-	clock.Advance(5*time.Second - 1)
-	require.Empty(t, ended)
-	clock.Advance(1)
-	out := <-ended
-	require.Equal(t, waitlist.EndTimedOut, out.End)
-	require.Equal(t, []waitlist.PeerID{3}, slices.Collect(out.Tally.Missing()))
+	synctest.Test(t, func(t *testing.T) {
+		clock := clockwork.NewFakeClock()
+		advance := func(d time.Duration) {
+			synctest.Wait()
+			clock.Advance(d)
+			synctest.Wait()
+		}
+		ended := writes(t, Clockwork(clock))
+		advance(5*time.Second - 1)
+		require.Empty(t, ended)
+		advance(1)
+		require.Len(t, ended, 1)
+		out := <-ended
+		require.Equal(t, waitlist.EndTimedOut, out.End)
+		require.Equal(t, []waitlist.PeerID{3}, slices.Collect(out.Tally.Missing()))
+	})
 }
 
 func TestQuartz_TimesOutAfterFiveSecondsPeer3Missing(t *testing.T) {
 	clock := quartz.NewMock(t)
 	ended := writes(t, Quartz(clock))
-	clock.Advance(5*time.Second - 1).MustWait(t.Context())
+	advanceQuartz(t, clock, 5*time.Second-1)
 	require.Empty(t, ended)
-	clock.Advance(1).MustWait(t.Context())
-	out := <-ended // it has come: Wait waited for the callback
+	advanceQuartz(t, clock, 1)
+	require.Len(t, ended, 1)
+	out := <-ended
 	require.Equal(t, waitlist.EndTimedOut, out.End)
 	require.Equal(t, []waitlist.PeerID{3}, slices.Collect(out.Tally.Missing()))
+}
+
+func TestQuartz_AdvancesPastTheTimerOfARequestThatHasSucceeded(t *testing.T) {
+	clock := quartz.NewMock(t)
+	list := waitlist.New[int](waitlist.Options{Clock: Quartz(clock), Timeout: 5 * time.Second})
+	defer list.Close()
+	var ends []waitlist.End
+	record := func(out waitlist.Outcome[int]) { ends = append(ends, out.End) }
+
+	require.NoError(t, list.Add(1, waitlist.All(1), record))
+	advanceQuartz(t, clock, time.Second)
+	list.Ack(1, 1)
+	require.NoError(t, list.Add(2, waitlist.All(1), record))
+	advanceQuartz(t, clock, 5*time.Second) // the first request's timer is due after 4 s
+	require.Equal(t, []waitlist.End{waitlist.EndReached, waitlist.EndTimedOut}, ends)
 }
 
 // The timer of a list is stopped and set again in both.
@@ -52,7 +91,7 @@ func TestClocks_AnEarlierDeadlineMovesTheTimer(t *testing.T) {
 		advance func(time.Duration)
 	}{
 		"clockwork": {Clockwork(fake), fake.Advance},
-		"quartz":    {Quartz(mock), func(d time.Duration) { mock.Advance(d).MustWait(t.Context()) }},
+		"quartz":    {Quartz(mock), func(d time.Duration) { advanceQuartz(t, mock, d) }},
 	} {
 		list := waitlist.New[string](waitlist.Options{Clock: clock.clock})
 		ended := make(chan string, 2)
