@@ -25,8 +25,9 @@ type Item[P comparable, T any] struct {
 
 // GatherOptions configure a [Gather]. The zero value is ready to use.
 type GatherOptions[P comparable, T any] struct {
-	// Zone and PerZone are as in [Options]. With Zone, the need that replicas returns for an item
-	// counts zones, out of those that the item's peers belong to.
+	// Zone and PerZone are as in [Options]. If Zone is set, the need that the replicas function
+	// returns for an item is a number of zones, not of peers. Only the zones of that item's peers
+	// count.
 	Zone    func(P) string
 	PerZone func(peers int) int
 

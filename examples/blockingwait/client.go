@@ -139,8 +139,9 @@ func (s *slot) get(ctx context.Context, key string, timeout time.Duration) (r re
 
 // park waits for a notification, the loss of the connection or the timeout.
 //
-// A write just before the entry was added has woken nobody, so the first waiter reads again once it is parked. The
-// others only join: any write that this read misses will find the entry.
+// A write that lands before the entry is added wakes no waiter. The first waiter therefore reads
+// the key again once it is parked. Later waiters join the entry without reading, because a write
+// that lands after that read finds the entry and completes it.
 func (c *client) park(ctx context.Context, cn *conn, key string, timeout time.Duration) waitlist.Outcome[waitKey] {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
