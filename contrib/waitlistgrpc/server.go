@@ -16,14 +16,15 @@ const handshakeTimeout = 10 * time.Second
 //
 //	server := grpc.NewServer(append(waitlistgrpc.ServerOptions(), grpc.Creds(creds))...)
 //
-// With these options the server permits Dial's keepalive pings, drops a client that has gone quiet,
-// and gives up on a handshake that takes too long. A server or proxy that does not permit a ping
-// every 10 seconds drops idle streams. gRPC's log on the client then says "too_many_pings".
+// With these options the server permits Dial's keepalive pings, drops a client that stops
+// responding to pings, and gives up on a handshake that takes too long. A server or proxy that does
+// not permit a ping every 10 seconds drops idle streams. gRPC's log on the client then says
+// "too_many_pings".
 //
-// A later keepalive option replaces ours whole. So if you pass [grpc.KeepaliveParams] to set
-// MaxConnectionAge, also set Time and Timeout. Set MaxConnectionAgeGrace too, because gRPC stops
-// pinging a connection that has reached its age. Each such rotation is a reconnect, during which a
-// healthy replica misses the writes that succeed without it.
+// A later keepalive option replaces all the fields of ours. So if you pass [grpc.KeepaliveParams]
+// to set MaxConnectionAge, also set Time and Timeout. Set MaxConnectionAgeGrace too, because gRPC
+// does not ping a connection that is older than MaxConnectionAge. The client must replace each such
+// connection. While it reconnects, a healthy replica misses the writes that succeed without it.
 func ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		// Half the interval, because the network can deliver two pings closer than they were sent.
@@ -37,11 +38,11 @@ func ServerOptions() []grpc.ServerOption {
 // clients of [Dial] leave promptly, unless they are frozen.
 //
 // If ctx ends first, Shutdown returns an error that matches ctx.Err(), and the remaining clients
-// are cut off in the background. Handlers may then still be running. To wait for them, as before
-// you close a store that they use, call Shutdown again with a new context.
+// are cut off in the background. Handlers may then still be running. Before you close a store that
+// the handlers use, wait for them by calling Shutdown again with a new context.
 //
-// A client that has connected and sends nothing does not delay Shutdown beyond the end of ctx. But
-// gRPC goes on serving the other clients until that handshake times out.
+// A client that connects and sends nothing leaves its handshake pending. Shutdown still returns
+// when ctx ends, but gRPC continues to serve the other clients until that handshake times out.
 func Shutdown(ctx context.Context, server *grpc.Server) error {
 	stopped := make(chan struct{})
 	go func() {
@@ -52,7 +53,8 @@ func Shutdown(ctx context.Context, server *grpc.Server) error {
 	case <-stopped:
 		return nil
 	case <-ctx.Done():
-		// Even Stop waits for handshakes, and with grpc.WaitForHandlers for handlers.
+		// Stop can block too, so it runs in the background. It waits for pending handshakes. If the
+		// server has the option grpc.WaitForHandlers, Stop also waits for the handlers.
 		go server.Stop()
 		return fmt.Errorf("waitlistgrpc: shutdown is cutting off the remaining clients: %w", ctx.Err())
 	}
