@@ -25,13 +25,14 @@ type Conn struct {
 
 	responds  bool
 	recovered bool
+	untried   bool
 	timely    bool // it responds, and has lately always done so within the Deadline
 	overdue   bool // it has lately never done so
 }
 
 func judgeLink(s link.Status, now time.Time) Conn {
 	c := Conn{Open: s.Open, Fault: s.Fault, Misses: s.Misses, responds: s.RespondedRecently(now)}
-	c.recovered = s.Recovered(now, totalsLast)
+	c.recovered, c.untried = s.Recovered(now, totalsLast), s.Untried(now, totalsLast)
 	if s.Open {
 		responses := s.Traffic().Overdue
 		c.timely, c.overdue = c.responds && !responses.Lately(now), responses.Always(now)
@@ -49,9 +50,9 @@ func judgeLink(s link.Status, now time.Time) Conn {
 // totals. The totals make a peer silent if it responds to few of the requests that name it. But the
 // peer may not have been sent all those requests, or they may have been lost with an earlier
 // connection. So the connection's state wins if the peer responds to the messages that it is sent,
-// or if it has just recovered from an outage.
+// if it has just recovered from an outage, or if its first connection has not been tried yet.
 func (c *Conn) revise(p *Peer) State {
-	if p.State == Silent && (c.recovered || c.responds && p.Answers > 0) {
+	if p.State == Silent && (c.recovered || c.untried || c.responds && p.Answers > 0) {
 		return c.State
 	}
 	return max(p.State, c.State)

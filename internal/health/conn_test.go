@@ -5,12 +5,14 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
@@ -23,6 +25,14 @@ type restartable struct {
 	list *waitlist.WaitingList[int]
 	dead atomic.Bool
 	acks atomic.Int64
+}
+
+// write adds a request, which peers 1 and 2 ack immediately.
+func (r *restartable) write(t *testing.T, key int) {
+	ignore := func(waitlist.Outcome[int]) {}
+	require.NoError(t, r.list.Add(key, waitlist.Majority(1, 2, 3), ignore, waitlist.Message(key)))
+	r.list.Ack(key, 1)
+	r.list.Ack(key, 2)
 }
 
 func (r *restartable) dial(ctx context.Context) (pipeline.Conn[int], error) {
@@ -70,10 +80,7 @@ func TestRestartedPeer_IsOKOnceItResponds(t *testing.T) {
 				writeFor := func(d time.Duration) State {
 					for range d / gap {
 						key++
-						ignore := func(waitlist.Outcome[int]) {}
-						require.NoError(t, list.Add(key, waitlist.Majority(1, 2, 3), ignore, waitlist.Message(key)))
-						list.Ack(key, 1)
-						list.Ack(key, 2)
+						peer.write(t, key)
 						time.Sleep(gap)
 					}
 					synctest.Wait()
@@ -94,5 +101,81 @@ func TestRestartedPeer_IsOKOnceItResponds(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// In each scene the first dial takes 50 ms, so peer 3 is never sent a write at time 0.
+func TestFirstConnection_PeerIsSilentOnlyIfItIgnoresWhatItIsSent(t *testing.T) {
+	const second, never = time.Second, time.Duration(0)
+	type conn = pipeline.Conn[int]
+	healthy := func(context.Context, *conn) error { return nil }
+	slow := func(_ context.Context, c *conn) error {
+		recv := c.Recv
+		c.Recv = func() (int, error) { defer time.Sleep(900 * time.Millisecond); return recv() }
+		return nil
+	}
+	frozenInDial := func(ctx context.Context, _ *conn) error { <-ctx.Done(); return ctx.Err() }
+	frozen := func(_ context.Context, c *conn) error {
+		c.Send = func([]int) error { return nil }
+		return nil
+	}
+	// Package quorumrpc counts a request that hangs as answered, to make room for the next one.
+	hungHandlers := func(ctx context.Context, c *conn) error {
+		sent := make(chan int, 10)
+		c.Send = func(batch []int) error { sent <- len(batch); return nil }
+		c.Recv = func() (int, error) {
+			select {
+			case n := <-sent:
+				return n, nil
+			case <-ctx.Done():
+				return 0, ctx.Err()
+			}
+		}
+		return nil
+	}
+	for name, scene := range map[string]struct {
+		alter    func(context.Context, *conn) error
+		writes   []time.Duration
+		silentAt time.Duration
+	}{
+		"healthy, and then idle":      {healthy, []time.Duration{0}, never},
+		"healthy, with a later write": {healthy, []time.Duration{0, 0, 0, 20 * second}, never},
+		"slow, with a later write":    {slow, []time.Duration{0, 0, 0, 20*second + second/2}, never},
+		"frozen in the dial":          {frozenInDial, []time.Duration{0}, 4 * second},
+		"frozen":                      {frozen, []time.Duration{0, 3 * second}, 10 * second},
+		"frozen, and no write missed": {frozen, []time.Duration{second}, 11 * second},
+		"hung handlers":               {hungHandlers, []time.Duration{0, 3 * second}, 10 * second},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			list := waitlist.New[int](waitlist.Options{TrackPeers: true, Shards: 1})
+			peer, monitor := &restartable{list: list}, NewMonitor[int](list)
+			dial := func(ctx context.Context) (conn, error) {
+				time.Sleep(50 * time.Millisecond)
+				c, _ := peer.dial(ctx)
+				err := scene.alter(ctx, &c)
+				return c, err
+			}
+			var run sync.WaitGroup
+			defer run.Wait()
+			defer list.Close()
+			opts := pipeline.Options{Logger: slog.New(slog.DiscardHandler)}
+			run.Go(func() { _ = pipeline.Run(t.Context(), list, 3, dial, opts) })
+
+			silentAt := never
+			for now := time.Duration(0); now < 130*second && silentAt == never; now += second / 4 {
+				for key, at := range scene.writes {
+					if at == now {
+						peer.write(t, key)
+					}
+				}
+				synctest.Wait()
+				peers := monitor.Check(time.Now(), list.Stats()).Peers
+				if slices.ContainsFunc(peers, func(p Peer) bool { return p.State == Silent }) {
+					silentAt = now
+				}
+				time.Sleep(second / 4)
+			}
+			assert.Equal(t, scene.silentAt, silentAt, name)
+		})
 	}
 }
