@@ -48,11 +48,13 @@ func (d *LagDetector) Tick(t Traffic, b sendq.Backlog) Sample {
 	d.sent.push(t.Sent)
 	d.added.push(b.Last)
 	dropped := b.Dropped > d.backlog.Dropped
+	// A message is overdue if it was sent overdueTicks ago and has no response, or if it was added
+	// that long ago and is still queued.
 	overdue := t.Answered < d.sent[overdueTicks] || b.Reaches(d.added[overdueTicks])
 	if dropped || overdue {
 		d.Note(Late)
 	}
-	if b.Reaches(d.added[1]) {
+	if addedByLastTick := d.added[1]; b.Reaches(addedByLastTick) {
 		d.Note(Queuing)
 	}
 

@@ -57,6 +57,7 @@ func (h *Health) ReportEnd(now time.Time, end Ending, last bool) []Line {
 		return []Line{{Level: slog.LevelDebug, Msg: "idle connection closed", Err: end.Cause}}
 	}
 	h.log.failures++
+	// The first failure of an outage is logged at once. The redials after it would flood the log.
 	if h.log.failures > 1 && !last && now.Sub(h.log.failedLine) < logInterval {
 		return nil
 	}

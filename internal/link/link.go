@@ -34,12 +34,23 @@ type Link struct {
 	nackShare float64
 }
 
-// Swamping describes a connection that is swamped: the peer responds, but requests keep waiting for
-// it. The zero value means that the connection is not swamped.
+// Swamping describes a swamped connection. The zero value means that the connection is not swamped.
+//
+// A connection that is behind normally catches up at once, by dropping the messages of requests
+// that have succeeded without its peer. A swamped connection cannot: its peer responds, but the
+// queued requests are still parked, because they need that peer's ack.
+//
+// For example, in a majority of a, b and c, the disk of b is full. Since b nacks promptly, it looks
+// available, but every request now needs c. If c is too slow for that load, b's nacks swamp c.
+// [Table.Bottleneck] then stops counting on b, so that Add rejects what c cannot serve.
 type Swamping struct {
 	Served    float64 // the share of the load that the peer serves
 	Conflicts float64 // the share of the load that would fail even if the peer kept up
 }
+
+// isSwamped is false for a peer that serves nothing. That peer may be frozen, in which case
+// rejecting a share of the requests would not help.
+func (s Swamping) isSwamped() bool { return s.Served != 0 }
 
 // Add returns a new link to peer.
 func (t *Table) Add(peer uint64, status Status) *Link {
@@ -88,6 +99,7 @@ func (l *Link) change(edit func()) {
 	t := l.table
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	// Take the peer out of the count and put it back, since any edit can change whether it is behind.
 	if isBehind(t.byPeer[l.peer]) {
 		t.behind--
 	}

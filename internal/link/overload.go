@@ -26,14 +26,14 @@ func (t *Table) Bottleneck(rule *threshold.Rule, down *peermap.Down) (needed []u
 	for i := range reachable {
 		reachable[i] = available[i] | behind[i]
 	}
-	if !rule.Met(reachable, nil) {
+	if !rule.Met(reachable, nil) { // an outage: the request may wait for the peers to return
 		return nil
 	}
 	rule.KeepContributors(reachable)
 	for i := range behind {
 		behind[i] &= reachable[i] // a member without a vote is never needed
 	}
-	if !rule.Answered {
+	if !rule.Answered { // under Answered a nack counts toward the quorum, so it swamps nobody
 		t.dropNackingLocked(rule.Members, available, behind)
 	}
 	if rule.Met(available, nil) {
@@ -59,7 +59,7 @@ func (t *Table) sortLocked(rule *threshold.Rule, down *peermap.Down, available, 
 			}
 		case isBehind(links):
 			threshold.Put(behind, i)
-		case len(links) == 0: // it is reached in another way
+		case len(links) == 0: // the peer has no Run, so nothing is known against it
 			threshold.Put(available, i)
 		case slices.ContainsFunc(links, (*Link).isAvailable):
 			threshold.Put(available, i)
@@ -76,7 +76,7 @@ func (t *Table) dropNackingLocked(members, available, behind []uint64) {
 			continue
 		}
 		for _, swamped := range t.byPeer[peer] {
-			if swamped.swamping.Served == 0 {
+			if !swamped.swamping.isSwamped() {
 				continue
 			}
 			for j, other := range members {
@@ -95,7 +95,7 @@ func (t *Table) dropNackingLocked(members, available, behind []uint64) {
 // need l. If no request is rejected, only those that other acks succeed. If the load is cut to what
 // l can take, Served/needed of the load is accepted, and all of that but the conflicts succeeds.
 func (l *Link) isSwampedBy(other *Link) bool {
-	const noise = 0.25
+	const noise = 0.25 // the shares are estimates, so a smaller difference proves nothing
 	needed := other.nackShare - l.swamping.Conflicts
 	if needed <= noise {
 		return false

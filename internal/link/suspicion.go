@@ -57,10 +57,11 @@ func (s *suspicion) onMissedHeartbeat() { s.noEarlyEnd = true }
 func (s *suspicion) onIdle(now time.Time) event {
 	waited := now.Sub(s.lastLoss) >= firstSuspicion && now.Sub(s.lastWorked) > minOutage
 	switch {
-	case now.Sub(s.lastLoss) >= maxSuspicion: // also if there was no loss
+	case now.Sub(s.lastLoss) >= maxSuspicion: // or there was no loss, and lastLoss is the zero time
 		*s = suspicion{}
 		return alive
 	case s.active && !s.noEarlyEnd && (waited || s.unreachable):
+		// lastLoss stays, so the following events are idle until maxSuspicion has passed.
 		s.active, s.noEarlyEnd = false, true
 		return cleared
 	default:
