@@ -122,7 +122,11 @@ var errStartedAgain = errors.New("it was started again")
 // Retire waits until no parked or settling request names the peer, and no new message has named it
 // for a moment. It then stops the peer's Run, and makes the list forget the peer, which disappears
 // from the debug page and from the gauges. Counters that a metrics adapter has for the peer keep
-// their last values. After that you may call [waitlist.Roster.Forget].
+// their last values.
+//
+// After that you may call [waitlist.Roster.Forget], unless you use [waitlist.Retain]. Retire does
+// not wait for retained outcomes, and after Forget a retry that joins such an outcome would not get
+// the peer's payload from [waitlist.Responses]. So first wait for the duration given to Retain.
 //
 // Give ctx a few seconds more than the longest time that a request stays parked or settling. If the
 // peer is dead, [waitlist.WaitingList.PeerDown] shortens the wait.
