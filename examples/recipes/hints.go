@@ -10,8 +10,8 @@ import (
 // writeWithHints succeeds when a majority of the replicas has stored r. If a majority acks, even after the client has
 // left, each other replica gets a hint, unless the queue is full.
 //
-// A hint may be replayed late and more than once. So a replica must keep the highest version of a key, and ack a lower
-// one without storing it.
+// A hint may be replayed late and more than once. So a replica must keep the newest row of a key, by
+// row.newerThan, and ack an older row without storing it.
 //
 // For overload, set the group's MaxInFlight. A replica that cannot keep up is then skipped and gets a hint, and a write
 // that needs it is rejected with fanout.ErrBusy. Let only a few workers replay hints, since that adds to its load.

@@ -15,8 +15,8 @@ import (
 // For overload, set the group's MaxInFlight, and let only a few workers send the repairs.
 //
 // It needs these of the store:
-//   - No two writes of a key have the same version. End each version with the writer's id, for example.
-//   - A replica keeps the highest version, and rejects no write on a condition: repair would overrule the rejection.
+//   - A replica keeps the newest row, by row.newerThan. It rejects no write on a condition, because
+//     repair would overrule the rejection.
 //   - A delete is a write of a tombstone, which stays until every replica has it, and no older hint or repair can still
 //     arrive. Otherwise the row comes back.
 //   - get returns a missing key as version 0, not as an error.
@@ -25,7 +25,7 @@ func readWithRepair(ctx context.Context, g *fanout.Group[string], nearestFirst [
 	repair := func(all []fanout.Reply[string, row], _ error) {
 		best := newest(all)
 		for _, r := range all {
-			if r.Err == nil && r.Value.version < best.version {
+			if r.Err == nil && best.newerThan(r.Value) {
 				repairs.offer(hint{r.Peer, best})
 			}
 		}
@@ -40,7 +40,7 @@ func readWithRepair(ctx context.Context, g *fanout.Group[string], nearestFirst [
 
 func newest(replies []fanout.Reply[string, row]) (best row) {
 	for _, r := range replies {
-		if r.Err == nil && r.Value.version > best.version {
+		if r.Err == nil && r.Value.newerThan(best) {
 			best = r.Value
 		}
 	}
