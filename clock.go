@@ -24,8 +24,7 @@ import (
 // steps, an entry may expire one step late. Entries that are added more than 292 years after the
 // list's first reading of the clock do not expire.
 //
-// Under testing/synctest, create the list inside the bubble and use it only there. A list on a
-// FakeClock does not have this restriction.
+// Under testing/synctest, create the list inside the bubble and use it only there.
 type Clock interface {
 	// Now returns the current time.
 	Now() time.Time
@@ -59,22 +58,53 @@ func (systemClock) AfterFunc(d time.Duration, f func()) Timer { return time.Afte
 
 // sourceOf adapts a Clock for package timer, where nil is the system clock.
 func sourceOf(c Clock) timer.Source {
-	if _, system := c.(systemClock); system || c == nil {
+	switch c := c.(type) {
+	case nil, systemClock:
 		return nil
+	case *FakeClock:
+		return fakeSource{clockSource{c}, c}
+	default:
+		return clockSource{c}
 	}
-	return clockSource{c}
 }
 
 type clockSource struct{ Clock }
 
 func (c clockSource) AfterFunc(d time.Duration, f func()) timer.Alarm { return c.Clock.AfterFunc(d, f) }
 
+// fakeSource implements [timer.Fake].
+type fakeSource struct {
+	clockSource
+	clock *FakeClock
+}
+
+// SetAlarm reads the time and arms the timer in one step. With Now followed by Reset, a concurrent
+// Advance could move the clock between the two calls, and would then finish without the timer.
+func (s fakeSource) SetAlarm(alarm timer.Alarm, at time.Time, f func()) timer.Alarm {
+	c := s.clock
+	t, exists := alarm.(*fakeTimer)
+	if !exists {
+		t = &fakeTimer{clock: c, f: f}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.disarmLocked(t)
+	c.armLocked(t, at.Sub(c.now))
+	return t
+}
+
 // FakeClock is a [Clock] whose time changes only through [FakeClock.Advance]. A test can use a
 // FakeClock to run through an hour of timeouts without waiting.
 //
 // On a FakeClock, entries expire in order of deadline. In the callback of a timeout, Now returns
-// the entry's deadline, and Advance waits for the callback to return. These guarantees do not hold
-// if the list has an [Options].Executor, SweepInterval or ManualSweep.
+// the entry's deadline, and Advance waits for the callback to return. Once a test has seen a
+// request, for example in Len or on a connection, one Advance past its deadline ends that request,
+// whichever goroutine added it. These guarantees do not hold if the list has an [Options].Executor,
+// SweepInterval or ManualSweep.
+//
+// Advance does not wait for other goroutines, such as one that is running the callback of an ack.
+// If a test has other goroutines or an Executor, run it in a testing/synctest bubble, as the
+// [guide to testing] shows.
 //
 // To make a seeded simulation repeat exactly, also set [Options].Shards to 1. A [WaitingList]
 // spreads its keys over its shards by a random hash. With several shards, requests that end
@@ -83,10 +113,13 @@ func (c clockSource) AfterFunc(d time.Duration, f func()) timer.Alarm { return c
 //
 // Contexts do not follow a FakeClock. A Wait or Shutdown that needs the clock to move blocks until
 // another goroutine calls Advance. Do not call such a Wait or Shutdown from a callback that Advance
-// runs.
+// runs. If a Wait takes its deadline from a context, start the clock at time.Now(): on a clock that
+// starts in 1970, that deadline is decades away.
 //
 // A FakeClock is safe for concurrent use, and must not be copied. The zero value is a clock set to
 // the zero time.
+//
+// [guide to testing]: https://github.com/waitlist-go/waitlist/blob/main/docs/testing.md
 type FakeClock struct {
 	mu sync.Mutex // never held while a timer's function runs or WaitArmed blocks
 
@@ -183,10 +216,10 @@ func (c *FakeClock) Next() (time.Duration, bool) {
 }
 
 // WaitArmed blocks until [FakeClock.Armed] is at least n. If ctx ends first, WaitArmed returns the
-// error of ctx. Call WaitArmed before Advance when other goroutines arm the timers.
+// error of ctx. In a synctest bubble, WaitArmed is durably blocking.
 //
-// WaitArmed counts timers, not requests. To count requests, check the list's Len. In a synctest
-// bubble, WaitArmed is durably blocking.
+// Use WaitArmed for timers that your own code arms with AfterFunc. It cannot tell whether a request
+// has been parked, because a list's timer can still be pending from an earlier request.
 func (c *FakeClock) WaitArmed(ctx context.Context, n int) error {
 	ready := c.whenArmed(n)
 	if ready == nil {

@@ -30,7 +30,8 @@ import (
 // code runs only after the unlock.
 //
 // Lock order: the timer, closing.mu, Session.claim or an outbox, then a shard, then a session, the
-// queues or the links. Only rejectNew locks two shards, and nothing locks two sessions.
+// queues or the links. On a FakeClock the timer comes after the shard instead: see expectLocked.
+// Only rejectNew locks two shards, and nothing locks two sessions.
 type engine[K comparable] struct {
 	// Immutable.
 	opts   Options // Timeout and the limits of Outbox have their defaults applied

@@ -196,43 +196,55 @@ func (s *shard[K]) admitLocked(r *request[K]) error {
 	return nil
 }
 
-// enrollLocked takes the last steps that can reject a request: it reserves capacity and enters the
-// sessions.
-func (s *shard[K]) enrollLocked(r *request[K], needsCapacity bool) error {
-	if needsCapacity && !s.engine.reserve() {
-		return rejectedFull
-	}
-	if w := r.waiter; w != nil {
-		w.shard = s
-		if r.session != nil && !w.sessions.enter(w) {
-			w.leaveSessions()
-			if needsCapacity {
-				s.engine.unreserve(1)
-			}
-			return w.sessions.rejection()
-		}
+// enterSessionsLocked puts a request that has a waiter into its sessions. This is the last step
+// that can reject a request.
+func (s *shard[K]) enterSessionsLocked(w *waiter[K]) error {
+	w.shard = s
+	if w.sessions.session != nil && !w.sessions.enter(w) {
+		w.leaveSessions()
+		return w.sessions.rejection()
 	}
 	return nil
 }
 
+// firstDue returns when a sweep first has to look at the entry that r creates.
+func (r *request[K]) firstDue() int64 {
+	due := r.deadline
+	if r.waiter != nil {
+		due = min(due, r.waiter.backstop)
+	}
+	if r.remind != nil {
+		due = min(due, timer.Add(r.now, r.remindAfter))
+	}
+	return due
+}
+
 // parkLocked creates the entry of a request.
 func (s *shard[K]) parkLocked(r *request[K]) error {
-	if r.waiter != nil || s.engine.opts.Capacity > 0 {
-		if err := s.enrollLocked(r, true); err != nil {
+	if !s.engine.reserve() {
+		return rejectedFull
+	}
+	// This must come before the sessions and the message, which show the request to goroutines that
+	// do not lock the shard. A sweep that starts now waits for the lock, and so finds the entry.
+	r.due = r.firstDue()
+	s.expectLocked(r.due)
+	if r.waiter != nil {
+		if err := s.enterSessionsLocked(r.waiter); err != nil {
+			s.engine.unreserve(1)
 			return err
 		}
 	}
 	s.parked++
 	ref, e := s.entries.Insert(r.key, r.hash, r.deadline)
-	r.created, r.due = true, r.deadline
+	r.created = true
 	e.rule, e.since = r.rule, r.now
 	if r.waiter == nil {
 		e.done = r.done
 	} else {
 		r.id = s.entries.ID(ref)
 		e.link(r.waiter, ref)
-		if r.waiter.backstop < r.due {
-			r.due = s.expectBackstopLocked(r.waiter)
+		if r.waiter.backstop < r.deadline {
+			s.expectBackstopLocked(r.waiter)
 		}
 	}
 	if r.rule != nil && r.rule.Words() > 1 {
@@ -241,7 +253,6 @@ func (s *shard[K]) parkLocked(r *request[K]) error {
 	if r.has(entryOptions) {
 		s.applyOptionsLocked(s.extraLocked(ref, e), r)
 	}
-	s.expectLocked(r.due)
 	return nil
 }
 
@@ -255,13 +266,21 @@ func (s *shard[K]) applyOptionsLocked(x *extra[K], r *request[K]) {
 	}
 	if r.remind != nil {
 		x.remind, x.remindAt = r.remind, timer.Add(r.now, r.remindAfter)
-		r.due = s.setDeadlineLocked(x.ref, x.deadline)
+		s.setDeadlineLocked(x.ref, x.deadline)
 	}
 }
 
 // joinLocked adds a request to a parked entry.
 func (s *shard[K]) joinLocked(r *request[K], ref store.Ref, e *entry[K]) error {
-	if err := s.enrollLocked(r, e.state() == waiting); err != nil {
+	needsCapacity := e.state() == waiting // an abandoned entry passes its own unit to the request
+	if needsCapacity && !s.engine.reserve() {
+		return rejectedFull
+	}
+	s.expectLocked(r.waiter.backstop) // before the sessions, as in parkLocked
+	if err := s.enterSessionsLocked(r.waiter); err != nil {
+		if needsCapacity {
+			s.engine.unreserve(1)
+		}
 		return err
 	}
 	if e.state() == abandoned {

@@ -12,10 +12,15 @@ import (
 const sweepQuantum = 256
 
 // expectLocked makes sure that a sweep at time due or later visits the shard. The caller must arm
-// the timer after unlocking.
+// the timer after unlocking, because arming calls the clock, which may be user code.
 func (s *shard[K]) expectLocked(due int64) {
 	if due < s.soonest.Load() {
 		s.soonest.Store(due)
+	}
+	// A test may advance a FakeClock as soon as it sees the new deadline, so arming after the
+	// unlock would be too late. A FakeClock is not user code, and may be called under the lock.
+	if s.engine.timer.IsFake() {
+		s.engine.timer.Arm(due)
 	}
 }
 

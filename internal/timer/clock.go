@@ -24,6 +24,16 @@ type Source interface {
 	AfterFunc(d time.Duration, f func()) Alarm
 }
 
+// Fake is the library's own fake clock. Unlike any other Source, a Fake is not user code: it never
+// blocks, panics or goes back.
+type Fake interface {
+	Source
+
+	// SetAlarm arms an alarm to call f at the given time, and returns that alarm. If alarm is nil,
+	// SetAlarm creates it.
+	SetAlarm(alarm Alarm, at time.Time, f func()) Alarm
+}
+
 // Alarm is a timer of a Source.
 type Alarm interface {
 	Stop() bool

@@ -43,6 +43,8 @@ type Timer struct {
 	floor  atomic.Int64 // the earliest time for the next sweep
 	firing atomic.Bool  // Stop came too late for a call of fire that has not reached BeginSweep
 
+	fake bool // the source is a Fake; immutable
+
 	mu    sync.Mutex // held while the Source is called
 	alarm Alarm      // nil until first armed
 	// missed is the earliest deadline for which the Source panicked instead of arming, or Never.
@@ -55,6 +57,7 @@ type Timer struct {
 // firings; 0 selects the default.
 func (t *Timer) Init(source Source, interval time.Duration, fire func()) {
 	t.source, t.fire, t.missed = source, fire, Never
+	_, t.fake = source.(Fake)
 	t.armed.Store(Never)
 	if source == nil {
 		t.epoch, t.interval = time.Now(), min(cmp.Or(interval, systemInterval), longestWait)
@@ -71,6 +74,9 @@ func (t *Timer) Arm(deadline int64) {
 	}
 }
 
+// IsFake reports whether the source is a Fake. Arm then runs no user code.
+func (t *Timer) IsFake() bool { return t.fake }
+
 func (t *Timer) armEarlier(deadline int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -79,34 +85,51 @@ func (t *Timer) armEarlier(deadline int64) {
 	if at >= t.armed.Load() {
 		return
 	}
-	t.armed.Store(at)
 	t.missed = deadline
 	defer func() {
 		if t.missed != Never {
 			t.armed.Store(Never)
 		}
 	}()
-	t.setLocked(at)
+	switch {
+	case t.source == nil:
+		at = t.setSystemLocked(at)
+	case t.fake:
+		t.alarm = t.source.(Fake).SetAlarm(t.alarm, t.Time(at), t.fire)
+	default:
+		t.setSourceLocked(at)
+	}
 	t.missed = Never
+	// The alarm is set first. A concurrent Arm that relies on armed would otherwise return too
+	// soon, and its caller could advance a fake clock past a deadline that has no alarm yet.
+	t.armed.Store(at)
 }
 
-func (t *Timer) setLocked(at int64) {
+// setSystemLocked sets the alarm on the system clock, and returns when the alarm will fire. That
+// time is earlier than at if the wait would exceed longestWait.
+func (t *Timer) setSystemLocked(at int64) int64 {
+	now := t.Now()
+	at = min(at, Add(now, longestWait))
+	wait := time.Duration(at - now)
+	if t.alarm == nil {
+		t.alarm = time.AfterFunc(wait, t.fire)
+	} else {
+		t.alarm.Reset(wait)
+	}
+	return at
+}
+
+// setSourceLocked sets the alarm on a clock of the user's.
+func (t *Timer) setSourceLocked(at int64) {
 	now := t.Now()
 	for range armRounds {
 		wait := time.Duration(at - now)
-		if t.source == nil && wait > longestWait {
-			wait = longestWait
-			t.armed.Store(now + int64(wait))
-		}
-		switch {
-		case t.alarm != nil:
-			t.alarm.Reset(wait)
-		case t.source != nil:
+		if t.alarm == nil {
 			t.alarm = t.source.AfterFunc(wait, t.fire)
-		default:
-			t.alarm = time.AfterFunc(wait, t.fire)
+		} else {
+			t.alarm.Reset(wait)
 		}
-		if t.source == nil || wait <= 0 {
+		if wait <= 0 {
 			return
 		}
 		// A fake clock may have advanced between the reading and the arming, which makes the alarm

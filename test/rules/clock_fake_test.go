@@ -3,6 +3,7 @@ package rules
 import (
 	"context"
 	"fmt"
+	"iter"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -60,6 +61,75 @@ func TestFakeClock_FiresAtDueTimesAndInOrderOfArming(t *testing.T) {
 	assert.Equal(t, []string{"early@1s", "second@2s", "was first@2s", "late@3s"}, log.lines)
 	assert.Equal(t, FakeStart.Add(4*time.Second-1), clock.Now())
 	assert.Equal(t, 1, clock.Armed())
+}
+
+// Each scene returns once the test has seen request 11, which another goroutine is adding.
+func TestFakeClock_OneAdvanceEndsARequestThatTheTestHasSeen(t *testing.T) {
+	for name, see := range map[string]func(s *stand, t *testing.T){
+		"in Len":         func(s *stand, _ *testing.T) { spinUntil(func() bool { return s.Len() > 0 }) },
+		"in its session": func(s *stand, _ *testing.T) { spinUntil(func() bool { return s.session.Len() > 0 }) },
+		"beside its own": func(s *stand, t *testing.T) { assert.NoError(t, s.add(12, Ignore[int])) },
+	} {
+		for _, shards := range []int{1, 16} {
+			t.Run(fmt.Sprint(name, "/shards=", shards), func(t *testing.T) {
+				onBoth(t, func(t *testing.T, build func(Options) *stand) {
+					var clock *FakeClock
+					var s *stand
+					Collide(Rounds(100_000), func() {
+						clock = NewFakeClock(FakeStart)
+						s = build(Options{Clock: clock, Timeout: time.Second, Shards: shards})
+					}, func() {
+						require.NotZero(t, s.Stats().TimedOut)
+					}, func() {
+						assert.NoError(t, s.add(11, Ignore[int], InSession(s.session)))
+					}, func() {
+						see(s, t)
+						clock.Advance(time.Second)
+					})
+				})
+			})
+		}
+	}
+}
+
+func TestFakeClock_OneAdvanceEndsARequestWhoseMessageTheTestHasSeen(t *testing.T) {
+	clock := NewFakeClock(FakeStart)
+	l := New[int](Options{Clock: clock, Timeout: time.Second})
+	next, stop := iter.Pull(Outbox[string](t.Context(), l, 1))
+	defer stop()
+	Collide(Rounds(100_000), func() {}, func() {
+		require.Zero(t, l.Len())
+	}, func() {
+		assert.NoError(t, l.Add(1, All(1), Ignore[int], Message("write")))
+	}, func() {
+		next()
+		clock.Advance(time.Second)
+	})
+}
+
+// An Add with an earlier deadline arms the timer again while the clock moves from one timer to the
+// next. That must not put the timer beyond the target.
+func TestFakeClock_ConcurrentAddDoesNotHideAnEarlierRequestFromAdvance(t *testing.T) {
+	var clock *FakeClock
+	var l *WaitingList[int]
+	Collide(Rounds(100_000), func() {
+		clock = NewFakeClock(FakeStart)
+		clock.AfterFunc(3*time.Second, func() {}) // of another list
+		l = New[int](Options{Clock: clock, Shards: 2})
+		require.NoError(t, l.Add(1, All(1), Ignore[int], Timeout(5*time.Second)))
+	}, func() {
+		require.False(t, l.Has(1))
+	}, func() {
+		assert.NoError(t, l.Add(2, All(1), Ignore[int], Timeout(4*time.Second)))
+	}, func() {
+		clock.Advance(5 * time.Second)
+	})
+}
+
+func spinUntil(done func() bool) {
+	for !done() {
+		runtime.Gosched()
+	}
 }
 
 func TestFakeClock_RunRepeatsWithOneShard(t *testing.T) {

@@ -1,7 +1,7 @@
 /*
  * arming.pml: the sweeper's timer.
  *
- * Models Timer.Arm, armEarlier, setLocked, BeginSweep and Backoff (internal/timer), and engine.fire,
+ * Models Timer.Arm, armEarlier, setSourceLocked, BeginSweep and Backoff (internal/timer), and engine.fire,
  * sweepNow, sweep, shard.sweep, expectLocked and setDeadlineLocked (expiry.go).
  *
  * Two Adds park, in one shard or in two, with
@@ -11,6 +11,9 @@
  * reading and the arming. One call of the clock may panic: before it arms, after it has armed, or
  * after it has called the timer off. At the end, when all are back, one more entry is parked, and
  * the clock goes on to its end. Several threads at once: six.
+ *
+ * In two scenes the clock is a FakeClock. An Add then arms under the lock of its shard, before
+ * the entry can be seen, and the clock is read and its timer armed in one step.
  *
  * A sweep reads without a lock from when on something in a shard may be due, and passes over
  * shards that cannot change what it does. It unlocks a shard after each entry that it has ended.
@@ -24,6 +27,8 @@
  *   EARLY    No entry expires before its deadline.
  *   FLOOR    The floor never lies further ahead than the interval: what is added while the timer
  *            rests does not wait for that.
+ *   SEEN     On a FakeClock, ARMED holds for each entry from the moment at which it can be seen,
+ *            except while the timer fires.
  *   STUCK    Nobody waits for ever.
  *
  * Faults
@@ -44,10 +49,13 @@
  *   FAULT_15 ARMED   the end of an entry raises soonest, whatever else is in the shard
  *   FAULT_16 ARMED   a sweep passes over every shard in which nothing is due
  *   FAULT_17 ARMED   Extend does not lower soonest
+ *   FAULT_18 SEEN    an Add arms a FakeClock only after it has unlocked the shard
+ *   FAULT_19 SEEN    armed is stored before the timer is armed
+ *   FAULT_20 SEEN    a FakeClock is read and armed in two steps, like any other clock
  */
 #include "spec.h"
 
-property ARMED, EXPIRED, EARLY, FLOOR;
+property ARMED, EXPIRED, EARLY, FLOOR, SEEN;
 
 #define never 15
 #define none 0  /* as a deadline: nothing is parked */
@@ -72,11 +80,13 @@ byte parked[4];
  * critical section of a shard writes it once, and nothing else that is read without the lock, so
  * the section is one step. */
 byte soonest[2] = never;
+bool locked[2]; /* by an Add that arms a FakeClock, whose critical section has several steps */
 
 /* The clock. Each of its methods is one atomic step. */
 byte now;
 bool waits;         /* the timer has a call that waits */
 byte due;           /* for when */
+bool fake;   /* it is a FakeClock */
 bool early;  /* the timer may fire early, once */
 bool stray;  /* it may fire without having been armed, once */
 bool faulty; /* AfterFunc or Reset may panic, once */
@@ -89,13 +99,14 @@ bool mayBeLate;  /* the clock has panicked, and nobody has armed since */
 bool over;
 
 #define armedFor(d) (d == none || waits && due <= max(max(max(d, floor), rests), now))
+#define armedForAll (armedFor(parked[0]) && armedFor(parked[1]) && armedFor(parked[2]) && armedFor(parked[3]))
 
 inline back() {
 	atomic {
 		busy--;
 		if
 		:: busy == 0 ->
-			assert(ARMED || mayBeLate || armedFor(parked[0]) && armedFor(parked[1]) && armedFor(parked[2]) && armedFor(parked[3]))
+			assert(ARMED || mayBeLate || armedForAll)
 		:: else
 		fi
 	}
@@ -121,6 +132,8 @@ inline Arm(d) {
 #endif
 #define sweeper armer, n, first; bool found, soon
 
+inline endArming() { missed = never; mayBeLate = false; armed = at; unlock(mu) }
+
 inline armEarlier(d) {
 	atomic {
 #if fault(10)
@@ -136,13 +149,16 @@ inline armEarlier(d) {
 #else
 		:: true ->
 #endif
-			mu = true; armed = at
+			mu = true; plant(19, armed = at)
 		fi
 	}
 	if
 	:: at == none
+	:: at != none && fake && !fault(20) ->
+		atomic { waits = true; due = max(at, now) } /* SetAlarm */
+		atomic { endArming() }
 	:: else ->
-		read = now; /* setLocked */
+		read = now; /* setSourceLocked */
 		do
 		:: atomic { /* AfterFunc or Reset */
 				if
@@ -152,9 +168,7 @@ inline armEarlier(d) {
 					:: waits = true; due = now + (at > read -> at - read : 0)
 					:: waits = false
 					fi;
-#if !fault(5)
-					armed = never; /* so that the next call arms */
-#endif
+					armed = (fault(5) -> at : never); /* so that the next call arms */
 #if !fault(12)
 					unlock(mu);
 #endif
@@ -162,18 +176,18 @@ inline armEarlier(d) {
 				:: true ->
 					waits = true; due = now + (at > read -> at - read : 0);
 #if fault(6)
-					missed = never; mayBeLate = false; unlock(mu); break
+					endArming(); break
 #else
 					if
-					:: at <= read -> missed = never; mayBeLate = false; unlock(mu); break
+					:: at <= read -> endArming(); break
 					:: else
 					fi
 #endif
 				fi
 			}
-			atomic { /* a FakeClock may have been moved between the reading and the arming */
+			atomic { /* a fake clock may have been moved between the reading and the arming */
 				if
-				:: read == now || secondReading -> missed = never; mayBeLate = false; unlock(mu); break
+				:: read == now || secondReading -> endArming(); break
 				:: else -> readAgain
 				fi
 			}
@@ -195,9 +209,9 @@ inline expire(i) {
 
 inline shardSweep() {
 	do
-	:: atomic { isDue(2 * n) -> expire(2 * n) }
-	:: atomic { !isDue(2 * n) && isDue(2 * n + 1) -> expire(2 * n + 1) }
-	:: atomic { !isDue(2 * n) && !isDue(2 * n + 1) ->
+	:: atomic { !locked[n] && isDue(2 * n) -> expire(2 * n) }
+	:: atomic { !locked[n] && !isDue(2 * n) && isDue(2 * n + 1) -> expire(2 * n + 1) }
+	:: atomic { !locked[n] && !isDue(2 * n) && !isDue(2 * n + 1) ->
 			first = min(dueAt(2 * n), dueAt(2 * n + 1));
 			d = min(d, first);
 #if !fault(14)
@@ -291,9 +305,7 @@ inline chooseTimeout() {
 /* WaitingList.Add */
 proctype Add(byte i) {
 	armer;
-#if fault(1) || fault(13)
 	byte parks;
-#endif
 	atomic { busy++; chooseTimeout() }
 #if fault(1)
 	parks = d;
@@ -305,7 +317,13 @@ proctype Add(byte i) {
 	Arm(d);
 	expectLocked(i, parks);
 #else
-	atomic { parked[i] = d; expectLocked(i, d) }
+	if
+	:: fake && !fault(18) ->
+		atomic { lock(locked[i / 2]); expectLocked(i, d); parks = d }
+		Arm(d);
+		atomic { parked[i] = parks; d = parks; parks = 0; unlock(locked[i / 2]) }
+	:: else -> atomic { parked[i] = d; expectLocked(i, d) }
+	fi;
 	Arm(d);
 #endif
 	back()
@@ -368,6 +386,9 @@ proctype Fire(byte me) {
 	od
 }
 
+/* A test that looks at the list, at any moment. */
+proctype Look() { assert(SEEN || firing > 0 || armedForAll) }
+
 proctype Tick(byte end) {
 	do
 	:: now < end -> now++
@@ -380,14 +401,19 @@ init {
 	bool two;
 	atomic {
 		run Fire(0);
-		if /* one scene of these */
-		:: run Add(0); run Add(1); run Ack(); run Tick(1)
-		:: run Add(0); run Add(2); run Extend(2); run Tick(1)
-		:: faulty = true; run Add(0); run Add(2); run Tick(2)
-		:: early = true; two = true; run Fire(1); run Add(0); run Extend(0); run Tick(1)
-		:: faulty = true; two = true; run Fire(1); run Add(0); run Add(1); run Tick(1)
-		:: stray = true; two = true; run Fire(1); run Add(0); run Sweep(); run Tick(1)
-		:: run Add(0); run Add(2); run Sweep(); run Tick(1)
+		if
+		:: FAULT < 18 -> /* the later faults need a FakeClock, and are found sooner this way */
+			if /* one scene of these */
+			:: run Add(0); run Add(1); run Ack(); run Tick(1)
+			:: run Add(0); run Add(2); run Extend(2); run Tick(1)
+			:: faulty = true; run Add(0); run Add(2); run Tick(2)
+			:: early = true; two = true; run Fire(1); run Add(0); run Extend(0); run Tick(1)
+			:: faulty = true; two = true; run Fire(1); run Add(0); run Add(1); run Tick(1)
+			:: stray = true; two = true; run Fire(1); run Add(0); run Sweep(); run Tick(1)
+			:: run Add(0); run Add(2); run Sweep(); run Tick(1)
+			fi
+		:: fake = true; run Add(0); run Add(1); run Look(); run Tick(1)
+		:: fake = true; run Add(0); run Add(2); run Look(); run Tick(2)
 		fi
 	}
 	atomic { _nr_pr == 2 + two && busy == 0 -> busy++; faulty = false; d = now + 1; parked[3] = d; expectLocked(3, d) }
