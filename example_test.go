@@ -7,6 +7,8 @@ import (
 	"log"
 	"maps"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
@@ -302,6 +304,61 @@ func ExampleSession() {
 	}
 	term.End(errors.New("stepped down"))
 	// Output: waitlist: session ended: stepped down
+}
+
+// A leader that steps down waits for all the callbacks of its term, although the list stays open.
+func ExampleSession_End() {
+	proposals := waitlist.New[uint64](waitlist.Options{})
+	var (
+		term      waitlist.Session
+		callbacks sync.WaitGroup // of the term's requests
+		mu        sync.Mutex     // orders each callbacks.Add before callbacks.Wait, as WaitGroup requires
+		ended     bool           // guarded by mu
+	)
+	propose := func(key uint64, reply func(error)) error {
+		mu.Lock()
+		defer mu.Unlock()
+		if ended {
+			return errors.New("not the leader")
+		}
+		callbacks.Add(1)
+		err := proposals.Add(key, waitlist.All(1), func(out waitlist.Outcome[uint64]) {
+			defer callbacks.Done()
+			reply(out.Err)
+		}, waitlist.InSession(&term))
+		if err != nil { // rejected, so the callback will not run
+			callbacks.Done()
+		}
+		return err
+	}
+	stepDown := func() { // do not call it from a callback, which would wait for itself
+		mu.Lock()
+		ended = true
+		mu.Unlock()
+		term.End(errors.New("stepped down"))
+		callbacks.Wait()
+	}
+
+	// Four handlers propose until the leader steps down.
+	var handlers sync.WaitGroup
+	var lastKey, replies atomic.Uint64
+	for range 4 {
+		handlers.Go(func() {
+			for {
+				key := lastKey.Add(1)
+				if propose(key, func(error) { replies.Add(1) }) != nil {
+					return
+				}
+				proposals.Ack(key, 1)
+				if key == 100 {
+					stepDown()
+					fmt.Println("without a reply:", proposals.Stats().Added-replies.Load())
+				}
+			}
+		})
+	}
+	handlers.Wait()
+	// Output: without a reply: 0
 }
 
 func ExampleQuorum() {

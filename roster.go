@@ -164,7 +164,8 @@ func (r *Roster[P]) maps() *rosterMaps {
 //
 // Responses leaves out an ack that has no payload, and an ack from a peer that is not in the
 // roster. Both acks have counted toward the quorum, so a quorum read could miss the newest value.
-// To prevent that, see [WaitingList.AckWith], and forget a peer only when no request names it.
+// To prevent that, see [WaitingList.AckWith], and retire a peer by the steps at
+// [WaitingList.PeerUp].
 func Responses[T any, P comparable](t Tally, r *Roster[P]) iter.Seq2[P, T] {
 	return func(yield func(P, T) bool) {
 		for id, payload := range t.Responses() {

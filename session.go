@@ -60,8 +60,9 @@ type anyBatch interface {
 //
 // End does not wait for callbacks that run on other goroutines. A request that an Ack has just
 // claimed is no longer in the session, and its callback may run after End returns. Wait for such
-// callbacks before you release anything that they use. Either give each term its own list, close
-// the list and wait for its Done channel, or count the callbacks with a [sync.WaitGroup].
+// callbacks before you release anything that they use. The simplest way is to give each term its
+// own list, close that list and wait for its Done channel. If the list must outlive the term, copy
+// the example of this method.
 func (s *Session) End(cause error) (ended int) {
 	end := &sessionEnd{err: caused(ErrSessionEnded, cause)}
 	woken, finished := 0, 0

@@ -65,6 +65,30 @@ func TestPeerUp_RetiringAPeerWhileAnotherIsDownFailsNoRequest(t *testing.T) {
 	}
 }
 
+func TestPeerUp_RetiringAPeerTakesNoPayloadFromARetry(t *testing.T) {
+	const timeout, retention = time.Second, time.Minute
+	clock, peers := NewFakeClock(FakeStart), NewRoster("ams", "lon")
+	l := New[int](Options{Clock: clock, Timeout: timeout})
+	ams, lon := peers.ID("ams"), peers.ID("lon")
+	require.NoError(t, l.Add(1, All(ams, lon), Ignore[int], Retain(retention)))
+	l.AckWith(1, ams, "old")
+	clock.Advance(timeout - 1)
+	l.AckWith(1, lon, "new")
+	clock.Advance(1)
+
+	clock.Advance(retention - 2)
+	var retries Outcomes[int]
+	require.NoError(t, l.Join(1, retries.Note), "long after the timeout, a retry still gets the outcome")
+	rows := maps.Collect(Responses[string](retries.One(t).Tally, peers))
+	require.Equal(t, map[string]string{"ams": "old", "lon": "new"}, rows)
+
+	clock.Advance(2)
+	l.PeerDown(lon, ErrTest)
+	l.PeerUp(lon)
+	peers.Forget("lon")
+	require.ErrorIs(t, l.Join(1, Ignore[int]), ErrUnknownKey, "no outcome names the forgotten peer")
+}
+
 // After PeerUp has returned nothing more ends in the peer's name.
 func TestPeerUp_IsABarrier(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour, Shards: 4})
