@@ -1,10 +1,15 @@
 package recipes
 
 import (
+	"maps"
+	"net/http"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
@@ -26,12 +31,64 @@ func TestWriteTimesOut(t *testing.T) {
 	require.ErrorIs(t, replies[0], waitlist.ErrTimeout)
 }
 
-func TestSilentPeerTimesOut(t *testing.T) {
+func TestHandlersWriteTimesOut(t *testing.T) {
+	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	synctest.Test(t, func(t *testing.T) {
-		writes := waitlist.New[uint64](waitlist.Options{Timeout: time.Hour})
-		out, err := writes.Wait(t.Context(), 42, waitlist.All(1), nil)
-		if out.End != waitlist.EndTimedOut {
-			t.Fatalf("got %v (%v), want a timeout", out.End, err)
+		writes := waitlist.New[uint64](waitlist.Options{Timeout: time.Hour, Executor: waitlist.InOrder()})
+		defer writes.Close()
+		var mu sync.Mutex // the node's lock, which the callback takes too
+		ends := map[uint64]waitlist.End{}
+		reply := func(out waitlist.Outcome[uint64]) {
+			mu.Lock()
+			defer mu.Unlock()
+			ends[out.Key] = out.End
 		}
+		replies := func() map[uint64]waitlist.End {
+			mu.Lock()
+			defer mu.Unlock()
+			return maps.Clone(ends)
+		}
+		for _, key := range []uint64{42, 43} {
+			go func() { assert.NoError(t, writes.Add(key, waitlist.All(1), reply)) }() // a handler
+		}
+		synctest.Wait() // both writes are parked
+		mu.Lock()
+		writes.Ack(42, 1)
+		mu.Unlock()
+
+		synctest.Wait() // the callback of 42 has returned
+		time.Sleep(time.Hour + time.Millisecond)
+		synctest.Wait() // the callback of 43 has returned
+		require.Equal(t, map[uint64]waitlist.End{42: waitlist.EndReached, 43: waitlist.EndTimedOut}, replies())
+	})
+}
+
+func handlePut(writes *waitlist.WaitingList[uint64], quorum waitlist.Quorum, send func(id uint64) error) http.HandlerFunc {
+	var lastID atomic.Uint64
+	return func(w http.ResponseWriter, r *http.Request) {
+		id := lastID.Add(1)
+		_, err := writes.Wait(r.Context(), id, quorum, func() error { return send(id) })
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		w.WriteHeader(http.StatusNoContent)
+	}
+}
+
+func TestHandlePut_RepliesAfterTheQuorumOrTheTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		writes := waitlist.New[uint64](waitlist.Options{})
+		defer writes.Close()
+		healthy := []waitlist.PeerID{1, 3}
+		handler := handlePut(writes, waitlist.Majority(1, 2, 3), func(id uint64) error {
+			for _, peer := range healthy {
+				go writes.Ack(id, peer)
+			}
+			return nil
+		})
+		require.HTTPStatusCode(t, handler, http.MethodPut, "/", nil, http.StatusNoContent)
+		healthy = healthy[:1]
+		require.HTTPStatusCode(t, handler, http.MethodPut, "/", nil, http.StatusServiceUnavailable)
 	})
 }
