@@ -2,7 +2,6 @@ package waitlist
 
 import (
 	"runtime/debug"
-	"sync/atomic"
 	"time"
 
 	"github.com/waitlist-go/waitlist/internal/fifo"
@@ -77,7 +76,7 @@ type batch[K comparable] struct {
 	calls    fifo.Queue[call[K]]
 	detached *detached[K]
 
-	handoff   *handoff[K]  // set while Options.Executor is being called
+	submitted ticket[K]    // set while Options.Executor is being called
 	reports   *panicReport // a stack of panics for Options.OnPanic
 	reporting bool         // OnPanic is being called
 }
@@ -271,9 +270,10 @@ func (b *batch[K]) countReturned() {
 // caught is called after a panic in run, or with a nil value after an exit. It reports whether the
 // panic has been handled, and so does not propagate. See [guard.Finish].
 func (b *batch[K]) caught(value any) (handled bool) {
-	l, h := b.engine, b.handoff
-	b.handoff = nil
-	runByExecutor := h != nil && !h.take(b) // if not, the call is back in b and runs here
+	l, t := b.engine, b.submitted
+	h := t.handoff
+	b.submitted = ticket[K]{}
+	runByExecutor := h != nil && !t.take(b) // if not, the call is back in b and runs here
 	switch {
 	case b.reporting: // from OnPanic itself
 		b.reporting = false
@@ -281,7 +281,7 @@ func (b *batch[K]) caught(value any) (handled bool) {
 	case h == nil && b.stage < toInvoke: // from the clock
 		return false
 	// The panic is from a callback that ran inside the executor, and was counted there.
-	case runByExecutor && h.propagated.Load():
+	case runByExecutor && t.panicPropagated():
 		return false
 	case value == nil:
 		return false
@@ -300,57 +300,4 @@ func (b *batch[K]) reportPanic() {
 	b.reports, b.reporting = r.next, true
 	b.engine.opts.OnPanic(b.call.key, r.value, r.stack)
 	b.reporting = false
-}
-
-// handoff is a call that was given to the executor. It runs exactly once, even if the executor
-// panics or calls run twice.
-type handoff[K comparable] struct {
-	call       call[K]
-	err        error
-	value      any
-	now        int64
-	taken      atomic.Bool
-	propagated atomic.Bool // a panic has left run
-}
-
-// submit gives the current call to the executor.
-func (b *batch[K]) submit() {
-	h := &handoff[K]{call: b.call, err: b.err, value: b.value, now: b.now}
-	b.engine.stamp(&h.call.tally, b.now)
-	b.call = call[K]{} // or an executor that blocks would keep the callback alive
-	b.call.key, b.stage, b.handoff = h.call.key, noCall, h
-	b.engine.opts.Executor(h.run)
-	b.handoff = nil
-}
-
-// stamp records the time of a decision for tracing, if an executor may delay the callback.
-func (l *engine[K]) stamp(t *Tally, now int64) {
-	if l.opts.Executor != nil && t.decider != 0 && t.decidedAt == 0 {
-		t.decidedAt = l.timer.Time(now).UnixNano()
-	}
-}
-
-// take makes the call of h the current call of b. It reports false if the call has already been
-// taken.
-func (h *handoff[K]) take(b *batch[K]) bool {
-	if h.taken.Swap(true) {
-		return false
-	}
-	b.engine, b.call, b.stage, b.err, b.value, b.now = h.call.shard.engine, h.call, toObserve, h.err, h.value, h.now
-	h.call, h.err, h.value = call[K]{}, nil, nil // the executor may keep run
-	return true
-}
-
-func (h *handoff[K]) run() {
-	var b batch[K]
-	if !h.take(&b) {
-		return
-	}
-	guard.Finish(b.run, func(value any) bool {
-		handled := b.caught(value)
-		if !handled && value != nil {
-			h.propagated.Store(true)
-		}
-		return handled
-	})
 }

@@ -175,6 +175,7 @@ type pools[K comparable] struct {
 	calls       fifo.Pool[call[K]]
 	backlogs    fifo.Pool[queuedCall[K]]
 	extras      pool[extra[K]]
+	handoffs    pool[handoff[K]]
 	settlements pool[settlement]
 	waiters     pool[waiter[K]]
 	waits       pool[wait[K]]

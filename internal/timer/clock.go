@@ -95,6 +95,9 @@ func (c *clock) Latest() int64 { return c.latest.Load() }
 // Time converts a reading to a time.
 func (c *clock) Time(at int64) time.Time { return c.epoch.Add(time.Duration(at)) }
 
+// UnixNano converts a reading to nanoseconds since the Unix epoch.
+func (c *clock) UnixNano(at int64) int64 { return c.epoch.UnixNano() + at }
+
 // Offset is the inverse of Time. The clock must have been read.
 func (c *clock) Offset(t time.Time) int64 { return int64(t.Sub(c.epoch)) }
 
