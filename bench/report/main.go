@@ -78,6 +78,8 @@ func (res results) sections(nodeOnly bool) ([]section, error) {
 	}
 	body, err := res.renderRatios(headlines)
 	all, errs = append(all, section{headlinesTitle, body, true}), append(errs, err)
+	body, err = res.renderExecutors(executorRows)
+	all, errs = append(all, section{executorsTitle, body, true}), append(errs, err)
 	for _, t := range tables {
 		body, err := res.render(t)
 		all, errs = append(all, section{t.title, body, t.published}), append(errs, err)
@@ -156,7 +158,7 @@ func (res results) render(t table) (string, error) {
 
 func (res results) renderRatios(headlines []headline) (string, error) {
 	var text strings.Builder
-	fmt.Fprintf(&text, "Lower is faster. Measured on one core (%s); medians of %s.\n\n", res.config["cpu"], res.config["run"])
+	fmt.Fprintf(&text, "Everything on this page was measured on one machine with two cores (%s), and at one commit. This table has the medians of %s. Lower is faster.\n\n", res.config["cpu"], res.config["run"])
 	text.WriteString("| Task | Time | Compared with |\n|---|---:|---|\n")
 	for _, h := range headlines {
 		ratio, err := res.ratio(h.row, library, h.impl)
@@ -170,7 +172,7 @@ func (res results) renderRatios(headlines []headline) (string, error) {
 
 func (res results) renderRates(t rateTable) (string, error) {
 	var text strings.Builder
-	fmt.Fprintf(&text, "Higher is faster. Measured on two cores (%s); medians of %s.\n\n", res.config["cpu"], res.config["run"])
+	text.WriteString("Higher is faster.\n\n")
 	text.WriteString("| Blocked writers | Writes per second |")
 	for _, c := range t.columns {
 		fmt.Fprintf(&text, " %s |", c.heading)
@@ -186,6 +188,29 @@ func (res results) renderRates(t rateTable) (string, error) {
 			fmt.Fprintf(&cells, " %s× |", twoDigits(ratio))
 		}
 		fmt.Fprintf(&text, "| %s | %s |%s\n", r.label, twoDigits(1e9/median(res.samples[series{r.benchmark, library, r.unit}])), cells.String())
+	}
+	return text.String(), nil
+}
+
+// renderExecutors shows the processor time of each kind of list, and its ratio to the baseline's.
+func (res results) renderExecutors(rows []row) (string, error) {
+	var text strings.Builder
+	text.WriteString("| Executor | Writes in a group | `WatermarkList`, one core | two cores | `WaitingList`, one core | two cores |\n")
+	text.WriteString("|---|---:|---:|---:|---:|---:|\n")
+	for _, r := range rows {
+		fmt.Fprintf(&text, "| %s |", r.label)
+		for _, list := range []string{"WatermarkList", "WaitingList"} {
+			for _, cores := range []string{"/cores=1", "/cores=2"} {
+				cell := row{benchmark: r.benchmark + cores, unit: r.unit}
+				ratio, err := res.ratio(cell, list, "hand")
+				if err != nil {
+					return "", err
+				}
+				nanoseconds := res.summarize(res.samples[series{cell.benchmark, list, cell.unit}])
+				fmt.Fprintf(&text, " %s ns (%s×) |", twoDigits(nanoseconds), twoDigits(ratio))
+			}
+		}
+		text.WriteString("\n")
 	}
 	return text.String(), nil
 }

@@ -52,6 +52,19 @@ BenchmarkA/impl=window256 5 2500 ns/op
 	require.Contains(t, text, "| a | 500,000 | 2× | 0.5× | 1.2× | 1× | 0.8× |\n")
 }
 
+func TestRenderExecutors_ShowsProcessorTimeBesideThatOfTheSameCores(t *testing.T) {
+	text, err := parse(`
+BenchmarkA/cores=1/impl=WatermarkList 5 1 ns/op 200 cpu-ns/op
+BenchmarkA/cores=1/impl=WaitingList 5 1 ns/op 300 cpu-ns/op
+BenchmarkA/cores=1/impl=hand 5 1 ns/op 100 cpu-ns/op
+BenchmarkA/cores=2/impl=WatermarkList 5 1 ns/op 800 cpu-ns/op
+BenchmarkA/cores=2/impl=WaitingList 5 1 ns/op 900 cpu-ns/op
+BenchmarkA/cores=2/impl=hand 5 1 ns/op 200 cpu-ns/op
+`).renderExecutors([]row{{"a", "A", processorPerOp}})
+	require.NoError(t, err)
+	require.Contains(t, text, "| a | 200 ns (2×) | 800 ns (4×) | 300 ns (3×) | 900 ns (4.5×) |\n")
+}
+
 func TestQuartile_IgnoresSlowRoundsAndALuckyOne(t *testing.T) {
 	var rounds strings.Builder
 	for _, ns := range []int{600, 310, 100, 640, 300, 620, 610, 320, 630} {

@@ -1,8 +1,9 @@
 package main
 
 const (
-	library = "waitlist"
-	perOp   = "ns/op"
+	library        = "waitlist"
+	perOp          = "ns/op"
+	processorPerOp = "cpu-ns/op"
 )
 
 // A table shows the figures of the library and its baselines. If it is published, it begins the
@@ -68,6 +69,20 @@ var logTable = rateTable{
 		{"64, one follower frozen", "Log/writers=64/frozen=true", perOp},
 	},
 	[]column{{"Against hashicorp/raft", library, "raft"}, {"Against it with large batches", library, "batching"}},
+}
+
+const executorsTitle = "Executors"
+
+// executorRows name their benchmarks without the number of cores, which is a column.
+var executorRows = []row{
+	{"`InOrder` | 1", "Executor/InOrder/group=1/depth=0", processorPerOp},
+	{"`InOrder`, with a callback that needs 2 KiB of stack | 1", "Executor/InOrder/group=1/depth=12", processorPerOp},
+	{"`InOrder` | 64", "Executor/InOrder/group=64/depth=0", processorPerOp},
+	{"`InOrder` | 640", "Executor/InOrder/group=640/depth=0", processorPerOp},
+	{"`go run()` | 1", "Executor/go/group=1/depth=0", processorPerOp},
+	{"`go run()` | 64", "Executor/go/group=64/depth=0", processorPerOp},
+	{"A pool of four workers | 1", "Executor/pool/group=1/depth=0", processorPerOp},
+	{"A pool of four workers | 64", "Executor/pool/group=64/depth=0", processorPerOp},
 }
 
 var headlines = []headline{
