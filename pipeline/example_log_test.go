@@ -35,8 +35,8 @@ func dialFollower(context.Context) (net.Conn, error) {
 	return near, nil
 }
 
-// A leader brings a follower up to date, on a protocol of lines. The recipe primary in
-// examples/recipes adds storage, backpressure and a readiness check.
+// A leader brings a follower up to date, on a protocol of lines. The recipe in
+// examples/recipes/primary adds storage, backpressure and a readiness check.
 func ExampleRunLog() {
 	const leader, follower waitlist.PeerID = 1, 2
 	entries := []string{"x=1", "y=2", "x=3"} // synced on the leader's disk; the first has index 1
