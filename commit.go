@@ -56,7 +56,7 @@ func (p *progress[I]) member(peer PeerID) int {
 // watermarkTallyLocked fills in a zero Tally for an index. If the list has no quorum, the Tally
 // stays zero, because programs compare it with the zero Tally.
 func (s *shard[I]) watermarkTallyLocked(t *Tally, index I, v verdict) {
-	t.rule, t.acked, t.details, t.lagging = s.engine.holders(index)
+	t.rule, t.acked, t.data, t.lagging = s.engine.holders(index)
 	if t.rule != nil {
 		t.names, t.end, t.decider = s.engine.names, v.end, v.decider
 	}
@@ -64,7 +64,7 @@ func (s *shard[I]) watermarkTallyLocked(t *Tally, index I, v verdict) {
 
 // holders returns the members that are known to hold an index. It returns separate fields of a
 // Tally, because returning a whole Tally is slow.
-func (p *progress[I]) holders(index I) (rule *threshold.Rule, acked uint64, wide *details, lagging bool) {
+func (p *progress[I]) holders(index I) (rule *threshold.Rule, acked uint64, wide *tallyData, lagging bool) {
 	var word [1]uint64
 	set := word[:]
 	if len(p.match) > 64 {

@@ -8,9 +8,9 @@ import (
 	"github.com/waitlist-go/waitlist/internal/guard"
 )
 
-// result is how one request ended. An Outcome consists of a result, and the error and the value of
-// the result's batch.
-type result[K comparable] struct {
+// claim is what is recorded of a request when it ends. The request's Outcome consists of its claim,
+// and the error and the value of the batch that claimed it.
+type claim[K comparable] struct {
 	key   K
 	since int64
 	tally Tally
@@ -20,7 +20,7 @@ type result[K comparable] struct {
 // call is a call of user code that was claimed under a shard's lock. The call must run exactly
 // once, after that lock is released.
 type call[K comparable] struct {
-	result[K]
+	claim[K]
 	shard *shard[K]   // counts the call until it has returned
 	done  Callback[K] // nil for a Wait, and for a settledCall
 	// In a settledCall, settlement is the OnSettled callback to run. In any other call, it is the
@@ -63,14 +63,14 @@ type batch[K comparable] struct {
 	err    error // Outcome.Err, unless the entry has lost its quorum
 	value  any   // Outcome.Value
 
-	claimed   int           // requests ended
-	now       int64         // when they were claimed, if anything needs to know
-	needsTime bool          // the clock has yet to be read into now
-	stage     stage         // of call
-	drained   int32         // closed shards that have become empty
-	due       int64         // when the timer must fire, or 0; a real due time is positive
-	retained  *retention[K] // outcomes whose retention starts now
-	waits     *wait[K]      // the last in a ring of Waits to wake
+	claimed   int               // requests ended
+	now       int64             // when they were claimed, if anything needs to know
+	needsTime bool              // the clock has yet to be read into now
+	stage     stage             // of call
+	drained   int32             // closed shards that have become empty
+	due       int64             // when the timer must fire, or 0; a real due time is positive
+	retained  *retention[K]     // outcomes whose retention starts now
+	toWake    *blockedCaller[K] // the last in a ring of Waits to wake
 
 	call     call[K] // the current one; the usual batch has no other
 	calls    fifo.Queue[call[K]]
@@ -116,17 +116,17 @@ func (b *batch[K]) next() bool {
 
 // dismiss disposes of a waiter whose request has ended. A Wait is queued to be woken. Any other
 // waiter is recycled, unless it is pinned.
-func (b *batch[K]) dismiss(w *waiter[K], res *result[K]) {
-	if wait := w.wait; wait != nil {
-		wait.err, wait.value = b.err, b.value
-		if res != &wait.result {
-			wait.result = *res
+func (b *batch[K]) dismiss(w *waiter[K], claimed *claim[K]) {
+	if caller := w.caller; caller != nil {
+		caller.err, caller.value = b.err, b.value
+		if claimed != &caller.claim {
+			caller.claim = *claimed
 		}
-		wait.nextToWake = wait
-		if b.waits != nil {
-			wait.nextToWake, b.waits.nextToWake = b.waits.nextToWake, wait
+		caller.nextToWake = caller
+		if b.toWake != nil {
+			caller.nextToWake, b.toWake.nextToWake = b.toWake.nextToWake, caller
 		}
-		b.waits = wait
+		b.toWake = caller
 	} else if !w.pinned {
 		*w = waiter[K]{}
 		b.engine.pools.waiters.put(w)
@@ -154,7 +154,7 @@ func (b *batch[K]) finish() (ended int) {
 }
 
 // needsTime reports whether the list reports when its requests were claimed.
-func (l *engine[K]) needsTime() bool { return l.opts.OnEnd != nil || l.opts.Executor != nil }
+func (eng *engine[K]) needsTime() bool { return eng.opts.OnEnd != nil || eng.opts.Executor != nil }
 
 // usesClock reports whether wake has more to do than wakeWaits.
 func (b *batch[K]) usesClock() bool {
@@ -164,10 +164,10 @@ func (b *batch[K]) usesClock() bool {
 // wake takes the steps that must not wait for a callback: it starts retentions, reports drained
 // shards, arms the timer and wakes the Waits. The only user code that wake runs is the clock.
 func (b *batch[K]) wake() {
-	l := b.engine
+	eng := b.engine
 	if b.needsTime {
 		b.needsTime = false
-		l.timer.ReadInto(&b.now)
+		eng.timer.ReadInto(&b.now)
 	}
 	for b.retained != nil {
 		r := b.retained
@@ -176,21 +176,21 @@ func (b *batch[K]) wake() {
 	}
 	if n := b.drained; n > 0 {
 		b.drained = 0
-		l.shardsDrained(n)
+		eng.shardsDrained(n)
 	}
 	if due := b.due; due != 0 {
 		b.due = 0
-		l.timer.Arm(due)
+		eng.timer.Arm(due)
 	}
 	b.wakeWaits()
 }
 
 func (b *batch[K]) wakeWaits() {
-	for last := b.waits; last != nil; last = b.waits {
+	for last := b.toWake; last != nil; last = b.toWake {
 		first := last.nextToWake
 		last.nextToWake = first.nextToWake
 		if first == last {
-			b.waits = nil
+			b.toWake = nil
 		}
 		first.wake()
 	}
@@ -198,7 +198,7 @@ func (b *batch[K]) wakeWaits() {
 
 // run wakes the Waits and makes the calls.
 func (b *batch[K]) run() {
-	if b.waits != nil || b.usesClock() {
+	if b.toWake != nil || b.usesClock() {
 		b.wake()
 	}
 	opts, c := &b.engine.opts, &b.call
@@ -270,7 +270,7 @@ func (b *batch[K]) countReturned() {
 // caught is called after a panic in run, or with a nil value after an exit. It reports whether the
 // panic has been handled, and so does not propagate. See [guard.Finish].
 func (b *batch[K]) caught(value any) (handled bool) {
-	l, t := b.engine, b.submitted
+	eng, t := b.engine, b.submitted
 	h := t.handoff
 	b.submitted = ticket[K]{}
 	runByExecutor := h != nil && !t.take(b) // if not, the call is back in b and runs here
@@ -286,8 +286,8 @@ func (b *batch[K]) caught(value any) (handled bool) {
 	case value == nil:
 		return false
 	}
-	l.panics.Add(1)
-	if l.opts.OnPanic == nil || !l.hold() {
+	eng.panics.Add(1)
+	if eng.opts.OnPanic == nil || !eng.hold() {
 		return false
 	}
 	b.reports = &panicReport{value, debug.Stack(), h != nil, b.reports}

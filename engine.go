@@ -48,7 +48,7 @@ type engine[K comparable] struct {
 	queues  sendq.Queues // of the Outbox loops
 
 	// holders is progress.holders on a WatermarkList, and is guarded by the lock of its one shard.
-	holders func(K) (*threshold.Rule, uint64, *details, bool)
+	holders func(K) (*threshold.Rule, uint64, *tallyData, bool)
 
 	inUse    atomic.Int64 // capacity in use; counted only if there is a limit
 	rejected atomic.Uint64
@@ -93,34 +93,34 @@ func (c *counters) countState(of state, delta int32) {
 	}
 }
 
-func (l *engine[K]) init(opts Options, shards int) {
+func (eng *engine[K]) init(opts Options, shards int) {
 	opts.Timeout = cmp.Or(opts.Timeout, defaultTimeout)
 	opts.MaxBacklog = cmp.Or(opts.MaxBacklog, defaultBacklog)
 	opts.MaxBacklogBytes = cmp.Or(opts.MaxBacklogBytes, defaultBacklogBytes)
 	opts.MaxBatchBytes = cmp.Or(opts.MaxBatchBytes, defaultBatchBytes)
-	l.opts, l.pools, l.shards = opts, poolsFor[K](), make([]*shard[K], shards)
+	eng.opts, eng.pools, eng.shards = opts, poolsFor[K](), make([]*shard[K], shards)
 	if opts.PeerName != nil {
-		l.names = &peerNames{user: opts.PeerName}
+		eng.names = &peerNames{user: opts.PeerName}
 	}
-	for i := range l.shards {
-		l.shards[i] = &shard[K]{engine: l}
-		l.shards[i].entries.Pool = &l.pools.entries
+	for i := range eng.shards {
+		eng.shards[i] = &shard[K]{engine: eng}
+		eng.shards[i].entries.Pool = &eng.pools.entries
 	}
-	l.closing.undrained.Store(int32(shards))
-	l.timer.Init(sourceOf(opts.Clock), opts.SweepInterval, l.fire)
+	eng.closing.undrained.Store(int32(shards))
+	eng.timer.Init(sourceOf(opts.Clock), opts.SweepInterval, eng.fire)
 	if opts.ManualSweep {
-		l.timer.Stop()
+		eng.timer.Stop()
 	}
 }
 
 const uninitialized = "waitlist: this list was not made by New or NewWatermarkList"
 
-// checked returns l, and panics if the list is a zero value.
-func (l *engine[K]) checked() *engine[K] {
-	if l.shards == nil {
+// checked returns eng, and panics if the list is a zero value.
+func (eng *engine[K]) checked() *engine[K] {
+	if eng.shards == nil {
 		panic(uninitialized)
 	}
-	return l
+	return eng
 }
 
 // unlock unlocks a shard from which entries may have been removed. Entries move only here and in
@@ -133,8 +133,8 @@ func (s *shard[K]) unlock() {
 }
 
 // eachShard calls visit with each shard locked in turn.
-func (l *engine[K]) eachShard(visit func(*shard[K])) {
-	for _, s := range l.shards {
+func (eng *engine[K]) eachShard(visit func(*shard[K])) {
+	for _, s := range eng.shards {
 		s.mu.Lock()
 		visit(s)
 		s.unlock()
@@ -143,28 +143,28 @@ func (l *engine[K]) eachShard(visit func(*shard[K])) {
 
 // reserve takes one unit of capacity, and reports false if none is left. It never raises inUse
 // above the limit, even briefly, because that could reject other requests while there is room.
-func (l *engine[K]) reserve() bool {
-	for l.opts.Capacity > 0 {
-		n := l.inUse.Load()
-		if n >= int64(l.opts.Capacity) {
+func (eng *engine[K]) reserve() bool {
+	for eng.opts.Capacity > 0 {
+		n := eng.inUse.Load()
+		if n >= int64(eng.opts.Capacity) {
 			return false
 		}
-		if l.inUse.CompareAndSwap(n, n+1) {
+		if eng.inUse.CompareAndSwap(n, n+1) {
 			break
 		}
 	}
 	return true
 }
 
-func (l *engine[K]) unreserve(n int) {
-	if l.opts.Capacity > 0 && n > 0 {
-		l.inUse.Add(-int64(n))
+func (eng *engine[K]) unreserve(n int) {
+	if eng.opts.Capacity > 0 && n > 0 {
+		eng.inUse.Add(-int64(n))
 	}
 }
 
 // reject counts a rejected request, and returns err.
-func (l *engine[K]) reject(err error) error {
-	l.rejected.Add(1)
+func (eng *engine[K]) reject(err error) error {
+	eng.rejected.Add(1)
 	return err
 }
 
@@ -178,7 +178,7 @@ type pools[K comparable] struct {
 	handoffs    pool[handoff[K]]
 	settlements pool[settlement]
 	waiters     pool[waiter[K]]
-	waits       pool[wait[K]]
+	callers     pool[blockedCaller[K]]
 }
 
 var poolsByKeyType sync.Map
@@ -204,9 +204,9 @@ func (p *pool[T]) get() *T {
 func (p *pool[T]) put(v *T) { p.values.Put(v) }
 
 // endAll ends every parked entry. With EndClosed, settling entries settle too.
-func (l *engine[K]) endAll(end End, err error) int {
-	b := batch[K]{engine: l, err: err}
-	l.eachShard(func(s *shard[K]) {
+func (eng *engine[K]) endAll(end End, err error) int {
+	b := batch[K]{engine: eng, err: err}
+	eng.eachShard(func(s *shard[K]) {
 		for ref, e := range s.entries.All() {
 			v := s.verdictLocked(end)
 			if e.parked() {

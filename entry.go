@@ -15,7 +15,7 @@ import (
 // it. The entry and all that it points to are guarded by the shard's lock. test/spec/claim.pml
 // models its life:
 //
-//	parkLocked ─▶ waiting ◀─▶ abandoned
+//	parkLocked ─▶ attended ◀▶ abandoned
 //	                 │ endLocked  │
 //	                 ▼            ▼
 //	                 settling (with OnSettled)
@@ -36,7 +36,7 @@ type entry[K comparable] struct {
 type state uint8
 
 const (
-	waiting   state = iota // parked, with at least one request
+	attended  state = iota // parked, with at least one request
 	abandoned              // parked with Retain; every request has left
 	settling               // ended, and still counting responses
 	retained               // ended and settled; the outcome is kept for retries
@@ -51,7 +51,7 @@ type extra[K comparable] struct {
 	decider  decider
 	deadline int64 // when the current state ends
 	backstop int64 // no waiter's backstop is earlier
-	responses
+	tallyBuilder
 	note    any
 	message message[K]
 	owner   seam.Owner // judges the responses in place of the list
@@ -99,7 +99,7 @@ type request[K comparable] struct {
 
 func (e *entry[K]) state() state {
 	if e.extra == nil {
-		return waiting
+		return attended
 	}
 	return e.extra.state
 }
@@ -163,20 +163,20 @@ func (s *shard[K]) setStateLocked(x *extra[K], to state) {
 
 // prepare parses the options of a request, reads the clock, and gets a waiter if the request needs
 // one. It runs before the shard is locked.
-func (l *engine[K]) prepare(r *request[K], opts []AddOption, allowed optionKind) error {
-	r.timeout = l.opts.Timeout
+func (eng *engine[K]) prepare(r *request[K], opts []AddOption, allowed optionKind) error {
+	r.timeout = eng.opts.Timeout
 	if len(opts) > 0 {
 		if err := r.parse(opts, allowed); err != nil {
 			return err
 		}
-		if r.message.Size > l.opts.MaxBatchBytes {
-			return rejectedTooLarge(r.message.Size, l.opts.MaxBatchBytes)
+		if r.message.Size > eng.opts.MaxBatchBytes {
+			return rejectedTooLarge(r.message.Size, eng.opts.MaxBatchBytes)
 		}
 	}
-	r.now = l.timer.Now()
+	r.now = eng.timer.Now()
 	r.deadline = timer.Add(r.now, r.timeout)
 	if r.waiter == nil && r.has(sessionOption|joinOption) {
-		r.waiter = l.pools.waiters.get()
+		r.waiter = eng.pools.waiters.get()
 	}
 	if w := r.waiter; w != nil {
 		w.done, w.since, w.backstop, r.due = r.done, r.now, timer.Never, timer.Never
@@ -272,7 +272,7 @@ func (s *shard[K]) applyOptionsLocked(x *extra[K], r *request[K]) {
 
 // joinLocked adds a request to a parked entry.
 func (s *shard[K]) joinLocked(r *request[K], ref store.Ref, e *entry[K]) error {
-	needsCapacity := e.state() == waiting // an abandoned entry passes its own unit to the request
+	needsCapacity := e.state() == attended // an abandoned entry passes its own unit to the request
 	if needsCapacity && !s.engine.reserve() {
 		return rejectedFull
 	}
@@ -284,7 +284,7 @@ func (s *shard[K]) joinLocked(r *request[K], ref store.Ref, e *entry[K]) error {
 		return err
 	}
 	if e.state() == abandoned {
-		s.setStateLocked(e.extra, waiting)
+		s.setStateLocked(e.extra, attended)
 	}
 	e.link(r.waiter, ref)
 	r.due = s.expectBackstopLocked(r.waiter)
@@ -298,10 +298,10 @@ func (s *shard[K]) joinLocked(r *request[K], ref store.Ref, e *entry[K]) error {
 func (s *shard[K]) completeAndUnlock(r *request[K], end End, value any, tally *Tally) {
 	b := batch[K]{engine: s.engine, value: value}
 	s.parked++
-	res := s.claimLocked(&b, end, r.done, r.waiter, nil)
-	res.key, res.since, res.tally = r.key, r.now, *tally
+	claimed := s.claimLocked(&b, end, r.done, r.waiter, nil)
+	claimed.key, claimed.since, claimed.tally = r.key, r.now, *tally
 	if r.waiter != nil {
-		b.dismiss(r.waiter, res)
+		b.dismiss(r.waiter, claimed)
 	}
 	s.mu.Unlock()
 	b.finish()
@@ -328,12 +328,12 @@ func (s *shard[K]) endLocked(b *batch[K], ref store.Ref, v verdict) {
 	key, e := s.entries.At(ref)
 	x, before := e.extra, b.claimed
 	if e.done != nil {
-		res := s.claimLocked(b, v.end, e.done, nil, x)
-		res.key, res.since = key, e.since
+		claimed := s.claimLocked(b, v.end, e.done, nil, x)
+		claimed.key, claimed.since = key, e.since
 		if x == nil && e.rule != nil { // all that tallyLocked would do
-			e.snapshot(&res.tally, v, s.engine.names)
+			e.snapshot(&claimed.tally, v, s.engine.names)
 		} else {
-			s.tallyLocked(&res.tally, ref, e, v)
+			s.tallyLocked(&claimed.tally, ref, e, v)
 		}
 	}
 	for e.waiters != nil {
@@ -354,20 +354,20 @@ func (s *shard[K]) endLocked(b *batch[K], ref store.Ref, v verdict) {
 // stay parked.
 func (s *shard[K]) endWaiterLocked(b *batch[K], w *waiter[K], end End, v verdict) {
 	key, e := s.entries.At(w.ref)
-	res := s.claimLocked(b, end, w.done, w, e.extra)
-	res.key, res.since = key, w.since
-	s.tallyLocked(&res.tally, w.ref, e, v)
+	claimed := s.claimLocked(b, end, w.done, w, e.extra)
+	claimed.key, claimed.since = key, w.since
+	s.tallyLocked(&claimed.tally, w.ref, e, v)
 	e.unlink(w)
-	b.dismiss(w, res)
+	b.dismiss(w, claimed)
 }
 
 // claimLocked counts the end of one request, and adds the request's call to b. It returns a pointer
-// to the request's result, which the caller fills in. w and x may be nil.
-func (s *shard[K]) claimLocked(b *batch[K], end End, done Callback[K], w *waiter[K], x *extra[K]) *result[K] {
+// to the request's claim, which the caller fills in. w and x may be nil.
+func (s *shard[K]) claimLocked(b *batch[K], end End, done Callback[K], w *waiter[K], x *extra[K]) *claim[K] {
 	s.countEndsLocked(b, end, 1)
 	if done == nil && s.engine.opts.OnEnd == nil { // a Wait, with nothing to call
-		w.wait.result.end = end
-		return &w.wait.result
+		w.caller.claim.end = end
+		return &w.caller.claim
 	}
 	s.countCallsLocked(b, 1)
 	c := b.push()
@@ -376,7 +376,7 @@ func (s *shard[K]) claimLocked(b *batch[K], end End, done Callback[K], w *waiter
 		c.settlement = s.settlementLocked(x)
 		c.settlement.pending.Add(1)
 	}
-	return &c.result
+	return &c.claim
 }
 
 func (s *shard[K]) countEndsLocked(b *batch[K], end End, n int) {

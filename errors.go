@@ -255,7 +255,7 @@ func (t *Tally) errOr(end End, err error) error {
 // explain is errOr for a request that has failed. If the list has a PeerName, explain adds the
 // peers to the error of a deadline. That deadline may be the entry's, or that of a Wait's ctx.
 func (t *Tally) explain(end End, err error) error {
-	switch d := t.details; {
+	switch d := t.data; {
 	case d != nil && d.failure != nil && d.failure.err != nil:
 		return d.failure.err
 	case err == nil || t.names == nil || len(t.members()) == 0:

@@ -71,38 +71,38 @@ func (s *shard[K]) setDeadlineLocked(ref store.Ref, deadline int64) (due int64) 
 
 // fire is called by the timer. If the clock panics, the sweep uses its latest reading and arms the
 // timer again.
-func (l *engine[K]) fire() {
-	if !l.hold() {
+func (eng *engine[K]) fire() {
+	if !eng.hold() {
 		return
 	}
-	defer l.release()
-	now, behind := l.timer.Latest(), int64(0)
-	guard.Each(nil, func() { now, behind = l.timer.Read() }, func() {
-		early := l.timer.BeginSweep(now, true)
-		b := batch[K]{engine: l, err: ErrTimeout}
-		next := l.sweep(&b, now)
-		b.due = max(next, l.timer.Backoff(now, behind, early && b.claimed == 0 && b.stage == noCall))
+	defer eng.release()
+	now, behind := eng.timer.Latest(), int64(0)
+	guard.Each(nil, func() { now, behind = eng.timer.Read() }, func() {
+		early := eng.timer.BeginSweep(now, true)
+		b := batch[K]{engine: eng, err: ErrTimeout}
+		next := eng.sweep(&b, now)
+		b.due = max(next, eng.timer.Backoff(now, behind, early && b.claimed == 0 && b.stage == noCall))
 		b.finish()
 	})
 }
 
 // sweepNow is a sweep that the user has asked for. It leaves the timer armed.
-func (l *engine[K]) sweepNow() (expired int) {
-	now := l.timer.Now()
-	if !l.hold() {
+func (eng *engine[K]) sweepNow() (expired int) {
+	now := eng.timer.Now()
+	if !eng.hold() {
 		return 0
 	}
-	defer l.release()
-	l.timer.BeginSweep(now, false)
-	b := batch[K]{engine: l, err: ErrTimeout}
-	b.due = l.sweep(&b, now)
+	defer eng.release()
+	eng.timer.BeginSweep(now, false)
+	b := batch[K]{engine: eng, err: ErrTimeout}
+	b.due = eng.sweep(&b, now)
 	return b.finish()
 }
 
 // sweep claims everything that is due, and returns the time at which the next entry is due.
-func (l *engine[K]) sweep(b *batch[K], now int64) (next int64) {
+func (eng *engine[K]) sweep(b *batch[K], now int64) (next int64) {
 	next = timer.Never
-	for _, s := range l.shards {
+	for _, s := range eng.shards {
 		if s.soonest.Load() < next { // true if anything is due, since next is in the future
 			next = min(next, s.sweep(b, now))
 		}

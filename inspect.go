@@ -69,9 +69,9 @@ func (fs *feeds[I]) checkLocked() error {
 	return nil
 }
 
-func (l *engine[K]) check(belongs func(*shard[K], K, *entry[K]) bool) (err error) {
+func (eng *engine[K]) check(belongs func(*shard[K], K, *entry[K]) bool) (err error) {
 	inUse, undrained := 0, int32(0)
-	l.eachShard(func(s *shard[K]) {
+	eng.eachShard(func(s *shard[K]) {
 		err = errors.Join(err, s.entries.Check())
 		var want counters
 		messages := 0
@@ -101,13 +101,13 @@ func (l *engine[K]) check(belongs func(*shard[K], K, *entry[K]) bool) (err error
 			undrained++
 		}
 	})
-	if l.opts.Capacity == 0 {
+	if eng.opts.Capacity == 0 {
 		inUse = 0
 	}
-	if got := l.inUse.Load(); got != int64(inUse) {
+	if got := eng.inUse.Load(); got != int64(inUse) {
 		err = errors.Join(err, fmt.Errorf("capacity in use is %d, want %d", got, inUse))
 	}
-	if got := l.closing.undrained.Load(); got != undrained {
+	if got := eng.closing.undrained.Load(); got != undrained {
 		err = errors.Join(err, fmt.Errorf("%d shards count as undrained, want %d", got, undrained))
 	}
 	return err
@@ -146,7 +146,7 @@ func (s *shard[K]) checkEntryLocked(ref store.Ref, e *entry[K]) (requests int, p
 		}
 	}
 	switch x, due := e.extra, s.entries.Due(ref); {
-	case (requests > 0) != (e.state() == waiting):
+	case (requests > 0) != (e.state() == attended):
 		problem = fmt.Sprintf("has %d requests in state %d", requests, e.state())
 	case due < s.soonest.Load():
 		problem = "is due before its shard"
@@ -180,6 +180,6 @@ func (l *WaitingList[K]) Poison() { l.engine.poison() }
 // in use.
 func (w *WatermarkList[I]) Poison() { w.engine.poison() }
 
-func (l *engine[K]) poison() {
-	l.eachShard(func(s *shard[K]) { s.entries.Shuffle((*entry[K]).moved) })
+func (eng *engine[K]) poison() {
+	eng.eachShard(func(s *shard[K]) { s.entries.Shuffle((*entry[K]).moved) })
 }

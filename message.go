@@ -71,10 +71,10 @@ type keyedMessage[K comparable] struct {
 // outstanding returns the messages that a peer has not responded to, in order. It leaves out the
 // messages that are added while it visits the shards, because it could find a later one of those
 // and miss an earlier one.
-func (l *engine[K]) outstanding(peer PeerID) (found []keyedMessage[K]) {
-	all := sendq.Gap{Last: l.queues.Last()}
+func (eng *engine[K]) outstanding(peer PeerID) (found []keyedMessage[K]) {
+	all := sendq.Gap{Last: eng.queues.Last()}
 	var ofShard []keyedMessage[K]
-	for _, s := range l.shards {
+	for _, s := range eng.shards {
 		s.eachMessage(peer, all, func(x *extra[K], responded bool) {
 			key, _ := s.entries.At(x.ref)
 			if !responded {
@@ -98,9 +98,9 @@ type messageRef struct {
 
 // messagesIn returns the messages for a peer in gap, in order. With onlyOwed it leaves out those
 // that the peer has responded to.
-func (l *engine[K]) messagesIn(gap sendq.Gap, peer PeerID, onlyOwed bool) []messageRef {
-	byShard := make([][]messageRef, len(l.shards))
-	for i, s := range l.shards {
+func (eng *engine[K]) messagesIn(gap sendq.Gap, peer PeerID, onlyOwed bool) []messageRef {
+	byShard := make([][]messageRef, len(eng.shards))
+	for i, s := range eng.shards {
 		s.eachMessage(peer, gap, func(x *extra[K], responded bool) {
 			if !onlyOwed || !responded {
 				byShard[i] = append(byShard[i], messageRef{x.message.seq, i, s.entries.ID(x.ref)})
@@ -119,8 +119,8 @@ type loadedMessage struct {
 }
 
 // loadMessage returns a message, unless its entry has failed or is gone.
-func (l *engine[K]) loadMessage(r messageRef) (m loadedMessage, ok bool) {
-	s := l.shards[r.shard]
+func (eng *engine[K]) loadMessage(r messageRef) (m loadedMessage, ok bool) {
+	s := eng.shards[r.shard]
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	_, e := s.entries.FindID(r.id)

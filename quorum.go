@@ -152,8 +152,8 @@ func (q Quorum) Verdict(acked, refused []PeerID) Verdict {
 	if n := r.Words(); n > 1 {
 		yes, no = make([]uint64, n), make([]uint64, n)
 	}
-	enter(r, yes, acked)
-	enter(r, no, refused)
+	putPeers(r, yes, acked)
+	putPeers(r, no, refused)
 	for i := range no {
 		no[i] &^= yes[i]
 	}
@@ -166,8 +166,8 @@ func (q Quorum) Verdict(acked, refused []PeerID) Verdict {
 	return Undecided
 }
 
-// enter adds to set each of the peers that is a member of r.
-func enter(r *threshold.Rule, set []uint64, peers []PeerID) {
+// putPeers adds to set each of the peers that is a member of r.
+func putPeers(r *threshold.Rule, set []uint64, peers []PeerID) {
 	for _, p := range peers {
 		if i := r.Index(uint64(p)); i >= 0 {
 			threshold.Put(set, i)

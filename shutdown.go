@@ -47,35 +47,35 @@ func (c *closing) channel(e *latch) <-chan struct{} {
 	return e.ch
 }
 
-func (l *engine[K]) done() <-chan struct{} { return l.closing.channel(&l.closing.done) }
+func (eng *engine[K]) done() <-chan struct{} { return eng.closing.channel(&eng.closing.done) }
 
-func (l *engine[K]) shutdown(ctx context.Context) error {
-	l.rejectNew()
+func (eng *engine[K]) shutdown(ctx context.Context) error {
+	eng.rejectNew()
 	select {
-	case <-l.closing.channel(&l.closing.drained):
+	case <-eng.closing.channel(&eng.closing.drained):
 		return nil
 	case <-ctx.Done():
 	}
-	if n := l.endAll(EndClosed, ErrClosed); n > 0 {
+	if n := eng.endAll(EndClosed, ErrClosed); n > 0 {
 		return fmt.Errorf("waitlist: shutdown gave back %d parked: %w", n, contextError(ctx))
 	}
 	return nil
 }
 
-func (l *engine[K]) close() error {
-	l.rejectNew()
-	l.endAll(EndClosed, ErrClosed)
+func (eng *engine[K]) close() error {
+	eng.rejectNew()
+	eng.endAll(EndClosed, ErrClosed)
 	return nil
 }
 
 // rejectNew closes all shards and drops retained outcomes. It locks all shards at once, so that no
 // request is admitted after another was rejected.
-func (l *engine[K]) rejectNew() {
-	b := batch[K]{engine: l}
-	for _, s := range l.shards {
+func (eng *engine[K]) rejectNew() {
+	b := batch[K]{engine: eng}
+	for _, s := range eng.shards {
 		s.mu.Lock()
 	}
-	for _, s := range l.shards {
+	for _, s := range eng.shards {
 		if !s.closed.Swap(true) && s.entries.Len() == 0 {
 			b.drained++
 		}
@@ -93,8 +93,8 @@ func (l *engine[K]) rejectNew() {
 }
 
 // shardsDrained counts n shards that have become closed and empty. No lock may be held.
-func (l *engine[K]) shardsDrained(n int32) {
-	c := &l.closing
+func (eng *engine[K]) shardsDrained(n int32) {
+	c := &eng.closing
 	if c.undrained.Add(-n) > 0 {
 		return
 	}
@@ -102,36 +102,36 @@ func (l *engine[K]) shardsDrained(n int32) {
 		c.mu.Lock()
 		c.drained.setLocked()
 		c.mu.Unlock()
-		l.checkDone()
+		eng.checkDone()
 	}()
-	l.timer.Stop()
+	eng.timer.Stop()
 }
 
 // hold keeps Done open until release is called. If the list is already done, hold reports false,
 // and the caller need not call release.
-func (l *engine[K]) hold() bool { return l.closing.holds.Add(1) > 0 }
+func (eng *engine[K]) hold() bool { return eng.closing.holds.Add(1) > 0 }
 
-func (l *engine[K]) release() {
-	l.closing.holds.Add(-1)
-	l.checkDone()
+func (eng *engine[K]) release() {
+	eng.closing.holds.Add(-1)
+	eng.checkDone()
 }
 
 // checkDone closes Done if the shutdown is complete. It is called after each step that may have
 // been the last one.
-func (l *engine[K]) checkDone() {
-	c := &l.closing
+func (eng *engine[K]) checkDone() {
+	c := &eng.closing
 	if c.undrained.Load() > 0 {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.drained.set || l.timer.Firing() {
+	if !c.drained.set || eng.timer.Firing() {
 		return
 	}
-	for int(c.idleShards) < len(l.shards) && l.shards[c.idleShards].idle() {
+	for int(c.idleShards) < len(eng.shards) && eng.shards[c.idleShards].idle() {
 		c.idleShards++
 	}
-	if int(c.idleShards) == len(l.shards) && c.holds.CompareAndSwap(0, math.MinInt64) {
+	if int(c.idleShards) == len(eng.shards) && c.holds.CompareAndSwap(0, math.MinInt64) {
 		c.done.setLocked()
 	}
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/waitlist-go/waitlist/internal/timer"
 )
 
-func (l *engine[K]) stats() Stats {
-	st := Stats{Refused: l.rejected.Load(), CallbackPanics: l.panics.Load()}
+func (eng *engine[K]) stats() Stats {
+	st := Stats{Refused: eng.rejected.Load(), CallbackPanics: eng.panics.Load()}
 	ends := st.ends()
-	l.eachShard(func(s *shard[K]) {
+	eng.eachShard(func(s *shard[K]) {
 		st.Parked += s.parked
 		st.Running += int(s.calls - s.returned.Load())
 		st.Settling += int(s.settling)
@@ -32,8 +32,8 @@ func (l *engine[K]) stats() Stats {
 	return st
 }
 
-func (l *engine[K]) len() (n int) {
-	l.eachShard(func(s *shard[K]) { n += s.parked })
+func (eng *engine[K]) len() (n int) {
+	eng.eachShard(func(s *shard[K]) { n += s.parked })
 	return n
 }
 
@@ -53,9 +53,9 @@ func (s *shard[K]) snapshotLocked(ref store.Ref) Parked[K] {
 }
 
 // all yields a snapshot of each parked entry, copying one shard at a time.
-func (l *engine[K]) all(yield func(Parked[K]) bool) {
+func (eng *engine[K]) all(yield func(Parked[K]) bool) {
 	var snapshots []Parked[K]
-	for _, s := range l.shards {
+	for _, s := range eng.shards {
 		s.mu.Lock()
 		n := s.entries.Len()
 		s.mu.Unlock()
@@ -80,7 +80,7 @@ func (l *engine[K]) all(yield func(Parked[K]) bool) {
 
 // oldest returns the n oldest entries. It collects candidates from each shard, and keeps only the
 // oldest n whenever it has at least twice as many.
-func (l *engine[K]) oldest(n int) []Parked[K] {
+func (eng *engine[K]) oldest(n int) []Parked[K] {
 	if n <= 0 {
 		return nil
 	}
@@ -89,10 +89,10 @@ func (l *engine[K]) oldest(n int) []Parked[K] {
 	trim := func() {
 		slices.SortStableFunc(found, func(a, b Parked[K]) int { return a.Since.Compare(b.Since) })
 		if len(found) >= n {
-			found, limit = slices.Delete(found, n, len(found)), l.timer.Offset(found[n-1].Since)
+			found, limit = slices.Delete(found, n, len(found)), eng.timer.Offset(found[n-1].Since)
 		}
 	}
-	for _, s := range l.shards {
+	for _, s := range eng.shards {
 		found = s.appendOldest(found, n, limit)
 		if len(found)/2 >= n {
 			trim()

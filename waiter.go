@@ -16,8 +16,8 @@ type waiter[K comparable] struct {
 	// Immutable once the request is parked.
 	shard    *shard[K]
 	since    int64
-	done     Callback[K] // nil for a Wait
-	wait     *wait[K]    // nil for a callback
+	done     Callback[K]       // nil for a Wait
+	caller   *blockedCaller[K] // nil for a callback
 	sessions membership
 	ctxBound bool // the deadline of the Wait's ctx replaces that of the entry
 
@@ -72,11 +72,11 @@ func (w *waiter[K]) leave(b *batch[K], end End) {
 }
 
 func (w *waiter[K]) endSession(end *sessionEnd) {
-	l := w.shard.engine
-	b, ok := end.byEngine[l].(*batch[K])
+	eng := w.shard.engine
+	b, ok := end.byEngine[eng].(*batch[K])
 	if !ok {
-		b = &batch[K]{engine: l, err: end.err}
-		end.byEngine[l], end.batches = b, append(end.batches, b)
+		b = &batch[K]{engine: eng, err: end.err}
+		end.byEngine[eng], end.batches = b, append(end.batches, b)
 	}
 	w.leave(b, EndSession)
 }
@@ -108,15 +108,15 @@ func (s *shard[K]) leaveLocked(b *batch[K], w *waiter[K], end End, now int64) {
 	s.endWaiterLocked(b, w, end, s.verdictLocked(0))
 }
 
-// wait is a request whose caller blocks. The goroutine that claims the request writes result under
-// the shard's lock, and calls wake after unlocking. The caller recycles the wait only after wake
+// blockedCaller is a request whose caller blocks in Wait. The goroutine that claims the request writes claim under
+// the shard's lock, and calls wake after unlocking. The caller recycles its memory only after wake
 // has been called. test/spec/wait.pml models this handshake.
-type wait[K comparable] struct {
+type blockedCaller[K comparable] struct {
 	waiter[K]
-	result     result[K]
+	claim      claim[K]
 	err        error // of the claimer's batch, like value
 	value      any
-	nextToWake *wait[K] // in the claimer's batch
+	nextToWake *blockedCaller[K] // in the claimer's batch
 	state      atomic.Uint32
 	signal     chan struct{} // made when first needed, with room for the one signal
 
@@ -126,14 +126,14 @@ type wait[K comparable] struct {
 	private bool
 }
 
-// The states of a wait.
+// The states of a blockedCaller.
 const (
 	sending = iota
 	blocked // needs a signal
 	woken
 )
 
-func (w *wait[K]) wake() {
+func (w *blockedCaller[K]) wake() {
 	if w.state.Swap(woken) == blocked {
 		w.signal <- struct{}{}
 	}
@@ -141,7 +141,7 @@ func (w *wait[K]) wake() {
 
 // block waits until w is woken or done is closed. If done is closed first, block returns false, and
 // the caller must still receive the signal.
-func (w *wait[K]) block(done <-chan struct{}) bool {
+func (w *blockedCaller[K]) block(done <-chan struct{}) bool {
 	if w.state.Load() == woken {
 		return true
 	}
@@ -164,19 +164,19 @@ func (w *wait[K]) block(done <-chan struct{}) bool {
 }
 
 // prepareWait is prepare for a Wait.
-func (l *engine[K]) prepareWait(ctx context.Context, r *request[K], opts []AddOption, allowed optionKind) error {
-	w := l.pools.waits.get()
-	w.wait, r.waiter = w, &w.waiter
-	if err := l.prepare(r, opts, allowed); err != nil {
+func (eng *engine[K]) prepareWait(ctx context.Context, r *request[K], opts []AddOption, allowed optionKind) error {
+	w := eng.pools.callers.get()
+	w.caller, r.waiter = w, &w.waiter
+	if err := eng.prepare(r, opts, allowed); err != nil {
 		return err
 	}
-	w.private = l.timer.MayBeSynthetic(r.now)
+	w.private = eng.timer.MayBeSynthetic(r.now)
 	if deadline, ok := ctx.Deadline(); ok {
-		left := deadline.Sub(l.timer.Time(r.now))
+		left := deadline.Sub(eng.timer.Time(r.now))
 		if left <= 0 { // the deadline has passed, or the list's clock runs ahead of the system's
 			left = time.Until(deadline)
 		}
-		w.backstop = l.backstop(r.now, left)
+		w.backstop = eng.backstop(r.now, left)
 		w.ctxBound = !r.has(timeoutOption | joinOption | retainOption)
 		if w.ctxBound {
 			r.deadline = timer.Never
@@ -187,38 +187,38 @@ func (l *engine[K]) prepareWait(ctx context.Context, r *request[K], opts []AddOp
 
 // backstop returns the time at which the list ends a Wait whose ctx has the duration left until its
 // deadline. The backstop is needed because a ctx can report a deadline and yet never end.
-func (l *engine[K]) backstop(now int64, left time.Duration) int64 {
-	return timer.Add(timer.Add(now, left), l.opts.Timeout+min(left, 0))
+func (eng *engine[K]) backstop(now int64, left time.Duration) int64 {
+	return timer.Add(timer.Add(now, left), eng.opts.Timeout+min(left, 0))
 }
 
 // await calls send, and blocks until the request or ctx has ended. If the clock, send or ctx panics
 // or exits the goroutine, await ends the request while the stack unwinds.
-func (l *engine[K]) await(ctx context.Context, r *request[K], send func() error) {
-	w, end := r.waiter.wait, EndSendFailed
+func (eng *engine[K]) await(ctx context.Context, r *request[K], send func() error) {
+	w, end := r.waiter.caller, EndSendFailed
 	var frame guard.Frame
 	defer frame.Catch(func() {
 		if how := end; how != 0 {
 			end = 0
-			l.abort(r, how, ErrNoReason)
+			eng.abort(r, how, ErrNoReason)
 		}
 	}, nil)
 
 	var err error
-	l.timer.Arm(r.due)
+	eng.timer.Arm(r.due)
 	if r.created && send != nil {
 		err = send()
 	}
 	if err != nil {
 		own := !relaysRejection(ctx, err)
-		l.abort(r, end, asCause(err)) // for the requests that have joined
+		eng.abort(r, end, asCause(err)) // for the requests that have joined
 		w.block(nil)
-		if w.result.end == EndSendFailed && own {
+		if w.claim.end == EndSendFailed && own {
 			w.err = err
 		}
 	} else {
 		end = EndCanceled
 		if !w.block(w.watch(ctx)) {
-			l.abort(r, end, contextError(ctx))
+			eng.abort(r, end, contextError(ctx))
 			<-w.signal
 		}
 	}
@@ -228,7 +228,7 @@ func (l *engine[K]) await(ctx context.Context, r *request[K], send func() error)
 // watch returns ctx.Done(). If that is nil, ctx will never end, and the Wait depends on its
 // backstop. watch then also computes the backstop from the system's time, in case the list's clock
 // runs behind, and keeps the earlier one.
-func (w *wait[K]) watch(ctx context.Context) <-chan struct{} {
+func (w *blockedCaller[K]) watch(ctx context.Context) <-chan struct{} {
 	done := ctx.Done()
 	if s := w.shard; done == nil && w.backstop != timer.Never && s != nil {
 		deadline, _ := ctx.Deadline()
@@ -254,12 +254,12 @@ func (e *entry[K]) eachWaiter(yield func(*waiter[K]) bool) {
 
 // abort ends a Wait, unless the Wait has already ended. After a failed send no response will come,
 // so abort then ends the entry for all of its requests, even if this Wait has left the entry.
-func (l *engine[K]) abort(r *request[K], end End, err error) {
+func (eng *engine[K]) abort(r *request[K], end End, err error) {
 	s := r.waiter.shard
 	if s == nil { // completed on arrival
 		return
 	}
-	b := batch[K]{engine: l, err: err}
+	b := batch[K]{engine: eng, err: err}
 	defer b.finish() // the clock may exit the goroutine
 	if end == EndSendFailed && r.rule != nil {
 		s.endByID(&b, r.id, end)
@@ -279,23 +279,23 @@ func (s *shard[K]) endByID(b *batch[K], id store.ID, end End) {
 
 // finishWait stores the outcome of a Wait that was woken, or rejected with err, and recycles its
 // memory.
-func (l *engine[K]) finishWait(out *Outcome[K], r *request[K], err error) {
+func (eng *engine[K]) finishWait(out *Outcome[K], r *request[K], err error) {
 	if err != nil {
-		out.Key, out.Err = r.key, l.reject(err)
+		out.Key, out.Err = r.key, eng.reject(err)
 	} else {
-		w := r.waiter.wait
-		out.Key, out.End, out.Err, out.Value, out.Tally = w.result.key, w.result.end, w.result.tally.errOr(w.result.end, w.err), w.value, w.result.tally
-		out.Since = l.timer.Time(w.since)
+		w := r.waiter.caller
+		out.Key, out.End, out.Err, out.Value, out.Tally = w.claim.key, w.claim.end, w.claim.tally.errOr(w.claim.end, w.err), w.value, w.claim.tally
+		out.Since = eng.timer.Time(w.since)
 	}
 	if r.waiter == nil || r.waiter.pinned {
 		return
 	}
-	w := r.waiter.wait
+	w := r.waiter.caller
 	signal := w.signal
 	if w.private {
 		signal = nil
 	}
-	*w = wait[K]{}
+	*w = blockedCaller[K]{}
 	w.signal = signal
-	l.pools.waits.put(w)
+	eng.pools.callers.put(w)
 }

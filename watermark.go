@@ -69,21 +69,21 @@ func (w *WatermarkList[I]) lock() *shard[I] {
 // been reached succeeds even if its timeout is not positive. If you have already appended the entry
 // to the log, the entry may commit even though Add failed.
 func (w *WatermarkList[I]) Add(index I, done Callback[I], opts ...AddOption) error {
-	l := w.engine.checked()
+	eng := w.engine.checked()
 	if done == nil {
-		return l.reject(rejectedNil)
+		return eng.reject(rejectedNil)
 	}
 	var r request[I]
 	r.key, r.done = index, done
-	err := l.prepare(&r, opts, forWatermark)
+	err := eng.prepare(&r, opts, forWatermark)
 	if err == nil {
 		err = w.enter(&r)
 	}
 	if err != nil {
-		return l.reject(err)
+		return eng.reject(err)
 	}
 	if r.created {
-		l.timer.Arm(r.due)
+		eng.timer.Arm(r.due)
 	}
 	return nil
 }
@@ -92,18 +92,18 @@ func (w *WatermarkList[I]) Add(index I, done Callback[I], opts ...AddOption) err
 // Rejections and ctx work as in [WaitingList.Wait]. An operation that ends several requests wakes
 // the Waits before it runs any callback.
 func (w *WatermarkList[I]) Wait(ctx context.Context, index I, opts ...AddOption) (out Outcome[I], err error) {
-	l := w.engine.checked()
+	eng := w.engine.checked()
 	var r request[I]
 	r.key = index
 	if ctx.Err() != nil {
 		err = &rejection{contextError(ctx)}
-	} else if err = l.prepareWait(ctx, &r, opts, forWatermark); err == nil {
+	} else if err = eng.prepareWait(ctx, &r, opts, forWatermark); err == nil {
 		err = w.enter(&r)
 		if r.created {
-			l.await(ctx, &r, nil)
+			eng.await(ctx, &r, nil)
 		}
 	}
-	l.finishWait(&out, &r, err)
+	eng.finishWait(&out, &r, err)
 	return out, out.Err
 }
 

@@ -42,7 +42,7 @@
 
 property ONCE, STALE, LEAVE, CLASSES, FINAL, SETTLED, RETRY, EXPIRES, CAPACITY, CLOSED;
 
-mtype = { none, waiting, abandoned, settling, retained, success, failure, left, aborted, ack, outage, conflict, fatal };
+mtype = { none, attended, abandoned, settling, retained, success, failure, left, aborted, ack, outage, conflict, fatal };
 
 /* Guarded by the shard's lock. Sets of requests are bits; an entry's id is the request that created it. */
 mtype state = none;
@@ -58,7 +58,7 @@ byte admitted, delivered, running, busy, settledCalls;
 bool wantsSettled;
 
 #define size(set) ((set & 1) + (set >> 1 & 1) + (set >> 2 & 1))
-#define parked (state == waiting || state == abandoned)
+#define parked (state == attended || state == abandoned)
 #define allResponded (acks + outages + conflicts + fatals == 3)
 #define hopeless (fatals > 0 || outages > 1 || conflicts > 1 || allResponded && acks < 2)
 
@@ -132,12 +132,12 @@ inline enter() {
 	admitted = admitted | r;
 	if
 	:: state == none -> /* parkLocked */
-		state = waiting; id = r; waiters = r; inUse++;
+		state = attended; id = r; waiters = r; inUse++;
 		if :: retain = true :: skip fi;
 		if :: r == 1 -> settlement = true; pending = 0; wantsSettled = true :: skip fi
 	:: parked -> /* joinLocked */
-		when(state == waiting || fault(14), inUse++);
-		state = waiting; waiters = waiters | r
+		when(state == attended || fault(14), inUse++);
+		state = attended; waiters = waiters | r
 	:: else -> /* completeAndUnlock */
 		assert(RETRY || succeeded);
 		calls = r
@@ -182,7 +182,7 @@ end:
 			if
 			:: !closed && admitted < 7 && (state != settling || retain) -> enter()
 			:: parked || state == settling -> respond()
-			:: state == waiting -> leave()
+			:: state == attended -> leave()
 			:: parked -> verdict = success /* Complete */
 			:: parked -> verdict = failure /* Fail, expireLocked */
 			:: parked && (id == 1 || fault(2)) -> /* endByID, for the first request's send */
@@ -196,7 +196,7 @@ end:
 			fi;
 			when(verdict, endLocked());
 			when(settle, settleLocked());
-			assert(CAPACITY || inUse == size(waiters) + (state != none && state != waiting));
+			assert(CAPACITY || inUse == size(waiters) + (state != none && state != attended));
 			assert(CLOSED || !(closed && state == retained) && (verdict != aborted || state == none));
 			verdict = 0; settle = false; r = 0; busy++
 		}

@@ -1,7 +1,7 @@
 /*
  * wait.pml: how a Wait learns its outcome, and when its memory is reused.
  *
- * Models wait.wake and block, engine.await, abort and finishWait (waiter.go), claimLocked and batch.wake. Three Waits
+ * Models blockedCaller.wake and block, engine.await, abort and finishWait (waiter.go), claimLocked and batch.wake. Three Waits
  * in a row use the same memory and channel. Two other goroutines may end each. Its send may fail, and its ctx may end.
  *
  * Properties
