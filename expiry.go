@@ -8,67 +8,6 @@ import (
 	"github.com/waitlist-go/waitlist/internal/timer"
 )
 
-// sweepQuantum is how many entries a sweep looks at before it lets others lock the shard.
-const sweepQuantum = 256
-
-// expectLocked makes sure that a sweep at time due or later visits the shard. The caller must arm
-// the timer after unlocking, because arming calls the clock, which may be user code.
-func (s *shard[K]) expectLocked(due int64) {
-	if due < s.soonest.Load() {
-		s.soonest.Store(due)
-	}
-	// A test may advance a FakeClock as soon as it sees the new deadline, so arming after the
-	// unlock would be too late. A FakeClock is not user code, and may be called under the lock.
-	if s.engine.timer.IsFake() {
-		s.engine.timer.Arm(due)
-	}
-}
-
-// deadlineLocked returns when the current state of an entry ends. An entry without an extra stores
-// only one time. That time is the entry's deadline, unless a ctx serves as the deadline, in which
-// case it is the earliest backstop.
-func (s *shard[K]) deadlineLocked(ref store.Ref, e *entry[K]) int64 {
-	switch {
-	case e.extra != nil:
-		return e.extra.deadline
-	case e.waiters.boundsEntry():
-		return timer.Never
-	}
-	return s.entries.Due(ref)
-}
-
-// expectBackstopLocked makes the entry of w due no later than the backstop of w. It returns the
-// time for which to arm the timer.
-func (s *shard[K]) expectBackstopLocked(w *waiter[K]) (due int64) {
-	if w.backstop == timer.Never {
-		return timer.Never
-	}
-	e, earlier := s.entries.Value(w.ref), w.backstop < s.entries.Due(w.ref)
-	if e.extra != nil || earlier && !e.waiters.boundsEntry() {
-		x := s.extraLocked(w.ref, e)
-		x.backstop = min(x.backstop, w.backstop)
-	}
-	if earlier {
-		s.entries.SetDue(w.ref, w.backstop)
-		s.expectLocked(w.backstop)
-	}
-	return w.backstop
-}
-
-// setDeadlineLocked sets when the current state of an entry ends. It returns the time for which to
-// arm the timer, which is earlier if a reminder or a backstop comes first.
-func (s *shard[K]) setDeadlineLocked(ref store.Ref, deadline int64) (due int64) {
-	due = deadline
-	if e := s.entries.Value(ref); e.extra != nil || e.waiters != nil {
-		x := s.extraLocked(ref, e)
-		x.deadline = deadline
-		due = x.due()
-	}
-	s.entries.SetDue(ref, due)
-	s.expectLocked(due)
-	return due
-}
-
 // fire is called by the timer. If the clock panics, the sweep uses its latest reading and arms the
 // timer again.
 func (eng *engine[K]) fire() {
@@ -110,6 +49,9 @@ func (eng *engine[K]) sweep(b *batch[K], now int64) (next int64) {
 	return next
 }
 
+// sweepQuantum is how many entries a sweep looks at before it lets others lock the shard.
+const sweepQuantum = 256
+
 func (s *shard[K]) sweep(b *batch[K], now int64) int64 {
 	s.mu.Lock()
 	for first := true; ; first = false {
@@ -125,44 +67,6 @@ func (s *shard[K]) sweep(b *batch[K], now int64) int64 {
 		s.mu.Unlock() // without compacting what is about to expire
 		s.mu.Lock()
 	}
-}
-
-// detached holds entries that have expired in bulk. The call for each entry is built only when it
-// is about to run. Queuing all the calls first would double the list's memory in the middle of an
-// outage.
-type detached[K comparable] struct {
-	shard   *shard[K]
-	entries store.Detached[K, entry[K]]
-	verdict verdict
-	next    *detached[K]
-}
-
-// detachLocked does the work of endLocked for a mass expiry. It detaches the expired entries that
-// have no extra and no waiters, provided that they are a large part of the shard.
-func (s *shard[K]) detachLocked(b *batch[K], now int64) {
-	entries := s.entries.Detach(now, func(e *entry[K]) bool { return e.extra == nil && e.waiters == nil }, (*entry[K]).moved)
-	if entries.Len == 0 {
-		return
-	}
-	b.detached = &detached[K]{s, entries, s.verdictLocked(EndTimedOut), b.detached}
-	s.countEndsLocked(b, EndTimedOut, entries.Len)
-	s.countCallsLocked(b, entries.Len)
-	s.engine.unreserve(entries.Len)
-	if s.closed.Load() && s.entries.Len() == 0 {
-		b.drained++
-	}
-}
-
-// pop builds the next call, and reports false if none is left.
-func (d *detached[K]) pop(c *call[K]) bool {
-	key, e := d.entries.Next()
-	if e == nil {
-		return false
-	}
-	*c = call[K]{shard: d.shard}
-	c.key, c.since, c.end, c.done, e.done = key, e.since, d.verdict.end, e.done, nil
-	e.snapshot(&c.tally, d.verdict, d.shard.engine.names)
-	return true
 }
 
 // expireLocked takes the next step for an entry that is due.
@@ -231,31 +135,98 @@ func (s *shard[K]) remindAgain(x *extra[K], after time.Duration) {
 	})
 }
 
-// retention is an outcome that is kept for retries.
-type retention[K comparable] struct {
-	value any
-	tally Tally
-	until int64
-
-	// The clock cannot be read under the shard's lock, so the batch that ended the entry sets until
-	// afterwards.
-	shard *shard[K]
-	id    store.ID
-	next  *retention[K] // in that batch
+// expectLocked makes sure that a sweep at time due or later visits the shard. The caller must arm
+// the timer after unlocking, because arming calls the clock, which may be user code.
+func (s *shard[K]) expectLocked(due int64) {
+	if due < s.soonest.Load() {
+		s.soonest.Store(due)
+	}
+	// A test may advance a FakeClock as soon as it sees the new deadline, so arming after the
+	// unlock would be too late. A FakeClock is not user code, and may be called under the lock.
+	if s.engine.timer.IsFake() {
+		s.engine.timer.Arm(due)
+	}
 }
 
-// start sets until, and returns the time for which to arm the timer.
-func (r *retention[K]) start(now int64) (due int64) {
-	s := r.shard
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if ref, e := s.entries.FindID(r.id); e != nil {
-		x := e.extra
-		s.engine.stamp(&r.tally, now)
-		r.until = timer.Add(now, x.retain)
-		if x.state == retained {
-			return s.setDeadlineLocked(ref, r.until)
-		}
+// deadlineLocked returns when the current state of an entry ends. An entry without an extra stores
+// only one time. That time is the entry's deadline, unless a ctx serves as the deadline, in which
+// case it is the earliest backstop.
+func (s *shard[K]) deadlineLocked(ref store.Ref, e *entry[K]) int64 {
+	switch {
+	case e.extra != nil:
+		return e.extra.deadline
+	case e.waiters.boundsEntry():
+		return timer.Never
 	}
-	return timer.Never
+	return s.entries.Due(ref)
+}
+
+// expectBackstopLocked makes the entry of w due no later than the backstop of w. It returns the
+// time for which to arm the timer.
+func (s *shard[K]) expectBackstopLocked(w *waiter[K]) (due int64) {
+	if w.backstop == timer.Never {
+		return timer.Never
+	}
+	e, earlier := s.entries.Value(w.ref), w.backstop < s.entries.Due(w.ref)
+	if e.extra != nil || earlier && !e.waiters.boundsEntry() {
+		x := s.extraLocked(w.ref, e)
+		x.backstop = min(x.backstop, w.backstop)
+	}
+	if earlier {
+		s.entries.SetDue(w.ref, w.backstop)
+		s.expectLocked(w.backstop)
+	}
+	return w.backstop
+}
+
+// setDeadlineLocked sets when the current state of an entry ends. It returns the time for which to
+// arm the timer, which is earlier if a reminder or a backstop comes first.
+func (s *shard[K]) setDeadlineLocked(ref store.Ref, deadline int64) (due int64) {
+	due = deadline
+	if e := s.entries.Value(ref); e.extra != nil || e.waiters != nil {
+		x := s.extraLocked(ref, e)
+		x.deadline = deadline
+		due = x.due()
+	}
+	s.entries.SetDue(ref, due)
+	s.expectLocked(due)
+	return due
+}
+
+// detached holds entries that have expired in bulk. The call for each entry is built only when it
+// is about to run. Queuing all the calls first would double the list's memory in the middle of an
+// outage.
+type detached[K comparable] struct {
+	shard   *shard[K]
+	entries store.Detached[K, entry[K]]
+	verdict verdict
+	next    *detached[K]
+}
+
+// detachLocked does the work of endLocked for a mass expiry. It detaches the expired entries that
+// have no extra and no waiters, provided that they are a large part of the shard.
+func (s *shard[K]) detachLocked(b *batch[K], now int64) {
+	entries := s.entries.Detach(now, func(e *entry[K]) bool { return e.extra == nil && e.waiters == nil }, (*entry[K]).moved)
+	if entries.Len == 0 {
+		return
+	}
+	b.detached = &detached[K]{s, entries, s.verdictLocked(EndTimedOut), b.detached}
+	s.countEndsLocked(b, EndTimedOut, entries.Len)
+	s.countCallsLocked(b, entries.Len)
+	s.engine.unreserve(entries.Len)
+	if s.closed.Load() && s.entries.Len() == 0 {
+		b.drained++
+	}
+}
+
+// pop builds the next call, and reports false if none is left.
+func (d *detached[K]) pop(c *call[K]) bool {
+	key, e := d.entries.Next()
+	if e == nil {
+		return false
+	}
+	*c = call[K]{shard: d.shard}
+	c.key, c.since, c.end, c.done, e.done = key, e.since, d.verdict.end, e.done, nil
+	e.snapshot(&c.tally, d.verdict, d.shard.engine.names)
+	return true
 }

@@ -1,8 +1,8 @@
 /*
  * claim.pml: the life of an entry.
  *
- * Models entry.go, respond (waitlist.go), judgeLocked (response.go), shard.leave and endByID (waiter.go), expireLocked and
- * retention.start (expiry.go), and batch.finish (dispatch.go).
+ * Models lifecycle.go, respond (waitlist.go), judgeLocked (response.go), shard.leave and endByID (waiter.go), expireLocked
+ * (expiry.go), and batch.finish (dispatch.go).
  *
  * There is one key, a majority of three, and three requests. Each request parks, joins or gets a retained outcome.
  * Any entry may have Retain, and the first may have OnSettled. Three goroutines perform any operations in any order:

@@ -3,7 +3,7 @@
  * dropped for its age.
  *
  * Models outbox.Next, take, firstMissedLocked and Shed (outbox.go), postLocked, messagesIn and loadMessage (message.go), the recall in
- * endLocked (entry.go), and package sendq. Three requests are added to two shards, and one loop starts
+ * endLocked (lifecycle.go), and package sendq. Three requests are added to two shards, and one loop starts
  * at any time. MaxBacklog is 1, so a batch is one message, and sizes play no part. Each request fails, succeeds without this
  * peer, or waits until the loop has yielded it. One that has failed may settle for a while. The list is
  * drained when all three are gone. Shed is called once, at any time, and finds any message too old. A loop holds its mutex

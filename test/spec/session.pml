@@ -1,7 +1,7 @@
 /*
  * session.pml: sessions, and the recycling of waiters.
  *
- * Models Session.End and take, membership.enter and leave (session.go), enrollLocked and claimLocked (entry.go), and
+ * Models Session.End and take, membership.enter and leave (session.go), enterSessionsLocked and claimLocked (lifecycle.go), and
  * shard.leave and leaveSessions (waiter.go). One request is in sessions 0 and 1. A second is in session 1 only, and
  * reuses the first one's waiter if that has been recycled. One session ends, or both, or one twice; either request may be acked.
  *
