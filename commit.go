@@ -203,13 +203,13 @@ func (c *completions[I]) completeAndUnlock(s *shard[I], watermark I, by decider)
 	}
 	switch {
 	case b.stage == noCall:
-		s.unlock()
+		s.compactAndUnlock()
 		b.finish()
 	case c.draining:
 		c.enqueueAndUnlock(s, &b)
 	default:
 		c.draining = true
-		s.unlock()
+		s.compactAndUnlock()
 		c.drain(s, &b)
 	}
 	return b.claimed
@@ -221,7 +221,7 @@ func (c *completions[I]) enqueueAndUnlock(s *shard[I], b *batch[I]) {
 	for ; b.next(); b.stage = noCall {
 		c.backlog.Push(&s.engine.pools.backlogs).call = b.call
 	}
-	s.unlock()
+	s.compactAndUnlock()
 	b.finish()
 	if !s.engine.needsTime() {
 		return

@@ -123,9 +123,9 @@ func (eng *engine[K]) checked() *engine[K] {
 	return eng
 }
 
-// unlock unlocks a shard from which entries may have been removed. Entries move only here and in
-// detachLocked, so a store.Ref is valid for as long as the lock is held.
-func (s *shard[K]) unlock() {
+// compactAndUnlock unlocks a shard from which entries may have been removed. Entries move only here
+// and in detachLocked, so a store.Ref is valid for as long as the lock is held.
+func (s *shard[K]) compactAndUnlock() {
 	if s.entries.Sparse() {
 		s.entries.Compact((*entry[K]).moved)
 	}
@@ -137,23 +137,25 @@ func (eng *engine[K]) eachShard(visit func(*shard[K])) {
 	for _, s := range eng.shards {
 		s.mu.Lock()
 		visit(s)
-		s.unlock()
+		s.compactAndUnlock()
 	}
 }
 
 // reserve takes one unit of capacity, and reports false if none is left. It never raises inUse
 // above the limit, even briefly, because that could reject other requests while there is room.
 func (eng *engine[K]) reserve() bool {
-	for eng.opts.Capacity > 0 {
+	if eng.opts.Capacity == 0 {
+		return true
+	}
+	for {
 		n := eng.inUse.Load()
 		if n >= int64(eng.opts.Capacity) {
 			return false
 		}
 		if eng.inUse.CompareAndSwap(n, n+1) {
-			break
+			return true
 		}
 	}
-	return true
 }
 
 func (eng *engine[K]) unreserve(n int) {

@@ -15,23 +15,46 @@ import (
 // it. The entry and all that it points to are guarded by the shard's lock. test/spec/claim.pml
 // models its life:
 //
-//	parkLocked ─▶ attended ◀▶ abandoned
-//	                 │ endLocked  │
-//	                 ▼            ▼
+//	parkLocked ─▶ attended ◀─▶ abandoned
+//	                 │ endLocked   │
+//	                 ▼             ▼
 //	                 settling (with OnSettled)
 //	                 │ settleLocked
 //	                 ▼
 //	                 retained (with Retain, after a success) ─▶ removeLocked
 //
+// Most entries have neither OnSettled nor Retain, and endLocked removes those at once.
+//
 // An entry uses one unit of capacity, and one more for each request beyond the first.
 type entry[K comparable] struct {
 	rule    *threshold.Rule // nil on a WatermarkList
-	acked   [1]uint64       // see sets
+	acked   [1]uint64       // one bit for each member, if there are at most 64; see sets
 	since   int64           // when it was parked
 	done    Callback[K]     // the first request, unless that needs a waiter
 	waiters *waiter[K]      // a ring of the other requests, in order of arrival
 	extra   *extra[K]       // nil until needed
 }
+
+// The methods below identify a peer by its index in rule.Members, which they call member.
+
+// hasAcked reports whether a member has acked.
+func (e *entry[K]) hasAcked(member int) bool { return *e.ackWord(member)&bitOf(member) != 0 }
+
+// markAcked records the ack of a member.
+func (e *entry[K]) markAcked(member int) { *e.ackWord(member) |= bitOf(member) }
+
+// ackCount returns how many members have acked. The quorum must have at most 64 members.
+func (e *entry[K]) ackCount() int { return bits.OnesCount64(e.acked[0]) }
+
+// ackWord returns the word of the set of acks that holds the bit of a member.
+func (e *entry[K]) ackWord(member int) *uint64 {
+	if len(e.rule.Members) > 64 {
+		return &e.extra.wide[member/64]
+	}
+	return &e.acked[0]
+}
+
+func bitOf(member int) uint64 { return 1 << (uint(member) % 64) }
 
 // sets returns the members that have acked, and those that have nacked. For a member in both, the
 // ack counts. nacked is nil if the entry has no extra.
@@ -41,7 +64,7 @@ func (e *entry[K]) sets() (acked, nacked []uint64) {
 		return e.acked[:], nil
 	case x.wide == nil:
 		return e.acked[:], x.nacked[:]
-	default:
+	default: // over 64 members: wide holds both sets, one after the other
 		return x.wide[:len(x.wide)/2], x.wide[len(x.wide)/2:]
 	}
 }
@@ -63,7 +86,7 @@ func (e *entry[K]) allResponded(down *peermap.Down) bool {
 	}
 	if down != nil {
 		down.Among(e.rule.Members, func(member int, _ error) {
-			if !e.responded(member) {
+			if !e.responded(member) { // or it has been counted above
 				n++
 			}
 		})
@@ -77,7 +100,8 @@ func (e *entry[K]) allResponded(down *peermap.Down) bool {
 func (e *entry[K]) decidedByAckCount() bool {
 	x := e.extra
 	special := x != nil && (x.state == settling || x.classified || x.owner != nil)
-	return e.rule.Need != 0 && !special
+	isCount := e.rule.Need != 0
+	return isCount && !special
 }
 
 type state uint8
@@ -99,6 +123,9 @@ func (e *entry[K]) state() state {
 // parked reports whether there is an entry that has not ended.
 func (e *entry[K]) parked() bool { return e != nil && e.state() < settling }
 
+// hasOwner reports whether package fanout judges the entry's responses, in place of the list.
+func (e *entry[K]) hasOwner() bool { return e.extra != nil && e.extra.owner != nil }
+
 // hasOutcome reports whether there is an entry that has ended, and whose outcome is retained for
 // retries.
 func (e *entry[K]) hasOutcome() bool { return e != nil && e.extra != nil && e.extra.retention != nil }
@@ -115,10 +142,10 @@ func (s *shard[K]) setStateLocked(x *extra[K], to state) {
 type extra[K comparable] struct {
 	ref      store.Ref // of the entry
 	state    state
-	end      End // 0 while the entry is parked
+	end      End // undecided while the entry is parked
 	decider  decider
 	deadline int64 // when the current state ends
-	backstop int64 // no waiter's backstop is earlier
+	backstop int64 // no waiter's backstop is earlier; see engine.backstop
 	tallyBuilder
 	note    any
 	message message[K]
@@ -138,7 +165,7 @@ type extra[K comparable] struct {
 
 // due returns when a sweep has to look at the entry.
 func (x *extra[K]) due() int64 {
-	if x.remind != nil && !x.reminding {
+	if x.remind != nil && !x.reminding { // a reminder that is running has no next time yet
 		return min(x.deadline, x.backstop, x.remindAt)
 	}
 	return min(x.deadline, x.backstop)
@@ -148,7 +175,11 @@ func (x *extra[K]) due() int64 {
 func (s *shard[K]) extraLocked(ref store.Ref, e *entry[K]) *extra[K] {
 	if e.extra == nil {
 		x := s.engine.pools.extras.get()
-		x.ref, x.deadline, x.backstop = ref, s.deadlineLocked(ref, e), timer.Never
+		x.ref = ref
+		// Until now the store's one due time has stood for the deadline or for a backstop. The
+		// extra keeps the two apart.
+		x.deadline = s.deadlineLocked(ref, e)
+		x.backstop = timer.Never
 		if e.waiters.boundsEntry() {
 			x.backstop = s.entries.Due(ref)
 		}
@@ -160,7 +191,7 @@ func (s *shard[K]) extraLocked(ref store.Ref, e *entry[K]) *extra[K] {
 	return e.extra
 }
 
-// moved updates the references to an entry.
+// moved updates the references to an entry that compaction has moved.
 func (e *entry[K]) moved(ref store.Ref) {
 	if e.extra != nil {
 		e.extra.ref = ref

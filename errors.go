@@ -256,9 +256,9 @@ func (t *Tally) errOr(end End, err error) error {
 // peers to the error of a deadline. That deadline may be the entry's, or that of a Wait's ctx.
 func (t *Tally) explain(end End, err error) error {
 	switch d := t.data; {
-	case d != nil && d.failure != nil && d.failure.err != nil:
+	case d != nil && d.failure != nil && d.failure.err != nil: // the quorum is unreachable
 		return d.failure.err
-	case err == nil || t.names == nil || len(t.members()) == 0:
+	case err == nil || t.names == nil || len(t.members()) == 0: // there are no names to add
 	case end == EndTimedOut, end == EndCanceled && guard.Is(err, context.DeadlineExceeded):
 		return &peersTimeout{peersError{err, t.names, t.members(), t.appendFailures(nil), slices.Collect(t.Missing()), t.lagging}}
 	}

@@ -53,7 +53,7 @@ func (b *batch[K]) submit() {
 
 // stamp records the time of a decision for tracing, if an executor may delay the callback.
 func (eng *engine[K]) stamp(t *Tally, now int64) {
-	if eng.opts.Executor != nil && t.decider != 0 && t.decidedAt == 0 {
+	if eng.opts.Executor != nil && t.decider != noDecider && t.decidedAt == 0 {
 		t.decidedAt = eng.timer.UnixNano(now)
 	}
 }

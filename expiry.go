@@ -58,7 +58,7 @@ func (s *shard[K]) sweep(b *batch[K], now int64) int64 {
 		next, done := s.entries.Sweep(now, sweepQuantum, func(ref store.Ref) { s.expireLocked(b, ref, now) })
 		if done {
 			s.soonest.Store(next)
-			s.unlock()
+			s.compactAndUnlock()
 			return next
 		}
 		if first {
@@ -113,7 +113,7 @@ func (s *shard[K]) remindLocked(b *batch[K], ref store.Ref) {
 	s.reminded++
 	c := b.push()
 	c.kind, c.key, c.shard = remindCall, key, s
-	s.tallyLocked(&c.tally, ref, e, s.verdictLocked(0))
+	s.tallyLocked(&c.tally, ref, e, s.verdictLocked(undecided))
 	c.done = func(out Outcome[K]) {
 		if again := f(out.Tally); again > 0 {
 			s.remindAgain(x, again)

@@ -14,9 +14,9 @@ type request[K comparable] struct {
 	addOptions
 	key      K
 	hash     uint32
-	rule     *threshold.Rule
-	done     Callback[K] // nil for a Wait
-	waiter   *waiter[K]  // nil for an Add without a session
+	rule     *threshold.Rule // nil for a Join, and on a WatermarkList
+	done     Callback[K]     // nil for a Wait
+	waiter   *waiter[K]      // nil for an Add without a session
 	now      int64
 	deadline int64
 
@@ -25,6 +25,10 @@ type request[K comparable] struct {
 	id      store.ID // of that entry
 	due     int64    // the time for which the caller must arm the timer
 }
+
+// onlyJoins reports whether a request to a WaitingList is a Join, which has no quorum and so cannot
+// create an entry.
+func (r *request[K]) onlyJoins() bool { return r.rule == nil }
 
 // prepare parses the options of a request, reads the clock, and gets a waiter if the request needs
 // one. It runs before the shard is locked.
@@ -40,11 +44,15 @@ func (eng *engine[K]) prepare(r *request[K], opts []AddOption, allowed optionKin
 	}
 	r.now = eng.timer.Now()
 	r.deadline = timer.Add(r.now, r.timeout)
+	// A plain Add is stored in the entry itself. A request that may share an entry or leave it needs
+	// a waiter, and a Wait has brought its own.
 	if r.waiter == nil && r.has(sessionOption|joinOption) {
 		r.waiter = eng.pools.waiters.get()
 	}
 	if w := r.waiter; w != nil {
-		w.done, w.since, w.backstop, r.due = r.done, r.now, timer.Never, timer.Never
+		w.done, w.since = r.done, r.now
+		w.backstop = timer.Never
+		r.due = timer.Never // stays so if the request gets a retained outcome
 		w.sessions.init(r.session, r.moreSessions)
 	}
 	return nil
@@ -89,7 +97,7 @@ func (s *shard[K]) parkLocked(r *request[K]) error {
 			s.expectBackstopLocked(r.waiter)
 		}
 	}
-	if r.rule != nil && r.rule.Words() > 1 {
+	if r.rule != nil && r.rule.Words() > 1 { // too many members for e.acked
 		s.extraLocked(ref, e).wide = make([]uint64, 2*r.rule.Words())
 	}
 	if r.has(entryOptions) {
@@ -162,7 +170,7 @@ func (s *shard[K]) joinLocked(r *request[K], ref store.Ref, e *entry[K]) error {
 // been reached.
 func (s *shard[K]) completeAndUnlock(r *request[K], end End, value any, tally *Tally) {
 	b := batch[K]{engine: s.engine, value: value}
-	s.parked++
+	s.parked++ // claimLocked subtracts it again
 	claimed := s.claimLocked(&b, end, r.done, r.waiter, nil)
 	claimed.key, claimed.since, claimed.tally = r.key, r.now, *tally
 	if r.waiter != nil {
@@ -174,20 +182,23 @@ func (s *shard[K]) completeAndUnlock(r *request[K], end End, value any, tally *T
 
 // verdict is the decision to end an entry, or to settle one that has ended.
 type verdict struct {
-	end     End
-	settle  bool
+	end     End  // undecided unless the entry ends
+	settle  bool // the entry had ended, and its tally is now final
 	decider decider
 	down    *peermap.Down // as of the decision, so that the tally agrees with it
 }
 
-// verdictLocked returns a verdict that no response has caused.
+func (v verdict) changesNothing() bool { return v.end == undecided && !v.settle }
+
+// verdictLocked returns a verdict that no response has caused. With undecided, the verdict serves
+// only to take a tally of an entry that stays parked.
 func (s *shard[K]) verdictLocked(end End) verdict {
 	return verdict{end: end, down: s.engine.down.Load()}
 }
 
 // applyLocked ends or settles an entry if the verdict says so.
 func (s *shard[K]) applyLocked(b *batch[K], ref store.Ref, v verdict) {
-	if v.end != 0 {
+	if v.end != undecided {
 		s.endLocked(b, ref, v)
 	} else if v.settle {
 		s.settleLocked(b, ref, v.down)
@@ -200,12 +211,12 @@ func (s *shard[K]) applyLocked(b *batch[K], ref store.Ref, v verdict) {
 func (s *shard[K]) applyAndUnlock(ref store.Ref, v verdict, err error, value any) {
 	var b batch[K]
 	b.engine, b.err, b.value = s.engine, err, value
-	if v.end != 0 {
+	if v.end != undecided { // applyLocked, without its frame on the stack
 		s.endLocked(&b, ref, v)
 	} else if v.settle {
 		s.settleLocked(&b, ref, v.down)
 	}
-	s.unlock()
+	s.compactAndUnlock()
 	b.finish()
 }
 
@@ -215,8 +226,9 @@ func (s *shard[K]) applyAndUnlock(ref store.Ref, v verdict, err error, value any
 // TestMassExpiry_EndsRequestsAsSmallSweepsDo compares the two paths.
 func (s *shard[K]) endLocked(b *batch[K], ref store.Ref, v verdict) {
 	key, e := s.entries.At(ref)
-	x, before := e.extra, b.claimed
-	if e.done != nil {
+	x := e.extra
+	claimedBefore := b.claimed
+	if e.done != nil { // the request that is stored in the entry itself
 		claimed := s.claimLocked(b, v.end, e.done, nil, x)
 		claimed.key, claimed.since = key, e.since
 		if x == nil && e.rule != nil { // all that tallyLocked would do
@@ -228,7 +240,9 @@ func (s *shard[K]) endLocked(b *batch[K], ref store.Ref, v verdict) {
 	for e.waiters != nil {
 		s.endWaiterLocked(b, e.waiters, v.end, v)
 	}
-	s.engine.unreserve(b.claimed - before - 1)
+	// Each request beyond the first has its own unit of capacity. removeLocked frees the last unit.
+	s.engine.unreserve(b.claimed - claimedBefore - 1)
+	// The message of a success stays queued, so that the slower peers still receive it.
 	if x != nil && x.message.seq != 0 && v.end.failed() {
 		s.engine.queues.Recall(x.message.queuedFor, x.message.seq)
 	}
@@ -252,6 +266,8 @@ func (s *shard[K]) endWaiterLocked(b *batch[K], w *waiter[K], end End, v verdict
 
 // claimLocked counts the end of one request, and adds the request's call to b. It returns a pointer
 // to the request's claim, which the caller fills in. w and x may be nil.
+//
+// A Wait has no callback, so it needs a call only for Options.OnEnd.
 func (s *shard[K]) claimLocked(b *batch[K], end End, done Callback[K], w *waiter[K], x *extra[K]) *claim[K] {
 	s.countEndsLocked(b, end, 1)
 	if done == nil && s.engine.opts.OnEnd == nil { // a Wait, with nothing to call
@@ -262,6 +278,7 @@ func (s *shard[K]) claimLocked(b *batch[K], end End, done Callback[K], w *waiter
 	c := b.push()
 	c.shard, c.done, c.end = s, done, end
 	if x != nil && x.settled != nil {
+		// The OnSettled callback must wait until this call has returned.
 		c.settlement = s.settlementLocked(x)
 		c.settlement.pending.Add(1)
 	}
@@ -283,13 +300,13 @@ func (s *shard[K]) countCallsLocked(b *batch[K], n int) {
 // with it.
 func (s *shard[K]) removeLocked(b *batch[K], ref store.Ref, e *entry[K]) {
 	x := e.extra
-	if x == nil || x.owner == nil {
+	if !e.hasOwner() { // lingerLocked has freed the capacity of an entry with an owner
 		s.engine.unreserve(1)
 	}
 	if x != nil {
 		s.countState(x.state, -1)
 		s.dropMessageLocked(x)
-		recycle := !x.reminding
+		recycle := !x.reminding // or remindAgain would change the extra of another entry
 		*x = extra[K]{}
 		if recycle {
 			s.engine.pools.extras.put(x)
@@ -297,25 +314,31 @@ func (s *shard[K]) removeLocked(b *batch[K], ref store.Ref, e *entry[K]) {
 	}
 	s.entries.Remove(ref)
 	if s.closed.Load() && s.entries.Len() == 0 {
-		b.drained++
+		b.drained++ // a Shutdown may be waiting for this
 	}
 }
 
 // lingerLocked keeps an entry after its end, for OnSettled or Retain.
 func (s *shard[K]) lingerLocked(b *batch[K], ref store.Ref, e *entry[K], v verdict) {
 	x := e.extra
-	e.done, x.note, x.remind, x.backstop = nil, nil, nil, timer.Never
+	// Drop what only a parked entry needs.
+	e.done = nil
+	x.note, x.remind = nil, nil
+	x.backstop = timer.Never
+
 	x.end, x.decider = v.end, v.decider
 	s.setStateLocked(x, settling)
-	if x.owner != nil {
+	if e.hasOwner() { // fanout limits its stragglers itself, and they must not reject new calls
 		s.engine.unreserve(1)
 	}
 	if x.retain > 0 && !v.end.failed() {
+		// The period starts after the unlock, when the batch reads the clock.
 		x.retention = &retention[K]{value: b.value, until: timer.Never, shard: s, id: s.entries.ID(ref), next: b.retained}
 		s.tallyLocked(&x.retention.tally, ref, e, v)
 		b.needsTime, b.retained = true, x.retention
 	}
-	if x.settled == nil || v.end == EndClosed || x.owner == nil && e.allResponded(v.down) {
+	// Settle at once if no OnSettled callback wants the late responses, or if none will come.
+	if x.settled == nil || v.end == EndClosed || !e.hasOwner() && e.allResponded(v.down) {
 		s.settleLocked(b, ref, v.down)
 	} else {
 		b.armBy(s.setDeadlineLocked(ref, x.settleBy))
@@ -332,12 +355,12 @@ func (s *shard[K]) settleLocked(b *batch[K], ref store.Ref, down *peermap.Down) 
 		st.f, x.settled, x.settlement = x.settled, nil, nil
 		s.tallyLocked(&st.tally, ref, e, verdict{end: x.end, decider: x.decider, down: down})
 		s.calls++
-		if st.release() {
+		if st.release() { // otherwise countReturned runs f, after the last of the other callbacks
 			c := b.push()
 			c.kind, c.key, c.shard, c.settlement = settledCall, key, s, st
 		}
 	}
-	if x.retention == nil || s.closed.Load() {
+	if x.retention == nil || s.closed.Load() { // a closed list admits no retry
 		s.removeLocked(b, ref, e)
 		return
 	}
@@ -389,7 +412,7 @@ func (r *retention[K]) start(now int64) (due int64) {
 		x := e.extra
 		s.engine.stamp(&r.tally, now)
 		r.until = timer.Add(now, x.retain)
-		if x.state == retained {
+		if x.state == retained { // otherwise it is still settling, and settleLocked sets the deadline
 			return s.setDeadlineLocked(ref, r.until)
 		}
 	}

@@ -87,7 +87,7 @@ func (eng *engine[K]) rejectNew() {
 				s.removeLocked(&b, ref, e)
 			}
 		}
-		s.unlock()
+		s.compactAndUnlock()
 	}
 	b.finish()
 }

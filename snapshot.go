@@ -48,7 +48,7 @@ func (s *shard[K]) snapshotLocked(ref store.Ref) Parked[K] {
 	if e.extra != nil {
 		p.Note = e.extra.note
 	}
-	s.tallyLocked(&p.Tally, ref, e, s.verdictLocked(0))
+	s.tallyLocked(&p.Tally, ref, e, s.verdictLocked(undecided))
 	return p
 }
 

@@ -83,7 +83,7 @@ func (w *waiter[K]) endSession(end *sessionEnd) {
 
 func (s *shard[K]) leave(b *batch[K], w *waiter[K], end End, now int64) {
 	s.mu.Lock()
-	defer s.unlock()
+	defer s.compactAndUnlock()
 	if w.next != nil {
 		s.leaveLocked(b, w, end, now)
 	}
@@ -105,7 +105,7 @@ func (s *shard[K]) leaveLocked(b *batch[K], w *waiter[K], end End, now int64) {
 	if w.boundsEntry() {
 		b.armBy(s.setDeadlineLocked(w.ref, timer.Add(now, s.engine.opts.Timeout)))
 	}
-	s.endWaiterLocked(b, w, end, s.verdictLocked(0))
+	s.endWaiterLocked(b, w, end, s.verdictLocked(undecided))
 }
 
 // blockedCaller is a request whose caller blocks in Wait. The goroutine that claims the request writes claim under
@@ -271,7 +271,7 @@ func (eng *engine[K]) abort(r *request[K], end End, err error) {
 // endByID ends an entry of a WaitingList, if it is still parked.
 func (s *shard[K]) endByID(b *batch[K], id store.ID, end End) {
 	s.mu.Lock()
-	defer s.unlock()
+	defer s.compactAndUnlock()
 	if ref, e := s.entries.FindID(id); e.parked() {
 		s.endLocked(b, ref, s.verdictLocked(end))
 	}

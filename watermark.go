@@ -289,7 +289,7 @@ func (w *WatermarkList[I]) Truncate(from I, cause error) (ended int, err error) 
 	}
 	p.cut(from - 1)
 	w.heads.Clear()
-	s.unlock()
+	s.compactAndUnlock()
 	return b.finish(), nil
 }
 

@@ -76,7 +76,7 @@ proctype Add(byte from) {
 	:: ended[from] || ended[1] /* admitLocked */
 	:: else ->
 		i = from;
-		do /* enrollLocked */
+		do /* enterSessionsLocked */
 		:: atomic { i < 2 && !mu[i] && (!ended[i] || fault(1)) -> members[i] = members[i] | 1 << w; length[i]++; i++ }
 		:: i < 2 && !mu[i] && ended[i] && !fault(1) ->
 			omit(6, leaveSessions());
