@@ -17,6 +17,15 @@ type claim[K comparable] struct {
 	end   End
 }
 
+// describe fills in an Outcome, except for Since. err and value are those of the claim's batch.
+func (c *claim[K]) describe(out *Outcome[K], err error, value any) {
+	out.Key = c.key
+	out.End = c.end
+	out.Err = c.tally.errOr(c.end, err)
+	out.Value = value
+	out.Tally = c.tally
+}
+
 // call is a call of user code that was claimed under a shard's lock. The call must run exactly
 // once, after that lock is released.
 type call[K comparable] struct {
@@ -29,6 +38,9 @@ type call[K comparable] struct {
 	kind       callKind
 }
 
+// hasCallback reports false for the call of a Wait, which exists only for Options.OnEnd.
+func (c *call[K]) hasCallback() bool { return c.done != nil || c.kind == settledCall }
+
 type callKind uint8
 
 const (
@@ -37,16 +49,20 @@ const (
 	remindCall                  // the Remind callback
 )
 
-// stage is what comes next for the current call of a batch.
+// stage is what comes next for the current call of a batch. A call passes the stages in order. The
+// stage is advanced before user code runs, so that a panic there does not repeat the step.
 type stage uint8
 
 const (
-	noCall stage = iota
-	toSubmit
-	toObserve
-	toInvoke
-	toCount
+	noCall    stage = iota // there is no current call
+	toSubmit               // give it to Options.Executor, if there is one
+	toObserve              // call Options.OnEnd
+	toInvoke               // call the callback
+	toCount                // record that the callback has returned
 )
+
+// noDue is batch.due if the timer need not be armed. A real due time is positive.
+const noDue = 0
 
 // batch collects the requests and calls that one operation claims under locks, and delivers them
 // after the locks are released. Everything is claimed before the first callback runs, so a callback
@@ -68,7 +84,7 @@ type batch[K comparable] struct {
 	needsTime bool              // the clock has yet to be read into now
 	stage     stage             // of call
 	drained   int32             // closed shards that have become empty
-	due       int64             // when the timer must fire, or 0; a real due time is positive
+	due       int64             // when the timer must fire, or noDue
 	retained  *retention[K]     // outcomes whose retention starts now
 	toWake    *blockedCaller[K] // the last in a ring of Waits to wake
 
@@ -98,6 +114,11 @@ func (b *batch[K]) push() *call[K] {
 	return b.calls.Push(&b.engine.pools.calls)
 }
 
+// hasCalls reports whether the batch may have a call left. It is a cheap check to make before next.
+func (b *batch[K]) hasCalls() bool {
+	return b.stage != noCall || !b.calls.Empty() || b.detached != nil
+}
+
 // next makes sure that there is a current call, and reports false if none is left.
 func (b *batch[K]) next() bool {
 	if b.stage == noCall && !b.calls.Empty() {
@@ -119,9 +140,10 @@ func (b *batch[K]) next() bool {
 func (b *batch[K]) dismiss(w *waiter[K], claimed *claim[K]) {
 	if caller := w.caller; caller != nil {
 		caller.err, caller.value = b.err, b.value
-		if claimed != &caller.claim {
+		if claimed != &caller.claim { // with OnEnd, claimLocked has put the claim in a call
 			caller.claim = *claimed
 		}
+		// Append to the ring, so that Waits wake in the order in which they were claimed.
 		caller.nextToWake = caller
 		if b.toWake != nil {
 			caller.nextToWake, b.toWake.nextToWake = b.toWake.nextToWake, caller
@@ -134,7 +156,7 @@ func (b *batch[K]) dismiss(w *waiter[K], claimed *claim[K]) {
 }
 
 func (b *batch[K]) armBy(due int64) {
-	if b.due == 0 || due < b.due {
+	if b.due == noDue || due < b.due {
 		b.due = due
 	}
 }
@@ -146,6 +168,8 @@ func (b *batch[K]) finish() (ended int) {
 		b.wakeWaits()
 		return ended
 	}
+	// If user code panics or exits the goroutine, Catch calls caught, and then calls run again for
+	// the remaining calls. Only after those does an unhandled panic propagate to our caller.
 	var frame guard.Frame
 	defer frame.Catch(func() { b.run() }, func(value any) bool { return b.caught(value) })
 	b.run()
@@ -158,12 +182,13 @@ func (eng *engine[K]) needsTime() bool { return eng.opts.OnEnd != nil || eng.opt
 
 // usesClock reports whether wake has more to do than wakeWaits.
 func (b *batch[K]) usesClock() bool {
-	return b.needsTime || b.retained != nil || b.drained > 0 || b.due != 0
+	return b.needsTime || b.retained != nil || b.drained > 0 || b.due != noDue
 }
 
 // wake takes the steps that must not wait for a callback: it starts retentions, reports drained
 // shards, arms the timer and wakes the Waits. The only user code that wake runs is the clock.
 func (b *batch[K]) wake() {
+	// Each step clears its field first, because wake is called again if the clock panics.
 	eng := b.engine
 	if b.needsTime {
 		b.needsTime = false
@@ -178,8 +203,8 @@ func (b *batch[K]) wake() {
 		b.drained = 0
 		eng.shardsDrained(n)
 	}
-	if due := b.due; due != 0 {
-		b.due = 0
+	if due := b.due; due != noDue {
+		b.due = noDue
 		eng.timer.Arm(due)
 	}
 	b.wakeWaits()
@@ -196,23 +221,24 @@ func (b *batch[K]) wakeWaits() {
 	}
 }
 
-// run wakes the Waits and makes the calls.
+// run wakes the Waits and makes the calls. After a panic or an exit in user code, run is called
+// again, and continues from b.stage.
 func (b *batch[K]) run() {
 	if b.toWake != nil || b.usesClock() {
 		b.wake()
 	}
 	opts, c := &b.engine.opts, &b.call
 	for {
-		for b.reports != nil && (!b.reports.afterCall || b.stage == noCall) {
+		for b.reportIsDue() {
 			b.reportPanic()
 		}
-		if b.stage == noCall && (b.calls.Empty() && b.detached == nil || !b.next()) {
+		if b.stage == noCall && (!b.hasCalls() || !b.next()) {
 			return
 		}
 		switch b.stage {
 		case toSubmit:
-			if opts.Executor != nil && (c.done != nil || c.kind == settledCall) {
-				b.submit()
+			if opts.Executor != nil && c.hasCallback() {
+				b.submit() // the executor runs the later stages, in a batch of its own
 				continue
 			}
 			fallthrough
@@ -226,7 +252,7 @@ func (b *batch[K]) run() {
 			b.stage = toCount
 			if c.done != nil {
 				var out Outcome[K]
-				out.Key, out.End, out.Err, out.Value, out.Tally = c.key, c.end, c.tally.errOr(c.end, b.err), b.value, c.tally
+				c.describe(&out, b.err, b.value)
 				out.Since = b.engine.timer.Time(c.since)
 				c.done(out)
 			} else if c.kind == settledCall {
@@ -262,7 +288,7 @@ func (b *batch[K]) countReturned() {
 		b.stage, c.kind, c.done = toSubmit, settledCall, nil
 	}
 	s.returned.Add(1)
-	if s.closed.Load() && s.idle() {
+	if s.closed.Load() && s.idle() { // this may have been the last call that Done waits for
 		s.engine.checkDone()
 	}
 }
@@ -270,32 +296,52 @@ func (b *batch[K]) countReturned() {
 // caught is called after a panic in run, or with a nil value after an exit. It reports whether the
 // panic has been handled, and so does not propagate. See [guard.Finish].
 func (b *batch[K]) caught(value any) (handled bool) {
-	eng, t := b.engine, b.submitted
-	h := t.handoff
+	// If the executor was interrupted before it called run, take the call back. It becomes the
+	// current call again, and b.run makes it on this goroutine.
+	t := b.submitted
 	b.submitted = ticket[K]{}
-	runByExecutor := h != nil && !t.take(b) // if not, the call is back in b and runs here
+	inExecutor := t.handoff != nil
+	executorRanCall := inExecutor && !t.take(b)
+
 	switch {
-	case b.reporting: // from OnPanic itself
+	case b.reporting:
+		// OnPanic itself has panicked. Reporting that panic to OnPanic could loop forever.
 		b.reporting = false
 		return false
-	case h == nil && b.stage < toInvoke: // from the clock
+	case !inExecutor && b.stage < toInvoke:
+		// Neither OnEnd nor a callback had begun, so the panic comes from the clock, in wake.
 		return false
-	// The panic is from a callback that ran inside the executor, and was counted there.
-	case runByExecutor && t.panicPropagated():
+	case executorRanCall && t.panicPropagated():
+		// The executor ran the callback inline, and ticket.run has already counted its panic.
 		return false
 	case value == nil:
+		// An exit cannot be stopped, and does not count as a panic.
 		return false
 	}
+
+	eng := b.engine
 	eng.panics.Add(1)
-	if eng.opts.OnPanic == nil || !eng.hold() {
+	if eng.opts.OnPanic == nil {
 		return false
 	}
-	b.reports = &panicReport{value, debug.Stack(), h != nil, b.reports}
+	if !eng.hold() { // Done is closed, so no user code may start, not even OnPanic
+		return false
+	}
+	// caught must not run user code, so run calls OnPanic later. The stack is captured now, while
+	// it still has the frames that panicked.
+	b.reports = &panicReport{value: value, stack: debug.Stack(), afterCall: inExecutor, next: b.reports}
 	return true
 }
 
+// reportIsDue reports whether OnPanic should be called now. The panic of an executor waits until
+// the call that the executor has dropped has run.
+func (b *batch[K]) reportIsDue() bool {
+	return b.reports != nil && (!b.reports.afterCall || b.stage == noCall)
+}
+
+// reportPanic calls OnPanic with the latest panic.
 func (b *batch[K]) reportPanic() {
-	defer b.engine.release()
+	defer b.engine.release() // the hold that caught has taken
 	r := b.reports
 	b.reports, b.reporting = r.next, true
 	b.engine.opts.OnPanic(b.call.key, r.value, r.stack)
