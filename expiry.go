@@ -8,21 +8,32 @@ import (
 	"github.com/waitlist-go/waitlist/internal/timer"
 )
 
-// fire is called by the timer. If the clock panics, the sweep uses its latest reading and arms the
-// timer again.
+// fire is the sweeper. The list has one timer, which is armed for the earliest time at which any
+// entry is due, and which calls fire on the clock's goroutine. fire ends the entries that are due,
+// arms the timer for the next one, and then runs the callbacks.
+//
+// An entry that ends in another way leaves the timer armed, so fire often finds nothing to do.
 func (eng *engine[K]) fire() {
-	if !eng.hold() {
+	if !eng.hold() { // the list is done; otherwise the hold keeps Done open until fire returns
 		return
 	}
 	defer eng.release()
-	now, behind := eng.timer.Latest(), int64(0)
-	guard.Each(nil, func() { now, behind = eng.timer.Read() }, func() {
-		early := eng.timer.BeginSweep(now, true)
+
+	now := eng.timer.Latest() // stands in for the time if the clock panics
+	var behind int64          // how far the clock has been set back
+	readClock := func() { now, behind = eng.timer.Read() }
+	sweep := func() {
+		early := eng.timer.BeginTimedSweep(now)
 		b := batch[K]{engine: eng, err: ErrTimeout}
 		next := eng.sweep(&b, now)
-		b.due = max(next, eng.timer.Backoff(now, behind, early && b.claimed == 0 && b.stage == noCall))
+		// While a custom clock is set back, the timer fires early and finds nothing, again and
+		// again. Backoff then delays the next firing.
+		inVain := early && b.claimed == 0 && b.stage == noCall
+		b.due = max(next, eng.timer.Backoff(now, behind, inVain))
 		b.finish()
-	})
+	}
+	// Sweep even if the clock panics, because nothing else would arm the timer again.
+	guard.Each(nil, readClock, sweep)
 }
 
 // sweepNow is a sweep that the user has asked for. It leaves the timer armed.
@@ -32,7 +43,7 @@ func (eng *engine[K]) sweepNow() (expired int) {
 		return 0
 	}
 	defer eng.release()
-	eng.timer.BeginSweep(now, false)
+	eng.timer.BeginManualSweep(now)
 	b := batch[K]{engine: eng, err: ErrTimeout}
 	b.due = eng.sweep(&b, now)
 	return b.finish()
@@ -42,7 +53,9 @@ func (eng *engine[K]) sweepNow() (expired int) {
 func (eng *engine[K]) sweep(b *batch[K], now int64) (next int64) {
 	next = timer.Never
 	for _, s := range eng.shards {
-		if s.soonest.Load() < next { // true if anything is due, since next is in the future
+		// Lock a shard only if it can make next earlier. That includes every shard in which
+		// something is due, because next is always in the future.
+		if s.soonest.Load() < next {
 			next = min(next, s.sweep(b, now))
 		}
 	}
@@ -52,6 +65,7 @@ func (eng *engine[K]) sweep(b *batch[K], now int64) (next int64) {
 // sweepQuantum is how many entries a sweep looks at before it lets others lock the shard.
 const sweepQuantum = 256
 
+// sweep is engine.sweep for one shard.
 func (s *shard[K]) sweep(b *batch[K], now int64) int64 {
 	s.mu.Lock()
 	for first := true; ; first = false {
@@ -61,10 +75,11 @@ func (s *shard[K]) sweep(b *batch[K], now int64) int64 {
 			s.compactAndUnlock()
 			return next
 		}
-		if first {
+		if first { // more than one quantum is due, so this may be a mass expiry
 			s.detachLocked(b, now)
 		}
-		s.mu.Unlock() // without compacting what is about to expire
+		// Let other goroutines use the shard. Do not compact it, since more is about to expire.
+		s.mu.Unlock()
 		s.mu.Lock()
 	}
 }
@@ -72,13 +87,15 @@ func (s *shard[K]) sweep(b *batch[K], now int64) int64 {
 // expireLocked takes the next step for an entry that is due.
 func (s *shard[K]) expireLocked(b *batch[K], ref store.Ref, now int64) {
 	switch e := s.entries.Value(ref); {
-	case e.state() == retained:
+	case e.state() == retained: // the period of Retain is over
 		s.removeLocked(b, ref, e)
-	case e.state() == settling:
+	case e.state() == settling: // the duration of OnSettled is over
 		s.settleLocked(b, ref, s.engine.down.Load())
 	case s.deadlineLocked(ref, e) <= now:
 		s.endLocked(b, ref, s.verdictLocked(EndTimedOut))
 	case e.extra == nil || e.extra.backstop <= now:
+		// The entry is due before its deadline, so a backstop or a reminder is due. An entry
+		// without an extra has no reminder.
 		s.expireWaitersLocked(b, ref, e, now)
 	default:
 		s.remindLocked(b, ref)
@@ -89,7 +106,7 @@ func (s *shard[K]) expireLocked(b *batch[K], ref store.Ref, now int64) {
 func (s *shard[K]) expireWaitersLocked(b *batch[K], ref store.Ref, e *entry[K], now int64) {
 	x := s.extraLocked(ref, e)
 	x.backstop = timer.Never
-	var overdue []*waiter[K]
+	var overdue []*waiter[K] // collected first, because eachWaiter does not allow unlinking
 	for w := range e.eachWaiter {
 		if w.backstop <= now {
 			overdue = append(overdue, w)
@@ -97,7 +114,7 @@ func (s *shard[K]) expireWaitersLocked(b *batch[K], ref store.Ref, e *entry[K], 
 			x.backstop = min(x.backstop, w.backstop)
 		}
 	}
-	s.setDeadlineLocked(ref, x.deadline)
+	s.setDeadlineLocked(ref, x.deadline) // unchanged, but the entry is now due at a later time
 	for _, w := range overdue {
 		s.leaveLocked(b, w, EndTimedOut, now)
 	}
@@ -108,7 +125,7 @@ func (s *shard[K]) remindLocked(b *batch[K], ref store.Ref) {
 	key, e := s.entries.At(ref)
 	x, f := e.extra, e.extra.remind
 	x.reminding = true
-	s.setDeadlineLocked(ref, x.deadline)
+	s.setDeadlineLocked(ref, x.deadline) // unchanged, but the reminder no longer makes the entry due
 	s.calls++
 	s.reminded++
 	c := b.push()
@@ -121,12 +138,13 @@ func (s *shard[K]) remindLocked(b *batch[K], ref store.Ref) {
 	}
 }
 
+// remindAgain schedules the next reminder, even if the clock panics.
 func (s *shard[K]) remindAgain(x *extra[K], after time.Duration) {
 	var now int64
 	guard.Each(nil, func() { s.engine.timer.ReadInto(&now) }, func() {
 		due := int64(timer.Never)
 		s.mu.Lock()
-		if x.remind != nil {
+		if x.remind != nil { // nil if the entry has ended during the reminder
 			x.reminding, x.remindAt = false, timer.Add(now, after)
 			due = s.setDeadlineLocked(x.ref, x.deadline)
 		}
@@ -167,7 +185,10 @@ func (s *shard[K]) expectBackstopLocked(w *waiter[K]) (due int64) {
 	if w.backstop == timer.Never {
 		return timer.Never
 	}
-	e, earlier := s.entries.Value(w.ref), w.backstop < s.entries.Due(w.ref)
+	e := s.entries.Value(w.ref)
+	earlier := w.backstop < s.entries.Due(w.ref)
+	// An earlier backstop is about to overwrite the entry's due time. If that time is the entry's
+	// deadline, an extra has to keep it.
 	if e.extra != nil || earlier && !e.waiters.boundsEntry() {
 		x := s.extraLocked(w.ref, e)
 		x.backstop = min(x.backstop, w.backstop)
@@ -183,6 +204,7 @@ func (s *shard[K]) expectBackstopLocked(w *waiter[K]) (due int64) {
 // arm the timer, which is earlier if a reminder or a backstop comes first.
 func (s *shard[K]) setDeadlineLocked(ref store.Ref, deadline int64) (due int64) {
 	due = deadline
+	// Waiters may have backstops, which only an extra can keep apart from the deadline.
 	if e := s.entries.Value(ref); e.extra != nil || e.waiters != nil {
 		x := s.extraLocked(ref, e)
 		x.deadline = deadline
@@ -210,7 +232,7 @@ func (s *shard[K]) detachLocked(b *batch[K], now int64) {
 	if entries.Len == 0 {
 		return
 	}
-	b.detached = &detached[K]{s, entries, s.verdictLocked(EndTimedOut), b.detached}
+	b.detached = &detached[K]{shard: s, entries: entries, verdict: s.verdictLocked(EndTimedOut), next: b.detached}
 	s.countEndsLocked(b, EndTimedOut, entries.Len)
 	s.countCallsLocked(b, entries.Len)
 	s.engine.unreserve(entries.Len)
@@ -226,7 +248,9 @@ func (d *detached[K]) pop(c *call[K]) bool {
 		return false
 	}
 	*c = call[K]{shard: d.shard}
-	c.key, c.since, c.end, c.done, e.done = key, e.since, d.verdict.end, e.done, nil
+	c.key, c.since, c.end = key, e.since, d.verdict.end
+	c.done = e.done
+	e.done = nil // the old pages must not keep a callback alive after it has run
 	e.snapshot(&c.tally, d.verdict, d.shard.engine.names)
 	return true
 }

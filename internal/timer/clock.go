@@ -71,7 +71,7 @@ func (c *clock) Read() (now, behind int64) {
 			c.epoch = reading
 		}
 	})
-	now = min(c.Offset(reading), Never-1)
+	now = min(c.Offset(reading), Never-1) // an entry without a deadline must never be due
 	for {
 		latest := c.latest.Load()
 		if now <= latest {

@@ -26,7 +26,7 @@ const (
 )
 
 // Timer calls a function no later than the earliest deadline given to Arm. That function must call
-// BeginSweep, find the earliest remaining deadline, and call Arm with it.
+// BeginTimedSweep, find the earliest remaining deadline, and call Arm with it.
 //
 // No deadline is lost between a sweep and a concurrent Add. The sweep resets armed and then reads
 // the deadlines; the Add publishes its deadline and then reads armed. So either the sweep sees the
@@ -41,7 +41,7 @@ type Timer struct {
 	// armed and floor, and does not lock.
 	armed  atomic.Int64 // when the timer fires next; Never; or disabled
 	floor  atomic.Int64 // the earliest time for the next sweep
-	firing atomic.Bool  // Stop came too late for a call of fire that has not reached BeginSweep
+	firing atomic.Bool  // Stop came too late for a fire that has not reached BeginTimedSweep
 
 	fake bool // the source is a Fake; immutable
 
@@ -77,14 +77,17 @@ func (t *Timer) Arm(deadline int64) {
 // IsFake reports whether the source is a Fake. Arm then runs no user code.
 func (t *Timer) IsFake() bool { return t.fake }
 
+// armEarlier is the slow path of Arm.
 func (t *Timer) armEarlier(deadline int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	deadline = min(deadline, t.missed)
 	at := max(deadline, t.floor.Load())
-	if at >= t.armed.Load() {
+	if at >= t.armed.Load() { // another goroutine has armed or stopped the timer meanwhile
 		return
 	}
+	// Assume that the Source will panic, until it has returned. After a panic the state of the alarm
+	// is unknown, so the timer counts as not armed, and the next Arm makes up for this one.
 	t.missed = deadline
 	defer func() {
 		if t.missed != Never {
@@ -129,7 +132,7 @@ func (t *Timer) setSourceLocked(at int64) {
 		} else {
 			t.alarm.Reset(wait)
 		}
-		if wait <= 0 {
+		if wait <= 0 { // the alarm is due already, so it cannot be late
 			return
 		}
 		// A fake clock may have advanced between the reading and the arming, which makes the alarm
@@ -142,23 +145,34 @@ func (t *Timer) setSourceLocked(at int64) {
 	}
 }
 
-// BeginSweep records the start of a sweep. fired says whether the timer triggered the sweep.
-// BeginSweep reports whether the timer fired before the time for which it was armed.
-func (t *Timer) BeginSweep(now int64, fired bool) (early bool) {
+// BeginTimedSweep records the start of a sweep that the timer has triggered. It reports whether the
+// timer fired before the time for which it was armed.
+func (t *Timer) BeginTimedSweep(now int64) (early bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if fired {
-		t.firing.Store(false)
-	}
+	t.firing.Store(false)
 	armed := t.armed.Load()
 	if armed == disabled {
 		return false
 	}
-	if fired {
-		t.armed.Store(Never)
+	t.armed.Store(Never) // the alarm is spent, so the next Arm must set it again
+	t.raiseFloorLocked(now)
+	return now < armed
+}
+
+// BeginManualSweep records the start of a sweep that the user has asked for. The timer stays armed.
+func (t *Timer) BeginManualSweep(now int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.armed.Load() != disabled {
+		t.raiseFloorLocked(now)
 	}
+}
+
+// raiseFloorLocked keeps the timer from being armed for less than one interval after now. Entries
+// that fall due close together then expire in one sweep.
+func (t *Timer) raiseFloorLocked(now int64) {
 	t.floor.Store(max(t.floor.Load(), Add(now, t.interval)))
-	return fired && now < armed
 }
 
 // Backoff returns the earliest time for which the timer should be armed again, after a sweep that
@@ -170,12 +184,12 @@ func (t *Timer) BeginSweep(now int64, fired bool) (early bool) {
 func (t *Timer) Backoff(now, behind int64, idle bool) (until int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !idle || now != t.swept {
+	if !idle || now != t.swept { // the sweep was of use, or time is moving
 		t.swept, t.idle = now, 0
 		return now
 	}
 	t.idle = min(t.idle+1, idleFirings+maxBackoff)
-	if t.idle < idleFirings {
+	if t.idle < idleFirings { // a few early firings are normal on a coarse clock
 		return now
 	}
 	pause := time.Duration(1) << (t.idle - idleFirings)
@@ -191,6 +205,8 @@ func (t *Timer) Stop() {
 	defer t.mu.Unlock()
 	armed := t.armed.Swap(disabled) != Never
 	if t.alarm != nil && !t.alarm.Stop() {
+		// Either the alarm fired long ago, or its call of fire is on its way. In the second case the
+		// timer still counts as armed.
 		t.firing.Store(armed)
 	}
 }

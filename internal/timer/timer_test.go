@@ -29,7 +29,7 @@ func TestStop_ReportsAFiringItCannotPreventAndIsFinal(t *testing.T) {
 		<-fired
 		timer.Stop()
 		require.True(t, timer.Firing())
-		timer.BeginSweep(timer.Now(), true)
+		timer.BeginTimedSweep(timer.Now())
 		require.False(t, timer.Firing())
 		timer.Arm(2)
 		select {

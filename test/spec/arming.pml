@@ -1,7 +1,8 @@
 /*
  * arming.pml: the sweeper's timer.
  *
- * Models Timer.Arm, armEarlier, setSourceLocked, BeginSweep and Backoff (internal/timer), and engine.fire,
+ * Models Timer.Arm, armEarlier, setSourceLocked, BeginTimedSweep, BeginManualSweep and Backoff
+ * (internal/timer), and engine.fire,
  * sweepNow, sweep, shard.sweep, expectLocked and setDeadlineLocked (expiry.go).
  *
  * Two Adds park, in one shard or in two, with
@@ -249,7 +250,7 @@ inline sweep(fired) {
 #else
 	read = now;
 #endif
-	atomic { /* BeginSweep */
+	atomic { /* BeginTimedSweep or BeginManualSweep */
 		lock(mu);
 		at = read + PAUSE;
 		soon = fired && read < armed;

@@ -23,7 +23,7 @@
  *   FAULT_8 STUCK   release does not call checkDone
  *   FAULT_9 STUCK   countReturned does not call checkDone
  *   FAULT_10 STUCK  shardsDrained does not call checkDone
- *   FAULT_11 STUCK  BeginSweep does not clear firing
+ *   FAULT_11 STUCK  BeginTimedSweep does not clear firing
  *   FAULT_12 QUIET  an Add that Close has overtaken arms the stopped timer
  */
 #include "spec.h"
@@ -170,7 +170,7 @@ end:
 	:: atomic { started -> started--; holds++; s = holds > 0 || fault(6) }
 		if
 		:: s ->
-			atomic { userCode; firing = firing && fault(11); armed = false } /* Read, BeginSweep */
+			atomic { userCode; firing = firing && fault(11); armed = false } /* Read, BeginTimedSweep */
 			endLocked(1);
 			finish(false);
 			release()
