@@ -29,6 +29,10 @@ type waiter[K comparable] struct {
 	prev, next *waiter[K] // nil unless the request is parked
 }
 
+// parked reports whether the request has yet to be claimed. The shard's lock must be held.
+func (w *waiter[K]) parked() bool { return w.next != nil }
+
+// link appends a waiter to the entry's ring.
 func (e *entry[K]) link(w *waiter[K], ref store.Ref) {
 	w.ref = ref
 	if first := e.waiters; first == nil {
@@ -42,9 +46,9 @@ func (e *entry[K]) link(w *waiter[K], ref store.Ref) {
 // unlink takes a waiter out of its entry and its sessions.
 func (e *entry[K]) unlink(w *waiter[K]) {
 	switch w {
-	case w.next:
+	case w.next: // the only waiter
 		e.waiters = nil
-	case e.waiters:
+	case e.waiters: // the first of several
 		e.waiters = w.next
 	}
 	w.prev.next, w.next.prev = w.next, w.prev
@@ -54,6 +58,8 @@ func (e *entry[K]) unlink(w *waiter[K]) {
 	}
 }
 
+// leaveSessions takes w out of its sessions. If a Session.End has already taken w out of one of
+// them, that call still points to w, so w is pinned.
 func (w *waiter[K]) leaveSessions() { w.pinned = !w.sessions.leave() }
 
 // boundsEntry reports whether the ctx of w serves as the deadline of its entry. w may be nil.
@@ -62,13 +68,16 @@ func (w *waiter[K]) boundsEntry() bool { return w != nil && w.ctxBound && !w.ext
 // leave ends the request of w with the error of b, unless the request has already ended.
 func (w *waiter[K]) leave(b *batch[K], end End) {
 	s := w.shard
-	var now int64
-	if w.ctxBound { // requests that stay need a new deadline
-		defer func() { s.leave(b, w, end, now) }() // the clock may exit the goroutine
-		guard.Each(guard.Ignore, func() { s.engine.timer.ReadInto(&now) })
+	if !w.ctxBound {
+		s.leave(b, w, end, 0) // the entry keeps its deadline, so the time is not needed
 		return
 	}
-	s.leave(b, w, end, now)
+	// The ctx of w is the entry's only deadline. Requests that have joined need a new one, and the
+	// clock must be read before the shard is locked. The request has to leave even if the clock
+	// panics or exits the goroutine, which is why that step is deferred.
+	var now int64
+	defer func() { s.leave(b, w, end, now) }()
+	guard.Each(guard.Ignore, func() { s.engine.timer.ReadInto(&now) })
 }
 
 func (w *waiter[K]) endSession(end *sessionEnd) {
@@ -84,7 +93,7 @@ func (w *waiter[K]) endSession(end *sessionEnd) {
 func (s *shard[K]) leave(b *batch[K], w *waiter[K], end End, now int64) {
 	s.mu.Lock()
 	defer s.compactAndUnlock()
-	if w.next != nil {
+	if w.parked() { // or another event has claimed the request first
 		s.leaveLocked(b, w, end, now)
 	}
 }
@@ -96,13 +105,13 @@ func (s *shard[K]) leaveLocked(b *batch[K], w *waiter[K], end End, now int64) {
 	switch {
 	case e.done != nil || w.next != w: // other requests stay
 		s.engine.unreserve(1)
-	case e.extra != nil && e.extra.retain > 0:
+	case e.extra != nil && e.extra.retain > 0: // the entry stays parked for a retry
 		s.setStateLocked(e.extra, abandoned)
 	default:
 		s.endLocked(b, w.ref, s.verdictLocked(end))
 		return
 	}
-	if w.boundsEntry() {
+	if w.boundsEntry() { // the entry's deadline leaves with w
 		b.armBy(s.setDeadlineLocked(w.ref, timer.Add(now, s.engine.opts.Timeout)))
 	}
 	s.endWaiterLocked(b, w, end, s.verdictLocked(undecided))
@@ -134,7 +143,7 @@ const (
 )
 
 func (w *blockedCaller[K]) wake() {
-	if w.state.Swap(woken) == blocked {
+	if w.state.Swap(woken) == blocked { // a caller that is still in send will see woken instead
 		w.signal <- struct{}{}
 	}
 }
@@ -148,7 +157,7 @@ func (w *blockedCaller[K]) block(done <-chan struct{}) bool {
 	if w.signal == nil || w.private {
 		w.signal = make(chan struct{}, 1)
 	}
-	if !w.state.CompareAndSwap(sending, blocked) {
+	if !w.state.CompareAndSwap(sending, blocked) { // woken since the check above
 		return true
 	}
 	if done == nil { // cheaper than a select
@@ -177,48 +186,65 @@ func (eng *engine[K]) prepareWait(ctx context.Context, r *request[K], opts []Add
 			left = time.Until(deadline)
 		}
 		w.backstop = eng.backstop(r.now, left)
+		// With these options the entry has a deadline of its own: the caller has capped the Wait,
+		// or the entry is meant to outlive this caller.
 		w.ctxBound = !r.has(timeoutOption | joinOption | retainOption)
 		if w.ctxBound {
-			r.deadline = timer.Never
+			r.deadline = timer.Never // ctx ends the request, or else the backstop does
 		}
 	}
 	return nil
 }
 
-// backstop returns the time at which the list ends a Wait whose ctx has the duration left until its
-// deadline. The backstop is needed because a ctx can report a deadline and yet never end.
+// backstop returns the time at which the list itself ends a Wait, as EndTimedOut. left is the
+// duration from now until the deadline of the Wait's ctx.
+//
+// A Wait normally ends when its ctx does, and the list's timer plays no part. But a ctx can report
+// a deadline and yet never end: a wrapper may pass on Deadline and not Done, and no ctx follows a
+// FakeClock. The request would then stay parked forever. The backstop comes one Options.Timeout
+// after the deadline, so that a ctx that does end comes first, and gives the Wait its own error.
 func (eng *engine[K]) backstop(now int64, left time.Duration) int64 {
-	return timer.Add(timer.Add(now, left), eng.opts.Timeout+min(left, 0))
+	if left < 0 { // timer.Add does not subtract, and part of the Timeout has already passed
+		return timer.Add(now, eng.opts.Timeout+left)
+	}
+	ctxDeadline := timer.Add(now, left)
+	return timer.Add(ctxDeadline, eng.opts.Timeout)
 }
 
 // await calls send, and blocks until the request or ctx has ended. If the clock, send or ctx panics
 // or exits the goroutine, await ends the request while the stack unwinds.
 func (eng *engine[K]) await(ctx context.Context, r *request[K], send func() error) {
-	w, end := r.waiter.caller, EndSendFailed
+	w := r.waiter.caller
+	endIfInterrupted := EndSendFailed // until send has succeeded
 	var frame guard.Frame
 	defer frame.Catch(func() {
-		if how := end; how != 0 {
-			end = 0
-			eng.abort(r, how, ErrNoReason)
+		// Catch calls this function again if a callback panics in abort. Abort only once.
+		if end := endIfInterrupted; end != undecided {
+			endIfInterrupted = undecided
+			eng.abort(r, end, ErrNoReason)
 		}
 	}, nil)
 
-	var err error
+	var sendErr error
 	eng.timer.Arm(r.due)
-	if r.created && send != nil {
-		err = send()
+	if r.created && send != nil { // a Wait that has joined relies on the first request's send
+		sendErr = send()
 	}
-	if err != nil {
-		own := !relaysRejection(ctx, err)
-		eng.abort(r, end, asCause(err)) // for the requests that have joined
-		w.block(nil)
-		if w.claim.end == EndSendFailed && own {
-			w.err = err
+	if sendErr != nil {
+		// The requests that have joined get the error as a cause, which does not match ErrNotParked.
+		// This Wait gets the error unchanged, unless it is only the rejection that ctx has passed on.
+		returnAsIs := !relaysRejection(ctx, sendErr)
+		eng.abort(r, EndSendFailed, asCause(sendErr))
+		w.block(nil) // another event may have claimed the request first, and has yet to wake it
+		if w.claim.end == EndSendFailed && returnAsIs {
+			w.err = sendErr
 		}
 	} else {
-		end = EndCanceled
-		if !w.block(w.watch(ctx)) {
-			eng.abort(r, end, contextError(ctx))
+		endIfInterrupted = EndCanceled
+		if woken := w.block(w.watch(ctx)); !woken {
+			// ctx has ended. Whether abort or a concurrent event claims the request, the claimer
+			// sends exactly one signal.
+			eng.abort(r, EndCanceled, contextError(ctx))
 			<-w.signal
 		}
 	}
@@ -235,7 +261,7 @@ func (w *blockedCaller[K]) watch(ctx context.Context) <-chan struct{} {
 		left, due := time.Until(deadline), int64(timer.Never)
 		backstop := s.engine.backstop(s.engine.timer.Now(), left)
 		s.mu.Lock()
-		if left > 0 && w.next != nil {
+		if left > 0 && w.parked() {
 			w.backstop = min(w.backstop, backstop)
 			due = s.expectBackstopLocked(&w.waiter)
 		}
@@ -260,8 +286,8 @@ func (eng *engine[K]) abort(r *request[K], end End, err error) {
 		return
 	}
 	b := batch[K]{engine: eng, err: err}
-	defer b.finish() // the clock may exit the goroutine
-	if end == EndSendFailed && r.rule != nil {
+	defer b.finish()                           // the clock may exit the goroutine
+	if end == EndSendFailed && r.rule != nil { // the entries of a WatermarkList have no rule, and no id
 		s.endByID(&b, r.id, end)
 	} else {
 		r.waiter.leave(&b, end)
@@ -284,14 +310,14 @@ func (eng *engine[K]) finishWait(out *Outcome[K], r *request[K], err error) {
 		out.Key, out.Err = r.key, eng.reject(err)
 	} else {
 		w := r.waiter.caller
-		out.Key, out.End, out.Err, out.Value, out.Tally = w.claim.key, w.claim.end, w.claim.tally.errOr(w.claim.end, w.err), w.value, w.claim.tally
+		w.claim.describe(out, w.err, w.value)
 		out.Since = eng.timer.Time(w.since)
 	}
-	if r.waiter == nil || r.waiter.pinned {
+	if r.waiter == nil || r.waiter.pinned { // rejected before prepareWait, or still in use
 		return
 	}
 	w := r.waiter.caller
-	signal := w.signal
+	signal := w.signal // empty again, so the next Wait can reuse it
 	if w.private {
 		signal = nil
 	}
