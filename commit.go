@@ -82,26 +82,30 @@ func (p *progress[I]) holders(index I) (rule *threshold.Rule, acked uint64, wide
 	return p.rule, word[0], wide, lagging
 }
 
+// ack records that peer holds the log up to index, and raises the watermark if a quorum now does.
 func (p *progress[I]) ack(index I, peer PeerID) (AckResult, decider) {
 	i := p.member(peer)
 	switch {
 	case i < 0:
-		return AckNotMember, 0
+		return AckNotMember, noDecider
 	case p.beyondLog(index):
-		return AckBeyond, 0
+		return AckBeyond, noDecider
 	case p.match[i].known && index <= p.match[i].index:
-		return AckDuplicate, 0
+		return AckDuplicate, noDecider
 	}
 	p.match[i] = matchIndex[I]{index, true}
 	if p.commit(p.marks.Raise(i, p.distance(index))) {
-		return AckDecided, decider(i + 1)
+		return AckDecided, deciderOf(i)
 	}
-	return AckCounted, 0
+	return AckCounted, noDecider
 }
 
 // commit raises the watermark to a commit index of this term, and reports whether it moved.
 func (p *progress[I]) commit(to uint64) bool {
-	if to < p.first || to <= p.mark {
+	if to < p.first { // a later leader could still replace an entry of an earlier term
+		return false
+	}
+	if to <= p.mark {
 		return false
 	}
 	p.mark = to
@@ -114,9 +118,9 @@ func (p *progress[I]) setRule(rule *threshold.Rule, joining map[PeerID]I, names 
 		peer := PeerID(member)
 		index, named := joining[peer]
 		switch was := p.member(peer); {
-		case was >= 0:
+		case was >= 0: // a member that stays keeps its acks
 			match[i] = p.match[was]
-		case !named:
+		case !named: // a new member that is not known to hold anything
 		case index < p.watermark():
 			return behindError{peer, names, "lies below the watermark"}
 		case p.beyondLog(index):
@@ -202,12 +206,12 @@ func (c *completions[I]) completeAndUnlock(s *shard[I], watermark I, by decider)
 		s.endLocked(&b, ref, verdict{end: EndReached, decider: by})
 	}
 	switch {
-	case b.stage == noCall:
+	case b.stage == noCall: // no callback, so there is no order to keep; Waits may need waking
 		s.compactAndUnlock()
 		b.finish()
-	case c.draining:
+	case c.draining: // callbacks of lower indexes are running, and ours must follow them
 		c.enqueueAndUnlock(s, &b)
-	default:
+	default: // become the drainer
 		c.draining = true
 		s.compactAndUnlock()
 		c.drain(s, &b)
@@ -226,6 +230,8 @@ func (c *completions[I]) enqueueAndUnlock(s *shard[I], b *batch[I]) {
 	if !s.engine.needsTime() {
 		return
 	}
+	// finish has read the clock, which was not possible under the lock. Give that time to the calls
+	// that are still queued, so that their wait for the drainer does not count as time parked.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for q := range c.backlog.Backward {
@@ -256,7 +262,7 @@ func (c *completions[I]) take(s *shard[I], b *batch[I], willing bool) bool {
 		c.draining = false
 		return false
 	}
-	if !willing {
+	if !willing { // the caller has run its share, and a new goroutine becomes the drainer
 		s.engine.hold() // succeeds, because calls are outstanding
 		go func() {
 			defer s.engine.release()

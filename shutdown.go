@@ -80,7 +80,7 @@ func (eng *engine[K]) rejectNew() {
 			b.drained++
 		}
 		for ref, e := range s.entries.All() {
-			if s.retained == 0 {
+			if s.retained == 0 { // no outcome is left to drop, so skip the rest of the scan
 				break
 			}
 			if e.state() == retained {
@@ -125,12 +125,14 @@ func (eng *engine[K]) checkDone() {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	// The timer must be stopped, and a last firing must have begun, since fire may call the clock.
 	if !c.drained.set || eng.timer.Firing() {
 		return
 	}
 	for int(c.idleShards) < len(eng.shards) && eng.shards[c.idleShards].idle() {
 		c.idleShards++
 	}
+	// The swap fails while there is a hold. Once it has succeeded, every later hold fails.
 	if int(c.idleShards) == len(eng.shards) && c.holds.CompareAndSwap(0, math.MinInt64) {
 		c.done.setLocked()
 	}

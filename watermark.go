@@ -116,8 +116,8 @@ func (w *WatermarkList[I]) enter(r *request[I]) error {
 	}
 	err := s.admitLocked(r)
 	switch {
-	case err != nil:
-	case r.key <= p.watermark():
+	case err != nil: // the list is closed, or a session has ended
+	case r.key <= p.watermark(): // nothing to wait for, so the timeout does not matter
 		var tally Tally
 		s.watermarkTallyLocked(&tally, r.key, verdict{end: EndReached})
 		s.completeAndUnlock(r, EndReached, nil, &tally)
@@ -140,7 +140,7 @@ func (w *WatermarkList[I]) Advance(to I) (completed int) {
 	s, p := w.lock(), &w.progress
 	p.mark = max(p.mark, p.distance(to))
 	w.feeds.committedLocked()
-	return w.completions.completeAndUnlock(s, p.watermark(), 0)
+	return w.completions.completeAndUnlock(s, p.watermark(), noDecider)
 }
 
 // Ack records that peer holds every entry up to index. If this raises the commit index of the
@@ -168,7 +168,9 @@ func (w *WatermarkList[I]) Ack(index I, peer PeerID) AckResult {
 
 func (w *WatermarkList[I]) ackAndUnlock(s *shard[I], index I, peer PeerID) AckResult {
 	result, by := w.progress.ack(index, peer)
-	if p := &w.progress; w.heads != nil && (result == AckCounted || result == AckDecided) && w.heads.Lacks(max(p.mark, p.distance(index))) {
+	// The debug page and the metrics judge a follower's lag by when the log reached each index.
+	counted := result == AckCounted || result == AckDecided
+	if p := &w.progress; w.heads != nil && counted && w.heads.Lacks(max(p.mark, p.distance(index))) {
 		defer w.date(peer) // after the unlock, since it reads the clock
 	}
 	switch result {
@@ -213,7 +215,7 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 	if w.heads != nil {
 		defer w.date(q.Members()...)
 	}
-	return w.completions.completeAndUnlock(s, w.progress.watermark(), 0), nil
+	return w.completions.completeAndUnlock(s, w.progress.watermark(), noDecider), nil
 }
 
 // Appended records that the log ends at index last, so that a stale or faulty ack cannot commit
@@ -234,11 +236,11 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 func (w *WatermarkList[I]) Appended(last I) {
 	defer w.lock().mu.Unlock()
 	p := &w.progress
-	if p.bounded && last < p.given {
+	if p.bounded && last < p.given { // entries that a follower was sent may be replaced
 		w.feeds.cutLocked()
 	}
 	end := max(last, p.watermark())
-	if !p.bounded || end < p.last {
+	if !p.bounded || end < p.last { // earlier acks may be beyond the new end
 		if p.bounded {
 			w.heads.Clear()
 		}
@@ -284,7 +286,7 @@ func (w *WatermarkList[I]) Truncate(from I, cause error) (ended int, err error) 
 	if s.entries.Len() > 0 {
 		s.entries.From(p.distance(from), func(ref store.Ref) { s.endLocked(&b, ref, verdict{end: EndTruncated}) })
 	}
-	if p.bounded && from <= p.last {
+	if p.bounded && from <= p.last { // entries that a follower was sent are replaced
 		w.feeds.cutLocked()
 	}
 	p.cut(from - 1)
