@@ -56,30 +56,42 @@ func (p *progress[I]) member(peer PeerID) int {
 // watermarkTallyLocked fills in a zero Tally for an index. If the list has no quorum, the Tally
 // stays zero, because programs compare it with the zero Tally.
 func (s *shard[I]) watermarkTallyLocked(t *Tally, index I, v verdict) {
-	t.rule, t.acked, t.data, t.lagging = s.engine.holders(index)
+	h := s.engine.holders(index)
+	t.rule = h.rule
+	t.acked, t.data, t.lagging = h.acked, h.data, h.lagging
 	if t.rule != nil {
 		t.names, t.end, t.decider = s.engine.names, v.end, v.decider
 	}
 }
 
-// holders returns the members that are known to hold an index. It returns separate fields of a
-// Tally, because returning a whole Tally is slow.
-func (p *progress[I]) holders(index I) (rule *threshold.Rule, acked uint64, wide *tallyData, lagging bool) {
+// holding is the part of a Tally that says which members hold an index. It is a type of its own
+// because returning a whole Tally is slow.
+type holding struct {
+	rule    *threshold.Rule
+	acked   uint64
+	data    *tallyData
+	lagging bool
+}
+
+// holders returns the members that are known to hold an index.
+func (p *progress[I]) holders(index I) holding {
+	h := holding{rule: p.rule}
 	var word [1]uint64
 	set := word[:]
-	if len(p.match) > 64 {
-		wide = wide.clone()
-		wide.acked = make([]uint64, p.rule.Words())
-		set = wide.acked
+	if len(p.match) > 64 { // too many members for h.acked
+		h.data = h.data.clone()
+		h.data.acked = make([]uint64, p.rule.Words())
+		set = h.data.acked
 	}
 	for i, m := range p.match {
 		if m.known && m.index >= index {
 			threshold.Put(set, i)
 		} else if m.known {
-			lagging = true
+			h.lagging = true
 		}
 	}
-	return p.rule, word[0], wide, lagging
+	h.acked = word[0]
+	return h
 }
 
 // ack records that peer holds the log up to index, and raises the watermark if a quorum now does.

@@ -10,7 +10,6 @@ import (
 	"github.com/waitlist-go/waitlist/internal/peermap"
 	"github.com/waitlist-go/waitlist/internal/sendq"
 	"github.com/waitlist-go/waitlist/internal/store"
-	"github.com/waitlist-go/waitlist/internal/threshold"
 	"github.com/waitlist-go/waitlist/internal/timer"
 )
 
@@ -48,7 +47,7 @@ type engine[K comparable] struct {
 	queues  sendq.Queues // of the Outbox loops
 
 	// holders is progress.holders on a WatermarkList, and is guarded by the lock of its one shard.
-	holders func(K) (*threshold.Rule, uint64, *tallyData, bool)
+	holders func(K) holding
 
 	inUse    atomic.Int64 // capacity in use; counted only if there is a limit
 	rejected atomic.Uint64

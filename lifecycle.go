@@ -357,7 +357,8 @@ func (s *shard[K]) settleLocked(b *batch[K], ref store.Ref, down *peermap.Down) 
 		s.calls++
 		if st.release() { // otherwise countReturned runs f, after the last of the other callbacks
 			c := b.push()
-			c.kind, c.key, c.shard, c.settlement = settledCall, key, s, st
+			c.kind, c.key, c.shard = settledCall, key, s
+			c.settlement = st
 		}
 	}
 	if x.retention == nil || s.closed.Load() { // a closed list admits no retry

@@ -117,9 +117,9 @@ func (s *shard[K]) leaveLocked(b *batch[K], w *waiter[K], end End, now int64) {
 	s.endWaiterLocked(b, w, end, s.verdictLocked(undecided))
 }
 
-// blockedCaller is a request whose caller blocks in Wait. The goroutine that claims the request writes claim under
-// the shard's lock, and calls wake after unlocking. The caller recycles its memory only after wake
-// has been called. test/spec/wait.pml models this handshake.
+// blockedCaller is a request whose caller blocks in Wait. The goroutine that claims the request
+// writes claim under the shard's lock, and calls wake after unlocking. The caller recycles the
+// blockedCaller only after wake has been called. test/spec/wait.pml models this handshake.
 type blockedCaller[K comparable] struct {
 	waiter[K]
 	claim      claim[K]
