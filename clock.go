@@ -111,10 +111,12 @@ func (s fakeSource) SetAlarm(alarm timer.Alarm, at time.Time, f func()) timer.Al
 // together, as by one deadline, PeerDown or FailAll, therefore end in a different order in each
 // run.
 //
-// Contexts do not follow a FakeClock. A Wait or Shutdown that needs the clock to move blocks until
-// another goroutine calls Advance. Do not call such a Wait or Shutdown from a callback that Advance
-// runs. If a Wait takes its deadline from a context, start the clock at time.Now(): on a clock that
-// starts in 1970, that deadline is decades away.
+// Contexts do not follow a FakeClock. If a Wait takes its deadline from a context, the list ends it
+// only a further [Options].Timeout after that deadline. Start the clock at time.Now() for such a
+// Wait, because on a clock that starts in 1970 the deadline is decades away.
+//
+// A Wait or Shutdown that needs the clock to move blocks until another goroutine calls Advance. Do
+// not call such a Wait or Shutdown from a callback that Advance runs.
 //
 // A FakeClock is safe for concurrent use, and must not be copied. The zero value is a clock set to
 // the zero time.

@@ -317,11 +317,12 @@ func ExampleSession_End() {
 	)
 	propose := func(key uint64, reply func(error)) error {
 		mu.Lock()
-		defer mu.Unlock()
 		if ended {
+			mu.Unlock()
 			return errors.New("not the leader")
 		}
 		callbacks.Add(1)
+		mu.Unlock()
 		err := proposals.Add(key, waitlist.All(1), func(out waitlist.Outcome[uint64]) {
 			defer callbacks.Done()
 			reply(out.Err)
