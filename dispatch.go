@@ -17,15 +17,6 @@ type claim[K comparable] struct {
 	end   End
 }
 
-// describe fills in an Outcome, except for Since. err and value are those of the claim's batch.
-func (c *claim[K]) describe(out *Outcome[K], err error, value any) {
-	out.Key = c.key
-	out.End = c.end
-	out.Err = c.tally.errOr(c.end, err)
-	out.Value = value
-	out.Tally = c.tally
-}
-
 // call is a call of user code that was claimed under a shard's lock. The call must run exactly
 // once, after that lock is released.
 type call[K comparable] struct {
@@ -252,7 +243,9 @@ func (b *batch[K]) run() {
 			b.stage = toCount
 			if c.done != nil {
 				var out Outcome[K]
-				c.describe(&out, b.err, b.value)
+				out.Key, out.End, out.Tally = c.key, c.end, c.tally
+				out.Err = c.tally.errOr(c.end, b.err)
+				out.Value = b.value
 				out.Since = b.engine.timer.Time(c.since)
 				c.done(out)
 			} else if c.kind == settledCall {

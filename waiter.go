@@ -310,7 +310,10 @@ func (eng *engine[K]) finishWait(out *Outcome[K], r *request[K], err error) {
 		out.Key, out.Err = r.key, eng.reject(err)
 	} else {
 		w := r.waiter.caller
-		w.claim.describe(out, w.err, w.value)
+		c := &w.claim
+		out.Key, out.End, out.Tally = c.key, c.end, c.tally
+		out.Err = c.tally.errOr(c.end, w.err)
+		out.Value = w.value
 		out.Since = eng.timer.Time(w.since)
 	}
 	if r.waiter == nil || r.waiter.pinned { // rejected before prepareWait, or still in use
