@@ -240,7 +240,7 @@ func (*peersTimeout) Timeout() bool { return true }
 
 // unreachable returns the error for a lost quorum.
 func (t Tally) unreachable() error {
-	return &peersError{ErrUnreachable, t.names, t.members(), t.appendFailures(nil), nil, false}
+	return &peersError{kind: ErrUnreachable, names: t.names, members: t.members(), failures: t.appendFailures(nil)}
 }
 
 // errOr returns Outcome.Err for a request with this tally, given the error of the operation that
@@ -260,7 +260,10 @@ func (t *Tally) explain(end End, err error) error {
 		return d.failure.err
 	case err == nil || t.names == nil || len(t.members()) == 0: // there are no names to add
 	case end == EndTimedOut, end == EndCanceled && guard.Is(err, context.DeadlineExceeded):
-		return &peersTimeout{peersError{err, t.names, t.members(), t.appendFailures(nil), slices.Collect(t.Missing()), t.lagging}}
+		return &peersTimeout{peersError{
+			kind: err, names: t.names, members: t.members(), failures: t.appendFailures(nil),
+			missing: slices.Collect(t.Missing()), lagging: t.lagging,
+		}}
 	}
 	return err
 }

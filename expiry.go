@@ -75,10 +75,10 @@ func (s *shard[K]) sweep(b *batch[K], now int64) int64 {
 			s.compactAndUnlock()
 			return next
 		}
-		if first { // more than one quantum is due, so this may be a mass expiry
+		if first { // one quantum was not enough, so this may be a mass expiry
 			s.detachLocked(b, now)
 		}
-		// Let other goroutines use the shard. Do not compact it, since more is about to expire.
+		// Let other goroutines use the shard. Do not compact it, since more may be about to expire.
 		s.mu.Unlock()
 		s.mu.Lock()
 	}

@@ -16,7 +16,7 @@ type request[K comparable] struct {
 	hash     uint32
 	rule     *threshold.Rule // nil for a Join, and on a WatermarkList
 	done     Callback[K]     // nil for a Wait
-	waiter   *waiter[K]      // nil for an Add without a session
+	waiter   *waiter[K]      // nil for an Add that has no session and cannot join
 	now      int64
 	deadline int64
 
@@ -231,7 +231,7 @@ func (s *shard[K]) endLocked(b *batch[K], ref store.Ref, v verdict) {
 	if e.done != nil { // the request that is stored in the entry itself
 		claimed := s.claimLocked(b, v.end, e.done, nil, x)
 		claimed.key, claimed.since = key, e.since
-		if x == nil && e.rule != nil { // all that tallyLocked would do
+		if x == nil && e.rule != nil { // on a WaitingList, this is all that tallyLocked would do
 			e.snapshot(&claimed.tally, v, s.engine.names)
 		} else {
 			s.tallyLocked(&claimed.tally, ref, e, v)

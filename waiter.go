@@ -72,9 +72,9 @@ func (w *waiter[K]) leave(b *batch[K], end End) {
 		s.leave(b, w, end, 0) // the entry keeps its deadline, so the time is not needed
 		return
 	}
-	// The ctx of w is the entry's only deadline. Requests that have joined need a new one, and the
-	// clock must be read before the shard is locked. The request has to leave even if the clock
-	// panics or exits the goroutine, which is why that step is deferred.
+	// Unless Extend was called, the ctx of w is the entry's only deadline. Requests that have joined
+	// need a new one, and the clock must be read before the shard is locked. The request has to
+	// leave even if the clock panics or exits the goroutine, which is why that step is deferred.
 	var now int64
 	defer func() { s.leave(b, w, end, now) }()
 	guard.Each(guard.Ignore, func() { s.engine.timer.ReadInto(&now) })
@@ -200,9 +200,10 @@ func (eng *engine[K]) prepareWait(ctx context.Context, r *request[K], opts []Add
 // duration from now until the deadline of the Wait's ctx.
 //
 // A Wait normally ends when its ctx does, and the list's timer plays no part. But a ctx can report
-// a deadline and yet never end: a wrapper may pass on Deadline and not Done, and no ctx follows a
-// FakeClock. The request would then stay parked forever. The backstop comes one Options.Timeout
-// after the deadline, so that a ctx that does end comes first, and gives the Wait its own error.
+// a deadline and yet never end, as when a wrapper passes on Deadline and not Done. If that ctx is
+// the entry's only deadline, the request would stay parked forever. A ctx also stays live when a
+// test advances a FakeClock past its deadline. The backstop comes one Options.Timeout after the
+// deadline, so that a ctx that does end comes first, and gives the Wait its own error.
 func (eng *engine[K]) backstop(now int64, left time.Duration) int64 {
 	if left < 0 { // timer.Add does not subtract, and part of the Timeout has already passed
 		return timer.Add(now, eng.opts.Timeout+left)
@@ -231,8 +232,9 @@ func (eng *engine[K]) await(ctx context.Context, r *request[K], send func() erro
 		sendErr = send()
 	}
 	if sendErr != nil {
-		// The requests that have joined get the error as a cause, which does not match ErrNotParked.
-		// This Wait gets the error unchanged, unless it is only the rejection that ctx has passed on.
+		// Requests that have joined get the error as a cause, which does not match ErrNotParked.
+		// This Wait gets the error unchanged, unless send has only passed on the cause of ctx, and
+		// that cause is another request's rejection.
 		returnAsIs := !relaysRejection(ctx, sendErr)
 		eng.abort(r, EndSendFailed, asCause(sendErr))
 		w.block(nil) // another event may have claimed the request first, and has yet to wake it

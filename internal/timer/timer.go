@@ -179,12 +179,12 @@ func (t *Timer) raiseFloorLocked(now int64) {
 // the timer triggered. That time is normally now. But while a Source is set back, time stands
 // still, and without a backoff the timer would fire early in a loop.
 //
-// now and behind come from Read. idle says that the firing was early, and that the sweep found
+// now and behind come from Read. inVain says that the firing was early, and that the sweep found
 // nothing.
-func (t *Timer) Backoff(now, behind int64, idle bool) (until int64) {
+func (t *Timer) Backoff(now, behind int64, inVain bool) (until int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !idle || now != t.swept { // the sweep was of use, or time is moving
+	if !inVain || now != t.swept { // the firing was on time or found something, or time is moving
 		t.swept, t.idle = now, 0
 		return now
 	}

@@ -1,7 +1,7 @@
 /*
  * peerdown.pml: PeerDown and PeerUp against Add, Ack and Nack.
  *
- * Models WaitingList.PeerDown, PeerUp, setDown, enter and respond (waitlist.go), and rejectIfDown and
+ * Models WaitingList.PeerDown, PeerUp, setDown, enter, createLocked and respond (waitlist.go), and rejectIfDown and
  * judgeLocked (response.go). The list has two shards and peers 1 and 2,
  * and the rule is one of both: it is unreachable when both refuse. Peer 1 goes down, up and down
  * again; peer 2 goes down; an Add parks in each shard; peer 2 nacks the first entry, peer 1
