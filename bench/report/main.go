@@ -69,7 +69,7 @@ type section struct {
 func (res results) sections(nodeOnly bool) ([]section, error) {
 	var all []section
 	var errs []error
-	for _, t := range []rateTable{nodeTable, localTable, logTable} {
+	for _, t := range []rateTable{nodeTable, logTable} {
 		body, err := res.renderRates(t)
 		all, errs = append(all, section{t.title, body, true}), append(errs, err)
 	}

@@ -54,12 +54,6 @@ var nodeTable = rateTable{
 	},
 }
 
-var localTable = rateTable{
-	"The local replica",
-	[]row{{"1", "Local/writers=1", perOp}, {"64", "Local/writers=64", perOp}, {"640", "Local/writers=640", perOp}},
-	[]column{{"Against storing inline", library, "inline"}},
-}
-
 var logTable = rateTable{
 	"A whole log",
 	[]row{
