@@ -302,7 +302,8 @@ func (b *batch[K]) caught(value any) (handled bool) {
 		b.reporting = false
 		return false
 	case !inExecutor && b.stage < toInvoke:
-		// Neither OnEnd nor a callback had begun, so the panic comes from the clock, in wake.
+		// The stage names the next step: it is toInvoke during OnEnd, and toCount during a callback.
+		// Neither had begun, so the panic comes from the clock, in wake.
 		return false
 	case executorRanCall && t.panicPropagated():
 		// The executor ran the callback inline, and ticket.run has already counted its panic.

@@ -123,7 +123,7 @@ func (eng *engine[K]) checked() *engine[K] {
 }
 
 // compactAndUnlock unlocks a shard from which entries may have been removed. Entries move only here
-// and in detachLocked, so a store.Ref is valid for as long as the lock is held.
+// and in detachLocked, so a store.Ref is valid until the shard is unlocked or detachLocked runs.
 func (s *shard[K]) compactAndUnlock() {
 	if s.entries.Sparse() {
 		s.entries.Compact((*entry[K]).moved)

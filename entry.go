@@ -176,8 +176,8 @@ func (s *shard[K]) extraLocked(ref store.Ref, e *entry[K]) *extra[K] {
 	if e.extra == nil {
 		x := s.engine.pools.extras.get()
 		x.ref = ref
-		// Until now the store's one due time has stood for the deadline or for a backstop. The
-		// extra keeps the two apart.
+		// Without an extra, the store's due time is the deadline, or the earliest backstop if a ctx
+		// serves as the deadline. The extra keeps the two apart.
 		x.deadline = s.deadlineLocked(ref, e)
 		x.backstop = timer.Never
 		if e.waiters.boundsEntry() {

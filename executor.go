@@ -68,7 +68,7 @@ func (t ticket[K]) take(b *batch[K]) bool {
 	b.engine = h.call.shard.engine
 	b.call = h.call
 	b.err, b.value, b.now = h.err, h.value, h.now
-	b.stage = toObserve                          // the stage after toSubmit
+	b.stage = toObserve                          // or the call would go to the executor again
 	h.call, h.err, h.value = call[K]{}, nil, nil // the executor may keep the ticket
 	return true
 }

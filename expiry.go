@@ -30,7 +30,7 @@ func (eng *engine[K]) fire() {
 		// again. Backoff then delays the next firing.
 		inVain := early && b.claimed == 0 && b.stage == noCall
 		b.due = max(next, eng.timer.Backoff(now, behind, inVain))
-		b.finish()
+		b.finish() // arms the timer for b.due, and then runs the callbacks
 	}
 	// Sweep even if the clock panics, because nothing else would arm the timer again.
 	guard.Each(nil, readClock, sweep)

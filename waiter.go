@@ -203,7 +203,8 @@ func (eng *engine[K]) prepareWait(ctx context.Context, r *request[K], opts []Add
 // a deadline and yet never end, as when a wrapper passes on Deadline and not Done. If that ctx is
 // the entry's only deadline, the request would stay parked forever. A ctx also stays live when a
 // test advances a FakeClock past its deadline. The backstop comes one Options.Timeout after the
-// deadline, so that a ctx that does end comes first, and gives the Wait its own error.
+// deadline, so that a ctx that does end comes first, and gives the Wait its own error. The
+// exception is a send that outlasts the backstop, because nothing watches ctx while send runs.
 func (eng *engine[K]) backstop(now int64, left time.Duration) int64 {
 	if left < 0 { // timer.Add does not subtract, and part of the Timeout has already passed
 		return timer.Add(now, eng.opts.Timeout+left)
@@ -263,6 +264,8 @@ func (w *blockedCaller[K]) watch(ctx context.Context) <-chan struct{} {
 		left, due := time.Until(deadline), int64(timer.Never)
 		backstop := s.engine.backstop(s.engine.timer.Now(), left)
 		s.mu.Lock()
+		// If the deadline has passed on the system's clock, the list's clock is a fake one that is
+		// set in the past, and the backstop from prepareWait stays.
 		if left > 0 && w.parked() {
 			w.backstop = min(w.backstop, backstop)
 			due = s.expectBackstopLocked(&w.waiter)

@@ -58,6 +58,9 @@ func (f *Frame) Catch(rest func(), caught func(value any) (handled bool)) {
 	}
 }
 
+// interrupted handles a panic, or an exit if value is nil. It runs the rest of the work, unless the
+// loop in finish will do that. A panic that must propagate is raised again before the frames of the
+// user code unwind, so its trace still shows them.
 func (f *Frame) interrupted(value any, rest func(), caught func(any) bool) {
 	switch handled := caught != nil && caught(value); {
 	case !handled && value != nil && !f.propagating:
