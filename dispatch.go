@@ -59,8 +59,9 @@ const noDue = 0
 // after the locks are released. Everything is claimed before the first callback runs, so a callback
 // cannot change which requests the operation ends.
 //
-// Delivery runs under [guard.Finish]. Each step is marked as taken before it enters user code. If
-// that code panics or exits its goroutine, run therefore resumes with the next step.
+// Delivery runs under [guard.Finish], or its inline form [guard.Frame]. Each step is marked as
+// taken before it enters user code. If that code panics or exits its goroutine, run therefore
+// resumes with the next step.
 //
 // Each exit keeps about 2 KB of stack until the operation returns, so hundreds of thousands of
 // exits in one operation overflow the stack. A very long chain of callbacks, each of which ends the
@@ -318,7 +319,9 @@ func (b *batch[K]) caught(value any) (handled bool) {
 	if eng.opts.OnPanic == nil {
 		return false
 	}
-	if !eng.hold() { // Done is closed, so no user code may start, not even OnPanic
+	// An executor can panic after it has run the list's last call. If Done has been closed
+	// meanwhile, no user code may start, not even OnPanic.
+	if !eng.hold() {
 		return false
 	}
 	// caught must not run user code, so run calls OnPanic later. The stack is captured now, while

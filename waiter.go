@@ -185,7 +185,7 @@ func (eng *engine[K]) prepareWait(ctx context.Context, r *request[K], opts []Add
 		if left <= 0 { // the deadline has passed, or the list's clock runs ahead of the system's
 			left = time.Until(deadline)
 		}
-		w.backstop = eng.backstop(r.now, left)
+		w.backstop = eng.backstop(r.now, left) // always, since the entry's deadline may be much later
 		// With these options the entry has a deadline of its own: the caller has capped the Wait,
 		// or the entry is meant to outlive this caller.
 		w.ctxBound = !r.has(timeoutOption | joinOption | retainOption)
@@ -264,8 +264,8 @@ func (w *blockedCaller[K]) watch(ctx context.Context) <-chan struct{} {
 		left, due := time.Until(deadline), int64(timer.Never)
 		backstop := s.engine.backstop(s.engine.timer.Now(), left)
 		s.mu.Lock()
-		// If the deadline has passed on the system's clock, the list's clock is a fake one that is
-		// set in the past, and the backstop from prepareWait stays.
+		// If the deadline has passed on the system's clock, the backstop from prepareWait stays.
+		// Either it is already right, or the list's clock is a fake one that is set in the past.
 		if left > 0 && w.parked() {
 			w.backstop = min(w.backstop, backstop)
 			due = s.expectBackstopLocked(&w.waiter)
