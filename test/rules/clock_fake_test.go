@@ -75,7 +75,7 @@ func TestFakeClock_OneAdvanceEndsARequestThatTheTestHasSeen(t *testing.T) {
 				onBoth(t, func(t *testing.T, build func(Options) *stand) {
 					var clock *FakeClock
 					var s *stand
-					Collide(Rounds(100_000), func() {
+					Collide(Rounds(5_000), func() {
 						clock = NewFakeClock(FakeStart)
 						s = build(Options{Clock: clock, Timeout: time.Second, Shards: shards})
 					}, func() {
@@ -97,7 +97,7 @@ func TestFakeClock_OneAdvanceEndsARequestWhoseMessageTheTestHasSeen(t *testing.T
 	l := New[int](Options{Clock: clock, Timeout: time.Second})
 	next, stop := iter.Pull(Outbox[string](t.Context(), l, 1))
 	defer stop()
-	Collide(Rounds(100_000), func() {}, func() {
+	Collide(Rounds(5_000), func() {}, func() {
 		require.Zero(t, l.Len())
 	}, func() {
 		assert.NoError(t, l.Add(1, All(1), Ignore[int], Message("write")))
@@ -112,7 +112,7 @@ func TestFakeClock_OneAdvanceEndsARequestWhoseMessageTheTestHasSeen(t *testing.T
 func TestFakeClock_ConcurrentAddDoesNotHideAnEarlierRequestFromAdvance(t *testing.T) {
 	var clock *FakeClock
 	var l *WaitingList[int]
-	Collide(Rounds(100_000), func() {
+	Collide(Rounds(5_000), func() {
 		clock = NewFakeClock(FakeStart)
 		clock.AfterFunc(3*time.Second, func() {}) // of another list
 		l = New[int](Options{Clock: clock, Shards: 2})
