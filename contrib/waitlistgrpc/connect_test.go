@@ -141,7 +141,9 @@ func TestDial_DoesNotFloodABusyServerWithHandshakes(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
 				const dialTimeout = 10 * time.Second // the default of package pipeline
 				var handshakes atomic.Int64
-				cpu := finite.NewServer(1 / c.cost.Seconds())
+				// With the extra microsecond, no handshake completes at the very instant at which a
+				// further attempt begins. That attempt would race with the end of its dial.
+				cpu := finite.NewServer(1 / (c.cost + time.Microsecond).Seconds())
 				h, secure := startTLSHost(t, func() {
 					handshakes.Add(1)
 					_ = cpu.Serve(t.Context(), 1) // fails only after the test
