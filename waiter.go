@@ -291,8 +291,10 @@ func (eng *engine[K]) abort(r *request[K], end End, err error) {
 		return
 	}
 	b := batch[K]{engine: eng, err: err}
-	defer b.finish()                           // the clock may exit the goroutine
-	if end == EndSendFailed && r.rule != nil { // the entries of a WatermarkList have no rule, and no id
+	defer b.finish() // the clock may exit the goroutine
+	// A Wait that has joined sends nothing. Neither does one on a WatermarkList, which has no rule.
+	sendsForEntry := r.created && r.rule != nil
+	if end == EndSendFailed && sendsForEntry {
 		s.endByID(&b, r.id, end)
 	} else {
 		r.waiter.leave(&b, end)

@@ -411,6 +411,23 @@ func TestFaultyClock_AWaitThatPanicsLeavesNothingParked(t *testing.T) {
 	})
 }
 
+// A Wait that has joined sends nothing, so the first request goes on without it.
+func TestFaultyClock_AJoinedWaitThatPanicsLeavesTheEntry(t *testing.T) {
+	clock, faults := newFaultyClock()
+	l := New[int](Options{Clock: clock})
+	var first Outcomes[int]
+	require.NoError(t, l.Add(1, OfThree, first.Note, Timeout(Forever)))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	defer cancel()
+	faults.arm = 1
+	require.PanicsWithValue(t, "clock", func() { _, _ = l.Wait(ctx, 1, OfThree, nil, OrJoin()) })
+	require.EqualValues(t, 1, l.Stats().SendFailed)
+	l.Ack(1, 1)
+	l.Ack(1, 2)
+	require.NoError(t, first.One(t).Err)
+	Audit(t, l)
+}
+
 // The clock exits the goroutine of a Wait when ctx has ended, and again while the stack unwinds.
 func TestFaultyClock_AWaitThatExitsLeavesNothingParked(t *testing.T) {
 	clock, faults := newFaultyClock()
