@@ -100,7 +100,8 @@ func (s fakeSource) SetAlarm(alarm timer.Alarm, at time.Time, f func()) timer.Al
 // the entry's deadline, and Advance waits for the callback to return. Once a test has seen a
 // request, for example in Len or on a connection, one Advance past its deadline ends that request,
 // whichever goroutine added it. These guarantees do not hold if the list has an [Options].Executor,
-// SweepInterval or ManualSweep.
+// SweepInterval or ManualSweep. Set Options.Clock to the FakeClock itself: through a wrapper,
+// Advance can miss a request whose Add is still running on another goroutine.
 //
 // Advance does not wait for other goroutines, such as one that is running the callback of an ack.
 // If a test has other goroutines or an Executor, run it in a testing/synctest bubble, as the

@@ -2,8 +2,8 @@
  * arming.pml: the sweeper's timer.
  *
  * Models Timer.Arm, armEarlier, setSourceLocked, BeginTimedSweep, BeginManualSweep and Backoff
- * (internal/timer), and engine.fire,
- * sweepNow, sweep, shard.sweep, expectLocked and setDeadlineLocked (expiry.go).
+ * (internal/timer), and engine.fire, sweepNow, sweep, shard.sweep, expectLocked and
+ * setDeadlineLocked (expiry.go).
  *
  * Two Adds park, in one shard or in two, with
  * deadlines in any order; Extend moves the deadline of one, forward or back; Ack ends it;
@@ -14,7 +14,8 @@
  * the clock goes on to its end. Several threads at once: six.
  *
  * In two scenes the clock is a FakeClock. An Add then arms under the lock of its shard, before
- * the entry can be seen, and the clock is read and its timer armed in one step.
+ * the entry can be seen, and the clock is read and its timer armed in one step. Extend, a join and
+ * a sweep also arm a FakeClock under that lock, which is not modeled.
  *
  * A sweep reads without a lock from when on something in a shard may be due, and passes over
  * shards that cannot change what it does. It unlocks a shard after each entry that it has ended.
