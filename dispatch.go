@@ -52,7 +52,7 @@ const (
 	toCount                // record that the callback has returned
 )
 
-// noDue is batch.due if the timer need not be armed. A real due time is positive.
+// noDue is batch.due if the timer need not be armed. Any other batch.due is positive.
 const noDue = 0
 
 // batch collects the requests and calls that one operation claims under locks, and delivers them

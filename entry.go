@@ -137,8 +137,9 @@ func (s *shard[K]) setStateLocked(x *extra[K], to state) {
 	x.state = to
 }
 
-// extra is the part of an entry that is needed only for options, nacks and payloads. Extras are
-// recycled.
+// extra is the part of an entry that a plain request does not need. It holds options, nacks,
+// payloads, the acks of over 64 members, and a deadline that must be kept apart from the backstops
+// of Waits. Extras are recycled.
 type extra[K comparable] struct {
 	ref      store.Ref // of the entry
 	state    state

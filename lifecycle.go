@@ -22,7 +22,7 @@ type request[K comparable] struct {
 
 	// Set by the shard.
 	created bool     // the request has created a new entry
-	id      store.ID // of that entry
+	id      store.ID // of that entry, if the request has a waiter
 	due     int64    // the time for which the caller must arm the timer
 }
 

@@ -45,7 +45,7 @@ type Timer struct {
 
 	fake bool // the source is a Fake; immutable
 
-	mu    sync.Mutex // held while the Source is called
+	mu    sync.Mutex // held while the alarm is set or stopped
 	alarm Alarm      // nil until first armed
 	// missed is the earliest deadline for which the Source panicked instead of arming, or Never.
 	missed int64
