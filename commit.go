@@ -239,7 +239,7 @@ func (c *completions[I]) enqueueAndUnlock(s *shard[I], b *batch[I]) {
 	}
 	s.compactAndUnlock()
 	b.finish()
-	if !s.engine.needsTime() {
+	if !s.engine.reportsClaimTime() {
 		return
 	}
 	// finish has read the clock, which was not possible under the lock. Give that time to the calls
@@ -285,6 +285,6 @@ func (c *completions[I]) take(s *shard[I], b *batch[I], willing bool) bool {
 	var q queuedCall[I]
 	c.backlog.Pop(&s.engine.pools.backlogs, &q)
 	b.call, b.stage, b.now = q.call, toSubmit, q.now
-	b.needsTime = !q.timed && s.engine.needsTime() // it was queued only just now
+	b.needsTime = !q.timed && s.engine.reportsClaimTime() // it was queued only just now
 	return true
 }

@@ -169,8 +169,10 @@ func (b *batch[K]) finish() (ended int) {
 	return ended
 }
 
-// needsTime reports whether the list reports when its requests were claimed.
-func (eng *engine[K]) needsTime() bool { return eng.opts.OnEnd != nil || eng.opts.Executor != nil }
+// reportsClaimTime is true if the list reports when its requests were claimed.
+func (eng *engine[K]) reportsClaimTime() bool {
+	return eng.opts.OnEnd != nil || eng.opts.Executor != nil
+}
 
 // usesClock reports whether wake has more to do than wakeWaits.
 func (b *batch[K]) usesClock() bool {

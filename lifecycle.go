@@ -293,7 +293,7 @@ func (s *shard[K]) countEndsLocked(b *batch[K], end End, n int) {
 
 func (s *shard[K]) countCallsLocked(b *batch[K], n int) {
 	s.calls += uint64(n)
-	b.needsTime = b.needsTime || s.engine.needsTime()
+	b.needsTime = b.needsTime || s.engine.reportsClaimTime()
 }
 
 // removeLocked frees the key and the memory of an entry that has ended. Keep detachLocked in step
