@@ -136,6 +136,13 @@ func (r *Roster[P]) All() iter.Seq2[PeerID, P] {
 // After Forget, [Responses] leaves out the peer's payloads, even though the peer's acks have
 // counted. A quorum read could then miss the newest value. Call Forget only as the last step of
 // retiring a peer: see [WaitingList.PeerUp].
+//
+// An outcome outlives its request. If you read payloads, wait for these before you call Forget:
+//
+//  1. With [Retain], wait until the requests that named the peer have settled, and then for the
+//     duration given to Retain. Until then, a retry can receive their outcomes.
+//  2. Wait for the callbacks and the callers of Wait that have yet to read such an outcome. An
+//     [Options].Executor can delay a callback long after its request has ended.
 func (r *Roster[P]) Forget(name P) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

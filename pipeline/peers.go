@@ -124,9 +124,8 @@ var errStartedAgain = errors.New("it was started again")
 // from the debug page and from the gauges. Counters that a metrics adapter has for the peer keep
 // their last values.
 //
-// After that you may call [waitlist.Roster.Forget], unless you use [waitlist.Retain]. Retire does
-// not wait for retained outcomes, and after Forget a retry that joins such an outcome would not get
-// the peer's payload from [waitlist.Responses]. So first wait for the duration given to Retain.
+// Retire does not wait for callbacks or retained outcomes, which may still need the peer's
+// payloads. Wait for those before you call [waitlist.Roster.Forget], as its comment describes.
 //
 // Give ctx a few seconds more than the longest time that a request stays parked or settling. If the
 // peer is dead, [waitlist.WaitingList.PeerDown] shortens the wait.
