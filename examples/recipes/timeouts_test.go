@@ -64,7 +64,7 @@ func TestHandlersWriteTimesOut(t *testing.T) {
 }
 
 func handlePut(writes *waitlist.WaitingList[uint64], quorum waitlist.Quorum, send func(id uint64) error) http.HandlerFunc {
-	var lastID atomic.Uint64
+	var lastID atomic.Uint64 // if several handlers use the list, they must share this counter
 	return func(w http.ResponseWriter, r *http.Request) {
 		id := lastID.Add(1)
 		_, err := writes.Wait(r.Context(), id, quorum, func() error { return send(id) })
