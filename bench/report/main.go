@@ -158,7 +158,7 @@ func (res results) render(t table) (string, error) {
 
 func (res results) renderRatios(headlines []headline) (string, error) {
 	var text strings.Builder
-	fmt.Fprintf(&text, "Everything on this page was measured on one machine with two cores (%s), and at one commit. This table has the medians of %s. Lower is faster.\n\n", res.config["cpu"], res.config["run"])
+	fmt.Fprintf(&text, "Everything on this page was measured on one machine with two cores (%s), and with the same code: `bench/run` made %s.\nThis table compares times on one core. Lower is faster.\n\n", res.config["cpu"], res.config["run"])
 	text.WriteString("| Task | Time | Compared with |\n|---|---:|---|\n")
 	for _, h := range headlines {
 		ratio, err := res.ratio(h.row, library, h.impl)
@@ -172,7 +172,7 @@ func (res results) renderRatios(headlines []headline) (string, error) {
 
 func (res results) renderRates(t rateTable) (string, error) {
 	var text strings.Builder
-	text.WriteString("Higher is faster.\n\n")
+	text.WriteString("On two cores. Higher is faster.\n\n")
 	text.WriteString("| Blocked writers | Writes per second |")
 	for _, c := range t.columns {
 		fmt.Fprintf(&text, " %s |", c.heading)
