@@ -206,8 +206,8 @@ func (s *shard[K]) applyLocked(b *batch[K], ref store.Ref, v verdict) {
 }
 
 // applyAndUnlock is like applyLocked, but uses its own batch, which it delivers after unlocking the
-// shard. It is a separate function so that a response that decides nothing needs little stack. That
-// matters because Ack is often the first call on a new goroutine.
+// shard. It is a separate function so that the batch is not in its caller's frame. A response that
+// decides nothing then needs little stack, and Ack is often the first call on a new goroutine.
 func (s *shard[K]) applyAndUnlock(ref store.Ref, v verdict, err error, value any) {
 	var b batch[K]
 	b.engine, b.err, b.value = s.engine, err, value

@@ -185,7 +185,7 @@ func (eng *engine[K]) prepareWait(ctx context.Context, r *request[K], opts []Add
 		if left <= 0 { // the deadline has passed, or the list's clock runs ahead of the system's
 			left = time.Until(deadline)
 		}
-		w.backstop = eng.backstop(r.now, left) // always, since the entry's deadline may be much later
+		w.backstop = eng.backstop(r.now, left) // even if the entry keeps its own deadline
 		// With these options the entry has a deadline of its own: the caller has capped the Wait,
 		// or the entry is meant to outlive this caller.
 		w.ctxBound = !r.has(timeoutOption | joinOption | retainOption)
@@ -199,7 +199,7 @@ func (eng *engine[K]) prepareWait(ctx context.Context, r *request[K], opts []Add
 // backstop returns the time at which the list itself ends a Wait, as EndTimedOut. left is the
 // duration from now until the deadline of the Wait's ctx.
 //
-// A Wait normally ends when its ctx does, and the list's timer plays no part. But a ctx can report
+// At that deadline ctx normally ends the Wait, without the list's timer. But a ctx can report
 // a deadline and yet never end, as when a wrapper passes on Deadline and not Done. If that ctx is
 // the entry's only deadline, the request would stay parked forever. A ctx also stays live when a
 // test advances a FakeClock past its deadline. The backstop comes one Options.Timeout after the
