@@ -95,7 +95,7 @@ func (r *record) weighLocked(a *observation, first, probe bool) {
 	case a.finding == noEvidence:
 		if first { // a hedge is expected to lose
 			e.Beaten.Add(a.took)
-			e.Streak.Add(a.took)
+			e.BeatenInARow.Add(a.took)
 			r.canceledAfter += (a.took - r.canceledAfter) / time.Duration(min(e.Beaten.N, averageOver))
 		}
 		return
@@ -113,9 +113,9 @@ func (r *record) weighLocked(a *observation, first, probe bool) {
 			blamed, e.LastBlame = float64(a.itemBlames)/float64(a.items), a.lastBlame
 		}
 	}
-	e.Results++
+	e.Completed++
 	if !a.silent {
-		e.Streak = window.Durations{}
+		e.BeatenInARow = window.Durations{}
 	}
 	e.Failures += math.Ceil(failed)
 	e.FailedShare += failed

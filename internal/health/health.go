@@ -62,7 +62,7 @@ type Verdict struct {
 // ErrorRate is the share of recent results that count against the peer.
 func (v Verdict) ErrorRate() float64 {
 	if v.Blamed {
-		return v.Recent.ErrorRate() + v.Recent.Blamed/v.Recent.Results
+		return v.Recent.ErrorRate() + v.Recent.Blamed/v.Recent.Completed
 	}
 	return v.Recent.ErrorRate()
 }
@@ -83,11 +83,11 @@ func baselineOf(h *window.History, now time.Time) baseline {
 	seen, possible := 1.0, h.Calls.Recent(now).ErrorRate()
 	for _, w := range h.Peers {
 		c := w.Recent(now)
-		seen = min(seen, (c.FailedShare+c.Blamed+doubt)/(c.Results+doubt))
+		seen = min(seen, (c.FailedShare+c.Blamed+doubt)/(c.Completed+doubt))
 
 		// A peer may look better than it is, because the calls that fail cancel their RPC to the
 		// peer, or never call it.
-		possible = min(possible, 1-c.Successes.N/max(c.Returned(), 1))
+		possible = min(possible, 1-c.Successes.N/max(c.Ended(), 1))
 		if c.Successes.N >= minResults {
 			b.latencies = append(b.latencies, c.Successes.Mean())
 		}
@@ -107,11 +107,11 @@ func judge(w *window.Window, list baseline, now time.Time) Verdict {
 	var slow bool
 	slow, v.Slowed, v.Others = compareLatency(c.Successes, v.Best, list.latencies)
 	switch beaten := beaten(w, list, now); {
-	case overdue(w, now), c.Timeouts > max(c.Results/2, 1), beaten > 0:
+	case overdue(w, now), c.Timeouts > max(c.Completed/2, 1), beaten > 0:
 		v.State, v.Unanswered = Silent, v.Unanswered+beaten
 	case c.Failures >= minResults && c.ErrorRate() >= failingRate:
 		v.State = Failing
-	case c.BlamedFirst >= minResults && c.BlamedFirst/c.Returned() > list.blames:
+	case c.BlamedFirst >= minResults && c.BlamedFirst/c.Ended() > list.blames:
 		v.State, v.Blamed, v.LastError = Failing, true, w.LastBlame
 	case slow:
 		v.State = Slow
@@ -134,7 +134,7 @@ func overdue(w *window.Window, now time.Time) bool {
 			continue
 		}
 		requests, due := c.Requests, c.Requests-fresh.Requests
-		if responds := c.Results > c.Timeouts; responds {
+		if responds := c.Completed > c.Timeouts; responds {
 			requests, due = c.Sent(), c.Sent()-fresh.Sent()
 		}
 		if due > 0 {
@@ -154,11 +154,11 @@ func overdue(w *window.Window, now time.Time) bool {
 func beaten(w *window.Window, list baseline, now time.Time) (n float64) {
 	var enough time.Duration
 	var unlikely float64
-	switch seen := w.Wins; {
+	switch seen := w.AllSuccesses; {
 	case seen > 0:
 		// The fewer successes the odds are based on, the longer a run of beaten RPCs is plausible.
 		enough = time.Duration(fairWait * float64(w.Best()))
-		unlikely = (w.Odds + 1) * seen * (math.Pow(badLuck, -1/seen) - 1)
+		unlikely = (w.BeatenPerSuccess + 1) * seen * (math.Pow(badLuck, -1/seen) - 1)
 	case len(list.latencies) > 0:
 		// The peer has never won, so use the latencies of the other peers. An RPC gets this much
 		// time only if its call waits for a hedge delay.
@@ -167,9 +167,9 @@ func beaten(w *window.Window, list baseline, now time.Time) (n float64) {
 		return 0
 	}
 	for age, c := range w.Spans(now) {
-		responses := c.Results - c.Timeouts
+		responses := c.Completed - c.Timeouts
 		if responses == 0 {
-			c.Beaten = w.Streak
+			c.Beaten = w.BeatenInARow
 		}
 		if age >= beatenFor && c.Beaten.N >= unlikely*(responses+1) && c.Beaten.Mean() >= enough {
 			n = c.Beaten.N

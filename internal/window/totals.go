@@ -11,7 +11,7 @@ type Counts struct {
 	Requests, Answers float64 // as in waitlist.PeerStatus, so canceled RPCs are answers
 	Skipped           float64 // requests that were not sent, because the peer was busy or down
 
-	Results     float64 // responses and timeouts, but not canceled RPCs
+	Completed   float64 // responses and timeouts, but not canceled RPCs
 	Timeouts    float64
 	Failures    float64 // results with an error that blames the peer, including timeouts
 	FailedShare float64
@@ -31,7 +31,7 @@ type Counts struct {
 func Responses(requests, answers, failures, blames uint64) Counts {
 	a, f, b := float64(answers), float64(failures), float64(blames)
 	return Counts{
-		Requests: float64(requests), Answers: a, Results: a, Failures: f, FailedShare: f, Blamed: b, BlamedFirst: b,
+		Requests: float64(requests), Answers: a, Completed: a, Failures: f, FailedShare: f, Blamed: b, BlamedFirst: b,
 		Successes: Durations{N: a - f - b}, // they take no time
 	}
 }
@@ -42,15 +42,15 @@ func Calls(succeeded, all uint64) Counts { return Responses(all, all, all-succee
 // Sent counts the requests that the peer can respond to.
 func (c Counts) Sent() float64 { return c.Requests - c.Skipped }
 
-// Returned counts the results and the canceled RPCs.
-func (c Counts) Returned() float64 { return c.Answers + c.Timeouts }
+// Ended counts the results and the canceled RPCs.
+func (c Counts) Ended() float64 { return c.Answers + c.Timeouts }
 
 // ErrorRate is the share of the results that blame the peer.
-func (c Counts) ErrorRate() float64 { return c.FailedShare / max(c.Results, 1) }
+func (c Counts) ErrorRate() float64 { return c.FailedShare / max(c.Completed, 1) }
 
 func (c Counts) since(b Counts) Counts {
 	return Counts{
-		c.Requests - b.Requests, c.Answers - b.Answers, c.Skipped - b.Skipped, c.Results - b.Results, c.Timeouts - b.Timeouts,
+		c.Requests - b.Requests, c.Answers - b.Answers, c.Skipped - b.Skipped, c.Completed - b.Completed, c.Timeouts - b.Timeouts,
 		c.Failures - b.Failures, c.FailedShare - b.FailedShare, c.Blamed - b.Blamed, c.BlamedFirst - b.BlamedFirst,
 		c.Successes.since(b.Successes), c.Beaten.since(b.Beaten),
 	}
@@ -77,13 +77,13 @@ type Totals struct {
 	Counts
 	LastFailure, LastBlame error
 
-	// Wins counts the RPCs that a call started with and that succeeded. Odds is the usual number of
-	// beaten RPCs for each prompt win. An outage has no prompt wins, so it does not change Odds.
-	Wins, Odds float64
+	// AllSuccesses counts the RPCs that a call started with and that succeeded. BeatenPerSuccess is the usual number of
+	// beaten RPCs for each prompt win. An outage has no prompt wins, so it does not change BeatenPerSuccess.
+	AllSuccesses, BeatenPerSuccess float64
 
-	// Streak is the part of Beaten since the peer's last response. It is kept apart from the ring
+	// BeatenInARow is the part of Beaten since the peer's last response. It is kept apart from the ring
 	// of buckets, because the hedges that a spare loses can push its probes out of the ring.
-	Streak Durations
+	BeatenInARow Durations
 
 	latency, best float64 // logarithms: a moving average of the successes, and its minimum
 	beaten        float64 // Beaten.N at the last prompt win
@@ -101,9 +101,9 @@ func (t *Totals) Succeeded(took time.Duration, typical bool) {
 			t.best = t.latency
 		}
 	}
-	t.Wins++
+	t.AllSuccesses++
 	if !typical || logOf(took) <= t.best+prompt {
-		t.Odds += (t.Beaten.N - t.beaten - t.Odds) / min(t.Wins, oddsWeight)
+		t.BeatenPerSuccess += (t.Beaten.N - t.beaten - t.BeatenPerSuccess) / min(t.AllSuccesses, oddsWeight)
 		t.beaten = t.Beaten.N
 	}
 }

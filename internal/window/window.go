@@ -82,8 +82,8 @@ func (w *Window) Spans(now time.Time) iter.Seq2[time.Duration, Counts] {
 // reach.
 func (w *Window) Recent(now time.Time) (sample Counts) {
 	for age, span := range w.Spans(now) {
-		enough := sample.Returned() >= sampleSize || sample.Results >= cleanSize && sample.Failures+sample.Blamed == 0
-		if sample.Results >= MinResults && (age > thinAge || age > sampleAge && enough) {
+		enough := sample.Ended() >= sampleSize || sample.Completed >= cleanSize && sample.Failures+sample.Blamed == 0
+		if sample.Completed >= MinResults && (age > thinAge || age > sampleAge && enough) {
 			break
 		}
 		sample = span
