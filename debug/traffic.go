@@ -30,7 +30,7 @@ func newTrafficView(p health.Peer) trafficView {
 		return trafficView{}
 	}
 	v := trafficView{Failures: r.Failures, Canceled: r.Canceled, Latency: r.Latency.Seconds(), Stragglers: r.Stragglers, Avoided: r.Avoided}
-	if rate := p.ErrorRate(); p.Recent.Completed > 0 {
+	if rate := p.ErrorRate(); p.Recent.Completed() > 0 {
 		v.ErrorRate = &rate
 	}
 	if p.LastError != nil {
@@ -61,7 +61,7 @@ func failingDetail(v health.Verdict) string {
 	if v.Blamed {
 		return fmt.Sprintf("%s of recent requests failed, far more than on the best peer", percent(v.ErrorRate()))
 	}
-	return fmt.Sprintf("%s of %s failed", grouped(uint64(v.Recent.Failures)), plural(uint64(v.Recent.Completed), "recent request"))
+	return fmt.Sprintf("%s of %s failed", grouped(uint64(v.Recent.Failures)), plural(uint64(v.Recent.Completed()), "recent request"))
 }
 
 // blameDetail describes recent errors that blame the request, unless they are why the peer is
@@ -70,7 +70,7 @@ func blameDetail(v health.Verdict) string {
 	if v.Blamed || v.Recent.Blamed <= 0 {
 		return ""
 	}
-	return fmt.Sprintf("; %s of recent responses blame the request: %s", percent(v.Recent.Blamed/v.Recent.Completed), safetext.Of(v.LastBlame))
+	return fmt.Sprintf("; %s of recent responses blame the request: %s", percent(v.Recent.Blamed/v.Recent.Completed()), safetext.Of(v.LastBlame))
 }
 
 func slowDetail(v health.Verdict) string {

@@ -70,7 +70,7 @@ func (f *flight[P, T]) track(p *peer[P, T], a *observation) {
 	// the timeout is no evidence against the peer.
 	const tail = 3
 	if byCaller := a.overdue && p.calledAt+a.took < f.group.timeout; byCaller && a.took < max(tail*t.Latency, r.canceledAfter) {
-		t.Evidence.Answers++ // the caller was impatient
+		t.Evidence.Canceled++ // the caller was impatient
 		return
 	}
 	r.weighLocked(a, p.calledAt == 0, p.probe)
@@ -83,10 +83,13 @@ const averageOver = 16
 // whether the call started with this RPC.
 func (r *record) weighLocked(a *observation, first, probe bool) {
 	e := &r.totals.Evidence
-	if a.silent && a.finding == faulty {
+	switch {
+	case a.finding == noEvidence:
+		e.Canceled++
+	case a.silent && a.finding == faulty:
 		e.Timeouts++
-	} else {
-		e.Answers++
+	default:
+		e.Responses++
 	}
 	var failed, blamed float64
 	switch {
@@ -113,7 +116,6 @@ func (r *record) weighLocked(a *observation, first, probe bool) {
 			blamed, e.LastBlame = float64(a.itemBlames)/float64(a.items), a.lastBlame
 		}
 	}
-	e.Completed++
 	if !a.silent {
 		e.BeatenInARow = window.Durations{}
 	}

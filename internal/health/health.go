@@ -62,7 +62,7 @@ type Verdict struct {
 // ErrorRate is the share of recent results that count against the peer.
 func (v Verdict) ErrorRate() float64 {
 	if v.Blamed {
-		return v.Recent.ErrorRate() + v.Recent.Blamed/v.Recent.Completed
+		return v.Recent.ErrorRate() + v.Recent.Blamed/v.Recent.Completed()
 	}
 	return v.Recent.ErrorRate()
 }
@@ -83,7 +83,7 @@ func baselineOf(h *window.History, now time.Time) baseline {
 	seen, possible := 1.0, h.Calls.Recent(now).ErrorRate()
 	for _, w := range h.Peers {
 		c := w.Recent(now)
-		seen = min(seen, (c.FailedShare+c.Blamed+doubt)/(c.Completed+doubt))
+		seen = min(seen, (c.FailedShare+c.Blamed+doubt)/(c.Completed()+doubt))
 
 		// A peer may look better than it is, because the calls that fail cancel their RPC to the
 		// peer, or never call it.
@@ -102,12 +102,12 @@ func judge(w *window.Window, list baseline, now time.Time) Verdict {
 	c := w.Recent(now)
 	v := Verdict{Recent: c, LastError: w.LastFailure, LastBlame: w.LastBlame, Best: w.Best()}
 	for _, span := range w.Spans(now) {
-		v.Unanswered = max(v.Unanswered, span.Requests-span.Answers)
+		v.Unanswered = max(v.Unanswered, span.Requests-span.RespondedOrCanceled())
 	}
 	var slow bool
 	slow, v.Slowed, v.Others = compareLatency(c.Successes, v.Best, list.latencies)
 	switch beaten := beaten(w, list, now); {
-	case overdue(w, now), c.Timeouts > max(c.Completed/2, 1), beaten > 0:
+	case overdue(w, now), c.Timeouts > max(c.Completed()/2, 1), beaten > 0:
 		v.State, v.Unanswered = Silent, v.Unanswered+beaten
 	case c.Failures >= minResults && c.ErrorRate() >= failingRate:
 		v.State = Failing
@@ -134,12 +134,12 @@ func overdue(w *window.Window, now time.Time) bool {
 			continue
 		}
 		requests, due := c.Requests, c.Requests-fresh.Requests
-		if responds := c.Completed > c.Timeouts; responds {
+		if c.Responses > 0 {
 			requests, due = c.Sent(), c.Sent()-fresh.Sent()
 		}
 		if due > 0 {
 			// The second test matters if the traffic has stopped, since all requests are then due.
-			return c.Answers < due && c.Answers <= 0.75*requests
+			return c.RespondedOrCanceled() < due && c.RespondedOrCanceled() <= 0.75*requests
 		}
 	}
 	return false
@@ -167,11 +167,10 @@ func beaten(w *window.Window, list baseline, now time.Time) (n float64) {
 		return 0
 	}
 	for age, c := range w.Spans(now) {
-		responses := c.Completed - c.Timeouts
-		if responses == 0 {
+		if c.Responses == 0 {
 			c.Beaten = w.BeatenInARow
 		}
-		if age >= beatenFor && c.Beaten.N >= unlikely*(responses+1) && c.Beaten.Mean() >= enough {
+		if age >= beatenFor && c.Beaten.N >= unlikely*(c.Responses+1) && c.Beaten.Mean() >= enough {
 			n = c.Beaten.N
 		}
 	}

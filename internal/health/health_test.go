@@ -120,7 +120,7 @@ func TestStates_PeerUpStartsAfresh(t *testing.T) {
 	require.Equal(t, Down, n.check(m).Peers[1].State)
 	n.writes.PeerUp(2)
 	n.write("ffffaaaaaa") // the totals are back above what they were
-	require.EqualValues(t, 10, n.check(m).Peers[1].Recent.Completed)
+	require.EqualValues(t, 10, n.check(m).Peers[1].Recent.Completed())
 	require.Equal(t, OK, n.check(m).Peers[1].State)
 }
 
@@ -148,7 +148,7 @@ func TestStates_NoRequestIsLostWhileBucketsCloseUnderReaders(t *testing.T) {
 	wg.Wait()
 	for _, p := range n.check(m).Peers {
 		require.Equal(t, OK, p.State)
-		require.EqualValues(t, 1+workers*each, p.Recent.Completed)
+		require.EqualValues(t, 1+workers*each, p.Recent.Completed())
 	}
 }
 

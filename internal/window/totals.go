@@ -8,11 +8,11 @@ import (
 // Counts holds the results of the requests to a peer. In the fields that are shares, an RPC of a
 // Gather counts as the fraction of its items that have such an error.
 type Counts struct {
-	Requests, Answers float64 // as in waitlist.PeerStatus, so canceled RPCs are answers
-	Skipped           float64 // requests that were not sent, because the peer was busy or down
+	Requests float64
+	Skipped  float64 // requests that were not sent, because the peer was busy or down
 
-	Completed   float64 // responses and timeouts, but not canceled RPCs
-	Timeouts    float64
+	Responses, Timeouts, Canceled float64
+
 	Failures    float64 // results with an error that blames the peer, including timeouts
 	FailedShare float64
 
@@ -31,7 +31,7 @@ type Counts struct {
 func Responses(requests, answers, failures, blames uint64) Counts {
 	a, f, b := float64(answers), float64(failures), float64(blames)
 	return Counts{
-		Requests: float64(requests), Answers: a, Completed: a, Failures: f, FailedShare: f, Blamed: b, BlamedFirst: b,
+		Requests: float64(requests), Responses: a, Failures: f, FailedShare: f, Blamed: b, BlamedFirst: b,
 		Successes: Durations{N: a - f - b}, // they take no time
 	}
 }
@@ -43,14 +43,20 @@ func Calls(succeeded, all uint64) Counts { return Responses(all, all, all-succee
 func (c Counts) Sent() float64 { return c.Requests - c.Skipped }
 
 // Ended counts the results and the canceled RPCs.
-func (c Counts) Ended() float64 { return c.Answers + c.Timeouts }
+func (c Counts) Ended() float64 { return c.Completed() + c.Canceled }
+
+// Completed counts the responses and the timeouts.
+func (c Counts) Completed() float64 { return c.Responses + c.Timeouts }
+
+// RespondedOrCanceled counts the requests to which the peer owes no response.
+func (c Counts) RespondedOrCanceled() float64 { return c.Responses + c.Canceled }
 
 // ErrorRate is the share of the results that blame the peer.
-func (c Counts) ErrorRate() float64 { return c.FailedShare / max(c.Completed, 1) }
+func (c Counts) ErrorRate() float64 { return c.FailedShare / max(c.Completed(), 1) }
 
 func (c Counts) since(b Counts) Counts {
 	return Counts{
-		c.Requests - b.Requests, c.Answers - b.Answers, c.Skipped - b.Skipped, c.Completed - b.Completed, c.Timeouts - b.Timeouts,
+		c.Requests - b.Requests, c.Skipped - b.Skipped, c.Responses - b.Responses, c.Timeouts - b.Timeouts, c.Canceled - b.Canceled,
 		c.Failures - b.Failures, c.FailedShare - b.FailedShare, c.Blamed - b.Blamed, c.BlamedFirst - b.BlamedFirst,
 		c.Successes.since(b.Successes), c.Beaten.since(b.Beaten),
 	}

@@ -54,7 +54,7 @@ func push[T any](ring []T, newest T) []T {
 // Update puts the growth of the totals into the bucket for that time. Totals that have fallen start
 // a new window.
 func (w *Window) Update(at time.Time, totals Totals) {
-	if totals.Requests < w.Requests || totals.Answers < w.Answers {
+	if totals.Requests < w.Requests || totals.RespondedOrCanceled() < w.RespondedOrCanceled() {
 		*w = Window{}
 	}
 	gap := at.Sub(w.newest)
@@ -82,8 +82,8 @@ func (w *Window) Spans(now time.Time) iter.Seq2[time.Duration, Counts] {
 // reach.
 func (w *Window) Recent(now time.Time) (sample Counts) {
 	for age, span := range w.Spans(now) {
-		enough := sample.Ended() >= sampleSize || sample.Completed >= cleanSize && sample.Failures+sample.Blamed == 0
-		if sample.Completed >= MinResults && (age > thinAge || age > sampleAge && enough) {
+		enough := sample.Ended() >= sampleSize || sample.Completed() >= cleanSize && sample.Failures+sample.Blamed == 0
+		if sample.Completed() >= MinResults && (age > thinAge || age > sampleAge && enough) {
 			break
 		}
 		sample = span

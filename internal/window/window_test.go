@@ -40,7 +40,7 @@ func TestRecent_ForgetsAnOutageUnderHeavyTraffic(t *testing.T) {
 func TestRecent_ReachesFurtherBackUnderThinTraffic(t *testing.T) {
 	f := feed{now: start}
 	f.run(40, 30*time.Second, 1, 1)
-	assert.Equal(t, 10.0, f.Recent(f.now).Completed, "5 minutes")
+	assert.Equal(t, 10.0, f.Recent(f.now).Completed(), "5 minutes")
 	assert.Len(t, f.buckets, maxBuckets)
 	assert.Zero(t, f.Recent(f.now.Add(maxGap)), "after a pause")
 }
