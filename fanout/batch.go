@@ -76,8 +76,8 @@ type batch[P comparable] struct {
 	rpc func(context.Context, P, []int) error
 }
 
-func (b *batch[P]) invoke(ctx context.Context, p *peer[P, results[struct{}]]) (results[struct{}], error) {
-	return results[struct{}]{}, b.rpc(ctx, p.name, slices.Clip(p.load.items))
+func (b *batch[P]) invoke(ctx context.Context, l *leg[P, results[struct{}]]) (results[struct{}], error) {
+	return results[struct{}]{}, b.rpc(ctx, l.name, slices.Clip(l.load.items))
 }
 
 func (b *batch[P]) inspect(*results[struct{}])                  {}
@@ -88,10 +88,10 @@ func (b *batch[P]) allItems() []Reply[P, []int] {
 	if !b.sent() {
 		return nil
 	}
-	all := make([]Reply[P, []int], 0, len(b.peers))
-	for i := range b.peers {
-		if p := &b.peers[i]; len(p.load.items) > 0 {
-			all = append(all, Reply[P, []int]{p.name, slices.Clip(p.load.items), p.finalErr(), b.err == nil && p.status == succeeded})
+	all := make([]Reply[P, []int], 0, len(b.legs))
+	for i := range b.legs {
+		if l := &b.legs[i]; len(l.load.items) > 0 {
+			all = append(all, Reply[P, []int]{l.name, slices.Clip(l.load.items), l.finalErr(), b.err == nil && l.status == succeeded})
 		}
 	}
 	return all

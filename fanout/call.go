@@ -238,13 +238,13 @@ const usualReplicas = 3
 // allocation.
 func newCall[P comparable, T any](n int) *call[P, T] {
 	if n != usualReplicas {
-		return &call[P, T]{flight: flight[P, T]{peers: make([]peer[P, T], n)}}
+		return &call[P, T]{flight: flight[P, T]{legs: make([]leg[P, T], n)}}
 	}
 	block := new(struct {
 		call[P, T]
-		space [usualReplicas]peer[P, T]
+		space [usualReplicas]leg[P, T]
 	})
-	block.peers = block.space[:]
+	block.legs = block.space[:]
 	return &block.call
 }
 
@@ -257,7 +257,7 @@ func (c *call[P, T]) send(peers []P, opts *Options[P, T]) *Error {
 	ids, zoneOf := make([]uint64, 0, 32), zones.number(make([]int32, 0, 32), peers)
 	for i, name := range peers {
 		ids = append(ids, c.group.enroll(name))
-		c.peers[i].name, c.peers[i].id = name, ids[i]
+		c.legs[i].name, c.legs[i].id = name, ids[i]
 	}
 	// The rule detects a repeated peer by its repeated id. But if Prune has just forgotten a name,
 	// the repeated name may have been given two different ids.
@@ -273,7 +273,7 @@ func (c *call[P, T]) send(peers []P, opts *Options[P, T]) *Error {
 	}
 	c.ballot.votes = c.voteSpace[:]
 	c.ballot.reset(rule)
-	if err := cmp.Or(c.findMembers(rule), c.admit()); err != nil {
+	if err := cmp.Or(c.findMembers(rule), c.rejection()); err != nil {
 		return err
 	}
 	if err := c.skipUnavailable(); err != nil {
@@ -311,16 +311,16 @@ func (c *call[P, T]) validate(opts *Options[P, T]) (*threshold.Rule, *Error) {
 // findMembers matches the peers one to one with the members of rule.
 func (c *call[P, T]) findMembers(rule *threshold.Rule) *Error {
 	found := c.ballot.newSet()
-	for i := range c.peers {
-		p := &c.peers[i]
-		p.member = int32(rule.Index(p.id))
-		if p.member < 0 {
-			return invalidQuorum("peer %s is not a member of Quorum", safetext.Name(p.name))
+	for i := range c.legs {
+		l := &c.legs[i]
+		l.member = int32(rule.Index(l.id))
+		if l.member < 0 {
+			return invalidQuorum("peer %s is not a member of Quorum", safetext.Name(l.name))
 		}
-		if found.has(p.member) {
-			return repeatedPeer(p.name)
+		if found.has(l.member) {
+			return repeatedPeer(l.name)
 		}
-		found.put(p.member)
+		found.put(l.member)
 	}
 	for member, id := range rule.Members {
 		if found.has(int32(member)) {
@@ -334,8 +334,8 @@ func (c *call[P, T]) findMembers(rule *threshold.Rule) *Error {
 	return nil
 }
 
-func (c *call[P, T]) invoke(ctx context.Context, p *peer[P, T]) (T, error) {
-	return c.rpc(ctx, p.name)
+func (c *call[P, T]) invoke(ctx context.Context, l *leg[P, T]) (T, error) {
+	return c.rpc(ctx, l.name)
 }
 
 func (c *call[P, T]) inspect(value *T) {
@@ -346,48 +346,48 @@ func (c *call[P, T]) inspect(value *T) {
 
 func (c *call[P, T]) observeItems(*T) itemResults { return itemResults{} }
 
-func (c *call[P, T]) judgeLocked(p *peer[P, T]) (done bool, err *Error) {
-	if p.class == waitlist.Fatal {
-		return true, fatal(p.failure)
+func (c *call[P, T]) judgeLocked(l *leg[P, T]) (done bool, err *Error) {
+	if l.class == waitlist.Fatal {
+		return true, fatal(l.failure)
 	}
 	b := &c.ballot
 	if s := c.spares; s != nil {
-		s.awaited.drop(p.member)
-		s.spare.drop(p.member)
+		s.awaited.drop(l.member)
+		s.spare.drop(l.member)
 	}
-	if p.status == succeeded || b.rule.Answered {
+	if l.status == succeeded || b.rule.Answered {
 		faction := noFaction
 		if c.agreement != nil {
 			faction = c.agreement.faction
 		}
-		if met := b.vote(p.member, faction); met || b.failures == nil && len(b.factions) <= 1 {
+		if met := b.vote(l.member, faction); met || b.failures == nil && len(b.factions) <= 1 {
 			return met, nil
 		}
 	}
 	if c.linger.begun {
 		return false, nil
 	}
-	err = c.handleSetbackLocked(p)
+	err = c.handleSetbackLocked(l)
 	return err != nil, err
 }
 
 // handleSetbackLocked processes the response of p in a call in which some peer has failed or
 // disagreed. If the quorum is lost, it returns the call's error. Otherwise it cancels and starts
 // RPCs as needed.
-func (c *call[P, T]) handleSetbackLocked(p *peer[P, T]) *Error {
-	if p.status == excused {
-		c.ballot.excuse(p.member)
-	} else if p.failure != nil {
-		c.ballot.fail(threshold.Failure{Member: int(p.member), Class: int8(p.class), Reason: p.failure})
+func (c *call[P, T]) handleSetbackLocked(l *leg[P, T]) *Error {
+	if l.status == excused {
+		c.ballot.excuse(l.member)
+	} else if l.failure != nil {
+		c.ballot.fail(threshold.Failure{Member: int(l.member), Class: int8(l.class), Reason: l.failure})
 	}
 	if loss, lost := c.ballot.lost(); lost {
 		return c.ballot.errorOf(loss, c.group.preferOutage)
 	}
-	if started := c.key != 0; started && p.failure != nil {
-		c.cancelFailedZonesLocked(p.class)
+	if started := c.key != 0; started && l.failure != nil {
+		c.cancelFailedZonesLocked(l.class)
 	}
 	if c.spares != nil {
-		c.replaceLocked(p)
+		c.replaceLocked(l)
 	}
 	return nil
 }
@@ -397,9 +397,9 @@ func (c *call[P, T]) cancelFailedZonesLocked(class waitlist.Class) {
 		return
 	}
 	unused := c.ballot.unused(int8(class))
-	for i := range c.peers {
-		if p := &c.peers[i]; p.rpc == running && unused.has(p.member) {
-			p.cancelLocked(context.Canceled)
+	for i := range c.legs {
+		if l := &c.legs[i]; l.rpc == running && unused.has(l.member) {
+			l.cancelLocked(context.Canceled)
 		}
 	}
 }
@@ -417,8 +417,8 @@ func (c *call[P, T]) endedLocked() {
 		if c.linger.period == 0 {
 			b.rule.KeepContributors(b.votes)
 		}
-		for i := range c.peers {
-			c.peers[i].used = b.votes.has(c.peers[i].member)
+		for i := range c.legs {
+			c.legs[i].used = b.votes.has(c.legs[i].member)
 		}
 	}
 }

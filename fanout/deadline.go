@@ -28,12 +28,12 @@ func (f *flight[P, T]) timeLeft(now time.Duration) time.Duration {
 	return left
 }
 
-// checkDeadlines reports whether ctx has ended or the Timeout has elapsed. If so, it ends the call
+// endIfExpired reports whether ctx has ended or the Timeout has elapsed. If so, it ends the call
 // with the error of whichever happened first.
 //
 // It reads the clocks itself, because an RPC may notice a deadline before the timer of ctx or of
 // the list has fired.
-func (f *flight[P, T]) checkDeadlines() (over bool) {
+func (f *flight[P, T]) endIfExpired() (over bool) {
 	expired := f.callerExpired()
 	expiredFirst := expired && f.group.realTime && f.callerDeadline.Sub(f.since) <= f.group.timeout
 	err := canceled(f.caller)

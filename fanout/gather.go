@@ -166,10 +166,10 @@ func (g *gather[P, T]) send(n int, replicas func(int) ([]P, int, error), opts *G
 	return g.itemized.send(n, replicas, zones)
 }
 
-func (g *gather[P, T]) invoke(ctx context.Context, p *peer[P, results[T]]) (results[T], error) {
-	got, err := g.rpc(ctx, p.name, slices.Clip(p.load.items))
-	if err == nil && len(got) != len(p.load.items) {
-		err = resultCountError{len(got), len(p.load.items)}
+func (g *gather[P, T]) invoke(ctx context.Context, l *leg[P, results[T]]) (results[T], error) {
+	got, err := g.rpc(ctx, l.name, slices.Clip(l.load.items))
+	if err == nil && len(got) != len(l.load.items) {
+		err = resultCountError{len(got), len(l.load.items)}
 	}
 	return results[T]{items: got}, err
 }
@@ -181,7 +181,7 @@ func (g *gather[P, T]) inspect(got *results[T]) {
 			continue
 		}
 		if got.classes == nil {
-			if g.checkDeadlines() { // the deadline may have caused the error
+			if g.endIfExpired() { // the deadline may have caused the error
 				return
 			}
 			got.classes = make([]waitlist.Class, len(got.items))

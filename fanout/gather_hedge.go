@@ -14,48 +14,48 @@ import (
 // therefore visited only a few times for each replica, however long the call takes. A choice puts
 // the item on a queue of the chosen peer, and gather_queue.go turns the queues into RPCs.
 //
-// Every RPC is an element of flight.later. An element of flight.peers is never called, and stands
-// for the peer itself. Its member field is its index in flight.peers, and its load is all the items
+// Every RPC is an element of flight.splitLegs. An element of flight.legs is never called, and stands
+// for the peer itself. Its member field is its index in flight.legs, and its load is all the items
 // that name the peer.
 type hedgedItems[P comparable, T any] struct {
 	*itemized[P, T]
 	hedging   hedging
-	lanes     []lane  // by peer
-	due       []int32 // the items that get another peer at the next tick
-	usual     int     // the mean number of items in the first RPCs
-	trial     bool    // see adaptive.Rank
-	spares    spares  // of one item at a time
-	recording bool    // see recordLocked
+	peers     []peerState // by peer
+	due       []int32     // the items that get another peer at the next tick
+	usual     int         // the mean number of items in the first RPCs
+	trial     bool        // see adaptive.Rank
+	spares    spares      // of one item at a time
+	recording bool        // see tallySuccessesLocked
 }
 
 // holdBack queues the items for their first peers, and returns the peers that will be called.
 func (m *itemized[P, T]) holdBack(delay time.Duration) (called set) {
-	h := &hedgedItems[P, T]{itemized: m, lanes: make([]lane, len(m.peers)), due: make([]int32, 0, m.open)}
-	h.hedging = hedging{planner: h, delay: delay, order: make([]adaptive.Candidate, 0, len(m.peers))}
+	h := &hedgedItems[P, T]{itemized: m, peers: make([]peerState, len(m.legs)), due: make([]int32, 0, m.open)}
+	h.hedging = hedging{planner: h, delay: delay, order: make([]adaptive.Candidate, 0, len(m.legs))}
 	m.hedged, m.flight.hedging = h, &h.hedging
-	for i := range m.peers {
-		p := &m.peers[i]
-		p.member = int32(i)
-		if !p.spare && !p.skipped {
-			h.hedging.order = append(h.hedging.order, adaptive.Candidate{Peer: p.member, Member: p.member})
-			p.spare, h.lanes[i].Candidate = true, &h.hedging.order[len(h.hedging.order)-1]
+	for i := range m.legs {
+		l := &m.legs[i]
+		l.member = int32(i)
+		if !l.spare && !l.skipped {
+			h.hedging.order = append(h.hedging.order, adaptive.Candidate{Peer: l.member, Member: l.member})
+			l.spare, h.peers[i].Candidate = true, &h.hedging.order[len(h.hedging.order)-1]
 		}
 	}
 	if m.adaptive {
-		m.rank()
+		m.beginAdaptive()
 	}
 	for index := range m.items {
 		if it := &m.items[index]; it.state == itemOpen {
-			s := h.sparesOf(it, needed)
+			s := h.sparesOf(it, neededQueue)
 			for _, c := range s.order {
-				h.lanes[c.Peer].Avoided = h.lanes[c.Peer].Avoided || c.Avoided
+				h.peers[c.Peer].Avoided = h.peers[c.Peer].Avoided || c.Avoided
 			}
-			h.choose(index, s.first(m.adaptive || len(m.shapes[it.shape].zoneOf) > 0), needed)
+			h.enqueueItem(index, s.first(m.adaptive || len(m.shapes[it.shape].zoneOf) > 0), neededQueue)
 		}
 	}
-	called = h.waiting(needed)
-	for i := range h.lanes {
-		h.usual += h.lanes[i].queues[needed].len
+	called = h.peersWithItems(neededQueue)
+	for i := range h.peers {
+		h.usual += h.peers[i].queues[neededQueue].len
 	}
 	h.usual /= called.len()
 	if m.adaptive {
@@ -68,17 +68,17 @@ func (m *itemized[P, T]) holdBack(delay time.Duration) (called set) {
 // succeeded, the probe carries enough items to show how fast the peer is.
 func (h *hedgedItems[P, T]) startLocked() {
 	for _, c := range h.hedging.order {
-		if p, items := &h.peers[c.Peer], 1; p.probe {
+		if l, items := &h.legs[c.Peer], 1; l.probe {
 			if c.Serving {
-				items = min(h.usual, len(p.load.items))
+				items = min(h.usual, len(l.load.items))
 			}
-			h.callLocked(int(c.Peer), queue{items, items}, anyItem, AttemptProbe)
+			h.callLocked(int(c.Peer), queue{items, items}, noQueue, AttemptProbe)
 		}
 	}
-	h.sendLocked(h.waiting(needed), AttemptFirst)
+	h.sendLocked(h.peersWithItems(neededQueue), AttemptFirst)
 	h.armHedgeLocked(0)
 	if timeout := h.group.timeout; timeout != waitlist.Forever {
-		h.after(timeout-timeout/8, h.recordLocked)
+		h.after(timeout-timeout/8, h.tallySuccessesLocked)
 	}
 }
 
@@ -95,11 +95,11 @@ func (h *hedgedItems[P, T]) sparesOf(it *item, kind queueKind) *spares {
 	s.ballot, s.order = h.ballotOf(it), s.order[:0]
 	s.spare, s.awaited = zeros(s.spare, len(s.votes)), zeros(s.awaited, len(s.votes))
 	for member, r := range h.replicasOf(it) {
-		p := h.at(r.rpc)
-		if !p.skipped {
-			s.order = append(s.order, adaptive.Candidate{Peer: p.member, Member: int32(member), Cost: h.lanes[p.member].Cost})
+		l := h.legAt(r.leg)
+		if !l.skipped {
+			s.order = append(s.order, adaptive.Candidate{Peer: l.member, Member: int32(member), Cost: h.peers[l.member].Cost})
 		}
-		if r.arrival == 0 && p.rpc == notCalled && r.queued < kind {
+		if r.arrival == 0 && l.rpc == notCalled && r.queued < kind {
 			s.spare.put(int32(member))
 		} else if r.arrival == 0 {
 			s.awaited.put(int32(member))
@@ -112,13 +112,13 @@ func (h *hedgedItems[P, T]) sparesOf(it *item, kind queueKind) *spares {
 	return s
 }
 
-// choose puts an item on the queues of the given members. If the item still has a spare afterwards,
+// enqueueItem puts an item on the queues of the given members. If the item still has a spare afterwards,
 // the next tick visits the item again.
-func (h *hedgedItems[P, T]) choose(index int, members set, kind queueKind) {
+func (h *hedgedItems[P, T]) enqueueItem(index int, members set, kind queueKind) {
 	it := &h.items[index]
 	for member := range it.size {
 		if r := &h.replicas[it.first+member]; members.has(member) {
-			q := &h.lanes[r.rpc].queues[kind]
+			q := &h.peers[r.leg].queues[kind]
 			r.queued, q.len, q.end = kind, q.len+1, max(q.end, int(r.nth)+1)
 		}
 	}
@@ -137,70 +137,70 @@ func (h *hedgedItems[P, T]) planHedgeLocked() (picks, spares set) {
 		it := &h.items[index]
 		it.due = false
 		if it.state == itemOpen {
-			s := h.sparesOf(it, hedged)
-			h.choose(int(index), s.backups(s.awaited), hedged)
+			s := h.sparesOf(it, hedgeQueue)
+			h.enqueueItem(int(index), s.backups(s.awaited), hedgeQueue)
 		}
 	}
-	return h.waiting(hedged), nil
+	return h.peersWithItems(hedgeQueue), nil
 }
 
-// heardLocked records that a peer has responded or gone down. It is called after the peer's items
+// updatePeerLocked records that a peer has responded or gone down. It is called after the peer's items
 // have been counted.
-func (h *hedgedItems[P, T]) heardLocked(p *peer[P, results[T]]) {
-	l := &h.lanes[p.member]
-	l.down = l.down || p.status == unavailable
-	if p.spare {
+func (h *hedgedItems[P, T]) updatePeerLocked(l *leg[P, results[T]]) {
+	p := &h.peers[l.member]
+	p.down = p.down || l.status == unavailable
+	if l.spare {
 		return
 	}
-	l.unheard--
-	if l.unheard == 0 {
-		h.group.engine.Await(h.key, p.id, false)
+	p.awaited--
+	if p.awaited == 0 {
+		h.group.engine.Await(h.key, l.id, false)
 	}
-	if p.failure != nil && !l.recorded {
-		l.recorded = true
-		h.group.engine.Record(h.key, p.id, p.failure)
+	if l.failure != nil && !p.recorded {
+		p.recorded = true
+		h.group.engine.Record(h.key, l.id, l.failure)
 	}
 	if h.recording {
-		h.recordLocked()
+		h.tallySuccessesLocked()
 	}
 }
 
 // replaceLocked is called after a response that has not decided the call. Each open item that
 // failed in that response is sent to its next peers.
-func (h *hedgedItems[P, T]) replaceLocked(p *peer[P, results[T]]) {
-	for nth, index := range p.load.items {
-		it, at := &h.items[index], p.load.replicas[nth]
-		if r := &h.replicas[at]; it.state == itemOpen && r.failed && h.at(r.rpc) == p {
-			reliedOn := r.queued == needed || r.queued == hedged && !p.spare
-			h.choose(index, h.sparesOf(it, needed).replacements(at-it.first, reliedOn), needed)
+func (h *hedgedItems[P, T]) replaceLocked(l *leg[P, results[T]]) {
+	for nth, index := range l.load.items {
+		it, at := &h.items[index], l.load.replicas[nth]
+		if r := &h.replicas[at]; it.state == itemOpen && r.failed && h.legAt(r.leg) == l {
+			reliedOn := r.queued == neededQueue || r.queued == hedgeQueue && !l.spare
+			h.enqueueItem(index, h.sparesOf(it, neededQueue).takeReplacements(at-it.first, reliedOn), neededQueue)
 		}
 	}
 	h.sendReplacementsLocked()
 }
 
-// recordLocked records the successes of peers in the list's tally. The first failure of each peer
-// is recorded by heardLocked.
+// tallySuccessesLocked records the successes of peers in the list's tally. The first failure of each peer
+// is recorded by updatePeerLocked.
 //
 // A peer may get several RPCs, and the list does not accept a failure from a peer after a success.
 // Successes are therefore recorded only at the verdict, or when the list is about to time the call
 // out.
-func (h *hedgedItems[P, T]) recordLocked() {
+func (h *hedgedItems[P, T]) tallySuccessesLocked() {
 	h.recording = true
-	for i := range h.lanes {
-		l := &h.lanes[i]
-		if !l.recorded && l.rpcs > l.unheard && (l.unheard == 0 || h.decider != 0) {
-			l.recorded = true
-			h.group.engine.Record(h.key, h.peers[i].id, nil)
+	for i := range h.peers {
+		p := &h.peers[i]
+		if !p.recorded && p.rpcs > p.awaited && (p.awaited == 0 || h.decider != 0) {
+			p.recorded = true
+			h.group.engine.Record(h.key, h.legs[i].id, nil)
 		}
 	}
 }
 
 // markUsedLocked marks the RPCs that are part of some item's quorum.
 func (h *hedgedItems[P, T]) markUsedLocked() {
-	for _, p := range h.later {
-		for nth, index := range p.load.items {
+	for _, l := range h.splitLegs {
+		for nth, index := range l.load.items {
 			it := &h.items[index]
-			p.used = p.used || h.used(it, p.load.replicas[nth]-it.first)
+			l.used = l.used || h.used(it, l.load.replicas[nth]-it.first)
 		}
 	}
 }

@@ -5,9 +5,9 @@ import "github.com/waitlist-go/waitlist/internal/adaptive"
 // This file turns the items that wait for a peer of a hedged Gather into RPCs.
 
 const (
-	// maxUnheard is the number of RPCs in flight to a peer at which further replacements for that
+	// maxAwaited is the number of RPCs in flight to a peer at which further replacements for that
 	// peer wait. Replacements that wait share one RPC.
-	maxUnheard = 5
+	maxAwaited = 5
 	// maxRPCs bounds the number of RPCs to a peer, even if they fail too fast to overlap. The last
 	// RPC carries every item that may still need the peer.
 	maxRPCs = 16
@@ -17,9 +17,9 @@ const (
 type queueKind uint8
 
 const (
-	anyItem queueKind = iota // it is on no queue
-	hedged                   // sent at a tick, if Adaptive admits it
-	needed                   // a first choice or a replacement
+	noQueue     queueKind = iota // it is on no queue
+	hedgeQueue                   // sent at a tick, if Adaptive admits it
+	neededQueue                  // a first choice or a replacement
 )
 
 // queue describes the items that wait for a peer. It does not store them. The items are those among
@@ -30,14 +30,14 @@ const (
 // without updating len.
 type queue struct{ end, len int }
 
-// lane is the state of one peer in a hedged Gather.
-type lane struct {
+// peerState is the state of one peer in a hedged Gather.
+type peerState struct {
 	// Candidate points into hedging.order, or is nil if the call cannot use the peer. Its Avoided
 	// is set if any item avoids the peer.
 	*adaptive.Candidate
 
-	queues        [needed + 1]queue // by kind
-	rpcs, unheard int
+	queues        [neededQueue + 1]queue // by kind
+	rpcs, awaited int
 	down          bool
 	recorded      bool
 }
@@ -47,19 +47,19 @@ type lane struct {
 // be down.
 func (h *hedgedItems[P, T]) sendable(i, nth int, kind queueKind) bool {
 	r := &h.replicas[h.loads[i].replicas[nth]]
-	return r.queued >= kind && int(r.rpc) == i && h.items[h.loads[i].items[nth]].state == itemOpen && !h.lanes[i].down
+	return r.queued >= kind && int(r.leg) == i && h.items[h.loads[i].items[nth]].state == itemOpen && !h.peers[i].down
 }
 
-// waiting returns the peers with a sendable item on that queue, or nil if there are none.
-func (h *hedgedItems[P, T]) waiting(kind queueKind) (peers set) {
-	for i := range h.lanes {
-		q := &h.lanes[i].queues[kind]
+// peersWithItems returns the peers with a sendable item on that queue, or nil if there are none.
+func (h *hedgedItems[P, T]) peersWithItems(kind queueKind) (peers set) {
+	for i := range h.peers {
+		q := &h.peers[i].queues[kind]
 		for q.end > 0 && !h.sendable(i, q.end-1, kind) {
 			q.end--
 		}
 		if q.end > 0 {
 			if peers == nil {
-				peers = newSet(len(h.lanes))
+				peers = newSet(len(h.peers))
 			}
 			peers.put(int32(i))
 		}
@@ -67,34 +67,34 @@ func (h *hedgedItems[P, T]) waiting(kind queueKind) (peers set) {
 	return peers
 }
 
-// sendReplacementsLocked sends the queued replacements to each peer that has fewer than maxUnheard
+// sendReplacementsLocked sends the queued replacements to each peer that has fewer than maxAwaited
 // RPCs in flight. The other replacements are sent when their peer responds, or after a short time.
 func (h *hedgedItems[P, T]) sendReplacementsLocked() {
-	ready, held := h.waiting(needed), false
-	for i := range int32(len(h.lanes)) {
-		if ready.has(i) && h.lanes[i].unheard >= maxUnheard {
+	ready, held := h.peersWithItems(neededQueue), false
+	for i := range int32(len(h.peers)) {
+		if ready.has(i) && h.peers[i].awaited >= maxAwaited {
 			ready.drop(i)
 			held = true
 		}
 	}
 	if held {
-		h.after(min(h.hedging.delay, h.timeLeft(h.elapsed())/16), func() { h.sendLocked(h.waiting(needed), AttemptReplacement) })
+		h.after(min(h.hedging.delay, h.timeLeft(h.elapsed())/16), func() { h.sendLocked(h.peersWithItems(neededQueue), AttemptReplacement) })
 	}
 	h.sendLocked(ready, AttemptReplacement)
 }
 
 // sendLocked sends one RPC to each of these peers, with the items on the peer's queue.
 func (h *hedgedItems[P, T]) sendLocked(peers set, why Attempt) {
-	kind := needed
+	kind := neededQueue
 	if why == AttemptHedge {
-		kind = hedged
+		kind = hedgeQueue
 	}
-	for i := range h.lanes {
-		if l, all := &h.lanes[i], len(h.loads[i].items); peers.has(int32(i)) && l.rpcs == maxRPCs-1 {
-			h.callLocked(i, queue{all, all}, anyItem, why)
+	for i := range h.peers {
+		if p, all := &h.peers[i], len(h.loads[i].items); peers.has(int32(i)) && p.rpcs == maxRPCs-1 {
+			h.callLocked(i, queue{all, all}, noQueue, why)
 		} else if peers.has(int32(i)) {
-			h.callLocked(i, l.queues[kind], kind, why)
-			l.queues[kind] = queue{}
+			h.callLocked(i, p.queues[kind], kind, why)
+			p.queues[kind] = queue{}
 		}
 	}
 }
@@ -102,22 +102,22 @@ func (h *hedgedItems[P, T]) sendLocked(peers set, why Attempt) {
 // callLocked makes one RPC to peer i with the sendable items of a queue. There must be at least one
 // such item.
 func (h *hedgedItems[P, T]) callLocked(i int, q queue, kind queueKind, why Attempt) {
-	of, l := &h.peers[i], &h.lanes[i]
-	p := &peer[P, results[T]]{name: of.name, id: of.id, record: of.record, member: of.member, probe: why == AttemptProbe}
-	p.load = &load{items: make([]int, 0, q.len), replicas: make([]int32, 0, q.len)}
+	of, p := &h.legs[i], &h.peers[i]
+	l := &leg[P, results[T]]{name: of.name, id: of.id, record: of.record, member: of.member, probe: why == AttemptProbe}
+	l.load = &load{items: make([]int, 0, q.len), replicas: make([]int32, 0, q.len)}
 	for nth, at := range of.load.replicas[:q.end] {
 		if h.sendable(i, nth, kind) {
-			h.replicas[at].rpc, h.replicas[at].nth = int32(len(h.peers)+len(h.later)), int32(len(p.load.items))
-			p.load.add(of.load.items[nth], at)
+			h.replicas[at].leg, h.replicas[at].nth = int32(len(h.legs)+len(h.splitLegs)), int32(len(l.load.items))
+			l.load.add(of.load.items[nth], at)
 		}
 	}
-	p.smaller = int32(min(h.usual, len(of.load.items)) / len(p.load.items))
-	h.later = append(h.later, p)
-	l.rpcs++
-	l.unheard++
+	l.smaller = int32(min(h.usual, len(of.load.items)) / len(l.load.items))
+	h.splitLegs = append(h.splitLegs, l)
+	p.rpcs++
+	p.awaited++
 	if why == AttemptHedge || why == AttemptReplacement {
-		p.calledAt = h.elapsed()
-		h.group.engine.Await(h.key, p.id, true)
+		l.calledAt = h.elapsed()
+		h.group.engine.Await(h.key, l.id, true)
 	}
-	h.enqueueLocked(p, why)
+	h.enqueueLocked(l, why)
 }

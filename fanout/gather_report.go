@@ -7,7 +7,7 @@ func (g *gather[P, T]) report() []Item[P, T] {
 		if it := &g.items[i]; it.state == itemMet && len(g.shapes[it.shape].zoneOf) == 0 {
 			size += int(g.shapes[it.shape].toMeet[0])
 		} else {
-			size += int(it.heard)
+			size += int(it.counted)
 		}
 	}
 	return g.buildItems(size, func(replies []Reply[P, T], it *item) []Reply[P, T] {
@@ -15,7 +15,7 @@ func (g *gather[P, T]) report() []Item[P, T] {
 		for _, member := range g.byArrival(it) {
 			if r, used := &replicas[member], g.used(it, member); used || it.state == itemFailed {
 				got := g.resultOf(r)
-				replies = append(replies, Reply[P, T]{g.at(r.rpc).name, got.Value, got.Err, used})
+				replies = append(replies, Reply[P, T]{g.legAt(r.leg).name, got.Value, got.Err, used})
 			}
 		}
 		return replies
@@ -27,14 +27,14 @@ func (g *gather[P, T]) report() []Item[P, T] {
 func (g *gather[P, T]) reportAll() []Item[P, T] {
 	return g.buildItems(len(g.replicas), func(replies []Reply[P, T], it *item) []Reply[P, T] {
 		for member, r := range g.replicasOf(it) {
-			switch p := g.at(r.rpc); {
-			case p.rpc == returned && p.err == nil:
-				got := p.value.items[r.nth]
-				replies = append(replies, Reply[P, T]{p.name, got.Value, got.Err, g.used(it, int32(member))})
-			case p.rpc == returned:
-				replies = append(replies, Reply[P, T]{Peer: p.name, Err: p.err})
+			switch l := g.legAt(r.leg); {
+			case l.rpc == returned && l.err == nil:
+				got := l.value.items[r.nth]
+				replies = append(replies, Reply[P, T]{l.name, got.Value, got.Err, g.used(it, int32(member))})
+			case l.rpc == returned:
+				replies = append(replies, Reply[P, T]{Peer: l.name, Err: l.err})
 			case r.failed:
-				replies = append(replies, Reply[P, T]{Peer: p.name, Err: p.failure})
+				replies = append(replies, Reply[P, T]{Peer: l.name, Err: l.failure})
 			}
 		}
 		return replies

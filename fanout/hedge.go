@@ -20,7 +20,7 @@ type hedging struct {
 }
 
 // planner is the part of a hedged call that knows the call's quorums. The elements of its sets are
-// values of peer.member.
+// values of leg.member.
 type planner interface {
 	// rankQuorums reads the costs in hedging.order, and moves the peers to avoid to the end of each
 	// quorum's order.
@@ -31,8 +31,8 @@ type planner interface {
 	planHedgeLocked() (picks, spares set)
 	// sendLocked calls peers.
 	sendLocked(picks set, why Attempt)
-	// recordLocked records in the list's tally the responses that are not yet recorded there.
-	recordLocked()
+	// tallySuccessesLocked records in the list's tally the responses that are not yet recorded there.
+	tallySuccessesLocked()
 }
 
 func validateHedge(hedge time.Duration, adaptive bool) *Error {
@@ -49,12 +49,12 @@ func validateHedge(hedge time.Duration, adaptive bool) *Error {
 // decided or out of time by then.
 func (f *flight[P, T]) after(d time.Duration, stepLocked func()) {
 	f.hedging.timers = append(f.hedging.timers, f.group.clock.AfterFunc(d, func() {
-		if !f.undecided() || f.checkDeadlines() {
+		if !f.counting() || f.endIfExpired() {
 			return
 		}
 		f.mu.Lock()
 		defer f.unlockAndSend()
-		if f.undecided() {
+		if f.counting() {
 			stepLocked()
 		}
 	}))
@@ -89,7 +89,7 @@ func (f *flight[P, T]) hedgeLocked() {
 		// choose them for a rescue.
 		f.blameLocked(now, (*adaptive.Peer).Unanswered)
 	case f.adaptive:
-		picks = f.admitLocked(picks, spares, now)
+		picks = f.admitHedgeLocked(picks, spares, now)
 	}
 	if picks.len() > 0 {
 		f.group.hedges.sent.Add(1)
@@ -105,8 +105,8 @@ func (f *flight[P, T]) endHedgingLocked() {
 		timer.Stop()
 	}
 	served, won := f.err == nil, false
-	for p := range f.all {
-		served, won = served || p.used, won || p.used && p.attempt == AttemptHedge
+	for l := range f.allLegs {
+		served, won = served || l.used, won || l.used && l.attempt == AttemptHedge
 	}
 	if won && f.err == nil {
 		f.group.hedges.won.Add(1)

@@ -6,10 +6,10 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// lingering is the state of Options.Linger. The entry ends as soon as the quorum is met, so the
+// lingerState is the state of Options.Linger. The entry ends as soon as the quorum is met, so the
 // list counts the call as a success and can no longer fail it. The flight concludes when the entry
 // has ended and the wait is over. Those two events can happen in either order.
-type lingering struct {
+type lingerState struct {
 	period time.Duration // immutable
 
 	begun      bool           // the quorum is met, and some peers had not responded
@@ -17,7 +17,7 @@ type lingering struct {
 	timer      waitlist.Timer // nil under Forever
 }
 
-func (f *flight[P, T]) heardAll() bool { return int(f.counted) == len(f.peers) }
+func (f *flight[P, T]) allCounted() bool { return int(f.counted) == len(f.legs) }
 
 func (f *flight[P, T]) beginLingerLocked() {
 	f.linger.begun = true

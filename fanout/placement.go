@@ -70,7 +70,7 @@ type item struct {
 	first, size int32 // its part of replicas
 	shape       int32 // an index into shapes
 	row         int32 // where its counters start
-	heard       int32 // responses counted; none is counted once the item is decided
+	counted     int32 // responses counted; none is counted once the item is decided
 	state       itemState
 	due         bool // in hedgedItems.due
 }
@@ -86,7 +86,7 @@ const (
 
 // replica is one item at one peer.
 type replica struct {
-	rpc     int32     // its RPC, as an index for flight.at; its peer's index until it is sent
+	leg     int32     // its RPC, as an index for flight.legAt; its peer's index until it is sent
 	nth     int32     // its position among the items of that RPC
 	arrival int32     // 1 for the item's first response, and so on; 0 if none was counted
 	queued  queueKind // the last queue that it was put on; only if hedged
@@ -122,7 +122,7 @@ func (pl *placement) assign(loads []load) {
 		replicas := pl.replicasOf(it)
 		for member := range replicas {
 			r := &replicas[member]
-			l := &loads[r.rpc]
+			l := &loads[r.leg]
 			r.nth = int32(len(l.items))
 			l.add(index, it.first+int32(member))
 		}
@@ -187,7 +187,7 @@ func (pl *placer[P]) add(names []P, need int) *Error {
 		if known && p.latest == index {
 			return repeatedPeer(name)
 		}
-		p.latest, replicas[i] = index, replica{rpc: at}
+		p.latest, replicas[i] = index, replica{leg: at}
 		p.named++
 	}
 	shape, err := pl.shapeOf(need, names, replicas)
@@ -231,7 +231,7 @@ func (pl *placer[P]) shapeOf(need int, names []P, replicas []replica) (int32, *E
 		clear(pl.labels)
 		pl.zoneOf, pl.zoneKey = pl.zoneOf[:0], pl.zoneKey[:0]
 		for _, r := range replicas {
-			zone := numberZone(pl.labels, pl.peers[r.rpc].zone)
+			zone := numberZone(pl.labels, pl.peers[r.leg].zone)
 			pl.zoneOf, pl.zoneKey = append(pl.zoneOf, zone), binary.AppendUvarint(pl.zoneKey, uint64(zone))
 		}
 	} else if len(names) > 0 && need == pl.last.need && len(names) == pl.last.peers {

@@ -46,8 +46,8 @@ func (r *record) countRequest(sent bool) {
 }
 
 // track counts an RPC that has returned.
-func (f *flight[P, T]) track(p *peer[P, T], a *observation) {
-	r := p.record
+func (f *flight[P, T]) track(l *leg[P, T], a *observation) {
+	r := l.record
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	t := &r.totals
@@ -69,11 +69,11 @@ func (f *flight[P, T]) track(p *peer[P, T], a *observation) {
 	// deadline lowers the measured mean. If the caller's deadline ended the RPC sooner than that,
 	// the timeout is no evidence against the peer.
 	const tail = 3
-	if byCaller := a.overdue && p.calledAt+a.took < f.group.timeout; byCaller && a.took < max(tail*t.Latency, r.canceledAfter) {
+	if byCaller := a.overdue && l.calledAt+a.took < f.group.timeout; byCaller && a.took < max(tail*t.Latency, r.canceledAfter) {
 		t.Evidence.Canceled++ // the caller was impatient
 		return
 	}
-	r.weighLocked(a, p.calledAt == 0, p.probe)
+	r.weighLocked(a, l.calledAt == 0, l.probe)
 }
 
 // averageOver is the weight of a record's moving averages.

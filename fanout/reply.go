@@ -17,12 +17,12 @@ func (f *flight[P, T]) replies() []Reply[P, T] {
 		return nil
 	}
 	replies := make([]Reply[P, T], f.counted)
-	for i := range f.peers {
-		switch p := &f.peers[i]; p.status {
+	for i := range f.legs {
+		switch l := &f.legs[i]; l.status {
 		case succeeded, failed:
-			replies[p.arrival] = Reply[P, T]{p.name, p.value, p.failure, p.used}
+			replies[l.arrival] = Reply[P, T]{l.name, l.value, l.failure, l.used}
 		case unavailable: // its RPC may yet write the value
-			replies[p.arrival] = Reply[P, T]{Peer: p.name, Err: p.failure, Used: p.used}
+			replies[l.arrival] = Reply[P, T]{Peer: l.name, Err: l.failure, Used: l.used}
 		}
 	}
 	if f.err != nil {
@@ -36,10 +36,10 @@ func (f *flight[P, T]) allReplies() []Reply[P, T] {
 	if !f.sent() {
 		return nil
 	}
-	all := make([]Reply[P, T], 0, len(f.peers))
-	for i := range f.peers {
-		if p := &f.peers[i]; p.rpc == returned || p.status == unavailable {
-			all = append(all, Reply[P, T]{p.name, p.value, p.finalErr(), p.used})
+	all := make([]Reply[P, T], 0, len(f.legs))
+	for i := range f.legs {
+		if l := &f.legs[i]; l.rpc == returned || l.status == unavailable {
+			all = append(all, Reply[P, T]{l.name, l.value, l.finalErr(), l.used})
 		}
 	}
 	return all
@@ -48,9 +48,9 @@ func (f *flight[P, T]) allReplies() []Reply[P, T] {
 // peerErrorsLocked returns the peers that have failed, and those that were called and have not
 // responded.
 func (f *flight[P, T]) peerErrorsLocked() (errs []peerError) {
-	for i := range f.peers {
-		if p := &f.peers[i]; p.failure != nil || p.unheard() {
-			errs = append(errs, peerError{p.name, p.failure})
+	for i := range f.legs {
+		if l := &f.legs[i]; l.failure != nil || l.awaited() {
+			errs = append(errs, peerError{l.name, l.failure})
 		}
 	}
 	return errs

@@ -18,33 +18,33 @@ type rpcRun struct {
 }
 
 // enqueueLocked counts the RPC to a peer as running. unlockAndSend starts it.
-func (f *flight[P, T]) enqueueLocked(p *peer[P, T], why Attempt) {
-	p.rpc, p.attempt = running, why
-	p.ctx, p.cancel = f.newContext(why)
+func (f *flight[P, T]) enqueueLocked(l *leg[P, T], why Attempt) {
+	l.rpc, l.attempt = running, why
+	l.ctx, l.cancel = f.newContext(why)
 	f.running++
 	if f.group.maxInFlight > 0 {
-		p.inFlight = true
-		p.record.inFlight.Add(1)
-		p.record.unserved.Add(1)
+		l.inFlight = true
+		l.record.inFlight.Add(1)
+		l.record.unserved.Add(1)
 	}
 	if f.group.trackPeers {
-		p.record.countRequest(true)
+		l.record.countRequest(true)
 	}
-	f.queue = append(f.queue, p)
+	f.queue = append(f.queue, l)
 }
 
 // releaseLocked stops counting an RPC toward MaxInFlight, if it still counts.
-func (p *peer[P, T]) releaseLocked() {
-	if p.inFlight {
-		p.inFlight = false
-		p.record.inFlight.Add(-1)
+func (l *leg[P, T]) releaseLocked() {
+	if l.inFlight {
+		l.inFlight = false
+		l.record.inFlight.Add(-1)
 	}
 }
 
 // cancelLocked cancels a running RPC.
-func (p *peer[P, T]) cancelLocked(cause error) {
-	p.releaseLocked()
-	p.cancel(cause)
+func (l *leg[P, T]) cancelLocked(cause error) {
+	l.releaseLocked()
+	l.cancel(cause)
 }
 
 // unlockAndSend unlocks f.mu, and then starts the queued RPCs. It unlocks first because Config.Go
@@ -53,44 +53,44 @@ func (f *flight[P, T]) unlockAndSend() {
 	queue := f.queue
 	f.queue = nil
 	f.mu.Unlock()
-	for _, p := range queue {
+	for _, l := range queue {
 		if f.group.spawn != nil {
-			f.group.spawn(func() { f.run(p) })
+			f.group.spawn(func() { f.run(l) })
 		} else {
-			go f.run(p)
+			go f.run(l)
 		}
 	}
 }
 
 // run is the goroutine of one RPC. Keep the stack frames on the path of a success small, because
 // growing the stack of a new goroutine costs more than all the other work.
-func (f *flight[P, T]) run(p *peer[P, T]) {
-	a := &p.run
-	defer f.finish(p, a)
+func (f *flight[P, T]) run(l *leg[P, T]) {
+	a := &l.run
+	defer f.finish(l, a)
 	var frame guard.Frame // Group.protect, without its two frames
 	defer frame.Catch(func() { f.group.report(f.key, &a.abort) }, func(value any) bool { return f.group.caught(&a.abort, value) })
-	p.value, p.err = f.policy.invoke(p.ctx, p)
-	f.assess(p, a)
+	l.value, l.err = f.policy.invoke(l.ctx, l)
+	f.assess(l, a)
 	frame.Returned = true
 }
 
 // assess determines how an RPC that has returned is counted. It runs user code.
-func (f *flight[P, T]) assess(p *peer[P, T], a *rpcRun) {
+func (f *flight[P, T]) assess(l *leg[P, T], a *rpcRun) {
 	a.returned = true
-	wasCanceled := p.ctx.Err() == context.Canceled
-	p.cancel(context.Canceled)
+	wasCanceled := l.ctx.Err() == context.Canceled
+	l.cancel(context.Canceled)
 	if f.observed() {
-		a.took = max(0, f.elapsed()-p.calledAt)
+		a.took = max(0, f.elapsed()-l.calledAt)
 	}
-	if p.err == nil {
-		f.assessValue(&p.value, a)
+	if l.err == nil {
+		f.assessValue(&l.value, a)
 		// MaxInFlight reads only the items that assessValue has classified, and so adds no call of
 		// Classify.
-		if !wasCanceled && (f.observed() || f.group.maxInFlight > 0 && f.undecided()) {
-			a.itemResults = f.policy.observeItems(&p.value)
+		if !wasCanceled && (f.observed() || f.group.maxInFlight > 0 && f.counting()) {
+			a.itemResults = f.policy.observeItems(&l.value)
 		}
 	} else {
-		f.assessError(p.err, wasCanceled, a)
+		f.assessError(l.err, wasCanceled, a)
 	}
 }
 
@@ -100,14 +100,14 @@ func (f *flight[P, T]) observed() bool { return f.adaptive || f.group.trackPeers
 // assessValue determines how a successful RPC is counted. It runs user code.
 func (f *flight[P, T]) assessValue(value *T, a *rpcRun) {
 	a.finding = responsive
-	if !f.undecided() || f.caller.Err() != nil && f.checkDeadlines() {
+	if !f.counting() || f.caller.Err() != nil && f.endIfExpired() {
 		return
 	}
 	if f.agreement != nil {
 		f.agreement.takeTurn()
 		a.hasTurn = true
 	}
-	if f.undecided() {
+	if f.counting() {
 		f.policy.inspect(value)
 		a.status = succeeded
 	}
@@ -115,7 +115,7 @@ func (f *flight[P, T]) assessValue(value *T, a *rpcRun) {
 
 // assessError determines how an RPC that returned an error is counted. It runs user code.
 func (f *flight[P, T]) assessError(err error, wasCanceled bool, a *rpcRun) {
-	inTime := f.undecided() && !f.checkDeadlines()
+	inTime := f.counting() && !f.endIfExpired()
 	if !inTime && !f.observed() {
 		return
 	}
@@ -145,47 +145,47 @@ func (f *flight[P, T]) classOf(err error) waitlist.Class {
 }
 
 // finish counts the result of an RPC, and settles the flight after its last straggler.
-func (f *flight[P, T]) finish(p *peer[P, T], a *rpcRun) {
+func (f *flight[P, T]) finish(l *leg[P, T], a *rpcRun) {
 	if a.crashing {
 		return // the caller must not go on as if the panic had been handled
 	}
-	failure := p.err
+	failure := l.err
 	if a.err != nil {
 		failure, a.finding = a.err, faulty
 		if !a.returned {
-			p.err, a.silent = a.err, true
-			p.cancel(context.Canceled)
+			l.err, a.silent = a.err, true
+			l.cancel(context.Canceled)
 		}
-		if f.undecided() && !f.checkDeadlines() {
+		if f.counting() && !f.endIfExpired() {
 			a.status = failed
 		}
 	}
 	a.failure = failure
 	if f.group.maxInFlight > 0 && a.served() {
-		f.group.recordServed(p.record)
+		f.group.recordServed(l.record)
 	}
 	if f.group.trackPeers {
-		f.track(p, &a.observation)
+		f.track(l, &a.observation)
 	}
 	if f.adaptive {
-		f.learn(p, &a.observation)
+		f.learn(l, &a.observation)
 	}
 
 	// Mark the RPC as returned and count its response in one critical section. Otherwise the RPC
 	// that decides a call could be mistaken for a straggler of that call.
 	f.mu.Lock()
-	p.rpc = returned
-	p.releaseLocked()
+	l.rpc = returned
+	l.releaseLocked()
 	f.running--
-	f.lastReturn = max(f.lastReturn, p.calledAt+a.took)
-	done := a.status != pending && f.countLocked(p, a.status, failure, a.class)
+	f.lastReturn = max(f.lastReturn, l.calledAt+a.took)
+	done := a.status != pending && f.countLocked(l, a.status, failure, a.class)
 	if a.hasTurn {
 		f.agreement.endTurn()
 	}
 	lastStraggler := false
 	if f.phase.Load() == ended {
-		p.record.stragglers.Add(-1)
-		f.dropValueLocked(p)
+		l.record.stragglers.Add(-1)
+		f.dropValueLocked(l)
 		lastStraggler = f.readyToSettleLocked()
 	}
 	f.unlockAndSend()

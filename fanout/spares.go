@@ -43,15 +43,15 @@ func (s *spares) take(members set) {
 	s.awaited.add(members)
 }
 
-// replacements returns the spares that must be called after the response of a member, and records
+// takeReplacements returns the spares that must be called after the response of a member, and records
 // them as called.
 //
-// letDown means that the call relied on the member, and the member has failed. Such a member is
+// reliedOn means that the call relied on the member, and the member has failed. Such a member is
 // replaced even if the awaited members could meet the quorum, because the member may have been
 // called as a hedge for awaited members that are late.
-func (s *spares) replacements(member int32, letDown bool) set {
+func (s *spares) takeReplacements(member int32, reliedOn bool) set {
 	var backups set
-	if letDown {
+	if reliedOn {
 		late := s.newSet()
 		late.put(member)
 		backups = s.backups(late)

@@ -16,8 +16,8 @@ func (f *flight[P, T]) init(ctx context.Context, g *Group[P], policy policy[P, T
 	}
 }
 
-// admit returns an error if ctx has ended or the group is closed.
-func (f *flight[P, T]) admit() *Error {
+// rejection returns an error if ctx has ended or the group is closed.
+func (f *flight[P, T]) rejection() *Error {
 	if err := canceled(f.caller); err != nil {
 		err.End = 0
 		return err
@@ -33,26 +33,26 @@ func (f *flight[P, T]) admit() *Error {
 // lock is needed.
 func (f *flight[P, T]) skipUnavailable() (rejection *Error) {
 	overload := false
-	for i := range f.peers {
-		p := &f.peers[i]
-		p.record = f.group.records.get(p.id)
-		overload = overload || f.group.overloaded(p.record)
+	for i := range f.legs {
+		l := &f.legs[i]
+		l.record = f.group.records.get(l.id)
+		overload = overload || f.group.overloaded(l.record)
 	}
-	for i := range f.peers {
-		p := &f.peers[i]
-		reason := f.group.engine.Down(p.id)
+	for i := range f.legs {
+		l := &f.legs[i]
+		reason := f.group.engine.Down(l.id)
 		if reason == nil {
-			reason = f.group.busy(p.record, overload)
+			reason = f.group.busy(l.record, overload)
 		}
 		if reason == nil {
 			continue
 		}
-		p.skipped = true
-		f.setStatusLocked(p, unavailable, reason)
+		l.skipped = true
+		f.setStatusLocked(l, unavailable, reason)
 		if rejection != nil {
 			continue
 		}
-		if done, err := f.policy.judgeLocked(p); done {
+		if done, err := f.policy.judgeLocked(l); done {
 			// err is nil under Answered, where failures meet the quorum. Reject that call too.
 			rejection = cmp.Or(err, unreachable(reason).ofClass(0))
 		}
@@ -66,7 +66,7 @@ func (f *flight[P, T]) skipUnavailable() (rejection *Error) {
 // start parks the entry, and calls the peers that are neither skipped nor spare. spare is the set
 // of the spare peers, as members of rule.
 func (f *flight[P, T]) start(rule *threshold.Rule, spare set) *Error {
-	if err := f.admit(); err != nil { // setting up a large call takes time
+	if err := f.rejection(); err != nil { // setting up a large call takes time
 		return err
 	}
 	if err := f.park(rule, spare); err != nil {
@@ -76,10 +76,10 @@ func (f *flight[P, T]) start(rule *threshold.Rule, spare set) *Error {
 		f.group.records.sweep()
 	}
 	// A concurrent PeerDown may have scanned the list before the entry was parked.
-	for i := range f.peers {
-		if p := &f.peers[i]; !p.skipped {
-			if reason := f.group.engine.Down(p.id); reason != nil {
-				f.PeerDown(p.id, reason)
+	for i := range f.legs {
+		if l := &f.legs[i]; !l.skipped {
+			if reason := f.group.engine.Down(l.id); reason != nil {
+				f.PeerDown(l.id, reason)
 			}
 		}
 	}
@@ -97,17 +97,17 @@ func (f *flight[P, T]) park(rule *threshold.Rule, spare set) error {
 	}
 	f.since, f.queue = since, f.queueSpace[:0]
 	f.openContext()
-	for i := range f.peers {
-		p := &f.peers[i]
-		if p.skipped {
-			g.engine.Record(f.key, p.id, p.failure)
+	for i := range f.legs {
+		l := &f.legs[i]
+		if l.skipped {
+			g.engine.Record(f.key, l.id, l.failure)
 			if g.trackPeers {
-				p.record.countRequest(false)
+				l.record.countRequest(false)
 			}
-		} else if !p.spare && p.probe {
-			f.enqueueLocked(p, AttemptProbe)
-		} else if !p.spare {
-			f.enqueueLocked(p, AttemptFirst)
+		} else if !l.spare && l.probe {
+			f.enqueueLocked(l, AttemptProbe)
+		} else if !l.spare {
+			f.enqueueLocked(l, AttemptFirst)
 		}
 	}
 	f.policy.startedLocked()

@@ -25,9 +25,9 @@ const (
 	rescueAfter = 6
 )
 
-// Affords reports whether the peer's budget has room for a hedge. All peers of a call pay for its
+// HasBudget reports whether the peer's budget has room for a hedge. All peers of a call pay for its
 // hedges.
-func (p *Peer) Affords() bool { return p.debt < hedgeBurst }
+func (p *Peer) HasBudget() bool { return p.debt < hedgeBurst }
 
 // Spend takes one hedge from the budget, as a deposit until [Peer.Charge].
 func (p *Peer) Spend() { p.debt++ }
@@ -47,10 +47,10 @@ func (p *Peer) Charge(ran, delay time.Duration) {
 	}
 }
 
-// Book records a hedge of a call that names the peer. called reports whether the hedge goes to this
+// HedgeSent records a hedge of a call that names the peer. called reports whether the hedge goes to this
 // peer, and paid whether the budget pays for the hedge.
-func (p *Peer) Book(as *Candidate, called, paid bool, now time.Time) {
-	as.paid = paid && p.Affords()
+func (p *Peer) HedgeSent(as *Candidate, called, paid bool, now time.Time) {
+	as.paid = paid && p.HasBudget()
 	if as.paid {
 		p.Spend()
 	}
@@ -60,9 +60,9 @@ func (p *Peer) Book(as *Candidate, called, paid bool, now time.Time) {
 	}
 }
 
-// Settle records the end of a call. If the peer made a deposit for the call's last hedge, Settle
+// CallEnded records the end of a call. If the peer made a deposit for the call's last hedge, CallEnded
 // charges it for ran, the time for which that hedge ran.
-func (p *Peer) Settle(as *Candidate, ran, delay time.Duration) {
+func (p *Peer) CallEnded(as *Candidate, ran, delay time.Duration) {
 	if as.paid {
 		p.Charge(ran, delay)
 	}
@@ -77,16 +77,16 @@ func (p *Peer) earn() { p.debt = max(0, p.debt-1.0/hedgeEvery) }
 func (p *Peer) hedgeTook(took time.Duration) { p.hedgeCost += (took - p.hedgeCost) / 4 }
 
 // Overdue reports whether a call has waited long enough for this peer to ask a spare for a
-// [Peer.Rescue]. The wait must be well beyond both the hedge delay and the peer's lowest latency
+// [Peer.AcceptsRescue]. The wait must be well beyond both the hedge delay and the peer's lowest latency
 // [far-shard].
 func (p *Peer) Overdue(delay, waited time.Duration) bool {
 	return waited/overdueAfter >= max(delay, p.lowest)
 }
 
-// Rescue reports whether the peer accepts a hedge outside the budget. The peer accepts if its
+// AcceptsRescue reports whether the peer accepts a hedge outside the budget. The peer accepts if its
 // estimated queueing time is short compared with the time that the call has waited. A peer without
 // a queue therefore accepts immediately, however distant it is [hung-beside-far].
-func (p *Peer) Rescue(waited, typical time.Duration) bool {
+func (p *Peer) AcceptsRescue(waited, typical time.Duration) bool {
 	queue := max(p.Cost(typical), p.hedgeCost) - noQueue*p.lowest
 	return waited >= rescueAfter*queue
 }

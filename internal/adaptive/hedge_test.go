@@ -21,11 +21,11 @@ func slowedTo(latency time.Duration) *Peer {
 
 // hedgesOf returns how many of 8,000 calls get a hedge once the budget is spent, if each hedge runs for so long.
 func hedgesOf(p *Peer, ran, delay time.Duration) (hedges int) {
-	for p.Affords() {
+	for p.HasBudget() {
 		p.Spend()
 	}
 	for range 8000 {
-		if p.Named(Candidate{}, true, 1, time.Time{}); p.Affords() {
+		if p.CallStarted(Candidate{}, true, 1, time.Time{}); p.HasBudget() {
 			p.Spend()
 			p.Charge(ran, delay)
 			hedges++
@@ -51,9 +51,9 @@ func TestBudget_DistanceIsNoExpense(t *testing.T) {
 }
 
 func TestRescue_NeedsAWaitThatDwarfsTheSparesQueue(t *testing.T) {
-	assert.True(t, slowedTo(3*ms).Rescue(0, ms))
-	assert.False(t, slowedTo(103*ms).Rescue(599*ms, ms))
-	assert.True(t, slowedTo(103*ms).Rescue(600*ms, ms))
+	assert.True(t, slowedTo(3*ms).AcceptsRescue(0, ms))
+	assert.False(t, slowedTo(103*ms).AcceptsRescue(599*ms, ms))
+	assert.True(t, slowedTo(103*ms).AcceptsRescue(600*ms, ms))
 }
 
 func TestRescue_IsNotFooledByCheapRequests(t *testing.T) {
@@ -62,11 +62,11 @@ func TestRescue_IsNotFooledByCheapRequests(t *testing.T) {
 		p.Responded(RPC{Call: call + 1, Took: ms})
 		p.Unanswered(RPC{Call: call, Took: 100 * ms, Backup: true})
 	}
-	assert.False(t, p.Rescue(500*ms, ms))
+	assert.False(t, p.AcceptsRescue(500*ms, ms))
 	for range 20 {
 		p.Responded(RPC{Took: ms, Backup: true})
 	}
-	assert.True(t, p.Rescue(0, ms))
+	assert.True(t, p.AcceptsRescue(0, ms))
 }
 
 func TestRescue_ResumesAsSoonAsASilentPeerResponds(t *testing.T) {
@@ -76,9 +76,9 @@ func TestRescue_ResumesAsSoonAsASilentPeerResponds(t *testing.T) {
 		p.Denied(rpc)
 		p.Unanswered(rpc)
 	}
-	assert.False(t, p.Rescue(time.Hour, ms))
+	assert.False(t, p.AcceptsRescue(time.Hour, ms))
 	p.Responded(RPC{Call: 3, Took: ms})
-	assert.True(t, p.Rescue(0, ms))
+	assert.True(t, p.AcceptsRescue(0, ms))
 }
 
 func TestCost_IgnoresASlowRequestToAPeerThatServesLaterOnes(t *testing.T) {

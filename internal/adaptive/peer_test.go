@@ -25,7 +25,7 @@ func TestProbes_GoByTimeOnlyUnderThinTraffic(t *testing.T) {
 		var now time.Time
 		probes := 0
 		for range 3300 {
-			if now = now.Add(c.pause); p.Named(Candidate{}, false, c.spares, now) {
+			if now = now.Add(c.pause); p.CallStarted(Candidate{}, false, c.spares, now) {
 				if probes++; c.hung || probes == 1 {
 					p.Unanswered(RPC{})
 				} else {

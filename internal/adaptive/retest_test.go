@@ -9,23 +9,23 @@ import (
 
 func TestLastResort_TakesAPauseOrAPromptPeer(t *testing.T) {
 	p, now := new(Peer), time.Unix(0, 0)
-	hedge := func() { p.Book(new(Candidate), true, false, now) }
-	assert.True(t, p.LastResort(time.Second, now), "it has never had a hedge")
+	hedge := func() { p.HedgeSent(new(Candidate), true, false, now) }
+	assert.True(t, p.AcceptsLastResort(time.Second, now), "it has never had a hedge")
 
 	for range 10 {
 		hedge()
 		p.Unanswered(RPC{Took: time.Second, Backup: true})
 		now = now.Add(retestAfter - 1)
-		assert.False(t, p.LastResort(time.Second, now), "it keeps getting hedges, and is slow")
+		assert.False(t, p.AcceptsLastResort(time.Second, now), "it keeps getting hedges, and is slow")
 	}
-	assert.True(t, p.LastResort(time.Second, now.Add(-time.Hour)), "the clock was set back")
+	assert.True(t, p.AcceptsLastResort(time.Second, now.Add(-time.Hour)), "the clock was set back")
 	now = now.Add(1)
-	assert.True(t, p.LastResort(time.Second, now), "after a pause")
+	assert.True(t, p.AcceptsLastResort(time.Second, now), "after a pause")
 
 	hedge()
 	p.Responded(RPC{Took: ms, Backup: true})
-	assert.True(t, p.LastResort(time.Second, now), "it has been prompt since")
+	assert.True(t, p.AcceptsLastResort(time.Second, now), "it has been prompt since")
 	p.Responded(RPC{Took: time.Second})
 	p.Responded(RPC{Took: ms})
-	assert.False(t, p.LastResort(time.Second, now), "it has been slow once")
+	assert.False(t, p.AcceptsLastResort(time.Second, now), "it has been slow once")
 }
