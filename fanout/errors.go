@@ -2,6 +2,7 @@ package fanout
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -149,6 +150,9 @@ func (e *Error) Is(target error) bool {
 		e.End == 0 && target == ErrBusy && slices.ContainsFunc(e.peers, peerError.busy) ||
 		e.End == waitlist.EndTimedOut && target == context.DeadlineExceeded
 }
+
+// MarshalJSON encodes the error as its text, which is also how [log/slog] shows other errors.
+func (e *Error) MarshalJSON() ([]byte, error) { return json.Marshal(safetext.Sprint(e)) }
 
 // bare returns the text of an error without this library's prefix.
 func bare(err error) string {

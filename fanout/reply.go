@@ -1,6 +1,11 @@
 package fanout
 
-import "slices"
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/waitlist-go/waitlist/internal/safetext"
+)
 
 // Reply is what the RPC to one peer returned, or the reason why there is no response from that
 // peer.
@@ -54,4 +59,15 @@ func (f *flight[P, T]) peerErrorsLocked() (errs []peerError) {
 		}
 	}
 	return errs
+}
+
+// MarshalJSON encodes the reply as a JSON object whose keys are the field names. Err is encoded as
+// its text, or as null if it is nil.
+func (r Reply[P, T]) MarshalJSON() ([]byte, error) {
+	return json.Marshal(&struct {
+		Peer  P
+		Value T
+		Err   *string
+		Used  bool
+	}{r.Peer, r.Value, safetext.OfError(r.Err), r.Used})
 }
