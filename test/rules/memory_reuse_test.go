@@ -249,6 +249,8 @@ func (c *crowd) play(add, few, many func()) {
 				c.look()
 			}
 		}
+		many() // the random steps of a quick run may never call it
+		c.look()
 	}
 	everybody()
 	Audit(c.t, c.list)
@@ -304,10 +306,12 @@ func TestWaitingList_FewAndMany(t *testing.T) {
 		})
 		require.False(t, list.Has(key))
 	}
+	useFailFunc := false // alternates with PeerDown
 	many := func() {
+		useFailFunc = !useFailFunc
 		part := 2 + c.rng.IntN(5)
 		match := func(key int) bool { return key%part == 0 }
-		if c.rng.IntN(2) == 0 {
+		if useFailFunc {
 			c.end(match, func() int { return list.FailFunc(match, errCrowd) })
 			return
 		}

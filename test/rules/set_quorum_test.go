@@ -130,9 +130,10 @@ func TestSetQuorum_MembersThatStayKeepTheirAnswers(t *testing.T) {
 	s := NewStage(Options{Timeout: Forever})
 	require.NoError(t, s.Add("k", Weighted(1, map[PeerID]uint64{999: 1}), Ignore))
 	answers, payloads := map[PeerID]error{}, map[PeerID]int{}
-	for step := range Sized(20_000, 50) {
+	kept, dropped := 0, 0 // responses, summed over all calls of SetQuorum
+	for step := range Sized(20_000, 1000) {
 		switch peer, what := PeerID(random.IntN(150)), random.IntN(100); {
-		case what == 0: // only peer 999, who never answers, has a vote
+		case step%50 == 0: // only peer 999, who never answers, has a vote
 			members := map[PeerID]uint64{999: 1}
 			for range []int{2, 30, 63, 64, 65, 140}[random.IntN(6)] {
 				members[PeerID(random.IntN(150))] = 0
@@ -140,9 +141,12 @@ func TestSetQuorum_MembersThatStayKeepTheirAnswers(t *testing.T) {
 			found, err := s.SetQuorum("k", Weighted(1, members))
 			require.NoError(t, err)
 			require.True(t, found)
-			keep := func(p PeerID) bool { _, stays := members[p]; return !stays }
-			maps.DeleteFunc(answers, func(p PeerID, _ error) bool { return keep(p) })
-			maps.DeleteFunc(payloads, func(p PeerID, _ int) bool { return keep(p) })
+			before := len(answers)
+			hasLeft := func(p PeerID) bool { _, stays := members[p]; return !stays }
+			maps.DeleteFunc(answers, func(p PeerID, _ error) bool { return hasLeft(p) })
+			maps.DeleteFunc(payloads, func(p PeerID, _ int) bool { return hasLeft(p) })
+			kept += len(answers)
+			dropped += before - len(answers)
 		case what < 30:
 			if r := s.Ack("k", peer); r == AckCounted {
 				answers[peer] = nil
@@ -170,6 +174,8 @@ func TestSetQuorum_MembersThatStayKeepTheirAnswers(t *testing.T) {
 		require.Equal(t, payloads, carried)
 		require.Len(t, slices.Collect(p.Tally.Missing()), len(p.Tally.Quorum().Members())-len(answers))
 	}
+	require.Positive(t, kept, "the run is too short: no member stayed after it had responded")
+	require.Positive(t, dropped, "the run is too short: no member left after it had responded")
 	Audit(t, s.WaitingList)
 }
 
