@@ -406,6 +406,47 @@ func ExampleInOrder() {
 	// Output: reached <nil>
 }
 
+// An Executor must not wait, so this pool starts a goroutine whenever no worker is free. With an
+// errgroup, call TryGo, and use "go run()" if TryGo returns false.
+func ExampleOptions_workerPool() {
+	work := make(chan func())
+	writes := waitlist.New[int](waitlist.Options{Executor: func(run func()) {
+		select {
+		case work <- run:
+		default: // the caller may itself be a worker, so waiting for one could deadlock
+			go run()
+		}
+	}})
+	done := writes.Done()
+	for range 8 {
+		go func() {
+			for {
+				select {
+				case run := <-work:
+					run()
+				case <-done:
+					return
+				}
+			}
+		}()
+	}
+
+	var replied, settled atomic.Int32
+	reply := func(waitlist.Outcome[int]) { replied.Add(1) }
+	onSettled := waitlist.OnSettled(time.Minute, func(waitlist.Tally) { settled.Add(1) })
+	for key := range 100 {
+		if err := writes.Add(key, waitlist.All(1), reply, onSettled); err != nil {
+			log.Fatal(err)
+		}
+		writes.Ack(key, 1)
+	}
+
+	writes.Close()
+	<-done
+	fmt.Println(replied.Load(), "replied,", settled.Load(), "settled")
+	// Output: 100 replied, 100 settled
+}
+
 func ExampleFakeClock() {
 	clock := waitlist.NewFakeClock(time.Unix(0, 0))
 	writes := waitlist.New[uint64](waitlist.Options{Timeout: time.Hour, Clock: clock})

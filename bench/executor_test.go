@@ -83,7 +83,7 @@ func startExecutor(b *testing.B, name string, largestGroup int) executor {
 		return func(run func()) { go run() }
 	case "inline":
 		return func(run func()) { run() }
-	case "pool":
+	case "pool": // do not copy: an Executor must not wait, and only here is the queue never full
 		queue := make(chan func(), largestGroup)
 		b.Cleanup(func() { close(queue) })
 		for range 4 {

@@ -187,3 +187,91 @@ func TestRunCalledByTwoGoroutinesCallsOnce(t *testing.T) {
 	}, first, second)
 	require.Zero(t, list.Stats().Running)
 }
+
+// The list reuses the memory behind a run function, but an executor may keep the function.
+func TestExecutor_SecondCallOfRunDoesNotRunALaterCallback(t *testing.T) {
+	var latestRun func()
+	list := New[int](Options{ManualSweep: true, Executor: func(run func()) { latestRun = run }})
+	var outs Outcomes[int]
+	previousRun := func() {}
+	for key := range 100 { // a sync.Pool does not reuse a value every time
+		require.NoError(t, list.Add(key, OfThree, outs.Note))
+		require.True(t, list.Fail(key, nil))
+
+		previousRun()
+		require.Empty(t, outs.Take(), "the run function of an earlier request ran this callback")
+		latestRun()
+		require.Equal(t, key, outs.One(t).Key)
+		previousRun = latestRun
+	}
+}
+
+// Each worker calls the Executor for OnSettled while it still occupies its place in the pool.
+func TestExecutor_FullPoolThatFallsBackToAGoroutineDoesNotDeadlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const requests = 100
+		workers := make(chan struct{}, 8)
+		list := New[int](Options{Executor: func(run func()) {
+			select {
+			case workers <- struct{}{}:
+				go func() {
+					run()
+					<-workers
+				}()
+			default:
+				go run()
+			}
+		}})
+		var settled atomic.Int32
+		slowReply := func(Outcome[int]) { time.Sleep(time.Second) }
+		onSettled := OnSettled(time.Hour, func(Tally) { settled.Add(1) })
+		for key := range requests {
+			require.NoError(t, list.Add(key, All(1), slowReply, onSettled))
+			list.Ack(key, 1)
+		}
+		require.NoError(t, list.Shutdown(t.Context()))
+		<-list.Done()
+		require.EqualValues(t, requests, settled.Load())
+	})
+}
+
+// The callbacks have more work than one goroutine can do, so under InOrder a queue would grow.
+func TestExecutor_BlockingCallbacksOnTheirOwnGoroutinesDelayNoReply(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		list := New[int](Options{Executor: func(run func()) { go run() }})
+		for key := range 600 {
+			start := time.Now()
+			require.NoError(t, list.Add(key, All(1), func(Outcome[int]) {
+				assert.Zero(t, time.Since(start), "the callback waited for an earlier one")
+				time.Sleep(2 * time.Millisecond)
+			}))
+			list.Ack(key, 1)
+			require.Zero(t, time.Since(start), "Ack waited for the callback")
+			time.Sleep(time.Second / 600)
+		}
+		require.NoError(t, list.Shutdown(t.Context()))
+		<-list.Done()
+	})
+}
+
+func TestWatermarkList_AddAtAReachedIndexDoesNotWaitForARunningCallback(t *testing.T) {
+	for name, executor := range map[string]func(run func()){
+		"no executor":     nil,
+		"inline executor": func(run func()) { run() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				list := NewWatermarkList(0, Options{ManualSweep: true, Executor: executor})
+				release := make(chan struct{})
+				defer close(release)
+				require.NoError(t, list.Add(1, func(Outcome[int]) { <-release }))
+				go list.Advance(2)
+				synctest.Wait() // the callback of index 1 is now blocked
+
+				var outs Outcomes[int]
+				require.NoError(t, list.Add(2, outs.Note))
+				require.Equal(t, []int{2}, outs.Keys(), "Add must call done before it returns")
+			})
+		})
+	}
+}
