@@ -5,59 +5,80 @@ import (
 	"time"
 )
 
-// Counts holds the results of the requests to a peer. In the fields that are shares, an RPC of a
-// Gather counts as the fraction of its items that have such an error.
+// Counts holds the results of the requests to a peer. Each event counts in the fields of its row:
+//
+//	event                                   always                            if the RPC is initial
+//	a request is sent                       Requests
+//	a call skips a busy or down peer        Requests, Skipped
+//	a success                               Responses                         Successes
+//	an error that blames the request        Responses, Blamed                 BlamedFirst
+//	an error that blames the peer           Responses, Failures, FailedShare
+//	an RPC times out                        Timeouts, Failures, FailedShare
+//	an RPC is canceled                      Canceled                          Beaten
+//	the caller's deadline was too short     Canceled
+//
+// An error blames the request if its class is above 0 or Fatal, as for a conflict. Any other error
+// blames the peer.
+//
+// An RPC is initial if its call started with it. The later RPCs, to spares, are a biased sample: a
+// hedge is expected to lose, it finishes only for expensive requests, and a spare that is called
+// after an error that blames the request returns the same error.
+//
+// Only a fanout group has RPCs. On other lists, every ack and nack counts as initial, and a request
+// that gets no response counts only in Requests, even after it has timed out.
 type Counts struct {
-	Requests float64
-	Skipped  float64 // requests that were not sent, because the peer was busy or down
+	Requests, Skipped float64
 
+	// A request counts in at most one of these.
 	Responses, Timeouts, Canceled float64
 
-	Failures    float64 // results with an error that blames the peer, including timeouts
-	FailedShare float64
+	// An RPC of a Gather can succeed with errors for some items. It then counts as a success, and
+	// also adds the fraction of its items with such errors to FailedShare, Blamed and BlamedFirst.
+	// It adds 1 to Failures if any item blames the peer.
+	Failures, FailedShare float64
+	Blamed, BlamedFirst   float64
 
-	// Blamed and BlamedFirst are the shares with an error that blames the request. BlamedFirst
-	// counts only the RPCs that a call started with. It leaves out spares, because a spare is
-	// called after such an error and then returns the same error.
-	Blamed, BlamedFirst float64
-
-	// Successes and Beaten cover only the RPCs that a call started with. Successes has the RPCs
-	// that succeeded. Beaten has the RPCs that the call canceled.
-	Successes, Beaten Durations
+	Successes Durations // only those with a typical latency; see [Totals.Succeeded]
+	Beaten    Durations // until they were canceled, usually because other peers met the quorum
 }
 
-// Responses returns the counts of a peer that has no RPCs. failures and blames are among the
-// answers.
-func Responses(requests, answers, failures, blames uint64) Counts {
-	a, f, b := float64(answers), float64(failures), float64(blames)
+// Responses returns the counts of a peer outside a fanout group. Of its responses, failures blame
+// the peer, and blames blame the request.
+func Responses(requests, responses, failures, blames uint64) Counts {
+	r, f, b := float64(responses), float64(failures), float64(blames)
 	return Counts{
-		Requests: float64(requests), Responses: a, Failures: f, FailedShare: f, Blamed: b, BlamedFirst: b,
-		Successes: Durations{N: a - f - b}, // they take no time
+		Requests: float64(requests), Responses: r,
+		Failures: f, FailedShare: f,
+		Blamed: b, BlamedFirst: b,
+		Successes: Durations{N: r - f - b}, // their latency is not measured
 	}
 }
 
-// Calls returns the counts of a list as its clients see it.
+// Calls returns the counts of a list as its clients see it. Its ErrorRate is the share of the calls
+// that did not succeed.
 func Calls(succeeded, all uint64) Counts { return Responses(all, all, all-succeeded, 0) }
 
 // Sent counts the requests that the peer can respond to.
 func (c Counts) Sent() float64 { return c.Requests - c.Skipped }
 
-// Ended counts the results and the canceled RPCs.
-func (c Counts) Ended() float64 { return c.Completed() + c.Canceled }
-
-// Completed counts the responses and the timeouts.
+// Completed counts the requests that have a result: a response or a timeout.
 func (c Counts) Completed() float64 { return c.Responses + c.Timeouts }
 
-// RespondedOrCanceled counts the requests to which the peer owes no response.
+// Ended counts the requests that have completed or were canceled.
+func (c Counts) Ended() float64 { return c.Completed() + c.Canceled }
+
+// RespondedOrCanceled counts the requests that the peer has responded to, or no longer needs to.
 func (c Counts) RespondedOrCanceled() float64 { return c.Responses + c.Canceled }
 
-// ErrorRate is the share of the results that blame the peer.
+// ErrorRate is the share of the completed requests with an error that blames the peer.
 func (c Counts) ErrorRate() float64 { return c.FailedShare / max(c.Completed(), 1) }
 
 func (c Counts) since(b Counts) Counts {
 	return Counts{
-		c.Requests - b.Requests, c.Skipped - b.Skipped, c.Responses - b.Responses, c.Timeouts - b.Timeouts, c.Canceled - b.Canceled,
-		c.Failures - b.Failures, c.FailedShare - b.FailedShare, c.Blamed - b.Blamed, c.BlamedFirst - b.BlamedFirst,
+		c.Requests - b.Requests, c.Skipped - b.Skipped,
+		c.Responses - b.Responses, c.Timeouts - b.Timeouts, c.Canceled - b.Canceled,
+		c.Failures - b.Failures, c.FailedShare - b.FailedShare,
+		c.Blamed - b.Blamed, c.BlamedFirst - b.BlamedFirst,
 		c.Successes.since(b.Successes), c.Beaten.since(b.Beaten),
 	}
 }
@@ -81,38 +102,48 @@ func expOf(log float64) time.Duration { return time.Duration(math.Round(math.Exp
 type Totals struct {
 	ID uint64
 	Counts
-	LastFailure, LastBlame error
+	LastFailure error // the last error that blames the peer
+	LastBlame   error // the last error that blames the request
 
-	// AllSuccesses counts the RPCs that a call started with and that succeeded. BeatenPerSuccess is the usual number of
-	// beaten RPCs for each prompt win. An outage has no prompt wins, so it does not change BeatenPerSuccess.
-	AllSuccesses, BeatenPerSuccess float64
+	// AllSuccesses is like Successes.N, but includes the RPCs whose latency is not typical.
+	AllSuccesses float64
 
-	// BeatenInARow is the part of Beaten since the peer's last response. It is kept apart from the ring
-	// of buckets, because the hedges that a spare loses can push its probes out of the ring.
+	// BeatenPerSuccess is a moving average of the number of beaten RPCs between two successes.
+	BeatenPerSuccess float64
+	beatenAtUpdate   float64 // Beaten.N when BeatenPerSuccess was last updated
+
+	// BeatenInARow is the part of Beaten since the peer's last response. It is kept apart from the
+	// ring of buckets. The only initial RPCs to a spare are its rare probes, and buckets that hold
+	// nothing but canceled hedges can push those probes out of the ring.
 	BeatenInARow Durations
 
-	latency, best float64 // logarithms: a moving average of the successes, and its minimum
-	beaten        float64 // Beaten.N at the last prompt win
+	logLatency, logBest float64 // a moving average of the successes' logOf, and its minimum
 }
 
-// Succeeded counts a successful RPC that a call started with. typical says whether the RPC's
-// latency is comparable with that of other RPCs.
+// Succeeded counts an initial RPC that succeeded. typical says whether the RPC's latency is
+// comparable with that of other RPCs. A Gather's probe, which may have one item, is not typical.
 func (t *Totals) Succeeded(took time.Duration, typical bool) {
-	const latencyWeight, oddsWeight = 16, 256 // of the moving averages
-	const prompt = 1.6                        // as a logarithm: up to 5 times its best
-	if s := &t.Successes; typical {
-		s.Add(took)
-		t.latency += (logOf(took) - t.latency) / min(s.N, latencyWeight)
-		if s.N == 1 || t.latency < t.best {
-			t.best = t.latency
+	const latencyMemory, beatenMemory = 16, 256 // about how many successes each average covers
+	const logOf5 = 1.6
+
+	t.AllSuccesses++
+	if typical {
+		t.Successes.Add(took)
+		t.logLatency += (logOf(took) - t.logLatency) / min(t.Successes.N, latencyMemory)
+		if t.Successes.N == 1 || t.logLatency < t.logBest {
+			t.logBest = t.logLatency
+		}
+		if logOf(took) > t.logBest+logOf5 {
+			// The RPC took about 5 times Best, or longer. The rare successes of a peer that has
+			// become so slow must not make its long runs of beaten RPCs look usual.
+			return
 		}
 	}
-	t.AllSuccesses++
-	if !typical || logOf(took) <= t.best+prompt {
-		t.BeatenPerSuccess += (t.Beaten.N - t.beaten - t.BeatenPerSuccess) / min(t.AllSuccesses, oddsWeight)
-		t.beaten = t.Beaten.N
-	}
+	run := t.Beaten.N - t.beatenAtUpdate
+	t.BeatenPerSuccess += (run - t.BeatenPerSuccess) / min(t.AllSuccesses, beatenMemory)
+	t.beatenAtUpdate = t.Beaten.N
 }
 
-// Best is the latency of the peer at its best, or next to nothing if that is unknown.
-func (t *Totals) Best() time.Duration { return expOf(t.best) }
+// Best returns the lowest value that the peer's average latency has had, or 1 ns if that latency is
+// unknown.
+func (t *Totals) Best() time.Duration { return expOf(t.logBest) }

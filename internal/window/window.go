@@ -18,13 +18,6 @@ const (
 	maxBuckets = 16
 	maxGap     = 2 * time.Minute // what came before a pause this long is no longer recent
 
-	// The sample that Recent returns normally covers sampleAge. Under light traffic, the sample
-	// extends back as far as thinAge, until it has sampleSize RPCs. If none of its RPCs has an
-	// error, cleanSize RPCs are enough, so that a past outage is soon forgotten. To reach
-	// MinResults, the sample extends over the whole ring if necessary.
-	sampleAge, thinAge    = 30 * time.Second, 5 * time.Minute
-	sampleSize, cleanSize = 50, 15
-
 	// MinResults is the smallest number of errors or latencies from which a conclusion is drawn.
 	MinResults = 5
 )
@@ -64,8 +57,9 @@ func (w *Window) Update(at time.Time, totals Totals) {
 	w.Totals = totals
 }
 
-// Spans yields the sum of the newest bucket, then of the newest two buckets, and so on. With each
-// sum, it yields the time since the oldest of those buckets began.
+// Spans yields ever longer spans: the sum of the newest bucket, then of the newest two buckets, and
+// so on. With each span, it yields the span's age, which is the time since its oldest bucket began.
+// Spans stops at a pause of maxGap, so it yields nothing for a peer that has been idle that long.
 func (w *Window) Spans(now time.Time) iter.Seq2[time.Duration, Counts] {
 	return func(yield func(time.Duration, Counts) bool) {
 		began, next := w.newest, now
@@ -78,17 +72,35 @@ func (w *Window) Spans(now time.Time) iter.Seq2[time.Duration, Counts] {
 	}
 }
 
-// Recent returns the counts of the recent traffic. The comment on sampleAge says how far back they
-// reach.
+// Recent returns the counts of the recent traffic. It extends a sample back in time, one bucket at
+// a time, until the sample suffices or Spans ends.
 func (w *Window) Recent(now time.Time) (sample Counts) {
 	for age, span := range w.Spans(now) {
-		enough := sample.Ended() >= sampleSize || sample.Completed() >= cleanSize && sample.Failures+sample.Blamed == 0
-		if sample.Completed() >= MinResults && (age > thinAge || age > sampleAge && enough) {
+		if suffices(sample, age) {
 			break
 		}
 		sample = span
 	}
 	return sample
+}
+
+// suffices reports whether a sample can do without the next bucket, which has the given age.
+func suffices(sample Counts, age time.Duration) bool {
+	const (
+		usualAge, lightTrafficAge = 30 * time.Second, 5 * time.Minute
+		fullSize, errorFreeSize   = 50, 15
+	)
+	errorFree := sample.Failures+sample.Blamed == 0
+	switch {
+	case sample.Completed() < MinResults: // too few to judge by, so take a bucket of any age
+		return false
+	case sample.Ended() >= fullSize:
+		return age > usualAge
+	case errorFree && sample.Completed() >= errorFreeSize: // forget a past outage soon
+		return age > usualAge
+	default:
+		return age > lightTrafficAge
+	}
 }
 
 // History is the windows of one list.
