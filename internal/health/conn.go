@@ -23,9 +23,9 @@ type Conn struct {
 	LastFailure error // of a dial or a connection, even if a new one works; nil if none has failed
 	FailedAgo   time.Duration
 
-	responds  bool
-	recovered bool
-	untried   bool
+	responds  bool // see link.Status.RespondedRecently
+	recovered bool // it has lately ended an outage, and no response is outstanding
+	untried   bool // it is the first connection, and the peer has not yet had time to respond
 	timely    bool // it responds, and has lately always done so within the Deadline
 	overdue   bool // it has lately never done so
 }
@@ -47,8 +47,8 @@ func judgeLink(s link.Status, now time.Time) Conn {
 }
 
 // revise combines the state of the connection with p.State, which was judged from the peer's
-// totals. The totals make a peer silent if it responds to few of the requests that name it. But the
-// peer may not have been sent all those requests, or they may have been lost with an earlier
+// window. The window makes a peer silent if it responds to few of the requests that name it. But
+// the peer may not have been sent all those requests, or they may have been lost with an earlier
 // connection. So the connection's state wins if the peer responds to the messages that it is sent,
 // if it has just recovered from an outage, or if its first connection has not been tried yet.
 func (c *Conn) revise(p *Peer) State {

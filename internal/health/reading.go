@@ -129,7 +129,7 @@ func (r *Report) judge(h *window.History, now time.Time) {
 	for i := range r.Peers {
 		p := &r.Peers[i]
 		if w := h.Peers[uint64(p.Peer)]; w != nil {
-			p.Verdict = judge(w, list, now)
+			p.Verdict = judgeWindow(w, list, now)
 		}
 		// The list knows the lag of a log's members exactly, so their connections add only silence.
 		if p.Conn != nil && (!r.Log || p.Outsider || p.Conn.State == Silent) {
