@@ -190,7 +190,9 @@ func (p *progress[I]) recount() {
 // goroutine at a time, the drainer, runs the callbacks. Other goroutines append their calls to the
 // backlog. completions is guarded by the shard's lock, and test/spec/drain.pml models it.
 type completions[I Integer] struct {
-	draining bool // true if backlog is not empty
+	// draining is true while there is a drainer, even if the backlog is empty. A backlog that is
+	// not empty always has a drainer.
+	draining bool
 	backlog  fifo.Queue[queuedCall[I]]
 }
 
