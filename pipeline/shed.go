@@ -30,7 +30,8 @@ type shedder struct {
 	queue       *queueTimer
 	late        lateness
 	quiet       bool        // no response has arrived between the last two ticks
-	awaited     uint64      // the backlog's count at the previous tick
+	answered    uint64      // the connection's acks and nacks, as of the latest tick
+	awaited     uint64      // Backlog.Awaited at the previous tick
 	swamped     int         // for how many more ticks the connection counts as swamped
 	nacked      recentShare // of the connection's responses
 	unreachable recentShare // of the list's requests; updated only while the connection is late
@@ -128,7 +129,7 @@ func (s *shedder) tick() link.LagSign {
 	if isLate {
 		return link.Late
 	}
-	s.late = lateness{added: backlog.Last, answered: s.nacked.all, awaited: backlog.Awaited}
+	s.late = lateness{added: backlog.Last, answered: s.answered, awaited: backlog.Awaited}
 	if backlog.Reaches(s.queue.reached(0.5)) {
 		return link.Queuing
 	}
@@ -144,7 +145,14 @@ func (s *shedder) idle() bool {
 // showsSwamping reports whether the time since the previous tick shows the connection to be
 // swamped.
 func (s *shedder) showsSwamping(backlog sendq.Backlog, isLate bool) bool {
-	if s.late.ticks <= s.queue.ticks/2 || backlog.Awaited == s.awaited {
+	// A connection that has been late for at most half of MaxQueueTime may still catch up by
+	// dropping the messages of requests that have succeeded.
+	if s.late.ticks <= s.queue.ticks/2 {
+		return false
+	}
+	// If no late message was sent for a parked request, the quorum has done without this peer, or
+	// the peer is frozen. For example, a slow spare stays late with the writes that are settling.
+	if backlog.Awaited == s.awaited {
 		return false
 	}
 	if isLate {
@@ -153,7 +161,7 @@ func (s *shedder) showsSwamping(backlog sendq.Backlog, isLate bool) bool {
 	// The connection has just caught up. While Add rejects the excess, a peer that responds in
 	// batches does so with almost every batch. That peer is still swamped if parked requests take
 	// most of what it serves. Otherwise the peer has room to spare, and the mark must lapse.
-	awaited, answered := backlog.Awaited-s.late.awaited, s.nacked.all-s.late.answered
+	awaited, answered := backlog.Awaited-s.late.awaited, s.answered-s.late.answered
 	return s.swamped > 0 && float64(awaited) > mostOfCapacity*float64(answered)
 }
 
@@ -165,7 +173,7 @@ func (s *shedder) showsSwamping(backlog sendq.Backlog, isLate bool) bool {
 // request, it ends as unreachable, and this peer may never be sent it. Otherwise this peer is sent
 // the request, and nacks it too.
 func (s *shedder) markSwamped(last sendq.Seq) {
-	answered, added := s.nacked.all-s.late.answered, max(last-s.late.added, 1)
+	answered, added := s.answered-s.late.answered, max(last-s.late.added, 1)
 	s.link.SetSwamping(link.Swamping{
 		Served:    float64(answered) / float64(added),
 		Conflicts: max(s.unreachable.share, s.nacked.share),
@@ -181,10 +189,10 @@ func (s *shedder) forgetSwamping() {
 	s.swamped = max(s.swamped-1, 0)
 }
 
-// countResponses updates the share of nacks.
+// countResponses updates the number of responses, and the share of nacks.
 func (s *shedder) countResponses() {
-	answered := s.window.traffic().Answered
-	s.quiet = !s.nacked.update(s.link.Nacks(), answered)
+	s.answered = s.window.traffic().Answered
+	s.quiet = !s.nacked.update(s.link.Nacks(), s.answered)
 	if !s.quiet {
 		s.link.SetNackShare(s.nacked.share)
 	}
