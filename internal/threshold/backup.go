@@ -19,41 +19,54 @@ import "slices"
 //
 // A member is wanted if there is a path from the root to the member on which every part is either
 // waiting, or not met by hedged.
+//
+// For example, a quorum needs one of a and b, and also one of c and d. If a has acked and c is
+// late, only the second part and the root are waiting, so d is wanted and b is not. Once the caller
+// has added d to hedged, no member is wanted.
 func (r *Rule) Backups(wanted, acked, late, called, hedged []uint64) {
-	if len(r.nodes) == 0 {
+	if len(r.nodes) == 0 { // a plain count has one part, which any further member helps
 		wanted[0] = 0
-		if hedged[0] == called[0] || !r.Met(hedged, nil) {
+		addedNone := hedged[0] == called[0]
+		if addedNone || !r.Met(hedged, nil) {
 			wanted[0] = ^hedged[0]
 		}
 		return
 	}
+	// These sets have a bit for each member, followed by a bit for each part.
 	n := words(len(r.Members) + len(r.nodes))
 	sets := make([]uint64, 5*n)
-	met, before, after, waiting, reached := sets[:n], sets[n:2*n], sets[2*n:3*n], sets[3*n:4*n], sets[4*n:]
-	r.walk(met, acked, nil, 0)
-	r.walk(before, called, nil, 0)
-	r.walk(after, hedged, nil, 0)
+	metByAcked, metByCalled, metByHedged := sets[:n], sets[n:2*n], sets[2*n:3*n]
+	waiting, onPath := sets[3*n:4*n], sets[4*n:]
+	r.walk(metByAcked, acked, nil, 0)
+	r.walk(metByCalled, called, nil, 0)
+	r.walk(metByHedged, hedged, nil, 0)
 
+	// Find the waiting parts, from the late members up to the root.
 	copy(waiting, late)
 	for i := range r.nodes {
-		var slow, added uint64
+		var waitingChildren, addedChildren uint64
 		r.eachChildWord(i, func(word int, bits uint64) {
-			slow |= bits & waiting[word]
-			added |= bits & after[word] &^ before[word]
+			waitingChildren |= bits & waiting[word]
+			addedChildren |= bits & metByHedged[word] &^ metByCalled[word]
 		})
-		if at := len(r.Members) + i; Has(before, at) && !Has(met, at) && slow != 0 && added == 0 {
-			Put(waiting, at)
+		part := len(r.Members) + i
+		awaitsAcks := Has(metByCalled, part) && !Has(metByAcked, part)
+		if awaitsAcks && waitingChildren != 0 && addedChildren == 0 {
+			Put(waiting, part)
 		}
 	}
 
-	Put(reached, len(r.Members)+len(r.nodes)-1)
-	for i := range slices.Backward(r.nodes) { // parents before their parts
-		if at := len(r.Members) + i; Has(reached, at) && (Has(waiting, at) || !Has(after, at)) {
-			r.eachChildWord(i, func(word int, bits uint64) { reached[word] |= bits })
+	// Follow the paths from the root down to the members.
+	root := len(r.Members) + len(r.nodes) - 1
+	Put(onPath, root)
+	for i := range slices.Backward(r.nodes) {
+		part := len(r.Members) + i
+		if Has(onPath, part) && (Has(waiting, part) || !Has(metByHedged, part)) {
+			r.eachChildWord(i, func(word int, bits uint64) { onPath[word] |= bits })
 		}
 	}
 	for i := range wanted {
-		wanted[i] = reached[i] &^ hedged[i]
+		wanted[i] = onPath[i] &^ hedged[i]
 	}
 }
 

@@ -12,9 +12,11 @@ type Failure struct {
 
 // Loss says why a quorum is lost. Last and Cause are zero if no member with a vote has failed.
 type Loss struct {
-	Defeated bool    // the failures of one class suffice
-	Last     Failure // the last failure of such a class, or else the last of all
-	Cause    Failure // the last failure of such a class, or else the last of the lowest class
+	Defeated bool // the failures of one class alone make the quorum unreachable
+
+	// If Defeated, Last and Cause are both the last failure of such a class. Otherwise, Last is the
+	// last of all failures, and Cause is the last failure of the lowest class.
+	Last, Cause Failure
 
 	BlamesRequest bool // the quorum would be lost even if no member had an outage
 }
@@ -30,46 +32,53 @@ type Loss struct {
 func (r *Rule) Judge(heard []uint64, failures []Failure) (loss Loss, lost bool) {
 	var space [2 * fewWords]uint64
 	both := slices.Grow(space[:0], 2*r.Words())[:2*r.Words()]
-	voters, set := both[:r.Words()], both[r.Words():]
-	defeats := func(counts func(class int8) bool) bool {
-		clear(set)
+	missing, failed := both[:r.Words()], both[r.Words():]
+	// lostBy reports whether the failures of the selected classes make the quorum unreachable.
+	lostBy := func(selects func(class int8) bool) bool {
+		clear(failed)
 		for _, f := range failures {
-			if counts(f.Class) {
-				Put(set, f.Member)
+			if selects(f.Class) {
+				Put(failed, f.Member)
 			}
 		}
-		return r.Lost(set)
+		return r.Lost(failed)
 	}
 
-	r.Voters(voters)
-	var tried [2]uint64 // a set of classes
+	// Look for a class that defeats the quorum, starting with the class of the latest failure.
+	r.Voters(missing)
+	var triedClasses [2]uint64 // a set of the classes 0 to 127
 	for _, f := range slices.Backward(failures) {
-		if !Has(voters, f.Member) {
+		if !Has(missing, f.Member) { // the member has no vote
 			continue
 		}
-		Drop(voters, f.Member)
-		if loss.Last.Reason == nil {
+		Drop(missing, f.Member)
+		if loss.Last.Reason == nil { // f is the latest failure of a member with a vote
 			loss.Last, loss.Cause = f, f
 		} else if f.Class < loss.Cause.Class {
 			loss.Cause = f
 		}
-		if f.Class < 0 || Has(tried[:], int(f.Class)) {
+		inconclusive := f.Class < 0
+		if inconclusive || Has(triedClasses[:], int(f.Class)) {
 			continue
 		}
-		Put(tried[:], int(f.Class))
-		if defeats(func(class int8) bool { return class == f.Class }) {
+		Put(triedClasses[:], int(f.Class))
+		if lostBy(func(class int8) bool { return class == f.Class }) {
 			return Loss{Defeated: true, Last: f, Cause: f, BlamesRequest: f.Class > 0}, true
 		}
 	}
-	for i, unheard := range voters {
+
+	// No class does. A member that is still missing may yet meet the quorum, or decide the class.
+	for i, members := range missing {
 		if heard != nil {
-			unheard &^= heard[i]
+			members &^= heard[i]
 		}
-		if unheard != 0 {
+		if members != 0 {
 			return Loss{}, false
 		}
 	}
-	loss.BlamesRequest = loss.Cause.Reason == nil || loss.Cause.Class > 0 || defeats(func(class int8) bool { return class > 0 })
+	// Cause has the lowest class, so if Cause blames the request, all failures do.
+	noOutage := loss.Cause.Reason == nil || loss.Cause.Class > 0
+	loss.BlamesRequest = noOutage || lostBy(func(class int8) bool { return class > 0 })
 	return loss, true
 }
 
