@@ -69,9 +69,11 @@ func (f *inFlight) received(now time.Time, id uint64) (took time.Duration, await
 	return took, true
 }
 
-// moveToFront swaps the position of a request with that of the first one that has no response.
+// moveToFront swaps the position of a request that has just got its response with that
+// of the first unreleased request that is still pending, if that one is earlier. For example, if
+// a, b and c are pending and c responds, the sequence becomes c, b, a, and c can be released.
 func (f *inFlight) moveToFront(id, seq uint64) {
-	firstSeq := f.lastSent + 1 - uint64(len(f.unreleased))
+	firstSeq := f.lastSent + 1 - uint64(len(f.unreleased)) // the seq of unreleased[0]
 	for ; firstSeq+uint64(f.scanned) < seq; f.scanned++ {
 		other := f.unreleased[f.scanned]
 		if s, isPending := f.pending[other]; isPending {

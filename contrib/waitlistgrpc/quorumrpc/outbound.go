@@ -115,7 +115,8 @@ func (o *outbound) accept(responses []*wire.Response) (last time.Duration, slow 
 		o.usual += (took - o.usual) / usualResponses
 		last = took
 	}
-	if o.released += o.inFlight.release(now); o.released > 0 {
+	o.released += o.inFlight.release(now)
+	if o.released > 0 {
 		signal(o.news)
 	}
 	return last, min(last, o.usual) > o.inFlight.deadline/2, nil
@@ -141,13 +142,15 @@ func (o *outbound) watch() {
 	if longestWait >= hangTime(o.inFlight.deadline) {
 		o.endLocked(hungError{stalled: o.inFlight.isStalled(now)})
 	}
+	o.released += o.inFlight.release(now)
 	// Pipeline takes a count of 0 for a heartbeat. Without it, a replica would count as silent, and
 	// the node as unready, while a slow method is still within its timeout.
 	inTime := longestWait < o.inFlight.deadline
-	if o.released += o.inFlight.release(now); o.released > 0 || inTime {
+	if o.released > 0 || inTime {
 		signal(o.news)
 	}
-	if o.watchdog = nil; len(o.inFlight.pending) > 0 {
+	o.watchdog = nil
+	if len(o.inFlight.pending) > 0 { // otherwise the next request that is sent arms the watchdog
 		o.armLocked(now)
 	}
 }
