@@ -62,17 +62,17 @@ func (f *inFlight) received(now time.Time, id uint64) (took time.Duration, await
 	if f.fixedLimit {
 		f.unreleased = append(f.unreleased, id)
 	} else if costly := f.queue.record(now, took); costly {
-		f.moveToFront(id, s.seq)
+		f.swapWithFirstPending(id, s.seq)
 	}
 	delete(f.pending, id)
 	f.lastServed = max(f.lastServed, s.seq)
 	return took, true
 }
 
-// moveToFront swaps the position of a request that has just got its response with that
+// swapWithFirstPending swaps the position of a request that has just got its response with that
 // of the first unreleased request that is still pending, if that one is earlier. For example, if
 // a, b and c are pending and c responds, the sequence becomes c, b, a, and c can be released.
-func (f *inFlight) moveToFront(id, seq uint64) {
+func (f *inFlight) swapWithFirstPending(id, seq uint64) {
 	firstSeq := f.lastSent + 1 - uint64(len(f.unreleased)) // the seq of unreleased[0]
 	for ; firstSeq+uint64(f.scanned) < seq; f.scanned++ {
 		other := f.unreleased[f.scanned]
