@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"math/rand/v2"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"testing"
 	"time"
 
@@ -418,6 +420,39 @@ func BenchmarkDrain(b *testing.B) {
 			func(index uint64) error { return w.Add(index, ignore) },
 			func(index uint64) bool { return w.Advance(index) == 1 })
 	})
+}
+
+// BenchmarkEndAll ends all requests of a WatermarkList in one call. Advance is the baseline for
+// FailAll and Truncate, which keep the same order.
+func BenchmarkEndAll(b *testing.B) {
+	type list = waitlist.WatermarkList[int]
+	run := func(name string, indexes []int, endAll func(*list)) {
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				b.StopTimer()
+				w := waitlist.NewWatermarkList(-1, waitlist.Options{Timeout: waitlist.Forever})
+				ParkAt(b, w, Ignore, indexes...)
+				runtime.GC()
+				b.StartTimer()
+				endAll(w)
+				if w.Len() > 0 {
+					b.Fatal("some requests are still parked")
+				}
+			}
+		})
+	}
+	for _, parked := range []int{100_000, 1_000_000} {
+		for _, order := range []string{"ascending", "random"} {
+			indexes := rand.New(rand.NewPCG(1, 2)).Perm(parked)
+			if order == "ascending" {
+				slices.Sort(indexes)
+			}
+			prefix := fmt.Sprintf("parked=%d/order=%s/by=", parked, order)
+			run(prefix+"Advance", indexes, func(w *list) { w.Advance(parked) })
+			run(prefix+"FailAll", indexes, func(w *list) { w.FailAll(nil) })
+			run(prefix+"Truncate", indexes, func(w *list) { _, _ = w.Truncate(0, nil) })
+		}
+	}
 }
 
 // BenchmarkOldest searches a million requests on a watermark list that has been partly drained and refilled, so that they

@@ -192,7 +192,8 @@ func poolsFor[K comparable]() *pools[K] {
 	return p.(*pools[K])
 }
 
-// pool is a typed sync.Pool. Clear a value before putting it back.
+// pool is a typed sync.Pool. Clear a value before putting it back. The exception is a handoff,
+// which must keep its ticket numbers, or an old ticket would become valid again.
 type pool[T any] struct{ values sync.Pool }
 
 func (p *pool[T]) get() *T {
@@ -208,6 +209,10 @@ func (p *pool[T]) put(v *T) { p.values.Put(v) }
 func (eng *engine[K]) endAll(end End, err error) int {
 	b := batch[K]{engine: eng, err: err}
 	eng.eachShard(func(s *shard[K]) {
+		if s.entries.Ordered() { // a WatermarkList promises the order, and has only parked entries
+			s.entries.From(0, func(ref store.Ref) { s.endLocked(&b, ref, verdict{end: end}) })
+			return
+		}
 		for ref, e := range s.entries.All() {
 			v := s.verdictLocked(end)
 			if e.parked() {

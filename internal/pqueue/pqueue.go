@@ -2,7 +2,12 @@
 // data: it takes no lock and knows no clock.
 package pqueue
 
-import "github.com/waitlist-go/waitlist/internal/slicepool"
+import (
+	"cmp"
+	"slices"
+
+	"github.com/waitlist-go/waitlist/internal/slicepool"
+)
 
 // Source tells the positions of the slots of a [Queue]. The position of a slot must not change
 // while the slot is in the queue.
@@ -103,21 +108,25 @@ func (a *Queue) unlink(slot uint32) {
 
 // Rename gives a slot of the queue another number: the entry has moved from one slot to another.
 func (a *Queue) Rename(from, to uint32) {
-	n := a.link(to)
-	*n = *a.link(from)
-	if n.next == heaped {
-		a.heap[n.prev] = to
-		return
-	}
-	if n.prev == 0 {
-		a.head = to + 1
+	if n := *a.link(from); n.next == heaped {
+		a.set(n.prev, to)
 	} else {
-		a.link(n.prev - 1).next = to + 1
+		a.linkBetween(to, n)
+	}
+}
+
+// linkBetween puts a slot into the list, between the two neighbours that n names.
+func (a *Queue) linkBetween(slot uint32, n link) {
+	*a.link(slot) = n
+	if n.prev == 0 {
+		a.head = slot + 1
+	} else {
+		a.link(n.prev - 1).next = slot + 1
 	}
 	if n.next == 0 {
-		a.tail = to + 1
+		a.tail = slot + 1
 	} else {
-		a.link(n.next - 1).prev = to + 1
+		a.link(n.next - 1).prev = slot + 1
 	}
 }
 
@@ -129,19 +138,62 @@ func (a *Queue) First(src Source) (slot uint32) {
 	return a.heap[0]
 }
 
-// From returns the slots at or beyond a position, in no particular order. Its cost is proportional
-// to the number of slots that it returns.
-func (a *Queue) From(src Source, at uint64) (slots []uint32) {
-	for next := a.tail; next != 0; next = a.link(next - 1).prev {
-		if here, _ := src.Position(next - 1); here < at {
-			break
+// From calls visit for each slot at or beyond a position, in order. visit may remove its slot. The
+// cost grows with the number of those slots, and only those that arrived out of order are sorted.
+func (a *Queue) From(src Source, at uint64, visit func(slot uint32)) {
+	a.moveToList(src, at)
+	for next := a.searchList(src, at); next != 0; {
+		slot := next - 1
+		next = a.link(slot).next
+		visit(slot)
+	}
+}
+
+// searchList returns the list's first slot at or beyond a position, as slot+1, or 0 if there is
+// none.
+func (a *Queue) searchList(src Source, at uint64) (first uint32) {
+	if a.head != 0 && positionOf(src, a.head-1).at >= at { // the whole list, so skip the walk
+		return a.head
+	}
+	for prev := a.tail; prev != 0 && positionOf(src, prev-1).at >= at; prev = a.link(prev - 1).prev {
+		first = prev
+	}
+	return first
+}
+
+// moveToList moves the heap's slots at or beyond a position to their places in the list.
+func (a *Queue) moveToList(src Source, at uint64) {
+	if len(a.heap) == 0 {
+		return
+	}
+	// Sort copies of the positions, since each call of src.Position is likely to miss the cache.
+	type positionedSlot struct {
+		position
+		slot uint32
+	}
+	slots := a.appendFrom(src, nil, 0, at)
+	moved := make([]positionedSlot, len(slots))
+	for i, slot := range slots {
+		moved[i] = positionedSlot{positionOf(src, slot), slot}
+		a.Remove(src, slot)
+	}
+	slices.SortFunc(moved, func(x, y positionedSlot) int {
+		if x.at != y.at {
+			return cmp.Compare(x.at, y.at)
 		}
-		slots = append(slots, next-1)
+		return cmp.Compare(x.rank, y.rank)
+	})
+
+	// Merge from the end, so that the part of the list before the position is not walked.
+	prev, next := a.tail, uint32(0)
+	for _, m := range slices.Backward(moved) {
+		for prev != 0 && m.before(positionOf(src, prev-1)) {
+			prev, next = a.link(prev-1).prev, prev
+		}
+		a.linkBetween(m.slot, link{prev, next})
+		a.bound = max(a.bound, m.at)
+		next = m.slot + 1
 	}
-	if len(a.heap) > 0 {
-		slots = a.appendFrom(src, slots, 0, at)
-	}
-	return slots
 }
 
 // Resize makes room for the slots below n. The queue must hold no slot from n up.

@@ -55,6 +55,11 @@ func (m *model) end(slot int) {
 	}
 }
 
+func (m *model) slotsFrom(at uint64) (slots []uint32) {
+	m.From(m, at, func(slot uint32) { slots = append(slots, slot) })
+	return slots
+}
+
 func (m *model) earliest() (slot int) {
 	for i, p := range m.slots {
 		if p.before(m.slots[slot]) {
@@ -76,7 +81,18 @@ func (m *model) check(from uint64) error {
 			return fmt.Errorf("first is slot %d at %d, want slot %d at %d", slot, m.slots[slot].at, want, m.slots[want].at)
 		}
 	}
-	got := m.From(m, from)
+	// From empties part of the heap, so call it on a copy, and let the model's heap keep growing.
+	clone := *m
+	clone.heap, clone.links = slices.Clone(m.heap), slices.Clone(m.links)
+	got := clone.slotsFrom(from)
+	if err := clone.Check(m, uint32(n)); err != nil {
+		return fmt.Errorf("after From: %w", err)
+	}
+	for i := 1; i < len(got); i++ {
+		if before(m, got[i], got[i-1]) {
+			return fmt.Errorf("from %d: slots %v are out of order", from, got)
+		}
+	}
 	slices.Sort(got)
 	var want []uint32
 	for i, p := range m.slots {
@@ -306,10 +322,15 @@ func TestFrom_CostsWhatItReturnsAmongStragglers(t *testing.T) {
 	m.end(n + 2)
 	require.Greater(t, len(m.heap), n-10)
 	for _, count := range []int{0, 1, 10, 1000} {
+		from := uint64(n + 2 - count)
 		m.looks = 0
-		got := m.From(m, uint64(n+2-count))
-		require.Len(t, got, count)
+		m.appendFrom(m, nil, 0, from)
 		require.LessOrEqual(t, m.looks, 8*count+8, "positions looked at to find %d of %d", count, n)
+
+		const perRemoval = 4 * 8 // four children on each of the heap's levels
+		m.looks = 0
+		require.Len(t, m.slotsFrom(from), count)
+		require.LessOrEqual(t, m.looks, (8+perRemoval)*count+8, "positions looked at to sort %d of %d", count, n)
 	}
 }
 

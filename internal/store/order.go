@@ -22,16 +22,16 @@ func (s *Store[K, V]) OrderBy(position func(K) uint64) {
 	s.order = &order[K, V]{store: s, position: position}
 }
 
+// Ordered reports whether [Store.OrderBy] has been called.
+func (s *Store[K, V]) Ordered() bool { return s.order != nil }
+
 // First returns the first value and its key. The store must not be empty.
 func (s *Store[K, V]) First() (Ref, K) {
 	r := Ref(s.order.queue.First(s.order))
 	return r, s.slot(r).key
 }
 
-// From calls visit for each value at or beyond a position, in no particular order. visit may remove
-// its value.
+// From calls visit for each value at or beyond a position, in order. visit may remove its value.
 func (s *Store[K, V]) From(position uint64, visit func(Ref)) {
-	for _, r := range s.order.queue.From(s.order, position) {
-		visit(Ref(r))
-	}
+	s.order.queue.From(s.order, position, func(r uint32) { visit(Ref(r)) })
 }

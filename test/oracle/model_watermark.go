@@ -195,7 +195,7 @@ func (m *watermarkModel[I]) predictAdd(r *request[I], at I) (want scalars, compa
 
 func (m *watermarkModel[I]) predicateCalled(op, I) {}
 
-// callbackBegins also checks the order of completions.
+// callbackBegins also checks the order of completions and of failures.
 func (m *watermarkModel[I]) callbackBegins(r *request[I], out waitlist.Outcome[I]) {
 	if i := slices.Index(m.callbackOrder, r); i > 0 {
 		m.failf("index %v completes before %v", r.key, m.callbackOrder[0].key)
@@ -203,6 +203,24 @@ func (m *watermarkModel[I]) callbackBegins(r *request[I], out waitlist.Outcome[I
 		m.callbackOrder = m.callbackOrder[1:]
 	}
 	m.model.callbackBegins(r, out)
+	if r.entry != nil { // otherwise r was rejected, and the model has reported its callback
+		m.fail(checkFailureOrder(r.entry))
+	}
+}
+
+// checkFailureOrder checks that one call of FailAll, Truncate, Close or Shutdown runs its callbacks
+// by index, and then by arrival. The callback of e has just begun.
+func checkFailureOrder[I waitlist.Integer](e *entry[I]) error {
+	if e.how.end == waitlist.EndTimedOut { // a sweep keeps no order
+		return nil
+	}
+	for _, other := range e.endedWith {
+		isEarlier := other.key < e.key || other.key == e.key && other.number < e.number
+		if isEarlier && len(other.callbackOrder) > 0 {
+			return fmt.Errorf("index %v fails before an earlier request at index %v", e.key, other.key)
+		}
+	}
+	return nil
 }
 
 // compareWatermark compares the watermark, what the peers hold, and their feeds.

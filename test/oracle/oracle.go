@@ -72,6 +72,7 @@ type entry[K comparable] struct {
 	outcome       *tallyView    // the tally that retries get; nil unless retained
 	unreturned    int           // callbacks that have not returned
 	callbackOrder []*request[K] // callbacks in the order in which they have to be called
+	endedWith     []*entry[K]   // all entries that the same call of endAll has ended
 }
 
 // oracleState is the oracle's state of a request.
@@ -263,10 +264,10 @@ func (o *oracle[K]) finish(r *request[K], how endReason) {
 
 // endAll ends the matching entries, and returns the number of requests ended.
 func (o *oracle[K]) endAll(how endReason, test func(e *entry[K]) bool) (n int) {
-	for _, e := range slices.Clone(o.parked) {
-		if test(e) {
-			n += o.end(e, how)
-		}
+	ending := slices.DeleteFunc(slices.Clone(o.parked), func(e *entry[K]) bool { return !test(e) })
+	for _, e := range ending {
+		e.endedWith = ending
+		n += o.end(e, how)
 	}
 	return n
 }

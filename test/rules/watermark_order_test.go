@@ -1,12 +1,14 @@
 package rules
 
 import (
+	"context"
 	"math/rand/v2"
 	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -43,6 +45,139 @@ func TestOrder_ByIndexThenByRegistration(t *testing.T) {
 			}
 			Audit(t, w)
 		}
+	}
+}
+
+func TestOrder_OneCallFailsRequestsByIndexThenByArrival(t *testing.T) {
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	for name, c := range map[string]struct {
+		from int // the lowest index that fails
+		fail func(w *WatermarkList[int])
+	}{
+		"FailAll":  {51, func(w *WatermarkList[int]) { w.FailAll(ErrTest) }},
+		"Close":    {51, func(w *WatermarkList[int]) { _ = w.Close() }},
+		"Shutdown": {51, func(w *WatermarkList[int]) { _ = w.Shutdown(canceled) }},
+		"Truncate": {80, func(w *WatermarkList[int]) { _, _ = w.Truncate(80, ErrTest) }},
+	} {
+		rng := rand.New(rand.NewPCG(9, 10))
+		for _, jitter := range []int{1, 3, 200} { // with 1, the indexes arrive in order
+			w := NewWatermarkList(0, Unswept)
+			var got, want [][2]int
+			for arrival := range 400 {
+				if arrival == 200 { // later requests reuse the memory of the completed ones
+					w.Advance(50)
+					got = nil
+				}
+				request := [2]int{1 + arrival/3 + rng.IntN(jitter), arrival}
+				ParkAt(t, w, func(Outcome[int]) { got = append(got, request) }, request[0])
+				if request[0] >= c.from {
+					want = append(want, request)
+				}
+			}
+			c.fail(w)
+			slices.SortFunc(want, byIndexThenRegistration)
+			require.Equal(t, want, got, "%s, with a jitter of %d", name, jitter)
+			AuditMarks(t, w)
+		}
+	}
+}
+
+// An Ack has committed indexes 1 and 2, and is paused before it submits their callbacks. Another
+// goroutine then ends index 3. The caller's lock is all that keeps that callback from running first.
+func TestOrder_InOrderNeedsOneLockAroundAllCalls(t *testing.T) {
+	type list = WatermarkList[int]
+	for name, c := range map[string]struct {
+		parked   []int
+		acked    int
+		endThird func(*list, Callback[int])
+	}{
+		"reached Add": {[]int{1, 2}, 3, func(w *list, done Callback[int]) { _ = w.Add(3, done) }},
+		"FailAll":     {[]int{1, 2, 3}, 2, func(w *list, _ Callback[int]) { w.FailAll(ErrTest) }},
+		"Truncate":    {[]int{1, 2, 3}, 2, func(w *list, _ Callback[int]) { _, _ = w.Truncate(3, ErrTest) }},
+		"Close":       {[]int{1, 2, 3}, 2, func(w *list, _ Callback[int]) { _ = w.Close() }},
+	} {
+		// The lock is a semaphore, since synctest.Wait does not count a wait for a mutex as blocked.
+		orderWith := func(concurrentCalls int) []int {
+			var outcomes Outcomes[int]
+			synctest.Test(t, func(t *testing.T) {
+				semaphore, resume := make(chan struct{}, concurrentCalls), make(chan struct{})
+				start := func(call func()) {
+					go func() {
+						semaphore <- struct{}{}
+						call()
+						<-semaphore
+					}()
+					synctest.Wait()
+				}
+				var submitted atomic.Int32
+				inOrder := InOrder()
+				w := NewWatermarkList(0, Options{Timeout: Forever, Executor: func(run func()) {
+					if submitted.Add(1) == 1 {
+						<-resume
+					}
+					inOrder(run)
+				}})
+				SetRule(t, w, All(1))
+				ParkAt(t, w, outcomes.Note, c.parked...)
+				start(func() { w.Ack(c.acked, 1) })
+				start(func() { c.endThird(w, outcomes.Note) })
+				close(resume)
+				synctest.Wait()
+			})
+			return outcomes.Keys()
+		}
+		assert.Equal(t, []int{1, 2, 3}, orderWith(1), "%s with the lock", name)
+		assert.Equal(t, []int{3, 1, 2}, orderWith(2), "%s without the lock", name)
+	}
+}
+
+// The leader sends each entry before it calls Add, so some indexes have been reached by then. Three
+// followers ack concurrently, and the leader fails all parked requests now and then.
+func TestOrder_InOrderAndOneLockKeepTheOrderOfTheLog(t *testing.T) {
+	last := Sized(200_000, 2000)
+	w := NewWatermarkList(0, Options{Timeout: Forever, Executor: InOrder()})
+	SetRule(t, w, OfThree)
+	var mu sync.Mutex
+	locked := func(call func()) {
+		mu.Lock()
+		defer mu.Unlock()
+		call()
+	}
+	var sent atomic.Int64
+	var followers sync.WaitGroup
+	for _, peer := range OfThree.Members() {
+		followers.Go(func() {
+			for !IsClosed(w.Done()) {
+				locked(func() { w.Ack(int(sent.Load()), peer) })
+				runtime.Gosched()
+			}
+		})
+	}
+	var got []int
+	record := func(out Outcome[int]) { got = append(got, out.Key) }
+	for index := 1; index <= last; index++ {
+		if index%20 == 0 { // entries are sent in batches, so that one Ack ends many requests
+			sent.Store(int64(index))
+		}
+		for index%40 == 0 && w.Watermark() < index { // makes this Add a reached one
+			runtime.Gosched()
+		}
+		locked(func() { assert.NoError(t, w.Add(index, record)) })
+		switch index % 80 {
+		case 25:
+			locked(func() { w.FailAll(ErrTest) })
+		case 65:
+			locked(func() { _, _ = w.Truncate(w.Watermark()+1, ErrTest) })
+		}
+	}
+	locked(func() { assert.NoError(t, w.Add(last+1, record)) })
+	locked(func() { assert.NoError(t, w.Close()) })
+	followers.Wait()
+	require.Len(t, got, last+1)
+	assert.True(t, slices.IsSorted(got), "a callback ran before that of a lower index")
+	for _, end := range []End{EndReached, EndFailed, EndTruncated, EndClosed} {
+		assert.NotZero(t, EndsOf(w.Stats(), end), "no request ended as %v", end)
 	}
 }
 
