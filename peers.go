@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/waitlist-go/waitlist/internal/peermap"
 	"github.com/waitlist-go/waitlist/internal/window"
@@ -79,35 +78,3 @@ func (l *WaitingList[K]) newTracker() *window.Tracker {
 }
 
 func (l *WaitingList[K]) peerTracker() *window.Tracker { return l.tracker }
-
-// dateIndexes implements seam.Due. It makes the list record when the log reaches each index. Until
-// dateIndexes is called, the list records no such times, and its acks do not read the clock.
-func (w *WatermarkList[I]) dateIndexes() (due func() any) {
-	s := w.lock()
-	w.heads = cmp.Or(w.heads, new(window.Heads))
-	s.mu.Unlock()
-	w.date(w.Quorum().Members()...)
-	return func() any {
-		now := w.now()
-		defer w.lock().mu.Unlock()
-		if distance, ok := w.heads.Due(now); ok {
-			return w.progress.start + I(distance)
-		}
-		return nil
-	}
-}
-
-// date records the current time for the head of the log. The head is the watermark or the highest
-// match of these members, whichever is higher. If none of the members has a match, date records
-// nothing, so no index becomes due. No lock may be held.
-func (w *WatermarkList[I]) date(members ...PeerID) {
-	now, p := w.now(), &w.progress
-	defer w.lock().mu.Unlock()
-	for _, peer := range members {
-		if i := p.member(peer); i >= 0 && p.match[i].known {
-			w.heads.Reach(now, max(p.mark, p.distance(p.match[i].index)))
-		}
-	}
-}
-
-func (w *WatermarkList[I]) now() time.Time { return cmp.Or(w.engine.opts.Clock, SystemClock()).Now() }

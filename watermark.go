@@ -5,7 +5,6 @@ import (
 	"iter"
 
 	"github.com/waitlist-go/waitlist/internal/store"
-	"github.com/waitlist-go/waitlist/internal/window"
 )
 
 // WatermarkList parks requests by log index, until the high watermark reaches their index. Any
@@ -39,8 +38,8 @@ type WatermarkList[I Integer] struct {
 	// Guarded by the lock of the only shard.
 	progress    progress[I]
 	completions completions[I]
-	heads       *window.Heads // nil until the debug page or an adapter watches the list
-	feeds       *feeds[I]     // like heads, but also set when package pipeline uses the list
+	dates       *indexDates // nil until the debug page or an adapter watches the list
+	feeds       *feeds[I]   // like dates, but also set when package pipeline uses the list
 }
 
 // NewWatermarkList returns an empty list whose watermark is start. It panics if an option is
@@ -170,8 +169,8 @@ func (w *WatermarkList[I]) ackAndUnlock(s *shard[I], index I, peer PeerID) AckRe
 	result, by := w.progress.ack(index, peer)
 	// The debug page and the metrics judge a follower's lag by when the log reached each index.
 	counted := result == AckCounted || result == AckDecided
-	if p := &w.progress; w.heads != nil && counted && w.heads.Lacks(max(p.mark, p.distance(index))) {
-		defer w.date(peer) // after the unlock, since it reads the clock
+	if p := &w.progress; w.dates != nil && counted && w.dates.heads.Lacks(max(p.mark, p.distance(index))) {
+		defer w.dateAcks(peer) // after the unlock, since it reads the clock
 	}
 	switch result {
 	case AckDecided:
@@ -212,8 +211,8 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 		return 0, err
 	}
 	w.feeds.quorumChangedLocked()
-	if w.heads != nil {
-		defer w.date(q.Members()...)
+	if w.dates != nil {
+		defer w.dateAcks(q.Members()...)
 	}
 	return w.completions.completeAndUnlock(s, w.progress.watermark(), noDecider), nil
 }
@@ -234,15 +233,19 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 // Earlier acks beyond the end are lowered to the end. For acks and for the reports of followers,
 // the end is never below the watermark. [WatermarkList.Truncate] also lowers the end.
 func (w *WatermarkList[I]) Appended(last I) {
-	defer w.lock().mu.Unlock()
-	p := &w.progress
+	s, p := w.lock(), &w.progress
+	grows := p.bounded && last > p.last // a term's first call only says where the log ends
+	if grows && w.dates != nil {
+		defer w.dateAppend() // after the unlock, since it reads the clock
+	}
+	defer s.mu.Unlock()
 	if p.bounded && last < p.given { // entries that a follower was sent may be replaced
 		w.feeds.cutLocked()
 	}
 	end := max(last, p.watermark())
 	if !p.bounded || end < p.last { // earlier acks may be beyond the new end
 		if p.bounded {
-			w.heads.Clear()
+			w.dates.clear()
 		}
 		p.cut(end)
 	}
@@ -266,7 +269,7 @@ func (w *WatermarkList[I]) BeginTerm(first I) {
 		w.feeds.cutLocked()
 	}
 	w.progress.beginTerm(first)
-	w.heads.Clear()
+	w.dates.clear()
 }
 
 // Truncate ends every request at index from and above as [EndTruncated], and returns the number of
@@ -290,7 +293,7 @@ func (w *WatermarkList[I]) Truncate(from I, cause error) (ended int, err error) 
 		w.feeds.cutLocked()
 	}
 	p.cut(from - 1)
-	w.heads.Clear()
+	w.dates.clear()
 	s.compactAndUnlock()
 	return b.finish(), nil
 }

@@ -419,6 +419,22 @@ func TestRunLog_DeadFollowerOfAnIdleLogIsSilent(t *testing.T) {
 	})
 }
 
+func TestRunLog_OnlyMemberLagsBehindALeaderOutsideTheQuorum(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		kit.SetRule(t, b.list, waitlist.All(peer))
+		c := b.connect(100, 100)
+		require.Equal(b, "ok: 0 behind, at index 100", b.state())
+		for second := 1; second <= 20; second++ {
+			b.list.Appended(100 + 10*second)
+			sleep(time.Second)
+			c.report(100 + second)
+		}
+		require.Equal(b, "lagging: behind the leader, at index 120", b.state())
+		c.report(300)
+		assert.Equal(b, "ok: 0 behind, at index 300", b.state())
+	})
+}
+
 func TestRunLog_LaggingFollowerMissesNothing(t *testing.T) {
 	inLogBubble(t, func(b *logBench) {
 		c := b.connect(200, 100)

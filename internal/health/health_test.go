@@ -208,6 +208,82 @@ func TestLag_ANewTermOrTailGetsItsTime(t *testing.T) {
 	require.Equal(t, []State{OK, Lagging}, []State{state(40), state(41)})
 }
 
+// Each scene runs for a minute, on a log that starts at index 100 with a quorum of one of the
+// standbys 2 and 3. Its function is called once a second, with the next index.
+func TestLag_BehindALeaderThatIsNotAMember(t *testing.T) {
+	type log = *waitlist.WatermarkList[int64]
+	replicate := func(l log, appended, acked int64) {
+		l.Appended(appended)
+		l.Ack(acked, 2)
+		l.Ack(acked, 3)
+	}
+	setQuorum := func(l log, q waitlist.Quorum) {
+		_, err := l.SetQuorum(q, nil)
+		require.NoError(t, err)
+	}
+	for name, c := range map[string]struct {
+		lagFrom, lagUntil int64 // the seconds in which all members lag
+		step              func(l log, next int64)
+	}{
+		"all stall":            {18, 61, func(l log, next int64) { replicate(l, next, min(next, 110)) }},
+		"all crawl":            {8, 61, func(l log, next int64) { replicate(l, next, 90+next/10) }},
+		"none ever acks":       {9, 61, func(l log, next int64) { l.Appended(next) }},
+		"stuck on an old tail": {8, 61, func(l log, _ int64) { replicate(l, 150, 120) }},
+		"all stall, and then catch up": {8, 30, func(l log, next int64) {
+			replicate(l, next, 100)
+			if next >= 130 {
+				replicate(l, next, next)
+			}
+		}},
+
+		"idle":                   {step: func(l log, _ int64) { replicate(l, 101, 101) }},
+		"idle, with an old tail": {step: func(l log, _ int64) { l.Appended(150) }},
+		"commits by Advance":     {step: func(l log, next int64) { l.Appended(next); l.Advance(next) }},
+		"a learner far behind":   {step: func(l log, next int64) { replicate(l, next, next); l.Ack(100, 4) }},
+		"a lone replica": {step: func(l log, next int64) {
+			setQuorum(l, waitlist.All(2))
+			replicate(l, next, next-1)
+		}},
+		"the leader syncs for 5 s, and a standby trails by 5 s more": {step: func(l log, next int64) {
+			l.Appended(next)
+			l.Ack(max(100, next-5), 2)
+			l.Ack(max(100, next-10), 3)
+		}},
+		"a new term that stays idle": {step: func(l log, next int64) {
+			if next < 105 {
+				replicate(l, next, 100)
+			} else if next == 105 {
+				l.BeginTerm(105)
+				l.Appended(104)
+			}
+		}},
+		"a truncation": {step: func(l log, next int64) {
+			if next < 105 {
+				replicate(l, next, 100)
+			} else if next == 105 {
+				_, err := l.Truncate(101, nil)
+				require.NoError(t, err)
+			}
+		}},
+	} {
+		n := newNode(t, 100, waitlist.AtLeast(1, 2, 3))
+		m := NewMonitor[int64](n.log)
+		for second := int64(1); second <= 60; second++ {
+			n.at(second)
+			c.step(n.log, 100+second)
+			want := OK
+			if c.lagFrom <= second && second < c.lagUntil {
+				want = Lagging
+			}
+			peers := n.check(m).Peers
+			require.NotEmpty(t, peers)
+			for _, p := range peers {
+				require.Equal(t, want, p.State, "%s: peer %d in second %d", name, p.Peer, second)
+			}
+		}
+	}
+}
+
 func TestRisk(t *testing.T) {
 	for _, c := range []struct {
 		quorum  waitlist.Quorum

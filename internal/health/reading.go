@@ -168,14 +168,14 @@ func (r *Report) readPeers(peers []waitlist.PeerHealth, group seam.Group) {
 	}
 }
 
-// readLog fills in r.Peers for a log. A member is lagging if it lacks an index that is due, which
-// is an index that the log reached window.MaxLag ago. listDue returns the highest such index. It is
-// nil if the log does not record when it reached its indexes.
-func readLog[K comparable](m *Monitor, r *Report, log replicatedLog[K], listDue func() any, now time.Time) {
+// readLog fills in r.Peers for a log. A member is lagging if it lacks one of the [seam.DueIndexes].
+// listDue is nil behind a wrapper that does not embed its list. The monitor then dates the head
+// itself, and cannot know the end of the log.
+func readLog[K comparable](m *Monitor, r *Report, log replicatedLog[K], listDue func() seam.DueIndexes, now time.Time) {
 	var due uint64
 	var anyDue, anyMatch bool
 	if listDue != nil { // read this first, so that the matches are no older than it
-		index, ok := listDue().(K)
+		index, ok := listDue().Head.(K)
 		due, anyDue = position(index), ok
 	}
 	r.Log, r.quorum = true, log.Quorum()
@@ -191,7 +191,11 @@ func readLog[K comparable](m *Monitor, r *Report, log replicatedLog[K], listDue 
 		}
 	}
 	r.head = head
-	if listDue == nil {
+	var uncommitted K
+	var stalled bool
+	if listDue != nil { // read this last, so that matches that a new term has reset are not judged
+		uncommitted, stalled = listDue().Uncommitted.(K)
+	} else {
 		m.mu.Lock()
 		m.heads.Reach(now, head)
 		if !anyMatch { // a term has begun
@@ -205,7 +209,10 @@ func readLog[K comparable](m *Monitor, r *Report, log replicatedLog[K], listDue 
 		if p.MatchKnown {
 			p.Behind = head - matches[i]
 		}
-		if anyDue && anyMatch && (!p.MatchKnown || matches[i] < min(due, head)) {
+		lacks := func(index uint64) bool { return !p.MatchKnown || matches[i] < index }
+		trailsOthers := anyDue && anyMatch && lacks(min(due, head))
+		holdsUpCommits := stalled && lacks(position(uncommitted))
+		if trailsOthers || holdsUpCommits {
 			p.State = Lagging
 		}
 	}

@@ -8,7 +8,14 @@ var (
 	Tracker func(list any) *window.Tracker
 
 	// Due makes a WatermarkList record, from now on, when it reaches each index. The function that
-	// Due returns gives the highest index that every member should have by now, or nil if there is
-	// none. For any other list, Due returns nil.
-	Due func(list any) func() (index any)
+	// Due returns gives the indexes that every member should have by now. For any other list, Due
+	// returns nil.
+	Due func(list any) func() DueIndexes
 )
+
+// DueIndexes describes a log as it was window.MaxLag ago. Each field is nil, or has the list's
+// index type, which a function variable cannot name.
+type DueIndexes struct {
+	Head        any // the highest match of a member, or the watermark if that was higher
+	Uncommitted any // the end of the leader's log, if that has still not committed
+}

@@ -1,0 +1,81 @@
+package waitlist
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/waitlist-go/waitlist/internal/seam"
+	"github.com/waitlist-go/waitlist/internal/window"
+)
+
+// indexDates records when a log reached its indexes, as distances. Package health uses those times
+// to find the members that lag.
+type indexDates struct {
+	// heads dates the highest match of a member, or the watermark if that is higher. It reveals a
+	// member that trails the other members.
+	heads window.Heads
+	// ends dates the end of the leader's log. It reveals members that all stall together, which
+	// heads cannot do if the leader is not a member.
+	ends window.Heads
+}
+
+// clear forgets all times, because the indexes may get other entries. d may be nil.
+func (d *indexDates) clear() {
+	if d != nil {
+		d.heads.Clear()
+		d.ends.Clear()
+	}
+}
+
+// dateIndexes implements seam.Due. It makes the list record when the log reaches each index. Until
+// dateIndexes is called, the list records no such times, and Ack and Appended do not read the clock.
+func (w *WatermarkList[I]) dateIndexes() func() seam.DueIndexes {
+	s := w.lock()
+	w.dates = cmp.Or(w.dates, new(indexDates))
+	s.mu.Unlock()
+	w.dateAcks(w.Quorum().Members()...)
+	return w.dueIndexes
+}
+
+func (w *WatermarkList[I]) dueIndexes() (due seam.DueIndexes) {
+	now, p := w.now(), &w.progress
+	defer w.lock().mu.Unlock()
+	if head, ok := w.dates.heads.Due(now); ok {
+		due.Head = p.start + I(head)
+	}
+	// An end that has committed says nothing about the members. For example, the leader may have
+	// used most of the time for its own sync, or may commit with Advance and pass on no acks.
+	if end, ok := w.dates.ends.Due(now); ok && end > p.mark {
+		due.Uncommitted = p.start + I(end)
+	}
+	return due
+}
+
+// dateAcks records the current time for the head and the end of the log. If none of these members
+// has a match, it records nothing, so that no index becomes due in a term that has been idle from
+// its start. No lock may be held.
+func (w *WatermarkList[I]) dateAcks(members ...PeerID) {
+	now, p := w.now(), &w.progress
+	defer w.lock().mu.Unlock()
+	for _, peer := range members {
+		if i := p.member(peer); i >= 0 && p.match[i].known {
+			w.dates.heads.Reach(now, max(p.mark, p.distance(p.match[i].index)))
+			w.dateEndLocked(now)
+		}
+	}
+}
+
+// dateAppend records the current time for the end of the log. No lock may be held.
+func (w *WatermarkList[I]) dateAppend() {
+	now := w.now()
+	defer w.lock().mu.Unlock()
+	w.dateEndLocked(now)
+}
+
+func (w *WatermarkList[I]) dateEndLocked(now time.Time) {
+	if p := &w.progress; p.bounded {
+		w.dates.ends.Reach(now, p.distance(p.last))
+	}
+}
+
+func (w *WatermarkList[I]) now() time.Time { return cmp.Or(w.engine.opts.Clock, SystemClock()).Now() }
