@@ -11,26 +11,46 @@ import (
 // number of requests may wait for the same index. [WatermarkList.Advance] moves the watermark
 // directly, and [WatermarkList.Ack] moves it to the commit index of a quorum.
 //
-// An index must never wrap around. After a wrap, every new index is below the watermark, so every
-// request succeeds without an ack. If a protocol's sequence number can wrap, as one of 32 bits can,
-// widen it to 64 bits by counting its wraps.
+// Create a WatermarkList with [NewWatermarkList], and do not copy it.
+//
+// # Order of callbacks
+//
+// If your callbacks depend on their order, for example because they apply the entries, follow this
+// rule:
+//
+//   - Set [Options].Executor to [InOrder].
+//   - Set [Options].Timeout to [Forever].
+//   - Hold one lock of your own around every call that adds or ends a request: Add, Ack, Advance,
+//     SetQuorum, Truncate, FailAll and Close.
+//
+// The callbacks then run one at a time, in the order of the calls that ended their requests. Each
+// of those calls ends its requests by index, and then by arrival. So if you add requests in the
+// order of the log, they also succeed in that order.
+//
+// The rule leaves out Wait and Shutdown, which block and so cannot be called under your lock. It
+// also leaves out pipeline.RunLog, which acks without your lock. With RunLog, successes stay in
+// order only if you call Add for an index before you call Appended, and a failure can still
+// overtake an earlier success.
+//
+// Without the rule, requests that were parked still succeed by index and then by arrival, even if
+// several goroutines move the watermark. But a failure, or the success of a request whose index was
+// reached before its Add, can overtake them. The [table of orders] has every case.
+//
+// # Indexes and terms
+//
+// A request at or below the watermark succeeds without an ack, and the watermark never falls, even
+// after FailAll or BeginTerm. An index must therefore never wrap around or start again. If a
+// protocol's sequence number can wrap, as one of 32 bits can, widen it to 64 bits by counting its
+// wraps. If the numbers start again on each connection, create a new list for each connection.
 //
 // The list does not know which leader's entry is at an index, or to which term an ack belongs. A
 // leader should therefore create a new list for each term, and close the list when it steps down.
 //
 // If the list counts acks, you must also tell it where the log ends, with [WatermarkList.Appended].
 // To stream the log to a follower and count that follower's acks, use RunLog of
-// [github.com/waitlist-go/waitlist/pipeline]. The [guide to logs] builds such a leader, and also
-// follows an elected leader from the start of its term until it steps down.
+// [github.com/waitlist-go/waitlist/pipeline]. The [guide to logs] opens with a bare leader.
 //
-// Requests complete in order of index, and requests at the same index in order of arrival. This
-// holds even if several goroutines move the watermark, because only one of them at a time runs the
-// callbacks. A callback that blocks therefore delays all later callbacks. After a goroutine has run
-// 256 callbacks for other callers, it hands the rest to a temporary goroutine. Requests that end in
-// other ways, such as by a timeout, end in no particular order.
-//
-// Create a WatermarkList with [NewWatermarkList], and do not copy it.
-//
+// [table of orders]: https://github.com/waitlist-go/waitlist/blob/main/docs/guarantees.md#what-is-ordered
 // [guide to logs]: https://github.com/waitlist-go/waitlist/blob/main/docs/logs.md
 type WatermarkList[I Integer] struct {
 	engine engine[I]
@@ -44,6 +64,9 @@ type WatermarkList[I Integer] struct {
 
 // NewWatermarkList returns an empty list whose watermark is start. It panics if an option is
 // negative. Close a short-lived list, for the reason given at [New].
+//
+// The index start counts as reached, so it must be below the first index that needs an ack. If that
+// first index is 0, use a signed type and a start of -1.
 func NewWatermarkList[I Integer](start I, opts Options) *WatermarkList[I] {
 	opts.check()
 	w := &WatermarkList[I]{progress: progress[I]{start: start}}
@@ -60,9 +83,9 @@ func (w *WatermarkList[I]) lock() *shard[I] {
 // Add parks a request until the watermark reaches index, or until another event such as a timeout
 // ends the request. The list then calls done exactly once with the outcome.
 //
-// If the watermark has already reached index, done is called immediately, in no particular order
-// relative to other callbacks. Otherwise Add runs no callback. A leader can therefore assign the
-// index, call Add and append to its log under one lock.
+// If the watermark has already reached index, done is called immediately. Otherwise Add runs no
+// callback. A leader can therefore assign the index, call Add and append to its log under one lock.
+// For the order of callbacks, see [WatermarkList].
 //
 // Add returns the same errors as [WaitingList.Add], except that a request for an index that has
 // been reached succeeds even if its timeout is not positive. If you have already appended the entry
@@ -134,7 +157,9 @@ func (w *WatermarkList[I]) enter(r *request[I]) error {
 // [EndReached] as a result. If the index is below the watermark, Advance does nothing.
 //
 // The callbacks run before Advance returns, unless the list has an [Options].Executor or another
-// call is already running the callbacks of completed requests.
+// call is already running the callbacks of completed requests. Only one goroutine at a time runs
+// those callbacks, so one that blocks delays all later ones. After a goroutine has run 256
+// callbacks for other callers, it hands the rest to a temporary goroutine.
 func (w *WatermarkList[I]) Advance(to I) (completed int) {
 	s, p := w.lock(), &w.progress
 	p.mark = max(p.mark, p.distance(to))
