@@ -264,11 +264,13 @@ type logCluster struct {
 	hosts   map[string]*followerHost
 	routes  sync.Map // the node that a member's address leads to, if that is another
 	restore func(ctx context.Context, leader logStorage, peer string) error
+	remove  map[sim.At[*primary]]func() // of the latest connect, by follower and leader
 }
 
 // newLogCluster starts all members as followers.
 func newLogCluster(w *sim.World, members []string, limit int) *logCluster {
 	c := &logCluster{World: w, members: members, disks: map[string]*logDisk{}, hosts: map[string]*followerHost{}}
+	c.remove = map[sim.At[*primary]]func(){}
 	c.config = primaryConfig{
 		quorum: waitlist.Majority(sim.Roster.IDs(members...)...),
 		limit:  limit, maxWait: sim.Timeout / 10, maxSize: maxRow, maxRestore: time.Minute,
@@ -321,7 +323,9 @@ func (c *logCluster) startLeader(storage logStorage) *primary {
 
 func (c *logCluster) connect(p *primary, peer string) (remove func()) {
 	dial := func(ctx context.Context) (followerConn, error) { return c.hosts[c.route(peer)].dial(ctx) }
-	return p.addFollower(sim.Roster.ID(peer), dial, func(ctx context.Context) error { return c.restore(ctx, p.storage, peer) })
+	remove = p.addFollower(sim.Roster.ID(peer), dial, func(ctx context.Context) error { return c.restore(ctx, p.storage, peer) })
+	c.remove[sim.At[*primary]{Peer: peer, What: p}] = remove
+	return remove
 }
 
 // mustWrite makes n writes, one after another, and returns their entries.

@@ -224,11 +224,13 @@ func (o *logOperator) rollBack(node string) {
 func (o *logOperator) empty(node string) {
 	o.crash(node)
 	for _, leader := range o.leading() {
-		if p := o.leaders[leader]; o.write(p, newRow(o.World), sim.Timeout/2) == nil {
+		p := o.leaders[leader]
+		o.remove[sim.At[*primary]{Peer: node, What: p}]()
+		if o.write(p, newRow(o.World), sim.Timeout/2) == nil {
 			committed := p.commits.Watermark()
 			o.audit.overwrite(node, diskImage{}, o.disks[leader].durable()[:committed])
-			o.connect(p, node)
 		}
+		o.connect(p, node)
 	}
 	o.follow(node)
 }
