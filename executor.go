@@ -43,8 +43,8 @@ func (b *batch[K]) submit() {
 
 	b.submitted = t // if the executor panics, caught takes the call back
 	b.engine.opts.Executor(func() {
-		// With "go run()" this is the top of a new goroutine, whose first stack is too small for
-		// the delivery. A larger stack than this one would cost memory for each blocked callback.
+		// With "go run()" this is the top of a new goroutine, whose first stack may be too small
+		// for the delivery. More than 4 KiB would cost memory for each blocked callback.
 		stack.GrowTo4KiB()
 		t.run()
 	})

@@ -60,8 +60,8 @@ func (q *Queue) takeAll() bool {
 // goroutine continues with the queue. If a function panics, no goroutine continues, because a later
 // function must not take effect if an earlier one did not.
 func (q *Queue) serve() {
-	// A queue that is often empty starts a goroutine for almost every function. There is only one
-	// such goroutine at a time, so it can afford a stack with room for a typical callback.
+	// A queue that is often empty starts a goroutine for almost every function. Only one goroutine
+	// serves each queue at a time, so it can afford a stack with room for a typical callback.
 	stack.GrowTo8KiB()
 	guard.Each(func(value any) bool {
 		if value == nil {
