@@ -389,3 +389,43 @@ func TestDeadline_LocalWithASlowSyncRecoversFromAPause(t *testing.T) {
 		assert.Zero(n, n.offer(300, time.Second).rejected)
 	})
 }
+
+// Reads would overtake writes on a shared connection, so each kind has its own list and Peers, as
+// the godoc of Deadline advises. One request in 5,000 never gets a response.
+func TestDeadline_SeparateListsForReadsAndWritesKeepTheirGoodputWhileRequestsHang(t *testing.T) {
+	const readRate = 4 * peak
+	rarelyHangs := func(key int, _ time.Duration) time.Duration {
+		if key%5000 == 100 {
+			return 24 * time.Hour
+		}
+		return 0
+	}
+	for name, writeRate := range map[string]int{"healthy": 0.8 * peak, "overloaded": 3 * peak} {
+		t.Run(name, func(t *testing.T) {
+			quick.Long(t, "overloaded")
+			bubble.Test(t, func(t *testing.T) {
+				cache := profile{speed: 2 * readRate, delay: rarelyHangs}
+				disk := profile{speed: peak, commit: 20 * ms, delay: rarelyHangs}
+				reads, writes := newNode(t, oneSecond, paced), newNode(t, oneSecond, paced)
+				reads.connect(newReplicas(threeAlike(cache)), 0)
+				writes.connect(newReplicas(threeAlike(disk)), 0)
+
+				loadAndShutDown := func(n *node, rate int, capacity float64) {
+					warmup := n.offer(rate, 4*time.Second)
+					got := n.offer(rate, time.Duration(kit.Sized(60, 3))*time.Second)
+					t.Logf("%d a second: %+v", rate, got)
+					assert.GreaterOrEqual(t, got.goodput, 0.95*min(float64(rate), capacity))
+
+					assert.NoError(t, n.peers.Shutdown(within(time.Minute)))
+					accepted := n.lastKey - warmup.rejected - got.rejected
+					assert.EqualValues(t, accepted, n.succeeded.Load()+n.failed.Load(),
+						"every accepted request must have ended")
+				}
+				var kinds sync.WaitGroup
+				kinds.Go(func() { loadAndShutDown(reads, readRate, cache.speed) })
+				kinds.Go(func() { loadAndShutDown(writes, writeRate, disk.speed) })
+				kinds.Wait()
+			})
+		})
+	}
+}
