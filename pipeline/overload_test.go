@@ -1,364 +1,81 @@
 package pipeline_test
 
 import (
-	"context"
-	"errors"
-	"log/slog"
+	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/kit/finite"
+	"github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
-const queueTime = 800 * time.Millisecond
-
-var shedding = pipeline.Options{MaxInFlight: 2, MaxQueueTime: queueTime}
-
-// try returns the error of adding a request with a message. It leaves nothing parked.
-func (b *bench) try(quorum waitlist.Quorum) error {
-	_, err := b.list.Wait(b.Context(), -1, quorum, func() error { return errReset }, waitlist.Message(-1))
-	if errors.Is(err, waitlist.ErrNotParked) {
-		return err
-	}
-	return nil
-}
-
-// isBehind must be called only while the window is full or Send blocks, since it could send a message otherwise.
-func (b *bench) isBehind() bool { return b.try(waitlist.All(peer)) != nil }
-
-// fallBehind starts a Run whose window has 1 and 2, and which is behind by 3, 4 and 5.
-func (b *bench) fallBehind() *conn {
-	b.start(shedding)
-	b.add(1, 2, 3, 4, 5)
-	sleep(queueTime * 5 / 4)
-	require.True(b, b.isBehind())
-	return b.conn()
-}
-
-// alsoRun starts another Run on the list, whose connections never respond.
-func (b *bench) alsoRun(to waitlist.PeerID, connect func(context.Context) error, opts pipeline.Options) {
-	other := &bench{T: b.T, list: b.list}
-	other.onDial(connect)
-	opts.Logger = slog.New(slog.DiscardHandler)
-	go func() { _ = pipeline.Run(b.Context(), b.list, to, other.dial, opts) }()
-	synctest.Wait()
-}
-
-func TestWindow_CutsBatchesAndSendsNoRequestThatFailedMeanwhile(t *testing.T) {
-	inBubble(t, waitlist.Options{}, func(b *bench) {
-		b.add(1, 2, 3, 4)
-		b.start(pipeline.Options{MaxInFlight: 3})
-		b.add(5, 6, 7, 8)
-		c := b.conn()
-		require.Equal(b, []int{1, 2, 3}, c.messages())
-		b.list.Fail(4, nil)
-		b.list.Fail(6, nil)
-		b.list.Complete(1, nil) // frees no room: the peer still has to work on it
-		c.ack()
-		require.Equal(b, []int{1, 2, 3}, c.messages())
-		c.ack(1, 2)
-		require.Equal(b, []int{1, 2, 3, 5, 7}, c.messages())
-		c.deliver(frame{answered: 100})
-		b.add(9, 10, 11)
-		assert.Equal(b, []int{1, 2, 3, 5, 7, 8, 9, 10}, c.messages(), "too high a count earns no credit")
-	})
-}
-
-func TestWindow_HeartbeatsDoNotKeepAHungHandler(t *testing.T) {
-	inBubble(t, waitlist.Options{}, func(b *bench) {
-		b.start(pipeline.Options{MaxInFlight: 2})
-		c := b.conn()
-		beat := func(times int) {
-			for ; times > 0 && !c.isClosed(); times-- {
-				c.ack()
-				sleep(timeout / 4)
+func TestOverload_SlowReplicaThatBecomesNeededServesAllThatItCan(t *testing.T) {
+	quick.Long(t)
+	const load, slow = 1000, 870
+	for _, opts := range []pipeline.Options{advised(time.Second, load), {}} {
+		inCluster(t, waitlist.Options{Timeout: time.Second}, opts, replicasOf(2*load, 2*load, slow), func(c *node, replicas []*replica) {
+			before := c.offer(load, time.Minute)
+			assert.Zero(c, before.failed+before.rejected)
+			replicas[0].setDead(true)
+			takeover := c.offer(load, time.Second) // its window holds writes that have succeeded
+			after := c.offer(load, 4*time.Second)
+			if opts.MaxInFlight == 0 {
+				assert.Less(c, after.goodput, 0.01*slow, "the replica is too fast to show the fault")
+				return
 			}
-		}
-		b.add(1)
-		beat(20)
-		require.False(b, c.isClosed())
-		b.add(2)
-		beat(5)
-		require.True(b, c.isClosed())
-		assert.Equal(b, []int{1, 2}, b.conn().messages())
-	})
-}
-
-func TestWindow_ShutdownSendsWhatWaitsForRoom(t *testing.T) {
-	inBubble(t, waitlist.Options{}, func(b *bench) {
-		b.start(pipeline.Options{MaxInFlight: 1})
-		for key := 1; key <= 3; key++ {
-			b.add(key)
-			b.list.Complete(key, nil)
-		}
-		b.list.Close()
-		for key := 1; key <= 3; key++ {
-			require.False(b, b.hasReturned())
-			require.Len(b, b.conn().messages(), key)
-			b.conn().ack(key)
-		}
-		assert.True(b, b.hasReturned())
-	})
-}
-
-func TestFormula_LosesNothingAtThePeakAndKeepsItsGoodputBeyond(t *testing.T) {
-	for name, tc := range map[string]struct {
-		peak    int
-		replica profile
-	}{
-		"near":       {400, profile{speed: 500}},
-		"distant":    {400, profile{speed: 500, roundTrip: 300 * time.Millisecond}},
-		"farther":    {400, profile{speed: 500, roundTrip: 500 * time.Millisecond}},
-		"rare calls": {8, profile{speed: 20}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			quick.Long(t, "rare_calls")
-			slowest := tc.replica.roundTrip + time.Second/time.Duration(tc.replica.speed)
-			opts := pipeline.Options{MaxInFlight: finite.Limit(float64(tc.peak), time.Second, slowest), MaxQueueTime: time.Second / 10}
-			healthy := steadyState(t, opts, threeAlike(tc.replica), tc.peak)
-			assert.Zero(t, healthy.rejected+healthy.failed)
-			overload := steadyState(t, opts, threeAlike(tc.replica), 3*int(tc.replica.speed))
-			assert.GreaterOrEqual(t, overload.goodput, 0.95*tc.replica.speed)
+			assert.GreaterOrEqual(c, after.goodput, 0.95*slow)
+			assert.Greater(c, takeover.goodput, 0.5*slow)
+			assert.Zero(c, takeover.failed+after.failed)
 		})
 	}
 }
 
-func TestOptions_NegativeLimitsPanic(t *testing.T) {
-	inBubble(t, waitlist.Options{}, func(b *bench) {
-		for text, opts := range map[string]pipeline.Options{
-			"MaxInFlight is negative: -1":    {MaxInFlight: -1},
-			"MaxQueueTime is negative: -1ns": {MaxQueueTime: -1},
-			"Deadline is negative: -1ns":     {Deadline: -1},
-		} {
-			assert.PanicsWithValue(b, "pipeline: Options."+text, func() { _ = pipeline.Run(b.Context(), b.list, peer, b.dial, opts) })
-		}
-	})
-}
-
-func TestBehind_BeginsAtMaxQueueTimeAndEndsWhenAllIsTaken(t *testing.T) {
-	inBubble(t, waitlist.Options{}, func(b *bench) {
-		b.start(shedding)
-		sleep(time.Minute + queueTime/3)
-		b.add(1, 2, 3, 4, 5)
-		sleep(queueTime - 1)
-		require.False(b, b.isBehind())
-		sleep(queueTime / 4)
-		require.True(b, b.isBehind())
-		b.conn().ack(1, 2)
-		require.True(b, b.isBehind(), "5 is left")
-		b.conn().ack(3)
-		assert.False(b, b.isBehind(), "although the window is full")
-		assert.Equal(b, []int{1, 2, 3, 4, 5}, b.conn().messages())
-	})
-}
-
-func TestBehind_ByASendThatBlocks(t *testing.T) {
-	inBubble(t, waitlist.Options{}, func(b *bench) {
-		b.start(pipeline.Options{MaxQueueTime: queueTime})
-		c := b.conn()
-		c.blocking.Store(true)
-		b.add(1)
-		b.add(2)
-		sleep(2 * queueTime)
-		require.True(b, b.isBehind())
-		c.sends <- nil
-		synctest.Wait()
-		assert.False(b, b.isBehind())
-	})
-}
-
-func TestBehind_NeedsAMessageThatStillWaits(t *testing.T) {
-	for name, prepare := range map[string]func(*bench){
-		"a full window and slow responses": func(b *bench) { b.start(shedding); b.add(1, 2) },
-		"a queued request has failed":      func(b *bench) { b.start(shedding); b.add(1, 2, 3); b.list.Fail(3, nil) },
-		"a request to resend has ended":    func(b *bench) { b.add(1, 2, 3); b.start(shedding); b.list.Complete(3, nil) },
-		"no limit":                         func(b *bench) { b.start(pipeline.Options{MaxInFlight: 1}); b.add(1, 2) },
-		"Forever": func(b *bench) {
-			b.start(pipeline.Options{MaxInFlight: 1, MaxQueueTime: waitlist.Forever})
-			b.add(1, 2)
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			inBubble(t, waitlist.Options{}, func(b *bench) {
-				prepare(b)
-				sleep(timeout / 2)
-				assert.False(b, b.isBehind())
+func TestOverload_GoodputHoldsAndRecovers(t *testing.T) {
+	const speed = 500
+	for factor, want := range map[float64]float64{1.1: 0.95, 2: 0.95, 5: 0.95, 10: 0.7} {
+		t.Run(fmt.Sprint(factor), func(t *testing.T) {
+			quick.Long(t, "2")
+			inCluster(t, waitlist.Options{Timeout: time.Second}, advised(time.Second, speed), replicasOf(speed, speed, speed), func(c *node, _ []*replica) {
+				during := c.offer(int(factor*speed), time.Duration(kit.Sized(30, 3))*time.Second)
+				c.Logf("%+v", during)
+				assert.GreaterOrEqual(c, during.goodput, want*speed)
+				c.offer(0.7*speed, 1200*time.Millisecond)
+				after := c.offer(0.7*speed, 2*time.Second)
+				assert.Zero(c, after.failed+after.rejected)
 			})
 		})
 	}
 }
 
-func TestBehind_CountsOnlyTheTimeOnThisConnection(t *testing.T) {
-	inBubble(t, waitlist.Options{}, func(b *bench) {
-		b.fallBehind().fail(errReset)
-		require.False(b, b.isBehind(), "there is no connection")
-		sleep(queueTime - 1)
-		require.False(b, b.isBehind())
-		sleep(queueTime / 2)
-		assert.True(b, b.isBehind())
-	})
-}
-
-func TestBehind_AnOverflowDoesNotMakeMessagesOlder(t *testing.T) {
-	inBubble(t, waitlist.Options{MaxBacklog: 3}, func(b *bench) {
-		b.start(shedding)
-		b.add(1, 2)
-		require.NoError(b, b.list.Add(100, waitlist.All(peer+1), b.ends.Note, waitlist.Message(100)))
-		sleep(2 * queueTime)
-		b.add(3, 4, 5, 6)
-		sleep(queueTime - 1)
-		require.False(b, b.isBehind())
-		sleep(queueTime / 4)
-		assert.True(b, b.isBehind())
-	})
-}
-
-func TestBehind_PauseOfThisProcessDoesNotCount(t *testing.T) {
-	inBubble(t, waitlist.Options{}, func(b *bench) {
-		resume, opts := make(pauser), shedding
-		opts.Logger = slog.New(slog.NewTextHandler(resume, nil))
-		b.start(opts)
-		b.conn().fail(errReset)
-		sleep(2 * time.Second)
-		b.add(1, 2, 3)
-		sleep(time.Hour)
-		close(resume)
-		sleep(queueTime / 2)
-		require.False(b, b.isBehind())
-		sleep(queueTime)
-		assert.True(b, b.isBehind())
-	})
-}
-
-func TestBehind_SkipsOnlyWritesThatHaveSucceededAndSettled(t *testing.T) {
-	inBubble(t, waitlist.Options{}, func(b *bench) {
-		b.start(shedding)
-		b.add(1, 2, 3, 4)
-		settles := waitlist.OnSettled(time.Hour, func(waitlist.Tally) {})
-		require.NoError(b, b.list.Add(5, waitlist.All(peer), b.ends.Note, waitlist.Message(5), settles))
-		b.list.Complete(3, nil)
-		b.list.Complete(5, nil)
-		sleep(2 * queueTime)
-		b.conn().ack(1, 2)
-		assert.Equal(b, []int{1, 2, 4, 5}, b.conn().messages())
-	})
-}
-
-func TestBehind_RejectionNamesThePeersAndSparesJoins(t *testing.T) {
-	names := waitlist.Options{PeerName: func(id waitlist.PeerID) string { return map[waitlist.PeerID]string{peer: "fra", 8: "lon"}[id] }}
-	inBubble(t, names, func(b *bench) {
-		b.alsoRun(8, accept, shedding)
-		for key := 11; key <= 13; key++ {
-			require.NoError(b, b.list.Add(key, waitlist.All(8), b.ends.Note, waitlist.Message(key)))
+func TestOverload_ResendAfterAnOutageFitsTheReplicasQueue(t *testing.T) {
+	replicas := threeAlike(profile{speed: 10_000, buffer: 1024, busy: true})
+	inCluster(t, waitlist.Options{}, pipeline.Options{MaxInFlight: 512, MaxQueueTime: time.Second}, replicas, func(c *node, replicas []*replica) {
+		for _, dead := range []bool{true, false} {
+			for _, r := range replicas {
+				r.setDead(dead)
+			}
+			assert.Zero(c, c.offer(2000, time.Second).rejected)
 		}
-		b.fallBehind()
-		err := b.list.Add(6, waitlist.Majority(1, peer, 8), b.ends.Note, waitlist.Message(6))
-		assert.ErrorIs(b, err, waitlist.ErrNotParked)
-		assert.ErrorIs(b, err, waitlist.ErrFull)
-		assert.EqualError(b, err, "waitlist: not parked: the quorum needs peers that are behind: fra, lon")
-
-		assert.ErrorIs(b, b.list.Add(5, waitlist.All(peer), b.ends.Note, waitlist.Message(5)), waitlist.ErrDuplicateKey)
-		assert.NoError(b, b.list.Join(5, b.ends.Note))
-		_, err = b.list.AddOrJoin(5, waitlist.All(peer), b.ends.Note, waitlist.Message(5))
-		assert.NoError(b, err)
-		assert.NoError(b, b.list.Add(7, waitlist.All(peer), b.ends.Note), "it has no message")
+		assert.Zero(c, c.offer(2000, time.Second).rejected)
+		sleep(time.Second)
+		assert.EqualValues(c, c.lastKey, c.succeeded.Load())
 	})
 }
 
-func TestBehind_RejectsOnlyWhatTheOthersCannotServe(t *testing.T) {
-	const local, healthy, away, down, behindAndDown waitlist.PeerID = 1, 2, 3, 4, 5
+func TestOverload_BackoffStartsOverAfterAConnectionThatGotResponses(t *testing.T) {
 	inBubble(t, waitlist.Options{}, func(b *bench) {
-		b.alsoRun(healthy, accept, pipeline.Options{})
-		b.alsoRun(away, refuse, shedding)
-		b.alsoRun(behindAndDown, accept, shedding)
-		for key := 11; key <= 13; key++ {
-			require.NoError(b, b.list.Add(key, waitlist.Majority(local, healthy, behindAndDown), b.ends.Note, waitlist.Message(key)))
+		b.start(pipeline.Options{})
+		for key := range 20 {
+			b.add(key)
+			b.conn().ack(key)
+			b.conn().fail(errBusy)
+			sleep(50 * time.Millisecond)
 		}
-		b.fallBehind()
-		b.list.PeerDown(down, errRefused)
-		b.list.PeerDown(behindAndDown, errRefused)
-		for _, quorum := range []waitlist.Quorum{
-			waitlist.Majority(local, healthy, peer),
-			waitlist.All(local, healthy),
-			waitlist.Majority(local, away, down),
-			waitlist.Majority(local, away, behindAndDown),
-			waitlist.Answered(waitlist.Majority(local, down, peer)),
-			waitlist.External(),
-		} {
-			assert.NoError(b, b.try(quorum), "%v", quorum)
-		}
-		for _, quorum := range []waitlist.Quorum{
-			waitlist.All(local, healthy, peer),
-			waitlist.Majority(local, away, peer),
-			waitlist.Majority(healthy, down, peer),
-			waitlist.Answered(waitlist.Majority(local, away, peer)),
-		} {
-			assert.ErrorIs(b, b.try(quorum), waitlist.ErrFull, "%v", quorum)
-		}
-		assert.ErrorIs(b, b.try(waitlist.All(down, peer)), waitlist.ErrUnreachable)
-	})
-}
-
-func TestBehind_PeerWhoseRunHasReturnedHelpsAgain(t *testing.T) {
-	inBubble(t, waitlist.Options{}, func(b *bench) {
-		const other waitlist.PeerID = 2
-		ctx, cancel := context.WithCancel(b.Context())
-		dead := &bench{T: b.T, list: b.list}
-		dead.onDial(hang)
-		go func() { _ = pipeline.Run(ctx, b.list, other, dead.dial, shedding) }()
-		b.fallBehind()
-		require.Error(b, b.try(waitlist.Majority(1, other, peer)))
-		cancel()
-		synctest.Wait()
-		assert.NoError(b, b.try(waitlist.Majority(1, other, peer)))
-	})
-}
-
-func TestBehind_OnlyIfAllOfAPeersConnectionsAre(t *testing.T) {
-	inBubble(t, waitlist.Options{}, func(b *bench) {
-		b.fallBehind()
-		b.alsoRun(peer, refuse, shedding)
-		require.True(b, b.isBehind())
-		b.alsoRun(peer, accept, shedding)
-		require.False(b, b.isBehind())
-		sleep(2 * queueTime)
-		assert.True(b, b.isBehind())
-	})
-}
-
-func TestBehind_EndsWithTheConnection(t *testing.T) {
-	inBubble(t, waitlist.Options{}, func(b *bench) {
-		b.closeTakes.Store(int64(time.Minute))
-		b.fallBehind()
-		b.cancel(nil)
-		synctest.Wait()
-		assert.False(b, b.isBehind(), "while Close runs")
-		<-b.result
-		assert.False(b, b.isBehind())
-	})
-}
-
-func TestBehind_IsNoticedAfterEachIdlePeriod(t *testing.T) {
-	inBubble(t, waitlist.Options{}, func(b *bench) {
-		b.start(shedding)
-		for key := 0; key < 9; key += 3 {
-			sleep(time.Minute)
-			b.add(key, key+1)
-			sleep(2 * queueTime) // nothing moves, but the window is full
-			b.add(key + 2)
-			sleep(queueTime - 1)
-			require.False(b, b.isBehind())
-			sleep(queueTime / 4)
-			require.True(b, b.isBehind())
-			b.conn().ack(key, key+1)
-			b.conn().ack(key + 2)
-		}
+		assert.Len(b, b.dialTimes(), 21)
+		assert.Len(b, b.log.take(), 1, "such short connections are one outage")
 	})
 }

@@ -339,3 +339,15 @@ func TestRun_HeartbeatsDoNotKeepAConnectionThatCannotSend(t *testing.T) {
 		}
 	})
 }
+
+func TestOptions_NegativeLimitsPanic(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		for text, opts := range map[string]pipeline.Options{
+			"MaxInFlight is negative: -1":    {MaxInFlight: -1},
+			"MaxQueueTime is negative: -1ns": {MaxQueueTime: -1},
+			"Deadline is negative: -1ns":     {Deadline: -1},
+		} {
+			assert.PanicsWithValue(b, "pipeline: Options."+text, func() { _ = pipeline.Run(b.Context(), b.list, peer, b.dial, opts) })
+		}
+	})
+}
