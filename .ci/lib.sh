@@ -49,6 +49,9 @@ tool() {
 # oldest_go prints the GOROOT of the oldest Go release that the published modules support.
 oldest_go() { GOTOOLCHAIN=go1.25.4 go env GOROOT; }
 
+# newest_go prints the GOROOT of the newest Go release that the library is tested with.
+newest_go() { GOTOOLCHAIN=go1.27.3 go env GOROOT; }
+
 require_history() {
 	[ -e .git ] || die "$PWD is not a git clone; the API and install checks need the history"
 	[ "$(git rev-parse --is-shallow-repository)" = false ] || die "the clone is shallow; run git fetch --unshallow"
