@@ -32,9 +32,10 @@ import (
 // order only if you call Add for an index before you call Appended, and a failure can still
 // overtake an earlier success.
 //
-// Without the rule, requests that were parked still succeed by index and then by arrival, even if
-// several goroutines move the watermark. But a failure, or the success of a request whose index was
-// reached before its Add, can overtake them. The [table of orders] has every case.
+// Without your lock, under InOrder or with no Executor, requests that were parked still succeed by
+// index and then by arrival, even if several goroutines move the watermark. But a failure, or the
+// success of a request whose index was reached before its Add, can overtake them. See the
+// [table of orders].
 //
 // # Indexes and terms
 //

@@ -195,8 +195,8 @@ tests:
             exp_annotations:
               summary: A peer of log has entries that the leader never appended.
               description: >-
-                An ack that does not fit the log was ignored. The peer's log has diverged, or the ack is
-                from another term.
+                An ack that does not fit the log was ignored. The leader has missed a call of Appended,
+                the peer's log has diverged, or the ack is from another term.
       - {eval_time: 10m, alertname: WaitlistAcksOfStrangers, exp_alerts: []}
       - eval_time: 30m
         alertname: WaitlistAcksOfStrangers
