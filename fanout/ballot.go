@@ -16,7 +16,8 @@ type ballot struct {
 	excused  set                 // the members that will never respond, and have not failed
 	factions []set               // with Equal: votes, split by value
 	// winners is nil until the quorum is met. It is then votes or, with Equal, the first faction
-	// that met the quorum.
+	// that met the quorum. It shares memory with that set, so it also gets the votes that arrive
+	// while the call lingers.
 	winners set
 	leaders []int // the largest factions, at most maxLeaders
 }
@@ -63,6 +64,9 @@ func (b *ballot) vote(member int32, faction int) (met bool) {
 	}
 	return met
 }
+
+// unanimous reports whether no member has failed or disagreed so far.
+func (b *ballot) unanimous() bool { return len(b.failures) == 0 && len(b.factions) <= 1 }
 
 // maxLeaders bounds the number of factions for which a hedged call looks for spares, because each
 // search visits all peers.

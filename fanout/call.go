@@ -210,11 +210,7 @@ func Call[P comparable, T any](ctx context.Context, g *Group[P], peers []P,
 		return nil, c.settleUnsent(err)
 	}
 	err := c.wait()
-	// Equal may still be reading a value that the caller is about to get. Wait for it to return.
-	if c.linger.begun && c.agreement != nil {
-		c.agreement.takeTurn()
-		c.agreement.endTurn()
-	}
+	c.awaitEqualAfterLinger()
 	replies := c.replies()
 	c.dropValues()
 	return replies, err
@@ -350,30 +346,42 @@ func (c *call[P, T]) judgeLocked(l *leg[P, T]) (done bool, err *Error) {
 	if l.class == waitlist.Fatal {
 		return true, fatal(l.failure)
 	}
-	b := &c.ballot
 	if s := c.spares; s != nil {
 		s.awaited.drop(l.member)
-		s.spare.drop(l.member)
+		s.spare.drop(l.member) // a spare is judged if it goes down
 	}
-	if l.status == succeeded || b.rule.Answered {
-		faction := noFaction
-		if c.agreement != nil {
-			faction = c.agreement.faction
-		}
-		if met := b.vote(l.member, faction); met || b.failures == nil && len(b.factions) <= 1 {
-			return met, nil
-		}
+	met := c.voteLocked(l)
+	if met {
+		return true, nil
 	}
-	if c.linger.begun {
-		return false, nil
+	if c.isVote(l) && c.ballot.unanimous() {
+		return false, nil // the awaited peers can still meet the quorum
 	}
 	err = c.handleSetbackLocked(l)
 	return err != nil, err
 }
 
-// handleSetbackLocked processes the response of p in a call in which some peer has failed or
+// isVote reports whether the status of a leg counts toward the quorum.
+func (c *call[P, T]) isVote(l *leg[P, T]) bool {
+	return l.status == succeeded || c.ballot.rule.Answered
+}
+
+// voteLocked adds a leg to the ballot if its status is a vote, and reports whether that vote meets
+// the quorum.
+func (c *call[P, T]) voteLocked(l *leg[P, T]) (met bool) {
+	if !c.isVote(l) {
+		return false
+	}
+	faction := noFaction
+	if c.agreement != nil {
+		faction = c.agreement.faction
+	}
+	return c.ballot.vote(l.member, faction)
+}
+
+// handleSetbackLocked processes the response of l in a call in which some peer has failed or
 // disagreed. If the quorum is lost, it returns the call's error. Otherwise it cancels and starts
-// RPCs as needed.
+// RPCs as needed. The response may be a success, since the last response can show the loss.
 func (c *call[P, T]) handleSetbackLocked(l *leg[P, T]) *Error {
 	if l.status == excused {
 		c.ballot.excuse(l.member)
@@ -383,7 +391,7 @@ func (c *call[P, T]) handleSetbackLocked(l *leg[P, T]) *Error {
 	if loss, lost := c.ballot.lost(); lost {
 		return c.ballot.errorOf(loss, c.group.preferOutage)
 	}
-	if started := c.key != 0; started && l.failure != nil {
+	if c.started() && l.failure != nil { // for skipped peers, startedLocked does this
 		c.cancelFailedZonesLocked(l.class)
 	}
 	if c.spares != nil {
@@ -392,8 +400,10 @@ func (c *call[P, T]) handleSetbackLocked(l *leg[P, T]) *Error {
 	return nil
 }
 
+// cancelFailedZonesLocked cancels the RPCs to the zones that have failed by errors of this class.
+// With Linger those RPCs continue, because the call returns their successes too.
 func (c *call[P, T]) cancelFailedZonesLocked(class waitlist.Class) {
-	if !c.cancelUnused || c.linger.period > 0 || c.ballot.failures == nil {
+	if !c.cancelUnused || c.linger.enabled() || c.ballot.failures == nil {
 		return
 	}
 	unused := c.ballot.unused(int8(class))
@@ -411,14 +421,17 @@ func (c *call[P, T]) startedLocked() {
 	}
 }
 
+// endedLocked marks the replies that a successful call returns.
 func (c *call[P, T]) endedLocked() {
-	if b := &c.ballot; c.err == nil {
-		b.votes = b.winners
-		if c.linger.period == 0 {
-			b.rule.KeepContributors(b.votes)
-		}
-		for i := range c.legs {
-			c.legs[i].used = b.votes.has(c.legs[i].member)
-		}
+	if c.err != nil {
+		return
+	}
+	used := c.ballot.winners
+	if !c.linger.enabled() {
+		// Leave out the votes that do not help the quorum, such as those of an incomplete zone.
+		c.ballot.rule.KeepContributors(used)
+	}
+	for i := range c.legs {
+		c.legs[i].used = used.has(c.legs[i].member)
 	}
 }

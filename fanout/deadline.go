@@ -28,16 +28,16 @@ func (f *flight[P, T]) timeLeft(now time.Duration) time.Duration {
 	return left
 }
 
-// endIfExpired reports whether ctx has ended or the Timeout has elapsed. If so, it ends the call
-// with the error of whichever happened first.
+// endIfExpired interrupts the call if ctx has ended or the Timeout has elapsed, with the error of
+// whichever happened first. It reports whether either has happened.
 //
 // It reads the clocks itself, because an RPC may notice a deadline before the timer of ctx or of
 // the list has fired.
-func (f *flight[P, T]) endIfExpired() (over bool) {
-	expired := f.callerExpired()
-	expiredFirst := expired && f.group.realTime && f.callerDeadline.Sub(f.since) <= f.group.timeout
+func (f *flight[P, T]) endIfExpired() (expired bool) {
+	ctxExpired := f.callerExpired()
+	ctxExpiredFirst := ctxExpired && f.group.realTime && f.callerDeadline.Sub(f.since) <= f.group.timeout
 	err := canceled(f.caller)
-	if !expiredFirst && f.timedOut() {
+	if !ctxExpiredFirst && f.timedOut() {
 		err = newError(waitlist.EndTimedOut, waitlist.ErrTimeout)
 	}
 	if err != nil {

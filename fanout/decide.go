@@ -6,35 +6,43 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// countLocked sets the status of a pending peer, and reports whether that decides the call. If it
-// does, the caller must call commit after unlocking.
-func (f *flight[P, T]) countLocked(l *leg[P, T], s status, failure error, class waitlist.Class) (done bool) {
+// countLocked counts a response, or a peer that went down, by giving the leg its status. It ignores
+// a leg that has a status already, and a response that comes too late. If mustCommit is true, the
+// flight has entered a new phase, and the caller must call commit after unlocking.
+func (f *flight[P, T]) countLocked(l *leg[P, T], s status, failure error, class waitlist.Class) (mustCommit bool) {
 	if !f.counting() || l.status != pending {
 		return false
 	}
 	l.class = class
 	f.setStatusLocked(l, s, failure)
+
+	// Update the list's tally, which only reports on the call and does not decide it. For split
+	// legs, hedgedItems.updatePeerLocked does that.
 	if s == excused {
 		f.group.engine.Await(f.key, l.id, false)
-	} else if l.rpc != notCalled && f.splitLegs == nil { // see hedgedItems.tallySuccessesLocked
+	} else if l.rpc != notCalled && !l.split {
 		f.group.engine.Record(f.key, l.id, failure)
 	}
-	done, err := f.policy.judgeLocked(l)
-	if f.linger.begun {
-		done = class == waitlist.Fatal || f.allCounted()
-		if done {
-			f.phase.Store(decided)
-		}
-	} else if done {
-		f.decider, f.err = l.id, err
-		if err == nil && f.linger.period > 0 && !f.allCounted() {
-			f.beginLingerLocked()
-		} else {
-			f.phase.Store(decided)
-		}
+
+	if f.phase.Load() == lingering {
+		return f.countWhileLingeringLocked(l)
 	}
-	return done
+	done, err := f.policy.judgeLocked(l)
+	if !done {
+		return false
+	}
+	f.decider, f.err = l.id, err
+	if f.shouldLingerLocked() {
+		f.beginLingerLocked()
+	} else {
+		f.phase.Store(decided)
+	}
+	return true
 }
+
+// decidedByPeer reports whether the verdict came from a peer that responded or went down, and not
+// from ctx, the Timeout or the list. No peer has the id 0.
+func (f *flight[P, T]) decidedByPeer() bool { return f.decider != 0 }
 
 func (f *flight[P, T]) setStatusLocked(l *leg[P, T], s status, failure error) {
 	l.status = s
@@ -46,14 +54,15 @@ func (f *flight[P, T]) setStatusLocked(l *leg[P, T], s status, failure error) {
 
 // PeerDown implements seam.Owner.
 func (f *flight[P, T]) PeerDown(id uint64, reason error) (done bool) {
-	if done = f.countDown(id, reason); done {
+	done = f.countPeerDown(id, reason)
+	if done {
 		f.commit()
 	}
 	return done
 }
 
-// countDown fails a peer that has gone down, and reports whether that decided the call.
-func (f *flight[P, T]) countDown(id uint64, reason error) (done bool) {
+// countPeerDown fails the legs of a peer that has gone down. mustCommit is as in countLocked.
+func (f *flight[P, T]) countPeerDown(id uint64, reason error) (mustCommit bool) {
 	f.mu.Lock()
 	defer f.unlockAndSend()
 	for l := range f.allLegs {
@@ -63,49 +72,58 @@ func (f *flight[P, T]) countDown(id uint64, reason error) (done bool) {
 		if f.cancelUnused && l.rpc == running {
 			l.cancelLocked(context.Canceled)
 		}
-		done = f.countLocked(l, unavailable, reason, 0) || done
+		decisive := f.countLocked(l, unavailable, reason, 0)
+		mustCommit = mustCommit || decisive
 	}
-	return done
+	return mustCommit
 }
 
-// interrupt decides the call with err, for a reason other than a response, and commits the verdict.
-// A call that is already decided keeps its verdict. A call that is lingering succeeds despite err.
+// interrupt fails the call with err, because ctx has ended or the Timeout has elapsed. A call that
+// already has a verdict keeps it.
 func (f *flight[P, T]) interrupt(err *Error) {
 	f.mu.Lock()
-	if f.counting() {
+	switch f.phase.Load() {
+	case undecided:
+		f.err = err
 		f.phase.Store(decided)
-		if !f.linger.begun {
-			f.err = err
-		} else if err != nil && err.End == waitlist.EndCanceled && f.cancelUnused {
-			f.cancelAllLocked(err.Cause)
-		}
+	case lingering:
+		f.interruptLingerLocked(err)
 	}
 	f.mu.Unlock()
 	f.commit()
 }
 
-// commit asks the list to end the entry with the flight's verdict, unless the entry has already
-// ended.
+// commit asks the list to end the entry with the flight's verdict, which must exist. The list then
+// calls Ended. Several goroutines may commit the same verdict, because the list ends an entry only
+// once.
 func (f *flight[P, T]) commit() {
 	f.mu.Lock()
-	phase, err, decider, linger := f.phase.Load(), f.err, f.decider, f.linger
-	var cause error
-	if phase == decided && err != nil {
-		cause = err.Cause // result may replace it once the flight has ended
+	if f.phase.Load() == ended {
+		f.mu.Unlock()
+		return
 	}
-	if phase == decided && f.hedging != nil {
+	if f.lingeredPastEntryLocked() {
+		f.mu.Unlock()
+		f.Ended(uint8(waitlist.EndReached), nil) // the list will not call Ended a second time
+		return
+	}
+	if f.hedging != nil {
 		f.hedging.planner.tallySuccessesLocked()
 	}
+	decider := f.decider
+	end, cause, blamesRequest := f.verdictLocked()
 	f.mu.Unlock()
-	switch engine := f.group.engine; {
-	case phase == decided && linger.entryEnded:
-		f.Ended(uint8(waitlist.EndReached), nil)
-	case phase == ended || phase == undecided && !linger.begun:
-	case err == nil:
-		engine.End(f.key, uint8(waitlist.EndReached), decider, nil, false)
-	case decider == 0:
-		engine.End(f.key, uint8(err.End), 0, nil, false)
-	default:
-		engine.End(f.key, uint8(err.End), decider, cause, err.blamesRequest)
+	f.group.engine.End(f.key, uint8(end), decider, cause, blamesRequest)
+}
+
+// verdictLocked returns the verdict in the form that the list stores. The list's tally describes
+// the peers, so the tally gets a cause only if a peer has decided the call.
+func (f *flight[P, T]) verdictLocked() (end waitlist.End, cause error, blamesRequest bool) {
+	switch {
+	case f.err == nil:
+		return waitlist.EndReached, nil, false
+	case f.decidedByPeer():
+		return f.err.End, f.err.Cause, f.err.blamesRequest
 	}
+	return f.err.End, nil, false
 }

@@ -181,7 +181,8 @@ func (g *gather[P, T]) inspect(got *results[T]) {
 			continue
 		}
 		if got.classes == nil {
-			if g.endIfExpired() { // the deadline may have caused the error
+			expired := g.endIfExpired()
+			if expired { // the deadline may have caused the error
 				return
 			}
 			got.classes = make([]waitlist.Class, len(got.items))

@@ -188,7 +188,7 @@ func (h *hedgedItems[P, T]) tallySuccessesLocked() {
 	h.recording = true
 	for i := range h.peers {
 		p := &h.peers[i]
-		if !p.recorded && p.rpcs > p.awaited && (p.awaited == 0 || h.decider != 0) {
+		if !p.recorded && p.rpcs > p.awaited && (p.awaited == 0 || h.decidedByPeer()) {
 			p.recorded = true
 			h.group.engine.Record(h.key, h.legs[i].id, nil)
 		}

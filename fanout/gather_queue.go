@@ -103,7 +103,7 @@ func (h *hedgedItems[P, T]) sendLocked(peers set, why Attempt) {
 // such item.
 func (h *hedgedItems[P, T]) callLocked(i int, q queue, kind queueKind, why Attempt) {
 	of, p := &h.legs[i], &h.peers[i]
-	l := &leg[P, results[T]]{name: of.name, id: of.id, record: of.record, member: of.member, probe: why == AttemptProbe}
+	l := &leg[P, results[T]]{name: of.name, id: of.id, record: of.record, member: of.member, split: true, probe: why == AttemptProbe}
 	l.load = &load{items: make([]int, 0, q.len), replicas: make([]int32, 0, q.len)}
 	for nth, at := range of.load.replicas[:q.end] {
 		if h.sendable(i, nth, kind) {

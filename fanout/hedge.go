@@ -49,9 +49,10 @@ func validateHedge(hedge time.Duration, adaptive bool) *Error {
 // decided or out of time by then.
 func (f *flight[P, T]) after(d time.Duration, stepLocked func()) {
 	f.hedging.timers = append(f.hedging.timers, f.group.clock.AfterFunc(d, func() {
-		if !f.counting() || f.endIfExpired() {
+		if !f.counting() {
 			return
 		}
+		f.endIfExpired()
 		f.mu.Lock()
 		defer f.unlockAndSend()
 		if f.counting() {

@@ -100,7 +100,10 @@ func (f *flight[P, T]) observed() bool { return f.adaptive || f.group.trackPeers
 // assessValue determines how a successful RPC is counted. It runs user code.
 func (f *flight[P, T]) assessValue(value *T, a *rpcRun) {
 	a.finding = responsive
-	if !f.counting() || f.caller.Err() != nil && f.endIfExpired() {
+	if f.counting() && f.caller.Err() != nil {
+		f.endIfExpired() // a success does not count once ctx has ended
+	}
+	if !f.counting() {
 		return
 	}
 	if f.agreement != nil {
@@ -115,7 +118,12 @@ func (f *flight[P, T]) assessValue(value *T, a *rpcRun) {
 
 // assessError determines how an RPC that returned an error is counted. It runs user code.
 func (f *flight[P, T]) assessError(err error, wasCanceled bool, a *rpcRun) {
-	inTime := f.counting() && !f.endIfExpired()
+	inTime := false
+	if f.counting() {
+		// If a deadline has caused err, the call must report that deadline, and not a lost quorum.
+		expired := f.endIfExpired()
+		inTime = !expired
+	}
 	if !inTime && !f.observed() {
 		return
 	}
@@ -150,15 +158,16 @@ func (f *flight[P, T]) finish(l *leg[P, T], a *rpcRun) {
 		return // the caller must not go on as if the panic had been handled
 	}
 	failure := l.err
-	if a.err != nil {
+	if a.err != nil { // user code has panicked or exited
 		failure, a.finding = a.err, faulty
 		if !a.returned {
 			l.err, a.silent = a.err, true
 			l.cancel(context.Canceled)
 		}
-		if f.counting() && !f.endIfExpired() {
-			a.status = failed
+		if f.counting() {
+			f.endIfExpired()
 		}
+		a.status = failed // countLocked ignores it if the call has just ended
 	}
 	a.failure = failure
 	if f.group.maxInFlight > 0 && a.served() {
@@ -178,7 +187,10 @@ func (f *flight[P, T]) finish(l *leg[P, T], a *rpcRun) {
 	l.releaseLocked()
 	f.running--
 	f.lastReturn = max(f.lastReturn, l.calledAt+a.took)
-	done := a.status != pending && f.countLocked(l, a.status, failure, a.class)
+	mustCommit := false
+	if a.status != pending {
+		mustCommit = f.countLocked(l, a.status, failure, a.class)
+	}
 	if a.hasTurn {
 		f.agreement.endTurn()
 	}
@@ -186,11 +198,12 @@ func (f *flight[P, T]) finish(l *leg[P, T], a *rpcRun) {
 	if f.phase.Load() == ended {
 		l.record.stragglers.Add(-1)
 		f.dropValueLocked(l)
-		lastStraggler = f.readyToSettleLocked()
+		f.holdForSettledLocked()
+		lastStraggler = f.running == 0
 	}
 	f.unlockAndSend()
 
-	if done {
+	if mustCommit {
 		f.commit()
 	}
 	if lastStraggler {

@@ -1,8 +1,10 @@
 /*
  * flight.pml: how a fanout call ends, and settles after its last RPC.
  *
- * Models flight.finish, commit, Ended, conclude, retire, enqueueLocked and unlockAndSend, after and interrupt (package
- * fanout). Two RPCs start at once, and a timer may add a third. Any response may decide the call, the last one does,
+ * Models flight.finish, commit, Ended, conclude, retire, enqueueLocked and unlockAndSend, after, interrupt and
+ * stopLingering (package fanout).
+ *
+ * Two RPCs start at once, and a timer may add a third. Any response may decide the call, the last one does,
  * and the list may end the entry at any time. A response may also meet the quorum of a call that lingers, which a timer
  * may then interrupt. The hold that keeps Done open is left to closing.pml.
  *
@@ -24,14 +26,16 @@
 
 property ONCE, LAST, STRAGGLER;
 
-mtype = { undecided, decided, ended };
+mtype = { undecided, lingering, decided, ended };
 
 bool parked = true; /* guarded by the shard's lock */
 
 mtype phase = undecided; /* guarded by flight.mu */
 byte running = 2;
 short stragglers;
-bool lingers, entryEnded;
+bool entryEnded;
+
+#define counting (phase == undecided || phase == lingering)
 
 bool settled; /* for the properties */
 
@@ -45,9 +49,9 @@ inline retire() {
 
 inline conclude(reached) {
 	atomic {
-		entryEnded = true;
 		if
-		:: phase == ended && !fault(1) || phase == undecided && reached && lingers -> last = false
+		:: phase == ended && !fault(1) -> last = false
+		:: phase == lingering && reached -> entryEnded = true; last = false /* keepsLingeringLocked */
 		:: else ->
 			assert(ONCE || phase != ended);
 			stragglers = stragglers + running;
@@ -64,7 +68,7 @@ inline endEntry(reached) {
 }
 
 inline commit() {
-	atomic { mine = phase == decided && entryEnded && !fault(6) }
+	atomic { mine = phase == decided && entryEnded && !fault(6) } /* lingeredPastEntryLocked */
 	if
 	:: mine -> conclude(true)
 	:: else -> endEntry(true)
@@ -77,9 +81,9 @@ active [2] proctype RPC() {
 	atomic { /* finish */
 		running--;
 		if
-		:: phase == undecided -> phase = decided; done = true
-		:: phase == undecided && running > 0
-		:: phase == undecided && running > 0 && !lingers -> lingers = true; done = true
+		:: counting -> phase = decided; done = true
+		:: counting && running > 0
+		:: phase == undecided && running > 0 -> phase = lingering; done = true
 		:: phase == ended || phase == decided && fault(4) -> stragglers--; last = running == 0
 		:: else
 		fi;
@@ -94,7 +98,7 @@ active [2] proctype RPC() {
 
 active proctype Hedge() {
 	bool queued;
-	atomic { queued = phase == undecided || fault(3); when(queued, omit(2, running++)) }
+	atomic { queued = counting || fault(3); when(queued, omit(2, running++)) }
 	when(queued, plant(2, running++); run RPC()) /* unlockAndSend */
 }
 
@@ -102,7 +106,7 @@ active proctype Hedge() {
 active proctype Interrupt() {
 	bool mine, last;
 	if
-	:: atomic { when(phase == undecided, phase = decided) }; commit()
+	:: atomic { when(counting, phase = decided) }; commit()
 	:: skip
 	fi
 }
