@@ -110,7 +110,7 @@ type Options[P comparable, T any] struct {
 	// it returns only the replies that agree with the quorum. Under [waitlist.Answered], it also
 	// returns failures. Every returned reply is marked as Used.
 	//
-	// A call that is lingering cannot fail. The end of ctx, the Timeout, Close or a
+	// A call that is lingering cannot fail. The end of ctx, the Timeout, the list's Close or a
 	// [waitlist.Fatal] error only ends the wait. The group's list regards such a call as ended, and
 	// counts it as Settling. Neither Capacity nor MaxStragglers counts a call while it lingers, so
 	// keep Linger short.
@@ -176,8 +176,8 @@ type Options[P comparable, T any] struct {
 //
 // The call fails if the quorum is lost, or if a peer returns a [waitlist.Fatal] error before the
 // quorum is met. It also fails if ctx ends, the group's Timeout elapses, or Close or FailAll is
-// called before the quorum is met. Call then returns an [*Error], together with all replies so far,
-// including failures.
+// called on [Group.List] before the quorum is met. Call then returns an [*Error], together with all
+// replies so far, including failures.
 //
 // The quorum is lost as soon as the failures of a single class (see [Options].Classify) make it
 // unreachable. The last of those failures is the Cause of the error. If no single class makes the

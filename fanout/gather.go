@@ -83,10 +83,10 @@ type GatherOptions[P comparable, T any] struct {
 // skipped peers decide its quorum. The error of such an item has an End of 0. If the whole call is
 // rejected, for example with [waitlist.ErrFull], every item has that error.
 //
-// The call ends early if ctx ends, the Timeout elapses, Close or FailAll is called, or rpc returns
-// a Fatal error. The items that are still undecided then get that error, and the other items keep
-// their results. If an early end races with the last response, the list's Stats may count the early
-// end even though all items were decided.
+// The call ends early if ctx ends, the Timeout elapses, Close or FailAll is called on [Group.List],
+// or rpc returns a Fatal error. The items that are still undecided then get that error, and the
+// other items keep their results. If an early end races with the last response, the list's Stats
+// may count the early end even though all items were decided.
 //
 // Gather returns a nil error if every item succeeded. Otherwise it returns the error of the item
 // that is most worth a retry, so that a conflict on one item does not hide an outage on another.
