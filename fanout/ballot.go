@@ -104,7 +104,7 @@ func (b *ballot) excuse(member int32) {
 
 // lost reports whether the quorum is lost, and why. Call it only while the quorum is not met.
 func (b *ballot) lost() (threshold.Loss, bool) {
-	return b.rule.Judge(b.newSet().add(b.votes).add(b.excused), b.failures)
+	return b.rule.Judge(union(b.votes, b.excused), b.failures)
 }
 
 // errorOf returns the error of a ballot that is lost.
@@ -138,7 +138,9 @@ func (b *ballot) doomed(failures []threshold.Failure) set {
 	if len(failures) == 0 {
 		return nil
 	}
-	return b.viable(b.newSet(), nil).remove(b.viable(b.newSet(), failures))
+	doomed := b.viable(b.newSet(), nil)
+	doomed.dropAll(b.viable(b.newSet(), failures))
+	return doomed
 }
 
 // unused returns the members whose RPCs may be canceled after a failure of this class.

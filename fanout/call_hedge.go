@@ -40,21 +40,25 @@ func (c *call[P, T]) holdBack(delay time.Duration, zoneOf []int32) (uncalled set
 	for i := range c.legs {
 		c.legs[i].spare = s.spare.has(c.legs[i].member)
 	}
-	return uncalled.add(s.spare)
+	uncalled.putAll(s.spare) // a copy, because the list retains it
+	return uncalled
 }
 
 func (c *call[P, T]) rankQuorums(trial bool) { adaptive.Rank(c.spares.order, c.spares.rule, trial) }
 func (c *call[P, T]) tallySuccessesLocked()  {}
 
-func (c *call[P, T]) planHedgeLocked() (picks, spares set) {
+func (c *call[P, T]) planHedgeLocked() hedgePlan {
 	s := c.spares
-	return s.backups(s.awaited), s.viable(s.newSet(), s.failures).keep(s.spare)
+	useful := s.viable(s.newSet(), s.failures)
+	useful.keepOnly(s.spare)
+	return hedgePlan{picks: s.backups(s.awaited), allOrNone: true, useful: useful}
 }
 
 // replaceLocked calls the spares that the response of a peer makes necessary.
 func (c *call[P, T]) replaceLocked(l *leg[P, T]) {
 	s := c.spares
-	c.sendLocked(s.takeReplacements(l.member, l.failure != nil && !l.spare && !l.probe), AttemptReplacement)
+	reliedOn := !l.spare && !l.probe
+	c.sendLocked(s.takeReplacements(l.member, reliedOn && l.failure != nil), AttemptReplacement)
 	// Restart the hedge timer after a disagreement. A spare that was of no use to one faction may
 	// help another.
 	if !c.hedging.ticking && len(s.factions) > 1 && s.spare.len() > 0 {

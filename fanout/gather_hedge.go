@@ -122,7 +122,7 @@ func (h *hedgedItems[P, T]) enqueueItem(index int, members set, kind queueKind) 
 			r.queued, q.len, q.end = kind, q.len+1, max(q.end, int(r.nth)+1)
 		}
 	}
-	if !it.due && members.len() > 0 && h.spares.spare.remove(members).len() > 0 {
+	if !it.due && members.len() > 0 && !members.hasAll(h.spares.spare) {
 		it.due, h.due = true, append(h.due, int32(index))
 	}
 }
@@ -130,7 +130,7 @@ func (h *hedgedItems[P, T]) enqueueItem(index int, members set, kind queueKind) 
 // planHedgeLocked queues a hedge for each item that is due. A hedge that was denied stays on its
 // queue. At the next tick it counts as late, like a hedge that was sent, so the item moves on to
 // its next peer.
-func (h *hedgedItems[P, T]) planHedgeLocked() (picks, spares set) {
+func (h *hedgedItems[P, T]) planHedgeLocked() hedgePlan {
 	due := h.due
 	h.due = h.due[:0] // each item adds at most itself
 	for _, index := range due {
@@ -141,7 +141,8 @@ func (h *hedgedItems[P, T]) planHedgeLocked() (picks, spares set) {
 			h.enqueueItem(int(index), s.backups(s.awaited), hedgeQueue)
 		}
 	}
-	return h.peersWithItems(hedgeQueue), nil
+	picks := h.peersWithItems(hedgeQueue)
+	return hedgePlan{picks: picks, useful: picks}
 }
 
 // updatePeerLocked records that a peer has responded or gone down. It is called after the peer's items

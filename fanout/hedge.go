@@ -25,14 +25,24 @@ type planner interface {
 	// rankQuorums reads the costs in hedging.order, and moves the peers to avoid to the end of each
 	// quorum's order.
 	rankQuorums(trial bool)
-	// planHedgeLocked returns the peers that a hedge would call now, or nil if no hedge would help.
-	// A Call needs either all of the picks or none, and also returns the spares that it can fall
-	// back on. A Gather can use each pick separately, and returns no spares.
-	planHedgeLocked() (picks, spares set)
+	// planHedgeLocked returns the hedge that the call would send now.
+	planHedgeLocked() hedgePlan
 	// sendLocked calls peers.
 	sendLocked(picks set, why Attempt)
 	// tallySuccessesLocked records in the list's tally the responses that are not yet recorded there.
 	tallySuccessesLocked()
+}
+
+// hedgePlan is a hedge that a call wants to send. Its sets are only read.
+type hedgePlan struct {
+	// picks are the peers to call. It is nil if no hedge would help.
+	picks set
+	// allOrNone is set for a Call, whose picks serve one quorum together, as the peers of a zone do.
+	// The picks of a Gather serve different items, so one that is denied must not hold up the rest.
+	allOrNone bool
+	// useful are the peers that the last resort may call. They include the picks. A Call adds all
+	// other spares that can still contribute to its quorum.
+	useful set
 }
 
 func validateHedge(hedge time.Duration, adaptive bool) *Error {
@@ -77,20 +87,15 @@ func (f *flight[P, T]) armHedgeLocked(now time.Duration) {
 // admitted.
 func (f *flight[P, T]) hedgeLocked() {
 	h, now := f.hedging, f.elapsed()
+	var picks set
 	if f.adaptive {
-		f.reorder(false)
-	}
-	picks, spares := h.planner.planHedgeLocked()
-	switch {
-	case picks == nil && !f.adaptive:
-		h.ticking = false
-		return
-	case picks == nil:
-		// No spare is left. Record that the awaited peers are late, or other calls would all
-		// choose them for a rescue.
-		f.blameLocked(now, (*adaptive.Peer).Unanswered)
-	case f.adaptive:
-		picks = f.admitHedgeLocked(picks, spares, now)
+		picks = f.adaptiveHedgeLocked(now)
+	} else {
+		picks = h.planner.planHedgeLocked().picks
+		if picks == nil {
+			h.ticking = false
+			return
+		}
 	}
 	if picks.len() > 0 {
 		f.group.hedges.sent.Add(1)

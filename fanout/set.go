@@ -6,7 +6,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/threshold"
 )
 
-// set is a set of members of a rule. Nil is empty, and cannot be added to.
+// set is a set of members of a rule. Nil is empty, and cannot be added to. A method either
+// changes its receiver or returns a result, never both.
 type set []uint64
 
 func newSet(members int) set { return make(set, (members+63)/64) }
@@ -22,25 +23,38 @@ func (s set) len() (n int) {
 	return n
 }
 
-// add, remove and keep make s the union, difference and intersection with other, and return it.
+// hasAll reports whether every member of other is in s. s must not be nil.
+func (s set) hasAll(other set) bool {
+	for i, word := range other {
+		if word&^s[i] != 0 {
+			return false
+		}
+	}
+	return true
+}
 
-func (s set) add(other set) set {
+func (s set) putAll(other set) {
 	for i, word := range other {
 		s[i] |= word
 	}
-	return s
 }
 
-func (s set) remove(other set) set {
+func (s set) dropAll(other set) {
 	for i, word := range other {
 		s[i] &^= word
 	}
-	return s
 }
 
-func (s set) keep(other set) set {
+func (s set) keepOnly(other set) {
 	for i := range s {
 		s[i] &= other[i]
 	}
-	return s
+}
+
+// union returns a new set with the members of a and b. a must not be nil.
+func union(a, b set) set {
+	both := make(set, len(a))
+	both.putAll(a)
+	both.putAll(b)
+	return both
 }

@@ -9,6 +9,9 @@ import (
 
 // spares chooses the peers that a hedged Call, or an item of a hedged Gather, uses next. Like
 // ballot it is plain data.
+//
+// In its methods, hoped is the votes that the call would have if every RPC succeeded: the votes so
+// far, the awaited members, and the spares that have been picked.
 type spares struct {
 	*ballot
 	order   []adaptive.Candidate // by preference
@@ -30,28 +33,30 @@ func (s *spares) groupZones(zoneOf []int32, index func(adaptive.Candidate) int32
 //
 // No member may have been called yet. The result shares its memory with s.awaited.
 func (s *spares) first(fewest bool) set {
-	s.extend(s.awaited.add(s.votes))
+	s.awaited.putAll(s.votes) // under Answered, the skipped peers have voted already
+	s.extend(s.awaited)
 	if fewest {
 		s.trim(s.awaited)
 	}
-	return s.awaited.remove(s.votes)
+	s.awaited.dropAll(s.votes)
+	return s.awaited
 }
 
 // take records that members have been called.
 func (s *spares) take(members set) {
-	s.spare.remove(members)
-	s.awaited.add(members)
+	s.spare.dropAll(members)
+	s.awaited.putAll(members)
 }
 
-// takeReplacements returns the spares that must be called after the response of a member, and records
-// them as called.
+// takeReplacements returns the spares that must be called after the response of a member, and
+// records them as called.
 //
-// reliedOn means that the call relied on the member, and the member has failed. Such a member is
+// mustReplace means that the call relied on the member, and the member has failed. Such a member is
 // replaced even if the awaited members could meet the quorum, because the member may have been
 // called as a hedge for awaited members that are late.
-func (s *spares) takeReplacements(member int32, reliedOn bool) set {
+func (s *spares) takeReplacements(member int32, mustReplace bool) set {
 	var backups set
-	if reliedOn {
+	if mustReplace {
 		late := s.newSet()
 		late.put(member)
 		backups = s.backups(late)
@@ -59,7 +64,8 @@ func (s *spares) takeReplacements(member int32, reliedOn bool) set {
 	}
 	needed := s.needed()
 	s.take(needed)
-	return needed.add(backups)
+	needed.putAll(backups)
+	return needed
 }
 
 // extend adds spares to hoped, in order of preference, until hoped meets the quorum. It skips the
@@ -95,15 +101,18 @@ func (s *spares) trim(hoped set) {
 // responses to pick its error.
 func (s *spares) needed() set {
 	picks := s.fewest(func(votes set) set {
-		hoped := slices.Clone(votes).add(s.awaited)
-		if !s.extend(hoped) {
+		hoped := union(votes, s.awaited)
+		met := s.extend(hoped)
+		if !met {
 			return nil
 		}
 		s.trim(hoped)
-		return hoped.keep(s.spare)
+		hoped.keepOnly(s.spare)
+		return hoped
 	})
 	if picks == nil {
-		return s.viable(s.newSet(), nil).keep(s.spare)
+		picks = s.viable(s.newSet(), nil)
+		picks.keepOnly(s.spare)
 	}
 	return picks
 }
@@ -113,9 +122,10 @@ func (s *spares) needed() set {
 // has just failed. If no spares would help, backups returns nil.
 func (s *spares) backups(late set) set {
 	return s.fewest(func(votes set) set {
-		hoped := s.newSet().add(votes).add(s.awaited)
-		called := s.newSet().add(hoped).add(late)
-		hedged, wanted := s.newSet().add(called), s.newSet()
+		hoped := union(votes, s.awaited)
+		called := union(hoped, late)
+		hedged := union(hoped, late) // called, and the spares that are picked below
+		wanted := s.newSet()
 		s.rule.Backups(wanted, votes, late, called, hedged)
 		for _, c := range s.order {
 			if s.spare.has(c.Member) && wanted.has(c.Member) {
@@ -125,7 +135,11 @@ func (s *spares) backups(late set) set {
 			}
 		}
 		s.rule.KeepContributors(hoped)
-		if !s.rule.Met(hoped, nil) || hoped.keep(s.spare).len() == 0 {
+		if !s.rule.Met(hoped, nil) {
+			return nil
+		}
+		hoped.keepOnly(s.spare)
+		if hoped.len() == 0 {
 			return nil
 		}
 		return hoped

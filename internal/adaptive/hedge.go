@@ -2,10 +2,16 @@ package adaptive
 
 import "time"
 
-// This file decides whether a call may hedge. Normally a hedge is paid for from a budget. A call
-// that is overdue may also send a rescue, which is a hedge outside the budget. Budgets and rescues
-// are tracked for each peer, so that an overloaded shard cannot spend what the healthy shards have
-// saved [one-shard].
+// This file and retest.go decide whether a call may hedge. There are three ways:
+//
+//	way          the call must be  and the peer
+//	budget       late              HasBudget
+//	rescue       Overdue           AcceptsRescue
+//	last resort  Desperate         AcceptsLastResort or AcceptsTailHedge
+//
+// Normally a hedge is paid for from the budget, which calls earn. The other two ways are free.
+// Budgets and rescues are tracked for each peer, so that an overloaded shard cannot spend what the
+// healthy shards have saved [one-shard].
 const (
 	hedgeBurst = 20 // the size of the budget
 	hedgeEvery = 8  // calls that earn one hedge
@@ -77,7 +83,7 @@ func (p *Peer) earn() { p.debt = max(0, p.debt-1.0/hedgeEvery) }
 func (p *Peer) hedgeTook(took time.Duration) { p.hedgeCost += (took - p.hedgeCost) / 4 }
 
 // Overdue reports whether a call has waited long enough for this peer to ask a spare for a
-// [Peer.AcceptsRescue]. The wait must be well beyond both the hedge delay and the peer's lowest latency
+// rescue. The wait must be well beyond both the hedge delay and the peer's lowest latency
 // [far-shard].
 func (p *Peer) Overdue(delay, waited time.Duration) bool {
 	return waited/overdueAfter >= max(delay, p.lowest)
@@ -86,6 +92,9 @@ func (p *Peer) Overdue(delay, waited time.Duration) bool {
 // AcceptsRescue reports whether the peer accepts a hedge outside the budget. The peer accepts if its
 // estimated queueing time is short compared with the time that the call has waited. A peer without
 // a queue therefore accepts immediately, however distant it is [hung-beside-far].
+//
+// For example, if a peer's lowest latency is 1 ms and it now takes 103 ms, its queueing time is
+// taken to be 103 - 3 × 1 = 100 ms. It accepts once the call has waited 6 × 100 ms.
 func (p *Peer) AcceptsRescue(waited, typical time.Duration) bool {
 	queue := max(p.Cost(typical), p.hedgeCost) - noQueue*p.lowest
 	return waited >= rescueAfter*queue
