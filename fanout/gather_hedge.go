@@ -14,18 +14,24 @@ import (
 // therefore visited only a few times for each replica, however long the call takes. A choice puts
 // the item on a queue of the chosen peer, and gather_queue.go turns the queues into RPCs.
 //
-// Every RPC is an element of flight.splitLegs. An element of flight.legs is never called, and stands
-// for the peer itself. Its member field is its index in flight.legs, and its load is all the items
-// that name the peer.
+// A peer's original leg, in flight.legs, is never called. It holds the replicas that have not been
+// sent, and fails them if the peer goes down. For each RPC, callLocked moves some of those replicas
+// to a split leg. The load of the original leg keeps listing all items that name the peer.
+//
+// A failed peer is replaced in these steps:
+//
+//	countItemsLocked        marks the replicas that have failed, and fails the items that are lost
+//	replaceLocked           puts each of the other items on the neededQueue of its next peers
+//	sendReplacementsLocked  sends each of those queues as one RPC, now or after a short wait
 type hedgedItems[P comparable, T any] struct {
 	*itemized[P, T]
-	hedging   hedging
-	peers     []peerState // by peer
-	due       []int32     // the items that get another peer at the next tick
-	usual     int         // the mean number of items in the first RPCs
-	trial     bool        // see adaptive.Rank
-	spares    spares      // of one item at a time
-	recording bool        // see tallySuccessesLocked
+	hedging  hedging
+	peers    []peerState // in the order of flight.legs
+	due      []int32     // the items that get another peer at the next tick
+	usual    int         // the mean number of items in the first RPCs
+	trial    bool        // see adaptive.Rank
+	spares   spares      // of one item at a time
+	tallying bool        // tallySuccessesLocked has run, so successes are no longer held back
 }
 
 // holdBack queues the items for their first peers, and returns the peers that will be called.
@@ -35,9 +41,9 @@ func (m *itemized[P, T]) holdBack(delay time.Duration) (called set) {
 	m.hedged, m.flight.hedging = h, &h.hedging
 	for i := range m.legs {
 		l := &m.legs[i]
-		l.member = int32(i)
+		l.peer = int32(i)
 		if !l.spare && !l.skipped {
-			h.hedging.order = append(h.hedging.order, adaptive.Candidate{Peer: l.member, Member: l.member})
+			h.hedging.order = append(h.hedging.order, adaptive.Candidate{Peer: l.peer, Member: l.peer})
 			l.spare, h.peers[i].Candidate = true, &h.hedging.order[len(h.hedging.order)-1]
 		}
 	}
@@ -50,7 +56,7 @@ func (m *itemized[P, T]) holdBack(delay time.Duration) (called set) {
 			for _, c := range s.order {
 				h.peers[c.Peer].Avoided = h.peers[c.Peer].Avoided || c.Avoided
 			}
-			h.enqueueItem(index, s.first(m.adaptive || len(m.shapes[it.shape].zoneOf) > 0), neededQueue)
+			h.enqueueItem(index, s, s.first(m.adaptive || len(m.shapes[it.shape].zoneOf) > 0), neededQueue)
 		}
 	}
 	called = h.peersWithItems(neededQueue)
@@ -72,12 +78,13 @@ func (h *hedgedItems[P, T]) startLocked() {
 			if c.Serving {
 				items = min(h.usual, len(l.load.items))
 			}
-			h.callLocked(int(c.Peer), queue{items, items}, noQueue, AttemptProbe)
+			h.callLocked(int(c.Peer), queue{end: items, len: items}, noQueue, AttemptProbe)
 		}
 	}
 	h.sendLocked(h.peersWithItems(neededQueue), AttemptFirst)
 	h.armHedgeLocked(0)
 	if timeout := h.group.timeout; timeout != waitlist.Forever {
+		// When the list times the call out, commit does not run, so fill the tally shortly before.
 		h.after(timeout-timeout/8, h.tallySuccessesLocked)
 	}
 }
@@ -87,9 +94,6 @@ func (h *hedgedItems[P, T]) rankQuorums(trial bool) { h.trial = trial }
 
 // sparesOf returns the state from which an item chooses peers for a queue of the given kind. The
 // result is valid until the next call of sparesOf.
-//
-// A peer counts as called once the item is on one of the peer's queues. The exception is a hedge
-// queue when the item is choosing a replacement, because the hedge may be denied.
 func (h *hedgedItems[P, T]) sparesOf(it *item, kind queueKind) *spares {
 	s := &h.spares
 	s.ballot, s.order = h.ballotOf(it), s.order[:0]
@@ -97,12 +101,17 @@ func (h *hedgedItems[P, T]) sparesOf(it *item, kind queueKind) *spares {
 	for member, r := range h.replicasOf(it) {
 		l := h.legAt(r.leg)
 		if !l.skipped {
-			s.order = append(s.order, adaptive.Candidate{Peer: l.member, Member: int32(member), Cost: h.peers[l.member].Cost})
+			s.order = append(s.order, adaptive.Candidate{Peer: l.peer, Member: int32(member), Cost: h.peers[l.peer].Cost})
 		}
-		if r.arrival == 0 && l.rpc == notCalled && r.queued < kind {
-			s.spare.put(int32(member))
-		} else if r.arrival == 0 {
+		if r.counted() {
+			continue // it is in the ballot
+		}
+		// A queued replica is as good as sent. But a replacement cannot rely on a replica that is
+		// only on a hedgeQueue, because that hedge may be denied.
+		if l.rpc != notCalled || r.queued.asUrgentAs(kind) {
 			s.awaited.put(int32(member))
+		} else {
+			s.spare.put(int32(member))
 		}
 	}
 	s.groupZones(h.shapes[it.shape].zoneOf, func(c adaptive.Candidate) int32 { return c.Member })
@@ -112,18 +121,25 @@ func (h *hedgedItems[P, T]) sparesOf(it *item, kind queueKind) *spares {
 	return s
 }
 
-// enqueueItem puts an item on the queues of the given members. If the item still has a spare afterwards,
-// the next tick visits the item again.
-func (h *hedgedItems[P, T]) enqueueItem(index int, members set, kind queueKind) {
+// enqueueItem puts an item on the queues of the members that it has picked from s. If the item
+// still has a spare afterwards, the next tick visits the item again.
+func (h *hedgedItems[P, T]) enqueueItem(index int, s *spares, picks set, kind queueKind) {
+	if picks.len() == 0 {
+		return
+	}
 	it := &h.items[index]
 	for member := range it.size {
-		if r := &h.replicas[it.first+member]; members.has(member) {
-			q := &h.peers[r.leg].queues[kind]
-			r.queued, q.len, q.end = kind, q.len+1, max(q.end, int(r.nth)+1)
+		if r := &h.replicas[it.first+member]; picks.has(member) {
+			r.queued = kind
+			q := &h.peers[h.legAt(r.leg).peer].queues[kind]
+			q.len++
+			q.end = max(q.end, int(r.nth)+1)
 		}
 	}
-	if !it.due && members.len() > 0 && !members.hasAll(h.spares.spare) {
-		it.due, h.due = true, append(h.due, int32(index))
+	spareLeft := !picks.hasAll(s.spare)
+	if spareLeft && !it.due {
+		it.due = true
+		h.due = append(h.due, int32(index))
 	}
 }
 
@@ -138,7 +154,7 @@ func (h *hedgedItems[P, T]) planHedgeLocked() hedgePlan {
 		it.due = false
 		if it.state == itemOpen {
 			s := h.sparesOf(it, hedgeQueue)
-			h.enqueueItem(int(index), s.backups(s.awaited), hedgeQueue)
+			h.enqueueItem(int(index), s, s.backups(s.awaited), hedgeQueue)
 		}
 	}
 	picks := h.peersWithItems(hedgeQueue)
@@ -148,34 +164,43 @@ func (h *hedgedItems[P, T]) planHedgeLocked() hedgePlan {
 // updatePeerLocked records that a peer has responded or gone down. It is called after the peer's items
 // have been counted.
 func (h *hedgedItems[P, T]) updatePeerLocked(l *leg[P, results[T]]) {
-	p := &h.peers[l.member]
+	p := &h.peers[l.peer]
 	p.down = p.down || l.status == unavailable
-	if l.spare {
-		return
+	if !l.split {
+		return // the original leg has no RPC to account for
 	}
 	p.awaited--
 	if p.awaited == 0 {
 		h.group.engine.Await(h.key, l.id, false)
 	}
-	if l.failure != nil && !p.recorded {
-		p.recorded = true
+	if l.failure != nil && !p.tallied {
+		p.tallied = true
 		h.group.engine.Record(h.key, l.id, l.failure)
 	}
-	if h.recording {
+	if h.tallying {
 		h.tallySuccessesLocked()
 	}
 }
 
-// replaceLocked is called after a response that has not decided the call. Each open item that
-// failed in that response is sent to its next peers.
+// replaceLocked is called when a leg has been counted, and has not decided the call. Each open item
+// that failed in that leg is sent to its next peers.
 func (h *hedgedItems[P, T]) replaceLocked(l *leg[P, results[T]]) {
 	for nth, index := range l.load.items {
 		it, at := &h.items[index], l.load.replicas[nth]
-		if r := &h.replicas[at]; it.state == itemOpen && r.failed && h.legAt(r.leg) == l {
-			reliedOn := r.queued == neededQueue || r.queued == hedgeQueue && !l.spare
-			h.enqueueItem(index, h.sparesOf(it, neededQueue).takeReplacements(at-it.first, reliedOn), neededQueue)
+		r := &h.replicas[at]
+		failedHere := r.failed && h.legAt(r.leg) == l // and not in a leg that was split off l
+		if it.state != itemOpen || !failedHere {
+			continue
 		}
+		// The item did not rely on a hedge that was never sent. Nor did it rely on a peer that it
+		// never picked, such as a probe, or a spare that has gone down.
+		sentAsHedge := r.queued == hedgeQueue && l.split
+		reliedOn := r.queued == neededQueue || sentAsHedge
+		s := h.sparesOf(it, neededQueue)
+		picks := s.takeReplacements(at-it.first, reliedOn)
+		h.enqueueItem(index, s, picks, neededQueue)
 	}
+	// Do this after a success too, because the peer may now have room for delayed replacements.
 	h.sendReplacementsLocked()
 }
 
@@ -186,11 +211,14 @@ func (h *hedgedItems[P, T]) replaceLocked(l *leg[P, results[T]]) {
 // Successes are therefore recorded only at the verdict, or when the list is about to time the call
 // out.
 func (h *hedgedItems[P, T]) tallySuccessesLocked() {
-	h.recording = true
+	h.tallying = true
 	for i := range h.peers {
 		p := &h.peers[i]
-		if !p.recorded && p.rpcs > p.awaited && (p.awaited == 0 || h.decidedByPeer()) {
-			p.recorded = true
+		responded := p.rpcs > p.awaited
+		// If the call runs out of time, a peer with an RPC in flight must show as missing.
+		missing := p.awaited > 0 && !h.decidedByPeer()
+		if responded && !missing && !p.tallied {
+			p.tallied = true
 			h.group.engine.Record(h.key, h.legs[i].id, nil)
 		}
 	}

@@ -22,6 +22,8 @@ const (
 	neededQueue                  // a first choice or a replacement
 )
 
+func (k queueKind) asUrgentAs(other queueKind) bool { return k >= other }
+
 // queue describes the items that wait for a peer. It does not store them. The items are those among
 // the first end items of the peer's load whose replicas are marked with the queue's kind, so they
 // stay in ascending order.
@@ -36,21 +38,23 @@ type peerState struct {
 	// is set if any item avoids the peer.
 	*adaptive.Candidate
 
-	queues        [neededQueue + 1]queue // by kind
-	rpcs, awaited int
-	down          bool
-	recorded      bool
+	queues  [neededQueue + 1]queue // by kind
+	rpcs    int                    // started so far
+	awaited int                    // those of the RPCs whose response has not been counted
+	down    bool
+	tallied bool // the list's tally has a success or a failure of the peer
 }
 
-// sendable reports whether the nth item of peer i can be sent from a queue of that kind. The item
-// must be open, queued with at least that urgency, and not yet sent to the peer. The peer must not
-// be down.
+// sendable reports whether the nth item of peer i can be sent from a queue of that kind. With
+// noQueue, the item need not be queued.
 func (h *hedgedItems[P, T]) sendable(i, nth int, kind queueKind) bool {
-	r := &h.replicas[h.loads[i].replicas[nth]]
-	return r.queued >= kind && int(r.leg) == i && h.items[h.loads[i].items[nth]].state == itemOpen && !h.peers[i].down
+	it, r := &h.items[h.loads[i].items[nth]], &h.replicas[h.loads[i].replicas[nth]]
+	unsent := int(r.leg) == i // the peer's original leg still holds the replica
+	return unsent && r.queued.asUrgentAs(kind) && it.state == itemOpen && !h.peers[i].down
 }
 
 // peersWithItems returns the peers with a sendable item on that queue, or nil if there are none.
+// It also trims the items that are no longer sendable off the end of each queue.
 func (h *hedgedItems[P, T]) peersWithItems(kind queueKind) (peers set) {
 	for i := range h.peers {
 		q := &h.peers[i].queues[kind]
@@ -78,7 +82,9 @@ func (h *hedgedItems[P, T]) sendReplacementsLocked() {
 		}
 	}
 	if held {
-		h.after(min(h.hedging.delay, h.timeLeft(h.elapsed())/16), func() { h.sendLocked(h.peersWithItems(neededQueue), AttemptReplacement) })
+		// The peer may never respond, so bound the wait, and leave most of the time to the RPC.
+		wait := min(h.hedging.delay, h.timeLeft(h.elapsed())/16)
+		h.after(wait, func() { h.sendLocked(h.peersWithItems(neededQueue), AttemptReplacement) })
 	}
 	h.sendLocked(ready, AttemptReplacement)
 }
@@ -90,31 +96,40 @@ func (h *hedgedItems[P, T]) sendLocked(peers set, why Attempt) {
 		kind = hedgeQueue
 	}
 	for i := range h.peers {
-		if p, all := &h.peers[i], len(h.loads[i].items); peers.has(int32(i)) && p.rpcs == maxRPCs-1 {
-			h.callLocked(i, queue{all, all}, noQueue, why)
-		} else if peers.has(int32(i)) {
+		if !peers.has(int32(i)) {
+			continue
+		}
+		if p := &h.peers[i]; p.rpcs == maxRPCs-1 {
+			// This is the peer's last RPC, so it takes all open and unsent items, queued or not.
+			all := len(h.loads[i].items)
+			h.callLocked(i, queue{end: all, len: all}, noQueue, why)
+		} else {
 			h.callLocked(i, p.queues[kind], kind, why)
 			p.queues[kind] = queue{}
 		}
 	}
 }
 
-// callLocked makes one RPC to peer i with the sendable items of a queue. There must be at least one
-// such item.
+// callLocked splits a leg off the original leg of peer i, with the sendable items of a queue, and
+// makes the RPC of the new leg. There must be at least one such item.
 func (h *hedgedItems[P, T]) callLocked(i int, q queue, kind queueKind, why Attempt) {
-	of, p := &h.legs[i], &h.peers[i]
-	l := &leg[P, results[T]]{name: of.name, id: of.id, record: of.record, member: of.member, split: true, probe: why == AttemptProbe}
-	l.load = &load{items: make([]int, 0, q.len), replicas: make([]int32, 0, q.len)}
-	for nth, at := range of.load.replicas[:q.end] {
+	original := &h.legs[i]
+	l := &leg[P, results[T]]{
+		name: original.name, id: original.id, record: original.record, peer: original.peer,
+		split: true, probe: why == AttemptProbe,
+		load: &load{items: make([]int, 0, q.len), replicas: make([]int32, 0, q.len)},
+	}
+	legIndex := int32(len(h.legs) + len(h.splitLegs))
+	h.splitLegs = append(h.splitLegs, l)
+	for nth, at := range original.load.replicas[:q.end] {
 		if h.sendable(i, nth, kind) {
-			h.replicas[at].leg, h.replicas[at].nth = int32(len(h.legs)+len(h.splitLegs)), int32(len(l.load.items))
-			l.load.add(of.load.items[nth], at)
+			h.replicas[at].leg, h.replicas[at].nth = legIndex, int32(len(l.load.items))
+			l.load.add(original.load.items[nth], at)
 		}
 	}
-	l.smaller = int32(min(h.usual, len(of.load.items)) / len(l.load.items))
-	h.splitLegs = append(h.splitLegs, l)
-	p.rpcs++
-	p.awaited++
+	l.smaller = int32(min(h.usual, len(original.load.items)) / len(l.load.items))
+	h.peers[i].rpcs++
+	h.peers[i].awaited++
 	if why == AttemptHedge || why == AttemptReplacement {
 		l.calledAt = h.elapsed()
 		h.group.engine.Await(h.key, l.id, true)

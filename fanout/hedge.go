@@ -20,7 +20,7 @@ type hedging struct {
 }
 
 // planner is the part of a hedged call that knows the call's quorums. The elements of its sets are
-// values of leg.member.
+// the Member fields of hedging.order: leg.member for a Call, and leg.peer for a Gather.
 type planner interface {
 	// rankQuorums reads the costs in hedging.order, and moves the peers to avoid to the end of each
 	// quorum's order.
@@ -29,7 +29,7 @@ type planner interface {
 	planHedgeLocked() hedgePlan
 	// sendLocked calls peers.
 	sendLocked(picks set, why Attempt)
-	// tallySuccessesLocked records in the list's tally the responses that are not yet recorded there.
+	// tallySuccessesLocked records the successes that the list's tally does not have yet.
 	tallySuccessesLocked()
 }
 

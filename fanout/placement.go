@@ -85,17 +85,20 @@ const (
 	itemUnsent // rejected, or decided by skipped peers
 )
 
-// replica is one item at one peer.
+// replica is one item at one peer. Its position among the item's replicas is its member number in
+// the item's quorum.
 type replica struct {
-	leg     int32     // its RPC, as an index for flight.legAt; its peer's index until it is sent
-	nth     int32     // its position among the items of that RPC
+	leg     int32     // the leg that holds it, as an index for flight.legAt
+	nth     int32     // its position in the load of that leg
 	arrival int32     // 1 for the item's first response, and so on; 0 if none was counted
 	queued  queueKind // the last queue that it was put on; only if hedged
 	failed  bool
 	class   waitlist.Class // of the failure
 }
 
-// load is the items of one peer, or of one RPC.
+func (r *replica) counted() bool { return r.arrival > 0 }
+
+// load is the items of one leg.
 type load struct {
 	items    []int   // ascending
 	replicas []int32 // of each item, as an index into placement.replicas
@@ -279,9 +282,9 @@ func newShape(rule *threshold.Rule, zoneOf []int32) *shape {
 	return s
 }
 
-// count adds a member to a row of counters, and reports whether the counter of the whole quorum has
+// add adds a member to a row of counters, and reports whether the counter of the whole quorum has
 // just reached its threshold. enough holds the thresholds, and is s.toMeet or s.toDefeat.
-func (s *shape) count(row []int32, member int32, enough []int32) bool {
+func (s *shape) add(row []int32, member int32, enough []int32) (reached bool) {
 	if len(s.zoneOf) > 0 {
 		zone := 1 + s.zoneOf[member]
 		row[zone]++
