@@ -161,8 +161,8 @@ func (h *hedgedItems[P, T]) planHedgeLocked() hedgePlan {
 	return hedgePlan{picks: picks, useful: picks}
 }
 
-// updatePeerLocked records that a peer has responded or gone down. It is called after the peer's items
-// have been counted.
+// updatePeerLocked records that a peer has responded or gone down. It is called after the peer's
+// items have been counted.
 func (h *hedgedItems[P, T]) updatePeerLocked(l *leg[P, results[T]]) {
 	p := &h.peers[l.peer]
 	p.down = p.down || l.status == unavailable
@@ -204,8 +204,8 @@ func (h *hedgedItems[P, T]) replaceLocked(l *leg[P, results[T]]) {
 	h.sendReplacementsLocked()
 }
 
-// tallySuccessesLocked records the successes of peers in the list's tally. The first failure of each peer
-// is recorded by updatePeerLocked.
+// tallySuccessesLocked records the successes of peers in the list's tally. The first failure of
+// each peer is recorded by updatePeerLocked.
 //
 // A peer may get several RPCs, and the list does not accept a failure from a peer after a success.
 // Successes are therefore recorded only at the verdict, or when the list is about to time the call

@@ -37,8 +37,9 @@ type planner interface {
 type hedgePlan struct {
 	// picks are the peers to call. It is nil if no hedge would help.
 	picks set
-	// allOrNone is set for a Call, whose picks serve one quorum together, as the peers of a zone do.
-	// The picks of a Gather serve different items, so one that is denied must not hold up the rest.
+	// allOrNone is set for a Call, whose picks serve one quorum together, as the peers of a zone
+	// do. The picks of a Gather serve different items, so one that is denied must not hold up the
+	// rest.
 	allOrNone bool
 	// useful are the peers that the last resort may call. They include the picks. A Call adds all
 	// other spares that can still contribute to its quorum.

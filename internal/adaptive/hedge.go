@@ -53,8 +53,8 @@ func (p *Peer) Charge(ran, delay time.Duration) {
 	}
 }
 
-// HedgeSent records a hedge of a call that names the peer. called reports whether the hedge goes to this
-// peer, and paid whether the budget pays for the hedge.
+// HedgeSent records a hedge of a call that names the peer. called reports whether the hedge goes to
+// this peer, and paid whether the budget pays for the hedge.
 func (p *Peer) HedgeSent(as *Candidate, called, paid bool, now time.Time) {
 	as.paid = paid && p.HasBudget()
 	if as.paid {
@@ -66,8 +66,8 @@ func (p *Peer) HedgeSent(as *Candidate, called, paid bool, now time.Time) {
 	}
 }
 
-// CallEnded records the end of a call. If the peer made a deposit for the call's last hedge, CallEnded
-// charges it for ran, the time for which that hedge ran.
+// CallEnded records the end of a call. If the peer made a deposit for the call's last hedge,
+// CallEnded charges it for ran, the time for which that hedge ran.
 func (p *Peer) CallEnded(as *Candidate, ran, delay time.Duration) {
 	if as.paid {
 		p.Charge(ran, delay)
@@ -89,9 +89,9 @@ func (p *Peer) Overdue(delay, waited time.Duration) bool {
 	return waited/overdueAfter >= max(delay, p.lowest)
 }
 
-// AcceptsRescue reports whether the peer accepts a hedge outside the budget. The peer accepts if its
-// estimated queueing time is short compared with the time that the call has waited. A peer without
-// a queue therefore accepts immediately, however distant it is [hung-beside-far].
+// AcceptsRescue reports whether the peer accepts a hedge outside the budget. The peer accepts if
+// its estimated queueing time is short compared with the time that the call has waited. A peer
+// without a queue therefore accepts immediately, however distant it is [hung-beside-far].
 //
 // For example, if a peer's lowest latency is 1 ms and it now takes 103 ms, its queueing time is
 // taken to be 103 - 3 × 1 = 100 ms. It accepts once the call has waited 6 × 100 ms.

@@ -128,9 +128,9 @@ func (p *Peer) Unanswered(rpc RPC) {
 // mixed-costs].
 func (p *Peer) silentSince(rpc RPC) bool { return !p.Overtook(rpc.Call) }
 
-// CallStarted records the start of a call that names the peer. called reports whether the call starts
-// with this peer, and spares is the number of the call's spares. CallStarted reports whether to probe
-// this peer with an extra RPC.
+// CallStarted records the start of a call that names the peer. called reports whether the call
+// starts with this peer, and spares is the number of the call's spares. CallStarted reports whether
+// to probe this peer with an extra RPC.
 //
 // A probe becomes due after a number of calls, or after some time. To disable probes by time,
 // always pass the same value for now.
