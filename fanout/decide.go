@@ -116,8 +116,8 @@ func (f *flight[P, T]) commit() {
 	f.group.engine.End(f.key, uint8(end), decider, cause, blamesRequest)
 }
 
-// verdictLocked returns the verdict in the form that the list stores. The list's tally describes
-// the peers, so the tally gets a cause only if a peer has decided the call.
+// verdictLocked returns the verdict in the form that the list stores. Tally.Cause is the error of
+// a peer, so there is a cause only if a peer has decided the call.
 func (f *flight[P, T]) verdictLocked() (end waitlist.End, cause error, blamesRequest bool) {
 	switch {
 	case f.err == nil:

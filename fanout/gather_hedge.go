@@ -215,7 +215,7 @@ func (h *hedgedItems[P, T]) tallySuccessesLocked() {
 	for i := range h.peers {
 		p := &h.peers[i]
 		responded := p.rpcs > p.awaited
-		// If the call runs out of time, a peer with an RPC in flight must show as missing.
+		// Unless the peers have decided the call, a peer with an RPC in flight stays missing.
 		missing := p.awaited > 0 && !h.decidedByPeer()
 		if responded && !missing && !p.tallied {
 			p.tallied = true

@@ -75,7 +75,7 @@ func (f *flight[P, T]) interruptLingerLocked(err *Error) {
 }
 
 // stopLingering ends the wait, if it is not over yet. It is called when the period has elapsed, and
-// when the list has removed the entry.
+// when the list has removed the entry. In both cases the flight is past the phase undecided.
 func (f *flight[P, T]) stopLingering() {
 	f.mu.Lock()
 	if f.phase.Load() == lingering {

@@ -4,9 +4,10 @@
  * Models flight.finish, commit, Ended, conclude, retire, enqueueLocked and unlockAndSend, after, interrupt and
  * stopLingering (package fanout).
  *
- * Two RPCs start at once, and a timer may add a third. Any response may decide the call, the last one does,
- * and the list may end the entry at any time. A response may also meet the quorum of a call that lingers, which a timer
- * may then interrupt. The hold that keeps Done open is left to closing.pml.
+ * Two RPCs start at once, and a timer may add a third. Any response may decide the call, the last
+ * one does, and the list may end the entry at any time. A response may also meet the quorum of a
+ * call that lingers, which a timer may then interrupt. The hold that keeps Done open is left to
+ * closing.pml.
  *
  * Properties
  *   ONCE       The call ends once.
