@@ -90,7 +90,7 @@ const (
 
 func TestRunLog_ReplicatesSafelyAndRecoversUnderRandomFaults(t *testing.T) {
 	seed, events := kit.Seed(t), map[string]int{}
-	histories, ran := kit.Sized(120, 4), 0
+	histories, ran := kit.Sized(120, 12), 0
 	for history := range uint64(histories) {
 		t.Run(fmt.Sprint(history), func(t *testing.T) {
 			ran++

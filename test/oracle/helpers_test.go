@@ -20,5 +20,5 @@ func report(t *testing.T, err error) {
 
 // trials scales a number of plans down for a quick run.
 func trials(n int) uint64 {
-	return uint64(kit.Sized(n, max(n/200, 2)))
+	return uint64(kit.Sized(n, max(n/10, 2)))
 }
