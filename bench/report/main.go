@@ -90,7 +90,7 @@ func (res results) sections(nodeOnly bool) ([]section, error) {
 // replaceTable replaces the table with which a section begins, and its caption if it has one.
 func replaceTable(page []byte, title, body string) ([]byte, error) {
 	heading := "\n## " + title + "\n\n"
-	old := regexp.MustCompile(regexp.QuoteMeta(heading) + `(\w.*\n\n)?(\|.*\n)+`)
+	old := regexp.MustCompile(regexp.QuoteMeta(heading) + `((\w.*\n)+\n)?(\|.*\n)+`)
 	if !old.Match(page) {
 		return nil, fmt.Errorf("no section %q that begins with a table", title)
 	}
@@ -158,7 +158,13 @@ func (res results) render(t table) (string, error) {
 
 func (res results) renderRatios(headlines []headline) (string, error) {
 	var text strings.Builder
-	fmt.Fprintf(&text, "Everything on this page was measured on one machine with two cores (%s), and with the same code: `bench/run` made %s.\nThis table compares times on one core. Lower is faster.\n\n", res.config["cpu"], res.config["run"])
+	machine := res.config["cpu"]
+	if cores := res.config["cores"]; cores != "" { // results that bench/run did not write lack it
+		machine = cores + "-core " + machine
+	}
+	fmt.Fprintf(&text, "Everything on this page was measured on one machine (%s), and with the same code. ", machine)
+	fmt.Fprintf(&text, "For [the tables that it writes](#method), `bench/run` made %s.\n", res.config["run"])
+	text.WriteString("This table compares times on one core. Lower is faster.\n\n")
 	text.WriteString("| Task | Time | Compared with |\n|---|---:|---|\n")
 	for _, h := range headlines {
 		ratio, err := res.ratio(h.row, library, h.impl)

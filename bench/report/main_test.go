@@ -39,6 +39,12 @@ BenchmarkA/impl=btree 5 400 ns/op
 	require.Error(t, err)
 }
 
+func TestRenderRatios_NamesTheCoresOfTheRun(t *testing.T) {
+	text, err := parse("cpu: Xeon\ncores: 16\n").renderRatios(nil)
+	require.NoError(t, err)
+	require.Contains(t, text, "one machine (16-core Xeon)")
+}
+
 func TestRenderRates_ShowsRatesSoThatHigherIsFaster(t *testing.T) {
 	text, err := parse(`
 BenchmarkA/impl=waitlist 5 2000 ns/op
@@ -96,6 +102,10 @@ func TestReplaceTable_KeepsTheProse(t *testing.T) {
 func TestTables_HaveASectionAndShowEachFigureOnce(t *testing.T) {
 	page, err := os.ReadFile("../RESULTS.md")
 	require.NoError(t, err)
+	for _, title := range []string{headlinesTitle, executorsTitle, nodeTable.title, logTable.title} {
+		_, err := replaceTable(page, title, "")
+		require.NoError(t, err)
+	}
 	seen := map[string]bool{}
 	for _, table := range tables {
 		_, err := replaceTable(page, table.title, "")

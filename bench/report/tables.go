@@ -67,7 +67,8 @@ var logTable = rateTable{
 
 const executorsTitle = "Executors"
 
-// executorRows name their benchmarks without the number of cores, which is a column.
+// executorRows are the rows of the table of executors. Each label fills two cells: the executor, and
+// the writes in a group. renderExecutors appends "/cores=1" or "/cores=2" to each benchmark's name.
 var executorRows = []row{
 	{"`InOrder` | 1", "Executor/InOrder/group=1/depth=0", processorPerOp},
 	{"`InOrder`, with a callback that needs 2 KiB of stack | 1", "Executor/InOrder/group=1/depth=12", processorPerOp},
@@ -80,7 +81,7 @@ var executorRows = []row{
 }
 
 var headlines = []headline{
-	{row{"Add a request and ack it", "Bare/parked=1000/cores=1", perOp}, "etcd", "etcd's `wait` package"},
+	{row{"Add a request and ack it, with 1,000 others parked", "Bare/parked=1000/cores=1", perOp}, "etcd", "etcd's `wait` package"},
 	{row{"The same", "Bare/parked=1000/cores=1", perOp}, "Minimal", "a hand-written map without nacks, counters or shutdown"},
 	{row{"The same with its own quorum, a session, payloads, metrics and a resend timer", "Production", perOp}, "Full", "hand-written code with those features"},
 	{row{"Add a request, and send it to two peers, with 512 in flight", "Send/peers=2/stalled=0/inflight=512", perOp}, "channels", "a channel for each peer in place of `Outbox`"},
