@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -144,18 +143,37 @@ func ExampleWaitingList_PeerDown() {
 	// Output: waitlist: not parked: quorum is unreachable; peer eu-2: connection reset; peer us-1: no route
 }
 
+// A quorum read returns the newest of the rows that a majority has sent.
 func ExampleResponses() {
+	type row struct {
+		version int // unique among the writes of a key
+		value   string
+	}
 	peers := waitlist.NewRoster("ams", "fra", "lon")
 	reads := waitlist.New[uint64](waitlist.Options{PeerName: peers.Label})
-	err := reads.Add(42, waitlist.Majority(peers.IDs("ams", "fra", "lon")...), func(out waitlist.Outcome[uint64]) {
-		fmt.Println(maps.Collect(waitlist.Responses[int](out.Tally, peers)), out.Reason())
-	})
-	if err != nil {
+	reply := func(out waitlist.Outcome[uint64]) {
+		if out.Err != nil { // the responses so far may all be stale
+			fmt.Println("read failed:", out.Err)
+			return
+		}
+		var newest row
+		for name, r := range waitlist.Responses[row](out.Tally, peers) {
+			fmt.Println(name, "has version", r.version)
+			if r.version > newest.version {
+				newest = r
+			}
+		}
+		fmt.Println("the value is", newest.value)
+	}
+	if err := reads.Add(42, waitlist.Majority(peers.IDs("ams", "fra", "lon")...), reply); err != nil {
 		log.Fatal(err)
 	}
-	reads.AckWith(42, peers.ID("lon"), 7)
-	reads.AckWith(42, peers.ID("ams"), 6)
-	// Output: map[ams:6 lon:7] <nil>
+	reads.AckWith(42, peers.ID("lon"), row{7, "blue"})
+	reads.AckWith(42, peers.ID("ams"), row{6, "red"})
+	// Output:
+	// lon has version 7
+	// ams has version 6
+	// the value is blue
 }
 
 // The list is the send queue. Here peer 2 connects after two writes, and each connection breaks after one batch.
