@@ -13,8 +13,9 @@ const zonesPerKey = 3
 
 // A ring is an immutable consistent hash ring, sorted by hash.
 //
-// A new node takes over its predecessor's tokens, so newRing of the current members gives another ring, in which some
-// keys are not found. To restart a coordinator, store each token's hash and owner, and load them.
+// newRing derives a node's tokens from its name, but a node that replaces another inherits the
+// tokens of the old node. After a replacement, newRing would therefore send some keys to nodes that
+// do not have them. To restart a coordinator, store each token's hash and owner, and load them.
 type ring []token
 
 type token struct {

@@ -73,8 +73,8 @@ func (c *Cursor) rewindLocked(match uint64) {
 	c.ready.Notify()
 }
 
-// Resend is called once an interval. It goes back if the follower lacks something
-// and its ack has not moved for one or more.
+// Resend must be called once in each resend interval. If the follower lacks entries, and has acked
+// nothing new for as long as the backoff allows, Resend rewinds the cursor to the first such entry.
 func (c *Cursor) Resend() {
 	match := c.match()
 	c.l.mu.Lock()

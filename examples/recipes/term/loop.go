@@ -30,7 +30,9 @@ type leaderLoop struct {
 func (l *leaderLoop) run(ctx context.Context, committed, last uint64) error {
 	commits := waitlist.NewWatermarkList(committed, waitlist.Options{})
 	commits.BeginTerm(last + 1)
-	heard := waitlist.NewWatermarkList(uint64(0), waitlist.Options{}) // the last period in which a quorum has responded
+	// The loop numbers its periods of quorumTimeout, and counts each response as an ack of the
+	// current period. So the watermark of heard is the last period in which a quorum has responded.
+	heard := waitlist.NewWatermarkList(uint64(0), waitlist.Options{})
 	for _, list := range []*waitlist.WatermarkList[uint64]{commits, heard} {
 		if _, err := list.SetQuorum(l.voters, nil); err != nil {
 			return err
