@@ -16,12 +16,12 @@ import (
 	"github.com/waitlist-go/waitlist/examples/recipes/internal/sim"
 )
 
-func TestLeader_AppliesACommandWhoseClientHasLeft(t *testing.T) {
+func TestBareLeader_AppliesACommandWhoseClientHasLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var applied []string
 		send := func(uint64, string) {}
 		apply := func(_ uint64, command string) { applied = append(applied, command) }
-		l, err := newLeader(0, waitlist.Majority(1, 2, 3), 100, send, apply)
+		l, err := newBareLeader(0, waitlist.Majority(1, 2, 3), 100, send, apply)
 		require.NoError(t, err)
 		defer l.stepDown()
 
@@ -39,7 +39,7 @@ func TestLeader_AppliesACommandWhoseClientHasLeft(t *testing.T) {
 // checks each command that the leader applies.
 type leaderCluster struct {
 	*sim.World
-	leader        *leader
+	leader        *bareLeader
 	stored        map[string]*atomic.Uint64 // the last index of each member
 	sent, applied sim.Set[string]
 	lastApplied   uint64
@@ -48,7 +48,7 @@ type leaderCluster struct {
 func newLeaderCluster(w *sim.World, capacity int) *leaderCluster {
 	c := &leaderCluster{World: w, stored: map[string]*atomic.Uint64{"a": {}, "b": {}, "c": {}}}
 	var err error
-	c.leader, err = newLeader(0, waitlist.Majority(sim.Roster.IDs(sim.Three...)...), capacity, c.send, c.apply)
+	c.leader, err = newBareLeader(0, waitlist.Majority(sim.Roster.IDs(sim.Three...)...), capacity, c.send, c.apply)
 	require.NoError(w, err)
 	return c
 }
@@ -100,7 +100,7 @@ func (c *leaderCluster) propose(ctx context.Context) error {
 	return err
 }
 
-func TestLeader_AppliesCommittedCommandsInOrder(t *testing.T) {
+func TestBareLeader_AppliesCommittedCommandsInOrder(t *testing.T) {
 	sim.Simulate(t, func(w *sim.World) {
 		c := newLeaderCluster(w, 2+w.IntN(10))
 		w.Clients(func(ctx context.Context, _ int) error { return c.propose(ctx) })
@@ -122,7 +122,7 @@ func TestLeader_AppliesCommittedCommandsInOrder(t *testing.T) {
 	})
 }
 
-func TestLeader_KeepsItsGoodputUnderOverload(t *testing.T) {
+func TestBareLeader_KeepsItsGoodputUnderOverload(t *testing.T) {
 	sim.CheckOverload(t, sim.Speed, sim.NearlyAll, func(w *sim.World) func(context.Context) error {
 		return newLeaderCluster(w, sim.AdvisedLimit).propose
 	})
