@@ -124,6 +124,7 @@ func (eng *engine[K]) checked() *engine[K] {
 
 // compactAndUnlock unlocks a shard from which entries may have been removed. Entries move only here
 // and in detachLocked, so a store.Ref is valid until the shard is unlocked or detachLocked runs.
+// To find an entry again after that, keep its waiter, its extra or its store.ID.
 func (s *shard[K]) compactAndUnlock() {
 	if s.entries.Sparse() {
 		s.entries.Compact((*entry[K]).moved)

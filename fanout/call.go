@@ -58,6 +58,11 @@ type Options[P comparable, T any] struct {
 	// does not need, so that a peer that has recovered gets its traffic back. An error of a class
 	// above 0 does not count against a peer, and does not make the peer look fast either.
 	//
+	// Adaptive cannot tell a lasting slowdown of a peer from a queue at that peer. A peer that has
+	// become many times slower than its own best latency therefore gets fewer hedges. With
+	// TrackPeers and light traffic, Adaptive adds probes, so that the health of rarely called peers
+	// is known. On average, those probes add less than one RPC per call.
+	//
 	// Give ctx a deadline if you can, so that the call knows how much time it has for hedges.
 	//
 	// A group recovers from any hangs and failures. Once a quorum of its peers has been healthy and

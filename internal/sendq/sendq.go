@@ -24,8 +24,8 @@ type Message struct {
 // A Gap is the messages in (After, Last], which a queue did not keep. The zero value is empty.
 type Gap struct{ After, Last Seq }
 
-// Queues holds the send queues of one list. The zero value has no queues. No other lock is taken
-// while mu is held.
+// Queues holds the send queues of one list. The zero value has no queues. The queues share mu, so
+// every peer sees the messages in one order. No other lock is taken while mu is held.
 type Queues struct {
 	mu     sync.Mutex
 	last   Seq
