@@ -16,6 +16,8 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
+// This file holds the code that the top-level README.md and docs/testing.md show.
+
 func TestWriteTimesOut(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	clock := waitlist.NewFakeClock(time.Now())
