@@ -14,7 +14,8 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // Run with
@@ -31,7 +32,7 @@ func parkedList(b testing.TB, n int, opts waitlist.Options) *waitlist.WaitingLis
 	opts.Timeout = time.Hour
 	l := waitlist.New[uint64](opts)
 	for i := range n {
-		if err := l.Add(uint64(i)|1<<63, OfThree, ignore); err != nil {
+		if err := l.Add(uint64(i)|1<<63, kit.MajorityOf3, ignore); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -174,7 +175,7 @@ func addRequests(f featureSet) func(testing.TB) func() {
 			}
 		}
 		add := func() {
-			q := OfThree
+			q := kit.MajorityOf3
 			if f.has(useOwnQuorum) {
 				q = waitlist.Majority(f.peer(added, 0), f.peer(added, 1), f.peer(added, 2))
 			}
@@ -246,7 +247,7 @@ func ackBursts(tb testing.TB, size uint64) func() {
 	l := parkedList(tb, 0, waitlist.Options{})
 	return func() {
 		for key := range size {
-			_ = l.Add(key, OfThree, ignore)
+			_ = l.Add(key, kit.MajorityOf3, ignore)
 		}
 		for key := range size {
 			if l.Ack(key, 1); l.Ack(key, 2) != waitlist.AckDecided {
@@ -330,7 +331,7 @@ func BenchmarkAddPeersDown(b *testing.B) {
 				l.PeerDown(waitlist.PeerID(1000+i), nil)
 			}
 			for b.Loop() {
-				_ = l.Add(0, OfThree, ignore)
+				_ = l.Add(0, kit.MajorityOf3, ignore)
 				l.Complete(0, nil)
 			}
 		})
@@ -345,7 +346,7 @@ func BenchmarkSweepNoneDue(b *testing.B) {
 			clock := waitlist.NewFakeClock(time.Unix(0, 0))
 			l := waitlist.New[uint64](waitlist.Options{Clock: clock, ManualSweep: true})
 			for i := range parked {
-				_ = l.Add(uint64(i), OfThree, ignore, waitlist.Timeout(1000*time.Hour+time.Duration(i*7919%1000)*time.Second))
+				_ = l.Add(uint64(i), kit.MajorityOf3, ignore, waitlist.Timeout(1000*time.Hour+time.Duration(i*7919%1000)*time.Second))
 			}
 			worst := time.Duration(0)
 			for b.Loop() {
@@ -371,7 +372,7 @@ func BenchmarkSweepAllDue(b *testing.B) {
 			var spent time.Duration
 			for b.Loop() {
 				for i := range parked {
-					_ = l.Add(uint64(i), OfThree, ignore, waitlist.Timeout(time.Second))
+					_ = l.Add(uint64(i), kit.MajorityOf3, ignore, waitlist.Timeout(time.Second))
 				}
 				clock.Advance(time.Second)
 				begin := time.Now()
@@ -395,7 +396,7 @@ func BenchmarkDrain(b *testing.B) {
 			for i := range uint64(parked) {
 				_ = add(first + i)
 			}
-			HeapInUse() // empties the pools, as a long peak would
+			kit.HeapInUse() // empties the pools, as a long peak would
 			for i := range uint64(parked) {
 				begin := time.Now()
 				if !end(first + i) {
@@ -410,7 +411,7 @@ func BenchmarkDrain(b *testing.B) {
 	b.Run("list=one-shard", func(b *testing.B) {
 		l := parkedList(b, 0, waitlist.Options{Shards: 1})
 		drain(b,
-			func(key uint64) error { return l.Add(key, OfThree, ignore) },
+			func(key uint64) error { return l.Add(key, kit.MajorityOf3, ignore) },
 			func(key uint64) bool { l.Ack(key, 1); return l.Ack(key, 2) == waitlist.AckDecided })
 	})
 	b.Run("list=watermark", func(b *testing.B) {
@@ -431,7 +432,7 @@ func BenchmarkEndAll(b *testing.B) {
 			for b.Loop() {
 				b.StopTimer()
 				w := waitlist.NewWatermarkList(-1, waitlist.Options{Timeout: waitlist.Forever})
-				ParkAt(b, w, Ignore, indexes...)
+				kit.ParkAt(b, w, kit.Ignore, indexes...)
 				runtime.GC()
 				b.StartTimer()
 				endAll(w)
@@ -488,7 +489,7 @@ func BenchmarkOutstanding(b *testing.B) {
 		b.Run(fmt.Sprintf("parked=%d", n), func(b *testing.B) {
 			l := parkedList(b, 0, waitlist.Options{})
 			for key := range uint64(n) {
-				assert.NoError(b, l.Add(key, OfThree, ignore, waitlist.Message(l)))
+				assert.NoError(b, l.Add(key, kit.MajorityOf3, ignore, waitlist.Message(l)))
 			}
 			b.Run("method=Outstanding", func(b *testing.B) {
 				for b.Loop() {
@@ -518,7 +519,7 @@ func BenchmarkCatchUp(b *testing.B) {
 			send := func(n uint64) {
 				for range n {
 					key++
-					assert.NoError(b, l.Add(key, OfThree, ignore, waitlist.Message("m")))
+					assert.NoError(b, l.Add(key, kit.MajorityOf3, ignore, waitlist.Message("m")))
 				}
 				for n > 0 {
 					batch, _ := next()
@@ -537,7 +538,7 @@ func BenchmarkCatchUp(b *testing.B) {
 }
 
 func TestAllocs_PerRequest(t *testing.T) {
-	if UnderRace() {
+	if quick.UnderRace() {
 		t.Skip("the race detector changes allocation counts")
 	}
 	for _, w := range workloads {
@@ -557,7 +558,7 @@ func TestAllocs_PerRequest(t *testing.T) {
 }
 
 func TestAllocs_NoneForRepeatedBursts(t *testing.T) {
-	if UnderRace() {
+	if quick.UnderRace() {
 		t.Skip("the race detector changes allocation counts")
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // a sync.Pool allocates after each collection
@@ -573,7 +574,7 @@ func TestAllocs_NoneForRepeatedBursts(t *testing.T) {
 
 // Copying the set of down peers on each call would allocate in proportion to its size.
 func TestAllocs_PeerDownDoesNotGrowWithPeersDown(t *testing.T) {
-	if UnderRace() {
+	if quick.UnderRace() {
 		t.Skip("the race detector changes allocation counts")
 	}
 	perPeer := func(peers int) (allocs, bytes float64) {

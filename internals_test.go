@@ -20,7 +20,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
@@ -63,26 +64,26 @@ func TestSeam_OwnerDecidesItsEntry(t *testing.T) {
 
 func TestFakeClock_KeepsItsInvariantsHoweverATimerEnds(t *testing.T) {
 	for fates := range 3 * 3 * 3 {
-		clock := NewFakeClock(FakeStart)
+		clock := NewFakeClock(kit.StartTime)
 		late, stopped := clock.AfterFunc(time.Second, func() {}), clock.AfterFunc(time.Hour, func() {})
-		for i, fate := range []Fate{Fate(fates % 3), Fate(fates / 3 % 3), Fate(fates / 9)} {
+		for i, fate := range []kit.Termination{kit.Termination(fates % 3), kit.Termination(fates / 3 % 3), kit.Termination(fates / 9)} {
 			clock.AfterFunc(time.Duration(2-i)*time.Second, func() {
 				late.Reset(time.Hour)
 				stopped.Stop()
 				clock.AfterFunc(time.Second, func() {})
 				assert.NoError(t, CheckClock(clock), "inside a timer")
-				fate.Leave()
+				fate.Perform()
 			})
 		}
 		late.Reset(time.Second)
 		require.NoError(t, CheckClock(clock))
-		OutcomeOf(func() { clock.Advance(time.Minute) })
+		kit.TerminationOf(func() { clock.Advance(time.Minute) })
 		require.NoError(t, CheckClock(clock))
 	}
 }
 
 func TestFakeClock_SaturatesAtTheEndOfTime(t *testing.T) {
-	for _, start := range []time.Time{FakeStart, {}, EndOfTime.Add(-time.Hour), time.Now()} {
+	for _, start := range []time.Time{kit.StartTime, {}, EndOfTime.Add(-time.Hour), time.Now()} {
 		clock := NewFakeClock(start)
 		var fired []time.Duration
 		clock.AfterFunc(math.MaxInt64, func() { fired = append(fired, clock.Now().Sub(start)) })
@@ -115,9 +116,9 @@ func TestFakeClock_DoesNotSpinAtTheEndOfTime(t *testing.T) {
 }
 
 func TestFakeClock_StaysFastWithManyTimers(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	random := rand.New(rand.NewPCG(1, 2))
-	n := Sized(10_000, 500)
+	n := quick.FullOrShort(10_000, 500)
 	var fired []time.Time
 	for range n {
 		clock.AfterFunc(time.Duration(random.Int64N(1e9)), func() { fired = append(fired, clock.Now()) })
@@ -131,7 +132,7 @@ func TestFakeClock_StaysFastWithManyTimers(t *testing.T) {
 // TestFakeClock_LosesNoTimerUnderConcurrency: every arming ends in one call or in
 // one report that it was called off.
 func TestFakeClock_LosesNoTimerUnderConcurrency(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	var armed, fired, calledOff, running atomic.Int64
 	var users sync.WaitGroup
 	for user := range uint64(4) {
@@ -178,7 +179,7 @@ func TestFakeClock_LosesNoTimerUnderConcurrency(t *testing.T) {
 // Two goroutines advance at the same time, others look on: nothing is lost, run twice
 // or run early, and what the clock is asked for adds up.
 func TestFakeClock_AdvanceAgainstAdvanceAddsUp(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	var now time.Duration
 	var fired [3]time.Duration // by timer: when
 	over, cancel := context.WithCancel(t.Context())
@@ -194,15 +195,15 @@ func TestFakeClock_AdvanceAgainstAdvanceAddsUp(t *testing.T) {
 			t.Error("four are armed")
 		}
 	}
-	Collide(Rounds(20_000), func() {
+	kit.Race(kit.Rounds(20_000), func() {
 		for i := range fired {
 			fired[i] = 0
-			clock.AfterFunc(time.Duration(i+1), func() { fired[i] += clock.Now().Sub(FakeStart) })
+			clock.AfterFunc(time.Duration(i+1), func() { fired[i] += clock.Now().Sub(kit.StartTime) })
 		}
 	}, func() {
 		require.Equal(t, [3]time.Duration{now + 1, now + 2, now + 3}, fired)
 		now += 3
-		require.Equal(t, FakeStart.Add(now), clock.Now())
+		require.Equal(t, kit.StartTime.Add(now), clock.Now())
 		require.Zero(t, clock.Armed())
 		require.NoError(t, CheckClock(clock))
 	},
@@ -218,7 +219,7 @@ func TestFakeClock_NextLeadsToEveryTimerThatFires(t *testing.T) {
 		start time.Time
 		fired []time.Duration
 	}{
-		{FakeStart, []time.Duration{time.Second, math.MaxInt64}},
+		{kit.StartTime, []time.Duration{time.Second, math.MaxInt64}},
 		{EndOfTime.Add(-math.MaxInt64), []time.Duration{time.Second}},
 		{EndOfTime.Add(-time.Second), nil},
 	} {
@@ -240,7 +241,7 @@ func TestFakeClock_NextLeadsToEveryTimerThatFires(t *testing.T) {
 }
 
 func TestFakeClock_WaitArmedReturnsAtOnce(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, n := range []int{0, -1, math.MinInt} {
@@ -270,7 +271,7 @@ func armedWaiter(ctx context.Context, clock *FakeClock, n int) (returned func() 
 
 func TestFakeClock_WaitArmedSleepsUntilTheTimersAreThere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		clock := NewFakeClock(FakeStart)
+		clock := NewFakeClock(kit.StartTime)
 		two, _ := armedWaiter(t.Context(), clock, 2)
 		three, _ := armedWaiter(t.Context(), clock, 3)
 		alsoTwo, _ := armedWaiter(t.Context(), clock, 2)
@@ -300,7 +301,7 @@ func TestFakeClock_WaitArmedSleepsUntilTheTimersAreThere(t *testing.T) {
 
 func TestFakeClock_WaitArmedGivesUpWithItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		clock := NewFakeClock(FakeStart)
+		clock := NewFakeClock(kit.StartTime)
 		stays, _ := armedWaiter(t.Context(), clock, 1)
 		for range 100 {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -335,7 +336,7 @@ func TestFakeClock_WaitArmedPrefersTheTimersToAContextThatIsOver(t *testing.T) {
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
 	for range 100 {
-		clock := NewFakeClock(FakeStart)
+		clock := NewFakeClock(kit.StartTime)
 		require.NoError(t, clock.WaitArmed(armingContext{over, clock}, 1))
 		require.Zero(t, ArmedWaits(clock))
 	}
@@ -343,25 +344,25 @@ func TestFakeClock_WaitArmedPrefersTheTimersToAContextThatIsOver(t *testing.T) {
 
 func TestOptions_ShardsAreRoundedUpToAPowerOfTwo(t *testing.T) {
 	for given, want := range map[int]int{0: 128, 1: 1, 2: 2, 3: 4, 4: 4, 5: 8, 127: 128, 128: 128, 129: 256, math.MaxInt: MaxShards} {
-		if UnderRace() && want == MaxShards {
+		if quick.UnderRace() && want == MaxShards {
 			continue // too many locks for the race detector
 		}
 		l := New[int](Options{Timeout: time.Hour, Shards: given})
 		require.Equal(t, want, NumShards(l), "%d", given)
 		used := map[any]bool{}
-		for key := range min(Sized(64, 16)*want, 1<<14) {
+		for key := range min(quick.FullOrShort(64, 16)*want, 1<<14) {
 			used[ShardOf(l, key)] = true
 		}
 		require.Greater(t, 2*len(used), min(want, 1<<14), "each has its share of the keys")
-		require.NoError(t, l.Add(1, Majority(1), Ignore))
+		require.NoError(t, l.Add(1, Majority(1), kit.Ignore))
 		require.Equal(t, AckDecided, l.Ack(1, 1))
-		Audit(t, l)
+		kit.CheckCounters(t, l)
 		require.NoError(t, l.Close())
 	}
 }
 
 func TestKeys_ConsecutiveIDsSpreadOverTheShards(t *testing.T) {
-	for range Sized(2000, 20) {
+	for range quick.FullOrShort(2000, 20) {
 		l := New[uint64](Options{Timeout: time.Hour})
 		used := map[any]bool{}
 		for id := range uint64(256) {
@@ -388,7 +389,7 @@ func TestCallback_TwoThatAckEachOtherBothComplete(t *testing.T) {
 			a, b := keys[0], keys[1]
 			var calls atomic.Int32
 			both := Majority(1, 2)
-			Collide(Rounds(20_000), func() {
+			kit.Race(kit.Rounds(20_000), func() {
 				calls.Store(0)
 				// Each needs an ack from its own reader and one from the other's callback, or
 				// from its reader twice.
@@ -411,39 +412,39 @@ func TestCapacity_EveryRefusalLeavesItAsItWas(t *testing.T) {
 	cancel()
 	var ended Session
 	ended.End(nil)
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	l := New[int](Options{Capacity: 3, Clock: clock})
-	require.NoError(t, l.Add(0, OfThree, Ignore))
+	require.NoError(t, l.Add(0, kit.MajorityOf3, kit.Ignore))
 	exits := func(f func()) {
 		done := make(chan struct{})
 		go func() { defer close(done); f() }()
 		<-done
 	}
 	refusals := map[string]func(){
-		"duplicate":       func() { require.ErrorIs(t, l.Add(0, OfThree, Ignore), ErrDuplicateKey) },
-		"invalid":         func() { require.ErrorIs(t, l.Add(9, Quorum{}, Ignore), ErrInvalidQuorum) },
-		"nil callback":    func() { require.ErrorIs(t, l.Add(9, OfThree, nil), ErrNilCallback) },
-		"no time left":    func() { require.ErrorIs(t, l.Add(9, OfThree, Ignore, Timeout(0)), ErrTimeout) },
-		"session ended":   func() { require.ErrorIs(t, l.Add(9, OfThree, Ignore, InSession(&ended)), ErrSessionEnded) },
-		"wide, duplicate": func() { require.ErrorIs(t, l.Add(0, All(Span(0, 100)...), Ignore), ErrDuplicateKey) },
+		"duplicate":       func() { require.ErrorIs(t, l.Add(0, kit.MajorityOf3, kit.Ignore), ErrDuplicateKey) },
+		"invalid":         func() { require.ErrorIs(t, l.Add(9, Quorum{}, kit.Ignore), ErrInvalidQuorum) },
+		"nil callback":    func() { require.ErrorIs(t, l.Add(9, kit.MajorityOf3, nil), ErrNilCallback) },
+		"no time left":    func() { require.ErrorIs(t, l.Add(9, kit.MajorityOf3, kit.Ignore, Timeout(0)), ErrTimeout) },
+		"session ended":   func() { require.ErrorIs(t, l.Add(9, kit.MajorityOf3, kit.Ignore, InSession(&ended)), ErrSessionEnded) },
+		"wide, duplicate": func() { require.ErrorIs(t, l.Add(0, All(kit.PeerRange(0, 100)...), kit.Ignore), ErrDuplicateKey) },
 		"context over": func() {
-			_, err := l.Wait(over, 9, OfThree, nil)
+			_, err := l.Wait(over, 9, kit.MajorityOf3, nil)
 			require.ErrorIs(t, err, context.Canceled)
 		},
 	}
 	canceled := map[string]func(){
 		"failing send": func() {
-			_, err := l.Wait(context.Background(), 9, OfThree, func() error { return ErrTest })
-			require.ErrorIs(t, err, ErrTest)
+			_, err := l.Wait(context.Background(), 9, kit.MajorityOf3, func() error { return kit.ErrTest })
+			require.ErrorIs(t, err, kit.ErrTest)
 		},
 		"panicking send": func() {
 			require.PanicsWithValue(t, "send", func() {
-				_, _ = l.Wait(context.Background(), 9, OfThree, func() error { panic("send") })
+				_, _ = l.Wait(context.Background(), 9, kit.MajorityOf3, func() error { panic("send") })
 			})
 		},
 		"exiting send": func() {
 			exits(func() {
-				_, _ = l.Wait(context.Background(), 9, OfThree, func() error { runtime.Goexit(); return nil })
+				_, _ = l.Wait(context.Background(), 9, kit.MajorityOf3, func() error { runtime.Goexit(); return nil })
 			})
 		},
 	}
@@ -453,7 +454,7 @@ func TestCapacity_EveryRefusalLeavesItAsItWas(t *testing.T) {
 		after := l.Stats()
 		before.Refused++
 		require.Equal(t, before, after, name)
-		RequireRoom(t, l, 2)
+		kit.RequireFreeCapacity(t, l, 2)
 	}
 	for name, cancel := range canceled {
 		before := l.Stats()
@@ -462,23 +463,23 @@ func TestCapacity_EveryRefusalLeavesItAsItWas(t *testing.T) {
 		before.Added++
 		before.SendFailed++
 		require.Equal(t, before, after, name)
-		RequireRoom(t, l, 2)
+		kit.RequireFreeCapacity(t, l, 2)
 	}
 	require.NoError(t, l.Close())
-	require.ErrorIs(t, l.Add(9, OfThree, Ignore), ErrClosed)
+	require.ErrorIs(t, l.Add(9, kit.MajorityOf3, kit.Ignore), ErrClosed)
 	require.Zero(t, CapacityInUse(l))
-	Audit(t, l)
+	kit.CheckCounters(t, l)
 }
 
 // A mass expiry moves the entries that stay to new memory. They keep their responses, sessions, reminders and deadlines.
 func TestMassExpiry_EndsEachOnceAndSparesTheRest(t *testing.T) {
 	const n = 4000 // a much smaller shard would end its entries one by one
-	clock, observed, reminded, settled := NewFakeClock(FakeStart), 0, 0, 0
+	clock, observed, reminded, settled := NewFakeClock(kit.StartTime), 0, 0, 0
 	l := New[int](Options{Clock: clock, Shards: 1, Capacity: n, Timeout: time.Hour, OnEnd: func(e Ended) {
-		require.Equal(t, clock.Now().Sub(FakeStart), e.Waited)
+		require.Equal(t, clock.Now().Sub(kit.StartTime), e.Waited)
 		observed++
 	}})
-	var outs Outcomes[int]
+	var outs kit.Recorder[int]
 	var session Session
 	for key := range n {
 		opts := []AddOption{Timeout(time.Second)}
@@ -494,17 +495,17 @@ func TestMassExpiry_EndsEachOnceAndSparesTheRest(t *testing.T) {
 		case 4:
 			opts = append(opts, OnSettled(time.Second, func(Tally) { settled++ }))
 		}
-		require.NoError(t, l.Add(key, OfThree, outs.Note, opts...))
+		require.NoError(t, l.Add(key, kit.MajorityOf3, outs.Record, opts...))
 		l.Ack(key, 1)
 	}
-	l.PeerDown(3, ErrTest)
+	l.PeerDown(3, kit.ErrTest)
 	each := n/11 + 1
 	require.Equal(t, each, l.FailFunc(func(key int) bool { // holds references across the expiry
-		clock.Advance(FakeStart.Add(time.Second).Sub(clock.Now()))
+		clock.Advance(kit.StartTime.Add(time.Second).Sub(clock.Now()))
 		return key%11 == 0
-	}, ErrTest))
+	}, kit.ErrTest))
 	require.EqualValues(t, 2*each, CapacityInUse(l))
-	Audit(t, l)
+	kit.CheckCounters(t, l)
 	require.Equal(t, each, session.End(nil))
 	clock.Advance(time.Hour)
 	require.Equal(t, each, reminded)
@@ -517,17 +518,17 @@ func TestMassExpiry_EndsEachOnceAndSparesTheRest(t *testing.T) {
 		require.Equal(t, want, out.Tally.End())
 		require.Equal(t, "2 of {1 2 3}: acked [1], 3 refused (test reason)", out.Tally.String())
 	}
-	Audit(t, l)
+	kit.CheckCounters(t, l)
 }
 
 func TestAddOptions_TheZeroOneSetsNothing(t *testing.T) {
 	l := New[int](Options{ManualSweep: true})
-	require.NoError(t, l.Add(0, Majority(1), Ignore, AddOption{}, Timeout(time.Second)))
+	require.NoError(t, l.Add(0, Majority(1), kit.Ignore, AddOption{}, Timeout(time.Second)))
 	require.Zero(t, EntriesWithExtras(l), "neither takes memory")
 	var s Session
 	opts := make([]AddOption, 2)
 	opts[0] = InSession(&s)
-	require.NoError(t, l.Add(1, Majority(1), Ignore, opts...))
+	require.NoError(t, l.Add(1, Majority(1), kit.Ignore, opts...))
 	require.Equal(t, 1, s.Len())
 	require.Equal(t, 1, s.End(nil))
 }
@@ -535,16 +536,16 @@ func TestAddOptions_TheZeroOneSetsNothing(t *testing.T) {
 // What PeerDown does not end it does not allocate for, and leaves nothing with.
 func TestPeerDown_AllocatesNothingForAnEntryItDoesNotEnd(t *testing.T) {
 	for name, quorum := range map[string]Quorum{
-		"counted": OfThree, "answered": Answered(All(1, 2, 3)), "joint": AllOf(OfThree, Majority(3, 4, 5)), "many members": Majority(Span(1, 65)...),
+		"counted": kit.MajorityOf3, "answered": Answered(All(1, 2, 3)), "joint": AllOf(kit.MajorityOf3, Majority(3, 4, 5)), "many members": Majority(kit.PeerRange(1, 65)...),
 	} {
 		l := New[int](Options{Timeout: time.Hour})
-		for key := range Sized(10_000, 300) {
-			require.NoError(t, l.Add(key, quorum, Ignore))
+		for key := range quick.FullOrShort(10_000, 300) {
+			require.NoError(t, l.Add(key, quorum, kit.Ignore))
 			l.Ack(key, 1)
 		}
 		extras := EntriesWithExtras(l)
 		allocations := testing.AllocsPerRun(3, func() {
-			require.Zero(t, l.PeerDown(3, ErrTest))
+			require.Zero(t, l.PeerDown(3, kit.ErrTest))
 			l.PeerUp(3)
 		})
 		require.Less(t, allocations, 50.0, name)
@@ -561,12 +562,12 @@ func TestPeerDown_AnAckBesideItEndsNothing(t *testing.T) {
 		"session": func(l *WaitingList[int]) AckResult { return l.Ack(1, 1) },
 	} {
 		l := New[int](Options{Timeout: time.Hour})
-		var outs Outcomes[int]
-		require.NoError(t, l.Add(1, All(1, 2, 3), outs.Note, InSession(&session)))
-		BeginPeerDown(l, 3, ErrTest)
+		var outs kit.Recorder[int]
+		require.NoError(t, l.Add(1, All(1, 2, 3), outs.Record, InSession(&session)))
+		BeginPeerDown(l, 3, kit.ErrTest)
 		require.Equal(t, AckCounted, ack(l), name)
-		require.Equal(t, 1, l.PeerDown(3, ErrTest), name)
-		out := outs.One(t)
+		require.Equal(t, 1, l.PeerDown(3, kit.ErrTest), name)
+		out := outs.TakeOne(t)
 		by, _ := out.Tally.Decider()
 		require.Equal(t, EndUnreachable, out.End, name)
 		require.Equal(t, PeerID(3), by, name)
@@ -576,8 +577,8 @@ func TestPeerDown_AnAckBesideItEndsNothing(t *testing.T) {
 // Between the last claim and the stop of the timer, an Add that was overtaken may still arm it.
 func TestDone_NotBeforeTheTimerIsStopped(t *testing.T) {
 	l := New[int](Options{})
-	DrainInSteps(l, func() { require.False(t, IsClosed(l.Done())) })
-	require.True(t, IsClosed(l.Done()))
+	DrainInSteps(l, func() { require.False(t, kit.IsClosed(l.Done())) })
+	require.True(t, kit.IsClosed(l.Done()))
 }
 
 func TestFakeClock_LetsGoOfTimersThatAreOver(t *testing.T) {

@@ -20,10 +20,11 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // TestMain fails the run if goleak finds a goroutine that a test has left behind.
-func TestMain(m *testing.M) { kit.Main(m) }
+func TestMain(m *testing.M) { kit.RunAndCheckLeaks(m) }
 
 var (
 	twoOfThree  = waitlist.Majority(1, 2, 3)
@@ -84,7 +85,7 @@ func TestAnAckThatRacesTheTimeoutCausesOneReply(t *testing.T) {
 		}
 	}
 	// Each round calls park, then lastAck and timeOut on two goroutines at once, and then check.
-	kit.Collide(kit.Sized(100_000, 1000), park, check, lastAck, timeOut)
+	kit.Race(quick.FullOrShort(100_000, 1000), park, check, lastAck, timeOut)
 }
 
 func TestADuplicateKeyLeavesTheFirstRequestIntact(t *testing.T) {
@@ -222,7 +223,7 @@ func TestWaitCountsAcksThatArriveBeforeSendReturns(t *testing.T) {
 		peer, _ := out.Tally.Decider()
 		require.Equal(t, waitlist.PeerID(2), peer)
 	}
-	kit.Audit(t, list)
+	kit.CheckCounters(t, list)
 }
 
 func TestWaitEndsAtTheDeadlineOfItsContext(t *testing.T) {
@@ -471,5 +472,5 @@ func TestCloseEndsEveryRequestAndLeaksNothing(t *testing.T) {
 	assert.ErrorIs(t, got[0].Err, waitlist.ErrClosed)
 	assert.ErrorIs(t, <-waited, waitlist.ErrClosed)
 	assert.ErrorIs(t, list.Add(3, twoOfThree, got.record), waitlist.ErrClosed)
-	assert.NoError(t, kit.Leaks())
+	assert.NoError(t, kit.FindLeaks())
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestMain(m *testing.M) { kit.Main(m) }
+func TestMain(m *testing.M) { kit.RunAndCheckLeaks(m) }
 
 func TestHandler_ShowsWhatIsStuckSinceWhenAndWhoHasNotAnswered(t *testing.T) {
 	roster := waitlist.NewRoster("fra", "ams", "lon")

@@ -139,7 +139,7 @@ func TestFanout_ALongHealthyPastDoesNotHideARecentFailure(t *testing.T) {
 			line, _, _ := strings.Cut(get(t, h, "?format=text").Body.String(), "\n")
 			return line
 		}
-		failLon(t, g, quick.Sized(500, 50), nil)
+		failLon(t, g, quick.FullOrShort(500, 50), nil)
 		time.Sleep(time.Hour)
 		failLon(t, g, 10, errors.New("refused"))
 		failLon(t, g, 1, nil)
@@ -162,7 +162,7 @@ func TestFanout_AHostileLastErrorIsText(t *testing.T) {
 		defer g.List().Close()
 		h := Handler(List("reads", g.List()))
 		for _, err := range []error{
-			errors.New("<script>\x1b[2J\xff" + strings.Repeat("x", quick.Sized(1<<20, 1<<16))),
+			errors.New("<script>\x1b[2J\xff" + strings.Repeat("x", quick.FullOrShort(1<<20, 1<<16))),
 			(*nilError)(nil),
 			errorFunc(func() string { panic("<script>") }),
 			errorFunc(func() string { g.Stats(); g.List().Stats(); return "takes the locks" }),
@@ -182,7 +182,7 @@ func TestFanout_AFirstLoadLongAfterARestartFindsItOK(t *testing.T) {
 		g := fanout.New[string](fanout.Config{Options: waitlist.Options{TrackPeers: true}})
 		defer g.List().Close()
 		h := Handler(List("reads", g.List()))
-		perMinute := quick.Sized(60, 12)
+		perMinute := quick.FullOrShort(60, 12)
 		for _, err := range slices.Concat(slices.Repeat([]error{errors.New("refused")}, perMinute), make([]error, 13*perMinute)) {
 			failLon(t, g, 1, err)
 			time.Sleep(time.Minute / time.Duration(perMinute))

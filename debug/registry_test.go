@@ -116,7 +116,7 @@ func TestPaging_ShowsEveryListOnceWorstFirst(t *testing.T) {
 // The others have requests that wait for a silent peer, and all have a long healthy past.
 func TestPaging_AListThatFailsEveryCallComesFirst(t *testing.T) {
 	clock := waitlist.NewFakeClock(start)
-	r, lists := register(Clock(clock)), make([]*waitlist.WaitingList[int], quick.Sized(48, 3))
+	r, lists := register(Clock(clock)), make([]*waitlist.WaitingList[int], quick.FullOrShort(48, 3))
 	for i := range lists {
 		lists[i] = waitlist.New[int](waitlist.Options{Clock: clock, Timeout: time.Hour, TrackPeers: true, Shards: 1})
 		r.Add(List(strconv.Itoa(i), lists[i]))

@@ -16,14 +16,13 @@ import (
 	"github.com/waitlist-go/waitlist/demo/internal/cluster"
 	"github.com/waitlist-go/waitlist/demo/internal/scenario"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
-	"github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // A peer that is slower than the quorum is not silent. Only who has not acked when
 // the write's time is over gets a hint.
 func TestHints_NoneForWhoOnlyCameLate(t *testing.T) {
-	writes := kit.Sized(1000, 200)
+	writes := quick.FullOrShort(1000, 200)
 	cfg := scenario.Config{Window: 256, Timeout: patience, Grace: patience}
 	cfg.Faults.Delay = 2 * time.Millisecond
 	res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
@@ -36,8 +35,8 @@ func TestHints_NoneForWhoOnlyCameLate(t *testing.T) {
 }
 
 func TestHints_OneForEachWriteThatADeadPeerMissesAndItGetsThemWhenItReturns(t *testing.T) {
-	writes := kit.Sized(10_000, 200)
-	cfg := scenario.Config{Window: kit.Sized(256, 8), Timeout: patience, Grace: patience}
+	writes := quick.FullOrShort(10_000, 200)
+	cfg := scenario.Config{Window: quick.FullOrShort(256, 8), Timeout: patience, Grace: patience}
 	cfg.Faults.Delay = 2 * time.Millisecond
 	cfg.Events = []scenario.Event{{Peer: 3, After: writes / 20}, {Peer: 3, After: writes * 17 / 20, Returns: true}}
 	res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
@@ -53,7 +52,7 @@ func TestHints_OneForEachWriteThatADeadPeerMissesAndItGetsThemWhenItReturns(t *t
 
 // What gets lost on the way ends in a hint, and hints get lost as well.
 func TestHints_BringAllStoresTogetherAfterALossyRun(t *testing.T) {
-	writes := kit.Sized(2000, 100)
+	writes := quick.FullOrShort(2000, 100)
 	cfg := scenario.Config{Window: 256, Timeout: 100 * time.Millisecond, Grace: patience}
 	cfg.Faults = wire.Faults{Drop: 0.3, Duplicate: 0.1, Delay: time.Millisecond}
 	res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
@@ -196,7 +195,7 @@ func heapInUse() uint64 {
 // A peer that is gone acks nothing. What the leader keeps for it must not be all
 // that the others have long acked, and what it does not keep must be counted.
 func TestDeadPeer_WhatWaitsForItIsBoundedInBytes(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	const size, writes = wire.MaxOp, 1000 // 62 MiB
 	const limit, buffers = 8 << 20, wire.OutboxBytes
 	c, lead, _ := started(t, scenario.Config{Timeout: patience, HintBytes: limit})

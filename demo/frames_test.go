@@ -10,7 +10,6 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/demo/internal/scenario"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
-	"github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
@@ -41,7 +40,7 @@ func writesOf(n int, o wire.Op) []byte {
 func TestFrames_WhatAClientMaySendNeverStopsReplication(t *testing.T) {
 	ofSize := func(n int) wire.Op { return wire.Op{Key: strings.Repeat("k", n-1), Value: "v"} }
 	const stored, rejected = waitlist.EndReached, waitlist.End(0)
-	capacity := kit.Sized(10_000, 500)
+	capacity := quick.FullOrShort(10_000, 500)
 	for _, try := range []struct {
 		name    string
 		frame   []byte
@@ -61,13 +60,13 @@ func TestFrames_WhatAClientMaySendNeverStopsReplication(t *testing.T) {
 	} {
 		t.Run(try.name, func(t *testing.T) {
 			if len(try.frame) > 2*wire.MaxOp || strings.HasPrefix(try.name, "one byte less") {
-				quick.Long(t)
+				quick.Skip(t)
 			}
 			bothLists(t, func(t *testing.T, cfg scenario.Config) {
 				cfg.Capacity = capacity
 				c, lead, _ := started(t, cfg)
 				client := dialRaw(t, c.Node(1))
-				before := kit.Sized(200, 128) // from 128 on, the leader's ids take two bytes
+				before := quick.FullOrShort(200, 128) // from 128 on, the leader's ids take two bytes
 				for _, a := range talk(t, client, writesOf(before, wire.Op{Key: "before"}), before) {
 					require.Equal(t, stored, a.End)
 				}
@@ -78,7 +77,7 @@ func TestFrames_WhatAClientMaySendNeverStopsReplication(t *testing.T) {
 				}
 				after := func() waitlist.End { return talk(t, client, writesOf(1, wire.Op{Key: "after"}), 1)[0].End }
 				await(func() bool { return after() == stored }) // there is room again when all has settled
-				for range kit.Sized(200, 5) {
+				for range quick.FullOrShort(200, 5) {
 					require.Equal(t, stored, after(), "replication has stopped")
 				}
 				await(func() bool { // every peer goes on, not only a majority

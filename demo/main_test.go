@@ -18,6 +18,7 @@ import (
 
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // asCommand makes the test binary behave as the command itself.
@@ -28,7 +29,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv(asCommand) != "" {
 		main()
 	}
-	kit.Main(m)
+	kit.RunAndCheckLeaks(m)
 }
 
 func TestWrongFlagsEndWithStatusTwo(t *testing.T) {
@@ -189,7 +190,7 @@ func TestInterruptDrains(t *testing.T) {
 func TestHold_EndsCleanlyWhenItIsTold(t *testing.T) {
 	for name, sig := range map[string]os.Signal{"SIGINT": os.Interrupt, "SIGTERM": syscall.SIGTERM} {
 		for _, mode := range []string{"", " -log"} {
-			if kit.Quick() && (sig == os.Interrupt) != (mode == "") {
+			if quick.Enabled() && (sig == os.Interrupt) != (mode == "") {
 				continue // each signal and each mode once
 			}
 			t.Run(name+mode, func(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"github.com/waitlist-go/waitlist/demo/internal/scenario"
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // watcher is a screen for tests.
@@ -75,7 +76,7 @@ func mustRun(t *testing.T, ctx context.Context, cfg scenario.Config, src scenari
 }
 
 func TestEveryWriteCommits(t *testing.T) {
-	writes := kit.Sized(3000, 100)
+	writes := quick.FullOrShort(3000, 100)
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
 		assert.Equal(t, writes, res.Ends[waitlist.EndReached])
@@ -90,7 +91,7 @@ func TestEveryWriteCommits(t *testing.T) {
 }
 
 func TestLossDuplicatesAndDisorderBreakNoPromise(t *testing.T) {
-	writes := kit.Sized(2000, 100)
+	writes := quick.FullOrShort(2000, 100)
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		cfg.Faults = wire.Faults{Drop: 0.2, Duplicate: 0.2, Delay: 3 * time.Millisecond}
 		if !cfg.Log {
@@ -120,7 +121,7 @@ func TestALostMajorityIsRejectedAtOnceAndNotAfterItsTimeout(t *testing.T) {
 		}
 		cfg.Events = []scenario.Event{{Peer: 2, After: 300}, {Peer: 3, After: 600}}
 		run := func() *scenario.Result {
-			return mustRun(t, t.Context(), cfg, scenario.Generated(kit.Sized(20_000, 1000)), ignore)
+			return mustRun(t, t.Context(), cfg, scenario.Generated(quick.FullOrShort(20_000, 1000)), ignore)
 		}
 		res := run()
 		for try := 0; try < 8 && res.Ends[waitlist.EndReached] == 0; try++ { // on a busy machine every write may time out
@@ -141,7 +142,7 @@ func TestALostMajorityIsRejectedAtOnceAndNotAfterItsTimeout(t *testing.T) {
 }
 
 func TestALostMajority_WhatIsParkedEnds(t *testing.T) {
-	writes := kit.Sized(10_000, 400)
+	writes := quick.FullOrShort(10_000, 400)
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		cfg.Faults.Drop = 1 // nothing can commit
 		cfg.Faults.Healed = new(atomic.Bool)
@@ -170,7 +171,7 @@ func TestALostMajority_WhatIsParkedEnds(t *testing.T) {
 func TestAMinorityMayDieUnnoticed(t *testing.T) {
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		cfg.Events = []scenario.Event{{Peer: 3}}
-		writes := kit.Sized(1000, 100)
+		writes := quick.FullOrShort(1000, 100)
 		res := mustRun(t, t.Context(), cfg, scenario.Generated(writes), ignore)
 		assert.Equal(t, writes, res.Ends[waitlist.EndReached])
 		assert.Equal(t, writes, res.Metrics.Unneeded[3]+res.Metrics.Nacked[3])
@@ -255,7 +256,7 @@ func TestAValueThatNoStoreTakes(t *testing.T) {
 // Connections that break are not peers that are gone: the links come back, and
 // with a log everything lost on the way is sent again.
 func TestBrokenLinksAreRepaired(t *testing.T) {
-	writes := kit.Sized(3000, 300)
+	writes := quick.FullOrShort(3000, 300)
 	cfg := scenario.Config{Log: true, Timeout: patience}
 	c, lead, metrics := started(t, cfg)
 	cut := func(replied int) {
@@ -365,7 +366,7 @@ func TestInterrupt_CountsAlsoIfTheClientEndsFirst(t *testing.T) {
 // longer than it remembers, and the client's counts must balance all the same.
 func TestHold_EverybodyForgetsAndStillAgrees(t *testing.T) {
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
-		cfg.Keep, cfg.Window = kit.Sized(1000, 40), kit.Sized(256, 10)
+		cfg.Keep, cfg.Window = quick.FullOrShort(1000, 40), quick.FullOrShort(256, 10)
 		cfg.Events = []scenario.Event{{Peer: 3, After: cfg.Keep / 2}, {Peer: 3, After: 8 * cfg.Keep, Returns: true}}
 		res := mustRun(t, t.Context(), cfg, scenario.Generated(12*cfg.Keep), ignore)
 		assert.Equal(t, 12*cfg.Keep, res.Ends[waitlist.EndReached])

@@ -12,7 +12,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/demo/internal/scenario"
-	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestEvents_APeerDiesAndReturnsByTurns(t *testing.T) {
@@ -36,8 +36,8 @@ func TestEvents_APeerDiesAndReturnsByTurns(t *testing.T) {
 // counts again.
 func TestReturn_ThePeerCatchesUpAndAllStoresAgree(t *testing.T) {
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
-		step := kit.Sized(500, 5)
-		cfg.Window = kit.Sized(256, 2) // fewer writes must not mean fewer round trips
+		step := quick.FullOrShort(500, 5)
+		cfg.Window = quick.FullOrShort(256, 2) // fewer writes must not mean fewer round trips
 		cfg.Faults.Delay = 2 * time.Millisecond
 		cfg.Events = []scenario.Event{{Peer: 3, After: step}, {Peer: 3, After: 3 * step, Returns: true}, {Peer: 2, After: 24 * step}}
 		res := mustRun(t, t.Context(), cfg, scenario.Generated(28*step), ignore)

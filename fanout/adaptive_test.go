@@ -112,10 +112,10 @@ func TestAdaptive_Rescue(t *testing.T) {
 	opts := options{Adaptive: true, CancelUnused: true}
 	withReader(t, "saves a burst that meets a hung peer", func(t *testing.T, r reader) {
 		r.read(50, "abc", opts)
-		assert.Zero(t, r.failuresAt(quick.Sized(1000, 100), 0, 10*ms, "abc", 2, hanging("a")))
+		assert.Zero(t, r.failuresAt(quick.FullOrShort(1000, 100), 0, 10*ms, "abc", 2, hanging("a")))
 	})
 	withReader(t, "saves the calls that a near peer drops, although the spare is far", func(t *testing.T, r reader) {
-		quick.Long(t)
+		quick.Skip(t)
 		assert.Zero(t, r.failuresAt(2000, ms, 200*ms, "abc", 2, func(call int, peer string) time.Duration {
 			if peer == "a" && call%4 == 0 {
 				return time.Hour
@@ -124,12 +124,12 @@ func TestAdaptive_Rescue(t *testing.T) {
 		}))
 	})
 	withReader(t, "gets past several preferred peers that hang at once", func(t *testing.T, r reader) {
-		quick.Long(t)
+		quick.Skip(t)
 		r.read(50, "abcdefg", options{Need: 1, CancelUnused: true})
 		assert.Zero(t, r.failuresAt(600, ms/20, 12*ms, "abcdefg", 1, hanging("abc")))
 	})
 	withReader(t, "saves a lone caller whose expensive reads have spent the budget", func(t *testing.T, r reader) {
-		quick.Long(t)
+		quick.Skip(t)
 		read := func(a, b, c time.Duration) bool {
 			r.latency["a"], r.latency["b"], r.latency["c"] = a, b+1, c+2
 			defer synctest.Wait()
@@ -147,19 +147,19 @@ func TestAdaptive_Rescue(t *testing.T) {
 		}
 	})
 	withReader(t, "stops for a lone caller while all peers are too slow", func(t *testing.T, r reader) {
-		quick.Long(t)
+		quick.Skip(t)
 		r.read(50, "abc", opts)
 		r.failuresAt(400, 250*ms, 200*ms, "abc", 2, hanging("abc"))
 		assert.Less(t, r.Stats().HedgesSent, uint64(100))
 	})
 	withReader(t, "stops while all peers hang", func(t *testing.T, r reader) {
-		quick.Long(t)
+		quick.Skip(t)
 		r.read(50, "abc", opts)
 		r.failuresAt(1000, ms, 200*ms, "abc", 2, hanging("abc"))
 		assert.Less(t, r.Stats().HedgesSent, uint64(200))
 	})
 	withReader(t, "does not add to the load of a shard whose peers are all slow", func(t *testing.T, r reader) {
-		quick.Long(t)
+		quick.Skip(t)
 		r.latency["x"], r.latency["y"], r.latency["z"] = time.Second, time.Second, time.Second
 		for range 400 {
 			r.read(2, "abc", opts)
@@ -172,7 +172,7 @@ func TestAdaptive_Rescue(t *testing.T) {
 func TestAdaptive_Order(t *testing.T) {
 	for name, opts := range map[string]options{"alone": {}, "CancelUnused": {CancelUnused: true}, "Equal": {Equal: equal}} {
 		withReader(t, "a hung peer goes last until it recovers, even if it is then the slowest/"+name, func(t *testing.T, r reader) {
-			quick.Long(t)
+			quick.Skip(t)
 			assert.Less(t, r.read(100, "abc", opts)["c"], 5)
 			r.latency["a"] = time.Hour
 			assert.Less(t, r.read(100, "abc", opts)["a"], 10)
@@ -201,7 +201,7 @@ func TestAdaptive_Order(t *testing.T) {
 	slowEnd := fanout.Config{Options: waitlist.Options{OnEnd: func(waitlist.Ended) { time.Sleep(time.Nanosecond) }}}
 	for i, cfg := range []fanout.Config{{}, {}, slowEnd, slowEnd} {
 		withReaderOf(t, "a hung peer goes last even if no hedge can meet the deadline", cfg, func(t *testing.T, r reader) {
-			quick.Long(t)
+			quick.Skip(t)
 			opts := options{Need: 1 + i%2, Adaptive: true, CancelUnused: true}
 			r.read(50, "abc", opts)
 			r.latency["a"], r.latency["b"], r.latency["c"] = time.Hour, 1500*time.Microsecond, 1500*time.Microsecond
@@ -249,7 +249,7 @@ func TestAdaptive_Delay(t *testing.T) {
 		p.wantWaiting("abc")
 	})
 	scenario(t, "hedges have a budget, and replacements do not", func(t *testing.T, c *cluster) {
-		quick.Long(t)
+		quick.Skip(t)
 		var last *probe[int]
 		for range 205 {
 			last = c.call("abc", options{Adaptive: true})
@@ -262,7 +262,7 @@ func TestAdaptive_Delay(t *testing.T) {
 }
 
 func TestAdaptive_ForgetsPeersThatCallsNoLongerName(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	g, peers := fanout.New[string](untimed), split("ab")
 	for range 8200 {
 		_, err := fanout.Call(t.Context(), g, peers, succeed, options{Adaptive: true})

@@ -10,11 +10,11 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
-	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestAllocations(t *testing.T) {
-	if kit.UnderRace() {
+	if quick.UnderRace() {
 		t.Skip("the race detector changes allocation counts")
 	}
 	ctx, g := t.Context(), fanout.New[int](fanout.Config{Options: waitlist.Options{Shards: 1, Timeout: time.Hour}})

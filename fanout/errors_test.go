@@ -43,7 +43,7 @@ func TestError_TextIsBounded(t *testing.T) {
 	for name, text := range map[string]string{"short": "connection refused", "huge": strings.Repeat("\xff", 1<<16)} {
 		scenario(t, name, func(t *testing.T, c *cluster) {
 			if name == "huge" {
-				quick.Long(t)
+				quick.Skip(t)
 			}
 			peers, cause := manyPeers(400), errors.New(text)
 			err := c.call(string(peers), options{}).fail(string(peers[:200]), cause).wantLost(cause)

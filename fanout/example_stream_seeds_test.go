@@ -11,12 +11,13 @@ import (
 
 	"github.com/waitlist-go/waitlist/fanout"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // Dials are slow, fail, or succeed after they were canceled, and the caller may leave.
 func TestStreamExample_OnlyTheReturnedStreamsStayOpen(t *testing.T) {
 	rng := rand.New(rand.NewPCG(kit.Seed(t), 0))
-	for range kit.Sized(2000, 200) {
+	for range quick.FullOrShort(2000, 200) {
 		synctest.Test(t, func(t *testing.T) {
 			peers, need := []string{"a", "b", "c"}, 1+rng.IntN(3)
 			delays, errs := map[string]time.Duration{}, map[string]error{}

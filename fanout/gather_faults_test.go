@@ -104,7 +104,7 @@ func (k *keyspace) sicken(failing, hung []int) {
 func TestAdaptiveGather_AFailingSpareHoldsUpNoOtherHedge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newKeyspace(300, 30, 2, time.Second)
-		for call := range quick.Sized(300, 30) {
+		for call := range quick.FullOrShort(300, 30) {
 			var stalled []int
 			if call%3 == 2 {
 				stalled = []int{1 + call*7%29}
@@ -189,11 +189,11 @@ func (k *keyspace) allocated() float64 {
 func TestAdaptiveGather_WorkDoesNotGrowWithTheWait(t *testing.T) {
 	for _, h := range slowdowns {
 		synctest.Test(t, func(t *testing.T) {
-			prompt, sick := h.befall(quick.Sized(5_000, 200), timeout)
+			prompt, sick := h.befall(quick.FullOrShort(5_000, 200), timeout)
 			visits := func(k *keyspace) int { return fanout.CountVisits(t, func() { k.gather(adaptiveKeys) }) }
 			for call := range 4 { // the later ones are denied their hedges
 				assert.Less(t, visits(sick), 3*visits(prompt), "%s, call %d", h.name, call)
-				if !quick.Run() && !quick.UnderRace() { // the race detector empties pools at random
+				if !quick.Enabled() && !quick.UnderRace() { // the race detector empties pools at random
 					assert.Less(t, sick.allocated(), 3*prompt.allocated(), "%s, call %d", h.name, call)
 				}
 			}
@@ -207,7 +207,7 @@ func TestHedgedGather_RPCsDoNotGrowWithTheKeysWhenPeersFail(t *testing.T) {
 		"together":          func(int, int) time.Duration { return time.Millisecond },
 		"one after another": func(peer, items int) time.Duration { return time.Duration(items * (1 + peer) * 1000) },
 	} {
-		for _, keys := range []int{1_000, 10_000}[:quick.Sized(2, 1)] {
+		for _, keys := range []int{1_000, 10_000}[:quick.FullOrShort(2, 1)] {
 			for _, opts := range []keyOptions{adaptiveKeys, {Hedge: waitlist.Forever}} {
 				synctest.Test(t, func(t *testing.T) {
 					k := newKeyspace(keys, 30, 1, timeout)
@@ -243,7 +243,7 @@ func TestHedgedGather_ReplacementsShareRPCsAndWaitBriefly(t *testing.T) {
 }
 
 func TestAdaptiveGather_ASmallRPCDoesNotClearASlowPeer(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	for _, c := range []struct {
 		keys, peers, need int
 		cancel            bool

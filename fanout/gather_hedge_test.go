@@ -151,7 +151,7 @@ func TestHedgedGather_ReadsOneCopy(t *testing.T) {
 }
 
 func TestAdaptiveGather_AvoidsASickPeerUntilItRecovers(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	for name, sick := range map[string]func(context.Context, []result) error{
 		"hangs": hang,
 		"fails": func(context.Context, []result) error { return errOutage },

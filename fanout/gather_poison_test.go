@@ -33,7 +33,7 @@ func TestAdaptiveGather_OneBadKeyTeachesNothingAboutHealthyPeers(t *testing.T) {
 					}
 					return results, nil
 				}
-				for range quick.Sized(100, 40) {
+				for range quick.FullOrShort(100, 40) {
 					_, err := fanout.Gather(t.Context(), g, 10, replicas, get, fanout.GatherOptions[string, int]{Adaptive: true})
 					require.ErrorIs(t, err, errOutage)
 				}

@@ -56,7 +56,7 @@ func (w wide) writes(ctx context.Context, respond func(peer int) error) map[stri
 
 func TestItems_WorkIsLinearInReplicasWhenPeersFail(t *testing.T) {
 	for scene, errs := range map[string][]error{"healthy": {nil}, "conflicts": {errConflict}, "mixed": {nil, errOutage, errConflict, errOutage, errConflict}} {
-		for _, w := range []wide{{quick.Sized(1_000, 50), 3, 1}, {20, 65, 1}, {5, 1_000, 100}}[:quick.Sized(3, 2)] {
+		for _, w := range []wide{{quick.FullOrShort(1_000, 50), 3, 1}, {20, 65, 1}, {5, 1_000, 100}}[:quick.FullOrShort(3, 2)] {
 			for name, write := range w.writes(t.Context(), func(peer int) error { return errs[peer%len(errs)] }) {
 				visits := fanout.CountVisits(t, func() { assert.Equal(t, scene == "healthy", write() == nil) })
 				assert.LessOrEqual(t, visits, 2*w.items*w.replicas, "%s, %s, %+v", name, scene, w) // to judge, and to report

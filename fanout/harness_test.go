@@ -23,7 +23,7 @@ import (
 
 // In these tests a peer's name is one letter, and a string is a list of peers.
 
-func TestMain(m *testing.M) { kit.Main(m) }
+func TestMain(m *testing.M) { kit.RunAndCheckLeaks(m) }
 
 type (
 	options = fanout.Options[string, int]

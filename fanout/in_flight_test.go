@@ -87,7 +87,7 @@ func TestMaxInFlight_SkipsABusyPeer(t *testing.T) {
 }
 
 func TestMaxInFlight_PeerStaysBusyWhileCallsNameOnlyOthers(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{Group: fanout.New[string](oneInFlight), t: t} // without TrackPeers, idle peers are forgotten
 		c.call("a", options{})

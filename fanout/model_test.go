@@ -288,7 +288,7 @@ func (m *model) linger(c *cluster, p *probe[int], r *rand.Rand) string {
 }
 
 func eachSeed(t *testing.T, seeds int, test func(*testing.T, *cluster, *rand.Rand)) {
-	for seed := range uint64(quick.Sized(seeds, seeds/8)) {
+	for seed := range uint64(quick.FullOrShort(seeds, seeds/8)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { test(t, newCluster(t, fanout.Config{}), rand.New(rand.NewPCG(seed, 0))) })
 		})

@@ -32,7 +32,7 @@ const (
 
 // bounded is the config that docs/overload.md gives for that many calls a second to nearby peers.
 func bounded(peak int) fanout.Config {
-	return fanout.Config{Options: waitlist.Options{Timeout: deadline}, MaxInFlight: finite.Limit(float64(peak), deadline, roundTrip)}
+	return fanout.Config{Options: waitlist.Options{Timeout: deadline}, MaxInFlight: finite.RecommendedLimit(float64(peak), deadline, roundTrip)}
 }
 
 // server is a replica and the network that leads to it.
@@ -173,7 +173,7 @@ func TestOverload_PeersServeWhatTheyCan(t *testing.T) {
 		for _, load := range []float64{1.1, 2, 10} {
 			t.Run(fmt.Sprint(name, "/", load), func(t *testing.T) {
 				if name != "Call" || load != 2 {
-					quick.Long(t)
+					quick.Skip(t)
 				}
 				synctest.Test(t, func(t *testing.T) {
 					tr := newTraffic(t, fanout.New[*server](bounded(speed)), servers(speed, speed, speed), r)
@@ -196,7 +196,7 @@ func TestOverload_SlowReplicaBecomesNeeded(t *testing.T) {
 	const slow = speed * 87 / 100
 	for name, how := range map[string]death{"is marked down": neverRespond, "refuses": refuse, "hangs": neverRespond} {
 		t.Run("another "+name, func(t *testing.T) {
-			quick.Long(t)
+			quick.Skip(t)
 			synctest.Test(t, func(t *testing.T) {
 				tr := newTraffic(t, fanout.New[*server](bounded(speed)), servers(2*speed, 2*speed, slow), plainWrite)
 				before := tr.offer(speed, time.Minute)
@@ -264,7 +264,7 @@ func TestOverload_DeadPeersNeedNoPeerDown(t *testing.T) {
 				name := op + "/" + who + "/" + verb
 				t.Run(name, func(t *testing.T) {
 					if name != "adaptive Call/the first/refuse" {
-						quick.Long(t)
+						quick.Skip(t)
 					}
 					marked, unmarked := d.goodput(t, r, how, true), d.goodput(t, r, how, false)
 					t.Logf("goodput %.3f, and %.3f with PeerDown", unmarked, marked)
@@ -278,7 +278,7 @@ func TestOverload_DeadPeersNeedNoPeerDown(t *testing.T) {
 
 // A read that counts on the dead peer is canceled at once, so the limit does not see its work.
 func TestOverload_PauseBesideADeadPeerCausesNoLastingCollapse(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		tr := newTraffic(t, fanout.New[*server](bounded(speed)), uneven(3), operations["adaptive Call"])
 		tr.replicas[2].die(refuse)
@@ -299,7 +299,7 @@ func TestOverload_RecoveredPeerIsUsedAgain(t *testing.T) {
 		for verb, how := range map[string]death{"refuse": refuse, "hang": neverRespond} {
 			t.Run(op+"/"+verb, func(t *testing.T) {
 				if op != "no hedges" || verb != "hang" {
-					quick.Long(t)
+					quick.Skip(t)
 				}
 				synctest.Test(t, func(t *testing.T) {
 					tr := newTraffic(t, fanout.New[*server](bounded(speed)), servers(speed, 5*speed, 5*speed), r)
@@ -363,7 +363,7 @@ func TestFormula_LosesNothingAtThePeakAndKeepsItsGoodputBeyond(t *testing.T) {
 		"rare calls":       {8, 20, [3]time.Duration{}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			quick.Long(t, "rare_calls")
+			quick.SkipAllBut(t, "rare_calls")
 			synctest.Test(t, func(t *testing.T) {
 				replicas := servers(tc.speed, tc.speed, tc.speed)
 				for i, s := range replicas {
@@ -371,7 +371,7 @@ func TestFormula_LosesNothingAtThePeakAndKeepsItsGoodputBeyond(t *testing.T) {
 				}
 				var missed atomic.Int64
 				slowest := roundTrip + tc.far[2] + time.Second/time.Duration(tc.speed)
-				cfg := fanout.Config{MaxInFlight: finite.Limit(tc.peak, deadline, slowest)}
+				cfg := fanout.Config{MaxInFlight: finite.RecommendedLimit(tc.peak, deadline, slowest)}
 				tr := newTraffic(t, fanout.New[*server](cfg), replicas, writeCounting(&missed))
 				length := max(2*deadline, 100*time.Second/time.Duration(tc.peak))
 				healthy := tr.offer(tc.peak, length)
@@ -389,7 +389,7 @@ func TestFormula_LosesNothingAtThePeakAndKeepsItsGoodputBeyond(t *testing.T) {
 }
 
 func TestFormula_PeersThatCannotServeTheLimitInTimeNeedALowerOne(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	goodput := func(limit, speed int, load float64) (share float64) {
 		synctest.Test(t, func(t *testing.T) {
 			tr := newTraffic(t, fanout.New[*server](fanout.Config{MaxInFlight: limit}), servers(speed, speed, speed), plainWrite)
@@ -409,7 +409,7 @@ func TestFormula_PeersThatCannotServeTheLimitInTimeNeedALowerOne(t *testing.T) {
 }
 
 func TestFormula_MaxStragglersSkipsADistantPeerOnlyBeyondThePeak(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	const lag = deadline / 2
 	synctest.Test(t, func(t *testing.T) {
 		replicas := servers(5*speed, 5*speed, 5*speed)
@@ -427,7 +427,7 @@ func TestFormula_MaxStragglersSkipsADistantPeerOnlyBeyondThePeak(t *testing.T) {
 }
 
 func TestFormula_CancelUnusedHidesTheBacklogOfAPeerThatFinishesCanceledWork(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	backlog := func(opts fanout.Options[*server, int]) (work time.Duration) {
 		synctest.Test(t, func(t *testing.T) {
 			tr := newTraffic(t, fanout.New[*server](bounded(speed)), servers(2*speed, 2*speed, speed/2), callOf(opts))

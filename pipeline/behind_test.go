@@ -117,7 +117,7 @@ func TestBehind_AnOverflowDoesNotMakeMessagesOlder(t *testing.T) {
 	inBubble(t, waitlist.Options{MaxBacklog: 3}, func(b *bench) {
 		b.start(shedding)
 		b.add(1, 2)
-		require.NoError(b, b.list.Add(100, waitlist.All(peer+1), b.ends.Note, waitlist.Message(100)))
+		require.NoError(b, b.list.Add(100, waitlist.All(peer+1), b.ends.Record, waitlist.Message(100)))
 		sleep(2 * queueTime)
 		b.add(3, 4, 5, 6)
 		sleep(queueTime - 1)
@@ -149,7 +149,7 @@ func TestBehind_SkipsOnlyWritesThatHaveSucceededAndSettled(t *testing.T) {
 		b.start(shedding)
 		b.add(1, 2, 3, 4)
 		settles := waitlist.OnSettled(time.Hour, func(waitlist.Tally) {})
-		require.NoError(b, b.list.Add(5, waitlist.All(peer), b.ends.Note, waitlist.Message(5), settles))
+		require.NoError(b, b.list.Add(5, waitlist.All(peer), b.ends.Record, waitlist.Message(5), settles))
 		b.list.Complete(3, nil)
 		b.list.Complete(5, nil)
 		sleep(2 * queueTime)
@@ -163,19 +163,19 @@ func TestBehind_RejectionNamesThePeersAndSparesJoins(t *testing.T) {
 	inBubble(t, names, func(b *bench) {
 		b.alsoRun(8, accept, shedding)
 		for key := 11; key <= 13; key++ {
-			require.NoError(b, b.list.Add(key, waitlist.All(8), b.ends.Note, waitlist.Message(key)))
+			require.NoError(b, b.list.Add(key, waitlist.All(8), b.ends.Record, waitlist.Message(key)))
 		}
 		b.fallBehind()
-		err := b.list.Add(6, waitlist.Majority(1, peer, 8), b.ends.Note, waitlist.Message(6))
+		err := b.list.Add(6, waitlist.Majority(1, peer, 8), b.ends.Record, waitlist.Message(6))
 		assert.ErrorIs(b, err, waitlist.ErrNotParked)
 		assert.ErrorIs(b, err, waitlist.ErrFull)
 		assert.EqualError(b, err, "waitlist: not parked: the quorum needs peers that are behind: fra, lon")
 
-		assert.ErrorIs(b, b.list.Add(5, waitlist.All(peer), b.ends.Note, waitlist.Message(5)), waitlist.ErrDuplicateKey)
-		assert.NoError(b, b.list.Join(5, b.ends.Note))
-		_, err = b.list.AddOrJoin(5, waitlist.All(peer), b.ends.Note, waitlist.Message(5))
+		assert.ErrorIs(b, b.list.Add(5, waitlist.All(peer), b.ends.Record, waitlist.Message(5)), waitlist.ErrDuplicateKey)
+		assert.NoError(b, b.list.Join(5, b.ends.Record))
+		_, err = b.list.AddOrJoin(5, waitlist.All(peer), b.ends.Record, waitlist.Message(5))
 		assert.NoError(b, err)
-		assert.NoError(b, b.list.Add(7, waitlist.All(peer), b.ends.Note), "it has no message")
+		assert.NoError(b, b.list.Add(7, waitlist.All(peer), b.ends.Record), "it has no message")
 	})
 }
 
@@ -186,7 +186,7 @@ func TestBehind_RejectsOnlyWhatTheOthersCannotServe(t *testing.T) {
 		b.alsoRun(away, refuse, shedding)
 		b.alsoRun(behindAndDown, accept, shedding)
 		for key := 11; key <= 13; key++ {
-			require.NoError(b, b.list.Add(key, waitlist.Majority(local, healthy, behindAndDown), b.ends.Note, waitlist.Message(key)))
+			require.NoError(b, b.list.Add(key, waitlist.Majority(local, healthy, behindAndDown), b.ends.Record, waitlist.Message(key)))
 		}
 		b.fallBehind()
 		b.list.PeerDown(down, errRefused)

@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/internal/kit/bubble"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
@@ -133,10 +132,10 @@ func TestDeadline_OverloadKeepsItsGoodputAndEndsWithTheLoad(t *testing.T) {
 		"costly values":       {scene{profile: profile{speed: 1000, cost: oneInHundredIsCostly}}, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			quick.Long(t, "slowed_to_a_quarter")
+			quick.SkipAllBut(t, "slowed_to_a_quarter")
 			c.play(t, func(st *stage) {
 				st.offer(c.load, 4)
-				assert.GreaterOrEqual(t, st.offer(c.load, kit.Sized(20, 4)).goodput, 0.95)
+				assert.GreaterOrEqual(t, st.offer(c.load, quick.FullOrShort(20, 4)).goodput, 0.95)
 				st.offer(0.5, 2)
 				after := st.offer(0.9, 1)
 				assert.Zero(t, after.rejected+after.failed)
@@ -147,7 +146,7 @@ func TestDeadline_OverloadKeepsItsGoodputAndEndsWithTheLoad(t *testing.T) {
 
 // To each node, the queue that the others fill looks like a slow peer.
 func TestDeadline_ManyNodesDoNotOutbidEachOtherInALongOverload(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	scene{nodes: 10, profile: profile{speed: 300}}.play(t, func(st *stage) {
 		st.offer(1.5, 60)
 		assert.GreaterOrEqual(t, st.offer(1.5, 120).goodput, 0.8)
@@ -156,7 +155,7 @@ func TestDeadline_ManyNodesDoNotOutbidEachOtherInALongOverload(t *testing.T) {
 
 // The replicas serve the messages in flight twice, which is a loss that the godoc states.
 func TestDeadline_ReconnectDoesNotFloodASlowPeerAnew(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	scene{profile: profile{speed: 100}, fault: reconnectEvery3s}.play(t, func(st *stage) {
 		st.offer(5, 4)
 		assert.GreaterOrEqual(t, st.offer(5, 9).goodput, 0.8)
@@ -200,9 +199,9 @@ func TestDeadline_NothingIsRejectedBelowTheCapacity(t *testing.T) {
 		"shared":       {nodes: 3, local: true, profile: profile{commit: 20 * ms}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			quick.Long(t, "pause")
+			quick.SkipAllBut(t, "pause")
 			s.play(t, func(st *stage) {
-				r := st.offer(0.9, kit.Sized(15, 3))
+				r := st.offer(0.9, quick.FullOrShort(15, 3))
 				assert.Zero(t, r.rejected+r.failed)
 			})
 		})
@@ -212,7 +211,7 @@ func TestDeadline_NothingIsRejectedBelowTheCapacity(t *testing.T) {
 // Each row is judged against the same writes without a limit.
 func TestDeadline_SlowPeerIsNotTakenForAnOverloadedOne(t *testing.T) {
 	const fast = 10_000
-	rate := kit.Sized(1500, 300)
+	rate := quick.FullOrShort(1500, 300)
 	delayed := func(delay func(key int, since time.Duration) time.Duration) profile {
 		return profile{speed: fast, delay: delay}
 	}
@@ -240,11 +239,11 @@ func TestDeadline_SlowPeerIsNotTakenForAnOverloadedOne(t *testing.T) {
 		"scattered":     {profile{speed: fast, jitter: 900 * ms}, 10 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			quick.Long(t, "turns_slow")
+			quick.SkipAllBut(t, "turns_slow")
 			goodput := func(opts pipeline.Options) (perSecond float64) {
 				inCluster(t, oneSecond, opts, threeAlike(c.profile), func(n *node, _ []*replica) {
 					n.offer(rate, c.learning)
-					perSecond = n.offer(rate, time.Duration(kit.Sized(16, 4))*time.Second).goodput
+					perSecond = n.offer(rate, time.Duration(quick.FullOrShort(16, 4))*time.Second).goodput
 					sleep(3 * time.Second) // for the late responses
 				})
 				return perSecond
@@ -257,7 +256,7 @@ func TestDeadline_SlowPeerIsNotTakenForAnOverloadedOne(t *testing.T) {
 func TestDeadline_PeerThatStaysSlowAfterAnOverloadGetsItsFullLoad(t *testing.T) {
 	for _, roundTrip := range []time.Duration{250 * ms, 350 * ms, 450 * ms, 600 * ms} {
 		t.Run(roundTrip.String(), func(t *testing.T) {
-			quick.Long(t)
+			quick.Skip(t)
 			inCluster(t, oneSecond, paced, threeAlike(profile{speed: 10, roundTrip: roundTrip}), func(n *node, replicas []*replica) {
 				n.offer(30, 15*time.Second)
 				for _, r := range replicas {
@@ -274,7 +273,7 @@ func TestDeadline_PeerThatStaysSlowAfterAnOverloadGetsItsFullLoad(t *testing.T) 
 func TestDeadline_SlowPeerGetsItsFullLoadSoonAfterAStall(t *testing.T) {
 	for _, roundTrip := range []time.Duration{250 * ms, 500 * ms, 800 * ms} {
 		t.Run(roundTrip.String(), func(t *testing.T) {
-			quick.Long(t, "800ms")
+			quick.SkipAllBut(t, "800ms")
 			inCluster(t, oneSecond, paced, threeAlike(profile{speed: 10_000, roundTrip: roundTrip}), func(n *node, replicas []*replica) {
 				n.offer(200, 3*time.Second)
 				for _, r := range replicas {
@@ -288,7 +287,7 @@ func TestDeadline_SlowPeerGetsItsFullLoadSoonAfterAStall(t *testing.T) {
 }
 
 func TestDeadline_BurstsDoNotFloodAVerySlowPeerAgainAndAgain(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	for _, c := range []struct {
 		service time.Duration
 		burst   int
@@ -332,7 +331,7 @@ func TestDeadline_StallAtAQuietTimeDoesNotThrottleALaterLoad(t *testing.T) {
 		"near":             {90 * ms, 2 * time.Second, 2, 4000, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			quick.Long(t, "far")
+			quick.SkipAllBut(t, "far")
 			inCluster(t, oneSecond, paced, threeAlike(profile{speed: 10_000, roundTrip: c.roundTrip}), func(n *node, replicas []*replica) {
 				n.offer(c.quiet, time.Second)
 				for _, r := range replicas {
@@ -341,8 +340,8 @@ func TestDeadline_StallAtAQuietTimeDoesNotThrottleALaterLoad(t *testing.T) {
 				for range c.burst {
 					assert.NoError(n, n.offerOne(func(waitlist.Outcome[int]) {}))
 				}
-				n.offer(c.quiet, c.stall+time.Duration(kit.Sized(60, 4))*time.Second)
-				r := n.offer(c.load, time.Duration(kit.Sized(8, 1))*time.Second)
+				n.offer(c.quiet, c.stall+time.Duration(quick.FullOrShort(60, 4))*time.Second)
+				r := n.offer(c.load, time.Duration(quick.FullOrShort(8, 1))*time.Second)
 				assert.Zero(n, r.rejected+r.failed)
 			})
 		})
@@ -351,7 +350,7 @@ func TestDeadline_StallAtAQuietTimeDoesNotThrottleALaterLoad(t *testing.T) {
 
 // Unlike a stall, slow responses look like a low capacity, and a light load cannot disprove that.
 func TestDeadline_LimitGrowsBackWithinSecondsOfLoadAfterSlowResponses(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	slowSpell := func(_ int, since time.Duration) time.Duration {
 		if since > 5*time.Second && since < 15*time.Second {
 			return 1500 * ms
@@ -368,7 +367,7 @@ func TestDeadline_LimitGrowsBackWithinSecondsOfLoadAfterSlowResponses(t *testing
 }
 
 func TestDeadline_LullDoesNotLetTheNextOverloadFloodASlowPeer(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	for _, roundTrip := range []time.Duration{0, 150 * ms, 300 * ms} {
 		scene{profile: profile{speed: 50, roundTrip: roundTrip}}.play(t, func(st *stage) {
 			st.offer(10, 8)
@@ -402,7 +401,7 @@ func TestDeadline_SeparateListsForReadsAndWritesKeepTheirGoodputWhileRequestsHan
 	}
 	for name, writeRate := range map[string]int{"healthy": 0.8 * peak, "overloaded": 3 * peak} {
 		t.Run(name, func(t *testing.T) {
-			quick.Long(t, "overloaded")
+			quick.SkipAllBut(t, "overloaded")
 			bubble.Test(t, func(t *testing.T) {
 				cache := profile{speed: 2 * readRate, delay: rarelyHangs}
 				disk := profile{speed: peak, commit: 20 * ms, delay: rarelyHangs}
@@ -412,7 +411,7 @@ func TestDeadline_SeparateListsForReadsAndWritesKeepTheirGoodputWhileRequestsHan
 
 				loadAndShutDown := func(n *node, rate int, capacity float64) {
 					warmup := n.offer(rate, 4*time.Second)
-					got := n.offer(rate, time.Duration(kit.Sized(60, 3))*time.Second)
+					got := n.offer(rate, time.Duration(quick.FullOrShort(60, 3))*time.Second)
 					t.Logf("%d a second: %+v", rate, got)
 					assert.GreaterOrEqual(t, got.goodput, 0.95*min(float64(rate), capacity))
 

@@ -162,7 +162,7 @@ func TestLocal_SmallBatchDoesNotMakeTheNextWaitForSeveralSyncs(t *testing.T) {
 }
 
 func TestLocal_StoreThatSyncsOnceForABatchKeepsUp(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	for sync, opts := range map[time.Duration]pipeline.Options{
 		20 * time.Millisecond:  {MaxInFlight: 500},
 		70 * time.Millisecond:  {MaxInFlight: 500, Timeout: time.Second},
@@ -180,7 +180,7 @@ func TestLocal_StoreThatSyncsOnceForABatchKeepsUp(t *testing.T) {
 }
 
 func TestLocal_LargeWindowAllowsLargeBatches(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	const rate, sync = 30_000, 50 * time.Millisecond // 1,500 messages arrive during a call
 	inNode(t, waitlist.Options{Timeout: time.Second}, advised(time.Second, rate), func(n *node) {
 		n.startDisk(1, sync, 0)
@@ -224,7 +224,7 @@ func TestLocal_StoreMayKeepItsBatchAndAppendToIt(t *testing.T) {
 func TestLocal_SlowOrFailedDiskCostsNoWriteThatThePeersCanTake(t *testing.T) {
 	for name, fault := range map[string]func(context.Context, []int) error{"slow": nil, "failed": failAlways, "hung": stallOnWrites} {
 		t.Run(name, func(t *testing.T) {
-			quick.Long(t, "hung")
+			quick.SkipAllBut(t, "hung")
 			opts := pipeline.Options{MaxInFlight: 125, MaxQueueTime: 100 * time.Millisecond}
 			inNode(t, waitlist.Options{Timeout: time.Second}, opts, func(n *node) {
 				local := n.startDisk(1, 0, 20*time.Millisecond)

@@ -19,6 +19,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/internal/kit/bubble"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -90,7 +91,7 @@ const (
 
 func TestRunLog_ReplicatesSafelyAndRecoversUnderRandomFaults(t *testing.T) {
 	seed, events := kit.Seed(t), map[string]int{}
-	histories, ran := kit.Sized(120, 12), 0
+	histories, ran := quick.FullOrShort(120, 12), 0
 	for history := range uint64(histories) {
 		t.Run(fmt.Sprint(history), func(t *testing.T) {
 			ran++
@@ -98,7 +99,7 @@ func TestRunLog_ReplicatesSafelyAndRecoversUnderRandomFaults(t *testing.T) {
 		})
 	}
 	t.Log(events)
-	if kit.Quick() || ran < histories || t.Failed() {
+	if quick.Enabled() || ran < histories || t.Failed() {
 		return // few histories may miss an event by chance
 	}
 	for _, event := range []string{eventOverlap, eventAhead, eventFull, eventStall, eventWithdraw, eventJoin, eventBelow} {
@@ -114,7 +115,7 @@ func newLogSim(t *testing.T, seed, history uint64, events map[string]int) *logSi
 	if history%3 == 1 {
 		s.base, s.maxSize = 1<<40, 5000
 	}
-	for _, id := range kit.Span(leader+1, 4) {
+	for _, id := range kit.PeerRange(leader+1, 4) {
 		s.followers = append(s.followers, &simFollower{
 			id:       id,
 			perEntry: s.upTo(time.Millisecond),
@@ -124,7 +125,7 @@ func newLogSim(t *testing.T, seed, history uint64, events map[string]int) *logSi
 			killed:   make(chan struct{}),
 		})
 	}
-	s.members = kit.Span(leader, 3+s.random.IntN(3))
+	s.members = kit.PeerRange(leader, 3+s.random.IntN(3))
 	return s
 }
 
@@ -214,7 +215,7 @@ func (s *logSim) stepUntil(end time.Time, rate float64) {
 // startLeader makes a new list from the synced log, with a RunLog for each follower.
 func (s *logSim) startLeader(watermark int64) {
 	list := waitlist.NewWatermarkList(watermark, waitlist.Options{Timeout: time.Minute})
-	kit.SetRule(s, list, waitlist.Majority(s.members...))
+	kit.MustSetQuorum(s, list, waitlist.Majority(s.members...))
 	ctx, stop := context.WithCancel(s.Context())
 	s.stopRuns = stop
 	s.locked(func() { s.list, s.listStart, s.log = list, watermark, s.log[:s.synced] })
@@ -373,7 +374,7 @@ func (s *logSim) toggleMember(id waitlist.PeerID) {
 		s.members = slices.Delete(s.members, at, at+1)
 	}
 	s.mu.Unlock()
-	if completed := kit.SetRule(s, s.list, waitlist.Majority(s.members...)); completed > 0 && at < 0 {
+	if completed := kit.MustSetQuorum(s, s.list, waitlist.Majority(s.members...)); completed > 0 && at < 0 {
 		s.locked(func() { s.events[eventJoin]++ })
 	}
 }

@@ -8,13 +8,12 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
 func TestOverload_SlowReplicaThatBecomesNeededServesAllThatItCan(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	const load, slow = 1000, 870
 	for _, opts := range []pipeline.Options{advised(time.Second, load), {}} {
 		inCluster(t, waitlist.Options{Timeout: time.Second}, opts, replicasOf(2*load, 2*load, slow), func(c *node, replicas []*replica) {
@@ -38,9 +37,9 @@ func TestOverload_GoodputHoldsAndRecovers(t *testing.T) {
 	const speed = 500
 	for factor, want := range map[float64]float64{1.1: 0.95, 2: 0.95, 5: 0.95, 10: 0.7} {
 		t.Run(fmt.Sprint(factor), func(t *testing.T) {
-			quick.Long(t, "2")
+			quick.SkipAllBut(t, "2")
 			inCluster(t, waitlist.Options{Timeout: time.Second}, advised(time.Second, speed), replicasOf(speed, speed, speed), func(c *node, _ []*replica) {
-				during := c.offer(int(factor*speed), time.Duration(kit.Sized(30, 3))*time.Second)
+				during := c.offer(int(factor*speed), time.Duration(quick.FullOrShort(30, 3))*time.Second)
 				c.Logf("%+v", during)
 				assert.GreaterOrEqual(c, during.goodput, want*speed)
 				c.offer(0.7*speed, 1200*time.Millisecond)

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -235,7 +235,7 @@ func TestReady_FailsWhileThePeersDisksStallBehindHandshakes(t *testing.T) {
 			d.inject(stallOnWrites)
 		}
 		n.offer(50, 12*time.Second)
-		for range kit.Sized(600, 10) {
+		for range quick.FullOrShort(600, 10) {
 			n.offer(50, 100*time.Millisecond)
 			_ = n.list.Add(-n.lastKey, n.quorum, func(waitlist.Outcome[int]) {}, waitlist.Message(0))
 			synctest.Wait()

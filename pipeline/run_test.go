@@ -64,7 +64,7 @@ func TestRun_MisusePanics(t *testing.T) {
 			})
 		}
 
-		require.NoError(b, b.list.Add(1, waitlist.All(peer), b.ends.Note, waitlist.Message("not an int")))
+		require.NoError(b, b.list.Add(1, waitlist.All(peer), b.ends.Record, waitlist.Message("not an int")))
 		assert.Panics(b, func() { _ = pipeline.Run(b.Context(), b.list, peer, b.dial, pipeline.Options{}) })
 		assert.True(b, b.conn().isClosed())
 	})
@@ -283,7 +283,7 @@ func TestRun_YieldsSoThatReadyCallersFillTheNextBatch(t *testing.T) {
 		const batches = 200
 		var lastKey atomic.Int64
 		add := func() {
-			assert.NoError(b, b.list.Add(int(lastKey.Add(1)), waitlist.All(peer), b.ends.Note, waitlist.Message(0)))
+			assert.NoError(b, b.list.Add(int(lastKey.Add(1)), waitlist.All(peer), b.ends.Record, waitlist.Message(0)))
 		}
 		add()
 		ctx, cancel := context.WithCancel(b.Context())

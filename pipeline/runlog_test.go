@@ -50,7 +50,7 @@ func inLogBubble(t *testing.T, test func(*logBench)) {
 	bubble.Test(t, func(t *testing.T) {
 		b := &logBench{T: t, list: waitlist.NewWatermarkList(100, waitlist.Options{Name: "log"}), batch: 1000}
 		defer b.list.Close()
-		kit.SetRule(t, b.list, waitlist.All(leader, peer))
+		kit.MustSetQuorum(t, b.list, waitlist.All(leader, peer))
 		test(b)
 	})
 }
@@ -283,9 +283,9 @@ func TestRunLog_LaterReportCountsOnlyIfItRises(t *testing.T) {
 
 func TestRunLog_ReportOfAPeerOutsideTheQuorumCountsWhenItJoins(t *testing.T) {
 	inLogBubble(t, func(b *logBench) {
-		kit.SetRule(b, b.list, waitlist.All(leader, 2))
-		var ends kit.Outcomes[int]
-		kit.ParkAt(b, b.list, ends.Note, 105)
+		kit.MustSetQuorum(b, b.list, waitlist.All(leader, 2))
+		var ends kit.Recorder[int]
+		kit.ParkAt(b, b.list, ends.Record, 105)
 		c := b.connect(110, 100)
 		require.Equal(b, []string{"100-110"}, c.take())
 		c.report(110)
@@ -293,10 +293,10 @@ func TestRunLog_ReportOfAPeerOutsideTheQuorumCountsWhenItJoins(t *testing.T) {
 		require.Equal(b, "ok: not in the quorum", b.state())
 		require.Empty(b, b.log.take())
 
-		assert.Equal(b, 1, kit.SetRule(b, b.list, waitlist.All(leader, peer)))
-		assert.NoError(b, ends.One(b).Err)
-		kit.SetRule(b, b.list, waitlist.All(leader))
-		kit.SetRule(b, b.list, waitlist.All(leader, peer))
+		assert.Equal(b, 1, kit.MustSetQuorum(b, b.list, waitlist.All(leader, peer)))
+		assert.NoError(b, ends.TakeOne(b).Err)
+		kit.MustSetQuorum(b, b.list, waitlist.All(leader))
+		kit.MustSetQuorum(b, b.list, waitlist.All(leader, peer))
 		assert.Equal(b, 110, b.match(), "after it has left and joined again")
 	})
 }
@@ -311,7 +311,7 @@ func TestRunLog_CommitFollowsTheWatermarkButNotBeyondWhatWasSent(t *testing.T) {
 		require.Equal(b, []string{"commit 107"}, c.take())
 		c.report(108)
 		require.Equal(b, []string{"commit 108"}, c.take())
-		kit.SetRule(b, b.list, waitlist.All(leader))
+		kit.MustSetQuorum(b, b.list, waitlist.All(leader))
 		require.Equal(b, []string{"commit 110"}, c.take())
 		c.report(110)
 		sleep(time.Hour)
@@ -421,7 +421,7 @@ func TestRunLog_DeadFollowerOfAnIdleLogIsSilent(t *testing.T) {
 
 func TestRunLog_OnlyMemberLagsBehindALeaderOutsideTheQuorum(t *testing.T) {
 	inLogBubble(t, func(b *logBench) {
-		kit.SetRule(t, b.list, waitlist.All(peer))
+		kit.MustSetQuorum(t, b.list, waitlist.All(peer))
 		c := b.connect(100, 100)
 		require.Equal(b, "ok: 0 behind, at index 100", b.state())
 		for second := 1; second <= 20; second++ {
@@ -477,12 +477,12 @@ func TestRunLog_FindsALossByTheMatchOrByAnEarlierReport(t *testing.T) {
 		assert.ErrorIs(b, b.returned(), pipeline.ErrMissingEntries)
 	})
 	inLogBubble(t, func(b *logBench) {
-		kit.SetRule(b, b.list, waitlist.All(leader))
+		kit.MustSetQuorum(b, b.list, waitlist.All(leader))
 		b.connect(110, 108)
 		b.reconnect(107)
 		require.ErrorIs(b, b.returned(), pipeline.ErrMissingEntries)
 		assert.ErrorContains(b, b.connErr(), "it has no RunLog", "only a member's error is kept")
-		kit.SetRule(b, b.list, waitlist.All(leader, peer))
+		kit.MustSetQuorum(b, b.list, waitlist.All(leader, peer))
 		assert.Zero(b, b.match())
 	})
 }
@@ -522,7 +522,7 @@ func TestRunLog_DivergedFollowerCountsOnceInAcksBeyond(t *testing.T) {
 	} {
 		for _, quorum := range []waitlist.Quorum{waitlist.All(leader, peer), waitlist.All(leader)} {
 			inLogBubble(t, func(b *logBench) {
-				kit.SetRule(b, b.list, quorum)
+				kit.MustSetQuorum(b, b.list, quorum)
 				b.connect(120, 102)
 				c.end(b)
 				require.Error(b, b.returned())
@@ -597,13 +597,13 @@ func TestRunLog_FinalErrorOfTheUserEndsItAndStaysVisible(t *testing.T) {
 
 func TestRunLog_FinalErrorIsForgottenWhenThePeerLeavesOrGetsANewRunLog(t *testing.T) {
 	for name, forget := range map[string]func(*logBench){
-		"leaves":     func(b *logBench) { kit.SetRule(b, b.list, waitlist.All(leader)) },
+		"leaves":     func(b *logBench) { kit.MustSetQuorum(b, b.list, waitlist.All(leader)) },
 		"new RunLog": func(b *logBench) { b.start(); b.cancel(nil) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inLogBubble(t, func(b *logBench) {
 				b.connect(110, 111)
-				kit.SetRule(b, b.list, waitlist.Majority(leader, 2, peer))
+				kit.MustSetQuorum(b, b.list, waitlist.Majority(leader, 2, peer))
 				require.ErrorIs(b, b.connErr(), pipeline.ErrDiverged)
 				forget(b)
 				assert.ErrorContains(b, b.connErr(), "it has no RunLog")
@@ -630,13 +630,13 @@ func TestRunLog_CauseOfItsContextIsNeverFinal(t *testing.T) {
 func TestRunLog_ShutdownDialsForParkedRequestsAndDrains(t *testing.T) {
 	inLogBubble(t, func(b *logBench) {
 		b.commits = true
-		var ends kit.Outcomes[int]
-		kit.ParkAt(b, b.list, ends.Note, 105)
+		var ends kit.Recorder[int]
+		kit.ParkAt(b, b.list, ends.Record, 105)
 		b.connect(110, 100)
 		go b.list.Shutdown(b.Context())
 		c := b.reconnect(100)
 		c.report(105)
-		require.NoError(b, ends.One(b).Err)
+		require.NoError(b, ends.TakeOne(b).Err)
 		require.False(b, c.isClosed(), "the rest may still be in a buffer")
 		c.report(110)
 		assert.NoError(b, b.returned())
@@ -661,7 +661,7 @@ func TestRunLog_DeadLearnerPutsNoQuorumAtRisk(t *testing.T) {
 		inLogBubble(t, func(b *logBench) {
 			b.list = waitlist.NewWatermarkList(100, waitlist.Options{})
 			if hasQuorum {
-				kit.SetRule(b, b.list, waitlist.All(leader))
+				kit.MustSetQuorum(b, b.list, waitlist.All(leader))
 			}
 			b.failOn("dial", errRefused)
 			b.append(100)
@@ -706,7 +706,7 @@ func pageJSON(source debug.Option) string {
 
 func TestRunLog_SetQuorumDoesNotRestoreAcksThatAnotherRunLogHasWithdrawn(t *testing.T) {
 	inLogBubble(t, func(b *logBench) {
-		kit.SetRule(b, b.list, waitlist.All(leader, peer, 9))
+		kit.MustSetQuorum(b, b.list, waitlist.All(leader, peer, 9))
 		b.connect(110, 110) // this RunLog has not returned yet when the next one starts
 
 		dial := func(context.Context) (pipeline.LogConn[int], error) {
@@ -719,20 +719,20 @@ func TestRunLog_SetQuorumDoesNotRestoreAcksThatAnotherRunLogHasWithdrawn(t *test
 		err := pipeline.RunLog(b.Context(), b.list, peer, dial, pipeline.LogOptions{Logger: slog.New(slog.DiscardHandler)})
 		require.ErrorIs(b, err, pipeline.ErrMissingEntries)
 
-		kit.SetRule(b, b.list, waitlist.All(leader, peer))
+		kit.MustSetQuorum(b, b.list, waitlist.All(leader, peer))
 		require.Equal(b, 105, b.list.Watermark())
 	})
 }
 
 func TestRunLog_PromotionDoesNotCountWhatALearnerReportedToAnEarlierRunLog(t *testing.T) {
 	inLogBubble(t, func(b *logBench) {
-		kit.SetRule(b, b.list, waitlist.All(leader, 2))
+		kit.MustSetQuorum(b, b.list, waitlist.All(leader, 2))
 		b.append(110)
 		earlier, _ := b.startEarlier()
 		earlier.conn().report(110)
 		earlier.cancel(nil)
 		b.connect(110, 103) // the learner has been rebuilt
-		kit.SetRule(b, b.list, waitlist.Majority(leader, 2, peer))
+		kit.MustSetQuorum(b, b.list, waitlist.Majority(leader, 2, peer))
 		assert.Equal(b, 103, b.list.Watermark())
 	})
 }
@@ -839,7 +839,7 @@ func TestRunLog_FollowerThatDropsEveryConnectionHasStalled(t *testing.T) {
 
 func TestRunLog_MatchAndThePageShowHowFarALearnerIs(t *testing.T) {
 	inLogBubble(t, func(b *logBench) {
-		kit.SetRule(b, b.list, waitlist.All(leader))
+		kit.MustSetQuorum(b, b.list, waitlist.All(leader))
 		b.connect(200, 100).report(170)
 		assert.Equal(b, 170, b.match())
 		for format, want := range map[string]string{
@@ -860,7 +860,7 @@ func TestRunLog_MatchAndThePageShowHowFarALearnerIs(t *testing.T) {
 
 func TestRunLog_LearnerCatchesUpWithoutWarnings(t *testing.T) {
 	inLogBubble(t, func(b *logBench) {
-		kit.SetRule(b, b.list, waitlist.All(leader))
+		kit.MustSetQuorum(b, b.list, waitlist.All(leader))
 		c := b.connect(200, 100)
 		for stored := 101; stored < 130; stored++ {
 			sleep(time.Second)

@@ -59,7 +59,7 @@ func TestShedding_FullDiskDoesNotSwitchTheLimitsOff(t *testing.T) {
 		class        waitlist.Class
 	}{{1.2, 1, 0}, {2, 1, 1}, {5, 1, 0}, {2, 0.7, 0}, {3, 0.5, 0}} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
-			quick.Long(t, "{load:2_nacked:1_class:1}")
+			quick.SkipAllBut(t, "{load:2_nacked:1_class:1}")
 			inLimitedNode(t, func(n *node) {
 				n.startDisk(1, 0, 0)
 				n.startNacking(2, c.class, share(n, c.nacked))
@@ -74,7 +74,7 @@ func TestShedding_FullDiskDoesNotSwitchTheLimitsOff(t *testing.T) {
 }
 
 func TestShedding_FullDisksAreNotTakenForConflicts(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	type ids = []waitlist.PeerID
 	for name, c := range map[string]struct {
 		quorum     waitlist.Quorum
@@ -117,7 +117,7 @@ func (n *node) ackUnless(id waitlist.PeerID, conflict func(key int) bool) func(k
 }
 
 func TestShedding_ConflictsDoNotHideAFullDisk(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	conflict := func(key int) bool { return key%10 < 3 }
 	inLimitedNode(t, func(n *node) {
 		n.startNacking(1, 1, conflict)
@@ -142,7 +142,7 @@ func TestShedding_SomeNacksCauseNoRejection(t *testing.T) {
 		"a tenth, with a thrashing spare":   {share(t, 0.1), thrashing},
 	} {
 		t.Run(name, func(t *testing.T) {
-			quick.Long(t, "half,_with_a_frozen_spare")
+			quick.SkipAllBut(t, "half,_with_a_frozen_spare")
 			inLimitedNode(t, func(n *node) {
 				n.startDisk(1, 0, 0)
 				n.startNacking(2, 1, c.conflicts)
@@ -183,7 +183,7 @@ func (n *node) offerSettling(d, within time.Duration) (rejected int) {
 }
 
 func TestShedding_SpareThatIsBusyWithSettlingWritesIsNotSwamped(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	conflict := func(key int) bool { return key%10 < 3 }
 	orRareError := func(key int) bool { return conflict(key) || key%100 == 55 }
 	for name, c := range map[string]struct {
@@ -219,7 +219,7 @@ func TestShedding_SpareThatIsBusyWithSettlingWritesIsNotSwamped(t *testing.T) {
 }
 
 func TestShedding_FullDiskIsShedWithSettlingWritesToo(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	// If only some writes are nacked, most of the slow replica's backlog is settling.
 	for _, nacked := range []float64{1, 0.4} {
 		inLimitedNode(t, func(n *node) {
@@ -235,7 +235,7 @@ func TestShedding_FullDiskIsShedWithSettlingWritesToo(t *testing.T) {
 }
 
 func TestShedding_PeerThatRespondsInBatchesIsNotSwampedAnewAfterEachCatchUp(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	// One call of store takes 2.5 to 3 times MaxQueueTime, so the slowest writes are near the
 	// deadline.
 	for _, speed := range []int{replicaSpeed / 2, replicaSpeed * 2 / 5} {
@@ -254,7 +254,7 @@ func TestShedding_PeerThatRespondsInBatchesIsNotSwampedAnewAfterEachCatchUp(t *t
 }
 
 func TestShedding_PeerThatCatchesUpWithEachBatchUnaidedCausesNoRejection(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	// The spare serves half of the load, and is needed for less than that.
 	for name, takes := range map[string]struct{ perCall, perMessage time.Duration }{
 		"slow for each write": {perMessage: 2 * time.Second / replicaSpeed},
@@ -274,7 +274,7 @@ func TestShedding_PeerThatCatchesUpWithEachBatchUnaidedCausesNoRejection(t *test
 }
 
 func TestShedding_RepairedPeerIsNotBlamedWhileTheSwampedOneIsFrozen(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	for phase := time.Duration(0); phase < 400*time.Millisecond; phase += 100 * time.Millisecond {
 		inLimitedNode(t, func(n *node) {
 			var repaired, frozen atomic.Bool
@@ -299,7 +299,7 @@ func TestShedding_RepairedPeerIsNotBlamedWhileTheSwampedOneIsFrozen(t *testing.T
 }
 
 func TestShedding_NacksOfANeededMemberLeaveTheLimitsOn(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	inLimitedNode(t, func(n *node) {
 		n.peers.Start(1, pipeline.Local(failAlways))
 		n.startNacking(2, 0, share(n, 0.4))
@@ -310,7 +310,7 @@ func TestShedding_NacksOfANeededMemberLeaveTheLimitsOn(t *testing.T) {
 }
 
 func TestShedding_SlowMemberWithoutAVoteCausesNoRejection(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	inLimitedNode(t, func(n *node) {
 		n.startDisk(1, 0, 0)
 		n.startNacking(2, 0, share(n, 0.7))
@@ -366,7 +366,7 @@ func TestShedding_FrozenSpareRejectsNothingWhileANeededPeerReconnects(t *testing
 				n.startDisk(1, 0, 0)
 				needed := n.startDisk(2, 0, 0)
 				n.startDisk(3, 0, 0).inject(stallOnWrites)
-				for range kit.Sized(10, 3) {
+				for range quick.FullOrShort(10, 3) {
 					reconnect(n, needed)
 					r := n.offer(replicaSpeed, 300*time.Millisecond)
 					require.Zero(n, r.rejected+r.failed)
@@ -398,7 +398,7 @@ func TestShedding_RejectsOnlyIfThePeersThatAreBehindCouldCompleteTheQuorum(t *te
 		b.alsoRun(alsoAway, refuse, shedding)
 		b.alsoRun(learner, accept, shedding)
 		for key := 11; key <= 13; key++ {
-			require.NoError(b, b.list.Add(key, waitlist.All(learner), b.ends.Note, waitlist.Message(key)))
+			require.NoError(b, b.list.Add(key, waitlist.All(learner), b.ends.Record, waitlist.Message(key)))
 		}
 		b.fallBehind()
 		assert.NoError(b, b.try(waitlist.Majority(away, alsoAway, peer)))

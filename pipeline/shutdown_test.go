@@ -24,7 +24,7 @@ func TestShutdown_KeepsDialingForParkedRequests(t *testing.T) {
 		b.conn().ack(1)
 		require.True(b, b.hasReturned())
 		assert.NoError(b, <-b.result)
-		assert.NoError(b, b.ends.One(b).Err)
+		assert.NoError(b, b.ends.TakeOne(b).Err)
 	})
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/internal/kit/bubble"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
@@ -45,7 +46,7 @@ type simulation struct {
 
 func TestRun_KeepsOrderAndRecoversUnderRandomFaults(t *testing.T) {
 	seed := kit.Seed(t)
-	for history := range uint64(kit.Sized(400, 8)) {
+	for history := range uint64(quick.FullOrShort(400, 8)) {
 		t.Run(fmt.Sprint(history), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				s := &simulation{T: t, start: time.Now(), random: rand.New(rand.NewPCG(seed, history)), stored: map[int]map[waitlist.PeerID]bool{}}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/waitlist-go/waitlist/internal/congestion"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestWindow_HasTheRoomThatResponsesFree(t *testing.T) {
@@ -48,7 +49,7 @@ func TestWindow_LimitStaysPositiveWhateverRecvCounts(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			control := congestion.New(deadline)
 			w := newWindow(0, control)
-			for range kit.Sized(100_000, 3000) {
+			for range quick.FullOrShort(100_000, 3000) {
 				switch step := random.IntN(100); {
 				case step == 0:
 					w = newWindow(0, control)

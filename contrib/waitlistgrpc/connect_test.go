@@ -137,7 +137,7 @@ func TestDial_DoesNotFloodABusyServerWithHandshakes(t *testing.T) {
 		"many":   {600, 8 * time.Millisecond, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			quick.Long(t, "few")
+			quick.SkipAllBut(t, "few")
 			inBubble(t, func(t *testing.T) {
 				const dialTimeout = 10 * time.Second // the default of package pipeline
 				var handshakes atomic.Int64

@@ -174,7 +174,7 @@ func TestDial_CallersKeepaliveWins(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		h := startHost(t, echo)
 		stream := h.open(t, grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: time.Hour, Timeout: time.Second}))
-		h.Cut()
+		h.FreezeExisting()
 		took, err := awaitEnd(stream)
 		assert.ErrorContains(t, err, "keepalive")
 		assert.GreaterOrEqual(t, took, time.Hour)
@@ -214,7 +214,7 @@ func TestDial_HangUpOnADeadSocketDoesNotBlock(t *testing.T) {
 		stream, hangUp, err := h.dial(t.Context())
 		require.NoError(t, err)
 		requireEcho(t, stream)
-		h.Cut()
+		h.FreezeExisting()
 		sent, received := make(chan error), make(chan error)
 		go func() {
 			var err error

@@ -147,7 +147,7 @@ func TestPipeline_DeadSocketIsReplacedAfterOneTimeout(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
 				h := startHost(t, echo, c.opts...)
 				w := startWriter(t, time.Minute, h)
-				h.Cut()
+				h.FreezeExisting()
 				start := time.Now()
 				var writes sync.WaitGroup
 				for range 8 {

@@ -44,7 +44,7 @@ func TestServerOptions_QuietClientIsDroppedUnlessALaterOptionReplacesOurs(t *tes
 		replaced := startHost(t, echo, grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionAge: time.Hour}))
 		for _, h := range []*host{ours, replaced} {
 			h.open(t)
-			h.Cut()
+			h.FreezeExisting()
 		}
 		time.Sleep(30 * time.Second)
 		assert.Zero(t, ours.handlers.Load())
@@ -99,7 +99,7 @@ func TestShutdown_HalfOpenClientDoesNotHoldItUpForever(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		h := startHost(t, echo)
 		h.open(t)
-		h.Cut()
+		h.FreezeExisting()
 		_, err := h.shutdown(30 * time.Second)
 		assert.NoError(t, err)
 	})

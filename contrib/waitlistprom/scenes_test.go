@@ -21,7 +21,7 @@ func TestScenes(t *testing.T) {
 	t.Run("play", func(t *testing.T) {
 		for _, s := range scenes() {
 			t.Run(s.name, func(t *testing.T) {
-				quick.Long(t, "two_nodes_are_killed", "two_nodes_restart", "two_fail,_at_a_call_in_10_s", "a_change_of_leader", "a_follower_lags")
+				quick.SkipAllBut(t, "two_nodes_are_killed", "two_nodes_restart", "two_fail,_at_a_call_in_10_s", "a_change_of_leader", "a_follower_lags")
 				t.Parallel()
 				series := record(t, s.name, s.workload)
 				mu.Lock()
@@ -40,7 +40,7 @@ func TestScenes(t *testing.T) {
 		{scrape: 60 * second, evaluation: 60 * second, delay: 60 * second},
 		{scrape: 60 * second, evaluation: 15 * second, delay: 60 * second},
 	}
-	for _, r := range rulers[:quick.Sized(len(rulers), 2)] {
+	for _, r := range rulers[:quick.FullOrShort(len(rulers), 2)] {
 		t.Run(r.String(), func(t *testing.T) {
 			t.Parallel()
 			var queries []object

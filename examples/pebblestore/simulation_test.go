@@ -27,7 +27,7 @@ var seeds = flag.Int("seeds", 0, "how many seeds the simulation runs; 0 means a 
 
 // A seed chooses the faults, but the scheduler also decides, so a failure may need several runs.
 func TestSimulation_EachKeyIsLinearizableThroughCrashesCatchUpsAndAReplacement(t *testing.T) {
-	for seed := range uint64(cmp.Or(*seeds, quick.Sized(60, 3))) {
+	for seed := range uint64(cmp.Or(*seeds, quick.FullOrShort(60, 3))) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			s := &simulation{history: map[string][]porcupine.Operation{}}
 			runCluster(t, func(_ *testing.T, c *cluster) {

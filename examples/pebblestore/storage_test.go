@@ -70,7 +70,7 @@ func isDurable(t *testing.T, s *storage, key string) bool {
 }
 
 func TestStorage_LossOfPowerLosesNoAckedWrite(t *testing.T) {
-	for seed := range uint64(quick.Sized(100, 4)) {
+	for seed := range uint64(quick.FullOrShort(100, 4)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			fs, rng := vfs.NewCrashableMem(), rand.New(rand.NewPCG(seed, 0))
 			s := newStorage(t, fs, "db", "a")

@@ -42,7 +42,7 @@ func filesOfRow(t *testing.T, row string) (files []string) {
 }
 
 func TestREADME_TheFilesOfEachRowCompileByThemselves(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	readme, err := os.ReadFile("README.md")
 	require.NoError(t, err)
 	goTool := func(files []string, args ...string) string {

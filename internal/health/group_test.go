@@ -14,7 +14,6 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
-	"github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
@@ -37,7 +36,7 @@ func call(t *testing.T, g *fanout.Group[int], peers [3]behavior, opts fanout.Opt
 // statesDuring makes n calls to a new group, and returns the states after every tenth.
 func statesDuring(t *testing.T, n int, pause time.Duration, opts fanout.Options[int, int], peers func(i int) [3]behavior) (seen [][]State) {
 	if n > 100 {
-		quick.Long(t)
+		quick.Skip(t)
 	}
 	synctest.Test(t, func(t *testing.T) {
 		g := fanout.New[int](fanout.Config{Options: waitlist.Options{Timeout: time.Second, TrackPeers: true, Shards: 1}})
@@ -162,7 +161,7 @@ func gatherFor(t *testing.T, g *fanout.Group[int], seconds, hung int) {
 }
 
 func TestSlow_TheSmallProbesOfAGatherDoNotMakeItsOtherRPCsSlow(t *testing.T) {
-	quick.Long(t)
+	quick.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		g := fanout.New[int](fanout.Config{Options: waitlist.Options{Timeout: time.Second, TrackPeers: true, Shards: 1}})
 		defer g.List().Close()
@@ -199,7 +198,7 @@ func TestDeadline_NearTheUsualLatencyBlamesNoPeer(t *testing.T) {
 		g := fanout.New[int](fanout.Config{Options: waitlist.Options{Timeout: time.Second, TrackPeers: true, Shards: 1}})
 		defer g.List().Close()
 		rng := rand.New(rand.NewPCG(1, 1))
-		for i := range kit.Sized(1000, 200) {
+		for i := range quick.FullOrShort(1000, 200) {
 			allowed := time.Second
 			if i > 50 && i%3 == 0 {
 				allowed = 2 * ms

@@ -14,7 +14,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
-	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // cluster plays seeded traffic to a list, a log and a group, whose peers keep changing their behavior.
@@ -86,7 +86,7 @@ func play(t *testing.T, seed uint64, readers int) (seen [][]State) {
 
 		rng := rand.New(rand.NewPCG(seed, 0))
 		var peers [3]behavior
-		for phase := range kit.Sized(12, 3) {
+		for phase := range quick.FullOrShort(12, 3) {
 			peers[rng.IntN(3)] = behaviors[rng.IntN(len(behaviors))]
 			pause := []time.Duration{time.Second / 4, time.Second, 20 * time.Second}[rng.IntN(3)]
 			for n := range 60 {
@@ -112,7 +112,7 @@ func play(t *testing.T, seed uint64, readers int) (seen [][]State) {
 
 func TestReaders_AllSeeTheSameStatesWheneverTheyRead(t *testing.T) {
 	covered := map[State]bool{}
-	for seed := range uint64(kit.Sized(4, 1)) {
+	for seed := range uint64(quick.FullOrShort(4, 1)) {
 		alone := play(t, seed, 0)
 		require.Equal(t, alone, play(t, seed, 1+int(seed)), "seed %d", seed)
 		for _, states := range alone {
@@ -121,5 +121,5 @@ func TestReaders_AllSeeTheSameStatesWheneverTheyRead(t *testing.T) {
 			}
 		}
 	}
-	require.GreaterOrEqual(t, len(covered), kit.Sized(5, 3), "a full run meets all states but down")
+	require.GreaterOrEqual(t, len(covered), quick.FullOrShort(5, 3), "a full run meets all states but down")
 }

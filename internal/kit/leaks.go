@@ -9,13 +9,13 @@ import (
 	"go.uber.org/goleak"
 )
 
-var unblocked = regexp.MustCompile(`in state (runnable|running|preempted)`)
+var runnableState = regexp.MustCompile(`in state (runnable|running|preempted)`)
 
 // Leaks is [goleak.Find], but tries again while a goroutine that it finds can run. That one may be about to exit, and a
 // busy machine can delay it for longer than goleak waits.
-func Leaks(opts ...goleak.Option) (err error) {
+func FindLeaks(opts ...goleak.Option) (err error) {
 	for range 200 { // over a minute, for one that spins
-		if err = goleak.Find(opts...); err == nil || !unblocked.MatchString(err.Error()) {
+		if err = goleak.Find(opts...); err == nil || !runnableState.MatchString(err.Error()) {
 			break
 		}
 	}
@@ -23,11 +23,11 @@ func Leaks(opts ...goleak.Option) (err error) {
 }
 
 // Main is a TestMain that fails if the tests leave a goroutine behind.
-func Main(m *testing.M) {
+func RunAndCheckLeaks(m *testing.M) {
 	if m.Run() != 0 {
 		return // go test exits with the result of Run
 	}
-	if err := Leaks(); err != nil {
+	if err := FindLeaks(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}

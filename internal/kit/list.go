@@ -22,7 +22,7 @@ type List[K comparable] interface {
 }
 
 // Poison overwrites a list's free memory if the build tag waitlistproof is set, so that a stale reference fails.
-func Poison(list any) {
+func PoisonFreeMemory(list any) {
 	if p, ok := list.(interface{ Poison() }); ok {
 		p.Poison()
 	}

@@ -10,16 +10,6 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-// UnderRace tells whether the race detector is built in. It makes every step about ten times as slow, it
-// allocates, and a sync.Pool forgets at random.
-func UnderRace() bool { return quick.UnderRace() }
-
-// Quick reports whether tests run at reduced length. See [quick.Run].
-func Quick() bool { return quick.Run() }
-
-// Sized returns small in a [Quick] run, and otherwise full.
-func Sized(full, small int) int { return quick.Sized(full, small) }
-
 // Rounds returns how often to try a race that deserves n tries. A [Quick] run makes 1% of them, and at most 16.
 // WAITLIST_ROUNDS, if set, is the limit instead.
 func Rounds(n int) int {
@@ -30,13 +20,13 @@ func Rounds(n int) int {
 		}
 		return min(n, limit)
 	}
-	return Sized(n, max(1, min(n/100, 16)))
+	return quick.FullOrShort(n, max(1, min(n/100, 16)))
 }
 
 // Collide runs the racers n times, each on a goroutine of its own and released together. Before each round it
 // calls prepare, and after it check, both on the goroutine of the test. The racers spin at the barrier, so that
 // they start within a fraction of a microsecond.
-func Collide(n int, prepare, check func(), racers ...func()) {
+func Race(n int, prepare, check func(), racers ...func()) {
 	var arrived atomic.Int64
 	var back sync.WaitGroup
 	start := make(chan struct{})

@@ -15,7 +15,7 @@ func TestDown_AgreesWithAMapAndKeepsSnapshots(t *testing.T) {
 	rng, members := rand.New(rand.NewPCG(1, 1)), []uint64{0, 3, 4, 9, 20, 29, 77}
 	var d *Down
 	model := map[uint64]error{}
-	for range quick.Sized(1000, 200) {
+	for range quick.FullOrShort(1000, 200) {
 		snapshot, want := d, maps.Clone(model)
 		peer := rng.Uint64N(30)
 		if delete(model, peer); rng.IntN(2) == 0 {
@@ -47,7 +47,7 @@ func TestTotals_AgreeWithAMap(t *testing.T) {
 	}
 	var totals Totals
 	model := map[uint64]Total{}
-	for range quick.Sized(3000, 500) {
+	for range quick.FullOrShort(3000, 500) {
 		peer := peers[rng.IntN(len(peers))]
 		switch c, known := model[peer]; rng.IntN(4) {
 		case 0:

@@ -178,7 +178,7 @@ func TestQueue_KeepsTheOrderOfASortedSlice(t *testing.T) {
 	seed := uint64(1)
 	t.Log("seed", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	for range quick.Sized(300, 10) {
+	for range quick.FullOrShort(300, 10) {
 		data := randomBytes(rng)
 		require.NoError(t, play(data), "%v", data)
 	}
@@ -244,7 +244,7 @@ func TestEqualPositions_ComeInOrderHoweverManyRanksLieBetween(t *testing.T) {
 
 // One long timeout among short ones must not push every short one into the heap.
 func TestOutlier_IsTheOneThatGoesIntoTheHeap(t *testing.T) {
-	n := quick.Sized(500, 200)
+	n := quick.FullOrShort(500, 200)
 	m := new(model)
 	for i := range uint64(n) {
 		m.looks = 0
@@ -264,7 +264,7 @@ func TestOutlier_IsTheOneThatGoesIntoTheHeap(t *testing.T) {
 // Whoever leaves the middle of the heap is followed by one from below, though all below a neighbour come earlier.
 func TestStragglers_AreFollowedFromBelow(t *testing.T) {
 	const n = 200
-	for leaver := 0; leaver < n; leaver += quick.Sized(1, 7) {
+	for leaver := 0; leaver < n; leaver += quick.FullOrShort(1, 7) {
 		m := new(model)
 		for i := range uint64(n) {
 			at := uint64(0)
@@ -316,7 +316,7 @@ func unordered(n int) *model {
 }
 
 func TestFrom_CostsWhatItReturnsAmongStragglers(t *testing.T) {
-	n := quick.Sized(100_000, 3000)
+	n := quick.FullOrShort(100_000, 3000)
 	m := unordered(n)
 	m.add(uint64(10 * n)) // far ahead of all, and gone again
 	m.end(n + 2)
@@ -335,7 +335,7 @@ func TestFrom_CostsWhatItReturnsAmongStragglers(t *testing.T) {
 }
 
 func TestCost_OfStragglersIsLogarithmicAndOfOthersConstant(t *testing.T) {
-	n := uint64(quick.Sized(100_000, 3000))
+	n := uint64(quick.FullOrShort(100_000, 3000))
 	m := unordered(int(n)) // up to 17 halvings, or 8 levels
 	most := func(limit int, f func()) {
 		t.Helper()

@@ -65,7 +65,7 @@ func hostile() map[string]struct {
 	value any
 	want  string
 } {
-	huge := quick.Sized(1<<24, 1<<16)
+	huge := quick.FullOrShort(1<<24, 1<<16)
 	loop := &ring{}
 	loop.next, loop.self = loop, loop
 	selfSlice := []any{nil}

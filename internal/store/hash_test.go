@@ -29,9 +29,9 @@ func TestHash_SpreadsIntegersThatFollowAPattern(t *testing.T) {
 		assert.Less(t, slices.Max(cells[:]), most, "%s: keys in one cell", name)
 	}
 	type id uint64
-	for range quick.Sized(20, 1) { // the seeds are random
+	for range quick.FullOrShort(20, 1) { // the seeds are random
 		wide, narrow, named := Hasher[int64](), Hasher[int32](), Hasher[id]()
-		for shift := 0; shift < 48; shift += quick.Sized(1, 8) {
+		for shift := 0; shift < 48; shift += quick.FullOrShort(1, 8) {
 			spread(fmt.Sprintf("steps of 1<<%d", shift), func(i int) uint64 { return wide(int64(i) << shift) })
 		}
 		spread("int32", func(i int) uint64 { return narrow(int32(-i)) })

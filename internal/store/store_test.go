@@ -25,7 +25,7 @@ func moved(r **record, to Ref) { (*r).ref = to }
 func collide(key int) uint32 { return uint32(key%97 - 48) }
 
 func TestStore_AgreesWithASlice(t *testing.T) {
-	for seed := range uint64(quick.Sized(6, 2)) {
+	for seed := range uint64(quick.FullOrShort(6, 2)) {
 		rng, ordered := rand.New(rand.NewPCG(seed, 0)), seed%2 == 1
 		s := Store[int, *record]{Pool: new(Pool[int, *record]), inserted: math.MaxUint32 - 50} // 32 bits of it wrap around
 		position := func(key int) uint64 { return uint64(key * 7 % 31) }
@@ -40,7 +40,7 @@ func TestStore_AgreesWithASlice(t *testing.T) {
 			_, found := s.FindID(r.id)
 			require.Nil(t, found)
 		}
-		for step := range quick.Sized(4000, 1000) {
+		for step := range quick.FullOrShort(4000, 1000) {
 			switch op := rng.IntN(100); {
 			case len(model) == 0 || op < 80-step/500%2*60: // growing and shrinking in turn
 				r := &record{key: step, due: now + 1 + rng.Int64N(1000)}
@@ -131,7 +131,7 @@ func TestDetach_OnlyIfItRemovesMany(t *testing.T) {
 }
 
 func TestResize_LosesNoValueAndMovesFewAtOnce(t *testing.T) {
-	peak := quick.Sized(5000, 2500)
+	peak := quick.FullOrShort(5000, 2500)
 	rng := rand.New(rand.NewPCG(1, 2))
 	s := Store[int, int]{Pool: new(Pool[int, int])}
 	hash := func(key int) uint32 { return uint32(key/2) * 2654435761 }
@@ -168,7 +168,7 @@ func TestResize_LosesNoValueAndMovesFewAtOnce(t *testing.T) {
 
 func TestCompact_KeepsNoOldTableAfterAMassRemoval(t *testing.T) {
 	s := Store[uint32, int]{Pool: new(Pool[uint32, int])}
-	for key := range uint32(quick.Sized(20_000, 5000)) {
+	for key := range uint32(quick.FullOrShort(20_000, 5000)) {
 		s.Insert(key, key*2654435761, Never)
 	}
 	for ref := range s.All() {

@@ -56,7 +56,7 @@ func allocated(f func()) uint64 {
 // Four times the levels may cost about four times as much, not
 // sixteen times.
 func TestBuild_CostsWhatTheRuleHolds(t *testing.T) {
-	deep := quick.Sized(4000, 400)
+	deep := quick.FullOrShort(4000, 400)
 	for name := range chains {
 		t.Run(name, func(t *testing.T) {
 			var nodes [2]int
@@ -78,7 +78,7 @@ func TestBuild_CostsWhatTheRuleHolds(t *testing.T) {
 
 // A recursion that takes a frame for each level does not fit this stack.
 func TestDeepRule_IsEvaluatedOnASmallStack(t *testing.T) {
-	levels, stack := quick.Sized(5_000, 200), 256<<10
+	levels, stack := quick.FullOrShort(5_000, 200), 256<<10
 	for name := range chains {
 		t.Run(name, func(t *testing.T) {
 			defer debug.SetMaxStack(debug.SetMaxStack(stack))
@@ -109,7 +109,7 @@ func TestDeepRule_IsEvaluatedOnASmallStack(t *testing.T) {
 
 func TestDeepRule_MeansWhatItSays(t *testing.T) {
 	t.Parallel()
-	levels := quick.Sized(4000, 200)
+	levels := quick.FullOrShort(4000, 200)
 	same := Build(chain("all of, same peers", levels))
 	for set, want := range []bool{false, false, false, true, false, true, true, true} {
 		acked := []uint64{uint64(set)}
@@ -144,7 +144,7 @@ func TestDeepRule_MeansWhatItSays(t *testing.T) {
 }
 
 func TestFault_OfADeepPartNamesTheWay(t *testing.T) {
-	deep := quick.Sized(4000, 400)
+	deep := quick.FullOrShort(4000, 400)
 	bytes := [2]uint64{}
 	for i, levels := range []int{deep / 4, deep} {
 		bytes[i] = allocated(func() {

@@ -96,7 +96,7 @@ var ids = []uint64{3, 0, math.MaxUint64, 8, 1, 5}
 // shapes calls visit with every kind of rule over at most six members, or three in a quick run. Which peer is which
 // makes no difference to a rule, so shapes that differ by a renaming are visited once.
 func shapes(visit func(family string, d drawn)) {
-	ids := ids[:quick.Sized(len(ids), 3)]
+	ids := ids[:quick.FullOrShort(len(ids), 3)]
 	for m := 1; m <= len(ids); m++ {
 		for n := 1; n <= m; n++ {
 			visit("flat", counts(n, ids[:m]...))

@@ -102,7 +102,7 @@ func TestRaise_CommitsWhatAPlainEvaluationDoes(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(3, 5))
 	many := 0
-	for range quick.Sized(300, 20) {
+	for range quick.FullOrShort(300, 20) {
 		d := random(rng, 1+rng.IntN(5), 1+rng.IntN(90))
 		r := d.rule()
 		if !r.small() {
@@ -110,9 +110,9 @@ func TestRaise_CommitsWhatAPlainEvaluationDoes(t *testing.T) {
 		}
 		raises(t, d, r, rng, 60, 1+rng.Uint64N(40))
 	}
-	assert.Greater(t, many, quick.Sized(20, 0))
+	assert.Greater(t, many, quick.FullOrShort(20, 0))
 	for _, d := range wideRules() {
-		raises(t, d, d.rule(), rng, quick.Sized(40, 3), 1+rng.Uint64N(2000))
+		raises(t, d, d.rule(), rng, quick.FullOrShort(40, 3), 1+rng.Uint64N(2000))
 	}
 	shapes(func(_ string, d drawn) {
 		if rng.IntN(20) == 0 {
@@ -164,7 +164,7 @@ func TestRaise_AllocatesNothing(t *testing.T) {
 	} {
 		m := NewMarks(r, nil)
 		var i uint64
-		assert.Zero(t, testing.AllocsPerRun(quick.Sized(3000, 1000), func() {
+		assert.Zero(t, testing.AllocsPerRun(quick.FullOrShort(3000, 1000), func() {
 			i++
 			m.Raise(int(i*7%uint64(len(r.Members))), i)
 		}), r.tree)
@@ -199,7 +199,7 @@ func workOfARaise(t *testing.T, r *Rule, next acks) float64 {
 	for ; round < 3*n; round++ {
 		m.Raise(next(n, round))
 	}
-	rounds := quick.Sized(500, 50)
+	rounds := quick.FullOrShort(500, 50)
 	moved := 0
 	for range rounds {
 		for i, n := range m.heaps.marks {
@@ -245,7 +245,7 @@ func TestRaise_MovesLittleHoweverManyMembers(t *testing.T) {
 		for order, next := range orders {
 			t.Run(name+"/"+order, func(t *testing.T) {
 				t.Parallel()
-				n := quick.Sized(10_000, 300)
+				n := quick.FullOrShort(10_000, 300)
 				few, many := workOfARaise(t, rule(100).rule(), next), workOfARaise(t, rule(n).rule(), next)
 				t.Logf("%.1f of 100, %.1f of %d", few, many, n)
 				limit := 4 * float64(bits.Len(uint(n)))
@@ -261,7 +261,7 @@ func TestRaise_MovesLittleHoweverManyMembers(t *testing.T) {
 func FuzzMarks(f *testing.F) {
 	f.Add(uint64(1), uint8(2), uint8(3), []byte{1, 2, 3})
 	rng := rand.New(rand.NewPCG(1, 2))
-	for i := range quick.Sized(100, 10) {
+	for i := range quick.FullOrShort(100, 10) {
 		steps := make([]byte, 60)
 		for i := range steps {
 			steps[i] = byte(rng.Uint32())

@@ -21,7 +21,7 @@ func TestMet_AndLostAreNeverOneAnswerOff(t *testing.T) {
 		answered := Build(Answered(d.tree()))
 		met := d.truth(r.Members)
 		all := len(met) - 1
-		stride := quick.Sized(1, 11)
+		stride := quick.FullOrShort(1, 11)
 		for acked := range met {
 			for refused := acked % stride; refused < len(met); refused += stride {
 				yes, no := []uint64{uint64(acked)}, []uint64{uint64(refused)}
@@ -43,7 +43,7 @@ func TestMet_AndLostAreNeverOneAnswerOff(t *testing.T) {
 		assert.False(t, r.Lost(nil), "a sound rule is met if all of its members ack")
 	})
 	for _, family := range []string{"flat", "weighted", "joint", "hierarchical", "deep"} {
-		assert.Greater(t, rules[family], quick.Sized(20, 5), family)
+		assert.Greater(t, rules[family], quick.FullOrShort(20, 5), family)
 	}
 	t.Logf("%v rules", rules)
 }
@@ -133,7 +133,7 @@ func TestRule_OfManyMembersFollowsTheSameDefinition(t *testing.T) {
 	for _, d := range wideRules() {
 		r := d.rule()
 		answered := Build(Answered(d.tree()))
-		for round := 0; round < 60; round += quick.Sized(1, 31) {
+		for round := 0; round < 60; round += quick.FullOrShort(1, 31) {
 			yes, no, either := make([]uint64, r.Words()), make([]uint64, r.Words()), make([]uint64, r.Words())
 			held := make([]uint64, len(r.Members))
 			for i := range r.Members {
@@ -223,7 +223,7 @@ func TestNeed_IsSetWhereOnePopcountDecides(t *testing.T) {
 
 func TestUse_AllocatesNothingUpTo64Members(t *testing.T) {
 	deep := Count(2, upTo(3))
-	for range quick.Sized(4000, 100) {
+	for range quick.FullOrShort(4000, 100) {
 		deep = Join(2, []*Tree{deep, Count(2, upTo(3))})
 	}
 	weights := make([]uint64, 64)

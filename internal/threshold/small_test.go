@@ -11,7 +11,7 @@ import (
 
 func TestSmallJoin_IsWhatBuildMakesOfTheTree(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
-	for range quick.Sized(500, 50) {
+	for range quick.FullOrShort(500, 50) {
 		var rules []*Rule
 		var trees []*Tree
 		for range 2 + rng.IntN(FewParts-1) {

@@ -61,10 +61,10 @@ func TestFault_SaysWhatIsWrongAndWhere(t *testing.T) {
 func TestString_OfManyMembersOrDeepFaultsIsCutShort(t *testing.T) {
 	t.Parallel()
 	deep := Count(1, nil)
-	for range quick.Sized(200_000, 5_000) {
+	for range quick.FullOrShort(200_000, 5_000) {
 		deep = Join(1, []*Tree{deep})
 	}
-	for _, tree := range []*Tree{Count(1, upTo(quick.Sized(300_000, 10_000))), deep} {
+	for _, tree := range []*Tree{Count(1, upTo(quick.FullOrShort(300_000, 10_000))), deep} {
 		assert.Less(t, len(tree.String()), maxText+100)
 	}
 }

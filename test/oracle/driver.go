@@ -19,7 +19,7 @@ type driver[K comparable] struct {
 	list            List[K]
 	performSpecific func(o op, r *request[K]) result[K] // operations specific to the kind of list
 	observer        observer[K]
-	clock           *kit.HandClock
+	clock           *kit.HookedClock
 	latest          atomic.Int64 // the highest reading that the clock has given out; the list holds it there
 	sessions        [4]atomic.Pointer[waitlist.Session]
 	calm            bool         // no callback panics, exits or calls the list
@@ -128,16 +128,16 @@ func peerName(p waitlist.PeerID) string { return fmt.Sprintf("<%d>", p) }
 
 // clockTime is the time on a list that is about to read its clock.
 func (d *driver[K]) clockTime() time.Duration {
-	reading := d.clock.FakeClock.Now().Sub(kit.FakeStart) + time.Duration(d.clock.Skew.Load())
+	reading := d.clock.FakeClock.Now().Sub(kit.StartTime) + time.Duration(d.clock.Skew.Load())
 	return max(reading, time.Duration(d.latest.Load()))
 }
 
 // options makes the Options of the list, and what they refer to.
 func (d *driver[K]) options() waitlist.Options {
-	d.clock = kit.NewHandClock()
+	d.clock = kit.NewHookedClock()
 	d.latest.Store(math.MinInt64)
-	d.clock.Bend = func(now time.Time) time.Time {
-		reading := int64(now.Sub(kit.FakeStart))
+	d.clock.OnNow = func(now time.Time) time.Time {
+		reading := int64(now.Sub(kit.StartTime))
 		for latest := d.latest.Load(); reading > latest && !d.latest.CompareAndSwap(latest, reading); {
 			latest = d.latest.Load()
 		}

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // report fails a test, and saves the full error to a file.
@@ -20,5 +20,5 @@ func report(t *testing.T, err error) {
 
 // trials scales a number of plans down for a quick run.
 func trials(n int) uint64 {
-	return uint64(kit.Sized(n, max(n/10, 2)))
+	return uint64(quick.FullOrShort(n, max(n/10, 2)))
 }

@@ -251,7 +251,7 @@ func (m *model[K]) compareState() {
 		m.fail(m.compareSpecific())
 	}
 	m.fail(checkInvariants(m.list))
-	kit.Poison(m.list)
+	kit.PoisonFreeMemory(m.list)
 	if armed := m.driver.clock.Armed(); armed > 1 || armed == 1 && m.setup.clock == sweptByOwner {
 		m.failf("%d timers are armed", armed)
 	}

@@ -154,8 +154,8 @@ func compareOutcome[K comparable](r *request[K], want *expectedOutcome, out *wai
 		return fmt.Errorf("%+v: ended as %v, want %v", *out, out.End, want.end)
 	case out.Value != want.value:
 		return fmt.Errorf("%+v: value %v, want %v", *out, out.Value, want.value)
-	case !out.Since.Equal(kit.FakeStart.Add(want.since)):
-		return fmt.Errorf("%+v: since %v, want %v", *out, out.Since.Sub(kit.FakeStart), want.since)
+	case !out.Since.Equal(kit.StartTime.Add(want.since)):
+		return fmt.Errorf("%+v: since %v, want %v", *out, out.Since.Sub(kit.StartTime), want.since)
 	case want.exact != nil && !want.passesOn(want.exact, out.Err):
 		return fmt.Errorf("%v: error %v, want exactly %v", out.End, out.Err, want.exact)
 	case want.reason == nil && out.Reason() != out.Err, want.reason != nil && !want.passesOn(want.reason, out.Reason()):

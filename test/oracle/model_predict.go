@@ -83,16 +83,16 @@ func (m *model[K]) normalizeDeadline(at time.Time) time.Time {
 	switch {
 	case at.After(farFuture):
 		return farFuture
-	case !at.After(kit.FakeStart.Add(m.now())):
-		return kit.FakeStart
+	case !at.After(kit.StartTime.Add(m.now())):
+		return kit.StartTime
 	}
 	return at
 }
 
 // snapshotMatches reports whether a snapshot matches an entry.
 func (m *model[K]) snapshotMatches(p *waitlist.Parked[K], e *entry[K]) bool {
-	return same(p.Key, e.key) && p.Since.Equal(kit.FakeStart.Add(e.since)) && p.Note == e.first.opts.note &&
-		m.normalizeDeadline(p.Deadline).Equal(m.normalizeDeadline(kit.FakeStart.Add(e.deadline.at))) &&
+	return same(p.Key, e.key) && p.Since.Equal(kit.StartTime.Add(e.since)) && p.Note == e.first.opts.note &&
+		m.normalizeDeadline(p.Deadline).Equal(m.normalizeDeadline(kit.StartTime.Add(e.deadline.at))) &&
 		m.oracle.view(e).differs(p.Tally) == nil
 }
 
@@ -121,7 +121,7 @@ func (m *model[K]) compareParked(got []waitlist.Parked[K], n int) error {
 func (m *model[K]) describe(entries []*entry[K]) (all []string) {
 	for _, e := range entries {
 		all = append(all, fmt.Sprintf("{%v since %v until %v, note %v, %+v}",
-			e.key, kit.FakeStart.Add(e.since), kit.FakeStart.Add(e.deadline.at), e.first.opts.note, m.oracle.view(e)))
+			e.key, kit.StartTime.Add(e.since), kit.StartTime.Add(e.deadline.at), e.first.opts.note, m.oracle.view(e)))
 	}
 	return all
 }
@@ -133,7 +133,7 @@ func (m *model[K]) compareOldest(o op, got []waitlist.Parked[K]) error {
 		return err
 	}
 	for i, p := range got {
-		if want := kit.FakeStart.Add(parked[i].since); !p.Since.Equal(want) {
+		if want := kit.StartTime.Add(parked[i].since); !p.Since.Equal(want) {
 			return fmt.Errorf("yields %+v as number %d, want one of %v", p, i, want)
 		}
 	}

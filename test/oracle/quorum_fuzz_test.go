@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // ids are out of order, and have both extremes.
@@ -53,7 +53,7 @@ func (g *generator) tree(depth int) quorumTree {
 func FuzzQuorum(f *testing.F) {
 	f.Add([]byte{})
 	rng := rand.New(rand.NewPCG(1, 2))
-	for range kit.Sized(500, 30) {
+	for range quick.FullOrShort(500, 30) {
 		seed := make([]byte, 80)
 		for i := range seed {
 			seed[i] = byte(rng.Uint32())

@@ -78,7 +78,7 @@ func (w *racer[K]) watch(stop chan struct{}) {
 			w.failf("over the capacity of %d: %+v", w.capacity, st)
 		}
 		last = st
-		kit.Poison(w.list)
+		kit.PoisonFreeMemory(w.list)
 		runtime.Gosched() // or the racers wait for a core
 	}
 }

@@ -9,19 +9,20 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestAckBatch_RepeatedAndUnknownKeys(t *testing.T) {
-	var outs Outcomes[int]
+	var outs kit.Recorder[int]
 	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	for i := range 10 {
-		require.NoError(t, l.Add(i, OfThree, outs.Note))
+		require.NoError(t, l.Add(i, kit.MajorityOf3, outs.Record))
 		l.Ack(i, 1)
 	}
-	require.NoError(t, l.Add(50, All(1, 2), outs.Note))
-	require.NoError(t, l.Add(51, All(8, 9), outs.Note))
+	require.NoError(t, l.Add(50, All(1, 2), outs.Record))
+	require.NoError(t, l.Add(51, All(8, 9), outs.Record))
 	before := l.Stats()
 
 	require.Equal(t, 3, l.AckBatch([]int{0, 1, 0, 50, 99, 2, 99, 0, 50, 51, 1}, 2))
@@ -44,12 +45,12 @@ func TestAckBatch_RepeatedAndUnknownKeys(t *testing.T) {
 
 // Each key comes twice, among unknown ones.
 func TestAckBatch_OfAnySize(t *testing.T) {
-	for _, n := range []int{1, 2, 63, 64, 65, 127, 128, 129, Sized(1000, 200), Sized(5000, 300), Sized(20_000, 600)} {
+	for _, n := range []int{1, 2, 63, 64, 65, 127, 128, 129, quick.FullOrShort(1000, 200), quick.FullOrShort(5000, 300), quick.FullOrShort(20_000, 600)} {
 		var known, shuffled []int
 		for i := range n {
 			known, shuffled = append(known, i), append(shuffled, i, i, n+i)
 		}
-		rand.New(rand.NewPCG(Seed(t), 0)).Shuffle(len(shuffled), func(i, j int) { shuffled[i], shuffled[j] = shuffled[j], shuffled[i] })
+		rand.New(rand.NewPCG(kit.Seed(t), 0)).Shuffle(len(shuffled), func(i, j int) { shuffled[i], shuffled[j] = shuffled[j], shuffled[i] })
 		farApart := slices.Concat(known, known, []int{-1, -1})
 		for _, keys := range [][]int{shuffled, farApart} {
 			l, called := New[int](Options{Timeout: time.Hour}), map[int]int{}
@@ -63,7 +64,7 @@ func TestAckBatch_OfAnySize(t *testing.T) {
 			st := l.Stats()
 			require.EqualValues(t, n, st.AcksDuplicate)
 			require.EqualValues(t, len(keys)-2*n, st.AcksUnknown)
-			Audit(t, l)
+			kit.CheckCounters(t, l)
 		}
 	}
 }
@@ -75,7 +76,7 @@ func TestAckBatch_RepeatedKeyDoesNotAckTheEntryThatACallbackAdds(t *testing.T) {
 	}))
 	require.Equal(t, 1, l.AckBatch([]int{1, 1, 1}, 1))
 	require.Equal(t, 1, l.Len())
-	Audit(t, l)
+	kit.CheckCounters(t, l)
 }
 
 // Another entry takes the place of the first while the batch is on its way from one occurrence of its key to the next.
@@ -86,8 +87,8 @@ func TestAckBatch_ARepeatedKeyAcksNoLaterEntry(t *testing.T) {
 		keys[i] = i % (len(keys) - 1)
 	}
 	var before Stats
-	Collide(Rounds(20_000), func() {
-		require.NoError(t, l.Add(0, All(1, 2), Ignore))
+	kit.Race(kit.Rounds(20_000), func() {
+		require.NoError(t, l.Add(0, All(1, 2), kit.Ignore))
 		before = l.Stats()
 	}, func() {
 		now := l.Stats()
@@ -96,7 +97,7 @@ func TestAckBatch_ARepeatedKeyAcksNoLaterEntry(t *testing.T) {
 		require.True(t, l.Fail(0, nil))
 	}, func() { l.AckBatch(keys, 1) }, func() {
 		l.Fail(0, nil)
-		if err := l.Add(0, All(1, 2), Ignore); err != nil {
+		if err := l.Add(0, All(1, 2), kit.Ignore); err != nil {
 			t.Error(err)
 		}
 	})
@@ -105,13 +106,13 @@ func TestAckBatch_ARepeatedKeyAcksNoLaterEntry(t *testing.T) {
 // The first of two equal keys ends its request, which settles before AckBatch comes to the second.
 func TestAckBatch_ARepeatedKeyIsADuplicateAlsoIfOthersSettleItMeanwhile(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
-	keys := make([]int, Sized(50_000, 1000))
+	keys := make([]int, quick.FullOrShort(50_000, 1000))
 	for i := range len(keys) - 1 {
 		keys[i] = i
 	}
 	var before Stats
-	Collide(3, func() {
-		require.NoError(t, l.Add(0, AtLeast(1, 1, 2), Ignore, OnSettled(time.Hour, func(Tally) {})))
+	kit.Race(3, func() {
+		require.NoError(t, l.Add(0, AtLeast(1, 1, 2), kit.Ignore, OnSettled(time.Hour, func(Tally) {})))
 		before = l.Stats()
 	}, func() {
 		require.EqualValues(t, 1, l.Stats().AcksDuplicate-before.AcksDuplicate)
@@ -122,5 +123,5 @@ func TestAckBatch_ARepeatedKeyIsADuplicateAlsoIfOthersSettleItMeanwhile(t *testi
 		}
 		l.Ack(0, 2)
 	})
-	Audit(t, l)
+	kit.CheckCounters(t, l)
 }

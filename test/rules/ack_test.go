@@ -12,28 +12,28 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestAck_OfANonMemberCountsForNothing(t *testing.T) {
 	rules := map[string]Quorum{
-		"count":    OfThree,
+		"count":    kit.MajorityOf3,
 		"weighted": Weighted(2, map[PeerID]uint64{1: 1, 2: 1, 3: 1}),
 		"joint":    AllOf(Majority(1, 2, 3), Majority(2, 3, 4)),
 		"external": External(),
-		"wide":     All(Span(1000, 130)...),
+		"wide":     All(kit.PeerRange(1000, 130)...),
 	}
 	for name, rule := range rules {
 		t.Run(name, func(t *testing.T) {
 			l := New[int](Options{Timeout: time.Hour})
 			defer l.Close()
-			require.NoError(t, l.Add(1, rule, Ignore))
+			require.NoError(t, l.Add(1, rule, kit.Ignore))
 			for _, stranger := range []PeerID{0, 5, 64, 65, 999, 1130, math.MaxUint64} {
 				require.Equal(t, AckNotMember, l.Ack(1, stranger))
 				require.Equal(t, AckNotMember, l.AckWith(1, stranger, "payload"))
-				require.Equal(t, AckNotMember, l.Nack(1, stranger, ErrTest))
+				require.Equal(t, AckNotMember, l.Nack(1, stranger, kit.ErrTest))
 				require.Zero(t, l.AckBatch([]int{1}, stranger))
-				require.Zero(t, l.PeerDown(stranger, ErrTest))
+				require.Zero(t, l.PeerDown(stranger, kit.ErrTest))
 			}
 			st := l.Stats()
 			require.EqualValues(t, 4*7, st.AcksNotMember, "PeerDown is told to nobody who does not know the peer")
@@ -41,7 +41,7 @@ func TestAck_OfANonMemberCountsForNothing(t *testing.T) {
 			p, _ := l.Get(1)
 			require.Empty(t, slices.Collect(p.Tally.Acked()))
 			require.Equal(t, rule.Members(), slices.Collect(p.Tally.Missing()))
-			Audit(t, l)
+			kit.CheckCounters(t, l)
 		})
 	}
 }
@@ -49,8 +49,8 @@ func TestAck_OfANonMemberCountsForNothing(t *testing.T) {
 func TestAck_CountsUnderTheRuleThatTheEntryWasAddedWith(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
-	require.NoError(t, l.Add(1, Majority(1, 2, 3), Ignore))
-	require.NoError(t, l.Add(2, Majority(1, 2, 4), Ignore))
+	require.NoError(t, l.Add(1, Majority(1, 2, 3), kit.Ignore))
+	require.NoError(t, l.Add(2, Majority(1, 2, 4), kit.Ignore))
 	require.Equal(t, AckCounted, l.Ack(1, 3))
 	require.Equal(t, AckNotMember, l.Ack(2, 3))
 	require.Equal(t, AckNotMember, l.Ack(1, 4))
@@ -58,36 +58,36 @@ func TestAck_CountsUnderTheRuleThatTheEntryWasAddedWith(t *testing.T) {
 }
 
 func TestAck_AfterTheEndDoesNothing(t *testing.T) {
-	for _, ending := range Endings {
+	for _, ending := range kit.Endings {
 		if ending.End == EndClosed {
 			continue // no bystanders on a closed list
 		}
 		t.Run(ending.Name, func(t *testing.T) {
-			var outs Outcomes[string]
-			s := NewStage(Options{})
-			s.Park(t, "ended", outs.Note)
+			var outs kit.Recorder[string]
+			s := kit.NewKeyedFixture(Options{})
+			s.Park(t, "ended", outs.Record)
 			ending.Run(s, "ended")
-			require.Equal(t, ending.End, outs.One(t).End)
-			require.NoError(t, s.Add("bystander", OfThree, outs.Note))
+			require.Equal(t, ending.End, outs.TakeOne(t).End)
+			require.NoError(t, s.Add("bystander", kit.MajorityOf3, outs.Record))
 			before := s.Stats()
 
 			for peer := range PeerID(5) {
-				require.Equal(t, AckUnknown, s.Nack("ended", peer, ErrTest))
+				require.Equal(t, AckUnknown, s.Nack("ended", peer, kit.ErrTest))
 				require.Equal(t, AckUnknown, s.AckWith("ended", peer, "late"))
 			}
 			require.False(t, s.Complete("ended", 1))
 			require.False(t, s.Fail("ended", nil))
-			require.Zero(t, s.PeerDown(3, ErrTest))
+			require.Zero(t, s.PeerDown(3, kit.ErrTest))
 			require.Zero(t, s.AckBatch([]string{"ended", "ended"}, 1))
 
 			require.Empty(t, outs.Take())
 			after := s.Stats()
 			require.EqualValues(t, 12, after.AcksUnknown-before.AcksUnknown)
-			require.Equal(t, SumOfEnds(before), SumOfEnds(after))
+			require.Equal(t, kit.TotalEnded(before), kit.TotalEnded(after))
 			require.Equal(t, AckCounted, s.Ack("bystander", 1))
 			require.Equal(t, AckDecided, s.Ack("bystander", 2))
-			require.Equal(t, EndReached, outs.One(t).End)
-			Audit(t, s.WaitingList)
+			require.Equal(t, EndReached, outs.TakeOne(t).End)
+			kit.CheckCounters(t, s.WaitingList)
 		})
 	}
 }
@@ -126,7 +126,7 @@ func TestAck_ToAWaitDoesAllThatAnAckToAnAddDoes(t *testing.T) {
 					if told {
 						opts.OnEnd = func(e Ended) { ends = append(ends, e) }
 					}
-					l, quorum, first := New[int](opts), OfThree, c.first
+					l, quorum, first := New[int](opts), kit.MajorityOf3, c.first
 					if c.quorum != nil {
 						quorum = AllOf(quorum, All(c.quorum...))
 					}
@@ -170,7 +170,7 @@ func TestAck_ToAWaitDoesAllThatAnAckToAnAddDoes(t *testing.T) {
 						require.NoError(t, l.Close())
 					}
 					synctest.Wait()
-					require.True(t, IsClosed(l.Done()))
+					require.True(t, kit.IsClosed(l.Done()))
 				})
 			})
 		}
@@ -178,19 +178,19 @@ func TestAck_ToAWaitDoesAllThatAnAckToAnAddDoes(t *testing.T) {
 }
 
 func TestAck_ReadsNoClockWhateverElseTheListTells(t *testing.T) {
-	clock := NewHandClock()
+	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock, Name: "writes", OnPanic: func(_, _ any, _ []byte) {}})
-	require.NoError(t, l.Add(1, Majority(1), Ignore))
-	before := clock.Readings.Load()
+	require.NoError(t, l.Add(1, Majority(1), kit.Ignore))
+	before := clock.NowCalls.Load()
 	require.Equal(t, AckDecided, l.Ack(1, 1))
-	require.Equal(t, before, clock.Readings.Load())
+	require.Equal(t, before, clock.NowCalls.Load())
 }
 
 func TestAck_WhatPrecedesItHappensBeforeTheCallback(t *testing.T) {
 	l := New[int](Options{ManualSweep: true})
 	var first, second int // written without a lock: the race detector judges
 	sum := 0
-	Collide(Rounds(20_000), func() {
+	kit.Race(kit.Rounds(20_000), func() {
 		require.NoError(t, l.Add(1, All(1, 2), func(Outcome[int]) { sum = first + second }))
 	}, func() { require.Equal(t, first+second, sum) },
 		func() { first++; l.Ack(1, 1) },
@@ -205,7 +205,7 @@ func TestAck_EightThroughOneBarrierLoseNoWakeup(t *testing.T) {
 		peers  []PeerID
 	}{
 		"all of eight":      {All(eight...), eight},
-		"majority of three": {OfThree, []PeerID{1, 2, 3}},
+		"majority of three": {kit.MajorityOf3, []PeerID{1, 2, 3}},
 		"joint":             {AllOf(Majority(0, 1, 2, 3), Majority(3, 4, 5, 6)), eight},
 		"weighted":          {Weighted(8, map[PeerID]uint64{0: 1, 1: 1, 2: 1, 3: 5}), eight[:4]},
 	} {
@@ -222,7 +222,7 @@ func TestAck_EightThroughOneBarrierLoseNoWakeup(t *testing.T) {
 				})
 			}
 			n := int64(0)
-			Collide(Rounds(50_000), func() {
+			kit.Race(kit.Rounds(50_000), func() {
 				key++
 				n++
 				require.NoError(t, l.Add(key, rule.quorum, func(Outcome[uint64]) { calls.Add(1) }))
@@ -231,7 +231,7 @@ func TestAck_EightThroughOneBarrierLoseNoWakeup(t *testing.T) {
 				require.Equal(t, n, calls.Load())
 				require.Equal(t, n, decided.Load())
 			}, racers...)
-			Audit(t, l)
+			kit.CheckCounters(t, l)
 		})
 	}
 }
@@ -242,14 +242,14 @@ func TestAnswerToAnEntryThatEndsReachesNobodyElse(t *testing.T) {
 	one := AtLeast(1, 1, 2)
 	var acked AckResult
 	var failed bool
-	first, second := closely(func() { acked = list.Ack(1, 1) }, func() { failed = list.Fail(1, nil) })
-	Collide(Rounds(40_000), func() {
-		require.NoError(t, list.Add(1, one, Ignore[int]))
-		require.NoError(t, list.Add(2, one, Ignore[int]))
+	first, second := alignRacers(func() { acked = list.Ack(1, 1) }, func() { failed = list.Fail(1, nil) })
+	kit.Race(kit.Rounds(40_000), func() {
+		require.NoError(t, list.Add(1, one, kit.Ignore[int]))
+		require.NoError(t, list.Add(2, one, kit.Ignore[int]))
 	}, func() {
 		require.True(t, failed && acked == AckUnknown || !failed && acked == AckDecided, "%v, %v", failed, acked)
 		require.Equal(t, 1, list.Len())
 		require.True(t, list.Fail(2, nil), "the other is still parked")
 	}, first, second)
-	Audit(t, list)
+	kit.CheckCounters(t, list)
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestAddOptions_TheLastOfAKindCountsAndSessionsAddUp(t *testing.T) {
@@ -18,7 +18,7 @@ func TestAddOptions_TheLastOfAKindCountsAndSessionsAddUp(t *testing.T) {
 	l := New[int](Options{Timeout: time.Minute, ManualSweep: true})
 	defer l.Close()
 	timeout := func(key int, opts ...AddOption) time.Duration {
-		require.NoError(t, l.Add(key, OfThree, Ignore, opts...))
+		require.NoError(t, l.Add(key, kit.MajorityOf3, kit.Ignore, opts...))
 		p, _ := l.Get(key)
 		return p.Deadline.Sub(p.Since)
 	}
@@ -35,16 +35,16 @@ func TestAddOptions_TheLastOfAKindCountsAndSessionsAddUp(t *testing.T) {
 
 // Options given twice: the last counts, but sessions add up.
 func TestMoments_TheLastOptionOfAKindCounts(t *testing.T) {
-	var j journal
-	s := NewStage(Options{})
-	first := sends{clock: s.Clock}
-	require.NoError(t, s.Add("k", OfThree, Ignore, Note(1), Note(2), Timeout(0), Timeout(time.Hour),
-		OnSettled(time.Second, func(Tally) { t.Error("the first was called") }), OnSettled(2*time.Second, j.settled),
+	var j eventLog
+	s := kit.NewKeyedFixture(Options{})
+	first := reminderRecorder{clock: s.Clock}
+	require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore, Note(1), Note(2), Timeout(0), Timeout(time.Hour),
+		OnSettled(time.Second, func(Tally) { t.Error("the first was called") }), OnSettled(2*time.Second, j.onSettled),
 		Remind(time.Second, func(Tally) time.Duration { t.Error("the first was called"); return 0 }), Remind(time.Second, first.remind)))
 	p, _ := s.Get("k")
 	require.Equal(t, 2, p.Note)
 	s.Clock.Advance(time.Second)
-	require.Len(t, first.at, 1)
+	require.Len(t, first.calledAt, 1)
 	s.Complete("k", nil)
 	require.Empty(t, j.take())
 	s.Clock.Advance(time.Second)
@@ -53,19 +53,19 @@ func TestMoments_TheLastOptionOfAKindCounts(t *testing.T) {
 
 func TestInvalidQuorum_SaysWhatIsWrong(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
-	for _, bad := range []Quorum{{}, Majority(), AtLeast(0, 1), AtLeast(3, 1, 2), All(1, 1), Weighted(9, map[PeerID]uint64{1: 1}), AllOf(External(), OfThree)} {
+	for _, bad := range []Quorum{{}, Majority(), AtLeast(0, 1), AtLeast(3, 1, 2), All(1, 1), Weighted(9, map[PeerID]uint64{1: 1}), AllOf(External(), kit.MajorityOf3)} {
 		_, waitErr := l.Wait(t.Context(), 1, bad, nil)
-		for _, err := range []error{l.Add(1, bad, Ignore), waitErr} {
+		for _, err := range []error{l.Add(1, bad, kit.Ignore), waitErr} {
 			require.ErrorIs(t, err, ErrInvalidQuorum)
 			require.ErrorIs(t, err, ErrNotParked)
-			require.ErrorContains(t, err, bare(bad.Err()))
+			require.ErrorContains(t, err, textWithoutPrefix(bad.Err()))
 		}
 	}
 	require.EqualValues(t, 2*7, l.Stats().Refused)
 }
 
 func TestMoments_OptionsThatMakeNoSenseAreRefused(t *testing.T) {
-	s, w := NewStage(Options{Capacity: 1}), NewWatermarkList[int](0, Options{Timeout: time.Hour})
+	s, w := kit.NewKeyedFixture(Options{Capacity: 1}), NewWatermarkList[int](0, Options{Timeout: time.Hour})
 	settled, remind := func(Tally) {}, func(Tally) time.Duration { return 0 }
 	for _, c := range []struct {
 		name   string
@@ -75,9 +75,9 @@ func TestMoments_OptionsThatMakeNoSenseAreRefused(t *testing.T) {
 		{"Remind", Remind(0, remind)}, {"Remind", Remind(-1, remind)}, {"Remind", Remind(1, nil)},
 		{"OrJoin", OrJoin()},
 	} {
-		_, waited := s.Wait(t.Context(), "k", OfThree, nil, c.option, OnSettled(1, settled), Remind(1, remind), Timeout(0))
+		_, waited := s.Wait(t.Context(), "k", kit.MajorityOf3, nil, c.option, OnSettled(1, settled), Remind(1, remind), Timeout(0))
 		_, waitedIndex := w.Wait(t.Context(), 1, c.option, Timeout(0))
-		refusals := []error{s.Add("k", OfThree, Ignore, c.option, Timeout(0)), waited, w.Add(1, Ignore, c.option, Timeout(0)), waitedIndex}
+		refusals := []error{s.Add("k", kit.MajorityOf3, kit.Ignore, c.option, Timeout(0)), waited, w.Add(1, kit.Ignore, c.option, Timeout(0)), waitedIndex}
 		if c.name == "OrJoin" { // a Wait may have it
 			require.ErrorIs(t, waited, ErrTimeout)
 			refusals[1] = refusals[0]
@@ -88,14 +88,14 @@ func TestMoments_OptionsThatMakeNoSenseAreRefused(t *testing.T) {
 			require.NotErrorIs(t, err, ErrTimeout, "the option is looked at first")
 			require.ErrorContains(t, err, c.name)
 		}
-		require.ErrorIs(t, s.Add("k", Quorum{}, Ignore, c.option), ErrInvalidQuorum)
+		require.ErrorIs(t, s.Add("k", Quorum{}, kit.Ignore, c.option), ErrInvalidQuorum)
 		require.ErrorIs(t, s.Add("k", Quorum{}, nil, c.option), ErrNilCallback)
 	}
-	require.ErrorIs(t, w.Add(1, Ignore, OnSettled(1, settled)), ErrInvalidOption, "a watermark list has no settling")
-	require.NoError(t, w.Add(1, Ignore, Remind(1, remind)))
+	require.ErrorIs(t, w.Add(1, kit.Ignore, OnSettled(1, settled)), ErrInvalidOption, "a watermark list has no settling")
+	require.NoError(t, w.Add(1, kit.Ignore, Remind(1, remind)))
 	require.Zero(t, s.Stats().Added)
-	require.NoError(t, s.Add("k", OfThree, Ignore, OnSettled(1, settled), Remind(1, remind)))
-	Audit(t, s.WaitingList)
+	require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore, OnSettled(1, settled), Remind(1, remind)))
+	kit.CheckCounters(t, s.WaitingList)
 }
 
 // Refusals come in a fixed order: each case is wrong in its own way and in all the
@@ -104,11 +104,11 @@ func TestRefusals_ComeInTheirOrder(t *testing.T) {
 	over, cancel := context.WithCancel(context.Background())
 	cancel()
 	var ended Session
-	ended.End(ErrTest)
+	ended.End(kit.ErrTest)
 	full := New[int](Options{Timeout: time.Hour, Capacity: 1})
-	require.NoError(t, full.Add(1, OfThree, Ignore))
+	require.NoError(t, full.Add(1, kit.MajorityOf3, kit.Ignore))
 	down := New[int](Options{Timeout: time.Hour, Capacity: 1})
-	require.NoError(t, down.Add(1, OfThree, Ignore))
+	require.NoError(t, down.Add(1, kit.MajorityOf3, kit.Ignore))
 	down.PeerDown(1, nil)
 	down.PeerDown(2, nil)
 	closed := New[int](Options{Timeout: time.Hour, Capacity: 1})
@@ -124,20 +124,22 @@ func TestRefusals_ComeInTheirOrder(t *testing.T) {
 			return err
 		}},
 		{ErrNilCallback, func() error { return closed.Add(1, Quorum{}, nil, OrJoin(), Timeout(0), InSession(&ended)) }},
-		{ErrInvalidQuorum, func() error { return closed.Add(1, Quorum{}, Ignore, OrJoin(), Timeout(0), InSession(&ended)) }},
-		{ErrInvalidOption, func() error { return closed.Add(1, OfThree, Ignore, OrJoin(), Timeout(0), InSession(&ended)) }},
-		{ErrClosed, func() error { return closed.Add(1, OfThree, Ignore, Timeout(0), InSession(&ended)) }},
-		{ErrSessionEnded, func() error { return down.Add(1, OfThree, Ignore, Timeout(0), InSession(&ended)) }},
-		{ErrTimeout, func() error { return down.Add(1, OfThree, Ignore, Timeout(0)) }},
-		{ErrUnreachable, func() error { return down.Add(1, OfThree, Ignore) }},
-		{ErrDuplicateKey, func() error { return full.Add(1, OfThree, Ignore) }},
-		{ErrFull, func() error { return full.Add(2, OfThree, Ignore) }},
+		{ErrInvalidQuorum, func() error { return closed.Add(1, Quorum{}, kit.Ignore, OrJoin(), Timeout(0), InSession(&ended)) }},
+		{ErrInvalidOption, func() error {
+			return closed.Add(1, kit.MajorityOf3, kit.Ignore, OrJoin(), Timeout(0), InSession(&ended))
+		}},
+		{ErrClosed, func() error { return closed.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(0), InSession(&ended)) }},
+		{ErrSessionEnded, func() error { return down.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(0), InSession(&ended)) }},
+		{ErrTimeout, func() error { return down.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(0)) }},
+		{ErrUnreachable, func() error { return down.Add(1, kit.MajorityOf3, kit.Ignore) }},
+		{ErrDuplicateKey, func() error { return full.Add(1, kit.MajorityOf3, kit.Ignore) }},
+		{ErrFull, func() error { return full.Add(2, kit.MajorityOf3, kit.Ignore) }},
 	}
 	for i, step := range steps {
 		err := step.add()
 		require.ErrorIs(t, err, ErrNotParked)
 		require.NotErrorIs(t, ErrNotParked, err)
-		require.ErrorContains(t, err, bare(step.reason))
+		require.ErrorContains(t, err, textWithoutPrefix(step.reason))
 		require.Equal(t, 1, strings.Count(err.Error(), "waitlist: "), err.Error())
 		for j, other := range steps {
 			require.Equal(t, i == j, errors.Is(err, other.reason), "%v is %v", err, other.reason)
@@ -153,9 +155,9 @@ func TestAdd_TwoOfOneKeyAtOnceHaveOneWinner(t *testing.T) {
 	var errs [2]error
 	var called [2]atomic.Int32
 	add := func(i int) func() {
-		return func() { errs[i] = l.Add(1, OfThree, func(Outcome[int]) { called[i].Add(1) }) }
+		return func() { errs[i] = l.Add(1, kit.MajorityOf3, func(Outcome[int]) { called[i].Add(1) }) }
 	}
-	Collide(Rounds(20_000), func() { called[0].Store(0); called[1].Store(0) }, func() {
+	kit.Race(kit.Rounds(20_000), func() { called[0].Store(0); called[1].Store(0) }, func() {
 		winner := 0
 		if errs[0] != nil {
 			winner = 1
@@ -166,5 +168,5 @@ func TestAdd_TwoOfOneKeyAtOnceHaveOneWinner(t *testing.T) {
 		require.EqualValues(t, 1, called[winner].Load())
 		require.Zero(t, called[1-winner].Load())
 	}, add(0), add(1))
-	Audit(t, l)
+	kit.CheckCounters(t, l)
 }

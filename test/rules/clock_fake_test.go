@@ -15,7 +15,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // clockLog notes which timer fired and when.
@@ -26,12 +27,12 @@ type clockLog struct {
 
 func (l *clockLog) note(name string) func() {
 	return func() {
-		l.lines = append(l.lines, fmt.Sprint(name, "@", l.clock.Now().Sub(FakeStart)))
+		l.lines = append(l.lines, fmt.Sprint(name, "@", l.clock.Now().Sub(kit.StartTime)))
 	}
 }
 
 func newClockLog() (*FakeClock, *clockLog) {
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	return clock, &clockLog{clock: clock}
 }
 
@@ -59,29 +60,29 @@ func TestFakeClock_FiresAtDueTimesAndInOrderOfArming(t *testing.T) {
 	assert.Empty(t, log.lines)
 	clock.Advance(3 * time.Second)
 	assert.Equal(t, []string{"early@1s", "second@2s", "was first@2s", "late@3s"}, log.lines)
-	assert.Equal(t, FakeStart.Add(4*time.Second-1), clock.Now())
+	assert.Equal(t, kit.StartTime.Add(4*time.Second-1), clock.Now())
 	assert.Equal(t, 1, clock.Armed())
 }
 
 // Each scene returns once the test has seen request 11, which another goroutine is adding.
 func TestFakeClock_OneAdvanceEndsARequestThatTheTestHasSeen(t *testing.T) {
-	for name, see := range map[string]func(s *stand, t *testing.T){
-		"in Len":         func(s *stand, _ *testing.T) { spinUntil(func() bool { return s.Len() > 0 }) },
-		"in its session": func(s *stand, _ *testing.T) { spinUntil(func() bool { return s.session.Len() > 0 }) },
-		"beside its own": func(s *stand, t *testing.T) { assert.NoError(t, s.add(12, Ignore[int])) },
+	for name, see := range map[string]func(s *fixture, t *testing.T){
+		"in Len":         func(s *fixture, _ *testing.T) { spinUntil(func() bool { return s.Len() > 0 }) },
+		"in its session": func(s *fixture, _ *testing.T) { spinUntil(func() bool { return s.session.Len() > 0 }) },
+		"beside its own": func(s *fixture, t *testing.T) { assert.NoError(t, s.add(12, kit.Ignore[int])) },
 	} {
 		for _, shards := range []int{1, 16} {
 			t.Run(fmt.Sprint(name, "/shards=", shards), func(t *testing.T) {
-				onBoth(t, func(t *testing.T, build func(Options) *stand) {
+				onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 					var clock *FakeClock
-					var s *stand
-					Collide(Rounds(5_000), func() {
-						clock = NewFakeClock(FakeStart)
+					var s *fixture
+					kit.Race(kit.Rounds(5_000), func() {
+						clock = NewFakeClock(kit.StartTime)
 						s = build(Options{Clock: clock, Timeout: time.Second, Shards: shards})
 					}, func() {
 						require.NotZero(t, s.Stats().TimedOut)
 					}, func() {
-						assert.NoError(t, s.add(11, Ignore[int], InSession(s.session)))
+						assert.NoError(t, s.add(11, kit.Ignore[int], InSession(s.session)))
 					}, func() {
 						see(s, t)
 						clock.Advance(time.Second)
@@ -93,14 +94,14 @@ func TestFakeClock_OneAdvanceEndsARequestThatTheTestHasSeen(t *testing.T) {
 }
 
 func TestFakeClock_OneAdvanceEndsARequestWhoseMessageTheTestHasSeen(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	l := New[int](Options{Clock: clock, Timeout: time.Second})
 	next, stop := iter.Pull(Outbox[string](t.Context(), l, 1))
 	defer stop()
-	Collide(Rounds(5_000), func() {}, func() {
+	kit.Race(kit.Rounds(5_000), func() {}, func() {
 		require.Zero(t, l.Len())
 	}, func() {
-		assert.NoError(t, l.Add(1, All(1), Ignore[int], Message("write")))
+		assert.NoError(t, l.Add(1, All(1), kit.Ignore[int], Message("write")))
 	}, func() {
 		next()
 		clock.Advance(time.Second)
@@ -112,15 +113,15 @@ func TestFakeClock_OneAdvanceEndsARequestWhoseMessageTheTestHasSeen(t *testing.T
 func TestFakeClock_ConcurrentAddDoesNotHideAnEarlierRequestFromAdvance(t *testing.T) {
 	var clock *FakeClock
 	var l *WaitingList[int]
-	Collide(Rounds(5_000), func() {
-		clock = NewFakeClock(FakeStart)
+	kit.Race(kit.Rounds(5_000), func() {
+		clock = NewFakeClock(kit.StartTime)
 		clock.AfterFunc(3*time.Second, func() {}) // of another list
 		l = New[int](Options{Clock: clock, Shards: 2})
-		require.NoError(t, l.Add(1, All(1), Ignore[int], Timeout(5*time.Second)))
+		require.NoError(t, l.Add(1, All(1), kit.Ignore[int], Timeout(5*time.Second)))
 	}, func() {
 		require.False(t, l.Has(1))
 	}, func() {
-		assert.NoError(t, l.Add(2, All(1), Ignore[int], Timeout(4*time.Second)))
+		assert.NoError(t, l.Add(2, All(1), kit.Ignore[int], Timeout(4*time.Second)))
 	}, func() {
 		clock.Advance(5 * time.Second)
 	})
@@ -135,16 +136,16 @@ func spinUntil(done func() bool) {
 func TestFakeClock_RunRepeatsWithOneShard(t *testing.T) {
 	for name, endTogether := range map[string]func(*WaitingList[string], *FakeClock){
 		"timeout":  func(_ *WaitingList[string], clock *FakeClock) { clock.Advance(time.Second) },
-		"PeerDown": func(l *WaitingList[string], _ *FakeClock) { l.PeerDown(1, ErrTest); l.PeerUp(1) },
-		"FailAll":  func(l *WaitingList[string], _ *FakeClock) { l.FailAll(ErrTest) },
+		"PeerDown": func(l *WaitingList[string], _ *FakeClock) { l.PeerDown(1, kit.ErrTest); l.PeerUp(1) },
+		"FailAll":  func(l *WaitingList[string], _ *FakeClock) { l.FailAll(kit.ErrTest) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			seed := Seed(t)
+			seed := kit.Seed(t)
 			simulate := func() (order []string) {
 				random, clock := rand.New(rand.NewPCG(seed, 0)), new(FakeClock)
 				l := New[string](Options{Timeout: time.Second, Clock: clock, Shards: 1})
 				note := func(out Outcome[string]) { order = append(order, out.Key) }
-				for _, requests := range []int{5, Sized(5000, 500), 50} {
+				for _, requests := range []int{5, quick.FullOrShort(5000, 500), 50} {
 					for i := range requests {
 						require.NoError(t, l.Add(fmt.Sprint(i), All(1), note))
 						if random.IntN(3) == 0 { // leaves a free slot for a later request
@@ -157,7 +158,7 @@ func TestFakeClock_RunRepeatsWithOneShard(t *testing.T) {
 				return order
 			}
 			first := simulate()
-			for range Sized(20, 4) {
+			for range quick.FullOrShort(20, 4) {
 				require.True(t, slices.Equal(first, simulate()), "the requests ended in another order")
 			}
 		})
@@ -174,7 +175,7 @@ func TestFakeClock_ZeroValueStandsAtTheZeroTime(t *testing.T) {
 }
 
 func TestFakeClock_NextIsUntilTheFirstTimerIsDue(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	next := func() string {
 		d, armed := clock.Next()
 		return fmt.Sprint(d, " ", armed)
@@ -198,7 +199,7 @@ func TestFakeClock_NextIsUntilTheFirstTimerIsDue(t *testing.T) {
 }
 
 func TestFakeClock_WaitArmedSeesTheTimersOfALoopOnAnotherGoroutine(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	ticks := make(chan struct{})
 	go func() {
 		defer close(ticks)
@@ -213,7 +214,7 @@ func TestFakeClock_WaitArmedSeesTheTimersOfALoopOnAnotherGoroutine(t *testing.T)
 		clock.Advance(time.Second)
 	}
 	<-ticks
-	assert.Equal(t, FakeStart.Add(100*time.Second), clock.Now())
+	assert.Equal(t, kit.StartTime.Add(100*time.Second), clock.Now())
 	assert.Zero(t, clock.Armed())
 }
 
@@ -267,7 +268,7 @@ func TestFakeClock_HoldsNoLockWhileATimerRuns(t *testing.T) {
 	clock, log := newClockLog()
 	other := clock.AfterFunc(time.Hour, log.note("never"))
 	clock.AfterFunc(time.Second, func() {
-		assert.Equal(t, FakeStart.Add(time.Second), clock.Now())
+		assert.Equal(t, kit.StartTime.Add(time.Second), clock.Now())
 		assert.Equal(t, 1, clock.Armed())
 		assert.True(t, other.Reset(time.Minute))
 		assert.True(t, other.Stop())
@@ -282,20 +283,20 @@ func TestFakeClock_AdvanceFromATimerOnlyMovesTheTarget(t *testing.T) {
 	clock.AfterFunc(time.Second, func() {
 		clock.Advance(10 * time.Second)
 		assert.Empty(t, log.lines, "the outer Advance runs what is due")
-		assert.Equal(t, FakeStart.Add(time.Second), clock.Now(), "now is the due time")
+		assert.Equal(t, kit.StartTime.Add(time.Second), clock.Now(), "now is the due time")
 	})
 	clock.AfterFunc(11*time.Second, log.note("due by the moved target"))
 	clock.AfterFunc(13*time.Second, log.note("not due"))
 	clock.Advance(2 * time.Second)
 	assert.Equal(t, []string{"due by the moved target@11s"}, log.lines)
-	assert.Equal(t, FakeStart.Add(12*time.Second), clock.Now(), "both are added")
+	assert.Equal(t, kit.StartTime.Add(12*time.Second), clock.Now(), "both are added")
 }
 
 func TestFakeClock_RefusesToGoBack(t *testing.T) {
 	clock, log := newClockLog()
 	clock.AfterFunc(time.Second, log.note("timer"))
 	assert.PanicsWithValue(t, "waitlist: FakeClock.Advance: negative duration -1ns", func() { clock.Advance(-1) })
-	assert.Equal(t, FakeStart, clock.Now())
+	assert.Equal(t, kit.StartTime, clock.Now())
 	clock.Advance(time.Second)
 	assert.Len(t, log.lines, 1)
 
@@ -368,7 +369,7 @@ func TestFakeClock_RunsTheRestAfterAPanicOrExit(t *testing.T) {
 			}
 			assert.Equal(t, test.want, advanceOutcome(clock, time.Minute))
 			assert.Equal(t, want, log.lines)
-			assert.Equal(t, FakeStart.Add(time.Minute), clock.Now(), "it arrives before the panic goes on")
+			assert.Equal(t, kit.StartTime.Add(time.Minute), clock.Now(), "it arrives before the panic goes on")
 
 			clock.AfterFunc(time.Second, log.note("next"))
 			assert.Equal(t, advanceFate{}, advanceOutcome(clock, time.Second), "the clock still works")
@@ -386,12 +387,12 @@ func TestFakeClock_RunsWhatAPanickingTimerArmed(t *testing.T) {
 	})
 	assert.PanicsWithValue(t, "later", func() { clock.Advance(time.Second) })
 	assert.Equal(t, []string{"armed@1s"}, log.lines)
-	assert.Equal(t, FakeStart.Add(2*time.Second), clock.Now())
+	assert.Equal(t, kit.StartTime.Add(2*time.Second), clock.Now())
 }
 
 func TestFakeClock_StackDoesNotGrowWithPanics(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
-	n := Sized(1000, 50)
+	clock := NewFakeClock(kit.StartTime)
+	n := quick.FullOrShort(1000, 50)
 	var depths []int
 	frames := make([]uintptr, 4096)
 	for range n {
@@ -406,7 +407,7 @@ func TestFakeClock_StackDoesNotGrowWithPanics(t *testing.T) {
 }
 
 func TestFakeClock_StackGrowsByOneLevelPerExit(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	var depths []int
 	frames := make([]uintptr, 4096)
 	for i := range 300 {
@@ -434,11 +435,11 @@ func TestFakeClock_AdvanceFromAnotherGoroutineDoesNotWait(t *testing.T) {
 		<-entered
 
 		clock.Advance(time.Second) // would end the bubble in a deadlock if it waited
-		assert.Equal(t, FakeStart.Add(time.Second), clock.Now())
+		assert.Equal(t, kit.StartTime.Add(time.Second), clock.Now())
 		close(leave)
 		<-done
 		assert.Equal(t, []string{"second@3s"}, log.lines)
-		assert.Equal(t, FakeStart.Add(3*time.Second), clock.Now())
+		assert.Equal(t, kit.StartTime.Add(3*time.Second), clock.Now())
 	})
 }
 
@@ -451,7 +452,7 @@ func TestFakeClock_ACallbackThatWaitsForTheClockHoldsUpAdvance(t *testing.T) {
 	}{
 		{"Shutdown", func(ctx context.Context, l *WaitingList[string]) error { return l.Shutdown(ctx) }},
 		{"Wait", func(ctx context.Context, l *WaitingList[string]) error {
-			out, err := l.Wait(ctx, "waited for", OfThree, nil, Timeout(time.Second))
+			out, err := l.Wait(ctx, "waited for", kit.MajorityOf3, nil, Timeout(time.Second))
 			if err != nil && out.End == EndTimedOut {
 				return nil
 			}
@@ -461,15 +462,15 @@ func TestFakeClock_ACallbackThatWaitsForTheClockHoldsUpAdvance(t *testing.T) {
 		for _, executor := range []func(func()){nil, func(run func()) { go run() }} {
 			t.Run(fmt.Sprint(test.name, "/inline=", executor == nil), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					clock := NewFakeClock(FakeStart)
+					clock := NewFakeClock(kit.StartTime)
 					l := New[string](Options{Clock: clock, Executor: executor})
 					ctx, cancel := context.WithTimeout(t.Context(), time.Hour) // of the bubble
 					defer cancel()
 					returned := make(chan error, 1)
-					require.NoError(t, l.Add("first", OfThree, func(Outcome[string]) {
+					require.NoError(t, l.Add("first", kit.MajorityOf3, func(Outcome[string]) {
 						returned <- test.wait(ctx, l)
 					}, Timeout(time.Second)))
-					require.NoError(t, l.Add("second", OfThree, Ignore, Timeout(2*time.Second)))
+					require.NoError(t, l.Add("second", kit.MajorityOf3, kit.Ignore, Timeout(2*time.Second)))
 
 					go clock.Advance(time.Second)
 					synctest.Wait()
@@ -478,14 +479,14 @@ func TestFakeClock_ACallbackThatWaitsForTheClockHoldsUpAdvance(t *testing.T) {
 					synctest.Wait()
 					if executor == nil {
 						require.Empty(t, returned, "the Advance that could wake it waits for it")
-						require.Equal(t, FakeStart.Add(time.Second), clock.Now())
+						require.Equal(t, kit.StartTime.Add(time.Second), clock.Now())
 						time.Sleep(time.Hour)
 						require.ErrorIs(t, <-returned, context.DeadlineExceeded)
 					} else {
 						require.NoError(t, <-returned)
 					}
 					synctest.Wait()
-					require.Equal(t, FakeStart.Add(time.Minute+time.Second), clock.Now())
+					require.Equal(t, kit.StartTime.Add(time.Minute+time.Second), clock.Now())
 					require.NoError(t, l.Close())
 				})
 			})
@@ -546,7 +547,7 @@ func playClockScript(clock Clock, seed uint64, start time.Time, advance func(tim
 // time, in a bubble, and on a FakeClock: the same timers have to fire at the
 // same times, and the same calls of Stop and Reset to find one waiting.
 func TestFakeClock_DoesWhatPackageTimeDoes(t *testing.T) {
-	for seed := range uint64(Sized(50, 5)) {
+	for seed := range uint64(quick.FullOrShort(50, 5)) {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
 			fake := NewFakeClock(start)

@@ -10,22 +10,23 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // The list stands still until the clock has caught up. From then on everything is on time again.
 func TestFaultyClock_OneThatWasSetBackIsOnTimeOnceItHasCaughtUp(t *testing.T) {
-	for _, back := range []time.Duration{time.Millisecond, 100 * time.Millisecond, time.Second, 10 * time.Second, 1000 * time.Second}[:Sized(5, 3)] {
+	for _, back := range []time.Duration{time.Millisecond, 100 * time.Millisecond, time.Second, 10 * time.Second, 1000 * time.Second}[:quick.FullOrShort(5, 3)] {
 		for _, step := range []time.Duration{1, time.Microsecond, time.Millisecond} {
-			clock, ahead, timeout := NewHandClock(), back, time.Millisecond
-			clock.Bend = func(now time.Time) time.Time { return now.Add(ahead).Truncate(step) }
+			clock, ahead, timeout := kit.NewHookedClock(), back, time.Millisecond
+			clock.OnNow = func(now time.Time) time.Time { return now.Add(ahead).Truncate(step) }
 			l := New[int](Options{Clock: clock})
 			var ended time.Time
 			l.Sweep() // reads the clock
 			ahead = 0
-			require.NoError(t, l.Add(1, OfThree, func(Outcome[int]) { ended = clock.Now() }, Timeout(timeout)))
+			require.NoError(t, l.Add(1, kit.MajorityOf3, func(Outcome[int]) { ended = clock.Now() }, Timeout(timeout)))
 			clock.Advance(time.Hour)
-			late := ended.Sub(FakeStart) - back - timeout
+			late := ended.Sub(kit.StartTime) - back - timeout
 			require.GreaterOrEqual(t, late, time.Duration(0))
 			require.Less(t, late, step, "%v back", back)
 		}
@@ -36,72 +37,72 @@ func TestFaultyClock_OneThatWasSetBackIsOnTimeOnceItHasCaughtUp(t *testing.T) {
 // caught up, as the comment of Clock says.
 func TestFaultyClock_OneReadingCenturiesAheadEndsWhatIsDue(t *testing.T) {
 	for _, ahead := range []time.Duration{Forever / 3, Forever} { // within the range of nanoseconds, and beyond
-		clock := NewHandClock()
+		clock := kit.NewHookedClock()
 		jumps := false
-		clock.Bend = func(now time.Time) time.Time {
+		clock.OnNow = func(now time.Time) time.Time {
 			if jumps {
 				return now.Add(ahead).Add(ahead)
 			}
 			return now
 		}
 		l := New[int](Options{Clock: clock, ManualSweep: true})
-		var outs Outcomes[int]
-		require.NoError(t, l.Add(1, OfThree, outs.Note))
-		require.NoError(t, l.Add(2, OfThree, outs.Note, Timeout(Forever)))
+		var outs kit.Recorder[int]
+		require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record))
+		require.NoError(t, l.Add(2, kit.MajorityOf3, outs.Record, Timeout(Forever)))
 		jumps = true
 		require.Equal(t, 1, l.Sweep())
-		require.Equal(t, 1, outs.One(t).Key)
+		require.Equal(t, 1, outs.TakeOne(t).Key)
 		jumps = false
-		require.NoError(t, l.Add(3, OfThree, outs.Note))
+		require.NoError(t, l.Add(3, kit.MajorityOf3, outs.Record))
 		clock.Advance(time.Hour)
 		require.Zero(t, l.Sweep())
 		require.Equal(t, AckCounted, l.Ack(3, 1))
 		require.Equal(t, AckDecided, l.Ack(3, 2), "answers read no clock")
-		require.Equal(t, 3, outs.One(t).Key)
+		require.Equal(t, 3, outs.TakeOne(t).Key)
 		require.NoError(t, l.Close())
-		require.Equal(t, EndClosed, outs.One(t).End)
-		Audit(t, l)
+		require.Equal(t, EndClosed, outs.TakeOne(t).End)
+		kit.CheckCounters(t, l)
 	}
 }
 
 // A timer that fires when nine tenths of the time are over makes nothing late.
 func TestFaultyClock_ATimerThatFiresEarlyMakesNothingLate(t *testing.T) {
-	clock := NewHandClock()
-	clock.Meddle = func(_ TimerCall, d time.Duration, do func(time.Duration) bool) bool { return do(d - d/10) }
+	clock := kit.NewHookedClock()
+	clock.OnTimerCall = func(_ kit.TimerCall, d time.Duration, do func(time.Duration) bool) bool { return do(d - d/10) }
 	l := New[int](Options{Clock: clock})
 	var ended time.Time
-	require.NoError(t, l.Add(1, OfThree, func(Outcome[int]) { ended = clock.Now() }, Timeout(4*time.Second)))
+	require.NoError(t, l.Add(1, kit.MajorityOf3, func(Outcome[int]) { ended = clock.Now() }, Timeout(4*time.Second)))
 	clock.Advance(time.Minute)
-	require.Equal(t, 4*time.Second, ended.Sub(FakeStart))
+	require.Equal(t, 4*time.Second, ended.Sub(kit.StartTime))
 }
 
 // Calls of a timer can pile up while a clock stands still: several sweeps race, or the clock calls twice. What is added
 // then still expires at its deadline.
 func TestFaultyClock_CallsThatPileUpMakeNothingLate(t *testing.T) {
-	clock := NewHandClock()
+	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock})
-	require.NoError(t, l.Add(1, OfThree, Ignore, Timeout(time.Second)))
+	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(time.Second)))
 	for range 100 {
-		clock.Finish()
+		clock.RunTimerFunc()
 	}
 	next, _ := clock.Next()
 	require.LessOrEqual(t, next, time.Duration(1<<30), "it rests for about a second at most")
-	var outs Outcomes[int]
-	require.NoError(t, l.Add(2, OfThree, outs.Note, Timeout(time.Millisecond)))
+	var outs kit.Recorder[int]
+	require.NoError(t, l.Add(2, kit.MajorityOf3, outs.Record, Timeout(time.Millisecond)))
 	clock.Advance(time.Millisecond)
-	require.Equal(t, EndTimedOut, outs.One(t).End)
+	require.Equal(t, EndTimedOut, outs.TakeOne(t).End)
 
-	require.NoError(t, l.Add(3, OfThree, outs.Note, Timeout(time.Millisecond)))
+	require.NoError(t, l.Add(3, kit.MajorityOf3, outs.Record, Timeout(time.Millisecond)))
 	for range 100 { // too early as well, but time goes on
 		clock.Advance(1)
-		clock.Finish()
+		clock.RunTimerFunc()
 	}
 	clock.Advance(time.Millisecond - 100)
-	require.Equal(t, 3, outs.One(t).Key)
-	Audit(t, l)
+	require.Equal(t, 3, outs.TakeOne(t).Key)
+	kit.CheckCounters(t, l)
 }
 
-// faults are what a HandClock does wrong: it panics in some of its calls, as often as they say.
+// faults are what a HookedClock does wrong: it panics in some of its calls, as often as they say.
 type faults struct {
 	now, arm, reset, stop int
 
@@ -111,8 +112,8 @@ type faults struct {
 	saysFalse bool // Reset always reports false
 }
 
-func newFaultyClock() (*HandClock, *faults) {
-	clock, f := NewHandClock(), &faults{}
+func newFaultyClock() (*kit.HookedClock, *faults) {
+	clock, f := kit.NewHookedClock(), &faults{}
 	panics := func(n *int) {
 		if *n > 0 {
 			*n--
@@ -122,18 +123,18 @@ func newFaultyClock() (*HandClock, *faults) {
 			panic("clock")
 		}
 	}
-	clock.Bend = func(now time.Time) time.Time { panics(&f.now); return now }
-	clock.Meddle = func(call TimerCall, d time.Duration, do func(time.Duration) bool) bool {
-		n := map[TimerCall]*int{Arm: &f.arm, Reset: &f.reset, Stop: &f.stop}[call]
-		if f.callsOff && call == Reset && *n > 0 {
-			clock.Begin()
+	clock.OnNow = func(now time.Time) time.Time { panics(&f.now); return now }
+	clock.OnTimerCall = func(call kit.TimerCall, d time.Duration, do func(time.Duration) bool) bool {
+		n := map[kit.TimerCall]*int{kit.TimerAfterFunc: &f.arm, kit.TimerReset: &f.reset, kit.TimerStop: &f.stop}[call]
+		if f.callsOff && call == kit.TimerReset && *n > 0 {
+			clock.ExpireTimer()
 		}
 		if !f.after {
 			panics(n)
 		}
 		waited := do(d)
 		panics(n)
-		return waited && !(f.saysFalse && call == Reset)
+		return waited && !(f.saysFalse && call == kit.TimerReset)
 	}
 	return clock, f
 }
@@ -147,7 +148,7 @@ func TestFaultyClock_NothingIsParkedForEver(t *testing.T) {
 			clock, faults := newFaultyClock()
 			l := New[int](Options{Clock: clock})
 			add := func(key int, timeout time.Duration) {
-				require.NoError(t, l.Add(key, OfThree, func(Outcome[int]) { ended[key] = clock.Now().Sub(FakeStart) }, Timeout(timeout)))
+				require.NoError(t, l.Add(key, kit.MajorityOf3, func(Outcome[int]) { ended[key] = clock.Now().Sub(kit.StartTime) }, Timeout(timeout)))
 			}
 			faults.arm = 1
 			if broken == "Reset" {
@@ -164,7 +165,7 @@ func TestFaultyClock_NothingIsParkedForEver(t *testing.T) {
 				require.Equal(t, time.Minute, ended[1])
 			}
 			requireGauges(t, l, 0, 0, 0)
-			Audit(t, l)
+			kit.CheckCounters(t, l)
 		}
 	}
 }
@@ -173,39 +174,39 @@ func TestFaultyClock_NothingIsParkedForEver(t *testing.T) {
 func TestFaultyClock_StopsNeitherExpiryNorDoneForGood(t *testing.T) {
 	type list = *WaitingList[int]
 	add := func(l list, key int, timeout time.Duration) {
-		require.NoError(t, l.Add(key, OfThree, Ignore, Timeout(timeout)))
+		require.NoError(t, l.Add(key, kit.MajorityOf3, kit.Ignore, Timeout(timeout)))
 	}
-	for name, fault := range map[string]func(c *HandClock, f *faults, l list){
-		"AfterFunc arms and panics": func(c *HandClock, f *faults, l list) {
+	for name, fault := range map[string]func(c *kit.HookedClock, f *faults, l list){
+		"AfterFunc arms and panics": func(c *kit.HookedClock, f *faults, l list) {
 			f.after, f.arm = true, 1
 			add(l, 1, time.Second)
 		},
-		"Reset arms and panics, in an Add": func(c *HandClock, f *faults, l list) {
+		"Reset arms and panics, in an Add": func(c *kit.HookedClock, f *faults, l list) {
 			add(l, 1, time.Minute)
 			f.after, f.reset = true, 1
 			add(l, 2, time.Second)
 		},
-		"Reset arms and panics, in a sweep": func(c *HandClock, f *faults, l list) {
+		"Reset arms and panics, in a sweep": func(c *kit.HookedClock, f *faults, l list) {
 			add(l, 1, time.Second)
 			add(l, 2, time.Minute)
 			f.after, f.reset = true, 1
 			c.Advance(time.Second)
 		},
-		"Reset calls off and panics": func(c *HandClock, f *faults, l list) {
+		"Reset calls off and panics": func(c *kit.HookedClock, f *faults, l list) {
 			add(l, 1, time.Minute)
 			f.callsOff, f.reset = true, 1
 			add(l, 2, time.Second)
 		},
-		"Reset always reports false": func(c *HandClock, f *faults, l list) {
+		"Reset always reports false": func(c *kit.HookedClock, f *faults, l list) {
 			f.saysFalse = true
 			add(l, 1, time.Minute)
 			add(l, 2, time.Second)
 		},
-		"the timer fires once too often": func(c *HandClock, f *faults, l list) {
+		"the timer fires once too often": func(c *kit.HookedClock, f *faults, l list) {
 			add(l, 1, time.Minute)
-			c.Finish()
+			c.RunTimerFunc()
 		},
-		"Stop panics": func(c *HandClock, f *faults, l list) {
+		"Stop panics": func(c *kit.HookedClock, f *faults, l list) {
 			add(l, 1, time.Minute)
 			f.stop = 1
 		},
@@ -213,7 +214,7 @@ func TestFaultyClock_StopsNeitherExpiryNorDoneForGood(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			clock, faults := newFaultyClock()
 			l := New[int](Options{Clock: clock})
-			OutcomeOf(func() { fault(clock, faults, l) })
+			kit.TerminationOf(func() { fault(clock, faults, l) })
 			for key := range 5 {
 				add(l, 10+key, time.Hour)
 				clock.Advance(time.Hour - 1)
@@ -222,18 +223,18 @@ func TestFaultyClock_StopsNeitherExpiryNorDoneForGood(t *testing.T) {
 				require.Zero(t, l.Len())
 			}
 			add(l, 3, time.Hour)
-			OutcomeOf(func() { _ = l.Close() })
-			require.True(t, IsClosed(l.Done()))
+			kit.TerminationOf(func() { _ = l.Close() })
+			require.True(t, kit.IsClosed(l.Done()))
 			faults.now = 1
-			clock.Finish() // reads no clock any more
-			Audit(t, l)
+			clock.RunTimerFunc() // reads no clock any more
+			kit.CheckCounters(t, l)
 		})
 	}
 }
 
 // The clock breaks where an end reads it. The callback is called, once, and the panic goes on.
 func TestFaultyClock_EveryCallbackIsCalledOnce(t *testing.T) {
-	for _, ending := range Endings {
+	for _, ending := range kit.Endings {
 		for i := range 4 {
 			plain, readings := i%2 == 0, 1+i/2*100 // that panic
 			if ending.End == EndTimedOut || plain && ending.End == EndSession {
@@ -241,33 +242,33 @@ func TestFaultyClock_EveryCallbackIsCalledOnce(t *testing.T) {
 			}
 			clock, faults := newFaultyClock()
 			told, called := 0, 0
-			s := &Stage{WaitingList: New[string](Options{Clock: clock, OnEnd: func(Ended) { told++ }}), Clock: clock.FakeClock, Session: new(Session)}
+			s := &kit.KeyedFixture{WaitingList: New[string](Options{Clock: clock, OnEnd: func(Ended) { told++ }}), Clock: clock.FakeClock, Session: new(Session)}
 			done := func(Outcome[string]) { called++ }
 			if plain {
-				require.NoError(t, s.Add("k", OfThree, done))
+				require.NoError(t, s.Add("k", kit.MajorityOf3, done))
 			} else {
 				s.Park(t, "k", done)
 			}
 			faults.now = readings
-			how, _ := OutcomeOf(func() { ending.Run(s, "k") })
-			require.Equal(t, Panics, how, ending.Name)
+			how, _ := kit.TerminationOf(func() { ending.Run(s, "k") })
+			require.Equal(t, kit.Panics, how, ending.Name)
 			require.Equal(t, [2]int{1, 1}, [2]int{told, called}, ending.Name)
 			requireGauges(t, s.WaitingList, 0, 0, 0)
-			Audit(t, s.WaitingList)
+			kit.CheckCounters(t, s.WaitingList)
 		}
 	}
 }
 
 func TestFaultyClock_OnEndIsToldOfAWaitThatHadNothingToWaitFor(t *testing.T) {
-	clock, told, readings := NewHandClock(), 0, 0
+	clock, told, readings := kit.NewHookedClock(), 0, 0
 	w := NewWatermarkList[int](5, Options{Clock: clock, OnEnd: func(Ended) { told++ }})
-	clock.Bend = func(now time.Time) time.Time {
+	clock.OnNow = func(now time.Time) time.Time {
 		if readings++; readings == 2 {
 			panic("clock")
 		}
 		return now
 	}
-	OutcomeOf(func() { _, _ = w.Wait(t.Context(), 5) })
+	kit.TerminationOf(func() { _, _ = w.Wait(t.Context(), 5) })
 	require.Equal(t, 1, told)
 	require.EqualValues(t, 1, w.Stats().Reached)
 }
@@ -276,7 +277,7 @@ func TestFaultyClock_OnEndIsToldOfAWaitThatHadNothingToWaitFor(t *testing.T) {
 func TestFaultyClock_RemindersGoOn(t *testing.T) {
 	clock, faults := newFaultyClock()
 	l, called := New[int](Options{Clock: clock, OnPanic: func(any, any, []byte) {}}), 0
-	require.NoError(t, l.Add(1, OfThree, Ignore, Timeout(time.Hour), Remind(time.Second, func(Tally) time.Duration {
+	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(time.Hour), Remind(time.Second, func(Tally) time.Duration {
 		if called++; called == 1 {
 			faults.now = 1
 		}
@@ -285,55 +286,55 @@ func TestFaultyClock_RemindersGoOn(t *testing.T) {
 	clock.Advance(6 * time.Second)
 	require.Equal(t, 6, called)
 	require.EqualValues(t, 1, l.Stats().CallbackPanics)
-	Audit(t, l)
+	kit.CheckCounters(t, l)
 }
 
 // The timer fires, and the sweep cannot read the time. Nothing must wait for a timer that is never armed again.
 func TestFaultyClock_ASweepThatCannotReadItIsMadeUpFor(t *testing.T) {
 	clock, faults := newFaultyClock()
 	l := New[int](Options{Clock: clock})
-	var outs Outcomes[int]
-	require.NoError(t, l.Add(1, OfThree, outs.Note, Timeout(time.Minute)))
-	require.NoError(t, l.Add(2, OfThree, outs.Note, Timeout(time.Hour)))
+	var outs kit.Recorder[int]
+	require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record, Timeout(time.Minute)))
+	require.NoError(t, l.Add(2, kit.MajorityOf3, outs.Record, Timeout(time.Hour)))
 	faults.now = 1
 	require.PanicsWithValue(t, "clock", func() { clock.Advance(time.Minute) })
 	clock.Advance(time.Second)
-	require.Equal(t, 1, outs.One(t).Key)
+	require.Equal(t, 1, outs.TakeOne(t).Key)
 	clock.Advance(time.Hour)
-	require.Equal(t, 2, outs.One(t).Key)
+	require.Equal(t, 2, outs.TakeOne(t).Key)
 	require.Zero(t, clock.Armed())
 	require.NoError(t, l.Close())
-	require.True(t, IsClosed(l.Done()))
+	require.True(t, kit.IsClosed(l.Done()))
 }
 
 // The list is closing, its last entry ends, and the timer cannot be stopped. Neither the callback nor a lock is lost,
 // and the list is done when the timer has fired.
 func TestFaultyClock_ATimerThatCannotBeStoppedFiresOnceMore(t *testing.T) {
-	for _, ending := range Endings {
+	for _, ending := range kit.Endings {
 		for _, plain := range []bool{true, false} {
 			if plain && ending.End == EndSession {
 				continue
 			}
 			synctest.Test(t, func(t *testing.T) {
 				clock, faults := newFaultyClock()
-				s := &Stage{WaitingList: New[string](Options{Clock: clock, Timeout: time.Hour}), Clock: clock.FakeClock, Session: new(Session)}
-				var outs Outcomes[string]
+				s := &kit.KeyedFixture{WaitingList: New[string](Options{Clock: clock, Timeout: time.Hour}), Clock: clock.FakeClock, Session: new(Session)}
+				var outs kit.Recorder[string]
 				if plain {
-					require.NoError(t, s.Add("k", OfThree, outs.Note))
+					require.NoError(t, s.Add("k", kit.MajorityOf3, outs.Record))
 				} else {
-					s.Park(t, "k", outs.Note)
+					s.Park(t, "k", outs.Record)
 				}
 				go func() { _ = s.Shutdown(context.Background()) }()
 				synctest.Wait()
 				faults.stop = 1
-				how, value := OutcomeOf(func() { ending.Run(s, "k") })
-				require.Equal(t, Panics, how, ending.Name)
+				how, value := kit.TerminationOf(func() { ending.Run(s, "k") })
+				require.Equal(t, kit.Panics, how, ending.Name)
 				require.Equal(t, "clock", value)
-				require.Equal(t, ending.End, outs.One(t).End)
+				require.Equal(t, ending.End, outs.TakeOne(t).End)
 				require.NoError(t, s.Close())
 				clock.Advance(time.Hour)
-				require.True(t, IsClosed(s.Done()), ending.Name)
-				Audit(t, s.WaitingList)
+				require.True(t, kit.IsClosed(s.Done()), ending.Name)
+				kit.CheckCounters(t, s.WaitingList)
 			})
 		}
 	}
@@ -342,26 +343,26 @@ func TestFaultyClock_ATimerThatCannotBeStoppedFiresOnceMore(t *testing.T) {
 // The ctx of the first Wait was the entry's only deadline, and the clock breaks where the others need a new one.
 func TestFaultyClock_AWaitLeavesAllTheSame(t *testing.T) {
 	for _, leave := range []string{"ctx", "session", "ctx, exits", "session, exits"} {
-		var j journal
+		var j eventLog
 		clock, faults := newFaultyClock()
 		leave, faults.exits = strings.CutSuffix(leave, ", exits")
-		s := &Stage{WaitingList: New[string](Options{Clock: clock}), Clock: clock.FakeClock, Session: new(Session)}
+		s := &kit.KeyedFixture{WaitingList: New[string](Options{Clock: clock}), Clock: clock.FakeClock, Session: new(Session)}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		s.Park(t, "before", j.done("before"))
-		first := goWait(s, ctx, "k", OfThree, nil, InSession(s.Session))
+		s.Park(t, "before", j.callback("before"))
+		first := startWait(s, ctx, "k", kit.MajorityOf3, nil, InSession(s.Session))
 		clock.Advance(time.Minute)
-		require.NoError(t, s.Join("k", j.done("joined")))
-		s.Park(t, "after", j.done("after"))
+		require.NoError(t, s.Join("k", j.callback("joined")))
+		s.Park(t, "after", j.callback("after"))
 		faults.now = 1
 		if leave == "session" {
-			OutcomeOf(func() { require.Equal(t, 3, s.Session.End(nil)) })
+			kit.TerminationOf(func() { require.Equal(t, 3, s.Session.End(nil)) })
 			require.ElementsMatch(t, []string{"before: session ended", "after: session ended"}, j.take())
 			require.Zero(t, s.Session.Len())
 		} else {
 			cancel()
 		}
-		<-first.over
+		<-first.returned
 		if leave == "session" || !faults.exits {
 			require.Contains(t, []End{EndCanceled, EndSession}, first.out.End)
 		}
@@ -370,7 +371,7 @@ func TestFaultyClock_AWaitLeavesAllTheSame(t *testing.T) {
 		clock.Advance(1)
 		require.Equal(t, []string{"joined: timed out"}, j.take())
 		require.NoError(t, s.Close())
-		Audit(t, s.WaitingList)
+		kit.CheckCounters(t, s.WaitingList)
 	}
 }
 
@@ -380,23 +381,23 @@ func TestFaultyClock_AnEndingSessionWakesWhoWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock, faults := newFaultyClock()
 		opts := Options{Clock: clock, OnEnd: func(Ended) {}}
-		s := &Stage{WaitingList: New[string](opts), Clock: clock.FakeClock, Session: new(Session)}
-		wait := goWait(s, t.Context(), "k", OfThree, nil, InSession(s.Session))
+		s := &kit.KeyedFixture{WaitingList: New[string](opts), Clock: clock.FakeClock, Session: new(Session)}
+		wait := startWait(s, t.Context(), "k", kit.MajorityOf3, nil, InSession(s.Session))
 		down := make(chan struct{})
 		go func() { defer close(down); _ = s.Shutdown(t.Context()) }()
 		synctest.Wait()
 		faults.now = 1
 		require.PanicsWithValue(t, "clock", func() { s.Session.End(nil) })
 		synctest.Wait()
-		require.True(t, IsClosed(wait.over))
-		require.True(t, IsClosed(down))
+		require.True(t, kit.IsClosed(wait.returned))
+		require.True(t, kit.IsClosed(down))
 		require.Equal(t, EndSession, wait.out.End)
 	})
 }
 
 // The timer cannot be armed for a Wait that only its ctx bounds, and the caller recovers: nobody waits any more.
 func TestFaultyClock_AWaitThatPanicsLeavesNothingParked(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		clock, faults := newFaultyClock()
 		faults.arm = 1
 		s := build(Options{Clock: clock})
@@ -407,7 +408,7 @@ func TestFaultyClock_AWaitThatPanicsLeavesNothingParked(t *testing.T) {
 		})
 		require.Zero(t, s.Len())
 		require.EqualValues(t, 1, s.Stats().SendFailed)
-		s.audit(t)
+		s.checkIdle(t)
 	})
 }
 
@@ -415,17 +416,17 @@ func TestFaultyClock_AWaitThatPanicsLeavesNothingParked(t *testing.T) {
 func TestFaultyClock_AJoinedWaitThatPanicsLeavesTheEntry(t *testing.T) {
 	clock, faults := newFaultyClock()
 	l := New[int](Options{Clock: clock})
-	var first Outcomes[int]
-	require.NoError(t, l.Add(1, OfThree, first.Note, Timeout(Forever)))
+	var first kit.Recorder[int]
+	require.NoError(t, l.Add(1, kit.MajorityOf3, first.Record, Timeout(Forever)))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 	defer cancel()
 	faults.arm = 1
-	require.PanicsWithValue(t, "clock", func() { _, _ = l.Wait(ctx, 1, OfThree, nil, OrJoin()) })
+	require.PanicsWithValue(t, "clock", func() { _, _ = l.Wait(ctx, 1, kit.MajorityOf3, nil, OrJoin()) })
 	require.EqualValues(t, 1, l.Stats().SendFailed)
 	l.Ack(1, 1)
 	l.Ack(1, 2)
-	require.NoError(t, first.One(t).Err)
-	Audit(t, l)
+	require.NoError(t, first.TakeOne(t).Err)
+	kit.CheckCounters(t, l)
 }
 
 // The clock exits the goroutine of a Wait when ctx has ended, and again while the stack unwinds.
@@ -433,17 +434,17 @@ func TestFaultyClock_AWaitThatExitsLeavesNothingParked(t *testing.T) {
 	clock, faults := newFaultyClock()
 	l := New[int](Options{Clock: clock})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
-	how, _ := OutcomeOf(func() {
-		_, _ = l.Wait(ctx, 1, OfThree, func() error {
+	how, _ := kit.TerminationOf(func() {
+		_, _ = l.Wait(ctx, 1, kit.MajorityOf3, func() error {
 			faults.exits, faults.now = true, 2
 			cancel()
 			return nil
 		})
 	})
-	require.Equal(t, Exits, how)
+	require.Equal(t, kit.Goexits, how)
 	requireGauges(t, l, 0, 0, 0)
 	require.EqualValues(t, 1, l.Stats().Canceled)
-	Audit(t, l)
+	kit.CheckCounters(t, l)
 }
 
 // Each step that needs the clock is tried once.
@@ -452,13 +453,13 @@ func TestFaultyClock_ThatAlwaysPanicsIsNotAskedAgainAndAgain(t *testing.T) {
 		clock, faults := newFaultyClock()
 		called := 0
 		l := New[int](Options{Clock: clock, OnEnd: func(Ended) {}})
-		require.NoError(t, l.Add(1, OfThree, func(Outcome[int]) { called++ }, OnSettled(time.Second, func(Tally) {})))
+		require.NoError(t, l.Add(1, kit.MajorityOf3, func(Outcome[int]) { called++ }, OnSettled(time.Second, func(Tally) {})))
 		breaks := &faults.reset
 		if reads {
 			breaks = &faults.now
 		}
 		*breaks = 100
-		require.PanicsWithValue(t, "clock", func() { l.FailAll(ErrTest) })
+		require.PanicsWithValue(t, "clock", func() { l.FailAll(kit.ErrTest) })
 		require.Equal(t, 1, called)
 		require.Greater(t, *breaks, 90)
 	}

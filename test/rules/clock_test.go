@@ -10,17 +10,18 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestClock_MaySetOutFromZeroAfterTheListIsMade(t *testing.T) {
-	clock := &HandClock{FakeClock: NewFakeClock(time.Time{})}
+	clock := &kit.HookedClock{FakeClock: NewFakeClock(time.Time{})}
 	l := New[int](Options{Clock: clock, Timeout: time.Second, ManualSweep: true})
 	clock.Advance(1 << 62) // 146 years at a time: further than nanoseconds reach
 	clock.Advance(1 << 62)
 	clock.Advance(1 << 62)
 	added := clock.Now()
-	require.NoError(t, l.Add(1, Majority(1), Ignore))
+	require.NoError(t, l.Add(1, Majority(1), kit.Ignore))
 	parked, _ := l.Get(1)
 	require.Equal(t, added, parked.Since)
 	require.Equal(t, added.Add(time.Second), parked.Deadline)
@@ -32,9 +33,9 @@ func TestClock_MaySetOutFromZeroAfterTheListIsMade(t *testing.T) {
 
 // A clock may look at the list that reads it: no shard is locked then. Else the order of locks would be broken.
 func TestClock_IsReadWhileNoShardIsLocked(t *testing.T) {
-	clock := NewHandClock()
+	clock := kit.NewHookedClock()
 	var l *WaitingList[int]
-	clock.Bend = func(now time.Time) time.Time {
+	clock.OnNow = func(now time.Time) time.Time {
 		if l != nil {
 			l.Len()
 		}
@@ -44,10 +45,10 @@ func TestClock_IsReadWhileNoShardIsLocked(t *testing.T) {
 	var s Session
 	reminded := 0
 	again := func(Tally) time.Duration { reminded++; return 1 }
-	require.NoError(t, l.Add(1, OfThree, Ignore, Remind(time.Second, again)))
-	require.NoError(t, l.Join(1, Ignore))
+	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, Remind(time.Second, again)))
+	require.NoError(t, l.Join(1, kit.Ignore))
 	require.True(t, l.Extend(1, time.Hour))
-	require.NoError(t, l.Add(0, OfThree, Ignore))
+	require.NoError(t, l.Add(0, kit.MajorityOf3, kit.Ignore))
 	require.True(t, l.Extend(0, time.Second/2), "this arms the timer")
 	require.True(t, l.Complete(0, nil))
 	clock.Advance(time.Second + 1)
@@ -56,9 +57,9 @@ func TestClock_IsReadWhileNoShardIsLocked(t *testing.T) {
 	// The first waiter, which only its ctx bounds, leaves another behind, who needs a deadline.
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 	defer cancel()
-	out, _ := l.Wait(ctx, 2, OfThree, func() error {
+	out, _ := l.Wait(ctx, 2, kit.MajorityOf3, func() error {
 		defer s.End(nil)
-		return l.Join(2, Ignore)
+		return l.Join(2, kit.Ignore)
 	}, InSession(&s))
 	require.Equal(t, EndSession, out.End)
 	require.Equal(t, 3, l.FailAll(nil))
@@ -66,59 +67,59 @@ func TestClock_IsReadWhileNoShardIsLocked(t *testing.T) {
 }
 
 func TestClock_ThatAlwaysMovesIsNotArmedForEver(t *testing.T) {
-	clock := NewHandClock()
-	clock.Restless()
+	clock := kit.NewHookedClock()
+	clock.TickOnEveryNow()
 	l := New[int](Options{Clock: clock})
-	clock.Readings.Store(0)
-	require.NoError(t, l.Add(1, Majority(1), Ignore))
-	require.LessOrEqual(t, clock.Readings.Load(), int32(10))
-	clock.Readings.Store(0)
+	clock.NowCalls.Store(0)
+	require.NoError(t, l.Add(1, Majority(1), kit.Ignore))
+	require.LessOrEqual(t, clock.NowCalls.Load(), int32(10))
+	clock.NowCalls.Store(0)
 	l.Sweep()
-	require.EqualValues(t, 1, clock.Readings.Load(), "a sweep reads the clock once")
+	require.EqualValues(t, 1, clock.NowCalls.Load(), "a sweep reads the clock once")
 	require.NoError(t, l.Close())
 }
 
 func TestClock_ThatNeverStandsStillExpiresWhatIsDue(t *testing.T) {
-	var outs Outcomes[int]
-	clock := NewHandClock()
-	clock.Restless()
+	var outs kit.Recorder[int]
+	clock := kit.NewHookedClock()
+	clock.TickOnEveryNow()
 	l := New[int](Options{Clock: clock})
-	require.NoError(t, l.Add(1, OfThree, outs.Note, Timeout(time.Second)))
-	require.NoError(t, l.Add(2, OfThree, outs.Note, Timeout(time.Millisecond)))
+	require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record, Timeout(time.Second)))
+	require.NoError(t, l.Add(2, kit.MajorityOf3, outs.Record, Timeout(time.Millisecond)))
 	clock.Skew.Store(int64(time.Millisecond))
-	clock.Fire()
-	require.Equal(t, 2, outs.One(t).Key)
+	clock.FireTimer()
+	require.Equal(t, 2, outs.TakeOne(t).Key)
 	require.Equal(t, 1, l.Len())
 	require.NoError(t, l.Close())
-	outs.One(t)
+	outs.TakeOne(t)
 }
 
 // The wall clock of a time that has a monotonic reading may be set to another time, as the system's.
 func TestClock_OfBothListsWhoseWallClockStepsChangesNothing(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		for _, step := range []int64{-1000, 3600, -40_000_000, 40_000_000} {
-			base, clock := time.Now(), NewHandClock()
+			base, clock := time.Now(), kit.NewHookedClock()
 			var seconds int64 // by which the wall clock has been set
-			clock.Bend = func(now time.Time) time.Time {
-				now = base.Add(now.Sub(FakeStart))
+			clock.OnNow = func(now time.Time) time.Time {
+				now = base.Add(now.Sub(kit.StartTime))
 				*(*uint64)(unsafe.Pointer(&now)) += uint64(seconds) << 30 // the layout of time.Time
 				return now
 			}
 			s := build(Options{Clock: clock, Timeout: 10 * time.Second})
-			var outs Outcomes[int]
+			var outs kit.Recorder[int]
 			before := clock.Now()
-			require.NoError(t, s.add(11, outs.Note))
+			require.NoError(t, s.add(11, outs.Record))
 			seconds = step
 			require.EqualValues(t, step, clock.Now().Round(0).Sub(before.Round(0))/time.Second, "the wall clock has been set")
 			require.Zero(t, clock.Now().Sub(before), "the monotonic clock has not")
-			require.NoError(t, s.add(12, outs.Note, Timeout(5*time.Second)))
+			require.NoError(t, s.add(12, outs.Record, Timeout(5*time.Second)))
 			for _, key := range []int{12, 11} {
 				require.Zero(t, s.Sweep())
 				clock.Advance(5*time.Second - 1)
 				require.Zero(t, s.Sweep())
 				require.Empty(t, outs.Keys())
 				clock.Advance(1)
-				require.Equal(t, key, outs.One(t).Key)
+				require.Equal(t, key, outs.TakeOne(t).Key)
 				seconds = -step
 			}
 		}
@@ -126,13 +127,13 @@ func TestClock_OfBothListsWhoseWallClockStepsChangesNothing(t *testing.T) {
 }
 
 func TestClock_ThatStepsBackStandsStill(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		for _, c := range []struct {
 			manual bool
 			used   bool // the list has read the clock since it was made
 			jumps  bool // the clock is set right again, and does not catch up by itself
 		}{{}, {used: true}, {manual: true}, {manual: true, used: true}, {manual: true, used: true, jumps: true}} {
-			var outs Outcomes[int]
+			var outs kit.Recorder[int]
 			s := build(Options{Timeout: 10 * time.Second, ManualSweep: c.manual})
 			sweep := func() int {
 				if c.manual {
@@ -142,20 +143,20 @@ func TestClock_ThatStepsBackStandsStill(t *testing.T) {
 				return len(outs.Take())
 			}
 			if c.used {
-				require.NoError(t, s.add(11, outs.Note))
+				require.NoError(t, s.add(11, outs.Record))
 			}
 			s.clock.Skew.Store(int64(-1000 * time.Second))
 			require.Zero(t, sweep())
 			if !c.used {
-				require.NoError(t, s.add(11, outs.Note))
+				require.NoError(t, s.add(11, outs.Record))
 			}
-			require.NoError(t, s.add(12, outs.Note))
+			require.NoError(t, s.add(12, outs.Record))
 			for p := range s.All() {
-				require.True(t, p.Since.Equal(FakeStart), "time has gone back to %v", p.Since)
+				require.True(t, p.Since.Equal(kit.StartTime), "time has gone back to %v", p.Since)
 			}
-			if l, ok := s.subject.(hashedSubject); ok {
+			if l, ok := s.eitherList.(keyedList); ok {
 				p, _ := l.Get(12)
-				require.True(t, p.Since.Equal(FakeStart), "time has gone back to %v", p.Since)
+				require.True(t, p.Since.Equal(kit.StartTime), "time has gone back to %v", p.Since)
 			}
 
 			if c.jumps {
@@ -169,42 +170,42 @@ func TestClock_ThatStepsBackStandsStill(t *testing.T) {
 			s.clock.Advance(1)
 			require.Equal(t, 2, sweep())
 			require.Zero(t, s.clock.Armed())
-			require.Equal(t, c.manual, s.clock.Armings.Load() == 0)
-			s.audit(t)
+			require.Equal(t, c.manual, s.clock.TimersSet.Load() == 0)
+			s.checkIdle(t)
 		}
 	})
 }
 
 func TestClock_ThatStepsForwardAndBackStandsStillInBetween(t *testing.T) {
-	var outs Outcomes[int]
-	clock := NewHandClock()
+	var outs kit.Recorder[int]
+	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock, ManualSweep: true})
-	require.NoError(t, l.Add(1, OfThree, outs.Note, Timeout(time.Minute)))
-	require.NoError(t, l.Add(2, OfThree, outs.Note, Timeout(2*time.Hour)))
+	require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record, Timeout(time.Minute)))
+	require.NoError(t, l.Add(2, kit.MajorityOf3, outs.Record, Timeout(2*time.Hour)))
 	clock.Skew.Store(int64(time.Hour))
 	require.Equal(t, 1, l.Sweep())
-	require.Equal(t, 1, outs.One(t).Key)
+	require.Equal(t, 1, outs.TakeOne(t).Key)
 	clock.Skew.Store(0)
 	require.Zero(t, l.Sweep())
-	require.NoError(t, l.Add(3, OfThree, outs.Note, Timeout(time.Minute)))
+	require.NoError(t, l.Add(3, kit.MajorityOf3, outs.Record, Timeout(time.Minute)))
 	clock.Advance(time.Hour)
 	require.Zero(t, l.Sweep(), "the clock was there before")
 	clock.Advance(time.Minute)
 	require.Equal(t, 1, l.Sweep())
-	require.Equal(t, 3, outs.One(t).Key)
+	require.Equal(t, 3, outs.TakeOne(t).Key)
 }
 
 func TestClock_ThatGoesBackDoesNotMakeTheSweeperSpin(t *testing.T) {
 	for _, rest := range []time.Duration{time.Second, time.Millisecond, time.Microsecond, 1} {
-		clock := NewHandClock()
+		clock := kit.NewHookedClock()
 		l := New[int](Options{Clock: clock})
 		expired := false
 		require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { expired = true }, Timeout(2*time.Second)))
 		clock.Advance(2*time.Second - rest)
-		require.NoError(t, l.Add(2, Majority(1), Ignore)) // a reading just before the deadline
+		require.NoError(t, l.Add(2, Majority(1), kit.Ignore)) // a reading just before the deadline
 		clock.Skew.Store(-int64(100 * time.Second))
 		clock.Advance(50 * time.Second)
-		require.Less(t, clock.Fired.Load(), int32(100), "%v before the deadline", rest)
+		require.Less(t, clock.TimersFired.Load(), int32(100), "%v before the deadline", rest)
 		require.False(t, expired)
 		clock.Advance(60 * time.Second)
 		require.True(t, expired, "the clock has caught up")
@@ -213,16 +214,16 @@ func TestClock_ThatGoesBackDoesNotMakeTheSweeperSpin(t *testing.T) {
 }
 
 func TestClock_TimerThatFiresEarlyIsArmedAgainAndNotInALoop(t *testing.T) {
-	var outs Outcomes[int]
-	clock := NewHandClock()
+	var outs kit.Recorder[int]
+	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock})
-	require.NoError(t, l.Add(1, OfThree, outs.Note))
+	require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record))
 	clock.Skew.Store(int64(-5 * time.Second)) // so the timer fires 5 s before the deadline
 	clock.Advance(10 * time.Second)
 	require.Empty(t, outs.Take())
 	clock.Advance(time.Hour)
-	outs.One(t)
-	require.LessOrEqual(t, clock.Fired.Load(), int32(4))
+	outs.TakeOne(t)
+	require.LessOrEqual(t, clock.TimersFired.Load(), int32(4))
 }
 
 // The clock has moved since the list was made. Its first readings, by two at once, agree on how far. The race
@@ -230,19 +231,19 @@ func TestClock_TimerThatFiresEarlyIsArmedAgainAndNotInALoop(t *testing.T) {
 func TestFirstReadingsOfAClockAgree(t *testing.T) {
 	var list *WaitingList[int]
 	add := func(key int) func() {
-		return func() { _ = list.Add(key, OfThree, Ignore[int], Timeout(time.Hour)) }
+		return func() { _ = list.Add(key, kit.MajorityOf3, kit.Ignore[int], Timeout(time.Hour)) }
 	}
-	first, second := closely(add(1), add(2))
-	Collide(Rounds(40_000), func() {
-		clock := NewHandClock()
+	first, second := alignRacers(add(1), add(2))
+	kit.Race(kit.Rounds(40_000), func() {
+		clock := kit.NewHookedClock()
 		ahead := new(atomic.Int64) // each reading finds it a second later
-		clock.Bend = func(now time.Time) time.Time { return now.Add(time.Duration(ahead.Add(1)) * time.Second) }
-		list = New[int](Options{ManualSweep: true, Clock: clock, Shards: Sized(128, 8)})
+		clock.OnNow = func(now time.Time) time.Time { return now.Add(time.Duration(ahead.Add(1)) * time.Second) }
+		list = New[int](Options{ManualSweep: true, Clock: clock, Shards: quick.FullOrShort(128, 8)})
 	}, func() {
 		one, _ := list.Get(1)
 		two, _ := list.Get(2)
 		// New has made the first reading. The second reader may be held at what the first has read.
-		early, late := one.Since.Sub(FakeStart), two.Since.Sub(FakeStart)
+		early, late := one.Since.Sub(kit.StartTime), two.Since.Sub(kit.StartTime)
 		if late < early {
 			early, late = late, early
 		}
@@ -254,9 +255,9 @@ func TestFirstReadingsOfAClockAgree(t *testing.T) {
 
 // A clock steps back again and again, between the readings of two goroutines as well. For the list, time stands still.
 func TestClockThatGoesBackStandsStillForTwoReaders(t *testing.T) {
-	clock := NewHandClock()
+	clock := kit.NewHookedClock()
 	var readings atomic.Int64
-	clock.Bend = func(now time.Time) time.Time {
+	clock.OnNow = func(now time.Time) time.Time {
 		n := readings.Add(1)
 		return now.Add(time.Duration(n - 2*(n%8))) // 8, 7, 6, ... 1, 16, 15
 	}
@@ -265,8 +266,8 @@ func TestClockThatGoesBackStandsStillForTwoReaders(t *testing.T) {
 	for key := range 2 {
 		readers.Go(func() {
 			var last time.Time
-			for range Rounds(2_000_000) {
-				_ = list.Add(key, OfThree, Ignore[int])
+			for range kit.Rounds(2_000_000) {
+				_ = list.Add(key, kit.MajorityOf3, kit.Ignore[int])
 				p, _ := list.Get(key)
 				list.Fail(key, nil)
 				if p.Since.Before(last) {
@@ -278,5 +279,5 @@ func TestClockThatGoesBackStandsStillForTwoReaders(t *testing.T) {
 		})
 	}
 	readers.Wait()
-	Audit(t, list)
+	kit.CheckCounters(t, list)
 }

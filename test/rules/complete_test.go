@@ -6,23 +6,23 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestExternal_OnlyItsOwnersEndIt(t *testing.T) {
-	for _, ending := range Endings {
-		var outs Outcomes[string]
-		s := NewStage(Options{})
-		require.NoError(t, s.Add("k", External(), outs.Note, InSession(s.Session), Timeout(time.Hour)))
+	for _, ending := range kit.Endings {
+		var outs kit.Recorder[string]
+		s := kit.NewKeyedFixture(Options{})
+		require.NoError(t, s.Add("k", External(), outs.Record, InSession(s.Session), Timeout(time.Hour)))
 		ending.Run(s, "k")
 		if ending.End == EndReached || ending.End == EndUnreachable {
 			require.Empty(t, outs.Take(), ending.Name)
 			require.True(t, s.Complete("k", nil))
-			out := outs.One(t)
+			out := outs.TakeOne(t)
 			require.NoError(t, out.Err)
 			require.Equal(t, "external", out.Tally.Quorum().String())
 			continue
 		}
-		require.Equal(t, ending.End, outs.One(t).End, ending.Name)
+		require.Equal(t, ending.End, outs.TakeOne(t).End, ending.Name)
 	}
 }

@@ -7,25 +7,26 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // inPairs makes every two calls at once, each beside itself as well. That is for the race detector: it sees what no lock
 // guards, even if the two do not meet closely.
 func inPairs(prepare func(), calls ...func()) {
 	round, n := 0, len(calls)
-	Collide(Sized(3_000, 2*n*n), func() { round++; prepare() }, func() {},
+	kit.Race(quick.FullOrShort(3_000, 2*n*n), func() { round++; prepare() }, func() {},
 		func() { calls[round%n]() }, func() { calls[round/n%n]() })
 }
 
 func TestEveryTwoCallsOfAWaitingListAtOnce(t *testing.T) {
-	list, _ := manual(Options{Shards: 1})
+	list, _ := newManualSweepList(Options{Shards: 1})
 	var session *Session
 	inPairs(func() {
 		list.FailAll(nil)
 		session = new(Session)
-		require.NoError(t, list.Add(1, OfThree, Ignore[int]))
-		require.NoError(t, list.Add(2, OfThree, Ignore[int], InSession(session)))
+		require.NoError(t, list.Add(1, kit.MajorityOf3, kit.Ignore[int]))
+		require.NoError(t, list.Add(2, kit.MajorityOf3, kit.Ignore[int], InSession(session)))
 	},
 		func() { list.Ack(1, 1) },
 		func() { list.AckBatch([]int{1, 2, 9}, 2) },
@@ -33,40 +34,40 @@ func TestEveryTwoCallsOfAWaitingListAtOnce(t *testing.T) {
 		func() { list.Extend(1, time.Hour) },
 		func() { _, _ = list.SetQuorum(1, All(1)) },
 		func() { list.Complete(1, nil) },
-		func() { _ = list.Add(3, OfThree, Ignore[int], InSession(session)) },
-		func() { _ = list.Join(1, Ignore[int], InSession(session)) },
+		func() { _ = list.Add(3, kit.MajorityOf3, kit.Ignore[int], InSession(session)) },
+		func() { _ = list.Join(1, kit.Ignore[int], InSession(session)) },
 		func() { session.End(nil) },
 	)
-	Audit(t, list)
+	kit.CheckCounters(t, list)
 }
 
 func TestEveryTwoCallsOfASessionAtOnce(t *testing.T) {
-	list, _ := manual(Options{})
+	list, _ := newManualSweepList(Options{})
 	var session *Session
 	inPairs(func() {
 		list.FailAll(nil)
 		session = new(Session)
-		require.NoError(t, list.Add(1, OfThree, Ignore[int]))
+		require.NoError(t, list.Add(1, kit.MajorityOf3, kit.Ignore[int]))
 	},
-		func() { _ = list.Add(2, OfThree, Ignore[int], InSession(session)) },
-		func() { _ = list.Add(1, OfThree, Ignore[int], InSession(session)) }, // is refused
-		func() { _ = list.Join(1, Ignore[int], InSession(session)) },
+		func() { _ = list.Add(2, kit.MajorityOf3, kit.Ignore[int], InSession(session)) },
+		func() { _ = list.Add(1, kit.MajorityOf3, kit.Ignore[int], InSession(session)) }, // is refused
+		func() { _ = list.Join(1, kit.Ignore[int], InSession(session)) },
 		func() { session.End(nil) },
 		func() { session.Len() },
 	)
-	Audit(t, list)
+	kit.CheckCounters(t, list)
 }
 
 func TestEveryTwoCallsOfAWatermarkListAtOnce(t *testing.T) {
 	var list *WatermarkList[int]
 	inPairs(func() {
 		list = NewWatermarkList(0, Options{ManualSweep: true})
-		SetRule(t, list, OfThree)
+		kit.MustSetQuorum(t, list, kit.MajorityOf3)
 		list.Ack(3, 1)
-		ParkAt(t, list, Ignore[int], 5, 6)
+		kit.ParkAt(t, list, kit.Ignore[int], 5, 6)
 	},
-		func() { _ = list.Add(5, Ignore[int]) },
-		func() { _ = list.Add(0, Ignore[int]) },
+		func() { _ = list.Add(5, kit.Ignore[int]) },
+		func() { _ = list.Add(0, kit.Ignore[int]) },
 		func() { _, _ = list.Wait(t.Context(), 0) },
 		func() { list.Ack(5, 2) },
 		func() { list.Advance(5) },
@@ -85,7 +86,7 @@ func TestEveryTwoCallsOfAFakeClockAtOnce(t *testing.T) {
 	var clock *FakeClock
 	var timer Timer
 	inPairs(func() {
-		clock = NewFakeClock(FakeStart)
+		clock = NewFakeClock(kit.StartTime)
 		timer = clock.AfterFunc(1, func() {})
 	},
 		func() { clock.Now() },
@@ -101,14 +102,14 @@ func TestEveryTwoCallsOfAFakeClockAtOnce(t *testing.T) {
 
 // What tells how things stand may be asked while they change.
 func TestLookingOnWhileOthersWrite(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	list := NewWatermarkList(0, Options{Clock: clock})
-	_, err := list.SetQuorum(OfThree, nil)
+	_, err := list.SetQuorum(kit.MajorityOf3, nil)
 	require.NoError(t, err)
 	var session Session
 	index := 0
 	var match, mark, held, armed int
-	Collide(Rounds(20_000), func() { index++ }, func() {
+	kit.Race(kit.Rounds(20_000), func() { index++ }, func() {
 		require.Contains(t, []int{index - 1, index}, match)
 		require.Contains(t, []int{index - 1, index}, mark)
 		require.Contains(t, []int{0, 1}, held)
@@ -116,7 +117,7 @@ func TestLookingOnWhileOthersWrite(t *testing.T) {
 		require.Zero(t, session.Len())
 	},
 		func() {
-			_ = list.Add(index, Ignore[int], InSession(&session))
+			_ = list.Add(index, kit.Ignore[int], InSession(&session))
 			list.Ack(index, 1)
 			list.Ack(index, 2)
 			clock.AfterFunc(time.Hour, func() {}).Stop()

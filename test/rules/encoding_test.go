@@ -16,7 +16,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/internal/safetext"
 )
 
@@ -86,7 +87,7 @@ func unmarshaled[T any](t *testing.T, data string) (v T) {
 }
 
 func testEnumUnmarshal[E ~uint8](t *testing.T) {
-	for n := 0; n < 256; n += Sized(1, 5) {
+	for n := 0; n < 256; n += quick.FullOrShort(1, 5) {
 		want := map[E][]E{E(n): {E(n)}}
 		require.Equal(t, want, unmarshaled[map[E][]E](t, marshaled(t, want)))
 		require.Equal(t, want, unmarshaled[map[E][]E](t, fmt.Sprintf(`{"%d":[%d]}`, n, n)))
@@ -128,8 +129,8 @@ func logged(t *testing.T, v any) (inJSON, inText string) {
 // ack of 1 and a refusal of 3.
 func parkedOn[K comparable](t *testing.T, key K, note any) Parked[K] {
 	t.Helper()
-	l := New[K](Options{Clock: NewFakeClock(FakeStart), Timeout: 10 * time.Second})
-	require.NoError(t, l.Add(key, OfThree, Ignore))
+	l := New[K](Options{Clock: NewFakeClock(kit.StartTime), Timeout: 10 * time.Second})
+	require.NoError(t, l.Add(key, kit.MajorityOf3, kit.Ignore))
 	l.AckWith(key, 1, "payload")
 	l.Nack(key, 3, errors.New("disk <full>"))
 	p, found := l.Get(key)
@@ -140,7 +141,7 @@ func parkedOn[K comparable](t *testing.T, key K, note any) Parked[K] {
 }
 
 func TestLogValue_OfWhatIsParked(t *testing.T) {
-	inJSON, inText := logged(t, parkedOn(t, "a b", ErrTest))
+	inJSON, inText := logged(t, parkedOn(t, "a b", kit.ErrTest))
 	assert.JSONEq(t, `{"v": {"key": "a b", "since": "2024-02-29T23:59:59Z", "deadline": "2024-03-01T00:00:09Z", "note": "test reason",
 		"quorum": "2 of {1 2 3}", "acked": ["1"], "missing": ["2"], "refused": [{"peer": "3", "reason": "disk <full>"}]}}`, inJSON)
 	assert.Equal(t, `v.key="a b" v.since=2024-02-29T23:59:59.000Z v.deadline=2024-03-01T00:00:09.000Z v.note="test reason" `+
@@ -149,12 +150,12 @@ func TestLogValue_OfWhatIsParked(t *testing.T) {
 }
 
 func TestLogValue_OfAnOutcome(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	l := New[string](Options{Clock: clock, Timeout: time.Second})
 	var out Outcome[string]
 	done := func(o Outcome[string]) { out = o }
 
-	require.NoError(t, l.Add("a", OfThree, done))
+	require.NoError(t, l.Add("a", kit.MajorityOf3, done))
 	l.Nack("a", 2, errors.New("disk full"))
 	l.Nack("a", 3, errors.New("no route"))
 	inJSON, inText := logged(t, out)
@@ -163,7 +164,7 @@ func TestLogValue_OfAnOutcome(t *testing.T) {
 		"refused": [{"peer": "2", "reason": "disk full"}, {"peer": "3", "reason": "no route"}], "decider": "3"}}`, inJSON)
 	assert.Contains(t, inText, `v.acked=[] v.missing=[1] v.refused="2: disk full, 3: no route" v.decider=3`)
 
-	require.NoError(t, l.Add("b", OfThree, done))
+	require.NoError(t, l.Add("b", kit.MajorityOf3, done))
 	clock.Advance(time.Second)
 	_, inText = logged(t, out)
 	assert.Equal(t, `v.key=b v.end="timed out" v.error="waitlist: timed out" v.since=2024-02-29T23:59:59.000Z `+
@@ -231,8 +232,8 @@ func TestParked_AsJSONWithoutARule(t *testing.T) {
 	text, _ := parkedText(t, Parked[string]{})
 	assert.Equal(t, `{"key":"","since":"0001-01-01T00:00:00Z","deadline":"never","acked":[],"missing":[],"refused":[]}`, text)
 
-	w := NewWatermarkList(0, Options{Clock: NewFakeClock(FakeStart), Timeout: time.Second})
-	require.NoError(t, w.Add(7, Ignore))
+	w := NewWatermarkList(0, Options{Clock: NewFakeClock(kit.StartTime), Timeout: time.Second})
+	require.NoError(t, w.Add(7, kit.Ignore))
 	for p := range w.All() {
 		text, _ = parkedText(t, p)
 		assert.Equal(t, `{"key":"7","since":"2024-02-29T23:59:59Z","deadline":"2024-03-01T00:00:00Z","acked":[],"missing":[],"refused":[]}`, text)
@@ -242,7 +243,7 @@ func TestParked_AsJSONWithoutARule(t *testing.T) {
 	require.NoError(t, w.Close())
 
 	l := New[string](Options{Timeout: time.Hour})
-	require.NoError(t, l.Add("a", External(), Ignore))
+	require.NoError(t, l.Add("a", External(), kit.Ignore))
 	external, _ := l.Get("a")
 	require.NoError(t, l.Close())
 	text, _ = parkedText(t, external)
@@ -253,7 +254,7 @@ func TestParked_AsJSONWithoutARule(t *testing.T) {
 func TestParked_AsJSONKeepsLargePeers(t *testing.T) {
 	large := []PeerID{1<<53 + 1, 1<<63 + 1, math.MaxUint64}
 	l := New[string](Options{Timeout: time.Hour})
-	require.NoError(t, l.Add("a", All(large...), Ignore))
+	require.NoError(t, l.Add("a", All(large...), kit.Ignore))
 	l.Ack("a", large[0])
 	p, _ := l.Get("a")
 	require.NoError(t, l.Close())
@@ -275,15 +276,15 @@ func TestParked_TimesOfAnyKind(t *testing.T) {
 		timeout  time.Duration
 		deadline string
 	}{
-		{FakeStart.Add(1), time.Second, "2024-03-01T00:00:00.000000001Z"},
+		{kit.StartTime.Add(1), time.Second, "2024-03-01T00:00:00.000000001Z"},
 		{time.Date(12024, 1, 2, 3, 4, 5, 6, time.UTC), time.Second, "12024-01-02T03:04:06.000000006Z"},
 		{time.Date(-5, 1, 2, 3, 4, 5, 0, time.UTC), time.Second, "-0005-01-02T03:04:06Z"},
 		{time.Date(0, 1, 2, 3, 4, 5, 0, time.UTC), time.Second, "0000-01-02T03:04:06Z"},
 		{time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC), time.Second, "10000-01-01T00:00:00Z"},
 		{time.Date(2024, 1, 2, 3, 4, 5, 0, zone), time.Second, "2024-01-02T03:04:06+25:00"},
-		{FakeStart, 99 * 365 * 24 * time.Hour, "2123-02-05T23:59:59Z"},
-		{FakeStart, 100 * 365 * 24 * time.Hour, "never"},
-		{FakeStart, math.MaxInt64, "never"},
+		{kit.StartTime, 99 * 365 * 24 * time.Hour, "2123-02-05T23:59:59Z"},
+		{kit.StartTime, 100 * 365 * 24 * time.Hour, "never"},
+		{kit.StartTime, math.MaxInt64, "never"},
 		{time.Time{}, math.MaxInt64, "never"},
 	} {
 		p := Parked[string]{Since: test.since, Deadline: test.since.Add(test.timeout)}
@@ -299,10 +300,10 @@ func TestParked_TimesOfAnyKind(t *testing.T) {
 }
 
 func TestParked_ADeadlineThatNeverComesIsNever(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	l := New[string](Options{Clock: clock, Timeout: math.MaxInt64})
 	clock.Advance(24 * time.Hour) // the list counts from when it was made
-	require.NoError(t, l.Add("a", OfThree, Ignore))
+	require.NoError(t, l.Add("a", kit.MajorityOf3, kit.Ignore))
 	p, _ := l.Get("a")
 	_, got := parkedText(t, p)
 	assert.Equal(t, "never", got.Deadline)
@@ -313,7 +314,7 @@ func TestParked_ADeadlineThatNeverComesIsNever(t *testing.T) {
 
 func TestJSON_ErrorTallyAndQuorumAreNotEmptyObjects(t *testing.T) {
 	var out Outcome[int]
-	l := New[int](Options{Clock: NewFakeClock(FakeStart)})
+	l := New[int](Options{Clock: NewFakeClock(kit.StartTime)})
 	require.NoError(t, l.Add(7, All(1, 2, 3), func(o Outcome[int]) { out = o }))
 	l.AckWith(7, 1, "payload")
 	l.Nack(7, 3, errors.New("disk full"))
@@ -355,7 +356,7 @@ func TestJSON_AnErrorLosesNeitherItsFieldsNorItsText(t *testing.T) {
 		`"try again"`:                         unencodableError{},
 		`"a\\xff"`:                            errors.New("a\xff"),
 		`"%!v(PANIC=Error method: in Error)"`: panicsInError{},
-		`{"Op":"open","Path":"wal","Err":{}},"ErrText":"open wal: test reason"`: &fs.PathError{Op: "open", Path: "wal", Err: ErrTest},
+		`{"Op":"open","Path":"wal","Err":{}},"ErrText":"open wal: test reason"`: &fs.PathError{Op: "open", Path: "wal", Err: kit.ErrTest},
 	} {
 		assert.Contains(t, marshaled(t, Outcome[int]{Err: err}), `"Err":`+want+`,"Value"`)
 	}
@@ -363,7 +364,7 @@ func TestJSON_AnErrorLosesNeitherItsFieldsNorItsText(t *testing.T) {
 
 func TestJSON_KeyAndValueKeepTheirEncoding(t *testing.T) {
 	type key struct{ Term, Index int }
-	out := Outcome[key]{Key: key{1, 2}, End: EndCompleted, Value: []any{"<a>", 1.5}, Since: FakeStart}
+	out := Outcome[key]{Key: key{1, 2}, End: EndCompleted, Value: []any{"<a>", 1.5}, Since: kit.StartTime}
 	assert.Equal(t, out, unmarshaled[Outcome[key]](t, marshaled(t, out)))
 	assert.Contains(t, marshaled(t, out), `\u003ca\u003e`)
 	inJSON, _ := logged(t, []Outcome[key]{out})
@@ -380,12 +381,12 @@ func TestJSON_ARecordWithATallyOrQuorumDecodes(t *testing.T) {
 		Quorum Quorum
 		Node   string
 	}
-	data := marshaled(t, record{Ended{End: EndTimedOut, Tally: parkedOn(t, 1, nil).Tally}, OfThree, "a"})
+	data := marshaled(t, record{Ended{End: EndTimedOut, Tally: parkedOn(t, 1, nil).Tally}, kit.MajorityOf3, "a"})
 	assert.Equal(t, record{Ended: Ended{End: EndTimedOut}, Node: "a"}, unmarshaled[record](t, data))
 }
 
 func TestPeerStatus_JSONShowsWhyAPeerIsDown(t *testing.T) {
-	got, err := json.Marshal([]PeerStatus{{Peer: 1, Down: ErrTest, Requests: 3, Answers: 2}, {Peer: 2}})
+	got, err := json.Marshal([]PeerStatus{{Peer: 1, Down: kit.ErrTest, Requests: 3, Answers: 2}, {Peer: 2}})
 	require.NoError(t, err)
 	require.JSONEq(t, `[{"Peer":"1","Down":"test reason","Requests":3,"Answers":2},
 		{"Peer":"2","Down":null,"Requests":0,"Answers":0}]`, string(got))
@@ -395,7 +396,7 @@ func TestPeerStatus_JSONShowsWhyAPeerIsDown(t *testing.T) {
 func TestText_HostileKeysAndNotesAreAlwaysValid(t *testing.T) {
 	cycle := map[string]any{}
 	cycle["self"] = cycle
-	for _, value := range []any{&cycle, panicsInError{}, math.NaN(), make(chan int), "a\xff\x00\n", strings.Repeat("x", Sized(1<<20, 1<<12))}[Sized(0, 1):] {
+	for _, value := range []any{&cycle, panicsInError{}, math.NaN(), make(chan int), "a\xff\x00\n", strings.Repeat("x", quick.FullOrShort(1<<20, 1<<12))}[quick.FullOrShort(0, 1):] {
 		p := parkedOn[any](t, "key", value)
 		p.Key = value
 		_, got := parkedText(t, p)
@@ -409,7 +410,7 @@ func TestText_HostileKeysAndNotesAreAlwaysValid(t *testing.T) {
 func TestText_ReasonsThatPanicAreText(t *testing.T) {
 	l := New[string](Options{Timeout: time.Hour})
 	var out Outcome[string]
-	require.NoError(t, l.Add("a", OfThree, func(o Outcome[string]) { out = o }))
+	require.NoError(t, l.Add("a", kit.MajorityOf3, func(o Outcome[string]) { out = o }))
 	l.Nack("a", 1, panicsInError{})
 	p, _ := l.Get("a")
 	_, got := parkedText(t, p)

@@ -11,28 +11,28 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 // anotherRejection returns the error of a request that some other list has rejected. It matches ErrUnknownKey.
-func anotherRejection() error { return New[int](Options{}).Join(0, func(Outcome[int]) {}) }
+func rejectionByAnotherList() error { return New[int](Options{}).Join(0, func(Outcome[int]) {}) }
 
 // whileParked returns the outcome of a request that end ends.
 func whileParked(t *testing.T, end func(*WaitingList[int], *Session)) Outcome[int] {
-	var outs Outcomes[int]
+	var outs kit.Recorder[int]
 	l, session := New[int](Options{Timeout: Forever}), new(Session)
-	require.NoError(t, l.Add(1, Majority(1), outs.Note, InSession(session)))
+	require.NoError(t, l.Add(1, Majority(1), outs.Record, InSession(session)))
 	end(l, session)
-	return outs.One(t)
+	return outs.TakeOne(t)
 }
 
 // whileUncommitted is whileParked for a WatermarkList.
 func whileUncommitted(t *testing.T, end func(*WatermarkList[int], *Session)) Outcome[int] {
-	var outs Outcomes[int]
+	var outs kit.Recorder[int]
 	l, session := NewWatermarkList(0, Options{Timeout: Forever}), new(Session)
-	require.NoError(t, l.Add(1, outs.Note, InSession(session)))
+	require.NoError(t, l.Add(1, outs.Record, InSession(session)))
 	end(l, session)
-	return outs.One(t)
+	return outs.TakeOne(t)
 }
 
 // canceledOnceParked is a context that ends when a Wait starts to watch it.
@@ -76,14 +76,14 @@ func eachCause(t *testing.T, cause error, check func(t *testing.T, out Outcome[i
 	run("watermark/ctx", false, out)
 
 	l := New[int](Options{Timeout: Forever})
-	out, _ = l.Wait(canceledWith(cause), 1, OfThree, nil)
+	out, _ = l.Wait(canceledWith(cause), 1, kit.MajorityOf3, nil)
 	run("ctx", false, out)
-	var joined Outcomes[int]
-	_, _ = l.Wait(t.Context(), 1, OfThree, func() error {
-		require.NoError(t, l.Join(1, joined.Note))
+	var joined kit.Recorder[int]
+	_, _ = l.Wait(t.Context(), 1, kit.MajorityOf3, func() error {
+		require.NoError(t, l.Join(1, joined.Record))
 		return cause
 	})
-	run("another request's send", true, joined.One(t))
+	run("another request's send", true, joined.TakeOne(t))
 }
 
 // errorList cannot be compared.
@@ -93,7 +93,7 @@ func (errorList) Error() string     { return "several" }
 func (l errorList) Unwrap() []error { return l }
 
 func TestNotParked_ARequestThatWasParkedIsNoRejection(t *testing.T) {
-	detail := &fs.PathError{Op: "relay", Err: anotherRejection()}
+	detail := &fs.PathError{Op: "relay", Err: rejectionByAnotherList()}
 	for _, cause := range []error{detail, errorList{detail}} {
 		eachCause(t, cause, func(t *testing.T, out Outcome[int], _ bool) {
 			assert.NotErrorIs(t, out.Err, ErrNotParked)
@@ -131,19 +131,19 @@ func TestNotParked_OtherCausesArePassedOnUnchanged(t *testing.T) {
 }
 
 func TestNotParked_AnErrorChosenForTheRequestIsPassedOnUnchanged(t *testing.T) {
-	rejection := anotherRejection()
+	rejection := rejectionByAnotherList()
 	assert.Same(t, rejection, whileParked(t, func(l *WaitingList[int], _ *Session) { l.Fail(1, rejection) }).Err)
-	_, err := New[int](Options{Timeout: Forever}).Wait(t.Context(), 1, OfThree, func() error { return rejection })
+	_, err := New[int](Options{Timeout: Forever}).Wait(t.Context(), 1, kit.MajorityOf3, func() error { return rejection })
 	assert.Same(t, rejection, err)
 }
 
 func TestNotParked_ARejectionStaysOneWhateverItsCause(t *testing.T) {
 	l, session := New[int](Options{}), new(Session)
-	session.End(anotherRejection())
+	session.End(rejectionByAnotherList())
 	ctx, cancel := context.WithCancelCause(t.Context())
-	cancel(anotherRejection())
-	_, canceled := l.Wait(ctx, 1, OfThree, nil)
-	_, ended := l.Wait(t.Context(), 1, OfThree, nil, InSession(session))
+	cancel(rejectionByAnotherList())
+	_, canceled := l.Wait(ctx, 1, kit.MajorityOf3, nil)
+	_, ended := l.Wait(t.Context(), 1, kit.MajorityOf3, nil, InSession(session))
 	for _, err := range []error{canceled, ended} {
 		assert.ErrorIs(t, err, ErrNotParked)
 		assert.ErrorIs(t, err, ErrUnknownKey)
@@ -154,7 +154,7 @@ func TestNotParked_ARejectionStaysOneWhateverItsCause(t *testing.T) {
 func TestErrors_ARefusalInsideSendIsNotTheWaits(t *testing.T) {
 	l, other := New[int](Options{Timeout: time.Hour}), New[int](Options{Timeout: time.Hour})
 	require.NoError(t, other.Close())
-	out, err := l.Wait(t.Context(), 1, OfThree, func() error { return other.Add(1, OfThree, Ignore) })
+	out, err := l.Wait(t.Context(), 1, kit.MajorityOf3, func() error { return other.Add(1, kit.MajorityOf3, kit.Ignore) })
 	require.Equal(t, EndSendFailed, out.End)
 	require.ErrorIs(t, err, ErrNotParked, "the error is the other's; End tells them apart")
 	require.ErrorIs(t, err, ErrClosed)
@@ -164,8 +164,8 @@ func TestErrors_ARefusalInsideSendIsNotTheWaits(t *testing.T) {
 func TestNotParked_SendThatReturnsTheCauseOfItsContextDoesNotMatch(t *testing.T) {
 	l := New[int](Options{Capacity: 1})
 	ctx, cancel := context.WithCancelCause(t.Context())
-	out, err := l.Wait(ctx, 1, OfThree, func() error {
-		_, rejection := l.Wait(ctx, 2, OfThree, nil) // a sibling in an errgroup
+	out, err := l.Wait(ctx, 1, kit.MajorityOf3, func() error {
+		_, rejection := l.Wait(ctx, 2, kit.MajorityOf3, nil) // a sibling in an errgroup
 		cancel(rejection)
 		return fmt.Errorf("Post: %w", context.Cause(ctx))
 	})

@@ -31,7 +31,7 @@ func TestErrors_SharedCauseIsWalkedOnceForAllRequests(t *testing.T) {
 		"FailAll of a log": func(l lists, err error) { l.log.FailAll(err) },
 		"Truncate":         func(l lists, err error) { _, _ = l.log.Truncate(1, err) },
 	} {
-		for kind, last := range map[string]error{"plain": fs.ErrExist, "a rejection": anotherRejection()} {
+		for kind, last := range map[string]error{"plain": fs.ErrExist, "a rejection": rejectionByAnotherList()} {
 			t.Run(name+"/"+kind, func(t *testing.T) {
 				opts := Options{Timeout: Forever, TrackPeers: true}
 				l := lists{New[int](opts), NewWatermarkList(0, opts), new(Session)}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 // Each text begins once with the name of the package, and says what and why.
@@ -24,7 +24,7 @@ func TestErrors_Texts(t *testing.T) {
 	silent.End(nil)
 	l := New[int](Options{Timeout: time.Hour, Capacity: 2})
 	w := NewWatermarkList(10, Options{Timeout: time.Hour})
-	_, err := w.SetQuorum(OfThree, nil)
+	_, err := w.SetQuorum(kit.MajorityOf3, nil)
 	require.NoError(t, err)
 	w.Appended(20)
 	var out Outcome[int]
@@ -49,22 +49,22 @@ func TestErrors_Texts(t *testing.T) {
 		"watermark has already reached the index": ErrBelowWatermark,
 		"a joining peer does not hold what is committed": ErrBehind,
 
-		"not parked: nil callback":                                             l.Add(1, OfThree, nil),
-		"not parked: timed out":                                                l.Add(1, OfThree, Ignore, Timeout(0)),
-		"not parked: nothing is parked under the key":                          l.Join(1, Ignore),
-		"not parked: session ended: connection reset":                          l.Add(1, OfThree, Ignore, InSession(&ended)),
-		"not parked: session ended: no reason given":                           l.Add(1, OfThree, Ignore, InSession(&silent)),
-		"not parked: invalid option: OrJoin: this call cannot have it":         l.Add(1, OfThree, Ignore, OrJoin()),
-		"not parked: invalid option: Timeout: this call cannot have it":        l.Join(1, Ignore, Timeout(1)),
-		"not parked: invalid option: Note: this call cannot have it":           l.Join(1, Ignore, Note(1)),
-		"not parked: invalid option: OnSettled: the function is nil":           l.Add(1, OfThree, Ignore, OnSettled(1, nil)),
-		"not parked: invalid option: OnSettled: this call cannot have it":      w.Add(11, Ignore, OnSettled(1, func(Tally) {})),
-		"not parked: invalid option: Remind: the span of time is not positive": l.Add(1, OfThree, Ignore, Remind(0, func(Tally) time.Duration { return 0 })),
-		"not parked: context canceled: the client hung up":                     only(l.Wait(over, 1, OfThree, nil)),
+		"not parked: nil callback":                                             l.Add(1, kit.MajorityOf3, nil),
+		"not parked: timed out":                                                l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(0)),
+		"not parked: nothing is parked under the key":                          l.Join(1, kit.Ignore),
+		"not parked: session ended: connection reset":                          l.Add(1, kit.MajorityOf3, kit.Ignore, InSession(&ended)),
+		"not parked: session ended: no reason given":                           l.Add(1, kit.MajorityOf3, kit.Ignore, InSession(&silent)),
+		"not parked: invalid option: OrJoin: this call cannot have it":         l.Add(1, kit.MajorityOf3, kit.Ignore, OrJoin()),
+		"not parked: invalid option: Timeout: this call cannot have it":        l.Join(1, kit.Ignore, Timeout(1)),
+		"not parked: invalid option: Note: this call cannot have it":           l.Join(1, kit.Ignore, Note(1)),
+		"not parked: invalid option: OnSettled: the function is nil":           l.Add(1, kit.MajorityOf3, kit.Ignore, OnSettled(1, nil)),
+		"not parked: invalid option: OnSettled: this call cannot have it":      w.Add(11, kit.Ignore, OnSettled(1, func(Tally) {})),
+		"not parked: invalid option: Remind: the span of time is not positive": l.Add(1, kit.MajorityOf3, kit.Ignore, Remind(0, func(Tally) time.Duration { return 0 })),
+		"not parked: context canceled: the client hung up":                     only(l.Wait(over, 1, kit.MajorityOf3, nil)),
 
 		"session ended: bye": ends(func() {
 			var s Session
-			require.NoError(t, l.Add(1, OfThree, note, InSession(&s)))
+			require.NoError(t, l.Add(1, kit.MajorityOf3, note, InSession(&s)))
 			s.End(errors.New("bye"))
 		}),
 		"truncated: another leader": ends(func() {
@@ -72,35 +72,35 @@ func TestErrors_Texts(t *testing.T) {
 			require.NoError(t, only(w.Truncate(11, errors.New("another leader"))))
 		}),
 		"quorum is unreachable; peer 1: disk full; peer 2: no reason given": ends(func() {
-			require.NoError(t, l.Add(1, OfThree, note))
+			require.NoError(t, l.Add(1, kit.MajorityOf3, note))
 			l.Nack(1, 1, errors.New("disk full"))
 			l.Nack(1, 2, nil)
 		}),
 		"a joining peer does not hold what is committed: peer 4 lies below the watermark":       only(w.SetQuorum(Majority(1, 4), map[PeerID]int{4: 9})),
 		"a joining peer does not hold what is committed: peer 4 claims more than the log holds": only(w.SetQuorum(Majority(1, 4), map[PeerID]int{4: 99})),
 		"shutdown gave back 2 parked: context canceled: the client hung up": func() error {
-			require.NoError(t, l.Add(1, OfThree, Ignore))
-			require.NoError(t, l.Add(2, OfThree, Ignore))
+			require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore))
+			require.NoError(t, l.Add(2, kit.MajorityOf3, kit.Ignore))
 			return l.Shutdown(over)
 		}(),
 	} {
 		require.EqualError(t, err, "waitlist: "+want)
 	}
-	require.EqualError(t, l.Add(1, OfThree, Ignore), "waitlist: not parked: list is closed")
+	require.EqualError(t, l.Add(1, kit.MajorityOf3, kit.Ignore), "waitlist: not parked: list is closed")
 }
 
 func TestErrors_RefusedAndTimedOutAreToldApart(t *testing.T) {
-	var outs Outcomes[int]
-	clock := NewFakeClock(FakeStart)
+	var outs kit.Recorder[int]
+	clock := NewFakeClock(kit.StartTime)
 	l := New[int](Options{Clock: clock})
-	refused := l.Add(1, OfThree, outs.Note, Timeout(0))
-	require.NoError(t, l.Add(1, OfThree, outs.Note))
+	refused := l.Add(1, kit.MajorityOf3, outs.Record, Timeout(0))
+	require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record))
 	clock.Advance(time.Hour)
-	expired := outs.One(t)
-	require.NoError(t, l.Add(1, OfThree, outs.Note))
+	expired := outs.TakeOne(t)
+	require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record))
 	l.Nack(1, 1, fmt.Errorf("the peer's own: %w", ErrTimeout))
 	l.Nack(1, 2, refused) // a peer that answers with its own refusal
-	unreachable := outs.One(t)
+	unreachable := outs.TakeOne(t)
 
 	require.ErrorIs(t, refused, ErrTimeout)
 	require.ErrorIs(t, expired.Err, ErrTimeout)
@@ -112,7 +112,7 @@ func TestErrors_RefusedAndTimedOutAreToldApart(t *testing.T) {
 	require.Equal(t, EndTimedOut, expired.End)
 	require.Equal(t, EndUnreachable, unreachable.End, "the end, not the error, says how it ended")
 
-	out, err := l.Wait(t.Context(), 1, OfThree, nil, Timeout(-time.Second))
+	out, err := l.Wait(t.Context(), 1, kit.MajorityOf3, nil, Timeout(-time.Second))
 	require.ErrorIs(t, err, ErrTimeout)
 	require.ErrorIs(t, err, ErrNotParked)
 	require.Zero(t, out.End)
@@ -120,27 +120,27 @@ func TestErrors_RefusedAndTimedOutAreToldApart(t *testing.T) {
 
 	// ErrClosed, ErrSessionEnded and a context's error are as ambiguous.
 	var s Session
-	require.NoError(t, l.Add(1, OfThree, outs.Note, InSession(&s)))
-	s.End(ErrTest)
-	require.NotErrorIs(t, outs.One(t).Err, ErrNotParked)
-	err = l.Add(1, OfThree, outs.Note, InSession(&s))
+	require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record, InSession(&s)))
+	s.End(kit.ErrTest)
+	require.NotErrorIs(t, outs.TakeOne(t).Err, ErrNotParked)
+	err = l.Add(1, kit.MajorityOf3, outs.Record, InSession(&s))
 	require.ErrorIs(t, err, ErrNotParked)
-	require.ErrorIs(t, err, ErrTest)
-	require.NoError(t, l.Add(1, OfThree, outs.Note))
+	require.ErrorIs(t, err, kit.ErrTest)
+	require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record))
 	require.NoError(t, l.Close())
-	require.NotErrorIs(t, outs.One(t).Err, ErrNotParked)
-	require.ErrorIs(t, l.Add(1, OfThree, outs.Note), ErrNotParked)
+	require.NotErrorIs(t, outs.TakeOne(t).Err, ErrNotParked)
+	require.ErrorIs(t, l.Add(1, kit.MajorityOf3, outs.Record), ErrNotParked)
 }
 
 func TestErrors_NilIsNeverReportedAsSuccess(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		s := build(Options{})
-		var outs Outcomes[int]
+		var outs kit.Recorder[int]
 		check := func(name string, want End) Outcome[int] {
 			t.Helper()
-			out := outs.One(t)
+			out := outs.TakeOne(t)
 			require.Equal(t, want, out.End, name)
-			require.ErrorContains(t, out.Err, bare(ErrNoReason), name)
+			require.ErrorContains(t, out.Err, textWithoutPrefix(ErrNoReason), name)
 			if want == EndUnreachable {
 				require.Equal(t, map[PeerID]error{1: ErrNoReason, 2: ErrNoReason}, maps.Collect(out.Tally.Refused()))
 			} else {
@@ -148,15 +148,15 @@ func TestErrors_NilIsNeverReportedAsSuccess(t *testing.T) {
 			}
 			return out
 		}
-		s.park(t, 11, outs.Note)
+		s.park(t, 11, outs.Record)
 		s.FailAll(nil)
 		check("FailAll", EndFailed)
 
-		s.park(t, 11, outs.Note)
+		s.park(t, 11, outs.Record)
 		require.Equal(t, 1, s.session.End(nil))
 		require.ErrorIs(t, check("Session.End", EndSession).Err, ErrSessionEnded)
 
-		l, ok := s.subject.(hashedSubject)
+		l, ok := s.eitherList.(keyedList)
 		if !ok {
 			return
 		}
@@ -170,7 +170,7 @@ func TestErrors_NilIsNeverReportedAsSuccess(t *testing.T) {
 			{"Nack", EndUnreachable, func() { l.Nack(11, 1, nil); l.Nack(11, 2, nil) }},
 			{"PeerDown", EndUnreachable, func() { l.PeerDown(1, nil); l.PeerDown(2, nil) }},
 		} {
-			require.NoError(t, l.Add(11, OfThree, outs.Note, InSession(new(Session)), Timeout(time.Hour)))
+			require.NoError(t, l.Add(11, kit.MajorityOf3, outs.Record, InSession(new(Session)), Timeout(time.Hour)))
 			c.run()
 			check(c.name, c.want)
 		}
@@ -179,7 +179,7 @@ func TestErrors_NilIsNeverReportedAsSuccess(t *testing.T) {
 
 func TestErrTimeout_IsATimeoutAsThoseOfPackageNet(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
-	refused := l.Add(1, OfThree, Ignore, Timeout(0))
+	refused := l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(0))
 	for _, err := range []error{ErrTimeout, refused, fmt.Errorf("wrapped: %w", ErrTimeout)} {
 		var timeout interface{ Timeout() bool }
 		require.ErrorAs(t, err, &timeout)
@@ -191,19 +191,19 @@ func TestErrTimeout_IsATimeoutAsThoseOfPackageNet(t *testing.T) {
 
 // What a peer says is in the tally and in the text. It is never mistaken for what happened here.
 func TestErrUnreachable_MatchesNothingOfWhatPeersSay(t *testing.T) {
-	var outs Outcomes[int]
+	var outs kit.Recorder[int]
 	l := New[int](Options{Timeout: time.Hour})
 	foreign := []error{ErrTimeout, ErrClosed, ErrSessionEnded, ErrNotParked, ErrNoReason, context.Canceled, context.DeadlineExceeded, net.ErrClosed}
 	for _, sentinel := range foreign {
 		reason := fmt.Errorf("peer: %w", sentinel)
-		require.NoError(t, l.Add(1, OfThree, outs.Note))
+		require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record))
 		l.Nack(1, 1, reason)
 		l.Nack(1, 2, reason)
-		out := outs.One(t)
+		out := outs.TakeOne(t)
 		require.Equal(t, EndUnreachable, out.End)
 		require.ErrorIs(t, out.Err, ErrUnreachable)
 		require.ErrorContains(t, out.Err, sentinel.Error())
-		require.Equal(t, []error{reason, reason}, reasons(out.Tally))
+		require.Equal(t, []error{reason, reason}, refusalReasons(out.Tally))
 		for _, other := range foreign {
 			require.NotErrorIs(t, out.Err, other)
 		}
@@ -214,7 +214,7 @@ func TestErrUnreachable_MatchesNothingOfWhatPeersSay(t *testing.T) {
 	for _, peer := range []PeerID{1, 2} {
 		l.PeerDown(peer, fmt.Errorf("dial: %w", context.DeadlineExceeded))
 	}
-	err := l.Add(1, OfThree, Ignore)
+	err := l.Add(1, kit.MajorityOf3, kit.Ignore)
 	require.EqualError(t, err, "waitlist: not parked: quorum is unreachable; peer 1: dial: context deadline exceeded; peer 2: dial: context deadline exceeded")
 	require.NotErrorIs(t, err, context.DeadlineExceeded)
 	require.NoError(t, l.Close())
@@ -226,7 +226,7 @@ func TestErrUnreachable_TextIsBounded(t *testing.T) {
 		peers[i] = PeerID(i)
 		l.PeerDown(peers[i], errors.New("connection refused"))
 	}
-	text := l.Add(1, Majority(peers...), Ignore).Error()
+	text := l.Add(1, Majority(peers...), kit.Ignore).Error()
 	require.Less(t, len(text), 4096)
 	require.Regexp(t, `peer 0: connection refused; .*; and 9\d\d more$`, text)
 }
@@ -243,7 +243,7 @@ func TestErrUnreachable_KeepsNoPayloads(t *testing.T) {
 	}()
 	reason := errors.New("disk full")
 	require.Equal(t, AckDecided, l.Nack(1, 2, reason))
-	for !IsClosed(freed) {
+	for !kit.IsClosed(freed) {
 		runtime.GC()
 	}
 	require.NotErrorIs(t, kept, reason)
@@ -262,17 +262,17 @@ func (e *pointerError) Error() string { return e.text }
 // The commonest mistake with errors: a nil pointer in an error that is not nil.
 func TestErrors_AReasonThatIsANilPointerBreaksNoText(t *testing.T) {
 	var reason *pointerError
-	var outs Outcomes[string]
-	s := NewStage(Options{})
+	var outs kit.Recorder[string]
+	s := kit.NewKeyedFixture(Options{})
 	for name, end := range map[string]func(){
 		"Nack":     func() { s.Nack("k", 1, reason) },
 		"PeerDown": func() { s.PeerDown(1, reason); s.PeerUp(1) },
 		"End":      func() { s.Session.End(reason) },
 	} {
 		s.Session = new(Session)
-		require.NoError(t, s.Add("k", All(1, 2), outs.Note, InSession(s.Session)))
+		require.NoError(t, s.Add("k", All(1, 2), outs.Record, InSession(s.Session)))
 		end()
-		require.Contains(t, outs.One(t).Err.Error(), ": <nil>", name)
+		require.Contains(t, outs.TakeOne(t).Err.Error(), ": <nil>", name)
 	}
 }
 
@@ -285,7 +285,7 @@ func TestErrors_ACauseThatPanicsTwiceBreaksNoCall(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(selfish{})
-	_, err := l.Wait(ctx, 1, OfThree, nil)
+	_, err := l.Wait(ctx, 1, kit.MajorityOf3, nil)
 	require.ErrorIs(t, err, context.Canceled)
 	require.ErrorContains(t, err, "context canceled: rules.selfish(PANIC)")
 	require.NoError(t, l.Add(1, All(1), func(out Outcome[int]) {

@@ -8,34 +8,34 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestExecutor_ThatPanicsOrExitsLosesNoCallback(t *testing.T) {
 	for _, c := range []struct {
 		name     string
-		executor Fate
+		executor kit.Termination
 		onPanic  bool
-		caller   Fate
+		caller   kit.Termination
 		value    any // of the panic that reaches the caller
 		reports  int
 	}{
-		{"panics", Panics, false, Panics, "fate", 0},
-		{"panics with OnPanic", Panics, true, Returns, nil, 3},
-		{"exits", Exits, false, Exits, nil, 0},
-		{"exits with OnPanic", Exits, true, Exits, nil, 0},
+		{"panics", kit.Panics, false, kit.Panics, "fate", 0},
+		{"panics with OnPanic", kit.Panics, true, kit.Returns, nil, 3},
+		{"exits", kit.Goexits, false, kit.Goexits, nil, 0},
+		{"exits with OnPanic", kit.Goexits, true, kit.Goexits, nil, 0},
 	} {
 		for when, runs := range map[string]bool{"before run": false, "after run": true} {
 			t.Run(c.name+"/"+when, func(t *testing.T) {
-				onBoth(t, func(t *testing.T, build func(Options) *stand) {
+				onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 					for _, end := range []End{EndReached, EndFailed} {
-						var s *stand
+						var s *fixture
 						reports := 0
 						opts := Options{Executor: func(run func()) {
 							if runs {
 								run()
 							}
-							c.executor.Leave()
+							c.executor.Perform()
 						}}
 						if c.onPanic {
 							opts.OnPanic = func(any, any, []byte) {
@@ -44,13 +44,13 @@ func TestExecutor_ThatPanicsOrExitsLosesNoCallback(t *testing.T) {
 							}
 						}
 						s = build(opts)
-						var outs Outcomes[int]
+						var outs kit.Recorder[int]
 						for _, key := range []int{12, 11, 13} {
-							require.NoError(t, s.add(key, outs.Note))
+							require.NoError(t, s.add(key, outs.Record))
 						}
-						how, value := OutcomeOf(func() {
+						how, value := kit.TerminationOf(func() {
 							if end == EndReached {
-								s.reach(13)
+								s.reachUpTo(13)
 							} else {
 								s.FailAll(nil)
 							}
@@ -63,9 +63,9 @@ func TestExecutor_ThatPanicsOrExitsLosesNoCallback(t *testing.T) {
 							slices.Sort(keys) // FailAll promises no order
 						}
 						require.Equal(t, []int{11, 12, 13}, keys)
-						s.audit(t)
+						s.checkIdle(t)
 						require.NoError(t, s.Close())
-						require.True(t, IsClosed(s.Done()))
+						require.True(t, kit.IsClosed(s.Done()))
 					}
 				})
 			})
@@ -74,16 +74,16 @@ func TestExecutor_ThatPanicsOrExitsLosesNoCallback(t *testing.T) {
 }
 
 func TestMoments_AnExecutorThatPanicsLosesNone(t *testing.T) {
-	var j journal
-	s := NewStage(Options{Executor: func(func()) { panic("executor") }, OnPanic: func(_, value any, _ []byte) { j.note("%v", value) }})
-	require.NoError(t, s.Add("k", OfThree, j.done("k"), OnSettled(time.Hour, j.settled), Remind(time.Second, func(Tally) time.Duration {
-		j.note("reminded")
+	var j eventLog
+	s := kit.NewKeyedFixture(Options{Executor: func(func()) { panic("executor") }, OnPanic: func(_, value any, _ []byte) { j.record("%v", value) }})
+	require.NoError(t, s.Add("k", kit.MajorityOf3, j.callback("k"), OnSettled(time.Hour, j.onSettled), Remind(time.Second, func(Tally) time.Duration {
+		j.record("reminded")
 		return 0
 	})))
 	s.Clock.Advance(time.Second)
 	require.NoError(t, s.Close())
 	require.Equal(t, []string{"reminded", "executor", "k: closed", "settled: acked [] refused [] missing [1 2 3]", "executor", "executor"}, j.take())
-	require.True(t, IsClosed(s.Done()))
+	require.True(t, kit.IsClosed(s.Done()))
 }
 
 func TestExecutor_ThatPanicsFirstKeepsItsPanic(t *testing.T) {
@@ -103,8 +103,8 @@ func TestExecutor_APanicAfterRunIsCountedOnce(t *testing.T) {
 		panics   uint64
 		goesOn   any
 	}{
-		{Ignore[int], false, 1, "executor"},
-		{Ignore[int], true, 1, nil},
+		{kit.Ignore[int], false, 1, "executor"},
+		{kit.Ignore[int], true, 1, nil},
 		{fails, false, 1, "callback"},
 		{fails, true, 2, nil},
 	} {
@@ -114,7 +114,7 @@ func TestExecutor_APanicAfterRunIsCountedOnce(t *testing.T) {
 		}
 		l := New[int](opts)
 		require.NoError(t, l.Add(1, Majority(1), c.callback))
-		_, value := OutcomeOf(func() { l.Ack(1, 1) })
+		_, value := kit.TerminationOf(func() { l.Ack(1, 1) })
 		require.Equal(t, c.goesOn, value)
 		require.Equal(t, c.panics, l.Stats().CallbackPanics)
 	}
@@ -128,13 +128,13 @@ func TestExecutor_ItsPanicIsReportedBeforeTheListIsDone(t *testing.T) {
 		Executor: func(func()) { panic("executor") },
 		OnPanic: func(any, any, []byte) {
 			reported = true
-			require.False(t, IsClosed(l.Done()))
+			require.False(t, kit.IsClosed(l.Done()))
 		},
 	})
-	require.NoError(t, l.Add(1, OfThree, Ignore))
+	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore))
 	require.NoError(t, l.Close())
 	require.True(t, reported)
-	require.True(t, IsClosed(l.Done()))
+	require.True(t, kit.IsClosed(l.Done()))
 }
 
 func TestExecutor_PanicAfterDoneIsNotReported(t *testing.T) {
@@ -142,23 +142,23 @@ func TestExecutor_PanicAfterDoneIsNotReported(t *testing.T) {
 	l = New[int](Options{
 		Timeout:  time.Hour,
 		Executor: func(run func()) { run(); panic("executor") },
-		OnPanic:  func(any, any, []byte) { require.False(t, IsClosed(l.Done())) },
+		OnPanic:  func(any, any, []byte) { require.False(t, kit.IsClosed(l.Done())) },
 	})
-	require.NoError(t, l.Add(1, Majority(1), Ignore))
+	require.NoError(t, l.Add(1, Majority(1), kit.Ignore))
 	require.PanicsWithValue(t, "executor", func() { _ = l.Close() })
-	require.True(t, IsClosed(l.Done()))
+	require.True(t, kit.IsClosed(l.Done()))
 }
 
 func TestExecutor_KeepsItsRunWhenOnEndOfALaterWaitPanics(t *testing.T) {
 	var runs []func()
-	var outs Outcomes[int]
+	var outs kit.Recorder[int]
 	l := New[int](Options{
 		Timeout:  time.Hour,
 		Executor: func(run func()) { runs = append(runs, run) },
 		OnEnd:    func(Ended) { panic("OnEnd") },
 		OnPanic:  func(any, any, []byte) {},
 	})
-	require.NoError(t, l.Add(1, All(1), outs.Note))
+	require.NoError(t, l.Add(1, All(1), outs.Record))
 	_, err := l.Wait(t.Context(), 2, All(1), func() error { l.AckBatch([]int{1, 2}, 1); return nil })
 	require.NoError(t, err)
 	require.Empty(t, outs.Keys())
@@ -171,9 +171,9 @@ func TestExecutor_ThatAlwaysPanicsDoesNotGrowTheStack(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour, Executor: func(func()) { panic("executor") }})
 	depths := map[int]int{}
 	for key := range 10 {
-		require.NoError(t, l.Add(key, OfThree, func(Outcome[int]) { depths[stackDepth()]++ }))
+		require.NoError(t, l.Add(key, kit.MajorityOf3, func(Outcome[int]) { depths[stackDepth()]++ }))
 	}
-	require.PanicsWithValue(t, "executor", func() { l.FailAll(ErrTest) })
+	require.PanicsWithValue(t, "executor", func() { l.FailAll(kit.ErrTest) })
 	require.LessOrEqual(t, len(depths), 2, "frames before and after the first panic, and how often: %v", depths)
 }
 
@@ -203,7 +203,7 @@ func TestExecutor_ThatHoldsOnToRunKeepsNoCallbackAlive(t *testing.T) {
 				l.Ack(1, 1)
 			}()
 			<-over
-			for !IsClosed(freed) {
+			for !kit.IsClosed(freed) {
 				runtime.GC()
 			}
 			runtime.KeepAlive(kept)

@@ -12,20 +12,20 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestExecutor_GetsOneRunPerCallbackWithNoLockHeld(t *testing.T) {
-	for _, ending := range Endings {
+	for _, ending := range kit.Endings {
 		var queue []func()
-		var s *Stage
-		s = NewStage(Options{Executor: func(run func()) {
+		var s *kit.KeyedFixture
+		s = kit.NewKeyedFixture(Options{Executor: func(run func()) {
 			s.Len()
 			s.Ack("k", 1)
 			queue = append(queue, run)
 		}})
-		var outs Outcomes[string]
-		s.Park(t, "k", outs.Note)
+		var outs kit.Recorder[string]
+		s.Park(t, "k", outs.Record)
 		ending.Run(s, "k")
 		require.Empty(t, outs.Take(), ending.Name)
 		require.Len(t, queue, 1)
@@ -33,23 +33,23 @@ func TestExecutor_GetsOneRunPerCallbackWithNoLockHeld(t *testing.T) {
 		for range 3 {
 			queue[0]()
 		}
-		require.Equal(t, ending.End, outs.One(t).End)
+		require.Equal(t, ending.End, outs.TakeOne(t).End)
 		require.Zero(t, s.Stats().Running)
 	}
 }
 
 func TestExecutor_OfBothListsGetsOneRunPerCallbackInOrder(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		synctest.Test(t, func(t *testing.T) {
 			var runs []func()
-			var s *stand
+			var s *fixture
 			s = build(Options{Capacity: 4, Executor: func(run func()) {
 				s.Len() // no lock is held
 				runs = append(runs, run)
 			}})
-			var outs Outcomes[int]
+			var outs kit.Recorder[int]
 			for _, key := range []int{13, 11, 12} {
-				require.NoError(t, s.add(key, outs.Note))
+				require.NoError(t, s.add(key, outs.Record))
 			}
 			go func() {
 				out, err := s.wait(t.Context(), 14)
@@ -57,25 +57,25 @@ func TestExecutor_OfBothListsGetsOneRunPerCallbackInOrder(t *testing.T) {
 				assert.Equal(t, EndReached, out.End)
 			}()
 			synctest.Wait()
-			require.ErrorIs(t, s.add(19, outs.Note), ErrFull)
-			require.Equal(t, 4, s.reach(15))
+			require.ErrorIs(t, s.add(19, outs.Record), ErrFull)
+			require.Equal(t, 4, s.reachUpTo(15))
 			synctest.Wait()
 			require.Len(t, runs, 3, "the Wait needs no executor")
 			require.Empty(t, outs.Keys())
 			require.Equal(t, 3, s.Stats().Running)
 			for key := range 4 {
-				require.NoError(t, s.add(20+key, Ignore), "free as soon as it is claimed")
+				require.NoError(t, s.add(20+key, kit.Ignore), "free as soon as it is claimed")
 			}
 			require.NoError(t, s.Close())
 			require.Len(t, runs, 7)
 			for _, run := range runs {
-				require.False(t, IsClosed(s.Done()), "not all is called")
+				require.False(t, kit.IsClosed(s.Done()), "not all is called")
 				run()
 				run() // does nothing
 			}
 			<-s.Done()
 			require.Equal(t, []int{11, 12, 13}, outs.Keys())
-			s.audit(t)
+			s.checkIdle(t)
 		})
 	})
 }
@@ -88,11 +88,11 @@ func TestExecutor_OnOneGoroutineKeepsTheOrderOfCalls(t *testing.T) {
 			run()
 		}
 	})
-	var outs Outcomes[int]
+	var outs kit.Recorder[int]
 	l := New[int](Options{Timeout: time.Hour, Executor: func(run func()) { runs <- run }})
 	var want []int
 	for i := range 100 {
-		require.NoError(t, l.Add(i, Majority(1), outs.Note))
+		require.NoError(t, l.Add(i, Majority(1), outs.Record))
 	}
 	for _, key := range rand.Perm(100) {
 		want = append(want, key)
@@ -106,43 +106,43 @@ func TestExecutor_OnOneGoroutineKeepsTheOrderOfCalls(t *testing.T) {
 }
 
 func TestMoments_AnExecutorGetsOneRunForEachCall(t *testing.T) {
-	var j journal
-	h := new(holder)
-	s := NewStage(Options{Executor: h.submit})
-	require.NoError(t, s.Add("k", OfThree, j.done("first"), OnSettled(time.Hour, j.settled), Remind(time.Second, func(Tally) time.Duration {
-		j.note("reminded")
+	var j eventLog
+	h := new(manualExecutor)
+	s := kit.NewKeyedFixture(Options{Executor: h.submit})
+	require.NoError(t, s.Add("k", kit.MajorityOf3, j.callback("first"), OnSettled(time.Hour, j.onSettled), Remind(time.Second, func(Tally) time.Duration {
+		j.record("reminded")
 		return 0
 	})))
-	require.NoError(t, s.Join("k", j.done("leaves"), InSession(s.Session)))
+	require.NoError(t, s.Join("k", j.callback("leaves"), InSession(s.Session)))
 	s.Clock.Advance(time.Second)
-	h.next()
+	h.runNext()
 	require.Equal(t, 1, s.Session.End(nil))
 	s.Ack("k", 1)
 	s.Ack("k", 2)
 	s.Ack("k", 3)
 	requireGauges(t, s.WaitingList, 0, 0, 3)
-	require.Len(t, h.runs, 2, "the second moment comes after both callbacks")
-	leaves, first := h.runs[0], h.runs[1]
-	h.runs = nil
+	require.Len(t, h.queue, 2, "the second moment comes after both callbacks")
+	leaves, first := h.queue[0], h.queue[1]
+	h.queue = nil
 	first()
-	require.Empty(t, h.runs)
+	require.Empty(t, h.queue)
 	leaves()
 	require.Equal(t, []string{"reminded", "first: reached", "leaves: session ended"}, j.take())
-	require.Len(t, h.runs, 1, "it is handed over now")
+	require.Len(t, h.queue, 1, "it is handed over now")
 	requireGauges(t, s.WaitingList, 0, 0, 1)
-	h.next()
+	h.runNext()
 	first()
 	leaves()
 	require.Equal(t, []string{"settled: acked [1 2 3] refused [] missing []"}, j.take())
-	require.Empty(t, h.runs)
+	require.Empty(t, h.queue)
 	requireGauges(t, s.WaitingList, 0, 0, 0)
 }
 
 func TestExecutor_GetsWhatIsReachedWhenItComesButNoWait(t *testing.T) {
 	var runs []func()
 	w := NewWatermarkList(10, Options{Timeout: time.Hour, Executor: func(run func()) { runs = append(runs, run) }})
-	var outs Outcomes[int]
-	ParkAt(t, w, outs.Note, 10)
+	var outs kit.Recorder[int]
+	kit.ParkAt(t, w, outs.Record, 10)
 	require.Len(t, runs, 1, "handed over before Add returns")
 	require.Empty(t, outs.Keys())
 	out, err := w.Wait(t.Context(), 10)
@@ -150,8 +150,8 @@ func TestExecutor_GetsWhatIsReachedWhenItComesButNoWait(t *testing.T) {
 	require.Equal(t, EndReached, out.End)
 	require.Len(t, runs, 1, "a Wait has no callback")
 	runs[0]()
-	require.Equal(t, 10, outs.One(t).Key)
-	AuditMarks(t, w)
+	require.Equal(t, 10, outs.TakeOne(t).Key)
+	kit.CheckWatermarkList(t, w)
 }
 
 func TestExecutor_ThatBlocksKeepsNothingOfACallbackThatIsOver(t *testing.T) {
@@ -167,7 +167,7 @@ func TestExecutor_ThatBlocksKeepsNothingOfACallbackThatIsOver(t *testing.T) {
 	}()
 	go l.FailAll(nil)
 	<-called
-	for !IsClosed(freed) {
+	for !kit.IsClosed(freed) {
 		runtime.GC()
 	}
 	close(release)
@@ -177,10 +177,10 @@ func TestRunCalledByTwoGoroutinesCallsOnce(t *testing.T) {
 	var run func()
 	list := New[int](Options{ManualSweep: true, Executor: func(r func()) { run = r }})
 	var calls atomic.Int32
-	first, second := closely(func() { run() }, func() { run() })
-	Collide(Rounds(100_000), func() {
+	first, second := alignRacers(func() { run() }, func() { run() })
+	kit.Race(kit.Rounds(100_000), func() {
 		calls.Store(0)
-		require.NoError(t, list.Add(1, OfThree, func(Outcome[int]) { calls.Add(1) }))
+		require.NoError(t, list.Add(1, kit.MajorityOf3, func(Outcome[int]) { calls.Add(1) }))
 		require.True(t, list.Fail(1, nil))
 	}, func() {
 		require.EqualValues(t, 1, calls.Load())
@@ -192,16 +192,16 @@ func TestRunCalledByTwoGoroutinesCallsOnce(t *testing.T) {
 func TestExecutor_SecondCallOfRunDoesNotRunALaterCallback(t *testing.T) {
 	var latestRun func()
 	list := New[int](Options{ManualSweep: true, Executor: func(run func()) { latestRun = run }})
-	var outs Outcomes[int]
+	var outs kit.Recorder[int]
 	previousRun := func() {}
 	for key := range 100 { // a sync.Pool does not reuse a value every time
-		require.NoError(t, list.Add(key, OfThree, outs.Note))
+		require.NoError(t, list.Add(key, kit.MajorityOf3, outs.Record))
 		require.True(t, list.Fail(key, nil))
 
 		previousRun()
 		require.Empty(t, outs.Take(), "the run function of an earlier request ran this callback")
 		latestRun()
-		require.Equal(t, key, outs.One(t).Key)
+		require.Equal(t, key, outs.TakeOne(t).Key)
 		previousRun = latestRun
 	}
 }
@@ -268,8 +268,8 @@ func TestWatermarkList_AddAtAReachedIndexDoesNotWaitForARunningCallback(t *testi
 				go list.Advance(2)
 				synctest.Wait() // the callback of index 1 is now blocked
 
-				var outs Outcomes[int]
-				require.NoError(t, list.Add(2, outs.Note))
+				var outs kit.Recorder[int]
+				require.NoError(t, list.Add(2, outs.Record))
 				require.Equal(t, []int{2}, outs.Keys(), "Add must call done before it returns")
 			})
 		})

@@ -7,14 +7,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func askForEach(t *testing.T, l *WaitingList[int]) {
 	t.Helper()
-	var outs Outcomes[int]
+	var outs kit.Recorder[int]
 	for i := range 200 {
-		require.NoError(t, l.Add(i, Majority(1), outs.Note))
+		require.NoError(t, l.Add(i, Majority(1), outs.Record))
 	}
 	asked := map[int]int{}
 	n := l.FailFunc(func(key int) bool {
@@ -22,7 +22,7 @@ func askForEach(t *testing.T, l *WaitingList[int]) {
 		if key%10 == 0 {
 			l.Ack(key, 1) // ends it: it is not there to be failed any more
 			require.NoError(t, l.Add(key, Majority(1), func(Outcome[int]) { t.Error("added after the question") }))
-			require.NoError(t, l.Add(1000+key, Majority(1), Ignore))
+			require.NoError(t, l.Add(1000+key, Majority(1), kit.Ignore))
 		}
 		return key%2 == 0
 	}, nil)
@@ -41,7 +41,7 @@ func askForEach(t *testing.T, l *WaitingList[int]) {
 	}
 	require.Equal(t, map[End]int{EndReached: 20, EndFailed: 80}, ends)
 	require.Equal(t, 100+20+20, l.Len())
-	Audit(t, l)
+	kit.CheckCounters(t, l)
 }
 
 func TestFailFunc_AsksOnceForEachEntryParkedAtTheCall(t *testing.T) {
@@ -54,11 +54,11 @@ func TestFailFunc_PredicateThatDoesNotReturnEndsNothing(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	for i := range 100 {
-		require.NoError(t, l.Add(i, OfThree, Ignore))
+		require.NoError(t, l.Add(i, kit.MajorityOf3, kit.Ignore))
 	}
 	for name, leave := range map[string]func(){"panic": func() { panic("predicate") }, "exit": runtime.Goexit} {
 		asked := 0
-		how, _ := OutcomeOf(func() {
+		how, _ := kit.TerminationOf(func() {
 			l.FailFunc(func(int) bool {
 				if asked++; asked == 60 {
 					leave()
@@ -66,10 +66,10 @@ func TestFailFunc_PredicateThatDoesNotReturnEndsNothing(t *testing.T) {
 				return true
 			}, nil)
 		})
-		require.NotEqual(t, Returns, how)
+		require.NotEqual(t, kit.Returns, how)
 		require.Equal(t, 100, l.Len(), name)
 		require.Zero(t, l.Stats().CallbackPanics, "a predicate is no callback")
-		Audit(t, l)
+		kit.CheckCounters(t, l)
 	}
 	require.Zero(t, l.FailFunc(func(int) bool { return false }, nil))
 	require.Equal(t, 100, l.FailFunc(func(int) bool { return true }, nil))
@@ -78,13 +78,13 @@ func TestFailFunc_PredicateThatDoesNotReturnEndsNothing(t *testing.T) {
 // The predicate itself ends the entry, which then settles: it is no longer parked, and cannot fail.
 func TestFailFunc_LeavesWhatSettlesByThen(t *testing.T) {
 	l := New[int](Options{ManualSweep: true})
-	var outs Outcomes[int]
+	var outs kit.Recorder[int]
 	settled := 0
-	require.NoError(t, l.Add(1, OfThree, outs.Note, OnSettled(time.Hour, func(Tally) { settled++ })))
+	require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record, OnSettled(time.Hour, func(Tally) { settled++ })))
 	require.Zero(t, l.FailFunc(func(key int) bool { return l.Complete(key, nil) }, nil))
-	require.Equal(t, EndCompleted, outs.One(t).End)
+	require.Equal(t, EndCompleted, outs.TakeOne(t).End)
 	require.Equal(t, 1, l.Stats().Settling)
-	Audit(t, l)
+	kit.CheckCounters(t, l)
 	require.NoError(t, l.Close())
 	require.Equal(t, 1, settled)
 }

@@ -15,19 +15,20 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestMain(m *testing.M) { Main(m) }
+func TestMain(m *testing.M) { kit.RunAndCheckLeaks(m) }
 
 // over returns a context that has ended.
-func over() context.Context {
+func canceledContext() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
 }
 
-func ends(list []Outcome[int]) (all []End) {
+func endsOf(list []Outcome[int]) (all []End) {
 	for _, out := range list {
 		all = append(all, out.End)
 	}
@@ -35,7 +36,7 @@ func ends(list []Outcome[int]) (all []End) {
 }
 
 // reasons returns the reasons of those who refused, in order.
-func reasons(tally Tally) (all []error) {
+func refusalReasons(tally Tally) (all []error) {
 	for _, reason := range tally.Refused() {
 		all = append(all, reason)
 	}
@@ -43,20 +44,20 @@ func reasons(tally Tally) (all []error) {
 }
 
 // bare returns the text of an error as it reads inside another.
-func bare(err error) string { return strings.TrimPrefix(err.Error(), "waitlist: ") }
+func textWithoutPrefix(err error) string { return strings.TrimPrefix(err.Error(), "waitlist: ") }
 
-const outage, conflict Class = 0, 1
+const classOutage, classConflict Class = 0, 1
 
 var errOutage, errConflict = errors.New("outage"), errors.New("conflict")
 
 var errOther = fmt.Errorf("another reason")
 
-func cities() *Roster[string] { return NewRoster("ams", "fra", "lon") }
+func cityRoster() *Roster[string] { return NewRoster("ams", "fra", "lon") }
 
 // manual makes a list that only the test sweeps, on a clock that only the test advances.
-func manual(o Options) (*WaitingList[int], *FakeClock) {
-	clock := NewFakeClock(FakeStart)
-	o.ManualSweep, o.Clock, o.Shards = true, clock, cmp.Or(o.Shards, Sized(0, 4))
+func newManualSweepList(o Options) (*WaitingList[int], *FakeClock) {
+	clock := NewFakeClock(kit.StartTime)
+	o.ManualSweep, o.Clock, o.Shards = true, clock, cmp.Or(o.Shards, quick.FullOrShort(0, 4))
 	return New[int](o), clock
 }
 
@@ -69,81 +70,81 @@ func requireGauges[K comparable](t *testing.T, l *WaitingList[K], parked, settli
 }
 
 // journal notes what happens, in order.
-type journal struct {
-	mu    sync.Mutex
-	lines []string
+type eventLog struct {
+	mu     sync.Mutex
+	events []string
 }
 
-func (j *journal) note(format string, args ...any) {
+func (j *eventLog) record(format string, args ...any) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.lines = append(j.lines, fmt.Sprintf(format, args...))
+	j.events = append(j.events, fmt.Sprintf(format, args...))
 }
 
 // take returns what was noted since the last take.
-func (j *journal) take() []string {
+func (j *eventLog) take() []string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	lines := j.lines
-	j.lines = nil
+	lines := j.events
+	j.events = nil
 	return lines
 }
 
 // done is a callback that notes how name ended.
-func (j *journal) done(name string) Callback[string] {
-	return func(out Outcome[string]) { j.note("%s: %v", name, out.End) }
+func (j *eventLog) callback(name string) Callback[string] {
+	return func(out Outcome[string]) { j.record("%s: %v", name, out.End) }
 }
 
 // settled is a function for OnSettled.
-func (j *journal) settled(tally Tally) {
+func (j *eventLog) onSettled(tally Tally) {
 	var refused []PeerID
 	for peer := range tally.Refused() {
 		refused = append(refused, peer)
 	}
-	j.note("settled: acked %d refused %d missing %d", slices.Collect(tally.Acked()), refused, slices.Collect(tally.Missing()))
+	j.record("settled: acked %d refused %d missing %d", slices.Collect(tally.Acked()), refused, slices.Collect(tally.Missing()))
 }
 
 // holder is an executor that calls nothing until it is told to.
-type holder struct{ runs []func() }
+type manualExecutor struct{ queue []func() }
 
-func (h *holder) submit(run func()) { h.runs = append(h.runs, run) }
+func (h *manualExecutor) submit(run func()) { h.queue = append(h.queue, run) }
 
 // next calls what has waited longest.
-func (h *holder) next() {
-	run := h.runs[0]
-	h.runs = h.runs[1:]
+func (h *manualExecutor) runNext() {
+	run := h.queue[0]
+	h.queue = h.queue[1:]
 	run()
 }
 
 // sends notes when a reminder is called, on a clock, and asks for pauses one after the other.
-type sends struct {
-	clock  *FakeClock
-	at     []time.Duration
-	pauses []time.Duration
+type reminderRecorder struct {
+	clock    *FakeClock
+	calledAt []time.Duration
+	delays   []time.Duration
 }
 
-func (s *sends) remind(Tally) (again time.Duration) {
-	s.at = append(s.at, s.clock.Now().Sub(FakeStart))
-	if len(s.pauses) == 0 {
+func (s *reminderRecorder) remind(Tally) (again time.Duration) {
+	s.calledAt = append(s.calledAt, s.clock.Now().Sub(kit.StartTime))
+	if len(s.delays) == 0 {
 		return 0
 	}
-	again, s.pauses = s.pauses[0], s.pauses[1:]
+	again, s.delays = s.delays[0], s.delays[1:]
 	return again
 }
 
 // waitResult is what a Wait on a goroutine of its own has returned.
 type waitResult struct {
-	out  Outcome[string]
-	err  error
-	over chan struct{}
+	out      Outcome[string]
+	err      error
+	returned chan struct{}
 }
 
 // goWait waits on a goroutine of its own, and returns once the Wait is parked or over.
-func goWait(s *Stage, ctx context.Context, key string, q Quorum, send func() error, opts ...AddOption) *waitResult {
-	r := &waitResult{over: make(chan struct{})}
+func startWait(s *kit.KeyedFixture, ctx context.Context, key string, q Quorum, send func() error, opts ...AddOption) *waitResult {
+	r := &waitResult{returned: make(chan struct{})}
 	before := s.Stats()
 	go func() {
-		defer close(r.over)
+		defer close(r.returned)
 		r.out, r.err = s.Wait(ctx, key, q, send, opts...)
 	}()
 	for st := s.Stats(); st.Added == before.Added && st.Refused == before.Refused; st = s.Stats() {
@@ -155,31 +156,31 @@ func goWait(s *Stage, ctx context.Context, key string, q Quorum, send func() err
 const retention = time.Minute
 
 // abandon parks an entry with Retain, and cancels its only waiter.
-func abandon(t *testing.T, s *Stage, key string, opts ...AddOption) {
+func retainAbandoned(t *testing.T, s *kit.KeyedFixture, key string, opts ...AddOption) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	out, _ := s.Wait(ctx, key, OfThree, func() error { cancel(); return nil }, append(opts, Retain(retention))...)
+	out, _ := s.Wait(ctx, key, kit.MajorityOf3, func() error { cancel(); return nil }, append(opts, Retain(retention))...)
 	require.Equal(t, EndCanceled, out.End)
 	require.Zero(t, out.Tally.End(), "the entry has not ended")
 }
 
 // succeed parks an entry with Retain, which peers 1 and 2 ack.
-func succeed(t *testing.T, s *Stage, key string, opts ...AddOption) {
+func retainSucceeded(t *testing.T, s *kit.KeyedFixture, key string, opts ...AddOption) {
 	t.Helper()
-	require.NoError(t, s.Add(key, OfThree, Ignore, append(opts, Retain(retention))...))
+	require.NoError(t, s.Add(key, kit.MajorityOf3, kit.Ignore, append(opts, Retain(retention))...))
 	s.Ack(key, 1)
 	require.Equal(t, AckDecided, s.Ack(key, 2))
 }
 
-func requireInUse(t *testing.T, s *Stage, parked, settling, retained int) {
+func requireCapacityInUse(t *testing.T, s *kit.KeyedFixture, parked, settling, retained int) {
 	t.Helper()
 	st := s.Stats()
 	require.Equal(t, []int{parked, settling, retained}, []int{st.Parked, st.Settling, st.Retained}, "parked, settling, retained")
-	Audit(t, s.WaitingList)
+	kit.CheckCounters(t, s.WaitingList)
 }
 
-func owed[K comparable](list *WaitingList[K], peer PeerID) (keys []K) {
+func outstandingKeys[K comparable](list *WaitingList[K], peer PeerID) (keys []K) {
 	for key := range list.Outstanding(peer) {
 		keys = append(keys, key)
 	}
@@ -187,7 +188,7 @@ func owed[K comparable](list *WaitingList[K], peer PeerID) (keys []K) {
 }
 
 // requireMatches checks what peers are known to hold, and of which nothing is known.
-func requireMatches[I Integer](t testing.TB, w *WatermarkList[I], want map[PeerID]I, strangers ...PeerID) {
+func requireMatchIndexes[I Integer](t testing.TB, w *WatermarkList[I], want map[PeerID]I, strangers ...PeerID) {
 	t.Helper()
 	for peer, index := range want {
 		match, ok := w.Match(peer)
@@ -202,7 +203,7 @@ func requireMatches[I Integer](t testing.TB, w *WatermarkList[I], want map[PeerI
 }
 
 // requireBehind checks that SetQuorum names a peer and has changed nothing.
-func requireBehind[I Integer](t testing.TB, w *WatermarkList[I], q Quorum, match map[PeerID]I, peer string) {
+func requireErrBehind[I Integer](t testing.TB, w *WatermarkList[I], q Quorum, match map[PeerID]I, peer string) {
 	t.Helper()
 	before, mark := w.Stats(), w.Watermark()
 	completed, err := w.SetQuorum(q, match)
@@ -217,12 +218,12 @@ func requireBehind[I Integer](t testing.TB, w *WatermarkList[I], q Quorum, match
 // passes are the calls that end several entries. Each ends all that are parked under
 // the keys 0 to n-1, which have had an ack from 1.
 var passes = map[string]func(l *WaitingList[int], clock *FakeClock, s *Session, n int) int{
-	"FailAll": func(l *WaitingList[int], _ *FakeClock, _ *Session, _ int) int { return l.FailAll(ErrTest) },
+	"FailAll": func(l *WaitingList[int], _ *FakeClock, _ *Session, _ int) int { return l.FailAll(kit.ErrTest) },
 	"PeerDown": func(l *WaitingList[int], _ *FakeClock, _ *Session, _ int) int {
-		return l.PeerDown(3, ErrTest) + l.PeerDown(2, ErrTest)
+		return l.PeerDown(3, kit.ErrTest) + l.PeerDown(2, kit.ErrTest)
 	},
 	"FailFunc": func(l *WaitingList[int], _ *FakeClock, _ *Session, n int) int {
-		return l.FailFunc(func(key int) bool { return key < n }, ErrTest)
+		return l.FailFunc(func(key int) bool { return key < n }, kit.ErrTest)
 	},
 	"AckBatch": func(l *WaitingList[int], _ *FakeClock, _ *Session, n int) int {
 		keys := make([]int, n)
@@ -232,7 +233,7 @@ var passes = map[string]func(l *WaitingList[int], clock *FakeClock, s *Session, 
 		return l.AckBatch(keys, 2)
 	},
 	"sweep": func(_ *WaitingList[int], clock *FakeClock, _ *Session, n int) int { clock.Advance(time.Hour); return n },
-	"End":   func(_ *WaitingList[int], _ *FakeClock, s *Session, _ int) int { return s.End(ErrTest) },
+	"End":   func(_ *WaitingList[int], _ *FakeClock, s *Session, _ int) int { return s.End(kit.ErrTest) },
 	"Close": func(l *WaitingList[int], _ *FakeClock, _ *Session, n int) int { _ = l.Close(); return n },
 }
 
@@ -244,9 +245,9 @@ func stackDepth() int {
 
 // closely makes two racers meet more closely than the barrier alone, each a little earlier or later every time. It is
 // for races with a window of a few nanoseconds, which random operations rarely hit.
-func closely(a, b func()) (func(), func()) {
+func alignRacers(a, b func()) (func(), func()) {
 	var arrived, idle atomic.Int64
-	patience := Sized(10_000, 300)
+	patience := quick.FullOrShort(10_000, 300)
 	meet := func(racer func(), early int64) func() {
 		return func() {
 			n := arrived.Add(1)
@@ -262,7 +263,7 @@ func closely(a, b func()) (func(), func()) {
 }
 
 // collected waits for a collection that frees what nobody refers to.
-func collected(freed func() bool) bool {
+func collectUntil(freed func() bool) bool {
 	for tries := 0; tries < 100 && !freed(); tries++ { // a collection may be in progress
 		runtime.GC()
 	}

@@ -15,13 +15,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"go.uber.org/goleak"
 )
 
 func TestInOrder_CallsFirstInFirstOutAndOneAtATime(t *testing.T) {
 	const submitters = 8
-	each := Rounds(20_000)
+	each := kit.Rounds(20_000)
 	execute := InOrder()
 	var running atomic.Int32
 	var called [submitters][]int // written by the runs without a lock: each happens before the next
@@ -74,14 +75,14 @@ func TestInOrder_HasAGoroutineOnlyWhileSomethingIsQueued(t *testing.T) {
 	current := goleak.IgnoreCurrent()
 	execute := InOrder()
 	for range 3 { // it ends, and starts again
-		require.NoError(t, Leaks(current), "nothing is queued")
+		require.NoError(t, kit.FindLeaks(current), "nothing is queued")
 		release, called := make(chan struct{}), make(chan struct{})
 		execute(func() { <-release })
 		execute(func() { close(called) })
 		close(release)
 		<-called
 	}
-	require.NoError(t, Leaks(current), "drained")
+	require.NoError(t, kit.FindLeaks(current), "drained")
 }
 
 func TestInOrder_WorksWithAListInABubble(t *testing.T) {
@@ -89,7 +90,7 @@ func TestInOrder_WorksWithAListInABubble(t *testing.T) {
 		l := New[int](Options{Executor: InOrder(), Timeout: time.Second})
 		var log []int
 		for i := range 5 {
-			require.NoError(t, l.Add(i, OfThree, func(out Outcome[int]) {
+			require.NoError(t, l.Add(i, kit.MajorityOf3, func(out Outcome[int]) {
 				time.Sleep(time.Minute) // the sweeper does not wait for it
 				log = append(log, out.Key)
 			}, Timeout(time.Duration(i+1)*time.Millisecond)))
@@ -104,7 +105,7 @@ func TestInOrder_WorksWithAListInABubble(t *testing.T) {
 
 // Ends that end the next entry, link after link, take constant stack.
 func TestInOrder_NestedEndsTakeConstantStack(t *testing.T) {
-	n := Sized(100_000, 100)
+	n := quick.FullOrShort(100_000, 100)
 	l := New[int](Options{Executor: InOrder(), ManualSweep: true})
 	frames := make([]uintptr, 256)
 	deepest, last := 0, -1
@@ -160,7 +161,7 @@ func TestInOrder_GoesOnAfterGoexit(t *testing.T) {
 			require.NoError(t, l.Close())
 			<-l.Done()
 			require.Equal(t, []int{0, 1, 2, 3, 4, 5, 6, 7, 8, 9}, called)
-			Audit(t, l)
+			kit.CheckCounters(t, l)
 		})
 	}
 }
@@ -247,7 +248,7 @@ func TestInOrder_LetsGoOfARunOnceItHasBeenCalled(t *testing.T) {
 }
 
 func TestInOrder_GivesTheQueueBackAsItDrains(t *testing.T) {
-	if UnderRace() {
+	if quick.UnderRace() {
 		t.Skip("measured without the race detector")
 	}
 	const n = 1_000_000
@@ -257,7 +258,7 @@ func TestInOrder_GivesTheQueueBackAsItDrains(t *testing.T) {
 	half.Add(1)
 	all.Add(1)
 	hold := make(chan struct{})
-	before := HeapInUse()
+	before := kit.HeapInUse()
 	submit(func() { <-release })
 	for i := range n {
 		switch i {
@@ -269,13 +270,13 @@ func TestInOrder_GivesTheQueueBackAsItDrains(t *testing.T) {
 			submit(func() {})
 		}
 	}
-	full := HeapInUse() - before
+	full := kit.HeapInUse() - before
 	require.Less(t, full, int64(n*9), "eight bytes a run")
 	close(release)
 	half.Wait()
-	require.Less(t, HeapInUse()-before, full*6/10, "half of it has been called")
+	require.Less(t, kit.HeapInUse()-before, full*6/10, "half of it has been called")
 	close(hold)
 	all.Wait()
-	require.Less(t, HeapInUse()-before, full/20, "drained")
+	require.Less(t, kit.HeapInUse()-before, full/20, "drained")
 	runtime.KeepAlive(submit)
 }

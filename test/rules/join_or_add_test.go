@@ -13,47 +13,48 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestAddOrJoin_OnlyTheFirstSends(t *testing.T) {
-	s, got := NewStage(Options{}), new(Outcomes[string])
+	s, got := kit.NewKeyedFixture(Options{}), new(kit.Recorder[string])
 	addOrJoin := func(opts ...AddOption) bool {
-		added, err := s.AddOrJoin("k", OfThree, got.Note, opts...)
+		added, err := s.AddOrJoin("k", kit.MajorityOf3, got.Record, opts...)
 		require.NoError(t, err)
 		return added
 	}
 	first := new(Session)
 	require.True(t, addOrJoin(InSession(first), Message("first"), Retain(time.Hour)))
 	require.False(t, addOrJoin(Message("second"), Timeout(time.Nanosecond)))
-	first.End(ErrTest)
-	require.Equal(t, EndSession, got.One(t).End)
+	first.End(kit.ErrTest)
+	require.Equal(t, EndSession, got.TakeOne(t).End)
 
 	s.Clock.Advance(time.Millisecond)
 	require.Equal(t, map[string]any{"k": "first"}, maps.Collect(s.Outstanding(1)), "a join keeps the entry's options")
 	s.Complete("k", 7)
-	require.Equal(t, 7, got.One(t).Value)
+	require.Equal(t, 7, got.TakeOne(t).Value)
 	require.False(t, addOrJoin(), "retained")
-	require.Equal(t, 7, got.One(t).Value)
+	require.Equal(t, 7, got.TakeOne(t).Value)
 
 	s.Clock.Advance(time.Hour)
 	require.True(t, addOrJoin(OnSettled(time.Hour, func(Tally) {})))
 	s.Clock.Advance(time.Minute)
-	require.Equal(t, EndTimedOut, got.One(t).End)
-	added, err := s.AddOrJoin("k", OfThree, got.Note)
+	require.Equal(t, EndTimedOut, got.TakeOne(t).End)
+	added, err := s.AddOrJoin("k", kit.MajorityOf3, got.Record)
 	require.ErrorIs(t, err, ErrDuplicateKey, "settling")
 	require.False(t, added)
 }
 
 func TestOrJoin_ManyAskAndOneIsSent(t *testing.T) {
-	n := Sized(1000, 50)
+	n := quick.FullOrShort(1000, 50)
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{Capacity: n})
 		var all sync.WaitGroup
 		sent, values := 0, make(chan any, n)
 		for range n {
 			all.Go(func() {
-				out, err := l.Wait(t.Context(), 7, OfThree, func() error { sent++; return nil }, OrJoin())
+				out, err := l.Wait(t.Context(), 7, kit.MajorityOf3, func() error { sent++; return nil }, OrJoin())
 				require.NoError(t, err)
 				values <- out.Value
 			})
@@ -61,18 +62,18 @@ func TestOrJoin_ManyAskAndOneIsSent(t *testing.T) {
 		synctest.Wait()
 		require.Equal(t, 1, sent)
 		requireGauges(t, l, n, 0, 0)
-		_, err := l.Wait(t.Context(), 7, OfThree, nil, OrJoin())
+		_, err := l.Wait(t.Context(), 7, kit.MajorityOf3, nil, OrJoin())
 		require.ErrorIs(t, err, ErrFull)
-		_, err = l.Wait(t.Context(), 7, OfThree, nil)
+		_, err = l.Wait(t.Context(), 7, kit.MajorityOf3, nil)
 		require.ErrorIs(t, err, ErrDuplicateKey)
-		Audit(t, l)
+		kit.CheckCounters(t, l)
 		require.True(t, l.Complete(7, "answer"))
 		all.Wait()
 		for range n {
 			require.Equal(t, "answer", <-values)
 		}
 		require.EqualValues(t, n-1, l.Stats().Joined)
-		Audit(t, l)
+		kit.CheckCounters(t, l)
 		require.NoError(t, l.Close())
 	})
 }
@@ -81,12 +82,12 @@ func TestOrJoin_ManyAskAndOneIsSent(t *testing.T) {
 func TestOrJoin_IsNotMeantByATimeoutAndRefusedAfterShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{})
-		require.NoError(t, l.Add(1, OfThree, Ignore))
-		_, err := l.Wait(t.Context(), 1, OfThree, nil, Timeout(time.Second))
+		require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore))
+		_, err := l.Wait(t.Context(), 1, kit.MajorityOf3, nil, Timeout(time.Second))
 		require.ErrorIs(t, err, ErrDuplicateKey)
 		go func() { _ = l.Shutdown(t.Context()) }()
 		synctest.Wait()
-		_, err = l.Wait(t.Context(), 1, OfThree, nil, OrJoin())
+		_, err = l.Wait(t.Context(), 1, kit.MajorityOf3, nil, OrJoin())
 		require.ErrorIs(t, err, ErrClosed)
 		require.True(t, l.Complete(1, nil))
 	})
@@ -94,36 +95,36 @@ func TestOrJoin_IsNotMeantByATimeoutAndRefusedAfterShutdown(t *testing.T) {
 
 // What a Wait that joins brings along is ignored, but not what makes no sense.
 func TestOrJoin_IgnoresWhatBelongsToTheEntry(t *testing.T) {
-	s := NewStage(Options{})
-	require.NoError(t, s.Add("k", OfThree, Ignore, Note("first")))
+	s := kit.NewKeyedFixture(Options{})
+	require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore, Note("first")))
 	wait := func(q Quorum, opts ...AddOption) error {
 		out, err := s.Wait(t.Context(), "k", q, func() error { t.Error("sent"); return nil }, append(opts, OrJoin())...)
 		require.Zero(t, out.End)
 		return err
 	}
 	require.ErrorIs(t, wait(Quorum{}), ErrInvalidQuorum)
-	require.ErrorIs(t, wait(OfThree, Timeout(0)), ErrTimeout)
-	require.ErrorIs(t, wait(OfThree, Remind(0, nil)), ErrInvalidOption)
-	require.ErrorIs(t, s.Add("k", OfThree, Ignore, OrJoin()), ErrInvalidOption)
-	s.PeerDown(8, ErrTest)
-	w := goWait(s, t.Context(), "k", Majority(8), func() error { t.Error("sent"); return nil }, OrJoin(), Note("second"), Timeout(1),
+	require.ErrorIs(t, wait(kit.MajorityOf3, Timeout(0)), ErrTimeout)
+	require.ErrorIs(t, wait(kit.MajorityOf3, Remind(0, nil)), ErrInvalidOption)
+	require.ErrorIs(t, s.Add("k", kit.MajorityOf3, kit.Ignore, OrJoin()), ErrInvalidOption)
+	s.PeerDown(8, kit.ErrTest)
+	w := startWait(s, t.Context(), "k", Majority(8), func() error { t.Error("sent"); return nil }, OrJoin(), Note("second"), Timeout(1),
 		OnSettled(1, func(Tally) { t.Error("settled") }), Remind(1, func(Tally) time.Duration { t.Error("reminded"); return 0 }))
 	s.Clock.Advance(time.Second)
 	p, _ := s.Get("k")
 	require.Equal(t, "first", p.Note)
-	require.Equal(t, FakeStart.Add(10*time.Second), p.Deadline)
+	require.Equal(t, kit.StartTime.Add(10*time.Second), p.Deadline)
 	require.Equal(t, AckNotMember, s.Ack("k", 8))
 	require.True(t, s.Complete("k", 1))
-	<-w.over
+	<-w.returned
 	require.NoError(t, w.err)
-	require.Equal(t, OfThree.String(), w.out.Tally.Quorum().String())
+	require.Equal(t, kit.MajorityOf3.String(), w.out.Tally.Quorum().String())
 	_, err := s.Wait(t.Context(), "k", Majority(8), nil, OrJoin())
 	require.ErrorIs(t, err, ErrUnreachable, "nothing to join: it would have been the first")
-	Audit(t, s.WaitingList)
+	kit.CheckCounters(t, s.WaitingList)
 }
 
 func TestAddOrJoin_NeverFailsBecauseTheEntryEndsInBetween(t *testing.T) {
-	workers, each := 4, Sized(2000, 100)
+	workers, each := 4, quick.FullOrShort(2000, 100)
 	list := New[int](Options{Timeout: Forever})
 	var sent, completed, called atomic.Int64
 	var wg sync.WaitGroup
@@ -147,11 +148,11 @@ func TestAddOrJoin_NeverFailsBecauseTheEntryEndsInBetween(t *testing.T) {
 }
 
 func TestTwoWaitsWithOrJoinShareOneEnd(t *testing.T) {
-	list, _ := manual(Options{})
+	list, _ := newManualSweepList(Options{})
 	var sent atomic.Int32
 	var failed atomic.Bool
 	wait := func() {
-		out, err := list.Wait(context.Background(), 1, OfThree, func() error {
+		out, err := list.Wait(context.Background(), 1, kit.MajorityOf3, func() error {
 			sent.Add(1)
 			for spins := 0; list.Len() < 2 && spins < 200; spins++ {
 			}
@@ -163,12 +164,12 @@ func TestTwoWaitsWithOrJoinShareOneEnd(t *testing.T) {
 			failed.Store(true)
 		}
 	}
-	first, second := closely(wait, wait)
+	first, second := alignRacers(wait, wait)
 	joined := uint64(0)
-	Collide(Rounds(10_000), func() { sent.Store(0) }, func() {
+	kit.Race(kit.Rounds(10_000), func() { sent.Store(0) }, func() {
 		require.False(t, failed.Load())
 		joined += 2 - uint64(sent.Load())
 	}, first, second)
 	require.Equal(t, joined, list.Stats().Joined, "who did not send has joined")
-	Audit(t, list)
+	kit.CheckCounters(t, list)
 }

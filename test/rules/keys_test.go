@@ -8,23 +8,23 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func parkAndAck[K comparable](t *testing.T, a, b K) {
 	t.Helper()
-	var outs Outcomes[K]
+	var outs kit.Recorder[K]
 	l := New[K](Options{Timeout: time.Hour})
 	defer l.Close()
-	require.NoError(t, l.Add(a, Majority(1), outs.Note))
+	require.NoError(t, l.Add(a, Majority(1), outs.Record))
 	require.Equal(t, AckUnknown, l.Ack(b, 1))
-	require.NoError(t, l.Add(b, Majority(1), outs.Note))
-	require.ErrorIs(t, l.Add(a, Majority(1), outs.Note), ErrDuplicateKey)
+	require.NoError(t, l.Add(b, Majority(1), outs.Record))
+	require.ErrorIs(t, l.Add(a, Majority(1), outs.Record), ErrDuplicateKey)
 	require.Equal(t, AckDecided, l.Ack(b, 1))
-	require.True(t, outs.One(t).Key == b)
+	require.True(t, outs.TakeOne(t).Key == b)
 	require.Equal(t, AckDecided, l.Ack(a, 1))
-	require.True(t, outs.One(t).Key == a)
-	Audit(t, l)
+	require.True(t, outs.TakeOne(t).Key == a)
+	kit.CheckCounters(t, l)
 }
 
 func TestKeys_WhateverComparableAdmits(t *testing.T) {
@@ -47,36 +47,36 @@ func TestKeys_WhateverComparableAdmits(t *testing.T) {
 
 // The key is used again while references to its first use are still about.
 func TestSlots_TheSecondUseOfAKeyIsUntouched(t *testing.T) {
-	for _, ending := range Endings {
-		if ending.All && ending.End != EndTimedOut && ending.End != EndSession {
+	for _, ending := range kit.Endings {
+		if ending.EndsAll && ending.End != EndTimedOut && ending.End != EndSession {
 			continue // these end the second one too, rightly
 		}
-		var outs Outcomes[string]
-		s := NewStage(Options{})
-		s.Park(t, "k", outs.Note)
+		var outs kit.Recorder[string]
+		s := kit.NewKeyedFixture(Options{})
+		s.Park(t, "k", outs.Record)
 		for p := range s.All() { // somebody has seen the first and goes on later
 			ending.Run(s, p.Key)
-			require.Equal(t, ending.End, outs.One(t).End)
-			require.NoError(t, s.Add("k", OfThree, outs.Note, Timeout(2*time.Hour)))
+			require.Equal(t, ending.End, outs.TakeOne(t).End)
+			require.NoError(t, s.Add("k", kit.MajorityOf3, outs.Record, Timeout(2*time.Hour)))
 		}
-		s.Session.End(ErrTest)
+		s.Session.End(kit.ErrTest)
 		s.Sweep()
 		s.Clock.Advance(time.Hour)
-		s.Session.End(ErrTest)
+		s.Session.End(kit.ErrTest)
 		require.Empty(t, outs.Take(), ending.Name)
 		p, ok := s.Get("k")
 		require.True(t, ok)
 		require.Empty(t, slices.Collect(p.Tally.Acked()), "a new entry begins without answers")
 		require.Zero(t, s.Session.Len())
 		s.Clock.Advance(time.Hour)
-		require.Equal(t, EndTimedOut, outs.One(t).End)
+		require.Equal(t, EndTimedOut, outs.TakeOne(t).End)
 	}
 }
 
 func TestKeys_NegativeZeroIsZero(t *testing.T) {
 	l := New[any](Options{Timeout: time.Hour})
 	defer l.Close()
-	require.NoError(t, l.Add(0.0, Majority(1), Ignore))
+	require.NoError(t, l.Add(0.0, Majority(1), kit.Ignore))
 	require.Equal(t, AckDecided, l.Ack(math.Copysign(0, -1), 1))
 }
 
@@ -86,7 +86,7 @@ func TestKeys_NaNIsParkedNeverAckedAndLetGo(t *testing.T) {
 		f  float64
 	}
 	nan := any(pair{1, math.NaN()})
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	for name, end := range map[string]func(l *WaitingList[any]) int{
 		"deadline": func(l *WaitingList[any]) int { clock.Advance(10 * time.Second); return 3 },
 		"FailAll":  func(l *WaitingList[any]) int { return l.FailAll(nil) },
@@ -96,10 +96,10 @@ func TestKeys_NaNIsParkedNeverAckedAndLetGo(t *testing.T) {
 		"PeerDown": func(l *WaitingList[any]) int { return l.PeerDown(1, nil) + l.PeerDown(2, nil) },
 		"Close":    func(l *WaitingList[any]) int { _ = l.Close(); return 3 },
 	} {
-		var outs Outcomes[any]
+		var outs kit.Recorder[any]
 		l := New[any](Options{Clock: clock})
 		for range 3 { // it is no duplicate of itself
-			require.NoError(t, l.Add(nan, OfThree, outs.Note), name)
+			require.NoError(t, l.Add(nan, kit.MajorityOf3, outs.Record), name)
 		}
 		require.Equal(t, AckUnknown, l.Ack(nan, 1))
 		require.False(t, l.Complete(nan, nil))
@@ -107,10 +107,10 @@ func TestKeys_NaNIsParkedNeverAckedAndLetGo(t *testing.T) {
 		require.EqualValues(t, 3, l.Stats().AcksUnknown)
 		_, ok := l.Get(nan)
 		require.False(t, ok || l.Has(nan) || l.Extend(nan, time.Hour))
-		require.ErrorIs(t, l.Join(nan, outs.Note), ErrUnknownKey)
+		require.ErrorIs(t, l.Join(nan, outs.Record), ErrUnknownKey)
 		require.Equal(t, 3, end(l), name)
 		require.Len(t, outs.Take(), 3, name)
-		Audit(t, l)
+		kit.CheckCounters(t, l)
 		require.Zero(t, l.Len())
 	}
 }
@@ -118,13 +118,13 @@ func TestKeys_NaNIsParkedNeverAckedAndLetGo(t *testing.T) {
 func TestKeys_UnhashablePanicsInTheCallerAndChangesNothing(t *testing.T) {
 	l := New[any](Options{Timeout: time.Hour, Capacity: 2})
 	defer l.Close()
-	var outs Outcomes[any]
-	require.NoError(t, l.Add("fine", Majority(1), outs.Note))
+	var outs kit.Recorder[any]
+	require.NoError(t, l.Add("fine", Majority(1), outs.Record))
 	before := l.Stats()
 	for _, bad := range []any{[]int{1}, map[int]int{}, func() {}, struct{ x any }{[]int{}}, [1]any{[]int{}}} {
 		for name, call := range map[string]func(){
-			"Add":       func() { _ = l.Add(bad, OfThree, outs.Note) },
-			"Wait":      func() { _, _ = l.Wait(t.Context(), bad, OfThree, func() error { t.Error("sent"); return nil }) },
+			"Add":       func() { _ = l.Add(bad, kit.MajorityOf3, outs.Record) },
+			"Wait":      func() { _, _ = l.Wait(t.Context(), bad, kit.MajorityOf3, func() error { t.Error("sent"); return nil }) },
 			"Ack":       func() { l.Ack(bad, 1) },
 			"AckWith":   func() { l.AckWith(bad, 1, 1) },
 			"Nack":      func() { l.Nack(bad, 1, nil) },
@@ -134,14 +134,14 @@ func TestKeys_UnhashablePanicsInTheCallerAndChangesNothing(t *testing.T) {
 			"AckBatch":  func() { l.AckBatch([]any{"fine", bad}, 1) },
 			"Has":       func() { l.Has(bad) },
 			"Extend":    func() { l.Extend(bad, time.Hour) },
-			"Join":      func() { _ = l.Join(bad, outs.Note) },
-			"SetQuorum": func() { _, _ = l.SetQuorum(bad, OfThree) },
+			"Join":      func() { _ = l.Join(bad, outs.Record) },
+			"SetQuorum": func() { _, _ = l.SetQuorum(bad, kit.MajorityOf3) },
 		} {
 			require.Panics(t, call, "%s(%T)", name, bad)
 		}
 	}
 	require.Equal(t, before, l.Stats())
-	Audit(t, l) // nothing is locked, and "fine" was not acked by the batch
+	kit.CheckCounters(t, l) // nothing is locked, and "fine" was not acked by the batch
 	require.Equal(t, AckDecided, l.Ack("fine", 1))
-	outs.One(t)
+	outs.TakeOne(t)
 }

@@ -14,48 +14,48 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 var jointForAllocs = AllOf(Weighted(2, map[PeerID]uint64{1: 1, 2: 1, 3: 2}), Majority(1, 2, 3))
 
 func TestClaim_RequestAllocatesNothing(t *testing.T) {
-	if UnderRace() {
+	if quick.UnderRace() {
 		t.Skip("the race detector allocates")
 	}
 	keys := make([]uint64, 128)
 	for i := range keys {
 		keys[i] = uint64(i)
 	}
-	wide := Majority(Span(1, 64)...)
+	wide := Majority(kit.PeerRange(1, 64)...)
 	l := New[uint64](Options{Timeout: time.Hour, Capacity: 1000})
 	defer l.Close()
-	require.NoError(t, l.Add(1<<40, OfThree, Ignore))
+	require.NoError(t, l.Add(1<<40, kit.MajorityOf3, kit.Ignore))
 	crowded := New[uint64](Options{Timeout: time.Hour, Shards: 1}) // so that it has an index
 	for key := range uint64(100) {
-		require.NoError(t, crowded.Add(1000+key, OfThree, Ignore))
+		require.NoError(t, crowded.Add(1000+key, kit.MajorityOf3, kit.Ignore))
 	}
 	claims := map[string]func(){
 		"Add, two acks, a late third": func() {
-			_ = l.Add(7, OfThree, Ignore)
+			_ = l.Add(7, kit.MajorityOf3, kit.Ignore)
 			l.Ack(7, 1)
 			l.Ack(7, 2)
 			l.Ack(7, 3)
 		},
 		"its own timeout": func() {
-			_ = l.Add(7, OfThree, Ignore, Timeout(time.Hour), InSession(nil))
+			_ = l.Add(7, kit.MajorityOf3, kit.Ignore, Timeout(time.Hour), InSession(nil))
 			l.Ack(7, 1)
 			l.Ack(7, 1)
 			l.Ack(7, 9)
 			l.Ack(7, 2)
 		},
-		"weights and parts": func() { _ = l.Add(7, jointForAllocs, Ignore); l.Ack(7, 1); l.Ack(7, 2); l.Ack(7, 3) },
-		"64 members":        func() { _ = l.Add(7, wide, Ignore); l.Ack(7, 64); l.Ack(7, 1); l.Complete(7, nil) },
-		"Fail":              func() { _ = l.Add(7, OfThree, Ignore); l.Fail(7, nil) },
+		"weights and parts": func() { _ = l.Add(7, jointForAllocs, kit.Ignore); l.Ack(7, 1); l.Ack(7, 2); l.Ack(7, 3) },
+		"64 members":        func() { _ = l.Add(7, wide, kit.Ignore); l.Ack(7, 64); l.Ack(7, 1); l.Complete(7, nil) },
+		"Fail":              func() { _ = l.Add(7, kit.MajorityOf3, kit.Ignore); l.Fail(7, nil) },
 		"AckBatch of 128, the most": func() {
 			for _, key := range keys {
-				_ = l.Add(key, OfThree, Ignore)
+				_ = l.Add(key, kit.MajorityOf3, kit.Ignore)
 			}
 			l.AckBatch(keys, 1)
 			l.AckBatch(keys, 2)
@@ -64,23 +64,23 @@ func TestClaim_RequestAllocatesNothing(t *testing.T) {
 		"AckBatch that ends nothing": func() { l.AckBatch(keys[:1], 1) },
 		"FailAll of 128": func() {
 			for _, key := range keys {
-				_ = l.Add(key, OfThree, Ignore)
+				_ = l.Add(key, kit.MajorityOf3, kit.Ignore)
 			}
 			l.FailAll(nil)
-			_ = l.Add(1<<40, OfThree, Ignore)
+			_ = l.Add(1<<40, kit.MajorityOf3, kit.Ignore)
 		},
 		"among a hundred in one shard": func() {
 			for i, key := range keys[:8] {
-				_ = crowded.Add(key, OfThree, Ignore, Timeout(time.Hour-time.Duration(i)*time.Second))
+				_ = crowded.Add(key, kit.MajorityOf3, kit.Ignore, Timeout(time.Hour-time.Duration(i)*time.Second))
 			}
 			for _, key := range keys[:8] {
 				crowded.Fail(key, nil)
 			}
 		},
 		"refusals": func() {
-			_ = l.Add(1<<40, OfThree, Ignore)
-			_ = l.Add(7, OfThree, nil)
-			_ = l.Add(7, OfThree, Ignore, Timeout(0))
+			_ = l.Add(1<<40, kit.MajorityOf3, kit.Ignore)
+			_ = l.Add(7, kit.MajorityOf3, nil)
+			_ = l.Add(7, kit.MajorityOf3, kit.Ignore, Timeout(0))
 		},
 		"looks": func() { l.Len(); l.Stats(); l.Get(1 << 40); l.Has(1 << 40) },
 	}
@@ -91,7 +91,7 @@ func TestClaim_RequestAllocatesNothing(t *testing.T) {
 }
 
 func TestClaim_WaitAllocatesNothing(t *testing.T) {
-	if UnderRace() {
+	if quick.UnderRace() {
 		t.Skip("the race detector allocates")
 	}
 	l, w := New[uint64](Options{Timeout: time.Hour}), NewWatermarkList[uint64](0, Options{Timeout: time.Hour})
@@ -111,12 +111,12 @@ func TestClaim_WaitAllocatesNothing(t *testing.T) {
 	for name, wait := range map[string]func() error{
 		"WaitingList": func() error {
 			key++
-			_, err := l.Wait(ctx, key, OfThree, send)
+			_, err := l.Wait(ctx, key, kit.MajorityOf3, send)
 			return err
 		},
 		"with a timeout": func() error {
 			key++
-			_, err := l.Wait(ctx, key, OfThree, send, Timeout(time.Hour/2))
+			_, err := l.Wait(ctx, key, kit.MajorityOf3, send, Timeout(time.Hour/2))
 			return err
 		},
 		"WatermarkList": func() error {
@@ -140,13 +140,13 @@ func TestClaim_WaitAllocatesNothing(t *testing.T) {
 }
 
 func TestClaim_WaitThatParksNothingAllocatesOneObject(t *testing.T) {
-	if UnderRace() {
+	if quick.UnderRace() {
 		t.Skip("the race detector allocates")
 	}
 	l, w := New[int](Options{Timeout: time.Hour, Capacity: 1}), NewWatermarkList(10, Options{Timeout: time.Hour})
-	require.NoError(t, l.Add(1, OfThree, Ignore))
+	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore))
 	for name, wait := range map[string]func(){
-		"refused by a WaitingList":   func() { _, _ = l.Wait(t.Context(), 2, OfThree, nil) },
+		"refused by a WaitingList":   func() { _, _ = l.Wait(t.Context(), 2, kit.MajorityOf3, nil) },
 		"refused by a WatermarkList": func() { _, _ = w.Wait(t.Context(), 20, Timeout(0)) },
 		"reached":                    func() { _, _ = w.Wait(t.Context(), 5) },
 	} {
@@ -158,11 +158,11 @@ func TestClaim_WaitThatParksNothingAllocatesOneObject(t *testing.T) {
 // heapOf returns what the heap holds for each of n lists, with its timer.
 func heapOf[L io.Closer](t *testing.T, n int, made func() L) int64 {
 	lists := make([]L, 0, n)
-	before := HeapInUse()
+	before := kit.HeapInUse()
 	for range n {
 		lists = append(lists, made())
 	}
-	after := HeapInUse()
+	after := kit.HeapInUse()
 	t.Cleanup(func() { // or these would be freed during the next measurement
 		for _, l := range lists {
 			_ = l.Close()
@@ -173,7 +173,7 @@ func heapOf[L io.Closer](t *testing.T, n int, made func() L) int64 {
 
 // All structures counted. Lists that were used hold nothing any more.
 func TestClaim_HeapOfAnIdleList(t *testing.T) {
-	if UnderRace() || strconv.IntSize != 64 {
+	if quick.UnderRace() || strconv.IntSize != 64 {
 		t.Skip("said of 64 bits, without the race detector")
 	}
 	if os.Getenv("WAITLIST_ALONE") == "" { // the timers of other tests free their lists at any time
@@ -195,7 +195,7 @@ func TestClaim_HeapOfAnIdleList(t *testing.T) {
 	unused := func(*WaitingList[uint64]) {}
 	oneAtATime := func(l *WaitingList[uint64]) {
 		for key := range uint64(2000) {
-			require.NoError(t, l.Add(key, OfThree, Ignore))
+			require.NoError(t, l.Add(key, kit.MajorityOf3, kit.Ignore))
 			l.Ack(key, 1)
 			l.Ack(key, 2)
 			l.Ack(key, 3)
@@ -203,7 +203,7 @@ func TestClaim_HeapOfAnIdleList(t *testing.T) {
 	}
 	manyAtOnce := func(l *WaitingList[uint64]) { // at a size at which the tables are none too full
 		for key := range uint64(100_000) {
-			require.NoError(t, l.Add(key, OfThree, Ignore, Timeout(time.Hour+time.Duration(uint32(key)*2654435761))))
+			require.NoError(t, l.Add(key, kit.MajorityOf3, kit.Ignore, Timeout(time.Hour+time.Duration(uint32(key)*2654435761))))
 		}
 		for key := range uint64(100_000) {
 			l.Fail(key, nil)
@@ -228,7 +228,7 @@ func TestClaim_HeapOfAnIdleList(t *testing.T) {
 }
 
 func TestClaim_HeapPerParkedEntry(t *testing.T) {
-	if UnderRace() {
+	if quick.UnderRace() {
 		t.Skip("measured without the race detector")
 	}
 	const n = 200_000
@@ -240,18 +240,18 @@ func TestClaim_HeapPerParkedEntry(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := New[uint64](Options{})
-			done := Callback[uint64](Ignore[uint64])
-			before := HeapInUse()
+			done := Callback[uint64](kit.Ignore[uint64])
+			before := kit.HeapInUse()
 			for i := range n {
-				if l.Add(uint64(i), OfThree, done, Timeout(timeout(i))) != nil {
+				if l.Add(uint64(i), kit.MajorityOf3, done, Timeout(timeout(i))) != nil {
 					t.Fatal("refused")
 				}
 			}
-			per := float64(HeapInUse()-before) / n
+			per := float64(kit.HeapInUse()-before) / n
 			t.Logf("%.1f bytes", per)
 			assert.LessOrEqual(t, per, 112.0)
 			require.Equal(t, n, l.FailAll(nil))
-			assert.Less(t, HeapInUse()-before, int64(1<<20), "and it is given back")
+			assert.Less(t, kit.HeapInUse()-before, int64(1<<20), "and it is given back")
 			runtime.KeepAlive(l)
 		})
 	}
@@ -261,32 +261,32 @@ func TestClaim_HeapPerParkedEntry(t *testing.T) {
 func TestGrowth_MemoryFollowsWhatIsParked(t *testing.T) {
 	for name, request := range map[string]func(l *WaitingList[int], s *Session, key int){
 		"acks": func(l *WaitingList[int], _ *Session, key int) {
-			_ = l.Add(key, OfThree, Ignore, Timeout(time.Hour))
+			_ = l.Add(key, kit.MajorityOf3, kit.Ignore, Timeout(time.Hour))
 			l.Ack(key-50, 1)
 			l.Ack(key-100, 2)
 		},
 		"responses, reasons and a session": func(l *WaitingList[int], s *Session, key int) {
-			_ = l.Add(key, OfThree, Ignore, InSession(s))
+			_ = l.Add(key, kit.MajorityOf3, kit.Ignore, InSession(s))
 			l.AckWith(key-50, 1, key)
-			l.Nack(key-60, 3, ErrTest)
+			l.Nack(key-60, 3, kit.ErrTest)
 			l.AckWith(key-100, 2, key)
 		},
 		"random timeouts": func(l *WaitingList[int], _ *Session, key int) {
-			_ = l.Add(key, OfThree, Ignore, Timeout(time.Hour+time.Duration(rand.Int64N(1e12))))
+			_ = l.Add(key, kit.MajorityOf3, kit.Ignore, Timeout(time.Hour+time.Duration(rand.Int64N(1e12))))
 			l.Ack(key-50, 1)
 			l.Ack(key-100, 2)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l, s := New[int](Options{Timeout: time.Hour}), new(Session)
-			quick.Long(t) // growth shows only after many requests
-			before := HeapInUse()
+			quick.Skip(t) // growth shows only after many requests
+			before := kit.HeapInUse()
 			for key := range 1_000_000 {
 				request(l, s, key)
 			}
 			require.Equal(t, 100, l.Len())
-			assert.Less(t, HeapInUse()-before, int64(256<<10))
-			Audit(t, l)
+			assert.Less(t, kit.HeapInUse()-before, int64(256<<10))
+			kit.CheckCounters(t, l)
 			require.NoError(t, l.Close())
 			runtime.KeepAlive(s)
 		})
@@ -294,7 +294,7 @@ func TestGrowth_MemoryFollowsWhatIsParked(t *testing.T) {
 }
 
 func TestGrowth_MemoryIsGivenBackAsTheListDrains(t *testing.T) {
-	if UnderRace() {
+	if quick.UnderRace() {
 		t.Skip("measured without the race detector")
 	}
 	const n = 30_000
@@ -310,13 +310,13 @@ func TestGrowth_MemoryIsGivenBackAsTheListDrains(t *testing.T) {
 		for _, random := range []bool{false, true} {
 			t.Run(name, func(t *testing.T) {
 				l := New[uint64](Options{Timeout: time.Hour})
-				before := HeapInUse()
+				before := kit.HeapInUse()
 				for i := range n {
 					timeout := time.Hour
 					if random {
 						timeout += time.Duration(rand.Int64N(1e12))
 					}
-					require.NoError(t, l.Add(uint64(i), OfThree, Ignore, Timeout(timeout)))
+					require.NoError(t, l.Add(uint64(i), kit.MajorityOf3, kit.Ignore, Timeout(timeout)))
 				}
 				left := int64(0)
 				for i := range n {
@@ -326,8 +326,8 @@ func TestGrowth_MemoryIsGivenBackAsTheListDrains(t *testing.T) {
 						l.Fail(uint64(i), nil)
 					}
 				}
-				assert.Less(t, HeapInUse()-before, 200*left+256<<10, "for %d of %d", left, n)
-				Audit(t, l)
+				assert.Less(t, kit.HeapInUse()-before, 200*left+256<<10, "for %d of %d", left, n)
+				kit.CheckCounters(t, l)
 				require.NoError(t, l.Close())
 			})
 		}

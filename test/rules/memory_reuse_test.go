@@ -14,7 +14,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // What is added while a shard that was large shrinks is found, and no memory is left behind.
@@ -22,13 +23,13 @@ func TestSlots_OfALargeShardComeAndGo(t *testing.T) {
 	l := New[int](Options{ManualSweep: true, Shards: 1})
 	const n = 200
 	for key := range n {
-		require.NoError(t, l.Add(key, OfThree, Ignore))
+		require.NoError(t, l.Add(key, kit.MajorityOf3, kit.Ignore))
 	}
 	for key := range n {
 		require.True(t, l.Fail(key, nil))
 		if key%20 == 0 {
-			require.NoError(t, l.Add(n+key, OfThree, Ignore))
-			Audit(t, l)
+			require.NoError(t, l.Add(n+key, kit.MajorityOf3, kit.Ignore))
+			kit.CheckCounters(t, l)
 		}
 	}
 	require.Equal(t, n/20, l.FailAll(nil))
@@ -38,21 +39,21 @@ var errCrowd = errors.New("ended by the test")
 
 // Thousands leave while many more stay. The memory of those that have left is not kept for ever.
 func TestWaitingList_ThousandsLeaveOfMany(t *testing.T) {
-	n, leave := Sized(14_000, 1400), Sized(4_097, 410)
+	n, leave := quick.FullOrShort(14_000, 1400), quick.FullOrShort(4_097, 410)
 	list := New[int](Options{Shards: 1, ManualSweep: true})
 	for key := range n {
-		require.NoError(t, list.Add(key, All(1), Ignore))
+		require.NoError(t, list.Add(key, All(1), kit.Ignore))
 	}
 	for key := range leave {
 		require.Equal(t, AckDecided, list.Ack(key*7919%n, 1))
 	}
-	CheckInvariants(t, list)
+	kit.CheckInvariants(t, list)
 	require.Equal(t, n-leave, list.Len())
 	for key := range leave {
 		require.False(t, list.Has(key*7919%n))
 	}
 	require.Equal(t, n-leave, list.FailAll(errCrowd))
-	Audit(t, list)
+	kit.CheckCounters(t, list)
 }
 
 func TestWaiters_FollowTheirEntryWhenTheShardIsCompacted(t *testing.T) {
@@ -60,15 +61,15 @@ func TestWaiters_FollowTheirEntryWhenTheShardIsCompacted(t *testing.T) {
 		const last = 500
 		l := New[int](Options{Shards: 1})
 		for key := range last + 1 {
-			require.NoError(t, l.Add(key, OfThree, Ignore))
+			require.NoError(t, l.Add(key, kit.MajorityOf3, kit.Ignore))
 		}
-		var outs Outcomes[int]
+		var outs kit.Recorder[int]
 		var session Session
-		require.NoError(t, l.Join(last, outs.Note, InSession(&session)))
+		require.NoError(t, l.Join(last, outs.Record, InSession(&session)))
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() {
-			out, _ := l.Wait(ctx, last, OfThree, nil, OrJoin())
-			outs.Note(out)
+			out, _ := l.Wait(ctx, last, kit.MajorityOf3, nil, OrJoin())
+			outs.Record(out)
 		}()
 		synctest.Wait()
 		require.Equal(t, last, l.FailFunc(func(key int) bool { return key < last }, nil))
@@ -78,7 +79,7 @@ func TestWaiters_FollowTheirEntryWhenTheShardIsCompacted(t *testing.T) {
 		require.Equal(t, 1, session.End(nil))
 		require.Equal(t, []int{last, last}, outs.Keys())
 		require.Equal(t, 1, l.FailAll(nil))
-		Audit(t, l)
+		kit.CheckCounters(t, l)
 	})
 }
 
@@ -90,13 +91,13 @@ func TestSlots_EntriesKeepTheirOwnWhileOthersComeAndGo(t *testing.T) {
 		deadline time.Time
 		session  int
 	}
-	dice := rand.New(rand.NewPCG(Seed(t), 0))
-	clock := NewFakeClock(FakeStart)
+	dice := rand.New(rand.NewPCG(kit.Seed(t), 0))
+	clock := NewFakeClock(kit.StartTime)
 	l := New[int](Options{Clock: clock, ManualSweep: true, Shards: 1})
 	var sessions [3]Session
 	model := map[int]want{}
 	rule := AtLeast(4, 1, 2, 3, 4)
-	for range Sized(20_000, 50) {
+	for range quick.FullOrShort(20_000, 50) {
 		key := dice.IntN(200)
 		w, parked := model[key]
 		switch op := dice.IntN(10); {
@@ -107,10 +108,10 @@ func TestSlots_EntriesKeepTheirOwnWhileOthersComeAndGo(t *testing.T) {
 			if w.session < 3 {
 				opts = append(opts, InSession(&sessions[w.session]))
 			}
-			require.NoError(t, l.Add(key, rule, Ignore, opts...))
+			require.NoError(t, l.Add(key, rule, kit.Ignore, opts...))
 			model[key] = w
 		case op < 5:
-			require.ErrorIs(t, l.Add(key, rule, Ignore), ErrDuplicateKey)
+			require.ErrorIs(t, l.Add(key, rule, kit.Ignore), ErrDuplicateKey)
 		case op < 8 && parked:
 			w.acked++
 			model[key] = w
@@ -149,7 +150,7 @@ func TestSlots_EntriesKeepTheirOwnWhileOthersComeAndGo(t *testing.T) {
 		require.Equal(t, held[i], sessions[i].End(nil))
 	}
 	require.Equal(t, held[3], l.Len())
-	Audit(t, l)
+	kit.CheckCounters(t, l)
 }
 
 // crowd is a list with one shard beside a map that must say the same. The number of entries swings between none and
@@ -158,7 +159,7 @@ type crowd struct {
 	t        *testing.T
 	rng      *rand.Rand
 	clock    *FakeClock
-	list     List[int]
+	list     kit.List[int]
 	deadline map[int]time.Time // by key, of what is parked
 	next     int
 	notes    bool               // some of what is parked now gets a note
@@ -229,7 +230,7 @@ func (c *crowd) play(add, few, many func()) {
 		c.end(func(int) bool { return true }, func() int { return c.list.FailAll(nil) })
 		c.notes = !c.notes
 	}
-	for range Sized(60, 4) {
+	for range quick.FullOrShort(60, 4) {
 		for goal, patience := c.rng.IntN(1<<(3+c.rng.IntN(7))), 3000; len(c.deadline) != goal && patience > 0; patience-- {
 			switch roll := c.rng.IntN(100); {
 			case roll == 0:
@@ -253,13 +254,13 @@ func (c *crowd) play(add, few, many func()) {
 		c.look()
 	}
 	everybody()
-	Audit(c.t, c.list)
+	kit.CheckCounters(c.t, c.list)
 }
 
 // look compares all that is parked.
 func (c *crowd) look() {
-	Poison(c.list)
-	CheckInvariants(c.t, c.list)
+	kit.PoisonFreeMemory(c.list)
+	kit.CheckInvariants(c.t, c.list)
 	require.Equal(c.t, len(c.deadline), c.list.Len())
 	var parked []Parked[int]
 	if c.rng.IntN(2) == 0 {
@@ -276,7 +277,7 @@ func (c *crowd) look() {
 
 func newCrowd(t *testing.T) *crowd {
 	return &crowd{
-		t: t, rng: rand.New(rand.NewPCG(Seed(t), 0)), clock: NewFakeClock(FakeStart),
+		t: t, rng: rand.New(rand.NewPCG(kit.Seed(t), 0)), clock: NewFakeClock(kit.StartTime),
 		deadline: map[int]time.Time{},
 	}
 }
@@ -363,14 +364,14 @@ func TestSlots_AnOlderReferenceToARecycledOneReachesNobody(t *testing.T) {
 		}
 	}
 	var sessionA, sessionB *Session
-	Collide(Rounds(50_000), func() {
+	kit.Race(kit.Rounds(50_000), func() {
 		for i := range ends {
 			ends[i].Store(0)
 		}
 		sessionA, sessionB = new(Session), new(Session)
 		require.NoError(t, l.Add(a, Majority(1), note(0), InSession(sessionA)))
 		require.NoError(t, l.Add(b, Majority(1), note(1), InSession(sessionB)))
-		require.NoError(t, l.Add(c, OfThree, note(2)))
+		require.NoError(t, l.Add(c, kit.MajorityOf3, note(2)))
 	}, func() {
 		require.Contains(t, []End{EndReached, EndSession}, End(ends[0].Load()))
 		require.Contains(t, []End{EndReached, EndSession}, End(ends[1].Load()))
@@ -382,7 +383,7 @@ func TestSlots_AnOlderReferenceToARecycledOneReachesNobody(t *testing.T) {
 	},
 		func() { l.Ack(a, 1); l.Ack(b, 1) },
 		func() { sessionA.End(nil) },
-		func() { sessionB.End(nil); assert.NoError(t, l.Add(d, OfThree, note(3))) },
+		func() { sessionB.End(nil); assert.NoError(t, l.Add(d, kit.MajorityOf3, note(3))) },
 	)
-	Audit(t, l)
+	kit.CheckCounters(t, l)
 }

@@ -12,21 +12,21 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // someEndings is for tests that collect garbage after each ending. A quick run takes an ack, a deadline and Close.
-func someEndings() []Ending {
-	return slices.DeleteFunc(slices.Clone(Endings), func(e Ending) bool {
-		return Quick() && e.Name != "Ack" && e.Name != "deadline" && e.Name != "Close"
+func someEndings() []kit.Ending {
+	return slices.DeleteFunc(slices.Clone(kit.Endings), func(e kit.Ending) bool {
+		return quick.Enabled() && e.Name != "Ack" && e.Name != "deadline" && e.Name != "Close"
 	})
 }
 
 // Whatever an entry held is let go when it ends, not when its timeout would have
 // come: a MiB of payload in callbacks, responses, reasons, sessions and keys.
 func TestEnd_LetsGoOfEveryPayloadAtOnce(t *testing.T) {
-	n := Sized(500, 50)
+	n := quick.FullOrShort(500, 50)
 	type payload [1 << 10]byte
 	type reason struct {
 		error
@@ -34,7 +34,7 @@ func TestEnd_LetsGoOfEveryPayloadAtOnce(t *testing.T) {
 	}
 	for _, ending := range someEndings() {
 		t.Run(ending.Name, func(t *testing.T) {
-			s := NewStage(Options{})
+			s := kit.NewKeyedFixture(Options{})
 			var weaks []weak.Pointer[payload]
 			watched := func() *payload {
 				p := new(payload)
@@ -44,13 +44,13 @@ func TestEnd_LetsGoOfEveryPayloadAtOnce(t *testing.T) {
 			func() {
 				// Neighbours in the shards outlive it, so that its slot is filled by another.
 				for i := range n {
-					require.NoError(t, s.Add(strconv.Itoa(i), External(), Ignore))
+					require.NoError(t, s.Add(strconv.Itoa(i), External(), kit.Ignore))
 				}
 				captured := watched()
 				s.Park(t, "k", func(Outcome[string]) { captured[0]++ })
-				s.Nack("k", 3, reason{ErrTest, watched()})
+				s.Nack("k", 3, reason{kit.ErrTest, watched()})
 				s.AckWith("k", 3, watched())
-				s.Nack("k", 2, reason{ErrTest, watched()})
+				s.Nack("k", 2, reason{kit.ErrTest, watched()})
 				s.Ack("k", 2)
 				require.Equal(t, n, s.Len(), "ended by 2 and 3")
 
@@ -60,24 +60,24 @@ func TestEnd_LetsGoOfEveryPayloadAtOnce(t *testing.T) {
 
 				captured = watched()
 				session := new(Session)
-				if s.Add("session", OfThree, func(Outcome[string]) { captured[0]++ }, InSession(session)) == nil {
-					session.End(reason{ErrTest, watched()})
+				if s.Add("session", kit.MajorityOf3, func(Outcome[string]) { captured[0]++ }, InSession(session)) == nil {
+					session.End(reason{kit.ErrTest, watched()})
 				}
 				big := watched()
-				_, _ = s.Wait(t.Context(), "wait", OfThree, func() error {
+				_, _ = s.Wait(t.Context(), "wait", kit.MajorityOf3, func() error {
 					big[0]++
 					s.AckWith("wait", 1, big)
 					s.Complete("wait", big)
 					return nil
 				})
-				_, _ = s.Wait(t.Context(), "wait", OfThree, func() error { big[0]++; return reason{ErrTest, big} })
+				_, _ = s.Wait(t.Context(), "wait", kit.MajorityOf3, func() error { big[0]++; return reason{kit.ErrTest, big} })
 			}()
 			runtime.GC()
 			runtime.GC() // the first moves what a sync.Pool holds to its victims
 			for i, w := range weaks {
 				assert.Nil(t, w.Value(), "payload %d is still held", i)
 			}
-			Audit(t, s.WaitingList)
+			kit.CheckCounters(t, s.WaitingList)
 			runtime.KeepAlive(s)
 			require.NoError(t, s.Close())
 		})
@@ -86,8 +86,8 @@ func TestEnd_LetsGoOfEveryPayloadAtOnce(t *testing.T) {
 
 func TestPayload_OfBothListsIsCollectableOnceItsEntryHasEnded(t *testing.T) {
 	type payload = [1 << 10]byte
-	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
-		quick.Long(t, "deadline", "AckBatch", "Advance") // collecting garbage is slow
+	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, w bulkEnding) {
+		quick.SkipAllBut(t, "deadline", "AckBatch", "Advance") // collecting garbage is slow
 		s := build(Options{})
 		others := 0
 		if w.name != "FailFunc" && w.end != EndTruncated {
@@ -163,23 +163,23 @@ func (h hoard) held() (names []string) {
 
 func TestMemory_NothingIsRememberedOnceItIsOver(t *testing.T) {
 	for _, ending := range someEndings() {
-		for _, wait := range []bool{true, false}[:Sized(2, 1)] {
+		for _, wait := range []bool{true, false}[:quick.FullOrShort(2, 1)] {
 			h := hoard{}
-			s := NewStage(Options{OnEnd: func(Ended) {}})
+			s := kit.NewKeyedFixture(Options{OnEnd: func(Ended) {}})
 			other, leaver := new(Session), new(Session) // they outlive the entry
 			var waits []*waitResult
 			func() {
 				opts := append(h.options("first"), InSession(s.Session), InSession(other))
 				if wait {
-					waits = append(waits, goWait(s, t.Context(), "k", OfThree, nil, opts...))
+					waits = append(waits, startWait(s, t.Context(), "k", kit.MajorityOf3, nil, opts...))
 				} else {
-					require.NoError(t, s.Add("k", OfThree, h.done("add"), opts...))
+					require.NoError(t, s.Add("k", kit.MajorityOf3, h.done("add"), opts...))
 				}
 				in := InSession(s.Session)
 				require.NoError(t, s.Join("k", h.done("joined"), in, InSession(other)))
 				require.NoError(t, s.Join("k", h.done("left"), InSession(leaver)))
-				waits = append(waits, goWait(s, t.Context(), "k", OfThree, nil, append(h.options("ignored"), OrJoin(), in)...))
-				s.Nack("k", 3, reason{ErrTest, h.payload("reason")})
+				waits = append(waits, startWait(s, t.Context(), "k", kit.MajorityOf3, nil, append(h.options("ignored"), OrJoin(), in)...))
+				s.Nack("k", 3, reason{kit.ErrTest, h.payload("reason")})
 				s.AckWith("k", 3, h.payload("answer"))
 				require.Equal(t, 1, leaver.End(nil))
 				s.Clock.Advance(10 * time.Minute)
@@ -187,7 +187,7 @@ func TestMemory_NothingIsRememberedOnceItIsOver(t *testing.T) {
 			require.NotContains(t, h.held(), "left", "who left early")
 			ending.Run(s, "k")
 			for _, w := range waits {
-				<-w.over
+				<-w.returned
 				w.out, w.err = Outcome[string]{}, nil
 			}
 			waits = nil
@@ -197,7 +197,7 @@ func TestMemory_NothingIsRememberedOnceItIsOver(t *testing.T) {
 			}
 			s.Clock.Advance(3 * time.Hour)
 			require.Empty(t, h.held(), ending.Name)
-			Audit(t, s.WaitingList)
+			kit.CheckCounters(t, s.WaitingList)
 			require.Zero(t, other.Len()+leaver.Len()+s.Session.Len())
 			require.NoError(t, s.Close())
 			runtime.KeepAlive(s)
@@ -208,7 +208,7 @@ func TestMemory_NothingIsRememberedOnceItIsOver(t *testing.T) {
 // When an entry has ended and settled nothing of what it held is held any more: neither functions nor answers, notes
 // nor joiners, in a list and in sessions that live on.
 func TestSettledEntryHoldsNothing(t *testing.T) {
-	list, clock := manual(Options{})
+	list, clock := newManualSweepList(Options{})
 	var sessions [2]Session
 	var held []weak.Pointer[[64]byte]
 	hold := func() *[64]byte {
@@ -218,7 +218,7 @@ func TestSettledEntryHoldsNothing(t *testing.T) {
 	}
 	for key := range 20 {
 		done, settled, reminder, joiner, note, answer := hold(), hold(), hold(), hold(), hold(), hold()
-		require.NoError(t, list.Add(key, OfThree, func(Outcome[int]) { done[0]++ },
+		require.NoError(t, list.Add(key, kit.MajorityOf3, func(Outcome[int]) { done[0]++ },
 			InSession(&sessions[0]), InSession(&sessions[1]), Note(note),
 			OnSettled(time.Minute, func(Tally) { settled[0]++ }),
 			Remind(time.Second, func(Tally) time.Duration { reminder[0]++; return time.Second })))
@@ -240,21 +240,21 @@ func TestSettledEntryHoldsNothing(t *testing.T) {
 	require.Zero(t, list.Stats().Settling)
 	require.Zero(t, sessions[0].Len()+sessions[1].Len())
 	for i, p := range held {
-		require.True(t, collected(func() bool { return p.Value() == nil }), "what was held as number %d", i)
+		require.True(t, collectUntil(func() bool { return p.Value() == nil }), "what was held as number %d", i)
 	}
-	Audit(t, list)
+	kit.CheckCounters(t, list)
 	runtime.KeepAlive(&sessions)
 }
 
 func TestMemory_PeersThatAreUpAndMembersThatHaveLeftAreForgotten(t *testing.T) {
 	h := hoard{}
-	s := NewStage(Options{})
+	s := kit.NewKeyedFixture(Options{})
 	func() {
-		require.NoError(t, s.Add("k", All(1, 2, 3, 4), Ignore))
+		require.NoError(t, s.Add("k", All(1, 2, 3, 4), kit.Ignore))
 		s.AckWith("k", 1, h.payload("payload"))
 		_, _ = s.SetQuorum("k", AtLeast(3, 2, 3, 4, 5))
-		s.PeerDown(2, reason{ErrTest, h.payload("down")})
-		s.PeerDown(2, reason{ErrTest, h.payload("last reason")})
+		s.PeerDown(2, reason{kit.ErrTest, h.payload("down")})
+		s.PeerDown(2, reason{kit.ErrTest, h.payload("last reason")})
 		require.Equal(t, []string{"last reason"}, h.held())
 		s.PeerUp(2)
 	}()
@@ -283,7 +283,7 @@ func TestKeptTallyHoldsNothingOfItsSession(t *testing.T) {
 		require.True(t, list.Fail(key, nil))
 	}
 	for _, key := range []int{0, 2} {
-		require.True(t, collected(func() bool { return others[key].Value() == nil }), "the payload of key %d", key)
+		require.True(t, collectUntil(func() bool { return others[key].Value() == nil }), "the payload of key %d", key)
 	}
 	require.Len(t, kept, 1)
 	runtime.KeepAlive(kept)
@@ -296,9 +296,9 @@ func TestMassEndHoldsNobodyWhoWasCalled(t *testing.T) {
 	called := 0
 	for key := range 20 {
 		payload := new([64]byte)
-		require.NoError(t, list.Add(key, OfThree, func(Outcome[int]) {
+		require.NoError(t, list.Add(key, kit.MajorityOf3, func(Outcome[int]) {
 			if called++; called == 2 {
-				require.True(t, collected(func() bool { return last.Value() == nil }))
+				require.True(t, collectUntil(func() bool { return last.Value() == nil }))
 			}
 			last = weak.Make(payload)
 		}))
@@ -310,9 +310,9 @@ func TestMassEndHoldsNobodyWhoWasCalled(t *testing.T) {
 func TestIdleList_IsCollectedWithinAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lists []weak.Pointer[WaitingList[int]]
-		for range Sized(2000, 50) {
+		for range quick.FullOrShort(2000, 50) {
 			l := New[int](Options{Timeout: 24 * time.Hour, Shards: 1})
-			require.NoError(t, l.Add(1, OfThree, Ignore, Remind(12*time.Hour, func(Tally) time.Duration { return 0 }),
+			require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, Remind(12*time.Hour, func(Tally) time.Duration { return 0 }),
 				OnSettled(time.Hour, func(Tally) {})))
 			require.True(t, l.Complete(1, nil))
 			require.Equal(t, AckCounted, l.Ack(1, 1))
@@ -332,14 +332,14 @@ func TestIdleList_IsCollectedWithinAMinute(t *testing.T) {
 func TestIdleList_IsNotHeldByItsTimerAfterClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, w := New[int](Options{Timeout: time.Hour}), NewWatermarkList(0, Options{Timeout: time.Hour})
-		require.NoError(t, l.Add(1, All(1), Ignore))
-		require.NoError(t, w.Add(1, Ignore))
+		require.NoError(t, l.Add(1, All(1), kit.Ignore))
+		require.NoError(t, w.Add(1, kit.Ignore))
 		l.Ack(1, 1)
 		w.Advance(1)
 		require.NoError(t, l.Close())
 		require.NoError(t, w.Close())
 		list, log := weak.Make(l), weak.Make(w)
 		time.Sleep(time.Second) // the runtime discards a stopped timer when it looks for the next one
-		require.True(t, collected(func() bool { return list.Value() == nil && log.Value() == nil }))
+		require.True(t, collectUntil(func() bool { return list.Value() == nil && log.Value() == nil }))
 	})
 }

@@ -7,30 +7,31 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestOnPanic_IsToldOfEachAndItEndsThere(t *testing.T) {
-	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
+	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, w bulkEnding) {
 		var told [][2]any
 		s := build(Options{OnPanic: func(key, value any, stack []byte) {
 			assert.Contains(t, string(stack), "PanicsWithKey")
 			told = append(told, [2]any{key, value})
 		}})
-		var outs Outcomes[int]
+		var outs kit.Recorder[int]
 		for i := range 10 {
 			if i == 0 || i == 7 {
-				s.park(t, 11+i, PanicsWithKey)
+				s.park(t, 11+i, kit.PanicsWithKey)
 			} else {
-				s.park(t, 11+i, outs.Note)
+				s.park(t, 11+i, outs.Record)
 			}
 		}
-		how, _ := OutcomeOf(func() { w.run(s) })
-		require.Equal(t, Returns, how)
+		how, _ := kit.TerminationOf(func() { w.run(s) })
+		require.Equal(t, kit.Returns, how)
 		require.ElementsMatch(t, [][2]any{{11, "key 11"}, {18, "key 18"}}, told)
 		require.Len(t, outs.Take(), 8)
 		require.EqualValues(t, 2, s.Stats().CallbackPanics)
-		s.audit(t)
+		s.checkIdle(t)
 	})
 }
 
@@ -39,21 +40,21 @@ func TestOnPanic_MayCallAnything(t *testing.T) {
 	told := 0
 	l = New[int](Options{Timeout: time.Hour, OnPanic: func(any, any, []byte) {
 		told++
-		require.NoError(t, l.Add(1, OfThree, Ignore))
+		require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore))
 		require.True(t, l.Complete(1, nil))
 		require.Equal(t, 1, l.FailAll(nil))
 		require.NoError(t, l.Close())
-		require.False(t, IsClosed(l.Done()), "it belongs to the callback")
+		require.False(t, kit.IsClosed(l.Done()), "it belongs to the callback")
 	}})
 	require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { panic(1) }))
-	require.NoError(t, l.Add(2, Majority(1), Ignore))
+	require.NoError(t, l.Add(2, Majority(1), kit.Ignore))
 	require.Equal(t, AckDecided, l.Ack(1, 1))
 	require.Equal(t, 1, told)
-	require.True(t, IsClosed(l.Done()))
+	require.True(t, kit.IsClosed(l.Done()))
 }
 
 func TestOnPanic_ThatPanicsStopsNobody(t *testing.T) {
-	n := Sized(1000, 20)
+	n := quick.FullOrShort(1000, 20)
 	l := New[int](Options{Timeout: time.Hour, OnPanic: func(_, value any, _ []byte) { panic(value) }})
 	called := 0
 	for i := range n {
@@ -65,17 +66,17 @@ func TestOnPanic_ThatPanicsStopsNobody(t *testing.T) {
 }
 
 func TestOnPanic_IsNotCalledForTheClockOrForItself(t *testing.T) {
-	clock := NewHandClock()
+	clock := kit.NewHookedClock()
 	var reported []any
 	l := New[int](Options{Clock: clock, OnEnd: func(Ended) {}, OnPanic: func(_, value any, _ []byte) {
 		reported = append(reported, value)
 		panic("OnPanic")
 	}})
-	require.NoError(t, l.Add(1, All(1), PanicsWithKey))
-	require.NoError(t, l.Add(2, All(1), PanicsWithKey))
-	require.NoError(t, l.Add(3, All(1), Ignore))
+	require.NoError(t, l.Add(1, All(1), kit.PanicsWithKey))
+	require.NoError(t, l.Add(2, All(1), kit.PanicsWithKey))
+	require.NoError(t, l.Add(3, All(1), kit.Ignore))
 	require.PanicsWithValue(t, "OnPanic", func() { l.AckBatch([]int{1, 2}, 1) })
-	clock.Bend = func(time.Time) time.Time { panic("clock") }
+	clock.OnNow = func(time.Time) time.Time { panic("clock") }
 	require.PanicsWithValue(t, "clock", func() { l.Ack(3, 1) })
 	require.Equal(t, []any{"key 1", "key 2"}, reported)
 }

@@ -13,15 +13,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 // requireNotParked checks that nothing but answers, duplicates and closing sees the entry k, which settles.
-func requireNotParked(t *testing.T, s *Stage) {
+func requireNotParked(t *testing.T, s *kit.KeyedFixture) {
 	t.Helper()
-	require.ErrorIs(t, s.Add("k", OfThree, Ignore), ErrDuplicateKey)
-	require.ErrorIs(t, s.Join("k", Ignore), ErrDuplicateKey)
-	_, err := s.Wait(t.Context(), "k", OfThree, nil, OrJoin())
+	require.ErrorIs(t, s.Add("k", kit.MajorityOf3, kit.Ignore), ErrDuplicateKey)
+	require.ErrorIs(t, s.Join("k", kit.Ignore), ErrDuplicateKey)
+	_, err := s.Wait(t.Context(), "k", kit.MajorityOf3, nil, OrJoin())
 	require.ErrorIs(t, err, ErrDuplicateKey)
 	require.ErrorIs(t, err, ErrNotParked)
 	require.False(t, s.Has("k"))
@@ -30,13 +30,13 @@ func requireNotParked(t *testing.T, s *Stage) {
 	require.Empty(t, slices.Collect(s.All()))
 	require.Empty(t, s.Oldest(5))
 	require.False(t, s.Complete("k", nil))
-	require.False(t, s.Fail("k", ErrTest))
+	require.False(t, s.Fail("k", kit.ErrTest))
 	require.False(t, s.Extend("k", 1))
 	found, err = s.SetQuorum("k", Majority(1))
 	require.NoError(t, err)
 	require.False(t, found)
-	require.Zero(t, s.FailAll(ErrTest))
-	require.Zero(t, s.FailFunc(func(string) bool { t.Error("asked"); return true }, ErrTest))
+	require.Zero(t, s.FailAll(kit.ErrTest))
+	require.Zero(t, s.FailFunc(func(string) bool { t.Error("asked"); return true }, kit.ErrTest))
 	require.Zero(t, s.Sweep())
 	require.Zero(t, s.Session.Len())
 	requireGauges(t, s.WaitingList, 0, 1, 0)
@@ -46,19 +46,19 @@ func TestOnSettled_CountsAnswersUntilEveryMemberHasAnswered(t *testing.T) {
 	acked, refused := "settled: acked [1 2 3] refused [] missing []", "settled: acked [1 2] refused [3] missing []"
 	for _, last := range []struct {
 		name, want string
-		answer     func(s *Stage)
+		answer     func(s *kit.KeyedFixture)
 	}{
-		{"Ack", acked, func(s *Stage) { require.Equal(t, AckCounted, s.Ack("k", 3)) }},
-		{"AckWith", acked, func(s *Stage) { require.Equal(t, AckCounted, s.AckWith("k", 3, "three")) }},
-		{"AckBatch", acked, func(s *Stage) { require.Zero(t, s.AckBatch([]string{"k"}, 3)) }},
-		{"Nack", refused, func(s *Stage) { require.Equal(t, AckCounted, s.Nack("k", 3, ErrTest)) }},
-		{"PeerDown", refused, func(s *Stage) { require.Zero(t, s.PeerDown(3, ErrTest)) }},
+		{"Ack", acked, func(s *kit.KeyedFixture) { require.Equal(t, AckCounted, s.Ack("k", 3)) }},
+		{"AckWith", acked, func(s *kit.KeyedFixture) { require.Equal(t, AckCounted, s.AckWith("k", 3, "three")) }},
+		{"AckBatch", acked, func(s *kit.KeyedFixture) { require.Zero(t, s.AckBatch([]string{"k"}, 3)) }},
+		{"Nack", refused, func(s *kit.KeyedFixture) { require.Equal(t, AckCounted, s.Nack("k", 3, kit.ErrTest)) }},
+		{"PeerDown", refused, func(s *kit.KeyedFixture) { require.Zero(t, s.PeerDown(3, kit.ErrTest)) }},
 	} {
 		t.Run(last.name, func(t *testing.T) {
-			var j journal
-			s := NewStage(Options{})
-			require.NoError(t, s.Add("k", OfThree, j.done("k"), OnSettled(time.Hour, func(tally Tally) {
-				j.settled(tally)
+			var j eventLog
+			s := kit.NewKeyedFixture(Options{})
+			require.NoError(t, s.Add("k", kit.MajorityOf3, j.callback("k"), OnSettled(time.Hour, func(tally Tally) {
+				j.onSettled(tally)
 				peer, decided := tally.Decider()
 				require.True(t, decided)
 				require.Equal(t, PeerID(2), peer, "whose answer ended it")
@@ -67,12 +67,12 @@ func TestOnSettled_CountsAnswersUntilEveryMemberHasAnswered(t *testing.T) {
 			require.Equal(t, AckDecided, s.Ack("k", 2))
 			require.Equal(t, []string{"k: reached"}, j.take())
 			requireGauges(t, s.WaitingList, 0, 1, 0)
-			Audit(t, s.WaitingList)
+			kit.CheckCounters(t, s.WaitingList)
 
 			require.Equal(t, AckDuplicate, s.Ack("k", 2))
-			require.Equal(t, AckDuplicate, s.Nack("k", 1, ErrTest))
+			require.Equal(t, AckDuplicate, s.Nack("k", 1, kit.ErrTest))
 			require.Equal(t, AckNotMember, s.Ack("k", 9))
-			s.PeerDown(9, ErrTest)
+			s.PeerDown(9, kit.ErrTest)
 			requireNotParked(t, s)
 			last.answer(s)
 
@@ -82,8 +82,8 @@ func TestOnSettled_CountsAnswersUntilEveryMemberHasAnswered(t *testing.T) {
 			require.EqualValues(t, 1, s.Stats().Added)
 			require.EqualValues(t, 1, s.Stats().Reached)
 			s.PeerUp(3)
-			require.NoError(t, s.Add("k", OfThree, Ignore), "the key is free")
-			Audit(t, s.WaitingList)
+			require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore), "the key is free")
+			kit.CheckCounters(t, s.WaitingList)
 			require.NoError(t, s.Close())
 			require.Empty(t, j.take())
 		})
@@ -93,11 +93,11 @@ func TestOnSettled_CountsAnswersUntilEveryMemberHasAnswered(t *testing.T) {
 // A coordinator that writes hints when the quorum is reached writes one for each write whose third replica
 // is merely a little later.
 func TestHints_OnlyForWhoIsSilentUntilTheDeadline(t *testing.T) {
-	s := NewStage(Options{})
+	s := kit.NewKeyedFixture(Options{})
 	hints := map[PeerID]int{}
 	for i := range 1000 {
 		key := fmt.Sprint(i)
-		require.NoError(t, s.Add(key, OfThree, Ignore, Timeout(2*time.Second), OnSettled(2*time.Second, func(tally Tally) {
+		require.NoError(t, s.Add(key, kit.MajorityOf3, kit.Ignore, Timeout(2*time.Second), OnSettled(2*time.Second, func(tally Tally) {
 			for peer := range tally.Missing() {
 				hints[peer]++
 			}
@@ -114,14 +114,14 @@ func TestHints_OnlyForWhoIsSilentUntilTheDeadline(t *testing.T) {
 	s.Clock.Advance(time.Minute)
 	require.Equal(t, map[PeerID]int{3: 1}, hints, "write 500")
 	require.Zero(t, s.Stats().AcksUnknown)
-	Audit(t, s.WaitingList)
+	kit.CheckCounters(t, s.WaitingList)
 }
 
 func TestOnSettled_WithinCountsFromTheAdd(t *testing.T) {
 	missing := "settled: acked [1 2] refused [] missing [3]"
 	for _, manual := range []bool{false, true} {
-		var j journal
-		s := NewStage(Options{ManualSweep: manual})
+		var j eventLog
+		s := kit.NewKeyedFixture(Options{ManualSweep: manual})
 		advance := func(d time.Duration) {
 			s.Clock.Advance(d)
 			if manual {
@@ -135,8 +135,8 @@ func TestOnSettled_WithinCountsFromTheAdd(t *testing.T) {
 			require.Equal(t, []string{"k: reached"}, j.take())
 		}
 		add := func(within time.Duration) {
-			require.NoError(t, s.Add("k", OfThree, j.done("k"), Timeout(time.Minute), OnSettled(within, j.settled),
-				Remind(4*time.Second, func(Tally) time.Duration { j.note("reminded"); return 0 })))
+			require.NoError(t, s.Add("k", kit.MajorityOf3, j.callback("k"), Timeout(time.Minute), OnSettled(within, j.onSettled),
+				Remind(4*time.Second, func(Tally) time.Duration { j.record("reminded"); return 0 })))
 		}
 
 		add(5 * time.Second) // over after the end
@@ -160,7 +160,7 @@ func TestOnSettled_WithinCountsFromTheAdd(t *testing.T) {
 		requireGauges(t, s.WaitingList, 0, 1, 0)
 		s.Ack("k", 3)
 		require.Equal(t, []string{"settled: acked [1 2 3] refused [] missing []"}, j.take())
-		Audit(t, s.WaitingList)
+		kit.CheckCounters(t, s.WaitingList)
 		s.Clock.Advance(0)
 		require.Zero(t, s.Clock.Armed(), "nothing is left to wait for")
 	}
@@ -171,7 +171,7 @@ func TestOnSettled_OnTheSystemClock(t *testing.T) {
 		l := New[int](Options{})
 		at := make(chan time.Duration, 1)
 		start := time.Now()
-		require.NoError(t, l.Add(1, OfThree, Ignore, OnSettled(time.Minute, func(Tally) { at <- time.Since(start) })))
+		require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, OnSettled(time.Minute, func(Tally) { at <- time.Since(start) })))
 		require.True(t, l.Complete(1, nil))
 		require.InDelta(t, time.Minute, <-at, float64(2*time.Millisecond))
 		require.NoError(t, l.Shutdown(t.Context()))
@@ -180,13 +180,13 @@ func TestOnSettled_OnTheSystemClock(t *testing.T) {
 
 // The entry ends in each way there is, with its time over before, then, or long after.
 func TestOnSettled_FollowsEveryEndOnce(t *testing.T) {
-	for _, ending := range Endings {
+	for _, ending := range kit.Endings {
 		for _, within := range []time.Duration{time.Minute, time.Hour, 2 * time.Hour, Forever} {
-			var j journal
-			s := NewStage(Options{Capacity: 1})
-			require.NoError(t, s.Add("k", AtLeast(2, 1, 2, 3, 4), j.done("k"), OnSettled(within, j.settled),
+			var j eventLog
+			s := kit.NewKeyedFixture(Options{Capacity: 1})
+			require.NoError(t, s.Add("k", AtLeast(2, 1, 2, 3, 4), j.callback("k"), OnSettled(within, j.onSettled),
 				InSession(s.Session), Timeout(time.Hour)))
-			s.Nack("k", 4, ErrTest)
+			s.Nack("k", 4, kit.ErrTest)
 			ending.Run(s, "k")
 			lines := j.take()
 			require.Equal(t, "k: "+ending.End.String(), lines[0], ending.Name)
@@ -207,69 +207,69 @@ func TestOnSettled_FollowsEveryEndOnce(t *testing.T) {
 			require.Contains(t, lines[1], "4", "the refusal is in it")
 			require.NoError(t, s.Close())
 			requireGauges(t, s.WaitingList, 0, 0, 0)
-			Audit(t, s.WaitingList)
-			require.True(t, IsClosed(s.Done()))
+			kit.CheckCounters(t, s.WaitingList)
+			require.True(t, kit.IsClosed(s.Done()))
 			require.Empty(t, j.take())
 		}
 	}
 }
 
 func TestOnSettled_AtTheEndIfEverybodyHasAnsweredOrNobodyCan(t *testing.T) {
-	wide := Span(1, 100)
+	wide := kit.PeerRange(1, 100)
 	for name, c := range map[string]struct {
 		quorum Quorum
-		run    func(s *Stage)
+		run    func(s *kit.KeyedFixture)
 		end    End
 	}{
-		"all of three":  {All(1, 2, 3), func(s *Stage) { s.Ack("k", 1); s.Nack("k", 1, nil); s.Ack("k", 2); s.Ack("k", 3) }, EndReached},
-		"the last nack": {All(1, 2, 3), func(s *Stage) { s.Ack("k", 1); s.Ack("k", 2); s.Nack("k", 3, ErrTest) }, EndUnreachable},
-		"third is down": {OfThree, func(s *Stage) { s.PeerDown(3, ErrTest); s.Ack("k", 1); s.Ack("k", 2) }, EndReached},
-		"all down":      {OfThree, func(s *Stage) { s.PeerDown(1, ErrTest); s.Ack("k", 2); s.PeerDown(3, ErrTest) }, EndUnreachable},
-		"answered":      {Answered(All(1, 2)), func(s *Stage) { s.Nack("k", 1, ErrTest); s.Ack("k", 2) }, EndReached},
-		"no members":    {External(), func(s *Stage) { s.Complete("k", 1) }, EndCompleted},
-		"a hundred": {All(wide...), func(s *Stage) {
+		"all of three":  {All(1, 2, 3), func(s *kit.KeyedFixture) { s.Ack("k", 1); s.Nack("k", 1, nil); s.Ack("k", 2); s.Ack("k", 3) }, EndReached},
+		"the last nack": {All(1, 2, 3), func(s *kit.KeyedFixture) { s.Ack("k", 1); s.Ack("k", 2); s.Nack("k", 3, kit.ErrTest) }, EndUnreachable},
+		"third is down": {kit.MajorityOf3, func(s *kit.KeyedFixture) { s.PeerDown(3, kit.ErrTest); s.Ack("k", 1); s.Ack("k", 2) }, EndReached},
+		"all down":      {kit.MajorityOf3, func(s *kit.KeyedFixture) { s.PeerDown(1, kit.ErrTest); s.Ack("k", 2); s.PeerDown(3, kit.ErrTest) }, EndUnreachable},
+		"answered":      {Answered(All(1, 2)), func(s *kit.KeyedFixture) { s.Nack("k", 1, kit.ErrTest); s.Ack("k", 2) }, EndReached},
+		"no members":    {External(), func(s *kit.KeyedFixture) { s.Complete("k", 1) }, EndCompleted},
+		"a hundred": {All(wide...), func(s *kit.KeyedFixture) {
 			for _, p := range wide {
 				s.Ack("k", p)
 			}
 		}, EndReached},
 	} {
-		var j journal
-		s := NewStage(Options{})
-		require.NoError(t, s.Add("k", c.quorum, j.done("k"), OnSettled(time.Hour, j.settled)))
+		var j eventLog
+		s := kit.NewKeyedFixture(Options{})
+		require.NoError(t, s.Add("k", c.quorum, j.callback("k"), OnSettled(time.Hour, j.onSettled)))
 		c.run(s)
 		lines := j.take()
 		require.Len(t, lines, 2, name)
 		require.Equal(t, "k: "+c.end.String(), lines[0], name)
 		require.Contains(t, lines[1], "missing []", name)
 		requireGauges(t, s.WaitingList, 0, 0, 0)
-		Audit(t, s.WaitingList)
+		kit.CheckCounters(t, s.WaitingList)
 	}
 }
 
 func TestOnSettled_HoldsOnePlaceUntilItSettles(t *testing.T) {
-	s := NewStage(Options{Capacity: 3})
+	s := kit.NewKeyedFixture(Options{Capacity: 3})
 	next := make([]error, 0, 2)
 	for _, key := range []string{"a", "b"} {
-		require.NoError(t, s.Add(key, OfThree, Ignore, OnSettled(time.Minute, func(Tally) {
-			next = append(next, s.Add(key, OfThree, Ignore)) // key and place are free
+		require.NoError(t, s.Add(key, kit.MajorityOf3, kit.Ignore, OnSettled(time.Minute, func(Tally) {
+			next = append(next, s.Add(key, kit.MajorityOf3, kit.Ignore)) // key and place are free
 		})))
 	}
-	require.NoError(t, s.Join("a", Ignore))
-	require.ErrorIs(t, s.Join("b", Ignore), ErrFull)
-	require.Equal(t, 3, s.FailAll(ErrTest), "two waiters of a, one of b")
-	require.NoError(t, s.Add("c", OfThree, Ignore), "the joiner's place is free")
-	require.ErrorIs(t, s.Add("d", OfThree, Ignore), ErrFull)
+	require.NoError(t, s.Join("a", kit.Ignore))
+	require.ErrorIs(t, s.Join("b", kit.Ignore), ErrFull)
+	require.Equal(t, 3, s.FailAll(kit.ErrTest), "two waiters of a, one of b")
+	require.NoError(t, s.Add("c", kit.MajorityOf3, kit.Ignore), "the joiner's place is free")
+	require.ErrorIs(t, s.Add("d", kit.MajorityOf3, kit.Ignore), ErrFull)
 	require.True(t, s.Complete("c", nil))
-	require.NoError(t, s.Add("c", OfThree, Ignore, OnSettled(time.Hour, func(Tally) {})))
+	require.NoError(t, s.Add("c", kit.MajorityOf3, kit.Ignore, OnSettled(time.Hour, func(Tally) {})))
 	require.True(t, s.Complete("c", nil))
-	require.ErrorIs(t, s.Add("d", OfThree, Ignore), ErrFull)
+	require.ErrorIs(t, s.Add("d", kit.MajorityOf3, kit.Ignore), ErrFull)
 	requireGauges(t, s.WaitingList, 0, 3, 0) // ErrFull with nothing parked
-	Audit(t, s.WaitingList)
+	kit.CheckCounters(t, s.WaitingList)
 	s.Clock.Advance(time.Minute)
 	require.Equal(t, []error{nil, nil}, next)
 	requireGauges(t, s.WaitingList, 2, 1, 0)
-	require.ErrorIs(t, s.Add("d", OfThree, Ignore), ErrFull)
-	Audit(t, s.WaitingList)
+	require.ErrorIs(t, s.Add("d", kit.MajorityOf3, kit.Ignore), ErrFull)
+	kit.CheckCounters(t, s.WaitingList)
 	require.NoError(t, s.Close())
 }
 
@@ -282,13 +282,13 @@ func TestOnSettled_ShutdownWaitsForItAndCloseDoesNot(t *testing.T) {
 			{time.Second, time.Hour, time.Second}, // patience ends, and nothing is given back
 			{0, time.Hour, 0},
 		} {
-			var j journal
+			var j eventLog
 			l := New[string](Options{})
 			start := time.Now()
-			require.NoError(t, l.Add("k", OfThree, j.done("k"), OnSettled(c.within, func(tally Tally) {
+			require.NoError(t, l.Add("k", kit.MajorityOf3, j.callback("k"), OnSettled(c.within, func(tally Tally) {
 				require.WithinRange(t, time.Now(), start.Add(c.want), start.Add(c.want+2*time.Millisecond))
-				require.False(t, IsClosed(l.Done()))
-				j.settled(tally)
+				require.False(t, kit.IsClosed(l.Done()))
+				j.onSettled(tally)
 			})))
 			ctx, cancel := context.WithTimeout(t.Context(), c.patience)
 			defer cancel()
@@ -302,19 +302,19 @@ func TestOnSettled_ShutdownWaitsForItAndCloseDoesNot(t *testing.T) {
 			}
 			<-l.Done()
 			require.Equal(t, []string{"k: reached", "settled: acked [1 2] refused [] missing [3]"}, j.take())
-			require.ErrorIs(t, l.Add("k", OfThree, Ignore), ErrClosed, "it comes before the duplicate")
-			Audit(t, l)
+			require.ErrorIs(t, l.Add("k", kit.MajorityOf3, kit.Ignore), ErrClosed, "it comes before the duplicate")
+			kit.CheckCounters(t, l)
 		}
 	})
 }
 
 // The timer is armed for the deadlines of the requests, which are later than the times at which they settle.
 func TestOnSettled_OfSeveralThatEndAtOnceEachSettlesOnTime(t *testing.T) {
-	var j journal
-	s := NewStage(Options{})
+	var j eventLog
+	s := kit.NewKeyedFixture(Options{})
 	keys := []string{"five", "one", "nine"}
 	for i, within := range []time.Duration{5, 1, 9} {
-		require.NoError(t, s.Add(keys[i], AtLeast(1, 1, 2), Ignore, OnSettled(within*time.Second, func(Tally) { j.note("%s", keys[i]) })))
+		require.NoError(t, s.Add(keys[i], AtLeast(1, 1, 2), kit.Ignore, OnSettled(within*time.Second, func(Tally) { j.record("%s", keys[i]) })))
 	}
 	require.Equal(t, 3, s.AckBatch(keys, 1))
 	for _, step := range []struct {
@@ -326,16 +326,16 @@ func TestOnSettled_OfSeveralThatEndAtOnceEachSettlesOnTime(t *testing.T) {
 		s.Clock.Advance(1)
 		require.Equal(t, []string{step.want}, j.take())
 	}
-	Audit(t, s.WaitingList)
+	kit.CheckCounters(t, s.WaitingList)
 }
 
 func TestOnSettled_OfAWaitThatAllHaveAnsweredOrWhoseTimeIsShort(t *testing.T) {
-	s := NewStage(Options{})
+	s := kit.NewKeyedFixture(Options{})
 	settled := 0
 	for _, within := range []time.Duration{1, time.Hour} {
 		_, err := s.Wait(t.Context(), "k", AtLeast(2, 1, 2, 3), func() error {
 			if within > 1 {
-				s.Nack("k", 3, ErrTest)
+				s.Nack("k", 3, kit.ErrTest)
 			}
 			require.Equal(t, AckCounted, s.Ack("k", 1))
 			require.Equal(t, AckDecided, s.Ack("k", 2))
@@ -350,31 +350,31 @@ func TestOnSettled_OfAWaitThatAllHaveAnsweredOrWhoseTimeIsShort(t *testing.T) {
 		settled = 0
 	}
 	requireGauges(t, s.WaitingList, 0, 0, 0)
-	Audit(t, s.WaitingList)
+	kit.CheckCounters(t, s.WaitingList)
 }
 
 // A peer that came back before the entry has settled is waited for again.
 func TestOnSettled_PeerUpTakesTheDownBack(t *testing.T) {
-	var j journal
-	s := NewStage(Options{})
-	require.NoError(t, s.Add("k", AtLeast(2, 1, 2, 3, 4), j.done("k"), OnSettled(time.Hour, j.settled)))
-	s.PeerDown(3, ErrTest)
+	var j eventLog
+	s := kit.NewKeyedFixture(Options{})
+	require.NoError(t, s.Add("k", AtLeast(2, 1, 2, 3, 4), j.callback("k"), OnSettled(time.Hour, j.onSettled)))
+	s.PeerDown(3, kit.ErrTest)
 	s.AckBatch([]string{"k"}, 1)
 	s.AckBatch([]string{"k"}, 2)
 	s.PeerUp(3)
 	s.Ack("k", 4)
 	require.Equal(t, []string{"k: reached"}, j.take())
-	s.PeerDown(3, ErrTest)
+	s.PeerDown(3, kit.ErrTest)
 	require.Equal(t, []string{"settled: acked [1 2 4] refused [3] missing []"}, j.take())
-	Audit(t, s.WaitingList)
+	kit.CheckCounters(t, s.WaitingList)
 }
 
 // Each of the three answers in one batch: the first ends the entry, or settles it, and the others repeat it.
 func TestOnSettled_ARepeatedKeyIsADuplicateAlsoIfItHasSettled(t *testing.T) {
-	var j journal
-	s := NewStage(Options{})
-	require.NoError(t, s.Add("k", Majority(1, 2), j.done("k"), OnSettled(time.Hour, j.settled)))
-	require.NoError(t, s.Add("other", All(1, 2, 3), Ignore))
+	var j eventLog
+	s := kit.NewKeyedFixture(Options{})
+	require.NoError(t, s.Add("k", Majority(1, 2), j.callback("k"), OnSettled(time.Hour, j.onSettled)))
+	require.NoError(t, s.Add("other", All(1, 2, 3), kit.Ignore))
 	require.True(t, s.Complete("k", nil))
 	require.Zero(t, s.AckBatch([]string{"k", "k", "other"}, 1))
 	require.EqualValues(t, 1, s.Stats().AcksDuplicate)
@@ -386,36 +386,36 @@ func TestOnSettled_ARepeatedKeyIsADuplicateAlsoIfItHasSettled(t *testing.T) {
 
 // done settles the entry itself, in the middle, and then leaves in every way it can.
 func TestOnSettled_NotBeforeEveryDoneIsBack(t *testing.T) {
-	for _, how := range []Fate{Returns, Panics, Exits} {
+	for _, how := range []kit.Termination{kit.Returns, kit.Panics, kit.Goexits} {
 		for _, recovers := range []bool{true, false} {
-			var j journal
+			var j eventLog
 			opts := Options{}
 			if recovers {
-				opts.OnPanic = func(_, _ any, _ []byte) { j.note("panic") }
+				opts.OnPanic = func(_, _ any, _ []byte) { j.record("panic") }
 			}
-			s := NewStage(opts)
-			require.NoError(t, s.Add("k", OfThree, func(Outcome[string]) {
+			s := kit.NewKeyedFixture(opts)
+			require.NoError(t, s.Add("k", kit.MajorityOf3, func(Outcome[string]) {
 				require.Equal(t, AckCounted, s.Ack("k", 3))
 				requireGauges(t, s.WaitingList, 0, 0, 3) // both callbacks, and f
-				require.NoError(t, s.Add("k", OfThree, Ignore), "its key is free")
-				j.note("first ends")
-				how.Leave()
-			}, OnSettled(time.Hour, j.settled)))
-			require.NoError(t, s.Join("k", func(Outcome[string]) { j.note("second ends"); how.Leave() }))
+				require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore), "its key is free")
+				j.record("first ends")
+				how.Perform()
+			}, OnSettled(time.Hour, j.onSettled)))
+			require.NoError(t, s.Join("k", func(Outcome[string]) { j.record("second ends"); how.Perform() }))
 			s.Ack("k", 1)
-			ended, _ := OutcomeOf(func() { s.Ack("k", 2) })
+			ended, _ := kit.TerminationOf(func() { s.Ack("k", 2) })
 			want, counted := []string{"first ends", "second ends", "settled: acked [1 2 3] refused [] missing []"}, 0
-			if how == Panics {
+			if how == kit.Panics {
 				counted = 2
 				if recovers {
 					want = slices.Insert(slices.Insert(want, 1, "panic"), 3, "panic")
 				}
 			}
 			require.Equal(t, want, j.take())
-			require.Equal(t, how == Panics && recovers, how != ended)
+			require.Equal(t, how == kit.Panics && recovers, how != ended)
 			require.EqualValues(t, counted, s.Stats().CallbackPanics)
 			requireGauges(t, s.WaitingList, 1, 0, 0)
-			Audit(t, s.WaitingList)
+			kit.CheckCounters(t, s.WaitingList)
 		}
 	}
 }
@@ -428,7 +428,7 @@ func TestOnSettled_NotBeforeTheWaitIsWoken(t *testing.T) {
 			returned, settled := make(chan struct{}), 0
 			go func() {
 				defer close(returned)
-				_, err := l.Wait(t.Context(), 1, OfThree, nil, OnSettled(time.Hour, func(Tally) { <-returned; settled++ }))
+				_, err := l.Wait(t.Context(), 1, kit.MajorityOf3, nil, OnSettled(time.Hour, func(Tally) { <-returned; settled++ }))
 				require.NoError(t, err)
 			}()
 			synctest.Wait()
@@ -437,26 +437,26 @@ func TestOnSettled_NotBeforeTheWaitIsWoken(t *testing.T) {
 			}
 			require.Equal(t, 1, settled)
 			requireGauges(t, l, 0, 0, 0)
-			Audit(t, l)
+			kit.CheckCounters(t, l)
 		})
 	}
 }
 
 func TestOnSettled_ThatPanicsOrExitsIsOver(t *testing.T) {
-	for _, how := range []Fate{Panics, Exits} {
-		s := NewStage(Options{})
+	for _, how := range []kit.Termination{kit.Panics, kit.Goexits} {
+		s := kit.NewKeyedFixture(Options{})
 		called := 0
 		for i := range 10 {
-			require.NoError(t, s.Add(fmt.Sprint(i), OfThree, Ignore, OnSettled(time.Minute, func(Tally) { called++; how.Leave() })))
+			require.NoError(t, s.Add(fmt.Sprint(i), kit.MajorityOf3, kit.Ignore, OnSettled(time.Minute, func(Tally) { called++; how.Perform() })))
 		}
-		s.FailAll(ErrTest)
+		s.FailAll(kit.ErrTest)
 		requireGauges(t, s.WaitingList, 0, 10, 0)
-		ended, _ := OutcomeOf(func() { require.NoError(t, s.Close()) })
+		ended, _ := kit.TerminationOf(func() { require.NoError(t, s.Close()) })
 		require.Equal(t, how, ended, "it goes on in the caller")
 		require.Equal(t, 10, called)
 		requireGauges(t, s.WaitingList, 0, 0, 0)
-		require.EqualValues(t, map[Fate]int{Panics: 10, Exits: 0}[how], s.Stats().CallbackPanics)
-		require.True(t, IsClosed(s.Done()))
+		require.EqualValues(t, map[kit.Termination]int{kit.Panics: 10, kit.Goexits: 0}[how], s.Stats().CallbackPanics)
+		require.True(t, kit.IsClosed(s.Done()))
 	}
 }
 
@@ -468,21 +468,21 @@ func TestOnSettled_KeepsNoCallbackThatIsOver(t *testing.T) {
 	require.NoError(t, list.Add(1, All(1), func(Outcome[int]) { captured[0]++ },
 		OnSettled(time.Hour, func(Tally) {
 			settled = true
-			require.True(t, collected(func() bool { return held.Value() == nil }))
+			require.True(t, collectUntil(func() bool { return held.Value() == nil }))
 		})))
 	list.Ack(1, 1)
 	require.True(t, settled)
 }
 
 func TestSettlingIsClaimedByOneOfTheLastTwoAnswers(t *testing.T) {
-	list, _ := manual(Options{})
+	list, _ := newManualSweepList(Options{})
 	var done, settled atomic.Int32
 	var early atomic.Bool
-	first, second := closely(func() { list.Ack(1, 2) }, func() { list.Ack(1, 3) })
-	Collide(Rounds(20_000), func() {
+	first, second := alignRacers(func() { list.Ack(1, 2) }, func() { list.Ack(1, 3) })
+	kit.Race(kit.Rounds(20_000), func() {
 		done.Store(0)
 		settled.Store(0)
-		require.NoError(t, list.Add(1, OfThree, func(Outcome[int]) { done.Add(1) },
+		require.NoError(t, list.Add(1, kit.MajorityOf3, func(Outcome[int]) { done.Add(1) },
 			OnSettled(time.Hour, func(Tally) {
 				early.Store(done.Load() == 0)
 				settled.Add(1)
@@ -494,22 +494,22 @@ func TestSettlingIsClaimedByOneOfTheLastTwoAnswers(t *testing.T) {
 		require.False(t, early.Load(), "settled before its callback was back")
 		require.Zero(t, list.Stats().Settling)
 	}, first, second)
-	Audit(t, list)
+	kit.CheckCounters(t, list)
 }
 
 func TestSettlingIsClaimedByItsSweepOrItsLastAnswer(t *testing.T) {
-	list, clock := manual(Options{Capacity: 1})
+	list, clock := newManualSweepList(Options{Capacity: 1})
 	var settled atomic.Int32
-	first, second := closely(func() { list.Ack(1, 3) }, func() { list.Sweep() })
-	Collide(Rounds(20_000), func() {
+	first, second := alignRacers(func() { list.Ack(1, 3) }, func() { list.Sweep() })
+	kit.Race(kit.Rounds(20_000), func() {
 		settled.Store(0)
-		require.NoError(t, list.Add(1, OfThree, Ignore[int], Timeout(time.Hour),
+		require.NoError(t, list.Add(1, kit.MajorityOf3, kit.Ignore[int], Timeout(time.Hour),
 			OnSettled(1, func(Tally) { settled.Add(1) })))
 		list.Ack(1, 1)
 		list.Ack(1, 2)
 		clock.Advance(1)
 	}, func() { require.EqualValues(t, 1, settled.Load()) }, first, second)
-	Audit(t, list)
+	kit.CheckCounters(t, list)
 }
 
 // The deciding ack, the last one, the sweep, PeerDown and Close meet.
@@ -517,12 +517,12 @@ func TestOnSettled_ExactlyOnceWhoeverSettlesIt(t *testing.T) {
 	var done, settled atomic.Int32
 	var clock *FakeClock
 	var l *WaitingList[int]
-	Collide(Rounds(20_000), func() {
+	kit.Race(kit.Rounds(20_000), func() {
 		done.Store(0)
 		settled.Store(0)
-		clock = NewFakeClock(FakeStart)
+		clock = NewFakeClock(kit.StartTime)
 		l = New[int](Options{Clock: clock, Shards: 1, Capacity: 2, ManualSweep: true})
-		require.NoError(t, l.Add(1, OfThree, func(Outcome[int]) { runtime.Gosched(); done.Add(1) }, Timeout(time.Second),
+		require.NoError(t, l.Add(1, kit.MajorityOf3, func(Outcome[int]) { runtime.Gosched(); done.Add(1) }, Timeout(time.Second),
 			OnSettled(time.Second, func(Tally) {
 				if settled.Add(1); done.Load() != 2 {
 					t.Error("called before both callbacks were back")
@@ -535,13 +535,13 @@ func TestOnSettled_ExactlyOnceWhoeverSettlesIt(t *testing.T) {
 		require.EqualValues(t, 2, done.Load())
 		require.EqualValues(t, 1, settled.Load())
 		requireGauges(t, l, 0, 0, 0)
-		require.True(t, IsClosed(l.Done()))
-		Audit(t, l)
+		require.True(t, kit.IsClosed(l.Done()))
+		kit.CheckCounters(t, l)
 	},
 		func() { l.Ack(1, 2) },
-		func() { l.Nack(1, 3, ErrTest) },
+		func() { l.Nack(1, 3, kit.ErrTest) },
 		func() { l.Sweep(); l.Sweep() },
-		func() { l.PeerDown(3, ErrTest) },
+		func() { l.PeerDown(3, kit.ErrTest) },
 		func() { _ = l.Close() },
 	)
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestOptions_ZeroIsReadyToUse(t *testing.T) {
@@ -16,7 +16,7 @@ func TestOptions_ZeroIsReadyToUse(t *testing.T) {
 		l := New[int](Options{})
 		defer l.Close()
 		before := time.Now()
-		require.NoError(t, l.Add(1, OfThree, Ignore))
+		require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore))
 		p, _ := l.Get(1)
 		require.Equal(t, 10*time.Second, p.Deadline.Sub(p.Since), "the default timeout")
 		require.WithinRange(t, p.Since, before, time.Now())
@@ -51,7 +51,7 @@ func TestZeroList_PanicsInEveryMethodAndHangsInNone(t *testing.T) {
 				case in.Kind() == reflect.Func:
 					args = append(args, reflect.MakeFunc(in, func([]reflect.Value) []reflect.Value { panic("called") }))
 				case in == reflect.TypeFor[Quorum]():
-					args = append(args, reflect.ValueOf(OfThree))
+					args = append(args, reflect.ValueOf(kit.MajorityOf3))
 				default:
 					args = append(args, reflect.Zero(in))
 				}

@@ -13,7 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // outboxModel checks every batch against the godoc of Outbox. It learns the fate of each message from the callbacks.
@@ -37,7 +38,7 @@ type modelMessage struct {
 }
 
 type modelLoop struct {
-	*sender[int]
+	*outboxLoop[int]
 	peer PeerID
 	// due has the messages that the loop has not passed, and whether it may skip each once its entry is gone.
 	due map[int]bool
@@ -55,11 +56,11 @@ func (m *outboxModel) step() {
 			m.byKey[key].responded[peer] = true
 		}
 	case n < 70:
-		if m.list.Nack(key, peer, ErrTest) <= AckDecided {
+		if m.list.Nack(key, peer, kit.ErrTest) <= AckDecided {
 			m.byKey[key].responded[peer] = true
 		}
 	case n < 73:
-		m.list.Fail(key, ErrTest)
+		m.list.Fail(key, kit.ErrTest)
 	case n < 78:
 		m.list.Complete(key, nil)
 	case n < 83:
@@ -77,7 +78,7 @@ func (m *outboxModel) step() {
 
 func (m *outboxModel) add(key int) {
 	n, settles := len(m.messages), m.random.IntN(3) == 0
-	msg := &modelMessage{members: slices.Delete(Span(1, 4), key%4, key%4+1), responded: map[PeerID]bool{}}
+	msg := &modelMessage{members: slices.Delete(kit.PeerRange(1, 4), key%4, key%4+1), responded: map[PeerID]bool{}}
 	opts := []AddOption{Message(n)}
 	if m.random.IntN(4) > 0 {
 		msg.size = m.random.IntN(20)
@@ -121,7 +122,7 @@ func (m *outboxModel) size(messages iter.Seq[int]) (sum int) {
 }
 
 func (m *outboxModel) connect(peer PeerID) {
-	loop := &modelLoop{sender: startSender[int](m.T, m.list, peer), peer: peer, due: map[int]bool{}}
+	loop := &modelLoop{outboxLoop: startOutboxLoop[int](m.T, m.list, peer), peer: peer, due: map[int]bool{}}
 	for n, msg := range m.messages {
 		if slices.Contains(msg.members, peer) && !msg.responded[peer] && !msg.gone {
 			loop.due[n] = true
@@ -133,7 +134,7 @@ func (m *outboxModel) connect(peer PeerID) {
 
 // read checks the next batch of a loop, and reports whether there was one.
 func (m *outboxModel) read(loop *modelLoop) bool {
-	batch := loop.next()
+	batch := loop.nextBatch()
 	require.True(m, slices.IsSortedFunc(batch, cmp.Compare[int]), "%v is out of order", batch)
 	require.LessOrEqual(m, len(batch), m.opts.MaxBacklog)
 	require.LessOrEqual(m, m.size(slices.Values(batch)), m.opts.MaxBatchBytes)
@@ -153,10 +154,10 @@ func (m *outboxModel) read(loop *modelLoop) bool {
 }
 
 func TestOutbox_AgreesWithModel(t *testing.T) {
-	seed := Seed(t)
-	for history := range uint64(Sized(400, 20)) {
+	seed := kit.Seed(t)
+	for history := range uint64(quick.FullOrShort(400, 20)) {
 		synctest.Test(t, func(t *testing.T) {
-			m := &outboxModel{T: t, random: rand.New(rand.NewPCG(seed, history)), clock: NewFakeClock(FakeStart), byKey: map[int]*modelMessage{}}
+			m := &outboxModel{T: t, random: rand.New(rand.NewPCG(seed, history)), clock: NewFakeClock(kit.StartTime), byKey: map[int]*modelMessage{}}
 			m.opts = Options{
 				Clock: m.clock, Shards: 1 << m.random.IntN(3), Timeout: 10 * time.Second,
 				MaxBacklog: 1 << m.random.IntN(7), MaxBacklogBytes: 1 << m.random.IntN(12), MaxBatchBytes: 8 << m.random.IntN(6),
@@ -164,7 +165,7 @@ func TestOutbox_AgreesWithModel(t *testing.T) {
 			m.list = New[int](m.opts)
 			for range 500 {
 				m.step()
-				Poison(m.list)
+				kit.PoisonFreeMemory(m.list)
 			}
 			require.NoError(t, m.list.Close())
 			for _, loop := range m.loops {
@@ -172,7 +173,7 @@ func TestOutbox_AgreesWithModel(t *testing.T) {
 				}
 				require.True(t, loop.hasEnded())
 			}
-			Audit(t, m.list)
+			kit.CheckCounters(t, m.list)
 		})
 	}
 }

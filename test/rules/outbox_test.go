@@ -12,11 +12,11 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 // sender is an Outbox loop in a synctest bubble. After each batch it stalls, until the test asks for the next.
-type sender[M any] struct {
+type outboxLoop[M any] struct {
 	cancel  context.CancelFunc
 	batches chan []M
 	resume  chan struct{}
@@ -25,7 +25,7 @@ type sender[M any] struct {
 }
 
 // next returns the next batch, or nil if the loop blocks or has ended.
-func (s *sender[M]) next() []M {
+func (s *outboxLoop[M]) nextBatch() []M {
 	if s.stalled {
 		s.resume <- struct{}{}
 	}
@@ -36,21 +36,21 @@ func (s *sender[M]) next() []M {
 	return <-s.batches
 }
 
-func (s *sender[M]) drain() (all []M) {
-	for batch := s.next(); batch != nil; batch = s.next() {
+func (s *outboxLoop[M]) drain() (all []M) {
+	for batch := s.nextBatch(); batch != nil; batch = s.nextBatch() {
 		all = append(all, batch...)
 	}
 	return all
 }
 
-func (s *sender[M]) hasEnded() bool {
+func (s *outboxLoop[M]) hasEnded() bool {
 	synctest.Wait()
-	return IsClosed(s.ended)
+	return kit.IsClosed(s.ended)
 }
 
-func startSender[M any, K comparable](t *testing.T, l *WaitingList[K], peer PeerID) *sender[M] {
+func startOutboxLoop[M any, K comparable](t *testing.T, l *WaitingList[K], peer PeerID) *outboxLoop[M] {
 	ctx, cancel := context.WithCancel(t.Context())
-	s := &sender[M]{cancel: cancel, batches: make(chan []M, 1), resume: make(chan struct{}), ended: make(chan struct{})}
+	s := &outboxLoop[M]{cancel: cancel, batches: make(chan []M, 1), resume: make(chan struct{}), ended: make(chan struct{})}
 	go func() {
 		defer close(s.ended)
 		for batch := range Outbox[M](ctx, l, peer) {
@@ -66,78 +66,78 @@ func startSender[M any, K comparable](t *testing.T, l *WaitingList[K], peer Peer
 }
 
 // stalledSender returns a loop for peer 3 that has caught up, and is stuck in its body.
-func stalledSender[M any, K comparable](t *testing.T, l *WaitingList[K]) *sender[M] {
+func startStalledOutboxLoop[M any, K comparable](t *testing.T, l *WaitingList[K]) *outboxLoop[M] {
 	var (
 		key K
 		m   M
 	)
-	require.NoError(t, l.Add(key, All(3), Ignore[K], Message(m)))
-	s := startSender[M](t, l, 3)
-	require.Len(t, s.next(), 1)
+	require.NoError(t, l.Add(key, All(3), kit.Ignore[K], Message(m)))
+	s := startOutboxLoop[M](t, l, 3)
+	require.Len(t, s.nextBatch(), 1)
 	l.Ack(key, 3)
 	return s
 }
 
 // post adds requests whose message is their key.
-func post[K comparable](t *testing.T, l *WaitingList[K], keys []K, opts ...AddOption) {
+func addMessages[K comparable](t *testing.T, l *WaitingList[K], keys []K, opts ...AddOption) {
 	for _, key := range keys {
-		require.NoError(t, l.Add(key, OfThree, Ignore[K], append(opts, Message(key))...))
+		require.NoError(t, l.Add(key, kit.MajorityOf3, kit.Ignore[K], append(opts, Message(key))...))
 	}
 }
 
-func ackByOthers[K comparable](l *WaitingList[K], keys ...K) {
+func ackByPeers1And2[K comparable](l *WaitingList[K], keys ...K) {
 	l.AckBatch(keys, 1)
 	l.AckBatch(keys, 2)
 }
 
-func numbers(from, to int) (all []int) {
+func intsThrough(from, to int) (all []int) {
 	for i := from; i <= to; i++ {
 		all = append(all, i)
 	}
 	return all
 }
 
-var settlesLate = OnSettled(100*time.Hour, func(Tally) {})
+var longOnSettled = OnSettled(100*time.Hour, func(Tally) {})
 
 func TestOutbox_YieldsWhatIsOwedAndThenWhatIsAdded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[string](Options{})
 		defer l.Close()
-		post(t, l, []string{"owed", "acked", "nacked", "ended"})
-		post(t, l, []string{"settling"}, settlesLate)
-		post(t, l, []string{"retained"}, Retain(time.Hour))
+		addMessages(t, l, []string{"owed", "acked", "nacked", "ended"})
+		addMessages(t, l, []string{"settling"}, longOnSettled)
+		addMessages(t, l, []string{"retained"}, Retain(time.Hour))
 		l.Ack("acked", 3)
-		l.Nack("nacked", 3, ErrTest)
-		ackByOthers(l, "ended", "settling", "retained")
-		s := startSender[string](t, l, 3)
+		l.Nack("nacked", 3, kit.ErrTest)
+		ackByPeers1And2(l, "ended", "settling", "retained")
+		s := startOutboxLoop[string](t, l, 3)
 		assert.Equal(t, []string{"owed", "settling"}, s.drain())
 
-		require.NoError(t, l.Add("for others", OfOthers, Ignore[string], Message("for others")))
-		require.NoError(t, l.Add("no message", OfThree, Ignore[string]))
-		require.Error(t, l.Add("owed", OfThree, Ignore[string], Message("rejected")))
-		_, err := l.AddOrJoin("owed", OfThree, Ignore[string], Message("joined"))
+		require.NoError(t, l.Add("for others", kit.MajorityOfOthers, kit.Ignore[string], Message("for others")))
+		require.NoError(t, l.Add("no message", kit.MajorityOf3, kit.Ignore[string]))
+		require.Error(t, l.Add("owed", kit.MajorityOf3, kit.Ignore[string], Message("rejected")))
+		_, err := l.AddOrJoin("owed", kit.MajorityOf3, kit.Ignore[string], Message("joined"))
 		require.NoError(t, err)
-		assert.Nil(t, s.next())
+		assert.Nil(t, s.nextBatch())
 
-		post(t, l, []string{"new"})
-		assert.Equal(t, []string{"new"}, s.next(), "a batch does not wait to fill")
+		addMessages(t, l, []string{"new"})
+		assert.Equal(t, []string{"new"}, s.nextBatch(), "a batch does not wait to fill")
 	})
 }
 
 func TestOutbox_SendsNoDeadWrite(t *testing.T) {
-	for _, ending := range Endings {
-		for name, opt := range map[string]AddOption{"removed": {}, "settling": settlesLate} {
+	for _, ending := range kit.Endings {
+		for name, opt := range map[string]AddOption{"removed": {}, "settling": longOnSettled} {
 			t.Run(ending.Name+"/"+name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					stage := NewStage(Options{})
-					s := stalledSender[string](t, stage.WaitingList)
-					post(t, stage.WaitingList, []string{"w"}, opt, InSession(stage.Session), Timeout(time.Hour))
+					stage := kit.NewKeyedFixture(Options{})
+					s := startStalledOutboxLoop[string](t, stage.WaitingList)
+					addMessages(t, stage.WaitingList, []string{"w"}, opt, InSession(stage.Session), Timeout(time.Hour))
 					ending.Run(stage, "w")
 					if ending.End <= EndCompleted {
 						assert.Equal(t, []string{"w"}, s.drain(), "a slower replica gets it too")
 					} else {
 						assert.Empty(t, s.drain())
-						assert.Empty(t, startSender[string](t, stage.WaitingList, 3).drain(), "after a reconnect")
+						assert.Empty(t, startOutboxLoop[string](t, stage.WaitingList, 3).drain(), "after a reconnect")
 					}
 				})
 			})
@@ -149,13 +149,13 @@ func TestOutbox_SendsNoWriteThatDiesDuringACatchUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{MaxBacklog: 2})
 		defer l.Close()
-		post(t, l, numbers(1, 4))
-		post(t, l, numbers(5, 6), settlesLate)
-		s := startSender[int](t, l, 3)
-		require.Equal(t, []int{1, 2}, s.next())
-		l.Fail(3, ErrTest)
-		l.Fail(5, ErrTest)
-		require.NoError(t, l.Add(3, OfThree, Ignore[int], Message(33)))
+		addMessages(t, l, intsThrough(1, 4))
+		addMessages(t, l, intsThrough(5, 6), longOnSettled)
+		s := startOutboxLoop[int](t, l, 3)
+		require.Equal(t, []int{1, 2}, s.nextBatch())
+		l.Fail(3, kit.ErrTest)
+		l.Fail(5, kit.ErrTest)
+		require.NoError(t, l.Add(3, kit.MajorityOf3, kit.Ignore[int], Message(33)))
 		assert.Equal(t, []int{4, 6, 33}, s.drain())
 	})
 }
@@ -164,12 +164,12 @@ func TestOutbox_SendsNothingOfAWaitThatHasLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{})
 		defer l.Close()
-		s := stalledSender[int](t, l)
+		s := startStalledOutboxLoop[int](t, l)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		_, err := l.Wait(ctx, 1, OfThree, func() error { return ErrTest }, Message(1))
-		require.ErrorIs(t, err, ErrTest)
-		_, err = l.Wait(ctx, 2, OfThree, nil, Message(2))
+		_, err := l.Wait(ctx, 1, kit.MajorityOf3, func() error { return kit.ErrTest }, Message(1))
+		require.ErrorIs(t, err, kit.ErrTest)
+		_, err = l.Wait(ctx, 2, kit.MajorityOf3, nil, Message(2))
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		assert.Empty(t, s.drain())
 	})
@@ -179,9 +179,9 @@ func TestOutbox_KeepsTheMessageThatARetryWillJoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, client := New[int](Options{}), new(Session)
 		defer l.Close()
-		s := stalledSender[int](t, l)
-		post(t, l, []int{1}, InSession(client), Retain(time.Hour))
-		client.End(ErrTest)
+		s := startStalledOutboxLoop[int](t, l)
+		addMessages(t, l, []int{1}, InSession(client), Retain(time.Hour))
+		client.End(kit.ErrTest)
 		assert.Equal(t, []int{1}, s.drain())
 	})
 }
@@ -190,15 +190,15 @@ func TestOutbox_SetQuorumDoesNotSaveADeadWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{})
 		defer l.Close()
-		s := stalledSender[int](t, l)
-		post(t, l, []int{1, 2})
+		s := startStalledOutboxLoop[int](t, l)
+		addMessages(t, l, []int{1, 2})
 		for key := range 2 {
 			_, err := l.SetQuorum(key+1, Majority(1, 2, 4))
 			require.NoError(t, err)
 		}
-		l.Fail(1, ErrTest)
+		l.Fail(1, kit.ErrTest)
 		assert.Equal(t, []int{2}, s.drain())
-		assert.Equal(t, []int{2}, startSender[int](t, l, 4).drain(), "the new member")
+		assert.Equal(t, []int{2}, startOutboxLoop[int](t, l, 4).drain(), "the new member")
 	})
 }
 
@@ -206,13 +206,13 @@ func TestOutbox_LoopsAreIndependentAndOutlastPeerDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{})
 		defer l.Close()
-		stalled, s := stalledSender[int](t, l), startSender[int](t, l, 3)
-		l.PeerDown(3, ErrTest)
-		post(t, l, []int{1})
+		stalled, s := startStalledOutboxLoop[int](t, l), startOutboxLoop[int](t, l, 3)
+		l.PeerDown(3, kit.ErrTest)
+		addMessages(t, l, []int{1})
 		assert.Equal(t, []int{1}, s.drain())
 		stalled.cancel()
 		require.True(t, stalled.hasEnded())
-		post(t, l, []int{2})
+		addMessages(t, l, []int{2})
 		assert.Equal(t, []int{2}, s.drain())
 	})
 }
@@ -220,7 +220,7 @@ func TestOutbox_LoopsAreIndependentAndOutlastPeerDown(t *testing.T) {
 func TestOutbox_YieldsNothingOnceItsContextHasEnded(t *testing.T) {
 	l := New[int](Options{MaxBacklog: 1})
 	defer l.Close()
-	post(t, l, []int{1, 2})
+	addMessages(t, l, []int{1, 2})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	loop := Outbox[int](ctx, l, 3)
@@ -236,18 +236,18 @@ func TestOutbox_YieldsNothingOnceItsContextHasEnded(t *testing.T) {
 func TestOutbox_EndsWhenShutdownHasLeftNothingToYield(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{})
-		slow, prompt := stalledSender[int](t, l), startSender[int](t, l, 2)
-		post(t, l, []int{1})
+		slow, prompt := startStalledOutboxLoop[int](t, l), startOutboxLoop[int](t, l, 2)
+		addMessages(t, l, []int{1})
 		go func() { assert.NoError(t, l.Shutdown(t.Context())) }()
 		require.Equal(t, []int{1}, prompt.drain())
 		require.False(t, prompt.hasEnded(), "the connection must stay open for the ack")
 
-		ackByOthers(l, 1)
+		ackByPeers1And2(l, 1)
 		assert.True(t, prompt.hasEnded())
-		assert.True(t, IsClosed(l.Done()), "Done waits for no loop")
+		assert.True(t, kit.IsClosed(l.Done()), "Done waits for no loop")
 		assert.Equal(t, []int{1}, slow.drain())
 		assert.True(t, slow.hasEnded())
-		assert.True(t, startSender[int](t, l, 3).hasEnded())
+		assert.True(t, startOutboxLoop[int](t, l, 3).hasEnded())
 	})
 }
 
@@ -263,8 +263,8 @@ func TestOutbox_YieldsAMessageThatArrivesRightBeforeTheShutdown(t *testing.T) {
 	for range 64 { // a select chooses at random
 		l := New[int](Options{Shards: 1})
 		ctx := hookedContext{t.Context(), sync.OnceFunc(func() {
-			post(t, l, []int{1})
-			ackByOthers(l, 1)
+			addMessages(t, l, []int{1})
+			ackByPeers1And2(l, 1)
 			require.NoError(t, l.Close())
 		})}
 		require.Equal(t, [][]int{{1}}, slices.Collect(Outbox[int](ctx, l, 3)))
@@ -272,9 +272,9 @@ func TestOutbox_YieldsAMessageThatArrivesRightBeforeTheShutdown(t *testing.T) {
 }
 
 func TestOutbox_LeavesNoGapIfCanceledBeforeRequestsFail(t *testing.T) {
-	for range Rounds(500) {
+	for range kit.Rounds(500) {
 		l := New[int](Options{MaxBacklog: 8, Timeout: Forever})
-		post(t, l, numbers(1, 200))
+		addMessages(t, l, intsThrough(1, 200))
 		ctx, cancel := context.WithCancel(t.Context())
 		var (
 			closer sync.WaitGroup
@@ -288,18 +288,18 @@ func TestOutbox_LeavesNoGapIfCanceledBeforeRequestsFail(t *testing.T) {
 		}
 		closer.Wait()
 		cancel()
-		require.Equal(t, numbers(1, len(got)), got)
+		require.Equal(t, intsThrough(1, len(got)), got)
 	}
 }
 
 func TestOutbox_MessageOfAnotherTypePanicsAndLeavesTheListUsable(t *testing.T) {
 	l := New[int](Options{})
 	defer l.Close()
-	require.NoError(t, l.Add(1, OfThree, Ignore[int], Message(nil)))
-	post(t, l, []int{2})
+	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore[int], Message(nil)))
+	addMessages(t, l, []int{2})
 	assert.PanicsWithValue(t, "waitlist: Outbox: a message is <nil>, not int", func() { _ = slices.Collect(Outbox[int](t.Context(), l, 3)) })
 	assert.PanicsWithValue(t, "waitlist: Outbox: a message is int, not error", func() { _ = slices.Collect(Outbox[error](t.Context(), l, 3)) })
-	post(t, l, []int{3})
+	addMessages(t, l, []int{3})
 	for batch := range Outbox[any](t.Context(), l, 3) {
 		assert.Equal(t, []any{nil, 2, 3}, batch)
 		break
@@ -309,7 +309,7 @@ func TestOutbox_MessageOfAnotherTypePanicsAndLeavesTheListUsable(t *testing.T) {
 // Loops start and overflow while several goroutines add. Nothing ends, so each loop must yield everything.
 func TestOutbox_ConcurrentAddsComeOnceAndInOneOrder(t *testing.T) {
 	const adders, each = 3, 100
-	for round := range Rounds(300) {
+	for round := range kit.Rounds(300) {
 		l := New[int](Options{MaxBacklog: 1 << (round % 10), Shards: 4, Timeout: Forever})
 		var (
 			wg  sync.WaitGroup
@@ -317,8 +317,8 @@ func TestOutbox_ConcurrentAddsComeOnceAndInOneOrder(t *testing.T) {
 		)
 		for i := range adders {
 			wg.Go(func() {
-				for _, key := range numbers(i*each, i*each+each-1) {
-					assert.NoError(t, l.Add(key, OfThree, Ignore[int], Message(key)))
+				for _, key := range intsThrough(i*each, i*each+each-1) {
+					assert.NoError(t, l.Add(key, kit.MajorityOf3, kit.Ignore[int], Message(key)))
 					runtime.Gosched()
 				}
 			})
@@ -331,7 +331,7 @@ func TestOutbox_ConcurrentAddsComeOnceAndInOneOrder(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		want := owed(l, 1)
+		want := outstandingKeys(l, 1)
 		require.Len(t, want, adders*each)
 		require.Equal(t, [3][]int{want, want, want}, got)
 		require.NoError(t, l.Close())

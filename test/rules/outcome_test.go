@@ -10,32 +10,33 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestOutcome_TellsHowWhyAndSinceWhen(t *testing.T) {
-	for _, ending := range Endings {
+	for _, ending := range kit.Endings {
 		t.Run(ending.Name, func(t *testing.T) {
-			var outs Outcomes[string]
-			s := NewStage(Options{})
+			var outs kit.Recorder[string]
+			s := kit.NewKeyedFixture(Options{})
 			s.Clock.Advance(42 * time.Second)
-			s.Park(t, "k", outs.Note)
+			s.Park(t, "k", outs.Record)
 			p, ok := s.Get("k")
 			require.True(t, ok)
 			assert.Equal(t, "k", p.Key)
-			assert.True(t, p.Since.Equal(FakeStart.Add(42*time.Second)))
+			assert.True(t, p.Since.Equal(kit.StartTime.Add(42*time.Second)))
 			assert.True(t, p.Deadline.Equal(p.Since.Add(time.Hour)))
 
 			s.Clock.Advance(time.Minute)
 			ending.Run(s, "k")
 
-			out := outs.One(t)
+			out := outs.TakeOne(t)
 			assert.Equal(t, "k", out.Key)
 			assert.Equal(t, ending.End, out.End)
 			assert.Equal(t, out.End == EndReached || out.End == EndCompleted, out.Err == nil)
 			assert.True(t, p.Since.Equal(out.Since))
-			assert.Equal(t, OfThree.Members(), out.Tally.Quorum().Members())
-			want := map[End]error{EndTimedOut: ErrTimeout, EndUnreachable: ErrUnreachable, EndFailed: ErrTest, EndSession: ErrSessionEnded, EndClosed: ErrClosed}
+			assert.Equal(t, kit.MajorityOf3.Members(), out.Tally.Quorum().Members())
+			want := map[End]error{EndTimedOut: ErrTimeout, EndUnreachable: ErrUnreachable, EndFailed: kit.ErrTest, EndSession: ErrSessionEnded, EndClosed: ErrClosed}
 			assert.ErrorIs(t, out.Err, want[out.End])
 			_, ok = s.Get("k")
 			assert.False(t, ok)
@@ -44,23 +45,23 @@ func TestOutcome_TellsHowWhyAndSinceWhen(t *testing.T) {
 }
 
 func TestEnd_HasItsCounterAndItsError(t *testing.T) {
-	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
+	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, w bulkEnding) {
 		var ended []Ended
 		s := build(Options{OnEnd: func(e Ended) { ended = append(ended, e) }, Timeout: Forever})
-		var outs Outcomes[int]
+		var outs kit.Recorder[int]
 		s.clock.Advance(time.Second)
-		s.park(t, 11, outs.Note)
-		s.park(t, 12, outs.Note)
+		s.park(t, 11, outs.Record)
+		s.park(t, 12, outs.Record)
 		if n := w.run(s); n >= 0 {
 			require.Equal(t, 2, n)
 		}
 		for _, out := range outs.Take() {
 			require.Equal(t, w.end, out.End)
-			require.True(t, out.Since.Equal(FakeStart.Add(time.Second)))
+			require.True(t, out.Since.Equal(kit.StartTime.Add(time.Second)))
 			require.NotErrorIs(t, out.Err, ErrNotParked)
 			for _, target := range map[End][]error{
-				EndReached: {nil}, EndFailed: {ErrTest}, EndTimedOut: {ErrTimeout}, EndUnreachable: {ErrUnreachable},
-				EndTruncated: {ErrTruncated, ErrTest}, EndSession: {ErrSessionEnded, ErrTest}, EndClosed: {ErrClosed},
+				EndReached: {nil}, EndFailed: {kit.ErrTest}, EndTimedOut: {ErrTimeout}, EndUnreachable: {ErrUnreachable},
+				EndTruncated: {ErrTruncated, kit.ErrTest}, EndSession: {ErrSessionEnded, kit.ErrTest}, EndClosed: {ErrClosed},
 			}[w.end] {
 				require.ErrorIs(t, out.Err, target)
 			}
@@ -75,16 +76,16 @@ func TestEnd_HasItsCounterAndItsError(t *testing.T) {
 		}
 		require.EqualValues(t, 2, s.Stats().Added)
 		require.Zero(t, s.session.Len())
-		s.audit(t)
+		s.checkIdle(t)
 	})
 }
 
 func TestReason_IsErrUnlessPeersFailedTheEntry(t *testing.T) {
-	s, got := NewStage(Options{}), new(Outcomes[string])
-	s.Park(t, "k", got.Note)
+	s, got := kit.NewKeyedFixture(Options{}), new(kit.Recorder[string])
+	s.Park(t, "k", got.Record)
 	s.Nack("k", 1, errOutage)
 	s.Clock.Advance(time.Hour)
-	assert.Equal(t, ErrTimeout, got.One(t).Reason())
+	assert.Equal(t, ErrTimeout, got.TakeOne(t).Reason())
 
 	s.PeerDown(1, errOutage)
 	out, err := s.Wait(t.Context(), "k", All(1), nil)
@@ -94,7 +95,7 @@ func TestReason_IsErrUnlessPeersFailedTheEntry(t *testing.T) {
 
 func TestReason_IsTheSameInEveryOrder(t *testing.T) {
 	errUnsure := errors.New("unsure")
-	classes := map[error]Class{errOutage: outage, errConflict: conflict, errUnsure: Inconclusive, ErrTest: Fatal}
+	classes := map[error]Class{errOutage: classOutage, errConflict: classConflict, errUnsure: Inconclusive, kit.ErrTest: Fatal}
 	for _, c := range []struct {
 		responses [3]error // nil is an ack
 		want      error
@@ -104,11 +105,11 @@ func TestReason_IsTheSameInEveryOrder(t *testing.T) {
 		{[3]error{errConflict, errConflict, errOutage}, errConflict},
 		{[3]error{errConflict, errOutage, errOutage}, errOutage},
 		{[3]error{nil, errOutage, errUnsure}, errUnsure},
-		{[3]error{nil, errOutage, ErrTest}, ErrTest},
+		{[3]error{nil, errOutage, kit.ErrTest}, kit.ErrTest},
 	} {
 		for _, order := range [][]PeerID{{1, 2, 3}, {1, 3, 2}, {2, 1, 3}, {2, 3, 1}, {3, 1, 2}, {3, 2, 1}} {
-			s, got := NewStage(Options{}), new(Outcomes[string])
-			s.Park(t, "k", got.Note)
+			s, got := kit.NewKeyedFixture(Options{}), new(kit.Recorder[string])
+			s.Park(t, "k", got.Record)
 			for _, peer := range order {
 				if err := c.responses[peer-1]; err != nil {
 					s.NackAs("k", peer, err, classes[err])
@@ -116,7 +117,7 @@ func TestReason_IsTheSameInEveryOrder(t *testing.T) {
 					s.Ack("k", peer)
 				}
 			}
-			require.Equal(t, c.want, got.One(t).Reason(), "%v in order %v", c.responses, order)
+			require.Equal(t, c.want, got.TakeOne(t).Reason(), "%v in order %v", c.responses, order)
 		}
 	}
 }
@@ -126,9 +127,9 @@ func TestEnd_LastAckAgainstEveryOtherHasOneWinner(t *testing.T) {
 		end End
 		run func(l *WaitingList[int]) bool
 	}{
-		"FailAll":  {EndFailed, func(l *WaitingList[int]) bool { return l.FailAll(ErrTest) == 1 }},
+		"FailAll":  {EndFailed, func(l *WaitingList[int]) bool { return l.FailAll(kit.ErrTest) == 1 }},
 		"FailFunc": {EndFailed, func(l *WaitingList[int]) bool { return l.FailFunc(func(int) bool { return true }, nil) == 1 }},
-		"Fail":     {EndFailed, func(l *WaitingList[int]) bool { return l.Fail(7, ErrTest) }},
+		"Fail":     {EndFailed, func(l *WaitingList[int]) bool { return l.Fail(7, kit.ErrTest) }},
 		"Complete": {EndCompleted, func(l *WaitingList[int]) bool { return l.Complete(7, nil) }},
 		"PeerDown": {EndUnreachable, func(l *WaitingList[int]) bool { defer l.PeerUp(2); return l.PeerDown(2, nil) == 1 }},
 		"Nack":     {EndUnreachable, func(l *WaitingList[int]) bool { return l.Nack(7, 2, nil) == AckDecided }},
@@ -144,7 +145,7 @@ func TestEnd_LastAckAgainstEveryOtherHasOneWinner(t *testing.T) {
 			if name == "FailAll" {
 				n = 100_000
 			}
-			Collide(Rounds(n), func() {
+			kit.Race(kit.Rounds(n), func() {
 				calls.Store(0)
 				require.NoError(t, l.Add(7, both, func(out Outcome[int]) { end = out.End; calls.Add(1) }))
 				require.Equal(t, AckCounted, l.Ack(7, 1))
@@ -157,13 +158,13 @@ func TestEnd_LastAckAgainstEveryOtherHasOneWinner(t *testing.T) {
 					require.Equal(t, rival.end, end)
 				}
 			}, func() { acked = l.Ack(7, 2) == AckDecided }, func() { ended = rival.run(l) })
-			Audit(t, l)
+			kit.CheckCounters(t, l)
 		})
 	}
 }
 
 func TestEnd_FiveThroughOneBarrierCallOnce(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	var (
 		l       *WaitingList[int]
 		session *Session
@@ -172,13 +173,13 @@ func TestEnd_FiveThroughOneBarrierCallOnce(t *testing.T) {
 		ctx     context.Context
 		cancel  context.CancelFunc
 	)
-	n := Rounds(5_000)
+	n := kit.Rounds(5_000)
 	ready := make(chan *WaitingList[int])
 	results := make(chan Outcome[int])
 	go func() { // the waiter: parks one entry in each round
 		defer close(results)
 		for l := range ready {
-			out, err := l.Wait(ctx, 7, OfThree, func() error { ready <- nil; return nil }, InSession(session), Timeout(time.Second))
+			out, err := l.Wait(ctx, 7, kit.MajorityOf3, func() error { ready <- nil; return nil }, InSession(session), Timeout(time.Second))
 			if err != out.Err {
 				panic(err)
 			}
@@ -186,15 +187,15 @@ func TestEnd_FiveThroughOneBarrierCallOnce(t *testing.T) {
 		}
 	}()
 	seen := map[End]int{}
-	Collide(n, func() {
-		l = New[int](Options{Clock: clock, ManualSweep: true, Shards: Sized(128, 4)})
+	kit.Race(n, func() {
+		l = New[int](Options{Clock: clock, ManualSweep: true, Shards: quick.FullOrShort(128, 4)})
 		session = new(Session)
 		ctx, cancel = context.WithCancel(context.Background())
 		calls.Store(0)
 		ended.Store(0)
 		ready <- l
 		<-ready
-		require.NoError(t, l.Add(8, OfThree, func(Outcome[int]) { calls.Add(1) }, InSession(session), Timeout(time.Second)))
+		require.NoError(t, l.Add(8, kit.MajorityOf3, func(Outcome[int]) { calls.Add(1) }, InSession(session), Timeout(time.Second)))
 		l.Ack(7, 1)
 		l.Ack(8, 1)
 		clock.Advance(time.Second)
@@ -206,11 +207,11 @@ func TestEnd_FiveThroughOneBarrierCallOnce(t *testing.T) {
 		require.Zero(t, l.Len())
 		require.Zero(t, session.Len())
 		<-l.Done()
-		Audit(t, l)
+		kit.CheckCounters(t, l)
 	},
 		func() { l.Ack(7, 2); l.Ack(8, 2) },
 		func() { l.Sweep() },
-		func() { session.End(ErrTest) },
+		func() { session.End(kit.ErrTest) },
 		func() { cancel() },
 		func() { _ = l.Close() },
 	)

@@ -11,39 +11,40 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestPanic_OfASingleCallbackGoesOn(t *testing.T) {
 	for name, executor := range map[string]func(func()){"inline": nil, "executor": func(run func()) { run() }} {
-		for _, ending := range Endings {
-			s := NewStage(Options{Executor: executor})
-			s.Park(t, "k", func(Outcome[string]) { panic(ErrTest) })
-			how, value := OutcomeOf(func() { ending.Run(s, "k") })
-			require.Equal(t, Panics, how, ending.Name)
-			require.Equal(t, ErrTest, value)
+		for _, ending := range kit.Endings {
+			s := kit.NewKeyedFixture(Options{Executor: executor})
+			s.Park(t, "k", func(Outcome[string]) { panic(kit.ErrTest) })
+			how, value := kit.TerminationOf(func() { ending.Run(s, "k") })
+			require.Equal(t, kit.Panics, how, ending.Name)
+			require.Equal(t, kit.ErrTest, value)
 			require.EqualValues(t, 1, s.Stats().CallbackPanics, "%s, %s", name, ending.Name)
 			require.NoError(t, s.Close())
-			require.True(t, IsClosed(s.Done()), ending.Name)
+			require.True(t, kit.IsClosed(s.Done()), ending.Name)
 		}
 	}
 }
 
 func TestPanic_OfOneCallbackStopsNoOtherAndTheFirstGoesOn(t *testing.T) {
-	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
+	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, w bulkEnding) {
 		for bad := range 3 {
 			s := build(Options{Timeout: time.Hour})
-			var outs Outcomes[int]
+			var outs kit.Recorder[int]
 			for i := range 10 {
 				s.park(t, 11+i, func(out Outcome[int]) {
-					outs.Note(out)
+					outs.Record(out)
 					if i%3 == bad {
 						panic(out.Key)
 					}
 				})
 			}
-			how, value := OutcomeOf(func() { w.run(s) })
-			require.Equal(t, Panics, how)
+			how, value := kit.TerminationOf(func() { w.run(s) })
+			require.Equal(t, kit.Panics, how)
 			require.Contains(t, []int{11, 12, 13, 14, 15, 16, 17, 18, 19, 20}, value)
 			require.Equal(t, bad, (value.(int)-11)%3, "one of those that panicked")
 			if w.end == EndReached {
@@ -51,13 +52,13 @@ func TestPanic_OfOneCallbackStopsNoOtherAndTheFirstGoesOn(t *testing.T) {
 			}
 			require.Len(t, outs.Take(), 10)
 			require.EqualValues(t, []uint64{4, 3, 3}[bad], s.Stats().CallbackPanics)
-			s.audit(t)
+			s.checkIdle(t)
 			if w.end == EndClosed {
 				<-s.Done()
 				continue
 			}
 			for i := range 10 { // the list and its sweeper go on
-				require.NoError(t, s.add(2000+i, outs.Note, Timeout(time.Minute)))
+				require.NoError(t, s.add(2000+i, outs.Record, Timeout(time.Minute)))
 			}
 			s.clock.Advance(time.Minute)
 			require.Len(t, outs.Take(), 10)
@@ -66,27 +67,27 @@ func TestPanic_OfOneCallbackStopsNoOtherAndTheFirstGoesOn(t *testing.T) {
 }
 
 func TestGoexit_TakesEffectAfterTheOthersAndIsNotReported(t *testing.T) {
-	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
+	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, w bulkEnding) {
 		s := build(Options{Timeout: time.Hour, OnPanic: func(any, any, []byte) { t.Error("a Goexit is not reported") }})
-		var outs Outcomes[int]
+		var outs kit.Recorder[int]
 		for i := range 10 {
 			s.park(t, 11+i, func(out Outcome[int]) {
-				outs.Note(out)
+				outs.Record(out)
 				if i%4 == 0 {
 					runtime.Goexit()
 				}
 			})
 		}
-		how, _ := OutcomeOf(func() { w.run(s) })
-		require.Equal(t, Exits, how)
+		how, _ := kit.TerminationOf(func() { w.run(s) })
+		require.Equal(t, kit.Goexits, how)
 		require.Len(t, outs.Take(), 10)
 		require.Zero(t, s.Stats().CallbackPanics)
-		s.audit(t)
+		s.checkIdle(t)
 		if w.end != EndClosed {
 			for key := range 3 {
-				require.NoError(t, s.add(5000+key, outs.Note))
+				require.NoError(t, s.add(5000+key, outs.Record))
 			}
-			s.reach(5001)
+			s.reachUpTo(5001)
 			s.clock.Advance(time.Hour)
 			require.Len(t, outs.Take(), 3)
 			require.NoError(t, s.Close())
@@ -95,7 +96,7 @@ func TestGoexit_TakesEffectAfterTheOthersAndIsNotReported(t *testing.T) {
 	})
 }
 
-func count(fates []Fate, f Fate) (n int) {
+func count(fates []kit.Termination, f kit.Termination) (n int) {
 	for _, x := range fates {
 		if x == f {
 			n++
@@ -104,57 +105,57 @@ func count(fates []Fate, f Fate) (n int) {
 	return n
 }
 
-func testPass(t *testing.T, opts Options, fates []Fate, run func(*WaitingList[int], *FakeClock, *Session, int) int, name string, elsewhere, reported bool) {
+func testPass(t *testing.T, opts Options, fates []kit.Termination, run func(*WaitingList[int], *FakeClock, *Session, int) int, name string, elsewhere, reported bool) {
 	t.Helper()
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	opts.Clock = clock
 	l, s := New[int](opts), new(Session)
 	called := make([]int, len(fates))
 	var first any
 	for i, f := range fates {
-		require.NoError(t, l.Add(i, OfThree, func(out Outcome[int]) {
+		require.NoError(t, l.Add(i, kit.MajorityOf3, func(out Outcome[int]) {
 			called[out.Key]++
 			switch f {
-			case Panics:
+			case kit.Panics:
 				if first == nil {
 					first = out.Key
 				}
 				panic(out.Key)
-			case Exits:
+			case kit.Goexits:
 				runtime.Goexit()
 			}
 		}, InSession(s), Timeout(time.Hour)))
 		l.Ack(i, 1)
 	}
 
-	how, value := OutcomeOf(func() { run(l, clock, s, len(fates)) })
+	how, value := kit.TerminationOf(func() { run(l, clock, s, len(fates)) })
 
 	for key, n := range called {
 		require.Equal(t, 1, n, "%s: callback %d of %v", name, key, fates)
 	}
 	switch {
 	case elsewhere:
-		require.Equal(t, Returns, how, name)
-	case !reported && count(fates, Panics) > 0:
-		require.Equal(t, Panics, how, "%s: %v", name, fates)
+		require.Equal(t, kit.Returns, how, name)
+	case !reported && count(fates, kit.Panics) > 0:
+		require.Equal(t, kit.Panics, how, "%s: %v", name, fates)
 		require.Equal(t, first, value, "%s: the first goes on with its own value", name)
-	case count(fates, Exits) > 0:
-		require.Equal(t, Exits, how, "%s: %v", name, fates)
+	case count(fates, kit.Goexits) > 0:
+		require.Equal(t, kit.Goexits, how, "%s: %v", name, fates)
 	default:
-		require.Equal(t, Returns, how, "%s: %v", name, fates)
+		require.Equal(t, kit.Returns, how, "%s: %v", name, fates)
 	}
 	st := l.Stats()
-	require.EqualValues(t, count(fates, Panics), st.CallbackPanics, "%s: %v", name, fates)
+	require.EqualValues(t, count(fates, kit.Panics), st.CallbackPanics, "%s: %v", name, fates)
 	require.Zero(t, st.Running, name)
 	if !strings.HasPrefix(name, "Close") {
 		l.PeerUp(2)
 		l.PeerUp(3)
-		require.NoError(t, l.Add(1, Majority(1), Ignore), "the list is sound")
+		require.NoError(t, l.Add(1, Majority(1), kit.Ignore), "the list is sound")
 		require.Equal(t, AckDecided, l.Ack(1, 1))
 	}
-	Audit(t, l)
+	kit.CheckCounters(t, l)
 	require.NoError(t, l.Close())
-	require.True(t, IsClosed(l.Done()), name)
+	require.True(t, kit.IsClosed(l.Done()), name)
 	require.Zero(t, clock.Armed())
 }
 
@@ -175,20 +176,20 @@ func TestPanic_HarmsNoOtherCallback(t *testing.T) {
 			<-done
 		},
 	}
-	dice := rand.New(rand.NewPCG(Seed(t), 1))
+	dice := rand.New(rand.NewPCG(kit.Seed(t), 1))
 	for name, run := range passes {
 		for how, executor := range executors {
-			for try := range Sized(40, 3) {
-				fates := make([]Fate, Sized(12, 4))
+			for try := range quick.FullOrShort(40, 3) {
+				fates := make([]kit.Termination, quick.FullOrShort(12, 4))
 				for i := range fates {
-					fates[i] = Fate(dice.IntN(3))
-					if try%4 == 0 && fates[i] == Exits || try%4 == 1 && fates[i] == Panics {
-						fates[i] = Returns
+					fates[i] = kit.Termination(dice.IntN(3))
+					if try%4 == 0 && fates[i] == kit.Goexits || try%4 == 1 && fates[i] == kit.Panics {
+						fates[i] = kit.Returns
 					}
 				}
 				for _, reported := range []bool{true, false} {
 					var told []any
-					opts := Options{Executor: executor, Shards: Sized(128, 2)}
+					opts := Options{Executor: executor, Shards: quick.FullOrShort(128, 2)}
 					if reported {
 						opts.OnPanic = func(key, value any, stack []byte) {
 							require.Equal(t, key, value)
@@ -198,7 +199,7 @@ func TestPanic_HarmsNoOtherCallback(t *testing.T) {
 					}
 					testPass(t, opts, fates, run, name+"/"+how, how == "goroutine that recovers", reported)
 					if reported {
-						require.Len(t, told, count(fates, Panics), "each is reported once")
+						require.Len(t, told, count(fates, kit.Panics), "each is reported once")
 					}
 				}
 			}
@@ -211,7 +212,7 @@ func TestPanic_OfTheFirstOfTenDueLeavesTheSweeperAlive(t *testing.T) {
 		var reports, called atomic.Int32
 		l := New[int](Options{OnPanic: func(any, any, []byte) { reports.Add(1) }})
 		for i := range 20 {
-			require.NoError(t, l.Add(i, OfThree, func(Outcome[int]) {
+			require.NoError(t, l.Add(i, kit.MajorityOf3, func(Outcome[int]) {
 				if called.Add(1) == 1 {
 					panic("first")
 				}
@@ -233,7 +234,7 @@ func TestGoexit_OnTheSweepersTimerHoldsUpNobody(t *testing.T) {
 		var called atomic.Int32
 		l := New[int](Options{})
 		for i := range 20 {
-			require.NoError(t, l.Add(i, OfThree, func(Outcome[int]) { called.Add(1); runtime.Goexit() },
+			require.NoError(t, l.Add(i, kit.MajorityOf3, func(Outcome[int]) { called.Add(1); runtime.Goexit() },
 				Timeout(time.Second*time.Duration(1+i/10))))
 		}
 		time.Sleep(3 * time.Second)
@@ -246,22 +247,22 @@ func TestGoexit_OnTheSweepersTimerHoldsUpNobody(t *testing.T) {
 
 // What is called while the stack unwinds may exit. The panic still reaches the caller.
 func TestGoexit_DropsNoPanicThatIsOnItsWay(t *testing.T) {
-	clock := NewHandClock()
+	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock, OnEnd: func(Ended) {}})
 	require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { runtime.Goexit() }))
-	clock.Bend = func(time.Time) time.Time {
-		clock.Bend = nil // once
+	clock.OnNow = func(time.Time) time.Time {
+		clock.OnNow = nil // once
 		panic("clock")
 	}
-	how, value := OutcomeOf(func() { l.Ack(1, 1) })
-	require.Equal(t, Panics, how)
+	how, value := kit.TerminationOf(func() { l.Ack(1, 1) })
+	require.Equal(t, kit.Panics, how)
 	require.Equal(t, "clock", value)
 
 	l = New[int](Options{ManualSweep: true, OnEnd: func(Ended) { panic("OnEnd") }})
-	how, value = OutcomeOf(func() {
+	how, value = kit.TerminationOf(func() {
 		_, _ = l.Wait(t.Context(), 1, Majority(1), func() error { l.Ack(1, 1); return nil },
 			OnSettled(time.Second, func(Tally) { runtime.Goexit() }))
 	})
-	require.Equal(t, Panics, how)
+	require.Equal(t, kit.Panics, how)
 	require.Equal(t, "OnEnd", value)
 }

@@ -14,25 +14,26 @@ import (
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestPeerName_ErrorsNameThePeers(t *testing.T) {
-	s, got := NewStage(Options{PeerName: cities().Label}), new(Outcomes[string])
-	s.Park(t, "k", got.Note)
+	s, got := kit.NewKeyedFixture(Options{PeerName: cityRoster().Label}), new(kit.Recorder[string])
+	s.Park(t, "k", got.Record)
 	s.Nack("k", 3, errOutage)
 	s.PeerDown(2, errOutage)
-	assert.EqualError(t, got.One(t).Err, "waitlist: quorum is unreachable; peer lon: outage; peer fra: outage")
-	assert.ErrorContains(t, s.Add("k", All(2), got.Note), "peer fra: outage")
+	assert.EqualError(t, got.TakeOne(t).Err, "waitlist: quorum is unreachable; peer lon: outage; peer fra: outage")
+	assert.ErrorContains(t, s.Add("k", All(2), got.Record), "peer fra: outage")
 
-	log := NewWatermarkList(10, Options{Timeout: time.Hour, PeerName: cities().Label})
-	_, err := log.SetQuorum(OfThree, map[PeerID]int{3: 9})
+	log := NewWatermarkList(10, Options{Timeout: time.Hour, PeerName: cityRoster().Label})
+	_, err := log.SetQuorum(kit.MajorityOf3, map[PeerID]int{3: 9})
 	assert.ErrorContains(t, err, "peer lon lies below the watermark")
 }
 
 func TestPeerName_TimeoutSaysWhoHasNotResponded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		opts := Options{PeerName: cities().Label}
+		opts := Options{PeerName: cityRoster().Label}
 		list := New[int](opts)
 		wait := func(ctx context.Context, quorum Quorum) error {
 			_, err := list.Wait(ctx, 1, quorum, func() error {
@@ -42,7 +43,7 @@ func TestPeerName_TimeoutSaysWhoHasNotResponded(t *testing.T) {
 			})
 			return err
 		}
-		err := wait(t.Context(), OfThree)
+		err := wait(t.Context(), kit.MajorityOf3)
 		assert.EqualError(t, err, "waitlist: timed out; peer fra: outage; no response from lon")
 		assert.ErrorIs(t, err, ErrTimeout)
 		assert.NotErrorIs(t, err, errOutage)
@@ -51,12 +52,12 @@ func TestPeerName_TimeoutSaysWhoHasNotResponded(t *testing.T) {
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		err = wait(ctx, OfThree)
+		err = wait(ctx, kit.MajorityOf3)
 		assert.EqualError(t, err, "context deadline exceeded; peer fra: outage; no response from lon")
 		assert.ErrorIs(t, err, context.DeadlineExceeded)
 
 		log := NewWatermarkList(0, opts)
-		_, _ = log.SetQuorum(OfThree, nil)
+		_, _ = log.SetQuorum(kit.MajorityOf3, nil)
 		log.Ack(5, 2)
 		_, err = log.Wait(t.Context(), 5)
 		assert.EqualError(t, err, "waitlist: timed out; no response from ams, lon")
@@ -64,43 +65,43 @@ func TestPeerName_TimeoutSaysWhoHasNotResponded(t *testing.T) {
 }
 
 func TestPeerName_MassExpiryNamesThePeersToo(t *testing.T) {
-	clock, got := NewFakeClock(time.Unix(0, 0)), new(Outcomes[int])
-	list := New[int](Options{Clock: clock, Shards: 1, PeerName: cities().Label})
-	n := Sized(2000, 600)
+	clock, got := NewFakeClock(time.Unix(0, 0)), new(kit.Recorder[int])
+	list := New[int](Options{Clock: clock, Shards: 1, PeerName: cityRoster().Label})
+	n := quick.FullOrShort(2000, 600)
 	for key := range n {
-		require.NoError(t, list.Add(key, OfThree, got.Note))
+		require.NoError(t, list.Add(key, kit.MajorityOf3, got.Record))
 		list.Ack(key, 1)
 	}
 	clock.Advance(time.Minute)
-	require.Len(t, got.List, n)
-	for _, out := range got.List {
+	require.Len(t, got.Outcomes, n)
+	for _, out := range got.Outcomes {
 		require.EqualError(t, out.Err, "waitlist: timed out; no response from fra, lon")
 	}
 }
 
 func TestPeerName_TimeoutOfALogDoesNotCallALaggingPeerSilent(t *testing.T) {
-	clock, got := NewFakeClock(time.Unix(0, 0)), new(Outcomes[int])
-	commits := NewWatermarkList(0, Options{Clock: clock, PeerName: cities().Label})
-	_, err := commits.SetQuorum(OfThree, nil)
+	clock, got := NewFakeClock(time.Unix(0, 0)), new(kit.Recorder[int])
+	commits := NewWatermarkList(0, Options{Clock: clock, PeerName: cityRoster().Label})
+	_, err := commits.SetQuorum(kit.MajorityOf3, nil)
 	require.NoError(t, err)
-	require.NoError(t, commits.Add(5, got.Note))
+	require.NoError(t, commits.Add(5, got.Record))
 	commits.Ack(5, 1)
 	commits.Ack(4, 2)
 	commits.Ack(3, 3)
 	clock.Advance(time.Minute)
-	require.Len(t, got.List, 1)
-	require.EqualError(t, got.List[0].Err, "waitlist: timed out; peers that lack the index: fra, lon")
+	require.Len(t, got.Outcomes, 1)
+	require.EqualError(t, got.Outcomes[0].Err, "waitlist: timed out; peers that lack the index: fra, lon")
 }
 
 func TestPeerName_LogsHaveNamesAndJSONKeepsIDs(t *testing.T) {
-	calls, roster := 0, cities()
-	s, got := NewStage(Options{PeerName: func(id PeerID) string { calls++; return roster.Label(id) }}), new(Outcomes[string])
-	require.NoError(t, s.Add("k", AtLeast(1, 1, 2, 4), got.Note))
+	calls, roster := 0, cityRoster()
+	s, got := kit.NewKeyedFixture(Options{PeerName: func(id PeerID) string { calls++; return roster.Label(id) }}), new(kit.Recorder[string])
+	require.NoError(t, s.Add("k", AtLeast(1, 1, 2, 4), got.Record))
 	s.Nack("k", 2, errOutage)
 	s.Ack("k", 1)
 	require.Zero(t, calls, "nobody has printed a peer yet")
 
-	out := got.One(t)
+	out := got.TakeOne(t)
 	assert.Equal(t, "1 of {ams fra 4}: acked [ams], fra refused (outage)", out.Tally.String())
 	assert.Contains(t, out.LogValue().String(), "quorum=1 of {ams fra 4} acked=[ams] missing=[4] refused=fra: outage decider=ams")
 	text, err := json.Marshal(out.Tally)
@@ -109,8 +110,8 @@ func TestPeerName_LogsHaveNamesAndJSONKeepsIDs(t *testing.T) {
 }
 
 func TestPeerName_HostileNamesStayShortText(t *testing.T) {
-	var s *Stage
-	s = NewStage(Options{Shards: 1, PeerName: func(id PeerID) string {
+	var s *kit.KeyedFixture
+	s = kit.NewKeyedFixture(Options{Shards: 1, PeerName: func(id PeerID) string {
 		switch s.Len(); id { // deadlocks if a lock is held
 		case 1:
 			panic("no such peer")
@@ -119,13 +120,13 @@ func TestPeerName_HostileNamesStayShortText(t *testing.T) {
 		}
 		return "a\n\x1b\xff" + strings.Repeat("\x00", 1<<16)
 	}})
-	got := new(Outcomes[string])
-	require.NoError(t, s.Add("k", Majority(Span(1, 1000)...), got.Note))
-	for _, peer := range Span(600, 400) {
+	got := new(kit.Recorder[string])
+	require.NoError(t, s.Add("k", Majority(kit.PeerRange(1, 1000)...), got.Record))
+	for _, peer := range kit.PeerRange(600, 400) {
 		s.Nack("k", peer, errOutage)
 	}
 	s.Clock.Advance(time.Hour)
-	text := got.One(t).Err.Error()
+	text := got.TakeOne(t).Err.Error()
 	assert.Contains(t, text, `peer a\n\x1b\xff\x00`)
 	assert.Contains(t, text, "no response from 1, 2, and 598 more")
 	assert.True(t, utf8.ValidString(text))
@@ -134,7 +135,7 @@ func TestPeerName_HostileNamesStayShortText(t *testing.T) {
 
 func TestPeerName_AGroupIgnoresIt(t *testing.T) {
 	var tally Tally
-	g := fanout.New[string](fanout.Config{Options: Options{Timeout: time.Hour, PeerName: cities().Label, OnEnd: func(e Ended) { tally = e.Tally }}})
+	g := fanout.New[string](fanout.Config{Options: Options{Timeout: time.Hour, PeerName: cityRoster().Label, OnEnd: func(e Ended) { tally = e.Tally }}})
 	_, err := fanout.Call(t.Context(), g, []string{"nyc"}, func(context.Context, string) (int, error) { return 0, nil }, fanout.Options[string, int]{})
 	require.NoError(t, err)
 	assert.Equal(t, "1 of {1}: acked [1]", tally.String())

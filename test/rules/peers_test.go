@@ -9,23 +9,24 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestPeers_WithoutTrackingListsThoseThatAreDown(t *testing.T) {
-	s := NewStage(Options{})
-	succeed(t, s, "k")
+	s := kit.NewKeyedFixture(Options{})
+	retainSucceeded(t, s, "k")
 	require.Empty(t, s.Peers())
-	s.PeerDown(9, ErrTest)
+	s.PeerDown(9, kit.ErrTest)
 	s.PeerDown(1, nil)
 	clear(s.Peers()) // a copy
-	require.Equal(t, []PeerStatus{{Peer: 1, Down: ErrNoReason}, {Peer: 9, Down: ErrTest}}, s.Peers())
+	require.Equal(t, []PeerStatus{{Peer: 1, Down: ErrNoReason}, {Peer: 9, Down: kit.ErrTest}}, s.Peers())
 }
 
 // totals are Requests and Answers by peer.
 type totals map[PeerID][2]uint64
 
-func totalsOf(s *Stage) totals {
+func totalsOf(s *kit.KeyedFixture) totals {
 	all := totals{}
 	for _, p := range s.Peers() {
 		all[p.Peer] = [2]uint64{p.Requests, p.Answers}
@@ -34,12 +35,12 @@ func totalsOf(s *Stage) totals {
 }
 
 func TestPeers_RequestsCountEntries(t *testing.T) {
-	s := NewStage(Options{TrackPeers: true, Capacity: 2})
-	s.Park(t, "k", Ignore)
-	require.ErrorIs(t, s.Add("k", OfOthers, Ignore), ErrDuplicateKey)
-	require.NoError(t, s.Join("k", Ignore))
-	require.ErrorIs(t, s.Add("other", OfOthers, Ignore), ErrFull)
-	for _, q := range []Quorum{Majority(2, 3, 4), OfThree} {
+	s := kit.NewKeyedFixture(Options{TrackPeers: true, Capacity: 2})
+	s.Park(t, "k", kit.Ignore)
+	require.ErrorIs(t, s.Add("k", kit.MajorityOfOthers, kit.Ignore), ErrDuplicateKey)
+	require.NoError(t, s.Join("k", kit.Ignore))
+	require.ErrorIs(t, s.Add("other", kit.MajorityOfOthers, kit.Ignore), ErrFull)
+	for _, q := range []Quorum{Majority(2, 3, 4), kit.MajorityOf3} {
 		_, err := s.SetQuorum("k", q)
 		require.NoError(t, err)
 	}
@@ -47,9 +48,9 @@ func TestPeers_RequestsCountEntries(t *testing.T) {
 }
 
 func TestPeers_AnswersLeaveOutDuplicatesAndNonMembers(t *testing.T) {
-	s := NewStage(Options{TrackPeers: true, Shards: 1})
-	s.Park(t, "k", Ignore)
-	require.NoError(t, s.Add("other", All(4), Ignore))
+	s := kit.NewKeyedFixture(Options{TrackPeers: true, Shards: 1})
+	s.Park(t, "k", kit.Ignore)
+	require.NoError(t, s.Add("other", All(4), kit.Ignore))
 	s.AckBatch([]string{"k", "k"}, 1)
 	s.Nack("k", 2, nil)
 	require.Equal(t, AckDuplicate, s.Nack("k", 2, nil))
@@ -59,10 +60,10 @@ func TestPeers_AnswersLeaveOutDuplicatesAndNonMembers(t *testing.T) {
 }
 
 func TestPeers_ThePeerThatIsAlwaysLastDoesNotLookSilent(t *testing.T) {
-	s := NewStage(Options{TrackPeers: true})
+	s := kit.NewKeyedFixture(Options{TrackPeers: true})
 	for i := range 100 {
 		key := strconv.Itoa(i)
-		require.NoError(t, s.Add(key, AtLeast(1, 1, 2, 3, 4), Ignore))
+		require.NoError(t, s.Add(key, AtLeast(1, 1, 2, 3, 4), kit.Ignore))
 		s.Ack(key, 1)
 		require.Equal(t, AckUnknown, s.Ack(key, 2))
 		require.Equal(t, AckUnknown, s.Nack(key, 3, nil))
@@ -71,10 +72,10 @@ func TestPeers_ThePeerThatIsAlwaysLastDoesNotLookSilent(t *testing.T) {
 }
 
 func TestPeers_PeerUpRemovesOnlyAPeerThatIsDown(t *testing.T) {
-	s := NewStage(Options{TrackPeers: true})
-	s.Park(t, "k", Ignore)
-	s.PeerDown(1, ErrTest)
-	require.Equal(t, PeerStatus{Peer: 1, Down: ErrTest, Requests: 1}, s.Peers()[0])
+	s := kit.NewKeyedFixture(Options{TrackPeers: true})
+	s.Park(t, "k", kit.Ignore)
+	s.PeerDown(1, kit.ErrTest)
+	require.Equal(t, PeerStatus{Peer: 1, Down: kit.ErrTest, Requests: 1}, s.Peers()[0])
 	s.PeerUp(1)
 	s.PeerUp(2)
 	require.Equal(t, AckCounted, s.Ack("k", 1))
@@ -99,11 +100,11 @@ func TestTrackPeers_AllocatesNothingEvenIfEachRequestOpensABucket(t *testing.T) 
 }
 
 func TestTrackPeers_MemoryPerPeerIsBounded(t *testing.T) {
-	if UnderRace() {
+	if quick.UnderRace() {
 		t.Skip("measured without the race detector")
 	}
 	const peers = 2000
-	clock, before := NewFakeClock(time.Unix(0, 0)), HeapInUse()
+	clock, before := NewFakeClock(time.Unix(0, 0)), kit.HeapInUse()
 	l := New[int](Options{TrackPeers: true, Clock: clock, ManualSweep: true, Shards: 1})
 	for range 40 {
 		clock.Advance(time.Minute)
@@ -112,7 +113,7 @@ func TestTrackPeers_MemoryPerPeerIsBounded(t *testing.T) {
 			l.Nack(0, peer, io.EOF)
 		}
 	}
-	perPeer := (HeapInUse() - before) / peers
+	perPeer := (kit.HeapInUse() - before) / peers
 	t.Log("bytes per peer:", perPeer)
 	require.Less(t, perPeer, int64(3<<10))
 	require.Len(t, l.Peers(), peers)
@@ -120,12 +121,12 @@ func TestTrackPeers_MemoryPerPeerIsBounded(t *testing.T) {
 
 func TestTrackPeers_IdleListsNeedNoGoroutineOrTimer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // fails if a goroutine stays
-		clock := NewHandClock()
-		for range Sized(10_000, 100) {
+		clock := kit.NewHookedClock()
+		for range quick.FullOrShort(10_000, 100) {
 			l := New[int](Options{TrackPeers: true, Clock: clock, Shards: 1})
 			require.NoError(t, l.Add(0, All(1), func(Outcome[int]) {}, Timeout(Forever)))
 			l.Ack(0, 1)
 		}
-		require.Zero(t, clock.Armings.Load())
+		require.Zero(t, clock.TimersSet.Load())
 	})
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestAnswersOfStrangersAndRepeatsDecideNothing(t *testing.T) {
@@ -64,7 +65,7 @@ func TestAnsweredIsMetByEveryOrderOfAnswersThatMeetsItsRule(t *testing.T) {
 		AtLeast(1, 1, 2, 3), Majority(1, 2, 3), All(1, 2, 3), Weighted(3, map[PeerID]uint64{1: 2, 2: 1, 3: 1, 4: 0}),
 		AllOf(Majority(1, 2, 3), All(4)), AtLeastOf(1, All(1, 2), All(3, 4)), AtLeastOf(2, All(1), Majority(1, 2, 3), All(4)),
 	} {
-		if Quick() && len(q.Members()) > 3 {
+		if quick.Enabled() && len(q.Members()) > 3 {
 			continue // each member multiplies the orders
 		}
 		a := Answered(q)
@@ -249,7 +250,7 @@ func TestRuleOfOneMemberMoreThanAWordHolds(t *testing.T) {
 // A rule nested 4,000 deep, with the same peers at each level and with new ones.
 func TestDeepRuleIsBuiltAndAsked(t *testing.T) {
 	t.Parallel()
-	n := PeerID(Sized(4000, 200))
+	n := PeerID(quick.FullOrShort(4000, 200))
 	same, fresh, any := Majority(1, 2, 3), Majority(1, 2, 3), Majority(1, 2, 3)
 	for level := range n {
 		same = AllOf(same, Majority(1, 2, 3))
@@ -335,14 +336,14 @@ func BenchmarkQuorum(b *testing.B) {
 // Package threshold checks the arithmetic. This checks what a Quorum passes to it.
 func TestQuorum_CountsEveryMemberBeyondTheFirst64(t *testing.T) {
 	for _, n := range []int{64, 65, 130} {
-		peers, votes := Span(1, n), map[PeerID]uint64{}
+		peers, votes := kit.PeerRange(1, n), map[PeerID]uint64{}
 		for _, p := range peers {
 			votes[p] = uint64(p)
 		}
 		for _, all := range []Quorum{All(peers...), Weighted(uint64(n*(n+1)/2), votes)} {
 			assert.Equal(t, Reached, all.Verdict(peers, nil))
 			assert.Equal(t, Unreachable, all.Verdict(nil, peers[n-1:]))
-			assert.Equal(t, Undecided, all.Verdict(Span(2, n), peers[n-1:]), "a stranger, and a nack before an ack")
+			assert.Equal(t, Undecided, all.Verdict(kit.PeerRange(2, n), peers[n-1:]), "a stranger, and a nack before an ack")
 			assert.EqualValues(t, 1000-n, all.CommittedIndex(func(p PeerID) uint64 { return 1000 - uint64(p) }))
 		}
 	}

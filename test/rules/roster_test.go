@@ -14,7 +14,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestRosterNumbersNamesFromOneWithoutGaps(t *testing.T) {
@@ -158,11 +159,11 @@ func TestRosterIsNotCopiedForEachName(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		return after.TotalAlloc - before.TotalAlloc
 	}
-	assert.Less(t, allocated(Sized(10_000, 1000)), 15*allocated(Sized(1000, 100)))
+	assert.Less(t, allocated(quick.FullOrShort(10_000, 1000)), 15*allocated(quick.FullOrShort(1000, 100)))
 }
 
 func TestRosterDoesNotGrowUnderChurn(t *testing.T) {
-	if UnderRace() {
+	if quick.UnderRace() {
 		t.Skip("measured without the race detector")
 	}
 	const names = 50_000
@@ -221,7 +222,7 @@ func TestRosterConcurrentForgetLeavesNoStaleID(t *testing.T) {
 	var users sync.WaitGroup
 	for range 4 {
 		users.Go(func() {
-			for i := range Rounds(1000) {
+			for i := range kit.Rounds(1000) {
 				if name, known := roster.Name(roster.ID(i % 3)); known {
 					assert.Equal(t, i%3, name)
 				}
@@ -237,7 +238,7 @@ func TestRosterConcurrentForgetLeavesNoStaleID(t *testing.T) {
 }
 
 func TestRosterNeverShowsHalfOfAnEnrollment(t *testing.T) {
-	names := make([]int, Sized(20_000, 1000))
+	names := make([]int, quick.FullOrShort(20_000, 1000))
 	for i := range names {
 		names[i] = i
 	}

@@ -8,7 +8,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestSession_AddRacingEndIsRefusedOrEnded(t *testing.T) {
@@ -18,9 +19,9 @@ func TestSession_AddRacingEndIsRefusedOrEnded(t *testing.T) {
 	var called [2]atomic.Int32
 	var ended int
 	add := func(i int) func() {
-		return func() { errs[i] = l.Add(i, OfThree, func(Outcome[int]) { called[i].Add(1) }, InSession(s)) }
+		return func() { errs[i] = l.Add(i, kit.MajorityOf3, func(Outcome[int]) { called[i].Add(1) }, InSession(s)) }
 	}
-	Collide(Rounds(50_000), func() {
+	kit.Race(kit.Rounds(50_000), func() {
 		s = new(Session)
 		called[0].Store(0)
 		called[1].Store(0)
@@ -46,17 +47,17 @@ func TestAddBesideTheEndOfASessionIsRefusedOrEnded(t *testing.T) {
 	list := New[int](Options{ManualSweep: true, Capacity: 2})
 	marks := NewWatermarkList(0, Options{ManualSweep: true, Capacity: 1})
 	for name, add := range map[string]func(opts ...AddOption) error{
-		"Add":  func(opts ...AddOption) error { return list.Add(1, OfThree, Ignore[int], opts...) },
-		"Join": func(opts ...AddOption) error { return list.Join(2, Ignore[int], opts...) },
-		"Mark": func(opts ...AddOption) error { return marks.Add(1, Ignore[int], opts...) },
+		"Add":  func(opts ...AddOption) error { return list.Add(1, kit.MajorityOf3, kit.Ignore[int], opts...) },
+		"Join": func(opts ...AddOption) error { return list.Join(2, kit.Ignore[int], opts...) },
+		"Mark": func(opts ...AddOption) error { return marks.Add(1, kit.Ignore[int], opts...) },
 	} {
-		require.NoError(t, list.Add(2, OfThree, Ignore[int]))
+		require.NoError(t, list.Add(2, kit.MajorityOf3, kit.Ignore[int]))
 		var stays, goes *Session
 		var err error
 		var ended int
-		first, second := closely(
+		first, second := alignRacers(
 			func() { err = add(InSession(stays), InSession(goes)) }, func() { ended = goes.End(nil) })
-		Collide(Rounds(20_000), func() { stays, goes = new(Session), new(Session) }, func() {
+		kit.Race(kit.Rounds(20_000), func() { stays, goes = new(Session), new(Session) }, func() {
 			if err != nil {
 				require.ErrorIs(t, err, ErrSessionEnded, name)
 			}
@@ -65,8 +66,8 @@ func TestAddBesideTheEndOfASessionIsRefusedOrEnded(t *testing.T) {
 			require.Equal(t, 1, list.Len(), name)
 		}, first, second)
 		require.Equal(t, 1, list.FailAll(nil))
-		Audit(t, list)
-		Audit(t, marks)
+		kit.CheckCounters(t, list)
+		kit.CheckCounters(t, marks)
 	}
 }
 
@@ -76,7 +77,7 @@ func TestSession_EndRacingOtherEndsCallsOnce(t *testing.T) {
 	var called atomic.Int32
 	var bySession int
 	var byAck AckResult
-	Collide(Rounds(50_000), func() {
+	kit.Race(kit.Rounds(50_000), func() {
 		s = new(Session)
 		called.Store(0)
 		for i := range 3 {
@@ -88,7 +89,7 @@ func TestSession_EndRacingOtherEndsCallsOnce(t *testing.T) {
 		require.Zero(t, s.Len())
 		require.Zero(t, l.Len())
 	}, func() { bySession = s.End(nil) }, func() { byAck = l.Ack(1, 1) })
-	Audit(t, l)
+	kit.CheckCounters(t, l)
 }
 
 func TestSession_EndsOfTwoThatShareAnEntryCallOnce(t *testing.T) {
@@ -96,46 +97,46 @@ func TestSession_EndsOfTwoThatShareAnEntryCallOnce(t *testing.T) {
 	var a, b *Session
 	var called atomic.Int32
 	var byA, byB, held int
-	first, second := closely(func() { byA = a.End(nil) }, func() { byB = b.End(nil) })
-	Collide(Rounds(20_000), func() {
+	first, second := alignRacers(func() { byA = a.End(nil) }, func() { byB = b.End(nil) })
+	kit.Race(kit.Rounds(20_000), func() {
 		a, b = new(Session), new(Session)
 		called.Store(0)
-		require.NoError(t, l.Add(1, OfThree, func(Outcome[int]) { called.Add(1) }, InSession(a), InSession(b)))
-		require.NoError(t, l.Add(2, OfThree, func(Outcome[int]) { called.Add(1) }, InSession(b), InSession(a)))
+		require.NoError(t, l.Add(1, kit.MajorityOf3, func(Outcome[int]) { called.Add(1) }, InSession(a), InSession(b)))
+		require.NoError(t, l.Add(2, kit.MajorityOf3, func(Outcome[int]) { called.Add(1) }, InSession(b), InSession(a)))
 	}, func() {
 		require.EqualValues(t, 2, called.Load())
 		require.Equal(t, 2, byA+byB)
 		require.LessOrEqual(t, held, 4)
 		require.Zero(t, a.Len()+b.Len())
 		require.Zero(t, l.Len())
-		CheckInvariants(t, a)
-		CheckInvariants(t, b)
+		kit.CheckInvariants(t, a)
+		kit.CheckInvariants(t, b)
 	}, first, second, func() { held = a.Len() + b.Len() })
-	Audit(t, l)
+	kit.CheckCounters(t, l)
 }
 
 // The last of many sessions ends while a request is on its way into them. Then it is in none of them, holds no place,
 // and nothing is called.
 func TestSession_ThatEndsWhileARequestEntersLeavesItNowhere(t *testing.T) {
-	type park func(l subject, done Callback[int], in []AddOption) error
-	add := func(l subject, done Callback[int], in []AddOption) error { return l.add(12, done, in...) }
-	join := func(l subject, done Callback[int], in []AddOption) error {
-		return l.(hashedSubject).Join(11, done, in...)
+	type park func(l eitherList, done Callback[int], in []AddOption) error
+	add := func(l eitherList, done Callback[int], in []AddOption) error { return l.add(12, done, in...) }
+	join := func(l eitherList, done Callback[int], in []AddOption) error {
+		return l.(keyedList).Join(11, done, in...)
 	}
 	for name, c := range map[string]struct {
-		kind kind
+		kind listKind
 		park park
-	}{"Add": {kinds[0], add}, "Join": {kinds[0], join}, "Add to a WatermarkList": {kinds[1], add}} {
-		l := c.kind.make(Options{ManualSweep: true, Capacity: 2, Shards: Sized(128, 4)})
-		require.NoError(t, l.add(11, Ignore))
+	}{"Add": {listKinds[0], add}, "Join": {listKinds[0], join}, "Add to a WatermarkList": {listKinds[1], add}} {
+		l := c.kind.newList(Options{ManualSweep: true, Capacity: 2, Shards: quick.FullOrShort(128, 4)})
+		require.NoError(t, l.add(11, kit.Ignore))
 		var sessions []Session
 		var in []AddOption
 		var err error
 		var called atomic.Int32
 		var over atomic.Bool
 		ended, refused := 0, 0
-		Collide(Rounds(10_000), func() {
-			sessions, in = make([]Session, Sized(500, 20)), in[:0]
+		kit.Race(kit.Rounds(10_000), func() {
+			sessions, in = make([]Session, quick.FullOrShort(500, 20)), in[:0]
 			for i := range sessions {
 				in = append(in, InSession(&sessions[i]))
 			}
@@ -150,7 +151,7 @@ func TestSession_ThatEndsWhileARequestEntersLeavesItNowhere(t *testing.T) {
 			require.EqualValues(t, ended, called.Load(), name)
 			require.Zero(t, sessions[0].Len(), name)
 			require.Equal(t, 1, l.Len(), name)
-			Audit(t, l)
+			kit.CheckCounters(t, l)
 		}, func() {
 			err = c.park(l, func(Outcome[int]) { called.Add(1) }, in)
 			over.Store(true)
@@ -158,7 +159,7 @@ func TestSession_ThatEndsWhileARequestEntersLeavesItNowhere(t *testing.T) {
 			for sessions[0].Len() == 0 && !over.Load() { // until it has entered the first
 				runtime.Gosched()
 			}
-			ended = sessions[len(sessions)-1].End(ErrTest)
+			ended = sessions[len(sessions)-1].End(kit.ErrTest)
 		})
 		t.Logf("%s: %d were refused on their way", name, refused)
 		require.NoError(t, l.Close())
@@ -170,17 +171,17 @@ func TestSession_EndSparesARequestThatReusesAWaiter(t *testing.T) {
 	l := New[int](Options{ManualSweep: true, Shards: 1})
 	var ending *Session
 	var other Session
-	Collide(Rounds(20_000), func() {
+	kit.Race(kit.Rounds(20_000), func() {
 		ending = new(Session)
-		require.NoError(t, l.Add(1, All(1), Ignore, InSession(ending)))
+		require.NoError(t, l.Add(1, All(1), kit.Ignore, InSession(ending)))
 	}, func() {
 		require.Equal(t, 1, other.Len())
 		require.True(t, l.Complete(2, nil))
 	},
 		func() { ending.End(nil) },
-		func() { l.Ack(1, 1); assert.NoError(t, l.Add(2, All(1), Ignore, InSession(&other))) },
+		func() { l.Ack(1, 1); assert.NoError(t, l.Add(2, All(1), kit.Ignore, InSession(&other))) },
 	)
-	Audit(t, l)
+	kit.CheckCounters(t, l)
 }
 
 // A connection's reader and the apply loop both see the next term.
@@ -191,13 +192,13 @@ func TestSession_ASecondEndLeavesNothingForAnotherLeadersEntries(t *testing.T) {
 		term    *Session
 	)
 	stepDownAndApply := func() {
-		term.End(ErrTest)
+		term.End(kit.ErrTest)
 		commits.Advance(proposals)
 	}
-	Collide(Rounds(2000), func() {
+	kit.Race(kit.Rounds(2000), func() {
 		commits, term = NewWatermarkList(0, Options{Timeout: Forever}), new(Session)
 		for index := range proposals {
-			require.NoError(t, commits.Add(index+1, Ignore[int], InSession(term)))
+			require.NoError(t, commits.Add(index+1, kit.Ignore[int], InSession(term)))
 		}
 	}, func() {
 		require.EqualValues(t, proposals, commits.Stats().SessionEnded)

@@ -12,24 +12,25 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestSession_EndGivesBackItsPermits(t *testing.T) {
-	var outs Outcomes[int]
+	var outs kit.Recorder[int]
 	var s Session
 	l := New[int](Options{Timeout: time.Hour, Capacity: 60})
 	defer l.Close()
 	for i := range 50 {
-		require.NoError(t, l.Add(i, OfThree, outs.Note, InSession(&s)))
+		require.NoError(t, l.Add(i, kit.MajorityOf3, outs.Record, InSession(&s)))
 	}
 	for i := range 10 {
-		require.NoError(t, l.Add(100+i, OfThree, outs.Note))
+		require.NoError(t, l.Add(100+i, kit.MajorityOf3, outs.Record))
 	}
 	require.Equal(t, 50, s.Len())
-	require.ErrorIs(t, l.Add(999, OfThree, Ignore), ErrFull)
+	require.ErrorIs(t, l.Add(999, kit.MajorityOf3, kit.Ignore), ErrFull)
 
-	require.Equal(t, 50, s.End(ErrTest))
+	require.Equal(t, 50, s.End(kit.ErrTest))
 
 	require.Zero(t, s.Len())
 	require.Equal(t, 10, l.Len())
@@ -37,10 +38,10 @@ func TestSession_EndGivesBackItsPermits(t *testing.T) {
 		require.Less(t, out.Key, 50)
 		require.Equal(t, EndSession, out.End)
 		require.ErrorIs(t, out.Err, ErrSessionEnded)
-		require.ErrorIs(t, out.Err, ErrTest)
+		require.ErrorIs(t, out.Err, kit.ErrTest)
 		require.NotErrorIs(t, out.Err, ErrNotParked)
 	}
-	RequireRoom(t, l, 50)
+	kit.RequireFreeCapacity(t, l, 50)
 	require.EqualValues(t, 50, l.Stats().SessionEnded)
 }
 
@@ -55,107 +56,107 @@ func TestSession_SecondEndKeepsTheFirstCause(t *testing.T) {
 		l := New[int](Options{Timeout: time.Hour})
 		require.Zero(t, s.End(cause))
 		require.Zero(t, s.End(second))
-		err := l.Add(1, OfThree, func(Outcome[int]) { t.Error("called") }, InSession(&s))
+		err := l.Add(1, kit.MajorityOf3, func(Outcome[int]) { t.Error("called") }, InSession(&s))
 		require.ErrorIs(t, err, ErrNotParked)
 		require.ErrorIs(t, err, ErrSessionEnded)
 		require.ErrorIs(t, err, want)
 		require.NotErrorIs(t, err, second)
-		out, err := l.Wait(t.Context(), 1, OfThree, func() error { t.Error("sent"); return nil }, InSession(&s))
+		out, err := l.Wait(t.Context(), 1, kit.MajorityOf3, func() error { t.Error("sent"); return nil }, InSession(&s))
 		require.ErrorIs(t, err, ErrSessionEnded)
 		require.Zero(t, out.End)
 		require.Zero(t, s.Len())
-		require.NoError(t, l.Add(1, OfThree, Ignore, InSession(nil)), "the list is not harmed")
+		require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, InSession(nil)), "the list is not harmed")
 		require.NoError(t, l.Close())
 	}
 }
 
 func TestSession_EntryThatEndedOtherwiseHasLeftIt(t *testing.T) {
-	for _, ending := range Endings {
+	for _, ending := range kit.Endings {
 		if ending.End == EndSession {
 			continue
 		}
-		var outs Outcomes[string]
-		s := NewStage(Options{})
-		require.NoError(t, s.Add("neighbour", External(), Ignore, InSession(s.Session), Timeout(10*time.Hour)))
+		var outs kit.Recorder[string]
+		s := kit.NewKeyedFixture(Options{})
+		require.NoError(t, s.Add("neighbour", External(), kit.Ignore, InSession(s.Session), Timeout(10*time.Hour)))
 		s.Park(t, "k", func(out Outcome[string]) {
 			require.NotContains(t, []int{2}, s.Session.Len(), "it leaves before its callback")
-			outs.Note(out)
+			outs.Record(out)
 		})
 		require.Equal(t, 2, s.Session.Len())
 		ending.Run(s, "k")
-		require.Equal(t, ending.End, outs.One(t).End)
+		require.Equal(t, ending.End, outs.TakeOne(t).End)
 		left := s.Len()
 		require.Equal(t, left, s.Session.Len(), ending.Name)
 		require.Equal(t, left, s.Session.End(nil), ending.Name)
 		require.Empty(t, outs.Take())
-		Audit(t, s.WaitingList)
+		kit.CheckCounters(t, s.WaitingList)
 	}
 }
 
 func TestSession_LateEndOfTheOldConnectionSparesTheNew(t *testing.T) {
-	var outs Outcomes[int]
+	var outs kit.Recorder[int]
 	before, after := new(Session), new(Session)
 	l := New[int](Options{Timeout: time.Hour})
 	for i := range 20 {
-		require.NoError(t, l.Add(i, OfThree, outs.Note, InSession(before)))
+		require.NoError(t, l.Add(i, kit.MajorityOf3, outs.Record, InSession(before)))
 	}
 	for i := range 20 { // the connection is back before anybody noticed that it was gone
-		require.NoError(t, l.Add(100+i, OfThree, outs.Note, InSession(after)))
+		require.NoError(t, l.Add(100+i, kit.MajorityOf3, outs.Record, InSession(after)))
 	}
 	for i := range 10 { // and has some of its requests answered and made again
 		l.Complete(i, nil)
-		require.NoError(t, l.Add(i, OfThree, outs.Note, InSession(after)))
+		require.NoError(t, l.Add(i, kit.MajorityOf3, outs.Record, InSession(after)))
 	}
 	outs.Take()
-	require.Equal(t, 10, before.End(ErrTest))
+	require.Equal(t, 10, before.End(kit.ErrTest))
 	for _, out := range outs.Take() {
 		require.GreaterOrEqual(t, out.Key, 10)
 		require.Less(t, out.Key, 20)
 	}
 	require.Equal(t, 30, after.Len())
 	require.Equal(t, 30, l.Len())
-	require.Equal(t, 30, after.End(ErrTest))
-	Audit(t, l)
+	require.Equal(t, 30, after.End(kit.ErrTest))
+	kit.CheckCounters(t, l)
 }
 
 // Two scopes, a connection and a term of leadership, end in the order of the options and in the other.
 func TestSession_OfSeveralTheFirstThatEndsCounts(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		for first := range 2 {
 			s := build(Options{})
-			var outs Outcomes[int]
+			var outs kit.Recorder[int]
 			conn, term := new(Session), new(Session)
 			both := []AddOption{InSession(conn), InSession(nil), InSession(term), InSession(conn)}
-			require.NoError(t, s.add(11, Ignore, both...))
+			require.NoError(t, s.add(11, kit.Ignore, both...))
 			require.NoError(t, s.add(12, func(out Outcome[int]) {
 				require.Zero(t, conn.Len()+term.Len(), "it leaves both before its callback")
-				outs.Note(out)
+				outs.Record(out)
 			}, both...))
 			require.Equal(t, []int{2, 2}, []int{conn.Len(), term.Len()}, "the same session twice is once")
-			require.Equal(t, 1, s.reach(11))
+			require.Equal(t, 1, s.reachUpTo(11))
 			require.Equal(t, []int{1, 1}, []int{conn.Len(), term.Len()}, "what has ended otherwise leaves both at once")
 
 			ending, other := []*Session{conn, term}[first], []*Session{term, conn}[first]
-			require.Equal(t, 1, ending.End(ErrTest))
+			require.Equal(t, 1, ending.End(kit.ErrTest))
 			require.Zero(t, other.Len(), "it leaves the other at once")
-			out := outs.One(t)
+			out := outs.TakeOne(t)
 			require.Equal(t, EndSession, out.End)
-			require.ErrorIs(t, out.Err, ErrTest)
-			require.ErrorIs(t, s.add(12, outs.Note, both...), ErrTest)
+			require.ErrorIs(t, out.Err, kit.ErrTest)
+			require.ErrorIs(t, s.add(12, outs.Record, both...), kit.ErrTest)
 			require.Zero(t, other.Len(), "a rejected request leaves it again")
 			require.Zero(t, other.End(errOther))
 
 			// The error is that of the first session given that has ended.
 			var alive Session
 			for i, opts := range [][]AddOption{both, {InSession(&alive), InSession(term), InSession(conn)}} {
-				err := s.add(12, outs.Note, opts...)
+				err := s.add(12, outs.Record, opts...)
 				require.ErrorIs(t, err, ErrSessionEnded)
-				require.Equal(t, i == first, errors.Is(err, ErrTest), err)
+				require.Equal(t, i == first, errors.Is(err, kit.ErrTest), err)
 				require.Equal(t, i != first, errors.Is(err, errOther), err)
 			}
 			require.Zero(t, alive.Len())
 			require.Empty(t, outs.Take())
-			s.audit(t)
+			s.checkIdle(t)
 			require.NoError(t, s.Close())
 		}
 	})
@@ -184,12 +185,12 @@ func TestSession_HoldsEntriesOfSeveralLists(t *testing.T) {
 	for key, n := range called {
 		require.Equal(t, 1, n, key)
 	}
-	Audit(t, ints)
-	Audit(t, names)
+	kit.CheckCounters(t, ints)
+	kit.CheckCounters(t, names)
 }
 
 func TestSession_OfManyListsEndsEachOnce(t *testing.T) {
-	n := Sized(5000, 500)
+	n := quick.FullOrShort(5000, 500)
 	var s Session
 	var called int
 	lists := make([]*WatermarkList[int], n/10)
@@ -205,7 +206,7 @@ func TestSession_OfManyListsEndsEachOnce(t *testing.T) {
 }
 
 func TestSession_EndClaimsAllBeforeItCalls(t *testing.T) {
-	n := Sized(200, 30)
+	n := quick.FullOrShort(200, 30)
 	var s, next Session
 	l := New[int](Options{Timeout: time.Hour})
 	ended := map[int]int{}
@@ -215,9 +216,9 @@ func TestSession_EndClaimsAllBeforeItCalls(t *testing.T) {
 			for j := range n {
 				require.Equal(t, AckUnknown, l.Ack(j, 1), "it is not claimed yet")
 			}
-			require.ErrorIs(t, l.Add(out.Key, Majority(1), Ignore, InSession(&s)), ErrSessionEnded)
-			require.NoError(t, l.Add(1000+out.Key, Majority(1), Ignore, InSession(&next)))
-			require.Zero(t, s.End(ErrTest))
+			require.ErrorIs(t, l.Add(out.Key, Majority(1), kit.Ignore, InSession(&s)), ErrSessionEnded)
+			require.NoError(t, l.Add(1000+out.Key, Majority(1), kit.Ignore, InSession(&next)))
+			require.Zero(t, s.End(kit.ErrTest))
 		}, InSession(&s)))
 	}
 	require.Equal(t, n, s.End(nil))
@@ -235,20 +236,26 @@ func TestSession_EndWakesTheWaitsOfEveryListBeforeItCalls(t *testing.T) {
 		ints, names, marks := New[int](Options{}), New[string](Options{Executor: InOrder()}), NewWatermarkList(0, Options{})
 		check := func(end End, err error) {
 			assert.Equal(t, EndSession, end)
-			assert.ErrorIs(t, err, ErrTest)
+			assert.ErrorIs(t, err, kit.ErrTest)
 			woken.Done()
 		}
 		woken.Add(3)
-		go func() { out, err := ints.Wait(t.Context(), 0, OfThree, nil, InSession(&s)); check(out.End, err) }()
-		go func() { out, err := names.Wait(t.Context(), "", OfThree, nil, InSession(&s)); check(out.End, err) }()
+		go func() {
+			out, err := ints.Wait(t.Context(), 0, kit.MajorityOf3, nil, InSession(&s))
+			check(out.End, err)
+		}()
+		go func() {
+			out, err := names.Wait(t.Context(), "", kit.MajorityOf3, nil, InSession(&s))
+			check(out.End, err)
+		}()
 		go func() { out, err := marks.Wait(t.Context(), 1, InSession(&s)); check(out.End, err) }()
 		synctest.Wait()
 		for i := range 20 {
-			require.NoError(t, ints.Add(1+i, OfThree, func(Outcome[int]) { woken.Wait() }, InSession(&s)))
-			require.NoError(t, names.Add(string(rune('a'+i)), OfThree, func(Outcome[string]) { woken.Wait() }, InSession(&s)))
+			require.NoError(t, ints.Add(1+i, kit.MajorityOf3, func(Outcome[int]) { woken.Wait() }, InSession(&s)))
+			require.NoError(t, names.Add(string(rune('a'+i)), kit.MajorityOf3, func(Outcome[string]) { woken.Wait() }, InSession(&s)))
 			require.NoError(t, marks.Add(1+i, func(Outcome[int]) { woken.Wait() }, InSession(&s)))
 		}
-		require.Equal(t, 63, s.End(ErrTest))
+		require.Equal(t, 63, s.End(kit.ErrTest))
 		require.NoError(t, errors.Join(ints.Close(), names.Close(), marks.Close()))
 		<-names.Done()
 	})
@@ -261,7 +268,7 @@ func TestSession_EndLetsTwoClosingListsBeDone(t *testing.T) {
 		lists := [2]*WaitingList[int]{New[int](Options{}), New[int](Options{})}
 		errs := make(chan error, len(lists))
 		for _, l := range lists {
-			require.NoError(t, l.Add(1, OfThree, Ignore, InSession(&s)))
+			require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, InSession(&s)))
 			go func() { errs <- l.Shutdown(context.Background()) }()
 		}
 		synctest.Wait()

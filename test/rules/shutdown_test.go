@@ -13,37 +13,38 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestShutdown_OfAnEmptyListReturnsAtOnce(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		calls := map[string]func(s *stand) error{
-			"Shutdown":           func(s *stand) error { return s.Shutdown(t.Context()) },
-			"Shutdown, ctx over": func(s *stand) error { return s.Shutdown(over()) },
-			"Close":              (*stand).Close,
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
+		calls := map[string]func(s *fixture) error{
+			"Shutdown":           func(s *fixture) error { return s.Shutdown(t.Context()) },
+			"Shutdown, ctx over": func(s *fixture) error { return s.Shutdown(canceledContext()) },
+			"Close":              (*fixture).Close,
 		}
 		for name, first := range calls {
 			for _, used := range []bool{false, true} {
 				s := build(Options{})
 				if used {
-					require.NoError(t, s.add(11, Ignore))
-					s.reach(11)
+					require.NoError(t, s.add(11, kit.Ignore))
+					s.reachUpTo(11)
 				}
 				early := s.Done()
-				require.False(t, IsClosed(early))
+				require.False(t, kit.IsClosed(early))
 				require.NoError(t, first(s), name)
-				require.True(t, IsClosed(early) && IsClosed(s.Done()), name)
+				require.True(t, kit.IsClosed(early) && kit.IsClosed(s.Done()), name)
 				require.Zero(t, s.clock.Armed(), "its timer is gone")
 				for again, call := range calls {
 					require.NoError(t, call(s), "%s, then %s", name, again)
 				}
 
-				require.ErrorIs(t, s.add(12, Ignore), ErrClosed)
-				require.ErrorIs(t, s.add(12, Ignore), ErrNotParked)
-				require.Zero(t, s.reach(13)+s.Sweep()+s.FailAll(nil))
-				if l, ok := s.subject.(hashedSubject); ok {
-					_, err := l.Wait(t.Context(), 1, OfThree, func() error { t.Error("sent"); return nil })
+				require.ErrorIs(t, s.add(12, kit.Ignore), ErrClosed)
+				require.ErrorIs(t, s.add(12, kit.Ignore), ErrNotParked)
+				require.Zero(t, s.reachUpTo(13)+s.Sweep()+s.FailAll(nil))
+				if l, ok := s.eitherList.(keyedList); ok {
+					_, err := l.Wait(t.Context(), 1, kit.MajorityOf3, func() error { t.Error("sent"); return nil })
 					require.ErrorIs(t, err, ErrClosed)
 					require.Equal(t, AckUnknown, l.Ack(1, 1))
 					require.Zero(t, l.PeerDown(1, nil))
@@ -56,9 +57,9 @@ func TestShutdown_OfAnEmptyListReturnsAtOnce(t *testing.T) {
 func TestShutdown_WaitsForWhatIsParkedAndRefusesWhatIsNew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{})
-		var outs Outcomes[int]
+		var outs kit.Recorder[int]
 		for i := range 3 {
-			require.NoError(t, l.Add(i, Majority(1), outs.Note))
+			require.NoError(t, l.Add(i, Majority(1), outs.Record))
 		}
 		var errs [2]error
 		var wg sync.WaitGroup
@@ -66,14 +67,14 @@ func TestShutdown_WaitsForWhatIsParkedAndRefusesWhatIsNew(t *testing.T) {
 			wg.Go(func() { errs[i] = l.Shutdown(context.Background()) })
 		}
 		synctest.Wait()
-		require.ErrorIs(t, l.Add(9, OfThree, Ignore), ErrClosed)
+		require.ErrorIs(t, l.Add(9, kit.MajorityOf3, kit.Ignore), ErrClosed)
 		require.Equal(t, AckDecided, l.Ack(0, 1))
-		require.Equal(t, EndReached, outs.One(t).End)
+		require.Equal(t, EndReached, outs.TakeOne(t).End)
 		require.True(t, l.Fail(1, nil))
-		outs.One(t)
+		outs.TakeOne(t)
 		time.Sleep(10 * time.Second) // the last one times out
 		synctest.Wait()
-		require.Equal(t, EndTimedOut, outs.One(t).End)
+		require.Equal(t, EndTimedOut, outs.TakeOne(t).End)
 		wg.Wait()
 		require.NoError(t, errors.Join(errs[:]...))
 		<-l.Done()
@@ -81,23 +82,23 @@ func TestShutdown_WaitsForWhatIsParkedAndRefusesWhatIsNew(t *testing.T) {
 }
 
 func TestShutdown_OfBothListsGivesBackTheRest(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		synctest.Test(t, func(t *testing.T) {
 			s := build(Options{Timeout: 5 * time.Minute, Clock: SystemClock()})
-			var outs Outcomes[int]
+			var outs kit.Recorder[int]
 			begun, cause := time.Now(), errors.New("deploy")
 			for _, key := range []int{13, 11, 12, 14} {
 				require.NoError(t, s.add(key, func(out Outcome[int]) {
 					assert.Equal(t, out.End == EndClosed, time.Since(begun) == time.Second)
-					outs.Note(out)
+					outs.Record(out)
 				}))
 			}
 			ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, cause)
 			defer cancel()
 			go func() {
 				time.Sleep(time.Second / 2)
-				assert.Equal(t, 1, s.reach(11))
-				assert.ErrorIs(t, s.add(19, outs.Note), ErrClosed)
+				assert.Equal(t, 1, s.reachUpTo(11))
+				assert.ErrorIs(t, s.add(19, outs.Record), ErrClosed)
 			}()
 			err := s.Shutdown(ctx)
 			require.Equal(t, time.Second, time.Since(begun))
@@ -105,7 +106,7 @@ func TestShutdown_OfBothListsGivesBackTheRest(t *testing.T) {
 			require.ErrorIs(t, err, cause)
 			require.ErrorContains(t, err, "3")
 			list := outs.Take()
-			require.Equal(t, []End{EndReached, EndClosed, EndClosed, EndClosed}, ends(list))
+			require.Equal(t, []End{EndReached, EndClosed, EndClosed, EndClosed}, endsOf(list))
 			for _, out := range list[1:] {
 				require.ErrorIs(t, out.Err, ErrClosed)
 				require.NotErrorIs(t, out.Err, ErrNotParked)
@@ -113,7 +114,7 @@ func TestShutdown_OfBothListsGivesBackTheRest(t *testing.T) {
 			require.EqualValues(t, 3, s.Stats().Closed)
 			<-s.Done()
 			require.NoError(t, s.Shutdown(ctx), "this call gave nothing back")
-			s.audit(t)
+			s.checkIdle(t)
 		})
 	})
 }
@@ -121,34 +122,34 @@ func TestShutdown_OfBothListsGivesBackTheRest(t *testing.T) {
 func TestClose_DuringShutdownGivesBackInItsPlace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{})
-		var outs Outcomes[int]
-		require.NoError(t, l.Add(1, OfThree, outs.Note))
+		var outs kit.Recorder[int]
+		require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record))
 		errs := make(chan error, 1)
 		go func() { errs <- l.Shutdown(context.Background()) }()
 		synctest.Wait()
 		require.NoError(t, l.Close())
 		require.NoError(t, <-errs, "Close has given it back, not this call")
-		require.Equal(t, EndClosed, outs.One(t).End)
+		require.Equal(t, EndClosed, outs.TakeOne(t).End)
 	})
 }
 
 // The list is closing, and the last callback wants to wait until it is closed.
 func TestShutdown_InTheLastCallbackOfAClosingListReturns(t *testing.T) {
-	for _, ending := range Endings {
+	for _, ending := range kit.Endings {
 		for _, n := range []int{1, 3 * 8} {
 			synctest.Test(t, func(t *testing.T) {
-				s := NewStage(Options{Shards: 1})
+				s := kit.NewKeyedFixture(Options{Shards: 1})
 				called := 0
 				for i := range n {
 					opts := []AddOption{InSession(s.Session)}
 					if n > 1 && ending.End != EndSession { // ended wholesale, if all are
 						opts = nil
 					}
-					if i > 0 && !ending.All {
+					if i > 0 && !ending.EndsAll {
 						break
 					}
 					key := "k" + strings.Repeat("x", i)
-					require.NoError(t, s.Add(key, OfThree, func(Outcome[string]) {
+					require.NoError(t, s.Add(key, kit.MajorityOf3, func(Outcome[string]) {
 						called++
 						assert.NoError(t, s.Shutdown(context.Background()))
 					}, opts...))
@@ -157,7 +158,7 @@ func TestShutdown_InTheLastCallbackOfAClosingListReturns(t *testing.T) {
 				first := make(chan error)
 				go func() { first <- s.Shutdown(context.Background()) }()
 				synctest.Wait()
-				require.ErrorIs(t, s.Add("late", OfThree, Ignore), ErrClosed)
+				require.ErrorIs(t, s.Add("late", kit.MajorityOf3, kit.Ignore), ErrClosed)
 				ending.Run(s, "k")
 				require.NoError(t, <-first, "this call has given nothing back")
 				require.Equal(t, parked, called, ending.Name)
@@ -181,8 +182,8 @@ func TestShutdown_RacingTheLastCompletionReturns(t *testing.T) {
 			if name == "Ack" {
 				n = 100_000
 			}
-			Collide(Rounds(n), func() {
-				l = New[int](Options{ManualSweep: true, Shards: Sized(128, 4)})
+			kit.Race(kit.Rounds(n), func() {
+				l = New[int](Options{ManualSweep: true, Shards: quick.FullOrShort(128, 4)})
 				called.Store(0)
 				require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { called.Add(1) }))
 			}, func() {
@@ -199,11 +200,11 @@ func TestShutdown_RacingTheLastCompletionReturns(t *testing.T) {
 }
 
 func TestShutdown_OfBothListsRacingTheLastEndNeverHangs(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		var s *stand
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
+		var s *fixture
 		var called atomic.Int32
 		failed := 0
-		Collide(Rounds(50_000), func() {
+		kit.Race(kit.Rounds(50_000), func() {
 			s = build(Options{ManualSweep: true, Shards: 1})
 			called.Store(0)
 			for _, key := range []int{11, 12} {
@@ -214,7 +215,7 @@ func TestShutdown_OfBothListsRacingTheLastEndNeverHangs(t *testing.T) {
 			require.EqualValues(t, 2, called.Load())
 			require.Zero(t, failed)
 		},
-			func() { s.reach(11); s.reach(12) },
+			func() { s.reachUpTo(11); s.reachUpTo(12) },
 			func() {
 				if s.Shutdown(context.Background()) != nil {
 					failed++
@@ -230,7 +231,7 @@ func TestClose_AddRacingItIsRefusedOrEnded(t *testing.T) {
 		"Shutdown": func(l *WaitingList[int]) { _ = l.Shutdown(context.Background()) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			clock := NewFakeClock(FakeStart)
+			clock := NewFakeClock(kit.StartTime)
 			var l *WaitingList[int]
 			var errs [2]error
 			var called [2]atomic.Int32
@@ -245,9 +246,9 @@ func TestClose_AddRacingItIsRefusedOrEnded(t *testing.T) {
 			if name == "Close" {
 				n = 100_000
 			}
-			Collide(Rounds(n), func() {
+			kit.Race(kit.Rounds(n), func() {
 				key += 2
-				l = New[int](Options{Clock: clock, Shards: Sized(128, 4)})
+				l = New[int](Options{Clock: clock, Shards: quick.FullOrShort(128, 4)})
 				called[0].Store(0)
 				called[1].Store(0)
 			}, func() {
@@ -261,20 +262,20 @@ func TestClose_AddRacingItIsRefusedOrEnded(t *testing.T) {
 				}
 				require.Zero(t, l.Len())
 				require.Zero(t, clock.Armed(), "a timer outlives its list")
-				require.True(t, IsClosed(l.Done()))
+				require.True(t, kit.IsClosed(l.Done()))
 			}, add(0), add(1), func() { closing(l) })
 		})
 	}
 }
 
 func TestClose_OfBothListsRefusesOrEndsWhatRacesIt(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		var s *stand
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
+		var s *fixture
 		var called atomic.Int32
 		var end End
 		var err error
 		var out Outcome[int]
-		Collide(Rounds(50_000), func() {
+		kit.Race(kit.Rounds(50_000), func() {
 			s = build(Options{Timeout: time.Hour, Shards: 1})
 			called.Store(0)
 		}, func() {
@@ -313,7 +314,7 @@ func TestClose_RefusesEverybodyAfterTheFirst(t *testing.T) {
 						if refused.Load() {
 							late++
 						}
-						switch err := l.Add(key, Majority(1), Ignore); {
+						switch err := l.Add(key, Majority(1), kit.Ignore); {
 						case errors.Is(err, ErrClosed):
 							refused.Store(true)
 						default:
@@ -325,8 +326,8 @@ func TestClose_RefusesEverybodyAfterTheFirst(t *testing.T) {
 					}
 				}
 			}
-			Collide(Rounds(20_000), func() {
-				l = New[int](Options{ManualSweep: true, Shards: Sized(128, 16)})
+			kit.Race(kit.Rounds(20_000), func() {
+				l = New[int](Options{ManualSweep: true, Shards: quick.FullOrShort(128, 16)})
 				refused.Store(false)
 			}, func() { require.Zero(t, accepted.Load()) },
 				adder(0), adder(1<<20), func() { closing(l) })

@@ -11,22 +11,23 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestOldest_AreThoseThatHaveWaitedLongestInOrder(t *testing.T) {
-	parked := Sized(500, 120)
-	clock := NewFakeClock(FakeStart)
+	parked := quick.FullOrShort(500, 120)
+	clock := NewFakeClock(kit.StartTime)
 	for _, shards := range []int{1, 16} {
 		l := New[int](Options{Clock: clock, Shards: shards, Timeout: Forever})
 		require.Empty(t, l.Oldest(10))
 		added, others := rand.Perm(parked), 0
-		require.NoError(t, l.Add(-1, OfThree, Ignore, OnSettled(time.Hour, func(Tally) {})))
+		require.NoError(t, l.Add(-1, kit.MajorityOf3, kit.Ignore, OnSettled(time.Hour, func(Tally) {})))
 		for _, key := range added {
 			clock.Advance(time.Duration(rand.IntN(2))) // some share a moment
-			require.NoError(t, l.Add(key, OfThree, Ignore))
+			require.NoError(t, l.Add(key, kit.MajorityOf3, kit.Ignore))
 			for range rand.IntN(3) {
-				require.NoError(t, l.Add(parked+others, OfThree, Ignore))
+				require.NoError(t, l.Add(parked+others, kit.MajorityOf3, kit.Ignore))
 				others++
 			}
 		}
@@ -64,10 +65,10 @@ func TestOldest_AreThoseThatHaveWaitedLongestInOrder(t *testing.T) {
 }
 
 func TestOldest_OnAWatermarkList(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	w := NewWatermarkList(0, Options{Clock: clock})
 	for _, index := range []int{30, 10, 20, 10, 99} {
-		require.NoError(t, w.Add(index, Ignore))
+		require.NoError(t, w.Add(index, kit.Ignore))
 		clock.Advance(1)
 	}
 	w.Advance(10)
@@ -81,12 +82,12 @@ func TestOldest_OnAWatermarkList(t *testing.T) {
 }
 
 func TestOldest_WhenYoungerEntriesHaveReusedEarlierMemory(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	l := New[int](Options{Clock: clock, Shards: 1})
 	for key := range 30 {
 		clock.Advance(1)
 		l.Fail(key-20, nil)
-		require.NoError(t, l.Add(key, OfThree, Ignore))
+		require.NoError(t, l.Add(key, kit.MajorityOf3, kit.Ignore))
 	}
 	oldest := l.Oldest(2)
 	require.Equal(t, []int{10, 11}, []int{oldest[0].Key, oldest[1].Key})
@@ -94,12 +95,12 @@ func TestOldest_WhenYoungerEntriesHaveReusedEarlierMemory(t *testing.T) {
 
 // Centuries after its first reading a list cannot tell times apart any more, but it shows what is parked.
 func TestOldest_ShowsWhatWasAddedAfterTheLastTimeThatAListCanTell(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	l := New[int](Options{Clock: clock})
-	require.NoError(t, l.Add(1, OfThree, Ignore, Timeout(Forever)))
+	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(Forever)))
 	clock.Advance(Forever)
 	clock.Advance(Forever)
-	require.NoError(t, l.Add(2, OfThree, Ignore))
+	require.NoError(t, l.Add(2, kit.MajorityOf3, kit.Ignore))
 	require.Len(t, l.Oldest(10), l.Len())
 }
 
@@ -111,7 +112,7 @@ func TestOldest_HoldsNothingOfTheOthers(t *testing.T) {
 		for key := range 100 {
 			note := new([64]byte)
 			notes = append(notes, weak.Make(note))
-			require.NoError(t, l.Add(key, OfThree, Ignore, Note(note)))
+			require.NoError(t, l.Add(key, kit.MajorityOf3, kit.Ignore, Note(note)))
 		}
 		oldest := l.Oldest(1)
 		require.Equal(t, 100, l.FailAll(nil))

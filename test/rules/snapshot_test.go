@@ -14,12 +14,13 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestHas_TellsWhatIsParked(t *testing.T) {
-	for _, ending := range Endings {
-		s := NewStage(Options{})
+	for _, ending := range kit.Endings {
+		s := kit.NewKeyedFixture(Options{})
 		require.False(t, s.Has("k"))
 		s.Park(t, "k", func(Outcome[string]) { require.False(t, s.Has("k"), "claimed before it is called") })
 		require.True(t, s.Has("k"))
@@ -32,9 +33,9 @@ func TestHas_TellsWhatIsParked(t *testing.T) {
 func TestGet_IsASnapshot(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
-	require.NoError(t, l.Add(1, Majority(1, 2, 3, 4, 5), Ignore))
+	require.NoError(t, l.Add(1, Majority(1, 2, 3, 4, 5), kit.Ignore))
 	l.AckWith(1, 1, "one")
-	l.Nack(1, 2, ErrTest)
+	l.Nack(1, 2, kit.ErrTest)
 	p, ok := l.Get(1)
 	require.True(t, ok)
 	l.AckWith(1, 3, "three")
@@ -43,13 +44,13 @@ func TestGet_IsASnapshot(t *testing.T) {
 	require.Equal(t, []PeerID{1}, slices.Collect(p.Tally.Acked()))
 	require.Equal(t, []PeerID{3, 4, 5}, slices.Collect(p.Tally.Missing()))
 	require.Equal(t, map[PeerID]any{1: "one"}, maps.Collect(p.Tally.Responses()))
-	require.Equal(t, map[PeerID]error{2: ErrTest}, maps.Collect(p.Tally.Refused()))
+	require.Equal(t, map[PeerID]error{2: kit.ErrTest}, maps.Collect(p.Tally.Refused()))
 	_, decided := p.Tally.Decider()
 	require.False(t, decided)
 }
 
 func TestNote_IsShownWhileParked(t *testing.T) {
-	s := NewStage(Options{})
+	s := kit.NewKeyedFixture(Options{})
 	shown := func() (notes []any) {
 		p, _ := s.Get("k")
 		notes = append(notes, p.Note)
@@ -62,10 +63,10 @@ func TestNote_IsShownWhileParked(t *testing.T) {
 		return notes
 	}
 	for _, note := range []any{nil, "client 7", 42, []int{1}} { // also what cannot be compared
-		require.NoError(t, s.Add("k", OfThree, Ignore, Note(note)))
+		require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore, Note(note)))
 		require.Equal(t, []any{note, note, note}, shown())
 		require.True(t, s.Complete("k", nil))
-		out, err := s.Wait(t.Context(), "k", OfThree, func() error {
+		out, err := s.Wait(t.Context(), "k", kit.MajorityOf3, func() error {
 			require.Equal(t, []any{note, note, note}, shown())
 			s.Complete("k", 1)
 			return nil
@@ -73,20 +74,20 @@ func TestNote_IsShownWhileParked(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, 1, out.Value)
 	}
-	require.NoError(t, s.Add("k", OfThree, Ignore))
+	require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore))
 	require.Equal(t, []any{nil, nil, nil}, shown())
-	Audit(t, s.WaitingList)
+	kit.CheckCounters(t, s.WaitingList)
 }
 
 func TestAll_AndOldestOfBothListsAreSnapshots(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		s := build(Options{Timeout: time.Minute})
 		for i, key := range []int{15, 14, 16} {
 			opts := []AddOption{Note(key), Note(fmt.Sprint("note ", key)), Timeout(time.Duration(3-i) * time.Hour)}
-			require.NoError(t, s.add(key, Ignore, opts[min(i, 1):]...))
+			require.NoError(t, s.add(key, kit.Ignore, opts[min(i, 1):]...))
 			s.clock.Advance(time.Second)
 		}
-		require.NoError(t, s.add(17, Ignore))
+		require.NoError(t, s.add(17, kit.Ignore))
 		seen := map[int]Parked[int]{}
 		for p := range s.All() {
 			seen[p.Key] = p
@@ -95,7 +96,7 @@ func TestAll_AndOldestOfBothListsAreSnapshots(t *testing.T) {
 		for i, p := range s.Oldest(9) {
 			require.Equal(t, []int{15, 14, 16, 17}[i], p.Key)
 			require.Equal(t, seen[p.Key], p)
-			require.True(t, p.Since.Equal(FakeStart.Add(time.Duration(i)*time.Second)))
+			require.True(t, p.Since.Equal(kit.StartTime.Add(time.Duration(i)*time.Second)))
 			if i < 3 {
 				require.Equal(t, fmt.Sprint("note ", p.Key), p.Note, "of several the last counts")
 				require.Equal(t, time.Duration(3-i)*time.Hour, p.Deadline.Sub(p.Since))
@@ -116,11 +117,11 @@ func TestAll_AndOldestOfBothListsAreSnapshots(t *testing.T) {
 }
 
 func TestAll_BodyMayDoAnything(t *testing.T) {
-	n := Sized(1000, 200)
+	n := quick.FullOrShort(1000, 200)
 	l := New[int](Options{ManualSweep: true})
 	defer l.Close()
 	for i := range n {
-		require.NoError(t, l.Add(i, OfThree, Ignore))
+		require.NoError(t, l.Add(i, kit.MajorityOf3, kit.Ignore))
 		l.Ack(i, PeerID(i%3+1))
 	}
 	seen := map[int]bool{}
@@ -133,7 +134,7 @@ func TestAll_BodyMayDoAnything(t *testing.T) {
 		require.Equal(t, []PeerID{PeerID(p.Key%3 + 1)}, slices.Collect(p.Tally.Acked()))
 		require.Equal(t, 10*time.Second, p.Deadline.Sub(p.Since))
 		l.Fail(p.Key, nil)
-		require.NoError(t, l.Add(p.Key+10_000, OfThree, Ignore))
+		require.NoError(t, l.Add(p.Key+10_000, kit.MajorityOf3, kit.Ignore))
 	}
 	for i := range n {
 		require.True(t, seen[i], "skipped")
@@ -155,7 +156,7 @@ func TestAll_BodyMayDoAnything(t *testing.T) {
 func TestAll_ShowsWhoWasDownWhenItLooked(t *testing.T) {
 	list := New[int](Options{Timeout: time.Hour, Shards: 1})
 	for key := range 10 {
-		require.NoError(t, list.Add(key, OfThree, Ignore))
+		require.NoError(t, list.Add(key, kit.MajorityOf3, kit.Ignore))
 	}
 	list.PeerDown(2, nil)
 	for p := range list.All() {
@@ -167,7 +168,7 @@ func TestAll_ShowsWhoWasDownWhenItLooked(t *testing.T) {
 func TestAll_PanickingBodyLocksNothing(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
-	require.NoError(t, l.Add(1, OfThree, Ignore))
+	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore))
 	require.Panics(t, func() {
 		for range l.All() {
 			panic("body")
@@ -178,7 +179,7 @@ func TestAll_PanickingBodyLocksNothing(t *testing.T) {
 
 // A loop over All may take long. What has ended meanwhile is free, though its snapshot is still to come.
 func TestAll_HoldsNoCallbackOfWhatHasEnded(t *testing.T) {
-	onBothLists(t, func(t *testing.T, _ *FakeClock, list List[int], park parker) {
+	onBothLists(t, func(t *testing.T, _ *FakeClock, list kit.List[int], park parker) {
 		var held []weak.Pointer[[64]byte]
 		for key := range 20 {
 			payload := new([64]byte)
@@ -190,21 +191,21 @@ func TestAll_HoldsNoCallbackOfWhatHasEnded(t *testing.T) {
 				break
 			}
 			for i, p := range held {
-				require.True(t, collected(func() bool { return p.Value() == nil }), "callback %d", i)
+				require.True(t, collectUntil(func() bool { return p.Value() == nil }), "callback %d", i)
 			}
 		}
 	})
 }
 
 func TestLongHold_AllGrowsOnceAndOldestCopiesWhatItReturns(t *testing.T) {
-	if UnderRace() {
+	if quick.UnderRace() {
 		t.Skip("measured without the race detector")
 	}
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		const n = 50_000
 		s := build(Options{ManualSweep: true})
 		for key := range n {
-			require.NoError(t, s.add(2000+key, Ignore))
+			require.NoError(t, s.add(2000+key, kit.Ignore))
 		}
 		allocations := func(f func()) (calls, bytes float64) {
 			var before, after runtime.MemStats
@@ -230,8 +231,8 @@ func TestLongHold_AllGrowsOnceAndOldestCopiesWhatItReturns(t *testing.T) {
 
 func TestAllBesideAnAddYieldsWhatWasThere(t *testing.T) {
 	list := New[int](Options{ManualSweep: true, Shards: 1})
-	require.NoError(t, list.Add(1, OfThree, Ignore))
-	Collide(Rounds(10_000), func() {}, func() {}, func() {
+	require.NoError(t, list.Add(1, kit.MajorityOf3, kit.Ignore))
+	kit.Race(kit.Rounds(10_000), func() {}, func() {}, func() {
 		for range 20 {
 			n := 0
 			for range list.All() {
@@ -241,7 +242,7 @@ func TestAllBesideAnAddYieldsWhatWasThere(t *testing.T) {
 		}
 	}, func() {
 		for range 20 {
-			assert.NoError(t, list.Add(2, OfThree, Ignore))
+			assert.NoError(t, list.Add(2, kit.MajorityOf3, kit.Ignore))
 			assert.True(t, list.Fail(2, nil))
 		}
 	})
@@ -249,7 +250,7 @@ func TestAllBesideAnAddYieldsWhatWasThere(t *testing.T) {
 
 // showsUndecided checks that no entry is shown with answers that would have ended it. All makes its snapshots from
 // copies, while others go on.
-func showsUndecided[K comparable](t *testing.T, list List[K], inside func()) {
+func showsUndecided[K comparable](t *testing.T, list kit.List[K], inside func()) {
 	for p := range list.All() {
 		acked, refused := slices.Collect(p.Tally.Acked()), []PeerID(nil)
 		for peer := range p.Tally.Refused() {
@@ -277,7 +278,7 @@ func TestAll_OfAWaitingListShowsWhatWasParked(t *testing.T) {
 	write := func() {
 		for range 20 {
 			key := int(last.Add(1))
-			assert.NoError(t, list.Add(key, rules[key%3], Ignore))
+			assert.NoError(t, list.Add(key, rules[key%3], kit.Ignore))
 			list.Ack(key-key%7, PeerID(1+key%3))
 			list.Nack(key-key%5, 3, nil)
 			_, err := list.SetQuorum(key-key%11, rules[key%2])
@@ -292,8 +293,8 @@ func TestAll_OfAWaitingListShowsWhatWasParked(t *testing.T) {
 			}
 		})
 	}
-	Collide(Sized(1000, 15), func() {}, func() {}, write, look)
-	Audit(t, list)
+	kit.Race(quick.FullOrShort(1000, 15), func() {}, func() {}, write, look)
+	kit.CheckCounters(t, list)
 }
 
 func TestAll_OfAWatermarkListShowsOneMoment(t *testing.T) {
@@ -305,14 +306,14 @@ func TestAll_OfAWatermarkListShowsOneMoment(t *testing.T) {
 	write := func() {
 		for range 20 {
 			last++
-			assert.NoError(t, list.Add(last, Ignore, Note(last)))
-			assert.NoError(t, list.Add(last, Ignore))
+			assert.NoError(t, list.Add(last, kit.Ignore, Note(last)))
+			assert.NoError(t, list.Add(last, kit.Ignore))
 			list.Ack(last-last%7, PeerID(1+last%5))
 		}
 		_, err := list.SetQuorum(rules[last/20%3], nil)
 		assert.NoError(t, err)
 	}
 	look := func() { showsUndecided(t, list, func() {}) }
-	Collide(Sized(4000, 15), func() {}, func() {}, write, look)
-	Audit(t, list)
+	kit.Race(quick.FullOrShort(4000, 15), func() {}, func() {}, write, look)
+	kit.CheckCounters(t, list)
 }

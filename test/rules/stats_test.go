@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestStats_OneCounterPerEnd(t *testing.T) {
@@ -19,8 +19,8 @@ func TestStats_OneCounterPerEnd(t *testing.T) {
 		EndFailed: "Failed", EndTruncated: "Truncated", EndSession: "SessionEnded", EndCanceled: "Canceled", EndSendFailed: "SendFailed", EndClosed: "Closed",
 	}
 	require.Len(t, maps.Collect(Stats{}.Ends()), len(counters))
-	for _, ending := range Endings {
-		s := NewStage(Options{})
+	for _, ending := range kit.Endings {
+		s := kit.NewKeyedFixture(Options{})
 		s.Park(t, "k", func(Outcome[string]) { require.Equal(t, 1, s.Stats().Running) })
 		require.Equal(t, Stats{Parked: 1, Added: 1}, s.Stats())
 		ending.Run(s, "k")
@@ -40,9 +40,9 @@ func TestStats_OneCounterPerEnd(t *testing.T) {
 func TestStats_CountsWhatWasNotTaken(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour, OnPanic: func(any, any, []byte) {}})
 	require.Equal(t, Stats{}, l.Stats())
-	require.NoError(t, l.Add(1, OfThree, Ignore))
-	require.Error(t, l.Add(1, OfThree, Ignore))
-	_, err := l.Wait(t.Context(), 1, OfThree, nil)
+	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore))
+	require.Error(t, l.Add(1, kit.MajorityOf3, kit.Ignore))
+	_, err := l.Wait(t.Context(), 1, kit.MajorityOf3, nil)
 	require.Error(t, err)
 	l.Ack(1, 1)
 	l.Ack(1, 1)
@@ -136,13 +136,17 @@ func TestStats_BalanceAtEveryMoment(t *testing.T) {
 	l := New[int](Options{ManualSweep: true})
 	var st Stats
 	key := 0
-	Collide(Rounds(20_000), func() { key += 2 }, func() {
-		require.Equal(t, st.Added, uint64(st.Parked)+SumOfEnds(st))
+	kit.Race(kit.Rounds(20_000), func() { key += 2 }, func() {
+		require.Equal(t, st.Added, uint64(st.Parked)+kit.TotalEnded(st))
 		require.LessOrEqual(t, st.Running, 1)
 	},
-		func() { _ = l.Add(key, Majority(1), Ignore); l.Ack(key, 1); _ = l.Add(key, Majority(1), Ignore) },
+		func() {
+			_ = l.Add(key, Majority(1), kit.Ignore)
+			l.Ack(key, 1)
+			_ = l.Add(key, Majority(1), kit.Ignore)
+		},
 		func() { st = l.Stats() },
 	)
-	Audit(t, l)
+	kit.CheckCounters(t, l)
 	require.NoError(t, l.Close())
 }

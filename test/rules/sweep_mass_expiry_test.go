@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
@@ -33,8 +33,8 @@ func TestSweeper_AMassExpiryTellsEachRequestItsOwn(t *testing.T) {
 		"all have notes":  func(key int) AddOption { return Note(key) },
 		"one is not due":  special(Timeout(time.Hour)),
 	} {
-		clock := NewHandClock()
-		var outs Outcomes[int]
+		clock := kit.NewHookedClock()
+		var outs kit.Recorder[int]
 		told := 0
 		l := New[int](Options{Clock: clock, Shards: 1, Capacity: n, Timeout: time.Second, OnEnd: func(e Ended) {
 			if e.End == EndTimedOut && e.Waited == time.Second {
@@ -42,7 +42,7 @@ func TestSweeper_AMassExpiryTellsEachRequestItsOwn(t *testing.T) {
 			}
 		}})
 		for key := range n {
-			require.NoError(t, l.Add(key, OfThree, outs.Note, option(key)))
+			require.NoError(t, l.Add(key, kit.MajorityOf3, outs.Record, option(key)))
 			require.Equal(t, AckCounted, l.Ack(key, 2))
 		}
 		clock.Advance(time.Second)
@@ -53,21 +53,21 @@ func TestSweeper_AMassExpiryTellsEachRequestItsOwn(t *testing.T) {
 			seen[out.Key] = true
 			require.Equal(t, EndTimedOut, out.End, name)
 			require.ErrorIs(t, out.Err, ErrTimeout, name)
-			require.True(t, out.Since.Equal(FakeStart), name)
+			require.True(t, out.Since.Equal(kit.StartTime), name)
 			require.Equal(t, []PeerID{2}, slices.Collect(out.Tally.Acked()), name)
 		}
 		require.Len(t, seen, n-left, name)
 		require.Equal(t, n-left, told, name)
 		require.EqualValues(t, n-left, l.Stats().TimedOut, name)
-		RequireRoom(t, l, n-left)
+		kit.RequireFreeCapacity(t, l, n-left)
 	}
 }
 
 // A sweep sets aside what it ends in one shard beyond the first few hundred, and does not claim it one by one. That
 // changes nothing for anybody, whatever stays in between, and whatever an entry has to it.
 func TestSweep_OfManyAmongOthersEndsEachAsIfItWereAlone(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
-		all := Sized(3000, 1200)
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
+		all := quick.FullOrShort(3000, 1200)
 		told, called := map[any]int{}, map[int]int{}
 		s := build(Options{Shards: 1, Capacity: all, OnEnd: func(e Ended) {
 			require.Equal(t, time.Second, e.Waited)
@@ -76,12 +76,12 @@ func TestSweep_OfManyAmongOthersEndsEachAsIfItWereAlone(t *testing.T) {
 			require.Equal(t, "late", value)
 			told["panics"]++
 		}})
-		_, ordered := s.subject.(orderedSubject) // peer 1 holds its log up to 1000
+		_, ordered := s.eitherList.(indexedList) // peer 1 holds its log up to 1000
 		done := func(out Outcome[int]) {
 			called[out.Key]++
 			require.Equal(t, EndTimedOut, out.End)
 			require.ErrorIs(t, out.Err, ErrTimeout)
-			require.Equal(t, FakeStart, out.Since)
+			require.Equal(t, kit.StartTime, out.Since)
 			require.Equal(t, ordered && out.Key <= 1000, slices.Contains(slices.Collect(out.Tally.Acked()), 1))
 			if out.Key%100 == 0 {
 				panic("late")
@@ -90,14 +90,14 @@ func TestSweep_OfManyAmongOthersEndsEachAsIfItWereAlone(t *testing.T) {
 		for key := 11; key < 11+all; key++ {
 			switch {
 			case key%3 == 0:
-				require.NoError(t, s.add(key, Ignore, Timeout(time.Hour)))
+				require.NoError(t, s.add(key, kit.Ignore, Timeout(time.Hour)))
 			case key%7 == 0:
 				require.NoError(t, s.add(key, done, Timeout(time.Second), Note(key)))
 			default:
 				require.NoError(t, s.add(key, done, Timeout(time.Second)))
 			}
 		}
-		require.ErrorIs(t, s.add(1<<20, Ignore), ErrFull)
+		require.ErrorIs(t, s.add(1<<20, kit.Ignore), ErrFull)
 		s.clock.Advance(time.Second)
 		require.Len(t, called, all*2/3)
 		for key, n := range called {
@@ -105,21 +105,21 @@ func TestSweep_OfManyAmongOthersEndsEachAsIfItWereAlone(t *testing.T) {
 		}
 		require.Equal(t, map[any]int{EndTimedOut: all * 2 / 3, "panics": all / 150}, told)
 		require.Equal(t, all/3, s.Len())
-		s.audit(t)
+		s.checkIdle(t)
 		for key := 11 + all; key < 11+all+all*2/3; key++ {
-			require.NoError(t, s.add(key, Ignore))
+			require.NoError(t, s.add(key, kit.Ignore))
 		}
-		require.ErrorIs(t, s.add(1<<20, Ignore), ErrFull, "as many places are free as requests have ended")
+		require.ErrorIs(t, s.add(1<<20, kit.Ignore), ErrFull, "as many places are free as requests have ended")
 	})
 }
 
 func TestMassExpiry_DrainsAListThatShutsDownDespitePanics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := Sized(2000, 700)
-		clock, called := NewFakeClock(FakeStart), 0
+		n := quick.FullOrShort(2000, 700)
+		clock, called := NewFakeClock(kit.StartTime), 0
 		l := New[int](Options{Clock: clock, Shards: 2})
 		for key := range n {
-			require.NoError(t, l.Add(key, OfThree, func(out Outcome[int]) {
+			require.NoError(t, l.Add(key, kit.MajorityOf3, func(out Outcome[int]) {
 				assert.Equal(t, Stats{Added: uint64(n), TimedOut: uint64(n), Running: n - called, CallbackPanics: uint64(called)}, l.Stats())
 				called++
 				panic(out.Err)
@@ -129,23 +129,23 @@ func TestMassExpiry_DrainsAListThatShutsDownDespitePanics(t *testing.T) {
 		synctest.Wait()
 		require.PanicsWithValue(t, ErrTimeout, func() { clock.Advance(time.Hour) })
 		require.Equal(t, n, called)
-		require.True(t, IsClosed(l.Done()))
+		require.True(t, kit.IsClosed(l.Done()))
 	})
 }
 
 func TestMassExpiry_UsesTheExecutorAndDoesNotDrainAShardWithSurvivors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		clock, runs := NewFakeClock(FakeStart), 0
+		clock, runs := NewFakeClock(kit.StartTime), 0
 		l := New[int](Options{Clock: clock, Shards: 1, Executor: func(run func()) { runs++; run() }})
 		for key := range 1001 {
-			require.NoError(t, l.Add(key, OfThree, Ignore))
+			require.NoError(t, l.Add(key, kit.MajorityOf3, kit.Ignore))
 		}
 		l.Extend(1000, Forever)
 		go func() { assert.NoError(t, l.Shutdown(context.Background())) }()
 		synctest.Wait()
 		clock.Advance(time.Hour)
 		require.Equal(t, 1000, runs)
-		require.False(t, IsClosed(l.Done()))
+		require.False(t, kit.IsClosed(l.Done()))
 		require.True(t, l.Complete(1000, nil))
 	})
 }
@@ -163,7 +163,7 @@ func TestMassExpiry_EndsRequestsAsSmallSweepsDo(t *testing.T) {
 	}
 	expire := func(t *testing.T, shards, survivors int, shutdown bool) observed {
 		got := observed{Outcomes: map[int]string{}, Ends: map[string]int{}}
-		clock := NewFakeClock(FakeStart)
+		clock := NewFakeClock(kit.StartTime)
 		l := New[int](Options{
 			Clock: clock, ManualSweep: true, Shards: shards, Capacity: n, TrackPeers: true,
 			PeerName: func(peer PeerID) string { return fmt.Sprint("node-", uint64(peer)) },
@@ -184,11 +184,11 @@ func TestMassExpiry_EndsRequestsAsSmallSweepsDo(t *testing.T) {
 			case key%10 == 2:
 				option = OnSettled(time.Nanosecond, func(Tally) { got.Ends["settled"]++ })
 			}
-			require.NoError(t, l.Add(key, OfThree, done, Timeout(timeout), option))
+			require.NoError(t, l.Add(key, kit.MajorityOf3, done, Timeout(timeout), option))
 			l.Ack(key, PeerID(key%3)) // 0 is not a member
 			clock.Advance(time.Millisecond)
 		}
-		l.PeerDown(down, ErrTest)
+		l.PeerDown(down, kit.ErrTest)
 		if shutdown {
 			go func() { assert.NoError(t, l.Shutdown(context.Background())) }()
 			synctest.Wait()
@@ -197,9 +197,9 @@ func TestMassExpiry_EndsRequestsAsSmallSweepsDo(t *testing.T) {
 		require.Equal(t, n-survivors, l.Sweep())
 		clock.Advance(time.Second)
 		l.Sweep() // settles
-		Audit(t, l)
-		got.Stats, got.Done = l.Stats(), IsClosed(l.Done())
-		for got.Room <= n && l.Add(n+got.Room, OfThree, Ignore) == nil {
+		kit.CheckCounters(t, l)
+		got.Stats, got.Done = l.Stats(), kit.IsClosed(l.Done())
+		for got.Room <= n && l.Add(n+got.Room, kit.MajorityOf3, kit.Ignore) == nil {
 			got.Room++
 		}
 		return observed{maps.Clone(got.Outcomes), maps.Clone(got.Ends), got.Stats, got.Room, got.Done} // before Close
@@ -207,7 +207,7 @@ func TestMassExpiry_EndsRequestsAsSmallSweepsDo(t *testing.T) {
 	for _, survivors := range []int{0, 10} {
 		for _, shutdown := range []bool{false, true} {
 			t.Run(fmt.Sprintf("survivors=%d,shutdown=%v", survivors, shutdown), func(t *testing.T) {
-				quick.Long(t, "survivors=10,shutdown=false")
+				quick.SkipAllBut(t, "survivors=10,shutdown=false")
 				synctest.Test(t, func(t *testing.T) {
 					want := expire(t, 64, survivors, shutdown)
 					require.Len(t, want.Outcomes, n-survivors)

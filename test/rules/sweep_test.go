@@ -9,30 +9,31 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestDeadline_WhatComesBeforeTheSweepStillCounts(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		s := build(Options{ManualSweep: true, Timeout: time.Second})
-		var outs Outcomes[int]
+		var outs kit.Recorder[int]
 		for key := 11; key <= 13; key++ {
-			require.NoError(t, s.add(key, outs.Note))
+			require.NoError(t, s.add(key, outs.Record))
 		}
 		s.clock.Advance(time.Hour)
 		require.Zero(t, s.clock.Armed())
-		readings := s.clock.Readings.Load()
-		require.Equal(t, 2, s.reach(12))
-		require.Equal(t, readings, s.clock.Readings.Load(), "acks and Advance read no clock")
+		readings := s.clock.NowCalls.Load()
+		require.Equal(t, 2, s.reachUpTo(12))
+		require.Equal(t, readings, s.clock.NowCalls.Load(), "acks and Advance read no clock")
 		require.Equal(t, 1, s.Sweep())
-		require.Equal(t, []End{EndReached, EndReached, EndTimedOut}, ends(outs.Take()))
+		require.Equal(t, []End{EndReached, EndReached, EndTimedOut}, endsOf(outs.Take()))
 		require.Zero(t, s.Sweep())
 	})
 }
 
 func TestSweeper_ReadsTheClockOnceAndClaimsAllBeforeItCalls(t *testing.T) {
-	n := Sized(300, 30)
-	clock := NewHandClock()
+	n := quick.FullOrShort(300, 30)
+	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock, ManualSweep: true})
 	called := map[int]int{}
 	for i := range n {
@@ -45,21 +46,21 @@ func TestSweeper_ReadsTheClockOnceAndClaimsAllBeforeItCalls(t *testing.T) {
 		}, Timeout(time.Second+time.Duration(i))))
 	}
 	clock.Advance(2 * time.Second)
-	before := clock.Readings.Load()
+	before := clock.NowCalls.Load()
 	require.Equal(t, n, l.Sweep())
-	require.Equal(t, before+1, clock.Readings.Load())
+	require.Equal(t, before+1, clock.NowCalls.Load())
 	require.Len(t, called, n)
 	require.Zero(t, l.Sweep())
 }
 
 func TestSweeper_KeepsItsInterval(t *testing.T) {
-	clock := NewHandClock()
+	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock, SweepInterval: time.Second})
 	latest := time.Duration(0)
 	for i := range 1000 {
 		timeout := 10*time.Second + time.Duration(i)*10*time.Millisecond // to 20 s
-		require.NoError(t, l.Add(i, OfThree, func(Outcome[int]) {
-			late := clock.Now().Sub(FakeStart) - timeout
+		require.NoError(t, l.Add(i, kit.MajorityOf3, func(Outcome[int]) {
+			late := clock.Now().Sub(kit.StartTime) - timeout
 			require.GreaterOrEqual(t, late, time.Duration(0))
 			latest = max(latest, late)
 		}, Timeout(timeout)))
@@ -67,20 +68,20 @@ func TestSweeper_KeepsItsInterval(t *testing.T) {
 	clock.Advance(time.Hour)
 	require.Zero(t, l.Len())
 	require.LessOrEqual(t, latest, time.Second)
-	require.LessOrEqual(t, clock.Fired.Load(), int32(12))
+	require.LessOrEqual(t, clock.TimersFired.Load(), int32(12))
 
 	// After a pause the first one is exact again.
-	require.NoError(t, l.Add(1, OfThree, Ignore, Timeout(time.Millisecond)))
+	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(time.Millisecond)))
 	clock.Advance(time.Millisecond)
 	require.Zero(t, l.Len())
 }
 
 func TestSweeper_AnEntryDueWithinTheIntervalIsNotForgotten(t *testing.T) {
-	clock := NewHandClock()
+	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock, SweepInterval: time.Second})
-	require.NoError(t, l.Add(1, OfThree, Ignore, Timeout(time.Millisecond)))
+	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(time.Millisecond)))
 	clock.Advance(time.Millisecond)
-	require.NoError(t, l.Add(2, OfThree, Ignore, Timeout(time.Millisecond)))
+	require.NoError(t, l.Add(2, kit.MajorityOf3, kit.Ignore, Timeout(time.Millisecond)))
 	clock.Advance(time.Second - 1)
 	require.Equal(t, 1, l.Len())
 	clock.Advance(1)
@@ -93,7 +94,7 @@ func TestSweeper_OneMillisecondOnTheSystemClock(t *testing.T) {
 		var mu sync.Mutex
 		sweeps := map[time.Time]int{}
 		for i := range 1000 {
-			require.NoError(t, l.Add(i, OfThree, func(Outcome[int]) {
+			require.NoError(t, l.Add(i, kit.MajorityOf3, func(Outcome[int]) {
 				mu.Lock()
 				defer mu.Unlock()
 				sweeps[time.Now()]++
@@ -132,7 +133,7 @@ func TestSweeper_AnIntervalIsAMinuteAtMostOnTheSystemClock(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			l := New[int](Options{SweepInterval: interval})
 			for range 3 {
-				require.NoError(t, l.Add(1, OfThree, Ignore, Timeout(time.Second)))
+				require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(time.Second)))
 				time.Sleep(time.Minute + time.Second)
 				require.Zero(t, l.Len())
 			}
@@ -142,15 +143,15 @@ func TestSweeper_AnIntervalIsAMinuteAtMostOnTheSystemClock(t *testing.T) {
 }
 
 func TestSweeps_AtOnceCallEachEntryOnce(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	l := New[int](Options{Clock: clock, ManualSweep: true})
 	var called, expired atomic.Int32
 	sweep := func() { expired.Add(int32(l.Sweep())) }
 	n := int32(0)
-	Collide(Rounds(5_000), func() {
+	kit.Race(kit.Rounds(5_000), func() {
 		for i := range 10 {
 			n++
-			require.NoError(t, l.Add(i, OfThree, func(Outcome[int]) { called.Add(1) }, Timeout(time.Second)))
+			require.NoError(t, l.Add(i, kit.MajorityOf3, func(Outcome[int]) { called.Add(1) }, Timeout(time.Second)))
 		}
 		clock.Advance(time.Second)
 	}, func() {

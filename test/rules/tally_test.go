@@ -11,7 +11,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestTally_ZeroIsEmpty(t *testing.T) {
@@ -26,18 +27,18 @@ func TestTally_ZeroIsEmpty(t *testing.T) {
 }
 
 func TestTally_ResponsesInOrderOfArrivalAndNilIsNone(t *testing.T) {
-	for name, rule := range map[string]Quorum{"small": All(1, 2, 3, 4), "wide": AtLeast(4, Span(1, 100)...)} {
-		var outs Outcomes[int]
+	for name, rule := range map[string]Quorum{"small": All(1, 2, 3, 4), "wide": AtLeast(4, kit.PeerRange(1, 100)...)} {
+		var outs kit.Recorder[int]
 		var nilPointer *int
 		l := New[int](Options{Timeout: time.Hour})
-		require.NoError(t, l.Add(1, rule, outs.Note))
+		require.NoError(t, l.Add(1, rule, outs.Record))
 		l.AckWith(1, 3, "three")
 		l.AckWith(1, 1, nil)
 		l.AckWith(1, 4, nilPointer) // is something
 		l.AckWith(1, 2, 2)
 		var peers []PeerID
 		var payloads []any
-		out := outs.One(t)
+		out := outs.TakeOne(t)
 		for peer, payload := range out.Tally.Responses() {
 			peers, payloads = append(peers, peer), append(payloads, payload)
 		}
@@ -52,12 +53,12 @@ func TestTally_ResponsesInOrderOfArrivalAndNilIsNone(t *testing.T) {
 }
 
 func TestResponses_HaveNamesAndTypes(t *testing.T) {
-	s, got, roster := NewStage(Options{}), new(Outcomes[string]), cities()
-	require.NoError(t, s.Add("k", All(1, 2, 3), got.Note))
+	s, got, roster := kit.NewKeyedFixture(Options{}), new(kit.Recorder[string]), cityRoster()
+	require.NoError(t, s.Add("k", All(1, 2, 3), got.Record))
 	s.AckWith("k", 3, 30)
 	s.AckWith("k", 1, 10)
 	s.Ack("k", 2)
-	tally := got.One(t).Tally
+	tally := got.TakeOne(t).Tally
 	assert.Equal(t, map[string]int{"ams": 10, "lon": 30}, maps.Collect(Responses[int](tally, roster)))
 	for name := range Responses[any](tally, roster) {
 		assert.Equal(t, "lon", name, "in order of arrival")
@@ -72,17 +73,17 @@ func TestResponses_HaveNamesAndTypes(t *testing.T) {
 }
 
 func TestTally_RefusedAreThoseWhoStillRefuse(t *testing.T) {
-	var outs Outcomes[int]
+	var outs kit.Recorder[int]
 	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	changed, a, b := errors.New("changed its mind"), errors.New("a"), errors.New("b")
-	require.NoError(t, l.Add(1, Majority(1, 2, 3, 4), outs.Note))
+	require.NoError(t, l.Add(1, Majority(1, 2, 3, 4), outs.Record))
 	l.Nack(1, 1, changed)
 	l.Ack(1, 1)
 	l.Nack(1, 4, a)
 	require.Empty(t, outs.Take())
 	require.Equal(t, AckDecided, l.Nack(1, 2, b))
-	out := outs.One(t)
+	out := outs.TakeOne(t)
 	require.Equal(t, "waitlist: quorum is unreachable; peer 4: a; peer 2: b", out.Err.Error())
 	require.Equal(t, map[PeerID]error{4: a, 2: b}, maps.Collect(out.Tally.Refused()))
 	require.Equal(t, []PeerID{1}, slices.Collect(out.Tally.Acked()))
@@ -93,23 +94,23 @@ func TestTally_RefusedAreThoseWhoStillRefuse(t *testing.T) {
 }
 
 func TestTally_EndIsThatOfTheOutcome(t *testing.T) {
-	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
-		s, got := build(Options{}), new(Outcomes[int])
-		s.park(t, 11, got.Note)
+	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, w bulkEnding) {
+		s, got := build(Options{}), new(kit.Recorder[int])
+		s.park(t, 11, got.Record)
 		w.run(s)
-		tally := got.One(t).Tally
+		tally := got.TakeOne(t).Tally
 		require.Equal(t, w.end, tally.End())
 		require.Equal(t, w.end == EndUnreachable, tally.Cause() != nil)
 	})
 }
 
 func TestTally_EndIsZeroForAWaiterThatLeavesEarly(t *testing.T) {
-	s, got := NewStage(Options{}), new(Outcomes[string])
-	s.Park(t, "k", got.Note)
-	require.NoError(t, s.Join("k", Ignore))
+	s, got := kit.NewKeyedFixture(Options{}), new(kit.Recorder[string])
+	s.Park(t, "k", got.Record)
+	require.NoError(t, s.Join("k", kit.Ignore))
 	s.Session.End(nil)
 	s.Complete("k", nil)
-	require.Zero(t, got.One(t).Tally.End())
+	require.Zero(t, got.TakeOne(t).Tally.End())
 }
 
 func TestTally_OnOneLine(t *testing.T) {
@@ -123,15 +124,15 @@ func TestTally_OnOneLine(t *testing.T) {
 
 // A loop over a tally may be left at any time; a tally without a rule has nobody in it.
 func TestTally_LoopsMayBeLeft(t *testing.T) {
-	var outs Outcomes[int]
+	var outs kit.Recorder[int]
 	l := New[int](Options{Timeout: time.Hour})
-	l.PeerDown(5, ErrTest)
-	require.NoError(t, l.Add(1, AtLeast(4, Span(1, 6)...), outs.Note))
-	l.Nack(1, 1, ErrTest)
+	l.PeerDown(5, kit.ErrTest)
+	require.NoError(t, l.Add(1, AtLeast(4, kit.PeerRange(1, 6)...), outs.Record))
+	l.Nack(1, 1, kit.ErrTest)
 	l.AckWith(1, 2, "payload")
 	l.AckWith(1, 3, "payload")
-	require.True(t, l.Fail(1, ErrTest))
-	tally := outs.One(t).Tally
+	require.True(t, l.Fail(1, kit.ErrTest))
+	tally := outs.TakeOne(t).Tally
 	for n := 1; n <= 2; n++ { // the second refusal is that of the peer that is down
 		seen := 0
 		for range tally.Refused() {
@@ -156,9 +157,9 @@ func TestTally_LoopsMayBeLeft(t *testing.T) {
 }
 
 func TestTally_DoesNotChangeUnderItsReader(t *testing.T) {
-	for name, rule := range map[string]Quorum{"small": Majority(Span(1, 40)...), "wide": Majority(Span(1, 80)...)} {
+	for name, rule := range map[string]Quorum{"small": Majority(kit.PeerRange(1, 40)...), "wide": Majority(kit.PeerRange(1, 80)...)} {
 		l := New[int](Options{ManualSweep: true})
-		require.NoError(t, l.Add(1, rule, Ignore))
+		require.NoError(t, l.Add(1, rule, kit.Ignore))
 		type shot struct{ acked, refused, responses int }
 		var tallies []Tally
 		var want []shot
@@ -167,14 +168,14 @@ func TestTally_DoesNotChangeUnderItsReader(t *testing.T) {
 		}
 		for i := range PeerID(18) {
 			l.AckWith(1, 1+i, i)
-			l.Nack(1, 40-i, ErrTest)
+			l.Nack(1, 40-i, kit.ErrTest)
 			p, ok := l.Get(1)
 			require.True(t, ok)
 			tallies, want = append(tallies, p.Tally), append(want, look(p.Tally))
 			require.Equal(t, shot{int(i) + 1, int(i) + 1, int(i) + 1}, look(p.Tally), name)
 		}
 		l.FailAll(nil)
-		require.NoError(t, l.Add(1, All(7, 8), Ignore)) // takes the slot
+		require.NoError(t, l.Add(1, All(7, 8), kit.Ignore)) // takes the slot
 		l.AckWith(1, 7, "x")
 		for i, tally := range tallies {
 			require.Equal(t, want[i], look(tally))
@@ -183,19 +184,19 @@ func TestTally_DoesNotChangeUnderItsReader(t *testing.T) {
 }
 
 func TestTally_ManyMembersCountBeyondOneWord(t *testing.T) {
-	for _, n := range []int{63, 64, 65, 130, 200}[:Sized(5, 3)] {
-		peers := Span(7, n)
+	for _, n := range []int{63, 64, 65, 130, 200}[:quick.FullOrShort(5, 3)] {
+		peers := kit.PeerRange(7, n)
 		for name, rule := range map[string]Quorum{"majority": Majority(peers...), "all": All(peers...), "any": AtLeast(1, peers...)} {
-			var outs Outcomes[int]
+			var outs kit.Recorder[int]
 			l := New[int](Options{Timeout: time.Hour, Capacity: 1})
 			need := map[string]int{"majority": n/2 + 1, "all": n, "any": 1}[name]
 
-			require.NoError(t, l.Add(1, rule, outs.Note))
+			require.NoError(t, l.Add(1, rule, outs.Record))
 			for i := range need { // from the last word on
 				peer := peers[n-1-i]
 				if i < need-1 {
 					if name != "all" {
-						require.Equal(t, AckCounted, l.Nack(1, peer, ErrTest), "%s of %d", name, n)
+						require.Equal(t, AckCounted, l.Nack(1, peer, kit.ErrTest), "%s of %d", name, n)
 					}
 					require.Equal(t, AckCounted, l.AckWith(1, peer, i))
 					require.Equal(t, AckDuplicate, l.Ack(1, peer))
@@ -206,28 +207,28 @@ func TestTally_ManyMembersCountBeyondOneWord(t *testing.T) {
 					require.Equal(t, AckDecided, l.Ack(1, peer))
 				}
 			}
-			out := outs.One(t)
+			out := outs.TakeOne(t)
 			require.Equal(t, EndReached, out.End)
 			require.Equal(t, peers[n-need:], slices.Collect(out.Tally.Acked()))
 			require.Len(t, slices.Collect(out.Tally.Missing()), n-need)
 
-			require.NoError(t, l.Add(1, rule, outs.Note))
+			require.NoError(t, l.Add(1, rule, outs.Record))
 			spare := n - need
 			for i := range spare {
-				require.Equal(t, AckCounted, l.Nack(1, peers[i], ErrTest))
+				require.Equal(t, AckCounted, l.Nack(1, peers[i], kit.ErrTest))
 			}
-			require.Equal(t, AckDecided, l.Nack(1, peers[spare], ErrTest))
-			out = outs.One(t)
+			require.Equal(t, AckDecided, l.Nack(1, peers[spare], kit.ErrTest))
+			out = outs.TakeOne(t)
 			require.Equal(t, EndUnreachable, out.End)
-			require.Len(t, reasons(out.Tally), spare+1)
-			Audit(t, l)
+			require.Len(t, refusalReasons(out.Tally), spare+1)
+			kit.CheckCounters(t, l)
 			require.NoError(t, l.Close())
 		}
 	}
 }
 
 func TestTally_CallbackSeesAtLeastTheQuorumAndEveryPayload(t *testing.T) {
-	for name, peers := range map[string][]PeerID{"three": {1, 2, 3}, "wide": Span(0, 70)} {
+	for name, peers := range map[string][]PeerID{"three": {1, 2, 3}, "wide": kit.PeerRange(0, 70)} {
 		t.Run(name, func(t *testing.T) {
 			need := 2
 			if name == "wide" {
@@ -240,7 +241,7 @@ func TestTally_CallbackSeesAtLeastTheQuorumAndEveryPayload(t *testing.T) {
 			for _, peer := range peers[:min(need+1, len(peers))] {
 				racers = append(racers, func() { l.AckWith(1, peer, peer) })
 			}
-			Collide(Rounds(20_000), func() {
+			kit.Race(kit.Rounds(20_000), func() {
 				require.NoError(t, l.Add(1, rule, func(out Outcome[int]) { tally = out.Tally }))
 			}, func() {
 				acked := slices.Collect(tally.Acked())

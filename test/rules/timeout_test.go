@@ -11,53 +11,53 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestClock_StopsExactlyAtTheDeadline(t *testing.T) {
 	for _, timeout := range []time.Duration{1, 999, time.Microsecond, time.Millisecond, 10 * time.Second, time.Hour, 24 * 365 * 100 * time.Hour} {
 		for _, added := range []time.Duration{0, 1, time.Second, 1<<40 - 1} {
-			var outs Outcomes[int]
-			clock := NewHandClock()
+			var outs kit.Recorder[int]
+			clock := kit.NewHookedClock()
 			l := New[int](Options{Clock: clock})
 			clock.Advance(added)
-			require.NoError(t, l.Add(1, OfThree, outs.Note, Timeout(timeout)))
+			require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record, Timeout(timeout)))
 			clock.Advance(timeout - 1)
 			require.Empty(t, outs.Take(), "%v after %v", timeout, added)
 			require.Equal(t, 1, l.Len())
 
 			clock.Advance(1)
 
-			out := outs.One(t)
+			out := outs.TakeOne(t)
 			require.Equal(t, EndTimedOut, out.End)
 			require.ErrorIs(t, out.Err, ErrTimeout)
-			require.LessOrEqual(t, clock.Fired.Load(), int32(2), "sweeps")
+			require.LessOrEqual(t, clock.TimersFired.Load(), int32(2), "sweeps")
 			require.Zero(t, clock.Armed(), "nothing is parked")
 			require.Equal(t, AckUnknown, l.Ack(1, 1))
 			require.EqualValues(t, 1, l.Stats().AcksUnknown)
 			_, ok := l.Get(1)
 			require.False(t, ok)
-			Audit(t, l)
+			kit.CheckCounters(t, l)
 		}
 	}
 }
 
 func TestDeadline_OfBothListsOnTheSystemClock(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		synctest.Test(t, func(t *testing.T) {
 			s := build(Options{Clock: SystemClock()})
-			var outs Outcomes[int]
-			require.NoError(t, s.add(11, outs.Note))
-			require.NoError(t, s.add(12, outs.Note, Timeout(100*time.Millisecond)))
+			var outs kit.Recorder[int]
+			require.NoError(t, s.add(11, outs.Record))
+			require.NoError(t, s.add(12, outs.Record, Timeout(100*time.Millisecond)))
 			time.Sleep(100*time.Millisecond + 2*time.Millisecond)
 			synctest.Wait()
-			require.Equal(t, 12, outs.One(t).Key)
+			require.Equal(t, 12, outs.TakeOne(t).Key)
 			time.Sleep(10*time.Second - 103*time.Millisecond)
 			synctest.Wait()
 			require.Empty(t, outs.Keys())
 			time.Sleep(3 * time.Millisecond)
 			synctest.Wait()
-			require.Equal(t, EndTimedOut, outs.One(t).End)
+			require.Equal(t, EndTimedOut, outs.TakeOne(t).End)
 		})
 	})
 }
@@ -65,7 +65,7 @@ func TestDeadline_OfBothListsOnTheSystemClock(t *testing.T) {
 func TestClock_NoTimeLeftIsRefused(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
 	for _, d := range []time.Duration{0, -1, math.MinInt64} {
-		require.ErrorIs(t, l.Add(1, OfThree, Ignore, Timeout(d)), ErrTimeout)
+		require.ErrorIs(t, l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(d)), ErrTimeout)
 	}
 	require.Zero(t, l.Len())
 }
@@ -89,12 +89,12 @@ func TestClock_EachDeadlineComesOnItsOwn(t *testing.T) {
 	}
 	t.Run("fake clock", func(t *testing.T) {
 		for _, timeouts := range orders {
-			clock := NewFakeClock(FakeStart)
+			clock := NewFakeClock(kit.StartTime)
 			l := New[int](Options{Clock: clock})
 			var ended []time.Duration
 			for i, timeout := range timeouts {
-				require.NoError(t, l.Add(i, OfThree, func(Outcome[int]) {
-					ended = append(ended, clock.Now().Sub(FakeStart))
+				require.NoError(t, l.Add(i, kit.MajorityOf3, func(Outcome[int]) {
+					ended = append(ended, clock.Now().Sub(kit.StartTime))
 				}, Timeout(timeout)))
 			}
 			clock.Advance(2 * time.Hour)
@@ -107,15 +107,15 @@ func TestClock_EachDeadlineComesOnItsOwn(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := New[int](Options{})
 				start := time.Now()
-				var ended Outcomes[int]
+				var ended kit.Recorder[int]
 				for i, timeout := range timeouts {
-					require.NoError(t, l.Add(i, OfThree, func(out Outcome[int]) {
+					require.NoError(t, l.Add(i, kit.MajorityOf3, func(out Outcome[int]) {
 						if out.End == EndClosed {
 							return
 						}
 						late := time.Since(start) - timeout
 						assert.True(t, late >= 0 && late <= time.Millisecond, "%v was late by %v", timeout, late)
-						ended.Note(out)
+						ended.Record(out)
 					}, Timeout(timeout)))
 				}
 				time.Sleep(2 * time.Hour)
@@ -131,9 +131,9 @@ func TestClock_ShortTimeoutAmongLongOnesIsOnTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{})
 		start, ended := time.Now(), time.Duration(0)
-		require.NoError(t, l.Add(-1, OfThree, func(Outcome[int]) { ended = time.Since(start) }, Timeout(50*time.Millisecond)))
+		require.NoError(t, l.Add(-1, kit.MajorityOf3, func(Outcome[int]) { ended = time.Since(start) }, Timeout(50*time.Millisecond)))
 		for i := range 100 {
-			require.NoError(t, l.Add(i, OfThree, Ignore, Timeout(10*time.Second)))
+			require.NoError(t, l.Add(i, kit.MajorityOf3, kit.Ignore, Timeout(10*time.Second)))
 			time.Sleep(10 * time.Millisecond)
 		}
 		synctest.Wait()
@@ -145,18 +145,18 @@ func TestClock_ShortTimeoutAmongLongOnesIsOnTime(t *testing.T) {
 }
 
 func TestDeadline_EachOnItsOwnTimeAndTheTimerNoMoreOftenThanNeeded(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		s := build(Options{Timeout: 10 * time.Second})
 		var log []string
 		note := func(out Outcome[int]) {
-			log = append(log, fmt.Sprint(out.Key, " ", out.End, " at ", s.clock.Now().Sub(FakeStart)))
+			log = append(log, fmt.Sprint(out.Key, " ", out.End, " at ", s.clock.Now().Sub(kit.StartTime)))
 		}
 		require.NoError(t, s.add(11, note))
 		for key, timeout := range []time.Duration{100 * time.Millisecond, math.MaxInt64, 1, math.MaxInt64 - 1, 50 * time.Millisecond} {
 			require.NoError(t, s.add(20+key, note, Timeout(timeout)))
 		}
 		for i := range 20 { // later ones put off nothing
-			require.NoError(t, s.add(100+i, Ignore))
+			require.NoError(t, s.add(100+i, kit.Ignore))
 			s.clock.Advance(10 * time.Millisecond)
 		}
 		s.clock.Advance(10*time.Second - 201*time.Millisecond)
@@ -167,29 +167,29 @@ func TestDeadline_EachOnItsOwnTimeAndTheTimerNoMoreOftenThanNeeded(t *testing.T)
 		require.Equal(t, "11 timed out at 10s", log[3])
 		s.clock.Advance(100 * 365 * 24 * time.Hour)
 		require.Equal(t, 2, s.Len(), "never is never")
-		require.LessOrEqual(t, s.clock.Fired.Load(), int32(25), "one for each deadline, and one for nothing")
-		require.Equal(t, 2, s.reach(1000))
+		require.LessOrEqual(t, s.clock.TimersFired.Load(), int32(25), "one for each deadline, and one for nothing")
+		require.Equal(t, 2, s.reachUpTo(1000))
 		s.clock.Advance(250 * 365 * 24 * time.Hour)
 		require.Zero(t, s.clock.Armed(), "an idle list arms no timer")
-		s.audit(t)
+		s.checkIdle(t)
 	})
 }
 
 func TestClock_EntriesForEverKeepNoTimer(t *testing.T) {
-	clock := NewHandClock()
+	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock})
-	require.NoError(t, l.Add(1, OfThree, Ignore, Timeout(math.MaxInt64)))
+	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(math.MaxInt64)))
 	require.Zero(t, clock.Armed())
 	require.NoError(t, l.Close())
 }
 
 func TestClock_TimeoutsSaturate(t *testing.T) {
 	for _, never := range []time.Duration{math.MaxInt64, math.MaxInt64 - 1, math.MaxInt64 - 1e9} {
-		clock := NewHandClock()
+		clock := kit.NewHookedClock()
 		l := New[int](Options{Clock: clock, Timeout: never})
 		for i := range 10 {
-			require.NoError(t, l.Add(2*i, OfThree, Ignore))
-			require.NoError(t, l.Add(2*i+1, OfThree, Ignore, Timeout(never)))
+			require.NoError(t, l.Add(2*i, kit.MajorityOf3, kit.Ignore))
+			require.NoError(t, l.Add(2*i+1, kit.MajorityOf3, kit.Ignore, Timeout(never)))
 			clock.Advance(24 * 365 * time.Hour)
 			require.Zero(t, l.Sweep(), "%v is over after %d years", never, i+1)
 		}
@@ -199,26 +199,26 @@ func TestClock_TimeoutsSaturate(t *testing.T) {
 		}
 		require.NoError(t, l.Close())
 		<-l.Done()
-		Audit(t, l)
+		kit.CheckCounters(t, l)
 	}
 }
 
 // While an entry is parked another goroutine advances the clock. Wherever that falls, the entry expires at its
 // deadline, and not when the clock moves the next time.
 func TestDeadlineIsExactWhileTheClockIsAdvanced(t *testing.T) {
-	onBothLists(t, func(t *testing.T, clock *FakeClock, list List[int], park parker) {
+	onBothLists(t, func(t *testing.T, clock *FakeClock, list kit.List[int], park parker) {
 		var since, at time.Time
 		var err error
-		first, second := closely(
+		first, second := alignRacers(
 			func() {
 				err = park(1, func(out Outcome[int]) { since, at = out.Since, clock.Now() }, Timeout(time.Second))
 			},
 			func() { clock.Advance(time.Millisecond) })
-		Collide(Rounds(40_000), func() {}, func() {
+		kit.Race(kit.Rounds(40_000), func() {}, func() {
 			require.NoError(t, err)
 			clock.Advance(time.Second)
 			require.Equal(t, since.Add(time.Second), at)
 		}, first, second)
-		Audit(t, list)
+		kit.CheckCounters(t, list)
 	})
 }

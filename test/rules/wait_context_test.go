@@ -13,11 +13,11 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestWait_EndsWithItsContextAndWithNothingElse(t *testing.T) {
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		synctest.Test(t, func(t *testing.T) {
 			s := build(Options{Capacity: 1, Clock: SystemClock()})
 			cause := errors.New("client hung up")
@@ -57,13 +57,13 @@ func TestWait_EndsWithItsContextAndWithNothingElse(t *testing.T) {
 			require.ErrorIs(t, err, ErrNotParked)
 			require.EqualValues(t, 2, s.Stats().Canceled)
 
-			require.Zero(t, s.reach(15), "nobody is bothered by what comes too late")
+			require.Zero(t, s.reachUpTo(15), "nobody is bothered by what comes too late")
 			require.NoError(t, s.Close())
 			out, err = s.wait(t.Context(), 17)
 			require.Zero(t, out.End)
 			require.ErrorIs(t, err, ErrClosed)
 			require.ErrorIs(t, err, ErrNotParked)
-			s.audit(t)
+			s.checkIdle(t)
 		})
 	})
 }
@@ -87,7 +87,7 @@ func TestWait_EndsWithItsContext(t *testing.T) {
 				l := New[int](Options{Capacity: 1})
 				ctx, cancel := begin()
 				defer cancel()
-				out, err := l.Wait(ctx, 1, OfThree, func() error { l.AckWith(1, 1, "one"); return nil }, InSession(&s))
+				out, err := l.Wait(ctx, 1, kit.MajorityOf3, func() error { l.AckWith(1, 1, "one"); return nil }, InSession(&s))
 				require.Equal(t, EndCanceled, out.End)
 				require.Equal(t, out.Err, err)
 				require.ErrorIs(t, err, ctx.Err())
@@ -96,7 +96,7 @@ func TestWait_EndsWithItsContext(t *testing.T) {
 				require.Equal(t, map[PeerID]any{1: "one"}, maps.Collect(out.Tally.Responses()))
 				require.Zero(t, s.Len())
 				require.EqualValues(t, 1, l.Stats().Canceled)
-				require.NoError(t, l.Add(1, OfThree, Ignore), "key and place are free")
+				require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore), "key and place are free")
 				require.NoError(t, l.Close())
 			})
 		})
@@ -141,7 +141,7 @@ func TestWait_ItsContextAloneBoundsIt(t *testing.T) {
 				}
 				defer cancel()
 				start := time.Now()
-				out, err := l.Wait(ctx, 1, OfThree, func() error {
+				out, err := l.Wait(ctx, 1, kit.MajorityOf3, func() error {
 					p, _ := l.Get(1)
 					require.Equal(t, c.end == EndCanceled, p.Deadline.After(p.Since.AddDate(100, 0, 0)))
 					return nil
@@ -158,11 +158,11 @@ func TestWait_ItsContextAloneBoundsIt(t *testing.T) {
 }
 
 func TestWait_OrdinaryCtxEndsItAsCanceled(t *testing.T) {
-	for _, k := range kinds {
+	for _, k := range listKinds {
 		for _, timeout := range []time.Duration{1, 2 * time.Second, Forever} {
 			for _, left := range []time.Duration{time.Second, time.Hour} {
 				synctest.Test(t, func(t *testing.T) {
-					l := k.make(Options{Timeout: timeout})
+					l := k.newList(Options{Timeout: timeout})
 					defer l.Close()
 					ctx, cancel := context.WithTimeout(t.Context(), left)
 					defer cancel()
@@ -183,13 +183,13 @@ func TestWait_ThatHasGivenUpNeverBlocksTheReader(t *testing.T) {
 		waited := make(chan struct{})
 		go func() {
 			defer close(waited)
-			out, err := l.Wait(ctx, 0, OfThree, nil)
+			out, err := l.Wait(ctx, 0, kit.MajorityOf3, nil)
 			require.Equal(t, EndCanceled, out.End)
 			require.ErrorIs(t, err, context.Canceled)
 		}()
 		synctest.Wait()
 		for i := range 1000 {
-			require.NoError(t, l.Add(1+i, OfThree, Ignore))
+			require.NoError(t, l.Add(1+i, kit.MajorityOf3, kit.Ignore))
 		}
 		cancel()
 		<-waited
@@ -200,28 +200,28 @@ func TestWait_ThatHasGivenUpNeverBlocksTheReader(t *testing.T) {
 		require.Zero(t, l.Len())
 		require.EqualValues(t, 1000, l.Stats().Reached)
 		require.EqualValues(t, 2, l.Stats().AcksUnknown)
-		Audit(t, l)
+		kit.CheckCounters(t, l)
 		require.NoError(t, l.Close())
 	})
 }
 
 func TestWait_LateEndOfItsContextSparesTheNextUseOfTheKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var outs Outcomes[int]
+		var outs kit.Recorder[int]
 		l := New[int](Options{})
 		ctx, cancel := context.WithCancel(t.Context())
-		out, err := l.Wait(ctx, 1, OfThree, func() error {
-			l.Fail(1, ErrTest) // the first is over,
-			require.NoError(t, l.Add(1, OfThree, outs.Note))
+		out, err := l.Wait(ctx, 1, kit.MajorityOf3, func() error {
+			l.Fail(1, kit.ErrTest) // the first is over,
+			require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record))
 			cancel() // and its context ends only now
 			return errors.New("send fails too")
 		})
 		require.Equal(t, EndFailed, out.End)
-		require.ErrorIs(t, err, ErrTest)
+		require.ErrorIs(t, err, kit.ErrTest)
 		require.Empty(t, outs.Take())
 		require.Equal(t, AckCounted, l.Ack(1, 1))
 		require.Equal(t, AckDecided, l.Ack(1, 2))
-		require.Equal(t, EndReached, outs.One(t).End)
+		require.Equal(t, EndReached, outs.TakeOne(t).End)
 		require.NoError(t, l.Close())
 	})
 }
@@ -255,7 +255,7 @@ func TestWait_DetachedCtxDoesNotParkForever(t *testing.T) {
 			if done == "open" && name == "fake clock behind" {
 				continue // the list cannot tell this from an ordinary ctx with a year to go
 			}
-			for _, k := range kinds {
+			for _, k := range listKinds {
 				t.Run(name+"/"+done+"/"+k.name, func(t *testing.T) {
 					synctest.Test(t, func(t *testing.T) {
 						opts, advance := Options{Timeout: timeout}, time.Sleep
@@ -270,16 +270,16 @@ func TestWait_DetachedCtxDoesNotParkForever(t *testing.T) {
 						if done == "open" {
 							ctx.Context = t.Context()
 						}
-						l, got := k.make(opts), new(Outcomes[int])
+						l, got := k.newList(opts), new(kit.Recorder[int])
 						defer l.Close()
-						go func() { out, _ := l.wait(ctx, 11); got.Note(out) }()
+						go func() { out, _ := l.wait(ctx, 11); got.Record(out) }()
 						synctest.Wait()
 						advance(max(0, c.left))
 						synctest.Wait()
 						require.Empty(t, got.Take())
 						advance(timeout + min(0, c.left))
 						synctest.Wait()
-						require.Equal(t, EndTimedOut, got.One(t).End)
+						require.Equal(t, EndTimedOut, got.TakeOne(t).End)
 					})
 				})
 			}
@@ -304,9 +304,9 @@ func TestWait_WithADetachedContextEndsHoweverLongItsEntryLasts(t *testing.T) {
 			for _, parent := range []context.Context{context.Background(), t.Context()} {
 				l, start := New[int](Options{Timeout: 2 * time.Second}), time.Now()
 				if c.joins {
-					require.NoError(t, l.Add(1, OfThree, Ignore, Timeout(time.Hour)))
+					require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(time.Hour)))
 				}
-				out, err := l.Wait(detachedContext{parent, start.Add(time.Second)}, 1, OfThree, func() error {
+				out, err := l.Wait(detachedContext{parent, start.Add(time.Second)}, 1, kit.MajorityOf3, func() error {
 					require.True(t, !c.extend || l.Extend(1, time.Hour))
 					return nil
 				}, c.opts...)
@@ -314,7 +314,7 @@ func TestWait_WithADetachedContextEndsHoweverLongItsEntryLasts(t *testing.T) {
 				require.Equal(t, EndTimedOut, out.End, name)
 				require.Equal(t, 3*time.Second, time.Since(start), name)
 				require.Equal(t, c.stays, l.Has(1), name)
-				Audit(t, l)
+				kit.CheckCounters(t, l)
 				require.NoError(t, l.Close())
 			}
 		})
@@ -331,7 +331,7 @@ type oddContext struct {
 func (c oddContext) Done() <-chan struct{} { return c.done }
 
 func (c oddContext) Err() error {
-	if IsClosed(c.done) {
+	if kit.IsClosed(c.done) {
 		return c.err
 	}
 	return nil
@@ -357,7 +357,7 @@ func TestWait_ContextsWithOddErrors(t *testing.T) {
 			require.Equal(t, ErrNoReason, got)
 		}
 		require.Zero(t, l.Len())
-		require.NoError(t, l.Add(2, Majority(1), Ignore))
+		require.NoError(t, l.Add(2, Majority(1), kit.Ignore))
 		require.Error(t, l.Shutdown(ctx))
 	}
 }
@@ -368,15 +368,15 @@ type brokenCtx struct{ context.Context }
 func (brokenCtx) Done() <-chan struct{} { panic("ctx") }
 
 func TestWait_ACtxThatPanicsLeavesNothingParked(t *testing.T) {
-	l := New[int](Unswept)
+	l := New[int](kit.ManualSweepOptions)
 	ctx := brokenCtx{t.Context()}
-	require.PanicsWithValue(t, "ctx", func() { _, _ = l.Wait(ctx, 1, OfThree, nil) })
+	require.PanicsWithValue(t, "ctx", func() { _, _ = l.Wait(ctx, 1, kit.MajorityOf3, nil) })
 	require.Zero(t, l.Len())
-	require.NoError(t, l.Add(1, OfThree, Ignore))
-	require.PanicsWithValue(t, "ctx", func() { _, _ = l.Wait(ctx, 1, OfThree, nil, OrJoin()) })
+	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore))
+	require.PanicsWithValue(t, "ctx", func() { _, _ = l.Wait(ctx, 1, kit.MajorityOf3, nil, OrJoin()) })
 	require.Equal(t, 1, l.Len(), "the first stays")
 	require.EqualValues(t, 2, l.Stats().Canceled)
-	Audit(t, l)
+	kit.CheckCounters(t, l)
 }
 
 func TestWait_CancelRacingTheNextUseOfTheKey(t *testing.T) {
@@ -392,7 +392,7 @@ func TestWait_CancelRacingTheNextUseOfTheKey(t *testing.T) {
 		}
 	}()
 	var cancel context.CancelFunc
-	Collide(Rounds(20_000), func() {
+	kit.Race(kit.Rounds(20_000), func() {
 		var ctx context.Context
 		ctx, cancel = context.WithCancel(context.Background())
 		second.Store(0)
@@ -415,5 +415,5 @@ func TestWait_CancelRacingTheNextUseOfTheKey(t *testing.T) {
 	)
 	close(requests)
 	<-results
-	Audit(t, l)
+	kit.CheckCounters(t, l)
 }

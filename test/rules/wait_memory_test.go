@@ -14,7 +14,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 type payloadError struct{ kept *[1 << 20]byte }
@@ -26,13 +27,13 @@ func TestWait_LetsGoOfWhatItHasReturned(t *testing.T) {
 	type payload = [1 << 20]byte
 	for name, wait := range map[string]func(l *WaitingList[int], p *payload){
 		"settling": func(l *WaitingList[int], p *payload) {
-			_, _ = l.Wait(t.Context(), 1, OfThree, func() error { l.Complete(1, p); return nil }, OnSettled(time.Hour, func(Tally) {}))
+			_, _ = l.Wait(t.Context(), 1, kit.MajorityOf3, func() error { l.Complete(1, p); return nil }, OnSettled(time.Hour, func(Tally) {}))
 		},
 		"joined": func(l *WaitingList[int], p *payload) {
 			ctx, cancel := context.WithCancelCause(t.Context())
-			_, _ = l.Wait(ctx, 1, OfThree, func() error {
+			_, _ = l.Wait(ctx, 1, kit.MajorityOf3, func() error {
 				cancel(payloadError{p})
-				return l.Join(1, Ignore)
+				return l.Join(1, kit.Ignore)
 			})
 		},
 	} {
@@ -61,7 +62,7 @@ func TestWait_HasNothingToDoWithAnEarlierOne(t *testing.T) {
 		require.Empty(t, maps.Collect(out.Tally.Responses()))
 
 		// A reminder of the first returns while the second is parked, and asks for another.
-		s := NewStage(Options{})
+		s := kit.NewKeyedFixture(Options{})
 		running, release, over := make(chan struct{}), make(chan struct{}), make(chan struct{})
 		_, err = s.Wait(t.Context(), "first", Majority(1), func() error {
 			go func() { defer close(over); s.Clock.Advance(time.Second) }()
@@ -84,19 +85,19 @@ func TestWait_HasNothingToDoWithAnEarlierOne(t *testing.T) {
 func TestWait_IsSparedByASessionThatHeldAnEarlierOne(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 	defer cancel()
-	onBoth(t, func(t *testing.T, build func(Options) *stand) {
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		for range 10 {
 			var ending atomic.Bool
-			var l *stand
+			var l *fixture
 			parked := func() {
 				for l.Len() == 0 {
 					runtime.Gosched()
 				}
 			}
-			clock := NewHandClock()
-			clock.Bend = func(now time.Time) time.Time {
+			clock := kit.NewHookedClock()
+			clock.OnNow = func(now time.Time) time.Time {
 				if ending.CompareAndSwap(true, false) {
-					l.reach(11)
+					l.reachUpTo(11)
 					parked()
 				}
 				return now
@@ -111,8 +112,8 @@ func TestWait_IsSparedByASessionThatHeldAnEarlierOne(t *testing.T) {
 			}()
 			parked()
 			ending.Store(true)
-			require.Zero(t, l.session.End(ErrTest))
-			l.reach(12)
+			require.Zero(t, l.session.End(kit.ErrTest))
+			l.reachUpTo(12)
 			require.Equal(t, EndReached, <-ends)
 			require.Equal(t, EndReached, <-ends)
 		}
@@ -123,8 +124,8 @@ func TestWait_IsSparedByASessionThatHeldAnEarlierOne(t *testing.T) {
 func TestWait_ThatIsClaimedStaysUntilItIsWoken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		clock, acking := NewHandClock(), false
-		clock.Bend = func(now time.Time) time.Time {
+		clock, acking := kit.NewHookedClock(), false
+		clock.OnNow = func(now time.Time) time.Time {
 			if acking { // OnEnd needs the time, between the claim and the waking
 				cancel()
 				synctest.Wait()
@@ -145,18 +146,18 @@ func TestWait_ThatIsClaimedStaysUntilItIsWoken(t *testing.T) {
 // An ack has claimed the Wait when its send fails. It must not recycle its memory before the ack has woken it.
 func TestWait_WhoseSendFailsAfterTheClaimStaysUntilItIsWoken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		clock, claimed, returned := NewHandClock(), make(chan struct{}), make(chan struct{})
+		clock, claimed, returned := kit.NewHookedClock(), make(chan struct{}), make(chan struct{})
 		l := New[int](Options{Clock: clock, OnEnd: func(Ended) {}})
 		go func() {
 			defer close(returned)
-			_, err := l.Wait(t.Context(), 1, All(1), func() error { <-claimed; return ErrTest })
+			_, err := l.Wait(t.Context(), 1, All(1), func() error { <-claimed; return kit.ErrTest })
 			assert.NoError(t, err)
 		}()
 		synctest.Wait()
-		clock.Bend = func(now time.Time) time.Time { // between the claim and the waking
+		clock.OnNow = func(now time.Time) time.Time { // between the claim and the waking
 			close(claimed)
 			synctest.Wait()
-			assert.False(t, IsClosed(returned))
+			assert.False(t, kit.IsClosed(returned))
 			return now
 		}
 		l.Ack(1, 1)
@@ -186,7 +187,7 @@ func TestWait_MemoryCrossesTheBorderOfABubble(t *testing.T) {
 		require.NoError(t, l.Close())
 	}
 	shared := New[int](Options{Clock: NewFakeClock(time.Time{})})
-	for i := range Sized(10, 2) {
+	for i := range quick.FullOrShort(10, 2) {
 		marks := NewWatermarkList[int](0, Options{})
 		made := New[int](Options{}) // outside, and used in one bubble
 		clocked := New[int](Options{Clock: struct{ Clock }{SystemClock()}})

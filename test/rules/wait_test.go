@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestWait_MayHaveNothingToSend(t *testing.T) {
@@ -27,23 +27,23 @@ func TestWait_MayHaveNothingToSend(t *testing.T) {
 }
 
 func TestWait_EveryEndWakesItWithItsOutcome(t *testing.T) {
-	for _, ending := range Endings {
-		s := NewStage(Options{Executor: func(func()) { t.Error("a Wait needs no executor") }})
-		out, err := s.Wait(t.Context(), "k", OfThree, func() error { ending.Run(s, "k"); return nil },
+	for _, ending := range kit.Endings {
+		s := kit.NewKeyedFixture(Options{Executor: func(func()) { t.Error("a Wait needs no executor") }})
+		out, err := s.Wait(t.Context(), "k", kit.MajorityOf3, func() error { ending.Run(s, "k"); return nil },
 			InSession(s.Session), Timeout(time.Hour))
 		require.Equal(t, ending.End, out.End, ending.Name)
 		require.Equal(t, out.Err, err, ending.Name)
 		require.Equal(t, ending.End == EndReached || ending.End == EndCompleted, err == nil)
 		require.NotErrorIs(t, err, ErrNotParked, ending.Name)
 		require.Zero(t, s.Stats().Running)
-		Audit(t, s.WaitingList)
+		kit.CheckCounters(t, s.WaitingList)
 		require.NoError(t, s.Close())
-		require.True(t, IsClosed(s.Done()))
+		require.True(t, kit.IsClosed(s.Done()))
 	}
 }
 
 func TestWait_IsWokenByEveryEndBeforeAnyCallback(t *testing.T) {
-	inEveryWay(t, func(t *testing.T, build func(Options) *stand, w way) {
+	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, w bulkEnding) {
 		for _, executor := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
 				opts := Options{OnEnd: func(Ended) {}}
@@ -71,7 +71,7 @@ func TestWait_IsWokenByEveryEndBeforeAnyCallback(t *testing.T) {
 				require.NoError(t, s.Close())
 				<-s.Done()
 				synctest.Wait()
-				s.audit(t)
+				s.checkIdle(t)
 			})
 		}
 	})
@@ -81,26 +81,26 @@ func TestWait_FailingSendIsRolledBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		settled := 0
 		l := New[int](Options{Capacity: 1})
-		out, err := l.Wait(t.Context(), 1, OfThree, func() error {
+		out, err := l.Wait(t.Context(), 1, kit.MajorityOf3, func() error {
 			l.Ack(1, 1)
-			return ErrTest
+			return kit.ErrTest
 		})
 		require.Equal(t, EndSendFailed, out.End)
-		require.ErrorIs(t, err, ErrTest)
+		require.ErrorIs(t, err, kit.ErrTest)
 		require.NotErrorIs(t, err, ErrNotParked, "it was parked: some of it may have been sent")
 		require.Equal(t, AckUnknown, l.Ack(1, 2))
-		RequireRoom(t, l, 1)
+		kit.RequireFreeCapacity(t, l, 1)
 
 		// If the peers were faster than the failure, they are believed.
-		out, err = l.Wait(t.Context(), 1, OfThree, func() error {
+		out, err = l.Wait(t.Context(), 1, kit.MajorityOf3, func() error {
 			l.Ack(1, 1)
 			l.Ack(1, 2)
-			return ErrTest
+			return kit.ErrTest
 		}, OnSettled(time.Hour, func(Tally) { settled++ }))
 		require.NoError(t, err)
 		require.Equal(t, EndReached, out.End)
 		require.Equal(t, 1, l.Stats().Settling)
-		Audit(t, l)
+		kit.CheckCounters(t, l)
 		require.NoError(t, l.Close())
 		<-l.Done()
 		require.Equal(t, 1, settled)
@@ -115,7 +115,7 @@ func TestWait_SendThatDoesNotReturnIsRolledBack(t *testing.T) {
 		go func() {
 			defer close(done)
 			defer func() { value = recover() }()
-			_, _ = l.Wait(context.Background(), 1, OfThree, func() error { leave(); return nil })
+			_, _ = l.Wait(context.Background(), 1, kit.MajorityOf3, func() error { leave(); return nil })
 			t.Error("Wait has returned")
 		}()
 		<-done
@@ -125,17 +125,17 @@ func TestWait_SendThatDoesNotReturnIsRolledBack(t *testing.T) {
 		st := l.Stats()
 		require.EqualValues(t, 1, st.SendFailed)
 		require.Zero(t, st.CallbackPanics)
-		RequireRoom(t, l, 1)
+		kit.RequireFreeCapacity(t, l, 1)
 		require.NoError(t, l.Close())
-		require.True(t, IsClosed(l.Done()))
+		require.True(t, kit.IsClosed(l.Done()))
 	}
 }
 
 // Another entry has moved to the slot of the one that has ended.
 func TestWait_WhoseSendFailsAfterTheQuorumEndsNobodyElse(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour, Shards: 1})
-	out, err := l.Wait(t.Context(), 1, OfThree, func() error {
-		require.NoError(t, l.Add(2, OfThree, Ignore))
+	out, err := l.Wait(t.Context(), 1, kit.MajorityOf3, func() error {
+		require.NoError(t, l.Add(2, kit.MajorityOf3, kit.Ignore))
 		l.Ack(1, 1)
 		l.Ack(1, 2)
 		return context.Canceled
@@ -156,7 +156,7 @@ func TestWait_ThatStillSendsNeverBlocksTheReader(t *testing.T) {
 		}
 		close(finish)
 	}()
-	out, err := l.Wait(t.Context(), 1, OfThree, func() error { close(sending); <-finish; return nil })
+	out, err := l.Wait(t.Context(), 1, kit.MajorityOf3, func() error { close(sending); <-finish; return nil })
 	require.NoError(t, err)
 	require.Equal(t, EndReached, out.End)
 	require.NoError(t, l.Close())

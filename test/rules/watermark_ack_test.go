@@ -9,15 +9,16 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestAck_TellsWhatItDid(t *testing.T) {
-	w := NewWatermarkList[uint64](100, Unswept)
+	w := NewWatermarkList[uint64](100, kit.ManualSweepOptions)
 	assert.Equal(t, AckNotMember, w.Ack(200, 1), "there is no rule")
-	SetRule(t, w, External())
+	kit.MustSetQuorum(t, w, External())
 	assert.Equal(t, AckNotMember, w.Ack(200, 1), "an external rule has no members")
-	SetRule(t, w, OfThree)
+	kit.MustSetQuorum(t, w, kit.MajorityOf3)
 	for _, s := range []struct {
 		index uint64
 		peer  PeerID
@@ -49,24 +50,24 @@ func TestAck_TellsWhatItDid(t *testing.T) {
 	}
 	st := w.Stats()
 	assert.Equal(t, []uint64{5, 4, 0, 0}, []uint64{st.AcksDuplicate, st.AcksNotMember, st.AcksUnknown, st.AcksBeyond})
-	requireMatches(t, w, map[PeerID]uint64{1: 120, 2: 120, 3: 119}, 0, 4, math.MaxUint64)
+	requireMatchIndexes(t, w, map[PeerID]uint64{1: 120, 2: 120, 3: 119}, 0, 4, math.MaxUint64)
 }
 
 func TestJoint_NeitherHalfMovesTheMarkAlone(t *testing.T) {
-	w := NewWatermarkList[uint32](0, Unswept)
-	var outs Outcomes[uint32]
-	ParkAt(t, w, outs.Note, 1, 2)
-	SetRule(t, w, AllOf(OfThree, Majority(4)))
-	assert.Equal(t, AckCounted, AckAt(w, 2, 1, 2))
+	w := NewWatermarkList[uint32](0, kit.ManualSweepOptions)
+	var outs kit.Recorder[uint32]
+	kit.ParkAt(t, w, outs.Record, 1, 2)
+	kit.MustSetQuorum(t, w, AllOf(kit.MajorityOf3, Majority(4)))
+	assert.Equal(t, AckCounted, kit.AckAt(w, 2, 1, 2))
 	assert.Equal(t, AckCounted, w.Ack(2, 3))
 	assert.Empty(t, outs.Keys())
 	assert.Equal(t, AckDecided, w.Ack(1, 4))
 	assert.Equal(t, []uint32{1}, outs.Keys())
-	assert.Equal(t, 1, SetRule(t, w, All(1)), "with the new half gone")
+	assert.Equal(t, 1, kit.MustSetQuorum(t, w, All(1)), "with the new half gone")
 
-	w = NewWatermarkList[uint32](0, Unswept)
-	SetRule(t, w, AllOf(OfThree, Majority(3, 4, 5)))
-	assert.Equal(t, AckCounted, AckAt(w, 9, 4, 5))
+	w = NewWatermarkList[uint32](0, kit.ManualSweepOptions)
+	kit.MustSetQuorum(t, w, AllOf(kit.MajorityOf3, Majority(3, 4, 5)))
+	assert.Equal(t, AckCounted, kit.AckAt(w, 9, 4, 5))
 	assert.Equal(t, AckCounted, w.Ack(9, 1))
 	assert.Equal(t, AckDecided, w.Ack(8, 3), "one answer, counted in both halves")
 	assert.EqualValues(t, 8, w.Watermark())
@@ -75,21 +76,21 @@ func TestJoint_NeitherHalfMovesTheMarkAlone(t *testing.T) {
 // The mark must be the commit index of the rule, counted from start, for any history of acks.
 func TestAck_CountsInEveryKindOfRuleFromEveryStart(t *testing.T) {
 	for _, q := range []Quorum{
-		OfThree, All(1, 2, 3), AtLeast(1, 1, 2, 3), Majority(0), AtLeast(2, 1, 2, 3, 4, 5),
+		kit.MajorityOf3, All(1, 2, 3), AtLeast(1, 1, 2, 3), Majority(0), AtLeast(2, 1, 2, 3, 4, 5),
 		Weighted(3, map[PeerID]uint64{1: 1, 2: 1, 3: 2, 4: 0}),
-		AllOf(OfThree, Majority(4)), AllOf(OfThree, Majority(3, 4, 5)),
-		AtLeastOf(2, Majority(1, 2), Majority(3, 4), All(5)), Answered(OfThree), AtLeast(40, Span(1, 70)...),
+		AllOf(kit.MajorityOf3, Majority(4)), AllOf(kit.MajorityOf3, Majority(3, 4, 5)),
+		AtLeastOf(2, Majority(1, 2), Majority(3, 4), All(5)), Answered(kit.MajorityOf3), AtLeast(40, kit.PeerRange(1, 70)...),
 	} {
-		for _, start := range []int32{0, -40, 7, math.MinInt32, math.MaxInt32 - 60}[Sized(0, 3):] {
+		for _, start := range []int32{0, -40, 7, math.MinInt32, math.MaxInt32 - 60}[quick.FullOrShort(0, 3):] {
 			rng := rand.New(rand.NewPCG(uint64(start), 1))
-			w := NewWatermarkList(start, Unswept)
-			SetRule(t, w, q)
-			var outs Outcomes[int32]
+			w := NewWatermarkList(start, kit.ManualSweepOptions)
+			kit.MustSetQuorum(t, w, q)
+			var outs kit.Recorder[int32]
 			for i := int32(60); i > 0; i-- {
-				ParkAt(t, w, outs.Note, start+i)
+				kit.ParkAt(t, w, outs.Record, start+i)
 			}
 			match := map[PeerID]int32{}
-			for range Sized(300, 40) {
+			for range quick.FullOrShort(300, 40) {
 				peer, at := q.Members()[rng.IntN(len(q.Members()))], rng.Int32N(61)
 				mark := w.Watermark()
 				result := w.Ack(start+at, peer)
@@ -108,7 +109,7 @@ func TestAck_CountsInEveryKindOfRuleFromEveryStart(t *testing.T) {
 }
 
 func ackInterleaved(t *testing.T, q Quorum, acks []uint64, order []PeerID) {
-	w := NewWatermarkList[uint64](0, Unswept)
+	w := NewWatermarkList[uint64](0, kit.ManualSweepOptions)
 	_, _ = w.SetQuorum(q, nil)
 	var done []uint64
 	note := func(out Outcome[uint64]) { done = append(done, out.Key) }
@@ -142,7 +143,7 @@ func ackInterleaved(t *testing.T, q Quorum, acks []uint64, order []PeerID) {
 // Each of three peers acks 3, 2, 5, 4, in every interleaving.
 func TestAck_OfCumulativeIndexesInAnyInterleaving(t *testing.T) {
 	acks := []uint64{3, 2, 5, 4}
-	for _, q := range []Quorum{OfThree, All(1, 2, 3), AtLeast(1, 1, 2, 3), Weighted(3, map[PeerID]uint64{1: 2, 2: 1, 3: 1})} {
+	for _, q := range []Quorum{kit.MajorityOf3, All(1, 2, 3), AtLeast(1, 1, 2, 3), Weighted(3, map[PeerID]uint64{1: 2, 2: 1, 3: 1})} {
 		var order []PeerID
 		rng := rand.New(rand.NewPCG(1, 2))
 		var walk func(left [4]int)
@@ -150,7 +151,7 @@ func TestAck_OfCumulativeIndexesInAnyInterleaving(t *testing.T) {
 			switch {
 			case len(order) == 12:
 				ackInterleaved(t, q, acks, order)
-			case len(order) >= 6 && len(order) <= 10 && Quick() && rng.IntN(4) > 0:
+			case len(order) >= 6 && len(order) <= 10 && quick.Enabled() && rng.IntN(4) > 0:
 				return // a sample of about one in 1,000
 			}
 			for peer := PeerID(1); peer <= 3; peer++ {
@@ -168,13 +169,13 @@ func TestAck_OfCumulativeIndexesInAnyInterleaving(t *testing.T) {
 }
 
 func TestBeginTerm_OldAcksNeverAddUpWithNewOnes(t *testing.T) {
-	w := NewWatermarkList(10, Unswept)
-	var outs Outcomes[int]
-	ParkAt(t, w, outs.Note, 12, 15, 20)
-	SetRule(t, w, OfThree)
+	w := NewWatermarkList(10, kit.ManualSweepOptions)
+	var outs kit.Recorder[int]
+	kit.ParkAt(t, w, outs.Record, 12, 15, 20)
+	kit.MustSetQuorum(t, w, kit.MajorityOf3)
 	w.Ack(20, 1)
 	w.BeginTerm(15)
-	requireMatches(t, w, nil, 1)
+	requireMatchIndexes(t, w, nil, 1)
 	assert.Equal(t, 3, w.Len(), "what is parked stays")
 	assert.Equal(t, AckCounted, w.Ack(20, 2))
 	assert.Equal(t, AckCounted, w.Ack(14, 1), "counted as a first ack; two hold 14, but that is of an older term")
@@ -185,9 +186,9 @@ func TestBeginTerm_OldAcksNeverAddUpWithNewOnes(t *testing.T) {
 
 	// SetQuorum does not bring back what was forgotten, nor does it commit below first.
 	w.BeginTerm(20)
-	assert.Zero(t, SetRule(t, w, All(2)))
+	assert.Zero(t, kit.MustSetQuorum(t, w, All(2)))
 	assert.Equal(t, AckCounted, w.Ack(19, 2))
-	assert.Zero(t, SetRule(t, w, AtLeast(1, 1, 2)))
+	assert.Zero(t, kit.MustSetQuorum(t, w, AtLeast(1, 1, 2)))
 	assert.Equal(t, 15, w.Watermark())
 
 	// The last call counts, also with a lower first.
@@ -201,11 +202,11 @@ func TestBeginTerm_OldAcksNeverAddUpWithNewOnes(t *testing.T) {
 	w.BeginTerm(1000)
 	assert.Equal(t, 1, w.Advance(20))
 	assert.Equal(t, []int{12, 15, 20}, outs.Keys())
-	AuditMarks(t, w)
+	kit.CheckWatermarkList(t, w)
 
-	w = NewWatermarkList(0, Unswept)
+	w = NewWatermarkList(0, kit.ManualSweepOptions)
 	w.BeginTerm(5) // before the first rule
-	SetRule(t, w, All(1))
+	kit.MustSetQuorum(t, w, All(1))
 	assert.Equal(t, AckCounted, w.Ack(4, 1))
 	assert.Zero(t, w.Watermark())
 	assert.Equal(t, AckDecided, w.Ack(5, 1))
@@ -214,76 +215,76 @@ func TestBeginTerm_OldAcksNeverAddUpWithNewOnes(t *testing.T) {
 
 // A mark that has gone too far cannot come back, so what nobody can hold is not believed.
 func TestAppended_AnAckBeyondTheLogIsAMistake(t *testing.T) {
-	w := NewWatermarkList(0, Unswept)
-	var outs Outcomes[int]
-	SetRule(t, w, OfThree)
-	ParkAt(t, w, outs.Note, 5, 10)
+	w := NewWatermarkList(0, kit.ManualSweepOptions)
+	var outs kit.Recorder[int]
+	kit.MustSetQuorum(t, w, kit.MajorityOf3)
+	kit.ParkAt(t, w, outs.Record, 5, 10)
 	w.Appended(10)
 	for range 2 {
-		require.Equal(t, AckBeyond, AckAt(w, 1<<30, 1, 2))
+		require.Equal(t, AckBeyond, kit.AckAt(w, 1<<30, 1, 2))
 		require.Equal(t, AckBeyond, w.Ack(11, 3))
 	}
 	require.Equal(t, AckNotMember, w.Ack(11, 4), "a stranger is that first")
-	requireMatches(t, w, nil, 1, 2, 3)
+	requireMatchIndexes(t, w, nil, 1, 2, 3)
 	require.Zero(t, w.Watermark())
 	require.EqualValues(t, 6, w.Stats().AcksBeyond)
 	require.Empty(t, outs.Keys())
-	require.Equal(t, AckDecided, AckAt(w, 10, 1, 3), "the end of the log itself is none")
+	require.Equal(t, AckDecided, kit.AckAt(w, 10, 1, 3), "the end of the log itself is none")
 	require.Len(t, outs.Take(), 2)
-	ParkAt(t, w, outs.Note, 11)
+	kit.ParkAt(t, w, outs.Record, 11)
 	require.Equal(t, 1, w.Len(), "10 is the mark, 11 is parked")
-	AuditMarks(t, w)
+	kit.CheckWatermarkList(t, w)
 }
 
 func TestAppended_EndsTheLogWhereItIsCut(t *testing.T) {
-	w, outs := NewWatermarkList(0, Unswept), Outcomes[int]{}
-	SetRule(t, w, All(1, 2))
+	w, outs := NewWatermarkList(0, kit.ManualSweepOptions), kit.Recorder[int]{}
+	kit.MustSetQuorum(t, w, All(1, 2))
 	w.Ack(30, 1)
 	w.Appended(20) // the first call also forgets what is beyond
-	requireMatches(t, w, map[PeerID]int{1: 20}, 2)
+	requireMatchIndexes(t, w, map[PeerID]int{1: 20}, 2)
 	w.Appended(40)
 	require.Equal(t, AckCounted, w.Ack(35, 1))
 	w.Appended(50)
-	requireMatches(t, w, map[PeerID]int{1: 35}, 2)
+	requireMatchIndexes(t, w, map[PeerID]int{1: 35}, 2)
 	w.Appended(25)
-	requireMatches(t, w, map[PeerID]int{1: 25}, 2)
+	requireMatchIndexes(t, w, map[PeerID]int{1: 25}, 2)
 	require.Equal(t, AckBeyond, w.Ack(26, 2))
 	require.Equal(t, AckDecided, w.Ack(25, 2))
 
 	// It never ends below the mark, wherever that goes.
 	w.Appended(3)
-	requireMatches(t, w, map[PeerID]int{1: 25, 2: 25})
+	requireMatchIndexes(t, w, map[PeerID]int{1: 25, 2: 25})
 	require.Equal(t, AckBeyond, w.Ack(26, 1))
 	w.Advance(40)
 	require.Equal(t, []AckResult{AckCounted, AckBeyond}, []AckResult{w.Ack(40, 1), w.Ack(41, 1)})
-	requireBehind(t, w, All(1, 2, 3), map[PeerID]int{3: 41}, "3")
+	requireErrBehind(t, w, All(1, 2, 3), map[PeerID]int{3: 41}, "3")
 	n, err := w.SetQuorum(All(1, 2, 3), map[PeerID]int{3: 40, 2: 99})
 	require.NoError(t, err)
 	require.Zero(t, n)
 
 	// Truncate moves the end, and only down.
 	w.Appended(60)
-	ParkAt(t, w, outs.Note, 45, 55)
+	kit.ParkAt(t, w, outs.Record, 45, 55)
 	_, err = w.Truncate(50, nil)
 	require.NoError(t, err)
-	require.Equal(t, 55, outs.One(t).Key)
+	require.Equal(t, 55, outs.TakeOne(t).Key)
 	require.Equal(t, []AckResult{AckCounted, AckBeyond}, []AckResult{w.Ack(49, 1), w.Ack(50, 1)})
 	_, err = w.Truncate(100, nil)
 	require.NoError(t, err)
 	require.Equal(t, AckBeyond, w.Ack(50, 1))
 
 	// Neither Add nor Advance is limited; BeginTerm lifts the limit until the next call.
-	ParkAt(t, w, outs.Note, 500)
+	kit.ParkAt(t, w, outs.Record, 500)
 	w.BeginTerm(51)
 	require.Equal(t, AckCounted, w.Ack(1000, 1))
 	w.Appended(70)
 	require.Equal(t, AckBeyond, w.Ack(71, 2))
-	requireMatches(t, w, map[PeerID]int{1: 70}, 2, 3)
+	requireMatchIndexes(t, w, map[PeerID]int{1: 70}, 2, 3)
 	require.Equal(t, 2, w.Advance(500))
-	AuditMarks(t, w)
+	kit.CheckWatermarkList(t, w)
 
-	w = NewWatermarkList(0, Unswept) // one that was not told is not limited by Truncate
-	SetRule(t, w, All(1))
+	w = NewWatermarkList(0, kit.ManualSweepOptions) // one that was not told is not limited by Truncate
+	kit.MustSetQuorum(t, w, All(1))
 	_, err = w.Truncate(5, nil)
 	require.NoError(t, err)
 	require.Equal(t, AckDecided, w.Ack(9, 1))

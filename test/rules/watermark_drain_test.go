@@ -14,7 +14,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // A mover calls what it has completed itself and a few hundred more. What others have added beyond that goes to a
@@ -66,7 +67,7 @@ func TestMoverIsNotHeldByWhatOthersComplete(t *testing.T) {
 		require.Equal(t, i+1, index)
 	}
 	require.Equal(t, 10, reported)
-	Audit(t, list)
+	kit.CheckCounters(t, list)
 }
 
 // drainLimit is how many callbacks of others a mover runs before it passes the rest to a goroutine.
@@ -76,7 +77,7 @@ const drainLimit = 256
 func TestCaptiveMover_CallsItsOwnAndOneBatchMore(t *testing.T) {
 	for _, own := range []int{1, 10, 1000} {
 		synctest.Test(t, func(t *testing.T) {
-			w := NewWatermarkList[int](0, Unswept)
+			w := NewWatermarkList[int](0, kit.ManualSweepOptions)
 			gate := make(chan struct{})
 			calls, back := 0, false
 			const last = 5000
@@ -92,7 +93,7 @@ func TestCaptiveMover_CallsItsOwnAndOneBatchMore(t *testing.T) {
 				}
 			}
 			for index := range own {
-				ParkAt(t, w, link, index+1)
+				kit.ParkAt(t, w, link, index+1)
 			}
 			go func() {
 				assert.Equal(t, own, w.Advance(own))
@@ -105,11 +106,11 @@ func TestCaptiveMover_CallsItsOwnAndOneBatchMore(t *testing.T) {
 
 			require.NoError(t, w.Close())
 			synctest.Wait()
-			require.False(t, IsClosed(w.Done()), "the goroutine of the list is at work")
+			require.False(t, kit.IsClosed(w.Done()), "the goroutine of the list is at work")
 			close(gate)
 			<-w.Done()
 			require.Equal(t, own+drainLimit+own, calls, "what came after Close was refused")
-			AuditMarks(t, w)
+			kit.CheckWatermarkList(t, w)
 		})
 	}
 }
@@ -124,9 +125,9 @@ func TestCaptiveMover_ThreeReadersWithSlowCallbacksAreHeldForOneBatch(t *testing
 		begun := time.Now()
 		for r := range 3 {
 			readers.Go(func() {
-				for time.Since(begun) < time.Duration(Sized(200, 70))*time.Millisecond {
+				for time.Since(begun) < time.Duration(quick.FullOrShort(200, 70))*time.Millisecond {
 					index := int(next.Add(1))
-					ParkAt(t, w, func(Outcome[int]) { time.Sleep(slow); called.Add(1) }, index)
+					kit.ParkAt(t, w, func(Outcome[int]) { time.Sleep(slow); called.Add(1) }, index)
 					start := time.Now()
 					w.Advance(index)
 					longest[r] = max(longest[r], time.Since(start))
@@ -143,12 +144,12 @@ func TestCaptiveMover_ThreeReadersWithSlowCallbacksAreHeldForOneBatch(t *testing
 		<-w.Done()
 		require.Equal(t, next.Load(), called.Load())
 		require.LessOrEqual(t, time.Since(begun), time.Duration(called.Load())*slow, "without a pause between callbacks")
-		AuditMarks(t, w)
+		kit.CheckWatermarkList(t, w)
 	})
 }
 
 func TestBacklog_KeepsTheTimeOfItsDecisionAndUsesTheExecutor(t *testing.T) {
-	clock, runs := NewFakeClock(FakeStart), 0
+	clock, runs := NewFakeClock(kit.StartTime), 0
 	var waited []time.Duration
 	w := NewWatermarkList(0, Options{
 		Timeout:  time.Hour,
@@ -156,13 +157,13 @@ func TestBacklog_KeepsTheTimeOfItsDecisionAndUsesTheExecutor(t *testing.T) {
 		Executor: func(run func()) { runs++; run() },
 		OnEnd:    func(e Ended) { waited = append(waited, e.Waited) },
 	})
-	ParkAt(t, w, func(Outcome[int]) {
+	kit.ParkAt(t, w, func(Outcome[int]) {
 		for index := 2; index <= 4; index++ {
 			clock.Advance(time.Second)
 			w.Advance(index)
 		}
 	}, 1)
-	ParkAt(t, w, Ignore, 2, 3)
+	kit.ParkAt(t, w, kit.Ignore, 2, 3)
 	w.Advance(1)
 	require.Equal(t, []time.Duration{0, time.Second, 2 * time.Second}, waited)
 	require.Equal(t, 3, runs)
@@ -170,24 +171,24 @@ func TestBacklog_KeepsTheTimeOfItsDecisionAndUsesTheExecutor(t *testing.T) {
 
 func TestBlockedCallback_HoldsUpNobodyElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var ended Outcomes[int] // as OnEnd is told, where the callbacks are called
+		var ended kit.Recorder[int] // as OnEnd is told, where the callbacks are called
 		w := NewWatermarkList(10, Options{Timeout: time.Hour, OnEnd: func(e Ended) {
 			if e.End == EndReached {
-				ended.Note(Outcome[int]{Key: len(slices.Collect(e.Tally.Missing()))})
+				ended.Record(Outcome[int]{Key: len(slices.Collect(e.Tally.Missing()))})
 			}
 		}})
-		SetRule(t, w, All(1))
+		kit.MustSetQuorum(t, w, All(1))
 		gate := make(chan struct{})
-		var outs, waits Outcomes[int]
+		var outs, waits kit.Recorder[int]
 		var session Session
-		ParkAt(t, w, func(out Outcome[int]) { <-gate; outs.Note(out) }, 11)
-		ParkAt(t, w, outs.Note, 12, 13)
-		require.NoError(t, w.Add(50, outs.Note, InSession(&session)))
-		require.NoError(t, w.Add(51, outs.Note, Timeout(time.Second)))
+		kit.ParkAt(t, w, func(out Outcome[int]) { <-gate; outs.Record(out) }, 11)
+		kit.ParkAt(t, w, outs.Record, 12, 13)
+		require.NoError(t, w.Add(50, outs.Record, InSession(&session)))
+		require.NoError(t, w.Add(51, outs.Record, Timeout(time.Second)))
 		for _, index := range []int{11, 13, 14, 60, 70} {
 			go func() {
 				out, _ := w.Wait(t.Context(), index)
-				waits.Note(out)
+				waits.Record(out)
 			}()
 		}
 		synctest.Wait()
@@ -207,7 +208,7 @@ func TestBlockedCallback_HoldsUpNobodyElse(t *testing.T) {
 		require.Equal(t, []int{11, 13}, waits.Keys())
 		require.Empty(t, outs.Keys(), "completions keep their order")
 		require.Equal(t, []int{1}, ended.Keys(), "OnEnd of a Wait that is completed goes through the queue")
-		ParkAt(t, w, outs.Note, 13)
+		kit.ParkAt(t, w, outs.Record, 13)
 		require.Equal(t, []int{13}, outs.Keys(), "but what is reached completes inside its Add")
 		require.Equal(t, 1, session.End(nil))
 		time.Sleep(2 * time.Second)
@@ -220,11 +221,11 @@ func TestBlockedCallback_HoldsUpNobodyElse(t *testing.T) {
 		go func() { _ = w.Shutdown(t.Context()) }()
 		synctest.Wait()
 		require.Equal(t, 1, w.Advance(14))
-		require.Equal(t, 1, w.FailAll(ErrTest))
+		require.Equal(t, 1, w.FailAll(kit.ErrTest))
 		require.NoError(t, w.Close())
 		synctest.Wait()
 		require.Equal(t, []int{11, 13, 14, 60, 70}, slices.Sorted(slices.Values(waits.Keys())))
-		require.False(t, IsClosed(w.Done()), "a callback is running")
+		require.False(t, kit.IsClosed(w.Done()), "a callback is running")
 		require.False(t, drained)
 
 		outs.Take()
@@ -234,7 +235,7 @@ func TestBlockedCallback_HoldsUpNobodyElse(t *testing.T) {
 		require.True(t, drained)
 		require.Equal(t, []int{11, 12, 13}, outs.Keys())
 		require.Len(t, ended.Take(), 7)
-		AuditMarks(t, w)
+		kit.CheckWatermarkList(t, w)
 	})
 }
 
@@ -251,9 +252,9 @@ func TestNestedEnds_ChainOfMoversDoesNotGrowTheStack(t *testing.T) {
 			return n
 		},
 	} {
-		w := NewWatermarkList(0, Unswept)
-		SetRule(t, w, All(1))
-		links := Sized(map[string]int{"Advance": 1_000_000}[name]+50_000, 600)
+		w := NewWatermarkList(0, kit.ManualSweepOptions)
+		kit.MustSetQuorum(t, w, All(1))
+		links := quick.FullOrShort(map[string]int{"Advance": 1_000_000}[name]+50_000, 600)
 		calls, depths := 0, map[int]int{}
 		var link Callback[int]
 		link = func(out Outcome[int]) {
@@ -270,9 +271,9 @@ func TestNestedEnds_ChainOfMoversDoesNotGrowTheStack(t *testing.T) {
 				t.Errorf("%s returned %d and called %d at link %d", name, n, calls-before, out.Key)
 			}
 		}
-		ParkAt(t, w, link, 1)
+		kit.ParkAt(t, w, link, 1)
 		mover(w, 1)
-		AwaitCalls(w)
+		kit.AwaitCallbacks(w)
 		require.Equal(t, links, calls, name)
 		require.LessOrEqual(t, len(depths), 2, "frames of the mover and of the goroutine, and how often: %v", depths)
 	}
@@ -280,18 +281,18 @@ func TestNestedEnds_ChainOfMoversDoesNotGrowTheStack(t *testing.T) {
 
 func TestNestedEnds_AddsAtAReachedIndexDoNotGrowTheStackOfInOrder(t *testing.T) {
 	w := NewWatermarkList[int](10, Options{Timeout: time.Hour, Executor: InOrder()})
-	left, depths := Sized(200_000, 200), map[int]int{}
+	left, depths := quick.FullOrShort(200_000, 200), map[int]int{}
 	var link Callback[int]
 	link = func(Outcome[int]) {
-		if left--; left%Sized(500, 50) == 0 {
+		if left--; left%quick.FullOrShort(500, 50) == 0 {
 			depths[stackDepth()]++
 		}
 		if left > 0 {
 			_ = w.Add(left%10, link)
 		}
 	}
-	ParkAt(t, w, link, 10)
-	AwaitCalls(w)
+	kit.ParkAt(t, w, link, 10)
+	kit.AwaitCallbacks(w)
 	require.Zero(t, left)
 	require.Len(t, depths, 1, "frames and how often")
 	require.NoError(t, w.Close())
@@ -301,80 +302,80 @@ func TestNestedEnds_AddsAtAReachedIndexDoNotGrowTheStackOfInOrder(t *testing.T) 
 // The goroutine of the list has been started, but cannot run yet.
 func TestCaptiveMover_MovesAgainBeforeOthersTakeWhatItHasPassedOn(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	w := NewWatermarkList[int](0, Unswept)
+	w := NewWatermarkList[int](0, kit.ManualSweepOptions)
 	const many = 3 * drainLimit
-	var outs Outcomes[int]
-	ParkAt(t, w, func(out Outcome[int]) { outs.Note(out); w.Advance(many) }, 1)
+	var outs kit.Recorder[int]
+	kit.ParkAt(t, w, func(out Outcome[int]) { outs.Record(out); w.Advance(many) }, 1)
 	for index := range many {
-		ParkAt(t, w, outs.Note, index+2)
+		kit.ParkAt(t, w, outs.Record, index+2)
 	}
 	w.Advance(1)
 	w.Advance(many + 1)
-	AwaitCalls(w)
+	kit.AwaitCallbacks(w)
 	require.Len(t, outs.Keys(), many+1)
 	require.True(t, slices.IsSorted(outs.Keys()))
-	AuditMarks(t, w)
+	kit.CheckWatermarkList(t, w)
 }
 
 // Callbacks append to the queue, from the stack of the drain and from other goroutines, and then unwind:
 // what they appended runs before the unwinding goes on, and the first panic is the one that does.
 func TestPanic_GoesOnOnlyWhenTheQueueIsEmpty(t *testing.T) {
 	for _, c := range []struct {
-		hows  []Fate
-		want  Fate
+		hows  []kit.Termination
+		want  kit.Termination
 		value any
 	}{
-		{[]Fate{Panics, Returns, Returns}, Panics, 0},
-		{[]Fate{Panics, Panics, Panics}, Panics, 0},
-		{[]Fate{Returns, Panics, Returns, Panics}, Panics, 1},
-		{[]Fate{Exits, Returns}, Exits, nil},
-		{[]Fate{Exits, Exits, Exits}, Exits, nil},
-		{[]Fate{Returns, Returns, Exits}, Exits, nil},
-		{[]Fate{Panics, Exits}, Panics, 0},
-		{[]Fate{Panics, Exits, Returns}, Panics, 0},
-		{[]Fate{Exits, Panics}, Panics, 1},
-		{[]Fate{Returns, Exits, Panics, Exits, Panics, Returns}, Panics, 2},
+		{[]kit.Termination{kit.Panics, kit.Returns, kit.Returns}, kit.Panics, 0},
+		{[]kit.Termination{kit.Panics, kit.Panics, kit.Panics}, kit.Panics, 0},
+		{[]kit.Termination{kit.Returns, kit.Panics, kit.Returns, kit.Panics}, kit.Panics, 1},
+		{[]kit.Termination{kit.Goexits, kit.Returns}, kit.Goexits, nil},
+		{[]kit.Termination{kit.Goexits, kit.Goexits, kit.Goexits}, kit.Goexits, nil},
+		{[]kit.Termination{kit.Returns, kit.Returns, kit.Goexits}, kit.Goexits, nil},
+		{[]kit.Termination{kit.Panics, kit.Goexits}, kit.Panics, 0},
+		{[]kit.Termination{kit.Panics, kit.Goexits, kit.Returns}, kit.Panics, 0},
+		{[]kit.Termination{kit.Goexits, kit.Panics}, kit.Panics, 1},
+		{[]kit.Termination{kit.Returns, kit.Goexits, kit.Panics, kit.Goexits, kit.Panics, kit.Returns}, kit.Panics, 2},
 	} {
 		for _, by := range []string{"callbacks", "other goroutines", "one mover"} {
 			t.Run(fmt.Sprint(c.hows, " appended by ", by), func(t *testing.T) {
-				w := NewWatermarkList(0, Unswept)
+				w := NewWatermarkList(0, kit.ManualSweepOptions)
 				var got []int
 				var link func(i int) Callback[int]
 				link = func(i int) Callback[int] {
 					return func(Outcome[int]) {
 						got = append(got, i)
 						if i+1 < len(c.hows) && by != "one mover" {
-							ParkAt(t, w, link(i+1), i+2)
+							kit.ParkAt(t, w, link(i+1), i+2)
 							move := func() { assert.Equal(t, 1, w.Advance(i+2)) }
 							if by == "callbacks" {
 								move()
 							} else {
-								OutcomeOf(move)
+								kit.TerminationOf(move)
 							}
 						}
 						switch c.hows[i] {
-						case Panics:
+						case kit.Panics:
 							panic(i)
-						case Exits:
+						case kit.Goexits:
 							runtime.Goexit()
 						}
 					}
 				}
-				ParkAt(t, w, link(0), 1)
+				kit.ParkAt(t, w, link(0), 1)
 				to := 1
 				if by == "one mover" {
 					for to < len(c.hows) {
 						to++
-						ParkAt(t, w, link(to-1), to)
+						kit.ParkAt(t, w, link(to-1), to)
 					}
 				}
-				how, value := OutcomeOf(func() { w.Advance(to) })
+				how, value := kit.TerminationOf(func() { w.Advance(to) })
 				assert.Equal(t, c.want, how)
 				assert.Equal(t, c.value, value)
 				assert.Len(t, got, len(c.hows))
 				assert.True(t, slices.IsSorted(got), "%v", got)
-				AuditMarks(t, w)
-				ParkAt(t, w, func(Outcome[int]) { got = nil }, 100)
+				kit.CheckWatermarkList(t, w)
+				kit.ParkAt(t, w, func(Outcome[int]) { got = nil }, 100)
 				assert.Equal(t, 1, w.Advance(100), "nobody is draining any more")
 				assert.Nil(t, got)
 			})
@@ -383,7 +384,7 @@ func TestPanic_GoesOnOnlyWhenTheQueueIsEmpty(t *testing.T) {
 }
 
 func TestPanic_ManyInARowWithOnPanicDoNotGrowTheStack(t *testing.T) {
-	n := Sized(2000, drainLimit+20)
+	n := quick.FullOrShort(2000, drainLimit+20)
 	told := 0
 	w := NewWatermarkList(0, Options{Timeout: time.Hour, OnPanic: func(any, any, []byte) { told++ }})
 	depths := map[int]int{}
@@ -396,9 +397,9 @@ func TestPanic_ManyInARowWithOnPanicDoNotGrowTheStack(t *testing.T) {
 		}
 		panic(out.Key)
 	}
-	ParkAt(t, w, link, 1)
+	kit.ParkAt(t, w, link, 1)
 	w.Advance(1)
-	AwaitCalls(w)
+	kit.AwaitCallbacks(w)
 	assert.Equal(t, n, told)
 	assert.LessOrEqual(t, len(depths), 2, "frames of the mover and of the goroutine: %v", depths)
 }
@@ -408,13 +409,13 @@ func TestCaptiveMover_WhatIsPassedOnSurvivesPanicsAndExits(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var told []any
 			w := NewWatermarkList[int](0, Options{Timeout: Forever, OnPanic: func(key, _ any, _ []byte) { told = append(told, key) }})
-			var got Outcomes[int]
+			var got kit.Recorder[int]
 			const last = 1000
 			var link Callback[int]
 			link = func(out Outcome[int]) {
-				got.Note(out)
+				got.Record(out)
 				if next := out.Key + own; next <= last {
-					ParkAt(t, w, link, next)
+					kit.ParkAt(t, w, link, next)
 					w.Advance(next)
 				}
 				switch out.Key {
@@ -425,17 +426,17 @@ func TestCaptiveMover_WhatIsPassedOnSurvivesPanicsAndExits(t *testing.T) {
 				}
 			}
 			for index := range own {
-				ParkAt(t, w, link, index+1)
+				kit.ParkAt(t, w, link, index+1)
 			}
-			how, _ := OutcomeOf(func() { w.Advance(own) })
-			require.Equal(t, Returns, how, "nothing of it comes up at the mover")
+			how, _ := kit.TerminationOf(func() { w.Advance(own) })
+			require.Equal(t, kit.Returns, how, "nothing of it comes up at the mover")
 			synctest.Wait()
 			require.Len(t, got.Keys(), last)
 			require.True(t, slices.IsSorted(got.Keys()))
 			require.Equal(t, []any{450, 451, 850}, told)
 			require.EqualValues(t, 3, w.Stats().CallbackPanics)
-			AuditMarks(t, w)
-			ParkAt(t, w, got.Note, 2000)
+			kit.CheckWatermarkList(t, w)
+			kit.ParkAt(t, w, got.Record, 2000)
 			require.Equal(t, 1, w.Advance(2000))
 			require.Len(t, got.Keys(), last+1, "movers drain again")
 			require.NoError(t, w.Close())
@@ -455,9 +456,9 @@ func calledBy(name string) bool {
 // A callback exits the goroutine of the list while a mover claims many Waits. The mover then finds a long backlog of others,
 // and nobody who is calling it: whoever comes next is on its way.
 func TestCaptiveMover_IsNotHeldForABacklogWhenACallbackExits(t *testing.T) {
-	many, chain := Sized(2000, drainLimit+50), drainLimit+10
-	for range Rounds(5) {
-		w := NewWatermarkList[int](0, Unswept)
+	many, chain := quick.FullOrShort(2000, drainLimit+50), drainLimit+10
+	for range kit.Rounds(5) {
+		w := NewWatermarkList[int](0, kit.ManualSweepOptions)
 		var moving atomic.Bool
 		var waits sync.WaitGroup
 		back, held := make(chan struct{}), 0 // held: how many completions of others the mover has called
@@ -469,7 +470,7 @@ func TestCaptiveMover_IsNotHeldForABacklogWhenACallbackExits(t *testing.T) {
 		var link Callback[int]
 		link = func(out Outcome[int]) {
 			if out.Key < chain { // beyond the mover's patience, so that a goroutine of the list goes on
-				ParkAt(t, w, link, out.Key+1)
+				kit.ParkAt(t, w, link, out.Key+1)
 				w.Advance(out.Key + 1)
 				return
 			}
@@ -484,9 +485,9 @@ func TestCaptiveMover_IsNotHeldForABacklogWhenACallbackExits(t *testing.T) {
 			}
 			runtime.Goexit()
 		}
-		ParkAt(t, w, link, 1)
+		kit.ParkAt(t, w, link, 1)
 		for i := range many {
-			ParkAt(t, w, other, chain+1+i)
+			kit.ParkAt(t, w, other, chain+1+i)
 			waits.Go(func() { _, _ = w.Wait(t.Context(), chain+many+1) })
 		}
 		for w.Len() < 2*many+1 {
@@ -495,9 +496,9 @@ func TestCaptiveMover_IsNotHeldForABacklogWhenACallbackExits(t *testing.T) {
 		w.Advance(1)
 		<-back
 		waits.Wait()
-		AwaitCalls(w)
+		kit.AwaitCallbacks(w)
 		require.LessOrEqual(t, held, drainLimit)
-		AuditMarks(t, w)
+		kit.CheckWatermarkList(t, w)
 	}
 }
 
@@ -516,17 +517,17 @@ func TestLostCompletion_OfMoversOneOfWhichIsLeaving(t *testing.T) {
 		done := func(Outcome[int]) { called.Add(1) }
 		first, second := func() { w.Advance(to - 1) }, func() { w.Advance(to) }
 		if c.closely {
-			first, second = closely(first, second)
+			first, second = alignRacers(first, second)
 		}
-		Collide(Rounds(c.rounds), func() {
+		kit.Race(kit.Rounds(c.rounds), func() {
 			called.Store(0)
 			to += 2
-			ParkAt(t, w, done, to-1, to)
+			kit.ParkAt(t, w, done, to-1, to)
 		}, func() {
 			require.EqualValues(t, 2, called.Load())
 		}, first, second)
 		require.Zero(t, w.Stats().Running)
-		Audit(t, w)
+		kit.CheckCounters(t, w)
 	}
 }
 
@@ -534,7 +535,7 @@ func TestLostCompletion_OfMoversOneOfWhichIsLeaving(t *testing.T) {
 // indexes complete in order.
 func TestManyMoversLoseNoCompletion(t *testing.T) {
 	const movers = 4
-	entries := Rounds(20_000)
+	entries := kit.Rounds(20_000)
 	list := NewWatermarkList(int64(0), Options{ManualSweep: true})
 	var next, called, under, latest atomic.Int64
 	var wrong atomic.Bool
@@ -563,7 +564,7 @@ func TestManyMoversLoseNoCompletion(t *testing.T) {
 	<-list.Done()
 	require.EqualValues(t, 2*entries, called.Load())
 	require.False(t, wrong.Load(), "a completion came out of order, or beside another")
-	Audit(t, list)
+	kit.CheckCounters(t, list)
 }
 
 // A mover has called as many completions of others as it may, and leaves the rest to the list's goroutine. Meanwhile
@@ -573,13 +574,13 @@ func TestMoverPassesOnBesideAnotherAndBesideTheTimer(t *testing.T) {
 	var list *WatermarkList[int]
 	var arming, passed atomic.Bool
 	called := 0
-	Collide(Sized(5_000, 5), func() {
+	kit.Race(quick.FullOrShort(5_000, 5), func() {
 		called = 0
 		arming.Store(false)
 		passed.Store(false)
-		clock := NewHandClock()
-		clock.Meddle = func(call TimerCall, d time.Duration, do func(time.Duration) bool) bool {
-			if call == Arm {
+		clock := kit.NewHookedClock()
+		clock.OnTimerCall = func(call kit.TimerCall, d time.Duration, do func(time.Duration) bool) bool {
+			if call == kit.TimerAfterFunc {
 				arming.Store(true)
 				for range 5_000 {
 					arming.Load()
@@ -601,12 +602,12 @@ func TestMoverPassesOnBesideAnotherAndBesideTheTimer(t *testing.T) {
 			}, Timeout(Forever)))
 		}
 	}, func() {
-		AwaitCalls(list)
+		kit.AwaitCallbacks(list)
 		require.Equal(t, own+others, called)
-		AuditMarks(t, list)
+		kit.CheckWatermarkList(t, list)
 	}, func() { list.Advance(own) }, func() {
 		for index := 1000; index < 10_000 && !passed.Load(); index++ {
-			_ = list.Add(index, Ignore[int])
+			_ = list.Add(index, kit.Ignore[int])
 			list.Advance(index)
 		}
 	})

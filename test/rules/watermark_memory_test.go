@@ -10,20 +10,21 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestClaim_NothingIsAllocatedOnAWatermarkListInUse(t *testing.T) {
-	if UnderRace() {
+	if quick.UnderRace() {
 		t.Skip("measured without the race detector")
 	}
 	for _, parked := range []int{0, 1, 1000, 100_000} {
 		w := NewWatermarkList[uint64](0, Options{Timeout: time.Hour, Capacity: 1_000_000})
-		SetRule(t, w, OfThree)
-		done := Ignore[uint64]
+		kit.MustSetQuorum(t, w, kit.MajorityOf3)
+		done := kit.Ignore[uint64]
 		next, mark := uint64(1), uint64(0)
 		for range parked {
-			ParkAt(t, w, done, next)
+			kit.ParkAt(t, w, done, next)
 			next++
 		}
 		w.Appended(1 << 60)
@@ -37,12 +38,12 @@ func TestClaim_NothingIsAllocatedOnAWatermarkListInUse(t *testing.T) {
 		for name, f := range map[string]func(){
 			"Add, Advance":                func() { add(); w.Advance(mark) },
 			"Add with a timeout, Advance": func() { add(Timeout(time.Hour/2), InSession(nil)); w.Advance(mark) },
-			"Add, two acks and a third":   func() { add(); AckAt(w, mark, 1, 2, 3) },
+			"Add, two acks and a third":   func() { add(); kit.AckAt(w, mark, 1, 2, 3) },
 			"Add 12, Ack": func() {
 				for range 12 {
 					add()
 				}
-				AckAt(w, mark, 1, 3)
+				kit.AckAt(w, mark, 1, 3)
 			},
 			"Advance to what is reached": func() { w.Advance(mark); w.Advance(0) },
 			"Ack that changes nothing":   func() { w.Ack(mark, 1); w.Ack(mark, 9); w.Ack(1<<61, 1) },
@@ -98,7 +99,7 @@ func orders(n int) map[string]func(i int) uint64 {
 }
 
 func TestGrowth_OfAWatermarkListFollowsWhatIsParked(t *testing.T) {
-	if UnderRace() {
+	if quick.UnderRace() {
 		t.Skip("measured without the race detector")
 	}
 	const n = 50_000
@@ -122,19 +123,19 @@ func TestGrowth_OfAWatermarkListFollowsWhatIsParked(t *testing.T) {
 			t.Run(name+"/"+leave, func(t *testing.T) {
 				clock := NewFakeClock(time.Unix(0, 0))
 				w := NewWatermarkList[uint64](0, Options{Clock: clock, Timeout: time.Hour})
-				before := HeapInUse()
+				before := kit.HeapInUse()
 				for i := range n {
-					ParkAt(t, w, Ignore, index(i))
+					kit.ParkAt(t, w, kit.Ignore, index(i))
 				}
 				limit := map[string]int64{"in order": 112, "one index": 112}[name]
 				if limit == 0 {
 					limit = 120
 				}
-				assert.LessOrEqual(t, (HeapInUse()-before)/n, limit, "bytes per entry")
+				assert.LessOrEqual(t, (kit.HeapInUse()-before)/n, limit, "bytes per entry")
 				end(w, clock)
-				AwaitCalls(w)
+				kit.AwaitCallbacks(w)
 				require.Zero(t, w.Len())
-				assert.Less(t, HeapInUse()-before, int64(32<<10), "left over")
+				assert.Less(t, kit.HeapInUse()-before, int64(32<<10), "left over")
 				runtime.KeepAlive(w)
 				runtime.KeepAlive(index)
 			})
@@ -143,7 +144,7 @@ func TestGrowth_OfAWatermarkListFollowsWhatIsParked(t *testing.T) {
 }
 
 func TestGrowth_EntriesThatLeaveFromTheMiddleGiveTheirMemoryBack(t *testing.T) {
-	if UnderRace() {
+	if quick.UnderRace() {
 		t.Skip("measured without the race detector")
 	}
 	const n, stay = 50_000, 100
@@ -153,21 +154,21 @@ func TestGrowth_EntriesThatLeaveFromTheMiddleGiveTheirMemoryBack(t *testing.T) {
 				index := orders(n)[name]
 				clock, session := NewFakeClock(time.Unix(0, 0)), new(Session)
 				w := NewWatermarkList[uint64](0, Options{Clock: clock, Timeout: time.Hour})
-				before := HeapInUse()
+				before := kit.HeapInUse()
 				var outs []uint64
 				done := func(out Outcome[uint64]) { outs = append(outs, out.Key) }
 				leaving := map[string]AddOption{"deadline": Timeout(time.Second), "session": InSession(session)}[leave]
 				for i := range n {
 					if at := index(i); at%(n/stay) == 0 {
-						ParkAt(t, w, done, at)
+						kit.ParkAt(t, w, done, at)
 					} else {
-						require.NoError(t, w.Add(at, Ignore, leaving))
+						require.NoError(t, w.Add(at, kit.Ignore, leaving))
 					}
 				}
 				clock.Advance(time.Second)
 				session.End(nil)
 				require.Equal(t, stay, w.Len())
-				assert.Less(t, HeapInUse()-before, int64(64<<10), "with %d of %d left", stay, n)
+				assert.Less(t, kit.HeapInUse()-before, int64(64<<10), "with %d of %d left", stay, n)
 				require.Equal(t, stay, w.Advance(n))
 				for i, key := range outs {
 					require.EqualValues(t, (i+1)*n/stay, key)
@@ -181,15 +182,15 @@ func TestGrowth_EntriesThatLeaveFromTheMiddleGiveTheirMemoryBack(t *testing.T) {
 
 func TestGrowth_OneOfThreePeersIsDead(t *testing.T) {
 	w := NewWatermarkList[uint64](0, Options{Timeout: time.Hour})
-	SetRule(t, w, OfThree)
-	ParkAt(t, w, Ignore, 1<<60)
-	before := HeapInUse()
-	for i := range uint64(Sized(500_000, 500)) {
-		if w.Add(i+1, Ignore) != nil || w.Ack(i+1, 1) != AckCounted || w.Ack(i+1, 2) != AckDecided {
+	kit.MustSetQuorum(t, w, kit.MajorityOf3)
+	kit.ParkAt(t, w, kit.Ignore, 1<<60)
+	before := kit.HeapInUse()
+	for i := range uint64(quick.FullOrShort(500_000, 500)) {
+		if w.Add(i+1, kit.Ignore) != nil || w.Ack(i+1, 1) != AckCounted || w.Ack(i+1, 2) != AckDecided {
 			t.Fatal(i)
 		}
 	}
-	assert.Less(t, HeapInUse()-before, int64(16<<10))
+	assert.Less(t, kit.HeapInUse()-before, int64(16<<10))
 	assert.Equal(t, 1, w.Len())
 	require.NoError(t, w.Close())
 }
@@ -199,12 +200,12 @@ func TestMove_KeepsNoCallbackThatIsOver(t *testing.T) {
 	w := NewWatermarkList[uint64](0, Options{Timeout: time.Hour})
 	park := func(index uint64) weak.Pointer[[1 << 16]byte] {
 		captured := new([1 << 16]byte)
-		ParkAt(t, w, func(Outcome[uint64]) { captured[0]++ }, index)
+		kit.ParkAt(t, w, func(Outcome[uint64]) { captured[0]++ }, index)
 		return weak.Make(captured)
 	}
 	first, second := park(1), park(2)
-	ParkAt(t, w, func(Outcome[uint64]) {
-		assert.True(t, collected(func() bool { return first.Value() == nil && second.Value() == nil }))
+	kit.ParkAt(t, w, func(Outcome[uint64]) {
+		assert.True(t, collectUntil(func() bool { return first.Value() == nil && second.Value() == nil }))
 	}, 3)
 	require.Equal(t, 3, w.Advance(3))
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // byIndexThenRegistration compares pairs of an index and the number of a registration.
@@ -22,10 +23,10 @@ func byIndexThenRegistration(a, b [2]int) int { return slices.Compare(a[:], b[:]
 func TestOrder_ByIndexThenByRegistration(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	for _, shuffled := range []int{0, 1, 10, 1000} { // how many are out of order
-		for range Sized(3, 1) {
-			w := NewWatermarkList[int](0, Unswept)
+		for range quick.FullOrShort(3, 1) {
+			w := NewWatermarkList[int](0, kit.ManualSweepOptions)
 			var got [][2]int
-			parked := make([][2]int, Sized(1000, 300))
+			parked := make([][2]int, quick.FullOrShort(1000, 300))
 			for i := range parked {
 				parked[i][0] = 1 + i/3
 			}
@@ -35,7 +36,7 @@ func TestOrder_ByIndexThenByRegistration(t *testing.T) {
 			}
 			for i := range parked {
 				parked[i][1] = i
-				ParkAt(t, w, func(Outcome[int]) { got = append(got, parked[i]) }, parked[i][0])
+				kit.ParkAt(t, w, func(Outcome[int]) { got = append(got, parked[i]) }, parked[i][0])
 			}
 			want := slices.SortedFunc(slices.Values(parked), byIndexThenRegistration)
 			got = make([][2]int, 0, len(parked))
@@ -43,7 +44,7 @@ func TestOrder_ByIndexThenByRegistration(t *testing.T) {
 				n += w.Advance(mark)
 				require.Equal(t, want[:n], got)
 			}
-			Audit(t, w)
+			kit.CheckCounters(t, w)
 		}
 	}
 }
@@ -55,14 +56,14 @@ func TestOrder_OneCallFailsRequestsByIndexThenByArrival(t *testing.T) {
 		from int // the lowest index that fails
 		fail func(w *WatermarkList[int])
 	}{
-		"FailAll":  {51, func(w *WatermarkList[int]) { w.FailAll(ErrTest) }},
+		"FailAll":  {51, func(w *WatermarkList[int]) { w.FailAll(kit.ErrTest) }},
 		"Close":    {51, func(w *WatermarkList[int]) { _ = w.Close() }},
 		"Shutdown": {51, func(w *WatermarkList[int]) { _ = w.Shutdown(canceled) }},
-		"Truncate": {80, func(w *WatermarkList[int]) { _, _ = w.Truncate(80, ErrTest) }},
+		"Truncate": {80, func(w *WatermarkList[int]) { _, _ = w.Truncate(80, kit.ErrTest) }},
 	} {
 		rng := rand.New(rand.NewPCG(9, 10))
 		for _, jitter := range []int{1, 3, 200} { // with 1, the indexes arrive in order
-			w := NewWatermarkList(0, Unswept)
+			w := NewWatermarkList(0, kit.ManualSweepOptions)
 			var got, want [][2]int
 			for arrival := range 400 {
 				if arrival == 200 { // later requests reuse the memory of the completed ones
@@ -70,7 +71,7 @@ func TestOrder_OneCallFailsRequestsByIndexThenByArrival(t *testing.T) {
 					got = nil
 				}
 				request := [2]int{1 + arrival/3 + rng.IntN(jitter), arrival}
-				ParkAt(t, w, func(Outcome[int]) { got = append(got, request) }, request[0])
+				kit.ParkAt(t, w, func(Outcome[int]) { got = append(got, request) }, request[0])
 				if request[0] >= c.from {
 					want = append(want, request)
 				}
@@ -78,7 +79,7 @@ func TestOrder_OneCallFailsRequestsByIndexThenByArrival(t *testing.T) {
 			c.fail(w)
 			slices.SortFunc(want, byIndexThenRegistration)
 			require.Equal(t, want, got, "%s, with a jitter of %d", name, jitter)
-			AuditMarks(t, w)
+			kit.CheckWatermarkList(t, w)
 		}
 	}
 }
@@ -93,13 +94,13 @@ func TestOrder_InOrderNeedsOneLockAroundAllCalls(t *testing.T) {
 		endThird func(*list, Callback[int])
 	}{
 		"reached Add": {[]int{1, 2}, 3, func(w *list, done Callback[int]) { _ = w.Add(3, done) }},
-		"FailAll":     {[]int{1, 2, 3}, 2, func(w *list, _ Callback[int]) { w.FailAll(ErrTest) }},
-		"Truncate":    {[]int{1, 2, 3}, 2, func(w *list, _ Callback[int]) { _, _ = w.Truncate(3, ErrTest) }},
+		"FailAll":     {[]int{1, 2, 3}, 2, func(w *list, _ Callback[int]) { w.FailAll(kit.ErrTest) }},
+		"Truncate":    {[]int{1, 2, 3}, 2, func(w *list, _ Callback[int]) { _, _ = w.Truncate(3, kit.ErrTest) }},
 		"Close":       {[]int{1, 2, 3}, 2, func(w *list, _ Callback[int]) { _ = w.Close() }},
 	} {
 		// The lock is a semaphore, since synctest.Wait does not count a wait for a mutex as blocked.
 		orderWith := func(concurrentCalls int) []int {
-			var outcomes Outcomes[int]
+			var outcomes kit.Recorder[int]
 			synctest.Test(t, func(t *testing.T) {
 				semaphore, resume := make(chan struct{}, concurrentCalls), make(chan struct{})
 				start := func(call func()) {
@@ -118,10 +119,10 @@ func TestOrder_InOrderNeedsOneLockAroundAllCalls(t *testing.T) {
 					}
 					inOrder(run)
 				}})
-				SetRule(t, w, All(1))
-				ParkAt(t, w, outcomes.Note, c.parked...)
+				kit.MustSetQuorum(t, w, All(1))
+				kit.ParkAt(t, w, outcomes.Record, c.parked...)
 				start(func() { w.Ack(c.acked, 1) })
-				start(func() { c.endThird(w, outcomes.Note) })
+				start(func() { c.endThird(w, outcomes.Record) })
 				close(resume)
 				synctest.Wait()
 			})
@@ -135,9 +136,9 @@ func TestOrder_InOrderNeedsOneLockAroundAllCalls(t *testing.T) {
 // The leader sends each entry before it calls Add, so some indexes have been reached by then. Three
 // followers ack concurrently, and the leader fails all parked requests now and then.
 func TestOrder_InOrderAndOneLockKeepTheOrderOfTheLog(t *testing.T) {
-	last := Sized(200_000, 2000)
+	last := quick.FullOrShort(200_000, 2000)
 	w := NewWatermarkList(0, Options{Timeout: Forever, Executor: InOrder()})
-	SetRule(t, w, OfThree)
+	kit.MustSetQuorum(t, w, kit.MajorityOf3)
 	var mu sync.Mutex
 	locked := func(call func()) {
 		mu.Lock()
@@ -146,9 +147,9 @@ func TestOrder_InOrderAndOneLockKeepTheOrderOfTheLog(t *testing.T) {
 	}
 	var sent atomic.Int64
 	var followers sync.WaitGroup
-	for _, peer := range OfThree.Members() {
+	for _, peer := range kit.MajorityOf3.Members() {
 		followers.Go(func() {
-			for !IsClosed(w.Done()) {
+			for !kit.IsClosed(w.Done()) {
 				locked(func() { w.Ack(int(sent.Load()), peer) })
 				runtime.Gosched()
 			}
@@ -166,9 +167,9 @@ func TestOrder_InOrderAndOneLockKeepTheOrderOfTheLog(t *testing.T) {
 		locked(func() { assert.NoError(t, w.Add(index, record)) })
 		switch index % 80 {
 		case 25:
-			locked(func() { w.FailAll(ErrTest) })
+			locked(func() { w.FailAll(kit.ErrTest) })
 		case 65:
-			locked(func() { _, _ = w.Truncate(w.Watermark()+1, ErrTest) })
+			locked(func() { _, _ = w.Truncate(w.Watermark()+1, kit.ErrTest) })
 		}
 	}
 	locked(func() { assert.NoError(t, w.Add(last+1, record)) })
@@ -177,14 +178,14 @@ func TestOrder_InOrderAndOneLockKeepTheOrderOfTheLog(t *testing.T) {
 	require.Len(t, got, last+1)
 	assert.True(t, slices.IsSorted(got), "a callback ran before that of a lower index")
 	for _, end := range []End{EndReached, EndFailed, EndTruncated, EndClosed} {
-		assert.NotZero(t, EndsOf(w.Stats(), end), "no request ended as %v", end)
+		assert.NotZero(t, kit.EndedAs(w.Stats(), end), "no request ended as %v", end)
 	}
 }
 
 func TestOrder_IsKeptWhenEntriesLeaveFromTheMiddle(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
-	for range Sized(50, 3) {
-		w := NewWatermarkList[int](0, Unswept)
+	for range quick.FullOrShort(50, 3) {
+		w := NewWatermarkList[int](0, kit.ManualSweepOptions)
 		var session Session
 		var got, want [][2]int
 		left := 0
@@ -192,7 +193,7 @@ func TestOrder_IsKeptWhenEntriesLeaveFromTheMiddle(t *testing.T) {
 			index := 1 + rng.IntN(60)
 			if rng.IntN(3) > 0 {
 				want = append(want, [2]int{index, i})
-				ParkAt(t, w, func(Outcome[int]) { got = append(got, [2]int{index, i}) }, index)
+				kit.ParkAt(t, w, func(Outcome[int]) { got = append(got, [2]int{index, i}) }, index)
 			} else {
 				done := func(out Outcome[int]) { assert.Equal(t, EndSession, out.End); left++ }
 				require.NoError(t, w.Add(index, done, InSession(&session)))
@@ -209,31 +210,31 @@ func TestOrder_IsKeptWhenEntriesLeaveFromTheMiddle(t *testing.T) {
 }
 
 func TestOrder_LateEntryCompletesInsideItsAdd(t *testing.T) {
-	w := NewWatermarkList[int](2, Unswept)
+	w := NewWatermarkList[int](2, kit.ManualSweepOptions)
 	var log []string
 	note := func(s string) Callback[int] { return func(Outcome[int]) { log = append(log, s) } }
-	ParkAt(t, w, func(Outcome[int]) {
+	kit.ParkAt(t, w, func(Outcome[int]) {
 		log = append(log, "3")
 		assert.Equal(t, 5, w.Watermark())
 		assert.Zero(t, w.Len(), "all were claimed before the first is called")
-		ParkAt(t, w, note("late"), 5)
+		kit.ParkAt(t, w, note("late"), 5)
 		log = append(log, "added")
 		assert.Zero(t, w.Advance(5))
-		ParkAt(t, w, note("6"), 6)
+		kit.ParkAt(t, w, note("6"), 6)
 		assert.Equal(t, 1, w.Advance(7), "claimed by this call, called by the one that drains")
 		log = append(log, "3 ends")
 	}, 3)
-	ParkAt(t, w, note("4"), 4)
-	ParkAt(t, w, note("5"), 5)
+	kit.ParkAt(t, w, note("4"), 4)
+	kit.ParkAt(t, w, note("5"), 5)
 	assert.Equal(t, 3, w.Advance(5))
 	assert.Equal(t, []string{"3", "late", "added", "3 ends", "4", "5", "6"}, log)
-	AuditMarks(t, w)
+	kit.CheckWatermarkList(t, w)
 }
 
 func TestOrder_TwoGoroutinesThatAdvanceByOneNeverOvertake(t *testing.T) {
-	n := Sized(20_000, 600)
-	for range Rounds(60) {
-		w := NewWatermarkList(0, Unswept)
+	n := quick.FullOrShort(20_000, 600)
+	for range kit.Rounds(60) {
+		w := NewWatermarkList(0, kit.ManualSweepOptions)
 		var next, last, misplaced atomic.Int64
 		done := func(out Outcome[int]) {
 			if last.Swap(int64(out.Key)) != int64(out.Key-1) {
@@ -257,18 +258,18 @@ func TestOrder_TwoGoroutinesThatAdvanceByOneNeverOvertake(t *testing.T) {
 			})
 		}
 		movers.Wait()
-		AwaitCalls(w)
+		kit.AwaitCallbacks(w)
 		require.Zero(t, misplaced.Load())
 		require.EqualValues(t, n, last.Load())
 	}
 }
 
 func TestOrder_HoldsAcrossConcurrentAndReentrantMovers(t *testing.T) {
-	last := Sized(3000, 200)
+	last := quick.FullOrShort(3000, 200)
 	rng := rand.New(rand.NewPCG(7, 8))
-	for range Rounds(60) {
-		w := NewWatermarkList[int](0, Unswept)
-		SetRule(t, w, All(1, 2))
+	for range kit.Rounds(60) {
+		w := NewWatermarkList[int](0, kit.ManualSweepOptions)
+		kit.MustSetQuorum(t, w, All(1, 2))
 		indexes := make([]int, last+last/2)
 		for i := range indexes {
 			indexes[i] = 1 + i%last
@@ -278,7 +279,7 @@ func TestOrder_HoldsAcrossConcurrentAndReentrantMovers(t *testing.T) {
 		var running, completed atomic.Int64
 		var got [][2]int // guarded by the promise that callbacks run one after the other
 		for i, index := range indexes {
-			ParkAt(t, w, func(out Outcome[int]) {
+			kit.ParkAt(t, w, func(out Outcome[int]) {
 				assert.Equal(t, EndReached, out.End)
 				assert.EqualValues(t, 1, running.Add(1), "two callbacks at once")
 				got = append(got, [2]int{index, i})
@@ -313,34 +314,34 @@ func TestOrder_HoldsAcrossConcurrentAndReentrantMovers(t *testing.T) {
 		})
 		wg.Wait()
 		w.Advance(last)
-		AwaitCalls(w)
+		kit.AwaitCallbacks(w)
 		require.Equal(t, len(indexes), len(got))
 		require.True(t, slices.IsSortedFunc(got, byIndexThenRegistration), "out of order")
 		require.LessOrEqual(t, completed.Load(), int64(len(indexes)))
-		Audit(t, w)
+		kit.CheckCounters(t, w)
 	}
 }
 
 func TestMovers_OfTwoListsThatMoveEachOther(t *testing.T) {
-	a, b := NewWatermarkList[int](0, Unswept), NewWatermarkList[int32](0, Unswept)
+	a, b := NewWatermarkList[int](0, kit.ManualSweepOptions), NewWatermarkList[int32](0, kit.ManualSweepOptions)
 	var calls atomic.Int32
 	for i := range 1000 {
-		ParkAt(t, a, func(out Outcome[int]) { calls.Add(1); b.Advance(int32(out.Key)) }, i+1)
-		ParkAt(t, b, func(out Outcome[int32]) { calls.Add(1); a.Advance(int(out.Key) + 1) }, int32(i+1))
+		kit.ParkAt(t, a, func(out Outcome[int]) { calls.Add(1); b.Advance(int32(out.Key)) }, i+1)
+		kit.ParkAt(t, b, func(out Outcome[int32]) { calls.Add(1); a.Advance(int(out.Key) + 1) }, int32(i+1))
 	}
 	a.Advance(1)
 	for calls.Load() < 2000 {
 		runtime.Gosched()
 	}
-	AwaitCalls(a)
-	AwaitCalls(b)
+	kit.AwaitCallbacks(a)
+	kit.AwaitCallbacks(b)
 
 	// Two goroutines, A's callback moves B while B's moves A.
-	for range Rounds(2000) {
-		a, b := NewWatermarkList[int](0, Unswept), NewWatermarkList[int](0, Unswept)
+	for range kit.Rounds(2000) {
+		a, b := NewWatermarkList[int](0, kit.ManualSweepOptions), NewWatermarkList[int](0, kit.ManualSweepOptions)
 		var called atomic.Int32
-		ParkAt(t, a, func(Outcome[int]) { called.Add(1); b.Advance(2) }, 1, 2)
-		ParkAt(t, b, func(Outcome[int]) { called.Add(1); a.Advance(2) }, 1, 2)
+		kit.ParkAt(t, a, func(Outcome[int]) { called.Add(1); b.Advance(2) }, 1, 2)
+		kit.ParkAt(t, b, func(Outcome[int]) { called.Add(1); a.Advance(2) }, 1, 2)
 		var wg sync.WaitGroup
 		wg.Go(func() { a.Advance(1) })
 		wg.Go(func() { b.Advance(1) })

@@ -10,31 +10,31 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
 func TestWatermarkList_QuorumIsTheOneInForce(t *testing.T) {
 	w := NewWatermarkList(10, Options{Timeout: time.Hour, TrackPeers: true})
 	require.Zero(t, w.Quorum())
-	SetRule(t, w, OfThree)
+	kit.MustSetQuorum(t, w, kit.MajorityOf3)
 	_, err := w.SetQuorum(Majority(), nil)
 	require.ErrorIs(t, err, ErrInvalidQuorum)
-	_, err = w.SetQuorum(OfOthers, map[PeerID]int{7: 0})
+	_, err = w.SetQuorum(kit.MajorityOfOthers, map[PeerID]int{7: 0})
 	require.ErrorIs(t, err, ErrBehind)
 	w.BeginTerm(11)
-	require.Equal(t, OfThree.String(), w.Quorum().String())
-	SetRule(t, w, OfOthers)
-	require.Equal(t, OfOthers.String(), w.Quorum().String())
+	require.Equal(t, kit.MajorityOf3.String(), w.Quorum().String())
+	kit.MustSetQuorum(t, w, kit.MajorityOfOthers)
+	require.Equal(t, kit.MajorityOfOthers.String(), w.Quorum().String())
 }
 
 func TestSetQuorum_WithoutARuleOrUnderExternalOnlyAdvanceMoves(t *testing.T) {
 	for name, prepare := range map[string]func(w *WatermarkList[int]){
 		"no rule":  func(*WatermarkList[int]) {},
-		"External": func(w *WatermarkList[int]) { SetRule(t, w, External()) },
+		"External": func(w *WatermarkList[int]) { kit.MustSetQuorum(t, w, External()) },
 		"External after a majority": func(w *WatermarkList[int]) {
-			SetRule(t, w, OfThree)
+			kit.MustSetQuorum(t, w, kit.MajorityOf3)
 			w.Ack(11, 1)
-			assert.Zero(t, SetRule(t, w, External()))
+			assert.Zero(t, kit.MustSetQuorum(t, w, External()))
 		},
 		"only a refused rule": func(w *WatermarkList[int]) {
 			_, err := w.SetQuorum(Majority(1, 1), nil)
@@ -43,25 +43,25 @@ func TestSetQuorum_WithoutARuleOrUnderExternalOnlyAdvanceMoves(t *testing.T) {
 		"no rule, in a term": func(w *WatermarkList[int]) { w.BeginTerm(1) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := NewWatermarkList(10, Unswept)
-			var outs Outcomes[int]
-			ParkAt(t, w, outs.Note, 11)
+			w := NewWatermarkList(10, kit.ManualSweepOptions)
+			var outs kit.Recorder[int]
+			kit.ParkAt(t, w, outs.Record, 11)
 			prepare(w)
 			for peer := range PeerID(5) {
 				assert.Equal(t, AckNotMember, w.Ack(20, peer))
-				requireMatches(t, w, nil, peer)
+				requireMatchIndexes(t, w, nil, peer)
 			}
 			assert.Empty(t, outs.Keys())
 			assert.Equal(t, 10, w.Watermark())
 			assert.Equal(t, 1, w.Advance(11))
-			out := outs.One(t)
+			out := outs.TakeOne(t)
 			assert.Empty(t, slices.Collect(out.Tally.Acked()))
 			assert.Empty(t, slices.Collect(out.Tally.Missing()))
 			_, decided := out.Tally.Decider()
 			assert.False(t, decided)
 			assert.Equal(t, !strings.Contains(name, "External"), out.Tally.Quorum().Err() != nil, "the zero Quorum")
 			// A rule that is set now starts from what is acked from now on.
-			SetRule(t, w, OfThree)
+			kit.MustSetQuorum(t, w, kit.MajorityOf3)
 			assert.Equal(t, AckCounted, w.Ack(20, 2))
 			assert.Equal(t, 11, w.Watermark())
 			assert.Equal(t, AckDecided, w.Ack(20, 3))
@@ -70,61 +70,61 @@ func TestSetQuorum_WithoutARuleOrUnderExternalOnlyAdvanceMoves(t *testing.T) {
 }
 
 func TestSetQuorum_ForgetsWhoLeavesAndStoresNoStrangers(t *testing.T) {
-	w := NewWatermarkList[uint64](0, Unswept)
-	var outs Outcomes[uint64]
-	ParkAt(t, w, outs.Note, 5, 6, 7)
-	SetRule(t, w, All(1, 2, 3))
+	w := NewWatermarkList[uint64](0, kit.ManualSweepOptions)
+	var outs kit.Recorder[uint64]
+	kit.ParkAt(t, w, outs.Record, 5, 6, 7)
+	kit.MustSetQuorum(t, w, All(1, 2, 3))
 	assert.Equal(t, AckNotMember, w.Ack(7, 4), "a learner")
 	w.Ack(6, 1)
 	w.Ack(7, 3)
 	assert.Equal(t, AckDecided, w.Ack(5, 2))
 	assert.Equal(t, []uint64{5}, outs.Keys())
 
-	assert.Equal(t, 1, SetRule(t, w, All(1, 3)), "2 held up 6")
+	assert.Equal(t, 1, kit.MustSetQuorum(t, w, All(1, 3)), "2 held up 6")
 	assert.Equal(t, []uint64{5, 6}, outs.Keys())
 	assert.Equal(t, AckNotMember, w.Ack(7, 2), "a removed peer")
 	assert.EqualValues(t, 6, w.Watermark())
 
-	assert.Zero(t, SetRule(t, w, All(1, 2, 3, 4)))
-	requireMatches(t, w, map[PeerID]uint64{1: 6, 3: 7}, 2, 4)
+	assert.Zero(t, kit.MustSetQuorum(t, w, All(1, 2, 3, 4)))
+	requireMatchIndexes(t, w, map[PeerID]uint64{1: 6, 3: 7}, 2, 4)
 	w.Ack(7, 1)
 	assert.Equal(t, AckCounted, w.Ack(7, 2), "its first, since it was forgotten")
 	assert.Equal(t, []uint64{5, 6}, outs.Keys())
 	assert.Equal(t, AckDecided, w.Ack(7, 4))
 	assert.Equal(t, []uint64{5, 6, 7}, outs.Keys())
 
-	SetRule(t, w, External()) // everybody leaves
-	SetRule(t, w, All(1, 2))
-	requireMatches(t, w, nil, 1, 2)
+	kit.MustSetQuorum(t, w, External()) // everybody leaves
+	kit.MustSetQuorum(t, w, All(1, 2))
+	requireMatchIndexes(t, w, nil, 1, 2)
 }
 
 func TestSetQuorum_MatchTellsWhatNewMembersHoldInOneStep(t *testing.T) {
-	w := NewWatermarkList(10, Unswept)
-	var outs Outcomes[int]
-	ParkAt(t, w, outs.Note, 12, 15, 18, 20)
+	w := NewWatermarkList(10, kit.ManualSweepOptions)
+	var outs kit.Recorder[int]
+	kit.ParkAt(t, w, outs.Record, 12, 15, 18, 20)
 	n, err := w.SetQuorum(All(1, 2), map[PeerID]int{1: 15, 2: 13, 7: 0})
 	require.NoError(t, err, "7 is no member: ignored, though it is behind")
 	require.Equal(t, 1, n)
 	require.Equal(t, 13, w.Watermark())
-	requireMatches(t, w, map[PeerID]int{1: 15, 2: 13}, 7)
+	requireMatchIndexes(t, w, map[PeerID]int{1: 15, 2: 13}, 7)
 	require.Equal(t, AckDuplicate, w.Ack(13, 2), "it is known to hold it")
-	requireBehind(t, w, All(1, 2, 3), map[PeerID]int{3: 12}, "3")
-	requireBehind(t, w, All(1, 3, 4), map[PeerID]int{3: 99, 4: 0}, "4")
-	requireMatches(t, w, map[PeerID]int{1: 15, 2: 13}, 3, 4)
+	requireErrBehind(t, w, All(1, 2, 3), map[PeerID]int{3: 12}, "3")
+	requireErrBehind(t, w, All(1, 3, 4), map[PeerID]int{3: 99, 4: 0}, "4")
+	requireMatchIndexes(t, w, map[PeerID]int{1: 15, 2: 13}, 3, 4)
 	require.Equal(t, AckNotMember, w.Ack(20, 3), "the old rule is in force")
 
 	// Members that stay keep their own; what match says of them is ignored, high or low.
 	n, err = w.SetQuorum(All(1, 2, 3), map[PeerID]int{1: 0, 2: 99, 3: 13})
 	require.NoError(t, err)
 	require.Zero(t, n)
-	requireMatches(t, w, map[PeerID]int{1: 15, 2: 13, 3: 13})
-	require.Equal(t, AckDecided, AckAt(w, 18, 1, 2, 3))
+	requireMatchIndexes(t, w, map[PeerID]int{1: 15, 2: 13, 3: 13})
+	require.Equal(t, AckDecided, kit.AckAt(w, 18, 1, 2, 3))
 
 	// One that is not named is not checked, and holds everything up until it acks.
 	n, err = w.SetQuorum(All(1, 4), map[PeerID]int{})
 	require.NoError(t, err)
 	require.Zero(t, n)
-	requireMatches(t, w, map[PeerID]int{1: 18}, 4)
+	requireMatchIndexes(t, w, map[PeerID]int{1: 18}, 4)
 	require.Equal(t, AckCounted, w.Ack(20, 1))
 	require.Equal(t, 18, w.Watermark())
 	n, err = w.SetQuorum(All(1, 5), map[PeerID]int{5: 20})
@@ -139,9 +139,9 @@ func TestSetQuorum_MatchTellsWhatNewMembersHoldInOneStep(t *testing.T) {
 	n, err = w.SetQuorum(All(1, 5, 6), map[PeerID]int{6: 25, 5: 90})
 	require.NoError(t, err)
 	require.Zero(t, n)
-	requireMatches(t, w, map[PeerID]int{6: 25}, 1, 5)
+	requireMatchIndexes(t, w, map[PeerID]int{6: 25}, 1, 5)
 	require.Equal(t, 20, w.Watermark())
-	AuditMarks(t, w)
+	kit.CheckWatermarkList(t, w)
 }
 
 func TestSetQuorum_ThatIsInvalidLeavesTheOldOneInForce(t *testing.T) {
@@ -150,19 +150,19 @@ func TestSetQuorum_ThatIsInvalidLeavesTheOldOneInForce(t *testing.T) {
 		"zero": zero, "no peers": Majority(), "repeated": All(1, 1), "too many": AtLeast(4, 1, 2, 3),
 		"none needed": AtLeast(0, 1), "no votes": Weighted(0, map[PeerID]uint64{1: 1}),
 		"overflow":   Weighted(1, map[PeerID]uint64{1: math.MaxUint64, 2: 1}),
-		"empty side": AllOf(OfThree, Majority()), "external part": AllOf(OfThree, External()), "no parts": AllOf(),
+		"empty side": AllOf(kit.MajorityOf3, Majority()), "external part": AllOf(kit.MajorityOf3, External()), "no parts": AllOf(),
 	} {
-		w := NewWatermarkList(0, Unswept)
-		var outs Outcomes[int]
-		ParkAt(t, w, outs.Note, 1, 2)
-		SetRule(t, w, All(1, 2))
+		w := NewWatermarkList(0, kit.ManualSweepOptions)
+		var outs kit.Recorder[int]
+		kit.ParkAt(t, w, outs.Record, 1, 2)
+		kit.MustSetQuorum(t, w, All(1, 2))
 		w.Ack(2, 1)
 		completed, err := w.SetQuorum(bad, map[PeerID]int{1: 9, 2: 9, 3: 9})
 		require.ErrorIs(t, err, ErrInvalidQuorum, name)
 		require.Zero(t, completed)
-		requireMatches(t, w, map[PeerID]int{1: 2}, 2, 3)
+		requireMatchIndexes(t, w, map[PeerID]int{1: 2}, 2, 3)
 		require.Zero(t, w.Watermark())
 		require.Equal(t, AckDecided, w.Ack(1, 2))
-		require.Equal(t, []PeerID{1, 2}, outs.One(t).Tally.Quorum().Members())
+		require.Equal(t, []PeerID{1, 2}, outs.TakeOne(t).Tally.Quorum().Members())
 	}
 }

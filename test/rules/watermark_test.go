@@ -17,13 +17,14 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestAdvance_CompletesAllUpToAndNothingBeyond(t *testing.T) {
-	w := NewWatermarkList(0, Unswept)
-	var outs Outcomes[int]
-	ParkAt(t, w, outs.Note, 1, 3, 3, 4, 5, 5, 9)
+	w := NewWatermarkList(0, kit.ManualSweepOptions)
+	var outs kit.Recorder[int]
+	kit.ParkAt(t, w, outs.Record, 1, 3, 3, 4, 5, 5, 9)
 	assert.Zero(t, w.Advance(0))
 	assert.Equal(t, 1, w.Advance(2))
 	assert.Equal(t, 3, w.Advance(4))
@@ -31,30 +32,30 @@ func TestAdvance_CompletesAllUpToAndNothingBeyond(t *testing.T) {
 	assert.Equal(t, 3, w.Len())
 	assert.Equal(t, 3, w.Advance(1000))
 	assert.Equal(t, []int{1, 3, 3, 4, 5, 5, 9}, outs.Keys())
-	AuditMarks(t, w)
+	kit.CheckWatermarkList(t, w)
 }
 
 func TestWatermark_NeverFalls(t *testing.T) {
-	w := NewWatermarkList(10, Unswept)
+	w := NewWatermarkList(10, kit.ManualSweepOptions)
 	assert.Zero(t, w.Advance(10))
 	assert.Zero(t, w.Advance(-10))
 	assert.Equal(t, 10, w.Watermark())
 	w.Advance(20)
-	ParkAt(t, w, Ignore, 21)
+	kit.ParkAt(t, w, kit.Ignore, 21)
 	for _, lower := range []int{20, 19, 10, 0, math.MinInt} {
 		assert.Zero(t, w.Advance(lower))
 		assert.Equal(t, 20, w.Watermark())
 	}
-	SetRule(t, w, OfThree)
-	AckAt(w, 30, 1, 2)
+	kit.MustSetQuorum(t, w, kit.MajorityOf3)
+	kit.AckAt(w, 30, 1, 2)
 	assert.Equal(t, 30, w.Watermark())
 	assert.NotEqual(t, AckDecided, w.Ack(25, 3))
-	assert.Zero(t, SetRule(t, w, All(1, 2, 3, 4)), "the commit index of a rule with laggards is lower")
+	assert.Zero(t, kit.MustSetQuorum(t, w, All(1, 2, 3, 4)), "the commit index of a rule with laggards is lower")
 	assert.Equal(t, 30, w.Watermark())
 	assert.Equal(t, AckCounted, w.Ack(29, 4), "all hold 25, but 30 has been reached")
 	assert.Equal(t, 30, w.Watermark())
 	w.BeginTerm(5)
-	AckAt(w, 12, 1, 2, 3, 4)
+	kit.AckAt(w, 12, 1, 2, 3, 4)
 	w.Appended(15)
 	assert.Equal(t, 30, w.Watermark())
 	require.NoError(t, w.Close())
@@ -63,11 +64,11 @@ func TestWatermark_NeverFalls(t *testing.T) {
 }
 
 func TestAdd_AtOrBelowTheMarkCompletesBeforeItReturns(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	w := NewWatermarkList(10, Options{Clock: clock, Capacity: 1})
-	ParkAt(t, w, Ignore, 11) // full
+	kit.ParkAt(t, w, kit.Ignore, 11) // full
 	var session Session
-	var outs Outcomes[int]
+	var outs kit.Recorder[int]
 	clock.Advance(time.Second)
 	for name, opts := range map[string][]AddOption{
 		"plain": nil, "in a session": {InSession(&session)}, "nil session": {InSession(nil)}, "noted": {Note(1)},
@@ -75,12 +76,12 @@ func TestAdd_AtOrBelowTheMarkCompletesBeforeItReturns(t *testing.T) {
 		"reminded": {Remind(1, func(Tally) time.Duration { t.Error("it is not parked"); return 0 })},
 	} {
 		for _, index := range []int{10, 9, 0, -1, math.MinInt} {
-			require.NoError(t, w.Add(index, outs.Note, opts...), name)
-			out := outs.One(t)
+			require.NoError(t, w.Add(index, outs.Record, opts...), name)
+			out := outs.TakeOne(t)
 			assert.Equal(t, index, out.Key)
 			assert.Equal(t, EndReached, out.End)
 			require.NoError(t, out.Err)
-			assert.True(t, out.Since.Equal(FakeStart.Add(time.Second)))
+			assert.True(t, out.Since.Equal(kit.StartTime.Add(time.Second)))
 			out, err := w.Wait(t.Context(), index, opts...)
 			require.NoError(t, err, name)
 			assert.Equal(t, EndReached, out.End)
@@ -94,15 +95,15 @@ func TestAdd_AtOrBelowTheMarkCompletesBeforeItReturns(t *testing.T) {
 	assert.Equal(t, 1, clock.Armed(), "only for what is parked")
 	clock.Advance(1)
 
-	how, value := OutcomeOf(func() { _ = w.Add(5, PanicsWithKey, InSession(&session)) })
-	require.Equal(t, Panics, how)
+	how, value := kit.TerminationOf(func() { _ = w.Add(5, kit.PanicsWithKey, InSession(&session)) })
+	require.Equal(t, kit.Panics, how)
 	require.Equal(t, "key 5", value)
-	how, _ = OutcomeOf(func() { _ = w.Add(10, func(Outcome[int]) { runtime.Goexit() }, InSession(&session)) })
-	require.Equal(t, Exits, how)
+	how, _ = kit.TerminationOf(func() { _ = w.Add(10, func(Outcome[int]) { runtime.Goexit() }, InSession(&session)) })
+	require.Equal(t, kit.Goexits, how)
 	assert.Zero(t, session.Len())
 	assert.EqualValues(t, 1, w.Stats().CallbackPanics)
 	require.Equal(t, 1, w.Advance(11), "nothing is left locked")
-	AuditMarks(t, w)
+	kit.CheckWatermarkList(t, w)
 	require.NoError(t, w.Close())
 	<-w.Done()
 }
@@ -115,12 +116,12 @@ func TestAdd_GivesTheFirstReasonThatApplies(t *testing.T) {
 			has := func(bit int) bool { return set>>bit&1 != 0 }
 			w := NewWatermarkList(10, Options{Capacity: 1, ManualSweep: true})
 			defer w.Close()
-			var outs Outcomes[int]
+			var outs kit.Recorder[int]
 			var session Session
-			done, index, opts := outs.Note, 60, []AddOption{InSession(&session)}
+			done, index, opts := outs.Record, 60, []AddOption{InSession(&session)}
 			want := slices.Concat(reasons[:4], []error{nil}, reasons[4:], []error{nil})[min(7, bits.TrailingZeros(uint(set)))]
 			if has(6) {
-				ParkAt(t, w, Ignore, 50)
+				kit.ParkAt(t, w, kit.Ignore, 50)
 			}
 			if has(5) {
 				opts = append(opts, Timeout(-1))
@@ -178,7 +179,7 @@ func TestAdd_GivesTheFirstReasonThatApplies(t *testing.T) {
 			w.FailAll(nil)
 			require.Zero(t, session.Len())
 			synctest.Wait() // Shutdown has returned
-			AuditMarks(t, w)
+			kit.CheckWatermarkList(t, w)
 		})
 	}
 }
@@ -197,9 +198,9 @@ var movers = []struct {
 }{
 	{"Advance", nil, to12},
 	{"Advance by one", func(w marks) { w.Advance(11) }, to12},
-	{"Advance under a quorum", func(w marks) { rule(w, OfThree) }, to12},
+	{"Advance under a quorum", func(w marks) { rule(w, kit.MajorityOf3) }, to12},
 	{"Advance under External", func(w marks) { rule(w, External()) }, to12},
-	{"Advance below the first of the term", func(w marks) { rule(w, OfThree); w.BeginTerm(100) }, to12},
+	{"Advance below the first of the term", func(w marks) { rule(w, kit.MajorityOf3); w.BeginTerm(100) }, to12},
 	{"Advance beyond the end of the log", func(w marks) { w.Appended(11) }, to12},
 	{"Advance while shutting down", func(w marks) {
 		go func() { _ = w.Shutdown(context.Background()) }() // closed after the Adds of the test
@@ -210,46 +211,46 @@ var movers = []struct {
 	{"Advance by an expired callback", func(w marks) { _ = w.Add(99, func(Outcome[int]) { to12(w) }, Timeout(time.Second)) },
 		func(marks) { time.Sleep(2 * time.Second) }},
 	{"Advance by a reminder", func(w marks) {
-		_ = w.Add(99, Ignore, Remind(time.Second, func(Tally) time.Duration { to12(w); return 0 }))
+		_ = w.Add(99, kit.Ignore, Remind(time.Second, func(Tally) time.Duration { to12(w); return 0 }))
 	}, func(marks) { time.Sleep(2 * time.Second) }},
 	{"Ack by the only member, its first", func(w marks) { rule(w, All(7)) }, func(w marks) { w.Ack(12, 7) }},
-	{"Ack that completes a majority", func(w marks) { rule(w, OfThree); w.Ack(12, 1) }, func(w marks) { w.Ack(99, 3) }},
+	{"Ack that completes a majority", func(w marks) { rule(w, kit.MajorityOf3); w.Ack(12, 1) }, func(w marks) { w.Ack(99, 3) }},
 	{"Ack by the slowest of two", func(w marks) {
 		rule(w, All(0, math.MaxUint64))
 		w.Ack(99, math.MaxUint64)
 		w.Ack(11, 0)
 	}, func(w marks) { w.Ack(12, 0) }},
-	{"Ack by the new half of a joint rule", func(w marks) { rule(w, AllOf(OfThree, Majority(4))); AckAt(w, 12, 1, 2) },
+	{"Ack by the new half of a joint rule", func(w marks) { rule(w, AllOf(kit.MajorityOf3, Majority(4))); kit.AckAt(w, 12, 1, 2) },
 		func(w marks) { w.Ack(12, 4) }},
-	{"Ack by weight", func(w marks) { rule(w, Weighted(3, map[PeerID]uint64{1: 1, 2: 1, 3: 2})); AckAt(w, 12, 1, 2) },
+	{"Ack by weight", func(w marks) { rule(w, Weighted(3, map[PeerID]uint64{1: 1, 2: 1, 3: 2})); kit.AckAt(w, 12, 1, 2) },
 		func(w marks) { w.Ack(12, 3) }},
-	{"Ack after BeginTerm", func(w marks) { rule(w, OfThree); w.Ack(12, 1); w.BeginTerm(11); w.Ack(12, 2) },
+	{"Ack after BeginTerm", func(w marks) { rule(w, kit.MajorityOf3); w.Ack(12, 1); w.BeginTerm(11); w.Ack(12, 2) },
 		func(w marks) { w.Ack(12, 3) }},
 	{"Ack of the first of the term", func(w marks) {
-		rule(w, OfThree)
+		rule(w, kit.MajorityOf3)
 		w.BeginTerm(12)
-		AckAt(w, 11, 1, 2, 3)
+		kit.AckAt(w, 11, 1, 2, 3)
 		w.Ack(12, 1)
 	}, func(w marks) { w.Ack(12, 2) }},
-	{"Ack after Truncate", func(w marks) { rule(w, OfThree); w.Ack(99, 1); _, _ = w.Truncate(14, ErrTest) },
+	{"Ack after Truncate", func(w marks) { rule(w, kit.MajorityOf3); w.Ack(99, 1); _, _ = w.Truncate(14, kit.ErrTest) },
 		func(w marks) { w.Ack(12, 2) }},
-	{"Ack of the end of the log", func(w marks) { rule(w, OfThree); w.Appended(12); AckAt(w, 99, 1, 2); w.Ack(12, 1) },
+	{"Ack of the end of the log", func(w marks) { rule(w, kit.MajorityOf3); w.Appended(12); kit.AckAt(w, 99, 1, 2); w.Ack(12, 1) },
 		func(w marks) { w.Ack(12, 2) }},
 	{"Ack by a callback", func(w marks) { rule(w, All(1)); _ = w.Add(11, func(Outcome[int]) { w.Ack(12, 1) }) },
 		func(w marks) { w.Ack(11, 1) }},
-	{"SetQuorum that shrinks", func(w marks) { rule(w, All(1, 2, 3)); AckAt(w, 12, 1, 2) }, func(w marks) { rule(w, All(1, 2)) }},
-	{"SetQuorum that drops a laggard", func(w marks) { rule(w, All(1, 2, 3)); AckAt(w, 12, 1, 3); w.Ack(11, 2) },
+	{"SetQuorum that shrinks", func(w marks) { rule(w, All(1, 2, 3)); kit.AckAt(w, 12, 1, 2) }, func(w marks) { rule(w, All(1, 2)) }},
+	{"SetQuorum that drops a laggard", func(w marks) { rule(w, All(1, 2, 3)); kit.AckAt(w, 12, 1, 3); w.Ack(11, 2) },
 		func(w marks) { rule(w, All(3, 1)) }},
-	{"SetQuorum from joint to single", func(w marks) { rule(w, AllOf(OfThree, Majority(4, 5))); AckAt(w, 12, 1, 2) },
-		func(w marks) { rule(w, OfThree) }},
-	{"SetQuorum from the new half of joint", func(w marks) { rule(w, AllOf(OfThree, All(3, 4))); AckAt(w, 12, 3, 4) },
+	{"SetQuorum from joint to single", func(w marks) { rule(w, AllOf(kit.MajorityOf3, Majority(4, 5))); kit.AckAt(w, 12, 1, 2) },
+		func(w marks) { rule(w, kit.MajorityOf3) }},
+	{"SetQuorum from the new half of joint", func(w marks) { rule(w, AllOf(kit.MajorityOf3, All(3, 4))); kit.AckAt(w, 12, 3, 4) },
 		func(w marks) { rule(w, All(3, 4)) }},
-	{"SetQuorum that needs fewer", func(w marks) { rule(w, AtLeast(3, 1, 2, 3, 4)); AckAt(w, 12, 1, 2) },
+	{"SetQuorum that needs fewer", func(w marks) { rule(w, AtLeast(3, 1, 2, 3, 4)); kit.AckAt(w, 12, 1, 2) },
 		func(w marks) { rule(w, AtLeast(2, 1, 2, 3, 4, 5)) }},
 	{"SetQuorum with other weights", func(w marks) { rule(w, Weighted(2, map[PeerID]uint64{1: 1, 2: 1})); w.Ack(12, 1) },
 		func(w marks) { rule(w, Weighted(2, map[PeerID]uint64{1: 2, 2: 0})) }},
-	{"SetQuorum after BeginTerm", func(w marks) { rule(w, All(1, 2, 3)); w.BeginTerm(12); AckAt(w, 12, 1, 2) },
-		func(w marks) { rule(w, OfThree) }},
+	{"SetQuorum after BeginTerm", func(w marks) { rule(w, All(1, 2, 3)); w.BeginTerm(12); kit.AckAt(w, 12, 1, 2) },
+		func(w marks) { rule(w, kit.MajorityOf3) }},
 	{"SetQuorum that tells what new members hold", func(w marks) { rule(w, All(1)); w.Ack(11, 1) },
 		func(w marks) { _, _ = w.SetQuorum(Majority(2, 3, 4), map[PeerID]int{2: 99, 3: 12}) }},
 	{"SetQuorum by a callback", func(w marks) {
@@ -265,21 +266,21 @@ func TestLostWakeup_EveryWayToMoveTheMarkWakesAlone(t *testing.T) {
 			t.Run(m.name+"/"+parked, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					w := NewWatermarkList[int](10, Options{Timeout: time.Hour})
-					var outs, beyond Outcomes[int]
+					var outs, beyond kit.Recorder[int]
 					entries := map[string]int{"entry": 1, "both": 1, "many": 4}[parked]
 					waits := map[string]int{"wait": 1, "both": 1}[parked]
 					for range entries {
-						ParkAt(t, w, outs.Note, 12)
+						kit.ParkAt(t, w, outs.Record, 12)
 					}
 					for range waits {
 						go func() {
 							out, err := w.Wait(t.Context(), 12)
 							assert.NoError(t, err)
-							outs.Note(out)
+							outs.Record(out)
 						}()
 					}
 					synctest.Wait()
-					ParkAt(t, w, beyond.Note, 13)
+					kit.ParkAt(t, w, beyond.Record, 13)
 					if m.prepare != nil {
 						m.prepare(w)
 						synctest.Wait()
@@ -300,9 +301,9 @@ func TestLostWakeup_EveryWayToMoveTheMarkWakesAlone(t *testing.T) {
 					assert.EqualValues(t, 12, w.Watermark())
 					assert.Empty(t, beyond.Take(), "13 is not reached")
 					require.NoError(t, w.Close())
-					assert.Equal(t, EndClosed, beyond.One(t).End)
+					assert.Equal(t, EndClosed, beyond.TakeOne(t).End)
 					synctest.Wait()
-					AuditMarks(t, w)
+					kit.CheckWatermarkList(t, w)
 				})
 			})
 		}
@@ -310,14 +311,14 @@ func TestLostWakeup_EveryWayToMoveTheMarkWakesAlone(t *testing.T) {
 }
 
 func TestInteger_NegativeStartIsReached(t *testing.T) {
-	w := NewWatermarkList[int32](-3, Unswept)
-	var outs Outcomes[int32]
-	ParkAt(t, w, outs.Note, -3, -4, math.MinInt32)
+	w := NewWatermarkList[int32](-3, kit.ManualSweepOptions)
+	var outs kit.Recorder[int32]
+	kit.ParkAt(t, w, outs.Record, -3, -4, math.MinInt32)
 	assert.Len(t, outs.Take(), 3)
-	ParkAt(t, w, outs.Note, 0, -2, 1, -1)
+	kit.ParkAt(t, w, outs.Record, 0, -2, 1, -1)
 	assert.Empty(t, outs.Keys())
 	assert.Equal(t, 2, w.Advance(-1))
-	SetRule(t, w, All(1))
+	kit.MustSetQuorum(t, w, All(1))
 	assert.Equal(t, AckCounted, w.Ack(-7, 1))
 	assert.Equal(t, AckDecided, w.Ack(0, 1))
 	_, err := w.SetQuorum(All(1, 2), map[PeerID]int32{2: -7})
@@ -331,21 +332,21 @@ func TestInteger_NegativeStartIsReached(t *testing.T) {
 // integerEnds runs at the ends of the range of a type of index.
 func integerEnds[I Integer](t *testing.T, lowest, highest I) {
 	t.Run("from "+strconv.FormatInt(int64(lowest), 10), func(t *testing.T) {
-		var outs Outcomes[I]
-		w := NewWatermarkList(lowest, Unswept)
+		var outs kit.Recorder[I]
+		w := NewWatermarkList(lowest, kit.ManualSweepOptions)
 		require.Equal(t, lowest, w.Watermark())
-		ParkAt(t, w, outs.Note, lowest)
-		require.Equal(t, EndReached, outs.One(t).End, "all up to start is reached")
+		kit.ParkAt(t, w, outs.Record, lowest)
+		require.Equal(t, EndReached, outs.TakeOne(t).End, "all up to start is reached")
 
 		middle := lowest/2 + highest/2
-		ParkAt(t, w, outs.Note, highest, middle, lowest+1, highest-1, middle+1, highest, lowest+2, 1)
+		kit.ParkAt(t, w, outs.Record, highest, middle, lowest+1, highest-1, middle+1, highest, lowest+2, 1)
 		require.Equal(t, 8, w.Len())
 		require.Equal(t, AckNotMember, w.Ack(highest, 0))
-		SetRule(t, w, All(0))
+		kit.MustSetQuorum(t, w, All(0))
 		_, known := w.Match(0)
 		require.False(t, known)
-		ParkAt(t, w, outs.Note, lowest)
-		require.Empty(t, slices.Collect(outs.One(t).Tally.Acked()), "nobody has acked, not even the lowest index")
+		kit.ParkAt(t, w, outs.Record, lowest)
+		require.Empty(t, slices.Collect(outs.TakeOne(t).Tally.Acked()), "nobody has acked, not even the lowest index")
 		require.Equal(t, AckCounted, w.Ack(lowest, 0), "a first ack below the mark is counted")
 		match, known := w.Match(0)
 		require.True(t, known)
@@ -376,8 +377,8 @@ func integerEnds[I Integer](t *testing.T, lowest, highest I) {
 		w.Appended(highest)
 		_, err = w.SetQuorum(All(0, 1), map[PeerID]I{1: highest})
 		require.NoError(t, err)
-		SetRule(t, w, All(0))
-		ParkAt(t, w, outs.Note, highest)
+		kit.MustSetQuorum(t, w, All(0))
+		kit.ParkAt(t, w, outs.Record, highest)
 		outs.Take()
 
 		require.Equal(t, AckDecided, w.Ack(highest, 0))
@@ -394,13 +395,13 @@ func integerEnds[I Integer](t *testing.T, lowest, highest I) {
 		w.BeginTerm(highest)
 		require.Equal(t, AckCounted, w.Ack(highest, 0))
 		outs.Take()
-		ParkAt(t, w, outs.Note, lowest, highest, middle)
+		kit.ParkAt(t, w, outs.Record, lowest, highest, middle)
 		require.Len(t, outs.Take(), 3)
-		Audit(t, w)
+		kit.CheckCounters(t, w)
 
-		w = NewWatermarkList(highest, Unswept)
+		w = NewWatermarkList(highest, kit.ManualSweepOptions)
 		require.Equal(t, highest, w.Watermark())
-		ParkAt(t, w, outs.Note, highest, lowest)
+		kit.ParkAt(t, w, outs.Record, highest, lowest)
 		require.Len(t, outs.Take(), 2)
 	})
 }
@@ -420,8 +421,8 @@ func TestInteger_EndsOfEachType(t *testing.T) {
 }
 
 func TestAdvance_CountsWhatThisCallHasClaimed(t *testing.T) {
-	w := NewWatermarkList[int](0, Unswept)
-	each := Sized(20_000, 400)
+	w := NewWatermarkList[int](0, kit.ManualSweepOptions)
+	each := quick.FullOrShort(20_000, 400)
 	var called, counted atomic.Int64
 	var add, move sync.WaitGroup
 	for g := range 2 {
@@ -442,15 +443,15 @@ func TestAdvance_CountsWhatThisCallHasClaimed(t *testing.T) {
 	add.Wait()
 	added.Store(true)
 	move.Wait()
-	AwaitCalls(w)
+	kit.AwaitCallbacks(w)
 	require.EqualValues(t, 2*each, called.Load())
 	require.LessOrEqual(t, counted.Load(), called.Load(), "the others completed inside their Adds")
 	require.EqualValues(t, 2*each, w.Stats().Reached)
-	Audit(t, w)
+	kit.CheckCounters(t, w)
 
 	counted.Store(0) // with all of them parked before, the counts are exact
 	for i := range each {
-		ParkAt(t, w, Ignore, 2*each+1+i)
+		kit.ParkAt(t, w, kit.Ignore, 2*each+1+i)
 	}
 	for g := range 2 {
 		move.Go(func() {
@@ -461,7 +462,7 @@ func TestAdvance_CountsWhatThisCallHasClaimed(t *testing.T) {
 	}
 	move.Wait()
 	require.EqualValues(t, each, counted.Load())
-	AwaitCalls(w)
+	kit.AwaitCallbacks(w)
 }
 
 func TestLostWakeup_AddAndWaitAgainstEveryMover(t *testing.T) {
@@ -477,7 +478,7 @@ func TestLostWakeup_AddAndWaitAgainstEveryMover(t *testing.T) {
 			w := NewWatermarkList(0, Options{Timeout: time.Hour})
 			to, called, stray := 0, atomic.Int32{}, 0
 			done := func(Outcome[int]) { called.Add(1) }
-			Collide(Rounds(map[string]int{"Advance": 100_000, "Ack": 20_000, "SetQuorum": 20_000, "match": 20_000}[name]), func() {
+			kit.Race(kit.Rounds(map[string]int{"Advance": 100_000, "Ack": 20_000, "SetQuorum": 20_000, "match": 20_000}[name]), func() {
 				to++
 				called.Store(0)
 				_, _ = w.SetQuorum(All(1, 2), nil)
@@ -496,7 +497,7 @@ func TestLostWakeup_AddAndWaitAgainstEveryMover(t *testing.T) {
 				},
 			)
 			assert.Zero(t, stray)
-			Audit(t, w)
+			kit.CheckCounters(t, w)
 		})
 	}
 }
@@ -506,8 +507,8 @@ func TestWatermark_IndexThatWouldWrapNeedsAnAckOnceItIsWidened(t *testing.T) {
 	narrow, wide := NewWatermarkList(last, Options{}), NewWatermarkList(uint64(last), Options{})
 	defer narrow.Close()
 	defer wide.Close()
-	require.NoError(t, narrow.Add(last+1, Ignore))
-	require.NoError(t, wide.Add(uint64(last)+1, Ignore))
+	require.NoError(t, narrow.Add(last+1, kit.Ignore))
+	require.NoError(t, wide.Add(uint64(last)+1, kit.Ignore))
 	assert.Zero(t, narrow.Len(), "the wrapped index is below the watermark")
 	assert.Equal(t, 1, wide.Len())
 }

@@ -9,32 +9,33 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestTruncate_LeavesItsIndexesToTheNextLeader(t *testing.T) {
-	w := NewWatermarkList[uint64](0, Unswept)
-	var first, second Outcomes[uint64]
+	w := NewWatermarkList[uint64](0, kit.ManualSweepOptions)
+	var first, second kit.Recorder[uint64]
 	cause := errors.New("another leader")
-	ParkAt(t, w, first.Note, 7)
+	kit.ParkAt(t, w, first.Record, 7)
 	n, err := w.Truncate(7, cause)
 	require.NoError(t, err)
 	assert.Equal(t, 1, n)
-	out := first.One(t)
+	out := first.TakeOne(t)
 	assert.Equal(t, EndTruncated, out.End)
 	require.ErrorIs(t, out.Err, ErrTruncated)
 	require.ErrorIs(t, out.Err, cause)
 	require.NotErrorIs(t, out.Err, ErrNotParked)
-	ParkAt(t, w, second.Note, 7)
+	kit.ParkAt(t, w, second.Record, 7)
 	assert.Equal(t, 1, w.Advance(7))
-	assert.Equal(t, EndReached, second.One(t).End)
+	assert.Equal(t, EndReached, second.TakeOne(t).End)
 	assert.Empty(t, first.Take())
-	Audit(t, w)
+	kit.CheckCounters(t, w)
 }
 
 // markedAtTen makes a list whose mark is 10. Of its two peers, 1 holds everything up to 1000.
 func markedAtTen() *WatermarkList[int] {
-	w := NewWatermarkList(10, Unswept)
+	w := NewWatermarkList(10, kit.ManualSweepOptions)
 	_, _ = w.SetQuorum(All(1, 2), nil)
 	w.Ack(1000, 1)
 	return w
@@ -43,28 +44,28 @@ func markedAtTen() *WatermarkList[int] {
 func TestTruncate_EndsTheSuffixAndForgetsItsAcks(t *testing.T) {
 	for _, from := range []int{10, 9, 0, -1, math.MinInt} {
 		w := markedAtTen()
-		ParkAt(t, w, Ignore, 11)
+		kit.ParkAt(t, w, kit.Ignore, 11)
 		before := w.Stats()
-		n, err := w.Truncate(from, ErrTest)
+		n, err := w.Truncate(from, kit.ErrTest)
 		require.ErrorIs(t, err, ErrBelowWatermark)
-		require.NotErrorIs(t, err, ErrTest)
+		require.NotErrorIs(t, err, kit.ErrTest)
 		require.Zero(t, n)
 		require.Equal(t, before, w.Stats(), "nothing has changed")
-		requireMatches(t, w, map[PeerID]int{1: 1000}, 2)
+		requireMatchIndexes(t, w, map[PeerID]int{1: 1000}, 2)
 		require.Equal(t, AckDecided, w.Ack(11, 2))
 	}
-	for from := 31; from <= 61; from += Sized(1, 10) {
+	for from := 31; from <= 61; from += quick.FullOrShort(1, 10) {
 		w := markedAtTen()
 		w.Ack(30, 2)
 		require.Equal(t, 30, w.Watermark())
-		var outs Outcomes[int]
+		var outs kit.Recorder[int]
 		for i := range 30 {
-			ParkAt(t, w, outs.Note, 31+(i*7)%30, 31+(i*7)%30) // out of order
+			kit.ParkAt(t, w, outs.Record, 31+(i*7)%30, 31+(i*7)%30) // out of order
 		}
 		n, err := w.Truncate(from, nil)
 		require.NoError(t, err)
 		require.Equal(t, 2*(61-from), n)
-		for _, out := range outs.List {
+		for _, out := range outs.Outcomes {
 			require.GreaterOrEqual(t, out.Key, from)
 			require.Equal(t, EndTruncated, out.End)
 			require.ErrorIs(t, out.Err, ErrTruncated)
@@ -74,26 +75,26 @@ func TestTruncate_EndsTheSuffixAndForgetsItsAcks(t *testing.T) {
 		}
 		require.Len(t, outs.Take(), n)
 		require.Equal(t, 60-n, w.Len())
-		requireMatches(t, w, map[PeerID]int{1: from - 1, 2: 30})
+		requireMatchIndexes(t, w, map[PeerID]int{1: from - 1, 2: 30})
 		require.Equal(t, AckDuplicate, w.Ack(from-1, 1))
 		w.Ack(2000, 2)
 		require.Equal(t, from-1, w.Watermark(), "the acks of 1 for the suffix are forgotten")
 		require.Len(t, outs.Take(), 60-n)
-		ParkAt(t, w, outs.Note, from)
+		kit.ParkAt(t, w, outs.Record, from)
 		require.Equal(t, AckDecided, w.Ack(from, 1))
-		require.Equal(t, EndReached, outs.One(t).End)
-		AuditMarks(t, w)
+		require.Equal(t, EndReached, outs.TakeOne(t).End)
+		kit.CheckWatermarkList(t, w)
 	}
 	// Beyond everything; with acks of nobody known; without a rule.
-	w := NewWatermarkList[uint64](0, Unswept)
+	w := NewWatermarkList[uint64](0, kit.ManualSweepOptions)
 	for _, from := range []uint64{math.MaxUint64, 6} {
-		n, err := w.Truncate(from, ErrTest)
+		n, err := w.Truncate(from, kit.ErrTest)
 		require.NoError(t, err)
 		require.Zero(t, n)
-		SetRule(t, w, OfThree)
-		ParkAt(t, w, Ignore, 5)
+		kit.MustSetQuorum(t, w, kit.MajorityOf3)
+		kit.ParkAt(t, w, kit.Ignore, 5)
 	}
-	requireMatches(t, w, nil, 1)
+	requireMatchIndexes(t, w, nil, 1)
 	require.Equal(t, AckCounted, w.Ack(0, 1))
 	require.Equal(t, 2, w.Len())
 }
@@ -102,11 +103,11 @@ func TestTruncate_EndsTheSuffixAndForgetsItsAcks(t *testing.T) {
 func TestTruncate_AfterAnAdvance(t *testing.T) {
 	list := NewWatermarkList(0, Options{ManualSweep: true})
 	for index := range 20 {
-		require.NoError(t, list.Add(index+1, Ignore))
+		require.NoError(t, list.Add(index+1, kit.Ignore))
 	}
 	require.Equal(t, 5, list.Advance(5))
 	ended, err := list.Truncate(6, nil)
 	require.NoError(t, err)
 	require.Equal(t, 15, ended)
-	Audit(t, list)
+	kit.CheckCounters(t, list)
 }

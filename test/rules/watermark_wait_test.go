@@ -10,11 +10,12 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
-	. "github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestWait_ThousandAtOneIndexAllWake(t *testing.T) {
-	n := Sized(1000, 50)
+	n := quick.FullOrShort(1000, 50)
 	for name, move := range map[string]func(w *WatermarkList[int]){
 		"Advance": func(w *WatermarkList[int]) { assert.Equal(t, n, w.Advance(42)) },
 		"Ack":     func(w *WatermarkList[int]) { assert.Equal(t, AckDecided, w.Ack(43, 1)) },
@@ -22,7 +23,7 @@ func TestWait_ThousandAtOneIndexAllWake(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := NewWatermarkList(0, Options{})
-				SetRule(t, w, All(1))
+				kit.MustSetQuorum(t, w, All(1))
 				var woken atomic.Int32
 				for range n {
 					go func() {
@@ -36,7 +37,7 @@ func TestWait_ThousandAtOneIndexAllWake(t *testing.T) {
 				move(w)
 				synctest.Wait()
 				assert.EqualValues(t, n, woken.Load())
-				AuditMarks(t, w)
+				kit.CheckWatermarkList(t, w)
 				require.NoError(t, w.Close())
 			})
 		})
@@ -44,7 +45,7 @@ func TestWait_ThousandAtOneIndexAllWake(t *testing.T) {
 }
 
 func TestWait_ForAWatermarkEndsExactlyAtItsDeadline(t *testing.T) {
-	clock := NewFakeClock(FakeStart)
+	clock := NewFakeClock(kit.StartTime)
 	w := NewWatermarkList[int](0, Options{Clock: clock})
 	waited := make(chan Outcome[int])
 	go func() {
@@ -67,7 +68,7 @@ func TestWait_ItsContextAgainstAdvanceHasOneWinner(t *testing.T) {
 	var cancel context.CancelFunc
 	var out Outcome[int]
 	seen := map[End]int{}
-	Collide(Rounds(20_000), func() {
+	kit.Race(kit.Rounds(20_000), func() {
 		index++
 		ctx, cancel = context.WithCancel(context.Background())
 	}, func() {
@@ -92,5 +93,5 @@ func TestWait_ItsContextAgainstAdvanceHasOneWinner(t *testing.T) {
 	assert.EqualValues(t, seen[EndReached], st.Reached)
 	assert.EqualValues(t, seen[EndCanceled], st.Canceled)
 	assert.EqualValues(t, seen[0], st.Refused)
-	Audit(t, w)
+	kit.CheckCounters(t, w)
 }

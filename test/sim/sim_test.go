@@ -6,13 +6,13 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 var all = flag.Bool("all", false, "run every scene, with three seeds, as WAITLIST_FULL=1 does")
 
 func selected() (_ []scene, seeds uint64) {
-	if *all || !kit.Quick() {
+	if *all || !quick.Enabled() {
 		return scenes, 3
 	}
 	names := []string{"quiet-hung", "after-outage", "lossy", "wide-tail"}
@@ -20,7 +20,7 @@ func selected() (_ []scene, seeds uint64) {
 }
 
 func TestAdaptive(t *testing.T) {
-	if kit.UnderRace() {
+	if quick.UnderRace() {
 		t.Skip("too slow for the race detector; run go test ./test/sim")
 	}
 	scenes, seeds := selected()

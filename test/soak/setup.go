@@ -89,8 +89,8 @@ func (l *life[K]) listOptions() waitlist.Options {
 // unsteadyClock returns a clock that is set back and forward by up to a second, now and then, and whose timers are
 // late.
 func unsteadyClock() waitlist.Clock {
-	c := &kit.HandClock{Under: lateClock{waitlist.SystemClock()}}
-	c.Bend = func(now time.Time) time.Time {
+	c := &kit.HookedClock{Base: lateClock{waitlist.SystemClock()}}
+	c.OnNow = func(now time.Time) time.Time {
 		if rand.IntN(10_000) == 0 {
 			c.Skew.Store(rand.Int64N(int64(time.Second)))
 		}

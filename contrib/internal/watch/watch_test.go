@@ -81,7 +81,7 @@ func TestForget_RacingScrapesNeverSeeACounterFall(t *testing.T) {
 	c := newCollector(2, nil)
 	Watch(c, waitlist.New[int](waitlist.Options{Name: "conn"}))
 	var wg sync.WaitGroup
-	rounds := quick.Sized(100, 25)
+	rounds := quick.FullOrShort(100, 25)
 	for range 4 {
 		wg.Go(func() {
 			last := 0.0
@@ -130,7 +130,7 @@ func TestPeers_AnUnhealthyOneIsNamedWithinTheBound(t *testing.T) {
 		list.Ack(0, peer)
 	}
 	require.Equal(t, values{"w/0": 1, "w/1": 1, "w/2": 1, "w/3": 1, "w/4": 1, "w/other": 45}, scrape(c, peerSuccesses))
-	for peer := range waitlist.PeerID(quick.Sized(50, 10)) {
+	for peer := range waitlist.PeerID(quick.FullOrShort(50, 10)) {
 		list.PeerDown(peer, nil)
 		require.EqualValues(t, 1, scrape(c, peerDown)["w/"+decimal(peer)])
 		for _, m := range Scraped {

@@ -207,7 +207,7 @@ func (s script) play(t *testing.T, start func(*cluster) quorumCall) (successes f
 func playAll(t *testing.T, scripts []script, short ...string) {
 	for _, s := range scripts {
 		t.Run(s.name, func(t *testing.T) {
-			if quick.UnderRace() || quick.Run() && !slices.Contains(short, s.name) {
+			if quick.UnderRace() || quick.Enabled() && !slices.Contains(short, s.name) {
 				t.Skip("it takes too many calls")
 			}
 			t.Parallel()

@@ -308,7 +308,7 @@ func TestMetadataCountsTowardTheLimitsOnMemory(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name == "empty entries" {
-				quick.Long(t)
+				quick.Skip(t)
 			}
 			run(t, func(c *cluster) {
 				c.members, c.keys = abc[:1], []string{"k"}

@@ -216,7 +216,7 @@ func TestCheckThatPanicsCountsAsFailed(t *testing.T) {
 func TestReadinessDoesNotFlapDuringAFault(t *testing.T) {
 	for name, fault := range map[string]struct{ begin, end func(*host) }{
 		"disk hangs":     {func(h *host) { h.latency.Store(int64(time.Hour)) }, func(h *host) { h.latency.Store(0) }},
-		"peer is frozen": {func(h *host) { h.Freeze() }, func(h *host) { h.Cut() }},
+		"peer is frozen": {func(h *host) { h.Freeze() }, func(h *host) { h.FreezeExisting() }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(c *cluster) {
@@ -341,7 +341,7 @@ func TestRollingRestartToNewAddressesFailsNoCall(t *testing.T) {
 			synctest.Wait()
 			n.Freeze() // the old address drops packets
 			calls.checkAllSucceed(20, 3*time.Second)
-			n.Cut() // only new connections reach the new address
+			n.FreezeExisting() // only new connections reach the new address
 			c.startWith(c.nodeConfig(n.name))
 			calls.checkAllSucceed(20, 2*time.Second)
 		}

@@ -98,7 +98,7 @@ func together(flows ...func()) {
 // scene runs a test with thousands of calls. A quick run has only those that are marked as short.
 func scene(t *testing.T, name string, short bool, test func(*cluster)) {
 	t.Run(name, func(t *testing.T) {
-		if quick.UnderRace() || quick.Run() && !short {
+		if quick.UnderRace() || quick.Enabled() && !short {
 			t.Skip("it takes too many calls")
 		}
 		t.Parallel()
@@ -266,7 +266,7 @@ func TestMaxInFlightLimitsWhatAReplicaOwes(t *testing.T) {
 func TestAdvisedLimitsLoseNothingAtThePeakAndKeepTheirGoodputBeyond(t *testing.T) {
 	const peak, capacity, latency = 100, 125, 100 * time.Millisecond
 	for name, config := range map[string]quorumrpc.MethodConfig{
-		"MaxInFlight": {MaxInFlight: finite.Limit(peak, timeout, latency)},
+		"MaxInFlight": {MaxInFlight: finite.RecommendedLimit(peak, timeout, latency)},
 		"MaxHandlers": {MaxHandlers: int(2 * peak * latency.Seconds())},
 		"Capacity":    {List: waitlist.Options{Capacity: int(peak * timeout.Seconds())}},
 	} {
@@ -315,7 +315,7 @@ func TestTwoStepOperationsThatShareADeadlineKeepTheirGoodput(t *testing.T) {
 		atLeast    float64
 	}{
 		"each method has half of the deadline": {math.MaxInt, 0.75}, // about 0.7 with the whole deadline
-		"operations are limited too":           {finite.Limit(capacity, timeout, 2*time.Second/capacity), 0.95},
+		"operations are limited too":           {finite.RecommendedLimit(capacity, timeout, 2*time.Second/capacity), 0.95},
 	} {
 		scene(t, name, false, func(c *cluster) {
 			c.config.List.Timeout = timeout / 2

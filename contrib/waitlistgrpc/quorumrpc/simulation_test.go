@@ -41,7 +41,7 @@ type simulation struct {
 
 func TestSimulation(t *testing.T) {
 	count := *seeds
-	if !quick.Run() && !quick.UnderRace() { // the race detector makes a seed several times slower
+	if !quick.Enabled() && !quick.UnderRace() { // the race detector makes a seed several times slower
 		count *= 10
 	}
 	for seed := range uint64(count) {
@@ -179,7 +179,7 @@ func (s *simulation) freeze(victim string) {
 	h := s.hosts[victim]
 	h.Freeze()
 	time.Sleep(s.upTo(30 * time.Second))
-	[]func(){h.Thaw, h.Cut}[s.rng.IntN(2)]()
+	[]func(){h.Thaw, h.FreezeExisting}[s.rng.IntN(2)]()
 }
 
 func (s *simulation) breakDisk(victim string) {

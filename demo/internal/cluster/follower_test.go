@@ -11,11 +11,12 @@ import (
 
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestMain(m *testing.M) {
 	wire.Patience = 24 * time.Hour
-	kit.Main(m)
+	kit.RunAndCheckLeaks(m)
 }
 
 // A leader that sends and does not read must not fill a follower's memory, and no
@@ -26,7 +27,7 @@ func TestFollower_EndsTheConnectionOfALeaderThatDoesNotRead(t *testing.T) {
 		require.NoError(t, err)
 		defer n.stop()
 		acks := 100_000
-		if kit.Quick() {
+		if quick.Enabled() {
 			n.ackBytes, acks = n.ackBytes/100, acks/100
 		}
 		near, far := net.Pipe()

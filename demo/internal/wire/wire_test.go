@@ -191,7 +191,7 @@ func FuzzFrames(f *testing.F) {
 // longest ids there are.
 func TestFrames_NoBatchOfALeaderIsTooLong(t *testing.T) {
 	var frame []byte
-	for size := range quick.Sized(2*MaxBatchBytes/MaxOp+2, 2) {
+	for size := range quick.FullOrShort(2*MaxBatchBytes/MaxOp+2, 2) {
 		for _, off := range []int{-1, 0, 1} {
 			each := max(0, min(MaxOp, size*MaxOp/4+off))
 			ops := slices.Repeat([]Op{{ID: 1<<64 - 1, Key: strings.Repeat("k", each)}}, MaxBatch)

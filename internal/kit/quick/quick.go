@@ -17,9 +17,9 @@ var UnderRace = sync.OnceValue(func() bool {
 	return info != nil && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 })
 
-// Run reports whether this is a quick run, which is the default. WAITLIST_FULL=1 selects the full
+// Enabled reports whether this is a quick run, which is the default. WAITLIST_FULL=1 selects the full
 // length, and -short overrides that.
-func Run() bool {
+func Enabled() bool {
 	switch full := os.Getenv("WAITLIST_FULL"); full {
 	case "", "0":
 		return true
@@ -30,18 +30,26 @@ func Run() bool {
 	}
 }
 
-// Long skips a test in a quick run, unless it is a subtest whose name is in except.
-func Long(t *testing.T, except ...string) {
+// Skip skips the test in a quick run.
+func Skip(t *testing.T) {
 	t.Helper()
-	if Run() && !slices.Contains(except, path.Base(t.Name())) {
+	if Enabled() {
 		t.Skip("needs WAITLIST_FULL=1")
 	}
 }
 
-// Sized returns small in a quick run, and otherwise full.
-func Sized(full, small int) int {
-	if Run() {
-		return small
+// SkipAllBut skips a subtest in a quick run, unless the subtest has one of the given names.
+func SkipAllBut(t *testing.T, names ...string) {
+	t.Helper()
+	if !slices.Contains(names, path.Base(t.Name())) {
+		Skip(t)
+	}
+}
+
+// FullOrShort returns short in a quick run, and otherwise full.
+func FullOrShort(full, short int) int {
+	if Enabled() {
+		return short
 	}
 	return full
 }

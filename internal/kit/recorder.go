@@ -12,9 +12,9 @@ import (
 
 // What many tests park, and why they refuse.
 var (
-	OfThree  = Majority(1, 2, 3)
-	OfOthers = Majority(7, 8, 9) // can be reached whoever of the three is down
-	ErrTest  = errors.New("test reason")
+	MajorityOf3      = Majority(1, 2, 3)
+	MajorityOfOthers = Majority(7, 8, 9) // can be reached whoever of the three is down
+	ErrTest          = errors.New("test reason")
 )
 
 // Ignore is a callback that does nothing.
@@ -24,7 +24,7 @@ func Ignore[K comparable](Outcome[K]) {}
 func PanicsWithKey(out Outcome[int]) { panic(fmt.Sprint("key ", out.Key)) }
 
 // Span returns n peers from first on.
-func Span(first PeerID, n int) []PeerID {
+func PeerRange(first PeerID, n int) []PeerID {
 	peers := make([]PeerID, n)
 	for i := range peers {
 		peers[i] = first + PeerID(i)
@@ -33,29 +33,29 @@ func Span(first PeerID, n int) []PeerID {
 }
 
 // Outcomes notes what callbacks are told.
-type Outcomes[K comparable] struct {
-	mu   sync.Mutex
-	List []Outcome[K] // read it only while nobody notes
+type Recorder[K comparable] struct {
+	mu       sync.Mutex
+	Outcomes []Outcome[K] // read it only while nobody notes
 }
 
 // Note is the callback.
-func (o *Outcomes[K]) Note(out Outcome[K]) {
+func (o *Recorder[K]) Record(out Outcome[K]) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.List = append(o.List, out)
+	o.Outcomes = append(o.Outcomes, out)
 }
 
 // Take returns what was noted since the last Take.
-func (o *Outcomes[K]) Take() []Outcome[K] {
+func (o *Recorder[K]) Take() []Outcome[K] {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	list := o.List
-	o.List = nil
+	list := o.Outcomes
+	o.Outcomes = nil
 	return list
 }
 
 // One returns the only outcome since the last Take.
-func (o *Outcomes[K]) One(t testing.TB) Outcome[K] {
+func (o *Recorder[K]) TakeOne(t testing.TB) Outcome[K] {
 	t.Helper()
 	list := o.Take()
 	require.Len(t, list, 1, "outcomes")
@@ -63,11 +63,11 @@ func (o *Outcomes[K]) One(t testing.TB) Outcome[K] {
 }
 
 // Keys returns the keys of what was noted, in order. It takes nothing.
-func (o *Outcomes[K]) Keys() []K {
+func (o *Recorder[K]) Keys() []K {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	keys := make([]K, 0, len(o.List))
-	for _, out := range o.List {
+	keys := make([]K, 0, len(o.Outcomes))
+	for _, out := range o.Outcomes {
 		keys = append(keys, out.Key)
 	}
 	return keys

@@ -8,7 +8,7 @@ import (
 )
 
 // SumOfEnds returns how many requests have ended.
-func SumOfEnds(st Stats) (sum uint64) {
+func TotalEnded(st Stats) (sum uint64) {
 	for _, n := range st.Ends() {
 		sum += n
 	}
@@ -16,7 +16,7 @@ func SumOfEnds(st Stats) (sum uint64) {
 }
 
 // EndsOf returns how many requests have ended in one way.
-func EndsOf(st Stats, end End) uint64 {
+func EndedAs(st Stats, end End) uint64 {
 	for e, n := range st.Ends() {
 		if e == end {
 			return n
@@ -34,27 +34,27 @@ func CheckInvariants(t testing.TB, inside any) {
 }
 
 // Audit checks the counters and the inside of a list of either kind that nobody is using.
-func Audit(t testing.TB, l interface {
+func CheckCounters(t testing.TB, l interface {
 	Len() int
 	Stats() Stats
 }) {
 	t.Helper()
 	st := l.Stats()
-	require.Equal(t, st.Added, uint64(st.Parked)+SumOfEnds(st), "Added is Parked and the ends: %+v", st)
+	require.Equal(t, st.Added, uint64(st.Parked)+TotalEnded(st), "Added is Parked and the ends: %+v", st)
 	require.Equal(t, st.Parked, l.Len())
 	CheckInvariants(t, l)
 }
 
 // RequireRoom checks that exactly n more requests fit into a list.
-func RequireRoom(t *testing.T, l *WaitingList[int], n int) {
+func RequireFreeCapacity(t *testing.T, l *WaitingList[int], n int) {
 	t.Helper()
 	for i := range n {
-		require.NoError(t, l.Add(1000+i, OfThree, Ignore))
+		require.NoError(t, l.Add(1000+i, MajorityOf3, Ignore))
 	}
-	require.ErrorIs(t, l.Add(2000, OfThree, Ignore), ErrFull)
-	_, err := l.Wait(t.Context(), 2001, OfThree, func() error { t.Error("sent"); return nil })
+	require.ErrorIs(t, l.Add(2000, MajorityOf3, Ignore), ErrFull)
+	_, err := l.Wait(t.Context(), 2001, MajorityOf3, func() error { t.Error("sent"); return nil })
 	require.ErrorIs(t, err, ErrFull)
-	Audit(t, l)
+	CheckCounters(t, l)
 	for i := range n {
 		require.True(t, l.Complete(1000+i, nil))
 	}

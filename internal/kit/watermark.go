@@ -9,7 +9,7 @@ import (
 )
 
 // Unswept keeps what a test leaves parked from expiring in the middle of another.
-var Unswept = Options{ManualSweep: true}
+var ManualSweepOptions = Options{ManualSweep: true}
 
 // ParkAt parks a request at each of the indexes.
 func ParkAt[I Integer](t testing.TB, w *WatermarkList[I], done Callback[I], indexes ...I) {
@@ -20,7 +20,7 @@ func ParkAt[I Integer](t testing.TB, w *WatermarkList[I], done Callback[I], inde
 }
 
 // SetRule sets a rule under which nothing is known of new members.
-func SetRule[I Integer](t testing.TB, w *WatermarkList[I], q Quorum) (completed int) {
+func MustSetQuorum[I Integer](t testing.TB, w *WatermarkList[I], q Quorum) (completed int) {
 	t.Helper()
 	completed, err := w.SetQuorum(q, nil)
 	require.NoError(t, err)
@@ -36,16 +36,16 @@ func AckAt[I Integer](w *WatermarkList[I], index I, peers ...PeerID) (last AckRe
 }
 
 // AwaitCalls waits until every call that a list has claimed has returned.
-func AwaitCalls[I Integer](w *WatermarkList[I]) {
+func AwaitCallbacks[I Integer](w *WatermarkList[I]) {
 	for w.Stats().Running > 0 {
 		runtime.Gosched()
 	}
 }
 
 // AuditMarks is Audit, and checks that no call is running and that nothing is parked that is reached.
-func AuditMarks[I Integer](t testing.TB, w *WatermarkList[I]) {
+func CheckWatermarkList[I Integer](t testing.TB, w *WatermarkList[I]) {
 	t.Helper()
-	Audit(t, w)
+	CheckCounters(t, w)
 	st := w.Stats()
 	require.Zero(t, st.Running)
 	require.Zero(t, st.AcksUnknown, "no key of a watermark list is unknown")

@@ -5,20 +5,20 @@ import (
 )
 
 // Fate is how a function ends.
-type Fate int
+type Termination int
 
 // The fates of a function.
 const (
-	Returns Fate = iota
+	Returns Termination = iota
 	Panics
-	Exits // its goroutine
+	Goexits // its goroutine
 )
 
 // OutcomeOf runs f on a goroutine of its own and tells how it ended.
-func OutcomeOf(f func()) (how Fate, value any) {
+func TerminationOf(f func()) (how Termination, value any) {
 	done := make(chan struct{})
 	go func() {
-		how = Exits
+		how = Goexits
 		defer close(done)
 		defer func() {
 			if value = recover(); value != nil {
@@ -33,11 +33,11 @@ func OutcomeOf(f func()) (how Fate, value any) {
 }
 
 // Leave ends the function that calls it as its fate says.
-func (f Fate) Leave() {
+func (f Termination) Perform() {
 	switch f {
 	case Panics:
 		panic("fate")
-	case Exits:
+	case Goexits:
 		runtime.Goexit()
 	}
 }
