@@ -7,33 +7,42 @@ import (
 	. "github.com/waitlist-go/waitlist"
 )
 
-// HandClock is a clock with which a test can interfere. Otherwise it is a FakeClock that counts what a list does
-// to it. What is not atomic is written while no list uses the clock.
+// StartTime is the initial time of the tests' fake clocks.
+var StartTime = time.Date(2024, 2, 29, 23, 59, 59, 0, time.UTC)
+
+// A HookedClock is a FakeClock that counts the calls that a list makes to it, and lets a test
+// intercept those calls. Set Base and the hooks only while no other goroutine uses the clock.
 type HookedClock struct {
 	*FakeClock
-	Base Clock // where readings and timers come from; nil: the FakeClock
 
-	Skew  atomic.Int64                  // what readings are off by, in nanoseconds; timers do not know of it
-	OnNow func(now time.Time) time.Time // what a reading becomes; nil: itself
-	// Meddle is called in place of each call that concerns the timer, with the call to make; nil: it is made.
+	// Base, if set, supplies the time and the timers instead of the FakeClock.
+	Base Clock
+	// Skew is added to the result of Now, in nanoseconds. It does not affect timers.
+	Skew atomic.Int64
+	// OnNow, if set, is called by Now with the current time. Now returns the hook's result.
+	OnNow func(now time.Time) time.Time
+	// OnTimerCall, if set, intercepts AfterFunc, Timer.Reset and Timer.Stop. The intercepted call
+	// takes effect only if the hook calls do. Reset and Stop return the hook's result.
 	OnTimerCall func(call TimerCall, d time.Duration, do func(d time.Duration) bool) bool
 
-	NowCalls, TimersSet, TimersFired atomic.Int32
+	NowCalls    atomic.Int32
+	TimersSet   atomic.Int32 // calls of AfterFunc and Timer.Reset
+	TimersFired atomic.Int32 // calls of a function that was passed to AfterFunc
 
-	lastTimer atomic.Pointer[hookedTimer] // the last that was made
+	lastTimer atomic.Pointer[hookedTimer] // from the latest call of AfterFunc
 }
 
-// TimerCall is a call that concerns a timer.
+// A TimerCall identifies the method that OnTimerCall intercepts.
 type TimerCall int
 
-// What a list does to a timer.
+// The methods that OnTimerCall intercepts.
 const (
-	TimerAfterFunc TimerCall = iota // by AfterFunc
+	TimerAfterFunc TimerCall = iota
 	TimerReset
 	TimerStop
 )
 
-// NewHandClock returns a clock that stands at FakeStart.
+// NewHookedClock returns a clock that is set to [StartTime] and has no hooks.
 func NewHookedClock() *HookedClock { return &HookedClock{FakeClock: NewFakeClock(StartTime)} }
 
 func (c *HookedClock) base() Clock {
@@ -43,7 +52,7 @@ func (c *HookedClock) base() Clock {
 	return c.FakeClock
 }
 
-// Now counts as a reading.
+// Now returns the current time, as changed by Skew and then by OnNow.
 func (c *HookedClock) Now() time.Time {
 	c.NowCalls.Add(1)
 	now := c.base().Now().Add(time.Duration(c.Skew.Load()))
@@ -53,7 +62,7 @@ func (c *HookedClock) Now() time.Time {
 	return now
 }
 
-// AfterFunc counts as an arming.
+// AfterFunc returns a timer whose calls are counted and pass through OnTimerCall.
 func (c *HookedClock) AfterFunc(d time.Duration, f func()) Timer {
 	t := &hookedTimer{clock: c, callback: func() { c.TimersFired.Add(1); f() }}
 	c.lastTimer.Store(t)
@@ -64,30 +73,32 @@ func (c *HookedClock) AfterFunc(d time.Duration, f func()) Timer {
 	return t
 }
 
-// Restless makes a clock move with each reading, as a real one does.
+// TickOnEveryNow sets OnNow so that each call of Now adds a nanosecond to the time. As with a real
+// clock, two consecutive calls then return different times.
 func (c *HookedClock) TickOnEveryNow() {
 	c.OnNow = func(now time.Time) time.Time { return now.Add(time.Duration(c.NowCalls.Load())) }
 }
 
-// Begin begins the call of the last timer that was made: it cannot be stopped any more. Finish makes the call.
+// ExpireTimer puts the latest timer in the state of a real timer that has expired, but whose
+// function has not started yet: Stop returns false. Call RunTimerFunc to run the function.
 func (c *HookedClock) ExpireTimer() {
 	if t := c.lastTimer.Load(); t.Timer != nil {
 		t.Timer.Stop()
 	}
 }
 
-// Finish calls what the last timer was made for, whether or not it has begun.
+// RunTimerFunc calls the function of the latest timer, whether or not that timer has expired.
 func (c *HookedClock) RunTimerFunc() { c.lastTimer.Load().callback() }
 
-// Fire calls the last timer that was made before its time.
+// FireTimer fires the latest timer immediately, without advancing the clock.
 func (c *HookedClock) FireTimer() {
 	c.ExpireTimer()
 	c.RunTimerFunc()
 }
 
-// handTimer is a timer of a HandClock.
+// A hookedTimer is a timer of a HookedClock.
 type hookedTimer struct {
-	Timer    // nil while AfterFunc has not made it
+	Timer    // nil until the base clock's AfterFunc has been called
 	clock    *HookedClock
 	callback func()
 }

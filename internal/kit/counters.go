@@ -7,7 +7,7 @@ import (
 	. "github.com/waitlist-go/waitlist"
 )
 
-// SumOfEnds returns how many requests have ended.
+// TotalEnded returns how many requests have ended.
 func TotalEnded(st Stats) (sum uint64) {
 	for _, n := range st.Ends() {
 		sum += n
@@ -15,7 +15,7 @@ func TotalEnded(st Stats) (sum uint64) {
 	return sum
 }
 
-// EndsOf returns how many requests have ended in one way.
+// EndedAs returns how many requests have ended with the given End.
 func EndedAs(st Stats, end End) uint64 {
 	for e, n := range st.Ends() {
 		if e == end {
@@ -25,34 +25,40 @@ func EndedAs(st Stats, end End) uint64 {
 	return 0
 }
 
-// CheckInvariants looks inside a list or a session, if the build tag waitlistproof is set.
-func CheckInvariants(t testing.TB, inside any) {
+// CheckInvariants checks the internal invariants of a list or a session. It does nothing unless the
+// build tag waitlistproof is set.
+func CheckInvariants(t testing.TB, listOrSession any) {
 	t.Helper()
-	if l, ok := inside.(interface{ CheckInvariants() error }); ok {
+	if l, ok := listOrSession.(interface{ CheckInvariants() error }); ok {
 		require.NoError(t, l.CheckInvariants())
 	}
 }
 
-// Audit checks the counters and the inside of a list of either kind that nobody is using.
+// CheckCounters checks that the Stats of a list add up and agree with Len, and then calls
+// [CheckInvariants]. No other goroutine may be using the list.
 func CheckCounters(t testing.TB, l interface {
 	Len() int
 	Stats() Stats
 }) {
 	t.Helper()
 	st := l.Stats()
-	require.Equal(t, st.Added, uint64(st.Parked)+TotalEnded(st), "Added is Parked and the ends: %+v", st)
-	require.Equal(t, st.Parked, l.Len())
+	require.Equal(t, st.Added, uint64(st.Parked)+TotalEnded(st), "Added must equal Parked plus the ended requests: %+v", st)
+	require.Equal(t, st.Parked, l.Len(), "Len must equal Stats.Parked")
 	CheckInvariants(t, l)
 }
 
-// RequireRoom checks that exactly n more requests fit into a list.
+// RequireFreeCapacity checks that the list accepts exactly n more requests. It uses keys from 1000
+// to 2001, and completes the requests that it adds.
 func RequireFreeCapacity(t *testing.T, l *WaitingList[int], n int) {
 	t.Helper()
 	for i := range n {
 		require.NoError(t, l.Add(1000+i, MajorityOf3, Ignore))
 	}
 	require.ErrorIs(t, l.Add(2000, MajorityOf3, Ignore), ErrFull)
-	_, err := l.Wait(t.Context(), 2001, MajorityOf3, func() error { t.Error("sent"); return nil })
+	_, err := l.Wait(t.Context(), 2001, MajorityOf3, func() error {
+		t.Error("a rejected Wait must not call send")
+		return nil
+	})
 	require.ErrorIs(t, err, ErrFull)
 	CheckCounters(t, l)
 	for i := range n {

@@ -11,17 +11,15 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-// FakeStart is where the clocks of the tests begin.
-var StartTime = time.Date(2024, 2, 29, 23, 59, 59, 0, time.UTC)
-
-// Stage is a list on a fake clock, with a session.
+// A KeyedFixture is a WaitingList on a fake clock, with a session for its requests.
 type KeyedFixture struct {
 	*WaitingList[string]
 	Clock   *FakeClock
 	Session *Session
 }
 
-// NewStage makes an empty stage. In a [Quick] run it has few shards, since each costs a lock in every scan.
+// NewKeyedFixture returns a fixture with an empty list. It replaces opts.Clock. In a quick run the
+// list has few shards by default, since every scan of the list locks each shard.
 func NewKeyedFixture(opts Options) *KeyedFixture {
 	clock := NewFakeClock(StartTime)
 	opts.Clock = clock
@@ -29,52 +27,54 @@ func NewKeyedFixture(opts Options) *KeyedFixture {
 	return &KeyedFixture{New[string](opts), clock, new(Session)}
 }
 
-// Park adds an entry that each of the Endings can end.
-func (s *KeyedFixture) Park(t *testing.T, key string, done Callback[string]) {
+// Park adds a request that any of the [Endings] can end. The request needs [MajorityOf3], belongs
+// to the fixture's session, and times out after an hour.
+func (f *KeyedFixture) Park(t *testing.T, key string, done Callback[string]) {
 	t.Helper()
-	require.NoError(t, s.Add(key, MajorityOf3, done, InSession(s.Session), Timeout(time.Hour)))
+	require.NoError(t, f.Add(key, MajorityOf3, done, InSession(f.Session), Timeout(time.Hour)))
 }
 
-// An Ending is a way to end an entry of a Stage that was added and not waited for.
+// An Ending is one way to end a request that was added as [KeyedFixture.Park] adds it.
 type Ending struct {
 	Name    string
-	End     End
-	EndsAll bool // it ends everything on the stage
-	Run     func(s *KeyedFixture, key string)
+	End     End  // the End of the request's outcome
+	EndsAll bool // Run also ends the fixture's other requests
+	Run     func(f *KeyedFixture, key string)
 }
 
-// Endings are all of them.
+// Endings lists the ways to end a single request. It leaves out those that apply only to Wait, such
+// as canceling the context.
 var Endings = []Ending{
-	{"Ack", EndReached, false, func(s *KeyedFixture, key string) { s.Ack(key, 1); s.Ack(key, 2) }},
-	{"AckWith", EndReached, false, func(s *KeyedFixture, key string) { s.AckWith(key, 1, "a"); s.AckWith(key, 3, "b") }},
-	{"AckBatch", EndReached, false, func(s *KeyedFixture, key string) {
-		s.AckBatch([]string{key, "unknown"}, 1)
-		s.AckBatch([]string{"unknown", key, key}, 3)
+	{"Ack", EndReached, false, func(f *KeyedFixture, key string) { f.Ack(key, 1); f.Ack(key, 2) }},
+	{"AckWith", EndReached, false, func(f *KeyedFixture, key string) { f.AckWith(key, 1, "a"); f.AckWith(key, 3, "b") }},
+	{"AckBatch", EndReached, false, func(f *KeyedFixture, key string) {
+		f.AckBatch([]string{key, "unknown"}, 1)
+		f.AckBatch([]string{"unknown", key, key}, 3)
 	}},
-	{"Nack then Ack", EndReached, false, func(s *KeyedFixture, key string) {
-		s.Nack(key, 1, ErrTest)
-		s.Ack(key, 1)
-		s.Ack(key, 2)
+	{"Nack then Ack", EndReached, false, func(f *KeyedFixture, key string) {
+		f.Nack(key, 1, ErrTest)
+		f.Ack(key, 1)
+		f.Ack(key, 2)
 	}},
-	{"Nack", EndUnreachable, false, func(s *KeyedFixture, key string) { s.Nack(key, 1, ErrTest); s.Nack(key, 2, ErrTest) }},
-	{"PeerDown", EndUnreachable, true, func(s *KeyedFixture, _ string) {
-		s.PeerDown(1, ErrTest)
-		s.PeerDown(2, ErrTest)
-		s.PeerUp(1)
-		s.PeerUp(2)
+	{"Nack", EndUnreachable, false, func(f *KeyedFixture, key string) { f.Nack(key, 1, ErrTest); f.Nack(key, 2, ErrTest) }},
+	{"PeerDown", EndUnreachable, true, func(f *KeyedFixture, _ string) {
+		f.PeerDown(1, ErrTest)
+		f.PeerDown(2, ErrTest)
+		f.PeerUp(1)
+		f.PeerUp(2)
 	}},
-	{"Complete", EndCompleted, false, func(s *KeyedFixture, key string) { s.Complete(key, "value") }},
-	{"Fail", EndFailed, false, func(s *KeyedFixture, key string) { s.Fail(key, ErrTest) }},
-	{"FailFunc", EndFailed, false, func(s *KeyedFixture, key string) {
-		s.FailFunc(func(k string) bool { return k == key }, ErrTest)
+	{"Complete", EndCompleted, false, func(f *KeyedFixture, key string) { f.Complete(key, "value") }},
+	{"Fail", EndFailed, false, func(f *KeyedFixture, key string) { f.Fail(key, ErrTest) }},
+	{"FailFunc", EndFailed, false, func(f *KeyedFixture, key string) {
+		f.FailFunc(func(k string) bool { return k == key }, ErrTest)
 	}},
-	{"FailAll", EndFailed, true, func(s *KeyedFixture, _ string) { s.FailAll(ErrTest) }},
-	{"deadline", EndTimedOut, true, func(s *KeyedFixture, _ string) { s.Clock.Advance(time.Hour); s.Sweep() }},
-	{"Session.End", EndSession, true, func(s *KeyedFixture, _ string) { s.Session.End(ErrTest) }},
-	{"Close", EndClosed, true, func(s *KeyedFixture, _ string) { _ = s.Close() }},
-	{"Shutdown", EndClosed, true, func(s *KeyedFixture, _ string) {
-		over, cancel := context.WithCancel(context.Background())
+	{"FailAll", EndFailed, true, func(f *KeyedFixture, _ string) { f.FailAll(ErrTest) }},
+	{"deadline", EndTimedOut, true, func(f *KeyedFixture, _ string) { f.Clock.Advance(time.Hour); f.Sweep() }},
+	{"Session.End", EndSession, true, func(f *KeyedFixture, _ string) { f.Session.End(ErrTest) }},
+	{"Close", EndClosed, true, func(f *KeyedFixture, _ string) { _ = f.Close() }},
+	{"Shutdown", EndClosed, true, func(f *KeyedFixture, _ string) {
+		canceled, cancel := context.WithCancel(context.Background())
 		cancel()
-		_ = s.Shutdown(over)
+		_ = f.Shutdown(canceled)
 	}},
 }

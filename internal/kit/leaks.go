@@ -11,10 +11,10 @@ import (
 
 var runnableState = regexp.MustCompile(`in state (runnable|running|preempted)`)
 
-// Leaks is [goleak.Find], but tries again while a goroutine that it finds can run. That one may be about to exit, and a
-// busy machine can delay it for longer than goleak waits.
+// FindLeaks is [goleak.Find], but retries while a goroutine that it finds is runnable. Such a
+// goroutine may be about to exit, and a busy machine can delay it for longer than goleak waits.
 func FindLeaks(opts ...goleak.Option) (err error) {
-	for range 200 { // over a minute, for one that spins
+	for range 200 { // gives up on a spinning goroutine after more than a minute
 		if err = goleak.Find(opts...); err == nil || !runnableState.MatchString(err.Error()) {
 			break
 		}
@@ -22,7 +22,8 @@ func FindLeaks(opts ...goleak.Option) (err error) {
 	return err
 }
 
-// Main is a TestMain that fails if the tests leave a goroutine behind.
+// RunAndCheckLeaks is the body of a TestMain. It runs the tests, and fails if they leak a
+// goroutine.
 func RunAndCheckLeaks(m *testing.M) {
 	if m.Run() != 0 {
 		return // go test exits with the result of Run

@@ -20,10 +20,3 @@ type List[K comparable] interface {
 	Close() error
 	Done() <-chan struct{}
 }
-
-// Poison overwrites a list's free memory if the build tag waitlistproof is set, so that a stale reference fails.
-func PoisonFreeMemory(list any) {
-	if p, ok := list.(interface{ Poison() }); ok {
-		p.Poison()
-	}
-}

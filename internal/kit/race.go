@@ -10,8 +10,9 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-// Rounds returns how often to try a race that deserves n tries. A [Quick] run makes 1% of them, and at most 16.
-// WAITLIST_ROUNDS, if set, is the limit instead.
+// Rounds returns how many rounds of a race to run, given that a full run has n. A quick run has 1%
+// of n, but at least 1 and at most 16. If WAITLIST_ROUNDS is set, Rounds instead returns the
+// smaller of n and that value.
 func Rounds(n int) int {
 	if text := os.Getenv("WAITLIST_ROUNDS"); text != "" {
 		limit, err := strconv.Atoi(text)
@@ -23,12 +24,12 @@ func Rounds(n int) int {
 	return quick.FullOrShort(n, max(1, min(n/100, 16)))
 }
 
-// Collide runs the racers n times, each on a goroutine of its own and released together. Before each round it
-// calls prepare, and after it check, both on the goroutine of the test. The racers spin at the barrier, so that
-// they start within a fraction of a microsecond.
+// Race runs n rounds. Each round calls prepare, runs all the racers concurrently, and calls check
+// once they have returned. prepare and check run on the caller's goroutine. The racers spin at a
+// barrier, so that they start as close together as possible.
 func Race(n int, prepare, check func(), racers ...func()) {
 	var arrived atomic.Int64
-	var back sync.WaitGroup
+	var returned sync.WaitGroup
 	start := make(chan struct{})
 	defer close(start)
 	for _, racer := range racers {
@@ -42,22 +43,22 @@ func Race(n int, prepare, check func(), racers ...func()) {
 					runtime.Gosched()
 				}
 				racer()
-				back.Done()
+				returned.Done()
 			}
 		}()
 	}
 	for range n {
 		prepare()
-		back.Add(len(racers))
+		returned.Add(len(racers))
 		for range racers {
 			start <- struct{}{}
 		}
-		back.Wait()
+		returned.Wait()
 		check()
 	}
 }
 
-// IsClosed tells whether a channel is closed.
+// IsClosed reports whether c is closed, without blocking.
 func IsClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
@@ -65,13 +66,4 @@ func IsClosed(c <-chan struct{}) bool {
 	default:
 		return false
 	}
-}
-
-// HeapInUse returns how many bytes of the heap are reachable.
-func HeapInUse() int64 {
-	runtime.GC()
-	runtime.GC() // what a sync.Pool keeps survives the first
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
 }

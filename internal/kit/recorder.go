@@ -1,8 +1,6 @@
 package kit
 
 import (
-	"errors"
-	"fmt"
 	"sync"
 	"testing"
 
@@ -10,64 +8,43 @@ import (
 	. "github.com/waitlist-go/waitlist"
 )
 
-// What many tests park, and why they refuse.
-var (
-	MajorityOf3      = Majority(1, 2, 3)
-	MajorityOfOthers = Majority(7, 8, 9) // can be reached whoever of the three is down
-	ErrTest          = errors.New("test reason")
-)
-
-// Ignore is a callback that does nothing.
-func Ignore[K comparable](Outcome[K]) {}
-
-// PanicsWithKey is a callback that panics.
-func PanicsWithKey(out Outcome[int]) { panic(fmt.Sprint("key ", out.Key)) }
-
-// Span returns n peers from first on.
-func PeerRange(first PeerID, n int) []PeerID {
-	peers := make([]PeerID, n)
-	for i := range peers {
-		peers[i] = first + PeerID(i)
-	}
-	return peers
-}
-
-// Outcomes notes what callbacks are told.
+// A Recorder collects the outcomes that its Record method receives. The zero value is ready to use,
+// and the methods are safe for concurrent use.
 type Recorder[K comparable] struct {
 	mu       sync.Mutex
-	Outcomes []Outcome[K] // read it only while nobody notes
+	Outcomes []Outcome[K] // read it only while no goroutine can call Record
 }
 
-// Note is the callback.
-func (o *Recorder[K]) Record(out Outcome[K]) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.Outcomes = append(o.Outcomes, out)
+// Record is a Callback that appends out to the recorded outcomes.
+func (r *Recorder[K]) Record(out Outcome[K]) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.Outcomes = append(r.Outcomes, out)
 }
 
-// Take returns what was noted since the last Take.
-func (o *Recorder[K]) Take() []Outcome[K] {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	list := o.Outcomes
-	o.Outcomes = nil
-	return list
+// Take removes and returns the recorded outcomes.
+func (r *Recorder[K]) Take() []Outcome[K] {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	outcomes := r.Outcomes
+	r.Outcomes = nil
+	return outcomes
 }
 
-// One returns the only outcome since the last Take.
-func (o *Recorder[K]) TakeOne(t testing.TB) Outcome[K] {
+// TakeOne is like Take, but fails the test unless there is exactly one outcome.
+func (r *Recorder[K]) TakeOne(t testing.TB) Outcome[K] {
 	t.Helper()
-	list := o.Take()
-	require.Len(t, list, 1, "outcomes")
-	return list[0]
+	outcomes := r.Take()
+	require.Len(t, outcomes, 1, "the callback must have been called exactly once")
+	return outcomes[0]
 }
 
-// Keys returns the keys of what was noted, in order. It takes nothing.
-func (o *Recorder[K]) Keys() []K {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	keys := make([]K, 0, len(o.Outcomes))
-	for _, out := range o.Outcomes {
+// Keys returns the keys of the recorded outcomes, in order. It does not remove the outcomes.
+func (r *Recorder[K]) Keys() []K {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	keys := make([]K, 0, len(r.Outcomes))
+	for _, out := range r.Outcomes {
 		keys = append(keys, out.Key)
 	}
 	return keys

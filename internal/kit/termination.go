@@ -4,17 +4,21 @@ import (
 	"runtime"
 )
 
-// Fate is how a function ends.
+// A Termination is how a function ends: it returns, panics or calls runtime.Goexit.
 type Termination int
 
-// The fates of a function.
+// The ways in which a function can end.
 const (
 	Returns Termination = iota
 	Panics
-	Goexits // its goroutine
+	Goexits
 )
 
-// OutcomeOf runs f on a goroutine of its own and tells how it ended.
+// PanicValue is the value with which [Termination.Perform] panics.
+const PanicValue = "test panic"
+
+// TerminationOf runs f on a new goroutine, and reports how f ended. If f panicked, value is the
+// value of the panic.
 func TerminationOf(f func()) (how Termination, value any) {
 	done := make(chan struct{})
 	go func() {
@@ -32,11 +36,11 @@ func TerminationOf(f func()) (how Termination, value any) {
 	return how, value
 }
 
-// Leave ends the function that calls it as its fate says.
-func (f Termination) Perform() {
-	switch f {
+// Perform returns, panics with [PanicValue] or calls runtime.Goexit, according to t.
+func (t Termination) Perform() {
+	switch t {
 	case Panics:
-		panic("fate")
+		panic(PanicValue)
 	case Goexits:
 		runtime.Goexit()
 	}

@@ -8,9 +8,6 @@ import (
 	. "github.com/waitlist-go/waitlist"
 )
 
-// Unswept keeps what a test leaves parked from expiring in the middle of another.
-var ManualSweepOptions = Options{ManualSweep: true}
-
 // ParkAt parks a request at each of the indexes.
 func ParkAt[I Integer](t testing.TB, w *WatermarkList[I], done Callback[I], indexes ...I) {
 	t.Helper()
@@ -19,7 +16,7 @@ func ParkAt[I Integer](t testing.TB, w *WatermarkList[I], done Callback[I], inde
 	}
 }
 
-// SetRule sets a rule under which nothing is known of new members.
+// MustSetQuorum calls SetQuorum without match indexes, and fails the test on an error.
 func MustSetQuorum[I Integer](t testing.TB, w *WatermarkList[I], q Quorum) (completed int) {
 	t.Helper()
 	completed, err := w.SetQuorum(q, nil)
@@ -27,7 +24,7 @@ func MustSetQuorum[I Integer](t testing.TB, w *WatermarkList[I], q Quorum) (comp
 	return completed
 }
 
-// AckAt hands in acks of one index and returns the last result.
+// AckAt acks index on behalf of each peer, and returns the result of the last Ack.
 func AckAt[I Integer](w *WatermarkList[I], index I, peers ...PeerID) (last AckResult) {
 	for _, peer := range peers {
 		last = w.Ack(index, peer)
@@ -35,24 +32,25 @@ func AckAt[I Integer](w *WatermarkList[I], index I, peers ...PeerID) (last AckRe
 	return last
 }
 
-// AwaitCalls waits until every call that a list has claimed has returned.
+// AwaitCallbacks waits until the callbacks of all claimed requests have returned.
 func AwaitCallbacks[I Integer](w *WatermarkList[I]) {
 	for w.Stats().Running > 0 {
 		runtime.Gosched()
 	}
 }
 
-// AuditMarks is Audit, and checks that no call is running and that nothing is parked that is reached.
+// CheckWatermarkList calls [CheckCounters]. It also checks that no callback is running, and that
+// every parked request is above the watermark.
 func CheckWatermarkList[I Integer](t testing.TB, w *WatermarkList[I]) {
 	t.Helper()
 	CheckCounters(t, w)
 	st := w.Stats()
-	require.Zero(t, st.Running)
-	require.Zero(t, st.AcksUnknown, "no key of a watermark list is unknown")
+	require.Zero(t, st.Running, "no callback may still be running")
+	require.Zero(t, st.AcksUnknown, "a WatermarkList must not count an ack as unknown")
 	n := 0
 	for p := range w.All() {
 		n++
-		require.Greater(t, p.Key, w.Watermark(), "parked, but reached")
+		require.Greater(t, p.Key, w.Watermark(), "a parked request must be above the watermark")
 	}
-	require.Equal(t, st.Parked, n)
+	require.Equal(t, st.Parked, n, "All must yield every parked request")
 }

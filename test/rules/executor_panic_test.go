@@ -20,7 +20,7 @@ func TestExecutor_ThatPanicsOrExitsLosesNoCallback(t *testing.T) {
 		value    any // of the panic that reaches the caller
 		reports  int
 	}{
-		{"panics", kit.Panics, false, kit.Panics, "fate", 0},
+		{"panics", kit.Panics, false, kit.Panics, kit.PanicValue, 0},
 		{"panics with OnPanic", kit.Panics, true, kit.Returns, nil, 3},
 		{"exits", kit.Goexits, false, kit.Goexits, nil, 0},
 		{"exits with OnPanic", kit.Goexits, true, kit.Goexits, nil, 0},

@@ -230,7 +230,7 @@ func TestRemind_ThatOutlivesItsEntryDoesNotRescheduleAnother(t *testing.T) {
 
 func TestRemind_NotAgainAfterAPanicOrExit(t *testing.T) {
 	for _, how := range []kit.Termination{kit.Panics, kit.Goexits} {
-		s := kit.NewKeyedFixture(Options{OnPanic: func(key, value any, _ []byte) { require.Equal(t, [2]any{"k", "fate"}, [2]any{key, value}) }})
+		s := kit.NewKeyedFixture(Options{OnPanic: func(key, value any, _ []byte) { require.Equal(t, [2]any{"k", kit.PanicValue}, [2]any{key, value}) }})
 		called := 0
 		require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore, Timeout(time.Hour), Remind(time.Second, func(Tally) time.Duration {
 			called++

@@ -11,14 +11,15 @@ import (
 	"testing"
 )
 
-// UnderRace reports whether the race detector is built in.
+// UnderRace reports whether the race detector is built in. The detector slows code down, allocates
+// memory, and makes a sync.Pool drop items at random.
 var UnderRace = sync.OnceValue(func() bool {
 	info, _ := debug.ReadBuildInfo()
 	return info != nil && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 })
 
-// Enabled reports whether this is a quick run, which is the default. WAITLIST_FULL=1 selects the full
-// length, and -short overrides that.
+// Enabled reports whether this is a quick run, which is the default. WAITLIST_FULL=1 selects the
+// full length, and -short overrides that.
 func Enabled() bool {
 	switch full := os.Getenv("WAITLIST_FULL"); full {
 	case "", "0":

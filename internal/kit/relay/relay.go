@@ -33,7 +33,8 @@ func Start(t testing.TB, listener net.Listener, dial func() (net.Conn, error)) *
 // Freeze stops all connections, even new ones.
 func (r *Relay) Freeze() { r.change(func() { r.frozen = math.MaxInt }) }
 
-// FreezeExisting stops the connections that are open, and tells neither side. New connections work.
+// FreezeExisting stops the connections that are open, and notifies neither side. New connections
+// work.
 func (r *Relay) FreezeExisting() { r.change(func() { r.frozen = r.accepted }) }
 
 // Thaw lets all connections work again.
