@@ -41,6 +41,20 @@ var callable = map[string]func(s *fixture){
 			w.Watermark()
 		}
 	},
+	"Ack, Fail and the like": func(s *fixture) {
+		if l, ok := s.eitherList.(keyedList); ok {
+			l.Ack(21, 1)
+			l.AckWith(21, 9, "value")
+			l.AckBatch([]int{21}, 9)
+			l.Nack(21, 1, kit.ErrTest)
+			l.Complete(21, "value")
+			l.Get(21)
+			l.Fail(21, kit.ErrTest)
+			l.FailFunc(func(key int) bool { return key == 21 }, kit.ErrTest)
+			l.PeerDown(1, nil)
+			l.PeerUp(1)
+		}
+	},
 	"Wait with a send": func(s *fixture) {
 		if l, ok := s.eitherList.(keyedList); ok {
 			_, _ = l.Wait(context.Background(), 99, kit.MajorityOf3, func() error { l.Fail(99, nil); return nil })
@@ -50,74 +64,93 @@ var callable = map[string]func(s *fixture){
 	"Close":    func(s *fixture) { _ = s.Close(); s.Done() },
 }
 
-// waysByKey end one entry of a WaitingList. Those marked with endsAll end the other entries too.
-var waysByKey = []struct {
-	name    string
-	end     End
-	endsAll bool
-	run     func(l keyedList, key int)
-}{
-	{"Ack", EndReached, false, func(l keyedList, key int) { l.Ack(key, 1); l.Ack(key, 9) }},
-	{"AckWith", EndReached, false, func(l keyedList, key int) { l.AckWith(key, 1, "a"); l.AckWith(key, 9, "b") }},
-	{"AckBatch", EndReached, false, func(l keyedList, key int) { l.Ack(key, 1); l.AckBatch([]int{key}, 9) }},
-	{"Nack", EndUnreachable, false, func(l keyedList, key int) { l.Nack(key, 1, kit.ErrTest) }},
-	{"Complete", EndCompleted, false, func(l keyedList, key int) { l.Complete(key, "value") }},
-	{"Fail", EndFailed, false, func(l keyedList, key int) { l.Fail(key, kit.ErrTest) }},
-	{"FailFunc", EndFailed, false, func(l keyedList, key int) {
-		l.FailFunc(func(k int) bool { return l.Len() > 0 && k == key }, kit.ErrTest)
-	}},
-	{"Fail in a loop", EndFailed, false, func(l keyedList, key int) {
-		for p := range l.All() {
-			l.Get(p.Key)
-			l.Fail(key, kit.ErrTest)
-		}
-	}},
-	{"PeerDown", EndUnreachable, true, func(l keyedList, _ int) { l.PeerDown(1, nil); l.PeerUp(1) }},
+// inlineExecutors returns values of Options.Executor that run a callback on the calling goroutine.
+func inlineExecutors() []func(func()) {
+	return []func(func()){nil, func(run func()) { run() }}[:quick.FullOrShort(2, 1)]
 }
 
-// Each case parks the entries 20 and 21, and ends either 20 or both. Their callbacks make one call.
-func TestCallback_OfEveryEndOfBothListsMayCallEverything(t *testing.T) {
-	test := func(t *testing.T, build func(Options) *fixture, w bulkEnding, endsBoth bool) {
-		// otherEnd is how the call ends entry 21, or 0 if that is not checked.
-		try := func(name string, call func(*fixture), otherEnd End) {
-			if endsBoth { // entry 21 is claimed before the first callback runs
-				otherEnd = w.end
-			}
-			for _, executor := range []func(func()){nil, func(run func()) { run() }}[:quick.FullOrShort(2, 1)] {
-				s := build(Options{Executor: executor})
-				var first, second kit.Recorder[int]
-				s.park(t, 20, func(out Outcome[int]) { first.Record(out); call(s); call(s) })
-				s.park(t, 21, func(out Outcome[int]) { second.Record(out); call(s) })
-				w.run(s)
-				require.Equal(t, []int{20}, first.Keys(), name)
-				closed := w.end == EndClosed || name == "Shutdown" || name == "Close"
-				require.Equal(t, closed, s.add(5000, kit.Ignore) != nil, name)
-				require.NoError(t, s.Close())
-				<-s.Done()
-				out, other := first.TakeOne(t), second.TakeOne(t)
-				require.Equal(t, w.end, out.End, name)
-				if otherEnd != 0 {
-					require.Equal(t, otherEnd, other.End, name)
-				}
-				s.checkIdle(t)
-			}
-		}
+// Both requests are claimed before the first callback runs, so no call can change their outcomes.
+func TestCallback_MayCallAnyMethodWhenManyRequestsEnd(t *testing.T) {
+	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, ending bulkEnding) {
 		for name, call := range callable {
-			try(name, call, 0)
+			for _, executor := range inlineExecutors() {
+				f := build(Options{Executor: executor})
+				var first, second kit.Recorder[int]
+				f.park(t, 20, func(out Outcome[int]) { first.Record(out); call(f); call(f) })
+				f.park(t, 21, func(out Outcome[int]) { second.Record(out); call(f) })
+				ending.run(f)
+				require.Equal(t, []int{20}, first.Keys(), name)
+				closed := ending.end == EndClosed || name == "Shutdown" || name == "Close"
+				require.Equal(t, closed, f.add(5000, kit.Ignore) != nil, name)
+				require.NoError(t, f.Close())
+				<-f.Done()
+				require.Equal(t, ending.end, first.TakeOne(t).End, name)
+				require.Equal(t, ending.end, second.TakeOne(t).End, name)
+				f.checkIdle(t)
+			}
 		}
-		for _, inner := range waysByKey {
-			try(inner.name, func(s *fixture) {
-				if l, ok := s.eitherList.(keyedList); ok {
-					inner.run(l, 21)
-				}
-			}, inner.end)
-		}
+	})
+}
+
+// The outer ending ends the first request. That request's callback runs the inner ending on the
+// second request, which is still parked unless the outer ending ends all requests.
+func TestCallback_MayCallAnyMethodWhenOneRequestEnds(t *testing.T) {
+	// The extra endings call the list from a predicate or a loop, where no lock may be held either.
+	endings := slices.Concat(kit.Endings, []kit.Ending{
+		{Name: "FailFunc that calls Len", End: EndFailed, Run: func(f *kit.KeyedFixture, key string) {
+			f.FailFunc(func(k string) bool { return f.Len() > 0 && k == key }, kit.ErrTest)
+		}},
+		{Name: "Fail in a loop", End: EndFailed, Run: func(f *kit.KeyedFixture, key string) {
+			for parked := range f.All() {
+				f.Get(parked.Key)
+				f.Fail(key, kit.ErrTest)
+			}
+		}},
+		{Name: "FailAll in a loop", End: EndFailed, EndsAll: true, Run: func(f *kit.KeyedFixture, _ string) {
+			for range f.All() {
+				f.FailAll(nil)
+			}
+		}},
+	})
+	callOtherMethods := func(f *kit.KeyedFixture) {
+		_, _, _, _ = f.Len(), f.Stats(), slices.Collect(f.All()), f.Oldest(2)
+		_, _, _ = f.Sweep(), f.Session.Len(), f.Done()
+		_ = f.Add("first", kit.MajorityOfOthers, kit.Ignore)
+		_, _ = f.Wait(canceledContext(), "canceled", kit.MajorityOfOthers, nil)
+		_ = f.Add("canceled", kit.MajorityOfOthers, kit.Ignore)
+		_, _ = f.Wait(t.Context(), "sent", kit.MajorityOfOthers, func() error { f.Fail("sent", nil); return nil })
 	}
-	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, w bulkEnding) { test(t, build, w, true) })
-	for _, w := range waysByKey {
-		t.Run("by key/"+w.name, func(t *testing.T) {
-			run := func(s *fixture) int { w.run(s.eitherList.(keyedList), 20); return -1 }
-			test(t, listKinds[0].newFixture, bulkEnding{w.name, w.end, run}, w.endsAll)
+	test := func(t *testing.T, outer, inner kit.Ending, executor func(func())) {
+		f := kit.NewKeyedFixture(Options{Executor: executor})
+		call := func() { callOtherMethods(f); inner.Run(f, "second") }
+		var first, second kit.Recorder[string]
+		f.Park(t, "first", func(out Outcome[string]) { first.Record(out); call(); call() })
+		f.Park(t, "second", func(out Outcome[string]) { second.Record(out); call() })
+		outer.Run(f, "first")
+		require.Equal(t, []string{"first"}, first.Keys(), inner.Name)
+		closed := outer.End == EndClosed || inner.End == EndClosed
+		require.Equal(t, closed, f.Add("new", kit.MajorityOf3, kit.Ignore) != nil, inner.Name)
+		require.NoError(t, f.Close())
+		<-f.Done()
+
+		wantSecond := inner.End
+		if outer.EndsAll {
+			wantSecond = outer.End
+		}
+		require.Equal(t, outer.End, first.TakeOne(t).End, inner.Name)
+		require.Equal(t, wantSecond, second.TakeOne(t).End, inner.Name)
+		requireGauges(t, f.WaitingList, 0, 0, 0)
+		require.Empty(t, slices.Collect(f.All()), inner.Name)
+		kit.CheckCounters(t, f.WaitingList)
+		kit.CheckInvariants(t, f.Session)
+	}
+	for _, outer := range endings {
+		t.Run(outer.Name, func(t *testing.T) {
+			for _, inner := range endings {
+				for _, executor := range inlineExecutors() {
+					test(t, outer, inner, executor)
+				}
+			}
 		})
 	}
 }
@@ -150,7 +183,7 @@ func TestCallback_ThatEndsTheNextOnesSkipsNoneAndTouchesNothingNew(t *testing.T)
 				}
 			})
 		}
-		if ended := w.run(s); ended >= 0 {
+		if ended := w.run(s); ended != noCount {
 			require.Equal(t, n, ended)
 		}
 		require.Len(t, calls, n)

@@ -10,6 +10,21 @@
 //	encoding  String, JSON and log values
 //	memory    allocations, heap sizes and recycling, of both lists
 //
-// A helper is in the file of the tests that use it, or in helpers_test.go if several subjects do.
-// helpers_lists_test.go runs one test on both kinds of list.
+// # Choosing a harness
+//
+// A new test takes its harness from the promise that it checks:
+//
+//	a promise of both lists            onBoth, which supplies a fixture of each kind
+//	  for each way to end many         forEachBulkEnding, which also supplies each of bulkEndings
+//	a promise of WaitingList           kit.NewKeyedFixture
+//	  for each way to end one          the same, in a loop over kit.Endings
+//	a promise of WatermarkList         NewWatermarkList, kit.ParkAt and kit.CheckWatermarkList
+//	a promise of Outbox                startOutboxLoop, in a synctest bubble
+//	the result of a race               kit.Race, for kit.Rounds rounds
+//
+// A new way to end requests belongs in kit.Endings, and in bulkEndings if one call can end many.
+//
+// A helper that only one file uses is in that file. Shared helpers are in helpers_lists_test.go
+// (both kinds of list), helpers_outbox_test.go and helpers_test.go. Helpers that other packages
+// use too are in internal/kit.
 package rules

@@ -14,9 +14,6 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-// anotherRejection returns the error of a request that some other list has rejected. It matches ErrUnknownKey.
-func rejectionByAnotherList() error { return New[int](Options{}).Join(0, func(Outcome[int]) {}) }
-
 // whileParked returns the outcome of a request that end ends.
 func whileParked(t *testing.T, end func(*WaitingList[int], *Session)) Outcome[int] {
 	var outs kit.Recorder[int]

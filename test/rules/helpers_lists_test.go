@@ -13,18 +13,24 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-// subject is a list of either kind, as far as both promise the same.
+// An eitherList is a WaitingList or a WatermarkList, for tests of what both promise.
 type eitherList interface {
 	kit.List[int]
 
 	add(key int, done Callback[int], opts ...AddOption) error
 	wait(ctx context.Context, key int, opts ...AddOption) (Outcome[int], error)
-	reachUpTo(upTo int) (ended int) // ends what is parked under keys up to upTo as EndReached, in one call
+	// reachUpTo ends the requests with keys up to and including last as EndReached. A single call
+	// of the library ends them all.
+	reachUpTo(last int) (ended int)
 }
 
-// hashedSubject is a list whose entries need peer 1, and under keys up to 1000 peer 9 as well.
+// A keyedList adapts a WaitingList to eitherList.
 type keyedList struct{ *WaitingList[int] }
 
+func newKeyedList(opts Options) eitherList { return keyedList{New[int](opts)} }
+
+// quorumFor returns the quorum of a key. Only keys up to 1000 need peer 9, so PeerDown(9) leaves
+// requests with higher keys parked.
 func (l keyedList) quorumFor(key int) Quorum {
 	if key <= 1000 {
 		return All(1, 9)
@@ -40,10 +46,10 @@ func (l keyedList) wait(ctx context.Context, key int, opts ...AddOption) (Outcom
 	return l.Wait(ctx, key, l.quorumFor(key), nil, opts...)
 }
 
-func (l keyedList) reachUpTo(upTo int) int {
+func (l keyedList) reachUpTo(last int) int {
 	var keys []int
 	for p := range l.All() {
-		if p.Key <= upTo {
+		if p.Key <= last {
 			keys = append(keys, p.Key)
 		}
 	}
@@ -52,7 +58,7 @@ func (l keyedList) reachUpTo(upTo int) int {
 	return l.AckBatch(keys, 1)
 }
 
-// orderedSubject is a list whose mark is 10. Of its two peers, 1 holds everything up to 1000.
+// An indexedList adapts a WatermarkList to eitherList.
 type indexedList struct{ *WatermarkList[int] }
 
 func (w indexedList) add(index int, done Callback[int], opts ...AddOption) error {
@@ -63,8 +69,10 @@ func (w indexedList) wait(ctx context.Context, index int, opts ...AddOption) (Ou
 	return w.Wait(ctx, index, opts...)
 }
 
-func (w indexedList) reachUpTo(upTo int) int { return w.Advance(upTo) }
+func (w indexedList) reachUpTo(last int) int { return w.Advance(last) }
 
+// newIndexedList returns a list whose watermark is 10, and whose quorum needs peers 1 and 2. Peer 1
+// has already acked index 1000, so an ack from peer 2 advances the watermark.
 func newIndexedList(opts Options) eitherList {
 	w := NewWatermarkList(10, opts)
 	_, _ = w.SetQuorum(All(1, 2), nil)
@@ -72,56 +80,46 @@ func newIndexedList(opts Options) eitherList {
 	return indexedList{w}
 }
 
-// stand is a subject on a clock, with a session.
+// A fixture is a list of either kind, with its clock and a session for its requests.
 type fixture struct {
 	eitherList
 	clock   *kit.HookedClock
 	session *Session
 }
 
-// park parks under a key from 11 to 1000 what every way can end.
-func (s *fixture) park(t testing.TB, key int, done Callback[int]) {
+// park adds a request that any of the bulkEndings can end. key must be between 11 and 1000.
+func (f *fixture) park(t testing.TB, key int, done Callback[int]) {
 	t.Helper()
-	require.NoError(t, s.add(key, done, InSession(s.session), Timeout(time.Hour)))
+	require.NoError(t, f.add(key, done, InSession(f.session), Timeout(time.Hour)))
 }
 
-// audit checks the books and the structure of a list that nobody is using.
-func (s *fixture) checkIdle(t *testing.T) {
+// checkIdle checks that the list and the session are consistent, that no callback is running, and
+// that no entry is settling. No other goroutine may be using the list.
+func (f *fixture) checkIdle(t *testing.T) {
 	t.Helper()
-	st := s.Stats()
-	require.Equal(t, st.Added, uint64(st.Parked)+kit.TotalEnded(st), "Added is Parked and the ends: %+v", st)
-	require.Equal(t, st.Parked, s.Len())
-	require.Len(t, slices.Collect(s.All()), st.Parked)
-	require.Zero(t, st.Running)
-	require.Zero(t, st.Settling)
-	kit.CheckInvariants(t, s.eitherList)
-	kit.CheckInvariants(t, s.session)
+	kit.CheckCounters(t, f.eitherList)
+	kit.CheckInvariants(t, f.session)
+	st := f.Stats()
+	require.Len(t, slices.Collect(f.All()), st.Parked, "All must yield every parked request")
+	require.Zero(t, st.Running, "no callback may still be running")
+	require.Zero(t, st.Settling, "no entry may still be settling")
 }
 
-// way is a call that ends all that is parked under keys up to 1000.
-type bulkEnding struct {
-	name string
-	end  End
-	run  func(s *fixture) (ended int) // -1 if the call does not tell
-}
-
-var waysOfBoth = []bulkEnding{
-	{"FailAll", EndFailed, func(s *fixture) int { return s.FailAll(kit.ErrTest) }},
-	{"deadline", EndTimedOut, func(s *fixture) int { s.clock.Advance(time.Hour); return -1 }},
-	{"Session.End", EndSession, func(s *fixture) int { return s.session.End(kit.ErrTest) }},
-	{"Close", EndClosed, func(s *fixture) int { _ = s.Close(); return -1 }},
-	{"Shutdown", EndClosed, func(s *fixture) int { _ = s.Shutdown(canceledContext()); return -1 }},
-}
-
-// kind is one of the two kinds of list.
+// A listKind stands for WaitingList or for WatermarkList.
 type listKind struct {
 	name    string
 	newList func(opts Options) eitherList
-	ways    []bulkEnding // besides waysOfBoth
 }
 
-// stand makes a list on a clock of its own, unless the options have one. In a quick run it has few shards.
-func (k listKind) newFixture(opts Options) *fixture {
+var (
+	keyedKind   = &listKind{"WaitingList", newKeyedList}
+	indexedKind = &listKind{"WatermarkList", newIndexedList}
+	listKinds   = []*listKind{keyedKind, indexedKind}
+)
+
+// newFixture returns a fixture with an empty list of this kind. The list uses the fixture's clock,
+// unless opts.Clock is set. In a quick run the list has few shards by default.
+func (k *listKind) newFixture(opts Options) *fixture {
 	clock := kit.NewHookedClock()
 	if opts.Clock == nil {
 		opts.Clock = clock
@@ -130,62 +128,71 @@ func (k listKind) newFixture(opts Options) *fixture {
 	return &fixture{k.newList(opts), clock, new(Session)}
 }
 
-var listKinds = []listKind{
-	{"WaitingList", func(opts Options) eitherList { return keyedList{New[int](opts)} }, []bulkEnding{
-		{"AckBatch", EndReached, func(s *fixture) int { return s.reachUpTo(1000) }},
-		{"FailFunc", EndFailed, func(s *fixture) int {
-			return s.eitherList.(keyedList).FailFunc(func(int) bool { return true }, kit.ErrTest)
-		}},
-		{"PeerDown", EndUnreachable, func(s *fixture) int {
-			defer s.eitherList.(keyedList).PeerUp(9)
-			return s.eitherList.(keyedList).PeerDown(9, kit.ErrTest)
-		}},
+// A bulkEnding is one call that ends all the requests that fixture.park has added.
+type bulkEnding struct {
+	name string
+	only *listKind // the kind of list that has this call, or nil if both have it
+	end  End
+	run  func(f *fixture) (ended int) // returns noCount if the call does not report a count
+}
+
+const noCount = -1
+
+// bulkEndings lists the ways to end many requests. For a single request, see kit.Endings.
+var bulkEndings = []bulkEnding{
+	{"FailAll", nil, EndFailed, func(f *fixture) int { return f.FailAll(kit.ErrTest) }},
+	{"deadline", nil, EndTimedOut, func(f *fixture) int { f.clock.Advance(time.Hour); return noCount }},
+	{"Session.End", nil, EndSession, func(f *fixture) int { return f.session.End(kit.ErrTest) }},
+	{"Close", nil, EndClosed, func(f *fixture) int { _ = f.Close(); return noCount }},
+	{"Shutdown", nil, EndClosed, func(f *fixture) int { _ = f.Shutdown(canceledContext()); return noCount }},
+
+	{"AckBatch", keyedKind, EndReached, func(f *fixture) int { return f.reachUpTo(1000) }},
+	{"FailFunc", keyedKind, EndFailed, func(f *fixture) int {
+		return f.eitherList.(keyedList).FailFunc(func(int) bool { return true }, kit.ErrTest)
 	}},
-	{"WatermarkList", newIndexedList, []bulkEnding{
-		{"Advance", EndReached, func(s *fixture) int { return s.reachUpTo(1000) }},
-		{"Ack", EndReached, func(s *fixture) int { s.eitherList.(indexedList).Ack(1000, 2); return -1 }},
-		{"SetQuorum", EndReached, func(s *fixture) int {
-			n, _ := s.eitherList.(indexedList).SetQuorum(All(1), nil)
-			return n
-		}},
-		{"Truncate", EndTruncated, func(s *fixture) int {
-			n, _ := s.eitherList.(indexedList).Truncate(11, kit.ErrTest)
-			return n
-		}},
+	{"PeerDown", keyedKind, EndUnreachable, func(f *fixture) int {
+		list := f.eitherList.(keyedList)
+		defer list.PeerUp(9)
+		return list.PeerDown(9, kit.ErrTest)
+	}},
+
+	{"Advance", indexedKind, EndReached, func(f *fixture) int { return f.reachUpTo(1000) }},
+	{"Ack", indexedKind, EndReached, func(f *fixture) int {
+		f.eitherList.(indexedList).Ack(1000, 2)
+		return noCount
+	}},
+	{"SetQuorum", indexedKind, EndReached, func(f *fixture) int {
+		n, _ := f.eitherList.(indexedList).SetQuorum(All(1), nil)
+		return n
+	}},
+	{"Truncate", indexedKind, EndTruncated, func(f *fixture) int {
+		n, _ := f.eitherList.(indexedList).Truncate(11, kit.ErrTest)
+		return n
 	}},
 }
 
-// onBoth runs a test on a list of each kind.
-func onBoth(t *testing.T, test func(t *testing.T, build func(Options) *fixture)) {
-	for _, k := range listKinds {
-		t.Run(k.name, func(t *testing.T) { test(t, k.newFixture) })
-	}
-}
-
-// inEveryWay runs a test on a list of each kind for each way.
-func forEachBulkEnding(t *testing.T, test func(t *testing.T, build func(Options) *fixture, w bulkEnding)) {
-	for _, k := range listKinds {
-		for _, w := range slices.Concat(waysOfBoth, k.ways) {
-			t.Run(k.name+"/"+w.name, func(t *testing.T) { test(t, k.newFixture, w) })
+// endings returns the bulkEndings that apply to this kind of list.
+func (k *listKind) endings() (endings []bulkEnding) {
+	for _, ending := range bulkEndings {
+		if ending.only == nil || ending.only == k {
+			endings = append(endings, ending)
 		}
 	}
+	return endings
 }
 
-// parker parks an entry that nobody answers.
-type parker func(key int, done Callback[int], opts ...AddOption) error
+// onBoth runs test as a subtest for each kind of list. build returns a new fixture of that kind.
+func onBoth(t *testing.T, test func(t *testing.T, build func(Options) *fixture)) {
+	for _, kind := range listKinds {
+		t.Run(kind.name, func(t *testing.T) { test(t, kind.newFixture) })
+	}
+}
 
-// onBothLists runs a test on a list of each kind.
-func onBothLists(t *testing.T, test func(t *testing.T, clock *FakeClock, list kit.List[int], park parker)) {
-	t.Run("WaitingList", func(t *testing.T) {
-		clock := NewFakeClock(kit.StartTime)
-		list := New[int](Options{Clock: clock, Shards: quick.FullOrShort(128, 8)})
-		test(t, clock, list, func(key int, done Callback[int], opts ...AddOption) error {
-			return list.Add(key, kit.MajorityOf3, done, opts...)
-		})
-	})
-	t.Run("WatermarkList", func(t *testing.T) {
-		clock := NewFakeClock(kit.StartTime)
-		list := NewWatermarkList(0, Options{Clock: clock})
-		test(t, clock, list, list.Add)
-	})
+// forEachBulkEnding is like onBoth, but runs a subtest for each bulkEnding of each kind of list.
+func forEachBulkEnding(t *testing.T, test func(t *testing.T, build func(Options) *fixture, ending bulkEnding)) {
+	for _, kind := range listKinds {
+		for _, ending := range kind.endings() {
+			t.Run(kind.name+"/"+ending.name, func(t *testing.T) { test(t, kind.newFixture, ending) })
+		}
+	}
 }

@@ -21,13 +21,14 @@ import (
 
 func TestMain(m *testing.M) { kit.RunAndCheckLeaks(m) }
 
-// over returns a context that has ended.
+// canceledContext returns a context that is already canceled.
 func canceledContext() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
 }
 
+// endsOf returns the End of each outcome.
 func endsOf(list []Outcome[int]) (all []End) {
 	for _, out := range list {
 		all = append(all, out.End)
@@ -35,7 +36,8 @@ func endsOf(list []Outcome[int]) (all []End) {
 	return all
 }
 
-// reasons returns the reasons of those who refused, in order.
+// refusalReasons returns the errors of the members that have nacked or are down, in the order of
+// Tally.Refused.
 func refusalReasons(tally Tally) (all []error) {
 	for _, reason := range tally.Refused() {
 		all = append(all, reason)
@@ -43,25 +45,29 @@ func refusalReasons(tally Tally) (all []error) {
 	return all
 }
 
-// bare returns the text of an error as it reads inside another.
+// textWithoutPrefix returns the text of err as it appears inside another error of the library.
 func textWithoutPrefix(err error) string { return strings.TrimPrefix(err.Error(), "waitlist: ") }
 
 const classOutage, classConflict Class = 0, 1
 
 var errOutage, errConflict = errors.New("outage"), errors.New("conflict")
 
-var errOther = fmt.Errorf("another reason")
+var errOther = errors.New("another reason")
+
+// rejectionByAnotherList returns the error with which an unrelated list has rejected a request. The
+// error matches ErrUnknownKey.
+func rejectionByAnotherList() error { return New[int](Options{}).Join(0, func(Outcome[int]) {}) }
 
 func cityRoster() *Roster[string] { return NewRoster("ams", "fra", "lon") }
 
-// manual makes a list that only the test sweeps, on a clock that only the test advances.
+// newManualSweepList returns a list with ManualSweep, and the list's fake clock.
 func newManualSweepList(o Options) (*WaitingList[int], *FakeClock) {
 	clock := NewFakeClock(kit.StartTime)
 	o.ManualSweep, o.Clock, o.Shards = true, clock, cmp.Or(o.Shards, quick.FullOrShort(0, 4))
 	return New[int](o), clock
 }
 
-// requireGauges checks what a list holds and has begun.
+// requireGauges checks Stats.Parked, Stats.Settling, Stats.Running and Len.
 func requireGauges[K comparable](t *testing.T, l *WaitingList[K], parked, settling, running int) {
 	t.Helper()
 	st := l.Stats()
@@ -69,117 +75,123 @@ func requireGauges[K comparable](t *testing.T, l *WaitingList[K], parked, settli
 	require.Equal(t, parked, l.Len())
 }
 
-// journal notes what happens, in order.
+// An eventLog records events as text, so that a test can assert their order.
 type eventLog struct {
 	mu     sync.Mutex
 	events []string
 }
 
-func (j *eventLog) record(format string, args ...any) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.events = append(j.events, fmt.Sprintf(format, args...))
+func (l *eventLog) record(format string, args ...any) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.events = append(l.events, fmt.Sprintf(format, args...))
 }
 
-// take returns what was noted since the last take.
-func (j *eventLog) take() []string {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	lines := j.events
-	j.events = nil
-	return lines
+// take removes and returns the recorded events.
+func (l *eventLog) take() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	events := l.events
+	l.events = nil
+	return events
 }
 
-// done is a callback that notes how name ended.
-func (j *eventLog) callback(name string) Callback[string] {
-	return func(out Outcome[string]) { j.record("%s: %v", name, out.End) }
+// callback returns a Callback that records name and the End of the outcome.
+func (l *eventLog) callback(name string) Callback[string] {
+	return func(out Outcome[string]) { l.record("%s: %v", name, out.End) }
 }
 
-// settled is a function for OnSettled.
-func (j *eventLog) onSettled(tally Tally) {
+// onSettled is an OnSettled callback that records the tally.
+func (l *eventLog) onSettled(tally Tally) {
 	var refused []PeerID
 	for peer := range tally.Refused() {
 		refused = append(refused, peer)
 	}
-	j.record("settled: acked %d refused %d missing %d", slices.Collect(tally.Acked()), refused, slices.Collect(tally.Missing()))
+	l.record("settled: acked %d refused %d missing %d", slices.Collect(tally.Acked()), refused, slices.Collect(tally.Missing()))
 }
 
-// holder is an executor that calls nothing until it is told to.
+// A manualExecutor queues callbacks until the test runs them. Pass submit as Options.Executor.
 type manualExecutor struct{ queue []func() }
 
-func (h *manualExecutor) submit(run func()) { h.queue = append(h.queue, run) }
+func (e *manualExecutor) submit(run func()) { e.queue = append(e.queue, run) }
 
-// next calls what has waited longest.
-func (h *manualExecutor) runNext() {
-	run := h.queue[0]
-	h.queue = h.queue[1:]
+// runNext removes and runs the oldest queued callback.
+func (e *manualExecutor) runNext() {
+	run := e.queue[0]
+	e.queue = e.queue[1:]
 	run()
 }
 
-// sends notes when a reminder is called, on a clock, and asks for pauses one after the other.
+// A reminderRecorder records when its remind method is called.
 type reminderRecorder struct {
 	clock    *FakeClock
-	calledAt []time.Duration
+	calledAt []time.Duration // since kit.StartTime
 	delays   []time.Duration
 }
 
-func (s *reminderRecorder) remind(Tally) (again time.Duration) {
-	s.calledAt = append(s.calledAt, s.clock.Now().Sub(kit.StartTime))
-	if len(s.delays) == 0 {
+// remind is a Remind callback. It returns the next of the delays, or 0 if none is left.
+func (r *reminderRecorder) remind(Tally) (again time.Duration) {
+	r.calledAt = append(r.calledAt, r.clock.Now().Sub(kit.StartTime))
+	if len(r.delays) == 0 {
 		return 0
 	}
-	again, s.delays = s.delays[0], s.delays[1:]
+	again, r.delays = r.delays[0], r.delays[1:]
 	return again
 }
 
-// waitResult is what a Wait on a goroutine of its own has returned.
+// A waitResult holds the results of a Wait. Read out and err only after returned is closed.
 type waitResult struct {
 	out      Outcome[string]
 	err      error
 	returned chan struct{}
 }
 
-// goWait waits on a goroutine of its own, and returns once the Wait is parked or over.
-func startWait(s *kit.KeyedFixture, ctx context.Context, key string, q Quorum, send func() error, opts ...AddOption) *waitResult {
+// startWait calls Wait on a new goroutine, and returns once the list has added or rejected the
+// request.
+func startWait(f *kit.KeyedFixture, ctx context.Context, key string, q Quorum, send func() error, opts ...AddOption) *waitResult {
 	r := &waitResult{returned: make(chan struct{})}
-	before := s.Stats()
+	before := f.Stats()
 	go func() {
 		defer close(r.returned)
-		r.out, r.err = s.Wait(ctx, key, q, send, opts...)
+		r.out, r.err = f.Wait(ctx, key, q, send, opts...)
 	}()
-	for st := s.Stats(); st.Added == before.Added && st.Refused == before.Refused; st = s.Stats() {
+	for st := f.Stats(); st.Added == before.Added && st.Refused == before.Refused; st = f.Stats() {
 		runtime.Gosched()
 	}
 	return r
 }
 
+// retention is the duration that retainAbandoned and retainSucceeded pass to Retain.
 const retention = time.Minute
 
-// abandon parks an entry with Retain, and cancels its only waiter.
-func retainAbandoned(t *testing.T, s *kit.KeyedFixture, key string, opts ...AddOption) {
+// retainAbandoned adds an entry with Retain, and cancels its only waiter.
+func retainAbandoned(t *testing.T, f *kit.KeyedFixture, key string, opts ...AddOption) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	out, _ := s.Wait(ctx, key, kit.MajorityOf3, func() error { cancel(); return nil }, append(opts, Retain(retention))...)
+	out, _ := f.Wait(ctx, key, kit.MajorityOf3, func() error { cancel(); return nil }, append(opts, Retain(retention))...)
 	require.Equal(t, EndCanceled, out.End)
-	require.Zero(t, out.Tally.End(), "the entry has not ended")
+	require.Zero(t, out.Tally.End(), "a retained entry must outlive its canceled waiter")
 }
 
-// succeed parks an entry with Retain, which peers 1 and 2 ack.
-func retainSucceeded(t *testing.T, s *kit.KeyedFixture, key string, opts ...AddOption) {
+// retainSucceeded adds an entry with Retain, and makes it succeed with acks from peers 1 and 2.
+func retainSucceeded(t *testing.T, f *kit.KeyedFixture, key string, opts ...AddOption) {
 	t.Helper()
-	require.NoError(t, s.Add(key, kit.MajorityOf3, kit.Ignore, append(opts, Retain(retention))...))
-	s.Ack(key, 1)
-	require.Equal(t, AckDecided, s.Ack(key, 2))
+	require.NoError(t, f.Add(key, kit.MajorityOf3, kit.Ignore, append(opts, Retain(retention))...))
+	f.Ack(key, 1)
+	require.Equal(t, AckDecided, f.Ack(key, 2))
 }
 
-func requireCapacityInUse(t *testing.T, s *kit.KeyedFixture, parked, settling, retained int) {
+// requireCapacityInUse checks Stats.Parked, Stats.Settling and Stats.Retained, and that the list's
+// counters add up.
+func requireCapacityInUse(t *testing.T, f *kit.KeyedFixture, parked, settling, retained int) {
 	t.Helper()
-	st := s.Stats()
+	st := f.Stats()
 	require.Equal(t, []int{parked, settling, retained}, []int{st.Parked, st.Settling, st.Retained}, "parked, settling, retained")
-	kit.CheckCounters(t, s.WaitingList)
+	kit.CheckCounters(t, f.WaitingList)
 }
 
+// outstandingKeys returns the keys that Outstanding yields for peer.
 func outstandingKeys[K comparable](list *WaitingList[K], peer PeerID) (keys []K) {
 	for key := range list.Outstanding(peer) {
 		keys = append(keys, key)
@@ -187,22 +199,24 @@ func outstandingKeys[K comparable](list *WaitingList[K], peer PeerID) (keys []K)
 	return keys
 }
 
-// requireMatches checks what peers are known to hold, and of which nothing is known.
-func requireMatchIndexes[I Integer](t testing.TB, w *WatermarkList[I], want map[PeerID]I, strangers ...PeerID) {
+// requireMatchIndexes checks that Match returns the index in want for each peer there, and no index
+// for the unknown peers.
+func requireMatchIndexes[I Integer](t testing.TB, w *WatermarkList[I], want map[PeerID]I, unknown ...PeerID) {
 	t.Helper()
 	for peer, index := range want {
 		match, ok := w.Match(peer)
-		require.True(t, ok, "peer %d", peer)
-		require.Equal(t, index, match, "peer %d", peer)
+		require.True(t, ok, "peer %d must have a match index", peer)
+		require.Equal(t, index, match, "match index of peer %d", peer)
 	}
-	for _, peer := range strangers {
+	for _, peer := range unknown {
 		match, ok := w.Match(peer)
-		require.False(t, ok, "peer %d", peer)
+		require.False(t, ok, "peer %d must not have a match index", peer)
 		require.Zero(t, match)
 	}
 }
 
-// requireBehind checks that SetQuorum names a peer and has changed nothing.
+// requireErrBehind checks that SetQuorum fails with an ErrBehind that names peer, and leaves the
+// list unchanged.
 func requireErrBehind[I Integer](t testing.TB, w *WatermarkList[I], q Quorum, match map[PeerID]I, peer string) {
 	t.Helper()
 	before, mark := w.Stats(), w.Watermark()
@@ -215,45 +229,26 @@ func requireErrBehind[I Integer](t testing.TB, w *WatermarkList[I], q Quorum, ma
 	require.Equal(t, mark, w.Watermark())
 }
 
-// passes are the calls that end several entries. Each ends all that are parked under
-// the keys 0 to n-1, which have had an ack from 1.
-var passes = map[string]func(l *WaitingList[int], clock *FakeClock, s *Session, n int) int{
-	"FailAll": func(l *WaitingList[int], _ *FakeClock, _ *Session, _ int) int { return l.FailAll(kit.ErrTest) },
-	"PeerDown": func(l *WaitingList[int], _ *FakeClock, _ *Session, _ int) int {
-		return l.PeerDown(3, kit.ErrTest) + l.PeerDown(2, kit.ErrTest)
-	},
-	"FailFunc": func(l *WaitingList[int], _ *FakeClock, _ *Session, n int) int {
-		return l.FailFunc(func(key int) bool { return key < n }, kit.ErrTest)
-	},
-	"AckBatch": func(l *WaitingList[int], _ *FakeClock, _ *Session, n int) int {
-		keys := make([]int, n)
-		for i := range keys {
-			keys[i] = i
-		}
-		return l.AckBatch(keys, 2)
-	},
-	"sweep": func(_ *WaitingList[int], clock *FakeClock, _ *Session, n int) int { clock.Advance(time.Hour); return n },
-	"End":   func(_ *WaitingList[int], _ *FakeClock, s *Session, _ int) int { return s.End(kit.ErrTest) },
-	"Close": func(l *WaitingList[int], _ *FakeClock, _ *Session, n int) int { _ = l.Close(); return n },
-}
-
 // stackDepth returns how many frames the goroutine has on its stack, up to 200.
 func stackDepth() int {
 	var frames [200]uintptr
 	return runtime.Callers(0, frames[:])
 }
 
-// closely makes two racers meet more closely than the barrier alone, each a little earlier or later every time. It is
-// for races with a window of a few nanoseconds, which random operations rarely hit.
+// alignRacers wraps two racers of kit.Race so that they start closer together than its barrier
+// alone achieves. The offset between the two starts changes in every round. Use it for a race whose
+// window is a few nanoseconds, which random operations rarely hit.
 func alignRacers(a, b func()) (func(), func()) {
 	var arrived, idle atomic.Int64
-	patience := quick.FullOrShort(10_000, 300)
-	meet := func(racer func(), early int64) func() {
+	maxSpins := quick.FullOrShort(10_000, 300)
+	meet := func(racer func(), direction int64) func() {
 		return func() {
+			// Each round adds 2 to arrived, so an even count means that both racers are here.
 			n := arrived.Add(1)
-			for spins := 0; arrived.Load() < n+n%2 && spins < patience; spins++ {
+			for spins := 0; arrived.Load() < n+n%2 && spins < maxSpins; spins++ {
 			}
-			for range max(0, early*(n/2%128-64)) {
+			// In each cycle of 128 rounds, the delay moves gradually from b to a.
+			for range max(0, direction*(n/2%128-64)) {
 				idle.Load()
 			}
 			racer()
@@ -262,7 +257,8 @@ func alignRacers(a, b func()) (func(), func()) {
 	return meet(a, 1), meet(b, -1)
 }
 
-// collected waits for a collection that frees what nobody refers to.
+// collectUntil runs the garbage collector until freed returns true, or gives up. It returns the
+// last result of freed.
 func collectUntil(freed func() bool) bool {
 	for tries := 0; tries < 100 && !freed(); tries++ { // a collection may be in progress
 		runtime.GC()

@@ -52,7 +52,7 @@ func TestEnd_HasItsCounterAndItsError(t *testing.T) {
 		s.clock.Advance(time.Second)
 		s.park(t, 11, outs.Record)
 		s.park(t, 12, outs.Record)
-		if n := w.run(s); n >= 0 {
+		if n := w.run(s); n != noCount {
 			require.Equal(t, 2, n)
 		}
 		for _, out := range outs.Take() {

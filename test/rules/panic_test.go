@@ -3,7 +3,6 @@ package rules
 import (
 	"math/rand/v2"
 	"runtime"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -105,15 +104,14 @@ func count(fates []kit.Termination, f kit.Termination) (n int) {
 	return n
 }
 
-func testPass(t *testing.T, opts Options, fates []kit.Termination, run func(*WaitingList[int], *FakeClock, *Session, int) int, name string, elsewhere, reported bool) {
+func testPass(t *testing.T, opts Options, fates []kit.Termination, ending bulkEnding, name string, elsewhere, reported bool) {
 	t.Helper()
-	clock := NewFakeClock(kit.StartTime)
-	opts.Clock = clock
-	l, s := New[int](opts), new(Session)
+	s := keyedKind.newFixture(opts)
+	l := s.eitherList.(keyedList)
 	called := make([]int, len(fates))
 	var first any
 	for i, f := range fates {
-		require.NoError(t, l.Add(i, kit.MajorityOf3, func(out Outcome[int]) {
+		require.NoError(t, s.add(i, func(out Outcome[int]) {
 			called[out.Key]++
 			switch f {
 			case kit.Panics:
@@ -124,11 +122,11 @@ func testPass(t *testing.T, opts Options, fates []kit.Termination, run func(*Wai
 			case kit.Goexits:
 				runtime.Goexit()
 			}
-		}, InSession(s), Timeout(time.Hour)))
+		}, InSession(s.session), Timeout(time.Hour)))
 		l.Ack(i, 1)
 	}
 
-	how, value := kit.TerminationOf(func() { run(l, clock, s, len(fates)) })
+	how, value := kit.TerminationOf(func() { ending.run(s) })
 
 	for key, n := range called {
 		require.Equal(t, 1, n, "%s: callback %d of %v", name, key, fates)
@@ -147,16 +145,14 @@ func testPass(t *testing.T, opts Options, fates []kit.Termination, run func(*Wai
 	st := l.Stats()
 	require.EqualValues(t, count(fates, kit.Panics), st.CallbackPanics, "%s: %v", name, fates)
 	require.Zero(t, st.Running, name)
-	if !strings.HasPrefix(name, "Close") {
-		l.PeerUp(2)
-		l.PeerUp(3)
+	if ending.end != EndClosed {
 		require.NoError(t, l.Add(1, Majority(1), kit.Ignore), "the list is sound")
 		require.Equal(t, AckDecided, l.Ack(1, 1))
 	}
 	kit.CheckCounters(t, l)
 	require.NoError(t, l.Close())
 	require.True(t, kit.IsClosed(l.Done()), name)
-	require.Zero(t, clock.Armed())
+	require.Zero(t, s.clock.Armed())
 }
 
 // Callbacks that return, panic and exit, in random orders, in every kind of pass,
@@ -177,7 +173,7 @@ func TestPanic_HarmsNoOtherCallback(t *testing.T) {
 		},
 	}
 	dice := rand.New(rand.NewPCG(kit.Seed(t), 1))
-	for name, run := range passes {
+	for _, ending := range keyedKind.endings() {
 		for how, executor := range executors {
 			for try := range quick.FullOrShort(40, 3) {
 				fates := make([]kit.Termination, quick.FullOrShort(12, 4))
@@ -197,7 +193,7 @@ func TestPanic_HarmsNoOtherCallback(t *testing.T) {
 							told = append(told, value)
 						}
 					}
-					testPass(t, opts, fates, run, name+"/"+how, how == "goroutine that recovers", reported)
+					testPass(t, opts, fates, ending, ending.name+"/"+how, how == "goroutine that recovers", reported)
 					if reported {
 						require.Len(t, told, count(fates, kit.Panics), "each is reported once")
 					}

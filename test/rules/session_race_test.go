@@ -124,9 +124,9 @@ func TestSession_ThatEndsWhileARequestEntersLeavesItNowhere(t *testing.T) {
 		return l.(keyedList).Join(11, done, in...)
 	}
 	for name, c := range map[string]struct {
-		kind listKind
+		kind *listKind
 		park park
-	}{"Add": {listKinds[0], add}, "Join": {listKinds[0], join}, "Add to a WatermarkList": {listKinds[1], add}} {
+	}{"Add": {keyedKind, add}, "Join": {keyedKind, join}, "Add to a WatermarkList": {indexedKind, add}} {
 		l := c.kind.newList(Options{ManualSweep: true, Capacity: 2, Shards: quick.FullOrShort(128, 4)})
 		require.NoError(t, l.add(11, kit.Ignore))
 		var sessions []Session

@@ -179,15 +179,16 @@ func TestAll_PanickingBodyLocksNothing(t *testing.T) {
 
 // A loop over All may take long. What has ended meanwhile is free, though its snapshot is still to come.
 func TestAll_HoldsNoCallbackOfWhatHasEnded(t *testing.T) {
-	onBothLists(t, func(t *testing.T, _ *FakeClock, list kit.List[int], park parker) {
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
+		f := build(Options{Shards: quick.FullOrShort(128, 8)})
 		var held []weak.Pointer[[64]byte]
 		for key := range 20 {
 			payload := new([64]byte)
 			held = append(held, weak.Make(payload))
-			require.NoError(t, park(key+1, func(Outcome[int]) { payload[0]++ }))
+			require.NoError(t, f.add(11+key, func(Outcome[int]) { payload[0]++ }))
 		}
-		for range list.All() {
-			if list.FailAll(nil) == 0 {
+		for range f.All() {
+			if f.FailAll(nil) == 0 {
 				break
 			}
 			for i, p := range held {

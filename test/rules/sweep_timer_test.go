@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestSweeper_ArmsOnlyForTheEarliestEntry(t *testing.T) {
@@ -250,45 +251,47 @@ func TestSweeper_AddRacingItLosesNoDeadline(t *testing.T) {
 // A sweep has entries to end. What is parked after it has looked, and before it arms the timer for the rest, must
 // not be forgotten: nobody else will arm the timer.
 func TestAddBesideASweepThatEndsOthersHasItsDeadline(t *testing.T) {
-	onBothLists(t, func(t *testing.T, clock *FakeClock, list kit.List[int], park parker) {
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
+		f := build(Options{Shards: quick.FullOrShort(128, 8)})
 		var expired atomic.Int32
 		note := func(Outcome[int]) { expired.Add(1) }
 		var err error
 		first, second := alignRacers(
-			func() { err = park(100, note, Timeout(time.Millisecond)) }, func() { clock.Advance(time.Millisecond) })
+			func() { err = f.add(100, note, Timeout(time.Millisecond)) }, func() { f.clock.Advance(time.Millisecond) })
 		kit.Race(kit.Rounds(40_000), func() {
 			expired.Store(0)
 			for key := range 8 {
-				require.NoError(t, park(1+key, note, Timeout(time.Millisecond)))
+				require.NoError(t, f.add(11+key, note, Timeout(time.Millisecond)))
 			}
 		}, func() {
 			require.NoError(t, err)
-			clock.Advance(time.Millisecond)
+			f.clock.Advance(time.Millisecond)
 			require.EqualValues(t, 9, expired.Load(), "a deadline without a timer")
-			require.Zero(t, clock.Armed())
+			require.Zero(t, f.clock.Armed())
 		}, first, second)
-		kit.CheckCounters(t, list)
+		f.checkIdle(t)
 	})
 }
 
 // Both find that the timer has to be armed earlier. The later deadline must not have the last word.
 func TestTwoAddsAtOnceArmTheTimerForTheEarlier(t *testing.T) {
-	onBothLists(t, func(t *testing.T, clock *FakeClock, list kit.List[int], park parker) {
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
+		f := build(Options{Shards: quick.FullOrShort(128, 8)})
 		var errs [2]error
 		var soon atomic.Int32
 		first, second := alignRacers(
 			func() {
-				errs[0] = park(1, func(Outcome[int]) { soon.Add(1) }, Timeout(time.Millisecond))
+				errs[0] = f.add(11, func(Outcome[int]) { soon.Add(1) }, Timeout(time.Millisecond))
 			},
-			func() { errs[1] = park(2, kit.Ignore[int], Timeout(time.Second)) })
+			func() { errs[1] = f.add(12, kit.Ignore[int], Timeout(time.Second)) })
 		kit.Race(kit.Rounds(40_000), func() { soon.Store(0) }, func() {
 			require.Equal(t, [2]error{}, errs)
-			clock.Advance(time.Millisecond)
+			f.clock.Advance(time.Millisecond)
 			require.EqualValues(t, 1, soon.Load(), "the earlier one waits for the later one's timer")
-			clock.Advance(time.Second)
-			require.Zero(t, clock.Armed())
+			f.clock.Advance(time.Second)
+			require.Zero(t, f.clock.Armed())
 		}, first, second)
-		kit.CheckCounters(t, list)
+		f.checkIdle(t)
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 func TestClock_StopsExactlyAtTheDeadline(t *testing.T) {
@@ -206,19 +207,20 @@ func TestClock_TimeoutsSaturate(t *testing.T) {
 // While an entry is parked another goroutine advances the clock. Wherever that falls, the entry expires at its
 // deadline, and not when the clock moves the next time.
 func TestDeadlineIsExactWhileTheClockIsAdvanced(t *testing.T) {
-	onBothLists(t, func(t *testing.T, clock *FakeClock, list kit.List[int], park parker) {
+	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
+		f := build(Options{Shards: quick.FullOrShort(128, 8)})
 		var since, at time.Time
 		var err error
 		first, second := alignRacers(
 			func() {
-				err = park(1, func(out Outcome[int]) { since, at = out.Since, clock.Now() }, Timeout(time.Second))
+				err = f.add(11, func(out Outcome[int]) { since, at = out.Since, f.clock.Now() }, Timeout(time.Second))
 			},
-			func() { clock.Advance(time.Millisecond) })
+			func() { f.clock.Advance(time.Millisecond) })
 		kit.Race(kit.Rounds(40_000), func() {}, func() {
 			require.NoError(t, err)
-			clock.Advance(time.Second)
+			f.clock.Advance(time.Second)
 			require.Equal(t, since.Add(time.Second), at)
 		}, first, second)
-		kit.CheckCounters(t, list)
+		f.checkIdle(t)
 	})
 }
