@@ -20,6 +20,7 @@ import (
 
 var jointForAllocs = AllOf(Weighted(2, map[PeerID]uint64{1: 1, 2: 1, 3: 2}), Majority(1, 2, 3))
 
+// The TestClaim tests check the docs' claims about allocations and heap sizes.
 func TestClaim_RequestAllocatesNothing(t *testing.T) {
 	if quick.UnderRace() {
 		t.Skip("the race detector allocates")
@@ -32,7 +33,7 @@ func TestClaim_RequestAllocatesNothing(t *testing.T) {
 	l := New[uint64](Options{Timeout: time.Hour, Capacity: 1000})
 	defer l.Close()
 	require.NoError(t, l.Add(1<<40, kit.MajorityOf3, kit.Ignore))
-	crowded := New[uint64](Options{Timeout: time.Hour, Shards: 1}) // so that it has an index
+	crowded := New[uint64](Options{Timeout: time.Hour, Shards: 1})
 	for key := range uint64(100) {
 		require.NoError(t, crowded.Add(1000+key, kit.MajorityOf3, kit.Ignore))
 	}
@@ -43,17 +44,17 @@ func TestClaim_RequestAllocatesNothing(t *testing.T) {
 			l.Ack(7, 2)
 			l.Ack(7, 3)
 		},
-		"its own timeout": func() {
+		"Timeout option and ignored acks": func() {
 			_ = l.Add(7, kit.MajorityOf3, kit.Ignore, Timeout(time.Hour), InSession(nil))
 			l.Ack(7, 1)
 			l.Ack(7, 1)
 			l.Ack(7, 9)
 			l.Ack(7, 2)
 		},
-		"weights and parts": func() { _ = l.Add(7, jointForAllocs, kit.Ignore); l.Ack(7, 1); l.Ack(7, 2); l.Ack(7, 3) },
-		"64 members":        func() { _ = l.Add(7, wide, kit.Ignore); l.Ack(7, 64); l.Ack(7, 1); l.Complete(7, nil) },
-		"Fail":              func() { _ = l.Add(7, kit.MajorityOf3, kit.Ignore); l.Fail(7, nil) },
-		"AckBatch of 128, the most": func() {
+		"weighted and combined quorum": func() { _ = l.Add(7, jointForAllocs, kit.Ignore); l.Ack(7, 1); l.Ack(7, 2); l.Ack(7, 3) },
+		"64 members":                   func() { _ = l.Add(7, wide, kit.Ignore); l.Ack(7, 64); l.Ack(7, 1); l.Complete(7, nil) },
+		"Fail":                         func() { _ = l.Add(7, kit.MajorityOf3, kit.Ignore); l.Fail(7, nil) },
+		"AckBatch at its limit of 128 keys": func() {
 			for _, key := range keys {
 				_ = l.Add(key, kit.MajorityOf3, kit.Ignore)
 			}
@@ -69,7 +70,7 @@ func TestClaim_RequestAllocatesNothing(t *testing.T) {
 			l.FailAll(nil)
 			_ = l.Add(1<<40, kit.MajorityOf3, kit.Ignore)
 		},
-		"among a hundred in one shard": func() {
+		"shard with 100 other entries": func() {
 			for i, key := range keys[:8] {
 				_ = crowded.Add(key, kit.MajorityOf3, kit.Ignore, Timeout(time.Hour-time.Duration(i)*time.Second))
 			}
@@ -77,15 +78,15 @@ func TestClaim_RequestAllocatesNothing(t *testing.T) {
 				crowded.Fail(key, nil)
 			}
 		},
-		"refusals": func() {
+		"rejections": func() {
 			_ = l.Add(1<<40, kit.MajorityOf3, kit.Ignore)
 			_ = l.Add(7, kit.MajorityOf3, nil)
 			_ = l.Add(7, kit.MajorityOf3, kit.Ignore, Timeout(0))
 		},
-		"looks": func() { l.Len(); l.Stats(); l.Get(1 << 40); l.Has(1 << 40) },
+		"Len, Stats, Get and Has": func() { l.Len(); l.Stats(); l.Get(1 << 40); l.Has(1 << 40) },
 	}
 	for name, claim := range claims {
-		claim() // blocks and slabs are made once
+		claim() // The first run allocates the memory that later runs reuse.
 		assert.Zero(t, testing.AllocsPerRun(100, claim), name)
 	}
 }
@@ -96,7 +97,7 @@ func TestClaim_WaitAllocatesNothing(t *testing.T) {
 	}
 	l, w := New[uint64](Options{Timeout: time.Hour}), NewWatermarkList[uint64](0, Options{Timeout: time.Hour})
 	sent := make(chan uint64)
-	go func() { // the peers
+	go func() { // This goroutine responds on behalf of the peers.
 		for key := range sent {
 			l.Ack(key, 1)
 			l.Ack(key, 2)
@@ -126,7 +127,7 @@ func TestClaim_WaitAllocatesNothing(t *testing.T) {
 			return err
 		},
 	} {
-		require.NoError(t, wait()) // what is used again is made once
+		require.NoError(t, wait()) // The first Wait allocates the memory that later ones reuse.
 		var err error
 		assert.Zero(t, testing.AllocsPerRun(1000, func() {
 			if e := wait(); e != nil {
@@ -139,31 +140,32 @@ func TestClaim_WaitAllocatesNothing(t *testing.T) {
 	require.NoError(t, w.Close())
 }
 
-func TestClaim_WaitThatParksNothingAllocatesOneObject(t *testing.T) {
+func TestClaim_WaitThatIsNeverParkedAllocatesAtMostOnce(t *testing.T) {
 	if quick.UnderRace() {
 		t.Skip("the race detector allocates")
 	}
 	l, w := New[int](Options{Timeout: time.Hour, Capacity: 1}), NewWatermarkList(10, Options{Timeout: time.Hour})
 	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore))
 	for name, wait := range map[string]func(){
-		"refused by a WaitingList":   func() { _, _ = l.Wait(t.Context(), 2, kit.MajorityOf3, nil) },
-		"refused by a WatermarkList": func() { _, _ = w.Wait(t.Context(), 20, Timeout(0)) },
-		"reached":                    func() { _, _ = w.Wait(t.Context(), 5) },
+		"rejected by a WaitingList":   func() { _, _ = l.Wait(t.Context(), 2, kit.MajorityOf3, nil) },
+		"rejected by a WatermarkList": func() { _, _ = w.Wait(t.Context(), 20, Timeout(0)) },
+		"index already reached":       func() { _, _ = w.Wait(t.Context(), 5) },
 	} {
 		require.LessOrEqual(t, testing.AllocsPerRun(1000, wait), 1., name)
 	}
 	require.NoError(t, l.Close())
 }
 
-// heapOf returns what the heap holds for each of n lists, with its timer.
-func heapOf[L io.Closer](t *testing.T, n int, made func() L) int64 {
+// heapPerList creates n lists, and returns their mean heap size in bytes, including their timers.
+func heapPerList[L io.Closer](t *testing.T, n int, newList func() L) int64 {
 	lists := make([]L, 0, n)
 	before := kit.HeapInUse()
 	for range n {
-		lists = append(lists, made())
+		lists = append(lists, newList())
 	}
 	after := kit.HeapInUse()
-	t.Cleanup(func() { // or these would be freed during the next measurement
+	// Keep the lists alive, so that freeing them does not distort the next measurement.
+	t.Cleanup(func() {
 		for _, l := range lists {
 			_ = l.Close()
 		}
@@ -171,16 +173,18 @@ func heapOf[L io.Closer](t *testing.T, n int, made func() L) int64 {
 	return (after - before) / int64(n)
 }
 
-// All structures counted. Lists that were used hold nothing any more.
+// An empty list must be small, whether it is new or has held many requests.
 func TestClaim_HeapOfAnIdleList(t *testing.T) {
 	if quick.UnderRace() || strconv.IntSize != 64 {
-		t.Skip("said of 64 bits, without the race detector")
+		t.Skip("the sizes apply to 64-bit platforms, without the race detector")
 	}
-	if os.Getenv("WAITLIST_ALONE") == "" { // the timers of other tests free their lists at any time
-		alone := exec.Command(os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
-		// With more processors the runtime starts threads at any time, and each takes about 5 KiB of the heap.
-		alone.Env = append(os.Environ(), "WAITLIST_ALONE=1", "GOMAXPROCS=1")
-		out, err := alone.CombinedOutput()
+	// Measure in a subprocess. In this process, the lists of other tests can be freed at any time.
+	if os.Getenv("WAITLIST_ALONE") == "" {
+		subprocess := exec.Command(os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
+		// With more processors the runtime can start a thread at any time, and each thread takes
+		// about 5 KiB of the heap.
+		subprocess.Env = append(os.Environ(), "WAITLIST_ALONE=1", "GOMAXPROCS=1")
+		out, err := subprocess.CombinedOutput()
 		require.NoError(t, err, "%s", out)
 		t.Logf("%s", out)
 		return
@@ -201,7 +205,7 @@ func TestClaim_HeapOfAnIdleList(t *testing.T) {
 			l.Ack(key, 3)
 		}
 	}
-	manyAtOnce := func(l *WaitingList[uint64]) { // at a size at which the tables are none too full
+	manyAtOnce := func(l *WaitingList[uint64]) {
 		for key := range uint64(100_000) {
 			require.NoError(t, l.Add(key, kit.MajorityOf3, kit.Ignore, Timeout(time.Hour+time.Duration(uint32(key)*2654435761))))
 		}
@@ -209,20 +213,20 @@ func TestClaim_HeapOfAnIdleList(t *testing.T) {
 			l.Fail(key, nil)
 		}
 	}
-	one := Options{Shards: 1}
+	oneShard := Options{Shards: 1}
 	for _, claim := range []struct {
-		name string
-		most int64
-		heap int64
+		name  string
+		limit int64
+		heap  int64
 	}{
-		{"128 shards", 52 << 10, heapOf(t, 8, list(Options{}, unused))},
-		{"1 shard", 1 << 10, heapOf(t, 1000, list(one, unused))},
-		{"1 shard, after 2,000 one at a time", 2 << 10, heapOf(t, 300, list(one, oneAtATime))},
-		{"watermark", 1 << 10, heapOf(t, 1000, func() *WatermarkList[uint64] { return NewWatermarkList[uint64](0, Options{}) })},
-		{"128 shards, after 100,000 at once", 256 << 10, heapOf(t, 8, list(Options{}, manyAtOnce))},
+		{"128 shards", 52 << 10, heapPerList(t, 8, list(Options{}, unused))},
+		{"1 shard", 1 << 10, heapPerList(t, 1000, list(oneShard, unused))},
+		{"1 shard, after 2,000 one at a time", 2 << 10, heapPerList(t, 300, list(oneShard, oneAtATime))},
+		{"watermark", 1 << 10, heapPerList(t, 1000, func() *WatermarkList[uint64] { return NewWatermarkList[uint64](0, Options{}) })},
+		{"128 shards, after 100,000 at once", 256 << 10, heapPerList(t, 8, list(Options{}, manyAtOnce))},
 	} {
 		t.Logf("%d bytes: %s", claim.heap, claim.name)
-		assert.LessOrEqual(t, claim.heap, claim.most, claim.name)
+		assert.LessOrEqual(t, claim.heap, claim.limit, claim.name)
 		assert.Positive(t, claim.heap, claim.name)
 	}
 }
@@ -244,28 +248,28 @@ func TestClaim_HeapPerParkedEntry(t *testing.T) {
 			before := kit.HeapInUse()
 			for i := range n {
 				if l.Add(uint64(i), kit.MajorityOf3, done, Timeout(timeout(i))) != nil {
-					t.Fatal("refused")
+					t.Fatal("Add rejected the request")
 				}
 			}
-			per := float64(kit.HeapInUse()-before) / n
-			t.Logf("%.1f bytes", per)
-			assert.LessOrEqual(t, per, 112.0)
+			perEntry := float64(kit.HeapInUse()-before) / n
+			t.Logf("%.1f bytes", perEntry)
+			assert.LessOrEqual(t, perEntry, 112.0)
 			require.Equal(t, n, l.FailAll(nil))
-			assert.Less(t, kit.HeapInUse()-before, int64(1<<20), "and it is given back")
+			assert.Less(t, kit.HeapInUse()-before, int64(1<<20), "the memory must be released when the requests end")
 			runtime.KeepAlive(l)
 		})
 	}
 }
 
-// Three members, of which one is dead: a million requests complete on the others.
-func TestGrowth_MemoryFollowsWhatIsParked(t *testing.T) {
+// Peer 3 never acks. A million requests succeed without it, and only 100 are parked at a time.
+func TestMemory_DoesNotGrowWithTheNumberOfEndedRequests(t *testing.T) {
 	for name, request := range map[string]func(l *WaitingList[int], s *Session, key int){
 		"acks": func(l *WaitingList[int], _ *Session, key int) {
 			_ = l.Add(key, kit.MajorityOf3, kit.Ignore, Timeout(time.Hour))
 			l.Ack(key-50, 1)
 			l.Ack(key-100, 2)
 		},
-		"responses, reasons and a session": func(l *WaitingList[int], s *Session, key int) {
+		"payloads, nacks and a session": func(l *WaitingList[int], s *Session, key int) {
 			_ = l.Add(key, kit.MajorityOf3, kit.Ignore, InSession(s))
 			l.AckWith(key-50, 1, key)
 			l.Nack(key-60, 3, kit.ErrTest)
@@ -279,7 +283,7 @@ func TestGrowth_MemoryFollowsWhatIsParked(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l, s := New[int](Options{Timeout: time.Hour}), new(Session)
-			quick.Skip(t) // growth shows only after many requests
+			quick.Skip(t) // A leak shows only after many requests.
 			before := kit.HeapInUse()
 			for key := range 1_000_000 {
 				request(l, s, key)
@@ -293,27 +297,27 @@ func TestGrowth_MemoryFollowsWhatIsParked(t *testing.T) {
 	}
 }
 
-func TestGrowth_MemoryIsGivenBackAsTheListDrains(t *testing.T) {
+func TestMemory_IsReleasedAsTheListDrains(t *testing.T) {
 	if quick.UnderRace() {
 		t.Skip("measured without the race detector")
 	}
 	const n = 30_000
 	for name, survives := range map[string]func(i int) bool{
-		"none":                 func(int) bool { return false },
-		"one of ten, random":   func(int) bool { return rand.IntN(10) == 0 },
-		"the first tenth":      func(i int) bool { return i < n/10 },
-		"the last tenth":       func(i int) bool { return i >= n-n/10 },
-		"one of a thousand":    func(i int) bool { return i%1000 == 0 },
-		"every other":          func(i int) bool { return i%2 == 0 },
-		"all but one of seven": func(i int) bool { return i%7 != 0 },
+		"none stays":             func(int) bool { return false },
+		"a random 1 in 10 stays": func(int) bool { return rand.IntN(10) == 0 },
+		"the first tenth stays":  func(i int) bool { return i < n/10 },
+		"the last tenth stays":   func(i int) bool { return i >= n-n/10 },
+		"1 in 1000 stays":        func(i int) bool { return i%1000 == 0 },
+		"1 in 2 stays":           func(i int) bool { return i%2 == 0 },
+		"6 in 7 stay":            func(i int) bool { return i%7 != 0 },
 	} {
-		for _, random := range []bool{false, true} {
+		for _, randomTimeouts := range []bool{false, true} {
 			t.Run(name, func(t *testing.T) {
 				l := New[uint64](Options{Timeout: time.Hour})
 				before := kit.HeapInUse()
 				for i := range n {
 					timeout := time.Hour
-					if random {
+					if randomTimeouts {
 						timeout += time.Duration(rand.Int64N(1e12))
 					}
 					require.NoError(t, l.Add(uint64(i), kit.MajorityOf3, kit.Ignore, Timeout(timeout)))
@@ -326,7 +330,8 @@ func TestGrowth_MemoryIsGivenBackAsTheListDrains(t *testing.T) {
 						l.Fail(uint64(i), nil)
 					}
 				}
-				assert.Less(t, kit.HeapInUse()-before, 200*left+256<<10, "for %d of %d", left, n)
+				assert.Less(t, kit.HeapInUse()-before, 200*left+256<<10,
+					"the heap is too large with %d of %d entries left", left, n)
 				kit.CheckCounters(t, l)
 				require.NoError(t, l.Close())
 			})

@@ -16,25 +16,26 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-// someEndings is for tests that collect garbage after each ending. A quick run takes an ack, a deadline and Close.
-func someEndings() []kit.Ending {
+// endingsForMemoryTests returns kit.Endings, or only three of them in a quick run, because
+// collecting garbage after each ending is slow.
+func endingsForMemoryTests() []kit.Ending {
 	return slices.DeleteFunc(slices.Clone(kit.Endings), func(e kit.Ending) bool {
 		return quick.Enabled() && e.Name != "Ack" && e.Name != "deadline" && e.Name != "Close"
 	})
 }
 
-// Whatever an entry held is let go when it ends, not when its timeout would have
-// come: a MiB of payload in callbacks, responses, reasons, sessions and keys.
-func TestEnd_LetsGoOfEveryPayloadAtOnce(t *testing.T) {
+// An entry refers to user data through its callback, its payloads and its errors. The list must
+// release that data when the entry ends, and not keep it until the entry's deadline.
+func TestMemory_UserDataIsReleasedWhenTheEntryEnds(t *testing.T) {
 	n := quick.FullOrShort(500, 50)
 	type payload [1 << 10]byte
-	type reason struct {
+	type errorWithPayload struct {
 		error
 		data *payload
 	}
-	for _, ending := range someEndings() {
+	for _, ending := range endingsForMemoryTests() {
 		t.Run(ending.Name, func(t *testing.T) {
-			s := kit.NewKeyedFixture(Options{})
+			f := kit.NewKeyedFixture(Options{})
 			var weaks []weak.Pointer[payload]
 			watched := func() *payload {
 				p := new(payload)
@@ -42,118 +43,118 @@ func TestEnd_LetsGoOfEveryPayloadAtOnce(t *testing.T) {
 				return p
 			}
 			func() {
-				// Neighbours in the shards outlive it, so that its slot is filled by another.
+				// These entries keep the shards in use after the entry "k" has ended.
 				for i := range n {
-					require.NoError(t, s.Add(strconv.Itoa(i), External(), kit.Ignore))
+					require.NoError(t, f.Add(strconv.Itoa(i), External(), kit.Ignore))
 				}
 				captured := watched()
-				s.Park(t, "k", func(Outcome[string]) { captured[0]++ })
-				s.Nack("k", 3, reason{kit.ErrTest, watched()})
-				s.AckWith("k", 3, watched())
-				s.Nack("k", 2, reason{kit.ErrTest, watched()})
-				s.Ack("k", 2)
-				require.Equal(t, n, s.Len(), "ended by 2 and 3")
+				f.Park(t, "k", func(Outcome[string]) { captured[0]++ })
+				f.Nack("k", 3, errorWithPayload{kit.ErrTest, watched()})
+				f.AckWith("k", 3, watched())
+				f.Nack("k", 2, errorWithPayload{kit.ErrTest, watched()})
+				f.Ack("k", 2)
+				require.Equal(t, n, f.Len(), "the acks of peers 2 and 3 must end the entry")
 
 				captured = watched()
-				s.Park(t, "k", func(Outcome[string]) { captured[0]++ })
-				ending.Run(s, "k")
+				f.Park(t, "k", func(Outcome[string]) { captured[0]++ })
+				ending.Run(f, "k")
 
 				captured = watched()
 				session := new(Session)
-				if s.Add("session", kit.MajorityOf3, func(Outcome[string]) { captured[0]++ }, InSession(session)) == nil {
-					session.End(reason{kit.ErrTest, watched()})
+				if f.Add("session", kit.MajorityOf3, func(Outcome[string]) { captured[0]++ }, InSession(session)) == nil {
+					session.End(errorWithPayload{kit.ErrTest, watched()})
 				}
 				big := watched()
-				_, _ = s.Wait(t.Context(), "wait", kit.MajorityOf3, func() error {
+				_, _ = f.Wait(t.Context(), "wait", kit.MajorityOf3, func() error {
 					big[0]++
-					s.AckWith("wait", 1, big)
-					s.Complete("wait", big)
+					f.AckWith("wait", 1, big)
+					f.Complete("wait", big)
 					return nil
 				})
-				_, _ = s.Wait(t.Context(), "wait", kit.MajorityOf3, func() error { big[0]++; return reason{kit.ErrTest, big} })
+				_, _ = f.Wait(t.Context(), "wait", kit.MajorityOf3, func() error { big[0]++; return errorWithPayload{kit.ErrTest, big} })
 			}()
 			runtime.GC()
-			runtime.GC() // the first moves what a sync.Pool holds to its victims
+			runtime.GC() // It takes two collections to empty a sync.Pool.
 			for i, w := range weaks {
 				assert.Nil(t, w.Value(), "payload %d is still held", i)
 			}
-			kit.CheckCounters(t, s.WaitingList)
-			runtime.KeepAlive(s)
-			require.NoError(t, s.Close())
+			kit.CheckCounters(t, f.WaitingList)
+			runtime.KeepAlive(f)
+			require.NoError(t, f.Close())
 		})
 	}
 }
 
-func TestPayload_OfBothListsIsCollectableOnceItsEntryHasEnded(t *testing.T) {
+func TestMemory_CallbacksAreReleasedWhenManyRequestsEnd(t *testing.T) {
 	type payload = [1 << 10]byte
-	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, w bulkEnding) {
-		quick.SkipAllBut(t, "deadline", "AckBatch", "Advance") // collecting garbage is slow
-		s := build(Options{})
+	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, ending bulkEnding) {
+		quick.SkipAllBut(t, "deadline", "AckBatch", "Advance") // Collecting garbage is slow.
+		f := build(Options{})
 		others := 0
-		if w.name != "FailFunc" && w.end != EndTruncated {
+		if ending.name != "FailFunc" && ending.end != EndTruncated {
 			for i := range 40 {
-				require.NoError(t, s.add(2000+i, func(Outcome[int]) { others++ }, Timeout(100*time.Hour)))
+				require.NoError(t, f.add(2000+i, func(Outcome[int]) { others++ }, Timeout(100*time.Hour)))
 			}
 		}
 		var held []weak.Pointer[payload]
 		for _, key := range []int{30, 20, 11, 40} {
 			p := new(payload)
-			s.park(t, key, func(Outcome[int]) { p[0]++ })
+			f.park(t, key, func(Outcome[int]) { p[0]++ })
 			held = append(held, weak.Make(p))
 		}
 		runtime.GC()
-		require.NotNil(t, held[0].Value(), "parked")
-		parked := s.Len() - 4
-		w.run(s)
+		require.NotNil(t, held[0].Value(), "the callback of a parked request must stay in memory")
+		parked := f.Len() - 4
+		ending.run(f)
 		runtime.GC()
 		for _, p := range held {
-			require.Nil(t, p.Value(), "the list, its pools, the session or the clock still hold it")
+			require.Nil(t, p.Value(), "the callback of an ended request is still in memory")
 		}
-		require.Zero(t, s.session.Len())
-		if w.end == EndFailed || w.end == EndClosed {
-			require.Zero(t, s.Len())
+		require.Zero(t, f.session.Len())
+		if ending.end == EndFailed || ending.end == EndClosed {
+			require.Zero(t, f.Len())
 		} else {
-			require.Equal(t, parked, s.Len(), "the others stay")
+			require.Equal(t, parked, f.Len(), "the other requests must stay parked")
 		}
-		require.NoError(t, s.Close())
+		require.NoError(t, f.Close())
 		require.Equal(t, parked, others)
-		runtime.KeepAlive(s)
+		runtime.KeepAlive(f)
 	})
 }
 
-// hoard makes payloads, and knows which of them are still held.
-type hoard map[string]weak.Pointer[[1 << 16]byte]
+// A payloadTracker allocates named payloads, and reports which of them are still in memory.
+type payloadTracker map[string]weak.Pointer[[1 << 16]byte]
 
-func (h hoard) payload(name string) *[1 << 16]byte {
+func (tracker payloadTracker) payload(name string) *[1 << 16]byte {
 	p := new([1 << 16]byte)
-	h[name] = weak.Make(p)
+	tracker[name] = weak.Make(p)
 	return p
 }
 
-// done is a callback that holds a payload.
-func (h hoard) done(name string) Callback[string] {
-	p := h.payload(name)
+// done returns a callback that captures a new payload.
+func (tracker payloadTracker) done(name string) Callback[string] {
+	p := tracker.payload(name)
 	return func(Outcome[string]) { p[0]++ }
 }
 
-// options are all those that hold something until the entry has settled.
-func (h hoard) options(prefix string) []AddOption {
-	settled, remind := h.payload(prefix+" settled"), h.payload(prefix+" remind")
-	return []AddOption{Note(h.payload(prefix + " note")), Timeout(time.Hour), OnSettled(2*time.Hour, func(Tally) { settled[0]++ }),
+// options returns a Timeout, and a Note, OnSettled and Remind that each refer to a new payload.
+func (tracker payloadTracker) options(prefix string) []AddOption {
+	settled, remind := tracker.payload(prefix+" settled"), tracker.payload(prefix+" remind")
+	return []AddOption{Note(tracker.payload(prefix + " note")), Timeout(time.Hour), OnSettled(2*time.Hour, func(Tally) { settled[0]++ }),
 		Remind(time.Minute, func(Tally) time.Duration { remind[0]++; return time.Minute })}
 }
 
-// reason is an error that holds a payload.
-type reason struct {
+// An errorWithPayload keeps a payload in memory for as long as the error is reachable.
+type errorWithPayload struct {
 	error
 	data *[1 << 16]byte
 }
 
-// held returns the payloads that the garbage collector finds in use.
-func (h hoard) held() (names []string) {
+// held collects garbage, and returns the names of the payloads that are still in memory.
+func (tracker payloadTracker) held() (names []string) {
 	runtime.GC()
-	runtime.GC() // the first moves what a sync.Pool holds to its victims
-	for name, w := range h {
+	runtime.GC() // It takes two collections to empty a sync.Pool.
+	for name, w := range tracker {
 		if w.Value() != nil {
 			names = append(names, name)
 		}
@@ -161,53 +162,53 @@ func (h hoard) held() (names []string) {
 	return names
 }
 
-func TestMemory_NothingIsRememberedOnceItIsOver(t *testing.T) {
-	for _, ending := range someEndings() {
+func TestMemory_CallbacksAreReleasedAtTheEndAndOtherDataAfterSettling(t *testing.T) {
+	for _, ending := range endingsForMemoryTests() {
 		for _, wait := range []bool{true, false}[:quick.FullOrShort(2, 1)] {
-			h := hoard{}
-			s := kit.NewKeyedFixture(Options{OnEnd: func(Ended) {}})
-			other, leaver := new(Session), new(Session) // they outlive the entry
+			tracker := payloadTracker{}
+			f := kit.NewKeyedFixture(Options{OnEnd: func(Ended) {}})
+			other, endsEarly := new(Session), new(Session) // These sessions outlive the entry.
 			var waits []*waitResult
 			func() {
-				opts := append(h.options("first"), InSession(s.Session), InSession(other))
+				opts := append(tracker.options("first"), InSession(f.Session), InSession(other))
 				if wait {
-					waits = append(waits, startWait(s, t.Context(), "k", kit.MajorityOf3, nil, opts...))
+					waits = append(waits, startWait(f, t.Context(), "k", kit.MajorityOf3, nil, opts...))
 				} else {
-					require.NoError(t, s.Add("k", kit.MajorityOf3, h.done("add"), opts...))
+					require.NoError(t, f.Add("k", kit.MajorityOf3, tracker.done("add"), opts...))
 				}
-				in := InSession(s.Session)
-				require.NoError(t, s.Join("k", h.done("joined"), in, InSession(other)))
-				require.NoError(t, s.Join("k", h.done("left"), InSession(leaver)))
-				waits = append(waits, startWait(s, t.Context(), "k", kit.MajorityOf3, nil, append(h.options("ignored"), OrJoin(), in)...))
-				s.Nack("k", 3, reason{kit.ErrTest, h.payload("reason")})
-				s.AckWith("k", 3, h.payload("answer"))
-				require.Equal(t, 1, leaver.End(nil))
-				s.Clock.Advance(10 * time.Minute)
+				in := InSession(f.Session)
+				require.NoError(t, f.Join("k", tracker.done("joined"), in, InSession(other)))
+				require.NoError(t, f.Join("k", tracker.done("left"), InSession(endsEarly)))
+				waits = append(waits, startWait(f, t.Context(), "k", kit.MajorityOf3, nil, append(tracker.options("ignored"), OrJoin(), in)...))
+				f.Nack("k", 3, errorWithPayload{kit.ErrTest, tracker.payload("reason")})
+				f.AckWith("k", 3, tracker.payload("response"))
+				require.Equal(t, 1, endsEarly.End(nil))
+				f.Clock.Advance(10 * time.Minute)
 			}()
-			require.NotContains(t, h.held(), "left", "who left early")
-			ending.Run(s, "k")
+			require.NotContains(t, tracker.held(), "left", "the callback of a request that left early must be released")
+			ending.Run(f, "k")
 			for _, w := range waits {
 				<-w.returned
 				w.out, w.err = Outcome[string]{}, nil
 			}
 			waits = nil
-			held := h.held()
+			held := tracker.held()
 			for _, name := range []string{"add", "joined", "ignored settled", "ignored note", "first note"} {
-				assert.NotContains(t, held, name, "%s: while it settles", ending.Name)
+				assert.NotContains(t, held, name, "%s: a settling entry must not keep this payload", ending.Name)
 			}
-			s.Clock.Advance(3 * time.Hour)
-			require.Empty(t, h.held(), ending.Name)
-			kit.CheckCounters(t, s.WaitingList)
-			require.Zero(t, other.Len()+leaver.Len()+s.Session.Len())
-			require.NoError(t, s.Close())
-			runtime.KeepAlive(s)
+			f.Clock.Advance(3 * time.Hour)
+			require.Empty(t, tracker.held(), ending.Name)
+			kit.CheckCounters(t, f.WaitingList)
+			require.Zero(t, other.Len()+endsEarly.Len()+f.Session.Len())
+			require.NoError(t, f.Close())
+			runtime.KeepAlive(f)
 		}
 	}
 }
 
-// When an entry has ended and settled nothing of what it held is held any more: neither functions nor answers, notes
-// nor joiners, in a list and in sessions that live on.
-func TestSettledEntryHoldsNothing(t *testing.T) {
+// The list and the sessions outlive the entries, and must not keep their callbacks, notes or
+// payloads in memory.
+func TestMemory_SettledEntryKeepsNoUserData(t *testing.T) {
 	list, clock := newManualSweepList(Options{})
 	var sessions [2]Session
 	var held []weak.Pointer[[64]byte]
@@ -217,13 +218,13 @@ func TestSettledEntryHoldsNothing(t *testing.T) {
 		return p
 	}
 	for key := range 20 {
-		done, settled, reminder, joiner, note, answer := hold(), hold(), hold(), hold(), hold(), hold()
+		done, settled, reminder, joiner, note, payload := hold(), hold(), hold(), hold(), hold(), hold()
 		require.NoError(t, list.Add(key, kit.MajorityOf3, func(Outcome[int]) { done[0]++ },
 			InSession(&sessions[0]), InSession(&sessions[1]), Note(note),
 			OnSettled(time.Minute, func(Tally) { settled[0]++ }),
 			Remind(time.Second, func(Tally) time.Duration { reminder[0]++; return time.Second })))
 		require.NoError(t, list.Join(key, func(Outcome[int]) { joiner[0]++ }, InSession(&sessions[0])))
-		list.AckWith(key, 1, answer)
+		list.AckWith(key, 1, payload)
 	}
 	clock.Advance(time.Second)
 	list.Sweep()
@@ -240,31 +241,30 @@ func TestSettledEntryHoldsNothing(t *testing.T) {
 	require.Zero(t, list.Stats().Settling)
 	require.Zero(t, sessions[0].Len()+sessions[1].Len())
 	for i, p := range held {
-		require.True(t, collectUntil(func() bool { return p.Value() == nil }), "what was held as number %d", i)
+		require.True(t, collectUntil(func() bool { return p.Value() == nil }), "payload %d is still in memory", i)
 	}
 	kit.CheckCounters(t, list)
 	runtime.KeepAlive(&sessions)
 }
 
-func TestMemory_PeersThatAreUpAndMembersThatHaveLeftAreForgotten(t *testing.T) {
-	h := hoard{}
-	s := kit.NewKeyedFixture(Options{})
+func TestMemory_PeerUpAndSetQuorumReleaseThePeersData(t *testing.T) {
+	tracker := payloadTracker{}
+	f := kit.NewKeyedFixture(Options{})
 	func() {
-		require.NoError(t, s.Add("k", All(1, 2, 3, 4), kit.Ignore))
-		s.AckWith("k", 1, h.payload("payload"))
-		_, _ = s.SetQuorum("k", AtLeast(3, 2, 3, 4, 5))
-		s.PeerDown(2, reason{kit.ErrTest, h.payload("down")})
-		s.PeerDown(2, reason{kit.ErrTest, h.payload("last reason")})
-		require.Equal(t, []string{"last reason"}, h.held())
-		s.PeerUp(2)
+		require.NoError(t, f.Add("k", All(1, 2, 3, 4), kit.Ignore))
+		f.AckWith("k", 1, tracker.payload("payload"))
+		_, _ = f.SetQuorum("k", AtLeast(3, 2, 3, 4, 5))
+		f.PeerDown(2, errorWithPayload{kit.ErrTest, tracker.payload("down")})
+		f.PeerDown(2, errorWithPayload{kit.ErrTest, tracker.payload("last reason")})
+		require.Equal(t, []string{"last reason"}, tracker.held())
+		f.PeerUp(2)
 	}()
-	require.Equal(t, 1, s.Len())
-	require.Empty(t, h.held())
-	runtime.KeepAlive(s)
+	require.Equal(t, 1, f.Len())
+	require.Empty(t, tracker.held())
+	runtime.KeepAlive(f)
 }
 
-// An outcome that is kept must not keep alive what else was in its session.
-func TestKeptTallyHoldsNothingOfItsSession(t *testing.T) {
+func TestMemory_TallyDoesNotKeepOtherEntriesOfItsSessionAlive(t *testing.T) {
 	list := New[int](Options{ManualSweep: true})
 	var session Session
 	var kept []Tally
@@ -283,14 +283,15 @@ func TestKeptTallyHoldsNothingOfItsSession(t *testing.T) {
 		require.True(t, list.Fail(key, nil))
 	}
 	for _, key := range []int{0, 2} {
-		require.True(t, collectUntil(func() bool { return others[key].Value() == nil }), "the payload of key %d", key)
+		require.True(t, collectUntil(func() bool { return others[key].Value() == nil }),
+			"the payload of key %d is still in memory", key)
 	}
 	require.Len(t, kept, 1)
 	runtime.KeepAlive(kept)
 }
 
-// Many end at once, and a callback takes long. What those before it held is free by then.
-func TestMassEndHoldsNobodyWhoWasCalled(t *testing.T) {
+// A slow callback must not keep the data of the earlier callbacks in memory.
+func TestMemory_FailAllReleasesACallbackBeforeRunningTheNext(t *testing.T) {
 	list := New[int](Options{ManualSweep: true, Shards: 1})
 	var last weak.Pointer[[64]byte]
 	called := 0
@@ -306,8 +307,8 @@ func TestMassEndHoldsNobodyWhoWasCalled(t *testing.T) {
 	require.Equal(t, 20, list.FailAll(nil))
 }
 
-// The timer of an emptied list does not hold it for longer than a minute.
-func TestIdleList_IsCollectedWithinAMinute(t *testing.T) {
+// The pending timer of an empty list keeps the list in memory, but for no more than a minute.
+func TestMemory_IdleListIsCollectedWithinAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lists []weak.Pointer[WaitingList[int]]
 		for range quick.FullOrShort(2000, 50) {
@@ -324,12 +325,12 @@ func TestIdleList_IsCollectedWithinAMinute(t *testing.T) {
 		runtime.GC()
 		runtime.GC()
 		for i, l := range lists {
-			require.Nil(t, l.Value(), "list %d", i)
+			require.Nil(t, l.Value(), "list %d is still in memory", i)
 		}
 	})
 }
 
-func TestIdleList_IsNotHeldByItsTimerAfterClose(t *testing.T) {
+func TestMemory_ClosedListIsNotKeptAliveByItsTimer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, w := New[int](Options{Timeout: time.Hour}), NewWatermarkList(0, Options{Timeout: time.Hour})
 		require.NoError(t, l.Add(1, All(1), kit.Ignore))
@@ -339,7 +340,8 @@ func TestIdleList_IsNotHeldByItsTimerAfterClose(t *testing.T) {
 		require.NoError(t, l.Close())
 		require.NoError(t, w.Close())
 		list, log := weak.Make(l), weak.Make(w)
-		time.Sleep(time.Second) // the runtime discards a stopped timer when it looks for the next one
+		// The runtime discards a stopped timer only when it looks for the next timer to run.
+		time.Sleep(time.Second)
 		require.True(t, collectUntil(func() bool { return list.Value() == nil && log.Value() == nil }))
 	})
 }

@@ -15,25 +15,25 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestMessage_IsNeverShownAndNotRetained(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{})
+func TestMessage_IsNotShownInSnapshotsOrKeptByRetain(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
 	secret := &[64]string{"secret"}
 	kept := weak.Make(secret)
-	require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore[string], Message(secret), Retain(time.Hour)))
-	parked, _ := s.Get("k")
+	require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore[string], Message(secret), Retain(time.Hour)))
+	parked, _ := f.Get("k")
 	text, err := json.Marshal(parked)
 	require.NoError(t, err)
 	assert.NotContains(t, fmt.Sprint(string(text), parked, parked.LogValue()), "secret")
 
 	runtime.GC()
 	require.NotNil(t, kept.Value())
-	s.Complete("k", nil)
+	f.Complete("k", nil)
 	runtime.GC()
 	assert.Nil(t, kept.Value())
-	assert.True(t, s.Has("k"))
+	assert.True(t, f.Has("k"))
 }
 
-func TestMessage_JoinAndWatermarkListRejectIt(t *testing.T) {
+func TestMessage_IsRejectedByJoinAndByWatermarkList(t *testing.T) {
 	log := NewWatermarkList(0, Options{Timeout: time.Hour})
 	_, err := log.Wait(context.Background(), 1, Message(1))
 	for _, err := range []error{err, log.Add(1, kit.Ignore[int], Message(1)), New[int](Options{Timeout: time.Hour}).Join(1, kit.Ignore[int], Message(1))} {
@@ -55,7 +55,8 @@ func TestSizedMessage_LargerThanABatchIsRejected(t *testing.T) {
 	}
 	assert.Equal(t, Stats{Refused: 3}, l.Stats())
 	assert.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore[int], SizedMessage("v", 1000)))
-	assert.NoError(t, l.Add(2, kit.MajorityOf3, kit.Ignore[int], tooLarge, Message("v")), "the last message counts")
+	assert.NoError(t, l.Add(2, kit.MajorityOf3, kit.Ignore[int], tooLarge, Message("v")),
+		"only the last message option must apply")
 }
 
 func TestSizedMessage_NegativeSizeOrLimitIsInvalid(t *testing.T) {
