@@ -11,49 +11,49 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestOnPanic_IsToldOfEachAndItEndsThere(t *testing.T) {
-	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, w bulkEnding) {
-		var told [][2]any
-		s := build(Options{OnPanic: func(key, value any, stack []byte) {
+func TestOnPanic_ReceivesEachPanicAndNonePropagates(t *testing.T) {
+	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, ending bulkEnding) {
+		var reports [][2]any
+		f := build(Options{OnPanic: func(key, value any, stack []byte) {
 			assert.Contains(t, string(stack), "PanicsWithKey")
-			told = append(told, [2]any{key, value})
+			reports = append(reports, [2]any{key, value})
 		}})
 		var outs kit.Recorder[int]
 		for i := range 10 {
 			if i == 0 || i == 7 {
-				s.park(t, 11+i, kit.PanicsWithKey)
+				f.park(t, 11+i, kit.PanicsWithKey)
 			} else {
-				s.park(t, 11+i, outs.Record)
+				f.park(t, 11+i, outs.Record)
 			}
 		}
-		how, _ := kit.TerminationOf(func() { w.run(s) })
+		how, _ := kit.TerminationOf(func() { ending.run(f) })
 		require.Equal(t, kit.Returns, how)
-		require.ElementsMatch(t, [][2]any{{11, "key 11"}, {18, "key 18"}}, told)
+		require.ElementsMatch(t, [][2]any{{11, "key 11"}, {18, "key 18"}}, reports)
 		require.Len(t, outs.Take(), 8)
-		require.EqualValues(t, 2, s.Stats().CallbackPanics)
-		s.checkIdle(t)
+		require.EqualValues(t, 2, f.Stats().CallbackPanics)
+		f.checkIdle(t)
 	})
 }
 
-func TestOnPanic_MayCallAnything(t *testing.T) {
+func TestOnPanic_MayCallMethodsOfTheList(t *testing.T) {
 	var l *WaitingList[int]
-	told := 0
+	reports := 0
 	l = New[int](Options{Timeout: time.Hour, OnPanic: func(any, any, []byte) {
-		told++
+		reports++
 		require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore))
 		require.True(t, l.Complete(1, nil))
 		require.Equal(t, 1, l.FailAll(nil))
 		require.NoError(t, l.Close())
-		require.False(t, kit.IsClosed(l.Done()), "it belongs to the callback")
+		require.False(t, kit.IsClosed(l.Done()), "Done must stay open while OnPanic runs")
 	}})
 	require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { panic(1) }))
 	require.NoError(t, l.Add(2, Majority(1), kit.Ignore))
 	require.Equal(t, AckDecided, l.Ack(1, 1))
-	require.Equal(t, 1, told)
+	require.Equal(t, 1, reports)
 	require.True(t, kit.IsClosed(l.Done()))
 }
 
-func TestOnPanic_ThatPanicsStopsNobody(t *testing.T) {
+func TestOnPanic_OtherCallbacksRunEvenIfOnPanicPanics(t *testing.T) {
 	n := quick.FullOrShort(1000, 20)
 	l := New[int](Options{Timeout: time.Hour, OnPanic: func(_, value any, _ []byte) { panic(value) }})
 	called := 0
@@ -65,7 +65,7 @@ func TestOnPanic_ThatPanicsStopsNobody(t *testing.T) {
 	require.EqualValues(t, n, l.Stats().CallbackPanics)
 }
 
-func TestOnPanic_IsNotCalledForTheClockOrForItself(t *testing.T) {
+func TestOnPanic_IsNotCalledForAPanicInTheClockOrInOnPanic(t *testing.T) {
 	clock := kit.NewHookedClock()
 	var reported []any
 	l := New[int](Options{Clock: clock, OnEnd: func(Ended) {}, OnPanic: func(_, value any, _ []byte) {

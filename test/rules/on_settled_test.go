@@ -16,157 +16,160 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-// requireNotParked checks that nothing but answers, duplicates and closing sees the entry k, which settles.
-func requireNotParked(t *testing.T, s *kit.KeyedFixture) {
+// requireSettling checks that the entry "k" is settling: its key is still in use, but the methods
+// that act on parked entries do not find it.
+func requireSettling(t *testing.T, f *kit.KeyedFixture) {
 	t.Helper()
-	require.ErrorIs(t, s.Add("k", kit.MajorityOf3, kit.Ignore), ErrDuplicateKey)
-	require.ErrorIs(t, s.Join("k", kit.Ignore), ErrDuplicateKey)
-	_, err := s.Wait(t.Context(), "k", kit.MajorityOf3, nil, OrJoin())
+	require.ErrorIs(t, f.Add("k", kit.MajorityOf3, kit.Ignore), ErrDuplicateKey)
+	require.ErrorIs(t, f.Join("k", kit.Ignore), ErrDuplicateKey)
+	_, err := f.Wait(t.Context(), "k", kit.MajorityOf3, nil, OrJoin())
 	require.ErrorIs(t, err, ErrDuplicateKey)
 	require.ErrorIs(t, err, ErrNotParked)
-	require.False(t, s.Has("k"))
-	_, found := s.Get("k")
+	require.False(t, f.Has("k"))
+	_, found := f.Get("k")
 	require.False(t, found)
-	require.Empty(t, slices.Collect(s.All()))
-	require.Empty(t, s.Oldest(5))
-	require.False(t, s.Complete("k", nil))
-	require.False(t, s.Fail("k", kit.ErrTest))
-	require.False(t, s.Extend("k", 1))
-	found, err = s.SetQuorum("k", Majority(1))
+	require.Empty(t, slices.Collect(f.All()))
+	require.Empty(t, f.Oldest(5))
+	require.False(t, f.Complete("k", nil))
+	require.False(t, f.Fail("k", kit.ErrTest))
+	require.False(t, f.Extend("k", 1))
+	found, err = f.SetQuorum("k", Majority(1))
 	require.NoError(t, err)
 	require.False(t, found)
-	require.Zero(t, s.FailAll(kit.ErrTest))
-	require.Zero(t, s.FailFunc(func(string) bool { t.Error("asked"); return true }, kit.ErrTest))
-	require.Zero(t, s.Sweep())
-	require.Zero(t, s.Session.Len())
-	requireGauges(t, s.WaitingList, 0, 1, 0)
+	require.Zero(t, f.FailAll(kit.ErrTest))
+	require.Zero(t, f.FailFunc(func(string) bool { t.Error("FailFunc called match for a settling entry"); return true }, kit.ErrTest))
+	require.Zero(t, f.Sweep())
+	require.Zero(t, f.Session.Len())
+	requireGauges(t, f.WaitingList, 0, 1, 0)
 }
 
-func TestOnSettled_CountsAnswersUntilEveryMemberHasAnswered(t *testing.T) {
-	acked, refused := "settled: acked [1 2 3] refused [] missing []", "settled: acked [1 2] refused [3] missing []"
+func TestOnSettled_RecordsResponsesUntilEveryMemberHasResponded(t *testing.T) {
+	acked, nacked := "settled: acked [1 2 3] refused [] missing []", "settled: acked [1 2] refused [3] missing []"
 	for _, last := range []struct {
 		name, want string
-		answer     func(s *kit.KeyedFixture)
+		respond    func(f *kit.KeyedFixture)
 	}{
-		{"Ack", acked, func(s *kit.KeyedFixture) { require.Equal(t, AckCounted, s.Ack("k", 3)) }},
-		{"AckWith", acked, func(s *kit.KeyedFixture) { require.Equal(t, AckCounted, s.AckWith("k", 3, "three")) }},
-		{"AckBatch", acked, func(s *kit.KeyedFixture) { require.Zero(t, s.AckBatch([]string{"k"}, 3)) }},
-		{"Nack", refused, func(s *kit.KeyedFixture) { require.Equal(t, AckCounted, s.Nack("k", 3, kit.ErrTest)) }},
-		{"PeerDown", refused, func(s *kit.KeyedFixture) { require.Zero(t, s.PeerDown(3, kit.ErrTest)) }},
+		{"Ack", acked, func(f *kit.KeyedFixture) { require.Equal(t, AckCounted, f.Ack("k", 3)) }},
+		{"AckWith", acked, func(f *kit.KeyedFixture) { require.Equal(t, AckCounted, f.AckWith("k", 3, "three")) }},
+		{"AckBatch", acked, func(f *kit.KeyedFixture) { require.Zero(t, f.AckBatch([]string{"k"}, 3)) }},
+		{"Nack", nacked, func(f *kit.KeyedFixture) { require.Equal(t, AckCounted, f.Nack("k", 3, kit.ErrTest)) }},
+		{"PeerDown", nacked, func(f *kit.KeyedFixture) { require.Zero(t, f.PeerDown(3, kit.ErrTest)) }},
 	} {
 		t.Run(last.name, func(t *testing.T) {
-			var j eventLog
-			s := kit.NewKeyedFixture(Options{})
-			require.NoError(t, s.Add("k", kit.MajorityOf3, j.callback("k"), OnSettled(time.Hour, func(tally Tally) {
-				j.onSettled(tally)
+			var events eventLog
+			f := kit.NewKeyedFixture(Options{})
+			require.NoError(t, f.Add("k", kit.MajorityOf3, events.callback("k"), OnSettled(time.Hour, func(tally Tally) {
+				events.onSettled(tally)
 				peer, decided := tally.Decider()
 				require.True(t, decided)
-				require.Equal(t, PeerID(2), peer, "whose answer ended it")
-			}), InSession(s.Session), Note("note")))
-			require.Equal(t, AckCounted, s.Ack("k", 1))
-			require.Equal(t, AckDecided, s.Ack("k", 2))
-			require.Equal(t, []string{"k: reached"}, j.take())
-			requireGauges(t, s.WaitingList, 0, 1, 0)
-			kit.CheckCounters(t, s.WaitingList)
+				require.Equal(t, PeerID(2), peer, "a late response must not change the decider")
+			}), InSession(f.Session), Note("note")))
+			require.Equal(t, AckCounted, f.Ack("k", 1))
+			require.Equal(t, AckDecided, f.Ack("k", 2))
+			require.Equal(t, []string{"k: reached"}, events.take())
+			requireGauges(t, f.WaitingList, 0, 1, 0)
+			kit.CheckCounters(t, f.WaitingList)
 
-			require.Equal(t, AckDuplicate, s.Ack("k", 2))
-			require.Equal(t, AckDuplicate, s.Nack("k", 1, kit.ErrTest))
-			require.Equal(t, AckNotMember, s.Ack("k", 9))
-			s.PeerDown(9, kit.ErrTest)
-			requireNotParked(t, s)
-			last.answer(s)
+			require.Equal(t, AckDuplicate, f.Ack("k", 2))
+			require.Equal(t, AckDuplicate, f.Nack("k", 1, kit.ErrTest))
+			require.Equal(t, AckNotMember, f.Ack("k", 9))
+			f.PeerDown(9, kit.ErrTest)
+			requireSettling(t, f)
+			last.respond(f)
 
-			require.Equal(t, []string{last.want}, j.take())
-			requireGauges(t, s.WaitingList, 0, 0, 0)
-			require.Equal(t, AckUnknown, s.Ack("k", 3))
-			require.EqualValues(t, 1, s.Stats().Added)
-			require.EqualValues(t, 1, s.Stats().Reached)
-			s.PeerUp(3)
-			require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore), "the key is free")
-			kit.CheckCounters(t, s.WaitingList)
-			require.NoError(t, s.Close())
-			require.Empty(t, j.take())
+			require.Equal(t, []string{last.want}, events.take())
+			requireGauges(t, f.WaitingList, 0, 0, 0)
+			require.Equal(t, AckUnknown, f.Ack("k", 3))
+			require.EqualValues(t, 1, f.Stats().Added)
+			require.EqualValues(t, 1, f.Stats().Reached)
+			f.PeerUp(3)
+			require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore),
+				"the key must be free once the entry has settled")
+			kit.CheckCounters(t, f.WaitingList)
+			require.NoError(t, f.Close())
+			require.Empty(t, events.take())
 		})
 	}
 }
 
-// A coordinator that writes hints when the quorum is reached writes one for each write whose third replica
-// is merely a little later.
-func TestHints_OnlyForWhoIsSilentUntilTheDeadline(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{})
+// Peer 3 acks each write shortly after the quorum is met, except for write 500, which it never
+// acks. A coordinator that stores hints from OnSettled must store a hint for that write only.
+func TestOnSettled_DoesNotReportASlightlyLatePeerAsMissing(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
 	hints := map[PeerID]int{}
 	for i := range 1000 {
 		key := fmt.Sprint(i)
-		require.NoError(t, s.Add(key, kit.MajorityOf3, kit.Ignore, Timeout(2*time.Second), OnSettled(2*time.Second, func(tally Tally) {
+		require.NoError(t, f.Add(key, kit.MajorityOf3, kit.Ignore, Timeout(2*time.Second), OnSettled(2*time.Second, func(tally Tally) {
 			for peer := range tally.Missing() {
 				hints[peer]++
 			}
 		})))
-		s.Ack(key, 1)
-		require.Equal(t, AckDecided, s.Ack(key, 2))
+		f.Ack(key, 1)
+		require.Equal(t, AckDecided, f.Ack(key, 2))
 		if i > 0 && i != 501 {
-			require.Equal(t, AckCounted, s.Ack(fmt.Sprint(i-1), 3), "a little later")
+			require.Equal(t, AckCounted, f.Ack(fmt.Sprint(i-1), 3), "a late ack must count while the entry settles")
 		}
-		s.Clock.Advance(time.Millisecond)
+		f.Clock.Advance(time.Millisecond)
 	}
-	s.Ack("999", 3)
+	f.Ack("999", 3)
 	require.Empty(t, hints)
-	s.Clock.Advance(time.Minute)
-	require.Equal(t, map[PeerID]int{3: 1}, hints, "write 500")
-	require.Zero(t, s.Stats().AcksUnknown)
-	kit.CheckCounters(t, s.WaitingList)
+	f.Clock.Advance(time.Minute)
+	require.Equal(t, map[PeerID]int{3: 1}, hints, "only write 500 needs a hint")
+	require.Zero(t, f.Stats().AcksUnknown)
+	kit.CheckCounters(t, f.WaitingList)
 }
 
-func TestOnSettled_WithinCountsFromTheAdd(t *testing.T) {
+func TestOnSettled_DurationCountsFromTheAdd(t *testing.T) {
 	missing := "settled: acked [1 2] refused [] missing [3]"
 	for _, manual := range []bool{false, true} {
-		var j eventLog
-		s := kit.NewKeyedFixture(Options{ManualSweep: manual})
+		var events eventLog
+		f := kit.NewKeyedFixture(Options{ManualSweep: manual})
 		advance := func(d time.Duration) {
-			s.Clock.Advance(d)
+			f.Clock.Advance(d)
 			if manual {
-				require.Empty(t, j.take(), "acks and time alone settle nothing")
-				require.Zero(t, s.Sweep(), "settling is no expiry")
+				require.Empty(t, events.take(), "with ManualSweep, the entry must not settle before Sweep")
+				require.Zero(t, f.Sweep(), "Sweep must not count a settled entry as timed out")
 			}
 		}
 		reach := func() {
-			s.AckBatch([]string{"k"}, 1)
-			require.Equal(t, 1, s.AckBatch([]string{"k"}, 2))
-			require.Equal(t, []string{"k: reached"}, j.take())
+			f.AckBatch([]string{"k"}, 1)
+			require.Equal(t, 1, f.AckBatch([]string{"k"}, 2))
+			require.Equal(t, []string{"k: reached"}, events.take())
 		}
 		add := func(within time.Duration) {
-			require.NoError(t, s.Add("k", kit.MajorityOf3, j.callback("k"), Timeout(time.Minute), OnSettled(within, j.onSettled),
-				Remind(4*time.Second, func(Tally) time.Duration { j.record("reminded"); return 0 })))
+			require.NoError(t, f.Add("k", kit.MajorityOf3, events.callback("k"), Timeout(time.Minute), OnSettled(within, events.onSettled),
+				Remind(4*time.Second, func(Tally) time.Duration { events.record("reminded"); return 0 })))
 		}
 
-		add(5 * time.Second) // over after the end
-		s.Clock.Advance(2 * time.Second)
+		add(5 * time.Second) // The duration passes after the entry has ended.
+		f.Clock.Advance(2 * time.Second)
 		reach()
 		advance(3*time.Second - 1)
-		require.Empty(t, j.take())
+		require.Empty(t, events.take())
 		advance(1)
-		require.Equal(t, []string{missing}, j.take())
+		require.Equal(t, []string{missing}, events.take())
 
-		add(time.Second) // over before the end: settles at the next sweep
-		s.Clock.Advance(3 * time.Second)
+		// The duration passes before the entry ends, so the entry settles at the next sweep.
+		add(time.Second)
+		f.Clock.Advance(3 * time.Second)
 		reach()
-		requireGauges(t, s.WaitingList, 0, 1, 0)
+		requireGauges(t, f.WaitingList, 0, 1, 0)
 		advance(0)
-		require.Equal(t, []string{missing}, j.take())
+		require.Equal(t, []string{missing}, events.take())
 
-		add(Forever) // never over
+		add(Forever) // Only the last response can settle this entry.
 		reach()
 		advance(1000 * time.Hour)
-		requireGauges(t, s.WaitingList, 0, 1, 0)
-		s.Ack("k", 3)
-		require.Equal(t, []string{"settled: acked [1 2 3] refused [] missing []"}, j.take())
-		kit.CheckCounters(t, s.WaitingList)
-		s.Clock.Advance(0)
-		require.Zero(t, s.Clock.Armed(), "nothing is left to wait for")
+		requireGauges(t, f.WaitingList, 0, 1, 0)
+		f.Ack("k", 3)
+		require.Equal(t, []string{"settled: acked [1 2 3] refused [] missing []"}, events.take())
+		kit.CheckCounters(t, f.WaitingList)
+		f.Clock.Advance(0)
+		require.Zero(t, f.Clock.Armed(), "the timer must not stay armed after the last entry has settled")
 	}
 }
 
-func TestOnSettled_OnTheSystemClock(t *testing.T) {
+func TestOnSettled_RunsOnTimeWithTheSystemClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{})
 		at := make(chan time.Duration, 1)
@@ -178,250 +181,257 @@ func TestOnSettled_OnTheSystemClock(t *testing.T) {
 	})
 }
 
-// The entry ends in each way there is, with its time over before, then, or long after.
-func TestOnSettled_FollowsEveryEndOnce(t *testing.T) {
+// The durations of OnSettled are shorter than, equal to and longer than the entry's timeout.
+func TestOnSettled_RunsOnceHoweverTheEntryEnds(t *testing.T) {
 	for _, ending := range kit.Endings {
 		for _, within := range []time.Duration{time.Minute, time.Hour, 2 * time.Hour, Forever} {
-			var j eventLog
-			s := kit.NewKeyedFixture(Options{Capacity: 1})
-			require.NoError(t, s.Add("k", AtLeast(2, 1, 2, 3, 4), j.callback("k"), OnSettled(within, j.onSettled),
-				InSession(s.Session), Timeout(time.Hour)))
-			s.Nack("k", 4, kit.ErrTest)
-			ending.Run(s, "k")
-			lines := j.take()
-			require.Equal(t, "k: "+ending.End.String(), lines[0], ending.Name)
+			var events eventLog
+			f := kit.NewKeyedFixture(Options{Capacity: 1})
+			require.NoError(t, f.Add("k", AtLeast(2, 1, 2, 3, 4), events.callback("k"), OnSettled(within, events.onSettled),
+				InSession(f.Session), Timeout(time.Hour)))
+			f.Nack("k", 4, kit.ErrTest)
+			ending.Run(f, "k")
+			got := events.take()
+			require.Equal(t, "k: "+ending.End.String(), got[0], ending.Name)
 			if ending.End == EndClosed || ending.End == EndTimedOut && within <= time.Hour {
-				require.Len(t, lines, 2, "%s settles at once after %v", ending.Name, within)
+				require.Len(t, got, 2,
+					"%s must settle the entry immediately, with a duration of %v", ending.Name, within)
 			} else {
-				require.Len(t, lines, 1, "%s %v", ending.Name, within)
-				requireGauges(t, s.WaitingList, 0, 1, 0)
-				s.Clock.Advance(2 * time.Hour)
+				require.Len(t, got, 1, "%s %v", ending.Name, within)
+				requireGauges(t, f.WaitingList, 0, 1, 0)
+				f.Clock.Advance(2 * time.Hour)
 				if within == Forever {
-					require.Empty(t, j.take())
-					require.NoError(t, s.Close())
+					require.Empty(t, events.take())
+					require.NoError(t, f.Close())
 				}
-				lines = append(lines, j.take()...)
-				require.Len(t, lines, 2, "%s %v", ending.Name, within)
+				got = append(got, events.take()...)
+				require.Len(t, got, 2, "%s %v", ending.Name, within)
 			}
-			require.Contains(t, lines[1], "settled: ")
-			require.Contains(t, lines[1], "4", "the refusal is in it")
-			require.NoError(t, s.Close())
-			requireGauges(t, s.WaitingList, 0, 0, 0)
-			kit.CheckCounters(t, s.WaitingList)
-			require.True(t, kit.IsClosed(s.Done()))
-			require.Empty(t, j.take())
+			require.Contains(t, got[1], "settled: ")
+			require.Contains(t, got[1], "4", "the tally must include peer 4, which has nacked")
+			require.NoError(t, f.Close())
+			requireGauges(t, f.WaitingList, 0, 0, 0)
+			kit.CheckCounters(t, f.WaitingList)
+			require.True(t, kit.IsClosed(f.Done()))
+			require.Empty(t, events.take())
 		}
 	}
 }
 
-func TestOnSettled_AtTheEndIfEverybodyHasAnsweredOrNobodyCan(t *testing.T) {
+func TestOnSettled_RunsImmediatelyIfNoMemberIsMissing(t *testing.T) {
 	wide := kit.PeerRange(1, 100)
 	for name, c := range map[string]struct {
 		quorum Quorum
-		run    func(s *kit.KeyedFixture)
+		run    func(f *kit.KeyedFixture)
 		end    End
 	}{
-		"all of three":  {All(1, 2, 3), func(s *kit.KeyedFixture) { s.Ack("k", 1); s.Nack("k", 1, nil); s.Ack("k", 2); s.Ack("k", 3) }, EndReached},
-		"the last nack": {All(1, 2, 3), func(s *kit.KeyedFixture) { s.Ack("k", 1); s.Ack("k", 2); s.Nack("k", 3, kit.ErrTest) }, EndUnreachable},
-		"third is down": {kit.MajorityOf3, func(s *kit.KeyedFixture) { s.PeerDown(3, kit.ErrTest); s.Ack("k", 1); s.Ack("k", 2) }, EndReached},
-		"all down":      {kit.MajorityOf3, func(s *kit.KeyedFixture) { s.PeerDown(1, kit.ErrTest); s.Ack("k", 2); s.PeerDown(3, kit.ErrTest) }, EndUnreachable},
-		"answered":      {Answered(All(1, 2)), func(s *kit.KeyedFixture) { s.Nack("k", 1, kit.ErrTest); s.Ack("k", 2) }, EndReached},
-		"no members":    {External(), func(s *kit.KeyedFixture) { s.Complete("k", 1) }, EndCompleted},
-		"a hundred": {All(wide...), func(s *kit.KeyedFixture) {
+		"all of three":  {All(1, 2, 3), func(f *kit.KeyedFixture) { f.Ack("k", 1); f.Nack("k", 1, nil); f.Ack("k", 2); f.Ack("k", 3) }, EndReached},
+		"the last nack": {All(1, 2, 3), func(f *kit.KeyedFixture) { f.Ack("k", 1); f.Ack("k", 2); f.Nack("k", 3, kit.ErrTest) }, EndUnreachable},
+		"third is down": {kit.MajorityOf3, func(f *kit.KeyedFixture) { f.PeerDown(3, kit.ErrTest); f.Ack("k", 1); f.Ack("k", 2) }, EndReached},
+		"two are down":  {kit.MajorityOf3, func(f *kit.KeyedFixture) { f.PeerDown(1, kit.ErrTest); f.Ack("k", 2); f.PeerDown(3, kit.ErrTest) }, EndUnreachable},
+		"Answered":      {Answered(All(1, 2)), func(f *kit.KeyedFixture) { f.Nack("k", 1, kit.ErrTest); f.Ack("k", 2) }, EndReached},
+		"no members":    {External(), func(f *kit.KeyedFixture) { f.Complete("k", 1) }, EndCompleted},
+		"100 members": {All(wide...), func(f *kit.KeyedFixture) {
 			for _, p := range wide {
-				s.Ack("k", p)
+				f.Ack("k", p)
 			}
 		}, EndReached},
 	} {
-		var j eventLog
-		s := kit.NewKeyedFixture(Options{})
-		require.NoError(t, s.Add("k", c.quorum, j.callback("k"), OnSettled(time.Hour, j.onSettled)))
-		c.run(s)
-		lines := j.take()
-		require.Len(t, lines, 2, name)
-		require.Equal(t, "k: "+c.end.String(), lines[0], name)
-		require.Contains(t, lines[1], "missing []", name)
-		requireGauges(t, s.WaitingList, 0, 0, 0)
-		kit.CheckCounters(t, s.WaitingList)
+		var events eventLog
+		f := kit.NewKeyedFixture(Options{})
+		require.NoError(t, f.Add("k", c.quorum, events.callback("k"), OnSettled(time.Hour, events.onSettled)))
+		c.run(f)
+		got := events.take()
+		require.Len(t, got, 2, name)
+		require.Equal(t, "k: "+c.end.String(), got[0], name)
+		require.Contains(t, got[1], "missing []", name)
+		requireGauges(t, f.WaitingList, 0, 0, 0)
+		kit.CheckCounters(t, f.WaitingList)
 	}
 }
 
-func TestOnSettled_HoldsOnePlaceUntilItSettles(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{Capacity: 3})
-	next := make([]error, 0, 2)
+func TestOnSettled_SettlingEntryCountsOnceTowardCapacity(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{Capacity: 3})
+	addErrs := make([]error, 0, 2)
 	for _, key := range []string{"a", "b"} {
-		require.NoError(t, s.Add(key, kit.MajorityOf3, kit.Ignore, OnSettled(time.Minute, func(Tally) {
-			next = append(next, s.Add(key, kit.MajorityOf3, kit.Ignore)) // key and place are free
+		require.NoError(t, f.Add(key, kit.MajorityOf3, kit.Ignore, OnSettled(time.Minute, func(Tally) {
+			// The entry's key and capacity must be free by the time OnSettled runs.
+			addErrs = append(addErrs, f.Add(key, kit.MajorityOf3, kit.Ignore))
 		})))
 	}
-	require.NoError(t, s.Join("a", kit.Ignore))
-	require.ErrorIs(t, s.Join("b", kit.Ignore), ErrFull)
-	require.Equal(t, 3, s.FailAll(kit.ErrTest), "two waiters of a, one of b")
-	require.NoError(t, s.Add("c", kit.MajorityOf3, kit.Ignore), "the joiner's place is free")
-	require.ErrorIs(t, s.Add("d", kit.MajorityOf3, kit.Ignore), ErrFull)
-	require.True(t, s.Complete("c", nil))
-	require.NoError(t, s.Add("c", kit.MajorityOf3, kit.Ignore, OnSettled(time.Hour, func(Tally) {})))
-	require.True(t, s.Complete("c", nil))
-	require.ErrorIs(t, s.Add("d", kit.MajorityOf3, kit.Ignore), ErrFull)
-	requireGauges(t, s.WaitingList, 0, 3, 0) // ErrFull with nothing parked
-	kit.CheckCounters(t, s.WaitingList)
-	s.Clock.Advance(time.Minute)
-	require.Equal(t, []error{nil, nil}, next)
-	requireGauges(t, s.WaitingList, 2, 1, 0)
-	require.ErrorIs(t, s.Add("d", kit.MajorityOf3, kit.Ignore), ErrFull)
-	kit.CheckCounters(t, s.WaitingList)
-	require.NoError(t, s.Close())
+	require.NoError(t, f.Join("a", kit.Ignore))
+	require.ErrorIs(t, f.Join("b", kit.Ignore), ErrFull)
+	require.Equal(t, 3, f.FailAll(kit.ErrTest), "FailAll must end two requests of a, and one of b")
+	require.NoError(t, f.Add("c", kit.MajorityOf3, kit.Ignore), "the joined request must have released its capacity")
+	require.ErrorIs(t, f.Add("d", kit.MajorityOf3, kit.Ignore), ErrFull)
+	require.True(t, f.Complete("c", nil))
+	require.NoError(t, f.Add("c", kit.MajorityOf3, kit.Ignore, OnSettled(time.Hour, func(Tally) {})))
+	require.True(t, f.Complete("c", nil))
+	require.ErrorIs(t, f.Add("d", kit.MajorityOf3, kit.Ignore), ErrFull)
+	requireGauges(t, f.WaitingList, 0, 3, 0) // The list is full, although nothing is parked.
+	kit.CheckCounters(t, f.WaitingList)
+	f.Clock.Advance(time.Minute)
+	require.Equal(t, []error{nil, nil}, addErrs)
+	requireGauges(t, f.WaitingList, 2, 1, 0)
+	require.ErrorIs(t, f.Add("d", kit.MajorityOf3, kit.Ignore), ErrFull)
+	kit.CheckCounters(t, f.WaitingList)
+	require.NoError(t, f.Close())
 }
 
-func TestOnSettled_ShutdownWaitsForItAndCloseDoesNot(t *testing.T) {
+func TestOnSettled_ShutdownWaitsForSettlingButCloseDoesNot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, c := range []struct {
-			patience, within, want time.Duration
+			shutdownTimeout, within, want time.Duration
 		}{
-			{time.Hour, time.Minute, time.Minute}, // it settles by itself
-			{time.Second, time.Hour, time.Second}, // patience ends, and nothing is given back
-			{0, time.Hour, 0},
+			{time.Hour, time.Minute, time.Minute}, // The entry settles while Shutdown waits.
+			{time.Second, time.Hour, time.Second}, // Shutdown times out, but aborts no request.
+			{0, time.Hour, 0},                     // The test calls Close instead.
 		} {
-			var j eventLog
+			var events eventLog
 			l := New[string](Options{})
 			start := time.Now()
-			require.NoError(t, l.Add("k", kit.MajorityOf3, j.callback("k"), OnSettled(c.within, func(tally Tally) {
+			require.NoError(t, l.Add("k", kit.MajorityOf3, events.callback("k"), OnSettled(c.within, func(tally Tally) {
 				require.WithinRange(t, time.Now(), start.Add(c.want), start.Add(c.want+2*time.Millisecond))
 				require.False(t, kit.IsClosed(l.Done()))
-				j.onSettled(tally)
+				events.onSettled(tally)
 			})))
-			ctx, cancel := context.WithTimeout(t.Context(), c.patience)
+			ctx, cancel := context.WithTimeout(t.Context(), c.shutdownTimeout)
 			defer cancel()
-			if c.patience == 0 {
+			if c.shutdownTimeout == 0 {
 				l.AckBatch([]string{"k"}, 1)
 				l.AckBatch([]string{"k"}, 2)
 				require.NoError(t, l.Close())
 			} else {
-				time.AfterFunc(time.Millisecond, func() { l.Ack("k", 1); l.Ack("k", 2) }) // while it shuts down
+				// The acks arrive while Shutdown waits.
+				time.AfterFunc(time.Millisecond, func() { l.Ack("k", 1); l.Ack("k", 2) })
 				require.NoError(t, l.Shutdown(ctx))
 			}
 			<-l.Done()
-			require.Equal(t, []string{"k: reached", "settled: acked [1 2] refused [] missing [3]"}, j.take())
-			require.ErrorIs(t, l.Add("k", kit.MajorityOf3, kit.Ignore), ErrClosed, "it comes before the duplicate")
+			require.Equal(t, []string{"k: reached", "settled: acked [1 2] refused [] missing [3]"}, events.take())
+			require.ErrorIs(t, l.Add("k", kit.MajorityOf3, kit.Ignore), ErrClosed,
+				"a closed list must reject the key with ErrClosed")
 			kit.CheckCounters(t, l)
 		}
 	})
 }
 
-// The timer is armed for the deadlines of the requests, which are later than the times at which they settle.
-func TestOnSettled_OfSeveralThatEndAtOnceEachSettlesOnTime(t *testing.T) {
-	var j eventLog
-	s := kit.NewKeyedFixture(Options{})
+// The timer is armed for the entries' timeouts. The entries are due to settle before those, so
+// AckBatch must move the timer to an earlier time.
+func TestOnSettled_EntriesThatEndTogetherEachSettleOnTime(t *testing.T) {
+	var events eventLog
+	f := kit.NewKeyedFixture(Options{})
 	keys := []string{"five", "one", "nine"}
 	for i, within := range []time.Duration{5, 1, 9} {
-		require.NoError(t, s.Add(keys[i], AtLeast(1, 1, 2), kit.Ignore, OnSettled(within*time.Second, func(Tally) { j.record("%s", keys[i]) })))
+		require.NoError(t, f.Add(keys[i], AtLeast(1, 1, 2), kit.Ignore, OnSettled(within*time.Second, func(Tally) { events.record("%s", keys[i]) })))
 	}
-	require.Equal(t, 3, s.AckBatch(keys, 1))
+	require.Equal(t, 3, f.AckBatch(keys, 1))
 	for _, step := range []struct {
 		pause time.Duration
 		want  string
 	}{{1, "one"}, {4, "five"}, {4, "nine"}} {
-		s.Clock.Advance(step.pause*time.Second - 1)
-		require.Empty(t, j.take())
-		s.Clock.Advance(1)
-		require.Equal(t, []string{step.want}, j.take())
+		f.Clock.Advance(step.pause*time.Second - 1)
+		require.Empty(t, events.take())
+		f.Clock.Advance(1)
+		require.Equal(t, []string{step.want}, events.take())
 	}
-	kit.CheckCounters(t, s.WaitingList)
+	kit.CheckCounters(t, f.WaitingList)
 }
 
-func TestOnSettled_OfAWaitThatAllHaveAnsweredOrWhoseTimeIsShort(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{})
+func TestOnSettled_WaitSettlesWhenAllRespondOrTheDurationPasses(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
 	settled := 0
 	for _, within := range []time.Duration{1, time.Hour} {
-		_, err := s.Wait(t.Context(), "k", AtLeast(2, 1, 2, 3), func() error {
+		_, err := f.Wait(t.Context(), "k", AtLeast(2, 1, 2, 3), func() error {
 			if within > 1 {
-				s.Nack("k", 3, kit.ErrTest)
+				f.Nack("k", 3, kit.ErrTest)
 			}
-			require.Equal(t, AckCounted, s.Ack("k", 1))
-			require.Equal(t, AckDecided, s.Ack("k", 2))
+			require.Equal(t, AckCounted, f.Ack("k", 1))
+			require.Equal(t, AckDecided, f.Ack("k", 2))
 			return nil
 		}, OnSettled(within, func(Tally) { settled++ }))
 		require.NoError(t, err)
 		if within == 1 {
 			require.Zero(t, settled)
-			s.Clock.Advance(1)
+			f.Clock.Advance(1)
 		}
 		require.Equal(t, 1, settled, within)
 		settled = 0
 	}
-	requireGauges(t, s.WaitingList, 0, 0, 0)
-	kit.CheckCounters(t, s.WaitingList)
+	requireGauges(t, f.WaitingList, 0, 0, 0)
+	kit.CheckCounters(t, f.WaitingList)
 }
 
-// A peer that came back before the entry has settled is waited for again.
-func TestOnSettled_PeerUpTakesTheDownBack(t *testing.T) {
-	var j eventLog
-	s := kit.NewKeyedFixture(Options{})
-	require.NoError(t, s.Add("k", AtLeast(2, 1, 2, 3, 4), j.callback("k"), OnSettled(time.Hour, j.onSettled)))
-	s.PeerDown(3, kit.ErrTest)
-	s.AckBatch([]string{"k"}, 1)
-	s.AckBatch([]string{"k"}, 2)
-	s.PeerUp(3)
-	s.Ack("k", 4)
-	require.Equal(t, []string{"k: reached"}, j.take())
-	s.PeerDown(3, kit.ErrTest)
-	require.Equal(t, []string{"settled: acked [1 2 4] refused [3] missing []"}, j.take())
-	kit.CheckCounters(t, s.WaitingList)
+func TestOnSettled_WaitsForAPeerAgainAfterPeerUp(t *testing.T) {
+	var events eventLog
+	f := kit.NewKeyedFixture(Options{})
+	require.NoError(t, f.Add("k", AtLeast(2, 1, 2, 3, 4), events.callback("k"), OnSettled(time.Hour, events.onSettled)))
+	f.PeerDown(3, kit.ErrTest)
+	f.AckBatch([]string{"k"}, 1)
+	f.AckBatch([]string{"k"}, 2)
+	f.PeerUp(3)
+	f.Ack("k", 4)
+	require.Equal(t, []string{"k: reached"}, events.take())
+	f.PeerDown(3, kit.ErrTest)
+	require.Equal(t, []string{"settled: acked [1 2 4] refused [3] missing []"}, events.take())
+	kit.CheckCounters(t, f.WaitingList)
 }
 
-// Each of the three answers in one batch: the first ends the entry, or settles it, and the others repeat it.
-func TestOnSettled_ARepeatedKeyIsADuplicateAlsoIfItHasSettled(t *testing.T) {
-	var j eventLog
-	s := kit.NewKeyedFixture(Options{})
-	require.NoError(t, s.Add("k", Majority(1, 2), j.callback("k"), OnSettled(time.Hour, j.onSettled)))
-	require.NoError(t, s.Add("other", All(1, 2, 3), kit.Ignore))
-	require.True(t, s.Complete("k", nil))
-	require.Zero(t, s.AckBatch([]string{"k", "k", "other"}, 1))
-	require.EqualValues(t, 1, s.Stats().AcksDuplicate)
-	require.Zero(t, s.AckBatch([]string{"k", "k", "other", "k"}, 2))
-	require.EqualValues(t, 3, s.Stats().AcksDuplicate)
-	require.Zero(t, s.Stats().AcksUnknown)
-	require.Equal(t, []string{"k: completed", "settled: acked [1 2] refused [] missing []"}, j.take())
+// In the second batch, the first "k" settles the entry and removes it. The other two must still
+// count as duplicates, and not as acks of an unknown key.
+func TestOnSettled_KeyRepeatedInAckBatchIsADuplicateEvenAfterSettling(t *testing.T) {
+	var events eventLog
+	f := kit.NewKeyedFixture(Options{})
+	require.NoError(t, f.Add("k", Majority(1, 2), events.callback("k"), OnSettled(time.Hour, events.onSettled)))
+	require.NoError(t, f.Add("other", All(1, 2, 3), kit.Ignore))
+	require.True(t, f.Complete("k", nil))
+	require.Zero(t, f.AckBatch([]string{"k", "k", "other"}, 1))
+	require.EqualValues(t, 1, f.Stats().AcksDuplicate)
+	require.Zero(t, f.AckBatch([]string{"k", "k", "other", "k"}, 2))
+	require.EqualValues(t, 3, f.Stats().AcksDuplicate)
+	require.Zero(t, f.Stats().AcksUnknown)
+	require.Equal(t, []string{"k: completed", "settled: acked [1 2] refused [] missing []"}, events.take())
 }
 
-// done settles the entry itself, in the middle, and then leaves in every way it can.
-func TestOnSettled_NotBeforeEveryDoneIsBack(t *testing.T) {
+// The first callback settles the entry with the last ack, and then returns, panics or exits.
+func TestOnSettled_RunsAfterAllCallbacksOfTheEntryHaveFinished(t *testing.T) {
 	for _, how := range []kit.Termination{kit.Returns, kit.Panics, kit.Goexits} {
 		for _, recovers := range []bool{true, false} {
-			var j eventLog
+			var events eventLog
 			opts := Options{}
 			if recovers {
-				opts.OnPanic = func(_, _ any, _ []byte) { j.record("panic") }
+				opts.OnPanic = func(_, _ any, _ []byte) { events.record("panic") }
 			}
-			s := kit.NewKeyedFixture(opts)
-			require.NoError(t, s.Add("k", kit.MajorityOf3, func(Outcome[string]) {
-				require.Equal(t, AckCounted, s.Ack("k", 3))
-				requireGauges(t, s.WaitingList, 0, 0, 3) // both callbacks, and f
-				require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore), "its key is free")
-				j.record("first ends")
+			f := kit.NewKeyedFixture(opts)
+			require.NoError(t, f.Add("k", kit.MajorityOf3, func(Outcome[string]) {
+				require.Equal(t, AckCounted, f.Ack("k", 3))
+				// Running counts the callbacks of both requests, and the OnSettled callback.
+				requireGauges(t, f.WaitingList, 0, 0, 3)
+				require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore),
+					"the key must be free once the entry has settled")
+				events.record("first ends")
 				how.Perform()
-			}, OnSettled(time.Hour, j.onSettled)))
-			require.NoError(t, s.Join("k", func(Outcome[string]) { j.record("second ends"); how.Perform() }))
-			s.Ack("k", 1)
-			ended, _ := kit.TerminationOf(func() { s.Ack("k", 2) })
-			want, counted := []string{"first ends", "second ends", "settled: acked [1 2 3] refused [] missing []"}, 0
+			}, OnSettled(time.Hour, events.onSettled)))
+			require.NoError(t, f.Join("k", func(Outcome[string]) { events.record("second ends"); how.Perform() }))
+			f.Ack("k", 1)
+			ended, _ := kit.TerminationOf(func() { f.Ack("k", 2) })
+			want, wantPanics := []string{"first ends", "second ends", "settled: acked [1 2 3] refused [] missing []"}, 0
 			if how == kit.Panics {
-				counted = 2
+				wantPanics = 2
 				if recovers {
 					want = slices.Insert(slices.Insert(want, 1, "panic"), 3, "panic")
 				}
 			}
-			require.Equal(t, want, j.take())
+			require.Equal(t, want, events.take())
 			require.Equal(t, how == kit.Panics && recovers, how != ended)
-			require.EqualValues(t, counted, s.Stats().CallbackPanics)
-			requireGauges(t, s.WaitingList, 1, 0, 0)
-			kit.CheckCounters(t, s.WaitingList)
+			require.EqualValues(t, wantPanics, f.Stats().CallbackPanics)
+			requireGauges(t, f.WaitingList, 1, 0, 0)
+			kit.CheckCounters(t, f.WaitingList)
 		}
 	}
 }
 
-// f waits for a goroutine that the Wait has come back to.
-func TestOnSettled_NotBeforeTheWaitIsWoken(t *testing.T) {
+// The OnSettled callback blocks until Wait has returned, so the wrong order would deadlock.
+func TestOnSettled_RunsAfterTheWaitIsWoken(t *testing.T) {
 	for _, onEnd := range []func(Ended){nil, func(Ended) {}} {
 		synctest.Test(t, func(t *testing.T) {
 			l := New[int](Options{OnEnd: onEnd})
@@ -442,26 +452,27 @@ func TestOnSettled_NotBeforeTheWaitIsWoken(t *testing.T) {
 	}
 }
 
-func TestOnSettled_ThatPanicsOrExitsIsOver(t *testing.T) {
+func TestOnSettled_PanicOrGoexitPropagatesAndOtherEntriesStillSettle(t *testing.T) {
 	for _, how := range []kit.Termination{kit.Panics, kit.Goexits} {
-		s := kit.NewKeyedFixture(Options{})
+		f := kit.NewKeyedFixture(Options{})
 		called := 0
 		for i := range 10 {
-			require.NoError(t, s.Add(fmt.Sprint(i), kit.MajorityOf3, kit.Ignore, OnSettled(time.Minute, func(Tally) { called++; how.Perform() })))
+			require.NoError(t, f.Add(fmt.Sprint(i), kit.MajorityOf3, kit.Ignore, OnSettled(time.Minute, func(Tally) { called++; how.Perform() })))
 		}
-		s.FailAll(kit.ErrTest)
-		requireGauges(t, s.WaitingList, 0, 10, 0)
-		ended, _ := kit.TerminationOf(func() { require.NoError(t, s.Close()) })
-		require.Equal(t, how, ended, "it goes on in the caller")
+		f.FailAll(kit.ErrTest)
+		requireGauges(t, f.WaitingList, 0, 10, 0)
+		ended, _ := kit.TerminationOf(func() { require.NoError(t, f.Close()) })
+		require.Equal(t, how, ended, "the panic or Goexit must propagate to the caller of Close")
 		require.Equal(t, 10, called)
-		requireGauges(t, s.WaitingList, 0, 0, 0)
-		require.EqualValues(t, map[kit.Termination]int{kit.Panics: 10, kit.Goexits: 0}[how], s.Stats().CallbackPanics)
-		require.True(t, kit.IsClosed(s.Done()))
+		requireGauges(t, f.WaitingList, 0, 0, 0)
+		require.EqualValues(t, map[kit.Termination]int{kit.Panics: 10, kit.Goexits: 0}[how], f.Stats().CallbackPanics)
+		require.True(t, kit.IsClosed(f.Done()))
 	}
 }
 
-// The function of OnSettled may take long: it writes hints. What the callback has captured is free by then.
-func TestOnSettled_KeepsNoCallbackThatIsOver(t *testing.T) {
+// An OnSettled callback can be slow, for example if it stores hints. It must not keep the data of
+// the request's callback in memory while it runs.
+func TestOnSettled_DoesNotKeepTheRequestsCallbackInMemory(t *testing.T) {
 	list := New[int](Options{Timeout: time.Hour})
 	captured := new([1 << 16]byte)
 	held, settled := weak.Make(captured), false
@@ -474,7 +485,7 @@ func TestOnSettled_KeepsNoCallbackThatIsOver(t *testing.T) {
 	require.True(t, settled)
 }
 
-func TestSettlingIsClaimedByOneOfTheLastTwoAnswers(t *testing.T) {
+func TestOnSettled_RunsOnceWhenTheLastTwoAcksRace(t *testing.T) {
 	list, _ := newManualSweepList(Options{})
 	var done, settled atomic.Int32
 	var early atomic.Bool
@@ -491,13 +502,13 @@ func TestSettlingIsClaimedByOneOfTheLastTwoAnswers(t *testing.T) {
 	}, func() {
 		require.EqualValues(t, 1, done.Load())
 		require.EqualValues(t, 1, settled.Load())
-		require.False(t, early.Load(), "settled before its callback was back")
+		require.False(t, early.Load(), "OnSettled ran before the request's callback had returned")
 		require.Zero(t, list.Stats().Settling)
 	}, first, second)
 	kit.CheckCounters(t, list)
 }
 
-func TestSettlingIsClaimedByItsSweepOrItsLastAnswer(t *testing.T) {
+func TestOnSettled_RunsOnceWhenSweepRacesTheLastAck(t *testing.T) {
 	list, clock := newManualSweepList(Options{Capacity: 1})
 	var settled atomic.Int32
 	first, second := alignRacers(func() { list.Ack(1, 3) }, func() { list.Sweep() })
@@ -512,8 +523,7 @@ func TestSettlingIsClaimedByItsSweepOrItsLastAnswer(t *testing.T) {
 	kit.CheckCounters(t, list)
 }
 
-// The deciding ack, the last one, the sweep, PeerDown and Close meet.
-func TestOnSettled_ExactlyOnceWhoeverSettlesIt(t *testing.T) {
+func TestOnSettled_RunsOnceWhenResponsesSweepPeerDownAndCloseRace(t *testing.T) {
 	var done, settled atomic.Int32
 	var clock *FakeClock
 	var l *WaitingList[int]
@@ -525,7 +535,7 @@ func TestOnSettled_ExactlyOnceWhoeverSettlesIt(t *testing.T) {
 		require.NoError(t, l.Add(1, kit.MajorityOf3, func(Outcome[int]) { runtime.Gosched(); done.Add(1) }, Timeout(time.Second),
 			OnSettled(time.Second, func(Tally) {
 				if settled.Add(1); done.Load() != 2 {
-					t.Error("called before both callbacks were back")
+					t.Error("OnSettled ran before both callbacks had returned")
 				}
 			})))
 		require.NoError(t, l.Join(1, func(Outcome[int]) { runtime.Gosched(); done.Add(1) }))

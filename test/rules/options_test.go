@@ -18,20 +18,20 @@ func TestOptions_ZeroIsReadyToUse(t *testing.T) {
 		before := time.Now()
 		require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore))
 		p, _ := l.Get(1)
-		require.Equal(t, 10*time.Second, p.Deadline.Sub(p.Since), "the default timeout")
+		require.Equal(t, 10*time.Second, p.Deadline.Sub(p.Since), "the default timeout must be 10 seconds")
 		require.WithinRange(t, p.Since, before, time.Now())
 	})
 }
 
-func TestName_IsThatOfTheOptions(t *testing.T) {
+func TestName_ReturnsTheConfiguredName(t *testing.T) {
 	for _, name := range []string{"", "orders"} {
 		require.Equal(t, name, New[int](Options{Timeout: time.Hour, Name: name}).Name())
 		require.Equal(t, name, NewWatermarkList(0, Options{Timeout: time.Hour, Name: name}).Name())
 	}
 }
 
-// Every method of a list that is the zero value, twice, so that no lock was left held.
-func TestZeroList_PanicsInEveryMethodAndHangsInNone(t *testing.T) {
+// Each method is called twice, so the test hangs if the first panic leaves a lock held.
+func TestLists_EveryMethodOfAnUninitializedListPanics(t *testing.T) {
 	context := reflect.ValueOf(t.Context())
 	for _, zero := range []any{new(WaitingList[int]), new(WatermarkList[int])} {
 		list := reflect.ValueOf(zero)
@@ -39,7 +39,7 @@ func TestZeroList_PanicsInEveryMethodAndHangsInNone(t *testing.T) {
 		for i := range list.NumMethod() {
 			method, name := list.Method(i), list.Type().Method(i).Name
 			if name == "CheckInvariants" || name == "Poison" {
-				continue // only there with a build tag, for the tests
+				continue // These are test hooks, which exist only with a build tag.
 			}
 			called++
 			var args, zeros []reflect.Value
@@ -49,7 +49,7 @@ func TestZeroList_PanicsInEveryMethodAndHangsInNone(t *testing.T) {
 				case in.Kind() == reflect.Interface && context.Type().Implements(in):
 					args = append(args, context)
 				case in.Kind() == reflect.Func:
-					args = append(args, reflect.MakeFunc(in, func([]reflect.Value) []reflect.Value { panic("called") }))
+					args = append(args, reflect.MakeFunc(in, func([]reflect.Value) []reflect.Value { panic("an uninitialized list called its function argument") }))
 				case in == reflect.TypeFor[Quorum]():
 					args = append(args, reflect.ValueOf(kit.MajorityOf3))
 				default:

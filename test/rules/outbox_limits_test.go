@@ -21,10 +21,10 @@ func TestOutbox_BatchesAreBoundedAndBelongToTheCaller(t *testing.T) {
 		l := New[int](Options{})
 		defer l.Close()
 		addMessages(t, l, intsThrough(1, 600))
-		s := startOutboxLoop[int](t, l, 3)
+		loop := startOutboxLoop[int](t, l, 3)
 		addMessages(t, l, intsThrough(601, 1200))
 		var batches [][]int
-		for batch := s.nextBatch(); batch != nil; batch = s.nextBatch() {
+		for batch := loop.nextBatch(); batch != nil; batch = loop.nextBatch() {
 			assert.LessOrEqual(t, len(batch), 256)
 			batches = append(batches, batch)
 		}
@@ -32,8 +32,8 @@ func TestOutbox_BatchesAreBoundedAndBelongToTheCaller(t *testing.T) {
 	})
 }
 
-// postSized adds a request of each size. Keys and messages count up from 1.
-func postSized(t *testing.T, l *WaitingList[int], sizes ...int) {
+// addSizedMessages adds a request for each size. Keys and messages count up from 1.
+func addSizedMessages(t *testing.T, l *WaitingList[int], sizes ...int) {
 	for i, size := range sizes {
 		require.NoError(t, l.Add(i+1, kit.MajorityOf3, kit.Ignore[int], SizedMessage(i+1, size)))
 	}
@@ -41,77 +41,80 @@ func postSized(t *testing.T, l *WaitingList[int], sizes ...int) {
 
 func TestOutbox_BatchStaysWithinMaxBatchBytes(t *testing.T) {
 	const mib = 1 << 20
-	for name, opts := range map[string]Options{"start": {}, "queue": {}, "catch-up": {MaxBacklogBytes: 1}} {
+	for name, opts := range map[string]Options{"new loop": {}, "backlog": {}, "backlog overflow": {MaxBacklogBytes: 1}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := New[int](opts)
 				defer l.Close()
-				var s *outboxLoop[int]
-				if name != "start" {
-					s = startStalledOutboxLoop[int](t, l)
+				var loop *outboxLoop[int]
+				if name != "new loop" {
+					loop = startStalledOutboxLoop[int](t, l)
 				}
-				postSized(t, l, mib, mib, 0, 1, 2*mib, mib, mib+1)
-				if name == "start" {
-					s = startOutboxLoop[int](t, l, 3)
+				addSizedMessages(t, l, mib, mib, 0, 1, 2*mib, mib, mib+1)
+				if name == "new loop" {
+					loop = startOutboxLoop[int](t, l, 3)
 				}
 				for _, want := range [][]int{{1, 2, 3}, {4}, {5}, {6}, {7}, nil} {
-					assert.Equal(t, want, s.nextBatch())
+					assert.Equal(t, want, loop.nextBatch())
 				}
 			})
 		})
 	}
 }
 
-func TestOutbox_FullBacklogSkipsOnlyEntriesThatAreGone(t *testing.T) {
+func TestOutbox_FullBacklogSkipsOnlyRemovedEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const backlog = 10
 		l := New[int](Options{MaxBacklog: backlog})
 		defer l.Close()
-		s := startStalledOutboxLoop[int](t, l)
+		loop := startStalledOutboxLoop[int](t, l)
 		addMessages(t, l, intsThrough(1, 100))
 		addMessages(t, l, []int{101}, longOnSettled)
 		ackByPeers1And2(l, append(intsThrough(1, 50), 101)...)
-		l.Ack(60, 3) // over another connection
-		assert.Equal(t, intsThrough(51, 101), s.drain())
+		l.Ack(60, 3) // Peer 3 acks this message over another connection.
+		assert.Equal(t, intsThrough(51, 101), loop.drain())
 
 		addMessages(t, l, []int{200})
-		require.Len(t, s.nextBatch(), 1)
-		for _, key := range intsThrough(201, 300) { // failed messages take no room
+		require.Len(t, loop.nextBatch(), 1)
+		// The messages of failed requests do not count toward MaxBacklog.
+		for _, key := range intsThrough(201, 300) {
 			if addMessages(t, l, []int{key}); key <= 300-backlog {
 				l.Fail(key, kit.ErrTest)
 			}
 			ackByPeers1And2(l, key)
 		}
-		assert.Equal(t, intsThrough(301-backlog, 300), s.drain(), "a backlog that is just full")
+		assert.Equal(t, intsThrough(301-backlog, 300), loop.drain(),
+			"a backlog of exactly MaxBacklog messages must be kept")
 	})
 }
 
 func TestOutbox_BacklogStaysWithinMaxBacklogBytes(t *testing.T) {
 	for name, c := range map[string]struct{ sizes, want []int }{
 		"at the limit":         {[]int{4, 6}, []int{1, 2}},
-		"beyond it":            {[]int{4, 6, 1}, nil},
+		"over the limit":       {[]int{4, 6, 1}, nil},
 		"room for one message": {[]int{100}, []int{1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := New[int](Options{MaxBacklogBytes: 10})
 				defer l.Close()
-				s := startStalledOutboxLoop[int](t, l)
-				postSized(t, l, c.sizes...)
+				loop := startStalledOutboxLoop[int](t, l)
+				addSizedMessages(t, l, c.sizes...)
 				ackByPeers1And2(l, 1, 2, 3)
-				assert.Equal(t, c.want, s.drain())
+				assert.Equal(t, c.want, loop.drain())
 			})
 		})
 	}
 }
 
-type bulky [64]byte
+type trackedMessage [64]byte
 
-// postBulky adds n requests that succeed at once or stay parked, and returns a count of their messages in memory.
-func postBulky(t *testing.T, l *WaitingList[int], n int, succeed bool) (inMemory func() int) {
-	var messages []weak.Pointer[bulky]
+// addTrackedMessages adds n requests, which either succeed immediately or stay parked. It returns a
+// function that counts how many of their messages are still in memory.
+func addTrackedMessages(t *testing.T, l *WaitingList[int], n int, succeed bool) (inMemory func() int) {
+	var messages []weak.Pointer[trackedMessage]
 	for key := range n {
-		m := new(bulky)
+		m := new(trackedMessage)
 		messages = append(messages, weak.Make(m))
 		require.NoError(t, l.Add(key+1, kit.MajorityOf3, kit.Ignore[int], Message(m)))
 		if succeed {
@@ -130,25 +133,26 @@ func postBulky(t *testing.T, l *WaitingList[int], n int, succeed bool) (inMemory
 	}
 }
 
-func TestOutbox_StalledPeerHoldsNoMoreThanTheBacklog(t *testing.T) {
+func TestOutbox_StalledLoopKeepsAtMostMaxBacklogMessagesInMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const backlog = 16
 		l := New[int](Options{MaxBacklog: backlog})
 		defer l.Close()
-		s := startStalledOutboxLoop[*bulky](t, l)
-		inMemory := postBulky(t, l, backlog, true)
+		loop := startStalledOutboxLoop[*trackedMessage](t, l)
+		inMemory := addTrackedMessages(t, l, backlog, true)
 		require.Equal(t, backlog, inMemory())
-		s.cancel()
-		assert.Zero(t, inMemory(), "after the loop")
+		loop.cancel()
+		assert.Zero(t, inMemory(), "the backlog must be released when the loop ends")
 
-		s = startStalledOutboxLoop[*bulky](t, l)
-		assert.LessOrEqual(t, postBulky(t, l, 1000, true)(), backlog)
-		s.cancel()
+		loop = startStalledOutboxLoop[*trackedMessage](t, l)
+		assert.LessOrEqual(t, addTrackedMessages(t, l, 1000, true)(), backlog)
+		loop.cancel()
 
-		inMemory = postBulky(t, l, 1000, false)
-		startOutboxLoop[*bulky](t, l, 3)
+		inMemory = addTrackedMessages(t, l, 1000, false)
+		startOutboxLoop[*trackedMessage](t, l, 3)
 		ackByPeers1And2(l, intsThrough(1, 1000)...)
-		assert.LessOrEqual(t, inMemory(), backlog, "stalled in a catch-up")
+		assert.LessOrEqual(t, inMemory(), backlog,
+			"the limit must also apply to messages that were added before the loop started")
 	})
 }
 
@@ -165,7 +169,7 @@ func TestOutbox_AllocatesOnlyTheBatch(t *testing.T) {
 			_ = l.Add(key, kit.MajorityOf3, kit.Ignore[int], m)
 		}
 		if batch, _ := next(); len(batch) != len(keys) {
-			t.Fatalf("a batch of %d", len(batch))
+			t.Fatalf("the batch is incomplete: it has %d messages", len(batch))
 		}
 		ackByPeers1And2(l, keys...)
 	}
@@ -177,9 +181,9 @@ func TestOutbox_SumOfSizesDoesNotOverflow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{MaxBatchBytes: math.MaxInt, MaxBacklogBytes: math.MaxInt})
 		defer l.Close()
-		s := startStalledOutboxLoop[int](t, l)
-		postSized(t, l, math.MaxInt, math.MaxInt)
-		assert.Equal(t, []int{1}, s.nextBatch())
-		assert.Equal(t, []int{2}, s.nextBatch())
+		loop := startStalledOutboxLoop[int](t, l)
+		addSizedMessages(t, l, math.MaxInt, math.MaxInt)
+		assert.Equal(t, []int{1}, loop.nextBatch())
+		assert.Equal(t, []int{2}, loop.nextBatch())
 	})
 }

@@ -17,8 +17,9 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-// outboxModel checks every batch against the godoc of Outbox. It learns the fate of each message from the callbacks.
-// Messages are numbered in the order added, and keys are reused.
+// An outboxModel checks every batch against the godoc of Outbox. The callbacks report to the model
+// which entries have failed or been removed. Messages are numbered in the order in which they were
+// added, and keys are reused.
 type outboxModel struct {
 	*testing.T
 	random   *rand.Rand
@@ -40,9 +41,11 @@ type modelMessage struct {
 type modelLoop struct {
 	*outboxLoop[int]
 	peer PeerID
-	// due has the messages that the loop has not passed, and whether it may skip each once its entry is gone.
+	// due has the messages that the loop has not yet yielded or skipped. The value is true if the
+	// loop may skip the message once its entry has been removed.
 	due map[int]bool
-	// overflowed is set from when the backlog may be exceeded until the loop has caught up.
+	// overflowed is set when the backlog may have exceeded a limit, and is cleared when the loop
+	// has caught up.
 	overflowed bool
 }
 
@@ -139,13 +142,13 @@ func (m *outboxModel) read(loop *modelLoop) bool {
 	require.LessOrEqual(m, len(batch), m.opts.MaxBacklog)
 	require.LessOrEqual(m, m.size(slices.Values(batch)), m.opts.MaxBatchBytes)
 	for _, n := range batch {
-		require.Contains(m, loop.due, n, "yielded twice, late, or to the wrong peer")
-		require.False(m, m.messages[n].failed, "%d has failed", n)
+		require.Contains(m, loop.due, n, "the message was yielded twice, out of order, or to the wrong peer")
+		require.False(m, m.messages[n].failed, "message %d was yielded after its request had failed", n)
 		delete(loop.due, n)
 	}
 	for n, optional := range loop.due {
 		if msg := m.messages[n]; batch == nil || n < batch[len(batch)-1] {
-			require.True(m, msg.failed || msg.gone && optional, "%d was lost", n)
+			require.True(m, msg.failed || msg.gone && optional, "message %d was lost", n)
 			delete(loop.due, n)
 		}
 	}

@@ -14,21 +14,21 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestOutcome_TellsHowWhyAndSinceWhen(t *testing.T) {
+func TestOutcome_HasTheKeyEndErrorAndStartTime(t *testing.T) {
 	for _, ending := range kit.Endings {
 		t.Run(ending.Name, func(t *testing.T) {
 			var outs kit.Recorder[string]
-			s := kit.NewKeyedFixture(Options{})
-			s.Clock.Advance(42 * time.Second)
-			s.Park(t, "k", outs.Record)
-			p, ok := s.Get("k")
+			f := kit.NewKeyedFixture(Options{})
+			f.Clock.Advance(42 * time.Second)
+			f.Park(t, "k", outs.Record)
+			p, ok := f.Get("k")
 			require.True(t, ok)
 			assert.Equal(t, "k", p.Key)
 			assert.True(t, p.Since.Equal(kit.StartTime.Add(42*time.Second)))
 			assert.True(t, p.Deadline.Equal(p.Since.Add(time.Hour)))
 
-			s.Clock.Advance(time.Minute)
-			ending.Run(s, "k")
+			f.Clock.Advance(time.Minute)
+			ending.Run(f, "k")
 
 			out := outs.TakeOne(t)
 			assert.Equal(t, "k", out.Key)
@@ -38,66 +38,66 @@ func TestOutcome_TellsHowWhyAndSinceWhen(t *testing.T) {
 			assert.Equal(t, kit.MajorityOf3.Members(), out.Tally.Quorum().Members())
 			want := map[End]error{EndTimedOut: ErrTimeout, EndUnreachable: ErrUnreachable, EndFailed: kit.ErrTest, EndSession: ErrSessionEnded, EndClosed: ErrClosed}
 			assert.ErrorIs(t, out.Err, want[out.End])
-			_, ok = s.Get("k")
+			_, ok = f.Get("k")
 			assert.False(t, ok)
 		})
 	}
 }
 
-func TestEnd_HasItsCounterAndItsError(t *testing.T) {
-	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, w bulkEnding) {
+func TestEnd_AgreesWithTheErrorStatsAndOnEnd(t *testing.T) {
+	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, ending bulkEnding) {
 		var ended []Ended
-		s := build(Options{OnEnd: func(e Ended) { ended = append(ended, e) }, Timeout: Forever})
+		f := build(Options{OnEnd: func(e Ended) { ended = append(ended, e) }, Timeout: Forever})
 		var outs kit.Recorder[int]
-		s.clock.Advance(time.Second)
-		s.park(t, 11, outs.Record)
-		s.park(t, 12, outs.Record)
-		if n := w.run(s); n != noCount {
+		f.clock.Advance(time.Second)
+		f.park(t, 11, outs.Record)
+		f.park(t, 12, outs.Record)
+		if n := ending.run(f); n != noCount {
 			require.Equal(t, 2, n)
 		}
 		for _, out := range outs.Take() {
-			require.Equal(t, w.end, out.End)
+			require.Equal(t, ending.end, out.End)
 			require.True(t, out.Since.Equal(kit.StartTime.Add(time.Second)))
 			require.NotErrorIs(t, out.Err, ErrNotParked)
 			for _, target := range map[End][]error{
 				EndReached: {nil}, EndFailed: {kit.ErrTest}, EndTimedOut: {ErrTimeout}, EndUnreachable: {ErrUnreachable},
 				EndTruncated: {ErrTruncated, kit.ErrTest}, EndSession: {ErrSessionEnded, kit.ErrTest}, EndClosed: {ErrClosed},
-			}[w.end] {
+			}[ending.end] {
 				require.ErrorIs(t, out.Err, target)
 			}
 		}
-		for end, n := range s.Stats().Ends() {
-			require.Equal(t, map[bool]uint64{true: 2}[end == w.end], n, "%v", end)
+		for end, n := range f.Stats().Ends() {
+			require.Equal(t, map[bool]uint64{true: 2}[end == ending.end], n, "%v", end)
 		}
 		require.Len(t, ended, 2)
 		for _, e := range ended {
-			require.Equal(t, w.end, e.End)
-			require.Equal(t, map[bool]time.Duration{true: time.Hour}[w.end == EndTimedOut], e.Waited)
+			require.Equal(t, ending.end, e.End)
+			require.Equal(t, map[bool]time.Duration{true: time.Hour}[ending.end == EndTimedOut], e.Waited)
 		}
-		require.EqualValues(t, 2, s.Stats().Added)
-		require.Zero(t, s.session.Len())
-		s.checkIdle(t)
+		require.EqualValues(t, 2, f.Stats().Added)
+		require.Zero(t, f.session.Len())
+		f.checkIdle(t)
 	})
 }
 
-func TestReason_IsErrUnlessPeersFailedTheEntry(t *testing.T) {
-	s, got := kit.NewKeyedFixture(Options{}), new(kit.Recorder[string])
-	s.Park(t, "k", got.Record)
-	s.Nack("k", 1, errOutage)
-	s.Clock.Advance(time.Hour)
+func TestReason_EqualsErrAfterATimeoutOrARejection(t *testing.T) {
+	f, got := kit.NewKeyedFixture(Options{}), new(kit.Recorder[string])
+	f.Park(t, "k", got.Record)
+	f.Nack("k", 1, errOutage)
+	f.Clock.Advance(time.Hour)
 	assert.Equal(t, ErrTimeout, got.TakeOne(t).Reason())
 
-	s.PeerDown(1, errOutage)
-	out, err := s.Wait(t.Context(), "k", All(1), nil)
+	f.PeerDown(1, errOutage)
+	out, err := f.Wait(t.Context(), "k", All(1), nil)
 	assert.ErrorIs(t, err, ErrNotParked)
 	assert.Equal(t, err, out.Reason())
 }
 
-func TestReason_IsTheSameInEveryOrder(t *testing.T) {
+func TestReason_DoesNotDependOnTheOrderOfResponses(t *testing.T) {
 	errUnsure := errors.New("unsure")
 	classes := map[error]Class{errOutage: classOutage, errConflict: classConflict, errUnsure: Inconclusive, kit.ErrTest: Fatal}
 	for _, c := range []struct {
-		responses [3]error // nil is an ack
+		responses [3]error // A nil error stands for an ack.
 		want      error
 	}{
 		{[3]error{nil, nil, errOutage}, nil},
@@ -108,13 +108,13 @@ func TestReason_IsTheSameInEveryOrder(t *testing.T) {
 		{[3]error{nil, errOutage, kit.ErrTest}, kit.ErrTest},
 	} {
 		for _, order := range [][]PeerID{{1, 2, 3}, {1, 3, 2}, {2, 1, 3}, {2, 3, 1}, {3, 1, 2}, {3, 2, 1}} {
-			s, got := kit.NewKeyedFixture(Options{}), new(kit.Recorder[string])
-			s.Park(t, "k", got.Record)
+			f, got := kit.NewKeyedFixture(Options{}), new(kit.Recorder[string])
+			f.Park(t, "k", got.Record)
 			for _, peer := range order {
 				if err := c.responses[peer-1]; err != nil {
-					s.NackAs("k", peer, err, classes[err])
+					f.NackAs("k", peer, err, classes[err])
 				} else {
-					s.Ack("k", peer)
+					f.Ack("k", peer)
 				}
 			}
 			require.Equal(t, c.want, got.TakeOne(t).Reason(), "%v in order %v", c.responses, order)
@@ -122,8 +122,8 @@ func TestReason_IsTheSameInEveryOrder(t *testing.T) {
 	}
 }
 
-func TestEnd_LastAckAgainstEveryOtherHasOneWinner(t *testing.T) {
-	for name, rival := range map[string]struct {
+func TestAck_RacingAnotherCallEndsTheRequestOnce(t *testing.T) {
+	for name, other := range map[string]struct {
 		end End
 		run func(l *WaitingList[int]) bool
 	}{
@@ -151,19 +151,19 @@ func TestEnd_LastAckAgainstEveryOtherHasOneWinner(t *testing.T) {
 				require.Equal(t, AckCounted, l.Ack(7, 1))
 			}, func() {
 				require.EqualValues(t, 1, calls.Load())
-				require.NotEqual(t, acked, ended, "one call has ended the entry, and knows it")
+				require.NotEqual(t, acked, ended, "exactly one of the two calls must report that it ended the entry")
 				if acked {
 					require.Equal(t, EndReached, end)
 				} else {
-					require.Equal(t, rival.end, end)
+					require.Equal(t, other.end, end)
 				}
-			}, func() { acked = l.Ack(7, 2) == AckDecided }, func() { ended = rival.run(l) })
+			}, func() { acked = l.Ack(7, 2) == AckDecided }, func() { ended = other.run(l) })
 			kit.CheckCounters(t, l)
 		})
 	}
 }
 
-func TestEnd_FiveThroughOneBarrierCallOnce(t *testing.T) {
+func TestWaitingList_RequestEndsOnceWhenAckSweepSessionCancelAndCloseRace(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	var (
 		l       *WaitingList[int]
@@ -176,7 +176,7 @@ func TestEnd_FiveThroughOneBarrierCallOnce(t *testing.T) {
 	n := kit.Rounds(5_000)
 	ready := make(chan *WaitingList[int])
 	results := make(chan Outcome[int])
-	go func() { // the waiter: parks one entry in each round
+	go func() { // This goroutine calls Wait once in each round.
 		defer close(results)
 		for l := range ready {
 			out, err := l.Wait(ctx, 7, kit.MajorityOf3, func() error { ready <- nil; return nil }, InSession(session), Timeout(time.Second))
@@ -216,5 +216,5 @@ func TestEnd_FiveThroughOneBarrierCallOnce(t *testing.T) {
 		func() { _ = l.Close() },
 	)
 	close(ready)
-	t.Log("who was first:", seen)
+	t.Log("how the Waits ended:", seen)
 }

@@ -15,28 +15,28 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestOutstanding_YieldsWhatThePeerOwes(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{})
+func TestOutstanding_YieldsMessagesThatThePeerHasNotRespondedTo(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
 	settled := OnSettled(time.Hour, func(Tally) {})
 	for _, key := range []string{"parked", "acked", "nacked", "ended"} {
-		require.NoError(t, s.Add(key, kit.MajorityOf3, kit.Ignore[string], Message(key+"!")))
+		require.NoError(t, f.Add(key, kit.MajorityOf3, kit.Ignore[string], Message(key+"!")))
 	}
-	require.NoError(t, s.Add("settling", kit.MajorityOf3, kit.Ignore[string], Message("settling!"), settled))
-	require.NoError(t, s.Add("retained", kit.MajorityOf3, kit.Ignore[string], Message("retained!"), Retain(time.Hour)))
-	require.NoError(t, s.Add("no message", kit.MajorityOf3, kit.Ignore[string], Note("a note")))
-	require.NoError(t, s.Add("others", kit.MajorityOfOthers, kit.Ignore[string], Message("others!")))
-	s.Ack("acked", 3)
-	s.Nack("nacked", 3, kit.ErrTest)
+	require.NoError(t, f.Add("settling", kit.MajorityOf3, kit.Ignore[string], Message("settling!"), settled))
+	require.NoError(t, f.Add("retained", kit.MajorityOf3, kit.Ignore[string], Message("retained!"), Retain(time.Hour)))
+	require.NoError(t, f.Add("no message", kit.MajorityOf3, kit.Ignore[string], Note("a note")))
+	require.NoError(t, f.Add("others", kit.MajorityOfOthers, kit.Ignore[string], Message("others!")))
+	f.Ack("acked", 3)
+	f.Nack("nacked", 3, kit.ErrTest)
 	for _, peer := range kit.PeerRange(1, 2) {
-		s.AckBatch([]string{"ended", "settling", "retained"}, peer)
+		f.AckBatch([]string{"ended", "settling", "retained"}, peer)
 	}
-	assert.Equal(t, map[string]any{"parked": "parked!", "settling": "settling!"}, maps.Collect(s.Outstanding(3)))
+	assert.Equal(t, map[string]any{"parked": "parked!", "settling": "settling!"}, maps.Collect(f.Outstanding(3)))
 
-	s.PeerDown(3, kit.ErrTest) // which settles the entry that waited only for it
-	assert.Equal(t, []string{"parked"}, outstandingKeys(s.WaitingList, 3))
+	f.PeerDown(3, kit.ErrTest) // This settles the entry that was waiting only for peer 3.
+	assert.Equal(t, []string{"parked"}, outstandingKeys(f.WaitingList, 3))
 }
 
-func TestOutstanding_KeepsTheOrderWhileTheClockStandsStill(t *testing.T) {
+func TestOutstanding_KeepsTheOrderOfEntriesAddedAtTheSameTime(t *testing.T) {
 	n := quick.FullOrShort(5000, 500)
 	list := New[int](Options{Clock: NewFakeClock(time.Unix(0, 0))})
 	wide := Majority(kit.PeerRange(1, 100)...)
@@ -46,7 +46,8 @@ func TestOutstanding_KeepsTheOrderWhileTheClockStandsStill(t *testing.T) {
 		require.NoError(t, list.Add(key, wide, kit.Ignore[int], Message(nil)))
 		want = append(want, key)
 	}
-	want = slices.DeleteFunc(want, func(key int) bool { return key%5 != 0 && list.Complete(key, nil) }) // the others move
+	// Ending most of the entries moves the remaining ones in memory.
+	want = slices.DeleteFunc(want, func(key int) bool { return key%5 != 0 && list.Complete(key, nil) })
 	require.Equal(t, want, outstandingKeys(list, 100))
 	for key := range list.Outstanding(100) {
 		require.Equal(t, want[0], key)
@@ -54,7 +55,8 @@ func TestOutstanding_KeepsTheOrderWhileTheClockStandsStill(t *testing.T) {
 	}
 
 	var got []int
-	for key := range list.Outstanding(100) { // the body may change the list, and does not change the snapshot
+	// The loop runs on a snapshot, so changes that its body makes to the list must not affect it.
+	for key := range list.Outstanding(100) {
 		list.FailAll(kit.ErrTest)
 		require.NoError(t, list.Add(-1, wide, kit.Ignore[int], Message(nil)))
 		got = append(got, key)
@@ -62,7 +64,7 @@ func TestOutstanding_KeepsTheOrderWhileTheClockStandsStill(t *testing.T) {
 	require.Equal(t, want, got)
 }
 
-func TestOutstanding_HasNoGapBesideConcurrentAdds(t *testing.T) {
+func TestOutstanding_SkipsNoEntryDuringConcurrentAdds(t *testing.T) {
 	n := quick.FullOrShort(5000, 300)
 	list := New[int](Options{Timeout: Forever})
 	var adder sync.WaitGroup

@@ -14,106 +14,109 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestPanic_OfASingleCallbackGoesOn(t *testing.T) {
+func TestPanic_InACallbackPropagatesToTheCaller(t *testing.T) {
 	for name, executor := range map[string]func(func()){"inline": nil, "executor": func(run func()) { run() }} {
 		for _, ending := range kit.Endings {
-			s := kit.NewKeyedFixture(Options{Executor: executor})
-			s.Park(t, "k", func(Outcome[string]) { panic(kit.ErrTest) })
-			how, value := kit.TerminationOf(func() { ending.Run(s, "k") })
+			f := kit.NewKeyedFixture(Options{Executor: executor})
+			f.Park(t, "k", func(Outcome[string]) { panic(kit.ErrTest) })
+			how, value := kit.TerminationOf(func() { ending.Run(f, "k") })
 			require.Equal(t, kit.Panics, how, ending.Name)
 			require.Equal(t, kit.ErrTest, value)
-			require.EqualValues(t, 1, s.Stats().CallbackPanics, "%s, %s", name, ending.Name)
-			require.NoError(t, s.Close())
-			require.True(t, kit.IsClosed(s.Done()), ending.Name)
+			require.EqualValues(t, 1, f.Stats().CallbackPanics, "%s, %s", name, ending.Name)
+			require.NoError(t, f.Close())
+			require.True(t, kit.IsClosed(f.Done()), ending.Name)
 		}
 	}
 }
 
-func TestPanic_OfOneCallbackStopsNoOtherAndTheFirstGoesOn(t *testing.T) {
-	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, w bulkEnding) {
-		for bad := range 3 {
-			s := build(Options{Timeout: time.Hour})
+func TestPanic_OtherCallbacksRunAndTheFirstPanicPropagates(t *testing.T) {
+	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, ending bulkEnding) {
+		for firstToPanic := range 3 {
+			f := build(Options{Timeout: time.Hour})
 			var outs kit.Recorder[int]
 			for i := range 10 {
-				s.park(t, 11+i, func(out Outcome[int]) {
+				f.park(t, 11+i, func(out Outcome[int]) {
 					outs.Record(out)
-					if i%3 == bad {
+					if i%3 == firstToPanic {
 						panic(out.Key)
 					}
 				})
 			}
-			how, value := kit.TerminationOf(func() { w.run(s) })
+			how, value := kit.TerminationOf(func() { ending.run(f) })
 			require.Equal(t, kit.Panics, how)
 			require.Contains(t, []int{11, 12, 13, 14, 15, 16, 17, 18, 19, 20}, value)
-			require.Equal(t, bad, (value.(int)-11)%3, "one of those that panicked")
-			if w.end == EndReached {
-				require.Equal(t, 11+bad, value, "the first in order")
+			require.Equal(t, firstToPanic, (value.(int)-11)%3, "the value must come from a callback that panicked")
+			if ending.end == EndReached {
+				require.Equal(t, 11+firstToPanic, value, "the first panic must propagate")
 			}
 			require.Len(t, outs.Take(), 10)
-			require.EqualValues(t, []uint64{4, 3, 3}[bad], s.Stats().CallbackPanics)
-			s.checkIdle(t)
-			if w.end == EndClosed {
-				<-s.Done()
+			require.EqualValues(t, []uint64{4, 3, 3}[firstToPanic], f.Stats().CallbackPanics)
+			f.checkIdle(t)
+			if ending.end == EndClosed {
+				<-f.Done()
 				continue
 			}
-			for i := range 10 { // the list and its sweeper go on
-				require.NoError(t, s.add(2000+i, outs.Record, Timeout(time.Minute)))
+			for i := range 10 { // The list must still accept requests, and time them out.
+				require.NoError(t, f.add(2000+i, outs.Record, Timeout(time.Minute)))
 			}
-			s.clock.Advance(time.Minute)
+			f.clock.Advance(time.Minute)
 			require.Len(t, outs.Take(), 10)
 		}
 	})
 }
 
-func TestGoexit_TakesEffectAfterTheOthersAndIsNotReported(t *testing.T) {
-	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, w bulkEnding) {
-		s := build(Options{Timeout: time.Hour, OnPanic: func(any, any, []byte) { t.Error("a Goexit is not reported") }})
+func TestGoexit_PropagatesAfterTheOtherCallbacksAndIsNotAPanic(t *testing.T) {
+	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, ending bulkEnding) {
+		f := build(Options{Timeout: time.Hour, OnPanic: func(any, any, []byte) { t.Error("OnPanic was called for a Goexit") }})
 		var outs kit.Recorder[int]
 		for i := range 10 {
-			s.park(t, 11+i, func(out Outcome[int]) {
+			f.park(t, 11+i, func(out Outcome[int]) {
 				outs.Record(out)
 				if i%4 == 0 {
 					runtime.Goexit()
 				}
 			})
 		}
-		how, _ := kit.TerminationOf(func() { w.run(s) })
+		how, _ := kit.TerminationOf(func() { ending.run(f) })
 		require.Equal(t, kit.Goexits, how)
 		require.Len(t, outs.Take(), 10)
-		require.Zero(t, s.Stats().CallbackPanics)
-		s.checkIdle(t)
-		if w.end != EndClosed {
+		require.Zero(t, f.Stats().CallbackPanics)
+		f.checkIdle(t)
+		if ending.end != EndClosed {
 			for key := range 3 {
-				require.NoError(t, s.add(5000+key, outs.Record))
+				require.NoError(t, f.add(5000+key, outs.Record))
 			}
-			s.reachUpTo(5001)
-			s.clock.Advance(time.Hour)
+			f.reachUpTo(5001)
+			f.clock.Advance(time.Hour)
 			require.Len(t, outs.Take(), 3)
-			require.NoError(t, s.Close())
+			require.NoError(t, f.Close())
 		}
-		<-s.Done()
+		<-f.Done()
 	})
 }
 
-func count(fates []kit.Termination, f kit.Termination) (n int) {
-	for _, x := range fates {
-		if x == f {
+func countTerminations(terminations []kit.Termination, termination kit.Termination) (n int) {
+	for _, x := range terminations {
+		if x == termination {
 			n++
 		}
 	}
 	return n
 }
 
-func testPass(t *testing.T, opts Options, fates []kit.Termination, ending bulkEnding, name string, elsewhere, reported bool) {
+// checkBulkEndingRunsEveryCallback parks one request for each of the terminations, with a callback
+// that terminates in that way, and ends all the requests in one call. It checks that each callback
+// runs once, that the right panic or Goexit propagates, and that the list remains usable.
+func checkBulkEndingRunsEveryCallback(t *testing.T, opts Options, terminations []kit.Termination, ending bulkEnding, name string, onOtherGoroutine, hasOnPanic bool) {
 	t.Helper()
-	s := keyedKind.newFixture(opts)
-	l := s.eitherList.(keyedList)
-	called := make([]int, len(fates))
+	f := keyedKind.newFixture(opts)
+	l := f.eitherList.(keyedList)
+	called := make([]int, len(terminations))
 	var first any
-	for i, f := range fates {
-		require.NoError(t, s.add(i, func(out Outcome[int]) {
+	for i, termination := range terminations {
+		require.NoError(t, f.add(i, func(out Outcome[int]) {
 			called[out.Key]++
-			switch f {
+			switch termination {
 			case kit.Panics:
 				if first == nil {
 					first = out.Key
@@ -122,42 +125,40 @@ func testPass(t *testing.T, opts Options, fates []kit.Termination, ending bulkEn
 			case kit.Goexits:
 				runtime.Goexit()
 			}
-		}, InSession(s.session), Timeout(time.Hour)))
+		}, InSession(f.session), Timeout(time.Hour)))
 		l.Ack(i, 1)
 	}
 
-	how, value := kit.TerminationOf(func() { ending.run(s) })
+	how, value := kit.TerminationOf(func() { ending.run(f) })
 
 	for key, n := range called {
-		require.Equal(t, 1, n, "%s: callback %d of %v", name, key, fates)
+		require.Equal(t, 1, n, "%s: callback %d of %v must run once", name, key, terminations)
 	}
 	switch {
-	case elsewhere:
+	case onOtherGoroutine:
 		require.Equal(t, kit.Returns, how, name)
-	case !reported && count(fates, kit.Panics) > 0:
-		require.Equal(t, kit.Panics, how, "%s: %v", name, fates)
-		require.Equal(t, first, value, "%s: the first goes on with its own value", name)
-	case count(fates, kit.Goexits) > 0:
-		require.Equal(t, kit.Goexits, how, "%s: %v", name, fates)
+	case !hasOnPanic && countTerminations(terminations, kit.Panics) > 0:
+		require.Equal(t, kit.Panics, how, "%s: %v", name, terminations)
+		require.Equal(t, first, value, "%s: the first panic must propagate with its value", name)
+	case countTerminations(terminations, kit.Goexits) > 0:
+		require.Equal(t, kit.Goexits, how, "%s: %v", name, terminations)
 	default:
-		require.Equal(t, kit.Returns, how, "%s: %v", name, fates)
+		require.Equal(t, kit.Returns, how, "%s: %v", name, terminations)
 	}
 	st := l.Stats()
-	require.EqualValues(t, count(fates, kit.Panics), st.CallbackPanics, "%s: %v", name, fates)
+	require.EqualValues(t, countTerminations(terminations, kit.Panics), st.CallbackPanics, "%s: %v", name, terminations)
 	require.Zero(t, st.Running, name)
 	if ending.end != EndClosed {
-		require.NoError(t, l.Add(1, Majority(1), kit.Ignore), "the list is sound")
+		require.NoError(t, l.Add(1, Majority(1), kit.Ignore), "the list must remain usable")
 		require.Equal(t, AckDecided, l.Ack(1, 1))
 	}
 	kit.CheckCounters(t, l)
 	require.NoError(t, l.Close())
 	require.True(t, kit.IsClosed(l.Done()), name)
-	require.Zero(t, s.clock.Armed())
+	require.Zero(t, f.clock.Armed())
 }
 
-// Callbacks that return, panic and exit, in random orders, in every kind of pass,
-// inline and by executors.
-func TestPanic_HarmsNoOtherCallback(t *testing.T) {
+func TestPanic_EveryCallbackRunsOnceAmidRandomPanicsAndGoexits(t *testing.T) {
 	executors := map[string]func(run func()){
 		"inline":         nil,
 		"same goroutine": func(run func()) { run() },
@@ -172,30 +173,32 @@ func TestPanic_HarmsNoOtherCallback(t *testing.T) {
 			<-done
 		},
 	}
-	dice := rand.New(rand.NewPCG(kit.Seed(t), 1))
+	random := rand.New(rand.NewPCG(kit.Seed(t), 1))
 	for _, ending := range keyedKind.endings() {
-		for how, executor := range executors {
+		for executorName, executor := range executors {
 			for try := range quick.FullOrShort(40, 3) {
-				fates := make([]kit.Termination, quick.FullOrShort(12, 4))
-				for i := range fates {
-					fates[i] = kit.Termination(dice.IntN(3))
-					if try%4 == 0 && fates[i] == kit.Goexits || try%4 == 1 && fates[i] == kit.Panics {
-						fates[i] = kit.Returns
+				terminations := make([]kit.Termination, quick.FullOrShort(12, 4))
+				for i := range terminations {
+					terminations[i] = kit.Termination(random.IntN(3))
+					if try%4 == 0 && terminations[i] == kit.Goexits || try%4 == 1 && terminations[i] == kit.Panics {
+						terminations[i] = kit.Returns
 					}
 				}
-				for _, reported := range []bool{true, false} {
-					var told []any
+				for _, hasOnPanic := range []bool{true, false} {
+					var reports []any
 					opts := Options{Executor: executor, Shards: quick.FullOrShort(128, 2)}
-					if reported {
+					if hasOnPanic {
 						opts.OnPanic = func(key, value any, stack []byte) {
 							require.Equal(t, key, value)
-							require.Contains(t, string(stack), "testPass", "where it began")
-							told = append(told, value)
+							require.Contains(t, string(stack), "checkBulkEndingRunsEveryCallback",
+								"the stack must include the callback that panicked")
+							reports = append(reports, value)
 						}
 					}
-					testPass(t, opts, fates, ending, ending.name+"/"+how, how == "goroutine that recovers", reported)
-					if reported {
-						require.Len(t, told, count(fates, kit.Panics), "each is reported once")
+					checkBulkEndingRunsEveryCallback(t, opts, terminations, ending, ending.name+"/"+executorName, executorName == "goroutine that recovers", hasOnPanic)
+					if hasOnPanic {
+						require.Len(t, reports, countTerminations(terminations, kit.Panics),
+							"OnPanic must be called once for each panic")
 					}
 				}
 			}
@@ -203,7 +206,7 @@ func TestPanic_HarmsNoOtherCallback(t *testing.T) {
 	}
 }
 
-func TestPanic_OfTheFirstOfTenDueLeavesTheSweeperAlive(t *testing.T) {
+func TestPanic_InATimeoutCallbackDoesNotStopLaterTimeouts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var reports, called atomic.Int32
 		l := New[int](Options{OnPanic: func(any, any, []byte) { reports.Add(1) }})
@@ -224,8 +227,8 @@ func TestPanic_OfTheFirstOfTenDueLeavesTheSweeperAlive(t *testing.T) {
 	})
 }
 
-// t.FailNow and the like exit the goroutine of the sweeper's timer.
-func TestGoexit_OnTheSweepersTimerHoldsUpNobody(t *testing.T) {
+// A timeout's callback runs on the timer's goroutine, and can exit it, for example by t.FailNow.
+func TestGoexit_InATimeoutCallbackDoesNotStopLaterTimeouts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var called atomic.Int32
 		l := New[int](Options{})
@@ -241,13 +244,14 @@ func TestGoexit_OnTheSweepersTimerHoldsUpNobody(t *testing.T) {
 	})
 }
 
-// What is called while the stack unwinds may exit. The panic still reaches the caller.
-func TestGoexit_DropsNoPanicThatIsOnItsWay(t *testing.T) {
+// The clock or OnEnd panics, and then a callback calls Goexit while the stack unwinds. The panic
+// must still reach the caller.
+func TestGoexit_DoesNotSwallowAnEarlierPanic(t *testing.T) {
 	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock, OnEnd: func(Ended) {}})
 	require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { runtime.Goexit() }))
 	clock.OnNow = func(time.Time) time.Time {
-		clock.OnNow = nil // once
+		clock.OnNow = nil // Panic only once.
 		panic("clock")
 	}
 	how, value := kit.TerminationOf(func() { l.Ack(1, 1) })

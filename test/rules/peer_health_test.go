@@ -10,22 +10,22 @@ import (
 	. "github.com/waitlist-go/waitlist"
 )
 
-func trackedWrite(t *testing.T, l *WaitingList[int], key int, acks ...PeerID) {
+func addAndAckBy(t *testing.T, l *WaitingList[int], key int, acks ...PeerID) {
 	require.NoError(t, l.Add(key, Majority(1, 2, 3), func(Outcome[int]) {}))
 	for _, peer := range acks {
 		l.Ack(key, peer)
 	}
 }
 
-func TestPeerHealth_CountsOnlyOutagesEvenAfterTheQuorum(t *testing.T) {
+func TestPeerHealth_FailuresCountsOnlyOutagesIncludingLateOnes(t *testing.T) {
 	for class, want := range map[Class]uint64{0: 2, Inconclusive: 2, Fatal - 1: 2, Fatal: 0, 1: 0} {
 		l := New[int](Options{TrackPeers: true, Timeout: time.Hour})
-		trackedWrite(t, l, 1)
-		trackedWrite(t, l, 2, 1, 2)
+		addAndAckBy(t, l, 1)
+		addAndAckBy(t, l, 2, 1, 2)
 		l.NackAs(1, 3, io.EOF, class)
-		l.NackAs(1, 3, io.EOF, class) // a duplicate
+		l.NackAs(1, 3, io.EOF, class) // A duplicate nack does not count.
 		l.NackAs(2, 3, io.EOF, class)
-		l.NackAs(2, 9, io.EOF, class) // never named
+		l.NackAs(2, 9, io.EOF, class) // No quorum has named peer 9.
 		require.Len(t, l.PeerHealth(), 3)
 		require.Equal(t, want, l.PeerHealth()[2].Failures, "class %d", class)
 		require.NoError(t, l.Close())
@@ -37,13 +37,13 @@ func TestPeerHealth_LastErrorIsTheLatestOfAllShardsUntilPeerUp(t *testing.T) {
 	defer l.Close()
 	for key := range 100 {
 		reason := fmt.Errorf("error %d", key)
-		trackedWrite(t, l, key, 1, 2)
+		addAndAckBy(t, l, key, 1, 2)
 		l.Nack(key, 3, reason)
 		require.Same(t, reason, l.PeerHealth()[2].LastError)
 	}
 	require.Zero(t, testing.AllocsPerRun(100, func() { l.Nack(0, 3, io.EOF) }))
 	l.PeerDown(3, nil)
 	l.PeerUp(3)
-	trackedWrite(t, l, 0)
+	addAndAckBy(t, l, 0)
 	require.Equal(t, PeerHealth{PeerStatus: PeerStatus{Peer: 3, Requests: 1}}, l.PeerHealth()[2])
 }

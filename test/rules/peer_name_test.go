@@ -19,19 +19,19 @@ import (
 )
 
 func TestPeerName_ErrorsNameThePeers(t *testing.T) {
-	s, got := kit.NewKeyedFixture(Options{PeerName: cityRoster().Label}), new(kit.Recorder[string])
-	s.Park(t, "k", got.Record)
-	s.Nack("k", 3, errOutage)
-	s.PeerDown(2, errOutage)
+	f, got := kit.NewKeyedFixture(Options{PeerName: cityRoster().Label}), new(kit.Recorder[string])
+	f.Park(t, "k", got.Record)
+	f.Nack("k", 3, errOutage)
+	f.PeerDown(2, errOutage)
 	assert.EqualError(t, got.TakeOne(t).Err, "waitlist: quorum is unreachable; peer lon: outage; peer fra: outage")
-	assert.ErrorContains(t, s.Add("k", All(2), got.Record), "peer fra: outage")
+	assert.ErrorContains(t, f.Add("k", All(2), got.Record), "peer fra: outage")
 
 	log := NewWatermarkList(10, Options{Timeout: time.Hour, PeerName: cityRoster().Label})
 	_, err := log.SetQuorum(kit.MajorityOf3, map[PeerID]int{3: 9})
 	assert.ErrorContains(t, err, "peer lon lies below the watermark")
 }
 
-func TestPeerName_TimeoutSaysWhoHasNotResponded(t *testing.T) {
+func TestPeerName_TimeoutErrorNamesTheMissingPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		opts := Options{PeerName: cityRoster().Label}
 		list := New[int](opts)
@@ -64,7 +64,7 @@ func TestPeerName_TimeoutSaysWhoHasNotResponded(t *testing.T) {
 	})
 }
 
-func TestPeerName_MassExpiryNamesThePeersToo(t *testing.T) {
+func TestPeerName_ErrorsNameThePeersWhenManyRequestsTimeOutTogether(t *testing.T) {
 	clock, got := NewFakeClock(time.Unix(0, 0)), new(kit.Recorder[int])
 	list := New[int](Options{Clock: clock, Shards: 1, PeerName: cityRoster().Label})
 	n := quick.FullOrShort(2000, 600)
@@ -79,7 +79,7 @@ func TestPeerName_MassExpiryNamesThePeersToo(t *testing.T) {
 	}
 }
 
-func TestPeerName_TimeoutOfALogDoesNotCallALaggingPeerSilent(t *testing.T) {
+func TestPeerName_WatermarkListTimeoutNamesThePeersThatLackTheIndex(t *testing.T) {
 	clock, got := NewFakeClock(time.Unix(0, 0)), new(kit.Recorder[int])
 	commits := NewWatermarkList(0, Options{Clock: clock, PeerName: cityRoster().Label})
 	_, err := commits.SetQuorum(kit.MajorityOf3, nil)
@@ -95,11 +95,11 @@ func TestPeerName_TimeoutOfALogDoesNotCallALaggingPeerSilent(t *testing.T) {
 
 func TestPeerName_LogsHaveNamesAndJSONKeepsIDs(t *testing.T) {
 	calls, roster := 0, cityRoster()
-	s, got := kit.NewKeyedFixture(Options{PeerName: func(id PeerID) string { calls++; return roster.Label(id) }}), new(kit.Recorder[string])
-	require.NoError(t, s.Add("k", AtLeast(1, 1, 2, 4), got.Record))
-	s.Nack("k", 2, errOutage)
-	s.Ack("k", 1)
-	require.Zero(t, calls, "nobody has printed a peer yet")
+	f, got := kit.NewKeyedFixture(Options{PeerName: func(id PeerID) string { calls++; return roster.Label(id) }}), new(kit.Recorder[string])
+	require.NoError(t, f.Add("k", AtLeast(1, 1, 2, 4), got.Record))
+	f.Nack("k", 2, errOutage)
+	f.Ack("k", 1)
+	require.Zero(t, calls, "PeerName must not be called until a peer is printed")
 
 	out := got.TakeOne(t)
 	assert.Equal(t, "1 of {ams fra 4}: acked [ams], fra refused (outage)", out.Tally.String())
@@ -109,10 +109,10 @@ func TestPeerName_LogsHaveNamesAndJSONKeepsIDs(t *testing.T) {
 	assert.JSONEq(t, `{"acked":["1"],"missing":["4"],"refused":[{"peer":"2","reason":"outage"}],"quorum":"1 of {1 2 4}","decider":"1"}`, string(text))
 }
 
-func TestPeerName_HostileNamesStayShortText(t *testing.T) {
-	var s *kit.KeyedFixture
-	s = kit.NewKeyedFixture(Options{Shards: 1, PeerName: func(id PeerID) string {
-		switch s.Len(); id { // deadlocks if a lock is held
+func TestPeerName_BadNamesAreEscapedTruncatedOrReplacedByIDs(t *testing.T) {
+	var f *kit.KeyedFixture
+	f = kit.NewKeyedFixture(Options{Shards: 1, PeerName: func(id PeerID) string {
+		switch f.Len(); id { // Len deadlocks if PeerName is called under a lock.
 		case 1:
 			panic("no such peer")
 		case 2:
@@ -121,11 +121,11 @@ func TestPeerName_HostileNamesStayShortText(t *testing.T) {
 		return "a\n\x1b\xff" + strings.Repeat("\x00", 1<<16)
 	}})
 	got := new(kit.Recorder[string])
-	require.NoError(t, s.Add("k", Majority(kit.PeerRange(1, 1000)...), got.Record))
+	require.NoError(t, f.Add("k", Majority(kit.PeerRange(1, 1000)...), got.Record))
 	for _, peer := range kit.PeerRange(600, 400) {
-		s.Nack("k", peer, errOutage)
+		f.Nack("k", peer, errOutage)
 	}
-	s.Clock.Advance(time.Hour)
+	f.Clock.Advance(time.Hour)
 	text := got.TakeOne(t).Err.Error()
 	assert.Contains(t, text, `peer a\n\x1b\xff\x00`)
 	assert.Contains(t, text, "no response from 1, 2, and 598 more")
@@ -133,7 +133,7 @@ func TestPeerName_HostileNamesStayShortText(t *testing.T) {
 	assert.Less(t, len(text), 4096)
 }
 
-func TestPeerName_AGroupIgnoresIt(t *testing.T) {
+func TestPeerName_IsIgnoredByAFanoutGroup(t *testing.T) {
 	var tally Tally
 	g := fanout.New[string](fanout.Config{Options: Options{Timeout: time.Hour, PeerName: cityRoster().Label, OnEnd: func(e Ended) { tally = e.Tally }}})
 	_, err := fanout.Call(t.Context(), g, []string{"nyc"}, func(context.Context, string) (int, error) { return 0, nil }, fanout.Options[string, int]{})

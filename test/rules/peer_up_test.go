@@ -13,30 +13,30 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestPeerUp_TakesItBack(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{})
-	require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore))
-	s.PeerDown(3, kit.ErrTest)
-	s.PeerDown(2, kit.ErrTest)
-	require.Zero(t, s.Len())
-	s.PeerUp(99) // which is not down
-	s.PeerUp(2)
-	require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore))
-	held, _ := s.Get("k")
-	s.PeerUp(3)
-	s.PeerUp(3) // which is up
-	s.PeerUp(99)
-	require.Len(t, maps.Collect(held.Tally.Refused()), 1, "a tally of that time carries it forever")
-	p, _ := s.Get("k")
+func TestPeerUp_UndoesPeerDownForParkedEntries(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
+	require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore))
+	f.PeerDown(3, kit.ErrTest)
+	f.PeerDown(2, kit.ErrTest)
+	require.Zero(t, f.Len())
+	f.PeerUp(99) // Peer 99 was never down.
+	f.PeerUp(2)
+	require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore))
+	earlier, _ := f.Get("k")
+	f.PeerUp(3)
+	f.PeerUp(3) // A second PeerUp does nothing.
+	f.PeerUp(99)
+	require.Len(t, maps.Collect(earlier.Tally.Refused()), 1, "PeerUp must not change an earlier snapshot")
+	p, _ := f.Get("k")
 	require.Empty(t, maps.Collect(p.Tally.Refused()))
-	require.Equal(t, AckCounted, s.Nack("k", 1, kit.ErrTest), "3 may ack again")
-	require.Equal(t, AckCounted, s.Ack("k", 3))
-	require.Equal(t, AckDecided, s.Ack("k", 2))
-	require.Empty(t, s.Peers(), "nobody is remembered")
-	kit.CheckCounters(t, s.WaitingList)
+	require.Equal(t, AckCounted, f.Nack("k", 1, kit.ErrTest), "with peer 3 up, one nack must not end the entry")
+	require.Equal(t, AckCounted, f.Ack("k", 3))
+	require.Equal(t, AckDecided, f.Ack("k", 2))
+	require.Empty(t, f.Peers(), "the list must forget the peers that are up")
+	kit.CheckCounters(t, f.WaitingList)
 }
 
-func TestPeerUp_RemovesTheOnlyPeer(t *testing.T) {
+func TestPeerUp_ForgetsTheOnlyTrackedPeer(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour, TrackPeers: true})
 	require.NoError(t, l.Add(1, All(1), kit.Ignore))
 	l.PeerDown(1, nil)
@@ -44,7 +44,7 @@ func TestPeerUp_RemovesTheOnlyPeer(t *testing.T) {
 	require.Empty(t, l.Peers())
 }
 
-// It follows the godoc of PeerUp.
+// The test retires the peer "lon" by the steps in the godoc of PeerUp.
 func TestPeerUp_RetiringAPeerWhileAnotherIsDownFailsNoRequest(t *testing.T) {
 	clock, peers := NewFakeClock(kit.StartTime), NewRoster("ams", "fra", "lon")
 	l := New[int](Options{Clock: clock, Timeout: time.Second, TrackPeers: true, PeerName: peers.Label})
@@ -54,7 +54,7 @@ func TestPeerUp_RetiringAPeerWhileAnotherIsDownFailsNoRequest(t *testing.T) {
 	require.NoError(t, l.Add(2, AtLeast(1, ams, lon), kit.Ignore[int], OnSettled(Forever, func(Tally) {})))
 	l.AckBatch([]int{1, 2}, ams)
 
-	l.Ack(1, lon) // on the connection that it keeps for one timeout
+	l.Ack(1, lon) // The retiring peer's connection stays open for one more timeout.
 	clock.Advance(time.Second)
 	l.PeerDown(lon, kit.ErrTest)
 	l.PeerUp(lon)
@@ -66,7 +66,7 @@ func TestPeerUp_RetiringAPeerWhileAnotherIsDownFailsNoRequest(t *testing.T) {
 	}
 }
 
-func TestPeerUp_RetiringAPeerTakesNoPayloadFromARetry(t *testing.T) {
+func TestPeerUp_RetryStillGetsThePayloadOfARetiringPeer(t *testing.T) {
 	const timeout, retention = time.Second, time.Minute
 	clock, peers := NewFakeClock(kit.StartTime), NewRoster("ams", "lon")
 	l := New[int](Options{Clock: clock, Timeout: timeout})
@@ -79,7 +79,7 @@ func TestPeerUp_RetiringAPeerTakesNoPayloadFromARetry(t *testing.T) {
 
 	clock.Advance(retention - 2)
 	var retries kit.Recorder[int]
-	require.NoError(t, l.Join(1, retries.Record), "long after the timeout, a retry still gets the outcome")
+	require.NoError(t, l.Join(1, retries.Record), "a retry must still get the outcome long after the timeout")
 	rows := maps.Collect(Responses[string](retries.TakeOne(t).Tally, peers))
 	require.Equal(t, map[string]string{"ams": "old", "lon": "new"}, rows)
 
@@ -87,11 +87,11 @@ func TestPeerUp_RetiringAPeerTakesNoPayloadFromARetry(t *testing.T) {
 	l.PeerDown(lon, kit.ErrTest)
 	l.PeerUp(lon)
 	peers.Forget("lon")
-	require.ErrorIs(t, l.Join(1, kit.Ignore[int]), ErrUnknownKey, "no outcome names the forgotten peer")
+	require.ErrorIs(t, l.Join(1, kit.Ignore[int]), ErrUnknownKey,
+		"the outcome must have expired by the time the peer is forgotten")
 }
 
-// After PeerUp has returned nothing more ends in the peer's name.
-func TestPeerUp_IsABarrier(t *testing.T) {
+func TestPeerUp_ConcurrentPeerDownEndsNothingAfterPeerUpReturns(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour, Shards: 4})
 	var ended atomic.Int64
 	var counted, parked int
@@ -102,12 +102,12 @@ func TestPeerUp_IsABarrier(t *testing.T) {
 		}
 	}, func() {
 		require.EqualValues(t, ended.Load(), counted)
-		require.Equal(t, 80-counted, parked, "some have ended since PeerUp")
+		require.Equal(t, 80-counted, parked, "requests ended after PeerUp had returned")
 		require.Equal(t, parked, l.FailAll(kit.ErrTest))
 	},
 		func() { counted = l.PeerDown(2, kit.ErrTest) },
 		func() {
-			for len(l.Peers()) == 0 { // PeerDown has begun
+			for len(l.Peers()) == 0 { // Wait until PeerDown has marked the peer as down.
 				runtime.Gosched()
 			}
 			l.PeerUp(2)
@@ -118,8 +118,7 @@ func TestPeerUp_IsABarrier(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-// After PeerUp has returned nothing ends in that peer's name any more, and what was not ended can still succeed.
-func TestNackBesidePeerUpEndsOnlyWhatWasUnreachable(t *testing.T) {
+func TestPeerUp_RacingNackEndsTheEntryOrLeavesItAbleToSucceed(t *testing.T) {
 	list := New[int](Options{ManualSweep: true})
 	var nacked AckResult
 	first, second := alignRacers(func() { nacked = list.Nack(1, 2, nil) }, func() { list.PeerUp(1) })
@@ -136,12 +135,12 @@ func TestNackBesidePeerUpEndsOnlyWhatWasUnreachable(t *testing.T) {
 	kit.CheckCounters(t, list)
 }
 
-// The verdict on many members takes long. If it still ends the entry because a peer was down, PeerUp waits for that: the
-// entry's place is free afterwards.
-func TestPeerUpWaitsForVerdictsThatKnowThePeerAsDown(t *testing.T) {
+// A large quorum makes Nack slow. If Nack ends the entry because peer 1 was down, it must do so
+// before PeerUp returns. The Add that follows PeerUp then finds the entry's capacity free.
+func TestPeerUp_WaitsForANackThatSawThePeerDown(t *testing.T) {
 	list := New[int](Options{ManualSweep: true, Capacity: 1})
 	members := quick.FullOrShort(5000, 200)
-	rule := AtLeast(members-1, kit.PeerRange(1, members)...)
+	quorum := AtLeast(members-1, kit.PeerRange(1, members)...)
 	var nacked AckResult
 	var err error
 	first, second := alignRacers(func() { nacked = list.Nack(1, 2, nil) }, func() {
@@ -149,7 +148,7 @@ func TestPeerUpWaitsForVerdictsThatKnowThePeerAsDown(t *testing.T) {
 		err = list.Add(2, kit.MajorityOf3, kit.Ignore[int])
 	})
 	kit.Race(kit.Rounds(10_000), func() {
-		require.NoError(t, list.Add(1, rule, kit.Ignore[int]))
+		require.NoError(t, list.Add(1, quorum, kit.Ignore[int]))
 		list.PeerDown(1, nil)
 	}, func() {
 		if nacked == AckDecided {
