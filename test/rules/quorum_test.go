@@ -15,17 +15,18 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestAnswersOfStrangersAndRepeatsDecideNothing(t *testing.T) {
+func TestVerdict_IgnoresNonMembersAndRepeatedResponses(t *testing.T) {
 	t.Parallel()
 	q := Majority(1, 2, 3)
-	assert.Equal(t, Undecided, q.Verdict([]PeerID{1, 1, 1, 9, 10}, nil), "one peer acked five times")
-	assert.Equal(t, Undecided, q.Verdict(nil, []PeerID{2, 2, 8, 9}), "one peer refused")
-	assert.Equal(t, Reached, q.Verdict([]PeerID{1, 2}, []PeerID{1, 2, 3}), "an ack stands beside a nack")
+	assert.Equal(t, Undecided, q.Verdict([]PeerID{1, 1, 1, 9, 10}, nil), "only one member has acked")
+	assert.Equal(t, Undecided, q.Verdict(nil, []PeerID{2, 2, 8, 9}), "only one member has nacked")
+	assert.Equal(t, Reached, q.Verdict([]PeerID{1, 2}, []PeerID{1, 2, 3}),
+		"a peer that has both acked and nacked must count as acked")
 	assert.Equal(t, Undecided, q.Verdict(nil, nil))
 }
 
-// Old and new membership.
-func TestJointRuleWaitsForItsSmallSide(t *testing.T) {
+// The two parts stand for the old and the new membership in joint consensus.
+func TestAllOf_VerdictNeedsEveryPart(t *testing.T) {
 	t.Parallel()
 	q := AllOf(Majority(1, 2, 3), Majority(4))
 	assert.Equal(t, Undecided, q.Verdict([]PeerID{1, 2}, nil))
@@ -35,7 +36,7 @@ func TestJointRuleWaitsForItsSmallSide(t *testing.T) {
 	require.ErrorIs(t, AllOf(Majority(1, 2, 3), Majority()).Err(), ErrInvalidQuorum)
 }
 
-func TestMemberWithoutVotesDecidesNothing(t *testing.T) {
+func TestWeighted_MemberWithoutVotesAffectsNeitherVerdictNorCommittedIndex(t *testing.T) {
 	t.Parallel()
 	q := Weighted(2, map[PeerID]uint64{1: 1, 2: 1, 9: 0})
 	assert.Equal(t, []PeerID{1, 2, 9}, q.Members())
@@ -43,11 +44,11 @@ func TestMemberWithoutVotesDecidesNothing(t *testing.T) {
 	assert.Equal(t, Undecided, q.Verdict([]PeerID{1}, []PeerID{9}))
 	assert.Equal(t, Reached, q.Verdict([]PeerID{1, 2}, []PeerID{9}))
 	assert.Equal(t, Unreachable, q.Verdict([]PeerID{9, 1}, []PeerID{2}))
-	held := map[PeerID]uint64{1: 4, 2: 6, 9: 0}
-	assert.Equal(t, uint64(4), q.CommittedIndex(func(p PeerID) uint64 { return held[p] }))
+	matchIndexes := map[PeerID]uint64{1: 4, 2: 6, 9: 0}
+	assert.Equal(t, uint64(4), q.CommittedIndex(func(p PeerID) uint64 { return matchIndexes[p] }))
 }
 
-func TestExternalRuleIsNeverDecidedByAnswers(t *testing.T) {
+func TestExternal_IsNeverDecidedByResponses(t *testing.T) {
 	t.Parallel()
 	q := External()
 	require.NoError(t, q.Err())
@@ -58,56 +59,56 @@ func TestExternalRuleIsNeverDecidedByAnswers(t *testing.T) {
 	assert.Zero(t, q.CommittedIndex(func(PeerID) uint64 { return 9 }))
 }
 
-// Every order of acks, nacks, and acks after nacks, of peers that never ack after they have acked.
-func TestAnsweredIsMetByEveryOrderOfAnswersThatMeetsItsRule(t *testing.T) {
+// The test tries every order of responses. A member may ack, nack, or nack and then ack.
+func TestAnswered_VerdictCountsNacksLikeAcksInEveryOrder(t *testing.T) {
 	t.Parallel()
 	for _, q := range []Quorum{
 		AtLeast(1, 1, 2, 3), Majority(1, 2, 3), All(1, 2, 3), Weighted(3, map[PeerID]uint64{1: 2, 2: 1, 3: 1, 4: 0}),
 		AllOf(Majority(1, 2, 3), All(4)), AtLeastOf(1, All(1, 2), All(3, 4)), AtLeastOf(2, All(1), Majority(1, 2, 3), All(4)),
 	} {
 		if quick.Enabled() && len(q.Members()) > 3 {
-			continue // each member multiplies the orders
+			continue // Four members have too many orders for a quick run.
 		}
 		a := Answered(q)
 		require.NoError(t, a.Err())
 		assert.Equal(t, "answered ("+q.String()+")", a.String())
 		assert.Equal(t, q.Members(), a.Members())
-		var yes, no []PeerID
-		answers := 0
+		var acked, nacked []PeerID
+		sequences := 0
 		var walk func()
 		walk = func() {
-			answers++
+			sequences++
 			want := Undecided
-			if q.Verdict(slices.Concat(yes, no), nil) == Reached {
+			if q.Verdict(slices.Concat(acked, nacked), nil) == Reached {
 				want = Reached
 			}
-			if got := a.Verdict(yes, no); got != want {
-				require.Failf(t, "wrong verdict", "%v after acks %v and nacks %v: %v, want %v", a, yes, no, got, want)
+			if got := a.Verdict(acked, nacked); got != want {
+				require.Failf(t, "wrong verdict", "%v after acks %v and nacks %v: %v, want %v", a, acked, nacked, got, want)
 			}
 			for _, p := range q.Members() {
-				if slices.Contains(yes, p) {
+				if slices.Contains(acked, p) {
 					continue
 				}
-				yes = append(yes, p)
+				acked = append(acked, p)
 				walk()
-				yes = yes[:len(yes)-1]
-				if !slices.Contains(no, p) {
-					no = append(no, p)
+				acked = acked[:len(acked)-1]
+				if !slices.Contains(nacked, p) {
+					nacked = append(nacked, p)
 					walk()
-					no = no[:len(no)-1]
+					nacked = nacked[:len(nacked)-1]
 				}
 			}
 		}
 		walk()
-		assert.Greater(t, answers, 50)
-		assert.Equal(t, Undecided, a.Verdict(nil, []PeerID{77}), "a stranger refuses")
-		held := map[PeerID]uint64{1: 4, 2: 6, 3: 5, 4: 1}
-		match := func(p PeerID) uint64 { return held[p] }
+		assert.Greater(t, sequences, 50)
+		assert.Equal(t, Undecided, a.Verdict(nil, []PeerID{77}), "the nack of a non-member must not count")
+		matchIndexes := map[PeerID]uint64{1: 4, 2: 6, 3: 5, 4: 1}
+		match := func(p PeerID) uint64 { return matchIndexes[p] }
 		assert.Equal(t, q.CommittedIndex(match), a.CommittedIndex(match))
 	}
 }
 
-func TestCommitIndexAsksEachMemberOnce(t *testing.T) {
+func TestCommittedIndex_CallsMatchOnceForEachMember(t *testing.T) {
 	t.Parallel()
 	for _, q := range []Quorum{
 		Majority(5, 1, 3), AllOf(Majority(1, 2, 3), Majority(3, 4, 1)), Weighted(2, map[PeerID]uint64{1: 0, 2: 2}),
@@ -118,10 +119,11 @@ func TestCommitIndexAsksEachMemberOnce(t *testing.T) {
 	}
 }
 
-func TestBadRuleSaysWhatIsWrongAndItsNeighbourPasses(t *testing.T) {
+// Each row pairs an invalid quorum with a similar one that is valid.
+func TestQuorum_ErrSaysWhyAQuorumIsInvalid(t *testing.T) {
 	t.Parallel()
 	type votes = map[PeerID]uint64
-	sound := Majority(1, 2, 3)
+	valid := Majority(1, 2, 3)
 	for _, c := range []struct {
 		bad    Quorum
 		reason string
@@ -152,24 +154,24 @@ func TestBadRuleSaysWhatIsWrongAndItsNeighbourPasses(t *testing.T) {
 			Weighted(5, votes{1: 1 << 63, 2: 1 << 63, 3: 7}), "the votes together overflow 64 bits",
 			Weighted(1<<63, votes{1: 1 << 63, 2: 1<<63 - 1}),
 		},
-		{AllOf(), "no parts", AllOf(sound)},
-		{AtLeastOf(1), "no parts", AtLeastOf(1, sound)},
-		{AtLeastOf(0, sound), "needs 0 of 1 parts, but a rule needs at least 1", AtLeastOf(1, sound)},
-		{AtLeastOf(-1, sound, sound), "needs -1 of 2 parts, but a rule needs at least 1", AtLeastOf(1, sound, sound)},
-		{AtLeastOf(3, sound, sound), "needs 3 of only 2 parts", AtLeastOf(2, sound, sound)},
-		{AllOf(sound, Majority()), "part 2 of 2: no peers", AllOf(sound, Majority(1))},
-		{AllOf(Quorum{}), "part 1 of 1: the zero value is not a rule", AllOf(sound)},
-		{AtLeastOf(1, sound, Quorum{}), "part 2 of 2: the zero value is not a rule", AtLeastOf(1, sound, All(2))},
-		{AllOf(External()), "part 1 of 1 is external, which only a whole rule can be", AllOf(sound)},
-		{AtLeastOf(1, sound, External()), "part 2 of 2 is external, which only a whole rule can be", AtLeastOf(1, sound)},
-		{AllOf(sound, Answered(sound)), "part 2 of 2 is answered, which only a whole rule can be", AllOf(sound, sound)},
-		{Answered(Quorum{}), "answered: the zero value is not a rule", Answered(sound)},
+		{AllOf(), "no parts", AllOf(valid)},
+		{AtLeastOf(1), "no parts", AtLeastOf(1, valid)},
+		{AtLeastOf(0, valid), "needs 0 of 1 parts, but a rule needs at least 1", AtLeastOf(1, valid)},
+		{AtLeastOf(-1, valid, valid), "needs -1 of 2 parts, but a rule needs at least 1", AtLeastOf(1, valid, valid)},
+		{AtLeastOf(3, valid, valid), "needs 3 of only 2 parts", AtLeastOf(2, valid, valid)},
+		{AllOf(valid, Majority()), "part 2 of 2: no peers", AllOf(valid, Majority(1))},
+		{AllOf(Quorum{}), "part 1 of 1: the zero value is not a rule", AllOf(valid)},
+		{AtLeastOf(1, valid, Quorum{}), "part 2 of 2: the zero value is not a rule", AtLeastOf(1, valid, All(2))},
+		{AllOf(External()), "part 1 of 1 is external, which only a whole rule can be", AllOf(valid)},
+		{AtLeastOf(1, valid, External()), "part 2 of 2 is external, which only a whole rule can be", AtLeastOf(1, valid)},
+		{AllOf(valid, Answered(valid)), "part 2 of 2 is answered, which only a whole rule can be", AllOf(valid, valid)},
+		{Answered(Quorum{}), "answered: the zero value is not a rule", Answered(valid)},
 		{Answered(All(2, 2)), "answered: peer 2 is repeated", Answered(All(2))},
 		{Answered(External()), "answered: an external rule has no peers that answer", External()},
-		{Answered(Answered(sound)), "answered: the rule is answered already", Answered(AllOf(sound, sound))},
+		{Answered(Answered(valid)), "answered: the rule is answered already", Answered(AllOf(valid, valid))},
 		{
-			AllOf(sound, AtLeastOf(1, All(2, 2), sound)), "part 2 of 2: part 1 of 2: peer 2 is repeated",
-			AllOf(sound, AtLeastOf(1, All(2), sound)),
+			AllOf(valid, AtLeastOf(1, All(2, 2), valid)), "part 2 of 2: part 1 of 2: peer 2 is repeated",
+			AllOf(valid, AtLeastOf(1, All(2), valid)),
 		},
 	} {
 		t.Run(c.reason, func(t *testing.T) {
@@ -185,47 +187,50 @@ func TestBadRuleSaysWhatIsWrongAndItsNeighbourPasses(t *testing.T) {
 			require.NoError(t, c.good.Err())
 			assert.Equal(t, Undecided, c.good.Verdict(nil, nil))
 			if len(c.good.Members()) > 0 {
-				assert.Equal(t, Reached, c.good.Verdict(c.good.Members(), nil), "all members meet a sound rule")
-				refused := Unreachable
+				assert.Equal(t, Reached, c.good.Verdict(c.good.Members(), nil),
+					"the acks of all members must meet a valid quorum")
+				afterAllNack := Unreachable
 				if strings.HasPrefix(c.good.String(), "answered") {
-					refused = Reached
+					afterAllNack = Reached
 				}
-				assert.Equal(t, refused, c.good.Verdict(nil, c.good.Members()))
+				assert.Equal(t, afterAllNack, c.good.Verdict(nil, c.good.Members()))
 			}
 		})
 	}
 }
 
-func TestRuleKeepsNothingOfItsCaller(t *testing.T) {
+func TestQuorum_NeitherKeepsNorModifiesItsArguments(t *testing.T) {
 	t.Parallel()
 	peers, votes := []PeerID{3, 1, 2}, map[PeerID]uint64{1: 3, 2: 2}
 	parts := []Quorum{Majority(peers...), Weighted(5, votes)}
-	rules := []Quorum{All(peers...), AtLeast(2, peers...), parts[0], parts[1], AllOf(parts...), Answered(parts[1])}
-	assert.Equal(t, []PeerID{3, 1, 2}, peers, "building sorted the caller's slice")
-	before := fmt.Sprint(rules)
+	quorums := []Quorum{All(peers...), AtLeast(2, peers...), parts[0], parts[1], AllOf(parts...), Answered(parts[1])}
+	assert.Equal(t, []PeerID{3, 1, 2}, peers, "a constructor sorted the caller's slice")
+	before := fmt.Sprint(quorums)
 	peers[0], peers[1] = 9, 9
 	votes[1], votes[7] = 1, 1
 	parts[0] = Quorum{}
-	for _, q := range rules {
+	for _, q := range quorums {
 		q.Members()[0] = 77
 	}
-	assert.Equal(t, before, fmt.Sprint(rules))
+	assert.Equal(t, before, fmt.Sprint(quorums))
 
-	acked, refused := []PeerID{2, 1}, []PeerID{3, 1}
-	assert.Equal(t, Reached, rules[4].Verdict(acked, refused))
-	assert.Equal(t, []PeerID{2, 1, 3, 1}, append(acked, refused...), "asking changed the answers")
+	acked, nacked := []PeerID{2, 1}, []PeerID{3, 1}
+	assert.Equal(t, Reached, quorums[4].Verdict(acked, nacked))
+	assert.Equal(t, []PeerID{2, 1, 3, 1}, append(acked, nacked...), "Verdict modified the caller's slices")
 }
 
-func TestSharedRuleIsNotWrittenByItsUsers(t *testing.T) {
+func TestQuorum_IsSafeForConcurrentUse(t *testing.T) {
 	t.Parallel()
-	q := AllOf(Majority(1, 2, 3), Weighted(5, map[PeerID]uint64{3: 3, 4: 2})) // built by whoever asks first
+	// A combined quorum is initialized on first use, so the goroutines race to initialize it.
+	q := AllOf(Majority(1, 2, 3), Weighted(5, map[PeerID]uint64{3: 3, 4: 2}))
 	var wg sync.WaitGroup
 	for g := range 4 {
 		wg.Go(func() {
 			for i := range 200 {
 				assert.Equal(t, Reached, q.Verdict([]PeerID{4, 3, 2}, []PeerID{1}))
 				assert.Equal(t, uint64(i), q.CommittedIndex(func(p PeerID) uint64 { return uint64(i) + uint64(p)/5 }))
-				assert.Equal(t, Undecided, AtLeastOf(1+g%2, q, q).Verdict([]PeerID{4}, nil), "building on it")
+				assert.Equal(t, Undecided, AtLeastOf(1+g%2, q, q).Verdict([]PeerID{4}, nil),
+					"a shared quorum must be usable as a part of another")
 				_, _, _ = q.String(), q.Members(), q.Err()
 			}
 		})
@@ -233,8 +238,8 @@ func TestSharedRuleIsNotWrittenByItsUsers(t *testing.T) {
 	wg.Wait()
 }
 
-// A word has bits for 64 members.
-func TestRuleOfOneMemberMoreThanAWordHolds(t *testing.T) {
+// A set of up to 64 members fits in the bits of one uint64. The 65th member does not.
+func TestQuorum_With65Members(t *testing.T) {
 	t.Parallel()
 	var peers []PeerID
 	for p := range PeerID(65) {
@@ -247,15 +252,16 @@ func TestRuleOfOneMemberMoreThanAWordHolds(t *testing.T) {
 	assert.Equal(t, uint64(7), q.CommittedIndex(func(PeerID) uint64 { return 7 }))
 }
 
-// A rule nested 4,000 deep, with the same peers at each level and with new ones.
-func TestDeepRuleIsBuiltAndAsked(t *testing.T) {
+// The quorums are nested up to 4,000 deep, either with the same peers at each level or with new
+// ones.
+func TestQuorum_WorksWhenDeeplyNested(t *testing.T) {
 	t.Parallel()
 	n := PeerID(quick.FullOrShort(4000, 200))
-	same, fresh, any := Majority(1, 2, 3), Majority(1, 2, 3), Majority(1, 2, 3)
+	same, fresh, anyOf := Majority(1, 2, 3), Majority(1, 2, 3), Majority(1, 2, 3)
 	for level := range n {
 		same = AllOf(same, Majority(1, 2, 3))
 		fresh = AllOf(fresh, Majority(level, level+1, level+2))
-		any = AtLeastOf(1, any, Majority(3*level, 3*level+1, 3*level+2))
+		anyOf = AtLeastOf(1, anyOf, Majority(3*level, 3*level+1, 3*level+2))
 		require.NoError(t, fresh.Err())
 	}
 	assert.Equal(t, Reached, same.Verdict([]PeerID{1, 3}, []PeerID{2}))
@@ -265,12 +271,12 @@ func TestDeepRuleIsBuiltAndAsked(t *testing.T) {
 	assert.Equal(t, Reached, fresh.Verdict(fresh.Members()[1:], nil))
 	assert.Equal(t, Unreachable, fresh.Verdict(nil, []PeerID{n/2 - 1, n/2 + 1}))
 	assert.Equal(t, uint64(4), fresh.CommittedIndex(func(p PeerID) uint64 { return 4 + uint64(p)%3%2 }))
-	assert.Equal(t, Reached, any.Verdict([]PeerID{3 * n / 2, 3*n/2 + 2}, nil))
-	assert.Equal(t, Undecided, any.Verdict([]PeerID{3 * n / 2}, any.Members()[:3*n/2-1]))
+	assert.Equal(t, Reached, anyOf.Verdict([]PeerID{3 * n / 2, 3*n/2 + 2}, nil))
+	assert.Equal(t, Undecided, anyOf.Verdict([]PeerID{3 * n / 2}, anyOf.Members()[:3*n/2-1]))
 	assert.Len(t, same.String(), int(n)*len("all of (, 2 of {1 2 3})")+len("2 of {1 2 3}"))
 }
 
-func TestQuorum_UsingOneAllocatesNothingUpTo64Members(t *testing.T) {
+func TestQuorum_EvaluationDoesNotAllocateUpTo64Members(t *testing.T) {
 	var peers []PeerID
 	votes := map[PeerID]uint64{}
 	for p := range PeerID(64) {
@@ -316,11 +322,11 @@ func BenchmarkQuorum(b *testing.B) {
 		},
 	} {
 		members := c.q.Members()
-		acked, refused := members[:len(members)/2], members[len(members)-1:]
+		acked, nacked := members[:len(members)/2], members[len(members)-1:]
 		b.Run("op=verdict/"+c.name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				c.q.Verdict(acked, refused)
+				c.q.Verdict(acked, nacked)
 			}
 		})
 		b.Run("op=commit/"+c.name, func(b *testing.B) {
@@ -333,7 +339,8 @@ func BenchmarkQuorum(b *testing.B) {
 	}
 }
 
-// Package threshold checks the arithmetic. This checks what a Quorum passes to it.
+// The tests of internal/threshold check how votes are counted. This test checks that a Quorum
+// passes every member's response to that package.
 func TestQuorum_CountsEveryMemberBeyondTheFirst64(t *testing.T) {
 	for _, n := range []int{64, 65, 130} {
 		peers, votes := kit.PeerRange(1, n), map[PeerID]uint64{}
@@ -343,7 +350,8 @@ func TestQuorum_CountsEveryMemberBeyondTheFirst64(t *testing.T) {
 		for _, all := range []Quorum{All(peers...), Weighted(uint64(n*(n+1)/2), votes)} {
 			assert.Equal(t, Reached, all.Verdict(peers, nil))
 			assert.Equal(t, Unreachable, all.Verdict(nil, peers[n-1:]))
-			assert.Equal(t, Undecided, all.Verdict(kit.PeerRange(2, n), peers[n-1:]), "a stranger, and a nack before an ack")
+			assert.Equal(t, Undecided, all.Verdict(kit.PeerRange(2, n), peers[n-1:]),
+				"neither a non-member's ack nor a replaced nack may decide the quorum")
 			assert.EqualValues(t, 1000-n, all.CommittedIndex(func(p PeerID) uint64 { return 1000 - uint64(p) }))
 		}
 	}

@@ -13,33 +13,33 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestRemind_AgainAfterThePauseItAsksFor(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{})
-	backoff := reminderRecorder{clock: s.Clock, delays: []time.Duration{time.Second, 2 * time.Second, 4 * time.Second, 1, -1, time.Second}}
-	require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore, Remind(time.Second, backoff.remind)))
-	next, _ := s.Clock.Next()
-	require.Equal(t, time.Second, next, "the timer is armed for the reminder")
-	s.Clock.Advance(time.Second - 1)
+func TestRemind_RepeatsAfterTheDelayThatTheCallbackReturns(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
+	backoff := reminderRecorder{clock: f.Clock, delays: []time.Duration{time.Second, 2 * time.Second, 4 * time.Second, 1, -1, time.Second}}
+	require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore, Remind(time.Second, backoff.remind)))
+	next, _ := f.Clock.Next()
+	require.Equal(t, time.Second, next, "the timer must be armed for the reminder")
+	f.Clock.Advance(time.Second - 1)
 	require.Empty(t, backoff.calledAt)
-	s.Clock.Advance(10*time.Second - time.Second)
+	f.Clock.Advance(10*time.Second - time.Second)
 	require.Equal(t, []time.Duration{1e9, 2e9, 4e9, 8e9, 8e9 + 1}, backoff.calledAt)
-	require.EqualValues(t, 5, s.Stats().Reminded)
-	require.Equal(t, 1, s.Len(), "it is still parked")
-	s.Clock.Advance(1)
-	require.Zero(t, s.Len(), "its deadline was not moved")
+	require.EqualValues(t, 5, f.Stats().Reminded)
+	require.Equal(t, 1, f.Len(), "the entry must stay parked until its deadline")
+	f.Clock.Advance(1)
+	require.Zero(t, f.Len(), "reminders must not move the deadline")
 	require.Len(t, backoff.calledAt, 5)
 	require.Len(t, backoff.delays, 1)
-	kit.CheckCounters(t, s.WaitingList)
+	kit.CheckCounters(t, f.WaitingList)
 }
 
-func TestRemind_CallsUntilItIsToldNotToOrTheEntryEnds(t *testing.T) {
+func TestRemind_StopsOnAZeroDelayAPanicOrTheEntrysEnd(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
-		s := build(Options{Timeout: 30 * time.Second, OnPanic: func(any, any, []byte) {}})
+		f := build(Options{Timeout: 30 * time.Second, OnPanic: func(any, any, []byte) {}})
 		var log []string
 		remind := func(name string, again ...time.Duration) AddOption {
 			return Remind(time.Second, func(Tally) (next time.Duration) {
-				log = append(log, fmt.Sprint(name, " at ", s.clock.Now().Sub(kit.StartTime)))
-				require.Equal(t, 1, s.Stats().Running, "it is a call like others")
+				log = append(log, fmt.Sprint(name, " at ", f.clock.Now().Sub(kit.StartTime)))
+				require.Equal(t, 1, f.Stats().Running, "Running must count a Remind callback")
 				if len(again) > 0 {
 					next, again = again[0], again[1:]
 				}
@@ -49,242 +49,245 @@ func TestRemind_CallsUntilItIsToldNotToOrTheEntryEnds(t *testing.T) {
 				return next
 			})
 		}
-		require.NoError(t, s.add(11, kit.Ignore, remind("twice", 2*time.Second, 0)))
-		s.clock.Advance(time.Minute)
-		require.NoError(t, s.add(11, kit.Ignore, remind("panics", -1)))
-		s.clock.Advance(time.Minute)
-		require.NoError(t, s.add(11, kit.Ignore, remind("ended", time.Second)))
-		s.clock.Advance(time.Second)
-		require.Equal(t, 1, s.reachUpTo(11))
-		s.clock.Advance(time.Minute)
-		require.NoError(t, s.add(12, kit.Ignore, remind("never"), Timeout(time.Second)))
-		s.clock.Advance(time.Minute)
+		require.NoError(t, f.add(11, kit.Ignore, remind("twice", 2*time.Second, 0)))
+		f.clock.Advance(time.Minute)
+		require.NoError(t, f.add(11, kit.Ignore, remind("panics", -1)))
+		f.clock.Advance(time.Minute)
+		require.NoError(t, f.add(11, kit.Ignore, remind("ended", time.Second)))
+		f.clock.Advance(time.Second)
+		require.Equal(t, 1, f.reachUpTo(11))
+		f.clock.Advance(time.Minute)
+		require.NoError(t, f.add(12, kit.Ignore, remind("never"), Timeout(time.Second)))
+		f.clock.Advance(time.Minute)
 		require.Equal(t, []string{"twice at 1s", "twice at 3s", "panics at 1m1s", "ended at 2m1s"}, log)
-		require.EqualValues(t, 4, s.Stats().Reminded)
-		require.EqualValues(t, 1, s.Stats().CallbackPanics)
+		require.EqualValues(t, 4, f.Stats().Reminded)
+		require.EqualValues(t, 1, f.Stats().CallbackPanics)
 		for _, bad := range []AddOption{Remind(0, func(Tally) time.Duration { return 0 }), Remind(1, nil)} {
-			require.ErrorContains(t, s.add(13, kit.Ignore, bad), "Remind")
+			require.ErrorContains(t, f.add(13, kit.Ignore, bad), "Remind")
 		}
-		s.checkIdle(t)
+		f.checkIdle(t)
 	})
 }
 
-func TestRemind_TellsTheTallySoFar(t *testing.T) {
-	var j eventLog
-	s := kit.NewKeyedFixture(Options{})
-	require.NoError(t, s.Add("k", All(1, 2, 3, 4), kit.Ignore, Remind(time.Second, func(tally Tally) time.Duration {
-		j.onSettled(tally)
+func TestRemind_ReceivesTheCurrentTally(t *testing.T) {
+	var events eventLog
+	f := kit.NewKeyedFixture(Options{})
+	require.NoError(t, f.Add("k", All(1, 2, 3, 4), kit.Ignore, Remind(time.Second, func(tally Tally) time.Duration {
+		events.onSettled(tally)
 		_, decided := tally.Decider()
 		require.False(t, decided)
 		return time.Second
 	})))
-	s.Ack("k", 1)
-	s.PeerDown(4, kit.ErrTest)
-	require.Zero(t, s.Len(), "all of four")
-	require.NoError(t, s.Add("k", AtLeast(3, 1, 2, 3, 4), kit.Ignore, Remind(time.Second, func(tally Tally) time.Duration {
-		j.onSettled(tally)
+	f.Ack("k", 1)
+	f.PeerDown(4, kit.ErrTest)
+	require.Zero(t, f.Len(), "PeerDown must end the entry that needs all four peers")
+	require.NoError(t, f.Add("k", AtLeast(3, 1, 2, 3, 4), kit.Ignore, Remind(time.Second, func(tally Tally) time.Duration {
+		events.onSettled(tally)
 		return time.Second
 	})))
-	s.Ack("k", 1)
-	s.Clock.Advance(time.Second)
-	s.PeerUp(4)
-	s.AckWith("k", 2, "two")
-	s.Clock.Advance(time.Second)
-	require.Equal(t, []string{"settled: acked [1] refused [4] missing [2 3]", "settled: acked [1 2] refused [] missing [3 4]"}, j.take())
+	f.Ack("k", 1)
+	f.Clock.Advance(time.Second)
+	f.PeerUp(4)
+	f.AckWith("k", 2, "two")
+	f.Clock.Advance(time.Second)
+	require.Equal(t, []string{"settled: acked [1] refused [4] missing [2 3]", "settled: acked [1 2] refused [] missing [3 4]"}, events.take())
 }
 
-func TestRemind_CountsThePauseFromItsReturn(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{ManualSweep: true})
+func TestRemind_DelayCountsFromWhenTheCallbackReturns(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{ManualSweep: true})
 	called := 0
-	require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore, Remind(time.Second, func(Tally) time.Duration {
+	require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore, Remind(time.Second, func(Tally) time.Duration {
 		called++
-		s.Clock.Advance(3 * time.Second) // it takes its time
+		f.Clock.Advance(3 * time.Second) // The callback takes three seconds.
 		return time.Second
 	}), Timeout(Forever)))
-	s.Clock.Advance(time.Second)
-	require.Zero(t, s.Sweep(), "a reminder is no expiry")
-	require.Zero(t, s.Sweep())
-	s.Clock.Advance(time.Second - 1)
-	require.Zero(t, s.Sweep())
+	f.Clock.Advance(time.Second)
+	require.Zero(t, f.Sweep(), "Sweep must not count a reminder as a timeout")
+	require.Zero(t, f.Sweep())
+	f.Clock.Advance(time.Second - 1)
+	require.Zero(t, f.Sweep())
 	require.Equal(t, 1, called)
-	s.Clock.Advance(1)
-	require.Zero(t, s.Sweep())
+	f.Clock.Advance(1)
+	require.Zero(t, f.Sweep())
 	require.Equal(t, 2, called)
-	require.Zero(t, s.Clock.Armed(), "its owner sweeps")
+	require.Zero(t, f.Clock.Armed(), "with ManualSweep, a reminder must not arm a timer")
 }
 
-func TestRemind_NotAfterTheEnd(t *testing.T) {
+func TestRemind_IsNotCalledAfterTheEntryEnds(t *testing.T) {
 	for _, ending := range kit.Endings {
-		s := kit.NewKeyedFixture(Options{})
-		late := reminderRecorder{clock: s.Clock}
-		require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore, Timeout(time.Hour), InSession(s.Session),
+		f := kit.NewKeyedFixture(Options{})
+		late := reminderRecorder{clock: f.Clock}
+		require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore, Timeout(time.Hour), InSession(f.Session),
 			Remind(time.Hour, late.remind), OnSettled(2*time.Hour, func(Tally) {})))
-		ending.Run(s, "k") // the deadline and the reminder at once: it only ends
-		s.Clock.Advance(3 * time.Hour)
+		// If the deadline and the reminder are due together, the entry ends without a reminder.
+		ending.Run(f, "k")
+		f.Clock.Advance(3 * time.Hour)
 		require.Empty(t, late.calledAt, ending.Name)
-		require.Zero(t, s.Stats().Reminded)
-		kit.CheckCounters(t, s.WaitingList)
+		require.Zero(t, f.Stats().Reminded)
+		kit.CheckCounters(t, f.WaitingList)
 	}
 }
 
-func TestRemind_ExtendDoesNotMoveIt(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{})
-	r := reminderRecorder{clock: s.Clock, delays: []time.Duration{5 * time.Second}}
-	require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore, Timeout(2*time.Second), Remind(3*time.Second, r.remind)))
-	require.True(t, s.Extend("k", time.Minute))
-	s.Clock.Advance(4 * time.Second)
-	require.True(t, s.Extend("k", 5*time.Second)) // before the next reminder, at 8
-	s.Clock.Advance(4 * time.Second)
+func TestRemind_IsNotRescheduledByExtend(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
+	r := reminderRecorder{clock: f.Clock, delays: []time.Duration{5 * time.Second}}
+	require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore, Timeout(2*time.Second), Remind(3*time.Second, r.remind)))
+	require.True(t, f.Extend("k", time.Minute))
+	f.Clock.Advance(4 * time.Second)
+	// The deadline moves to 9 s, and the next reminder must stay at 8 s.
+	require.True(t, f.Extend("k", 5*time.Second))
+	f.Clock.Advance(4 * time.Second)
 	require.Equal(t, []time.Duration{3e9, 8e9}, r.calledAt)
-	s.Clock.Advance(time.Second)
-	require.Zero(t, s.Len())
-	kit.CheckCounters(t, s.WaitingList)
+	f.Clock.Advance(time.Second)
+	require.Zero(t, f.Len())
+	kit.CheckCounters(t, f.WaitingList)
 }
 
-// The reminder belongs to the entry: it goes on when the waiter that asked for it has left.
-func TestRemind_GoesOnWhileOneWaiterIsLeft(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{})
-	r := reminderRecorder{clock: s.Clock, delays: []time.Duration{1e9, 1e9, 1e9, 1e9, 1e9}}
-	require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore, InSession(s.Session), Remind(time.Second, r.remind)))
-	require.NoError(t, s.Join("k", kit.Ignore))
-	s.Clock.Advance(time.Second)
-	require.Equal(t, 1, s.Session.End(nil))
-	s.Clock.Advance(2 * time.Second)
+// A reminder belongs to the entry, and not to the request that passed the Remind option.
+func TestRemind_ContinuesWhileAJoinedRequestRemains(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
+	r := reminderRecorder{clock: f.Clock, delays: []time.Duration{1e9, 1e9, 1e9, 1e9, 1e9}}
+	require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore, InSession(f.Session), Remind(time.Second, r.remind)))
+	require.NoError(t, f.Join("k", kit.Ignore))
+	f.Clock.Advance(time.Second)
+	require.Equal(t, 1, f.Session.End(nil))
+	f.Clock.Advance(2 * time.Second)
 	require.Len(t, r.calledAt, 3)
-	s.Complete("k", nil)
-	s.Clock.Advance(time.Minute)
+	f.Complete("k", nil)
+	f.Clock.Advance(time.Minute)
 	require.Len(t, r.calledAt, 3)
 }
 
-func TestRemind_MayOverlapAWaitsSend(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{})
-	hedge := reminderRecorder{clock: s.Clock, delays: []time.Duration{time.Second}}
-	out, err := s.Wait(t.Context(), "k", kit.MajorityOf3, func() error {
-		s.Clock.Advance(5 * time.Second)
+func TestRemind_MayRunDuringTheSendOfAWait(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
+	hedge := reminderRecorder{clock: f.Clock, delays: []time.Duration{time.Second}}
+	out, err := f.Wait(t.Context(), "k", kit.MajorityOf3, func() error {
+		f.Clock.Advance(5 * time.Second)
 		require.Len(t, hedge.calledAt, 2)
-		s.Ack("k", 1)
-		s.Ack("k", 3)
+		f.Ack("k", 1)
+		f.Ack("k", 3)
 		return nil
 	}, Remind(time.Second, hedge.remind))
 	require.NoError(t, err)
 	require.Equal(t, EndReached, out.End)
-	s.Clock.Advance(time.Hour)
+	f.Clock.Advance(time.Hour)
 	require.Len(t, hedge.calledAt, 2)
-	kit.CheckCounters(t, s.WaitingList)
+	kit.CheckCounters(t, f.WaitingList)
 }
 
-func TestRemind_DoneWaitsForIt(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{})
-	require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore, Remind(time.Second, func(Tally) time.Duration {
-		require.NoError(t, s.Close())
-		requireGauges(t, s.WaitingList, 0, 0, 1)
-		require.False(t, kit.IsClosed(s.Done()))
+func TestRemind_DoneWaitsForARunningReminder(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
+	require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore, Remind(time.Second, func(Tally) time.Duration {
+		require.NoError(t, f.Close())
+		requireGauges(t, f.WaitingList, 0, 0, 1)
+		require.False(t, kit.IsClosed(f.Done()))
 		return time.Second
 	})))
-	s.Clock.Advance(time.Minute)
-	require.True(t, kit.IsClosed(s.Done()))
-	require.Zero(t, s.Clock.Armed())
+	f.Clock.Advance(time.Minute)
+	require.True(t, kit.IsClosed(f.Done()))
+	require.Zero(t, f.Clock.Armed())
 }
 
-// The function ends its entry, and asks to be called again.
-func TestRemind_ThatEndsItsEntryIsNotCalledAgain(t *testing.T) {
+// The Remind callback ends its own entry, and then returns a positive delay.
+func TestRemind_CallbackThatEndsItsEntryIsNotCalledAgain(t *testing.T) {
 	for _, ending := range kit.Endings {
 		if ending.End == EndTimedOut {
-			continue // an Advance inside another only moves the target
+			continue // A nested FakeClock.Advance returns before the entry times out.
 		}
-		var j eventLog
-		s := kit.NewKeyedFixture(Options{})
-		require.NoError(t, s.Add("k", kit.MajorityOf3, func(out Outcome[string]) {
-			j.callback("k")(out)
-			_ = s.Add("k", kit.MajorityOf3, kit.Ignore, Timeout(Forever)) // the next use of the key has no reminder
-		}, Timeout(time.Hour), InSession(s.Session), Remind(time.Second, func(Tally) time.Duration {
-			j.record("begins")
-			ending.Run(s, "k")
-			j.record("ends")
+		var events eventLog
+		f := kit.NewKeyedFixture(Options{})
+		require.NoError(t, f.Add("k", kit.MajorityOf3, func(out Outcome[string]) {
+			events.callback("k")(out)
+			// A new entry under the same key must not inherit the reminder.
+			_ = f.Add("k", kit.MajorityOf3, kit.Ignore, Timeout(Forever))
+		}, Timeout(time.Hour), InSession(f.Session), Remind(time.Second, func(Tally) time.Duration {
+			events.record("begins")
+			ending.Run(f, "k")
+			events.record("ends")
 			return time.Second
 		})))
-		s.Clock.Advance(2 * time.Minute)
-		require.Equal(t, []string{"begins", "k: " + ending.End.String(), "ends"}, j.take(), ending.Name)
-		requireGauges(t, s.WaitingList, s.Len(), 0, 0)
-		kit.CheckCounters(t, s.WaitingList)
+		f.Clock.Advance(2 * time.Minute)
+		require.Equal(t, []string{"begins", "k: " + ending.End.String(), "ends"}, events.take(), ending.Name)
+		requireGauges(t, f.WaitingList, f.Len(), 0, 0)
+		kit.CheckCounters(t, f.WaitingList)
 	}
 }
 
-func TestRemind_ThatOutlivesItsEntryDoesNotRescheduleAnother(t *testing.T) {
-	s, reminded := kit.NewKeyedFixture(Options{}), 0
-	require.NoError(t, s.Add("old", kit.MajorityOf3, kit.Ignore, Remind(time.Second, func(tally Tally) time.Duration {
+func TestRemind_CallbackThatOutlivesItsEntryDoesNotRescheduleAnotherEntry(t *testing.T) {
+	f, reminded := kit.NewKeyedFixture(Options{}), 0
+	require.NoError(t, f.Add("old", kit.MajorityOf3, kit.Ignore, Remind(time.Second, func(tally Tally) time.Duration {
 		require.Zero(t, tally.End())
-		s.Complete("old", nil)
-		for key := range 100 { // one of them would get the old entry's memory
-			require.NoError(t, s.Add(fmt.Sprint(key), kit.MajorityOf3, kit.Ignore, Remind(5*time.Second, func(Tally) time.Duration { reminded++; return 0 })))
+		f.Complete("old", nil)
+		for key := range 100 { // One of these entries is likely to reuse the old entry's memory.
+			require.NoError(t, f.Add(fmt.Sprint(key), kit.MajorityOf3, kit.Ignore, Remind(5*time.Second, func(Tally) time.Duration { reminded++; return 0 })))
 		}
 		return time.Second
 	})))
-	s.Clock.Advance(5 * time.Second)
+	f.Clock.Advance(5 * time.Second)
 	require.Zero(t, reminded)
-	p, _ := s.Get("0")
+	p, _ := f.Get("0")
 	require.Equal(t, kit.StartTime.Add(11*time.Second), p.Deadline)
-	s.Clock.Advance(time.Second)
+	f.Clock.Advance(time.Second)
 	require.Equal(t, 100, reminded)
 }
 
-func TestRemind_NotAgainAfterAPanicOrExit(t *testing.T) {
+func TestRemind_IsNotCalledAgainAfterAPanicOrGoexit(t *testing.T) {
 	for _, how := range []kit.Termination{kit.Panics, kit.Goexits} {
-		s := kit.NewKeyedFixture(Options{OnPanic: func(key, value any, _ []byte) { require.Equal(t, [2]any{"k", kit.PanicValue}, [2]any{key, value}) }})
+		f := kit.NewKeyedFixture(Options{OnPanic: func(key, value any, _ []byte) { require.Equal(t, [2]any{"k", kit.PanicValue}, [2]any{key, value}) }})
 		called := 0
-		require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore, Timeout(time.Hour), Remind(time.Second, func(Tally) time.Duration {
+		require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore, Timeout(time.Hour), Remind(time.Second, func(Tally) time.Duration {
 			called++
 			how.Perform()
 			return time.Second
 		})))
-		other := reminderRecorder{clock: s.Clock, delays: []time.Duration{time.Second}}
-		require.NoError(t, s.Add("other", kit.MajorityOf3, kit.Ignore, Timeout(time.Hour), Remind(time.Second, other.remind)))
-		kit.TerminationOf(func() { s.Clock.Advance(time.Minute) })
-		s.Clock.Advance(0)
+		other := reminderRecorder{clock: f.Clock, delays: []time.Duration{time.Second}}
+		require.NoError(t, f.Add("other", kit.MajorityOf3, kit.Ignore, Timeout(time.Hour), Remind(time.Second, other.remind)))
+		kit.TerminationOf(func() { f.Clock.Advance(time.Minute) })
+		f.Clock.Advance(0)
 		require.Equal(t, 1, called)
-		require.Len(t, other.calledAt, 2, "others are reminded of all the same")
-		require.EqualValues(t, map[kit.Termination]int{kit.Panics: 1, kit.Goexits: 0}[how], s.Stats().CallbackPanics)
-		requireGauges(t, s.WaitingList, 2, 0, 0)
-		require.EqualValues(t, 3, s.Stats().Reminded)
-		kit.CheckCounters(t, s.WaitingList)
+		require.Len(t, other.calledAt, 2, "the reminders of other entries must still run")
+		require.EqualValues(t, map[kit.Termination]int{kit.Panics: 1, kit.Goexits: 0}[how], f.Stats().CallbackPanics)
+		requireGauges(t, f.WaitingList, 2, 0, 0)
+		require.EqualValues(t, 3, f.Stats().Reminded)
+		kit.CheckCounters(t, f.WaitingList)
 	}
 }
 
-func TestRemind_OneAtATimeAndTheEndOvertakesIt(t *testing.T) {
-	var j eventLog
-	h := new(manualExecutor)
-	s := kit.NewKeyedFixture(Options{Executor: h.submit})
-	require.NoError(t, s.Add("k", kit.MajorityOf3, j.callback("k"), Timeout(time.Hour), Remind(time.Second, func(Tally) time.Duration {
-		j.record("reminded")
+func TestRemind_QueuesOneCallOnTheExecutorAndDoesNotDelayTheOutcome(t *testing.T) {
+	var events eventLog
+	executor := new(manualExecutor)
+	f := kit.NewKeyedFixture(Options{Executor: executor.submit})
+	require.NoError(t, f.Add("k", kit.MajorityOf3, events.callback("k"), Timeout(time.Hour), Remind(time.Second, func(Tally) time.Duration {
+		events.record("reminded")
 		return time.Second
 	})))
-	s.Clock.Advance(time.Minute)
-	require.Len(t, h.queue, 1, "the next comes after the first is back")
-	requireGauges(t, s.WaitingList, 1, 0, 1)
-	h.runNext()
-	requireGauges(t, s.WaitingList, 1, 0, 0)
-	s.Clock.Advance(time.Second)
-	require.Len(t, h.queue, 1)
-	s.Complete("k", nil)
-	requireGauges(t, s.WaitingList, 0, 0, 2)
-	require.Len(t, h.queue, 2, "a run for each call")
-	reminder := h.queue[0]
-	h.queue = h.queue[1:]
-	h.runNext()
-	armed, _ := s.Clock.Next()
+	f.Clock.Advance(time.Minute)
+	require.Len(t, executor.queue, 1, "no reminder may be queued until the previous one has returned")
+	requireGauges(t, f.WaitingList, 1, 0, 1)
+	executor.runNext()
+	requireGauges(t, f.WaitingList, 1, 0, 0)
+	f.Clock.Advance(time.Second)
+	require.Len(t, executor.queue, 1)
+	f.Complete("k", nil)
+	requireGauges(t, f.WaitingList, 0, 0, 2)
+	require.Len(t, executor.queue, 2, "the reminder and the request's callback must be submitted separately")
+	reminder := executor.queue[0]
+	executor.queue = executor.queue[1:]
+	executor.runNext()
+	armed, _ := f.Clock.Next()
 	reminder()
-	next, _ := s.Clock.Next()
-	require.Equal(t, armed, next, "nothing is to come")
-	require.Equal(t, []string{"reminded", "k: completed", "reminded"}, j.take())
-	s.Clock.Advance(time.Hour)
-	require.Empty(t, h.queue)
-	require.EqualValues(t, 2, s.Stats().Reminded)
-	kit.CheckCounters(t, s.WaitingList)
+	next, _ := f.Clock.Next()
+	require.Equal(t, armed, next, "the reminder of an ended entry must not reset the timer")
+	require.Equal(t, []string{"reminded", "k: completed", "reminded"}, events.take())
+	f.Clock.Advance(time.Hour)
+	require.Empty(t, executor.queue)
+	require.EqualValues(t, 2, f.Stats().Reminded)
+	kit.CheckCounters(t, f.WaitingList)
 }
 
-func TestRemind_ThatStillRunsKeepsNothingOfItsEntryAlive(t *testing.T) {
+func TestRemind_RunningCallbackDoesNotKeepAnEndedEntryInMemory(t *testing.T) {
 	type payload = [1 << 20]byte
-	s := kit.NewKeyedFixture(Options{ManualSweep: true})
+	f := kit.NewKeyedFixture(Options{ManualSweep: true})
 	begun, release := make(chan struct{}), make(chan struct{})
 	defer close(release)
 	var held []weak.Pointer[payload]
@@ -294,22 +297,22 @@ func TestRemind_ThatStillRunsKeepsNothingOfItsEntryAlive(t *testing.T) {
 		return p
 	}
 	done, settled := hold(), hold()
-	require.NoError(t, s.Add("k", kit.MajorityOf3, func(Outcome[string]) { done[0]++ }, Note(hold()),
+	require.NoError(t, f.Add("k", kit.MajorityOf3, func(Outcome[string]) { done[0]++ }, Note(hold()),
 		OnSettled(time.Hour, func(Tally) { settled[0]++ }),
 		Remind(time.Second, func(Tally) time.Duration { close(begun); <-release; return 0 })))
-	s.Clock.Advance(time.Second)
-	go s.Sweep()
+	f.Clock.Advance(time.Second)
+	go f.Sweep()
 	<-begun
 	for peer := range PeerID(3) {
-		s.AckWith("k", peer+1, hold())
+		f.AckWith("k", peer+1, hold())
 	}
 	runtime.GC()
 	for i, p := range held {
-		require.True(t, p.Value() == nil, "%d: the entry has ended and settled", i)
+		require.True(t, p.Value() == nil, "payload %d is still in memory after the entry has settled", i)
 	}
 }
 
-func TestReminderBesideTheEndLeavesNothingBehind(t *testing.T) {
+func TestRemind_RacingTheDecidingAckSchedulesNoFurtherReminder(t *testing.T) {
 	list, clock := newManualSweepList(Options{})
 	var done, reminded atomic.Int32
 	first, second := alignRacers(func() { list.Ack(1, 2) }, func() { list.Sweep() })
@@ -328,14 +331,15 @@ func TestReminderBesideTheEndLeavesNothingBehind(t *testing.T) {
 		clock.Advance(time.Second)
 		list.Sweep()
 		st := list.Stats()
-		require.Equal(t, total, st.Reminded, "what has ended is not reminded of")
+		require.Equal(t, total, st.Reminded, "a reminder ran after the entry had ended")
 		require.Zero(t, st.Running)
 	}, first, second)
 	kit.CheckCounters(t, list)
 }
 
-// Two sweeps, the end and an early deadline race a reminder that asks for the shortest pause.
-func TestRemind_OneAtATimeWhoeverSweeps(t *testing.T) {
+// Two sweeping goroutines race the deciding ack. The reminder repeats with the shortest possible
+// delay.
+func TestRemind_CallsDoNotOverlapUnderConcurrentSweeps(t *testing.T) {
 	var done, running, reminded atomic.Int32
 	clock := NewFakeClock(kit.StartTime)
 	l := New[int](Options{Clock: clock, ManualSweep: true, Shards: 1})
@@ -344,7 +348,7 @@ func TestRemind_OneAtATimeWhoeverSweeps(t *testing.T) {
 		reminded.Store(0)
 		require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { done.Add(1) }, Remind(1, func(Tally) time.Duration {
 			if running.Add(1) > 1 {
-				t.Error("two at a time")
+				t.Error("two reminders of one entry ran concurrently")
 			}
 			reminded.Add(1)
 			clock.Advance(1)

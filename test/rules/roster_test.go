@@ -18,7 +18,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestRosterNumbersNamesFromOneWithoutGaps(t *testing.T) {
+func TestRoster_NumbersNamesFromOneWithoutGaps(t *testing.T) {
 	roster := NewRoster("a", "b", "a", "c")
 	assert.Equal(t, []PeerID{1, 2, 1, 3}, roster.IDs("a", "b", "a", "c"))
 	assert.Equal(t, PeerID(4), roster.ID("d"))
@@ -28,18 +28,18 @@ func TestRosterNumbersNamesFromOneWithoutGaps(t *testing.T) {
 	assert.Empty(t, roster.IDs())
 }
 
-func TestRosterLookupNeverEnrolls(t *testing.T) {
+func TestRoster_LookupNeverEnrolls(t *testing.T) {
 	roster := NewRoster("a")
-	id, known := roster.Lookup("stranger")
+	id, known := roster.Lookup("unknown")
 	assert.False(t, known)
 	assert.Zero(t, id)
-	assert.Equal(t, PeerID(2), roster.ID("b"), "the stranger took no id")
+	assert.Equal(t, PeerID(2), roster.ID("b"), "Lookup of an unknown name must not use up an id")
 	id, known = roster.Lookup("a")
 	assert.True(t, known)
 	assert.Equal(t, PeerID(1), id)
 }
 
-func TestRosterNameIsTheInverseOfID(t *testing.T) {
+func TestRoster_NameIsTheInverseOfID(t *testing.T) {
 	roster := NewRoster("a", "b")
 	for _, name := range []string{"a", "b", "c"} {
 		got, known := roster.Name(roster.ID(name))
@@ -53,7 +53,7 @@ func TestRosterNameIsTheInverseOfID(t *testing.T) {
 	}
 }
 
-func TestRosterForgetNeverReusesAnID(t *testing.T) {
+func TestRoster_NeverReusesAForgottenID(t *testing.T) {
 	var roster Roster[string]
 	roster.Forget("a")
 	require.Equal(t, []PeerID{1, 2}, roster.IDs("a", "b"))
@@ -68,7 +68,7 @@ func TestRosterForgetNeverReusesAnID(t *testing.T) {
 	assert.Empty(t, name)
 }
 
-func TestRoster_AllAllowsForgetting(t *testing.T) {
+func TestRoster_ForgetMayBeCalledDuringAll(t *testing.T) {
 	r, seen := NewRoster("a", "b", "c"), map[PeerID]string{}
 	r.Forget("b")
 	for id, name := range r.All() {
@@ -78,7 +78,7 @@ func TestRoster_AllAllowsForgetting(t *testing.T) {
 	require.Equal(t, map[PeerID]string{1: "a", 3: "c"}, seen)
 }
 
-func TestRosterZeroValueIsEmpty(t *testing.T) {
+func TestRoster_ZeroValueIsEmpty(t *testing.T) {
 	var roster Roster[int]
 	_, known := roster.Lookup(7)
 	assert.False(t, known)
@@ -88,13 +88,13 @@ func TestRosterZeroValueIsEmpty(t *testing.T) {
 	assert.Equal(t, PeerID(1), roster.ID(7))
 }
 
-func TestRosterAcceptsNilAsAName(t *testing.T) {
+func TestRoster_AcceptsNilAsAName(t *testing.T) {
 	name, known := NewRoster[any](nil).Name(1)
 	assert.True(t, known)
 	assert.Nil(t, name)
 }
 
-func TestRosterEnrollsANameUnequalToItselfEachTime(t *testing.T) {
+func TestRoster_GivesNaNANewIDEachTime(t *testing.T) {
 	roster := NewRoster(math.NaN(), 1)
 	assert.Equal(t, []PeerID{3, 4, 2}, roster.IDs(math.NaN(), math.NaN(), 1))
 	assert.Equal(t, PeerID(5), roster.ID(math.NaN()))
@@ -105,7 +105,7 @@ func TestRosterEnrollsANameUnequalToItselfEachTime(t *testing.T) {
 	assert.True(t, math.IsNaN(name))
 }
 
-func TestRosterChangesAndLocksNothingWhenANameCannotBeHashed(t *testing.T) {
+func TestRoster_UnhashableNamePanicsAndChangesNothing(t *testing.T) {
 	bad := any([]int{1})
 	assert.Panics(t, func() { NewRoster[any]("a", bad) })
 	for size, roster := range []*Roster[any]{new(Roster[any]), NewRoster[any]("a")} {
@@ -115,13 +115,13 @@ func TestRosterChangesAndLocksNothingWhenANameCannotBeHashed(t *testing.T) {
 		assert.Panics(t, func() { roster.Forget(bad) })
 		_, known := roster.Lookup("new")
 		assert.False(t, known)
-		assert.Equal(t, PeerID(size+1), roster.ID("other"), "unlocked, and without a gap")
+		assert.Equal(t, PeerID(size+1), roster.ID("other"), "a call that panics must not use up an id")
 	}
 }
 
 func rosterLookupAllocs[P comparable](name func(int) P) float64 {
 	var roster Roster[P]
-	for i := range 300 { // Go boxes integers below 256 without allocating
+	for i := range 300 { // Go boxes integers below 256 without allocating, so use larger ones.
 		roster.ID(name(i))
 	}
 	known, unknown := name(299), name(300)
@@ -131,7 +131,7 @@ func rosterLookupAllocs[P comparable](name func(int) P) float64 {
 	})
 }
 
-func TestRosterFindsKnownNamesWithoutAllocating(t *testing.T) {
+func TestRoster_FindsKnownNamesWithoutAllocating(t *testing.T) {
 	assert.Zero(t, rosterLookupAllocs(strconv.Itoa))
 	assert.Zero(t, rosterLookupAllocs(func(i int) int { return i }))
 	assert.Zero(t, rosterLookupAllocs(func(i int) any { return i }))
@@ -139,7 +139,8 @@ func TestRosterFindsKnownNamesWithoutAllocating(t *testing.T) {
 	assert.Zero(t, rosterLookupAllocs(func(i int) netip.AddrPort { return netip.AddrPortFrom(netip.IPv6Loopback(), uint16(i)) }))
 }
 
-// churnRoster enrolls n names from first on, then forgets them, with a lookup after each step.
+// churnRoster enrolls n consecutive names, starting at first, and then forgets them. It calls
+// Lookup after each step.
 func churnRoster(roster *Roster[int], first, n int) {
 	for i := range n {
 		roster.ID(first + i)
@@ -151,7 +152,7 @@ func churnRoster(roster *Roster[int], first, n int) {
 	}
 }
 
-func TestRosterIsNotCopiedForEachName(t *testing.T) {
+func TestRoster_AllocationGrowsLinearlyWithTheNumberOfNames(t *testing.T) {
 	allocated := func(n int) uint64 {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
@@ -162,7 +163,7 @@ func TestRosterIsNotCopiedForEachName(t *testing.T) {
 	assert.Less(t, allocated(quick.FullOrShort(10_000, 1000)), 15*allocated(quick.FullOrShort(1000, 100)))
 }
 
-func TestRosterDoesNotGrowUnderChurn(t *testing.T) {
+func TestRoster_DoesNotGrowUnderChurn(t *testing.T) {
 	if quick.UnderRace() {
 		t.Skip("measured without the race detector")
 	}
@@ -170,7 +171,7 @@ func TestRosterDoesNotGrowUnderChurn(t *testing.T) {
 	heap := func() int64 {
 		var stats runtime.MemStats
 		runtime.GC()
-		runtime.GC() // empties the pools of earlier tests
+		runtime.GC() // The second collection empties the sync.Pools of earlier tests.
 		runtime.ReadMemStats(&stats)
 		return int64(stats.HeapAlloc)
 	}
@@ -178,11 +179,11 @@ func TestRosterDoesNotGrowUnderChurn(t *testing.T) {
 	for first := 0; first < names; first += 10_000 {
 		churnRoster(roster, first, 10_000)
 	}
-	assert.Less(t, heap()-before, int64(2*names), "even one word per forgotten name is more")
+	assert.Less(t, heap()-before, int64(2*names), "the roster must keep no memory for forgotten names")
 	assert.Equal(t, PeerID(1), roster.ID(-1))
 }
 
-func TestRosterGivesOneIDPerNameUnderConcurrency(t *testing.T) {
+func TestRoster_GivesOneIDPerNameUnderConcurrency(t *testing.T) {
 	const names = 100
 	var roster Roster[int]
 	var users sync.WaitGroup
@@ -190,7 +191,7 @@ func TestRosterGivesOneIDPerNameUnderConcurrency(t *testing.T) {
 	for user := range got {
 		users.Go(func() {
 			for i := range names {
-				name := (i*(2*user+1) + user) % names // each in another order
+				name := (i*(2*user+1) + user) % names // Each goroutine uses a different order.
 				if i%10 == 0 {
 					got[user][name] = roster.IDs(name, (name+1)%names)[0]
 				} else {
@@ -200,24 +201,24 @@ func TestRosterGivesOneIDPerNameUnderConcurrency(t *testing.T) {
 				if !known || id != got[user][name] {
 					t.Errorf("Lookup(%d) = %d, %v after ID gave %d", name, id, known, got[user][name])
 				}
-				if back, known := roster.Name(id); !known || back != name {
-					t.Errorf("Name(%d) = %d, %v, want %d", id, back, known, name)
+				if gotName, known := roster.Name(id); !known || gotName != name {
+					t.Errorf("Name(%d) = %d, %v, want %d", id, gotName, known, name)
 				}
 			}
 		})
 	}
 	users.Wait()
-	require.Equal(t, PeerID(names+1), roster.ID(-1), "no gaps, and no name twice")
+	require.Equal(t, PeerID(names+1), roster.ID(-1), "each name must have used exactly one id")
 	for user := range got {
 		for name := range names {
-			if got[user][name] != 0 { // some orders leave names out
+			if got[user][name] != 0 { // Some goroutines do not visit every name.
 				assert.Equal(t, roster.ID(name), got[user][name])
 			}
 		}
 	}
 }
 
-func TestRosterConcurrentForgetLeavesNoStaleID(t *testing.T) {
+func TestRoster_ConcurrentForgetLeavesNoStaleID(t *testing.T) {
 	var roster Roster[int]
 	var users sync.WaitGroup
 	for range 4 {
@@ -237,7 +238,7 @@ func TestRosterConcurrentForgetLeavesNoStaleID(t *testing.T) {
 	}
 }
 
-func TestRosterNeverShowsHalfOfAnEnrollment(t *testing.T) {
+func TestRoster_IDsEnrollsAllNamesAtomically(t *testing.T) {
 	names := make([]int, quick.FullOrShort(20_000, 1000))
 	for i := range names {
 		names[i] = i
@@ -253,7 +254,8 @@ func TestRosterNeverShowsHalfOfAnEnrollment(t *testing.T) {
 	assert.True(t, known)
 }
 
-// Each byte enrolls or forgets one of eight names. The model is a slice of names by id.
+// Each input byte enrolls or forgets one of eight names. After each step the roster is compared
+// with a slice of names that is indexed by id.
 func FuzzRoster(f *testing.F) {
 	for round := range byte(5) {
 		data := make([]byte, 200)
@@ -262,7 +264,7 @@ func FuzzRoster(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		const names, forgotten = 8, -1
-		roster, byID := NewRoster[int](), []int{forgotten} // ids start at 1
+		roster, byID := NewRoster[int](), []int{forgotten} // No name has the id 0.
 		for step, b := range data[:min(len(data), 200)] {
 			name := int(b % names)
 			id := slices.Index(byID, name)
