@@ -12,7 +12,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestSession_AddRacingEndIsRefusedOrEnded(t *testing.T) {
+func TestSession_AddRacingEndIsRejectedOrEnded(t *testing.T) {
 	l := New[int](Options{ManualSweep: true})
 	var s *Session
 	var errs [2]error
@@ -42,36 +42,38 @@ func TestSession_AddRacingEndIsRefusedOrEnded(t *testing.T) {
 	}, add(0), add(1), func() { ended = s.End(nil) })
 }
 
-// An Add and the end of one of its sessions: it is refused and leaves nothing behind in the other, or it is ended.
-func TestAddBesideTheEndOfASessionIsRefusedOrEnded(t *testing.T) {
+// A request is added to two sessions while one of them ends. Whether the request is rejected or
+// ended, it must not remain in the other session.
+func TestSession_AddRacingEndLeavesNothingInItsOtherSession(t *testing.T) {
 	list := New[int](Options{ManualSweep: true, Capacity: 2})
-	marks := NewWatermarkList(0, Options{ManualSweep: true, Capacity: 1})
+	commits := NewWatermarkList(0, Options{ManualSweep: true, Capacity: 1})
 	for name, add := range map[string]func(opts ...AddOption) error{
-		"Add":  func(opts ...AddOption) error { return list.Add(1, kit.MajorityOf3, kit.Ignore[int], opts...) },
-		"Join": func(opts ...AddOption) error { return list.Join(2, kit.Ignore[int], opts...) },
-		"Mark": func(opts ...AddOption) error { return marks.Add(1, kit.Ignore[int], opts...) },
+		"Add":               func(opts ...AddOption) error { return list.Add(1, kit.MajorityOf3, kit.Ignore[int], opts...) },
+		"Join":              func(opts ...AddOption) error { return list.Join(2, kit.Ignore[int], opts...) },
+		"WatermarkList.Add": func(opts ...AddOption) error { return commits.Add(1, kit.Ignore[int], opts...) },
 	} {
 		require.NoError(t, list.Add(2, kit.MajorityOf3, kit.Ignore[int]))
-		var stays, goes *Session
+		var live, ending *Session
 		var err error
 		var ended int
 		first, second := alignRacers(
-			func() { err = add(InSession(stays), InSession(goes)) }, func() { ended = goes.End(nil) })
-		kit.Race(kit.Rounds(20_000), func() { stays, goes = new(Session), new(Session) }, func() {
+			func() { err = add(InSession(live), InSession(ending)) }, func() { ended = ending.End(nil) })
+		kit.Race(kit.Rounds(20_000), func() { live, ending = new(Session), new(Session) }, func() {
 			if err != nil {
 				require.ErrorIs(t, err, ErrSessionEnded, name)
 			}
-			require.Equal(t, err == nil, ended == 1, "%s: %v, %d", name, err, ended)
-			require.Zero(t, stays.Len()+goes.Len()+marks.Len(), name)
+			require.Equal(t, err == nil, ended == 1,
+				"%s: the request must be either rejected or ended: error %v, ended %d", name, err, ended)
+			require.Zero(t, live.Len()+ending.Len()+commits.Len(), name)
 			require.Equal(t, 1, list.Len(), name)
 		}, first, second)
 		require.Equal(t, 1, list.FailAll(nil))
 		kit.CheckCounters(t, list)
-		kit.CheckCounters(t, marks)
+		kit.CheckCounters(t, commits)
 	}
 }
 
-func TestSession_EndRacingOtherEndsCallsOnce(t *testing.T) {
+func TestSession_EndRacingAnAckRunsEachCallbackOnce(t *testing.T) {
 	l := New[int](Options{ManualSweep: true})
 	var s *Session
 	var called atomic.Int32
@@ -92,11 +94,11 @@ func TestSession_EndRacingOtherEndsCallsOnce(t *testing.T) {
 	kit.CheckCounters(t, l)
 }
 
-func TestSession_EndsOfTwoThatShareAnEntryCallOnce(t *testing.T) {
+func TestSession_ConcurrentEndsOfTwoSessionsEndASharedRequestOnce(t *testing.T) {
 	l := New[int](Options{ManualSweep: true})
 	var a, b *Session
 	var called atomic.Int32
-	var byA, byB, held int
+	var byA, byB, lenDuringRace int
 	first, second := alignRacers(func() { byA = a.End(nil) }, func() { byB = b.End(nil) })
 	kit.Race(kit.Rounds(20_000), func() {
 		a, b = new(Session), new(Session)
@@ -106,22 +108,22 @@ func TestSession_EndsOfTwoThatShareAnEntryCallOnce(t *testing.T) {
 	}, func() {
 		require.EqualValues(t, 2, called.Load())
 		require.Equal(t, 2, byA+byB)
-		require.LessOrEqual(t, held, 4)
+		require.LessOrEqual(t, lenDuringRace, 4)
 		require.Zero(t, a.Len()+b.Len())
 		require.Zero(t, l.Len())
 		kit.CheckInvariants(t, a)
 		kit.CheckInvariants(t, b)
-	}, first, second, func() { held = a.Len() + b.Len() })
+	}, first, second, func() { lenDuringRace = a.Len() + b.Len() })
 	kit.CheckCounters(t, l)
 }
 
-// The last of many sessions ends while a request is on its way into them. Then it is in none of them, holds no place,
-// and nothing is called.
-func TestSession_ThatEndsWhileARequestEntersLeavesItNowhere(t *testing.T) {
-	type park func(l eitherList, done Callback[int], in []AddOption) error
-	add := func(l eitherList, done Callback[int], in []AddOption) error { return l.add(12, done, in...) }
-	join := func(l eitherList, done Callback[int], in []AddOption) error {
-		return l.(keyedList).Join(11, done, in...)
+// A request enters its sessions one at a time. The last session ends after the request has entered
+// the first. The request must then leave the first session again, and release its capacity.
+func TestSession_EndDuringAnAddToManySessionsRejectsOrEndsTheRequest(t *testing.T) {
+	type park func(l eitherList, done Callback[int], opts []AddOption) error
+	add := func(l eitherList, done Callback[int], opts []AddOption) error { return l.add(12, done, opts...) }
+	join := func(l eitherList, done Callback[int], opts []AddOption) error {
+		return l.(keyedList).Join(11, done, opts...)
 	}
 	for name, c := range map[string]struct {
 		kind *listKind
@@ -130,21 +132,21 @@ func TestSession_ThatEndsWhileARequestEntersLeavesItNowhere(t *testing.T) {
 		l := c.kind.newList(Options{ManualSweep: true, Capacity: 2, Shards: quick.FullOrShort(128, 4)})
 		require.NoError(t, l.add(11, kit.Ignore))
 		var sessions []Session
-		var in []AddOption
+		var opts []AddOption
 		var err error
 		var called atomic.Int32
-		var over atomic.Bool
-		ended, refused := 0, 0
+		var returned atomic.Bool
+		ended, rejected := 0, 0
 		kit.Race(kit.Rounds(10_000), func() {
-			sessions, in = make([]Session, quick.FullOrShort(500, 20)), in[:0]
+			sessions, opts = make([]Session, quick.FullOrShort(500, 20)), opts[:0]
 			for i := range sessions {
-				in = append(in, InSession(&sessions[i]))
+				opts = append(opts, InSession(&sessions[i]))
 			}
 			called.Store(0)
-			over.Store(false)
+			returned.Store(false)
 		}, func() {
 			if err != nil {
-				refused++
+				rejected++
 				require.ErrorIs(t, err, ErrSessionEnded, name)
 			}
 			require.Equal(t, err == nil, ended == 1, name)
@@ -153,21 +155,23 @@ func TestSession_ThatEndsWhileARequestEntersLeavesItNowhere(t *testing.T) {
 			require.Equal(t, 1, l.Len(), name)
 			kit.CheckCounters(t, l)
 		}, func() {
-			err = c.park(l, func(Outcome[int]) { called.Add(1) }, in)
-			over.Store(true)
+			err = c.park(l, func(Outcome[int]) { called.Add(1) }, opts)
+			returned.Store(true)
 		}, func() {
-			for sessions[0].Len() == 0 && !over.Load() { // until it has entered the first
+			// Wait until the request has entered the first session.
+			for sessions[0].Len() == 0 && !returned.Load() {
 				runtime.Gosched()
 			}
 			ended = sessions[len(sessions)-1].End(kit.ErrTest)
 		})
-		t.Logf("%s: %d were refused on their way", name, refused)
+		t.Logf("%s: %d requests were rejected while entering their sessions", name, rejected)
 		require.NoError(t, l.Close())
 	}
 }
 
-// An ack ends a request that End has just taken out of its session. Its waiter must not serve the next request.
-func TestSession_EndSparesARequestThatReusesAWaiter(t *testing.T) {
+// An ack ends a request that Session.End has just taken out of its session. If the next request
+// reused that request's memory immediately, End would end the wrong request.
+func TestSession_EndRacingAnAckDoesNotEndTheNextRequest(t *testing.T) {
 	l := New[int](Options{ManualSweep: true, Shards: 1})
 	var ending *Session
 	var other Session
@@ -184,8 +188,9 @@ func TestSession_EndSparesARequestThatReusesAWaiter(t *testing.T) {
 	kit.CheckCounters(t, l)
 }
 
-// A connection's reader and the apply loop both see the next term.
-func TestSession_ASecondEndLeavesNothingForAnotherLeadersEntries(t *testing.T) {
+// Two goroutines learn of a new leader. Each ends the term's session, and then commits the new
+// leader's entries. If either End returned early, a proposal of the old term would succeed.
+func TestSession_NeitherOfTwoConcurrentEndsReturnsWhileARequestIsParked(t *testing.T) {
 	const proposals = 50
 	var (
 		commits *WatermarkList[int]

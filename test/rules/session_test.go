@@ -16,7 +16,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestSession_EndGivesBackItsPermits(t *testing.T) {
+func TestSession_EndEndsItsRequestsAndFreesTheirCapacity(t *testing.T) {
 	var outs kit.Recorder[int]
 	var s Session
 	l := New[int](Options{Timeout: time.Hour, Capacity: 60})
@@ -56,128 +56,132 @@ func TestSession_SecondEndKeepsTheFirstCause(t *testing.T) {
 		l := New[int](Options{Timeout: time.Hour})
 		require.Zero(t, s.End(cause))
 		require.Zero(t, s.End(second))
-		err := l.Add(1, kit.MajorityOf3, func(Outcome[int]) { t.Error("called") }, InSession(&s))
+		err := l.Add(1, kit.MajorityOf3, func(Outcome[int]) { t.Error("the callback of a rejected request ran") }, InSession(&s))
 		require.ErrorIs(t, err, ErrNotParked)
 		require.ErrorIs(t, err, ErrSessionEnded)
 		require.ErrorIs(t, err, want)
 		require.NotErrorIs(t, err, second)
-		out, err := l.Wait(t.Context(), 1, kit.MajorityOf3, func() error { t.Error("sent"); return nil }, InSession(&s))
+		out, err := l.Wait(t.Context(), 1, kit.MajorityOf3, func() error { t.Error("a rejected Wait called send"); return nil }, InSession(&s))
 		require.ErrorIs(t, err, ErrSessionEnded)
 		require.Zero(t, out.End)
 		require.Zero(t, s.Len())
-		require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, InSession(nil)), "the list is not harmed")
+		require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, InSession(nil)),
+			"the list must still accept requests outside the session")
 		require.NoError(t, l.Close())
 	}
 }
 
-func TestSession_EntryThatEndedOtherwiseHasLeftIt(t *testing.T) {
+func TestSession_RequestLeavesTheSessionHoweverItEnds(t *testing.T) {
 	for _, ending := range kit.Endings {
 		if ending.End == EndSession {
 			continue
 		}
 		var outs kit.Recorder[string]
-		s := kit.NewKeyedFixture(Options{})
-		require.NoError(t, s.Add("neighbour", External(), kit.Ignore, InSession(s.Session), Timeout(10*time.Hour)))
-		s.Park(t, "k", func(out Outcome[string]) {
-			require.NotContains(t, []int{2}, s.Session.Len(), "it leaves before its callback")
+		f := kit.NewKeyedFixture(Options{})
+		require.NoError(t, f.Add("neighbour", External(), kit.Ignore, InSession(f.Session), Timeout(10*time.Hour)))
+		f.Park(t, "k", func(out Outcome[string]) {
+			require.NotContains(t, []int{2}, f.Session.Len(),
+				"the request must leave the session before its callback runs")
 			outs.Record(out)
 		})
-		require.Equal(t, 2, s.Session.Len())
-		ending.Run(s, "k")
+		require.Equal(t, 2, f.Session.Len())
+		ending.Run(f, "k")
 		require.Equal(t, ending.End, outs.TakeOne(t).End)
-		left := s.Len()
-		require.Equal(t, left, s.Session.Len(), ending.Name)
-		require.Equal(t, left, s.Session.End(nil), ending.Name)
+		left := f.Len()
+		require.Equal(t, left, f.Session.Len(), ending.Name)
+		require.Equal(t, left, f.Session.End(nil), ending.Name)
 		require.Empty(t, outs.Take())
-		kit.CheckCounters(t, s.WaitingList)
+		kit.CheckCounters(t, f.WaitingList)
 	}
 }
 
-func TestSession_LateEndOfTheOldConnectionSparesTheNew(t *testing.T) {
+func TestSession_EndDoesNotAffectKeysReusedInAnotherSession(t *testing.T) {
 	var outs kit.Recorder[int]
-	before, after := new(Session), new(Session)
+	oldConn, newConn := new(Session), new(Session)
 	l := New[int](Options{Timeout: time.Hour})
 	for i := range 20 {
-		require.NoError(t, l.Add(i, kit.MajorityOf3, outs.Record, InSession(before)))
+		require.NoError(t, l.Add(i, kit.MajorityOf3, outs.Record, InSession(oldConn)))
 	}
-	for i := range 20 { // the connection is back before anybody noticed that it was gone
-		require.NoError(t, l.Add(100+i, kit.MajorityOf3, outs.Record, InSession(after)))
+	for i := range 20 { // The client reconnects before the session of its old connection has ended.
+		require.NoError(t, l.Add(100+i, kit.MajorityOf3, outs.Record, InSession(newConn)))
 	}
-	for i := range 10 { // and has some of its requests answered and made again
+	for i := range 10 { // Some old requests complete, and the new connection reuses their keys.
 		l.Complete(i, nil)
-		require.NoError(t, l.Add(i, kit.MajorityOf3, outs.Record, InSession(after)))
+		require.NoError(t, l.Add(i, kit.MajorityOf3, outs.Record, InSession(newConn)))
 	}
 	outs.Take()
-	require.Equal(t, 10, before.End(kit.ErrTest))
+	require.Equal(t, 10, oldConn.End(kit.ErrTest))
 	for _, out := range outs.Take() {
 		require.GreaterOrEqual(t, out.Key, 10)
 		require.Less(t, out.Key, 20)
 	}
-	require.Equal(t, 30, after.Len())
+	require.Equal(t, 30, newConn.Len())
 	require.Equal(t, 30, l.Len())
-	require.Equal(t, 30, after.End(kit.ErrTest))
+	require.Equal(t, 30, newConn.End(kit.ErrTest))
 	kit.CheckCounters(t, l)
 }
 
-// Two scopes, a connection and a term of leadership, end in the order of the options and in the other.
-func TestSession_OfSeveralTheFirstThatEndsCounts(t *testing.T) {
+// A request is in the sessions of a connection and of a leader's term. Either may end first.
+func TestInSession_FirstOfSeveralSessionsToEndEndsTheRequest(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		for first := range 2 {
-			s := build(Options{})
+			f := build(Options{})
 			var outs kit.Recorder[int]
 			conn, term := new(Session), new(Session)
 			both := []AddOption{InSession(conn), InSession(nil), InSession(term), InSession(conn)}
-			require.NoError(t, s.add(11, kit.Ignore, both...))
-			require.NoError(t, s.add(12, func(out Outcome[int]) {
-				require.Zero(t, conn.Len()+term.Len(), "it leaves both before its callback")
+			require.NoError(t, f.add(11, kit.Ignore, both...))
+			require.NoError(t, f.add(12, func(out Outcome[int]) {
+				require.Zero(t, conn.Len()+term.Len(), "the request must leave both sessions before its callback runs")
 				outs.Record(out)
 			}, both...))
-			require.Equal(t, []int{2, 2}, []int{conn.Len(), term.Len()}, "the same session twice is once")
-			require.Equal(t, 1, s.reachUpTo(11))
-			require.Equal(t, []int{1, 1}, []int{conn.Len(), term.Len()}, "what has ended otherwise leaves both at once")
+			require.Equal(t, []int{2, 2}, []int{conn.Len(), term.Len()}, "a repeated InSession must count once")
+			require.Equal(t, 1, f.reachUpTo(11))
+			require.Equal(t, []int{1, 1}, []int{conn.Len(), term.Len()},
+				"a request that succeeds must leave both sessions")
 
 			ending, other := []*Session{conn, term}[first], []*Session{term, conn}[first]
 			require.Equal(t, 1, ending.End(kit.ErrTest))
-			require.Zero(t, other.Len(), "it leaves the other at once")
+			require.Zero(t, other.Len(), "the request must also leave the other session")
 			out := outs.TakeOne(t)
 			require.Equal(t, EndSession, out.End)
 			require.ErrorIs(t, out.Err, kit.ErrTest)
-			require.ErrorIs(t, s.add(12, outs.Record, both...), kit.ErrTest)
-			require.Zero(t, other.Len(), "a rejected request leaves it again")
+			require.ErrorIs(t, f.add(12, outs.Record, both...), kit.ErrTest)
+			require.Zero(t, other.Len(), "a rejected request must not stay in the other session")
 			require.Zero(t, other.End(errOther))
 
-			// The error is that of the first session given that has ended.
+			// If several sessions have ended, the rejection has the cause of the one that comes
+			// first among the options.
 			var alive Session
 			for i, opts := range [][]AddOption{both, {InSession(&alive), InSession(term), InSession(conn)}} {
-				err := s.add(12, outs.Record, opts...)
+				err := f.add(12, outs.Record, opts...)
 				require.ErrorIs(t, err, ErrSessionEnded)
 				require.Equal(t, i == first, errors.Is(err, kit.ErrTest), err)
 				require.Equal(t, i != first, errors.Is(err, errOther), err)
 			}
 			require.Zero(t, alive.Len())
 			require.Empty(t, outs.Take())
-			s.checkIdle(t)
-			require.NoError(t, s.Close())
+			f.checkIdle(t)
+			require.NoError(t, f.Close())
 		}
 	})
 }
 
-func TestSession_HoldsEntriesOfSeveralLists(t *testing.T) {
+func TestSession_EndClaimsRequestsOfAllListsBeforeRunningCallbacks(t *testing.T) {
 	var s Session
-	ints, names, marks := New[int](Options{Timeout: time.Hour}), New[string](Options{Timeout: time.Hour}), NewWatermarkList[int](0, Options{Timeout: time.Hour})
+	ints, names, commits := New[int](Options{Timeout: time.Hour}), New[string](Options{Timeout: time.Hour}), NewWatermarkList[int](0, Options{Timeout: time.Hour})
 	called := map[string]int{}
-	all := func(key any) { // whatever is called first: all is over by then
+	checkAllClaimed := func(key any) {
 		called[fmt.Sprint(key)]++
 		require.Zero(t, s.Len())
-		require.Zero(t, ints.Len()+names.Len()+marks.Len())
+		require.Zero(t, ints.Len()+names.Len()+commits.Len())
 		require.Equal(t, AckUnknown, ints.Ack(1, 1))
 		require.Equal(t, AckUnknown, names.Ack("a", 1))
-		require.Zero(t, marks.Advance(0))
+		require.Zero(t, commits.Advance(0))
 	}
 	for i := range 20 {
-		require.NoError(t, ints.Add(i, Majority(1), func(out Outcome[int]) { all(out.Key) }, InSession(&s)))
-		require.NoError(t, names.Add(string(rune('a'+i)), Majority(1), func(out Outcome[string]) { all(out.Key) }, InSession(&s)))
-		require.NoError(t, marks.Add(100+i, func(out Outcome[int]) { all(out.Key) }, InSession(&s)))
+		require.NoError(t, ints.Add(i, Majority(1), func(out Outcome[int]) { checkAllClaimed(out.Key) }, InSession(&s)))
+		require.NoError(t, names.Add(string(rune('a'+i)), Majority(1), func(out Outcome[string]) { checkAllClaimed(out.Key) }, InSession(&s)))
+		require.NoError(t, commits.Add(100+i, func(out Outcome[int]) { checkAllClaimed(out.Key) }, InSession(&s)))
 	}
 	require.Equal(t, 60, s.Len())
 	require.Equal(t, 60, s.End(nil))
@@ -189,7 +193,7 @@ func TestSession_HoldsEntriesOfSeveralLists(t *testing.T) {
 	kit.CheckCounters(t, names)
 }
 
-func TestSession_OfManyListsEndsEachOnce(t *testing.T) {
+func TestSession_EndEndsEachRequestOnceAcrossManyLists(t *testing.T) {
 	n := quick.FullOrShort(5000, 500)
 	var s Session
 	var called int
@@ -205,7 +209,7 @@ func TestSession_OfManyListsEndsEachOnce(t *testing.T) {
 	require.Zero(t, s.Len())
 }
 
-func TestSession_EndClaimsAllBeforeItCalls(t *testing.T) {
+func TestSession_EndClaimsAllRequestsBeforeRunningCallbacks(t *testing.T) {
 	n := quick.FullOrShort(200, 30)
 	var s, next Session
 	l := New[int](Options{Timeout: time.Hour})
@@ -214,7 +218,8 @@ func TestSession_EndClaimsAllBeforeItCalls(t *testing.T) {
 		require.NoError(t, l.Add(i, Majority(1), func(out Outcome[int]) {
 			ended[out.Key]++
 			for j := range n {
-				require.Equal(t, AckUnknown, l.Ack(j, 1), "it is not claimed yet")
+				require.Equal(t, AckUnknown, l.Ack(j, 1),
+					"every request must be claimed before the first callback runs")
 			}
 			require.ErrorIs(t, l.Add(out.Key, Majority(1), kit.Ignore, InSession(&s)), ErrSessionEnded)
 			require.NoError(t, l.Add(1000+out.Key, Majority(1), kit.Ignore, InSession(&next)))
@@ -227,13 +232,13 @@ func TestSession_EndClaimsAllBeforeItCalls(t *testing.T) {
 	require.Equal(t, n, next.End(nil))
 }
 
-// The callbacks of each list wait until the waiters of all lists are awake. They would wait for ever if End
-// went from list to list.
-func TestSession_EndWakesTheWaitsOfEveryListBeforeItCalls(t *testing.T) {
+// Each callback blocks until the Waits of all three lists have returned. End would deadlock if it
+// ran the callbacks of one list before it woke the Waits of the next.
+func TestSession_EndWakesTheWaitsOfAllListsBeforeRunningCallbacks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Session
 		var woken sync.WaitGroup
-		ints, names, marks := New[int](Options{}), New[string](Options{Executor: InOrder()}), NewWatermarkList(0, Options{})
+		ints, names, commits := New[int](Options{}), New[string](Options{Executor: InOrder()}), NewWatermarkList(0, Options{})
 		check := func(end End, err error) {
 			assert.Equal(t, EndSession, end)
 			assert.ErrorIs(t, err, kit.ErrTest)
@@ -248,21 +253,21 @@ func TestSession_EndWakesTheWaitsOfEveryListBeforeItCalls(t *testing.T) {
 			out, err := names.Wait(t.Context(), "", kit.MajorityOf3, nil, InSession(&s))
 			check(out.End, err)
 		}()
-		go func() { out, err := marks.Wait(t.Context(), 1, InSession(&s)); check(out.End, err) }()
+		go func() { out, err := commits.Wait(t.Context(), 1, InSession(&s)); check(out.End, err) }()
 		synctest.Wait()
 		for i := range 20 {
 			require.NoError(t, ints.Add(1+i, kit.MajorityOf3, func(Outcome[int]) { woken.Wait() }, InSession(&s)))
 			require.NoError(t, names.Add(string(rune('a'+i)), kit.MajorityOf3, func(Outcome[string]) { woken.Wait() }, InSession(&s)))
-			require.NoError(t, marks.Add(1+i, func(Outcome[int]) { woken.Wait() }, InSession(&s)))
+			require.NoError(t, commits.Add(1+i, func(Outcome[int]) { woken.Wait() }, InSession(&s)))
 		}
 		require.Equal(t, 63, s.End(kit.ErrTest))
-		require.NoError(t, errors.Join(ints.Close(), names.Close(), marks.Close()))
+		require.NoError(t, errors.Join(ints.Close(), names.Close(), commits.Close()))
 		<-names.Done()
 	})
 }
 
-// Both lists are closing and wait for their only entry. Each has to learn that it is empty.
-func TestSession_EndLetsTwoClosingListsBeDone(t *testing.T) {
+// Two lists are shutting down, and the last request of each is in the same session.
+func TestSession_EndUnblocksTheShutdownOfTwoLists(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Session
 		lists := [2]*WaitingList[int]{New[int](Options{}), New[int](Options{})}

@@ -14,7 +14,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestDone_MeansThatTheListCallsNothingMore(t *testing.T) {
+func TestDone_NoTimerFiresAfterDoneIsClosed(t *testing.T) {
 	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock})
 	require.NoError(t, l.Add(1, Majority(1), kit.Ignore, Timeout(time.Second)))
@@ -25,22 +25,22 @@ func TestDone_MeansThatTheListCallsNothingMore(t *testing.T) {
 	require.Zero(t, clock.Armed())
 }
 
-func TestDone_WaitsForCallbacksThatHaveBegun(t *testing.T) {
+func TestDone_WaitsForRunningCallbacks(t *testing.T) {
 	for name, end := range map[string]func(l *WaitingList[int]){
 		"Ack":     func(l *WaitingList[int]) { l.Ack(1, 1) },
 		"FailAll": func(l *WaitingList[int]) { l.FailAll(nil) },
 	} {
-		for fate, leave := range map[string]func(){"returns": func() {}, "exits": runtime.Goexit, "panics": func() { panic("callback") }} {
+		for termination, terminate := range map[string]func(){"returns": func() {}, "exits": runtime.Goexit, "panics": func() { panic("callback") }} {
 			synctest.Test(t, func(t *testing.T) {
 				l := New[int](Options{OnPanic: func(_, _ any, _ []byte) {}})
 				release := make(chan struct{})
-				require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { <-release; leave() }))
+				require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { <-release; terminate() }))
 				go end(l)
 				synctest.Wait()
-				require.NoError(t, l.Shutdown(context.Background()), "nothing is parked")
+				require.NoError(t, l.Shutdown(context.Background()), "Shutdown must not wait for a running callback")
 				require.NoError(t, l.Close())
 				synctest.Wait()
-				require.False(t, kit.IsClosed(l.Done()), "%s: %s", name, fate)
+				require.False(t, kit.IsClosed(l.Done()), "%s: Done must wait for a callback that %s", name, termination)
 				require.Equal(t, 1, l.Stats().Running)
 				close(release)
 				<-l.Done()
@@ -50,30 +50,30 @@ func TestDone_WaitsForCallbacksThatHaveBegun(t *testing.T) {
 	}
 }
 
-func TestDone_OfBothListsWaitsForCallbacksInTheQueue(t *testing.T) {
+func TestDone_WaitsForCallbacksThatHaveNotStarted(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		synctest.Test(t, func(t *testing.T) {
-			s := build(Options{})
+			f := build(Options{})
 			gate := make(chan struct{})
 			var outs kit.Recorder[int]
 			for key := 11; key <= 13; key++ {
-				require.NoError(t, s.add(key, func(out Outcome[int]) { <-gate; outs.Record(out) }))
+				require.NoError(t, f.add(key, func(out Outcome[int]) { <-gate; outs.Record(out) }))
 			}
-			go s.reachUpTo(13)
+			go f.reachUpTo(13)
 			synctest.Wait()
-			require.NoError(t, s.Shutdown(t.Context()), "nothing is parked, and it waits for nobody's callback")
+			require.NoError(t, f.Shutdown(t.Context()), "Shutdown must not wait for callbacks on other goroutines")
 			for range 3 {
-				require.False(t, kit.IsClosed(s.Done()))
+				require.False(t, kit.IsClosed(f.Done()))
 				gate <- struct{}{}
 			}
-			<-s.Done()
+			<-f.Done()
 			require.Equal(t, []int{11, 12, 13}, outs.Keys())
-			s.checkIdle(t)
+			f.checkIdle(t)
 		})
 	})
 }
 
-func TestDone_NotInsideTheLastCallback(t *testing.T) {
+func TestDone_StaysOpenDuringTheLastCallback(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
 	require.NoError(t, l.Add(1, kit.MajorityOf3, func(Outcome[int]) {
 		require.NoError(t, l.Close())
@@ -96,13 +96,13 @@ func TestDone_WaitsForTheSweepThatIsRunning(t *testing.T) {
 		require.False(t, kit.IsClosed(l.Done()))
 		release <- struct{}{}
 		synctest.Wait()
-		require.False(t, kit.IsClosed(l.Done()), "one more to call")
+		require.False(t, kit.IsClosed(l.Done()), "Done must wait for the second callback")
 		release <- struct{}{}
 		<-l.Done()
 	})
 }
 
-// The callback is back, but the sweep that handed it over is not.
+// The callback has returned, but the sweep is still blocked in its call of the Executor.
 func TestDone_WaitsForTheSweepWhoseExecutorHasNotReturned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
@@ -117,7 +117,7 @@ func TestDone_WaitsForTheSweepWhoseExecutorHasNotReturned(t *testing.T) {
 	})
 }
 
-func TestDone_WaitsForTheTimerThatHasFired(t *testing.T) {
+func TestDone_WaitsForTheFunctionOfAnExpiredTimer(t *testing.T) {
 	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock})
 	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore))
@@ -128,8 +128,7 @@ func TestDone_WaitsForTheTimerThatHasFired(t *testing.T) {
 	require.True(t, kit.IsClosed(l.Done()))
 }
 
-// The timer has begun to fire when the list is closed.
-func TestDone_WithTheTimerInFlight(t *testing.T) {
+func TestDone_IsClosedWhenCloseRacesTheTimer(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	var l *WaitingList[int]
 	var called atomic.Int32
@@ -147,22 +146,22 @@ func TestDone_WithTheTimerInFlight(t *testing.T) {
 	)
 }
 
-func TestLastTwoOfAClosingListLetItBeDone(t *testing.T) {
+func TestDone_IsClosedWhenTheLastTwoRequestsEndConcurrentlyDuringShutdown(t *testing.T) {
 	var list *WaitingList[int]
-	var down chan error
+	var shutdownErr chan error
 	first, second := alignRacers(func() { list.Ack(1, 1) }, func() { list.Ack(2, 1) })
 	kit.Race(kit.Rounds(10_000), func() {
-		list, down = New[int](Options{ManualSweep: true, Shards: 1}), make(chan error, 1)
+		list, shutdownErr = New[int](Options{ManualSweep: true, Shards: 1}), make(chan error, 1)
 		for key := range 2 {
 			require.NoError(t, list.Add(1+key, All(1), kit.Ignore))
 		}
-		go func() { down <- list.Shutdown(t.Context()) }()
+		go func() { shutdownErr <- list.Shutdown(t.Context()) }()
 		for list.Add(3, kit.MajorityOf3, kit.Ignore) == nil {
 			list.Fail(3, nil)
 			runtime.Gosched()
 		}
 	}, func() {
-		require.NoError(t, <-down)
+		require.NoError(t, <-shutdownErr)
 		require.True(t, kit.IsClosed(list.Done()))
 	}, first, second)
 }

@@ -19,32 +19,32 @@ import (
 
 func TestShutdown_OfAnEmptyListReturnsAtOnce(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
-		calls := map[string]func(s *fixture) error{
-			"Shutdown":           func(s *fixture) error { return s.Shutdown(t.Context()) },
-			"Shutdown, ctx over": func(s *fixture) error { return s.Shutdown(canceledContext()) },
+		calls := map[string]func(f *fixture) error{
+			"Shutdown":           func(f *fixture) error { return f.Shutdown(t.Context()) },
+			"Shutdown, canceled": func(f *fixture) error { return f.Shutdown(canceledContext()) },
 			"Close":              (*fixture).Close,
 		}
 		for name, first := range calls {
 			for _, used := range []bool{false, true} {
-				s := build(Options{})
+				f := build(Options{})
 				if used {
-					require.NoError(t, s.add(11, kit.Ignore))
-					s.reachUpTo(11)
+					require.NoError(t, f.add(11, kit.Ignore))
+					f.reachUpTo(11)
 				}
-				early := s.Done()
+				early := f.Done()
 				require.False(t, kit.IsClosed(early))
-				require.NoError(t, first(s), name)
-				require.True(t, kit.IsClosed(early) && kit.IsClosed(s.Done()), name)
-				require.Zero(t, s.clock.Armed(), "its timer is gone")
+				require.NoError(t, first(f), name)
+				require.True(t, kit.IsClosed(early) && kit.IsClosed(f.Done()), name)
+				require.Zero(t, f.clock.Armed(), "the list's timer must be stopped")
 				for again, call := range calls {
-					require.NoError(t, call(s), "%s, then %s", name, again)
+					require.NoError(t, call(f), "%s, then %s", name, again)
 				}
 
-				require.ErrorIs(t, s.add(12, kit.Ignore), ErrClosed)
-				require.ErrorIs(t, s.add(12, kit.Ignore), ErrNotParked)
-				require.Zero(t, s.reachUpTo(13)+s.Sweep()+s.FailAll(nil))
-				if l, ok := s.eitherList.(keyedList); ok {
-					_, err := l.Wait(t.Context(), 1, kit.MajorityOf3, func() error { t.Error("sent"); return nil })
+				require.ErrorIs(t, f.add(12, kit.Ignore), ErrClosed)
+				require.ErrorIs(t, f.add(12, kit.Ignore), ErrNotParked)
+				require.Zero(t, f.reachUpTo(13)+f.Sweep()+f.FailAll(nil))
+				if l, ok := f.eitherList.(keyedList); ok {
+					_, err := l.Wait(t.Context(), 1, kit.MajorityOf3, func() error { t.Error("a rejected Wait called send"); return nil })
 					require.ErrorIs(t, err, ErrClosed)
 					require.Equal(t, AckUnknown, l.Ack(1, 1))
 					require.Zero(t, l.PeerDown(1, nil))
@@ -54,7 +54,7 @@ func TestShutdown_OfAnEmptyListReturnsAtOnce(t *testing.T) {
 	})
 }
 
-func TestShutdown_WaitsForWhatIsParkedAndRefusesWhatIsNew(t *testing.T) {
+func TestShutdown_WaitsForParkedRequestsAndRejectsNewOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{})
 		var outs kit.Recorder[int]
@@ -72,7 +72,7 @@ func TestShutdown_WaitsForWhatIsParkedAndRefusesWhatIsNew(t *testing.T) {
 		require.Equal(t, EndReached, outs.TakeOne(t).End)
 		require.True(t, l.Fail(1, nil))
 		outs.TakeOne(t)
-		time.Sleep(10 * time.Second) // the last one times out
+		time.Sleep(10 * time.Second) // The last request times out.
 		synctest.Wait()
 		require.Equal(t, EndTimedOut, outs.TakeOne(t).End)
 		wg.Wait()
@@ -81,14 +81,14 @@ func TestShutdown_WaitsForWhatIsParkedAndRefusesWhatIsNew(t *testing.T) {
 	})
 }
 
-func TestShutdown_OfBothListsGivesBackTheRest(t *testing.T) {
+func TestShutdown_AbortsTheRemainingRequestsWhenItsContextEnds(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		synctest.Test(t, func(t *testing.T) {
-			s := build(Options{Timeout: 5 * time.Minute, Clock: SystemClock()})
+			f := build(Options{Timeout: 5 * time.Minute, Clock: SystemClock()})
 			var outs kit.Recorder[int]
 			begun, cause := time.Now(), errors.New("deploy")
 			for _, key := range []int{13, 11, 12, 14} {
-				require.NoError(t, s.add(key, func(out Outcome[int]) {
+				require.NoError(t, f.add(key, func(out Outcome[int]) {
 					assert.Equal(t, out.End == EndClosed, time.Since(begun) == time.Second)
 					outs.Record(out)
 				}))
@@ -97,10 +97,10 @@ func TestShutdown_OfBothListsGivesBackTheRest(t *testing.T) {
 			defer cancel()
 			go func() {
 				time.Sleep(time.Second / 2)
-				assert.Equal(t, 1, s.reachUpTo(11))
-				assert.ErrorIs(t, s.add(19, outs.Record), ErrClosed)
+				assert.Equal(t, 1, f.reachUpTo(11))
+				assert.ErrorIs(t, f.add(19, outs.Record), ErrClosed)
 			}()
-			err := s.Shutdown(ctx)
+			err := f.Shutdown(ctx)
 			require.Equal(t, time.Second, time.Since(begun))
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 			require.ErrorIs(t, err, cause)
@@ -111,15 +111,15 @@ func TestShutdown_OfBothListsGivesBackTheRest(t *testing.T) {
 				require.ErrorIs(t, out.Err, ErrClosed)
 				require.NotErrorIs(t, out.Err, ErrNotParked)
 			}
-			require.EqualValues(t, 3, s.Stats().Closed)
-			<-s.Done()
-			require.NoError(t, s.Shutdown(ctx), "this call gave nothing back")
-			s.checkIdle(t)
+			require.EqualValues(t, 3, f.Stats().Closed)
+			<-f.Done()
+			require.NoError(t, f.Shutdown(ctx), "a second Shutdown aborts nothing, and must return nil")
+			f.checkIdle(t)
 		})
 	})
 }
 
-func TestClose_DuringShutdownGivesBackInItsPlace(t *testing.T) {
+func TestClose_AbortsRequestsAndAPendingShutdownReturnsNil(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{})
 		var outs kit.Recorder[int]
@@ -128,47 +128,48 @@ func TestClose_DuringShutdownGivesBackInItsPlace(t *testing.T) {
 		go func() { errs <- l.Shutdown(context.Background()) }()
 		synctest.Wait()
 		require.NoError(t, l.Close())
-		require.NoError(t, <-errs, "Close has given it back, not this call")
+		require.NoError(t, <-errs, "Shutdown must not report the request that Close aborted")
 		require.Equal(t, EndClosed, outs.TakeOne(t).End)
 	})
 }
 
-// The list is closing, and the last callback wants to wait until it is closed.
-func TestShutdown_InTheLastCallbackOfAClosingListReturns(t *testing.T) {
+// One Shutdown is already waiting when the callbacks of the last requests call Shutdown again.
+func TestShutdown_CalledFromTheLastCallbackDoesNotDeadlock(t *testing.T) {
 	for _, ending := range kit.Endings {
 		for _, n := range []int{1, 3 * 8} {
 			synctest.Test(t, func(t *testing.T) {
-				s := kit.NewKeyedFixture(Options{Shards: 1})
+				f := kit.NewKeyedFixture(Options{Shards: 1})
 				called := 0
 				for i := range n {
-					opts := []AddOption{InSession(s.Session)}
-					if n > 1 && ending.End != EndSession { // ended wholesale, if all are
+					opts := []AddOption{InSession(f.Session)}
+					// Leave out the session, so that the list can remove all the entries in bulk.
+					if n > 1 && ending.End != EndSession {
 						opts = nil
 					}
 					if i > 0 && !ending.EndsAll {
 						break
 					}
 					key := "k" + strings.Repeat("x", i)
-					require.NoError(t, s.Add(key, kit.MajorityOf3, func(Outcome[string]) {
+					require.NoError(t, f.Add(key, kit.MajorityOf3, func(Outcome[string]) {
 						called++
-						assert.NoError(t, s.Shutdown(context.Background()))
+						assert.NoError(t, f.Shutdown(context.Background()))
 					}, opts...))
 				}
-				parked := s.Len()
+				parked := f.Len()
 				first := make(chan error)
-				go func() { first <- s.Shutdown(context.Background()) }()
+				go func() { first <- f.Shutdown(context.Background()) }()
 				synctest.Wait()
-				require.ErrorIs(t, s.Add("late", kit.MajorityOf3, kit.Ignore), ErrClosed)
-				ending.Run(s, "k")
-				require.NoError(t, <-first, "this call has given nothing back")
+				require.ErrorIs(t, f.Add("late", kit.MajorityOf3, kit.Ignore), ErrClosed)
+				ending.Run(f, "k")
+				require.NoError(t, <-first, "the first Shutdown aborts nothing, and must return nil")
 				require.Equal(t, parked, called, ending.Name)
-				<-s.Done()
+				<-f.Done()
 			})
 		}
 	}
 }
 
-func TestShutdown_RacingTheLastCompletionReturns(t *testing.T) {
+func TestShutdown_ReturnsWhenItRacesTheEndOfTheLastRequest(t *testing.T) {
 	for name, last := range map[string]func(l *WaitingList[int]){
 		"Ack":     func(l *WaitingList[int]) { l.Ack(1, 1) },
 		"FailAll": func(l *WaitingList[int]) { l.FailAll(nil) },
@@ -199,25 +200,25 @@ func TestShutdown_RacingTheLastCompletionReturns(t *testing.T) {
 	}
 }
 
-func TestShutdown_OfBothListsRacingTheLastEndNeverHangs(t *testing.T) {
+func TestShutdown_OfEitherListReturnsWhenItRacesTheLastSuccess(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
-		var s *fixture
+		var f *fixture
 		var called atomic.Int32
 		failed := 0
 		kit.Race(kit.Rounds(50_000), func() {
-			s = build(Options{ManualSweep: true, Shards: 1})
+			f = build(Options{ManualSweep: true, Shards: 1})
 			called.Store(0)
 			for _, key := range []int{11, 12} {
-				_ = s.add(key, func(Outcome[int]) { called.Add(1) })
+				_ = f.add(key, func(Outcome[int]) { called.Add(1) })
 			}
 		}, func() {
-			<-s.Done()
+			<-f.Done()
 			require.EqualValues(t, 2, called.Load())
 			require.Zero(t, failed)
 		},
-			func() { s.reachUpTo(11); s.reachUpTo(12) },
+			func() { f.reachUpTo(11); f.reachUpTo(12) },
 			func() {
-				if s.Shutdown(context.Background()) != nil {
+				if f.Shutdown(context.Background()) != nil {
 					failed++
 				}
 			},
@@ -225,7 +226,7 @@ func TestShutdown_OfBothListsRacingTheLastEndNeverHangs(t *testing.T) {
 	})
 }
 
-func TestClose_AddRacingItIsRefusedOrEnded(t *testing.T) {
+func TestClose_RacingAddIsRejectedOrEnded(t *testing.T) {
 	for name, closing := range map[string]func(l *WaitingList[int]){
 		"Close":    func(l *WaitingList[int]) { _ = l.Close() },
 		"Shutdown": func(l *WaitingList[int]) { _ = l.Shutdown(context.Background()) },
@@ -261,25 +262,25 @@ func TestClose_AddRacingItIsRefusedOrEnded(t *testing.T) {
 					}
 				}
 				require.Zero(t, l.Len())
-				require.Zero(t, clock.Armed(), "a timer outlives its list")
+				require.Zero(t, clock.Armed(), "a closed list must have no pending timer")
 				require.True(t, kit.IsClosed(l.Done()))
 			}, add(0), add(1), func() { closing(l) })
 		})
 	}
 }
 
-func TestClose_OfBothListsRefusesOrEndsWhatRacesIt(t *testing.T) {
+func TestClose_OfEitherListRejectsOrAbortsARacingAddOrWait(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
-		var s *fixture
+		var f *fixture
 		var called atomic.Int32
 		var end End
 		var err error
 		var out Outcome[int]
 		kit.Race(kit.Rounds(50_000), func() {
-			s = build(Options{Timeout: time.Hour, Shards: 1})
+			f = build(Options{Timeout: time.Hour, Shards: 1})
 			called.Store(0)
 		}, func() {
-			<-s.Done()
+			<-f.Done()
 			if err == nil {
 				require.EqualValues(t, 1, called.Load())
 				require.Equal(t, EndClosed, end)
@@ -289,34 +290,34 @@ func TestClose_OfBothListsRefusesOrEndsWhatRacesIt(t *testing.T) {
 			}
 			require.ErrorIs(t, out.Err, ErrClosed)
 			require.Equal(t, out.End == 0, errors.Is(out.Err, ErrNotParked))
-			require.Zero(t, s.Len())
+			require.Zero(t, f.Len())
 		},
-			func() { err = s.add(11, func(out Outcome[int]) { end = out.End; called.Add(1) }) },
-			func() { out, _ = s.wait(context.Background(), 12) },
-			func() { _ = s.Close() },
+			func() { err = f.add(11, func(out Outcome[int]) { end = out.End; called.Add(1) }) },
+			func() { out, _ = f.wait(context.Background(), 12) },
+			func() { _ = f.Close() },
 		)
 	})
 }
 
-// Once one call was refused because the list is closed, every later one is, under whatever key.
-func TestClose_RefusesEverybodyAfterTheFirst(t *testing.T) {
+// The keys are spread over the shards, which must all appear to close at the same moment.
+func TestClose_RejectsEveryAddAfterTheFirstErrClosed(t *testing.T) {
 	for name, closing := range map[string]func(l *WaitingList[int]){
 		"Close":    func(l *WaitingList[int]) { _ = l.Close() },
 		"Shutdown": func(l *WaitingList[int]) { _ = l.Shutdown(context.Background()) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			var l *WaitingList[int]
-			var refused atomic.Bool
-			var accepted atomic.Int32 // after somebody was refused
+			var rejected atomic.Bool
+			var accepted atomic.Int32 // counts the Adds that succeed after a rejection
 			adder := func(from int) func() {
 				return func() {
 					for key, late := from, 0; key < from+64 && late < 10; key++ {
-						if refused.Load() {
+						if rejected.Load() {
 							late++
 						}
 						switch err := l.Add(key, Majority(1), kit.Ignore); {
 						case errors.Is(err, ErrClosed):
-							refused.Store(true)
+							rejected.Store(true)
 						default:
 							l.Ack(key, 1)
 							if late > 0 {
@@ -328,7 +329,7 @@ func TestClose_RefusesEverybodyAfterTheFirst(t *testing.T) {
 			}
 			kit.Race(kit.Rounds(20_000), func() {
 				l = New[int](Options{ManualSweep: true, Shards: quick.FullOrShort(128, 16)})
-				refused.Store(false)
+				rejected.Store(false)
 			}, func() { require.Zero(t, accepted.Load()) },
 				adder(0), adder(1<<20), func() { closing(l) })
 		})

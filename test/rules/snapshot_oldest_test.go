@@ -15,7 +15,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestOldest_AreThoseThatHaveWaitedLongestInOrder(t *testing.T) {
+func TestOldest_ReturnsTheOldestEntriesFirst(t *testing.T) {
 	parked := quick.FullOrShort(500, 120)
 	clock := NewFakeClock(kit.StartTime)
 	for _, shards := range []int{1, 16} {
@@ -24,15 +24,16 @@ func TestOldest_AreThoseThatHaveWaitedLongestInOrder(t *testing.T) {
 		added, others := rand.Perm(parked), 0
 		require.NoError(t, l.Add(-1, kit.MajorityOf3, kit.Ignore, OnSettled(time.Hour, func(Tally) {})))
 		for _, key := range added {
-			clock.Advance(time.Duration(rand.IntN(2))) // some share a moment
+			clock.Advance(time.Duration(rand.IntN(2))) // Some entries are added at the same time.
 			require.NoError(t, l.Add(key, kit.MajorityOf3, kit.Ignore))
 			for range rand.IntN(3) {
 				require.NoError(t, l.Add(parked+others, kit.MajorityOf3, kit.Ignore))
 				others++
 			}
 		}
-		require.True(t, l.Complete(-1, nil), "it settles, and is not shown")
-		for _, key := range rand.Perm(others) { // the entries that stay change places
+		require.True(t, l.Complete(-1, nil)) // Oldest must leave out this settling entry.
+		// Ending these entries moves the remaining ones in memory.
+		for _, key := range rand.Perm(others) {
 			require.True(t, l.Complete(parked+key, nil))
 		}
 		l.Ack(added[0], 2)
@@ -45,10 +46,10 @@ func TestOldest_AreThoseThatHaveWaitedLongestInOrder(t *testing.T) {
 			require.Len(t, oldest, min(n, parked))
 			seen := map[int]bool{}
 			for i, p := range oldest {
-				require.False(t, seen[p.Key], "twice")
+				require.False(t, seen[p.Key], "Oldest returned an entry twice")
 				seen[p.Key] = true
 				require.True(t, p.Since.Equal(since[p.Key]))
-				require.True(t, p.Since.Equal(since[added[i]]), "number %d of %d is as old as the entry that was added then", i, n)
+				require.True(t, p.Since.Equal(since[added[i]]), "result %d of Oldest(%d) is out of order", i, n)
 			}
 		}
 		for _, n := range []int{0, -1, math.MinInt} {
@@ -64,7 +65,7 @@ func TestOldest_AreThoseThatHaveWaitedLongestInOrder(t *testing.T) {
 	}
 }
 
-func TestOldest_OnAWatermarkList(t *testing.T) {
+func TestOldest_SortsAWatermarkListByAgeNotByIndex(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	w := NewWatermarkList(0, Options{Clock: clock})
 	for _, index := range []int{30, 10, 20, 10, 99} {
@@ -76,12 +77,12 @@ func TestOldest_OnAWatermarkList(t *testing.T) {
 	for _, p := range w.Oldest(2) {
 		keys = append(keys, p.Key)
 	}
-	require.Equal(t, []int{30, 20}, keys, "by age, not by index")
+	require.Equal(t, []int{30, 20}, keys, "Oldest must sort by age, not by index")
 	require.Len(t, w.Oldest(9), 3)
 	require.NoError(t, w.Close())
 }
 
-func TestOldest_WhenYoungerEntriesHaveReusedEarlierMemory(t *testing.T) {
+func TestOldest_SortsByAgeWhenNewEntriesReuseMemory(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	l := New[int](Options{Clock: clock, Shards: 1})
 	for key := range 30 {
@@ -93,8 +94,8 @@ func TestOldest_WhenYoungerEntriesHaveReusedEarlierMemory(t *testing.T) {
 	require.Equal(t, []int{10, 11}, []int{oldest[0].Key, oldest[1].Key})
 }
 
-// Centuries after its first reading a list cannot tell times apart any more, but it shows what is parked.
-func TestOldest_ShowsWhatWasAddedAfterTheLastTimeThatAListCanTell(t *testing.T) {
+// A list cannot tell times apart that are more than 292 years after it first read its clock.
+func TestOldest_IncludesEntriesAddedAfter292Years(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	l := New[int](Options{Clock: clock})
 	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(Forever)))
@@ -104,9 +105,8 @@ func TestOldest_ShowsWhatWasAddedAfterTheLastTimeThatAListCanTell(t *testing.T) 
 	require.Len(t, l.Oldest(10), l.Len())
 }
 
-// Whoever keeps what Oldest has returned does not keep what else it has looked at.
-func TestOldest_HoldsNothingOfTheOthers(t *testing.T) {
-	for range 5 { // which shard is looked at first is a matter of chance
+func TestOldest_ResultDoesNotKeepOtherEntriesInMemory(t *testing.T) {
+	for range 5 { // Repeat, because each list spreads the keys over its shards at random.
 		l := New[int](Options{Timeout: Forever})
 		var notes []weak.Pointer[[64]byte]
 		for key := range 100 {

@@ -18,19 +18,21 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestHas_TellsWhatIsParked(t *testing.T) {
+func TestHas_IsTrueOnlyWhileTheEntryIsParked(t *testing.T) {
 	for _, ending := range kit.Endings {
-		s := kit.NewKeyedFixture(Options{})
-		require.False(t, s.Has("k"))
-		s.Park(t, "k", func(Outcome[string]) { require.False(t, s.Has("k"), "claimed before it is called") })
-		require.True(t, s.Has("k"))
-		require.False(t, s.Has("other"))
-		ending.Run(s, "k")
-		require.False(t, s.Has("k"), ending.Name)
+		f := kit.NewKeyedFixture(Options{})
+		require.False(t, f.Has("k"))
+		f.Park(t, "k", func(Outcome[string]) {
+			require.False(t, f.Has("k"), "the entry must be removed before its callback runs")
+		})
+		require.True(t, f.Has("k"))
+		require.False(t, f.Has("other"))
+		ending.Run(f, "k")
+		require.False(t, f.Has("k"), ending.Name)
 	}
 }
 
-func TestGet_IsASnapshot(t *testing.T) {
+func TestGet_SnapshotIsUnaffectedByLaterResponses(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	require.NoError(t, l.Add(1, Majority(1, 2, 3, 4, 5), kit.Ignore))
@@ -50,73 +52,74 @@ func TestGet_IsASnapshot(t *testing.T) {
 }
 
 func TestNote_IsShownWhileParked(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{})
+	f := kit.NewKeyedFixture(Options{})
 	shown := func() (notes []any) {
-		p, _ := s.Get("k")
+		p, _ := f.Get("k")
 		notes = append(notes, p.Note)
-		for p := range s.All() {
+		for p := range f.All() {
 			notes = append(notes, p.Note)
 		}
-		for _, p := range s.Oldest(1) {
+		for _, p := range f.Oldest(1) {
 			notes = append(notes, p.Note)
 		}
 		return notes
 	}
-	for _, note := range []any{nil, "client 7", 42, []int{1}} { // also what cannot be compared
-		require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore, Note(note)))
+	// A note need not be comparable, so one of these is a slice.
+	for _, note := range []any{nil, "client 7", 42, []int{1}} {
+		require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore, Note(note)))
 		require.Equal(t, []any{note, note, note}, shown())
-		require.True(t, s.Complete("k", nil))
-		out, err := s.Wait(t.Context(), "k", kit.MajorityOf3, func() error {
+		require.True(t, f.Complete("k", nil))
+		out, err := f.Wait(t.Context(), "k", kit.MajorityOf3, func() error {
 			require.Equal(t, []any{note, note, note}, shown())
-			s.Complete("k", 1)
+			f.Complete("k", 1)
 			return nil
 		}, Note(note))
 		require.NoError(t, err)
 		require.Equal(t, 1, out.Value)
 	}
-	require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore))
+	require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore))
 	require.Equal(t, []any{nil, nil, nil}, shown())
-	kit.CheckCounters(t, s.WaitingList)
+	kit.CheckCounters(t, f.WaitingList)
 }
 
-func TestAll_AndOldestOfBothListsAreSnapshots(t *testing.T) {
+func TestAll_AgreesWithOldestOnKeysTimesAndNotes(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
-		s := build(Options{Timeout: time.Minute})
+		f := build(Options{Timeout: time.Minute})
 		for i, key := range []int{15, 14, 16} {
 			opts := []AddOption{Note(key), Note(fmt.Sprint("note ", key)), Timeout(time.Duration(3-i) * time.Hour)}
-			require.NoError(t, s.add(key, kit.Ignore, opts[min(i, 1):]...))
-			s.clock.Advance(time.Second)
+			require.NoError(t, f.add(key, kit.Ignore, opts[min(i, 1):]...))
+			f.clock.Advance(time.Second)
 		}
-		require.NoError(t, s.add(17, kit.Ignore))
+		require.NoError(t, f.add(17, kit.Ignore))
 		seen := map[int]Parked[int]{}
-		for p := range s.All() {
+		for p := range f.All() {
 			seen[p.Key] = p
-			s.Len() // no lock is held
+			f.Len() // Len deadlocks if the loop body runs under a lock.
 		}
-		for i, p := range s.Oldest(9) {
+		for i, p := range f.Oldest(9) {
 			require.Equal(t, []int{15, 14, 16, 17}[i], p.Key)
 			require.Equal(t, seen[p.Key], p)
 			require.True(t, p.Since.Equal(kit.StartTime.Add(time.Duration(i)*time.Second)))
 			if i < 3 {
-				require.Equal(t, fmt.Sprint("note ", p.Key), p.Note, "of several the last counts")
+				require.Equal(t, fmt.Sprint("note ", p.Key), p.Note, "the last Note option must apply")
 				require.Equal(t, time.Duration(3-i)*time.Hour, p.Deadline.Sub(p.Since))
 			} else {
 				require.Nil(t, p.Note)
 				require.Equal(t, time.Minute, p.Deadline.Sub(p.Since))
 			}
 		}
-		require.Len(t, s.Oldest(2), 2)
-		require.Empty(t, s.Oldest(0))
-		require.Empty(t, s.Oldest(-1))
-		for range s.All() {
-			require.Equal(t, 4, s.FailAll(nil))
+		require.Len(t, f.Oldest(2), 2)
+		require.Empty(t, f.Oldest(0))
+		require.Empty(t, f.Oldest(-1))
+		for range f.All() {
+			require.Equal(t, 4, f.FailAll(nil))
 			break
 		}
-		require.Empty(t, s.Oldest(9))
+		require.Empty(t, f.Oldest(9))
 	})
 }
 
-func TestAll_BodyMayDoAnything(t *testing.T) {
+func TestAll_LoopBodyMayAddAndEndRequests(t *testing.T) {
 	n := quick.FullOrShort(1000, 200)
 	l := New[int](Options{ManualSweep: true})
 	defer l.Close()
@@ -127,9 +130,9 @@ func TestAll_BodyMayDoAnything(t *testing.T) {
 	seen := map[int]bool{}
 	for p := range l.All() {
 		if p.Key >= 10_000 {
-			continue // the body has added it to a shard that came later
+			continue // The loop body added this entry, to a shard that All had not yet visited.
 		}
-		require.False(t, seen[p.Key], "twice")
+		require.False(t, seen[p.Key], "All yielded an entry twice")
 		seen[p.Key] = true
 		require.Equal(t, []PeerID{PeerID(p.Key%3 + 1)}, slices.Collect(p.Tally.Acked()))
 		require.Equal(t, 10*time.Second, p.Deadline.Sub(p.Since))
@@ -137,7 +140,7 @@ func TestAll_BodyMayDoAnything(t *testing.T) {
 		require.NoError(t, l.Add(p.Key+10_000, kit.MajorityOf3, kit.Ignore))
 	}
 	for i := range n {
-		require.True(t, seen[i], "skipped")
+		require.True(t, seen[i], "All skipped an entry")
 	}
 	require.Equal(t, n, l.Len())
 	yielded := 0
@@ -149,11 +152,11 @@ func TestAll_BodyMayDoAnything(t *testing.T) {
 	require.Equal(t, 10, yielded)
 	l.FailAll(nil)
 	for range l.All() {
-		t.Fatal("an empty list yields nothing")
+		t.Fatal("All yielded an entry of an empty list")
 	}
 }
 
-func TestAll_ShowsWhoWasDownWhenItLooked(t *testing.T) {
+func TestAll_SnapshotIsUnaffectedByALaterPeerUp(t *testing.T) {
 	list := New[int](Options{Timeout: time.Hour, Shards: 1})
 	for key := range 10 {
 		require.NoError(t, list.Add(key, kit.MajorityOf3, kit.Ignore))
@@ -165,7 +168,7 @@ func TestAll_ShowsWhoWasDownWhenItLooked(t *testing.T) {
 	}
 }
 
-func TestAll_PanickingBodyLocksNothing(t *testing.T) {
+func TestAll_PanicInTheLoopBodyLeavesNoLockHeld(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore))
@@ -177,8 +180,9 @@ func TestAll_PanickingBodyLocksNothing(t *testing.T) {
 	require.Equal(t, AckCounted, l.Ack(1, 1))
 }
 
-// A loop over All may take long. What has ended meanwhile is free, though its snapshot is still to come.
-func TestAll_HoldsNoCallbackOfWhatHasEnded(t *testing.T) {
+// A loop over All can be slow. The callback of a request that ends during the loop must be
+// released, even if All has yet to yield that request's snapshot.
+func TestAll_DoesNotKeepCallbacksOfEndedRequestsInMemory(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		f := build(Options{Shards: quick.FullOrShort(128, 8)})
 		var held []weak.Pointer[[64]byte]
@@ -192,45 +196,47 @@ func TestAll_HoldsNoCallbackOfWhatHasEnded(t *testing.T) {
 				break
 			}
 			for i, p := range held {
-				require.True(t, collectUntil(func() bool { return p.Value() == nil }), "callback %d", i)
+				require.True(t, collectUntil(func() bool { return p.Value() == nil }),
+					"callback %d is still in memory", i)
 			}
 		}
 	})
 }
 
-func TestLongHold_AllGrowsOnceAndOldestCopiesWhatItReturns(t *testing.T) {
+func TestAll_AllocatesItsBufferOnceAndOldestCopiesFewEntries(t *testing.T) {
 	if quick.UnderRace() {
 		t.Skip("measured without the race detector")
 	}
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		const n = 50_000
-		s := build(Options{ManualSweep: true})
+		f := build(Options{ManualSweep: true})
 		for key := range n {
-			require.NoError(t, s.add(2000+key, kit.Ignore))
+			require.NoError(t, f.add(2000+key, kit.Ignore))
 		}
-		allocations := func(f func()) (calls, bytes float64) {
+		allocations := func(measured func()) (calls, bytes float64) {
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
-			f()
+			measured()
 			runtime.ReadMemStats(&after)
 			return float64(after.Mallocs - before.Mallocs), float64(after.TotalAlloc - before.TotalAlloc)
 		}
-		each := float64(unsafe.Sizeof(Parked[int]{}))
+		snapshotSize := float64(unsafe.Sizeof(Parked[int]{}))
 		calls, bytes := allocations(func() {
-			for range s.All() {
+			for range f.All() {
 				break
 			}
 		})
-		require.LessOrEqual(t, bytes, 1.2*n*each, "grown once, not by doubling")
+		require.LessOrEqual(t, bytes, 1.2*n*snapshotSize,
+			"All must allocate its buffer once, and not grow it by doubling")
 		require.LessOrEqual(t, calls, 20.)
-		calls, bytes = allocations(func() { require.Len(t, s.Oldest(100), 100) })
-		require.LessOrEqual(t, bytes, n*each/50)
+		calls, bytes = allocations(func() { require.Len(t, f.Oldest(100), 100) })
+		require.LessOrEqual(t, bytes, n*snapshotSize/50)
 		require.LessOrEqual(t, calls, 128*10.)
-		require.True(t, slices.IsSortedFunc(s.Oldest(100), func(a, b Parked[int]) int { return a.Key - b.Key }))
+		require.True(t, slices.IsSortedFunc(f.Oldest(100), func(a, b Parked[int]) int { return a.Key - b.Key }))
 	})
 }
 
-func TestAllBesideAnAddYieldsWhatWasThere(t *testing.T) {
+func TestAll_YieldsAParkedEntryDuringConcurrentAdds(t *testing.T) {
 	list := New[int](Options{ManualSweep: true, Shards: 1})
 	require.NoError(t, list.Add(1, kit.MajorityOf3, kit.Ignore))
 	kit.Race(kit.Rounds(10_000), func() {}, func() {}, func() {
@@ -249,9 +255,9 @@ func TestAllBesideAnAddYieldsWhatWasThere(t *testing.T) {
 	})
 }
 
-// showsUndecided checks that no entry is shown with answers that would have ended it. All makes its snapshots from
-// copies, while others go on.
-func showsUndecided[K comparable](t *testing.T, list kit.List[K], inside func()) {
+// checkSnapshotsAreUndecided checks that All yields no tally whose responses would have ended the
+// entry. Such a tally would mix the states of different moments. afterEach runs in the loop body.
+func checkSnapshotsAreUndecided[K comparable](t *testing.T, list kit.List[K], afterEach func()) {
 	for p := range list.All() {
 		acked, refused := slices.Collect(p.Tally.Acked()), []PeerID(nil)
 		for peer := range p.Tally.Refused() {
@@ -260,48 +266,49 @@ func showsUndecided[K comparable](t *testing.T, list kit.List[K], inside func())
 		if !assert.Equal(t, Undecided, p.Tally.Quorum().Verdict(acked, refused), "%v: %v", p.Key, p.Tally) {
 			return
 		}
-		inside()
+		afterEach()
 	}
 }
 
-// manyPeers returns peers from 1 on, more than an entry has bits for.
-func manyPeers() (peers []PeerID) {
+// seventyPeers returns the peers 1 to 70. An entry needs extra storage for more than 64 members.
+func seventyPeers() (peers []PeerID) {
 	for peer := range PeerID(70) {
 		peers = append(peers, peer+1)
 	}
 	return peers
 }
 
-func TestAll_OfAWaitingListShowsWhatWasParked(t *testing.T) {
+func TestAll_WaitingListTalliesAreConsistentDuringConcurrentUpdates(t *testing.T) {
 	list := New[int](Options{Timeout: Forever, Shards: 2})
-	rules := []Quorum{Majority(1, 2, 3), All(manyPeers()...), All(2, 3)}
+	quorums := []Quorum{Majority(1, 2, 3), All(seventyPeers()...), All(2, 3)}
 	var last atomic.Int64
 	write := func() {
 		for range 20 {
 			key := int(last.Add(1))
-			assert.NoError(t, list.Add(key, rules[key%3], kit.Ignore))
+			assert.NoError(t, list.Add(key, quorums[key%3], kit.Ignore))
 			list.Ack(key-key%7, PeerID(1+key%3))
 			list.Nack(key-key%5, 3, nil)
-			_, err := list.SetQuorum(key-key%11, rules[key%2])
+			_, err := list.SetQuorum(key-key%11, quorums[key%2])
 			assert.NoError(t, err)
 		}
 	}
-	look := func() {
-		showsUndecided(t, list, func() {
-			for p := range list.All() { // also inside its own loop, and broken off
+	read := func() {
+		checkSnapshotsAreUndecided(t, list, func() {
+			// A loop over All may be nested in another, and may stop early.
+			for p := range list.All() {
 				list.Fail(p.Key, nil)
 				break
 			}
 		})
 	}
-	kit.Race(quick.FullOrShort(1000, 15), func() {}, func() {}, write, look)
+	kit.Race(quick.FullOrShort(1000, 15), func() {}, func() {}, write, read)
 	kit.CheckCounters(t, list)
 }
 
-func TestAll_OfAWatermarkListShowsOneMoment(t *testing.T) {
+func TestAll_WatermarkListTalliesAreConsistentDuringConcurrentUpdates(t *testing.T) {
 	list := NewWatermarkList(0, Options{Timeout: Forever})
-	rules := []Quorum{Majority(1, 2, 3), All(manyPeers()...), Majority(2, 3, 4, 5)}
-	_, err := list.SetQuorum(rules[0], nil)
+	quorums := []Quorum{Majority(1, 2, 3), All(seventyPeers()...), Majority(2, 3, 4, 5)}
+	_, err := list.SetQuorum(quorums[0], nil)
 	require.NoError(t, err)
 	last := 0
 	write := func() {
@@ -311,10 +318,10 @@ func TestAll_OfAWatermarkListShowsOneMoment(t *testing.T) {
 			assert.NoError(t, list.Add(last, kit.Ignore))
 			list.Ack(last-last%7, PeerID(1+last%5))
 		}
-		_, err := list.SetQuorum(rules[last/20%3], nil)
+		_, err := list.SetQuorum(quorums[last/20%3], nil)
 		assert.NoError(t, err)
 	}
-	look := func() { showsUndecided(t, list, func() {}) }
-	kit.Race(quick.FullOrShort(4000, 15), func() {}, func() {}, write, look)
+	read := func() { checkSnapshotsAreUndecided(t, list, func() {}) }
+	kit.Race(quick.FullOrShort(4000, 15), func() {}, func() {}, write, read)
 	kit.CheckCounters(t, list)
 }

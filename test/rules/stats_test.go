@@ -20,11 +20,11 @@ func TestStats_OneCounterPerEnd(t *testing.T) {
 	}
 	require.Len(t, maps.Collect(Stats{}.Ends()), len(counters))
 	for _, ending := range kit.Endings {
-		s := kit.NewKeyedFixture(Options{})
-		s.Park(t, "k", func(Outcome[string]) { require.Equal(t, 1, s.Stats().Running) })
-		require.Equal(t, Stats{Parked: 1, Added: 1}, s.Stats())
-		ending.Run(s, "k")
-		st := reflect.ValueOf(s.Stats())
+		f := kit.NewKeyedFixture(Options{})
+		f.Park(t, "k", func(Outcome[string]) { require.Equal(t, 1, f.Stats().Running) })
+		require.Equal(t, Stats{Parked: 1, Added: 1}, f.Stats())
+		ending.Run(f, "k")
+		st := reflect.ValueOf(f.Stats())
 		for end, name := range counters {
 			want := uint64(0)
 			if end == ending.End {
@@ -32,12 +32,12 @@ func TestStats_OneCounterPerEnd(t *testing.T) {
 			}
 			require.Equal(t, want, st.FieldByName(name).Uint(), "%s: %s", ending.Name, name)
 		}
-		require.Zero(t, s.Stats().Parked+s.Stats().Running)
-		require.EqualValues(t, 1, s.Stats().Added)
+		require.Zero(t, f.Stats().Parked+f.Stats().Running)
+		require.EqualValues(t, 1, f.Stats().Added)
 	}
 }
 
-func TestStats_CountsWhatWasNotTaken(t *testing.T) {
+func TestStats_CountsRejectionsIgnoredResponsesAndPanics(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour, OnPanic: func(any, any, []byte) {}})
 	require.Equal(t, Stats{}, l.Stats())
 	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore))
@@ -60,11 +60,11 @@ func TestStats_CountsWhatWasNotTaken(t *testing.T) {
 	}, l.Stats())
 	require.False(t, l.Complete(9, nil))
 	require.False(t, l.Fail(9, nil))
-	require.EqualValues(t, 3, l.Stats().AcksUnknown, "Complete and Fail are no answers")
+	require.EqualValues(t, 3, l.Stats().AcksUnknown, "Complete and Fail must not count as responses")
 	require.NoError(t, l.Close())
 }
 
-func TestStats_RunningCountsCallbacksThatAreNotBack(t *testing.T) {
+func TestStats_RunningCountsCallbacksThatHaveNotReturned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{})
 		release := make(chan struct{})
@@ -82,7 +82,8 @@ func TestStats_RunningCountsCallbacksThatAreNotBack(t *testing.T) {
 		synctest.Wait()
 		require.Zero(t, l.Stats().Running)
 
-		// In a pass all are claimed at once and called one after the other.
+		// A sweep claims all five requests before it runs the first callback, so Running counts all
+		// five.
 		hold := make(chan struct{})
 		for i := range 5 {
 			require.NoError(t, l.Add(i, Majority(1), func(Outcome[int]) { <-hold }, Timeout(time.Second)))
@@ -95,17 +96,18 @@ func TestStats_RunningCountsCallbacksThatAreNotBack(t *testing.T) {
 	})
 }
 
-func TestStats_EndsAreEveryEndWithItsCounter(t *testing.T) {
+func TestStats_EndsYieldsEachEndWithItsCounter(t *testing.T) {
 	var st Stats
 	counters := reflect.ValueOf(&st).Elem()
-	from, to := reflect.TypeFor[Stats](), 0
-	for i := range from.NumField() {
-		if from.Field(i).Name == "Reached" {
-			to = i
+	statsType, firstCounter := reflect.TypeFor[Stats](), 0
+	for i := range statsType.NumField() {
+		if statsType.Field(i).Name == "Reached" {
+			firstCounter = i
 		}
 	}
 	for i := range uint64(EndClosed) {
-		counters.Field(to + int(i)).SetUint(100 + i) // the fields stand in the order of the ends
+		// The counters are declared in the same order as the End constants.
+		counters.Field(firstCounter + int(i)).SetUint(100 + i)
 	}
 	want := End(0)
 	for end, n := range st.Ends() {
@@ -119,7 +121,7 @@ func TestStats_EndsAreEveryEndWithItsCounter(t *testing.T) {
 	}
 }
 
-func TestStats_HasTheseFields(t *testing.T) {
+func TestStats_KeepsItsFieldNamesAndOrder(t *testing.T) {
 	fields := reflect.VisibleFields(reflect.TypeFor[Stats]())
 	names := make([]string, 0, len(fields))
 	for _, f := range fields {
@@ -131,8 +133,7 @@ func TestStats_HasTheseFields(t *testing.T) {
 		"DuplicateAcks ForeignAcks LateAcks", strings.Join(names, " "))
 }
 
-// A snapshot that is taken amid traffic balances as well.
-func TestStats_BalanceAtEveryMoment(t *testing.T) {
+func TestStats_AddedEqualsParkedPlusEndedUnderConcurrentUse(t *testing.T) {
 	l := New[int](Options{ManualSweep: true})
 	var st Stats
 	key := 0
