@@ -18,29 +18,30 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-// A mover calls what it has completed itself and a few hundred more. What others have added beyond that goes to a
-// goroutine of the list, in order, also after callbacks that exit and panic there. Done waits for it.
-func TestMoverIsNotHeldByWhatOthersComplete(t *testing.T) {
+// While the first Advance is in a callback, a second Advance completes 1,999 more requests. The
+// first runs a limited number of their callbacks, and hands the rest to a temporary goroutine. That
+// goroutine keeps the order even if callbacks panic or call Goexit, and Done waits for it.
+func TestAdvance_HandsExcessCallbacksToAGoroutine(t *testing.T) {
 	const last = 2000
-	reported := 0
+	panics := 0
 	list := NewWatermarkList(0, Options{
 		Timeout:     time.Hour,
-		ManualSweep: true, OnPanic: func(any, any, []byte) { reported++ },
+		ManualSweep: true, OnPanic: func(any, any, []byte) { panics++ },
 	})
-	begun, others, back := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	begun, resume, returned := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	var order []int
 	add := func(index int, then func()) {
 		require.NoError(t, list.Add(index, func(out Outcome[int]) {
-			order = append(order, out.Key) // one after the other: nobody else writes
+			order = append(order, out.Key) // needs no lock, since callbacks run one at a time
 			then()
 		}))
 	}
-	add(1, func() { close(begun); <-others })
+	add(1, func() { close(begun); <-resume })
 	for i := 2; i <= last; i++ {
 		then := func() {}
 		switch {
 		case i == last/2:
-			then = func() { <-back } // the mover has to be back by then
+			then = func() { <-returned } // deadlocks if the first Advance runs this callback
 		case i > last/2 && i%100 == 0:
 			then = runtime.Goexit
 		case i > last/2 && i%100 == 1:
@@ -52,12 +53,12 @@ func TestMoverIsNotHeldByWhatOthersComplete(t *testing.T) {
 	completed := 0
 	go func() {
 		completed = list.Advance(1)
-		close(back)
+		close(returned)
 	}()
 	<-begun
-	require.Equal(t, last-1, list.Advance(last), "and it does not wait for the other")
-	close(others)
-	<-back
+	require.Equal(t, last-1, list.Advance(last), "the second Advance must complete the rest without waiting for the first")
+	close(resume)
+	<-returned
 	require.Equal(t, 1, completed)
 	require.NoError(t, list.Close())
 	<-list.Done()
@@ -66,65 +67,67 @@ func TestMoverIsNotHeldByWhatOthersComplete(t *testing.T) {
 	for i, index := range order {
 		require.Equal(t, i+1, index)
 	}
-	require.Equal(t, 10, reported)
+	require.Equal(t, 10, panics)
 	kit.CheckCounters(t, list)
 }
 
-// drainLimit is how many callbacks of others a mover runs before it passes the rest to a goroutine.
+// drainLimit is how many callbacks Advance runs on behalf of other calls, before it hands the rest
+// to a temporary goroutine.
 const drainLimit = 256
 
-// Nobody who moves the mark is held without bound by what others move meanwhile.
-func TestCaptiveMover_CallsItsOwnAndOneBatchMore(t *testing.T) {
+// Each callback adds and completes another request, so the queue of callbacks never empties.
+func TestAdvance_RunsItsOwnCallbacksAndAtMost256Others(t *testing.T) {
 	for _, own := range []int{1, 10, 1000} {
 		synctest.Test(t, func(t *testing.T) {
 			w := NewWatermarkList[int](0, kit.ManualSweepOptions)
 			gate := make(chan struct{})
-			calls, back := 0, false
+			calls, returned := 0, false
 			const last = 5000
-			var link Callback[int]
-			link = func(out Outcome[int]) {
+			var chained Callback[int]
+			chained = func(out Outcome[int]) {
 				if calls == own+drainLimit {
-					<-gate // on the mover's goroutine this would be for ever
+					<-gate // Advance cannot return if it runs this callback itself
 				}
 				calls++
 				assert.Equal(t, calls, out.Key)
-				if next := out.Key + own; next <= last && w.Add(next, link) == nil {
-					w.Advance(next) // so the queue never is empty
+				if next := out.Key + own; next <= last && w.Add(next, chained) == nil {
+					w.Advance(next)
 				}
 			}
 			for index := range own {
-				kit.ParkAt(t, w, link, index+1)
+				kit.ParkAt(t, w, chained, index+1)
 			}
 			go func() {
 				assert.Equal(t, own, w.Advance(own))
-				back = true
+				returned = true
 			}()
 			synctest.Wait()
-			require.True(t, back, "held by completions that are not its own")
+			require.True(t, returned, "Advance must return after drainLimit callbacks of other calls")
 			require.Equal(t, own+drainLimit, calls)
-			require.Equal(t, own, w.Stats().Running, "the goroutine of the list has begun the next")
+			require.Equal(t, own, w.Stats().Running, "the callbacks that were handed off must count as Running")
 
 			require.NoError(t, w.Close())
 			synctest.Wait()
-			require.False(t, kit.IsClosed(w.Done()), "the goroutine of the list is at work")
+			require.False(t, kit.IsClosed(w.Done()), "Done must wait for the temporary goroutine")
 			close(gate)
 			<-w.Done()
-			require.Equal(t, own+drainLimit+own, calls, "what came after Close was refused")
+			require.Equal(t, own+drainLimit+own, calls, "only the callbacks that were queued before Close may run")
 			kit.CheckWatermarkList(t, w)
 		})
 	}
 }
 
-func TestCaptiveMover_ThreeReadersWithSlowCallbacksAreHeldForOneBatch(t *testing.T) {
+// Three goroutines complete requests faster than the callbacks can run.
+func TestAdvance_ReturnsInBoundedTimeDespiteABacklogOfSlowCallbacks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const slow = 200 * time.Microsecond // of the bubble's clock
+		const slow = 200 * time.Microsecond // each callback's duration, in synctest's fake time
 		w := NewWatermarkList[int](0, Options{Timeout: Forever})
 		var next, called atomic.Int64
 		var longest [3]time.Duration
-		var readers sync.WaitGroup
+		var callers sync.WaitGroup
 		begun := time.Now()
 		for r := range 3 {
-			readers.Go(func() {
+			callers.Go(func() {
 				for time.Since(begun) < time.Duration(quick.FullOrShort(200, 70))*time.Millisecond {
 					index := int(next.Add(1))
 					kit.ParkAt(t, w, func(Outcome[int]) { time.Sleep(slow); called.Add(1) }, index)
@@ -135,20 +138,21 @@ func TestCaptiveMover_ThreeReadersWithSlowCallbacksAreHeldForOneBatch(t *testing
 				}
 			})
 		}
-		readers.Wait()
-		held := slices.Max(longest[:])
-		require.LessOrEqual(t, held, (drainLimit+3)*slow)
-		require.Greater(t, held, drainLimit*slow/2, "one of them has drained")
-		require.Less(t, called.Load(), next.Load(), "there is a backlog")
+		callers.Wait()
+		longestAdvance := slices.Max(longest[:])
+		require.LessOrEqual(t, longestAdvance, (drainLimit+3)*slow)
+		require.Greater(t, longestAdvance, drainLimit*slow/2, "some Advance must have run callbacks of other calls")
+		require.Less(t, called.Load(), next.Load(), "the test must build up a backlog of callbacks")
 		require.NoError(t, w.Close())
 		<-w.Done()
 		require.Equal(t, next.Load(), called.Load())
-		require.LessOrEqual(t, time.Since(begun), time.Duration(called.Load())*slow, "without a pause between callbacks")
+		require.LessOrEqual(t, time.Since(begun), time.Duration(called.Load())*slow, "the callbacks must run without a pause between them")
 		kit.CheckWatermarkList(t, w)
 	})
 }
 
-func TestBacklog_KeepsTheTimeOfItsDecisionAndUsesTheExecutor(t *testing.T) {
+// Indexes 2 and 3 are reached during the callback of index 1, so their callbacks are queued.
+func TestAdvance_QueuedCallbacksUseTheExecutorAndWaitedExcludesQueueTime(t *testing.T) {
 	clock, runs := NewFakeClock(kit.StartTime), 0
 	var waited []time.Duration
 	w := NewWatermarkList(0, Options{
@@ -169,9 +173,10 @@ func TestBacklog_KeepsTheTimeOfItsDecisionAndUsesTheExecutor(t *testing.T) {
 	require.Equal(t, 3, runs)
 }
 
-func TestBlockedCallback_HoldsUpNobodyElse(t *testing.T) {
+func TestWatermarkList_BlockedCallbackDelaysOnlyTheCallbacksOfLaterCompletions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var ended kit.Recorder[int] // as OnEnd is told, where the callbacks are called
+		// ended records each call of OnEnd for a success. Key is the number of missing members.
+		var ended kit.Recorder[int]
 		w := NewWatermarkList(10, Options{Timeout: time.Hour, OnEnd: func(e Ended) {
 			if e.End == EndReached {
 				ended.Record(Outcome[int]{Key: len(slices.Collect(e.Tally.Missing()))})
@@ -192,32 +197,32 @@ func TestBlockedCallback_HoldsUpNobodyElse(t *testing.T) {
 			}()
 		}
 		synctest.Wait()
-		drained := false
+		advanceReturned := false
 		go func() {
-			assert.Equal(t, 2, w.Advance(11), "the entry and the Wait")
-			drained = true
+			assert.Equal(t, 2, w.Advance(11), "Advance must count both the Add and the Wait")
+			advanceReturned = true
 		}()
 		synctest.Wait()
-		require.Equal(t, []int{11}, waits.Keys(), "a Wait does not wait for a callback")
-		require.Equal(t, 2, w.Stats().Running, "the callback, and OnEnd for the Wait")
+		require.Equal(t, []int{11}, waits.Keys(), "a Wait must not wait for a callback")
+		require.Equal(t, 2, w.Stats().Running, "Running must count the blocked callback and the Wait's OnEnd")
 
-		// On this goroutine: nothing blocks, completions only queue up.
+		// Further calls of Ack and Advance do not block. They queue their callbacks and return.
 		require.Equal(t, AckDecided, w.Ack(12, 1))
-		require.Equal(t, 2, w.Advance(13), "the entry and the Wait")
+		require.Equal(t, 2, w.Advance(13), "Advance must count both the Add and the Wait")
 		synctest.Wait()
 		require.Equal(t, []int{11, 13}, waits.Keys())
-		require.Empty(t, outs.Keys(), "completions keep their order")
-		require.Equal(t, []int{1}, ended.Keys(), "OnEnd of a Wait that is completed goes through the queue")
+		require.Empty(t, outs.Keys(), "later completions must not overtake the blocked callback")
+		require.Equal(t, []int{1}, ended.Keys(), "OnEnd for a successful Wait must queue behind the blocked callback")
 		kit.ParkAt(t, w, outs.Record, 13)
-		require.Equal(t, []int{13}, outs.Keys(), "but what is reached completes inside its Add")
+		require.Equal(t, []int{13}, outs.Keys(), "Add must run the callback of a reached index immediately")
 		require.Equal(t, 1, session.End(nil))
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
-		require.Equal(t, []int{13, 50, 51}, outs.Keys(), "and other ends have no order relative to them")
+		require.Equal(t, []int{13, 50, 51}, outs.Keys(), "failures must not queue behind the blocked callback")
 		n, err := w.Truncate(70, nil)
 		require.NoError(t, err)
 		require.Equal(t, 1, n)
-		require.Equal(t, 5, w.Stats().Running, "one runs, two callbacks and OnEnd for two Waits are in the queue")
+		require.Equal(t, 5, w.Stats().Running, "Running must count one blocked and two queued callbacks, and OnEnd for two Waits")
 		go func() { _ = w.Shutdown(t.Context()) }()
 		synctest.Wait()
 		require.Equal(t, 1, w.Advance(14))
@@ -225,22 +230,22 @@ func TestBlockedCallback_HoldsUpNobodyElse(t *testing.T) {
 		require.NoError(t, w.Close())
 		synctest.Wait()
 		require.Equal(t, []int{11, 13, 14, 60, 70}, slices.Sorted(slices.Values(waits.Keys())))
-		require.False(t, kit.IsClosed(w.Done()), "a callback is running")
-		require.False(t, drained)
+		require.False(t, kit.IsClosed(w.Done()), "Done must wait for the blocked callback")
+		require.False(t, advanceReturned)
 
 		outs.Take()
 		close(gate)
 		<-w.Done()
 		synctest.Wait()
-		require.True(t, drained)
+		require.True(t, advanceReturned)
 		require.Equal(t, []int{11, 12, 13}, outs.Keys())
 		require.Len(t, ended.Take(), 7)
 		kit.CheckWatermarkList(t, w)
 	})
 }
 
-func TestNestedEnds_ChainOfMoversDoesNotGrowTheStack(t *testing.T) {
-	for name, mover := range map[string]func(w *WatermarkList[int], to int) int{
+func TestWatermarkList_CallbacksThatMoveTheWatermarkDoNotGrowTheStack(t *testing.T) {
+	for name, advance := range map[string]func(w *WatermarkList[int], to int) int{
 		"Advance": func(w *WatermarkList[int], to int) int { return w.Advance(to) },
 		"Ack": func(w *WatermarkList[int], to int) int {
 			return map[AckResult]int{AckDecided: 1}[w.Ack(to, 1)]
@@ -254,53 +259,54 @@ func TestNestedEnds_ChainOfMoversDoesNotGrowTheStack(t *testing.T) {
 	} {
 		w := NewWatermarkList(0, kit.ManualSweepOptions)
 		kit.MustSetQuorum(t, w, All(1))
-		links := quick.FullOrShort(map[string]int{"Advance": 1_000_000}[name]+50_000, 600)
+		chainLength := quick.FullOrShort(map[string]int{"Advance": 1_000_000}[name]+50_000, 600)
 		calls, depths := 0, map[int]int{}
-		var link Callback[int]
-		link = func(out Outcome[int]) {
+		var chained Callback[int]
+		chained = func(out Outcome[int]) {
 			calls++
 			if out.Key%500 == 2 {
 				depths[stackDepth()]++
 			}
-			if out.Key == links {
+			if out.Key == chainLength {
 				return
 			}
-			_ = w.Add(out.Key+1, link)
+			_ = w.Add(out.Key+1, chained)
 			before := calls
-			if n := mover(w, out.Key+1); n != 1 || calls != before {
-				t.Errorf("%s returned %d and called %d at link %d", name, n, calls-before, out.Key)
+			if n := advance(w, out.Key+1); n != 1 || calls != before {
+				t.Errorf("%s completed %d requests and ran %d callbacks inside the callback of index %d; want 1 and 0", name, n, calls-before, out.Key)
 			}
 		}
-		kit.ParkAt(t, w, link, 1)
-		mover(w, 1)
+		kit.ParkAt(t, w, chained, 1)
+		advance(w, 1)
 		kit.AwaitCallbacks(w)
-		require.Equal(t, links, calls, name)
-		require.LessOrEqual(t, len(depths), 2, "frames of the mover and of the goroutine, and how often: %v", depths)
+		require.Equal(t, chainLength, calls, name)
+		require.LessOrEqual(t, len(depths), 2, "want one stack depth for the caller and one for the temporary goroutine, got %v", depths)
 	}
 }
 
-func TestNestedEnds_AddsAtAReachedIndexDoNotGrowTheStackOfInOrder(t *testing.T) {
+func TestInOrder_CallbacksThatAddAtAReachedIndexDoNotGrowTheStack(t *testing.T) {
 	w := NewWatermarkList[int](10, Options{Timeout: time.Hour, Executor: InOrder()})
 	left, depths := quick.FullOrShort(200_000, 200), map[int]int{}
-	var link Callback[int]
-	link = func(Outcome[int]) {
+	var chained Callback[int]
+	chained = func(Outcome[int]) {
 		if left--; left%quick.FullOrShort(500, 50) == 0 {
 			depths[stackDepth()]++
 		}
 		if left > 0 {
-			_ = w.Add(left%10, link)
+			_ = w.Add(left%10, chained)
 		}
 	}
-	kit.ParkAt(t, w, link, 10)
+	kit.ParkAt(t, w, chained, 10)
 	kit.AwaitCallbacks(w)
 	require.Zero(t, left)
-	require.Len(t, depths, 1, "frames and how often")
+	require.Len(t, depths, 1, "all callbacks must run at the same stack depth")
 	require.NoError(t, w.Close())
 	<-w.Done()
 }
 
-// The goroutine of the list has been started, but cannot run yet.
-func TestCaptiveMover_MovesAgainBeforeOthersTakeWhatItHasPassedOn(t *testing.T) {
+// The first Advance hands callbacks to a temporary goroutine. With one processor, that goroutine
+// has not run yet when the second Advance completes another request.
+func TestAdvance_DoesNotOvertakeCallbacksHandedToAGoroutine(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	w := NewWatermarkList[int](0, kit.ManualSweepOptions)
 	const many = 3 * drainLimit
@@ -317,13 +323,13 @@ func TestCaptiveMover_MovesAgainBeforeOthersTakeWhatItHasPassedOn(t *testing.T) 
 	kit.CheckWatermarkList(t, w)
 }
 
-// Callbacks append to the queue, from the stack of the drain and from other goroutines, and then unwind:
-// what they appended runs before the unwinding goes on, and the first panic is the one that does.
-func TestPanic_GoesOnOnlyWhenTheQueueIsEmpty(t *testing.T) {
+// Each callback returns, panics or calls Goexit, while further callbacks are queued behind it. All
+// of them must run in order. Then the first panic propagates, or the Goexit if there was no panic.
+func TestAdvance_PropagatesAPanicOnlyAfterAllQueuedCallbacksHaveRun(t *testing.T) {
 	for _, c := range []struct {
-		hows  []kit.Termination
-		want  kit.Termination
-		value any
+		terminations []kit.Termination
+		want         kit.Termination
+		value        any
 	}{
 		{[]kit.Termination{kit.Panics, kit.Returns, kit.Returns}, kit.Panics, 0},
 		{[]kit.Termination{kit.Panics, kit.Panics, kit.Panics}, kit.Panics, 0},
@@ -336,16 +342,16 @@ func TestPanic_GoesOnOnlyWhenTheQueueIsEmpty(t *testing.T) {
 		{[]kit.Termination{kit.Goexits, kit.Panics}, kit.Panics, 1},
 		{[]kit.Termination{kit.Returns, kit.Goexits, kit.Panics, kit.Goexits, kit.Panics, kit.Returns}, kit.Panics, 2},
 	} {
-		for _, by := range []string{"callbacks", "other goroutines", "one mover"} {
-			t.Run(fmt.Sprint(c.hows, " appended by ", by), func(t *testing.T) {
+		for _, by := range []string{"callbacks", "other goroutines", "one Advance"} {
+			t.Run(fmt.Sprint(c.terminations, " queued by ", by), func(t *testing.T) {
 				w := NewWatermarkList(0, kit.ManualSweepOptions)
 				var got []int
-				var link func(i int) Callback[int]
-				link = func(i int) Callback[int] {
+				var chained func(i int) Callback[int]
+				chained = func(i int) Callback[int] {
 					return func(Outcome[int]) {
 						got = append(got, i)
-						if i+1 < len(c.hows) && by != "one mover" {
-							kit.ParkAt(t, w, link(i+1), i+2)
+						if i+1 < len(c.terminations) && by != "one Advance" {
+							kit.ParkAt(t, w, chained(i+1), i+2)
 							move := func() { assert.Equal(t, 1, w.Advance(i+2)) }
 							if by == "callbacks" {
 								move()
@@ -353,7 +359,7 @@ func TestPanic_GoesOnOnlyWhenTheQueueIsEmpty(t *testing.T) {
 								kit.TerminationOf(move)
 							}
 						}
-						switch c.hows[i] {
+						switch c.terminations[i] {
 						case kit.Panics:
 							panic(i)
 						case kit.Goexits:
@@ -361,61 +367,61 @@ func TestPanic_GoesOnOnlyWhenTheQueueIsEmpty(t *testing.T) {
 						}
 					}
 				}
-				kit.ParkAt(t, w, link(0), 1)
+				kit.ParkAt(t, w, chained(0), 1)
 				to := 1
-				if by == "one mover" {
-					for to < len(c.hows) {
+				if by == "one Advance" {
+					for to < len(c.terminations) {
 						to++
-						kit.ParkAt(t, w, link(to-1), to)
+						kit.ParkAt(t, w, chained(to-1), to)
 					}
 				}
 				how, value := kit.TerminationOf(func() { w.Advance(to) })
 				assert.Equal(t, c.want, how)
 				assert.Equal(t, c.value, value)
-				assert.Len(t, got, len(c.hows))
+				assert.Len(t, got, len(c.terminations))
 				assert.True(t, slices.IsSorted(got), "%v", got)
 				kit.CheckWatermarkList(t, w)
 				kit.ParkAt(t, w, func(Outcome[int]) { got = nil }, 100)
-				assert.Equal(t, 1, w.Advance(100), "nobody is draining any more")
+				assert.Equal(t, 1, w.Advance(100), "Advance must still work after a panic or Goexit")
 				assert.Nil(t, got)
 			})
 		}
 	}
 }
 
-func TestPanic_ManyInARowWithOnPanicDoNotGrowTheStack(t *testing.T) {
+func TestOnPanic_ConsecutivePanicsInAdvanceDoNotGrowTheStack(t *testing.T) {
 	n := quick.FullOrShort(2000, drainLimit+20)
-	told := 0
-	w := NewWatermarkList(0, Options{Timeout: time.Hour, OnPanic: func(any, any, []byte) { told++ }})
+	panics := 0
+	w := NewWatermarkList(0, Options{Timeout: time.Hour, OnPanic: func(any, any, []byte) { panics++ }})
 	depths := map[int]int{}
-	var link Callback[int]
-	link = func(out Outcome[int]) {
+	var chained Callback[int]
+	chained = func(out Outcome[int]) {
 		depths[stackDepth()]++
 		if out.Key < n {
-			_ = w.Add(out.Key+1, link)
+			_ = w.Add(out.Key+1, chained)
 			w.Advance(out.Key + 1)
 		}
 		panic(out.Key)
 	}
-	kit.ParkAt(t, w, link, 1)
+	kit.ParkAt(t, w, chained, 1)
 	w.Advance(1)
 	kit.AwaitCallbacks(w)
-	assert.Equal(t, n, told)
-	assert.LessOrEqual(t, len(depths), 2, "frames of the mover and of the goroutine: %v", depths)
+	assert.Equal(t, n, panics)
+	assert.LessOrEqual(t, len(depths), 2, "want one stack depth for the caller and one for the temporary goroutine, got %v", depths)
 }
 
-func TestCaptiveMover_WhatIsPassedOnSurvivesPanicsAndExits(t *testing.T) {
+func TestAdvance_CallbacksHandedToAGoroutineAllRunDespitePanicsAndGoexit(t *testing.T) {
 	for _, own := range []int{1, 10} {
 		synctest.Test(t, func(t *testing.T) {
-			var told []any
-			w := NewWatermarkList[int](0, Options{Timeout: Forever, OnPanic: func(key, _ any, _ []byte) { told = append(told, key) }})
+			var panickedKeys []any
+			w := NewWatermarkList[int](0, Options{Timeout: Forever, OnPanic: func(key, _ any, _ []byte) { panickedKeys = append(panickedKeys, key) }})
 			var got kit.Recorder[int]
 			const last = 1000
-			var link Callback[int]
-			link = func(out Outcome[int]) {
+			var chained Callback[int]
+			chained = func(out Outcome[int]) {
 				got.Record(out)
 				if next := out.Key + own; next <= last {
-					kit.ParkAt(t, w, link, next)
+					kit.ParkAt(t, w, chained, next)
 					w.Advance(next)
 				}
 				switch out.Key {
@@ -426,66 +432,68 @@ func TestCaptiveMover_WhatIsPassedOnSurvivesPanicsAndExits(t *testing.T) {
 				}
 			}
 			for index := range own {
-				kit.ParkAt(t, w, link, index+1)
+				kit.ParkAt(t, w, chained, index+1)
 			}
 			how, _ := kit.TerminationOf(func() { w.Advance(own) })
-			require.Equal(t, kit.Returns, how, "nothing of it comes up at the mover")
+			require.Equal(t, kit.Returns, how, "a panic or Goexit on the temporary goroutine must not affect Advance")
 			synctest.Wait()
 			require.Len(t, got.Keys(), last)
 			require.True(t, slices.IsSorted(got.Keys()))
-			require.Equal(t, []any{450, 451, 850}, told)
+			require.Equal(t, []any{450, 451, 850}, panickedKeys)
 			require.EqualValues(t, 3, w.Stats().CallbackPanics)
 			kit.CheckWatermarkList(t, w)
 			kit.ParkAt(t, w, got.Record, 2000)
 			require.Equal(t, 1, w.Advance(2000))
-			require.Len(t, got.Keys(), last+1, "movers drain again")
+			require.Len(t, got.Keys(), last+1, "a later Advance must run its own callback")
 			require.NoError(t, w.Close())
 			<-w.Done()
 		})
 	}
 }
 
-func moveWaits(w *WatermarkList[int], to int) { w.Advance(to) }
+// advanceToWaits wraps one call of Advance, so that a callback can find that call on its stack.
+func advanceToWaits(w *WatermarkList[int], to int) { w.Advance(to) }
 
-// calledBy tells whether a function of this file is on the stack.
-func calledBy(name string) bool {
+// isOnCallStack reports whether the named function is on the current goroutine's stack.
+func isOnCallStack(name string) bool {
 	stack := make([]byte, 1<<14)
 	return bytes.Contains(stack[:runtime.Stack(stack, false)], []byte("."+name+"("))
 }
 
-// A callback exits the goroutine of the list while a mover claims many Waits. The mover then finds a long backlog of others,
-// and nobody who is calling it: whoever comes next is on its way.
-func TestCaptiveMover_IsNotHeldForABacklogWhenACallbackExits(t *testing.T) {
+// A callback exits the temporary goroutine while a concurrent Advance is ending many Waits. That
+// Advance may find a long queue of callbacks, which the replacement goroutine has not started to
+// run yet. The Advance must still run at most drainLimit of them.
+func TestAdvance_DoesNotInheritAllQueuedCallbacksAfterAGoexit(t *testing.T) {
 	many, chain := quick.FullOrShort(2000, drainLimit+50), drainLimit+10
 	for range kit.Rounds(5) {
 		w := NewWatermarkList[int](0, kit.ManualSweepOptions)
-		var moving atomic.Bool
+		var advancing atomic.Bool
 		var waits sync.WaitGroup
-		back, held := make(chan struct{}), 0 // held: how many completions of others the mover has called
+		returned, ranInAdvance := make(chan struct{}), 0
 		other := func(Outcome[int]) {
-			if calledBy("moveWaits") {
-				held++
+			if isOnCallStack("advanceToWaits") {
+				ranInAdvance++
 			}
 		}
-		var link Callback[int]
-		link = func(out Outcome[int]) {
-			if out.Key < chain { // beyond the mover's patience, so that a goroutine of the list goes on
-				kit.ParkAt(t, w, link, out.Key+1)
+		var chained Callback[int]
+		chained = func(out Outcome[int]) {
+			if out.Key < chain { // a chain this long ends on the temporary goroutine
+				kit.ParkAt(t, w, chained, out.Key+1)
 				w.Advance(out.Key + 1)
 				return
 			}
 			w.Advance(chain + many)
 			go func() {
-				defer close(back)
-				moving.Store(true)
-				moveWaits(w, chain+many+1)
+				defer close(returned)
+				advancing.Store(true)
+				advanceToWaits(w, chain+many+1)
 			}()
-			for !moving.Load() {
+			for !advancing.Load() {
 				runtime.Gosched()
 			}
 			runtime.Goexit()
 		}
-		kit.ParkAt(t, w, link, 1)
+		kit.ParkAt(t, w, chained, 1)
 		for i := range many {
 			kit.ParkAt(t, w, other, chain+1+i)
 			waits.Go(func() { _, _ = w.Wait(t.Context(), chain+many+1) })
@@ -494,20 +502,21 @@ func TestCaptiveMover_IsNotHeldForABacklogWhenACallbackExits(t *testing.T) {
 			runtime.Gosched()
 		}
 		w.Advance(1)
-		<-back
+		<-returned
 		waits.Wait()
 		kit.AwaitCallbacks(w)
-		require.LessOrEqual(t, held, drainLimit)
+		require.LessOrEqual(t, ranInAdvance, drainLimit)
 		kit.CheckWatermarkList(t, w)
 	}
 }
 
-// What one mover completes while another is just leaving is called by one of the two, and not left in the queue.
-func TestLostCompletion_OfMoversOneOfWhichIsLeaving(t *testing.T) {
+// One Advance queues a callback just as another finds the queue empty and is about to return. One
+// of the two calls must run that callback.
+func TestAdvance_TwoConcurrentCallsLeaveNoCallbackQueued(t *testing.T) {
 	for _, c := range []struct {
 		opts    Options
 		rounds  int
-		closely bool
+		aligned bool
 	}{
 		{Options{Timeout: time.Hour}, 600_000, false},
 		{Options{ManualSweep: true}, 40_000, true},
@@ -516,7 +525,7 @@ func TestLostCompletion_OfMoversOneOfWhichIsLeaving(t *testing.T) {
 		to, called := 0, atomic.Int32{}
 		done := func(Outcome[int]) { called.Add(1) }
 		first, second := func() { w.Advance(to - 1) }, func() { w.Advance(to) }
-		if c.closely {
+		if c.aligned {
 			first, second = alignRacers(first, second)
 		}
 		kit.Race(kit.Rounds(c.rounds), func() {
@@ -531,25 +540,25 @@ func TestLostCompletion_OfMoversOneOfWhichIsLeaving(t *testing.T) {
 	}
 }
 
-// Several movers hand the queue to each other and to the list's goroutine all the time: nothing is lost, and
-// indexes complete in order.
-func TestManyMoversLoseNoCompletion(t *testing.T) {
-	const movers = 4
+// Four goroutines add requests and advance the watermark. They also park requests at higher
+// indexes, which one final Advance must complete in order.
+func TestAdvance_ConcurrentWithAddsLosesNoCallback(t *testing.T) {
+	const goroutines = 4
 	entries := kit.Rounds(20_000)
 	list := NewWatermarkList(int64(0), Options{ManualSweep: true})
-	var next, called, under, latest atomic.Int64
+	var next, called, inCallback, latest atomic.Int64
 	var wrong atomic.Bool
 	var running sync.WaitGroup
-	for range movers {
+	for range goroutines {
 		running.Go(func() {
 			for index := next.Add(1); index <= int64(entries); index = next.Add(1) {
 				err := list.Add(index, func(out Outcome[int64]) { called.Add(1) })
 				err2 := list.Add(index+int64(entries), func(out Outcome[int64]) {
 					called.Add(1)
-					if under.Add(1) != 1 || latest.Swap(out.Key) > out.Key {
+					if inCallback.Add(1) != 1 || latest.Swap(out.Key) > out.Key {
 						wrong.Store(true)
 					}
-					under.Add(-1)
+					inCallback.Add(-1)
 				})
 				if err != nil || err2 != nil {
 					wrong.Store(true)
@@ -563,21 +572,21 @@ func TestManyMoversLoseNoCompletion(t *testing.T) {
 	require.NoError(t, list.Close())
 	<-list.Done()
 	require.EqualValues(t, 2*entries, called.Load())
-	require.False(t, wrong.Load(), "a completion came out of order, or beside another")
+	require.False(t, wrong.Load(), "an Add failed, or callbacks overlapped or ran out of order")
 	kit.CheckCounters(t, list)
 }
 
-// A mover has called as many completions of others as it may, and leaves the rest to the list's goroutine. Meanwhile
-// another goroutine arms the timer, whose clock needs the list's lock, and then moves the mark as well.
-func TestMoverPassesOnBesideAnotherAndBesideTheTimer(t *testing.T) {
-	const own, patience, others = 1, 256, 300
+// One Advance hands its excess callbacks to a temporary goroutine. Meanwhile an Add arms the timer,
+// on a clock that takes the list's lock by calling Len, and then a second Advance follows.
+func TestAdvance_HandOffToAGoroutineDoesNotDeadlockWithArmingTheTimer(t *testing.T) {
+	const own, limit, others = 1, 256, 300
 	var list *WatermarkList[int]
-	var arming, passed atomic.Bool
+	var arming, handedOff atomic.Bool
 	called := 0
 	kit.Race(quick.FullOrShort(5_000, 5), func() {
 		called = 0
 		arming.Store(false)
-		passed.Store(false)
+		handedOff.Store(false)
 		clock := kit.NewHookedClock()
 		clock.OnTimerCall = func(call kit.TimerCall, d time.Duration, do func(time.Duration) bool) bool {
 			if call == kit.TimerAfterFunc {
@@ -595,10 +604,10 @@ func TestMoverPassesOnBesideAnotherAndBesideTheTimer(t *testing.T) {
 				if called++; called == 1 {
 					list.Advance(own + others)
 				}
-				for called == own+patience && !arming.Load() {
+				for called == own+limit && !arming.Load() {
 					runtime.Gosched()
 				}
-				passed.Store(called > own+patience)
+				handedOff.Store(called > own+limit)
 			}, Timeout(Forever)))
 		}
 	}, func() {
@@ -606,7 +615,7 @@ func TestMoverPassesOnBesideAnotherAndBesideTheTimer(t *testing.T) {
 		require.Equal(t, own+others, called)
 		kit.CheckWatermarkList(t, list)
 	}, func() { list.Advance(own) }, func() {
-		for index := 1000; index < 10_000 && !passed.Load(); index++ {
+		for index := 1000; index < 10_000 && !handedOff.Load(); index++ {
 			_ = list.Add(index, kit.Ignore[int])
 			list.Advance(index)
 		}

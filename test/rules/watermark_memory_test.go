@@ -14,15 +14,15 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestClaim_NothingIsAllocatedOnAWatermarkListInUse(t *testing.T) {
+func TestWatermarkList_DoesNotAllocateInSteadyState(t *testing.T) {
 	if quick.UnderRace() {
-		t.Skip("measured without the race detector")
+		t.Skip("the race detector changes allocation counts")
 	}
 	for _, parked := range []int{0, 1, 1000, 100_000} {
 		w := NewWatermarkList[uint64](0, Options{Timeout: time.Hour, Capacity: 1_000_000})
 		kit.MustSetQuorum(t, w, kit.MajorityOf3)
 		done := kit.Ignore[uint64]
-		next, mark := uint64(1), uint64(0)
+		next, watermark := uint64(1), uint64(0)
 		for range parked {
 			kit.ParkAt(t, w, done, next)
 			next++
@@ -33,20 +33,20 @@ func TestClaim_NothingIsAllocatedOnAWatermarkListInUse(t *testing.T) {
 				t.Fatal(err)
 			}
 			next++
-			mark++
+			watermark++
 		}
 		for name, f := range map[string]func(){
-			"Add, Advance":                func() { add(); w.Advance(mark) },
-			"Add with a timeout, Advance": func() { add(Timeout(time.Hour/2), InSession(nil)); w.Advance(mark) },
-			"Add, two acks and a third":   func() { add(); kit.AckAt(w, mark, 1, 2, 3) },
-			"Add 12, Ack": func() {
+			"Add, Advance":                func() { add(); w.Advance(watermark) },
+			"Add with a timeout, Advance": func() { add(Timeout(time.Hour/2), InSession(nil)); w.Advance(watermark) },
+			"Add, three acks":             func() { add(); kit.AckAt(w, watermark, 1, 2, 3) },
+			"12 Adds, two acks": func() {
 				for range 12 {
 					add()
 				}
-				kit.AckAt(w, mark, 1, 3)
+				kit.AckAt(w, watermark, 1, 3)
 			},
-			"Advance to what is reached": func() { w.Advance(mark); w.Advance(0) },
-			"Ack that changes nothing":   func() { w.Ack(mark, 1); w.Ack(mark, 9); w.Ack(1<<61, 1) },
+			"Advance to a reached index": func() { w.Advance(watermark); w.Advance(0) },
+			"Ack that changes nothing":   func() { w.Ack(watermark, 1); w.Ack(watermark, 9); w.Ack(1<<61, 1) },
 			"reads": func() {
 				w.Watermark()
 				w.Match(1)
@@ -55,8 +55,8 @@ func TestClaim_NothingIsAllocatedOnAWatermarkListInUse(t *testing.T) {
 				w.Sweep()
 				w.Appended(1 << 60)
 			},
-			"Add of what is reached": func() {
-				if err := w.Add(mark, done); err != nil {
+			"Add at a reached index": func() {
+				if err := w.Add(watermark, done); err != nil {
 					t.Fatal(err)
 				}
 			},
@@ -67,16 +67,16 @@ func TestClaim_NothingIsAllocatedOnAWatermarkListInUse(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				mark += 2
-				w.Advance(mark)
+				watermark += 2
+				w.Advance(watermark)
 			},
-			"refused Add": func() {
+			"rejected Add": func() {
 				if w.Add(next, nil) == nil || w.Add(next, done, Timeout(-1)) == nil {
-					t.Fatal("not refused")
+					t.Fatal("an invalid Add must be rejected")
 				}
 			},
 		} {
-			for range 100 { // until its memory is there
+			for range 100 { // warm up, so that the list has memory to reuse
 				f()
 			}
 			assert.Zero(t, testing.AllocsPerRun(1000, f), "%s with %d parked", name, parked)
@@ -86,8 +86,9 @@ func TestClaim_NothingIsAllocatedOnAWatermarkListInUse(t *testing.T) {
 	}
 }
 
-// orders are the orders in which n entries are parked, all above the mark.
-func orders(n int) map[string]func(i int) uint64 {
+// indexOrders returns several orders in which to add n requests. Each function gives the index of
+// request i, which is at least 1.
+func indexOrders(n int) map[string]func(i int) uint64 {
 	perm := rand.New(rand.NewPCG(1, 1)).Perm(n)
 	return map[string]func(i int) uint64{
 		"in order":    func(i int) uint64 { return uint64(i + 1) },
@@ -98,9 +99,9 @@ func orders(n int) map[string]func(i int) uint64 {
 	}
 }
 
-func TestGrowth_OfAWatermarkListFollowsWhatIsParked(t *testing.T) {
+func TestWatermarkList_UsesBoundedMemoryPerRequestAndFreesItWhenEmpty(t *testing.T) {
 	if quick.UnderRace() {
-		t.Skip("measured without the race detector")
+		t.Skip("the race detector changes heap sizes")
 	}
 	const n = 50_000
 	type list = *WatermarkList[uint64]
@@ -115,12 +116,12 @@ func TestGrowth_OfAWatermarkListFollowsWhatIsParked(t *testing.T) {
 		"deadline": func(_ list, clock *FakeClock) { clock.Advance(time.Hour) },
 		"Truncate": func(w list, _ *FakeClock) { _, _ = w.Truncate(1, nil) },
 	}
-	for name, index := range orders(n) {
-		for leave, end := range ends {
-			if leave != "Advance by one" && name != "shuffled" {
-				continue // the same numbers
+	for name, index := range indexOrders(n) {
+		for ending, end := range ends {
+			if ending != "Advance by one" && name != "shuffled" {
+				continue // it is enough to try each order and each ending once
 			}
-			t.Run(name+"/"+leave, func(t *testing.T) {
+			t.Run(name+"/"+ending, func(t *testing.T) {
 				clock := NewFakeClock(time.Unix(0, 0))
 				w := NewWatermarkList[uint64](0, Options{Clock: clock, Timeout: time.Hour})
 				before := kit.HeapInUse()
@@ -131,11 +132,11 @@ func TestGrowth_OfAWatermarkListFollowsWhatIsParked(t *testing.T) {
 				if limit == 0 {
 					limit = 120
 				}
-				assert.LessOrEqual(t, (kit.HeapInUse()-before)/n, limit, "bytes per entry")
+				assert.LessOrEqual(t, (kit.HeapInUse()-before)/n, limit, "an entry uses too many bytes")
 				end(w, clock)
 				kit.AwaitCallbacks(w)
 				require.Zero(t, w.Len())
-				assert.Less(t, kit.HeapInUse()-before, int64(32<<10), "left over")
+				assert.Less(t, kit.HeapInUse()-before, int64(32<<10), "the empty list keeps too much memory")
 				runtime.KeepAlive(w)
 				runtime.KeepAlive(index)
 			})
@@ -143,21 +144,21 @@ func TestGrowth_OfAWatermarkListFollowsWhatIsParked(t *testing.T) {
 	}
 }
 
-func TestGrowth_EntriesThatLeaveFromTheMiddleGiveTheirMemoryBack(t *testing.T) {
+func TestWatermarkList_FreesMemoryWhileAFewScatteredRequestsStayParked(t *testing.T) {
 	if quick.UnderRace() {
-		t.Skip("measured without the race detector")
+		t.Skip("the race detector changes heap sizes")
 	}
 	const n, stay = 50_000, 100
 	for _, name := range []string{"in order", "shuffled"} {
-		for _, leave := range []string{"deadline", "session"} {
-			t.Run(name+"/"+leave, func(t *testing.T) {
-				index := orders(n)[name]
+		for _, ending := range []string{"deadline", "session"} {
+			t.Run(name+"/"+ending, func(t *testing.T) {
+				index := indexOrders(n)[name]
 				clock, session := NewFakeClock(time.Unix(0, 0)), new(Session)
 				w := NewWatermarkList[uint64](0, Options{Clock: clock, Timeout: time.Hour})
 				before := kit.HeapInUse()
 				var outs []uint64
 				done := func(out Outcome[uint64]) { outs = append(outs, out.Key) }
-				leaving := map[string]AddOption{"deadline": Timeout(time.Second), "session": InSession(session)}[leave]
+				leaving := map[string]AddOption{"deadline": Timeout(time.Second), "session": InSession(session)}[ending]
 				for i := range n {
 					if at := index(i); at%(n/stay) == 0 {
 						kit.ParkAt(t, w, done, at)
@@ -168,7 +169,7 @@ func TestGrowth_EntriesThatLeaveFromTheMiddleGiveTheirMemoryBack(t *testing.T) {
 				clock.Advance(time.Second)
 				session.End(nil)
 				require.Equal(t, stay, w.Len())
-				assert.Less(t, kit.HeapInUse()-before, int64(64<<10), "with %d of %d left", stay, n)
+				assert.Less(t, kit.HeapInUse()-before, int64(64<<10), "the list keeps too much memory with %d of %d requests left", stay, n)
 				require.Equal(t, stay, w.Advance(n))
 				for i, key := range outs {
 					require.EqualValues(t, (i+1)*n/stay, key)
@@ -180,14 +181,14 @@ func TestGrowth_EntriesThatLeaveFromTheMiddleGiveTheirMemoryBack(t *testing.T) {
 	}
 }
 
-func TestGrowth_OneOfThreePeersIsDead(t *testing.T) {
+func TestWatermarkList_MemoryDoesNotGrowIfAMemberNeverAcks(t *testing.T) {
 	w := NewWatermarkList[uint64](0, Options{Timeout: time.Hour})
 	kit.MustSetQuorum(t, w, kit.MajorityOf3)
 	kit.ParkAt(t, w, kit.Ignore, 1<<60)
 	before := kit.HeapInUse()
 	for i := range uint64(quick.FullOrShort(500_000, 500)) {
 		if w.Add(i+1, kit.Ignore) != nil || w.Ack(i+1, 1) != AckCounted || w.Ack(i+1, 2) != AckDecided {
-			t.Fatal(i)
+			t.Fatalf("index %d was not added and then committed by its second ack", i+1)
 		}
 	}
 	assert.Less(t, kit.HeapInUse()-before, int64(16<<10))
@@ -195,8 +196,9 @@ func TestGrowth_OneOfThreePeersIsDead(t *testing.T) {
 	require.NoError(t, w.Close())
 }
 
-// What a callback has captured is free while those after it run, which may block.
-func TestMove_KeepsNoCallbackThatIsOver(t *testing.T) {
+// A later callback of the same Advance may block for a long time. Meanwhile, the variables that
+// earlier callbacks have captured must not stay in memory.
+func TestAdvance_ReleasesEachCallbackOnceItHasRun(t *testing.T) {
 	w := NewWatermarkList[uint64](0, Options{Timeout: time.Hour})
 	park := func(index uint64) weak.Pointer[[1 << 16]byte] {
 		captured := new([1 << 16]byte)

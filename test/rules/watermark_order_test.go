@@ -17,12 +17,12 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-// byIndexThenRegistration compares pairs of an index and the number of a registration.
-func byIndexThenRegistration(a, b [2]int) int { return slices.Compare(a[:], b[:]) }
+// byIndexThenArrival compares two requests, each given as {log index, order of arrival}.
+func byIndexThenArrival(a, b [2]int) int { return slices.Compare(a[:], b[:]) }
 
-func TestOrder_ByIndexThenByRegistration(t *testing.T) {
+func TestOrder_AdvanceCompletesRequestsByIndexThenByArrival(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
-	for _, shuffled := range []int{0, 1, 10, 1000} { // how many are out of order
+	for _, shuffled := range []int{0, 1, 10, 1000} { // how many pairs of requests are swapped
 		for range quick.FullOrShort(3, 1) {
 			w := NewWatermarkList[int](0, kit.ManualSweepOptions)
 			var got [][2]int
@@ -38,10 +38,10 @@ func TestOrder_ByIndexThenByRegistration(t *testing.T) {
 				parked[i][1] = i
 				kit.ParkAt(t, w, func(Outcome[int]) { got = append(got, parked[i]) }, parked[i][0])
 			}
-			want := slices.SortedFunc(slices.Values(parked), byIndexThenRegistration)
+			want := slices.SortedFunc(slices.Values(parked), byIndexThenArrival)
 			got = make([][2]int, 0, len(parked))
-			for mark, n := 0, 0; n < len(parked); mark += rng.IntN(40) {
-				n += w.Advance(mark)
+			for watermark, n := 0, 0; n < len(parked); watermark += rng.IntN(40) {
+				n += w.Advance(watermark)
 				require.Equal(t, want[:n], got)
 			}
 			kit.CheckCounters(t, w)
@@ -77,7 +77,7 @@ func TestOrder_OneCallFailsRequestsByIndexThenByArrival(t *testing.T) {
 				}
 			}
 			c.fail(w)
-			slices.SortFunc(want, byIndexThenRegistration)
+			slices.SortFunc(want, byIndexThenArrival)
 			require.Equal(t, want, got, "%s, with a jitter of %d", name, jitter)
 			kit.CheckWatermarkList(t, w)
 		}
@@ -85,7 +85,7 @@ func TestOrder_OneCallFailsRequestsByIndexThenByArrival(t *testing.T) {
 }
 
 // An Ack has committed indexes 1 and 2, and is paused before it submits their callbacks. Another
-// goroutine then ends index 3. The caller's lock is all that keeps that callback from running first.
+// goroutine then ends index 3. Only the caller's lock keeps that callback from running first.
 func TestOrder_InOrderNeedsOneLockAroundAllCalls(t *testing.T) {
 	type list = WatermarkList[int]
 	for name, c := range map[string]struct {
@@ -98,7 +98,8 @@ func TestOrder_InOrderNeedsOneLockAroundAllCalls(t *testing.T) {
 		"Truncate":    {[]int{1, 2, 3}, 2, func(w *list, _ Callback[int]) { _, _ = w.Truncate(3, kit.ErrTest) }},
 		"Close":       {[]int{1, 2, 3}, 2, func(w *list, _ Callback[int]) { _ = w.Close() }},
 	} {
-		// The lock is a semaphore, since synctest.Wait does not count a wait for a mutex as blocked.
+		// The lock is a semaphore, since synctest.Wait does not count a wait for a mutex as
+		// blocked.
 		orderWith := func(concurrentCalls int) []int {
 			var outcomes kit.Recorder[int]
 			synctest.Test(t, func(t *testing.T) {
@@ -161,7 +162,7 @@ func TestOrder_InOrderAndOneLockKeepTheOrderOfTheLog(t *testing.T) {
 		if index%20 == 0 { // entries are sent in batches, so that one Ack ends many requests
 			sent.Store(int64(index))
 		}
-		for index%40 == 0 && w.Watermark() < index { // makes this Add a reached one
+		for index%40 == 0 && w.Watermark() < index { // this index is reached before its Add
 			runtime.Gosched()
 		}
 		locked(func() { assert.NoError(t, w.Add(index, record)) })
@@ -182,7 +183,7 @@ func TestOrder_InOrderAndOneLockKeepTheOrderOfTheLog(t *testing.T) {
 	}
 }
 
-func TestOrder_IsKeptWhenEntriesLeaveFromTheMiddle(t *testing.T) {
+func TestOrder_IsKeptAfterASessionEndsSomeRequests(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	for range quick.FullOrShort(50, 3) {
 		w := NewWatermarkList[int](0, kit.ManualSweepOptions)
@@ -200,38 +201,38 @@ func TestOrder_IsKeptWhenEntriesLeaveFromTheMiddle(t *testing.T) {
 			}
 		}
 		require.Equal(t, session.Len(), session.End(nil))
-		for mark := range 61 {
-			w.Advance(mark)
+		for watermark := range 61 {
+			w.Advance(watermark)
 		}
-		slices.SortFunc(want, byIndexThenRegistration)
+		slices.SortFunc(want, byIndexThenArrival)
 		require.Equal(t, want, got)
 		require.Equal(t, 300, left+len(got))
 	}
 }
 
-func TestOrder_LateEntryCompletesInsideItsAdd(t *testing.T) {
+func TestOrder_AddAtAReachedIndexOvertakesQueuedCallbacks(t *testing.T) {
 	w := NewWatermarkList[int](2, kit.ManualSweepOptions)
 	var log []string
-	note := func(s string) Callback[int] { return func(Outcome[int]) { log = append(log, s) } }
+	record := func(s string) Callback[int] { return func(Outcome[int]) { log = append(log, s) } }
 	kit.ParkAt(t, w, func(Outcome[int]) {
 		log = append(log, "3")
 		assert.Equal(t, 5, w.Watermark())
-		assert.Zero(t, w.Len(), "all were claimed before the first is called")
-		kit.ParkAt(t, w, note("late"), 5)
+		assert.Zero(t, w.Len(), "Advance must remove all reached requests before the first callback")
+		kit.ParkAt(t, w, record("late"), 5)
 		log = append(log, "added")
 		assert.Zero(t, w.Advance(5))
-		kit.ParkAt(t, w, note("6"), 6)
-		assert.Equal(t, 1, w.Advance(7), "claimed by this call, called by the one that drains")
+		kit.ParkAt(t, w, record("6"), 6)
+		assert.Equal(t, 1, w.Advance(7), "the nested Advance must count index 6, although the outer one runs its callback")
 		log = append(log, "3 ends")
 	}, 3)
-	kit.ParkAt(t, w, note("4"), 4)
-	kit.ParkAt(t, w, note("5"), 5)
+	kit.ParkAt(t, w, record("4"), 4)
+	kit.ParkAt(t, w, record("5"), 5)
 	assert.Equal(t, 3, w.Advance(5))
 	assert.Equal(t, []string{"3", "late", "added", "3 ends", "4", "5", "6"}, log)
 	kit.CheckWatermarkList(t, w)
 }
 
-func TestOrder_TwoGoroutinesThatAdvanceByOneNeverOvertake(t *testing.T) {
+func TestOrder_IsKeptWhenTwoGoroutinesAdvance(t *testing.T) {
 	n := quick.FullOrShort(20_000, 600)
 	for range kit.Rounds(60) {
 		w := NewWatermarkList(0, kit.ManualSweepOptions)
@@ -241,7 +242,7 @@ func TestOrder_TwoGoroutinesThatAdvanceByOneNeverOvertake(t *testing.T) {
 				misplaced.Add(1)
 			}
 			if out.Key%500 == 0 {
-				runtime.Gosched() // so that they also interleave on one core
+				runtime.Gosched() // lets the goroutines interleave even on one core
 			}
 		}
 		for index := range n {
@@ -249,22 +250,22 @@ func TestOrder_TwoGoroutinesThatAdvanceByOneNeverOvertake(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		var movers sync.WaitGroup
+		var callers sync.WaitGroup
 		for range 2 {
-			movers.Go(func() {
+			callers.Go(func() {
 				for to := next.Add(1); to <= int64(n); to = next.Add(1) {
 					w.Advance(int(to))
 				}
 			})
 		}
-		movers.Wait()
+		callers.Wait()
 		kit.AwaitCallbacks(w)
 		require.Zero(t, misplaced.Load())
 		require.EqualValues(t, n, last.Load())
 	}
 }
 
-func TestOrder_HoldsAcrossConcurrentAndReentrantMovers(t *testing.T) {
+func TestOrder_IsKeptUnderConcurrentAckSetQuorumAndNestedAdvance(t *testing.T) {
 	last := quick.FullOrShort(3000, 200)
 	rng := rand.New(rand.NewPCG(7, 8))
 	for range kit.Rounds(60) {
@@ -277,11 +278,11 @@ func TestOrder_HoldsAcrossConcurrentAndReentrantMovers(t *testing.T) {
 		rng.Shuffle(len(indexes), func(i, j int) { indexes[i], indexes[j] = indexes[j], indexes[i] })
 
 		var running, completed atomic.Int64
-		var got [][2]int // guarded by the promise that callbacks run one after the other
+		var got [][2]int // needs no lock, since callbacks run one at a time
 		for i, index := range indexes {
 			kit.ParkAt(t, w, func(out Outcome[int]) {
 				assert.Equal(t, EndReached, out.End)
-				assert.EqualValues(t, 1, running.Add(1), "two callbacks at once")
+				assert.EqualValues(t, 1, running.Add(1), "two callbacks ran concurrently")
 				got = append(got, [2]int{index, i})
 				if index%7 == 0 {
 					completed.Add(int64(w.Advance(index + 3)))
@@ -316,13 +317,13 @@ func TestOrder_HoldsAcrossConcurrentAndReentrantMovers(t *testing.T) {
 		w.Advance(last)
 		kit.AwaitCallbacks(w)
 		require.Equal(t, len(indexes), len(got))
-		require.True(t, slices.IsSortedFunc(got, byIndexThenRegistration), "out of order")
+		require.True(t, slices.IsSortedFunc(got, byIndexThenArrival), "the callbacks ran out of order")
 		require.LessOrEqual(t, completed.Load(), int64(len(indexes)))
 		kit.CheckCounters(t, w)
 	}
 }
 
-func TestMovers_OfTwoListsThatMoveEachOther(t *testing.T) {
+func TestAdvance_CallbacksOfTwoListsMayAdvanceEachOther(t *testing.T) {
 	a, b := NewWatermarkList[int](0, kit.ManualSweepOptions), NewWatermarkList[int32](0, kit.ManualSweepOptions)
 	var calls atomic.Int32
 	for i := range 1000 {
@@ -336,7 +337,7 @@ func TestMovers_OfTwoListsThatMoveEachOther(t *testing.T) {
 	kit.AwaitCallbacks(a)
 	kit.AwaitCallbacks(b)
 
-	// Two goroutines, A's callback moves B while B's moves A.
+	// Now on two goroutines: a callback of list a advances b, while a callback of b advances a.
 	for range kit.Rounds(2000) {
 		a, b := NewWatermarkList[int](0, kit.ManualSweepOptions), NewWatermarkList[int](0, kit.ManualSweepOptions)
 		var called atomic.Int32

@@ -13,7 +13,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestWatermarkList_QuorumIsTheOneInForce(t *testing.T) {
+func TestWatermarkList_QuorumReturnsTheLastAcceptedQuorum(t *testing.T) {
 	w := NewWatermarkList(10, Options{Timeout: time.Hour, TrackPeers: true})
 	require.Zero(t, w.Quorum())
 	kit.MustSetQuorum(t, w, kit.MajorityOf3)
@@ -27,20 +27,20 @@ func TestWatermarkList_QuorumIsTheOneInForce(t *testing.T) {
 	require.Equal(t, kit.MajorityOfOthers.String(), w.Quorum().String())
 }
 
-func TestSetQuorum_WithoutARuleOrUnderExternalOnlyAdvanceMoves(t *testing.T) {
+func TestWatermarkList_WithNoQuorumOrExternalOnlyAdvanceMovesTheWatermark(t *testing.T) {
 	for name, prepare := range map[string]func(w *WatermarkList[int]){
-		"no rule":  func(*WatermarkList[int]) {},
-		"External": func(w *WatermarkList[int]) { kit.MustSetQuorum(t, w, External()) },
+		"no quorum": func(*WatermarkList[int]) {},
+		"External":  func(w *WatermarkList[int]) { kit.MustSetQuorum(t, w, External()) },
 		"External after a majority": func(w *WatermarkList[int]) {
 			kit.MustSetQuorum(t, w, kit.MajorityOf3)
 			w.Ack(11, 1)
 			assert.Zero(t, kit.MustSetQuorum(t, w, External()))
 		},
-		"only a refused rule": func(w *WatermarkList[int]) {
+		"after a rejected quorum": func(w *WatermarkList[int]) {
 			_, err := w.SetQuorum(Majority(1, 1), nil)
 			require.Error(t, err)
 		},
-		"no rule, in a term": func(w *WatermarkList[int]) { w.BeginTerm(1) },
+		"no quorum, after BeginTerm": func(w *WatermarkList[int]) { w.BeginTerm(1) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := NewWatermarkList(10, kit.ManualSweepOptions)
@@ -59,8 +59,8 @@ func TestSetQuorum_WithoutARuleOrUnderExternalOnlyAdvanceMoves(t *testing.T) {
 			assert.Empty(t, slices.Collect(out.Tally.Missing()))
 			_, decided := out.Tally.Decider()
 			assert.False(t, decided)
-			assert.Equal(t, !strings.Contains(name, "External"), out.Tally.Quorum().Err() != nil, "the zero Quorum")
-			// A rule that is set now starts from what is acked from now on.
+			assert.Equal(t, !strings.Contains(name, "External"), out.Tally.Quorum().Err() != nil, "the tally must have the zero Quorum unless External was set")
+			// A quorum that is set now does not count the earlier acks.
 			kit.MustSetQuorum(t, w, kit.MajorityOf3)
 			assert.Equal(t, AckCounted, w.Ack(20, 2))
 			assert.Equal(t, 11, w.Watermark())
@@ -69,58 +69,58 @@ func TestSetQuorum_WithoutARuleOrUnderExternalOnlyAdvanceMoves(t *testing.T) {
 	}
 }
 
-func TestSetQuorum_ForgetsWhoLeavesAndStoresNoStrangers(t *testing.T) {
+func TestWatermarkSetQuorum_KeepsNoAcksOfRemovedPeersOrNonMembers(t *testing.T) {
 	w := NewWatermarkList[uint64](0, kit.ManualSweepOptions)
 	var outs kit.Recorder[uint64]
 	kit.ParkAt(t, w, outs.Record, 5, 6, 7)
 	kit.MustSetQuorum(t, w, All(1, 2, 3))
-	assert.Equal(t, AckNotMember, w.Ack(7, 4), "a learner")
+	assert.Equal(t, AckNotMember, w.Ack(7, 4), "peer 4 is not a member yet")
 	w.Ack(6, 1)
 	w.Ack(7, 3)
 	assert.Equal(t, AckDecided, w.Ack(5, 2))
 	assert.Equal(t, []uint64{5}, outs.Keys())
 
-	assert.Equal(t, 1, kit.MustSetQuorum(t, w, All(1, 3)), "2 held up 6")
+	assert.Equal(t, 1, kit.MustSetQuorum(t, w, All(1, 3)), "removing peer 2 must commit index 6")
 	assert.Equal(t, []uint64{5, 6}, outs.Keys())
-	assert.Equal(t, AckNotMember, w.Ack(7, 2), "a removed peer")
+	assert.Equal(t, AckNotMember, w.Ack(7, 2), "peer 2 is no longer a member")
 	assert.EqualValues(t, 6, w.Watermark())
 
 	assert.Zero(t, kit.MustSetQuorum(t, w, All(1, 2, 3, 4)))
 	requireMatchIndexes(t, w, map[PeerID]uint64{1: 6, 3: 7}, 2, 4)
 	w.Ack(7, 1)
-	assert.Equal(t, AckCounted, w.Ack(7, 2), "its first, since it was forgotten")
+	assert.Equal(t, AckCounted, w.Ack(7, 2), "the ack that peer 2 sent as a non-member must not make this a duplicate")
 	assert.Equal(t, []uint64{5, 6}, outs.Keys())
 	assert.Equal(t, AckDecided, w.Ack(7, 4))
 	assert.Equal(t, []uint64{5, 6, 7}, outs.Keys())
 
-	kit.MustSetQuorum(t, w, External()) // everybody leaves
+	kit.MustSetQuorum(t, w, External()) // removes all members
 	kit.MustSetQuorum(t, w, All(1, 2))
 	requireMatchIndexes(t, w, nil, 1, 2)
 }
 
-func TestSetQuorum_MatchTellsWhatNewMembersHoldInOneStep(t *testing.T) {
+func TestWatermarkSetQuorum_MatchSetsTheIndexesOfNewMembers(t *testing.T) {
 	w := NewWatermarkList(10, kit.ManualSweepOptions)
 	var outs kit.Recorder[int]
 	kit.ParkAt(t, w, outs.Record, 12, 15, 18, 20)
 	n, err := w.SetQuorum(All(1, 2), map[PeerID]int{1: 15, 2: 13, 7: 0})
-	require.NoError(t, err, "7 is no member: ignored, though it is behind")
+	require.NoError(t, err, "peer 7 is not a member, so its low index must be ignored")
 	require.Equal(t, 1, n)
 	require.Equal(t, 13, w.Watermark())
 	requireMatchIndexes(t, w, map[PeerID]int{1: 15, 2: 13}, 7)
-	require.Equal(t, AckDuplicate, w.Ack(13, 2), "it is known to hold it")
+	require.Equal(t, AckDuplicate, w.Ack(13, 2), "an index in match must count as acked")
 	requireErrBehind(t, w, All(1, 2, 3), map[PeerID]int{3: 12}, "3")
 	requireErrBehind(t, w, All(1, 3, 4), map[PeerID]int{3: 99, 4: 0}, "4")
 	requireMatchIndexes(t, w, map[PeerID]int{1: 15, 2: 13}, 3, 4)
-	require.Equal(t, AckNotMember, w.Ack(20, 3), "the old rule is in force")
+	require.Equal(t, AckNotMember, w.Ack(20, 3), "a failed SetQuorum must keep the old quorum")
 
-	// Members that stay keep their own; what match says of them is ignored, high or low.
+	// Existing members keep their indexes, whether match gives a higher or a lower one.
 	n, err = w.SetQuorum(All(1, 2, 3), map[PeerID]int{1: 0, 2: 99, 3: 13})
 	require.NoError(t, err)
 	require.Zero(t, n)
 	requireMatchIndexes(t, w, map[PeerID]int{1: 15, 2: 13, 3: 13})
 	require.Equal(t, AckDecided, kit.AckAt(w, 18, 1, 2, 3))
 
-	// One that is not named is not checked, and holds everything up until it acks.
+	// A new member that is not in match is accepted. Under All, nothing commits until it acks.
 	n, err = w.SetQuorum(All(1, 4), map[PeerID]int{})
 	require.NoError(t, err)
 	require.Zero(t, n)
@@ -129,7 +129,7 @@ func TestSetQuorum_MatchTellsWhatNewMembersHoldInOneStep(t *testing.T) {
 	require.Equal(t, 18, w.Watermark())
 	n, err = w.SetQuorum(All(1, 5), map[PeerID]int{5: 20})
 	require.NoError(t, err)
-	require.Equal(t, 1, n, "an in-sync set that changes completes what it held up")
+	require.Equal(t, 1, n, "replacing peer 4 with a peer that holds index 20 must commit that index")
 	require.Equal(t, []int{12, 15, 18, 20}, outs.Keys())
 	for _, out := range outs.Take() {
 		_, decided := out.Tally.Decider()
@@ -144,13 +144,13 @@ func TestSetQuorum_MatchTellsWhatNewMembersHoldInOneStep(t *testing.T) {
 	kit.CheckWatermarkList(t, w)
 }
 
-func TestSetQuorum_ThatIsInvalidLeavesTheOldOneInForce(t *testing.T) {
+func TestWatermarkSetQuorum_InvalidQuorumChangesNothing(t *testing.T) {
 	var zero Quorum
 	for name, bad := range map[string]Quorum{
 		"zero": zero, "no peers": Majority(), "repeated": All(1, 1), "too many": AtLeast(4, 1, 2, 3),
 		"none needed": AtLeast(0, 1), "no votes": Weighted(0, map[PeerID]uint64{1: 1}),
 		"overflow":   Weighted(1, map[PeerID]uint64{1: math.MaxUint64, 2: 1}),
-		"empty side": AllOf(kit.MajorityOf3, Majority()), "external part": AllOf(kit.MajorityOf3, External()), "no parts": AllOf(),
+		"empty part": AllOf(kit.MajorityOf3, Majority()), "external part": AllOf(kit.MajorityOf3, External()), "no parts": AllOf(),
 	} {
 		w := NewWatermarkList(0, kit.ManualSweepOptions)
 		var outs kit.Recorder[int]

@@ -10,14 +10,14 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestTally_OfAWatermarkListNamesWhoHoldsTheIndex(t *testing.T) {
+func TestWatermarkTally_AckedYieldsTheMembersThatHoldTheIndex(t *testing.T) {
 	for name, c := range map[string]struct {
 		q     Quorum
-		extra []PeerID // besides 1, 2 and 3; they ack 13
+		extra []PeerID // the members other than 1, 2 and 3
 	}{
-		"three":   {kit.MajorityOf3, nil},
-		"seventy": {AllOf(kit.MajorityOf3, AtLeast(1, kit.PeerRange(0, 70)...)), append([]PeerID{0}, kit.PeerRange(4, 66)...)},
-		"weights": {Weighted(2, map[PeerID]uint64{1: 1, 2: 1, 3: 1, 9: 0}), []PeerID{9}},
+		"3 members":  {kit.MajorityOf3, nil},
+		"70 members": {AllOf(kit.MajorityOf3, AtLeast(1, kit.PeerRange(0, 70)...)), append([]PeerID{0}, kit.PeerRange(4, 66)...)},
+		"weights":    {Weighted(2, map[PeerID]uint64{1: 1, 2: 1, 3: 1, 9: 0}), []PeerID{9}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := NewWatermarkList(10, kit.ManualSweepOptions)
@@ -27,10 +27,10 @@ func TestTally_OfAWatermarkListNamesWhoHoldsTheIndex(t *testing.T) {
 			acked := func(tally Tally) []PeerID {
 				require.Equal(t, c.q.Members(), slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(tally.Acked()), tally.Missing()))))
 				for range tally.Refused() {
-					t.Error("nobody refuses")
+					t.Error("the tally of a WatermarkList must have no nacks")
 				}
 				for range tally.Responses() {
-					t.Error("nobody sends anything")
+					t.Error("the tally of a WatermarkList must have no payloads")
 				}
 				return slices.DeleteFunc(slices.Collect(tally.Acked()), func(p PeerID) bool { return slices.Contains(c.extra, p) })
 			}
@@ -46,7 +46,7 @@ func TestTally_OfAWatermarkListNamesWhoHoldsTheIndex(t *testing.T) {
 			w.Ack(12, 2)
 			first := outs.TakeOne(t)
 			require.Equal(t, 12, first.Key)
-			require.Equal(t, []PeerID{1, 2}, acked(first.Tally), "the one that decided is in it")
+			require.Equal(t, []PeerID{1, 2}, acked(first.Tally), "the tally must include the deciding ack")
 			decider, ok := first.Tally.Decider()
 			require.True(t, ok)
 			require.EqualValues(t, 2, decider)
@@ -56,23 +56,23 @@ func TestTally_OfAWatermarkListNamesWhoHoldsTheIndex(t *testing.T) {
 			last := outs.TakeOne(t)
 			require.Equal(t, []PeerID{1}, acked(last.Tally))
 			_, ok = last.Tally.Decider()
-			require.False(t, ok, "Advance is nobody's ack")
+			require.False(t, ok, "a request that Advance completes must have no Decider")
 			kit.AckAt(w, 99, 1, 2, 3)
 			w.BeginTerm(0)
-			require.Equal(t, []PeerID{1}, acked(last.Tally), "a tally never changes")
+			require.Equal(t, []PeerID{1}, acked(last.Tally), "later calls must not change a tally")
 			require.Equal(t, []PeerID{1}, acked(parked[12].Tally))
 
 			kit.MustSetQuorum(t, w, AllOf(c.q, All(1, 2, 3)))
 			kit.AckAt(w, 200, 1, 2)
 			kit.ParkAt(t, w, outs.Record, 150, 120, 5)
-			require.Equal(t, []PeerID{1, 2}, slices.Collect(outs.TakeOne(t).Tally.Acked()), "inside Add")
+			require.Equal(t, []PeerID{1, 2}, slices.Collect(outs.TakeOne(t).Tally.Acked()), "an Add at a reached index must get the current acks")
 			kit.AckAt(w, 200, c.extra...)
 			kit.MustSetQuorum(t, w, c.q)
 			list := outs.Take()
 			require.Len(t, list, 2)
 			for _, out := range list {
 				_, ok = out.Tally.Decider()
-				require.False(t, ok, "SetQuorum is nobody's ack")
+				require.False(t, ok, "a request that SetQuorum completes must have no Decider")
 				require.Equal(t, []PeerID{1, 2}, acked(out.Tally))
 			}
 			kit.ParkAt(t, w, outs.Record, 300)
@@ -82,7 +82,7 @@ func TestTally_OfAWatermarkListNamesWhoHoldsTheIndex(t *testing.T) {
 	}
 }
 
-func TestTally_WithoutAQuorumIsZero(t *testing.T) {
+func TestWatermarkTally_IsZeroWithoutAQuorum(t *testing.T) {
 	w, got := NewWatermarkList(0, kit.ManualSweepOptions), new(kit.Recorder[int])
 	kit.ParkAt(t, w, got.Record, 0, 1, 2)
 	w.Advance(1)
@@ -93,7 +93,7 @@ func TestTally_WithoutAQuorumIsZero(t *testing.T) {
 	}
 }
 
-func TestTally_OfAnIndexThatWasReachedOnArrival(t *testing.T) {
+func TestWatermarkTally_OfAnAlreadyReachedIndexHasAcksButNoDecider(t *testing.T) {
 	for _, members := range []int{64, 65} {
 		w := NewWatermarkList(0, kit.ManualSweepOptions)
 		kit.MustSetQuorum(t, w, AtLeast(1, kit.PeerRange(1, members)...))
@@ -107,7 +107,7 @@ func TestTally_OfAnIndexThatWasReachedOnArrival(t *testing.T) {
 	}
 }
 
-func TestDecider_IsNobodyIfNoAckMovedTheMark(t *testing.T) {
+func TestWatermarkTally_HasNoDeciderAfterAdvanceOrSetQuorum(t *testing.T) {
 	w := NewWatermarkList(0, kit.ManualSweepOptions)
 	kit.MustSetQuorum(t, w, All(1, 2))
 	w.Ack(10, 1)
@@ -121,12 +121,13 @@ func TestDecider_IsNobodyIfNoAckMovedTheMark(t *testing.T) {
 	}
 }
 
-// Callbacks of FailAll may move what members hold. The outcomes tell who held the index when all was claimed.
-func TestFailAll_TellsWhoHadTheIndexThen(t *testing.T) {
-	for _, rule := range []Quorum{{}, kit.MajorityOf3} {
+// Each callback acks all indexes for peer 2. Those acks must not appear in the tallies of the later
+// callbacks.
+func TestWatermarkTally_IsTakenBeforeFailAllRunsAnyCallback(t *testing.T) {
+	for _, quorum := range []Quorum{{}, kit.MajorityOf3} {
 		w := NewWatermarkList(0, kit.ManualSweepOptions)
-		_, err := w.SetQuorum(rule, nil)
-		require.Equal(t, rule.String() == kit.MajorityOf3.String(), err == nil)
+		_, err := w.SetQuorum(quorum, nil)
+		require.Equal(t, quorum.String() == kit.MajorityOf3.String(), err == nil)
 		w.Ack(10, 1)
 		const n = 40
 		for index := range n {

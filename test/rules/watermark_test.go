@@ -21,7 +21,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestAdvance_CompletesAllUpToAndNothingBeyond(t *testing.T) {
+func TestAdvance_CompletesOnlyRequestsUpToItsIndex(t *testing.T) {
 	w := NewWatermarkList(0, kit.ManualSweepOptions)
 	var outs kit.Recorder[int]
 	kit.ParkAt(t, w, outs.Record, 1, 3, 3, 4, 5, 5, 9)
@@ -50,9 +50,9 @@ func TestWatermark_NeverFalls(t *testing.T) {
 	kit.AckAt(w, 30, 1, 2)
 	assert.Equal(t, 30, w.Watermark())
 	assert.NotEqual(t, AckDecided, w.Ack(25, 3))
-	assert.Zero(t, kit.MustSetQuorum(t, w, All(1, 2, 3, 4)), "the commit index of a rule with laggards is lower")
+	assert.Zero(t, kit.MustSetQuorum(t, w, All(1, 2, 3, 4)), "a quorum with a lower commit index must complete nothing")
 	assert.Equal(t, 30, w.Watermark())
-	assert.Equal(t, AckCounted, w.Ack(29, 4), "all hold 25, but 30 has been reached")
+	assert.Equal(t, AckCounted, w.Ack(29, 4), "a commit index of 25 must not move a watermark of 30")
 	assert.Equal(t, 30, w.Watermark())
 	w.BeginTerm(5)
 	kit.AckAt(w, 12, 1, 2, 3, 4)
@@ -60,20 +60,20 @@ func TestWatermark_NeverFalls(t *testing.T) {
 	assert.Equal(t, 30, w.Watermark())
 	require.NoError(t, w.Close())
 	assert.Zero(t, w.Advance(40))
-	assert.Equal(t, 40, w.Watermark(), "a closed list can still be told")
+	assert.Equal(t, 40, w.Watermark(), "Advance must move the watermark even after Close")
 }
 
-func TestAdd_AtOrBelowTheMarkCompletesBeforeItReturns(t *testing.T) {
+func TestWatermarkAdd_AtAReachedIndexCompletesImmediately(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	w := NewWatermarkList(10, Options{Clock: clock, Capacity: 1})
-	kit.ParkAt(t, w, kit.Ignore, 11) // full
+	kit.ParkAt(t, w, kit.Ignore, 11) // uses up the capacity
 	var session Session
 	var outs kit.Recorder[int]
 	clock.Advance(time.Second)
 	for name, opts := range map[string][]AddOption{
-		"plain": nil, "in a session": {InSession(&session)}, "nil session": {InSession(nil)}, "noted": {Note(1)},
-		"with a timeout": {Timeout(1)}, "with no time left": {Timeout(0)}, "overdue": {Timeout(-1), InSession(&session)},
-		"reminded": {Remind(1, func(Tally) time.Duration { t.Error("it is not parked"); return 0 })},
+		"plain": nil, "in a session": {InSession(&session)}, "nil session": {InSession(nil)}, "with a note": {Note(1)},
+		"with a timeout": {Timeout(1)}, "with no time left": {Timeout(0)}, "with a negative timeout": {Timeout(-1), InSession(&session)},
+		"with a reminder": {Remind(1, func(Tally) time.Duration { t.Error("a request that was never parked must not be reminded"); return 0 })},
 	} {
 		for _, index := range []int{10, 9, 0, -1, math.MinInt} {
 			require.NoError(t, w.Add(index, outs.Record, opts...), name)
@@ -92,7 +92,7 @@ func TestAdd_AtOrBelowTheMarkCompletesBeforeItReturns(t *testing.T) {
 	assert.Equal(t, 1, w.Len())
 	assert.EqualValues(t, 80, w.Stats().Reached)
 	assert.EqualValues(t, 81, w.Stats().Added)
-	assert.Equal(t, 1, clock.Armed(), "only for what is parked")
+	assert.Equal(t, 1, clock.Armed(), "the timer must stay armed for the parked request")
 	clock.Advance(1)
 
 	how, value := kit.TerminationOf(func() { _ = w.Add(5, kit.PanicsWithKey, InSession(&session)) })
@@ -102,16 +102,19 @@ func TestAdd_AtOrBelowTheMarkCompletesBeforeItReturns(t *testing.T) {
 	require.Equal(t, kit.Goexits, how)
 	assert.Zero(t, session.Len())
 	assert.EqualValues(t, 1, w.Stats().CallbackPanics)
-	require.Equal(t, 1, w.Advance(11), "nothing is left locked")
+	require.Equal(t, 1, w.Advance(11), "the list must still work after a panic and a Goexit")
 	kit.CheckWatermarkList(t, w)
 	require.NoError(t, w.Close())
 	<-w.Done()
 }
 
-func TestAdd_GivesTheFirstReasonThatApplies(t *testing.T) {
+func TestWatermarkAdd_ReturnsTheFirstErrorThatApplies(t *testing.T) {
 	cause := errors.New("cause")
 	reasons := []error{ErrNilCallback, ErrInvalidOption, ErrClosed, ErrSessionEnded, ErrTimeout, ErrFull}
-	for set := range 1 << 7 { // each reason by a bit, in their order; bit 4: the index is reached
+	// Each bit of set turns on one condition, and the lowest bit that is set decides the result.
+	// Bits 0 to 3 cause the first four reasons, and bits 5 and 6 the last two. Bit 4 chooses an
+	// index that is already reached, which succeeds.
+	for set := range 1 << 7 {
 		synctest.Test(t, func(t *testing.T) {
 			has := func(bit int) bool { return set>>bit&1 != 0 }
 			w := NewWatermarkList(10, Options{Capacity: 1, ManualSweep: true})
@@ -132,7 +135,7 @@ func TestAdd_GivesTheFirstReasonThatApplies(t *testing.T) {
 			if has(3) {
 				session.End(cause)
 			}
-			if has(2) { // with patience, so that a full list stays full
+			if has(2) { // Shutdown rather than Close, so that a full list stays full
 				go func() { _ = w.Shutdown(context.Background()) }()
 				synctest.Wait()
 			}
@@ -168,7 +171,8 @@ func TestAdd_GivesTheFirstReasonThatApplies(t *testing.T) {
 				require.Equal(t, index, out.Key)
 				check(err)
 			}
-			ctx, cancel := context.WithCancelCause(t.Context()) // one that is over comes first of all
+			// A canceled context takes precedence over all other reasons.
+			ctx, cancel := context.WithCancelCause(t.Context())
 			cancel(cause)
 			out, err := w.Wait(ctx, index, opts...)
 			require.Zero(t, out.End)
@@ -178,90 +182,90 @@ func TestAdd_GivesTheFirstReasonThatApplies(t *testing.T) {
 			require.NotErrorIs(t, err, ErrInvalidOption)
 			w.FailAll(nil)
 			require.Zero(t, session.Len())
-			synctest.Wait() // Shutdown has returned
+			synctest.Wait() // lets Shutdown return
 			kit.CheckWatermarkList(t, w)
 		})
 	}
 }
 
-type marks = *WatermarkList[int]
+type intLog = *WatermarkList[int]
 
-func to12(w marks) { w.Advance(12) }
+func advanceTo12(w intLog) { w.Advance(12) }
 
-func rule(w marks, q Quorum) { _, _ = w.SetQuorum(q, nil) }
+func useQuorum(w intLog, q Quorum) { _, _ = w.SetQuorum(q, nil) }
 
-// movers lists every public way to move the watermark from 10 to 12. What prepare does must leave the
-// mark below 12.
-var movers = []struct {
+// watermarkMoves lists the ways to move the watermark from 10 to 12. The prepare function must
+// leave the watermark below 12.
+var watermarkMoves = []struct {
 	name          string
-	prepare, move func(w marks)
+	prepare, move func(w intLog)
 }{
-	{"Advance", nil, to12},
-	{"Advance by one", func(w marks) { w.Advance(11) }, to12},
-	{"Advance under a quorum", func(w marks) { rule(w, kit.MajorityOf3) }, to12},
-	{"Advance under External", func(w marks) { rule(w, External()) }, to12},
-	{"Advance below the first of the term", func(w marks) { rule(w, kit.MajorityOf3); w.BeginTerm(100) }, to12},
-	{"Advance beyond the end of the log", func(w marks) { w.Appended(11) }, to12},
-	{"Advance while shutting down", func(w marks) {
-		go func() { _ = w.Shutdown(context.Background()) }() // closed after the Adds of the test
-	}, to12},
-	{"Advance by a completed callback", func(w marks) { _ = w.Add(11, func(Outcome[int]) { to12(w) }) },
-		func(w marks) { w.Advance(11) }},
-	{"Advance by a callback inside Add", nil, func(w marks) { _ = w.Add(10, func(Outcome[int]) { to12(w) }) }},
-	{"Advance by an expired callback", func(w marks) { _ = w.Add(99, func(Outcome[int]) { to12(w) }, Timeout(time.Second)) },
-		func(marks) { time.Sleep(2 * time.Second) }},
-	{"Advance by a reminder", func(w marks) {
-		_ = w.Add(99, kit.Ignore, Remind(time.Second, func(Tally) time.Duration { to12(w); return 0 }))
-	}, func(marks) { time.Sleep(2 * time.Second) }},
-	{"Ack by the only member, its first", func(w marks) { rule(w, All(7)) }, func(w marks) { w.Ack(12, 7) }},
-	{"Ack that completes a majority", func(w marks) { rule(w, kit.MajorityOf3); w.Ack(12, 1) }, func(w marks) { w.Ack(99, 3) }},
-	{"Ack by the slowest of two", func(w marks) {
-		rule(w, All(0, math.MaxUint64))
+	{"Advance", nil, advanceTo12},
+	{"Advance by one", func(w intLog) { w.Advance(11) }, advanceTo12},
+	{"Advance under a quorum", func(w intLog) { useQuorum(w, kit.MajorityOf3) }, advanceTo12},
+	{"Advance under External", func(w intLog) { useQuorum(w, External()) }, advanceTo12},
+	{"Advance below the term's first index", func(w intLog) { useQuorum(w, kit.MajorityOf3); w.BeginTerm(100) }, advanceTo12},
+	{"Advance beyond the end of the log", func(w intLog) { w.Appended(11) }, advanceTo12},
+	{"Advance while shutting down", func(w intLog) {
+		go func() { _ = w.Shutdown(context.Background()) }() // runs after the test's Adds
+	}, advanceTo12},
+	{"Advance by the callback of a success", func(w intLog) { _ = w.Add(11, func(Outcome[int]) { advanceTo12(w) }) },
+		func(w intLog) { w.Advance(11) }},
+	{"Advance by a callback inside Add", nil, func(w intLog) { _ = w.Add(10, func(Outcome[int]) { advanceTo12(w) }) }},
+	{"Advance by the callback of a timeout", func(w intLog) { _ = w.Add(99, func(Outcome[int]) { advanceTo12(w) }, Timeout(time.Second)) },
+		func(intLog) { time.Sleep(2 * time.Second) }},
+	{"Advance by a reminder", func(w intLog) {
+		_ = w.Add(99, kit.Ignore, Remind(time.Second, func(Tally) time.Duration { advanceTo12(w); return 0 }))
+	}, func(intLog) { time.Sleep(2 * time.Second) }},
+	{"Ack by the only member", func(w intLog) { useQuorum(w, All(7)) }, func(w intLog) { w.Ack(12, 7) }},
+	{"Ack that completes a majority", func(w intLog) { useQuorum(w, kit.MajorityOf3); w.Ack(12, 1) }, func(w intLog) { w.Ack(99, 3) }},
+	{"Ack by the slowest of two", func(w intLog) {
+		useQuorum(w, All(0, math.MaxUint64))
 		w.Ack(99, math.MaxUint64)
 		w.Ack(11, 0)
-	}, func(w marks) { w.Ack(12, 0) }},
-	{"Ack by the new half of a joint rule", func(w marks) { rule(w, AllOf(kit.MajorityOf3, Majority(4))); kit.AckAt(w, 12, 1, 2) },
-		func(w marks) { w.Ack(12, 4) }},
-	{"Ack by weight", func(w marks) { rule(w, Weighted(3, map[PeerID]uint64{1: 1, 2: 1, 3: 2})); kit.AckAt(w, 12, 1, 2) },
-		func(w marks) { w.Ack(12, 3) }},
-	{"Ack after BeginTerm", func(w marks) { rule(w, kit.MajorityOf3); w.Ack(12, 1); w.BeginTerm(11); w.Ack(12, 2) },
-		func(w marks) { w.Ack(12, 3) }},
-	{"Ack of the first of the term", func(w marks) {
-		rule(w, kit.MajorityOf3)
+	}, func(w intLog) { w.Ack(12, 0) }},
+	{"Ack by the new half of a joint quorum", func(w intLog) { useQuorum(w, AllOf(kit.MajorityOf3, Majority(4))); kit.AckAt(w, 12, 1, 2) },
+		func(w intLog) { w.Ack(12, 4) }},
+	{"Ack by weight", func(w intLog) { useQuorum(w, Weighted(3, map[PeerID]uint64{1: 1, 2: 1, 3: 2})); kit.AckAt(w, 12, 1, 2) },
+		func(w intLog) { w.Ack(12, 3) }},
+	{"Ack after BeginTerm", func(w intLog) { useQuorum(w, kit.MajorityOf3); w.Ack(12, 1); w.BeginTerm(11); w.Ack(12, 2) },
+		func(w intLog) { w.Ack(12, 3) }},
+	{"Ack of the term's first index", func(w intLog) {
+		useQuorum(w, kit.MajorityOf3)
 		w.BeginTerm(12)
 		kit.AckAt(w, 11, 1, 2, 3)
 		w.Ack(12, 1)
-	}, func(w marks) { w.Ack(12, 2) }},
-	{"Ack after Truncate", func(w marks) { rule(w, kit.MajorityOf3); w.Ack(99, 1); _, _ = w.Truncate(14, kit.ErrTest) },
-		func(w marks) { w.Ack(12, 2) }},
-	{"Ack of the end of the log", func(w marks) { rule(w, kit.MajorityOf3); w.Appended(12); kit.AckAt(w, 99, 1, 2); w.Ack(12, 1) },
-		func(w marks) { w.Ack(12, 2) }},
-	{"Ack by a callback", func(w marks) { rule(w, All(1)); _ = w.Add(11, func(Outcome[int]) { w.Ack(12, 1) }) },
-		func(w marks) { w.Ack(11, 1) }},
-	{"SetQuorum that shrinks", func(w marks) { rule(w, All(1, 2, 3)); kit.AckAt(w, 12, 1, 2) }, func(w marks) { rule(w, All(1, 2)) }},
-	{"SetQuorum that drops a laggard", func(w marks) { rule(w, All(1, 2, 3)); kit.AckAt(w, 12, 1, 3); w.Ack(11, 2) },
-		func(w marks) { rule(w, All(3, 1)) }},
-	{"SetQuorum from joint to single", func(w marks) { rule(w, AllOf(kit.MajorityOf3, Majority(4, 5))); kit.AckAt(w, 12, 1, 2) },
-		func(w marks) { rule(w, kit.MajorityOf3) }},
-	{"SetQuorum from the new half of joint", func(w marks) { rule(w, AllOf(kit.MajorityOf3, All(3, 4))); kit.AckAt(w, 12, 3, 4) },
-		func(w marks) { rule(w, All(3, 4)) }},
-	{"SetQuorum that needs fewer", func(w marks) { rule(w, AtLeast(3, 1, 2, 3, 4)); kit.AckAt(w, 12, 1, 2) },
-		func(w marks) { rule(w, AtLeast(2, 1, 2, 3, 4, 5)) }},
-	{"SetQuorum with other weights", func(w marks) { rule(w, Weighted(2, map[PeerID]uint64{1: 1, 2: 1})); w.Ack(12, 1) },
-		func(w marks) { rule(w, Weighted(2, map[PeerID]uint64{1: 2, 2: 0})) }},
-	{"SetQuorum after BeginTerm", func(w marks) { rule(w, All(1, 2, 3)); w.BeginTerm(12); kit.AckAt(w, 12, 1, 2) },
-		func(w marks) { rule(w, kit.MajorityOf3) }},
-	{"SetQuorum that tells what new members hold", func(w marks) { rule(w, All(1)); w.Ack(11, 1) },
-		func(w marks) { _, _ = w.SetQuorum(Majority(2, 3, 4), map[PeerID]int{2: 99, 3: 12}) }},
-	{"SetQuorum by a callback", func(w marks) {
-		rule(w, All(1, 2))
+	}, func(w intLog) { w.Ack(12, 2) }},
+	{"Ack after Truncate", func(w intLog) { useQuorum(w, kit.MajorityOf3); w.Ack(99, 1); _, _ = w.Truncate(14, kit.ErrTest) },
+		func(w intLog) { w.Ack(12, 2) }},
+	{"Ack of the end of the log", func(w intLog) { useQuorum(w, kit.MajorityOf3); w.Appended(12); kit.AckAt(w, 99, 1, 2); w.Ack(12, 1) },
+		func(w intLog) { w.Ack(12, 2) }},
+	{"Ack by a callback", func(w intLog) { useQuorum(w, All(1)); _ = w.Add(11, func(Outcome[int]) { w.Ack(12, 1) }) },
+		func(w intLog) { w.Ack(11, 1) }},
+	{"SetQuorum that shrinks", func(w intLog) { useQuorum(w, All(1, 2, 3)); kit.AckAt(w, 12, 1, 2) }, func(w intLog) { useQuorum(w, All(1, 2)) }},
+	{"SetQuorum that drops a laggard", func(w intLog) { useQuorum(w, All(1, 2, 3)); kit.AckAt(w, 12, 1, 3); w.Ack(11, 2) },
+		func(w intLog) { useQuorum(w, All(3, 1)) }},
+	{"SetQuorum from a joint quorum to its old half", func(w intLog) { useQuorum(w, AllOf(kit.MajorityOf3, Majority(4, 5))); kit.AckAt(w, 12, 1, 2) },
+		func(w intLog) { useQuorum(w, kit.MajorityOf3) }},
+	{"SetQuorum from a joint quorum to its new half", func(w intLog) { useQuorum(w, AllOf(kit.MajorityOf3, All(3, 4))); kit.AckAt(w, 12, 3, 4) },
+		func(w intLog) { useQuorum(w, All(3, 4)) }},
+	{"SetQuorum that needs fewer acks", func(w intLog) { useQuorum(w, AtLeast(3, 1, 2, 3, 4)); kit.AckAt(w, 12, 1, 2) },
+		func(w intLog) { useQuorum(w, AtLeast(2, 1, 2, 3, 4, 5)) }},
+	{"SetQuorum with other weights", func(w intLog) { useQuorum(w, Weighted(2, map[PeerID]uint64{1: 1, 2: 1})); w.Ack(12, 1) },
+		func(w intLog) { useQuorum(w, Weighted(2, map[PeerID]uint64{1: 2, 2: 0})) }},
+	{"SetQuorum after BeginTerm", func(w intLog) { useQuorum(w, All(1, 2, 3)); w.BeginTerm(12); kit.AckAt(w, 12, 1, 2) },
+		func(w intLog) { useQuorum(w, kit.MajorityOf3) }},
+	{"SetQuorum with the indexes of new members", func(w intLog) { useQuorum(w, All(1)); w.Ack(11, 1) },
+		func(w intLog) { _, _ = w.SetQuorum(Majority(2, 3, 4), map[PeerID]int{2: 99, 3: 12}) }},
+	{"SetQuorum by a callback", func(w intLog) {
+		useQuorum(w, All(1, 2))
 		w.Ack(12, 1)
-		_ = w.Add(11, func(Outcome[int]) { rule(w, All(1)) })
-	}, func(w marks) { w.Ack(11, 2) }},
+		_ = w.Add(11, func(Outcome[int]) { useQuorum(w, All(1)) })
+	}, func(w intLog) { w.Ack(11, 2) }},
 }
 
-func TestLostWakeup_EveryWayToMoveTheMarkWakesAlone(t *testing.T) {
-	for _, m := range movers {
+func TestWatermark_CompletesReachedRequestsHoweverItMoves(t *testing.T) {
+	for _, m := range watermarkMoves {
 		for _, parked := range []string{"entry", "wait", "both", "many"} {
 			t.Run(m.name+"/"+parked, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
@@ -285,7 +289,7 @@ func TestLostWakeup_EveryWayToMoveTheMarkWakesAlone(t *testing.T) {
 						m.prepare(w)
 						synctest.Wait()
 					}
-					require.Empty(t, outs.Keys(), "woken too early")
+					require.Empty(t, outs.Keys(), "a request ended before the watermark reached it")
 					require.Less(t, w.Watermark(), int(12))
 
 					m.move(w)
@@ -299,7 +303,7 @@ func TestLostWakeup_EveryWayToMoveTheMarkWakesAlone(t *testing.T) {
 						assert.EqualValues(t, 12, out.Key)
 					}
 					assert.EqualValues(t, 12, w.Watermark())
-					assert.Empty(t, beyond.Take(), "13 is not reached")
+					assert.Empty(t, beyond.Take(), "the request at index 13 must stay parked")
 					require.NoError(t, w.Close())
 					assert.Equal(t, EndClosed, beyond.TakeOne(t).End)
 					synctest.Wait()
@@ -310,7 +314,7 @@ func TestLostWakeup_EveryWayToMoveTheMarkWakesAlone(t *testing.T) {
 	}
 }
 
-func TestInteger_NegativeStartIsReached(t *testing.T) {
+func TestWatermarkList_SupportsNegativeIndexes(t *testing.T) {
 	w := NewWatermarkList[int32](-3, kit.ManualSweepOptions)
 	var outs kit.Recorder[int32]
 	kit.ParkAt(t, w, outs.Record, -3, -4, math.MinInt32)
@@ -329,14 +333,14 @@ func TestInteger_NegativeStartIsReached(t *testing.T) {
 	assert.Equal(t, []int32{-2, -1, 0, 1}, outs.Keys())
 }
 
-// integerEnds runs at the ends of the range of a type of index.
-func integerEnds[I Integer](t *testing.T, lowest, highest I) {
+// testIndexLimits calls the methods of a WatermarkList with indexes at and near lowest and highest.
+func testIndexLimits[I Integer](t *testing.T, lowest, highest I) {
 	t.Run("from "+strconv.FormatInt(int64(lowest), 10), func(t *testing.T) {
 		var outs kit.Recorder[I]
 		w := NewWatermarkList(lowest, kit.ManualSweepOptions)
 		require.Equal(t, lowest, w.Watermark())
 		kit.ParkAt(t, w, outs.Record, lowest)
-		require.Equal(t, EndReached, outs.TakeOne(t).End, "all up to start is reached")
+		require.Equal(t, EndReached, outs.TakeOne(t).End, "the initial watermark must count as reached")
 
 		middle := lowest/2 + highest/2
 		kit.ParkAt(t, w, outs.Record, highest, middle, lowest+1, highest-1, middle+1, highest, lowest+2, 1)
@@ -346,8 +350,8 @@ func integerEnds[I Integer](t *testing.T, lowest, highest I) {
 		_, known := w.Match(0)
 		require.False(t, known)
 		kit.ParkAt(t, w, outs.Record, lowest)
-		require.Empty(t, slices.Collect(outs.TakeOne(t).Tally.Acked()), "nobody has acked, not even the lowest index")
-		require.Equal(t, AckCounted, w.Ack(lowest, 0), "a first ack below the mark is counted")
+		require.Empty(t, slices.Collect(outs.TakeOne(t).Tally.Acked()), "a peer that has never acked must not hold even the lowest index")
+		require.Equal(t, AckCounted, w.Ack(lowest, 0), "a peer's first ack must count even at the lowest index")
 		match, known := w.Match(0)
 		require.True(t, known)
 		require.Equal(t, lowest, match)
@@ -364,7 +368,7 @@ func integerEnds[I Integer](t *testing.T, lowest, highest I) {
 		w.Appended(highest)
 		_, err = w.SetQuorum(All(0, 1), map[PeerID]I{1: lowest})
 		require.ErrorIs(t, err, ErrBehind)
-		cut := len(outs.Keys())
+		alreadyEnded := len(outs.Keys())
 		for _, key := range outs.Keys() {
 			require.LessOrEqual(t, key, lowest+1)
 		}
@@ -383,7 +387,7 @@ func integerEnds[I Integer](t *testing.T, lowest, highest I) {
 
 		require.Equal(t, AckDecided, w.Ack(highest, 0))
 		require.True(t, slices.IsSorted(outs.Keys()), "%v", outs.Keys())
-		require.Len(t, outs.Keys(), 7-cut)
+		require.Len(t, outs.Keys(), 7-alreadyEnded)
 		require.Equal(t, highest, w.Watermark())
 		match, _ = w.Match(0)
 		require.Equal(t, highest, match)
@@ -408,19 +412,19 @@ func integerEnds[I Integer](t *testing.T, lowest, highest I) {
 
 type offset int32
 
-func TestInteger_EndsOfEachType(t *testing.T) {
-	integerEnds[int](t, math.MinInt, math.MaxInt)
-	integerEnds[int32](t, math.MinInt32, math.MaxInt32)
-	integerEnds[int64](t, math.MinInt64, math.MaxInt64)
-	integerEnds[uint](t, 0, math.MaxUint)
-	integerEnds[uint32](t, 0, math.MaxUint32)
-	integerEnds[uint64](t, 0, math.MaxUint64)
-	integerEnds[offset](t, math.MinInt32, math.MaxInt32)
-	integerEnds(t, -5, 300)
-	integerEnds[offset](t, -1, 100)
+func TestWatermarkList_WorksAtTheLimitsOfEachIndexType(t *testing.T) {
+	testIndexLimits[int](t, math.MinInt, math.MaxInt)
+	testIndexLimits[int32](t, math.MinInt32, math.MaxInt32)
+	testIndexLimits[int64](t, math.MinInt64, math.MaxInt64)
+	testIndexLimits[uint](t, 0, math.MaxUint)
+	testIndexLimits[uint32](t, 0, math.MaxUint32)
+	testIndexLimits[uint64](t, 0, math.MaxUint64)
+	testIndexLimits[offset](t, math.MinInt32, math.MaxInt32)
+	testIndexLimits(t, -5, 300)
+	testIndexLimits[offset](t, -1, 100)
 }
 
-func TestAdvance_CountsWhatThisCallHasClaimed(t *testing.T) {
+func TestAdvance_ConcurrentCallsCountEachCompletedRequestOnce(t *testing.T) {
 	w := NewWatermarkList[int](0, kit.ManualSweepOptions)
 	each := quick.FullOrShort(20_000, 400)
 	var called, counted atomic.Int64
@@ -445,11 +449,13 @@ func TestAdvance_CountsWhatThisCallHasClaimed(t *testing.T) {
 	move.Wait()
 	kit.AwaitCallbacks(w)
 	require.EqualValues(t, 2*each, called.Load())
-	require.LessOrEqual(t, counted.Load(), called.Load(), "the others completed inside their Adds")
+	require.LessOrEqual(t, counted.Load(), called.Load(), "the calls of Advance counted more requests than were completed")
 	require.EqualValues(t, 2*each, w.Stats().Reached)
 	kit.CheckCounters(t, w)
 
-	counted.Store(0) // with all of them parked before, the counts are exact
+	// Above, Add itself completed any request whose index was already reached. If all requests are
+	// parked first, the results of Advance add up exactly.
+	counted.Store(0)
 	for i := range each {
 		kit.ParkAt(t, w, kit.Ignore, 2*each+1+i)
 	}
@@ -465,7 +471,7 @@ func TestAdvance_CountsWhatThisCallHasClaimed(t *testing.T) {
 	kit.AwaitCallbacks(w)
 }
 
-func TestLostWakeup_AddAndWaitAgainstEveryMover(t *testing.T) {
+func TestWatermarkList_AddAndWaitDoNotMissAConcurrentWatermarkMove(t *testing.T) {
 	for name, move := range map[string]func(w *WatermarkList[int], to int){
 		"Advance":   func(w *WatermarkList[int], to int) { w.Advance(to) },
 		"Ack":       func(w *WatermarkList[int], to int) { w.Ack(to, 2) },
@@ -476,7 +482,7 @@ func TestLostWakeup_AddAndWaitAgainstEveryMover(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := NewWatermarkList(0, Options{Timeout: time.Hour})
-			to, called, stray := 0, atomic.Int32{}, 0
+			to, called, failedWaits := 0, atomic.Int32{}, 0
 			done := func(Outcome[int]) { called.Add(1) }
 			kit.Race(kit.Rounds(map[string]int{"Advance": 100_000, "Ack": 20_000, "SetQuorum": 20_000, "match": 20_000}[name]), func() {
 				to++
@@ -492,17 +498,17 @@ func TestLostWakeup_AddAndWaitAgainstEveryMover(t *testing.T) {
 				func() { _ = w.Add(to, done) },
 				func() {
 					if out, _ := w.Wait(context.Background(), to); out.End != EndReached {
-						stray++
+						failedWaits++
 					}
 				},
 			)
-			assert.Zero(t, stray)
+			assert.Zero(t, failedWaits)
 			kit.CheckCounters(t, w)
 		})
 	}
 }
 
-func TestWatermark_IndexThatWouldWrapNeedsAnAckOnceItIsWidened(t *testing.T) {
+func TestWatermarkList_WrappedIndexSucceedsWithoutAnAckUnlessWidened(t *testing.T) {
 	last := uint32(math.MaxUint32)
 	narrow, wide := NewWatermarkList(last, Options{}), NewWatermarkList(uint64(last), Options{})
 	defer narrow.Close()

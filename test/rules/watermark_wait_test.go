@@ -14,7 +14,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestWait_ThousandAtOneIndexAllWake(t *testing.T) {
+func TestWatermarkWait_AllWaitsAtOneIndexAreWoken(t *testing.T) {
 	n := quick.FullOrShort(1000, 50)
 	for name, move := range map[string]func(w *WatermarkList[int]){
 		"Advance": func(w *WatermarkList[int]) { assert.Equal(t, n, w.Advance(42)) },
@@ -44,7 +44,7 @@ func TestWait_ThousandAtOneIndexAllWake(t *testing.T) {
 	}
 }
 
-func TestWait_ForAWatermarkEndsExactlyAtItsDeadline(t *testing.T) {
+func TestWatermarkWait_TimesOutExactlyAtItsDeadline(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	w := NewWatermarkList[int](0, Options{Clock: clock})
 	waited := make(chan Outcome[int])
@@ -61,7 +61,7 @@ func TestWait_ForAWatermarkEndsExactlyAtItsDeadline(t *testing.T) {
 	require.NoError(t, w.Close())
 }
 
-func TestWait_ItsContextAgainstAdvanceHasOneWinner(t *testing.T) {
+func TestWatermarkWait_EndsOnceIfCancellationRacesWithAdvance(t *testing.T) {
 	w := NewWatermarkList(0, Options{Timeout: time.Hour})
 	index, claimed := 0, 0
 	var ctx context.Context
@@ -74,7 +74,7 @@ func TestWait_ItsContextAgainstAdvanceHasOneWinner(t *testing.T) {
 	}, func() {
 		want := map[End]int{EndReached: 1}[out.End]
 		if st := w.Stats(); st.Reached-uint64(seen[EndReached]) == 1 && claimed == 0 {
-			want = 0 // it was reached before it was parked
+			want = 0 // Advance ran first, so the Wait succeeded without being parked
 		}
 		require.Equal(t, want, claimed, "%v", out)
 		seen[out.End]++
