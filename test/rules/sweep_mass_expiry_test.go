@@ -16,10 +16,11 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-// A sweep takes a shard as a whole if all of it is due and nothing in it is special. Each request ends as it would alone.
-func TestSweeper_AMassExpiryTellsEachRequestItsOwn(t *testing.T) {
-	const n = 600 // more than a sweep ends before it lets others have the shard
-	special := func(opt AddOption) func(key int) AddOption {
+// When many entries of a shard expire together, a sweep removes them in bulk instead of one by one.
+// The tests in this file check that callers cannot see a difference.
+func TestMassExpiry_GivesEachRequestItsOwnOutcome(t *testing.T) {
+	const n = 600 // enough for the sweep to remove entries in bulk
+	onKey7 := func(opt AddOption) func(key int) AddOption {
 		return func(key int) AddOption {
 			if key == 7 {
 				return opt
@@ -28,17 +29,17 @@ func TestSweeper_AMassExpiryTellsEachRequestItsOwn(t *testing.T) {
 		}
 	}
 	for name, option := range map[string]func(key int) AddOption{
-		"nothing special": special(AddOption{}),
-		"one has a note":  special(Note("seven")),
-		"all have notes":  func(key int) AddOption { return Note(key) },
-		"one is not due":  special(Timeout(time.Hour)),
+		"no options":     onKey7(AddOption{}),
+		"one has a note": onKey7(Note("seven")),
+		"all have notes": func(key int) AddOption { return Note(key) },
+		"one is not due": onKey7(Timeout(time.Hour)),
 	} {
 		clock := kit.NewHookedClock()
 		var outs kit.Recorder[int]
-		told := 0
+		onEndCalls := 0
 		l := New[int](Options{Clock: clock, Shards: 1, Capacity: n, Timeout: time.Second, OnEnd: func(e Ended) {
 			if e.End == EndTimedOut && e.Waited == time.Second {
-				told++
+				onEndCalls++
 			}
 		}})
 		for key := range n {
@@ -57,32 +58,31 @@ func TestSweeper_AMassExpiryTellsEachRequestItsOwn(t *testing.T) {
 			require.Equal(t, []PeerID{2}, slices.Collect(out.Tally.Acked()), name)
 		}
 		require.Len(t, seen, n-left, name)
-		require.Equal(t, n-left, told, name)
+		require.Equal(t, n-left, onEndCalls, name)
 		require.EqualValues(t, n-left, l.Stats().TimedOut, name)
 		kit.RequireFreeCapacity(t, l, n-left)
 	}
 }
 
-// A sweep sets aside what it ends in one shard beyond the first few hundred, and does not claim it one by one. That
-// changes nothing for anybody, whatever stays in between, and whatever an entry has to it.
-func TestSweep_OfManyAmongOthersEndsEachAsIfItWereAlone(t *testing.T) {
+// A third of the requests are not due. Some of the others have a Note, or a callback that panics.
+func TestMassExpiry_EndsOnlyDueRequestsAndFreesTheirCapacity(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		all := quick.FullOrShort(3000, 1200)
-		told, called := map[any]int{}, map[int]int{}
-		s := build(Options{Shards: 1, Capacity: all, OnEnd: func(e Ended) {
+		hookCalls, called := map[any]int{}, map[int]int{}
+		f := build(Options{Shards: 1, Capacity: all, OnEnd: func(e Ended) {
 			require.Equal(t, time.Second, e.Waited)
-			told[e.End]++
+			hookCalls[e.End]++
 		}, OnPanic: func(key, value any, _ []byte) {
 			require.Equal(t, "late", value)
-			told["panics"]++
+			hookCalls["panics"]++
 		}})
-		_, ordered := s.eitherList.(indexedList) // peer 1 holds its log up to 1000
+		_, isWatermarkList := f.eitherList.(indexedList) // there, peer 1 has acked index 1000
 		done := func(out Outcome[int]) {
 			called[out.Key]++
 			require.Equal(t, EndTimedOut, out.End)
 			require.ErrorIs(t, out.Err, ErrTimeout)
 			require.Equal(t, kit.StartTime, out.Since)
-			require.Equal(t, ordered && out.Key <= 1000, slices.Contains(slices.Collect(out.Tally.Acked()), 1))
+			require.Equal(t, isWatermarkList && out.Key <= 1000, slices.Contains(slices.Collect(out.Tally.Acked()), 1))
 			if out.Key%100 == 0 {
 				panic("late")
 			}
@@ -90,30 +90,30 @@ func TestSweep_OfManyAmongOthersEndsEachAsIfItWereAlone(t *testing.T) {
 		for key := 11; key < 11+all; key++ {
 			switch {
 			case key%3 == 0:
-				require.NoError(t, s.add(key, kit.Ignore, Timeout(time.Hour)))
+				require.NoError(t, f.add(key, kit.Ignore, Timeout(time.Hour)))
 			case key%7 == 0:
-				require.NoError(t, s.add(key, done, Timeout(time.Second), Note(key)))
+				require.NoError(t, f.add(key, done, Timeout(time.Second), Note(key)))
 			default:
-				require.NoError(t, s.add(key, done, Timeout(time.Second)))
+				require.NoError(t, f.add(key, done, Timeout(time.Second)))
 			}
 		}
-		require.ErrorIs(t, s.add(1<<20, kit.Ignore), ErrFull)
-		s.clock.Advance(time.Second)
+		require.ErrorIs(t, f.add(1<<20, kit.Ignore), ErrFull)
+		f.clock.Advance(time.Second)
 		require.Len(t, called, all*2/3)
 		for key, n := range called {
 			require.Equal(t, 1, n, fmt.Sprint(key))
 		}
-		require.Equal(t, map[any]int{EndTimedOut: all * 2 / 3, "panics": all / 150}, told)
-		require.Equal(t, all/3, s.Len())
-		s.checkIdle(t)
+		require.Equal(t, map[any]int{EndTimedOut: all * 2 / 3, "panics": all / 150}, hookCalls)
+		require.Equal(t, all/3, f.Len())
+		f.checkIdle(t)
 		for key := 11 + all; key < 11+all+all*2/3; key++ {
-			require.NoError(t, s.add(key, kit.Ignore))
+			require.NoError(t, f.add(key, kit.Ignore))
 		}
-		require.ErrorIs(t, s.add(1<<20, kit.Ignore), ErrFull, "as many places are free as requests have ended")
+		require.ErrorIs(t, f.add(1<<20, kit.Ignore), ErrFull, "each expired request must free exactly one unit of capacity")
 	})
 }
 
-func TestMassExpiry_DrainsAListThatShutsDownDespitePanics(t *testing.T) {
+func TestMassExpiry_CompletesShutdownEvenIfEveryCallbackPanics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := quick.FullOrShort(2000, 700)
 		clock, called := NewFakeClock(kit.StartTime), 0
@@ -133,7 +133,7 @@ func TestMassExpiry_DrainsAListThatShutsDownDespitePanics(t *testing.T) {
 	})
 }
 
-func TestMassExpiry_UsesTheExecutorAndDoesNotDrainAShardWithSurvivors(t *testing.T) {
+func TestMassExpiry_UsesTheExecutorAndShutdownWaitsForTheRemainingRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock, runs := NewFakeClock(kit.StartTime), 0
 		l := New[int](Options{Clock: clock, Shards: 1, Executor: func(run func()) { runs++; run() }})
@@ -150,16 +150,16 @@ func TestMassExpiry_UsesTheExecutorAndDoesNotDrainAShardWithSurvivors(t *testing
 	})
 }
 
-// A sweep detaches the expired entries of a large shard together, and ends those of a small shard
-// one by one. The same requests must end alike in large shards and in many small ones.
+// The same requests expire in 64 small shards, where a sweep ends them one by one, and in one or
+// two large shards, where it removes them in bulk. The results must be equal.
 func TestMassExpiry_EndsRequestsAsSmallSweepsDo(t *testing.T) {
 	const n, down = 2000, PeerID(3)
 	type observed struct {
-		Outcomes map[int]string
-		Ends     map[string]int
-		Stats    Stats
-		Room     int
-		Done     bool
+		Outcomes     map[int]string
+		Ends         map[string]int
+		Stats        Stats
+		FreeCapacity int
+		Done         bool
 	}
 	expire := func(t *testing.T, shards, survivors int, shutdown bool) observed {
 		got := observed{Outcomes: map[int]string{}, Ends: map[string]int{}}
@@ -176,16 +176,17 @@ func TestMassExpiry_EndsRequestsAsSmallSweepsDo(t *testing.T) {
 			if key < survivors {
 				timeout = Forever
 			}
-			var option AddOption // an entry with a waiter or an extra is moved, not detached
+			// An entry with a session or OnSettled is excluded from the bulk removal.
+			var option AddOption
 			switch {
-			case survivors == 0: // so that detaching empties the shard
+			case survivors == 0: // no option, so that the bulk removal empties the shard
 			case key%10 == 1:
 				option = InSession(new(Session))
 			case key%10 == 2:
 				option = OnSettled(time.Nanosecond, func(Tally) { got.Ends["settled"]++ })
 			}
 			require.NoError(t, l.Add(key, kit.MajorityOf3, done, Timeout(timeout), option))
-			l.Ack(key, PeerID(key%3)) // 0 is not a member
+			l.Ack(key, PeerID(key%3)) // peer 0 is not a member
 			clock.Advance(time.Millisecond)
 		}
 		l.PeerDown(down, kit.ErrTest)
@@ -196,13 +197,14 @@ func TestMassExpiry_EndsRequestsAsSmallSweepsDo(t *testing.T) {
 		clock.Advance(time.Minute)
 		require.Equal(t, n-survivors, l.Sweep())
 		clock.Advance(time.Second)
-		l.Sweep() // settles
+		l.Sweep() // settles the entries that have OnSettled
 		kit.CheckCounters(t, l)
 		got.Stats, got.Done = l.Stats(), kit.IsClosed(l.Done())
-		for got.Room <= n && l.Add(n+got.Room, kit.MajorityOf3, kit.Ignore) == nil {
-			got.Room++
+		for got.FreeCapacity <= n && l.Add(n+got.FreeCapacity, kit.MajorityOf3, kit.Ignore) == nil {
+			got.FreeCapacity++
 		}
-		return observed{maps.Clone(got.Outcomes), maps.Clone(got.Ends), got.Stats, got.Room, got.Done} // before Close
+		// Copy the maps, because the deferred Close records more outcomes in them.
+		return observed{maps.Clone(got.Outcomes), maps.Clone(got.Ends), got.Stats, got.FreeCapacity, got.Done}
 	}
 	for _, survivors := range []int{0, 10} {
 		for _, shutdown := range []bool{false, true} {

@@ -13,25 +13,25 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestDeadline_WhatComesBeforeTheSweepStillCounts(t *testing.T) {
+func TestSweep_OverdueRequestCanSucceedUntilItIsSwept(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
-		s := build(Options{ManualSweep: true, Timeout: time.Second})
+		f := build(Options{ManualSweep: true, Timeout: time.Second})
 		var outs kit.Recorder[int]
 		for key := 11; key <= 13; key++ {
-			require.NoError(t, s.add(key, outs.Record))
+			require.NoError(t, f.add(key, outs.Record))
 		}
-		s.clock.Advance(time.Hour)
-		require.Zero(t, s.clock.Armed())
-		readings := s.clock.NowCalls.Load()
-		require.Equal(t, 2, s.reachUpTo(12))
-		require.Equal(t, readings, s.clock.NowCalls.Load(), "acks and Advance read no clock")
-		require.Equal(t, 1, s.Sweep())
+		f.clock.Advance(time.Hour)
+		require.Zero(t, f.clock.Armed())
+		readings := f.clock.NowCalls.Load()
+		require.Equal(t, 2, f.reachUpTo(12))
+		require.Equal(t, readings, f.clock.NowCalls.Load(), "AckBatch and Advance must not read the clock")
+		require.Equal(t, 1, f.Sweep())
 		require.Equal(t, []End{EndReached, EndReached, EndTimedOut}, endsOf(outs.Take()))
-		require.Zero(t, s.Sweep())
+		require.Zero(t, f.Sweep())
 	})
 }
 
-func TestSweeper_ReadsTheClockOnceAndClaimsAllBeforeItCalls(t *testing.T) {
+func TestSweep_ReadsTheClockOnceAndRemovesAllDueRequestsBeforeAnyCallback(t *testing.T) {
 	n := quick.FullOrShort(300, 30)
 	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock, ManualSweep: true})
@@ -53,30 +53,30 @@ func TestSweeper_ReadsTheClockOnceAndClaimsAllBeforeItCalls(t *testing.T) {
 	require.Zero(t, l.Sweep())
 }
 
-func TestSweeper_KeepsItsInterval(t *testing.T) {
+func TestSweepInterval_BoundsTheNumberOfSweepsAndTheDelayOfTimeouts(t *testing.T) {
 	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock, SweepInterval: time.Second})
-	latest := time.Duration(0)
+	maxDelay := time.Duration(0)
 	for i := range 1000 {
-		timeout := 10*time.Second + time.Duration(i)*10*time.Millisecond // to 20 s
+		timeout := 10*time.Second + time.Duration(i)*10*time.Millisecond // from 10 s to 20 s
 		require.NoError(t, l.Add(i, kit.MajorityOf3, func(Outcome[int]) {
-			late := clock.Now().Sub(kit.StartTime) - timeout
-			require.GreaterOrEqual(t, late, time.Duration(0))
-			latest = max(latest, late)
+			delay := clock.Now().Sub(kit.StartTime) - timeout
+			require.GreaterOrEqual(t, delay, time.Duration(0))
+			maxDelay = max(maxDelay, delay)
 		}, Timeout(timeout)))
 	}
 	clock.Advance(time.Hour)
 	require.Zero(t, l.Len())
-	require.LessOrEqual(t, latest, time.Second)
+	require.LessOrEqual(t, maxDelay, time.Second)
 	require.LessOrEqual(t, clock.TimersFired.Load(), int32(12))
 
-	// After a pause the first one is exact again.
+	// The last sweep was more than an interval ago, so the next timeout is not delayed.
 	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(time.Millisecond)))
 	clock.Advance(time.Millisecond)
 	require.Zero(t, l.Len())
 }
 
-func TestSweeper_AnEntryDueWithinTheIntervalIsNotForgotten(t *testing.T) {
+func TestSweepInterval_RequestDueWithinTheIntervalExpiresAtItsEnd(t *testing.T) {
 	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock, SweepInterval: time.Second})
 	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(time.Millisecond)))
@@ -88,7 +88,7 @@ func TestSweeper_AnEntryDueWithinTheIntervalIsNotForgotten(t *testing.T) {
 	require.Zero(t, l.Len())
 }
 
-func TestSweeper_OneMillisecondOnTheSystemClock(t *testing.T) {
+func TestSweepInterval_DefaultsToOneMillisecondOnTheSystemClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{})
 		var mu sync.Mutex
@@ -98,7 +98,7 @@ func TestSweeper_OneMillisecondOnTheSystemClock(t *testing.T) {
 				mu.Lock()
 				defer mu.Unlock()
 				sweeps[time.Now()]++
-			}, Timeout(time.Second+time.Duration(i)*10*time.Microsecond))) // 10 ms of deadlines
+			}, Timeout(time.Second+time.Duration(i)*10*time.Microsecond))) // spans 10 ms
 		}
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
@@ -108,8 +108,9 @@ func TestSweeper_OneMillisecondOnTheSystemClock(t *testing.T) {
 	})
 }
 
-// Two deadlines a nanosecond apart: the second sweep comes when the interval is over, and no later.
-func TestSystemClock_SweepsAreAnIntervalApart(t *testing.T) {
+// Two deadlines are a nanosecond apart. The second request must expire exactly one SweepInterval
+// after the first.
+func TestSweepInterval_SeparatesSweepsOnTheSystemClock(t *testing.T) {
 	for _, clock := range []Clock{nil, SystemClock()} {
 		for interval, want := range map[time.Duration]time.Duration{0: time.Millisecond, time.Second: time.Second} {
 			synctest.Test(t, func(t *testing.T) {
@@ -128,7 +129,7 @@ func TestSystemClock_SweepsAreAnIntervalApart(t *testing.T) {
 	}
 }
 
-func TestSweeper_AnIntervalIsAMinuteAtMostOnTheSystemClock(t *testing.T) {
+func TestSweepInterval_IsAtMostAMinuteOnTheSystemClock(t *testing.T) {
 	for _, interval := range []time.Duration{time.Hour, Forever} {
 		synctest.Test(t, func(t *testing.T) {
 			l := New[int](Options{SweepInterval: interval})
@@ -142,7 +143,7 @@ func TestSweeper_AnIntervalIsAMinuteAtMostOnTheSystemClock(t *testing.T) {
 	}
 }
 
-func TestSweeps_AtOnceCallEachEntryOnce(t *testing.T) {
+func TestSweep_ConcurrentCallsExpireEachRequestOnce(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	l := New[int](Options{Clock: clock, ManualSweep: true})
 	var called, expired atomic.Int32

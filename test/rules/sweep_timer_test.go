@@ -13,7 +13,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestSweeper_ArmsOnlyForTheEarliestEntry(t *testing.T) {
+func TestTimer_IsRearmedOnlyForAnEarlierDeadline(t *testing.T) {
 	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock})
 	for i := range 1000 {
@@ -23,10 +23,10 @@ func TestSweeper_ArmsOnlyForTheEarliestEntry(t *testing.T) {
 		l.Complete(-1, nil)
 		l.Complete(-2, nil)
 	}
-	require.LessOrEqual(t, clock.TimersSet.Load(), int32(2), "for the first hour, and for the first ten seconds")
+	require.LessOrEqual(t, clock.TimersSet.Load(), int32(2), "only the first timeout of an hour and the first of 10 s may arm the timer")
 	require.Equal(t, 1, clock.Armed())
 
-	// An Add reads the clock once unless it is the earliest; answers never do.
+	// An Add that does not arm the timer reads the clock once. The other calls here do not read it.
 	before := clock.NowCalls.Load()
 	require.NoError(t, l.Add(-1, kit.MajorityOf3, kit.Ignore))
 	require.Equal(t, before+1, clock.NowCalls.Load())
@@ -41,32 +41,33 @@ func TestSweeper_ArmsOnlyForTheEarliestEntry(t *testing.T) {
 	require.Equal(t, before+1, clock.NowCalls.Load())
 }
 
-// Whoever arms the timer has parked the entry before: a sweep that comes in between would see neither.
-func TestSweeper_IsArmedForWhatIsParkedAlready(t *testing.T) {
+// If Add armed the timer first, the timer could fire before the request was parked. That sweep
+// would find nothing, and the request would be left without a timer.
+func TestTimer_IsArmedAfterTheRequestIsParked(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		clock := kit.NewHookedClock()
-		var s *fixture
-		var parked []int // at each reading of the clock
+		var f *fixture
+		var parked []int // the list's Len at each call of Now
 		clock.OnNow = func(now time.Time) time.Time {
-			if s != nil {
-				parked = append(parked, s.Len())
+			if f != nil {
+				parked = append(parked, f.Len())
 			}
 			return now
 		}
-		s = build(Options{Clock: clock})
-		require.NoError(t, s.add(11, kit.Ignore))
+		f = build(Options{Clock: clock})
+		require.NoError(t, f.add(11, kit.Ignore))
 		require.Greater(t, len(parked), 1)
-		require.Equal(t, 0, parked[0], "by this reading the deadline is set")
+		require.Equal(t, 0, parked[0], "Add must read the clock for the deadline before it parks the request")
 		for _, n := range parked[1:] {
-			require.Equal(t, 1, n, "the timer is armed for what is not parked yet")
+			require.Equal(t, 1, n, "the timer was armed before the request was parked")
 		}
 	})
 }
 
-func TestSweeper_IdleListIsWokenAtMostOnceMore(t *testing.T) {
+func TestTimer_FiresAtMostOnceAfterTheListBecomesEmpty(t *testing.T) {
 	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock})
-	require.Zero(t, clock.Armed(), "nothing was ever parked")
+	require.Zero(t, clock.Armed(), "a new list must not arm a timer")
 	for range 5 {
 		fired := clock.TimersFired.Load()
 		for i := range 100 {
@@ -79,7 +80,7 @@ func TestSweeper_IdleListIsWokenAtMostOnceMore(t *testing.T) {
 	}
 }
 
-func TestSweep_ByHandLeavesTheTimerArmed(t *testing.T) {
+func TestSweep_LeavesTheTimerArmed(t *testing.T) {
 	clock := kit.NewHookedClock()
 	var outs kit.Recorder[int]
 	l := New[int](Options{Clock: clock})
@@ -94,15 +95,16 @@ func TestSweep_ByHandLeavesTheTimerArmed(t *testing.T) {
 	require.LessOrEqual(t, clock.TimersFired.Load(), int32(2))
 }
 
-// A sweep by hand has done what the timer was armed for, so that the timer fires for nothing, while the clock stands still.
-func TestSweep_ByHandMakesNothingLateThatTheTimerHasToDo(t *testing.T) {
+// Sweep settles the entry for which the timer was armed, so the timer then fires with nothing due.
+// The next entry must still settle on time, a nanosecond later.
+func TestSweep_DoesNotDelayTheTimersNextDeadline(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	l, settled := New[int](Options{Clock: clock}), 0
-	note := func(Tally) { settled++ }
-	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, OnSettled(time.Millisecond, note)))
+	onSettled := func(Tally) { settled++ }
+	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, OnSettled(time.Millisecond, onSettled)))
 	require.NoError(t, l.Add(2, kit.MajorityOf3, kit.Ignore, Timeout(time.Millisecond)))
 	clock.Advance(time.Millisecond)
-	require.NoError(t, l.Add(2, kit.MajorityOf3, kit.Ignore, OnSettled(1, note)))
+	require.NoError(t, l.Add(2, kit.MajorityOf3, kit.Ignore, OnSettled(1, onSettled)))
 	l.FailAll(nil)
 	l.Sweep()
 	require.Equal(t, 1, settled)
@@ -110,49 +112,51 @@ func TestSweep_ByHandMakesNothingLateThatTheTimerHasToDo(t *testing.T) {
 	require.Equal(t, 2, settled)
 }
 
-// A timer that fires for nothing, or finds work, over and over puts off nothing that is parked.
-func TestSweeper_WhatEndsBesideAnEntryDoesNotMakeItLate(t *testing.T) {
+// The list backs off from a faulty timer that keeps firing early. Here the timer fires 60 times in
+// quick succession for other entries, which must not trigger that backoff.
+func TestTimer_FrequentFiringsDoNotDelayAnotherTimeout(t *testing.T) {
 	const rounds = 60
-	for name, round := range map[string]func(s *kit.KeyedFixture, key string){
-		"the timer finds nothing, later each time": func(s *kit.KeyedFixture, key string) {
-			require.NoError(t, s.Add(key, kit.MajorityOf3, kit.Ignore, Timeout(1)))
-			require.True(t, s.Complete(key, nil))
-			s.Clock.Advance(1)
+	for name, round := range map[string]func(f *kit.KeyedFixture, key string){
+		"a request completes before the timer fires": func(f *kit.KeyedFixture, key string) {
+			require.NoError(t, f.Add(key, kit.MajorityOf3, kit.Ignore, Timeout(1)))
+			require.True(t, f.Complete(key, nil))
+			f.Clock.Advance(1)
 		},
-		"a callback": func(s *kit.KeyedFixture, key string) {
-			require.NoError(t, s.Add(key, kit.MajorityOf3, kit.Ignore))
-			require.True(t, s.Extend(key, 0))
-			s.Clock.Advance(0)
+		"an Add times out": func(f *kit.KeyedFixture, key string) {
+			require.NoError(t, f.Add(key, kit.MajorityOf3, kit.Ignore))
+			require.True(t, f.Extend(key, 0))
+			f.Clock.Advance(0)
 		},
-		"a Wait": func(s *kit.KeyedFixture, key string) {
-			wait := startWait(s, t.Context(), key, kit.MajorityOf3, nil)
-			require.True(t, s.Extend(key, 0))
-			s.Clock.Advance(0)
+		"a Wait times out": func(f *kit.KeyedFixture, key string) {
+			wait := startWait(f, t.Context(), key, kit.MajorityOf3, nil)
+			require.True(t, f.Extend(key, 0))
+			f.Clock.Advance(0)
 			<-wait.returned
 		},
-		"an entry that settles": func(s *kit.KeyedFixture, key string) {
-			require.True(t, s.Fail("settles "+key, nil))
-			s.Clock.Advance(0)
+		"an entry settles": func(f *kit.KeyedFixture, key string) {
+			require.True(t, f.Fail("settles "+key, nil))
+			f.Clock.Advance(0)
 		},
 	} {
-		s := kit.NewKeyedFixture(Options{})
+		f := kit.NewKeyedFixture(Options{})
 		for i := range rounds {
-			require.NoError(t, s.Add(fmt.Sprint("settles ", i), kit.MajorityOf3, kit.Ignore, OnSettled(1, func(Tally) {}), Timeout(Forever)))
+			require.NoError(t, f.Add(fmt.Sprint("settles ", i), kit.MajorityOf3, kit.Ignore, OnSettled(1, func(Tally) {}), Timeout(Forever)))
 		}
-		s.Clock.Advance(1)
+		f.Clock.Advance(1)
 		ended := time.Duration(0)
-		require.NoError(t, s.Add("k", kit.MajorityOf3, func(Outcome[string]) { ended = s.Clock.Now().Sub(kit.StartTime) }, Timeout(time.Millisecond)))
+		require.NoError(t, f.Add("k", kit.MajorityOf3, func(Outcome[string]) { ended = f.Clock.Now().Sub(kit.StartTime) }, Timeout(time.Millisecond)))
 		for i := range rounds {
-			round(s, fmt.Sprint(i))
+			round(f, fmt.Sprint(i))
 		}
-		s.Clock.Advance(time.Hour)
+		f.Clock.Advance(time.Hour)
 		require.Equal(t, time.Millisecond+1, ended, name)
 	}
 }
 
-// What has ended settles at the next sweep if its time was over. If every member answers before that, the timer fires
-// for nothing, while the clock stands still.
-func TestSweeper_CallsThatHaveBecomeNeedlessMakeNothingLate(t *testing.T) {
+// An entry that ends after its OnSettled duration has passed arms the timer to fire immediately.
+// Here all members respond first, which settles the entry. The timer thus fires 60 times at the
+// same instant, with nothing due.
+func TestTimer_FiringsWithNothingDueDoNotDelayAnotherTimeout(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	l := New[int](Options{Clock: clock})
 	ended := time.Time{}
@@ -162,7 +166,7 @@ func TestSweeper_CallsThatHaveBecomeNeedlessMakeNothingLate(t *testing.T) {
 	clock.Advance(time.Millisecond)
 	require.NoError(t, l.Add(-1, kit.MajorityOf3, func(Outcome[int]) { ended = clock.Now() }, Timeout(10*time.Millisecond)))
 	for key := range 60 {
-		l.Complete(key, nil) // it could settle at once
+		l.Complete(key, nil) // arms the timer to settle the entry
 		for peer := range PeerID(3) {
 			l.Ack(key, peer+1)
 		}
@@ -173,55 +177,58 @@ func TestSweeper_CallsThatHaveBecomeNeedlessMakeNothingLate(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-func TestSweeper_TwoOwedFiresDoNotDelayTheNextDeadline(t *testing.T) {
+// The timer expires twice before its function runs for the first time. After both calls of that
+// function, the timer must be armed for the remaining request.
+func TestTimer_TwoPendingFiringsDoNotDelayTheNextDeadline(t *testing.T) {
 	clock := kit.NewHookedClock()
-	waiting, due := false, time.Duration(0)
-	clock.OnTimerCall = func(call kit.TimerCall, d time.Duration, _ func(time.Duration) bool) bool { // it fires by hand alone
-		waited := waiting
-		waiting, due = call != kit.TimerStop, clock.FakeClock.Now().Sub(kit.StartTime)+d
-		return waited
+	armed, due := false, time.Duration(0)
+	// The hook only records the timer's state. The test fires the timer itself.
+	clock.OnTimerCall = func(call kit.TimerCall, d time.Duration, _ func(time.Duration) bool) bool {
+		wasArmed := armed
+		armed, due = call != kit.TimerStop, clock.FakeClock.Now().Sub(kit.StartTime)+d
+		return wasArmed
 	}
-	late := time.Duration(0) // how much too early the next reading is
+	staleBy := time.Duration(0) // subtracted from the next result of Now
 	clock.OnNow = func(now time.Time) time.Time {
-		defer func() { late = 0 }()
-		return now.Add(-late)
+		defer func() { staleBy = 0 }()
+		return now.Add(-staleBy)
 	}
 	l := New[int](Options{Clock: clock})
 	require.NoError(t, l.Add(3, External(), kit.Ignore, Timeout(510*time.Millisecond)))
 	require.NoError(t, l.Add(1, External(), kit.Ignore, Timeout(10*time.Millisecond)))
 	clock.Advance(10 * time.Millisecond)
-	waiting = false             // the timer has fired, its sweep is on its way
-	late = 6 * time.Millisecond // of an Add that was held up since 4 ms
+	armed = false                  // the timer has expired, but its function has not run yet
+	staleBy = 6 * time.Millisecond // as if the next Add read the clock at 4 ms, and then stalled
 	require.NoError(t, l.Add(2, External(), kit.Ignore, Timeout(5*time.Millisecond)))
-	waiting = false
+	armed = false
 	clock.RunTimerFunc()
 	clock.RunTimerFunc()
 	require.Equal(t, 1, l.Len())
-	require.True(t, waiting)
+	require.True(t, armed)
 	require.Equal(t, 510*time.Millisecond, due)
 }
 
-func TestSweeper_AFakeClockThatMovesDuringEachArmingIsNotLate(t *testing.T) {
+func TestTimer_IsOnTimeIfTheClockAdvancesWhileItIsBeingArmed(t *testing.T) {
 	for _, c := range []struct {
-		timeout time.Duration
-		moves   int // as many as the list makes up for
+		timeout  time.Duration
+		advances int // how often the clock advances during Add; the list corrects for up to 7
 	}{{time.Minute, 7}, {1, 1}} {
 		clock := kit.NewHookedClock()
-		still, moves := 0, 0
+		readingsToSkip, advances := 0, 0
 		clock.OnNow = func(now time.Time) time.Time {
-			if still > 0 {
-				still--
-			} else if moves > 0 { // another goroutine advances it right after this reading
-				moves--
+			if readingsToSkip > 0 {
+				readingsToSkip--
+			} else if advances > 0 { // as if another goroutine advanced the clock just after Now
+				advances--
 				clock.FakeClock.Advance(time.Second)
 			}
 			return now
 		}
 		l := New[int](Options{Clock: clock, Timeout: c.timeout})
 		var outs kit.Recorder[int]
-		still, moves = 1, c.moves // the first reading is that of the Add
+		readingsToSkip, advances = 1, c.advances // Add's first reading sets the deadline
 		require.NoError(t, l.Add(1, External(), outs.Record))
-		require.Zero(t, moves)
+		require.Zero(t, advances)
 		next, armed := clock.Next()
 		require.True(t, armed)
 		require.Equal(t, max(0, c.timeout-clock.FakeClock.Now().Sub(kit.StartTime)), next)
@@ -230,13 +237,13 @@ func TestSweeper_AFakeClockThatMovesDuringEachArmingIsNotLate(t *testing.T) {
 	}
 }
 
-func TestSweeper_AddRacingItLosesNoDeadline(t *testing.T) {
+func TestTimer_RequestAddedWhileTheClockAdvancesStillExpires(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	l := New[int](Options{Clock: clock})
 	var called, key int32
 	kit.Race(kit.Rounds(100_000), func() { key++ }, func() {
 		clock.Advance(time.Millisecond)
-		require.Zero(t, l.Len(), "nobody wakes up for it any more")
+		require.Zero(t, l.Len(), "the request is still parked after its deadline")
 		require.Equal(t, key, atomic.LoadInt32(&called))
 	},
 		func() {
@@ -248,46 +255,46 @@ func TestSweeper_AddRacingItLosesNoDeadline(t *testing.T) {
 	kit.CheckCounters(t, l)
 }
 
-// A sweep has entries to end. What is parked after it has looked, and before it arms the timer for the rest, must
-// not be forgotten: nobody else will arm the timer.
-func TestAddBesideASweepThatEndsOthersHasItsDeadline(t *testing.T) {
+// A sweep expires eight requests while another is added. The Add may come after the sweep has
+// scanned the list, and before the sweep rearms the timer. The timer must cover the new deadline.
+func TestTimer_RequestAddedDuringASweepStillExpires(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		f := build(Options{Shards: quick.FullOrShort(128, 8)})
 		var expired atomic.Int32
-		note := func(Outcome[int]) { expired.Add(1) }
+		done := func(Outcome[int]) { expired.Add(1) }
 		var err error
 		first, second := alignRacers(
-			func() { err = f.add(100, note, Timeout(time.Millisecond)) }, func() { f.clock.Advance(time.Millisecond) })
+			func() { err = f.add(100, done, Timeout(time.Millisecond)) }, func() { f.clock.Advance(time.Millisecond) })
 		kit.Race(kit.Rounds(40_000), func() {
 			expired.Store(0)
 			for key := range 8 {
-				require.NoError(t, f.add(11+key, note, Timeout(time.Millisecond)))
+				require.NoError(t, f.add(11+key, done, Timeout(time.Millisecond)))
 			}
 		}, func() {
 			require.NoError(t, err)
 			f.clock.Advance(time.Millisecond)
-			require.EqualValues(t, 9, expired.Load(), "a deadline without a timer")
+			require.EqualValues(t, 9, expired.Load(), "a request did not expire at its deadline")
 			require.Zero(t, f.clock.Armed())
 		}, first, second)
 		f.checkIdle(t)
 	})
 }
 
-// Both find that the timer has to be armed earlier. The later deadline must not have the last word.
-func TestTwoAddsAtOnceArmTheTimerForTheEarlier(t *testing.T) {
+// Both Adds need to arm the timer. The later deadline must not overwrite the earlier one.
+func TestTimer_ConcurrentAddsArmItForTheEarlierDeadline(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		f := build(Options{Shards: quick.FullOrShort(128, 8)})
 		var errs [2]error
-		var soon atomic.Int32
+		var earlierExpired atomic.Int32
 		first, second := alignRacers(
 			func() {
-				errs[0] = f.add(11, func(Outcome[int]) { soon.Add(1) }, Timeout(time.Millisecond))
+				errs[0] = f.add(11, func(Outcome[int]) { earlierExpired.Add(1) }, Timeout(time.Millisecond))
 			},
 			func() { errs[1] = f.add(12, kit.Ignore[int], Timeout(time.Second)) })
-		kit.Race(kit.Rounds(40_000), func() { soon.Store(0) }, func() {
+		kit.Race(kit.Rounds(40_000), func() { earlierExpired.Store(0) }, func() {
 			require.Equal(t, [2]error{}, errs)
 			f.clock.Advance(time.Millisecond)
-			require.EqualValues(t, 1, soon.Load(), "the earlier one waits for the later one's timer")
+			require.EqualValues(t, 1, earlierExpired.Load(), "the request with the earlier deadline did not expire on time")
 			f.clock.Advance(time.Second)
 			require.Zero(t, f.clock.Armed())
 		}, first, second)
@@ -295,8 +302,8 @@ func TestTwoAddsAtOnceArmTheTimerForTheEarlier(t *testing.T) {
 	})
 }
 
-// The race detector sees anything that the two calls share without a lock.
-func TestTimerThatFiresTwiceAtOnce(t *testing.T) {
+// Under -race, this test also detects any state that the two sweeps share without a lock.
+func TestTimer_ConcurrentEarlyFiringsKeepTheDeadline(t *testing.T) {
 	clock := kit.NewHookedClock()
 	list := New[int](Options{Clock: clock, Shards: 1})
 	require.NoError(t, list.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(time.Hour)))

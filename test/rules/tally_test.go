@@ -26,15 +26,15 @@ func TestTally_ZeroIsEmpty(t *testing.T) {
 	require.ErrorIs(t, tally.Quorum().Err(), ErrInvalidQuorum)
 }
 
-func TestTally_ResponsesInOrderOfArrivalAndNilIsNone(t *testing.T) {
-	for name, rule := range map[string]Quorum{"small": All(1, 2, 3, 4), "wide": AtLeast(4, kit.PeerRange(1, 100)...)} {
+func TestTally_ResponsesAreInOrderOfArrivalAndOmitNilPayloads(t *testing.T) {
+	for name, quorum := range map[string]Quorum{"few members": All(1, 2, 3, 4), "many members": AtLeast(4, kit.PeerRange(1, 100)...)} {
 		var outs kit.Recorder[int]
 		var nilPointer *int
 		l := New[int](Options{Timeout: time.Hour})
-		require.NoError(t, l.Add(1, rule, outs.Record))
+		require.NoError(t, l.Add(1, quorum, outs.Record))
 		l.AckWith(1, 3, "three")
 		l.AckWith(1, 1, nil)
-		l.AckWith(1, 4, nilPointer) // is something
+		l.AckWith(1, 4, nilPointer) // a typed nil counts as a payload
 		l.AckWith(1, 2, 2)
 		var peers []PeerID
 		var payloads []any
@@ -45,23 +45,23 @@ func TestTally_ResponsesInOrderOfArrivalAndNilIsNone(t *testing.T) {
 		require.Equal(t, []PeerID{3, 4, 2}, peers, name)
 		require.Equal(t, []any{"three", nilPointer, 2}, payloads, name)
 		for range out.Tally.Responses() {
-			break // leaving a loop is fine
+			break // the runtime panics if the iterator continues after this
 		}
 		require.Equal(t, []PeerID{1, 2, 3, 4}, slices.Collect(out.Tally.Acked()))
 		require.NoError(t, l.Close())
 	}
 }
 
-func TestResponses_HaveNamesAndTypes(t *testing.T) {
-	s, got, roster := kit.NewKeyedFixture(Options{}), new(kit.Recorder[string]), cityRoster()
-	require.NoError(t, s.Add("k", All(1, 2, 3), got.Record))
-	s.AckWith("k", 3, 30)
-	s.AckWith("k", 1, 10)
-	s.Ack("k", 2)
+func TestResponses_YieldsRosterNamesAndTypedPayloads(t *testing.T) {
+	f, got, roster := kit.NewKeyedFixture(Options{}), new(kit.Recorder[string]), cityRoster()
+	require.NoError(t, f.Add("k", All(1, 2, 3), got.Record))
+	f.AckWith("k", 3, 30)
+	f.AckWith("k", 1, 10)
+	f.Ack("k", 2)
 	tally := got.TakeOne(t).Tally
 	assert.Equal(t, map[string]int{"ams": 10, "lon": 30}, maps.Collect(Responses[int](tally, roster)))
 	for name := range Responses[any](tally, roster) {
-		assert.Equal(t, "lon", name, "in order of arrival")
+		assert.Equal(t, "lon", name, "the first response to arrive must be yielded first")
 		break
 	}
 	assert.PanicsWithValue(t, "waitlist: Responses: the payload of peer lon is int, not fmt.Stringer", func() {
@@ -72,7 +72,7 @@ func TestResponses_HaveNamesAndTypes(t *testing.T) {
 	assert.Equal(t, "3", roster.Label(3))
 }
 
-func TestTally_RefusedAreThoseWhoStillRefuse(t *testing.T) {
+func TestTally_RefusedOmitsAPeerThatAckedAfterItsNack(t *testing.T) {
 	var outs kit.Recorder[int]
 	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
@@ -93,27 +93,27 @@ func TestTally_RefusedAreThoseWhoStillRefuse(t *testing.T) {
 	require.Equal(t, PeerID(2), peer)
 }
 
-func TestTally_EndIsThatOfTheOutcome(t *testing.T) {
-	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, w bulkEnding) {
-		s, got := build(Options{}), new(kit.Recorder[int])
-		s.park(t, 11, got.Record)
-		w.run(s)
+func TestTally_EndReportsHowTheEntryEnded(t *testing.T) {
+	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, ending bulkEnding) {
+		f, got := build(Options{}), new(kit.Recorder[int])
+		f.park(t, 11, got.Record)
+		ending.run(f)
 		tally := got.TakeOne(t).Tally
-		require.Equal(t, w.end, tally.End())
-		require.Equal(t, w.end == EndUnreachable, tally.Cause() != nil)
+		require.Equal(t, ending.end, tally.End())
+		require.Equal(t, ending.end == EndUnreachable, tally.Cause() != nil)
 	})
 }
 
-func TestTally_EndIsZeroForAWaiterThatLeavesEarly(t *testing.T) {
-	s, got := kit.NewKeyedFixture(Options{}), new(kit.Recorder[string])
-	s.Park(t, "k", got.Record)
-	require.NoError(t, s.Join("k", kit.Ignore))
-	s.Session.End(nil)
-	s.Complete("k", nil)
+func TestTally_EndIsZeroForARequestThatLeavesItsEntryEarly(t *testing.T) {
+	f, got := kit.NewKeyedFixture(Options{}), new(kit.Recorder[string])
+	f.Park(t, "k", got.Record)
+	require.NoError(t, f.Join("k", kit.Ignore))
+	f.Session.End(nil)
+	f.Complete("k", nil)
 	require.Zero(t, got.TakeOne(t).Tally.End())
 }
 
-func TestTally_OnOneLine(t *testing.T) {
+func TestTally_StringPutsAMultilineErrorOnOneLine(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
 	require.NoError(t, l.Add(1, All(1, 2, 3), func(out Outcome[int]) {
 		require.Equal(t, "3 of {1 2 3}: acked [1], 2 refused (disk full; log full)", out.Tally.String())
@@ -122,8 +122,7 @@ func TestTally_OnOneLine(t *testing.T) {
 	l.Nack(1, 2, errors.Join(errors.New("disk full"), errors.New("log full")))
 }
 
-// A loop over a tally may be left at any time; a tally without a rule has nobody in it.
-func TestTally_LoopsMayBeLeft(t *testing.T) {
+func TestTally_IteratorsStopAtBreak(t *testing.T) {
 	var outs kit.Recorder[int]
 	l := New[int](Options{Timeout: time.Hour})
 	l.PeerDown(5, kit.ErrTest)
@@ -133,7 +132,7 @@ func TestTally_LoopsMayBeLeft(t *testing.T) {
 	l.AckWith(1, 3, "payload")
 	require.True(t, l.Fail(1, kit.ErrTest))
 	tally := outs.TakeOne(t).Tally
-	for n := 1; n <= 2; n++ { // the second refusal is that of the peer that is down
+	for n := 1; n <= 2; n++ { // Refused yields the nack first, and then the peer that is down
 		seen := 0
 		for range tally.Refused() {
 			if seen++; seen == n {
@@ -151,48 +150,49 @@ func TestTally_LoopsMayBeLeft(t *testing.T) {
 		break
 	}
 	for range (Tally{}).Acked() {
-		t.Fatal("nobody is in it")
+		t.Fatal("the zero Tally must not yield a peer")
 	}
 	require.NoError(t, l.Close())
 }
 
-func TestTally_DoesNotChangeUnderItsReader(t *testing.T) {
-	for name, rule := range map[string]Quorum{"small": Majority(kit.PeerRange(1, 40)...), "wide": Majority(kit.PeerRange(1, 80)...)} {
+func TestTally_IsAnImmutableSnapshot(t *testing.T) {
+	for name, quorum := range map[string]Quorum{"few members": Majority(kit.PeerRange(1, 40)...), "many members": Majority(kit.PeerRange(1, 80)...)} {
 		l := New[int](Options{ManualSweep: true})
-		require.NoError(t, l.Add(1, rule, kit.Ignore))
-		type shot struct{ acked, refused, responses int }
+		require.NoError(t, l.Add(1, quorum, kit.Ignore))
+		type counts struct{ acked, refused, responses int }
 		var tallies []Tally
-		var want []shot
-		look := func(tally Tally) shot {
-			return shot{len(slices.Collect(tally.Acked())), len(maps.Collect(tally.Refused())), len(maps.Collect(tally.Responses()))}
+		var want []counts
+		countsOf := func(tally Tally) counts {
+			return counts{len(slices.Collect(tally.Acked())), len(maps.Collect(tally.Refused())), len(maps.Collect(tally.Responses()))}
 		}
 		for i := range PeerID(18) {
 			l.AckWith(1, 1+i, i)
 			l.Nack(1, 40-i, kit.ErrTest)
 			p, ok := l.Get(1)
 			require.True(t, ok)
-			tallies, want = append(tallies, p.Tally), append(want, look(p.Tally))
-			require.Equal(t, shot{int(i) + 1, int(i) + 1, int(i) + 1}, look(p.Tally), name)
+			tallies, want = append(tallies, p.Tally), append(want, countsOf(p.Tally))
+			require.Equal(t, counts{int(i) + 1, int(i) + 1, int(i) + 1}, countsOf(p.Tally), name)
 		}
 		l.FailAll(nil)
-		require.NoError(t, l.Add(1, All(7, 8), kit.Ignore)) // takes the slot
+		require.NoError(t, l.Add(1, All(7, 8), kit.Ignore)) // reuses the memory of the failed entry
 		l.AckWith(1, 7, "x")
 		for i, tally := range tallies {
-			require.Equal(t, want[i], look(tally))
+			require.Equal(t, want[i], countsOf(tally))
 		}
 	}
 }
 
-func TestTally_ManyMembersCountBeyondOneWord(t *testing.T) {
+// The responses of up to 64 members fit in the bits of one word. Larger quorums need more words.
+func TestTally_CountsResponsesOfMoreThan64Members(t *testing.T) {
 	for _, n := range []int{63, 64, 65, 130, 200}[:quick.FullOrShort(5, 3)] {
 		peers := kit.PeerRange(7, n)
-		for name, rule := range map[string]Quorum{"majority": Majority(peers...), "all": All(peers...), "any": AtLeast(1, peers...)} {
+		for name, quorum := range map[string]Quorum{"majority": Majority(peers...), "all": All(peers...), "any": AtLeast(1, peers...)} {
 			var outs kit.Recorder[int]
 			l := New[int](Options{Timeout: time.Hour, Capacity: 1})
 			need := map[string]int{"majority": n/2 + 1, "all": n, "any": 1}[name]
 
-			require.NoError(t, l.Add(1, rule, outs.Record))
-			for i := range need { // from the last word on
+			require.NoError(t, l.Add(1, quorum, outs.Record))
+			for i := range need { // the peers with the highest ids ack first
 				peer := peers[n-1-i]
 				if i < need-1 {
 					if name != "all" {
@@ -212,7 +212,7 @@ func TestTally_ManyMembersCountBeyondOneWord(t *testing.T) {
 			require.Equal(t, peers[n-need:], slices.Collect(out.Tally.Acked()))
 			require.Len(t, slices.Collect(out.Tally.Missing()), n-need)
 
-			require.NoError(t, l.Add(1, rule, outs.Record))
+			require.NoError(t, l.Add(1, quorum, outs.Record))
 			spare := n - need
 			for i := range spare {
 				require.Equal(t, AckCounted, l.Nack(1, peers[i], kit.ErrTest))
@@ -227,14 +227,14 @@ func TestTally_ManyMembersCountBeyondOneWord(t *testing.T) {
 	}
 }
 
-func TestTally_CallbackSeesAtLeastTheQuorumAndEveryPayload(t *testing.T) {
-	for name, peers := range map[string][]PeerID{"three": {1, 2, 3}, "wide": kit.PeerRange(0, 70)} {
+func TestTally_AfterConcurrentAcksHasExactlyTheQuorumAndItsPayloads(t *testing.T) {
+	for name, peers := range map[string][]PeerID{"three members": {1, 2, 3}, "many members": kit.PeerRange(0, 70)} {
 		t.Run(name, func(t *testing.T) {
 			need := 2
-			if name == "wide" {
+			if name == "many members" {
 				need = 5
 			}
-			rule := AtLeast(need, peers...)
+			quorum := AtLeast(need, peers...)
 			l := New[int](Options{ManualSweep: true})
 			var tally Tally
 			var racers []func()
@@ -242,7 +242,7 @@ func TestTally_CallbackSeesAtLeastTheQuorumAndEveryPayload(t *testing.T) {
 				racers = append(racers, func() { l.AckWith(1, peer, peer) })
 			}
 			kit.Race(kit.Rounds(20_000), func() {
-				require.NoError(t, l.Add(1, rule, func(out Outcome[int]) { tally = out.Tally }))
+				require.NoError(t, l.Add(1, quorum, func(out Outcome[int]) { tally = out.Tally }))
 			}, func() {
 				acked := slices.Collect(tally.Acked())
 				require.Len(t, acked, need)

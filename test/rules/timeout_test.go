@@ -15,7 +15,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestClock_StopsExactlyAtTheDeadline(t *testing.T) {
+func TestTimeout_ExpiresExactlyAtTheDeadline(t *testing.T) {
 	for _, timeout := range []time.Duration{1, 999, time.Microsecond, time.Millisecond, 10 * time.Second, time.Hour, 24 * 365 * 100 * time.Hour} {
 		for _, added := range []time.Duration{0, 1, time.Second, 1<<40 - 1} {
 			var outs kit.Recorder[int]
@@ -24,7 +24,7 @@ func TestClock_StopsExactlyAtTheDeadline(t *testing.T) {
 			clock.Advance(added)
 			require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record, Timeout(timeout)))
 			clock.Advance(timeout - 1)
-			require.Empty(t, outs.Take(), "%v after %v", timeout, added)
+			require.Empty(t, outs.Take(), "a timeout of %v, added at %v, expired early", timeout, added)
 			require.Equal(t, 1, l.Len())
 
 			clock.Advance(1)
@@ -32,8 +32,8 @@ func TestClock_StopsExactlyAtTheDeadline(t *testing.T) {
 			out := outs.TakeOne(t)
 			require.Equal(t, EndTimedOut, out.End)
 			require.ErrorIs(t, out.Err, ErrTimeout)
-			require.LessOrEqual(t, clock.TimersFired.Load(), int32(2), "sweeps")
-			require.Zero(t, clock.Armed(), "nothing is parked")
+			require.LessOrEqual(t, clock.TimersFired.Load(), int32(2), "the timer fired too often")
+			require.Zero(t, clock.Armed(), "an empty list must not rearm its timer")
 			require.Equal(t, AckUnknown, l.Ack(1, 1))
 			require.EqualValues(t, 1, l.Stats().AcksUnknown)
 			_, ok := l.Get(1)
@@ -43,13 +43,13 @@ func TestClock_StopsExactlyAtTheDeadline(t *testing.T) {
 	}
 }
 
-func TestDeadline_OfBothListsOnTheSystemClock(t *testing.T) {
+func TestTimeout_ExpiresOnTimeOnTheSystemClock(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		synctest.Test(t, func(t *testing.T) {
-			s := build(Options{Clock: SystemClock()})
+			f := build(Options{Clock: SystemClock()})
 			var outs kit.Recorder[int]
-			require.NoError(t, s.add(11, outs.Record))
-			require.NoError(t, s.add(12, outs.Record, Timeout(100*time.Millisecond)))
+			require.NoError(t, f.add(11, outs.Record))
+			require.NoError(t, f.add(12, outs.Record, Timeout(100*time.Millisecond)))
 			time.Sleep(100*time.Millisecond + 2*time.Millisecond)
 			synctest.Wait()
 			require.Equal(t, 12, outs.TakeOne(t).Key)
@@ -63,7 +63,7 @@ func TestDeadline_OfBothListsOnTheSystemClock(t *testing.T) {
 	})
 }
 
-func TestClock_NoTimeLeftIsRefused(t *testing.T) {
+func TestTimeout_ZeroOrNegativeRejectsTheRequest(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
 	for _, d := range []time.Duration{0, -1, math.MinInt64} {
 		require.ErrorIs(t, l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(d)), ErrTimeout)
@@ -71,8 +71,8 @@ func TestClock_NoTimeLeftIsRefused(t *testing.T) {
 	require.Zero(t, l.Len())
 }
 
-// finite returns the timeouts that come to an end within hours, sorted.
-func finite(timeouts []time.Duration) []time.Duration {
+// finiteTimeouts returns the timeouts in ascending order, without those that are close to Forever.
+func finiteTimeouts(timeouts []time.Duration) []time.Duration {
 	return slices.Sorted(func(yield func(time.Duration) bool) {
 		for _, d := range timeouts {
 			if d < math.MaxInt64/2 && !yield(d) {
@@ -82,7 +82,7 @@ func finite(timeouts []time.Duration) []time.Duration {
 	})
 }
 
-func TestClock_EachDeadlineComesOnItsOwn(t *testing.T) {
+func TestTimeout_EachRequestExpiresAtItsOwnDeadline(t *testing.T) {
 	orders := [][]time.Duration{
 		{10 * time.Second, 100 * time.Millisecond},
 		{math.MaxInt64, 10 * time.Second, 1, 100 * time.Millisecond, math.MaxInt64 - 1},
@@ -99,7 +99,7 @@ func TestClock_EachDeadlineComesOnItsOwn(t *testing.T) {
 				}, Timeout(timeout)))
 			}
 			clock.Advance(2 * time.Hour)
-			require.Equal(t, finite(timeouts), ended)
+			require.Equal(t, finiteTimeouts(timeouts), ended)
 			require.NoError(t, l.Close())
 		}
 	})
@@ -120,7 +120,7 @@ func TestClock_EachDeadlineComesOnItsOwn(t *testing.T) {
 					}, Timeout(timeout)))
 				}
 				time.Sleep(2 * time.Hour)
-				require.Len(t, ended.Take(), len(finite(timeouts)))
+				require.Len(t, ended.Take(), len(finiteTimeouts(timeouts)))
 				require.NoError(t, l.Close())
 				<-l.Done()
 			})
@@ -128,7 +128,7 @@ func TestClock_EachDeadlineComesOnItsOwn(t *testing.T) {
 	})
 }
 
-func TestClock_ShortTimeoutAmongLongOnesIsOnTime(t *testing.T) {
+func TestTimeout_ShortOneIsNotDelayedByLongerOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{})
 		start, ended := time.Now(), time.Duration(0)
@@ -145,38 +145,38 @@ func TestClock_ShortTimeoutAmongLongOnesIsOnTime(t *testing.T) {
 	})
 }
 
-func TestDeadline_EachOnItsOwnTimeAndTheTimerNoMoreOftenThanNeeded(t *testing.T) {
+func TestTimeout_MixedDurationsExpireOnTimeWithOneSweepPerDeadline(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
-		s := build(Options{Timeout: 10 * time.Second})
+		f := build(Options{Timeout: 10 * time.Second})
 		var log []string
-		note := func(out Outcome[int]) {
-			log = append(log, fmt.Sprint(out.Key, " ", out.End, " at ", s.clock.Now().Sub(kit.StartTime)))
+		record := func(out Outcome[int]) {
+			log = append(log, fmt.Sprint(out.Key, " ", out.End, " at ", f.clock.Now().Sub(kit.StartTime)))
 		}
-		require.NoError(t, s.add(11, note))
+		require.NoError(t, f.add(11, record))
 		for key, timeout := range []time.Duration{100 * time.Millisecond, math.MaxInt64, 1, math.MaxInt64 - 1, 50 * time.Millisecond} {
-			require.NoError(t, s.add(20+key, note, Timeout(timeout)))
+			require.NoError(t, f.add(20+key, record, Timeout(timeout)))
 		}
-		for i := range 20 { // later ones put off nothing
-			require.NoError(t, s.add(100+i, kit.Ignore))
-			s.clock.Advance(10 * time.Millisecond)
+		for i := range 20 { // requests with later deadlines must not delay the earlier ones
+			require.NoError(t, f.add(100+i, kit.Ignore))
+			f.clock.Advance(10 * time.Millisecond)
 		}
-		s.clock.Advance(10*time.Second - 201*time.Millisecond)
+		f.clock.Advance(10*time.Second - 201*time.Millisecond)
 		require.Equal(t, []string{"22 timed out at 1ns", "24 timed out at 50ms", "20 timed out at 100ms"}, log)
-		s.clock.Advance(time.Millisecond - 1)
-		require.Len(t, log, 3, "not before the deadline")
-		s.clock.Advance(1)
+		f.clock.Advance(time.Millisecond - 1)
+		require.Len(t, log, 3, "key 11 expired before its deadline")
+		f.clock.Advance(1)
 		require.Equal(t, "11 timed out at 10s", log[3])
-		s.clock.Advance(100 * 365 * 24 * time.Hour)
-		require.Equal(t, 2, s.Len(), "never is never")
-		require.LessOrEqual(t, s.clock.TimersFired.Load(), int32(25), "one for each deadline, and one for nothing")
-		require.Equal(t, 2, s.reachUpTo(1000))
-		s.clock.Advance(250 * 365 * 24 * time.Hour)
-		require.Zero(t, s.clock.Armed(), "an idle list arms no timer")
-		s.checkIdle(t)
+		f.clock.Advance(100 * 365 * 24 * time.Hour)
+		require.Equal(t, 2, f.Len(), "timeouts at or near Forever must not expire")
+		require.LessOrEqual(t, f.clock.TimersFired.Load(), int32(25), "the timer may fire once for each deadline, and once more")
+		require.Equal(t, 2, f.reachUpTo(1000))
+		f.clock.Advance(250 * 365 * 24 * time.Hour)
+		require.Zero(t, f.clock.Armed(), "an empty list must not rearm its timer")
+		f.checkIdle(t)
 	})
 }
 
-func TestClock_EntriesForEverKeepNoTimer(t *testing.T) {
+func TestTimeout_ForeverArmsNoTimer(t *testing.T) {
 	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock})
 	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(math.MaxInt64)))
@@ -184,7 +184,7 @@ func TestClock_EntriesForEverKeepNoTimer(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-func TestClock_TimeoutsSaturate(t *testing.T) {
+func TestTimeout_NearForeverDoesNotOverflow(t *testing.T) {
 	for _, never := range []time.Duration{math.MaxInt64, math.MaxInt64 - 1, math.MaxInt64 - 1e9} {
 		clock := kit.NewHookedClock()
 		l := New[int](Options{Clock: clock, Timeout: never})
@@ -192,11 +192,11 @@ func TestClock_TimeoutsSaturate(t *testing.T) {
 			require.NoError(t, l.Add(2*i, kit.MajorityOf3, kit.Ignore))
 			require.NoError(t, l.Add(2*i+1, kit.MajorityOf3, kit.Ignore, Timeout(never)))
 			clock.Advance(24 * 365 * time.Hour)
-			require.Zero(t, l.Sweep(), "%v is over after %d years", never, i+1)
+			require.Zero(t, l.Sweep(), "a timeout of %v expired after %d years", never, i+1)
 		}
 		for p := range l.All() {
 			require.True(t, p.Deadline.After(p.Since.AddDate(200, 0, 0)), "%v", p.Deadline)
-			require.True(t, never != Forever || p.Deadline.Equal(p.Since.Add(Forever)), "%v: since plus timeout, whenever it was added", p.Deadline)
+			require.True(t, never != Forever || p.Deadline.Equal(p.Since.Add(Forever)), "the deadline %v must be Since plus Forever", p.Deadline)
 		}
 		require.NoError(t, l.Close())
 		<-l.Done()
@@ -204,9 +204,7 @@ func TestClock_TimeoutsSaturate(t *testing.T) {
 	}
 }
 
-// While an entry is parked another goroutine advances the clock. Wherever that falls, the entry expires at its
-// deadline, and not when the clock moves the next time.
-func TestDeadlineIsExactWhileTheClockIsAdvanced(t *testing.T) {
+func TestTimeout_IsExactIfTheClockAdvancesDuringAdd(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		f := build(Options{Shards: quick.FullOrShort(128, 8)})
 		var since, at time.Time

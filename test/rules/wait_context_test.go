@@ -16,17 +16,17 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestWait_EndsWithItsContextAndWithNothingElse(t *testing.T) {
+func TestWait_OnBothListsIsCanceledOrRejectedWhenItsContextEnds(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		synctest.Test(t, func(t *testing.T) {
-			s := build(Options{Capacity: 1, Clock: SystemClock()})
+			f := build(Options{Capacity: 1, Clock: SystemClock()})
 			cause := errors.New("client hung up")
 			ctx, cancel := context.WithCancelCause(t.Context())
 			var out Outcome[int]
 			var err error
-			go func() { out, err = s.wait(ctx, 15) }()
+			go func() { out, err = f.wait(ctx, 15) }()
 			synctest.Wait()
-			require.Equal(t, 1, s.Len())
+			require.Equal(t, 1, f.Len())
 			cancel(cause)
 			synctest.Wait()
 			require.Equal(t, EndCanceled, out.End)
@@ -34,41 +34,41 @@ func TestWait_EndsWithItsContextAndWithNothingElse(t *testing.T) {
 			require.Equal(t, err, out.Err)
 			require.ErrorIs(t, err, context.Canceled)
 			require.ErrorIs(t, err, cause)
-			require.NotErrorIs(t, err, ErrNotParked, "it was parked")
-			require.Zero(t, s.Len(), "and is gone")
+			require.NotErrorIs(t, err, ErrNotParked, "a request that was parked must not look rejected")
+			require.Zero(t, f.Len(), "the canceled request must be removed")
 
 			begun := time.Now()
-			hour, stop := context.WithTimeout(t.Context(), time.Hour)
+			hourCtx, stop := context.WithTimeout(t.Context(), time.Hour)
 			defer stop()
 			go func() {
 				time.Sleep(time.Minute)
-				for p := range s.All() {
+				for p := range f.All() {
 					assert.Greater(t, p.Deadline.Sub(begun), 100*365*24*time.Hour)
 				}
 			}()
-			out, err = s.wait(hour, 15)
-			require.Equal(t, time.Hour, time.Since(begun), "its ctx alone bounds it")
+			out, err = f.wait(hourCtx, 15)
+			require.Equal(t, time.Hour, time.Since(begun), "the context's deadline must replace Options.Timeout")
 			require.Equal(t, EndCanceled, out.End)
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 			require.NotErrorIs(t, err, ErrTimeout)
-			out, err = s.wait(hour, 15)
-			require.Zero(t, out.End, "over before it was parked")
+			out, err = f.wait(hourCtx, 15)
+			require.Zero(t, out.End, "a Wait whose context has expired must be rejected")
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 			require.ErrorIs(t, err, ErrNotParked)
-			require.EqualValues(t, 2, s.Stats().Canceled)
+			require.EqualValues(t, 2, f.Stats().Canceled)
 
-			require.Zero(t, s.reachUpTo(15), "nobody is bothered by what comes too late")
-			require.NoError(t, s.Close())
-			out, err = s.wait(t.Context(), 17)
+			require.Zero(t, f.reachUpTo(15), "a late response must not find a canceled request")
+			require.NoError(t, f.Close())
+			out, err = f.wait(t.Context(), 17)
 			require.Zero(t, out.End)
 			require.ErrorIs(t, err, ErrClosed)
 			require.ErrorIs(t, err, ErrNotParked)
-			s.checkIdle(t)
+			f.checkIdle(t)
 		})
 	})
 }
 
-func TestWait_EndsWithItsContext(t *testing.T) {
+func TestWait_CanceledByItsContextReturnsTheCauseAndFreesTheKey(t *testing.T) {
 	cause := errors.New("the client hung up")
 	for name, begin := range map[string]func() (context.Context, context.CancelFunc){
 		"deadline": func() (context.Context, context.CancelFunc) {
@@ -92,45 +92,44 @@ func TestWait_EndsWithItsContext(t *testing.T) {
 				require.Equal(t, out.Err, err)
 				require.ErrorIs(t, err, ctx.Err())
 				require.ErrorIs(t, err, cause)
-				require.NotErrorIs(t, err, ErrNotParked, "the peers may have it")
+				require.NotErrorIs(t, err, ErrNotParked, "a request that was sent must not look rejected")
 				require.Equal(t, map[PeerID]any{1: "one"}, maps.Collect(out.Tally.Responses()))
 				require.Zero(t, s.Len())
 				require.EqualValues(t, 1, l.Stats().Canceled)
-				require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore), "key and place are free")
+				require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore), "the key and the capacity must be free")
 				require.NoError(t, l.Close())
 			})
 		})
 	}
 }
 
-func TestWait_IsRefusedIfItsContextIsOver(t *testing.T) {
+func TestWait_IsRejectedIfItsContextHasEnded(t *testing.T) {
 	cause := errors.New("cause")
 	ctx, cancel := context.WithCancelCause(context.Background())
 	cancel(cause)
 	l := New[int](Options{Timeout: time.Hour})
-	out, err := l.Wait(ctx, 1, Quorum{}, func() error { t.Error("sent"); return nil })
+	out, err := l.Wait(ctx, 1, Quorum{}, func() error { t.Error("a rejected Wait must not call send"); return nil })
 	require.Equal(t, Outcome[int]{Key: 1, Err: err}, out)
 	require.ErrorIs(t, err, ErrNotParked)
 	require.ErrorIs(t, err, context.Canceled)
 	require.ErrorIs(t, err, cause)
-	require.NotErrorIs(t, err, ErrInvalidQuorum, "the context is asked first")
+	require.NotErrorIs(t, err, ErrInvalidQuorum, "the context must be checked before the quorum")
 	require.EqualValues(t, 1, l.Stats().Refused)
 	require.Zero(t, l.Stats().Added)
 }
 
-// A ctx of an hour bounds a Wait that asked for no Timeout. The sweeper has no part in it.
-func TestWait_ItsContextAloneBoundsIt(t *testing.T) {
+func TestWait_ContextDeadlineReplacesTheListTimeoutUnlessAnOptionCapsIt(t *testing.T) {
 	for name, c := range map[string]struct {
 		options []AddOption
-		ctx     time.Duration // 0: no deadline
+		ctx     time.Duration // the context's timeout, or 0 for none
 		want    time.Duration
 		end     End
 	}{
-		"ctx alone":   {nil, time.Hour, time.Hour, EndCanceled},
-		"no deadline": {nil, 0, 10 * time.Second, EndTimedOut},
-		"Timeout":     {[]AddOption{Timeout(time.Minute)}, time.Hour, time.Minute, EndTimedOut},
-		"OrJoin":      {[]AddOption{OrJoin()}, time.Hour, 10 * time.Second, EndTimedOut},
-		"both":        {[]AddOption{OrJoin(), Timeout(Forever)}, time.Hour, time.Hour, EndCanceled},
+		"no options":         {nil, time.Hour, time.Hour, EndCanceled},
+		"no deadline":        {nil, 0, 10 * time.Second, EndTimedOut},
+		"Timeout":            {[]AddOption{Timeout(time.Minute)}, time.Hour, time.Minute, EndTimedOut},
+		"OrJoin":             {[]AddOption{OrJoin()}, time.Hour, 10 * time.Second, EndTimedOut},
+		"OrJoin and Forever": {[]AddOption{OrJoin(), Timeout(Forever)}, time.Hour, time.Hour, EndCanceled},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -157,7 +156,7 @@ func TestWait_ItsContextAloneBoundsIt(t *testing.T) {
 	}
 }
 
-func TestWait_OrdinaryCtxEndsItAsCanceled(t *testing.T) {
+func TestWait_EndsAsCanceledAtTheContextDeadlineWhateverTheListTimeout(t *testing.T) {
 	for _, k := range listKinds {
 		for _, timeout := range []time.Duration{1, 2 * time.Second, Forever} {
 			for _, left := range []time.Duration{time.Second, time.Hour} {
@@ -176,7 +175,7 @@ func TestWait_OrdinaryCtxEndsItAsCanceled(t *testing.T) {
 	}
 }
 
-func TestWait_ThatHasGivenUpNeverBlocksTheReader(t *testing.T) {
+func TestWait_ThatWasCanceledDoesNotBlockLaterAcks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -193,7 +192,7 @@ func TestWait_ThatHasGivenUpNeverBlocksTheReader(t *testing.T) {
 		}
 		cancel()
 		<-waited
-		for i := range 1001 { // one reader, which would hang here
+		for i := range 1001 { // the acks of key 0 would hang if they waited for the Wait
 			l.Ack(i, 1)
 			l.Ack(i, 2)
 		}
@@ -205,15 +204,15 @@ func TestWait_ThatHasGivenUpNeverBlocksTheReader(t *testing.T) {
 	})
 }
 
-func TestWait_LateEndOfItsContextSparesTheNextUseOfTheKey(t *testing.T) {
+func TestWait_LateCancellationDoesNotEndANewRequestWithTheSameKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var outs kit.Recorder[int]
 		l := New[int](Options{})
 		ctx, cancel := context.WithCancel(t.Context())
 		out, err := l.Wait(ctx, 1, kit.MajorityOf3, func() error {
-			l.Fail(1, kit.ErrTest) // the first is over,
+			l.Fail(1, kit.ErrTest) // ends the Wait's request, and frees its key
 			require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record))
-			cancel() // and its context ends only now
+			cancel()
 			return errors.New("send fails too")
 		})
 		require.Equal(t, EndFailed, out.End)
@@ -226,7 +225,7 @@ func TestWait_LateEndOfItsContextSparesTheNextUseOfTheKey(t *testing.T) {
 	})
 }
 
-// detachedContext reports a deadline and never ends.
+// A detachedContext reports a deadline, but does not end when that deadline passes.
 type detachedContext struct {
 	context.Context
 	deadline time.Time
@@ -234,12 +233,12 @@ type detachedContext struct {
 
 func (c detachedContext) Deadline() (time.Time, bool) { return c.deadline, true }
 
-func TestWait_DetachedCtxDoesNotParkForever(t *testing.T) {
+func TestWait_TimesOutIfItsContextStaysLivePastItsDeadline(t *testing.T) {
 	const timeout, year = 2 * time.Second, 365 * 24 * time.Hour
 	for name, c := range map[string]struct {
-		left         time.Duration // until the deadline
+		left         time.Duration // the time until the context's deadline
 		fake         bool
-		skew         time.Duration // of the fake clock
+		skew         time.Duration // how far the fake clock is ahead of the system clock
 		fakeDeadline bool          // the deadline is in the fake clock's time
 	}{
 		"system clock":         {left: time.Second},
@@ -251,9 +250,9 @@ func TestWait_DetachedCtxDoesNotParkForever(t *testing.T) {
 		"fake deadline ahead":  {left: time.Second, fake: true, skew: year, fakeDeadline: true},
 		"fake deadline behind": {left: time.Second, fake: true, skew: -year, fakeDeadline: true},
 	} {
-		for _, done := range []string{"nil", "open"} {
-			if done == "open" && name == "fake clock behind" {
-				continue // the list cannot tell this from an ordinary ctx with a year to go
+		for _, done := range []string{"nil Done channel", "open Done channel"} {
+			if done == "open Done channel" && name == "fake clock behind" {
+				continue // to the list, this is an ordinary context with a deadline in a year
 			}
 			for _, k := range listKinds {
 				t.Run(name+"/"+done+"/"+k.name, func(t *testing.T) {
@@ -267,7 +266,7 @@ func TestWait_DetachedCtxDoesNotParkForever(t *testing.T) {
 						if c.fakeDeadline {
 							ctx.deadline = ctx.deadline.Add(c.skew)
 						}
-						if done == "open" {
+						if done == "open Done channel" {
 							ctx.Context = t.Context()
 						}
 						l, got := k.newList(opts), new(kit.Recorder[int])
@@ -287,18 +286,20 @@ func TestWait_DetachedCtxDoesNotParkForever(t *testing.T) {
 	}
 }
 
-func TestWait_WithADetachedContextEndsHoweverLongItsEntryLasts(t *testing.T) {
+// The context's deadline is in 1 s, but the context never ends. The Wait must time out after a
+// further Options.Timeout of 2 s, even if its entry has a later deadline.
+func TestWait_WithAnOverdueContextTimesOutRegardlessOfTheEntrysDeadline(t *testing.T) {
 	for name, c := range map[string]struct {
-		opts                 []AddOption
-		joins, extend, stays bool
+		opts                      []AddOption
+		joins, extend, entryStays bool
 	}{
-		"alone":             {},
+		"no options":        {},
 		"a long Timeout":    {opts: []AddOption{Timeout(Forever)}},
 		"a later reminder":  {opts: []AddOption{Remind(time.Hour, func(Tally) time.Duration { return 0 })}},
 		"extended":          {extend: true},
 		"Timeout, extended": {opts: []AddOption{Timeout(time.Second)}, extend: true},
-		"joined":            {opts: []AddOption{OrJoin()}, joins: true, stays: true},
-		"Retain":            {opts: []AddOption{Retain(time.Hour), Timeout(time.Hour)}, stays: true},
+		"joined":            {opts: []AddOption{OrJoin()}, joins: true, entryStays: true},
+		"Retain":            {opts: []AddOption{Retain(time.Hour), Timeout(time.Hour)}, entryStays: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			for _, parent := range []context.Context{context.Background(), t.Context()} {
@@ -313,7 +314,7 @@ func TestWait_WithADetachedContextEndsHoweverLongItsEntryLasts(t *testing.T) {
 				require.ErrorIs(t, err, ErrTimeout, name)
 				require.Equal(t, EndTimedOut, out.End, name)
 				require.Equal(t, 3*time.Second, time.Since(start), name)
-				require.Equal(t, c.stays, l.Has(1), name)
+				require.Equal(t, c.entryStays, l.Has(1), name)
 				kit.CheckCounters(t, l)
 				require.NoError(t, l.Close())
 			}
@@ -321,16 +322,16 @@ func TestWait_WithADetachedContextEndsHoweverLongItsEntryLasts(t *testing.T) {
 	}
 }
 
-// oddContext ends with an error that cannot be compared, or with none.
-type oddContext struct {
+// A customErrContext returns err from Err once done is closed, even if err is nil.
+type customErrContext struct {
 	context.Context
 	done chan struct{}
 	err  error
 }
 
-func (c oddContext) Done() <-chan struct{} { return c.done }
+func (c customErrContext) Done() <-chan struct{} { return c.done }
 
-func (c oddContext) Err() error {
+func (c customErrContext) Err() error {
 	if kit.IsClosed(c.done) {
 		return c.err
 	}
@@ -341,15 +342,15 @@ type listOfErrors []string
 
 func (e listOfErrors) Error() string { return "several" }
 
-// detailedError is comparable by its type, and comparing it panics if its details are not.
+// A detailedError has a comparable type, but == panics on it if details holds a slice.
 type detailedError struct{ details any }
 
 func (e detailedError) Error() string { return "detailed" }
 
-func TestWait_ContextsWithOddErrors(t *testing.T) {
+func TestWait_ToleratesAContextWhoseErrIsNilOrNotComparable(t *testing.T) {
 	for _, err := range []error{listOfErrors{"a", "b"}, detailedError{[]int{1}}, nil} {
 		l := New[int](Options{Timeout: time.Hour})
-		ctx := oddContext{context.Background(), make(chan struct{}), err}
+		ctx := customErrContext{context.Background(), make(chan struct{}), err}
 		out, got := l.Wait(ctx, 1, Majority(1), func() error { close(ctx.done); return nil })
 		require.Equal(t, EndCanceled, out.End)
 		require.Error(t, got)
@@ -362,24 +363,23 @@ func TestWait_ContextsWithOddErrors(t *testing.T) {
 	}
 }
 
-// brokenCtx panics when somebody waits for it.
-type brokenCtx struct{ context.Context }
+type panickingDoneContext struct{ context.Context }
 
-func (brokenCtx) Done() <-chan struct{} { panic("ctx") }
+func (panickingDoneContext) Done() <-chan struct{} { panic("ctx") }
 
-func TestWait_ACtxThatPanicsLeavesNothingParked(t *testing.T) {
+func TestWait_ContextThatPanicsLeavesNothingParked(t *testing.T) {
 	l := New[int](kit.ManualSweepOptions)
-	ctx := brokenCtx{t.Context()}
+	ctx := panickingDoneContext{t.Context()}
 	require.PanicsWithValue(t, "ctx", func() { _, _ = l.Wait(ctx, 1, kit.MajorityOf3, nil) })
 	require.Zero(t, l.Len())
 	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore))
 	require.PanicsWithValue(t, "ctx", func() { _, _ = l.Wait(ctx, 1, kit.MajorityOf3, nil, OrJoin()) })
-	require.Equal(t, 1, l.Len(), "the first stays")
+	require.Equal(t, 1, l.Len(), "the request that the Wait joined must stay parked")
 	require.EqualValues(t, 2, l.Stats().Canceled)
 	kit.CheckCounters(t, l)
 }
 
-func TestWait_CancelRacingTheNextUseOfTheKey(t *testing.T) {
+func TestWait_ConcurrentCancellationDoesNotEndANewRequestWithTheSameKey(t *testing.T) {
 	l := New[int](Options{ManualSweep: true})
 	var second atomic.Int32
 	requests, results := make(chan context.Context), make(chan Outcome[int])

@@ -22,8 +22,9 @@ type payloadError struct{ kept *[1 << 20]byte }
 
 func (e payloadError) Error() string { return fmt.Sprintf("%d bytes", len(e.kept)) }
 
-// The entry stays, since it settles or others wait for it.
-func TestWait_LetsGoOfWhatItHasReturned(t *testing.T) {
+// The entry outlives the Wait, because it is settling or another request has joined it. The entry
+// must not keep the Value or the Err of the Wait's outcome in memory.
+func TestWait_OutcomeCanBeGarbageCollectedWhileTheEntryRemains(t *testing.T) {
 	type payload = [1 << 20]byte
 	for name, wait := range map[string]func(l *WaitingList[int], p *payload){
 		"settling": func(l *WaitingList[int], p *payload) {
@@ -51,9 +52,9 @@ func TestWait_LetsGoOfWhatItHasReturned(t *testing.T) {
 	}
 }
 
-// A Wait uses the memory of one that is over. These must not meet in it.
-func TestWait_HasNothingToDoWithAnEarlierOne(t *testing.T) {
-	for range 10 { // memory is not always used again
+// A Wait reuses the pooled memory of an earlier Wait that has returned.
+func TestWait_InheritsNoPayloadOrReminderFromAnEarlierWait(t *testing.T) {
+	for range 10 { // repeat, because the pool does not always return the same memory
 		l := New[int](Options{Timeout: time.Hour})
 		_, err := l.Wait(t.Context(), 1, Majority(1), func() error { l.AckWith(1, 1, "payload"); return nil })
 		require.NoError(t, err)
@@ -61,72 +62,76 @@ func TestWait_HasNothingToDoWithAnEarlierOne(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, maps.Collect(out.Tally.Responses()))
 
-		// A reminder of the first returns while the second is parked, and asks for another.
-		s := kit.NewKeyedFixture(Options{})
-		running, release, over := make(chan struct{}), make(chan struct{}), make(chan struct{})
-		_, err = s.Wait(t.Context(), "first", Majority(1), func() error {
-			go func() { defer close(over); s.Clock.Advance(time.Second) }()
+		// The first Wait's Remind callback returns while the second Wait is parked, and asks to be
+		// called again.
+		f := kit.NewKeyedFixture(Options{})
+		running, release, advanced := make(chan struct{}), make(chan struct{}), make(chan struct{})
+		_, err = f.Wait(t.Context(), "first", Majority(1), func() error {
+			go func() { defer close(advanced); f.Clock.Advance(time.Second) }()
 			<-running
-			s.Ack("first", 1)
+			f.Ack("first", 1)
 			return nil
 		}, Remind(time.Second, func(Tally) time.Duration { close(running); <-release; return time.Second }))
 		require.NoError(t, err)
-		_, err = s.Wait(t.Context(), "second", Majority(1), func() error {
+		_, err = f.Wait(t.Context(), "second", Majority(1), func() error {
 			close(release)
-			<-over
-			s.Ack("second", 1)
+			<-advanced
+			f.Ack("second", 1)
 			return nil
 		})
 		require.NoError(t, err)
 	}
 }
 
-// End has taken the first Wait out of the session, and reads the clock. By then that Wait is over, and another parked.
-func TestWait_IsSparedByASessionThatHeldAnEarlierOne(t *testing.T) {
+// Session.End removes the first Wait from the session, and then reads the clock. During that
+// reading the first Wait succeeds, and a second Wait, which is in no session, reuses its memory.
+func TestWait_IsNotEndedByTheSessionOfAnEarlierWait(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 	defer cancel()
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		for range 10 {
 			var ending atomic.Bool
-			var l *fixture
-			parked := func() {
-				for l.Len() == 0 {
+			var f *fixture
+			awaitParked := func() {
+				for f.Len() == 0 {
 					runtime.Gosched()
 				}
 			}
 			clock := kit.NewHookedClock()
 			clock.OnNow = func(now time.Time) time.Time {
 				if ending.CompareAndSwap(true, false) {
-					l.reachUpTo(11)
-					parked()
+					f.reachUpTo(11)
+					awaitParked()
 				}
 				return now
 			}
-			l = build(Options{Clock: clock, ManualSweep: true}) // or the Wait too reads the clock, to arm its backstop
+			// Without ManualSweep, the Wait could trigger the hook as it arms the list's timer.
+			f = build(Options{Clock: clock, ManualSweep: true})
 			ends := make(chan End, 2)
 			go func() {
-				out, _ := l.wait(ctx, 11, InSession(l.session))
+				out, _ := f.wait(ctx, 11, InSession(f.session))
 				ends <- out.End
-				out, _ = l.wait(ctx, 12)
+				out, _ = f.wait(ctx, 12)
 				ends <- out.End
 			}()
-			parked()
+			awaitParked()
 			ending.Store(true)
-			require.Zero(t, l.session.End(kit.ErrTest))
-			l.reachUpTo(12)
+			require.Zero(t, f.session.End(kit.ErrTest))
+			f.reachUpTo(12)
 			require.Equal(t, EndReached, <-ends)
 			require.Equal(t, EndReached, <-ends)
 		}
 	})
 }
 
-// An ack has claimed the Wait when its ctx ends. It must not return, and leave its memory to others, before it is woken.
-func TestWait_ThatIsClaimedStaysUntilItIsWoken(t *testing.T) {
+// The context ends after an Ack has claimed the request, but before that Ack has woken the Wait. If
+// the Wait returned early, the Ack would write to memory that another Wait may be reusing.
+func TestWait_CanceledDuringTheDecidingAckSucceeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		clock, acking := kit.NewHookedClock(), false
 		clock.OnNow = func(now time.Time) time.Time {
-			if acking { // OnEnd needs the time, between the claim and the waking
+			if acking { // Ack reads the clock for OnEnd just before it wakes the Wait
 				cancel()
 				synctest.Wait()
 			}
@@ -143,8 +148,9 @@ func TestWait_ThatIsClaimedStaysUntilItIsWoken(t *testing.T) {
 	})
 }
 
-// An ack has claimed the Wait when its send fails. It must not recycle its memory before the ack has woken it.
-func TestWait_WhoseSendFailsAfterTheClaimStaysUntilItIsWoken(t *testing.T) {
+// The send function fails after an Ack has claimed the request. The Wait must not return, and
+// release its memory for reuse, until that Ack has woken it.
+func TestWait_WhoseSendFailsDuringTheDecidingAckSucceeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock, claimed, returned := kit.NewHookedClock(), make(chan struct{}), make(chan struct{})
 		l := New[int](Options{Clock: clock, OnEnd: func(Ended) {}})
@@ -154,7 +160,8 @@ func TestWait_WhoseSendFailsAfterTheClaimStaysUntilItIsWoken(t *testing.T) {
 			assert.NoError(t, err)
 		}()
 		synctest.Wait()
-		clock.OnNow = func(now time.Time) time.Time { // between the claim and the waking
+		// Ack reads the clock for OnEnd just before it wakes the Wait.
+		clock.OnNow = func(now time.Time) time.Time {
 			close(claimed)
 			synctest.Wait()
 			assert.False(t, kit.IsClosed(returned))
@@ -165,13 +172,14 @@ func TestWait_WhoseSendFailsAfterTheClaimStaysUntilItIsWoken(t *testing.T) {
 	})
 }
 
-// What a Wait brings along is used again by others, inside and outside of bubbles. The runtime ends a process that
-// uses a bubble's channel outside it, and in a bubble time stands still for a goroutine that blocks on another's.
-func TestWait_MemoryCrossesTheBorderOfABubble(t *testing.T) {
-	blocks := func(t *testing.T, l *WaitingList[int]) {
+// Waits reuse pooled memory, but a channel must not cross the boundary of a synctest bubble. Using
+// a bubble's channel outside it crashes the process. Blocking on an outside channel stops the
+// bubble's clock.
+func TestWait_WorksAlternatelyInsideAndOutsideSynctestBubbles(t *testing.T) {
+	waitOn := func(t *testing.T, l *WaitingList[int]) {
 		out, err := l.Wait(t.Context(), 1, External(), func() error {
 			go func() {
-				for range 100 { // mostly the Wait has blocked by then
+				for range 100 { // gives the Wait time to block
 					runtime.Gosched()
 				}
 				l.Complete(1, nil)
@@ -181,21 +189,21 @@ func TestWait_MemoryCrossesTheBorderOfABubble(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, EndCompleted, out.End)
 	}
-	own := func(t *testing.T) {
+	waitOnNewList := func(t *testing.T) {
 		l := New[int](Options{Timeout: time.Hour})
-		blocks(t, l)
+		waitOn(t, l)
 		require.NoError(t, l.Close())
 	}
 	shared := New[int](Options{Clock: NewFakeClock(time.Time{})})
 	for i := range quick.FullOrShort(10, 2) {
-		marks := NewWatermarkList[int](0, Options{})
-		made := New[int](Options{}) // outside, and used in one bubble
-		clocked := New[int](Options{Clock: struct{ Clock }{SystemClock()}})
+		watermarks := NewWatermarkList[int](0, Options{})
+		createdOutside := New[int](Options{})
+		withCustomClock := New[int](Options{Clock: struct{ Clock }{SystemClock()}})
 		for _, wait := range []func(*testing.T){
-			own,
-			func(t *testing.T) { blocks(t, shared) },
-			func(t *testing.T) { blocks(t, made) },
-			func(t *testing.T) { blocks(t, clocked) },
+			waitOnNewList,
+			func(t *testing.T) { waitOn(t, shared) },
+			func(t *testing.T) { waitOn(t, createdOutside) },
+			func(t *testing.T) { waitOn(t, withCustomClock) },
 			func(t *testing.T) {
 				l := New[int](Options{})
 				out, _ := l.Wait(t.Context(), 1, External(), nil, Timeout(time.Second))
@@ -207,18 +215,18 @@ func TestWait_MemoryCrossesTheBorderOfABubble(t *testing.T) {
 					for range 100 {
 						runtime.Gosched()
 					}
-					marks.Advance(1)
+					watermarks.Advance(1)
 				}()
-				_, err := marks.Wait(t.Context(), 1)
+				_, err := watermarks.Wait(t.Context(), 1)
 				require.NoError(t, err)
 			},
 		} {
-			if i%2 == 1 { // nothing is left: the bubble makes what is used outside
+			if i%2 == 1 { // empty the pool, so that the next Wait allocates inside the bubble
 				runtime.GC()
 				runtime.GC()
 			}
 			synctest.Test(t, wait)
-			own(t) // uses what the bubble has left, and leaves a channel for the next
+			waitOnNewList(t) // reuses the bubble's memory, and pools a channel for the next bubble
 		}
 	}
 	require.NoError(t, shared.Close())

@@ -12,7 +12,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestWait_MayHaveNothingToSend(t *testing.T) {
+func TestWait_AcceptsANilSend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{})
 		go func() {
@@ -26,24 +26,24 @@ func TestWait_MayHaveNothingToSend(t *testing.T) {
 	})
 }
 
-func TestWait_EveryEndWakesItWithItsOutcome(t *testing.T) {
+func TestWait_ReturnsTheOutcomeHoweverTheRequestEnds(t *testing.T) {
 	for _, ending := range kit.Endings {
-		s := kit.NewKeyedFixture(Options{Executor: func(func()) { t.Error("a Wait needs no executor") }})
-		out, err := s.Wait(t.Context(), "k", kit.MajorityOf3, func() error { ending.Run(s, "k"); return nil },
-			InSession(s.Session), Timeout(time.Hour))
+		f := kit.NewKeyedFixture(Options{Executor: func(func()) { t.Error("waking a Wait must not use the Executor") }})
+		out, err := f.Wait(t.Context(), "k", kit.MajorityOf3, func() error { ending.Run(f, "k"); return nil },
+			InSession(f.Session), Timeout(time.Hour))
 		require.Equal(t, ending.End, out.End, ending.Name)
 		require.Equal(t, out.Err, err, ending.Name)
 		require.Equal(t, ending.End == EndReached || ending.End == EndCompleted, err == nil)
 		require.NotErrorIs(t, err, ErrNotParked, ending.Name)
-		require.Zero(t, s.Stats().Running)
-		kit.CheckCounters(t, s.WaitingList)
-		require.NoError(t, s.Close())
-		require.True(t, kit.IsClosed(s.Done()))
+		require.Zero(t, f.Stats().Running)
+		kit.CheckCounters(t, f.WaitingList)
+		require.NoError(t, f.Close())
+		require.True(t, kit.IsClosed(f.Done()))
 	}
 }
 
-func TestWait_IsWokenByEveryEndBeforeAnyCallback(t *testing.T) {
-	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, w bulkEnding) {
+func TestWait_IsWokenBeforeTheCallbacksOfRequestsThatEndWithIt(t *testing.T) {
+	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, ending bulkEnding) {
 		for _, executor := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
 				opts := Options{OnEnd: func(Ended) {}}
@@ -51,33 +51,33 @@ func TestWait_IsWokenByEveryEndBeforeAnyCallback(t *testing.T) {
 				if executor {
 					opts.Executor = func(run func()) { go func() { <-gate; run() }() }
 				}
-				s := build(opts)
-				s.park(t, 11, func(Outcome[int]) { <-gate })
+				f := build(opts)
+				f.park(t, 11, func(Outcome[int]) { <-gate })
 				var out Outcome[int]
 				var err error
-				go func() { out, err = s.wait(t.Context(), 12, InSession(s.session), Timeout(time.Hour)) }()
+				go func() { out, err = f.wait(t.Context(), 12, InSession(f.session), Timeout(time.Hour)) }()
 				synctest.Wait()
-				s.park(t, 13, func(Outcome[int]) { <-gate })
-				require.Equal(t, 3, s.session.Len())
-				go w.run(s)
+				f.park(t, 13, func(Outcome[int]) { <-gate })
+				require.Equal(t, 3, f.session.Len())
+				go ending.run(f)
 				synctest.Wait()
-				require.Equal(t, w.end, out.End)
+				require.Equal(t, ending.end, out.End)
 				require.Equal(t, 12, out.Key)
 				require.Equal(t, out.Err, err)
-				require.Equal(t, w.end == EndReached, err == nil)
-				require.Zero(t, s.session.Len())
-				require.NotZero(t, s.Stats().Running)
+				require.Equal(t, ending.end == EndReached, err == nil)
+				require.Zero(t, f.session.Len())
+				require.NotZero(t, f.Stats().Running)
 				close(gate)
-				require.NoError(t, s.Close())
-				<-s.Done()
+				require.NoError(t, f.Close())
+				<-f.Done()
 				synctest.Wait()
-				s.checkIdle(t)
+				f.checkIdle(t)
 			})
 		}
 	})
 }
 
-func TestWait_FailingSendIsRolledBack(t *testing.T) {
+func TestWait_SendErrorEndsTheRequestUnlessItHasSucceeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		settled := 0
 		l := New[int](Options{Capacity: 1})
@@ -87,11 +87,11 @@ func TestWait_FailingSendIsRolledBack(t *testing.T) {
 		})
 		require.Equal(t, EndSendFailed, out.End)
 		require.ErrorIs(t, err, kit.ErrTest)
-		require.NotErrorIs(t, err, ErrNotParked, "it was parked: some of it may have been sent")
+		require.NotErrorIs(t, err, ErrNotParked, "a request that may have been partly sent must not look rejected")
 		require.Equal(t, AckUnknown, l.Ack(1, 2))
 		kit.RequireFreeCapacity(t, l, 1)
 
-		// If the peers were faster than the failure, they are believed.
+		// If the quorum is met before send fails, the request succeeds.
 		out, err = l.Wait(t.Context(), 1, kit.MajorityOf3, func() error {
 			l.Ack(1, 1)
 			l.Ack(1, 2)
@@ -107,16 +107,16 @@ func TestWait_FailingSendIsRolledBack(t *testing.T) {
 	})
 }
 
-func TestWait_SendThatDoesNotReturnIsRolledBack(t *testing.T) {
+func TestWait_PanicOrGoexitInSendEndsTheRequestAndPropagates(t *testing.T) {
 	for name, leave := range map[string]func(){"panic": func() { panic("send") }, "exit": runtime.Goexit} {
-		l := New[int](Options{Timeout: time.Hour, Capacity: 1, OnPanic: func(_, _ any, _ []byte) { t.Error("a send is no callback") }})
+		l := New[int](Options{Timeout: time.Hour, Capacity: 1, OnPanic: func(_, _ any, _ []byte) { t.Error("OnPanic must not recover a panic in send") }})
 		var value any
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
 			defer func() { value = recover() }()
 			_, _ = l.Wait(context.Background(), 1, kit.MajorityOf3, func() error { leave(); return nil })
-			t.Error("Wait has returned")
+			t.Error("Wait must not return after send has panicked or exited")
 		}()
 		<-done
 		if name == "panic" {
@@ -131,8 +131,8 @@ func TestWait_SendThatDoesNotReturnIsRolledBack(t *testing.T) {
 	}
 }
 
-// Another entry has moved to the slot of the one that has ended.
-func TestWait_WhoseSendFailsAfterTheQuorumEndsNobodyElse(t *testing.T) {
+// By the time send fails, the entry of key 2 may occupy the memory in which key 1 was stored.
+func TestWait_SendErrorAfterSuccessEndsNoOtherRequest(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour, Shards: 1})
 	out, err := l.Wait(t.Context(), 1, kit.MajorityOf3, func() error {
 		require.NoError(t, l.Add(2, kit.MajorityOf3, kit.Ignore))
@@ -146,13 +146,13 @@ func TestWait_WhoseSendFailsAfterTheQuorumEndsNobodyElse(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-func TestWait_ThatStillSendsNeverBlocksTheReader(t *testing.T) {
+func TestWait_BlockedSendDoesNotBlockAck(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
 	sending, finish := make(chan struct{}), make(chan struct{})
 	go func() {
 		<-sending
 		for i := range 1000 {
-			l.Ack(1, PeerID(i%4)) // decides at 2
+			l.Ack(1, PeerID(i%4)) // the first ack of peer 2 meets the quorum
 		}
 		close(finish)
 	}()
