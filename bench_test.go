@@ -27,7 +27,7 @@ import (
 
 var ignore = func(waitlist.Outcome[uint64]) {}
 
-// parkedList returns a list with n entries under keys that requests do not use.
+// parkedList returns a list with n parked entries, under keys that no benchmark uses.
 func parkedList(b testing.TB, n int, opts waitlist.Options) *waitlist.WaitingList[uint64] {
 	opts.Timeout = time.Hour
 	l := waitlist.New[uint64](opts)
@@ -40,7 +40,8 @@ func parkedList(b testing.TB, n int, opts waitlist.Options) *waitlist.WaitingLis
 	return l
 }
 
-// A workload is one kind of request. TestAllocs_PerRequest holds it to maxAllocs.
+// A workload is one kind of request. TestAllocs_PerRequest checks that such a request allocates at
+// most maxAllocs times.
 type workload struct {
 	name      string
 	maxAllocs float64
@@ -101,7 +102,7 @@ const (
 	useResponses
 	useNack // the first peer nacks
 	useExecutor
-	useOwnQuorum // three of 100 peers, as on a hash ring
+	useOwnQuorum // each request builds a majority of three out of 100 peers, as on a hash ring
 	useTrackPeers
 	useGoroutines // each response arrives on a new goroutine, whose stack may have to grow
 
@@ -164,7 +165,8 @@ func (f featureSet) respond(l *waitlist.WaitingList[uint64], key, i uint64) {
 	}
 }
 
-// addRequests keeps requestsInFlight parked: each step adds one, and three peers respond to the oldest.
+// addRequests returns a workload that keeps requestsInFlight requests parked. Each step adds a
+// request, and three peers respond to the oldest one.
 func addRequests(f featureSet) func(testing.TB) func() {
 	return func(tb testing.TB) func() {
 		l, opts, responded := f.newList(tb), f.addOptions(), make(chan struct{})
@@ -203,8 +205,9 @@ func addRequests(f featureSet) func(testing.TB) func() {
 	}
 }
 
-// memberRequests have a string key, payloads, and their own majority of the first size members. If there are more
-// members, they also need a majority of the last size.
+// memberRequests returns a workload whose requests have a string key and payloads. Each request
+// builds its own quorum, a majority of peers[:size]. If members exceeds size, the request also
+// needs a majority of peers[members-size:].
 func memberRequests(size, members int, f featureSet) func(testing.TB) func() {
 	return func(tb testing.TB) func() {
 		l, opts, peers := waitlist.New[string](waitlist.Options{}), f.addOptions(), make([]waitlist.PeerID, members)
@@ -217,11 +220,14 @@ func memberRequests(size, members int, f featureSet) func(testing.TB) func() {
 			if members > size {
 				q = waitlist.AllOf(q, waitlist.Majority(peers[members-size:]...))
 			}
-			if err := l.Add("key", q, func(waitlist.Outcome[string]) {}, opts...); err != nil { // as when the last is still parked
+			// The key is reused, so Add fails if the previous request has not ended.
+			if err := l.Add("key", q, func(waitlist.Outcome[string]) {}, opts...); err != nil {
 				tb.Fatal(err)
 			}
 			for i, peer := range peers {
-				if i == 1 && f.has(useNack) { // after a payload, which has sized the log for a majority
+				// The nack comes second, after the first payload has allocated room for only a
+				// majority of the responses.
+				if i == 1 && f.has(useNack) {
 					l.Nack("key", peer, errBenchNack)
 				} else {
 					l.AckWith("key", peer, benchPayload)
@@ -231,7 +237,8 @@ func memberRequests(size, members int, f featureSet) func(testing.TB) func() {
 	}
 }
 
-// bursts fill an empty list and drain it again. start returns a function that does so once.
+// Each of the bursts fills an empty list, and then ends all its requests. The start function
+// returns a function that runs one burst.
 var bursts = []struct {
 	name  string
 	size  uint64
@@ -251,7 +258,7 @@ func ackBursts(tb testing.TB, size uint64) func() {
 		}
 		for key := range size {
 			if l.Ack(key, 1); l.Ack(key, 2) != waitlist.AckDecided {
-				tb.Fatal("not decided:", key)
+				tb.Fatal("the second ack did not end key", key)
 			}
 			l.Ack(key, 3)
 		}
@@ -268,12 +275,12 @@ func commitBursts(tb testing.TB, size uint64) func() {
 			_ = w.Add(last, ignore)
 		}
 		if n := w.Advance(last); n != int(size) {
-			tb.Fatal("completed", n)
+			tb.Fatal("Advance completed the wrong number of requests:", n)
 		}
 	}
 }
 
-// waitRequests waits for one peer, which responds before send returns.
+// waitRequests returns a workload that calls Wait for one peer, which responds before send returns.
 func waitRequests(f featureSet) func(testing.TB) func() {
 	return func(tb testing.TB) func() {
 		l, opts, q, ctx := f.newList(tb), f.addOptions(), waitlist.All(1), tb.Context()
@@ -310,7 +317,8 @@ func markPeersDown(peers int) {
 	}
 }
 
-// BenchmarkPeerDown marks distinct peers down on a new list. The time should be linear in their number.
+// BenchmarkPeerDown marks distinct peers down on a new list. The time should be linear in their
+// number.
 func BenchmarkPeerDown(b *testing.B) {
 	for _, peers := range []int{1000, 10_000} {
 		b.Run(fmt.Sprintf("peers=%d", peers), func(b *testing.B) {
@@ -322,7 +330,7 @@ func BenchmarkPeerDown(b *testing.B) {
 	}
 }
 
-// BenchmarkAddPeersDown is an Add and its end while peers are down that are no members.
+// BenchmarkAddPeersDown adds and completes a request while peers outside its quorum are down.
 func BenchmarkAddPeersDown(b *testing.B) {
 	for _, down := range []int{0, 10, 4000} {
 		b.Run(fmt.Sprintf("down=%d", down), func(b *testing.B) {
@@ -338,8 +346,8 @@ func BenchmarkAddPeersDown(b *testing.B) {
 	}
 }
 
-// BenchmarkSweepNoneDue walks the clock one millisecond a sweep and reports the worst
-// sweep too.
+// BenchmarkSweepNoneDue times a Sweep that finds nothing due. It advances the clock by a
+// millisecond before each sweep, and also reports the slowest sweep.
 func BenchmarkSweepNoneDue(b *testing.B) {
 	for _, parked := range []int{0, 1000, 1_000_000} {
 		b.Run(fmt.Sprintf("parked=%d", parked), func(b *testing.B) {
@@ -353,7 +361,7 @@ func BenchmarkSweepNoneDue(b *testing.B) {
 				clock.Advance(time.Millisecond)
 				begin := time.Now()
 				if l.Sweep() != 0 {
-					b.Fatal("something was due")
+					b.Fatal("Sweep expired a request that was not due")
 				}
 				worst = max(worst, time.Since(begin))
 			}
@@ -363,7 +371,7 @@ func BenchmarkSweepNoneDue(b *testing.B) {
 	}
 }
 
-// BenchmarkSweepAllDue expires everything in one sweep; the time is that of one entry.
+// BenchmarkSweepAllDue expires all entries in one sweep, and reports the time per entry.
 func BenchmarkSweepAllDue(b *testing.B) {
 	for _, parked := range []int{1000, 1_000_000} {
 		b.Run(fmt.Sprintf("parked=%d", parked), func(b *testing.B) {
@@ -377,7 +385,7 @@ func BenchmarkSweepAllDue(b *testing.B) {
 				clock.Advance(time.Second)
 				begin := time.Now()
 				if l.Sweep() != parked {
-					b.Fatal("not all were due")
+					b.Fatal("Sweep did not expire every request")
 				}
 				spent += time.Since(begin)
 			}
@@ -387,7 +395,8 @@ func BenchmarkSweepAllDue(b *testing.B) {
 	}
 }
 
-// BenchmarkDrain ends a million requests one by one, the oldest first, and reports the longest that one took.
+// BenchmarkDrain ends a million requests one by one, oldest first, and reports the time of the
+// slowest.
 func BenchmarkDrain(b *testing.B) {
 	const parked = 1_000_000
 	drain := func(b *testing.B, add func(key uint64) error, end func(key uint64) bool) {
@@ -396,11 +405,11 @@ func BenchmarkDrain(b *testing.B) {
 			for i := range uint64(parked) {
 				_ = add(first + i)
 			}
-			kit.HeapInUse() // empties the pools, as a long peak would
+			kit.HeapInUse() // its garbage collections empty the pools, as a long peak would
 			for i := range uint64(parked) {
 				begin := time.Now()
 				if !end(first + i) {
-					b.Fatal("not ended:", first+i)
+					b.Fatal("the request did not end:", first+i)
 				}
 				longest = max(longest, time.Since(begin))
 			}
@@ -456,18 +465,18 @@ func BenchmarkEndAll(b *testing.B) {
 	}
 }
 
-// BenchmarkOldest searches a million requests on a watermark list that has been partly drained and refilled, so that they
-// no longer lie in order of age.
+// BenchmarkOldest searches a million requests on a WatermarkList. The list has been partly drained
+// and refilled, so the requests are no longer stored in order of age.
 func BenchmarkOldest(b *testing.B) {
 	const parked, refill = 1_000_000, 400_000
 	clock := waitlist.NewFakeClock(time.Unix(0, 0))
 	w := waitlist.NewWatermarkList(uint64(0), waitlist.Options{Timeout: time.Hour, Clock: clock, ManualSweep: true})
 	defer w.Close()
-	var mark uint64
+	var watermark uint64
 	for last := range uint64(parked + 2*refill) {
-		if last == mark+parked {
-			mark += refill
-			w.Advance(mark)
+		if last == watermark+parked {
+			watermark += refill
+			w.Advance(watermark)
 		}
 		clock.Advance(time.Microsecond)
 		_ = w.Add(last+1, ignore)
@@ -475,15 +484,16 @@ func BenchmarkOldest(b *testing.B) {
 	for _, n := range []int{1, 50} {
 		b.Run(fmt.Sprintf("n=%d", n), func(b *testing.B) {
 			for b.Loop() {
-				if key := w.Oldest(n)[n-1].Key; key != mark+uint64(n) {
-					b.Fatal("found", key)
+				if key := w.Oldest(n)[n-1].Key; key != watermark+uint64(n) {
+					b.Fatal("Oldest returned the wrong index:", key)
 				}
 			}
 		})
 	}
 }
 
-// BenchmarkOutstanding resends everything that is parked. All, which also visits each entry but does not sort, is the baseline.
+// BenchmarkOutstanding iterates over the messages of all parked requests. The baseline is All,
+// which also visits each entry, but does not sort.
 func BenchmarkOutstanding(b *testing.B) {
 	for _, n := range []int{10_000, 100_000, 1_000_000} {
 		b.Run(fmt.Sprintf("parked=%d", n), func(b *testing.B) {
@@ -507,8 +517,8 @@ func BenchmarkOutstanding(b *testing.B) {
 	}
 }
 
-// BenchmarkCatchUp overflows the backlog of an Outbox loop and lets it catch up. The time must not grow with the older
-// messages that are parked.
+// BenchmarkCatchUp overflows the backlog of an Outbox loop, and lets the loop catch up. The time
+// must not grow with the number of older messages that are still parked.
 func BenchmarkCatchUp(b *testing.B) {
 	const backlog = 1000
 	for _, older := range []uint64{0, 100_000, 1_000_000} {
@@ -544,7 +554,8 @@ func TestAllocs_PerRequest(t *testing.T) {
 	for _, w := range workloads {
 		t.Run(w.name, func(t *testing.T) {
 			request := w.warmUp(t)
-			// AllocsPerRun rounds down, so a run is many requests.
+			// AllocsPerRun rounds its average down, so measure many requests in one run, and
+			// divide.
 			const requests = 10_000
 			allocs := testing.AllocsPerRun(1, func() {
 				for range requests {
@@ -562,7 +573,8 @@ func TestAllocs_NoneForRepeatedBursts(t *testing.T) {
 		t.Skip("the race detector changes allocation counts")
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // a sync.Pool allocates after each collection
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))  // as AllocsPerRun does; each processor has its own part of a pool
+	// Each processor has its own part of a pool, so warm up on one processor, as AllocsPerRun does.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for _, shape := range bursts {
 		burst := shape.start(t, shape.size)
 		for range 5 {

@@ -96,8 +96,9 @@ func ExampleWatermarkList() {
 	// Output: reached <nil>
 }
 
-// Acks are cumulative. The watermark is the highest index that a quorum holds. A leader makes a new list for each term,
-// and passes it only the acks of that term. docs/logs.md has the whole procedure.
+// Acks are cumulative. The watermark is the highest index that a quorum holds. A leader creates a
+// new list for each term, and passes it only the acks of that term. docs/logs.md has the whole
+// procedure.
 func ExampleWatermarkList_Ack() {
 	const committed, last = 100, 102 // the log, when the term begins
 	commits := waitlist.NewWatermarkList(uint64(committed), waitlist.Options{})
@@ -176,7 +177,8 @@ func ExampleResponses() {
 	// the value is blue
 }
 
-// The list is the send queue. Here peer 2 connects after two writes, and each connection breaks after one batch.
+// The list is the send queue. Here peer 2 connects after two writes, and each connection breaks
+// after one batch.
 func ExampleOutbox() {
 	writes := waitlist.New[int](waitlist.Options{})
 	defer writes.Close()
@@ -215,7 +217,8 @@ func (brokenConn) write(batch []put) error {
 	return errors.New("connection reset")
 }
 
-// What has peer 2 not responded to? To send it, use Outbox, which also keeps the order with new messages.
+// Outstanding lists the messages to which peer 2 has not responded. To send them, use Outbox, which
+// also orders them before new messages.
 func ExampleWaitingList_Outstanding() {
 	writes := waitlist.New[int](waitlist.Options{})
 	defer writes.Close()
@@ -270,7 +273,8 @@ func ExampleRetain() {
 	// reached true
 }
 
-// The client gets its reply at the quorum. Five seconds later, peer 3 is known to have missed the write.
+// The client gets its reply as soon as the quorum is met. Five seconds later, the OnSettled
+// callback learns that peer 3 has not responded.
 func ExampleOnSettled() {
 	clock := waitlist.NewFakeClock(time.Unix(0, 0))
 	writes := waitlist.New[uint64](waitlist.Options{Clock: clock})
@@ -484,7 +488,8 @@ func ExampleFakeClock() {
 	// timed out waiting for [1]
 }
 
-// Heartbeats extend a job's deadline until it is done. For leases that survive a shutdown, see examples/worker.
+// Heartbeats extend a job's deadline until the job is done. For leases that survive a shutdown, see
+// examples/worker.
 func ExampleWaitingList_Extend() {
 	clock := waitlist.NewFakeClock(time.Unix(0, 0))
 	leases := waitlist.New[string](waitlist.Options{Clock: clock, Timeout: 5 * time.Second})
@@ -507,7 +512,7 @@ func ExampleWaitingList_Extend() {
 // report prints how a request has ended.
 func report[K comparable](out waitlist.Outcome[K]) { fmt.Println(out.Key, out.End, out.Reason()) }
 
-// park returns a list in which the keys wait for a majority of three.
+// park returns a list with a request under each key. Each request needs a majority of three.
 func park(opts waitlist.Options, keys ...int) *waitlist.WaitingList[int] {
 	list := waitlist.New[int](opts)
 	for _, key := range keys {
@@ -565,7 +570,8 @@ func ExampleWaitingList_SetQuorum() {
 	// 7 reached <nil>
 }
 
-// What is stuck, and on whom? Package debug shows this on a page.
+// Find the requests that are stuck, and the peers that they wait for. Package debug shows the same
+// information on a web page.
 func ExampleWaitingList_Oldest() {
 	writes := park(waitlist.Options{Name: "writes"}, 7)
 	writes.Ack(7, 1)
@@ -594,7 +600,7 @@ func ExampleWaitingList_PeerHealth() {
 		fmt.Println(p.Peer, p.Answers, p.LastError)
 	}
 	writes.PeerDown(3, errors.New("replaced"))
-	writes.PeerUp(3) // forgets it
+	writes.PeerUp(3) // the list forgets peer 3
 	fmt.Println(len(writes.Peers()), "peers")
 	// Output:
 	// 7 reached <nil>
@@ -604,7 +610,7 @@ func ExampleWaitingList_PeerHealth() {
 	// 2 peers
 }
 
-// An event loop that wants timeouts on its own goroutine sweeps by itself.
+// With ManualSweep, an event loop calls Sweep, so that timeouts run on the loop's own goroutine.
 func ExampleWaitingList_Sweep() {
 	clock := waitlist.NewFakeClock(time.Unix(0, 0))
 	writes := park(waitlist.Options{Clock: clock, ManualSweep: true}, 7)
@@ -628,7 +634,7 @@ func ExampleWaitingList_Shutdown() {
 	// true
 }
 
-// parkInLog returns a list at watermark 100 in which these indexes wait.
+// parkInLog returns a list whose watermark is 100, with a request at each of the indexes.
 func parkInLog(opts waitlist.Options, indexes ...int) *waitlist.WatermarkList[int] {
 	list := waitlist.NewWatermarkList(100, opts)
 	for _, index := range indexes {
@@ -639,7 +645,8 @@ func parkInLog(opts waitlist.Options, indexes ...int) *waitlist.WatermarkList[in
 	return list
 }
 
-// A new leader's log ends at 104. Nothing commits until a majority holds its own first entry.
+// A new leader's log ends at 104. Nothing commits until a majority holds 105, the first entry of
+// the leader's term.
 func ExampleWatermarkList_BeginTerm() {
 	commits := waitlist.NewWatermarkList(100, waitlist.Options{})
 	commits.BeginTerm(105)
@@ -691,7 +698,7 @@ func ExampleWatermarkList_Oldest() {
 func ExampleWatermarkList_Shutdown() {
 	commits := parkInLog(waitlist.Options{}, 101)
 	defer commits.Close()
-	go commits.Advance(101) // the log goes on meanwhile
+	go commits.Advance(101) // entries still commit while Shutdown waits
 	err := commits.Shutdown(context.Background())
 	<-commits.Done()
 	fmt.Println(err)

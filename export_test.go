@@ -4,7 +4,8 @@ import (
 	"errors"
 )
 
-// This file exports what internals_test.go needs, which imports internal/kit and so cannot be in this package.
+// This file exports internals for internals_test.go. That file cannot be in package waitlist,
+// because it imports internal/kit, which imports waitlist.
 
 const (
 	DefaultShards = defaultShards
@@ -13,7 +14,7 @@ const (
 
 var EndOfTime = endOfTime
 
-// ShardOf returns a key's shard, to be compared with others.
+// ShardOf returns the shard of key. Compare two results to learn whether two keys share a shard.
 func ShardOf[K comparable](l *WaitingList[K], key K) any {
 	s, _ := l.locate(key)
 	return s
@@ -22,7 +23,7 @@ func ShardOf[K comparable](l *WaitingList[K], key K) any {
 // NumShards returns how many shards a list has.
 func NumShards[K comparable](l *WaitingList[K]) int { return len(l.engine.shards) }
 
-// EntriesWithExtras returns how many entries have an extra or a waiter.
+// EntriesWithExtras returns how many entries use additional memory for options or waiters.
 func EntriesWithExtras[K comparable](l *WaitingList[K]) (n int) {
 	l.engine.eachShard(func(s *shard[K]) {
 		for _, e := range s.entries.All() {
@@ -42,8 +43,8 @@ func BeginPeerDown[K comparable](l *WaitingList[K], peer PeerID, reason error) {
 	l.setDown(peer, reason)
 }
 
-// DrainInSteps takes the two steps that end a shutdown, and calls between after the first: the last entry is gone, but
-// the timer has not been stopped.
+// DrainInSteps simulates the end of a shutdown. It calls between when the last entry is gone, but
+// the list's timer has not been stopped yet.
 func DrainInSteps[K comparable](l *WaitingList[K], between func()) {
 	l.engine.closing.undrained.Store(0)
 	l.engine.checkDone()
@@ -62,36 +63,36 @@ func TimersInMemory(c *FakeClock) (n int) {
 	return n
 }
 
-// ArmedWaits returns how many calls of WaitArmed block.
+// ArmedWaits returns how many calls of WaitArmed are blocked.
 func ArmedWaits(c *FakeClock) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.armedWaits)
 }
 
-// CheckClock returns which invariant of a FakeClock does not hold.
+// CheckClock returns an error if an invariant of the FakeClock does not hold.
 func CheckClock(c *FakeClock) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
 	case !c.moving && !c.now.Equal(c.target):
-		return errors.New("at rest, but not at the target")
+		return errors.New("no Advance is running, but the clock has not reached its target")
 	case c.now.After(c.target):
-		return errors.New("past the target")
+		return errors.New("the clock has passed its target")
 	}
 	for i, timer := range c.waiting {
 		switch {
 		case !timer.armed:
-			return errors.New("waiting, but not armed")
+			return errors.New("a queued timer is not armed")
 		case timer.due.Before(c.now):
-			return errors.New("overdue")
+			return errors.New("a queued timer is overdue")
 		case i > 0 && c.waiting[i-1].compare(timer) >= 0:
-			return errors.New("out of order")
+			return errors.New("the queued timers are out of order")
 		}
 	}
 	for ready, n := range c.armedWaits {
 		if n <= len(c.waiting) {
-			return errors.New("a call of WaitArmed blocks, but has what it asks for")
+			return errors.New("a call of WaitArmed is blocked, although enough timers are armed")
 		}
 		select {
 		case <-ready:

@@ -1,4 +1,5 @@
-// The tests in this file need a look inside a list or a FakeClock. Those that need none are in test/rules.
+// The tests in this file inspect the internals of a list or a FakeClock. Tests that need only the
+// public API are in test/rules.
 
 package waitlist_test
 
@@ -25,14 +26,16 @@ import (
 	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
-// ownerLog is a seam.Owner that notes its calls.
+// An ownerLog is a seam.Owner that records the calls of its methods.
 type ownerLog []string
 
 func (o *ownerLog) PeerDown(uint64, error) bool { *o = append(*o, "down"); return false }
 func (o *ownerLog) Ended(end uint8, _ error)    { *o = append(*o, End(end).String()) }
 func (o *ownerLog) Settled()                    { *o = append(*o, "settled") }
 
-func TestSeam_OwnerDecidesItsEntry(t *testing.T) {
+// Package fanout parks entries through internal/seam, and is their owner. The list records the
+// responses to such an entry, but the owner decides whether they meet the quorum.
+func TestSeam_ListLeavesTheQuorumDecisionToTheEntrysOwner(t *testing.T) {
 	clock := NewFakeClock(time.Unix(0, 0))
 	list := New[uint64](Options{Clock: clock, Capacity: 1})
 	engine, quorum := seam.Own(list, nil), AtLeast(1, 1, 2, 3)
@@ -44,9 +47,9 @@ func TestSeam_OwnerDecidesItsEntry(t *testing.T) {
 
 	engine.Record(1, 1, nil)
 	parked, ok := list.Get(1)
-	require.True(t, ok, "the list does not judge responses")
+	require.True(t, ok, "an ack must not end an entry that has an owner")
 	assert.Equal(t, []PeerID{2}, slices.Collect(parked.Tally.Missing()))
-	list.PeerDown(1, io.EOF) // has responded, but the owner may have sent it more
+	list.PeerDown(1, io.EOF) // the owner is notified even though peer 1 has responded
 	list.PeerDown(2, io.EOF)
 	_, err = engine.Park(2, rule, nil, &second)
 	assert.Same(t, ErrFull, err)
@@ -55,24 +58,24 @@ func TestSeam_OwnerDecidesItsEntry(t *testing.T) {
 	assert.False(t, engine.End(1, uint8(EndCanceled), 0, nil, false))
 	assert.Equal(t, ownerLog{"down", "down", EndReached.String()}, first)
 	_, err = engine.Park(2, rule, nil, &second)
-	require.NoError(t, err, "a settling entry uses no capacity")
+	require.NoError(t, err, "a settling entry that has an owner must not use capacity")
 
 	clock.Advance(engine.Timeout())
 	assert.Equal(t, ownerLog{"settled"}, first[3:])
 	assert.Equal(t, ownerLog{EndTimedOut.String(), "settled"}, second)
 }
 
-func TestFakeClock_KeepsItsInvariantsHoweverATimerEnds(t *testing.T) {
-	for fates := range 3 * 3 * 3 {
+func TestFakeClock_KeepsItsInvariantsIfTimerFunctionsPanicOrExit(t *testing.T) {
+	for combination := range 3 * 3 * 3 {
 		clock := NewFakeClock(kit.StartTime)
 		late, stopped := clock.AfterFunc(time.Second, func() {}), clock.AfterFunc(time.Hour, func() {})
-		for i, fate := range []kit.Termination{kit.Termination(fates % 3), kit.Termination(fates / 3 % 3), kit.Termination(fates / 9)} {
+		for i, termination := range []kit.Termination{kit.Termination(combination % 3), kit.Termination(combination / 3 % 3), kit.Termination(combination / 9)} {
 			clock.AfterFunc(time.Duration(2-i)*time.Second, func() {
 				late.Reset(time.Hour)
 				stopped.Stop()
 				clock.AfterFunc(time.Second, func() {})
-				assert.NoError(t, CheckClock(clock), "inside a timer")
-				fate.Perform()
+				assert.NoError(t, CheckClock(clock), "the invariants must hold while a timer's function runs")
+				termination.Perform()
 			})
 		}
 		late.Reset(time.Second)
@@ -82,7 +85,7 @@ func TestFakeClock_KeepsItsInvariantsHoweverATimerEnds(t *testing.T) {
 	}
 }
 
-func TestFakeClock_SaturatesAtTheEndOfTime(t *testing.T) {
+func TestFakeClock_StopsAtTheMaximumTime(t *testing.T) {
 	for _, start := range []time.Time{kit.StartTime, {}, EndOfTime.Add(-time.Hour), time.Now()} {
 		clock := NewFakeClock(start)
 		var fired []time.Duration
@@ -90,20 +93,20 @@ func TestFakeClock_SaturatesAtTheEndOfTime(t *testing.T) {
 		last := start
 		for range 3 {
 			clock.Advance(math.MaxInt64)
-			assert.False(t, clock.Now().Before(last), "from %v: went back to %v", last, clock.Now())
+			assert.False(t, clock.Now().Before(last), "the clock went backward from %v to %v", last, clock.Now())
 			last = clock.Now()
 			require.NoError(t, CheckClock(clock))
 		}
 		if start.Before(EndOfTime.Add(-math.MaxInt64)) {
 			assert.Equal(t, []time.Duration{math.MaxInt64}, fired)
 		} else {
-			assert.Empty(t, fired, "due after the end of time")
+			assert.Empty(t, fired, "a timer that is due after the maximum time must not fire")
 			assert.True(t, clock.Now().Equal(EndOfTime))
 		}
 	}
 }
 
-func TestFakeClock_DoesNotSpinAtTheEndOfTime(t *testing.T) {
+func TestFakeClock_RepeatingTimerStopsFiringAtTheMaximumTime(t *testing.T) {
 	clock := NewFakeClock(EndOfTime.Add(-3 * time.Second))
 	fired := 0
 	var again Timer
@@ -115,7 +118,7 @@ func TestFakeClock_DoesNotSpinAtTheEndOfTime(t *testing.T) {
 	assert.True(t, again.Stop())
 }
 
-func TestFakeClock_StaysFastWithManyTimers(t *testing.T) {
+func TestFakeClock_FiresManyTimersInOrder(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	random := rand.New(rand.NewPCG(1, 2))
 	n := quick.FullOrShort(10_000, 500)
@@ -129,11 +132,11 @@ func TestFakeClock_StaysFastWithManyTimers(t *testing.T) {
 	assert.True(t, slices.IsSortedFunc(fired, time.Time.Compare))
 }
 
-// TestFakeClock_LosesNoTimerUnderConcurrency: every arming ends in one call or in
-// one report that it was called off.
+// Each time a timer is armed, either it fires once, or one Stop or Reset reports that it was still
+// pending.
 func TestFakeClock_LosesNoTimerUnderConcurrency(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
-	var armed, fired, calledOff, running atomic.Int64
+	var armed, fired, stopped, running atomic.Int64
 	var users sync.WaitGroup
 	for user := range uint64(4) {
 		users.Go(func() {
@@ -143,7 +146,7 @@ func TestFakeClock_LosesNoTimerUnderConcurrency(t *testing.T) {
 				switch random.IntN(4) {
 				case 0:
 					timers = append(timers, clock.AfterFunc(time.Duration(random.IntN(50)), func() {
-						assert.Equal(t, int64(1), running.Add(1), "two at once")
+						assert.Equal(t, int64(1), running.Add(1), "two timer functions ran concurrently")
 						fired.Add(1)
 						running.Add(-1)
 					}))
@@ -155,15 +158,15 @@ func TestFakeClock_LosesNoTimerUnderConcurrency(t *testing.T) {
 						continue
 					}
 					timer := timers[random.IntN(len(timers))]
-					waited := false
+					wasPending := false
 					if random.IntN(2) == 0 {
-						waited = timer.Stop()
+						wasPending = timer.Stop()
 					} else {
-						waited = timer.Reset(time.Duration(random.IntN(50)))
+						wasPending = timer.Reset(time.Duration(random.IntN(50)))
 						armed.Add(1)
 					}
-					if waited {
-						calledOff.Add(1)
+					if wasPending {
+						stopped.Add(1)
 					}
 				}
 			}
@@ -173,26 +176,26 @@ func TestFakeClock_LosesNoTimerUnderConcurrency(t *testing.T) {
 	require.NoError(t, CheckClock(clock))
 	clock.Advance(time.Second)
 	assert.Zero(t, clock.Armed())
-	assert.Equal(t, armed.Load(), fired.Load()+calledOff.Load())
+	assert.Equal(t, armed.Load(), fired.Load()+stopped.Load())
 }
 
-// Two goroutines advance at the same time, others look on: nothing is lost, run twice
-// or run early, and what the clock is asked for adds up.
-func TestFakeClock_AdvanceAgainstAdvanceAddsUp(t *testing.T) {
+// Two goroutines advance the clock while a third inspects it. Each timer must fire once, at its due
+// time, and the clock must move by the sum of the two durations.
+func TestFakeClock_ConcurrentAdvancesAddUp(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	var now time.Duration
-	var fired [3]time.Duration // by timer: when
-	over, cancel := context.WithCancel(t.Context())
+	var fired [3]time.Duration // the time at which each timer fired
+	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	look := func() {
+	inspect := func() {
 		if d, armed := clock.Next(); armed && d < 0 {
 			t.Error("Next is negative")
 		}
 		if n := clock.Armed(); n > 3 {
-			t.Error("armed:", n)
+			t.Error("Armed must be at most 3, but is", n)
 		}
-		if clock.WaitArmed(over, 4) == nil {
-			t.Error("four are armed")
+		if clock.WaitArmed(canceled, 4) == nil {
+			t.Error("WaitArmed reported four timers, but at most three are armed")
 		}
 	}
 	kit.Race(kit.Rounds(20_000), func() {
@@ -209,12 +212,12 @@ func TestFakeClock_AdvanceAgainstAdvanceAddsUp(t *testing.T) {
 	},
 		func() { clock.Advance(1) },
 		func() { clock.Advance(2) },
-		look,
+		inspect,
 	)
 }
 
-// A test that runs the timers one by one, by Next, comes to an end.
-func TestFakeClock_NextLeadsToEveryTimerThatFires(t *testing.T) {
+// A loop that calls Next and Advance must terminate, even if some timers can never fire.
+func TestFakeClock_NextReportsOnlyTimersThatCanFire(t *testing.T) {
 	for _, test := range []struct {
 		start time.Time
 		fired []time.Duration
@@ -225,60 +228,61 @@ func TestFakeClock_NextLeadsToEveryTimerThatFires(t *testing.T) {
 	} {
 		clock := NewFakeClock(test.start)
 		var fired []time.Duration
-		note := func() { fired = append(fired, clock.Now().Sub(test.start)) }
-		clock.AfterFunc(time.Second, note)
-		clock.AfterFunc(math.MaxInt64, note)
+		record := func() { fired = append(fired, clock.Now().Sub(test.start)) }
+		clock.AfterFunc(time.Second, record)
+		clock.AfterFunc(math.MaxInt64, record)
 		for d, armed := clock.Next(); armed; d, armed = clock.Next() {
 			before := len(fired)
 			clock.Advance(d)
-			require.Len(t, fired, before+1, "Advance runs the timer that Next has seen")
+			require.Len(t, fired, before+1, "Advance must fire the timer that Next reported")
 		}
 		assert.Equal(t, test.fired, fired, "from %v", test.start)
 		d, _ := clock.Next()
 		assert.Zero(t, d)
-		assert.Equal(t, 2-len(fired), clock.Armed(), "those at the end of time stay")
+		assert.Equal(t, 2-len(fired), clock.Armed(), "timers that can never fire must stay armed")
 	}
 }
 
-func TestFakeClock_WaitArmedReturnsAtOnce(t *testing.T) {
+func TestFakeClock_WaitArmedDoesNotBlockWithEnoughTimersOrACanceledContext(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
-	over, cancel := context.WithCancel(t.Context())
+	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, n := range []int{0, -1, math.MinInt} {
-		assert.NoError(t, clock.WaitArmed(over, n), "%d", n)
+		assert.NoError(t, clock.WaitArmed(canceled, n), "%d", n)
 	}
-	assert.ErrorIs(t, clock.WaitArmed(over, 1), context.Canceled)
+	assert.ErrorIs(t, clock.WaitArmed(canceled, 1), context.Canceled)
 	for n := range 3 {
 		clock.AfterFunc(time.Hour, func() {})
-		assert.NoError(t, clock.WaitArmed(over, n+1), "as many as there are")
-		assert.ErrorIs(t, clock.WaitArmed(over, n+2), context.Canceled, "one more")
+		assert.NoError(t, clock.WaitArmed(canceled, n+1), "WaitArmed must succeed if enough timers are armed")
+		assert.ErrorIs(t, clock.WaitArmed(canceled, n+2), context.Canceled, "WaitArmed must fail if one timer is missing")
 	}
-	assert.NoError(t, clock.WaitArmed(t.Context(), 3), "nor does it wait for the end of its context")
-	assert.ErrorIs(t, clock.WaitArmed(over, math.MaxInt), context.Canceled)
-	assert.Zero(t, ArmedWaits(clock), "what has given up leaves nothing behind")
+	assert.NoError(t, clock.WaitArmed(t.Context(), 3), "WaitArmed must not wait for a live context to end")
+	assert.ErrorIs(t, clock.WaitArmed(canceled, math.MaxInt), context.Canceled)
+	assert.Zero(t, ArmedWaits(clock), "a canceled WaitArmed must be unregistered")
 }
 
-// armedWaiter runs WaitArmed on a goroutine and tells when it has returned.
-func armedWaiter(ctx context.Context, clock *FakeClock, n int) (returned func() bool, err func() error) {
-	var over atomic.Bool
+// startWaitArmed calls WaitArmed on a new goroutine. The function returned reports whether that
+// call has finished, and the function err waits for its result.
+func startWaitArmed(ctx context.Context, clock *FakeClock, n int) (returned func() bool, err func() error) {
+	var finished atomic.Bool
 	result := make(chan error, 1)
 	go func() {
 		result <- clock.WaitArmed(ctx, n)
-		over.Store(true)
+		finished.Store(true)
 	}()
-	return over.Load, func() error { return <-result }
+	return finished.Load, func() error { return <-result }
 }
 
-func TestFakeClock_WaitArmedSleepsUntilTheTimersAreThere(t *testing.T) {
+func TestFakeClock_WaitArmedBlocksUntilEnoughTimersAreArmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := NewFakeClock(kit.StartTime)
-		two, _ := armedWaiter(t.Context(), clock, 2)
-		three, _ := armedWaiter(t.Context(), clock, 3)
-		alsoTwo, _ := armedWaiter(t.Context(), clock, 2)
+		two, _ := startWaitArmed(t.Context(), clock, 2)
+		three, _ := startWaitArmed(t.Context(), clock, 3)
+		alsoTwo, _ := startWaitArmed(t.Context(), clock, 2)
 		want := func(armed int, wantTwo, wantThree bool) {
 			t.Helper()
 			synctest.Wait() // would not return if WaitArmed polled
-			assert.Equal(t, armed, clock.Armed(), "no lock is held meanwhile")
+			assert.Equal(t, armed, clock.Armed(), "wrong number of armed timers")
 			assert.Equal(t, [3]bool{wantTwo, wantThree, wantTwo}, [3]bool{two(), three(), alsoTwo()})
 			require.NoError(t, CheckClock(clock))
 		}
@@ -286,40 +290,40 @@ func TestFakeClock_WaitArmedSleepsUntilTheTimersAreThere(t *testing.T) {
 		first := clock.AfterFunc(time.Second, func() {})
 		want(1, false, false)
 		first.Reset(time.Minute)
-		want(1, false, false) // the same timer once more is not a second one
+		want(1, false, false) // a timer that is reset still counts once
 		clock.AfterFunc(time.Second, func() {})
 		want(2, true, false)
 		clock.Advance(time.Second)
 		want(1, true, false)
 		clock.AfterFunc(time.Second, func() {})
-		want(2, true, false) // three in all, but never at once
+		want(2, true, false) // three timers have been armed, but one has already fired
 		clock.AfterFunc(time.Second, func() {})
 		want(3, true, true)
 		assert.Zero(t, ArmedWaits(clock))
 	})
 }
 
-func TestFakeClock_WaitArmedGivesUpWithItsContext(t *testing.T) {
+func TestFakeClock_WaitArmedReturnsWhenItsContextEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := NewFakeClock(kit.StartTime)
-		stays, _ := armedWaiter(t.Context(), clock, 1)
+		returned, _ := startWaitArmed(t.Context(), clock, 1)
 		for range 100 {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			_, err := armedWaiter(ctx, clock, 1)
+			_, err := startWaitArmed(ctx, clock, 1)
 			defer func() { assert.ErrorIs(t, err(), context.DeadlineExceeded) }()
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		assert.Equal(t, 1, ArmedWaits(clock), "those that gave up have left")
-		assert.False(t, stays())
+		assert.Equal(t, 1, ArmedWaits(clock), "the calls whose contexts expired must be unregistered")
+		assert.False(t, returned())
 		clock.AfterFunc(time.Second, func() {})
 		synctest.Wait()
-		assert.True(t, stays())
+		assert.True(t, returned())
 	})
 }
 
-// armingContext is over, and arms a timer just before WaitArmed looks whether it is.
+// An armingContext arms a timer whenever its Done method is called.
 type armingContext struct {
 	context.Context
 	clock *FakeClock
@@ -330,14 +334,14 @@ func (c armingContext) Done() <-chan struct{} {
 	return c.Context.Done()
 }
 
-// If the timers are there when the context ends, it does not matter which of the two
-// WaitArmed sees first.
-func TestFakeClock_WaitArmedPrefersTheTimersToAContextThatIsOver(t *testing.T) {
-	over, cancel := context.WithCancel(t.Context())
+// WaitArmed finds both that the timer is armed and that its context has ended. A select chooses
+// between ready cases at random, so the test repeats.
+func TestFakeClock_WaitArmedSucceedsIfATimerIsArmedAsItsContextEnds(t *testing.T) {
+	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	for range 100 {
 		clock := NewFakeClock(kit.StartTime)
-		require.NoError(t, clock.WaitArmed(armingContext{over, clock}, 1))
+		require.NoError(t, clock.WaitArmed(armingContext{canceled, clock}, 1))
 		require.Zero(t, ArmedWaits(clock))
 	}
 }
@@ -353,7 +357,7 @@ func TestOptions_ShardsAreRoundedUpToAPowerOfTwo(t *testing.T) {
 		for key := range min(quick.FullOrShort(64, 16)*want, 1<<14) {
 			used[ShardOf(l, key)] = true
 		}
-		require.Greater(t, 2*len(used), min(want, 1<<14), "each has its share of the keys")
+		require.Greater(t, 2*len(used), min(want, 1<<14), "the keys must be spread over the shards")
 		require.NoError(t, l.Add(1, Majority(1), kit.Ignore))
 		require.Equal(t, AckDecided, l.Ack(1, 1))
 		kit.CheckCounters(t, l)
@@ -372,7 +376,7 @@ func TestKeys_ConsecutiveIDsSpreadOverTheShards(t *testing.T) {
 	}
 }
 
-func TestCallback_TwoThatAckEachOtherBothComplete(t *testing.T) {
+func TestCallback_ConcurrentCallbacksMayAckEachOthersRequests(t *testing.T) {
 	l := New[int](Options{ManualSweep: true})
 	same, other := 1, 1
 	for ShardOf(l, same) != ShardOf(l, 0) {
@@ -382,8 +386,8 @@ func TestCallback_TwoThatAckEachOtherBothComplete(t *testing.T) {
 		other++
 	}
 	for name, keys := range map[string][2]int{
-		"same shard":   {0, same},
-		"other shards": {0, other},
+		"same shard":       {0, same},
+		"different shards": {0, other},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, b := keys[0], keys[1]
@@ -391,11 +395,11 @@ func TestCallback_TwoThatAckEachOtherBothComplete(t *testing.T) {
 			both := Majority(1, 2)
 			kit.Race(kit.Rounds(20_000), func() {
 				calls.Store(0)
-				// Each needs an ack from its own reader and one from the other's callback, or
-				// from its reader twice.
-				rule := AtLeastOf(1, both, All(3))
-				require.NoError(t, l.Add(a, rule, func(Outcome[int]) { l.Ack(b, 3); calls.Add(1) }))
-				require.NoError(t, l.Add(b, rule, func(Outcome[int]) { l.Ack(a, 3); calls.Add(1) }))
+				// Each request ends either by the acks of peers 1 and 2, or by the ack of peer 3,
+				// which the other request's callback makes.
+				quorum := AtLeastOf(1, both, All(3))
+				require.NoError(t, l.Add(a, quorum, func(Outcome[int]) { l.Ack(b, 3); calls.Add(1) }))
+				require.NoError(t, l.Add(b, quorum, func(Outcome[int]) { l.Ack(a, 3); calls.Add(1) }))
 			}, func() {
 				require.EqualValues(t, 2, calls.Load())
 				require.Zero(t, l.Len())
@@ -407,32 +411,32 @@ func TestCallback_TwoThatAckEachOtherBothComplete(t *testing.T) {
 	}
 }
 
-func TestCapacity_EveryRefusalLeavesItAsItWas(t *testing.T) {
-	over, cancel := context.WithCancel(context.Background())
+func TestCapacity_IsNotLeakedByARejectionOrAFailedSend(t *testing.T) {
+	canceled, cancel := context.WithCancel(context.Background())
 	cancel()
 	var ended Session
 	ended.End(nil)
 	clock := NewFakeClock(kit.StartTime)
 	l := New[int](Options{Capacity: 3, Clock: clock})
 	require.NoError(t, l.Add(0, kit.MajorityOf3, kit.Ignore))
-	exits := func(f func()) {
+	runOnGoroutine := func(f func()) {
 		done := make(chan struct{})
 		go func() { defer close(done); f() }()
 		<-done
 	}
-	refusals := map[string]func(){
-		"duplicate":       func() { require.ErrorIs(t, l.Add(0, kit.MajorityOf3, kit.Ignore), ErrDuplicateKey) },
-		"invalid":         func() { require.ErrorIs(t, l.Add(9, Quorum{}, kit.Ignore), ErrInvalidQuorum) },
-		"nil callback":    func() { require.ErrorIs(t, l.Add(9, kit.MajorityOf3, nil), ErrNilCallback) },
-		"no time left":    func() { require.ErrorIs(t, l.Add(9, kit.MajorityOf3, kit.Ignore, Timeout(0)), ErrTimeout) },
-		"session ended":   func() { require.ErrorIs(t, l.Add(9, kit.MajorityOf3, kit.Ignore, InSession(&ended)), ErrSessionEnded) },
-		"wide, duplicate": func() { require.ErrorIs(t, l.Add(0, All(kit.PeerRange(0, 100)...), kit.Ignore), ErrDuplicateKey) },
-		"context over": func() {
-			_, err := l.Wait(over, 9, kit.MajorityOf3, nil)
+	rejections := map[string]func(){
+		"duplicate":                  func() { require.ErrorIs(t, l.Add(0, kit.MajorityOf3, kit.Ignore), ErrDuplicateKey) },
+		"invalid":                    func() { require.ErrorIs(t, l.Add(9, Quorum{}, kit.Ignore), ErrInvalidQuorum) },
+		"nil callback":               func() { require.ErrorIs(t, l.Add(9, kit.MajorityOf3, nil), ErrNilCallback) },
+		"no time left":               func() { require.ErrorIs(t, l.Add(9, kit.MajorityOf3, kit.Ignore, Timeout(0)), ErrTimeout) },
+		"session ended":              func() { require.ErrorIs(t, l.Add(9, kit.MajorityOf3, kit.Ignore, InSession(&ended)), ErrSessionEnded) },
+		"duplicate with 100 members": func() { require.ErrorIs(t, l.Add(0, All(kit.PeerRange(0, 100)...), kit.Ignore), ErrDuplicateKey) },
+		"canceled context": func() {
+			_, err := l.Wait(canceled, 9, kit.MajorityOf3, nil)
 			require.ErrorIs(t, err, context.Canceled)
 		},
 	}
-	canceled := map[string]func(){
+	failedSends := map[string]func(){
 		"failing send": func() {
 			_, err := l.Wait(context.Background(), 9, kit.MajorityOf3, func() error { return kit.ErrTest })
 			require.ErrorIs(t, err, kit.ErrTest)
@@ -443,22 +447,22 @@ func TestCapacity_EveryRefusalLeavesItAsItWas(t *testing.T) {
 			})
 		},
 		"exiting send": func() {
-			exits(func() {
+			runOnGoroutine(func() {
 				_, _ = l.Wait(context.Background(), 9, kit.MajorityOf3, func() error { runtime.Goexit(); return nil })
 			})
 		},
 	}
-	for name, refused := range refusals {
+	for name, reject := range rejections {
 		before := l.Stats()
-		refused()
+		reject()
 		after := l.Stats()
 		before.Refused++
 		require.Equal(t, before, after, name)
 		kit.RequireFreeCapacity(t, l, 2)
 	}
-	for name, cancel := range canceled {
+	for name, failSend := range failedSends {
 		before := l.Stats()
-		cancel()
+		failSend()
 		after := l.Stats()
 		before.Added++
 		before.SendFailed++
@@ -471,8 +475,9 @@ func TestCapacity_EveryRefusalLeavesItAsItWas(t *testing.T) {
 	kit.CheckCounters(t, l)
 }
 
-// A mass expiry moves the entries that stay to new memory. They keep their responses, sessions, reminders and deadlines.
-func TestMassExpiry_EndsEachOnceAndSparesTheRest(t *testing.T) {
+// When most entries of a shard expire together, the sweep moves the remaining entries to new
+// memory. Those entries must keep their responses, sessions, reminders and deadlines.
+func TestMassExpiry_LeavesTheRemainingRequestsIntact(t *testing.T) {
 	const n = 4000 // a much smaller shard would end its entries one by one
 	clock, observed, reminded, settled := NewFakeClock(kit.StartTime), 0, 0, 0
 	l := New[int](Options{Clock: clock, Shards: 1, Capacity: n, Timeout: time.Hour, OnEnd: func(e Ended) {
@@ -500,7 +505,8 @@ func TestMassExpiry_EndsEachOnceAndSparesTheRest(t *testing.T) {
 	}
 	l.PeerDown(3, kit.ErrTest)
 	each := n/11 + 1
-	require.Equal(t, each, l.FailFunc(func(key int) bool { // holds references across the expiry
+	// The sweep runs inside FailFunc, whose snapshot must stay valid when the entries move.
+	require.Equal(t, each, l.FailFunc(func(key int) bool {
 		clock.Advance(kit.StartTime.Add(time.Second).Sub(clock.Now()))
 		return key%11 == 0
 	}, kit.ErrTest))
@@ -521,10 +527,10 @@ func TestMassExpiry_EndsEachOnceAndSparesTheRest(t *testing.T) {
 	kit.CheckCounters(t, l)
 }
 
-func TestAddOptions_TheZeroOneSetsNothing(t *testing.T) {
+func TestAddOption_ZeroValueDoesNothing(t *testing.T) {
 	l := New[int](Options{ManualSweep: true})
 	require.NoError(t, l.Add(0, Majority(1), kit.Ignore, AddOption{}, Timeout(time.Second)))
-	require.Zero(t, EntriesWithExtras(l), "neither takes memory")
+	require.Zero(t, EntriesWithExtras(l), "neither the zero option nor Timeout may use additional memory")
 	var s Session
 	opts := make([]AddOption, 2)
 	opts[0] = InSession(&s)
@@ -533,10 +539,9 @@ func TestAddOptions_TheZeroOneSetsNothing(t *testing.T) {
 	require.Equal(t, 1, s.End(nil))
 }
 
-// What PeerDown does not end it does not allocate for, and leaves nothing with.
 func TestPeerDown_AllocatesNothingForAnEntryItDoesNotEnd(t *testing.T) {
 	for name, quorum := range map[string]Quorum{
-		"counted": kit.MajorityOf3, "answered": Answered(All(1, 2, 3)), "joint": AllOf(kit.MajorityOf3, Majority(3, 4, 5)), "many members": Majority(kit.PeerRange(1, 65)...),
+		"majority": kit.MajorityOf3, "answered": Answered(All(1, 2, 3)), "joint": AllOf(kit.MajorityOf3, Majority(3, 4, 5)), "many members": Majority(kit.PeerRange(1, 65)...),
 	} {
 		l := New[int](Options{Timeout: time.Hour})
 		for key := range quick.FullOrShort(10_000, 300) {
@@ -549,17 +554,18 @@ func TestPeerDown_AllocatesNothingForAnEntryItDoesNotEnd(t *testing.T) {
 			l.PeerUp(3)
 		})
 		require.Less(t, allocations, 50.0, name)
-		require.Equal(t, extras, EntriesWithExtras(l), "%s: something stays with the entries", name)
+		require.Equal(t, extras, EntriesWithExtras(l), "%s: PeerDown must not attach memory to the entries", name)
 		require.NoError(t, l.Close())
 	}
 }
 
-// An ack cannot make a rule unreachable. So it is not to blame when it comes while a PeerDown is on its way to the entry.
-func TestPeerDown_AnAckBesideItEndsNothing(t *testing.T) {
+// PeerDown has marked peer 3 as down, but has not visited the entry yet, when peer 1 acks. The
+// quorum is unreachable because of peer 3, so PeerDown must end the entry, and not the ack.
+func TestPeerDown_ConcurrentAckDoesNotBecomeTheDecider(t *testing.T) {
 	var session Session
 	for name, ack := range map[string]func(l *WaitingList[int]) AckResult{
-		"payload": func(l *WaitingList[int]) AckResult { return l.AckWith(1, 1, "stored") },
-		"session": func(l *WaitingList[int]) AckResult { return l.Ack(1, 1) },
+		"AckWith": func(l *WaitingList[int]) AckResult { return l.AckWith(1, 1, "stored") },
+		"Ack":     func(l *WaitingList[int]) AckResult { return l.Ack(1, 1) },
 	} {
 		l := New[int](Options{Timeout: time.Hour})
 		var outs kit.Recorder[int]
@@ -574,14 +580,15 @@ func TestPeerDown_AnAckBesideItEndsNothing(t *testing.T) {
 	}
 }
 
-// Between the last claim and the stop of the timer, an Add that was overtaken may still arm it.
-func TestDone_NotBeforeTheTimerIsStopped(t *testing.T) {
+// A slow Add can still arm the timer after the last request has ended, so Done must also wait until
+// the timer is stopped.
+func TestDone_IsNotClosedBeforeTheTimerIsStopped(t *testing.T) {
 	l := New[int](Options{})
 	DrainInSteps(l, func() { require.False(t, kit.IsClosed(l.Done())) })
 	require.True(t, kit.IsClosed(l.Done()))
 }
 
-func TestFakeClock_LetsGoOfTimersThatAreOver(t *testing.T) {
+func TestFakeClock_ReleasesStoppedAndFiredTimers(t *testing.T) {
 	clock := NewFakeClock(time.Unix(0, 0))
 	stopped := clock.AfterFunc(time.Second, func() {})
 	clock.AfterFunc(time.Second, func() {})

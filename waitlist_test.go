@@ -1,6 +1,6 @@
 package waitlist_test
 
-// The contract in short. Package test/rules has the rest.
+// This file tests the core of the lists' contract. Package test/rules tests the rest.
 
 import (
 	"bytes"
@@ -36,8 +36,8 @@ type outcomes []waitlist.Outcome[int]
 
 func (o *outcomes) record(out waitlist.Outcome[int]) { *o = append(*o, out) }
 
-// one requires that exactly one outcome is recorded, and removes and returns that outcome.
-func (o *outcomes) one(t *testing.T) waitlist.Outcome[int] {
+// takeOne requires that exactly one outcome is recorded, and removes and returns that outcome.
+func (o *outcomes) takeOne(t *testing.T) waitlist.Outcome[int] {
 	t.Helper()
 	require.Len(t, *o, 1)
 	out := (*o)[0]
@@ -45,7 +45,7 @@ func (o *outcomes) one(t *testing.T) waitlist.Outcome[int] {
 	return out
 }
 
-func TestQuorumEndsARequestOnceAndTellsWhoAcked(t *testing.T) {
+func TestAck_EndsTheRequestOnceWhenTheQuorumIsMet(t *testing.T) {
 	list := waitlist.New[int](waitlist.Options{Timeout: waitlist.Forever})
 	defer list.Close()
 	var got outcomes
@@ -57,13 +57,13 @@ func TestQuorumEndsARequestOnceAndTellsWhoAcked(t *testing.T) {
 	require.Empty(t, got)
 
 	assert.Equal(t, waitlist.AckDecided, list.Ack(42, 3))
-	assert.Equal(t, waitlist.AckUnknown, list.Ack(42, 2), "too late")
+	assert.Equal(t, waitlist.AckUnknown, list.Ack(42, 2), "an ack after the request has ended must find no entry")
 	require.Len(t, got, 1)
 	assert.NoError(t, got[0].Err)
 	assert.Equal(t, []waitlist.PeerID{1, 3}, slices.Collect(got[0].Tally.Acked()))
 }
 
-func TestAnAckThatRacesTheTimeoutCausesOneReply(t *testing.T) {
+func TestAck_RacingWithTheTimeoutRunsTheCallbackOnce(t *testing.T) {
 	clock := waitlist.NewFakeClock(time.Now())
 	list := waitlist.New[int](waitlist.Options{Clock: clock, Timeout: time.Second})
 	defer list.Close()
@@ -77,7 +77,7 @@ func TestAnAckThatRacesTheTimeoutCausesOneReply(t *testing.T) {
 	lastAck := func() { result = list.Ack(42, 2) }
 	timeOut := func() { clock.Advance(time.Second) }
 	check := func() {
-		if out := got.one(t); result == waitlist.AckDecided {
+		if out := got.takeOne(t); result == waitlist.AckDecided {
 			require.NoError(t, out.Err)
 		} else {
 			require.Equal(t, waitlist.AckUnknown, result)
@@ -88,25 +88,25 @@ func TestAnAckThatRacesTheTimeoutCausesOneReply(t *testing.T) {
 	kit.Race(quick.FullOrShort(100_000, 1000), park, check, lastAck, timeOut)
 }
 
-func TestADuplicateKeyLeavesTheFirstRequestIntact(t *testing.T) {
+func TestAdd_DuplicateKeyLeavesTheFirstRequestIntact(t *testing.T) {
 	var got outcomes
 	list := waitlist.New[int](waitlist.Options{Timeout: time.Hour})
 	defer list.Close()
 	require.NoError(t, list.Add(1, twoOfThree, got.record))
 	require.Equal(t, waitlist.AckCounted, list.Ack(1, 2))
 	before, _ := list.Get(1)
-	require.ErrorIs(t, list.Add(1, waitlist.All(7), func(waitlist.Outcome[int]) { t.Error("called") }, waitlist.Timeout(time.Nanosecond)), waitlist.ErrDuplicateKey)
-	_, err := list.Wait(t.Context(), 1, waitlist.All(7), func() error { t.Error("sent"); return nil })
+	require.ErrorIs(t, list.Add(1, waitlist.All(7), func(waitlist.Outcome[int]) { t.Error("the callback of a rejected Add must not run") }, waitlist.Timeout(time.Nanosecond)), waitlist.ErrDuplicateKey)
+	_, err := list.Wait(t.Context(), 1, waitlist.All(7), func() error { t.Error("a rejected Wait must not call send"); return nil })
 	require.ErrorIs(t, err, waitlist.ErrDuplicateKey)
 	after, _ := list.Get(1)
 	require.Equal(t, before, after)
 	require.Equal(t, waitlist.AckNotMember, list.Ack(1, 7))
 	require.Equal(t, waitlist.AckDecided, list.Ack(1, 3))
-	require.Equal(t, []waitlist.PeerID{2, 3}, slices.Collect(got.one(t).Tally.Acked()))
+	require.Equal(t, []waitlist.PeerID{2, 3}, slices.Collect(got.takeOne(t).Tally.Acked()))
 	require.EqualValues(t, 2, list.Stats().Refused)
 }
 
-func TestARejectedRequestGetsAnErrorAndNoCallback(t *testing.T) {
+func TestAdd_RejectedRequestGetsAnErrorAndNoCallback(t *testing.T) {
 	list := waitlist.New[int](waitlist.Options{Timeout: waitlist.Forever, Capacity: 1})
 	require.NoError(t, list.Add(1, twoOfThree, func(waitlist.Outcome[int]) {}))
 	list.PeerDown(9, errDiskFull)
@@ -127,7 +127,7 @@ func TestARejectedRequestGetsAnErrorAndNoCallback(t *testing.T) {
 	assert.Empty(t, got)
 }
 
-func TestEachPeerCountsOnce(t *testing.T) {
+func TestAck_EachPeerCountsOnce(t *testing.T) {
 	var got outcomes
 	list := waitlist.New[int](waitlist.Options{Timeout: time.Hour})
 	defer list.Close()
@@ -137,26 +137,26 @@ func TestEachPeerCountsOnce(t *testing.T) {
 		require.Equal(t, waitlist.AckDuplicate, list.Ack(1, 4))
 	}
 	require.Equal(t, waitlist.AckDuplicate, list.AckWith(1, 4, "second thoughts"))
-	require.Equal(t, waitlist.AckDuplicate, list.Nack(1, 4, errDiskFull), "a nack after an ack is a duplicate and the ack stays")
+	require.Equal(t, waitlist.AckDuplicate, list.Nack(1, 4, errDiskFull), "a nack must not replace an ack")
 	require.Zero(t, list.AckBatch([]int{1, 1}, 4))
-	require.Zero(t, list.PeerDown(4, errDiskFull), "it has answered")
+	require.Zero(t, list.PeerDown(4, errDiskFull), "PeerDown must not end a request that the peer has acked")
 	require.Equal(t, 1, list.Len())
 
 	require.Equal(t, waitlist.AckCounted, list.Nack(1, 5, errDiskFull))
 	require.Equal(t, waitlist.AckDuplicate, list.Nack(1, 5, errors.New("another reason")))
-	require.Equal(t, waitlist.AckCounted, list.Ack(1, 5), "an ack after a nack counts")
+	require.Equal(t, waitlist.AckCounted, list.Ack(1, 5), "an ack must replace a nack")
 	require.Equal(t, waitlist.AckDuplicate, list.Ack(1, 5))
 	require.Equal(t, waitlist.AckDuplicate, list.Nack(1, 5, errDiskFull))
 	require.EqualValues(t, 11, list.Stats().AcksDuplicate)
 
 	require.Empty(t, got)
 	require.Equal(t, waitlist.AckDecided, list.Ack(1, 1))
-	out := got.one(t)
+	out := got.takeOne(t)
 	require.Equal(t, []waitlist.PeerID{1, 4, 5}, slices.Collect(out.Tally.Acked()))
-	require.Empty(t, maps.Collect(out.Tally.Responses()), "the payload of a duplicate is dropped")
+	require.Empty(t, maps.Collect(out.Tally.Responses()), "the payload of a duplicate ack must be dropped")
 }
 
-func TestNacksEndARequestOnceItsQuorumIsOutOfReach(t *testing.T) {
+func TestNack_EndsTheRequestWhenTheQuorumIsUnreachable(t *testing.T) {
 	list := waitlist.New[int](waitlist.Options{Timeout: waitlist.Forever})
 	defer list.Close()
 	var got outcomes
@@ -171,14 +171,14 @@ func TestNacksEndARequestOnceItsQuorumIsOutOfReach(t *testing.T) {
 	assert.Equal(t, map[waitlist.PeerID]error{1: errDiskFull, 2: errDiskFull}, maps.Collect(got[0].Tally.Refused()))
 }
 
-func TestAFatalNackEndsARequestAtOnce(t *testing.T) {
+func TestNackAs_FatalEndsTheRequestImmediately(t *testing.T) {
 	for given, want := range map[error]error{errDiskFull: errDiskFull, nil: waitlist.ErrNoReason} {
 		list := waitlist.New[int](waitlist.Options{Timeout: waitlist.Forever})
 		var got outcomes
 		require.NoError(t, list.Add(42, twoOfThree, got.record))
 
 		require.Equal(t, waitlist.AckDecided, list.NackAs(42, 2, given, waitlist.Fatal))
-		out := got.one(t)
+		out := got.takeOne(t)
 		assert.Equal(t, waitlist.EndFailed, out.End)
 		assert.Equal(t, want, out.Err)
 		assert.Equal(t, want, out.Tally.Cause())
@@ -189,7 +189,7 @@ func TestAFatalNackEndsARequestAtOnce(t *testing.T) {
 	}
 }
 
-func TestCompleteDeliversItsValueWithoutAQuorum(t *testing.T) {
+func TestComplete_DeliversItsValueEvenIfTheQuorumIsNotMet(t *testing.T) {
 	var got outcomes
 	list := waitlist.New[int](waitlist.Options{Timeout: time.Hour})
 	defer list.Close()
@@ -198,20 +198,20 @@ func TestCompleteDeliversItsValueWithoutAQuorum(t *testing.T) {
 		require.Equal(t, waitlist.AckCounted, list.Nack(1, 1, errDiskFull))
 		require.True(t, list.Complete(1, value))
 		require.False(t, list.Complete(1, value))
-		out := got.one(t)
+		out := got.takeOne(t)
 		require.Equal(t, value, out.Value)
-		require.NoError(t, out.Err, "also if the value is an error")
+		require.NoError(t, out.Err, "the request must succeed even if the value is an error")
 		_, decided := out.Tally.Decider()
 		require.False(t, decided)
 	}
 }
 
-func TestWaitCountsAcksThatArriveBeforeSendReturns(t *testing.T) {
+func TestWait_CountsAcksThatArriveBeforeSendReturns(t *testing.T) {
 	list := waitlist.New[int](waitlist.Options{Timeout: time.Hour, Capacity: 1})
 	defer list.Close()
 	for range 3 {
 		out, err := list.Wait(t.Context(), 1, twoOfThree, func() error {
-			require.Equal(t, 1, list.Len(), "it is parked while it is sent")
+			require.Equal(t, 1, list.Len(), "the request must be parked before send is called")
 			require.Equal(t, waitlist.AckCounted, list.Ack(1, 1))
 			require.Equal(t, waitlist.AckDecided, list.AckWith(1, 2, "two"))
 			require.Zero(t, list.Len())
@@ -226,7 +226,7 @@ func TestWaitCountsAcksThatArriveBeforeSendReturns(t *testing.T) {
 	kit.CheckCounters(t, list)
 }
 
-func TestWaitEndsAtTheDeadlineOfItsContext(t *testing.T) {
+func TestWait_EndsAtTheDeadlineOfItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		list := waitlist.New[int](waitlist.Options{Timeout: time.Second})
 		defer list.Close()
@@ -235,29 +235,29 @@ func TestWaitEndsAtTheDeadlineOfItsContext(t *testing.T) {
 		defer cancel()
 
 		_, err := list.Wait(ctx, 42, twoOfThree, nil)
-		assert.Equal(t, time.Minute, time.Since(start), "the deadline replaces the list's Timeout")
+		assert.Equal(t, time.Minute, time.Since(start), "the context's deadline must replace Options.Timeout")
 		assert.ErrorIs(t, err, context.DeadlineExceeded)
 		assert.ErrorIs(t, err, impatient)
 		assert.Zero(t, list.Len())
 	})
 }
 
-func TestARequestIsRemovedBeforeItsCallbackRuns(t *testing.T) {
+func TestCallback_RunsAfterItsRequestIsRemoved(t *testing.T) {
 	list := waitlist.New[int](waitlist.Options{Timeout: waitlist.Forever, Capacity: 1})
 	defer list.Close()
 	var retry outcomes
 	require.NoError(t, list.Add(42, twoOfThree, func(waitlist.Outcome[int]) {
 		assert.False(t, list.Has(42))
-		assert.NoError(t, list.Add(42, twoOfThree, retry.record), "the key and the capacity are free, and no lock is held")
+		assert.NoError(t, list.Add(42, twoOfThree, retry.record), "the key and the capacity must be free in the callback")
 	}))
 
 	list.Ack(42, 1)
 	list.Ack(42, 2)
-	assert.True(t, list.Has(42), "the callback has added it again")
+	assert.True(t, list.Has(42), "the request that the callback added must be parked")
 	assert.Empty(t, retry)
 }
 
-func TestARequestExpiresAtItsDeadline(t *testing.T) {
+func TestTimeout_EndsTheRequestAtItsDeadline(t *testing.T) {
 	clock := waitlist.NewFakeClock(time.Now())
 	list := waitlist.New[int](waitlist.Options{Clock: clock, Timeout: time.Second})
 	defer list.Close()
@@ -275,7 +275,7 @@ func TestARequestExpiresAtItsDeadline(t *testing.T) {
 	assert.Zero(t, list.Len())
 }
 
-func TestALoggedTimeoutTellsWhatEachPeerDid(t *testing.T) {
+func TestOutcome_LoggedTimeoutShowsEachPeersResponse(t *testing.T) {
 	clock := waitlist.NewFakeClock(time.Now())
 	names := waitlist.NewRoster("ams", "fra", "lon")
 	list := waitlist.New[int](waitlist.Options{Clock: clock, Timeout: time.Second, PeerName: names.Label})
@@ -286,7 +286,7 @@ func TestALoggedTimeoutTellsWhatEachPeerDid(t *testing.T) {
 	list.Nack(42, names.ID("fra"), errDiskFull)
 	clock.Advance(time.Second)
 
-	out := got.one(t)
+	out := got.takeOne(t)
 	var line bytes.Buffer
 	slog.New(slog.NewTextHandler(&line, nil)).Error("failed", "write", out)
 	assert.Contains(t, line.String(), `write.key=42 write.end="timed out"`)
@@ -294,10 +294,10 @@ func TestALoggedTimeoutTellsWhatEachPeerDid(t *testing.T) {
 
 	encoded, err := json.Marshal(out)
 	require.NoError(t, err)
-	assert.Contains(t, string(encoded), `"acked":["1"],"missing":["3"]`, "JSON has the ids")
+	assert.Contains(t, string(encoded), `"acked":["1"],"missing":["3"]`, "JSON must show peers by id")
 }
 
-func TestASweepEndsEveryDueRequestEvenIfACallbackPanics(t *testing.T) {
+func TestSweep_EndsEveryDueRequestEvenIfACallbackPanics(t *testing.T) {
 	const due = 1000
 	clock := waitlist.NewFakeClock(time.Now())
 	panics := map[any]any{}
@@ -316,10 +316,10 @@ func TestASweepEndsEveryDueRequestEvenIfACallbackPanics(t *testing.T) {
 	clock.Advance(time.Second)
 	assert.Equal(t, map[any]any{-1: "bug"}, panics)
 	assert.Len(t, got, due)
-	assert.True(t, list.Has(-2), "not due yet")
+	assert.True(t, list.Has(-2), "a request that is not due must stay parked")
 }
 
-func TestAPanicReachesTheCallerAfterTheOtherCallbacksHaveRun(t *testing.T) {
+func TestCallback_PanicReachesTheCallerAfterTheOtherCallbacksHaveRun(t *testing.T) {
 	list := waitlist.New[int](waitlist.Options{Timeout: waitlist.Forever})
 	defer list.Close()
 	var joined outcomes
@@ -328,11 +328,11 @@ func TestAPanicReachesTheCallerAfterTheOtherCallbacksHaveRun(t *testing.T) {
 	list.Ack(42, 1)
 
 	assert.PanicsWithValue(t, "bug", func() { list.Ack(42, 2) })
-	assert.NoError(t, joined.one(t).Err)
+	assert.NoError(t, joined.takeOne(t).Err)
 	assert.Zero(t, list.Len())
 }
 
-func TestWaitTimesOutEvenIfItsContextOutlivesItsDeadline(t *testing.T) {
+func TestWait_TimesOutEvenIfItsContextOutlivesItsDeadline(t *testing.T) {
 	clock := waitlist.NewFakeClock(time.Now())
 	list := waitlist.New[int](waitlist.Options{Clock: clock, Timeout: time.Second})
 	defer list.Close()
@@ -345,7 +345,7 @@ func TestWaitTimesOutEvenIfItsContextOutlivesItsDeadline(t *testing.T) {
 	assert.NoError(t, ctx.Err())
 }
 
-func TestARetryFromACallbackGetsItsOwnDeadline(t *testing.T) {
+func TestAdd_RetryFromACallbackGetsItsOwnDeadline(t *testing.T) {
 	start := time.Now()
 	clock := waitlist.NewFakeClock(start)
 	list := waitlist.New[int](waitlist.Options{Clock: clock})
@@ -362,7 +362,7 @@ func TestARetryFromACallbackGetsItsOwnDeadline(t *testing.T) {
 	require.Equal(t, []time.Duration{time.Second, 2 * time.Second, 3 * time.Second, 4 * time.Second, 5 * time.Second}, times)
 }
 
-func TestABlockedCallbackDoesNotStopTheSweeper(t *testing.T) {
+func TestCallback_ThatBlocksDoesNotDelayLaterTimeouts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		list := waitlist.New[int](waitlist.Options{})
 		release, ended := make(chan struct{}), make(chan int, 10)
@@ -379,7 +379,7 @@ func TestABlockedCallbackDoesNotStopTheSweeper(t *testing.T) {
 	})
 }
 
-func TestWithManualSweepOnlySweepExpiresRequests(t *testing.T) {
+func TestManualSweep_OnlySweepExpiresRequests(t *testing.T) {
 	clock := waitlist.NewFakeClock(time.Now())
 	var got outcomes
 	list := waitlist.New[int](waitlist.Options{Clock: clock, ManualSweep: true})
@@ -390,21 +390,21 @@ func TestWithManualSweepOnlySweepExpiresRequests(t *testing.T) {
 	clock.Advance(time.Hour)
 	require.Equal(t, 3, list.Len())
 
-	// Late, but before the sweep: it still counts.
+	// All three deadlines have passed, but a request can still succeed until Sweep expires it.
 	require.Equal(t, waitlist.AckCounted, list.Ack(0, 1))
 	require.Equal(t, waitlist.AckDecided, list.Ack(0, 2))
-	require.Equal(t, waitlist.EndReached, got.one(t).End)
+	require.Equal(t, waitlist.EndReached, got.takeOne(t).End)
 	require.True(t, list.Complete(1, nil))
-	require.Equal(t, waitlist.EndCompleted, got.one(t).End)
+	require.Equal(t, waitlist.EndCompleted, got.takeOne(t).End)
 	require.Equal(t, waitlist.AckCounted, list.Nack(2, 1, nil))
 	require.Equal(t, 1, list.Sweep())
-	require.Equal(t, waitlist.EndTimedOut, got.one(t).End)
+	require.Equal(t, waitlist.EndTimedOut, got.takeOne(t).End)
 	require.Zero(t, list.Sweep())
 	require.NoError(t, list.Close())
-	require.Zero(t, list.Sweep(), "closed")
+	require.Zero(t, list.Sweep(), "Sweep must do nothing on a closed list")
 }
 
-func TestParkedRequestsHoldNoGoroutine(t *testing.T) {
+func TestWaitingList_ParkedRequestsHoldNoGoroutine(t *testing.T) {
 	before := goleak.IgnoreCurrent()
 	list := waitlist.New[int](waitlist.Options{Timeout: time.Hour})
 	defer list.Close()
@@ -413,7 +413,7 @@ func TestParkedRequestsHoldNoGoroutine(t *testing.T) {
 	goleak.VerifyNone(t, before)
 }
 
-func TestAWatermarkCompletesRequestsInIndexOrder(t *testing.T) {
+func TestAdvance_CompletesRequestsInIndexOrder(t *testing.T) {
 	log := waitlist.NewWatermarkList(0, waitlist.Options{Timeout: waitlist.Forever})
 	defer log.Close()
 	var got outcomes
@@ -426,7 +426,7 @@ func TestAWatermarkCompletesRequestsInIndexOrder(t *testing.T) {
 	assert.Equal(t, []int{1, 2}, []int{got[0].Key, got[1].Key})
 }
 
-func TestACallbackThatAdvancesTheWatermarkKeepsTheOrder(t *testing.T) {
+func TestAdvance_FromACallbackKeepsTheIndexOrder(t *testing.T) {
 	log := waitlist.NewWatermarkList(0, waitlist.Options{Timeout: waitlist.Forever})
 	defer log.Close()
 	var order []int
@@ -441,21 +441,21 @@ func TestACallbackThatAdvancesTheWatermarkKeepsTheOrder(t *testing.T) {
 	assert.Equal(t, []int{1, 2, 3}, order)
 }
 
-func TestANegativeOptionPanicsAndNamesItsField(t *testing.T) {
-	for complaint, opts := range map[string]waitlist.Options{
+func TestOptions_NegativeValuePanicsAndNamesItsField(t *testing.T) {
+	for message, opts := range map[string]waitlist.Options{
 		"Timeout is negative: -1s":       {Timeout: -time.Second},
 		"SweepInterval is negative: -1s": {SweepInterval: -time.Second},
 		"Capacity is negative: -1":       {Capacity: -1},
 		"MaxBacklog is negative: -1":     {MaxBacklog: -1},
 		"Shards is negative: -1":         {Shards: -1},
 	} {
-		assert.PanicsWithValue(t, "waitlist: Options."+complaint, func() { waitlist.New[int](opts) })
+		assert.PanicsWithValue(t, "waitlist: Options."+message, func() { waitlist.New[int](opts) })
 		opts.Name = "log"
-		assert.PanicsWithValue(t, `waitlist "log": Options.`+complaint, func() { waitlist.NewWatermarkList(0, opts) })
+		assert.PanicsWithValue(t, `waitlist "log": Options.`+message, func() { waitlist.NewWatermarkList(0, opts) })
 	}
 }
 
-func TestCloseEndsEveryRequestAndLeaksNothing(t *testing.T) {
+func TestClose_EndsEveryRequestAndLeaksNoGoroutine(t *testing.T) {
 	list := waitlist.New[int](waitlist.Options{Timeout: waitlist.Forever})
 	var got outcomes
 	require.NoError(t, list.Add(1, twoOfThree, got.record))
