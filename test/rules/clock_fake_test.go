@@ -19,13 +19,13 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-// clockLog notes which timer fired and when.
+// A clockLog records which timers fired, and when.
 type clockLog struct {
 	clock *FakeClock
 	lines []string
 }
 
-func (l *clockLog) note(name string) func() {
+func (l *clockLog) record(name string) func() {
 	return func() {
 		l.lines = append(l.lines, fmt.Sprint(name, "@", l.clock.Now().Sub(kit.StartTime)))
 	}
@@ -36,25 +36,26 @@ func newClockLog() (*FakeClock, *clockLog) {
 	return clock, &clockLog{clock: clock}
 }
 
-func TestFakeClock_FiresAtTheDueTimeAndNotAfterIt(t *testing.T) {
+func TestFakeClock_TimerFiresOnceAtExactlyItsDueTime(t *testing.T) {
 	clock, log := newClockLog()
-	clock.AfterFunc(time.Second, log.note("timer"))
+	clock.AfterFunc(time.Second, log.record("timer"))
 	clock.Advance(time.Second - 1)
 	assert.Empty(t, log.lines)
 	clock.Advance(1)
 	assert.Equal(t, []string{"timer@1s"}, log.lines)
 	clock.Advance(time.Hour)
-	assert.Len(t, log.lines, 1, "a timer fires once")
+	assert.Len(t, log.lines, 1, "the timer must fire only once")
 }
 
-func TestFakeClock_FiresAtDueTimesAndInOrderOfArming(t *testing.T) {
+func TestFakeClock_TimersFireByDueTimeAndThenInTheOrderArmed(t *testing.T) {
 	clock, log := newClockLog()
-	first := clock.AfterFunc(2*time.Second, log.note("was first"))
-	clock.AfterFunc(3*time.Second, log.note("late"))
-	clock.AfterFunc(2*time.Second, log.note("second"))
-	clock.AfterFunc(time.Second, log.note("early"))
-	clock.AfterFunc(4*time.Second, log.note("not due"))
-	assert.True(t, first.Reset(2*time.Second)) // and goes to the end of its queue
+	first := clock.AfterFunc(2*time.Second, log.record("was first"))
+	clock.AfterFunc(3*time.Second, log.record("late"))
+	clock.AfterFunc(2*time.Second, log.record("second"))
+	clock.AfterFunc(time.Second, log.record("early"))
+	clock.AfterFunc(4*time.Second, log.record("not due"))
+	// Reset puts this timer after the other timer that is due at 2 s.
+	assert.True(t, first.Reset(2*time.Second))
 
 	clock.Advance(time.Second - 1)
 	assert.Empty(t, log.lines)
@@ -64,27 +65,28 @@ func TestFakeClock_FiresAtDueTimesAndInOrderOfArming(t *testing.T) {
 	assert.Equal(t, 1, clock.Armed())
 }
 
-// Each scene returns once the test has seen request 11, which another goroutine is adding.
-func TestFakeClock_OneAdvanceEndsARequestThatTheTestHasSeen(t *testing.T) {
-	for name, see := range map[string]func(s *fixture, t *testing.T){
-		"in Len":         func(s *fixture, _ *testing.T) { spinUntil(func() bool { return s.Len() > 0 }) },
-		"in its session": func(s *fixture, _ *testing.T) { spinUntil(func() bool { return s.session.Len() > 0 }) },
-		"beside its own": func(s *fixture, t *testing.T) { assert.NoError(t, s.add(12, kit.Ignore[int])) },
+// Another goroutine is adding request 11. Each case returns as soon as it has observed a request,
+// or has added one itself. A single Advance must then cause a timeout.
+func TestFakeClock_AdvanceExpiresARequestAsSoonAsItIsVisible(t *testing.T) {
+	for name, observe := range map[string]func(f *fixture, t *testing.T){
+		"visible in Len":         func(f *fixture, _ *testing.T) { spinUntil(func() bool { return f.Len() > 0 }) },
+		"visible in Session.Len": func(f *fixture, _ *testing.T) { spinUntil(func() bool { return f.session.Len() > 0 }) },
+		"added by the caller":    func(f *fixture, t *testing.T) { assert.NoError(t, f.add(12, kit.Ignore[int])) },
 	} {
 		for _, shards := range []int{1, 16} {
 			t.Run(fmt.Sprint(name, "/shards=", shards), func(t *testing.T) {
 				onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 					var clock *FakeClock
-					var s *fixture
+					var f *fixture
 					kit.Race(kit.Rounds(5_000), func() {
 						clock = NewFakeClock(kit.StartTime)
-						s = build(Options{Clock: clock, Timeout: time.Second, Shards: shards})
+						f = build(Options{Clock: clock, Timeout: time.Second, Shards: shards})
 					}, func() {
-						require.NotZero(t, s.Stats().TimedOut)
+						require.NotZero(t, f.Stats().TimedOut)
 					}, func() {
-						assert.NoError(t, s.add(11, kit.Ignore[int], InSession(s.session)))
+						assert.NoError(t, f.add(11, kit.Ignore[int], InSession(f.session)))
 					}, func() {
-						see(s, t)
+						observe(f, t)
 						clock.Advance(time.Second)
 					})
 				})
@@ -93,7 +95,7 @@ func TestFakeClock_OneAdvanceEndsARequestThatTheTestHasSeen(t *testing.T) {
 	}
 }
 
-func TestFakeClock_OneAdvanceEndsARequestWhoseMessageTheTestHasSeen(t *testing.T) {
+func TestFakeClock_AdvanceExpiresARequestAsSoonAsOutboxYieldsItsMessage(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	l := New[int](Options{Clock: clock, Timeout: time.Second})
 	next, stop := iter.Pull(Outbox[string](t.Context(), l, 1))
@@ -108,14 +110,14 @@ func TestFakeClock_OneAdvanceEndsARequestWhoseMessageTheTestHasSeen(t *testing.T
 	})
 }
 
-// An Add with an earlier deadline arms the timer again while the clock moves from one timer to the
-// next. That must not put the timer beyond the target.
+// While Advance is running, an Add with a shorter timeout resets the list's timer. The reset must
+// not delay the timer past the end of that Advance, or request 1 would stay parked.
 func TestFakeClock_ConcurrentAddDoesNotHideAnEarlierRequestFromAdvance(t *testing.T) {
 	var clock *FakeClock
 	var l *WaitingList[int]
 	kit.Race(kit.Rounds(5_000), func() {
 		clock = NewFakeClock(kit.StartTime)
-		clock.AfterFunc(3*time.Second, func() {}) // of another list
+		clock.AfterFunc(3*time.Second, func() {}) // makes Advance move the clock in two steps
 		l = New[int](Options{Clock: clock, Shards: 2})
 		require.NoError(t, l.Add(1, All(1), kit.Ignore[int], Timeout(5*time.Second)))
 	}, func() {
@@ -133,7 +135,7 @@ func spinUntil(done func() bool) {
 	}
 }
 
-func TestFakeClock_RunRepeatsWithOneShard(t *testing.T) {
+func TestFakeClock_SimulationIsDeterministicWithOneShard(t *testing.T) {
 	for name, endTogether := range map[string]func(*WaitingList[string], *FakeClock){
 		"timeout":  func(_ *WaitingList[string], clock *FakeClock) { clock.Advance(time.Second) },
 		"PeerDown": func(l *WaitingList[string], _ *FakeClock) { l.PeerDown(1, kit.ErrTest); l.PeerUp(1) },
@@ -144,10 +146,10 @@ func TestFakeClock_RunRepeatsWithOneShard(t *testing.T) {
 			simulate := func() (order []string) {
 				random, clock := rand.New(rand.NewPCG(seed, 0)), new(FakeClock)
 				l := New[string](Options{Timeout: time.Second, Clock: clock, Shards: 1})
-				note := func(out Outcome[string]) { order = append(order, out.Key) }
+				record := func(out Outcome[string]) { order = append(order, out.Key) }
 				for _, requests := range []int{5, quick.FullOrShort(5000, 500), 50} {
 					for i := range requests {
-						require.NoError(t, l.Add(fmt.Sprint(i), All(1), note))
+						require.NoError(t, l.Add(fmt.Sprint(i), All(1), record))
 						if random.IntN(3) == 0 { // leaves a free slot for a later request
 							l.Ack(fmt.Sprint(random.IntN(i+1)), 1)
 						}
@@ -159,13 +161,13 @@ func TestFakeClock_RunRepeatsWithOneShard(t *testing.T) {
 			}
 			first := simulate()
 			for range quick.FullOrShort(20, 4) {
-				require.True(t, slices.Equal(first, simulate()), "the requests ended in another order")
+				require.True(t, slices.Equal(first, simulate()), "the same seed ended the requests in a different order")
 			}
 		})
 	}
 }
 
-func TestFakeClock_ZeroValueStandsAtTheZeroTime(t *testing.T) {
+func TestFakeClock_ZeroValueStartsAtTheZeroTime(t *testing.T) {
 	var clock FakeClock
 	fired := false
 	clock.AfterFunc(time.Second, func() { fired = true })
@@ -174,20 +176,20 @@ func TestFakeClock_ZeroValueStandsAtTheZeroTime(t *testing.T) {
 	assert.Equal(t, time.Time{}.Add(time.Second), clock.Now())
 }
 
-func TestFakeClock_NextIsUntilTheFirstTimerIsDue(t *testing.T) {
+func TestFakeClock_NextReturnsTheTimeUntilTheEarliestTimer(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	next := func() string {
 		d, armed := clock.Next()
 		return fmt.Sprint(d, " ", armed)
 	}
-	assert.Equal(t, "0s false", next(), "none is armed")
+	assert.Equal(t, "0s false", next(), "no timer is pending yet")
 	late := clock.AfterFunc(time.Minute, func() {})
-	early := clock.AfterFunc(time.Second, func() { assert.Equal(t, "59s true", next(), "from its due time on") })
+	early := clock.AfterFunc(time.Second, func() { assert.Equal(t, "59s true", next(), "Next must count from the running timer's due time") })
 	assert.Equal(t, "1s true", next())
 	clock.Advance(300 * time.Millisecond)
 	assert.Equal(t, "700ms true", next())
 	clock.AfterFunc(-time.Hour, func() { assert.Equal(t, "700ms true", next()) })
-	assert.Equal(t, "0s true", next(), "due already")
+	assert.Equal(t, "0s true", next(), "a timer with a negative duration must be due now")
 	clock.Advance(0)
 	assert.Equal(t, "700ms true", next())
 	early.Reset(5 * time.Minute)
@@ -198,7 +200,7 @@ func TestFakeClock_NextIsUntilTheFirstTimerIsDue(t *testing.T) {
 	assert.Equal(t, "0s false", next())
 }
 
-func TestFakeClock_WaitArmedSeesTheTimersOfALoopOnAnotherGoroutine(t *testing.T) {
+func TestFakeClock_WaitArmedWaitsForATimerFromAnotherGoroutine(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	ticks := make(chan struct{})
 	go func() {
@@ -218,17 +220,17 @@ func TestFakeClock_WaitArmedSeesTheTimersOfALoopOnAnotherGoroutine(t *testing.T)
 	assert.Zero(t, clock.Armed())
 }
 
-func TestFakeClock_RunsWhatIsArmedMeanwhile(t *testing.T) {
+func TestFakeClock_AdvanceFiresTimersThatOtherTimersArm(t *testing.T) {
 	clock, log := newClockLog()
 	var again Timer
 	left := 3
 	again = clock.AfterFunc(time.Second, func() {
-		log.note("again")()
-		clock.AfterFunc(0, log.note("at once"))
-		clock.AfterFunc(-time.Hour, log.note("also at once"))
-		clock.AfterFunc(500*time.Millisecond, log.note("between"))
+		log.record("again")()
+		clock.AfterFunc(0, log.record("at once"))
+		clock.AfterFunc(-time.Hour, log.record("also at once"))
+		clock.AfterFunc(500*time.Millisecond, log.record("between"))
 		if left--; left > 0 {
-			assert.False(t, again.Reset(time.Second), "it fired, so it does not wait")
+			assert.False(t, again.Reset(time.Second), "Reset must return false for a timer that has fired")
 		}
 	})
 	clock.Advance(3 * time.Second)
@@ -237,13 +239,13 @@ func TestFakeClock_RunsWhatIsArmedMeanwhile(t *testing.T) {
 		"again@2s", "at once@2s", "also at once@2s", "between@2.5s",
 		"again@3s", "at once@3s", "also at once@3s",
 	}, log.lines)
-	assert.Equal(t, 1, clock.Armed(), "the last one between is beyond the target")
+	assert.Equal(t, 1, clock.Armed(), "the timer that is due at 3.5s must still be pending")
 }
 
-func TestFakeClock_DoesNotCallBeforeAfterFuncOrResetReturns(t *testing.T) {
+func TestFakeClock_AfterFuncAndResetNeverFireSynchronously(t *testing.T) {
 	clock, log := newClockLog()
-	timer := clock.AfterFunc(0, log.note("zero"))
-	clock.AfterFunc(-time.Second, log.note("negative"))
+	timer := clock.AfterFunc(0, log.record("zero"))
+	clock.AfterFunc(-time.Second, log.record("negative"))
 	timer.Reset(-time.Second)
 	assert.Empty(t, log.lines)
 	assert.Equal(t, 2, clock.Armed())
@@ -254,7 +256,7 @@ func TestFakeClock_DoesNotCallBeforeAfterFuncOrResetReturns(t *testing.T) {
 	assert.Len(t, log.lines, 2)
 
 	clock.AfterFunc(time.Second, func() {
-		inside := clock.AfterFunc(0, log.note("inside"))
+		inside := clock.AfterFunc(0, log.record("inside"))
 		before := len(log.lines)
 		inside.Reset(0)
 		clock.Advance(0)
@@ -266,89 +268,90 @@ func TestFakeClock_DoesNotCallBeforeAfterFuncOrResetReturns(t *testing.T) {
 
 func TestFakeClock_HoldsNoLockWhileATimerRuns(t *testing.T) {
 	clock, log := newClockLog()
-	other := clock.AfterFunc(time.Hour, log.note("never"))
+	other := clock.AfterFunc(time.Hour, log.record("never"))
 	clock.AfterFunc(time.Second, func() {
 		assert.Equal(t, kit.StartTime.Add(time.Second), clock.Now())
 		assert.Equal(t, 1, clock.Armed())
 		assert.True(t, other.Reset(time.Minute))
 		assert.True(t, other.Stop())
-		clock.AfterFunc(time.Second, log.note("new"))
+		clock.AfterFunc(time.Second, log.record("new"))
 	})
 	clock.Advance(2 * time.Second)
 	assert.Equal(t, []string{"new@2s"}, log.lines)
 }
 
-func TestFakeClock_AdvanceFromATimerOnlyMovesTheTarget(t *testing.T) {
+func TestFakeClock_NestedAdvanceExtendsTheOuterAdvance(t *testing.T) {
 	clock, log := newClockLog()
 	clock.AfterFunc(time.Second, func() {
 		clock.Advance(10 * time.Second)
-		assert.Empty(t, log.lines, "the outer Advance runs what is due")
-		assert.Equal(t, kit.StartTime.Add(time.Second), clock.Now(), "now is the due time")
+		assert.Empty(t, log.lines, "the nested Advance must not fire timers")
+		assert.Equal(t, kit.StartTime.Add(time.Second), clock.Now(), "Now must remain the running timer's due time")
 	})
-	clock.AfterFunc(11*time.Second, log.note("due by the moved target"))
-	clock.AfterFunc(13*time.Second, log.note("not due"))
+	clock.AfterFunc(11*time.Second, log.record("due by the moved target"))
+	clock.AfterFunc(13*time.Second, log.record("not due"))
 	clock.Advance(2 * time.Second)
 	assert.Equal(t, []string{"due by the moved target@11s"}, log.lines)
-	assert.Equal(t, kit.StartTime.Add(12*time.Second), clock.Now(), "both are added")
+	assert.Equal(t, kit.StartTime.Add(12*time.Second), clock.Now(), "the clock must move by the sum of both durations")
 }
 
-func TestFakeClock_RefusesToGoBack(t *testing.T) {
+func TestFakeClock_AdvancePanicsOnANegativeDuration(t *testing.T) {
 	clock, log := newClockLog()
-	clock.AfterFunc(time.Second, log.note("timer"))
+	clock.AfterFunc(time.Second, log.record("timer"))
 	assert.PanicsWithValue(t, "waitlist: FakeClock.Advance: negative duration -1ns", func() { clock.Advance(-1) })
 	assert.Equal(t, kit.StartTime, clock.Now())
 	clock.Advance(time.Second)
 	assert.Len(t, log.lines, 1)
 
 	clock.AfterFunc(time.Second, func() { clock.Advance(-time.Second) })
-	clock.AfterFunc(2*time.Second, log.note("later"))
-	assert.Panics(t, func() { clock.Advance(2 * time.Second) }, "the timer's panic goes on")
+	clock.AfterFunc(2*time.Second, log.record("later"))
+	assert.Panics(t, func() { clock.Advance(2 * time.Second) }, "the panic of the nested Advance must propagate")
 	assert.Equal(t, []string{"timer@1s", "later@3s"}, log.lines)
 }
 
-// advanceFate is how a call of Advance ended.
-type advanceFate struct {
-	value  any // of its panic
+// An advanceResult says whether a call of Advance panicked, exited its goroutine, or did both.
+type advanceResult struct {
+	value  any // the panic value, or nil
 	exited bool
 }
 
-// advanceOutcome advances on a goroutine of its own.
-func advanceOutcome(clock *FakeClock, d time.Duration) (fate advanceFate) {
+// advanceAndRecover calls Advance on a new goroutine, and reports how the call ended.
+func advanceAndRecover(clock *FakeClock, d time.Duration) (result advanceResult) {
 	done := make(chan bool)
 	go func() {
 		defer close(done)
-		fate.exited = true
+		result.exited = true
 		func() {
-			defer func() { fate.value = recover() }()
+			defer func() { result.value = recover() }()
 			clock.Advance(d)
 		}()
-		fate.exited = false // not reached by a goroutine that exits
+		result.exited = false // runtime.Goexit skips this line
 	}()
 	<-done
-	return fate
+	return result
 }
 
-func TestFakeClock_RunsTheRestAfterAPanicOrExit(t *testing.T) {
+func TestFakeClock_RemainingTimersFireAfterAPanicOrGoexit(t *testing.T) {
+	// Each letter in a case says what one timer's function does. With 'c' the function returns.
 	const (
-		panics = 'p' // with the number of the timer
+		panics = 'p' // the panic value is the timer's index
 		exits  = 'x'
 	)
 	for _, test := range []struct {
 		timers string
-		want   advanceFate
+		want   advanceResult
 	}{
-		{"ccc", advanceFate{}},
-		{"pcc", advanceFate{value: 0}},
-		{"cpc", advanceFate{value: 1}},
-		{"ccp", advanceFate{value: 2}},
-		{"cpcpp", advanceFate{value: 1}},
-		{"xcc", advanceFate{exited: true}},
-		{"ccx", advanceFate{exited: true}},
-		{"xxcxx", advanceFate{exited: true}},
-		{"cpcxc", advanceFate{value: 1, exited: true}},
-		{"cxcpc", advanceFate{value: 3, exited: true}},
-		{"xpxpxpc", advanceFate{value: 1, exited: true}},
-		{"ppxxpp", advanceFate{value: 0, exited: true}},
+		{"ccc", advanceResult{}},
+		{"pcc", advanceResult{value: 0}},
+		{"cpc", advanceResult{value: 1}},
+		{"ccp", advanceResult{value: 2}},
+		{"cpcpp", advanceResult{value: 1}},
+		{"xcc", advanceResult{exited: true}},
+		{"ccx", advanceResult{exited: true}},
+		{"xxcxx", advanceResult{exited: true}},
+		{"cpcxc", advanceResult{value: 1, exited: true}},
+		{"cxcpc", advanceResult{value: 3, exited: true}},
+		{"xpxpxpc", advanceResult{value: 1, exited: true}},
+		{"ppxxpp", advanceResult{value: 0, exited: true}},
 	} {
 		t.Run("timers="+test.timers, func(t *testing.T) {
 			clock, log := newClockLog()
@@ -358,7 +361,7 @@ func TestFakeClock_RunsTheRestAfterAPanicOrExit(t *testing.T) {
 				name := fmt.Sprint(i)
 				want = append(want, fmt.Sprint(name, "@", due))
 				clock.AfterFunc(due, func() {
-					log.note(name)()
+					log.record(name)()
 					switch kind {
 					case panics:
 						panic(i)
@@ -367,21 +370,21 @@ func TestFakeClock_RunsTheRestAfterAPanicOrExit(t *testing.T) {
 					}
 				})
 			}
-			assert.Equal(t, test.want, advanceOutcome(clock, time.Minute))
+			assert.Equal(t, test.want, advanceAndRecover(clock, time.Minute))
 			assert.Equal(t, want, log.lines)
-			assert.Equal(t, kit.StartTime.Add(time.Minute), clock.Now(), "it arrives before the panic goes on")
+			assert.Equal(t, kit.StartTime.Add(time.Minute), clock.Now(), "the clock must reach its target despite a panic or exit")
 
-			clock.AfterFunc(time.Second, log.note("next"))
-			assert.Equal(t, advanceFate{}, advanceOutcome(clock, time.Second), "the clock still works")
+			clock.AfterFunc(time.Second, log.record("next"))
+			assert.Equal(t, advanceResult{}, advanceAndRecover(clock, time.Second), "the clock must remain usable")
 			assert.Equal(t, "next@1m1s", log.lines[len(log.lines)-1])
 		})
 	}
 }
 
-func TestFakeClock_RunsWhatAPanickingTimerArmed(t *testing.T) {
+func TestFakeClock_FiresATimerThatAPanickingTimerArmed(t *testing.T) {
 	clock, log := newClockLog()
 	clock.AfterFunc(time.Second, func() {
-		clock.AfterFunc(0, log.note("armed"))
+		clock.AfterFunc(0, log.record("armed"))
 		clock.Advance(time.Second)
 		panic("later")
 	})
@@ -406,7 +409,7 @@ func TestFakeClock_StackDoesNotGrowWithPanics(t *testing.T) {
 	assert.Equal(t, depths[1], depths[n-1])
 }
 
-func TestFakeClock_StackGrowsByOneLevelPerExit(t *testing.T) {
+func TestFakeClock_StackGrowsByAFewFramesPerGoexit(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	var depths []int
 	frames := make([]uintptr, 4096)
@@ -418,23 +421,23 @@ func TestFakeClock_StackGrowsByOneLevelPerExit(t *testing.T) {
 			}
 		})
 	}
-	assert.Equal(t, advanceFate{exited: true}, advanceOutcome(clock, time.Second))
+	assert.Equal(t, advanceResult{exited: true}, advanceAndRecover(clock, time.Second))
 	require.Len(t, depths, 300)
 	perExit := depths[3+1] - depths[1]
 	assert.Equal(t, depths[1]+99*perExit, depths[3*99+1])
 	assert.Less(t, perExit, 10)
 }
 
-func TestFakeClock_AdvanceFromAnotherGoroutineDoesNotWait(t *testing.T) {
+func TestFakeClock_AdvanceReturnsImmediatelyDuringAnotherAdvance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock, log := newClockLog()
 		entered, leave, done := make(chan bool), make(chan bool), make(chan bool)
 		clock.AfterFunc(time.Second, func() { close(entered); <-leave })
-		clock.AfterFunc(3*time.Second, log.note("second"))
+		clock.AfterFunc(3*time.Second, log.record("second"))
 		go func() { clock.Advance(2 * time.Second); close(done) }()
 		<-entered
 
-		clock.Advance(time.Second) // would end the bubble in a deadlock if it waited
+		clock.Advance(time.Second) // if this call blocked, synctest would report a deadlock
 		assert.Equal(t, kit.StartTime.Add(time.Second), clock.Now())
 		close(leave)
 		<-done
@@ -443,9 +446,9 @@ func TestFakeClock_AdvanceFromAnotherGoroutineDoesNotWait(t *testing.T) {
 	})
 }
 
-// What the comment of FakeClock says of contexts: a call that waits for a deadline on
-// the clock goes on when another goroutine advances, unless Advance itself runs it.
-func TestFakeClock_ACallbackThatWaitsForTheClockHoldsUpAdvance(t *testing.T) {
+// The callback of a timeout calls Wait or Shutdown, which needs the clock to move further. Without
+// an Executor, that callback runs inside Advance, so the clock is stuck until ctx ends.
+func TestFakeClock_CallbackThatWaitsForTheClockBlocksAdvanceWithoutAnExecutor(t *testing.T) {
 	for _, test := range []struct {
 		name string
 		wait func(ctx context.Context, l *WaitingList[string]) error
@@ -464,7 +467,8 @@ func TestFakeClock_ACallbackThatWaitsForTheClockHoldsUpAdvance(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					clock := NewFakeClock(kit.StartTime)
 					l := New[string](Options{Clock: clock, Executor: executor})
-					ctx, cancel := context.WithTimeout(t.Context(), time.Hour) // of the bubble
+					// This timeout follows the time of synctest, not the FakeClock.
+					ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 					defer cancel()
 					returned := make(chan error, 1)
 					require.NoError(t, l.Add("first", kit.MajorityOf3, func(Outcome[string]) {
@@ -475,10 +479,10 @@ func TestFakeClock_ACallbackThatWaitsForTheClockHoldsUpAdvance(t *testing.T) {
 					go clock.Advance(time.Second)
 					synctest.Wait()
 					require.Empty(t, returned)
-					clock.Advance(time.Minute) // returns at once in either case
+					clock.Advance(time.Minute) // does not block, with or without an Executor
 					synctest.Wait()
 					if executor == nil {
-						require.Empty(t, returned, "the Advance that could wake it waits for it")
+						require.Empty(t, returned, "the callback blocks the first Advance, so it must still be waiting")
 						require.Equal(t, kit.StartTime.Add(time.Second), clock.Now())
 						time.Sleep(time.Hour)
 						require.ErrorIs(t, <-returned, context.DeadlineExceeded)
@@ -494,16 +498,19 @@ func TestFakeClock_ACallbackThatWaitsForTheClockHoldsUpAdvance(t *testing.T) {
 	}
 }
 
+// playClockScript creates, stops and resets timers at random, and returns a log of the results.
 func playClockScript(clock Clock, seed uint64, start time.Time, advance func(time.Duration)) (log []string) {
 	random := rand.New(rand.NewPCG(seed, 0))
-	var mu sync.Mutex // package time fires on goroutines of its own
-	note := func(format string, args ...any) {
+	var mu sync.Mutex // package time runs each timer's function on a new goroutine
+	record := func(format string, args ...any) {
 		mu.Lock()
 		defer mu.Unlock()
 		log = append(log, fmt.Sprintf("%v: ", clock.Now().Sub(start))+fmt.Sprintf(format, args...))
 	}
-	unique := time.Duration(0) // no two timers are due together: package time has no order for them
-	some := func() time.Duration {
+	// A unique offset keeps two timers from being due at the same time, since package time fires
+	// such timers in no particular order.
+	unique := time.Duration(0)
+	randomDelay := func() time.Duration {
 		unique++
 		return time.Duration(random.IntN(100))*time.Millisecond + unique
 	}
@@ -513,14 +520,14 @@ func playClockScript(clock Clock, seed uint64, start time.Time, advance func(tim
 		pick := func() (int, Timer) { i := random.IntN(name); return i, timers[i] }
 		switch action := random.IntN(6); {
 		case name == 0 || action == 0:
-			timers = append(timers, clock.AfterFunc(some(), func() { note("%d fired", name) }))
-		case action == 1: // arms itself once more
-			d, more := some(), some()
+			timers = append(timers, clock.AfterFunc(randomDelay(), func() { record("%d fired", name) }))
+		case action == 1: // create a timer that resets itself once
+			d, more := randomDelay(), randomDelay()
 			left := 2
 			var self Timer
 			mu.Lock()
 			self = clock.AfterFunc(d, func() {
-				note("%d fired", name)
+				record("%d fired", name)
 				mu.Lock()
 				defer mu.Unlock()
 				if left--; left > 0 {
@@ -531,22 +538,21 @@ func playClockScript(clock Clock, seed uint64, start time.Time, advance func(tim
 			timers = append(timers, self)
 		case action == 2:
 			i, timer := pick()
-			note("stop %d: %v", i, timer.Stop())
+			record("stop %d: %v", i, timer.Stop())
 		case action == 3:
 			i, timer := pick()
-			note("reset %d: %v", i, timer.Reset(some()))
+			record("reset %d: %v", i, timer.Reset(randomDelay()))
 		default:
-			advance(some() / 4)
+			advance(randomDelay() / 4)
 		}
 	}
 	advance(time.Second)
 	return log
 }
 
-// TestFakeClock_DoesWhatPackageTimeDoes plays the same random script on package
-// time, in a bubble, and on a FakeClock: the same timers have to fire at the
-// same times, and the same calls of Stop and Reset to find one waiting.
-func TestFakeClock_DoesWhatPackageTimeDoes(t *testing.T) {
+// The same random operations run on package time, under synctest, and on a FakeClock. The timers
+// must fire at the same times, and Stop and Reset must return the same results.
+func TestFakeClock_TimersBehaveLikeThoseOfPackageTime(t *testing.T) {
 	for seed := range uint64(quick.FullOrShort(50, 5)) {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()

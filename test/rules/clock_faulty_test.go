@@ -14,29 +14,31 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-// The list stands still until the clock has caught up. From then on everything is on time again.
-func TestFaultyClock_OneThatWasSetBackIsOnTimeOnceItHasCaughtUp(t *testing.T) {
-	for _, back := range []time.Duration{time.Millisecond, 100 * time.Millisecond, time.Second, 10 * time.Second, 1000 * time.Second}[:quick.FullOrShort(5, 3)] {
-		for _, step := range []time.Duration{1, time.Microsecond, time.Millisecond} {
-			clock, ahead, timeout := kit.NewHookedClock(), back, time.Millisecond
-			clock.OnNow = func(now time.Time) time.Time { return now.Add(ahead).Truncate(step) }
+// The list treats time as stopped until the clock has caught up, so the timeout counts from then.
+func TestClock_TimeoutIsAccurateAfterABackwardJump(t *testing.T) {
+	for _, jump := range []time.Duration{time.Millisecond, 100 * time.Millisecond, time.Second, 10 * time.Second, 1000 * time.Second}[:quick.FullOrShort(5, 3)] {
+		for _, resolution := range []time.Duration{1, time.Microsecond, time.Millisecond} {
+			clock, ahead, timeout := kit.NewHookedClock(), jump, time.Millisecond
+			clock.OnNow = func(now time.Time) time.Time { return now.Add(ahead).Truncate(resolution) }
 			l := New[int](Options{Clock: clock})
 			var ended time.Time
-			l.Sweep() // reads the clock
+			l.Sweep() // makes the list read the clock before the jump
 			ahead = 0
 			require.NoError(t, l.Add(1, kit.MajorityOf3, func(Outcome[int]) { ended = clock.Now() }, Timeout(timeout)))
 			clock.Advance(time.Hour)
-			late := ended.Sub(kit.StartTime) - back - timeout
+			late := ended.Sub(kit.StartTime) - jump - timeout
 			require.GreaterOrEqual(t, late, time.Duration(0))
-			require.Less(t, late, step, "%v back", back)
+			require.Less(t, late, resolution, "the timeout was late after a backward jump of %v", jump)
 		}
 	}
 }
 
-// One reading is centuries ahead. What is due by then expires; what comes later waits until the clock has
-// caught up, as the comment of Clock says.
-func TestFaultyClock_OneReadingCenturiesAheadEndsWhatIsDue(t *testing.T) {
-	for _, ahead := range []time.Duration{Forever / 3, Forever} { // within the range of nanoseconds, and beyond
+// Now returns a time centuries ahead during one sweep, which expires the request that has a
+// deadline. The list then treats time as stopped, so a later request does not expire.
+func TestClock_BriefJumpCenturiesAheadExpiresOnlyExistingRequests(t *testing.T) {
+	// The clock jumps by twice this duration. The first jump fits in a time.Duration, and the
+	// second does not.
+	for _, ahead := range []time.Duration{Forever / 3, Forever} {
 		clock := kit.NewHookedClock()
 		jumps := false
 		clock.OnNow = func(now time.Time) time.Time {
@@ -57,7 +59,7 @@ func TestFaultyClock_OneReadingCenturiesAheadEndsWhatIsDue(t *testing.T) {
 		clock.Advance(time.Hour)
 		require.Zero(t, l.Sweep())
 		require.Equal(t, AckCounted, l.Ack(3, 1))
-		require.Equal(t, AckDecided, l.Ack(3, 2), "answers read no clock")
+		require.Equal(t, AckDecided, l.Ack(3, 2), "acks must still end a request while time is stopped")
 		require.Equal(t, 3, outs.TakeOne(t).Key)
 		require.NoError(t, l.Close())
 		require.Equal(t, EndClosed, outs.TakeOne(t).End)
@@ -65,8 +67,8 @@ func TestFaultyClock_OneReadingCenturiesAheadEndsWhatIsDue(t *testing.T) {
 	}
 }
 
-// A timer that fires when nine tenths of the time are over makes nothing late.
-func TestFaultyClock_ATimerThatFiresEarlyMakesNothingLate(t *testing.T) {
+// Every timer fires after 90% of its duration.
+func TestClock_EarlyTimerDoesNotDelayATimeout(t *testing.T) {
 	clock := kit.NewHookedClock()
 	clock.OnTimerCall = func(_ kit.TimerCall, d time.Duration, do func(time.Duration) bool) bool { return do(d - d/10) }
 	l := New[int](Options{Clock: clock})
@@ -76,9 +78,9 @@ func TestFaultyClock_ATimerThatFiresEarlyMakesNothingLate(t *testing.T) {
 	require.Equal(t, 4*time.Second, ended.Sub(kit.StartTime))
 }
 
-// Calls of a timer can pile up while a clock stands still: several sweeps race, or the clock calls twice. What is added
-// then still expires at its deadline.
-func TestFaultyClock_CallsThatPileUpMakeNothingLate(t *testing.T) {
+// The timer's function is called many times while nothing is due, which makes the list back off. A
+// request that is added afterward must still expire exactly at its deadline.
+func TestClock_SpuriousTimerCallsDoNotDelayATimeout(t *testing.T) {
 	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock})
 	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(time.Second)))
@@ -86,14 +88,14 @@ func TestFaultyClock_CallsThatPileUpMakeNothingLate(t *testing.T) {
 		clock.RunTimerFunc()
 	}
 	next, _ := clock.Next()
-	require.LessOrEqual(t, next, time.Duration(1<<30), "it rests for about a second at most")
+	require.LessOrEqual(t, next, time.Duration(1<<30), "the backoff must be at most about a second")
 	var outs kit.Recorder[int]
 	require.NoError(t, l.Add(2, kit.MajorityOf3, outs.Record, Timeout(time.Millisecond)))
 	clock.Advance(time.Millisecond)
 	require.Equal(t, EndTimedOut, outs.TakeOne(t).End)
 
 	require.NoError(t, l.Add(3, kit.MajorityOf3, outs.Record, Timeout(time.Millisecond)))
-	for range 100 { // too early as well, but time goes on
+	for range 100 { // more spurious calls, this time while the clock moves
 		clock.Advance(1)
 		clock.RunTimerFunc()
 	}
@@ -102,19 +104,20 @@ func TestFaultyClock_CallsThatPileUpMakeNothingLate(t *testing.T) {
 	kit.CheckCounters(t, l)
 }
 
-// faults are what a HookedClock does wrong: it panics in some of its calls, as often as they say.
-type faults struct {
-	now, arm, reset, stop int
+// clockFaults configures the faults that the clock from newFaultyClock injects.
+type clockFaults struct {
+	// The number of upcoming calls of Now, AfterFunc, Timer.Reset and Timer.Stop that panic.
+	now, afterFunc, reset, stop int
 
-	exits     bool // it exits its goroutine instead, as t.FailNow does
-	after     bool // it has made the call before it panics
-	callsOff  bool // a Reset that panics has stopped the timer
-	saysFalse bool // Reset always reports false
+	exits             bool // call runtime.Goexit instead of panicking, as t.FailNow does
+	afterEffect       bool // a timer call takes effect before it panics
+	resetCancels      bool // Reset cancels the timer before it panics
+	resetReturnsFalse bool // Reset always returns false
 }
 
-func newFaultyClock() (*kit.HookedClock, *faults) {
-	clock, f := kit.NewHookedClock(), &faults{}
-	panics := func(n *int) {
+func newFaultyClock() (*kit.HookedClock, *clockFaults) {
+	clock, f := kit.NewHookedClock(), &clockFaults{}
+	injectFault := func(n *int) {
 		if *n > 0 {
 			*n--
 			if f.exits {
@@ -123,36 +126,37 @@ func newFaultyClock() (*kit.HookedClock, *faults) {
 			panic("clock")
 		}
 	}
-	clock.OnNow = func(now time.Time) time.Time { panics(&f.now); return now }
+	clock.OnNow = func(now time.Time) time.Time { injectFault(&f.now); return now }
 	clock.OnTimerCall = func(call kit.TimerCall, d time.Duration, do func(time.Duration) bool) bool {
-		n := map[kit.TimerCall]*int{kit.TimerAfterFunc: &f.arm, kit.TimerReset: &f.reset, kit.TimerStop: &f.stop}[call]
-		if f.callsOff && call == kit.TimerReset && *n > 0 {
+		n := map[kit.TimerCall]*int{kit.TimerAfterFunc: &f.afterFunc, kit.TimerReset: &f.reset, kit.TimerStop: &f.stop}[call]
+		if f.resetCancels && call == kit.TimerReset && *n > 0 {
 			clock.ExpireTimer()
 		}
-		if !f.after {
-			panics(n)
+		if !f.afterEffect {
+			injectFault(n)
 		}
-		waited := do(d)
-		panics(n)
-		return waited && !(f.saysFalse && call == kit.TimerReset)
+		wasPending := do(d)
+		injectFault(n)
+		return wasPending && !(f.resetReturnsFalse && call == kit.TimerReset)
 	}
 	return clock, f
 }
 
-// The timer could not be armed once, and the caller recovers. Everything expires in its time all the same,
-// as soon as anybody arms the timer.
-func TestFaultyClock_NothingIsParkedForEver(t *testing.T) {
+// One Add panics while it arms the timer, and the caller recovers. The next Add arms the timer
+// again.
+func TestClock_RequestsExpireOnTimeAfterAPanicInAfterFuncOrReset(t *testing.T) {
 	for _, broken := range []string{"AfterFunc", "Reset"} {
-		for _, later := range []time.Duration{time.Second, time.Hour} { // before and after the deadline of the first
+		// Request 2 expires either before or after request 1.
+		for _, later := range []time.Duration{time.Second, time.Hour} {
 			ended := map[int]time.Duration{}
 			clock, faults := newFaultyClock()
 			l := New[int](Options{Clock: clock})
 			add := func(key int, timeout time.Duration) {
 				require.NoError(t, l.Add(key, kit.MajorityOf3, func(Outcome[int]) { ended[key] = clock.Now().Sub(kit.StartTime) }, Timeout(timeout)))
 			}
-			faults.arm = 1
+			faults.afterFunc = 1
 			if broken == "Reset" {
-				faults.arm, faults.reset = 0, 1
+				faults.afterFunc, faults.reset = 0, 1
 				add(0, 2*time.Hour)
 			}
 			require.PanicsWithValue(t, "clock", func() { add(1, time.Minute) })
@@ -170,43 +174,42 @@ func TestFaultyClock_NothingIsParkedForEver(t *testing.T) {
 	}
 }
 
-// Whatever the clock has done wrong: entries that are added later expire in their time, and Done is closed.
-func TestFaultyClock_StopsNeitherExpiryNorDoneForGood(t *testing.T) {
+func TestClock_TimerFaultDoesNotPreventLaterTimeoutsOrDone(t *testing.T) {
 	type list = *WaitingList[int]
 	add := func(l list, key int, timeout time.Duration) {
 		require.NoError(t, l.Add(key, kit.MajorityOf3, kit.Ignore, Timeout(timeout)))
 	}
-	for name, fault := range map[string]func(c *kit.HookedClock, f *faults, l list){
-		"AfterFunc arms and panics": func(c *kit.HookedClock, f *faults, l list) {
-			f.after, f.arm = true, 1
+	for name, fault := range map[string]func(c *kit.HookedClock, f *clockFaults, l list){
+		"AfterFunc arms and panics": func(c *kit.HookedClock, f *clockFaults, l list) {
+			f.afterEffect, f.afterFunc = true, 1
 			add(l, 1, time.Second)
 		},
-		"Reset arms and panics, in an Add": func(c *kit.HookedClock, f *faults, l list) {
+		"Reset arms and panics, in an Add": func(c *kit.HookedClock, f *clockFaults, l list) {
 			add(l, 1, time.Minute)
-			f.after, f.reset = true, 1
+			f.afterEffect, f.reset = true, 1
 			add(l, 2, time.Second)
 		},
-		"Reset arms and panics, in a sweep": func(c *kit.HookedClock, f *faults, l list) {
+		"Reset arms and panics, in a sweep": func(c *kit.HookedClock, f *clockFaults, l list) {
 			add(l, 1, time.Second)
 			add(l, 2, time.Minute)
-			f.after, f.reset = true, 1
+			f.afterEffect, f.reset = true, 1
 			c.Advance(time.Second)
 		},
-		"Reset calls off and panics": func(c *kit.HookedClock, f *faults, l list) {
+		"Reset cancels the timer and panics": func(c *kit.HookedClock, f *clockFaults, l list) {
 			add(l, 1, time.Minute)
-			f.callsOff, f.reset = true, 1
+			f.resetCancels, f.reset = true, 1
 			add(l, 2, time.Second)
 		},
-		"Reset always reports false": func(c *kit.HookedClock, f *faults, l list) {
-			f.saysFalse = true
+		"Reset always reports false": func(c *kit.HookedClock, f *clockFaults, l list) {
+			f.resetReturnsFalse = true
 			add(l, 1, time.Minute)
 			add(l, 2, time.Second)
 		},
-		"the timer fires once too often": func(c *kit.HookedClock, f *faults, l list) {
+		"the timer fires spuriously": func(c *kit.HookedClock, f *clockFaults, l list) {
 			add(l, 1, time.Minute)
 			c.RunTimerFunc()
 		},
-		"Stop panics": func(c *kit.HookedClock, f *faults, l list) {
+		"Stop panics": func(c *kit.HookedClock, f *clockFaults, l list) {
 			add(l, 1, time.Minute)
 			f.stop = 1
 		},
@@ -226,55 +229,58 @@ func TestFaultyClock_StopsNeitherExpiryNorDoneForGood(t *testing.T) {
 			kit.TerminationOf(func() { _ = l.Close() })
 			require.True(t, kit.IsClosed(l.Done()))
 			faults.now = 1
-			clock.RunTimerFunc() // reads no clock any more
+			clock.RunTimerFunc() // this would panic if the closed list read the clock
 			kit.CheckCounters(t, l)
 		})
 	}
 }
 
-// The clock breaks where an end reads it. The callback is called, once, and the panic goes on.
-func TestFaultyClock_EveryCallbackIsCalledOnce(t *testing.T) {
+// Because OnEnd is set, the list calls Now when a request ends. OnEnd and the callback must each
+// run once, and then the panic must propagate.
+func TestClock_CallbackRunsOnceEvenIfNowPanics(t *testing.T) {
 	for _, ending := range kit.Endings {
 		for i := range 4 {
-			plain, readings := i%2 == 0, 1+i/2*100 // that panic
-			if ending.End == EndTimedOut || plain && ending.End == EndSession {
-				continue // a sweep reads the clock before it claims
+			noOptions, nowPanics := i%2 == 0, 1+i/2*100
+			// A sweep calls Now before it ends any request, so its panic would leave the request
+			// parked. A request without options is not in a session.
+			if ending.End == EndTimedOut || noOptions && ending.End == EndSession {
+				continue
 			}
 			clock, faults := newFaultyClock()
-			told, called := 0, 0
-			s := &kit.KeyedFixture{WaitingList: New[string](Options{Clock: clock, OnEnd: func(Ended) { told++ }}), Clock: clock.FakeClock, Session: new(Session)}
+			onEndCalls, called := 0, 0
+			f := &kit.KeyedFixture{WaitingList: New[string](Options{Clock: clock, OnEnd: func(Ended) { onEndCalls++ }}), Clock: clock.FakeClock, Session: new(Session)}
 			done := func(Outcome[string]) { called++ }
-			if plain {
-				require.NoError(t, s.Add("k", kit.MajorityOf3, done))
+			if noOptions {
+				require.NoError(t, f.Add("k", kit.MajorityOf3, done))
 			} else {
-				s.Park(t, "k", done)
+				f.Park(t, "k", done)
 			}
-			faults.now = readings
-			how, _ := kit.TerminationOf(func() { ending.Run(s, "k") })
+			faults.now = nowPanics
+			how, _ := kit.TerminationOf(func() { ending.Run(f, "k") })
 			require.Equal(t, kit.Panics, how, ending.Name)
-			require.Equal(t, [2]int{1, 1}, [2]int{told, called}, ending.Name)
-			requireGauges(t, s.WaitingList, 0, 0, 0)
-			kit.CheckCounters(t, s.WaitingList)
+			require.Equal(t, [2]int{1, 1}, [2]int{onEndCalls, called}, ending.Name)
+			requireGauges(t, f.WaitingList, 0, 0, 0)
+			kit.CheckCounters(t, f.WaitingList)
 		}
 	}
 }
 
-func TestFaultyClock_OnEndIsToldOfAWaitThatHadNothingToWaitFor(t *testing.T) {
-	clock, told, readings := kit.NewHookedClock(), 0, 0
-	w := NewWatermarkList[int](5, Options{Clock: clock, OnEnd: func(Ended) { told++ }})
+func TestClock_PanicInNowDoesNotSkipOnEndForAWaitAtAReachedIndex(t *testing.T) {
+	clock, onEndCalls, nowCalls := kit.NewHookedClock(), 0, 0
+	w := NewWatermarkList[int](5, Options{Clock: clock, OnEnd: func(Ended) { onEndCalls++ }})
 	clock.OnNow = func(now time.Time) time.Time {
-		if readings++; readings == 2 {
+		if nowCalls++; nowCalls == 2 {
 			panic("clock")
 		}
 		return now
 	}
 	kit.TerminationOf(func() { _, _ = w.Wait(t.Context(), 5) })
-	require.Equal(t, 1, told)
+	require.Equal(t, 1, onEndCalls)
 	require.EqualValues(t, 1, w.Stats().Reached)
 }
 
-// The clock breaks when f has returned and its next call is to be planned.
-func TestFaultyClock_RemindersGoOn(t *testing.T) {
+// Now panics after the first Remind callback has returned, when the list schedules the next one.
+func TestClock_RemindersContinueAfterAPanicInNow(t *testing.T) {
 	clock, faults := newFaultyClock()
 	l, called := New[int](Options{Clock: clock, OnPanic: func(any, any, []byte) {}}), 0
 	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(time.Hour), Remind(time.Second, func(Tally) time.Duration {
@@ -289,8 +295,8 @@ func TestFaultyClock_RemindersGoOn(t *testing.T) {
 	kit.CheckCounters(t, l)
 }
 
-// The timer fires, and the sweep cannot read the time. Nothing must wait for a timer that is never armed again.
-func TestFaultyClock_ASweepThatCannotReadItIsMadeUpFor(t *testing.T) {
+// The failed sweep must arm the timer again. Otherwise the parked requests would never expire.
+func TestClock_SweepIsRetriedAfterAPanicInNow(t *testing.T) {
 	clock, faults := newFaultyClock()
 	l := New[int](Options{Clock: clock})
 	var outs kit.Recorder[int]
@@ -307,58 +313,59 @@ func TestFaultyClock_ASweepThatCannotReadItIsMadeUpFor(t *testing.T) {
 	require.True(t, kit.IsClosed(l.Done()))
 }
 
-// The list is closing, its last entry ends, and the timer cannot be stopped. Neither the callback nor a lock is lost,
-// and the list is done when the timer has fired.
-func TestFaultyClock_ATimerThatCannotBeStoppedFiresOnceMore(t *testing.T) {
+// The last request ends during Shutdown, so the list tries to stop its timer, and Stop panics. Done
+// must be closed by the time that the timer has fired.
+func TestClock_PanicInTimerStopDoesNotPreventTheCallbackOrDone(t *testing.T) {
 	for _, ending := range kit.Endings {
-		for _, plain := range []bool{true, false} {
-			if plain && ending.End == EndSession {
+		for _, noOptions := range []bool{true, false} {
+			if noOptions && ending.End == EndSession {
 				continue
 			}
 			synctest.Test(t, func(t *testing.T) {
 				clock, faults := newFaultyClock()
-				s := &kit.KeyedFixture{WaitingList: New[string](Options{Clock: clock, Timeout: time.Hour}), Clock: clock.FakeClock, Session: new(Session)}
+				f := &kit.KeyedFixture{WaitingList: New[string](Options{Clock: clock, Timeout: time.Hour}), Clock: clock.FakeClock, Session: new(Session)}
 				var outs kit.Recorder[string]
-				if plain {
-					require.NoError(t, s.Add("k", kit.MajorityOf3, outs.Record))
+				if noOptions {
+					require.NoError(t, f.Add("k", kit.MajorityOf3, outs.Record))
 				} else {
-					s.Park(t, "k", outs.Record)
+					f.Park(t, "k", outs.Record)
 				}
-				go func() { _ = s.Shutdown(context.Background()) }()
+				go func() { _ = f.Shutdown(context.Background()) }()
 				synctest.Wait()
 				faults.stop = 1
-				how, value := kit.TerminationOf(func() { ending.Run(s, "k") })
+				how, value := kit.TerminationOf(func() { ending.Run(f, "k") })
 				require.Equal(t, kit.Panics, how, ending.Name)
 				require.Equal(t, "clock", value)
 				require.Equal(t, ending.End, outs.TakeOne(t).End)
-				require.NoError(t, s.Close())
+				require.NoError(t, f.Close())
 				clock.Advance(time.Hour)
-				require.True(t, kit.IsClosed(s.Done()), ending.Name)
-				kit.CheckCounters(t, s.WaitingList)
+				require.True(t, kit.IsClosed(f.Done()), ending.Name)
+				kit.CheckCounters(t, f.WaitingList)
 			})
 		}
 	}
 }
 
-// The ctx of the first Wait was the entry's only deadline, and the clock breaks where the others need a new one.
-func TestFaultyClock_AWaitLeavesAllTheSame(t *testing.T) {
+// The entry's only deadline is that of the first Wait's ctx. When that Wait leaves, the list calls
+// Now to set a new deadline for the joined request, and that call panics or exits its goroutine.
+func TestClock_WaitLeavesASharedEntryEvenIfNowPanicsOrExits(t *testing.T) {
 	for _, leave := range []string{"ctx", "session", "ctx, exits", "session, exits"} {
-		var j eventLog
+		var events eventLog
 		clock, faults := newFaultyClock()
 		leave, faults.exits = strings.CutSuffix(leave, ", exits")
-		s := &kit.KeyedFixture{WaitingList: New[string](Options{Clock: clock}), Clock: clock.FakeClock, Session: new(Session)}
+		f := &kit.KeyedFixture{WaitingList: New[string](Options{Clock: clock}), Clock: clock.FakeClock, Session: new(Session)}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		s.Park(t, "before", j.callback("before"))
-		first := startWait(s, ctx, "k", kit.MajorityOf3, nil, InSession(s.Session))
+		f.Park(t, "before", events.callback("before"))
+		first := startWait(f, ctx, "k", kit.MajorityOf3, nil, InSession(f.Session))
 		clock.Advance(time.Minute)
-		require.NoError(t, s.Join("k", j.callback("joined")))
-		s.Park(t, "after", j.callback("after"))
+		require.NoError(t, f.Join("k", events.callback("joined")))
+		f.Park(t, "after", events.callback("after"))
 		faults.now = 1
 		if leave == "session" {
-			kit.TerminationOf(func() { require.Equal(t, 3, s.Session.End(nil)) })
-			require.ElementsMatch(t, []string{"before: session ended", "after: session ended"}, j.take())
-			require.Zero(t, s.Session.Len())
+			kit.TerminationOf(func() { require.Equal(t, 3, f.Session.End(nil)) })
+			require.ElementsMatch(t, []string{"before: session ended", "after: session ended"}, events.take())
+			require.Zero(t, f.Session.Len())
 		} else {
 			cancel()
 		}
@@ -367,60 +374,60 @@ func TestFaultyClock_AWaitLeavesAllTheSame(t *testing.T) {
 			require.Contains(t, []End{EndCanceled, EndSession}, first.out.End)
 		}
 		clock.Advance(10*time.Second - 1)
-		require.Empty(t, j.take(), "it counts from the latest reading")
+		require.Empty(t, events.take(), "the new timeout must count from the last successful call of Now")
 		clock.Advance(1)
-		require.Equal(t, []string{"joined: timed out"}, j.take())
-		require.NoError(t, s.Close())
-		kit.CheckCounters(t, s.WaitingList)
+		require.Equal(t, []string{"joined: timed out"}, events.take())
+		require.NoError(t, f.Close())
+		kit.CheckCounters(t, f.WaitingList)
 	}
 }
 
-// A session ends on a list that reads the clock for OnEnd and is shutting down, and the clock breaks there. Its Waits
-// are woken all the same, and Shutdown returns.
-func TestFaultyClock_AnEndingSessionWakesWhoWaits(t *testing.T) {
+// Because OnEnd is set, the list calls Now when the session ends its request.
+func TestClock_PanicInNowDuringSessionEndStillWakesWaitAndShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock, faults := newFaultyClock()
 		opts := Options{Clock: clock, OnEnd: func(Ended) {}}
-		s := &kit.KeyedFixture{WaitingList: New[string](opts), Clock: clock.FakeClock, Session: new(Session)}
-		wait := startWait(s, t.Context(), "k", kit.MajorityOf3, nil, InSession(s.Session))
-		down := make(chan struct{})
-		go func() { defer close(down); _ = s.Shutdown(t.Context()) }()
+		f := &kit.KeyedFixture{WaitingList: New[string](opts), Clock: clock.FakeClock, Session: new(Session)}
+		wait := startWait(f, t.Context(), "k", kit.MajorityOf3, nil, InSession(f.Session))
+		shutdownReturned := make(chan struct{})
+		go func() { defer close(shutdownReturned); _ = f.Shutdown(t.Context()) }()
 		synctest.Wait()
 		faults.now = 1
-		require.PanicsWithValue(t, "clock", func() { s.Session.End(nil) })
+		require.PanicsWithValue(t, "clock", func() { f.Session.End(nil) })
 		synctest.Wait()
 		require.True(t, kit.IsClosed(wait.returned))
-		require.True(t, kit.IsClosed(down))
+		require.True(t, kit.IsClosed(shutdownReturned))
 		require.Equal(t, EndSession, wait.out.End)
 	})
 }
 
-// The timer cannot be armed for a Wait that only its ctx bounds, and the caller recovers: nobody waits any more.
-func TestFaultyClock_AWaitThatPanicsLeavesNothingParked(t *testing.T) {
+// Only ctx bounds this Wait. After the panic no goroutine watches ctx, so Wait must remove its
+// request as it unwinds.
+func TestClock_PanicInAfterFuncDuringWaitLeavesNothingParked(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		clock, faults := newFaultyClock()
-		faults.arm = 1
-		s := build(Options{Clock: clock})
+		faults.afterFunc = 1
+		f := build(Options{Clock: clock})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		require.PanicsWithValue(t, "clock", func() {
-			_, _ = s.wait(ctx, 11, Remind(time.Second, func(Tally) time.Duration { return 0 }))
+			_, _ = f.wait(ctx, 11, Remind(time.Second, func(Tally) time.Duration { return 0 }))
 		})
-		require.Zero(t, s.Len())
-		require.EqualValues(t, 1, s.Stats().SendFailed)
-		s.checkIdle(t)
+		require.Zero(t, f.Len())
+		require.EqualValues(t, 1, f.Stats().SendFailed)
+		f.checkIdle(t)
 	})
 }
 
-// A Wait that has joined sends nothing, so the first request goes on without it.
-func TestFaultyClock_AJoinedWaitThatPanicsLeavesTheEntry(t *testing.T) {
+// The joined Wait ends as EndSendFailed. It had nothing to send, so the entry can still succeed.
+func TestClock_PanicDuringAJoinedWaitDoesNotEndTheOriginalRequest(t *testing.T) {
 	clock, faults := newFaultyClock()
 	l := New[int](Options{Clock: clock})
 	var first kit.Recorder[int]
 	require.NoError(t, l.Add(1, kit.MajorityOf3, first.Record, Timeout(Forever)))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 	defer cancel()
-	faults.arm = 1
+	faults.afterFunc = 1
 	require.PanicsWithValue(t, "clock", func() { _, _ = l.Wait(ctx, 1, kit.MajorityOf3, nil, OrJoin()) })
 	require.EqualValues(t, 1, l.Stats().SendFailed)
 	l.Ack(1, 1)
@@ -429,8 +436,8 @@ func TestFaultyClock_AJoinedWaitThatPanicsLeavesTheEntry(t *testing.T) {
 	kit.CheckCounters(t, l)
 }
 
-// The clock exits the goroutine of a Wait when ctx has ended, and again while the stack unwinds.
-func TestFaultyClock_AWaitThatExitsLeavesNothingParked(t *testing.T) {
+// Now calls runtime.Goexit when the Wait finds its ctx canceled, and again while the stack unwinds.
+func TestClock_GoexitInNowDuringWaitLeavesNothingParked(t *testing.T) {
 	clock, faults := newFaultyClock()
 	l := New[int](Options{Clock: clock})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
@@ -447,20 +454,19 @@ func TestFaultyClock_AWaitThatExitsLeavesNothingParked(t *testing.T) {
 	kit.CheckCounters(t, l)
 }
 
-// Each step that needs the clock is tried once.
-func TestFaultyClock_ThatAlwaysPanicsIsNotAskedAgainAndAgain(t *testing.T) {
-	for _, reads := range []bool{true, false} {
+func TestClock_CallThatKeepsPanickingIsNotRetriedInALoop(t *testing.T) {
+	for _, inNow := range []bool{true, false} {
 		clock, faults := newFaultyClock()
 		called := 0
 		l := New[int](Options{Clock: clock, OnEnd: func(Ended) {}})
 		require.NoError(t, l.Add(1, kit.MajorityOf3, func(Outcome[int]) { called++ }, OnSettled(time.Second, func(Tally) {})))
-		breaks := &faults.reset
-		if reads {
-			breaks = &faults.now
+		panicsLeft := &faults.reset
+		if inNow {
+			panicsLeft = &faults.now
 		}
-		*breaks = 100
+		*panicsLeft = 100
 		require.PanicsWithValue(t, "clock", func() { l.FailAll(kit.ErrTest) })
 		require.Equal(t, 1, called)
-		require.Greater(t, *breaks, 90)
+		require.Greater(t, *panicsLeft, 90)
 	}
 }

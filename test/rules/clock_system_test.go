@@ -9,10 +9,10 @@ import (
 	. "github.com/waitlist-go/waitlist"
 )
 
-func TestSystemClock_IsPackageTime(t *testing.T) {
+func TestSystemClock_UsesPackageTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := SystemClock()
-		assert.True(t, clock == SystemClock(), "all values are equal")
+		assert.True(t, clock == SystemClock(), "all results of SystemClock must be equal")
 		start := clock.Now()
 		assert.Equal(t, time.Now(), start)
 		var fired time.Duration

@@ -14,10 +14,11 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestClock_MaySetOutFromZeroAfterTheListIsMade(t *testing.T) {
+func TestClock_MayJumpCenturiesBetweenNewAndTheFirstAdd(t *testing.T) {
 	clock := &kit.HookedClock{FakeClock: NewFakeClock(time.Time{})}
 	l := New[int](Options{Clock: clock, Timeout: time.Second, ManualSweep: true})
-	clock.Advance(1 << 62) // 146 years at a time: further than nanoseconds reach
+	// Three steps of 146 years add up to more than a time.Duration can hold.
+	clock.Advance(1 << 62)
 	clock.Advance(1 << 62)
 	clock.Advance(1 << 62)
 	added := clock.Now()
@@ -31,8 +32,8 @@ func TestClock_MaySetOutFromZeroAfterTheListIsMade(t *testing.T) {
 	require.Equal(t, 1, l.Sweep())
 }
 
-// A clock may look at the list that reads it: no shard is locked then. Else the order of locks would be broken.
-func TestClock_IsReadWhileNoShardIsLocked(t *testing.T) {
+// This clock's Now calls Len, which would deadlock if the list's only shard were locked.
+func TestClock_NowIsCalledWithNoShardLocked(t *testing.T) {
 	clock := kit.NewHookedClock()
 	var l *WaitingList[int]
 	clock.OnNow = func(now time.Time) time.Time {
@@ -49,12 +50,13 @@ func TestClock_IsReadWhileNoShardIsLocked(t *testing.T) {
 	require.NoError(t, l.Join(1, kit.Ignore))
 	require.True(t, l.Extend(1, time.Hour))
 	require.NoError(t, l.Add(0, kit.MajorityOf3, kit.Ignore))
-	require.True(t, l.Extend(0, time.Second/2), "this arms the timer")
+	require.True(t, l.Extend(0, time.Second/2)) // the earlier deadline resets the timer
 	require.True(t, l.Complete(0, nil))
 	clock.Advance(time.Second + 1)
 	require.Equal(t, 2, reminded)
 
-	// The first waiter, which only its ctx bounds, leaves another behind, who needs a deadline.
+	// The entry takes its deadline from ctx. When the Wait leaves, the list calls Now to set a new
+	// deadline for the joined request.
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 	defer cancel()
 	out, _ := l.Wait(ctx, 2, kit.MajorityOf3, func() error {
@@ -66,7 +68,7 @@ func TestClock_IsReadWhileNoShardIsLocked(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-func TestClock_ThatAlwaysMovesIsNotArmedForEver(t *testing.T) {
+func TestClock_ThatTicksOnEveryNowIsReadABoundedNumberOfTimes(t *testing.T) {
 	clock := kit.NewHookedClock()
 	clock.TickOnEveryNow()
 	l := New[int](Options{Clock: clock})
@@ -75,11 +77,11 @@ func TestClock_ThatAlwaysMovesIsNotArmedForEver(t *testing.T) {
 	require.LessOrEqual(t, clock.NowCalls.Load(), int32(10))
 	clock.NowCalls.Store(0)
 	l.Sweep()
-	require.EqualValues(t, 1, clock.NowCalls.Load(), "a sweep reads the clock once")
+	require.EqualValues(t, 1, clock.NowCalls.Load(), "a sweep must call Now once")
 	require.NoError(t, l.Close())
 }
 
-func TestClock_ThatNeverStandsStillExpiresWhatIsDue(t *testing.T) {
+func TestClock_ThatTicksOnEveryNowExpiresOnlyDueRequests(t *testing.T) {
 	var outs kit.Recorder[int]
 	clock := kit.NewHookedClock()
 	clock.TickOnEveryNow()
@@ -94,29 +96,31 @@ func TestClock_ThatNeverStandsStillExpiresWhatIsDue(t *testing.T) {
 	outs.TakeOne(t)
 }
 
-// The wall clock of a time that has a monotonic reading may be set to another time, as the system's.
-func TestClock_OfBothListsWhoseWallClockStepsChangesNothing(t *testing.T) {
+// Setting the system's time changes the wall clock reading of a time.Time, but not its monotonic
+// reading. The list must use the monotonic reading.
+func TestClock_WallClockJumpDoesNotAffectTimeouts(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		for _, step := range []int64{-1000, 3600, -40_000_000, 40_000_000} {
 			base, clock := time.Now(), kit.NewHookedClock()
-			var seconds int64 // by which the wall clock has been set
+			var seconds int64 // the offset of the wall clock
 			clock.OnNow = func(now time.Time) time.Time {
 				now = base.Add(now.Sub(kit.StartTime))
-				*(*uint64)(unsafe.Pointer(&now)) += uint64(seconds) << 30 // the layout of time.Time
+				// A time.Time stores the wall clock's seconds in its first word, from bit 30 up.
+				*(*uint64)(unsafe.Pointer(&now)) += uint64(seconds) << 30
 				return now
 			}
-			s := build(Options{Clock: clock, Timeout: 10 * time.Second})
+			f := build(Options{Clock: clock, Timeout: 10 * time.Second})
 			var outs kit.Recorder[int]
 			before := clock.Now()
-			require.NoError(t, s.add(11, outs.Record))
+			require.NoError(t, f.add(11, outs.Record))
 			seconds = step
-			require.EqualValues(t, step, clock.Now().Round(0).Sub(before.Round(0))/time.Second, "the wall clock has been set")
-			require.Zero(t, clock.Now().Sub(before), "the monotonic clock has not")
-			require.NoError(t, s.add(12, outs.Record, Timeout(5*time.Second)))
+			require.EqualValues(t, step, clock.Now().Round(0).Sub(before.Round(0))/time.Second, "the test must move the wall clock")
+			require.Zero(t, clock.Now().Sub(before), "the test must not move the monotonic clock")
+			require.NoError(t, f.add(12, outs.Record, Timeout(5*time.Second)))
 			for _, key := range []int{12, 11} {
-				require.Zero(t, s.Sweep())
+				require.Zero(t, f.Sweep())
 				clock.Advance(5*time.Second - 1)
-				require.Zero(t, s.Sweep())
+				require.Zero(t, f.Sweep())
 				require.Empty(t, outs.Keys())
 				clock.Advance(1)
 				require.Equal(t, key, outs.TakeOne(t).Key)
@@ -126,57 +130,57 @@ func TestClock_OfBothListsWhoseWallClockStepsChangesNothing(t *testing.T) {
 	})
 }
 
-func TestClock_ThatStepsBackStandsStill(t *testing.T) {
+func TestClock_BackwardJumpStopsTimeUntilTheClockCatchesUp(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		for _, c := range []struct {
-			manual bool
-			used   bool // the list has read the clock since it was made
-			jumps  bool // the clock is set right again, and does not catch up by itself
-		}{{}, {used: true}, {manual: true}, {manual: true, used: true}, {manual: true, used: true, jumps: true}} {
+			manual      bool
+			addBefore   bool // a request is added before the backward jump
+			jumpForward bool // the clock catches up by a forward jump
+		}{{}, {addBefore: true}, {manual: true}, {manual: true, addBefore: true}, {manual: true, addBefore: true, jumpForward: true}} {
 			var outs kit.Recorder[int]
-			s := build(Options{Timeout: 10 * time.Second, ManualSweep: c.manual})
+			f := build(Options{Timeout: 10 * time.Second, ManualSweep: c.manual})
 			sweep := func() int {
 				if c.manual {
-					n := s.Sweep()
+					n := f.Sweep()
 					require.Len(t, outs.Keys(), n)
 				}
 				return len(outs.Take())
 			}
-			if c.used {
-				require.NoError(t, s.add(11, outs.Record))
+			if c.addBefore {
+				require.NoError(t, f.add(11, outs.Record))
 			}
-			s.clock.Skew.Store(int64(-1000 * time.Second))
+			f.clock.Skew.Store(int64(-1000 * time.Second))
 			require.Zero(t, sweep())
-			if !c.used {
-				require.NoError(t, s.add(11, outs.Record))
+			if !c.addBefore {
+				require.NoError(t, f.add(11, outs.Record))
 			}
-			require.NoError(t, s.add(12, outs.Record))
-			for p := range s.All() {
-				require.True(t, p.Since.Equal(kit.StartTime), "time has gone back to %v", p.Since)
+			require.NoError(t, f.add(12, outs.Record))
+			for p := range f.All() {
+				require.True(t, p.Since.Equal(kit.StartTime), "Since moved backward to %v", p.Since)
 			}
-			if l, ok := s.eitherList.(keyedList); ok {
+			if l, ok := f.eitherList.(keyedList); ok {
 				p, _ := l.Get(12)
-				require.True(t, p.Since.Equal(kit.StartTime), "time has gone back to %v", p.Since)
+				require.True(t, p.Since.Equal(kit.StartTime), "Since moved backward to %v", p.Since)
 			}
 
-			if c.jumps {
-				s.clock.Skew.Store(0)
+			if c.jumpForward {
+				f.clock.Skew.Store(0)
 			} else {
-				s.clock.Advance(1000 * time.Second)
-				require.Zero(t, sweep(), "it has caught up: not a second has gone by")
+				f.clock.Advance(1000 * time.Second)
+				require.Zero(t, sweep(), "no request may expire while the clock catches up")
 			}
-			s.clock.Advance(10*time.Second - 1)
+			f.clock.Advance(10*time.Second - 1)
 			require.Zero(t, sweep())
-			s.clock.Advance(1)
+			f.clock.Advance(1)
 			require.Equal(t, 2, sweep())
-			require.Zero(t, s.clock.Armed())
-			require.Equal(t, c.manual, s.clock.TimersSet.Load() == 0)
-			s.checkIdle(t)
+			require.Zero(t, f.clock.Armed())
+			require.Equal(t, c.manual, f.clock.TimersSet.Load() == 0)
+			f.checkIdle(t)
 		}
 	})
 }
 
-func TestClock_ThatStepsForwardAndBackStandsStillInBetween(t *testing.T) {
+func TestClock_JumpForwardAndBackStopsTimeAtTheHighestReading(t *testing.T) {
 	var outs kit.Recorder[int]
 	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock, ManualSweep: true})
@@ -189,31 +193,32 @@ func TestClock_ThatStepsForwardAndBackStandsStillInBetween(t *testing.T) {
 	require.Zero(t, l.Sweep())
 	require.NoError(t, l.Add(3, kit.MajorityOf3, outs.Record, Timeout(time.Minute)))
 	clock.Advance(time.Hour)
-	require.Zero(t, l.Sweep(), "the clock was there before")
+	require.Zero(t, l.Sweep(), "no request may expire while the clock catches up")
 	clock.Advance(time.Minute)
 	require.Equal(t, 1, l.Sweep())
 	require.Equal(t, 3, outs.TakeOne(t).Key)
 }
 
-func TestClock_ThatGoesBackDoesNotMakeTheSweeperSpin(t *testing.T) {
-	for _, rest := range []time.Duration{time.Second, time.Millisecond, time.Microsecond, 1} {
+func TestClock_BackwardJumpDoesNotMakeTheTimerSpin(t *testing.T) {
+	for _, remaining := range []time.Duration{time.Second, time.Millisecond, time.Microsecond, 1} {
 		clock := kit.NewHookedClock()
 		l := New[int](Options{Clock: clock})
 		expired := false
 		require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { expired = true }, Timeout(2*time.Second)))
-		clock.Advance(2*time.Second - rest)
-		require.NoError(t, l.Add(2, Majority(1), kit.Ignore)) // a reading just before the deadline
+		clock.Advance(2*time.Second - remaining)
+		// This Add makes the list read the clock just before the deadline of request 1.
+		require.NoError(t, l.Add(2, Majority(1), kit.Ignore))
 		clock.Skew.Store(-int64(100 * time.Second))
 		clock.Advance(50 * time.Second)
-		require.Less(t, clock.TimersFired.Load(), int32(100), "%v before the deadline", rest)
+		require.Less(t, clock.TimersFired.Load(), int32(100), "the timer fired too often after a jump %v before the deadline", remaining)
 		require.False(t, expired)
 		clock.Advance(60 * time.Second)
-		require.True(t, expired, "the clock has caught up")
+		require.True(t, expired, "the request must expire once the clock has caught up")
 		require.NoError(t, l.Close())
 	}
 }
 
-func TestClock_TimerThatFiresEarlyIsArmedAgainAndNotInALoop(t *testing.T) {
+func TestClock_EarlyTimerIsRearmedWithoutSpinning(t *testing.T) {
 	var outs kit.Recorder[int]
 	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock})
@@ -226,9 +231,9 @@ func TestClock_TimerThatFiresEarlyIsArmedAgainAndNotInALoop(t *testing.T) {
 	require.LessOrEqual(t, clock.TimersFired.Load(), int32(4))
 }
 
-// The clock has moved since the list was made. Its first readings, by two at once, agree on how far. The race
-// detector sees if they do not.
-func TestFirstReadingsOfAClockAgree(t *testing.T) {
+// The first Add fixes the origin from which the list measures time. Two goroutines that race to
+// make that Add must agree on the origin.
+func TestClock_ConcurrentFirstAddsGetConsistentTimestamps(t *testing.T) {
 	var list *WaitingList[int]
 	add := func(key int) func() {
 		return func() { _ = list.Add(key, kit.MajorityOf3, kit.Ignore[int], Timeout(time.Hour)) }
@@ -236,13 +241,14 @@ func TestFirstReadingsOfAClockAgree(t *testing.T) {
 	first, second := alignRacers(add(1), add(2))
 	kit.Race(kit.Rounds(40_000), func() {
 		clock := kit.NewHookedClock()
-		ahead := new(atomic.Int64) // each reading finds it a second later
+		ahead := new(atomic.Int64) // each call of Now advances the time by a second
 		clock.OnNow = func(now time.Time) time.Time { return now.Add(time.Duration(ahead.Add(1)) * time.Second) }
 		list = New[int](Options{ManualSweep: true, Clock: clock, Shards: quick.FullOrShort(128, 8)})
 	}, func() {
 		one, _ := list.Get(1)
 		two, _ := list.Get(2)
-		// New has made the first reading. The second reader may be held at what the first has read.
+		// New reads 1 s, and the Adds read 2 s and 3 s. The list's time never goes backward, so
+		// both entries get 3 s if the list records that reading first.
 		early, late := one.Since.Sub(kit.StartTime), two.Since.Sub(kit.StartTime)
 		if late < early {
 			early, late = late, early
@@ -253,13 +259,13 @@ func TestFirstReadingsOfAClockAgree(t *testing.T) {
 	}, first, second)
 }
 
-// A clock steps back again and again, between the readings of two goroutines as well. For the list, time stands still.
-func TestClockThatGoesBackStandsStillForTwoReaders(t *testing.T) {
+func TestClock_SinceNeverDecreasesUnderConcurrentAddsAndBackwardJumps(t *testing.T) {
 	clock := kit.NewHookedClock()
 	var readings atomic.Int64
 	clock.OnNow = func(now time.Time) time.Time {
 		n := readings.Add(1)
-		return now.Add(time.Duration(n - 2*(n%8))) // 8, 7, 6, ... 1, 16, 15
+		// in nanoseconds: 8, 7, 6, ... 1, 16, 15, ...
+		return now.Add(time.Duration(n - 2*(n%8)))
 	}
 	list := New[int](Options{ManualSweep: true, Clock: clock})
 	var readers sync.WaitGroup
@@ -271,7 +277,7 @@ func TestClockThatGoesBackStandsStillForTwoReaders(t *testing.T) {
 				p, _ := list.Get(key)
 				list.Fail(key, nil)
 				if p.Since.Before(last) {
-					t.Errorf("%v after %v", p.Since, last)
+					t.Errorf("Since moved backward to %v from %v", p.Since, last)
 					return
 				}
 				last = p.Since
