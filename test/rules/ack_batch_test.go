@@ -13,7 +13,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestAckBatch_RepeatedAndUnknownKeys(t *testing.T) {
+func TestAckBatch_CountsRepeatedAndUnknownKeysInStats(t *testing.T) {
 	var outs kit.Recorder[int]
 	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
@@ -28,9 +28,9 @@ func TestAckBatch_RepeatedAndUnknownKeys(t *testing.T) {
 	require.Equal(t, 3, l.AckBatch([]int{0, 1, 0, 50, 99, 2, 99, 0, 50, 51, 1}, 2))
 
 	st := l.Stats()
-	require.EqualValues(t, 4, st.AcksDuplicate-before.AcksDuplicate, "0 twice, 50 and 1")
-	require.EqualValues(t, 2, st.AcksUnknown-before.AcksUnknown, "99 twice")
-	require.EqualValues(t, 1, st.AcksNotMember-before.AcksNotMember, "51")
+	require.EqualValues(t, 4, st.AcksDuplicate-before.AcksDuplicate, "key 0 is repeated twice, and keys 1 and 50 once each")
+	require.EqualValues(t, 2, st.AcksUnknown-before.AcksUnknown, "the unknown key 99 occurs twice")
+	require.EqualValues(t, 1, st.AcksNotMember-before.AcksNotMember, "peer 2 is not in the quorum of key 51")
 	require.Equal(t, []int{0, 1, 2}, slices.Sorted(slices.Values(outs.Keys())))
 	for _, out := range outs.Take() {
 		require.Equal(t, EndReached, out.End)
@@ -39,12 +39,12 @@ func TestAckBatch_RepeatedAndUnknownKeys(t *testing.T) {
 		require.Equal(t, PeerID(2), peer)
 	}
 	require.Zero(t, l.AckBatch(nil, 2))
-	require.Zero(t, l.AckBatch([]int{0}, 2), "late by now")
+	require.Zero(t, l.AckBatch([]int{0}, 2), "key 0 has already ended")
 	require.EqualValues(t, 3, l.Stats().AcksUnknown)
 }
 
-// Each key comes twice, among unknown ones.
-func TestAckBatch_OfAnySize(t *testing.T) {
+// Each batch contains every parked key twice, and some unknown keys.
+func TestAckBatch_EndsEachRequestOnceAtAnyBatchSize(t *testing.T) {
 	for _, n := range []int{1, 2, 63, 64, 65, 127, 128, 129, quick.FullOrShort(1000, 200), quick.FullOrShort(5000, 300), quick.FullOrShort(20_000, 600)} {
 		var known, shuffled []int
 		for i := range n {
@@ -59,7 +59,7 @@ func TestAckBatch_OfAnySize(t *testing.T) {
 			}
 			given := slices.Clone(keys)
 			require.Equal(t, n, l.AckBatch(keys, 1))
-			require.Equal(t, given, keys, "the slice is the caller's")
+			require.Equal(t, given, keys, "AckBatch must not modify the caller's slice")
 			require.Len(t, called, n)
 			st := l.Stats()
 			require.EqualValues(t, n, st.AcksDuplicate)
@@ -72,17 +72,18 @@ func TestAckBatch_OfAnySize(t *testing.T) {
 func TestAckBatch_RepeatedKeyDoesNotAckTheEntryThatACallbackAdds(t *testing.T) {
 	l := New[int](Options{ManualSweep: true})
 	require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) {
-		require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { t.Error("acked by the same batch") }))
+		require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { t.Error("the batch also acked the entry that the callback added") }))
 	}))
 	require.Equal(t, 1, l.AckBatch([]int{1, 1, 1}, 1))
 	require.Equal(t, 1, l.Len())
 	kit.CheckCounters(t, l)
 }
 
-// Another entry takes the place of the first while the batch is on its way from one occurrence of its key to the next.
-func TestAckBatch_ARepeatedKeyAcksNoLaterEntry(t *testing.T) {
+// Key 0 occurs twice in the batch. While AckBatch runs, another goroutine fails the entry under key
+// 0 and adds a new one. The batch must not ack both entries.
+func TestAckBatch_RepeatedKeyDoesNotAckAConcurrentlyAddedEntry(t *testing.T) {
 	l := New[int](Options{ManualSweep: true})
-	keys := make([]int, 300) // 0, then keys that are unknown, then 0
+	keys := make([]int, 300) // key 0, then unknown keys, then key 0 again
 	for i := range keys {
 		keys[i] = i % (len(keys) - 1)
 	}
@@ -93,7 +94,7 @@ func TestAckBatch_ARepeatedKeyAcksNoLaterEntry(t *testing.T) {
 	}, func() {
 		now := l.Stats()
 		late := now.AcksUnknown - before.AcksUnknown - uint64(len(keys)-2)
-		require.NotZero(t, late+now.AcksDuplicate-before.AcksDuplicate, "both acks count")
+		require.NotZero(t, late+now.AcksDuplicate-before.AcksDuplicate, "both occurrences of key 0 were counted as acks")
 		require.True(t, l.Fail(0, nil))
 	}, func() { l.AckBatch(keys, 1) }, func() {
 		l.Fail(0, nil)
@@ -103,8 +104,9 @@ func TestAckBatch_ARepeatedKeyAcksNoLaterEntry(t *testing.T) {
 	})
 }
 
-// The first of two equal keys ends its request, which settles before AckBatch comes to the second.
-func TestAckBatch_ARepeatedKeyIsADuplicateAlsoIfOthersSettleItMeanwhile(t *testing.T) {
+// Key 0 is first and last in the batch. Its first occurrence ends the entry, and another goroutine
+// tries to settle the entry before AckBatch reaches the last occurrence.
+func TestAckBatch_RepeatedKeyIsADuplicateEvenIfItsEntrySettlesConcurrently(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
 	keys := make([]int, quick.FullOrShort(50_000, 1000))
 	for i := range len(keys) - 1 {

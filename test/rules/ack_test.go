@@ -15,38 +15,38 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestAck_OfANonMemberCountsForNothing(t *testing.T) {
-	rules := map[string]Quorum{
-		"count":    kit.MajorityOf3,
-		"weighted": Weighted(2, map[PeerID]uint64{1: 1, 2: 1, 3: 1}),
-		"joint":    AllOf(Majority(1, 2, 3), Majority(2, 3, 4)),
-		"external": External(),
-		"wide":     All(kit.PeerRange(1000, 130)...),
+func TestAck_FromANonMemberIsIgnored(t *testing.T) {
+	quorums := map[string]Quorum{
+		"majority":    kit.MajorityOf3,
+		"weighted":    Weighted(2, map[PeerID]uint64{1: 1, 2: 1, 3: 1}),
+		"joint":       AllOf(Majority(1, 2, 3), Majority(2, 3, 4)),
+		"external":    External(),
+		"130 members": All(kit.PeerRange(1000, 130)...),
 	}
-	for name, rule := range rules {
+	for name, quorum := range quorums {
 		t.Run(name, func(t *testing.T) {
 			l := New[int](Options{Timeout: time.Hour})
 			defer l.Close()
-			require.NoError(t, l.Add(1, rule, kit.Ignore))
-			for _, stranger := range []PeerID{0, 5, 64, 65, 999, 1130, math.MaxUint64} {
-				require.Equal(t, AckNotMember, l.Ack(1, stranger))
-				require.Equal(t, AckNotMember, l.AckWith(1, stranger, "payload"))
-				require.Equal(t, AckNotMember, l.Nack(1, stranger, kit.ErrTest))
-				require.Zero(t, l.AckBatch([]int{1}, stranger))
-				require.Zero(t, l.PeerDown(stranger, kit.ErrTest))
+			require.NoError(t, l.Add(1, quorum, kit.Ignore))
+			for _, nonMember := range []PeerID{0, 5, 64, 65, 999, 1130, math.MaxUint64} {
+				require.Equal(t, AckNotMember, l.Ack(1, nonMember))
+				require.Equal(t, AckNotMember, l.AckWith(1, nonMember, "payload"))
+				require.Equal(t, AckNotMember, l.Nack(1, nonMember, kit.ErrTest))
+				require.Zero(t, l.AckBatch([]int{1}, nonMember))
+				require.Zero(t, l.PeerDown(nonMember, kit.ErrTest))
 			}
 			st := l.Stats()
-			require.EqualValues(t, 4*7, st.AcksNotMember, "PeerDown is told to nobody who does not know the peer")
+			require.EqualValues(t, 4*7, st.AcksNotMember, "AcksNotMember must count each response, but not PeerDown")
 			require.Zero(t, st.AcksDuplicate+st.AcksUnknown)
 			p, _ := l.Get(1)
 			require.Empty(t, slices.Collect(p.Tally.Acked()))
-			require.Equal(t, rule.Members(), slices.Collect(p.Tally.Missing()))
+			require.Equal(t, quorum.Members(), slices.Collect(p.Tally.Missing()))
 			kit.CheckCounters(t, l)
 		})
 	}
 }
 
-func TestAck_CountsUnderTheRuleThatTheEntryWasAddedWith(t *testing.T) {
+func TestAck_ChecksMembershipInTheQuorumOfItsOwnEntry(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	require.NoError(t, l.Add(1, Majority(1, 2, 3), kit.Ignore))
@@ -57,73 +57,73 @@ func TestAck_CountsUnderTheRuleThatTheEntryWasAddedWith(t *testing.T) {
 	require.Equal(t, AckCounted, l.Ack(2, 4))
 }
 
-func TestAck_AfterTheEndDoesNothing(t *testing.T) {
+func TestAck_IsIgnoredAfterTheEntryHasEnded(t *testing.T) {
 	for _, ending := range kit.Endings {
 		if ending.End == EndClosed {
-			continue // no bystanders on a closed list
+			continue // the test adds a second request, which a closed list would reject
 		}
 		t.Run(ending.Name, func(t *testing.T) {
 			var outs kit.Recorder[string]
-			s := kit.NewKeyedFixture(Options{})
-			s.Park(t, "ended", outs.Record)
-			ending.Run(s, "ended")
+			f := kit.NewKeyedFixture(Options{})
+			f.Park(t, "ended", outs.Record)
+			ending.Run(f, "ended")
 			require.Equal(t, ending.End, outs.TakeOne(t).End)
-			require.NoError(t, s.Add("bystander", kit.MajorityOf3, outs.Record))
-			before := s.Stats()
+			require.NoError(t, f.Add("bystander", kit.MajorityOf3, outs.Record))
+			before := f.Stats()
 
 			for peer := range PeerID(5) {
-				require.Equal(t, AckUnknown, s.Nack("ended", peer, kit.ErrTest))
-				require.Equal(t, AckUnknown, s.AckWith("ended", peer, "late"))
+				require.Equal(t, AckUnknown, f.Nack("ended", peer, kit.ErrTest))
+				require.Equal(t, AckUnknown, f.AckWith("ended", peer, "late"))
 			}
-			require.False(t, s.Complete("ended", 1))
-			require.False(t, s.Fail("ended", nil))
-			require.Zero(t, s.PeerDown(3, kit.ErrTest))
-			require.Zero(t, s.AckBatch([]string{"ended", "ended"}, 1))
+			require.False(t, f.Complete("ended", 1))
+			require.False(t, f.Fail("ended", nil))
+			require.Zero(t, f.PeerDown(3, kit.ErrTest))
+			require.Zero(t, f.AckBatch([]string{"ended", "ended"}, 1))
 
 			require.Empty(t, outs.Take())
-			after := s.Stats()
+			after := f.Stats()
 			require.EqualValues(t, 12, after.AcksUnknown-before.AcksUnknown)
 			require.Equal(t, kit.TotalEnded(before), kit.TotalEnded(after))
-			require.Equal(t, AckCounted, s.Ack("bystander", 1))
-			require.Equal(t, AckDecided, s.Ack("bystander", 2))
+			require.Equal(t, AckCounted, f.Ack("bystander", 1))
+			require.Equal(t, AckDecided, f.Ack("bystander", 2))
 			require.Equal(t, EndReached, outs.TakeOne(t).End)
-			kit.CheckCounters(t, s.WaitingList)
+			kit.CheckCounters(t, f.WaitingList)
 		})
 	}
 }
 
-// The ack that ends a lone Wait takes a way of its own. Whatever else there is to do for the entry must be done
-// all the same.
-func TestAck_ToAWaitDoesAllThatAnAckToAnAddDoes(t *testing.T) {
+// An ack that ends a Wait must do more than wake it. Each case checks the further work that a
+// session, OnSettled, a payload, a joined request, OnEnd or Shutdown requires.
+func TestAck_EndsAWaitWithTheSameEffectsAsAnAdd(t *testing.T) {
 	var joined int
 	for name, c := range map[string]struct {
 		opts   []AddOption
-		quorum []PeerID                            // also these
-		first  func(l *WaitingList[int]) AckResult // peer 1 answers
+		quorum []PeerID                            // peers that must ack, besides a majority
+		first  func(l *WaitingList[int]) AckResult // delivers the ack of peer 1
 	}{
-		"alone":     {},
-		"session":   {opts: []AddOption{InSession(new(Session))}},
-		"settling":  {opts: []AddOption{OnSettled(time.Hour, func(Tally) {})}},
-		"two rules": {quorum: []PeerID{1, 2}},
-		"response":  {first: func(l *WaitingList[int]) AckResult { return l.AckWith(1, 1, "one") }},
+		"plain Wait":   {},
+		"session":      {opts: []AddOption{InSession(new(Session))}},
+		"settling":     {opts: []AddOption{OnSettled(time.Hour, func(Tally) {})}},
+		"AllOf quorum": {quorum: []PeerID{1, 2}},
+		"payload":      {first: func(l *WaitingList[int]) AckResult { return l.AckWith(1, 1, "one") }},
 		"joined": {first: func(l *WaitingList[int]) AckResult {
 			joined = 0
 			require.NoError(t, l.Join(1, func(Outcome[int]) { joined++ }))
 			return l.Ack(1, 1)
 		}},
-		"closing": {first: func(l *WaitingList[int]) AckResult {
+		"shutting down": {first: func(l *WaitingList[int]) AckResult {
 			go func() { _ = l.Shutdown(context.Background()) }()
 			synctest.Wait()
 			return l.Ack(1, 1)
 		}},
 	} {
-		for _, told := range []bool{false, true} {
+		for _, withOnEnd := range []bool{false, true} {
 			t.Run(name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					var s Session
 					var ends []Ended
 					opts := Options{}
-					if told {
+					if withOnEnd {
 						opts.OnEnd = func(e Ended) { ends = append(ends, e) }
 					}
 					l, quorum, first := New[int](opts), kit.MajorityOf3, c.first
@@ -155,18 +155,18 @@ func TestAck_ToAWaitDoesAllThatAnAckToAnAddDoes(t *testing.T) {
 					require.EqualValues(t, 1, st.AcksDuplicate)
 					require.Zero(t, st.Parked+st.Running)
 					switch name {
-					case "response":
+					case "payload":
 						require.Equal(t, map[PeerID]any{1: "one"}, maps.Collect(out.Tally.Responses()))
 					case "joined":
 						require.Equal(t, 1, joined)
 					case "settling":
 						require.Equal(t, 1, st.Settling)
 					}
-					if told {
+					if withOnEnd {
 						require.NotEmpty(t, ends)
 						require.Equal(t, out.Tally, ends[0].Tally)
 					}
-					if name != "closing" {
+					if name != "shutting down" {
 						require.NoError(t, l.Close())
 					}
 					synctest.Wait()
@@ -177,7 +177,7 @@ func TestAck_ToAWaitDoesAllThatAnAckToAnAddDoes(t *testing.T) {
 	}
 }
 
-func TestAck_ReadsNoClockWhateverElseTheListTells(t *testing.T) {
+func TestAck_DoesNotReadTheClockWithNameAndOnPanicSet(t *testing.T) {
 	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock, Name: "writes", OnPanic: func(_, _ any, _ []byte) {}})
 	require.NoError(t, l.Add(1, Majority(1), kit.Ignore))
@@ -186,9 +186,11 @@ func TestAck_ReadsNoClockWhateverElseTheListTells(t *testing.T) {
 	require.Equal(t, before, clock.NowCalls.Load())
 }
 
-func TestAck_WhatPrecedesItHappensBeforeTheCallback(t *testing.T) {
+func TestAck_HappensBeforeTheCallback(t *testing.T) {
 	l := New[int](Options{ManualSweep: true})
-	var first, second int // written without a lock: the race detector judges
+	// These variables have no lock, so the race detector fails the test unless both acks happen
+	// before the callback.
+	var first, second int
 	sum := 0
 	kit.Race(kit.Rounds(20_000), func() {
 		require.NoError(t, l.Add(1, All(1, 2), func(Outcome[int]) { sum = first + second }))
@@ -198,9 +200,9 @@ func TestAck_WhatPrecedesItHappensBeforeTheCallback(t *testing.T) {
 	)
 }
 
-func TestAck_EightThroughOneBarrierLoseNoWakeup(t *testing.T) {
+func TestAck_ConcurrentAcksEndTheRequestExactlyOnce(t *testing.T) {
 	eight := []PeerID{0, 1, 2, 3, 4, 5, 6, math.MaxUint64}
-	for name, rule := range map[string]struct {
+	for name, test := range map[string]struct {
 		quorum Quorum
 		peers  []PeerID
 	}{
@@ -214,7 +216,7 @@ func TestAck_EightThroughOneBarrierLoseNoWakeup(t *testing.T) {
 			var key uint64
 			var calls, decided atomic.Int64
 			var racers []func()
-			for _, peer := range rule.peers {
+			for _, peer := range test.peers {
 				racers = append(racers, func() {
 					if l.Ack(key, peer) == AckDecided {
 						decided.Add(1)
@@ -225,7 +227,7 @@ func TestAck_EightThroughOneBarrierLoseNoWakeup(t *testing.T) {
 			kit.Race(kit.Rounds(50_000), func() {
 				key++
 				n++
-				require.NoError(t, l.Add(key, rule.quorum, func(Outcome[uint64]) { calls.Add(1) }))
+				require.NoError(t, l.Add(key, test.quorum, func(Outcome[uint64]) { calls.Add(1) }))
 			}, func() {
 				require.Zero(t, l.Len())
 				require.Equal(t, n, calls.Load())
@@ -236,8 +238,9 @@ func TestAck_EightThroughOneBarrierLoseNoWakeup(t *testing.T) {
 	}
 }
 
-// When an entry ends, another moves into its slot: an answer on its way to the first must not reach the second.
-func TestAnswerToAnEntryThatEndsReachesNobodyElse(t *testing.T) {
+// When entry 1 ends, entry 2 moves into its storage slot. A concurrent ack for entry 1 must not
+// count for entry 2.
+func TestAck_RacingWithFailDoesNotAffectAnotherEntry(t *testing.T) {
 	list := New[int](Options{ManualSweep: true, Shards: 1})
 	one := AtLeast(1, 1, 2)
 	var acked AckResult
@@ -247,9 +250,9 @@ func TestAnswerToAnEntryThatEndsReachesNobodyElse(t *testing.T) {
 		require.NoError(t, list.Add(1, one, kit.Ignore[int]))
 		require.NoError(t, list.Add(2, one, kit.Ignore[int]))
 	}, func() {
-		require.True(t, failed && acked == AckUnknown || !failed && acked == AckDecided, "%v, %v", failed, acked)
+		require.True(t, failed && acked == AckUnknown || !failed && acked == AckDecided, "exactly one call must end the entry: Fail returned %v, Ack returned %v", failed, acked)
 		require.Equal(t, 1, list.Len())
-		require.True(t, list.Fail(2, nil), "the other is still parked")
+		require.True(t, list.Fail(2, nil), "entry 2 must still be parked")
 	}, first, second)
 	kit.CheckCounters(t, list)
 }

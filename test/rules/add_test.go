@@ -13,7 +13,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestAddOptions_TheLastOfAKindCountsAndSessionsAddUp(t *testing.T) {
+func TestAddOption_LastTimeoutAppliesButSessionsAccumulate(t *testing.T) {
 	var a, b Session
 	l := New[int](Options{Timeout: time.Minute, ManualSweep: true})
 	defer l.Close()
@@ -28,30 +28,29 @@ func TestAddOptions_TheLastOfAKindCountsAndSessionsAddUp(t *testing.T) {
 	require.Equal(t, 2, a.Len())
 	require.Equal(t, 2, b.Len())
 	require.Equal(t, time.Minute, timeout(4, InSession(&a), InSession(&a)))
-	require.Equal(t, 3, a.Len(), "the same one twice is once")
+	require.Equal(t, 3, a.Len(), "a session that is given twice must count the request once")
 	require.Equal(t, time.Minute, timeout(5, InSession(&a), InSession(&b), InSession(&b)))
 	require.Equal(t, 3, b.Len())
 }
 
-// Options given twice: the last counts, but sessions add up.
-func TestMoments_TheLastOptionOfAKindCounts(t *testing.T) {
-	var j eventLog
-	s := kit.NewKeyedFixture(Options{})
-	first := reminderRecorder{clock: s.Clock}
-	require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore, Note(1), Note(2), Timeout(0), Timeout(time.Hour),
-		OnSettled(time.Second, func(Tally) { t.Error("the first was called") }), OnSettled(2*time.Second, j.onSettled),
-		Remind(time.Second, func(Tally) time.Duration { t.Error("the first was called"); return 0 }), Remind(time.Second, first.remind)))
-	p, _ := s.Get("k")
+func TestAddOption_LastNoteOnSettledAndRemindApply(t *testing.T) {
+	var events eventLog
+	f := kit.NewKeyedFixture(Options{})
+	reminders := reminderRecorder{clock: f.Clock}
+	require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore, Note(1), Note(2), Timeout(0), Timeout(time.Hour),
+		OnSettled(time.Second, func(Tally) { t.Error("the overridden OnSettled callback was called") }), OnSettled(2*time.Second, events.onSettled),
+		Remind(time.Second, func(Tally) time.Duration { t.Error("the overridden Remind callback was called"); return 0 }), Remind(time.Second, reminders.remind)))
+	p, _ := f.Get("k")
 	require.Equal(t, 2, p.Note)
-	s.Clock.Advance(time.Second)
-	require.Len(t, first.calledAt, 1)
-	s.Complete("k", nil)
-	require.Empty(t, j.take())
-	s.Clock.Advance(time.Second)
-	require.Len(t, j.take(), 1)
+	f.Clock.Advance(time.Second)
+	require.Len(t, reminders.calledAt, 1)
+	f.Complete("k", nil)
+	require.Empty(t, events.take())
+	f.Clock.Advance(time.Second)
+	require.Len(t, events.take(), 1)
 }
 
-func TestInvalidQuorum_SaysWhatIsWrong(t *testing.T) {
+func TestAdd_RejectsAnInvalidQuorumAndSaysWhy(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
 	for _, bad := range []Quorum{{}, Majority(), AtLeast(0, 1), AtLeast(3, 1, 2), All(1, 1), Weighted(9, map[PeerID]uint64{1: 1}), AllOf(External(), kit.MajorityOf3)} {
 		_, waitErr := l.Wait(t.Context(), 1, bad, nil)
@@ -64,8 +63,8 @@ func TestInvalidQuorum_SaysWhatIsWrong(t *testing.T) {
 	require.EqualValues(t, 2*7, l.Stats().Refused)
 }
 
-func TestMoments_OptionsThatMakeNoSenseAreRefused(t *testing.T) {
-	s, w := kit.NewKeyedFixture(Options{Capacity: 1}), NewWatermarkList[int](0, Options{Timeout: time.Hour})
+func TestAdd_RejectsInvalidOptions(t *testing.T) {
+	f, w := kit.NewKeyedFixture(Options{Capacity: 1}), NewWatermarkList[int](0, Options{Timeout: time.Hour})
 	settled, remind := func(Tally) {}, func(Tally) time.Duration { return 0 }
 	for _, c := range []struct {
 		name   string
@@ -75,33 +74,33 @@ func TestMoments_OptionsThatMakeNoSenseAreRefused(t *testing.T) {
 		{"Remind", Remind(0, remind)}, {"Remind", Remind(-1, remind)}, {"Remind", Remind(1, nil)},
 		{"OrJoin", OrJoin()},
 	} {
-		_, waited := s.Wait(t.Context(), "k", kit.MajorityOf3, nil, c.option, OnSettled(1, settled), Remind(1, remind), Timeout(0))
-		_, waitedIndex := w.Wait(t.Context(), 1, c.option, Timeout(0))
-		refusals := []error{s.Add("k", kit.MajorityOf3, kit.Ignore, c.option, Timeout(0)), waited, w.Add(1, kit.Ignore, c.option, Timeout(0)), waitedIndex}
-		if c.name == "OrJoin" { // a Wait may have it
-			require.ErrorIs(t, waited, ErrTimeout)
-			refusals[1] = refusals[0]
+		_, waitErr := f.Wait(t.Context(), "k", kit.MajorityOf3, nil, c.option, OnSettled(1, settled), Remind(1, remind), Timeout(0))
+		_, watermarkWaitErr := w.Wait(t.Context(), 1, c.option, Timeout(0))
+		rejections := []error{f.Add("k", kit.MajorityOf3, kit.Ignore, c.option, Timeout(0)), waitErr, w.Add(1, kit.Ignore, c.option, Timeout(0)), watermarkWaitErr}
+		if c.name == "OrJoin" { // WaitingList.Wait accepts OrJoin, so Timeout(0) rejects it instead
+			require.ErrorIs(t, waitErr, ErrTimeout)
+			rejections[1] = rejections[0]
 		}
-		for _, err := range refusals {
+		for _, err := range rejections {
 			require.ErrorIs(t, err, ErrInvalidOption, c.name)
 			require.ErrorIs(t, err, ErrNotParked)
-			require.NotErrorIs(t, err, ErrTimeout, "the option is looked at first")
+			require.NotErrorIs(t, err, ErrTimeout, "ErrInvalidOption must take precedence over ErrTimeout")
 			require.ErrorContains(t, err, c.name)
 		}
-		require.ErrorIs(t, s.Add("k", Quorum{}, kit.Ignore, c.option), ErrInvalidQuorum)
-		require.ErrorIs(t, s.Add("k", Quorum{}, nil, c.option), ErrNilCallback)
+		require.ErrorIs(t, f.Add("k", Quorum{}, kit.Ignore, c.option), ErrInvalidQuorum)
+		require.ErrorIs(t, f.Add("k", Quorum{}, nil, c.option), ErrNilCallback)
 	}
-	require.ErrorIs(t, w.Add(1, kit.Ignore, OnSettled(1, settled)), ErrInvalidOption, "a watermark list has no settling")
+	require.ErrorIs(t, w.Add(1, kit.Ignore, OnSettled(1, settled)), ErrInvalidOption, "a WatermarkList must reject OnSettled")
 	require.NoError(t, w.Add(1, kit.Ignore, Remind(1, remind)))
-	require.Zero(t, s.Stats().Added)
-	require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore, OnSettled(1, settled), Remind(1, remind)))
-	kit.CheckCounters(t, s.WaitingList)
+	require.Zero(t, f.Stats().Added)
+	require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore, OnSettled(1, settled), Remind(1, remind)))
+	kit.CheckCounters(t, f.WaitingList)
 }
 
-// Refusals come in a fixed order: each case is wrong in its own way and in all the
-// ways of those below it.
-func TestRefusals_ComeInTheirOrder(t *testing.T) {
-	over, cancel := context.WithCancel(context.Background())
+// Most of these requests could also be rejected with an error from a later row. Each must match
+// only the error of its own row.
+func TestAdd_RejectionErrorsFollowTheDocumentedPrecedence(t *testing.T) {
+	canceled, cancel := context.WithCancel(context.Background())
 	cancel()
 	var ended Session
 	ended.End(kit.ErrTest)
@@ -120,7 +119,7 @@ func TestRefusals_ComeInTheirOrder(t *testing.T) {
 		add    func() error
 	}{
 		{context.Canceled, func() error {
-			_, err := closed.Wait(over, 1, Quorum{}, nil, Remind(0, nil), Timeout(0), InSession(&ended))
+			_, err := closed.Wait(canceled, 1, Quorum{}, nil, Remind(0, nil), Timeout(0), InSession(&ended))
 			return err
 		}},
 		{ErrNilCallback, func() error { return closed.Add(1, Quorum{}, nil, OrJoin(), Timeout(0), InSession(&ended)) }},
@@ -142,7 +141,7 @@ func TestRefusals_ComeInTheirOrder(t *testing.T) {
 		require.ErrorContains(t, err, textWithoutPrefix(step.reason))
 		require.Equal(t, 1, strings.Count(err.Error(), "waitlist: "), err.Error())
 		for j, other := range steps {
-			require.Equal(t, i == j, errors.Is(err, other.reason), "%v is %v", err, other.reason)
+			require.Equal(t, i == j, errors.Is(err, other.reason), "errors.Is(%v, %v)", err, other.reason)
 		}
 	}
 	require.EqualValues(t, 2, full.Stats().Refused)
@@ -150,7 +149,7 @@ func TestRefusals_ComeInTheirOrder(t *testing.T) {
 	require.EqualValues(t, 5, closed.Stats().Refused)
 }
 
-func TestAdd_TwoOfOneKeyAtOnceHaveOneWinner(t *testing.T) {
+func TestAdd_OnlyOneOfTwoConcurrentAddsOfAKeySucceeds(t *testing.T) {
 	l := New[int](Options{ManualSweep: true})
 	var errs [2]error
 	var called [2]atomic.Int32

@@ -16,22 +16,22 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-// callable are calls that a callback may make.
-var callable = map[string]func(s *fixture){
-	"Add of the same key": func(s *fixture) { _ = s.add(20, kit.Ignore) },
-	"what reaches":        func(s *fixture) { s.reachUpTo(40) },
-	"FailAll":             func(s *fixture) { s.FailAll(nil) },
-	"Sweep":               func(s *fixture) { s.Sweep() },
-	"what only looks":     func(s *fixture) { _, _, _, _ = s.Len(), s.Stats(), slices.Collect(s.All()), s.Oldest(2) },
-	"Session.End":         func(s *fixture) { s.session.End(nil); s.session.Len(); s.clock.Advance(time.Hour) },
-	"Wait":                func(s *fixture) { _, _ = s.wait(canceledContext(), 99); _ = s.add(99, kit.Ignore) },
-	"a loop that ends all": func(s *fixture) {
-		for range s.All() {
-			s.FailAll(nil)
+// reentrantCalls are calls that a callback may make on its own list.
+var reentrantCalls = map[string]func(f *fixture){
+	"Add of the same key": func(f *fixture) { _ = f.add(20, kit.Ignore) },
+	"AckBatch or Advance": func(f *fixture) { f.reachUpTo(40) },
+	"FailAll":             func(f *fixture) { f.FailAll(nil) },
+	"Sweep":               func(f *fixture) { f.Sweep() },
+	"read-only methods":   func(f *fixture) { _, _, _, _ = f.Len(), f.Stats(), slices.Collect(f.All()), f.Oldest(2) },
+	"Session.End":         func(f *fixture) { f.session.End(nil); f.session.Len(); f.clock.Advance(time.Hour) },
+	"Wait":                func(f *fixture) { _, _ = f.wait(canceledContext(), 99); _ = f.add(99, kit.Ignore) },
+	"FailAll in a loop": func(f *fixture) {
+		for range f.All() {
+			f.FailAll(nil)
 		}
 	},
-	"Ack, Truncate and the like": func(s *fixture) {
-		if w, ok := s.eitherList.(indexedList); ok {
+	"WatermarkList methods": func(f *fixture) {
+		if w, ok := f.eitherList.(indexedList); ok {
 			w.Ack(20, 2)
 			_, _ = w.Truncate(1001, nil)
 			_, _ = w.SetQuorum(kit.MajorityOf3, nil)
@@ -41,8 +41,8 @@ var callable = map[string]func(s *fixture){
 			w.Watermark()
 		}
 	},
-	"Ack, Fail and the like": func(s *fixture) {
-		if l, ok := s.eitherList.(keyedList); ok {
+	"WaitingList methods": func(f *fixture) {
+		if l, ok := f.eitherList.(keyedList); ok {
 			l.Ack(21, 1)
 			l.AckWith(21, 9, "value")
 			l.AckBatch([]int{21}, 9)
@@ -55,13 +55,13 @@ var callable = map[string]func(s *fixture){
 			l.PeerUp(1)
 		}
 	},
-	"Wait with a send": func(s *fixture) {
-		if l, ok := s.eitherList.(keyedList); ok {
+	"Wait with a send": func(f *fixture) {
+		if l, ok := f.eitherList.(keyedList); ok {
 			_, _ = l.Wait(context.Background(), 99, kit.MajorityOf3, func() error { l.Fail(99, nil); return nil })
 		}
 	},
-	"Shutdown": func(s *fixture) { _ = s.Shutdown(canceledContext()) },
-	"Close":    func(s *fixture) { _ = s.Close(); s.Done() },
+	"Shutdown": func(f *fixture) { _ = f.Shutdown(canceledContext()) },
+	"Close":    func(f *fixture) { _ = f.Close(); f.Done() },
 }
 
 // inlineExecutors returns values of Options.Executor that run a callback on the calling goroutine.
@@ -72,7 +72,7 @@ func inlineExecutors() []func(func()) {
 // Both requests are claimed before the first callback runs, so no call can change their outcomes.
 func TestCallback_MayCallAnyMethodWhenManyRequestsEnd(t *testing.T) {
 	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, ending bulkEnding) {
-		for name, call := range callable {
+		for name, call := range reentrantCalls {
 			for _, executor := range inlineExecutors() {
 				f := build(Options{Executor: executor})
 				var first, second kit.Recorder[int]
@@ -92,10 +92,11 @@ func TestCallback_MayCallAnyMethodWhenManyRequestsEnd(t *testing.T) {
 	})
 }
 
-// The outer ending ends the first request. That request's callback runs the inner ending on the
-// second request, which is still parked unless the outer ending ends all requests.
+// The test ends the first request with outer. That request's callback tries to end the second
+// request with inner, which takes effect unless outer has already ended all requests.
 func TestCallback_MayCallAnyMethodWhenOneRequestEnds(t *testing.T) {
-	// The extra endings call the list from a predicate or a loop, where no lock may be held either.
+	// The additional cases call the list from the match function of FailFunc, or from a loop over
+	// All. The list must hold no lock there either.
 	endings := slices.Concat(kit.Endings, []kit.Ending{
 		{Name: "FailFunc that calls Len", End: EndFailed, Run: func(f *kit.KeyedFixture, key string) {
 			f.FailFunc(func(k string) bool { return f.Len() > 0 && k == key }, kit.ErrTest)
@@ -155,61 +156,62 @@ func TestCallback_MayCallAnyMethodWhenOneRequestEnds(t *testing.T) {
 	}
 }
 
-func TestCallback_ThatEndsTheNextOnesSkipsNoneAndTouchesNothingNew(t *testing.T) {
-	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, w bulkEnding) {
-		s := build(Options{})
+// One call ends many requests. Their callbacks try to end each other's requests, and add new ones.
+// Each original callback must run once, and the call must not end a new request.
+func TestCallback_CannotChangeWhichRequestsTheCurrentCallEnds(t *testing.T) {
+	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, ending bulkEnding) {
+		f := build(Options{})
 		calls, added := map[int]int{}, 0
 		n := quick.FullOrShort(300, 40)
 		for i := range n {
 			key := 11 + (i*7)%n
-			s.park(t, key, func(out Outcome[int]) {
+			f.park(t, key, func(out Outcome[int]) {
 				calls[out.Key]++
-				assert.Equal(t, w.end, out.End)
-				assert.Equal(t, added, s.Len(), "all are claimed before the first is called")
-				if l, ok := s.eitherList.(keyedList); ok {
+				assert.Equal(t, ending.end, out.End)
+				assert.Equal(t, added, f.Len(), "all requests must be removed before the first callback runs")
+				if l, ok := f.eitherList.(keyedList); ok {
 					next := 11 + (out.Key-10)%n
 					assert.Equal(t, AckUnknown, l.Ack(next, 1))
 					assert.False(t, l.Fail(next, nil))
 					assert.Zero(t, l.AckBatch([]int{next, out.Key}, 9))
 				}
 				if i%10 == 0 {
-					s.FailAll(nil)
-					s.Sweep()
-					s.reachUpTo(1000)
+					f.FailAll(nil)
+					f.Sweep()
+					f.reachUpTo(1000)
 					added = 0
-					if s.add(2000+key, kit.Ignore) == nil {
+					if f.add(2000+key, kit.Ignore) == nil {
 						added = 1
 					}
 				}
 			})
 		}
-		if ended := w.run(s); ended != noCount {
+		if ended := ending.run(f); ended != noCount {
 			require.Equal(t, n, ended)
 		}
 		require.Len(t, calls, n)
 		for key, times := range calls {
-			require.Equal(t, 1, times, "calls of %d", key)
+			require.Equal(t, 1, times, "the callback of key %d must run once", key)
 		}
-		require.Equal(t, added, s.Len())
-		require.Zero(t, s.session.Len())
-		require.Equal(t, w.end != EndClosed, added == 1)
-		s.checkIdle(t)
+		require.Equal(t, added, f.Len())
+		require.Zero(t, f.session.Len())
+		require.Equal(t, ending.end != EndClosed, added == 1)
+		f.checkIdle(t)
 	})
 }
 
-func TestCallback_ThatShutsDownWaitsForTheOthersOnly(t *testing.T) {
+func TestCallback_MayCallShutdownWithoutDeadlock(t *testing.T) {
 	for _, ending := range kit.Endings {
-		s := kit.NewKeyedFixture(Options{})
+		f := kit.NewKeyedFixture(Options{})
 		var err error = kit.ErrTest
-		s.Park(t, "k", func(Outcome[string]) { err = s.Shutdown(context.Background()) })
-		ending.Run(s, "k")
+		f.Park(t, "k", func(Outcome[string]) { err = f.Shutdown(context.Background()) })
+		ending.Run(f, "k")
 		require.NoError(t, err, ending.Name)
-		<-s.Done()
+		<-f.Done()
 	}
 }
 
-// A chain of callbacks, each ending the next, is as deep as the caller makes it.
-func TestCallback_LongChainOfEndsIsAsDeepAsItsCallerMakesIt(t *testing.T) {
+func TestCallback_MayEndTheNextRequestInALongChain(t *testing.T) {
 	n := quick.FullOrShort(10_000, 200)
 	l := New[int](Options{ManualSweep: true})
 	called := 0
@@ -220,26 +222,27 @@ func TestCallback_LongChainOfEndsIsAsDeepAsItsCallerMakesIt(t *testing.T) {
 	require.Equal(t, n, called)
 }
 
-func TestCallback_ThatTakesTheCallersReadLockNeedsAnExecutor(t *testing.T) {
-	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, w bulkEnding) {
+// A waiting writer blocks new readers, so the callback would deadlock on the caller's goroutine.
+func TestCallback_OnAnExecutorMayTakeAReadLockThatTheCallerHolds(t *testing.T) {
+	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, ending bulkEnding) {
 		var mu sync.RWMutex
 		var wg sync.WaitGroup
-		s := build(Options{Executor: func(run func()) { wg.Go(run) }})
-		s.park(t, 11, func(Outcome[int]) { mu.RLock(); defer mu.RUnlock() })
+		f := build(Options{Executor: func(run func()) { wg.Go(run) }})
+		f.park(t, 11, func(Outcome[int]) { mu.RLock(); defer mu.RUnlock() })
 		mu.RLock()
 		wg.Go(func() { mu.Lock(); defer mu.Unlock() })
-		for mu.TryRLock() { // until the writer waits
+		for mu.TryRLock() { // spin until the writer is waiting for the lock
 			mu.RUnlock()
 			runtime.Gosched()
 		}
-		w.run(s)
+		ending.run(f)
 		mu.RUnlock()
 		wg.Wait()
-		s.checkIdle(t)
+		f.checkIdle(t)
 	})
 }
 
-func TestCallback_OfTwoListsThatAckEachOther(t *testing.T) {
+func TestCallback_TwoListsMayAckEachOtherWithoutDeadlock(t *testing.T) {
 	a, b := New[int](Options{ManualSweep: true}), New[string](Options{ManualSweep: true})
 	var calls atomic.Int32
 	kit.Race(kit.Rounds(10_000), func() {

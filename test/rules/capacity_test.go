@@ -13,68 +13,68 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestCapacity_EveryEndGivesItBackBeforeTheCallback(t *testing.T) {
+func TestCapacity_IsReleasedBeforeTheCallbackRuns(t *testing.T) {
 	for _, ending := range kit.Endings {
-		s := kit.NewKeyedFixture(Options{Capacity: 1})
+		f := kit.NewKeyedFixture(Options{Capacity: 1})
 		var err error = kit.ErrTest
-		s.Park(t, "k", func(Outcome[string]) { err = s.Add("next", kit.MajorityOfOthers, kit.Ignore) })
-		require.ErrorIs(t, s.Add("other", kit.MajorityOf3, kit.Ignore), ErrFull)
-		ending.Run(s, "k")
+		f.Park(t, "k", func(Outcome[string]) { err = f.Add("next", kit.MajorityOfOthers, kit.Ignore) })
+		require.ErrorIs(t, f.Add("other", kit.MajorityOf3, kit.Ignore), ErrFull)
+		ending.Run(f, "k")
 		if ending.End == EndClosed {
 			require.ErrorIs(t, err, ErrClosed, ending.Name)
 		} else {
 			require.NoError(t, err, ending.Name)
 		}
-		kit.CheckCounters(t, s.WaitingList)
+		kit.CheckCounters(t, f.WaitingList)
 	}
 }
 
-func TestCapacity_IsFreeAgainBeforeTheFirstCallback(t *testing.T) {
-	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, w bulkEnding) {
-		s := build(Options{Capacity: 50})
-		free := 0
+func TestCapacity_IsReleasedForAllEndedRequestsBeforeTheFirstCallbackRuns(t *testing.T) {
+	forEachBulkEnding(t, func(t *testing.T, build func(Options) *fixture, ending bulkEnding) {
+		f := build(Options{Capacity: 50})
+		callbacks := 0
 		for i := range 50 {
-			s.park(t, 11+i, func(Outcome[int]) {
-				if free++; free == 1 && w.end != EndClosed {
+			f.park(t, 11+i, func(Outcome[int]) {
+				if callbacks++; callbacks == 1 && ending.end != EndClosed {
 					for j := range 50 {
-						require.NoError(t, s.add(5000+j, kit.Ignore))
+						require.NoError(t, f.add(5000+j, kit.Ignore))
 					}
-					require.ErrorIs(t, s.add(6000, kit.Ignore), ErrFull)
+					require.ErrorIs(t, f.add(6000, kit.Ignore), ErrFull)
 				}
 			})
 		}
-		require.ErrorIs(t, s.add(6000, kit.Ignore), ErrFull)
-		require.ErrorIs(t, s.add(6000, kit.Ignore, Timeout(0)), ErrTimeout)
-		require.ErrorIs(t, s.add(6000, nil), ErrNilCallback)
-		require.ErrorIs(t, s.add(6000, kit.Ignore, Remind(0, nil)), ErrInvalidOption)
-		_, err := s.wait(t.Context(), 6000)
+		require.ErrorIs(t, f.add(6000, kit.Ignore), ErrFull)
+		require.ErrorIs(t, f.add(6000, kit.Ignore, Timeout(0)), ErrTimeout)
+		require.ErrorIs(t, f.add(6000, nil), ErrNilCallback)
+		require.ErrorIs(t, f.add(6000, kit.Ignore, Remind(0, nil)), ErrInvalidOption)
+		_, err := f.wait(t.Context(), 6000)
 		require.ErrorIs(t, err, ErrFull)
-		require.Equal(t, 50, s.Len())
-		w.run(s)
-		require.Equal(t, 50, free)
-		require.EqualValues(t, 5+min(1, s.Len()), s.Stats().Refused)
-		s.checkIdle(t)
+		require.Equal(t, 50, f.Len())
+		ending.run(f)
+		require.Equal(t, 50, callbacks)
+		require.EqualValues(t, 5+min(1, f.Len()), f.Stats().Refused)
+		f.checkIdle(t)
 	})
 }
 
 func TestCapacity_BoundsParkedSettlingAndRetained(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{Capacity: 4, Timeout: time.Hour})
-	s.Park(t, "parked", kit.Ignore)
-	retainSucceeded(t, s, "settling", OnSettled(time.Hour, func(Tally) {}))
-	retainSucceeded(t, s, "retained")
-	retainAbandoned(t, s, "abandoned")
-	requireCapacityInUse(t, s, 1, 1, 2)
-	require.ErrorIs(t, s.Add("new", kit.MajorityOf3, kit.Ignore), ErrFull)
+	f := kit.NewKeyedFixture(Options{Capacity: 4, Timeout: time.Hour})
+	f.Park(t, "parked", kit.Ignore)
+	retainSucceeded(t, f, "settling", OnSettled(time.Hour, func(Tally) {}))
+	retainSucceeded(t, f, "retained")
+	retainAbandoned(t, f, "abandoned")
+	requireCapacityInUse(t, f, 1, 1, 2)
+	require.ErrorIs(t, f.Add("new", kit.MajorityOf3, kit.Ignore), ErrFull)
 
 	for _, key := range []string{"settling", "retained", "abandoned"} {
-		require.NoError(t, s.Join(key, kit.Ignore), "a retry needs no capacity: %s", key)
+		require.NoError(t, f.Join(key, kit.Ignore), "a retry must be able to join the %s entry of a full list", key)
 	}
-	require.ErrorIs(t, s.Join("abandoned", kit.Ignore), ErrFull, "a second waiter does")
-	requireCapacityInUse(t, s, 2, 1, 1)
+	require.ErrorIs(t, f.Join("abandoned", kit.Ignore), ErrFull, "a second request on the entry needs capacity of its own")
+	requireCapacityInUse(t, f, 2, 1, 1)
 
-	s.Clock.Advance(retention)
-	require.NoError(t, s.Add("new", kit.MajorityOf3, kit.Ignore))
-	require.ErrorIs(t, s.Add("newer", kit.MajorityOf3, kit.Ignore), ErrFull)
+	f.Clock.Advance(retention)
+	require.NoError(t, f.Add("new", kit.MajorityOf3, kit.Ignore))
+	require.ErrorIs(t, f.Add("newer", kit.MajorityOf3, kit.Ignore), ErrFull)
 }
 
 func TestCapacity_IsExactUnderConcurrency(t *testing.T) {
@@ -82,16 +82,16 @@ func TestCapacity_IsExactUnderConcurrency(t *testing.T) {
 		for _, c := range []struct {
 			capacity, each, rounds int
 			manual                 bool
-			drain                  func(s *fixture) int
+			drain                  func(f *fixture) int
 		}{
-			{5, 3, kit.Rounds(5_000), true, func(s *fixture) int { return s.FailAll(nil) }},
-			{100, 200, 1, false, func(s *fixture) int { return s.reachUpTo(1000) }},
+			{5, 3, kit.Rounds(5_000), true, func(f *fixture) int { return f.FailAll(nil) }},
+			{100, 200, 1, false, func(f *fixture) int { return f.reachUpTo(1000) }},
 		} {
-			s := build(Options{Capacity: c.capacity, ManualSweep: c.manual})
+			f := build(Options{Capacity: c.capacity, ManualSweep: c.manual})
 			var key, added atomic.Int64
 			racer := func() {
 				for range c.each {
-					if err := s.add(10+int(key.Add(1)), kit.Ignore); err == nil {
+					if err := f.add(10+int(key.Add(1)), kit.Ignore); err == nil {
 						added.Add(1)
 					} else {
 						assert.ErrorIs(t, err, ErrFull)
@@ -99,15 +99,15 @@ func TestCapacity_IsExactUnderConcurrency(t *testing.T) {
 				}
 			}
 			kit.Race(c.rounds, func() { added.Store(0) }, func() {
-				require.EqualValues(t, c.capacity, added.Load(), "none too many, and none rejected while there was room")
-				require.Equal(t, c.capacity, c.drain(s))
+				require.EqualValues(t, c.capacity, added.Load(), "the list must accept exactly Capacity requests")
+				require.Equal(t, c.capacity, c.drain(f))
 			}, racer, racer, racer, racer)
-			s.checkIdle(t)
+			f.checkIdle(t)
 		}
 	})
 }
 
-func TestLastPlaceIsTakenByOneOfTwo(t *testing.T) {
+func TestCapacity_WithRoomForOneAdmitsOneOfTwoConcurrentAdds(t *testing.T) {
 	list := New[int](Options{ManualSweep: true, Capacity: 1})
 	var accepted atomic.Int32
 	add := func(key int) func() {
@@ -119,28 +119,28 @@ func TestLastPlaceIsTakenByOneOfTwo(t *testing.T) {
 	}
 	first, second := alignRacers(add(1), add(2))
 	kit.Race(kit.Rounds(40_000), func() { accepted.Store(0) }, func() {
-		require.EqualValues(t, 1, accepted.Load(), "accepted, with one place free")
+		require.EqualValues(t, 1, accepted.Load(), "exactly one Add must succeed")
 		require.Equal(t, 1, list.FailAll(nil))
 	}, first, second)
 	kit.CheckCounters(t, list)
 }
 
-func TestLastPlaceIsTakenByAJoinOrAnAdd(t *testing.T) {
+func TestCapacity_WithRoomForOneAdmitsEitherAJoinOrAConcurrentAdd(t *testing.T) {
 	list, _ := newManualSweepList(Options{Capacity: 2})
 	var errs [2]error
 	first, second := alignRacers(
 		func() { errs[0] = list.Join(1, kit.Ignore[int]) },
 		func() { errs[1] = list.Add(2, kit.MajorityOf3, kit.Ignore[int]) })
 	kit.Race(kit.Rounds(20_000), func() { require.NoError(t, list.Add(1, kit.MajorityOf3, kit.Ignore[int])) }, func() {
-		require.NotEqual(t, errs[0] == nil, errs[1] == nil, "%v", errs)
+		require.NotEqual(t, errs[0] == nil, errs[1] == nil, "exactly one call must succeed: %v", errs)
 		require.ErrorIs(t, errors.Join(errs[:]...), ErrFull)
 		require.Equal(t, 2, list.FailAll(nil))
 	}, first, second)
 	kit.CheckCounters(t, list)
 }
 
-// A list of one shard has a moment, and the capacity holds at each.
-func TestGauges_NeverAboveTheCapacity(t *testing.T) {
+// The list has one shard, so Len and Stats are atomic snapshots even while requests are added.
+func TestCapacity_IsNeverExceededInLenOrStats(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour, Shards: 1, Capacity: 2})
 	churn := func(key int) func() {
 		return func() {
@@ -159,7 +159,7 @@ func TestGauges_NeverAboveTheCapacity(t *testing.T) {
 		for range 100 {
 			st := l.Stats()
 			if n := l.Len(); n > 2 || st.Parked+st.Settling > 2 || n < 0 || st.Running < 0 {
-				t.Errorf("%d parked, %+v", n, st)
+				t.Errorf("a count is negative or above the capacity of 2: Len is %d, Stats is %+v", n, st)
 			}
 		}
 	})

@@ -11,18 +11,19 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-// inPairs makes every two calls at once, each beside itself as well. That is for the race detector: it sees what no lock
-// guards, even if the two do not meet closely.
-func inPairs(prepare func(), calls ...func()) {
+// raceEveryPair runs every pair of the calls concurrently, including each call with itself. It
+// relies on the race detector, which reports unsynchronized access even if the calls do not
+// overlap.
+func raceEveryPair(prepare func(), calls ...func()) {
 	round, n := 0, len(calls)
 	kit.Race(quick.FullOrShort(3_000, 2*n*n), func() { round++; prepare() }, func() {},
 		func() { calls[round%n]() }, func() { calls[round/n%n]() })
 }
 
-func TestEveryTwoCallsOfAWaitingListAtOnce(t *testing.T) {
+func TestWaitingList_MethodsHaveNoDataRaces(t *testing.T) {
 	list, _ := newManualSweepList(Options{Shards: 1})
 	var session *Session
-	inPairs(func() {
+	raceEveryPair(func() {
 		list.FailAll(nil)
 		session = new(Session)
 		require.NoError(t, list.Add(1, kit.MajorityOf3, kit.Ignore[int]))
@@ -41,16 +42,17 @@ func TestEveryTwoCallsOfAWaitingListAtOnce(t *testing.T) {
 	kit.CheckCounters(t, list)
 }
 
-func TestEveryTwoCallsOfASessionAtOnce(t *testing.T) {
+func TestSession_MethodsHaveNoDataRaces(t *testing.T) {
 	list, _ := newManualSweepList(Options{})
 	var session *Session
-	inPairs(func() {
+	raceEveryPair(func() {
 		list.FailAll(nil)
 		session = new(Session)
 		require.NoError(t, list.Add(1, kit.MajorityOf3, kit.Ignore[int]))
 	},
 		func() { _ = list.Add(2, kit.MajorityOf3, kit.Ignore[int], InSession(session)) },
-		func() { _ = list.Add(1, kit.MajorityOf3, kit.Ignore[int], InSession(session)) }, // is refused
+		// This Add is rejected, because key 1 is already parked.
+		func() { _ = list.Add(1, kit.MajorityOf3, kit.Ignore[int], InSession(session)) },
 		func() { _ = list.Join(1, kit.Ignore[int], InSession(session)) },
 		func() { session.End(nil) },
 		func() { session.Len() },
@@ -58,9 +60,9 @@ func TestEveryTwoCallsOfASessionAtOnce(t *testing.T) {
 	kit.CheckCounters(t, list)
 }
 
-func TestEveryTwoCallsOfAWatermarkListAtOnce(t *testing.T) {
+func TestWatermarkList_MethodsHaveNoDataRaces(t *testing.T) {
 	var list *WatermarkList[int]
-	inPairs(func() {
+	raceEveryPair(func() {
 		list = NewWatermarkList(0, Options{ManualSweep: true})
 		kit.MustSetQuorum(t, list, kit.MajorityOf3)
 		list.Ack(3, 1)
@@ -80,12 +82,12 @@ func TestEveryTwoCallsOfAWatermarkListAtOnce(t *testing.T) {
 	)
 }
 
-func TestEveryTwoCallsOfAFakeClockAtOnce(t *testing.T) {
-	over, cancel := context.WithCancel(t.Context())
+func TestFakeClock_MethodsHaveNoDataRaces(t *testing.T) {
+	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	var clock *FakeClock
 	var timer Timer
-	inPairs(func() {
+	raceEveryPair(func() {
 		clock = NewFakeClock(kit.StartTime)
 		timer = clock.AfterFunc(1, func() {})
 	},
@@ -96,23 +98,24 @@ func TestEveryTwoCallsOfAFakeClockAtOnce(t *testing.T) {
 		func() { clock.AfterFunc(1, func() {}) },
 		func() { timer.Stop() },
 		func() { timer.Reset(2) },
-		func() { _ = clock.WaitArmed(over, 9) },
+		func() { _ = clock.WaitArmed(canceled, 9) },
 	)
 }
 
-// What tells how things stand may be asked while they change.
-func TestLookingOnWhileOthersWrite(t *testing.T) {
+// Match, Watermark, Session.Len and FakeClock.Armed must each return a value from before, between
+// or after the concurrent calls.
+func TestWatermarkList_StateMayBeReadDuringAddAndAck(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	list := NewWatermarkList(0, Options{Clock: clock})
 	_, err := list.SetQuorum(kit.MajorityOf3, nil)
 	require.NoError(t, err)
 	var session Session
 	index := 0
-	var match, mark, held, armed int
+	var match, watermark, sessionLen, armed int
 	kit.Race(kit.Rounds(20_000), func() { index++ }, func() {
 		require.Contains(t, []int{index - 1, index}, match)
-		require.Contains(t, []int{index - 1, index}, mark)
-		require.Contains(t, []int{0, 1}, held)
+		require.Contains(t, []int{index - 1, index}, watermark)
+		require.Contains(t, []int{0, 1}, sessionLen)
 		require.Contains(t, []int{0, 1, 2}, armed)
 		require.Zero(t, session.Len())
 	},
@@ -124,7 +127,7 @@ func TestLookingOnWhileOthersWrite(t *testing.T) {
 		},
 		func() {
 			match, _ = list.Match(1)
-			mark, held, armed = list.Watermark(), session.Len(), clock.Armed()
+			watermark, sessionLen, armed = list.Watermark(), session.Len(), clock.Armed()
 		},
 	)
 	require.NoError(t, list.Close())

@@ -21,7 +21,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/safetext"
 )
 
-func TestEnums_EveryValueHasItsName(t *testing.T) {
+func TestMarshalText_NamesEveryEndAckResultAndVerdict(t *testing.T) {
 	type enum interface {
 		fmt.Stringer
 		MarshalText() ([]byte, error)
@@ -97,16 +97,16 @@ func testEnumUnmarshal[E ~uint8](t *testing.T) {
 	for _, bad := range []string{`""`, `"maybe"`, `"Other(77)"`, `"End(77"`, `"End(256)"`, `256`, `-1`, `1.5`, `true`, `{}`} {
 		assert.ErrorContains(t, json.Unmarshal([]byte(bad), &value), strings.Trim(bad, `"`))
 	}
-	assert.Equal(t, E(2), value, "neither null nor an error changes it")
+	assert.Equal(t, E(2), value, "neither null nor invalid input may change the value")
 }
 
-func TestEnums_Unmarshal(t *testing.T) {
+func TestUnmarshalJSON_AcceptsEnumNamesAndNumbers(t *testing.T) {
 	t.Run("End", testEnumUnmarshal[End])
 	t.Run("AckResult", testEnumUnmarshal[AckResult])
 	t.Run("Verdict", testEnumUnmarshal[Verdict])
 }
 
-// logged returns v as both handlers of slog print it.
+// logged returns v as the JSON handler and the text handler of slog print it.
 func logged(t *testing.T, v any) (inJSON, inText string) {
 	t.Helper()
 	var asJSON, asText bytes.Buffer
@@ -121,13 +121,13 @@ func logged(t *testing.T, v any) (inJSON, inText string) {
 	require.True(t, json.Valid(asJSON.Bytes()), "%s", asJSON.Bytes())
 	require.NotContains(t, asJSON.String(), "!ERROR")
 	require.NotContains(t, asText.String(), "!ERROR")
-	require.Equal(t, 1, strings.Count(asText.String(), "\n"), "one line")
+	require.Equal(t, 1, strings.Count(asText.String(), "\n"), "the log record must be one line")
 	return strings.TrimSpace(asJSON.String()), strings.TrimSpace(asText.String())
 }
 
-// parkedOn returns the entry under key, parked for ten seconds from FakeStart on, with an
-// ack of 1 and a refusal of 3.
-func parkedOn[K comparable](t *testing.T, key K, note any) Parked[K] {
+// sampleParked returns the snapshot of an entry that was added at kit.StartTime with a timeout of
+// ten seconds. Peer 1 has acked the entry, and peer 3 has nacked it.
+func sampleParked[K comparable](t *testing.T, key K, note any) Parked[K] {
 	t.Helper()
 	l := New[K](Options{Clock: NewFakeClock(kit.StartTime), Timeout: 10 * time.Second})
 	require.NoError(t, l.Add(key, kit.MajorityOf3, kit.Ignore))
@@ -140,8 +140,8 @@ func parkedOn[K comparable](t *testing.T, key K, note any) Parked[K] {
 	return p
 }
 
-func TestLogValue_OfWhatIsParked(t *testing.T) {
-	inJSON, inText := logged(t, parkedOn(t, "a b", kit.ErrTest))
+func TestParked_LogValueDescribesTheEntryAndOmitsPayloads(t *testing.T) {
+	inJSON, inText := logged(t, sampleParked(t, "a b", kit.ErrTest))
 	assert.JSONEq(t, `{"v": {"key": "a b", "since": "2024-02-29T23:59:59Z", "deadline": "2024-03-01T00:00:09Z", "note": "test reason",
 		"quorum": "2 of {1 2 3}", "acked": ["1"], "missing": ["2"], "refused": [{"peer": "3", "reason": "disk <full>"}]}}`, inJSON)
 	assert.Equal(t, `v.key="a b" v.since=2024-02-29T23:59:59.000Z v.deadline=2024-03-01T00:00:09.000Z v.note="test reason" `+
@@ -149,7 +149,7 @@ func TestLogValue_OfWhatIsParked(t *testing.T) {
 	assert.NotContains(t, inJSON, "payload")
 }
 
-func TestLogValue_OfAnOutcome(t *testing.T) {
+func TestOutcome_LogValueDescribesTheEndAndOmitsValue(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	l := New[string](Options{Clock: clock, Timeout: time.Second})
 	var out Outcome[string]
@@ -182,15 +182,15 @@ func TestLogValue_OfAnOutcome(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-func TestLogValue_OfATally(t *testing.T) {
-	_, inText := logged(t, parkedOn(t, 1, nil).Tally)
+func TestTally_LogValueListsTheQuorumAndResponses(t *testing.T) {
+	_, inText := logged(t, sampleParked(t, 1, nil).Tally)
 	assert.Equal(t, `v.quorum="2 of {1 2 3}" v.acked=[1] v.missing=[2] v.refused="3: disk <full>"`, inText)
 	inJSON, inText := logged(t, Tally{})
-	assert.Equal(t, "{}", inJSON, "there is nothing to tell")
+	assert.Equal(t, "{}", inJSON, "a zero Tally must log no attributes")
 	assert.Empty(t, inText)
 }
 
-// parkedJSON is what a reader of [Parked.MarshalJSON] decodes.
+// parkedJSON is the decoded output of [Parked.MarshalJSON].
 type parkedJSON struct {
 	Key, Since, Deadline, Quorum string
 	Note                         *string
@@ -198,8 +198,9 @@ type parkedJSON struct {
 	Refused                      []struct{ Peer, Reason string }
 }
 
-// parkedText returns p as JSON shows it, and fails the test if that is not valid.
-func parkedText[K comparable](t *testing.T, p Parked[K]) (text string, got parkedJSON) {
+// marshalParked returns the JSON of p, both as text and decoded. It fails the test if the JSON is
+// invalid.
+func marshalParked[K comparable](t *testing.T, p Parked[K]) (text string, got parkedJSON) {
 	t.Helper()
 	direct, err := p.MarshalJSON()
 	require.NoError(t, err)
@@ -214,28 +215,28 @@ func parkedText[K comparable](t *testing.T, p Parked[K]) (text string, got parke
 	return string(direct), got
 }
 
-func TestParked_AsJSON(t *testing.T) {
-	text, _ := parkedText(t, parkedOn(t, "a", map[string]int{"size": 3}))
+func TestParked_JSONEncodesKeyAndNoteAsText(t *testing.T) {
+	text, _ := marshalParked(t, sampleParked(t, "a", map[string]int{"size": 3}))
 	assert.Equal(t, `{"key":"a","since":"2024-02-29T23:59:59Z","deadline":"2024-03-01T00:00:09Z","note":"map[size:3]",`+
 		`"acked":["1"],"missing":["2"],"refused":[{"peer":"3","reason":"disk \u003cfull\u003e"}],"quorum":"2 of {1 2 3}"}`, text)
 
-	text, got := parkedText(t, parkedOn(t, 7, nil))
-	assert.Equal(t, "7", got.Key, "a number is text, too")
-	assert.NotContains(t, text, "note", "nil is left out")
-	_, got = parkedText(t, parkedOn(t, 7, ""))
-	assert.Equal(t, new(string), got.Note, "an empty one is not")
-	_, got = parkedText(t, parkedOn(t, 7, (*int)(nil)))
-	assert.Equal(t, "<nil>", *got.Note, "nor one that holds a nil pointer")
+	text, got := marshalParked(t, sampleParked(t, 7, nil))
+	assert.Equal(t, "7", got.Key, "a numeric key must be encoded as text")
+	assert.NotContains(t, text, "note", "a nil note must be omitted")
+	_, got = marshalParked(t, sampleParked(t, 7, ""))
+	assert.Equal(t, new(string), got.Note, "an empty note must not be omitted")
+	_, got = marshalParked(t, sampleParked(t, 7, (*int)(nil)))
+	assert.Equal(t, "<nil>", *got.Note, "a note that is a nil pointer must not be omitted")
 }
 
-func TestParked_AsJSONWithoutARule(t *testing.T) {
-	text, _ := parkedText(t, Parked[string]{})
+func TestParked_JSONHasEmptyArraysIfThereAreNoMembers(t *testing.T) {
+	text, _ := marshalParked(t, Parked[string]{})
 	assert.Equal(t, `{"key":"","since":"0001-01-01T00:00:00Z","deadline":"never","acked":[],"missing":[],"refused":[]}`, text)
 
 	w := NewWatermarkList(0, Options{Clock: NewFakeClock(kit.StartTime), Timeout: time.Second})
 	require.NoError(t, w.Add(7, kit.Ignore))
 	for p := range w.All() {
-		text, _ = parkedText(t, p)
+		text, _ = marshalParked(t, p)
 		assert.Equal(t, `{"key":"7","since":"2024-02-29T23:59:59Z","deadline":"2024-03-01T00:00:00Z","acked":[],"missing":[],"refused":[]}`, text)
 		_, inText := logged(t, p)
 		assert.Equal(t, `v.key=7 v.since=2024-02-29T23:59:59.000Z v.deadline=2024-03-01T00:00:00.000Z`, inText)
@@ -246,12 +247,12 @@ func TestParked_AsJSONWithoutARule(t *testing.T) {
 	require.NoError(t, l.Add("a", External(), kit.Ignore))
 	external, _ := l.Get("a")
 	require.NoError(t, l.Close())
-	text, _ = parkedText(t, external)
+	text, _ = marshalParked(t, external)
 	assert.Contains(t, text, `"acked":[],"missing":[],"refused":[],"quorum":"external"}`)
 }
 
-// Peers above 2^53 come back whole, also from readers whose numbers are doubles.
-func TestParked_AsJSONKeepsLargePeers(t *testing.T) {
+// A decoder that uses float64, as JavaScript does, would round ids above 2^53 if they were numbers.
+func TestParked_JSONPreservesLargePeerIDs(t *testing.T) {
 	large := []PeerID{1<<53 + 1, 1<<63 + 1, math.MaxUint64}
 	l := New[string](Options{Timeout: time.Hour})
 	require.NoError(t, l.Add("a", All(large...), kit.Ignore))
@@ -260,7 +261,7 @@ func TestParked_AsJSONKeepsLargePeers(t *testing.T) {
 	require.NoError(t, l.Close())
 	direct, err := p.MarshalJSON()
 	require.NoError(t, err)
-	var got map[string]any // with float64 for numbers
+	var got map[string]any // JSON numbers would decode as float64
 	require.NoError(t, json.Unmarshal(direct, &got))
 	assert.Equal(t, []any{"9007199254740993"}, got["acked"])
 	assert.Equal(t, []any{"9223372036854775809", "18446744073709551615"}, got["missing"])
@@ -269,8 +270,8 @@ func TestParked_AsJSONKeepsLargePeers(t *testing.T) {
 	assert.Contains(t, inText, `v.missing="[9223372036854775809 18446744073709551615]"`)
 }
 
-func TestParked_TimesOfAnyKind(t *testing.T) {
-	zone := time.FixedZone("odd", 25*60*60+1) // package time refuses to marshal such an offset
+func TestParked_EncodesExtremeTimesAndZones(t *testing.T) {
+	zone := time.FixedZone("odd", 25*60*60+1) // time.Time.MarshalJSON rejects this offset
 	for _, test := range []struct {
 		since    time.Time
 		timeout  time.Duration
@@ -288,31 +289,31 @@ func TestParked_TimesOfAnyKind(t *testing.T) {
 		{time.Time{}, math.MaxInt64, "never"},
 	} {
 		p := Parked[string]{Since: test.since, Deadline: test.since.Add(test.timeout)}
-		_, got := parkedText(t, p)
+		_, got := marshalParked(t, p)
 		assert.Equal(t, test.since.Format(time.RFC3339Nano), got.Since)
 		assert.Equal(t, test.deadline, got.Deadline)
 		inJSON, _ := logged(t, p)
 		assert.Contains(t, inJSON, fmt.Sprintf(`"deadline":%q`, test.deadline))
 		year := test.since.Year()
 		isTime := p.LogValue().Group()[1].Value.Kind() == slog.KindTime
-		assert.Equal(t, 0 <= year && year <= 9999, isTime, "a handler can format it")
+		assert.Equal(t, 0 <= year && year <= 9999, isTime, "since must be a slog time only if a handler can format its year")
 	}
 }
 
-func TestParked_ADeadlineThatNeverComesIsNever(t *testing.T) {
+func TestParked_EncodesTheDeadlineOfForeverAsNever(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	l := New[string](Options{Clock: clock, Timeout: math.MaxInt64})
-	clock.Advance(24 * time.Hour) // the list counts from when it was made
+	clock.Advance(24 * time.Hour) // so that the list's age plus the timeout would overflow
 	require.NoError(t, l.Add("a", kit.MajorityOf3, kit.Ignore))
 	p, _ := l.Get("a")
-	_, got := parkedText(t, p)
+	_, got := marshalParked(t, p)
 	assert.Equal(t, "never", got.Deadline)
 	_, inText := logged(t, p)
 	assert.Contains(t, inText, "v.deadline=never")
 	require.NoError(t, l.Close())
 }
 
-func TestJSON_ErrorTallyAndQuorumAreNotEmptyObjects(t *testing.T) {
+func TestMarshalJSON_EncodesTheContentsOfErrTallyAndQuorum(t *testing.T) {
 	var out Outcome[int]
 	l := New[int](Options{Clock: NewFakeClock(kit.StartTime)})
 	require.NoError(t, l.Add(7, All(1, 2, 3), func(o Outcome[int]) { out = o }))
@@ -350,7 +351,7 @@ type unencodableError struct{ Retry func() }
 
 func (unencodableError) Error() string { return "try again" }
 
-func TestJSON_AnErrorLosesNeitherItsFieldsNorItsText(t *testing.T) {
+func TestOutcome_JSONKeepsTheFieldsAndTextOfErr(t *testing.T) {
 	for want, err := range map[string]error{
 		`null`:                                nil,
 		`"try again"`:                         unencodableError{},
@@ -362,26 +363,26 @@ func TestJSON_AnErrorLosesNeitherItsFieldsNorItsText(t *testing.T) {
 	}
 }
 
-func TestJSON_KeyAndValueKeepTheirEncoding(t *testing.T) {
+func TestOutcome_JSONUsesTheStandardEncodingOfKeyAndValue(t *testing.T) {
 	type key struct{ Term, Index int }
 	out := Outcome[key]{Key: key{1, 2}, End: EndCompleted, Value: []any{"<a>", 1.5}, Since: kit.StartTime}
 	assert.Equal(t, out, unmarshaled[Outcome[key]](t, marshaled(t, out)))
 	assert.Contains(t, marshaled(t, out), `\u003ca\u003e`)
 	inJSON, _ := logged(t, []Outcome[key]{out})
-	assert.Contains(t, inJSON, "<a>", "the caller's encoder decides about HTML escaping")
+	assert.Contains(t, inJSON, "<a>", "HTML escaping must be left to the caller's encoder")
 
 	out.Value = func() {}
 	_, err := json.Marshal(out)
 	assert.ErrorAs(t, err, new(*json.UnsupportedTypeError))
 }
 
-func TestJSON_ARecordWithATallyOrQuorumDecodes(t *testing.T) {
+func TestMarshalJSON_StructWithATallyOrQuorumCanBeUnmarshaled(t *testing.T) {
 	type record struct {
 		Ended
 		Quorum Quorum
 		Node   string
 	}
-	data := marshaled(t, record{Ended{End: EndTimedOut, Tally: parkedOn(t, 1, nil).Tally}, kit.MajorityOf3, "a"})
+	data := marshaled(t, record{Ended{End: EndTimedOut, Tally: sampleParked(t, 1, nil).Tally}, kit.MajorityOf3, "a"})
 	assert.Equal(t, record{Ended: Ended{End: EndTimedOut}, Node: "a"}, unmarshaled[record](t, data))
 }
 
@@ -392,14 +393,15 @@ func TestPeerStatus_JSONShowsWhyAPeerIsDown(t *testing.T) {
 		{"Peer":"2","Down":null,"Requests":0,"Answers":0}]`, string(got))
 }
 
-// Package safetext tests many more values. These show that keys and notes go through it.
-func TestText_HostileKeysAndNotesAreAlwaysValid(t *testing.T) {
+// This test only shows that keys and notes are formatted by package safetext, whose own tests cover
+// many more values.
+func TestParked_EncodesUnprintableKeysAndNotesSafely(t *testing.T) {
 	cycle := map[string]any{}
 	cycle["self"] = cycle
 	for _, value := range []any{&cycle, panicsInError{}, math.NaN(), make(chan int), "a\xff\x00\n", strings.Repeat("x", quick.FullOrShort(1<<20, 1<<12))}[quick.FullOrShort(0, 1):] {
-		p := parkedOn[any](t, "key", value)
+		p := sampleParked[any](t, "key", value)
 		p.Key = value
-		_, got := parkedText(t, p)
+		_, got := marshalParked(t, p)
 		require.Equal(t, safetext.Of(value), got.Key)
 		require.Equal(t, safetext.Of(value), *got.Note)
 		logged(t, p)
@@ -407,13 +409,13 @@ func TestText_HostileKeysAndNotesAreAlwaysValid(t *testing.T) {
 	}
 }
 
-func TestText_ReasonsThatPanicAreText(t *testing.T) {
+func TestNack_ReasonWhoseErrorMethodPanicsIsEncodedAsText(t *testing.T) {
 	l := New[string](Options{Timeout: time.Hour})
 	var out Outcome[string]
 	require.NoError(t, l.Add("a", kit.MajorityOf3, func(o Outcome[string]) { out = o }))
 	l.Nack("a", 1, panicsInError{})
 	p, _ := l.Get("a")
-	_, got := parkedText(t, p)
+	_, got := marshalParked(t, p)
 	require.Equal(t, "%!v(PANIC=Error method: in Error)", got.Refused[0].Reason)
 	l.Nack("a", 2, panicsInError{})
 	inJSON, _ := logged(t, out)

@@ -14,8 +14,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-// whileParked returns the outcome of a request that end ends.
-func whileParked(t *testing.T, end func(*WaitingList[int], *Session)) Outcome[int] {
+// keyedOutcomeAfter parks a request in a new WaitingList, calls end, and returns the outcome.
+func keyedOutcomeAfter(t *testing.T, end func(*WaitingList[int], *Session)) Outcome[int] {
 	var outs kit.Recorder[int]
 	l, session := New[int](Options{Timeout: Forever}), new(Session)
 	require.NoError(t, l.Add(1, Majority(1), outs.Record, InSession(session)))
@@ -23,8 +23,8 @@ func whileParked(t *testing.T, end func(*WaitingList[int], *Session)) Outcome[in
 	return outs.TakeOne(t)
 }
 
-// whileUncommitted is whileParked for a WatermarkList.
-func whileUncommitted(t *testing.T, end func(*WatermarkList[int], *Session)) Outcome[int] {
+// indexedOutcomeAfter is like keyedOutcomeAfter, but uses a WatermarkList.
+func indexedOutcomeAfter(t *testing.T, end func(*WatermarkList[int], *Session)) Outcome[int] {
 	var outs kit.Recorder[int]
 	l, session := NewWatermarkList(0, Options{Timeout: Forever}), new(Session)
 	require.NoError(t, l.Add(1, outs.Record, InSession(session)))
@@ -32,7 +32,7 @@ func whileUncommitted(t *testing.T, end func(*WatermarkList[int], *Session)) Out
 	return outs.TakeOne(t)
 }
 
-// canceledOnceParked is a context that ends when a Wait starts to watch it.
+// canceledOnceParked is a context that cancels itself when Wait calls its Done method.
 type canceledOnceParked struct {
 	context.Context
 	cancel func()
@@ -48,27 +48,28 @@ func canceledWith(cause error) context.Context {
 	return canceledOnceParked{ctx, func() { cancel(cause) }}
 }
 
-// eachCause calls check with the outcome of every way in which cause can end a request that it was not chosen for. bare says
-// that the cause alone is the Reason.
-func eachCause(t *testing.T, cause error, check func(t *testing.T, out Outcome[int], bare bool)) {
-	run := func(name string, bare bool, out Outcome[int]) {
+// forEachIndirectFailure fails a request with cause in each way other than Fail and the request's
+// own send function, and calls check with each outcome. causeIsReason is false if Outcome.Reason
+// combines cause with another error, such as ErrSessionEnded.
+func forEachIndirectFailure(t *testing.T, cause error, check func(t *testing.T, out Outcome[int], causeIsReason bool)) {
+	run := func(name string, causeIsReason bool, out Outcome[int]) {
 		t.Run(name, func(t *testing.T) {
 			require.NotZero(t, out.End)
-			check(t, out, bare)
+			check(t, out, causeIsReason)
 		})
 	}
 	type list = *WaitingList[int]
-	run("FailAll", true, whileParked(t, func(l list, _ *Session) { l.FailAll(cause) }))
-	run("FailFunc", true, whileParked(t, func(l list, _ *Session) { l.FailFunc(func(int) bool { return true }, cause) }))
-	run("Nack", true, whileParked(t, func(l list, _ *Session) { l.Nack(1, 1, cause) }))
-	run("Fatal", true, whileParked(t, func(l list, _ *Session) { l.NackAs(1, 1, cause, Fatal) }))
-	run("PeerDown", true, whileParked(t, func(l list, _ *Session) { l.PeerDown(1, cause) }))
-	run("Session", false, whileParked(t, func(_ list, s *Session) { s.End(cause) }))
+	run("FailAll", true, keyedOutcomeAfter(t, func(l list, _ *Session) { l.FailAll(cause) }))
+	run("FailFunc", true, keyedOutcomeAfter(t, func(l list, _ *Session) { l.FailFunc(func(int) bool { return true }, cause) }))
+	run("Nack", true, keyedOutcomeAfter(t, func(l list, _ *Session) { l.Nack(1, 1, cause) }))
+	run("Fatal", true, keyedOutcomeAfter(t, func(l list, _ *Session) { l.NackAs(1, 1, cause, Fatal) }))
+	run("PeerDown", true, keyedOutcomeAfter(t, func(l list, _ *Session) { l.PeerDown(1, cause) }))
+	run("Session", false, keyedOutcomeAfter(t, func(_ list, s *Session) { s.End(cause) }))
 
 	type log = *WatermarkList[int]
-	run("watermark/FailAll", true, whileUncommitted(t, func(l log, _ *Session) { l.FailAll(cause) }))
-	run("watermark/Truncate", false, whileUncommitted(t, func(l log, _ *Session) { _, _ = l.Truncate(1, cause) }))
-	run("watermark/Session", false, whileUncommitted(t, func(_ log, s *Session) { s.End(cause) }))
+	run("watermark/FailAll", true, indexedOutcomeAfter(t, func(l log, _ *Session) { l.FailAll(cause) }))
+	run("watermark/Truncate", false, indexedOutcomeAfter(t, func(l log, _ *Session) { _, _ = l.Truncate(1, cause) }))
+	run("watermark/Session", false, indexedOutcomeAfter(t, func(_ log, s *Session) { s.End(cause) }))
 	out, _ := NewWatermarkList(0, Options{Timeout: Forever}).Wait(canceledWith(cause), 1)
 	run("watermark/ctx", false, out)
 
@@ -83,28 +84,28 @@ func eachCause(t *testing.T, cause error, check func(t *testing.T, out Outcome[i
 	run("another request's send", true, joined.TakeOne(t))
 }
 
-// errorList cannot be compared.
+// errorList is an error type for which == panics.
 type errorList []error
 
 func (errorList) Error() string     { return "several" }
 func (l errorList) Unwrap() []error { return l }
 
-func TestNotParked_ARequestThatWasParkedIsNoRejection(t *testing.T) {
+func TestErrNotParked_DoesNotMatchAFailureCausedByAnotherRejection(t *testing.T) {
 	detail := &fs.PathError{Op: "relay", Err: rejectionByAnotherList()}
 	for _, cause := range []error{detail, errorList{detail}} {
-		eachCause(t, cause, func(t *testing.T, out Outcome[int], _ bool) {
+		forEachIndirectFailure(t, cause, func(t *testing.T, out Outcome[int], _ bool) {
 			assert.NotErrorIs(t, out.Err, ErrNotParked)
 			reason := out.Reason()
 			assert.NotErrorIs(t, reason, ErrNotParked)
-			for _, rest := range []error{detail, ErrUnknownKey, reason} {
-				assert.ErrorIs(t, reason, rest)
+			for _, target := range []error{detail, ErrUnknownKey, reason} {
+				assert.ErrorIs(t, reason, target)
 			}
 			var found *fs.PathError
 			assert.ErrorAs(t, reason, &found)
 			assert.ErrorContains(t, reason, cause.Error())
 		})
 	}
-	eachCause(t, detail, func(t *testing.T, out Outcome[int], _ bool) {
+	forEachIndirectFailure(t, detail, func(t *testing.T, out Outcome[int], _ bool) {
 		first := out.Reason()
 		assert.True(t, first == out.Reason())
 	})
@@ -115,26 +116,26 @@ type panicsInIs struct{}
 func (panicsInIs) Error() string { return "broken" }
 func (panicsInIs) Is(error) bool { panic("in Is") }
 
-func TestNotParked_OtherCausesArePassedOnUnchanged(t *testing.T) {
+func TestReason_PreservesACauseThatIsNotARejection(t *testing.T) {
 	for _, cause := range []error{errors.New("cause"), ErrFull, panicsInIs{}} {
-		eachCause(t, cause, func(t *testing.T, out Outcome[int], bare bool) {
+		forEachIndirectFailure(t, cause, func(t *testing.T, out Outcome[int], causeIsReason bool) {
 			got := out.Reason()
-			if !bare {
+			if !causeIsReason {
 				got = got.(interface{ Unwrap() []error }).Unwrap()[1]
 			}
-			assert.True(t, got == cause, "%#v", got)
+			assert.True(t, got == cause, "the cause was replaced by %#v", got)
 		})
 	}
 }
 
-func TestNotParked_AnErrorChosenForTheRequestIsPassedOnUnchanged(t *testing.T) {
+func TestErrNotParked_IsPassedOnUnchangedByFailAndSend(t *testing.T) {
 	rejection := rejectionByAnotherList()
-	assert.Same(t, rejection, whileParked(t, func(l *WaitingList[int], _ *Session) { l.Fail(1, rejection) }).Err)
+	assert.Same(t, rejection, keyedOutcomeAfter(t, func(l *WaitingList[int], _ *Session) { l.Fail(1, rejection) }).Err)
 	_, err := New[int](Options{Timeout: Forever}).Wait(t.Context(), 1, kit.MajorityOf3, func() error { return rejection })
 	assert.Same(t, rejection, err)
 }
 
-func TestNotParked_ARejectionStaysOneWhateverItsCause(t *testing.T) {
+func TestErrNotParked_MatchesARejectionCausedByAnotherRejection(t *testing.T) {
 	l, session := New[int](Options{}), new(Session)
 	session.End(rejectionByAnotherList())
 	ctx, cancel := context.WithCancelCause(t.Context())
@@ -147,22 +148,24 @@ func TestNotParked_ARejectionStaysOneWhateverItsCause(t *testing.T) {
 	}
 }
 
-// What a Wait sends may itself be refused, by another list. The Wait was parked all the same.
-func TestErrors_ARefusalInsideSendIsNotTheWaits(t *testing.T) {
+// The send function returns a rejection by another list. The Wait itself was parked, which its End
+// shows and its error does not.
+func TestErrNotParked_FromSendEndsTheWaitAsSendFailed(t *testing.T) {
 	l, other := New[int](Options{Timeout: time.Hour}), New[int](Options{Timeout: time.Hour})
 	require.NoError(t, other.Close())
 	out, err := l.Wait(t.Context(), 1, kit.MajorityOf3, func() error { return other.Add(1, kit.MajorityOf3, kit.Ignore) })
 	require.Equal(t, EndSendFailed, out.End)
-	require.ErrorIs(t, err, ErrNotParked, "the error is the other's; End tells them apart")
+	require.ErrorIs(t, err, ErrNotParked, "Wait must return the error of send unchanged")
 	require.ErrorIs(t, err, ErrClosed)
 	require.Equal(t, Stats{Added: 1, SendFailed: 1}, l.Stats())
 }
 
-func TestNotParked_SendThatReturnsTheCauseOfItsContextDoesNotMatch(t *testing.T) {
+func TestErrNotParked_DoesNotMatchIfSendReturnsTheCauseOfItsContext(t *testing.T) {
 	l := New[int](Options{Capacity: 1})
 	ctx, cancel := context.WithCancelCause(t.Context())
 	out, err := l.Wait(ctx, 1, kit.MajorityOf3, func() error {
-		_, rejection := l.Wait(ctx, 2, kit.MajorityOf3, nil) // a sibling in an errgroup
+		// As in an errgroup, the rejection of another request cancels the shared ctx.
+		_, rejection := l.Wait(ctx, 2, kit.MajorityOf3, nil)
 		cancel(rejection)
 		return fmt.Errorf("Post: %w", context.Cause(ctx))
 	})

@@ -4,33 +4,34 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"net"
 	"runtime"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-// Each text begins once with the name of the package, and says what and why.
-func TestErrors_Texts(t *testing.T) {
-	over, cancel := context.WithCancelCause(context.Background())
+func TestErrors_HaveExactTextsWithOnePackagePrefix(t *testing.T) {
+	canceled, cancel := context.WithCancelCause(context.Background())
 	cancel(errors.New("the client hung up"))
-	var ended, silent Session
+	var ended, endedWithNil Session
 	ended.End(errors.New("connection reset"))
-	silent.End(nil)
+	endedWithNil.End(nil)
 	l := New[int](Options{Timeout: time.Hour, Capacity: 2})
 	w := NewWatermarkList(10, Options{Timeout: time.Hour})
 	_, err := w.SetQuorum(kit.MajorityOf3, nil)
 	require.NoError(t, err)
 	w.Appended(20)
 	var out Outcome[int]
-	note := func(o Outcome[int]) { out = o }
-	ends := func(end func()) error { end(); return out.Err }
-	only := func(_ any, err error) error { return err }
+	record := func(o Outcome[int]) { out = o }
+	errAfter := func(end func()) error { end(); return out.Err }
+	errOf := func(_ any, err error) error { return err }
 
 	for want, err := range map[string]error{
 		"not parked":                              ErrNotParked,
@@ -53,35 +54,35 @@ func TestErrors_Texts(t *testing.T) {
 		"not parked: timed out":                                                l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(0)),
 		"not parked: nothing is parked under the key":                          l.Join(1, kit.Ignore),
 		"not parked: session ended: connection reset":                          l.Add(1, kit.MajorityOf3, kit.Ignore, InSession(&ended)),
-		"not parked: session ended: no reason given":                           l.Add(1, kit.MajorityOf3, kit.Ignore, InSession(&silent)),
+		"not parked: session ended: no reason given":                           l.Add(1, kit.MajorityOf3, kit.Ignore, InSession(&endedWithNil)),
 		"not parked: invalid option: OrJoin: this call cannot have it":         l.Add(1, kit.MajorityOf3, kit.Ignore, OrJoin()),
 		"not parked: invalid option: Timeout: this call cannot have it":        l.Join(1, kit.Ignore, Timeout(1)),
 		"not parked: invalid option: Note: this call cannot have it":           l.Join(1, kit.Ignore, Note(1)),
 		"not parked: invalid option: OnSettled: the function is nil":           l.Add(1, kit.MajorityOf3, kit.Ignore, OnSettled(1, nil)),
 		"not parked: invalid option: OnSettled: this call cannot have it":      w.Add(11, kit.Ignore, OnSettled(1, func(Tally) {})),
 		"not parked: invalid option: Remind: the span of time is not positive": l.Add(1, kit.MajorityOf3, kit.Ignore, Remind(0, func(Tally) time.Duration { return 0 })),
-		"not parked: context canceled: the client hung up":                     only(l.Wait(over, 1, kit.MajorityOf3, nil)),
+		"not parked: context canceled: the client hung up":                     errOf(l.Wait(canceled, 1, kit.MajorityOf3, nil)),
 
-		"session ended: bye": ends(func() {
+		"session ended: bye": errAfter(func() {
 			var s Session
-			require.NoError(t, l.Add(1, kit.MajorityOf3, note, InSession(&s)))
+			require.NoError(t, l.Add(1, kit.MajorityOf3, record, InSession(&s)))
 			s.End(errors.New("bye"))
 		}),
-		"truncated: another leader": ends(func() {
-			require.NoError(t, w.Add(12, note))
-			require.NoError(t, only(w.Truncate(11, errors.New("another leader"))))
+		"truncated: another leader": errAfter(func() {
+			require.NoError(t, w.Add(12, record))
+			require.NoError(t, errOf(w.Truncate(11, errors.New("another leader"))))
 		}),
-		"quorum is unreachable; peer 1: disk full; peer 2: no reason given": ends(func() {
-			require.NoError(t, l.Add(1, kit.MajorityOf3, note))
+		"quorum is unreachable; peer 1: disk full; peer 2: no reason given": errAfter(func() {
+			require.NoError(t, l.Add(1, kit.MajorityOf3, record))
 			l.Nack(1, 1, errors.New("disk full"))
 			l.Nack(1, 2, nil)
 		}),
-		"a joining peer does not hold what is committed: peer 4 lies below the watermark":       only(w.SetQuorum(Majority(1, 4), map[PeerID]int{4: 9})),
-		"a joining peer does not hold what is committed: peer 4 claims more than the log holds": only(w.SetQuorum(Majority(1, 4), map[PeerID]int{4: 99})),
+		"a joining peer does not hold what is committed: peer 4 lies below the watermark":       errOf(w.SetQuorum(Majority(1, 4), map[PeerID]int{4: 9})),
+		"a joining peer does not hold what is committed: peer 4 claims more than the log holds": errOf(w.SetQuorum(Majority(1, 4), map[PeerID]int{4: 99})),
 		"shutdown gave back 2 parked: context canceled: the client hung up": func() error {
 			require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore))
 			require.NoError(t, l.Add(2, kit.MajorityOf3, kit.Ignore))
-			return l.Shutdown(over)
+			return l.Shutdown(canceled)
 		}(),
 	} {
 		require.EqualError(t, err, "waitlist: "+want)
@@ -89,28 +90,28 @@ func TestErrors_Texts(t *testing.T) {
 	require.EqualError(t, l.Add(1, kit.MajorityOf3, kit.Ignore), "waitlist: not parked: list is closed")
 }
 
-func TestErrors_RefusedAndTimedOutAreToldApart(t *testing.T) {
+func TestErrNotParked_DistinguishesARejectionFromAFailureWithTheSameError(t *testing.T) {
 	var outs kit.Recorder[int]
 	clock := NewFakeClock(kit.StartTime)
 	l := New[int](Options{Clock: clock})
-	refused := l.Add(1, kit.MajorityOf3, outs.Record, Timeout(0))
+	rejection := l.Add(1, kit.MajorityOf3, outs.Record, Timeout(0))
 	require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record))
 	clock.Advance(time.Hour)
 	expired := outs.TakeOne(t)
 	require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record))
 	l.Nack(1, 1, fmt.Errorf("the peer's own: %w", ErrTimeout))
-	l.Nack(1, 2, refused) // a peer that answers with its own refusal
+	l.Nack(1, 2, rejection) // the peer nacks with an error that matches ErrNotParked
 	unreachable := outs.TakeOne(t)
 
-	require.ErrorIs(t, refused, ErrTimeout)
+	require.ErrorIs(t, rejection, ErrTimeout)
 	require.ErrorIs(t, expired.Err, ErrTimeout)
-	require.NotErrorIs(t, unreachable.Err, ErrTimeout, "the peer's time-out is not this request's")
+	require.NotErrorIs(t, unreachable.Err, ErrTimeout, "a peer's timeout must not look like the request's timeout")
 	require.NotErrorIs(t, unreachable.Err, ErrNotParked)
 
-	require.ErrorIs(t, refused, ErrNotParked)
+	require.ErrorIs(t, rejection, ErrNotParked)
 	require.NotErrorIs(t, expired.Err, ErrNotParked)
 	require.Equal(t, EndTimedOut, expired.End)
-	require.Equal(t, EndUnreachable, unreachable.End, "the end, not the error, says how it ended")
+	require.Equal(t, EndUnreachable, unreachable.End, "the peers' errors must not affect End")
 
 	out, err := l.Wait(t.Context(), 1, kit.MajorityOf3, nil, Timeout(-time.Second))
 	require.ErrorIs(t, err, ErrTimeout)
@@ -118,7 +119,7 @@ func TestErrors_RefusedAndTimedOutAreToldApart(t *testing.T) {
 	require.Zero(t, out.End)
 	require.Equal(t, err, out.Err)
 
-	// ErrClosed, ErrSessionEnded and a context's error are as ambiguous.
+	// ErrSessionEnded and ErrClosed can also either reject a request or end a parked one.
 	var s Session
 	require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record, InSession(&s)))
 	s.End(kit.ErrTest)
@@ -132,9 +133,9 @@ func TestErrors_RefusedAndTimedOutAreToldApart(t *testing.T) {
 	require.ErrorIs(t, l.Add(1, kit.MajorityOf3, outs.Record), ErrNotParked)
 }
 
-func TestErrors_NilIsNeverReportedAsSuccess(t *testing.T) {
+func TestErrNoReason_ReplacesANilError(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
-		s := build(Options{})
+		f := build(Options{})
 		var outs kit.Recorder[int]
 		check := func(name string, want End) Outcome[int] {
 			t.Helper()
@@ -148,15 +149,15 @@ func TestErrors_NilIsNeverReportedAsSuccess(t *testing.T) {
 			}
 			return out
 		}
-		s.park(t, 11, outs.Record)
-		s.FailAll(nil)
+		f.park(t, 11, outs.Record)
+		f.FailAll(nil)
 		check("FailAll", EndFailed)
 
-		s.park(t, 11, outs.Record)
-		require.Equal(t, 1, s.session.End(nil))
+		f.park(t, 11, outs.Record)
+		require.Equal(t, 1, f.session.End(nil))
 		require.ErrorIs(t, check("Session.End", EndSession).Err, ErrSessionEnded)
 
-		l, ok := s.eitherList.(keyedList)
+		l, ok := f.eitherList.(keyedList)
 		if !ok {
 			return
 		}
@@ -177,10 +178,10 @@ func TestErrors_NilIsNeverReportedAsSuccess(t *testing.T) {
 	})
 }
 
-func TestErrTimeout_IsATimeoutAsThoseOfPackageNet(t *testing.T) {
+func TestErrTimeout_HasATimeoutMethodThatReturnsTrue(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
-	refused := l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(0))
-	for _, err := range []error{ErrTimeout, refused, fmt.Errorf("wrapped: %w", ErrTimeout)} {
+	rejection := l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(0))
+	for _, err := range []error{ErrTimeout, rejection, fmt.Errorf("wrapped: %w", ErrTimeout)} {
 		var timeout interface{ Timeout() bool }
 		require.ErrorAs(t, err, &timeout)
 		require.True(t, timeout.Timeout())
@@ -189,12 +190,12 @@ func TestErrTimeout_IsATimeoutAsThoseOfPackageNet(t *testing.T) {
 	require.NotErrorAs(t, ErrClosed, &netError)
 }
 
-// What a peer says is in the tally and in the text. It is never mistaken for what happened here.
-func TestErrUnreachable_MatchesNothingOfWhatPeersSay(t *testing.T) {
+// A caller must not mistake a peer's error, such as a timeout, for a local one.
+func TestErrUnreachable_QuotesPeerErrorsButDoesNotMatchThem(t *testing.T) {
 	var outs kit.Recorder[int]
 	l := New[int](Options{Timeout: time.Hour})
-	foreign := []error{ErrTimeout, ErrClosed, ErrSessionEnded, ErrNotParked, ErrNoReason, context.Canceled, context.DeadlineExceeded, net.ErrClosed}
-	for _, sentinel := range foreign {
+	peerErrors := []error{ErrTimeout, ErrClosed, ErrSessionEnded, ErrNotParked, ErrNoReason, context.Canceled, context.DeadlineExceeded, net.ErrClosed}
+	for _, sentinel := range peerErrors {
 		reason := fmt.Errorf("peer: %w", sentinel)
 		require.NoError(t, l.Add(1, kit.MajorityOf3, outs.Record))
 		l.Nack(1, 1, reason)
@@ -204,7 +205,7 @@ func TestErrUnreachable_MatchesNothingOfWhatPeersSay(t *testing.T) {
 		require.ErrorIs(t, out.Err, ErrUnreachable)
 		require.ErrorContains(t, out.Err, sentinel.Error())
 		require.Equal(t, []error{reason, reason}, refusalReasons(out.Tally))
-		for _, other := range foreign {
+		for _, other := range peerErrors {
 			require.NotErrorIs(t, out.Err, other)
 		}
 		var timeout interface{ Timeout() bool }
@@ -231,7 +232,7 @@ func TestErrUnreachable_TextIsBounded(t *testing.T) {
 	require.Regexp(t, `peer 0: connection refused; .*; and 9\d\d more$`, text)
 }
 
-func TestErrUnreachable_KeepsNoPayloads(t *testing.T) {
+func TestErrUnreachable_DoesNotKeepPayloadsInMemory(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
 	var kept error
 	freed := make(chan struct{})
@@ -250,7 +251,7 @@ func TestErrUnreachable_KeepsNoPayloads(t *testing.T) {
 	require.Equal(t, "waitlist: quorum is unreachable; peer 2: disk full", kept.Error())
 }
 
-func TestErrReached_StillMatchesATruncateBelowTheWatermark(t *testing.T) {
+func TestErrReached_IsReturnedByTruncateAtTheWatermark(t *testing.T) {
 	_, err := NewWatermarkList(5, Options{Timeout: time.Hour}).Truncate(5, nil)
 	require.Same(t, ErrReached, err)
 }
@@ -259,37 +260,49 @@ type pointerError struct{ text string }
 
 func (e *pointerError) Error() string { return e.text }
 
-// The commonest mistake with errors: a nil pointer in an error that is not nil.
-func TestErrors_AReasonThatIsANilPointerBreaksNoText(t *testing.T) {
+// The cause is a non-nil error that holds a nil pointer, so its Error method panics.
+func TestOutcome_ErrPrintsATypedNilCauseWithoutPanicking(t *testing.T) {
 	var reason *pointerError
 	var outs kit.Recorder[string]
-	s := kit.NewKeyedFixture(Options{})
+	f := kit.NewKeyedFixture(Options{})
 	for name, end := range map[string]func(){
-		"Nack":     func() { s.Nack("k", 1, reason) },
-		"PeerDown": func() { s.PeerDown(1, reason); s.PeerUp(1) },
-		"End":      func() { s.Session.End(reason) },
+		"Nack":        func() { f.Nack("k", 1, reason) },
+		"PeerDown":    func() { f.PeerDown(1, reason); f.PeerUp(1) },
+		"Session.End": func() { f.Session.End(reason) },
 	} {
-		s.Session = new(Session)
-		require.NoError(t, s.Add("k", All(1, 2), outs.Record, InSession(s.Session)))
+		f.Session = new(Session)
+		require.NoError(t, f.Add("k", All(1, 2), outs.Record, InSession(f.Session)))
 		end()
 		require.Contains(t, outs.TakeOne(t).Err.Error(), ": <nil>", name)
 	}
 }
 
-type selfish struct{}
+type panicsWithItself struct{}
 
-func (e selfish) Error() string { panic(e) }
+func (e panicsWithItself) Error() string { panic(e) }
 
-// fmt recovers what an Error method panics with, prints it, and does not recover what comes then.
-func TestErrors_ACauseThatPanicsTwiceBreaksNoCall(t *testing.T) {
+// Package fmt recovers a panic in an Error method, and prints the panic value. Here printing that
+// value panics again, and fmt does not recover the second panic.
+func TestErrors_PrintACauseWhoseErrorMethodPanicsRecursively(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
 	ctx, cancel := context.WithCancelCause(t.Context())
-	cancel(selfish{})
+	cancel(panicsWithItself{})
 	_, err := l.Wait(ctx, 1, kit.MajorityOf3, nil)
 	require.ErrorIs(t, err, context.Canceled)
-	require.ErrorContains(t, err, "context canceled: rules.selfish(PANIC)")
+	require.ErrorContains(t, err, "context canceled: rules.panicsWithItself(PANIC)")
 	require.NoError(t, l.Add(1, All(1), func(out Outcome[int]) {
-		require.Equal(t, "1 of {1}: acked [], 1 refused (rules.selfish(PANIC))", out.Tally.String())
+		require.Equal(t, "1 of {1}: acked [], 1 refused (rules.panicsWithItself(PANIC))", out.Tally.String())
 	}))
-	l.Nack(1, 1, selfish{})
+	l.Nack(1, 1, panicsWithItself{})
+}
+
+func TestReason_KeepsAPeersNackIfThePeerLaterGoesDown(t *testing.T) {
+	l := New[int](Options{Timeout: Forever})
+	var out Outcome[int]
+	require.NoError(t, l.Add(1, Majority(1, 2, 3), func(o Outcome[int]) { out = o }))
+	l.NackAs(1, 1, fs.ErrExist, Inconclusive)
+	l.PeerDown(1, fs.ErrClosed)
+	l.NackAs(1, 2, fs.ErrInvalid, 1)
+	l.Ack(1, 3)
+	assert.Equal(t, fs.ErrExist, out.Reason())
 }

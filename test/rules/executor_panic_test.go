@@ -11,13 +11,13 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestExecutor_ThatPanicsOrExitsLosesNoCallback(t *testing.T) {
+func TestExecutor_CallbacksStillRunIfItPanicsOrExits(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		executor kit.Termination
 		onPanic  bool
 		caller   kit.Termination
-		value    any // of the panic that reaches the caller
+		value    any // the panic value that reaches the caller
 		reports  int
 	}{
 		{"panics", kit.Panics, false, kit.Panics, kit.PanicValue, 0},
@@ -29,7 +29,7 @@ func TestExecutor_ThatPanicsOrExitsLosesNoCallback(t *testing.T) {
 			t.Run(c.name+"/"+when, func(t *testing.T) {
 				onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 					for _, end := range []End{EndReached, EndFailed} {
-						var s *fixture
+						var f *fixture
 						reports := 0
 						opts := Options{Executor: func(run func()) {
 							if runs {
@@ -40,19 +40,19 @@ func TestExecutor_ThatPanicsOrExitsLosesNoCallback(t *testing.T) {
 						if c.onPanic {
 							opts.OnPanic = func(any, any, []byte) {
 								reports++
-								require.EqualValues(t, reports, s.Stats().CallbackPanics)
+								require.EqualValues(t, reports, f.Stats().CallbackPanics)
 							}
 						}
-						s = build(opts)
+						f = build(opts)
 						var outs kit.Recorder[int]
 						for _, key := range []int{12, 11, 13} {
-							require.NoError(t, s.add(key, outs.Record))
+							require.NoError(t, f.add(key, outs.Record))
 						}
 						how, value := kit.TerminationOf(func() {
 							if end == EndReached {
-								s.reachUpTo(13)
+								f.reachUpTo(13)
 							} else {
-								s.FailAll(nil)
+								f.FailAll(nil)
 							}
 						})
 						require.Equal(t, c.caller, how)
@@ -60,12 +60,12 @@ func TestExecutor_ThatPanicsOrExitsLosesNoCallback(t *testing.T) {
 						require.Equal(t, c.reports, reports)
 						keys := outs.Keys()
 						if end == EndFailed {
-							slices.Sort(keys) // FailAll promises no order
+							slices.Sort(keys) // WaitingList.FailAll promises no order
 						}
 						require.Equal(t, []int{11, 12, 13}, keys)
-						s.checkIdle(t)
-						require.NoError(t, s.Close())
-						require.True(t, kit.IsClosed(s.Done()))
+						f.checkIdle(t)
+						require.NoError(t, f.Close())
+						require.True(t, kit.IsClosed(f.Done()))
 					}
 				})
 			})
@@ -73,20 +73,20 @@ func TestExecutor_ThatPanicsOrExitsLosesNoCallback(t *testing.T) {
 	}
 }
 
-func TestMoments_AnExecutorThatPanicsLosesNone(t *testing.T) {
-	var j eventLog
-	s := kit.NewKeyedFixture(Options{Executor: func(func()) { panic("executor") }, OnPanic: func(_, value any, _ []byte) { j.record("%v", value) }})
-	require.NoError(t, s.Add("k", kit.MajorityOf3, j.callback("k"), OnSettled(time.Hour, j.onSettled), Remind(time.Second, func(Tally) time.Duration {
-		j.record("reminded")
+func TestExecutor_RemindAndOnSettledStillRunIfItPanics(t *testing.T) {
+	var events eventLog
+	f := kit.NewKeyedFixture(Options{Executor: func(func()) { panic("executor") }, OnPanic: func(_, value any, _ []byte) { events.record("%v", value) }})
+	require.NoError(t, f.Add("k", kit.MajorityOf3, events.callback("k"), OnSettled(time.Hour, events.onSettled), Remind(time.Second, func(Tally) time.Duration {
+		events.record("reminded")
 		return 0
 	})))
-	s.Clock.Advance(time.Second)
-	require.NoError(t, s.Close())
-	require.Equal(t, []string{"reminded", "executor", "k: closed", "settled: acked [] refused [] missing [1 2 3]", "executor", "executor"}, j.take())
-	require.True(t, kit.IsClosed(s.Done()))
+	f.Clock.Advance(time.Second)
+	require.NoError(t, f.Close())
+	require.Equal(t, []string{"reminded", "executor", "k: closed", "settled: acked [] refused [] missing [1 2 3]", "executor", "executor"}, events.take())
+	require.True(t, kit.IsClosed(f.Done()))
 }
 
-func TestExecutor_ThatPanicsFirstKeepsItsPanic(t *testing.T) {
+func TestExecutor_ItsPanicPropagatesEvenIfTheCallbackAlsoPanics(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour, Executor: func(func()) { panic("executor") }})
 	require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { panic("callback") }))
 	require.PanicsWithValue(t, "executor", func() { l.Ack(1, 1) })
@@ -94,14 +94,15 @@ func TestExecutor_ThatPanicsFirstKeepsItsPanic(t *testing.T) {
 	require.Zero(t, l.Stats().Running)
 }
 
-// Without OnPanic a callback's panic passes through the executor, which then cannot panic itself.
-func TestExecutor_APanicAfterRunIsCountedOnce(t *testing.T) {
+// The Executor panics after run has returned. If the callback panics and OnPanic is not set, run
+// never returns, so only the callback's panic occurs.
+func TestExecutor_PanicAfterRunIsCountedOnce(t *testing.T) {
 	fails := func(Outcome[int]) { panic("callback") }
 	for _, c := range []struct {
-		callback Callback[int]
-		told     bool // there is an OnPanic
-		panics   uint64
-		goesOn   any
+		callback    Callback[int]
+		withOnPanic bool
+		panics      uint64
+		propagated  any
 	}{
 		{kit.Ignore[int], false, 1, "executor"},
 		{kit.Ignore[int], true, 1, nil},
@@ -109,18 +110,18 @@ func TestExecutor_APanicAfterRunIsCountedOnce(t *testing.T) {
 		{fails, true, 2, nil},
 	} {
 		opts := Options{Timeout: time.Hour, Executor: func(run func()) { run(); panic("executor") }}
-		if c.told {
+		if c.withOnPanic {
 			opts.OnPanic = func(any, any, []byte) {}
 		}
 		l := New[int](opts)
 		require.NoError(t, l.Add(1, Majority(1), c.callback))
 		_, value := kit.TerminationOf(func() { l.Ack(1, 1) })
-		require.Equal(t, c.goesOn, value)
+		require.Equal(t, c.propagated, value)
 		require.Equal(t, c.panics, l.Stats().CallbackPanics)
 	}
 }
 
-func TestExecutor_ItsPanicIsReportedBeforeTheListIsDone(t *testing.T) {
+func TestExecutor_PanicReachesOnPanicBeforeDoneIsClosed(t *testing.T) {
 	var l *WaitingList[int]
 	reported := false
 	l = New[int](Options{
@@ -137,7 +138,7 @@ func TestExecutor_ItsPanicIsReportedBeforeTheListIsDone(t *testing.T) {
 	require.True(t, kit.IsClosed(l.Done()))
 }
 
-func TestExecutor_PanicAfterDoneIsNotReported(t *testing.T) {
+func TestExecutor_PanicAfterDoneIsClosedBypassesOnPanic(t *testing.T) {
 	var l *WaitingList[int]
 	l = New[int](Options{
 		Timeout:  time.Hour,
@@ -149,7 +150,9 @@ func TestExecutor_PanicAfterDoneIsNotReported(t *testing.T) {
 	require.True(t, kit.IsClosed(l.Done()))
 }
 
-func TestExecutor_KeepsItsRunWhenOnEndOfALaterWaitPanics(t *testing.T) {
+// One AckBatch ends an Add and a Wait, and OnEnd panics for the Wait. If the list mistook that for
+// a panic of the Executor, it would run the Add's callback in place.
+func TestExecutor_QueuedCallbackIsUnaffectedByAnOnEndPanicForAnotherRequest(t *testing.T) {
 	var runs []func()
 	var outs kit.Recorder[int]
 	l := New[int](Options{
@@ -174,10 +177,10 @@ func TestExecutor_ThatAlwaysPanicsDoesNotGrowTheStack(t *testing.T) {
 		require.NoError(t, l.Add(key, kit.MajorityOf3, func(Outcome[int]) { depths[stackDepth()]++ }))
 	}
 	require.PanicsWithValue(t, "executor", func() { l.FailAll(kit.ErrTest) })
-	require.LessOrEqual(t, len(depths), 2, "frames before and after the first panic, and how often: %v", depths)
+	require.LessOrEqual(t, len(depths), 2, "the stack grew with each panic; callbacks by stack depth: %v", depths)
 }
 
-func TestExecutor_ThatHoldsOnToRunKeepsNoCallbackAlive(t *testing.T) {
+func TestExecutor_StoredRunDoesNotKeepTheCallbackInMemoryAfterAPanicOrExit(t *testing.T) {
 	for _, unwind := range []func(){func() { panic("full") }, runtime.Goexit} {
 		for _, inOnEnd := range []bool{false, true} {
 			var kept []func()
@@ -197,12 +200,12 @@ func TestExecutor_ThatHoldsOnToRunKeepsNoCallbackAlive(t *testing.T) {
 				runtime.AddCleanup(payload, func(struct{}) { close(freed) }, struct{}{})
 				require.NoError(t, l.Add(1, Majority(1), func(Outcome[int]) { payload[0] = 1 }))
 			}()
-			over := make(chan struct{})
+			finished := make(chan struct{})
 			go func() {
-				defer close(over)
+				defer close(finished)
 				l.Ack(1, 1)
 			}()
-			<-over
+			<-finished
 			for !kit.IsClosed(freed) {
 				runtime.GC()
 			}

@@ -15,72 +15,72 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestExecutor_GetsOneRunPerCallbackWithNoLockHeld(t *testing.T) {
+func TestExecutor_IsCalledOncePerCallbackWithNoLockHeld(t *testing.T) {
 	for _, ending := range kit.Endings {
 		var queue []func()
-		var s *kit.KeyedFixture
-		s = kit.NewKeyedFixture(Options{Executor: func(run func()) {
-			s.Len()
-			s.Ack("k", 1)
+		var f *kit.KeyedFixture
+		f = kit.NewKeyedFixture(Options{Executor: func(run func()) {
+			f.Len()
+			f.Ack("k", 1)
 			queue = append(queue, run)
 		}})
 		var outs kit.Recorder[string]
-		s.Park(t, "k", outs.Record)
-		ending.Run(s, "k")
+		f.Park(t, "k", outs.Record)
+		ending.Run(f, "k")
 		require.Empty(t, outs.Take(), ending.Name)
 		require.Len(t, queue, 1)
-		require.Equal(t, 1, s.Stats().Running)
+		require.Equal(t, 1, f.Stats().Running)
 		for range 3 {
 			queue[0]()
 		}
 		require.Equal(t, ending.End, outs.TakeOne(t).End)
-		require.Zero(t, s.Stats().Running)
+		require.Zero(t, f.Stats().Running)
 	}
 }
 
-func TestExecutor_OfBothListsGetsOneRunPerCallbackInOrder(t *testing.T) {
+func TestExecutor_ReceivesCallbacksInOrderAndDoneWaitsForThem(t *testing.T) {
 	onBoth(t, func(t *testing.T, build func(Options) *fixture) {
 		synctest.Test(t, func(t *testing.T) {
 			var runs []func()
-			var s *fixture
-			s = build(Options{Capacity: 4, Executor: func(run func()) {
-				s.Len() // no lock is held
+			var f *fixture
+			f = build(Options{Capacity: 4, Executor: func(run func()) {
+				f.Len() // would deadlock if the list held a lock
 				runs = append(runs, run)
 			}})
 			var outs kit.Recorder[int]
 			for _, key := range []int{13, 11, 12} {
-				require.NoError(t, s.add(key, outs.Record))
+				require.NoError(t, f.add(key, outs.Record))
 			}
 			go func() {
-				out, err := s.wait(t.Context(), 14)
+				out, err := f.wait(t.Context(), 14)
 				assert.NoError(t, err)
 				assert.Equal(t, EndReached, out.End)
 			}()
 			synctest.Wait()
-			require.ErrorIs(t, s.add(19, outs.Record), ErrFull)
-			require.Equal(t, 4, s.reachUpTo(15))
+			require.ErrorIs(t, f.add(19, outs.Record), ErrFull)
+			require.Equal(t, 4, f.reachUpTo(15))
 			synctest.Wait()
-			require.Len(t, runs, 3, "the Wait needs no executor")
+			require.Len(t, runs, 3, "the Wait must not go through the Executor")
 			require.Empty(t, outs.Keys())
-			require.Equal(t, 3, s.Stats().Running)
+			require.Equal(t, 3, f.Stats().Running)
 			for key := range 4 {
-				require.NoError(t, s.add(20+key, kit.Ignore), "free as soon as it is claimed")
+				require.NoError(t, f.add(20+key, kit.Ignore), "a queued callback must not use capacity")
 			}
-			require.NoError(t, s.Close())
+			require.NoError(t, f.Close())
 			require.Len(t, runs, 7)
 			for _, run := range runs {
-				require.False(t, kit.IsClosed(s.Done()), "not all is called")
+				require.False(t, kit.IsClosed(f.Done()), "Done must stay open until every callback has run")
 				run()
-				run() // does nothing
+				run() // the second call must do nothing
 			}
-			<-s.Done()
+			<-f.Done()
 			require.Equal(t, []int{11, 12, 13}, outs.Keys())
-			s.checkIdle(t)
+			f.checkIdle(t)
 		})
 	})
 }
 
-func TestExecutor_OnOneGoroutineKeepsTheOrderOfCalls(t *testing.T) {
+func TestExecutor_WithOneWorkerRunsCallbacksInTheOrderOfTheAcks(t *testing.T) {
 	var wg sync.WaitGroup
 	runs := make(chan func(), 100)
 	wg.Go(func() {
@@ -105,56 +105,56 @@ func TestExecutor_OnOneGoroutineKeepsTheOrderOfCalls(t *testing.T) {
 	require.Equal(t, want, outs.Keys())
 }
 
-func TestMoments_AnExecutorGetsOneRunForEachCall(t *testing.T) {
-	var j eventLog
-	h := new(manualExecutor)
-	s := kit.NewKeyedFixture(Options{Executor: h.submit})
-	require.NoError(t, s.Add("k", kit.MajorityOf3, j.callback("first"), OnSettled(time.Hour, j.onSettled), Remind(time.Second, func(Tally) time.Duration {
-		j.record("reminded")
+func TestExecutor_ReceivesOnSettledAfterAllCallbacksOfTheEntryHaveRun(t *testing.T) {
+	var events eventLog
+	executor := new(manualExecutor)
+	f := kit.NewKeyedFixture(Options{Executor: executor.submit})
+	require.NoError(t, f.Add("k", kit.MajorityOf3, events.callback("first"), OnSettled(time.Hour, events.onSettled), Remind(time.Second, func(Tally) time.Duration {
+		events.record("reminded")
 		return 0
 	})))
-	require.NoError(t, s.Join("k", j.callback("leaves"), InSession(s.Session)))
-	s.Clock.Advance(time.Second)
-	h.runNext()
-	require.Equal(t, 1, s.Session.End(nil))
-	s.Ack("k", 1)
-	s.Ack("k", 2)
-	s.Ack("k", 3)
-	requireGauges(t, s.WaitingList, 0, 0, 3)
-	require.Len(t, h.queue, 2, "the second moment comes after both callbacks")
-	leaves, first := h.queue[0], h.queue[1]
-	h.queue = nil
+	require.NoError(t, f.Join("k", events.callback("leaves"), InSession(f.Session)))
+	f.Clock.Advance(time.Second)
+	executor.runNext()
+	require.Equal(t, 1, f.Session.End(nil))
+	f.Ack("k", 1)
+	f.Ack("k", 2)
+	f.Ack("k", 3)
+	requireGauges(t, f.WaitingList, 0, 0, 3)
+	require.Len(t, executor.queue, 2, "OnSettled must not be submitted before both callbacks have run")
+	leaves, first := executor.queue[0], executor.queue[1]
+	executor.queue = nil
 	first()
-	require.Empty(t, h.queue)
+	require.Empty(t, executor.queue)
 	leaves()
-	require.Equal(t, []string{"reminded", "first: reached", "leaves: session ended"}, j.take())
-	require.Len(t, h.queue, 1, "it is handed over now")
-	requireGauges(t, s.WaitingList, 0, 0, 1)
-	h.runNext()
+	require.Equal(t, []string{"reminded", "first: reached", "leaves: session ended"}, events.take())
+	require.Len(t, executor.queue, 1, "OnSettled must be submitted once both callbacks have run")
+	requireGauges(t, f.WaitingList, 0, 0, 1)
+	executor.runNext()
 	first()
 	leaves()
-	require.Equal(t, []string{"settled: acked [1 2 3] refused [] missing []"}, j.take())
-	require.Empty(t, h.queue)
-	requireGauges(t, s.WaitingList, 0, 0, 0)
+	require.Equal(t, []string{"settled: acked [1 2 3] refused [] missing []"}, events.take())
+	require.Empty(t, executor.queue)
+	requireGauges(t, f.WaitingList, 0, 0, 0)
 }
 
-func TestExecutor_GetsWhatIsReachedWhenItComesButNoWait(t *testing.T) {
+func TestExecutor_IsUsedByAddButNotByWaitAtAReachedIndex(t *testing.T) {
 	var runs []func()
 	w := NewWatermarkList(10, Options{Timeout: time.Hour, Executor: func(run func()) { runs = append(runs, run) }})
 	var outs kit.Recorder[int]
 	kit.ParkAt(t, w, outs.Record, 10)
-	require.Len(t, runs, 1, "handed over before Add returns")
+	require.Len(t, runs, 1, "Add must submit the callback before it returns")
 	require.Empty(t, outs.Keys())
 	out, err := w.Wait(t.Context(), 10)
 	require.NoError(t, err)
 	require.Equal(t, EndReached, out.End)
-	require.Len(t, runs, 1, "a Wait has no callback")
+	require.Len(t, runs, 1, "the Wait must not go through the Executor")
 	runs[0]()
 	require.Equal(t, 10, outs.TakeOne(t).Key)
 	kit.CheckWatermarkList(t, w)
 }
 
-func TestExecutor_ThatBlocksKeepsNothingOfACallbackThatIsOver(t *testing.T) {
+func TestExecutor_ThatBlocksDoesNotKeepAFinishedCallbackInMemory(t *testing.T) {
 	freed, called, release := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	l := New[int](Options{Timeout: time.Hour, Executor: func(run func()) {
 		go func() { run(); close(called) }()
@@ -173,7 +173,7 @@ func TestExecutor_ThatBlocksKeepsNothingOfACallbackThatIsOver(t *testing.T) {
 	close(release)
 }
 
-func TestRunCalledByTwoGoroutinesCallsOnce(t *testing.T) {
+func TestExecutor_ConcurrentCallsOfRunInvokeTheCallbackOnce(t *testing.T) {
 	var run func()
 	list := New[int](Options{ManualSweep: true, Executor: func(r func()) { run = r }})
 	var calls atomic.Int32

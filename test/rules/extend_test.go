@@ -12,71 +12,71 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestExtend_MovesTheDeadlineForwardAndBack(t *testing.T) {
+func TestExtend_MovesTheDeadlineEarlierOrLater(t *testing.T) {
 	for _, timeout := range []time.Duration{1, time.Second, 9 * time.Second, 10 * time.Second, time.Hour, 1000 * time.Hour} {
-		for _, options := range [][]AddOption{nil, {Note("it has an extra")}, {Timeout(time.Minute)}, {Timeout(Forever)}} {
-			var j eventLog
-			s := kit.NewKeyedFixture(Options{})
-			require.NoError(t, s.Add("k", kit.MajorityOf3, j.callback("k"), options...))
-			s.Clock.Advance(3 * time.Second)
-			require.True(t, s.Extend("k", timeout))
-			p, _ := s.Get("k")
-			require.Equal(t, s.Clock.Now().Add(timeout), p.Deadline)
-			s.Clock.Advance(timeout - 1)
-			require.Empty(t, j.take())
-			s.Clock.Advance(1)
-			require.Equal(t, []string{"k: timed out"}, j.take())
-			require.False(t, s.Extend("k", timeout))
-			kit.CheckCounters(t, s.WaitingList)
+		for _, options := range [][]AddOption{nil, {Note("note")}, {Timeout(time.Minute)}, {Timeout(Forever)}} {
+			var events eventLog
+			f := kit.NewKeyedFixture(Options{})
+			require.NoError(t, f.Add("k", kit.MajorityOf3, events.callback("k"), options...))
+			f.Clock.Advance(3 * time.Second)
+			require.True(t, f.Extend("k", timeout))
+			p, _ := f.Get("k")
+			require.Equal(t, f.Clock.Now().Add(timeout), p.Deadline)
+			f.Clock.Advance(timeout - 1)
+			require.Empty(t, events.take())
+			f.Clock.Advance(1)
+			require.Equal(t, []string{"k: timed out"}, events.take())
+			require.False(t, f.Extend("k", timeout))
+			kit.CheckCounters(t, f.WaitingList)
 		}
 	}
 }
 
-func TestExtend_ForeverNowAndAgain(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{})
-	require.False(t, s.Extend("k", time.Second), "nothing is parked")
-	require.Zero(t, s.Clock.Armed())
+func TestExtend_ForeverNeverExpiresAndNonPositiveExpiresAtTheNextSweep(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
+	require.False(t, f.Extend("k", time.Second), "Extend must return false for an unknown key")
+	require.Zero(t, f.Clock.Armed())
 	for _, past := range []time.Duration{0, -1, math.MinInt64} {
-		var j eventLog
-		require.NoError(t, s.Add("k", kit.MajorityOf3, j.callback("k")))
-		require.NoError(t, s.Join("k", j.callback("joined")))
-		require.True(t, s.Extend("k", Forever))
-		p, _ := s.Get("k")
+		var events eventLog
+		require.NoError(t, f.Add("k", kit.MajorityOf3, events.callback("k")))
+		require.NoError(t, f.Join("k", events.callback("joined")))
+		require.True(t, f.Extend("k", Forever))
+		p, _ := f.Get("k")
 		require.True(t, p.Deadline.After(p.Since.AddDate(100, 0, 0)), "%v", p.Deadline)
-		s.Clock.Advance(200 * 24 * time.Hour)
-		require.Equal(t, 2, s.Len())
-		require.True(t, s.Extend("k", past))
-		require.Empty(t, j.take(), "it does not expire inside the call")
-		require.Equal(t, 2, s.Len())
-		s.Clock.Advance(0) // the timer was armed for now
-		require.Equal(t, []string{"k: timed out", "joined: timed out"}, j.take())
+		f.Clock.Advance(200 * 24 * time.Hour)
+		require.Equal(t, 2, f.Len())
+		require.True(t, f.Extend("k", past))
+		require.Empty(t, events.take(), "the entry must not expire inside Extend")
+		require.Equal(t, 2, f.Len())
+		f.Clock.Advance(0) // fires the timer, which Extend has made due immediately
+		require.Equal(t, []string{"k: timed out", "joined: timed out"}, events.take())
 	}
-	kit.CheckCounters(t, s.WaitingList)
+	kit.CheckCounters(t, f.WaitingList)
 }
 
-func TestExtend_UnderManualSweepAndAfterPatience(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{ManualSweep: true})
-	require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore))
-	require.True(t, s.Extend("k", time.Second))
-	s.Clock.Advance(time.Second)
-	require.Zero(t, s.Clock.Armed())
-	require.Equal(t, 1, s.Sweep())
-	require.NoError(t, s.Close())
-	require.False(t, s.Extend("k", time.Second))
+func TestExtend_ArmsNoTimerUnderManualSweepAndReturnsFalseAfterClose(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{ManualSweep: true})
+	require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore))
+	require.True(t, f.Extend("k", time.Second))
+	f.Clock.Advance(time.Second)
+	require.Zero(t, f.Clock.Armed())
+	require.Equal(t, 1, f.Sweep())
+	require.NoError(t, f.Close())
+	require.False(t, f.Extend("k", time.Second))
 }
 
-// A lease is renewed at each heartbeat. Then they stop coming.
-func TestExtend_HeartbeatsReadTheClockOnceAndLeaveTheTimer(t *testing.T) {
+// The entry is a lease that each heartbeat renews. The lease expires after the heartbeats stop.
+func TestExtend_ToALaterDeadlineReadsTheClockOnceAndDoesNotResetTheTimer(t *testing.T) {
 	clock := kit.NewHookedClock()
 	var outs kit.Recorder[int]
 	l := New[int](Options{Clock: clock, Timeout: 3 * time.Second})
 	require.NoError(t, l.Add(1, External(), outs.Record))
 	for range 100 {
 		clock.Advance(2 * time.Second)
-		readings, armings := clock.NowCalls.Load(), clock.TimersSet.Load()
+		nowCalls, timersSet := clock.NowCalls.Load(), clock.TimersSet.Load()
 		require.True(t, l.Extend(1, 3*time.Second))
-		require.Equal(t, readings+1, clock.NowCalls.Load())
-		require.Equal(t, armings, clock.TimersSet.Load(), "it is armed for earlier")
+		require.Equal(t, nowCalls+1, clock.NowCalls.Load())
+		require.Equal(t, timersSet, clock.TimersSet.Load(), "Extend must not reset a timer that is due before the new deadline")
 	}
 	require.Empty(t, outs.Take())
 	clock.Advance(3 * time.Second)
@@ -84,8 +84,7 @@ func TestExtend_HeartbeatsReadTheClockOnceAndLeaveTheTimer(t *testing.T) {
 	kit.CheckCounters(t, l)
 }
 
-// Many entries of one shard are moved about, and each ends at its last deadline exactly.
-func TestExtend_EachEntryAtItsOwnTime(t *testing.T) {
+func TestExtend_EachOfManyEntriesExpiresAtItsMostRecentDeadline(t *testing.T) {
 	random := rand.New(rand.NewPCG(kit.Seed(t), 0))
 	clock := NewFakeClock(kit.StartTime)
 	l := New[int](Options{Clock: clock, Shards: 1})
@@ -119,7 +118,7 @@ func TestExtend_EachEntryAtItsOwnTime(t *testing.T) {
 	kit.CheckCounters(t, l)
 }
 
-func TestExtendBesideASweepIsNeverLost(t *testing.T) {
+func TestExtend_RacingWithSweepReturnsTrueOnlyIfTheEntrySurvives(t *testing.T) {
 	list, clock := newManualSweepList(Options{})
 	var extended bool
 	var expired int
@@ -129,7 +128,7 @@ func TestExtendBesideASweepIsNeverLost(t *testing.T) {
 		require.NoError(t, list.Add(1, kit.MajorityOf3, outs.Record, Timeout(1)))
 		clock.Advance(1)
 	}, func() {
-		require.Equal(t, extended, expired == 0, "extended: %v, expired: %d", extended, expired)
+		require.Equal(t, extended, expired == 0, "exactly one call must take effect: Extend returned %v, Sweep returned %d", extended, expired)
 		require.Equal(t, 1-expired, list.FailAll(nil))
 		require.Len(t, outs.Take(), 1)
 	}, first, second)

@@ -10,25 +10,25 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func askForEach(t *testing.T, l *WaitingList[int]) {
+func checkFailFuncUsesASnapshot(t *testing.T, l *WaitingList[int]) {
 	t.Helper()
 	var outs kit.Recorder[int]
 	for i := range 200 {
 		require.NoError(t, l.Add(i, Majority(1), outs.Record))
 	}
-	asked := map[int]int{}
+	matchCalls := map[int]int{}
 	n := l.FailFunc(func(key int) bool {
-		asked[key]++
+		matchCalls[key]++
 		if key%10 == 0 {
-			l.Ack(key, 1) // ends it: it is not there to be failed any more
-			require.NoError(t, l.Add(key, Majority(1), func(Outcome[int]) { t.Error("added after the question") }))
+			l.Ack(key, 1) // ends the entry before FailFunc can fail it
+			require.NoError(t, l.Add(key, Majority(1), func(Outcome[int]) { t.Error("FailFunc ended an entry that was added after its snapshot") }))
 			require.NoError(t, l.Add(1000+key, Majority(1), kit.Ignore))
 		}
 		return key%2 == 0
 	}, nil)
-	require.Equal(t, 80, n, "the even ones but for the twenty that had ended")
-	require.Len(t, asked, 200)
-	for key, times := range asked {
+	require.Equal(t, 80, n, "FailFunc must end the 100 even keys, except the 20 that were acked")
+	require.Len(t, matchCalls, 200)
+	for key, times := range matchCalls {
 		require.Less(t, key, 200)
 		require.Equal(t, 1, times)
 	}
@@ -44,23 +44,23 @@ func askForEach(t *testing.T, l *WaitingList[int]) {
 	kit.CheckCounters(t, l)
 }
 
-func TestFailFunc_AsksOnceForEachEntryParkedAtTheCall(t *testing.T) {
+func TestFailFunc_CallsMatchOncePerEntryAndIgnoresNewEntries(t *testing.T) {
 	for _, shards := range []int{0, 1} {
-		askForEach(t, New[int](Options{ManualSweep: true, Shards: shards}))
+		checkFailFuncUsesASnapshot(t, New[int](Options{ManualSweep: true, Shards: shards}))
 	}
 }
 
-func TestFailFunc_PredicateThatDoesNotReturnEndsNothing(t *testing.T) {
+func TestFailFunc_EndsNothingIfMatchPanicsOrExits(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
 	defer l.Close()
 	for i := range 100 {
 		require.NoError(t, l.Add(i, kit.MajorityOf3, kit.Ignore))
 	}
 	for name, leave := range map[string]func(){"panic": func() { panic("predicate") }, "exit": runtime.Goexit} {
-		asked := 0
+		matchCalls := 0
 		how, _ := kit.TerminationOf(func() {
 			l.FailFunc(func(int) bool {
-				if asked++; asked == 60 {
+				if matchCalls++; matchCalls == 60 {
 					leave()
 				}
 				return true
@@ -68,15 +68,16 @@ func TestFailFunc_PredicateThatDoesNotReturnEndsNothing(t *testing.T) {
 		})
 		require.NotEqual(t, kit.Returns, how)
 		require.Equal(t, 100, l.Len(), name)
-		require.Zero(t, l.Stats().CallbackPanics, "a predicate is no callback")
+		require.Zero(t, l.Stats().CallbackPanics, "a panic in match must not count as a callback panic")
 		kit.CheckCounters(t, l)
 	}
 	require.Zero(t, l.FailFunc(func(int) bool { return false }, nil))
 	require.Equal(t, 100, l.FailFunc(func(int) bool { return true }, nil))
 }
 
-// The predicate itself ends the entry, which then settles: it is no longer parked, and cannot fail.
-func TestFailFunc_LeavesWhatSettlesByThen(t *testing.T) {
+// The match function completes the entry, so the entry is no longer parked when FailFunc tries to
+// end it.
+func TestFailFunc_SkipsAnEntryThatHasStartedSettling(t *testing.T) {
 	l := New[int](Options{ManualSweep: true})
 	var outs kit.Recorder[int]
 	settled := 0

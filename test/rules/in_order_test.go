@@ -20,12 +20,13 @@ import (
 	"go.uber.org/goleak"
 )
 
-func TestInOrder_CallsFirstInFirstOutAndOneAtATime(t *testing.T) {
+func TestInOrder_RunsCallbacksOneAtATimeInSubmissionOrder(t *testing.T) {
 	const submitters = 8
 	each := kit.Rounds(20_000)
 	execute := InOrder()
 	var running atomic.Int32
-	var called [submitters][]int // written by the runs without a lock: each happens before the next
+	// This array needs no lock, because each callback must happen before the next.
+	var called [submitters][]int
 	var submitting, calling sync.WaitGroup
 	calling.Add(submitters * each)
 	for s := range submitters {
@@ -34,7 +35,7 @@ func TestInOrder_CallsFirstInFirstOutAndOneAtATime(t *testing.T) {
 				execute(func() {
 					defer calling.Done()
 					if running.Add(1) != 1 {
-						t.Error("two at once")
+						t.Error("two callbacks ran concurrently")
 					}
 					called[s] = append(called[s], i)
 					running.Add(-1)
@@ -50,8 +51,8 @@ func TestInOrder_CallsFirstInFirstOutAndOneAtATime(t *testing.T) {
 	}
 }
 
-// The bubble would end in a deadlock if submitting waited for what is running.
-func TestInOrder_SubmittingNeitherBlocksNorCalls(t *testing.T) {
+// If submitting waited for the running callback, synctest would report a deadlock.
+func TestInOrder_SubmittingNeitherBlocksNorRunsTheCallbackInline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		execute := InOrder()
 		var log []string
@@ -74,24 +75,24 @@ func TestInOrder_SubmittingNeitherBlocksNorCalls(t *testing.T) {
 func TestInOrder_HasAGoroutineOnlyWhileSomethingIsQueued(t *testing.T) {
 	current := goleak.IgnoreCurrent()
 	execute := InOrder()
-	for range 3 { // it ends, and starts again
-		require.NoError(t, kit.FindLeaks(current), "nothing is queued")
+	for range 3 { // the goroutine must exit and restart in each round
+		require.NoError(t, kit.FindLeaks(current), "an idle queue must have no goroutine")
 		release, called := make(chan struct{}), make(chan struct{})
 		execute(func() { <-release })
 		execute(func() { close(called) })
 		close(release)
 		<-called
 	}
-	require.NoError(t, kit.FindLeaks(current), "drained")
+	require.NoError(t, kit.FindLeaks(current), "the goroutine must exit once the queue is empty")
 }
 
-func TestInOrder_WorksWithAListInABubble(t *testing.T) {
+func TestInOrder_SlowCallbacksDoNotBlockTheSweep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{Executor: InOrder(), Timeout: time.Second})
 		var log []int
 		for i := range 5 {
 			require.NoError(t, l.Add(i, kit.MajorityOf3, func(out Outcome[int]) {
-				time.Sleep(time.Minute) // the sweeper does not wait for it
+				time.Sleep(time.Minute)
 				log = append(log, out.Key)
 			}, Timeout(time.Duration(i+1)*time.Millisecond)))
 		}
@@ -103,8 +104,8 @@ func TestInOrder_WorksWithAListInABubble(t *testing.T) {
 	})
 }
 
-// Ends that end the next entry, link after link, take constant stack.
-func TestInOrder_NestedEndsTakeConstantStack(t *testing.T) {
+// Each callback adds and completes the next request.
+func TestInOrder_ChainOfCallbacksDoesNotGrowTheStack(t *testing.T) {
 	n := quick.FullOrShort(100_000, 100)
 	l := New[int](Options{Executor: InOrder(), ManualSweep: true})
 	frames := make([]uintptr, 256)
@@ -131,18 +132,18 @@ func TestInOrder_NestedEndsTakeConstantStack(t *testing.T) {
 	require.Less(t, deepest, 32)
 }
 
-func TestInOrder_RefusesANilRunInTheCaller(t *testing.T) {
+func TestInOrder_SubmittingNilPanicsInTheCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		execute := InOrder()
 		require.PanicsWithValue(t, "waitlist: InOrder: nil run", func() { execute(nil) })
 		called := false
 		execute(func() { called = true })
 		synctest.Wait()
-		require.True(t, called, "it is usable after that")
+		require.True(t, called, "the queue must remain usable after the panic")
 	})
 }
 
-func TestInOrder_GoesOnAfterGoexit(t *testing.T) {
+func TestInOrder_LaterCallbacksRunAfterAGoexit(t *testing.T) {
 	for _, exits := range [][]int{{0}, {4}, {9}, {0, 1, 2, 3, 4, 5, 6, 7, 8, 9}} {
 		t.Run(fmt.Sprint("exits=", exits), func(t *testing.T) {
 			l := New[int](Options{Executor: InOrder(), ManualSweep: true})
@@ -166,7 +167,7 @@ func TestInOrder_GoesOnAfterGoexit(t *testing.T) {
 	}
 }
 
-func TestInOrder_StaysUsableAfterTheLastRunExits(t *testing.T) {
+func TestInOrder_StaysUsableAfterAGoexitInTheLastCallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		execute := InOrder()
 		execute(runtime.Goexit)
@@ -178,7 +179,7 @@ func TestInOrder_StaysUsableAfterTheLastRunExits(t *testing.T) {
 	})
 }
 
-func TestInOrder_LeavesPanicsToTheList(t *testing.T) {
+func TestInOrder_LaterCallbacksRunAfterOnPanicRecoversAPanic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var panics []any
 		var called []int
@@ -206,9 +207,9 @@ func TestInOrder_LeavesPanicsToTheList(t *testing.T) {
 
 func frameThatPanics() { panic("in a run") }
 
-// A panic ends the process, and what is queued behind it has not run: a later step must
-// not take effect without the one before it.
-func TestInOrder_APanicEndsTheProcessAndRunsNothingMore(t *testing.T) {
+// A later callback may depend on the one that panicked, so it must not run. The test runs itself in
+// a child process to observe the crash.
+func TestInOrder_UnrecoveredPanicEndsTheProcessBeforeLaterCallbacksRun(t *testing.T) {
 	if os.Getenv("WAITLIST_TEST_PANIC") != "" {
 		execute := InOrder()
 		submitted := make(chan struct{})
@@ -217,18 +218,18 @@ func TestInOrder_APanicEndsTheProcessAndRunsNothingMore(t *testing.T) {
 			execute(func() { fmt.Println("ran after the panic") })
 		}
 		close(submitted)
-		select {} // the process ends without this goroutine
+		select {} // block until the panic ends the process
 	}
 	command := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
 	command.Env = append(os.Environ(), "WAITLIST_TEST_PANIC=1")
 	output, err := command.CombinedOutput()
 	require.Error(t, err)
 	require.Contains(t, string(output), "panic: in a run")
-	require.Contains(t, string(output), "frameThatPanics", "the crash shows where it began")
+	require.Contains(t, string(output), "frameThatPanics", "the stack trace must show the origin of the panic")
 	require.NotContains(t, string(output), "ran after the panic")
 }
 
-func TestInOrder_LetsGoOfARunOnceItHasBeenCalled(t *testing.T) {
+func TestInOrder_DoesNotKeepAFinishedCallbackInMemory(t *testing.T) {
 	execute := InOrder()
 	called, release := make(chan struct{}), make(chan struct{})
 	defer close(release)
@@ -247,9 +248,9 @@ func TestInOrder_LetsGoOfARunOnceItHasBeenCalled(t *testing.T) {
 	runtime.KeepAlive(execute)
 }
 
-func TestInOrder_GivesTheQueueBackAsItDrains(t *testing.T) {
+func TestInOrder_ReleasesMemoryAsTheQueueDrains(t *testing.T) {
 	if quick.UnderRace() {
-		t.Skip("measured without the race detector")
+		t.Skip("heap sizes are measured only without the race detector")
 	}
 	const n = 1_000_000
 	submit := InOrder()
@@ -271,12 +272,12 @@ func TestInOrder_GivesTheQueueBackAsItDrains(t *testing.T) {
 		}
 	}
 	full := kit.HeapInUse() - before
-	require.Less(t, full, int64(n*9), "eight bytes a run")
+	require.Less(t, full, int64(n*9), "a queued callback must take about eight bytes")
 	close(release)
 	half.Wait()
-	require.Less(t, kit.HeapInUse()-before, full*6/10, "half of it has been called")
+	require.Less(t, kit.HeapInUse()-before, full*6/10, "a half-drained queue must release about half of its memory")
 	close(hold)
 	all.Wait()
-	require.Less(t, kit.HeapInUse()-before, full/20, "drained")
+	require.Less(t, kit.HeapInUse()-before, full/20, "an empty queue must release nearly all of its memory")
 	runtime.KeepAlive(submit)
 }

@@ -17,10 +17,10 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestAddOrJoin_OnlyTheFirstSends(t *testing.T) {
-	s, got := kit.NewKeyedFixture(Options{}), new(kit.Recorder[string])
+func TestAddOrJoin_AddsOnlyIfTheKeyIsNotInUse(t *testing.T) {
+	f, got := kit.NewKeyedFixture(Options{}), new(kit.Recorder[string])
 	addOrJoin := func(opts ...AddOption) bool {
-		added, err := s.AddOrJoin("k", kit.MajorityOf3, got.Record, opts...)
+		added, err := f.AddOrJoin("k", kit.MajorityOf3, got.Record, opts...)
 		require.NoError(t, err)
 		return added
 	}
@@ -30,23 +30,23 @@ func TestAddOrJoin_OnlyTheFirstSends(t *testing.T) {
 	first.End(kit.ErrTest)
 	require.Equal(t, EndSession, got.TakeOne(t).End)
 
-	s.Clock.Advance(time.Millisecond)
-	require.Equal(t, map[string]any{"k": "first"}, maps.Collect(s.Outstanding(1)), "a join keeps the entry's options")
-	s.Complete("k", 7)
+	f.Clock.Advance(time.Millisecond)
+	require.Equal(t, map[string]any{"k": "first"}, maps.Collect(f.Outstanding(1)), "a join must not replace the entry's message")
+	f.Complete("k", 7)
 	require.Equal(t, 7, got.TakeOne(t).Value)
-	require.False(t, addOrJoin(), "retained")
+	require.False(t, addOrJoin(), "the request must join the retained outcome")
 	require.Equal(t, 7, got.TakeOne(t).Value)
 
-	s.Clock.Advance(time.Hour)
+	f.Clock.Advance(time.Hour)
 	require.True(t, addOrJoin(OnSettled(time.Hour, func(Tally) {})))
-	s.Clock.Advance(time.Minute)
+	f.Clock.Advance(time.Minute)
 	require.Equal(t, EndTimedOut, got.TakeOne(t).End)
-	added, err := s.AddOrJoin("k", kit.MajorityOf3, got.Record)
-	require.ErrorIs(t, err, ErrDuplicateKey, "settling")
+	added, err := f.AddOrJoin("k", kit.MajorityOf3, got.Record)
+	require.ErrorIs(t, err, ErrDuplicateKey, "a settling entry must reject a join")
 	require.False(t, added)
 }
 
-func TestOrJoin_ManyAskAndOneIsSent(t *testing.T) {
+func TestOrJoin_ConcurrentWaitsShareOneSendAndItsResult(t *testing.T) {
 	n := quick.FullOrShort(1000, 50)
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{Capacity: n})
@@ -67,10 +67,10 @@ func TestOrJoin_ManyAskAndOneIsSent(t *testing.T) {
 		_, err = l.Wait(t.Context(), 7, kit.MajorityOf3, nil)
 		require.ErrorIs(t, err, ErrDuplicateKey)
 		kit.CheckCounters(t, l)
-		require.True(t, l.Complete(7, "answer"))
+		require.True(t, l.Complete(7, "result"))
 		all.Wait()
 		for range n {
-			require.Equal(t, "answer", <-values)
+			require.Equal(t, "result", <-values)
 		}
 		require.EqualValues(t, n-1, l.Stats().Joined)
 		kit.CheckCounters(t, l)
@@ -78,8 +78,7 @@ func TestOrJoin_ManyAskAndOneIsSent(t *testing.T) {
 	})
 }
 
-// A Wait joins only if it asks for that, and not while the list shuts down.
-func TestOrJoin_IsNotMeantByATimeoutAndRefusedAfterShutdown(t *testing.T) {
+func TestOrJoin_IsRequiredToJoinAndIsRejectedDuringShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{})
 		require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore))
@@ -93,37 +92,36 @@ func TestOrJoin_IsNotMeantByATimeoutAndRefusedAfterShutdown(t *testing.T) {
 	})
 }
 
-// What a Wait that joins brings along is ignored, but not what makes no sense.
-func TestOrJoin_IgnoresWhatBelongsToTheEntry(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{})
-	require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore, Note("first")))
+func TestOrJoin_ValidatesButIgnoresTheQuorumAndOptionsOfAJoiningWait(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
+	require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore, Note("first")))
 	wait := func(q Quorum, opts ...AddOption) error {
-		out, err := s.Wait(t.Context(), "k", q, func() error { t.Error("sent"); return nil }, append(opts, OrJoin())...)
+		out, err := f.Wait(t.Context(), "k", q, func() error { t.Error("a rejected Wait called send"); return nil }, append(opts, OrJoin())...)
 		require.Zero(t, out.End)
 		return err
 	}
 	require.ErrorIs(t, wait(Quorum{}), ErrInvalidQuorum)
 	require.ErrorIs(t, wait(kit.MajorityOf3, Timeout(0)), ErrTimeout)
 	require.ErrorIs(t, wait(kit.MajorityOf3, Remind(0, nil)), ErrInvalidOption)
-	require.ErrorIs(t, s.Add("k", kit.MajorityOf3, kit.Ignore, OrJoin()), ErrInvalidOption)
-	s.PeerDown(8, kit.ErrTest)
-	w := startWait(s, t.Context(), "k", Majority(8), func() error { t.Error("sent"); return nil }, OrJoin(), Note("second"), Timeout(1),
-		OnSettled(1, func(Tally) { t.Error("settled") }), Remind(1, func(Tally) time.Duration { t.Error("reminded"); return 0 }))
-	s.Clock.Advance(time.Second)
-	p, _ := s.Get("k")
+	require.ErrorIs(t, f.Add("k", kit.MajorityOf3, kit.Ignore, OrJoin()), ErrInvalidOption)
+	f.PeerDown(8, kit.ErrTest)
+	w := startWait(f, t.Context(), "k", Majority(8), func() error { t.Error("a joined Wait called send"); return nil }, OrJoin(), Note("second"), Timeout(1),
+		OnSettled(1, func(Tally) { t.Error("OnSettled of a joined Wait ran") }), Remind(1, func(Tally) time.Duration { t.Error("Remind of a joined Wait ran"); return 0 }))
+	f.Clock.Advance(time.Second)
+	p, _ := f.Get("k")
 	require.Equal(t, "first", p.Note)
 	require.Equal(t, kit.StartTime.Add(10*time.Second), p.Deadline)
-	require.Equal(t, AckNotMember, s.Ack("k", 8))
-	require.True(t, s.Complete("k", 1))
+	require.Equal(t, AckNotMember, f.Ack("k", 8))
+	require.True(t, f.Complete("k", 1))
 	<-w.returned
 	require.NoError(t, w.err)
 	require.Equal(t, kit.MajorityOf3.String(), w.out.Tally.Quorum().String())
-	_, err := s.Wait(t.Context(), "k", Majority(8), nil, OrJoin())
-	require.ErrorIs(t, err, ErrUnreachable, "nothing to join: it would have been the first")
-	kit.CheckCounters(t, s.WaitingList)
+	_, err := f.Wait(t.Context(), "k", Majority(8), nil, OrJoin())
+	require.ErrorIs(t, err, ErrUnreachable, "with no entry to join, the Wait's own quorum must apply")
+	kit.CheckCounters(t, f.WaitingList)
 }
 
-func TestAddOrJoin_NeverFailsBecauseTheEntryEndsInBetween(t *testing.T) {
+func TestAddOrJoin_SucceedsEvenIfTheEntryEndsConcurrently(t *testing.T) {
 	workers, each := 4, quick.FullOrShort(2000, 100)
 	list := New[int](Options{Timeout: Forever})
 	var sent, completed, called atomic.Int64
@@ -147,7 +145,7 @@ func TestAddOrJoin_NeverFailsBecauseTheEntryEndsInBetween(t *testing.T) {
 	require.Equal(t, sent.Load(), completed.Load())
 }
 
-func TestTwoWaitsWithOrJoinShareOneEnd(t *testing.T) {
+func TestOrJoin_EachOfTwoRacingWaitsEitherSendsOrJoins(t *testing.T) {
 	list, _ := newManualSweepList(Options{})
 	var sent atomic.Int32
 	var failed atomic.Bool
@@ -170,6 +168,6 @@ func TestTwoWaitsWithOrJoinShareOneEnd(t *testing.T) {
 		require.False(t, failed.Load())
 		joined += 2 - uint64(sent.Load())
 	}, first, second)
-	require.Equal(t, joined, list.Stats().Joined, "who did not send has joined")
+	require.Equal(t, joined, list.Stats().Joined, "every Wait that did not send must have joined")
 	kit.CheckCounters(t, list)
 }

@@ -16,178 +16,177 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-// The client retries on a new connection, and then the old one ends.
-func TestRetries_TheNewConnectionGetsTheResult(t *testing.T) {
-	var j eventLog
-	s := kit.NewKeyedFixture(Options{})
+// Each session stands for a connection. The client retries on a new connection, and then its old
+// connection closes.
+func TestJoin_RetryGetsTheResultAfterTheOriginalSessionEnds(t *testing.T) {
+	var events eventLog
+	f := kit.NewKeyedFixture(Options{})
 	before, after := new(Session), new(Session)
-	require.NoError(t, s.Add("request", kit.MajorityOf3, j.callback("before"), InSession(before)))
-	require.ErrorIs(t, s.Add("request", kit.MajorityOf3, kit.Ignore, InSession(after)), ErrDuplicateKey)
-	require.NoError(t, s.Join("request", j.callback("after"), InSession(after)))
-	require.NoError(t, s.Join("request", j.callback("again"), InSession(after)))
-	s.Ack("request", 1)
+	require.NoError(t, f.Add("request", kit.MajorityOf3, events.callback("before"), InSession(before)))
+	require.ErrorIs(t, f.Add("request", kit.MajorityOf3, kit.Ignore, InSession(after)), ErrDuplicateKey)
+	require.NoError(t, f.Join("request", events.callback("after"), InSession(after)))
+	require.NoError(t, f.Join("request", events.callback("again"), InSession(after)))
+	f.Ack("request", 1)
 	require.Equal(t, 1, before.End(kit.ErrTest))
-	require.Equal(t, AckDecided, s.Ack("request", 2), "its answers were kept")
-	require.Equal(t, []string{"before: session ended", "after: reached", "again: reached"}, j.take())
-	require.NoError(t, s.Add("request", kit.MajorityOf3, j.callback("1"), InSession(after)))
-	require.ErrorIs(t, s.Join("request", kit.Ignore, InSession(after), InSession(before)), ErrSessionEnded)
-	require.NoError(t, s.Join("request", j.callback("2"), InSession(after), InSession(after)))
-	require.Equal(t, 2, after.End(kit.ErrTest), "one session may hold several waiters of an entry")
-	require.False(t, s.Has("request"))
+	require.Equal(t, AckDecided, f.Ack("request", 2), "the earlier ack of peer 1 must still count")
+	require.Equal(t, []string{"before: session ended", "after: reached", "again: reached"}, events.take())
+	require.NoError(t, f.Add("request", kit.MajorityOf3, events.callback("1"), InSession(after)))
+	require.ErrorIs(t, f.Join("request", kit.Ignore, InSession(after), InSession(before)), ErrSessionEnded)
+	require.NoError(t, f.Join("request", events.callback("2"), InSession(after), InSession(after)))
+	require.Equal(t, 2, after.End(kit.ErrTest), "the session must end both of its requests on the entry")
+	require.False(t, f.Has("request"))
 }
 
-// Waits are woken first, wherever they stand, and then the callbacks are called in order of joining.
-func TestJoin_WaitsFirstThenCallbacksInOrderOfJoining(t *testing.T) {
+func TestJoin_WaitsAreWokenFirstAndThenCallbacksRunInArrivalOrder(t *testing.T) {
 	for _, ending := range kit.Endings {
 		for _, executor := range []func(func()){nil, func(run func()) { run() }} {
-			var j eventLog
+			var events eventLog
 			var waits []*waitResult
-			s := kit.NewKeyedFixture(Options{Executor: executor})
+			f := kit.NewKeyedFixture(Options{Executor: executor})
 			done := func(name string) Callback[string] {
 				return func(out Outcome[string]) {
 					for _, w := range waits {
 						<-w.returned
 					}
 					require.Equal(t, "k", out.Key)
-					j.callback(name)(out)
+					events.callback(name)(out)
 				}
 			}
-			s.Park(t, "k", done("add"))
-			in := InSession(s.Session)
-			require.NoError(t, s.Join("k", done("1"), in))
-			waits = append(waits, startWait(s, t.Context(), "k", kit.MajorityOf3, nil, OrJoin(), in))
-			require.NoError(t, s.Join("k", done("2"), in))
-			waits = append(waits, startWait(s, t.Context(), "k", External(), nil, OrJoin(), in))
-			require.NoError(t, s.Join("k", done("3"), in))
-			requireGauges(t, s.WaitingList, 6, 0, 0)
-			kit.CheckCounters(t, s.WaitingList)
-			over := make(chan struct{})
-			go func() { defer close(over); ending.Run(s, "k") }()
-			<-over
+			f.Park(t, "k", done("add"))
+			in := InSession(f.Session)
+			require.NoError(t, f.Join("k", done("1"), in))
+			waits = append(waits, startWait(f, t.Context(), "k", kit.MajorityOf3, nil, OrJoin(), in))
+			require.NoError(t, f.Join("k", done("2"), in))
+			waits = append(waits, startWait(f, t.Context(), "k", External(), nil, OrJoin(), in))
+			require.NoError(t, f.Join("k", done("3"), in))
+			requireGauges(t, f.WaitingList, 6, 0, 0)
+			kit.CheckCounters(t, f.WaitingList)
+			finished := make(chan struct{})
+			go func() { defer close(finished); ending.Run(f, "k") }()
+			<-finished
 			for _, w := range waits {
 				require.Equal(t, ending.End, w.out.End)
 				require.Equal(t, w.err, w.out.Err)
 			}
-			lines := j.take()
-			if ending.End == EndSession { // each leaves by itself, and no order is promised
+			lines := events.take()
+			if ending.End == EndSession { // Session.End ends its requests in no particular order
 				slices.Sort(lines)
 				lines = append(lines[3:], lines[:3]...)
 			}
 			for i, name := range []string{"add", "1", "2", "3"} {
 				require.Equal(t, name+": "+ending.End.String(), lines[i], ending.Name)
 			}
-			st := s.Stats()
+			st := f.Stats()
 			require.Equal(t, [3]uint64{6, 5, 6}, [3]uint64{st.Added, st.Joined, kit.EndedAs(st, ending.End)}, ending.Name)
-			requireGauges(t, s.WaitingList, 0, 0, 0)
-			require.Zero(t, s.Session.Len())
-			kit.CheckCounters(t, s.WaitingList)
+			requireGauges(t, f.WaitingList, 0, 0, 0)
+			require.Zero(t, f.Session.Len())
+			kit.CheckCounters(t, f.WaitingList)
 		}
 	}
 }
 
-func TestJoin_CountsWaitersAndShowsOneEntry(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{})
+func TestJoin_CountsAsARequestButAddsNoEntryToSnapshots(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
 	since := map[string]time.Time{}
 	join := func(name string) {
 		done := func(out Outcome[string]) { since[name] = out.Since }
-		if s.Has("k") {
-			require.NoError(t, s.Join("k", done))
+		if f.Has("k") {
+			require.NoError(t, f.Join("k", done))
 		} else {
-			require.NoError(t, s.Add("k", kit.MajorityOf3, done, Note("note")))
+			require.NoError(t, f.Add("k", kit.MajorityOf3, done, Note("note")))
 		}
-		s.Clock.Advance(time.Second)
+		f.Clock.Advance(time.Second)
 	}
 	for _, end := range []func() int{
-		func() int { return s.FailAll(kit.ErrTest) },
+		func() int { return f.FailAll(kit.ErrTest) },
 		func() int {
-			asked := 0
-			return s.FailFunc(func(string) bool { asked++; require.Equal(t, 1, asked); return true }, kit.ErrTest)
+			matchCalls := 0
+			return f.FailFunc(func(string) bool { matchCalls++; require.Equal(t, 1, matchCalls); return true }, kit.ErrTest)
 		},
-		func() int { s.Clock.Advance(7 * time.Second); return 3 },
-		func() int { s.PeerDown(1, nil); n := s.PeerDown(2, nil); s.PeerUp(1); s.PeerUp(2); return n },
-		func() int { s.Ack("k", 1); return s.AckBatch([]string{"k", "k"}, 2) },
-		func() int { require.True(t, s.Complete("k", nil)); return 3 },
-		func() int { require.ErrorContains(t, s.Shutdown(canceledContext()), "gave back 3 parked"); return 3 },
+		func() int { f.Clock.Advance(7 * time.Second); return 3 },
+		func() int { f.PeerDown(1, nil); n := f.PeerDown(2, nil); f.PeerUp(1); f.PeerUp(2); return n },
+		func() int { f.Ack("k", 1); return f.AckBatch([]string{"k", "k"}, 2) },
+		func() int { require.True(t, f.Complete("k", nil)); return 3 },
+		func() int { require.ErrorContains(t, f.Shutdown(canceledContext()), "gave back 3 parked"); return 3 },
 	} {
-		start := s.Clock.Now()
+		start := f.Clock.Now()
 		join("add")
 		join("first")
 		join("second")
-		p, _ := s.Get("k")
+		p, _ := f.Get("k")
 		require.Equal(t, start, p.Since)
 		require.Equal(t, start.Add(10*time.Second), p.Deadline)
-		require.Equal(t, []Parked[string]{p}, slices.Collect(s.All()))
-		require.Equal(t, []Parked[string]{p}, s.Oldest(9))
-		requireGauges(t, s.WaitingList, 3, 0, 0)
+		require.Equal(t, []Parked[string]{p}, slices.Collect(f.All()))
+		require.Equal(t, []Parked[string]{p}, f.Oldest(9))
+		requireGauges(t, f.WaitingList, 3, 0, 0)
 		require.Equal(t, 3, end())
 		require.Equal(t, map[string]time.Time{"add": start, "first": start.Add(time.Second), "second": start.Add(2 * time.Second)}, since)
 		clear(since)
-		kit.CheckCounters(t, s.WaitingList)
+		kit.CheckCounters(t, f.WaitingList)
 	}
-	st := s.Stats()
+	st := f.Stats()
 	require.Equal(t, [2]uint64{21, 14}, [2]uint64{st.Added, st.Joined})
 }
 
-func TestJoin_RefusalsInTheirOrder(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{Capacity: 1})
+func TestJoin_RejectionErrorsFollowTheDocumentedPrecedence(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{Capacity: 1})
 	ended := new(Session)
 	ended.End(kit.ErrTest)
 	for name, option := range map[string]AddOption{"Timeout": Timeout(time.Second), "Note": Note(1), "OrJoin": OrJoin(),
 		"OnSettled": OnSettled(1, func(Tally) {}), "Remind": Remind(1, func(Tally) time.Duration { return 0 })} {
-		err := s.Join("k", kit.Ignore, option, InSession(ended))
+		err := f.Join("k", kit.Ignore, option, InSession(ended))
 		require.ErrorIs(t, err, ErrInvalidOption)
 		require.ErrorContains(t, err, name)
-		require.ErrorIs(t, s.Join("k", nil, option), ErrNilCallback)
+		require.ErrorIs(t, f.Join("k", nil, option), ErrNilCallback)
 	}
 	check := func(want error, opts ...AddOption) {
 		t.Helper()
-		err := s.Join("k", func(Outcome[string]) { t.Error("called") }, opts...)
+		err := f.Join("k", func(Outcome[string]) { t.Error("the callback of a rejected Join ran") }, opts...)
 		require.ErrorIs(t, err, want)
 		require.ErrorIs(t, err, ErrNotParked)
-		require.Zero(t, s.Session.Len())
-		kit.CheckCounters(t, s.WaitingList)
+		require.Zero(t, f.Session.Len())
+		kit.CheckCounters(t, f.WaitingList)
 	}
-	check(ErrSessionEnded, InSession(s.Session), InSession(ended))
+	check(ErrSessionEnded, InSession(f.Session), InSession(ended))
 	check(kit.ErrTest, InSession(ended))
-	check(ErrUnknownKey, InSession(s.Session))
-	require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore, OnSettled(time.Hour, func(Tally) {})))
-	check(ErrSessionEnded, InSession(s.Session), InSession(ended))
-	check(ErrFull, InSession(s.Session))
-	s.Complete("k", nil)
-	check(ErrDuplicateKey, InSession(s.Session)) // it settles, and the list is full
-	require.NoError(t, s.Close())
+	check(ErrUnknownKey, InSession(f.Session))
+	require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore, OnSettled(time.Hour, func(Tally) {})))
+	check(ErrSessionEnded, InSession(f.Session), InSession(ended))
+	check(ErrFull, InSession(f.Session))
+	f.Complete("k", nil)
+	check(ErrDuplicateKey, InSession(f.Session)) // the entry is settling, and the list is full
+	require.NoError(t, f.Close())
 	check(ErrClosed, InSession(ended))
-	require.EqualValues(t, 10+7, s.Stats().Refused)
-	require.Zero(t, s.Stats().Joined)
+	require.EqualValues(t, 10+7, f.Stats().Refused)
+	require.Zero(t, f.Stats().Joined)
 }
 
-// A waiter leaves early, and the others stay; the entry ends with the last.
-func TestJoin_WhoLeavesEarlyEndsNothingForTheOthers(t *testing.T) {
+func TestJoin_EntryStaysParkedUntilItsLastRequestLeaves(t *testing.T) {
 	for _, firstIsAWait := range []bool{false, true} {
 		for _, order := range [][]int{{0, 1, 2, 3}, {3, 2, 1, 0}, {1, 0, 3, 2}, {2, 3, 0, 1}} {
-			var j eventLog
-			s := kit.NewKeyedFixture(Options{Capacity: 4, Timeout: Forever})
+			var events eventLog
+			f := kit.NewKeyedFixture(Options{Capacity: 4, Timeout: Forever})
 			sessions := make([]Session, 4)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			var waits [4]*waitResult
 			if firstIsAWait {
-				waits[0] = startWait(s, ctx, "k", kit.MajorityOf3, nil, Note("note"), InSession(&sessions[0]))
+				waits[0] = startWait(f, ctx, "k", kit.MajorityOf3, nil, Note("note"), InSession(&sessions[0]))
 			} else {
-				require.NoError(t, s.Add("k", kit.MajorityOf3, j.callback("0"), Note("note"), InSession(&sessions[0])))
+				require.NoError(t, f.Add("k", kit.MajorityOf3, events.callback("0"), Note("note"), InSession(&sessions[0])))
 			}
-			s.Clock.Advance(time.Second)
-			require.NoError(t, s.Join("k", j.callback("1"), InSession(&sessions[1])))
-			waits[2] = startWait(s, ctx, "k", kit.MajorityOf3, nil, OrJoin(), InSession(&sessions[2]))
-			require.NoError(t, s.Join("k", j.callback("3"), InSession(&sessions[3])))
-			require.ErrorIs(t, s.Join("k", j.callback("4")), ErrFull)
-			s.AckWith("k", 1, "one")
+			f.Clock.Advance(time.Second)
+			require.NoError(t, f.Join("k", events.callback("1"), InSession(&sessions[1])))
+			waits[2] = startWait(f, ctx, "k", kit.MajorityOf3, nil, OrJoin(), InSession(&sessions[2]))
+			require.NoError(t, f.Join("k", events.callback("3"), InSession(&sessions[3])))
+			require.ErrorIs(t, f.Join("k", events.callback("4")), ErrFull)
+			f.AckWith("k", 1, "one")
 			for n, i := range order {
-				p, found := s.Get("k")
+				p, found := f.Get("k")
 				require.True(t, found)
 				require.Equal(t, "note", p.Note)
 				require.Equal(t, kit.StartTime, p.Since)
-				require.Equal(t, 4-n, s.Len())
+				require.Equal(t, 4-n, f.Len())
 				require.Equal(t, 1, sessions[i].End(kit.ErrTest))
 				if waits[i] != nil {
 					<-waits[i].returned
@@ -195,20 +194,20 @@ func TestJoin_WhoLeavesEarlyEndsNothingForTheOthers(t *testing.T) {
 					require.Equal(t, EndSession, waits[i].out.End)
 					require.Len(t, slices.Collect(waits[i].out.Tally.Acked()), 1)
 				} else {
-					require.Equal(t, []string{fmt.Sprintf("%d: session ended", i)}, j.take())
+					require.Equal(t, []string{fmt.Sprintf("%d: session ended", i)}, events.take())
 				}
-				kit.CheckCounters(t, s.WaitingList)
+				kit.CheckCounters(t, f.WaitingList)
 			}
-			require.False(t, s.Has("k"))
-			require.Equal(t, AckUnknown, s.Ack("k", 2))
-			require.EqualValues(t, 4, s.Stats().SessionEnded)
-			require.NoError(t, s.Close())
-			require.Empty(t, j.take())
+			require.False(t, f.Has("k"))
+			require.Equal(t, AckUnknown, f.Ack("k", 2))
+			require.EqualValues(t, 4, f.Stats().SessionEnded)
+			require.NoError(t, f.Close())
+			require.Empty(t, events.take())
 		}
 	}
 }
 
-func TestJoin_ContextsEndTheirOwnWaiterOnly(t *testing.T) {
+func TestJoin_ExpiredContextEndsOnlyItsOwnWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New[int](Options{Timeout: time.Hour})
 		type result struct {
@@ -227,7 +226,7 @@ func TestJoin_ContextsEndTheirOwnWaiterOnly(t *testing.T) {
 			synctest.Wait()
 		}
 		p, _ := l.Get(1)
-		require.Equal(t, p.Since.Add(time.Hour), p.Deadline, "with OrJoin no ctx is the entry's deadline")
+		require.Equal(t, p.Since.Add(time.Hour), p.Deadline, "with OrJoin, the entry must not take its deadline from ctx")
 		require.Equal(t, 1, sent)
 		time.Sleep(3*time.Second + time.Millisecond)
 		synctest.Wait()
@@ -250,107 +249,108 @@ func TestJoin_ContextsEndTheirOwnWaiterOnly(t *testing.T) {
 	})
 }
 
-func TestJoin_OrderOutlastsThoseWhoLeave(t *testing.T) {
-	s := kit.NewKeyedFixture(Options{})
+func TestJoin_CallbacksKeepTheirOrderAfterOtherRequestsLeave(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
 	var called []int
 	order, sessions := rand.New(rand.NewPCG(kit.Seed(t), 0)).Perm(1000), make([]Session, 1000)
 	left := map[int]bool{}
-	require.NoError(t, s.Add("k", kit.MajorityOf3, kit.Ignore))
+	require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore))
 	for i := range sessions {
-		require.NoError(t, s.Join("k", func(Outcome[string]) { called = append(called, i) }, InSession(&sessions[i])))
-		if i%3 == 0 { // one of those that have joined so far
-			if who := order[i/3] % (i + 1); !left[who] {
-				left[who] = true
-				require.Equal(t, 1, sessions[who].End(nil))
+		require.NoError(t, f.Join("k", func(Outcome[string]) { called = append(called, i) }, InSession(&sessions[i])))
+		if i%3 == 0 { // end the session of a random request that has already joined
+			if leaver := order[i/3] % (i + 1); !left[leaver] {
+				left[leaver] = true
+				require.Equal(t, 1, sessions[leaver].End(nil))
 			}
 		}
 	}
-	kit.CheckCounters(t, s.WaitingList)
-	for _, who := range order[:900] {
-		require.Equal(t, left[who], sessions[who].End(nil) == 0)
-		left[who] = true
+	kit.CheckCounters(t, f.WaitingList)
+	for _, leaver := range order[:900] {
+		require.Equal(t, left[leaver], sessions[leaver].End(nil) == 0)
+		left[leaver] = true
 	}
-	kit.CheckCounters(t, s.WaitingList)
+	kit.CheckCounters(t, f.WaitingList)
 	require.Len(t, called, len(left))
 	called = nil
-	require.True(t, s.Complete("k", nil))
+	require.True(t, f.Complete("k", nil))
 	require.Len(t, called, 1000-len(left))
 	require.IsIncreasing(t, called)
-	require.EqualValues(t, len(left), s.Stats().SessionEnded)
-	kit.CheckCounters(t, s.WaitingList)
+	require.EqualValues(t, len(left), f.Stats().SessionEnded)
+	kit.CheckCounters(t, f.WaitingList)
 }
 
-// The ctx of the first Wait was the entry's only deadline. When it leaves others behind they get another.
-func TestJoin_FirstWaitLeavesADeadlineBehind(t *testing.T) {
+// The entry takes its deadline from the ctx of the first Wait. When that Wait leaves,
+// Options.Timeout applies from then on, unless Extend has already set a deadline.
+func TestJoin_EntryGetsANewDeadlineWhenTheOriginalWaitLeaves(t *testing.T) {
 	for _, timeout := range []time.Duration{10 * time.Second, Forever} {
 		for _, extended := range []bool{false, true} {
 			for _, leave := range []string{"ctx", "session"} {
-				var j eventLog
-				s := kit.NewKeyedFixture(Options{Timeout: timeout})
+				var events eventLog
+				f := kit.NewKeyedFixture(Options{Timeout: timeout})
 				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 				defer cancel()
-				first := startWait(s, ctx, "k", kit.MajorityOf3, nil, InSession(s.Session))
-				p, _ := s.Get("k")
+				first := startWait(f, ctx, "k", kit.MajorityOf3, nil, InSession(f.Session))
+				p, _ := f.Get("k")
 				require.Equal(t, kit.StartTime.Add(Forever), p.Deadline)
-				s.Clock.Advance(time.Hour)
-				require.NoError(t, s.Join("k", j.callback("joined")))
-				want := s.Clock.Now().Add(timeout)
+				f.Clock.Advance(time.Hour)
+				require.NoError(t, f.Join("k", events.callback("joined")))
+				want := f.Clock.Now().Add(timeout)
 				if extended {
-					require.True(t, s.Extend("k", time.Minute))
-					want = s.Clock.Now().Add(time.Minute)
+					require.True(t, f.Extend("k", time.Minute))
+					want = f.Clock.Now().Add(time.Minute)
 				} else if timeout != Forever {
-					s.Clock.Advance(time.Minute)
-					want = s.Clock.Now().Add(timeout)
+					f.Clock.Advance(time.Minute)
+					want = f.Clock.Now().Add(timeout)
 				}
 				if leave == "ctx" {
 					cancel()
 				} else {
-					s.Session.End(nil)
+					f.Session.End(nil)
 				}
 				<-first.returned
-				p, _ = s.Get("k")
+				p, _ = f.Get("k")
 				if timeout == Forever && !extended {
 					require.Equal(t, kit.StartTime.Add(Forever), p.Deadline)
-					s.Clock.Advance(100 * time.Hour)
-					require.Empty(t, j.take())
-					s.Complete("k", nil)
+					f.Clock.Advance(100 * time.Hour)
+					require.Empty(t, events.take())
+					f.Complete("k", nil)
 					continue
 				}
 				require.Equal(t, want, p.Deadline)
-				kit.CheckCounters(t, s.WaitingList)
-				s.Clock.Advance(want.Sub(s.Clock.Now()) - 1)
-				require.Empty(t, j.take())
-				s.Clock.Advance(1)
-				require.Equal(t, []string{"joined: timed out"}, j.take())
+				kit.CheckCounters(t, f.WaitingList)
+				f.Clock.Advance(want.Sub(f.Clock.Now()) - 1)
+				require.Empty(t, events.take())
+				f.Clock.Advance(1)
+				require.Equal(t, []string{"joined: timed out"}, events.take())
 			}
 		}
 	}
 }
 
-func TestJoin_FailingSendEndsItForAll(t *testing.T) {
+func TestJoin_FailedSendEndsAllJoinedRequests(t *testing.T) {
 	for _, how := range []kit.Termination{kit.Returns, kit.Panics, kit.Goexits} {
 		for _, firstHasLeft := range []bool{false, true} {
-			var j eventLog
+			var events eventLog
 			var joined *waitResult
 			want := error(kit.ErrTest)
 			if how != kit.Returns {
 				want = ErrNoReason
 			}
-			s := kit.NewKeyedFixture(Options{})
+			f := kit.NewKeyedFixture(Options{})
 			ended, _ := kit.TerminationOf(func() {
-				out, err := s.Wait(t.Context(), "k", kit.MajorityOf3, func() error {
-					require.NoError(t, s.Join("k", func(out Outcome[string]) {
+				out, err := f.Wait(t.Context(), "k", kit.MajorityOf3, func() error {
+					require.NoError(t, f.Join("k", func(out Outcome[string]) {
 						require.ErrorIs(t, out.Err, want)
-						j.callback("joined")(out)
+						events.callback("joined")(out)
 					}))
-					joined = startWait(s, t.Context(), "k", kit.MajorityOf3, func() error { t.Error("sent twice"); return nil }, OrJoin())
+					joined = startWait(f, t.Context(), "k", kit.MajorityOf3, func() error { t.Error("a joined Wait called send"); return nil }, OrJoin())
 					if firstHasLeft {
-						require.Equal(t, 1, s.Session.End(nil))
-						require.Equal(t, 2, s.Len())
+						require.Equal(t, 1, f.Session.End(nil))
+						require.Equal(t, 2, f.Len())
 					}
 					how.Perform()
 					return kit.ErrTest
-				}, OrJoin(), InSession(s.Session), OnSettled(time.Hour, j.onSettled))
+				}, OrJoin(), InSession(f.Session), OnSettled(time.Hour, events.onSettled))
 				require.Equal(t, map[bool]End{false: EndSendFailed, true: EndSession}[firstHasLeft], out.End)
 				require.Equal(t, out.Err, err)
 			})
@@ -358,40 +358,41 @@ func TestJoin_FailingSendEndsItForAll(t *testing.T) {
 			<-joined.returned
 			require.Equal(t, EndSendFailed, joined.out.End)
 			require.ErrorIs(t, joined.err, want)
-			require.Equal(t, []string{"joined: send failed"}, j.take())
-			requireGauges(t, s.WaitingList, 0, 1, 0)
-			kit.CheckCounters(t, s.WaitingList)
+			require.Equal(t, []string{"joined: send failed"}, events.take())
+			requireGauges(t, f.WaitingList, 0, 1, 0)
+			kit.CheckCounters(t, f.WaitingList)
 		}
 	}
 }
 
-func TestJoinBesideTheEndIsToldOrRefused(t *testing.T) {
+func TestJoin_RacingWithTheLastAckGetsTheOutcomeOrIsRejected(t *testing.T) {
 	list, _ := newManualSweepList(Options{})
-	var told atomic.Int32
+	var callbacks atomic.Int32
 	var err error
-	note := func(Outcome[int]) { told.Add(1) }
-	first, second := alignRacers(func() { list.Ack(1, 2) }, func() { err = list.Join(1, note) })
+	countCall := func(Outcome[int]) { callbacks.Add(1) }
+	first, second := alignRacers(func() { list.Ack(1, 2) }, func() { err = list.Join(1, countCall) })
 	kit.Race(kit.Rounds(20_000), func() {
-		told.Store(0)
-		require.NoError(t, list.Add(1, kit.MajorityOf3, note))
+		callbacks.Store(0)
+		require.NoError(t, list.Add(1, kit.MajorityOf3, countCall))
 		list.Ack(1, 1)
 	}, func() {
 		if err != nil {
 			require.ErrorIs(t, err, ErrUnknownKey)
 		}
-		require.Equal(t, err == nil, told.Load() == 2, "%d were told; the Join: %v", told.Load(), err)
+		require.Equal(t, err == nil, callbacks.Load() == 2, "%d callbacks ran, but Join returned %v", callbacks.Load(), err)
 		require.Zero(t, list.Len())
 	}, first, second)
 	kit.CheckCounters(t, list)
 }
 
-// The last ack, two sessions and a ctx meet, and one more joins or begins anew.
-func TestJoin_EachWaiterOnceWhoeverEndsIt(t *testing.T) {
+// The last ack races with the end of two sessions, the cancellation of a ctx, another Join, and a
+// Wait with OrJoin.
+func TestJoin_EachCallbackRunsOnceWhenEventsRaceToEndTheEntry(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour, Shards: 1, Capacity: 5})
 	var called [4]atomic.Int32
-	note := func(i int) Callback[int] { return func(Outcome[int]) { called[i].Add(1) } }
+	countCall := func(i int) Callback[int] { return func(Outcome[int]) { called[i].Add(1) } }
 	var a, b *Session
-	var late error
+	var joinErr error
 	var wait Outcome[int]
 	var ctx context.Context
 	var cancel context.CancelFunc
@@ -401,16 +402,16 @@ func TestJoin_EachWaiterOnceWhoeverEndsIt(t *testing.T) {
 		for i := range called {
 			called[i].Store(0)
 		}
-		require.NoError(t, l.Add(1, All(1), note(0), InSession(a)))
-		require.NoError(t, l.Join(1, note(1), InSession(b)))
-		require.NoError(t, l.Join(1, note(2), InSession(b), InSession(a)))
+		require.NoError(t, l.Add(1, All(1), countCall(0), InSession(a)))
+		require.NoError(t, l.Join(1, countCall(1), InSession(b)))
+		require.NoError(t, l.Join(1, countCall(2), InSession(b), InSession(a)))
 	}, func() {
 		l.FailAll(kit.ErrTest)
 		for i := range 3 {
-			require.EqualValues(t, 1, called[i].Load(), "waiter %d", i)
+			require.EqualValues(t, 1, called[i].Load(), "the callback of request %d must run once", i)
 		}
-		require.Equal(t, late == nil, called[3].Load() == 1, "%v", late)
-		if wait.End == 0 { // it came too late, or it would have been parked
+		require.Equal(t, joinErr == nil, called[3].Load() == 1, "the callback must run if and only if Join succeeded; Join returned %v", joinErr)
+		if wait.End == 0 { // the only valid reason to reject the Wait is its canceled ctx
 			require.ErrorIs(t, wait.Err, context.Canceled)
 		}
 		require.Zero(t, a.Len()+b.Len())
@@ -420,7 +421,7 @@ func TestJoin_EachWaiterOnceWhoeverEndsIt(t *testing.T) {
 		func() { a.End(nil); cancel() },
 		func() { b.End(nil) },
 		func() { l.Ack(1, 1) },
-		func() { late = l.Join(1, note(3)) },
+		func() { joinErr = l.Join(1, countCall(3)) },
 		func() { wait, _ = l.Wait(ctx, 1, All(1, 2), nil, OrJoin()) },
 	)
 	require.NoError(t, l.Close())

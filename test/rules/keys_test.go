@@ -27,60 +27,61 @@ func parkAndAck[K comparable](t *testing.T, a, b K) {
 	kit.CheckCounters(t, l)
 }
 
-func TestKeys_WhateverComparableAdmits(t *testing.T) {
+func TestWaitingList_AcceptsAnyComparableKey(t *testing.T) {
 	type pair struct{ a, b string }
 	t.Run("integer", func(t *testing.T) { parkAndAck[uint64](t, 1, 1<<63) })
 	t.Run("string", func(t *testing.T) { parkAndAck(t, "", "\x00") })
-	// Each type of key compiles the whole package once more, so one stands for the others.
+	// Each key type instantiates the generic list again, which slows compilation. The remaining
+	// cases therefore share the key type any.
 	for name, keys := range map[string][2]any{
 		"struct":        {pair{"x", "y"}, pair{"xy", ""}},
 		"array":         {[16]byte{1}, [16]byte{15: 1}},
 		"pointer":       {new(int), new(int)},
 		"nil interface": {nil, 0},
 		"types differ":  {int32(1), int64(1)},
-		"zeros":         {0.0, 1.0},
+		"float":         {0.0, 1.0},
 		"complex":       {1i, 1 + 0i},
 	} {
 		t.Run(name, func(t *testing.T) { parkAndAck(t, keys[0], keys[1]) })
 	}
 }
 
-// The key is used again while references to its first use are still about.
-func TestSlots_TheSecondUseOfAKeyIsUntouched(t *testing.T) {
+// The old entry's session, deadline and acks must not affect a new entry under the same key.
+func TestWaitingList_ReusedKeyInheritsNothingFromTheOldEntry(t *testing.T) {
 	for _, ending := range kit.Endings {
 		if ending.EndsAll && ending.End != EndTimedOut && ending.End != EndSession {
-			continue // these end the second one too, rightly
+			continue // skip PeerDown, FailAll, Close and Shutdown, which apply to the whole list
 		}
 		var outs kit.Recorder[string]
-		s := kit.NewKeyedFixture(Options{})
-		s.Park(t, "k", outs.Record)
-		for p := range s.All() { // somebody has seen the first and goes on later
-			ending.Run(s, p.Key)
+		f := kit.NewKeyedFixture(Options{})
+		f.Park(t, "k", outs.Record)
+		for p := range f.All() { // reuse the key while a loop over All is still at the old entry
+			ending.Run(f, p.Key)
 			require.Equal(t, ending.End, outs.TakeOne(t).End)
-			require.NoError(t, s.Add("k", kit.MajorityOf3, outs.Record, Timeout(2*time.Hour)))
+			require.NoError(t, f.Add("k", kit.MajorityOf3, outs.Record, Timeout(2*time.Hour)))
 		}
-		s.Session.End(kit.ErrTest)
-		s.Sweep()
-		s.Clock.Advance(time.Hour)
-		s.Session.End(kit.ErrTest)
+		f.Session.End(kit.ErrTest)
+		f.Sweep()
+		f.Clock.Advance(time.Hour)
+		f.Session.End(kit.ErrTest)
 		require.Empty(t, outs.Take(), ending.Name)
-		p, ok := s.Get("k")
+		p, ok := f.Get("k")
 		require.True(t, ok)
-		require.Empty(t, slices.Collect(p.Tally.Acked()), "a new entry begins without answers")
-		require.Zero(t, s.Session.Len())
-		s.Clock.Advance(time.Hour)
+		require.Empty(t, slices.Collect(p.Tally.Acked()), "the new entry must start without acks")
+		require.Zero(t, f.Session.Len())
+		f.Clock.Advance(time.Hour)
 		require.Equal(t, EndTimedOut, outs.TakeOne(t).End)
 	}
 }
 
-func TestKeys_NegativeZeroIsZero(t *testing.T) {
+func TestWaitingList_NegativeZeroAndZeroAreTheSameKey(t *testing.T) {
 	l := New[any](Options{Timeout: time.Hour})
 	defer l.Close()
 	require.NoError(t, l.Add(0.0, Majority(1), kit.Ignore))
 	require.Equal(t, AckDecided, l.Ack(math.Copysign(0, -1), 1))
 }
 
-func TestKeys_NaNIsParkedNeverAckedAndLetGo(t *testing.T) {
+func TestWaitingList_NaNKeyCannotBeLookedUpButItsRequestStillEnds(t *testing.T) {
 	type pair struct {
 		id int
 		f  float64
@@ -98,7 +99,7 @@ func TestKeys_NaNIsParkedNeverAckedAndLetGo(t *testing.T) {
 	} {
 		var outs kit.Recorder[any]
 		l := New[any](Options{Clock: clock})
-		for range 3 { // it is no duplicate of itself
+		for range 3 { // NaN is not equal to itself, so the key is never a duplicate
 			require.NoError(t, l.Add(nan, kit.MajorityOf3, outs.Record), name)
 		}
 		require.Equal(t, AckUnknown, l.Ack(nan, 1))
@@ -115,7 +116,7 @@ func TestKeys_NaNIsParkedNeverAckedAndLetGo(t *testing.T) {
 	}
 }
 
-func TestKeys_UnhashablePanicsInTheCallerAndChangesNothing(t *testing.T) {
+func TestWaitingList_UnhashableKeyPanicsAndLeavesTheListUnchanged(t *testing.T) {
 	l := New[any](Options{Timeout: time.Hour, Capacity: 2})
 	defer l.Close()
 	var outs kit.Recorder[any]
@@ -123,8 +124,10 @@ func TestKeys_UnhashablePanicsInTheCallerAndChangesNothing(t *testing.T) {
 	before := l.Stats()
 	for _, bad := range []any{[]int{1}, map[int]int{}, func() {}, struct{ x any }{[]int{}}, [1]any{[]int{}}} {
 		for name, call := range map[string]func(){
-			"Add":       func() { _ = l.Add(bad, kit.MajorityOf3, outs.Record) },
-			"Wait":      func() { _, _ = l.Wait(t.Context(), bad, kit.MajorityOf3, func() error { t.Error("sent"); return nil }) },
+			"Add": func() { _ = l.Add(bad, kit.MajorityOf3, outs.Record) },
+			"Wait": func() {
+				_, _ = l.Wait(t.Context(), bad, kit.MajorityOf3, func() error { t.Error("Wait called send"); return nil })
+			},
 			"Ack":       func() { l.Ack(bad, 1) },
 			"AckWith":   func() { l.AckWith(bad, 1, 1) },
 			"Nack":      func() { l.Nack(bad, 1, nil) },
@@ -141,7 +144,7 @@ func TestKeys_UnhashablePanicsInTheCallerAndChangesNothing(t *testing.T) {
 		}
 	}
 	require.Equal(t, before, l.Stats())
-	kit.CheckCounters(t, l) // nothing is locked, and "fine" was not acked by the batch
+	kit.CheckCounters(t, l) // would deadlock if a panic had left a lock held
 	require.Equal(t, AckDecided, l.Ack("fine", 1))
 	outs.TakeOne(t)
 }

@@ -9,15 +9,15 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestExternal_OnlyItsOwnersEndIt(t *testing.T) {
+func TestExternal_RequestIsNotEndedByAcksNacksOrPeerDown(t *testing.T) {
 	for _, ending := range kit.Endings {
 		var outs kit.Recorder[string]
-		s := kit.NewKeyedFixture(Options{})
-		require.NoError(t, s.Add("k", External(), outs.Record, InSession(s.Session), Timeout(time.Hour)))
-		ending.Run(s, "k")
+		f := kit.NewKeyedFixture(Options{})
+		require.NoError(t, f.Add("k", External(), outs.Record, InSession(f.Session), Timeout(time.Hour)))
+		ending.Run(f, "k")
 		if ending.End == EndReached || ending.End == EndUnreachable {
 			require.Empty(t, outs.Take(), ending.Name)
-			require.True(t, s.Complete("k", nil))
+			require.True(t, f.Complete("k", nil))
 			out := outs.TakeOne(t)
 			require.NoError(t, out.Err)
 			require.Equal(t, "external", out.Tally.Quorum().String())
