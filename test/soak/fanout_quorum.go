@@ -11,7 +11,7 @@ import (
 type item struct {
 	zoning
 	peers           []int
-	need            int // zones; 0 is a majority
+	need            int // the number of zones needed; 0 means a majority
 	equal, answered bool
 }
 
@@ -40,7 +40,8 @@ func (it item) zones() map[string][]int {
 	return zones
 }
 
-// met reports whether the peers that vote are a quorum. It shares no code with the library.
+// met reports whether the peers for which votes returns true form a quorum. It shares no code with
+// the library, so that it is an independent check.
 func (it item) met(votes func(peer int) bool) bool {
 	zones, won := it.zones(), 0
 	for _, peers := range zones {
@@ -57,7 +58,7 @@ func (it item) met(votes func(peer int) bool) bool {
 	return won >= cmp.Or(it.need, majority(len(zones)))
 }
 
-// quorum returns the same quorum by ids.
+// quorum converts the item to a waitlist.Quorum, with peer ids from roster.
 func (it item) quorum(roster *waitlist.Roster[int]) waitlist.Quorum {
 	var parts []waitlist.Quorum
 	for _, peers := range it.zones() {

@@ -9,128 +9,132 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// faults keeps the first promise that was broken.
-type faults struct {
+// violations records the first violation of a guarantee that the soak finds.
+type violations struct {
 	once   sync.Once
 	err    error
-	broken chan struct{} // closed once err is set
+	failed chan struct{} // closed once err is set
 }
 
-func newFaults() *faults { return &faults{broken: make(chan struct{})} }
+func newViolations() *violations { return &violations{failed: make(chan struct{})} }
 
-func (f *faults) found(format string, args ...any) {
+func (f *violations) failf(format string, args ...any) {
 	f.once.Do(func() {
 		f.err = fmt.Errorf(format, args...)
-		close(f.broken)
+		close(f.failed)
 	})
 }
 
-// ledger is what the callers of one list know of it. It counts, so it stays small however long the list lives.
+// A ledger holds the soak's own counts for one list, for comparison with the list's Stats. It
+// stores nothing per request, so its size is constant.
 type ledger struct {
-	*faults
+	*violations
 	name   string
 	totals *totals
 
-	added, refused   atomic.Uint64
-	toSettle         atomic.Uint64 // parked with OnSettled
-	settled          atomic.Uint64
-	reminded         atomic.Uint64
-	panicked, caught atomic.Uint64
-	lost             atomic.Uint64 // Waits that were left by an exit, with their outcome
-	told             [waitlist.EndClosed + 1]atomic.Uint64
-	heard            [waitlist.EndClosed + 1]atomic.Uint64 // by OnEnd
-	over             atomic.Bool                           // Done is closed
+	added, rejected        atomic.Uint64
+	toSettle               atomic.Uint64 // requests that were parked with OnSettled
+	settled                atomic.Uint64
+	reminded               atomic.Uint64
+	panicked, onPanicCalls atomic.Uint64
+	// Waits that never returned, because a callback exited their goroutine.
+	exitedWaits atomic.Uint64
+	outcomes    [waitlist.EndClosed + 1]atomic.Uint64 // received by callbacks and Waits
+	onEndCalls  [waitlist.EndClosed + 1]atomic.Uint64
+	doneClosed  atomic.Bool
 }
 
-func (l *ledger) found(format string, args ...any) {
-	l.faults.found("%s: %w", l.name, fmt.Errorf(format, args...))
+func (l *ledger) failf(format string, args ...any) {
+	l.violations.failf("%s: %w", l.name, fmt.Errorf(format, args...))
 }
 
-// alive complains if the list calls something when it is done.
-func (l *ledger) alive(what string) {
-	if l.over.Load() {
-		l.found("%s was called after Done was closed", what)
+// checkCalledBeforeDone reports a violation if the list runs the named callback after closing Done.
+func (l *ledger) checkCalledBeforeDone(callback string) {
+	if l.doneClosed.Load() {
+		l.failf("%s was called after Done was closed", callback)
 	}
 }
 
 // request is one Add, Wait or Join.
 type request struct {
 	*ledger
-	isWait    bool
-	settles   bool // it has OnSettled
-	answered  bool // the call has returned
-	refusal   atomic.Bool
-	calls     atomic.Int32
-	settlings atomic.Int32
-	reminding atomic.Bool
+	isWait         bool
+	hasOnSettled   bool
+	callReturned   bool
+	wasRejected    atomic.Bool
+	calls          atomic.Int32
+	onSettledCalls atomic.Int32
+	reminding      atomic.Bool
 }
 
-// returned enters what the call has returned.
-func (r *request) returned(err error) {
-	r.answered = true
+// recordReturn records that the list has accepted the request, or has rejected it with err.
+func (r *request) recordReturn(err error) {
+	r.callReturned = true
 	if err == nil {
-		r.parked()
+		r.recordParked()
 		return
 	}
-	r.ledger.refused.Add(1)
-	r.refusal.Store(true)
+	r.ledger.rejected.Add(1)
+	r.wasRejected.Store(true)
 	if !errors.Is(err, waitlist.ErrNotParked) {
-		r.found("refused with %w, which does not match ErrNotParked", err)
+		r.failf("a request was rejected with %w, which does not match ErrNotParked", err)
 	}
-	if r.calls.Load()+r.settlings.Load() > 0 {
-		r.found("called, and then refused with %w", err)
+	if r.calls.Load()+r.onSettledCalls.Load() > 0 {
+		r.failf("a request's callback ran, and then the request was rejected with %w", err)
 	}
 }
 
-func (r *request) parked() {
+func (r *request) recordParked() {
 	r.added.Add(1)
-	if r.settles {
+	if r.hasOnSettled {
 		r.toSettle.Add(1)
 	}
 }
 
-// left is deferred: a callback that exits may have taken the call with it. Then the request had been parked, or
-// nothing would have been called.
-func (r *request) left() {
-	if r.answered {
+// recordIfExited must be deferred around an Add, Wait or Join. If a callback exits the goroutine,
+// that call never returns. The request then counts as parked, because a rejected call runs no
+// callback.
+func (r *request) recordIfExited() {
+	if r.callReturned {
 		return
 	}
-	r.parked()
+	r.recordParked()
 	if r.isWait {
-		r.lost.Add(1)
+		r.exitedWaits.Add(1)
 	} else if r.calls.Load() != 1 {
-		r.found("an Add was left by an exit, and its callback was called %d times", r.calls.Load())
+		r.failf("the goroutine exited inside Add, and the callback ran %d times instead of once", r.calls.Load())
 	}
 }
 
-// ended enters how the request has ended.
-func (r *request) ended(end waitlist.End, err error, value any, tally waitlist.Tally) {
-	r.alive("a callback")
+// recordOutcome counts and checks the outcome of the request.
+func (r *request) recordOutcome(end waitlist.End, err error, value any, tally waitlist.Tally) {
+	r.checkCalledBeforeDone("a callback")
 	if n := r.calls.Add(1); n != 1 {
-		r.found("a request was ended %d times, now as %v", n, end)
+		r.failf("a request was ended %d times, now as %v", n, end)
 	}
-	if r.refusal.Load() {
-		r.found("a request was refused, and ended as %v", end)
+	if r.wasRejected.Load() {
+		r.failf("a request was rejected, but also ended as %v", end)
 	}
 	if success := end == waitlist.EndReached || end == waitlist.EndCompleted; (err == nil) != success {
-		r.found("ended as %v with error %w", end, err)
+		r.failf("a request ended as %v, which contradicts its error %w", end, err)
 	}
 	r.checkTally(end, err, tally)
-	r.told[end].Add(1)
+	r.outcomes[end].Add(1)
 	r.totals.ends[end].Add(1)
-	if c := claimOf(end, err, value, tally); c != nil {
-		c.hear(end)
+	if c := trackedCallOf(end, err, value, tally); c != nil {
+		c.recordOutcome(end)
 	} else if end == waitlist.EndCompleted || end == waitlist.EndFailed || end == waitlist.EndTruncated || end == waitlist.EndSession {
-		r.found("ended as %v, and nobody has done it", end)
+		r.failf("a request ended as %v, but no call caused that end", end)
 	}
 }
 
 // checkTally compares a tally's End and Cause with the outcome.
 func (r *request) checkTally(end waitlist.End, err error, tally waitlist.Tally) {
-	outlivedCtx := r.isWait && end == waitlist.EndTimedOut // the list's clock may jump past the deadline of ctx
+	// The list's clock may jump past the deadline of ctx.
+	outlivedCtx := r.isWait && end == waitlist.EndTimedOut
 	leftEarly := tally.End() == 0 && (end == waitlist.EndCanceled || end == waitlist.EndSession || outlivedCtx)
 	if tally.End() != end && !leftEarly && tally != (waitlist.Tally{}) {
-		r.found("ended as %v, but the tally says %v", end, tally.End())
+		r.failf("a request ended as %v, but Tally.End is %v", end, tally.End())
 	}
 	cause := tally.Cause()
 	valid := cause == nil
@@ -148,37 +152,38 @@ func (r *request) checkTally(end waitlist.End, err error, tally waitlist.Tally) 
 		}
 	}
 	if !valid {
-		r.found("ended as %v with cause %v: %v", end, cause, tally)
+		r.failf("a request ended as %v with the wrong cause %v: %v", end, cause, tally)
 	}
 }
 
-// settle enters a call of OnSettled.
-func (r *request) settle() {
-	r.alive("OnSettled")
+// recordSettled counts and checks a call of the OnSettled callback.
+func (r *request) recordSettled() {
+	r.checkCalledBeforeDone("OnSettled")
 	r.settled.Add(1)
-	if n := r.settlings.Add(1); n != 1 {
-		r.found("a request has settled %d times", n)
+	if n := r.onSettledCalls.Add(1); n != 1 {
+		r.failf("a request has settled %d times", n)
 	}
-	if r.refusal.Load() || !r.isWait && r.calls.Load() == 0 {
-		r.found("settled, but not ended; refused: %v", r.refusal.Load())
+	if r.wasRejected.Load() || !r.isWait && r.calls.Load() == 0 {
+		r.failf("OnSettled ran for a request that has not ended; rejected: %v", r.wasRejected.Load())
 	}
 }
 
-// compare compares the books of a list with the ledger. Nobody may be calling the list or be called by it.
-func (l *ledger) compare(st waitlist.Stats, hears bool) error {
+// compare returns an error if st disagrees with the ledger. No call or callback of the list may be
+// running.
+func (l *ledger) compare(st waitlist.Stats, hasOnEnd bool) error {
 	var sum uint64
 	for end, n := range st.Ends() {
 		sum += n
-		if told := l.told[end].Load(); told > n || told < n && l.lost.Load() == 0 {
-			return fmt.Errorf("%d have ended as %v, and %d were told so", n, end, told)
+		if outcomes := l.outcomes[end].Load(); outcomes > n || outcomes < n && l.exitedWaits.Load() == 0 {
+			return fmt.Errorf("Stats counts %d requests as %v, but %d received that outcome", n, end, outcomes)
 		}
-		if heard := l.heard[end].Load(); hears && heard != n {
-			return fmt.Errorf("%d have ended as %v, and OnEnd was told of %d", n, end, heard)
+		if calls := l.onEndCalls[end].Load(); hasOnEnd && calls != n {
+			return fmt.Errorf("Stats counts %d requests as %v, but OnEnd was called for %d", n, end, calls)
 		}
 	}
-	var told uint64
-	for i := range l.told {
-		told += l.told[i].Load()
+	var outcomes uint64
+	for i := range l.outcomes {
+		outcomes += l.outcomes[i].Load()
 	}
 	for _, c := range []struct {
 		what       string
@@ -186,13 +191,13 @@ func (l *ledger) compare(st waitlist.Stats, hears bool) error {
 	}{
 		{"requests added", st.Added, l.added.Load()},
 		{"requests parked and ended", uint64(st.Parked) + sum, l.added.Load()},
-		{"requests ended", sum, told + l.lost.Load()},
-		{"requests refused", st.Refused, l.refused.Load()},
+		{"requests ended", sum, outcomes + l.exitedWaits.Load()},
+		{"requests rejected", st.Refused, l.rejected.Load()},
 		{"reminders", st.Reminded, l.reminded.Load()},
 		{"panics", st.CallbackPanics, l.panicked.Load()},
 	} {
 		if c.list != c.ours {
-			return fmt.Errorf("%s: %d by the list's books, %d by ours; %+v", c.what, c.list, c.ours, st)
+			return fmt.Errorf("%s: Stats counts %d, but the soak counts %d; %+v", c.what, c.list, c.ours, st)
 		}
 	}
 	return nil

@@ -7,77 +7,78 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// parkedOne is a ledger with one request that was parked, and the books that a sound list has after it was ended.
-func parkedOne() (*ledger, *request, waitlist.Stats) {
-	l := &ledger{faults: newFaults(), totals: &totals{}}
+// ledgerWithOneRequest returns a ledger with one parked request, and the Stats that a correct list
+// has after that request succeeds.
+func ledgerWithOneRequest() (*ledger, *request, waitlist.Stats) {
+	l := &ledger{violations: newViolations(), totals: &totals{}}
 	r := &request{ledger: l}
-	r.returned(nil)
+	r.recordReturn(nil)
 	return l, r, waitlist.Stats{Added: 1, Reached: 1}
 }
 
-func reached(r *request) { r.ended(waitlist.EndReached, nil, nil, waitlist.Tally{}) }
+func recordReached(r *request) { r.recordOutcome(waitlist.EndReached, nil, nil, waitlist.Tally{}) }
 
-func TestLedger_FindsNothingInASoundList(t *testing.T) {
-	l, r, books := parkedOne()
-	reached(r)
-	require.NoError(t, l.compare(books, false))
+func TestLedger_AcceptsACorrectList(t *testing.T) {
+	l, r, stats := ledgerWithOneRequest()
+	recordReached(r)
+	require.NoError(t, l.compare(stats, false))
 	require.NoError(t, l.err)
 }
 
-func TestLedger_FindsARequestThatIsEndedTwice(t *testing.T) {
-	l, r, _ := parkedOne()
-	reached(r)
-	reached(r)
+func TestLedger_DetectsARequestThatEndsTwice(t *testing.T) {
+	l, r, _ := ledgerWithOneRequest()
+	recordReached(r)
+	recordReached(r)
 	require.ErrorContains(t, l.err, "ended 2 times")
 }
 
-func TestLedger_FindsARequestThatIsNeverEnded(t *testing.T) {
-	l, _, books := parkedOne()
-	require.ErrorContains(t, l.compare(books, false), "1 have ended as reached, and 0 were told so")
+func TestLedger_DetectsARequestThatNeverEnds(t *testing.T) {
+	l, _, stats := ledgerWithOneRequest()
+	require.ErrorContains(t, l.compare(stats, false), "Stats counts 1 requests as reached, but 0 received that outcome")
 	require.ErrorContains(t, l.compare(waitlist.Stats{Added: 1}, false), "requests parked and ended")
 }
 
-func TestLedger_FindsARefusedRequestThatIsEnded(t *testing.T) {
-	l := &ledger{faults: newFaults(), totals: &totals{}}
+func TestLedger_DetectsAnOutcomeForARejectedRequest(t *testing.T) {
+	l := &ledger{violations: newViolations(), totals: &totals{}}
 	r := &request{ledger: l}
-	r.returned(waitlist.ErrNotParked)
-	reached(r)
-	require.ErrorContains(t, l.err, "was refused, and ended")
+	r.recordReturn(waitlist.ErrNotParked)
+	recordReached(r)
+	require.ErrorContains(t, l.err, "was rejected, but also ended")
 }
 
-func TestLedger_FindsACallAfterDone(t *testing.T) {
-	l, r, _ := parkedOne()
-	l.over.Store(true)
-	reached(r)
+func TestLedger_DetectsACallbackAfterDone(t *testing.T) {
+	l, r, _ := ledgerWithOneRequest()
+	l.doneClosed.Store(true)
+	recordReached(r)
 	require.ErrorContains(t, l.err, "after Done")
 }
 
-func TestClaim_FindsAnEndThatItsCallHasNotSaid(t *testing.T) {
-	c := &claims{faults: newFaults()}
-	c.does(waitlist.EndFailed, func(c *claim) int {
-		c.hear(waitlist.EndFailed)
+func TestCallTracker_DetectsMoreOutcomesThanTheCallReported(t *testing.T) {
+	c := &callTracker{violations: newViolations()}
+	c.trackCount(waitlist.EndFailed, func(c *trackedCall) int {
+		c.recordOutcome(waitlist.EndFailed)
 		return 0
 	})
-	require.ErrorContains(t, c.err, "ended 0 as failed, and 1 were told so")
+	require.ErrorContains(t, c.err, "ended 0 requests as failed, but 1 received that outcome")
 }
 
-func TestClaim_FindsAnEndThatNobodyWasTold(t *testing.T) {
-	c := &claims{faults: newFaults()}
-	c.decides(waitlist.EndCompleted, func(*claim) bool { return true })
-	require.EqualValues(t, 1, c.open.Load())
+func TestCallTracker_CountsAReportedEndWithoutAnOutcomeAsPending(t *testing.T) {
+	c := &callTracker{violations: newViolations()}
+	c.trackBool(waitlist.EndCompleted, func(*trackedCall) bool { return true })
+	require.EqualValues(t, 1, c.pending.Load())
 }
 
-func TestClaim_FindsAnotherEndThanItsOwn(t *testing.T) {
-	c := &claims{faults: newFaults()}
-	c.decides(waitlist.EndCompleted, func(c *claim) bool {
-		c.hear(waitlist.EndFailed)
+func TestCallTracker_DetectsAnOutcomeWithTheWrongEnd(t *testing.T) {
+	c := &callTracker{violations: newViolations()}
+	c.trackBool(waitlist.EndCompleted, func(c *trackedCall) bool {
+		c.recordOutcome(waitlist.EndFailed)
 		return true
 	})
-	require.ErrorContains(t, c.err, "ends as completed has ended a request as failed")
+	require.ErrorContains(t, c.err, "should end requests as completed ended one as failed")
 }
 
-func TestLedger_FindsAnUnreachableRequestWithoutACause(t *testing.T) {
-	l, r, _ := parkedOne()
-	r.ended(waitlist.EndUnreachable, waitlist.ErrUnreachable, nil, waitlist.Tally{})
+func TestLedger_DetectsAnUnreachableRequestWithoutACause(t *testing.T) {
+	l, r, _ := ledgerWithOneRequest()
+	r.recordOutcome(waitlist.EndUnreachable, waitlist.ErrUnreachable, nil, waitlist.Tally{})
 	require.ErrorContains(t, l.err, "cause")
 }

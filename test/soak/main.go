@@ -1,19 +1,21 @@
-// Command soak uses lists for hours in every way there is, and keeps a ledger of what they promise.
+// Command soak runs random concurrent operations on lists for a long time, and checks the library's
+// guarantees.
 //
 //	go run ./test/soak -for 1h
 //
-// It makes lists of both kinds in many configurations, lets several goroutines call all of their methods at random,
-// closes them, and makes others. Callbacks panic, exit, sleep and call the lists again. Beside them it runs the races
-// of package oracle. Each minute it prints a line, and in the end a verdict: its exit code is 1 if a promise was broken.
-// An interrupt ends it early.
+// The soak repeatedly creates lists of both kinds with random options, calls their methods from
+// several goroutines, and closes them. Callbacks panic, exit, sleep and call the lists again. The
+// races of package oracle run at the same time. The soak prints a progress line each minute, and a
+// summary at the end. An interrupt ends the run early.
 //
-// It also makes random calls of package fanout, while peers fail, go down and are pruned, and groups shut down.
-// With -fanout it does only that.
+// The soak also makes random calls of package fanout, while peers fail, go down and are pruned, and
+// groups shut down. With -fanout it does only that.
 //
 //	go run ./test/soak -model 1000000000 -state model.json
 //
-// It makes so many operations on fresh lists and on the oracle of package oracle, and compares after each. The state file
-// lets a run go on that was interrupted.
+// With -model, the command instead runs the given number of operations both on new lists and on the
+// reference implementation in package oracle, and compares the two after each operation. With
+// -state, an interrupted run can be resumed.
 //
 // The soak exits with status 1 unless:
 //
@@ -40,10 +42,10 @@ import (
 )
 
 func main() {
-	length := flag.Duration("for", time.Minute, "how long")
-	seed := flag.Uint64("seed", rand.Uint64(), "what random calls are drawn from")
-	operations := flag.Uint64("model", 0, "instead, make so many operations on lists and on the oracle")
-	state := flag.String("state", "", "with -model: keep the position in this file, and go on from there")
+	length := flag.Duration("for", time.Minute, "how long to run")
+	seed := flag.Uint64("seed", rand.Uint64(), "seed for the random calls")
+	operations := flag.Uint64("model", 0, "instead of soaking, compare this many operations with the oracle")
+	state := flag.String("state", "", "with -model: save progress in this file, and resume from it")
 	fanoutOnly := flag.Bool("fanout", false, "soak only package fanout")
 	flag.Parse()
 	oracle.HangAfter = time.Minute
@@ -51,7 +53,7 @@ func main() {
 	signal.Notify(interrupt, os.Interrupt)
 
 	if *operations > 0 {
-		debug.SetGCPercent(400) // plans live for a moment
+		debug.SetGCPercent(400) // nearly all allocations are short-lived, so collect less often
 		if err := model(*operations, *seed, *state, interrupt); err != nil {
 			fmt.Println(err)
 			os.Exit(1)
@@ -64,5 +66,5 @@ func main() {
 		fmt.Printf("BROKEN, with seed %d: %v\n", *seed, err)
 		os.Exit(1)
 	}
-	fmt.Printf("held: %s\n", s.verdict())
+	fmt.Printf("held: %s\n", s.summary())
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/waitlist-go/waitlist/test/oracle"
 )
 
-// progress is how far a run against the oracle has come. It is all that is needed to go on.
+// progress is the state from which an interrupted -model run resumes.
 type progress struct {
 	Seed       uint64
-	Rounds     uint64 // done, each with plans for each target
+	Rounds     uint64 // completed calls of tryRound
 	Operations uint64
 	Seconds    float64
 }
@@ -51,15 +51,15 @@ func (p *progress) save(file string) error {
 
 const roundsAtOnce = 200
 
-// model tries random plans on lists and on the oracle until it has made so many operations. It goes on where the state
-// in the file says.
+// model compares lists with the oracle on random operations, until the given number of operations
+// has run. If file holds the progress of an earlier run, model resumes that run.
 func model(operations uint64, seed uint64, file string, interrupt <-chan os.Signal) error {
 	p := progress{Seed: seed}
 	if err := p.load(file); err != nil {
 		return err
 	}
 	fmt.Printf("seed %d, from round %d, %d operations done\n", p.Seed, p.Rounds, p.Operations)
-	for told := time.Now(); p.Operations < operations; {
+	for lastPrinted := time.Now(); p.Operations < operations; {
 		start := time.Now()
 		done, err := tryRounds(p.Seed, p.Rounds)
 		if err != nil {
@@ -76,8 +76,8 @@ func model(operations uint64, seed uint64, file string, interrupt <-chan os.Sign
 			operations = 0
 		default:
 		}
-		if time.Since(told) > time.Minute || p.Operations >= operations {
-			told = time.Now()
+		if time.Since(lastPrinted) > time.Minute || p.Operations >= operations {
+			lastPrinted = time.Now()
 			fmt.Printf("%d operations agree with the oracle, in %d rounds; %.0f a second\n",
 				p.Operations, p.Rounds, float64(p.Operations)/p.Seconds)
 		}
@@ -85,7 +85,7 @@ func model(operations uint64, seed uint64, file string, interrupt <-chan os.Sign
 	return nil
 }
 
-// tryRounds tries the next rounds on all cores, and returns how many operations they had.
+// tryRounds runs the next roundsAtOnce rounds on all cores, and returns the number of operations.
 func tryRounds(seed, from uint64) (operations uint64, err error) {
 	var next, done atomic.Uint64
 	var trying sync.WaitGroup
@@ -113,7 +113,8 @@ func tryRounds(seed, from uint64) (operations uint64, err error) {
 	return done.Load(), err
 }
 
-// tryRound tries a hostile plan and a calm one on each target of the oracle.
+// tryRound runs two random sequences of operations on each of oracle.Targets: one whose callbacks
+// misbehave, and one whose callbacks only return.
 func tryRound(seed, round uint64, met *oracle.Met) error {
 	for i := range oracle.Targets {
 		t := &oracle.Targets[i]

@@ -9,75 +9,80 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
-// letter is a Message. Its times are ticks of waiting.ticks, and 0 until they have happened.
-type letter struct {
+// A trackedMessage is the value of a Message option. It records when events happened, as values of
+// the logical clock waitingDriver.ticks. A time is 0 until its event has happened.
+type trackedMessage struct {
 	key           uint64
-	plain         bool   // its quorum stays, and its entry does not settle
-	written       uint64 // before its Add
+	plain         bool   // the entry has no OnSettled, and its quorum is never replaced
+	created       uint64 // a time before Add was called
 	added, failed atomic.Uint64
 }
 
-// newLetter returns a letter, and a callback that records its failure and then calls done.
-func (l *waiting) newLetter(key uint64, plain bool, done waitlist.Callback[uint64]) (*letter, waitlist.Callback[uint64]) {
-	m := &letter{key: key, plain: plain, written: l.ticks.Add(1)}
+// newMessage returns a message, and a callback that calls done. If the message's entry has failed,
+// the callback first records the time of the failure.
+func (l *waitingDriver) newMessage(key uint64, plain bool, done waitlist.Callback[uint64]) (*trackedMessage, waitlist.Callback[uint64]) {
+	m := &trackedMessage{key: key, plain: plain, created: l.ticks.Add(1)}
 	return m, func(out waitlist.Outcome[uint64]) {
-		if out.Tally.End() > waitlist.EndCompleted { // of the entry, which may outlive this request
+		// Use the entry's End, because the entry may outlive this request.
+		if out.Tally.End() > waitlist.EndCompleted {
 			m.failed.Store(l.ticks.Add(1))
 		}
 		done(out)
 	}
 }
 
-// startSenders runs Outbox loops until the list has shut down, two of them for one peer. wait returns when they have ended.
-func (l *waiting) startSenders(d dice) (wait func()) {
+// startSenders runs three Outbox loops until the list has shut down. Two of the loops are for the
+// same peer. The returned function waits for all loops to end.
+func (l *waitingDriver) startSenders(rng random) (wait func()) {
 	var senders sync.WaitGroup
 	for _, peer := range []waitlist.PeerID{1, 3, 3} {
-		d := newDice(d.Uint64(), 0)
+		rng := newRandom(rng.Uint64(), 0)
 		senders.Go(func() {
-			for l.connection(d, peer) {
+			for l.runConnection(rng, peer) {
 			}
 		})
 	}
 	return senders.Wait
 }
 
-// connection runs one loop, which stalls now and then. It reports whether to dial again.
-func (l *waiting) connection(d dice, peer waitlist.PeerID) (redial bool) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(d.IntN(int(200*time.Millisecond))))
+// runConnection runs one Outbox loop that occasionally stalls, and checks the messages that it
+// yields. It reports whether to start another loop, as a sender does after reconnecting.
+func (l *waitingDriver) runConnection(rng random, peer waitlist.PeerID) (redial bool) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(rng.IntN(int(200*time.Millisecond))))
 	defer cancel()
-	seen, newest, asked := map[*letter]bool{}, uint64(0), l.ticks.Add(1)
-	for batch := range waitlist.Outbox[*letter](ctx, l.list, peer) {
+	seen, newest, batchRequested := map[*trackedMessage]bool{}, uint64(0), l.ticks.Add(1)
+	for batch := range waitlist.Outbox[*trackedMessage](ctx, l.list, peer) {
 		for _, m := range batch {
 			switch added, failed := m.added.Load(), m.failed.Load(); {
 			case seen[m]:
-				l.ledger.found("Outbox yields the message of key %d twice", m.key)
+				l.ledger.failf("Outbox yields the message of key %d twice", m.key)
 			case added != 0 && added < newest:
-				l.ledger.found("Outbox yields the message of key %d after a later one", m.key)
-			case failed != 0 && failed < asked:
-				l.ledger.found("Outbox yields the message of key %d, which has failed", m.key)
+				l.ledger.failf("Outbox yields the message of key %d after a later one", m.key)
+			case failed != 0 && failed < batchRequested:
+				l.ledger.failf("Outbox yields the message of key %d, which has failed", m.key)
 			}
-			seen[m], newest = true, max(newest, m.written)
+			seen[m], newest = true, max(newest, m.created)
 		}
 		l.sent.Add(uint64(len(batch)))
-		if d.IntN(50) == 0 {
-			l.lookForLostLetters(peer, seen, newest)
+		if rng.IntN(50) == 0 {
+			l.checkNoMessageSkipped(peer, seen, newest)
 		}
-		if d.IntN(200) == 0 {
+		if rng.IntN(200) == 0 {
 			return true
-		} else if d.IntN(20) == 0 {
-			time.Sleep(time.Duration(d.IntN(int(5 * time.Millisecond))))
+		} else if rng.IntN(20) == 0 {
+			time.Sleep(time.Duration(rng.IntN(int(5 * time.Millisecond))))
 		}
-		asked = l.ticks.Add(1)
+		batchRequested = l.ticks.Add(1)
 	}
 	return ctx.Err() != nil
 }
 
-// lookForLostLetters checks that a loop has passed over no letter that is still parked.
-func (l *waiting) lookForLostLetters(peer waitlist.PeerID, seen map[*letter]bool, newest uint64) {
+// checkNoMessageSkipped checks that an Outbox loop has not skipped the message of a parked entry.
+func (l *waitingDriver) checkNoMessageSkipped(peer waitlist.PeerID, seen map[*trackedMessage]bool, newest uint64) {
 	for key, message := range l.list.Outstanding(peer) {
-		m := message.(*letter)
+		m := message.(*trackedMessage)
 		if added := m.added.Load(); m.plain && added != 0 && added < newest && !seen[m] {
-			l.ledger.found("Outbox has skipped the message of key %d, which is parked", key)
+			l.ledger.failf("Outbox has skipped the message of key %d, which is parked", key)
 		}
 	}
 }

@@ -10,53 +10,53 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-// setup is how a list is made.
+// setup is the randomly chosen configuration of one list.
 type setup struct {
 	waitlist.Options
-	ticking  string
-	executor string
-	onEnd    bool
-	named    bool
+	clockKind   string
+	executor    string
+	onEnd       bool
+	hasPeerName bool
 }
 
-func drawSetup(d dice) setup {
+func drawSetup(rng random) setup {
 	return setup{
 		Options: waitlist.Options{
-			Timeout:     []time.Duration{20 * time.Millisecond, 200 * time.Millisecond, waitlist.Forever}[d.IntN(3)],
-			ManualSweep: d.IntN(5) == 0,
-			TrackPeers:  d.IntN(2) == 0,
-			Shards:      []int{0, 0, 1, 4}[d.IntN(4)],
-			Capacity:    []int{0, 0, 0, 10, 1000}[d.IntN(5)],
-			MaxBacklog:  []int{0, 1, 16}[d.IntN(3)],
+			Timeout:     []time.Duration{20 * time.Millisecond, 200 * time.Millisecond, waitlist.Forever}[rng.IntN(3)],
+			ManualSweep: rng.IntN(5) == 0,
+			TrackPeers:  rng.IntN(2) == 0,
+			Shards:      []int{0, 0, 1, 4}[rng.IntN(4)],
+			Capacity:    []int{0, 0, 0, 10, 1000}[rng.IntN(5)],
+			MaxBacklog:  []int{0, 1, 16}[rng.IntN(3)],
 		},
-		ticking:  []string{"system", "system", "unsteady", "fake"}[d.IntN(4)],
-		executor: []string{"none", "none", "none", "InOrder", "goroutines", "twice", "panicking"}[d.IntN(7)],
-		onEnd:    d.IntN(3) == 0,
-		named:    d.IntN(2) == 0,
+		clockKind:   []string{"system", "system", "unsteady", "fake"}[rng.IntN(4)],
+		executor:    []string{"none", "none", "none", "InOrder", "goroutines", "twice", "panicking"}[rng.IntN(7)],
+		onEnd:       rng.IntN(3) == 0,
+		hasPeerName: rng.IntN(2) == 0,
 	}
 }
 
-// options makes the Options of the list. A panic on the sweeper's timer would end the process, so all lists have
-// an OnPanic.
-func (l *life[K]) listOptions() waitlist.Options {
+// listOptions returns the Options for the driver's setup. Every list has OnPanic, because an
+// unrecovered panic on the list's timer would end the process.
+func (l *driver[K]) listOptions() waitlist.Options {
 	o := l.setup.Options
 	o.OnPanic = func(_, _ any, _ []byte) {
-		l.alive("OnPanic")
-		l.caught.Add(1)
+		l.checkCalledBeforeDone("OnPanic")
+		l.onPanicCalls.Add(1)
 	}
 	if l.onEnd {
 		o.OnEnd = func(x waitlist.Ended) {
-			l.alive("OnEnd")
-			l.heard[x.End].Add(1)
+			l.checkCalledBeforeDone("OnEnd")
+			l.onEndCalls[x.End].Add(1)
 		}
 	}
-	if l.named {
+	if l.hasPeerName {
 		o.PeerName = func(id waitlist.PeerID) string {
 			l.list.Len() // deadlocks if a lock is held
 			return fmt.Sprint("node-", id)
 		}
 	}
-	switch l.ticking {
+	switch l.clockKind {
 	case "unsteady":
 		o.Clock = unsteadyClock()
 	case "fake":
@@ -74,9 +74,9 @@ func (l *life[K]) listOptions() waitlist.Options {
 			run()
 		}
 	case "panicking":
-		var handed atomic.Uint64
+		var submitted atomic.Uint64
 		o.Executor = func(run func()) {
-			if handed.Add(1)%100 == 0 {
+			if submitted.Add(1)%100 == 0 {
 				l.panicked.Add(1)
 				panic("the executor panics")
 			}
@@ -86,8 +86,8 @@ func (l *life[K]) listOptions() waitlist.Options {
 	return o
 }
 
-// unsteadyClock returns a clock that is set back and forward by up to a second, now and then, and whose timers are
-// late.
+// unsteadyClock returns a clock that occasionally jumps backward or forward by up to a second, and
+// whose timers are late.
 func unsteadyClock() waitlist.Clock {
 	c := &kit.HookedClock{Base: lateClock{waitlist.SystemClock()}}
 	c.OnNow = func(now time.Time) time.Time {
@@ -99,7 +99,8 @@ func unsteadyClock() waitlist.Clock {
 	return c
 }
 
-// lateClock has timers that begin in time, so that they cannot be stopped any more, and then take up to a millisecond.
+// A lateClock delays the function of each timer by up to a millisecond. The timer itself expires on
+// time, so Stop returns false during the delay.
 type lateClock struct{ waitlist.Clock }
 
 func (c lateClock) AfterFunc(d time.Duration, f func()) waitlist.Timer {

@@ -14,168 +14,171 @@ import (
 	"github.com/waitlist-go/waitlist/test/oracle"
 )
 
-// soak is one run.
+// soak is the state of one run of the command.
 type soak struct {
-	world
+	shared
 	seed       uint64
 	start      time.Time
 	fanoutOnly bool
 
-	mu   sync.Mutex
-	gone []departed // lists that are over, and may not have been collected yet; guarded by mu
+	mu     sync.Mutex
+	closed []closedList // lists that may not have been garbage collected yet; guarded by mu
 }
 
-// departed is a list that nobody refers to any more.
-type departed struct {
+// A closedList is a list that the soak no longer references, and that must be garbage collected.
+type closedList struct {
 	at    time.Time
 	name  string
 	freed func() bool
 }
 
 func newSoak(seed uint64) *soak {
-	f := newFaults()
-	s := &soak{seed: seed, start: time.Now(), world: world{faults: f, totals: &totals{}, claims: &claims{faults: f}}}
+	f := newViolations()
+	s := &soak{seed: seed, start: time.Now(), shared: shared{violations: f, totals: &totals{}, callTracker: &callTracker{violations: f}}}
 	for i := range s.sessions {
 		s.sessions[i].Store(new(waitlist.Session))
 	}
 	return s
 }
 
-// run soaks until the time is over, somebody interrupts, or a promise is broken.
+// run soaks until length has passed, an interrupt arrives, or a guarantee is violated.
 func (s *soak) run(length time.Duration, interrupt <-chan os.Signal) error {
 	before := s.sample()
-	over := make(chan struct{})
-	var living sync.WaitGroup
+	stop := make(chan struct{})
+	var running sync.WaitGroup
 	if !s.fanoutOnly {
 		for i := range uint64(2 * runtime.GOMAXPROCS(0)) {
-			living.Go(func() { s.generations(i, over) })
+			running.Go(func() { s.soakLists(i, stop) })
 		}
-		living.Go(func() { s.race(over) })
+		running.Go(func() { s.runRaces(stop) })
 	}
 	for i := range uint64(runtime.GOMAXPROCS(0)) {
-		living.Go(func() { s.clusters(i, over) })
+		running.Go(func() { s.soakClusters(i, stop) })
 	}
-	s.watch(length, interrupt)
-	close(over)
-	living.Wait()
+	s.printProgress(length, interrupt)
+	close(stop)
+	running.Wait()
 	if s.err != nil {
 		return s.err
 	}
-	return s.nothingLeft(before)
+	return s.checkNoLeaks(before)
 }
 
-// watch prints a line each minute.
-func (s *soak) watch(length time.Duration, interrupt <-chan os.Signal) {
+// printProgress prints a progress line and checks for leaked lists each minute, until the run ends.
+func (s *soak) printProgress(length time.Duration, interrupt <-chan os.Signal) {
 	end := time.After(length)
 	minute := time.NewTicker(time.Minute)
 	defer minute.Stop()
 	for {
 		select {
 		case <-minute.C:
-			s.collected(time.Now().Add(-2 * time.Minute))
-			fmt.Println(s.line())
+			s.checkCollected(time.Now().Add(-2 * time.Minute))
+			fmt.Println(s.progressLine())
 		case <-end:
 			return
 		case <-interrupt:
 			return
-		case <-s.broken:
+		case <-s.failed:
 			return
 		}
 	}
 }
 
-// generations lets one list live after the other.
-func (s *soak) generations(place uint64, over <-chan struct{}) {
+// soakLists drives one new list after another: WaitingLists if slot is even, or else
+// WatermarkLists.
+func (s *soak) soakLists(slot uint64, stop <-chan struct{}) {
 	for generation := uint64(0); ; generation++ {
 		select {
-		case <-over:
+		case <-stop:
 			return
-		case <-s.broken:
+		case <-s.failed:
 			return
 		default:
 		}
-		d := newDice(s.seed+place<<32+generation, 0)
-		until := time.Now().Add(time.Second << d.IntN(8) / 4)
-		if place%2 == 0 {
-			l := newWaiting(&s.world, d)
-			waitForSenders := l.startSenders(d)
-			l.live(d, until, over)
+		rng := newRandom(s.seed+slot<<32+generation, 0)
+		until := time.Now().Add(time.Second << rng.IntN(8) / 4)
+		if slot%2 == 0 {
+			l := newWaitingDriver(&s.shared, rng)
+			waitForSenders := l.startSenders(rng)
+			l.run(rng, until, stop)
 			waitForSenders()
 			l.comparePeers()
-			leave(s, l.ledger.name, l.list)
+			expectCollected(s, l.ledger.name, l.list)
 		} else {
-			l := newMarks(&s.world, d)
-			l.live(d, until, over)
-			leave(s, l.ledger.name, l.list)
+			l := newWatermarkDriver(&s.shared, rng)
+			l.run(rng, until, stop)
+			expectCollected(s, l.ledger.name, l.list)
 		}
 	}
 }
 
-// clusters soaks one pair of fanout groups after another.
-func (s *soak) clusters(slot uint64, over <-chan struct{}) {
+// soakClusters soaks one pair of fanout groups after another.
+func (s *soak) soakClusters(slot uint64, stop <-chan struct{}) {
 	for generation := uint64(0); ; generation++ {
 		select {
-		case <-over:
+		case <-stop:
 			return
-		case <-s.broken:
+		case <-s.failed:
 			return
 		default:
-			s.soakCluster(newDice(s.seed+slot<<32+generation, 0))
+			s.soakCluster(newRandom(s.seed+slot<<32+generation, 0))
 		}
 	}
 }
 
-// race runs the races of package oracle, whose clocks, executors and hooks are the most hostile.
-func (s *soak) race(over <-chan struct{}) {
+// runRaces repeats the races of package oracle, which inject more faults into clocks, executors and
+// hooks than the soak's own lists do.
+func (s *soak) runRaces(stop <-chan struct{}) {
 	for round := uint64(0); ; round++ {
 		for i := range oracle.Races {
 			select {
-			case <-over:
+			case <-stop:
 				return
-			case <-s.broken:
+			case <-s.failed:
 				return
 			default:
 			}
 			if err := oracle.Races[i].Try(s.seed, round, 4); err != nil {
-				s.world.faults.found("race: %w", err)
+				s.shared.violations.failf("race: %w", err)
 			}
 			s.races.Add(1)
 		}
 	}
 }
 
-// leave remembers a list without holding it.
-func leave[L any](s *soak, name string, list *L) {
+// expectCollected keeps a weak reference to a closed list, for checkCollected.
+func expectCollected[L any](s *soak, name string, list *L) {
 	reference := weak.Make(list)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.gone = append(s.gone, departed{time.Now(), name, func() bool { return reference.Value() == nil }})
+	s.closed = append(s.closed, closedList{time.Now(), name, func() bool { return reference.Value() == nil }})
 }
 
-// collected complains about lists that were over by then and are still held by somebody.
-func (s *soak) collected(by time.Time) {
+// checkCollected reports a violation if a list that was closed before the given time is still in
+// memory.
+func (s *soak) checkCollected(by time.Time) {
 	runtime.GC()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	kept := s.gone[:0]
-	for _, l := range s.gone {
+	kept := s.closed[:0]
+	for _, l := range s.closed {
 		if l.freed() {
 			continue
 		}
 		if kept = append(kept, l); l.at.Before(by) {
-			s.world.faults.found("%s ended at %v and is still in memory", l.name, l.at)
+			s.shared.violations.failf("%s ended at %v and is still in memory", l.name, l.at)
 		}
 	}
-	clear(s.gone[len(kept):])
-	s.gone = kept
+	clear(s.closed[len(kept):])
+	s.closed = kept
 }
 
-// sample is what the process holds at one moment.
+// A sample is the resource usage of the process at one moment.
 type sample struct {
 	at         time.Duration
 	heap       uint64
 	goroutines int
-	operations uint64 // so far
+	operations uint64 // the total since the start of the run
 }
 
 func (s *soak) sample() sample {
@@ -184,31 +187,31 @@ func (s *soak) sample() sample {
 	return sample{time.Since(s.start), heap[0].Value.Uint64(), runtime.NumGoroutine(), s.operations.Load()}
 }
 
-// nothingLeft compares what the process holds with what it held before.
-func (s *soak) nothingLeft(before sample) error {
+// checkNoLeaks checks that no request, list, goroutine or heap growth remains after the run.
+func (s *soak) checkNoLeaks(before sample) error {
 	for i := range s.sessions {
 		if n := s.sessions[i].Load().Len(); n != 0 {
-			return fmt.Errorf("all lists are over, and a session holds %d", n)
+			return fmt.Errorf("all lists are closed, but a session still holds %d requests", n)
 		}
 	}
-	if open := s.open.Load(); open < 0 || open > s.lostWaits.Load() {
-		return fmt.Errorf("calls say that they have ended %d more than were told so", open)
+	if open := s.pending.Load(); open < 0 || open > s.allExitedWaits.Load() {
+		return fmt.Errorf("calls reported %d more ended requests than received an outcome", open)
 	}
 	var after sample
-	for range 100 { // goroutines that were told to end may not have
-		s.collected(time.Now().Add(-time.Minute))
-		if after = s.sample(); len(s.gone) == 0 && after.goroutines <= before.goroutines && after.heap < before.heap+4<<20 {
+	for range 100 { // retry, because goroutines may still be exiting
+		s.checkCollected(time.Now().Add(-time.Minute))
+		if after = s.sample(); len(s.closed) == 0 && after.goroutines <= before.goroutines && after.heap < before.heap+4<<20 {
 			return s.err
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
 	stacks := make([]byte, 1<<16)
-	return fmt.Errorf("all lists are over; %d are still in memory, %d goroutines run (%d before), and the heap holds %d bytes (%d before)\n%s",
-		len(s.gone), after.goroutines, before.goroutines, after.heap, before.heap, stacks[:runtime.Stack(stacks, true)])
+	return fmt.Errorf("all lists are closed; %d are still in memory, %d goroutines run (%d before), and the heap holds %d bytes (%d before)\n%s",
+		len(s.closed), after.goroutines, before.goroutines, after.heap, before.heap, stacks[:runtime.Stack(stacks, true)])
 }
 
-// line tells how things are.
-func (s *soak) line() string {
+// progressLine formats the totals and the current resource usage.
+func (s *soak) progressLine() string {
 	now := s.sample()
 	var ends strings.Builder
 	for i := waitlist.EndReached; i <= waitlist.EndClosed; i++ {
@@ -219,11 +222,11 @@ func (s *soak) line() string {
 		float64(now.heap)/(1<<20), now.goroutines, ends.String(), s.calls.Load(), s.successes.Load(), s.groups.Load())
 }
 
-func (s *soak) verdict() string {
+func (s *soak) summary() string {
 	var ended uint64
 	for i := range s.ends {
 		ended += s.ends[i].Load()
 	}
 	return fmt.Sprintf("%d requests ended once each, and nothing is left of %d lists\n%s",
-		ended+s.calls.Load(), s.lists.Load()+s.groups.Load(), s.line())
+		ended+s.calls.Load(), s.lists.Load()+s.groups.Load(), s.progressLine())
 }
