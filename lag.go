@@ -39,9 +39,13 @@ func (w *WatermarkList[I]) dateIndexes() func() seam.DueIndexes {
 
 func (w *WatermarkList[I]) dueIndexes() (due seam.DueIndexes) {
 	now, p := w.now(), &w.progress
-	defer w.lock().mu.Unlock()
+	s := w.lock()
+	defer s.mu.Unlock()
 	if head, ok := w.dates.heads.Due(now); ok {
 		due.Head = p.start + I(head)
+	}
+	if s.closed.Load() { // a leader that has stepped down no longer expects its last entries to commit
+		return due
 	}
 	// An end that has committed says nothing about the members. For example, the leader may have
 	// used most of the time for its own sync, or may commit with Advance and pass on no acks.

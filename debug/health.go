@@ -178,7 +178,7 @@ func (r *reading) healthOf(p health.Peer) healthView {
 	switch {
 	case p.Outsider:
 		v.Detail, v.learnerProgress = "not in the quorum", progress
-	case p.MatchKnown && p.State == health.Lagging && p.Behind == 0: // no member is ahead of it
+	case p.MatchKnown && p.BehindLeader:
 		v.Detail = "behind the leader, at index " + cmp.Or(v.Match, "unknown")
 	case p.MatchKnown:
 		v.Detail = progress

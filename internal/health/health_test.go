@@ -257,6 +257,13 @@ func TestLag_BehindALeaderThatIsNotAMember(t *testing.T) {
 				l.Appended(104)
 			}
 		}},
+		"the leader steps down": {step: func(l log, next int64) {
+			if next < 105 {
+				replicate(l, next, 100)
+			} else {
+				require.NoError(t, l.Close())
+			}
+		}},
 		"a truncation": {step: func(l log, next int64) {
 			if next < 105 {
 				replicate(l, next, 100)
@@ -279,6 +286,7 @@ func TestLag_BehindALeaderThatIsNotAMember(t *testing.T) {
 			require.NotEmpty(t, peers)
 			for _, p := range peers {
 				require.Equal(t, want, p.State, "%s: peer %d in second %d", name, p.Peer, second)
+				require.Equal(t, want == Lagging, p.BehindLeader, "%s: peer %d in second %d", name, p.Peer, second)
 			}
 		}
 	}

@@ -22,6 +22,8 @@ type Peer struct {
 	MatchKnown bool
 	Outsider   bool   // it is sent a log, but is not in that log's quorum
 	Behind     uint64 // the lag in a log, if MatchKnown; Unanswered if it is silent or down
+	// BehindLeader is set if even the best member of a log lags, so that Behind understates the lag.
+	BehindLeader bool
 }
 
 // Report is one reading of a list. It is immutable.
@@ -215,6 +217,7 @@ func readLog[K comparable](m *Monitor, r *Report, log replicatedLog[K], listDue 
 		if trailsOthers || holdsUpCommits {
 			p.State = Lagging
 		}
+		p.BehindLeader = stalled && head < position(uncommitted)
 	}
 }
 

@@ -44,9 +44,5 @@ func (h *Heads) Due(now time.Time) (index uint64, ok bool) {
 	return 0, false
 }
 
-// Clear forgets all recorded indexes. h may be nil.
-func (h *Heads) Clear() {
-	if h != nil {
-		h.marks = h.marks[:0]
-	}
-}
+// Clear forgets all recorded indexes.
+func (h *Heads) Clear() { h.marks = h.marks[:0] }
