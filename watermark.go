@@ -19,7 +19,7 @@ import (
 // rule:
 //
 //   - Set [Options].Executor to [InOrder].
-//   - Set [Options].Timeout to [Forever].
+//   - Set [Options].Timeout to [Forever], and give no request a [Timeout].
 //   - Hold one lock of your own around every call that adds or ends a request: Add, Ack, Advance,
 //     SetQuorum, Truncate, FailAll and Close.
 //
@@ -30,7 +30,8 @@ import (
 // The rule leaves out Wait and Shutdown, which block and so cannot be called under your lock. It
 // also leaves out pipeline.RunLog, which acks without your lock. With RunLog, successes stay in
 // order only if you call Add for an index before you call Appended, and a failure can still
-// overtake an earlier success.
+// overtake an earlier success. [Session.End] ends its requests in no particular order, even under
+// your lock.
 //
 // Without your lock, under InOrder or with no Executor, requests that were parked still succeed by
 // index and then by arrival, even if several goroutines move the watermark. But a failure, or the

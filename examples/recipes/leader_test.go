@@ -35,6 +35,27 @@ func TestBareLeader_AppliesACommandWhoseClientHasLeft(t *testing.T) {
 	})
 }
 
+func TestBareLeader_SlowApplyDelaysStepDownButNoAck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var applied atomic.Int32
+		apply := func(uint64, string) {
+			time.Sleep(time.Second)
+			applied.Add(1)
+		}
+		l, err := newBareLeader(0, waitlist.All(1), 100, func(uint64, string) {}, apply)
+		require.NoError(t, err)
+		l.ack(5, 1)
+		require.Zero(t, l.commits.Watermark(), "an ack beyond the log must not count")
+
+		go func() { assert.NoError(t, l.propose(context.Background(), "x=1")) }()
+		synctest.Wait()
+		l.ack(1, 1)
+		assert.Zero(t, applied.Load(), "ack must not wait for apply")
+		l.stepDown()
+		assert.EqualValues(t, 1, applied.Load(), "stepDown must wait for apply")
+	})
+}
+
 // leaderCluster is a leader with three members, whose messages may be lost, late or duplicated. It
 // checks each command that the leader applies.
 type leaderCluster struct {
