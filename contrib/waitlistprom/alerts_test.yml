@@ -163,7 +163,8 @@ tests:
               summary: More than 40% of the requests in the list writes are rejected, because of overload or an outage.
               description: >-
                 If peers are lagging or busy, or the list is full, the cause is overload: lower the load or add
-                capacity. Otherwise too many peers are down, or the list is closed. The callers' error says which.
+                capacity. For a log, also look for stalled disks.
+                Otherwise too many peers are down, or the list is closed. The callers' error says which.
 
   - name: a node rejects requests while it shuts down, and is gone for a while
     interval: 1m
