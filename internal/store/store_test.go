@@ -40,7 +40,7 @@ func TestStore_AgreesWithASlice(t *testing.T) {
 			_, found := s.FindID(r.id)
 			require.Nil(t, found)
 		}
-		for step := range quick.FullOrShort(4000, 1000) {
+		for step := range quick.FullOrShort(4000, 2000) {
 			switch op := rng.IntN(100); {
 			case len(model) == 0 || op < 80-step/500%2*60: // growing and shrinking in turn
 				r := &record{key: step, due: now + 1 + rng.Int64N(1000)}
