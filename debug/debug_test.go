@@ -59,7 +59,7 @@ func TestHandler_ShowsRefusalsWithTheirReasons(t *testing.T) {
 	require.Contains(t, get(t, h, "?format=text").Body.String(), "2 (disk <full>)")
 }
 
-func TestHandler_ShowsAWatermarkListWithItsMarkAndMatches(t *testing.T) {
+func TestHandler_ShowsTheWatermarkAndMatchIndexes(t *testing.T) {
 	clock := waitlist.NewFakeClock(start)
 	list := waitlist.NewWatermarkList[int64](100, waitlist.Options{Clock: clock})
 	defer func() { require.NoError(t, list.Close()) }()
@@ -83,7 +83,7 @@ func TestHandler_ShowsAWatermarkListWithItsMarkAndMatches(t *testing.T) {
 	require.Contains(t, get(t, h, "").Body.String(), "watermark 100")
 }
 
-func TestHandler_OfNoListAnEmptyOneAndAClosedOne(t *testing.T) {
+func TestHandler_SaysIfItHasNoListsOrAListIsEmptyOrClosed(t *testing.T) {
 	h := Handler()
 	require.Contains(t, get(t, h, "").Body.String(), "The page has no lists.")
 	require.Contains(t, get(t, h, "?format=text").Body.String(), "The page has no lists.")
@@ -194,7 +194,7 @@ func TestHandler_ServesManyAtOnceUnderTraffic(t *testing.T) {
 	writers.Wait()
 }
 
-func TestList_RefusesNoListAtOnce(t *testing.T) {
+func TestList_PanicsOnANilList(t *testing.T) {
 	require.PanicsWithValue(t, "debug: List was given no list", func() { List[int]("x", nil) })
 }
 

@@ -131,7 +131,7 @@ func TestHandler_AWatermarkReachesNoTerminalUnescaped(t *testing.T) {
 	require.NotContains(t, get(t, Handler(List("log", list)), "?format=text").Body.String(), "\x1b")
 }
 
-func TestHandler_TimesThatJSONHasNoFormFor(t *testing.T) {
+func TestHandler_OutOfRangeTimesStillGiveValidJSON(t *testing.T) {
 	for _, since := range []time.Time{{}, start.AddDate(9000, 0, 0), start.AddDate(-5000, 0, 0)} {
 		f := &fake[int]{parked: []waitlist.Parked[int]{{Key: 1, Since: since, Deadline: since.Add(math.MaxInt64)}}}
 		h := Handler(List("fake", f), Clock(waitlist.NewFakeClock(start)))

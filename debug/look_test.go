@@ -38,7 +38,7 @@ func TestEntryView_UrgencyGrowsTowardsTheDeadline(t *testing.T) {
 	require.Equal(t, "early", entryView{age: time.Hour}.Urgency(), "without a deadline")
 }
 
-func TestListView_BlamesWhoIsMissingMost(t *testing.T) {
+func TestListView_NamesThePeersThatAreMissingMostOften(t *testing.T) {
 	p := func(name string, missing, refused int) peerView {
 		return peerView{peer: peer{Name: name}, Missing: missing, Refused: refused, shown: 10}
 	}
@@ -60,7 +60,7 @@ func TestListView_BlamesWhoIsMissingMost(t *testing.T) {
 	}
 }
 
-func TestHandler_ARuleOfManyMembersFitsThePage(t *testing.T) {
+func TestHandler_AbbreviatesAQuorumOfManyMembers(t *testing.T) {
 	var members []waitlist.PeerID
 	for id := range waitlist.PeerID(100) {
 		members = append(members, id)
@@ -84,7 +84,7 @@ func TestHandler_ManyListsBeginWithATableOfThem(t *testing.T) {
 	require.Contains(t, get(t, h, "").Body.String(), "<title>1 parked")
 }
 
-func TestHandler_ShowsWhatSettlesRunsAndHasJoined(t *testing.T) {
+func TestHandler_ShowsSettlingRunningAndJoinedCounts(t *testing.T) {
 	list, clock := newWrites(t, waitlist.External())
 	quorum := waitlist.Majority(1, 2, 3)
 	nothing := func(waitlist.Outcome[string]) {}
@@ -100,7 +100,7 @@ func TestHandler_ShowsWhatSettlesRunsAndHasJoined(t *testing.T) {
 	list.Ack("settles", 2)
 
 	l := getJSON(t, h, "").Lists[0]
-	require.Equal(t, []string{"shared"}, l.keys(), "what settles has ended; what is joined is one request")
+	require.Equal(t, []string{"shared"}, l.keys(), "a settling entry must not be listed, and a joined entry only once")
 	require.Equal(t, 2, l.Stats.Parked)
 	require.Equal(t, 1, l.Stats.Settling)
 	require.Contains(t, get(t, h, "").Body.String(), `<span class="quiet">1 of 2</span>`)
@@ -108,8 +108,8 @@ func TestHandler_ShowsWhatSettlesRunsAndHasJoined(t *testing.T) {
 	list.Ack("shared", 2)
 }
 
-// One silent peer of three holds up no write. Only what settles tells that something is wrong.
-func TestHandler_ASilentPeerUnderAQuorumLeavesATrace(t *testing.T) {
+// One silent peer of three delays no write. Only the settling entries show that something is wrong.
+func TestHandler_ShowsEntriesThatASilentPeerKeepsSettling(t *testing.T) {
 	list, clock := newWrites(t, waitlist.External())
 	h := Handler(List("writes", list), Clock(clock))
 	for i, want := range []string{
@@ -129,7 +129,7 @@ func TestHandler_ASilentPeerUnderAQuorumLeavesATrace(t *testing.T) {
 	require.NotContains(t, get(t, h, "").Body.String(), "settling:")
 }
 
-func TestHandler_APeerThatIsDownHasRefused(t *testing.T) {
+func TestHandler_ShowsADownPeerAsRefused(t *testing.T) {
 	list, clock := newWrites(t, waitlist.AtLeast(1, 1, 2), "k")
 	list.PeerDown(2, errors.New("connection reset"))
 	h := Handler(List("writes", list), Clock(clock))

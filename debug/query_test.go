@@ -115,7 +115,7 @@ func TestQuery_ListShowsOneList(t *testing.T) {
 	require.Contains(t, get(t, h, "?list=b").Body.String(), `<input type="hidden" name="list" value="b">`)
 }
 
-func TestQuery_LinksKeepWhatElseWasAsked(t *testing.T) {
+func TestQuery_LinksKeepTheOtherParameters(t *testing.T) {
 	values := url.Values{"peer": {"x"}, "refresh": {"5"}}
 	q := query{asked: values}
 	require.Equal(t, "?peer=a%26b&refresh=5", q.With("peer", "a&b"))
@@ -178,7 +178,7 @@ func TestQuery_TooLongIsRejectedBeforeAnyListIsRead(t *testing.T) {
 	require.Equal(t, http.StatusOK, get(t, h, "?"+strings.Repeat("a", maxQuery)).Code)
 }
 
-func TestQuery_LinksDoNotMultiplyIt(t *testing.T) {
+func TestQuery_PaddingIsNotCopiedIntoLinks(t *testing.T) {
 	list, clock := newWrites(t, waitlist.External())
 	for i := range 20 {
 		require.NoError(t, list.Add("k"+strconv.Itoa(i), waitlist.All(1, 2), func(waitlist.Outcome[string]) {}))

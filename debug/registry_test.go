@@ -162,7 +162,7 @@ func TestPaging_BusyListsMakeASmallPage(t *testing.T) {
 	require.Len(t, getJSON(t, r, "&list=orders-5").Lists[0].Oldest, 50)
 }
 
-func TestHandler_PagesForPeopleAndKeepsItsOrderForScripts(t *testing.T) {
+func TestHandler_PaginatesTextByDefaultButJSONOnlyOnRequest(t *testing.T) {
 	h := Handler(broker(t, 45, 37, 0)...)
 	require.Contains(t, get(t, h, "?format=text").Body.String(), "45 lists, worst first: page=1 of 3\n\norders-37:")
 	require.Equal(t, "orders-37", getJSON(t, h, "").names()[37])

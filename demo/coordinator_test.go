@@ -19,9 +19,8 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-// A peer that is slower than the quorum is not silent. Only who has not acked when
-// the write's time is over gets a hint.
-func TestHints_NoneForWhoOnlyCameLate(t *testing.T) {
+// A peer gets a hint only if it has not acked by the write's deadline.
+func TestHints_NoneForAPeerThatAcksAfterTheQuorum(t *testing.T) {
 	writes := quick.FullOrShort(1000, 200)
 	cfg := scenario.Config{Window: 256, Timeout: patience, Grace: patience}
 	cfg.Faults.Delay = 2 * time.Millisecond
@@ -144,8 +143,7 @@ func TestPeerDown_EndsWhatIsParked(t *testing.T) {
 	assert.Equal(t, 1, lead.Hinted(3).Written)
 }
 
-// A peer that accepts connections and does not speak is as good as dead.
-func TestPeerDown_IsAPeerThatAcceptsAndSaysNothing(t *testing.T) {
+func TestPeerDown_AfterAMissingOrWrongGreeting(t *testing.T) {
 	c, lead, _ := started(t, scenario.Config{Timeout: patience})
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -165,16 +163,14 @@ func TestPeerDown_IsAPeerThatAcceptsAndSaysNothing(t *testing.T) {
 	assert.True(t, lead.(*coordinator).peers[2].Down.Load())
 }
 
-// What a broken connection has swallowed is sent again over the next one, as long
-// as somebody waits for it.
-func TestLinked_SendsAgainWhatIsParked(t *testing.T) {
+func TestLinked_ResendsParkedWritesOnANewConnection(t *testing.T) {
 	cfg := scenario.Config{Timeout: patience}
 	cfg.Faults = wire.Faults{Drop: 1, Healed: new(atomic.Bool)}
 	c, lead, _ := started(t, cfg)
 	client := dialRaw(t, c.Node(1))
 	_, err := client.conn.Write(writesOf(1, wire.Op{Key: "a"}))
 	require.NoError(t, err)
-	await(func() bool { // it is parked, and was sent in vain
+	await(func() bool { // until the write is parked, and its message has been dropped
 		p := lead.(*coordinator).peers[3]
 		return lead.List().Stats().Parked == 1 && p.Outbox.Len() == 0
 	})
@@ -192,9 +188,9 @@ func heapInUse() uint64 {
 	return m.HeapAlloc
 }
 
-// A peer that is gone acks nothing. What the leader keeps for it must not be all
-// that the others have long acked, and what it does not keep must be counted.
-func TestDeadPeer_WhatWaitsForItIsBoundedInBytes(t *testing.T) {
+// A dead peer acks nothing. The leader must limit the hints that it keeps for that peer, and count
+// those that it drops.
+func TestDeadPeer_HintsAreBoundedInBytes(t *testing.T) {
 	quick.Skip(t)
 	const size, writes = wire.MaxOp, 1000 // 62 MiB
 	const limit, buffers = 8 << 20, wire.OutboxBytes
@@ -228,7 +224,7 @@ func TestDeadPeer_WhatWaitsForItIsBoundedInBytes(t *testing.T) {
 // A queue is full long before a peer that does not read counts as gone. The
 // leader then nacks for it: its writes become hints, and if neither queue has
 // room the write ends at once and not after its timeout.
-func TestSlowPeer_WhatItsQueueDoesNotTakeIsNackedAtOnce(t *testing.T) {
+func TestSlowPeer_WriteIsNackedImmediatelyIfItsQueueIsFull(t *testing.T) {
 	c, lead, _ := started(t, scenario.Config{Timeout: patience})
 	full := func(id waitlist.PeerID) { lead.(*coordinator).peers[id].Outbox.SetLimit(0) }
 	client := dialRaw(t, c.Node(1))

@@ -130,7 +130,7 @@ func TestReportTellsASlowPeerFromAFailedWrite(t *testing.T) {
 // success is how the last line of a good run begins.
 const success = "every write was answered exactly once"
 
-func TestAPeerThatDidNotDieIsNamedAndNoSuccess(t *testing.T) {
+func TestRunFailsIfAScheduledKillOrReturnNeverHappens(t *testing.T) {
 	for _, mode := range []string{"", " -log"} {
 		for args, complaint := range map[string]string{
 			"-writes 10 -kill 2@9 -kill 3@10":    "",
@@ -187,7 +187,7 @@ func TestInterruptDrains(t *testing.T) {
 	assert.Contains(t, seen, success)
 }
 
-func TestHold_EndsCleanlyWhenItIsTold(t *testing.T) {
+func TestHold_EndsCleanlyOnASignal(t *testing.T) {
 	for name, sig := range map[string]os.Signal{"SIGINT": os.Interrupt, "SIGTERM": syscall.SIGTERM} {
 		for _, mode := range []string{"", " -log"} {
 			if quick.Enabled() && (sig == os.Interrupt) != (mode == "") {

@@ -179,7 +179,7 @@ func TestAMinorityMayDieUnnoticed(t *testing.T) {
 	})
 }
 
-func TestAnInterruptGivesBackWhatIsParked(t *testing.T) {
+func TestInterrupt_AbortsParkedWrites(t *testing.T) {
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		cfg.Faults.Drop, cfg.Grace = 1, time.Millisecond // nothing can commit
 		cfg.Faults.Healed = new(atomic.Bool)
@@ -190,7 +190,7 @@ func TestAnInterruptGivesBackWhatIsParked(t *testing.T) {
 		defer cancel()
 		res := &scenario.Result{Metrics: metrics, Log: cfg.Log}
 		err = scenario.Write(ctx, cfg, lead, cl, scenario.Generated(10_000), watcher(func(scenario.Progress) {
-			if lead.List().Stats().Parked == cfg.Window { // what was sent may still be on its way to the leader
+			if lead.List().Stats().Parked == cfg.Window { // a sent write may not be parked yet
 				cancel()
 			}
 		}), res)
@@ -228,7 +228,7 @@ func (w *drainWatcher) Show(p scenario.Progress) {
 	}
 }
 
-func TestAnInterrupt_NothingIsShownOnItsWayAfterTheDrain(t *testing.T) {
+func TestInterrupt_ShowsNoWriteInFlightAfterTheDrain(t *testing.T) {
 	cfg := scenario.Config{Window: 1024, Timeout: patience, Grace: 20 * time.Millisecond, Faults: wire.Faults{Drop: 1}}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -240,7 +240,7 @@ func TestAnInterrupt_NothingIsShownOnItsWayAfterTheDrain(t *testing.T) {
 	require.Zero(t, w.inFlight.Load())
 }
 
-func TestAValueThatNoStoreTakes(t *testing.T) {
+func TestOversizedValueFailsOnlyItsOwnWrite(t *testing.T) {
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		in := strings.NewReader("a=1\nb=" + strings.Repeat("x", cluster.MaxValue+1) + "\nc=3\n")
 		res := mustRun(t, t.Context(), cfg, scenario.Lines{Name: "test", Reader: io.NopCloser(in)}, ignore)
@@ -280,8 +280,7 @@ func TestBrokenLinksAreRepaired(t *testing.T) {
 	assert.Empty(t, scenario.Verify(cl, c.Nodes(), metrics, false))
 }
 
-// When a client goes, what is parked for it ends with its session.
-func TestAClientThatGoesTakesItsWritesWithIt(t *testing.T) {
+func TestClientDisconnectEndsItsParkedWrites(t *testing.T) {
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		cfg.Faults.Drop = 1
 		c, lead, _ := started(t, cfg)
@@ -312,7 +311,7 @@ func connect(t *testing.T, n *cluster.Node, h wire.Hello) (net.Conn, *wire.Frame
 	return conn, in
 }
 
-func TestStrangersAreHungUpOn(t *testing.T) {
+func TestWrongGreetingOrUnexpectedFrameClosesTheConnection(t *testing.T) {
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		c, lead, _ := started(t, cfg)
 		token := c.Node(1).Token
@@ -333,7 +332,7 @@ func TestStrangersAreHungUpOn(t *testing.T) {
 			_, _, err := in.Next()
 			assert.Error(t, err, name)
 		}
-		// Acks of what was never sent.
+		// A peer acks a write that was never sent.
 		if cfg.Log {
 			require.ErrorIs(t, lead.Receive(2, wire.KindAppended, wire.AppendIDs(nil, wire.KindAppended, 7)[5:]), wire.ErrMalformed)
 		} else {
@@ -348,7 +347,7 @@ func TestStrangersAreHungUpOn(t *testing.T) {
 
 // The client stops as well when a run is interrupted, and may be the first to
 // notice.
-func TestInterrupt_CountsAlsoIfTheClientEndsFirst(t *testing.T) {
+func TestInterrupt_IsReportedEvenIfTheClientStopsFirst(t *testing.T) {
 	for range kit.Rounds(20) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cfg := scenario.Config{Window: 16, Timeout: patience, Grace: patience, Events: []scenario.Event{{Peer: 3, After: math.MaxInt}}}
@@ -362,9 +361,9 @@ func TestInterrupt_CountsAlsoIfTheClientEndsFirst(t *testing.T) {
 	}
 }
 
-// A leader that forgets must bring a peer up to date that has been away for
-// longer than it remembers, and the client's counts must balance all the same.
-func TestHold_EverybodyForgetsAndStillAgrees(t *testing.T) {
+// Each node keeps only its latest writes. Peer 3 misses more writes than the leader keeps, and must
+// still catch up. Every write must succeed.
+func TestHold_StoresAgreeAlthoughOldWritesAreDiscarded(t *testing.T) {
 	bothLists(t, func(t *testing.T, cfg scenario.Config) {
 		cfg.Keep, cfg.Window = quick.FullOrShort(1000, 40), quick.FullOrShort(256, 10)
 		cfg.Events = []scenario.Event{{Peer: 3, After: cfg.Keep / 2}, {Peer: 3, After: 8 * cfg.Keep, Returns: true}}

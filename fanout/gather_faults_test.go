@@ -119,7 +119,7 @@ func TestAdaptiveGather_AFailingSpareHoldsUpNoOtherHedge(t *testing.T) {
 	})
 }
 
-func TestHedgedGather_LosesNoItemThatItsCallGets(t *testing.T) {
+func TestHedgedGather_ItemSucceedsWheneverASeparateCallWould(t *testing.T) {
 	eachSeed(t, 40, func(t *testing.T, _ *cluster, r *rand.Rand) {
 		peers := pick(r, 3, 6, 30)
 		k, alone := newKeyspace(pick(r, 5, 60), peers, 1+r.IntN(2), time.Second), newKeyspace(0, 0, 0, time.Second).group

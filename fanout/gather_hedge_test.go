@@ -28,7 +28,7 @@ type request struct {
 	respond chan error
 }
 
-func TestHedgedGather_EachItemGoesAndEndsAsItsCall(t *testing.T) {
+func TestHedgedGather_EachItemHasThePeersAndOutcomeOfASeparateCall(t *testing.T) {
 	eachSeed(t, 400, func(t *testing.T, c *cluster, r *rand.Rand) {
 		const all = "abcdefg"
 		c.down(where(all, func(string) bool { return r.IntN(12) == 0 }))
@@ -74,7 +74,7 @@ func TestHedgedGather_EachItemGoesAndEndsAsItsCall(t *testing.T) {
 			case event < 2:
 				c.down(pick(r, split(all)...))
 				continue
-			case event < 6 && !opts.Adaptive: // whose budget counts the Gather as one call
+			case event < 6 && !opts.Adaptive: // Adaptive's budget counts the Gather as one call
 				c.advance(hedge)
 				continue
 			}

@@ -242,7 +242,7 @@ func TestGroup_Races(t *testing.T) {
 	})
 }
 
-func TestGroup_CompleteIsNoQuorum(t *testing.T) {
+func TestGroup_CompleteOnItsListFailsTheCall(t *testing.T) {
 	scenario(t, "call", func(t *testing.T, c *cluster) {
 		p := c.call("abc", options{})
 		c.List().Complete(c.List().Oldest(1)[0].Key, nil)

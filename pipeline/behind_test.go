@@ -49,7 +49,7 @@ func (b *bench) alsoRun(to waitlist.PeerID, connect func(context.Context) error,
 	synctest.Wait()
 }
 
-func TestBehind_BeginsAtMaxQueueTimeAndEndsWhenAllIsTaken(t *testing.T) {
+func TestBehind_BeginsAtMaxQueueTimeAndEndsWhenTheBacklogIsSent(t *testing.T) {
 	inBubble(t, waitlist.Options{}, func(b *bench) {
 		b.start(shedding)
 		sleep(time.Minute + queueTime/3)

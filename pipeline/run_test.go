@@ -306,7 +306,7 @@ func TestRun_YieldsSoThatReadyCallersFillTheNextBatch(t *testing.T) {
 	})
 }
 
-func TestRun_ReadsThePeersLastWordsAfterANetworkError(t *testing.T) {
+func TestRun_ReadsRemainingResponsesAfterANetworkErrorInSend(t *testing.T) {
 	inBubble(t, waitlist.Options{}, func(b *bench) {
 		b.start(pipeline.Options{})
 		b.add(1, 2, 3, 4, 5)

@@ -554,7 +554,7 @@ func TestRunLog_ReportInFlightDuringACutDoesNotCount(t *testing.T) {
 	})
 }
 
-func TestRunLog_GoesOnIfTheEndHasNotFallen(t *testing.T) {
+func TestRunLog_ContinuesUnlessTheEndOfTheLogIsLowered(t *testing.T) {
 	inLogBubble(t, func(b *logBench) {
 		b.start()
 		b.list.BeginTerm(101)

@@ -40,7 +40,7 @@ func TestStall_MoreMessagesDoNotHideIt(t *testing.T) {
 	})
 }
 
-func TestStall_HeartbeatsAndIdlenessAreNone(t *testing.T) {
+func TestStall_IsNotReportedWithHeartbeatsOrOnAnIdleConnection(t *testing.T) {
 	inBubble(t, waitlist.Options{}, func(b *bench) {
 		b.start(pipeline.Options{})
 		b.add(1)
@@ -68,7 +68,7 @@ func TestStall_ResponseBeforeSendReturnsCounts(t *testing.T) {
 	})
 }
 
-func TestStall_WrongCountHidesNoLaterOne(t *testing.T) {
+func TestStall_IsStillDetectedAfterAWrongResponseCount(t *testing.T) {
 	for _, count := range []int{math.MinInt, -1, 0, 2, math.MaxInt} {
 		inBubble(t, waitlist.Options{}, func(b *bench) {
 			b.start(pipeline.Options{})
@@ -105,7 +105,7 @@ func TestStall_ExtremeTimeoutsWork(t *testing.T) {
 	}
 }
 
-func TestStall_NegativeCountAddsNoDebt(t *testing.T) {
+func TestStall_IsNotCausedByANegativeResponseCount(t *testing.T) {
 	inBubble(t, waitlist.Options{}, func(b *bench) {
 		b.start(pipeline.Options{})
 		b.conn().deliver(frame{answered: -1})

@@ -36,7 +36,7 @@ const (
 	manyRequests = 55_000
 )
 
-func TestEveryWorkCompletes(t *testing.T) {
+func TestEveryWorkloadCompletesAllItsRequests(t *testing.T) {
 	for _, work := range names() {
 		require.Equal(t, 2345, works[work](2345), work)
 	}

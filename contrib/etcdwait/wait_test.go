@@ -65,7 +65,7 @@ func TestTimeList_NothingIsLeftAfterTheTrigger(t *testing.T) {
 	runtime.KeepAlive(list)
 }
 
-func TestTimeList_GivesBackThePeakWhileSomethingIsWaitedFor(t *testing.T) {
+func TestTimeList_FreesMemoryAfterAPeakWhileOneWaitRemains(t *testing.T) {
 	list, heap := etcdwait.NewTimeList(), heapInUse()
 	for i := range uint64(manyAbandoned) {
 		list.Wait(1 + i)
@@ -143,7 +143,7 @@ func TestLists_AgesAreExactToTenMilliseconds(t *testing.T) {
 	})
 }
 
-func TestLists_AHookIsToldTheExactTime(t *testing.T) {
+func TestLists_OnEndGetsTheExactWaitTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var waited []time.Duration
 		opts := waitlist.Options{OnEnd: func(e waitlist.Ended) { waited = append(waited, e.Waited) }}
@@ -159,7 +159,7 @@ func TestLists_AHookIsToldTheExactTime(t *testing.T) {
 	})
 }
 
-func TestLists_TellWhatIsWaitedFor(t *testing.T) {
+func TestLists_ReportTheirNameStatsAndOldestEntries(t *testing.T) {
 	var ended []waitlist.End
 	opts := waitlist.Options{Name: "proposals", OnEnd: func(e waitlist.Ended) { ended = append(ended, e.End) }}
 	ids := etcdwait.NewWith(opts)

@@ -24,7 +24,7 @@ func busy(t *testing.T, m *waitlistotel.Metrics) {
 	waitlistotel.Watch(m, watchtest.Hedged(t))
 }
 
-func TestCollect_TellsWhatHappened(t *testing.T) {
+func TestCollect_ReportsTheMetricsOfAKnownWorkload(t *testing.T) {
 	m, reader := meter(t, waitlistotel.Options{PeerName: waitlistotel.RosterNames(watchtest.Roster)})
 	busy(t, m)
 	c := collect(t, reader)
@@ -71,7 +71,7 @@ func TestCollect_TellsWhatHappened(t *testing.T) {
 		require.True(t, ok, key)
 		require.InDelta(t, want, got, 1e-9, key)
 	}
-	require.NotContains(t, c.values("waitlist.peer.missing", "end"), "reached", "who was not needed is not to blame")
+	require.NotContains(t, c.values("waitlist.peer.missing", "end"), "reached", "a success must not count slower peers as missing")
 }
 
 func TestCollect_InstrumentsHaveUnitsDescriptionsAndTheRightKind(t *testing.T) {

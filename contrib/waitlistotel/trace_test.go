@@ -46,7 +46,7 @@ func traced(t *testing.T, f func(ctx context.Context)) (events []event) {
 	return events
 }
 
-func TestTraced_TellsParkedDecidedAndEnded(t *testing.T) {
+func TestTraced_AddsParkedDecidedAndEndedEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		list := waitlist.New[string](waitlist.Options{})
 		called, start := 0, time.Now()
@@ -87,7 +87,7 @@ func TestTraced_UsesTheListsNames(t *testing.T) {
 	require.Equal(t, "ann", events[1].attributes["waitlist.peer"])
 }
 
-func TestTraced_TellsWhoRefusedAndWhyByName(t *testing.T) {
+func TestTraced_RecordsTheNamesAndErrorsOfPeersThatNacked(t *testing.T) {
 	roster := waitlist.NewRoster("ann", "bob", "eve")
 	list := waitlist.New[int](waitlist.Options{})
 	events := traced(t, func(ctx context.Context) {
@@ -108,7 +108,7 @@ func TestTraced_TellsWhoRefusedAndWhyByName(t *testing.T) {
 	require.Contains(t, ended["waitlist.error"], "disk full")
 }
 
-func TestTraced_NobodyDecidedATimeOut(t *testing.T) {
+func TestTraced_TimeoutHasNoDecidedEvent(t *testing.T) {
 	clock := waitlist.NewFakeClock(time.Now())
 	list := waitlist.NewWatermarkList[int64](0, waitlist.Options{Clock: clock, Timeout: time.Second})
 	events := traced(t, func(ctx context.Context) {
@@ -188,7 +188,7 @@ func TestTraced_HostileKeysAndNamesAreText(t *testing.T) {
 	require.Equal(t, `p\xff`, events[1].attributes["waitlist.peer"])
 }
 
-func TestTraced_CallsBackAlsoIfANameCannotBeTold(t *testing.T) {
+func TestTraced_RunsTheCallbackEvenIfPeerNamePanics(t *testing.T) {
 	var panicked any
 	list := waitlist.New[string](waitlist.Options{OnPanic: func(_, value any, _ []byte) { panicked = value }})
 	called := 0

@@ -51,7 +51,7 @@ func TestBounds_ListsBeyondTheBoundAreOther(t *testing.T) {
 	require.Equal(t, 48.0, s.value("waitlist_wait_duration_seconds", "list", "other"))
 }
 
-func TestBounds_HostileNamesAreOnlyNames(t *testing.T) {
+func TestBounds_HostileNamesDoNotCorruptTheScrape(t *testing.T) {
 	hostile := "a\xff\"} 1\n# EOF\\"
 	m := waitlistprom.New(waitlistprom.Options{PeerName: func(waitlist.PeerID) string { return hostile }})
 	list := watched[int](m, waitlist.Options{Name: hostile})

@@ -29,7 +29,7 @@ func busy(t *testing.T) *waitlistprom.Metrics {
 	return m
 }
 
-func TestScrape_TellsWhatHappened(t *testing.T) {
+func TestScrape_ReportsTheMetricsOfAKnownWorkload(t *testing.T) {
 	s := scrapeText(t, registry(t, busy(t)))
 	for _, want := range []struct {
 		value  float64
@@ -82,7 +82,7 @@ func TestScrape_TellsWhatHappened(t *testing.T) {
 		words := strings.FieldsFunc(want.metric, func(r rune) bool { return r == ' ' || r == '=' })
 		require.Equal(t, want.value, s.value(words[0], words[1:]...), want.metric)
 	}
-	require.Empty(t, s.metrics("waitlist_peer_missing_total", "end", "reached"), "who was not needed is not to blame")
+	require.Empty(t, s.metrics("waitlist_peer_missing_total", "end", "reached"), "a success must not count slower peers as missing")
 	require.Empty(t, s.metrics("waitlist_peer_missing_total", "end", "completed"))
 }
 
@@ -130,7 +130,7 @@ func TestNames_DocumentationListsExactlyWhatIsExported(t *testing.T) {
 	}
 }
 
-func TestPeers_OneThatIsDownHasRefused(t *testing.T) {
+func TestPeers_DownPeerCountsAsRefused(t *testing.T) {
 	m := waitlistprom.New(waitlistprom.Options{})
 	list := watched[int](m, waitlist.Options{Name: "writes"})
 	require.NoError(t, list.Add(1, waitlist.All(1, 2), drop))

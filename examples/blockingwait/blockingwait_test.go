@@ -170,7 +170,7 @@ func keysOf(writes []redisclient.Write) (keys []string) {
 	return keys
 }
 
-func TestNobodyIsWokenByAnothersRegistration(t *testing.T) {
+func TestNewCallerDoesNotWakeParkedCallers(t *testing.T) {
 	w := newTestEnv(t, numConnections, never)
 	first := w.startCallers(1, never, func(int) (int, string) { return 0, "k" })
 	same := w.startCallers(20, never, func(int) (int, string) { return 0, "k" })
@@ -243,7 +243,7 @@ func TestGet_WaitThatAnotherRejectionCancelsIsNotTakenForRejected(t *testing.T) 
 	require.NotErrorIs(t, err, waitlist.ErrNotParked)
 }
 
-func TestNobodyIsWokenByThoseWhoParkAgainAfterAFailover(t *testing.T) {
+func TestFailoverWakesEachCallerOnlyOnce(t *testing.T) {
 	w := newTestEnv(t, numConnections, never)
 	c := w.startCallers(numCallers, never, spread)
 	conns := make([]*conn, numConnections)
@@ -252,7 +252,7 @@ func TestNobodyIsWokenByThoseWhoParkAgainAfterAFailover(t *testing.T) {
 	}
 	w.failOver()
 	for _, l := range conns {
-		w.gone(l) // or parked would count those who do not know yet
+		w.gone(l) // otherwise parked would count callers that are still on an old connection
 	}
 	w.parked(numCallers)
 	s := w.client.waits.Stats()
@@ -381,7 +381,7 @@ func TestACallerThatIsGoneLeavesNothingParked(t *testing.T) {
 	w.requireIdle()
 }
 
-func TestClosingTellsAllWhoWait(t *testing.T) {
+func TestCloseFailsAllWaitingCallers(t *testing.T) {
 	w := newTestEnv(t, numConnections, never)
 	c := w.startCallers(numCallers, never, spread)
 	// One client keeps looking for a primary, and has never found one.

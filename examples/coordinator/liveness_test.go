@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestTheDetectorEndsWhatAHungReplicaHolds(t *testing.T) {
+func TestLiveness_FailedProbeEndsRequestsThatNeedAHungReplica(t *testing.T) {
 	w := newTestEnv(t, 3, 2, func(cfg *Config) { cfg.ProbeTimeout = 20 * time.Millisecond })
 	w.nodes[4].hangs.Store(true)
 	done := w.later(t.Context(), http.MethodPut, "k", "level=ALL", "v")
@@ -30,14 +30,14 @@ func TestTheDetectorEndsWhatAHungReplicaHolds(t *testing.T) {
 	// The hint is on disk before the client has its reply.
 	assert.Equal(t, 1, len(w.c.hints.Pending("west-2")))
 
-	// From now on it is known, and who needs it is not even tried.
+	// The replica is now marked down, so a write that needs it is rejected without being sent.
 	assert.Equal(t, "no", w.put("k", "EACH_QUORUM", "w").Stored, "a majority of two is both")
 	assert.Equal(t, http.StatusOK, w.put("k", "QUORUM", "w").status)
 }
 
-// A connection refused in an earlier life may be reported late, and must not end what
-// now waits for the living.
-func TestLiveness_NewsOfAnEarlierDeathEndsNothing(t *testing.T) {
+// A refused connection may be reported after the replica has restarted. That report must not end a
+// request that waits for the restarted replica.
+func TestLiveness_StaleConnectionErrorEndsNoRequest(t *testing.T) {
 	w := newTestEnv(t, 2, 1)
 	r := w.c.remotes[2]
 	w.nodes[2].kill()
@@ -50,7 +50,7 @@ func TestLiveness_NewsOfAnEarlierDeathEndsNothing(t *testing.T) {
 	w.nodes[2].hangs.Store(true)
 	done := w.later(t.Context(), http.MethodPut, "k", "level=ALL", "v")
 	w.eventually("it has been asked", func() bool { return w.nodes[2].hung.Load() == 1 })
-	w.nodes[2].hangs.Store(false) // that one request hangs on
+	w.nodes[2].hangs.Store(false) // the request that is already hanging stays hung
 	w.c.watch(never)
 	for range 3 {
 		r.suspect()
@@ -78,7 +78,7 @@ func TestLiveness_ARefusedConnectionHasTheReplicaProbedAtOnce(t *testing.T) {
 // Clients write and read at QUORUM while replicas die and return, one at a time: no
 // request fails, each client reads what it wrote last, and in the end all replicas
 // hold the same.
-func TestClientsNoticeNothingOfOneReplicaAtATime(t *testing.T) {
+func TestRollingRestartFailsNoQuorumRequest(t *testing.T) {
 	w := newTestEnv(t, 3, 2)
 	w.c.watch(2 * time.Millisecond)
 	stop := make(chan struct{})

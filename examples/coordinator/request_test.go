@@ -67,7 +67,7 @@ func TestAReadRepairsBeforeItReplies(t *testing.T) {
 
 // The nearest replica is slow, so another is called and responds with an old version. When
 // the slow one has responded after all, the other gets the newest.
-func TestRead_ALateResponseRepairsWhoWasQuicker(t *testing.T) {
+func TestRead_LateResponseRepairsAFasterStaleReplica(t *testing.T) {
 	w := newTestEnv(t, 3, 2, func(cfg *Config) { cfg.Hedge = time.Millisecond })
 	newest := storage.Cell{Value: []byte("new"), Time: 20}
 	require.NoError(t, w.nodes[0].replica.Put("k", newest))
@@ -107,7 +107,7 @@ func TestRead_AsksNoMoreThanItNeeds(t *testing.T) {
 	assert.Len(t, called("QUORUM"), 4)
 }
 
-func TestWrite_NoHintForWhoIsOnlySlower(t *testing.T) {
+func TestWrite_LeavesNoHintForAReplicaThatAcksLate(t *testing.T) {
 	w := newTestEnv(t, 3, 0)
 	release := w.nodes[2].holdNext()
 	require.Equal(t, http.StatusOK, w.put("k", "QUORUM", "v").status)
@@ -132,7 +132,7 @@ func TestWrite_LocalQuorumLeavesHintsForRemoteReplicas(t *testing.T) {
 	assert.Equal(t, []int{0, 0, 1, 1}, []int{len(w.c.hints.Pending("east-1")), len(w.c.hints.Pending("east-2")), len(w.c.hints.Pending("west-1")), len(w.c.hints.Pending("west-2"))})
 }
 
-func TestWrite_TheSecondInARowWins(t *testing.T) {
+func TestWrite_LaterWriteReplacesAnEarlierOne(t *testing.T) {
 	w := newTestEnv(t, 2, 1)
 	ahead := strconv.FormatInt(time.Now().Add(30*time.Second).UnixMicro(), 10)
 	assert.Equal(t, http.StatusBadRequest, w.do(http.MethodPut, "k", "timestamp="+ahead, "first").status)

@@ -144,7 +144,7 @@ func TestStuckPeer_ComesAndGoes(t *testing.T) {
 	}
 }
 
-func TestNever_NothingTimesOut(t *testing.T) {
+func TestNoWriteTimesOutWithoutAStuckPeer(t *testing.T) {
 	var out output
 	require.NoError(t, run(t.Context(), []string{"-stuck", "never", "-for", "300ms"}, &out, &out))
 	require.Regexp(t, `[1-9]\d* writes: [1-9]\d* reached, 0 timed out`, out.String())

@@ -252,7 +252,7 @@ func TestStorage_FailedWriteEndsTheProcessThoughTheCallerRecovers(t *testing.T) 
 }
 
 // Pebble reports some failed reads only when the value or the iterator is released.
-func TestStorage_FailedReadPassesNeitherForVersionZeroNorForTheLastPage(t *testing.T) {
+func TestStorage_FailedReadIsNotMistakenForAMissingRowOrTheLastPage(t *testing.T) {
 	for _, files := range []string{".blob", ".sst"} {
 		fs, broken := diskWithFault(vfs.NewMem(), files, failing(errOutage, errorfs.OpFileReadAt))
 		s, key := newStorage(t, fs, "db", "a"), []byte("k")
@@ -299,7 +299,7 @@ func TestStorage_LargeRowCanBeReadWithoutTheExperimentalOption(t *testing.T) {
 	assert.Zero(t, compareRows(largeRow, row))
 }
 
-func TestStorage_NeitherAnEmptyDiskNorAnothersOpensUnderAName(t *testing.T) {
+func TestStorage_OpenRejectsAnEmptyDiskAndAnotherReplicasDisk(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	_, err := openStorage(fs, "db", identityOf("a"))
 	assert.ErrorContains(t, err, "replace the member under a new name")

@@ -467,8 +467,8 @@ func TestMinorityRepliesAtOnce(t *testing.T) {
 	assert.Equal(t, "none", r.header.Get("Kv-Outcome"))
 }
 
-// TestDeadlineIsUnknown: a write whose time is up may be done yet.
-func TestDeadlineIsUnknown(t *testing.T) {
+// A write that has timed out may still commit.
+func TestTimedOutWriteReportsAnUnknownOutcome(t *testing.T) {
 	c := newTestCluster(t, 20*time.Millisecond, 0)
 	ctx := testContext(t)
 	leader, _, err := c.waitLeader(ctx, 0)

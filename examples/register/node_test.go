@@ -235,7 +235,7 @@ func TestDuplicateAckCountsOnce(t *testing.T) {
 	})
 }
 
-func TestLateAckAnswersNobody(t *testing.T) {
+func TestLateAckDoesNotCountForTheNextWrite(t *testing.T) {
 	withLeader(t, twoOthers, func(t *testing.T, n *node, clock *waitlist.FakeClock) {
 		fra := connect(t, n, "fra")
 		first, late := startWrite(n, "v1"), fra.receive()

@@ -105,7 +105,7 @@ func TestDeadServerIsNamed(t *testing.T) {
 	require.NoError(t, w.Ping(ctx))
 }
 
-func TestName_OfAnotherPayloadIsRejectedAndNeverDone(t *testing.T) {
+func TestReusingATransferNameWithAnotherPayloadIsRejected(t *testing.T) {
 	ctx := testContext(t)
 	w := newWorkload(t, 3, 100)
 	c, err := open(ctx, newDir(t), w.Banks, nil)

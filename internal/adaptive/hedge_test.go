@@ -44,7 +44,7 @@ func TestBudget_IsNotFooledByAnInflatedDelay(t *testing.T) {
 	assert.InDelta(t, 100, hedgesOf(slowedTo(100*ms), 100*ms, 200*ms), 1)
 }
 
-func TestBudget_DistanceIsNoExpense(t *testing.T) {
+func TestBudget_DoesNotChargeForADistantPeersBaseLatency(t *testing.T) {
 	far := new(Peer)
 	far.Responded(RPC{Took: 60 * ms})
 	assert.InDelta(t, 1000, hedgesOf(far, 60*ms, 4*ms), 1)
@@ -89,7 +89,7 @@ func TestCost_IgnoresASlowRequestToAPeerThatServesLaterOnes(t *testing.T) {
 	assert.Equal(t, ms, p.Cost(0))
 }
 
-func TestCost_ARejectionClearsFailuresAndShowsNoSpeed(t *testing.T) {
+func TestCost_ApplicationErrorClearsFailuresButItsLatencyIsIgnored(t *testing.T) {
 	p := slowedTo(ms)
 	p.Failed(RPC{Typical: time.Second})
 	p.Rejected(RPC{Typical: 2 * ms, Took: ms / 10})

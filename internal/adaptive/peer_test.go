@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/assert"
 )
 
-func TestProbes_GoByTimeOnlyUnderThinTraffic(t *testing.T) {
+func TestProbes_AreTriggeredByTimeOnlyUnderLightTraffic(t *testing.T) {
 	for name, c := range map[string]struct {
 		pause  time.Duration
 		spares int

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/assert"
 )
 
-func TestLastResort_TakesAPauseOrAPromptPeer(t *testing.T) {
+func TestLastResort_IsAcceptedAfterAPauseInHedgesOrIfThePeerIsFast(t *testing.T) {
 	p, now := new(Peer), time.Unix(0, 0)
 	hedge := func() { p.HedgeSent(new(Candidate), true, false, now) }
 	assert.True(t, p.AcceptsLastResort(time.Second, now), "it has never had a hedge")

@@ -51,7 +51,7 @@ func statesDuring(t *testing.T, n int, pause time.Duration, opts fanout.Options[
 	return seen
 }
 
-func TestBlames_CountOnlyAgainstAPeerThatWasAskedTheSame(t *testing.T) {
+func TestApplicationErrors_CountAgainstAPeerOnlyIfAnotherServesTheSameRequests(t *testing.T) {
 	blamed := io.ErrShortWrite
 	quorum := fanout.Options[int, int]{CancelUnused: true, Classify: classify}
 	hedged := fanout.Options[int, int]{Need: 1, Hedge: 10 * ms, Classify: func(error) waitlist.Class { return waitlist.Fatal }}
@@ -117,7 +117,7 @@ func TestSilent_ALuckyWinDoesNotSetTheStandardForAFarPeer(t *testing.T) {
 	}
 }
 
-func TestSilent_APeerThatUsuallyLosesNeedsALongerRun(t *testing.T) {
+func TestSilent_PeerThatRarelyRespondsBeforeTheQuorumStaysOK(t *testing.T) {
 	seen := statesDuring(t, 500, time.Second, fanout.Options[int, int]{CancelUnused: true}, func(i int) [3]behavior {
 		if i%40 == 0 {
 			return [3]behavior{{latency: 4 * ms}, {latency: 6 * ms}, {latency: 5 * ms}}
@@ -175,7 +175,7 @@ func TestSlow_TheSmallProbesOfAGatherDoNotMakeItsOtherRPCsSlow(t *testing.T) {
 	})
 }
 
-func TestProbes_GoByTimeOnlyWithTrackPeers(t *testing.T) {
+func TestProbes_AreTriggeredByTimeOnlyWithTrackPeers(t *testing.T) {
 	for tracked, want := range map[bool]int32{false: 2 * 20, true: 2*20 + 6} {
 		synctest.Test(t, func(t *testing.T) {
 			g := fanout.New[int](fanout.Config{Options: waitlist.Options{TrackPeers: tracked, Shards: 1}})

@@ -261,8 +261,9 @@ func TestOutlier_IsTheOneThatGoesIntoTheHeap(t *testing.T) {
 	assert.NoError(t, m.check(500))
 }
 
-// Whoever leaves the middle of the heap is followed by one from below, though all below a neighbour come earlier.
-func TestStragglers_AreFollowedFromBelow(t *testing.T) {
+// One subtree holds much later positions than its siblings. Removing any one item must leave a
+// valid heap, even though its replacement may come from another subtree.
+func TestHeap_StaysValidAfterRemovingAnyItem(t *testing.T) {
 	const n = 200
 	for leaver := 0; leaver < n; leaver += quick.FullOrShort(1, 7) {
 		m := new(model)
@@ -270,7 +271,7 @@ func TestStragglers_AreFollowedFromBelow(t *testing.T) {
 			at := uint64(0)
 			for pair := i / 2; pair > 0; pair = (pair - 1) / 4 {
 				at += 10
-				if pair == 1 { // what is below the first pair comes late
+				if pair == 1 { // the subtree of pair 1 has the late positions
 					at += 100
 				}
 			}
@@ -315,7 +316,7 @@ func unordered(n int) *model {
 	return m
 }
 
-func TestFrom_CostsWhatItReturnsAmongStragglers(t *testing.T) {
+func TestFrom_CostIsProportionalToItsResultEvenForUnorderedItems(t *testing.T) {
 	n := quick.FullOrShort(100_000, 3000)
 	m := unordered(n)
 	m.add(uint64(10 * n)) // far ahead of all, and gone again

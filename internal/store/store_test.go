@@ -181,7 +181,8 @@ func TestCompact_KeepsNoOldTableAfterAMassRemoval(t *testing.T) {
 	require.Less(t, len(s.table)+len(s.oldTable), 8*s.Len())
 }
 
-func TestAll_MeetsFewNewMinimaAmongSortedValues(t *testing.T) {
+// A search for the minimum, as in Oldest, is slowest if each value is lower than all before it.
+func TestAll_DoesNotYieldSortedValuesInTheWorstOrderForAMinimumSearch(t *testing.T) {
 	const n = 100_000
 	s := Store[uint32, int]{Pool: new(Pool[uint32, int])}
 	for key := range uint32(n) {

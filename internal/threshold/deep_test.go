@@ -55,7 +55,7 @@ func allocated(f func()) uint64 {
 
 // Four times the levels may cost about four times as much, not
 // sixteen times.
-func TestBuild_CostsWhatTheRuleHolds(t *testing.T) {
+func TestBuild_MemoryIsLinearInTheDepthOfTheRule(t *testing.T) {
 	deep := quick.FullOrShort(4000, 400)
 	for name := range chains {
 		t.Run(name, func(t *testing.T) {
@@ -107,7 +107,7 @@ func TestDeepRule_IsEvaluatedOnASmallStack(t *testing.T) {
 	}
 }
 
-func TestDeepRule_MeansWhatItSays(t *testing.T) {
+func TestDeepRule_GivesCorrectVerdictsAndCommitIndexes(t *testing.T) {
 	t.Parallel()
 	levels := quick.FullOrShort(4000, 200)
 	same := Build(chain("all of, same peers", levels))
@@ -143,7 +143,7 @@ func TestDeepRule_MeansWhatItSays(t *testing.T) {
 	assert.True(t, any.Met(set, nil), "the innermost is enough")
 }
 
-func TestFault_OfADeepPartNamesTheWay(t *testing.T) {
+func TestFault_OfADeepPartGivesItsPathInLinearMemory(t *testing.T) {
 	deep := quick.FullOrShort(4000, 400)
 	bytes := [2]uint64{}
 	for i, levels := range []int{deep / 4, deep} {

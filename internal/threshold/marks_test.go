@@ -135,7 +135,7 @@ func TestRaise_ToTheEndOfTheRange(t *testing.T) {
 	}
 }
 
-func TestRaise_PastMembersThatAreLevel(t *testing.T) {
+func TestRaise_HandlesMembersWithEqualIndexes(t *testing.T) {
 	t.Parallel()
 	r := counts(3, upTo(6)...).rule()
 	for _, m := range []*Marks{NewMarks(r, nil), withHeaps(r, nil)} {
@@ -214,7 +214,7 @@ func workOfARaise(t *testing.T, r *Rule, next acks) float64 {
 }
 
 // An ack on a list with 10,000 members costs about what one on a list with 100 does.
-func TestRaise_MovesLittleHoweverManyMembers(t *testing.T) {
+func TestRaise_WorkIsLogarithmicInTheNumberOfMembers(t *testing.T) {
 	t.Parallel()
 	rules := map[string]func(n int) drawn{
 		"counted": func(n int) drawn { return counts(n/2+1, upTo(n)...) },

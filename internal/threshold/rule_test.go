@@ -11,8 +11,9 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-// An answer too early, or one too late. Every set of acks beside every set of refusals.
-func TestMet_AndLostAreNeverOneAnswerOff(t *testing.T) {
+// Trying each set of acks with each set of nacks catches a verdict that comes one response too
+// early or too late.
+func TestMet_AndLostAgreeWithATruthTable(t *testing.T) {
 	t.Parallel()
 	rules := map[string]int{}
 	shapes(func(family string, d drawn) {

@@ -9,7 +9,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestSmallJoin_IsWhatBuildMakesOfTheTree(t *testing.T) {
+func TestSmallJoin_AgreesWithBuild(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range quick.FullOrShort(500, 50) {
 		var rules []*Rule

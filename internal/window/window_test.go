@@ -46,7 +46,7 @@ func TestRecent_ReachesFurtherBackUnderThinTraffic(t *testing.T) {
 }
 
 // A Tracker passes the zero time for requests that were counted before its first bucket opened.
-func TestUpdate_WorksOnAfterABucketAtTheZeroTime(t *testing.T) {
+func TestUpdate_KeepsCountingAfterABucketAtTheZeroTime(t *testing.T) {
 	var f feed
 	f.run(1, Width, 1, 0)
 	f.now = start

@@ -28,7 +28,7 @@ func TestRace_ManyExitsDoNotLookLikeAHang(t *testing.T) {
 }
 
 // An executor that returns has accepted the call. If it then never runs it, Done stays open.
-func TestRace_ExecutorRunsTheCallInPlaceOfAnExit(t *testing.T) {
+func TestRace_ExecutorRunsTheCallbackOnceItsGoexitLimitIsReached(t *testing.T) {
 	r := newRacer[any](setup{executor: unwinding})
 	r.exits.Store(maxUnwinding)
 	r.submitted.Store(2) // the third call would exit

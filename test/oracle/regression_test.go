@@ -38,7 +38,7 @@ var regressions = map[string]plan{
 	}},
 }
 
-func TestWaitingListDoesNotFailAgainWhereItDid(t *testing.T) {
+func TestWaitingListMatchesTheOracleOnPastFailures(t *testing.T) {
 	for name, p := range regressions {
 		t.Run(name, func(t *testing.T) { require.NoError(t, checkWaiting(p, new(Met))) })
 	}

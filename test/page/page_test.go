@@ -40,7 +40,7 @@ func TestPage_ShowsWhatIsParkedTheOldestFirst(t *testing.T) {
 		eval[string](b, `document.querySelector(".headline").textContent`))
 }
 
-func TestPage_BarsAreAsLongAsTheySay(t *testing.T) {
+func TestPage_BarLengthsMatchTheirValues(t *testing.T) {
 	b := open(t)
 	w := newWorld(t)
 	w.trouble()
@@ -50,7 +50,7 @@ func TestPage_BarsAreAsLongAsTheySay(t *testing.T) {
 		eval[[]string](b, `[...document.querySelectorAll("#list-0 .peers tbody a")].map(e => e.textContent)`),
 		"who is missing most comes first")
 	require.Equal(t, [][]int{{100, 0}, {50, 0}, {33, 67}, {33, 0}, {0, 0}}, eval[[][]int](b, parts+`parts("#list-0 .peers svg")`))
-	// Deadlines, 5 s each: 4.74 s are over, then 0.79 s less each.
+	// Each timeout is 5 s. The oldest entry has waited 4.74 s, and each later one 0.79 s less.
 	require.Equal(t, [][]int{{95}, {79}, {63}, {47}, {32}, {16}}, eval[[][]int](b, parts+`parts("#list-0 .oldest svg")`))
 	require.Equal(t, [][]int{{30}, {70}}, eval[[][]int](b, parts+`parts("#list-0 .ends svg")`), "three have been reached, seven have timed out")
 
@@ -104,7 +104,7 @@ func TestPage_RefreshesByItselfIfAsked(t *testing.T) {
 	require.Zero(t, eval[int](b, `document.querySelectorAll("meta[http-equiv]").length`), "and only then")
 }
 
-func TestPage_LinksToWhatCurlGets(t *testing.T) {
+func TestPage_LinkToTheTextFormatKeepsTheFilter(t *testing.T) {
 	b := open(t)
 	w := newWorld(t)
 	w.trouble()

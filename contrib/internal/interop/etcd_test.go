@@ -258,7 +258,7 @@ func TestWaitTime_WaitsForOneDeadlineShareAChannel(t *testing.T) {
 	})
 }
 
-func TestWaitTime_WhatWaitedBeforeATriggerIsReleasedWhenItReturns(t *testing.T) {
+func TestWaitTime_TriggerClosesEarlierWaitsBeforeItReturns(t *testing.T) {
 	overBothTimes(t, func(t *testing.T, w etcdwait.WaitTime) {
 		const rounds = 3000
 		var triggered atomic.Uint64 // the highest Trigger that has returned

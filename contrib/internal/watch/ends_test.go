@@ -26,7 +26,7 @@ func (s requestErrorSink) Counter(m *Metric, _ ...string) func() {
 	}
 }
 
-func TestRequestErrors_LeaveOutWhatAnOutageHasLost(t *testing.T) {
+func TestRequestErrors_ExcludeFailuresCausedByAnOutage(t *testing.T) {
 	errOutage, errConflict := errors.New("outage"), errors.New("conflict")
 	classify := func(err error) waitlist.Class { return map[error]waitlist.Class{errConflict: 1}[err] }
 	peers := []int{0, 1, 2}

@@ -79,7 +79,7 @@ func TestQueueDetector(t *testing.T) {
 	}
 }
 
-func TestQueueDetector_SignalsNoQueueThatNoResponseBypasses(t *testing.T) {
+func TestQueueDetector_SignalsNoQueueIfAllResponsesAreSlow(t *testing.T) {
 	q, start := newQueueDetector(time.Second), time.Now()
 	for took := 250 * time.Millisecond; took < time.Second; took += 10 * time.Millisecond {
 		q.record(start.Add(took), took)

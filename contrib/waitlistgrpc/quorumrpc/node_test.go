@@ -359,7 +359,7 @@ func TestSlowCheckDoesNotFailTheDial(t *testing.T) {
 	})
 }
 
-func TestLongQueueIsNoHangWhileEachRequestIsServedInTime(t *testing.T) {
+func TestLongQueueKeepsItsStreamWhileEachRequestIsServedInTime(t *testing.T) {
 	run(t, func(c *cluster) {
 		c.members, c.config = abc[:1], quorumrpc.MethodConfig{List: waitlist.Options{Timeout: time.Hour}, MaxHandlers: 1}
 		a, caller := c.start("a")[0], c.startCaller()

@@ -243,15 +243,15 @@ func TestMethodsShareASaturatedStoreEqually(t *testing.T) {
 	}
 }
 
-func TestMaxInFlightLimitsWhatAReplicaOwes(t *testing.T) {
+func TestMaxInFlightLimitsOutstandingRequestsPerReplica(t *testing.T) {
 	run(t, func(c *cluster) {
-		c.config.MaxInFlight = 600 // more than a measured limit starts with
+		c.config.MaxInFlight = 600 // higher than the initial adaptive limit
 		nodes := c.start(abc...)
 		for range 599 {
 			go nodes[0].put("hang")
 		}
 		time.Sleep(2 * timeout)
-		c.load("row", nodes[0].write).checkAllSucceed(50, timeout) // each response frees the last place
+		c.load("row", nodes[0].write).checkAllSucceed(50, timeout) // one more fits at a time
 
 		go nodes[0].put("hang")
 		synctest.Wait()
@@ -282,10 +282,10 @@ func TestAdvisedLimitsLoseNothingAtThePeakAndKeepTheirGoodputBeyond(t *testing.T
 	}
 }
 
-func TestPatientCallsToALostShardLeaveCapacityForTheOthers(t *testing.T) {
+func TestCallsWithLongDeadlinesToALostShardLeaveCapacityForOthers(t *testing.T) {
 	const rate, longest = 50, 30 * timeout
 	for name, s := range map[string]struct {
-		wait time.Duration // by which Capacity is chosen
+		wait time.Duration // Capacity is rate × wait
 		opts []waitlist.AddOption
 	}{
 		"the longest deadline": {longest, nil},

@@ -9,7 +9,7 @@ import (
 	"github.com/waitlist-go/waitlist/demo/internal/wire"
 )
 
-func TestBackoff_DoublesUntilSomethingMoves(t *testing.T) {
+func TestBackoff_DoublesAndResetsOnProgress(t *testing.T) {
 	var b backoff
 	attempts := func(intervals int) (at []int) {
 		for i := 1; i <= intervals; i++ {

@@ -81,7 +81,7 @@ func TestHints_AreForgottenWithTheWritesThemselves(t *testing.T) {
 }
 
 // A peer that does not respond must not be flooded with the same hints.
-func TestHints_NoMoreThanAWindowIsOnTheWay(t *testing.T) {
+func TestHints_AtMostOneWindowIsInFlight(t *testing.T) {
 	h := newHints(1<<20, 0, make(chan struct{}, 1))
 	for id := range uint64(3 * hintWindow) {
 		h.Write(wire.Op{ID: id + 1})

@@ -18,7 +18,7 @@ func smallBox(limit int) *Outbox[Op] {
 	})
 }
 
-func TestOutbox_GivesBackWhatDoesNotFit(t *testing.T) {
+func TestOutbox_RejectsWritesBeyondItsByteLimit(t *testing.T) {
 	one := Op{ID: 1, Key: strings.Repeat("k", 60)} // of weight 100
 	for limit, fits := range map[int]int{0: 0, 99: 0, 100: 1, 101: 1, 299: 2, 300: 3, 1000: 5} {
 		box := smallBox(limit)
@@ -47,8 +47,8 @@ func TestOutbox_HasRoomAgainForWhatItHasSent(t *testing.T) {
 	assert.Nil(t, box.items, "an empty box holds no memory")
 }
 
-// A pump takes frames out of the queue to delay them. They count as well.
-func TestPump_DelaysNoMoreThanItMayHold(t *testing.T) {
+// A pump takes frames out of the queue to delay them, so the queue's limit no longer covers them.
+func TestPump_BoundsTheBytesOfDelayedFrames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer far.Close()

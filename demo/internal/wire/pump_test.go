@@ -53,7 +53,7 @@ func TestPumpKeepsOrderWithoutFaults(t *testing.T) {
 	assert.True(t, slices.IsSorted(ids))
 }
 
-func TestPumpDropsAndDuplicatesTheShareItIsTold(t *testing.T) {
+func TestPumpDropsAndDuplicatesAtTheConfiguredRates(t *testing.T) {
 	assert.Empty(t, pumped(t, 1000, Faults{Drop: 1}))
 	assert.Len(t, pumped(t, 1000, Faults{Duplicate: 1}), 2000)
 	assert.InDelta(t, 5000, len(pumped(t, 10000, Faults{Drop: 0.5})), 500)

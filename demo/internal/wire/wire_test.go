@@ -104,7 +104,7 @@ func TestABodyThatIsCutOrTooLongIsMalformed(t *testing.T) {
 	}
 }
 
-func TestACountIsNotBelieved(t *testing.T) {
+func TestDecode_RejectsACountThatExceedsTheBody(t *testing.T) {
 	body := append(binary.AppendUvarint(nil, 1<<62), "xxxxxx"...)
 	assert.Less(t, testing.AllocsPerRun(10, func() {
 		_, err := DecodeOps(body)

@@ -49,7 +49,7 @@ func TestNew_TheFolderGoesWhenItsProcessIsKilledAtAnyMoment(t *testing.T) {
 	require.Eventually(t, func() bool { return files(t, folder) == 0 }, 10*time.Second, time.Millisecond)
 }
 
-func TestKeepAlive_KeepsTheFolderForWhoStillHoldsIt(t *testing.T) {
+func TestKeepAlive_KeepsTheFolderUntilAChildProcessExits(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	d, err := New("held")
 	require.NoError(t, err)
@@ -66,7 +66,7 @@ func TestKeepAlive_KeepsTheFolderForWhoStillHoldsIt(t *testing.T) {
 	require.NoDirExists(t, d.Path)
 }
 
-func TestNew_WithoutAPlaceTheErrorSaysWhatToSet(t *testing.T) {
+func TestNew_ErrorNamesTMPDIRIfThatFolderIsMissing(t *testing.T) {
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "none"))
 	_, err := New("nowhere")
 	require.ErrorContains(t, err, "TMPDIR")

@@ -124,7 +124,7 @@ func TestLoop_OverloadKeepsItsGoodput(t *testing.T) {
 	})
 }
 
-func TestPropose_OverloadKeepsItsGoodputThoughTheLibraryTakesEverything(t *testing.T) {
+func TestPropose_OverloadKeepsItsGoodputEvenIfRaftAcceptsEveryProposal(t *testing.T) {
 	sim.CheckOverload(t, sim.Speed, sim.NearlyAll, func(w *sim.World) func(context.Context) error {
 		return proposeToLoop(w, math.MaxUint64, waitlist.Options{Capacity: sim.AdvisedLimit})
 	})

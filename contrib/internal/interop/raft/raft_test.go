@@ -229,7 +229,7 @@ func TestWatermarkIsTheHighestCommitIndexOfRaft(t *testing.T) {
 	}
 }
 
-func TestAnEmptyHalfIsWonForRaftAndInvalidHere(t *testing.T) {
+func TestEmptyMajorityWinsAVoteInRaftButIsAnInvalidQuorum(t *testing.T) {
 	var nobody quorum.JointConfig
 	if r := nobody.VoteResult(nil); r != quorum.VoteWon {
 		t.Errorf("raft says %v", r)

@@ -126,7 +126,7 @@ func TestJournal_TwoOnOneFileAreRejected(t *testing.T) {
 	require.NoError(t, r.Close())
 }
 
-func TestRewritingKeepsWhatIsWanted(t *testing.T) {
+func TestHints_RewritingTheJournalKeepsUndeliveredHints(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "hints")
 	h, err := OpenHints(path)
 	require.NoError(t, err)
@@ -175,7 +175,7 @@ func TestHints_OneOverwrittenKeyDoesNotFillTheDisk(t *testing.T) {
 	require.NoError(t, h.Close())
 }
 
-func TestAReplicaRemembers(t *testing.T) {
+func TestReplica_KeepsTheNewestCellAfterReopening(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "r")
 	r, err := OpenReplica("r", path)
 	require.NoError(t, err)

@@ -136,7 +136,7 @@ func TestFollowerThatLostItsDiskLeavesTheInSyncSetUntilItHasCaughtUp(t *testing.
 	require.NoError(t, VerifyReplicas(w.Cluster, name))
 }
 
-func TestFollowerCannotClaimWhatTheLeaderHasNot(t *testing.T) {
+func TestFetchOutOfRangeOrByANonReplicaDoesNotCountAsAnAck(t *testing.T) {
 	w := newTestEnv(t, never)
 	w.topic("orders", 1, []int32{1, 2})
 	name := storage.TopicPartition{Topic: "orders", Index: 0}
@@ -155,8 +155,8 @@ func TestFollowerCannotClaimWhatTheLeaderHasNot(t *testing.T) {
 	require.ErrorIs(t, w.produce(name, acksAll, 50*time.Millisecond, "a"), kerr.RequestTimedOut)
 }
 
-// Between the fetch of a follower and its return to the in-sync set the mark may rise.
-func TestFollowerThatIsBehindTheMarkIsNotAdmitted(t *testing.T) {
+// The high watermark may rise between a follower's fetch and its return to the in-sync set.
+func TestFollowerBelowTheHighWatermarkDoesNotJoinTheInSyncSet(t *testing.T) {
 	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1)
 	name := storage.TopicPartition{Topic: "orders", Index: 0}

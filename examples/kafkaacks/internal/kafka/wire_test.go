@@ -105,8 +105,8 @@ func FuzzParseRequest(f *testing.F) {
 	})
 }
 
-// A client that is newer than the broker has to find out.
-func TestVersionsAreToldInAnyVersion(t *testing.T) {
+// A client that is newer than the broker needs this list to choose an older version.
+func TestApiVersionsOfAnUnknownVersionListsTheSupportedOnes(t *testing.T) {
 	w := newTestEnv(t, never)
 	conn := w.dial(1)
 	_, err := conn.Write([]byte{0, 0, 0, 8, 0, 18, 0x7f, 0xff, 0, 0, 0, 5})

@@ -116,7 +116,7 @@ func TestLogTakesFromALeaderOnlyWhatComesNext(t *testing.T) {
 	require.Equal(t, all, copied)
 }
 
-func TestProducersKnowWhatIsRepeatedAndWhatIsMissing(t *testing.T) {
+func TestProducers_DetectDuplicateBatchesAndSequenceGaps(t *testing.T) {
 	p := make(Producers)
 	const most = 1<<31 - 1
 	batch := func(id int64, epoch int16, sequence, count int32) BatchInfo {
@@ -148,7 +148,7 @@ func TestProducersKnowWhatIsRepeatedAndWhatIsMissing(t *testing.T) {
 	p.Record(batch(1, 1, 0, 10))
 	check(batch(1, 0, 70, 10), false, kerr.InvalidProducerEpoch)
 
-	p.Record(batch(3, 0, most-4, 10)) // sequences go on with 0 after the largest
+	p.Record(batch(3, 0, most-4, 10)) // sequence numbers wrap around to 0
 	check(batch(3, 0, 5, 1), false, nil)
 	check(batch(3, 0, 6, 1), false, kerr.OutOfOrderSequenceNumber)
 }
