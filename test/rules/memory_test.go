@@ -42,26 +42,27 @@ func TestMemory_UserDataIsReleasedWhenTheEntryEnds(t *testing.T) {
 				weaks = append(weaks, weak.Make(p))
 				return p
 			}
+			watchedCallback := func() Callback[string] {
+				captured := watched()
+				return func(Outcome[string]) { captured[0]++ }
+			}
 			func() {
 				// These entries keep the shards in use after the entry "k" has ended.
 				for i := range n {
 					require.NoError(t, f.Add(strconv.Itoa(i), External(), kit.Ignore))
 				}
-				captured := watched()
-				f.Park(t, "k", func(Outcome[string]) { captured[0]++ })
+				f.Park(t, "k", watchedCallback())
 				f.Nack("k", 3, errorWithPayload{kit.ErrTest, watched()})
 				f.AckWith("k", 3, watched())
 				f.Nack("k", 2, errorWithPayload{kit.ErrTest, watched()})
 				f.Ack("k", 2)
 				require.Equal(t, n, f.Len(), "the acks of peers 2 and 3 must end the entry")
 
-				captured = watched()
-				f.Park(t, "k", func(Outcome[string]) { captured[0]++ })
+				f.Park(t, "k", watchedCallback())
 				ending.Run(f, "k")
 
-				captured = watched()
 				session := new(Session)
-				if f.Add("session", kit.MajorityOf3, func(Outcome[string]) { captured[0]++ }, InSession(session)) == nil {
+				if f.Add("session", kit.MajorityOf3, watchedCallback(), InSession(session)) == nil {
 					session.End(errorWithPayload{kit.ErrTest, watched()})
 				}
 				big := watched()

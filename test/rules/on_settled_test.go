@@ -208,7 +208,7 @@ func TestOnSettled_RunsOnceHoweverTheEntryEnds(t *testing.T) {
 				require.Len(t, got, 2, "%s %v", ending.Name, within)
 			}
 			require.Contains(t, got[1], "settled: ")
-			require.Contains(t, got[1], "4", "the tally must include peer 4, which has nacked")
+			require.Regexp(t, `refused \[[\d ]*4`, got[1], "the tally must include peer 4, which has nacked")
 			require.NoError(t, f.Close())
 			requireGauges(t, f.WaitingList, 0, 0, 0)
 			kit.CheckCounters(t, f.WaitingList)

@@ -74,8 +74,6 @@ func TestRemind_ReceivesTheCurrentTally(t *testing.T) {
 	f := kit.NewKeyedFixture(Options{})
 	require.NoError(t, f.Add("k", All(1, 2, 3, 4), kit.Ignore, Remind(time.Second, func(tally Tally) time.Duration {
 		events.onSettled(tally)
-		_, decided := tally.Decider()
-		require.False(t, decided)
 		return time.Second
 	})))
 	f.Ack("k", 1)
@@ -83,6 +81,8 @@ func TestRemind_ReceivesTheCurrentTally(t *testing.T) {
 	require.Zero(t, f.Len(), "PeerDown must end the entry that needs all four peers")
 	require.NoError(t, f.Add("k", AtLeast(3, 1, 2, 3, 4), kit.Ignore, Remind(time.Second, func(tally Tally) time.Duration {
 		events.onSettled(tally)
+		_, decided := tally.Decider()
+		require.False(t, decided)
 		return time.Second
 	})))
 	f.Ack("k", 1)
