@@ -126,7 +126,7 @@ func TestHandler_ShowsEntriesThatASilentPeerKeepsSettling(t *testing.T) {
 	}
 	list.Ack("0", 3)
 	list.Ack("1", 3)
-	require.NotContains(t, get(t, h, "").Body.String(), "settling:")
+	require.NotContains(t, get(t, h, "").Body.String(), "Settling:")
 }
 
 func TestHandler_ShowsADownPeerAsRefused(t *testing.T) {

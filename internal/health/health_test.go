@@ -179,7 +179,7 @@ func TestLag(t *testing.T) {
 	}
 }
 
-func TestLag_ANewTermOrTailGetsItsTime(t *testing.T) {
+func TestLag_GracePeriodRestartsAfterANewTermOrATruncation(t *testing.T) {
 	n := newNode(t, 100, waitlist.All(1, 2))
 	m := NewMonitor[int64](n.log)
 	state := func(second int64) State {

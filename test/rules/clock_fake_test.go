@@ -198,6 +198,11 @@ func TestFakeClock_NextReturnsTheTimeUntilTheEarliestTimer(t *testing.T) {
 	assert.Equal(t, "5m0s true", next())
 	early.Stop()
 	assert.Equal(t, "0s false", next())
+
+	late.Reset(time.Minute)
+	early.Reset(time.Second)
+	clock.Advance(2 * time.Second) // runs the function of early
+	assert.Equal(t, "58s true", next())
 }
 
 func TestFakeClock_WaitArmedWaitsForATimerFromAnotherGoroutine(t *testing.T) {

@@ -187,6 +187,7 @@ func TestErrTimeout_HasATimeoutMethodThatReturnsTrue(t *testing.T) {
 		require.True(t, timeout.Timeout())
 	}
 	var netError net.Error
+	require.NotErrorAs(t, ErrTimeout, &netError)
 	require.NotErrorAs(t, ErrClosed, &netError)
 }
 
