@@ -40,7 +40,7 @@ func parkedList(b testing.TB, n int, opts waitlist.Options) *waitlist.WaitingLis
 	return l
 }
 
-// A workload is one kind of request. TestAllocs_PerRequest checks that such a request allocates at
+// A workload is one kind of request. TestRequest_StaysWithinItsAllocationLimitWithEachFeature checks that such a request allocates at
 // most maxAllocs times.
 type workload struct {
 	name      string
@@ -547,7 +547,7 @@ func BenchmarkCatchUp(b *testing.B) {
 	}
 }
 
-func TestAllocs_PerRequest(t *testing.T) {
+func TestRequest_StaysWithinItsAllocationLimitWithEachFeature(t *testing.T) {
 	if quick.UnderRace() {
 		t.Skip("the race detector changes allocation counts")
 	}
@@ -568,7 +568,7 @@ func TestAllocs_PerRequest(t *testing.T) {
 	}
 }
 
-func TestAllocs_NoneForRepeatedBursts(t *testing.T) {
+func TestAdd_RepeatedBurstsAllocateNothing(t *testing.T) {
 	if quick.UnderRace() {
 		t.Skip("the race detector changes allocation counts")
 	}
@@ -585,7 +585,7 @@ func TestAllocs_NoneForRepeatedBursts(t *testing.T) {
 }
 
 // Copying the set of down peers on each call would allocate in proportion to its size.
-func TestAllocs_PeerDownDoesNotGrowWithPeersDown(t *testing.T) {
+func TestPeerDown_AllocationsDoNotGrowWithTheNumberOfDownPeers(t *testing.T) {
 	if quick.UnderRace() {
 		t.Skip("the race detector changes allocation counts")
 	}

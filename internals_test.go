@@ -35,7 +35,7 @@ func (o *ownerLog) Settled()                    { *o = append(*o, "settled") }
 
 // Package fanout parks entries through internal/seam, and is their owner. The list records the
 // responses to such an entry, but the owner decides whether they meet the quorum.
-func TestSeam_ListLeavesTheQuorumDecisionToTheEntrysOwner(t *testing.T) {
+func TestWaitingList_LeavesTheQuorumDecisionOfAFanoutCallToFanout(t *testing.T) {
 	clock := NewFakeClock(time.Unix(0, 0))
 	list := New[uint64](Options{Clock: clock, Capacity: 1})
 	engine, quorum := seam.Own(list, nil), AtLeast(1, 1, 2, 3)

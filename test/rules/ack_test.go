@@ -94,7 +94,7 @@ func TestAck_IsIgnoredAfterTheEntryHasEnded(t *testing.T) {
 
 // An ack that ends a Wait must do more than wake it. Each case checks the further work that a
 // session, OnSettled, a payload, a joined request, OnEnd or Shutdown requires.
-func TestAck_EndsAWaitWithTheSameEffectsAsAnAdd(t *testing.T) {
+func TestAck_ThatEndsAWaitAlsoHandlesItsOptionsAndJoinedRequests(t *testing.T) {
 	var joined int
 	for name, c := range map[string]struct {
 		opts   []AddOption

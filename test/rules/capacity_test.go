@@ -57,7 +57,7 @@ func TestCapacity_IsReleasedForAllEndedRequestsBeforeTheFirstCallbackRuns(t *tes
 	})
 }
 
-func TestCapacity_BoundsParkedSettlingAndRetained(t *testing.T) {
+func TestCapacity_CountsParkedSettlingAndRetainedEntries(t *testing.T) {
 	f := kit.NewKeyedFixture(Options{Capacity: 4, Timeout: time.Hour})
 	f.Park(t, "parked", kit.Ignore)
 	retainSucceeded(t, f, "settling", OnSettled(time.Hour, func(Tally) {}))

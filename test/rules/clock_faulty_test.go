@@ -35,7 +35,7 @@ func TestClock_TimeoutIsAccurateAfterABackwardJump(t *testing.T) {
 
 // Now returns a time centuries ahead during one sweep, which expires the request that has a
 // deadline. The list then treats time as stopped, so a later request does not expire.
-func TestClock_BriefJumpCenturiesAheadExpiresOnlyExistingRequests(t *testing.T) {
+func TestClock_BriefJumpCenturiesAheadDoesNotExpireRequestsAddedAfterIt(t *testing.T) {
 	// The clock jumps by twice this duration. The first jump fits in a time.Duration, and the
 	// second does not.
 	for _, ahead := range []time.Duration{Forever / 3, Forever} {
@@ -454,7 +454,7 @@ func TestClock_GoexitInNowDuringWaitLeavesNothingParked(t *testing.T) {
 	kit.CheckCounters(t, l)
 }
 
-func TestClock_CallThatKeepsPanickingIsNotRetriedInALoop(t *testing.T) {
+func TestClock_ListDoesNotLoopIfNowOrResetKeepsPanicking(t *testing.T) {
 	for _, inNow := range []bool{true, false} {
 		clock, faults := newFaultyClock()
 		called := 0

@@ -264,7 +264,7 @@ func TestClock_SinceNeverDecreasesUnderConcurrentAddsAndBackwardJumps(t *testing
 	var readings atomic.Int64
 	clock.OnNow = func(now time.Time) time.Time {
 		n := readings.Add(1)
-		// in nanoseconds: 8, 7, 6, ... 1, 16, 15, ...
+		// The time falls by a nanosecond for seven readings in a row, and then jumps ahead.
 		return now.Add(time.Duration(n - 2*(n%8)))
 	}
 	list := New[int](Options{ManualSweep: true, Clock: clock})

@@ -90,7 +90,7 @@ type errorList []error
 func (errorList) Error() string     { return "several" }
 func (l errorList) Unwrap() []error { return l }
 
-func TestErrNotParked_DoesNotMatchAFailureCausedByAnotherRejection(t *testing.T) {
+func TestErrNotParked_DoesNotMatchAFailureCausedByAnotherRequestsRejection(t *testing.T) {
 	detail := &fs.PathError{Op: "relay", Err: rejectionByAnotherList()}
 	for _, cause := range []error{detail, errorList{detail}} {
 		forEachIndirectFailure(t, cause, func(t *testing.T, out Outcome[int], _ bool) {
@@ -116,7 +116,7 @@ type panicsInIs struct{}
 func (panicsInIs) Error() string { return "broken" }
 func (panicsInIs) Is(error) bool { panic("in Is") }
 
-func TestReason_PreservesACauseThatIsNotARejection(t *testing.T) {
+func TestReason_ReturnsTheOriginalCauseIfItDoesNotMatchErrNotParked(t *testing.T) {
 	for _, cause := range []error{errors.New("cause"), ErrFull, panicsInIs{}} {
 		forEachIndirectFailure(t, cause, func(t *testing.T, out Outcome[int], causeIsReason bool) {
 			got := out.Reason()
@@ -135,7 +135,7 @@ func TestErrNotParked_IsPassedOnUnchangedByFailAndSend(t *testing.T) {
 	assert.Same(t, rejection, err)
 }
 
-func TestErrNotParked_MatchesARejectionCausedByAnotherRejection(t *testing.T) {
+func TestErrNotParked_MatchesARejectionCausedByAnotherRequestsRejection(t *testing.T) {
 	l, session := New[int](Options{}), new(Session)
 	session.End(rejectionByAnotherList())
 	ctx, cancel := context.WithCancelCause(t.Context())
@@ -160,7 +160,7 @@ func TestErrNotParked_FromSendEndsTheWaitAsSendFailed(t *testing.T) {
 	require.Equal(t, Stats{Added: 1, SendFailed: 1}, l.Stats())
 }
 
-func TestErrNotParked_DoesNotMatchIfSendReturnsTheCauseOfItsContext(t *testing.T) {
+func TestErrNotParked_DoesNotMatchASendCanceledByAnotherRequestsRejection(t *testing.T) {
 	l := New[int](Options{Capacity: 1})
 	ctx, cancel := context.WithCancelCause(t.Context())
 	out, err := l.Wait(ctx, 1, kit.MajorityOf3, func() error {

@@ -18,7 +18,7 @@ func (v *visitedError) Is(error) bool { v.visits++; return false }
 
 // The list checks whether a cause matches ErrNotParked. The cause may join one error per request,
 // so repeating the check for each request would take quadratic time.
-func TestReason_SharedCauseIsInspectedOnceForAllRequests(t *testing.T) {
+func TestFailAll_ChecksItsErrorForErrNotParkedOnceNotPerRequest(t *testing.T) {
 	const requests = 100
 	type lists struct {
 		list    *WaitingList[int]

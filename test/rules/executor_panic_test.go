@@ -94,8 +94,8 @@ func TestExecutor_ItsPanicPropagatesEvenIfTheCallbackAlsoPanics(t *testing.T) {
 	require.Zero(t, l.Stats().Running)
 }
 
-// The Executor panics after run has returned. If the callback panics and OnPanic is not set, run
-// never returns, so only the callback's panic occurs.
+// The Executor calls run, and then panics. Each panic must be counted once. In the row where the
+// callback panics without OnPanic, that panic leaves run, so the Executor never reaches its own.
 func TestExecutor_PanicAfterRunIsCountedOnce(t *testing.T) {
 	fails := func(Outcome[int]) { panic("callback") }
 	for _, c := range []struct {
@@ -180,7 +180,7 @@ func TestExecutor_ThatAlwaysPanicsDoesNotGrowTheStack(t *testing.T) {
 	require.LessOrEqual(t, len(depths), 2, "the stack grew with each panic; callbacks by stack depth: %v", depths)
 }
 
-func TestExecutor_StoredRunDoesNotKeepTheCallbackInMemoryAfterAPanicOrExit(t *testing.T) {
+func TestExecutor_ThatKeepsRunAfterAPanicOrGoexitDoesNotLeakTheCallback(t *testing.T) {
 	for _, unwind := range []func(){func() { panic("full") }, runtime.Goexit} {
 		for _, inOnEnd := range []bool{false, true} {
 			var kept []func()

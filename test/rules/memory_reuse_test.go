@@ -18,7 +18,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
-func TestWaitingList_KeepsEntriesAddedWhileAShardShrinks(t *testing.T) {
+func TestAdd_LosesNoEntryWhileTheListReleasesMemory(t *testing.T) {
 	l := New[int](Options{ManualSweep: true, Shards: 1})
 	const n = 200
 	for key := range n {
@@ -36,7 +36,7 @@ func TestWaitingList_KeepsEntriesAddedWhileAShardShrinks(t *testing.T) {
 
 var errEndedInBulk = errors.New("ended by the test")
 
-func TestWaitingList_StaysConsistentWhenManyScatteredEntriesEnd(t *testing.T) {
+func TestAck_InShuffledKeyOrderRemovesExactlyTheAckedEntries(t *testing.T) {
 	n, acked := quick.FullOrShort(14_000, 1400), quick.FullOrShort(4_097, 410)
 	list := New[int](Options{Shards: 1, ManualSweep: true})
 	for key := range n {
@@ -284,7 +284,7 @@ func newChurnModel(t *testing.T) *churnModel {
 	}
 }
 
-func TestWaitingList_AgreesWithModelAsItGrowsAndShrinks(t *testing.T) {
+func TestWaitingList_HoldsTheRightEntriesAsRandomCallsGrowAndShrinkIt(t *testing.T) {
 	c := newChurnModel(t)
 	list := New[int](Options{Shards: 1, Clock: c.clock, ManualSweep: true})
 	c.list = list
@@ -328,7 +328,7 @@ func TestWaitingList_AgreesWithModelAsItGrowsAndShrinks(t *testing.T) {
 	c.run(add, endFew, endMany)
 }
 
-func TestWatermarkList_AgreesWithModelAsItGrowsAndShrinks(t *testing.T) {
+func TestWatermarkList_HoldsTheRightEntriesAsRandomCallsGrowAndShrinkIt(t *testing.T) {
 	c := newChurnModel(t)
 	list := NewWatermarkList(0, Options{Clock: c.clock, ManualSweep: true})
 	c.list = list

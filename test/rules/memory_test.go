@@ -163,7 +163,7 @@ func (tracker payloadTracker) held() (names []string) {
 	return names
 }
 
-func TestMemory_CallbacksAreReleasedAtTheEndAndOtherDataAfterSettling(t *testing.T) {
+func TestMemory_EntryReleasesCallbacksWhenItEndsAndPayloadsWhenItSettles(t *testing.T) {
 	for _, ending := range endingsForMemoryTests() {
 		for _, wait := range []bool{true, false}[:quick.FullOrShort(2, 1)] {
 			tracker := payloadTracker{}

@@ -62,7 +62,7 @@ func TestOutbox_BatchStaysWithinMaxBatchBytes(t *testing.T) {
 	}
 }
 
-func TestOutbox_FullBacklogSkipsOnlyRemovedEntries(t *testing.T) {
+func TestOutbox_BeyondMaxBacklogSkipsOnlyMessagesWhoseEntriesAreGone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const backlog = 10
 		l := New[int](Options{MaxBacklog: backlog})
@@ -71,7 +71,7 @@ func TestOutbox_FullBacklogSkipsOnlyRemovedEntries(t *testing.T) {
 		addMessages(t, l, intsThrough(1, 100))
 		addMessages(t, l, []int{101}, longOnSettled)
 		ackByPeers1And2(l, append(intsThrough(1, 50), 101)...)
-		l.Ack(60, 3) // Peer 3 acks this message over another connection.
+		l.Ack(60, 3) // An ack over another connection must not make this loop skip the message.
 		assert.Equal(t, intsThrough(51, 101), loop.drain())
 
 		addMessages(t, l, []int{200})

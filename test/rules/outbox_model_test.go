@@ -156,7 +156,7 @@ func (m *outboxModel) read(loop *modelLoop) bool {
 	return batch != nil
 }
 
-func TestOutbox_AgreesWithModel(t *testing.T) {
+func TestOutbox_YieldsTheExpectedBatchesUnderRandomOperations(t *testing.T) {
 	seed := kit.Seed(t)
 	for history := range uint64(quick.FullOrShort(400, 20)) {
 		synctest.Test(t, func(t *testing.T) {

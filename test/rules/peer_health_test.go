@@ -32,7 +32,7 @@ func TestPeerHealth_FailuresCountsOnlyOutagesIncludingLateOnes(t *testing.T) {
 	}
 }
 
-func TestPeerHealth_LastErrorIsTheLatestOfAllShardsUntilPeerUp(t *testing.T) {
+func TestPeerHealth_LastErrorIsTheLatestNackAndIsClearedByPeerUp(t *testing.T) {
 	l := New[int](Options{TrackPeers: true, Timeout: time.Hour})
 	defer l.Close()
 	for key := range 100 {

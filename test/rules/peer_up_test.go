@@ -36,7 +36,7 @@ func TestPeerUp_UndoesPeerDownForParkedEntries(t *testing.T) {
 	kit.CheckCounters(t, f.WaitingList)
 }
 
-func TestPeerUp_ForgetsTheOnlyTrackedPeer(t *testing.T) {
+func TestPeers_IsEmptyAfterItsOnlyPeerGoesDownAndUp(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour, TrackPeers: true})
 	require.NoError(t, l.Add(1, All(1), kit.Ignore))
 	l.PeerDown(1, nil)

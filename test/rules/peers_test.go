@@ -71,7 +71,7 @@ func TestPeers_ThePeerThatIsAlwaysLastDoesNotLookSilent(t *testing.T) {
 	require.Equal(t, peerTotals{1: {100, 100}, 2: {100, 100}, 3: {100, 100}, 4: {100, 0}}, peerTotalsOf(f))
 }
 
-func TestPeers_PeerUpRemovesOnlyAPeerThatIsDown(t *testing.T) {
+func TestPeerUp_DiscardsAPeersCountersOnlyIfThePeerWasDown(t *testing.T) {
 	f := kit.NewKeyedFixture(Options{TrackPeers: true})
 	f.Park(t, "k", kit.Ignore)
 	f.PeerDown(1, kit.ErrTest)

@@ -79,7 +79,7 @@ func TestRetain_RetriesGetTheFirstOutcome(t *testing.T) {
 	}
 }
 
-func TestRetain_RetryRunsOnTheExecutor(t *testing.T) {
+func TestRetain_CallbackOfARetryRunsOnTheExecutor(t *testing.T) {
 	var run func()
 	f, got := kit.NewKeyedFixture(Options{Executor: func(submitted func()) { run = submitted }}), new(kit.Recorder[string])
 	require.NoError(t, f.Add("k", All(1), got.Record, Retain(retention)))
@@ -93,7 +93,7 @@ func TestRetain_RetryRunsOnTheExecutor(t *testing.T) {
 	require.Equal(t, first.Tally, got.TakeOne(t).Tally)
 }
 
-func TestRetain_OutcomeKeepsItsKeyButIsNotParked(t *testing.T) {
+func TestRetain_KeyOfARetainedOutcomeIsInUseButNotParked(t *testing.T) {
 	f := kit.NewKeyedFixture(Options{})
 	retainSucceeded(t, f, "k")
 	require.ErrorIs(t, f.Add("k", kit.MajorityOf3, kit.Ignore), ErrDuplicateKey)
@@ -111,7 +111,7 @@ func TestRetain_OutcomeKeepsItsKeyButIsNotParked(t *testing.T) {
 	require.Equal(t, EndReached, retry(t.Context(), f, "k").End)
 }
 
-func TestRetain_OutcomeStaysUntilASweep(t *testing.T) {
+func TestRetain_ExpiredOutcomeStaysUntilTheNextSweep(t *testing.T) {
 	f := kit.NewKeyedFixture(kit.ManualSweepOptions)
 	retainSucceeded(t, f, "k")
 	f.Clock.Advance(time.Hour)
@@ -232,7 +232,7 @@ func TestRetain_IsIgnoredInAWaitThatJoins(t *testing.T) {
 	})
 }
 
-func TestRetain_ReturnedCountsLeaveOutAnEntryWithoutRequests(t *testing.T) {
+func TestRetain_SweepAndOtherCallsDoNotCountAnEntryWhoseRequestsHaveLeft(t *testing.T) {
 	for name, end := range map[string]func(*kit.KeyedFixture) int{
 		"AckBatch": func(f *kit.KeyedFixture) int { f.Ack("k", 1); return f.AckBatch([]string{"k"}, 2) },
 		"PeerDown": func(f *kit.KeyedFixture) int { f.Nack("k", 1, nil); return f.PeerDown(2, nil) },

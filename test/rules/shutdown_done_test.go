@@ -117,7 +117,7 @@ func TestDone_WaitsForTheSweepWhoseExecutorHasNotReturned(t *testing.T) {
 	})
 }
 
-func TestDone_WaitsForTheFunctionOfAnExpiredTimer(t *testing.T) {
+func TestDone_WaitsForASweepWhoseTimerHasAlreadyFired(t *testing.T) {
 	clock := kit.NewHookedClock()
 	l := New[int](Options{Clock: clock})
 	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore))

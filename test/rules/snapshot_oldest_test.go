@@ -95,7 +95,7 @@ func TestOldest_SortsByAgeWhenNewEntriesReuseMemory(t *testing.T) {
 }
 
 // A list cannot tell times apart that are more than 292 years after it first read its clock.
-func TestOldest_IncludesEntriesAddedAfter292Years(t *testing.T) {
+func TestOldest_IncludesEntriesAddedAfterTheListsAgeOverflowsADuration(t *testing.T) {
 	clock := NewFakeClock(kit.StartTime)
 	l := New[int](Options{Clock: clock})
 	require.NoError(t, l.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(Forever)))

@@ -203,7 +203,7 @@ func TestAll_DoesNotKeepCallbacksOfEndedRequestsInMemory(t *testing.T) {
 	})
 }
 
-func TestAll_AllocatesItsBufferOnceAndOldestCopiesFewEntries(t *testing.T) {
+func TestAllAndOldest_StayWithinTheirAllocationLimits(t *testing.T) {
 	if quick.UnderRace() {
 		t.Skip("measured without the race detector")
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/waitlist-go/waitlist/internal/kit"
 )
 
-func TestStats_OneCounterPerEnd(t *testing.T) {
+func TestStats_CountsEachEndInItsOwnCounter(t *testing.T) {
 	counters := map[End]string{
 		EndReached: "Reached", EndCompleted: "Completed", EndTimedOut: "TimedOut", EndUnreachable: "Unreachable",
 		EndFailed: "Failed", EndTruncated: "Truncated", EndSession: "SessionEnded", EndCanceled: "Canceled", EndSendFailed: "SendFailed", EndClosed: "Closed",

@@ -110,7 +110,7 @@ func TestSweepInterval_DefaultsToOneMillisecondOnTheSystemClock(t *testing.T) {
 
 // Two deadlines are a nanosecond apart. The second request must expire exactly one SweepInterval
 // after the first.
-func TestSweepInterval_SeparatesSweepsOnTheSystemClock(t *testing.T) {
+func TestSweepInterval_IsTheMinimumTimeBetweenSweepsOnTheSystemClock(t *testing.T) {
 	for _, clock := range []Clock{nil, SystemClock()} {
 		for interval, want := range map[time.Duration]time.Duration{0: time.Millisecond, time.Second: time.Second} {
 			synctest.Test(t, func(t *testing.T) {

@@ -303,7 +303,7 @@ func TestTimer_ConcurrentAddsArmItForTheEarlierDeadline(t *testing.T) {
 }
 
 // Under -race, this test also detects any state that the two sweeps share without a lock.
-func TestTimer_ConcurrentEarlyFiringsKeepTheDeadline(t *testing.T) {
+func TestTimer_RequestExpiresOnTimeAfterConcurrentEarlyFirings(t *testing.T) {
 	clock := kit.NewHookedClock()
 	list := New[int](Options{Clock: clock, Shards: 1})
 	require.NoError(t, list.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(time.Hour)))

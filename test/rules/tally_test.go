@@ -115,11 +115,11 @@ func TestTally_EndIsZeroForARequestThatLeavesItsEntryEarly(t *testing.T) {
 
 func TestTally_StringPutsAMultilineErrorOnOneLine(t *testing.T) {
 	l := New[int](Options{Timeout: time.Hour})
-	require.NoError(t, l.Add(1, All(1, 2, 3), func(out Outcome[int]) {
-		require.Equal(t, "3 of {1 2 3}: acked [1], 2 refused (disk full; log full)", out.Tally.String())
-	}))
+	var got kit.Recorder[int]
+	require.NoError(t, l.Add(1, All(1, 2, 3), got.Record))
 	l.Ack(1, 1)
 	l.Nack(1, 2, errors.Join(errors.New("disk full"), errors.New("log full")))
+	require.Equal(t, "3 of {1 2 3}: acked [1], 2 refused (disk full; log full)", got.TakeOne(t).Tally.String())
 }
 
 func TestTally_IteratorsStopAtBreak(t *testing.T) {
@@ -227,7 +227,7 @@ func TestTally_CountsResponsesOfMoreThan64Members(t *testing.T) {
 	}
 }
 
-func TestTally_AfterConcurrentAcksHasExactlyTheQuorumAndItsPayloads(t *testing.T) {
+func TestTally_HasOnlyTheConcurrentAcksThatMetTheQuorum(t *testing.T) {
 	for name, peers := range map[string][]PeerID{"three members": {1, 2, 3}, "many members": kit.PeerRange(0, 70)} {
 		t.Run(name, func(t *testing.T) {
 			need := 2

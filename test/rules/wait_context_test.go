@@ -288,7 +288,7 @@ func TestWait_TimesOutIfItsContextStaysLivePastItsDeadline(t *testing.T) {
 
 // The context's deadline is in 1 s, but the context never ends. The Wait must time out after a
 // further Options.Timeout of 2 s, even if its entry has a later deadline.
-func TestWait_WithAnOverdueContextTimesOutRegardlessOfTheEntrysDeadline(t *testing.T) {
+func TestWait_WhoseContextOutlivesItsDeadlineTimesOutEvenIfTheEntryIsDueLater(t *testing.T) {
 	for name, c := range map[string]struct {
 		opts                      []AddOption
 		joins, extend, entryStays bool

@@ -76,7 +76,7 @@ func TestAdvance_HandsExcessCallbacksToAGoroutine(t *testing.T) {
 const drainLimit = 256
 
 // Each callback adds and completes another request, so the queue of callbacks never empties.
-func TestAdvance_RunsItsOwnCallbacksAndAtMost256Others(t *testing.T) {
+func TestAdvance_RunsItsOwnCallbacksAndAtMost256OfOtherCallers(t *testing.T) {
 	for _, own := range []int{1, 10, 1000} {
 		synctest.Test(t, func(t *testing.T) {
 			w := NewWatermarkList[int](0, kit.ManualSweepOptions)
@@ -152,7 +152,7 @@ func TestAdvance_ReturnsInBoundedTimeDespiteABacklogOfSlowCallbacks(t *testing.T
 }
 
 // Indexes 2 and 3 are reached during the callback of index 1, so their callbacks are queued.
-func TestAdvance_QueuedCallbacksUseTheExecutorAndWaitedExcludesQueueTime(t *testing.T) {
+func TestAdvance_FromACallbackUsesTheExecutorAndReportsExactWaitTimesToOnEnd(t *testing.T) {
 	clock, runs := NewFakeClock(kit.StartTime), 0
 	var waited []time.Duration
 	w := NewWatermarkList(0, Options{
@@ -463,7 +463,7 @@ func isOnCallStack(name string) bool {
 // A callback exits the temporary goroutine while a concurrent Advance is ending many Waits. That
 // Advance may find a long queue of callbacks, which the replacement goroutine has not started to
 // run yet. The Advance must still run at most drainLimit of them.
-func TestAdvance_DoesNotInheritAllQueuedCallbacksAfterAGoexit(t *testing.T) {
+func TestAdvance_RunsAtMost256CallbacksOfOtherCallersEvenAfterAGoexit(t *testing.T) {
 	many, chain := quick.FullOrShort(2000, drainLimit+50), drainLimit+10
 	for range kit.Rounds(5) {
 		w := NewWatermarkList[int](0, kit.ManualSweepOptions)

@@ -144,7 +144,7 @@ func TestWatermarkList_UsesBoundedMemoryPerRequestAndFreesItWhenEmpty(t *testing
 	}
 }
 
-func TestWatermarkList_FreesMemoryWhileAFewScatteredRequestsStayParked(t *testing.T) {
+func TestWatermarkList_FreesMemoryEvenIfAFewRequestsStayParked(t *testing.T) {
 	if quick.UnderRace() {
 		t.Skip("the race detector changes heap sizes")
 	}
@@ -198,7 +198,7 @@ func TestWatermarkList_MemoryDoesNotGrowIfAMemberNeverAcks(t *testing.T) {
 
 // A later callback of the same Advance may block for a long time. Meanwhile, the variables that
 // earlier callbacks have captured must not stay in memory.
-func TestAdvance_ReleasesEachCallbackOnceItHasRun(t *testing.T) {
+func TestAdvance_DoesNotKeepAFinishedCallbackInMemory(t *testing.T) {
 	w := NewWatermarkList[uint64](0, Options{Timeout: time.Hour})
 	park := func(index uint64) weak.Pointer[[1 << 16]byte] {
 		captured := new([1 << 16]byte)

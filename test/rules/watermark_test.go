@@ -453,8 +453,8 @@ func TestAdvance_ConcurrentCallsCountEachCompletedRequestOnce(t *testing.T) {
 	require.EqualValues(t, 2*each, w.Stats().Reached)
 	kit.CheckCounters(t, w)
 
-	// Above, Add itself completed any request whose index was already reached. If all requests are
-	// parked first, the results of Advance add up exactly.
+	// In the first part, an Add at a reached index completed its own request, which no Advance
+	// counted. Now park all requests first, so the results of Advance must sum to their number.
 	counted.Store(0)
 	for i := range each {
 		kit.ParkAt(t, w, kit.Ignore, 2*each+1+i)

@@ -18,27 +18,27 @@ func ledgerWithOneRequest() (*ledger, *request, waitlist.Stats) {
 
 func recordReached(r *request) { r.recordOutcome(waitlist.EndReached, nil, nil, waitlist.Tally{}) }
 
-func TestLedger_AcceptsACorrectList(t *testing.T) {
+func TestSoakLedger_AcceptsACorrectList(t *testing.T) {
 	l, r, stats := ledgerWithOneRequest()
 	recordReached(r)
 	require.NoError(t, l.compare(stats, false))
 	require.NoError(t, l.err)
 }
 
-func TestLedger_DetectsARequestThatEndsTwice(t *testing.T) {
+func TestSoakLedger_DetectsARequestThatEndsTwice(t *testing.T) {
 	l, r, _ := ledgerWithOneRequest()
 	recordReached(r)
 	recordReached(r)
 	require.ErrorContains(t, l.err, "ended 2 times")
 }
 
-func TestLedger_DetectsARequestThatNeverEnds(t *testing.T) {
+func TestSoakLedger_DetectsARequestThatNeverEnds(t *testing.T) {
 	l, _, stats := ledgerWithOneRequest()
 	require.ErrorContains(t, l.compare(stats, false), "Stats counts 1 requests as reached, but 0 received that outcome")
 	require.ErrorContains(t, l.compare(waitlist.Stats{Added: 1}, false), "requests parked and ended")
 }
 
-func TestLedger_DetectsAnOutcomeForARejectedRequest(t *testing.T) {
+func TestSoakLedger_DetectsAnOutcomeForARejectedRequest(t *testing.T) {
 	l := &ledger{violations: newViolations(), totals: &totals{}}
 	r := &request{ledger: l}
 	r.recordReturn(waitlist.ErrNotParked)
@@ -46,14 +46,14 @@ func TestLedger_DetectsAnOutcomeForARejectedRequest(t *testing.T) {
 	require.ErrorContains(t, l.err, "was rejected, but also ended")
 }
 
-func TestLedger_DetectsACallbackAfterDone(t *testing.T) {
+func TestSoakLedger_DetectsACallbackAfterDone(t *testing.T) {
 	l, r, _ := ledgerWithOneRequest()
 	l.doneClosed.Store(true)
 	recordReached(r)
 	require.ErrorContains(t, l.err, "after Done")
 }
 
-func TestCallTracker_DetectsMoreOutcomesThanTheCallReported(t *testing.T) {
+func TestSoakCallTracker_DetectsMoreOutcomesThanTheCallReported(t *testing.T) {
 	c := &callTracker{violations: newViolations()}
 	c.trackCount(waitlist.EndFailed, func(c *trackedCall) int {
 		c.recordOutcome(waitlist.EndFailed)
@@ -62,13 +62,13 @@ func TestCallTracker_DetectsMoreOutcomesThanTheCallReported(t *testing.T) {
 	require.ErrorContains(t, c.err, "ended 0 requests as failed, but 1 received that outcome")
 }
 
-func TestCallTracker_CountsAReportedEndWithoutAnOutcomeAsPending(t *testing.T) {
+func TestSoakCallTracker_CountsAReportedEndWithoutAnOutcomeAsPending(t *testing.T) {
 	c := &callTracker{violations: newViolations()}
 	c.trackBool(waitlist.EndCompleted, func(*trackedCall) bool { return true })
 	require.EqualValues(t, 1, c.pending.Load())
 }
 
-func TestCallTracker_DetectsAnOutcomeWithTheWrongEnd(t *testing.T) {
+func TestSoakCallTracker_DetectsAnOutcomeWithTheWrongEnd(t *testing.T) {
 	c := &callTracker{violations: newViolations()}
 	c.trackBool(waitlist.EndCompleted, func(c *trackedCall) bool {
 		c.recordOutcome(waitlist.EndFailed)
@@ -77,7 +77,7 @@ func TestCallTracker_DetectsAnOutcomeWithTheWrongEnd(t *testing.T) {
 	require.ErrorContains(t, c.err, "should end requests as completed ended one as failed")
 }
 
-func TestLedger_DetectsAnUnreachableRequestWithoutACause(t *testing.T) {
+func TestSoakLedger_DetectsAnUnreachableRequestWithoutACause(t *testing.T) {
 	l, r, _ := ledgerWithOneRequest()
 	r.recordOutcome(waitlist.EndUnreachable, waitlist.ErrUnreachable, nil, waitlist.Tally{})
 	require.ErrorContains(t, l.err, "cause")

@@ -20,8 +20,8 @@ import (
 
 var jointForAllocs = AllOf(Weighted(2, map[PeerID]uint64{1: 1, 2: 1, 3: 2}), Majority(1, 2, 3))
 
-// The TestClaim tests check the docs' claims about allocations and heap sizes.
-func TestClaim_RequestAllocatesNothing(t *testing.T) {
+// The tests in this file check the docs' claims about allocations and heap sizes.
+func TestMemory_RequestAllocatesNothing(t *testing.T) {
 	if quick.UnderRace() {
 		t.Skip("the race detector allocates")
 	}
@@ -91,7 +91,7 @@ func TestClaim_RequestAllocatesNothing(t *testing.T) {
 	}
 }
 
-func TestClaim_WaitAllocatesNothing(t *testing.T) {
+func TestMemory_WaitAllocatesNothing(t *testing.T) {
 	if quick.UnderRace() {
 		t.Skip("the race detector allocates")
 	}
@@ -140,7 +140,7 @@ func TestClaim_WaitAllocatesNothing(t *testing.T) {
 	require.NoError(t, w.Close())
 }
 
-func TestClaim_WaitThatIsNeverParkedAllocatesAtMostOnce(t *testing.T) {
+func TestMemory_WaitThatIsNeverParkedAllocatesAtMostOnce(t *testing.T) {
 	if quick.UnderRace() {
 		t.Skip("the race detector allocates")
 	}
@@ -174,7 +174,7 @@ func heapPerList[L io.Closer](t *testing.T, n int, newList func() L) int64 {
 }
 
 // An empty list must be small, whether it is new or has held many requests.
-func TestClaim_HeapOfAnIdleList(t *testing.T) {
+func TestMemory_HeapOfAnIdleListStaysWithinItsLimit(t *testing.T) {
 	if quick.UnderRace() || strconv.IntSize != 64 {
 		t.Skip("the sizes apply to 64-bit platforms, without the race detector")
 	}
@@ -231,7 +231,7 @@ func TestClaim_HeapOfAnIdleList(t *testing.T) {
 	}
 }
 
-func TestClaim_HeapPerParkedEntry(t *testing.T) {
+func TestMemory_HeapPerParkedEntryStaysWithinItsLimit(t *testing.T) {
 	if quick.UnderRace() {
 		t.Skip("measured without the race detector")
 	}
