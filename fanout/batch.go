@@ -59,13 +59,13 @@ func Batch[P comparable](ctx context.Context, g *Group[P], n int, replicas func(
 	b.placement = newPlacement(b.n)
 	defer b.release()
 	if settled := opts.Settled; settled != nil {
-		b.settled = func(err error) { settled(b.allItems(), err) }
+		b.settledCallback = func(err error) { settled(b.allItems(), err) }
 	}
 	if rpc == nil {
-		return b.settleUnsent(b.rejectAll(invalidOption("rpc is nil")))
+		return b.endUnsent(b.rejectAll(invalidOption("rpc is nil")))
 	}
 	if sent, err := b.send(n, replicas, zoning[P]{}); !sent {
-		return b.settleUnsent(err)
+		return b.endUnsent(err)
 	}
 	return b.wait()
 }
@@ -83,7 +83,7 @@ func (b *batch[P]) invoke(ctx context.Context, l *leg[P, results[struct{}]]) (re
 func (b *batch[P]) inspect(*results[struct{}])                  {}
 func (b *batch[P]) observeItems(*results[struct{}]) itemResults { return itemResults{} }
 
-// allItems returns the replies for Settled. The flight has ended, and all RPCs have returned.
+// allItems returns the replies for Settled. The flight has concluded, and all RPCs have returned.
 func (b *batch[P]) allItems() []Reply[P, []int] {
 	if !b.sent() {
 		return nil

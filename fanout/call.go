@@ -206,13 +206,13 @@ func Call[P comparable, T any](ctx context.Context, g *Group[P], peers []P,
 	c.classify, c.cancelUnused, c.adaptive = opts.Classify, opts.CancelUnused, opts.Adaptive
 	c.linger.period = opts.Linger
 	if settled := opts.Settled; settled != nil {
-		c.settled = func(err error) { settled(c.allReplies(), err) }
+		c.settledCallback = func(err error) { settled(c.allReplies(), err) }
 	}
 	if opts.Equal != nil {
 		c.agreement = &agreement[T]{equal: opts.Equal, turn: make(chan struct{}, 1)}
 	}
 	if err := c.send(peers, &opts); err != nil {
-		return nil, c.settleUnsent(err)
+		return nil, c.endUnsent(err)
 	}
 	err := c.wait()
 	c.awaitEqualAfterLinger()

@@ -16,10 +16,9 @@ func (f *flight[P, T]) elapsed() time.Duration {
 
 func (f *flight[P, T]) timedOut() bool { return f.elapsed() >= f.group.timeout }
 
-// timeLeft returns the time until the Timeout or the deadline of ctx, whichever is earlier. now is
-// the time since the start of the call.
-func (f *flight[P, T]) timeLeft(now time.Duration) time.Duration {
-	left := f.group.timeout - now
+// timeLeft returns the time until the Timeout or the deadline of ctx, whichever is earlier.
+func (f *flight[P, T]) timeLeft(callAge time.Duration) time.Duration {
+	left := f.group.timeout - callAge
 	if !f.callerDeadline.IsZero() && f.group.realTime {
 		if until := time.Until(f.callerDeadline); until > 0 { // otherwise see callerExpired
 			left = min(left, until)

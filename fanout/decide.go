@@ -98,7 +98,7 @@ func (f *flight[P, T]) interrupt(err *Error) {
 // once.
 func (f *flight[P, T]) commit() {
 	f.mu.Lock()
-	if f.phase.Load() == ended {
+	if f.phase.Load() == concluded {
 		f.mu.Unlock()
 		return
 	}

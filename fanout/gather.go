@@ -112,7 +112,7 @@ func Gather[P comparable, T any](ctx context.Context, g *Group[P], n int, replic
 	c.reported, c.placement = c.n, newPlacement(c.n)
 	c.classify, c.cancelUnused, c.adaptive, c.hedge = opts.Classify, opts.CancelUnused, opts.Adaptive, opts.Hedge
 	if settled := opts.Settled; settled != nil {
-		c.settled = func(err error) {
+		c.settledCallback = func(err error) {
 			// Wait until the caller's items are built. They are made from the results, which
 			// Settled may recycle.
 			c.reporting.Wait()
@@ -136,7 +136,7 @@ func Gather[P comparable, T any](ctx context.Context, g *Group[P], n int, replic
 		c.dropValues()
 	}
 	if !sent {
-		err = c.settleUnsent(rejection)
+		err = c.endUnsent(rejection)
 	}
 	return items, err
 }
@@ -203,7 +203,7 @@ func (g *gather[P, T]) observeItems(got *results[T]) (o itemResults) {
 	return o
 }
 
-// report returns the caller's items, as flight.replies does for a Call. The flight has ended.
+// report returns the caller's items, as flight.replies does for a Call. The flight has concluded.
 func (g *gather[P, T]) report() []Item[P, T] {
 	size := 0
 	for i := range g.items {

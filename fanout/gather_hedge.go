@@ -78,7 +78,7 @@ func (h *hedgedItems[P, T]) startLocked() {
 			if c.Serving {
 				items = min(h.usual, len(l.load.items))
 			}
-			h.callLocked(int(c.Peer), queue{end: items, len: items}, noQueue, AttemptProbe)
+			h.callLocked(int(c.Peer), queueExtent{end: items, len: items}, anyItem, AttemptProbe)
 		}
 	}
 	h.sendLocked(h.peersWithItems(neededQueue), AttemptFirst)

@@ -22,15 +22,18 @@ const (
 	neededQueue                  // a first choice or a replacement
 )
 
+// anyItem is the kind to send from if the items need not be queued. Every item is that urgent.
+const anyItem = noQueue
+
 func (k queueKind) asUrgentAs(other queueKind) bool { return k >= other }
 
-// queue describes the items that wait for a peer. It does not store them. The items are those among
-// the first end items of the peer's load whose replicas are marked with the queue's kind, so they
-// stay in ascending order.
+// queueExtent says where to find the items of one queue of a peer. A queue is not stored as a list:
+// an item is put on it by setting replica.queued. Its items are those so marked among the first end
+// items of the peer's load, so they stay in ascending order.
 //
 // len is only an upper bound of their number, because an item that is decided leaves the queue
 // without updating len.
-type queue struct{ end, len int }
+type queueExtent struct{ end, len int }
 
 // peerState is the state of one peer in a hedged Gather.
 type peerState struct {
@@ -38,15 +41,14 @@ type peerState struct {
 	// is set if any item avoids the peer.
 	*adaptive.Candidate
 
-	queues  [neededQueue + 1]queue // by kind
-	rpcs    int                    // started so far
-	awaited int                    // those of the RPCs whose response has not been counted
+	queues  [neededQueue + 1]queueExtent // by kind
+	rpcs    int                          // started so far
+	awaited int                          // those of the RPCs whose response has not been counted
 	down    bool
 	tallied bool // the list's tally has a success or a failure of the peer
 }
 
-// sendable reports whether the nth item of peer i can be sent from a queue of that kind. With
-// noQueue, the item need not be queued.
+// sendable reports whether the nth item of peer i can be sent from a queue of that kind.
 func (h *hedgedItems[P, T]) sendable(i, nth int, kind queueKind) bool {
 	it, r := &h.items[h.loads[i].items[nth]], &h.replicas[h.loads[i].replicas[nth]]
 	unsent := int(r.leg) == i // the peer's original leg still holds the replica
@@ -102,17 +104,17 @@ func (h *hedgedItems[P, T]) sendLocked(peers set, why Attempt) {
 		if p := &h.peers[i]; p.rpcs == maxRPCs-1 {
 			// This is the peer's last RPC, so it takes all open and unsent items, queued or not.
 			all := len(h.loads[i].items)
-			h.callLocked(i, queue{end: all, len: all}, noQueue, why)
+			h.callLocked(i, queueExtent{end: all, len: all}, anyItem, why)
 		} else {
 			h.callLocked(i, p.queues[kind], kind, why)
-			p.queues[kind] = queue{}
+			p.queues[kind] = queueExtent{}
 		}
 	}
 }
 
 // callLocked splits a leg off the original leg of peer i, with the sendable items of a queue, and
 // makes the RPC of the new leg. There must be at least one such item.
-func (h *hedgedItems[P, T]) callLocked(i int, q queue, kind queueKind, why Attempt) {
+func (h *hedgedItems[P, T]) callLocked(i int, q queueExtent, kind queueKind, why Attempt) {
 	original := &h.legs[i]
 	l := &leg[P, results[T]]{
 		name: original.name, id: original.id, record: original.record, peer: original.peer,

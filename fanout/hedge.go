@@ -72,13 +72,12 @@ func (f *flight[P, T]) after(d time.Duration, stepLocked func()) {
 	}))
 }
 
-// armHedgeLocked schedules the next tick of the hedge timer. now is the time since the start of the
-// call.
-func (f *flight[P, T]) armHedgeLocked(now time.Duration) {
+// armHedgeLocked schedules the next tick of the hedge timer.
+func (f *flight[P, T]) armHedgeLocked(callAge time.Duration) {
 	h := f.hedging
 	h.ticking = true
 	if f.adaptive {
-		f.after(adaptive.Wait(h.delay, now, f.timeLeft(now)), f.hedgeLocked)
+		f.after(adaptive.Wait(h.delay, callAge, f.timeLeft(callAge)), f.hedgeLocked)
 	} else if h.delay != waitlist.Forever {
 		f.after(h.delay, f.hedgeLocked)
 	}
@@ -87,10 +86,10 @@ func (f *flight[P, T]) armHedgeLocked(now time.Duration) {
 // hedgeLocked handles one tick of the hedge timer. It sends a hedge if one would help and is
 // admitted.
 func (f *flight[P, T]) hedgeLocked() {
-	h, now := f.hedging, f.elapsed()
+	h, callAge := f.hedging, f.elapsed()
 	var picks set
 	if f.adaptive {
-		picks = f.adaptiveHedgeLocked(now)
+		picks = f.adaptiveHedgeLocked(callAge)
 	} else {
 		picks = h.planner.planHedgeLocked().picks
 		if picks == nil {
@@ -102,7 +101,7 @@ func (f *flight[P, T]) hedgeLocked() {
 		f.group.hedges.sent.Add(1)
 		h.planner.sendLocked(picks, AttemptHedge)
 	}
-	f.armHedgeLocked(now)
+	f.armHedgeLocked(callAge)
 }
 
 // endHedgingLocked stops the timers, and records in the group how the call went. The RPCs that were

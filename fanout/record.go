@@ -52,7 +52,7 @@ func (f *flight[P, T]) track(l *leg[P, T], a *observation) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	t := &r.totals
-	if !a.silent {
+	if !a.noResponse {
 		t.Answers++
 	}
 	switch a.finding {
@@ -70,7 +70,7 @@ func (f *flight[P, T]) track(l *leg[P, T], a *observation) {
 	// deadline lowers the measured mean. If the caller's deadline ended the RPC sooner than that,
 	// the timeout is no evidence against the peer.
 	const tail = 3
-	if byCaller := a.overdue && l.calledAt+a.took < f.group.timeout; byCaller && a.took < max(tail*t.Latency, r.canceledAfter) {
+	if byCaller := a.pastDeadline && l.calledAt+a.took < f.group.timeout; byCaller && a.took < max(tail*t.Latency, r.canceledAfter) {
 		t.Evidence.Canceled++ // the caller was impatient
 		return
 	}
@@ -87,7 +87,7 @@ func (r *record) weighLocked(a *observation, first, probe bool) {
 	switch {
 	case a.finding == noEvidence:
 		e.Canceled++
-	case a.silent && a.finding == faulty:
+	case a.noResponse && a.finding == faulty:
 		e.Timeouts++
 	default:
 		e.Responses++
@@ -117,7 +117,7 @@ func (r *record) weighLocked(a *observation, first, probe bool) {
 			blamed, e.LastBlame = float64(a.itemBlames)/float64(a.items), a.lastBlame
 		}
 	}
-	if !a.silent {
+	if !a.noResponse {
 		e.BeatenInARow = window.Durations{}
 	}
 	e.Failures += math.Ceil(failed)
@@ -172,12 +172,12 @@ func (rs *records) sweep() {
 // observation is what an RPC that has returned shows about its peer. TrackPeers, Adaptive and
 // MaxInFlight read it.
 type observation struct {
-	finding finding
-	failure error // nil after a success
-	class   waitlist.Class
-	overdue bool // it failed after the call's deadline
-	silent  bool // it timed out, by that deadline or its own
-	took    time.Duration
+	finding      finding
+	failure      error // nil after a success
+	class        waitlist.Class
+	pastDeadline bool // it failed after the call's deadline
+	noResponse   bool // it timed out, by that deadline or its own
+	took         time.Duration
 	itemResults
 }
 

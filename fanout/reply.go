@@ -16,7 +16,7 @@ type Reply[P comparable, T any] struct {
 	Used  bool // the call succeeded, and this reply is part of its quorum
 }
 
-// replies returns the caller's replies in order of arrival. The flight has ended.
+// replies returns the caller's replies in order of arrival. The flight has concluded.
 func (f *flight[P, T]) replies() []Reply[P, T] {
 	if f.counted == 0 {
 		return nil
@@ -36,7 +36,7 @@ func (f *flight[P, T]) replies() []Reply[P, T] {
 	return slices.DeleteFunc(replies, func(r Reply[P, T]) bool { return !r.Used })
 }
 
-// allReplies returns the replies for Settled. The flight has ended, and all RPCs have returned.
+// allReplies returns the replies for Settled. The flight has concluded, and all RPCs have returned.
 func (f *flight[P, T]) allReplies() []Reply[P, T] {
 	if !f.sent() {
 		return nil

@@ -127,12 +127,12 @@ func (f *flight[P, T]) assessError(err error, wasCanceled bool, a *rpcRun) {
 	if !inTime && !f.observed() {
 		return
 	}
-	a.overdue = !inTime && (f.rpcsExpired() || f.timedOut())
+	a.pastDeadline = !inTime && (f.rpcsExpired() || f.timedOut())
 	// A canceled RPC may return any cause, so its DeadlineExceeded does not show a timeout.
-	a.silent = a.overdue || !wasCanceled && errors.Is(err, context.DeadlineExceeded)
+	a.noResponse = a.pastDeadline || !wasCanceled && errors.Is(err, context.DeadlineExceeded)
 	counted := failed
 	switch {
-	case a.overdue:
+	case a.pastDeadline:
 		a.finding = faulty
 	case wasCanceled:
 		counted = excused
@@ -152,7 +152,7 @@ func (f *flight[P, T]) classOf(err error) waitlist.Class {
 	return f.classify(err)
 }
 
-// finish counts the result of an RPC, and settles the flight after its last straggler.
+// finish counts the result of an RPC, and retires the flight after its last straggler.
 func (f *flight[P, T]) finish(l *leg[P, T], a *rpcRun) {
 	if a.crashing {
 		return // the caller must not go on as if the panic had been handled
@@ -161,7 +161,7 @@ func (f *flight[P, T]) finish(l *leg[P, T], a *rpcRun) {
 	if a.err != nil { // user code has panicked or exited
 		failure, a.finding = a.err, faulty
 		if !a.returned {
-			l.err, a.silent = a.err, true
+			l.err, a.noResponse = a.err, true
 			l.cancel(context.Canceled)
 		}
 		if f.counting() {
@@ -195,7 +195,7 @@ func (f *flight[P, T]) finish(l *leg[P, T], a *rpcRun) {
 		f.agreement.endTurn()
 	}
 	lastStraggler := false
-	if f.phase.Load() == ended {
+	if f.phase.Load() == concluded {
 		l.record.stragglers.Add(-1)
 		f.dropValueLocked(l)
 		f.holdForSettledLocked()

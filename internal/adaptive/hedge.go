@@ -85,8 +85,8 @@ func (p *Peer) hedgeTook(took time.Duration) { p.hedgeCost += (took - p.hedgeCos
 // Overdue reports whether a call has waited long enough for this peer to ask a spare for a
 // rescue. The wait must be well beyond both the hedge delay and the peer's lowest latency
 // [far-shard].
-func (p *Peer) Overdue(delay, waited time.Duration) bool {
-	return waited/overdueAfter >= max(delay, p.lowest)
+func (p *Peer) Overdue(delay, callAge time.Duration) bool {
+	return callAge/overdueAfter >= max(delay, p.lowest)
 }
 
 // AcceptsRescue reports whether the peer accepts a hedge outside the budget. The peer accepts if
@@ -95,7 +95,7 @@ func (p *Peer) Overdue(delay, waited time.Duration) bool {
 //
 // For example, if a peer's lowest latency is 1 ms and it now takes 103 ms, its queueing time is
 // taken to be 103 - 3 × 1 = 100 ms. It accepts once the call has waited 6 × 100 ms.
-func (p *Peer) AcceptsRescue(waited, typical time.Duration) bool {
+func (p *Peer) AcceptsRescue(callAge, typical time.Duration) bool {
 	queue := max(p.Cost(typical), p.hedgeCost) - noQueue*p.lowest
-	return waited >= rescueAfter*queue
+	return callAge >= rescueAfter*queue
 }

@@ -60,11 +60,11 @@ func (p *Pacer) Delay() (delay time.Duration, learned bool) {
 	return min(cmp.Or(p.slowest(tail)*11/10, firstDelay), p.Typical()*5/2), p.successes >= tail
 }
 
-// Wait returns the time until a call next tries to hedge. waited is the time since the call
+// Wait returns the time until a call next tries to hedge. callAge is the time since the call
 // started, and left is the time until its deadline.
 //
-// The result leaves most of the remaining time to the hedge. It grows with waited, which bounds the
+// The result leaves most of the remaining time to the hedge. It grows with callAge, which bounds the
 // work for a call whose hedges keep being denied.
-func Wait(delay, waited, left time.Duration) time.Duration {
-	return min(max(delay, waited/8), max(left/3, resolution))
+func Wait(delay, callAge, left time.Duration) time.Duration {
+	return min(max(delay, callAge/8), max(left/3, resolution))
 }

@@ -104,7 +104,7 @@ func (p *Peer) Failed(rpc RPC) { p.cost, p.Serving = min(2*max(p.cost, rpc.Typic
 // [hung-beside-far, after-outage].
 func (p *Peer) Denied(rpc RPC) {
 	p.retest.observe(rpc)
-	if p.silentSince(rpc) {
+	if !p.Overtook(rpc.Call) {
 		p.Failed(rpc)
 	}
 }
@@ -114,7 +114,7 @@ func (p *Peer) Denied(rpc RPC) {
 func (p *Peer) Unanswered(rpc RPC) {
 	p.retest.observe(rpc)
 	p.lost, p.Serving = p.lost || !rpc.Backup, false
-	if cost := p.Cost(rpc.Typical); !p.silentSince(rpc) {
+	if cost := p.Cost(rpc.Typical); p.Overtook(rpc.Call) {
 		if rpc.Backup && rpc.Took > p.hedgeCost {
 			p.hedgeTook(min(rpc.Took, maxCost))
 		}
@@ -122,11 +122,6 @@ func (p *Peer) Unanswered(rpc RPC) {
 		p.cost = min(2*cost, maxCost)
 	}
 }
-
-// silentSince reports whether the peer has not responded to any call later than that of rpc. If the
-// peer has responded to a later call, the request is slow and the peer is not [bursts-1of3,
-// mixed-costs].
-func (p *Peer) silentSince(rpc RPC) bool { return !p.Overtook(rpc.Call) }
 
 // CallStarted records the start of a call that names the peer. called reports whether the call
 // starts with this peer, and spares is the number of the call's spares. CallStarted reports whether

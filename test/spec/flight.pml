@@ -27,7 +27,7 @@
 
 property ONCE, LAST, STRAGGLER;
 
-mtype = { undecided, lingering, decided, ended };
+mtype = { undecided, lingering, decided, concluded };
 
 bool parked = true; /* guarded by the shard's lock */
 
@@ -42,7 +42,7 @@ bool settled; /* for the properties */
 
 inline retire() {
 	atomic {
-		assert(LAST || !settled && phase == ended);
+		assert(LAST || !settled && phase == concluded);
 		assert(STRAGGLER || stragglers == 0);
 		settled = true
 	}
@@ -51,13 +51,13 @@ inline retire() {
 inline conclude(reached) {
 	atomic {
 		if
-		:: phase == ended && !fault(1) -> last = false
+		:: phase == concluded && !fault(1) -> last = false
 		:: phase == lingering && reached -> entryEnded = true; last = false /* keepsLingeringLocked */
 		:: else ->
-			assert(ONCE || phase != ended);
+			assert(ONCE || phase != concluded);
 			stragglers = stragglers + running;
 			last = running == 0 && !fault(5);
-			phase = ended
+			phase = concluded
 		fi
 	}
 	when(last, retire())
@@ -85,7 +85,7 @@ active [2] proctype RPC() {
 		:: counting -> phase = decided; done = true
 		:: counting && running > 0
 		:: phase == undecided && running > 0 -> phase = lingering; done = true
-		:: phase == ended || phase == decided && fault(4) -> stragglers--; last = running == 0
+		:: phase == concluded || phase == decided && fault(4) -> stragglers--; last = running == 0
 		:: else
 		fi;
 		assert(STRAGGLER || stragglers >= 0)
