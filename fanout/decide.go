@@ -96,6 +96,9 @@ func (f *flight[P, T]) interrupt(err *Error) {
 // commit asks the list to end the entry with the flight's verdict, which must exist. The list then
 // calls Ended. Several goroutines may commit the same verdict, because the list ends an entry only
 // once.
+//
+// If the entry has already ended while the flight was lingering, commit calls Ended itself once the
+// wait is over, in order to conclude the flight.
 func (f *flight[P, T]) commit() {
 	f.mu.Lock()
 	if f.phase.Load() == concluded {

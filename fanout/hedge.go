@@ -14,7 +14,10 @@ type hedging struct {
 	order   []adaptive.Candidate // the peers that the call may use
 	delay   time.Duration
 	timers  []waitlist.Timer // see after
-	ticking bool             // false once a tick has found that no hedge would help
+
+	// ticking becomes false when a tick finds that no hedge would help. With Adaptive it stays
+	// true, because such a tick still records that the awaited peers are late.
+	ticking bool
 
 	hedgedAt time.Duration // the time of the last hedge, since the start of the call
 }

@@ -8,9 +8,11 @@ import (
 
 // lingerState is the state of Options.Linger, which only a Call has.
 //
-// A call that meets its quorum commits that success immediately, so that the list can no longer
-// fail the call. With Linger, the flight then keeps counting responses, in the phase lingering. The
-// flight concludes when both of these events have happened:
+// A call that meets its quorum commits that success immediately. Until that commit has ended the
+// entry, the list can still fail the call, as it can without Linger. Afterwards nothing can.
+//
+// With Linger, the flight keeps counting responses after the quorum, in the phase lingering. A
+// successful flight concludes when both of these events have happened:
 //
 //   - The list has ended the entry, and called Ended.
 //   - The wait is over, and the phase is decided. The wait ends with the last response, a Fatal

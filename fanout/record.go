@@ -176,7 +176,7 @@ type observation struct {
 	failure      error // nil after a success
 	class        waitlist.Class
 	pastDeadline bool // it failed after the call's deadline
-	noResponse   bool // it timed out, by that deadline or its own
+	noResponse   bool // it timed out, by that deadline or its own, or it panicked or exited
 	took         time.Duration
 	itemResults
 }

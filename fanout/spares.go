@@ -123,17 +123,19 @@ func (s *spares) needed() set {
 func (s *spares) backups(late set) set {
 	return s.fewest(func(votes set) set {
 		hoped := union(votes, s.awaited)
-		called := union(hoped, late)
+		called := union(hoped, late) // unlike hoped, it includes a late peer that has failed
 		hedged := union(hoped, late) // called, and the spares that are picked below
-		wanted := s.newSet()
+		wanted := s.newSet()         // the members that would help as the next pick; set by Backups
 		s.rule.Backups(wanted, votes, late, called, hedged)
 		for _, c := range s.order {
 			if s.spare.has(c.Member) && wanted.has(c.Member) {
 				hoped.put(c.Member)
 				hedged.put(c.Member)
+				// Ask again, because a part that this pick has backed up wants no further spare.
 				s.rule.Backups(wanted, votes, late, called, hedged)
 			}
 		}
+		// Drop the picks that cannot help, such as those of a zone that stays incomplete.
 		s.rule.KeepContributors(hoped)
 		if !s.rule.Met(hoped, nil) {
 			return nil

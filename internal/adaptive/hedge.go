@@ -31,8 +31,7 @@ const (
 	rescueAfter = 6
 )
 
-// HasBudget reports whether the peer's budget has room for a hedge. All peers of a call pay for its
-// hedges.
+// HasBudget reports whether the peer's budget has room for a hedge.
 func (p *Peer) HasBudget() bool { return p.debt < hedgeBurst }
 
 // Spend takes one hedge from the budget, as a deposit until [Peer.Charge].
@@ -55,6 +54,9 @@ func (p *Peer) Charge(ran, delay time.Duration) {
 
 // HedgeSent records a hedge of a call that names the peer. called reports whether the hedge goes to
 // this peer, and paid whether the budget pays for the hedge.
+//
+// A paid hedge is charged to each peer of the call that has budget, whether the hedge goes to that
+// peer or not. A Gather can send a paid hedge while some of its other peers have no budget.
 func (p *Peer) HedgeSent(as *Candidate, called, paid bool, now time.Time) {
 	as.paid = paid && p.HasBudget()
 	if as.paid {
@@ -84,7 +86,7 @@ func (p *Peer) hedgeTook(took time.Duration) { p.hedgeCost += (took - p.hedgeCos
 
 // Overdue reports whether a call has waited long enough for this peer to ask a spare for a
 // rescue. The wait must be well beyond both the hedge delay and the peer's lowest latency
-// [far-shard].
+// [far-shard]. It is measured from the start of the call, even if the RPC started later.
 func (p *Peer) Overdue(delay, callAge time.Duration) bool {
 	return callAge/overdueAfter >= max(delay, p.lowest)
 }

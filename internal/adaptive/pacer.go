@@ -31,8 +31,9 @@ func (p *Pacer) Begin() (trial bool) {
 	return p.calls%trialEvery == 0
 }
 
-// Succeeded records the latency of a successful call. Failed calls are not recorded, so that the
-// delay is still right after an outage.
+// Succeeded records the latency of a call that its peers have served and decided. That includes a
+// call whose error blames the request, and a Gather in which only some items succeeded. Other
+// failed calls must not be recorded, so that the delay is still right after an outage.
 func (p *Pacer) Succeeded(latency time.Duration) {
 	latency = min(max(latency, resolution), maxCost)
 	oldest := &p.latencies[p.successes%window]
@@ -63,8 +64,8 @@ func (p *Pacer) Delay() (delay time.Duration, learned bool) {
 // Wait returns the time until a call next tries to hedge. callAge is the time since the call
 // started, and left is the time until its deadline.
 //
-// The result leaves most of the remaining time to the hedge. It grows with callAge, which bounds the
-// work for a call whose hedges keep being denied.
+// The result leaves most of the remaining time to the hedge. It grows with callAge, which bounds
+// the work for a call whose hedges keep being denied.
 func Wait(delay, callAge, left time.Duration) time.Duration {
 	return min(max(delay, callAge/8), max(left/3, resolution))
 }

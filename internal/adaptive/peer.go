@@ -50,7 +50,7 @@ type Peer struct {
 	retest    retest
 
 	Avoided bool // by the last call that named it
-	Serving bool // its last RPC succeeded
+	Serving bool // set by a success, and cleared by Failed and Unanswered, but not by Rejected
 }
 
 // RPC describes one RPC to a peer.

@@ -24,7 +24,7 @@ type Conn struct {
 	FailedAgo   time.Duration
 
 	responds  bool // see link.Status.RespondedRecently
-	recovered bool // it has lately ended an outage, and no response is outstanding
+	recovered bool // see link.Status.Recovered
 	untried   bool // it is the first connection, and the peer has not yet had time to respond
 	timely    bool // it responds, and has lately always done so within the Deadline
 	overdue   bool // it has lately never done so
@@ -50,7 +50,7 @@ func judgeLink(s link.Status, now time.Time) Conn {
 // window. The window makes a peer silent if it responds to few of the requests that name it. But
 // the peer may not have been sent all those requests, or they may have been lost with an earlier
 // connection. So the connection's state wins if the peer responds to the messages that it is sent,
-// if it has just recovered from an outage, or if its first connection has not been tried yet.
+// if it has just reconnected, or if its first connection has not been tried yet.
 func (c *Conn) revise(p *Peer) State {
 	if p.State == Silent && (c.recovered || c.untried || c.responds && p.Answers > 0) {
 		return c.State

@@ -8,11 +8,17 @@ import (
 	"github.com/waitlist-go/waitlist/internal/window"
 )
 
-// A request to a hung peer stays outstanding, times out, or is canceled. This file has one check
-// for each case: leavesUnanswered, mostlyTimesOut and suspiciouslyBeaten.
+// A request to a hung peer stays outstanding, times out, or is canceled. Any one of three checks
+// makes the peer silent:
+//
+//   - leavesUnanswered counts the requests that are outstanding, and also those that have timed
+//     out. Under light traffic, a single such request can suffice.
+//   - mostlyTimesOut finds the timeouts that canceled RPCs hide from leavesUnanswered.
+//   - suspiciouslyBeaten counts the canceled RPCs.
 
 // leavesUnanswered reports whether the peer fails to respond to requests that are due, which are
-// those that it has had enough time for. Canceled RPCs count as responses here.
+// those that it has had enough time for. Canceled RPCs count as responses here, and timeouts do
+// not.
 //
 // A window does not record which request a response belongs to. So the function finds the newest
 // bucket with requests that are due, and credits that bucket with every response since it began. If

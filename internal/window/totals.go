@@ -13,7 +13,7 @@ import (
 //	a success                               Responses                         Successes
 //	an error that blames the request        Responses, Blamed                 BlamedFirst
 //	an error that blames the peer           Responses, Failures, FailedShare
-//	an RPC times out                        Timeouts, Failures, FailedShare
+//	an RPC times out or panics              Timeouts, Failures, FailedShare
 //	an RPC is canceled                      Canceled                          Beaten
 //	the caller's deadline was too short     Canceled
 //

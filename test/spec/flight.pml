@@ -16,7 +16,7 @@
  *   STUCK      Settled runs.
  *
  * Faults
- *   FAULT_1 ONCE       conclude does not check whether the call has ended
+ *   FAULT_1 ONCE       conclude does not check whether the flight has concluded
  *   FAULT_2 LAST       a queued RPC counts as running only after the unlock
  *   FAULT_3 LAST       a hedge does not check the phase under the lock
  *   FAULT_4 STRAGGLER  an RPC that returns between decide and Ended is taken for a straggler
