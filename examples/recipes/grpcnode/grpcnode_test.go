@@ -121,6 +121,15 @@ func TestDiagnosticsShowALostMajority(t *testing.T) {
 	})
 }
 
+func TestWriteSucceedsWhileANodeStaysCutOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := startTestCluster(t, "a", "b", "c")
+		nodes["b"].cutOff()
+		_, err := nodes["a"].write.Do(t.Context(), wrapperspb.String("hello"))
+		require.NoError(t, err)
+	})
+}
+
 // testNode is a node on a network in memory.
 type testNode struct {
 	*storeNode
@@ -132,6 +141,8 @@ type testNode struct {
 
 // startTestCluster starts nodes that stop when the test ends. Call it inside synctest.Test.
 func startTestCluster(t *testing.T, names ...string) map[string]*testNode {
+	// This cleanup runs last. gRPC closes a connection that is still cut off only after a timeout.
+	t.Cleanup(func() { time.Sleep(time.Minute) })
 	nodes, addresses := map[string]*testNode{}, map[string]string{}
 	for _, name := range names {
 		nodes[name], addresses[name] = &testNode{listener: bufconn.Listen(1 << 20)}, "passthrough:///"+name
