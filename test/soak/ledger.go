@@ -175,10 +175,10 @@ func (l *ledger) compare(st waitlist.Stats, hasOnEnd bool) error {
 	for end, n := range st.Ends() {
 		sum += n
 		if outcomes := l.outcomes[end].Load(); outcomes > n || outcomes < n && l.exitedWaits.Load() == 0 {
-			return fmt.Errorf("Stats counts %d requests as %v, but %d received that outcome", n, end, outcomes)
+			return fmt.Errorf("the list's Stats counts %d requests as %v, but %d received that outcome", n, end, outcomes)
 		}
 		if calls := l.onEndCalls[end].Load(); hasOnEnd && calls != n {
-			return fmt.Errorf("Stats counts %d requests as %v, but OnEnd was called for %d", n, end, calls)
+			return fmt.Errorf("the list's Stats counts %d requests as %v, but OnEnd was called for %d", n, end, calls)
 		}
 	}
 	var outcomes uint64
