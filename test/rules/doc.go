@@ -8,7 +8,7 @@
 //	snapshot  Has, Get, All, Oldest and Note
 //	outcome   each way to end a request, including Fail and FailAll
 //	encoding  String, JSON and log values
-//	memory    allocations, heap sizes and recycling, of both lists
+//	memory    allocations, heap sizes and recycling; see also watermark_memory and wait_memory
 //
 // # Choosing a harness
 //
@@ -21,6 +21,9 @@
 //	a promise of WatermarkList         NewWatermarkList, kit.ParkAt and kit.CheckWatermarkList
 //	a promise of Outbox                startOutboxLoop, in a synctest bubble
 //	the result of a race               kit.Race, for kit.Rounds rounds
+//
+// A fixture's watermark starts at 10, so give its park method a key from 11 to 1000. Collect the
+// outcomes with kit.Recorder, and finish with checkIdle.
 //
 // A new way to end requests belongs in kit.Endings, and in bulkEndings if one call can end many.
 //

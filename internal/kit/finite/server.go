@@ -11,7 +11,7 @@ import (
 // A Server passes each request through two stages:
 //
 //	work    one request at a time, in the order of arrival
-//	commit  all the requests whose work is done, as one group, while the work goes on
+//	commit  all the requests whose work is done, as one group, while the work continues
 //
 // Like a real server, it finishes a request even if the sender has given up. A change of speed also
 // applies to the requests that are queued. The zero Server takes no time for either stage. A Server
