@@ -16,6 +16,10 @@ func (f *flight[P, T]) elapsed() time.Duration {
 
 func (f *flight[P, T]) timedOut() bool { return f.elapsed() >= f.group.timeout }
 
+// pastDeadline reports whether the RPCs have run out of time. It reads the clocks, because a client
+// may notice the deadline on its socket before the timer of its context has fired.
+func (f *flight[P, T]) pastDeadline() bool { return f.rpcsExpired() || f.timedOut() }
+
 // timeLeft returns the time until the Timeout or the deadline of ctx, whichever is earlier.
 func (f *flight[P, T]) timeLeft(callAge time.Duration) time.Duration {
 	left := f.group.timeout - callAge

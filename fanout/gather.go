@@ -3,6 +3,7 @@ package fanout
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -191,12 +192,16 @@ func (g *gather[P, T]) inspect(got *results[T]) {
 	}
 }
 
-func (g *gather[P, T]) observeItems(got *results[T]) (o itemResults) {
+func (g *gather[P, T]) observeItems(got *results[T], ctxErr error) (o itemResults) {
 	o.items = len(got.items)
 	for nth := range got.items {
-		if err := got.items[nth].Err; err != nil && got.classes != nil {
+		switch err := got.items[nth].Err; {
+		case err == nil:
+		case errors.Is(err, ctxErr): // Classify is not asked if rpc returns this error, either
+			o.addItemError(err, 0)
+		case got.classes != nil:
 			o.addItemError(err, got.classes[nth])
-		} else if err != nil {
+		default:
 			o.addItemError(err, g.classOf(err))
 		}
 	}

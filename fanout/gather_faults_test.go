@@ -28,6 +28,7 @@ type keyspace struct {
 	replicas [][]int
 	need     int
 	serve    func(ctx context.Context, peer, items int) error
+	perItem  bool // rpc puts the error of serve in each Result, and returns nil
 
 	mu   sync.Mutex
 	rpcs []int // by peer, in the last gather
@@ -60,10 +61,11 @@ func (k *keyspace) gather(opts keyOptions) (items []fanout.Item[int, int], took 
 			k.mu.Lock()
 			k.rpcs[peer]++
 			k.mu.Unlock()
-			if err := k.serve(ctx, peer, len(items)); err != nil {
+			err := k.serve(ctx, peer, len(items))
+			if err != nil && !k.perItem {
 				return nil, err
 			}
-			return make([]result, len(items)), nil
+			return slices.Repeat([]result{{Err: err}}, len(items)), nil
 		}, opts)
 	took = time.Since(start)
 	for k.group.List().Stats().Settling > 0 {
@@ -311,5 +313,87 @@ func TestHedgedGather_TheTallyOfFailAllHasThePeersThatFailed(t *testing.T) {
 		c.gather(gatherOptions{Hedge: waitlist.Forever}, "abc").fail("a", errOutage)
 		c.List().FailAll(errConflict)
 		assert.Equal(t, map[waitlist.PeerID]error{c.ids("a")[0]: errOutage}, maps.Collect(tally.Refused()))
+	})
+}
+
+func TestAdaptiveGather_AvoidsAHungPeerThatReportsItsCancellationInTheResults(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newKeyspace(10, 3, 2, time.Second)
+		k.perItem = true
+		for range 50 {
+			k.gather(adaptiveKeys)
+		}
+		k.sicken(nil, []int{0})
+		delayed := 0
+		for range 200 {
+			if _, took := k.gather(adaptiveKeys); took > time.Millisecond {
+				delayed++
+			}
+		}
+		assert.Less(t, delayed, 20)
+	})
+}
+
+// Peers a and b meet the quorum. Later, the rpc of c returns nil, with an error in its second item.
+func TestPeerStats_ItemErrorAfterTheContextHasEndedCountsAsTheErrorOfTheRPC(t *testing.T) {
+	for name, tc := range map[string]struct {
+		cancelUnused bool
+		after        time.Duration
+		err          error
+		want         fanout.PeerStats[string]
+	}{
+		"canceled":              {true, hedge, context.Canceled, fanout.PeerStats[string]{}},
+		"canceled, an outage":   {true, hedge, errOutage, fanout.PeerStats[string]{}},
+		"canceled, of class 1":  {true, hedge, &relayed{*errConflict, context.Canceled}, fanout.PeerStats[string]{}},
+		"canceled, a conflict":  {true, hedge, errConflict, fanout.PeerStats[string]{Latency: hedge}},
+		"canceled, no error":    {true, hedge, nil, fanout.PeerStats[string]{Latency: hedge}},
+		"canceled, then hung":   {true, timeout, errOutage, fanout.PeerStats[string]{Failures: 1, LastError: errOutage}},
+		"timed out":             {false, timeout, errOutage, fanout.PeerStats[string]{Failures: 1, LastError: errOutage}},
+		"timed out, a conflict": {false, timeout, errConflict, fanout.PeerStats[string]{Latency: timeout}},
+		"live, an outage":       {false, hedge, errOutage, fanout.PeerStats[string]{Latency: hedge}},
+	} {
+		scenario(t, name, func(t *testing.T, c *cluster) {
+			g := c.gather(gatherOptions{CancelUnused: tc.cancelUnused}, "abc", "abc")
+			g.ok("ab")
+			c.advance(tc.after)
+			g.results = func(_ string, i int) result { return []result{{Value: 7}, {Err: tc.err}}[i] }
+			g.ok("c")
+			tc.want.Peer, tc.want.RPCs = "c", 1
+			assert.Equal(t, tc.want, c.Stats().Peers[2])
+			assert.EqualValues(t, 1-tc.want.Failures, c.List().Peers()[2].Answers, "a timeout is no response")
+			assert.Equal(t, reply{Peer: "c", Value: 7}, g.wholly[0].Replies[2])
+			assert.Equal(t, reply{Peer: "c", Err: tc.err}, g.wholly[1].Replies[2])
+		})
+	}
+}
+
+func TestGather_SettledGetsTheResultsOfACanceledRPCEvenIfClassifyPanics(t *testing.T) {
+	cfg := fanout.Config{Options: waitlist.Options{OnPanic: func(any, any, []byte) {}}}
+	scenarioWith(t, "with OnPanic", cfg, func(t *testing.T, c *cluster) {
+		var nilFailure *failure // classify panics on it
+		g := c.gather(gatherOptions{CancelUnused: true}, "abc")
+		g.ok("ab")
+		g.results = func(string, int) result { return result{Value: 7, Err: nilFailure} }
+		g.ok("c")
+		assert.EqualValues(t, 1, c.List().Stats().CallbackPanics)
+		assert.Equal(t, reply{Peer: "c", Value: 7, Err: nilFailure}, g.wholly[0].Replies[2])
+	})
+}
+
+// The group has neither TrackPeers nor Adaptive. Peer 0 hangs, and peer 1 becomes overloaded.
+func TestMaxInFlight_SkipsAHungPeerThatReportsItsCancellationInTheResults(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newKeyspace(1, 3, 2, time.Second)
+		k.group, k.perItem = fanout.New[int](fanout.Config{MaxInFlight: 1}), true
+		k.sicken(nil, []int{0})
+		for range 20 {
+			k.gather(keyOptions{CancelUnused: true})
+		}
+		_, err := fanout.Call(t.Context(), k.group, []int{1}, func(context.Context, int) (int, error) {
+			k.gather(keyOptions{CancelUnused: true}) // while this RPC makes peer 1 busy
+			return 0, nil
+		}, fanout.Options[int, int]{})
+		require.NoError(t, err)
+		assert.Equal(t, []int{0, 0, 0}, k.rpcs, "a Gather that needs the hung peer must not be sent")
 	})
 }

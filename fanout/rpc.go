@@ -77,20 +77,19 @@ func (f *flight[P, T]) run(l *leg[P, T]) {
 // assess determines how an RPC that has returned is counted. It runs user code.
 func (f *flight[P, T]) assess(l *leg[P, T], a *rpcRun) {
 	a.returned = true
-	wasCanceled := l.ctx.Err() == context.Canceled
+	ctxErr := l.ctx.Err()
 	l.cancel(context.Canceled)
 	if f.observed() {
 		a.took = max(0, f.elapsed()-l.calledAt)
 	}
 	if l.err == nil {
 		f.assessValue(&l.value, a)
-		// MaxInFlight reads only the items that assessValue has classified, and so adds no call of
-		// Classify.
-		if !wasCanceled && (f.observed() || f.group.maxInFlight > 0 && f.counting()) {
-			a.itemResults = f.policy.observeItems(&l.value)
+		// MaxInFlight alone does not need the items of a straggler whose context was still live.
+		if f.observed() || f.group.maxInFlight > 0 && (f.counting() || ctxErr != nil) {
+			f.assessItems(&l.value, ctxErr, &a.observation)
 		}
 	} else {
-		f.assessError(l.err, wasCanceled, a)
+		f.assessError(l.err, ctxErr == context.Canceled, a)
 	}
 }
 
@@ -116,6 +115,25 @@ func (f *flight[P, T]) assessValue(value *T, a *rpcRun) {
 	}
 }
 
+// assessItems determines what the items of a successful RPC show about its peer. ctxErr is the
+// error of the RPC's context when the RPC returned. assessItems runs user code.
+//
+// The rpc of a Gather may report the end of its context in the results, and return nil. The peer's
+// record then counts the RPC as if rpc had returned that error. The call's results do not change.
+func (f *flight[P, T]) assessItems(value *T, ctxErr error, o *observation) {
+	items := f.policy.observeItems(value, ctxErr)
+	hasOutage, wasCanceled := items.itemOutages > 0, ctxErr == context.Canceled
+	switch {
+	case hasOutage && f.pastDeadline():
+		o.finding, o.failure = faulty, items.lastOutage
+		o.pastDeadline, o.noResponse = true, true
+	case hasOutage && wasCanceled:
+		o.finding = noEvidence
+	case !wasCanceled: // a response after the cancellation shows only that the peer responds
+		o.itemResults = items
+	}
+}
+
 // assessError determines how an RPC that returned an error is counted. It runs user code.
 func (f *flight[P, T]) assessError(err error, wasCanceled bool, a *rpcRun) {
 	inTime := false
@@ -127,7 +145,7 @@ func (f *flight[P, T]) assessError(err error, wasCanceled bool, a *rpcRun) {
 	if !inTime && !f.observed() {
 		return
 	}
-	a.pastDeadline = !inTime && (f.rpcsExpired() || f.timedOut())
+	a.pastDeadline = !inTime && f.pastDeadline()
 	// A canceled RPC may return any cause, so its DeadlineExceeded does not show a timeout.
 	a.noResponse = a.pastDeadline || !wasCanceled && errors.Is(err, context.DeadlineExceeded)
 	counted := failed
@@ -169,7 +187,9 @@ func (f *flight[P, T]) finish(l *leg[P, T], a *rpcRun) {
 		}
 		a.status = failed // countLocked ignores it if the call has just ended
 	}
-	a.failure = failure
+	if failure != nil { // otherwise keep the failure that assessItems may have found
+		a.failure = failure
+	}
 	if f.group.maxInFlight > 0 && a.served() {
 		f.group.recordServed(l.record)
 	}

@@ -30,6 +30,10 @@ type Stats[P comparable] struct {
 //
 // An error in a [Result] is not counted either, although Adaptive and the debug page take it into
 // account. Failures can therefore be 0 for a peer that fails every item of a Gather.
+//
+// The exception is an RPC that returns after its context has ended. If one of its Results has the
+// error of that context, or an error of class 0 or Inconclusive, the RPC counts as timed out or
+// canceled, as if rpc had returned that error.
 type PeerStats[P comparable] struct {
 	Peer       P
 	Stragglers int
