@@ -8,8 +8,10 @@ import (
 	"io"
 	"net"
 	"os"
+	"reflect"
 	"slices"
 	"strconv"
+	"strings"
 )
 
 // config is the file that the nodes of a cluster share.
@@ -35,10 +37,49 @@ func readConfig(path string) (c config, err error) {
 	if _, err := decoder.Token(); err != io.EOF {
 		return c, fmt.Errorf("config %s: text follows the JSON object", path)
 	}
+	// The decoder ignores the case of a field's name, so "Members" repeats "members".
+	if err := checkRepeatedKeys(content, strings.ToLower); err != nil {
+		return c, fmt.Errorf("config %s: %w", path, err)
+	}
 	if err := c.check(); err != nil {
 		return c, fmt.Errorf("config %s: %w", path, err)
 	}
 	return c, nil
+}
+
+// checkRepeatedKeys returns an error if a JSON object, or an object that is one of its values, has
+// a key twice with different values. Package json would silently let the last value win. The keys
+// of the outer object are compared after normalize.
+func checkRepeatedKeys(content []byte, normalize func(key string) string) error {
+	decoder := json.NewDecoder(bytes.NewReader(content))
+	if first, err := decoder.Token(); first != json.Delim('{') {
+		return err // nil for a value that is not an object
+	}
+	seen := map[string]json.RawMessage{}
+	for decoder.More() {
+		token, err := decoder.Token()
+		if err != nil {
+			return err
+		}
+		key := normalize(token.(string))
+		var value json.RawMessage
+		if err := decoder.Decode(&value); err != nil {
+			return err
+		}
+		if earlier, ok := seen[key]; ok && !equalJSON(earlier, value) {
+			return fmt.Errorf("the key %q is repeated with different values", key)
+		}
+		seen[key] = value
+		if err := checkRepeatedKeys(value, func(name string) string { return name }); err != nil {
+			return fmt.Errorf("in %q: %w", key, err)
+		}
+	}
+	return nil
+}
+
+func equalJSON(a, b []byte) bool {
+	var x, y any
+	return json.Unmarshal(a, &x) == nil && json.Unmarshal(b, &y) == nil && reflect.DeepEqual(x, y)
 }
 
 func (c config) check() error {

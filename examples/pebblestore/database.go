@@ -6,6 +6,7 @@ import (
 	"hash/maphash"
 	"log/slog"
 	"os"
+	"regexp"
 	"syscall"
 	"time"
 
@@ -45,12 +46,15 @@ func pebbleOptions(fs vfs.FS) *pebble.Options {
 	return opts
 }
 
-// createStorage creates an empty storage in dir, and fails if dir already has one. For the real
-// disk, fs is vfs.Default.
+// createStorage creates an empty storage in dir, and fails if dir already has one, or has any file
+// that Pebble would take for its own. For the real disk, fs is vfs.Default.
 //
 // Only an operator may call it, once for each new name. Never call it because openStorage has
 // failed: an empty storage under an old name makes reads miss writes that have succeeded.
 func createStorage(fs vfs.FS, dir string, id *kvpb.Identity) error {
+	if err := checkNoPebbleFiles(fs, dir); err != nil {
+		return fmt.Errorf("create storage in %q: %w", dir, err)
+	}
 	opts := pebbleOptions(fs)
 	opts.ErrorIfNotPristine = true
 	db, err := pebble.Open(dir, opts)
@@ -58,6 +62,30 @@ func createStorage(fs vfs.FS, dir string, id *kvpb.Identity) error {
 		return fmt.Errorf("create storage in %q: %w", dir, err)
 	}
 	return errors.Join(setMessage(db, []byte(identityKey), id, pebble.Sync), db.Close())
+}
+
+// pebbleFile matches the names of Pebble's files. Pebble does not export its parser of those names.
+var pebbleFile = regexp.MustCompile(`^(\d+(-\d+)?\.log|\d+\.(sst|blob)|(MANIFEST|OPTIONS)-\d+|` +
+	`(CURRENT|temporary)\.\d+\.dbtmp|marker\..*|CURRENT|LOCK)$`)
+
+// checkNoPebbleFiles returns an error if Pebble would read, overwrite or delete a file in dir. For
+// example, Pebble takes 20261230.log for an old write-ahead log, and deletes it.
+func checkNoPebbleFiles(fs vfs.FS, dir string) error {
+	names, err := fs.List(dir)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	for _, name := range names {
+		if name == "LOCK" {
+			if info, err := fs.Stat(fs.PathJoin(dir, name)); err == nil && info.Size() == 0 {
+				continue // openStorage leaves this file even if it finds no storage
+			}
+		}
+		if pebbleFile.MatchString(name) {
+			return fmt.Errorf("%w, or Pebble would take the file %q for its own", pebble.ErrDBNotPristine, name)
+		}
+	}
+	return nil
 }
 
 // openStorage opens the storage in dir, which must have been created with the same id. All its rows

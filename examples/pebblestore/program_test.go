@@ -18,6 +18,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -73,6 +74,11 @@ func TestProgram_BadFlagOrConfigIsNamed(t *testing.T) {
 		{create, "}}", "}", "1 config cluster.json: cannot parse the JSON"},
 		{create, "}}", "}}}", "text follows the JSON object"},
 		{create, "members", "member", `unknown field "member"`},
+		{create, `"members"`, `"members": [["b"]], "members"`, `the key "members" is repeated with different values`},
+		{create, `"members"`, `"Members": [["b"]], "members"`, `the key "members" is repeated`},
+		{create, `{"a":`, `{"a": "127.0.0.1:1", "a":`, `in "addresses": the key "a" is repeated`},
+		{serve, `"members"`, `"members": [ [ "a" ] ], "members"`, "open storage"}, // the values are equal
+		{serve, `{"a":`, `{"A": "127.0.0.1:1", "a":`, "open storage"},             // the names differ
 		{create, `"c"`, `""`, `"cluster" must have 1 to 256 bytes`},
 		{create, `[["a"]]`, `[]`, `"members" must have one set`},
 		{create, `["a"]`, `["a"], []`, `"members" has an empty set`},
@@ -86,6 +92,25 @@ func TestProgram_BadFlagOrConfigIsNamed(t *testing.T) {
 		var out strings.Builder
 		status := cli.Report(t.Context(), "", run(t.Context(), strings.Fields(c.args), &out, &out), &out)
 		assert.Contains(t, fmt.Sprint(status, strings.TrimPrefix(out.String(), ":")), c.want)
+	}
+}
+
+func TestProgram_CreateChangesNothingBesideAFileThatPebbleWouldTake(t *testing.T) {
+	const taken = "20261230.log 1.log 2026-12.log 7.sst 7.blob MANIFEST-1 OPTIONS-1 temporary.1.dbtmp CURRENT.1.dbtmp marker.txt CURRENT LOCK"
+	const allowed = "cluster.json lost+found a.log 2026-12-30.log 1.log.gz MANIFEST.in"
+	for name := range strings.FieldsSeq(taken + " " + allowed) {
+		t.Chdir(t.TempDir())
+		require.NoError(t, os.WriteFile(name, []byte("mine"), 0o600))
+		err := createStorage(vfs.Default, ".", identityOf("a"))
+		if slices.Contains(strings.Fields(allowed), name) {
+			assert.NoError(t, err)
+		} else {
+			assert.ErrorContains(t, err, fmt.Sprintf("%q", name))
+			names, _ := vfs.Default.List(".")
+			assert.Equal(t, []string{name}, names)
+		}
+		content, _ := os.ReadFile(name)
+		assert.Equal(t, "mine", string(content), name)
 	}
 }
 
