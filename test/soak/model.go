@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -31,7 +32,13 @@ func (p *progress) load(file string) error {
 	if err != nil {
 		return err
 	}
-	return json.Unmarshal(data, p)
+	// Reject any other JSON file, since save would overwrite it.
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	decoder.DisallowUnknownFields()
+	if decoder.Decode(p) != nil || !json.Valid(data) {
+		return fmt.Errorf("%s is not a state file of -model", file)
+	}
+	return nil
 }
 
 // save writes the state so that an interrupted write leaves the old one.
