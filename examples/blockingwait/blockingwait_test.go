@@ -129,6 +129,7 @@ func TestAWriteIsHandledOrReportedLostByWhetherItWaitedForTheReplica(t *testing.
 	require.NoError(t, err)
 	require.Equal(t, []string{"safe 1", "safe 2", "safe 3", "risky 1"}, keysOf(f.Handled))
 	require.Equal(t, []string{"risky 2", "risky 3"}, keysOf(f.Lost))
+	require.Equal(t, 1, f.HandledAndLost, "risky 1")
 	require.Empty(t, f.Kept)
 
 	// Repeating every write, lost or not, is harmless.
@@ -151,6 +152,10 @@ func TestAWriteThatIsLostAlthoughConfirmedIsAnError(t *testing.T) {
 	require.NoError(t, w.pair.Primary.Admin.Del(w.ctx, redisclient.Prefix+"a").Err())
 	_, err := w.writer.Audit(w.ctx, &w.ledger)
 	require.ErrorContains(t, err, "confirmed")
+
+	w.ledger.Handle(valueOf("a"))
+	_, err = w.writer.Audit(w.ctx, &w.ledger)
+	require.ErrorContains(t, err, "confirmed", "the loss is an error even if a caller has seen the value")
 }
 
 func TestHandlingTwiceHasOneEffect(t *testing.T) {

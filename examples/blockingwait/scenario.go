@@ -204,7 +204,7 @@ func (s *scenario) verify(ctx context.Context, lost int) error {
 			confirmed++
 		}
 	}
-	s.Printf("%d writes done, %d confirmed by the replica; %d tries failed, %d reported lost", len(all), confirmed, tries-len(all), lost)
+	s.Printf("%d writes done, %d confirmed by the replica; %d tries failed, %d reported lost and written again", len(all), confirmed, tries-len(all), lost)
 	if n := len(f.Kept) + len(f.Lost); n > 0 {
 		return fmt.Errorf("%d values have not been handled", n)
 	}
@@ -235,7 +235,7 @@ func (s *scenario) readLate(ctx context.Context, phase string) error {
 	return err
 }
 
-// rewriteLost finds the writes that the failover lost, and repeats them.
+// rewriteLost finds the writes that the failover lost before any caller saw them, and repeats them.
 func (s *scenario) rewriteLost(ctx context.Context) (lost int, err error) {
 	if err := cmp.Or(s.readLate(ctx, lateSafe), s.readLate(ctx, lateRisky)); err != nil {
 		return 0, err
@@ -244,7 +244,8 @@ func (s *scenario) rewriteLost(ctx context.Context) (lost int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	s.Printf("their writer reports %d lost and writes them again", len(a.Lost))
+	s.Printf("their writer reports %d lost that no caller has seen, and writes them again", len(a.Lost))
+	s.Printf("%d more were lost after a caller had seen them, and are not written again", a.HandledAndLost)
 	for _, w := range a.Lost {
 		if _, err := s.writer.Put(ctx, w.Key, w.Value); err != nil {
 			return 0, err

@@ -50,9 +50,14 @@ type AuditResult struct {
 	Handled []Write // by some caller, at least once
 	Kept    []Write // stored, but not handled
 	Lost    []Write // neither stored, handled nor confirmed
+
+	// HandledAndLost counts the writes in Handled that are neither stored nor confirmed. They have
+	// had their effect, so they need not be repeated.
+	HandledAndLost int
 }
 
-// Audit looks up each write on the primary. Losing a confirmed write is an error.
+// Audit looks up each write on the primary. Losing a confirmed write is an error, even if a caller
+// has handled it. A value that was overwritten or deleted, or that has expired, looks lost too.
 func (w *Writer) Audit(ctx context.Context, l *Ledger) (f AuditResult, err error) {
 	var broken []error
 	for _, wr := range w.All() {
@@ -65,14 +70,17 @@ func (w *Writer) Audit(ctx context.Context, l *Ledger) (f AuditResult, err error
 		switch {
 		case err != nil:
 			return f, err
+		case wr.Confirmed && stored != wr.Value:
+			broken = append(broken, fmt.Errorf("%s was confirmed and is lost", wr.Value))
 		case l.Times(wr.Value) > 0:
 			f.Handled = append(f.Handled, wr)
+			if stored != wr.Value {
+				f.HandledAndLost++
+			}
 		case stored == wr.Value:
 			f.Kept = append(f.Kept, wr)
-		case !wr.Confirmed:
-			f.Lost = append(f.Lost, wr)
 		default:
-			broken = append(broken, fmt.Errorf("%s was confirmed and is lost", wr.Value))
+			f.Lost = append(f.Lost, wr)
 		}
 	}
 	return f, errors.Join(broken...)
