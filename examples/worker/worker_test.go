@@ -181,14 +181,20 @@ func TestALongJobKeepsItsClaim(t *testing.T) {
 
 func TestAnInvalidMessageDoesNotBlockTheQueue(t *testing.T) {
 	w := newTestEnv(t, 30*time.Second)
-	_, err := w.queue.JS.Publish(w.ctx, w.queue.Subject(), []byte("{"))
-	require.NoError(t, err)
+	reasons := map[string]string{"{": "unexpected end of JSON", `{"ID":"a","Takes":"1s"}`: "Takes", "{}": "it has no ID"}
+	for message := range reasons {
+		_, err := w.queue.JS.Publish(w.ctx, w.queue.Subject(), []byte(message))
+		require.NoError(t, err)
+	}
 	jobs := w.send(repeat(3, time.Millisecond)...)
 	stop := w.inProcess("anna", time.Second)
 	w.finished()
 	stop()
 	require.NoError(t, w.queue.Audit(w.ctx, jobs))
-	require.Len(t, w.events.All("", "trouble"), 1, notes(w.events.All("", "")))
+	require.Len(t, w.events.All("", "trouble"), len(reasons), notes(w.events.All("", "")))
+	for _, reason := range reasons {
+		require.Contains(t, notes(w.events.All("", "trouble")), reason)
+	}
 }
 
 func TestJobIsDoneOnceWhateverItsID(t *testing.T) {

@@ -63,8 +63,12 @@ func dispatch(msg jetstream.Msg, handle Handler) error {
 		return err
 	}
 	var j Job
-	if err := json.Unmarshal(msg.Data(), &j); err != nil || j.ID == "" {
-		return errors.Join(fmt.Errorf("message %d is not a job", meta.Sequence.Stream), msg.Term())
+	err = json.Unmarshal(msg.Data(), &j)
+	if err == nil && j.ID == "" {
+		err = errors.New("it has no ID")
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("message %d is not a job: %w", meta.Sequence.Stream, err), msg.Term())
 	}
 	handle(j, msg, meta)
 	return nil
