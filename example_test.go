@@ -107,7 +107,7 @@ func ExampleWatermarkList_Ack() {
 	if _, err := commits.SetQuorum(waitlist.Majority(1, 2, 3), nil); err != nil {
 		log.Fatal(err)
 	}
-	commits.Appended(107) // after each append, before you send
+	commits.Appended(107) // before any sender can read the new entries
 	commits.Ack(107, 1)
 	fmt.Println(commits.Ack(900, 2) == waitlist.AckBeyond)
 	commits.Ack(104, 3)
@@ -428,30 +428,20 @@ func ExampleInOrder() {
 	// Output: reached <nil>
 }
 
-// An Executor must not wait, so this pool starts a goroutine whenever no worker is free. With an
-// errgroup, call TryGo, and use "go run()" if TryGo returns false.
+// At most 8 callbacks run at once. An Executor must not wait, so this one waits for a slot inside a
+// new goroutine. Each callback that waits costs a goroutine.
+//
+// With a pool whose Submit waits for a free worker, use "go pool.Submit(run)" in the same way. Stop
+// that pool only after the list's Done channel is closed.
 func ExampleOptions_workerPool() {
-	work := make(chan func())
+	slots := make(chan struct{}, 8)
 	writes := waitlist.New[int](waitlist.Options{Executor: func(run func()) {
-		select {
-		case work <- run:
-		default: // the caller may itself be a worker, so waiting for one could deadlock
-			go run()
-		}
-	}})
-	done := writes.Done()
-	for range 8 {
 		go func() {
-			for {
-				select {
-				case run := <-work:
-					run()
-				case <-done:
-					return
-				}
-			}
+			slots <- struct{}{}
+			defer func() { <-slots }()
+			run()
 		}()
-	}
+	}})
 
 	var replied, settled atomic.Int32
 	reply := func(waitlist.Outcome[int]) { replied.Add(1) }
@@ -464,7 +454,7 @@ func ExampleOptions_workerPool() {
 	}
 
 	writes.Close()
-	<-done
+	<-writes.Done()
 	fmt.Println(replied.Load(), "replied,", settled.Load(), "settled")
 	// Output: 100 replied, 100 settled
 }

@@ -207,22 +207,19 @@ func TestExecutor_SecondCallOfRunDoesNotRunALaterCallback(t *testing.T) {
 }
 
 // Each worker calls the Executor for OnSettled while it still occupies its place in the pool.
-func TestExecutor_FullPoolThatFallsBackToAGoroutineDoesNotDeadlock(t *testing.T) {
+func TestExecutor_PoolThatWaitsInANewGoroutineKeepsItsLimitAndDoesNotDeadlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const requests = 100
-		workers := make(chan struct{}, 8)
+		const requests, limit = 96, 8
+		slots := make(chan struct{}, limit)
 		list := New[int](Options{Executor: func(run func()) {
-			select {
-			case workers <- struct{}{}:
-				go func() {
-					run()
-					<-workers
-				}()
-			default:
-				go run()
-			}
+			go func() {
+				slots <- struct{}{}
+				defer func() { <-slots }()
+				run()
+			}()
 		}})
 		var settled atomic.Int32
+		start := time.Now()
 		slowReply := func(Outcome[int]) { time.Sleep(time.Second) }
 		onSettled := OnSettled(time.Hour, func(Tally) { settled.Add(1) })
 		for key := range requests {
@@ -232,6 +229,7 @@ func TestExecutor_FullPoolThatFallsBackToAGoroutineDoesNotDeadlock(t *testing.T)
 		require.NoError(t, list.Shutdown(t.Context()))
 		<-list.Done()
 		require.EqualValues(t, requests, settled.Load())
+		require.Equal(t, requests/limit*time.Second, time.Since(start), "%d callbacks must run at a time", limit)
 	})
 }
 
