@@ -248,9 +248,13 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 // entries that do not exist. The end limits only acks, not Advance or Add.
 //
 // Call Appended before the first ack, and again after [WatermarkList.BeginTerm]. Until you do, an
-// ack of any index counts. From then on, call Appended after each append, before you send the new
-// entries. If you miss a call, acks of the new entries get [AckBeyond], and their requests time
-// out.
+// ack of any index counts. From then on, call Appended for each new entry before any sender can
+// read that entry. If your senders read ahead of the log's sync, the callback of the sync is too
+// late. An ack that arrives before the call gets [AckBeyond], and is dropped. Its requests then wait
+// for a later ack or for their timeout, which under [Forever] never comes.
+//
+// pipeline.RunLog reads an entry only after Appended, and requires that the leader never loses such
+// an entry. With RunLog, therefore call Appended only once the leader has synced the entry.
 //
 // A call with a lower index than the previous call lowers the end, and makes each pipeline.RunLog
 // of the list return ErrDiverged, even if the entries above that index have committed. Calls from
@@ -290,6 +294,10 @@ func (w *WatermarkList[I]) Appended(last I) {
 // If you must keep one list across terms, check the term of a message and call Ack under one lock,
 // and hold the same lock around BeginTerm. Callbacks may then run under that lock too. Also park
 // each proposal in the [Session] of its term.
+//
+// While the node does not lead, set the quorum of such a list to [External]. Otherwise the debug
+// page and the metrics can show all members as lagging, since they no longer ack to this node. When
+// the node is elected, call BeginTerm, Appended, and then [WatermarkList.SetQuorum] with the members.
 func (w *WatermarkList[I]) BeginTerm(first I) {
 	defer w.lock().mu.Unlock()
 	if w.progress.bounded {
@@ -383,6 +391,10 @@ func (w *WatermarkList[I]) Shutdown(ctx context.Context) error {
 }
 
 // Close is like [WaitingList.Close].
+//
+// Ack and Advance still move the watermark of a closed list, even past requests that Close has
+// failed. If your callbacks apply the entries, start the next term from the last index that they
+// have applied, and not from Watermark.
 func (w *WatermarkList[I]) Close() error { return w.engine.checked().close() }
 
 // Done is like [WaitingList.Done].

@@ -54,7 +54,7 @@ func (l *bareLeader) propose(ctx context.Context, command string) error {
 		return err
 	}
 	l.last++
-	l.commits.Appended(l.last)
+	l.commits.Appended(l.last) // before any sender can read the entry, or its acks could be dropped
 	l.send(l.last, command)
 	l.mu.Unlock()
 

@@ -294,3 +294,27 @@ func TestAppended_LimitsAcksAsTheEndOfTheLogMoves(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, AckDecided, w.Ack(9, 1))
 }
+
+func TestAppended_RequestWhoseAckCameTooEarlyWaitsForALaterAck(t *testing.T) {
+	list := NewWatermarkList(0, Options{Timeout: Forever})
+	list.Appended(0)
+	_, err := list.SetQuorum(All(1), nil)
+	require.NoError(t, err)
+	require.NoError(t, list.Add(1, func(Outcome[int]) {}))
+	require.Equal(t, AckBeyond, list.Ack(1, 1))
+	list.Appended(1)
+	require.Equal(t, 1, list.Len())
+	require.Equal(t, AckDecided, list.Ack(1, 1))
+	require.Zero(t, list.Len())
+}
+
+func TestClose_AckAndAdvanceStillMoveTheWatermark(t *testing.T) {
+	list := NewWatermarkList(0, Options{})
+	_, err := list.SetQuorum(All(1), nil)
+	require.NoError(t, err)
+	require.NoError(t, list.Close())
+	list.Ack(1, 1)
+	require.Equal(t, 1, list.Watermark())
+	list.Advance(2)
+	require.Equal(t, 2, list.Watermark())
+}

@@ -1,0 +1,49 @@
+package health
+
+import (
+	"io"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+)
+
+// The node follows the advice of BeginTerm. In each round it is an idle follower, is elected, and
+// steps down with an entry that no member has acked.
+func TestLag_OneListAcrossTermsShowsLagOnlyWhileTheNodeLeads(t *testing.T) {
+	n := newNode(t, 100, waitlist.External())
+	m := NewMonitor[int64](n.log)
+	laggingAfter := func(d time.Duration) (peers []waitlist.PeerID) {
+		n.clock.Advance(d)
+		for _, p := range n.check(m).Peers {
+			if p.State != OK {
+				peers = append(peers, p.Peer)
+			}
+		}
+		return peers
+	}
+	for last := int64(110); last <= 130; last += 10 {
+		n.log.Appended(last)
+		n.log.Advance(last - 1)
+		require.Empty(t, laggingAfter(time.Minute), "as an idle follower")
+
+		n.log.BeginTerm(last + 1)
+		n.log.Appended(last)
+		_, err := n.log.SetQuorum(waitlist.Majority(1, 2, 3), nil)
+		require.NoError(t, err)
+		n.log.Appended(last + 1)
+		require.Empty(t, laggingAfter(time.Second), "the time as a follower must not count as lag")
+		n.log.Ack(last+1, 1)
+		require.Equal(t, waitlist.AckDecided, n.log.Ack(last+1, 2))
+		require.Equal(t, []waitlist.PeerID{3}, laggingAfter(time.Minute), "as the leader")
+
+		n.log.Appended(last + 2)
+		n.log.FailAll(io.EOF)
+		_, err = n.log.SetQuorum(waitlist.External(), nil)
+		require.NoError(t, err)
+		require.Empty(t, laggingAfter(time.Minute), "after stepping down")
+		require.Equal(t, Safe, n.check(m).Risk())
+	}
+}
