@@ -42,6 +42,8 @@ func (m *itemized[P, T]) holdBack(delay time.Duration) (called set) {
 	for i := range m.legs {
 		l := &m.legs[i]
 		l.peer = int32(i)
+		// So far, spare means that no item needs the peer. From here on it means that the leg has
+		// not been called, which stays true of an original leg.
 		if !l.spare && !l.skipped {
 			h.hedging.order = append(h.hedging.order, adaptive.Candidate{Peer: l.peer, Member: l.peer})
 			l.spare, h.peers[i].Candidate = true, &h.hedging.order[len(h.hedging.order)-1]

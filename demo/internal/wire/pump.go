@@ -89,7 +89,7 @@ func pump(conn net.Conn, from Feed, f Faults, stop <-chan struct{}) error {
 		}
 		var due <-chan time.Time
 		if late.Len() > 0 {
-			due = time.After(max(1, time.Until(late.frames[0].due))) // positive: see docs/testing.md
+			due = time.After(max(1, time.Until(late.frames[0].due))) // positive: see .github/CONTRIBUTING.md
 		}
 		select {
 		case <-stop:
