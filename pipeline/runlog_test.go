@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http/httptest"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -39,6 +40,8 @@ type logBench struct {
 	batch   int           // the most that a Send takes; set it before start
 	commits bool          // likewise, whether there is a Commit
 	closing chan struct{} // likewise; if not nil, Close waits for it
+	timeout time.Duration // likewise, the option
+	write   func()        // likewise; if not nil, each Send and Commit calls it first
 	faults  sync.Map
 
 	mu    sync.Mutex
@@ -57,7 +60,7 @@ func inLogBubble(t *testing.T, test func(*logBench)) {
 
 func (b *logBench) start() {
 	ctx, cancel := context.WithCancelCause(b.Context())
-	result, opts := make(chan error, 1), pipeline.LogOptions{Logger: slog.New(slog.NewTextHandler(&b.log, nil))}
+	result, opts := make(chan error, 1), pipeline.LogOptions{Timeout: b.timeout, Logger: slog.New(slog.NewTextHandler(&b.log, nil))}
 	b.cancel, b.result = cancel, result
 	go func() { result <- pipeline.RunLog(ctx, b.list, peer, b.dial, opts) }()
 	synctest.Wait()
@@ -166,6 +169,9 @@ type logConn struct {
 }
 
 func (c *logConn) record(call, text string) error {
+	if c.bench.write != nil {
+		c.bench.write()
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.calls = append(c.calls, text)
@@ -203,7 +209,7 @@ func (c *logConn) report(stored int) {
 }
 
 func (c *logConn) fail(err error) {
-	c.reports <- func() (int, error) { return 0, err }
+	c.reports <- func() (int, error) { return 109, err } // an index that comes with an error is no report
 	synctest.Wait()
 }
 
@@ -351,6 +357,61 @@ func TestRunLog_TimeoutBoundsTheDialWithItsFirstReport(t *testing.T) {
 	})
 }
 
+func TestRunLog_FirstReportThatArrivesTooLateDoesNotCount(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.append(110)
+		b.start()
+		c := b.conn()
+		c.reports <- func() (int, error) { <-c.closed; return 105, nil } // a second Close panics
+		sleep(timeout + time.Second)
+		assert.Equal(b, 2, b.dials())
+		assert.Equal(b, 100, b.list.Watermark())
+	})
+}
+
+// The indexes are negative, so that no zero value can stand in for the first report.
+func TestLogConnErr_ShowsAStallBeforeALongTimeoutClosesTheConnection(t *testing.T) {
+	for option, ofList := range map[time.Duration]time.Duration{0: time.Minute, time.Minute: time.Hour} {
+		inLogBubble(t, func(b *logBench) {
+			b.list = waitlist.NewWatermarkList(-100, waitlist.Options{Timeout: ofList})
+			b.timeout, b.commits = option, true
+			c := b.connect(-90, -95)
+			require.Equal(b, []string{"commit -100", "-95--90"}, c.take())
+			sleep(time.Minute - 1)
+			require.ErrorContains(b, b.connErr(), "no working connection to peer 7: no response")
+			require.False(b, c.isClosed())
+			sleep(2 * time.Second)
+			assert.True(b, c.isClosed())
+		})
+	}
+}
+
+func TestRunLog_FollowerOfAnIdleLogRecoversFromAStallWithItsFirstReport(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.connect(100, 100).fail(os.ErrDeadlineExceeded)
+		sleep(5 * time.Second)
+		require.Contains(b, b.state(), "silent")
+		b.conn().report(100)
+		sleep(2 * time.Second)
+		assert.Equal(b, "ok: 0 behind, at index 100", b.state())
+	})
+}
+
+func TestRunLog_UnbrokenSeriesOfCommitsIsNoStall(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.commits, b.write = true, func() {
+			time.Sleep(time.Second - 1) // so that no check for a stall falls between two calls
+			b.list.Advance(min(b.list.Watermark()+1, 120))
+		}
+		b.list.Appended(120)
+		b.start()
+		b.conn().report(120)
+		sleep(time.Minute)
+		assert.Equal(b, 1, b.dials())
+		assert.Contains(b, b.conn().take(), "commit 120")
+	})
+}
+
 func TestRunLog_FollowerThatHangsBehindHeartbeatsIsDialedAgain(t *testing.T) {
 	inLogBubble(t, func(b *logBench) {
 		c := b.connect(110, 100)
@@ -449,6 +510,18 @@ func TestRunLog_LaggingFollowerMissesNothing(t *testing.T) {
 	})
 }
 
+func TestRunLog_WarnsOfAPromptFollowerBehindASlowSend(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		b.batch, b.write = 1, func() { time.Sleep(time.Second) }
+		c := b.connect(120, 100)
+		for stored := 101; stored <= 120; stored++ {
+			sleep(time.Second)
+			c.report(stored)
+		}
+		assert.Regexp(b, "WARN.*still sent every request", b.log.take())
+	})
+}
+
 func TestRunLog_LostEntriesStopCounting(t *testing.T) {
 	inLogBubble(t, func(b *logBench) {
 		b.append(105)
@@ -502,8 +575,34 @@ func TestRunLog_StopsWhenTheLogsMayHaveDiverged(t *testing.T) {
 				b.connect(110, 102)
 				diverge(b)
 				assert.ErrorIs(b, b.returned(), pipeline.ErrDiverged)
+				assert.ErrorIs(b, b.connErr(), pipeline.ErrDiverged)
 				assert.Equal(b, 102, b.list.Watermark())
 			})
+		})
+	}
+}
+
+func TestRunLog_SendsNothingAfterACut(t *testing.T) {
+	for range 20 { // the new entries race with the stopping of the RunLog
+		inLogBubble(t, func(b *logBench) {
+			c := b.connect(110, 110)
+			b.list.BeginTerm(111)
+			b.list.Appended(120)
+			assert.Empty(b, c.take())
+		})
+	}
+}
+
+func TestRunLog_ShutdownDuringADialDoesNotHideACut(t *testing.T) {
+	for range 20 { // the cut races with the shutdown
+		inLogBubble(t, func(b *logBench) {
+			b.append(110)
+			err := pipeline.RunLog(b.Context(), b.list, peer, func(context.Context) (pipeline.LogConn[int], error) {
+				b.list.Appended(105)
+				b.list.Close()
+				return pipeline.LogConn[int]{}, errRefused
+			}, pipeline.LogOptions{Logger: slog.New(slog.DiscardHandler)})
+			assert.ErrorIs(b, err, pipeline.ErrDiverged)
 		})
 	}
 }
@@ -642,6 +741,23 @@ func TestRunLog_ShutdownDialsForParkedRequestsAndDrains(t *testing.T) {
 		assert.NoError(b, b.returned())
 		assert.Equal(b, "commit 110", slices.Max(c.take()))
 	})
+}
+
+func TestRunLog_ReturnsAsSoonAsNothingIsLeftToDrain(t *testing.T) {
+	for name, shutDown := range map[string]func(*logBench){
+		"before Appended":         func(b *logBench) { b.start(); b.list.Close() },
+		"before the first report": func(b *logBench) { b.append(110); b.start(); b.list.Close() },
+		"idle":                    func(b *logBench) { b.connect(110, 110); b.list.Close() },
+		"at the last report":      func(b *logBench) { b.connect(110, 100); b.list.Close(); b.conn().report(110) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLogBubble(t, func(b *logBench) {
+				shutDown(b)
+				assert.NoError(b, b.returned())
+				assert.Empty(b, b.log.take())
+			})
+		})
+	}
 }
 
 func TestRunLog_DrainIsBounded(t *testing.T) {
@@ -826,15 +942,18 @@ func TestRunLog_CanceledRunLogDoesNotReplaceItsSuccessor(t *testing.T) {
 }
 
 func TestRunLog_FollowerThatDropsEveryConnectionHasStalled(t *testing.T) {
-	inLogBubble(t, func(b *logBench) {
-		b.connect(110, 100)
-		for range 6 {
-			b.reconnect(100)
-		}
-		require.ErrorIs(b, b.connErr(), errReset)
-		b.conn().report(101)
-		assert.NoError(b, b.connErr())
-	})
+	for _, lifetime := range []time.Duration{0, 2 * time.Second} {
+		inLogBubble(t, func(b *logBench) {
+			b.connect(110, 100)
+			for range 6 {
+				sleep(lifetime)
+				b.reconnect(100)
+			}
+			require.ErrorIs(b, b.connErr(), errReset)
+			b.conn().report(101)
+			assert.NoError(b, b.connErr())
+		})
+	}
 }
 
 func TestRunLog_MatchAndThePageShowHowFarALearnerIs(t *testing.T) {
