@@ -213,6 +213,14 @@ func TestBehind_RejectsOnlyWhatTheOthersCannotServe(t *testing.T) {
 	})
 }
 
+func TestBehind_DisconnectedPeerWithUnlimitedQueueTimeIsUnavailable(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.alsoRun(1, refuse, pipeline.Options{MaxQueueTime: waitlist.Forever})
+		b.fallBehind()
+		assert.ErrorIs(b, b.try(waitlist.AtLeast(1, 1, peer)), waitlist.ErrFull)
+	})
+}
+
 func TestBehind_PeerWhoseRunHasReturnedHelpsAgain(t *testing.T) {
 	inBubble(t, waitlist.Options{}, func(b *bench) {
 		const other waitlist.PeerID = 2

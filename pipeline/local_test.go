@@ -289,12 +289,33 @@ func TestLocal_QueueIsBoundedWithoutAWindow(t *testing.T) {
 	})
 }
 
+func TestLocal_SendToAFullQueueWaitsForRoomOrForClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, err := pipeline.Local(func(context.Context, []int) error { return nil })(t.Context())
+		require.NoError(t, err)
+		const overfull = 10_000
+		send := func() error { return c.Send(make([]int, overfull)) }
+		require.NoError(t, send())
+		second := inBackground(send)
+		for stored := 0; stored < overfull; {
+			count, err := c.Recv()
+			require.NoError(t, err)
+			stored += count
+		}
+		require.NoError(t, <-second)
+		third := inBackground(send)
+		require.NoError(t, c.Close())
+		assert.Error(t, <-third)
+	})
+}
+
 func TestLocal_ErrorOfStoreIsABrokenConnection(t *testing.T) {
 	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
 		d := n.startDisk(1, 0, 0)
 		d.inject(failAlways)
 		n.write(waitlist.All(1), 3)
 		assert.Contains(n, n.log.take()[0], "store: disk has failed")
+		require.ErrorIs(n, pipeline.ConnErr(n.list, 1), errDisk)
 		sleep(3 * time.Second)
 		require.ErrorIs(n, pipeline.ConnErr(n.list, 1), errDisk, "the dial checks the store")
 		require.ErrorIs(n, n.peers.Ready(waitlist.All(1)), errDisk)

@@ -1,6 +1,7 @@
 package pipeline_test
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"log/slog"
@@ -100,6 +101,18 @@ func TestLog_GivesRecvsErrorIfSendSaysOnlyEOF(t *testing.T) {
 		sleep(time.Second / 2)
 		assert.True(b, c.isClosed(), "Recv has nothing to tell")
 		assert.Contains(b, b.log.take()[1], `err="send: EOF"`)
+	})
+}
+
+func TestLog_RunWaitsForTheHandlerAfterADialThatSucceedsTooLate(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		reader, fullPipe := io.Pipe()
+		defer reader.Close()
+		b.onDial(func(ctx context.Context) error { <-ctx.Done(); return nil })
+		b.start(pipeline.Options{Logger: slog.New(slog.NewTextHandler(fullPipe, nil))})
+		sleep(timeout)
+		b.cancel(nil)
+		assert.False(b, b.hasReturned())
 	})
 }
 

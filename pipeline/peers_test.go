@@ -129,6 +129,7 @@ func TestRetire_WaitsForEarlierRequestsAndThenForgetsThePeer(t *testing.T) {
 		assert.EqualValues(n, 3, n.succeeded.Load())
 		assert.Empty(n, page(n.T, n.list))
 		assert.NoError(n, n.peers.Retire(n.Context(), 1), "repeated")
+		assert.NoError(n, n.peers.Retire(n.Context(), 2), "never started")
 	})
 }
 
@@ -185,6 +186,28 @@ func TestRetire_FailsIfThePeerIsStartedAgain(t *testing.T) {
 				synctest.Wait()
 				assert.NoError(n, n.peers.Ready(waitlist.All(1)))
 			})
+		})
+	}
+}
+
+func TestRetire_StopsWaitingForRequestsIfThePeerIsStarted(t *testing.T) {
+	inNode(t, waitlist.Options{Timeout: time.Hour}, pipeline.Options{}, func(n *node) {
+		n.write(waitlist.All(1, 2), 1)
+		retired := inBackground(func() error { return n.peers.Retire(within(time.Minute), 1) })
+		n.peers.Start(1, pipeline.Local(failAlways))
+		assert.ErrorContains(n, <-retired, "started again")
+	})
+}
+
+func TestRetire_FailsAsSoonAsItsContextEnds(t *testing.T) {
+	for want, limit := range map[string]time.Duration{"requests may still name it": ms, "its Run has not returned": time.Minute} {
+		inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+			n.peers.Start(1, pipeline.Local(ignoreContext(n.Context().Done())))
+			start := time.Now()
+			err := n.peers.Retire(within(limit), 1)
+			assert.ErrorIs(n, err, context.DeadlineExceeded)
+			assert.ErrorContains(n, err, want)
+			assert.Equal(n, limit, time.Since(start))
 		})
 	}
 }
@@ -262,6 +285,18 @@ func TestReady_PeerThatHasReturnedWorksFromItsFirstResponse(t *testing.T) {
 	})
 }
 
+func TestReady_NoticesAStallAfterTenSecondsDespiteALongTimeout(t *testing.T) {
+	inNode(t, waitlist.Options{}, pipeline.Options{Timeout: time.Hour}, func(n *node) {
+		n.startDisk(1, 0, 0).inject(stallOnWrites)
+		n.write(waitlist.All(1), 1)
+		sleep(9 * time.Second)
+		require.NoError(n, n.peers.Ready(waitlist.All(1)))
+		sleep(3 * time.Second)
+		assert.ErrorIs(n, n.peers.Ready(waitlist.All(1)), waitlist.ErrUnreachable)
+		assert.NoError(n, pipeline.ConnErr(n.list, 1), "the connection is still open")
+	})
+}
+
 func TestReady_PeerThatLagsWorks(t *testing.T) {
 	opts := pipeline.Options{MaxInFlight: 10, MaxQueueTime: 100 * time.Millisecond}
 	inNode(t, waitlist.Options{}, opts, func(n *node) {
@@ -293,10 +328,11 @@ func TestPeersShutdown_WaitsForCallbacksAndASlowerPeer(t *testing.T) {
 func TestPeersShutdown_DeadlineCancelsTheRunsAndASecondCallWaitsForThem(t *testing.T) {
 	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
 		release := make(chan struct{})
-		n.startDisk(1, 0, 0)
+		n.startDisk(1, time.Second/2, 0) // owes a response at first, but gives it in time
 		n.startDisk(2, 0, 0).inject(ignoreContext(release))
 		n.startDisk(3, 0, 0).inject(stallOnWrites)
 		n.write(waitlist.AtLeast(1, 1, 2, 3), 1)
+		n.list.Complete(1, nil)
 		ctx, cancel := context.WithTimeoutCause(n.Context(), time.Second, errReset)
 		defer cancel()
 		err := n.peers.Shutdown(ctx)
@@ -320,7 +356,15 @@ func TestPeersShutdown_IsNotNilWhileACallbackRuns(t *testing.T) {
 		defer close(release)
 		require.NoError(n, n.list.Add(0, waitlist.External(), func(waitlist.Outcome[int]) { <-release }))
 		go n.list.Complete(0, nil)
-		assert.ErrorContains(n, n.peers.Shutdown(within(time.Second)), "callbacks are still running")
+		n.startDisk(2, 0, 0)
+		require.NoError(n, <-n.retire(2))
+		n.write(waitlist.All(3), 1)
+		assert.ErrorContains(n, n.peers.Shutdown(within(time.Second)), "gave back 1 parked")
+		n.startDisk(1, 0, 0)
+		err := n.peers.Shutdown(within(time.Second))
+		assert.ErrorIs(n, err, context.DeadlineExceeded)
+		assert.EqualError(n, err, "pipeline: shutdown: callbacks are still running: context deadline exceeded",
+			"neither an idle peer nor a retired one is to blame")
 	})
 }
 
@@ -347,6 +391,7 @@ func TestPeersShutdown_DoesNotNameHealthyPeersWhenTheListRunsOutOfTime(t *testin
 				// If the write has succeeded, all Runs may happen to return before Shutdown looks.
 				if err := n.peers.Shutdown(within(time.Second)); err != nil || n.succeeded.Load() == 0 {
 					assert.ErrorContains(n, err, "the Runs of n2:", name)
+					assert.ErrorIs(n, err, context.DeadlineExceeded, name)
 				}
 			})
 		}

@@ -55,17 +55,21 @@ func TestRun_MisusePanics(t *testing.T) {
 			func(c *pipeline.Conn[int]) { c.Recv = nil },
 			func(c *pipeline.Conn[int]) { c.Close = nil },
 		} {
+			other := &bench{T: b.T, list: b.list}
 			assert.PanicsWithValue(b, "pipeline: dial returned a Conn with a nil function", func() {
 				_ = pipeline.Run(b.Context(), b.list, peer, func(ctx context.Context) (pipeline.Conn[int], error) {
-					c, err := (&bench{T: b.T, list: b.list}).dial(ctx)
+					c, err := other.dial(ctx)
 					omit(&c)
 					return c, err
 				}, pipeline.Options{})
 			})
+			assert.Error(b, other.conn().ctx.Err(), "the context of the dial has outlived Run")
 		}
 
 		require.NoError(b, b.list.Add(1, waitlist.All(peer), b.ends.Record, waitlist.Message("not an int")))
+		b.closeTakes.Store(int64(time.Second))
 		assert.Panics(b, func() { _ = pipeline.Run(b.Context(), b.list, peer, b.dial, pipeline.Options{}) })
+		assert.Zero(b, b.open.Load(), "Close has outlived Run")
 		assert.True(b, b.conn().isClosed())
 	})
 }
@@ -307,22 +311,24 @@ func TestRun_YieldsSoThatReadyCallersFillTheNextBatch(t *testing.T) {
 }
 
 func TestRun_ReadsRemainingResponsesAfterANetworkErrorInSend(t *testing.T) {
-	inBubble(t, waitlist.Options{}, func(b *bench) {
-		b.start(pipeline.Options{})
-		b.add(1, 2, 3, 4, 5)
-		c := b.conn()
-		c.blocking.Store(true)
-		b.add(6)
-		c.sends <- &net.OpError{Op: "write", Net: "tcp", Err: errReset}
-		for key := 1; key <= 5; key++ {
-			sleep(200 * time.Millisecond) // as if callbacks were slow
-			require.False(b, c.isClosed())
-			c.ack(key)
-		}
-		c.fail(errors.New("disk full"))
-		assert.EqualValues(b, 5, b.list.Stats().Reached)
-		assert.Contains(b, b.log.take()[0], "disk full")
-	})
+	for _, broken := range []error{&net.OpError{Op: "write", Net: "tcp", Err: errReset}, io.ErrClosedPipe} {
+		inBubble(t, waitlist.Options{}, func(b *bench) {
+			b.start(pipeline.Options{})
+			b.add(1, 2, 3, 4, 5)
+			c := b.conn()
+			c.blocking.Store(true)
+			b.add(6)
+			c.sends <- broken
+			for key := 1; key <= 5; key++ {
+				sleep(200 * time.Millisecond) // as if callbacks were slow
+				require.False(b, c.isClosed())
+				c.ack(key)
+			}
+			c.fail(errors.New("disk full"))
+			assert.EqualValues(b, 5, b.list.Stats().Reached)
+			assert.Contains(b, b.log.take()[0], "disk full")
+		})
+	}
 }
 
 func TestRun_HeartbeatsDoNotKeepAConnectionThatCannotSend(t *testing.T) {
