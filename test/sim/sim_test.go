@@ -49,8 +49,8 @@ func TestAdaptive(t *testing.T) {
 }
 
 func TestBaselines(t *testing.T) {
-	if !*all || !testing.Verbose() {
-		t.Skip("only prints a table; use -all -v")
+	if checkBaselines(t); !*all || !testing.Verbose() {
+		return // the rest only prints a table
 	}
 	scenes, seeds := selected()
 	for _, s := range scenes {
@@ -62,5 +62,27 @@ func TestBaselines(t *testing.T) {
 				t.Logf("%-12s tuned  seed%d  %v", s.name, seed, simulate(t, s, "tuned", seed).result())
 			}
 		})
+	}
+}
+
+// checkBaselines checks when each baseline sends a call's third RPC, and that only the oracle keeps
+// a hung replica for last. Each call needs two of three replicas.
+func checkBaselines(t *testing.T) {
+	s := scene{from: 1, to: 300, tunedHedge: 5, oracleHedge: 3, fault: during(0, timeout, health{drop: 1}, 0)}
+	for policy, delay := range map[string]float64{"all": 0, "never": 2 * timeout, "tuned": s.tunedHedge, "oracle": s.oracleHedge} {
+		c := simulate(t, s, policy, 1)
+		for _, call := range c.samples {
+			want := 2.0
+			if call.latency > delay {
+				want = 3
+			}
+			if call.rpcs != want {
+				t.Fatalf("%s: a call that took %.4g ticks made %v RPCs, want %v", policy, call.latency, call.rpcs, want)
+			}
+		}
+		// In a random order, the hung replica is among the first two in two thirds of the calls.
+		if share := c.result().firstShare; (share < 0.5) != (policy == "oracle") {
+			t.Errorf("%s: %.0f%% of the calls reached the hung replica", policy, 100*share)
+		}
 	}
 }
