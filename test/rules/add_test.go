@@ -107,12 +107,15 @@ func TestAdd_RejectionErrorsFollowTheDocumentedPrecedence(t *testing.T) {
 	full := New[int](Options{Timeout: time.Hour, Capacity: 1})
 	require.NoError(t, full.Add(1, kit.MajorityOf3, kit.Ignore))
 	down := New[int](Options{Timeout: time.Hour, Capacity: 1})
-	require.NoError(t, down.Add(1, kit.MajorityOf3, kit.Ignore))
+	require.NoError(t, down.Add(1, All(3), kit.Ignore))
 	down.PeerDown(1, nil)
 	down.PeerDown(2, nil)
-	closed := New[int](Options{Timeout: time.Hour, Capacity: 1})
+	require.True(t, down.Has(1), "the key must stay in use, and the list full")
+	closed := New[int](Options{Timeout: time.Hour, Capacity: 1, MaxBatchBytes: 10})
 	require.NoError(t, closed.Close())
 	defer full.Close()
+	defer down.Close()
+	large := SizedMessage("m", 11)
 
 	steps := []struct {
 		reason error
@@ -122,11 +125,14 @@ func TestAdd_RejectionErrorsFollowTheDocumentedPrecedence(t *testing.T) {
 			_, err := closed.Wait(canceled, 1, Quorum{}, nil, Remind(0, nil), Timeout(0), InSession(&ended))
 			return err
 		}},
-		{ErrNilCallback, func() error { return closed.Add(1, Quorum{}, nil, OrJoin(), Timeout(0), InSession(&ended)) }},
-		{ErrInvalidQuorum, func() error { return closed.Add(1, Quorum{}, kit.Ignore, OrJoin(), Timeout(0), InSession(&ended)) }},
-		{ErrInvalidOption, func() error {
-			return closed.Add(1, kit.MajorityOf3, kit.Ignore, OrJoin(), Timeout(0), InSession(&ended))
+		{ErrNilCallback, func() error { return closed.Add(1, Quorum{}, nil, large, OrJoin(), Timeout(0), InSession(&ended)) }},
+		{ErrInvalidQuorum, func() error {
+			return closed.Add(1, Quorum{}, kit.Ignore, large, OrJoin(), Timeout(0), InSession(&ended))
 		}},
+		{ErrInvalidOption, func() error {
+			return closed.Add(1, kit.MajorityOf3, kit.Ignore, large, OrJoin(), Timeout(0), InSession(&ended))
+		}},
+		{ErrTooLarge, func() error { return closed.Add(1, kit.MajorityOf3, kit.Ignore, large, Timeout(0), InSession(&ended)) }},
 		{ErrClosed, func() error { return closed.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(0), InSession(&ended)) }},
 		{ErrSessionEnded, func() error { return down.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(0), InSession(&ended)) }},
 		{ErrTimeout, func() error { return down.Add(1, kit.MajorityOf3, kit.Ignore, Timeout(0)) }},
@@ -146,7 +152,7 @@ func TestAdd_RejectionErrorsFollowTheDocumentedPrecedence(t *testing.T) {
 	}
 	require.EqualValues(t, 2, full.Stats().Refused)
 	require.EqualValues(t, 3, down.Stats().Refused)
-	require.EqualValues(t, 5, closed.Stats().Refused)
+	require.EqualValues(t, 6, closed.Stats().Refused)
 }
 
 func TestAdd_OnlyOneOfTwoConcurrentAddsOfAKeySucceeds(t *testing.T) {

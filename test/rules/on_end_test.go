@@ -52,21 +52,18 @@ func TestOnEnd_WaitedExcludesTimeInTheExecutorsQueue(t *testing.T) {
 	executor := new(manualExecutor)
 	var waited []time.Duration
 	l := New[int](Options{Clock: clock, Executor: executor.submit, OnEnd: func(e Ended) { waited = append(waited, e.Waited) }})
-	for key := range 3 {
+	for key := range 4 {
 		require.NoError(t, l.Add(key, kit.MajorityOf3, func(Outcome[int]) { clock.Advance(time.Minute) }, Timeout(Forever)))
+		clock.Advance(time.Second)
 	}
-	clock.Advance(time.Second)
 	clock.Skew.Store(int64(-time.Hour))
-	require.NoError(t, l.Add(3, kit.MajorityOf3, kit.Ignore, Timeout(Forever)))
-	require.Equal(t, 4, l.FailAll(kit.ErrTest))
+	require.True(t, l.Complete(3, nil))
 	clock.Skew.Store(0)
+	require.Equal(t, 3, l.FailAll(kit.ErrTest))
 	for len(executor.queue) > 0 {
 		executor.runNext()
 	}
-	slices.Sort(waited)
-	require.Equal(t, time.Duration(0), waited[0], "Waited must not be negative")
-	require.Equal(t, slices.Repeat([]time.Duration{waited[1]}, 3), waited[1:])
-	require.LessOrEqual(t, waited[1], time.Second)
+	require.ElementsMatch(t, []time.Duration{4 * time.Second, 3 * time.Second, 2 * time.Second, 0}, waited)
 	kit.CheckCounters(t, l)
 }
 
