@@ -322,6 +322,28 @@ func TestWait_WhoseContextOutlivesItsDeadlineTimesOutEvenIfTheEntryIsDueLater(t 
 	}
 }
 
+// The joined Wait leaves the entry due early, at a time when nothing is left to expire. The payload
+// then changes how the entry stores its times.
+func TestWait_IsUnaffectedByTheDeadlineOfAJoinedWaitThatHasLeft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, start := New[int](Options{Timeout: time.Second}), time.Now()
+		long, cancelLong := context.WithTimeout(t.Context(), time.Hour)
+		defer cancelLong()
+		short, cancelShort := context.WithTimeout(t.Context(), time.Minute)
+		defer cancelShort()
+		_, err := l.Wait(long, 1, kit.MajorityOf3, func() error {
+			joined, _ := l.Wait(short, 1, kit.MajorityOf3, nil, OrJoin())
+			require.Equal(t, EndCanceled, joined.End)
+			require.Equal(t, AckCounted, l.AckWith(1, 1, "payload"))
+			return nil
+		})
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Equal(t, time.Hour, time.Since(start))
+		kit.CheckCounters(t, l)
+		require.NoError(t, l.Close())
+	})
+}
+
 // A customErrContext returns err from Err once done is closed, even if err is nil.
 type customErrContext struct {
 	context.Context
