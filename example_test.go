@@ -431,8 +431,9 @@ func ExampleInOrder() {
 // At most 8 callbacks run at once. An Executor must not wait, so this one waits for a slot inside a
 // new goroutine. Each callback that waits costs a goroutine.
 //
-// With a pool whose Submit waits for a free worker, use "go pool.Submit(run)" in the same way. Stop
-// that pool only after the list's Done channel is closed.
+// With a pool whose Submit waits for a free worker, use "go pool.Submit(run)" in the same way. That
+// Submit must never reject work, or callbacks are lost. Stop the pool only after the list's Done
+// channel is closed.
 func ExampleOptions_workerPool() {
 	slots := make(chan struct{}, 8)
 	writes := waitlist.New[int](waitlist.Options{Executor: func(run func()) {

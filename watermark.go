@@ -393,8 +393,8 @@ func (w *WatermarkList[I]) Shutdown(ctx context.Context) error {
 // Close is like [WaitingList.Close].
 //
 // Ack and Advance still move the watermark of a closed list, even past requests that Close has
-// failed. If your callbacks apply the entries, start the next term from the last index that they
-// have applied, and not from Watermark.
+// failed. If your callbacks apply the entries, wait for Done. Then start the next term from the
+// last index that they have applied, and not from Watermark.
 func (w *WatermarkList[I]) Close() error { return w.engine.checked().close() }
 
 // Done is like [WaitingList.Done].
