@@ -71,6 +71,9 @@ var pebbleFile = regexp.MustCompile(`^(\d+(-\d+)?\.log|\d+\.(sst|blob)|(MANIFEST
 // checkNoPebbleFiles returns an error if Pebble would read, overwrite or delete a file in dir. For
 // example, Pebble takes 20261230.log for an old write-ahead log, and deletes it.
 func checkNoPebbleFiles(fs vfs.FS, dir string) error {
+	if db, err := pebble.Peek(dir, fs); err == nil && db.Exists {
+		return pebble.ErrDBNotPristine // name no file, since the operator must not move any
+	}
 	names, err := fs.List(dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -82,7 +85,7 @@ func checkNoPebbleFiles(fs vfs.FS, dir string) error {
 			}
 		}
 		if pebbleFile.MatchString(name) {
-			return fmt.Errorf("%w, or Pebble would take the file %q for its own", pebble.ErrDBNotPristine, name)
+			return fmt.Errorf("the file %q would be mistaken for one of Pebble's; use an empty directory", name)
 		}
 	}
 	return nil
