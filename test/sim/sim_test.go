@@ -49,7 +49,8 @@ func TestAdaptive(t *testing.T) {
 }
 
 func TestBaselines(t *testing.T) {
-	if checkBaselines(t); !*all || !testing.Verbose() {
+	checkBaselines(t)
+	if !*all || !testing.Verbose() {
 		return // the rest only prints a table
 	}
 	scenes, seeds := selected()
