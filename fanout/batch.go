@@ -80,8 +80,8 @@ func (b *batch[P]) invoke(ctx context.Context, l *leg[P, results[struct{}]]) (re
 	return results[struct{}]{}, b.rpc(ctx, l.name, slices.Clip(l.load.items))
 }
 
-func (b *batch[P]) inspect(*results[struct{}])                         {}
-func (b *batch[P]) observeItems(*results[struct{}], error) itemResults { return itemResults{} }
+func (b *batch[P]) inspect(*results[struct{}])                              {}
+func (b *batch[P]) observeItems(*results[struct{}], contextEnd) itemResults { return itemResults{} }
 
 // allItems returns the replies for Settled. The flight has concluded, and all RPCs have returned.
 func (b *batch[P]) allItems() []Reply[P, []int] {

@@ -345,7 +345,7 @@ func (c *call[P, T]) inspect(value *T) {
 	}
 }
 
-func (c *call[P, T]) observeItems(*T, error) itemResults { return itemResults{} }
+func (c *call[P, T]) observeItems(*T, contextEnd) itemResults { return itemResults{} }
 
 func (c *call[P, T]) judgeLocked(l *leg[P, T]) (done bool, err *Error) {
 	if l.class == waitlist.Fatal {

@@ -2,6 +2,7 @@ package fanout
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"time"
 
@@ -36,6 +37,13 @@ func (f *flight[P, T]) newContext(why Attempt) (context.Context, context.CancelC
 func (f *flight[P, T]) rpcsExpired() bool {
 	return !f.rpcDeadline.IsZero() && time.Until(f.rpcDeadline) <= 0
 }
+
+// contextEnd is how the context of an RPC had ended when the RPC returned. It is the zero value if
+// the context was live.
+type contextEnd struct{ err, cause error }
+
+// explains reports whether err, which is not nil, is the context's error or its cause.
+func (e contextEnd) explains(err error) bool { return errors.Is(err, e.err) || errors.Is(err, e.cause) }
 
 // Attempt says why an RPC was started. Use it to label traces and logs, or to send hedges at a
 // lower priority.

@@ -3,7 +3,6 @@ package fanout
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -54,6 +53,10 @@ type GatherOptions[P comparable, T any] struct {
 	CancelUnused bool
 
 	// Classify is as in [Options]. It is called for the error of rpc and for each Result.Err.
+	//
+	// That includes the Results of an RPC that was canceled or timed out. If your client reports the
+	// end of a context with an error of its own, give that error class 0. Otherwise the RPC counts
+	// as a response, and a hung peer can look healthy.
 	Classify func(error) waitlist.Class
 
 	// Settled is as in [Options]. It is called with all n items, in slices that are separate from
@@ -192,12 +195,12 @@ func (g *gather[P, T]) inspect(got *results[T]) {
 	}
 }
 
-func (g *gather[P, T]) observeItems(got *results[T], ctxErr error) (o itemResults) {
+func (g *gather[P, T]) observeItems(got *results[T], end contextEnd) (o itemResults) {
 	o.items = len(got.items)
 	for nth := range got.items {
 		switch err := got.items[nth].Err; {
 		case err == nil:
-		case errors.Is(err, ctxErr): // Classify is not asked if rpc returns this error, either
+		case end.explains(err): // Classify is not asked if rpc returns this error, either
 			o.addItemError(err, 0)
 		case got.classes != nil:
 			o.addItemError(err, got.classes[nth])

@@ -334,6 +334,42 @@ func TestAdaptiveGather_AvoidsAHungPeerThatReportsItsCancellationInTheResults(t 
 	})
 }
 
+func TestAdaptiveGather_DoesNotAvoidAPeerForItemsThatTheCallersDeadlineHasFailed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := fanout.New[int](fanout.Config{})
+		read := func(limit time.Duration, peers ...int) {
+			ctx, cancel := context.WithTimeout(t.Context(), limit)
+			defer cancel()
+			_, _ = fanout.Gather(ctx, g, 1, func(int) ([]int, int, error) { return peers, 1, nil },
+				func(ctx context.Context, _ int, _ []int) ([]result, error) {
+					return []result{{Err: sleep(ctx, hedge)}}, nil
+				}, adaptiveKeys)
+			synctest.Wait()
+		}
+		for range 50 {
+			read(time.Second, 0, 1)
+		}
+		for range 10 {
+			read(hedge/2, 0)
+		}
+		read(time.Second, 0, 1)
+		assert.False(t, g.Stats().Peers[0].Avoided)
+	})
+}
+
+func TestPeerStats_CauseOfTheContextInAResultIsACancellationWhateverItsClass(t *testing.T) {
+	scenario(t, "the caller cancels", func(t *testing.T, c *cluster) {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		replicas := func(int) ([]string, int, error) { return split("a"), 0, nil }
+		g := c.gatherIn(ctx, 1, replicas, gatherOptions{CancelUnused: true})
+		cancel(errConflict)
+		c.advance(hedge)
+		g.results = func(string, int) result { return result{Err: context.Cause(g.contexts["a"])} }
+		g.ok("a")
+		assert.Equal(t, fanout.PeerStats[string]{Peer: "a", RPCs: 1}, c.Stats().Peers[0])
+	})
+}
+
 // Peers a and b meet the quorum. Later, the rpc of c returns nil, with an error in its second item.
 func TestPeerStats_ItemErrorAfterTheContextHasEndedCountsAsTheErrorOfTheRPC(t *testing.T) {
 	for name, tc := range map[string]struct {

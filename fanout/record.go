@@ -48,6 +48,9 @@ func (r *record) countRequest(sent bool) {
 
 // track counts an RPC that has returned.
 func (f *flight[P, T]) track(l *leg[P, T], a *observation) {
+	if a.itemTimeout != nil { // count it as if rpc had returned that error
+		a = &observation{finding: faulty, failure: a.itemTimeout, pastDeadline: true, noResponse: true, took: a.took}
+	}
 	r := l.record
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -179,6 +182,10 @@ type observation struct {
 	noResponse   bool // it timed out, by that deadline or its own, or it panicked or exited
 	took         time.Duration
 	itemResults
+
+	// itemTimeout is the outage of an item, if the RPC of a Gather returned one after the call's
+	// deadline.
+	itemTimeout error
 }
 
 // served reports whether the RPC, or one of its items, had a result other than an outage.

@@ -86,7 +86,7 @@ func (f *flight[P, T]) assess(l *leg[P, T], a *rpcRun) {
 		f.assessValue(&l.value, a)
 		// MaxInFlight alone does not need the items of a straggler whose context was still live.
 		if f.observed() || f.group.maxInFlight > 0 && (f.counting() || ctxErr != nil) {
-			f.assessItems(&l.value, ctxErr, &a.observation)
+			f.assessItems(l, ctxErr, &a.observation)
 		}
 	} else {
 		f.assessError(l.err, ctxErr == context.Canceled, a)
@@ -118,19 +118,21 @@ func (f *flight[P, T]) assessValue(value *T, a *rpcRun) {
 // assessItems determines what the items of a successful RPC show about its peer. ctxErr is the
 // error of the RPC's context when the RPC returned. assessItems runs user code.
 //
-// The rpc of a Gather may report the end of its context in the results, and return nil. The peer's
-// record then counts the RPC as if rpc had returned that error. The call's results do not change.
-func (f *flight[P, T]) assessItems(value *T, ctxErr error, o *observation) {
-	items := f.policy.observeItems(value, ctxErr)
-	hasOutage, wasCanceled := items.itemOutages > 0, ctxErr == context.Canceled
-	switch {
-	case hasOutage && f.pastDeadline():
-		o.finding, o.failure = faulty, items.lastOutage
-		o.pastDeadline, o.noResponse = true, true
-	case hasOutage && wasCanceled:
-		o.finding = noEvidence
-	case !wasCanceled: // a response after the cancellation shows only that the peer responds
+// The rpc of a Gather may report the end of its context in the results, and return nil. That RPC
+// must not be mistaken for a response. Only the peer's record is affected, not the call's results.
+func (f *flight[P, T]) assessItems(l *leg[P, T], ctxErr error, o *observation) {
+	end := contextEnd{err: ctxErr}
+	if ctxErr != nil {
+		end.cause = context.Cause(l.ctx)
+	}
+	items := f.policy.observeItems(&l.value, end)
+	if items.itemOutages > 0 && f.pastDeadline() {
+		o.itemTimeout = items.lastOutage
+	}
+	if ctxErr != context.Canceled {
 		o.itemResults = items
+	} else if items.itemOutages > 0 { // the cancellation may have caused those errors
+		o.finding = noEvidence
 	}
 }
 
@@ -187,9 +189,7 @@ func (f *flight[P, T]) finish(l *leg[P, T], a *rpcRun) {
 		}
 		a.status = failed // countLocked ignores it if the call has just ended
 	}
-	if failure != nil { // otherwise keep the failure that assessItems may have found
-		a.failure = failure
-	}
+	a.failure = failure
 	if f.group.maxInFlight > 0 && a.served() {
 		f.group.recordServed(l.record)
 	}

@@ -32,8 +32,8 @@ type Stats[P comparable] struct {
 // account. Failures can therefore be 0 for a peer that fails every item of a Gather.
 //
 // The exception is an RPC that returns after its context has ended. If one of its Results has the
-// error of that context, or an error of class 0 or Inconclusive, the RPC counts as timed out or
-// canceled, as if rpc had returned that error.
+// error or cause of that context, or an error of class 0 or Inconclusive, the RPC counts as timed
+// out or canceled, as if rpc had returned that error.
 type PeerStats[P comparable] struct {
 	Peer       P
 	Stragglers int
