@@ -52,6 +52,7 @@ func pebbleOptions(fs vfs.FS) *pebble.Options {
 // Only an operator may call it, once for each new name. Never call it because openStorage has
 // failed: an empty storage under an old name makes reads miss writes that have succeeded.
 func createStorage(fs vfs.FS, dir string, id *kvpb.Identity) error {
+	dir = fs.PathJoin(dir) // cleans a path such as "new/..", as Pebble does for each file
 	if err := checkNoPebbleFiles(fs, dir); err != nil {
 		return fmt.Errorf("create storage in %q: %w", dir, err)
 	}

@@ -106,6 +106,7 @@ func TestProgram_CreateChangesNothingBesideAFileThatPebbleWouldTake(t *testing.T
 			assert.NoError(t, err)
 		} else {
 			assert.ErrorContains(t, err, fmt.Sprintf("%q", name))
+			assert.Error(t, createStorage(vfs.Default, "missing/..", identityOf("a")))
 			names, _ := vfs.Default.List(".")
 			assert.Equal(t, []string{name}, names)
 		}
