@@ -15,6 +15,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
+	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
 const ms = time.Millisecond
@@ -220,6 +221,65 @@ func TestDeadline_NearTheUsualLatencyBlamesNoPeer(t *testing.T) {
 			if time.Sleep(100 * ms); i%50 == 49 {
 				require.Equal(t, []State{OK, OK, OK}, look([]*Monitor{NewMonitor[uint64](g.List())}), "after call %d", i)
 			}
+		}
+	})
+}
+
+// The expected counts follow the table at window.Counts. Each step adds an RPC to peer 0.
+func TestGroup_CountsEachRPCAsEvidence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := fanout.New[int](fanout.Config{Options: waitlist.Options{Timeout: time.Second, TrackPeers: true}})
+		defer g.List().Close()
+		// ask makes a call in which peer 0 behaves as b, and returns the totals of peer 0.
+		ask := func(b behavior, limit time.Duration, peers ...int) seam.Peer {
+			ctx, cancel := context.WithTimeout(t.Context(), limit)
+			defer cancel()
+			_, _ = fanout.Call(ctx, g, peers, func(ctx context.Context, peer int) (int, error) {
+				b := []behavior{b, {30 * ms, nil}}[peer]
+				select {
+				case <-time.After(b.latency):
+					return 0, b.err
+				case <-ctx.Done():
+					return 0, ctx.Err()
+				}
+			}, fanout.Options[int, int]{Need: 1, Hedge: 10 * ms, CancelUnused: true, Classify: classify})
+			synctest.Wait()
+			return seam.GroupOf(g.List()).Peers()[0]
+		}
+		hung, blamed := behavior{time.Hour, nil}, behavior{ms, io.ErrShortWrite}
+		require.Equal(t, 0.001, ask(behavior{ms, nil}, time.Hour, 0).SuccessTime)
+		require.EqualValues(t, 1, ask(hung, time.Hour, 0, 1).Canceled)
+		require.EqualValues(t, 1, ask(hung, time.Hour, 1, 0).Evidence.Beaten.N, "a hedge is not an initial RPC")
+		require.EqualValues(t, 3, ask(hung, 20*ms, 0).Evidence.Canceled, "the peer is known to take 40 ms or more")
+		e := ask(hung, 500*ms, 0).Evidence
+		require.EqualValues(t, 1, e.Timeouts, "the deadline was long enough")
+		require.EqualValues(t, 1, e.BeatenInARow.N, "a timeout is not a response")
+		e = ask(blamed, time.Hour, 1, 0).Evidence
+		require.Equal(t, []float64{1, 0, 0}, []float64{e.Blamed, e.BlamedFirst, e.BeatenInARow.N})
+		for range 5 {
+			ask(behavior{900 * ms, nil}, time.Hour, 0)
+		}
+		require.EqualValues(t, 2, ask(hung, time.Hour, 0).Evidence.Timeouts, "the group's Timeout is never too short")
+	})
+}
+
+func TestGather_CountsTheShareOfFailedItemsBeforeAndAfterTheQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := fanout.New[int](fanout.Config{Options: waitlist.Options{TrackPeers: true}})
+		_, err := fanout.Gather(t.Context(), g, 4, func(int) ([]int, int, error) { return []int{0, 1, 2}, 1, nil },
+			func(_ context.Context, peer int, _ []int) ([]fanout.Result[int], error) {
+				if time.Sleep(time.Duration(1+peer) * ms); peer == 1 {
+					return make([]fanout.Result[int], 4), nil
+				}
+				return []fanout.Result[int]{{}, {Err: io.EOF}, {Err: io.EOF}, {Err: io.ErrShortWrite}}, nil
+			}, fanout.GatherOptions[int, int]{Classify: classify})
+		require.NoError(t, err)
+		require.NoError(t, g.List().Shutdown(t.Context()))
+		for _, peer := range []int{0, 2} {
+			e := seam.GroupOf(g.List()).Peers()[peer].Evidence
+			require.Equal(t, []float64{1, 1, 0.5, 0.25}, []float64{e.Successes.N, e.Failures, e.FailedShare, e.Blamed})
+			require.Equal(t, []error{io.EOF, io.ErrShortWrite}, []error{e.LastFailure, e.LastBlame})
+			require.Zero(t, g.Stats().Peers[peer].Failures)
 		}
 	})
 }
