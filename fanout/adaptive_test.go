@@ -249,13 +249,13 @@ func TestAdaptive_Delay(t *testing.T) {
 		p.wantWaiting("abc")
 	})
 	scenario(t, "hedges have a budget, and replacements do not", func(t *testing.T, c *cluster) {
-		quick.Skip(t)
+		calls := quick.FullOrShort(205, 35)
 		var last *probe[int]
-		for range 205 {
+		for range calls {
 			last = c.call("abc", options{Adaptive: true})
 			c.advance(hedge)
 		}
-		assert.InDelta(t, burst+205/10+205/32, c.Stats().HedgesSent, 2)
+		assert.InDelta(t, burst+calls/10+calls/32, c.Stats().HedgesSent, 2)
 		assert.NotZero(t, c.Stats().HedgesDenied)
 		last.wantWaiting("ab").fail("a", errOutage).wantWaiting("abc")
 	})

@@ -30,6 +30,18 @@ func TestAttemptOf_SaysWhyAnRPCWasStarted(t *testing.T) {
 		assert.Equal(t, "b hedge", <-attempts)
 		assert.Equal(t, "c replacement", <-attempts)
 	})
+	scenario(t, "a probe", func(t *testing.T, c *cluster) {
+		for range 100 {
+			p := c.call("ab", options{Need: 1, Adaptive: true})
+			if probe := p.contexts["b"]; probe != nil {
+				assert.Equal(t, fanout.AttemptProbe, fanout.AttemptOf(probe))
+				return
+			}
+			p.ok("a")
+		}
+		t.Error("no spare was probed")
+	})
 	assert.Zero(t, fanout.AttemptOf(t.Context()))
 	assert.Equal(t, "Attempt(0)", fanout.Attempt(0).String())
+	assert.Equal(t, "probe Attempt(5)", fmt.Sprint(fanout.AttemptProbe, fanout.AttemptProbe+1))
 }

@@ -99,6 +99,9 @@ func TestHedgedGather_EachItemHasThePeersAndOutcomeOfASeparateCall(t *testing.T)
 			require.Equal(t, item{call.all, items[i].Err}, wholly[i])
 			if require.Equal(t, call.err == nil, items[i].Err == nil); call.err != nil {
 				require.Equal(t, call.err.(*fanout.Error).End, items[i].Err.(*fanout.Error).End)
+				_, want, _ := strings.Cut(call.err.Error(), "no response from")
+				_, got, _ := strings.Cut(items[i].Err.Error(), "no response from")
+				require.Equal(t, want, got, "the silent peers of item %d", i)
 			}
 		}
 		require.Zero(t, c.List().Stats().AcksDuplicate)
@@ -151,7 +154,6 @@ func TestHedgedGather_ReadsOneCopy(t *testing.T) {
 }
 
 func TestAdaptiveGather_AvoidsASickPeerUntilItRecovers(t *testing.T) {
-	quick.Skip(t)
 	for name, sick := range map[string]func(context.Context, []result) error{
 		"hangs": hang,
 		"fails": func(context.Context, []result) error { return errOutage },
@@ -163,6 +165,9 @@ func TestAdaptiveGather_AvoidsASickPeerUntilItRecovers(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "fails each item" {
+				quick.Skip(t)
+			}
 			synctest.Test(t, func(t *testing.T) {
 				c, opts := newCluster(t, fanout.Config{}), gatherOptions{Adaptive: true}
 				toSick, probes := 0, 0
@@ -191,10 +196,81 @@ func TestHedgedGather(t *testing.T) {
 		g.ok("a")
 		c.advance(hedge)
 		assert.Equal(t, "bd", c.names(c.tally().Missing()))
+		assert.Empty(t, c.names(c.tally().Acked()))
 		g.ok("d").wantSuccess("")
 	})
 	scenario(t, "bad options", func(t *testing.T, c *cluster) {
 		c.gather(gatherOptions{Hedge: -1}, "a").wantError(0, waitlist.ErrInvalidOption)
 		c.gather(gatherOptions{Adaptive: true, Hedge: waitlist.Forever}, "a").wantError(0, waitlist.ErrInvalidOption)
+	})
+	scenario(t, "a hedge has won if the call succeeds and any item uses it", func(t *testing.T, c *cluster) {
+		anyOne := func(i int) ([]string, int, error) { return split([]string{"ac", "bc", "d"}[i]), 1, nil }
+		for _, last := range []error{nil, errOutage} {
+			g := c.gatherIn(t.Context(), 3, anyOne, gatherOptions{Hedge: hedge})
+			c.advance(hedge)
+			g.ok("bc").fail("d", last)
+			assert.EqualValues(t, 1, c.Stats().HedgesWon)
+		}
+	})
+	scenario(t, "a success is tallied once, and a spare that goes down has none", func(t *testing.T, c *cluster) {
+		g := c.gather(gatherOptions{Hedge: waitlist.Forever}, "abc")
+		c.down("c")
+		g.ok("a")
+		c.advance(timeout - 1)
+		assert.Equal(t, "a", c.names(c.tally().Acked()))
+		g.ok("b").wantSuccess("")
+		assert.Zero(t, c.List().Stats().AcksDuplicate)
+	})
+}
+
+func TestHedgedGather_TallyOfAPeerWithTwoRPCs(t *testing.T) {
+	var last waitlist.Tally
+	cfg := fanout.Config{Options: waitlist.Options{OnEnd: func(e waitlist.Ended) { last = e.Tally }}}
+	// Peer a serves item 0 while its RPC for item 1, a hedge, is running. Peer d is never called.
+	start := func(ctx context.Context, c *cluster) (second *probe[int]) {
+		rpcs := []*probe[int]{newProbe[int](c.t), newProbe[int](c.t)} // by item
+		go fanout.Gather(ctx, c.Group, 2, func(i int) ([]string, int, error) { return split([]string{"a", "bacd"}[i]), 1, nil },
+			func(ctx context.Context, peer string, items []int) ([]result, error) {
+				_, err := rpcs[items[0]].rpc(ctx, peer)
+				return make([]result, 1), err
+			}, gatherOptions{Hedge: hedge})
+		synctest.Wait()
+		c.advance(hedge)
+		rpcs[0].ok("a")
+		c.wantTally(c.tally(), "", "", "ab")
+		return rpcs[1]
+	}
+	scenarioWith(t, "has acked if the call succeeds without the second", cfg, func(t *testing.T, c *cluster) {
+		start(t.Context(), c).ok("b")
+		c.wantTally(last, "ab", "", "")
+	})
+	scenarioWith(t, "has failed if the second fails", cfg, func(t *testing.T, c *cluster) {
+		start(t.Context(), c).fail("a", errOutage).ok("c")
+		c.wantTally(last, "c", "a", "b")
+	})
+	scenarioWith(t, "is missing if the caller gives up", cfg, func(t *testing.T, c *cluster) {
+		ctx, cancel := context.WithCancel(t.Context())
+		start(ctx, c)
+		cancel()
+		synctest.Wait()
+		c.wantTally(last, "", "", "ab")
+		assert.NoError(t, last.Cause())
+	})
+}
+
+// Peer 7 is still working on five replacements when the last item fails at peer 6, so the
+// replacement of that item waits. Meanwhile peer 5 serves the item.
+func TestHedgedGather_DoesNotSendADecidedItem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k, start := newKeyspace(0, 8, 1, timeout), time.Now()
+		k.replicas = [][]int{{0, 7}, {1, 7}, {2, 7}, {3, 7}, {4, 7}, {5, 6, 7}}
+		k.serve = func(ctx context.Context, peer, _ int) error {
+			assert.Less(t, time.Since(start), hedge*3/2, "peer %d got a decided item", peer)
+			if latency, healthy := map[int]time.Duration{5: hedge * 3 / 2, 7: time.Second}[peer]; healthy {
+				return sleep(ctx, latency)
+			}
+			return errOutage
+		}
+		k.gather(keyOptions{Hedge: hedge})
 	})
 }

@@ -32,6 +32,14 @@ func closed(ch <-chan struct{}) bool {
 
 func (c *cluster) tally() waitlist.Tally { return c.List().Oldest(1)[0].Tally }
 
+// wantTally checks which peers have acked, have failed and are missing, each in any order.
+func (c *cluster) wantTally(tally waitlist.Tally, acked, failed, missing string) {
+	c.t.Helper()
+	require.Equal(c.t, sorted(acked), c.names(tally.Acked()), "acked")
+	require.Equal(c.t, sorted(failed), c.names(maps.Keys(maps.Collect(tally.Refused()))), "failed")
+	require.Equal(c.t, sorted(missing), c.names(tally.Missing()), "missing")
+}
+
 // silent returns the peers with more requests than responses.
 func (c *cluster) silent() string {
 	var ids []waitlist.PeerID
@@ -47,6 +55,11 @@ func TestNew(t *testing.T) {
 	assert.PanicsWithValue(t, "fanout: Config.MaxStragglers is negative: -1", func() { fanout.New[int](fanout.Config{MaxStragglers: -1}) })
 	scenarioWith(t, "Executor is not used", fanout.Config{Options: waitlist.Options{Executor: func(func()) {}}}, func(t *testing.T, c *cluster) {
 		c.call("a", options{}).ok("a").wantSuccess("a")
+	})
+	named := fanout.Config{Options: waitlist.Options{PeerName: func(waitlist.PeerID) string { return "unused" }}}
+	scenarioWith(t, "PeerName is not used", named, func(t *testing.T, c *cluster) {
+		c.call("a", options{})
+		assert.NotContains(t, c.tally().String(), "unused")
 	})
 }
 
@@ -73,6 +86,9 @@ func TestGroup_SlowPeer(t *testing.T) {
 		third.ok("ab")
 		c.advance(2 * timeout)
 		assert.Equal(t, fanout.ErrBusy, c.call("abc", options{}).wantWaiting("ab").ok("ab").all[2].Err)
+		c.call("abc", options{}).ok("a").fail("b", errOutage).wantLost(errOutage)
+		c.down("x")
+		c.call("cxa", options{}).wantError(0, errDown, fanout.ErrBusy, waitlist.ErrUnreachable)
 		c.call("c", options{}).wantError(0, fanout.ErrBusy, waitlist.ErrUnreachable)
 		second.ok("c")
 		c.call("abc", options{}).wantWaiting("abc")
@@ -184,6 +200,11 @@ func TestGroup_Monitoring(t *testing.T) {
 		c.Roster().Forget("a")
 		assert.Empty(t, c.List().Peers())
 		c.call("a", options{}).ok("a").wantSuccess("a")
+	})
+	scenarioWith(t, "a busy peer has failed, and a peer without items is not missing", fanout.Config{Options: observed.Options, MaxInFlight: 1}, func(t *testing.T, c *cluster) {
+		c.call("c", options{})
+		c.gather(gatherOptions{}, "abc", "cd").ok("ab")
+		c.wantTally(last.Tally, "ab", "c", "")
 	})
 }
 

@@ -92,6 +92,11 @@ func newCluster(t *testing.T, cfg fanout.Config) *cluster {
 	t.Cleanup(func() {
 		c.List().Close()
 		<-c.List().Done()
+		synctest.Wait()
+		assert.Zero(t, c.List().Stats().Running)
+		if c.clock != nil {
+			assert.Zero(t, c.clock.Armed(), "a timer has outlived its call")
+		}
 	})
 	return c
 }
@@ -285,6 +290,12 @@ func (p *probe[T]) wantError(end waitlist.End, cause error, matches ...error) *f
 		require.ErrorIs(p.t, err, target)
 	}
 	require.Equal(p.t, end == 0, errors.Is(err, waitlist.ErrNotParked))
+	for target, want := range map[error]bool{
+		waitlist.ErrUnreachable: end == waitlist.EndUnreachable, context.DeadlineExceeded: end == waitlist.EndTimedOut, fanout.ErrBusy: false,
+	} {
+		want = want || slices.Contains(matches, target) || errors.Is(err.Cause, target)
+		require.Equal(p.t, want, errors.Is(err, target), "whether %q matches %q", err, target)
+	}
 	if end == 0 {
 		require.Empty(p.t, p.called())
 		require.Empty(p.t, p.all)

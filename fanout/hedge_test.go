@@ -76,6 +76,26 @@ func TestHedge(t *testing.T) {
 		c.down("a")
 		p.wantWaiting("ac")
 	})
+	scenario(t, "a disagreement does not speed up the hedges", func(t *testing.T, c *cluster) {
+		p := c.call("abcde", options{Need: 2, Hedge: hedge, Equal: equal}).ok("a").reply("b", 2, nil)
+		c.advance(hedge)
+		p.wantWaiting("abcd")
+	})
+	scenario(t, "a skipped peer has responded under Answered", func(t *testing.T, c *cluster) {
+		c.down("a")
+		c.call("abc", options{Quorum: waitlist.Answered(waitlist.Majority(c.ids("abc")...)), Hedge: hedge}).wantWaiting("b")
+	})
+	scenario(t, "after a disagreement, only the spares that can help are called", func(t *testing.T, c *cluster) {
+		either := func(peers string) waitlist.Quorum { return waitlist.AtLeast(1, c.ids(peers)...) }
+		opts := options{Quorum: waitlist.AllOf(either("ac"), either("bd")), Hedge: hedge, Equal: equal}
+		p := c.call("bdac", opts).ok("a")
+		c.advance(hedge)
+		p.reply("b", 2, nil).wantWaiting("abd")
+		c.advance(hedge)
+		p.wantWaiting("abcd")
+		opts.Quorum = waitlist.AllOf(either("ad"), waitlist.AtLeastOf(1, either("b"), waitlist.All(c.ids("ce")...)))
+		c.call("abcde", opts).ok("a").reply("b", 2, nil).wantWaiting("abd")
+	})
 }
 
 func TestHedge_ManyParts(t *testing.T) {
@@ -95,5 +115,28 @@ func TestHedge_ManyParts(t *testing.T) {
 	})
 	scenario(t, "a failure is replaced within its part", func(t *testing.T, c *cluster) {
 		start(c).fail(string(peers[30]), errOutage).wantWaiting(string(peers[:n]) + string(peers[n+30]))
+	})
+}
+
+func TestHedge_IsIndependentOfAdaptive(t *testing.T) {
+	withReader(t, "it has no budget, sends no probes, and teaches the group nothing", func(t *testing.T, r reader) {
+		for range 2 * burst {
+			both := []*probe[int]{r.call("abc", options{Hedge: hedge}), r.gather(gatherOptions{Hedge: hedge}, "abc").wantWaiting("ab")}
+			r.advance(hedge)
+			for _, p := range both {
+				p.wantWaiting("abc").ok("ab").fail("c", errOutage)
+			}
+		}
+		assert.Zero(t, r.Stats().Delay)
+		r.call("cab", options{Adaptive: true}).wantWaiting("ac")
+	})
+	withReader(t, "it keeps its order and delay, whatever the group has learned", func(t *testing.T, r reader) {
+		r.errs["a"] = errOutage
+		r.read(20, "abc", options{})
+		assert.True(t, r.Stats().Peers[0].Avoided)
+		call, gather := r.call("abc", options{Hedge: hedge}), r.gather(gatherOptions{Hedge: hedge}, "abc")
+		r.advance(hedge - 1)
+		call.wantWaiting("ab")
+		gather.wantWaiting("ab")
 	})
 }

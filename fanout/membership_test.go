@@ -3,6 +3,7 @@ package fanout_test
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -17,7 +18,7 @@ func TestPeerUp_ForgetsStragglersFromBeforeTheRestart(t *testing.T) {
 	scenarioWith(t, "busy", fanout.Config{MaxStragglers: 1}, func(t *testing.T, c *cluster) {
 		open, old := c.call("abc", options{}), c.call("abc", options{}).ok("ab")
 		c.PeerUp("c") // was not down
-		c.call("c", options{}).wantError(0, fanout.ErrBusy)
+		c.call("c", options{}).wantError(0, fanout.ErrBusy, waitlist.ErrUnreachable)
 		c.PeerDown("c", errDown)
 		c.PeerUp("c")
 		open.ok("ab")
@@ -56,8 +57,16 @@ func TestPrune(t *testing.T) {
 		p := other.call("fbdace", options{Quorum: quorum})
 		c.Prune(keep)
 		p.ok("aecbd").wantSuccess("acbd")
+		assert.Len(t, other.Stats().Peers, 1)
 		other.Prune(keep)
 		wantOnlyA(t, other)
+	})
+	scenario(t, "a kept peer stays down, and a later PeerDown misses the calls to a pruned one", func(t *testing.T, c *cluster) {
+		c.PeerDown("a", errDown)
+		c.call("b", options{})
+		c.Prune(keep)
+		assert.Zero(t, c.PeerDown("b", errDown))
+		c.call("a", options{}).wantError(0, errDown, waitlist.ErrUnreachable)
 	})
 }
 
@@ -65,6 +74,7 @@ func TestPeerDown_ReachesCallsAfterAnotherGroupHasPruned(t *testing.T) {
 	scenario(t, "one group after the other", func(t *testing.T, c *cluster) {
 		other := &cluster{t: t, Group: fanout.NewWithRoster(fanout.Config{}, c.Roster())}
 		call, batch := other.call("ab", options{}), other.batch("ab")
+		other.Prune(func(string) bool { return true })
 		for i, g := range []*cluster{c, other} {
 			assert.Equal(t, 2*i, g.PeerDown("b", errDown))
 			g.Prune(func(peer string) bool { return peer != "b" })
@@ -94,4 +104,29 @@ func TestCall_RejectsARepeatedPeerWhilePruneRuns(t *testing.T) {
 			break
 		}
 	}
+}
+
+// polled is a context that runs a function whenever Err is called.
+type polled struct {
+	context.Context
+	onErr func()
+}
+
+func (p polled) Err() error { p.onErr(); return p.Context.Err() }
+
+// A call checks its ctx while it starts. The peer goes down at each of those moments in turn.
+func TestPeerDown_ReachesACallThatIsStarting(t *testing.T) {
+	scenario(t, "Call", func(t *testing.T, c *cluster) {
+		for moment, peer := range split("abc") {
+			var checks atomic.Int64
+			p := c.callIn(polled{t.Context(), func() {
+				if checks.Add(1) == int64(moment+1) {
+					c.PeerDown(peer, errDown)
+				}
+			}}, peer, options{})
+			if checks.Load() > int64(moment) {
+				assert.ErrorIs(t, p.err, errDown)
+			}
+		}
+	})
 }

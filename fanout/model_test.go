@@ -287,8 +287,13 @@ func (m *model) linger(c *cluster, p *probe[int], r *rand.Rand) string {
 	return m.logged(func(r reply) bool { return m.answered || r.Err == nil && (m.opts.Equal == nil || r.Value == agreed) })
 }
 
-func eachSeed(t *testing.T, seeds int, test func(*testing.T, *cluster, *rand.Rand)) {
+// eachSeed runs test with the first seeds, and with further ones that reach rare cases.
+func eachSeed(t *testing.T, seeds int, test func(*testing.T, *cluster, *rand.Rand), rare ...uint64) {
+	var first []uint64
 	for seed := range uint64(quick.FullOrShort(seeds, seeds/8)) {
+		first = append(first, seed)
+	}
+	for _, seed := range append(first, rare...) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { test(t, newCluster(t, fanout.Config{}), rand.New(rand.NewPCG(seed, 0))) })
 		})
@@ -326,10 +331,15 @@ func TestCall_AgreesWithModel(t *testing.T) {
 			m.called = m.unheard()
 		}
 		m.cancel(0)
+		skipped := peersOf(m.log)
 
 		for returned := []reply{}; end == 0; {
 			running := without(m.called, peersOf(returned))
 			require.Equal(t, sorted(without(running, m.canceled)), p.wantWaiting(sorted(m.called)).live())
+			acked := m.logged(func(r reply) bool { return r.Err == nil })
+			if without(peersOf(m.log), skipped+m.called) == "" { // the tally omits a spare that went down
+				c.wantTally(c.tally(), acked, without(peersOf(m.log), acked), m.awaited())
+			}
 			switch event := r.IntN(40); {
 			case event == 0:
 				end, cause = waitlist.EndCanceled, pick(r, context.Canceled, errRejected)
@@ -360,7 +370,7 @@ func TestCall_AgreesWithModel(t *testing.T) {
 			p.wantError(end, cause)
 			require.Equal(t, m.log, p.replies)
 		}
-	})
+	}, 935, 1077, 2260) // a faction without spares; spares that cannot help; no cancellation
 }
 
 func TestBatch_AgreesWithModel(t *testing.T) {
