@@ -43,6 +43,7 @@ func TestBatch(t *testing.T) {
 		p := c.batch("abc", "cde").fail("de", errOutage)
 		assert.Equal(t, 1, p.wantLost(errOutage).Item)
 		assert.ErrorContains(t, p.err, "item 1")
+		assert.ErrorContains(t, p.err, "no response from a, b, c")
 		assert.Equal(t, "abc", p.live())
 	})
 	scenario(t, "ctx is checked while placing", func(t *testing.T, c *cluster) {
@@ -72,6 +73,12 @@ func TestBatch(t *testing.T) {
 		c.batch().wantSuccess("")
 		assert.Zero(t, c.List().Stats())
 	})
+	scenario(t, "Settled leaves out unsent items, and a failed batch uses no reply", func(t *testing.T, c *cluster) {
+		replicas := func(i int) ([]string, int, error) { return split([]string{"ab", "a"}[i]), 0, nil }
+		c.down("b")
+		p := c.batchWith(t.Context(), 2, replicas, fanout.BatchOptions[string]{DecideAll: true}).ok("a")
+		assert.Equal(t, []fanout.Reply[string, []int]{{"a", []int{1}, nil, false}}, p.all)
+	})
 }
 
 func TestBatch_BadInput(t *testing.T) {
@@ -84,6 +91,7 @@ func TestBatch_BadInput(t *testing.T) {
 	})
 	scenario(t, "quorums", func(t *testing.T, c *cluster) {
 		for text, p := range map[string]*probe[[]int]{
+			"item 0: invalid quorum: no peers":           c.batch(""),
 			"item 1: invalid quorum: no peers":           c.batch("abc", ""),
 			"item 1: invalid quorum: peer b is repeated": c.batch("abc", "bcb"),
 			"item 2: invalid quorum: need 2":             c.batchIn(t.Context(), 3, func(i int) ([]string, int, error) { return split("a"), i, nil }),

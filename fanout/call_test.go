@@ -116,6 +116,8 @@ func TestCall_LostQuorum(t *testing.T) {
 			batch.wantLost(errOutage)
 		}
 		c.call("abc", options{Classify: classify}).fail("a", errOutage).fail("bc", errConflict).wantLost(errConflict)
+		unsure := &failure{waitlist.Inconclusive}
+		c.call("abc", options{Classify: classify}).fail("a", unsure).fail("b", errOutage).ok("c").wantLost(unsure)
 		c.call("abc", options{Equal: equal}).ok("a").reply("b", 2, nil).fail("c", errOutage).wantLost(fanout.ErrDisagree)
 	})
 	scenario(t, "disagreement", func(t *testing.T, c *cluster) {
@@ -194,6 +196,14 @@ func TestCall_Equal(t *testing.T) {
 		c.call("abc", options{Equal: func(int, int) bool { comparisons++; return true }}).ok("abc")
 		assert.Equal(t, 1, comparisons)
 	})
+	scenario(t, "a value that waits for its turn is not compared after the success", func(t *testing.T, c *cluster) {
+		compared := make(chan bool)
+		defer close(compared)
+		p := c.call("abc", options{Equal: func(int, int) bool { return <-compared }}).ok("abc")
+		compared <- true
+		synctest.Wait()
+		assert.Equal(t, 1, p.wantSuccess("ab").settles, "Settled waits for a second comparison")
+	})
 }
 
 func TestCall_BadInput(t *testing.T) {
@@ -205,6 +215,7 @@ func TestCall_BadInput(t *testing.T) {
 			text  string
 		}{
 			{"", options{}, "no peers"},
+			{"", options{Quorum: ab}, "no peers"},
 			{"aba", options{}, "peer a is repeated"},
 			{"abcdefghic", options{}, "peer c is repeated"},
 			{"aa", options{Quorum: ab}, "peer a is repeated"},
@@ -242,5 +253,27 @@ func TestCall_BadInput(t *testing.T) {
 		_, err := fanout.Call(t.Context(), c.Group, split("a"), nil, options{})
 		assert.ErrorIs(t, err, waitlist.ErrInvalidOption)
 		assert.EqualError(t, err, "fanout: nothing sent: invalid option: rpc is nil")
+	})
+}
+
+// A blocked OnEnd holds up each call between its verdict and its return.
+func TestCall_IgnoresResponsesAfterItsVerdict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		resume := make(chan struct{})
+		c := newCluster(t, fanout.Config{Options: waitlist.Options{OnEnd: func(waitlist.Ended) { <-resume }}})
+		ctx, cancel := context.WithCancel(t.Context())
+		met := c.callIn(ctx, "abc", options{}).ok("abc")
+		lost := c.callIn(ctx, "abc", options{Linger: hedge}).fail("ab", errOutage).ok("c")
+		canceled := c.callIn(ctx, "abc", options{})
+		cancel()
+		synctest.Wait()
+		canceled.ok("ab")
+		close(resume)
+		synctest.Wait()
+		met.wantSuccess("ab")
+		lost.wantLost(errOutage)
+		assert.Equal(t, "ab", peersOf(lost.replies))
+		canceled.wantError(waitlist.EndCanceled, context.Canceled)
+		assert.Empty(t, canceled.replies)
 	})
 }

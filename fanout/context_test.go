@@ -2,9 +2,11 @@ package fanout_test
 
 import (
 	"context"
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -50,6 +52,14 @@ func TestDeadline(t *testing.T) {
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 			require.Equal(t, waitlist.EndCanceled, err.(*fanout.Error).End)
 		}
+	})
+	scenarioWith(t, "the Timeout takes effect before the sweep", lateSweeps, func(t *testing.T, c *cluster) {
+		exited, hedged := c.call("a", options{}), c.call("abc", options{Hedge: timeout})
+		stale := c.callIn(staleDeadline{t.Context(), time.Unix(1, 0)}, "a", options{})
+		c.advance(timeout)
+		exited.do("a", func() (int, error) { runtime.Goexit(); return 0, nil }).wantError(waitlist.EndTimedOut, waitlist.ErrTimeout)
+		assert.Equal(t, "ab", hedged.called())
+		stale.fail("a", errOutage).wantError(waitlist.EndTimedOut, waitlist.ErrTimeout)
 	})
 }
 
@@ -134,6 +144,17 @@ func TestRPCContext(t *testing.T) {
 		assert.Equal(t, "bc", p.ok("a").live())
 		assert.True(t, closed(done))
 	})
+	scenario(t, "is not kept in memory until its deadline", func(t *testing.T, c *cluster) {
+		type key struct{}
+		value := new([1 << 10]byte)
+		kept := weak.Make(value)
+		_, err := fanout.Call(context.WithValue(t.Context(), key{}, value), c.Group, split("a"), succeed, options{})
+		require.NoError(t, err)
+		c.List().Close()
+		c.advance(timeout - 1) // lets the runtime discard stopped timers
+		runtime.GC()
+		assert.Nil(t, kept.Value())
+	})
 }
 
 func TestCancelUnused(t *testing.T) {
@@ -173,6 +194,27 @@ func TestCancelUnused(t *testing.T) {
 		p.fail("c", errOutage).wantLost(errOutage)
 		assert.Equal(t, "ac", peersOf(p.replies))
 	})
+	scenario(t, "keeps the Timeout if that is earlier, and the causes of the Timeout and Close", func(t *testing.T, c *cluster) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		late := c.callIn(ctx, "a", options{CancelUnused: true}).contexts["a"]
+		if deadline, _ := late.Deadline(); c.clock == nil {
+			assert.Equal(t, timeout, time.Until(deadline))
+		}
+		c.advance(timeout)
+		assert.Equal(t, context.DeadlineExceeded, context.Cause(late))
+		aborted := c.call("a", options{CancelUnused: true}).contexts["a"]
+		c.List().Close()
+		assert.Equal(t, waitlist.ErrClosed, context.Cause(aborted))
+	})
+	scenario(t, "when a skipped peer fails the zone, and a lost call does not wait for canceled RPCs", func(t *testing.T, c *cluster) {
+		c.down("a")
+		p := c.call("abcdefghi", options{Zone: triples, CancelUnused: true, Classify: classify})
+		assert.Equal(t, "defghi", p.live())
+		p.fail("bc", context.Canceled).fail("d", errConflict).ok("efghi").wantLost(errConflict)
+		assert.Equal(t, "adefghi", peersOf(p.replies))
+		assert.Len(t, p.replies, 7)
+	})
 }
 
 func TestStreamExample_UnusedStreamsDoNotWaitForTheSlowestRPC(t *testing.T) {
@@ -189,4 +231,22 @@ func TestStreamExample_UnusedStreamsDoNotWaitForTheSlowestRPC(t *testing.T) {
 		assert.Equal(t, "a", start(c, 1).ok("ab").live())
 		assert.Empty(t, start(c, 3).ok("a").fail("b", errOutage).live())
 	})
+}
+
+func TestDeadline_SlowCallerGetsTheEndThatCameFirst(t *testing.T) {
+	for limit, want := range map[time.Duration]waitlist.End{timeout - 1: waitlist.EndCanceled, timeout + 1: waitlist.EndTimedOut} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, fanout.Config{Options: waitlist.Options{ManualSweep: true}})
+			ctx, cancel := context.WithTimeout(t.Context(), limit)
+			defer cancel()
+			slow := stalled{ctx, make(chan struct{})}
+			p := c.callIn(slow, "a", options{})
+			c.advance(2 * timeout)
+			p.ok("a") // too late to count
+			close(slow.resume)
+			synctest.Wait()
+			require.ErrorIs(t, p.err, context.DeadlineExceeded)
+			assert.Equal(t, want, p.err.(*fanout.Error).End)
+		})
+	}
 }

@@ -58,6 +58,8 @@ func TestError_TextHasTheDecidingErrorOnceAndFirst(t *testing.T) {
 		assert.EqualError(t, c.call("abc", options{}).fail("a", errors.New("refused")).fail("c", errors.New("disk full")).err,
 			"fanout: quorum is unreachable: disk full (from c); a: refused; no response from b")
 		assert.EqualError(t, c.call("ab", options{Classify: classify}).fail("b", errFatal).err, "fanout: out of order (from b); no response from a")
+		assert.EqualError(t, c.call("abc", options{Classify: classify}).fail("a", errOutage).fail("b", errFatal).err,
+			"fanout: a: out of order; b: out of order; no response from c")
 	})
 }
 
@@ -142,6 +144,7 @@ func TestError_OfACallThatWasSentIsNoRejection(t *testing.T) {
 		wantSent(t, g.items[1].Err, waitlist.EndUnreachable)
 		wantSent(t, g.wholly[1].Err, waitlist.EndUnreachable)
 		assert.ErrorIs(t, g.items[0].Err, waitlist.ErrNotParked)
+		assert.Same(t, errRejected, errors.Unwrap(g.items[0].Err))
 	})
 	scenario(t, "other causes and the replies are unchanged", func(t *testing.T, c *cluster) {
 		assert.Same(t, errOutage, c.call("a", options{}).fail("a", errOutage).wantLost(errOutage).Cause)

@@ -45,7 +45,11 @@ func (c *cluster) gather(opts gatherOptions, items ...string) *gathering {
 
 func (c *cluster) gatherIn(ctx context.Context, n int, replicas func(int) ([]string, int, error), opts gatherOptions) *gathering {
 	g := &gathering{probe: newProbe[int](c.t), sent: map[string][]int{}, results: func(_ string, i int) result { return result{Value: i} }}
-	opts.Classify, opts.Settled = classify, func(all []item, err error) { g.wholly = all; g.settled(nil, err) }
+	opts.Settled = func(all []item, err error) { g.wholly = all; g.settled(nil, err) }
+	opts.Classify = func(err error) waitlist.Class {
+		assert.Error(c.t, err, "Classify was called for a success")
+		return classify(err)
+	}
 	g.start(func() {
 		g.items, g.err = fanout.Gather(ctx, c.Group, n, replicas, func(ctx context.Context, peer string, items []int) (results []result, err error) {
 			assert.NotEmpty(c.t, items)
@@ -154,6 +158,10 @@ func TestGather_ErrorIsTheOneMostWorthARetry(t *testing.T) {
 		assert.ErrorIs(t, g.items[0].Err, waitlist.ErrNotParked)
 		assert.Equal(t, waitlist.Stats{Added: 2, Failed: 1, Unreachable: 1, Refused: 1}, c.List().Stats())
 	})
+	scenario(t, "whichever item fails first", func(t *testing.T, c *cluster) {
+		assert.Equal(t, 0, c.gather(gatherOptions{}, "a", "b").fail("ba", errOutage).wantLost(errOutage).Item)
+		c.gather(gatherOptions{}, "a", "b").fail("a", errOutage).fail("b", errFatal).wantError(waitlist.EndFailed, errFatal)
+	})
 }
 
 func TestGather(t *testing.T) {
@@ -211,6 +219,10 @@ func TestGather(t *testing.T) {
 		g := c.gather(gatherOptions{}, string(peers[137:]), string(peers))
 		g.fail(string(peers[:69]), errOutage).ok(string(peers[69:])).wantSuccess("")
 		assert.Equal(t, string(peers[69:]), peersOf(g.items[1].Replies))
+	})
+	scenario(t, "no rpc", func(t *testing.T, c *cluster) {
+		items, _ := fanout.Gather(t.Context(), c.Group, 1, onA, nil, gatherOptions{})
+		assert.ErrorIs(t, items[0].Err, waitlist.ErrInvalidOption)
 	})
 }
 

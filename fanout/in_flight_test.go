@@ -171,3 +171,24 @@ func TestMaxInFlight_ErrorBlamesNoStragglers(t *testing.T) {
 		assert.EqualError(t, c.call("c", options{}).err, "fanout: nothing sent: quorum is unreachable: peer has too many stragglers (from c)")
 	})
 }
+
+func TestMaxInFlight_SkipsADeadPeerOnlyWhileAnotherIsBusy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &cluster{Group: fanout.New[string](oneInFlight), t: t} // TrackPeers is not needed
+		for range 20 {                                              // a fails every item, and b only one of two
+			g := c.gather(gatherOptions{}, "a", "b", "b")
+			g.results = func(_ string, item int) result { return result{Err: []error{errOutage, errOutage, nil}[item]} }
+			g.ok("ab")
+		}
+		c.call("c", options{}).ok("c")
+		load := c.call("c", options{})
+		c.call("abc", options{Need: 1}).wantWaiting("b").ok("b")
+		c.down("x")
+		assert.ErrorIs(t, c.gather(gatherOptions{}, "axy", "c").items[0].Err, fanout.ErrBusy)
+		load.ok("c")
+		c.call("ac", options{}).wantWaiting("ac")
+		for _, peer := range c.List().Peers() {
+			assert.Zero(t, peer.Requests, "without TrackPeers")
+		}
+	})
+}

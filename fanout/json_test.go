@@ -17,4 +17,7 @@ func TestJSON_ShowsTheTextOfErrors(t *testing.T) {
 	require.NoError(t, err)
 	require.JSONEq(t, `[{"Peer":"a","Value":7,"Err":"disk full","Used":false},
 		"fanout: quorum is unreachable: disk full (from a)"]`, string(got))
+	got, err = json.Marshal(reply{"a", 7, nil, true})
+	require.NoError(t, err)
+	require.JSONEq(t, `{"Peer":"a","Value":7,"Err":null,"Used":true}`, string(got))
 }

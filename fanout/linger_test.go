@@ -19,8 +19,10 @@ func TestLinger(t *testing.T) {
 		c.advance(time.Second - 1)
 		assert.Equal(t, "d", p.fail("a", errOutage).ok("c").wantWaiting("abcde").live())
 		assert.Zero(t, c.Stats().Peers[3].Stragglers)
+		assert.Equal(t, waitlist.Stats{Added: 1, Reached: 1, Settling: 1}, c.List().Stats())
 		c.advance(1)
 		assert.Empty(t, p.wantSuccess("ebc").live())
+		assert.Zero(t, c.List().Stats().Running, "Settled is not running yet")
 		assert.Equal(t, []reply{
 			{"a", 0, errOutage, false}, {"b", 1, nil, true}, {"c", 1, nil, true}, {"d", 1, nil, false}, {"e", 1, nil, true},
 		}, p.ok("d").all)
@@ -35,6 +37,8 @@ func TestLinger(t *testing.T) {
 	})
 	scenario(t, "a lost quorum fails at once", func(t *testing.T, c *cluster) {
 		c.call("abc", options{Linger: waitlist.Forever}).fail("ab", errOutage).wantLost(errOutage)
+		blocked := func(int, int) bool { <-t.Context().Done(); return true }
+		c.call("abc", options{Need: 3, Linger: waitlist.Forever, Equal: blocked}).ok("ab").fail("c", errOutage).wantLost(errOutage)
 	})
 	scenario(t, "keeps the successes of a failed zone", func(t *testing.T, c *cluster) {
 		p := c.call("abcdef", options{Zone: pairs, Linger: time.Second, CancelUnused: true}).fail("a", errOutage)
@@ -44,6 +48,7 @@ func TestLinger(t *testing.T) {
 	scenario(t, "keeps the values that agree with the first quorum", func(t *testing.T, c *cluster) {
 		p := c.call("abcdef", options{Need: 2, Equal: equal, Linger: time.Second})
 		p.reply("a", 2, nil).ok("bc").reply("de", 2, nil).ok("f").wantSuccess("bcf")
+		c.call("abcd", options{Need: 2, Equal: equal, Linger: time.Second}).ok("ab").reply("cd", 2, nil).wantSuccess("ab")
 	})
 	scenario(t, "does not return a value that Equal is reading", func(t *testing.T, c *cluster) {
 		compared := make(chan bool)
@@ -53,6 +58,28 @@ func TestLinger(t *testing.T) {
 		compared <- true
 		synctest.Wait()
 		p.wantSuccess("a")
+	})
+	scenario(t, "the cause of ctx reaches the RPCs only with CancelUnused", func(t *testing.T, c *cluster) {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		read := c.callIn(ctx, "abc", options{Linger: time.Second, CancelUnused: true}).ok("ab")
+		write := c.callIn(ctx, "abc", options{Linger: time.Second}).ok("ab")
+		cancel(errConflict)
+		synctest.Wait()
+		assert.Equal(t, errConflict, context.Cause(read.wantSuccess("ab").contexts["c"]))
+		assert.Equal(t, "c", write.wantSuccess("ab").live())
+	})
+	scenario(t, "a Fatal error adds no reply, even under Answered", func(t *testing.T, c *cluster) {
+		opts := options{Quorum: waitlist.Answered(waitlist.AtLeast(1, c.ids("abcd")...)), Linger: time.Second, Classify: classify}
+		c.call("abcd", opts).ok("a").fail("b", errOutage).fail("c", errFatal).wantSuccess("ab")
+	})
+	scenario(t, "with Equal, a straggler may return before the caller does", func(t *testing.T, c *cluster) {
+		ctx := stalled{t.Context(), make(chan struct{})}
+		p := c.callIn(ctx, "abc", options{Linger: time.Second, Equal: equal}).ok("ab")
+		c.advance(time.Second)
+		p.ok("c")
+		close(ctx.resume)
+		synctest.Wait()
+		p.wantSuccess("ab")
 	})
 }
 

@@ -61,15 +61,20 @@ func TestPanic_GoesToOnPanicAndFailsThePeer(t *testing.T) {
 func TestPanic_WithoutOnPanicEndsTheProcess(t *testing.T) {
 	const variable = "FANOUT_PANIC_SITE"
 	if site := os.Getenv(variable); site != "" {
-		_ = sabotage(fanout.New[string](untimed), site, explode)
+		cfg := untimed
+		if site == "OnPanic" { // its own panic is not recovered
+			site, cfg.OnPanic = "rpc", func(_, _ any, _ []byte) { explode() }
+		}
+		_ = sabotage(fanout.New[string](cfg), site, explode)
 		return
 	}
-	for _, site := range sites {
-		cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
+	for _, site := range append(sites, "OnPanic") {
+		cmd := exec.Command(os.Args[0], "-test.timeout=5m", "-test.run=^"+t.Name()+"$")
 		cmd.Env = append(os.Environ(), variable+"="+site)
 		output, err := cmd.CombinedOutput()
 		assert.Error(t, err, site)
 		assert.Regexp(t, "(?s)panic: boom.*explode", string(output), site)
+		assert.NotContains(t, string(output), "runtime error", site)
 	}
 }
 
@@ -85,9 +90,25 @@ func TestGoexit(t *testing.T) {
 		assert.ErrorContains(t, p.ok("c").all[0].Err, "Goexit")
 		assert.Equal(t, []int{0}, p.all[0].Value)
 	})
+	scenario(t, "in Classify, Settled still has the error of rpc", func(t *testing.T, c *cluster) {
+		p := c.call("a", options{Classify: func(error) waitlist.Class { runtime.Goexit(); return 0 }}).fail("a", errConflict)
+		assert.Equal(t, []reply{{"a", 0, errConflict, false}}, p.all)
+	})
 }
 
 func TestGoexit_InOnPanicStillFailsThePeer(t *testing.T) {
 	g := fanout.New[string](fanout.Config{Options: waitlist.Options{Timeout: waitlist.Forever, OnPanic: func(_, _ any, _ []byte) { runtime.Goexit() }}})
 	assert.ErrorContains(t, sabotage(g, "Equal", explode), "panic: boom")
+}
+
+func TestPanic_BeforeAnythingIsSentPropagatesToTheCaller(t *testing.T) {
+	g := fanout.New[string](fanout.Config{Options: waitlist.Options{OnPanic: func(_, _ any, _ []byte) { t.Error("OnPanic was called") }}})
+	for _, opts := range []options{{Zone: func(string) string { panic("boom") }}, {Zone: pairs, PerZone: func(int) int { panic("boom") }}} {
+		opts.Settled = func([]reply, error) { t.Error("Settled was called") }
+		assert.PanicsWithValue(t, "boom", func() { _, _ = fanout.Call(t.Context(), g, split("a"), succeed, opts) })
+	}
+	assert.PanicsWithValue(t, "boom", func() {
+		_ = fanout.Batch(t.Context(), g, 1, func(int) ([]string, int, error) { panic("boom") },
+			func(context.Context, string, []int) error { return nil }, fanout.BatchOptions[string]{})
+	})
 }

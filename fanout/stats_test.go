@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 
@@ -42,6 +43,14 @@ func TestStats(t *testing.T) {
 		assert.Equal(t, fanout.PeerStats[string]{Peer: "a", RPCs: 1}, stats.Peers[0])
 		assert.Equal(t, fanout.Stats[string]{HedgesSent: 2, HedgesWon: 1, Peers: stats.Peers}, stats)
 	})
+	scenario(t, "the latency of a hedge counts from its own start, and is averaged", func(t *testing.T, c *cluster) {
+		for _, took := range []time.Duration{2 * hedge, 4 * hedge} {
+			p := c.call("ab", options{Need: 1, Hedge: hedge})
+			c.advance(hedge + took)
+			p.ok("b")
+		}
+		assert.Equal(t, 3*hedge, c.Stats().Peers[1].Latency)
+	})
 }
 
 // An RPC on net/http returns the cause of its context.
@@ -56,6 +65,30 @@ func TestStats_ACanceledRPCIsNoTimeoutWhateverItsCause(t *testing.T) {
 			peer := c.List().Peers()[0]
 			assert.EqualValues(t, 1, peer.Answers)
 			assert.Zero(t, c.Stats().Peers[0].Failures)
+		})
+	}
+}
+
+func TestGroup_ForgetsUnusedPeersExceptTheirTotalsAndRunningRPCs(t *testing.T) {
+	for _, track := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := &cluster{Group: fanout.New[string](fanout.Config{Options: waitlist.Options{Timeout: waitlist.Forever, TrackPeers: track}, MaxInFlight: 9}), t: t}
+			r := reader{cluster: c, errs: map[string]error{"a": errOutage, "b": errOutage}}
+			r.read(20, "abc", options{Need: 1})
+			c.call("cd", options{Need: 1, CancelUnused: true}).ok("c") // d has a straggler
+			c.call("e", options{})                                     // e is awaited
+			want := c.Stats().Peers[1:]
+			assert.True(t, want[0].Avoided)
+			assert.Equal(t, track, want[0].Failures > 0)
+			for range 8200 { // enough for two sweeps of the peers
+				_, _ = fanout.Call(t.Context(), c.Group, []string{"a"}, succeed, options{})
+			}
+			want[0].Avoided = false
+			if !track {
+				want = want[2:] // nothing is left of b and c
+			}
+			assert.Equal(t, want, c.Stats().Peers[1:])
+			assert.True(t, c.Stats().Peers[0].Avoided, "a peer that calls still name was forgotten")
 		})
 	}
 }

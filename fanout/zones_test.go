@@ -35,4 +35,7 @@ func TestZone(t *testing.T) {
 		c.call(string(peers), options{Zone: pairs, Hedge: hedge}).fail(string(peers[0]), errOutage).
 			wantWaiting(string(peers[:104])).ok(string(peers[1:104])).wantSuccess(string(peers[2:104]))
 	})
+	scenario(t, "an empty label is a zone too", func(t *testing.T, c *cluster) {
+		c.call("abc", options{Zone: func(string) string { return "" }}).ok("abc").wantSuccess("abc")
+	})
 }
