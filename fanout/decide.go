@@ -16,11 +16,12 @@ func (f *flight[P, T]) countLocked(l *leg[P, T], s status, failure error, class 
 	l.class = class
 	f.setStatusLocked(l, s, failure)
 
-	// Update the list's tally, which only reports on the call and does not decide it. For split
-	// legs, hedgedItems.updatePeerLocked does that.
+	// Update the list's tally, which only reports on the call and does not decide it. For a hedged
+	// Gather, hedgedItems.updatePeerLocked does that. A Call also tallies a spare that went down.
+	isCall := l.load == nil
 	if s == excused {
 		f.group.engine.Await(f.key, l.id, false)
-	} else if l.rpc != notCalled && !l.split {
+	} else if isCall || l.rpc != notCalled && !l.split {
 		f.group.engine.Record(f.key, l.id, failure)
 	}
 

@@ -169,6 +169,9 @@ func (h *hedgedItems[P, T]) updatePeerLocked(l *leg[P, results[T]]) {
 	p := &h.peers[l.peer]
 	p.down = p.down || l.status == unavailable
 	if !l.split {
+		if p.Candidate != nil && p.rpcs == 0 { // a spare has gone down
+			h.group.engine.Record(h.key, l.id, l.failure)
+		}
 		return // the original leg has no RPC to account for
 	}
 	p.awaited--

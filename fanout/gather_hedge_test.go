@@ -212,12 +212,13 @@ func TestHedgedGather(t *testing.T) {
 			assert.EqualValues(t, 1, c.Stats().HedgesWon)
 		}
 	})
-	scenario(t, "a success is tallied once, and a spare that goes down has none", func(t *testing.T, c *cluster) {
+	scenario(t, "a success is tallied once, and a spare that goes down has failed", func(t *testing.T, c *cluster) {
 		g := c.gather(gatherOptions{Hedge: waitlist.Forever}, "abc")
 		c.down("c")
 		g.ok("a")
+		c.down("a") // keeps its success
 		c.advance(timeout - 1)
-		assert.Equal(t, "a", c.names(c.tally().Acked()))
+		c.wantTally(c.tally(), "a", "c", "b")
 		g.ok("b").wantSuccess("")
 		assert.Zero(t, c.List().Stats().AcksDuplicate)
 	})

@@ -76,6 +76,11 @@ func TestHedge(t *testing.T) {
 		c.down("a")
 		p.wantWaiting("ac")
 	})
+	scenario(t, "a spare that goes down has failed in the tally", func(t *testing.T, c *cluster) {
+		c.call("abc", options{Hedge: hedge})
+		c.down("c")
+		c.wantTally(c.tally(), "", "c", "ab")
+	})
 	scenario(t, "a disagreement does not speed up the hedges", func(t *testing.T, c *cluster) {
 		p := c.call("abcde", options{Need: 2, Hedge: hedge, Equal: equal}).ok("a").reply("b", 2, nil)
 		c.advance(hedge)

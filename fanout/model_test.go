@@ -331,15 +331,12 @@ func TestCall_AgreesWithModel(t *testing.T) {
 			m.called = m.unheard()
 		}
 		m.cancel(0)
-		skipped := peersOf(m.log)
 
 		for returned := []reply{}; end == 0; {
 			running := without(m.called, peersOf(returned))
 			require.Equal(t, sorted(without(running, m.canceled)), p.wantWaiting(sorted(m.called)).live())
 			acked := m.logged(func(r reply) bool { return r.Err == nil })
-			if without(peersOf(m.log), skipped+m.called) == "" { // the tally omits a spare that went down
-				c.wantTally(c.tally(), acked, without(peersOf(m.log), acked), m.awaited())
-			}
+			c.wantTally(c.tally(), acked, without(peersOf(m.log), acked), m.awaited())
 			switch event := r.IntN(40); {
 			case event == 0:
 				end, cause = waitlist.EndCanceled, pick(r, context.Canceled, errRejected)
