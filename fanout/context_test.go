@@ -53,6 +53,12 @@ func TestDeadline(t *testing.T) {
 			require.Equal(t, waitlist.EndCanceled, err.(*fanout.Error).End)
 		}
 	})
+	scenarioWith(t, "the RPCs of a lingering call get the Timeout as their cause", lateSweeps, func(t *testing.T, c *cluster) {
+		p := c.call("abc", options{Need: 1, Linger: waitlist.Forever, CancelUnused: true}).ok("a")
+		c.advance(timeout)
+		p.fail("b", errOutage).wantSuccess("a")
+		assert.Equal(t, context.DeadlineExceeded, context.Cause(p.contexts["c"]))
+	})
 	scenarioWith(t, "the Timeout takes effect before the sweep", lateSweeps, func(t *testing.T, c *cluster) {
 		exited, hedged := c.call("a", options{}), c.call("abc", options{Hedge: timeout})
 		stale := c.callIn(staleDeadline{t.Context(), time.Unix(1, 0)}, "a", options{})

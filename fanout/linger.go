@@ -1,6 +1,7 @@
 package fanout
 
 import (
+	"context"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
@@ -70,8 +71,10 @@ func (f *flight[P, T]) countWhileLingeringLocked(l *leg[P, T]) (over bool) {
 // interruptLingerLocked ends the wait because of ctx or the Timeout. The call succeeds despite err.
 func (f *flight[P, T]) interruptLingerLocked(err *Error) {
 	f.phase.Store(decided)
-	if f.cancelUnused && err.End == waitlist.EndCanceled {
-		// CancelUnused promises the RPCs the cause of ctx, but conclude will see only a success.
+	// Give the RPCs the cause now, because conclude will see only a success.
+	if err.End == waitlist.EndTimedOut {
+		f.cancelAllLocked(context.DeadlineExceeded)
+	} else if f.cancelUnused {
 		f.cancelAllLocked(err.Cause)
 	}
 }
