@@ -34,7 +34,8 @@ type BatchOptions[P comparable] struct {
 }
 
 // Batch writes n items, each to its own replicas and under its own quorum, with one RPC per peer.
-// It returns nil when every item has met its quorum. If n is 0, it returns nil immediately.
+// It returns nil when every item has met its quorum. If n is 0, it returns nil immediately, unless
+// ctx has ended or the group is closed.
 //
 // The replicas function returns the peers of an item, and how many of them must succeed. A need of
 // 0 means a majority. The function may reuse the slice that it returns. If replicas returns an

@@ -69,9 +69,11 @@ func TestBatch(t *testing.T) {
 		}).wantError(0, context.Canceled)
 		assert.Equal(t, 3, asked)
 	})
-	scenario(t, "an empty batch succeeds", func(t *testing.T, c *cluster) {
+	scenario(t, "an empty batch succeeds, unless the group is closed", func(t *testing.T, c *cluster) {
 		c.batch().wantSuccess("")
 		assert.Zero(t, c.List().Stats())
+		c.List().Close()
+		c.batch().wantError(0, waitlist.ErrClosed)
 	})
 	scenario(t, "Settled leaves out unsent items, and a failed batch uses no reply", func(t *testing.T, c *cluster) {
 		replicas := func(i int) ([]string, int, error) { return split([]string{"ab", "a"}[i]), 0, nil }

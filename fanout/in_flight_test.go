@@ -175,7 +175,8 @@ func TestMaxInFlight_ErrorBlamesNoStragglers(t *testing.T) {
 func TestMaxInFlight_SkipsADeadPeerOnlyWhileAnotherIsBusy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{Group: fanout.New[string](oneInFlight), t: t} // TrackPeers is not needed
-		for range 20 {                                              // a fails every item, and b only one of two
+		// Peer a fails every item, and b only one of two.
+		for range 20 {
 			g := c.gather(gatherOptions{}, "a", "b", "b")
 			g.results = func(_ string, item int) result { return result{Err: []error{errOutage, errOutage, nil}[item]} }
 			g.ok("ab")
