@@ -59,6 +59,7 @@ func TestEachCallCanChooseItsQuorum(t *testing.T) {
 		_, err := a.write.DoQuorum(c.Context(), andD, say("row"))
 		assert.ErrorIs(c, err, waitlist.ErrNotParked)
 		assert.ErrorContains(c, err, `peer "d" has no address`)
+		assert.ErrorIs(c, err, waitlist.ErrInvalidQuorum)
 		require.NoError(c, a.SetMembers(c.Context(), addressesOf("a", "b", "c", "d"), [][]string{abc}))
 		time.Sleep(timeout)
 		for want, choose := range map[string]func(waitlist.Quorum) waitlist.Quorum{"a": one, "ab": nil, "abc": all, "abcd": andD, "bc": ring} {
@@ -69,6 +70,46 @@ func TestEachCallCanChooseItsQuorum(t *testing.T) {
 		}
 		time.Sleep(timeout)
 		assert.Equal(c, 3, c.copies("a"), "the slower members get the call too, but other peers do not")
+	})
+}
+
+func TestDo_WaitsForTheDeadlineOrElseTheTimeout(t *testing.T) {
+	run(t, func(c *cluster) {
+		caller := c.startCaller()
+		waits := func(ctx context.Context, opts ...waitlist.AddOption) time.Duration {
+			start := time.Now()
+			_, err := caller.write.Do(ctx, say("row"), opts...)
+			assert.Error(c, err)
+			return time.Since(start).Round(10 * time.Millisecond)
+		}
+		assert.Equal(c, time.Second, waits(c.Context()))
+		ctx, cancel := context.WithTimeout(c.Context(), 5*time.Second)
+		defer cancel()
+		assert.Equal(c, 2*time.Second, waits(ctx, waitlist.Timeout(2*time.Second)))
+		assert.Equal(c, 3*time.Second, waits(ctx), "the rest of the deadline")
+	})
+}
+
+func TestMethodConfig_ListConfiguresTheList(t *testing.T) {
+	run(t, func(c *cluster) {
+		assert.Equal(c, "write", c.start("b")[0].write.List().Name())
+		var executed atomic.Bool
+		c.config.List = waitlist.Options{Name: "rows", Capacity: 1, MaxBatchBytes: 10, Executor: func(run func()) {
+			executed.Store(true)
+			go run()
+		}}
+		a := c.start("a")[0]
+		assert.Equal(c, "rows", a.write.List().Name())
+		require.NoError(c, a.put("row", waitlist.OnSettled(timeout, func(waitlist.Tally) {})))
+		time.Sleep(2 * timeout)
+		assert.True(c, executed.Load(), "the Executor must run the callback")
+
+		err := a.put("over ten bytes")
+		require.ErrorIs(c, err, waitlist.ErrTooLarge)
+		assert.NotContains(c, err.Error(), "peer c", "a lost peer explains only an overload")
+		go a.put("hang")
+		synctest.Wait()
+		assert.ErrorIs(c, a.put("row"), waitlist.ErrFull)
 	})
 }
 
@@ -96,6 +137,8 @@ func TestErrorNamesTheReplicasAndHasTheStatusOfItsOutcome(t *testing.T) {
 		"closed":  {"stall", 0, call.kill, waitlist.ErrClosed, silent, "Unavailable: shutting down"},
 		"failed by a context that is not the caller's": {"stall", 0, func(c call) { c.write.List().FailAll(context.Canceled) },
 			context.Canceled, silent, "Unavailable: service unavailable"},
+		"failed by a deadline that is not the caller's": {"stall", 0, func(c call) { c.write.List().FailAll(context.DeadlineExceeded) },
+			context.DeadlineExceeded, silent, "Unavailable: service unavailable"},
 		"peers are down": {"stall", 0, func(c call) {
 			c.write.List().PeerDown(c.Roster().ID("b"), errBroken)
 			c.write.List().PeerDown(c.Roster().ID("c"), errBroken)
@@ -134,6 +177,10 @@ func TestErrorNamesTheReplicasAndHasTheStatusOfItsOutcome(t *testing.T) {
 				assert.Nil(c, responses)
 				require.ErrorIs(c, err, row.is)
 				assert.NotErrorIs(c, err, waitlist.ErrNotParked)
+				if want, nacked := map[string]codes.Code{"conflict": codes.Aborted, "full": codes.Unknown}[row.request]; nacked {
+					assert.ErrorIs(c, err, waitlist.ErrUnreachable)
+					assert.Equal(c, want, status.Code(err))
+				}
 				assert.Len(c, regexp.MustCompile(row.text).FindAllString(err.Error(), -1), 1, "%v", err)
 				got := status.Convert(waitlistgrpc.Status(err))
 				assert.Equal(c, row.status, got.Code().String()+": "+got.Message())
@@ -270,13 +317,34 @@ func TestNackCarriesItsDetails(t *testing.T) {
 	})
 }
 
+func TestHandle_NackHasUpTo1KiBOfTextAnd8KiBInAll(t *testing.T) {
+	longest, bare := strings.Repeat("x", 1<<10), status.New(codes.FailedPrecondition, "lease is held")
+	room := 8<<10 - len(encode(status.Convert(withDetails(t, longest)).Proto())) + len(longest)
+	full, invalid := withDetails(t, strings.Repeat("x", room)), status.Convert(withDetails(t, "")).Proto()
+	invalid.Details[0].TypeUrl = "\xff"
+	rows := map[string]struct{ returned, want error }{
+		"long text":       {status.Error(codes.Aborted, longest+"x"), status.Error(codes.Aborted, longest)},
+		"8 KiB":           {full, full},
+		"over 8 KiB":      {withDetails(t, strings.Repeat("x", room+1)), bare.Err()},
+		"invalid details": {status.ErrorProto(invalid), bare.Err()},
+	}
+	run(t, func(c *cluster) {
+		c.members = abc[:1]
+		c.serve = func(_ context.Context, _ *host, _, request string) error { return rows[request].returned }
+		a := c.start("a")[0]
+		for name, row := range rows {
+			assert.ErrorIs(c, a.put(name), row.want, name)
+		}
+	})
+}
+
 func TestLargestMessagesPassEvenIfTheyPileUp(t *testing.T) {
 	run(t, func(c *cluster) {
 		c.members, c.config.List.Timeout = abc[:1], time.Minute
 		c.hosts["a"].broken.Store(true)
 		c.start("a")
 		config := c.nodeConfig("caller")
-		config.DialOptions = append(config.DialOptions, grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<10)))
+		config.DialOptions = append(config.DialOptions, grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<10), grpc.MaxCallSendMsgSize(1<<10)))
 		caller := c.startWith(config)
 		defer c.burst(caller, 3, strings.Repeat("x", largest))() // more than fits in one frame
 		defer c.burst(caller, 3, "largest")()
@@ -324,6 +392,8 @@ func TestHandlerAndInterceptorSeeWhatThePackageCommentSays(t *testing.T) {
 		}
 		a := c.start(abc...)[0]
 		assert.ErrorContains(c, a.Ready(), `a\nmay not read`)
+		assert.ErrorContains(c, a.Ready(), `method "read"`)
+		assert.Contains(c, c.log.String(), "may not read")
 
 		ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(c.Context(), "token", "secret"), timeout/2)
 		defer cancel()
@@ -346,6 +416,8 @@ func TestRollingUpgradeAddsAMethodWhileTheServersServe(t *testing.T) {
 		c.handle(nodes[1], "new")
 		_, err = method.Do(c.Context(), say("row"))
 		assert.NoError(c, err)
+		require.NoError(c, nodes[0].putAll("later"))
+		assert.Equal(c, 3, c.copies("later"), "the other methods keep their handlers")
 	})
 }
 
@@ -376,6 +448,8 @@ func TestHandlePanicsAndNamesTheMistake(t *testing.T) {
 			}()
 		}
 		assert.NotPanics(c, func() { c.handle(a, "m") }, "a mistake leaves no trace")
+		c.config.List.MaxBatchBytes = 2 << 20
+		assert.NotPanics(c, func() { c.handle(a, strings.Repeat("x", 256)) }, "the limits themselves are valid")
 	})
 }
 
@@ -434,6 +508,16 @@ func TestMaxHandlersIsForEachCallerAndCountsHandlersOfEarlierStreams(t *testing.
 	}
 }
 
+func TestMaxHandlers_FurtherRequestsWaitEvenIfTheyFillTheQueue(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.members, c.config.MaxHandlers, c.config.List.Timeout = abc[:1], 1, time.Minute
+		a := c.start("a")[0]
+		c.setLatency(time.Millisecond, "a")
+		c.burst(a, 6, strings.Repeat("x", largest-256))() // four fill the queue to the byte
+		assert.Empty(c, c.log.String(), "no stream has ended")
+	})
+}
+
 func TestBurstLeavesFewGoroutinesBehind(t *testing.T) {
 	run(t, func(c *cluster) {
 		c.members = abc[:1]
@@ -481,13 +565,20 @@ func TestCheckRunsOnlyAfterFailuresThatTheStorageMayHaveCaused(t *testing.T) {
 	run(t, func(c *cluster) {
 		c.members = abc[:1]
 		c.serve = func(_ context.Context, _ *host, _, request string) error {
-			return map[string]error{"full": errors.New("disk is full")}[request]
+			return map[string]error{
+				"full":            errors.New("disk is full"),
+				"unauthenticated": status.Error(codes.Unauthenticated, "no token"),
+				"denied":          status.Error(codes.PermissionDenied, "no token"),
+			}[request]
 		}
 		a := c.start("a")[0]
-		for request, want := range map[string]int64{"row": 0, "conflict": 0, "full": 1} {
+		require.NoError(c, a.put("row")) // makes the list track the replica
+		for request, want := range map[string]int64{"row": 0, "conflict": 0, "full": 1, "unauthenticated": 1, "denied": 0} {
+			failures := a.write.List().PeerHealth()[0].Failures
 			a.checks.Store(0)
 			_ = a.put(request) // other tests check the errors
 			assert.Equal(c, want, a.checks.Load(), request)
+			assert.EqualValues(c, want, a.write.List().PeerHealth()[0].Failures-failures, "failures after %s", request)
 		}
 		a.checks.Store(0)
 		require.Error(c, a.put("hang"))

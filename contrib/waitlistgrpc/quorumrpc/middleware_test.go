@@ -240,11 +240,13 @@ var rawMetadata = map[string]struct {
 }{
 	"malformed":          {[]byte{0xff}, "metadata is malformed"},
 	"malformed entry":    {[]byte{0x0a, 1, 0xff}, "metadata is malformed"},
+	"malformed value":    {[]byte("\x0a\x04\x0a\x01k\x12"), "metadata is malformed"},
 	"truncated":          {entries("k", "secret")[:12], "metadata is malformed"},
 	"65 values":          {slices.Repeat(entries("k", "secret"), 65), "over 64 values"},
 	"over 16 KiB":        {entries("k", "secret", "k", strings.Repeat("x", 16<<10)), "over 16384 bytes"},
 	"over 17 KiB":        {futureField(17 << 10), "the limit is 17408"},
 	"over 2 MiB":         {futureField(3 << 20), "the limit is 17408"},
+	"17 KiB":             {futureField(17<<10 - 5), ""}, // the tag and the length take 5 bytes
 	"unprintable":        {entries("k", "secret\n"), "not printable"},
 	"unknown field":      {append(futureField(10), entries("k", "v")...), ""},
 	"many unlisted keys": {slices.Repeat(entries("other", "\n"), 1000), ""},
@@ -363,7 +365,7 @@ func TestInterceptorKnowsTheMethodAndTheCaller(t *testing.T) {
 			inspect := func(ctx context.Context, request any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 				ofContext, _ := grpc.Method(ctx)
 				assert.Equal(c, want, ofContext)
-				assert.Equal(c, want, info.FullMethod)
+				assert.Equal(c, &grpc.UnaryServerInfo{FullMethod: want}, info)
 				assert.Equal(c, metadata.Pairs("waitlist-method-bin", name, "waitlist-caller-bin", "a"),
 					incoming(ctx, "waitlist-method-bin", "waitlist-caller-bin"))
 				assert.NoError(c, grpc.SetHeader(ctx, metadata.Pairs("key", "value")))

@@ -260,6 +260,18 @@ func TestMaxInFlightLimitsOutstandingRequestsPerReplica(t *testing.T) {
 		assert.ErrorIs(c, err, waitlist.ErrFull)
 		assert.ErrorIs(c, err, waitlist.ErrNotParked)
 		assert.EqualValues(c, 600, nodes[1].running.Load())
+		assert.NoError(c, nodes[0].Ready(), "an overloaded replica still works")
+	})
+}
+
+func TestMaxInFlight_RejectsNoCallIfTheTimeoutIsForever(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.members, c.config.MaxInFlight, c.config.List.Timeout = abc[:1], 1, waitlist.Forever
+		a := c.start("a")[0]
+		c.setLatency(10*time.Second, "a")
+		defer c.burst(a, 5, "row")()
+		time.Sleep(25 * time.Second)
+		assert.NoError(c, a.put("row"))
 	})
 }
 

@@ -326,13 +326,15 @@ var badResponses = map[string]struct {
 	"too many responses": {responses(slices.Repeat([]*wire.Response{{}}, 4097)...), "frame has 4097 items", true},
 	"unasked for":        {responses(ack(2, nil)), "request 2, which awaits no response", true},
 	"repeated":           {responses(ack(1, nil), ack(1, nil)), "request 1, which awaits no response", true},
-	"no result":          {responses(&wire.Response{Id: 1}), "neither an ack nor a valid nack", false},
-	"malformed ack":      {responses(ack(1, []byte{0xff})), "decode response", false},
+	"no result":          {responses(&wire.Response{Id: 1}), "Internal desc = response is neither an ack nor a valid nack", false},
+	"malformed ack":      {responses(ack(1, []byte{0xff})), "Internal desc = decode response", false},
 	"oversized ack":      {responses(ack(1, make([]byte, 2<<20+1))), "response has 2097153 bytes", false},
 	"malformed nack":     {responses(nack(1, []byte{0xff})), "valid nack", false},
+	"truncated nack":     {responses(nack(1, encode(status.Convert(errConflict).Proto())[:5])), "valid nack", false},
 	"nack that is OK":    {responses(nack(1, encode(status.New(codes.OK, "fine").Proto()))), "valid nack", false},
 	"oversized nack":     {responses(nack(1, encode(status.New(codes.Aborted, strings.Repeat("x", 8<<10)).Proto()))), "valid nack", false},
 	"control characters": {responses(nack(1, encode(status.New(codes.Aborted, "a\nb\x1b\u202e").Proto()))), `a\nb\x1b\u202e`, false},
+	"printable text":     {responses(nack(1, encode(status.New(codes.Aborted, `it's C:\é`).Proto()))), `it's C:\é`, false},
 }
 
 func TestBadFrameOfAReplicaEndsAtMostItsStream(t *testing.T) {
@@ -410,6 +412,40 @@ func TestCallerTakesUpBoundedMemory(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestHandle_ResumesOnceTheCallerReadsItsResponses(t *testing.T) {
+	const calls = 8 // their responses exceed what a replica holds
+	run(t, func(c *cluster) {
+		c.config.MaxHandlers = 1
+		_, s := c.startRawCaller()
+		require.NoError(c, s.SendMsg(requests(calls, encode(say("largest")))))
+		synctest.Wait()
+		defer time.AfterFunc(timeout, func() { _ = s.CloseSend() }).Stop() // ends a stuck stream
+		for i := range calls {                                             // no frame has room for two
+			_, err := receive(s)
+			require.NoError(c, err, "response %d", i)
+		}
+	})
+}
+
+func TestMaxHandlers_HandlerOfAnEarlierStreamMakesRoomWhenItReturns(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.config.MaxHandlers = 1
+		_, earlier := c.startRawCaller()
+		require.NoError(c, earlier.SendMsg(requests(1, encode(say("hang")))))
+		defer c.burst(c.startCaller(), 1, "row")() // has the same name as the raw caller
+		synctest.Wait()
+		assert.Zero(c, c.copies("row"))
+		assert.NoError(c, earlier.CloseSend())
+	})
+}
+
+func TestHandle_MalformedRequestIsNotTheFaultOfTheReplica(t *testing.T) {
+	run(t, func(c *cluster) {
+		_, s := c.startRawCaller()
+		assert.Equal(c, codes.InvalidArgument, c.exchange(s, []byte{0xff}, nil).Code())
+	})
 }
 
 func TestHeadersAndTrailersOfAHandlerAreDiscarded(t *testing.T) {
