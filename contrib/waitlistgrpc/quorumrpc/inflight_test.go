@@ -1,6 +1,7 @@
 package quorumrpc
 
 import (
+	"io"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -109,5 +110,26 @@ func TestPauseOfThisProcessIsNotHeldAgainstTheReplica(t *testing.T) {
 		o.watch()
 		require.NoError(t, errAfter(9*time.Second))
 		require.ErrorAs(t, errAfter(2*time.Second), new(hungError), "a replica that stays silent is still noticed")
+	})
+}
+
+// The response and the end both arrive while Recv is not waiting, which no real stream can arrange.
+func TestOutbound_ReportsItsEndAfterTheLastCountAndLeavesNoTimer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := &outbound{stream: silentStream{}, news: make(chan struct{}, 1), inFlight: newInFlight(time.Second, false)}
+		require.NoError(t, o.send([]*wire.Request{{Id: 1}, {Id: 2}}))
+		_, _, err := o.accept([]*wire.Response{{Id: 1}})
+		require.NoError(t, err)
+		o.end(io.EOF)
+		o.end(io.ErrClosedPipe)
+		released, err := o.awaitCount()
+		require.NoError(t, err)
+		assert.Equal(t, 1, released)
+		_, err = o.awaitCount()
+		assert.Equal(t, io.EOF, err)
+
+		assert.False(t, o.watchdog.Stop(), "the end must stop the watchdog")
+		o.watch()
+		assert.Nil(t, o.watchdog, "a watchdog that had already fired must not start again")
 	})
 }

@@ -2,6 +2,7 @@ package quorumrpc_test
 
 import (
 	"context"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
@@ -54,11 +56,17 @@ func TestWrongConfigGetsAnErrorThatNamesTheField(t *testing.T) {
 		_, err := quorumrpc.New(nil, c.nodeConfig("a"))
 		assert.ErrorContains(c, err, `Members: member "a" is this node, which has no server`)
 
-		n, err := quorumrpc.New(server, c.nodeConfig("a"))
+		valid := c.nodeConfig("a")
+		valid.Addresses["a"] = "" // the node ignores its own entry
+		valid.MetadataKeys = []string{"abcdefghijklmnopqrstuvwxyz-0123456789_.", strings.Repeat("k", 16<<10)}
+		n, err := quorumrpc.New(server, valid)
 		require.NoError(c, err, "the failures have left the server as it was")
 		assert.ErrorContains(c, n.Ready(), "no method")
 		_, err = quorumrpc.New(server, c.nodeConfig("b"))
 		assert.ErrorContains(c, err, "already has a node")
+		assert.Contains(c, valid.Addresses, "a", "all nodes can share one map")
+		assert.NoError(c, n.Shutdown(c.Context()))
+		assert.ErrorIs(c, n.Ready(), waitlist.ErrClosed)
 	})
 }
 
@@ -71,14 +79,17 @@ func TestNodeWithoutMembersCallsOnlyChosenQuorums(t *testing.T) {
 			assert.NoError(c, n.Ready(), "although b and c are away")
 			err := n.put("row")
 			assert.ErrorIs(c, err, waitlist.ErrInvalidQuorum)
-			assert.ErrorContains(c, err, "waitlist: not parked: invalid quorum: ")
+			assert.ErrorContains(c, err, "waitlist: not parked: invalid quorum: the node has no Members")
 			assert.ErrorIs(c, err, waitlist.ErrNotParked)
 			for name, works := range map[string]bool{"a": true, "caller": false} {
+				chosen := 0
 				_, err = n.write.DoQuorum(c.Context(), func(members waitlist.Quorum) waitlist.Quorum {
 					assert.Zero(c, members)
+					chosen++
 					return waitlist.All(n.Roster().ID(name))
 				}, say("row"))
 				assert.Equal(c, works, err == nil)
+				assert.Equal(c, 1, chosen, "calls of choose")
 				assert.Equal(c, !works, strings.Contains(errorText(err), "not parked"))
 			}
 			assert.EqualValues(c, 2, n.write.List().Stats().Refused, "the metrics count both")
@@ -104,7 +115,11 @@ func TestSetMembersWaitsForEarlierCallsAndRetiresPeers(t *testing.T) {
 		within := func(d time.Duration, members ...[]string) error {
 			ctx, cancel := context.WithTimeout(c.Context(), d)
 			defer cancel()
-			return a.SetMembers(ctx, addressesOf(members[len(members)-1]...), members)
+			err := a.SetMembers(ctx, addressesOf(members[len(members)-1]...), members)
+			if ctx.Err() != nil {
+				assert.ErrorIs(c, err, context.DeadlineExceeded)
+			}
+			return err
 		}
 		isConnected := func(name string) bool {
 			for _, peer := range a.write.List().PeerHealth() {
@@ -142,6 +157,24 @@ func TestSetMembersWaitsForEarlierCallsAndRetiresPeers(t *testing.T) {
 		assert.True(c, isConnected("d"))
 		assert.False(c, isConnected("c"))
 		assert.EqualValues(c, 2+2+2, c.hosts["b"].streams.Load(), "a peer that stays keeps its streams from a, c and d")
+
+		assert.ErrorContains(c, within(timeout/2, abc), "former peers are still connected")
+		require.NoError(c, within(time.Minute, abc))
+		assert.False(c, isConnected("d"), "a second SetMembers must finish the retirement")
+		assert.NoError(c, a.putAll("row"), "a retired peer can return at its old address")
+	})
+}
+
+func TestSetMembers_AppliesEvenIfItsContextHasEnded(t *testing.T) {
+	run(t, func(c *cluster) {
+		a := c.start("a")[0]
+		ended, cancel := context.WithCancel(c.Context())
+		cancel()
+		for i := range 20 { // a select would choose at random
+			members := abc[:1+i%2]
+			_ = a.SetMembers(ended, addressesOf(abc...), [][]string{members}) // may report the end
+			require.Equal(c, len(members) == 1, a.Ready() == nil, "members %v, of which only a runs", members)
+		}
 	})
 }
 
@@ -213,6 +246,19 @@ func TestCheckThatPanicsCountsAsFailed(t *testing.T) {
 	})
 }
 
+func TestConfig_NilLoggerMeansTheDefault(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.serve = func(context.Context, *host, string, string) error { panic("as asked") }
+		config := c.nodeConfig("a")
+		defer slog.SetDefault(slog.Default())
+		slog.SetDefault(config.Logger)
+		config.Logger = nil
+		require.Error(c, c.startWith(config).put("row"))
+		assert.Contains(c, c.log.String(), `level=ERROR msg="quorumrpc: handler has panicked"`)
+		assert.Contains(c, c.log.String(), "peer=b", "the failure of a connection")
+	})
+}
+
 func TestReadinessDoesNotFlapDuringAFault(t *testing.T) {
 	for name, fault := range map[string]struct{ begin, end func(*host) }{
 		"disk hangs":     {func(h *host) { h.latency.Store(int64(time.Hour)) }, func(h *host) { h.latency.Store(0) }},
@@ -270,6 +316,7 @@ func TestReplicaWhoseHandlersHangStaysSilentAndUnready(t *testing.T) {
 				for range 40 {
 					hanging.offer(20, time.Second)
 					require.Contains(c, page(), "silent")
+					require.NotErrorIs(c, a.Ready(), waitlist.ErrClosed)
 					if a.Ready() == nil {
 						ready++
 					}
@@ -409,6 +456,46 @@ func TestShutdownWaitsForHandlersThatIgnoreTheirContext(t *testing.T) {
 			assert.Zero(c, b.running.Load())
 		})
 	}
+}
+
+func TestShutdown_CancelsCheckAndWaitsForIt(t *testing.T) {
+	run(t, func(c *cluster) {
+		server, start := grpc.NewServer(), time.Now()
+		defer server.Stop()
+		a, err := quorumrpc.New(server, quorumrpc.Config{Cluster: "test", Name: "a", Check: func(ctx context.Context) error {
+			<-ctx.Done()
+			time.Sleep(timeout)
+			return nil
+		}})
+		require.NoError(c, err)
+		c.hosts["a"].back.Store(bufconn.Listen(socketBuffer))
+		go server.Serve(c.hosts["a"].back.Load())
+		c.startCaller()
+		assert.NoError(c, a.Shutdown(c.Context()))
+		assert.Equal(c, timeout, time.Since(start))
+	})
+}
+
+func TestShutdown_DoesNotWaitForAnOvertakenRequest(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.members = abc[:1]
+		a := c.start("a")[0]
+		// When they are overtaken, one request is long overdue, and the other is not slow yet.
+		for _, age := range []time.Duration{2 * timeout, timeout / 100} {
+			require.ErrorIs(c, a.put("hang", waitlist.Timeout(age)), waitlist.ErrTimeout)
+		}
+		require.NoError(c, a.put("row"))
+		assert.NoError(c, a.shutdownWithin(2*timeout))
+	})
+}
+
+func TestShutdown_WithoutAServerReturnsTheErrorOfItsContext(t *testing.T) {
+	run(t, func(c *cluster) {
+		caller := c.startCaller()
+		go func() { assert.ErrorIs(c, caller.put("row"), waitlist.ErrClosed) }()
+		synctest.Wait()
+		assert.ErrorIs(c, caller.shutdownWithin(timeout/2), context.DeadlineExceeded)
+	})
 }
 
 func TestSecondShutdownSucceedsAlthoughAPeerIsFrozen(t *testing.T) {
