@@ -48,8 +48,8 @@ func (r *record) countRequest(sent bool) {
 
 // track counts an RPC that has returned.
 func (f *flight[P, T]) track(l *leg[P, T], a *observation) {
-	if a.itemTimeout != nil { // count it as if rpc had returned that error
-		a = &observation{finding: faulty, failure: a.itemTimeout, pastDeadline: true, noResponse: true, took: a.took}
+	if a.itemTimeout { // count the RPC as if rpc had returned the item's error
+		a = &observation{finding: faulty, failure: a.lastOutage, pastDeadline: true, noResponse: true, took: a.took}
 	}
 	r := l.record
 	r.mu.Lock()
@@ -180,12 +180,9 @@ type observation struct {
 	class        waitlist.Class
 	pastDeadline bool // it failed after the call's deadline
 	noResponse   bool // it timed out, by that deadline or its own, or it panicked or exited
+	itemTimeout  bool // it returned nil after the call's deadline, but an item has lastOutage
 	took         time.Duration
 	itemResults
-
-	// itemTimeout is the outage of an item, if the RPC of a Gather returned one after the call's
-	// deadline.
-	itemTimeout error
 }
 
 // served reports whether the RPC, or one of its items, had a result other than an outage.

@@ -127,7 +127,7 @@ func (f *flight[P, T]) assessItems(l *leg[P, T], ctxErr error, o *observation) {
 	}
 	items := f.policy.observeItems(&l.value, end)
 	if items.itemOutages > 0 && f.pastDeadline() {
-		o.itemTimeout = items.lastOutage
+		o.itemTimeout, o.lastOutage = true, items.lastOutage
 	}
 	if ctxErr != context.Canceled {
 		o.itemResults = items
