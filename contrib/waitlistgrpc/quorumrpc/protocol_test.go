@@ -422,7 +422,8 @@ func TestHandle_ResumesOnceTheCallerReadsItsResponses(t *testing.T) {
 		require.NoError(c, s.SendMsg(requests(calls, encode(say("largest")))))
 		synctest.Wait()
 		defer time.AfterFunc(timeout, func() { _ = s.CloseSend() }).Stop() // ends a stuck stream
-		for i := range calls {                                             // no frame has room for two
+		// No frame has room for two responses.
+		for i := range calls {
 			_, err := receive(s)
 			require.NoError(c, err, "response %d", i)
 		}
