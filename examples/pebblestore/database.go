@@ -52,7 +52,6 @@ func pebbleOptions(fs vfs.FS) *pebble.Options {
 // Only an operator may call it, once for each new name. Never call it because openStorage has
 // failed: an empty storage under an old name makes reads miss writes that have succeeded.
 func createStorage(fs vfs.FS, dir string, id *kvpb.Identity) error {
-	dir = fs.PathJoin(dir) // cleans a path such as "new/..", as Pebble does for each file
 	if err := checkNoPebbleFiles(fs, dir); err != nil {
 		return fmt.Errorf("create storage in %q: %w", dir, err)
 	}
@@ -72,6 +71,7 @@ var pebbleFile = regexp.MustCompile(`^(\d+(-\d+)?\.log|\d+\.(sst|blob)|(MANIFEST
 // checkNoPebbleFiles returns an error if Pebble would read, overwrite or delete a file in dir. For
 // example, Pebble takes 20261230.log for an old write-ahead log, and deletes it.
 func checkNoPebbleFiles(fs vfs.FS, dir string) error {
+	dir = fs.PathJoin(dir) // cleans a path such as "new/..", as Pebble does for each file
 	if db, err := pebble.Peek(dir, fs); err == nil && db.Exists {
 		return pebble.ErrDBNotPristine // name no file, since the operator must not move any
 	}
