@@ -360,13 +360,16 @@ func TestAdaptiveGather_DoesNotAvoidAPeerForItemsThatTheCallersDeadlineHasFailed
 func TestPeerStats_CauseOfTheContextInAResultIsACancellationWhateverItsClass(t *testing.T) {
 	scenario(t, "the caller cancels", func(t *testing.T, c *cluster) {
 		ctx, cancel := context.WithCancelCause(t.Context())
-		replicas := func(int) ([]string, int, error) { return split("a"), 0, nil }
+		replicas := func(int) ([]string, int, error) { return split("ab"), 0, nil }
 		g := c.gatherIn(ctx, 1, replicas, gatherOptions{CancelUnused: true})
 		cancel(errConflict)
 		c.advance(hedge)
 		g.results = func(string, int) result { return result{Err: context.Cause(g.contexts["a"])} }
 		g.ok("a")
 		assert.Equal(t, fanout.PeerStats[string]{Peer: "a", RPCs: 1}, c.Stats().Peers[0])
+		g.results = func(string, int) result { return result{Err: &relayed{*errConflict, context.Canceled}} }
+		g.ok("b")
+		assert.Equal(t, fanout.PeerStats[string]{Peer: "b", RPCs: 1}, c.Stats().Peers[1], "the context's error must count as its cause does")
 	})
 }
 

@@ -27,6 +27,22 @@ func (c *cluster) busy(peers string) string {
 	})
 }
 
+func TestMaxStragglers_ZeroMeans10000(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, fanout.Config{})
+		for range 10_001 {
+			_, err := fanout.Call(t.Context(), c.Group, split("ab"), func(ctx context.Context, peer string) (int, error) {
+				if peer == "b" {
+					<-ctx.Done()
+				}
+				return 1, nil
+			}, options{Need: 1})
+			require.NoError(t, err)
+		}
+		assert.Equal(t, fanout.PeerStats[string]{Peer: "b", Stragglers: 10_000, RPCs: 10_000}, c.Stats().Peers[1], "only the last call must skip b")
+	})
+}
+
 func TestMaxInFlight_NegativePanics(t *testing.T) {
 	assert.PanicsWithValue(t, "fanout: Config.MaxInFlight is negative: -1", func() { fanout.New[int](fanout.Config{MaxInFlight: -1}) })
 }

@@ -31,6 +31,8 @@ func TestStats(t *testing.T) {
 		c.advance(timeout)
 		p.fail("f", context.Canceled)
 		assert.EqualValues(t, 1, c.Stats().Peers[5].Failures, "a timeout")
+		c.call("d", options{}).fail("d", errOutage)
+		assert.Same(t, errOutage, c.Stats().Peers[3].LastError)
 	})
 	scenario(t, "a canceled RPC is no evidence, and its hedge has won", func(t *testing.T, c *cluster) {
 		opts := options{Need: 1, Hedge: hedge, CancelUnused: true}
@@ -50,6 +52,19 @@ func TestStats(t *testing.T) {
 			p.ok("b")
 		}
 		assert.Equal(t, 3*hedge, c.Stats().Peers[1].Latency)
+	})
+}
+
+func TestPeerStats_LatencyIsAMovingAverage(t *testing.T) {
+	scenario(t, "a slow peer recovers", func(t *testing.T, c *cluster) {
+		for _, took := range []time.Duration{3 * hedge, hedge} {
+			for range 100 {
+				p := c.call("a", options{})
+				c.advance(took)
+				p.ok("a")
+			}
+			assert.InEpsilon(t, took, c.Stats().Peers[0].Latency, 0.5)
+		}
 	})
 }
 
