@@ -172,6 +172,7 @@ func TestDeadline_CombinesWithTheOtherLimits(t *testing.T) {
 		"alone":              {paced, 4, all - 1, true},
 		"Forever":            {pipeline.Options{Deadline: waitlist.Forever}, all, all, false},
 		"MaxInFlight":        {pipeline.Options{Deadline: time.Second, MaxInFlight: 3}, 3, 3, true},
+		"a shorter queue":    {pipeline.Options{Deadline: time.Minute, MaxQueueTime: time.Second}, 4, all - 1, true},
 		"a longer queue":     {pipeline.Options{Deadline: time.Second, MaxQueueTime: time.Minute}, 4, all - 1, false},
 		"an unbounded queue": {pipeline.Options{Deadline: time.Second, MaxQueueTime: waitlist.Forever}, 4, all - 1, false},
 	} {

@@ -99,6 +99,17 @@ func TestLocal_StoresInOrderInBatchesThatGrowFromOne(t *testing.T) {
 	})
 }
 
+func TestLocal_MaxBatchBytesDoesNotLimitABatch(t *testing.T) {
+	inNode(t, waitlist.Options{MaxBatchBytes: 10}, pipeline.Options{}, func(n *node) {
+		d := n.startDisk(1, time.Millisecond, 0)
+		for _, key := range upTo(20) {
+			require.NoError(n, n.list.Add(key, waitlist.All(1), func(waitlist.Outcome[int]) {}, waitlist.SizedMessage(key, 10)))
+		}
+		sleep(time.Second)
+		assert.True(n, slices.ContainsFunc(d.calls(), func(batch []int) bool { return len(batch) > 1 }), "no batch has exceeded MaxBatchBytes")
+	})
+}
+
 func TestLocal_SlowButSteadyStoreIsNotTakenForHung(t *testing.T) {
 	for _, limit := range []time.Duration{100 * time.Millisecond, timeout, time.Hour} {
 		for _, share := range []time.Duration{2, 10, 17, 100} {

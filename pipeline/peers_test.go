@@ -297,6 +297,22 @@ func TestReady_NoticesAStallAfterTenSecondsDespiteALongTimeout(t *testing.T) {
 	})
 }
 
+func TestReady_PeerThatNacksEverythingWorks(t *testing.T) {
+	inNode(t, waitlist.Options{}, paced, func(n *node) {
+		n.peers.Start(1, pipeline.Local(func(_ context.Context, batch []int) error {
+			for _, key := range batch {
+				n.list.Nack(key, 1, errDisk)
+			}
+			return nil
+		}))
+		for range 20 {
+			n.write(waitlist.All(1), 10)
+			sleep(time.Second)
+			require.NoError(n, n.peers.Ready(waitlist.All(1)))
+		}
+	})
+}
+
 func TestReady_PeerThatLagsWorks(t *testing.T) {
 	opts := pipeline.Options{MaxInFlight: 10, MaxQueueTime: 100 * time.Millisecond}
 	inNode(t, waitlist.Options{}, opts, func(n *node) {
