@@ -90,6 +90,29 @@ func TestDo_WaitsForTheDeadlineOrElseTheTimeout(t *testing.T) {
 	})
 }
 
+func TestDo_PassesNoteAndRemindToTheList(t *testing.T) {
+	run(t, func(c *cluster) {
+		caller := c.startCaller()
+		notes := make(chan any, 1)
+		require.Error(c, caller.put("row", waitlist.Note("tenant 7"), waitlist.Remind(timeout/2, func(waitlist.Tally) time.Duration {
+			notes <- caller.write.List().Oldest(1)[0].Note
+			return 0
+		})))
+		require.Len(c, notes, 1, "the reminder has not run")
+		assert.Equal(c, "tenant 7", <-notes)
+	})
+}
+
+func TestDo_NeedsThreeOfFourMembers(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.members = []string{"a", "b", "c", "d"}
+		a := c.start("a", "b")[0]
+		assert.ErrorIs(c, a.put("row"), waitlist.ErrTimeout)
+		c.start("c")
+		assert.NoError(c, a.put("row"))
+	})
+}
+
 func TestMethodConfig_ListConfiguresTheList(t *testing.T) {
 	run(t, func(c *cluster) {
 		assert.Equal(c, "write", c.start("b")[0].write.List().Name())
@@ -354,6 +377,26 @@ func TestLargestMessagesPassEvenIfTheyPileUp(t *testing.T) {
 	})
 }
 
+func TestDo_LargestResponseMayShareAFrameWithASmallerOne(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.members, c.config.List.Timeout = abc[:1], time.Minute
+		c.serve = func(ctx context.Context, _ *host, _, _ string) error { return sleep(ctx, timeout) }
+		c.config.MaxInFlight = 1000
+		a, caller := c.start("a")[0], c.startCaller()
+		defer c.burst(caller, 3, "largest")() // blocks the stream, so that the later responses pile up
+		time.Sleep(time.Millisecond)
+		defer c.burst(caller, 200, "row")()
+		time.Sleep(time.Millisecond)
+		defer c.burst(caller, 1, "largest")()
+		synctest.Wait()
+		a.Freeze()
+		time.Sleep(2 * timeout)
+		a.Thaw()
+		time.Sleep(timeout)
+		assert.Empty(c, c.log.String(), "no stream may end")
+	})
+}
+
 func TestCallbackMayBlockAndLearnsWhichReplicaHasMissedACall(t *testing.T) {
 	run(t, func(c *cluster) {
 		a := c.start(abc...)[0]
@@ -515,6 +558,17 @@ func TestMaxHandlers_FurtherRequestsWaitEvenIfTheyFillTheQueue(t *testing.T) {
 		c.setLatency(time.Millisecond, "a")
 		c.burst(a, 6, strings.Repeat("x", largest-256))() // four fill the queue to the byte
 		assert.Empty(c, c.log.String(), "no stream has ended")
+	})
+}
+
+func TestMaxHandlers_ZeroAdmitsAbout2000SmallRequests(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.members, c.config.MaxInFlight = abc[:1], 2300
+		c.serve = func(ctx context.Context, _ *host, _, _ string) error { return sleep(ctx, time.Millisecond) }
+		a := c.start("a")[0]
+		defer c.burst(a, 2300, "row")()
+		synctest.Wait()
+		assert.InDelta(c, 2000, a.running.Load(), 200)
 	})
 }
 
