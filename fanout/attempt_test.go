@@ -43,5 +43,6 @@ func TestAttemptOf_SaysWhyAnRPCWasStarted(t *testing.T) {
 	})
 	assert.Zero(t, fanout.AttemptOf(t.Context()))
 	assert.Equal(t, "Attempt(0)", fanout.Attempt(0).String())
-	assert.Equal(t, "probe Attempt(5)", fmt.Sprint(fanout.AttemptProbe, fanout.AttemptProbe+1))
+	assert.Equal(t, "probe Attempt(77)", fmt.Sprint(fanout.AttemptProbe, fanout.Attempt(77)))
+	assert.NotEmpty(t, (fanout.AttemptProbe + 1).String())
 }

@@ -272,6 +272,7 @@ func TestHedgedGather_DoesNotSendADecidedItem(t *testing.T) {
 			}
 			return errOutage
 		}
-		k.gather(keyOptions{Hedge: hedge})
+		items, _ := k.gather(keyOptions{Hedge: hedge})
+		assert.Equal(t, []fanout.Reply[int, int]{{Peer: 5, Used: true}}, items[5].Replies)
 	})
 }

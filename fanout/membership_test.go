@@ -124,7 +124,7 @@ func TestPeerDown_ReachesACallThatIsStarting(t *testing.T) {
 					c.PeerDown(peer, errDown)
 				}
 			}}, peer, options{})
-			if checks.Load() > int64(moment) {
+			if moment == 0 || checks.Load() > int64(moment) { // every call checks ctx at least once
 				assert.ErrorIs(t, p.err, errDown)
 			}
 		}

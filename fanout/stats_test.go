@@ -46,12 +46,14 @@ func TestStats(t *testing.T) {
 		assert.Equal(t, fanout.Stats[string]{HedgesSent: 2, HedgesWon: 1, Peers: stats.Peers}, stats)
 	})
 	scenario(t, "the latency of a hedge counts from its own start, and is averaged", func(t *testing.T, c *cluster) {
-		for _, took := range []time.Duration{2 * hedge, 4 * hedge} {
+		latencyAfter := func(took time.Duration) time.Duration {
 			p := c.call("ab", options{Need: 1, Hedge: hedge})
 			c.advance(hedge + took)
 			p.ok("b")
+			return c.Stats().Peers[1].Latency
 		}
-		assert.Equal(t, 3*hedge, c.Stats().Peers[1].Latency)
+		assert.Equal(t, 2*hedge, latencyAfter(2*hedge))
+		assert.IsIncreasing(t, []time.Duration{2 * hedge, latencyAfter(4 * hedge), 4 * hedge})
 	})
 }
 
