@@ -45,6 +45,7 @@ func TestBatch(t *testing.T) {
 		assert.ErrorContains(t, p.err, "item 1")
 		assert.ErrorContains(t, p.err, "no response from a, b, c")
 		assert.Equal(t, "abc", p.live())
+		assert.Equal(t, errConflict, p.fail("abc", errConflict).all[0].Err, "Settled must get the error of a straggler")
 	})
 	scenario(t, "ctx is checked while placing", func(t *testing.T, c *cluster) {
 		for _, n := range []int{10, 100_000} {

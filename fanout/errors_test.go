@@ -60,6 +60,7 @@ func TestError_TextHasTheDecidingErrorOnceAndFirst(t *testing.T) {
 		assert.EqualError(t, c.call("ab", options{Classify: classify}).fail("b", errFatal).err, "fanout: out of order (from b); no response from a")
 		assert.EqualError(t, c.call("abc", options{Classify: classify}).fail("a", errOutage).fail("b", errFatal).err,
 			"fanout: a: out of order; b: out of order; no response from c")
+		assert.Regexp(t, "b: .*c: .*a: refused", c.call("abc", options{Need: 1}).fail("a", errors.New("refused")).fail("bc", errOutage).err)
 	})
 }
 
@@ -82,6 +83,7 @@ func TestError_Class(t *testing.T) {
 		wantClass(t, g.err, 1, true)
 		c.down("x")
 		wantClass(t, c.call("x", opts).err, 0, true)
+		wantClass(t, c.call("x", options{Quorum: waitlist.Answered(waitlist.All(c.ids("x")...))}).err, 0, true)
 	})
 	scenario(t, "is absent if no peer's error is the Cause", func(t *testing.T, c *cluster) {
 		wantClass(t, c.call("", options{}).err, 0, false)

@@ -192,12 +192,20 @@ func TestAdaptiveGather_AvoidsASickPeerUntilItRecovers(t *testing.T) {
 func TestHedgedGather(t *testing.T) {
 	scenario(t, "the page shows who is awaited", func(t *testing.T, c *cluster) {
 		g := c.gatherIn(t.Context(), 2, func(i int) ([]string, int, error) { return split([]string{"ac", "bd"}[i]), 1, nil }, gatherOptions{Hedge: hedge})
+		assert.Equal(t, waitlist.All(c.ids("acbd")...).String(), c.tally().Quorum().String())
 		assert.Equal(t, "ab", c.names(c.tally().Missing()))
 		g.ok("a")
 		c.advance(hedge)
 		assert.Equal(t, "bd", c.names(c.tally().Missing()))
 		assert.Empty(t, c.names(c.tally().Acked()))
 		g.ok("d").wantSuccess("")
+	})
+	scenario(t, "Adaptive starts with Hedge as its delay", func(t *testing.T, c *cluster) {
+		g := c.gather(gatherOptions{Adaptive: true, Hedge: time.Second}, "abc")
+		c.advance(time.Second - 1)
+		g.wantWaiting("ab")
+		c.advance(1)
+		g.wantWaiting("abc")
 	})
 	scenario(t, "bad options", func(t *testing.T, c *cluster) {
 		c.gather(gatherOptions{Hedge: -1}, "a").wantError(0, waitlist.ErrInvalidOption)
@@ -256,6 +264,24 @@ func TestHedgedGather_TallyOfAPeerWithTwoRPCs(t *testing.T) {
 		synctest.Wait()
 		c.wantTally(last, "", "", "ab")
 		assert.NoError(t, last.Cause())
+	})
+}
+
+// Peers 0 to 6 fail at once, and the slow peer 7 replaces each of them.
+func TestHedgedGather_SendsAReplacementWithinTheHedgeDelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k, start := newKeyspace(0, 8, 1, timeout), time.Now()
+		k.replicas = [][]int{{0, 7}, {1, 7}, {2, 7}, {3, 7}, {4, 7}, {5, 7}, {6, 7}}
+		k.serve = func(ctx context.Context, peer, _ int) error {
+			if peer < 7 {
+				return errOutage
+			}
+			assert.LessOrEqual(t, time.Since(start), hedge)
+			assert.Equal(t, fanout.AttemptReplacement, fanout.AttemptOf(ctx))
+			return sleep(ctx, time.Second)
+		}
+		k.gather(keyOptions{Hedge: hedge})
+		assert.Positive(t, k.rpcs[7])
 	})
 }
 

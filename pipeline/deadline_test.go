@@ -162,6 +162,18 @@ func TestDeadline_ReconnectDoesNotFloodASlowPeerAnew(t *testing.T) {
 	})
 }
 
+func TestDeadline_HeartbeatsDoNotKeepAConnectionAtItsLimit(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.start(paced)
+		b.add(upTo(1000)...)
+		c := b.conn()
+		sleep(timeout / 2)
+		c.ack() // a heartbeat
+		sleep(timeout * 3 / 4)
+		assert.True(b, c.isClosed(), "the heartbeat has extended Timeout")
+	})
+}
+
 func TestDeadline_CombinesWithTheOtherLimits(t *testing.T) {
 	const all = 1000
 	for name, c := range map[string]struct {
@@ -172,6 +184,7 @@ func TestDeadline_CombinesWithTheOtherLimits(t *testing.T) {
 		"alone":              {paced, 4, all - 1, true},
 		"Forever":            {pipeline.Options{Deadline: waitlist.Forever}, all, all, false},
 		"MaxInFlight":        {pipeline.Options{Deadline: time.Second, MaxInFlight: 3}, 3, 3, true},
+		"a high MaxInFlight": {pipeline.Options{Deadline: time.Second, MaxInFlight: all}, 1, all - 1, true},
 		"a shorter queue":    {pipeline.Options{Deadline: time.Minute, MaxQueueTime: time.Second}, 4, all - 1, true},
 		"a longer queue":     {pipeline.Options{Deadline: time.Second, MaxQueueTime: time.Minute}, 4, all - 1, false},
 		"an unbounded queue": {pipeline.Options{Deadline: time.Second, MaxQueueTime: waitlist.Forever}, 4, all - 1, false},

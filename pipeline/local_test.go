@@ -99,6 +99,15 @@ func TestLocal_StoresInOrderInBatchesThatGrowFromOne(t *testing.T) {
 	})
 }
 
+func TestLocal_BatchesGrowIfTimeoutIsTenSyncs(t *testing.T) {
+	inNode(t, waitlist.Options{}, pipeline.Options{Timeout: time.Second}, func(n *node) {
+		d := n.startDisk(1, time.Second/10, 0)
+		n.write(waitlist.All(1), 20)
+		sleep(time.Second)
+		assert.True(n, slices.ContainsFunc(d.calls(), func(batch []int) bool { return len(batch) > 1 }), "no batch has grown")
+	})
+}
+
 func TestLocal_MaxBatchBytesDoesNotLimitABatch(t *testing.T) {
 	inNode(t, waitlist.Options{MaxBatchBytes: 10}, pipeline.Options{}, func(n *node) {
 		d := n.startDisk(1, time.Millisecond, 0)

@@ -381,6 +381,9 @@ func TestPeersShutdown_IsNotNilWhileACallbackRuns(t *testing.T) {
 		assert.ErrorIs(n, err, context.DeadlineExceeded)
 		assert.EqualError(n, err, "pipeline: shutdown: callbacks are still running: context deadline exceeded",
 			"neither an idle peer nor a retired one is to blame")
+		ctx, cancel := context.WithCancelCause(n.Context())
+		cancel(errReset)
+		assert.ErrorIs(n, n.peers.Shutdown(ctx), context.Canceled, "the cause of ctx must not hide its error")
 	})
 }
 

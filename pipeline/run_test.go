@@ -158,6 +158,7 @@ func TestRun_TimeoutBoundsADialButNotItsContext(t *testing.T) {
 		"long list timeout":  {time.Hour, 0, time.Hour},
 		"no list timeout":    {waitlist.Forever, 0, time.Minute},
 		"option":             {time.Hour, 2 * time.Second, 2 * time.Second},
+		"option and Forever": {waitlist.Forever, 2 * time.Second, 2 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, waitlist.Options{Timeout: c.ofList}, func(b *bench) {

@@ -190,7 +190,7 @@ func TestMetadataRunsOnceAndIsCopiedAlthoughTheCallIsResent(t *testing.T) {
 
 func TestBadMetadataRejectsOnlyItsCall(t *testing.T) {
 	run(t, func(c *cluster) {
-		c.keys = []string{"k", "k-bin"}
+		c.keys = []string{"k", "k-bin", "k-binding"}
 		a := c.start(abc...)[0]
 		long := func(size int) string { return "secret" + strings.Repeat("x", size-len("secret")) }
 		fits, room := "", largest-len(entries("k", "v"))
@@ -206,6 +206,7 @@ func TestBadMetadataRejectsOnlyItsCall(t *testing.T) {
 			"over 2 MiB":        {metadata.Pairs("k", "v"), long(room + 1), "too large"},
 			"line break":        {metadata.Pairs("k", "secret\n"), "row", `key "k" has a value that is not printable`},
 			"DEL":               {metadata.Pairs("k", "secret\x7f"), "row", "not printable"},
+			"-bin within a key": {metadata.Pairs("k-binding", "secret\n"), "row", "not printable"},
 			"space and tilde":   {metadata.Pairs("k", " ~"), "row", fits},
 			"not ASCII":         {metadata.Pairs("k", "secret é"), "row", "not printable"},
 			"not UTF-8":         {metadata.Pairs("k", "secret\xff"), "row", "not printable"},
@@ -359,7 +360,11 @@ func TestInterceptorsRunInOrderAndMayReplaceTheMessages(t *testing.T) {
 }
 
 func TestInterceptorKnowsTheMethodAndTheCaller(t *testing.T) {
-	for name, want := range map[string]string{"m": "/waitlist.quorumrpc.v1.Replica/m", "/orders.Store/Write": "/orders.Store/Write"} {
+	for name, want := range map[string]string{
+		"m":                   "/waitlist.quorumrpc.v1.Replica/m",
+		"orders/m":            "/waitlist.quorumrpc.v1.Replica/orders/m",
+		"/orders.Store/Write": "/orders.Store/Write",
+	} {
 		run(t, func(c *cluster) {
 			var local, remote atomic.Int64
 			inspect := func(ctx context.Context, request any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
