@@ -250,8 +250,8 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 // Call Appended before the first ack, and again after [WatermarkList.BeginTerm]. Until you do, an
 // ack of any index counts. From then on, call Appended for each new entry before any sender can
 // read that entry. If your senders read ahead of the log's sync, the callback of the sync is too
-// late. An ack that arrives before the call gets [AckBeyond], and is dropped. Its requests then wait
-// for a later ack or for their timeout, which under [Forever] never comes.
+// late. An ack that arrives before the call gets [AckBeyond], and is dropped. Its requests then
+// wait for a later ack or for their timeout, which under [Forever] never comes.
 //
 // pipeline.RunLog reads an entry only after Appended, and requires that the leader never loses such
 // an entry. With RunLog, therefore call Appended only once the leader has synced the entry.
@@ -297,7 +297,8 @@ func (w *WatermarkList[I]) Appended(last I) {
 //
 // While the node does not lead, set the quorum of such a list to [External]. Otherwise the debug
 // page and the metrics can show all members as lagging, since they no longer ack to this node. When
-// the node is elected, call BeginTerm, Appended, and then [WatermarkList.SetQuorum] with the members.
+// the node is elected, call BeginTerm, Appended, and then [WatermarkList.SetQuorum] with the
+// members.
 func (w *WatermarkList[I]) BeginTerm(first I) {
 	defer w.lock().mu.Unlock()
 	if w.progress.bounded {

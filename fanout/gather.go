@@ -54,9 +54,9 @@ type GatherOptions[P comparable, T any] struct {
 
 	// Classify is as in [Options]. It is called for the error of rpc and for each Result.Err.
 	//
-	// That includes the Results of an RPC that was canceled or timed out. If your client reports the
-	// end of a context with an error of its own, give that error class 0. Otherwise the RPC counts
-	// as a response, and a hung peer can look healthy.
+	// That includes the Results of an RPC that was canceled or timed out. If your client reports
+	// the end of a context with an error of its own, give that error class 0. Otherwise the RPC
+	// counts as a response, and a hung peer can look healthy.
 	Classify func(error) waitlist.Class
 
 	// Settled is as in [Options]. It is called with all n items, in slices that are separate from
