@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/stretchr/testify v1.12.1
-	github.com/waitlist-go/waitlist v0.0.0-20261231070547-6f87a19abc9f
+	github.com/waitlist-go/waitlist v0.0.0-20261231123540-bedf11df76bd
 	go.yaml.in/yaml/v3 v3.0.5
 )
 
