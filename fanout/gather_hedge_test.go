@@ -189,6 +189,20 @@ func TestAdaptiveGather_AvoidsASickPeerUntilItRecovers(t *testing.T) {
 	}
 }
 
+func TestAdaptiveGather_AvoidsAPeerWhoseItemsOutlastTheTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newKeyspace(0, 2, 1, time.Second)
+		k.replicas, k.perItem = [][]int{{0, 1}}, true
+		for range 50 {
+			k.gather(adaptiveKeys)
+		}
+		k.sicken(nil, []int{0})
+		k.gather(keyOptions{Adaptive: true}) // the hung RPC is not canceled
+		k.gather(adaptiveKeys)
+		assert.True(t, k.group.Stats().Peers[0].Avoided)
+	})
+}
+
 func TestHedgedGather(t *testing.T) {
 	scenario(t, "the page shows who is awaited", func(t *testing.T, c *cluster) {
 		g := c.gatherIn(t.Context(), 2, func(i int) ([]string, int, error) { return split([]string{"ac", "bd"}[i]), 1, nil }, gatherOptions{Hedge: hedge})
@@ -256,6 +270,11 @@ func TestHedgedGather_TallyOfAPeerWithTwoRPCs(t *testing.T) {
 	scenarioWith(t, "has failed if the second fails", cfg, func(t *testing.T, c *cluster) {
 		start(t.Context(), c).fail("a", errOutage).ok("c")
 		c.wantTally(last, "c", "a", "b")
+	})
+	scenarioWith(t, "has failed if it goes down during the second", cfg, func(t *testing.T, c *cluster) {
+		start(t.Context(), c)
+		c.down("a")
+		c.wantTally(c.tally(), "", "a", "bc")
 	})
 	scenarioWith(t, "is missing if the caller gives up", cfg, func(t *testing.T, c *cluster) {
 		ctx, cancel := context.WithCancel(t.Context())

@@ -58,6 +58,19 @@ func TestPanic_GoesToOnPanicAndFailsThePeer(t *testing.T) {
 	}
 }
 
+func TestPanic_InSettledOfACallThatTheListRejectsHasAKeyOfItsOwn(t *testing.T) {
+	keys := map[any]bool{}
+	cfg := fanout.Config{Options: waitlist.Options{Capacity: 1, OnPanic: func(key, _ any, _ []byte) { keys[key] = true }}}
+	scenarioWith(t, "ErrFull", cfg, func(t *testing.T, c *cluster) {
+		c.call("a", options{})
+		for range 2 {
+			_, err := fanout.Call(t.Context(), c.Group, split("a"), succeed, options{Settled: func([]reply, error) { explode() }})
+			assert.ErrorIs(t, err, waitlist.ErrFull)
+		}
+		assert.Len(t, keys, 2)
+	})
+}
+
 func TestPanic_WithoutOnPanicEndsTheProcess(t *testing.T) {
 	const variable = "FANOUT_PANIC_SITE"
 	if site := os.Getenv(variable); site != "" {

@@ -629,6 +629,24 @@ func TestRunLog_DivergedFollowerCountsOnceInAcksBeyond(t *testing.T) {
 			})
 		}
 	}
+
+	// The divergence races with the end of ctx, and must count whenever RunLog returns it.
+	for range 1000 {
+		list := waitlist.NewWatermarkList(0, kit.ManualSweepOptions)
+		list.Appended(1)
+		ctx, cancel := context.WithCancel(t.Context())
+		err := pipeline.RunLog(ctx, list, peer, func(context.Context) (pipeline.LogConn[int], error) {
+			var canceling atomic.Bool
+			go func() { canceling.Store(true); cancel() }()
+			for range 100_000 { // spin, because a goroutine that blocks would wake too late
+				if canceling.Load() {
+					break
+				}
+			}
+			return pipeline.LogConn[int]{}, pipeline.ErrDiverged
+		}, pipeline.LogOptions{Logger: slog.New(slog.DiscardHandler)})
+		require.Equal(t, errors.Is(err, pipeline.ErrDiverged), list.Stats().AcksBeyond == 1, "after %v", err)
+	}
 }
 
 func TestRunLog_LowerAppendedDoesNotSilentlyHideCommittedEntries(t *testing.T) {

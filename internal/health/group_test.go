@@ -283,3 +283,43 @@ func TestGather_CountsTheShareOfFailedItemsBeforeAndAfterTheQuorum(t *testing.T)
 		}
 	})
 }
+
+// Every fourth caller's deadline is too short for any peer, and rpc reports that in its results.
+func TestGather_ImpatientCallersBlameNoPeer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := fanout.New[int](fanout.Config{Options: waitlist.Options{TrackPeers: true}})
+		defer g.List().Close()
+		for i := range 40 {
+			ctx, cancel := context.WithTimeout(t.Context(), []time.Duration{time.Second, time.Second, time.Second, ms}[i%4])
+			_, _ = fanout.Gather(ctx, g, 1, func(int) ([]int, int, error) { return []int{0, 1, 2}, 3, nil },
+				func(ctx context.Context, _ int, _ []int) ([]fanout.Result[int], error) {
+					time.Sleep(2 * ms)
+					return []fanout.Result[int]{{Err: ctx.Err()}}, nil
+				}, fanout.GatherOptions[int, int]{CancelUnused: true})
+			cancel()
+			time.Sleep(time.Second)
+		}
+		require.Equal(t, []State{OK, OK, OK}, look([]*Monitor{NewMonitor[uint64](g.List())}))
+		require.EqualValues(t, 10, g.List().PeerHealth()[0].Failures, "the totals must still count each timeout")
+	})
+}
+
+// The first minute has only health checks. Peer 2 is the slowest, so it finishes no other RPC.
+func TestSlow_AHealthCheckMustCostAsMuchAsAUsualCall(t *testing.T) {
+	costing := func(d time.Duration) [3]behavior { return [3]behavior{{d, nil}, {d, nil}, {d + ms, nil}} }
+	for check, want := range map[time.Duration][]State{ms: {Slow, Slow, OK}, 20 * ms: {OK, OK, OK}} {
+		synctest.Test(t, func(t *testing.T) {
+			g := fanout.New[int](fanout.Config{Options: waitlist.Options{TrackPeers: true}})
+			defer g.List().Close()
+			for second := range 180 {
+				if second%10 == 0 {
+					call(t, g, costing(check), fanout.Options[int, int]{})
+				} else if second > 60 {
+					call(t, g, costing(20*ms), fanout.Options[int, int]{CancelUnused: true})
+				}
+				time.Sleep(time.Second)
+			}
+			require.Equal(t, want, look([]*Monitor{NewMonitor[uint64](g.List())}), "with a check of %v", check)
+		})
+	}
+}
