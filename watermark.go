@@ -253,6 +253,10 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 // late. An ack that arrives before the call gets [AckBeyond], and is dropped. Its requests then
 // wait for a later ack or for their timeout, which under [Forever] never comes.
 //
+// If senders read ahead of the sync, the followers alone can commit an entry that the leader has
+// not synced. If the leader must hold each committed entry, use the quorum AllOf(All(self), q), and
+// ack for the leader after its sync.
+//
 // pipeline.RunLog reads an entry only after Appended, and requires that the leader never loses such
 // an entry. With RunLog, therefore call Appended only once the leader has synced the entry.
 //
@@ -297,8 +301,7 @@ func (w *WatermarkList[I]) Appended(last I) {
 //
 // While the node does not lead, set the quorum of such a list to [External]. Otherwise the debug
 // page and the metrics can show all members as lagging, since they no longer ack to this node. When
-// the node is elected, call BeginTerm, Appended, and then [WatermarkList.SetQuorum] with the
-// members.
+// the node is elected, call BeginTerm, Appended, and then SetQuorum(q, nil).
 func (w *WatermarkList[I]) BeginTerm(first I) {
 	defer w.lock().mu.Unlock()
 	if w.progress.bounded {
@@ -312,6 +315,9 @@ func (w *WatermarkList[I]) BeginTerm(first I) {
 // requests that it ended. The list also forgets the acks for those indexes, although the outcomes
 // have the tallies from before the truncation. Call Truncate when another leader's entries replace
 // that part of the log.
+//
+// A late ack of a truncated entry counts for the new entry at that index, so drop the acks of
+// earlier terms, as [WatermarkList.BeginTerm] describes.
 //
 // If from is at or below the watermark, Truncate returns [ErrBelowWatermark].
 func (w *WatermarkList[I]) Truncate(from I, cause error) (ended int, err error) {

@@ -71,6 +71,12 @@ func TestWatermarkAck_JointQuorumNeedsBothMajorities(t *testing.T) {
 	assert.Equal(t, AckCounted, w.Ack(9, 1))
 	assert.Equal(t, AckDecided, w.Ack(8, 3), "the ack of peer 3 must count in both majorities")
 	assert.EqualValues(t, 8, w.Watermark())
+
+	w = NewWatermarkList[uint32](0, kit.ManualSweepOptions)
+	kit.MustSetQuorum(t, w, AllOf(All(1), kit.MajorityOf3))
+	w.Appended(1)
+	assert.Equal(t, AckCounted, kit.AckAt(w, 1, 2, 3), "the followers must not commit without the leader")
+	assert.Equal(t, AckDecided, w.Ack(1, 1))
 }
 
 // The acks are random. They are tried with each kind of quorum, and from several initial
@@ -275,6 +281,8 @@ func TestAppended_LimitsAcksAsTheEndOfTheLogMoves(t *testing.T) {
 	_, err = w.Truncate(100, nil)
 	require.NoError(t, err)
 	require.Equal(t, AckBeyond, w.Ack(50, 1))
+	w.Appended(50)
+	require.Equal(t, AckCounted, w.Ack(50, 1), "the same ack must count once the index is reused")
 
 	// The end of the log limits neither Add nor Advance. BeginTerm lifts the limit on acks until
 	// the next Appended.
