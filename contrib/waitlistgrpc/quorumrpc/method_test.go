@@ -87,6 +87,13 @@ func TestDo_WaitsForTheDeadlineOrElseTheTimeout(t *testing.T) {
 		defer cancel()
 		assert.Equal(c, 2*time.Second, waits(ctx, waitlist.Timeout(2*time.Second)))
 		assert.Equal(c, 3*time.Second, waits(ctx), "the rest of the deadline")
+
+		config := c.nodeConfig("slow-caller")
+		config.MetadataKeys = []string{"token"}
+		config.Metadata = func(context.Context) metadata.MD { time.Sleep(3 * time.Second); return nil }
+		caller = c.startWith(config)
+		assert.Equal(c, 4*time.Second, waits(c.Context()), "the timeout must start after Metadata")
+		assert.Equal(c, 5*time.Second, waits(c.Context(), waitlist.Timeout(2*time.Second)))
 	})
 }
 
