@@ -50,6 +50,7 @@ func TestWait_OnBothListsIsCanceledOrRejectedWhenItsContextEnds(t *testing.T) {
 			require.Equal(t, time.Hour, time.Since(begun), "the context's deadline must replace Options.Timeout")
 			require.Equal(t, EndCanceled, out.End)
 			require.ErrorIs(t, err, context.DeadlineExceeded)
+			require.ErrorIs(t, out.Reason(), context.DeadlineExceeded)
 			require.NotErrorIs(t, err, ErrTimeout)
 			out, err = f.wait(hourCtx, 15)
 			require.Zero(t, out.End, "a Wait whose context has expired must be rejected")
