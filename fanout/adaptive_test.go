@@ -241,6 +241,26 @@ func TestAdaptive_Delay(t *testing.T) {
 		}
 		assert.NotZero(t, c.Stats().Delay)
 	})
+	for _, peers := range []string{"abc", "ab"} {
+		withReader(t, "rises when all peers slow down/"+peers, func(t *testing.T, r reader) {
+			opts := options{CancelUnused: true}
+			r.read(20, peers, opts)
+			r.latency["a"], r.latency["b"], r.latency["c"] = hedge, hedge, hedge
+			r.read(100, peers, opts)
+			assert.Greater(t, r.Stats().Delay, hedge)
+		})
+	}
+	withReader(t, "falls once probes find a faster quorum", func(t *testing.T, r reader) {
+		// The misses of a are slow from the start, so no call is late enough for a hedge.
+		opts := options{Hedge: time.Second, CancelUnused: true}
+		for range 200 {
+			r.latency["a"] = 20 * time.Millisecond
+			r.read(3, "abc", opts)
+			r.latency["a"] = 0
+			r.read(1, "abc", opts)
+		}
+		assert.Less(t, r.Stats().Delay, 10*time.Millisecond)
+	})
 	withReader(t, "leaves time for the hedge", func(t *testing.T, r reader) {
 		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Millisecond)
 		defer cancel()
@@ -259,6 +279,56 @@ func TestAdaptive_Delay(t *testing.T) {
 		assert.NotZero(t, c.Stats().HedgesDenied)
 		last.wantWaiting("ab").fail("a", errOutage).wantWaiting("abc")
 	})
+}
+
+// A quarter of the reads are cache hits. From read 300 on, the misses of peer a are late.
+func TestAdaptive_StaysFastBesideAPeerThatServesOnlyItsCache(t *testing.T) {
+	const ms = time.Millisecond
+	type serveFunc = func(ctx context.Context, peer string) (int, error)
+	reads := map[string]func(reader, serveFunc) error{
+		"Call": func(r reader, serve serveFunc) error {
+			_, err := fanout.Call(r.t.Context(), r.Group, split("abc"), serve, options{Adaptive: true, CancelUnused: true})
+			return err
+		},
+		"Gather": func(r reader, serve serveFunc) error {
+			_, err := fanout.Gather(r.t.Context(), r.Group, 3, func(int) ([]string, int, error) { return split("abc"), 2, nil },
+				func(ctx context.Context, peer string, items []int) ([]result, error) {
+					_, err := serve(ctx, peer)
+					return make([]result, len(items)), err
+				}, gatherOptions{Adaptive: true, CancelUnused: true})
+			return err
+		},
+	}
+	cfg := fanout.Config{Options: waitlist.Options{Timeout: time.Second}}
+	for name, read := range reads {
+		for _, late := range []time.Duration{200 * ms, time.Hour} {
+			withReaderOf(t, name+"/"+late.String(), cfg, func(t *testing.T, r reader) {
+				var calls sync.WaitGroup
+				took := make([]time.Duration, quick.FullOrShort(3000, 1000))
+				for i := range took {
+					calls.Go(func() {
+						start := time.Now()
+						assert.NoError(t, read(r, func(ctx context.Context, peer string) (int, error) {
+							switch {
+							case i%4 == 0:
+								return 1, sleep(ctx, ms)
+							case peer == "a" && i >= 300:
+								return 1, sleep(ctx, late)
+							}
+							return 1, sleep(ctx, 4*ms+time.Duration(i%7)*ms/7)
+						}))
+						took[i] = time.Since(start)
+					})
+					time.Sleep(ms + 1)
+				}
+				calls.Wait()
+				took = took[300:]
+				slices.Sort(took)
+				assert.LessOrEqual(t, took[len(took)/2], 25*ms, "the median")
+				assert.LessOrEqual(t, took[len(took)*99/100], 50*ms, "the 99th percentile")
+			})
+		}
+	}
 }
 
 func TestAdaptive_ForgetsPeersThatCallsNoLongerName(t *testing.T) {

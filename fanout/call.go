@@ -58,6 +58,10 @@ type Options[P comparable, T any] struct {
 	// does not need, so that a peer that has recovered gets its traffic back. An error of a class
 	// above 0 does not count against a peer, and does not make the peer look fast either.
 	//
+	// A peer that still serves some calls quickly, such as from its cache, can stay first. Its
+	// other calls then wait for a hedge. While hedges or probes complete a faster quorum, the
+	// hedge delay settles within a few times the latency of that quorum.
+	//
 	// Adaptive cannot tell a lasting slowdown of a peer from a queue at that peer. A peer that has
 	// become many times slower than its own best latency therefore gets fewer hedges. With
 	// TrackPeers and light traffic, Adaptive adds probes, so that the health of rarely called peers

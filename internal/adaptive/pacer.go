@@ -9,6 +9,9 @@ import (
 const (
 	firstDelay = 10 * time.Millisecond
 	window     = 128 // successful calls that set the delay
+	tail       = 10  // the delay follows the latency that one call in so many exceeds
+
+	quorumSamples = 8 // the weight of the moving average in QuorumTook
 
 	trialEvery = 251 // calls; a prime, so that it falls on every turn of a round robin
 )
@@ -19,6 +22,8 @@ type Pacer struct {
 	sorted    [window]time.Duration // the same values; those not yet written are 0
 	successes uint64
 	calls     uint64
+
+	quorumLatency time.Duration // see QuorumTook
 }
 
 // Begin counts a call, and reports whether the call is a trial. A trial keeps the caller's order of
@@ -43,6 +48,18 @@ func (p *Pacer) Succeeded(latency time.Duration) {
 	copy(p.sorted[to+1:], rest[to:])
 	p.sorted[to], *oldest = latency, latency
 	p.successes++
+	if p.successes <= tail { // the first estimate, since no call may have tried a spare yet
+		p.quorumLatency = p.slowest(tail)
+	}
+}
+
+// QuorumTook records the latency of the fastest quorum, without any wait for a hedge.
+//
+// Only a call that has tried a spare, or that had none, shows that latency. Any other call may have
+// waited for a slow peer although a spare was fast.
+func (p *Pacer) QuorumTook(latency time.Duration) {
+	latency = min(max(latency, resolution), maxCost)
+	p.quorumLatency += (latency - p.quorumLatency) / quorumSamples
 }
 
 // Typical returns the median latency of recent calls, or a guess.
@@ -57,8 +74,22 @@ func (p *Pacer) slowest(n uint64) time.Duration { return p.sorted[window-1-min(p
 // [narrow, bursts]. It is capped at a multiple of the median, because an unhealthy peer or
 // expensive requests can slow down more than 10% of the calls [lossy].
 func (p *Pacer) Delay() (delay time.Duration, learned bool) {
-	const tail = 10 // one call in so many; with fewer calls there is no such percentile yet
-	return min(cmp.Or(p.slowest(tail)*11/10, firstDelay), p.Typical()*5/2), p.successes >= tail
+	learned = p.successes >= tail // with fewer calls there is no such percentile yet
+	if bound, applies := p.quorumBound(); learned && applies {
+		return bound, true
+	}
+	return min(cmp.Or(p.slowest(tail)*11/10, firstDelay), p.Typical()*5/2), learned
+}
+
+// quorumBound keeps the delay from feeding on itself. The latency of a call includes its wait for a
+// hedge. If most calls need a hedge, a longer delay therefore raises even the median, which would
+// raise the delay again [hung-disk].
+//
+// The bound applies only while the median is far above the latency of the fastest quorum. At other
+// times it would only spend the budget sooner [lossy]. The bound is well below that median, so that
+// a hedge has time to win, and to confirm that the quorum is fast.
+func (p *Pacer) quorumBound() (bound time.Duration, applies bool) {
+	return p.quorumLatency * 3 / 2, p.Typical() > 2*p.quorumLatency
 }
 
 // Wait returns the time until a call next tries to hedge. callAge is the time since the call

@@ -106,6 +106,7 @@ func (c *cluster) rpc(ctx context.Context, call, r int, s *sample) error {
 		time.AfterFunc(c.span(j.lag+luck/100), func() { close(j.done) })
 	case rand.New(rand.NewPCG(c.seed<<32+uint64(call), 2)).Float64() < c.cached:
 		time.AfterFunc(c.span(j.lag+luck/10), func() { close(j.done) })
+	case h.stuck:
 	default:
 		c.queues[r] = append(c.queues[r], j)
 		c.serveLocked(r)

@@ -20,6 +20,7 @@ type health struct {
 	far   float64 // adds to the round trip
 	pause float64 // nothing is served for so long
 	drop  float64 // share of requests that are never answered
+	stuck bool    // only cached requests are answered
 	fail  float64 // share of requests that fail at once
 	shed  bool    // those failures come ten times as fast and blame the request, as a 429 may
 }
@@ -181,6 +182,8 @@ var scenes = []scene{
 	{name: "tight-deadline", need: 1, ordered: true, spread: 0.1, deadline: 3, to: 4000, fault: sick(health{drop: 1}, 0),
 		want: bounds{failures: 0.03}},
 	{name: "tight-and-busy", spread: 0.1, deadline: 4, rate: 3, deaf: true, to: 3000, want: bounds{failures: 0.1, rpcs: 2.35}},
+	{name: "hung-disk", ordered: true, cached: 0.25, groups: 1, workers: 32, rate: 4, from: 200, to: 1500,
+		fault: during(200, math.Inf(1), health{stuck: true}, 0), want: bounds{p50: 10, p99: 60, rpcs: 2.7}},
 }
 
 func (s scene) withDefaults() scene {
