@@ -2,7 +2,9 @@ package fanout_test
 
 import (
 	"context"
+	"errors"
 	"runtime"
+	"slices"
 	"testing"
 	"time"
 
@@ -71,6 +73,29 @@ func TestAllocations(t *testing.T) {
 	for _, opts := range []fanout.GatherOptions[int, int]{{}, {Zone: zone}} {
 		assert.InDelta(t, gather(1_000, opts), gather(10_000, opts), 5)
 	}
+
+	// Peer 2 reports its cancellation in each Result, with an error of its own, as gRPC does.
+	g = fanout.New[int](fanout.Config{Options: waitlist.Options{Shards: 1, Timeout: time.Hour, TrackPeers: true}})
+	outages := slices.Repeat([]result{{Err: errOutage}}, len(results))
+	allocatingClassify := func(err error) waitlist.Class {
+		var f *failure
+		errors.As(err, &f)
+		return f.class
+	}
+	canceling := func(n int) int {
+		return measure(func() error {
+			_, err := fanout.Gather(ctx, g, n, func(int) ([]int, int, error) { return peers[:3], 0, nil },
+				func(ctx context.Context, peer int, _ []int) ([]result, error) {
+					if peer == 2 {
+						<-ctx.Done()
+						return outages[:n], nil
+					}
+					return results[:n], nil
+				}, keyOptions{CancelUnused: true, Classify: allocatingClassify})
+			return err
+		})
+	}
+	assert.InDelta(t, canceling(100), canceling(1_000), 5, "a canceled RPC must not allocate for each key")
 
 	// On the system clock, scheduling would decide how many hedges are sent.
 	g = fanout.New[int](fanout.Config{Options: waitlist.Options{Shards: 1, Clock: waitlist.NewFakeClock(time.Unix(0, 0))}})

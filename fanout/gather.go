@@ -197,7 +197,8 @@ func (g *gather[P, T]) inspect(got *results[T]) {
 
 func (g *gather[P, T]) observeItems(got *results[T], end contextEnd) (o itemResults) {
 	o.items = len(got.items)
-	for nth := range got.items {
+	// Go backward, because a cancellation usually fails the last items.
+	for nth := len(got.items) - 1; nth >= 0; nth-- {
 		switch err := got.items[nth].Err; {
 		case err == nil:
 		case end.explains(err): // Classify is not asked if rpc returns this error, either
@@ -206,6 +207,9 @@ func (g *gather[P, T]) observeItems(got *results[T], end contextEnd) (o itemResu
 			o.addItemError(err, got.classes[nth])
 		default:
 			o.addItemError(err, g.classOf(err))
+		}
+		if o.itemOutages > 0 && end.err == context.Canceled {
+			break // one outage decides how a canceled RPC counts, and Classify may be expensive
 		}
 	}
 	return o

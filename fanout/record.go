@@ -1,6 +1,7 @@
 package fanout
 
 import (
+	"cmp"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -215,10 +216,11 @@ func findingOf(class waitlist.Class) finding {
 	return faulty
 }
 
+// addItemError counts the error of an item. Items must be added from last to first.
 func (o *itemResults) addItemError(err error, class waitlist.Class) {
 	if findingOf(class) == faulty {
-		o.itemOutages, o.lastOutage = o.itemOutages+1, err
+		o.itemOutages, o.lastOutage = o.itemOutages+1, cmp.Or(o.lastOutage, err)
 	} else {
-		o.itemBlames, o.lastBlame = o.itemBlames+1, err
+		o.itemBlames, o.lastBlame = o.itemBlames+1, cmp.Or(o.lastBlame, err)
 	}
 }
