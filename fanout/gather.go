@@ -52,11 +52,10 @@ type GatherOptions[P comparable, T any] struct {
 	// other items may need the peers of that zone.
 	CancelUnused bool
 
-	// Classify is as in [Options]. It is called for the error of rpc and for each Result.Err.
+	// Classify is as in [Options], and also applies to each Result.Err.
 	//
-	// That includes the Results of an RPC that was canceled or timed out. If your client reports
-	// the end of a context with an error of its own, give that error class 0. Otherwise the RPC
-	// counts as a response, and a hung peer can look healthy.
+	// If your client reports the end of a context with an error of its own, give that error class
+	// 0, or a hung peer can look healthy. See [PeerStats] for how an RPC is counted.
 	Classify func(error) waitlist.Class
 
 	// Settled is as in [Options]. It is called with all n items, in slices that are separate from

@@ -373,37 +373,59 @@ func TestPeerStats_CauseOfTheContextInAResultIsACancellationWhateverItsClass(t *
 	})
 }
 
-// Peers a and b meet the quorum. Later, the rpc of c returns nil, with an error in its second item.
-func TestPeerStats_ItemErrorAfterTheContextHasEndedCountsAsTheErrorOfTheRPC(t *testing.T) {
+// Peers a and b meet the quorum. Later, the rpc of c reports an error, either as its own or in its
+// second Result.
+func TestPeerStats_CountsAnRPCByItsErrorAndItsContext(t *testing.T) {
+	const success, failed, canceled = "success", "failed", "canceled"
 	for name, tc := range map[string]struct {
-		cancelUnused bool
-		after        time.Duration
-		err          error
-		want         fanout.PeerStats[string]
+		cancelUnused       bool
+		after              time.Duration
+		err                error
+		returned, inResult string
 	}{
-		"canceled":              {true, hedge, context.Canceled, fanout.PeerStats[string]{}},
-		"canceled, an outage":   {true, hedge, errOutage, fanout.PeerStats[string]{}},
-		"canceled, of class 1":  {true, hedge, &relayed{*errConflict, context.Canceled}, fanout.PeerStats[string]{}},
-		"canceled, a conflict":  {true, hedge, errConflict, fanout.PeerStats[string]{Latency: hedge}},
-		"canceled, no error":    {true, hedge, nil, fanout.PeerStats[string]{Latency: hedge}},
-		"canceled, then hung":   {true, timeout, errOutage, fanout.PeerStats[string]{Failures: 1, LastError: errOutage}},
-		"timed out":             {false, timeout, errOutage, fanout.PeerStats[string]{Failures: 1, LastError: errOutage}},
-		"timed out, a conflict": {false, timeout, errConflict, fanout.PeerStats[string]{Latency: timeout}},
-		"live, an outage":       {false, hedge, errOutage, fanout.PeerStats[string]{Latency: hedge}},
+		"canceled, no error":    {true, hedge, nil, success, success},
+		"timed out, no error":   {false, timeout, nil, success, success},
+		"timed out":             {false, timeout, errOutage, failed, failed},
+		"timed out, a conflict": {false, timeout, errConflict, failed, success},
+		"canceled, then hung":   {true, timeout, errOutage, failed, failed},
+		"canceled":              {true, hedge, context.Canceled, canceled, canceled},
+		"canceled, an outage":   {true, hedge, errOutage, canceled, canceled},
+		"canceled, of class 1":  {true, hedge, &relayed{*errConflict, context.Canceled}, canceled, canceled},
+		"canceled, a conflict":  {true, hedge, errConflict, canceled, success},
+		"live, an outage":       {false, hedge, errOutage, failed, success},
+		"live, Inconclusive":    {false, hedge, &failure{waitlist.Inconclusive}, failed, success},
+		"live, a conflict":      {false, hedge, errConflict, success, success},
 	} {
-		scenario(t, name, func(t *testing.T, c *cluster) {
+		stats := map[string]fanout.PeerStats[string]{
+			success:  {Peer: "c", RPCs: 1, Latency: tc.after},
+			failed:   {Peer: "c", RPCs: 1, Failures: 1, LastError: tc.err},
+			canceled: {Peer: "c", RPCs: 1},
+		}
+		start := func(c *cluster) *gathering {
 			g := c.gather(gatherOptions{CancelUnused: tc.cancelUnused}, "abc", "abc")
 			g.ok("ab")
 			c.advance(tc.after)
+			return g
+		}
+		scenario(t, name+"/returned", func(t *testing.T, c *cluster) {
+			start(c).fail("c", tc.err)
+			assert.Equal(t, stats[tc.returned], c.Stats().Peers[2])
+		})
+		scenario(t, name+"/in a Result", func(t *testing.T, c *cluster) {
+			g, want := start(c), stats[tc.inResult]
 			g.results = func(_ string, i int) result { return []result{{Value: 7}, {Err: tc.err}}[i] }
 			g.ok("c")
-			tc.want.Peer, tc.want.RPCs = "c", 1
-			assert.Equal(t, tc.want, c.Stats().Peers[2])
-			assert.EqualValues(t, 1-tc.want.Failures, c.List().Peers()[2].Answers, "a timeout is no response")
+			assert.Equal(t, want, c.Stats().Peers[2])
+			assert.EqualValues(t, 1-want.Failures, c.List().Peers()[2].Answers, "a timeout is no response")
 			assert.Equal(t, reply{Peer: "c", Value: 7}, g.wholly[0].Replies[2])
 			assert.Equal(t, reply{Peer: "c", Err: tc.err}, g.wholly[1].Replies[2])
 		})
 	}
+	cfg := fanout.Config{Options: waitlist.Options{OnPanic: func(any, any, []byte) {}}}
+	scenarioWith(t, "canceled, a panic", cfg, func(t *testing.T, c *cluster) {
+		c.call("abc", options{CancelUnused: true}).ok("ab").do("c", func() (int, error) { panic(errConflict) })
+		assert.EqualValues(t, 1, c.Stats().Peers[2].Failures)
+	})
 }
 
 func TestGather_SettledGetsTheResultsOfACanceledRPCEvenIfClassifyPanics(t *testing.T) {

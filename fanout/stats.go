@@ -23,17 +23,21 @@ type Stats[P comparable] struct {
 // PeerStats is what a group knows about one peer. The figures are reset when the peer comes up
 // after [Group.PeerDown].
 //
-// An RPC counts as a failure if it times out, panics, or returns an error of class 0 or
-// [waitlist.Inconclusive]. Such an RPC counts even if its call had already met the quorum. Other
-// errors are not counted as failures. An RPC that was canceled as unused is neither a failure nor a
-// sign of health.
+// An RPC counts by the first line that applies, even if its call has ended. An outage is an error
+// of class 0 or [waitlist.Inconclusive], or the error or cause of the RPC's ended context.
 //
-// An error in a [Result] is not counted either, although Adaptive and the debug page take it into
-// account. Failures can therefore be 0 for a peer that fails every item of a Gather.
+//   - rpc panics: a failure.
+//   - rpc returns nil, even late or after a cancellation: a success.
+//   - rpc returns an error after the RPC's deadline: a failure.
+//   - rpc returns an error after the RPC was canceled: canceled, which is neither.
+//   - rpc returns an outage: a failure.
+//   - rpc returns any other error: a success.
 //
-// The exception is an RPC that returns after its context has ended. If one of its Results has the
-// error or cause of that context, or an error of class 0 or Inconclusive, the RPC counts as timed
-// out or canceled, as if rpc had returned that error.
+// Once the RPC's context has ended, an outage in a [Result] counts as if rpc had returned it. Other
+// errors in Results are not failures, although they can affect Adaptive and the peer's state.
+//
+// A failure counts against the peer's state on the debug page, unless the caller's deadline ended
+// the RPC within a few times the peer's usual latency.
 type PeerStats[P comparable] struct {
 	Peer       P
 	Stragglers int
@@ -43,7 +47,7 @@ type PeerStats[P comparable] struct {
 	RPCs      uint64 // started
 	Failures  uint64
 	LastError error         // of the last failure
-	Latency   time.Duration // a moving average of the RPCs that neither failed nor were canceled
+	Latency   time.Duration // a moving average of the successes
 }
 
 // Stats returns a snapshot of the group. Without TrackPeers, it may leave out peers that calls no
