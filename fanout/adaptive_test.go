@@ -17,6 +17,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
+	"github.com/waitlist-go/waitlist/internal/kit/finite"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
@@ -284,48 +285,75 @@ func TestAdaptive_Delay(t *testing.T) {
 // A quarter of the reads are cache hits. From read 300 on, the misses of peer a are late.
 func TestAdaptive_StaysFastBesideAPeerThatServesOnlyItsCache(t *testing.T) {
 	const ms = time.Millisecond
-	type serveFunc = func(ctx context.Context, peer string) (int, error)
+	type serveFunc = func(ctx context.Context, peer string) error
 	reads := map[string]func(reader, serveFunc) error{
 		"Call": func(r reader, serve serveFunc) error {
-			_, err := fanout.Call(r.t.Context(), r.Group, split("abc"), serve, options{Adaptive: true, CancelUnused: true})
+			_, err := fanout.Call(r.t.Context(), r.Group, split("abc"), func(ctx context.Context, peer string) (int, error) {
+				return 1, serve(ctx, peer)
+			}, options{Adaptive: true, CancelUnused: true})
 			return err
 		},
 		"Gather": func(r reader, serve serveFunc) error {
 			_, err := fanout.Gather(r.t.Context(), r.Group, 3, func(int) ([]string, int, error) { return split("abc"), 2, nil },
 				func(ctx context.Context, peer string, items []int) ([]result, error) {
-					_, err := serve(ctx, peer)
-					return make([]result, len(items)), err
+					return make([]result, len(items)), serve(ctx, peer)
 				}, gatherOptions{Adaptive: true, CancelUnused: true})
 			return err
 		},
 	}
-	cfg := fanout.Config{Options: waitlist.Options{Timeout: time.Second}}
-	for name, read := range reads {
-		for _, late := range []time.Duration{200 * ms, time.Hour} {
-			withReaderOf(t, name+"/"+late.String(), cfg, func(t *testing.T, r reader) {
+	faults := map[string]struct {
+		late, jitter time.Duration
+		bFails       float64       // the share of misses that b fails, so that they need a
+		work         time.Duration // the part of a miss for which b or c serves nothing else
+		timeout      time.Duration
+		p50, p99     time.Duration
+	}{
+		"hung":            {late: time.Hour, p50: 25 * ms, p99: 50 * ms},
+		"slow":            {late: 200 * ms, p50: 25 * ms, p99: 50 * ms},
+		"unevenly slow":   {late: 10 * ms, jitter: 60 * ms, p50: 25 * ms, p99: 50 * ms},
+		"slow and needed": {late: 200 * ms, bFails: 0.1, p50: 25 * ms, p99: 201 * ms},
+		"hung and busy":   {late: time.Hour, work: 1200 * time.Microsecond, timeout: 80 * ms, p50: 40 * ms, p99: 70 * ms},
+	}
+	for kind, read := range reads {
+		for name, fault := range faults {
+			cfg := fanout.Config{Options: waitlist.Options{Timeout: cmp.Or(fault.timeout, time.Second)}}
+			withReaderOf(t, kind+"/"+name, cfg, func(t *testing.T, r reader) {
+				if kind == "Gather" && name != "hung" {
+					quick.Skip(t)
+				}
 				var calls sync.WaitGroup
-				took := make([]time.Duration, quick.FullOrShort(3000, 1000))
+				rng := rand.New(rand.NewPCG(1, 0))
+				disks := map[string]*finite.Server{"a": {}, "b": finite.NewServer(1), "c": finite.NewServer(1)}
+				took := make([]time.Duration, 1500)
 				for i := range took {
+					hit, bFails, luck := rng.IntN(4) == 0, rng.Float64() < fault.bFails, rng.Float64()
+					// Responses at the same instant would be counted in a varying order.
+					skew := [3]int{rng.IntN(50_000), rng.IntN(50_000), rng.IntN(50_000)}
+					serve := func(ctx context.Context, peer string) error {
+						time.Sleep(time.Duration(1 + skew[peer[0]-'a']))
+						switch {
+						case hit:
+							return sleep(ctx, ms)
+						case peer == "a" && i >= 300:
+							return sleep(ctx, fault.late+time.Duration(luck*float64(fault.jitter)))
+						case peer == "b" && bFails:
+							return errOutage
+						}
+						rest := 4*ms + time.Duration(luck*float64(ms)) - fault.work
+						return cmp.Or(disks[peer].Serve(ctx, fault.work.Seconds()), sleep(ctx, rest))
+					}
 					calls.Go(func() {
 						start := time.Now()
-						assert.NoError(t, read(r, func(ctx context.Context, peer string) (int, error) {
-							switch {
-							case i%4 == 0:
-								return 1, sleep(ctx, ms)
-							case peer == "a" && i >= 300:
-								return 1, sleep(ctx, late)
-							}
-							return 1, sleep(ctx, 4*ms+time.Duration(i%7)*ms/7)
-						}))
+						assert.NoError(t, read(r, serve))
 						took[i] = time.Since(start)
 					})
-					time.Sleep(ms + 1)
+					time.Sleep(ms)
 				}
 				calls.Wait()
 				took = took[300:]
 				slices.Sort(took)
-				assert.LessOrEqual(t, took[len(took)/2], 25*ms, "the median")
-				assert.LessOrEqual(t, took[len(took)*99/100], 50*ms, "the 99th percentile")
+				assert.LessOrEqual(t, took[len(took)/2], fault.p50, "the median")
+				assert.LessOrEqual(t, took[len(took)*99/100], fault.p99, "the 99th percentile")
 			})
 		}
 	}

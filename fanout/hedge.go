@@ -19,6 +19,7 @@ type hedging struct {
 	// true, because such a tick still records that the awaited peers are late.
 	ticking bool
 
+	bounded  bool          // the delay is the quorum bound; see adaptive.Pacer.Bounded
 	denied   bool          // Adaptive has held back a hedge
 	hedgedAt time.Duration // the time of the last hedge, since the start of the call
 }

@@ -11,7 +11,8 @@ const (
 	window     = 128 // successful calls that set the delay
 	tail       = 10  // the delay follows the latency that one call in so many exceeds
 
-	quorumSamples = 8 // the weight of the moving average in QuorumTook
+	quorumSamples   = 8 // the weight of the moving average in QuorumTook
+	maxQuorumSample = 3 // times that average
 
 	trialEvery = 251 // calls; a prime, so that it falls on every turn of a round robin
 )
@@ -58,7 +59,8 @@ func (p *Pacer) Succeeded(latency time.Duration) {
 // Only a call that has tried a spare, or that had none, shows that latency. Any other call may have
 // waited for a slow peer although a spare was fast.
 func (p *Pacer) QuorumTook(latency time.Duration) {
-	latency = min(max(latency, resolution), maxCost)
+	// A few calls may need the slow peer, as when the others disagree. Limit their weight.
+	latency = min(max(latency, resolution), maxQuorumSample*p.quorumLatency, maxCost)
 	p.quorumLatency += (latency - p.quorumLatency) / quorumSamples
 }
 
@@ -72,25 +74,28 @@ func (p *Pacer) slowest(n uint64) time.Duration { return p.sorted[window-1-min(p
 //
 // The delay is a little above the 90th percentile of recent latencies, so it follows their spread
 // [narrow, bursts]. It is capped at a multiple of the median, because an unhealthy peer or
-// expensive requests can slow down more than 10% of the calls [lossy].
+// expensive requests can slow down more than 10% of the calls [lossy]. quorumBound can lower it
+// further.
 func (p *Pacer) Delay() (delay time.Duration, learned bool) {
-	learned = p.successes >= tail // with fewer calls there is no such percentile yet
-	if bound, applies := p.quorumBound(); learned && applies {
-		return bound, true
+	if p.Bounded() {
+		return p.quorumBound(), true
 	}
+	learned = p.successes >= tail // with fewer calls there is no such percentile yet
 	return min(cmp.Or(p.slowest(tail)*11/10, firstDelay), p.Typical()*5/2), learned
 }
+
+// Bounded reports whether most calls take far longer than the fastest quorum, because they wait for
+// a slow peer or for a hedge. Only then is the delay quorumBound. At other times that bound would
+// just spend the budget sooner [lossy].
+func (p *Pacer) Bounded() bool { return p.successes >= tail && p.Typical() > 2*p.quorumLatency }
 
 // quorumBound keeps the delay from feeding on itself. The latency of a call includes its wait for a
 // hedge. If most calls need a hedge, a longer delay therefore raises even the median, which would
 // raise the delay again [hung-disk].
 //
-// The bound applies only while the median is far above the latency of the fastest quorum. At other
-// times it would only spend the budget sooner [lossy]. The bound is well below that median, so that
-// a hedge has time to win, and to confirm that the quorum is fast.
-func (p *Pacer) quorumBound() (bound time.Duration, applies bool) {
-	return p.quorumLatency * 3 / 2, p.Typical() > 2*p.quorumLatency
-}
+// The bound is well below the threshold in Bounded, so that a hedge has time to win, and to confirm
+// that the quorum is fast.
+func (p *Pacer) quorumBound() time.Duration { return p.quorumLatency * 3 / 2 }
 
 // Wait returns the time until a call next tries to hedge. callAge is the time since the call
 // started, and left is the time until its deadline.

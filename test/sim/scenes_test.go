@@ -183,7 +183,7 @@ var scenes = []scene{
 		want: bounds{failures: 0.03}},
 	{name: "tight-and-busy", spread: 0.1, deadline: 4, rate: 3, deaf: true, to: 3000, want: bounds{failures: 0.1, rpcs: 2.35}},
 	{name: "hung-disk", ordered: true, cached: 0.25, groups: 1, workers: 32, rate: 4, from: 200, to: 1500,
-		fault: during(200, math.Inf(1), health{stuck: true}, 0), want: bounds{p50: 10, p99: 60, rpcs: 2.7}},
+		fault: during(200, math.Inf(1), health{stuck: true}, 0), want: bounds{p50: 10, p99: 25, rpcs: 2.8}},
 }
 
 func (s scene) withDefaults() scene {
