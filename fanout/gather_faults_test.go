@@ -421,6 +421,16 @@ func TestPeerStats_CountsAnRPCByItsErrorAndItsContext(t *testing.T) {
 			assert.Equal(t, reply{Peer: "c", Err: tc.err}, g.wholly[1].Replies[2])
 		})
 	}
+	for _, cancelUnused := range []bool{false, true} {
+		scenario(t, "timed out, two outages", func(t *testing.T, c *cluster) {
+			g := c.gather(gatherOptions{CancelUnused: cancelUnused}, "abc", "abc")
+			g.ok("ab")
+			c.advance(timeout)
+			g.results = func(_ string, i int) result { return []result{{Err: errOutage}, {Err: errDown}}[i] }
+			g.ok("c")
+			assert.Equal(t, errDown, c.Stats().Peers[2].LastError)
+		})
+	}
 	cfg := fanout.Config{Options: waitlist.Options{OnPanic: func(any, any, []byte) {}}}
 	scenarioWith(t, "canceled, a panic", cfg, func(t *testing.T, c *cluster) {
 		c.call("abc", options{CancelUnused: true}).ok("ab").do("c", func() (int, error) { panic(errConflict) })

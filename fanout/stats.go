@@ -29,15 +29,16 @@ type Stats[P comparable] struct {
 //   - rpc panics: a failure.
 //   - rpc returns nil, even late or after a cancellation: a success.
 //   - rpc returns an error after the RPC's deadline: a failure.
-//   - rpc returns an error after the RPC was canceled: canceled, which is neither.
+//   - rpc returns an error after the RPC was canceled: neither a success nor a failure.
 //   - rpc returns an outage: a failure.
 //   - rpc returns any other error: a success.
 //
-// Once the RPC's context has ended, an outage in a [Result] counts as if rpc had returned it. Other
-// errors in Results are not failures, although they can affect Adaptive and the peer's state.
+// In a Gather, a wrong number of results counts as if rpc had returned an outage. So does an outage
+// in a [Result], if the RPC's context has ended. Before then, that outage is not a failure, but it
+// counts against the peer's state on the debug page.
 //
-// A failure counts against the peer's state on the debug page, unless the caller's deadline ended
-// the RPC within a few times the peer's usual latency.
+// A failure counts against that state too, unless the caller's deadline ended the RPC within a few
+// times the peer's measured latency, or sooner than the peer's RPCs are usually canceled.
 type PeerStats[P comparable] struct {
 	Peer       P
 	Stragglers int
