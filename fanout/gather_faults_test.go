@@ -436,6 +436,10 @@ func TestPeerStats_CountsAnRPCByItsErrorAndItsContext(t *testing.T) {
 		c.call("abc", options{CancelUnused: true}).ok("ab").do("c", func() (int, error) { panic(errConflict) })
 		assert.EqualValues(t, 1, c.Stats().Peers[2].Failures)
 	})
+	scenarioWith(t, "live, Equal panics", cfg, func(t *testing.T, c *cluster) {
+		c.call("ab", options{Equal: func(int, int) bool { panic(errConflict) }}).ok("ab")
+		assert.EqualValues(t, 1, c.Stats().Peers[1].Failures)
+	})
 }
 
 func TestGather_SettledGetsTheResultsOfACanceledRPCEvenIfClassifyPanics(t *testing.T) {
@@ -447,6 +451,7 @@ func TestGather_SettledGetsTheResultsOfACanceledRPCEvenIfClassifyPanics(t *testi
 		g.results = func(string, int) result { return result{Value: 7, Err: nilFailure} }
 		g.ok("c")
 		assert.EqualValues(t, 1, c.List().Stats().CallbackPanics)
+		assert.EqualValues(t, 1, c.Stats().Peers[2].Failures)
 		assert.Equal(t, reply{Peer: "c", Value: 7, Err: nilFailure}, g.wholly[0].Replies[2])
 	})
 }

@@ -188,6 +188,7 @@ func TestGather(t *testing.T) {
 			func(context.Context, string, []int) ([]result, error) { return make([]result, 3), nil },
 			gatherOptions{Classify: func(error) waitlist.Class { return waitlist.Fatal }})
 		assert.ErrorContains(t, err, "unreachable: rpc returned 3 results for 2 items")
+		assert.EqualValues(t, 1, c.Stats().Peers[0].Failures)
 	})
 	scenarioWith(t, "a rejection of the whole is every item's", fanout.Config{Options: waitlist.Options{Capacity: 1}}, func(t *testing.T, c *cluster) {
 		c.call("a", options{})

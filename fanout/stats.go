@@ -26,7 +26,7 @@ type Stats[P comparable] struct {
 // An RPC counts by the first line that applies, even if its call has ended. An outage is an error
 // of class 0 or [waitlist.Inconclusive], or the error or cause of the RPC's ended context.
 //
-//   - rpc panics: a failure.
+//   - rpc panics, or Classify or Equal panics on its result: a failure.
 //   - rpc returns nil, even late or after a cancellation: a success.
 //   - rpc returns an error after the RPC's deadline: a failure.
 //   - rpc returns an error after the RPC was canceled: neither a success nor a failure.

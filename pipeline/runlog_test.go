@@ -630,8 +630,8 @@ func TestRunLog_DivergedFollowerCountsOnceInAcksBeyond(t *testing.T) {
 		}
 	}
 
-	// The divergence races with the end of ctx, and must count whenever RunLog returns it. That race
-	// is unlikely on a single core.
+	// The divergence races with the end of ctx, and must count whenever RunLog returns it. That
+	// race is unlikely on a single core.
 	for range 1000 {
 		list := waitlist.NewWatermarkList(0, kit.ManualSweepOptions)
 		list.Appended(1)
