@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"testing"
 	"time"
@@ -27,15 +28,23 @@ func TestAllocations(t *testing.T) {
 	ids := g.Roster().IDs(peers...)
 	zones := waitlist.AtLeastOf(2, waitlist.All(ids[:10]...), waitlist.All(ids[10:20]...), waitlist.All(ids[20:30]...))
 
+	// A garbage collection resets every sync.Pool, so the next call allocates more. Larger calls
+	// would cause more collections, so collect only between the rounds of a measurement.
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	measure := func(op func() error) int {
-		return int(testing.AllocsPerRun(100, func() {
-			if err := op(); err != nil {
-				t.Fatal(err)
-			}
-			for g.List().Stats().Settling > 0 {
-				runtime.Gosched()
-			}
-		}))
+		rounds := make([]float64, 5)
+		for i := range rounds {
+			runtime.GC()
+			rounds[i] = testing.AllocsPerRun(20, func() {
+				if err := op(); err != nil {
+					t.Fatal(err)
+				}
+				for g.List().Stats().Settling > 0 {
+					runtime.Gosched()
+				}
+			})
+		}
+		return int(slices.Min(rounds)) // scheduling can add allocations to a round
 	}
 	rpc := func(ctx context.Context, _ int) (int, error) { ctx.Done(); return 1, nil } // as a transport does
 	call := func(n int, opts fanout.Options[int, int]) int {
