@@ -282,25 +282,65 @@ func TestAdaptive_Delay(t *testing.T) {
 	})
 }
 
+type serveFunc = func(ctx context.Context, peer string) error
+
+// callAndGather has the two ways to make an adaptive read.
+var callAndGather = map[string]func(r reader, peers string, need int, serve serveFunc) error{
+	"Call": func(r reader, peers string, need int, serve serveFunc) error {
+		_, err := fanout.Call(r.t.Context(), r.Group, split(peers), func(ctx context.Context, peer string) (int, error) {
+			return 1, serve(ctx, peer)
+		}, options{Need: need, Adaptive: true, CancelUnused: true})
+		return err
+	},
+	"Gather": func(r reader, peers string, need int, serve serveFunc) error {
+		_, err := fanout.Gather(r.t.Context(), r.Group, 3, func(int) ([]string, int, error) { return split(peers), need, nil },
+			func(ctx context.Context, peer string, items []int) ([]result, error) {
+				return make([]result, len(items)), serve(ctx, peer)
+			}, gatherOptions{Adaptive: true, CancelUnused: true})
+		return err
+	},
+}
+
+// The peers take turns to be first. That keeps each peer half idle, so no read has to queue.
+func TestAdaptive_CheapReadsDoNotPileCallsOntoOnePeer(t *testing.T) {
+	const usual = 10 * time.Millisecond
+	for kind, read := range callAndGather {
+		withReader(t, kind, func(t *testing.T, r reader) {
+			disks := map[string]*finite.Server{}
+			for _, peer := range split("abcde") {
+				disks[peer] = finite.NewServer(1 / usual.Seconds())
+			}
+			var calls sync.WaitGroup
+			rng := rand.New(rand.NewPCG(1, 0))
+			took := make([]time.Duration, 1000)
+			for i := range took {
+				cost := 0.8 + 0.4*rng.Float64()
+				if i%33 == 32 {
+					cost /= 20
+				}
+				// Responses at the same instant would be counted in a varying order.
+				skew := rng.Perm(5)
+				serve := func(ctx context.Context, peer string) error {
+					return disks[peer].Serve(ctx, cost*(1+float64(skew[peer[0]-'a'])/100))
+				}
+				calls.Go(func() {
+					start := time.Now()
+					assert.NoError(t, read(r, "abcdeabcd"[i%5:][:5], 1, serve))
+					took[i] = time.Since(start)
+				})
+				time.Sleep(2 * usual / 5)
+			}
+			calls.Wait()
+			took = took[400:] // a new group can build short queues while it learns
+			slices.Sort(took)
+			assert.Less(t, took[len(took)*9/10], 2*usual, "the 90th percentile")
+		})
+	}
+}
+
 // A quarter of the reads are cache hits. From read 300 on, the misses of peer a are late.
 func TestAdaptive_StaysFastBesideAPeerThatServesOnlyItsCache(t *testing.T) {
 	const ms = time.Millisecond
-	type serveFunc = func(ctx context.Context, peer string) error
-	reads := map[string]func(reader, serveFunc) error{
-		"Call": func(r reader, serve serveFunc) error {
-			_, err := fanout.Call(r.t.Context(), r.Group, split("abc"), func(ctx context.Context, peer string) (int, error) {
-				return 1, serve(ctx, peer)
-			}, options{Adaptive: true, CancelUnused: true})
-			return err
-		},
-		"Gather": func(r reader, serve serveFunc) error {
-			_, err := fanout.Gather(r.t.Context(), r.Group, 3, func(int) ([]string, int, error) { return split("abc"), 2, nil },
-				func(ctx context.Context, peer string, items []int) ([]result, error) {
-					return make([]result, len(items)), serve(ctx, peer)
-				}, gatherOptions{Adaptive: true, CancelUnused: true})
-			return err
-		},
-	}
 	faults := map[string]struct {
 		late, jitter time.Duration
 		bFails       float64       // the share of misses that b fails, so that they need a
@@ -314,7 +354,7 @@ func TestAdaptive_StaysFastBesideAPeerThatServesOnlyItsCache(t *testing.T) {
 		"slow and needed": {late: 200 * ms, bFails: 0.1, p50: 25 * ms, p99: 201 * ms},
 		"hung and busy":   {late: time.Hour, work: 1200 * time.Microsecond, timeout: 80 * ms, p50: 40 * ms, p99: 70 * ms},
 	}
-	for kind, read := range reads {
+	for kind, read := range callAndGather {
 		for name, fault := range faults {
 			cfg := fanout.Config{Options: waitlist.Options{Timeout: cmp.Or(fault.timeout, time.Second)}}
 			withReaderOf(t, kind+"/"+name, cfg, func(t *testing.T, r reader) {
@@ -344,7 +384,7 @@ func TestAdaptive_StaysFastBesideAPeerThatServesOnlyItsCache(t *testing.T) {
 					}
 					calls.Go(func() {
 						start := time.Now()
-						assert.NoError(t, read(r, serve))
+						assert.NoError(t, read(r, "abc", 2, serve))
 						took[i] = time.Since(start)
 					})
 					time.Sleep(ms)

@@ -184,6 +184,9 @@ var scenes = []scene{
 	{name: "tight-and-busy", spread: 0.1, deadline: 4, rate: 3, deaf: true, to: 3000, want: bounds{failures: 0.1, rpcs: 2.35}},
 	{name: "hung-disk", ordered: true, cached: 0.25, groups: 1, workers: 32, rate: 4, from: 200, to: 1500,
 		fault: during(200, math.Inf(1), health{stuck: true}, 0), want: bounds{p50: 10, p99: 25, rpcs: 2.8}},
+	{name: "cheap-reads", tick: 10 * time.Millisecond, replicas: 5, width: 5, need: 1, groups: 1, workers: 2, rate: 5, from: 100, to: 1500,
+		spread: 0.1, costly: 0.03, weight: 0.05, fault: during(0, math.Inf(1), health{far: -roundTrip}),
+		want: bounds{p50: 1.5, p99: 10, rpcs: 1.15}},
 }
 
 func (s scene) withDefaults() scene {
