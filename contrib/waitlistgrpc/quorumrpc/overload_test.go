@@ -148,6 +148,28 @@ func TestHungWritesFailNoOtherWrite(t *testing.T) {
 	}
 }
 
+func TestDo_HungCallHoldsUpNoOtherIfTheLimitIsMeasuredOrFixed(t *testing.T) {
+	const rate, latency, longTimeout = 1000, 2 * time.Millisecond, 10 * time.Second
+	for name, s := range map[string]struct {
+		warmUp      time.Duration
+		maxInFlight int
+	}{
+		"measured": {warmUp: 100 * time.Millisecond},
+		"fixed":    {maxInFlight: finite.RecommendedLimit(rate, longTimeout, latency)},
+	} {
+		scene(t, name, true, func(c *cluster) {
+			c.config.List.Timeout, c.config.MaxInFlight = longTimeout, s.maxInFlight
+			c.setLatency(latency, abc...)
+			a := c.start(abc...)[0]
+			l := c.load("row", a.write)
+			l.offer(rate, s.warmUp)
+			go a.put("hang")
+			synctest.Wait()
+			l.checkAllSucceed(rate, time.Second)
+		})
+	}
+}
+
 func TestHangAtAQuietTimeFailsNoLaterBurst(t *testing.T) {
 	for _, latency := range []time.Duration{5 * time.Millisecond, timeout / 5, timeout / 2} {
 		run(t, func(c *cluster) {
