@@ -59,9 +59,9 @@ type Options[P comparable, T any] struct {
 	// above 0 does not count against a peer, and does not make the peer look fast either.
 	//
 	// A peer that still serves some calls quickly, such as from its cache, can stay first. Its
-	// other calls then wait for a hedge. While most hedges or probes complete a faster quorum, the
-	// hedge delay settles within a few times the latency of that quorum. The limit on hedges can
-	// make a call wait longer than that delay.
+	// other calls then wait for a hedge. While nearly all hedges or probes complete a faster
+	// quorum, the hedge delay settles within a few times the latency of that quorum. The limit on
+	// hedges can make a call wait longer than that delay.
 	//
 	// Adaptive cannot tell a lasting slowdown of a peer from a queue at that peer. A peer that has
 	// become many times slower than its own best latency therefore gets fewer hedges. With

@@ -85,8 +85,13 @@ func (p *Pacer) Delay() (delay time.Duration, learned bool) {
 }
 
 // Bounded reports whether most calls take far longer than the fastest quorum, because they wait for
-// a slow peer or for a hedge. Only then does Delay return quorumBound. At other times that bound
-// would just spend the budget sooner [lossy].
+// a slow peer or for a hedge. That has three effects:
+//
+//   - Delay returns quorumBound. At other times that bound would just spend the budget sooner
+//     [lossy].
+//   - A call is [Desperate] as soon as it is overdue.
+//   - A denied hedge does not count against the awaited peers until the call has taken the typical
+//     latency; see recordDenialLocked in package fanout.
 func (p *Pacer) Bounded() bool { return p.successes >= tail && p.Typical() > 2*p.quorumLatency }
 
 // quorumBound keeps the delay from feeding on itself. The latency of a call includes its wait for a
