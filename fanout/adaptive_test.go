@@ -184,6 +184,21 @@ func TestAdaptive_Order(t *testing.T) {
 			assert.False(t, r.Stats().Peers[0].Avoided)
 		})
 	}
+	withReader(t, "a distant peer goes last although the near peer has recently stalled", func(t *testing.T, r reader) {
+		r.latency["a"] = 10 * time.Millisecond
+		for _, latency := range []time.Duration{0, time.Second, 0} {
+			r.latency["b"] = latency
+			r.read(1, "ab", options{Need: 2})
+		}
+		assert.Zero(t, r.read(10, "ab", options{Need: 1, CancelUnused: true})["a"])
+	})
+	withReader(t, "a peer goes last if only the spare recovers from a long slowdown", func(t *testing.T, r reader) {
+		opts := options{Need: 1, Hedge: time.Second, CancelUnused: true}
+		r.latency["a"], r.latency["b"] = 100*time.Millisecond, 99*time.Millisecond
+		r.read(50, "ba", opts)
+		r.latency["a"], r.latency["b"] = 10*time.Millisecond, 0
+		assert.Less(t, r.read(150, "ab", opts)["a"], 75, "most reads must go to the spare")
+	})
 	withReader(t, "an avoided peer is called if the quorum needs it", func(t *testing.T, r reader) {
 		r.errs["a"] = errOutage
 		assert.Less(t, r.read(100, "abc", options{})["a"], 10)
@@ -299,6 +314,23 @@ var callAndGather = map[string]func(r reader, peers string, need int, serve serv
 			}, gatherOptions{Adaptive: true, CancelUnused: true})
 		return err
 	},
+}
+
+// Peer a is slow but has just served a cheap read. Peer b is fast. Together they are the cheapest
+// quorum, and would take the calls of peer c.
+func TestAdaptive_AvoidsAPeerOnlyIfItIsSlowerThanTheQuorumsMean(t *testing.T) {
+	const ms = time.Millisecond
+	for latency, avoided := range map[time.Duration]bool{15 * ms: false, 25 * ms: true} {
+		withReader(t, latency.String(), func(t *testing.T, r reader) {
+			r.latency["a"], r.latency["b"], r.latency["c"] = 40*ms, 2*ms, latency
+			r.read(20, "abc", options{Need: 3})
+			r.latency["a"] = 20 * ms // the mean must fall too
+			r.read(30, "abc", options{Need: 3})
+			r.latency["a"] = ms
+			r.read(1, "abc", options{Need: 3})
+			assert.Equal(t, avoided, r.read(1, "cab", options{})["c"] == 0)
+		})
+	}
 }
 
 // The peers take turns to be first. That keeps each peer half idle, so no read has to queue.
