@@ -192,13 +192,21 @@ func TestAdaptive_Order(t *testing.T) {
 		}
 		assert.Zero(t, r.read(10, "ab", options{Need: 1, CancelUnused: true})["a"])
 	})
-	withReader(t, "a peer goes last if only the spare recovers from a long slowdown", func(t *testing.T, r reader) {
-		opts := options{Need: 1, Hedge: time.Second, CancelUnused: true}
-		r.latency["a"], r.latency["b"] = 100*time.Millisecond, 99*time.Millisecond
-		r.read(50, "ba", opts)
-		r.latency["a"], r.latency["b"] = 10*time.Millisecond, 0
-		assert.Less(t, r.read(150, "ab", opts)["a"], 75, "most reads must go to the spare")
-	})
+	for _, pause := range []time.Duration{0, 2 * time.Second} { // a pause makes probes due by time
+		cfg := fanout.Config{Options: waitlist.Options{TrackPeers: true}}
+		withReaderOf(t, "a peer goes last if only the spare recovers from a long slowdown/"+pause.String(), cfg, func(t *testing.T, r reader) {
+			opts := options{Need: 1, Hedge: time.Second, CancelUnused: true}
+			r.latency["a"], r.latency["b"] = 100*time.Millisecond, 99*time.Millisecond
+			r.read(50, "ba", opts)
+			r.latency["a"], r.latency["b"] = 10*time.Millisecond, 0
+			rpcs := 0
+			for range 150 {
+				time.Sleep(pause)
+				rpcs += r.read(1, "ab", opts)["a"]
+			}
+			assert.Less(t, rpcs, 75, "most reads must go to the spare")
+		})
+	}
 	withReader(t, "an avoided peer is called if the quorum needs it", func(t *testing.T, r reader) {
 		r.errs["a"] = errOutage
 		assert.Less(t, r.read(100, "abc", options{})["a"], 10)
