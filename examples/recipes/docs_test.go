@@ -2,9 +2,9 @@ package recipes
 
 import (
 	"maps"
+	"math/rand/v2"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -66,9 +66,8 @@ func TestHandlersWriteTimesOut(t *testing.T) {
 }
 
 func handlePut(writes *waitlist.WaitingList[uint64], quorum waitlist.Quorum, send func(id uint64) error) http.HandlerFunc {
-	var lastID atomic.Uint64 // if several handlers use the list, they must share this counter
 	return func(w http.ResponseWriter, r *http.Request) {
-		id := lastID.Add(1)
+		id := rand.Uint64() // from math/rand/v2; a counter would repeat its ids after a restart
 		_, err := writes.Wait(r.Context(), id, quorum, func() error { return send(id) })
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
@@ -92,5 +91,27 @@ func TestHandlePut_RepliesAfterTheQuorumOrTheTimeout(t *testing.T) {
 		require.HTTPStatusCode(t, handler, http.MethodPut, "/", nil, http.StatusNoContent)
 		healthy = healthy[:1]
 		require.HTTPStatusCode(t, handler, http.MethodPut, "/", nil, http.StatusServiceUnavailable)
+	})
+}
+
+// An ack can outlive the process that asked for it, as in a broker's queue.
+func TestHandlePut_AckFromBeforeARestartConfirmsNoNewWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const self, peer = 1, 2
+		var delayedAcks []uint64 // the peer's, for the writes of earlier processes
+		for range 3 {
+			writes := waitlist.New[uint64](waitlist.Options{}) // the node starts
+			handler := handlePut(writes, waitlist.Majority(self, peer, 3), func(id uint64) error {
+				writes.Ack(id, self)
+				for _, earlier := range delayedAcks {
+					writes.Ack(earlier, peer)
+				}
+				delayedAcks = append(delayedAcks, id)
+				return nil
+			})
+			require.HTTPStatusCode(t, handler, http.MethodPut, "/", nil, http.StatusServiceUnavailable,
+				"a write that only this node has must not be confirmed")
+			writes.Close()
+		}
 	})
 }

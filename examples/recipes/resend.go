@@ -26,7 +26,10 @@ const (
 // that the quorum does not need. If that peer becomes needed, writes pause while it processes its
 // backlog.
 //
-// id must be new for each call, and all calls must share losses. Peers must tolerate duplicates and reordering. Pass their
+// id must be new for each call, even after a restart, since a datagram can outlive its sender. Take
+// it from rand.Uint64 of math/rand/v2, and not from a counter.
+//
+// All calls must share losses. Peers must tolerate duplicates and reordering. Pass their
 // responses to Ack and Nack: a peer that has nacked is asked again, unless the nacks have defeated the quorum. send runs
 // on the list's sweeper, so it must drop a message rather than block.
 func writeWithResend(ctx context.Context, writes *waitlist.WaitingList[uint64], losses *lossDetector, id uint64,
