@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -71,7 +72,10 @@ func ExampleOutcome_Reason() {
 func Example_fanout() {
 	reads := fanout.New[string](fanout.Config{})
 	get := func(ctx context.Context, peer string) (int, error) { return 7, nil } // your RPC
-	replies, err := fanout.Call(context.Background(), reads, []string{"a", "b", "c"}, get,
+	replicas := []string{"a", "b", "c"}
+	peers := slices.Clone(replicas) // each call shuffles its own copy, to spread the load
+	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
+	replies, err := fanout.Call(context.Background(), reads, peers, get,
 		fanout.Options[string, int]{Adaptive: true, CancelUnused: true})
 	fmt.Println(len(replies), err)
 	// Output: 2 <nil>

@@ -244,6 +244,24 @@ func TestAdaptive_Order(t *testing.T) {
 	})
 }
 
+// The examples shuffle equal replicas in this way.
+func TestAdaptive_ShuffledPeersServeEqualShares(t *testing.T) {
+	withReader(t, "a majority of three", func(t *testing.T, r reader) {
+		const reads = 600
+		rng, rpcs := rand.New(rand.NewPCG(1, 0)), map[string]int{}
+		for range reads {
+			peers := split("abc")
+			rng.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
+			for peer, n := range r.read(1, strings.Join(peers, ""), options{CancelUnused: true}) {
+				rpcs[peer] += n
+			}
+		}
+		for _, peer := range split("abc") {
+			assert.InDelta(t, 2.0/3, float64(rpcs[peer])/reads, 0.1, "the share of peer %s", peer)
+		}
+	})
+}
+
 func TestAdaptive_Delay(t *testing.T) {
 	scenario(t, "is Hedge until it is learned", func(t *testing.T, c *cluster) {
 		opts := options{Adaptive: true, Hedge: 3 * time.Second}

@@ -5,7 +5,9 @@
 //
 //	reads := fanout.New[string](fanout.Config{})
 //	opts := fanout.Options[string, Row]{Adaptive: true, CancelUnused: true}
-//	replies, err := fanout.Call(ctx, reads, replicas, get, opts)
+//	peers := slices.Clone(replicas) // each call shuffles its own copy, to spread the load
+//	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
+//	replies, err := fanout.Call(ctx, reads, peers, get, opts)
 //
 // [Call] sends one request to a set of replicas. [Gather] reads or writes many items, each on its
 // own replicas. The items share RPCs, and each item gets its own result. [Batch] is a cheaper form

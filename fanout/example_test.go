@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -21,11 +22,14 @@ func drain(g *fanout.Group[string]) {
 func ExampleCall() {
 	ctx := context.Background()
 	reads := fanout.New[string](fanout.Config{})
+	replicas := []string{"a:9095", "b:9095", "c:9095"}
 
 	get := func(ctx context.Context, addr string) (string, error) {
 		return "row", nil // your gRPC or HTTP call to addr
 	}
-	replies, err := fanout.Call(ctx, reads, []string{"a:9095", "b:9095", "c:9095"}, get,
+	peers := slices.Clone(replicas) // each call shuffles its own copy, to spread the load
+	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
+	replies, err := fanout.Call(ctx, reads, peers, get,
 		fanout.Options[string, string]{Adaptive: true, CancelUnused: true})
 
 	fmt.Println(len(replies), "replies, error:", err)
