@@ -170,6 +170,27 @@ func TestDo_HungCallHoldsUpNoOtherIfTheLimitIsMeasuredOrFixed(t *testing.T) {
 	}
 }
 
+// A measured limit would reject some of the quick calls, since the overload has lowered it.
+func TestMaxInFlight_SlowCallAfterAnOverloadFailsNoOther(t *testing.T) {
+	const rate, latency, longTimeout = 200, 10 * time.Millisecond, 10 * time.Second
+	scene(t, "the disks recover", false, func(c *cluster) {
+		c.config.List.Timeout = longTimeout
+		c.config.MaxInFlight = finite.RecommendedLimit(rate, longTimeout, latency)
+		c.limitDisks(rate/10, everyCall)
+		c.setLatency(latency, abc...)
+		a := c.start(abc...)[0]
+		assert.Positive(c, c.load("row", a.write).offer(rate, 4*longTimeout).rejected)
+		time.Sleep(time.Minute) // the queues drain
+		for _, h := range c.hosts {
+			h.disk.SetSpeed(1e6)
+		}
+
+		go a.put("hang")
+		synctest.Wait()
+		c.load("row", a.write).checkAllSucceed(rate, 3*time.Second)
+	})
+}
+
 func TestHangAtAQuietTimeFailsNoLaterBurst(t *testing.T) {
 	for _, latency := range []time.Duration{5 * time.Millisecond, timeout / 5, timeout / 2} {
 		run(t, func(c *cluster) {
