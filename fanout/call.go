@@ -53,10 +53,10 @@ type Options[P comparable, T any] struct {
 	// the replicas some spare capacity, hedges therefore do not keep them overloaded. A group
 	// learns a single hedge delay for all its calls, so give each kind of read its own group.
 	//
-	// Peers are called in the order given, except that slow and failing peers go last. Those peers
-	// are still called if the quorum needs them. Occasionally a call also probes a peer that it
-	// does not need, so that a peer that has recovered gets its traffic back. An error of a class
-	// above 0 does not count against a peer, and does not make the peer look fast either.
+	// Peers are usually called in the order given, except that slow and failing peers go last.
+	// Those peers are still called if the quorum needs them. Occasionally a call also probes a peer
+	// that it does not need, so that a peer that has recovered gets its traffic back. An error of a
+	// class above 0 does not count against a peer, and does not make the peer look fast either.
 	//
 	// A peer that still serves some calls quickly, such as from its cache, can stay first. Its
 	// other calls then wait for a hedge. While nearly all hedges or probes complete a faster
