@@ -172,11 +172,11 @@ func TestDo_HungCallHoldsUpNoOtherIfTheLimitIsMeasuredOrFixed(t *testing.T) {
 
 // A measured limit would reject some of the quick calls, since the overload has lowered it.
 func TestMaxInFlight_SlowCallAfterAnOverloadFailsNoOther(t *testing.T) {
-	const rate, latency, longTimeout = 200, 10 * time.Millisecond, 10 * time.Second
+	const rate, slowDisk, latency, longTimeout = 200, 20, 10 * time.Millisecond, 10 * time.Second
 	scene(t, "the disks recover", false, func(c *cluster) {
 		c.config.List.Timeout = longTimeout
-		c.config.MaxInFlight = finite.RecommendedLimit(rate, longTimeout, latency)
-		c.limitDisks(rate/10, everyCall)
+		c.config.MaxInFlight = finite.RecommendedLimit(slowDisk, longTimeout, latency)
+		c.limitDisks(slowDisk, everyCall)
 		c.setLatency(latency, abc...)
 		a := c.start(abc...)[0]
 		assert.Positive(c, c.load("row", a.write).offer(rate, 4*longTimeout).rejected)
