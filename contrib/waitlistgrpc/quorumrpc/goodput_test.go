@@ -240,7 +240,8 @@ func TestGoodputOfHealthyReplicas(t *testing.T) {
 	playAll(t, []script{
 		{name: "long tail", store: tail(0.02, 0.5), rate: 1500, atLeast: 96},
 		{name: "wide tail", store: tail(0.1, 0.9), rate: 400, atLeast: 98},
-		{name: "some are late", store: someLate, rate: 400, atLeast: 98},
+		// Runs give 97% to 100%. Mistaking the late calls for a queue gives about 50% or less.
+		{name: "some are late", store: someLate, rate: 400, atLeast: 95},
 		{name: "some never succeed", store: someNever, rate: 400, atLeast: 98},
 		{name: "all are slow", store: fixed(0.5), rate: 1500, atLeast: 97},
 		{name: "turns slow", store: turnsSlow, rate: 400, atLeast: 98},
