@@ -10,11 +10,16 @@ import (
 )
 
 // New returns a batch from a producer that is not idempotent.
-func New(values ...string) []byte {
+func New(values ...string) []byte { return build(-1, -1, -1, values) }
+
+// FirstOf returns the first batch of an idempotent producer.
+func FirstOf(producer int64, values ...string) []byte { return build(producer, 0, 0, values) }
+
+func build(producer int64, epoch int16, sequence int32, values []string) []byte {
 	now := time.Now().UnixMilli()
 	b := kmsg.RecordBatch{
 		Magic: 2, LastOffsetDelta: int32(len(values) - 1), FirstTimestamp: now, MaxTimestamp: now,
-		ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1, NumRecords: int32(len(values)),
+		ProducerID: producer, ProducerEpoch: epoch, FirstSequence: sequence, NumRecords: int32(len(values)),
 	}
 	for i, v := range values {
 		r := kmsg.Record{OffsetDelta: int32(i), Value: []byte(v)}

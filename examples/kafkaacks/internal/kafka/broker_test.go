@@ -155,29 +155,6 @@ func TestFetchOutOfRangeOrByANonReplicaDoesNotCountAsAnAck(t *testing.T) {
 	require.ErrorIs(t, w.produce(name, acksAll, 50*time.Millisecond, "a"), kerr.RequestTimedOut)
 }
 
-// The high watermark may rise between a follower's fetch and its return to the in-sync set.
-func TestFollowerBelowTheHighWatermarkDoesNotJoinTheInSyncSet(t *testing.T) {
-	w := newTestEnv(t, never)
-	w.topic("orders", 1, led1)
-	name := storage.TopicPartition{Topic: "orders", Index: 0}
-	w.Kill(3)
-	w.expireLagAt(name, 2, 1, 2)
-	require.NoError(t, w.produce(name, acksAll, testTimeout, "a", "b"))
-	w.awaitInSync(name, 2)
-	l := w.leaderOf(name)
-	for next, want := range [][]int32{{1, 2}, {1, 2}, {1, 2, 3}} {
-		l.isrMu.Lock()
-		l.expandISRLocked(3, int64(next), *l.isr.Load())
-		got := *l.isr.Load()
-		l.isrMu.Unlock()
-		require.Equal(t, want, got)
-		if next < 2 {
-			_, known := l.Committed.Match(3)
-			require.False(t, known, "the quorum still counts it")
-		}
-	}
-}
-
 func TestEveryKindOfAcks(t *testing.T) {
 	w := newTestEnv(t, never)
 	w.topic("orders", 1, led1, led2)

@@ -38,7 +38,8 @@ type Cluster struct {
 	topics map[string][]Assignment
 }
 
-// ISRChange reports that an ISR has expanded or shrunk.
+// ISRChange reports that an ISR has expanded or shrunk. If Old equals New, a follower has failed to
+// join the ISR, and the requests that waited for that follower were released.
 type ISRChange struct {
 	Partition     storage.TopicPartition
 	Old, New      []int32

@@ -21,8 +21,7 @@ type Partition struct {
 	// Appended tracks the leader's own log. Followers wait here.
 	Appended *waitlist.WatermarkList[int64]
 
-	leader    int32
-	inherited int64 // the log end offset when the leader started
+	leader int32
 }
 
 // New starts from the checkpointed high watermark. The rest of the log commits when the followers have fetched.
@@ -31,34 +30,28 @@ func New(leader int32, isr []int32, highWatermark, logEnd int64) *Partition {
 		Committed: waitlist.NewWatermarkList(highWatermark-1, waitlist.Options{}),
 		Appended:  waitlist.NewWatermarkList(logEnd-1, waitlist.Options{}),
 		leader:    leader,
-		inherited: logEnd,
 	}
-	p.Committed.SetQuorum(all(isr), nil) // valid, since the ISR always includes the leader
+	p.WaitFor(isr)
 	p.LeaderAppended(logEnd - 1)
 	return p
-}
-
-// all returns the quorum of an ISR. Broker ids serve as peer ids.
-func all(isr []int32) waitlist.Quorum {
-	var peers []waitlist.PeerID
-	for _, id := range isr {
-		peers = append(peers, waitlist.PeerID(id))
-	}
-	return waitlist.All(peers...)
 }
 
 // HighWatermark returns the first offset that consumers cannot see.
 func (p *Partition) HighWatermark() int64 { return p.Committed.Watermark() + 1 }
 
 // DelayProduce calls done once the ISR has the offset last, or with a Kafka error. conn is the client's session.
-func (p *Partition) DelayProduce(last int64, minISR int, timeout time.Duration, conn *waitlist.Session, done func(error)) {
+//
+// hasMinISR reports whether the published ISR is large enough. The quorum cannot tell, since it
+// includes the followers that are only joining, and a retry of a committed batch does not wait for
+// them.
+func (p *Partition) DelayProduce(last int64, timeout time.Duration, conn *waitlist.Session, hasMinISR func() bool, done func(error)) {
 	err := p.Committed.Add(last, func(out waitlist.Outcome[int64]) {
 		switch {
 		case out.End == waitlist.EndTimedOut:
 			done(kerr.RequestTimedOut)
 		case out.End != waitlist.EndReached: // the client or the broker is gone
 			done(kerr.NotLeaderForPartition)
-		case len(out.Tally.Quorum().Members()) < minISR: // the ISR shrank while it waited
+		case !hasMinISR(): // the ISR shrank while it waited
 			done(kerr.NotEnoughReplicasAfterAppend)
 		default:
 			done(nil)
@@ -85,24 +78,19 @@ func (p *Partition) FollowerFetched(id int32, offset int64) bool {
 	return true
 }
 
-// ExpandISR sets an ISR that adds the follower id, or returns waitlist.ErrBehind if it lacks committed records. The
-// check is atomic with the change, so the high watermark cannot rise in between. Publish the new ISR afterwards.
+// WaitFor makes the high watermark wait for the given replicas, and returns how many requests that
+// released. The replicas are the ISR and the followers that are joining it. A replica that is new
+// has no ack, so it stops the high watermark until FollowerFetched is called for it.
 //
-// The checkpoint that a leader starts from may be stale, so any record that it inherited may have been acknowledged.
-// The follower must have those too.
-func (p *Partition) ExpandISR(isr []int32, id int32, offset int64) error {
-	if offset < p.inherited {
-		return waitlist.ErrBehind
+// Before you leave out a member of the ISR, publish the smaller ISR, or records would be
+// acknowledged without a replica that the cluster still considers in sync. With a real controller,
+// wait until it has recorded the smaller ISR, or an election may lose acknowledged records.
+func (p *Partition) WaitFor(replicas []int32) (released int) {
+	var peers []waitlist.PeerID
+	for _, id := range replicas {
+		peers = append(peers, waitlist.PeerID(id)) // broker ids serve as peer ids
 	}
-	_, err := p.Committed.SetQuorum(all(isr), map[waitlist.PeerID]int64{waitlist.PeerID(id): offset - 1})
-	return err
-}
-
-// ShrinkISR sets a smaller ISR and returns how many requests that released. Publish the new ISR first, or records
-// would be acknowledged without a replica that the cluster still considers in sync. With a real controller, wait until
-// it has recorded the smaller ISR, or an election may lose acknowledged records.
-func (p *Partition) ShrinkISR(isr []int32) (released int) {
-	released, _ = p.Committed.SetQuorum(all(isr), nil)
+	released, _ = p.Committed.SetQuorum(waitlist.All(peers...), nil) // valid: it has the leader
 	return released
 }
 
