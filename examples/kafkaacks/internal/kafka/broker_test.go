@@ -270,15 +270,7 @@ func TestConsumersSeeNothingAboveTheHighWatermark(t *testing.T) {
 	p := fetched(conn.receive(req, 1))
 	require.EqualValues(t, 1, p.HighWatermark)
 	require.Len(t, p.RecordBatches, len(batchtest.New("seen")))
-	offsets := kmsg.NewPtrListOffsetsRequest()
-	offsets.Version, offsets.ReplicaID = 5, -1
-	op := kmsg.NewListOffsetsRequestTopicPartition()
-	op.Timestamp = latestOffset
-	ot := kmsg.NewListOffsetsRequestTopic()
-	ot.Topic, ot.Partitions = name.Topic, append(ot.Partitions, op)
-	offsets.Topics = append(offsets.Topics, ot)
-	conn.send(offsets)
-	require.EqualValues(t, 1, conn.receive(offsets, 2).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].Offset)
+	require.EqualValues(t, 1, conn.listOffset(name, latestOffset).Offset)
 
 	// Behind the mark and behind the end are different things.
 	req = fetchRequest(name, 2, 1, 30*time.Second)

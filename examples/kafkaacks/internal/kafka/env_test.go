@@ -192,6 +192,20 @@ func (c *rawConn) receive(to kmsg.Request, correlation int32) kmsg.Response {
 	return resp
 }
 
+// listOffset asks for the earliest or the latest offset of a partition.
+func (c *rawConn) listOffset(at storage.TopicPartition, which int64) kmsg.ListOffsetsResponseTopicPartition {
+	c.t.Helper()
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.Version, req.ReplicaID = 5, -1
+	p := kmsg.NewListOffsetsRequestTopicPartition()
+	p.Partition, p.Timestamp = at.Index, which
+	t := kmsg.NewListOffsetsRequestTopic()
+	t.Topic, t.Partitions = at.Topic, append(t.Partitions, p)
+	req.Topics = append(req.Topics, t)
+	c.send(req)
+	return c.receive(req, c.next).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
+}
+
 // fetchRequest asks for one partition, in a version with the older header.
 func fetchRequest(at storage.TopicPartition, from int64, atLeast int, wait time.Duration) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()

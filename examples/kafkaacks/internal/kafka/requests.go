@@ -106,6 +106,9 @@ func (b *Broker) serveListOffsets(req *kmsg.ListOffsetsRequest) kmsg.Response {
 			case err != nil:
 			case p.Timestamp == earliestOffset:
 				o.Offset, o.LeaderEpoch = 0, storage.LeaderEpoch
+			case p.Timestamp == latestOffset && l.HighWatermark() < l.inherited:
+				// The checkpoint may be stale, so a client may have seen a higher offset before.
+				err = kerr.OffsetNotAvailable
 			case p.Timestamp == latestOffset:
 				o.Offset, o.LeaderEpoch = l.HighWatermark(), storage.LeaderEpoch
 			default: // lookup by timestamp

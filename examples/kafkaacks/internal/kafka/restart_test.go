@@ -78,6 +78,24 @@ func TestHighWatermarkSurvivesTheLeadersRestartWhileAFollowerIsAway(t *testing.T
 	w.eventually(func() bool { return w.leaderOf(name).HighWatermark() == 3 }, "the rest should be committed now")
 }
 
+func TestListOffsets_LatestOffsetDoesNotFallAfterAStaleCheckpoint(t *testing.T) {
+	w := newTestEnv(t, never)
+	w.topic("orders", 2, led1)
+	name := storage.TopicPartition{Topic: "orders", Index: 0}
+	require.NoError(t, w.produce(name, acksAll, testTimeout, "a", "b"))
+	w.Kill(3)
+	w.Kill(1)
+	require.NoError(t, storage.WriteCheckpoint(filepath.Join(w.dir, "broker-1"), nil))
+	require.NoError(t, w.Start(1))
+	conn := w.dial(1)
+	require.Equal(t, kerr.OffsetNotAvailable.Code, conn.listOffset(name, latestOffset).ErrorCode)
+	require.Zero(t, conn.listOffset(name, earliestOffset).ErrorCode)
+
+	require.NoError(t, w.Start(3))
+	w.eventually(func() bool { return w.leaderOf(name).HighWatermark() == 2 }, "the records should commit again")
+	require.EqualValues(t, 2, w.dial(1).listOffset(name, latestOffset).Offset)
+}
+
 // What is committed is more than the leader has, and it would write something else there.
 func TestLeaderWhoseLogEndsBelowTheCheckpointDoesNotStart(t *testing.T) {
 	w := newTestEnv(t, never)
