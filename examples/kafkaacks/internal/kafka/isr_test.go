@@ -251,6 +251,18 @@ func TestISR_JoinerCountsTowardTheMinISROnlyOnceItHasEntered(t *testing.T) {
 	})
 }
 
+func TestISR_HighWatermarkRisesBelowTheMinISR(t *testing.T) {
+	withLoneLeader(t, led1, led1, func(l *loneLeader) {
+		time.Sleep(time.Hour)
+		l.removeLagging(time.Now())
+		require.Equal(l.t, led1, l.inSync(), "dead followers stay while the partition is idle")
+		result := l.produce(acksAll)
+		l.removeLagging(time.Now())
+		require.ErrorIs(l.t, *result, kerr.NotEnoughReplicasAfterAppend)
+		require.EqualValues(l.t, 1, l.HighWatermark())
+	})
+}
+
 func TestISRChange_CountsWhatAJoinerReleases(t *testing.T) {
 	for _, c := range []struct {
 		name string
