@@ -225,8 +225,16 @@ func (w *WatermarkList[I]) ackAndUnlock(s *shard[I], index I, peer PeerID) AckRe
 // and the error matches [ErrBehind].
 //
 // A new member that is not in match may hold no entries yet. In Raft that is safe, because such a
-// member cannot win an election. If any member may become the leader, as in Kafka's in-sync set,
-// put every new member in match.
+// member cannot win an election. If any member may become the leader, as in Kafka's in-sync set, a
+// new member must first hold every committed entry. The match argument checks that, but under a
+// steady load a distant peer always trails the watermark, so every retry fails. Take two steps
+// instead, as [kafkaacks] does:
+//
+//  1. When the peer is close to the watermark, add it without match. Under [All], commits then wait
+//     for that peer, so remove it again if it stops responding.
+//  2. Let the peer become the leader only once its [WatermarkList.Match] has reached the watermark.
+//
+// [kafkaacks]: https://github.com/waitlist-go/waitlist/blob/main/examples/kafkaacks/internal/kafka/isr.go
 func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed int, err error) {
 	rule, err := q.compiled()
 	s := w.lock()

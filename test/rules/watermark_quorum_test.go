@@ -27,6 +27,36 @@ func TestWatermarkList_QuorumReturnsTheLastAcceptedQuorum(t *testing.T) {
 	require.Equal(t, kit.MajorityOfOthers.String(), w.Quorum().String())
 }
 
+// Peer 3 trails the log by ten entries for as long as the load lasts.
+func TestSetQuorum_DistantPeerJoinsUnderLoadInTwoSteps(t *testing.T) {
+	const lag = 10
+	w := NewWatermarkList(0, Options{})
+	kit.MustSetQuorum(t, w, All(1, 2))
+	last := 0
+	write := func() {
+		last++
+		w.Appended(last)
+		w.Ack(last, 1)
+		w.Ack(last, 2)
+		w.Ack(last-lag, 3)
+	}
+	for range 100 {
+		write()
+		requireErrBehind(t, w, All(1, 2, 3), map[PeerID]int{3: last - lag}, "3")
+	}
+
+	kit.MustSetQuorum(t, w, All(1, 2, 3))
+	for written := 1; written <= 100; written++ {
+		write()
+		match, _ := w.Match(3)
+		require.Equal(t, written >= lag, match >= w.Watermark(), "after %d writes", written)
+	}
+
+	require.Equal(t, last-lag, w.Watermark(), "commits must wait for peer 3")
+	kit.MustSetQuorum(t, w, All(1, 2))
+	require.Equal(t, last, w.Watermark())
+}
+
 func TestWatermarkList_WithNoQuorumOrExternalOnlyAdvanceMovesTheWatermark(t *testing.T) {
 	for name, prepare := range map[string]func(w *WatermarkList[int]){
 		"no quorum": func(*WatermarkList[int]) {},
