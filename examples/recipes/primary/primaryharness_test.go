@@ -144,6 +144,7 @@ func newEntries(w *sim.World, n int) (entries []logEntry) {
 type logWire struct {
 	w        *sim.World
 	peer     string
+	distance time.Duration
 	up       context.Context // of the follower's process
 	open     context.Context
 	hangUp   context.CancelCauseFunc
@@ -180,7 +181,7 @@ func (e followerEnd) Recv() (logBatch, error) {
 	if err != nil {
 		return logBatch{}, err
 	}
-	e.w.TravelSince(next.sent, e.peer)
+	e.w.TravelSince(next.sent.Add(e.distance), e.peer)
 	if slices.ContainsFunc(next.entries, func(e logEntry) bool { return e.row.size() > maxRow }) {
 		return logBatch{}, errors.New("message too large")
 	}
@@ -199,9 +200,10 @@ const maxRow = 1024
 
 // followerHost runs a logFollower, which can be killed and started again.
 type followerHost struct {
-	w       *sim.World
-	name    string
-	serving sync.WaitGroup
+	w        *sim.World
+	name     string
+	distance time.Duration // is added to the round trip of each batch; set it before the first dial
+	serving  sync.WaitGroup
 
 	mu       sync.Mutex
 	follower *logFollower // nil while it is dead
@@ -231,7 +233,7 @@ func (h *followerHost) dial(ctx context.Context) (followerConn, error) {
 	if err != nil || h.follower == nil {
 		return nil, cmp.Or(err, sim.ErrOutage)
 	}
-	wire := &logWire{w: h.w, peer: h.name, up: h.up, batches: make(chan batchInTransit, h.w.Buffered), reported: make(chan logReport, 16)}
+	wire := &logWire{w: h.w, peer: h.name, distance: h.distance, up: h.up, batches: make(chan batchInTransit, h.w.Buffered), reported: make(chan logReport, 16)}
 	wire.open, wire.hangUp = context.WithCancelCause(h.up)
 	follower := h.follower
 	h.serving.Go(func() { wire.hangUp(follower.serve(wire.up, followerEnd{wire})) })

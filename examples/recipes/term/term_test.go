@@ -15,6 +15,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/examples/recipes/internal/sim"
+	"github.com/waitlist-go/waitlist/internal/kit/finite"
 )
 
 func TestTerm_IsLinearizableWhileMembersChangeAndLeadersAreCutOff(t *testing.T) {
@@ -283,11 +284,19 @@ func sendEntries(w *sim.World, acked func(ack)) func(entry) {
 
 // startTerm leads three voters, and returns a proposal. Heartbeats do not queue behind entries.
 func startTerm(w *sim.World) (*term, func(context.Context) error) {
+	return startTermWith(w, sim.AdvisedLimit, 0)
+}
+
+// startTermWith is startTerm with that capacity, and with the acks of c delayed by distance.
+func startTermWith(w *sim.World, capacity int, distance time.Duration) (*term, func(context.Context) error) {
 	var leader *term
 	begun := make(chan struct{})
 	defer close(begun)
-	leader, err := beginTerm(1, 1, 0, 0, threeVoters, sim.AdvisedLimit, sendEntries(w, func(a ack) {
+	leader, err := beginTerm(1, 1, 0, 0, threeVoters, capacity, sendEntries(w, func(a ack) {
 		<-begun
+		if a.peer == sim.Roster.ID("c") {
+			time.Sleep(distance)
+		}
 		leader.acked(a)
 	}))
 	require.NoError(w, err)
@@ -320,6 +329,18 @@ func TestTerm_OverloadKeepsItsGoodputAndHoldsUpNoRead(t *testing.T) {
 			}
 		}()
 		return propose
+	})
+}
+
+func TestTerm_AdvisedCapacityCoversADistantFollower(t *testing.T) {
+	const rate, commit, distance = 0.8 * sim.Speed, 12 * time.Millisecond, 300 * time.Millisecond
+	sim.WithoutFaults(t, func(w *sim.World) {
+		capacity := finite.RecommendedLimit(rate, sim.Timeout, commit+distance)
+		_, propose := startTermWith(w, capacity, distance)
+		l := &sim.Load{World: w, Request: propose}
+		l.CheckAllSucceed(rate, sim.Timeout)
+		w.Freeze("b", time.Minute)
+		l.CheckAllSucceed(rate, 4*sim.Timeout)
 	})
 }
 
