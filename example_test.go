@@ -240,13 +240,15 @@ func ExampleWaitingList_Outstanding() {
 	// 2 put c
 }
 
+// A retry joins the attempt in flight, and sends nothing.
 func ExampleWaitingList_AddOrJoin() {
+	const id = "request-7" // not the data's name, or a later read could join and get a stale value
 	fetches := waitlist.New[string](waitlist.Options{})
 	for range 2 {
-		added, err := fetches.AddOrJoin("k", waitlist.External(), func(out waitlist.Outcome[string]) { fmt.Println(out.Value) })
+		added, err := fetches.AddOrJoin(id, waitlist.External(), func(out waitlist.Outcome[string]) { fmt.Println(out.Value) })
 		fmt.Println("send:", added, err)
 	}
-	fetches.Complete("k", 7)
+	fetches.Complete(id, 7)
 	// Output:
 	// send: true <nil>
 	// send: false <nil>
