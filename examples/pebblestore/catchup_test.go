@@ -121,6 +121,26 @@ func TestCatchUp_ManyPassesTogetherLeaveTheDiskIdleMostOfTheTime(t *testing.T) {
 	})
 }
 
+func TestCatchUp_OutrunByRisingKeysEndsOnceTheWritesPause(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *cluster) {
+		const backlog, writes = 3, 12
+		a, b := c.only("a", "b")
+		a.syncTime.Store(int64(150 * time.Millisecond)) // delays each page, as a round trip does
+		plant(t, b.storage, "users/last", rowOf(1, "v"))
+		ended := make(chan error, 1)
+		for i := range writes {
+			if i == backlog {
+				go func() { ended <- a.catchUp(t.Context(), new(pass)) }()
+			}
+			plant(t, b.storage, fmt.Sprintf("events/%02d", i), rowOf(1, strings.Repeat("v", pageBytes)))
+			time.Sleep(400 * time.Millisecond)
+		}
+		require.Empty(t, ended, "the writes must outrun the pass")
+		require.NoError(t, <-ended)
+		assert.Equal(t, writes+1, len(syncedRows(t, c.disks["a"], "a")))
+	})
+}
+
 func TestCatchUp_ShutdownWaitsForThePageThatUsesTheStorage(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *cluster) {
 		a, _ := c.only("a", "b")
