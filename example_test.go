@@ -95,6 +95,7 @@ func ExampleWaitingList_Wait() {
 func ExampleWatermarkList() {
 	applied := waitlist.NewWatermarkList(uint64(100), waitlist.Options{})
 	go applied.Advance(105) // the apply loop
+	// For reads only: Wait also succeeds if the next leader has overwritten your write at 103.
 	out, err := applied.Wait(context.Background(), 103)
 	fmt.Println(out.End, err)
 	// Output: reached <nil>
