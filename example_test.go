@@ -258,6 +258,9 @@ func ExampleWaitingList_AddOrJoin() {
 }
 
 // A client gives up, a majority acks, and the retry gets the success without a second send.
+//
+// After a failure, a late nack of the failed attempt counts against the retry, which writeOnce in
+// examples/recipes/once.go avoids.
 func ExampleRetain() {
 	writes := waitlist.New[string](waitlist.Options{})
 	ctx, giveUp := context.WithCancel(context.Background())

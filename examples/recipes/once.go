@@ -16,7 +16,7 @@ var errReusedID = errors.New("request id was used for another write")
 //
 // attempt is any write with a timeout of its own. It continues if its client leaves. Only the attempt may end the entry,
 // so once must be a list of its own: pass it no responses, and do not call FailAll on it. Its Capacity must hold
-// a minute of successes, so it cannot protect the peers from overload. The attempt must do that, as node.write does.
+// a minute of successes, so it cannot protect the peers from overload. The attempt must do that.
 //
 // Peers must still deduplicate, because a retry is sent again after a failure, after that minute, after a restart, or
 // by another node.

@@ -2,6 +2,7 @@ package rules
 
 import (
 	"context"
+	"io"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -299,6 +300,23 @@ func TestRetain_LateAcksDoNotRetainAFailure(t *testing.T) {
 	require.ErrorIs(t, retry(t.Context(), f, "k").Err, ErrDuplicateKey)
 	f.Ack("k", 3)
 	require.Equal(t, EndSendFailed, retry(t.Context(), f, "k").End, "the retry of a failed request must call send")
+}
+
+func TestRetain_LateNackOfAFailedAttemptCountsAgainstTheRetry(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
+	attempt := func(nackers ...PeerID) End {
+		out, _ := f.Wait(t.Context(), "k", Majority(1, 2, 3), func() error {
+			for _, peer := range nackers {
+				f.Nack("k", peer, io.EOF)
+			}
+			f.Ack("k", 2)
+			f.Ack("k", 3)
+			return nil
+		}, OrJoin(), Retain(time.Minute))
+		return out.End
+	}
+	require.Equal(t, EndUnreachable, attempt(1, 2))
+	require.Equal(t, EndUnreachable, attempt(3, 1), "the nack of peer 3 is that of the first attempt")
 }
 
 func TestRetain_DurationCountsFromTheAckBatchThatEndsTheEntry(t *testing.T) {
