@@ -374,16 +374,16 @@ func ExampleSession_End() {
 
 	// Four handlers propose until the leader steps down.
 	var handlers sync.WaitGroup
-	var lastKey, replies atomic.Uint64
+	var proposed, replies atomic.Uint64
 	for range 4 {
 		handlers.Go(func() {
 			for {
-				key := lastKey.Add(1)
+				key := rand.Uint64() // a counter would repeat its keys after a restart
 				if propose(key, func(error) { replies.Add(1) }) != nil {
 					return
 				}
 				proposals.Ack(key, 1)
-				if key == 100 {
+				if proposed.Add(1) == 100 {
 					stepDown()
 					fmt.Println("without a reply:", proposals.Stats().Added-replies.Load())
 				}
