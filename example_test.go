@@ -564,10 +564,14 @@ func ExampleWaitingList_Fail() {
 func ExampleWaitingList_SetQuorum() {
 	writes := park(waitlist.Options{}, 7)
 	writes.Ack(7, 1)
-	fmt.Println(writes.SetQuorum(7, waitlist.Majority(1, 2, 4)))
+	// Keep the old majority too, since a node that still has the old members may read from 2 and 3.
+	fmt.Println(writes.SetQuorum(7, waitlist.AllOf(waitlist.Majority(1, 2, 3), waitlist.Majority(1, 2, 4))))
 	writes.Ack(7, 4)
+	fmt.Println(writes.Len(), "parked")
+	writes.Ack(7, 2)
 	// Output:
 	// true <nil>
+	// 1 parked
 	// 7 reached <nil>
 }
 
