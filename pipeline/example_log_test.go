@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log"
 	"net"
+	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/waitlist-go/waitlist"
@@ -63,8 +65,11 @@ func ExampleRunLog() {
 				return sent, out.Flush()
 			},
 			Recv: func() (stored int, err error) {
-				_, err = fmt.Fscanln(in, &stored)
-				return stored, err
+				line, err := in.ReadSlice('\n') // at most 4 KiB
+				if err != nil {
+					return 0, err // a cut line, such as the "1" of "12\n", would look like lost entries
+				}
+				return strconv.Atoi(strings.TrimSpace(string(line)))
 			},
 			Close: conn.Close,
 		}, nil

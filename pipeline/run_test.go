@@ -358,3 +358,26 @@ func TestOptions_NegativeLimitsPanic(t *testing.T) {
 		}
 	})
 }
+
+// The peer dies within its last line. newLineScanner and checkGreeting are those of the examples.
+func TestPeers_ExampleCountsNoCutLine(t *testing.T) {
+	dying := func(sent string) net.Conn {
+		near, far := net.Pipe()
+		go func() {
+			defer far.Close()
+			io.WriteString(far, sent)
+		}()
+		return near
+	}
+	conn := dying("orders/fra") // of "orders/fra2\n"
+	require.ErrorIs(t, checkGreeting(t.Context(), conn, newLineScanner(conn), "orders/fra"), io.EOF)
+
+	conn = dying("orders/fra\n7\n1") // of "12\n"
+	in := newLineScanner(conn)
+	require.NoError(t, checkGreeting(t.Context(), conn, in, "orders/fra"))
+	var acks []string
+	for in.Scan() {
+		acks = append(acks, in.Text())
+	}
+	require.Equal(t, []string{"7"}, acks)
+}
