@@ -10,20 +10,22 @@ import (
 	"github.com/waitlist-go/waitlist"
 )
 
+func (n *node) laggingAfter(m *Monitor, d time.Duration) (peers []waitlist.PeerID) {
+	n.clock.Advance(d)
+	for _, p := range n.check(m).Peers {
+		if p.State != OK {
+			peers = append(peers, p.Peer)
+		}
+	}
+	return peers
+}
+
 // The node follows the advice of BeginTerm. In each round it is an idle follower, is elected, and
 // steps down with an entry that no member has acked.
 func TestLag_OneListAcrossTermsShowsLagOnlyWhileTheNodeLeads(t *testing.T) {
 	n := newNode(t, 100, waitlist.External())
 	m := NewMonitor[int64](n.log)
-	laggingAfter := func(d time.Duration) (peers []waitlist.PeerID) {
-		n.clock.Advance(d)
-		for _, p := range n.check(m).Peers {
-			if p.State != OK {
-				peers = append(peers, p.Peer)
-			}
-		}
-		return peers
-	}
+	laggingAfter := func(d time.Duration) []waitlist.PeerID { return n.laggingAfter(m, d) }
 	for last := int64(110); last <= 130; last += 10 {
 		n.log.Appended(last)
 		n.log.Advance(last - 1)
@@ -45,5 +47,23 @@ func TestLag_OneListAcrossTermsShowsLagOnlyWhileTheNodeLeads(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, laggingAfter(time.Minute), "after stepping down")
 		require.Equal(t, Safe, n.check(m).Risk())
+	}
+}
+
+// Peer 1 leads, and every member holds the whole log.
+func TestLag_IdleTermShowsNoLagOnceEveryMemberHasAcked(t *testing.T) {
+	for _, c := range []struct{ acked, lagging []waitlist.PeerID }{
+		{acked: []waitlist.PeerID{1}, lagging: []waitlist.PeerID{2, 3}},
+		{acked: []waitlist.PeerID{2, 3}, lagging: []waitlist.PeerID{1}},
+		{acked: []waitlist.PeerID{1, 2, 3}},
+	} {
+		n := newNode(t, 100, waitlist.Majority(1, 2, 3))
+		m := NewMonitor[int64](n.log)
+		n.log.BeginTerm(111)
+		n.log.Appended(110)
+		for _, peer := range c.acked {
+			n.log.Ack(110, peer)
+		}
+		require.Equal(t, c.lagging, n.laggingAfter(m, time.Minute), "with acks from %v", c.acked)
 	}
 }
