@@ -15,7 +15,12 @@ func (g *Group[P]) enroll(peer P) uint64 {
 // are waiting for the peer count it as having failed, with reason as its error. PeerDown returns
 // the number of calls that end as a result.
 //
+// The reason can reach a client. Format a probe's error with %v, as the recipe [monitor] does, so
+// that its status code, such as gRPC's NotFound, does not become the client's.
+//
 // PeerDown affects only this group. Call it on each group that uses the peer.
+//
+// [monitor]: https://github.com/waitlist-go/waitlist/blob/main/examples/recipes/monitor.go
 func (g *Group[P]) PeerDown(peer P, reason error) (ended int) {
 	current := g.roster.ID(peer)
 	ended = g.list.PeerDown(current, reason)
