@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -110,6 +111,22 @@ func TestFullDisk_TheCoordinatorLeavesAndIsReplaced(t *testing.T) {
 		require.Contains(t, why, "the disk of the decision log is full")
 	}
 	require.NoError(t, w.Audit(ctx))
+}
+
+func TestDSN_WorksWithASpaceInTMPDIR(t *testing.T) {
+	testCluster(t)
+	dir, err := os.MkdirTemp("", "a b+c")
+	require.NoError(t, err)
+	defer os.RemoveAll(dir)
+	require.NoError(t, os.Chmod(dir, 0o755)) // the servers may run as another user
+	t.Setenv("TMPDIR", dir)
+	ctx := testContext(t)
+	c, err := postgres.StartCluster(ctx, "north")
+	require.NoError(t, err)
+	defer c.Stop()
+	conn, err := pgx.Connect(ctx, c.Servers[0].DSN("public"))
+	require.NoError(t, err)
+	require.NoError(t, conn.Close(ctx))
 }
 
 func TestPrivateTMPDIR_OfRootIsExplained(t *testing.T) {

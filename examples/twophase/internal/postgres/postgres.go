@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sync/errgroup"
@@ -218,5 +219,6 @@ func (s *Server) Kill() error {
 
 // DSN returns the connection string for a schema.
 func (s *Server) DSN(schema string) string {
-	return fmt.Sprintf("postgres://twophase@/postgres?host=%s&port=5432&search_path=%s", url.QueryEscape(s.data), schema)
+	host := strings.ReplaceAll(url.QueryEscape(s.data), "+", "%20") // pgx does not read + as a space
+	return fmt.Sprintf("postgres://twophase@/postgres?host=%s&port=5432&search_path=%s", host, schema)
 }
