@@ -252,7 +252,8 @@ func TestGoodputOfHealthyReplicas(t *testing.T) {
 		{name: "patient", store: patient, rate: 50, deadline: 5, atLeast: 90},
 		{name: "patient with MaxInFlight", store: patient, rate: 50, deadline: 5, maxInFlight: 200, atLeast: 100},
 		// The order of simultaneous events decides how soon the limit starts to rise, so runs give
-		// 60% to 79%. A limit that never adapts gives under 40%. The bound lies between the two.
+		// 60% to 79%. A limit that ignores the base latency gives under 40%. The bound lies between
+		// the two.
 		{name: "slows down to the timeout", store: slowsDown, rate: 400, atLeast: 50},
 		{name: "sudden load on very slow replicas", store: fixed(0.8), rate: 2000, atLeast: 75},
 	}, "some are late", "patient with MaxInFlight")
