@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"encoding/json"
 	"maps"
 	"math/rand/v2"
 	"net/http"
@@ -114,4 +115,28 @@ func TestHandlePut_AckFromBeforeARestartConfirmsNoNewWrite(t *testing.T) {
 			writes.Close()
 		}
 	})
+}
+
+func TestHandlePut_IDSurvivesJSONAsAString(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		type message struct {
+			ID uint64 `json:"id,string"`
+		}
+		writes := waitlist.New[uint64](waitlist.Options{})
+		handler := handlePut(writes, waitlist.All(1), func(id uint64) error {
+			var atPeer map[string]any // decodes numbers as floats
+			var response message
+			require.NoError(t, json.Unmarshal(marshal(t, message{id}), &atPeer))
+			require.NoError(t, json.Unmarshal(marshal(t, atPeer), &response))
+			writes.Ack(response.ID, 1)
+			return nil
+		})
+		require.HTTPStatusCode(t, handler, http.MethodPut, "/", nil, http.StatusNoContent)
+	})
+}
+
+func marshal[T any](t *testing.T, value T) []byte {
+	text, err := json.Marshal(value)
+	require.NoError(t, err)
+	return text
 }
