@@ -230,9 +230,13 @@ func (w *WatermarkList[I]) ackAndUnlock(s *shard[I], index I, peer PeerID) AckRe
 // steady load a distant peer always trails the watermark, so every retry fails. Take two steps
 // instead, as [kafkaacks] does:
 //
-//  1. When the peer is close to the watermark, add it without match. Under [All], commits then wait
-//     for that peer, so remove it again if it stops responding.
+//  1. When the peer is close, which is about one round trip behind the end of the log, add it
+//     without match. Then call Ack with the index that it last reported, and with each later one.
 //  2. Let the peer become the leader only once its [WatermarkList.Match] has reached the watermark.
+//     If the list began from a checkpoint, Match must also reach the end that the log had then.
+//
+// Under [All], commits wait for the peer from step 1 on. So remove the peer again whenever it stops
+// responding or falls far behind the end of the log.
 //
 // [kafkaacks]: https://github.com/waitlist-go/waitlist/blob/main/examples/kafkaacks/internal/kafka/isr.go
 func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed int, err error) {

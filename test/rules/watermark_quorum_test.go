@@ -46,10 +46,12 @@ func TestSetQuorum_DistantPeerJoinsUnderLoadInTwoSteps(t *testing.T) {
 	}
 
 	kit.MustSetQuorum(t, w, All(1, 2, 3))
-	for written := 1; written <= 100; written++ {
-		write()
-		match, _ := w.Match(3)
+	w.Ack(last-lag, 3)
+	for written := range 100 {
+		match, known := w.Match(3)
+		require.True(t, known)
 		require.Equal(t, written >= lag, match >= w.Watermark(), "after %d writes", written)
+		write()
 	}
 
 	require.Equal(t, last-lag, w.Watermark(), "commits must wait for peer 3")
