@@ -263,6 +263,14 @@ func TestISR_HighWatermarkRisesBelowTheMinISR(t *testing.T) {
 	})
 }
 
+func TestISRChange_IsNotReportedForAJoinerThatLeavesAndReleasesNothing(t *testing.T) {
+	withLoneLeader(t, led1, []int32{1, 2}, func(l *loneLeader) {
+		l.fetch(3, l.makeJoiner(3))
+		require.Empty(l.t, l.joiners())
+		require.Empty(l.t, l.changes)
+	})
+}
+
 func TestISRChange_CountsWhatAJoinerReleases(t *testing.T) {
 	for _, c := range []struct {
 		name string
