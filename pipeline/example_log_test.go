@@ -37,6 +37,16 @@ func dialFollower(context.Context) (net.Conn, error) {
 	return near, nil
 }
 
+// readReport reads a line of at most 4 KiB. It fails on a cut line, because the "1" of "12\n" would
+// mean that the follower has lost entries.
+func readReport(in *bufio.Reader) (stored int, err error) {
+	line, err := in.ReadSlice('\n')
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(strings.TrimSpace(string(line)))
+}
+
 // A leader brings a follower up to date, on a protocol of lines. The recipe in
 // examples/recipes/primary adds storage, backpressure and a readiness check.
 func ExampleRunLog() {
@@ -64,13 +74,7 @@ func ExampleRunLog() {
 				}
 				return sent, out.Flush()
 			},
-			Recv: func() (stored int, err error) {
-				line, err := in.ReadSlice('\n') // at most 4 KiB
-				if err != nil {
-					return 0, err // a cut line, such as the "1" of "12\n", would look like lost entries
-				}
-				return strconv.Atoi(strings.TrimSpace(string(line)))
-			},
+			Recv:  func() (stored int, err error) { return readReport(in) },
 			Close: conn.Close,
 		}, nil
 	}

@@ -1,6 +1,7 @@
 package pipeline_test
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"io"
@@ -359,8 +360,8 @@ func TestOptions_NegativeLimitsPanic(t *testing.T) {
 	})
 }
 
-// The peer dies within its last line. newLineScanner and checkGreeting are those of the examples.
-func TestPeers_ExampleCountsNoCutLine(t *testing.T) {
+// The peer dies within its last line, which the examples of Peers and RunLog then read.
+func TestRecv_OfTheExamplesCountsNoCutLine(t *testing.T) {
 	dying := func(sent string) net.Conn {
 		near, far := net.Pipe()
 		go func() {
@@ -380,4 +381,7 @@ func TestPeers_ExampleCountsNoCutLine(t *testing.T) {
 		acks = append(acks, in.Text())
 	}
 	require.Equal(t, []string{"7"}, acks)
+
+	_, err := readReport(bufio.NewReader(dying("1")))
+	require.ErrorIs(t, err, io.EOF)
 }

@@ -170,7 +170,7 @@ func (n *node) Serve(conn net.Conn) {
 }
 
 func (n *node) respond(conn net.Conn) {
-	for in, out := bufio.NewScanner(conn), json.NewEncoder(conn); ; {
+	for in, out := newLineScanner(conn), json.NewEncoder(conn); ; {
 		if m, err := readMessage(in); err != nil || out.Encode(n.store(m)) != nil {
 			return
 		}
@@ -201,7 +201,7 @@ func (n *node) link(peer string, dial func(context.Context) (net.Conn, error)) f
 		if err != nil {
 			return pipeline.Conn[message]{}, err
 		}
-		in, out := bufio.NewScanner(conn), bufio.NewWriter(conn)
+		in, out := newLineScanner(conn), bufio.NewWriter(conn)
 		if err := checkGreeting(ctx, conn, in, greeting(peer)); err != nil {
 			conn.Close()
 			return pipeline.Conn[message]{}, err
@@ -240,6 +240,13 @@ func checkGreeting(ctx context.Context, conn net.Conn, in *bufio.Scanner, want s
 		return fmt.Errorf("%w: got greeting %.100q, want %q", errWrongPeer, in.Text(), want)
 	}
 	return nil
+}
+
+// newLineScanner returns a scanner that drops a cut line, as from a peer that died within it.
+func newLineScanner(conn net.Conn) *bufio.Scanner {
+	in := bufio.NewScanner(conn)
+	in.Split(func(b []byte, _ bool) (int, []byte, error) { return bufio.ScanLines(b, false) })
+	return in
 }
 
 // readMessage fails at a line that is too long or no message.

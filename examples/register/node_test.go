@@ -221,6 +221,18 @@ func TestBadGreetingFailsTheDialAndClosesTheConnection(t *testing.T) {
 	}
 }
 
+func TestConnect_CutGreetingFailsTheDial(t *testing.T) {
+	withLeader(t, twoOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
+		near, far := net.Pipe()
+		go func() {
+			defer far.Close()
+			io.WriteString(far, "register/fra") // of "register/fra2\n"
+		}()
+		connectOn(n, "fra", near)
+		assert.ErrorContains(t, pipeline.ConnErr(n.list, n.peers.ID("fra")), "no greeting: EOF")
+	})
+}
+
 func TestDuplicateAckCountsOnce(t *testing.T) {
 	withLeader(t, fourOthers, func(t *testing.T, n *node, _ *waitlist.FakeClock) {
 		fra, lon := connect(t, n, "fra"), connect(t, n, "lon")
