@@ -560,7 +560,8 @@ func ExampleWaitingList_Fail() {
 	// 9 failed disk lost
 }
 
-// Peer 4 replaces peer 3 while a write is in flight.
+// Peer 4 replaces peer 3 while a write is in flight. A store must also copy its earlier writes to
+// peer 4, as examples/pebblestore does.
 func ExampleWaitingList_SetQuorum() {
 	writes := park(waitlist.Options{}, 7)
 	writes.Ack(7, 1)
