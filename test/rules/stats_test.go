@@ -56,6 +56,7 @@ func TestStats_CountsRejectionsIgnoredResponsesAndPanics(t *testing.T) {
 	require.Equal(t, Stats{
 		Parked: 1, Added: 2, Reached: 1, Refused: 2,
 		AcksDuplicate: 2, AcksNotMember: 1, AcksUnknown: 3, CallbackPanics: 1,
+		//lint:ignore SA1019 the deprecated names must keep working
 		DuplicateAcks: 2, ForeignAcks: 1, LateAcks: 3,
 	}, l.Stats())
 	require.False(t, l.Complete(9, nil))
