@@ -3,17 +3,21 @@ package kafka
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/batchtest"
 	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/storage"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 const testLag = time.Second
@@ -185,6 +189,57 @@ func TestISR_JoinerEntersOnlyWithAllCommittedRecords(t *testing.T) {
 		l.fetch(3, l.HighWatermark())
 		require.Equal(l.t, led1, l.inSync())
 	})
+}
+
+// While the leader is alone in the ISR, an append raises the high watermark without taking isrMu.
+// That can happen in the middle of a follower's fetch.
+func TestISR_ConcurrentAppendsAdmitNoFollowerThatLacksCommittedRecords(t *testing.T) {
+	steps := quick.FullOrShort(300_000, 60_000)
+	withLoneLeader(t, []int32{1, 2}, []int32{1, 2}, func(l *loneLeader) {
+		fetch := func() {
+			end := l.log.End()
+			assert.NoError(l.t, l.recordFetch(2, end, time.Now()))
+			mark := l.HighWatermark() // before the ISR, since an eviction lets the mark rise
+			if slices.Contains(l.inSync(), 2) {
+				assert.GreaterOrEqual(l.t, end, mark, "broker 2 is in sync, and lacks committed records")
+			}
+		}
+		produce := func() { l.produce(acksLeader) }
+		evict := func() { l.removeLagging(time.Now().Add(2 * testLag)) }
+
+		var running sync.WaitGroup
+		for _, step := range []func(){fetch, produce, evict} {
+			running.Go(func() {
+				for i := 0; i < steps && !l.t.Failed(); i++ {
+					step()
+					runtime.Gosched() // or one goroutine could finish before another starts
+				}
+			})
+		}
+		running.Wait()
+	})
+}
+
+func TestISR_ClusterLearnsOfARemovalBeforeAProducerIsAcknowledged(t *testing.T) {
+	for name, remove := range map[string]func(l *loneLeader){
+		"it lags":             func(l *loneLeader) { l.removeLagging(time.Now().Add(2 * testLag)) },
+		"it has lost records": func(l *loneLeader) { l.fetch(3, 0) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withLoneLeader(t, led1, led1, func(l *loneLeader) {
+				l.produce(acksAll)
+				l.fetch(3, 1)
+				var isrAtReply []int32
+				l.send(2, acksAll, func(_ int64, err error) {
+					assert.NoError(l.t, err)
+					isrAtReply = l.inSync()
+				})
+				l.fetch(2, 2)
+				remove(l)
+				require.Equal(l.t, []int32{1, 2}, isrAtReply, "broker 3 lacks the acknowledged record")
+			})
+		})
+	}
 }
 
 // The leader acknowledged nine records, and restarts from a checkpoint of four.
