@@ -270,7 +270,7 @@ func TestConsumersSeeNothingAboveTheHighWatermark(t *testing.T) {
 	p := fetched(conn.receive(req, 1))
 	require.EqualValues(t, 1, p.HighWatermark)
 	require.Len(t, p.RecordBatches, len(batchtest.New("seen")))
-	require.EqualValues(t, 1, conn.listOffset(name, latestOffset).Offset)
+	require.EqualValues(t, 1, conn.listOffset(5, name, latestOffset).Offset)
 
 	// Behind the mark and behind the end are different things.
 	req = fetchRequest(name, 2, 1, 30*time.Second)

@@ -192,11 +192,11 @@ func (c *rawConn) receive(to kmsg.Request, correlation int32) kmsg.Response {
 	return resp
 }
 
-// listOffset asks for the earliest or the latest offset of a partition.
-func (c *rawConn) listOffset(at storage.TopicPartition, which int64) kmsg.ListOffsetsResponseTopicPartition {
+// listOffset asks for the earliest or the latest offset of a partition, in a version up to 5.
+func (c *rawConn) listOffset(version int16, at storage.TopicPartition, which int64) kmsg.ListOffsetsResponseTopicPartition {
 	c.t.Helper()
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.Version, req.ReplicaID = 5, -1
+	req.Version, req.ReplicaID = version, -1
 	p := kmsg.NewListOffsetsRequestTopicPartition()
 	p.Partition, p.Timestamp = at.Index, which
 	t := kmsg.NewListOffsetsRequestTopic()

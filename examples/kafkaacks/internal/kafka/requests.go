@@ -109,6 +109,9 @@ func (b *Broker) serveListOffsets(req *kmsg.ListOffsetsRequest) kmsg.Response {
 			case p.Timestamp == latestOffset && l.HighWatermark() < l.inherited:
 				// The checkpoint may be stale, so a client may have seen a higher offset before.
 				err = kerr.OffsetNotAvailable
+				if req.Version < 5 { // such a client does not know that error
+					err = kerr.LeaderNotAvailable
+				}
 			case p.Timestamp == latestOffset:
 				o.Offset, o.LeaderEpoch = l.HighWatermark(), storage.LeaderEpoch
 			default: // lookup by timestamp

@@ -88,12 +88,15 @@ func TestListOffsets_LatestOffsetDoesNotFallAfterAStaleCheckpoint(t *testing.T) 
 	require.NoError(t, storage.WriteCheckpoint(filepath.Join(w.dir, "broker-1"), nil))
 	require.NoError(t, w.Start(1))
 	conn := w.dial(1)
-	require.Equal(t, kerr.OffsetNotAvailable.Code, conn.listOffset(name, latestOffset).ErrorCode)
-	require.Zero(t, conn.listOffset(name, earliestOffset).ErrorCode)
+	for version := int16(1); version < 5; version++ {
+		require.Equal(t, kerr.LeaderNotAvailable.Code, conn.listOffset(version, name, latestOffset).ErrorCode, "version %d", version)
+	}
+	require.Equal(t, kerr.OffsetNotAvailable.Code, conn.listOffset(5, name, latestOffset).ErrorCode)
+	require.Zero(t, conn.listOffset(5, name, earliestOffset).ErrorCode)
 
 	require.NoError(t, w.Start(3))
 	w.eventually(func() bool { return w.leaderOf(name).HighWatermark() == 2 }, "the records should commit again")
-	require.EqualValues(t, 2, w.dial(1).listOffset(name, latestOffset).Offset)
+	require.EqualValues(t, 2, w.dial(1).listOffset(5, name, latestOffset).Offset)
 }
 
 // What is committed is more than the leader has, and it would write something else there.
