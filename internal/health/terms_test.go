@@ -67,3 +67,18 @@ func TestLag_IdleTermShowsNoLagOnceEveryMemberHasAcked(t *testing.T) {
 		require.Equal(t, c.lagging, n.laggingAfter(m, time.Minute), "with acks from %v", c.acked)
 	}
 }
+
+// Peer 1 leads. Peer 2 has another leader's entries from 106 to 111, and peer 3 has up to 110.
+func TestLag_AckOfTheMatchingPartOfALogCommitsNothing(t *testing.T) {
+	n := newNode(t, 100, waitlist.Majority(1, 2, 3))
+	m := NewMonitor[int64](n.log)
+	n.log.BeginTerm(111)
+	n.log.Appended(111)
+	for peer, match := range map[waitlist.PeerID]int64{1: 111, 2: 105, 3: 110} {
+		n.log.Ack(match, peer)
+	}
+	require.EqualValues(t, 100, n.log.Watermark(), "only the leader has entry 111")
+	n.log.Ack(111, 3)
+	require.EqualValues(t, 111, n.log.Watermark())
+	require.Equal(t, []waitlist.PeerID{2}, n.laggingAfter(m, time.Minute))
+}
