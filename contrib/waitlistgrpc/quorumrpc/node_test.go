@@ -233,6 +233,65 @@ func TestCallWaitsForABrokenStorageToRecover(t *testing.T) {
 	}
 }
 
+func TestDo_LeavesTheCauseOfARefusedStreamToReadyAndTheLog(t *testing.T) {
+	for cause, spoil := range map[string]func(*host, quorumrpc.Config){
+		"disk is broken":    func(h *host, _ quorumrpc.Config) { h.broken.Store(true) },
+		"but found replica": func(h *host, config quorumrpc.Config) { config.Addresses[h.name] = config.Addresses["a"] },
+	} {
+		run(t, func(c *cluster) {
+			var log logLines // of the caller alone
+			config := c.nodeConfig("caller")
+			config.Logger = slog.New(slog.NewTextHandler(&log, nil))
+			spoil(c.hosts["b"], config)
+			spoil(c.hosts["c"], config)
+			c.start(abc...)
+			caller := c.startWith(config)
+			assert.Regexp(c, `peer b has refused the stream with \w+; peer c has refused the stream with \w+$`, caller.put("row"))
+			assert.ErrorContains(c, caller.Ready(), cause)
+			assert.Contains(c, log.String(), cause)
+		})
+	}
+}
+
+// The Check follows its godoc, on a disk that hangs and ignores the context.
+func TestCheck_WithOneDiskAccessAtATimeLeavesNoCallsBehind(t *testing.T) {
+	run(t, func(c *cluster) {
+		var started, running atomic.Int64
+		turn, diskRecovered := make(chan struct{}, 1), make(chan struct{})
+		check := func(ctx context.Context) error {
+			started.Add(1)
+			running.Add(1)
+			defer running.Add(-1)
+			select {
+			case turn <- struct{}{}:
+				defer func() { <-turn }()
+				<-diskRecovered
+				return nil
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+		server := grpc.NewServer()
+		defer server.Stop()
+		a, err := quorumrpc.New(server, quorumrpc.Config{Cluster: "test", Name: "a", Check: check})
+		require.NoError(c, err)
+		c.hosts["a"].back.Store(bufconn.Listen(socketBuffer))
+		go server.Serve(c.hosts["a"].back.Load())
+		c.members = abc[:1]
+		caller := c.startCaller()
+
+		time.Sleep(5 * time.Minute)
+		synctest.Wait()
+		assert.Greater(c, started.Load(), int64(20), "the caller must keep redialing")
+		assert.LessOrEqual(c, running.Load(), int64(3), "one call hangs, and one for each method may wait")
+
+		close(diskRecovered)
+		time.Sleep(time.Minute)
+		assert.NoError(c, caller.Ready())
+		assert.NoError(c, a.Shutdown(c.Context()))
+	})
+}
+
 func TestCheckThatPanicsCountsAsFailed(t *testing.T) {
 	run(t, func(c *cluster) {
 		config := c.nodeConfig("a")
