@@ -67,8 +67,8 @@ func AtLeast(n int, peers ...PeerID) Quorum {
 }
 
 // Weighted returns a quorum that is met when the peers that have acked hold at least need votes in
-// total. A peer with 0 votes does not affect the result, but appears in the tally. The sum of all
-// votes must fit in a uint64.
+// total. A peer with 0 votes appears in the tally. It does not affect the result, except that its
+// [Fatal] nack fails the request. The sum of all votes must fit in a uint64.
 func Weighted(need uint64, votes map[PeerID]uint64) Quorum {
 	members, weights := make([]uint64, len(votes)), make([]uint64, len(votes))
 	for i, p := range slices.Sorted(maps.Keys(votes)) {

@@ -71,6 +71,7 @@ func TestNackAs_ClassesDetermineTheEndAndTheCause(t *testing.T) {
 		"an ack replaces a nack":    {kit.MajorityOf3, []step{nack(1, 1), ack(1), nack(2, 1), ack(3)}, EndReached, nil},
 		"Answered":                  {Answered(kit.MajorityOf3), []step{nack(1, classConflict), nack(2, Inconclusive)}, EndReached, nil},
 		"Answered and Fatal":        {Answered(kit.MajorityOf3), []step{ack(1), nack(2, Fatal)}, EndFailed, failureOf(2)},
+		"Fatal without a vote":      {Weighted(1, map[PeerID]uint64{1: 1, 2: 0}), []step{nack(2, Fatal)}, EndFailed, failureOf(2)},
 		"zones":                     {zones, []step{nack(1, 1), nack(2, 1), nack(3, 0), nack(4, 1)}, EndUnreachable, failureOf(4)},
 		"over 64 members":           {AtLeast(99, kit.PeerRange(1, 100)...), []step{nack(99, 1), nack(1, 0), nack(70, 1)}, EndUnreachable, failureOf(70)},
 		"SetQuorum, one class":      {anyOfFive, []step{nack(2, 1), nack(1, 1), nack(3, 0), set(kit.MajorityOf3)}, EndUnreachable, failureOf(1)},
