@@ -53,6 +53,18 @@ func TestDeadline(t *testing.T) {
 			require.Equal(t, waitlist.EndCanceled, err.(*fanout.Error).End)
 		}
 	})
+	scenario(t, "only an error before the deadline of ctx is reported", func(t *testing.T, c *cluster) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		givesUp, retries := c.callIn(ctx, "abc", options{}), c.callIn(ctx, "abc", options{})
+		time.Sleep(time.Second - 1)
+		givesUp.fail("ab", errOutage).wantLost(errOutage)
+		time.Sleep(1)
+		synctest.Wait()
+		assert.Equal(t, "abc", retries.live())
+		err := retries.fail("abc", errOutage).wantError(waitlist.EndCanceled, context.DeadlineExceeded)
+		assert.Regexp(t, "no response from a, b, c$", err)
+	})
 	scenarioWith(t, "the RPCs of a lingering call get the Timeout as their cause", lateSweeps, func(t *testing.T, c *cluster) {
 		p := c.call("abc", options{Need: 1, Linger: waitlist.Forever, CancelUnused: true}).ok("a")
 		c.advance(timeout)
