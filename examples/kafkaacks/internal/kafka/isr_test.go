@@ -195,6 +195,8 @@ func TestISR_JoinerEntersOnlyWithAllCommittedRecords(t *testing.T) {
 // That can happen in the middle of a follower's fetch.
 func TestISR_ConcurrentAppendsAdmitNoFollowerThatLacksCommittedRecords(t *testing.T) {
 	steps := quick.FullOrShort(300_000, 60_000)
+	// On one thread, the goroutines would take turns only between their steps.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4))
 	withLoneLeader(t, []int32{1, 2}, []int32{1, 2}, func(l *loneLeader) {
 		fetch := func() {
 			end := l.log.End()
