@@ -214,9 +214,9 @@ func decoder[M proto.Message]() func([]byte) (proto.Message, error) {
 //     [waitlist.ErrUnreachable], and status.Code gives the code of that replica's handler. The text
 //     of a timeout also says why a replica has no connection, as with an expired certificate. If
 //     another node has refused the stream, as when its Check fails or its Name is wrong, the text
-//     has only a status code, and [Node.Ready] and the log have the cause. If the replica refuses
-//     the caller's own certificate under TLS 1.3, the text may say only "broken pipe" or
-//     "connection reset".
+//     has only a status code. The log has the cause, and so does [Node.Ready] if too few replicas
+//     work. If the replica refuses the caller's own certificate under TLS 1.3, the text may say
+//     only "broken pipe" or "connection reset".
 //
 // To make the error for your own client, use the Status of package waitlistgrpc.
 //

@@ -271,7 +271,7 @@ func TestCheck_WithOneDiskAccessAtATimeLeavesNoCallsBehind(t *testing.T) {
 				return ctx.Err()
 			}
 		}
-		server := grpc.NewServer()
+		server := grpc.NewServer(waitlistgrpc.ServerOptions()...)
 		defer server.Stop()
 		a, err := quorumrpc.New(server, quorumrpc.Config{Cluster: "test", Name: "a", Check: check})
 		require.NoError(c, err)
