@@ -59,7 +59,7 @@ func TestDeadline(t *testing.T) {
 		givesUp, retries := c.callIn(ctx, "abc", options{}), c.callIn(ctx, "abc", options{})
 		time.Sleep(time.Second - 1)
 		givesUp.fail("ab", errOutage).wantLost(errOutage)
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		synctest.Wait()
 		assert.Equal(t, "abc", retries.live())
 		err := retries.fail("abc", errOutage).wantError(waitlist.EndCanceled, context.DeadlineExceeded)
