@@ -19,10 +19,14 @@ func (d *driver[K]) performNested(o op) {
 
 var panicNumber atomic.Int64
 
-// unwind panics or exits the goroutine, if f says so. With limitExits it may return instead of exiting.
+// unwind panics or exits the goroutine, if f says so. With limitExits it may return instead.
 func (d *driver[K]) unwind(r *request[K], f termination, callback bool) {
 	switch f {
 	case panics:
+		// After an exit, panics count toward the limit too, for the reason given at maxUnwinding.
+		if d.limitExits && d.exits.Load() > 0 && d.exits.Add(1) > maxUnwinding {
+			return
+		}
 		value := fmt.Sprintf("panic %d", panicNumber.Add(1))
 		d.observer.unwinds(r, callback, value)
 		panic(value)

@@ -27,6 +27,19 @@ func TestRace_ManyExitsDoNotLookLikeAHang(t *testing.T) {
 	require.NoError(t, Races[2].Try(6124554184337227007, 711, 4))
 }
 
+// Otherwise a hook that keeps adding requests can panic thousands of times on a deep stack, which
+// takes long enough to look like a hang.
+func TestRace_PanicsAreLimitedOnlyAfterAnExit(t *testing.T) {
+	r := newRacer[any](setup{})
+	unwind := func() { r.unwind(nil, panics, true) }
+	for range 2 * maxUnwinding {
+		require.Panics(t, unwind)
+	}
+	r.exits.Store(maxUnwinding - 1)
+	require.Panics(t, unwind)
+	require.NotPanics(t, unwind)
+}
+
 // An executor that returns has accepted the call. If it then never runs it, Done stays open.
 func TestRace_ExecutorRunsTheCallbackOnceItsGoexitLimitIsReached(t *testing.T) {
 	r := newRacer[any](setup{executor: unwinding})
