@@ -26,7 +26,7 @@ type driver[K comparable] struct {
 	allowJumps      bool         // the clock may be set while a timer sweeps by it
 	limitExits      bool         // to maxUnwinding, since hooks that add requests can cause thousands in one call
 	submitted       atomic.Int64 // callbacks that the executor was given
-	exits           atomic.Int64
+	exits           atomic.Int64 // exits, and the panics after the first exit
 	hooked          atomic.Int64 // calls of hooks
 
 	mu      sync.Mutex

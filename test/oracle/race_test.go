@@ -27,8 +27,8 @@ func TestRace_ManyExitsDoNotLookLikeAHang(t *testing.T) {
 	require.NoError(t, Races[2].Try(6124554184337227007, 711, 4))
 }
 
-// Otherwise a hook that keeps adding requests can panic thousands of times on a deep stack, which
-// takes long enough to look like a hang.
+// Without the limit, a hook that keeps adding requests can panic thousands of times on a deep
+// stack, which takes long enough to look like a hang.
 func TestRace_PanicsAreLimitedOnlyAfterAnExit(t *testing.T) {
 	r := newRacer[any](setup{})
 	unwind := func() { r.unwind(nil, panics, true) }
