@@ -46,6 +46,9 @@ tool() {
 	echo "$tmp/bin/$1"
 }
 
+# go_release prints the release of the Go in use, such as 1.26.
+go_release() { go env GOVERSION | sed -E 's/.*go([0-9]+\.[0-9]+).*/\1/'; }
+
 # oldest_go prints the GOROOT of the oldest Go release that the published modules support.
 oldest_go() { GOTOOLCHAIN=go1.25.4 go env GOROOT; }
 
