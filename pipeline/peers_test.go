@@ -81,6 +81,31 @@ func TestStart_MovesAPeerOnceItsOldRunHasReturned(t *testing.T) {
 	})
 }
 
+// Close ends only the sending direction, as on a stream of yamux or QUIC, and the peer is frozen.
+func TestPeers_CloseThatLeavesRecvBlockedHoldsUpAMoveRetireAndShutdown(t *testing.T) {
+	for warnings, movedAfter := range []time.Duration{0, 2 * timeout} { // before and after the stall
+		inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+			thaw := make(chan struct{})
+			defer close(thaw)
+			n.peers.Start(1, func(context.Context) (pipeline.Conn[int], error) {
+				return pipeline.Conn[int]{
+					Send:  func([]int) error { return nil },
+					Recv:  func() (int, error) { <-thaw; return 0, errReset },
+					Close: func() error { return nil },
+				}, nil
+			})
+			n.write(waitlist.All(1), 1)
+			sleep(movedAfter)
+			moved := n.startDisk(1, 0, 0)
+			sleep(time.Minute)
+			assert.Empty(n, moved.calls())
+			assert.Len(n, n.log.take(), warnings)
+			assert.ErrorContains(n, n.peers.Retire(within(time.Minute), 1), "its Run has not returned")
+			assert.ErrorIs(n, n.peers.Shutdown(within(time.Minute)), context.DeadlineExceeded)
+		})
+	}
+}
+
 func TestStart_WorksUntilTheListIsDone(t *testing.T) {
 	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
 		n.write(waitlist.All(1), 1)

@@ -360,6 +360,47 @@ func TestOptions_NegativeLimitsPanic(t *testing.T) {
 	})
 }
 
+// The transport breaks the connection at a batch of over 32 KiB, as a WebSocket may.
+func TestRun_BurstOfSmallMessagesNeedsMaxBatchBytesWithinTheTransportsLimit(t *testing.T) {
+	const limit, size, writes = 32 << 10, 1 << 10, 64
+	for maxBatchBytes, succeeded := range map[int]int64{0: 0, limit: writes} {
+		inNode(t, waitlist.Options{MaxBatchBytes: maxBatchBytes}, pipeline.Options{}, func(n *node) {
+			count := func(out waitlist.Outcome[int]) {
+				if out.Err == nil {
+					n.succeeded.Add(1)
+				}
+			}
+			for key := range writes {
+				require.NoError(n, n.list.Add(key, waitlist.All(1), count, waitlist.SizedMessage(key, size)))
+			}
+			n.peers.Start(1, func(ctx context.Context) (pipeline.Conn[int], error) {
+				batches := make(chan []int, writes)
+				return pipeline.Conn[int]{
+					Send: func(batch []int) error {
+						if len(batch)*size > limit {
+							return errReset
+						}
+						batches <- batch
+						return nil
+					},
+					Recv: func() (int, error) {
+						select {
+						case batch := <-batches:
+							n.list.AckBatch(batch, 1)
+							return len(batch), nil
+						case <-ctx.Done():
+							return 0, ctx.Err()
+						}
+					},
+					Close: func() error { return nil },
+				}, nil
+			})
+			sleep(2 * timeout)
+			assert.Equal(n, succeeded, n.succeeded.Load(), "with MaxBatchBytes %d", maxBatchBytes)
+		})
+	}
+}
+
 // The peer dies within its last line, which the examples of Peers and RunLog then read.
 func TestRecv_OfTheExamplesCountsNoCutLine(t *testing.T) {
 	dying := func(sent string) net.Conn {
