@@ -23,6 +23,9 @@
 // call has returned. The deadline of an RPC is the start of the call plus the group's Timeout. To
 // cancel the RPCs that a read no longer needs, set [Options].CancelUnused.
 //
+// The rpc function must return when its context ends, or it keeps counting as a straggler and keeps
+// the Done channel of [Group.List] open.
+//
 // Stragglers read the values of the caller's context after the call has returned, so that context
 // must stay valid until the last RPC has returned and the Settled callback, if any, is called. Some
 // frameworks reuse their context for the next request. With gin, pass c.Request.Context(). With
@@ -30,6 +33,10 @@
 //
 // The context of an RPC always ends when the rpc function returns. Read an HTTP response body
 // before returning from rpc. Give a stream a context of its own, as the stream example does.
+//
+// RPCs run concurrently, so build the request inside rpc if the client modifies it. Use a client
+// that notices a dead connection and limits its own dials, because a connection or a dial can
+// outlive the context of an RPC.
 //
 // # Skipped peers
 //

@@ -17,8 +17,9 @@ const defaultMaxStragglers = 10_000
 type Config struct {
 	// Options configure the group's list.
 	//
-	// Timeout bounds each call and its RPCs, even if the call's context has a later deadline. Set
-	// Timeout to the longest deadline that a call may have.
+	// Timeout bounds each call and the contexts of its RPCs, even if the call's context has a later
+	// deadline. The rpc function must return when its context ends. Set Timeout to the longest
+	// deadline that a call may have.
 	//
 	// Capacity counts only calls that have not ended, so stragglers do not use it up. Executor and
 	// PeerName are not used.

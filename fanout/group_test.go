@@ -299,6 +299,8 @@ func TestGroup_BlockedUserCodeIsVisible(t *testing.T) {
 		want(c, 1, 0)
 		c.advance(timeout)
 		want(c, 0, 1)
+		c.List().Close()
+		assert.False(t, closed(c.List().Done()), "Done must wait for the rpc function")
 		p.ok("c")
 		want(c, 0, 0)
 	})
