@@ -140,6 +140,37 @@ func TestPeers_DownPeerCountsAsRefused(t *testing.T) {
 	require.Equal(t, 1.0, s.value("waitlist_peer_missing_total", "peer", "1", "end", "unreachable"))
 }
 
+func TestScrape_OldestAgeIncludesAnUndecidedEntryThatRetainKeeps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := waitlistprom.New(waitlistprom.Options{})
+		list := watched[int](m, waitlist.Options{Name: "writes"})
+		defer list.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := list.Wait(ctx, 1, waitlist.All(7), nil, waitlist.Retain(time.Minute), waitlist.Timeout(time.Hour))
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		time.Sleep(time.Minute)
+
+		s := scrapeText(t, registry(t, m))
+		require.Zero(t, s.value("waitlist_parked"))
+		require.Equal(t, 61.0, s.value("waitlist_oldest_age_seconds"))
+		require.Equal(t, 61.0, s.value("waitlist_worst_list_oldest_age_seconds"))
+	})
+}
+
+func TestPeers_DecidedCountsRequestsIncludingJoins(t *testing.T) {
+	m := waitlistprom.New(waitlistprom.Options{})
+	list := watched[int](m, waitlist.Options{Name: "writes", Timeout: time.Hour})
+	defer list.Close()
+	require.NoError(t, list.Add(1, waitlist.All(7), drop, waitlist.Retain(time.Hour)))
+	list.Ack(1, 7)
+	for range 50 {
+		require.NoError(t, list.Join(1, drop))
+	}
+	s := scrapeText(t, registry(t, m))
+	require.Equal(t, 51.0, s.value("waitlist_peer_decided_total", "peer", "7", "end", "reached"))
+}
+
 func TestWatch_AnyKindOfListAndKey(t *testing.T) {
 	type id struct{ term, index uint64 }
 	m := waitlistprom.New(waitlistprom.Options{})

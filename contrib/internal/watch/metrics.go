@@ -53,7 +53,7 @@ var (
 	running   = metric(UpDown, "running", "{request}", "Callbacks that have not returned, including those queued on an executor.")
 	settling  = metric(UpDown, "settling", "{request}", "Requests that have ended and still collect late responses.")
 	retained  = metric(UpDown, "retained", "{entry}", "Entries and outcomes kept for retries.")
-	oldest    = metric(Gauge, "oldest.age", "s", "Age of the oldest parked request; 0 if there is none.")
+	oldest    = metric(Gauge, "oldest.age", "s", "Age of the oldest parked request, or undecided entry that Retain keeps; 0 if there is none.")
 	added     = metric(Counter, "added", "{request}", "Requests that were parked.")
 	joined    = metric(Counter, "joined", "{request}", "Requests that joined one that was parked.")
 	ended     = metric(Counter, "ended", "{request}", "Requests that have ended, by end.", "end")
@@ -84,7 +84,7 @@ var (
 	hedgesWon      = metric(Counter, "hedges.won", "{hedge}", "Calls that succeeded with the response to a hedge.")
 	hedgesDenied   = metric(Counter, "hedges.denied", "{hedge}", "Hedges that the budget of adaptive calls had no room for.")
 
-	worstAge      = metric(Gauge, "worst_list.oldest.age", "s", "Age of the oldest parked request, for the ten worst lists.", "name")
+	worstAge      = metric(Gauge, "worst_list.oldest.age", "s", "Age of the oldest parked request, or undecided entry that Retain keeps, for the ten worst lists.", "name")
 	worstPeers    = metric(Gauge, "worst_list.unhealthy_peers", "{peer}", "Peers that are unhealthy, for the ten worst lists.", "name")
 	worstFailures = metric(Gauge, "worst_list.failure", "1", "Share of recent calls that failed or were rejected, for the ten worst lists.", "name")
 )
@@ -95,7 +95,7 @@ var (
 	// PeerCounters is all of a Sink's counters. Released adapters use the name.
 	PeerCounters = []*Metric{decided, missing, nacked, requestErrors}
 
-	decided = metric(Counter, "peer.decided", "{request}", "Responses that ended a request, by peer and end.", "peer", "end")
+	decided = metric(Counter, "peer.decided", "{request}", "Requests that the peer decided, including joins, by peer and end.", "peer", "end")
 	missing = metric(Counter, "peer.missing", "{request}", "Requests that failed without a response from the peer, by peer and end.", "peer", "end")
 	nacked  = metric(Counter, "peer.refused", "{request}", "Requests that ended after the peer had nacked them, or while it was down.", "peer")
 
