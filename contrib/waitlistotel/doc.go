@@ -31,7 +31,7 @@
 //	waitlist.reminders                   counter                    Remind callbacks called
 //	waitlist.callback.panics             counter                    panics of callbacks
 //	waitlist.wait.duration               histogram, s  end          time from Add to the end
-//	waitlist.peer.decided                counter       peer, end    responses that ended a request
+//	waitlist.peer.decided                counter       peer, end    requests that it decided, including joins
 //	waitlist.peer.missing                counter       peer, end    requests that failed without its response
 //	waitlist.peer.refused                counter       peer         requests that it nacked or was down for
 //	waitlist.peer.requests               counter       peer         requests that named it (TrackPeers)
@@ -55,6 +55,8 @@
 //	waitlist.worst_list.oldest.age       gauge, s      name         ten worst lists: age of the oldest request
 //	waitlist.worst_list.unhealthy_peers  gauge         name         ten worst lists: unhealthy peers
 //	waitlist.worst_list.failure          gauge         name         ten worst lists: share of calls that fail
+//
+// Both ages include an undecided entry that [waitlist.Retain] keeps after its requests have ended.
 //
 // A Prometheus exporter translates these to the names of package waitlistprom, so its
 // dashboard and alert rules apply. For an exponential histogram, configure an SDK view.
@@ -90,6 +92,10 @@
 // runs the callback. Other ends carry the time at which they are recorded.
 // Keys and errors are printed as in the list's logs. Ending the span and setting its status
 // are left to the caller.
+//
+// By default, the SDK keeps only the last 128 events of a span. A few dozen requests under one span
+// therefore displace its earlier events, including an error that you have recorded. Give each
+// request a span of its own, or raise the SDK's EventCountLimit.
 //
 // [TraceRPC] gives each RPC of a fanout call a span of its own.
 package waitlistotel

@@ -236,6 +236,23 @@ func TestTraced_ASpanThatHasEndedTakesNoHarm(t *testing.T) {
 	require.True(t, called)
 }
 
+func TestTraced_ManyRequestsDisplaceTheEarlierEventsOfTheirSpan(t *testing.T) {
+	errorAndRequests := func(ctx context.Context) {
+		trace.SpanFromContext(ctx).RecordError(errors.New("disk full"))
+		list := waitlist.New[int](waitlist.Options{Timeout: time.Hour})
+		for key := range 50 {
+			require.NoError(t, list.Add(key, waitlist.All(1), waitlistotel.Traced(ctx, drop[int])))
+			list.Ack(key, 1)
+		}
+	}
+	events := traced(t, errorAndRequests)
+	require.Len(t, events, 128)
+	require.NotEqual(t, "exception", events[0].name)
+
+	t.Setenv("OTEL_SPAN_EVENT_COUNT_LIMIT", "1000") // sets EventCountLimit
+	require.Equal(t, "exception", traced(t, errorAndRequests)[0].name)
+}
+
 func TestRecord_CyclicAndBinaryKeysLookAsTheyDoInLogs(t *testing.T) {
 	loop := map[string]any{}
 	loop["self"] = loop
