@@ -103,6 +103,10 @@ func (s fakeSource) SetAlarm(alarm timer.Alarm, at time.Time, f func()) timer.Al
 // SweepInterval or ManualSweep. Set Options.Clock to the FakeClock itself: through a wrapper,
 // Advance can miss a request whose Add is still running on another goroutine.
 //
+// If the test has not yet seen a request, Advance can pass its deadline while Add is still running.
+// That request may then expire out of order or only in the next Advance, and Now in its callback
+// can be later than its deadline.
+//
 // Advance does not wait for other goroutines, such as one that is running the callback of an ack.
 // If a test has other goroutines or an Executor, run it in a testing/synctest bubble, as the
 // [guide to testing] shows.

@@ -110,6 +110,33 @@ func TestFakeClock_AdvanceExpiresARequestAsSoonAsOutboxYieldsItsMessage(t *testi
 	})
 }
 
+// One goroutine adds a request, while another advances the clock past the request's deadline.
+func TestFakeClock_NowInACallbackIsLateOnlyForARequestThatTheTestHasNotSeen(t *testing.T) {
+	for _, seen := range []bool{true, false} {
+		var clock *FakeClock
+		var l *WaitingList[int]
+		var lateness []time.Duration
+		done := func(out Outcome[int]) { lateness = append(lateness, clock.Now().Sub(out.Since)-time.Second) }
+		kit.Race(kit.Rounds(5_000), func() {
+			clock, lateness = NewFakeClock(kit.StartTime), nil
+			l = New[int](Options{Clock: clock, Timeout: time.Second})
+		}, func() {
+			if seen {
+				require.Equal(t, []time.Duration{0}, lateness)
+				return
+			}
+			clock.Advance(time.Second)
+			require.Len(t, lateness, 1, "the next Advance must end the request")
+			require.GreaterOrEqual(t, lateness[0], time.Duration(0))
+		}, func() {
+			assert.NoError(t, l.Add(1, All(1), done))
+		}, func() {
+			spinUntil(func() bool { return !seen || l.Len() > 0 })
+			clock.Advance(time.Minute)
+		})
+	}
+}
+
 // While Advance is running, an Add with a shorter timeout resets the list's timer. The reset must
 // not delay the timer past the end of that Advance, or request 1 would stay parked.
 func TestFakeClock_ConcurrentAddDoesNotHideAnEarlierRequestFromAdvance(t *testing.T) {
