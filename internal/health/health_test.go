@@ -37,6 +37,7 @@ func newNode(t *testing.T, start int64, q waitlist.Quorum) *node {
 func (n *node) at(second int64) { n.clock.Advance(time.Unix(second, 0).Sub(n.clock.Now())) }
 
 // write makes a request for each letter, which 1 acks and 2 acks (a), fails (f), blames (b), skips (s) or loses (-).
+// With k, 2 acks a changed key.
 func (n *node) write(responses string) {
 	for _, response := range responses {
 		n.keys++
@@ -44,6 +45,8 @@ func (n *node) write(responses string) {
 		switch n.writes.Ack(n.keys, 1); response {
 		case 'a':
 			n.writes.Ack(n.keys, 2)
+		case 'k':
+			n.writes.Ack(-n.keys, 2)
 		case 'f':
 			n.writes.Nack(n.keys, 2, io.EOF)
 		case 'b':
@@ -89,6 +92,7 @@ func TestStates_OfAWaitingList(t *testing.T) {
 		"fails, then abandoned":   {{0, x("f", 50), Failing}, {119, "", Failing}, {120, "", OK}, {121, "a", OK}},
 		"alone blames requests":   {{0, x("ab", 25), Failing}},
 		"blames a few more":       {{0, x("aaaaaaaaab", 25), OK}},
+		"acks a changed key":      {{0, x("k", 50), OK}, {10, "", OK}},
 		"is never sent anything":  {{0, x("s", 50), OK}, {10, "", OK}},
 	} {
 		n := newNode(t, 0, waitlist.External())
