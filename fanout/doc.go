@@ -36,7 +36,8 @@
 //
 // RPCs run concurrently, so build the request inside rpc if the client modifies it. Use a client
 // that notices a dead connection and limits its own dials, because a connection or a dial can
-// outlive the context of an RPC.
+// outlive the context of an RPC. If rpc retries, it must stop before the caller's deadline and the
+// Timeout, or the call cannot report the peer's error.
 //
 // # Skipped peers
 //
