@@ -114,7 +114,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: node, instance: a, list: writes}
             exp_annotations:
-              summary: A request in the list writes has waited for 13m 0s.
+              summary: A request or retained entry in the list writes has waited for 13m 0s.
               description: >-
                 No response or timeout has ended it. The debug page shows its key and the missing peers.
                 If long waits are expected, exempt the list. With ManualSweep, check that the list is
