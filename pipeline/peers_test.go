@@ -83,7 +83,8 @@ func TestStart_MovesAPeerOnceItsOldRunHasReturned(t *testing.T) {
 
 // Close ends only the sending direction, as on a stream of yamux or QUIC, and the peer is frozen.
 func TestPeers_CloseThatLeavesRecvBlockedHoldsUpAMoveRetireAndShutdown(t *testing.T) {
-	for warnings, movedAfter := range []time.Duration{0, 2 * timeout} { // before and after the stall
+	// Only a stall that comes before the move is logged.
+	for movedAfter, warnings := range map[time.Duration]int{0: 0, 2 * timeout: 1} {
 		inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
 			thaw := make(chan struct{})
 			defer close(thaw)
