@@ -17,6 +17,9 @@ import (
 // errShutDown ends a connection or a dial, and is not a failure.
 var errShutDown = errors.New("pipeline: the list has shut down")
 
+// errReceiverExited ends a connection that has lost its reader, as after t.FailNow in a callback.
+var errReceiverExited = errors.New("receive: Recv or a callback panicked or called runtime.Goexit")
+
 // lastWords is how long Recv gets for each further response, once Send has found the connection
 // broken.
 const lastWords = 250 * time.Millisecond
@@ -67,7 +70,10 @@ func (c *connection) serve(running context.Context) (how link.Ending) {
 	var others sync.WaitGroup
 	defer others.Wait()
 	defer c.end(nil) // in case of a panic
-	others.Go(func() { c.end(c.receive()) })
+	others.Go(func() {
+		defer c.end(errReceiverExited) // counts only if receive does not return
+		c.end(c.receive())
+	})
 	others.Go(func() {
 		defer c.stream.close()
 		c.end(c.watch())

@@ -96,6 +96,26 @@ func TestRun_ErrorFromSendOrRecvEndsTheConnection(t *testing.T) {
 	})
 }
 
+func TestRun_RedialsAfterACallbackExitsTheGoroutineOfRecv(t *testing.T) {
+	inBubble(t, waitlist.Options{}, func(b *bench) {
+		b.start(pipeline.Options{})
+		first := b.conn()
+		require.NoError(b, b.list.Add(1, waitlist.All(peer), exitGoroutine, waitlist.Message(1)))
+		b.add(2)
+		first.ack(1)
+		require.True(b, first.isClosed(), "the connection is open without a reader")
+		assert.ErrorContains(b, pipeline.ConnErr(b.list, peer), "runtime.Goexit")
+
+		sleep(time.Second)
+		assert.Equal(b, []int{2}, b.conn().messages())
+		b.conn().ack(2)
+		require.NoError(b, b.list.Shutdown(within(time.Second)))
+		assert.True(b, b.hasReturned(), "Run must not wait for the response that Recv did not count")
+	})
+}
+
+func exitGoroutine(waitlist.Outcome[int]) { runtime.Goexit() }
+
 func TestRun_RedialsBackOffWithJitter(t *testing.T) {
 	const attempt = time.Second / 2
 	for name, fail := range map[string]func(*bench){

@@ -810,6 +810,20 @@ func TestRunLog_DeadLearnerPutsNoQuorumAtRisk(t *testing.T) {
 	}
 }
 
+func TestRunLog_RedialsAfterACallbackExitsTheGoroutineOfRecv(t *testing.T) {
+	inLogBubble(t, func(b *logBench) {
+		first := b.connect(102, 100)
+		require.NoError(b, b.list.Add(101, exitGoroutine))
+		first.report(101)
+		require.True(b, kit.IsClosed(first.closed), "the connection is open without a reader")
+
+		sleep(time.Second)
+		b.conn().report(101)
+		b.conn().report(102)
+		assert.Equal(b, 102, b.list.Watermark())
+	})
+}
+
 func TestRunLog_MisusePanics(t *testing.T) {
 	inLogBubble(t, func(b *logBench) {
 		b.append(100)
