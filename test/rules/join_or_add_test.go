@@ -92,6 +92,20 @@ func TestOrJoin_IsRequiredToJoinAndIsRejectedDuringShutdown(t *testing.T) {
 	})
 }
 
+func TestOrJoin_DoesNotCapAWaitThatJoins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New[int](Options{})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		go l.Wait(ctx, 1, kit.MajorityOf3, nil)
+		synctest.Wait()
+		start := time.Now()
+		_, err := l.Wait(ctx, 1, kit.MajorityOf3, nil, OrJoin(), Timeout(time.Second), Retain(time.Second))
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Equal(t, time.Hour, time.Since(start))
+	})
+}
+
 func TestOrJoin_ValidatesButIgnoresTheQuorumAndOptionsOfAJoiningWait(t *testing.T) {
 	f := kit.NewKeyedFixture(Options{})
 	require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore, Note("first")))

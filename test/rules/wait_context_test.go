@@ -130,6 +130,7 @@ func TestWait_ContextDeadlineReplacesTheListTimeoutUnlessAnOptionCapsIt(t *testi
 		"no deadline":        {nil, 0, 10 * time.Second, EndTimedOut},
 		"Timeout":            {[]AddOption{Timeout(time.Minute)}, time.Hour, time.Minute, EndTimedOut},
 		"OrJoin":             {[]AddOption{OrJoin()}, time.Hour, 10 * time.Second, EndTimedOut},
+		"Retain":             {[]AddOption{Retain(time.Minute)}, time.Hour, 10 * time.Second, EndTimedOut},
 		"OrJoin and Forever": {[]AddOption{OrJoin(), Timeout(Forever)}, time.Hour, time.Hour, EndCanceled},
 	} {
 		t.Run(name, func(t *testing.T) {
