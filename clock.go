@@ -169,8 +169,9 @@ func (c *FakeClock) Now() time.Time {
 	return c.now
 }
 
-// AfterFunc arranges for [FakeClock.Advance] to call f once the clock has moved by d. If d <= 0,
-// the next Advance calls f, even Advance(0).
+// AfterFunc arranges for [FakeClock.Advance] to call f once the clock has moved by d. If d <= 0
+// and an Advance is in progress, as in a timer's function, that Advance calls f. If d <= 0 and none
+// is in progress, the next Advance calls f, even Advance(0).
 func (c *FakeClock) AfterFunc(d time.Duration, f func()) Timer {
 	t := &fakeTimer{clock: c, f: f}
 	c.mu.Lock()
