@@ -75,7 +75,7 @@ func replicaCommand(flags *flag.FlagSet, serve func(http.Handler) error) func() 
 
 func serveCommand(flags *flag.FlagSet, serve func(http.Handler) error) func() error {
 	cfg := Config{
-		Timeout:      2 * time.Second,
+		Timeout:      rpc.Timeout,
 		Hedge:        50 * time.Millisecond,
 		ProbeTimeout: time.Second,
 		Clock:        waitlist.SystemClock(),

@@ -13,6 +13,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"time"
 
 	"github.com/waitlist-go/waitlist/examples/coordinator/internal/storage"
 )
@@ -25,10 +26,20 @@ type Client struct {
 
 func (c *Client) String() string { return c.Name }
 
-// NewHTTPClient makes the client that all replicas share. It has no timeout of its own:
-// every call has a context that ends.
+// Timeout is the longest that the coordinator waits for a replica.
+const Timeout = 2 * time.Second
+
+// NewHTTPClient makes the client that all replicas share. Each call needs a context that ends.
 func NewHTTPClient() *http.Client {
-	return &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}}
+	// A dial ignores the end of its call, so hung dials would pile up without a timeout of their
+	// own. That timeout outlasts the call. Otherwise the call would fail with an error that
+	// IsDialError matches, and a replica that has not responded would be reported as refusing.
+	dialer := &net.Dialer{Timeout: Timeout + Timeout/4}
+	return &http.Client{
+		Transport: &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: 64},
+		// After a redirect, another server could ack a write.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
 }
 
 // Get returns the replica's version of key. An absent key is the zero Cell, not an error.
