@@ -36,7 +36,11 @@ func NewHTTPClient() *http.Client {
 	// IsDialError matches, and a replica that has not responded would be reported as refusing.
 	dialer := &net.Dialer{Timeout: Timeout + Timeout/4}
 	return &http.Client{
-		Transport: &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: 64},
+		Transport: &http.Transport{
+			DialContext:         dialer.DialContext,
+			ForceAttemptHTTP2:   true, // if you add TLS; a custom dialer would turn HTTP/2 off
+			MaxIdleConnsPerHost: 64,
+		},
 		// After a redirect, another server could ack a write.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}

@@ -3,6 +3,7 @@
 package rpc
 
 import (
+	"crypto/tls"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -29,4 +30,17 @@ func TestNewHTTPClient_FollowsNoRedirect(t *testing.T) {
 	defer proxy.Close()
 	client := Client{Node: Node{Name: "east-1", URL: proxy.URL}, HTTP: NewHTTPClient()}
 	assert.ErrorContains(t, client.Put(t.Context(), "k", storage.Cell{Time: 1}), "302 Found")
+}
+
+func TestNewHTTPClient_UsesHTTP2OnTLS(t *testing.T) {
+	replica := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		assert.Equal(t, 2, r.ProtoMajor)
+		w.WriteHeader(http.StatusNoContent)
+	}))
+	replica.EnableHTTP2 = true
+	replica.StartTLS()
+	defer replica.Close()
+	client := Client{Node: Node{Name: "east-1", URL: replica.URL}, HTTP: NewHTTPClient()}
+	client.HTTP.Transport.(*http.Transport).TLSClientConfig = &tls.Config{InsecureSkipVerify: true}
+	assert.NoError(t, client.Put(t.Context(), "k", storage.Cell{Time: 1}))
 }
