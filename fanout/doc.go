@@ -20,8 +20,9 @@
 //
 // The context of an RPC has the values of the caller's context, but not its cancellation or
 // deadline. For example, a write to the third replica continues after the handler that made the
-// call has returned. The deadline of an RPC is the start of the call plus the group's Timeout. To
-// cancel the RPCs that a read no longer needs, set [Options].CancelUnused.
+// call has returned. The deadline of an RPC is the start of the call plus the group's Timeout. The
+// exception is [Options].CancelUnused, which cancels the RPCs that a read no longer needs, and
+// gives each RPC the caller's deadline if that is earlier.
 //
 // The rpc function must return when its context ends, or it keeps counting as a straggler and keeps
 // the Done channel of [Group.List] open.
@@ -35,9 +36,10 @@
 // before returning from rpc. Give a stream a context of its own, as the stream example does.
 //
 // RPCs run concurrently, so build the request inside rpc if the client modifies it. Use a client
-// that notices a dead connection and limits its own dials, because a connection or a dial can
-// outlive the context of an RPC. If rpc retries, it must stop before the caller's deadline and the
-// Timeout, or the call cannot report the peer's error.
+// that notices and replaces a dead connection, and that times out its own dials, because a
+// connection or a dial can outlive the context of an RPC. The client must allow MaxInFlight RPCs to
+// a peer at once, and must follow no redirect. If rpc retries, it must stop before the caller's
+// deadline and the Timeout, or the call cannot report the peer's error.
 //
 // # Skipped peers
 //

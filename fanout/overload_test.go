@@ -291,6 +291,35 @@ func TestOverload_PauseBesideADeadPeerCausesNoLastingCollapse(t *testing.T) {
 	})
 }
 
+func TestAdaptive_HoldsHedgesBackForSomeSecondsAfterTheSparesWereSlow(t *testing.T) {
+	quick.Skip(t)
+	timeoutsAfter := func(stall time.Duration) (soon, later int64) {
+		synctest.Test(t, func(t *testing.T) {
+			var turn atomic.Int64
+			readInTurn := func(ctx context.Context, g *fanout.Group[*server], replicas []*server) error {
+				first := turn.Add(1) % 3
+				return operations["adaptive Call"](ctx, g, slices.Concat(replicas[first:], replicas[:first]))
+			}
+			tr := newTraffic(t, fanout.New[*server](fanout.Config{}), servers(10*speed, 10*speed, 10*speed), readInTurn)
+			tr.offer(speed, 5*time.Second)
+			tr.replicas[0].die(neverRespond)
+			tr.replicas[1].Freeze(stall)
+			tr.replicas[2].Freeze(stall)
+			first := tr.offer(speed, 10*time.Second)
+			second := tr.offer(speed, 5*time.Second)
+			tr.callers.Wait()
+			soon, later = first.timedOut.Load(), second.timedOut.Load()
+		})
+		return soon, later
+	}
+	soon, _ := timeoutsAfter(0)
+	assert.Zero(t, soon, "a hung peer alone must fail no read")
+	soon, later := timeoutsAfter(deadline / 2)
+	t.Logf("%d reads timed out", soon)
+	assert.Positive(t, soon)
+	assert.Zero(t, later)
+}
+
 // The first peer stays overloaded. The load can be served only by the other two together.
 func TestOverload_RecoveredPeerIsUsedAgain(t *testing.T) {
 	ops := maps.Clone(operations)
@@ -405,6 +434,8 @@ func TestFormula_PeersThatCannotServeTheLimitInTimeNeedALowerOne(t *testing.T) {
 		assert.Less(t, goodput(bounded(peak).MaxInFlight, slow, 5), 0.5)
 		assert.GreaterOrEqual(t, goodput(slow/2, slow, 5), 0.95)
 	}
+	assert.GreaterOrEqual(t, goodput(190, 200, 2), 0.95, "a limit above a burst that a peer serves within T")
+	assert.Less(t, goodput(256, 200, 2), 0.05, "a limit above a burst that a peer cannot serve within T")
 	assert.EqualValues(t, 1, goodput(80/2, 80, 0.7), "a healthy load")
 }
 
