@@ -29,18 +29,15 @@ func (c *Client) String() string { return c.Name }
 // Timeout is the longest that the coordinator waits for a replica.
 const Timeout = 2 * time.Second
 
-// NewHTTPClient makes the client that all replicas share. Each call needs a context that ends.
+// NewHTTPClient makes the client for one replica. Each call needs a context that ends.
+// If you add TLS, start from newPeerClient in examples/recipes, and keep this dial timeout.
 func NewHTTPClient() *http.Client {
 	// A dial ignores the end of its call, so hung dials would pile up without a timeout of their
 	// own. That timeout outlasts the call. Otherwise the call would fail with an error that
 	// IsDialError matches, and a replica that has not responded would be reported as refusing.
 	dialer := &net.Dialer{Timeout: Timeout + Timeout/4}
 	return &http.Client{
-		Transport: &http.Transport{
-			DialContext:         dialer.DialContext,
-			ForceAttemptHTTP2:   true, // if you add TLS; a custom dialer would turn HTTP/2 off
-			MaxIdleConnsPerHost: 64,
-		},
+		Transport: &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: 64},
 		// After a redirect, another server could ack a write.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
