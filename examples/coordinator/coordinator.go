@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,7 +23,7 @@ type Config struct {
 	HintFile     string        // for this coordinator alone
 	Timeout      time.Duration // bounds a request and its RPCs
 	Hedge        time.Duration // delay before a read calls another replica
-	ProbeTimeout time.Duration // a replica that takes longer is marked down
+	ProbeTimeout time.Duration // a replica that takes longer to connect and respond is marked down
 	Clock        waitlist.Clock
 }
 
@@ -34,7 +33,6 @@ type coordinator struct {
 	remotes []*remote               // in the order of their ids, which start at 1
 	order   map[api.Level][]*remote // all replicas, in the order in which a read calls them
 	quorums map[api.Level]waitlist.Quorum
-	client  *http.Client
 	hints   *storage.Hints
 
 	group    *fanout.Group[*remote]
@@ -48,14 +46,14 @@ type coordinator struct {
 }
 
 func newCoordinator(cfg Config) (_ *coordinator, err error) {
-	c := &coordinator{cfg: cfg, client: rpc.NewHTTPClient()}
+	c := &coordinator{cfg: cfg}
 	named := make(map[string]bool)
 	for _, n := range cfg.Nodes {
 		if named[n.Name] || n.Name == "" {
 			return nil, fmt.Errorf("replica name %q is empty or used twice", n.Name)
 		}
 		named[n.Name] = true
-		c.remotes = append(c.remotes, &remote{Client: rpc.Client{Node: n, HTTP: c.client}, suspected: make(chan struct{}, 1)})
+		c.remotes = append(c.remotes, &remote{Client: rpc.Client{Node: n, HTTP: rpc.NewHTTPClient()}, suspected: make(chan struct{}, 1)})
 	}
 	if err := c.openGroup(); err != nil {
 		return nil, err

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"time"
 )
 
@@ -36,8 +37,14 @@ func (c *coordinator) probe(ctx context.Context, r *remote) {
 		return
 	}
 	c.recordProbe(r, err)
-	if err == nil {
+	switch {
+	case err == nil:
 		c.deliverHints(ctx, r)
+	case errors.Is(err, context.DeadlineExceeded):
+		// The replica may only be slow, so it keeps its connections and its dials in progress.
+	default:
+		// The connections may lead to the wrong node. Only a new dial resolves the name again.
+		r.HTTP.CloseIdleConnections()
 	}
 }
 

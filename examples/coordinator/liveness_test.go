@@ -5,7 +5,9 @@ package main
 import (
 	"context"
 	"fmt"
+	"net"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,6 +16,9 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist/examples/coordinator/internal/rpc"
+	"github.com/waitlist-go/waitlist/examples/coordinator/internal/storage"
 )
 
 func TestLiveness_FailedProbeEndsRequestsThatNeedAHungReplica(t *testing.T) {
@@ -73,6 +78,53 @@ func TestLiveness_ARefusedConnectionHasTheReplicaProbedAtOnce(t *testing.T) {
 	require.NoError(t, w.nodes[2].listener.Close()) // whoever asks now finds nobody
 	require.Equal(t, http.StatusOK, w.put("k", "QUORUM", "v").status)
 	assert.Contains(t, w.receive(stuck).Refused, "west-1")
+}
+
+func TestLiveness_ReplicaReturnsAfterAStaleLookup(t *testing.T) {
+	for name, wrongNode := range map[string]http.Handler{
+		"another replica": rpc.Server{Replica: &storage.Replica{Name: "east-1"}},
+		"its old host":    http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }),
+		"a web server":    http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html>") }),
+	} {
+		t.Run(name, func(t *testing.T) {
+			wrong := httptest.NewServer(wrongNode)
+			defer wrong.Close()
+			w := newTestEnv(t, 2, 1)
+			r := w.c.remotes[2]
+			var firstDial sync.Once
+			r.HTTP.Transport.(*http.Transport).DialContext = func(_ context.Context, network, address string) (net.Conn, error) {
+				firstDial.Do(func() { address = wrong.Listener.Addr().String() })
+				return net.Dial(network, address)
+			}
+			w.probe()
+			require.True(t, w.down(r))
+			assert.Equal(t, http.StatusOK, w.put("k", "QUORUM", "v").status)
+			w.probe()
+			assert.Equal(t, http.StatusOK, w.put("k", "ALL", "w").status)
+		})
+	}
+}
+
+// A replica whose dials take longer than a probe could otherwise never be reached.
+func TestLiveness_FailedProbesCancelNoSlowDial(t *testing.T) {
+	w := newTestEnv(t, 2, 1, func(cfg *Config) { cfg.ProbeTimeout = 20 * time.Millisecond })
+	slow := w.c.remotes[0]
+	dials := make(chan context.Context, 1)
+	slow.HTTP.Transport.(*http.Transport).DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
+		select {
+		case dials <- ctx:
+		default:
+		}
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	w.eventually("a probe has dialed and timed out", func() bool {
+		w.c.probe(t.Context(), slow)
+		return len(dials) > 0
+	})
+	w.nodes[1].nacks.Store(true)
+	w.probe()
+	assert.NoError(t, (<-dials).Err())
 }
 
 // Clients write and read at QUORUM while replicas die and return, one at a time: no

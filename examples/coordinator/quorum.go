@@ -169,6 +169,8 @@ func (c *coordinator) shutdown(ctx context.Context) error {
 	c.gate.Lock()       // waits for the handlers
 	defer c.gate.Unlock()
 	c.work.Wait()
-	c.client.CloseIdleConnections()
+	for _, r := range c.remotes {
+		r.HTTP.CloseIdleConnections()
+	}
 	return errors.Join(err, c.hints.Close())
 }
