@@ -1,8 +1,11 @@
 package recipes
 
 import (
+	"errors"
 	"math"
 	"net/http"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -29,16 +32,13 @@ var peerClientScenes = map[string]struct {
 		assert.Zero(c, c.load(p, 150, 10*time.Millisecond).missed)
 	}},
 	"a pool below the limit would cost a distant peer writes": {time.Second, 100, func(c *httpCluster, p *httpPeer) {
-		c.transport().MaxConnsPerHost = 20
+		p.transport().MaxConnsPerHost = 20
 		p.roundTrip = 300 * time.Millisecond
 		missed := c.load(p, 150, 10*time.Millisecond).missed
 		assert.Equal(c, !c.http2, missed > 0, "only HTTP/1.1 needs a connection for each RPC")
 	}},
 	"only HTTP2 can do with a timeout that does not cover connecting": {time.Second, 20, func(c *httpCluster, p *httpPeer) {
-		p.roundTrip = 600 * time.Millisecond
-		if c.tls {
-			p.roundTrip = 400 * time.Millisecond
-		}
+		slowConnecting(c, p)
 		missed := c.load(p, 20, 200*time.Millisecond).missed
 		if c.http2 {
 			assert.LessOrEqual(c, missed, 2)
@@ -74,6 +74,13 @@ var peerClientScenes = map[string]struct {
 			time.AfterFunc(9*time.Second, p.Thaw)
 			assert.Zero(c, c.burst(p, 1).missed, when)
 		}
+	}},
+	"a pause beyond a short timeout costs no connection": {100 * time.Millisecond, 20, func(c *httpCluster, p *httpPeer) {
+		c.burst(p, 1)
+		p.Freeze()
+		time.Sleep(1500 * time.Millisecond)
+		p.Thaw()
+		assert.Zero(c, c.burst(p, 1).dials)
 	}},
 	"a frozen peer ties up few sockets, and returns": {time.Second, 20, func(c *httpCluster, p *httpPeer) {
 		c.burst(p, 5)
@@ -115,6 +122,72 @@ var peerClientScenes = map[string]struct {
 		time.Sleep(2 * time.Minute)
 		assert.Zero(c, p.sockets.Load())
 	}},
+	"an idle timeout below that of the peers fails no write": {time.Second, 20, func(c *httpCluster, _ *httpPeer) {
+		assert.NoError(c, writeAsPeersCloseIdleConnections(c, 4*time.Second))
+	}},
+	"an idle timeout above that of the peers would fail a write": {time.Second, 20, func(c *httpCluster, _ *httpPeer) {
+		err := writeAsPeersCloseIdleConnections(c, 6*time.Second)
+		assert.Equal(c, !c.http2, err != nil, "only HTTP/2 can retry the write: %v", err)
+	}},
+	"without probes a stale lookup would cost every write": {time.Second, 20, func(c *httpCluster, p *httpPeer) {
+		connectToWrongNode(c, p, c.peers[1])
+		assert.Equal(c, 20, c.load(p, 20, 10*time.Second).missed)
+	}},
+	"probes replace an idle connection to another peer": {time.Second, 20, func(c *httpCluster, p *httpPeer) {
+		connectToWrongNode(c, p, c.peers[1])
+		c.startMonitors()
+		time.Sleep(time.Second / 2)
+		assert.Zero(c, c.burst(p, 5).missed)
+	}},
+	"probes that swap the client leave another peer under load": {time.Second, 20, func(c *httpCluster, p *httpPeer) {
+		connectToWrongNode(c, p, c.peers[1])
+		c.swapClients = true
+		c.startMonitors()
+		returnsWithin5Seconds(c, p)
+	}},
+	"probes replace busy connections to an old host": {time.Second, 20, func(c *httpCluster, p *httpPeer) {
+		old := c.startServer(p.name)
+		old.drained.Store(true)
+		old.roundTrip = 70 * time.Millisecond // its requests overlap
+		p.leadsTo.Store(old)
+		c.startMonitors()
+		c.steady(p, 2*time.Second)
+		assert.Zero(c, c.steady(c.peers[1], 2*time.Second).dials, "a healthy peer must keep its connections")
+		assert.Zero(c, p.acks.Load())
+		p.leadsTo.Store(nil)
+		returnsWithin5Seconds(c, p)
+	}},
+	"probes that swap the client leave a busy old host at once": {time.Second, 20, func(c *httpCluster, p *httpPeer) {
+		old := c.startServer(p.name)
+		old.roundTrip = 70 * time.Millisecond
+		p.leadsTo.Store(old)
+		c.swapClients = true
+		c.startMonitors()
+		assert.Zero(c, c.steady(p, 1500*time.Millisecond).missed)
+		old.drained.Store(true)
+		p.leadsTo.Store(nil)
+		assert.InDelta(c, 25, c.steady(p, 3*time.Second).missed, 2, "only the writes before the next probe may miss")
+	}},
+	"probes cost a distant peer nothing": {time.Second, 50, func(c *httpCluster, p *httpPeer) {
+		p.roundTrip = 300 * time.Millisecond
+		c.startMonitors()
+		assert.Zero(c, c.steady(p, 4*time.Second).missed)
+	}},
+	"only HTTP2 can do with probes that do not cover connecting": {2 * time.Second, 20, func(c *httpCluster, p *httpPeer) {
+		slowConnecting(c, p)
+		c.startMonitors()
+		time.Sleep(10 * time.Second)
+		assert.Equal(c, !c.http2, c.burst(p, 1).missed > 0)
+	}},
+	"probes cost an overload nothing": {5 * time.Second, 20, func(c *httpCluster, _ *httpPeer) {
+		assert.Zero(c, overloadWithProbes(c))
+	}},
+	"probes that queue would mark overloaded peers down": {5 * time.Second, 20, func(c *httpCluster, _ *httpPeer) {
+		for _, p := range c.peers {
+			p.queuesProbes = true
+		}
+		assert.Positive(c, overloadWithProbes(c))
+	}},
 	"a 302 acks no write": {time.Second, 20, redirectAcksNoWrite(http.StatusFound)},
 	"a 307 acks no write": {time.Second, 20, redirectAcksNoWrite(http.StatusTemporaryRedirect)},
 	"groups share a client with the sum of their limits": {time.Second, 10 + 10, func(c *httpCluster, p *httpPeer) {
@@ -144,13 +217,71 @@ func burstsDialOnce(c *httpCluster, p *httpPeer) {
 	assert.Zero(c, second.dials)
 }
 
+// slowConnecting moves p so far away that connecting plus one request takes 1.2 s.
+func slowConnecting(c *httpCluster, p *httpPeer) {
+	p.roundTrip = 600 * time.Millisecond
+	if c.tls {
+		p.roundTrip = 400 * time.Millisecond
+	}
+}
+
+// writeAsPeersCloseIdleConnections makes a write just after the peers' idle timeout of 5 s, before
+// the clients can have noticed that the peers closed anything.
+func writeAsPeersCloseIdleConnections(c *httpCluster, idleConnTimeout time.Duration) error {
+	c.idleTimeout = 5 * time.Second
+	c.startPeers()
+	for _, p := range c.peers {
+		p.transport().IdleConnTimeout = idleConnTimeout
+	}
+	c.burst(c.peers[0], 1)
+	time.Sleep(c.idleTimeout - time.Millisecond)
+	for _, p := range c.peers {
+		p.Freeze()
+		time.AfterFunc(3*time.Millisecond, p.Thaw)
+	}
+	time.Sleep(2 * time.Millisecond)
+	return c.write()
+}
+
+// connectToWrongNode makes the name of p lead to wrong for one dial.
+func connectToWrongNode(c *httpCluster, p, wrong *httpPeer) {
+	p.leadsTo.Store(wrong)
+	assert.Equal(c, 1, c.burst(p, 1).missed)
+	p.leadsTo.Store(nil)
+}
+
+func returnsWithin5Seconds(c *httpCluster, p *httpPeer) {
+	c.steady(p, 5*time.Second)
+	assert.Zero(c, c.steady(p, time.Second).missed)
+}
+
+// overloadWithProbes offers twice the load that the peers can serve, which builds a queue of 2 s.
+// It returns the number of writes that failed for any reason but a busy peer.
+func overloadWithProbes(c *httpCluster) int64 {
+	for _, p := range c.peers {
+		p.store.SetSpeed(10)
+	}
+	c.startMonitors()
+	var failed atomic.Int64
+	var writes sync.WaitGroup
+	for range 200 {
+		writes.Go(func() {
+			if err := c.write(); err != nil && !errors.Is(err, fanout.ErrBusy) {
+				failed.Add(1)
+			}
+		})
+		time.Sleep(50 * time.Millisecond)
+	}
+	writes.Wait()
+	return failed.Load()
+}
+
 func redirectAcksNoWrite(status int) func(*httpCluster, *httpPeer) {
 	return func(c *httpCluster, _ *httpPeer) {
 		for _, p := range c.peers {
 			p.redirect = status
 		}
-		_, err := fanout.Call(c.Context(), c.group, c.peers, c.post, c.options)
-		assert.ErrorContains(c, err, http.StatusText(status))
+		assert.ErrorContains(c, c.write(), http.StatusText(status))
 	}
 }
 

@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -24,6 +25,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
 	"github.com/waitlist-go/waitlist/internal/kit/bubble"
+	"github.com/waitlist-go/waitlist/internal/kit/finite"
 	"github.com/waitlist-go/waitlist/internal/kit/relay"
 )
 
@@ -35,23 +37,31 @@ type httpProtocol struct{ tls, http2 bool }
 type httpCluster struct {
 	*testing.T
 	httpProtocol
-	group   *fanout.Group[*httpPeer]
-	options fanout.Options[*httpPeer, struct{}]
-	client  *http.Client
-	peers   []*httpPeer
+	config      fanout.Config
+	idleTimeout time.Duration // of the peers' servers
+	swapClients bool          // a probe that gets an error status also replaces the client
+	group       *fanout.Group[*httpPeer]
+	options     fanout.Options[*httpPeer, struct{}]
+	peers       []*httpPeer
 }
 
 type httpPeer struct {
 	*relay.Relay // between listener and server
 	listener     *bufconn.Listener
 	server       *httptest.Server
-	url          string
+	store        finite.Server
+	name, url    string
+	client       atomic.Pointer[http.Client] // calls only this peer
+	newClient    func() *http.Client
 
 	// Faults. A scene sets the plain fields before its first write.
-	roundTrip time.Duration // adds to each dial, handshake and request
-	redirect  int           // a status that sends each write to a login page
-	hungDials atomic.Int64  // how many of the next dials get no response
-	stopped   atomic.Bool   // dials are refused
+	roundTrip    time.Duration            // adds to each dial, handshake and request
+	redirect     int                      // a status that sends each write to a login page
+	queuesProbes bool                     // probes wait behind writes
+	leadsTo      atomic.Pointer[httpPeer] // the wrong node that this peer's name resolves to
+	hungDials    atomic.Int64             // how many of the next dials get no response
+	stopped      atomic.Bool              // dials are refused
+	drained      atomic.Bool              // each request gets a 503
 
 	dials   atomic.Int64
 	sockets atomic.Int64 // that the client holds, including those of dials in progress
@@ -60,51 +70,71 @@ type httpPeer struct {
 
 func newHTTPCluster(t *testing.T, protocol httpProtocol, timeout time.Duration, maxInFlight int) *httpCluster {
 	c := &httpCluster{T: t, httpProtocol: protocol}
-	c.group = fanout.New[*httpPeer](fanout.Config{Options: waitlist.Options{Timeout: timeout}, MaxInFlight: maxInFlight})
-	byAddress := make(map[string]*httpPeer)
-	for _, address := range []string{"a.example.com:9095", "b.example.com:9095", "c.example.com:9095"} {
-		byAddress[address] = c.startPeer(address)
-		c.peers = append(c.peers, byAddress[address])
-	}
-	var tlsConfig *tls.Config
-	if c.tls {
-		tlsConfig = &tls.Config{RootCAs: x509.NewCertPool()}
-		tlsConfig.RootCAs.AddCert(c.peers[0].server.Certificate())
-		t.Cleanup(func() { assert.Empty(t, tlsConfig.NextProtos, "the caller's TLS config was modified") })
-	}
-	c.client = newPeerClient(timeout, maxInFlight, tlsConfig)
-
-	// A dial in memory gives up when the recipe's own dialer would.
-	dialTimeout := bubble.DialTimeout(t, c.transport().DialContext)
-	c.transport().DialContext = func(_ context.Context, _, address string) (net.Conn, error) {
-		return byAddress[address].dial(dialTimeout)
-	}
-	t.Cleanup(func() {
-		c.group.List().Close()
-		time.Sleep(dialTimeout) // lets the last dials end
-	})
+	c.config = fanout.Config{Options: waitlist.Options{Timeout: timeout}, MaxInFlight: maxInFlight}
+	c.group = fanout.New[*httpPeer](c.config)
+	t.Cleanup(func() { c.group.List().Close() })
+	c.startPeers()
 	return c
 }
 
-func (c *httpCluster) transport() *http.Transport { return c.client.Transport.(*http.Transport) }
+// startPeers gives the cluster three new peers.
+func (c *httpCluster) startPeers() {
+	c.peers = nil
+	for _, name := range []string{"a", "b", "c"} {
+		p := c.startServer(name)
+		c.addClient(p)
+		c.peers = append(c.peers, p)
+	}
+}
 
-func (c *httpCluster) startPeer(address string) *httpPeer {
+func (c *httpCluster) addClient(p *httpPeer) {
+	var tlsConfig *tls.Config
+	if c.tls {
+		tlsConfig = &tls.Config{RootCAs: x509.NewCertPool()}
+		tlsConfig.RootCAs.AddCert(p.server.Certificate())
+		c.Cleanup(func() { assert.Empty(c, tlsConfig.NextProtos, "the caller's TLS config was modified") })
+	}
+	// A dial in memory gives up when the recipe's own dialer would.
+	recipe := func() *http.Client { return newPeerClient(c.config.Timeout, c.config.MaxInFlight, tlsConfig) }
+	dialTimeout := bubble.DialTimeout(c.T, recipe().Transport.(*http.Transport).DialContext)
+	c.Cleanup(func() { time.Sleep(dialTimeout) }) // lets the last dials end
+	p.newClient = func() *http.Client {
+		client := recipe()
+		client.Transport.(*http.Transport).DialContext = func(context.Context, string, string) (net.Conn, error) {
+			return p.dial(dialTimeout)
+		}
+		return client
+	}
+	p.client.Store(p.newClient())
+}
+
+func (p *httpPeer) transport() *http.Transport { return p.client.Load().Transport.(*http.Transport) }
+
+func (c *httpCluster) startServer(name string) *httpPeer {
 	const socketBuffer = 16 << 10
-	p := &httpPeer{listener: bufconn.Listen(socketBuffer)}
+	address := name + ".example.com:9095"
+	p := &httpPeer{name: name, listener: bufconn.Listen(socketBuffer)}
 	routes := http.NewServeMux()
 	routes.HandleFunc("/login", func(http.ResponseWriter, *http.Request) {})
-	routes.HandleFunc("POST /write", func(w http.ResponseWriter, r *http.Request) {
+	routes.HandleFunc("/peers/{name}", func(w http.ResponseWriter, r *http.Request) {
 		assert.Equal(c, c.http2, r.ProtoMajor == 2, "the client used %s", r.Proto)
 		time.Sleep(p.roundTrip + 20*time.Millisecond)
-		if p.redirect != 0 {
+		switch {
+		case r.PathValue("name") != name:
+			http.Error(w, "this is "+name, http.StatusMisdirectedRequest)
+		case p.drained.Load():
+			w.WriteHeader(http.StatusServiceUnavailable)
+		case p.redirect != 0:
 			http.Redirect(w, r, "/login", p.redirect)
+		case r.Method == http.MethodPost || p.queuesProbes:
+			_ = p.store.Serve(r.Context(), 1) // fails only if the client has left
 		}
 	})
 	behindRelay := make(pipeListener)
 	p.server = &httptest.Server{
 		Listener:    behindRelay,
 		EnableHTTP2: c.http2,
-		Config:      &http.Server{Handler: routes, ErrorLog: log.New(io.Discard, "", 0)},
+		Config:      &http.Server{Handler: routes, IdleTimeout: c.idleTimeout, ErrorLog: log.New(io.Discard, "", 0)},
 	}
 	if c.tls {
 		p.url = "https://" + address
@@ -162,7 +192,7 @@ func (p *httpPeer) dial(timeout time.Duration) (net.Conn, error) {
 		return nil, os.ErrDeadlineExceeded
 	}
 	time.Sleep(p.roundTrip)
-	conn, err := p.listener.Dial()
+	conn, err := cmp.Or(p.leadsTo.Load(), p).listener.Dial()
 	return &countedConn{conn, release}, err
 }
 
@@ -178,11 +208,11 @@ func (c *countedConn) Close() error {
 
 // post is the rpc function that the comment of newPeerClient asks for.
 func (c *httpCluster) post(ctx context.Context, p *httpPeer) (none struct{}, err error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url+"/write", strings.NewReader("row"))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url+"/peers/"+p.name, strings.NewReader("row"))
 	if err != nil {
 		return none, err
 	}
-	resp, err := c.client.Do(req)
+	resp, err := p.client.Load().Do(req)
 	if err != nil {
 		return none, err
 	}
@@ -195,6 +225,42 @@ func (c *httpCluster) post(ctx context.Context, p *httpPeer) (none struct{}, err
 	}
 	p.acks.Add(1)
 	return none, nil
+}
+
+// probe is the probe that the comment of newPeerClient asks for.
+func (c *httpCluster) probe(ctx context.Context, p *httpPeer) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.url+"/peers/"+p.name, nil)
+	if err != nil {
+		return err
+	}
+	resp, err := p.client.Load().Do(req)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(io.Discard, resp.Body)
+	resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		p.transport().CloseIdleConnections()
+		if c.swapClients {
+			p.client.Store(p.newClient())
+		}
+		return errors.New(resp.Status)
+	}
+	return err
+}
+
+func (c *httpCluster) startMonitors() {
+	for _, p := range c.peers {
+		go monitor(c.Context(), p, func(ctx context.Context) error { return c.probe(ctx, p) }, c.group)
+	}
+	// If a probe and a write started at one instant, chance would decide which gets a connection.
+	time.Sleep(time.Millisecond)
+}
+
+// write makes one write, which may fail.
+func (c *httpCluster) write() error {
+	_, err := fanout.Call(c.Context(), c.group, c.peers, c.post, c.options)
+	return err
 }
 
 // loadResult is what one peer saw of a load.
