@@ -52,8 +52,8 @@ type Config struct {
 	// can exceed it. An RPC of a Batch or Gather counts once, however many items it has.
 	//
 	// An RPC stops counting once its context has ended, or after [Group.PeerUp], even if the peer
-	// is still working on it. With CancelUnused, the limit therefore protects only a peer that
-	// drops canceled work.
+	// is still working on it. With CancelUnused, or when RPCs time out, the limit therefore
+	// protects only a peer that drops canceled work.
 	MaxInFlight int
 
 	// MaxStragglers bounds the goroutines and memory that a hung peer ties up. A peer that has this

@@ -472,6 +472,30 @@ func TestFormula_CancelUnusedHidesTheBacklogOfAPeerThatFinishesCanceledWork(t *t
 	assert.Less(t, backlog(fanout.Options[*server, int]{}), deadline)
 }
 
+// The peers finish the RPCs that have timed out, and the limit no longer counts those.
+func TestFormula_PauseNeedsALimitThatPeersServeWellWithinTheDeadline(t *testing.T) {
+	quick.Skip(t)
+	goodput := func(limit int, pause time.Duration) (share float64) {
+		synctest.Test(t, func(t *testing.T) {
+			cfg := bounded(speed)
+			cfg.MaxInFlight = limit
+			tr := newTraffic(t, fanout.New[*server](cfg), servers(speed, speed, speed), plainWrite)
+			tr.offer(2*speed, 2*time.Second)
+			for _, s := range tr.replicas {
+				s.Freeze(pause)
+			}
+			tr.offer(2*speed, pause+3*time.Second)
+			after := tr.offer(2*speed, 3*time.Second)
+			tr.callers.Wait()
+			share = after.goodput(speed)
+		})
+		return share
+	}
+	assert.GreaterOrEqual(t, goodput(150, deadline/2), 0.95)
+	assert.Less(t, goodput(195, deadline/2), 0.05, "a limit that a peer serves only just within T")
+	assert.Less(t, goodput(150, 5*deadline), 0.05, "RPCs that time out let the backlog exceed the limit")
+}
+
 func TestFormula_TimeoutOfTheGroupCutsALongerDeadlineShort(t *testing.T) {
 	for timeout, want := range map[time.Duration]error{deadline: waitlist.ErrTimeout, 5 * deadline: nil} {
 		synctest.Test(t, func(t *testing.T) {
