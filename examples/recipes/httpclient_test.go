@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"net/http"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
 	"github.com/waitlist-go/waitlist/internal/kit/bubble"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // Each scene watches one peer, p. In all of them, every write of a load must succeed, and the
@@ -286,6 +288,11 @@ func redirectAcksNoWrite(status int) func(*httpCluster, *httpPeer) {
 }
 
 func TestNewPeerClient_Scenes(t *testing.T) {
+	if quick.UnderRace() {
+		// bufconn sets timers that are already due. If two of them fire in parallel in a bubble,
+		// the race detector crashes.
+		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	}
 	protocols := map[string]httpProtocol{"HTTP2": {tls: true, http2: true}, "HTTP1": {tls: true}, "HTTP1 without TLS": {}}
 	for sceneName, scene := range peerClientScenes {
 		for protocolName, protocol := range protocols {
