@@ -3,6 +3,7 @@ package debug
 import (
 	"cmp"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
@@ -81,7 +82,7 @@ func List[K comparable](name string, list Source[K], settings ...Setting) Option
 	if name == "" {
 		name = cmp.Or(list.Name(), "unnamed list")
 	}
-	return &listOption[K]{name, list, settings}
+	return &listOption[K]{name, list, slices.Clone(settings)}
 }
 
 // Handler returns an HTTP handler that serves the page for a fixed set of lists. The handler is

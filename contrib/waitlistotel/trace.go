@@ -2,6 +2,7 @@ package waitlistotel
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"time"
 
@@ -25,15 +26,18 @@ func WithPeerName(f func(waitlist.PeerID) string) SpanOption {
 
 // Traced wraps done in a callback that first records the request's events on the span of ctx.
 // Pass it to Add in place of done. Keep the span open until then: an ended span drops events.
+// You may reuse ctx and opts as soon as Traced has returned.
 //
 // It returns done itself if done is nil or the span is not recording.
 func Traced[K comparable](ctx context.Context, done waitlist.Callback[K], opts ...SpanOption) waitlist.Callback[K] {
 	if done == nil || !trace.SpanFromContext(ctx).IsRecording() {
 		return done
 	}
+	spanOnly := trace.ContextWithSpan(context.Background(), trace.SpanFromContext(ctx))
+	ownOpts := slices.Clone(opts)
 	return func(out waitlist.Outcome[K]) {
 		defer done(out) // also if a name function or an error panics
-		Record(ctx, out, opts...)
+		Record(spanOnly, out, ownOpts...)
 	}
 }
 

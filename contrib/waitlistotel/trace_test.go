@@ -87,6 +87,30 @@ func TestTraced_UsesTheListsNames(t *testing.T) {
 	require.Equal(t, "ann", events[1].attributes["waitlist.peer"])
 }
 
+func TestTraced_KeepsTheSpanOfAContextThatIsReused(t *testing.T) {
+	list := waitlist.New[int](waitlist.Options{Timeout: time.Hour})
+	events := traced(t, func(first context.Context) {
+		pooled := &struct{ context.Context }{first}
+		require.NoError(t, list.Add(7, waitlist.All(1), waitlistotel.Traced(pooled, drop[int])))
+		require.Empty(t, traced(t, func(next context.Context) {
+			pooled.Context = next
+			list.Ack(7, 1)
+		}), "the span of the next request must get no event")
+	})
+	require.Len(t, events, 3)
+}
+
+func TestTraced_CopiesItsOptions(t *testing.T) {
+	list := waitlist.New[int](waitlist.Options{Timeout: time.Hour})
+	events := traced(t, func(ctx context.Context) {
+		opts := []waitlistotel.SpanOption{waitlistotel.WithPeerName(waitlist.NewRoster("ann").Label)}
+		require.NoError(t, list.Add(7, waitlist.All(1), waitlistotel.Traced(ctx, drop[int], opts...)))
+		opts[0] = waitlistotel.WithPeerName(waitlist.NewRoster("bob").Label)
+		list.Ack(7, 1)
+	})
+	require.Equal(t, "ann", events[1].attributes["waitlist.peer"])
+}
+
 func TestTraced_RecordsTheNamesAndErrorsOfPeersThatNacked(t *testing.T) {
 	roster := waitlist.NewRoster("ann", "bob", "eve")
 	list := waitlist.New[int](waitlist.Options{})
