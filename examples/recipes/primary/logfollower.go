@@ -3,6 +3,7 @@ package primary
 import (
 	"context"
 	"fmt"
+	"slices"
 )
 
 // logFollower stores the log of a primary. It appends only entries that continue its own log, and
@@ -21,6 +22,8 @@ func newLogFollower(storage logStorage) *logFollower {
 
 // leaderConn is the follower's end of a connection. It must limit the size of a message.
 type leaderConn interface {
+	// Recv may reuse its slice of entries. The follower keeps the memory that the rows point to, so
+	// decode each key and value into new memory.
 	Recv() (logBatch, error)
 	Send(logReport) error
 }
@@ -59,6 +62,7 @@ func receiveBatches(ctx context.Context, conn leaderConn, received chan<- logBat
 		if err != nil {
 			return err
 		}
+		batch.entries = slices.Clone(batch.entries) // the next Recv can run before they are stored
 		select {
 		case received <- batch:
 		case <-ctx.Done():

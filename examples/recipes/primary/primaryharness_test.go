@@ -150,6 +150,7 @@ type logWire struct {
 	hangUp   context.CancelCauseFunc
 	batches  chan batchInTransit
 	reported chan logReport
+	decoded  []logEntry // the follower's Recv reuses this slice, as a decoder may
 }
 
 type batchInTransit struct {
@@ -185,7 +186,8 @@ func (e followerEnd) Recv() (logBatch, error) {
 	if slices.ContainsFunc(next.entries, func(e logEntry) bool { return e.row.size() > maxRow }) {
 		return logBatch{}, errors.New("message too large")
 	}
-	return next.logBatch, e.w.ConnectionFault(e.open)
+	e.decoded = append(e.decoded[:0], next.entries...)
+	return logBatch{next.after, e.decoded}, e.w.ConnectionFault(e.open)
 }
 
 func (e followerEnd) Send(report logReport) error {
