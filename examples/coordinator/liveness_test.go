@@ -91,18 +91,42 @@ func TestLiveness_ReplicaReturnsAfterAStaleLookup(t *testing.T) {
 			defer wrong.Close()
 			w := newTestEnv(t, 2, 1)
 			r := w.c.remotes[2]
-			var firstDial sync.Once
+			const wrongDials = 2
+			var dials atomic.Int64
 			r.HTTP.Transport.(*http.Transport).DialContext = func(_ context.Context, network, address string) (net.Conn, error) {
-				firstDial.Do(func() { address = wrong.Listener.Addr().String() })
+				if dials.Add(1) <= wrongDials {
+					address = wrong.Listener.Addr().String()
+				}
 				return net.Dial(network, address)
 			}
-			w.probe()
-			require.True(t, w.down(r))
+			for range wrongDials {
+				w.probe()
+				require.True(t, w.down(r))
+			}
 			assert.Equal(t, http.StatusOK, w.put("k", "QUORUM", "v").status)
 			w.probe()
 			assert.Equal(t, http.StatusOK, w.put("k", "ALL", "w").status)
 		})
 	}
+}
+
+func TestLiveness_HealthyReplicaIsDialedOnce(t *testing.T) {
+	w := newTestEnv(t, 2, 1)
+	r := w.c.remotes[2]
+	var dials atomic.Int64
+	r.HTTP.Transport.(*http.Transport).DialContext = func(_ context.Context, network, address string) (net.Conn, error) {
+		dials.Add(1)
+		return net.Dial(network, address)
+	}
+	// net/http can drop a connection if the machine stalls during a request, so allow a retry.
+	w.eventually("three probes share one dial", func() bool {
+		r.HTTP.CloseIdleConnections()
+		dials.Store(0)
+		for range 3 {
+			w.probe()
+		}
+		return dials.Load() == 1
+	})
 }
 
 // A replica whose dials take longer than a probe could otherwise never be reached.
