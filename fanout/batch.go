@@ -44,6 +44,9 @@ type BatchOptions[P comparable] struct {
 // The rpc function is called with a peer and that peer's items, in ascending order. It must not
 // modify the slice.
 //
+// RPCs can still run after Batch has returned, so what rpc reads must not change until the last RPC
+// has returned. If you reuse your rows or keys, make a deep copy before the call, not inside rpc.
+//
 // The first item that loses its quorum, as described at [Call], ends the batch with an [*Error].
 // The other items may still be written, or may have failed for another reason. For example, a
 // conflict on one item can hide that another item is stored nowhere. If the sender drops a batch on

@@ -41,7 +41,8 @@ type Options[P comparable, T any] struct {
 	// that returned equal values form a quorum. Equal must be an equivalence relation.
 	//
 	// A call makes one comparison at a time, and makes no more comparisons once it has succeeded.
-	// Equal cannot be combined with an Answered quorum.
+	// Equal can still run after a call has failed, so do not change the values in the replies of a
+	// failed call. Equal cannot be combined with an Answered quorum.
 	Equal func(a, b T) bool
 
 	// Adaptive makes the call start with the fewest peers that can meet the quorum. More peers are
@@ -179,6 +180,9 @@ type Options[P comparable, T any] struct {
 // Call sends one request to peers, and returns when a quorum of them has succeeded. It calls rpc at
 // most once for each peer, each time on a separate goroutine. By default, all peers are called and
 // the quorum is a majority.
+//
+// RPCs can still run after Call has returned, so what rpc reads must not change until the last RPC
+// has returned. Copy a pooled or reused buffer before the call, not inside rpc.
 //
 // On success, Call returns the replies that form the quorum, in order of arrival. [Options].Linger
 // can add further replies. Under [waitlist.Answered], the replies include failures. Call does not

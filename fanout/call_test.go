@@ -1,6 +1,7 @@
 package fanout_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -183,7 +184,56 @@ func TestCall_Settled(t *testing.T) {
 	})
 }
 
+func TestStraggler_NeedsACopyOfAReusedBufferFromBeforeTheCall(t *testing.T) {
+	replicas := func(int) ([]string, int, error) { return split("abc"), 0, nil }
+	writes := map[string]func(c *cluster, put func(peer string) error) error{
+		"Call": func(c *cluster, put func(string) error) error {
+			rpc := func(_ context.Context, peer string) (int, error) { return 0, put(peer) }
+			_, err := fanout.Call(c.t.Context(), c.Group, split("abc"), rpc, options{})
+			return err
+		},
+		"Batch": func(c *cluster, put func(string) error) error {
+			rpc := func(_ context.Context, peer string, _ []int) error { return put(peer) }
+			return fanout.Batch(c.t.Context(), c.Group, 1, replicas, rpc, fanout.BatchOptions[string]{})
+		},
+		"Gather": func(c *cluster, put func(string) error) error {
+			rpc := func(_ context.Context, peer string, _ []int) ([]fanout.Result[int], error) {
+				return make([]fanout.Result[int], 1), put(peer)
+			}
+			_, err := fanout.Gather(c.t.Context(), c.Group, 1, replicas, rpc, fanout.GatherOptions[string, int]{})
+			return err
+		},
+	}
+	for name, write := range writes {
+		scenario(t, name, func(t *testing.T, c *cluster) {
+			buffer := []byte("ann=1111")
+			copiedBefore := bytes.Clone(buffer)
+			reused := make(chan struct{})
+			var withCopyBefore, withCopyInside string // what c would store
+			require.NoError(t, write(c, func(peer string) error {
+				if peer == "c" {
+					<-reused // the goroutine of this RPC is scheduled late
+					copiedInside := bytes.Clone(buffer)
+					withCopyBefore, withCopyInside = string(copiedBefore), string(copiedInside)
+				}
+				return nil
+			}))
+			copy(buffer, "ann=2222")
+			close(reused)
+			synctest.Wait()
+			assert.Equal(t, "ann=1111", withCopyBefore)
+			assert.Equal(t, "ann=2222", withCopyInside)
+		})
+	}
+}
+
 func TestCall_Equal(t *testing.T) {
+	scenario(t, "can still be reading a reply of a failed call", func(t *testing.T, c *cluster) {
+		compared := make(chan int)
+		p := c.call("abc", options{Need: 3, Equal: func(first, _ int) bool { compared <- first; return true }})
+		p.reply("a", 7, nil).ok("b").fail("c", errOutage).wantLost(errOutage)
+		assert.Equal(t, p.replies[0].Value, <-compared)
+	})
 	scenario(t, "a blocked comparison delays neither failures nor the end", func(t *testing.T, c *cluster) {
 		p := c.call("abcd", options{Need: 4, Equal: func(int, int) bool {
 			<-t.Context().Done()

@@ -30,7 +30,8 @@
 // Stragglers read the values of the caller's context after the call has returned, so that context
 // must stay valid until the last RPC has returned and the Settled callback, if any, is called. Some
 // frameworks reuse their context for the next request. With gin, pass c.Request.Context(). With
-// fasthttp, copy the values that you need into a new context.
+// fasthttp, copy the values that you need into a new context, and copy the request's body and keys
+// before the call too: see [Call].
 //
 // The context of an RPC always ends when the rpc function returns. Read an HTTP response body
 // before returning from rpc. Give a stream a context of its own, as the stream example does.

@@ -78,6 +78,10 @@ type GatherOptions[P comparable, T any] struct {
 // items, in ascending order. There is always at least one item, and rpc must not modify the slice.
 // It returns one result for each item, in the same order. Gather retains the slice of results.
 //
+// RPCs can still run after Gather has returned, so what rpc reads must not change until the last
+// RPC has returned. If you reuse your rows or keys, make a deep copy before the call, not inside
+// rpc.
+//
 // An error in a [Result] fails that one item at that peer. If that error is [waitlist.Fatal], the
 // item fails altogether. An error that rpc itself returns fails all items of that RPC at that peer.
 // A wrong number of results does the same, and counts as an error of class 0.

@@ -18,6 +18,8 @@ func (g *Group[P]) enroll(peer P) uint64 {
 // The reason can reach a client. Format a probe's error with %v, as the recipe [monitor] does, so
 // that its status code, such as gRPC's NotFound, does not become the client's.
 //
+// The reason is not copied, and must not change, even after PeerUp.
+//
 // PeerDown affects only this group. Call it on each group that uses the peer.
 //
 // [monitor]: https://github.com/waitlist-go/waitlist/blob/main/examples/recipes/monitor.go

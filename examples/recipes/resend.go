@@ -32,6 +32,9 @@ const (
 // All calls must share losses. Peers must tolerate duplicates and reordering. Pass their
 // responses to Ack and Nack: a peer that has nacked is asked again, unless the nacks have defeated the quorum. send runs
 // on the list's sweeper, so it must drop a message rather than block.
+//
+// send can still run after writeWithResend has returned, so what send reads must not change. Copy a
+// reused buffer before the call, not inside send.
 func writeWithResend(ctx context.Context, writes *waitlist.WaitingList[uint64], losses *lossDetector, id uint64,
 	quorum waitlist.Quorum, send func(waitlist.PeerID)) error {
 	firstSent := time.Now()

@@ -3,6 +3,10 @@ package recipes
 import "cmp"
 
 // row stands for your data.
+//
+// Slow replicas, hints, repairs and other callers share a row. If you give it a slice, a map or a
+// pointer, that memory must not change, even after the request has ended. Copy a reused buffer
+// before you put it in a row.
 type row struct {
 	key, value string
 	version    uint64 // 0 if there is no such key

@@ -11,6 +11,9 @@ import (
 //
 // The fetch may have started before the call, so the read is not linearizable, and may miss the caller's own write.
 //
+// fetch can still run after sharedRead has returned, with the values of ctx. If your framework
+// reuses its contexts, copy the values that fetch needs into a new context before the call.
+//
 // fetch needs a timeout of its own. Only the fetch may end the entry, or its late result would complete a later read,
 // so do not call FailAll on readers.
 //

@@ -17,6 +17,9 @@ import (
 // g needs Config.PreferOutage, and writes must be idempotent. put returns a result for each item, because one status
 // for a whole RPC cannot say which items it blames: with Batch, one item's conflict would hide another's outage.
 //
+// put can still run after writeBatch has returned, so what put reads must not change until the last
+// put has returned. If you reuse your rows, make a deep copy before the call, not inside put.
+//
 // For overload, set both the group's Capacity and its MaxInFlight, by the formula for Gather in
 // docs/overload.md. Capacity rejects whole batches. MaxInFlight alone would let a few items of
 // almost every batch fail, and the replicas would be busy with batches that are sent again anyway.
