@@ -169,6 +169,8 @@ func (r *Roster[P]) maps() *rosterMaps {
 // The roster r must be the one from which the quorum's ids came. Responses panics if a payload is
 // not a T.
 //
+// The payloads are shared, so do not change them.
+//
 // Responses leaves out an ack that has no payload, and an ack from a peer that is not in the
 // roster. Both acks have counted toward the quorum, so a quorum read could miss the newest value.
 // To prevent that, see [WaitingList.AckWith], and retire a peer by the steps at

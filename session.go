@@ -58,6 +58,8 @@ type anyBatch interface {
 // End may be called more than once, from any goroutine or callback. The cause of the first call
 // applies. No call returns while a request is still parked in the session.
 //
+// The cause is not copied, and must not change, even after the requests have ended.
+//
 // End does not wait for callbacks that run on other goroutines. A request that an Ack has just
 // claimed is no longer in the session, and its callback may run after End returns. Wait for such
 // callbacks before you release anything that they use. The simplest way is to give each term its

@@ -73,6 +73,8 @@ func (st *Stats) ends() [numEnds - 1]*uint64 {
 }
 
 // Parked is a snapshot of one parked entry.
+//
+// Its key and note are shared, so do not change what they point to.
 type Parked[K comparable] struct {
 	Key   K
 	Since time.Time // when the entry was added

@@ -331,6 +331,8 @@ func (w *WatermarkList[I]) BeginTerm(first I) {
 // A late ack of a truncated entry counts for the new entry at that index, so drop the acks of
 // earlier terms, as [WatermarkList.BeginTerm] describes.
 //
+// The cause is not copied, and must not change, even after the requests have ended.
+//
 // If from is at or below the watermark, Truncate returns [ErrBelowWatermark].
 func (w *WatermarkList[I]) Truncate(from I, cause error) (ended int, err error) {
 	cause = caused(ErrTruncated, cause)
@@ -354,6 +356,8 @@ func (w *WatermarkList[I]) Truncate(from I, cause error) (ended int, err error) 
 
 // FailAll ends every parked request as [EndFailed] with err, and returns the number of requests
 // that it ended.
+//
+// The error is not copied, and must not change, even after the requests have ended.
 //
 // The callbacks of requests that the watermark has already reached may still run after FailAll
 // returns. To wait for them, see [Session.End].

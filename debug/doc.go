@@ -99,8 +99,8 @@
 // The page keeps about a dozen copies of each list's Stats. The only effect of the page on a list
 // is that a watermark list reads the clock as its log grows.
 //
-// The page prints keys and notes while their requests are in flight. Anything that a key or note
-// points to must therefore not change while the entry is parked.
+// The page prints keys and notes from a snapshot, which can outlive their requests. Anything that a
+// key or note points to must therefore not change, even after the request has ended.
 //
 // [manual]: https://github.com/waitlist-go/waitlist/blob/main/docs/operating.md#unhealthy-peers
 package debug

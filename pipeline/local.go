@@ -20,6 +20,8 @@ import (
 // Before store returns nil, it must call Ack, AckWith or Nack for every message of the batch. It
 // may sync once for the whole batch, and may keep the batch.
 //
+// All peers share the messages, so store must not change anything that a message points to.
+//
 // Like any replica, the local one can get a successful write late or never. A pause of the
 // disk or a burst can cost it writes that a remote replica gets. To read your writes from the local
 // store alone, write with the quorum AllOf(All(self), q).

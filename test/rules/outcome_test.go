@@ -3,6 +3,7 @@ package rules
 import (
 	"context"
 	"errors"
+	"maps"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -217,4 +218,31 @@ func TestWaitingList_RequestEndsOnceWhenAckSweepSessionCancelAndCloseRace(t *tes
 	)
 	close(ready)
 	t.Log("how the Waits ended:", seen)
+}
+
+func TestWaitingList_ValuesAreSharedEvenAfterTheRequestHasEnded(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
+	buffer, reason := []byte("ann=1111"), errors.New("disk full")
+	require.NoError(t, f.Add("k", kit.MajorityOf3, kit.Ignore[string], Note(buffer), Message(buffer), Retain(time.Hour)))
+	parked, _ := f.Get("k")
+	var batches [][][]byte
+	for _, peer := range []PeerID{1, 2} {
+		for batch := range Outbox[[]byte](t.Context(), f.WaitingList, peer) {
+			batches = append(batches, batch)
+			break
+		}
+	}
+	f.AckWith("k", 1, buffer)
+	f.Nack("k", 2, reason)
+	f.Complete("k", buffer)
+
+	copy(buffer, "ann=2222")
+	var outs kit.Recorder[string]
+	require.NoError(t, f.Join("k", outs.Record))
+	retry := outs.TakeOne(t)
+	assert.Equal(t, buffer, parked.Note)
+	assert.Equal(t, [][][]byte{{buffer}, {buffer}}, batches)
+	assert.Equal(t, buffer, retry.Value)
+	assert.Equal(t, buffer, maps.Collect(retry.Tally.Responses())[1])
+	assert.Same(t, reason, maps.Collect(retry.Tally.Refused())[2])
 }
