@@ -20,7 +20,8 @@ import (
 //
 // After a stale DNS lookup, a client stays connected to the wrong node, so add a probe:
 //
-//  1. Give each peer its own transport, and run [monitor] with all the peer's groups.
+//  1. Give each peer its own transport, with a clone of the TLS config and an IdleConnTimeout, as
+//     this function does. Run [monitor] with all the peer's groups.
 //  2. Probe through that transport, naming the peer. A wrong or drained node must reject the probe.
 //     Nothing may queue or shed probes, or an overload marks healthy peers down.
 //  3. On an error status, have the probe close the body, call the transport's CloseIdleConnections,

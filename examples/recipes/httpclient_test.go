@@ -170,6 +170,13 @@ var peerClientScenes = map[string]struct {
 		p.leadsTo.Store(nil)
 		assert.InDelta(c, 25, c.steady(p, 3*time.Second).missed, 2, "only the writes before the next probe may miss")
 	}},
+	"a swapped client loses its sockets": {time.Second, 20, func(c *httpCluster, p *httpPeer) {
+		assert.Zero(c, socketsLeftBySwap(c, p))
+	}},
+	"a swapped client without an idle timeout would leak a socket": {time.Second, 20, func(c *httpCluster, p *httpPeer) {
+		p.transport().IdleConnTimeout = 0
+		assert.Equal(c, c.http2, socketsLeftBySwap(c, p) > 0, "only HTTP/1.1 closes a busy connection later")
+	}},
 	"probes cost a distant peer nothing": {time.Second, 50, func(c *httpCluster, p *httpPeer) {
 		p.roundTrip = 300 * time.Millisecond
 		c.startMonitors()
@@ -250,6 +257,17 @@ func connectToWrongNode(c *httpCluster, p, wrong *httpPeer) {
 	p.leadsTo.Store(wrong)
 	assert.Equal(c, 1, c.burst(p, 1).missed)
 	p.leadsTo.Store(nil)
+}
+
+// socketsLeftBySwap has a probe replace the client of p during a write. It returns the number of
+// sockets that are still open two minutes later.
+func socketsLeftBySwap(c *httpCluster, p *httpPeer) int64 {
+	c.swapClients = true
+	p.drained.Store(true)
+	time.AfterFunc(10*time.Millisecond, func() { assert.NoError(c, c.write()) })
+	assert.Error(c, c.probe(c.Context(), p))
+	time.Sleep(2 * time.Minute)
+	return p.sockets.Load()
 }
 
 func returnsWithin5Seconds(c *httpCluster, p *httpPeer) {
