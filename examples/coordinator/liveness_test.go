@@ -119,14 +119,14 @@ func TestLiveness_HealthyReplicaIsDialedOnce(t *testing.T) {
 		return net.Dial(network, address)
 	}
 	// net/http can drop a connection if the machine stalls during a request, so allow a retry.
-	w.eventually("three probes share one dial", func() bool {
+	for attempt := 0; attempt < 5 && dials.Load() != 1; attempt++ {
 		r.HTTP.CloseIdleConnections()
 		dials.Store(0)
 		for range 3 {
 			w.probe()
 		}
-		return dials.Load() == 1
-	})
+	}
+	assert.EqualValues(t, 1, dials.Load(), "three probes must share one dial")
 }
 
 // A replica whose dials take longer than a probe could otherwise never be reached.
