@@ -74,7 +74,7 @@ func (st *Stats) ends() [numEnds - 1]*uint64 {
 
 // Parked is a snapshot of one parked entry.
 //
-// Its key and note are shared, so do not change what they point to.
+// Its key and note are shared. [WaitingList] and [Note] say what must not change.
 type Parked[K comparable] struct {
 	Key   K
 	Since time.Time // when the entry was added

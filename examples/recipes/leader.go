@@ -40,6 +40,8 @@ func newBareLeader(last uint64, quorum waitlist.Quorum, capacity int, send, appl
 
 // propose returns nil once the command has been applied. If its error matches
 // waitlist.ErrNotParked, the command is not in the log. After any other error, it may still commit.
+//
+// The log keeps command. If you make it a []byte, copy a reused buffer before the call.
 func (l *bareLeader) propose(ctx context.Context, command string) error {
 	result := make(chan error, 1) // buffered, so that the callback never waits for the client
 	l.mu.Lock()

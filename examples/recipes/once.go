@@ -18,6 +18,9 @@ var errReusedID = errors.New("request id was used for another write")
 // so once must be a list of its own: pass it no responses, and do not call FailAll on it. Its Capacity must hold
 // a minute of successes, so it cannot protect the peers from overload. The attempt must do that.
 //
+// attempt can still run after writeOnce has returned, so what attempt reads must not change. Copy a
+// reused buffer before the call, not inside attempt.
+//
 // Peers must still deduplicate, because a retry is sent again after a failure, after that minute, after a restart, or
 // by another node.
 func writeOnce(ctx context.Context, once *waitlist.WaitingList[uint64], id uint64, r row, attempt func(row) error) error {

@@ -12,6 +12,8 @@ import (
 // It is not linearizable. A write that is in flight or has failed may be on a minority, so one read can return it and
 // the next an older row. Repair may also spread a write whose client got an error.
 //
+// get can still run after readWithRepair has returned, so copy a reused key before the call.
+//
 // For overload, set the group's MaxInFlight, and let only a few workers send the repairs.
 //
 // It needs these of the store:

@@ -22,8 +22,9 @@ func newLogFollower(storage logStorage) *logFollower {
 
 // leaderConn is the follower's end of a connection. It must limit the size of a message.
 type leaderConn interface {
-	// Recv may reuse its slice of entries. The follower keeps the memory that the rows point to, so
-	// decode each key and value into new memory.
+	// Recv must decode each key and value into new memory, because the follower keeps the memory
+	// that the rows point to. If Recv reuses its slice of entries, it must clear the slice first,
+	// because gob and JSON leave an omitted field as it was.
 	Recv() (logBatch, error)
 	Send(logReport) error
 }

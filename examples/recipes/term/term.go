@@ -101,6 +101,8 @@ func (t *term) appendLocked(e entry) {
 //
 // reply must not block, since the capacity does not bound the executor's queue. It may propose again. Without the
 // executor that would deadlock, because SetQuorum would run it under mu.
+//
+// The log keeps command. If you make it a []byte, copy a reused buffer before the call.
 func (t *term) propose(command string, reply func(index uint64, err error)) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
