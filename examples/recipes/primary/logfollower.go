@@ -23,8 +23,8 @@ func newLogFollower(storage logStorage) *logFollower {
 // leaderConn is the follower's end of a connection. It must limit the size of a message.
 type leaderConn interface {
 	// Recv must decode each key and value into new memory, because the follower keeps the memory
-	// that the rows point to. If Recv reuses its slice of entries, it must clear the slice first,
-	// because gob and JSON leave an omitted field as it was.
+	// that the rows point to. If Recv reuses its slice of entries, it must first call
+	// clear(entries[:cap(entries)]), because gob and JSON leave an omitted field as it was.
 	Recv() (logBatch, error)
 	Send(logReport) error
 }
