@@ -40,6 +40,9 @@ type LogConn[I waitlist.Integer] struct {
 	// stored more. After the first report, one that does not rise is ignored, so the follower may
 	// repeat its index as a heartbeat.
 	//
+	// At the end of the stream, Recv must return an error, such as [io.EOF], although a
+	// [bufio.Scanner] reports none.
+	//
 	// A follower may read the rest of an old connection after it has reported on a new one. It must
 	// skip entries that it already has.
 	Recv func() (stored I, err error)
