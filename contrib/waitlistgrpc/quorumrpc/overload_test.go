@@ -367,10 +367,14 @@ func TestTwoStepOperationsThatShareADeadlineKeepTheirGoodput(t *testing.T) {
 	const capacity = 100 // operations a second
 	for name, s := range map[string]struct {
 		inProgress int
+		overload   time.Duration
 		atLeast    float64
 	}{
-		"each method has half of the deadline": {math.MaxInt, 0.75}, // about 0.7 with the whole deadline
-		"operations are limited too":           {finite.RecommendedLimit(capacity, timeout, 2*time.Second/capacity), 0.95},
+		// Goodput varies between runs, and can stay near 50% for half a minute. The overload is
+		// long, so that one such dip does not decide the result.
+		// Goodput averages about 93%, or about 67% if each method has the whole deadline.
+		"each method has half of the deadline": {math.MaxInt, 5 * time.Minute, 0.8},
+		"operations are limited too":           {finite.RecommendedLimit(capacity, timeout, 2*time.Second/capacity), time.Minute, 0.95},
 	} {
 		scene(t, name, false, func(c *cluster) {
 			c.config.List.Timeout = timeout / 2
@@ -392,7 +396,7 @@ func TestTwoStepOperationsThatShareADeadlineKeepTheirGoodput(t *testing.T) {
 				return err
 			}}
 			l.checkAllSucceed(0.9*capacity, 2*timeout)
-			goodput := float64(l.offer(3*capacity, time.Minute).succeeded) / (60 * capacity)
+			goodput := float64(l.offer(3*capacity, s.overload).succeeded) / (capacity * s.overload.Seconds())
 			c.Logf("goodput %.0f%%", 100*goodput)
 			assert.GreaterOrEqual(c, goodput, s.atLeast)
 		})
