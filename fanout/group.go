@@ -85,7 +85,8 @@ type Config struct {
 	// reuse stacks that have already grown. Set Go if runtime.newstack is high in your profile.
 	//
 	// The function must call run once, on another goroutine. It must not block or panic, so start a
-	// new goroutine if no worker is idle. Go is called concurrently, with no lock held.
+	// new goroutine if no worker is idle. Go is called concurrently, with no lock held. A pool
+	// that recovers panics needs OnPanic, or an RPC that panics never ends.
 	Go func(run func())
 }
 

@@ -6,7 +6,10 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 
@@ -55,6 +58,37 @@ func TestPanic_GoesToOnPanicAndFailsThePeer(t *testing.T) {
 		}
 		assert.Equal(t, []any{"boom"}, values, site)
 		assert.EqualValues(t, 1, g.List().Stats().CallbackPanics, site)
+	}
+}
+
+func TestGo_PoolThatRecoversPanicsNeedsOnPanic(t *testing.T) {
+	recoveringPool := func(run func()) {
+		go func() {
+			defer func() { _ = recover() }()
+			run()
+		}()
+	}
+	for name, onPanic := range map[string]func(_, _ any, _ []byte){
+		"with OnPanic":    func(_, _ any, _ []byte) {},
+		"without OnPanic": nil,
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := fanout.New[string](fanout.Config{Options: waitlist.Options{OnPanic: onPanic}, Go: recoveringPool})
+				var settled atomic.Bool
+				_, err := fanout.Call(t.Context(), g, split("a"), func(context.Context, string) (int, error) {
+					panic("boom")
+				}, options{Settled: func([]reply, error) { settled.Store(true) }})
+				assert.Error(t, err)
+
+				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+				defer cancel()
+				_ = g.List().Shutdown(ctx) // Done shows whether the RPC has ended
+				synctest.Wait()
+				assert.Equal(t, onPanic != nil, settled.Load(), "whether Settled has run")
+				assert.Equal(t, onPanic != nil, closed(g.List().Done()), "whether Done is closed")
+			})
+		})
 	}
 }
 
