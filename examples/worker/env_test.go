@@ -54,16 +54,16 @@ func newTestEnv(t *testing.T, timeout time.Duration) *testEnv {
 	require.NoError(t, err)
 	t.Cleanup(func() { harness.StopServer(server) })
 	w.url = server.ClientURL()
-	w.conn, _ = w.connect()
+	w.conn = w.connect()
 	w.queue = w.open(w.conn, timeout)
 	return w
 }
 
-func (w *testEnv) connect() (*nats.Conn, func()) {
+func (w *testEnv) connect() *nats.Conn {
 	conn, _, err := queue.Connect(w.url, "test")
 	require.NoError(w.t, err)
 	w.t.Cleanup(conn.Close)
-	return conn, conn.Close
+	return conn
 }
 
 // open opens the queue, after creating it if timeout is positive.

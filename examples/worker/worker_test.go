@@ -129,15 +129,21 @@ func TestEachEffectOnceThroughManyHandovers(t *testing.T) {
 
 // inProcess runs a worker here, and returns a function that stops it.
 func (w *testEnv) inProcess(name string, grace time.Duration) (stop func()) {
-	conn, closeConn := w.connect()
-	ctx, cancel := context.WithCancel(w.ctx)
+	return w.runWorker(w.open(w.connect(), 0), name, grace)
+}
+
+// runWorker is like inProcess, but takes an open queue. stop closes the queue's connection.
+func (w *testEnv) runWorker(q *queue.Queue, name string, grace time.Duration) (stop func()) {
+	// As in main, the context has no deadline. With one, nats.go would wait until that deadline for
+	// a request that a cluster has dropped.
+	ctx, cancel := context.WithCancel(w.t.Context())
 	one := &worker{
-		name: name, grace: grace, slots: 4, queue: w.open(conn, 0),
+		name: name, grace: grace, slots: 4, queue: q,
 		emit: func(e queue.Event) { w.events.Add(harness.Record{Event: e, Worker: name, At: time.Now()}) },
 	}
 	done := make(chan struct{})
 	go func() { defer close(done); one.run(ctx) }()
-	stop = sync.OnceFunc(func() { cancel(); <-done; closeConn() })
+	stop = sync.OnceFunc(func() { cancel(); <-done; q.Conn.Close() })
 	w.t.Cleanup(stop)
 	return stop
 }

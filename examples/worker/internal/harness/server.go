@@ -7,14 +7,19 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// StartServer starts an embedded NATS server that keeps its files in dir.
-func StartServer(dir string) (*server.Server, error) {
-	s, err := server.NewServer(&server.Options{
+// StartServer starts an embedded NATS server that keeps its files in dir. Each function in
+// configure may change the server's options first.
+func StartServer(dir string, configure ...func(*server.Options)) (*server.Server, error) {
+	options := &server.Options{
 		Host: "127.0.0.1", Port: server.RANDOM_PORT, NoLog: true, NoSigs: true,
 		JetStream: true, StoreDir: dir,
 		// The defaults depend on the size of the machine.
 		JetStreamMaxMemory: 16 << 20, JetStreamMaxStore: 256 << 20,
-	})
+	}
+	for _, change := range configure {
+		change(options)
+	}
+	s, err := server.NewServer(options)
 	if err != nil {
 		return nil, err
 	}

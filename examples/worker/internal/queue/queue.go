@@ -152,13 +152,17 @@ func (q *Queue) Publish(ctx context.Context, jobs ...Job) error {
 }
 
 // Apply stores a job's effect with a create-only write, and reports whether this call created it.
+// A nil error means that an effect is stored. After any error, the job must not be acked.
 func (q *Queue) Apply(ctx context.Context, j Job, e Effect) (first bool, err error) {
 	data, err := json.Marshal(e)
 	if err != nil {
 		return false, err
 	}
 	_, err = q.Effects.Create(ctx, j.Key(), data)
-	if errors.Is(err, jetstream.ErrKeyExists) {
+	// ErrKeyExists is not enough. In a cluster, it also matches a conflict with a write that the
+	// leader has only proposed, and that write is lost if the leader fails.
+	var apiErr *jetstream.APIError
+	if errors.As(err, &apiErr) && apiErr.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequence {
 		return false, nil
 	}
 	return err == nil, err
