@@ -10,6 +10,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit/bubble"
+	"github.com/waitlist-go/waitlist/internal/kit/finite"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
@@ -298,6 +299,38 @@ func TestDeadline_SlowPeerGetsItsFullLoadSoonAfterAStall(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A write waits for up to two commits, so it takes most of the deadline even without a queue.
+func TestDeadline_OverloadOfSlowCommitsEndsWithTheLoad(t *testing.T) {
+	quick.Skip(t)
+	const capacity, roundTrip = 100, 675 * ms // 1.5 commits of 450 ms
+	fixed := pipeline.Options{MaxInFlight: finite.RecommendedLimit(capacity, time.Second, roundTrip), MaxQueueTime: 100 * ms}
+	for commit, opts := range map[time.Duration]pipeline.Options{425 * ms: paced, 450 * ms: fixed} {
+		inCluster(t, oneSecond, opts, threeAlike(profile{speed: capacity, commit: commit}), func(n *node, _ []*replica) {
+			n.offer(capacity/2, 30*time.Second)
+			n.offer(1.5*capacity, 30*time.Second)
+			n.offer(capacity/2, time.Minute)
+			r := n.offer(capacity/2, 20*time.Second)
+			assert.Zero(n, r.rejected+r.failed, "commits of %v", commit)
+		})
+	}
+}
+
+// The limit is the one that docs/overload.md advises for lists that share a store.
+func TestDeadline_OverloadOfALimitedListWithALongerDeadlineSparesAnother(t *testing.T) {
+	quick.Skip(t)
+	const capacity, longer = 100, 5 * time.Second
+	limited := pipeline.Options{Deadline: longer, MaxInFlight: finite.RecommendedLimit(capacity, time.Second, time.Second/capacity)}
+	inCluster(t, oneSecond, paced, threeAlike(profile{speed: capacity}), func(reads *node, replicas []*replica) {
+		scans := newNode(reads.T, waitlist.Options{Timeout: longer}, limited)
+		scans.connect(replicas, 0)
+		var overload sync.WaitGroup
+		overload.Go(func() { assert.Positive(scans, scans.offer(3*capacity, 2*time.Minute).rejected) })
+		r := reads.offer(capacity/10, 2*time.Minute)
+		overload.Wait()
+		assert.Zero(reads, r.rejected+r.failed)
+	})
 }
 
 func TestDeadline_BurstsDoNotFloodAVerySlowPeerAgainAndAgain(t *testing.T) {

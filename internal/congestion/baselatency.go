@@ -48,7 +48,8 @@ const (
 //
 // A queue that other nodes have filled looks like base latency too. If each node believed that,
 // all would raise their limits without end. So in an overload, the base latency is at most the
-// lowest RTT of that overload. That only slows the rise, and conservative mode ends it.
+// lowest RTT of that overload. That only slows the rise. Conservative mode ends it, unless the RTT
+// stays slow but within the deadline: see timeoutMonitor.
 type baseLatency struct {
 	latency  deadlines // the estimate, or 0 if it is unknown
 	sawQueue bool      // some gradient has shown a queue
@@ -82,7 +83,7 @@ func (b *baseLatency) update(s sample) {
 		b.latency, b.sawQueue = 0, true
 	case known && gradient < maxFlatGradient:
 		b.latency = b.smoothed.rtt
-	case b.probeProgress > 1 && b.latency == 0:
+	case b.probeProgress > 1 && !b.isMeasured():
 		b.latency, b.probeProgress = b.smoothed.rtt, 0
 	}
 	b.latency = min(b.latency, b.minRTT)
@@ -94,15 +95,27 @@ func (b *baseLatency) update(s sample) {
 	}
 }
 
+// isMeasured reports whether the estimate comes from an RTT. The cap of conservative mode does not,
+// so a probe may replace the cap. Otherwise the cap could outlast the mode: it keeps the limit too
+// low for a normal load, and the constant load at that limit brings no gradient.
+func (b *baseLatency) isMeasured() bool {
+	return b.latency != 0 && b.latency != maxConservativeBase
+}
+
 // isStale reports whether the RTT has outgrown the estimate. It tolerates any RTT within the normal
 // target, which fails no request. With group commit, for example, the RTT can double without a
 // queue.
+//
+// In an overload, however, it tolerates no RTT above the current target. The limit keeps the load
+// constant there, so no gradient may come, and an estimate that is really a queue would last as
+// long as the overload.
 func (b *baseLatency) isStale(overloaded bool) bool {
 	highest := staleFactor * b.latency
 	if overloaded {
 		highest = overloadStaleFactor * b.latency
 	}
-	return b.smoothed.rtt > max(highest, normalTarget)
+	outgrown := b.smoothed.rtt > max(highest, normalTarget)
+	return outgrown || b.smoothed.rtt > targetFor(b.latency, overloaded)
 }
 
 // trackOverload updates minRTT and probeProgress.

@@ -72,6 +72,9 @@ func TestController_Limit(t *testing.T) {
 	stall := exchange(1, 2000) // leaves a limit of 1
 	slowPeer := inOrder(exchange(100, 800), exchange(400, 800))
 	slowTimeouts := inOrder(wait(2000), exchange(400, 800), timeOut)
+	lastingTimeouts := inOrder(slices.Repeat(steps{slowTimeouts}, 5)...)
+	lastingOverdue := inOrder(slices.Repeat(steps{wait(2000), exchange(400, 1200), timeOut}, 5)...)
+	findBase := inOrder(exchange(10, 800), exchange(10, 800), exchange(400, 800))
 	hang := inOrder(send(4), send(1), wait(1001), send(1))
 	for _, c := range []struct {
 		rule  string
@@ -112,6 +115,8 @@ func TestController_Limit(t *testing.T) {
 		{"has a lower target after a queue timeout", steps{queueTimeout, exchange(200, 600)}, 100 + 5 + 1},
 		{"takes no idle time for a stall", steps{exchange(100, 100), wait(500), queueTimeout, exchange(200, 320), exchange(1, 100)}, 195},
 		{"ignores a high base latency once requests time out", steps{slowPeer, slowTimeouts, slowTimeouts, exchange(400, 800)}, 350 + 9 + 1},
+		{"finds that base latency again if the lower limit has not helped", steps{slowPeer, lastingTimeouts, findBase}, 800 + 14 + 1},
+		{"but not if the responses have been overdue", steps{slowPeer, lastingOverdue, findBase}, 350 + 9 + 1},
 		{"ignores the timeouts of a stall", steps{slowPeer, timeOut, wait(2000), timeOut, exchange(400, 800)}, 800 + 14 + 1},
 		{"ignores timeouts while the peer is fast", steps{exchange(100, 600), timeOut, wait(2000), exchange(100, 600), timeOut, exchange(400, 600)}, 800 + 14 + 1},
 		{"falls if a higher load takes longer", steps{exchange(100, 200), exchange(400, 800)}, 350 + 9 + 1},
@@ -183,6 +188,7 @@ func TestBaseLatency(t *testing.T) {
 		{"it is stale after a large rise", then(slow, phase{9, 40, 0.95, false}), 0},
 		{"it is stale sooner in an overload", then(slow, phase{2, 40, 0.85, true}), 0},
 		{"it outlasts any rise within the normal target", then(slow, phase{3, 40, 0.69, true}), 0.5},
+		{"but not a rise above an overload's target", then(slow, phase{9, 40, 0.2, true}, phase{2, 40, 0.65, true}), 0},
 
 		{"a short overload brings no probe", phases{{1, 10, 0.5, true}}, 0},
 		{"a lasting overload brings a probe", phases{{3, 10, 0.5, true}}, 0.5},
@@ -221,6 +227,7 @@ func TestBaseLatency_InAnOverload(t *testing.T) {
 		{"the lowest RTT drifts up", state{0, 0.4, 0}, 10, 10, 0.6, state{0, 0.42, 0.125}},
 		{"but not while the base latency is known", state{0.3, 0.4, 0}, 10, 10, 0.5, state{0.3, 0.4, 0.125}},
 		{"a probe replaces no base latency", state{0.3, 0.4, 1}, 10, 10, 0.5, state{0.3, 0.4, 1.125}},
+		{"except the cap of conservative mode", state{0.35, 0.45, 1}, 10, 10, 0.5, state{0.45, 0.45, 0}},
 		{"an average that trails a rise is not the lowest RTT", state{0, 9, 0}, 10, 10, 0.9, state{0, 0.9, 0.125}},
 		{"a short queue leaves no negative progress", state{0, 9, 0}, 10, 10, 0.1, state{0, 0.3, 0}},
 		{"a small frame moves the average less", state{0, 9, 0}, 10, 1, 0.1, state{0, 0.38, 0}},
@@ -254,15 +261,15 @@ func TestBaseLatency_InConservativeMode(t *testing.T) {
 }
 
 func TestTimeoutMonitor(t *testing.T) {
-	// In each second, the responses are slow or not, and some requests succeed or time out.
+	// In each second, the responses have an average RTT, and some requests succeed or time out.
 	type second struct {
-		slow                bool
+		rtt                 deadlines
 		succeeded, timedOut uint64
 	}
-	harmful, patient, fast := second{true, 4, 6}, second{true, 6, 4}, second{false, 0, 10}
-	after := func(n int) []second {
-		return append([]second{harmful, harmful, harmful}, slices.Repeat([]second{fast}, n)...)
-	}
+	harmful, patient, fast := second{0.9, 4, 6}, second{0.9, 6, 4}, second{0.1, 0, 10}
+	overdue := second{1.1, 0, 10}
+	times := func(n int, s second) []second { return slices.Repeat([]second{s}, n) }
+	after := func(n int) []second { return slices.Concat(times(3, harmful), times(n, fast)) }
 	for _, c := range []struct {
 		rule    string
 		seconds []second
@@ -274,13 +281,20 @@ func TestTimeoutMonitor(t *testing.T) {
 		{"nor timeouts from before the period", []second{fast, fast, patient, patient, patient}, false},
 		{"the mode lasts", after(19), true},
 		{"but not forever", after(20), false},
+
+		{"the mode has time to drain a queue", times(10, harmful), true},
+		{"it ends if the responses stay slow but in time", times(11, harmful), false},
+		{"and does not resume when they get faster", append(times(11, harmful), fast), false},
+		{"it lasts if the responses are overdue", times(30, overdue), true},
+		{"it returns if they become overdue", slices.Concat(times(11, harmful), times(2, overdue)), true},
+		{"each spell of slow responses counts anew", slices.Concat(times(11, harmful), times(1, fast), times(3, harmful)), true},
 	} {
 		t.Run(c.rule, func(t *testing.T) {
 			w, now, totals := timeoutMonitor{deadline: time.Second}, time.Unix(1, 0), outcomes{}
 			for _, s := range c.seconds {
 				now, totals = now.Add(time.Second), outcomes{totals.succeeded + s.succeeded, totals.timedOut + s.timedOut}
-				if w.tick(now, s.slow) {
-					w.record(now, totals)
+				if w.tick(now, s.rtt > normalTarget) {
+					w.record(now, totals, s.rtt)
 				}
 			}
 			assert.Equal(t, c.want, w.conservative(now))

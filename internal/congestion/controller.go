@@ -158,7 +158,7 @@ func (c *Controller) OnTick(now time.Time) (needsOutcomes bool) {
 
 // OnOutcomes records how many requests of the list have succeeded and timed out so far.
 func (c *Controller) OnOutcomes(now time.Time, succeeded, timedOut uint64) {
-	c.timeouts.record(now, outcomes{succeeded, timedOut})
+	c.timeouts.record(now, outcomes{succeeded, timedOut}, c.base.smoothed.rtt)
 }
 
 // detectPause keeps a pause of this process from counting as latency of the peer. Whichever event

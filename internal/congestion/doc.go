@@ -19,6 +19,8 @@
 //
 //	when the RTT has stayed above 0.7T for 2T, and most requests timed out:  (timeouts.go)
 //	    enter conservative mode for the next 20T      // other nodes may share the queue
+//	when the RTT has stayed above 0.7T for 10T, and is at most T:
+//	    leave conservative mode instead               // it has not helped
 //
 //	when responses arrive, unless this process was paused meanwhile:
 //	    rtt  = the age of the last message that they respond to
@@ -27,11 +29,12 @@
 //	    if the load differs 1.6-fold from that of the last comparison:       (baselatency.go)
 //	        if the RTT has changed with it:  base = 0      // a queue
 //	        if the RTT has not:              base = rtt    // a slow peer
-//	    if base is 0, and an overload has had no comparison for a few T:
+//	    if base is 0 or the cap below, and an overload has had no comparison for a few T:
 //	        base = rtt                       // a probe: the limit rises, and so does the load
 //	    if overloaded:                       base = min(base, the overload's lowest RTT)
-//	    if conservative and load > 2:        base = min(base, 0.35T)
+//	    if conservative and load > 2:        base = min(base, 0.35T)      // the cap
 //	    if rtt > max(0.7T, 1.8 × base):      base = 0      // 1.2 × base if overloaded
+//	    if overloaded and rtt > target:      base = 0      // a queue was mistaken for base
 //
 //	    target   = max(2 × base, 0.7T)       // 0.3T if overloaded           (limit.go)
 //	    n        = load × target / rtt
@@ -66,6 +69,7 @@
 // # Changing it
 //
 // Each rule has a row in this package's tests. To see what a change does to a cluster, run
-// TestDeadline in package pipeline, and TestGoodput and TestNoNodeStarves in package quorumrpc,
-// with WAITLIST_FULL=1. Some rules matter only after minutes of overload, or with many nodes.
+// TestDeadline in package pipeline, and TestGoodput, TestNoNodeStarves and TestDo_Overload in
+// package quorumrpc, with WAITLIST_FULL=1. Some rules matter only after minutes of overload, or
+// with many nodes.
 package congestion

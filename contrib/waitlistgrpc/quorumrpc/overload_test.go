@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"regexp"
 	"strings"
 	"sync"
@@ -28,7 +29,8 @@ import (
 // load is a flow of calls that arrive at their own pace, whatever becomes of them.
 type load struct {
 	*cluster
-	call func(turn int) error
+	call     func(turn int) error
+	arrivals *rand.Rand // if set, the calls arrive at random, and not at even intervals
 
 	succeeded, rejected, failed atomic.Int64
 }
@@ -57,7 +59,11 @@ func (l *load) offer(perSecond float64, d time.Duration) replies {
 				l.failed.Add(1)
 			}
 		}()
-		time.Sleep(time.Duration(float64(time.Second) / perSecond))
+		interval := float64(time.Second) / perSecond
+		if l.arrivals != nil {
+			interval *= l.arrivals.ExpFloat64()
+		}
+		time.Sleep(time.Duration(interval))
 	}
 	return replies{l.succeeded.Swap(0), l.rejected.Swap(0), l.failed.Swap(0)}
 }
@@ -282,6 +288,82 @@ func TestMethodsShareASaturatedStoreEqually(t *testing.T) {
 			c.Logf("%v writes and %v reads a second", writes, reads)
 			assert.InDelta(c, 0.5, reads/(reads+writes), 0.1)
 			assert.Greater(c, reads+writes, 0.95*capacity)
+		})
+	}
+}
+
+// Reads take 10% of the store's capacity. Scans, which have a longer timeout, overload the store.
+func TestDo_OverloadOfAMethodWithALongerTimeoutSparesAnother(t *testing.T) {
+	const capacity, readRate = 100, 10
+	for name, s := range map[string]struct {
+		scanTimeout time.Duration
+		maxInFlight int
+		minutes     int
+		atLeast     float64 // the share of the reads that succeed
+	}{
+		// If the scans mistake their queue for the base latency, the reads fail after some minutes.
+		"twice the timeout":       {2 * timeout, 0, 10, 0.8},
+		"5 times, with the limit": {5 * timeout, finite.RecommendedLimit(capacity, timeout, time.Second/capacity), 2, 0.99},
+	} {
+		scene(t, name, false, func(c *cluster) {
+			c.limitDisks(capacity, everyCall)
+			nodes := c.start(abc...)
+			c.config.List.Timeout, c.config.MaxInFlight = s.scanTimeout, s.maxInFlight
+			var scanMethods []*method
+			for _, n := range nodes {
+				scanMethods = append(scanMethods, c.handle(n, "scan"))
+			}
+			reads, scans := c.load("row", nodes[0].read), c.load("row", scanMethods[0])
+			reads.arrivals, scans.arrivals = rand.New(rand.NewPCG(1, 0)), rand.New(rand.NewPCG(2, 0))
+			var succeeded, ended int64
+			together(func() { scans.offer(3*capacity, time.Duration(s.minutes)*time.Minute) }, func() {
+				for minute := range s.minutes {
+					got := reads.offer(readRate, time.Minute)
+					assert.Positive(c, got.succeeded, "minute %d", minute)
+					succeeded += got.succeeded
+					ended += got.succeeded + got.rejected + got.failed
+				}
+			})
+			share := float64(succeeded) / float64(ended)
+			c.Logf("%.1f%% of the reads succeed", 100*share)
+			assert.GreaterOrEqual(c, share, s.atLeast)
+		})
+	}
+}
+
+// A call waits for up to two commits, so it takes most of the timeout even without a queue.
+func TestDo_OverloadOfSlowCommitsEndsWithItsCause(t *testing.T) {
+	const capacity, rate, ms = 100, 50, time.Millisecond
+	stall := func(l *load) {
+		for _, h := range l.hosts {
+			h.disk.Freeze(2 * time.Second)
+		}
+		l.offer(rate, 2*time.Second)
+	}
+	burst := func(l *load) { l.offer(3*capacity, 3*time.Second) }
+	overload := func(l *load) { l.offer(1.5*capacity, 30*time.Second) }
+	fixedLimit := finite.RecommendedLimit(capacity, timeout, 675*ms) // L is 1.5 commits of 450 ms
+	for name, s := range map[string]struct {
+		commit      time.Duration
+		fault       func(*load)
+		maxInFlight int
+	}{
+		"a stall":       {425 * ms, stall, 0},
+		"a burst":       {400 * ms, burst, 0},
+		"an overload":   {425 * ms, overload, 0},
+		"a fixed limit": {450 * ms, overload, fixedLimit},
+	} {
+		scene(t, name, false, func(c *cluster) {
+			c.config.MaxInFlight = s.maxInFlight
+			c.limitDisks(capacity, everyCall)
+			for _, h := range c.hosts {
+				h.disk.SetCommitTime(s.commit)
+			}
+			l := c.load("row", c.start(abc...)[0].write)
+			l.offer(rate, 30*time.Second)
+			s.fault(l)
+			l.offer(rate, time.Minute)
+			l.checkAllSucceed(rate, 20*time.Second)
 		})
 	}
 }
