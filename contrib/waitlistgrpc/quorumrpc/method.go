@@ -27,7 +27,7 @@ type MethodConfig struct {
 	//   - Timeout ends a call whose context has no deadline, and zero means a second. It is also
 	//     the time within which the node tries to keep its calls during an overload. Set it to the
 	//     shortest deadline that calls usually have. If several calls in turn share that deadline,
-	//     give each method its share. See "Overload" in the package documentation.
+	//     give each method an equal share. See "Overload" in the package documentation.
 	//   - Capacity limits the calls in flight. Without it, a node whose peers are away holds every
 	//     call in memory until that call times out. Set it above the peak rate × the longest
 	//     deadline, or the calls that wait for lost replicas crowd out the others. Small and large
@@ -70,7 +70,8 @@ type MethodConfig struct {
 	// Choose it by the formula in
 	// https://github.com/waitlist-go/waitlist/blob/main/docs/overload.md, and add room for handlers
 	// that hang. Keep it below what a replica serves for this node within the calls' deadline, or
-	// an overload fails them all.
+	// an overload fails them all. If methods share a store and differ in their timeouts, see
+	// "Exceptions" on that page.
 	MaxInFlight int
 }
 
@@ -97,8 +98,9 @@ func (c MethodConfig) check(serves, hasHandler bool) error {
 // Method calls one handler on the replicas. Its methods are safe for concurrent use.
 //
 // Each Method has its own list, connections and limits, so an overload or a hang of one Method
-// rejects no call of another. That costs a connection to each peer, so a node suits a few methods,
-// and not one for each shard.
+// rejects no call of another, unless the two share a store: see [MethodConfig].MaxInFlight. Each
+// Method costs a connection to each peer, so a node suits a few methods, and not one for each
+// shard.
 type Method[Req, Resp proto.Message] struct {
 	sender *sender
 	lastID atomic.Uint64
@@ -133,7 +135,8 @@ type Method[Req, Resp proto.Message] struct {
 //
 // A timeout in gRPC's service config applies to the whole stream, and the server's MaxConnectionAge
 // ends the stream too, whatever its grace period. A handler that takes longer than either never
-// finishes, so leave both unset, or far above the time of the slowest handler.
+// finishes, so leave both unset, or far above the time of the slowest handler. Also leave the
+// service config's limits on message sizes unset, because they apply to a whole batch.
 //
 // An error or a panic nacks the request. The nack carries the error's gRPC status, with up to 1 KiB
 // of its message, and with its details if the whole fits in 8 KiB. If the request is at fault,
