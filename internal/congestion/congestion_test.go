@@ -189,6 +189,7 @@ func TestBaseLatency(t *testing.T) {
 		{"it is stale sooner in an overload", then(slow, phase{2, 40, 0.85, true}), 0},
 		{"it outlasts any rise within the normal target", then(slow, phase{3, 40, 0.69, true}), 0.5},
 		{"but not a rise above an overload's target", then(slow, phase{9, 40, 0.2, true}, phase{2, 40, 0.65, true}), 0},
+		{"a small base latency outlasts that rise outside an overload", phases{{9, 10, 0.2, false}, {9, 40, 0.2, false}, {9, 40, 0.65, false}}, 0.2},
 
 		{"a short overload brings no probe", phases{{1, 10, 0.5, true}}, 0},
 		{"a lasting overload brings a probe", phases{{3, 10, 0.5, true}}, 0.5},

@@ -20,7 +20,7 @@ const (
 type timeoutMonitor struct {
 	deadline    time.Duration
 	periodStart time.Time // zero unless the responses are slow
-	slowSince   time.Time // the start of the first of the periods in a row
+	slowSince   time.Time // when the responses last became slow; a new period does not reset it
 	atStart     outcomes
 	lastHarm    time.Time // the end of the latest period that began or renewed the mode, or zero
 }

@@ -342,7 +342,10 @@ func TestDo_OverloadOfSlowCommitsEndsWithItsCause(t *testing.T) {
 	}
 	burst := func(l *load) { l.offer(3*capacity, 3*time.Second) }
 	overload := func(l *load) { l.offer(1.5*capacity, 30*time.Second) }
-	fixedLimit := finite.RecommendedLimit(capacity, timeout, 675*ms) // L is 1.5 commits of 450 ms
+	// A call's work and two of these commits just fit within the timeout. With shorter commits, a
+	// measured limit often recovers too, so the scene could pass without the fixed limit.
+	const longCommit = 494 * ms
+	fixedLimit := finite.RecommendedLimit(capacity, timeout, longCommit*3/2) // L is 1.5 commits
 	for name, s := range map[string]struct {
 		commit      time.Duration
 		fault       func(*load)
@@ -351,7 +354,7 @@ func TestDo_OverloadOfSlowCommitsEndsWithItsCause(t *testing.T) {
 		"a stall":       {425 * ms, stall, 0},
 		"a burst":       {400 * ms, burst, 0},
 		"an overload":   {425 * ms, overload, 0},
-		"a fixed limit": {450 * ms, overload, fixedLimit},
+		"a fixed limit": {longCommit, overload, fixedLimit},
 	} {
 		scene(t, name, false, func(c *cluster) {
 			c.config.MaxInFlight = s.maxInFlight
