@@ -83,9 +83,14 @@ var (
 	// elections, rebuild the follower under a new id instead: see [waitlist.WatermarkList.Ack].
 	ErrMissingEntries = errors.New("the follower is missing entries")
 
-	// ErrDiverged means that a follower may have entries that the leader lacks. Cut those off, or
-	// rebuild the follower, before you call [RunLog] again. Otherwise RunLog would count them as
-	// the leader's own, once the leader's log has grown as long.
+	// ErrDiverged means that a follower may have entries that the leader lacks. Those entries may
+	// have committed if the leader's log is the stale one, as after a restore from a backup. So
+	// unless the leader was elected, follow "Repair a follower", whose steps 2 and 3 keep them:
+	// https://github.com/waitlist-go/waitlist/blob/main/docs/logs.md#repair-a-follower.
+	//
+	// Under an elected leader, cut those entries off, or rebuild the follower. With any leader, do
+	// not call [RunLog] again while the follower has entries that the leader lacks. RunLog would
+	// count them as the leader's own, once the leader's log has grown as long.
 	ErrDiverged = errors.New("the follower's log has diverged")
 )
 
