@@ -87,10 +87,12 @@ var (
 	// have committed if the leader's log is the stale one, as after a restore from a backup. So
 	// unless the leader was elected, follow "Repair a follower", whose steps 2 and 3 keep them:
 	// https://github.com/waitlist-go/waitlist/blob/main/docs/logs.md#repair-a-follower.
+	// Those steps rely on the stamps of the recipe primary. Without stamps, the steps can leave the
+	// logs different without any error.
 	//
-	// Under an elected leader, cut those entries off, or rebuild the follower. With any leader, do
-	// not call [RunLog] again while the follower has entries that the leader lacks. RunLog would
-	// count them as the leader's own, once the leader's log has grown as long.
+	// Under an elected leader, cut those entries off, or rebuild the follower. Unless you check
+	// stamps, no leader may call [RunLog] again while the follower has entries that the leader
+	// lacks. RunLog would count them as the leader's own, once the leader's log has grown as long.
 	ErrDiverged = errors.New("the follower's log has diverged")
 )
 
