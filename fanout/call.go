@@ -52,9 +52,9 @@ type Options[P comparable, T any] struct {
 	// A peer that fails is replaced immediately. If a peer is late, the call sends a hedge, which
 	// is an extra RPC to another peer. The number of hedges is limited. Once the calls alone leave
 	// the replicas some spare capacity, the hedges of busy groups therefore do not keep them
-	// overloaded. However, a group that calls each peer only every few seconds may hedge nearly
-	// every call. Many such groups, as in many client processes, can keep the replicas overloaded,
-	// so they need a Hedge of [waitlist.Forever] instead of Adaptive.
+	// overloaded. However, a group that calls each peer about once a second or less can hedge more,
+	// up to nearly every call. Many such groups, as in many client processes, can keep the replicas
+	// overloaded, so they need a Hedge of [waitlist.Forever] instead of Adaptive.
 	//
 	// A group learns a single hedge delay for all its calls, so give each kind of read its own
 	// group.
