@@ -251,12 +251,27 @@ func (q Quorum) MarshalJSON() ([]byte, error) {
 
 // MarshalJSON encodes the fields by name. Peer is encoded as a string, and Down as null or as the
 // error's text.
-func (p PeerStatus) MarshalJSON() ([]byte, error) {
+func (p PeerStatus) MarshalJSON() ([]byte, error) { return encodeJSON(p.text()) }
+
+// MarshalJSON encodes the fields of [PeerStatus.MarshalJSON], and then Failures and LastError.
+// LastError is encoded as null or as the error's text.
+func (p PeerHealth) MarshalJSON() ([]byte, error) {
 	return encodeJSON(struct {
-		Peer              string
-		Down              *string
-		Requests, Answers uint64
-	}{peerText(p.Peer), safetext.OfError(p.Down), p.Requests, p.Answers})
+		peerStatusText
+		Failures  uint64
+		LastError *string
+	}{p.PeerStatus.text(), p.Failures, safetext.OfError(p.LastError)})
+}
+
+// peerStatusText is a PeerStatus as JSON shows it.
+type peerStatusText struct {
+	Peer              string
+	Down              *string
+	Requests, Answers uint64
+}
+
+func (p PeerStatus) text() peerStatusText {
+	return peerStatusText{peerText(p.Peer), safetext.OfError(p.Down), p.Requests, p.Answers}
 }
 
 // encodeJSON is json.Marshal, but leaves HTML escaping to the encoder that called MarshalJSON.

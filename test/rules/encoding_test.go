@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"math"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -391,6 +392,33 @@ func TestPeerStatus_JSONShowsWhyAPeerIsDown(t *testing.T) {
 	require.NoError(t, err)
 	require.JSONEq(t, `[{"Peer":"1","Down":"test reason","Requests":3,"Answers":2},
 		{"Peer":"2","Down":null,"Requests":0,"Answers":0}]`, string(got))
+}
+
+func TestPeerHealth_JSONShowsFailures(t *testing.T) {
+	l := New[int](Options{TrackPeers: true, Timeout: time.Hour})
+	defer l.Close()
+	require.NoError(t, l.Add(1, All(1, 2), func(Outcome[int]) {}))
+	l.Nack(1, 1, errors.New("disk full"))
+	l.PeerDown(2, kit.ErrTest)
+
+	const want = `[{"Peer":"1","Down":null,"Requests":1,"Answers":1,"Failures":1,"LastError":"disk full"},` +
+		`{"Peer":"2","Down":"test reason","Requests":1,"Answers":0,"Failures":0,"LastError":null}]`
+	assert.Equal(t, want, marshaled(t, l.PeerHealth()))
+	inJSON, _ := logged(t, l.PeerHealth())
+	assert.Contains(t, inJSON, want)
+}
+
+func TestMarshalJSON_HasEveryFieldOfPeerStatusAndPeerHealth(t *testing.T) {
+	for _, value := range []json.Marshaler{PeerStatus{}, PeerHealth{}} {
+		encoded := unmarshaled[map[string]json.RawMessage](t, marshaled(t, value))
+		for _, field := range reflect.VisibleFields(reflect.TypeOf(value)) {
+			// An embedded struct has no key of its own. VisibleFields also lists its fields.
+			if field.Anonymous && field.Type.Kind() == reflect.Struct {
+				continue
+			}
+			assert.Contains(t, encoded, field.Name, "the JSON of %T lacks a field", value)
+		}
+	}
 }
 
 // This test only shows that keys and notes are formatted by package safetext, whose own tests cover
