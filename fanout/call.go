@@ -52,9 +52,21 @@ type Options[P comparable, T any] struct {
 	// A peer that fails is replaced immediately. If a peer is late, the call sends a hedge, which
 	// is an extra RPC to another peer. The number of hedges is limited. Once the calls alone leave
 	// the replicas some spare capacity, the hedges of busy groups therefore do not keep them
-	// overloaded. However, a group that calls each peer about once a second or less can hedge more,
-	// up to nearly every call. Many such groups, as in many client processes, can keep the replicas
-	// overloaded, so they need a Hedge of [waitlist.Forever] instead of Adaptive.
+	// overloaded.
+	//
+	// A quiet group calls each peer about once a second or less, and can hedge nearly every call.
+	// Many quiet groups, as in many client processes, can therefore keep the replicas overloaded.
+	// If you have many, use the first case that applies:
+	//
+	//   - If the replicas could serve the load even if every call went to all its peers, keep
+	//     Adaptive.
+	//   - If the replicas can skip canceled RPCs, and do not run near their capacity, keep Adaptive
+	//     with CancelUnused. Have each replica skip an RPC whose context ended while it was queued.
+	//     On HTTP/1.1, a handler must read the request's body to its end before it queues, because
+	//     net/http does not end the request's context until then.
+	//   - If the replicas cannot skip canceled RPCs, or run near their capacity, replace Adaptive
+	//     with a Hedge of [waitlist.Forever]. A hung peer then fails the calls that start with it,
+	//     until you call [Group.PeerDown].
 	//
 	// A group learns a single hedge delay for all its calls, so give each kind of read its own
 	// group.
@@ -89,6 +101,10 @@ type Options[P comparable, T any] struct {
 	//
 	// If Hedge is also set, Hedge is used as the delay until the group has learned a delay. With
 	// Adaptive, Hedge must not be Forever.
+	//
+	// If many groups start together under the full load, they can lose most calls of their first
+	// minute, even on replicas that skip canceled RPCs. To lose fewer, keep Adaptive and also set
+	// Hedge to twice the usual latency.
 	//
 	// Adaptive measures time on the group's Clock, and uses no randomness or background work. The
 	// group forgets what it has learned about peers that calls no longer name.

@@ -82,7 +82,7 @@ func (c *cluster) serveLocked(r int) {
 func (c *cluster) rpc(ctx context.Context, call, r int, s *sample) error {
 	rng := rand.New(rand.NewPCG(c.seed<<32+uint64(call), uint64(r+1)*0x9e3779b97f4a7c15))
 	h := c.fault(r, c.now())
-	j := job{ctx, s.weight * math.Exp(rng.NormFloat64()*c.spread), roundTrip + h.far, rng.IntN(2) == 0, make(chan struct{})}
+	j := job{ctx, s.weight * math.Exp(rng.NormFloat64()*c.spread), roundTrip + h.far, rng.IntN(2) == 0 || c.skipsCanceled, make(chan struct{})}
 	if rng.IntN(50) == 0 {
 		j.work *= 10
 	}

@@ -87,6 +87,7 @@ type scene struct {
 	sharded                 bool // the replica sets do not overlap
 	ordered                 bool // callers prefer the lowest replicas, instead of shuffling
 	deaf                    bool // cancellation saves no queued work, instead of half
+	skipsCanceled           bool // cancellation saves all queued work, instead of half
 	workers, groups         int
 	tick                    time.Duration
 	rate                    float64 // calls in a tick
@@ -163,6 +164,9 @@ var scenes = []scene{
 		fault: during(1000, 1050, health{pause: 1200}, 0, 1, 2), want: bounds{p99: 150, p999: 200, rpcs: 2.3}},
 	{name: "herding", need: 1, groups: 32, workers: 1, rate: 1.8, deaf: true, from: 20_000, to: 26_000, oracleHedge: timeout,
 		fault: during(1000, 1050, health{pause: 1200}), want: bounds{p99: 150, p999: 200, rpcs: 1.2}},
+	// The replicas stall for 5 s, and the measurement starts a minute after the stall began.
+	{name: "many-quiet-groups", tick: 50 * time.Millisecond, need: 1, groups: 60, workers: 1, rate: 1.8, spread: 0.1, deadline: 20,
+		skipsCanceled: true, from: 2400, to: 4800, fault: during(1200, 1250, health{pause: 100}), want: bounds{failures: 0.03}},
 	{name: "cache-hits", cached: 0.6, workers: 1, rate: 2.1, deaf: true, from: 20_000, to: 22_000, oracleHedge: timeout,
 		fault: during(1000, 1050, health{pause: 1200}), want: bounds{p99: 150, p999: 200, rpcs: 2.3}},
 	{name: "fast-rejections", need: 1, to: 4000, fault: sick(health{fail: 1, shed: true}, 0), want: bounds{p99: 12, firstShare: 0.38}},
