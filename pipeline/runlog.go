@@ -84,15 +84,21 @@ var (
 	ErrMissingEntries = errors.New("the follower is missing entries")
 
 	// ErrDiverged means that a follower may have entries that the leader lacks. Those entries may
-	// have committed if the leader's log is the stale one, as after a restore from a backup. So
-	// unless the leader was elected, follow "Repair a follower", whose steps 2 and 3 keep them:
-	// https://github.com/waitlist-go/waitlist/blob/main/docs/logs.md#repair-a-follower.
-	// Those steps rely on the stamps of the recipe primary. Without stamps, the steps can leave the
-	// logs different without any error.
+	// have committed if the leader's log is the stale one, as after a restore from a backup. Use
+	// the first case that applies:
 	//
-	// Under an elected leader, cut those entries off, or rebuild the follower. Unless you check
-	// stamps, no leader may call [RunLog] again while the follower has entries that the leader
-	// lacks. RunLog would count them as the leader's own, once the leader's log has grown as long.
+	//   - If the leader was elected, cut those entries off, or rebuild the follower.
+	//   - If you check stamps, as the recipe primary does, follow "Repair a follower", whose steps
+	//     2 and 3 keep those entries:
+	//     https://github.com/waitlist-go/waitlist/blob/main/docs/logs.md#repair-a-follower.
+	//   - If you have neither elections nor stamps, take only the last resort of "Fail over":
+	//     https://github.com/waitlist-go/waitlist/blob/main/docs/logs.md#fail-over. It stops all
+	//     nodes, saves their logs, and gives every node a copy of one log. A write that the chosen
+	//     log lacks then remains only in the saved logs.
+	//
+	// Unless you check stamps, no leader may call [RunLog] again while the follower has entries
+	// that the leader lacks. RunLog would count them as the leader's own, once the leader's log has
+	// grown as long.
 	ErrDiverged = errors.New("the follower's log has diverged")
 )
 
