@@ -58,12 +58,12 @@ type Options[P comparable, T any] struct {
 	// Many quiet groups, as in many client processes, can therefore keep the replicas overloaded.
 	// If you have many, use the first case that applies:
 	//
-	//   - If the replicas could serve the load even if every call went to all its peers, keep
-	//     Adaptive.
+	//   - If the replicas could serve the peak load even if every call went to all its peers,
+	//     keep Adaptive.
 	//   - If the replicas can skip canceled RPCs, and do not run near their capacity, keep Adaptive
 	//     with CancelUnused. Have each replica skip an RPC whose context ended while it was queued.
-	//     On HTTP/1.1, a handler must read the request's body to its end before it queues, because
-	//     net/http does not end the request's context until then.
+	//     On HTTP/1.1, a handler must read the request's body to its end before waiting for its
+	//     turn, because net/http does not end the request's context until the body has been read.
 	//   - If the replicas cannot skip canceled RPCs, or run near their capacity, replace Adaptive
 	//     with a Hedge of [waitlist.Forever]. A hung peer then fails the calls that start with it,
 	//     until you call [Group.PeerDown].
@@ -103,8 +103,8 @@ type Options[P comparable, T any] struct {
 	// Adaptive, Hedge must not be Forever.
 	//
 	// If many groups start together under the full load, they can lose most calls of their first
-	// minute, even on replicas that skip canceled RPCs. To lose fewer, keep Adaptive and also set
-	// Hedge to twice the usual latency.
+	// minute, even on replicas that skip canceled RPCs. If your replicas skip those RPCs and you
+	// keep Adaptive, also set Hedge to twice the usual latency, so that fewer calls are lost.
 	//
 	// Adaptive measures time on the group's Clock, and uses no randomness or background work. The
 	// group forgets what it has learned about peers that calls no longer name.

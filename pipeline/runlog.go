@@ -91,8 +91,9 @@ var (
 	//   - If you check stamps, as the recipe primary does, follow "Repair a follower", whose steps
 	//     2 and 3 keep those entries:
 	//     https://github.com/waitlist-go/waitlist/blob/main/docs/logs.md#repair-a-follower.
-	//   - If you have neither elections nor stamps, take only the last resort of "Fail over":
-	//     https://github.com/waitlist-go/waitlist/blob/main/docs/logs.md#fail-over. It stops all
+	//   - If you have neither elections nor stamps, skip the numbered steps of "Fail over", and
+	//     take its last resort:
+	//     https://github.com/waitlist-go/waitlist/blob/main/docs/logs.md#fail-over. That stops all
 	//     nodes, saves their logs, and gives every node a copy of one log. A write that the chosen
 	//     log lacks then remains only in the saved logs.
 	//
