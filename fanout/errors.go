@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/guard"
 	"github.com/waitlist-go/waitlist/internal/mask"
 	"github.com/waitlist-go/waitlist/internal/safetext"
 )
@@ -92,6 +93,8 @@ func (p peerError) String() string {
 // Error describes the cause, and what happened to the peers that did not succeed. The peers that
 // returned the cause are listed first. The text is shorter than 4 KiB. If there are many peers, the
 // text names some of them and counts the rest.
+//
+// If ctx ended the call with a cause other than ctx.Err(), the text has ctx.Err() before the cause.
 func (e *Error) Error() string {
 	var decisive, failed, silent []peerError
 	cause := safetext.Of(e.Cause)
@@ -113,7 +116,9 @@ func (e *Error) Error() string {
 		prefix += fmt.Sprintf("item %d: ", e.Item)
 	}
 	var summary, parts []string
-	if e.kind == waitlist.ErrUnreachable {
+	// A kind other than ErrUnreachable is the error of ctx. The cause of ctx may be the failure of
+	// another call, as in an errgroup, and on its own would be mistaken for this call's failure.
+	if e.kind == waitlist.ErrUnreachable || e.kind != nil && !guard.Is(e.kind, e.Cause) {
 		summary = append(summary, bare(e.kind))
 	}
 	switch text := safetext.Cut(bare(e.Cause), safetext.MaxText); len(decisive) {

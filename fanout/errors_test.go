@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -62,6 +63,54 @@ func TestError_TextHasTheDecidingErrorOnceAndFirst(t *testing.T) {
 			"fanout: a: out of order; b: out of order; no response from c")
 		assert.Regexp(t, "b: .*c: .*a: refused", c.call("abc", options{Need: 1}).fail("a", errors.New("refused")).fail("bc", errOutage).err)
 	})
+}
+
+func TestError_TextHasTheContextsErrorBeforeItsCause(t *testing.T) {
+	other := fanout.New[string](untimed)
+	defer other.List().Close()
+	other.PeerDown("y", errDown)
+	_, rejection := fanout.Call(t.Context(), other, split("y"), succeed, options{})
+
+	for name, test := range map[string]struct {
+		byDeadline bool
+		cause      error
+		want       string
+	}{
+		"canceled":                 {want: "context canceled"},
+		"canceled with ErrTimeout": {cause: waitlist.ErrTimeout, want: "context canceled: timed out"},
+		"canceled by another call": {cause: rejection,
+			want: "context canceled: nothing sent: quorum is unreachable: link down (from y)"},
+		"canceled with a cause that wraps Canceled": {cause: fmt.Errorf("lookup: %w", context.Canceled),
+			want: "context canceled: lookup: context canceled"},
+		"deadline":              {byDeadline: true, want: "context deadline exceeded"},
+		"deadline with a cause": {byDeadline: true, cause: errDown, want: "context deadline exceeded: link down"},
+	} {
+		scenario(t, name, func(t *testing.T, c *cluster) {
+			parent, cancel := context.WithCancelCause(t.Context())
+			defer cancel(nil)
+			ctx, stop := context.WithTimeoutCause(parent, time.Second, test.cause)
+			defer stop()
+			abc := func(int) ([]string, int, error) { return split("abc"), 0, nil }
+
+			call := c.callIn(ctx, "abc", options{})
+			batch := c.batchIn(ctx, 1, abc)
+			gather := c.gatherIn(ctx, 1, abc, gatherOptions{})
+			if !test.byDeadline {
+				cancel(test.cause)
+			}
+			<-ctx.Done()
+			synctest.Wait()
+			sent := test.want + "; no response from a, b, c"
+			assert.EqualError(t, call.err, "fanout: "+sent)
+			assert.EqualError(t, batch.err, "fanout: "+sent)
+			assert.EqualError(t, gather.err, "fanout: item 0: "+sent)
+
+			const unsent = "fanout: nothing sent: "
+			assert.EqualError(t, c.callIn(ctx, "abc", options{}).err, unsent+test.want)
+			assert.EqualError(t, c.batchIn(ctx, 1, abc).err, unsent+test.want)
+			assert.EqualError(t, c.gatherIn(ctx, 1, abc, gatherOptions{}).err, unsent+"item 0: "+test.want)
+		})
+	}
 }
 
 func TestError_Class(t *testing.T) {
