@@ -58,10 +58,12 @@ type Options[P comparable, T any] struct {
 	// Many quiet groups, as in many client processes, can therefore keep the replicas overloaded.
 	// If you have many, use the first case that applies:
 	//
-	//   - If the replicas could serve the peak load even if every call went to all its peers,
-	//     keep Adaptive.
+	//   - If the replicas could serve the peak load with room to spare, even if every call and
+	//     every retry that it may make went to all its peers, keep Adaptive.
 	//   - If the replicas can skip canceled RPCs, and do not run near their capacity, keep Adaptive
-	//     with CancelUnused. Have each replica skip an RPC whose context ended while it was queued.
+	//     with CancelUnused. Set Hedge to twice the 99th percentile of the latency, but at most a
+	//     third of the time that a caller waits. A new group then waits that long before it hedges
+	//     past a hung peer. Have each replica skip an RPC whose context ended while it was queued.
 	//     On HTTP/1.1, a handler must read the request's body to its end before waiting for its
 	//     turn, because net/http does not end the request's context until the body has been read.
 	//   - If the replicas cannot skip canceled RPCs, or run near their capacity, replace Adaptive
@@ -102,9 +104,11 @@ type Options[P comparable, T any] struct {
 	// If Hedge is also set, Hedge is used as the delay until the group has learned a delay. With
 	// Adaptive, Hedge must not be Forever.
 	//
-	// If many groups start together under the full load, they can lose most calls of their first
-	// minute, even on replicas that skip canceled RPCs. If your replicas skip those RPCs and you
-	// keep Adaptive, also set Hedge to twice the usual latency, so that fewer calls are lost.
+	// The second case for quiet groups needs Hedge because a call that times out teaches its group
+	// no delay. Without Hedge, a new group hedges so early that it sends a slow read to all its
+	// peers. Many new groups, as in clients that restart often, can therefore overload even
+	// replicas that skip canceled RPCs. Their calls then time out, so the groups never learn a
+	// delay, and the overload continues. Busy groups do not need Hedge.
 	//
 	// Adaptive measures time on the group's Clock, and uses no randomness or background work. The
 	// group forgets what it has learned about peers that calls no longer name.

@@ -157,6 +157,7 @@ func (c *cluster) call(g *fanout.Group[int], n int, zones [][]int) {
 		opts.Hedge = c.span(c.oracleHedge)
 	case "adaptive":
 		opts.Adaptive = true
+		opts.Hedge = c.span(c.firstHedge)
 	}
 	if c.zone > 1 {
 		var parts []waitlist.Quorum

@@ -101,6 +101,7 @@ type scene struct {
 	fault                   fault
 	healed                  float64 // when replica 0 recovers
 	tunedHedge, oracleHedge float64 // the 95th percentile of a healthy call, and the best fixed delay
+	firstHedge              float64 // Adaptive's Hedge, used until a group has learned a delay
 	want                    bounds
 }
 
@@ -167,6 +168,10 @@ var scenes = []scene{
 	// The replicas stall for 5 s, and the measurement starts a minute after the stall began.
 	{name: "many-quiet-groups", tick: 50 * time.Millisecond, need: 1, groups: 60, workers: 1, rate: 1.8, spread: 0.1, deadline: 20,
 		skipsCanceled: true, from: 2400, to: 4800, fault: during(1200, 1250, health{pause: 100}), want: bounds{failures: 0.03}},
+	// All groups start together, and the measurement starts a minute later. Twice the 99th
+	// percentile of the latency is above a third of the deadline, so the Hedge is that third.
+	{name: "quiet-cold-start", tick: 500 * time.Millisecond, need: 1, groups: 2000, workers: 8, rate: 12, spread: 0.1, deadline: 10,
+		skipsCanceled: true, from: 120, to: 360, firstHedge: 3.3},
 	{name: "cache-hits", cached: 0.6, workers: 1, rate: 2.1, deaf: true, from: 20_000, to: 22_000, oracleHedge: timeout,
 		fault: during(1000, 1050, health{pause: 1200}), want: bounds{p99: 150, p999: 200, rpcs: 2.3}},
 	{name: "fast-rejections", need: 1, to: 4000, fault: sick(health{fail: 1, shed: true}, 0), want: bounds{p99: 12, firstShare: 0.38}},
