@@ -84,22 +84,25 @@ var (
 	ErrMissingEntries = errors.New("the follower is missing entries")
 
 	// ErrDiverged means that a follower may have entries that the leader lacks. Those entries may
-	// have committed if the leader's log is the stale one, as after a restore from a backup. Use
-	// the first case that applies:
+	// have committed if the leader's log is the stale one, as after a restore from a backup.
 	//
-	//   - If the leader was elected, cut those entries off, or rebuild the follower.
+	// Always save a log, including any snapshot, before you cut or empty it. Use the first case
+	// that applies:
+	//
+	//   - If the leader was elected by Raft's rules, and still leads, cut those entries off, or
+	//     rebuild the follower. A leader that was chosen by a lease, or for having the longest
+	//     log, does not qualify.
 	//   - If you check stamps, as the recipe primary does, follow "Repair a follower", whose steps
 	//     2 and 3 keep those entries:
 	//     https://github.com/waitlist-go/waitlist/blob/main/docs/logs.md#repair-a-follower.
-	//   - If you have neither elections nor stamps, skip the numbered steps of "Fail over", and
-	//     take its last resort:
+	//   - Otherwise, skip the numbered steps of "Fail over", and take its last resort:
 	//     https://github.com/waitlist-go/waitlist/blob/main/docs/logs.md#fail-over. That stops all
 	//     nodes, saves their logs, and gives every node a copy of one log. A write that the chosen
 	//     log lacks then remains only in the saved logs.
 	//
-	// Unless you check stamps, no leader may call [RunLog] again while the follower has entries
-	// that the leader lacks. RunLog would count them as the leader's own, once the leader's log has
-	// grown as long.
+	// Unless you check stamps, no leader may call [RunLog] while the follower has entries that the
+	// leader lacks. RunLog would count them as the leader's own, once the leader's log has grown as
+	// long.
 	ErrDiverged = errors.New("the follower's log has diverged")
 )
 
