@@ -397,12 +397,15 @@ func TestPeerStatus_JSONShowsWhyAPeerIsDown(t *testing.T) {
 func TestPeerHealth_JSONShowsFailures(t *testing.T) {
 	l := New[int](Options{TrackPeers: true, Timeout: time.Hour})
 	defer l.Close()
-	require.NoError(t, l.Add(1, All(1, 2), func(Outcome[int]) {}))
+	for key := range 3 {
+		require.NoError(t, l.Add(key, All(1, 2), func(Outcome[int]) {}))
+	}
+	l.Ack(0, 1)
 	l.Nack(1, 1, errors.New("disk full"))
 	l.PeerDown(2, kit.ErrTest)
 
-	const want = `[{"Peer":"1","Down":null,"Requests":1,"Answers":1,"Failures":1,"LastError":"disk full"},` +
-		`{"Peer":"2","Down":"test reason","Requests":1,"Answers":0,"Failures":0,"LastError":null}]`
+	const want = `[{"Peer":"1","Down":null,"Requests":3,"Answers":2,"Failures":1,"LastError":"disk full"},` +
+		`{"Peer":"2","Down":"test reason","Requests":3,"Answers":0,"Failures":0,"LastError":null}]`
 	assert.Equal(t, want, marshaled(t, l.PeerHealth()))
 	inJSON, _ := logged(t, l.PeerHealth())
 	assert.Contains(t, inJSON, want)
