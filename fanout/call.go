@@ -104,11 +104,11 @@ type Options[P comparable, T any] struct {
 	// If Hedge is also set, Hedge is used as the delay until the group has learned a delay. With
 	// Adaptive, Hedge must not be Forever.
 	//
-	// The second case for quiet groups needs Hedge because a call that times out teaches its group
-	// no delay. Without Hedge, a new group hedges so early that it sends a slow read to all its
-	// peers. Many new groups, as in clients that restart often, can therefore overload even
-	// replicas that skip canceled RPCs. Their calls then time out, so the groups never learn a
-	// delay, and the overload continues. Busy groups do not need Hedge.
+	// Without Hedge, a new group hedges so early that it sends a slow read to all its peers. Many
+	// new groups, as in clients that restart often, can therefore overload even replicas that skip
+	// canceled RPCs. The calls then time out. A group learns no delay from such calls, so the
+	// overload continues. That is why quiet groups that rely on the replicas to skip canceled RPCs
+	// also need Hedge. Busy groups do not need it.
 	//
 	// Adaptive measures time on the group's Clock, and uses no randomness or background work. The
 	// group forgets what it has learned about peers that calls no longer name.
