@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/guard"
 )
 
 // openContext creates the parent of the RPCs' contexts. The parent has the caller's values. It also
@@ -43,7 +44,13 @@ func (f *flight[P, T]) rpcsExpired() bool {
 type contextEnd struct{ err, cause error }
 
 // explains reports whether err, which is not nil, is the context's error or its cause.
-func (e contextEnd) explains(err error) bool { return errors.Is(err, e.err) || errors.Is(err, e.cause) }
+func (e contextEnd) explains(err error) bool {
+	if e.err == nil { // the context was live, so there is nothing to compare err with
+		return false
+	}
+	// The cause may be a struct that holds a slice. errors.Is panics if it compares two of those.
+	return errors.Is(err, e.err) || guard.Is(err, e.cause)
+}
 
 // Attempt says why an RPC was started. Use it to label traces and logs, or to send hedges at a
 // lower priority.

@@ -373,6 +373,31 @@ func TestPeerStats_CauseOfTheContextInAResultIsACancellationWhateverItsClass(t *
 	})
 }
 
+func TestGather_CauseThatCannotBeComparedFailsNoPeer(t *testing.T) {
+	cause := struct{ error }{errorList{errOutage}} // errors.Is(cause, cause) panics
+	for name, opts := range map[string]waitlist.Options{
+		"without OnPanic": {},
+		"with OnPanic":    {OnPanic: func(any, any, []byte) {}},
+	} {
+		scenarioWith(t, name, fanout.Config{Options: opts}, func(t *testing.T, c *cluster) {
+			ctx, cancel := context.WithCancelCause(t.Context())
+			g := c.gatherIn(ctx, 1, onA, gatherOptions{CancelUnused: true})
+			cancel(cause)
+			c.advance(hedge)
+			g.results = func(string, int) result { return result{Err: context.Cause(g.contexts["a"])} }
+			g.ok("a")
+
+			var err *fanout.Error
+			require.ErrorAs(t, g.err, &err)
+			assert.Equal(t, waitlist.EndCanceled, err.End)
+			assert.Equal(t, cause, err.Cause)
+			assert.Equal(t, cause, g.wholly[0].Replies[0].Err, "rpc must have reported the cause")
+			assert.Equal(t, fanout.PeerStats[string]{Peer: "a", RPCs: 1}, c.Stats().Peers[0])
+			assert.Zero(t, c.List().Stats().CallbackPanics)
+		})
+	}
+}
+
 // Peers a and b meet the quorum. Later, the rpc of c reports an error, either as its own or in its
 // second Result.
 func TestPeerStats_CountsAnRPCByItsErrorAndItsContext(t *testing.T) {
