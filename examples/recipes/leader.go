@@ -16,7 +16,7 @@ import (
 // follower that the quorum does not need may lag without bound. If that follower becomes needed,
 // commits pause until it has caught up.
 type bareLeader struct {
-	send  func(index uint64, command string) // runs under mu, so it must not block, panic or call ack
+	send  func(index uint64, command string) // runs under mu, and must not block, panic or call ack
 	apply func(index uint64, command string) // must not call propose or stepDown
 
 	mu      sync.Mutex // held around every call that adds or ends a request
