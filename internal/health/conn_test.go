@@ -20,11 +20,13 @@ import (
 	"github.com/waitlist-go/waitlist/pipeline"
 )
 
-// restartable is peer 3 of a list. It acks each message after a millisecond, unless it is dead.
+// restartable is peer 3 of a list. It acks each message after a millisecond, unless it is dead or
+// its connection has stalled.
 type restartable struct {
-	list *waitlist.WaitingList[int]
-	dead atomic.Bool
-	acks atomic.Int64
+	list    *waitlist.WaitingList[int]
+	dead    atomic.Bool
+	stalled atomic.Bool // until the next dial
+	acks    atomic.Int64
 }
 
 // write adds a request, which peers 1 and 2 ack immediately.
@@ -39,6 +41,7 @@ func (r *restartable) dial(ctx context.Context) (pipeline.Conn[int], error) {
 	if r.dead.Load() {
 		return pipeline.Conn[int]{}, errors.New("connection refused")
 	}
+	r.stalled.Store(false)
 	socket := make(chan int, 10_000) // for all that the test sends
 	send := func(batch []int) error {
 		for _, key := range batch {
@@ -53,6 +56,10 @@ func (r *restartable) dial(ctx context.Context) (pipeline.Conn[int], error) {
 			if r.dead.Load() {
 				return 0, io.ErrUnexpectedEOF
 			}
+			if r.stalled.Load() {
+				<-ctx.Done()
+				return 0, ctx.Err()
+			}
 			r.list.Ack(key, 3)
 			r.acks.Add(1)
 			return 1, nil
@@ -63,45 +70,97 @@ func (r *restartable) dial(ctx context.Context) (pipeline.Conn[int], error) {
 	return pipeline.Conn[int]{Send: send, Recv: recv, Close: func() error { return nil }}, nil
 }
 
-func TestRestartedPeer_IsOKOnceItResponds(t *testing.T) {
-	const gap = 100 * time.Millisecond // between writes
-	for _, track := range []bool{false, true} {
-		for _, outage := range []time.Duration{12 * time.Second, 21 * time.Second, time.Minute} {
-			bubble.Test(t, func(t *testing.T) {
-				list := waitlist.New[int](waitlist.Options{TrackPeers: track, Shards: 1})
-				peer, monitor := &restartable{list: list}, NewMonitor[int](list)
-				var run sync.WaitGroup
-				defer run.Wait()
-				defer list.Close()
-				opts := pipeline.Options{Logger: slog.New(slog.DiscardHandler)}
-				run.Go(func() { _ = pipeline.Run(t.Context(), list, 3, peer.dial, opts) })
+// writeFunc makes writes at a steady rate for d, and returns the state that peer 3 then has.
+type writeFunc func(d time.Duration) State
 
-				key := 0
-				writeFor := func(d time.Duration) State {
-					for range d / gap {
-						key++
-						peer.write(t, key)
-						time.Sleep(gap)
-					}
-					synctest.Wait()
-					peers := monitor.Check(time.Now(), list.Stats()).Peers
-					return peers[len(peers)-1].State
-				}
+const writeGap = time.Second / 30
+
+// runUnderLoad runs a scene in a bubble, beside a Run for peer 3. onDial is called before each dial.
+func runUnderLoad(t *testing.T, track bool, onDial func(*restartable), scene func(*testing.T, *restartable, writeFunc)) {
+	bubble.Test(t, func(t *testing.T) {
+		list := waitlist.New[int](waitlist.Options{TrackPeers: track, Shards: 1})
+		peer, monitor := &restartable{list: list}, NewMonitor[int](list)
+		dial := func(ctx context.Context) (pipeline.Conn[int], error) {
+			onDial(peer)
+			return peer.dial(ctx)
+		}
+		var run sync.WaitGroup
+		defer run.Wait()
+		defer list.Close()
+		opts := pipeline.Options{Logger: slog.New(slog.DiscardHandler)}
+		run.Go(func() { _ = pipeline.Run(t.Context(), list, 3, dial, opts) })
+
+		key := 0
+		scene(t, peer, func(d time.Duration) State {
+			for range d / writeGap {
+				key++
+				peer.write(t, key)
+				time.Sleep(writeGap)
+			}
+			synctest.Wait()
+			peers := monitor.Check(time.Now(), list.Stats()).Peers
+			return peers[len(peers)-1].State
+		})
+	})
+}
+
+func TestRecoveredPeer_IsOKOnceItResponds(t *testing.T) {
+	type fault func(*testing.T, *restartable, writeFunc)
+	outage := func(d time.Duration) fault {
+		return func(t *testing.T, peer *restartable, writeFor writeFunc) {
+			peer.dead.Store(true)
+			require.Equal(t, Silent, writeFor(d))
+			peer.dead.Store(false)
+		}
+	}
+	stall := func(_ *testing.T, peer *restartable, _ writeFunc) { peer.stalled.Store(true) }
+	awaitAck := func(peer *restartable, writeFor writeFunc) {
+		for before := peer.acks.Load(); peer.acks.Load() == before; {
+			writeFor(writeGap)
+		}
+	}
+	twice := func(blip fault) fault {
+		return func(t *testing.T, peer *restartable, writeFor writeFunc) {
+			blip(t, peer, writeFor)
+			awaitAck(peer, writeFor)
+			writeFor(2 * time.Second)
+			blip(t, peer, writeFor)
+		}
+	}
+	faults := map[string]fault{
+		"outage of 12s": outage(12 * time.Second),
+		"outage of 21s": outage(21 * time.Second),
+		"outage of 1m":  outage(time.Minute),
+		"one stall":     stall,
+		"two stalls":    twice(stall),
+		"two outages":   twice(outage(6 * time.Second)),
+	}
+	for name, fault := range faults {
+		for _, track := range []bool{false, true} {
+			runUnderLoad(t, track, func(*restartable) {}, func(t *testing.T, peer *restartable, writeFor writeFunc) {
 				require.Equal(t, OK, writeFor(10*time.Second))
-				peer.dead.Store(true)
-				require.Equal(t, Silent, writeFor(outage))
-
-				peer.dead.Store(false)
-				for before := peer.acks.Load(); peer.acks.Load() == before; {
-					writeFor(gap)
-				}
+				fault(t, peer, writeFor)
+				awaitAck(peer, writeFor)
 				writeFor(time.Second) // a Run looks at its connection once a second
 				for i := range 400 {
-					require.Equal(t, OK, writeFor(gap), "TrackPeers %v, outage of %v, write %d", track, outage, i)
+					require.Equal(t, OK, writeFor(3*writeGap), "TrackPeers %v, %s, check %d", track, name, i)
 				}
 			})
 		}
 	}
+}
+
+func TestStallingPeer_IsSilentForMostOfEachStall(t *testing.T) {
+	stallSoon := func(peer *restartable) { time.AfterFunc(2*time.Second, func() { peer.stalled.Store(true) }) }
+	runUnderLoad(t, true, stallSoon, func(t *testing.T, _ *restartable, writeFor writeFunc) {
+		writeFor(time.Minute)
+		const checks = 1000
+		share := map[State]float64{}
+		for range checks {
+			share[writeFor(6*writeGap)] += 1.0 / checks
+		}
+		assert.Greater(t, share[Silent], 0.7, "the share of each state: %v", share)
+	})
 }
 
 // In each scene the first dial takes 50 ms, so peer 3 is never sent a write at time 0.
