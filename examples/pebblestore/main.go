@@ -17,7 +17,8 @@ import (
 const usage = `Usage:
   pebblestore          runs three nodes on loopback, with faults
   pebblestore create -config FILE -name NAME -dir DIR
-  pebblestore serve  -config FILE -name NAME -dir DIR -http HOST:PORT [-cert FILE -key FILE -ca FILE]
+  pebblestore serve  -config FILE -name NAME -dir DIR -http HOST:PORT [-listen HOST:PORT]
+                     [-cert FILE -key FILE -ca FILE]
 
 create makes the empty storage of a new member. serve runs that member until SIGTERM, and reads the
 config and certificate files again on SIGHUP. README.md says how to operate a cluster.
@@ -41,6 +42,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	flags.StringVar(&f.dir, "dir", "", "the `directory` of this node's storage")
 	if serving {
 		flags.StringVar(&f.http, "http", "", "the `address` for clients, who are not authenticated")
+		flags.StringVar(&f.listen, "listen", "", "the `address` on which to listen for peers (default: this node's address in the config file)")
 		flags.StringVar(&f.cert, "cert", "", "this node's certificate `file`, for mutual TLS between the nodes")
 		flags.StringVar(&f.key, "key", "", "the `file` with the private key of -cert")
 		flags.StringVar(&f.ca, "ca", "", "the certificate `file` of the CA that signs those of the nodes")

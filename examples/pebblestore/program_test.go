@@ -30,6 +30,7 @@ import (
 
 	"github.com/waitlist-go/waitlist/examples/internal/cli"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
+	"github.com/waitlist-go/waitlist/internal/kit/relay"
 )
 
 func TestMain(m *testing.M) {
@@ -68,6 +69,9 @@ func TestProgram_BadFlagOrConfigIsNamed(t *testing.T) {
 		{serve + " -cert a.pem -key a.pem -ca a.pem", "", "", "1 listen to peers: -cert and -key: open a.pem"},
 		{serve + " -http 8001", "", "", "1 -http: listen tcp: address 8001"},
 		{serve, "127.0.0.1", "0.0.0.0", "is not a loopback address, so it needs -cert"},
+		{serve + " -listen :0", "", "", "1 listen to peers: :0 is not a loopback address, so it needs -cert"},
+		{serve + " -listen 7001", "", "", "1 listen to peers: address 7001: missing port"},
+		{serve + " -listen 127.0.0.1:0", "127.0.0.1", "0.0.0.0", "open storage"}, // only -listen must be loopback
 		{serve, "", "", "replace the member under a new name"},
 		{create + " -config none", "", "", "1 config: open none"},
 		{create + " -name z", "", "", `the name "z" has no address`},
@@ -173,13 +177,15 @@ func TestProgram_SurvivorOfTwoLostDisksServesAloneAndStopsCleanly(t *testing.T) 
 	assert.Equal(t, "v", p.must(t, "a", "GET", "/kv/k", ""))
 }
 
-// writeCertificate completes template for a node on 127.0.0.1, and writes the certificate and its
-// key to file. The certificate is its own CA.
+// writeCertificate completes template, by default for a node on 127.0.0.1, and writes the
+// certificate and its key to file. The certificate is its own CA.
 func writeCertificate(t *testing.T, file string, template x509.Certificate) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(t, err)
 	template.NotAfter = cmp.Or(template.NotAfter, time.Now().Add(time.Hour))
-	template.IPAddresses = []net.IP{net.IPv4(127, 0, 0, 1)}
+	if template.DNSNames == nil {
+		template.IPAddresses = []net.IP{net.IPv4(127, 0, 0, 1)}
+	}
 	certDER, err := x509.CreateCertificate(rand.Reader, &template, &template, key.Public(), key)
 	require.NoError(t, err)
 	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
@@ -244,4 +250,39 @@ func TestProgram_MutualTLSAdmitsOnlyPeersWithACertificate(t *testing.T) {
 	defer stranger.Close()
 	_, err = stranger.Read(make([]byte, 1))
 	assert.ErrorContains(t, err, "certificate required")
+}
+
+// A relay stands for NAT: it forwards a node's address in the config file to the node's listener.
+func TestProgram_ListenChangesNeitherWhatPeersDialNorWhatTheCertificateNames(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "node.pem")
+	writeCertificate(t, file, x509.Certificate{})
+	p := startProcesses(t, nil)
+	// The nodes listen on the free ports of c. Port 0 could take one that p has set aside.
+	private := map[string]string{"a": p.config.Addresses["c"], "b": p.http["c"]}
+	delete(p.config.Addresses, "c")
+	flags := func(name string) []string {
+		listen := strings.Replace(private[name], "127.0.0.1", "localhost", 1) // not in the certificate
+		return []string{"-listen", listen, "-cert", file, "-key", file, "-ca", file}
+	}
+	require.NoError(t, p.setMembers(t.Context(), []string{"a", "b"}))
+	for name, address := range private {
+		public, err := net.Listen("tcp", p.config.Addresses[name])
+		require.NoError(t, err)
+		relay.Start(t, public, func() (net.Conn, error) { return net.Dial("tcp", address) })
+		require.NoError(t, p.create(t.Context(), name, flags(name)...))
+		line, err := p.awaitLog(t.Context(), name, "INFO serving")
+		require.NoError(t, err)
+		assert.Contains(t, line, "listen="+address)
+	}
+	p.must(t, "a", "PUT", "/kv/k", "v")
+	assert.Equal(t, "v", p.must(t, "b", "GET", "/kv/k", ""))
+	require.NoError(t, p.setMembers(t.Context(), []string{"b", "a"}), "a reload must succeed")
+
+	const refusal = "-cert does not fit this node's address"
+	writeCertificate(t, file, x509.Certificate{DNSNames: []string{"localhost"}})
+	require.NoError(t, p.running["a"].Signal(syscall.SIGHUP))
+	_, err := p.awaitLog(t.Context(), "a", refusal)
+	assert.NoError(t, err)
+	restart := slices.Concat(p.args("serve", "a"), []string{"-http", "127.0.0.1:0"}, flags("a"))
+	assert.ErrorContains(t, run(t.Context(), restart, io.Discard, io.Discard), refusal)
 }

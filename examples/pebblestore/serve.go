@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -33,7 +34,7 @@ import (
 // nodeFlags are the flags of the commands create and serve.
 type nodeFlags struct {
 	config, name, dir string
-	http              string
+	http, listen      string
 	cert, key, ca     string // all or none
 }
 
@@ -65,9 +66,12 @@ func (f nodeFlags) initialTLS(address string) (*renewableTLS, error) {
 	return newRenewableTLS(c), nil
 }
 
-// listenToPeers also returns the credentials for the connections between the nodes.
+// listenToPeers also returns the credentials for the connections between the nodes. address is this
+// node's address in the config file. The peers dial that address, so the certificate must name its
+// host, even if the node listens elsewhere.
 func (f nodeFlags) listenToPeers(address string) (net.Listener, credentials.TransportCredentials, error) {
-	resolved, err := net.ResolveTCPAddr("tcp", address)
+	listen := cmp.Or(f.listen, address)
+	resolved, err := net.ResolveTCPAddr("tcp", listen)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -75,7 +79,7 @@ func (f nodeFlags) listenToPeers(address string) (net.Listener, credentials.Tran
 	if f.cert != "" {
 		creds, err = f.initialTLS(address)
 	} else if !resolved.IP.IsLoopback() {
-		err = fmt.Errorf("%s is not a loopback address, so it needs -cert, -key and -ca", address)
+		err = fmt.Errorf("%s is not a loopback address, so it needs -cert, -key and -ca", listen)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -127,7 +131,7 @@ func serve(ctx context.Context, f nodeFlags) error {
 	go func() { failed <- grpcServer.Serve(peers) }()
 	go func() { failed <- httpServer.Serve(netutil.LimitListener(clients, maxConnections)) }()
 	go s.catchUpWithRetries(running)
-	slog.Info("serving", "name", f.name, "http", clients.Addr(), "members", c.Members)
+	slog.Info("serving", "name", f.name, "listen", peers.Addr(), "http", clients.Addr(), "members", c.Members)
 
 	for running.Err() == nil {
 		select {
