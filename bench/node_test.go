@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -9,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -145,7 +147,7 @@ func (s nodeShape) start(tb testing.TB, start startNode) writeFunc {
 func (s nodeShape) measure(b *testing.B, start startNode) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
 	write, value := s.start(b, start), make([]byte, 100)
-	var lastID atomic.Uint64
+	var lastID, rejections atomic.Uint64
 	warmUp := uint64(min(b.N, 50_000)) // enough to fill a frozen replica's socket
 	var writers sync.WaitGroup
 	for range s.writers {
@@ -156,12 +158,30 @@ func (s nodeShape) measure(b *testing.B, start startNode) {
 				if id == warmUp {
 					b.ResetTimer()
 				}
-				must(write(ctx, wire.Write{ID: id, Value: value}))
+				if n := writeUntilAccepted(ctx, write, wire.Write{ID: id, Value: value}); n > 0 {
+					rejections.Add(n) // rare, so the writers do not contend for the counter
+				}
 			}
 		})
 	}
 	writers.Wait()
 	b.StopTimer()
+	b.ReportMetric(float64(rejections.Load()), "rejections")
+}
+
+// writeUntilAccepted retries a write that is rejected for overload, and returns how often it was.
+// On a busy machine the replicas can fall behind, and a node that limits its queue time is then
+// right to reject. Any other error panics.
+func writeUntilAccepted(ctx context.Context, write writeFunc, w wire.Write) (rejections uint64) {
+	for {
+		if err := write(ctx, w); !errors.Is(err, waitlist.ErrFull) {
+			must(err)
+			return rejections
+		}
+		rejections++
+		// With a short pause, the retries of thousands of writers would starve the replicas.
+		time.Sleep(time.Second)
+	}
 }
 
 // BenchmarkNode runs on two processors. Give it many more writes than writers with -benchtime.
@@ -172,6 +192,18 @@ func BenchmarkNode(b *testing.B) {
 			b.Run(fmt.Sprintf("writers=%d/frozen=%d/impl=%s", s.writers, s.frozen, n.name), func(b *testing.B) { s.measure(b, n.start) })
 		}
 	}
+}
+
+func TestWriteUntilAccepted_RetriesOnlyARejection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		results := []error{waitlist.ErrFull, waitlist.ErrFull, nil, waitlist.ErrTimeout}
+		write := func(context.Context, wire.Write) (err error) {
+			err, results = results[0], results[1:]
+			return err
+		}
+		require.EqualValues(t, 2, writeUntilAccepted(t.Context(), write, wire.Write{}))
+		require.PanicsWithValue(t, waitlist.ErrTimeout, func() { writeUntilAccepted(t.Context(), write, wire.Write{}) })
+	})
 }
 
 func TestNodes_NeedAMajority(t *testing.T) {
