@@ -50,9 +50,6 @@ func startHashicorp(batching bool) startFunc {
 			if batching {
 				config.BatchApplyCh, config.MaxAppendEntries = true, 1024
 			}
-			if i == 0 { // it wins the only election
-				config.HeartbeatTimeout, config.ElectionTimeout, config.LeaderLeaseTimeout = time.Second, time.Second, time.Second
-			}
 			store, snapshots := hashicorp.NewInmemStore(), hashicorp.NewDiscardSnapshotStore()
 			require.NoError(tb, hashicorp.BootstrapCluster(config, store, store, snapshots, transport, members))
 			node, err := hashicorp.NewRaft(config, noState{}, store, store, snapshots, transport)
@@ -67,6 +64,11 @@ func startHashicorp(batching bool) startFunc {
 				require.NoError(tb, node.Shutdown().Error())
 			}
 		})
+		// With a short timeout, a stall of the machine would depose the leader. So no timeout starts
+		// the only election: the second node tells the first to start it.
+		first := members.Servers[0]
+		elect := &hashicorp.TimeoutNowRequest{RPCHeader: hashicorp.RPCHeader{ProtocolVersion: hashicorp.ProtocolVersionMax}}
+		require.NoError(tb, transports[1].TimeoutNow(first.ID, first.Address, elect, new(hashicorp.TimeoutNowResponse)))
 		<-nodes[0].LeaderCh()
 		return func(_ context.Context, entry []byte) error { return nodes[0].Apply(entry, 0).Error() }
 	}
