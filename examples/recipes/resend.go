@@ -21,14 +21,15 @@ const (
 // writeWithResend succeeds only when a quorum has acked, and until then resends with backoff to each member that has
 // not. It is for a transport that loses messages without breaking a connection, such as UDP.
 //
-// A peer that is only slow gets few duplicates. For overload, set the Capacity of writes by the
-// formula in docs/overload.md. Nothing limits what is sent to a peer that the quorum does not need.
-// If that peer becomes needed, writes pause while it processes its backlog.
+// A peer that is only slow usually gets few duplicates. For overload, set the Capacity of writes by
+// the formula in docs/overload.md. Nothing limits what is sent to a peer that the quorum does not
+// need. If that peer becomes needed, writes pause while it processes its backlog.
 //
-// losses learns only from the acks that arrive before a write ends, and so can take a busy peer for
-// a quiet one. After a stall of a few seconds, most writes can keep failing long after the stall
-// has ended, even with that Capacity. A lost message may never be resent to a peer that acks the
-// other writes only after their quorum.
+// losses learns only from the acks that arrive before a write ends, so it can mistake a busy peer
+// for a quiet one, and resend that peer's whole queue. After a stall of a few seconds, those
+// duplicates can fail most writes long after the stall has ended, even with that Capacity. A peer
+// that always acks after the quorum also looks quiet. If a write needs that peer and its message is
+// lost, the write can time out without a resend.
 //
 // id must be new for each call, even after a restart, since a datagram can outlive its sender. Take
 // it from rand.Uint64 of math/rand/v2, and not from a counter.
