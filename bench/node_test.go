@@ -171,10 +171,11 @@ func (s nodeShape) measure(b *testing.B, start startNode) {
 
 // writeUntilAccepted retries a write that is rejected for overload, and returns how often it was.
 // On a busy machine the replicas can fall behind, and a node that limits its queue time is then
-// right to reject. Any other error panics.
+// right to reject. Any other error panics, and so does a minute of rejections.
 func writeUntilAccepted(ctx context.Context, write writeFunc, w wire.Write) (rejections uint64) {
+	const maxRejections = 60
 	for {
-		if err := write(ctx, w); !errors.Is(err, waitlist.ErrFull) {
+		if err := write(ctx, w); !errors.Is(err, waitlist.ErrFull) || rejections == maxRejections {
 			must(err)
 			return rejections
 		}
@@ -194,7 +195,7 @@ func BenchmarkNode(b *testing.B) {
 	}
 }
 
-func TestWriteUntilAccepted_RetriesOnlyARejection(t *testing.T) {
+func TestWriteUntilAccepted_RetriesOnlyARejectionAndNotForever(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		results := []error{waitlist.ErrFull, waitlist.ErrFull, nil, waitlist.ErrTimeout}
 		write := func(context.Context, wire.Write) (err error) {
@@ -203,6 +204,9 @@ func TestWriteUntilAccepted_RetriesOnlyARejection(t *testing.T) {
 		}
 		require.EqualValues(t, 2, writeUntilAccepted(t.Context(), write, wire.Write{}))
 		require.PanicsWithValue(t, waitlist.ErrTimeout, func() { writeUntilAccepted(t.Context(), write, wire.Write{}) })
+
+		rejectAll := func(context.Context, wire.Write) error { return waitlist.ErrFull }
+		require.PanicsWithValue(t, waitlist.ErrFull, func() { writeUntilAccepted(t.Context(), rejectAll, wire.Write{}) })
 	})
 }
 

@@ -69,7 +69,11 @@ func startHashicorp(batching bool) startFunc {
 		first := members.Servers[0]
 		elect := &hashicorp.TimeoutNowRequest{RPCHeader: hashicorp.RPCHeader{ProtocolVersion: hashicorp.ProtocolVersionMax}}
 		require.NoError(tb, transports[1].TimeoutNow(first.ID, first.Address, elect, new(hashicorp.TimeoutNowResponse)))
-		<-nodes[0].LeaderCh()
+		select {
+		case <-nodes[0].LeaderCh():
+		case <-time.After(time.Minute): // the next election would be an hour away
+			tb.Fatal("the first node did not win the election")
+		}
 		return func(_ context.Context, entry []byte) error { return nodes[0].Apply(entry, 0).Error() }
 	}
 }
