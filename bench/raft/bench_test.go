@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -30,19 +31,23 @@ var logs = []struct {
 	{"batching", startHashicorp(true)},
 }
 
-// writeFor has writers block on one write after another for a time, and returns how many they made.
+// writeFor has writers block on one write after another, and returns how many writes ended within
+// d. It waits for the writes that end later, but does not count them: with no further Apply,
+// hashicorp/raft sends its last entries one batch per CommitTimeout, and mostly idles.
 func writeFor(tb testing.TB, write writeFunc, writers int, d time.Duration) int64 {
 	var writes atomic.Int64
-	var stop atomic.Bool
-	time.AfterFunc(d, func() { stop.Store(true) })
+	end := time.Now().Add(d)
 	var all sync.WaitGroup
 	for range writers {
 		all.Go(func() {
 			ctx, cancel := context.WithCancel(tb.Context()) // each has its own, as a handler does
 			defer cancel()
-			for !stop.Load() {
+			for {
 				if err := write(ctx, make([]byte, entrySize)); err != nil {
 					tb.Error(err)
+					return
+				}
+				if time.Until(end) < 0 {
 					return
 				}
 				writes.Add(1)
@@ -64,9 +69,9 @@ func BenchmarkLog(b *testing.B) {
 			b.Run(fmt.Sprintf("writers=%d/frozen=%v/impl=%s", shape.writers, shape.frozen, l.name), func(b *testing.B) {
 				write := l.start(b, shape.frozen)
 				writeFor(b, write, shape.writers, time.Second/10)
-				began := time.Now()
-				writes := writeFor(b, write, shape.writers, time.Second/2)
-				b.ReportMetric(float64(time.Since(began))/float64(writes), "ns/op")
+				const measured = time.Second / 2
+				writes := writeFor(b, write, shape.writers, measured)
+				b.ReportMetric(float64(measured)/float64(writes), "ns/op")
 			})
 		}
 	}
@@ -107,6 +112,17 @@ func BenchmarkCatchUp(b *testing.B) {
 			b.ReportMetric(0, "ns/op")
 		})
 	}
+}
+
+func TestWriteFor_CountsOnlyTheWritesThatEndInTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const writers = 4
+		write := func(context.Context, []byte) error {
+			time.Sleep(200 * time.Millisecond)
+			return nil
+		}
+		assert.EqualValues(t, 2*writers, writeFor(t, write, writers, 500*time.Millisecond))
+	})
 }
 
 func TestCatchUp_AllocatesNothingForAnEntry(t *testing.T) {
