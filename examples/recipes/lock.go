@@ -19,7 +19,8 @@ import (
 // For overload, set the group's MaxInFlight. That bounds the unlocks too, since a node that is skipped gets none.
 // Compute MaxInFlight by the formula in docs/overload.md with a T of at most a second, since an
 // unlock times out after a second. With a longer queue at the nodes, unlocks are lost, and one
-// stall can fail most attempts indefinitely.
+// stall can fail most attempts indefinitely. Also keep MaxInFlight at or below half of what a node
+// serves for this process in a second, since each lock call brings an unlock.
 type locker struct {
 	group  *fanout.Group[string]
 	nodes  []string
