@@ -21,8 +21,8 @@ import (
 // themselves, and f must not run under a lock that the methods need.
 //
 // If Now goes backward, the list treats time as stopped until Now has caught up. If Now moves in
-// steps, an entry may expire one step late. Entries that are added more than 292 years after the
-// list's first reading of the clock do not expire.
+// steps, an entry may expire one step early or late, so add a step to each timeout. Entries that
+// are added more than 292 years after the list's first reading of the clock do not expire.
 //
 // Under testing/synctest, create the list inside the bubble and use it only there.
 type Clock interface {

@@ -33,6 +33,23 @@ func TestClock_TimeoutIsAccurateAfterABackwardJump(t *testing.T) {
 	}
 }
 
+// The first request arms the timer, and the second is added just before the clock's next step.
+func TestClock_ThatMovesInStepsCanExpireARequestOneStepEarly(t *testing.T) {
+	const step = time.Second
+	for timeout, want := range map[time.Duration]time.Duration{step: time.Millisecond, 2 * step: step + time.Millisecond} {
+		clock := kit.NewHookedClock()
+		clock.OnNow = func(now time.Time) time.Time { return now.Truncate(step) }
+		l := New[int](Options{Clock: clock, Timeout: timeout, Shards: 1})
+		require.NoError(t, l.Add(1, kit.MajorityOf3, func(Outcome[int]) {}))
+		clock.Advance(step - time.Millisecond)
+		added := clock.FakeClock.Now()
+		var waited time.Duration
+		require.NoError(t, l.Add(2, kit.MajorityOf3, func(Outcome[int]) { waited = clock.FakeClock.Now().Sub(added) }))
+		clock.Advance(time.Hour)
+		require.Equal(t, want, waited, "with a timeout of %v", timeout)
+	}
+}
+
 // Now returns a time centuries ahead during one sweep, which expires the request that has a
 // deadline. The list then treats time as stopped, so a later request does not expire.
 func TestClock_BriefJumpCenturiesAheadDoesNotExpireRequestsAddedAfterIt(t *testing.T) {
