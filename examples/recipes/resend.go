@@ -21,9 +21,10 @@ const (
 // writeWithResend succeeds only when a quorum has acked, and until then resends with backoff to each member that has
 // not. It is for a transport that loses messages without breaking a connection, such as UDP.
 //
-// A slow peer that acks in order gets few duplicates, so writes recover from a stall. A peer that
-// works in parallel should drop the duplicate of a request in progress, since a costly write looks
-// lost when cheaper writes overtake it.
+// A slow peer that acks in order gets few duplicates, so writes recover from a stall. A peer acks
+// out of order if it works in parallel, or if it acks from a cache ahead of its queue. Such a peer
+// should drop the duplicate of a request that is queued or in progress, since a request looks lost
+// when later ones overtake it.
 //
 // For overload, set the Capacity of writes by the formula in docs/overload.md. Nothing limits what
 // is sent to a peer that the quorum does not need. If that peer becomes needed, writes pause while
@@ -47,8 +48,8 @@ func writeWithResend(ctx context.Context, writes *waitlist.WaitingList[uint64], 
 	quorum waitlist.Quorum, send func(peer waitlist.PeerID, sentAt time.Duration)) error {
 	firstSent := losses.now()
 
-	// Only the reminders use these two, and an entry's reminders never overlap. The time is kept for
-	// each peer, so that the probes of a dead peer do not delay the resends to another.
+	// Only the reminders use these two, and an entry's reminders never overlap. The time is kept
+	// for each peer, so that the probes of a dead peer do not delay the resends to another.
 	resentAt, backoff := map[waitlist.PeerID]time.Duration{}, minResendDelay
 	resend := func(t waitlist.Tally) (again time.Duration) {
 		peers := slices.Collect(t.Missing())
