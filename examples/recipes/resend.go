@@ -49,7 +49,7 @@ func writeWithResend(ctx context.Context, writes *waitlist.WaitingList[uint64], 
 	firstSent := losses.now()
 
 	// Only the reminders use these two, and an entry's reminders never overlap. The time is kept
-	// for each peer, so that the probes of a dead peer do not delay the resends to another.
+	// for each peer, so that a probe of one peer does not count as a resend to another.
 	resentAt, backoff := map[waitlist.PeerID]time.Duration{}, minResendDelay
 	resend := func(t waitlist.Tally) (again time.Duration) {
 		peers := slices.Collect(t.Missing())
