@@ -1,11 +1,13 @@
 package recipes
 
 import (
+	"context"
 	"encoding/json"
 	"maps"
 	"math/rand/v2"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,9 +17,12 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/examples/recipes/internal/sim"
+	"github.com/waitlist-go/waitlist/internal/kit/finite"
 )
 
-// This file holds the code that the top-level README.md and docs/testing.md show.
+// This file holds the code that the top-level README.md and docs/testing.md show, and the test of
+// what docs/overload.md advises for a handler like the README's.
 
 func TestWriteTimesOut(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
@@ -133,6 +138,79 @@ func TestHandlePut_IDSurvivesJSONAsAString(t *testing.T) {
 		})
 		require.HTTPStatusCode(t, handler, http.MethodPut, "/", nil, http.StatusNoContent)
 	})
+}
+
+// The list's Capacity is the only limit. Three peers serve 100 messages a second, and get 60 writes
+// a second. The fault is a burst of requests that are canceled just after their send, as when a
+// paused HTTP server resumes, or else an outage that loses all messages for 3 s.
+func TestCapacity_CallersThatCancelNeedWithoutCancelAndTimeout(t *testing.T) {
+	const speed, rate = 100, 60
+	for name, tc := range map[string]struct {
+		resends, outage bool
+		withoutCancel   bool
+		timeout         time.Duration // of the list
+	}{
+		"cancels":                             {withoutCancel: true, timeout: sim.Timeout},
+		"cancels, with resends":               {withoutCancel: true, timeout: sim.Timeout, resends: true},
+		"outage":                              {withoutCancel: true, timeout: sim.Timeout, outage: true},
+		"outage, with resends":                {withoutCancel: true, timeout: sim.Timeout, outage: true, resends: true},
+		"cancels, only Timeout":               {timeout: sim.Timeout},
+		"cancels, only Timeout, with resends": {timeout: sim.Timeout, resends: true},
+		"outage, only WithoutCancel":          {withoutCancel: true, outage: true},
+	} {
+		scene := func(w *sim.World) {
+			for _, peer := range sim.Three {
+				w.SetSpeed(peer, speed)
+			}
+			r := newResender(waitlist.Options{Capacity: finite.RecommendedLimit(speed, sim.Timeout, 10*ms), Timeout: tc.timeout})
+			majority := waitlist.Majority(sim.Roster.IDs(sim.Three...)...)
+			var down atomic.Bool
+			handle := func(ctx context.Context, afterSend func()) error {
+				if tc.withoutCancel {
+					ctx = context.WithoutCancel(ctx)
+				}
+				id := w.LastID.Add(1)
+				send := func(to waitlist.PeerID, sentAt time.Duration) {
+					if !down.Load() {
+						w.Servers[sim.Roster.Label(to)].Submit(1, func() { r.ack(id, to, sentAt) })
+					}
+					afterSend()
+				}
+				if tc.resends {
+					return r.write(ctx, id, majority, send)
+				}
+				_, err := r.writes.Wait(ctx, id, majority, func() error {
+					for _, peer := range majority.Members() {
+						send(peer, r.losses.now())
+					}
+					return nil
+				})
+				return err
+			}
+			l := &sim.Load{World: w, Request: func(ctx context.Context) error { return handle(ctx, func() {}) }}
+			l.CheckAllSucceed(rate, 2*time.Second)
+
+			if tc.outage {
+				down.Store(true)
+				l.Offer(rate, 3*time.Second)
+				down.Store(false)
+			} else {
+				for range 900 {
+					client, cancel := context.WithCancel(w.Ctx)
+					go handle(client, cancel)
+					time.Sleep(200 * ms / 900)
+				}
+			}
+
+			got := l.Offer(rate, 15*time.Second)
+			if failures := got.Rejected + got.Failed; tc.withoutCancel && tc.timeout == sim.Timeout {
+				assert.Less(w, failures, rate, "writes must recover within about a second")
+			} else {
+				assert.Greater(w, failures, 5*rate, "the scene must show why both settings are needed")
+			}
+		}
+		t.Run(name, func(t *testing.T) { sim.WithoutFaults(t, scene) })
+	}
 }
 
 func marshal[T any](t *testing.T, value T) []byte {
