@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/waitlist-go/waitlist/internal/kit/finite"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
@@ -36,6 +37,9 @@ type script struct {
 	capacity float64 // calls a second, or 0 if the replicas can serve the load
 	costly   float64 // only the kinds of call below this count; 0 means all
 	atLeast  float64 // percent of the capacity, or else of the successes without a limit
+
+	// slots is the size of the semaphore on each calling node, in the baseline with a fixed limit.
+	slots int
 }
 
 const onset, end = 4, 16
@@ -166,13 +170,18 @@ func (c *cluster) useStores(newStore storeModel, began time.Time) {
 	}
 }
 
-// play returns the successes of all calls or, in an overload, those from the onset to the end.
-func (s script) play(t *testing.T, start func(*cluster) quorumCall) (successes float64) {
+// play returns the successes of all calls or, in an overload, those from the onset to the end. If
+// slots is not 0, each node rejects an operation while it has that many in flight.
+func (s script) play(t *testing.T, start func(*cluster) quorumCall, slots int) (successes float64) {
 	run(t, func(c *cluster) {
 		c.config.MaxInFlight = s.maxInFlight
 		began := time.Now().Add(time.Second) // when the nodes have connected
 		c.useStores(s.store, began)
 		call := start(c)
+		semaphores := make([]chan struct{}, 1+s.latecomers)
+		for node := range semaphores {
+			semaphores[node] = make(chan struct{}, cmp.Or(slots, math.MaxInt))
+		}
 		l := &load{cluster: c, call: func(turn int) error {
 			ctx, node, kind := context.Background(), 0, rand.New(rand.NewPCG(2, uint64(turn))).Float64()
 			if s.deadline > 0 {
@@ -182,6 +191,12 @@ func (s script) play(t *testing.T, start func(*cluster) quorumCall) (successes f
 			}
 			if time.Since(began) >= seconds(end/2) {
 				node = turn % (1 + s.latecomers)
+			}
+			select {
+			case semaphores[node] <- struct{}{}:
+				defer func() { <-semaphores[node] }()
+			default:
+				return errors.New("the semaphore is full")
 			}
 			if s.twoSteps {
 				if err := call(ctx, node, "read", fmt.Sprint(kind)); err != nil {
@@ -215,11 +230,15 @@ func playAll(t *testing.T, scripts []script, short ...string) {
 			if s.capacity == 0 {
 				unlimited := s
 				unlimited.maxInFlight = math.MaxInt
-				best = unlimited.play(t, (*cluster).startQuorumRPC)
+				best = unlimited.play(t, (*cluster).startQuorumRPC, 0)
 			}
-			got := 100 * s.play(t, (*cluster).startQuorumRPC) / best
+			percent := func(start func(*cluster) quorumCall, slots int) float64 { return 100 * s.play(t, start, slots) / best }
+			got := percent((*cluster).startQuorumRPC, 0)
 			if testing.Verbose() { // unary RPCs take several times as long to simulate
-				t.Logf("%s: quorumrpc %.0f%%, unary RPCs %.0f%%", s.name, got, 100*s.play(t, (*cluster).startUnary)/best)
+				t.Logf("%s: quorumrpc %.0f%%, unary RPCs %.0f%%", s.name, got, percent((*cluster).startUnary, 0))
+				if s.slots > 0 {
+					t.Logf("%s: unary RPCs with a limit of %d, %.0f%%", s.name, s.slots, percent((*cluster).startUnary, s.slots))
+				}
 			}
 			assert.GreaterOrEqual(t, got, s.atLeast)
 		})
@@ -291,17 +310,21 @@ func TestGoodputOfOverloadedReplicas(t *testing.T) {
 		costly     = pool(1, func(c storeCall) float64 { return pick(c.kind < 0.5, 1.0/n, 0) })
 		costlyPool = pool(4, func(c storeCall) float64 { return pick(c.kind < 0.5, c.rng.ExpFloat64()*4/n, 0) })
 	)
+	// limit applies the formula of docs/overload.md to the replicas as they are before the onset.
+	// The rate is a node's share of what they can serve, and the round trip is the mean without a
+	// queue. Both are those of whole operations, and count the cheap calls too.
+	limit := func(rate, roundTrip float64) int { return finite.RecommendedLimit(rate, timeout, seconds(roundTrip)) }
 	scripts := []script{
-		{name: "one worker", store: serial(n), atLeast: 90},
-		{name: "four workers", store: workers, atLeast: 85},
-		{name: "with a tail", store: serial(n).plus(tail(0.02, 0.5)), atLeast: 85},
-		{name: "distant", store: serial(n).plus(fixed(0.2)), atLeast: 80},
-		{name: "slow", store: serial(n).plus(fixed(0.45)), atLeast: 30},
-		{name: "slows down", store: slows, quiet: 10 * n, atLeast: 90},
-		{name: "with MaxInFlight", store: serial(n), maxInFlight: n / 4, atLeast: 60},
-		{name: "latecomers", store: serial(n), latecomers: 2, atLeast: 50},
-		{name: "two steps", store: serial(2 * n), twoSteps: true, deadline: 1, atLeast: 40},
-		{name: "costly among cheap", store: costly, quiet: n, rate: 20 * n, costly: 0.5, atLeast: 85},
+		{name: "one worker", store: serial(n), slots: limit(n, 0.01), atLeast: 90},
+		{name: "four workers", store: workers, slots: limit(n, 0.04), atLeast: 85},
+		{name: "with a tail", store: serial(n).plus(tail(0.02, 0.5)), slots: limit(n, 0.062), atLeast: 85},
+		{name: "distant", store: serial(n).plus(fixed(0.2)), slots: limit(n, 0.21), atLeast: 80},
+		{name: "slow", store: serial(n).plus(fixed(0.45)), slots: limit(n, 0.46), atLeast: 30},
+		{name: "slows down", store: slows, quiet: 10 * n, slots: limit(10*n, 0.0005), atLeast: 90},
+		{name: "with MaxInFlight", store: serial(n), maxInFlight: n / 4, slots: limit(n, 0.01), atLeast: 60},
+		{name: "latecomers", store: serial(n), latecomers: 2, slots: limit(n/3.0, 0.01), atLeast: 50},
+		{name: "two steps", store: serial(2 * n), twoSteps: true, deadline: 1, slots: limit(n, 0.01), atLeast: 40},
+		{name: "costly among cheap", store: costly, quiet: n, rate: 20 * n, costly: 0.5, slots: limit(2*n, 0.0055), atLeast: 85},
 		{name: "costly among cheap with a tail", store: costly.plus(tail(0.01, 0.15)), quiet: n, rate: 6 * n, costly: 0.5, atLeast: 60},
 		{name: "costly among cheap with four workers", store: costlyPool, quiet: n, rate: 20 * n, costly: 0.5, atLeast: 70},
 	}
