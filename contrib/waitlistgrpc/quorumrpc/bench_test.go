@@ -34,7 +34,40 @@ type (
 // benchTimeout is long, so that no call of a thousand blocked writers is rejected.
 const benchTimeout = 10 * time.Second
 
-func discard(context.Context, value) (nothing, error) { return &emptypb.Empty{}, nil }
+// A testbed has a listener for each replica. The first replica is the caller's own.
+type testbed struct {
+	*testing.B
+	names     []string
+	listeners map[string]net.Listener
+	addresses map[string]string
+	traced    bool
+	frozen    string       // the name of a replica that will freeze, if any
+	handled   atomic.Int64 // by all replicas
+}
+
+func newTestbed(b *testing.B, names ...string) *testbed {
+	bed := &testbed{B: b, names: names}
+	bed.listeners, bed.addresses = listenOnLoopback(names...)
+	b.Cleanup(func() { bed.listeners[names[0]].Close() }) // the baselines start no server on it
+	return bed
+}
+
+func (bed *testbed) handle(context.Context, value) (nothing, error) {
+	bed.handled.Add(1)
+	return &emptypb.Empty{}, nil
+}
+
+// serve starts a remote replica of a baseline, and returns a connection to that replica.
+func (bed *testbed) serve(name string, service *grpc.ServiceDesc, opts ...grpc.ServerOption) *grpc.ClientConn {
+	server := grpc.NewServer(opts...)
+	server.RegisterService(service, nil)
+	go server.Serve(bed.listeners[name])
+	bed.Cleanup(server.Stop)
+	conn, err := grpc.NewClient(bed.addresses[name], plaintext)
+	require.NoError(bed, err)
+	bed.Cleanup(func() { conn.Close() })
+	return conn
+}
 
 // A traced call has this header, which one interceptor reads on each replica.
 const traceKey, traceValue = "traceparent", "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
@@ -46,25 +79,28 @@ func readTrace(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next g
 	return next(ctx, request)
 }
 
-func callContext(traced bool) context.Context {
-	if traced {
+func (bed *testbed) callContext() context.Context {
+	if bed.traced {
 		return metadata.AppendToOutgoingContext(context.Background(), traceKey, traceValue)
 	}
 	return context.Background()
 }
 
-// startFunc starts replicas, and returns a write through the first one.
-type startFunc func(b *testing.B, names []string, listeners map[string]net.Listener, addresses map[string]string, traced bool) func(value) error
+// A writeFunc returns once a majority has handled the value.
+type writeFunc func(value) error
 
-// startByHand is the baseline: a goroutine and a unary RPC for each replica. Like quorumrpc, it
-// lets a slower replica finish a write that has succeeded. The local replica is a plain function
+// A startFunc starts the replicas of a testbed, and returns a write through the first one.
+type startFunc func(*testbed) writeFunc
+
+// startUnary is the usual baseline: a goroutine and a unary RPC for each replica. Like quorumrpc,
+// it lets a slower replica finish a write that has succeeded. The local replica is a plain function
 // call, without the interceptor.
-func startByHand(b *testing.B, names []string, listeners map[string]net.Listener, addresses map[string]string, traced bool) func(value) error {
+func startUnary(bed *testbed) writeFunc {
 	var opts []grpc.ServerOption
-	if traced {
+	if bed.traced {
 		opts = append(opts, grpc.UnaryInterceptor(readTrace))
 	}
-	handler := func(ctx context.Context, v any) (any, error) { return discard(ctx, v.(value)) }
+	handler := func(ctx context.Context, v any) (any, error) { return bed.handle(ctx, v.(value)) }
 	service := grpc.ServiceDesc{ServiceName: "Store", Methods: []grpc.MethodDesc{{
 		MethodName: "Write",
 		Handler: func(_ any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
@@ -75,25 +111,19 @@ func startByHand(b *testing.B, names []string, listeners map[string]net.Listener
 			if interceptor != nil {
 				return interceptor(ctx, &v, &grpc.UnaryServerInfo{FullMethod: "/Store/Write"}, handler)
 			}
-			return discard(ctx, &v)
+			return bed.handle(ctx, &v)
 		},
 	}}}
-	replicas := []func(context.Context, value) (nothing, error){discard}
-	for _, name := range names[1:] {
-		server := grpc.NewServer(opts...)
-		server.RegisterService(&service, nil)
-		go server.Serve(listeners[name])
-		b.Cleanup(server.Stop)
-		conn, err := grpc.NewClient(addresses[name], plaintext)
-		require.NoError(b, err)
-		b.Cleanup(func() { conn.Close() })
+	replicas := []func(context.Context, value) (nothing, error){bed.handle}
+	for _, name := range bed.names[1:] {
+		conn := bed.serve(name, &service, opts...)
 		replicas = append(replicas, func(ctx context.Context, v value) (nothing, error) {
 			var reply emptypb.Empty
 			return &reply, conn.Invoke(ctx, "/Store/Write", v, &reply)
 		})
 	}
 	return func(v value) error {
-		ctx, results := callContext(traced), make(chan error, len(replicas))
+		ctx, results := bed.callContext(), make(chan error, len(replicas))
 		for _, replica := range replicas {
 			go func() {
 				ctx, cancel := context.WithTimeout(ctx, benchTimeout)
@@ -116,41 +146,42 @@ func startByHand(b *testing.B, names []string, listeners map[string]net.Listener
 // startNodes returns a startFunc whose write uses that many methods in turn. Only the first node
 // calls.
 func startNodes(methods int) startFunc {
-	return func(b *testing.B, names []string, listeners map[string]net.Listener, addresses map[string]string, traced bool) func(value) error {
+	return func(bed *testbed) writeFunc {
 		var writes []*quorumrpc.Method[value, nothing]
-		for i, name := range names {
+		for i, name := range bed.names {
 			config := quorumrpc.Config{Cluster: "bench", Name: name, DialOptions: []grpc.DialOption{plaintext}}
 			if i == 0 {
-				config.Addresses, config.Members = addresses, [][]string{names}
+				config.Addresses, config.Members = bed.addresses, [][]string{bed.names}
 			}
-			if traced {
+			if bed.traced {
 				config.MetadataKeys, config.Interceptors = []string{traceKey}, []grpc.UnaryServerInterceptor{readTrace}
 			}
 			server := grpc.NewServer(waitlistgrpc.ServerOptions()...)
 			n, err := quorumrpc.New(server, config)
-			require.NoError(b, err)
+			require.NoError(bed, err)
 			for m := range methods {
 				config := quorumrpc.MethodConfig{Name: fmt.Sprint(m), List: waitlist.Options{Timeout: benchTimeout}}
-				writes = append(writes, quorumrpc.Handle(n, config, discard))
+				writes = append(writes, quorumrpc.Handle(n, config, bed.handle))
 			}
-			go server.Serve(listeners[name])
-			b.Cleanup((&node{Node: n, server: server}).kill)
+			go server.Serve(bed.listeners[name])
+			bed.Cleanup((&node{Node: n, server: server}).kill)
 		}
 		for _, write := range writes[:methods] {
-			_, err := write.DoQuorum(callContext(traced), all, nil)
-			require.NoError(b, err)
+			_, err := write.DoQuorum(bed.callContext(), all, nil)
+			require.NoError(bed, err)
 		}
 		var turn atomic.Uint64
 		return func(v value) error {
-			_, err := writes[turn.Add(1)%uint64(methods)].Do(callContext(traced), v)
+			_, err := writes[turn.Add(1)%uint64(methods)].Do(bed.callContext(), v)
 			return err
 		}
 	}
 }
 
-// measure makes b.N writes of that size, from writers that each block on one after another.
-func measure(b *testing.B, write func(value) error, writers, size int) {
-	v := wrapperspb.Bytes(make([]byte, size))
+// measure makes b.N writes of that size, from writers that each block on one after another. It also
+// reports how many handlers ran meanwhile, since a replica that misses writes saves work.
+func (bed *testbed) measure(write writeFunc, writers, size int) {
+	b, v := bed.B, wrapperspb.Bytes(make([]byte, size))
 	writeAll := func(n int) {
 		var started atomic.Int64
 		var group sync.WaitGroup
@@ -163,16 +194,18 @@ func measure(b *testing.B, write func(value) error, writers, size int) {
 		group.Wait()
 	}
 	writeAll(max(2*writers, 200))
+	bed.handled.Store(0)
 	b.ResetTimer()
 	writeAll(b.N)
 	b.StopTimer()
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "calls/s")
+	b.ReportMetric(float64(bed.handled.Load())/float64(b.N), "handlers/call")
 }
 
 var implementations = []struct {
 	name  string
 	start startFunc
-}{{"quorumrpc", startNodes(1)}, {"unary", startByHand}}
+}{{"quorumrpc", startNodes(1)}, {"unary", startUnary}, {"stream", startStream}}
 
 func BenchmarkCalls(b *testing.B) {
 	for _, s := range []struct {
@@ -185,20 +218,18 @@ func BenchmarkCalls(b *testing.B) {
 	} {
 		for _, impl := range implementations {
 			b.Run(fmt.Sprintf("size=%d/writers=%d/frozen=%v/impl=%s", s.size, s.writers, s.frozen, impl.name), func(b *testing.B) {
-				listeners, addresses := listenOnLoopback(abc...)
-				defer listeners["a"].Close()
-				freeze := func() {}
+				bed, freeze := newTestbed(b, abc...), func() {}
 				if s.frozen {
 					front, err := net.Listen("tcp", "127.0.0.1:0")
 					require.NoError(b, err)
-					back := addresses["c"]
-					addresses["c"] = front.Addr().String()
+					back := bed.addresses["c"]
+					bed.frozen, bed.addresses["c"] = "c", front.Addr().String()
 					freeze = relay.Start(b, front, func() (net.Conn, error) { return net.Dial("tcp", back) }).Freeze
 				}
-				write := impl.start(b, abc, listeners, addresses, false)
+				write := impl.start(bed)
 				require.NoError(b, write(nil))
 				freeze()
-				measure(b, write, s.writers, s.size)
+				bed.measure(write, s.writers, s.size)
 			})
 		}
 	}
@@ -207,12 +238,12 @@ func BenchmarkCalls(b *testing.B) {
 // BenchmarkMetadata shows what a trace header and one interceptor cost 64 writers of 100 bytes.
 func BenchmarkMetadata(b *testing.B) {
 	for _, traced := range []bool{false, true} {
-		for _, impl := range implementations {
+		for _, impl := range implementations[:2] { // the stream has no headers for a single call
 			b.Run(fmt.Sprintf("traced=%v/impl=%s", traced, impl.name), func(b *testing.B) {
-				listeners, addresses := listenOnLoopback(abc...)
-				defer listeners["a"].Close()
+				bed := newTestbed(b, abc...)
+				bed.traced = traced
 				b.ReportAllocs()
-				measure(b, impl.start(b, abc, listeners, addresses, traced), 64, 100)
+				bed.measure(impl.start(bed), 64, 100)
 			})
 		}
 	}
@@ -227,12 +258,12 @@ func BenchmarkSize(b *testing.B) {
 			for i := range s.replicas {
 				names = append(names, fmt.Sprint(i))
 			}
-			listeners, addresses := listenOnLoopback(names...)
+			bed := newTestbed(b, names...)
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
-			write := startNodes(s.methods)(b, names, listeners, addresses, false)
+			write := startNodes(s.methods)(bed)
 			runtime.ReadMemStats(&after)
-			measure(b, write, 16*s.methods, 100)
+			bed.measure(write, 16*s.methods, 100)
 			b.ReportMetric(float64(b.Elapsed())/float64(b.N*s.replicas), "ns/replica")
 			b.ReportMetric(float64(after.TotalAlloc-before.TotalAlloc)/float64(1024*s.replicas*s.methods), "KiB/stream")
 		})
