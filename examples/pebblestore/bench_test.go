@@ -47,10 +47,18 @@ func BenchmarkDurable(b *testing.B) {
 	}{{"5ms", fixedSyncFS{vfs.Default}}, {"disk", vfs.Default}} {
 		for _, callers := range []int{1, 48, 512} {
 			name := fmt.Sprintf("sync=%s/callers=%d/op=", disk.name, callers)
-			b.Run(name+"pebble", func(b *testing.B) {
-				db := newStorage(b, disk.fs, b.TempDir(), "a").db
-				measure(b, callers, func(i uint64) error { return db.Set(benchKey(i), benchValue, pebble.Sync) })
-			})
+			// Pebble's godoc suggests 500 µs between syncs, so that more writes share each sync. That
+			// delay slows a single caller, so the baseline is the faster of these two.
+			for _, interval := range []time.Duration{0, 500 * time.Microsecond} {
+				b.Run(fmt.Sprintf("%spebble/WALMinSyncInterval=%v", name, interval), func(b *testing.B) {
+					opts := pebbleOptions(disk.fs)
+					opts.WALMinSyncInterval = func() time.Duration { return interval }
+					db, err := pebble.Open(b.TempDir(), opts)
+					require.NoError(b, err)
+					b.Cleanup(func() { assert.NoError(b, db.Close()) })
+					measure(b, callers, func(i uint64) error { return db.Set(benchKey(i), benchValue, pebble.Sync) })
+				})
+			}
 			b.Run(name+"write", func(b *testing.B) {
 				s := startOnLoopback(b, disk.fs)[0]
 				measure(b, callers, func(i uint64) error {
