@@ -22,16 +22,14 @@ func (noState) Snapshot() (hashicorp.FSMSnapshot, error) {
 func (noState) Restore(io.ReadCloser) error { return nil }
 
 // startHashicorp returns a cluster of three with stores in memory, which takes no snapshots. With
-// batching, it uses the largest batches that the library allows, and a deep pipeline.
+// batching, it uses the largest batches that the library allows. MaxRPCsInFlight keeps its default,
+// since its godoc says that a deeper pipeline does badly with batches.
 func startHashicorp(batching bool) startFunc {
 	return func(tb testing.TB, frozen bool) writeFunc {
 		var members hashicorp.Configuration
 		var transports []*hashicorp.NetworkTransport
 		for i := range 3 {
 			config := &hashicorp.NetworkTransportConfig{MaxPool: 3, Timeout: time.Minute, Logger: hclog.NewNullLogger()}
-			if batching {
-				config.MaxRPCsInFlight = 130
-			}
 			transport, err := hashicorp.NewTCPTransportWithConfig("127.0.0.1:0", nil, config)
 			require.NoError(tb, err)
 			transports = append(transports, transport)
