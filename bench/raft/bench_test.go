@@ -60,13 +60,14 @@ func writeFor(tb testing.TB, write writeFunc, writers int, d time.Duration) int6
 
 // BenchmarkLog takes a fixed time, whatever b.N is, so run it with -benchtime 1x.
 func BenchmarkLog(b *testing.B) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
 	for _, shape := range []struct {
 		writers int
 		frozen  bool
 	}{{1, false}, {64, false}, {1024, false}, {64, true}} {
 		for _, l := range logs {
 			b.Run(fmt.Sprintf("writers=%d/frozen=%v/impl=%s", shape.writers, shape.frozen, l.name), func(b *testing.B) {
+				// Package testing resets GOMAXPROCS after each sub-benchmark, so each has to set it.
+				defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
 				write := l.start(b, shape.frozen)
 				writeFor(b, write, shape.writers, time.Second/10)
 				const measured = time.Second / 2
