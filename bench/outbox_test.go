@@ -18,11 +18,13 @@ type put struct {
 // first. A request needs all healthy peers, so that no implementation saves time by skipping a message.
 type sendShape struct{ peers, stalled, inFlight, backlog int }
 
-// A transport starts a writer for each peer, which passes its messages to deliver until ctx ends. It returns what the
-// coordinator must call after each Add.
-type transport func(ctx context.Context, l *waitlist.WaitingList[uint64], s sendShape, writers *sync.WaitGroup, deliver func(peer int, m put)) (send func(put))
+// A transport starts a writer for each peer, which passes its messages to deliver until ctx ends.
+type transport func(ctx context.Context, l *waitlist.WaitingList[uint64], s sendShape, writers *sync.WaitGroup, deliver func(peer int, m put)) addAndSend
 
-func outboxTransport(ctx context.Context, l *waitlist.WaitingList[uint64], s sendShape, writers *sync.WaitGroup, deliver func(int, put)) func(put) {
+// addAndSend parks a request, and queues its message for all peers.
+type addAndSend func(m put, quorum waitlist.Quorum, done func(waitlist.Outcome[uint64]))
+
+func outboxTransport(ctx context.Context, l *waitlist.WaitingList[uint64], s sendShape, writers *sync.WaitGroup, deliver func(int, put)) addAndSend {
 	for peer := range s.peers {
 		writers.Go(func() {
 			for batch := range waitlist.Outbox[put](ctx, l, waitlist.PeerID(peer)) {
@@ -32,26 +34,27 @@ func outboxTransport(ctx context.Context, l *waitlist.WaitingList[uint64], s sen
 			}
 		})
 	}
-	return func(put) {}
+	return func(m put, quorum waitlist.Quorum, done func(waitlist.Outcome[uint64])) {
+		must(l.Add(m.id, quorum, done, waitlist.Message(m)))
+	}
 }
 
-// channelTransport has a channel for each peer, with room for all that is in flight. It drops what does not fit.
-func channelTransport(ctx context.Context, _ *waitlist.WaitingList[uint64], s sendShape, writers *sync.WaitGroup, deliver func(int, put)) func(put) {
+// channelTransport has a channel for each peer, with room for all that is in flight. It drops what
+// does not fit. It stores no message in the list, so it cannot resend.
+func channelTransport(ctx context.Context, l *waitlist.WaitingList[uint64], s sendShape, writers *sync.WaitGroup, deliver func(int, put)) addAndSend {
 	queues := make([]chan put, s.peers)
 	for peer := range queues {
-		queues[peer] = make(chan put, s.inFlight)
+		queue := make(chan put, s.inFlight)
+		queues[peer] = queue
+		context.AfterFunc(ctx, func() { close(queue) })
 		writers.Go(func() {
-			for {
-				select {
-				case m := <-queues[peer]:
-					deliver(peer, m)
-				case <-ctx.Done():
-					return
-				}
+			for m := range queue {
+				deliver(peer, m)
 			}
 		})
 	}
-	return func(m put) {
+	return func(m put, quorum waitlist.Quorum, done func(waitlist.Outcome[uint64])) {
+		must(l.Add(m.id, quorum, done))
 		for _, queue := range queues {
 			select {
 			case queue <- m:
@@ -88,8 +91,7 @@ func (s sendShape) measure(b *testing.B, start transport) {
 			requests.Add(burst)
 			for range burst {
 				m.id++
-				must(l.Add(m.id, quorum, done, waitlist.Message(m))) // the channels need Message too, to resend
-				send(m)
+				send(m, quorum, done)
 			}
 			requests.Wait()
 		}
