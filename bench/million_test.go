@@ -31,35 +31,40 @@ func liveHeap() float64 {
 // BenchmarkMemory reports the heap per entry and the time of a full collection with a million
 // parked, and the heap that the table still holds once all have been acked.
 func BenchmarkMemory(b *testing.B) {
-	const collections = 3
 	for _, impl := range tables {
-		b.Run("impl="+impl.name, func(b *testing.B) {
-			var peak, after float64
-			var gc time.Duration
-			for b.Loop() {
-				before, clock := liveHeap(), new(manualClock)
-				tab := impl.open(clock, func(uint64, bool) {})
-				parkMillion(tab, clock)
-				peak += liveHeap() - before
-				start := time.Now()
-				for range collections {
-					runtime.GC()
-				}
-				gc += time.Since(start)
-				for key := range uint64(million) {
-					ackAll(tab.ack, key)
-				}
-				after += liveHeap() - before
-				runtime.KeepAlive(tab)
-				tab.close()
-			}
-			n := float64(b.N)
-			b.ReportMetric(0, "ns/op")
-			b.ReportMetric(peak/million/n, "B/entry")
-			b.ReportMetric(gc.Seconds()*1000/collections/n, "ms/GC")
-			b.ReportMetric(after/1024/n, "KiB/after-peak")
-		})
+		b.Run("impl="+impl.name, func(b *testing.B) { benchmarkMemory(b, impl) })
 	}
+	for _, impl := range closureTables {
+		b.Run("closures/impl="+impl.name, func(b *testing.B) { benchmarkMemory(b, impl) })
+	}
+}
+
+func benchmarkMemory(b *testing.B, impl tableImpl) {
+	const collections = 3
+	var peak, after float64
+	var gc time.Duration
+	for b.Loop() {
+		before, clock := liveHeap(), new(manualClock)
+		tab := impl.open(clock, func(uint64, bool) {})
+		parkMillion(tab, clock)
+		peak += liveHeap() - before
+		start := time.Now()
+		for range collections {
+			runtime.GC()
+		}
+		gc += time.Since(start)
+		for key := range uint64(million) {
+			ackAll(tab.ack, key)
+		}
+		after += liveHeap() - before
+		runtime.KeepAlive(tab)
+		tab.close()
+	}
+	n := float64(b.N)
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(peak/million/n, "B/entry")
+	b.ReportMetric(gc.Seconds()*1000/collections/n, "ms/GC")
+	b.ReportMetric(after/1024/n, "KiB/after-peak")
 }
 
 // BenchmarkExpiry times one sweep that finds a million requests due.

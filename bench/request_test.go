@@ -34,6 +34,9 @@ func BenchmarkBare(b *testing.B) {
 			b.Run(fmt.Sprintf("parked=%d/impl=%s", parked, impl.name), func(b *testing.B) { benchmarkBare(b, impl, parked) })
 		}
 	}
+	for _, impl := range closureTables {
+		b.Run("closures/parked=1000/impl="+impl.name, func(b *testing.B) { benchmarkBare(b, impl, 1000) })
+	}
 }
 
 func benchmarkBare(b *testing.B, impl tableImpl, parked uint64) {

@@ -41,6 +41,10 @@ type tableImpl struct {
 var (
 	expiringTables = []tableImpl{{"waitlist", openWaitlist}, {"Minimal", openMinimal}, {"xsync", openXsync}}
 	tables         = append(expiringTables, tableImpl{"etcd", openEtcd})
+
+	// A server has to know where to reply, so in these tables each request has a closure or a
+	// channel of its own. In the other tables, only etcd pays for that.
+	closureTables = []tableImpl{{"waitlist", openWaitlistWithClosures}, {"etcd", openEtcd}}
 )
 
 // manualClock stands in for waitlist.FakeClock, which takes a lock to tell the time.
@@ -69,8 +73,20 @@ func (c *manualClock) options() waitlist.Options {
 func openWaitlist(clock *manualClock, done baselines.Done) table {
 	l := waitlist.New[uint64](clock.options())
 	callback := func(out waitlist.Outcome[uint64]) { done(out.Key, out.Err == nil) }
+	return tableOf(l, func(key uint64) <-chan any { must(l.Add(key, majority, callback)); return nil })
+}
+
+func openWaitlistWithClosures(clock *manualClock, done baselines.Done) table {
+	l := waitlist.New[uint64](clock.options())
+	return tableOf(l, func(key uint64) <-chan any {
+		must(l.Add(key, majority, func(out waitlist.Outcome[uint64]) { done(key, out.Err == nil) }))
+		return nil
+	})
+}
+
+func tableOf(l *waitlist.WaitingList[uint64], add func(key uint64) <-chan any) table {
 	return table{
-		add:   func(key uint64) <-chan any { must(l.Add(key, majority, callback)); return nil },
+		add:   add,
 		ack:   func(key, peer uint64) { l.Ack(key, waitlist.PeerID(peer)) },
 		sweep: func() { l.Sweep() },
 		close: func() { must(l.Close()) },

@@ -80,13 +80,15 @@ var executorRows = []row{
 	{"A pool of four workers | 64", "Executor/pool/group=64/depth=0", processorPerOp},
 }
 
+const etcdWait = "etcd's `wait` package, which has no timeouts or quorums"
+
 var headlines = []headline{
-	{row{"Add a request and ack it, with 1,000 others parked", "Bare/parked=1000/cores=1", perOp}, "etcd", "etcd's `wait` package"},
-	{row{"The same", "Bare/parked=1000/cores=1", perOp}, "Minimal", "a hand-written map without nacks, counters or shutdown"},
+	{row{"Add a request with its own closure and ack it, with 1,000 others parked", "Bare/closures/parked=1000/cores=1", perOp}, "etcd", etcdWait},
+	{row{"The same with a shared callback", "Bare/parked=1000/cores=1", perOp}, "Minimal", "a hand-written map without nacks, counters or shutdown"},
 	{row{"The same with its own quorum, a session, payloads, metrics and a resend timer", "Production", perOp}, "Full", "hand-written code with those features"},
-	{row{"Add a request, and send it to two peers, with 512 in flight", "Send/peers=2/stalled=0/inflight=512", perOp}, "channels", "a channel for each peer in place of `Outbox`"},
+	{row{"Add a request, and send it to two peers, with 512 in flight", "Send/peers=2/stalled=0/inflight=512", perOp}, "channels", "a channel for each peer in place of `Outbox`; channels cannot resend"},
 	{row{"Expire a million requests without options at once", "Expiry", "ns/entry"}, "Minimal", "the map without nacks, counters or shutdown"},
-	{row{"Collect garbage with a million parked", "Memory", "ms/GC"}, "etcd", "etcd's `wait` package"},
+	{row{"Collect garbage with a million parked, each with its own closure", "Memory/closures", "ms/GC"}, "etcd", etcdWait},
 }
 
 var tables = []table{
