@@ -162,8 +162,7 @@ func (res results) renderRatios(headlines []headline) (string, error) {
 	if cores := res.config["cores"]; cores != "" { // results that bench/run did not write lack it
 		machine = cores + "-core " + machine
 	}
-	fmt.Fprintf(&text, "Everything on this page was measured on one machine (%s), and with the same code. ", machine)
-	fmt.Fprintf(&text, "For [the tables that it writes](#method), `bench/run` made %s.\n", res.config["run"])
+	fmt.Fprintf(&text, "For [the tables that it writes](#method), `bench/run` made %s, on one machine (%s).\n", res.config["run"], machine)
 	text.WriteString("This table compares times on one core. Lower is faster.\n\n")
 	text.WriteString("| Task | Time | Compared with |\n|---|---:|---|\n")
 	for _, h := range headlines {

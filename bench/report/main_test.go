@@ -39,10 +39,11 @@ BenchmarkA/impl=btree 5 400 ns/op
 	require.Error(t, err)
 }
 
-func TestRenderRatios_NamesTheCoresOfTheRun(t *testing.T) {
-	text, err := parse("cpu: Xeon\ncores: 16\n").renderRatios(nil)
+func TestRenderRatios_NamesTheRunOfItsOwnTablesOnly(t *testing.T) {
+	text, err := parse("cpu: Xeon\ncores: 16\nrun: 3 rounds at commit abc\n").renderRatios(nil)
 	require.NoError(t, err)
-	require.Contains(t, text, "one machine (16-core Xeon)")
+	caption, _, _ := strings.Cut(text, "\n")
+	require.Equal(t, "For [the tables that it writes](#method), `bench/run` made 3 rounds at commit abc, on one machine (16-core Xeon).", caption)
 }
 
 func TestRenderRates_ShowsRatesSoThatHigherIsFaster(t *testing.T) {
