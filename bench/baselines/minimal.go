@@ -33,9 +33,7 @@ type minimalEntry struct {
 func NewMinimal(now Clock, timeout time.Duration) *Minimal {
 	m := &Minimal{now: now, timeout: timeout}
 	for i := range m.shards {
-		s := &m.shards[i]
-		s.pending = make(map[uint64]*minimalEntry)
-		s.queue.prev, s.queue.next = &s.queue, &s.queue
+		m.shards[i].reset()
 	}
 	return m
 }
@@ -87,19 +85,35 @@ func (m *Minimal) Sweep() {
 	now := m.now()
 	for i := range m.shards {
 		s := &m.shards[i]
-		var due *minimalEntry
-		tail := &due
 		s.mu.Lock()
-		for e := s.queue.next; e != &s.queue && e.deadline <= now; e = s.queue.next {
-			s.removeLocked(e)
-			e.next = nil
-			*tail, tail = e, &e.next
-		}
+		due := s.takeDueLocked(now)
 		s.mu.Unlock()
 		for e := due; e != nil; e = e.next {
 			e.done(e.key, false)
 		}
 	}
+}
+
+// takeDueLocked removes the entries that are due, and returns them as a chain.
+func (s *minimalShard) takeDueLocked(now time.Duration) (due *minimalEntry) {
+	// If even the newest entry is due, dropping the map is cheaper than deleting each key.
+	if newest := s.queue.prev; newest != &s.queue && newest.deadline <= now {
+		due, newest.next = s.queue.next, nil
+		s.reset()
+		return due
+	}
+	tail := &due
+	for e := s.queue.next; e != &s.queue && e.deadline <= now; e = s.queue.next {
+		s.removeLocked(e)
+		e.next = nil
+		*tail, tail = e, &e.next
+	}
+	return due
+}
+
+func (s *minimalShard) reset() {
+	s.pending = make(map[uint64]*minimalEntry)
+	s.queue.prev, s.queue.next = &s.queue, &s.queue
 }
 
 func (s *minimalShard) removeLocked(e *minimalEntry) {
