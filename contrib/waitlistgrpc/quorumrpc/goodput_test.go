@@ -311,8 +311,8 @@ func TestGoodputOfOverloadedReplicas(t *testing.T) {
 		costlyPool = pool(4, func(c storeCall) float64 { return pick(c.kind < 0.5, c.rng.ExpFloat64()*4/n, 0) })
 	)
 	// limit applies the formula of docs/overload.md to the replicas as they are before the onset.
-	// The rate is a node's share of what they can serve, and the round trip is the mean without a
-	// queue. Both are those of whole operations, and count the cheap calls too.
+	// The rate is what a node sends, but at most its share of what they can serve. The round trip is
+	// the mean without a queue. Both are those of whole operations, and count the cheap calls too.
 	limit := func(rate, roundTrip float64) int { return finite.RecommendedLimit(rate, timeout, seconds(roundTrip)) }
 	scripts := []script{
 		{name: "one worker", store: serial(n), slots: limit(n, 0.01), atLeast: 90},
