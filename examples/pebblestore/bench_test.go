@@ -47,8 +47,8 @@ func BenchmarkDurable(b *testing.B) {
 	}{{"5ms", fixedSyncFS{vfs.Default}}, {"disk", vfs.Default}} {
 		for _, callers := range []int{1, 48, 512} {
 			name := fmt.Sprintf("sync=%s/callers=%d/op=", disk.name, callers)
-			// Pebble's godoc suggests 500 µs between syncs, so that more writes share each sync. That
-			// delay slows a single caller, so the baseline is the faster of these two.
+			// Pebble's godoc suggests 500 µs between syncs, so that more writes share each sync.
+			// That delay slows a single caller, so the baseline is the faster of these two.
 			for _, interval := range []time.Duration{0, 500 * time.Microsecond} {
 				b.Run(fmt.Sprintf("%spebble/WALMinSyncInterval=%v", name, interval), func(b *testing.B) {
 					opts := pebbleOptions(disk.fs)

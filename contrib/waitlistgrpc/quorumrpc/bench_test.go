@@ -207,8 +207,8 @@ var implementations = []struct {
 	start startFunc
 }{{"quorumrpc", startNodes(1)}, {"unary", startUnary}, {"stream", startStream}}
 
-// BenchmarkCalls needs -benchtime 3s or more. In a shorter run, each of very many writers makes only
-// a call or two.
+// BenchmarkCalls needs -benchtime 3s or more. In a shorter run, each of very many writers makes
+// only a call or two.
 func BenchmarkCalls(b *testing.B) {
 	for _, s := range []struct {
 		size, writers int
