@@ -2,6 +2,7 @@ package quorumrpc_test
 
 import (
 	"context"
+	"runtime"
 	"sync"
 	"time"
 
@@ -14,7 +15,8 @@ import (
 )
 
 // streamCaller is the strongest baseline: one bidirectional stream and one channel for each remote
-// replica, and one message for each call. It has no reconnects, resends, errors or limits.
+// replica. The calls that wait in a channel share a message, and so do their acks. It returns no
+// responses to its caller, and has no reconnects, resends, errors or limits.
 type streamCaller struct {
 	bed    *testbed
 	queues map[string]chan *wire.Request // by remote replica
@@ -29,7 +31,10 @@ type streamCall struct {
 	done        chan struct{}
 }
 
-const streamQueueLength = 1024
+const (
+	streamQueueLength = 1024
+	streamBatchBytes  = 64 << 10 // a message takes no further call once its payloads have this size
+)
 
 func startStream(bed *testbed) writeFunc {
 	c := &streamCaller{bed: bed, queues: map[string]chan *wire.Request{}, pending: map[uint64]*streamCall{}}
@@ -56,22 +61,33 @@ func startStream(bed *testbed) writeFunc {
 // serveStream runs each handler inline, so a handler that blocks would hold up the whole stream.
 func serveStream(bed *testbed, stream grpc.ServerStream) error {
 	for {
-		var request wire.Request
-		if err := stream.RecvMsg(&request); err != nil {
+		var batch wire.Requests
+		if err := stream.RecvMsg(&batch); err != nil {
 			return err
 		}
-		if _, err := bed.handle(stream.Context(), wrapperspb.Bytes(request.Payload)); err != nil {
-			return err
+		responses := make([]*wire.Response, len(batch.Requests))
+		for i, request := range batch.Requests {
+			if _, err := bed.handle(stream.Context(), wrapperspb.Bytes(request.Payload)); err != nil {
+				return err
+			}
+			responses[i] = &wire.Response{Id: request.Id}
 		}
-		if err := stream.SendMsg(&wire.Response{Id: request.Id}); err != nil {
+		if err := stream.SendMsg(&wire.Responses{Responses: responses}); err != nil {
 			return err
 		}
 	}
 }
 
 func sendAll(stream grpc.ClientStream, queue <-chan *wire.Request) {
-	for request := range queue {
-		if stream.SendMsg(request) != nil {
+	for first := range queue {
+		runtime.Gosched() // lets the writers that are ready to run queue their calls
+		requests, size := []*wire.Request{first}, len(first.Payload)
+		for size < streamBatchBytes && len(queue) > 0 {
+			next := <-queue
+			requests = append(requests, next)
+			size += len(next.Payload)
+		}
+		if stream.SendMsg(&wire.Requests{Requests: requests}) != nil {
 			return
 		}
 	}
@@ -80,9 +96,12 @@ func sendAll(stream grpc.ClientStream, queue <-chan *wire.Request) {
 
 // receiveAll returns the number of acks once the stream has ended.
 func (c *streamCaller) receiveAll(stream grpc.ClientStream) (acks uint64) {
-	var response wire.Response
-	for ; stream.RecvMsg(&response) == nil; acks++ {
-		c.ack(response.Id)
+	var batch wire.Responses
+	for stream.RecvMsg(&batch) == nil {
+		for _, response := range batch.Responses {
+			c.ack(response.Id)
+			acks++
+		}
 	}
 	return acks
 }
