@@ -38,7 +38,7 @@ type script struct {
 	costly   float64 // only the kinds of call below this count; 0 means all
 	atLeast  float64 // percent of the capacity, or else of the successes without a limit
 
-	// slots is the size of the semaphore on each calling node, in the baseline with a fixed limit.
+	// slots is the size of the semaphore on each calling node, in the runs that have one.
 	slots int
 }
 
@@ -101,6 +101,13 @@ func pick(first bool, a, b float64) float64 {
 }
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+
+// slotsFor applies the formula of docs/overload.md to the replicas as they are before the onset.
+// The rate is what a node sends, but at most its share of what they can serve. The round trip is
+// the mean without a queue. Both are those of whole operations, and count the cheap calls too.
+func slotsFor(rate, roundTrip float64) int {
+	return finite.RecommendedLimit(rate, timeout, seconds(roundTrip))
+}
 
 // A quorumCall calls a method through the node with that index.
 type quorumCall func(ctx context.Context, node int, method, request string) error
@@ -234,13 +241,21 @@ func playAll(t *testing.T, scripts []script, short ...string) {
 			}
 			percent := func(start func(*cluster) quorumCall, slots int) float64 { return 100 * s.play(t, start, slots) / best }
 			got := percent((*cluster).startQuorumRPC, 0)
+			assert.GreaterOrEqual(t, got, s.atLeast)
 			if testing.Verbose() { // unary RPCs take several times as long to simulate
 				t.Logf("%s: quorumrpc %.0f%%, unary RPCs %.0f%%", s.name, got, percent((*cluster).startUnary, 0))
-				if s.slots > 0 {
-					t.Logf("%s: unary RPCs with a limit of %d, %.0f%%", s.name, s.slots, percent((*cluster).startUnary, s.slots))
-				}
 			}
-			assert.GreaterOrEqual(t, got, s.atLeast)
+			if s.slots == 0 {
+				return
+			}
+			withSemaphore := percent((*cluster).startQuorumRPC, s.slots)
+			if s.capacity > 0 { // a semaphore helps only in an overload
+				assert.GreaterOrEqual(t, withSemaphore, 90.0, "quorumrpc behind a semaphore")
+			}
+			if testing.Verbose() {
+				t.Logf("%s: behind a semaphore of %d, quorumrpc %.0f%%, unary RPCs %.0f%%",
+					s.name, s.slots, withSemaphore, percent((*cluster).startUnary, s.slots))
+			}
 		})
 	}
 }
@@ -273,7 +288,7 @@ func TestGoodputOfHealthyReplicas(t *testing.T) {
 		// The order of simultaneous events decides how soon the limit starts to rise, so runs give
 		// 60% to 79%. A limit that ignores the base latency gives under 40%. The bound lies between
 		// the two.
-		{name: "slows down to the timeout", store: slowsDown, rate: 400, atLeast: 50},
+		{name: "slows down to the timeout", store: slowsDown, rate: 400, slots: slotsFor(400, 0.005), atLeast: 50},
 		{name: "sudden load on very slow replicas", store: fixed(0.8), rate: 2000, atLeast: 75},
 	}, "some are late", "patient with MaxInFlight")
 }
@@ -310,21 +325,17 @@ func TestGoodputOfOverloadedReplicas(t *testing.T) {
 		costly     = pool(1, func(c storeCall) float64 { return pick(c.kind < 0.5, 1.0/n, 0) })
 		costlyPool = pool(4, func(c storeCall) float64 { return pick(c.kind < 0.5, c.rng.ExpFloat64()*4/n, 0) })
 	)
-	// limit applies the formula of docs/overload.md to the replicas as they are before the onset.
-	// The rate is what a node sends, but at most its share of what they can serve. The round trip is
-	// the mean without a queue. Both are those of whole operations, and count the cheap calls too.
-	limit := func(rate, roundTrip float64) int { return finite.RecommendedLimit(rate, timeout, seconds(roundTrip)) }
 	scripts := []script{
-		{name: "one worker", store: serial(n), slots: limit(n, 0.01), atLeast: 90},
-		{name: "four workers", store: workers, slots: limit(n, 0.04), atLeast: 85},
-		{name: "with a tail", store: serial(n).plus(tail(0.02, 0.5)), slots: limit(n, 0.062), atLeast: 85},
-		{name: "distant", store: serial(n).plus(fixed(0.2)), slots: limit(n, 0.21), atLeast: 80},
-		{name: "slow", store: serial(n).plus(fixed(0.45)), slots: limit(n, 0.46), atLeast: 30},
-		{name: "slows down", store: slows, quiet: 10 * n, slots: limit(10*n, 0.0005), atLeast: 90},
-		{name: "with MaxInFlight", store: serial(n), maxInFlight: n / 4, slots: limit(n, 0.01), atLeast: 60},
-		{name: "latecomers", store: serial(n), latecomers: 2, slots: limit(n/3.0, 0.01), atLeast: 50},
-		{name: "two steps", store: serial(2 * n), twoSteps: true, deadline: 1, slots: limit(n, 0.01), atLeast: 40},
-		{name: "costly among cheap", store: costly, quiet: n, rate: 20 * n, costly: 0.5, slots: limit(2*n, 0.0055), atLeast: 85},
+		{name: "one worker", store: serial(n), slots: slotsFor(n, 0.01), atLeast: 90},
+		{name: "four workers", store: workers, slots: slotsFor(n, 0.04), atLeast: 85},
+		{name: "with a tail", store: serial(n).plus(tail(0.02, 0.5)), slots: slotsFor(n, 0.062), atLeast: 85},
+		{name: "distant", store: serial(n).plus(fixed(0.2)), slots: slotsFor(n, 0.21), atLeast: 80},
+		{name: "slow", store: serial(n).plus(fixed(0.45)), slots: slotsFor(n, 0.46), atLeast: 30},
+		{name: "slows down", store: slows, quiet: 10 * n, slots: slotsFor(10*n, 0.0005), atLeast: 90},
+		{name: "with MaxInFlight", store: serial(n), maxInFlight: n / 4, slots: slotsFor(n, 0.01), atLeast: 60},
+		{name: "latecomers", store: serial(n), latecomers: 2, slots: slotsFor(n/3.0, 0.01), atLeast: 50},
+		{name: "two steps", store: serial(2 * n), twoSteps: true, deadline: 1, slots: slotsFor(n, 0.01), atLeast: 40},
+		{name: "costly among cheap", store: costly, quiet: n, rate: 20 * n, costly: 0.5, slots: slotsFor(2*n, 0.0055), atLeast: 85},
 		{name: "costly among cheap with a tail", store: costly.plus(tail(0.01, 0.15)), quiet: n, rate: 6 * n, costly: 0.5, atLeast: 60},
 		{name: "costly among cheap with four workers", store: costlyPool, quiet: n, rate: 20 * n, costly: 0.5, atLeast: 70},
 	}
