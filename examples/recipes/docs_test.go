@@ -18,6 +18,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/examples/recipes/internal/sim"
+	"github.com/waitlist-go/waitlist/fanout"
 	"github.com/waitlist-go/waitlist/internal/kit/finite"
 )
 
@@ -140,76 +141,185 @@ func TestHandlePut_IDSurvivesJSONAsAString(t *testing.T) {
 	})
 }
 
-// The list's Capacity is the only limit. Three peers serve 100 messages a second, and get 60 writes
-// a second. The fault is a burst of requests that are canceled just after their send, as when a
-// paused HTTP server resumes, or else an outage that loses all messages for 3 s.
-func TestCapacity_CallersThatCancelNeedWithoutCancelAndTimeout(t *testing.T) {
-	const speed, rate = 100, 60
-	for name, tc := range map[string]struct {
-		resends, outage bool
-		withoutCancel   bool
-		timeout         time.Duration // of the list
-	}{
-		"cancels":                             {withoutCancel: true, timeout: sim.Timeout},
-		"cancels, with resends":               {withoutCancel: true, timeout: sim.Timeout, resends: true},
-		"outage":                              {withoutCancel: true, timeout: sim.Timeout, outage: true},
-		"outage, with resends":                {withoutCancel: true, timeout: sim.Timeout, outage: true, resends: true},
-		"cancels, only Timeout":               {timeout: sim.Timeout},
-		"cancels, only Timeout, with resends": {timeout: sim.Timeout, resends: true},
-		"outage, only WithoutCancel":          {withoutCancel: true, outage: true},
-	} {
-		scene := func(w *sim.World) {
-			for _, peer := range sim.Three {
-				w.SetSpeed(peer, speed)
-			}
-			r := newResender(waitlist.Options{Capacity: finite.RecommendedLimit(speed, sim.Timeout, 10*ms), Timeout: tc.timeout})
-			majority := waitlist.Majority(sim.Roster.IDs(sim.Three...)...)
-			var down atomic.Bool
-			handle := func(ctx context.Context, afterSend func()) error {
-				if tc.withoutCancel {
-					ctx = context.WithoutCancel(ctx)
-				}
-				id := w.LastID.Add(1)
-				send := func(to waitlist.PeerID, sentAt time.Duration) {
-					if !down.Load() {
-						w.Servers[sim.Roster.Label(to)].Submit(1, func() { r.ack(id, to, sentAt) })
-					}
-					afterSend()
-				}
-				if tc.resends {
-					return r.write(ctx, id, majority, send)
-				}
-				_, err := r.writes.Wait(ctx, id, majority, func() error {
-					for _, peer := range majority.Members() {
-						send(peer, r.losses.now())
-					}
-					return nil
-				})
-				return err
-			}
-			l := &sim.Load{World: w, Request: func(ctx context.Context) error { return handle(ctx, func() {}) }}
-			l.CheckAllSucceed(rate, 2*time.Second)
+// A stepPart is a part of the step that docs/overload.md advises for callers that cancel.
+type stepPart string
 
-			if tc.outage {
-				down.Store(true)
-				l.Offer(rate, 3*time.Second)
-				down.Store(false)
-			} else {
-				for range 900 {
-					client, cancel := context.WithCancel(w.Ctx)
-					go handle(client, cancel)
-					time.Sleep(200 * ms / 900)
-				}
-			}
+const (
+	theCheck      stepPart = "the check"
+	theDetachment stepPart = "WithoutCancel"
+	theTimeout    stepPart = "the timeout"
+)
 
-			got := l.Offer(rate, 15*time.Second)
-			if failures := got.Rejected + got.Failed; tc.withoutCancel && tc.timeout == sim.Timeout {
-				assert.Less(w, failures, rate, "writes must recover within about a second")
-			} else {
-				assert.Greater(w, failures, 5*rate, "the scene must show why both settings are needed")
+// detach makes a request as that step says, but leaves out the omitted part, if there is one.
+func detach(ctx context.Context, omitted stepPart, request func(context.Context) error) error {
+	if omitted != theCheck && ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if omitted != theDetachment {
+		ctx = context.WithoutCancel(ctx)
+	}
+	if omitted != theTimeout {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, sim.Timeout)
+		defer cancel()
+	}
+	return request(ctx)
+}
+
+// A limitedNode has a list with a Capacity and a group with a MaxInFlight. Both keep the default
+// Timeout. Its three peers serve 100 messages a second, and do not skip canceled work.
+type limitedNode struct {
+	*sim.World
+	resender
+	reads   *fanout.Group[string]
+	request limitedRequest
+	omitted stepPart
+
+	running   atomic.Int64 // handlers
+	outage    atomic.Bool  // all messages are lost
+	queueFull atomic.Bool  // the last peer is dead, and send waits for room in its queue
+}
+
+// A limitedRequest calls sent after each message that it sends.
+type limitedRequest func(n *limitedNode, ctx context.Context, sent func()) error
+
+func newLimitedNode(w *sim.World, request limitedRequest, omitted stepPart) *limitedNode {
+	const speed = 100
+	for _, peer := range sim.Three {
+		w.SetSpeed(peer, speed)
+	}
+	limit := finite.RecommendedLimit(speed, sim.Timeout, 10*ms)
+	return &limitedNode{
+		World: w, request: request, omitted: omitted,
+		resender: newResender(waitlist.Options{Capacity: limit}),
+		reads:    fanout.New[string](fanout.Config{MaxInFlight: limit}),
+	}
+}
+
+func (n *limitedNode) handle(ctx context.Context, sent func()) error {
+	n.running.Add(1)
+	defer n.running.Add(-1)
+	return detach(ctx, n.omitted, func(ctx context.Context) error { return n.request(n, ctx, sent) })
+}
+
+func (n *limitedNode) deliver(peer string, respond func()) {
+	if !n.outage.Load() {
+		n.Servers[peer].Submit(1, respond)
+	}
+}
+
+func (n *limitedNode) wait(ctx context.Context, sent func()) error {
+	id := n.LastID.Add(1)
+	_, err := n.writes.Wait(ctx, id, majorityOfThree, func() error {
+		for _, peer := range sim.Three {
+			if peer == "c" && n.queueFull.Load() {
+				select {
+				case <-ctx.Done():
+				case <-n.Ctx.Done(): // the scene is over
+				}
+				continue
+			}
+			n.deliver(peer, func() { n.writes.Ack(id, sim.Roster.ID(peer)) })
+			sent()
+		}
+		return nil
+	})
+	return err
+}
+
+func (n *limitedNode) waitAndResend(ctx context.Context, sent func()) error {
+	id := n.LastID.Add(1)
+	return n.write(ctx, id, majorityOfThree, func(to waitlist.PeerID, sentAt time.Duration) {
+		n.deliver(sim.Roster.Label(to), func() { n.ack(id, to, sentAt) })
+		sent()
+	})
+}
+
+func (n *limitedNode) read(ctx context.Context, sent func()) error {
+	get := func(ctx context.Context, peer string) (row, error) {
+		response := make(chan row, 1)
+		n.deliver(peer, func() { response <- row{} })
+		sent()
+		return sim.Take(ctx, response)
+	}
+	_, err := readWithRepair(ctx, n.reads, sim.Three, new(hintQueue), get)
+	return err
+}
+
+// Patient callers make 60 requests a second. Each fault runs with the whole step, which must do
+// little harm, and then without the part of the step that the fault needs.
+func TestCapacity_CallersThatCancelNeedADetachedContext(t *testing.T) {
+	const rate, observed = 60, 15 * time.Second
+	var (
+		wait, resend, read = (*limitedNode).wait, (*limitedNode).waitAndResend, (*limitedNode).read
+
+		// Requests are canceled just after they start, as when a paused HTTP server resumes.
+		cancels = func(n *limitedNode, _ *sim.Load) {
+			for range 900 {
+				client, cancel := context.WithCancel(n.Ctx)
+				go n.handle(client, cancel)
+				time.Sleep(200 * ms / 900)
 			}
 		}
-		t.Run(name, func(t *testing.T) { sim.WithoutFaults(t, scene) })
+		// Further requests keep arriving, whose callers have already left.
+		abandoned = func(n *limitedNode, _ *sim.Load) {
+			client, cancel := context.WithCancel(n.Ctx)
+			cancel()
+			l := &sim.Load{World: n.World, Request: func(context.Context) error { return n.handle(client, cancel) }}
+			go l.Offer(9*rate, observed)
+		}
+		outage = func(n *limitedNode, patient *sim.Load) {
+			n.outage.Store(true)
+			patient.Offer(rate, 3*time.Second)
+			n.outage.Store(false)
+			if n.omitted == "" {
+				writes, reads := n.writes.Stats(), n.reads.List().Stats()
+				assert.Positive(n, writes.Canceled+reads.Canceled, "a timeout must count as canceled")
+				assert.Zero(n, writes.TimedOut+reads.TimedOut)
+			}
+		}
+		fullQueue = func(n *limitedNode, _ *sim.Load) { n.queueFull.Store(true) }
+	)
+	for name, tc := range map[string]struct {
+		request limitedRequest
+		fault   func(n *limitedNode, patient *sim.Load)
+		needs   stepPart
+	}{
+		"Wait, cancels":              {wait, cancels, theDetachment},
+		"Wait, abandoned":            {wait, abandoned, theCheck},
+		"Wait, outage":               {wait, outage, theTimeout},
+		"Wait, full queue":           {wait, fullQueue, theTimeout},
+		"writeWithResend, cancels":   {resend, cancels, theDetachment},
+		"writeWithResend, abandoned": {resend, abandoned, theCheck},
+		"writeWithResend, outage":    {resend, outage, ""}, // its resends recover without the timeout
+		"readWithRepair, cancels":    {read, cancels, theDetachment},
+		"readWithRepair, abandoned":  {read, abandoned, theCheck},
+		"readWithRepair, outage":     {read, outage, theTimeout},
+	} {
+		// play returns the patient requests that fail, plus the handlers that outlast the timeout.
+		play := func(t *testing.T, omitted stepPart) (harmed int) {
+			sim.WithoutFaults(t, func(w *sim.World) {
+				n := newLimitedNode(w, tc.request, omitted)
+				patient := &sim.Load{World: w, Request: func(ctx context.Context) error { return n.handle(ctx, func() {}) }}
+				patient.CheckAllSucceed(rate, 2*time.Second)
+				tc.fault(n, patient)
+				got := patient.Offer(rate, observed)
+				time.Sleep(sim.Timeout + ms)
+				stuck := int(n.running.Load())
+				w.Logf("omitted %q: %+v, %d stuck", omitted, got, stuck)
+				if omitted == "" {
+					assert.Zero(w, stuck, "no handler may outlast the timeout")
+				}
+				harmed = got.Rejected + got.Failed + stuck
+			})
+			return harmed
+		}
+		t.Run(name, func(t *testing.T) {
+			assert.Less(t, play(t, ""), rate, "requests must recover within about a second")
+			if tc.needs != "" {
+				assert.Greater(t, play(t, tc.needs), 5*rate, "the scene must show why the step has %s", tc.needs)
+			}
+		})
 	}
 }
 
