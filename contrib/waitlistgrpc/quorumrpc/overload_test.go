@@ -574,20 +574,46 @@ func TestSlowOrFailingLocalDiskFailsNoWriteThatThePeersCanServe(t *testing.T) {
 
 func TestOverloadWithFewLargeRequestsKeepsItsGoodput(t *testing.T) {
 	for name, s := range map[string]struct {
-		speed    float64
-		capacity int
-		onset    time.Duration
+		speed float64
+		limit int // both Capacity and MaxInFlight
+		onset time.Duration
 	}{
 		"ten calls in a timeout for each node": {30, 0, 4 * timeout},
-		"fewer, with a Capacity":               {12, 2, 0},
+		"fewer, with a fixed limit":            {12, 2, 0},
 	} {
 		scene(t, name, false, func(c *cluster) {
-			c.config.List.Capacity = s.capacity
+			c.config.List.Capacity, c.config.MaxInFlight = s.limit, s.limit
 			c.limitDisks(s.speed, everyCall)
 			l := c.load(strings.Repeat("x", largest), writesOf(c.start(abc...))...)
 			l.checkAllSucceed(0.7*s.speed, 2*timeout)
 			l.offer(3*s.speed, s.onset)
 			assert.Zero(c, l.checkGoodput(3*s.speed, 4*timeout, s.speed).failed)
+		})
+	}
+}
+
+// A canceled call frees its Capacity at once, so only MaxInFlight bounds the replicas' queues.
+func TestMaxInFlight_CancelsFailNoCallToVerySlowReplicas(t *testing.T) {
+	const speed, limit, rate = 8, 4, 5
+	for name, maxInFlight := range map[string]int{"both limits": limit, "only Capacity": 0} {
+		scene(t, name, true, func(c *cluster) {
+			c.config.List.Capacity, c.config.MaxInFlight = limit, maxInFlight
+			c.limitDisks(speed, everyCall)
+			a := c.start(abc...)[0]
+			patient := c.load("row", a.write)
+			patient.checkAllSucceed(rate, 5*timeout)
+			for range 900 {
+				ctx, cancel := context.WithCancel(context.Background())
+				go a.write.Do(ctx, say("row"))
+				time.Sleep(200 * time.Millisecond / 900)
+				cancel()
+			}
+			if maxInFlight > 0 {
+				patient.checkAllSucceed(rate, 40*timeout)
+			} else {
+				got := patient.offer(rate, 10*timeout)
+				assert.Less(c, got.succeeded, got.rejected+got.failed, "the scene must need MaxInFlight")
+			}
 		})
 	}
 }
