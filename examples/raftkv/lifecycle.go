@@ -31,7 +31,6 @@ func startNode(cfg config, peers, clients net.Listener) (*node, error) {
 	}
 	n := newNode(cfg, r)
 	page := debug.Handler(debug.List("writes", n.writes), debug.List("reads", n.reads), debug.List("applied", n.applied))
-	// ReadTimeout must outlast a parked request.
 	n.server = &http.Server{Handler: httpapi.Handler(n, page), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: n.timeout + 10*time.Second}
 	go n.server.Serve(clients)
 	n.loop.Go(func() {
