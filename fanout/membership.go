@@ -15,6 +15,10 @@ func (g *Group[P]) enroll(peer P) uint64 {
 // are waiting for the peer count it as having failed, with reason as its error. PeerDown returns
 // the number of calls that end as a result.
 //
+// The latest PeerDown sets the reason, with one exception. If the peer is already down, and reason
+// matches both [waitlist.ErrNotParked] and [waitlist.ErrUnreachable], the peer keeps its earlier
+// reason.
+//
 // The reason can reach a client. Format a probe's error with %v, as the recipe [monitor] does, so
 // that its status code, such as gRPC's NotFound, does not become the client's.
 //

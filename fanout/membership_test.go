@@ -2,6 +2,7 @@ package fanout_test
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/fanout"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/breaker"
 )
 
 func TestPeerUp_ForgetsStragglersFromBeforeTheRestart(t *testing.T) {
@@ -83,6 +85,65 @@ func TestPeerDown_ReachesCallsAfterAnotherGroupHasPruned(t *testing.T) {
 		call.wantLost(errDown)
 		batch.wantLost(errDown)
 		assert.Empty(t, other.List().Peers())
+	})
+}
+
+// failingCalls returns each kind of call. A call needs a majority of the peers, and every RPC fails.
+func failingCalls(peers string) map[string]func(*cluster) error {
+	replicas := func(int) ([]string, int, error) { return split(peers), 0, nil }
+	return map[string]func(*cluster) error{
+		"Call": func(c *cluster) error {
+			rpc := func(context.Context, string) (int, error) { return 0, errOutage }
+			_, err := fanout.Call(c.t.Context(), c.Group, split(peers), rpc, options{})
+			return err
+		},
+		"Batch": func(c *cluster) error {
+			rpc := func(context.Context, string, []int) error { return errOutage }
+			return fanout.Batch(c.t.Context(), c.Group, 2, replicas, rpc, fanout.BatchOptions[string]{})
+		},
+		"Gather": func(c *cluster) error {
+			rpc := func(context.Context, string, []int) ([]result, error) { return nil, errOutage }
+			_, err := fanout.Gather(c.t.Context(), c.Group, 2, replicas, rpc, gatherOptions{})
+			return err
+		},
+	}
+}
+
+func TestPeerDown_RejectionsFormNoChain(t *testing.T) {
+	for name, call := range failingCalls("a") {
+		scenario(t, name, func(t *testing.T, c *cluster) {
+			breaker.CheckRejections(t, c, "a", func() error { return call(c) })
+		})
+	}
+}
+
+func TestPeerDown_ErrorOfAProbeThroughAnotherGroupReplacesTheReason(t *testing.T) {
+	for name, call := range failingCalls("a") {
+		scenario(t, name, func(t *testing.T, c *cluster) {
+			c.PeerDown("a", errDown)
+			probed := call(newCluster(t, fanout.Config{}))
+			c.PeerDown("a", probed)
+			assert.Same(t, probed, errors.Unwrap(call(c)))
+		})
+	}
+}
+
+// The first PeerDown has ended one call, and has not yet reached the other.
+func TestPeerDown_CallThatARejectionEndsGetsTheEarlierReason(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var c *cluster
+		var interrupted atomic.Bool
+		ended := 0
+		c = newCluster(t, fanout.Config{Options: waitlist.Options{OnEnd: func(waitlist.Ended) {
+			if !interrupted.Swap(true) {
+				ended = c.PeerDown("a", failingCalls("a")["Call"](c))
+			}
+		}}})
+		first, second := c.call("a", options{}), c.call("a", options{})
+		c.down("a")
+		assert.Equal(t, 1, ended)
+		assert.Same(t, errDown, first.wantLost(errDown).Cause)
+		assert.Same(t, errDown, second.wantLost(errDown).Cause)
 	})
 }
 

@@ -8,10 +8,12 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+	"weak"
 
 	"github.com/stretchr/testify/require"
 	. "github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/kit"
+	"github.com/waitlist-go/waitlist/internal/kit/breaker"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
@@ -182,6 +184,68 @@ func TestPeerDown_ResponsesOfADownPeerStillCount(t *testing.T) {
 	require.Equal(t, map[PeerID]error{1: kit.ErrTest}, maps.Collect(outs.TakeOne(t).Tally.Refused()))
 	kit.CheckCounters(t, f.WaitingList)
 }
+
+// waitAndNack makes a request that peer nacks, and returns the request's error.
+func waitAndNack(t *testing.T, f *kit.KeyedFixture, q Quorum, peer PeerID) error {
+	_, err := f.Wait(t.Context(), "k", q, func() error { f.Nack("k", peer, kit.ErrTest); return nil })
+	return err
+}
+
+func TestPeerDown_RejectionsFormNoChain(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
+	breaker.CheckRejections(t, f, 1, func() error { return waitAndNack(t, f, All(1), 1) })
+}
+
+func TestPeerDown_DoesNotKeepARejectionInMemory(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
+	defer f.Close() // also keeps the list reachable
+	f.PeerDown(1, kit.ErrTest)
+	for round := range 3 {
+		marker := &struct{ error }{errOther}
+		held := weak.Make(marker)
+		f.PeerDown(1, errors.Join(marker, waitAndNack(t, f, All(1), 1)))
+		require.True(t, collectUntil(func() bool { return held.Value() == nil }), "round %d", round)
+	}
+}
+
+func TestPeerDown_OnlyARejectionForDownPeersKeepsTheEarlierReason(t *testing.T) {
+	other := kit.NewKeyedFixture(Options{})
+	sent := waitAndNack(t, other, All(1), 1)
+	other.PeerDown(1, errOther)
+	rejection := waitAndNack(t, other, All(1), 1)
+	for name, reason := range map[string]error{
+		"a plain error":                errOther,
+		"a request that was sent":      sent,
+		"another kind of rejection":    rejectionByAnotherList(),
+		"a wrapper of the earlier one": fmt.Errorf("still: %w", kit.ErrTest),
+		"a formatted rejection":        fmt.Errorf("%v", rejection),
+	} {
+		f := kit.NewKeyedFixture(Options{})
+		f.PeerDown(1, kit.ErrTest)
+		f.PeerDown(1, reason)
+		require.Same(t, reason, f.Peers()[0].Down, "%s must replace the reason", name)
+		f.PeerDown(1, rejection)
+		require.Same(t, reason, f.Peers()[0].Down, "the rejection must not replace %s", name)
+		f.PeerUp(1)
+		f.PeerDown(1, rejection)
+		require.Same(t, rejection, f.Peers()[0].Down, "a peer that is up must get the rejection")
+	}
+}
+
+// The rejection's Is method stands for another goroutine that calls PeerDown at that moment.
+func TestPeerDown_RejectionDoesNotUndoAConcurrentReason(t *testing.T) {
+	f := kit.NewKeyedFixture(Options{})
+	f.PeerDown(1, kit.ErrTest)
+	rejection := waitAndNack(t, f, All(1), 1)
+	f.PeerDown(1, errors.Join(hookedError(func() { f.PeerDown(1, errOther) }), rejection))
+	require.Same(t, errOther, f.Peers()[0].Down)
+}
+
+// hookedError calls itself whenever errors.Is visits it.
+type hookedError func()
+
+func (hookedError) Error() string   { return "hooked" }
+func (h hookedError) Is(error) bool { h(); return false }
 
 func TestPeerDown_RemembersPeersThatNoEntryNames(t *testing.T) {
 	f := kit.NewKeyedFixture(Options{})

@@ -32,6 +32,7 @@ import (
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
 	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc/quorumrpc"
+	"github.com/waitlist-go/waitlist/internal/kit/breaker"
 )
 
 func TestExampleOfATestPasses(t *testing.T) { testWriteTimesOut(t) }
@@ -217,6 +218,18 @@ func TestErrorNamesTheReplicasAndHasTheStatusOfItsOutcome(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDoQuorum_RejectionsGivenToPeerDownFormNoChain(t *testing.T) {
+	run(t, func(c *cluster) {
+		a := c.start(abc...)[0]
+		b := a.Roster().ID("b")
+		onlyB := func(waitlist.Quorum) waitlist.Quorum { return waitlist.All(b) }
+		breaker.CheckRejections(c, a.write.List(), b, func() error {
+			_, err := a.write.DoQuorum(c.Context(), onlyB, say("conflict"))
+			return err
+		})
+	})
 }
 
 func TestTimeoutSaysWhyAReplicaHasNoConnection(t *testing.T) {
