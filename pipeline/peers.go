@@ -224,7 +224,7 @@ func (p *Peers[M]) Ready(q waitlist.Quorum) error {
 	for _, peer := range q.Members() {
 		if reason := p.sender.Down(uint64(peer)); reason != nil {
 			down = append(down, peer)
-			causes = append(causes, fmt.Errorf("pipeline: peer %s is down: %w", p.name(peer), reason))
+			causes = append(causes, newDownError(p.name(peer), reason))
 		} else if cause := linkFault(p.sender.Links(), peer, works); cause != nil {
 			causes = append(causes, fmt.Errorf("pipeline: peer %s has no working connection: %w", p.name(peer), cause))
 		} else {
@@ -236,6 +236,21 @@ func (p *Peers[M]) Ready(q waitlist.Quorum) error {
 	}
 	return errors.Join(causes...)
 }
+
+// downError wraps the reason of a peer that is down, and quotes only the start of a long reason.
+// Otherwise the text of Ready would double each time that it became the reason of two peers.
+type downError struct {
+	text   string
+	reason error
+}
+
+func newDownError(peer string, reason error) error {
+	quoted := safetext.Cut(safetext.Sprint(reason), safetext.MaxText)
+	return &downError{fmt.Sprintf("pipeline: peer %s is down: %s", peer, quoted), reason}
+}
+
+func (e *downError) Error() string { return e.text }
+func (e *downError) Unwrap() error { return e.reason }
 
 // Shutdown shuts the list down, as [waitlist.WaitingList.Shutdown] does, and then waits for the
 // list's callbacks and for every Run. Only after it has returned nil may you close what they use,

@@ -3,6 +3,7 @@ package pipeline_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit/breaker"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 	"github.com/waitlist-go/waitlist/pipeline"
 )
@@ -272,6 +274,18 @@ pipeline: peer n4 has no working connection: it has no Run`)
 		n.write(waitlist.All(unstarted), 1)
 		inBackground(func() error { return n.peers.Shutdown(n.Context()) })
 		assert.ErrorIs(n, n.peers.Ready(waitlist.All(working)), waitlist.ErrClosed)
+	})
+}
+
+func TestReady_QuotesOnlyTheStartOfALongReason(t *testing.T) {
+	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
+		ready := func() error { return n.peers.Ready(waitlist.All(1, 2)) }
+		breaker.CheckFormatted(n, n.list, []waitlist.PeerID{1, 2}, ready)
+
+		long := errors.New(strings.Repeat("€", 1<<10))
+		n.list.PeerDown(1, long)
+		assert.ErrorIs(n, ready(), long)
+		assert.ErrorContains(n, ready(), "peer n1 is down: "+strings.Repeat("€", 1<<10/3)+"…\n")
 	})
 }
 

@@ -125,7 +125,8 @@ func describe(out waitlist.Outcome[uint64], names *waitlist.Roster[string]) stri
 		return text // the list has named the replicas
 	}
 	for peer, reason := range out.Tally.Refused() {
-		text += fmt.Sprintf("; peer %s: %v", names.Label(peer), reason)
+		// The reason of a peer that is down has any length, and may quote an earlier call's error.
+		text += fmt.Sprintf("; peer %s: %s", names.Label(peer), shorten(fmt.Sprint(reason)))
 	}
 	separator := "; no response from "
 	for peer := range out.Tally.Missing() {

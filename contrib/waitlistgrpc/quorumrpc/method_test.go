@@ -232,6 +232,20 @@ func TestDoQuorum_RejectionsGivenToPeerDownFormNoChain(t *testing.T) {
 	})
 }
 
+func TestDo_CanceledCallQuotesOnlyTheStartOfALongReason(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.members = []string{"a", "b", "c", "d", "e"}
+		a := c.start("a")[0]
+		breaker.CheckFormatted(c, a.write.List(), a.Roster().IDs("d", "e"), func() error {
+			ctx, cancel := context.WithCancel(c.Context())
+			time.AfterFunc(time.Millisecond, cancel)
+			_, err := a.write.Do(ctx, say("row"))
+			require.ErrorIs(c, err, context.Canceled)
+			return err
+		})
+	})
+}
+
 func TestTimeoutSaysWhyAReplicaHasNoConnection(t *testing.T) {
 	// useTLS gives the servers a certificate that lasts an hour, and returns the caller's option.
 	useTLS := func(c *cluster, trusted bool) grpc.DialOption {

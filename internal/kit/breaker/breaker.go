@@ -67,3 +67,41 @@ func CheckRejections[P any](t testing.TB, m Marker[P], peer P, call func() error
 		}
 	}
 }
+
+// CheckFormatted formats each error of call with %v, and makes it the reason of the peers. The
+// errors must then stay short, and must not hold the first cause.
+func CheckFormatted[P any](t testing.TB, m Marker[P], peers []P, call func() error) {
+	t.Helper()
+	cause := &firstCause{error: errors.New("refused")}
+	markDown(m, peers, cause)
+	for round := range rounds {
+		err := call()
+		require.Error(t, err)
+		text, prints := cause.print(err)
+		require.Less(t, len(text), 4<<10, "round %d: bytes of text", round)
+		if round == 0 {
+			require.Contains(t, text, "first cause: refused", "the error must quote the reason")
+		} else {
+			require.Zero(t, prints, "round %d: prints of the first cause", round)
+		}
+		markDown(m, peers, fmt.Errorf("%v", err))
+	}
+}
+
+// CheckNeedsFormatting checks that the errors of call form a chain if they are not formatted.
+func CheckNeedsFormatting[P any](t testing.TB, m Marker[P], peers []P, call func() error) {
+	t.Helper()
+	cause := &firstCause{error: errors.New("refused")}
+	markDown(m, peers, cause)
+	for range 3 {
+		markDown(m, peers, call())
+	}
+	_, prints := cause.print(call())
+	require.Positive(t, prints, "the scene must show why the errors are formatted")
+}
+
+func markDown[P any](m Marker[P], peers []P, reason error) {
+	for _, peer := range peers {
+		m.PeerDown(peer, reason)
+	}
+}
