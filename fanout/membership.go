@@ -22,6 +22,9 @@ func (g *Group[P]) enroll(peer P) uint64 {
 // The reason can reach a client. Format a probe's error with %v, as the recipe [monitor] does, so
 // that its status code, such as gRPC's NotFound, does not become the client's.
 //
+// Format a call's error with %v too. That error holds the reasons of the peers that are down, so
+// such errors would otherwise form a chain that takes ever longer to print.
+//
 // The reason is not copied, and must not change, even after PeerUp.
 //
 // PeerDown affects only this group. Call it on each group that uses the peer.

@@ -117,6 +117,26 @@ func TestPeerDown_RejectionsFormNoChain(t *testing.T) {
 	}
 }
 
+// The peers that are down leave the quorum reachable, so the call is sent before it fails.
+func TestPeerDown_FormattedErrorsFormNoChain(t *testing.T) {
+	check := func(name, down string, call func(*cluster) error) {
+		scenario(t, name+"/"+down+" down", func(t *testing.T, c *cluster) {
+			breaker.CheckNeedsFormatting(t, c, split(down), func() error { return call(c) })
+			breaker.CheckFormatted(t, c, split(down), func() error { return call(c) })
+		})
+	}
+	for peers, down := range map[string]string{"abc": "a", "abcde": "ab"} {
+		for name, call := range failingCalls(peers) {
+			check(name, down, call)
+		}
+	}
+	check("Batch that is sent in part", "a", func(c *cluster) error {
+		replicas := func(item int) ([]string, int, error) { return split("ab")[item : item+1], 0, nil }
+		rpc := func(context.Context, string, []int) error { return nil }
+		return fanout.Batch(c.t.Context(), c.Group, 2, replicas, rpc, fanout.BatchOptions[string]{DecideAll: true})
+	})
+}
+
 func TestPeerDown_ErrorOfAProbeThroughAnotherGroupReplacesTheReason(t *testing.T) {
 	for name, call := range failingCalls("a") {
 		scenario(t, name, func(t *testing.T, c *cluster) {

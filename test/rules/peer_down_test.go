@@ -196,6 +196,17 @@ func TestPeerDown_RejectionsFormNoChain(t *testing.T) {
 	breaker.CheckRejections(t, f, 1, func() error { return waitAndNack(t, f, All(1), 1) })
 }
 
+// The peers that are down leave the quorum reachable, so the request is sent before it fails.
+func TestPeerDown_FormattedErrorsFormNoChain(t *testing.T) {
+	for _, down := range [][]PeerID{{1}, {1, 2}} {
+		f := kit.NewKeyedFixture(Options{})
+		quorum := Majority(kit.PeerRange(1, 2*len(down)+1)...)
+		request := func() error { return waitAndNack(t, f, quorum, 3) }
+		breaker.CheckNeedsFormatting(t, f, down, request)
+		breaker.CheckFormatted(t, f, down, request)
+	}
+}
+
 func TestPeerDown_DoesNotKeepARejectionInMemory(t *testing.T) {
 	f := kit.NewKeyedFixture(Options{})
 	defer f.Close() // also keeps the list reachable
