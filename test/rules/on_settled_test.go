@@ -157,6 +157,14 @@ func TestOnSettled_DurationCountsFromTheAdd(t *testing.T) {
 		advance(0)
 		require.Equal(t, []string{missing}, events.take())
 
+		// If all members have responded by then, the entry needs no sweep.
+		add(time.Second)
+		f.Clock.Advance(3 * time.Second)
+		f.Nack("k", 3, kit.ErrTest)
+		f.Ack("k", 1)
+		f.Ack("k", 2)
+		require.Equal(t, []string{"k: reached", "settled: acked [1 2] refused [3] missing []"}, events.take())
+
 		add(Forever) // Only the last response can settle this entry.
 		reach()
 		advance(1000 * time.Hour)
