@@ -84,7 +84,7 @@ func (m *waitingModel) predictScalars(o op, key any) (want scalars) {
 	case opPeerUp:
 		m.peerUp(peer)
 	case opHas:
-		want.ok = e != nil || m.outcomeAt(key) != nil
+		want.ok = e != nil || m.outcomeAt(key) != nil && !m.closed
 	}
 	if e == nil {
 		return want

@@ -36,6 +36,10 @@ var regressions = map[string]plan{
 			{kind: opJoin}, {kind: opEndSession, session: 1},
 		}},
 	}},
+	"Has reports the outcome of a settling entry during Shutdown": {ops: []op{
+		{kind: opAdd, options: []op{settledAfter(0, op{}), {kind: withRetain}}}, {kind: opComplete},
+		{kind: opShutdown, nested: []op{{kind: opHas}}},
+	}},
 }
 
 func TestWaitingListMatchesTheOracleOnPastFailures(t *testing.T) {

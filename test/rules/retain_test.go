@@ -291,6 +291,21 @@ func TestRetain_ShutdownAndCloseDropOutcomes(t *testing.T) {
 	})
 }
 
+func TestRetain_ShutdownDropsTheOutcomeOfASettlingEntry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := kit.NewKeyedFixture(Options{})
+		defer f.Close()
+		retainSucceeded(t, f, "settling", OnSettled(time.Hour, func(Tally) {}))
+		f.Park(t, "parked", kit.Ignore)
+		require.True(t, f.Has("settling"))
+		go f.Shutdown(t.Context())
+		synctest.Wait()
+		requireCapacityInUse(t, f, 1, 1, 0)
+		require.False(t, f.Has("settling"))
+		require.True(t, f.Has("parked"))
+	})
+}
+
 func TestRetain_LateAcksDoNotRetainAFailure(t *testing.T) {
 	f := kit.NewKeyedFixture(Options{Timeout: time.Second})
 	retainAbandoned(t, f, "k", OnSettled(time.Hour, func(Tally) {}))
