@@ -151,7 +151,7 @@ const (
 )
 
 // detach makes a request as that step says, but leaves out the omitted part, if there is one.
-func detach(ctx context.Context, omitted stepPart, request func(context.Context) error) error {
+func detach(ctx context.Context, timeout time.Duration, omitted stepPart, request func(context.Context) error) error {
 	if omitted != theCheck && ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -160,7 +160,7 @@ func detach(ctx context.Context, omitted stepPart, request func(context.Context)
 	}
 	if omitted != theTimeout {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, sim.Timeout)
+		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
 	return request(ctx)
@@ -174,6 +174,7 @@ type limitedNode struct {
 	reads   *fanout.Group[string]
 	request limitedRequest
 	omitted stepPart
+	delay   time.Duration // of each response
 
 	running   atomic.Int64 // handlers
 	outage    atomic.Bool  // all messages are lost
@@ -183,14 +184,15 @@ type limitedNode struct {
 // A limitedRequest calls sent after each message that it sends.
 type limitedRequest func(n *limitedNode, ctx context.Context, sent func()) error
 
-func newLimitedNode(w *sim.World, request limitedRequest, omitted stepPart) *limitedNode {
+// newLimitedNode sets the limits by the formula, with timeout as T.
+func newLimitedNode(w *sim.World, timeout, delay time.Duration) *limitedNode {
 	const speed = 100
 	for _, peer := range sim.Three {
 		w.SetSpeed(peer, speed)
 	}
-	limit := finite.RecommendedLimit(speed, sim.Timeout, 10*ms)
+	limit := finite.RecommendedLimit(speed, timeout, delay+10*ms)
 	return &limitedNode{
-		World: w, request: request, omitted: omitted,
+		World: w, delay: delay,
 		resender: newResender(waitlist.Options{Capacity: limit}),
 		reads:    fanout.New[string](fanout.Config{MaxInFlight: limit}),
 	}
@@ -199,12 +201,12 @@ func newLimitedNode(w *sim.World, request limitedRequest, omitted stepPart) *lim
 func (n *limitedNode) handle(ctx context.Context, sent func()) error {
 	n.running.Add(1)
 	defer n.running.Add(-1)
-	return detach(ctx, n.omitted, func(ctx context.Context) error { return n.request(n, ctx, sent) })
+	return detach(ctx, sim.Timeout, n.omitted, func(ctx context.Context) error { return n.request(n, ctx, sent) })
 }
 
 func (n *limitedNode) deliver(peer string, respond func()) {
 	if !n.outage.Load() {
-		n.Servers[peer].Submit(1, respond)
+		n.Servers[peer].Submit(1, func() { time.AfterFunc(n.delay, respond) })
 	}
 }
 
@@ -299,7 +301,8 @@ func TestCapacity_CallersThatCancelNeedADetachedContext(t *testing.T) {
 		// play returns the patient requests that fail, plus the handlers that outlast the timeout.
 		play := func(t *testing.T, omitted stepPart) (harmed int) {
 			sim.WithoutFaults(t, func(w *sim.World) {
-				n := newLimitedNode(w, tc.request, omitted)
+				n := newLimitedNode(w, sim.Timeout, 0)
+				n.request, n.omitted = tc.request, omitted
 				patient := &sim.Load{World: w, Request: func(ctx context.Context) error { return n.handle(ctx, func() {}) }}
 				patient.CheckAllSucceed(rate, 2*time.Second)
 				tc.fault(n, patient)
@@ -319,6 +322,41 @@ func TestCapacity_CallersThatCancelNeedADetachedContext(t *testing.T) {
 			if tc.needs != "" {
 				assert.Greater(t, play(t, tc.needs), 5*rate, "the scene must show why the step has %s", tc.needs)
 			}
+		})
+	}
+
+	// An operation makes two requests in turn, so T is half of its deadline. The peers are distant,
+	// and get 1.5 times the requests that they can serve. No caller cancels.
+	for name, request := range map[string]limitedRequest{"Wait": wait, "readWithRepair": read} {
+		type step = func(context.Context) error
+		const share = sim.Timeout / 2
+		detached := func(s step) step {
+			return func(ctx context.Context) error { return detach(ctx, share, "", s) }
+		}
+		twice := func(s step) step {
+			return func(ctx context.Context) error {
+				if err := s(ctx); err != nil {
+					return err
+				}
+				return s(ctx)
+			}
+		}
+		play := func(t *testing.T, operation func(step) step) (succeeded int) {
+			sim.WithoutFaults(t, func(w *sim.World) {
+				n := newLimitedNode(w, share, 100*ms)
+				one := func(ctx context.Context) error { return request(n, ctx, func() {}) }
+				got := (&sim.Load{World: w, Request: operation(one)}).Offer(75, observed)
+				w.Logf("%+v", got)
+				succeeded = got.Succeeded
+			})
+			return succeeded
+		}
+		t.Run(name+", two steps", func(t *testing.T) {
+			without := play(t, twice)
+			assert.Greater(t, play(t, func(s step) step { return twice(detached(s)) }), without*9/10,
+				"detaching each request must do little harm")
+			assert.Less(t, play(t, func(s step) step { return detached(twice(s)) }), without/2,
+				"the scene must show why each request needs its own timeout")
 		})
 	}
 }
