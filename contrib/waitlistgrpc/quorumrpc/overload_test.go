@@ -576,18 +576,48 @@ func TestOverloadWithFewLargeRequestsKeepsItsGoodput(t *testing.T) {
 	for name, s := range map[string]struct {
 		speed float64
 		limit int // both Capacity and MaxInFlight
+		rate  float64
 		onset time.Duration
 	}{
-		"ten calls in a timeout for each node": {30, 0, 4 * timeout},
-		"fewer, with a fixed limit":            {12, 2, 0},
+		"ten calls in a timeout for each node": {30, 0, 90, 4 * timeout},
+		"fewer, with a fixed limit":            {12, 2, 120, 0}, // at this rate, it needs Capacity too
 	} {
 		scene(t, name, false, func(c *cluster) {
 			c.config.List.Capacity, c.config.MaxInFlight = s.limit, s.limit
 			c.limitDisks(s.speed, everyCall)
 			l := c.load(strings.Repeat("x", largest), writesOf(c.start(abc...))...)
 			l.checkAllSucceed(0.7*s.speed, 2*timeout)
-			l.offer(3*s.speed, s.onset)
-			assert.Zero(c, l.checkGoodput(3*s.speed, 4*timeout, s.speed).failed)
+			l.offer(s.rate, s.onset)
+			assert.Zero(c, l.checkGoodput(s.rate, 4*timeout, s.speed).failed)
+		})
+	}
+}
+
+// The limit that suits large requests has a price when the requests are small, and no replica is
+// overloaded. Replica c is only slower than the others.
+func TestMaxInFlight_LowLimitRejectsSmallCallsAndSkipsASlowerReplica(t *testing.T) {
+	for name, limit := range map[string]int{"fixed": 2, "measured": 0} {
+		scene(t, name, true, func(c *cluster) {
+			c.config.List.Capacity, c.config.MaxInFlight = limit, limit
+			c.setLatency(5*time.Millisecond, "a", "b")
+			c.setLatency(30*time.Millisecond, "c")
+			a := c.start(abc...)[0]
+			var missed atomic.Int64
+			l := &load{cluster: c, arrivals: rand.New(rand.NewPCG(1, 1)), call: func(turn int) error {
+				row := fmt.Sprint("row ", turn)
+				err := a.put(row)
+				time.Sleep(timeout) // for the slower replica
+				if err == nil && c.copies(row) < len(abc) {
+					missed.Add(1)
+				}
+				return err
+			}}
+			got := l.offer(180, 3*timeout)
+			time.Sleep(2 * timeout) // for the last calls
+			c.Logf("%+v, %d missed", got, missed.Load())
+			assert.Zero(c, got.failed)
+			assert.Equal(c, limit > 0, got.rejected > 0, "whether calls are rejected")
+			assert.Equal(c, limit > 0, missed.Load() > 0, "whether a replica misses writes")
 		})
 	}
 }
