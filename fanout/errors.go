@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -97,12 +98,15 @@ func (p peerError) String() string {
 // If ctx ended the call with a cause other than ctx.Err(), the text has ctx.Err() before the cause.
 func (e *Error) Error() string {
 	var decisive, failed, silent []peerError
-	cause := safetext.Of(e.Cause)
+	// Print the Cause only once. Through PeerDown it may be an Error whose Cause is another Error,
+	// and each further print would multiply the time for every link of that chain.
+	whole := safetext.Sprint(e.Cause)
+	cause := safetext.Of(whole)
 	for _, p := range e.peers {
 		switch {
 		case p.err == nil:
 			silent = append(silent, p)
-		case e.fromPeer && safetext.Of(p.err) == cause:
+		case e.fromPeer && (e.hasCause(p.err) || safetext.Of(p.err) == cause):
 			decisive = append(decisive, p)
 		default:
 			failed = append(failed, p)
@@ -119,9 +123,9 @@ func (e *Error) Error() string {
 	// A kind other than ErrUnreachable is the error of ctx. The cause of ctx may be the failure of
 	// another call, as in an errgroup, and on its own would be mistaken for this call's failure.
 	if e.kind == waitlist.ErrUnreachable || e.kind != nil && !guard.Is(e.kind, e.Cause) {
-		summary = append(summary, bare(e.kind))
+		summary = append(summary, bare(safetext.Sprint(e.kind)))
 	}
-	switch text := safetext.Cut(bare(e.Cause), safetext.MaxText); len(decisive) {
+	switch text := safetext.Cut(bare(whole), safetext.MaxText); len(decisive) {
 	case 0:
 		summary = append(summary, text)
 	case 1:
@@ -139,6 +143,15 @@ func (e *Error) Error() string {
 		parts = append(parts, "no response from "+safetext.List(silent, ", ", safetext.MaxText/2, peerError.String))
 	}
 	return "fanout: " + prefix + strings.Join(parts, "; ")
+}
+
+// hasCause reports whether err itself is the Cause, masked or not. It prints neither error.
+func (e *Error) hasCause(err error) bool {
+	cause := e.Cause
+	if masked, ok := cause.(interface{ Unmask() error }); ok {
+		cause = masked.Unmask()
+	}
+	return reflect.ValueOf(err).Comparable() && err == cause
 }
 
 // Class returns the class of the Cause, if the Cause is the error of a peer. Otherwise ok is false.
@@ -160,8 +173,8 @@ func (e *Error) Is(target error) bool {
 func (e *Error) MarshalJSON() ([]byte, error) { return json.Marshal(safetext.Sprint(e)) }
 
 // bare returns the text of an error without this library's prefix.
-func bare(err error) string {
-	return strings.TrimPrefix(strings.TrimPrefix(safetext.Sprint(err), "waitlist: "), "fanout: ")
+func bare(text string) string {
+	return strings.TrimPrefix(strings.TrimPrefix(text, "waitlist: "), "fanout: ")
 }
 
 func newError(end waitlist.End, cause error) *Error { return &Error{End: end, Cause: cause, Item: -1} }

@@ -65,6 +65,13 @@ func TestError_TextHasTheDecidingErrorOnceAndFirst(t *testing.T) {
 	})
 }
 
+func TestError_TextOfACauseThatCannotBeCompared(t *testing.T) {
+	scenario(t, "one peer", func(t *testing.T, c *cluster) {
+		err := c.call("a", options{}).fail("a", errorList{errOutage}).err
+		assert.EqualError(t, err, "fanout: quorum is unreachable: many errors (from a)")
+	})
+}
+
 func TestError_TextHasTheContextsErrorBeforeItsCause(t *testing.T) {
 	other := fanout.New[string](untimed)
 	defer other.List().Close()

@@ -117,6 +117,23 @@ func TestPeerDown_RejectionsFormNoChain(t *testing.T) {
 	}
 }
 
+func TestPeerDown_RejectionsFromBeforePeerUpDoNotMultiplyThePrints(t *testing.T) {
+	calls := failingCalls("a")
+	reject := calls["Call"]
+	calls["a call that the rejection ends"] = func(c *cluster) error {
+		rejection := reject(c)
+		c.PeerUp("a")
+		sent := c.call("a", options{})
+		c.PeerDown("a", rejection)
+		return sent.ok("a").err
+	}
+	for name, call := range calls {
+		scenario(t, name, func(t *testing.T, c *cluster) {
+			breaker.CheckLateRejections(t, c, "a", func() error { return call(c) })
+		})
+	}
+}
+
 // The peers that are down leave the quorum reachable, so the call is sent before it fails.
 func TestPeerDown_FormattedErrorsFormNoChain(t *testing.T) {
 	check := func(name, down string, call func(*cluster) error) {

@@ -68,6 +68,21 @@ func CheckRejections[P any](t testing.TB, m Marker[P], peer P, call func() error
 	}
 }
 
+// CheckLateRejections passes each error of call to PeerDown just after a PeerUp. The errors then
+// form a chain, but printing one must print the first cause only once.
+func CheckLateRejections[P any](t testing.TB, m Marker[P], peer P, call func() error) {
+	t.Helper()
+	cause := &firstCause{error: errors.New("refused")}
+	m.PeerDown(peer, cause)
+	for round := range rounds {
+		err := call()
+		_, prints := cause.print(err)
+		require.EqualValues(t, 1, prints, "round %d: prints of the first cause", round)
+		m.PeerUp(peer)
+		m.PeerDown(peer, err)
+	}
+}
+
 // CheckFormatted formats each error of call with %v, and makes it the reason of the peers. The
 // errors must then stay short, and must not hold the first cause.
 func CheckFormatted[P any](t testing.TB, m Marker[P], peers []P, call func() error) {
