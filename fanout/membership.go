@@ -12,18 +12,20 @@ func (g *Group[P]) enroll(peer P) uint64 {
 }
 
 // PeerDown marks peer as down until [Group.PeerUp] is called. New calls skip the peer. Calls that
-// are waiting for the peer count it as having failed, with reason as its error. PeerDown returns
-// the number of calls that end as a result.
+// are waiting for the peer count it as having failed, with the peer's reason as its error. PeerDown
+// returns the number of calls that end as a result.
 //
-// The latest PeerDown sets the reason, with one exception. If the peer is already down, and reason
-// matches both [waitlist.ErrNotParked] and [waitlist.ErrUnreachable], the peer keeps its earlier
-// reason.
+// The latest PeerDown sets the reason, with one exception. A peer that is already down keeps its
+// reason if the new one is a rejection that matches both [waitlist.ErrNotParked] and
+// [waitlist.ErrUnreachable]. Such a rejection still marks a peer that is up as down, even if it
+// dates from before PeerUp.
 //
 // The reason can reach a client. Format a probe's error with %v, as the recipe [monitor] does, so
 // that its status code, such as gRPC's NotFound, does not become the client's.
 //
-// Format a call's error with %v too. That error holds the reasons of the peers that are down, so
-// such errors would otherwise form a chain that takes ever longer to print.
+// Format a call's error with %v too, and any other error of this library. Such errors hold the
+// reasons of the peers that are down, so they would otherwise form a chain that takes ever longer
+// to print.
 //
 // The reason is not copied, and must not change, even after PeerUp.
 //
