@@ -88,7 +88,7 @@ func TestPeerDown_ReachesCallsAfterAnotherGroupHasPruned(t *testing.T) {
 	})
 }
 
-// failingCalls returns each kind of call. A call needs a majority of the peers, and every RPC fails.
+// failingCalls returns each kind of call. A call needs a majority of the peers, whose RPCs fail.
 func failingCalls(peers string) map[string]func(*cluster) error {
 	replicas := func(int) ([]string, int, error) { return split(peers), 0, nil }
 	return map[string]func(*cluster) error{
