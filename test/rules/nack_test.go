@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"testing"
@@ -62,6 +63,8 @@ func TestNackAs_ClassesDetermineTheEndAndTheCause(t *testing.T) {
 		"highest class":             {kit.MajorityOf3, []step{nack(1, math.MaxInt8), nack(2, math.MaxInt8)}, EndUnreachable, failureOf(2)},
 		"two classes, then timeout": {kit.MajorityOf3, []step{nack(1, classConflict), nack(2, classOutage), expire}, EndTimedOut, nil},
 		"two classes, then an ack":  {kit.MajorityOf3, []step{nack(2, classConflict), nack(1, classOutage), ack(3)}, EndUnreachable, failureOf(1)},
+		"an outage, then conflict":  {kit.MajorityOf3, []step{ack(1), nack(2, classOutage), nack(3, classConflict)}, EndUnreachable, failureOf(2)},
+		"ack, down, then conflict":  {kit.MajorityOf3, []step{ack(1), down(2), nack(3, classConflict)}, EndUnreachable, failureOf(2)},
 		"two classes, then down":    {kit.MajorityOf3, []step{nack(1, 1), nack(2, 2), down(3)}, EndUnreachable, failureOf(3)},
 		"down, conflict, then ack":  {kit.MajorityOf3, []step{down(1), nack(2, classConflict), ack(3)}, EndUnreachable, failureOf(1)},
 		"down keeps a nack's class": {kit.MajorityOf3, []step{nack(1, classConflict), down(1), nack(2, classOutage), expire}, EndTimedOut, nil},
@@ -91,6 +94,7 @@ func TestNackAs_ClassesDetermineTheEndAndTheCause(t *testing.T) {
 			}
 			out := got.TakeOne(t)
 			require.Equal(t, c.end, out.End)
+			require.Equal(t, cmp.Or(c.cause, out.Err), out.Reason())
 			// Late responses must change neither End nor Cause.
 			for _, peer := range kit.PeerRange(1, 100) {
 				f.NackAs("k", peer, kit.ErrTest, Fatal)
