@@ -280,7 +280,7 @@ pipeline: peer n4 has no working connection: it has no Run`)
 func TestReady_QuotesOnlyTheStartOfALongReason(t *testing.T) {
 	inNode(t, waitlist.Options{}, pipeline.Options{}, func(n *node) {
 		ready := func() error { return n.peers.Ready(waitlist.All(1, 2)) }
-		breaker.CheckFormatted(n, n.list, []waitlist.PeerID{1, 2}, ready)
+		breaker.CheckNoChain(n, n.list, []waitlist.PeerID{1, 2}, ready)
 
 		long := errors.New(strings.Repeat("€", 1<<10))
 		n.list.PeerDown(1, long)

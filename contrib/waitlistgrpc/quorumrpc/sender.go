@@ -82,7 +82,7 @@ func (s *sender) connect(name, address string) {
 func (s *sender) reject(reason error) error {
 	_ = s.list.Add(0, waitlist.Quorum{}, nil)
 	text := fmt.Sprintf("%v: %s", waitlist.ErrNotParked, strings.TrimPrefix(reason.Error(), "waitlist: "))
-	return &callError{text, []error{reason, waitlist.ErrNotParked}}
+	return &callError{text: text, causes: []error{reason, waitlist.ErrNotParked}}
 }
 
 // record passes a response to the list.
