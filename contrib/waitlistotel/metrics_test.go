@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
@@ -160,6 +161,23 @@ func TestForget_CountersStayAndGaugesGo(t *testing.T) {
 	c := collect(t, reader)
 	require.EqualValues(t, 1, c["waitlist.ended end=closed list=connection"])
 	require.EqualValues(t, 0, c["waitlist.parked list=connection"])
+}
+
+func TestWatch_ForgetsTheClosedListsOfEarlierTerms(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		second := sdkmetric.NewManualReader()
+		m, first := meter(t, waitlistotel.Options{}, sdkmetric.WithReader(second))
+		scraper := func(reader *sdkmetric.ManualReader) func() watchtest.Scraped {
+			return func() watchtest.Scraped {
+				c := collect(t, reader)
+				return watchtest.Scraped{
+					Added: c["waitlist.added list=log"], Rejected: c["waitlist.refused list=log"],
+					Lagging: c["waitlist.peer.lagging list=log peer=3"],
+				}
+			}
+		}
+		watchtest.CheckTerms(t, m.Instrument, func(log *watchtest.Log) { waitlistotel.Watch(m, log) }, scraper(first), scraper(second))
+	})
 }
 
 func TestClose_EndsTheReadingOfStatistics(t *testing.T) {

@@ -47,18 +47,17 @@ func ExampleRosterNames() {
 	// end=closed list=writes peer=eve:7000: 1
 }
 
-// A list for each connection: lists of one name are one series, and forget lets a list go
-// that is closed. What it has counted stays.
+// A list for each connection: lists of one name are one series. A closed list is forgotten once
+// another list of its name is watched, and what it has counted stays.
 func ExampleWatch() {
 	metrics := waitlistprom.New(waitlistprom.Options{})
 	opts := metrics.Instrument(waitlist.Options{Name: "connections"})
 
 	for range 3 {
 		list := waitlist.New[int](opts)
-		forget := waitlistprom.Watch(metrics, list)
+		waitlistprom.Watch(metrics, list)
 		_ = list.Add(1, waitlist.All(1), func(waitlist.Outcome[int]) {})
 		_ = list.Close() // the connection ends
-		forget()
 	}
 	show(metrics, "waitlist_added_total")
 	// Output:

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
@@ -195,6 +196,29 @@ func TestForget_CountersStayAndGaugesGo(t *testing.T) {
 	require.Equal(t, 2.0, s.value("waitlist_ended_total", "end", "closed"))
 	require.Equal(t, 0.0, s.value("waitlist_parked"))
 	require.Equal(t, 0.0, s.value("waitlist_oldest_age_seconds"))
+}
+
+func TestWatch_ForgetsTheClosedListsOfEarlierTerms(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := waitlistprom.New(waitlistprom.Options{})
+		scraper := func() func() watchtest.Scraped {
+			r := registry(t, m)
+			return func() (got watchtest.Scraped) {
+				families, err := r.Gather()
+				assert.NoError(t, err)
+				s := scrape{}
+				for _, family := range families {
+					s[family.GetName()] = family
+				}
+				for _, peer := range s.metrics("waitlist_peer_lagging") {
+					got.Lagging += peer.GetGauge().GetValue()
+				}
+				got.Added, got.Rejected = s.value("waitlist_added_total"), s.value("waitlist_refused_total")
+				return got
+			}
+		}
+		watchtest.CheckTerms(t, m.Instrument, func(log *watchtest.Log) { waitlistprom.Watch(m, log) }, scraper(), scraper())
+	})
 }
 
 func TestInstrument_KeepsTheHookThatWasThere(t *testing.T) {

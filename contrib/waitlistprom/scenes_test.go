@@ -110,6 +110,7 @@ func scenes() []scene {
 		// Lists without a transport.
 		{"a peer is always last", script{"writes", (*node).healthy}, quiet},
 		{"a change of leader", script{"writes", (*node).loseLeadership}, quiet},
+		{"the list is closed", script{"writes", (*node).writeToClosedList}, pages("RefusesMostRequests", 210, "RefusesRequests")},
 		{"a peer never acks", script{"writes", func(n *node) { n.write(1, 2) }}, warns("PeerSilent:3")},
 		{"a peer nacks", script{"writes", (*node).nackedWrite}, warns("PeerFailing:3")},
 		{"a peer nacks late", script{"writes", func(n *node) { n.write(1, 2); n.writes.Nack(n.index, 3, nil) }}, warns("PeerFailing:3")},

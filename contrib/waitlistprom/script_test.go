@@ -60,6 +60,12 @@ func (n *node) loseLeadership() {
 	n.writes.FailAll(nil)
 }
 
+// writeToClosedList closes the node's list, and then has it reject a write.
+func (n *node) writeToClosedList() {
+	assert.NoError(n.t, n.writes.Close())
+	assert.ErrorIs(n.t, n.writes.Add(n.index, waitlist.All(1), drop), waitlist.ErrClosed)
+}
+
 // A script drives the lists of a node directly. During the fault it repeats step, with pauses of
 // 6 seconds.
 type script struct {

@@ -74,6 +74,9 @@ func (ls *peerLeases) reassign(claims map[string]claim) (evicted []string) {
 func (c *Collector) reassignPeersLocked() {
 	claims := map[string]claim{}
 	for _, w := range c.lists {
+		if w.last.done {
+			continue
+		}
 		for i, name := range w.last.names {
 			claims[name] = max(claims[name], claimOf(w.last.Peers[i]))
 		}

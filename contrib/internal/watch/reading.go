@@ -17,6 +17,7 @@ type reading struct {
 	labels   []string // the names, as bounded by Names
 	severity health.Severity
 	atRisk   bool
+	done     bool // the list was done before it was read
 }
 
 var noReading = &reading{Report: new(health.Report)}
@@ -50,9 +51,10 @@ func (c *Collector) refresh(w *watched) bool {
 }
 
 func (w *watched) read(clock waitlist.Clock) *reading {
+	done := w.isDone()
 	stats, now := w.stats(), clock.Now()
 	report := w.monitor.Check(now, stats)
-	r := &reading{Report: report, stats: stats, severity: report.Severity(0)}
+	r := &reading{Report: report, stats: stats, severity: report.Severity(0), done: done}
 	if health.MayHaveEntries(stats) {
 		r.severity.Oldest = w.age(now)
 	}

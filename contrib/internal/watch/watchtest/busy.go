@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -77,7 +78,12 @@ func busyCommits(t testing.TB, clock *waitlist.FakeClock, instrument func(waitli
 }
 
 // Hedged returns the list "reads" of a group after one call: ann hung, and bob responded to the hedge in 250 ms.
-func Hedged(t testing.TB) *waitlist.WaitingList[uint64] {
+func Hedged(t *testing.T) (list *waitlist.WaitingList[uint64]) {
+	synctest.Test(t, func(t *testing.T) { list = hedge(t) }) // also waits for the canceled RPC
+	return list
+}
+
+func hedge(t *testing.T) *waitlist.WaitingList[uint64] {
 	clock := waitlist.NewFakeClock(time.Unix(1000, 0))
 	g := fanout.New[string](fanout.Config{Options: waitlist.Options{Name: "reads", Clock: clock, TrackPeers: true}})
 	hedged := make(chan struct{})
@@ -93,7 +99,5 @@ func Hedged(t testing.TB) *waitlist.WaitingList[uint64] {
 		return 0, ctx.Err()
 	}, fanout.Options[string, int]{Need: 1, Hedge: time.Second, CancelUnused: true})
 	require.NoError(t, err)
-	require.NoError(t, g.List().Shutdown(t.Context()))
-	<-g.List().Done()
 	return g.List()
 }

@@ -1,0 +1,58 @@
+package watch
+
+// A list that is done adds only to the counters, since the states of its peers can no longer
+// change. It is forgotten once another list of its name replaces it. The last list of a name stays,
+// because it may reject a request at any later time.
+
+// forgetReplacedLocked forgets the lists that were done at their last reading, except for the last
+// list of each name.
+func (c *Collector) forgetReplacedLocked() {
+	// A name keeps a list that is not done, or else the one that was watched last.
+	keeps := map[string]*watched{}
+	for _, w := range c.lists {
+		if other := keeps[w.name]; other == nil || other.last.done && (!w.last.done || w.order > other.order) {
+			keeps[w.name] = w
+		}
+	}
+	for list, w := range c.lists {
+		if w.last.done && keeps[w.name] != w {
+			delete(c.lists, list)
+			c.releaseLocked(w)
+		}
+	}
+	c.sweepAt = 2 * len(c.lists)
+}
+
+// sweepLocked forgets replaced lists even if nothing scrapes the collector. Watch calls it whenever
+// the number of lists has doubled, so its cost for each list is constant.
+func (c *Collector) sweepLocked() {
+	c.sweepAt = 2 * len(c.lists)
+	var done []*watched
+	for _, w := range c.lists {
+		if w.isDone() {
+			done = append(done, w)
+		}
+	}
+	if done == nil {
+		return
+	}
+	// A reading calls PeerName and the clock, which may need a lock that the caller of Watch holds.
+	go func() {
+		for _, w := range done {
+			c.refresh(w)
+		}
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.forgetReplacedLocked()
+	}()
+}
+
+// othersAreDoneLocked reports whether w is the only list of its group that can still end a request.
+func (c *Collector) othersAreDoneLocked(w *watched) bool {
+	for _, other := range c.lists {
+		if other != w && other.group == w.group && !other.isDone() {
+			return false
+		}
+	}
+	return true
+}
