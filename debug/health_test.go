@@ -43,6 +43,19 @@ func TestSummary_AMajorityDoesNotHideAFailedPeer(t *testing.T) {
 	require.Empty(t, getJSON(t, h, "").Unhealthy)
 }
 
+func TestSummary_CountsAListOnceForTwoPeersOfOneName(t *testing.T) {
+	var lists []Option
+	for _, name := range []string{"writes", "reads"} {
+		list := waitlist.New[int](waitlist.Options{PeerName: func(waitlist.PeerID) string { return "lon" }})
+		list.PeerDown(1, nil)
+		list.PeerDown(2, nil)
+		lists = append(lists, List(name, list))
+		require.Equal(t, len(lists), getJSON(t, Handler(lists...), "").Unhealthy[0].Lists)
+	}
+	require.NotContains(t, get(t, Handler(lists[0]), "?format=text").Body.String(), "other list")
+	require.Contains(t, get(t, Handler(lists...), "?format=text").Body.String(), "and 1 other list")
+}
+
 func TestSummary_AnUnknownMatchIsNotANumber(t *testing.T) {
 	clock := waitlist.NewFakeClock(start)
 	log := waitlist.NewWatermarkList(0, waitlist.Options{Clock: clock})
