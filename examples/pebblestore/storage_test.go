@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -20,7 +21,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
 
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc/quorumrpc"
 	"github.com/waitlist-go/waitlist/examples/pebblestore/kvpb"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
@@ -199,7 +202,7 @@ func TestStorage_RowWhoseSyncFailedIsNotDurable(t *testing.T) {
 	assert.False(t, isDurable(t, s, "panic"))
 }
 
-// Each case runs in a child process, which recovers from a panic as quorumrpc and http do.
+// Each case runs in a child process, which recovers from a panic as package http does.
 func TestStorage_FailedWriteEndsTheProcessThoughTheCallerRecovers(t *testing.T) {
 	const childEnv = "PEBBLESTORE_FAILED_WRITE"
 	write := func(s *storage) { _, _ = s.merge([][]byte{[]byte("k")}, []*kvpb.Row{rowOf(1, "v")}) }
@@ -216,18 +219,28 @@ func TestStorage_FailedWriteEndsTheProcessThoughTheCallerRecovers(t *testing.T) 
 			then(s)
 		}
 	}
+	// A handler of quorumrpc needs no exitOnPanic.
+	inHandler := func(s *storage) {
+		node, _ := quorumrpc.New(grpc.NewServer(), quorumrpc.Config{Cluster: "c", Name: "a", Members: [][]string{{"a"}}})
+		set := quorumrpc.Handle(node, quorumrpc.MethodConfig{Name: "set"}, func(_ context.Context, r *kvpb.Row) (*kvpb.Row, error) {
+			return r, s.db.Set([]byte("k"), r.Value, pebble.Sync)
+		})
+		_, _ = set.Do(context.Background(), rowOf(1, "v"))
+	}
 	writes, syncs := []errorfs.OpKind{errorfs.OpFileWrite}, []errorfs.OpKind{errorfs.OpFileSync, errorfs.OpFileSyncData}
 	for name, c := range map[string]struct {
 		files string
 		kinds []errorfs.OpKind
 		use   func(*storage)
+		exit  int
 		want  string
 	}{
-		"write panics":       {".log", writes, afterNoticing(write), `cannot write to the storage err="panic: `},
-		"sync panics":        {".log", writes, afterNoticing(syncLog), `cannot write to the storage err="panic: `},
-		"log is not written": {".log", writes, write, "fatal commit error: "},
-		"log is not synced":  {".log", syncs, write, "fatal commit error: "},
-		"flush fails":        {".sst", writes, flush, `cannot write to the storage err="`},
+		"handler panics":     {".log", writes, afterNoticing(inHandler), 2, "panic: quorumrpc: the disk has failed: "},
+		"write panics":       {".log", writes, afterNoticing(write), 1, `cannot write to the storage err="panic: `},
+		"sync panics":        {".log", writes, afterNoticing(syncLog), 1, `cannot write to the storage err="panic: `},
+		"log is not written": {".log", writes, write, 1, "fatal commit error: "},
+		"log is not synced":  {".log", syncs, write, 1, "fatal commit error: "},
+		"flush fails":        {".sst", writes, flush, 1, `cannot write to the storage err="`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if os.Getenv(childEnv) != "" {
@@ -245,8 +258,9 @@ func TestStorage_FailedWriteEndsTheProcessThoughTheCallerRecovers(t *testing.T) 
 			child := exec.Command(os.Args[0], "-test.v", "-test.timeout=1m", "-test.run=^"+t.Name()+"$")
 			child.Env = append(os.Environ(), childEnv+"=1")
 			output, err := child.CombinedOutput()
-			assert.EqualError(t, err, "exit status 1")
-			assert.Contains(t, string(output[max(0, len(output)-2000):]), c.want+syscall.ENOSPC.Error())
+			assert.EqualError(t, err, fmt.Sprint("exit status ", c.exit))
+			lastWords, _, _ := strings.Cut(string(output), "goroutine ") // without a panic's stack
+			assert.Contains(t, lastWords[max(0, len(lastWords)-2000):], c.want+syscall.ENOSPC.Error())
 		})
 	}
 }

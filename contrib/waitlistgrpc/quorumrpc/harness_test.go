@@ -81,6 +81,8 @@ type cluster struct {
 	interceptors  []grpc.UnaryServerInterceptor
 	// serve, if set, runs in each handler before the usual work.
 	serve func(ctx context.Context, h *host, method, request string) error
+	// check, if set, runs in each Check.
+	check func(ctx context.Context)
 
 	hosts map[string]*host
 	log   logLines
@@ -170,8 +172,12 @@ func (c *cluster) startWith(config quorumrpc.Config) *node {
 		}
 		options := append(waitlistgrpc.ServerOptions(), grpc.ChainStreamInterceptor(count))
 		n.server = grpc.NewServer(append(options, c.serverOptions...)...)
+		check := c.check
 		config.Check = func(ctx context.Context) error {
 			n.checks.Add(1)
+			if check != nil {
+				check(ctx)
+			}
 			return n.useDisk(ctx)
 		}
 	}

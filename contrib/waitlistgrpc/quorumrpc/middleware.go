@@ -123,7 +123,7 @@ func intercept[Req, Resp proto.Message](interceptors []grpc.UnaryServerIntercept
 		return handler(ctx, typed)
 	}
 	for _, interceptor := range slices.Backward(interceptors) {
-		next := chain
+		next := crashingIfDiskFails(chain)
 		chain = func(ctx context.Context, request any) (any, error) {
 			return interceptor(ctx, request, &grpc.UnaryServerInfo{FullMethod: fullMethod}, next)
 		}
@@ -134,6 +134,20 @@ func intercept[Req, Resp proto.Message](interceptors []grpc.UnaryServerIntercept
 			return none, err
 		}
 		return fromInterceptor[Resp]("response", response)
+	}
+}
+
+// crashingIfDiskFails returns next, but keeps the interceptor around next from recovering a panic
+// that must end the process.
+func crashingIfDiskFails(next grpc.UnaryHandler) grpc.UnaryHandler {
+	return func(ctx context.Context, request any) (any, error) {
+		defer func() {
+			if value := recover(); value != nil {
+				crashIfDiskFailed(value)
+				panic(value)
+			}
+		}()
+		return next(ctx, request)
 	}
 }
 
