@@ -151,7 +151,7 @@ func TestANackFailsTheLevelAtOnceAndLeavesAHint(t *testing.T) {
 	a := w.put("k", "ALL", "v")
 	require.Equal(t, http.StatusServiceUnavailable, a.status)
 	assert.Equal(t, "unknown", a.Stored)
-	assert.Contains(t, a.Refused["east-1"], "no space left")
+	assertRefused(t, a, "east-1", "no space left")
 	assert.False(t, w.down(w.c.remotes[0]), "who says no is not dead")
 	require.Equal(t, http.StatusOK, w.put("k", "QUORUM", "w").status)
 	w.settled()

@@ -17,6 +17,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -38,8 +39,32 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
-	slog.SetDefault(slog.New(slog.DiscardHandler))
+	slog.SetDefault(slog.New(slog.NewTextHandler(&logged, nil)))
 	goleak.VerifyTestMain(m)
+}
+
+// logged is the log of all tests.
+var logged logBuffer
+
+type logBuffer struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *logBuffer) Write(line []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(line)
+}
+
+// assertRefused checks that a replica's error is in the log, and not in the client's reply.
+func assertRefused(t *testing.T, a clientReply, replica, reason string) {
+	t.Helper()
+	assert.Equal(t, "replica has failed", a.Refused[replica])
+	assert.NotContains(t, string(a.body), reason)
+	logged.mu.Lock()
+	defer logged.mu.Unlock()
+	assert.Regexp(t, "name="+replica+" reason=.*"+reason, logged.text.String())
 }
 
 // mainVariable makes the test binary run main.

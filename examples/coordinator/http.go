@@ -4,8 +4,8 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"strings"
 
@@ -65,35 +65,38 @@ func (c *coordinator) serveKey(w http.ResponseWriter, req *http.Request, key str
 	}
 }
 
+// report describes a request to its client. The errors of the replicas may have their addresses and
+// paths, so those go to the log, and the client gets fixed texts.
 func (c *coordinator) report(v outcome) api.Report {
 	r := api.Report{Acked: []string{}, Missing: []string{}, Refused: map[string]string{}} // empty in JSON, not null
 	if v.err != nil {
-		r.Error = c.errorText(v)
+		slog.Warn("request has failed", "reason", v.err)
+		r.Error = errorText(v)
 	}
 	if v.End == 0 {
 		return r
 	}
-	r.Refused = v.failures()
 	for _, replica := range c.remotes {
-		if err, responses := v.responses[replica]; !responses {
+		switch err, responded := v.responses[replica]; {
+		case !responded:
 			r.Missing = append(r.Missing, replica.Name)
-		} else if err == nil {
+		case err == nil:
 			r.Acked = append(r.Acked, replica.Name)
+		case err == errDown:
+			r.Refused[replica.Name] = errDown.Error()
+		default:
+			slog.Warn("replica has failed", "name", replica.Name, "reason", err)
+			r.Refused[replica.Name] = "replica has failed"
 		}
 	}
 	return r
 }
 
 // errorText words a failure for the report. Clients may match these texts, so they do not follow fanout's.
-func (c *coordinator) errorText(v outcome) string {
+func errorText(v outcome) string {
 	err := v.err.Cause
 	if errors.Is(v.err, waitlist.ErrUnreachable) {
 		err = waitlist.ErrUnreachable
-		for _, r := range c.remotes {
-			if reason := v.responses[r]; reason != nil {
-				err = fmt.Errorf("%w; peer %d: %v", err, r.id, reason)
-			}
-		}
 	}
 	if v.End == 0 {
 		return waitlist.ErrNotParked.Error() + ": " + strings.TrimPrefix(err.Error(), "waitlist: ")

@@ -21,7 +21,7 @@ func TestAStrangerAtTheAddressIsNotCounted(t *testing.T) {
 	w := newTestEnv(t, 1, 2, func(cfg *Config) { cfg.Nodes[2].URL = cfg.Nodes[1].URL })
 	a := w.put("k", "ALL", "v")
 	assert.Equal(t, http.StatusServiceUnavailable, a.status)
-	assert.Contains(t, a.Refused["west-2"], "this is west-1, not west-2")
+	assertRefused(t, a, "west-2", "this is west-1, not west-2")
 	assert.Equal(t, http.StatusOK, w.put("k", "QUORUM", "v").status)
 }
 
@@ -31,7 +31,7 @@ func TestReportsKeepTheirFormat(t *testing.T) {
 	w.c.requests.PeerDown(w.c.remotes[2].id, errors.New("gone"))
 	assert.JSONEq(t, `{"stored":"yes","acked":["east-1","east-2"],"missing":[],
 		"refused":{"east-3":"replica is known to be down"}}`, string(w.put("k", "QUORUM", "v").body))
-	assert.JSONEq(t, `{"error":"waitlist: not parked: quorum is unreachable; peer 3: gone",
+	assert.JSONEq(t, `{"error":"waitlist: not parked: quorum is unreachable",
 		"stored":"no","acked":[],"missing":[],"refused":{}}`, string(w.put("k", "ALL", "v").body))
 
 	w.nodes[0].hangs.Store(true)

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
 
 	"github.com/waitlist-go/waitlist"
@@ -100,7 +99,7 @@ func (c *coordinator) write(ctx context.Context, level api.Level, key string, ce
 		c.hint(missed, key, cell)
 	}})
 	if out.End != 0 {
-		c.hint(slices.Sorted(maps.Keys(out.failures())), key, cell)
+		c.hint(out.failed(), key, cell)
 	}
 	return out
 }

@@ -161,7 +161,7 @@ func TestAReadThatCannotRepairFails(t *testing.T) {
 	w.nodes[2].replica.Mu.Unlock()
 	a := w.get("k", "QUORUM")
 	assert.Equal(t, http.StatusServiceUnavailable, a.status)
-	assert.Contains(t, a.Refused["east-3"], "permission")
+	assertRefused(t, a, "east-3", "permission")
 	w.eventually("who can be repaired is", func() bool { return string(w.nodes[1].replica.Get("k").Value) == "new" })
 }
 

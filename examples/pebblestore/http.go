@@ -6,12 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"strconv"
 	"strings"
 	"time"
 
 	"golang.org/x/sync/semaphore"
+	"google.golang.org/grpc/status"
+
+	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
 )
 
 // These limits bound the memory that clients can make a node use. A request for a key takes
@@ -66,7 +70,7 @@ func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if err := a.write(r, []byte(key)); err == nil {
 			w.WriteHeader(http.StatusNoContent)
 		} else if errors.Is(err, errUndecided) {
-			replyError(w, "", err)
+			replyError(w, errUndecided.Error()+": ", err)
 		} else {
 			replyError(w, "the write has no effect: ", err)
 		}
@@ -139,8 +143,9 @@ func (a *api) withRoom(size int64, f func() error) error {
 	return f()
 }
 
+// replyError replies to a client whose request has failed.
 func replyError(w http.ResponseWriter, prefix string, err error) {
-	code := http.StatusServiceUnavailable
+	code, text := http.StatusServiceUnavailable, err.Error()
 	switch {
 	case errors.Is(err, errBadKey), errors.Is(err, errShortBody):
 		code = http.StatusBadRequest
@@ -148,13 +153,17 @@ func replyError(w http.ResponseWriter, prefix string, err error) {
 		code = http.StatusRequestEntityTooLarge
 	case errors.Is(err, errLastVersion):
 		code = http.StatusConflict
+	case !errors.Is(err, errNoRoom):
+		// The error names the replicas and quotes their errors, so the client gets a fixed text.
+		slog.Warn("request has failed", "err", text)
+		text = status.Convert(waitlistgrpc.Status(err)).Message()
 	}
-	http.Error(w, prefix+err.Error(), code)
+	http.Error(w, prefix+text, code)
 }
 
 func (a *api) serveReady(w http.ResponseWriter, _ *http.Request) {
 	if err := a.store.node.Ready(); err != nil {
-		replyError(w, "not ready: ", err)
+		http.Error(w, "not ready: "+err.Error(), http.StatusServiceUnavailable)
 		return
 	}
 	fmt.Fprintln(w, "ready")
@@ -168,7 +177,7 @@ func (a *api) serveCatchUp(w http.ResponseWriter, r *http.Request) {
 	defer context.AfterFunc(a.running, cancel)()
 	var p pass
 	if err := a.store.catchUp(ctx, &p); err != nil {
-		replyError(w, "not caught up: ", err)
+		http.Error(w, "not caught up: "+err.Error(), http.StatusServiceUnavailable)
 		return
 	}
 	fmt.Fprintf(w, "caught up; rows copied: %d\n", p.copied)

@@ -78,12 +78,12 @@ func TestHTTP_FailedWriteSaysWhetherItMayStillTakeEffect(t *testing.T) {
 		a := newAPI(n.alive, n.store)
 		assert.Equal(t, "200 ready\n", ask(a, "GET", "/ready", nil))
 		b.syncTime.Store(int64(2 * callTimeout))
-		assert.Regexp(t, `^503 the write may still take effect: .*\bb\b`, ask(a, "PUT", "/kv/k", strings.NewReader("slow")))
+		assert.Equal(t, "503 the write may still take effect: deadline exceeded\n", ask(a, "PUT", "/kv/k", strings.NewReader("slow")))
 
 		c.crash("b")
-		assert.Regexp(t, `^503 the write has no effect: .*\bb\b`, ask(a, "PUT", "/kv/k", strings.NewReader("alone")))
-		assert.Regexp(t, `^503 the read has failed: `, ask(a, "GET", "/kv/k", nil))
-		assert.Regexp(t, `^503 not ready: `, ask(a, "GET", "/ready", nil))
+		assert.Equal(t, "503 the write has no effect: deadline exceeded\n", ask(a, "PUT", "/kv/k", strings.NewReader("alone")))
+		assert.Equal(t, "503 the read has failed: deadline exceeded\n", ask(a, "GET", "/kv/k", nil))
+		assert.Regexp(t, `^503 not ready: (?s).*\bb\b`, ask(a, "GET", "/ready", nil))
 		assert.Regexp(t, `^503 not caught up: `, ask(a, "POST", "/catch-up", nil))
 
 		c.start("c")

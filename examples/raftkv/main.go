@@ -9,6 +9,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"log/slog"
 	"time"
 
 	"github.com/waitlist-go/waitlist/examples/internal/cli"
@@ -47,6 +48,9 @@ func run(ctx context.Context, args []string, out, stderr io.Writer) (err error) 
 	}
 	if set.ops < 1 || set.clients < 1 || set.delay < 0 || set.timeout <= 0 {
 		return cli.Usage("-ops, -clients and -timeout must be positive, and -delay not negative")
+	}
+	if !set.serve { // the scenario fails requests on purpose, and prints its own account of them
+		slog.SetLogLoggerLevel(slog.LevelError)
 	}
 	dir := set.dir
 	if dir == "" {

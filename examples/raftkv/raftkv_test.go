@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
+	"log/slog"
 	"maps"
 	"math"
 	"net/http"
@@ -483,6 +485,7 @@ func TestTimedOutWriteReportsAnUnknownOutcome(t *testing.T) {
 	httpapi.WriteError(n, w, req, err)
 	assert.Equal(t, http.StatusGatewayTimeout, w.Code)
 	assert.Equal(t, "unknown", w.Header().Get("Kv-Outcome"))
+	assert.Equal(t, "it may have been done or not\n", w.Body.String(), "the client must get a fixed text")
 }
 
 func TestRequestTimesOutWhileTheLoopsQueueIsFull(t *testing.T) {
@@ -509,9 +512,15 @@ func TestRequestTimesOutWhileTheLoopsQueueIsFull(t *testing.T) {
 	assert.Zero(t, n.writes.Len()+n.reads.Len())
 }
 
-// TestFullDisk_IsReportedAtOnceAndTheNodeLeaves: its client hears the reason long before the
+// TestFullDisk_IsReportedAtOnceAndTheNodeLeaves: its client gets a reply long before the
 // deadline, nobody takes the node for a living one, and the others go on.
 func TestFullDisk_IsReportedAtOnceAndTheNodeLeaves(t *testing.T) {
+	logFile, err := os.CreateTemp(t.TempDir(), "log")
+	require.NoError(t, err)
+	defer logFile.Close()
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(logFile)
+	slog.SetLogLoggerLevel(slog.LevelInfo) // the scenario of another test may have raised it
 	c := newTestCluster(t, time.Hour, 0)
 	ctx := testContext(t)
 	leader, term, err := c.waitLeader(ctx, 0)
@@ -521,7 +530,10 @@ func TestFullDisk_IsReportedAtOnceAndTheNodeLeaves(t *testing.T) {
 	require.NoError(t, r.err)
 	assert.Equal(t, http.StatusServiceUnavailable, r.status)
 	assert.Equal(t, "unknown", r.header.Get("Kv-Outcome"), "the others may have stored it")
-	assert.Contains(t, r.body, "no space left on device")
+	assert.NotContains(t, r.body, "no space left on device")
+	logged, err := os.ReadFile(logFile.Name())
+	require.NoError(t, err)
+	assert.Regexp(t, "request has failed.*no space left on device", string(logged))
 	require.ErrorIs(t, <-c.failed, syscall.ENOSPC)
 
 	restore()

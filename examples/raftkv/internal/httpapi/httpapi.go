@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"net/http"
 	"slices"
 	"strconv"
@@ -83,16 +84,17 @@ func serveGet(n Backend, w http.ResponseWriter, r *http.Request, key string) {
 	}
 }
 
-// WriteError replies to a failed request. Kv-Outcome tells the client whether a retry is safe.
+// WriteError replies to a failed request. Kv-Outcome tells the client whether a retry is safe. err
+// may name the node's files and peers, so it goes to the log, and the client gets a fixed text.
 func WriteError(n Backend, w http.ResponseWriter, r *http.Request, err error) {
 	leader, self := n.Leader()
 	if leader != "" {
 		w.Header().Set("Kv-Leader", leader)
 	}
-	status, outcome := http.StatusServiceUnavailable, "none"
+	status, outcome, text := http.StatusServiceUnavailable, "none", ErrNotExecuted.Error()
 	switch {
 	case errors.Is(err, ErrUnknown):
-		outcome = "unknown"
+		outcome, text = "unknown", ErrUnknown.Error()
 		if errors.Is(err, waitlist.ErrTimeout) {
 			status = http.StatusGatewayTimeout
 		}
@@ -102,6 +104,9 @@ func WriteError(n Backend, w http.ResponseWriter, r *http.Request, err error) {
 	default:
 		w.Header().Set("Retry-After", "1")
 	}
+	if status != http.StatusTemporaryRedirect { // a redirect is no failure
+		slog.Warn("request has failed", "err", err.Error())
+	}
 	w.Header().Set("Kv-Outcome", outcome)
-	http.Error(w, err.Error(), status)
+	http.Error(w, text, status)
 }
