@@ -1,21 +1,18 @@
 package watch
 
 // A list that is done adds only to the counters, since the states of its peers can no longer
-// change. It is forgotten once another list of its name replaces it. The last list of a name stays,
+// change. It is forgotten once a later list of its name is watched. The last list of a name stays,
 // because it may reject a request at any later time.
 
 // forgetReplacedLocked forgets the lists that were done at their last reading, except for the last
 // list of each name.
 func (c *Collector) forgetReplacedLocked() {
-	// A name keeps a list that is not done, or else the one that was watched last.
-	keeps := map[string]*watched{}
+	latest := map[string]uint64{}
 	for _, w := range c.lists {
-		if other := keeps[w.name]; other == nil || other.last.done && (!w.last.done || w.order > other.order) {
-			keeps[w.name] = w
-		}
+		latest[w.name] = max(latest[w.name], w.order)
 	}
 	for list, w := range c.lists {
-		if w.last.done && keeps[w.name] != w {
+		if w.last.done && w.order < latest[w.name] {
 			delete(c.lists, list)
 			c.releaseLocked(w)
 		}
