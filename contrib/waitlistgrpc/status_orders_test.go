@@ -143,7 +143,10 @@ func (o order) onGroup(t *testing.T, call fanoutCall, classify classifier) error
 		}
 		close(turns[peer])
 	}
-	return waitlistgrpc.Status(<-result)
+	err := <-result
+	sent := waitlistgrpc.Status(err)
+	assert.Equal(t, waitlistgrpc.Classify(sent), waitlistgrpc.Classify(err), "Classify must agree with Status: %s", o)
+	return sent
 }
 
 func TestStatus_BlamesTheRequestOnlyIfRefusalsAloneLoseTheQuorum(t *testing.T) {
