@@ -46,8 +46,7 @@
 //
 // A call skips each peer that is down (see [Group.PeerDown]) or busy (see [Config]) when the call
 // starts. A skipped peer is not called, and counts as having failed in class 0. The error of a peer
-// that is down is the reason that was given to PeerDown. The error of a busy peer matches
-// [ErrBusy].
+// that is down is the reason that PeerDown has kept. The error of a busy peer matches [ErrBusy].
 //
 // If the skipped peers alone decide the quorum, nothing is sent, and the call's error matches
 // [waitlist.ErrUnreachable].

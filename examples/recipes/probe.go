@@ -23,7 +23,7 @@ func handleProbes(node *quorumrpc.Node, hasServer bool) *probeMethod {
 
 // probeReplica returns a probe for monitor. peer is an id from the node's Roster. The probe
 // succeeds if the peer responds at all, even if the peer is overloaded, lacks the method, or
-// refuses the probe's token.
+// refuses the probe's token. It also succeeds if the disk of a connected peer hangs.
 //
 // Give monitor the List of each other method. Never give it that of probes, or a peer that goes
 // down stays down.
