@@ -27,7 +27,7 @@ func (b *batch[P]) judgeLocked(l *leg[P, results[struct{}]]) (done bool, err *Er
 	case l.class == waitlist.Fatal:
 		return true, fatal(l.failure)
 	case b.worst == nil: // no item has failed
-	case b.worstRank <= rankRejected: // not a refusal, so DecideAll waits for all open items
+	case b.worstRank <= rankRejected: // lost to outages or rejected, so DecideAll waits for all open items
 		if b.failFast {
 			return true, b.worst
 		}

@@ -51,6 +51,15 @@ type relayed struct {
 
 func (r *relayed) Unwrap() error { return r.inner }
 
+// grpcStatus has the methods of gRPC's error and of its status. It counts how often its code is read.
+type grpcStatus struct {
+	visited
+	code uint32
+}
+
+func (s *grpcStatus) GRPCStatus() *grpcStatus { return s }
+func (s *grpcStatus) Code() uint32            { s.Add(1); return s.code }
+
 // errRejected is the rejection of a request in some other list.
 var errRejected = waitlist.New[int](waitlist.Options{}).Join(0, func(waitlist.Outcome[int]) {})
 

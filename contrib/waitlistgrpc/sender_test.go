@@ -22,7 +22,7 @@ import (
 // These tests judge a sender, which drops a batch after a final status and otherwise retries it.
 
 var (
-	faults    = []string{"down", "failing", "hung", "slow", "busy"}
+	faults    = []string{"down", "failing", "hung", "slow", "busy", "read-only", "over a quota"}
 	errBadRow = status.Error(codes.InvalidArgument, "bad row")
 )
 
@@ -36,7 +36,15 @@ type ring struct {
 type row struct {
 	first  int // peer; the following peers are the other replicas
 	bad    bool
+	caught bool         // it is bad, and the replicas function rejects it
 	copies map[int]bool // by peer
+}
+
+func (g ring) replicasOf(row row) (peers []int) {
+	for i := range g.replicas {
+		peers = append(peers, (row.first+i)%g.peers)
+	}
+	return peers
 }
 
 // attempt sends rows once, and returns the code that the sender gets, and how long that took.
@@ -62,6 +70,10 @@ func (g ring) attempt(t *testing.T, r *rand.Rand, rows []row) (codes.Code, time.
 			t.Errorf("peer %d must be skipped", peer)
 		case "failing":
 			return nil, status.Error(codes.Unavailable, "failing")
+		case "read-only":
+			return nil, status.Error(codes.FailedPrecondition, "read-only")
+		case "over a quota":
+			return nil, status.Error(codes.ResourceExhausted, "quota")
 		case "hung":
 			<-ctx.Done()
 			return nil, status.FromContextError(ctx.Err()).Err()
@@ -81,10 +93,10 @@ func (g ring) attempt(t *testing.T, r *rand.Rand, rows []row) (codes.Code, time.
 		return results, nil
 	}
 	replicas := func(item int) (peers []int, need int, err error) {
-		for i := range g.replicas {
-			peers = append(peers, (rows[item].first+i)%g.peers)
+		if rows[item].caught {
+			return nil, 0, errBadRow
 		}
-		return peers, g.need, nil
+		return g.replicasOf(rows[item]), g.need, nil
 	}
 
 	var err error
@@ -108,12 +120,23 @@ func (g ring) attempt(t *testing.T, r *rand.Rand, rows []row) (codes.Code, time.
 	return code, took
 }
 
-func isFinal(code codes.Code) bool { return code == codes.OK || code == codes.InvalidArgument }
+func isFinal(code codes.Code) bool {
+	return code == codes.OK || code == codes.InvalidArgument || code == codes.FailedPrecondition
+}
 
-// checkCopies checks that a sender that gets this code gives up no good row with too few copies.
+// checkCopies checks that a sender that gets this code drops no good row that too few peers have
+// seen. A read-only peer counts only if the sender is told of it.
 func (g ring) checkCopies(t *testing.T, rows []row, code codes.Code) {
 	for i, row := range rows {
-		if isFinal(code) && !row.bad && len(row.copies) < g.need {
+		readOnly := 0
+		for _, peer := range g.replicasOf(row) {
+			if code == codes.FailedPrecondition && g.faults[peer] == "read-only" {
+				readOnly++
+			}
+		}
+		// In a Gather, each refusal is about its own row, so a row that is lost to them is bad too.
+		bad := row.bad || g.call == "Gather" && readOnly > g.replicas-g.need
+		if isFinal(code) && !bad && len(row.copies)+readOnly < g.need {
 			t.Errorf("%+v: the sender got %v, but row %d has only these copies: %v", g, code, i, row.copies)
 		}
 	}
@@ -135,7 +158,9 @@ func eachRing(t *testing.T, replicas, need, faulty, seeds int, test func(*testin
 					rows[i] = row{first: r.IntN(g.peers), copies: map[int]bool{}}
 				}
 				for range 1 + r.IntN(2) {
-					rows[r.IntN(len(rows))].bad = true
+					bad := &rows[r.IntN(len(rows))]
+					// A plain Batch sends nothing after an error of replicas, as its godoc says.
+					bad.bad, bad.caught = true, g.call != "Batch" && r.IntN(3) == 0
 				}
 				test(t, r, g, rows)
 			}

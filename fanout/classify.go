@@ -1,0 +1,34 @@
+package fanout
+
+import (
+	"reflect"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/grpccode"
+	"github.com/waitlist-go/waitlist/internal/guard"
+)
+
+// statusClass returns the class of the gRPC status in err. It returns 0 if err has no status, or if
+// a method of err panics, as that of a nil pointer may.
+func statusClass(err error) (class waitlist.Class) {
+	guard.Each(guard.Ignore, func() { class = waitlist.Class(grpccode.Classify(err)) })
+	return class
+}
+
+// statusClasses is statusClass for the errors of many items. The items may share an error whose size
+// grows with their number, so each error is classified only once. The keys are as in mask.Memo.
+type statusClasses map[reflect.Value]waitlist.Class
+
+func (known *statusClasses) of(err error) waitlist.Class {
+	key := reflect.ValueOf(err)
+	class, ok := (*known)[key]
+	if ok {
+		return class
+	}
+	if *known == nil {
+		*known = statusClasses{}
+	}
+	class = statusClass(err)
+	(*known)[key] = class
+	return class
+}
