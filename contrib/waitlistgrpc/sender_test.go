@@ -102,7 +102,7 @@ func (g ring) attempt(t *testing.T, r *rand.Rand, rows []row) (codes.Code, time.
 	var err error
 	start := time.Now()
 	if g.call == "Gather" {
-		_, err = fanout.Gather(t.Context(), group, len(rows), replicas, serve, fanout.GatherOptions[int, int]{Classify: waitlistgrpc.Classify})
+		_, err = fanout.Gather(t.Context(), group, len(rows), replicas, serve, fanout.GatherOptions[int, int]{})
 	} else {
 		err = fanout.Batch(t.Context(), group, len(rows), replicas, func(ctx context.Context, peer int, items []int) error {
 			results, err := serve(ctx, peer, items)
@@ -110,7 +110,7 @@ func (g ring) attempt(t *testing.T, r *rand.Rand, rows []row) (codes.Code, time.
 				return errBadRow
 			}
 			return err
-		}, fanout.BatchOptions[int]{DecideAll: g.call == "DecideAll", Classify: waitlistgrpc.Classify})
+		}, fanout.BatchOptions[int]{DecideAll: g.call == "DecideAll"})
 	}
 	code, took := status.Code(waitlistgrpc.Status(err)), time.Since(start)
 	mu.Lock()
