@@ -37,7 +37,7 @@ func (o *ownerLog) Settled()                    { *o = append(*o, "settled") }
 // responses to such an entry, but the owner decides whether they meet the quorum.
 func TestWaitingList_LeavesTheQuorumDecisionOfAFanoutCallToFanout(t *testing.T) {
 	clock := NewFakeClock(time.Unix(0, 0))
-	list := New[uint64](Options{Clock: clock, Capacity: 1})
+	list := New[uint64](Options{Clock: clock, Capacity: 1, PeerName: NewRoster[string]().Label})
 	engine, quorum := seam.Own(list, nil), AtLeast(1, 1, 2, 3)
 	rule, err := seam.Rule(&quorum)
 	require.NoError(t, err)

@@ -180,6 +180,16 @@ func TestWatch_ForgetsTheClosedListsOfEarlierTerms(t *testing.T) {
 	})
 }
 
+func TestWatch_GroupKeepsItsNamesWhateverElseIsWatched(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, reader := meter(t, waitlistotel.Options{PeerName: watchtest.Roster.Label})
+		watchtest.CheckReload(t, m.Instrument, func(list *watchtest.Writes) { waitlistotel.Watch(m, list) }, func(peer string) (float64, float64) {
+			c := collect(t, reader)
+			return c["waitlist.peer.failures list=writes peer="+peer], c["waitlist.peer.refused list=writes peer="+peer]
+		})
+	})
+}
+
 func TestClose_EndsTheReadingOfStatistics(t *testing.T) {
 	m, reader := meter(t, waitlistotel.Options{})
 	list := watched[int](m, waitlist.Options{Name: "writes"})
