@@ -180,6 +180,13 @@ func TestWatch_ForgetsTheClosedListsOfEarlierTerms(t *testing.T) {
 	})
 }
 
+func TestWatch_ForgetsTheListsThatCloseWhileItReadsOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, _ := meter(t, waitlistotel.Options{})
+		watchtest.CheckChurn(t, func(list *watchtest.Writes) { waitlistotel.Watch(m, list) })
+	})
+}
+
 func TestWatch_GroupKeepsItsNamesWhateverElseIsWatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, reader := meter(t, waitlistotel.Options{PeerName: watchtest.Roster.Label})

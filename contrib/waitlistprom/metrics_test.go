@@ -221,6 +221,13 @@ func TestWatch_ForgetsTheClosedListsOfEarlierTerms(t *testing.T) {
 	})
 }
 
+func TestWatch_ForgetsTheListsThatCloseWhileItReadsOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := waitlistprom.New(waitlistprom.Options{})
+		watchtest.CheckChurn(t, func(list *watchtest.Writes) { waitlistprom.Watch(m, list) })
+	})
+}
+
 func TestInstrument_KeepsTheHookThatWasThere(t *testing.T) {
 	m := waitlistprom.New(waitlistprom.Options{})
 	var ends []waitlist.End

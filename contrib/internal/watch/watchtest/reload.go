@@ -3,8 +3,10 @@ package watchtest
 import (
 	"context"
 	"errors"
+	"runtime"
 	"testing"
 	"testing/synctest"
+	"weak"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -49,4 +51,35 @@ func CheckReload(t *testing.T, instrument func(waitlist.Options) waitlist.Option
 		assert.Equal(t, want, failures, "failures of %s", peer)
 		assert.Equal(t, want, nacked, "nacked requests of %s", peer)
 	}
+}
+
+// CheckChurn replaces a list many times while the adapter is still reading the first, and never
+// scrapes. The adapter must have no PeerName. CheckChurn must run in a synctest bubble.
+func CheckChurn(t *testing.T, watch func(*Writes)) {
+	const lists = 100
+	release := make(chan struct{})
+	slowName := func(waitlist.PeerID) string { <-release; return "peer" }
+	var held []weak.Pointer[Writes]
+	for range lists {
+		list := waitlist.New[uint64](waitlist.Options{Name: "writes", TrackPeers: true, PeerName: slowName})
+		held = append(held, weak.Make(list))
+		watch(list)
+		require.NoError(t, list.Add(1, waitlist.All(1), drop))
+		list.Ack(1, 1)
+		require.NoError(t, list.Close())
+		synctest.Wait()
+	}
+	close(release)
+	synctest.Wait()
+
+	runtime.GC()
+	inMemory := 0
+	for _, list := range held {
+		if list.Value() != nil {
+			inMemory++
+		}
+	}
+	// The last list stays. A goroutine that is just exiting can keep another one alive.
+	assert.Less(t, inMemory, lists/10, "replaced lists must not stay in memory")
+	runtime.KeepAlive(watch)
 }
