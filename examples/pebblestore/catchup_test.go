@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"math"
+	"path"
 	"strings"
 	"sync"
 	"testing"
@@ -165,22 +166,24 @@ func TestFormat_EveryRowOfVersion1IsReadWrittenBackAndCaughtUp(t *testing.T) {
 		"\xff\x00/":    rowOf(1, "odd key"),
 		"last version": rowOf(math.MaxUint64, "final"),
 	}
-	runCluster(t, func(t *testing.T, c *cluster) {
-		c.disks["a"] = vfs.NewCrashableMem()
-		_, err := vfs.Clone(vfs.Default, c.disks["a"], "testdata/v1", "db", vfs.CloneSync)
-		require.NoError(t, err)
-		_, b := c.only("a", "b")
-		for key, row := range want {
-			assert.True(t, string(row.Value) == b.mustGet(t, key), "key %q", key)
-		}
-		third, _ := c.only("c", "b")
-		require.NoError(t, third.catchUp(t.Context(), new(pass)))
-		for _, name := range []string{"b", "c"} {
-			rows := syncedRows(t, c.disks[name], name)
-			assert.Equal(t, len(want), len(rows))
+	for _, layout := range layouts { // b and c have version 2
+		runCluster(t, func(t *testing.T, c *cluster) {
+			c.disks["a"] = vfs.NewCrashableMem()
+			_, err := vfs.Clone(vfs.Default, c.disks["a"], "testdata/v1", path.Join("db", layout), vfs.CloneSync)
+			require.NoError(t, err)
+			_, b := c.only("a", "b")
 			for key, row := range want {
-				assert.Zero(t, compareRows(row, rows[key]), "key %q at %s", key, name)
+				assert.True(t, string(row.Value) == b.mustGet(t, key), "key %q", key)
 			}
-		}
-	})
+			third, _ := c.only("c", "b")
+			require.NoError(t, third.catchUp(t.Context(), new(pass)))
+			for _, name := range []string{"b", "c"} {
+				rows := syncedRows(t, c.disks[name], name)
+				assert.Equal(t, len(want), len(rows))
+				for key, row := range want {
+					assert.Zero(t, compareRows(row, rows[key]), "key %q at %s", key, name)
+				}
+			}
+		})
+	}
 }
