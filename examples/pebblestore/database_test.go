@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -96,4 +98,33 @@ func TestStorage_OpenRejectsNoDatabaseAndTwo(t *testing.T) {
 	assert.ErrorIs(t, refusalToOpen(t, t.TempDir()), pebble.ErrDBDoesNotExist)
 	assert.ErrorContains(t, refusalToOpen(t, copySample(t, layouts...)),
 		"are two databases, and either may lack writes; replace the member")
+}
+
+func TestStorage_OpenRejectsADatabaseWithoutALog(t *testing.T) {
+	for _, layout := range layouts {
+		dir := copySample(t, layout)
+		database := filepath.Join(dir, layout)
+		require.NoError(t, os.Remove(filepath.Join(database, "000017.log")))
+		assert.ErrorContains(t, refusalToOpen(t, dir), fmt.Sprintf("the *.log files of %q are gone", database))
+
+		// README.md says how to start all the same, and at what price.
+		require.NoError(t, os.WriteFile(filepath.Join(database, "000000.log"), nil, 0o600))
+		assert.Equal(t, "in a table", storedValue(t, dir, "table"))
+		assert.Empty(t, storedValue(t, dir, "log"))
+	}
+}
+
+// The first start ends after Pebble has flushed the old log, and before it has created the new one.
+func TestStorage_OpensAfterAnInterruptedStart(t *testing.T) {
+	dir := t.TempDir()
+	require.NoError(t, createStorage(vfs.Default, dir, identityOf("a")))
+	fs, broken := diskWithFault(vfs.Default, ".log", failing(errOutage, errorfs.OpCreate))
+	broken.Store(true)
+	_, err := openStorage(fs, dir, identityOf("a"))
+	require.ErrorIs(t, err, errOutage)
+	oldLogs, _ := filepath.Glob(filepath.Join(dir, subdirectory, "*.log")) // the pattern is valid
+	require.Len(t, oldLogs, 1)
+
+	assert.Empty(t, storedValue(t, dir, "k"))
+	assert.NoFileExists(t, oldLogs[0])
 }
