@@ -20,7 +20,7 @@ import (
 // The logs are those of "raftkv -serve -dir" after three PUTs, two of them to one key.
 func TestReleasedLogsOpen(t *testing.T) {
 	fixture.Each(t, func(t *testing.T, dir string) {
-		c, err := startCluster(dir, recoveryTimeout, 0)
+		c, err := startCluster(t.Context(), dir, recoveryTimeout, 0)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, c.close(t.Context())) }()
 		require.NoError(t, c.converge(t.Context()))
@@ -56,7 +56,7 @@ func TestUnknownRecordIsRejected(t *testing.T) {
 
 			dir := fixture.Copy(t, "v2")
 			fixture.Rejected(t, filepath.Join(dir, "node1", "raft.wal"), append(frame, payload...), func() error {
-				_, err := startCluster(dir, recoveryTimeout, 0)
+				_, err := startCluster(t.Context(), dir, recoveryTimeout, 0)
 				require.NotErrorIs(t, err, wal.ErrCorrupt)
 				return err
 			})

@@ -61,7 +61,7 @@ func run(ctx context.Context, args []string, out, stderr io.Writer) (err error) 
 		defer temporary.Remove()
 		dir = temporary.Path
 	}
-	c, err := startCluster(dir, set.timeout, set.delay)
+	c, err := startCluster(ctx, dir, set.timeout, set.delay)
 	if err != nil {
 		return err
 	}

@@ -620,7 +620,7 @@ func TestAllLosePower(t *testing.T) {
 
 func newTestCluster(t *testing.T, timeout, delay time.Duration) *cluster {
 	t.Helper()
-	c, err := startCluster(t.TempDir(), timeout, delay)
+	c, err := startCluster(t.Context(), t.TempDir(), timeout, delay)
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
