@@ -112,7 +112,7 @@ func (w *Writer) connect(ctx context.Context) (*redis.Client, error) {
 		c.Close()
 	}
 	options := w.discovery.Options(addr)
-	options.PoolSize, options.PipelinePoolSize = 100, -1 // each WAIT blocks a connection
+	options.PoolSize = 100 // each WAIT blocks a connection
 	c = redis.NewClient(options)
 	w.client.Store(c)
 	return c, nil
