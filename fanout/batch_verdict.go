@@ -22,16 +22,14 @@ import (
 // or have refused with that class or a higher one.
 
 func (b *batch[P]) judgeLocked(l *leg[P, results[struct{}]]) (done bool, err *Error) {
-	b.countItemsLocked(l)
-	switch {
-	case l.class == waitlist.Fatal:
+	if endsAtOnce := b.countItemsLocked(l); endsAtOnce {
+		return true, b.worst
+	}
+	if l.class == waitlist.Fatal {
 		return true, fatal(l.failure)
-	case b.worst == nil: // no item has failed
-	case b.worstRank <= rankRejected: // lost to outages or rejected, so DecideAll waits for all open items
-		if b.failFast {
-			return true, b.worst
-		}
-	case b.errorIsFinalLocked():
+	}
+	// After an outage or a rejection, DecideAll waits until all items are decided.
+	if b.isRefused() && b.errorIsFinalLocked() {
 		b.open = 0 // or endedLocked would report an open item as undecided
 	}
 	if b.open == 0 {
@@ -40,8 +38,12 @@ func (b *batch[P]) judgeLocked(l *leg[P, results[struct{}]]) (done bool, err *Er
 	return false, nil
 }
 
-// countItemsLocked counts the status of a leg for each of its open items.
-func (b *batch[P]) countItemsLocked(l *leg[P, results[struct{}]]) {
+// isRefused reports whether the worst decided item ranks with a class above 0.
+func (b *batch[P]) isRefused() bool { return b.worst != nil && b.worstRank > rankRejected }
+
+// countItemsLocked counts the status of a leg for each of its open items. Without DecideAll, it
+// stops at the first item that is lost to outages.
+func (b *batch[P]) countItemsLocked(l *leg[P, results[struct{}]]) (endsAtOnce bool) {
 	for nth, index := range l.load.items {
 		it, r := &b.items[index], &b.replicas[l.load.replicas[nth]]
 		if it.state != itemOpen {
@@ -64,8 +66,12 @@ func (b *batch[P]) countItemsLocked(l *leg[P, results[struct{}]]) {
 			b.open--
 		case lost && l.class != waitlist.Fatal: // a Fatal error ends the call, and so all open items
 			b.judgeItemLocked(index)
+			if b.failFast && b.worst != nil && !b.isRefused() {
+				return true
+			}
 		}
 	}
+	return false
 }
 
 // judgeItemLocked fails an item if no missing response can change its rank.
