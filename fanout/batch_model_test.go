@@ -111,7 +111,8 @@ func TestBatch_AgreesWithModel(t *testing.T) {
 				}
 				verdicts[verdict(all)] = true
 			})
-			// An Inconclusive error makes its items wait for all their peers, so the time is not checked.
+			// An Inconclusive error makes its items wait for all their peers, so the time is not
+			// checked.
 			if inconclusive = inconclusive || got[peer] < 0; !inconclusive {
 				require.Equal(t, len(verdicts) == 1, p.returned.Load(), "items %v, responses %v", items, got)
 			} else if p.returned.Load() && slices.MinFunc(standings(best), worstFirst).class > 0 {

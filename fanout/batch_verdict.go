@@ -13,13 +13,13 @@ import (
 //  1. From best to worst, a response is a success, a refusal (from the highest class to the
 //     lowest), or an outage. An Inconclusive error is as bad as an outage.
 //  2. An item ranks as its need-th best response (rankIf).
-//  3. The batch fails with the error of its worst item. Within a class, it prefers an item that this
-//     class alone has lost, because only that item's Cause is of this class (rankOf, lossOf).
+//  3. The batch fails with the error of its worst item. Within a class, it prefers an item that
+//     this class alone has lost, because only that item's Cause is of this class (rankOf, lossOf).
 //  4. An item is decided once no missing response can change its rank (judgeItemLocked). The batch
 //     ends once no open item can become worse than the worst decided item (errorIsFinalLocked).
 //
-// So if the batch fails with a refusal, each item has as many peers as it needs that have succeeded,
-// or have refused with that class or a higher one.
+// So if the batch fails with a refusal, each item has as many peers as it needs that have
+// succeeded, or have refused with that class or a higher one.
 
 func (b *batch[P]) judgeLocked(l *leg[P, results[struct{}]]) (done bool, err *Error) {
 	if endsAtOnce := b.countItemsLocked(l); endsAtOnce {

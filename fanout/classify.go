@@ -34,8 +34,9 @@ func statusClass(err error) (class waitlist.Class) {
 	return class
 }
 
-// statusClasses is statusClass for the errors of many items. The items may share an error whose size
-// grows with their number, so each error is classified only once. The keys are as in mask.Memo.
+// statusClasses is statusClass for the errors of many items. The items may share an error whose
+// size grows with their number, so each error is classified only once. The keys are as in
+// mask.Memo.
 type statusClasses map[reflect.Value]waitlist.Class
 
 func (known *statusClasses) of(err error) waitlist.Class {

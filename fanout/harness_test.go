@@ -51,7 +51,8 @@ type relayed struct {
 
 func (r *relayed) Unwrap() error { return r.inner }
 
-// grpcStatus has the methods of gRPC's error and of its status. It counts how often its code is read.
+// grpcStatus has the methods of gRPC's error and of its status. It counts how often its code is
+// read.
 type grpcStatus struct {
 	visited
 	code uint32
