@@ -92,7 +92,7 @@ func whyGone(ctx context.Context) error {
 	return cause
 }
 
-// get waits until key has a value. After timeout it returns errNoValue, or errUnavailable if no server responds.
+// get waits until key has a value. After timeout it returns errNoValue, or errUnavailable if no primary responds.
 //
 // It reads again however a wait ended: the value may be gone after a notification, or present after a timeout.
 func (s *slot) get(ctx context.Context, key string, timeout time.Duration) (r result, err error) {
@@ -114,13 +114,13 @@ func (s *slot) get(ctx context.Context, key string, timeout time.Duration) (r re
 			return result{value, r.ends}, nil
 		case ctx.Err() != nil:
 			return r, whyGone(ctx)
-		case left <= 0 && err != nil:
+		case err != nil && (left > 0 || cn.Lost()): // even the last read moves on to a new primary
+			retry.Sleep(ctx, retry.Interval)
+			continue
+		case err != nil:
 			return r, fmt.Errorf("%w: %w", errUnavailable, err)
 		case left <= 0:
 			return r, errNoValue
-		case err != nil:
-			retry.Sleep(ctx, retry.Interval)
-			continue
 		}
 
 		out := s.client.park(ctx, cn, key, left)
