@@ -47,11 +47,17 @@ func (c *cluster) awaitReads(ctx context.Context, ids []uint64) error {
 		_, _, err := c.node(id).Get(ctx, "any")
 		return err != nil
 	}
+	var failure error
 	err := retry.Until(ctx, recoveryTimeout, fmt.Sprintf("nodes %v serve reads", ids), func() bool {
-		return len(c.failed) > 0 || !slices.ContainsFunc(ids, cannotRead)
+		select {
+		case failure = <-c.failed:
+			return true
+		default:
+			return !slices.ContainsFunc(ids, cannotRead)
+		}
 	})
-	if len(c.failed) > 0 {
-		return <-c.failed
+	if err != nil {
+		return fmt.Errorf("an empty node cannot join yet, so start the program again: %w", err)
 	}
-	return err
+	return failure
 }
