@@ -20,11 +20,20 @@ func (f *flight[P, T]) classOf(err error) waitlist.Class {
 }
 
 // classOfItem is classOf for the error of a Result. The results of one RPC share known.
-func (g *gather[P, T]) classOfItem(err error, known *statusClasses) waitlist.Class {
+func (g *gather[P, T]) classOfItem(err error, known *classMemo) waitlist.Class {
 	if g.classify == nil {
-		return known.of(err)
+		return known.of(err, statusClass)
 	}
 	return g.classOf(err)
+}
+
+// classOfRejection is classOf for an error of the replicas function. Only a status that blames the
+// request has a class. That class comes from classOf, so that it compares with those of the peers.
+func (m *itemized[P, T]) classOfRejection(err error) waitlist.Class {
+	if statusClass(err) == 0 {
+		return 0
+	}
+	return m.classOf(err)
 }
 
 // statusClass returns the class of the gRPC status in err. It returns 0 if err has no status, or if
@@ -34,21 +43,20 @@ func statusClass(err error) (class waitlist.Class) {
 	return class
 }
 
-// statusClasses is statusClass for the errors of many items. The items may share an error whose
-// size grows with their number, so each error is classified only once. The keys are as in
-// mask.Memo.
-type statusClasses map[reflect.Value]waitlist.Class
+// classMemo classifies each error only once, because many items may share an error whose size grows
+// with their number. The keys are as in mask.Memo.
+type classMemo map[reflect.Value]waitlist.Class
 
-func (known *statusClasses) of(err error) waitlist.Class {
+func (known *classMemo) of(err error, classify func(error) waitlist.Class) waitlist.Class {
 	key := reflect.ValueOf(err)
 	class, ok := (*known)[key]
 	if ok {
 		return class
 	}
 	if *known == nil {
-		*known = statusClasses{}
+		*known = classMemo{}
 	}
-	class = statusClass(err)
+	class = classify(err)
 	(*known)[key] = class
 	return class
 }

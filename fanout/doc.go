@@ -61,8 +61,9 @@
 // counts as a class 0 failure of the peer concerned. So does a call of [runtime.Goexit] in one of
 // those three functions.
 //
-// Zone, PerZone and replicas run on the caller's goroutine, before anything is sent. A panic in one
-// of these functions propagates to the caller, and Settled is then not called.
+// Zone, PerZone and replicas run on the caller's goroutine, before anything is sent. So does
+// Classify for an error of replicas. A panic there propagates to the caller, and Settled is then
+// not called.
 //
 // # Testing
 //
