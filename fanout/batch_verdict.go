@@ -86,6 +86,7 @@ func (b *batch[P]) judgeItemLocked(index int) {
 // item that has passed this test always will, so the test resumes at the item that failed it last.
 func (b *batch[P]) errorIsFinalLocked() bool {
 	for ; b.awaited < len(b.items); b.awaited++ {
+		visit(1)
 		if it := &b.items[b.awaited]; it.state == itemOpen {
 			if worst, _ := b.possibleRanks(it); worst < b.worstRank {
 				return false
@@ -108,8 +109,11 @@ func (b *batch[P]) possibleRanks(it *item) (worst, best int) {
 	return b.rankIf(it, 0, missing), b.rankIf(it, missing, 0)
 }
 
-// rankIf returns the rank that an item would have after further successes and failures. Those
-// failures are the worst possible: they are of the class of the item's need-th best response.
+// rankIf returns the rank that an item would have after this many further successes and failures.
+//
+// A further failure cannot lower the class of the item's need-th best response, because a response
+// that is not counted here is already as bad as an outage. The worst that it can do is to have that
+// same class, so that this class alone loses the item.
 func (b *batch[P]) rankIf(it *item, successes, failures int32) int {
 	s := b.shapes[it.shape]
 	needed := s.toMeet[0] - b.successes[it.row] - successes

@@ -66,6 +66,17 @@ func TestItems_WorkIsLinearInReplicasWhenPeersFail(t *testing.T) {
 	}
 }
 
+func TestBatch_WorkAfterARefusalIsLinearInItems(t *testing.T) {
+	scenario(t, "each response decides one item", func(t *testing.T, c *cluster) {
+		const peers = "abcdefghijklmnopqrstuvwxyz"
+		visits := fanout.CountVisits(t, func() {
+			c.batch(split(peers)...).fail("a", errConflict).ok(peers[1:]).wantLost(errConflict)
+		})
+		assert.Positive(t, visits)
+		assert.LessOrEqual(t, visits, 3*len(peers))
+	})
+}
+
 func disagree(ctx context.Context, g *fanout.Group[int], peers []int, hedge bool) error {
 	opts := fanout.Options[int, int]{Equal: equal}
 	if hedge {

@@ -92,7 +92,8 @@ func whyGone(ctx context.Context) error {
 	return cause
 }
 
-// get waits until key has a value. After timeout it returns errNoValue, or errUnavailable if no primary responds.
+// get waits until key has a value. After timeout it returns errNoValue, or errUnavailable if no
+// primary responds.
 //
 // It reads again however a wait ended: the value may be gone after a notification, or present after a timeout.
 func (s *slot) get(ctx context.Context, key string, timeout time.Duration) (r result, err error) {
