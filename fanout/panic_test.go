@@ -158,4 +158,9 @@ func TestPanic_BeforeAnythingIsSentPropagatesToTheCaller(t *testing.T) {
 		_ = fanout.Batch(t.Context(), g, 1, func(int) ([]string, int, error) { panic("boom") },
 			func(context.Context, string, []int) error { return nil }, fanout.BatchOptions[string]{})
 	})
+	assert.PanicsWithValue(t, "boom", func() {
+		_ = fanout.Batch(t.Context(), g, 1, func(int) ([]string, int, error) { return nil, 0, &grpcStatus{code: 3} },
+			func(context.Context, string, []int) error { return nil },
+			fanout.BatchOptions[string]{DecideAll: true, Classify: func(error) waitlist.Class { panic("boom") }})
+	})
 }

@@ -117,6 +117,7 @@ func (g ring) attempt(t *testing.T, r *rand.Rand, rows []row) (codes.Code, time.
 	g.checkCopies(t, rows, code)
 	mu.Unlock()
 	time.Sleep(time.Minute) // for the stragglers
+	synctest.Wait()         // orders their writes before those of the next attempt
 	return code, took
 }
 
