@@ -2,6 +2,7 @@ package waitlistgrpc_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
 	"github.com/waitlist-go/waitlist/fanout"
 	"github.com/waitlist-go/waitlist/internal/kit/quick"
@@ -22,7 +24,7 @@ import (
 // These tests judge a sender, which drops a batch after a final status and otherwise retries it.
 
 var (
-	faults    = []string{"down", "failing", "hung", "slow", "busy", "read-only", "over a quota"}
+	faults    = []string{"down", "failing", "hung", "slow", "busy", "read-only", "over a quota", "in an ended session", "nested rejection"}
 	errBadRow = status.Error(codes.InvalidArgument, "bad row")
 )
 
@@ -74,6 +76,14 @@ func (g ring) attempt(t *testing.T, r *rand.Rand, rows []row) (codes.Code, time.
 			return nil, status.Error(codes.FailedPrecondition, "read-only")
 		case "over a quota":
 			return nil, status.Error(codes.ResourceExhausted, "quota")
+		case "in an ended session": // which an earlier bad row has ended
+			session := new(waitlist.Session)
+			session.End(errBadRow)
+			_, err := waitlist.New[int](waitlist.Options{}).Wait(ctx, 1, waitlist.All(1), nil, waitlist.InSession(session))
+			return nil, err
+		case "nested rejection": // the RPC refuses one row, and its call for the others is rejected
+			_, err := waitlist.New[int](waitlist.Options{}).Wait(ctx, 1, waitlist.All(1), nil, waitlist.Timeout(-1))
+			return nil, errors.Join(errBadRow, err)
 		case "hung":
 			<-ctx.Done()
 			return nil, status.FromContextError(ctx.Err()).Err()
