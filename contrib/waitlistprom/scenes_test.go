@@ -138,6 +138,8 @@ func scenes() []scene {
 		{"2% lose their quorum", group{fault: every(50, crashes("bc"))}, pages("Unreachable", 195, "")},
 		{"0.5% lose their quorum", group{fault: every(200, crashes("bc"))}, quiet},
 		{"one call a minute loses its quorum", group{fault: every(60, crashes("bc")), gap: time.Second}, quiet},
+		{"all peers shed load in class 1", group{fault: shedding(errFull)}, quiet},
+		{"all peers shed load in class 0", group{fault: shedding(errOutage)}, pages("Unreachable", 195, "PeerFailing:a "+twoFail)},
 		{"a third are aborted", group{fault: every(3, aborts), untracked: true}, warns("RequestsFail")},
 		{"a third are rejected", group{fault: every(3, needs(4))}, warns("RefusesRequests")},
 		{"most callers are impatient", group{always: slow, fault: mostlyImpatient}, pages("RequestsTimeOut", 195, "RequestsTimeOut")},
