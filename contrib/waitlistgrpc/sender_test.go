@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/contrib/waitlistgrpc"
@@ -204,4 +207,21 @@ func TestStatus_OnePeerOfThreeStopsNoSender(t *testing.T) {
 		require.Equal(t, codes.InvalidArgument, code, "%+v", g)
 		require.Less(t, took, time.Second, "the batch must not wait for the faulty peer: %+v", g)
 	})
+}
+
+func TestStatus_SenderMustSplitABatchThatIsTooLarge(t *testing.T) {
+	var handled atomic.Int32
+	peers := serve(t, func(context.Context) (string, error) { handled.Add(1); return "", nil })
+	g := newGroup(t, fanout.Config{Options: waitlist.Options{Timeout: waitlist.Forever}})
+	send := func(rows int) codes.Code {
+		replicas := func(int) ([]*node, int, error) { return peers, 0, nil }
+		rpc := func(ctx context.Context, n *node, items []int) error {
+			request := wrapperspb.String(strings.Repeat("v", len(items)*3<<20)) // the limit is 4 MiB
+			return n.conn.Invoke(ctx, "/test.Store/Put", request, new(wrapperspb.StringValue))
+		}
+		return status.Code(waitlistgrpc.Status(fanout.Batch(t.Context(), g, rows, replicas, rpc, fanout.BatchOptions[*node]{})))
+	}
+	require.Equal(t, codes.ResourceExhausted, send(2))
+	require.Zero(t, handled.Load(), "no handler may have read the refused batch")
+	require.Equal(t, codes.OK, send(1))
 }
