@@ -64,6 +64,17 @@ func TestASecondRunOnOneFolderIsRejected(t *testing.T) {
 	require.NoError(t, w.Close())
 }
 
+func TestDir_MustExist(t *testing.T) {
+	mistyped := filepath.Join(t.TempDir(), "dtaa")
+	for _, mode := range []string{"-ops=10", "-serve"} {
+		var out, errs strings.Builder
+		require.Equal(t, 1, program(testContext(t), []string{mode, "-dir", mistyped}, &out, &errs), mode)
+		assert.Contains(t, errs.String(), mistyped)
+		assert.Contains(t, errs.String(), "check -dir, or create the directory if the cluster is new")
+		assert.NoDirExists(t, mistyped, "a second start must fail too")
+	}
+}
+
 func TestFlags(t *testing.T) {
 	var out, errs strings.Builder
 	assert.Zero(t, program(t.Context(), []string{"-h"}, &out, &errs))
