@@ -26,15 +26,14 @@ var classOfCode = map[codes.Code]waitlist.Class{
 	codes.InvalidArgument: 3, codes.NotFound: 3, codes.AlreadyExists: 3, codes.OutOfRange: 3,
 }
 
-// lostByDefault returns the error of a call without Classify, whose peers return errs in that
-// order. It needs a bubble.
-func lostByDefault(ctx context.Context, errs ...error) error {
+// callInOrder returns the error of a call whose peers return errs in that order. It needs a bubble.
+func callInOrder(ctx context.Context, classify classifier, errs ...error) error {
 	rpc := func(_ context.Context, peer int) (int, error) {
 		time.Sleep(time.Duration(1+peer) * time.Millisecond)
 		return 0, errs[peer]
 	}
 	peers := []int{0, 1, 2}[:len(errs)]
-	_, err := fanout.Call(ctx, fanout.New[int](fanout.Config{}), peers, rpc, fanout.Options[int, int]{})
+	_, err := fanout.Call(ctx, fanout.New[int](fanout.Config{}), peers, rpc, fanout.Options[int, int]{Classify: classify})
 	return err
 }
 
@@ -72,12 +71,12 @@ func randomError(t *testing.T, r *rand.Rand, depth int) error {
 		func() error { return wait(t.Context(), func() { session.End(cause) }, waitlist.InSession(session)) },
 		func() error { return wait(ctx, func() { cancel(cause) }) },
 		func() error { return wait(t.Context(), func() { list.FailAll(cause) }) },
-		func() error { return lostByDefault(t.Context(), cause, inner(), nil) },
-		func() error { return lostByDefault(t.Context(), cause, inner(), cause) },
+		func() error { return callInOrder(t.Context(), nil, cause, inner(), nil) },
+		func() error { return callInOrder(t.Context(), nil, cause, inner(), cause) },
 		func() error { return callFailing(t.Context(), cause, waitlist.Fatal) },
 		func() error { // a call that is canceled before its peer responds
 			time.AfterFunc(time.Microsecond, func() { cancel(cause) })
-			return lostByDefault(ctx, nil)
+			return callInOrder(ctx, nil, errPlain)
 		},
 		func() error { // a Batch whose replicas function fails
 			replicas := func(int) ([]int, int, error) { return nil, 0, cause }
@@ -101,7 +100,7 @@ func TestClassify_AgreesWithTheCodeThatTheClientGets(t *testing.T) {
 			ofList, ofCall := lostTo(t, err, class)
 			require.Equal(t, classOfCode[ofCall], class, "seed %d: the client gets %v for: %v", seed, ofCall, err)
 			require.Equal(t, ofCall, ofList, "seed %d: a list must give the code of a call: %v", seed, err)
-			byDefault, _ := lostByDefault(t.Context(), err).(*fanout.Error).Class()
+			byDefault, _ := callInOrder(t.Context(), nil, err).(*fanout.Error).Class()
 			require.Equal(t, class, byDefault, "seed %d: Classify must be the default of fanout: %v", seed, err)
 		}
 		require.Len(t, seen, 4, "the errors must be of all classes")
@@ -144,5 +143,15 @@ func TestClassify_ExampleCountsOnlySheddingAgainstAPeer(t *testing.T) {
 		withoutStep := run(t, nil)[0]
 		assert.Zero(t, withoutStep.Failures, "by default, shedding is a refusal")
 		assert.EqualValues(t, calls, withoutStep.RPCs, "by default, Adaptive keeps calling the peer")
+	})
+}
+
+// Peer 0 is down, and then the other two shed the request.
+func TestClassify_ExampleTurnsSheddingIntoUnavailableWhileAPeerIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		defer time.Sleep(time.Second) // for the straggler
+		errs := []error{responses['o'], errShedding, errShedding}
+		assert.Equal(t, codes.ResourceExhausted, status.Code(waitlistgrpc.Status(callInOrder(t.Context(), nil, errs...))))
+		assert.Equal(t, codes.Unavailable, status.Code(waitlistgrpc.Status(callInOrder(t.Context(), classifyShedding, errs...))))
 	})
 }

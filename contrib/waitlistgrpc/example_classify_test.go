@@ -26,8 +26,11 @@ func classifyShedding(err error) waitlist.Class {
 	return waitlistgrpc.Classify(err)
 }
 
-// The peer of this example returns ResourceExhausted both to shed load and for a quota. The client
-// gets that code in both cases, but only the shedding counts as a failure of the peer.
+// The peer of this example returns ResourceExhausted both to shed load and for a quota. Only the
+// shedding counts as a failure of the peer. The client gets that code in both cases.
+//
+// The price is that while another peer is down, shedding reaches the client as Unavailable. Clients
+// that retry only that code then add to the overload.
 func ExampleClassify() {
 	writes := fanout.New[string](fanout.Config{Options: waitlist.Options{TrackPeers: true}})
 	defer writes.List().Close()
