@@ -213,15 +213,17 @@ func TestStatus_SenderMustSplitABatchThatIsTooLarge(t *testing.T) {
 	var handled atomic.Int32
 	peers := serve(t, func(context.Context) (string, error) { handled.Add(1); return "", nil })
 	g := newGroup(t, fanout.Config{Options: waitlist.Options{Timeout: waitlist.Forever}})
-	send := func(rows int) codes.Code {
+	send := func(rows, rowBytes int) codes.Code {
 		replicas := func(int) ([]*node, int, error) { return peers, 0, nil }
 		rpc := func(ctx context.Context, n *node, items []int) error {
-			request := wrapperspb.String(strings.Repeat("v", len(items)*3<<20)) // the limit is 4 MiB
+			request := wrapperspb.String(strings.Repeat("v", len(items)*rowBytes))
 			return n.conn.Invoke(ctx, "/test.Store/Put", request, new(wrapperspb.StringValue))
 		}
 		return status.Code(waitlistgrpc.Status(fanout.Batch(t.Context(), g, rows, replicas, rpc, fanout.BatchOptions[*node]{})))
 	}
-	require.Equal(t, codes.ResourceExhausted, send(2))
-	require.Zero(t, handled.Load(), "no handler may have read the refused batch")
-	require.Equal(t, codes.OK, send(1))
+	// A default server takes messages of up to 4 MiB.
+	require.Equal(t, codes.ResourceExhausted, send(2, 3<<20))
+	require.Equal(t, codes.ResourceExhausted, send(1, 5<<20))
+	require.Zero(t, handled.Load(), "no handler may have read a refused batch")
+	require.Equal(t, codes.OK, send(1, 3<<20))
 }
