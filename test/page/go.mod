@@ -6,7 +6,7 @@ require (
 	github.com/chromedp/cdproto v0.160.1
 	github.com/chromedp/chromedp v0.23.1
 	github.com/stretchr/testify v1.12.1
-	github.com/waitlist-go/waitlist v0.0.0-20270105105827-6897b9914016
+	github.com/waitlist-go/waitlist v0.0.0-20270105145236-3282a6655a53
 )
 
 require (
