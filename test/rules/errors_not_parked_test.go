@@ -173,3 +173,16 @@ func TestErrNotParked_DoesNotMatchASendCanceledByAnotherRequestsRejection(t *tes
 	require.ErrorIs(t, err, ErrFull)
 	require.NotErrorIs(t, err, ErrNotParked)
 }
+
+func TestErrNotParked_DoesNotMatchASendWhoseNestedRequestFindsTheCtxCanceled(t *testing.T) {
+	l := New[int](Options{})
+	ctx, cancel := context.WithCancel(t.Context())
+	out, err := l.Wait(ctx, 1, kit.MajorityOf3, func() error {
+		cancel()
+		_, rejection := l.Wait(ctx, 2, kit.MajorityOf3, nil)
+		return rejection
+	})
+	require.Equal(t, EndSendFailed, out.End)
+	require.ErrorIs(t, err, context.Canceled)
+	require.NotErrorIs(t, err, ErrNotParked)
+}

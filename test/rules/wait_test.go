@@ -2,6 +2,8 @@ package rules
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"runtime"
 	"testing"
 	"testing/synctest"
@@ -75,6 +77,47 @@ func TestWait_IsWokenBeforeTheCallbacksOfRequestsThatEndWithIt(t *testing.T) {
 			})
 		}
 	})
+}
+
+func TestWait_WrapsTheErrorOfSendOnlyIfItMatchesTheCauseOfCtx(t *testing.T) {
+	cause := errors.New("another request has failed")
+	relayed := fmt.Errorf("Post: %w", cause)
+	for name, tc := range map[string]struct {
+		cause, ofSend error // ctx stays live if cause is nil
+		isWrapped     bool
+	}{
+		"the cause":                {cause, cause, true},
+		"the cause, wrapped":       {cause, relayed, true},
+		"the cause, joined":        {cause, errors.Join(cause, context.Canceled), true},
+		"another error":            {cause, kit.ErrTest, false},
+		"ctx is live":              {nil, relayed, false},
+		"ctx has no other cause":   {context.Canceled, fmt.Errorf("Post: %w", context.Canceled), false},
+		"an uncomparable cause":    {errorList{cause}, errorList{cause}, false},
+		"an error whose Is panics": {cause, panicsInIs{}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var joined kit.Recorder[int]
+			l := New[int](Options{Timeout: Forever})
+			ctx, cancel := context.WithCancelCause(t.Context())
+			defer cancel(nil)
+			out, _ := l.Wait(ctx, 1, kit.MajorityOf3, func() error {
+				require.NoError(t, l.Join(1, joined.Record))
+				if tc.cause != nil {
+					cancel(tc.cause)
+				}
+				return tc.ofSend
+			})
+			for _, out := range []Outcome[int]{out, joined.TakeOne(t)} {
+				require.Equal(t, EndSendFailed, out.End)
+				if tc.isWrapped {
+					require.ErrorIs(t, out.Err, tc.ofSend)
+					require.ErrorIs(t, out.Err, context.Canceled)
+				} else {
+					require.Equal(t, tc.ofSend, out.Err)
+				}
+			}
+		})
+	}
 }
 
 func TestWait_SendErrorEndsTheRequestUnlessItHasSucceeded(t *testing.T) {
