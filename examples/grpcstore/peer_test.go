@@ -2,14 +2,19 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"net"
+	"net/http/httptest"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/test/bufconn"
 
 	pb "github.com/waitlist-go/waitlist/examples/grpcstore/storepb"
@@ -49,6 +54,30 @@ func TestRecoveredNodeDoesNotWaitOutALongBackoff(t *testing.T) {
 		must(client.Read(t.Context(), &pb.GetRequest{}, grpc.WaitForReady(true)))
 		require.Less(t, time.Since(recovery), 2*time.Second)
 	})
+}
+
+func TestDial_UsesTheCredentialsOfTheCaller(t *testing.T) {
+	web := httptest.NewUnstartedServer(nil) // only for its certificate and its TLS config
+	web.EnableHTTP2 = true
+	web.StartTLS()
+	web.Close()
+	trusted := x509.NewCertPool()
+	trusted.AddCert(web.Certificate())
+	withTLS := grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{RootCAs: trusted}))
+
+	plaintext := must(net.Listen("tcp", "127.0.0.1:0"))
+	encrypted := tls.NewListener(must(net.Listen("tcp", "127.0.0.1:0")), web.TLS)
+	serveNode(t, plaintext, healthy)
+	serveNode(t, encrypted, healthy)
+	read := func(l net.Listener, opts ...grpc.DialOption) error {
+		conn := must(dial(l.Addr().String(), opts...))
+		defer conn.Close()
+		_, err := pb.NewReplicaClient(conn).Read(t.Context(), &pb.GetRequest{})
+		return err
+	}
+	assert.NoError(t, read(encrypted, withTLS))
+	assert.ErrorContains(t, read(plaintext, withTLS), "handshake", "dial must not fall back to plaintext")
+	assert.NoError(t, read(plaintext), "the default must be plaintext")
 }
 
 func TestDial_SlowRPCSurvivesADefaultServer(t *testing.T) {
