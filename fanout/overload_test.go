@@ -38,9 +38,13 @@ func bounded(peak int) fanout.Config {
 // server is a replica and the network that leads to it.
 type server struct {
 	*finite.Server
-	far   time.Duration         // adds to the round trip
-	death atomic.Pointer[death] // nil while the server is alive
+	far       time.Duration         // adds to the round trip
+	death     atomic.Pointer[death] // nil while the server is alive
+	shedAbove int                   // the most requests that the server holds; 0 means no limit
 }
+
+// errShedding has gRPC's code ResourceExhausted.
+var errShedding = &grpcStatus{code: 8}
 
 // death is what an RPC to a dead server does.
 type death func(context.Context) error
@@ -54,6 +58,9 @@ func (s *server) revive()       { s.death.Store(nil) }
 func (s *server) serve(ctx context.Context) error {
 	if dead := s.death.Load(); dead != nil {
 		return (*dead)(ctx)
+	}
+	if s.shedAbove > 0 && s.Len() >= s.shedAbove {
+		return errShedding
 	}
 	if err := s.Serve(ctx, 1); err != nil {
 		return err
@@ -437,6 +444,40 @@ func TestFormula_PeersThatCannotServeTheLimitInTimeNeedALowerOne(t *testing.T) {
 	assert.GreaterOrEqual(t, goodput(190, 200, 2), 0.95, "a limit above a burst that a peer serves within T")
 	assert.Less(t, goodput(256, 200, 2), 0.05, "a limit above a burst that a peer cannot serve within T")
 	assert.EqualValues(t, 1, goodput(80/2, 80, 0.7), "a healthy load")
+}
+
+// ringBatch writes one item for each replica, with copies on that replica and on the next two.
+func ringBatch(ctx context.Context, g *fanout.Group[*server], ring []*server) error {
+	twice := slices.Concat(ring, ring)
+	return fanout.Batch(ctx, g, len(ring), func(i int) ([]*server, int, error) { return twice[i : i+3], 0, nil },
+		func(ctx context.Context, s *server, _ []int) error { return s.serve(ctx) }, fanout.BatchOptions[*server]{})
+}
+
+// Two callers share five peers, and together send a burst of five times what a peer can serve.
+func TestFormula_PeersShouldShedOnlyAboveTheSumOfTheLimits(t *testing.T) {
+	goodput := func(limit, shedAbove int) (share float64) {
+		synctest.Test(t, func(t *testing.T) {
+			ring := uneven(5)
+			for _, s := range ring {
+				s.shedAbove = shedAbove
+			}
+			cfg := fanout.Config{MaxInFlight: limit}
+			a, b := newTraffic(t, fanout.New[*server](cfg), ring, ringBatch), newTraffic(t, fanout.New[*server](cfg), ring, ringBatch)
+			b.random = rand.New(rand.NewPCG(kit.Seed(t), 1)) // or both would call at the same instants
+			var ofA *period
+			a.callers.Go(func() { ofA = a.offer(2.5*speed, 2*deadline) })
+			ofB := b.offer(2.5*speed, 2*deadline)
+			a.callers.Wait()
+			b.callers.Wait()
+			share = ofA.goodput(speed) + ofB.goodput(speed)
+			t.Logf("limits of %d, shedding above %d: goodput %.3f", limit, shedAbove, share)
+		})
+		return share
+	}
+	limit := bounded(speed / 2).MaxInFlight
+	assert.Less(t, goodput(limit, limit), 0.8, "peers that shed below the sum must waste work")
+	assert.GreaterOrEqual(t, goodput(limit, 2*limit), 0.95, "with a higher threshold")
+	assert.GreaterOrEqual(t, goodput(limit/2, limit), 0.95, "with lower limits")
 }
 
 func TestFormula_MaxStragglersSkipsADistantPeerOnlyBeyondThePeak(t *testing.T) {
