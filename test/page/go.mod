@@ -6,7 +6,7 @@ require (
 	github.com/chromedp/cdproto v0.160.1
 	github.com/chromedp/chromedp v0.23.1
 	github.com/stretchr/testify v1.12.1
-	github.com/waitlist-go/waitlist v0.0.0-20270105145236-3282a6655a53
+	github.com/waitlist-go/waitlist v0.0.0-20270105201813-b207dcedc9a5
 )
 
 require (
