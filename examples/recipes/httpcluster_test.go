@@ -127,7 +127,9 @@ func (c *httpCluster) startServer(name string) *httpPeer {
 		case p.redirect != 0:
 			http.Redirect(w, r, "/login", p.redirect)
 		case r.Method == http.MethodPost || p.queuesProbes:
-			_ = p.store.Serve(r.Context(), 1) // fails only if the client has left
+			if err := p.store.Serve(r.Context(), 1); err != nil {
+				w.WriteHeader(http.StatusServiceUnavailable)
+			}
 		}
 	})
 	behindRelay := make(pipeListener)
