@@ -303,12 +303,16 @@ func TestAdaptive_Delay(t *testing.T) {
 		}
 		assert.Less(t, r.Stats().Delay, 10*time.Millisecond)
 	})
-	withReader(t, "leaves time for the hedge", func(t *testing.T, r reader) {
+	scenario(t, "leaves time for the hedge, but only on the system clock", func(t *testing.T, c *cluster) {
 		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Millisecond)
 		defer cancel()
-		p := r.callIn(ctx, "abc", options{Adaptive: true})
-		r.advance(2 * time.Millisecond)
-		p.wantWaiting("abc")
+		p := c.callIn(ctx, "abc", options{Adaptive: true})
+		c.advance(2 * time.Millisecond)
+		if c.clock == nil {
+			p.wantWaiting("abc")
+		} else {
+			p.wantWaiting("ab") // the deadline of ctx is not a time on the fake clock
+		}
 	})
 	scenario(t, "hedges have a budget, and replacements do not", func(t *testing.T, c *cluster) {
 		calls := quick.FullOrShort(205, 35)
