@@ -140,7 +140,7 @@ func statusOf(v outcome) int {
 		return http.StatusOK
 	case waitlist.EndTimedOut:
 		return http.StatusGatewayTimeout
-	default: // unreachable, closing, or a client that no longer listens
+	default: // unreachable, closing, or canceled
 		return http.StatusServiceUnavailable
 	}
 }
