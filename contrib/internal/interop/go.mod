@@ -5,9 +5,9 @@ go 1.25.0
 require (
 	github.com/prometheus/client_golang v1.24.1
 	github.com/stretchr/testify v1.12.1
-	github.com/waitlist-go/waitlist v0.0.0-20270105201813-b207dcedc9a5
-	github.com/waitlist-go/waitlist/contrib/etcdwait v0.0.0-20270105201813-b207dcedc9a5
-	github.com/waitlist-go/waitlist/contrib/waitlistotel v0.0.0-20270105201813-b207dcedc9a5
+	github.com/waitlist-go/waitlist v0.0.0-20270107225323-b22cecb0df52
+	github.com/waitlist-go/waitlist/contrib/etcdwait v0.0.0-20270107225323-b22cecb0df52
+	github.com/waitlist-go/waitlist/contrib/waitlistotel v0.0.0-20270107225323-b22cecb0df52
 	go.etcd.io/etcd/pkg/v3 v3.6.14
 	go.etcd.io/raft/v3 v3.6.0
 	go.opentelemetry.io/otel/exporters/prometheus v0.68.0
