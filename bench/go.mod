@@ -10,7 +10,7 @@ require (
 	github.com/puzpuzpuz/xsync/v4 v4.5.0
 	github.com/stretchr/testify v1.12.1
 	github.com/tidwall/btree v1.8.2
-	github.com/waitlist-go/waitlist v0.0.0-20270107225323-b22cecb0df52
+	github.com/waitlist-go/waitlist v0.0.0-20270108105017-e04fcddc4d70
 	go.etcd.io/etcd/pkg/v3 v3.6.14
 )
 

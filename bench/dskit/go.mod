@@ -4,7 +4,7 @@ go 1.26.0
 
 replace github.com/waitlist-go/waitlist => ../../
 
-require github.com/waitlist-go/waitlist v0.0.0-20270107225323-b22cecb0df52
+require github.com/waitlist-go/waitlist v0.0.0-20270108105017-e04fcddc4d70
 
 require (
 	github.com/alecthomas/units v0.0.0-20240927000941-0f3dac36c52b // indirect
