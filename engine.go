@@ -49,8 +49,8 @@ type engine[K comparable] struct {
 	// holders is progress.holders on a WatermarkList, and is guarded by the lock of its one shard.
 	holders func(K) holding
 
-	inUse    atomic.Int64 // capacity in use; counted only if there is a limit
-	rejected atomic.Uint64
+	inUse    atomic.Int64   // capacity in use; counted only if there is a limit
+	rejected *atomic.Uint64 // allocated by itself: see seam.Life
 	panics   atomic.Uint64
 }
 
@@ -98,6 +98,7 @@ func (eng *engine[K]) init(opts Options, shards int) {
 	opts.MaxBacklogBytes = cmp.Or(opts.MaxBacklogBytes, defaultBacklogBytes)
 	opts.MaxBatchBytes = cmp.Or(opts.MaxBatchBytes, defaultBatchBytes)
 	eng.opts, eng.pools, eng.shards = opts, poolsFor[K](), make([]*shard[K], shards)
+	eng.rejected = new(atomic.Uint64)
 	if opts.PeerName != nil {
 		eng.names = &peerNames{user: opts.PeerName}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/contrib/internal/watch/watchtest"
 	"github.com/waitlist-go/waitlist/contrib/waitlistprom"
 )
 
@@ -69,4 +70,18 @@ func TestLabels_UseAPeerNameThatIsSetAfterInstrument(t *testing.T) {
 		}
 		require.Equal(t, map[string]float64{"fra": 2, "lon": 2}, missing)
 	}
+}
+
+func TestListName_SumsListsAndLeavesTheWorstTheirNames(t *testing.T) {
+	calls := 0
+	m := waitlistprom.New(waitlistprom.Options{ListName: func(name string) string { calls++; return watchtest.Role(name) }})
+	watchtest.Partitions(t, m.Instrument, func(log *watchtest.Log) { waitlistprom.Watch(m, log) })
+	s := scrapeText(t, registry(t, m))
+	for _, name := range s.names() {
+		require.Equal(t, []string{"commits"}, s.values(name, "list"), name)
+	}
+	require.Equal(t, 201.0, s.value("waitlist_added_total"))
+	require.Equal(t, 200.0, s.value("waitlist_wait_duration_seconds", "end", "reached"))
+	require.Equal(t, []string{"commits/177"}, s.values("waitlist_worst_list_unhealthy_peers", "name"))
+	require.Equal(t, 2*200, calls, "only Instrument and Watch may call ListName")
 }

@@ -2,8 +2,8 @@ package watch
 
 import "strings"
 
-// leases bounds the label list of the gauges. Unlike [Names] it reuses places: a name whose
-// last list was forgotten stays only until a new name needs its place.
+// leases bounds the label list of the gauges. Unlike [Names] it reuses places: a name whose last list
+// is done or forgotten stays only until a new name needs its place.
 //
 // Counters cannot do the same. Dropping a series would make their sum fall, and moving it
 // to [Other] would count a list's whole life again in every rate.

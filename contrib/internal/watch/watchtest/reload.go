@@ -80,6 +80,6 @@ func CheckChurn(t *testing.T, watch func(*Writes)) {
 		}
 	}
 	// The last list stays. A goroutine that is just exiting can keep another one alive.
-	assert.Less(t, inMemory, lists/10, "replaced lists must not stay in memory")
+	assert.Less(t, inMemory, lists/10, "closed lists must not stay in memory")
 	runtime.KeepAlive(watch)
 }
