@@ -282,8 +282,8 @@ func (w *WatermarkList[I]) SetQuorum(q Quorum, match map[PeerID]I) (completed in
 func (w *WatermarkList[I]) Appended(last I) {
 	s, p := w.lock(), &w.progress
 	grows := p.bounded && last > p.last // a term's first call only says where the log ends
-	if grows && w.dates != nil {
-		defer w.dateAppend() // after the unlock, since it reads the clock
+	if w.dates != nil && (grows || !p.bounded) {
+		defer w.dateAppend(grows) // after the unlock, since it reads the clock
 	}
 	defer s.mu.Unlock()
 	if p.bounded && last < p.given { // entries that a follower was sent may be replaced

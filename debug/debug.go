@@ -21,6 +21,7 @@ import (
 //   - The health of a peer is judged by what changes from one page view to the next.
 //   - If the wrapper has Peers but not PeerHealth, the failures of peers are not counted.
 //   - If the wrapper has no Done method, the list is never shown as closed.
+//   - The age of a log's uncommitted entries is not shown.
 //
 // Do not wrap the list of a fanout group, because a wrapper hides the group's peer names, latencies
 // and hedges.

@@ -46,8 +46,9 @@
 //
 // # Paging
 //
-// Paged output ranks the lists worst first. Lists with failing or slow requests come first,
-// followed by lists with unhealthy peers.
+// Paged output ranks the lists worst first. Logs with an entry that has not committed for several
+// seconds come first, by the age of that entry. Lists with failing or slow requests come next, and
+// then lists with unhealthy peers.
 //
 // In paged output, a filter also hides lists. A list is shown if it has a matching request, or if
 // the list itself matches every filter in the query. A list matches the text filter if its name
@@ -75,6 +76,8 @@
 // In a list, looked_at is the number of oldest requests that were examined, before filtering. The
 // field rates_over_seconds is the interval that per_second and recent_share cover, or 0 if there
 // are no rates yet. A share is a fraction of all the calls that ended or were rejected.
+//
+// A log has the field uncommitted_age_seconds once an entry has not committed for several seconds.
 //
 // A peer in health or unhealthy_peers may have the fields failures and last_error. If the peer has
 // had recent traffic, it may have error_rate. A peer of a fanout group may also have canceled,

@@ -85,6 +85,9 @@ func (l listView) Settles() string {
 	return "Settling: " + plural(l.Stats.Settling, "request") + " ended before all peers had responded."
 }
 
+// UncommittedAge returns the age of a log's oldest uncommitted entry, or "" while that is short.
+func (l listView) UncommittedAge() string { return durationOrNone(l.Uncommitted) }
+
 // Headline says in words what is stuck, since when, and which peers have not responded.
 func (l listView) Headline() string {
 	switch {
@@ -148,11 +151,13 @@ func few(all any, most int) any {
 }
 
 // Window returns the interval over which the rates are measured, or "" if there are no rates.
-func (l listView) Window() string {
-	if l.Over == 0 {
+func (l listView) Window() string { return durationOrNone(l.Over) }
+
+func durationOrNone(seconds float64) string {
+	if seconds == 0 {
 		return ""
 	}
-	return duration(time.Duration(l.Over * float64(time.Second)))
+	return duration(time.Duration(seconds * float64(time.Second)))
 }
 
 // counter is one of the counters of Stats that are not ends.

@@ -55,6 +55,9 @@ func (l listView) writeText(w io.Writer) {
 	if l.Watermark != "" {
 		fmt.Fprintf(w, ", watermark %s", visible(l.Watermark))
 	}
+	if age := l.UncommittedAge(); age != "" {
+		fmt.Fprintf(w, ", an entry uncommitted for %s", age)
+	}
 	if l.Closed {
 		fmt.Fprint(w, ", closed")
 	}

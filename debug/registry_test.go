@@ -137,6 +137,24 @@ func TestPaging_AListThatFailsEveryCallComesFirst(t *testing.T) {
 	}
 }
 
+func TestPaging_LogsThatCannotCommitComeFirstAndShowTheirAge(t *testing.T) {
+	r, clock := register(broker(t, 30, 17, 1)...), waitlist.NewFakeClock(start)
+	for _, name := range []string{"z-oldest", "a-newer"} { // no request is parked in either
+		log := waitlist.NewWatermarkList(0, waitlist.Options{Clock: clock})
+		r.Add(List(name, log, Clock(clock)))
+		log.Appended(1)
+		_, err := log.SetQuorum(waitlist.Majority(1, 2, 3), nil)
+		require.NoError(t, err)
+		clock.Advance(45 * time.Second)
+	}
+	v := getJSON(t, r, "")
+	require.Equal(t, []string{"z-oldest", "a-newer", "orders-17"}, v.names()[:3])
+	require.Equal(t, []float64{90, 45, 0}, []float64{v.Lists[0].Uncommitted, v.Lists[1].Uncommitted, v.Lists[2].Uncommitted})
+	for _, format := range []string{"format=text", "format=html"} {
+		require.Contains(t, get(t, r, format).Body.String(), "an entry uncommitted for 1 m 30 s", format)
+	}
+}
+
 func TestPaging_FiltersDropLists(t *testing.T) {
 	r := register(broker(t, 8, 4, 0)...)
 	for query, want := range map[string][]string{

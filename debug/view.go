@@ -29,19 +29,20 @@ type view struct {
 
 // listView is what a page shows of one list.
 type listView struct {
-	Name      string         `json:"name"`
-	Closed    bool           `json:"closed"`
-	Watermark string         `json:"watermark,omitempty"`
-	Risk      health.Risk    `json:"risk,omitempty"`
-	Health    []healthView   `json:"health"`
-	Hedges    *hedgesView    `json:"hedges,omitempty"`
-	Stats     waitlist.Stats `json:"stats"`
-	Over      float64        `json:"rates_over_seconds"` // 0: there are no rates yet
-	Ends      []endView      `json:"ends"`
-	Rejected  *endView       `json:"rejected,omitempty"`
-	LookedAt  int            `json:"looked_at"` // how many of the oldest the filter saw
-	Peers     []peerView     `json:"peers"`     // of the requests in Oldest
-	Oldest    []entryView    `json:"oldest"`
+	Name        string         `json:"name"`
+	Closed      bool           `json:"closed"`
+	Watermark   string         `json:"watermark,omitempty"`
+	Risk        health.Risk    `json:"risk,omitempty"`
+	Uncommitted float64        `json:"uncommitted_age_seconds,omitempty"`
+	Health      []healthView   `json:"health"`
+	Hedges      *hedgesView    `json:"hedges,omitempty"`
+	Stats       waitlist.Stats `json:"stats"`
+	Over        float64        `json:"rates_over_seconds"` // 0: there are no rates yet
+	Ends        []endView      `json:"ends"`
+	Rejected    *endView       `json:"rejected,omitempty"`
+	LookedAt    int            `json:"looked_at"` // how many of the oldest the filter saw
+	Peers       []peerView     `json:"peers"`     // of the requests in Oldest
+	Oldest      []entryView    `json:"oldest"`
 
 	Query query `json:"-"`
 	ID    int   `json:"-"`
@@ -144,7 +145,7 @@ func (p *page) view(q query) *view {
 func (l *listView) fill(r *reading, choices map[string]bool) {
 	l.Name, l.Closed, l.Stats = r.name, r.closed(), r.current
 	l.Watermark, l.Risk, l.Health = r.watermark(), r.risk(), r.health()
-	l.Hedges = newHedgesView(r.report)
+	l.Uncommitted, l.Hedges = r.report.Uncommitted.Seconds(), newHedgesView(r.report)
 	l.countEnds(r.pageViews.take(r.current))
 
 	names := map[waitlist.PeerID]peer{}

@@ -83,5 +83,7 @@ func TestListName_SumsListsAndLeavesTheWorstTheirNames(t *testing.T) {
 	require.Equal(t, 201.0, s.value("waitlist_added_total"))
 	require.Equal(t, 200.0, s.value("waitlist_wait_duration_seconds", "end", "reached"))
 	require.Equal(t, []string{"commits/177"}, s.values("waitlist_worst_list_unhealthy_peers", "name"))
+	require.Equal(t, 90.0, s.value("waitlist_uncommitted_age_seconds"))
+	require.Equal(t, 90.0, s.value("waitlist_worst_list_uncommitted_age_seconds", "name", "commits/177"))
 	require.Equal(t, 2*200, calls, "only Instrument and Watch may call ListName")
 }

@@ -51,7 +51,11 @@ func record(t *testing.T, namespace string, w workload) recording {
 	const scrapes = int(sceneEnds/scrapeEvery) + 1
 	used := metricsIn(readFile(t, "alerts.yml"))
 	bubble.Test(t, func(t *testing.T) {
-		m := waitlistprom.New(waitlistprom.Options{})
+		var opts waitlistprom.Options
+		if h, ok := w.(host); ok {
+			opts = h.options()
+		}
+		m := waitlistprom.New(opts)
 		r := prometheus.NewRegistry()
 		r.MustRegister(m)
 		defer w.start(t, m)()

@@ -82,3 +82,33 @@ func TestLag_AckOfTheMatchingPartOfALogCommitsNothing(t *testing.T) {
 	require.EqualValues(t, 111, n.log.Watermark())
 	require.Equal(t, []waitlist.PeerID{2}, n.laggingAfter(m, time.Minute))
 }
+
+func TestUncommitted_IsTheAgeOfAnEntryThatAcksCouldCommit(t *testing.T) {
+	const minute = time.Minute
+	for name, c := range map[string]struct {
+		then func(log *waitlist.WatermarkList[int64])
+		want time.Duration
+	}{
+		"nothing changes":         {func(*waitlist.WatermarkList[int64]) {}, 3 * minute},
+		"the first entry commits": {func(l *waitlist.WatermarkList[int64]) { l.Ack(101, 1) }, 2 * minute},
+		"both entries commit":     {func(l *waitlist.WatermarkList[int64]) { l.Advance(102) }, 0},
+		"both are truncated":      {func(l *waitlist.WatermarkList[int64]) { _, _ = l.Truncate(101, nil) }, 0},
+		"the list is closed":      {func(l *waitlist.WatermarkList[int64]) { _ = l.Close() }, 0},
+		"the members leave":       {func(l *waitlist.WatermarkList[int64]) { _, _ = l.SetQuorum(waitlist.External(), nil) }, 0},
+		"an empty term begins":    {func(l *waitlist.WatermarkList[int64]) { l.BeginTerm(103); l.Appended(102) }, 0},
+		"a term gets an entry":    {func(l *waitlist.WatermarkList[int64]) { l.BeginTerm(103); l.Appended(103) }, minute},
+	} {
+		n := newNode(t, 100, waitlist.All(1))
+		m := NewMonitor[int64](n.log)
+		n.log.Appended(100)
+		n.log.Appended(101)
+		n.clock.Advance(time.Second)
+		require.Zero(t, n.check(m).Uncommitted, "a short age must show as 0")
+		n.clock.Advance(minute - time.Second)
+		n.log.Appended(102)
+		n.clock.Advance(minute)
+		c.then(n.log)
+		n.clock.Advance(minute)
+		require.Equal(t, c.want, n.check(m).Uncommitted, name)
+	}
+}

@@ -109,3 +109,20 @@ func TestHeads_AnIndexIsDueOnceItIsMaxLagOld(t *testing.T) {
 	h.Clear()
 	assert.True(t, h.Lacks(1))
 }
+
+func TestBacklog_DatesAStallOfADayWithFewMarks(t *testing.T) {
+	const day = 24 * 60 * 60
+	var b Backlog
+	at := func(second uint64) time.Time { return start.Add(time.Duration(second) * time.Second) }
+	for second := range uint64(day) { // entry n is appended in second n-1
+		require.Equal(t, time.Duration(second)*time.Second, b.Update(at(second), 0, second+1))
+	}
+	assert.Less(t, len(b.marks), 60)
+	for committed := range uint64(day) {
+		age, want := b.Update(at(day), committed, day).Seconds(), float64(day-committed)
+		require.GreaterOrEqual(t, age, want)
+		require.LessOrEqual(t, age, want+float64(committed)/4)
+	}
+	assert.Zero(t, b.Update(at(day), day, day))
+	assert.Empty(t, b.marks)
+}
