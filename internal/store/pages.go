@@ -23,6 +23,9 @@ type page[K comparable, V any] struct {
 	prev, next uint32       // in the ring, if any slot is free
 }
 
+// pageLen returns how many slots page i has.
+func pageLen(i int) int { return pageSize >> max(0, shortPages-i) }
+
 func (p *page[K, V]) used() uint64 { return (1<<len(p.slots) - 1) &^ p.free }
 
 // members yields the positions of the bits in a set.
@@ -97,7 +100,7 @@ func (s *Store[K, V]) addPage() {
 	if n == cap(s.pages) {
 		s.resizeIndexes(n + 1)
 	}
-	size := pageSize >> max(0, shortPages-n)
+	size := pageLen(n)
 	s.capacity += uint32(size)
 	s.growTable() // first, since the old table has no room for the new page
 	s.pages = append(s.pages, page[K, V]{slots: s.Pool.slots.Get(size), free: 1<<size - 1})
@@ -166,6 +169,7 @@ func (s *Store[K, V]) resizeIndexes(pages int) {
 	s.Pool.pages.Put(old)
 	s.resizeBounds()
 	if s.order != nil {
-		s.order.queue.Resize(cap(s.pages) * pageSize)
+		last := cap(s.pages) - 1
+		s.order.queue.Resize(last*pageSize + pageLen(last))
 	}
 }
