@@ -52,7 +52,7 @@ func (l *WaitingList[K]) PeerHealth() []PeerHealth {
 func (l *WaitingList[K]) newTracker() *window.Tracker {
 	var peers []window.Totals
 	sums := map[uint64]peermap.Total{}
-	return window.NewTracker(&l.engine.timer, cmp.Or(l.engine.opts.Clock, SystemClock()).Now, func() (window.Counts, []window.Totals) {
+	return window.NewTracker(&l.engine.timer, cmp.Or(l.engine.opts.Clock, SystemClock()).Now, func() (window.Calls, []window.Totals) {
 		var succeeded, calls uint64
 		clear(sums)
 		l.engine.eachShard(func(s *shard[K]) {
@@ -73,7 +73,7 @@ func (l *WaitingList[K]) newTracker() *window.Tracker {
 				peers = append(peers, p.Evidence)
 			}
 		}
-		return window.Calls(succeeded, calls+l.engine.rejected.Load()), peers
+		return window.Calls{Succeeded: succeeded, All: calls + l.engine.rejected.Load()}, peers
 	})
 }
 

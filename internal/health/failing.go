@@ -45,6 +45,6 @@ func maxBlameRate(h *window.History, now time.Time) float64 {
 		observed = min(observed, (errors+extraErrors)/(recent.Completed()+extraErrors))
 		possible = min(possible, 1-recent.Successes.N/max(recent.Ended(), 1))
 	}
-	possible = min(possible, h.Calls.Recent(now).ErrorRate())
+	possible = min(possible, h.Calls.ErrorRate(now))
 	return max(factor*observed, possible) + margin
 }

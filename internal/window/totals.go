@@ -54,10 +54,6 @@ func Responses(requests, responses, failures, blames uint64) Counts {
 	}
 }
 
-// Calls returns the counts of a list as its clients see it. Its ErrorRate is the share of the calls
-// that did not succeed.
-func Calls(succeeded, all uint64) Counts { return Responses(all, all, all-succeeded, 0) }
-
 // Sent counts the requests that the peer can respond to.
 func (c Counts) Sent() float64 { return c.Requests - c.Skipped }
 

@@ -21,14 +21,14 @@ type Tracker struct {
 	next  atomic.Int64     // when the open bucket ends
 
 	mu      sync.Mutex
-	sum     func() (calls Counts, peers []Totals) // may reuse its memory
-	opened  time.Time                             // when the open bucket began
-	history History                               // without that bucket
+	sum     func() (calls Calls, peers []Totals) // may reuse its memory
+	opened  time.Time                            // when the open bucket began
+	history History                              // without that bucket
 }
 
 // NewTracker returns a tracker for the list with that timer and clock. sum returns the arguments of
 // [History.Update].
-func NewTracker(t *timer.Timer, now func() time.Time, sum func() (calls Counts, peers []Totals)) *Tracker {
+func NewTracker(t *timer.Timer, now func() time.Time, sum func() (calls Calls, peers []Totals)) *Tracker {
 	tracker := &Tracker{timer: t, now: now, sum: sum}
 	tracker.next.Store(math.MinInt64)
 	return tracker

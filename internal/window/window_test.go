@@ -41,7 +41,7 @@ func TestRecent_ReachesFurtherBackUnderThinTraffic(t *testing.T) {
 	f := feed{now: start}
 	f.run(40, 30*time.Second, 1, 1)
 	assert.Equal(t, 10.0, f.Recent(f.now).Completed(), "5 minutes")
-	assert.Len(t, f.buckets, maxBuckets)
+	assert.Len(t, f.ring.buckets, maxBuckets)
 	assert.Zero(t, f.Recent(f.now.Add(maxGap)), "after a pause")
 }
 
@@ -65,9 +65,9 @@ func TestUpdate_StartsAgainWhenTotalsFall(t *testing.T) {
 func TestHistory_DropsPeersThatAreGoneAndSharesNothingWithAClone(t *testing.T) {
 	var h History
 	one, two := Responses(1, 1, 0, 0), Responses(2, 2, 0, 0)
-	h.Update(start, one, []Totals{{ID: 1, Counts: one}, {ID: 2, Counts: one}})
+	h.Update(start, Calls{}, []Totals{{ID: 1, Counts: one}, {ID: 2, Counts: one}})
 	clone := h.Clone()
-	h.Update(start.Add(Width), two, []Totals{{ID: 2, Counts: two}})
+	h.Update(start.Add(Width), Calls{}, []Totals{{ID: 2, Counts: two}})
 	assert.NotContains(t, h.Peers, uint64(1))
 	assert.Equal(t, two, h.Peers[2].Counts)
 	assert.Len(t, clone.Peers, 2)
@@ -81,9 +81,9 @@ func TestTracker_SumsOncePerBucketAndReadsTheOpenOne(t *testing.T) {
 	)
 	clock.Init(nil, 0, func() {})
 	now := clock.Now()
-	tracker := NewTracker(&clock, func() time.Time { return clock.Time(now) }, func() (Counts, []Totals) {
+	tracker := NewTracker(&clock, func() time.Time { return clock.Time(now) }, func() (Calls, []Totals) {
 		sums++
-		return Calls(calls, calls), nil
+		return Calls{min(calls, 9), calls}, nil
 	})
 	for range 12 {
 		tracker.Advance(now)
@@ -91,8 +91,8 @@ func TestTracker_SumsOncePerBucketAndReadsTheOpenOne(t *testing.T) {
 	}
 	require.EqualValues(t, 3, sums)
 	history, at := tracker.Read()
-	assert.Equal(t, Calls(12, 12), history.Calls.Recent(at))
-	assert.Equal(t, Calls(10, 10), tracker.history.Calls.Counts, "reading changes nothing")
+	assert.Equal(t, 0.25, history.Calls.ErrorRate(at))
+	assert.Equal(t, Calls{9, 10}, tracker.history.Calls.totals, "reading changes nothing")
 }
 
 func TestHeads_AnIndexIsDueOnceItIsMaxLagOld(t *testing.T) {
@@ -108,6 +108,27 @@ func TestHeads_AnIndexIsDueOnceItIsMaxLagOld(t *testing.T) {
 	}
 	h.Clear()
 	assert.True(t, h.Lacks(1))
+}
+
+func TestHeads_KeepsEightMarksAndServesAReaderWithAnOlderTime(t *testing.T) {
+	var h Heads
+	for second := range 20 {
+		h.Reach(start.Add(time.Duration(second)*time.Second), uint64(second))
+	}
+	assert.Len(t, h.marks, 8)
+	index, _ := h.Due(start.Add(19*time.Second - time.Microsecond))
+	assert.EqualValues(t, 12, index)
+}
+
+func TestCallWindow_FreesItsBucketsDuringAPause(t *testing.T) {
+	var w CallWindow
+	w.Update(start, Calls{Succeeded: 1, All: 4})
+	w.Update(start.Add(maxGap-1), w.totals)
+	assert.Equal(t, 0.75, w.ErrorRate(start.Add(maxGap-1)))
+	w.Update(start.Add(maxGap), w.totals)
+	assert.Nil(t, w.ring.buckets)
+	w.Update(start.Add(maxGap+Width), Calls{Succeeded: 2, All: 6})
+	assert.Equal(t, 0.5, w.ErrorRate(start.Add(maxGap+Width)), "only the calls after the pause count")
 }
 
 func TestBacklog_DatesAStallOfADayWithFewMarks(t *testing.T) {
