@@ -11,20 +11,25 @@ import (
 	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
-// source is one list of one page, with the type of its keys erased.
+// source is one list of one page.
 type source struct {
+	anyList
 	name      string
 	defaults  settings
 	overrides []Setting // these override the page's settings; the last one wins
-	stats     func() waitlist.Stats
-	oldest    func(n int) (count int, entry func(i int) waitlist.Parked[any])
-	done      func() <-chan struct{}
-	watermark func() string                // "": it has none
-	match     func(waitlist.PeerID) string // "": unknown
 
 	// History, each with its own lock.
 	pageViews pageViews
 	monitor   *health.Monitor
+}
+
+// anyList is a list with the type of its keys erased. listOption implements it.
+type anyList interface {
+	stats() waitlist.Stats
+	oldest(n int) (count int, entry func(i int) waitlist.Parked[any])
+	closed() bool
+	watermark() string            // "": it has none
+	match(waitlist.PeerID) string // "": unknown
 }
 
 type settings struct {
@@ -40,13 +45,7 @@ type listOption[K comparable] struct {
 
 // apply adds a new source, so pages that share the option do not share history.
 func (o *listOption[K]) apply(p *page) {
-	s := &source{
-		name: o.name, defaults: settings{now: time.Now}, stats: o.list.Stats, oldest: o.oldest,
-		done:      func() <-chan struct{} { return nil },
-		watermark: func() string { return "" },
-		match:     func(waitlist.PeerID) string { return "" },
-		monitor:   health.NewMonitor[K](o.list),
-	}
+	s := &source{anyList: o, name: o.name, defaults: settings{now: time.Now}, monitor: health.NewMonitor[K](o.list)}
 	if name := seam.PeerName(o.list); name != nil {
 		s.defaults.peerName = func(id waitlist.PeerID) (string, bool) {
 			if text := name(uint64(id)); text != strconv.FormatUint(uint64(id), 10) {
@@ -59,23 +58,27 @@ func (o *listOption[K]) apply(p *page) {
 		s.overrides = []Setting{Names(names)} // a group's ids are not those of the page's roster
 	}
 	s.overrides = append(s.overrides, o.settings...)
-	if l, ok := o.list.(interface{ Done() <-chan struct{} }); ok {
-		s.done = l.Done
-	}
+	p.sources = append(p.sources, s)
+}
+
+func (o *listOption[K]) stats() waitlist.Stats { return o.list.Stats() }
+
+func (o *listOption[K]) watermark() string {
 	if l, ok := o.list.(interface{ Watermark() K }); ok {
-		s.watermark = func() string { return safetext.Of(l.Watermark()) }
+		return safetext.Of(l.Watermark())
 	}
+	return ""
+}
+
+func (o *listOption[K]) match(peer waitlist.PeerID) string {
 	if l, ok := o.list.(interface {
 		Match(waitlist.PeerID) (K, bool)
 	}); ok {
-		s.match = func(peer waitlist.PeerID) string {
-			if index, known := l.Match(peer); known {
-				return safetext.Of(index)
-			}
-			return ""
+		if index, known := l.Match(peer); known {
+			return safetext.Of(index)
 		}
 	}
-	p.sources = append(p.sources, s)
+	return ""
 }
 
 // oldest returns the number of oldest requests, up to n, and a function that converts one of them.
@@ -89,9 +92,13 @@ func (o *listOption[K]) oldest(n int) (int, func(int) waitlist.Parked[any]) {
 }
 
 // closed reports whether the list is closed and its last callback has returned.
-func (s *source) closed() bool {
+func (o *listOption[K]) closed() bool {
+	l, ok := o.list.(interface{ Done() <-chan struct{} })
+	if !ok {
+		return false
+	}
 	select {
-	case <-s.done():
+	case <-l.Done():
 		return true
 	default:
 		return false

@@ -7,6 +7,7 @@ import (
 
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/link"
+	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
 // totalsLast is how long a window remembers requests if no others follow.
@@ -59,8 +60,16 @@ func (c *Conn) revise(p *Peer) State {
 }
 
 // readLinks sets the Conn of each peer that has a pipeline.Run or RunLog. It adds the peers that
-// the list knows only by their connection. now is real time, whatever clock the list uses.
-func (r *Report) readLinks(links map[uint64][]link.Status, now time.Time) {
+// the list knows only by their connection. list may be nil.
+func (r *Report) readLinks(list seam.Linked) {
+	if list == nil {
+		return
+	}
+	links := list.Links().All()
+	if len(links) == 0 {
+		return
+	}
+	now := time.Now() // links use real time, whatever clock the list uses
 	byID := func(a, b Peer) int { return cmp.Compare(a.Peer, b.Peer) }
 	known := len(r.Peers)
 	for id, statuses := range links {

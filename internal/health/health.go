@@ -5,7 +5,7 @@
 // Report.judge decides the state of a peer in three steps:
 //
 //  1. judgeWindow judges the results of the peer's recent requests, which [window.Counts]
-//     describes. The peers of a log have no window, and start with the state that readLog sets.
+//     describes. The peers of a log have no window, and start with the state that logReader sets.
 //  2. If the peer has a connection, Conn.revise combines that state with the connection's.
 //  3. A peer that PeerDown has marked is Down, whatever the other steps have found.
 package health

@@ -145,6 +145,9 @@ func (t *Table) Of(peer uint64) []Status {
 
 // All returns the result of [Table.Of] for each peer that has a link.
 func (t *Table) All() map[uint64][]Status {
+	if !t.linked.Load() {
+		return nil
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	all := make(map[uint64][]Status, len(t.byPeer))

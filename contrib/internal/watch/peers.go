@@ -40,8 +40,8 @@ const (
 	unhealthy
 )
 
-func claimOf(p health.Peer) claim {
-	if p.State != health.OK {
+func claimOf(state health.State) claim {
+	if state != health.OK {
 		return unhealthy
 	}
 	return present
@@ -69,16 +69,13 @@ func (ls *peerLeases) reassign(claims map[string]claim) (evicted []string) {
 	return evicted
 }
 
-// reassignPeersLocked updates the leases by the latest readings, and ends the series of the peers
+// reassignPeersLocked updates the leases by the sums of a scrape, and ends the series of the peers
 // that lose theirs.
-func (c *Collector) reassignPeersLocked() {
+func (c *Collector) reassignPeersLocked(sums map[*lease]*gauges) {
 	claims := map[string]claim{}
-	for _, w := range c.lists {
-		if w.last.done {
-			continue
-		}
-		for i, name := range w.last.names {
-			claims[name] = max(claims[name], claimOf(w.last.Peers[i]))
+	for _, sum := range sums {
+		for p := range sum.peers {
+			claims[p.name] = max(claims[p.name], claimOf(p.state))
 		}
 	}
 	for _, name := range c.peerLeases.reassign(claims) {
