@@ -2,6 +2,7 @@ package waitlist
 
 import (
 	"cmp"
+	"container/heap"
 	"context"
 	"math"
 	"slices"
@@ -136,11 +137,10 @@ type FakeClock struct {
 	moving  bool      // an Advance is in progress; it alone changes now
 	armings uint64    // counts armLocked calls, to break ties
 
-	// waiting holds the armed timers, the earliest last. Guarded by mu. A sorted slice will
-	// do instead of a heap, because a list has at most one timer.
+	// waiting holds the armed timers. Guarded by mu.
 	//
-	// Invariant: strictly sorted by fakeTimer.compare, none due before now.
-	waiting []*fakeTimer
+	// Invariant: none is due before now.
+	waiting timerHeap
 
 	// armedWaits maps the channel of each blocked WaitArmed to the number of timers that it
 	// waits for. Guarded by mu.
@@ -216,7 +216,7 @@ func (c *FakeClock) Next() (time.Duration, bool) {
 	if len(c.waiting) == 0 {
 		return 0, false
 	}
-	first := c.waiting[len(c.waiting)-1]
+	first := c.waiting[0]
 	if !first.fires() {
 		return 0, false
 	}
@@ -312,12 +312,10 @@ func (c *FakeClock) run() {
 func (c *FakeClock) takeNext() *fakeTimer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if last := len(c.waiting) - 1; last >= 0 {
-		t := c.waiting[last]
+	if len(c.waiting) > 0 {
+		t := c.waiting[0]
 		if !t.due.After(c.target) && t.fires() {
-			c.waiting[last] = nil
-			c.waiting = c.waiting[:last]
-			t.armed = false
+			c.disarmLocked(t)
 			c.now = t.due
 			return t
 		}
@@ -331,8 +329,7 @@ func (c *FakeClock) takeNext() *fakeTimer {
 func (c *FakeClock) armLocked(t *fakeTimer, d time.Duration) {
 	c.armings++
 	t.due, t.order, t.armed = addUpToEnd(c.now, max(d, 0)), c.armings, true
-	at, _ := slices.BinarySearchFunc(c.waiting, t, (*fakeTimer).compare)
-	c.waiting = slices.Insert(c.waiting, at, t)
+	heap.Push(&c.waiting, t)
 	c.wakeArmedWaitsLocked()
 }
 
@@ -341,8 +338,7 @@ func (c *FakeClock) disarmLocked(t *fakeTimer) bool {
 	if !t.armed {
 		return false
 	}
-	at, _ := slices.BinarySearchFunc(c.waiting, t, (*fakeTimer).compare)
-	c.waiting = slices.Delete(c.waiting, at, at+1)
+	heap.Remove(&c.waiting, int(t.index))
 	t.armed = false
 	return true
 }
@@ -363,12 +359,36 @@ type fakeTimer struct {
 	// Guarded by clock.mu. due and order do not change while the timer is armed.
 	due   time.Time
 	order uint64 // unique among the armed timers
+	index int32  // in clock.waiting, if armed
 	armed bool   // Invariant: true if and only if it is in clock.waiting
 }
 
-// compare sorts timers by when they fire, the last one first.
-func (t *fakeTimer) compare(other *fakeTimer) int {
-	return cmp.Or(other.due.Compare(t.due), cmp.Compare(other.order, t.order))
+// timerHeap implements [heap.Interface], with the timer that fires first at index 0. Thousands of
+// lists may share a clock, and each has a timer.
+type timerHeap []*fakeTimer
+
+func (h timerHeap) Len() int { return len(h) }
+
+func (h timerHeap) Less(i, j int) bool {
+	return cmp.Or(h[i].due.Compare(h[j].due), cmp.Compare(h[i].order, h[j].order)) < 0
+}
+
+func (h timerHeap) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].index, h[j].index = int32(i), int32(j)
+}
+
+func (h *timerHeap) Push(timer any) {
+	t := timer.(*fakeTimer)
+	t.index = int32(len(*h))
+	*h = append(*h, t)
+}
+
+func (h *timerHeap) Pop() any {
+	last := len(*h) - 1
+	t := (*h)[last]
+	*h = slices.Delete(*h, last, last+1)
+	return t
 }
 
 // fires reports whether the armed timer can ever fire; see endOfTime.

@@ -86,7 +86,7 @@ func CheckClock(c *FakeClock) error {
 			return errors.New("a queued timer is not armed")
 		case timer.due.Before(c.now):
 			return errors.New("a queued timer is overdue")
-		case i > 0 && c.waiting[i-1].compare(timer) >= 0:
+		case int(timer.index) != i || c.waiting.Less(i, max(i-1, 0)/2):
 			return errors.New("the queued timers are out of order")
 		}
 	}
