@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"sync"
 )
 
 // page serves a fixed set of lists. After start, only the history of the lists changes.
@@ -18,10 +19,17 @@ type page struct {
 
 // start takes the readings that the first page view compares with.
 func (p *page) start() {
+	r := spareReadings.Get().(*reading)
 	for _, s := range p.sources {
-		s.pageViews.take(s.read(p.settings).current)
+		s.readInto(r, p.settings)
+		s.pageViews.take(r.current)
 	}
+	r.source, r.settings = nil, settings{} // the pool must not keep a list alive
+	spareReadings.Put(r)
 }
+
+// spareReadings saves a Registry from making garbage for each list that is added.
+var spareReadings = sync.Pool{New: func() any { return new(reading) }}
 
 // ServeHTTP writes the page. It renders the whole page before it sends anything, so that a
 // rendering error can still set the status code.

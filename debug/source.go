@@ -110,7 +110,7 @@ type reading struct {
 	*source
 	settings
 	current waitlist.Stats
-	report  *health.Report
+	report  health.Report
 
 	// For paged output.
 	severity health.Severity
@@ -120,7 +120,14 @@ type reading struct {
 
 // read takes a reading under the page's settings.
 func (s *source) read(shared []Setting) *reading {
-	r := &reading{source: s, settings: s.defaults}
+	r := new(reading)
+	s.readInto(r, shared)
+	return r
+}
+
+// readInto is like read, but reuses the memory of r.
+func (s *source) readInto(r *reading, shared []Setting) {
+	r.source, r.settings = s, s.defaults
 	for _, layer := range [][]Setting{shared, s.overrides} {
 		for _, setting := range layer {
 			if setting.set != nil {
@@ -129,8 +136,7 @@ func (s *source) read(shared []Setting) *reading {
 		}
 	}
 	r.current = s.stats()
-	r.report = s.monitor.Check(r.now(), r.current)
-	return r
+	s.monitor.Check(&r.report, r.now(), r.current)
 }
 
 // peer returns a peer with its name. If the name function panics, the peer has no name.

@@ -57,7 +57,7 @@ func (v trafficView) Figures() []figure {
 	return []figure{{"Error rate", rate}, {"Latency", cmp.Or(v.latency, "-")}, {"Stragglers", grouped(v.Stragglers)}, {"Avoided", avoided}}
 }
 
-func failingDetail(v health.Verdict) string {
+func failingDetail(v *health.Evidence) string {
 	if v.Blamed {
 		return fmt.Sprintf("%s of recent requests failed, far more than on the best peer", percent(v.ErrorRate()))
 	}
@@ -66,14 +66,14 @@ func failingDetail(v health.Verdict) string {
 
 // blameDetail describes recent errors that blame the request, unless they are why the peer is
 // failing.
-func blameDetail(v health.Verdict) string {
+func blameDetail(v *health.Evidence) string {
 	if v.Blamed || v.Recent.Blamed <= 0 {
 		return ""
 	}
 	return fmt.Sprintf("; %s of recent responses blame the request: %s", percent(v.Recent.Blamed/v.Recent.Completed()), safetext.Of(v.LastBlame))
 }
 
-func slowDetail(v health.Verdict) string {
+func slowDetail(v *health.Evidence) string {
 	detail := fmt.Sprintf("responds in %s, other peers in %s", latency(v.Recent.Successes.Mean()), latency(v.Others))
 	if v.Slowed {
 		return detail + "; it used to take " + latency(v.Best)

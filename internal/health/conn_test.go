@@ -98,7 +98,7 @@ func runUnderLoad(t *testing.T, track bool, onDial func(*restartable), scene fun
 				time.Sleep(writeGap)
 			}
 			synctest.Wait()
-			peers := monitor.Check(time.Now(), list.Stats()).Peers
+			peers := reportOf(monitor, time.Now(), list.Stats()).Peers
 			return peers[len(peers)-1].State
 		})
 	})
@@ -228,7 +228,7 @@ func TestFirstConnection_PeerIsSilentOnlyIfItIgnoresWhatItIsSent(t *testing.T) {
 					}
 				}
 				synctest.Wait()
-				peers := monitor.Check(time.Now(), list.Stats()).Peers
+				peers := reportOf(monitor, time.Now(), list.Stats()).Peers
 				if slices.ContainsFunc(peers, func(p Peer) bool { return p.State == Silent }) {
 					silentAt = now
 				}

@@ -44,9 +44,8 @@ const (
 	latencyNoise = 5 * time.Millisecond // a smaller difference is never slow
 )
 
-// Verdict is the state of a peer with a window, and the figures behind it.
-type Verdict struct {
-	State      State
+// Evidence is the figures behind the state of a peer with a window. It is immutable.
+type Evidence struct {
 	Recent     window.Counts
 	Unanswered float64 // recent requests without a response
 	Blamed     bool    // it is failing by errors that blame the request
@@ -58,8 +57,10 @@ type Verdict struct {
 	Best, Others time.Duration // the latencies that it was compared with
 }
 
+var noEvidence = new(Evidence)
+
 // ErrorRate is the share of recent results that count against the peer.
-func (v Verdict) ErrorRate() float64 {
+func (v *Evidence) ErrorRate() float64 {
 	if v.Blamed {
 		return v.Recent.ErrorRate() + v.Recent.Blamed/v.Recent.Completed()
 	}
@@ -73,6 +74,9 @@ type baseline struct {
 }
 
 func baselineOf(h *window.History, now time.Time) baseline {
+	if len(h.Peers) == 0 { // as for a log: no peer will be compared
+		return baseline{}
+	}
 	b := baseline{maxBlameRate: maxBlameRate(h, now)}
 	for _, w := range h.Peers {
 		if successes := w.Recent(now).Successes; successes.N >= minResults {
@@ -84,9 +88,9 @@ func baselineOf(h *window.History, now time.Time) baseline {
 }
 
 // judgeWindow returns the state that follows from the results of a peer's requests.
-func judgeWindow(w *window.Window, list baseline, now time.Time) Verdict {
+func judgeWindow(w *window.Window, list baseline, now time.Time) (State, *Evidence) {
 	recent := w.Recent(now)
-	v := Verdict{Recent: recent, LastError: w.LastFailure, LastBlame: w.LastBlame, Best: w.Best()}
+	v := &Evidence{Recent: recent, LastError: w.LastFailure, LastBlame: w.LastBlame, Best: w.Best()}
 	// A span may include responses to requests from before it began, so each span gives only a
 	// lower bound.
 	for _, span := range w.Spans(now) {
@@ -99,15 +103,16 @@ func judgeWindow(w *window.Window, list baseline, now time.Time) Verdict {
 	slow, v.Slowed, v.Others = compareLatency(recent.Successes, v.Best, list.latencies)
 	switch {
 	case leavesUnanswered(w, now) || mostlyTimesOut(recent) || beaten > 0:
-		v.State = Silent
+		return Silent, v
 	case failsOften(recent):
-		v.State = Failing
+		return Failing, v
 	case blamesRequestsOften(recent, list):
-		v.State, v.Blamed, v.LastError = Failing, true, w.LastBlame
+		v.Blamed, v.LastError = true, w.LastBlame
+		return Failing, v
 	case slow:
-		v.State = Slow
+		return Slow, v
 	}
-	return v
+	return OK, v
 }
 
 // compareLatency compares a peer's successes with the sorted latencies of its list, which include

@@ -66,7 +66,13 @@ type (
 	logForwarder struct{ replicatedLog[int64] }
 )
 
-func (n *node) check(m *Monitor) *Report { return m.Check(n.clock.Now(), waitlist.Stats{}) }
+func reportOf(m *Monitor, now time.Time, stats waitlist.Stats) *Report {
+	r := new(Report)
+	m.Check(r, now, stats)
+	return r
+}
+
+func (n *node) check(m *Monitor) *Report { return reportOf(m, n.clock.Now(), waitlist.Stats{}) }
 
 func TestStates_OfAWaitingList(t *testing.T) {
 	x := strings.Repeat

@@ -44,7 +44,7 @@ func (c *cluster) monitors() []*Monitor {
 
 func look(monitors []*Monitor) (states []State) {
 	for _, m := range monitors {
-		for _, p := range m.Check(time.Now(), waitlist.Stats{}).Peers {
+		for _, p := range reportOf(m, time.Now(), waitlist.Stats{}).Peers {
 			states = append(states, p.State)
 		}
 	}

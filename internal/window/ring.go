@@ -52,12 +52,13 @@ func (r *ring[T]) update(at time.Time, before, after T) {
 // spans implements [Window.Spans].
 func (r *ring[T]) spans(now time.Time, latest T) iter.Seq2[time.Duration, Counts] {
 	return func(yield func(time.Duration, Counts) bool) {
-		began, next := r.newest, now
+		age := now.Sub(r.newest)
+		untilNext := age // from when the bucket began until the next one did, or until now
 		for _, b := range slices.Backward(r.buckets) {
-			if next.Sub(began) >= maxGap || !yield(now.Sub(began), latest.since(b.totals)) {
+			if untilNext >= maxGap || !yield(age, latest.since(b.totals)) {
 				return
 			}
-			began, next = began.Add(-b.gap), began
+			age, untilNext = age+b.gap, b.gap
 		}
 	}
 }

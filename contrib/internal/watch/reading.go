@@ -1,12 +1,14 @@
 package watch
 
 import (
+	"sync"
+
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/internal/health"
 )
 
-// reading is one list at one moment. It is large, so no list keeps one. A scrape reads each list
-// into the same reading.
+// reading is one list at one moment. It is large, so no list keeps one, and its memory is reused for
+// the next list.
 type reading struct {
 	health.Report
 	totals   totals
@@ -14,6 +16,8 @@ type reading struct {
 	severity health.Severity
 	done     bool // the list was done before it was read
 }
+
+var spareReadings = sync.Pool{New: func() any { return new(reading) }}
 
 // refresh reads a list into r without the lock, and adds the growth of its totals to its group. If
 // another reading was counted meanwhile, either may be the newer. refresh then counts nothing, so
@@ -46,7 +50,7 @@ func (c *Collector) refresh(w *watched, r *reading) bool {
 func (w *watched) read(r *reading, clock waitlist.Clock) {
 	r.done = w.isDone()
 	stats, now := w.list.Stats(), clock.Now()
-	w.monitor.CheckInto(&r.Report, now, stats)
+	w.monitor.Check(&r.Report, now, stats)
 	r.totals = totals{stats: stats, hedges: r.Hedges}
 	r.severity = r.Severity(0)
 	if health.MayHaveEntries(stats) {
