@@ -51,11 +51,12 @@ func (l *Log) recover(seen func(BatchInfo)) error {
 	if err != nil {
 		return err
 	}
-	r := bufio.NewReaderSize(l.File, MaxBatchSize)
+	// A broker may open thousands of short logs. Their buffers need only reach past the file's end.
+	r := bufio.NewReaderSize(l.File, int(min(stat.Size()+BatchHeaderSize, MaxBatchSize)))
 	for {
 		b, err := r.Peek(BatchHeaderSize)
 		if err == nil {
-			b, err = r.Peek(min(max(batchSize(b), BatchHeaderSize), MaxBatchSize))
+			b, err = r.Peek(min(max(batchSize(b), BatchHeaderSize), r.Size()))
 		}
 		if err != nil && err != io.EOF {
 			return err
