@@ -36,7 +36,7 @@ func (s *scenario) run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, dir.Remove()) }()
 	s.cluster, err = kafka.NewCluster(dir.Path, s.lag, func(c kafka.ISRChange) {
 		s.Printf("%s: in sync %v, were %v; high watermark %d; %d requests released", c.Partition, c.New, c.Old, c.HighWatermark, c.Released)
-	})
+	}, s.Printf)
 	if err != nil {
 		return err
 	}

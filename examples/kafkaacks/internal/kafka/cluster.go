@@ -11,10 +11,12 @@ import (
 	"regexp"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/protocol"
 	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/storage"
 )
 
@@ -30,7 +32,11 @@ type Cluster struct {
 	lagMax time.Duration
 	// onISRChange is called in order for each partition. It must not call the leader.
 	onISRChange func(ISRChange)
+	logf        func(format string, args ...any)
 	Metrics     Metrics
+	// maxStructure limits a request's structure; see protocol.BaseStructure. It has room for every
+	// partition, since a follower lists all that it follows in each fetch, and so may a consumer.
+	maxStructure atomic.Int64
 
 	mu     sync.Mutex // taken after a leader's isrMu, never before
 	alive  map[int32]*Broker
@@ -57,12 +63,14 @@ type Assignment struct {
 
 func (a Assignment) leader() int32 { return a.replicas[0] }
 
-// NewCluster starts the brokers, each in a subdirectory of dir.
-func NewCluster(dir string, lagMax time.Duration, changed func(ISRChange)) (*Cluster, error) {
+// NewCluster starts the brokers, each in a subdirectory of dir. They log the requests that exceed
+// a limit with logf.
+func NewCluster(dir string, lagMax time.Duration, changed func(ISRChange), logf func(string, ...any)) (*Cluster, error) {
 	c := &Cluster{
-		dir: dir, lagMax: lagMax, onISRChange: changed,
+		dir: dir, lagMax: lagMax, onISRChange: changed, logf: logf,
 		alive: make(map[int32]*Broker), latest: make(map[int32]*Broker), topics: make(map[string][]Assignment),
 	}
+	c.maxStructure.Store(protocol.BaseStructure)
 	for id := range int32(numBrokers) {
 		if err := c.Start(id + 1); err != nil {
 			c.Close()
@@ -228,6 +236,7 @@ func (c *Cluster) Create(topic string, minISR int, replicas [][]int32) error {
 		}
 	}
 	c.topics[topic] = all
+	c.maxStructure.Add(int64(len(all) * (len(topic) + protocol.PartitionStructure)))
 	return nil
 }
 

@@ -52,7 +52,12 @@ func (b *Broker) serve(nc net.Conn) {
 	c := &conn{broker: b, net: nc, ctx: ctx, replies: make(chan *reply, maxInFlight)}
 	var writer sync.WaitGroup
 	writer.Go(func() { end(c.write()) })
-	end(c.read())
+	err := c.read()
+	if errors.Is(err, protocol.ErrTooLarge) {
+		// The protocol has no response for a request that was not decoded, so only the log can say why.
+		b.cluster.logf("broker %d closes the connection from %s: %v", b.ID, nc.RemoteAddr(), err)
+	}
+	end(err)
 	c.session.End(context.Cause(ctx))
 	writer.Wait()
 }
@@ -61,11 +66,11 @@ func (c *conn) read() error {
 	r := bufio.NewReaderSize(c.net, 32<<10)
 	for {
 		c.net.SetReadDeadline(time.Now().Add(idleTimeout))
-		frame, err := protocol.ReadFrame(r)
+		frame, err := protocol.ReadFrame(r, c.broker.cluster.maxStructure.Load)
 		if err != nil {
 			return err
 		}
-		h, req, err := protocol.ParseRequest(frame)
+		h, req, err := protocol.ParseRequest(frame, c.broker.cluster.maxStructure.Load())
 		if err != nil {
 			return err // the response format is unknown
 		}

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"slices"
@@ -34,6 +35,7 @@ type testEnv struct {
 
 	mu      sync.Mutex
 	changes []ISRChange
+	logged  []string
 }
 
 // newTestEnv starts three brokers. In the end it stops them and looks whether anything is
@@ -48,6 +50,10 @@ func newTestEnv(t *testing.T, lagMax time.Duration) *testEnv {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.changes = append(w.changes, c)
+	}, func(format string, args ...any) {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.logged = append(w.logged, fmt.Sprintf(format, args...))
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() {

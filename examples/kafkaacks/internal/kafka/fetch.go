@@ -9,8 +9,11 @@ import (
 
 	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/protocol"
 	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/purgatory"
-	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/storage"
 )
+
+// maxFetchBytes is fetch.max.bytes: it limits the records in a response. A larger backlog takes
+// several fetches.
+const maxFetchBytes = 15 << 20
 
 // A fetchPart is one partition of a Fetch request.
 type fetchPart struct {
@@ -72,7 +75,7 @@ func fetchResponse(req *kmsg.FetchRequest, parts []fetchPart) kmsg.Response {
 	for _, t := range req.Topics {
 		resp.Topics = append(resp.Topics, kmsg.FetchResponseTopic{Topic: t.Topic})
 	}
-	maxBytes := min(max(int(req.MaxBytes), 0), protocol.MaxFrame-storage.MaxBatchSize) // the first batch may exceed it
+	maxBytes := min(max(int(req.MaxBytes), 0), maxFetchBytes) // the first batch may exceed it
 	left := maxBytes
 	for _, p := range parts {
 		out := kmsg.NewFetchResponseTopicPartition()

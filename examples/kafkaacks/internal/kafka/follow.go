@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waitlist-go/waitlist/examples/internal/retry"
-	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/protocol"
 	"github.com/waitlist-go/waitlist/examples/kafkaacks/internal/storage"
 )
 
@@ -51,7 +50,7 @@ func (b *Broker) nextFetch(leader int32) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.ReplicaID = b.ID
 	req.MaxWaitMillis = int32(min(b.cluster.lagMax/4, replicaFetchWait).Milliseconds())
-	req.MinBytes, req.MaxBytes = 1, protocol.MaxFrame-storage.MaxBatchSize
+	req.MinBytes, req.MaxBytes = 1, maxFetchBytes
 	req.SessionEpoch = -1 // no incremental fetches
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -56,6 +56,7 @@ func (l *leader) append(b []byte, acks int16, timeout time.Duration, s *waitlist
 	switch {
 	case err == nil && info.Size > storage.MaxBatchSize:
 		err = kerr.MessageTooLarge
+		l.cluster.logf("%s: rejected a batch of %d bytes: the limit is %d", l.name, info.Size, storage.MaxBatchSize)
 	case err == nil && acks == acksAll && !l.hasMinISR():
 		// Nothing is written, so a retry is safe.
 		err = kerr.NotEnoughReplicas

@@ -25,11 +25,13 @@ func (c *conn) produce(req *kmsg.ProduceRequest, r *reply) error {
 	var failed atomic.Bool
 	var left atomic.Int64
 	left.Store(int64(partitions) + 1) // plus one for the loop below
+	// The callbacks must not refer to req, or a parked request would keep its records in memory.
+	wantsResponse := req.Acks != acksNone
 	finishOne := func() {
 		if left.Add(-1) > 0 {
 			return
 		}
-		if req.Acks != acksNone {
+		if wantsResponse {
 			r.body = func() kmsg.Response { return resp }
 		}
 		r.done()

@@ -46,6 +46,9 @@ func (b *Broker) serveMetadata(req *kmsg.MetadataRequest) kmsg.Response {
 			names = append(names, *t.Topic)
 		}
 	}
+	// A repeated name must not multiply the response by the number of its topic's partitions.
+	slices.Sort(names)
+	names = slices.Compact(names)
 	// The field exists since version 4. Older requests always allow it.
 	autoCreate := req.Version < 4 || req.AllowAutoTopicCreation
 	for _, name := range names {

@@ -141,7 +141,7 @@ func TestFollowerThatLostItsDiskWhileTheLeaderWasAwayLeavesTheInSyncSet(t *testi
 func (w *testEnv) restartCluster() {
 	w.t.Helper()
 	w.Close()
-	c, err := NewCluster(w.dir, w.lagMax, w.onISRChange)
+	c, err := NewCluster(w.dir, w.lagMax, w.onISRChange, w.logf)
 	require.NoError(w.t, err)
 	w.Cluster = c
 }

@@ -97,7 +97,7 @@ func FuzzParseRequest(f *testing.F) {
 		if len(frame) < protocol.SmallestFrame {
 			return
 		}
-		h, req, err := protocol.ParseRequest(frame)
+		h, req, err := protocol.ParseRequest(frame, protocol.BaseStructure)
 		if err == nil && req != nil {
 			require.Equal(t, h.Version, req.GetVersion())
 		}
@@ -145,6 +145,7 @@ func TestBadBatchesAreRejectedAndNotStored(t *testing.T) {
 		err := w.produceBatch(1, name, acksAll, testTimeout, bad.batch)
 		require.ErrorIs(t, err, bad.err, bad.what)
 	}
+	w.requireLogged("orders/0: rejected a batch")
 	require.ErrorIs(t, w.produceBatch(1, name, 2, testTimeout, good()), kerr.InvalidRequiredAcks)
 	require.ErrorIs(t, w.produceBatch(2, name, 1, testTimeout, good()), kerr.NotLeaderForPartition)
 	require.ErrorIs(t, w.produceBatch(1, storage.TopicPartition{Topic: "nothing", Index: 0}, 1, testTimeout, good()), kerr.UnknownTopicOrPartition)

@@ -26,13 +26,7 @@ var Supported = map[kmsg.Key]versionRange{
 	kmsg.InitProducerID: {0, 4},
 }
 
-const (
-	MaxFrame = 16 << 20
-	// Decoding can make a frame of nothing but array elements many times larger, and
-	// only Produce has a reason to be large.
-	maxSmallFrame = 256 << 10
-	SmallestFrame = 8 // API key, version, correlation id
-)
+const SmallestFrame = 8 // API key, version, correlation id
 
 var errMalformed = errors.New("malformed frame")
 
@@ -44,18 +38,19 @@ type Header struct {
 }
 
 // ReadFrame reads one request. It allocates as bytes arrive, rather than trusting the length.
-func ReadFrame(r io.Reader) ([]byte, error) {
+// It calls maxStructure once the request has begun, since the limit can grow while r is idle.
+func ReadFrame(r io.Reader, maxStructure func() int64) ([]byte, error) {
 	var head [4 + SmallestFrame]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return nil, err
 	}
 	size := int64(int32(binary.BigEndian.Uint32(head[:])))
-	limit := int64(maxSmallFrame)
-	if kmsg.Key(binary.BigEndian.Uint16(head[4:])) == kmsg.Produce {
-		limit = MaxFrame
-	}
-	if size < SmallestFrame || size > limit {
+	if size < SmallestFrame {
 		return nil, fmt.Errorf("%w: %d bytes", errMalformed, size)
+	}
+	key := kmsg.Key(binary.BigEndian.Uint16(head[4:]))
+	if limit := maxSize(key, maxStructure()); size > limit {
+		return nil, fmt.Errorf("%w: %s has %d bytes, and the limit is %d", ErrTooLarge, key.Name(), size, limit)
 	}
 	var b bytes.Buffer
 	b.Write(head[4:])
@@ -67,7 +62,7 @@ func ReadFrame(r io.Reader) ([]byte, error) {
 
 // ParseRequest decodes a frame. The request is nil for ApiVersions in an unsupported version, which still gets a
 // response.
-func ParseRequest(frame []byte) (Header, kmsg.Request, error) {
+func ParseRequest(frame []byte, maxStructure int64) (Header, kmsg.Request, error) {
 	b := kbin.Reader{Src: frame}
 	h := Header{kmsg.Key(b.Int16()), b.Int16(), b.Int32()}
 	versions, ok := Supported[h.key]
@@ -88,6 +83,9 @@ func ParseRequest(frame []byte) (Header, kmsg.Request, error) {
 	}
 	if !b.Ok() {
 		return h, nil, fmt.Errorf("%w: header of %s", errMalformed, h.key.Name())
+	}
+	if size := int64(len(frame) - payloadSize(req, b.Src)); size > maxStructure {
+		return h, nil, fmt.Errorf("%w: the structure of %s has %d bytes, and the limit is %d", ErrTooLarge, h.key.Name(), size, maxStructure)
 	}
 	if err := req.ReadFrom(b.Src); err != nil {
 		return h, nil, fmt.Errorf("%w: %s: %w", errMalformed, h.key.Name(), err)
