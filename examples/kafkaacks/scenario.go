@@ -6,7 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/waitlist-go/waitlist"
@@ -34,7 +36,12 @@ func (s *scenario) run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, dir.Remove()) }()
-	s.cluster, err = kafka.NewCluster(dir.Path, s.lag, func(c kafka.ISRChange) {
+	var files syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
+		return err
+	}
+	maxLogs := int(min(files.Cur, math.MaxInt32)) / 10 * 9 // the rest is for connections and checkpoints
+	s.cluster, err = kafka.NewCluster(dir.Path, s.lag, maxLogs, func(c kafka.ISRChange) {
 		s.Printf("%s: in sync %v, were %v; high watermark %d; %d requests released", c.Partition, c.New, c.Old, c.HighWatermark, c.Released)
 	}, s.Printf)
 	if err != nil {

@@ -95,7 +95,7 @@ func (b *Broker) host(name storage.TopicPartition, a Assignment, replicated int6
 		return nil
 	}
 	known := make(storage.Producers)
-	log, err := storage.OpenLog(filepath.Join(b.dir, fmt.Sprintf("%s-%d.log", name.Topic, name.Index)), known.Record)
+	log, err := storage.OpenLog(b.logPath(name), known.Record)
 	if err != nil {
 		return err
 	}
@@ -115,6 +115,10 @@ func (b *Broker) host(name storage.TopicPartition, a Assignment, replicated int6
 	}
 	b.replicas[name] = replica{log, b.ID, newLeader(b, name, a, log, known, mark)}
 	return nil
+}
+
+func (b *Broker) logPath(name storage.TopicPartition) string {
+	return filepath.Join(b.dir, fmt.Sprintf("%s-%d.log", name.Topic, name.Index))
 }
 
 // drop closes the replicas of a topic that could not be created.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -42,6 +43,9 @@ type Cluster struct {
 	alive  map[int32]*Broker
 	latest map[int32]*Broker // alive or not; a dead one still tells its address and where its logs ended
 	topics map[string][]Assignment
+	// logsLeft is how many more logs may be created. Each keeps a file open, and without spare file
+	// descriptors the brokers could accept no connection, even for the topics that they have.
+	logsLeft int
 }
 
 // ISRChange reports that an ISR has expanded or shrunk. If Old equals New, a follower has failed to
@@ -63,11 +67,11 @@ type Assignment struct {
 
 func (a Assignment) leader() int32 { return a.replicas[0] }
 
-// NewCluster starts the brokers, each in a subdirectory of dir. They log the requests that exceed
-// a limit with logf.
-func NewCluster(dir string, lagMax time.Duration, changed func(ISRChange), logf func(string, ...any)) (*Cluster, error) {
+// NewCluster starts the brokers, each in a subdirectory of dir. Together they create at most
+// maxLogs logs. They report the requests that exceed a limit to logf.
+func NewCluster(dir string, lagMax time.Duration, maxLogs int, changed func(ISRChange), logf func(string, ...any)) (*Cluster, error) {
 	c := &Cluster{
-		dir: dir, lagMax: lagMax, onISRChange: changed, logf: logf,
+		dir: dir, lagMax: lagMax, onISRChange: changed, logf: logf, logsLeft: maxLogs,
 		alive: make(map[int32]*Broker), latest: make(map[int32]*Broker), topics: make(map[string][]Assignment),
 	}
 	c.maxStructure.Store(protocol.BaseStructure)
@@ -203,23 +207,30 @@ func (c *Cluster) topicNames() []string {
 // Topic names are used as file names.
 var legalName = regexp.MustCompile(`^[a-zA-Z0-9_-][a-zA-Z0-9._-]{0,200}$`)
 
-// Create creates a topic on all live brokers, given each partition's replicas.
+// Create creates a topic on all live brokers, given each partition's replicas. It returns
+// kerr.PolicyViolation if the cluster has no room for the topic's logs.
 func (c *Cluster) Create(topic string, minISR int, replicas [][]int32) error {
 	if !legalName.MatchString(topic) {
 		return kerr.InvalidTopicException
 	}
 	var all []Assignment
+	var logs int
 	for _, r := range replicas {
 		sorted := slices.Compact(slices.Sorted(slices.Values(r)))
 		if len(r) == 0 || len(sorted) < len(r) || sorted[0] < 1 || sorted[len(sorted)-1] > numBrokers {
 			return kerr.InvalidReplicaAssignment
 		}
 		all = append(all, Assignment{r, sorted, minISR})
+		logs += len(r)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.topics[topic] != nil {
 		return kerr.TopicAlreadyExists
+	}
+	// A topic from an earlier run opens even beyond the limit, or its records would be out of reach.
+	if logs > c.logsLeft && !c.storedLocked(topic, all) {
+		return kerr.PolicyViolation
 	}
 	for i, a := range all {
 		name := storage.TopicPartition{Topic: topic, Index: int32(i)}
@@ -236,8 +247,15 @@ func (c *Cluster) Create(topic string, minISR int, replicas [][]int32) error {
 		}
 	}
 	c.topics[topic] = all
+	c.logsLeft = max(c.logsLeft-logs, 0)
 	c.maxStructure.Add(int64(len(all) * (len(topic) + protocol.PartitionStructure)))
 	return nil
+}
+
+// storedLocked reports whether the leader of a topic's first partition has a log of it on disk.
+func (c *Cluster) storedLocked(topic string, all []Assignment) bool {
+	_, err := os.Stat(c.latest[all[0].leader()].logPath(storage.TopicPartition{Topic: topic}))
+	return err == nil
 }
 
 // VerifyReplicas checks that all live ISR members have the same bytes below the high watermark.

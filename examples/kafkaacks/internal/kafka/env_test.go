@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"slices"
 	"sync"
@@ -46,7 +47,7 @@ func newTestEnv(t *testing.T, lagMax time.Duration) *testEnv {
 	t.Cleanup(cancel)
 	w := &testEnv{t: t, ctx: ctx}
 	var err error
-	w.Cluster, err = NewCluster(t.TempDir(), lagMax, func(c ISRChange) {
+	w.Cluster, err = NewCluster(t.TempDir(), lagMax, math.MaxInt, func(c ISRChange) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.changes = append(w.changes, c)

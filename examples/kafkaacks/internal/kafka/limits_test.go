@@ -77,6 +77,31 @@ func TestCluster_ServesRequestsThatListEveryTopic(t *testing.T) {
 	require.Empty(t, w.logged, "no request may exceed a limit, even if its retry succeeds")
 }
 
+func TestCreate_RejectsOnlyNewTopicsBeyondTheLimitOnLogs(t *testing.T) {
+	w := newTestEnv(t, never)
+	limitLogs := func(n int) {
+		w.Cluster.mu.Lock()
+		defer w.Cluster.mu.Unlock()
+		w.logsLeft = n
+	}
+	produce := func(topic string) error {
+		client := w.client(kgo.AllowAutoTopicCreation())
+		defer client.Close()
+		return client.ProduceSync(w.ctx, &kgo.Record{Topic: topic}).FirstErr()
+	}
+	limitLogs(numBrokers)
+	require.NoError(t, produce("old"))
+	require.ErrorIs(t, produce("new"), kerr.PolicyViolation)
+	w.requireLogged("rejected 1 new topics")
+	require.NoError(t, produce("old"))
+
+	w.restartCluster()
+	limitLogs(0)
+	require.ErrorIs(t, produce("new"), kerr.PolicyViolation)
+	require.NoError(t, produce("old"))
+	require.EqualValues(t, 3, w.leaderOf(storage.TopicPartition{Topic: "old"}).log.End())
+}
+
 func TestBroker_LogsARequestOverALimit(t *testing.T) {
 	w := newTestEnv(t, never)
 	header := func(key kmsg.Key, size uint32) []byte {

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"errors"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -51,6 +52,7 @@ func (b *Broker) serveMetadata(req *kmsg.MetadataRequest) kmsg.Response {
 	names = slices.Compact(names)
 	// The field exists since version 4. Older requests always allow it.
 	autoCreate := req.Version < 4 || req.AllowAutoTopicCreation
+	var rejected int
 	for _, name := range names {
 		out := kmsg.NewMetadataResponseTopic()
 		out.Topic = new(name)
@@ -63,6 +65,9 @@ func (b *Broker) serveMetadata(req *kmsg.MetadataRequest) kmsg.Response {
 		if all == nil {
 			out.ErrorCode = protocol.CodeOf(err)
 		}
+		if errors.Is(err, kerr.PolicyViolation) {
+			rejected++
+		}
 		for i, a := range all {
 			p := kmsg.NewMetadataResponseTopicPartition()
 			p.Partition, p.Leader, p.LeaderEpoch = int32(i), a.leader(), storage.LeaderEpoch
@@ -73,6 +78,9 @@ func (b *Broker) serveMetadata(req *kmsg.MetadataRequest) kmsg.Response {
 			out.Partitions = append(out.Partitions, p)
 		}
 		resp.Topics = append(resp.Topics, out)
+	}
+	if rejected > 0 {
+		b.cluster.logf("broker %d rejected %d new topics: their logs would leave too few file descriptors", b.ID, rejected)
 	}
 	return resp
 }

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -141,7 +142,7 @@ func TestFollowerThatLostItsDiskWhileTheLeaderWasAwayLeavesTheInSyncSet(t *testi
 func (w *testEnv) restartCluster() {
 	w.t.Helper()
 	w.Close()
-	c, err := NewCluster(w.dir, w.lagMax, w.onISRChange, w.logf)
+	c, err := NewCluster(w.dir, w.lagMax, math.MaxInt, w.onISRChange, w.logf)
 	require.NoError(w.t, err)
 	w.Cluster = c
 }
