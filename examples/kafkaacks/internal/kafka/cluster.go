@@ -232,6 +232,9 @@ func (c *Cluster) Create(topic string, minISR int, replicas [][]int32) error {
 	if logs > c.logsLeft && !c.storedLocked(topic, all) {
 		return kerr.PolicyViolation
 	}
+	// Make room first, since a follower lists a partition in its fetch as soon as it hosts it.
+	room := int64(len(all) * (len(topic) + protocol.PartitionStructure))
+	c.maxStructure.Add(room)
 	for i, a := range all {
 		name := storage.TopicPartition{Topic: topic, Index: int32(i)}
 		for _, id := range slices.Backward(a.replicas) { // the leader last, to compare its log with the followers'
@@ -242,13 +245,13 @@ func (c *Cluster) Create(topic string, minISR int, replicas [][]int32) error {
 				for _, b := range c.alive {
 					b.drop(topic)
 				}
+				c.maxStructure.Add(-room)
 				return err
 			}
 		}
 	}
 	c.topics[topic] = all
 	c.logsLeft = max(c.logsLeft-logs, 0)
-	c.maxStructure.Add(int64(len(all) * (len(topic) + protocol.PartitionStructure)))
 	return nil
 }
 
