@@ -1,4 +1,5 @@
-// Package mask keeps an error from matching one target, and leaves the rest of it visible.
+// Package mask keeps an error from matching one target, and leaves the rest of it visible. It also
+// declares the methods by which one package looks inside the errors of another.
 package mask
 
 import (
@@ -28,10 +29,9 @@ func wrap(err, target error) error {
 // masked has no Unwrap method, since errors.Is would follow that to the target.
 type masked struct{ err, target error }
 
+var _ Masked = masked{}
+
 func (m masked) Error() string        { return m.err.Error() }
 func (m masked) Is(target error) bool { return target != m.target && errors.Is(m.err, target) }
 func (m masked) As(target any) bool   { return errors.As(m.err, target) }
-
-// Unmask returns the original error. It is for waitlistgrpc, which walks an error from the outside
-// in.
-func (m masked) Unmask() error { return m.err }
+func (m masked) Unmask() error        { return m.err }
