@@ -91,12 +91,49 @@ func TestHTTPStatus_SizeErrorOfASharedStreamGives503OnceItIsFormatted(t *testing
 	}
 }
 
-// The RPC function stands for one that calls quorumrpc, which rejects a large request itself.
-func TestHTTPStatus_ErrTooLargeOfAnRPCGives413OnlyAsAStatus(t *testing.T) {
-	assert.Equal(t, 503, waitlistgrpc.HTTPStatus(callFailing(t.Context(), waitlist.ErrTooLarge, 0)))
-	converted := waitlistgrpc.Status(waitlist.ErrTooLarge)
-	assert.Equal(t, 413, waitlistgrpc.HTTPStatus(callFailing(t.Context(), converted, waitlistgrpc.Classify(converted))))
-	assert.Equal(t, 413, waitlistgrpc.HTTPStatus(received(t, waitlist.ErrTooLarge).Err()), "as a peer's status")
+func TestHTTPStatus_PeersStatusForErrTooLargeGives413(t *testing.T) {
+	assert.Equal(t, 413, waitlistgrpc.HTTPStatus(received(t, waitlist.ErrTooLarge).Err()))
+}
+
+// The steps are those of the godoc of HTTPStatus.
+func TestHTTPStatus_ListNeedsStatusOfAndNackAs(t *testing.T) {
+	refusal := status.Error(codes.InvalidArgument, "bad row")
+	// respond has the peers nack with errs in turn, and the remaining peer ack.
+	respond := func(classify func(error) waitlist.Class, errs ...error) waitlist.Outcome[int] {
+		return waitFor(t, func(list *waitlist.WaitingList[int]) {
+			for i, err := range errs {
+				list.NackAs(1, waitlist.PeerID(i+1), err, classify(err))
+			}
+			list.Ack(1, 3)
+		})
+	}
+	out := respond(waitlistgrpc.Classify, refusal, refusal)
+	assert.Equal(t, 400, waitlistgrpc.HTTPStatus(waitlistgrpc.StatusOf(out)))
+	assert.Equal(t, 503, waitlistgrpc.HTTPStatus(out.Err), "the scene must show why a list needs StatusOf")
+
+	for _, errs := range [][]error{{errShed, refusal}, {refusal, errShed}} {
+		assert.Equal(t, 503, waitlistgrpc.HTTPStatus(waitlistgrpc.StatusOf(respond(waitlistgrpc.Classify, errs...))), "%v", errs)
+	}
+	out = respond(func(error) waitlist.Class { return 0 }, errShed, refusal) // as Nack does
+	assert.Equal(t, 400, waitlistgrpc.HTTPStatus(waitlistgrpc.StatusOf(out)), "the scene must show why a list needs NackAs")
+}
+
+// The steps are those of the godoc of HTTPStatus.
+func TestHTTPStatus_WriteThatMustNotBeRepeatedGets500OnlyIfItWasSent(t *testing.T) {
+	list := waitlist.New[int](waitlist.Options{Capacity: 1})
+	write := func(key int, send func() error) int {
+		out, err := list.Wait(t.Context(), key, waitlist.All(1), send)
+		code := waitlistgrpc.HTTPStatus(waitlistgrpc.StatusOf(out))
+		if (code == 503 || code == 504) && !errors.Is(err, waitlist.ErrNotParked) {
+			return 500
+		}
+		return code
+	}
+	assert.Equal(t, 500, write(1, func() error {
+		assert.Equal(t, 503, write(2, nil), "a write that ErrFull has rejected")
+		list.NackAs(1, 1, errShed, waitlistgrpc.Classify(errShed))
+		return nil
+	}))
 }
 
 func TestHTTPStatus_ErrorWithTheCodeOKIsNoSuccess(t *testing.T) {
