@@ -94,11 +94,11 @@ var (
 	//     log, does not qualify.
 	//   - If you check stamps, as the recipe primary does, follow "Repair a follower", whose steps
 	//     2 and 3 keep those entries:
-	//     https://github.com/waitlist-go/waitlist/blob/main/docs/logs.md#repair-a-follower.
-	//   - Otherwise, skip the numbered steps of "Fail over", and take its last resort:
-	//     https://github.com/waitlist-go/waitlist/blob/main/docs/logs.md#fail-over. That stops all
-	//     nodes, saves their logs, and gives every node a copy of one log. A write that the chosen
-	//     log lacks then remains only in the saved logs.
+	//     https://github.com/waitlist-go/waitlist/blob/main/examples/recipes/primary/README.md#repair-a-follower.
+	//   - Otherwise, take only "The last resort" of that recipe:
+	//     https://github.com/waitlist-go/waitlist/blob/main/examples/recipes/primary/README.md#the-last-resort.
+	//     That stops all nodes, saves their logs, and gives every node a copy of one log. A write
+	//     that the chosen log lacks then remains only in the saved logs.
 	//
 	// Unless you check stamps, no leader may call [RunLog] while the follower has entries that the
 	// leader lacks. RunLog would count them as the leader's own, once the leader's log has grown as

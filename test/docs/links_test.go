@@ -14,17 +14,20 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// repoURL matches the beginning of an absolute link into this repository.
+const repoURL = `https://github\.com/waitlist-go/waitlist/(?:blob|tree)/main/`
+
 var (
 	fencedCode  = regexp.MustCompile("(?s)```.*?```")
 	inlineCode  = regexp.MustCompile("`[^`]*`")
 	link        = regexp.MustCompile(`(?m)(?:\]\(|^\[[^\]^]+\]: +)([^)\s]+)`)
-	godocLink   = regexp.MustCompile(`https://github\.com/waitlist-go/waitlist/(?:blob|tree)/main/([\w/.-]*\w)#?([\w-]*)`)
+	repoLink    = regexp.MustCompile(repoURL + `([\w/.-]*\w)#?([\w-]*)`)
 	heading     = regexp.MustCompile(`(?m)^#+ (.*)`)
 	punctuation = regexp.MustCompile(`[^\pL\pN _-]`)
 )
 
-// brokenLinks returns the relative links in Markdown files, and the links from Go files into the
-// repository, that lead to no file or heading.
+// brokenLinks returns the relative links in Markdown files, and the absolute links into the
+// repository from Markdown or Go files, that lead to no file or heading.
 func brokenLinks(t *testing.T, fsys fs.FS) (broken []string) {
 	pages := map[string]string{}
 	require.NoError(t, fs.WalkDir(fsys, ".", func(name string, _ fs.DirEntry, err error) error {
@@ -36,12 +39,12 @@ func brokenLinks(t *testing.T, fsys fs.FS) (broken []string) {
 		return err
 	}))
 	for name, text := range pages {
-		if path.Ext(name) == ".go" {
-			for _, match := range godocLink.FindAllStringSubmatch(text, -1) {
-				if !resolves(fsys, pages, match[1], match[2]) {
-					broken = append(broken, name+": "+match[1])
-				}
+		for _, match := range repoLink.FindAllStringSubmatch(text, -1) {
+			if !resolves(fsys, pages, match[1], match[2]) {
+				broken = append(broken, name+": "+match[1])
 			}
+		}
+		if path.Ext(name) == ".go" {
 			continue
 		}
 		for _, match := range link.FindAllStringSubmatch(inlineCode.ReplaceAllString(text, ""), -1) {
@@ -80,6 +83,22 @@ func TestDocs_RelativeLinksResolve(t *testing.T) {
 	assert.Empty(t, brokenLinks(t, repo))
 }
 
+// Users copy a recipe's folder without its tests, so any other link must be absolute.
+func TestDocs_LinksOfARecipesREADMEWorkInACopy(t *testing.T) {
+	if inModuleZip(repo) {
+		t.Skip("the recipes are in a nested module")
+	}
+	pages := glob(t, "examples/recipes/*/README.md")
+	require.NotEmpty(t, pages)
+	for _, page := range pages {
+		for _, match := range link.FindAllStringSubmatch(fencedCode.ReplaceAllString(read(t, page), ""), -1) {
+			if target := match[1]; !strings.Contains(target, "://") {
+				assert.NotRegexp(t, `^\.\./|_test\.go`, target, page)
+			}
+		}
+	}
+}
+
 func TestBrokenLinks_WithCRLFAndWithoutNestedModules(t *testing.T) {
 	files := fstest.MapFS{
 		"README.md": {Data: []byte("[a](docs/a.md#one-two) [b](docs/a.md#three) ![c](docs/c.png) [d](bench/d.md) `f[T](x)`\r\n")},
@@ -93,4 +112,7 @@ func TestBrokenLinks_WithCRLFAndWithoutNestedModules(t *testing.T) {
 
 	files["doc.go"] = &fstest.MapFile{Data: []byte("// See https://github.com/waitlist-go/waitlist/blob/main/" + "docs/b.md.")}
 	assert.Contains(t, brokenLinks(t, files), "doc.go: docs/b.md")
+
+	files["copy.md"] = files["doc.go"]
+	assert.Contains(t, brokenLinks(t, files), "copy.md: docs/b.md")
 }

@@ -235,7 +235,7 @@ func (o *logOperator) empty(node string) {
 	o.follow(node)
 }
 
-// failOver takes the steps of docs/logs.md, and returns the new leader.
+// failOver takes the steps of README.md, and returns the new leader.
 func (o *logOperator) failOver() (leader string) {
 	for _, node := range o.members {
 		o.follow(node)
