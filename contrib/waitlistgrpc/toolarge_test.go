@@ -111,6 +111,21 @@ func TestHTTPStatus_ErrTooLargeGives413ByEveryRoute(t *testing.T) {
 	})
 }
 
+func TestHTTPStatus_ErrTooLargeOfAPeersHandlerGives413OnlyAsAStatus(t *testing.T) {
+	rejection := rejectedForSize(t)
+	bubble.Test(t, func(t *testing.T) {
+		for want, failure := range map[int]error{503: rejection, 413: waitlistgrpc.Status(rejection)} {
+			node, err := quorumrpc.New(grpc.NewServer(), quorumrpc.Config{Cluster: "orders", Name: "a", Members: [][]string{{"a"}}})
+			require.NoError(t, err)
+			fail := func(context.Context, *wrapperspb.StringValue) (*wrapperspb.StringValue, error) { return nil, failure }
+			_, err = quorumrpc.Handle(node, quorumrpc.MethodConfig{Name: "write"}, fail).Do(t.Context(), wrapperspb.String("v"))
+			assert.ErrorIs(t, err, waitlist.ErrUnreachable, "the handler must have nacked")
+			assert.Equal(t, want, waitlistgrpc.HTTPStatus(err), "%v", err)
+			require.NoError(t, node.Shutdown(t.Context()))
+		}
+	})
+}
+
 func TestHTTPStatus_ErrTooLargeOfAnotherRequestGives503(t *testing.T) {
 	rejection := rejectedForSize(t)
 	bubble.Test(t, func(t *testing.T) {
