@@ -1,5 +1,5 @@
-// Package host is a recipe for a process that leads thousands of logs. Copy this file, and call
-// newHost once.
+// Package host is a recipe for a process that leads thousands of logs. Copy this file, call
+// newHost once, and load the alerts.yml beside it. "Many logs" in docs/logs.md explains the alerts.
 //
 // # Guarantee
 //
@@ -8,12 +8,20 @@
 // matches waitlist.ErrNotParked, the command is not in the log. After any other error, the command
 // may still commit.
 //
-// A log is paused when its term begins, and when one of its requests fails. A paused log appends a
-// no-op, and rejects requests until it has applied that no-op. So a stalled log holds places under
-// the host's limit for about one timeout, however long its clients retry. A burst on many stalled
-// logs can still fill the limit, until each of them has paused.
-//
 // An idle log costs no goroutine and no message, and a log that has ended leaves nothing behind.
+//
+// # Overload
+//
+// Three rules keep stalled and slow logs from using up the host's limit:
+//
+//   - A log is paused when its term begins, and when one of its requests fails. It then rejects
+//     requests until it has applied its last entry, however long its clients retry.
+//   - The logs whose latest request took over half of the timeout share a quarter of the limit.
+//   - A log takes no more places than it leaves free, so it has at most half of the limit.
+//
+// A request that times out frees its place, but its entry stays in the log. So a burst on many
+// stalled logs can fill the limit until each has paused. After the disks have stalled, they have a
+// backlog of at least one entry for each log that had a request.
 //
 // # What you supply
 //
@@ -24,28 +32,9 @@
 //     This host's own disk acks like any other member.
 //   - A transport, with one connection to each host for all logs. It must resend the entries that a
 //     member has not acked. It may lose, repeat and reorder messages, but a lost round can fail a
-//     read. Rounds must not queue behind entries, and no log's disk may block a connection.
+//     read, and so pause its log. Rounds must not queue behind entries, and no log's disk may block
+//     a connection.
 //   - A call of heartbeat every second, so that a dead host shows while all logs are idle.
-//
-// # Alerts
-//
-// With the alerts.yml of waitlistprom, a dead host raises the warning WaitlistPeerSilent. A log
-// that has lost its quorum pages as WaitlistRequestsCannotCommit, about two minutes after its next
-// request. A log whose apply hangs pages as WaitlistOldestTooOld, and the debug page names the log
-// in the list "paused".
-//
-// A log without a leader has no list that could page, so add this rule. Its name makes
-// alertmanager.yml combine it with the other pages. It also fires for the logs of a host that is
-// alive but cannot be scraped.
-//
-//	# Every host exports cluster_logs, so the rule works when the series of dead hosts are gone.
-//	- alert: WaitlistRequestsHaveNoLeader
-//	  expr: |
-//	    max by (cluster, namespace, job) (cluster_logs)
-//	      - sum by (cluster, namespace, job) (host_logs_led) > 0
-//	  for: 2m
-//	  labels: {severity: critical}
-//	  annotations: {summary: "{{ $value }} logs have no leader."}
 package host
 
 import (
@@ -67,7 +56,7 @@ import (
 
 var (
 	errNotLeader = fmt.Errorf("this host does not lead the log: %w", waitlist.ErrNotParked)
-	errPaused    = fmt.Errorf("the log is paused until its no-op has been applied: %w", waitlist.ErrNotParked)
+	errPaused    = fmt.Errorf("the log is paused until it has applied its last entry: %w", waitlist.ErrNotParked)
 	errNoRoom    = fmt.Errorf("too many requests in flight: %w: %w", waitlist.ErrNotParked, waitlist.ErrFull)
 	errRefused   = errors.New("the member has seen a later term, or does not have the log")
 )
@@ -79,10 +68,10 @@ type config struct {
 	peerName func(waitlist.PeerID) string // for errors, metrics and the page; may be nil
 
 	// limit bounds the reads and writes in flight, over all logs. Choose it by the formula in
-	// docs/overload.md, with timeout as T, and the requests of all logs as R. One log can use up to
-	// a fifth of the limit. Logs whose requests take over half of the timeout share a quarter.
+	// docs/overload.md, with timeout as T, and the requests of all logs as R. It must also be over
+	// twice what the busiest log has in flight, which is that log's rate times its latency.
 	limit   int
-	timeout time.Duration
+	timeout time.Duration // at least twice the latency of a healthy log
 
 	// appendEntry hands an entry to your storage and senders. An empty command is a no-op.
 	// appendEntry runs under the log's lock, and must not block, panic or call the host.
@@ -115,6 +104,7 @@ type host struct {
 	rounds   *waitlist.WaitingList[uint64] // rounds of reads, and heartbeats
 	paused   *waitlist.WaitingList[string] // shows the paused logs in the metrics and on the page
 
+	started      time.Time
 	slowInFlight atomic.Int64 // requests that were admitted while their log was slow
 
 	mu    sync.RWMutex
@@ -123,13 +113,13 @@ type host struct {
 
 // term is one term of one log.
 type term struct {
-	log      logID
-	number   uint64
-	quorum   waitlist.Quorum
-	unwatch  func()
-	inFlight atomic.Int64 // its entries in host.requests
-	paused   atomic.Bool
-	slow     atomic.Bool // its latest request took over half of the timeout
+	log       logID
+	number    uint64
+	quorum    waitlist.Quorum
+	unwatch   func()
+	inFlight  atomic.Int64 // its entries in host.requests
+	paused    atomic.Bool
+	slowUntil atomic.Int64 // as a time.Duration since the host started
 
 	mu      sync.Mutex // held around every call that adds or ends a request in commits
 	commits *waitlist.WatermarkList[uint64]
@@ -140,7 +130,7 @@ func newHost(c config, registry prometheus.Registerer) (*host, error) {
 	if c.limit <= 0 || c.timeout <= 0 {
 		return nil, fmt.Errorf("limit is %d and timeout is %v, but both must be positive", c.limit, c.timeout)
 	}
-	h := &host{config: c, terms: map[logID]*term{}}
+	h := &host{config: c, started: time.Now(), terms: map[logID]*term{}}
 	h.metrics = waitlistprom.New(waitlistprom.Options{ListName: func(name string) string {
 		role, _, _ := strings.Cut(name, "/") // all logs share the label list="commits"
 		return role
@@ -197,7 +187,7 @@ func (h *host) begin(log logID, number, last uint64, members []waitlist.PeerID) 
 	h.mu.Lock()
 	h.terms[log] = t
 	h.mu.Unlock()
-	h.resumeAfterNoOp(t)
+	h.resumeOnceApplied(t)
 	return nil
 }
 
@@ -228,7 +218,9 @@ func (h *host) termOf(log logID) *term {
 // []byte, copy a reused buffer before the call.
 func (h *host) write(ctx context.Context, log logID, command string) error {
 	return h.request(ctx, log, func(t *term, finish func(error)) error {
-		return h.propose(t, command, finish)
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		return h.proposeLocked(t, command, finish)
 	})
 }
 
@@ -240,7 +232,9 @@ func (h *host) read(ctx context.Context, log logID) error {
 		return h.startRound(log, t.number, t.quorum, func(out waitlist.Outcome[uint64]) {
 			err := out.Err
 			if err == nil {
-				err = t.afterApplied(finish)
+				t.mu.Lock()
+				err = t.afterAppliedLocked(t.commits.Watermark(), finish)
+				t.mu.Unlock()
 			}
 			if err != nil {
 				finish(err)
@@ -286,13 +280,13 @@ func (h *host) request(ctx context.Context, log logID, start func(t *term, finis
 
 // admit gives a request a place under the limit, until the request ends or times out.
 func (h *host) admit(t *term, id uint64, result chan<- error) (err error) {
-	slow := t.slow.Load()
+	slow := time.Since(h.started) < time.Duration(t.slowUntil.Load())
 	switch {
 	case t.paused.Load():
 		err = errPaused
 	case slow && 4*int(h.slowInFlight.Load()) >= h.limit:
 		err = errNoRoom
-	case 4*int(t.inFlight.Load()) >= h.limit-h.requests.Len(): // the last places go to logs that hold few
+	case int(t.inFlight.Load()) >= h.limit-h.requests.Len():
 		err = errNoRoom
 	}
 	if err != nil { // with no time left, the list rejects the request too, so the metrics count it
@@ -307,9 +301,9 @@ func (h *host) admit(t *term, id uint64, result chan<- error) (err error) {
 	}
 	count(1)
 	err = h.requests.Add(id, waitlist.External(), func(out waitlist.Outcome[uint64]) {
-		t.slow.Store(time.Since(out.Since) > h.timeout/2)
+		t.slowUntil.Store(int64(h.slowUntil(time.Since(out.Since))))
 		if out.Err != nil && !t.paused.Swap(true) {
-			h.resumeAfterNoOp(t)
+			h.resumeOnceApplied(t)
 		}
 		count(-1)
 		result <- out.Err
@@ -320,30 +314,44 @@ func (h *host) admit(t *term, id uint64, result chan<- error) (err error) {
 	return err
 }
 
+// slowUntil returns until when a log counts as slow, given how long its latest request took. That
+// must end, since a log that has recovered may get no place among the slow ones to show it. The
+// time is random, so that the logs that are still slow do not all return at once.
+func (h *host) slowUntil(took time.Duration) time.Duration {
+	if took <= h.timeout/2 {
+		return 0
+	}
+	return time.Since(h.started) + 30*h.timeout + rand.N(60*h.timeout)
+}
+
 func ignore[K comparable](waitlist.Outcome[K]) {}
 
-// resumeAfterNoOp appends a no-op to a log that has just been paused. The no-op also gives a log
-// that is only read an uncommitted entry, for WaitlistRequestsCannotCommit to page on.
-func (h *host) resumeAfterNoOp(t *term) {
-	key, since := fmt.Sprintf("log %d, term %d", t.log, t.number), time.Now()
+// resumeOnceApplied resumes a log that has just been paused, once it has applied its last entry.
+func (h *host) resumeOnceApplied(t *term) {
+	key := fmt.Sprintf("log %d, term %d", t.log, t.number)
 	_ = h.paused.Add(key, waitlist.External(), ignore) // cannot fail, since the key is free
 	resume := func(err error) {
 		h.paused.Complete(key, nil)
-		if time.Since(since) <= h.timeout/2 { // the failure was a single one, such as a lost round
-			t.slow.Store(false)
-		}
 		t.paused.Store(err != nil) // a term that has ended stays paused
 	}
-	if err := h.propose(t, "", resume); err != nil {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var err error
+	if committed := t.commits.Watermark(); committed == 0 || committed == t.last {
+		// The term has no uncommitted entry, because it has just begun or a read has failed. A no-op
+		// shows whether the log has a quorum, and WaitlistRequestsCannotCommit pages if it has none.
+		err = h.proposeLocked(t, "", resume)
+	} else {
+		err = t.afterAppliedLocked(t.last, resume)
+	}
+	if err != nil {
 		resume(err)
 	}
 }
 
-// propose appends a command, and calls finish once the command has been applied or the term has
-// ended. If propose returns an error, it has appended nothing.
-func (h *host) propose(t *term, command string, finish func(error)) error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+// proposeLocked appends a command, and calls finish once the command has been applied or the term
+// has ended. If proposeLocked returns an error, it has appended nothing.
+func (h *host) proposeLocked(t *term, command string, finish func(error)) error {
 	err := t.commits.Add(t.last+1, func(out waitlist.Outcome[uint64]) {
 		if out.Err == nil {
 			h.apply(t.log, out.Key)
@@ -359,12 +367,10 @@ func (h *host) propose(t *term, command string, finish func(error)) error {
 	return nil
 }
 
-// afterApplied calls finish once all committed entries have been applied. The watermark has been
-// reached, so the callback joins the log's queue at once, behind the callbacks of those entries.
-func (t *term) afterApplied(finish func(error)) error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.commits.Add(t.commits.Watermark(), func(out waitlist.Outcome[uint64]) { finish(out.Err) })
+// afterAppliedLocked calls finish once the log has been applied up to index, or the term has ended.
+// Its callback joins the log's queue behind the callbacks that apply those entries.
+func (t *term) afterAppliedLocked(index uint64, finish func(error)) error {
+	return t.commits.Add(index, func(out waitlist.Outcome[uint64]) { finish(out.Err) })
 }
 
 // ack records that a member has stored a log up to index. number is the term of the message that

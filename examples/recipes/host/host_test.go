@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
+	"os/exec"
 	"runtime"
 	"slices"
 	"strings"
@@ -365,13 +367,49 @@ func TestLimit_SlowLogsShareAQuarterUntilTheyAreFastAgain(t *testing.T) {
 		}
 		assert.ErrorIs(w, readBesideLog0(1), waitlist.ErrFull)
 		assert.NoError(w, readBesideLog0(1), "log 0 has had a fast request")
+	})
+}
 
-		f.kill(2, 4) // the round of a read is lost, and the no-op then commits at once
-		lost := start(func() error { return f.read(w.Ctx, 2) })
+// Log 0 stays slow, and its client always holds the only place for slow logs.
+func TestLimit_LogThatHasRecoveredStopsCountingAsSlow(t *testing.T) {
+	sim.WithoutFaults(t, func(w *sim.World) {
+		f := newFixture(w, 2, 4)
+		f.applyTime = func(logID) time.Duration { return sim.Timeout * 3 / 4 }
+		require.NoError(w, errors.Join(f.write(w.Ctx, 0, "x"), f.write(w.Ctx, 1, "x")))
+		readBesideLog0 := func() error {
+			other := start(func() error { return f.write(w.Ctx, 0, "x") })
+			return errors.Join(f.read(w.Ctx, 1), <-other)
+		}
+		require.ErrorIs(w, readBesideLog0(), waitlist.ErrFull)
+		for range 120 { // for 90 timeouts
+			_ = readBesideLog0()
+		}
+		assert.NoError(w, readBesideLog0())
+	})
+}
+
+func TestLimit_OneLogGetsHalf(t *testing.T) {
+	sim.WithoutFaults(t, func(w *sim.World) {
+		f := newFixture(w, 2, 10)
+		for range 10 {
+			start(func() error { return f.write(w.Ctx, 0, "x") })
+		}
+		assert.Equal(w, 5, f.requests.Len())
+		assert.NoError(w, f.write(w.Ctx, 1, "x"))
+	})
+}
+
+// With thousands of logs, a no-op for each would double the backlog of disks that have stalled.
+func TestWrite_ThatTimesOutAppendsNoNoOp(t *testing.T) {
+	sim.WithoutFaults(t, func(w *sim.World) {
+		f := newFixture(w, 1, 10)
+		f.kill(4, 5)
+		require.ErrorIs(w, f.write(w.Ctx, 0, "x"), waitlist.ErrTimeout)
+		require.ErrorIs(w, f.write(w.Ctx, 0, "y"), errPaused)
 		f.reviveAll()
-		require.ErrorIs(w, <-lost, waitlist.ErrTimeout)
 		f.settle(roundTrip)
-		assert.False(w, f.termOf(2).slow.Load(), "one lost round must not make a log slow")
+		assert.NoError(w, f.read(w.Ctx, 0))
+		assert.EqualValues(w, 2, f.termOf(0).commits.Watermark(), "the term's no-op, and x")
 	})
 }
 
@@ -381,7 +419,7 @@ func TestLimit_OverloadKeepsTheGoodput(t *testing.T) {
 	})
 }
 
-// All logs are paused, and their no-ops add to the queue of the disks.
+// All logs are paused, and their entries are in the queue of the disks.
 func TestLimit_HostRecoversFromFrozenDisks(t *testing.T) {
 	sim.WithoutFaults(t, func(w *sim.World) {
 		f := newFixtureOnSlowDisks(w)
@@ -470,6 +508,14 @@ func TestMetrics_NameALogThatStallsAfterOneRead(t *testing.T) {
 		assert.EqualValues(w, 600, values["cluster_logs{}"])
 		assert.EqualValues(w, 599, values["host_logs_led{}"])
 	})
+}
+
+func TestAlerts_PageForALogWithoutALeader(t *testing.T) {
+	if _, err := exec.LookPath("promtool"); err != nil && os.Getenv("CI") != "true" {
+		t.Skip("promtool is missing: see contrib/waitlistprom/install.sh")
+	}
+	out, err := exec.CommandContext(t.Context(), "promtool", "test", "rules", "alerts_test.yml").CombinedOutput()
+	assert.NoError(t, err, string(out))
 }
 
 func TestEnd_WaitsForApplyAndDelaysNoOtherLog(t *testing.T) {
