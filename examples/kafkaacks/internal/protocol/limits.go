@@ -18,7 +18,7 @@ const (
 	PartitionStructure = 64
 
 	maxRequest = 100 << 20 // socket.request.max.bytes, and the most that franz-go sends by default
-	maxNames   = 16 << 20  // enough for a new topic for each record that franz-go buffers by default
+	maxNames   = 16 << 20  // a new topic for each of the 50,000 records that franz-go may buffer
 )
 
 // ErrTooLarge is the error of a request that exceeds a limit.
