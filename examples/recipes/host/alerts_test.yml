@@ -1,23 +1,19 @@
 rule_files: [alerts.yml]
 evaluation_interval: 15s
 tests:
-  # Host b dies after a minute. In the job "recovers", host a then takes over all its logs. In the
-  # job "stuck", host a takes over all but one, and the last only after ten minutes.
+  # In the job "churns", some log is always in an election. In the job "stuck", one log has no
+  # leader for five minutes.
   - interval: 1m
     input_series:
-      - {series: 'cluster_logs{job="recovers", instance="a"}', values: 100x12}
-      - {series: 'cluster_logs{job="recovers", instance="b"}', values: 100 stale}
-      - {series: 'host_logs_led{job="recovers", instance="a"}', values: 50 50 100x10}
-      - {series: 'host_logs_led{job="recovers", instance="b"}', values: 50 stale}
-      - {series: 'cluster_logs{job="stuck", instance="a"}', values: 100x12}
-      - {series: 'cluster_logs{job="stuck", instance="b"}', values: 100 stale}
-      - {series: 'host_logs_led{job="stuck", instance="a"}', values: 50 50 99x7 100x2}
-      - {series: 'host_logs_led{job="stuck", instance="b"}', values: 50 stale}
+      - {series: 'waitlist_oldest_age_seconds{job="churns", list="unavailable"}', values: 20x6}
+      - {series: 'waitlist_oldest_age_seconds{job="stuck", list="unavailable"}', values: 1+60x4 0 0}
     alert_rule_test:
-      - {alertname: WaitlistRequestsHaveNoLeader, eval_time: 1m45s}
-      - alertname: WaitlistRequestsHaveNoLeader
-        eval_time: 3m
+      - {alertname: WaitlistRequestsFindLogUnavailable, eval_time: 1m45s}
+      - alertname: WaitlistRequestsFindLogUnavailable
+        eval_time: 2m
         exp_alerts:
-          - exp_labels: {job: stuck, severity: critical}
-            exp_annotations: {summary: "Logs without a leader: 1."}
-      - {alertname: WaitlistRequestsHaveNoLeader, eval_time: 10m}
+          - exp_labels: {job: stuck, list: unavailable, severity: critical}
+            exp_annotations:
+              summary: A log has had no leader, or has been paused, for over a minute.
+              description: The debug page names such logs under ?list=unavailable.
+      - {alertname: WaitlistRequestsFindLogUnavailable, eval_time: 5m}

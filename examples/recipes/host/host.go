@@ -35,6 +35,7 @@
 //     read, and so pause its log. Rounds must not queue behind entries, and no log's disk may block
 //     a connection.
 //   - A call of heartbeat every second, so that a dead host shows while all logs are idle.
+//   - Calls of setLeaderless, so that a log without a leader pages.
 package host
 
 import (
@@ -68,8 +69,9 @@ type config struct {
 	peerName func(waitlist.PeerID) string // for errors, metrics and the page; may be nil
 
 	// limit bounds the reads and writes in flight, over all logs. Choose it by the formula in
-	// docs/overload.md, with timeout as T, and the requests of all logs as R. It must also be over
-	// twice what the busiest log has in flight, which is that log's rate times its latency.
+	// docs/overload.md, with timeout as T. R is the reads and writes a second of all logs that this
+	// host leads, but no more than its share of what the members' disks can store. The limit must
+	// also be over twice the busiest log's rate times its latency.
 	limit   int
 	timeout time.Duration // at least twice the latency of a healthy log
 
@@ -83,8 +85,6 @@ type config struct {
 	// sendRound queues a round for another host. It must not block, so drop the round if the queue
 	// is full. Pass each response to roundAnswered, even a late one.
 	sendRound func(to waitlist.PeerID, r round)
-	// clusterLogs returns how many logs the whole cluster has, with or without a leader.
-	clusterLogs func() int
 }
 
 // A round asks a host whether a term is still current. The host confirms the round if it has the
@@ -100,9 +100,9 @@ type host struct {
 	page    debug.Registry // serve it at /debug/waitlist
 	metrics *waitlistprom.Metrics
 
-	requests *waitlist.WaitingList[uint64] // reads and writes in flight
-	rounds   *waitlist.WaitingList[uint64] // rounds of reads, and heartbeats
-	paused   *waitlist.WaitingList[string] // shows the paused logs in the metrics and on the page
+	requests    *waitlist.WaitingList[uint64] // reads and writes in flight
+	rounds      *waitlist.WaitingList[uint64] // rounds of reads, and heartbeats
+	unavailable *waitlist.WaitingList[string] // logs that are paused or have no leader, for alerts.yml
 
 	started      time.Time
 	slowInFlight atomic.Int64 // requests that were admitted while their log was slow
@@ -138,20 +138,11 @@ func newHost(c config, registry prometheus.Registerer) (*host, error) {
 	// admit calls Len, which locks every shard, so requests has only one.
 	h.requests = waitlist.New[uint64](h.options(waitlist.Options{Name: "requests", Timeout: c.timeout, Capacity: c.limit, Shards: 1}))
 	h.rounds = waitlist.New[uint64](h.options(waitlist.Options{Name: "rounds", Timeout: c.timeout, TrackPeers: true}))
-	h.paused = waitlist.New[string](h.options(waitlist.Options{Name: "paused", Timeout: waitlist.Forever}))
+	h.unavailable = waitlist.New[string](h.options(waitlist.Options{Name: "unavailable", Timeout: waitlist.Forever}))
 	watch(h, h.requests)
 	watch(h, h.rounds)
-	watch(h, h.paused)
-
-	led := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "host_logs_led", Help: "Logs that this host leads."}, func() float64 {
-		h.mu.RLock()
-		defer h.mu.RUnlock()
-		return float64(len(h.terms))
-	})
-	all := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "cluster_logs", Help: "Logs that should have a leader."}, func() float64 {
-		return float64(c.clusterLogs())
-	})
-	return h, errors.Join(registry.Register(h.metrics), registry.Register(led), registry.Register(all))
+	watch(h, h.unavailable)
+	return h, registry.Register(h.metrics)
 }
 
 func (h *host) options(opts waitlist.Options) waitlist.Options {
@@ -208,6 +199,19 @@ func (h *host) end(log logID) {
 	t.unwatch()
 }
 
+// setLeaderless records whether a log has no leader, as far as this host knows. Call it on every
+// member of the log, since the log's last leader may be dead. Pass false when the member learns of
+// a leader, which may be itself, and when the log leaves this host. The calls for one log must not
+// overlap. If all members of a log are dead, no host reports that log.
+func (h *host) setLeaderless(log logID, leaderless bool) {
+	key := fmt.Sprintf("log %d has no leader", log)
+	if !leaderless {
+		h.unavailable.Complete(key, nil)
+	} else if !h.unavailable.Has(key) { // a duplicate key would count as a rejected request
+		_ = h.unavailable.Add(key, waitlist.External(), ignore)
+	}
+}
+
 func (h *host) termOf(log logID) *term {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
@@ -225,7 +229,8 @@ func (h *host) write(ctx context.Context, log logID, command string) error {
 }
 
 // read returns nil once this host has applied every write to the log that had committed before the
-// call, under any leader. Then read your state machine, under a lock that apply also takes.
+// call, under any leader. Then read your state machine, under a lock that apply also takes. That is
+// safe even if the term has ended meanwhile, since the state machine only moves forward.
 func (h *host) read(ctx context.Context, log logID) error {
 	return h.request(ctx, log, func(t *term, finish func(error)) error {
 		// Each read has its own round, since an earlier round may predate a later leader's write.
@@ -328,10 +333,10 @@ func ignore[K comparable](waitlist.Outcome[K]) {}
 
 // resumeOnceApplied resumes a log that has just been paused, once it has applied its last entry.
 func (h *host) resumeOnceApplied(t *term) {
-	key := fmt.Sprintf("log %d, term %d", t.log, t.number)
-	_ = h.paused.Add(key, waitlist.External(), ignore) // cannot fail, since the key is free
+	key := fmt.Sprintf("log %d is paused in term %d", t.log, t.number)
+	_ = h.unavailable.Add(key, waitlist.External(), ignore) // cannot fail, since the key is free
 	resume := func(err error) {
-		h.paused.Complete(key, nil)
+		h.unavailable.Complete(key, nil)
 		t.paused.Store(err != nil) // a term that has ended stays paused
 	}
 	t.mu.Lock()

@@ -68,7 +68,6 @@ func newFixture(w *sim.World, logs, limit int) *fixture {
 				time.AfterFunc(roundTrip, func() { f.roundAnswered(r.id, to, true) })
 			}
 		},
-		clusterLogs: func() int { return logs },
 	}, f.registry)
 	require.NoError(w, err)
 	for log := range logID(logs) {
@@ -231,7 +230,7 @@ func TestRead_FailsIfTheTermEndsDuringItsRound(t *testing.T) {
 		result := start(func() error { return f.read(w.Ctx, 0) })
 		f.end(0)
 		assert.ErrorIs(w, <-result, waitlist.ErrClosed)
-		assert.Zero(w, f.paused.Len())
+		assert.Zero(w, f.unavailable.Len())
 	})
 }
 
@@ -349,7 +348,7 @@ func TestLimit_BurstOnStalledLogsHoldsItOnlyUntilEachHasPaused(t *testing.T) {
 			assert.ErrorIs(w, f.write(w.Ctx, 1, "x"), waitlist.ErrFull)
 			f.settle(sim.Timeout + time.Millisecond)
 		}
-		assert.Equal(w, 100, f.paused.Len())
+		assert.Equal(w, 100, f.unavailable.Len())
 		assert.Zero(w, f.requests.Len())
 		assert.NoError(w, f.write(w.Ctx, 1, "x"))
 	})
@@ -428,7 +427,7 @@ func TestLimit_HostRecoversFromFrozenDisks(t *testing.T) {
 		}
 		load := &sim.Load{World: w, Request: f.writeToAnyLog}
 		load.Offer(0.7*sim.Speed, 10*time.Second)
-		require.Equal(w, f.logs, f.paused.Len())
+		require.Equal(w, f.logs, f.unavailable.Len())
 		load.Offer(0.7*sim.Speed, 5*time.Second)
 		load.CheckAllSucceed(0.7*sim.Speed, 2*time.Second)
 	})
@@ -495,22 +494,37 @@ func TestMetrics_NameALogThatStallsAfterOneRead(t *testing.T) {
 		values := f.scrape()
 		assert.Greater(w, values["waitlist_uncommitted_age_seconds{list=commits}"], 60.0)
 		assert.Greater(w, values["waitlist_worst_list_uncommitted_age_seconds{list=commits,name=commits/594}"], 60.0)
-		assert.EqualValues(w, 1, values["waitlist_parked{list=paused}"])
+		assert.EqualValues(w, 1, values["waitlist_parked{list=unavailable}"])
 		assert.EqualValues(w, 1, values["waitlist_refused_total{list=requests}"])
-		assert.Contains(w, f.pageText("term 1"), "log 594, term 1")
+		assert.Contains(w, f.pageText("term 1"), "log 594 is paused in term 1")
 
 		f.reviveAll()
 		f.settle(roundTrip)
 		assert.NoError(w, f.read(w.Ctx, 594))
-		f.end(594)
 		values = f.scrape()
-		assert.Zero(w, values["waitlist_uncommitted_age_seconds{list=commits}"]+values["waitlist_parked{list=paused}"])
-		assert.EqualValues(w, 600, values["cluster_logs{}"])
-		assert.EqualValues(w, 599, values["host_logs_led{}"])
+		assert.Zero(w, values["waitlist_uncommitted_age_seconds{list=commits}"]+values["waitlist_parked{list=unavailable}"])
 	})
 }
 
-func TestAlerts_PageForALogWithoutALeader(t *testing.T) {
+func TestSetLeaderless_NamesALogAndExportsHowLongItHasHadNoLeader(t *testing.T) {
+	const age = "waitlist_oldest_age_seconds{list=unavailable}" // what alerts.yml reads
+	sim.WithoutFaults(t, func(w *sim.World) {
+		f := newFixture(w, 6, 10)
+		f.end(3)
+		for range 90 {
+			f.setLeaderless(3, true)
+			f.setLeaderless(4, false)
+			f.settle(time.Second)
+		}
+		assert.EqualValues(w, 90, f.scrape()[age])
+		assert.Zero(w, f.unavailable.Stats().Refused, "rejections would page")
+		assert.Contains(w, f.pageText("unavailable"), "log 3 has no leader")
+		f.setLeaderless(3, false)
+		assert.Zero(w, f.scrape()[age])
+	})
+}
+
+func TestAlerts_PageForALogThatStaysUnavailable(t *testing.T) {
 	if _, err := exec.LookPath("promtool"); err != nil && os.Getenv("CI") != "true" {
 		t.Skip("promtool is missing: see contrib/waitlistprom/install.sh")
 	}
@@ -579,6 +593,6 @@ func TestEnd_LeavesNothingBehind(t *testing.T) {
 		assert.False(w, grew, "each log that has ended keeps 16 bytes or more")
 		assert.NotContains(w, f.pageText(""), "commits/")
 		assert.NotContains(w, fmt.Sprint(f.scrape()), "commits/")
-		assert.Zero(w, f.requests.Len()+f.rounds.Len()+f.paused.Len()+len(f.terms))
+		assert.Zero(w, f.requests.Len()+f.rounds.Len()+f.unavailable.Len()+len(f.terms))
 	})
 }

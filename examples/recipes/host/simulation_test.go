@@ -157,7 +157,7 @@ func simulate(w *sim.World, planted plantedFault) map[string][]logID {
 	}
 	time.Sleep(2 * sim.Timeout)
 	for _, p := range c.processes {
-		assert.Zero(w, p.requests.Len()+p.rounds.Len()+p.paused.Len()+len(p.terms), "host %d has something left", p.self)
+		assert.Zero(w, p.requests.Len()+p.rounds.Len()+p.unavailable.Len()+len(p.terms), "host %d has something left", p.self)
 	}
 	return c.violations
 }
@@ -321,7 +321,6 @@ func (c *cluster) newProcess(self waitlist.PeerID) *process {
 				c.send(to, self, func() { c.process(self).roundAnswered(r.id, to, confirmed) })
 			})
 		},
-		clusterLogs: func() int { return len(c.allLogs()) },
 	}, prometheus.NewRegistry())
 	require.NoError(c, err)
 	return p
