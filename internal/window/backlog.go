@@ -16,13 +16,14 @@ type Backlog struct{ marks []mark }
 // Update records the watermark and the end of the log, and returns the age of the oldest entry
 // between them, or 0 if there is none.
 func (b *Backlog) Update(now time.Time, watermark, end uint64) (age time.Duration) {
-	b.marks = slices.DeleteFunc(b.marks, func(m mark) bool { return m.value <= watermark })
-	if len(b.marks) == 0 {
+	if n := len(b.marks); n == 0 || b.marks[n-1].value <= watermark { // every mark has committed
+		b.Clear()
 		if end > watermark {
 			b.marks = append(b.marks, mark{now, end})
 		}
 		return 0
 	}
+	b.marks = slices.DeleteFunc(b.marks, func(m mark) bool { return m.value <= watermark })
 	age = now.Sub(b.marks[0].at)
 	switch newest := &b.marks[len(b.marks)-1]; {
 	case end <= newest.value: // the log has not grown
