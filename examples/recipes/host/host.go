@@ -1,5 +1,5 @@
 // Package host is a recipe for a process that leads thousands of logs. Copy this file, call
-// newHost once, and load the alerts.yml beside it. "Many logs" in docs/logs.md explains the alerts.
+// newHost once, and load host_alerts.yml. "Many logs" in docs/logs.md explains the alerts.
 //
 // # Guarantee
 //
@@ -8,7 +8,7 @@
 // matches waitlist.ErrNotParked, the command is not in the log. After any other error, the command
 // may still commit.
 //
-// An idle log costs no goroutine and no message, and a log that has ended leaves nothing behind.
+// An idle log costs no goroutine and no round, and a log that has ended leaves nothing behind.
 //
 // # Overload
 //
@@ -17,7 +17,7 @@
 //   - A log is paused when its term begins, and when one of its requests fails. It then rejects
 //     requests until it has applied its last entry, however long its clients retry.
 //   - The logs whose latest request took over half of the timeout share a quarter of the limit.
-//   - A log takes no more places than it leaves free, so it has at most half of the limit.
+//   - A log takes no more places than it leaves free, so it gets about half of the limit at most.
 //
 // A request that times out frees its place, but its entry stays in the log. So a burst on many
 // stalled logs can fill the limit until each has paused. After the disks have stalled, they have a
@@ -102,7 +102,7 @@ type host struct {
 
 	requests    *waitlist.WaitingList[uint64] // reads and writes in flight
 	rounds      *waitlist.WaitingList[uint64] // rounds of reads, and heartbeats
-	unavailable *waitlist.WaitingList[string] // logs that are paused or have no leader, for alerts.yml
+	unavailable *waitlist.WaitingList[string] // the logs that are paused or have no leader
 
 	started      time.Time
 	slowInFlight atomic.Int64 // requests that were admitted while their log was slow
@@ -200,9 +200,16 @@ func (h *host) end(log logID) {
 }
 
 // setLeaderless records whether a log has no leader, as far as this host knows. Call it on every
-// member of the log, since the log's last leader may be dead. Pass false when the member learns of
-// a leader, which may be itself, and when the log leaves this host. The calls for one log must not
-// overlap. If all members of a log are dead, no host reports that log.
+// member of the log, since the log's last leader may be dead. The calls for one log must not
+// overlap.
+//
+//   - Pass true when the member loses its leader, and when it starts without knowing one.
+//   - Pass false when the member learns of a leader, which may be itself. The leader of an idle log
+//     must therefore announce itself to a member that has restarted, or that log pages.
+//   - Pass false when the log is deleted or leaves this host.
+//
+// Nothing pages for a log whose members are all dead, or whose elections and stalled terms each
+// last less than a minute.
 func (h *host) setLeaderless(log logID, leaderless bool) {
 	key := fmt.Sprintf("log %d has no leader", log)
 	if !leaderless {
@@ -343,7 +350,7 @@ func (h *host) resumeOnceApplied(t *term) {
 	defer t.mu.Unlock()
 	var err error
 	if committed := t.commits.Watermark(); committed == 0 || committed == t.last {
-		// The term has no uncommitted entry, because it has just begun or a read has failed. A no-op
+		// The term has no uncommitted entry, as when it has just begun or a read has failed. A no-op
 		// shows whether the log has a quorum, and WaitlistRequestsCannotCommit pages if it has none.
 		err = h.proposeLocked(t, "", resume)
 	} else {

@@ -507,7 +507,7 @@ func TestMetrics_NameALogThatStallsAfterOneRead(t *testing.T) {
 }
 
 func TestSetLeaderless_NamesALogAndExportsHowLongItHasHadNoLeader(t *testing.T) {
-	const age = "waitlist_oldest_age_seconds{list=unavailable}" // what alerts.yml reads
+	const age = "waitlist_oldest_age_seconds{list=unavailable}" // what host_alerts.yml reads
 	sim.WithoutFaults(t, func(w *sim.World) {
 		f := newFixture(w, 6, 10)
 		f.end(3)
@@ -528,7 +528,7 @@ func TestAlerts_PageForALogThatStaysUnavailable(t *testing.T) {
 	if _, err := exec.LookPath("promtool"); err != nil && os.Getenv("CI") != "true" {
 		t.Skip("promtool is missing: see contrib/waitlistprom/install.sh")
 	}
-	out, err := exec.CommandContext(t.Context(), "promtool", "test", "rules", "alerts_test.yml").CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), "promtool", "test", "rules", "host_alerts_test.yml").CombinedOutput()
 	assert.NoError(t, err, string(out))
 }
 

@@ -54,7 +54,7 @@ func (b *Broker) serve(nc net.Conn) {
 	writer.Go(func() { end(c.write()) })
 	err := c.read()
 	if errors.Is(err, protocol.ErrTooLarge) {
-		// The protocol has no response for a request that was not decoded, so only the log can say why.
+		// The protocol has no response for an undecoded request, so only the log can say why.
 		b.cluster.logf("broker %d closes the connection from %s: %v", b.ID, nc.RemoteAddr(), err)
 	}
 	end(err)

@@ -1,4 +1,4 @@
-rule_files: [alerts.yml]
+rule_files: [host_alerts.yml]
 evaluation_interval: 15s
 tests:
   # In the job "churns", some log is always in an election. In the job "stuck", one log has no
@@ -15,5 +15,5 @@ tests:
           - exp_labels: {job: stuck, list: unavailable, severity: critical}
             exp_annotations:
               summary: A log has had no leader, or has been paused, for over a minute.
-              description: The debug page names such logs under ?list=unavailable.
+              description: The debug page counts such logs under ?list=unavailable, and names the oldest.
       - {alertname: WaitlistRequestsFindLogUnavailable, eval_time: 5m}

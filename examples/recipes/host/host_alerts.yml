@@ -11,4 +11,4 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A log has had no leader, or has been paused, for over a minute.
-          description: The debug page names such logs under ?list=unavailable.
+          description: The debug page counts such logs under ?list=unavailable, and names the oldest.
