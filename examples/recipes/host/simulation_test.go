@@ -473,32 +473,16 @@ func (c *cluster) checkProgress() {
 	wg.Wait()
 }
 
-// register is the model of one log. The input of a read is empty.
-var register = porcupine.Model{
-	Init: func() any { return "" },
-	Step: func(state, input, output any) (bool, any) {
-		if input != "" {
-			return true, input
-		}
-		return output == state, state
-	},
-}
-
 func (c *cluster) checkHistory(l *simulatedLog) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	seen := map[any]bool{}
 	for _, op := range l.history {
-		seen[op.Output] = true
 		if err, _ := op.Metadata.(error); errors.Is(err, waitlist.ErrNotParked) && op.Input != "" && c.appended[op.Input.(string)] {
 			c.violations[rejectedButKept] = append(c.violations[rejectedButKept], l.id)
 		}
 	}
-	// A failure that no read has seen constrains nothing, and only slows the search.
-	history := slices.DeleteFunc(l.history, func(op porcupine.Operation) bool {
-		return op.Return == math.MaxInt64 && (op.Input == "" || !seen[op.Input])
-	})
-	if !porcupine.CheckOperations(register, history) {
+	isFailedRead := func(op porcupine.Operation) bool { return op.Input == "" && op.Return == math.MaxInt64 }
+	if !isLinearizable(slices.DeleteFunc(l.history, isFailedRead)) {
 		c.violations[notLinearizable] = append(c.violations[notLinearizable], l.id)
 	}
 }
