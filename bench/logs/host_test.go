@@ -26,8 +26,10 @@ type adapter struct {
 	scrape     func()
 }
 
-func newPrometheus() *adapter {
-	metrics, registry := waitlistprom.New(waitlistprom.Options{}), prometheus.NewRegistry()
+func newPrometheus() *adapter { return prometheusOf(waitlistprom.New(waitlistprom.Options{})) }
+
+func prometheusOf(metrics *waitlistprom.Metrics) *adapter {
+	registry := prometheus.NewRegistry()
 	registry.MustRegister(metrics)
 	return &adapter{
 		instrument: metrics.Instrument,
