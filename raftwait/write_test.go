@@ -35,6 +35,10 @@ func TestPropose_ReturnsTheResultOfItsOwnCommand(t *testing.T) {
 			f.Complete(unknown, "another node's")
 			f.Drop(unknown, errRefused)
 		}
+		sameGroup := f.open("another replica")
+		sameGroup.write()
+		sameGroup.Complete(id, "too early")
+		sameGroup.Drop(id, errRefused)
 		f.Applied(1, 20) // an index alone confirms no write
 		second.requireParked()
 
