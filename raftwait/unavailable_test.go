@@ -125,6 +125,31 @@ func TestUnavailable_ListsALogForAsLongAsItsProblemsLast(t *testing.T) {
 				f.Observe(raftwait.State{Term: term, Leader: 2})
 			})
 		}},
+		"a follower that gets writes only during transfers": {play: func(f *fixture) {
+			term := uint64(1)
+			repeat(20*time.Second, func() {
+				term++
+				f.Observe(raftwait.State{Term: term})
+				f.write().requireRejected(raftwait.ErrNoLeader)
+				f.Observe(raftwait.State{Term: term, Leader: 2})
+				f.Applied(term, 10+term)
+			})
+		}},
+		"leaders that come and go, and commit nothing": {reason: "no leader", play: func(f *fixture) {
+			term := uint64(1)
+			repeat(time.Second, func() {
+				term++
+				f.Observe(raftwait.State{Term: term})
+				f.write().requireRejected(raftwait.ErrNoLeader)
+				pass(10 * time.Second)
+				f.Observe(raftwait.State{Term: term, Leader: 2})
+			})
+		}},
+		"callers whose deadlines have already passed": {play: func(f *fixture) {
+			expired, cancel := context.WithTimeout(f.t.Context(), 0)
+			defer cancel()
+			repeat(time.Second, func() { _, _ = f.Propose(expired, blockOnContext) })
+		}},
 		"elections that alternate with stalled terms": {reason: "shard 7", play: func(f *fixture) {
 			term := uint64(1)
 			repeat(20*time.Second, func() {
