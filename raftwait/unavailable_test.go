@@ -94,6 +94,9 @@ func TestUnavailable_ListsALogForAsLongAsItsProblemsLast(t *testing.T) {
 		"reads that fail, with a long timeout": {opts: raftwait.Options{Timeout: time.Minute}, reason: "reads fail", play: func(f *fixture) {
 			repeat(time.Minute+time.Second, func() { f.read() })
 		}},
+		"hedged writes whose submit blocks": {play: func(f *fixture) {
+			repeat(time.Second, func() { f.submitWith(blockOnContext).cancel() })
+		}},
 		"hedged requests": {play: func(f *fixture) { repeat(time.Second, f.leaveAfter(timeout/100)) }},
 		"a log that is slower than its callers": {reason: "writes fail", play: func(f *fixture) {
 			repeat(time.Second, f.leaveAfter(timeout/10))
