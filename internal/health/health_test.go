@@ -3,6 +3,7 @@ package health
 import (
 	"io"
 	"math"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -324,6 +325,29 @@ func TestRisk(t *testing.T) {
 		}
 		n.at(10)
 		require.Equal(t, c.want, n.check(m).Risk(), "%v with %d healthy", c.quorum, c.healthy)
+	}
+}
+
+// An evaluation of the quorum for each member would allocate over 2 KB for each member.
+func TestRisk_OfAWideQuorumTakesLinearMemory(t *testing.T) {
+	members := make([]waitlist.PeerID, 10_000)
+	for i := range members {
+		members[i] = waitlist.PeerID(i + 1)
+	}
+	for healthy, want := range map[int]Risk{9999: Safe, 9500: AtRisk, 9499: Stalled} {
+		n := newNode(t, 0, waitlist.AtLeast(9500, members...))
+		m := NewMonitor[int64](n.log)
+		for _, peer := range members[:healthy] {
+			n.log.Ack(5000, peer)
+		}
+		n.at(10)
+		report := n.check(m)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		risk := report.Risk()
+		runtime.ReadMemStats(&after)
+		require.Equal(t, want, risk, "%d healthy", healthy)
+		require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(200*len(members)))
 	}
 }
 
