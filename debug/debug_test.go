@@ -2,6 +2,7 @@ package debug
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
@@ -57,6 +58,42 @@ func TestHandler_ShowsRefusalsWithTheirReasons(t *testing.T) {
 	require.Equal(t, []refusal{{peer{ID: 2}, "disk <full>"}}, getJSON(t, h, "").Lists[0].Oldest[0].Refused)
 	require.Contains(t, get(t, h, "").Body.String(), "disk &lt;full&gt;")
 	require.Contains(t, get(t, h, "?format=text").Body.String(), "2 (disk <full>)")
+}
+
+func TestHandler_ShowsTheWorstOfAWideQuorumAndKeepsJSONWhole(t *testing.T) {
+	const members = 10_000
+	var peers []waitlist.PeerID
+	for peer := range waitlist.PeerID(members) {
+		peers = append(peers, peer+1)
+	}
+	name := func(peer waitlist.PeerID) string { return fmt.Sprint("agent-", peer) }
+	clock := waitlist.NewFakeClock(start)
+	log := waitlist.NewWatermarkList(0, waitlist.Options{Clock: clock, Timeout: time.Hour, PeerName: name})
+	defer log.Close()
+	_, err := log.SetQuorum(waitlist.AtLeast(9500, peers...), nil)
+	require.NoError(t, err)
+	page := Handler(List("log", log), Clock(clock))
+	for index := range 20 {
+		require.NoError(t, log.Add(index+1, func(waitlist.Outcome[int]) {}))
+	}
+	for _, peer := range peers[:9000] {
+		log.Ack(20, peer)
+	}
+	clock.Advance(10 * time.Second)
+
+	html, text := get(t, page, "").Body.String(), get(t, page, "?format=text").Body.String()
+	require.Less(t, len(html), 100_000)
+	require.Contains(t, html, "not acked by agent-9001")
+	require.Less(t, len(text), 100_000)
+	require.Regexp(t, `\n  agent-9001 +lagging `, text)
+	require.Regexp(t, `\n  agent-9001 +#+ +20 `, text)
+	require.Equal(t, 2, strings.Count(text, "and 9,500 more peers"))
+
+	list := getJSON(t, page, "&n=1").Lists[0]
+	require.Len(t, list.Health, members)
+	require.Len(t, list.Peers, members)
+	require.Len(t, list.Oldest[0].Acked, 9000)
+	require.Equal(t, members, strings.Count(list.Oldest[0].Quorum, "agent-"))
 }
 
 func TestHandler_ShowsTheWatermarkAndMatchIndexes(t *testing.T) {

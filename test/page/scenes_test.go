@@ -95,3 +95,30 @@ func TestScene_TheStuckPartitionOfTenThousandComesFirst(t *testing.T) {
 	b.do(chromedp.Click(chromedp.CSS(`#unhealthy li a`)), chromedp.WaitReady(chromedp.CSS(`option[value="broker-3"][selected]`)))
 	require.Equal(t, []string{"orders-7777"}, eval[[]string](b, `[...document.querySelectorAll("h2")].map(e => e.textContent)`))
 }
+
+func TestScene_TheMissingMembersOfTenThousandComeFirst(t *testing.T) {
+	b := open(t)
+	clock, agents := waitlist.NewFakeClock(time.Now()), waitlist.NewRoster[string]()
+	var ids []waitlist.PeerID
+	for i := range 10_000 {
+		ids = append(ids, agents.ID(fmt.Sprint("agent-", i)))
+	}
+	changes := waitlist.New[int](waitlist.Options{Clock: clock, Timeout: time.Minute, PeerName: agents.Label})
+	defer changes.Close()
+	quorum := waitlist.AtLeast(9500, ids...)
+	for version := range 20 {
+		require.NoError(t, changes.Add(version, quorum, func(waitlist.Outcome[int]) {}))
+		for _, id := range ids[:9400] {
+			changes.Ack(version, id)
+		}
+		changes.Nack(version, ids[9999], errors.New("unknown field"))
+		clock.Advance(time.Second)
+	}
+	url, _ := serve(t, debug.List("changes", changes), debug.Clock(clock))
+	b.size(1240, 1500)
+	b.do(chromedp.Navigate(url))
+	require.Equal(t, []string{"The oldest has waited 20 s. No response from 599 peers in 20 of 20. agent-9999 nacked 20."}, b.firstScreen(".headline"))
+	require.Equal(t, "agent-9400", b.firstScreen(".peers a")[0])
+	require.Less(t, eval[int](b, `performance.getEntriesByType("navigation")[0].decodedBodySize`), 100_000)
+	b.shoot("wide")
+}

@@ -454,3 +454,70 @@ func TestNack_ReasonWhoseErrorMethodPanicsIsEncodedAsText(t *testing.T) {
 	require.Contains(t, inJSON, "PANIC=Error method")
 	require.NoError(t, l.Close())
 }
+
+// wideOutcome times out for want of its last members. Those before them have nacked, and the others
+// have acked.
+func wideOutcome(t *testing.T, members, nacks, missing int, opts Options) Outcome[string] {
+	peers := make([]PeerID, members)
+	for i := range peers {
+		peers[i] = PeerID(i + 1)
+	}
+	clock, got := NewFakeClock(time.Unix(0, 0)), new(kit.Recorder[string])
+	opts.Clock, opts.Timeout = clock, time.Second
+	list := New[string](opts)
+	require.NoError(t, list.Add("k", AtLeast(members-nacks, peers...), got.Record))
+	for i, peer := range peers[:members-missing] {
+		if i < members-missing-nacks {
+			list.Ack("k", peer)
+		} else {
+			list.Nack("k", peer, errOutage)
+		}
+	}
+	clock.Advance(time.Minute)
+	return got.TakeOne(t)
+}
+
+func TestTally_OfOver64MembersIsShortenedInLogsButNotInJSON(t *testing.T) {
+	whole := wideOutcome(t, 64, 1, 2, Options{}).Tally
+	assert.Regexp(t, `^63 of \{(\d+ ){63}64\}: acked \[(\d+ ){60}61\], 62 refused \(outage\)$`, whole.String())
+	assert.Regexp(t, `^\[quorum=.* 64\} acked=\[(\d+ ){60}61\] missing=\[63 64\] refused=62: outage\]$`, whole.LogValue().String())
+
+	short := wideOutcome(t, 65, 1, 2, Options{}).Tally
+	const quorum, acked = `64 of \{1 2 3 4 5 and 60 more\}`, `\[1 2 [ \d]+ and \d+ more\]`
+	assert.Regexp(t, `^`+quorum+`: missing \[64 65\], refused \[63: outage\], acked `+acked+`$`, short.String())
+	assert.Regexp(t, `^\[quorum=`+quorum+` missing=\[64 65\] refused=63: outage acked=`+acked+`\]$`, short.LogValue().String())
+
+	var decoded struct {
+		Quorum string
+		Acked  []string
+	}
+	text, err := json.Marshal(short)
+	require.NoError(t, err)
+	require.NoError(t, json.Unmarshal(text, &decoded))
+	assert.Equal(t, short.Quorum().String(), decoded.Quorum)
+	assert.Len(t, decoded.Acked, 62)
+}
+
+func TestOutcome_LogValueOfAWideQuorumIsBoundedAndCountsEveryMember(t *testing.T) {
+	for _, length := range []int{1, 12, 5000} {
+		name := func(peer PeerID) string { return fmt.Sprint(peer, strings.Repeat("x", length)) }
+		out := wideOutcome(t, 10_000, 500, 3000, Options{PeerName: name})
+		var line strings.Builder
+		slog.New(slog.NewJSONHandler(&line, nil)).Info("", "out", out)
+		assert.Less(t, line.Len(), 5000, "names of %d bytes", length)
+		assert.Less(t, len(out.Tally.String()), 4000, "names of %d bytes", length)
+
+		var logged struct {
+			Out struct {
+				Acked, Missing []string
+				Refused        []struct{ Peer string }
+			}
+		}
+		require.NoError(t, json.Unmarshal([]byte(line.String()), &logged))
+		rest := func(members, elements int) string { return fmt.Sprintf("and %d more", members-(elements-1)) }
+		o := logged.Out
+		assert.Equal(t, rest(6500, len(o.Acked)), o.Acked[len(o.Acked)-1])
+		assert.Equal(t, rest(3000, len(o.Missing)), o.Missing[len(o.Missing)-1])
+		assert.Equal(t, rest(500, len(o.Refused)), o.Refused[len(o.Refused)-1].Peer)
+	}
+}
