@@ -62,7 +62,7 @@ func (l *logReader[K]) readMembers(r *Report, now time.Time) {
 	if l.due != nil { // read this last, so that matches that a new term has reset are not judged
 		latest := l.due()
 		uncommitted, stalled = latest.Uncommitted.(K)
-		r.Uncommitted = latest.BacklogAge
+		r.UncommittedAge = latest.BacklogAge
 	} else {
 		l.mu.Lock()
 		l.heads.Reach(now, head)

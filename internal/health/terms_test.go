@@ -83,7 +83,7 @@ func TestLag_AckOfTheMatchingPartOfALogCommitsNothing(t *testing.T) {
 	require.Equal(t, []waitlist.PeerID{2}, n.laggingAfter(m, time.Minute))
 }
 
-func TestUncommitted_IsTheAgeOfAnEntryThatAcksCouldCommit(t *testing.T) {
+func TestUncommittedAge_IsTheAgeOfAnEntryThatAcksCouldCommit(t *testing.T) {
 	const minute = time.Minute
 	for name, c := range map[string]struct {
 		then func(log *waitlist.WatermarkList[int64])
@@ -103,12 +103,12 @@ func TestUncommitted_IsTheAgeOfAnEntryThatAcksCouldCommit(t *testing.T) {
 		n.log.Appended(100)
 		n.log.Appended(101)
 		n.clock.Advance(time.Second)
-		require.Zero(t, n.check(m).Uncommitted, "a short age must show as 0")
+		require.Zero(t, n.check(m).UncommittedAge, "a short age must show as 0")
 		n.clock.Advance(minute - time.Second)
 		n.log.Appended(102)
 		n.clock.Advance(minute)
 		c.then(n.log)
 		n.clock.Advance(minute)
-		require.Equal(t, c.want, n.check(m).Uncommitted, name)
+		require.Equal(t, c.want, n.check(m).UncommittedAge, name)
 	}
 }

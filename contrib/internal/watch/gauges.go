@@ -41,7 +41,7 @@ func (g *gauges) add(r *reading) {
 	g.settling += stats.Settling
 	g.retained += stats.Retained
 	g.oldest = max(g.oldest, r.severity.Oldest)
-	g.uncommitted = max(g.uncommitted, r.Uncommitted)
+	g.uncommitted = max(g.uncommitted, r.UncommittedAge)
 	if r.Log {
 		g.logs++
 	}

@@ -10,7 +10,17 @@ import (
 	"github.com/waitlist-go/waitlist/internal/seam"
 )
 
-// watched is one list, with the type of its keys erased.
+// watched is one list, with the type of its keys erased. A list goes through these states:
+//
+//	state    it is in             a scrape reads       it moves on when
+//	-------  -------------------  -------------------  ---------------------------------------
+//	live     c.lists              counters and gauges  a scrape or a sweep finds the list done
+//	leaving  c.leaving, c.closed  counters             retire has taken its last reading
+//	closed   c.closed             its rejections       the list is freed or forgotten
+//	gone     nothing              nothing
+//
+// The function that Watch returns forgets a list. It takes a live list straight to gone, after a
+// last reading. Only in that way does a list without a life leave the first state.
 type watched struct {
 	name     string // its own, even if its group is Other
 	group    *group
