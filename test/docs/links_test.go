@@ -83,6 +83,14 @@ func TestDocs_RelativeLinksResolve(t *testing.T) {
 	assert.Empty(t, brokenLinks(t, repo))
 }
 
+// The godoc of an earlier release cannot change, and links to these headings.
+func TestDocs_KeepTheHeadingsThatReleasedGodocLinksTo(t *testing.T) {
+	pages := map[string]string{"docs/logs.md": read(t, "docs/logs.md")}
+	for _, anchor := range []string{"fail-over", "repair-a-follower"} {
+		assert.True(t, resolves(repo, pages, "docs/logs.md", anchor), anchor)
+	}
+}
+
 // Users copy a recipe's folder without its tests, so any other link must be absolute.
 func TestDocs_LinksOfARecipesREADMEWorkInACopy(t *testing.T) {
 	if inModuleZip(repo) {
