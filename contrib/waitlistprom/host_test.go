@@ -21,6 +21,7 @@ func hostScenes() []scene {
 		allMiss  = " RequestsTimeOut PeerMissing:2? PeerMissing:3? PeerMissing:4? PeerMissing:5?"
 		oneStall = "PeerLagging:2 PeerLagging:3 QuorumAtRisk" // the followers of the first log
 		lastLags = "PeerLagging:4 PeerLagging:5 QuorumAtRisk" // those of every sixth log
+		mayLag   = "PeerLagging:2? PeerLagging:3? QuorumAtRisk?"
 		forever  = waitlist.Forever
 	)
 	page := func(others string) alerts { return pages("RequestsCannotCommit", 135, others) }
@@ -50,7 +51,10 @@ func hostScenes() []scene {
 		// The limits that the docs state.
 		{"a deposed leader keeps its list", host{logs: 6, fault: first(deposed(func(*partition) {}))}, page("PeerLagging:1 " + oneStall)},
 		{"stalls of 75 s overlap", host{logs: 280, fault: stallsInTurn(75)}, alerts{critical: "RequestsCannotCommit", others: allLag + allMiss}},
-		{"a stalled term begins every 30 s", host{logs: 200, fault: first((*partition).stallEachTerm)}, warns("PeerLagging:2? PeerLagging:3? QuorumAtRisk?")},
+		{"a deposed leader advances below its tail", host{logs: 6, fault: first(deposed((*partition).advanceBelowTail))}, page("PeerLagging:1 " + oneStall)},
+		{"a stalled term begins every 30 s", host{logs: 200, fault: first(stallsEachTerm(30))}, warns(mayLag)},
+		{"a stalled term begins every 2 minutes", host{logs: 6, fault: first(stallsEachTerm(120))}, warns(mayLag + allMiss)},
+		{"a stalled term begins every 200 s", host{logs: 6, fault: first(stallsEachTerm(200))}, alerts{critical: "RequestsCannotCommit", others: mayLag + allMiss}},
 	}
 }
 
@@ -166,12 +170,14 @@ func (p *partition) stallOnce() {
 	}
 }
 
-func (p *partition) stallEachTerm() {
-	if p.second%30 == 0 {
-		p.list.BeginTerm(p.last + 1)
-		p.lead()
+func stallsEachTerm(seconds int) func(*partition) {
+	return func(p *partition) {
+		if p.second%seconds == 0 {
+			p.list.BeginTerm(p.last + 1)
+			p.lead()
+		}
+		p.write()
 	}
-	p.write()
 }
 
 // poll parks a read for an entry that comes a few minutes later.
@@ -234,6 +240,8 @@ func (p *partition) appendUnacked(entries int) {
 func (p *partition) close()       { assert.NoError(p.t, p.list.Close()) }
 func (p *partition) dropMembers() { p.setQuorum(waitlist.External()) }
 func (p *partition) follow()      { p.list.Advance(p.last); p.appendUnacked(1) }
+
+func (p *partition) advanceBelowTail() { p.list.Advance(p.last - 1) }
 
 // idleTerm begins a term with five uncommitted entries of earlier terms, and some of its own.
 func idleTerm(entries int) func(*partition) {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/waitlist-go/waitlist/contrib/waitlistprom"
 	"github.com/waitlist-go/waitlist/internal/kit/bubble"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
 )
 
 // Every scene has these times, which are virtual.
@@ -52,8 +53,8 @@ func record(t *testing.T, namespace string, w workload) recording {
 	used := metricsIn(readFile(t, "alerts.yml"))
 	bubble.Test(t, func(t *testing.T) {
 		var opts waitlistprom.Options
-		if h, ok := w.(host); ok {
-			opts = h.options()
+		if w, ok := w.(interface{ options() waitlistprom.Options }); ok {
+			opts = w.options()
 		}
 		m := waitlistprom.New(opts)
 		r := prometheus.NewRegistry()
@@ -106,6 +107,20 @@ type ruler struct {
 	// previous evaluation, as on a ruler that writes its records late.
 	reversed bool
 	delay    time.Duration // by which a page may begin or end later than a scene says
+}
+
+// rulers returns the ways in which the rules must work. A quick run has only the two extremes.
+func rulers() []ruler {
+	const second = time.Second
+	all := []ruler{
+		{scrape: 15 * second, evaluation: 15 * second},
+		{scrape: 60 * second, evaluation: 60 * second, reversed: true, delay: 180 * second},
+		{scrape: 15 * second, evaluation: 15 * second, reversed: true, delay: 30 * second},
+		{scrape: 30 * second, evaluation: 30 * second, delay: 30 * second},
+		{scrape: 60 * second, evaluation: 60 * second, delay: 60 * second},
+		{scrape: 60 * second, evaluation: 15 * second, delay: 60 * second},
+	}
+	return all[:quick.FullOrShort(len(all), 2)]
 }
 
 // check has promtool run the rules on a recording, and then the queries.
@@ -164,6 +179,9 @@ func (a alerts) queries(namespace string, r ruler) []object {
 	critical := fmt.Sprintf(`ALERTS{namespace=%q, alertstate="firing", severity="critical"}`, namespace)
 	others := strings.Replace(critical, "severity=", "severity!=", 1)
 	queries := []object{everFired(critical, a.critical), everFired(others, a.others)}
+	if strings.Contains(a.others, "PeersUnhealthy") {
+		queries = append(queries, noPeerIsNotified(namespace))
+	}
 	if a.within == 0 {
 		return queries
 	}
@@ -177,6 +195,15 @@ func (a alerts) queries(namespace string, r ruler) []object {
 		queries = append(queries, query(at, firing, "{}"))
 	}
 	return append(queries, query(faultEnds+2*time.Minute+r.delay, critical))
+}
+
+// noPeerIsNotified expects WaitlistPeersUnhealthy to fire whenever the alert of a single peer has
+// fired for nearly the group_wait of alertmanager.yml.
+func noPeerIsNotified(namespace string) object {
+	firing := fmt.Sprintf(`namespace=%q, alertstate="firing"`, namespace)
+	return query(sceneEnds, fmt.Sprintf(`group by (namespace, alertname) (max_over_time((
+		ALERTS{%[1]s, peer!=""} and ALERTS{%[1]s} offset 45s
+			unless on () ALERTS{%[1]s, alertname="WaitlistPeersUnhealthy"})[30m:15s]))`, firing))
 }
 
 // everFired expects the selector to have matched those alerts, and no other. An alert with a stray
