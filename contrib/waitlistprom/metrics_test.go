@@ -299,3 +299,19 @@ func TestInstrument_RecordsAnEndWithoutAllocating(t *testing.T) {
 	record := m.Instrument(waitlist.Options{Name: "writes"}).OnEnd
 	require.Zero(t, testing.AllocsPerRun(100, func() { record(ended) }))
 }
+
+func TestWatch_RaftHostHasTheSameSeriesForAnyNumberOfLogs(t *testing.T) {
+	series := map[int]int{}
+	for _, logs := range []int{200, 2000} {
+		m := waitlistprom.New(waitlistprom.Options{})
+		watchtest.Raft(t, logs, m.Instrument, func(list *waitlist.WaitingList[uint64]) { waitlistprom.Watch(m, list) })
+		s := scrapeText(t, registry(t, m))
+		assert.EqualValues(t, logs, s.value("waitlist_wait_duration_seconds", "list", "raft_writes", "end", "completed"))
+		assert.EqualValues(t, logs, s.value("waitlist_ended_total", "list", "raft_reads", "end", "completed"))
+		assert.Equal(t, 1.0, s.value("waitlist_refused_total", "list", "raft_writes"))
+		assert.Equal(t, 1.0, s.value("waitlist_parked", "list", "raft_unavailable"))
+		assert.Equal(t, 90.0, s.value("waitlist_oldest_age_seconds", "list", "raft_unavailable"))
+		series[logs] = testutil.CollectAndCount(m)
+	}
+	assert.Equal(t, series[200], series[2000])
+}
