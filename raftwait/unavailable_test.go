@@ -75,6 +75,9 @@ func TestUnavailable_ListsALogForAsLongAsItsProblemsLast(t *testing.T) {
 				f.Applied(1, index)
 			})
 		}},
+		"a quiet log whose disks hang": {reason: "writes fail", play: func(f *fixture) {
+			repeat(20*time.Second, func() { f.write() })
+		}},
 		"one lost write": {play: func(f *fixture) {
 			f.write()
 			pass(pagesAfter + timeout)
