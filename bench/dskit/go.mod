@@ -4,7 +4,7 @@ go 1.26.0
 
 replace github.com/waitlist-go/waitlist => ../../
 
-require github.com/waitlist-go/waitlist v0.0.0-20270108210231-00749b67d66b
+require github.com/waitlist-go/waitlist v0.0.0-20270108212541-9bb9cd8efc3a
 
 require (
 	github.com/alecthomas/units v0.0.0-20240927000941-0f3dac36c52b // indirect
