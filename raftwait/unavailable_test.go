@@ -55,6 +55,27 @@ func TestUnavailable_ListsALogForAsLongAsItsProblemsLast(t *testing.T) {
 			f.read()
 			pass(time.Hour)
 		}},
+		"a restart without a leader or a request": {reason: "no leader", play: func(f *fixture) {
+			f.Log = f.host.Open("shard 7", 1, 10)
+			f.Observe(raftwait.State{Commit: 10}) // with PreVote, a group's term can stay 0
+			pass(time.Hour)
+		}},
+		"a follower whose apply hangs, and that gets only Waits": {reason: "waits for committed entries fail", play: func(f *fixture) {
+			f.Observe(raftwait.State{Term: 1, Leader: 1, Commit: 11})
+			repeat(10*time.Second, func() { f.wait(11) })
+		}},
+		"Waits that time out while the follower catches up": {play: func(f *fixture) {
+			f.Observe(raftwait.State{Term: 1, Leader: 1, Commit: 1000})
+			applied := uint64(10)
+			repeat(10*time.Second, func() {
+				applied++
+				f.Applied(1, applied)
+				f.wait(1000)
+			})
+		}},
+		"Waits for an index that never commits": {play: func(f *fixture) {
+			repeat(time.Second, func() { f.wait(1000) })
+		}},
 		"an apply that hangs after a single write": {reason: "committed entries are not applied", play: func(f *fixture) {
 			f.write().cancel()
 			f.Observe(raftwait.State{Term: 1, Leader: 1, Commit: 11})
