@@ -55,6 +55,11 @@ func TestUnavailable_ListsALogForAsLongAsItsProblemsLast(t *testing.T) {
 			f.read()
 			pass(time.Hour)
 		}},
+		"a caller that has waited for the first leader": {reason: "no leader", play: func(f *fixture) {
+			f.Log = f.host.Open("shard 7", 0, 0)
+			f.waitLeader()
+			pass(time.Hour)
+		}},
 		"a restart without a leader or a request": {reason: "no leader", play: func(f *fixture) {
 			f.Log = f.host.Open("shard 7", 1, 10)
 			f.Observe(raftwait.State{Commit: 10}) // with PreVote, a group's term can stay 0

@@ -195,3 +195,37 @@ func TestApplied_EndsAWriteThatBeganBeforeObserveSawTheAppliedTerm(t *testing.T)
 		c.requireEnded(raftwait.ErrLeaderChanged)
 	})
 }
+
+func TestWaiting_IsTrueOnlyUntilAWriteOfThisLogEnds(t *testing.T) {
+	withFixture(t, raftwait.Options{}, func(t *testing.T, f *fixture) {
+		c, lost := f.write(), f.write().id()
+		id := c.id()
+		assert.True(t, f.Waiting(id))
+		assert.False(t, f.Waiting(id+2))
+		assert.False(t, f.open("another replica").Waiting(id))
+
+		c.cancel()
+		c.requireEnded(context.Canceled)
+		assert.True(t, f.Waiting(id), "only Complete frees the place of a write whose caller has left")
+		f.Complete(id, "")
+		assert.False(t, f.Waiting(id))
+		pass(timeout)
+		assert.False(t, f.Waiting(lost))
+	})
+}
+
+func TestMaxWritesPerLog_LimitsOnlyTheWritesOfOneLog(t *testing.T) {
+	withFixture(t, raftwait.Options{MaxWritesPerLog: 2}, func(t *testing.T, f *fixture) {
+		first := f.write()
+		f.write().requireParked()
+		third := f.write()
+		third.requireRejected(waitlist.ErrFull)
+		assert.ErrorContains(t, third.err, "on this log")
+		assert.Empty(t, f.problems())
+		assert.Equal(t, 3, admitted(f.reads, 3, f.read))
+		f.open("other").write().requireParked()
+
+		f.Complete(first.id(), "")
+		f.write().requireParked()
+	})
+}
