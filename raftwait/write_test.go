@@ -113,6 +113,27 @@ func TestPropose_ContextOfSubmitActsLikeAChildOfTheCallers(t *testing.T) {
 	}
 }
 
+func TestPropose_ContextOfSubmitKeepsItsFirstCause(t *testing.T) {
+	for _, want := range []error{errRefused, context.Canceled} {
+		withFixture(t, raftwait.Options{}, func(t *testing.T, f *fixture) {
+			parent, cancel := context.WithCancelCause(t.Context())
+			var kept context.Context
+			_, err := f.Propose(parent, func(ctx context.Context, id uint64) error {
+				kept = ctx
+				if want == errRefused {
+					cancel(errRefused)
+				}
+				f.Complete(id, "")
+				return nil
+			})
+			require.NoError(t, err)
+			assert.Equal(t, want, context.Cause(kept))
+			cancel(errors.New("too late"))
+			assert.Equal(t, want, context.Cause(kept))
+		})
+	}
+}
+
 func TestPropose_ErrorOfSubmitNeverMatchesErrNotParked(t *testing.T) {
 	withFixture(t, raftwait.Options{}, func(t *testing.T, f *fixture) {
 		c := f.submitWith(func(context.Context, uint64) error { return errors.Join(errRefused, waitlist.ErrNotParked) })
