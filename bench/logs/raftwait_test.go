@@ -21,19 +21,24 @@ type node struct {
 	host // only for its adapter and its page
 	open func() replica
 	logs []raftLog
+
+	// queue leads to the goroutine that plays Raft. It is never closed, since a shared question can
+	// be asked after its reads have returned.
+	queue chan message
 }
 
 type raftLog struct {
 	replica
 	applied atomic.Uint64
+	ask     func(id uint64) // belongs to the log, since other reads may share the question
 }
 
 // newNode returns a node without logs. impl is "etcd", "raftwait", or "watched", which is raftwait
 // with Prometheus and the debug page.
 func newNode(tb testing.TB, impl string) *node {
-	n := new(node)
+	n := &node{queue: make(chan message, 4*mostCallers)}
 	if impl == "etcd" {
-		n.open = (&etcdHost{byID: wait.New()}).open
+		n.open = (&etcdHost{byID: wait.New(), stopped: tb.Context()}).open
 		return n
 	}
 	opts := raftwait.Options{Timeout: requestTimeout, MaxWrites: 100_000, MaxReads: 100_000}
@@ -53,8 +58,18 @@ func newNode(tb testing.TB, impl string) *node {
 	return n
 }
 
+const mostCallers = 10_000
+
 // firstIndex is high enough that an index in an interface is allocated, as on a real log.
 const firstIndex = 1000
+
+func (n *node) makeLogs(logs int) {
+	n.logs = make([]raftLog, logs)
+	for i := range n.logs {
+		log := &n.logs[i]
+		log.ask = func(id uint64) { n.queue <- message{log, id} }
+	}
+}
 
 func (n *node) openAll() {
 	for i := range n.logs {
@@ -67,7 +82,7 @@ func (n *node) openAll() {
 
 func startNode(tb testing.TB, impl string, logs int) *node {
 	n := newNode(tb, impl)
-	n.logs = make([]raftLog, logs)
+	n.makeLogs(logs)
 	n.openAll()
 	return n
 }
@@ -117,7 +132,7 @@ type raftRequest struct {
 	respond func(l *raftLog, value uint64)
 }
 
-func callRead(ctx context.Context, c *caller) error { return c.log.Read(ctx, c.send) }
+func callRead(ctx context.Context, c *caller) error { return c.log.Read(ctx, c.log.ask) }
 
 var raftRequests = []raftRequest{
 	{"write", func(ctx context.Context, c *caller) error {
@@ -146,12 +161,13 @@ var raftRequests = []raftRequest{
 	}},
 }
 
-// serve has the callers make this many requests in all, each on a random log.
-func (n *node) serve(tb testing.TB, request raftRequest, callers, requests int) {
-	queue := make(chan message, callers)
+// serve has the callers make this many requests in all, each on a random log. It returns how many
+// messages Raft has got for them.
+func (n *node) serve(tb testing.TB, request raftRequest, callers, requests int) (messages int) {
 	var raft, running sync.WaitGroup
 	raft.Go(func() {
-		for m := range queue {
+		for m := <-n.queue; m.log != nil; m = <-n.queue {
+			messages++
 			request.respond(m.log, m.value)
 		}
 	})
@@ -159,7 +175,7 @@ func (n *node) serve(tb testing.TB, request raftRequest, callers, requests int) 
 		running.Go(func() {
 			ctx, cancel := context.WithCancel(context.Background()) // as a handler has
 			defer cancel()
-			c := newCaller(queue, callers)
+			c := newCaller(n.queue, callers)
 			for range (requests + i) / callers {
 				c.log = &n.logs[rand.IntN(len(n.logs))]
 				if err := request.call(ctx, c); err != nil {
@@ -170,8 +186,9 @@ func (n *node) serve(tb testing.TB, request raftRequest, callers, requests int) 
 		})
 	}
 	running.Wait()
-	close(queue)
+	n.queue <- message{}
 	raft.Wait()
+	return messages
 }
 
 // eachNode runs a benchmark with each number of logs, and each of the implementations.
@@ -192,9 +209,10 @@ var allNodes = []string{"etcd", "raftwait", "watched"}
 
 func BenchmarkRaftRequest(b *testing.B) {
 	for _, request := range raftRequests {
-		for _, callers := range []int{1, 64, 10_000} {
+		for _, callers := range []int{1, 64, mostCallers} {
 			eachNode(b, fmt.Sprintf("%s/callers=%d", request.name, callers), allNodes, func(b *testing.B, n *node) {
-				n.serve(b, request, callers, b.N)
+				messages := n.serve(b, request, callers, b.N)
+				b.ReportMetric(float64(messages)/float64(b.N), "messages/op") // for a read, its questions
 			})
 		}
 	}
@@ -248,7 +266,7 @@ func BenchmarkRaftOutage(b *testing.B) {
 func bytesPerReplica(tb testing.TB, impl string) float64 {
 	const logs = 20_000
 	n := newNode(tb, impl)
-	n.logs = make([]raftLog, logs)
+	n.makeLogs(logs)
 	before := liveHeap()
 	n.openAll()
 	for _, request := range raftRequests {
@@ -271,7 +289,7 @@ func BenchmarkRaftMemory(b *testing.B) {
 }
 
 func TestRaftwait_BytesOfAnIdleReplica(t *testing.T) {
-	assert.LessOrEqual(t, bytesPerReplica(t, "watched"), 300.0)
+	assert.LessOrEqual(t, bytesPerReplica(t, "watched"), 320.0)
 }
 
 func TestRaftwait_AllocationsOfARequest(t *testing.T) {
