@@ -27,10 +27,13 @@ func questionsOf(reads ...*call) (n int) {
 	return n
 }
 
-// makeBusy has many other logs wait for a response, and returns a function that responds to them.
-func (f *fixture) makeBusy() (respond func()) {
+// busy is the fewest other logs whose questions make a host busy.
+const busy = 9
+
+// askOnOthers has n other logs wait for a response, and returns a function that responds to them.
+func (f *fixture) askOnOthers(n int) (respond func()) {
 	logs := map[*fixture]uint64{}
-	for range 20 {
+	for range n {
 		other := f.open("other")
 		logs[other] = other.read().id()
 	}
@@ -100,21 +103,19 @@ func TestRead_UsesTheAskOfACallerThatStillWaits(t *testing.T) {
 func TestRead_RepeatsALateQuestion(t *testing.T) {
 	for name, scene := range map[string]struct {
 		timeout time.Duration
-		busy    bool
+		others  int
 		reads   int
 		repeats []time.Duration // the time from each question to the next
 	}{
-		"a quiet host":           {timeout, false, 1, []time.Duration{timeout / 16, timeout / 16, timeout / 16}},
-		"a long timeout":         {time.Minute, false, 1, []time.Duration{time.Second / 2, time.Second / 2}},
-		"no timeout":             {waitlist.Forever, false, 1, []time.Duration{time.Second / 2}},
-		"a busy host":            {timeout, true, 1, []time.Duration{timeout / 2}},
-		"a busy host, and reads": {timeout, true, 3, []time.Duration{sharingDelay, timeout / 16, timeout / 2}},
+		"a quiet host":           {timeout, busy - 1, 1, []time.Duration{timeout / 16, timeout / 16, timeout / 16}},
+		"a long timeout":         {time.Minute, 0, 1, []time.Duration{time.Second / 2, time.Second / 2}},
+		"no timeout":             {waitlist.Forever, 0, 1, []time.Duration{time.Second / 2}},
+		"a busy host":            {timeout, busy, 1, []time.Duration{timeout / 2}},
+		"a busy host, and reads": {timeout, busy, 3, []time.Duration{sharingDelay, timeout / 16, timeout/2 - timeout/16 - sharingDelay}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFixture(t, raftwait.Options{Timeout: scene.timeout}, func(t *testing.T, f *fixture) {
-				if scene.busy {
-					f.makeBusy()
-				}
+				f.askOnOthers(scene.others)
 				var reads []*call
 				for range scene.reads {
 					reads = append(reads, f.read())
@@ -132,13 +133,33 @@ func TestRead_RepeatsALateQuestion(t *testing.T) {
 
 func TestRead_RepeatsEarlyOnceTheHostIsQuiet(t *testing.T) {
 	withFixture(t, raftwait.Options{}, func(t *testing.T, f *fixture) {
-		respond := f.makeBusy()
+		respond := f.askOnOthers(busy)
 		c := f.read()
 		pass(timeout / 16)
 		respond()
 		pass(timeout / 16)
 		assert.Equal(t, 2, questionsOf(c))
 	})
+}
+
+func TestRead_RepeatsLaterAfterASlowResponseButNotAfterALostOne(t *testing.T) {
+	for respondsTo, want := range map[string]int{"the first question": 1, "the repeat": 2} {
+		withFixture(t, raftwait.Options{}, func(t *testing.T, f *fixture) {
+			c := f.read()
+			pass(timeout / 16)
+			id := c.id()
+			if respondsTo == "the repeat" {
+				id = c.id()
+			}
+			f.ReadIndex(id, 10)
+
+			next := f.read()
+			pass(timeout / 16)
+			assert.Equal(t, want, questionsOf(next), respondsTo)
+			pass(timeout / 16)
+			assert.Equal(t, want+1, questionsOf(next), respondsTo)
+		})
+	}
 }
 
 func TestRead_AsksTheNextLeaderAtOnce(t *testing.T) {

@@ -60,6 +60,12 @@ func TestUnavailable_ListsALogForAsLongAsItsProblemsLast(t *testing.T) {
 			f.waitLeader()
 			pass(time.Hour)
 		}},
+		"a restart that replays the log": {reason: "no leader", play: func(f *fixture) {
+			f.Log = f.host.Open("shard 7", 0, 0)
+			f.Observe(raftwait.State{Term: 5, Commit: 900})
+			f.Applied(5, 900)
+			pass(time.Hour)
+		}},
 		"a restart without a leader or a request": {reason: "no leader", play: func(f *fixture) {
 			f.Log = f.host.Open("shard 7", 1, 10)
 			f.Observe(raftwait.State{Commit: 10}) // with PreVote, a group's term can stay 0
