@@ -85,6 +85,14 @@ func (l listView) Settles() string {
 	return "Settling: " + plural(l.Stats.Settling, "request") + " ended before all peers had responded."
 }
 
+// SearchStopped says where the search of a long list stopped, or returns "" if it met no limit.
+func (l listView) SearchStopped() string {
+	if !l.stopped {
+		return ""
+	}
+	return "The search stopped after the " + grouped(l.LookedAt) + " oldest requests. Newer ones may match."
+}
+
 // UncommittedAge returns the age of a log's oldest uncommitted entry, or "" while that is short.
 func (l listView) UncommittedAge() string { return durationOrNone(l.Uncommitted) }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/waitlist-go/waitlist"
 	"github.com/waitlist-go/waitlist/debug"
+	"github.com/waitlist-go/waitlist/raftwait"
 )
 
 var shots = flag.String("shots", "", "save screenshots of the scenes in this `directory`")
@@ -94,6 +95,50 @@ func TestScene_TheStuckPartitionOfTenThousandComesFirst(t *testing.T) {
 	require.Equal(t, "orders-19", b.firstScreen(".lists a")[0])
 	b.do(chromedp.Click(chromedp.CSS(`#unhealthy li a`)), chromedp.WaitReady(chromedp.CSS(`option[value="broker-3"][selected]`)))
 	require.Equal(t, []string{"orders-7777"}, eval[[]string](b, `[...document.querySelectorAll("h2")].map(e => e.textContent)`))
+}
+
+func TestScene_ASearchFindsOneOfThousandsOfUnavailableLogs(t *testing.T) {
+	b := open(t)
+	clock := waitlist.NewFakeClock(time.Now())
+	host := raftwait.NewHost[int](raftwait.Options{Clock: clock})
+	defer host.Close()
+	var lists debug.Registry
+	for _, list := range host.Lists() {
+		lists.Add(debug.List("", list, debug.Clock(clock)))
+	}
+	url, _ := serveHandler(t, &lists)
+	loseLeaders := func(from, to int) {
+		for i := from; i < to; i++ {
+			log := host.Open(fmt.Sprint("shard-", i), 1, 9)
+			log.Observe(raftwait.State{Term: 1, Leader: 1, Commit: 9})
+			log.Observe(raftwait.State{Term: 2, Commit: 9})
+			clock.Advance(10 * time.Microsecond)
+		}
+	}
+	search := func(text string) {
+		b.do(
+			chromedp.Navigate(url),
+			chromedp.SendKeys(chromedp.CSS(`input[name=text]`), text),
+			chromedp.Click(chromedp.CSS(`form button`)),
+			chromedp.WaitVisible(chromedp.CSS(fmt.Sprintf(`input[value=%q]`, text))),
+			chromedp.WaitReady(chromedp.CSS(`.counters`)), // the end of the list
+		)
+	}
+
+	loseLeaders(0, 20_000)
+	search("shard-217:")
+	require.Equal(t, []string{"shard-217: no leader (term 2, leader 0, commit 9, applied 9)"}, b.firstScreen(".note"))
+	require.Empty(t, b.firstScreen(".stopped"))
+	b.shoot("search")
+
+	loseLeaders(20_000, 26_000)
+	search("shard-25217:")
+	require.Equal(t, []string{"raft_unavailable"}, b.firstScreen("h2"))
+	require.Equal(t, []string{
+		"None of the 25,000 requests looked at matches the filter.",
+		"The search stopped after the 25,000 oldest requests. Newer ones may match.",
+	}, b.firstScreen(".headline, .stopped"))
+	b.shoot("search-stopped")
 }
 
 func TestScene_TheMissingMembersOfTenThousandComeFirst(t *testing.T) {
