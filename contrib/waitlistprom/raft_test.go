@@ -30,6 +30,9 @@ func raftScenes() []scene {
 			}
 		}}
 	}
+	hungDisksCalledEvery := func(gap time.Duration) func(*condition) {
+		return func(c *condition) { c.noQuorum, c.idle = true, c.since%gap >= second }
+	}
 	return []scene{
 		{"Raft: a rolling restart", raftNode{fault: func(c *condition) {
 			restarting := int(c.since/time.Minute) % 5 // this node is the last of five
@@ -42,7 +45,7 @@ func raftScenes() []scene {
 			c.leaderless, c.closed, c.leader = age < 3*second || age > 35*second, age > 37*second, 1+uint64(age/(7*second))
 		}}, warns(mayWarn)},
 		{"Raft: one dead host of five", raftNode{fault: func(c *condition) { c.leaderless = c.log%5 == 0 && c.since < 10*second }}, quiet},
-		{"Raft: a node has not been added yet", raftNode{fault: func(c *condition) { c.closed, c.leaderless, c.idle = c.since < second, true, true }}, quiet},
+		{"Raft: a node has not been added yet", raftNode{fault: func(c *condition) { c.deleted, c.leaderless, c.idle = c.since < second, true, true }}, quiet},
 		{"Raft: a learner waits for its snapshot", raftNode{fault: func(c *condition) { c.closed, c.applyHangs, c.idle = c.since < second, true, true }}, quiet},
 		{"Raft: hedged reads", raftNode{fault: func(c *condition) { c.hedged = true }}, quiet},
 		{"Raft: a shutdown", raftNode{fault: func(c *condition) { c.leaderless, c.shutDown, c.idle = true, c.since > 5*second, c.since > 10*second }}, quiet},
@@ -50,6 +53,7 @@ func raftScenes() []scene {
 		{"Raft: two dead hosts of five", raftNode{fault: func(c *condition) { c.leaderless = c.log%10 < 3 }}, page("")},
 		{"Raft: one log has no quorum", oneLog(func(c *condition) { c.noQuorum = true }), page("")},
 		{"Raft: one idle log has no leader", oneLog(func(c *condition) { c.leaderless, c.idle = true, true }), page("")},
+		{"Raft: a quiet log with hung disks gets a write every 20 s", oneLog(hungDisksCalledEvery(20 * second)), page("")},
 		{"Raft: a stalled term begins every 30 s", oneLog(func(c *condition) { c.noQuorum, c.leader = true, 1+uint64(c.since/(30*second)) }), page("")},
 		{"Raft: 200 logs stall on a limit of 50", raftNode{logs: 200, limit: 50, fault: func(c *condition) { c.noQuorum = true }},
 			pages("RequestsFindLogUnavailable RefusesMostRequests RequestsTimeOut", 135, mayWarn)},
@@ -60,9 +64,10 @@ func raftScenes() []scene {
 		{"Raft: MaxUncommittedEntriesSize is reached", oneLog(func(c *condition) { c.drops = true }), page("")},
 
 		// The limits that the docs state.
+		{"Raft: a quiet log with hung disks gets a write a minute", oneLog(hungDisksCalledEvery(time.Minute)), warns(mayWarn)},
 		{"Raft: this node is cut off", raftNode{fault: func(c *condition) { c.leaderless = true }}, page("RefusesMostRequests")},
 		{"Raft: a log gets a request before it has been added", oneLog(func(c *condition) {
-			c.closed, c.leaderless, c.idle = c.since < second, true, c.since >= 2*second
+			c.deleted, c.leaderless, c.idle = c.since < second, true, c.since >= 2*second
 		}), page("")},
 	}
 }
@@ -85,7 +90,8 @@ type condition struct {
 	applyHangs           bool
 	applyTakes           time.Duration
 	closed               bool // the replica is not on this node
-	shutDown             bool // nor is any other, for good
+	deleted              bool // nor is its data, so it will open at index 0
+	shutDown             bool // no replica is on this node, for good
 
 	idle     bool
 	hedged   bool // another node responds first to each read
@@ -153,7 +159,10 @@ type raftEntry struct{ term, id uint64 }
 func (r *replica) step(host *raftwait.Host[bool], c condition) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if c.closed {
+	if c.deleted {
+		r.appliedTerm, r.applied, r.state.Commit, r.unapplied = 0, 0, 0, nil
+	}
+	if c.closed || c.deleted {
 		if r.log != nil {
 			r.log.Close()
 		}
