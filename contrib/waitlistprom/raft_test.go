@@ -53,6 +53,7 @@ func raftScenes() []scene {
 		{"Raft: two dead hosts of five", raftNode{fault: func(c *condition) { c.leaderless = c.log%10 < 3 }}, page("")},
 		{"Raft: one log has no quorum", oneLog(func(c *condition) { c.noQuorum = true }), page("")},
 		{"Raft: one idle log has no leader", oneLog(func(c *condition) { c.leaderless, c.idle = true, true }), page("")},
+		{"Raft: an idle log reopens, and finds no leader", oneLog(func(c *condition) { c.closed, c.leaderless, c.idle = c.since < second, true, true }), page("")},
 		{"Raft: a quiet log with hung disks gets a write every 20 s", oneLog(hungDisksCalledEvery(20 * second)), page("")},
 		{"Raft: a stalled term begins every 30 s", oneLog(func(c *condition) { c.noQuorum, c.leader = true, 1+uint64(c.since/(30*second)) }), page("")},
 		{"Raft: 200 logs stall on a limit of 50", raftNode{logs: 200, limit: 50, fault: func(c *condition) { c.noQuorum = true }},
