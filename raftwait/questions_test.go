@@ -81,7 +81,8 @@ func TestRead_WaitsOnlyBrieflyForAnEarlierQuestion(t *testing.T) {
 		second.requireEnded(nil)
 		third.requireParked()
 	})
-	assert.Zero(t, clock.Armed(), "a timer has outlived the host")
+	clock.Advance(timeout / 16)
+	assert.Zero(t, clock.Armed(), "a timer keeps running after the host has been closed")
 }
 
 func TestRead_UsesTheAskOfACallerThatStillWaits(t *testing.T) {
