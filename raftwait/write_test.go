@@ -122,6 +122,7 @@ func TestPropose_ContextOfSubmitKeepsItsFirstCause(t *testing.T) {
 				kept = ctx
 				if want == errRefused {
 					cancel(errRefused)
+					assert.Equal(t, want, context.Cause(ctx))
 				}
 				f.Complete(id, "")
 				return nil
