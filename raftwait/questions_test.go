@@ -261,3 +261,15 @@ func TestRead_SeesEveryEntryThatHadCommittedBeforeIt(t *testing.T) {
 		})
 	}
 }
+
+func TestRead_RepeatsEarlyBesideManyWaits(t *testing.T) {
+	withFixture(t, raftwait.Options{}, func(t *testing.T, f *fixture) {
+		other := f.open("other")
+		for range 2 * busy {
+			other.wait(11)
+		}
+		c := f.read()
+		pass(timeout / 16)
+		assert.Equal(t, 2, questionsOf(c))
+	})
+}
