@@ -41,6 +41,7 @@ func TestStatus_ErrorsOfRaftwait(t *testing.T) {
 		"closed before":      {closeLog, true, codes.Unavailable, 503, true},
 		"closed meanwhile":   {closeLog, false, codes.Unavailable, 503, false},
 		"Raft has refused":   {func(w raftWrite) { w.log.Drop(w.id, errPlain) }, false, codes.Unavailable, 503, true},
+		"ErrTooLarge":        {func(w raftWrite) { w.log.Drop(w.id, waitlist.ErrTooLarge) }, false, codes.InvalidArgument, 413, true},
 		"ErrTimeout":         {func(w raftWrite) { w.clock.Advance(time.Hour) }, false, codes.DeadlineExceeded, 504, false},
 		"canceled before":    {func(w raftWrite) { w.cancel() }, true, codes.Canceled, 503, true},
 		"canceled meanwhile": {func(w raftWrite) { w.cancel() }, false, codes.Canceled, 503, false},
