@@ -4,7 +4,7 @@ go 1.26.0
 
 replace github.com/waitlist-go/waitlist => ../../
 
-require github.com/waitlist-go/waitlist v0.0.0-20270108212541-9bb9cd8efc3a
+require github.com/waitlist-go/waitlist v0.0.0-20270109052547-f6d65ba99b85
 
 require (
 	github.com/alecthomas/units v0.0.0-20240927000941-0f3dac36c52b // indirect
