@@ -11,7 +11,7 @@ import (
 
 // A replicated counter. One goroutine plays the Raft library, as a lone voter would.
 func Example() {
-	host := raftwait.NewHost[int64](raftwait.Options{Timeout: 5 * time.Second, MaxWrites: 500, MaxReads: 500})
+	host := raftwait.NewHost[int64](raftwait.Options{Timeout: 5 * time.Second})
 	defer host.Close()
 	log := host.Open("counter", 0, 0)
 	log.Observe(raftwait.State{Term: 1, Leader: 1})

@@ -1,0 +1,172 @@
+package raftwait_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/raftwait"
+)
+
+const probeInterval = timeout / 16
+
+// jam has many callers leave their writes, and returns the first probe of the jam that begins.
+// advance lets time pass on the host's clock.
+func (f *fixture) jam(advance func(time.Duration)) (probe *call) {
+	f.t.Helper()
+	last := f.write()
+	for range 31 {
+		c := f.write()
+		c.cancel()
+		c.requireEnded(context.Canceled)
+	}
+	advance(timeout * 3 / 4) // so that no held write counts as far more patient
+	last.cancel()
+	last.requireEnded(context.Canceled)
+	probe = f.write()
+	require.Len(f.t, probe.ids, 1, "the first probe must not wait")
+	return probe
+}
+
+func (c *call) requireHeld() *call {
+	c.t.Helper()
+	c.requireParked()
+	require.Empty(c.t, c.ids, "submit has been called")
+	return c
+}
+
+func TestPropose_HoldsTheWritesOfALogThatHasMissedUntilRaftAppliesOne(t *testing.T) {
+	withFixture(t, raftwait.Options{}, func(t *testing.T, f *fixture) {
+		probe := f.jam(pass)
+		oldest, middle, newest := f.write().requireHeld(), f.write().requireHeld(), f.write().requireHeld()
+		assert.NotZero(t, f.open("other").write().id(), "a log without a miss must not be held")
+		assert.NotZero(t, f.read().id(), "a read must not be held")
+
+		f.Complete(probe.id(), "")
+		middle.id()
+		oldest.requireHeld()
+		f.Complete(newest.id(), "newest")
+		newest.requireEnded(nil)
+		assert.Equal(t, "newest", newest.result)
+		oldest.id()
+		assert.NotZero(t, f.write().id(), "the jam must have ended")
+		assert.Empty(t, f.problems())
+	})
+}
+
+func TestPropose_ThatEndsWhileItIsHeldMatchesErrNotParked(t *testing.T) {
+	for name, scene := range map[string]struct {
+		end  func(*fixture, *call)
+		want error
+	}{
+		"its caller leaves":       {func(_ *fixture, c *call) { c.cancel() }, context.Canceled},
+		"its leader is lost":      {func(f *fixture, _ *call) { f.Observe(raftwait.State{Term: 1}) }, raftwait.ErrLeaderChanged},
+		"a later term is applied": {func(f *fixture, _ *call) { f.Applied(2, 11) }, raftwait.ErrLeaderChanged},
+		"its log is closed":       {func(f *fixture, _ *call) { f.Close() }, waitlist.ErrClosed},
+		"its host is closed":      {func(f *fixture, _ *call) { f.host.Close() }, waitlist.ErrClosed},
+		"it times out": {func(f *fixture, _ *call) {
+			for range 2 * timeout / probeInterval { // newer writes take the probes
+				f.write()
+			}
+			pass(timeout)
+		}, waitlist.ErrTimeout},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFixture(t, raftwait.Options{}, func(t *testing.T, f *fixture) {
+				f.jam(pass)
+				c := f.write().requireHeld()
+				scene.end(f, c)
+				c.requireRejected(scene.want)
+				assert.ErrorContains(t, c.err, "the write was held")
+			})
+		})
+	}
+}
+
+func TestPropose_FreesThePlaceOfAHeldWriteWhoseCallerLeaves(t *testing.T) {
+	withFixture(t, raftwait.Options{}, func(t *testing.T, f *fixture) {
+		probe := f.jam(pass)
+		parked := f.writes.Len()
+		stays, leaves := f.write(), f.write()
+		leaves.cancel()
+		leaves.requireRejected(context.Canceled)
+		assert.Equal(t, parked+1, f.writes.Len())
+		assert.EqualValues(t, 1, f.writes.Stats().Failed)
+
+		f.Complete(probe.id(), "")
+		f.Complete(stays.id(), "")
+		require.Len(t, f.problems(), 1)
+		assert.Contains(t, f.problems()[0], "shard 7: writes are held")
+		pass(time.Minute)
+		assert.Empty(t, f.problems())
+	})
+}
+
+func TestPropose_ReleasedWriteBelongsToTheTermOfItsSubmit(t *testing.T) {
+	withFixture(t, raftwait.Options{}, func(t *testing.T, f *fixture) {
+		probe := f.jam(pass)
+		c := f.write().requireHeld()
+		f.Observe(raftwait.State{Term: 2, Leader: 1})
+		pass(probeInterval)
+		f.Applied(2, 11)
+		probe.requireEnded(raftwait.ErrLeaderChanged)
+		f.Complete(c.id(), "")
+		c.requireEnded(nil)
+	})
+}
+
+func TestPropose_ReleasesOneProbeEachIntervalUntilNoWriteIsHeld(t *testing.T) {
+	clock := waitlist.NewFakeClock(time.Unix(0, 0))
+	withFixture(t, raftwait.Options{Clock: clock}, func(t *testing.T, f *fixture) {
+		f.jam(clock.Advance)
+		older, newer := f.write(), f.write()
+		clock.Advance(probeInterval - 1)
+		newer.requireHeld()
+		clock.Advance(1)
+		newer.id()
+		older.requireHeld()
+		clock.Advance(probeInterval)
+		older.id()
+		clock.Advance(probeInterval)
+		assert.NotZero(t, f.write().id(), "the jam must have ended")
+	})
+}
+
+// lateClock keeps the function of the latest timer, so that a test can fire that timer late.
+type lateClock struct {
+	*waitlist.FakeClock
+	fire func()
+}
+
+func (c *lateClock) AfterFunc(d time.Duration, f func()) waitlist.Timer {
+	if d == probeInterval {
+		c.fire = f
+	}
+	return c.FakeClock.AfterFunc(d, f)
+}
+
+func TestPropose_IsNotReleasedByTheTimerOfAnEarlierJam(t *testing.T) {
+	clock := &lateClock{FakeClock: waitlist.NewFakeClock(time.Unix(0, 0))}
+	withFixture(t, raftwait.Options{Clock: clock}, func(t *testing.T, f *fixture) {
+		f.Complete(f.jam(clock.Advance).id(), "")
+		earlier := clock.fire
+		f.jam(clock.Advance)
+		c := f.write()
+		earlier()
+		c.requireHeld()
+	})
+}
+
+func TestClose_StopsTheProbesOfAJam(t *testing.T) {
+	clock := waitlist.NewFakeClock(time.Unix(0, 0))
+	withFixture(t, raftwait.Options{Clock: clock}, func(t *testing.T, f *fixture) {
+		f.jam(clock.Advance)
+		f.write().requireHeld()
+		f.host.Close()
+		assert.Zero(t, clock.Armed())
+	})
+}
