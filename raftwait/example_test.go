@@ -2,6 +2,7 @@ package raftwait_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -48,4 +49,43 @@ func Example() {
 	// Output:
 	// write: 5 <nil>
 	// read: 5 <nil>
+}
+
+// An election can end or reject a read. A handler whose clients do not retry can wait for the next
+// leader, and repeat the read.
+func ExampleLog_Read() {
+	host := raftwait.NewHost[string](raftwait.Options{})
+	defer host.Close()
+	log := host.Open("orders", 1, 10)
+
+	readAcrossElections := func(ctx context.Context, ask func(id uint64)) error {
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // the host's timeout caps only one call
+		defer cancel()
+		for {
+			if _, err := log.WaitLeader(ctx); err != nil {
+				return err
+			}
+			err := log.Read(ctx, ask)
+			if !errors.Is(err, raftwait.ErrLeaderChanged) && !errors.Is(err, raftwait.ErrNoLeader) {
+				return err
+			}
+			fmt.Println("repeating after:", err)
+		}
+	}
+
+	// This ask plays Raft. Leader 1 crashes at the first question, and node 2 wins the election.
+	log.Observe(raftwait.State{Term: 1, Leader: 1, Commit: 10})
+	err := readAcrossElections(context.Background(), func(id uint64) {
+		if log.Leader() == 2 {
+			log.ReadIndex(id, 11)
+			return
+		}
+		log.Observe(raftwait.State{Term: 1, Commit: 10})
+		log.Observe(raftwait.State{Term: 2, Leader: 2, Commit: 11})
+		log.Applied(2, 11)
+	})
+	fmt.Println("read:", err)
+	// Output:
+	// repeating after: raftwait: the leader has changed
+	// read: <nil>
 }
