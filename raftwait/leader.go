@@ -45,10 +45,12 @@ func (l *Log[R]) WaitLeader(ctx context.Context) (leader uint64, err error) {
 // is closed when the log gets a leader or is closed.
 func (l *Log[R]) leaderOrSignal() (leader uint64, changed <-chan struct{}, err error) {
 	l.mu.Lock()
-	if leader = l.state.Leader; l.closedLocked() {
+	if l.closedLocked() {
 		l.mu.Unlock()
 		return 0, nil, errClosed
-	} else if leader != 0 {
+	}
+	leader = l.state.Leader
+	if leader != 0 {
 		l.mu.Unlock()
 		return leader, nil, nil
 	}

@@ -108,11 +108,12 @@ func TestRead_RepeatsALateQuestion(t *testing.T) {
 		reads   int
 		repeats []time.Duration // the time from each question to the next
 	}{
-		"a quiet host":           {timeout, busy - 1, 1, []time.Duration{timeout / 16, timeout / 16, timeout / 16}},
-		"a long timeout":         {time.Minute, 0, 1, []time.Duration{time.Second / 2, time.Second / 2}},
-		"no timeout":             {waitlist.Forever, 0, 1, []time.Duration{time.Second / 2}},
-		"a busy host":            {timeout, busy, 1, []time.Duration{timeout / 2}},
-		"a busy host, and reads": {timeout, busy, 3, []time.Duration{sharingDelay, timeout / 16, timeout/2 - timeout/16 - sharingDelay}},
+		"a quiet host":            {timeout, busy - 1, 1, []time.Duration{timeout / 16, timeout / 16, timeout / 16}},
+		"a long timeout":          {time.Minute, 0, 1, []time.Duration{time.Second / 2, time.Second / 2}},
+		"no timeout":              {waitlist.Forever, 0, 1, []time.Duration{time.Second / 2}},
+		"a busy host":             {timeout, busy, 1, []time.Duration{timeout / 2}},
+		"no timeout, a busy host": {waitlist.Forever, busy, 1, []time.Duration{30 * time.Second, 30 * time.Second}},
+		"a busy host, and reads":  {timeout, busy, 3, []time.Duration{sharingDelay, timeout / 16, timeout/2 - timeout/16 - sharingDelay}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFixture(t, raftwait.Options{Timeout: scene.timeout}, func(t *testing.T, f *fixture) {
