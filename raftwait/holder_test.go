@@ -2,6 +2,10 @@ package raftwait_test
 
 import (
 	"context"
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -9,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/internal/kit"
 	"github.com/waitlist-go/waitlist/raftwait"
 )
 
@@ -168,5 +173,44 @@ func TestClose_StopsTheProbesOfAJam(t *testing.T) {
 		f.write().requireHeld()
 		f.host.Close()
 		assert.Zero(t, clock.Armed())
+	})
+}
+
+// The disks stall again and again, while releases race with cancels, elections and timeouts.
+func TestPropose_RacingEventsLeaveNoWriteHeld(t *testing.T) {
+	withFixture(t, raftwait.Options{}, func(t *testing.T, f *fixture) {
+		seed, start, logs := kit.Seed(t), time.Now(), []*fixture{f, f.open("other")}
+		var running sync.WaitGroup
+		var endedHeld atomic.Int64
+		for caller := range uint64(64) {
+			running.Go(func() {
+				rng := rand.New(rand.NewPCG(seed, caller))
+				for range 40 {
+					log, submitted := logs[rng.IntN(2)], false
+					ctx, cancel := context.WithTimeout(t.Context(), time.Duration(1+rng.IntN(5))*timeout/4)
+					_, err := log.Propose(ctx, func(_ context.Context, id uint64) error {
+						submitted = true
+						if stalled := time.Since(start)/(2*timeout)%2 == 0; !stalled {
+							running.Go(func() { time.Sleep(probeInterval); log.Complete(id, "") })
+						}
+						return nil
+					})
+					cancel()
+					assert.Equal(t, !submitted, errors.Is(err, waitlist.ErrNotParked), "%v", err)
+					if !submitted {
+						endedHeld.Add(1)
+					}
+					if rng.IntN(200) == 0 {
+						log.Applied(2+uint64(time.Since(start)), 11)
+					}
+				}
+			})
+		}
+		running.Wait()
+		assert.Positive(t, endedHeld.Load(), "the scene must jam")
+		pass(timeout + probeInterval)
+		assert.Zero(t, f.writes.Len())
+		kit.CheckCounters(t, f.writes)
+		assert.NotZero(t, f.write().id(), "the jam must have ended")
 	})
 }
