@@ -33,6 +33,13 @@ func raftScenes() []scene {
 	hungDisksCalledEvery := func(gap time.Duration) func(*condition) {
 		return func(c *condition) { c.noQuorum, c.idle = true, c.since%gap >= second }
 	}
+	// busy has one log, whose disks store four writes in each tick. Its callers wait for a second.
+	busy := func(writesPerTick int, stall time.Duration) raftNode {
+		return raftNode{logs: 1, fault: func(c *condition) {
+			c.storesPerTick, c.noQuorum, c.deadline = 4, c.since < stall, second
+			c.moreWrites = writesPerTick
+		}}
+	}
 	return []scene{
 		{"Raft: a rolling restart", raftNode{fault: func(c *condition) {
 			restarting := int(c.since/time.Minute) % 5 // this node is the last of five
@@ -47,6 +54,7 @@ func raftScenes() []scene {
 		{"Raft: one dead host of five", raftNode{fault: func(c *condition) { c.leaderless = c.log%5 == 0 && c.since < 10*second }}, quiet},
 		{"Raft: a node has not been added yet", raftNode{fault: func(c *condition) { c.deleted, c.leaderless, c.idle = c.since < second, true, true }}, quiet},
 		{"Raft: a learner waits for its snapshot", raftNode{fault: func(c *condition) { c.closed, c.applyHangs, c.idle = c.since < second, true, true }}, quiet},
+		{"Raft: the disks stall for 10 s at half load", busy(2, 10*second), quiet},
 		{"Raft: hedged reads", raftNode{fault: func(c *condition) { c.hedged = true }}, quiet},
 		{"Raft: a shutdown", raftNode{fault: func(c *condition) { c.leaderless, c.shutDown, c.idle = true, c.since > 5*second, c.since > 10*second }}, quiet},
 
@@ -62,6 +70,7 @@ func raftScenes() []scene {
 		{"Raft: an apply hangs after a single write", oneLog(func(c *condition) { c.applyHangs, c.idle = true, c.since >= second }), page("")},
 		{"Raft: an apply takes longer than the timeout", oneLog(func(c *condition) { c.applyTakes = 3 * second }), page("")},
 		{"Raft: a log is slower than its callers' deadlines", oneLog(func(c *condition) { c.applyTakes, c.deadline = 800*ms, 500*ms }), page("")},
+		{"Raft: a lasting overload", busy(6, 0), page("")},
 		{"Raft: MaxUncommittedEntriesSize is reached", oneLog(func(c *condition) { c.drops = true }), page("")},
 
 		// The limits that the docs state.
@@ -87,16 +96,18 @@ type condition struct {
 
 	leader               uint64
 	leaderless, noQuorum bool
-	drops                bool // Raft refuses proposals
+	drops                bool   // Raft refuses proposals
+	storesPerTick        uint64 // of entries; 0 means any number
 	applyHangs           bool
 	applyTakes           time.Duration
 	closed               bool // the replica is not on this node
 	deleted              bool // nor is its data, so it will open at index 0
 	shutDown             bool // no replica is on this node, for good
 
-	idle     bool
-	hedged   bool // another node responds first to each read
-	deadline time.Duration
+	idle       bool
+	moreWrites int  // in each tick
+	hedged     bool // another node responds first to each read
+	deadline   time.Duration
 }
 
 const raftTick = 100 * ms
@@ -124,6 +135,10 @@ func (n raftNode) start(t *testing.T, m *waitlistprom.Metrics) (stop func()) {
 					}
 				}
 				r.step(host, c)
+				for range c.moreWrites {
+					log := r.log
+					requests = append(requests, func() { r.write(t.Context(), log, c) })
+				}
 				// The logs get their requests at different times of each second.
 				if log := r.log; log != nil && !c.idle && int(at/raftTick)%10 == i%10 {
 					requests = append(requests, func() { r.write(t.Context(), log, c) }, func() { r.read(t.Context(), log, c) })
@@ -181,7 +196,8 @@ func (r *replica) step(host *raftwait.Host[bool], c condition) {
 	}
 	commits := !c.leaderless && !c.noQuorum
 	if commits {
-		r.state.Commit = r.applied + uint64(len(r.unapplied))
+		last := r.applied + uint64(len(r.unapplied))
+		r.state.Commit = min(last, r.state.Commit+cmp.Or(c.storesPerTick, last))
 	}
 	r.log.Observe(r.state)
 	if commits && r.question != 0 {
