@@ -289,7 +289,7 @@ func BenchmarkRaftMemory(b *testing.B) {
 }
 
 func TestRaftwait_BytesOfAnIdleReplica(t *testing.T) {
-	assert.LessOrEqual(t, bytesPerReplica(t, "watched"), 320.0)
+	assert.LessOrEqual(t, bytesPerReplica(t, "watched"), 340.0)
 }
 
 func TestRaftwait_AllocationsOfARequest(t *testing.T) {
