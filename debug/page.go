@@ -56,8 +56,14 @@ func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, fmt.Sprintf("no list is called %q", q.List), http.StatusNotFound)
 		return
 	}
+	v, err := p.view(r.Context(), q)
+	if err != nil {
+		// After a middleware's deadline the client still listens, and must not get a partial result.
+		http.Error(w, "the search was stopped: "+err.Error(), http.StatusServiceUnavailable)
+		return
+	}
 	var body bytes.Buffer
-	media, err := write(&body, p.view(q))
+	media, err := write(&body, v)
 	if err != nil {
 		http.Error(w, "the page could not be made: "+err.Error(), http.StatusInternalServerError)
 		return

@@ -1,10 +1,10 @@
 package debug
 
 import (
+	"context"
 	"strings"
 
 	"github.com/waitlist-go/waitlist"
-	"github.com/waitlist-go/waitlist/internal/safetext"
 )
 
 // maxSearched is how many requests of one list the filters search. It bounds how long a page view
@@ -19,68 +19,63 @@ type searchResult struct {
 	stopped  bool  // the search ended at maxSearched, before the end of the list
 }
 
-// search looks for the oldest requests that pass the filters, until it has the wanted number, which
-// is at most q.N.
+// searcher searches the lists for one page view.
+type searcher struct {
+	ctx  context.Context // of the HTTP request
+	peer peerMatcher
+	text textMatcher
+}
+
+// newSearcher prepares the filters of q.
+func newSearcher(ctx context.Context, q query) *searcher {
+	s := &searcher{ctx: ctx}
+	if !q.filtered() {
+		s.ctx = context.Background() // a view that searches nothing is always served
+	}
+	s.peer = peerMatcher{filter: q.Peer, peers: map[waitlist.PeerID]matchedPeer{}}
+	s.text = textMatcher{filter: strings.ToLower(q.Text), reasons: map[waitlist.PeerID]matchedReason{}}
+	return s
+}
+
+// search looks for the oldest requests of r that pass the filters, until it has the wanted number,
+// which is at most q.N. If the context ends first, search returns the context's error.
+//
+// q must have the filters that newSearcher was given, except that it may omit either of them.
 //
 // It reads the list only through Oldest. All would copy a whole shard under its lock, and would
 // show the keys that a wrapper's Oldest hides.
-func (r *reading) search(q query, wanted int) searchResult {
-	found := r.searchOldest(q.N, q, wanted)
-	if len(found.matches) == wanted || found.lookedAt < q.N {
-		return found // most searches end here, and hold the list's locks only briefly
+func (s *searcher) search(r *reading, q query, wanted int) (searchResult, error) {
+	found, err := s.searchOldest(r, q.N, q, wanted)
+	if err != nil || len(found.matches) == wanted || found.lookedAt < q.N {
+		return found, err // most searches end here, and hold the list's locks only briefly
 	}
 	// The list may have changed, so start again. One more request tells whether the list is longer.
-	return r.searchOldest(maxSearched+1, q, wanted)
+	return s.searchOldest(r, maxSearched+1, q, wanted)
 }
 
 // searchOldest searches the n oldest requests.
-func (r *reading) searchOldest(n int, q query, wanted int) searchResult {
+func (s *searcher) searchOldest(r *reading, n int, q query, wanted int) (searchResult, error) {
+	if err := s.ctx.Err(); err != nil {
+		return searchResult{}, err // do not take the list's locks for a client that has left
+	}
 	count, entry := r.oldest(n)
 	found := searchResult{entry: entry}
 	for ; found.lookedAt < count && len(found.matches) < wanted; found.lookedAt++ {
+		if err := s.ctx.Err(); err != nil {
+			return searchResult{}, err
+		}
 		if found.lookedAt == maxSearched {
 			found.stopped = true
 			break
 		}
-		if !q.filtered() || r.entryMatches(entry(found.lookedAt), q) {
+		if !q.filtered() || s.entryMatches(r, entry(found.lookedAt), q) {
 			found.matches = append(found.matches, found.lookedAt)
 		}
 	}
-	return found
+	return found, nil
 }
 
-// entryMatches reports whether a request passes the filters.
-func (r *reading) entryMatches(e waitlist.Parked[any], q query) bool {
-	return (q.Peer == "" || r.awaits(e.Tally, q.Peer)) && (q.Text == "" || mentions(e, q.Text))
-}
-
-// awaits reports whether a member, given by name or id, has not acked.
-func (r *reading) awaits(t waitlist.Tally, wanted string) bool {
-	for id := range t.Missing() {
-		if r.peer(id).is(wanted) {
-			return true
-		}
-	}
-	for id := range t.Refused() {
-		if r.peer(id).is(wanted) {
-			return true
-		}
-	}
-	return false
-}
-
-func mentions(e waitlist.Parked[any], text string) bool {
-	for _, reason := range e.Tally.Refused() {
-		if contains(safetext.Of(reason), text) {
-			return true
-		}
-	}
-	return contains(safetext.Of(e.Key), text) || e.Note != nil && contains(safetext.Of(e.Note), text)
-}
-
-// contains searches s, both as it is and as the page shows it, ignoring case.
-func contains(s, text string) bool {
-	text = strings.ToLower(text)
-	shown := visible(s)
-	return strings.Contains(strings.ToLower(s), text) || shown != s && strings.Contains(strings.ToLower(shown), text)
+// entryMatches reports whether a request of r passes the filters.
+func (s *searcher) entryMatches(r *reading, e waitlist.Parked[any], q query) bool {
+	return (q.Peer == "" || s.peer.awaits(r, e.Tally)) && (q.Text == "" || s.text.mentions(e))
 }

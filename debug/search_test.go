@@ -1,10 +1,14 @@
 package debug
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
+	"net/http/httptest"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -120,4 +124,138 @@ func TestSearch_TheFormOffersThePeersOfTheOldestAndOfTheMatches(t *testing.T) {
 	require.Contains(t, body, "not acked by 1<")
 	require.NotContains(t, body, "not acked by 2<")
 	require.Contains(t, body, "not acked by 3<")
+}
+
+// countedError counts how often it is printed.
+type countedError struct{ printed int }
+
+func (e *countedError) Error() string { e.printed++; return "disk full" }
+
+// newWide returns a list of 500 requests. Each has a quorum of its own, of the same 100 members.
+func newWide(t *testing.T) *waitlist.WaitingList[string] {
+	list, _ := newWrites(t, waitlist.External())
+	members := make([]waitlist.PeerID, 100)
+	for i := range members {
+		members[i] = waitlist.PeerID(i + 1)
+	}
+	for i := range 500 {
+		require.NoError(t, list.Add(fmt.Sprint(i), waitlist.Majority(members...), func(waitlist.Outcome[string]) {}))
+	}
+	return list
+}
+
+func TestSearch_NamesEachPeerOnce(t *testing.T) {
+	named := 0
+	name := func(id waitlist.PeerID) (string, bool) { named++; return fmt.Sprint("n", id), true }
+	h := Handler(List("writes", newWide(t), Names(name)))
+	require.Empty(t, getJSON(t, h, "&page=1&peer=typo").Lists) // so only the search names peers
+	require.Equal(t, 100, named)
+}
+
+func TestSearch_PrintsTheReasonOfAPeerThatIsDownOnce(t *testing.T) {
+	list, reason := newWide(t), new(countedError)
+	list.PeerDown(7, reason)
+	h := Handler(List("writes", list))
+	printsFor := func(query string) int {
+		reason.printed = 0
+		require.Empty(t, getJSON(t, h, "&page=1"+query).Lists)
+		return reason.printed
+	}
+	// The page also prints the reason for its summary, whatever the filter.
+	require.Equal(t, printsFor("&peer=typo")+1, printsFor("&text=typo"))
+}
+
+func TestSearch_PreparesTheTextOnce(t *testing.T) {
+	h := Handler(List("writes", numbered(1000)))
+	allocations := func(text string) float64 {
+		return testing.AllocsPerRun(5, func() { get(t, h, "?format=json&text="+strings.Repeat(text, 8000)) })
+	}
+	// Only the upper-case text has to be copied. The race detector makes pools allocate at random.
+	require.Less(t, allocations("X")-allocations("x"), 100.0, "the text must not be copied for each request")
+}
+
+// errorList cannot be compared with ==.
+type errorList []string
+
+func (e errorList) Error() string { return strings.Join(e, ", ") }
+
+func TestSearch_MatchesEachRequestByItsOwnPeersAndReasons(t *testing.T) {
+	list, clock := newWrites(t, waitlist.External())
+	for i, r := range []struct {
+		members []waitlist.PeerID
+		nack    error // of the first member
+	}{
+		{[]waitlist.PeerID{1, 2, 3}, errors.New("disk full")},
+		{[]waitlist.PeerID{1, 2, 4}, errors.New("conflict")},
+		{[]waitlist.PeerID{1, 2, 3}, errorList{"disk full"}},
+		{[]waitlist.PeerID{1, 2, 5}, errorList{"conflict"}},
+	} {
+		key := fmt.Sprint("w", i)
+		require.NoError(t, list.Add(key, waitlist.Majority(r.members...), func(waitlist.Outcome[string]) {}))
+		list.Nack(key, r.members[0], r.nack)
+		clock.Advance(time.Second)
+	}
+	calling := func(name string, ids ...waitlist.PeerID) Setting {
+		return Names(func(id waitlist.PeerID) (string, bool) { return name, slices.Contains(ids, id) })
+	}
+	// The second list opens with the quorum that the first one ends with.
+	last := &fake[string]{parked: list.Oldest(4)[3:]}
+	h := Handler(List("a", list, calling("ams", 3, 4)), List("b", last, calling("ams", 5)))
+	for query, want := range map[string][2][]string{
+		"&peer=ams":  {{"w0", "w1", "w2"}, {"w3"}},
+		"&peer=4":    {{"w1"}, nil},
+		"&text=DISK": {{"w0", "w2"}, nil},
+	} {
+		lists := getJSON(t, h, query).Lists
+		require.Equal(t, want, [2][]string{lists[0].keys(), lists[1].keys()}, query)
+	}
+}
+
+// hookedKey calls a function when it is printed.
+type hookedKey struct{ printed *func() }
+
+func (k hookedKey) String() string { (*k.printed)(); return "key" }
+
+func TestSearch_StopsWhenItsRequestEnds(t *testing.T) {
+	for name, c := range map[string]struct {
+		query    string
+		cancelAt int   // the request's context ends when this many keys have been printed
+		asked    []int // the calls of Oldest, for both lists
+		status   int
+	}{
+		"before it begins":         {"text=none", 0, nil, 503},
+		"among the n oldest":       {"text=none", 7, []int{50}, 503},
+		"before the longer search": {"text=none", 50, []int{50}, 503},
+		"in the longer search":     {"text=none", 70, []int{50, 25_001}, 503},
+		"between two lists":        {"text=none", 150, []int{50, 25_001}, 503},
+		"in paged output":          {"text=none&page=1", 7, []int{50}, 503},
+		"a filter by peer":         {"peer=7", 0, nil, 503},
+		"no filter":                {"n=1", 0, []int{1, 1}, 200},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			printed := 0
+			hook := func() {
+				if printed++; printed == c.cancelAt {
+					cancel()
+				}
+			}
+			if c.cancelAt == 0 {
+				cancel()
+			}
+			f := &fake[hookedKey]{
+				stats:  func() waitlist.Stats { return waitlist.Stats{Parked: 100} },
+				parked: slices.Repeat([]waitlist.Parked[hookedKey]{{Key: hookedKey{&hook}}}, 100),
+			}
+			w := httptest.NewRecorder()
+			Handler(List("a", f), List("b", f)).ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "/?"+c.query, nil))
+			require.Equal(t, c.status, w.Code)
+			require.Equal(t, c.asked, f.asked)
+			if c.status == 503 {
+				require.Equal(t, c.cancelAt, printed, "no request must be searched after the end")
+				require.Equal(t, "the search was stopped: context canceled\n", w.Body.String())
+			}
+		})
+	}
 }
