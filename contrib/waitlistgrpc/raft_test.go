@@ -3,10 +3,13 @@ package waitlistgrpc_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -70,6 +73,72 @@ func TestStatus_ErrorsOfRaftwait(t *testing.T) {
 			assert.Equal(t, scene.code, status.Code(waitlistgrpc.Status(err)), "%v", err)
 			assert.Equal(t, scene.http, waitlistgrpc.HTTPStatus(err))
 			assert.Equal(t, scene.inNoLog, errors.Is(err, waitlist.ErrNotParked))
+		})
+	}
+}
+
+// A handler makes these errors itself, before it calls Propose.
+func TestStatus_RejectionsOfARaftHandler(t *testing.T) {
+	tooLarge := fmt.Errorf("%w: %w", waitlist.ErrNotParked, waitlist.ErrTooLarge)
+	assert.Equal(t, codes.InvalidArgument, status.Code(waitlistgrpc.Status(tooLarge)))
+	assert.Equal(t, 413, waitlistgrpc.HTTPStatus(tooLarge))
+
+	misdirected := fmt.Errorf("%w: node 2 leads", waitlist.ErrNotParked)
+	assert.Equal(t, codes.Unavailable, status.Code(waitlistgrpc.Status(misdirected)))
+	assert.Equal(t, 503, waitlistgrpc.HTTPStatus(misdirected))
+}
+
+func TestStatus_HeldWriteOfRaftwaitGetsTheCodeOfItsCause(t *testing.T) {
+	const timeout = 10 * time.Second
+	wait := func(raftWrite) {}
+	for _, scene := range []struct {
+		cause    error
+		event    func(raftWrite)
+		deadline time.Duration
+		code     codes.Code
+		http     int
+	}{
+		{waitlist.ErrTimeout, wait, time.Hour, codes.DeadlineExceeded, 504},
+		{context.DeadlineExceeded, wait, time.Second, codes.DeadlineExceeded, 504},
+		{context.Canceled, func(w raftWrite) { w.cancel() }, time.Hour, codes.Canceled, 503},
+		{raftwait.ErrLeaderChanged, func(w raftWrite) { w.log.Observe(raftwait.State{Term: 1}) }, time.Hour, codes.Unavailable, 503},
+		{waitlist.ErrClosed, func(w raftWrite) { w.log.Close() }, time.Hour, codes.Unavailable, 503},
+	} {
+		t.Run(scene.cause.Error(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				host := raftwait.NewHost[int](raftwait.Options{Timeout: timeout})
+				defer host.Close()
+				log := host.Open("log", 1, 1)
+				log.Observe(raftwait.State{Term: 1, Leader: 1})
+				// write starts a write that Raft never applies, and waits until it blocks.
+				write := func(ctx context.Context) <-chan error {
+					ended := make(chan error, 1)
+					go func() {
+						_, err := log.Propose(ctx, func(context.Context, uint64) error { return nil })
+						ended <- err
+					}()
+					synctest.Wait()
+					return ended
+				}
+				for range 100 { // these time out one after another, which jams the host
+					write(t.Context())
+					time.Sleep(timeout / 50)
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), scene.deadline)
+				defer cancel()
+				ended := write(ctx)
+				for range 100 { // the host releases these newer writes first
+					write(t.Context())
+				}
+				scene.event(raftWrite{log: log, cancel: cancel})
+
+				err := <-ended
+				require.ErrorContains(t, err, "the write was held")
+				assert.ErrorIs(t, err, waitlist.ErrNotParked)
+				assert.ErrorIs(t, err, scene.cause)
+				assert.Equal(t, scene.code, status.Code(waitlistgrpc.Status(err)))
+				assert.Equal(t, scene.http, waitlistgrpc.HTTPStatus(err))
+			})
 		})
 	}
 }
