@@ -1,0 +1,200 @@
+package multiraft
+
+import (
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/waitlist-go/waitlist/examples/recipes/internal/sim"
+	"github.com/waitlist-go/waitlist/internal/kit/quick"
+	"github.com/waitlist-go/waitlist/raftwait"
+)
+
+// inEachRole runs a scene for a leader, a follower and a candidate, idle and under load. The scene
+// begins once that replica is in a save that takes saveTime. Its later saves take as long.
+func inEachRole(t *testing.T, saveTime time.Duration, scene func(c *cluster, g *group, slow *replica)) {
+	for _, role := range []raft.StateType{raft.StateLeader, raft.StateFollower, raft.StateCandidate} {
+		for _, loaded := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%v, loaded=%t", role, loaded), func(t *testing.T) {
+				withGroup(t, func(c *cluster, g *group, leader, slow *replica) {
+					if role == raft.StateLeader {
+						slow = leader
+					}
+					c.setSaveTime(slow, saveTime)
+					if role == raft.StateCandidate {
+						c.cut(slow, true) // or the others' votes would elect it during its save
+						require.NoError(c, slow.Step(&raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), To: &slow.id}))
+					} else {
+						c.begin(leader.put)
+					}
+					time.Sleep(tick / 2)
+					c.cut(slow, false)
+					require.Equal(c, role, slow.status().RaftState)
+					if loaded {
+						defer c.load(g)()
+					}
+					scene(c, g, slow)
+				})
+			})
+		}
+	}
+}
+
+func (c *cluster) setSaveTime(r *replica, d time.Duration) {
+	c.saveTime[r.process.number].Store(int64(d))
+}
+
+// load gives each replica a write and a read in each election timeout.
+func (c *cluster) load(g *group) (stop func()) {
+	return sim.Every(c.electionTimeout()/6, func(n int) {
+		if r := c.replicas(g)[n/2%3]; n%2 == 0 {
+			_ = r.put(c.Ctx)
+		} else {
+			_ = r.fetch(c.Ctx)
+		}
+	})
+}
+
+func (r *replica) backlog() (n int) {
+	r.WithRaft(func(node *raft.RawNode) { n = sim.RaftBacklog(node) })
+	return n
+}
+
+func TestShard_WithASaveThatHangsStopsGrowingPagesAndRecovers(t *testing.T) {
+	hang := time.Duration(quick.FullOrShort(300, 140)) * time.Second
+	inEachRole(t, hang, func(c *cluster, g *group, hung *replica) {
+		began := time.Now()
+		time.Sleep(10*c.electionTimeout() + tick)
+		c.setSaveTime(hung, 0)
+		backlog := hung.backlog()
+		for time.Since(began) < hang-2*time.Second {
+			hung.WithRaft(func(node *raft.RawNode) {
+				node.ReportUnreachable(10 + (hung.id+1)%3)
+				node.ReportSnapshot(10+(hung.id+1)%3, raft.SnapshotFailure)
+			})
+			time.Sleep(time.Second)
+		}
+		assert.Equal(c, backlog, hung.backlog(), "Raft's queues have grown")
+		assert.Equal(c, 1, c.unavailableFor(2*time.Minute))
+		assert.ErrorIs(c, hung.fetch(c.Ctx), raftwait.ErrNoLeader)
+		assert.ErrorIs(c, hung.put(c.Ctx), NotLeaderError{c.leader(g).id})
+		assert.True(c, hung.HandOver())
+
+		time.Sleep(hang - time.Since(began) + c.electionTimeout())
+		c.eventually("each replica serves", func() bool { return c.serves(g) })
+		c.eventually("no replica is unavailable", func() bool { return c.unavailableFor(0) == 0 })
+	})
+}
+
+func TestShard_WithASaveThatHangsNamesEachNewLeader(t *testing.T) {
+	withGroup(t, func(c *cluster, g *group, hung, follower *replica) {
+		c.setSaveTime(hung, 30*time.Minute)
+		c.begin(hung.put)
+		c.eventually("the others have a new leader", func() bool {
+			return !slices.Contains([]uint64{0, hung.id}, follower.Leader())
+		})
+		time.Sleep(tick)
+		assert.ErrorIs(c, hung.put(c.Ctx), NotLeaderError{follower.Leader()})
+
+		time.Sleep(10 * c.electionTimeout()) // From now on, Raft gets no messages.
+		second := c.leader(g)
+		third := c.replica(g, 3-hung.process.number-second.process.number)
+		second.WithRaft(func(node *raft.RawNode) { node.TransferLeader(third.id) })
+		time.Sleep(2 * tick)
+		assert.ErrorIs(c, hung.put(c.Ctx), NotLeaderError{third.id})
+	})
+}
+
+// The leader is cut off, so it learns of no successor, and Raft takes it for the leader throughout.
+func TestHandOver_QueuesNoMessagesWhileASaveHangs(t *testing.T) {
+	withGroup(t, func(c *cluster, _ *group, hung, _ *replica) {
+		c.setSaveTime(hung, time.Minute)
+		c.cut(hung, true)
+		c.begin(hung.put)
+		hung.HandOver()
+		backlog := hung.backlog()
+		for range 100 {
+			require.False(c, hung.HandOver())
+			time.Sleep(tick)
+		}
+		assert.Equal(c, backlog, hung.backlog())
+	})
+}
+
+func TestShard_WithSlowSavesKeepsItsLeader(t *testing.T) {
+	const saveTime = 3 * electionTicks * tick
+	inEachRole(t, saveTime, func(c *cluster, g *group, slow *replica) {
+		c.eventually("a replica with a fast disk leads", func() bool {
+			leader := c.leader(g)
+			return slow.HandOver() && leader != nil && leader.id == slow.Leader() && leader.put(c.Ctx) == nil
+		})
+		for range 20 * electionTicks { // longer than a hang takes to be noticed
+			require.NotZero(c, slow.Log.Leader(), "slow saves must not add up to a hang")
+			time.Sleep(tick)
+		}
+	})
+}
+
+func TestWrite_SucceedsIfEverySaveTakesTwoElectionTimeouts(t *testing.T) {
+	for name, interval := range map[string]time.Duration{"idle": 2 * timeout, "loaded": tick} {
+		t.Run(name, func(t *testing.T) {
+			// A write waits for the save that is running, and then for its own, on two replicas.
+			options := raftwait.Options{Timeout: 3 * timeout}
+			withCluster(t, clusterConfig{groups: 1, options: options}, func(c *cluster) {
+				for host := range hosts {
+					c.saveTime[host].Store(int64(2 * c.electionTimeout()))
+				}
+				var offered, succeeded atomic.Int64
+				stop := sim.Every(interval, func(int) {
+					offered.Add(1)
+					if leader := c.leader(c.all[0]); leader != nil && leader.put(c.Ctx) == nil {
+						succeeded.Add(1)
+					}
+				})
+				time.Sleep(time.Minute)
+				stop()
+				c.Logf("%d of %d writes have succeeded", succeeded.Load(), offered.Load())
+				assert.Greater(c, 2*succeeded.Load(), offered.Load())
+			})
+		})
+	}
+}
+
+func TestWrite_OfALoneVoterFailsOnlyIfItsSaveHangs(t *testing.T) {
+	config := clusterConfig{groups: 1, loneVoter: everyGroup, options: raftwait.Options{Timeout: time.Minute}}
+	withCluster(t, config, func(c *cluster) {
+		leader := c.leader(c.all[0])
+		c.setSaveTime(leader, 9*c.electionTimeout())
+		assert.NoError(c, leader.put(c.Ctx))
+		c.setSaveTime(leader, 11*c.electionTimeout())
+		assert.ErrorIs(c, leader.put(c.Ctx), raftwait.ErrLeaderChanged)
+	})
+}
+
+func TestTick_DoesNotStartElectionsFasterThanTheyCanBeSaved(t *testing.T) {
+	withGroup(t, func(c *cluster, g *group, leader, _ *replica) {
+		for host := range hosts {
+			c.saveTime[host].Store(int64(3 * c.electionTimeout()))
+		}
+		c.kill(leader.process.number)
+		c.eventually("a survivor leads", func() bool { return c.leader(g) != nil })
+	})
+}
+
+// Only its ticks make a leader without a quorum step down.
+func TestTick_GoesOnWhileEachSaveAdmitsMoreWrites(t *testing.T) {
+	withGroup(t, func(c *cluster, _ *group, leader, _ *replica) {
+		c.setSaveTime(leader, tick)
+		c.cut(leader, true)
+		defer sim.Every(tick/2, func(int) { _ = leader.put(c.Ctx) })()
+		time.Sleep(3 * c.electionTimeout())
+		assert.Zero(c, leader.status().Lead)
+	})
+}

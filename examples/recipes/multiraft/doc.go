@@ -1,0 +1,63 @@
+// Package multiraft is a recipe for a process that runs one group of go.etcd.io/raft, or thousands.
+// Copy this folder without its tests, since its API may change in any release. Create one
+// raftwait.Host, and call Open for each replica on this node. examples/raftkv is a whole program
+// that does so.
+//
+// A write passes through these files, in this order:
+//
+//   - requests.go parks the write with raftwait, and proposes its command.
+//   - inputs.go passes ticks and the peers' messages to Raft, and reports Raft's state to raftwait.
+//   - ready.go saves and sends what Raft asks for.
+//   - apply.go applies the committed command, which ends the write.
+//
+// shard.go opens and closes a replica. members.go changes the members and the leader.
+//
+// # Guarantee
+//
+// A write succeeds only once this node has applied its command, and no command is applied at two
+// indexes. Reads are linearizable, on followers too. Each request returns within the host's
+// timeout. If the error of a write matches waitlist.ErrNotParked, its command is in no log. After
+// any other error, the command may still be applied.
+//
+// A slow apply delays neither other shards nor its own shard's heartbeats. An idle shard has no
+// goroutine. If you run many shards, set the host's MaxWrites and MaxReads, so that slow shards do
+// not crowd out the healthy ones.
+//
+// A save that hangs costs a bounded amount of memory. Once the save has lasted for ten election
+// timeouts, and until it returns, the shard rejects its requests and pages. "Survive a hung disk"
+// in docs/logs.md explains that rule and its prices.
+//
+// # What you supply
+//
+//   - A raft.Config with an ID, the ticks, the sizes of messages, and Storage. Never reuse an ID in
+//     a group. Applied is the last index that Apply, SetMembers or a snapshot has given the state
+//     machine. Storage.InitialState must return the members as of that index. In a new group, give
+//     each replica a snapshot of index 1 and term 1 that lists the voters, and an Applied of 1. A
+//     replica that joins a group later starts with an empty Storage.
+//   - The four functions of Config, and a call of Tick for each shard at a fixed interval.
+//   - A transport that passes each message to Step. It may lose, repeat and reorder messages. Raft
+//     trusts their contents, so authenticate the peers. Limit a message's size, with room for a
+//     command of MaxCommand bytes. Call ReportSnapshot after each MsgSnap, or Raft may never resend
+//     it.
+//   - Snapshots and compaction. Compact only up to BasicStatus().Applied, or Raft may panic. First
+//     make the state machine or its snapshot durable. Take a snapshot after you add a member, since
+//     a replica ignores a snapshot that does not list it.
+//   - Routing of writes to the leader, which a NotLeaderError names.
+//   - A call of Close for a replica that was removed. It may never learn of its own removal, and
+//     would stay on the host's list of unavailable logs.
+//   - The steps of "Restart a node" in docs/logs.md. In the first step, call HandOver for each
+//     shard. Close each shard after the host. Afterwards spread the leaders over the nodes again.
+//
+// Open overrides these settings of Raft, on which the recipe relies:
+//
+//   - CheckQuorum and PreVote. A voter that is cut off loses its leader within two election
+//     timeouts, or later if its saves outlast a tick. It stays in its term, which ends its
+//     requests. A learner keeps its leader.
+//   - MaxUncommittedEntriesSize, unless you have set it. A write that times out stays in the log,
+//     so the leader must bound its backlog. Raft counts an entry until the leader has applied it.
+//   - DisableProposalForwarding. Raft would append a forwarded command twice if the network
+//     repeated it, and would not tell the follower if the leader refused it.
+//   - AsyncStorageWrites, so that Raft goes on during an apply, and still knows what is applied.
+//   - ReadOnlySafe, so that reads do not depend on clocks.
+//   - StepDownOnRemoval, so that a leader that was removed makes way for a member.
+package multiraft

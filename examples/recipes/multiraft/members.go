@@ -1,0 +1,69 @@
+package multiraft
+
+import (
+	"context"
+	"errors"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+)
+
+var (
+	errChangePending = errors.New("an earlier change of members may not be applied yet")
+	errChangesLeader = errors.New("transfer the leadership before you change the leader's membership")
+)
+
+// ChangeMembers adds, promotes or removes one replica. Its errors mean what those of Write mean.
+func (s *Shard) ChangeMembers(ctx context.Context, kind raftpb.ConfChangeType, replica uint64) error {
+	_, err := s.propose(ctx, func(node *raft.RawNode, id uint64) error {
+		if replica == s.id {
+			return errChangesLeader // Every replica would panic at the removal of the last voter.
+		}
+		data, err := proto.Marshal(&raftpb.ConfChange{Id: &id, Type: &kind, NodeId: &replica})
+		if err != nil {
+			return err
+		}
+		// While a change is pending, Raft replaces the next one with an empty entry, and returns
+		// nil. ProposeConfChange would hide that, and the request would wait for its timeout.
+		entries := []*raftpb.Entry{{Type: raftpb.EntryConfChange.Enum(), Data: data}}
+		err = node.Step(&raftpb.Message{Type: raftpb.MsgProp.Enum(), Entries: entries})
+		if entries[0].GetType() != raftpb.EntryConfChange {
+			return errChangePending
+		}
+		return err
+	})
+	return err
+}
+
+// HandOver reports whether another replica leads. If this replica leads, HandOver starts a transfer
+// of the leadership, and does not wait for it.
+//
+// Before a planned stop, call HandOver repeatedly until it reports true. Otherwise the group serves
+// no request until an election timeout has passed. Limit the attempts, since a replica finds no
+// successor while no other voter is up.
+func (s *Shard) HandOver() (done bool) {
+	s.WithRaft(func(node *raft.RawNode) {
+		status := node.Status()
+		if status.LeadTransferee != raft.None {
+			return // Another transfer would abort the one that is running.
+		}
+		if next := successor(status); next != raft.None {
+			node.TransferLeader(next)
+		}
+	})
+	leader := s.Leader()
+	return leader != raft.None && leader != s.id
+}
+
+// successor returns the voter with the longest log, of those that have responded lately. Raft drops
+// writes until that voter has caught up. successor returns raft.None if there is no such voter.
+func successor(status raft.Status) (best uint64) {
+	for id, peer := range status.Progress { // empty unless this replica leads
+		eligible := id != status.ID && !peer.IsLearner && peer.RecentActive
+		if eligible && (best == raft.None || peer.Match > status.Progress[best].Match) {
+			best = id
+		}
+	}
+	return best
+}
