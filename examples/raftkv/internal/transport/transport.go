@@ -23,6 +23,7 @@ type Transport struct {
 	Partitioned atomic.Bool // drops all messages, in both directions
 
 	id          uint64
+	peers       map[uint64]string
 	listener    net.Listener
 	queues      map[uint64]chan []byte
 	delay       time.Duration
@@ -40,30 +41,36 @@ const (
 	ioTimeout  = time.Second
 )
 
-// New starts a transport that delays each message by up to delay. deliver may block; unreachable must not.
-func New(id uint64, l net.Listener, peers map[uint64]string, delay time.Duration,
+// New returns a transport that delays each message by up to delay. It calls deliver for each message
+// that arrives, and unreachable if a message to a peer may have been lost.
+func New(id uint64, peers map[uint64]string, delay time.Duration,
 	deliver func(*raftpb.Message), unreachable func(peer uint64)) *Transport {
-	t := &Transport{id: id, listener: l, queues: make(map[uint64]chan []byte), delay: delay, deliver: deliver, unreachable: unreachable}
-	t.ctx, t.stop = context.WithCancel(context.Background())
-	for peer, addr := range peers {
-		if peer == id {
-			continue
+	t := &Transport{id: id, peers: peers, queues: make(map[uint64]chan []byte), delay: delay, deliver: deliver, unreachable: unreachable}
+	for peer := range peers {
+		if peer != id {
+			t.queues[peer] = make(chan []byte, queueSize)
 		}
-		queue := make(chan []byte, queueSize)
-		t.queues[peer] = queue
+	}
+	return t
+}
+
+// Start connects to the peers, and accepts their connections on l.
+func (t *Transport) Start(l net.Listener) {
+	t.listener = l
+	t.ctx, t.stop = context.WithCancel(context.Background())
+	for peer, queue := range t.queues {
 		t.wg.Go(func() {
 			_ = retry.Do(t.ctx, func() error {
-				err := t.stream(addr, queue)
+				err := t.stream(t.peers[peer], queue)
 				for range len(queue) { // Raft resends what is still needed
 					<-queue
 				}
-				unreachable(peer)
+				t.unreachable(peer)
 				return err
 			})
 		})
 	}
 	t.wg.Go(t.accept)
-	return t
 }
 
 // Close ends all connections and returns when all goroutines are gone.
