@@ -1,0 +1,252 @@
+package recipes
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/waitlist-go/waitlist"
+	"github.com/waitlist-go/waitlist/contrib/waitlistprom"
+	"github.com/waitlist-go/waitlist/debug"
+	"github.com/waitlist-go/waitlist/examples/recipes/internal/sim"
+	"github.com/waitlist-go/waitlist/raftwait"
+)
+
+const raftTick = 20 * time.Millisecond // as in run
+
+// raftSetup is what a test can vary. Its zero value is the guide's.
+type raftSetup struct {
+	electionTicks int               // 0 means 10
+	entryTime     time.Duration     // that a sync takes for each entry
+	options       *raftwait.Options // replace the guide's host, with its metrics and its page
+}
+
+// raftCluster is three members, with all that the guide leaves to its reader.
+type raftCluster struct {
+	*sim.World
+	raftSetup
+	members             []*raftMember
+	confirmed, rejected sim.Locked[[]string] // commands
+	staleReads          atomic.Int64
+
+	// usesAnOldQuestion plants a fault: a read uses a question that was asked before it began.
+	usesAnOldQuestion atomic.Bool
+}
+
+// raftMember is what a node keeps through a crash. Its durable state machine is a set of commands.
+type raftMember struct {
+	id           uint64
+	storage      *raft.MemoryStorage // has only what was synced
+	applied      sim.Set[string]
+	appliedIndex uint64
+	isCutOff     atomic.Bool
+	syncTime     atomic.Int64
+	process      atomic.Pointer[raftProcess] // the latest, which may have stopped
+}
+
+// raftProcess is one run of a member.
+type raftProcess struct {
+	raftNode
+	member   *raftMember
+	handlers sim.Handlers
+	registry *prometheus.Registry
+	page     debug.Registry
+	stop     func() // loses whatever has not been synced
+
+	hardState     *raftpb.HardState // the latest of any Ready
+	lastReadIndex atomic.Uint64     // for usesAnOldQuestion
+}
+
+func startRaftCluster(w *sim.World, setup raftSetup) *raftCluster {
+	c := &raftCluster{World: w, raftSetup: setup}
+	c.electionTicks = cmp.Or(c.electionTicks, 10)
+	for i := range sim.Three {
+		m := &raftMember{id: uint64(i + 1), storage: raft.NewMemoryStorage(), appliedIndex: 1}
+		require.NoError(w, m.storage.ApplySnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
+			Index: new(uint64(1)), Term: new(uint64(1)), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}},
+		}}))
+		c.members = append(c.members, m)
+	}
+	for _, m := range c.members {
+		c.start(m)
+	}
+	return c
+}
+
+// withRaftCluster runs a scene on a healthy cluster, once all members know their leader.
+func withRaftCluster(t *testing.T, scene func(c *raftCluster, leader, follower *raftProcess)) {
+	raftSetup{}.run(t, scene)
+}
+
+func (setup raftSetup) run(t *testing.T, scene func(c *raftCluster, leader, follower *raftProcess)) {
+	sim.WithoutFaults(t, func(w *sim.World) {
+		c := startRaftCluster(w, setup)
+		defer func() { assert.Zero(w, c.finish(), "reads that have missed a confirmed write") }()
+		leader := c.awaitLeader()
+		scene(c, leader, c.process(leader.id%3+1))
+	})
+}
+
+func (c *raftCluster) electionTimeout() time.Duration {
+	return time.Duration(c.electionTicks) * raftTick
+}
+
+// awaitLeader returns once all members name one leader, and have had time to apply its first entry.
+func (c *raftCluster) awaitLeader() *raftProcess {
+	for range 100 { // Raft's timeouts are random
+		leader := c.process(1).leader.Load()
+		time.Sleep(c.electionTimeout())
+		if leader != 0 && !slices.ContainsFunc(c.members, func(m *raftMember) bool { return c.process(m.id).leader.Load() != leader }) {
+			return c.process(leader)
+		}
+	}
+	require.FailNow(c, "the members have not agreed on a leader")
+	return nil
+}
+
+func (c *raftCluster) process(id uint64) *raftProcess { return c.members[id-1].process.Load() }
+
+func (c *raftCluster) start(m *raftMember) {
+	p := &raftProcess{member: m, registry: prometheus.NewRegistry()}
+	saved, _, err := m.storage.InitialState()
+	assert.NoError(c, err)
+	p.hardState = &raftpb.HardState{
+		Term: new(saved.GetTerm()), Vote: new(saved.GetVote()), Commit: new(max(saved.GetCommit(), m.appliedIndex)),
+	}
+	assert.NoError(c, m.storage.SetHardState(p.hardState))
+	term, err := m.storage.Term(m.appliedIndex)
+	assert.NoError(c, err)
+
+	metrics := waitlistprom.New(waitlistprom.Options{})
+	p.registry.MustRegister(metrics)
+	var host *raftwait.Host[string]
+	if c.options == nil {
+		host = newRaftHost(metrics, &p.page)
+	} else {
+		host = raftwait.NewHost[string](*c.options)
+	}
+	p.id, p.log = m.id, host.Open("orders", term, m.appliedIndex)
+	config := &raft.Config{
+		ID: m.id, Storage: m.storage, Applied: m.appliedIndex, ElectionTick: c.electionTicks, HeartbeatTick: c.electionTicks / 10,
+		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 16,
+		PreVote: true, CheckQuorum: true, DisableProposalForwarding: true, MaxUncommittedEntriesSize: 1 << 20,
+		Logger: &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)},
+	}
+	p.node = raft.RestartNode(config)
+
+	ctx, cancel := context.WithCancel(c.Ctx)
+	var running sync.WaitGroup
+	p.stop = func() {
+		cancel()
+		host.Close()
+		running.Wait()
+		p.node.Stop()
+	}
+	m.process.Store(p)
+	running.Go(func() {
+		p.run(ctx, config, func(ready raft.Ready) { c.saveAndSend(ctx, p, ready) }, func(index uint64, command []byte) string {
+			m.appliedIndex = index
+			assert.True(c, m.applied.Add(string(command)), "a command was applied twice")
+			return "applied " + string(command)
+		})
+	})
+}
+
+func (c *raftCluster) saveAndSend(ctx context.Context, p *raftProcess, ready raft.Ready) {
+	m := p.member
+	p.hardState = cmp.Or(ready.HardState, p.hardState)
+	var afterSync []*raftpb.Message
+	for _, message := range ready.Messages {
+		switch message.GetType() {
+		case raftpb.MsgAppResp, raftpb.MsgVoteResp, raftpb.MsgPreVoteResp:
+			afterSync = append(afterSync, message)
+		default:
+			c.send(p, message)
+		}
+	}
+	if ready.MustSync || ready.Snapshot != nil {
+		syncTime := time.Duration(m.syncTime.Load()) + time.Duration(len(ready.Entries))*c.entryTime
+		select {
+		case <-time.After(syncTime + c.UpTo(2*time.Millisecond)):
+		case <-ctx.Done():
+			runtime.Goexit() // The process has crashed during the sync.
+		}
+		if ready.Snapshot != nil { // the tests' snapshots have one command
+			assert.NoError(c, m.storage.ApplySnapshot(ready.Snapshot))
+			m.applied.Add(string(ready.Snapshot.Data))
+			m.appliedIndex = ready.Snapshot.GetMetadata().GetIndex()
+		}
+		assert.NoError(c, errors.Join(m.storage.Append(ready.Entries), m.storage.SetHardState(p.hardState)))
+	}
+	for _, message := range afterSync {
+		c.send(p, message)
+	}
+}
+
+func (c *raftCluster) send(p *raftProcess, message *raftpb.Message) {
+	if to := message.GetTo() - 1; !p.member.isCutOff.Load() && !c.members[to].isCutOff.Load() {
+		c.Send(func() { c.deliver(proto.CloneOf(message)) }, sim.Three[p.id-1], sim.Three[to])
+	}
+	if message.GetType() == raftpb.MsgSnap {
+		p.node.ReportSnapshot(message.GetTo(), raft.SnapshotFinish)
+	}
+}
+
+func (c *raftCluster) deliver(message *raftpb.Message) {
+	p := c.process(message.GetTo())
+	if c.usesAnOldQuestion.Load() && message.GetType() == raftpb.MsgReadIndexResp {
+		// The question gets the index that the leader gave to the question before it.
+		index := message.GetIndex()
+		message.Index = new(cmp.Or(p.lastReadIndex.Swap(index), index))
+	}
+	_ = p.step(c.Ctx, message) // fails if the process has stopped
+}
+
+// put writes a new command, and records the result.
+func (c *raftCluster) put(ctx context.Context, p *raftProcess) error {
+	command := fmt.Sprint(c.LastID.Add(1))
+	result, err := p.write(ctx, []byte(command))
+	if err == nil {
+		assert.Equal(c, "applied "+command, result)
+		c.confirmed.With(func(all *[]string) { *all = append(*all, command) })
+	} else if errors.Is(err, waitlist.ErrNotParked) {
+		c.rejected.With(func(all *[]string) { *all = append(*all, command) })
+	}
+	return err
+}
+
+// fetch reads, and counts the read as stale if it misses a write that was confirmed before it.
+func (c *raftCluster) fetch(ctx context.Context, p *raftProcess) error {
+	var before []string
+	c.confirmed.With(func(all *[]string) { before = *all })
+	err := p.read(ctx)
+	if err == nil && slices.ContainsFunc(before, func(command string) bool { return !p.member.applied.Has(command) }) {
+		c.staleReads.Add(1)
+	}
+	return err
+}
+
+// finish stops all members, and checks that none has applied a rejected write.
+func (c *raftCluster) finish() (staleReads int64) {
+	for _, m := range c.members {
+		c.process(m.id).stop()
+		assert.False(c, slices.ContainsFunc(c.rejected.V, m.applied.Has), "a rejected write was applied")
+	}
+	return c.staleReads.Load()
+}
